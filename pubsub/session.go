@@ -95,8 +95,7 @@ func (s *session) do(c command) {
 }
 
 // guard is the session's own clock. It writes nothing and reads nothing itself, so
-// nothing can hold it up before the end. Then it closes the connection, for which it
-// waits until a dial or a write under way has ended, by the client's own timeouts.
+// nothing can hold it up before the end.
 func (s *session) guard() {
 	defer s.manager.wg.Done()
 	timer := time.NewTimer(s.look())
@@ -106,7 +105,6 @@ func (s *session) guard() {
 		case <-timer.C:
 			timer.Reset(s.look())
 		case <-s.ctx.Done():
-			_ = s.wire.Close()
 			return
 		}
 	}
@@ -172,9 +170,14 @@ func (s *session) endWith(reason error) {
 // been written. From then on the wire is given a context that has ended: it reads and
 // writes with it, but when its connection is lost it can make no other one, whose
 // confirmations nobody would expect.
+//
+// The writer also closes the connection. go-redis holds a mutex while it dials or
+// writes, so no other goroutine could close it sooner, and one that waited for that
+// mutex would stop the clock of a synctest bubble.
 func (s *session) write() {
 	m := s.manager
 	defer m.wg.Done()
+	defer s.wire.Close()
 	ctx := s.ctx
 	for {
 		for _, e := range s.next() {
