@@ -28,8 +28,7 @@ var losses = []struct {
 func onEachLoss(t *testing.T, test func(z *hazard, d faultproxy.Decision, executed bool)) {
 	t.Parallel()
 	for _, loss := range losses {
-		t.Run(loss.name, func(t *testing.T) {
-			t.Parallel()
+		redistest.RunVirtual(t, loss.name, func(t *testing.T) {
 			test(newHazard(t), loss.decision, loss.executed)
 		})
 	}

@@ -53,10 +53,11 @@ const (
 	readTimeout = 300 * time.Millisecond
 	// shortLease is a watchdog timeout with which a loss shows within a second.
 	shortLease = 600 * time.Millisecond
-	// slack is what a busy machine may add to any bound.
+	// slack is added to each bound in virtual time: the client checks for overdue
+	// replies once per 250 ms.
 	slack = 250 * time.Millisecond
 	// patience bounds what should not take long at all.
-	patience = 15 * time.Second
+	patience = redistest.HangTimeout
 )
 
 // A hazard is the scene of one test: a server, a proxy in front of it, a client that
@@ -94,7 +95,7 @@ func (z *hazard) dial(addr string, mutate ...func(*redis.Options)) *redis.Client
 	for _, change := range mutate {
 		change(options)
 	}
-	rdb := redis.NewClient(options)
+	rdb := redistest.NewClient(options)
 	z.Cleanup(func() { _ = rdb.Close() })
 	return rdb
 }
@@ -233,7 +234,7 @@ func (z *hazard) want(deed string, err, target error) {
 // little slack.
 func (z *hazard) wantWithin(d time.Duration, deed string, start time.Time) {
 	z.Helper()
-	if took := time.Since(start); took > d+slack {
+	if took := time.Since(start); took > redistest.Limit(d+slack) {
 		z.Errorf("%s took %v, want at most %v", deed, took, d)
 	}
 }
@@ -241,11 +242,7 @@ func (z *hazard) wantWithin(d time.Duration, deed string, start time.Time) {
 // waitFor waits for a signal that is to come within d.
 func (z *hazard) waitFor(d time.Duration, what string, signal <-chan struct{}) {
 	z.Helper()
-	select {
-	case <-signal:
-	case <-time.After(d + slack):
-		z.Fatalf("%s: not within %v", what, d)
-	}
+	redistest.Await(z, d+slack, what, signal)
 }
 
 // A waiter is a Lock that runs beside the test.

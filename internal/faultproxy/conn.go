@@ -2,18 +2,21 @@ package faultproxy
 
 import (
 	"bufio"
+	"context"
 	"io"
-	"net"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/holdfast-go/holdfast/internal/redistest/resp"
+	"github.com/holdfast-go/holdfast/internal/redistest/simnet"
 )
 
 // A conn is a client's connection and the one to the server that belongs to it.
 type conn struct {
 	proxy          *Proxy
 	number         int
-	client, server *net.TCPConn
+	client, server simnet.Conn
 	clientGone     chan struct{} // closed when the client has ended its side
 	done           chan struct{} // closed when both sockets are
 	ending         sync.Once
@@ -35,15 +38,15 @@ type reply struct {
 }
 
 // serve forwards one connection until it ends.
-func (p *Proxy) serve(client *net.TCPConn) {
-	upstream, err := net.DialTimeout("tcp", p.upstream, 5*time.Second)
+func (p *Proxy) serve(client simnet.Conn) {
+	upstream, err := simnet.Dial(context.Background(), "tcp", p.upstream)
 	if err != nil {
 		_ = client.SetLinger(0)
 		_ = client.Close()
 		return
 	}
 	c := &conn{
-		proxy: p, client: client, server: upstream.(*net.TCPConn),
+		proxy: p, client: client, server: upstream.(simnet.Conn),
 		clientGone: make(chan struct{}), done: make(chan struct{}),
 	}
 	p.mu.Lock()
@@ -85,7 +88,7 @@ func (c *conn) requests() {
 	defer close(c.clientGone)
 	r := bufio.NewReader(c.client)
 	for {
-		words, raw, err := readCommand(r)
+		words, raw, err := resp.ReadCommand(r)
 		if err != nil {
 			return
 		}
@@ -225,7 +228,7 @@ func (c *conn) read(r *bufio.Reader) ([]byte, error) {
 	raw := c.raw
 	c.proxy.mu.Unlock()
 	if !raw {
-		return readReply(r)
+		return resp.ReadReply(r)
 	}
 	if _, err := r.Peek(1); err != nil {
 		return nil, err
@@ -274,7 +277,7 @@ func (c *conn) take(frame []byte) (reply, bool) {
 		return reply{}, false
 	}
 	due := &c.waiting[0]
-	kind, push := pushKind(frame, c.subscribed)
+	kind, push := resp.PushKind(frame, c.subscribed)
 	if push && (kind == "" || kind != due.kind) {
 		return reply{}, false
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/redistest/loopback"
+	"github.com/holdfast-go/holdfast/internal/redistest/simnet"
 )
 
 // A Proxy forwards connections to one server. Its methods may be called from
@@ -114,7 +115,7 @@ func (p *Proxy) Refuse(on bool) error {
 		p.listener = nil
 		return err
 	case !on && p.listener == nil && !p.closed:
-		listener, err := net.Listen("tcp", p.Addr())
+		listener, err := simnet.Listen(p.Addr())
 		if err != nil {
 			return fmt.Errorf("faultproxy: %w", err)
 		}
@@ -130,7 +131,7 @@ func (p *Proxy) accept(listener net.Listener) {
 		if err != nil {
 			return
 		}
-		p.tasks.Go(func() { p.serve(client.(*net.TCPConn)) }) // ends with its connection
+		p.tasks.Go(func() { p.serve(client.(simnet.Conn)) }) // ends with its connection
 	}
 }
 

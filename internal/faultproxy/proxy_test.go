@@ -352,3 +352,26 @@ func TestACopyIsNotTheNextCommand(t *testing.T) {
 		t.Errorf("the one after it: %v", err)
 	}
 }
+
+func TestClusterBehindProxies(t *testing.T) {
+	redistest.NeedRedis(t, 7, 0, "a running node keeps its announced port")
+	c := redistest.StartCluster(t, 2, 1)
+	proxies := map[*redistest.Server]*Proxy{}
+	for i, node := range c.Nodes {
+		proxies[node] = New(t, node.Addr(), uint64(i))
+		if err := c.Announce(t.Context(), node, proxies[node].Addr()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	redistest.Eventually(t, limit, "replicas follow through the proxies", func() bool { return c.Healthy() == nil })
+
+	client := c.Client(t)
+	master := proxies[c.MasterOf("orders")]
+	master.OnNext("INCR", ResetBefore)
+	if got, err := client.Incr(t.Context(), "orders").Result(); err != nil || got != 1 {
+		t.Errorf("incr: got %d, %v, want 1 by go-redis's second try", got, err)
+	}
+	if got := master.Seen()["INCR"]; got != 2 {
+		t.Errorf("commands through the master's proxy: got %d, want 2", got)
+	}
+}

@@ -2,91 +2,101 @@ package redistest
 
 import (
 	"context"
-	_ "embed"
-	endian "encoding/binary"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
+	"unsafe"
 
-	"github.com/holdfast-go/holdfast/internal/redistest/loopback"
+	"github.com/holdfast-go/holdfast/internal/redistest/simnet"
 )
 
-//go:embed skew/skew.c
-var skewSource []byte
-
-// A Clock is the time of day of one server, which can be set. What the server
-// measures with the monotonic clock goes on as before.
+// A Clock controls the wall clock of one server, which decides when keys expire.
+// The server's monotonic clock is not affected.
 type Clock struct {
-	file   *os.File
 	server *Server
+	env    []string // makes a server use this clock
+	shared *clockState
+	offset atomic.Int64 // a time.Duration
 }
 
-// StartWithClock is Start of a server whose clock can be set. It needs a C compiler, as
-// the race detector does, and a server that is linked dynamically; without them
-// the test fails and says so.
+// clockState is mapped into the server by skew/skew.c. The unit is microseconds.
+type clockState struct {
+	offset atomic.Int64 // added to the machine's clock
+	frozen atomic.Int64 // if not zero, the Unix time that replaces it
+}
+
+// StartWithClock is like [Start] and also returns the server's clock. It needs Linux,
+// a C compiler and a dynamically linked server.
 func StartWithClock(t testing.TB, args ...string) (*Server, *Clock) {
 	t.Helper()
-	clock, env, err := newClock(t.TempDir())
+	NeedServer(t)
+	clock := newClock(t)
+	clock.server = start(t, clock, args)
+	return clock.server, clock
+}
+
+func newClock(t testing.TB) *Clock {
+	t.Helper()
+	const size = int(unsafe.Sizeof(clockState{}))
+	dir := t.TempDir()
+	preload := preloadSkew(t, dir)
+	file, err := os.Create(filepath.Join(dir, "clock"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = clock.file.Close() })
-	s, err := launch(loopback.Hold, env, args)
+	defer file.Close()
+	if err := file.Truncate(int64(size)); err != nil {
+		t.Fatal(err)
+	}
+	// Writing to the file instead could show the server a half-updated time.
+	memory, err := syscall.Mmap(int(file.Fd()), 0, size, syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_SHARED)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(s.Close)
-	clock.server = s
-	for _, offset := range []time.Duration{time.Hour, 0} {
-		if err := clock.Set(t.Context(), offset); err != nil {
-			t.Fatal(err)
-		}
+	t.Cleanup(func() { _ = syscall.Munmap(memory) })
+	return &Clock{
+		env:    []string{preload, "HOLDFAST_SKEW=" + file.Name()},
+		shared: (*clockState)(unsafe.Pointer(&memory[0])),
 	}
-	return s, clock
 }
 
-// newClock makes a clock that is right, and the environment of who is to see it.
-func newClock(dir string) (*Clock, []string, error) {
-	source, library, offset := filepath.Join(dir, "skew.c"), filepath.Join(dir, "skew.so"), filepath.Join(dir, "offset")
-	if err := os.WriteFile(source, skewSource, 0o600); err != nil {
-		return nil, nil, err
-	}
-	if said, err := exec.Command("cc", "-shared", "-fPIC", "-O1", "-Wall", "-o", library, source).CombinedOutput(); err != nil {
-		return nil, nil, fmt.Errorf("redistest: a server whose clock can be set needs a C compiler (Debian: apt-get install gcc libc6-dev): %w\n%s", err, said)
-	}
-	file, err := os.Create(offset)
-	if err != nil {
-		return nil, nil, err
-	}
-	clock := &Clock{file: file}
-	return clock, []string{"LD_PRELOAD=" + library, "HOLDFAST_SKEW=" + offset}, clock.write(0)
-}
-
-// Set sets the server's clock to the right time and so much more, or less, and returns
-// once the server sees it: Redis with its next look at the clock, Valkey a little later.
+// Set moves the server's clock to the test's time plus offset, and returns once the
+// server reports that time.
 func (c *Clock) Set(ctx context.Context, offset time.Duration) error {
-	if err := c.write(offset); err != nil {
-		return err
+	c.offset.Store(int64(offset))
+	if !simnet.Virtual() {
+		c.shared.offset.Store(offset.Microseconds())
 	}
-	const near = 100 * time.Millisecond
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, HangTimeout)
 	defer cancel()
 	return until(ctx, func() error {
 		now, err := c.server.admin.Time(ctx).Result()
 		if err != nil {
-			return c.server.failed("ask for the time", err)
+			return c.server.failed("read the clock of", err)
 		}
-		if off := time.Until(now); (off - offset).Abs() > near {
-			return fmt.Errorf("redistest: the clock was set to %v, and the server sees %v: is it linked statically?", offset, off)
+		if got := time.Until(now); (got - offset).Abs() > 100*time.Millisecond {
+			return fmt.Errorf("redistest: the server's clock offset is %v, want %v: is it linked statically?", got, offset)
 		}
 		return nil
 	})
 }
 
-func (c *Clock) write(offset time.Duration) error {
-	_, err := c.file.WriteAt(endian.NativeEndian.AppendUint64(nil, uint64(offset.Microseconds())), 0)
-	return err
+func (c *Clock) now() time.Time { return time.Now().Add(time.Duration(c.offset.Load())) }
+
+// follow freezes the server's clock at the current virtual time.
+func (c *Clock) follow() error {
+	c.shared.frozen.Store(c.now().UnixMicro())
+	return nil
+}
+
+// unfreeze lets the clock run from the current virtual time, for a server that
+// calibrates its timers against it at startup.
+func (c *Clock) unfreeze() {
+	now := c.now()
+	inRealTime(func() { c.shared.offset.Store(time.Until(now).Microseconds()) })
+	c.shared.frozen.Store(0)
 }

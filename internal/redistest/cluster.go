@@ -46,6 +46,7 @@ type Cluster struct {
 // for that. The cluster is gone when the test is.
 func StartCluster(t testing.TB, masters, replicas int, args ...string) *Cluster {
 	t.Helper()
+	NeedServer(t)
 	c, err := LaunchCluster(masters, replicas, args...)
 	if err != nil {
 		t.Fatal(err)

@@ -1,10 +1,18 @@
 package redistest
 
 import (
+	"io"
+	"net"
+	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/alicebob/miniredis/v2"
 	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/redistest/loopback"
+	"github.com/holdfast-go/holdfast/internal/redistest/simnet"
 )
 
 // A Backend is what a table of tests needs of a server, real or not.
@@ -19,16 +27,69 @@ var (
 )
 
 // Miniredis is a miniredis with a server's Client.
-type Miniredis struct{ *miniredis.Miniredis }
+type Miniredis struct {
+	*miniredis.Miniredis
+	addr string
+}
+
+// Addr returns the host and port that clients connect to.
+func (m Miniredis) Addr() string { return m.addr }
 
 // StartMiniredis runs a miniredis inside the test's process until the test
 // ends. Its keys expire as time passes, as in Redis; by itself miniredis keeps
 // them until it is told to move on.
 func StartMiniredis(t testing.TB) Miniredis {
 	t.Helper()
+	if simnet.Virtual() {
+		return startVirtualMiniredis(t)
+	}
 	m := miniredis.RunT(t)
 	m.ClockTTL(true)
-	return Miniredis{m}
+	return Miniredis{m, m.Addr()}
+}
+
+func startVirtualMiniredis(t testing.TB) Miniredis {
+	t.Helper()
+	port, err := loopback.Hold()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(port.Close)
+	listener, err := simnet.Listen(port.Addr())
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := miniredis.NewMiniRedis()
+	m.ClockTTL(true)
+	var tasks sync.WaitGroup
+	serve(listener, &tasks, func(client net.Conn) {
+		server, err := m.Dial()
+		if err != nil {
+			return
+		}
+		defer server.Close()
+		tasks.Go(func() {
+			_, _ = io.Copy(client, server)
+			_ = client.Close()
+			_, _ = io.Copy(io.Discard, server) // miniredis blocks until its output is read
+		})
+		_, _ = io.Copy(delayedWriter{server}, client)
+	})
+	t.Cleanup(func() {
+		_ = listener.Close()
+		synctest.Wait() // a Dial after Close would start miniredis again
+		m.Close()
+		tasks.Wait()
+	})
+	return Miniredis{m, port.Addr()}
+}
+
+// delayedWriter delays each write by RoundTrip.
+type delayedWriter struct{ io.Writer }
+
+func (w delayedWriter) Write(p []byte) (int, error) {
+	time.Sleep(RoundTrip)
+	return w.Writer.Write(p)
 }
 
 // Client gives a client that is closed when the test ends.

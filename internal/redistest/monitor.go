@@ -37,7 +37,7 @@ func (s *Server) Monitor(t testing.TB) (lines func() []string) {
 		if _, err := answers.ReadString('\n'); err != nil { // the echo itself
 			t.Fatalf("monitor: %v", err)
 		}
-		_ = monitor.SetReadDeadline(time.Now().Add(5 * time.Second))
+		_ = monitor.SetReadDeadline(time.Now().Add(HangTimeout))
 		for {
 			line, err := stream.ReadString('\n')
 			if err != nil {
@@ -67,7 +67,7 @@ func monitored(line string) string {
 // ask sends an inline command and checks how the first line of its answer begins.
 func ask(t testing.TB, conn net.Conn, answers *bufio.Reader, command, want string) {
 	t.Helper()
-	_ = conn.SetDeadline(time.Now().Add(5 * time.Second))
+	_ = conn.SetDeadline(time.Now().Add(HangTimeout))
 	if _, err := conn.Write([]byte(command + "\r\n")); err != nil {
 		t.Fatalf("%s: %v", command, err)
 	}
@@ -78,7 +78,7 @@ func ask(t testing.TB, conn net.Conn, answers *bufio.Reader, command, want strin
 
 func (s *Server) dialRaw(t testing.TB) net.Conn {
 	t.Helper()
-	conn, err := net.DialTimeout("tcp", s.Addr(), 5*time.Second)
+	conn, err := net.DialTimeout("tcp", s.Addr(), HangTimeout)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,7 @@
 package redistest
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -8,9 +9,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
-	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -25,8 +24,7 @@ func binary() (string, error) {
 	}
 	path, err := exec.LookPath(name)
 	if err != nil {
-		return "", fmt.Errorf("redistest: these tests need a real redis-server: run \"apt-get install redis-server\" "+
-			"or \"make test\", or name a binary in HOLDFAST_REDIS_SERVER: %w", err)
+		return "", fmt.Errorf("redistest: install redis-server, or set HOLDFAST_REDIS_SERVER to its path: %w", err)
 	}
 	return path, nil
 }
@@ -48,6 +46,7 @@ var version = sync.OnceValues(func() ([2]int, error) {
 // missing there.
 func NeedRedis(t testing.TB, major, minor int, missing string) {
 	t.Helper()
+	NeedServer(t)
 	v, err := version()
 	if err != nil {
 		t.Fatal(err)
@@ -94,7 +93,7 @@ func startProcess(dir string, env, args []string) (*process, error) {
 	cmd := exec.Command(path, args...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, log, log
 	cmd.Env = append(cmd.Environ(), env...)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	cmd.SysProcAttr = DieWithParent()
 	p := &process{cmd: cmd, ended: make(chan struct{})}
 	started := make(chan error)
 	go p.run(started) // ends with the process, which Close kills
@@ -153,25 +152,12 @@ func Stop(pid int) error {
 	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
 		return err
 	}
-	for deadline := time.Now().Add(5 * time.Second); time.Now().Before(deadline); time.Sleep(time.Millisecond) {
-		threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
-		if err != nil {
-			return err
+	ctx, cancel := context.WithTimeout(context.Background(), HangTimeout)
+	defer cancel()
+	return until(ctx, func() error {
+		if !stopped(pid) {
+			return errors.New("still running after SIGSTOP")
 		}
-		if len(threads) > 0 && !slices.ContainsFunc(threads, runs) {
-			return nil
-		}
-	}
-	return errors.New("still runs 5s after SIGSTOP")
-}
-
-// runs tells whether the thread of such a file is not stopped. One that has ended is.
-func runs(file string) bool {
-	stat, err := os.ReadFile(file)
-	if err != nil {
-		return false
-	}
-	// pid (comm) state …; comm may itself contain a parenthesis.
-	_, state, ok := strings.Cut(string(stat[strings.LastIndexByte(string(stat), ')'):]), " ")
-	return !ok || state[0] != 'T'
+		return nil
+	})
 }

@@ -57,6 +57,7 @@ type Sentinel struct {
 // begin at once. All are gone when the test is.
 func StartSentinel(t testing.TB, replicas int, args ...string) *Sentinel {
 	t.Helper()
+	NeedServer(t)
 	s, err := LaunchSentinel(replicas, args...)
 	if err != nil {
 		t.Fatal(err)

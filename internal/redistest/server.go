@@ -19,6 +19,7 @@ import (
 	"github.com/redis/go-redis/v9/maintnotifications"
 
 	"github.com/holdfast-go/holdfast/internal/redistest/loopback"
+	"github.com/holdfast-go/holdfast/internal/redistest/simnet"
 )
 
 // startLimit is how long one server may take until it answers PING.
@@ -30,13 +31,14 @@ type Server struct {
 	Port int
 
 	dir   string
-	env   []string // beside this process's environment
+	clock *Clock // nil if the server uses the machine's clock
 	held  *loopback.Port
 	admin *redis.Client
 
-	mu   sync.Mutex // over args and run
-	args []string
-	run  *process
+	mu     sync.Mutex // guards the fields below
+	args   []string
+	run    *process
+	bridge *bridge // nil in real time
 }
 
 // Start runs a server that keeps nothing on disk. Further args are those of
@@ -45,7 +47,17 @@ type Server struct {
 // the test fails if it has crashed.
 func Start(t testing.TB, args ...string) *Server {
 	t.Helper()
-	s, err := Launch(args...)
+	if simnet.Virtual() {
+		s, _ := StartWithClock(t, args...)
+		return s
+	}
+	NeedServer(t)
+	return start(t, nil, args)
+}
+
+func start(t testing.TB, clock *Clock, args []string) *Server {
+	t.Helper()
+	s, err := launch(loopback.Hold, clock, args)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -61,12 +73,12 @@ func Start(t testing.TB, args ...string) *Server {
 // Launch is Start without a test: the caller must Close the server.
 func Launch(args ...string) (*Server, error) { return launch(loopback.Hold, nil, args) }
 
-func launch(hold func() (*loopback.Port, error), env, args []string) (*Server, error) {
+func launch(hold func() (*loopback.Port, error), clock *Clock, args []string) (*Server, error) {
 	s, err := prepare(hold)
 	if err != nil {
 		return nil, err
 	}
-	s.env = env
+	s.clock = clock
 	s.args = append([]string{
 		"--port", strconv.Itoa(s.Port), "--bind", "127.0.0.1", "--dir", s.dir,
 		"--save", "", "--appendonly", "no",
@@ -89,8 +101,8 @@ func prepare(hold func() (*loopback.Port, error)) (*Server, error) {
 	}
 	return &Server{
 		Port: held.Number, dir: dir, held: held,
-		admin: redis.NewClient(&redis.Options{
-			Addr: held.Addr(), Protocol: 2, DisableIdentity: true,
+		admin: NewClient(&redis.Options{
+			Addr: held.Addr(), Protocol: 2, DisableIdentity: true, ReadTimeout: Limit(5 * time.Second),
 			MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 			MaxRetries:               -1, DialerRetries: 1, ContextTimeoutEnabled: true,
 		}),
@@ -145,19 +157,29 @@ func (s *Server) process() *process {
 	return s.run
 }
 
+func (s *Server) currentBridge() *bridge {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.bridge
+}
+
 // Kill ends it by SIGKILL and returns once it is gone. A dead server stays dead.
 func (s *Server) Kill() {
 	if run := s.process(); run != nil {
 		run.kill()
 	}
+	if b := s.currentBridge(); b != nil {
+		b.close()
+	}
 }
 
 // Stop asks it to end in order, saving what it is configured to save, and
-// kills it after five seconds.
+// kills it after HangTimeout.
 func (s *Server) Stop() {
 	if run := s.process(); run != nil {
-		run.terminate(5 * time.Second)
+		inRealTime(func() { run.terminate(HangTimeout) })
 	}
+	s.Kill()
 }
 
 // Pause stops it by SIGSTOP: connections stay open, nothing is answered. It
@@ -166,6 +188,10 @@ func (s *Server) Pause() error {
 	run := s.process()
 	if run == nil || !run.running() {
 		return s.failed("pause", os.ErrProcessDone)
+	}
+	if b := s.currentBridge(); b != nil {
+		b.setPaused(true)
+		return nil
 	}
 	return s.failed("pause", run.pause())
 }
@@ -176,6 +202,10 @@ func (s *Server) Resume() error {
 	if run == nil {
 		return s.failed("resume", os.ErrProcessDone)
 	}
+	if b := s.currentBridge(); b != nil {
+		b.setPaused(false)
+		return nil
+	}
 	return s.failed("resume", run.cmd.Process.Signal(syscall.SIGCONT))
 }
 
@@ -183,20 +213,46 @@ func (s *Server) Resume() error {
 // same args and these, and returns once it answers PING, at most twenty seconds
 // later. A server that still runs is killed first.
 func (s *Server) Restart(args ...string) error {
+	if simnet.Virtual() {
+		return s.restartVirtual(args)
+	}
 	if err := s.Spawn(args...); err != nil {
 		return err
 	}
 	return s.failed("start", s.waitReady())
 }
 
+// restartVirtual starts the process in real time and connects it to the bubble.
+func (s *Server) restartVirtual(args []string) (err error) {
+	if s.clock == nil {
+		return errors.New("redistest: only Start and StartWithClock support virtual time")
+	}
+	s.Kill()
+	s.mu.Lock()
+	s.bridge = nil
+	s.mu.Unlock()
+	s.clock.unfreeze()
+	if inRealTime(func() { err = s.Restart(args...) }); err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.bridge, err = newBridge(s.Addr(), s.clock)
+	return err
+}
+
 // Spawn is Restart without the waiting: the server may still be loading, or not
-// even listen.
+// even listen. It does not support virtual time.
 func (s *Server) Spawn(args ...string) error {
 	s.Kill()
 	s.addArgs(args...)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	run, err := startProcess(s.dir, s.env, s.args)
+	var env []string
+	if s.clock != nil {
+		env = s.clock.env
+	}
+	run, err := startProcess(s.dir, env, s.args)
 	if err != nil {
 		return err
 	}
@@ -237,7 +293,7 @@ func client(t testing.TB, addr string, mutate []func(*redis.Options)) *redis.Cli
 	for _, change := range mutate {
 		change(options)
 	}
-	c := redis.NewClient(options)
+	c := NewClient(options)
 	t.Cleanup(func() { _ = c.Close() })
 	return c
 }

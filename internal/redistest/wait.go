@@ -6,16 +6,81 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/redistest/simnet"
 )
 
 // pollEvery is the pause between two looks at a condition.
 const pollEvery = 5 * time.Millisecond
 
-// Eventually looks at a condition every five milliseconds until it holds, and
-// fails the test after d: "after 2s still not: <what>". Call it from the test's
-// goroutine.
+// HangTimeout bounds a single step of a test in real time, only to catch a hang. It
+// is shorter than the default lease, so that expiry cannot hide a missing release.
+const HangTimeout = 20 * time.Second
+
+// Limit returns the deadline for a step that should take at most d. In virtual time
+// that is d. Real time says nothing about the code, so there it is at least
+// HangTimeout.
+func Limit(d time.Duration) time.Duration {
+	if simnet.Virtual() {
+		return d
+	}
+	return max(d, HangTimeout)
+}
+
+// Await returns the next value from c, and fails the test after Limit(d).
+func Await[T any](t testing.TB, d time.Duration, what string, c <-chan T) (value T) {
+	t.Helper()
+	select {
+	case value = <-c:
+	case <-time.After(Limit(d)):
+		t.Fatalf("timed out after %v waiting for: %s", Limit(d), what)
+	}
+	return value
+}
+
+// cleanupLimit allows a background release to be retried after a lost reply.
+const cleanupLimit = 5 * time.Second
+
+// AwaitCleanup waits until rdb has no key that matches the glob pattern. Rollbacks,
+// queue removals and the releases of a quorum's last members continue after the call
+// that caused them returns, so a test must wait for them before it inspects Redis or
+// makes a single attempt to acquire.
+func AwaitCleanup(t testing.TB, rdb redis.UniversalClient, pattern string) {
+	t.Helper()
+	check := func(ctx context.Context, node redis.Cmdable) error {
+		left, err := node.Keys(ctx, pattern).Result()
+		if len(left) > 0 {
+			return fmt.Errorf("got keys %q, want none", left)
+		}
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), Limit(cleanupLimit))
+	defer cancel()
+	err := until(ctx, func() error {
+		ctx := context.Background() // so that the last check reports the keys
+		if cluster, ok := rdb.(*redis.ClusterClient); ok {
+			return cluster.ForEachMaster(ctx, func(ctx context.Context, node *redis.Client) error { return check(ctx, node) })
+		}
+		return check(ctx, rdb)
+	})
+	if err != nil {
+		t.Fatalf("waiting for background cleanup: %v", err)
+	}
+}
+
+// AwaitCleanup calls [AwaitCleanup] with the server's own connection.
+func (s *Server) AwaitCleanup(t testing.TB, pattern string) {
+	t.Helper()
+	AwaitCleanup(t, s.admin, pattern)
+}
+
+// Eventually polls cond until it is true, and fails the test after Limit(d). Call it
+// from the test's goroutine.
 func Eventually(t testing.TB, d time.Duration, what string, cond func() bool) {
 	t.Helper()
+	d = Limit(d)
 	ctx, cancel := context.WithTimeout(context.Background(), d)
 	defer cancel()
 	notYet := errors.New("not yet")

@@ -1,6 +1,6 @@
-/* A program that is started with this library before its others (LD_PRELOAD) sees the
- * time of day moved by as many microseconds as the file that HOLDFAST_SKEW names holds:
- * one int64, looked at in each call. The monotonic clock stays as it is.
+/* Loaded with LD_PRELOAD, this library replaces a program's wall clock. The file that
+ * HOLDFAST_SKEW names holds a clockState (see clock.go), which is read on each call.
+ * The monotonic clock is not affected.
  *
  * Nothing is looked up and nothing allocated, since an allocator may ask for the time
  * before anything else runs. (libfaketime does, and cannot be used with jemalloc.) */
@@ -14,7 +14,9 @@
 #include <time.h>
 #include <unistd.h>
 
-static volatile const int64_t *skew;
+static volatile const struct {
+	int64_t offset, frozen;
+} *skew;
 
 __attribute__((constructor)) static void attach(void) {
 	const char *name = getenv("HOLDFAST_SKEW");
@@ -28,9 +30,10 @@ __attribute__((constructor)) static void attach(void) {
 int clock_gettime(clockid_t id, struct timespec *ts) {
 	if (syscall(SYS_clock_gettime, id, ts) != 0) return -1;
 	if (skew && (id == CLOCK_REALTIME || id == CLOCK_REALTIME_COARSE)) {
-		int64_t ns = ts->tv_nsec + *skew % 1000000 * 1000;
-		ts->tv_sec += *skew / 1000000 + (ns >= 1000000000) - (ns < 0);
-		ts->tv_nsec = ns + (ns < 0) * 1000000000LL - (ns >= 1000000000) * 1000000000LL;
+		int64_t us = skew->frozen;
+		if (us == 0) us = ts->tv_sec * 1000000LL + ts->tv_nsec / 1000 + skew->offset;
+		ts->tv_sec = us / 1000000;
+		ts->tv_nsec = us % 1000000 * 1000;
 	}
 	return 0;
 }

@@ -1,4 +1,5 @@
-package faultproxy
+// Package resp splits a RESP2 or RESP3 stream into commands and replies.
+package resp
 
 import (
 	"bufio"
@@ -8,9 +9,9 @@ import (
 	"strings"
 )
 
-// readCommand reads one request: an array of bulk strings, or a line of words
+// ReadCommand reads one request: an array of bulk strings, or a line of words
 // as a person at a terminal sends it. Raw is what to forward.
-func readCommand(r *bufio.Reader) (words []string, raw []byte, err error) {
+func ReadCommand(r *bufio.Reader) (words []string, raw []byte, err error) {
 	line, err := r.ReadBytes('\n')
 	if err != nil {
 		return nil, nil, err
@@ -33,8 +34,8 @@ func readCommand(r *bufio.Reader) (words []string, raw []byte, err error) {
 	return words, raw, nil
 }
 
-// readReply reads one reply or push message, with the attributes before it.
-func readReply(r *bufio.Reader) ([]byte, error) { return appendFrame(nil, r) }
+// ReadReply reads one reply or push message, with the attributes before it.
+func ReadReply(r *bufio.Reader) ([]byte, error) { return appendFrame(nil, r) }
 
 // appendFrame reads one whole RESP value, nested ones and all.
 // https://redis.io/docs/latest/develop/reference/protocol-spec/
@@ -59,7 +60,7 @@ func appendFrame(raw []byte, r *bufio.Reader) ([]byte, error) {
 		parts, err = length(line)
 		parts = 2*parts + 1
 	default:
-		err = fmt.Errorf("faultproxy: not RESP: %q", line)
+		err = fmt.Errorf("resp: not RESP: %q", line)
 	}
 	for ; err == nil && parts > 0; parts-- {
 		raw, err = appendFrame(raw, r)
@@ -83,7 +84,7 @@ func appendBulk(raw, header []byte, r *bufio.Reader) ([]byte, error) {
 func length(header []byte) (int, error) {
 	n, err := strconv.Atoi(strings.TrimSpace(string(header[1:])))
 	if err != nil || n < -1 {
-		return 0, fmt.Errorf("faultproxy: not a RESP length: %q", header)
+		return 0, fmt.Errorf("resp: not a RESP length: %q", header)
 	}
 	return n, nil
 }
@@ -94,10 +95,10 @@ func bulk(frame []byte) string {
 	return strings.TrimSuffix(text, "\r\n")
 }
 
-// pushKind is the first word of a push message, or of an array, which is how
+// PushKind is the first word of a push message, or of an array, which is how
 // RESP2 sends messages to a connection that has subscribed: "message",
 // "subscribe", … It is empty for any other reply.
-func pushKind(frame []byte, subscribed bool) (kind string, push bool) {
+func PushKind(frame []byte, subscribed bool) (kind string, push bool) {
 	switch frame[0] {
 	case '>':
 		push = true

@@ -1,0 +1,187 @@
+package redistest
+
+import (
+	"bufio"
+	"bytes"
+	"net"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/redistest/resp"
+	"github.com/holdfast-go/holdfast/internal/redistest/simnet"
+)
+
+// RoundTrip is how long a command takes in virtual time. It is not zero, so that a
+// loop of commands advances the clock.
+const RoundTrip = 200 * time.Microsecond
+
+// barrier is an unknown command. Redis rejects it in any connection state, after all
+// earlier output, without an entry in MONITOR, ACL LOG or the command statistics.
+const barrier = "redistest-barrier"
+
+// A bridge connects clients in virtual time to one run of a real server.
+//
+// Virtual time stands still while a goroutine waits on a socket. The bridge waits on
+// one only while the server owes it output, so a slow machine delays no reply or
+// pub/sub message in virtual time, and an idle connection does not stop the clock.
+type bridge struct {
+	listener net.Listener
+	clock    *Clock
+	tasks    sync.WaitGroup
+
+	mu      sync.Mutex
+	resumed *sync.Cond
+	paused  bool
+	closed  bool
+	conns   map[*bridgeConn]bool // true once the connection has subscribed
+}
+
+// A bridgeConn is a client's in-memory connection and its socket to the server.
+type bridgeConn struct {
+	client, server net.Conn
+	mu             sync.Mutex // serializes exchanges
+	replies        *bufio.Reader
+}
+
+// newBridge serves addr in the caller's bubble from the real server at that address.
+func newBridge(addr string, clock *Clock) (*bridge, error) {
+	listener, err := simnet.Listen(addr)
+	if err != nil {
+		return nil, err
+	}
+	b := &bridge{listener: listener, clock: clock, conns: map[*bridgeConn]bool{}}
+	b.resumed = sync.NewCond(&b.mu)
+	serve(listener, &b.tasks, b.forward)
+	return b, nil
+}
+
+// serve handles each connection on its own goroutine until the listener is closed.
+func serve(listener net.Listener, tasks *sync.WaitGroup, handle func(net.Conn)) {
+	tasks.Go(func() {
+		for {
+			conn, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			tasks.Go(func() {
+				defer conn.Close()
+				handle(conn)
+			})
+		}
+	})
+}
+
+// forward runs a client's commands until either side closes the connection.
+func (b *bridge) forward(client net.Conn) {
+	server, err := net.Dial("tcp", b.listener.Addr().String())
+	if err != nil {
+		return
+	}
+	defer server.Close()
+	c := &bridgeConn{client: client, server: server, replies: bufio.NewReader(server)}
+	defer b.update(func() { delete(b.conns, c) })
+	b.update(func() { b.conns[c] = false })
+	for r := bufio.NewReader(client); b.awaitRunning(); {
+		if _, err := r.Peek(1); err != nil {
+			return
+		}
+		time.Sleep(RoundTrip)
+		commands, subscribes, err := readPipeline(r)
+		if err != nil || !b.awaitRunning() || b.clock.follow() != nil {
+			return
+		}
+		if subscribes {
+			b.update(func() { b.conns[c] = true })
+		}
+		c.exchange(commands)
+		for _, subscriber := range b.subscribers() {
+			subscriber.exchange(nil) // the commands may have published a message
+		}
+	}
+}
+
+// readPipeline reads the buffered commands. It never stops inside a transaction,
+// which the barrier would abort.
+func readPipeline(r *bufio.Reader) (commands []byte, subscribes bool, err error) {
+	for inTransaction := false; inTransaction || r.Buffered() > 0; {
+		words, raw, err := resp.ReadCommand(r)
+		if err != nil {
+			return nil, false, err
+		}
+		if len(words) == 0 {
+			continue
+		}
+		commands = append(commands, raw...)
+		switch name := strings.ToUpper(words[0]); name {
+		case "MULTI", "EXEC", "DISCARD":
+			inTransaction = name == "MULTI"
+		case "SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE":
+			subscribes = true
+		}
+	}
+	return commands, subscribes, nil
+}
+
+// exchange sends commands and copies all of the server's pending output to the
+// client. If the server has closed the connection, it closes the client's.
+func (c *bridgeConn) exchange(commands []byte) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	_, _ = c.server.Write(append(commands, barrier+"\r\n"...)) // on failure, the read fails too
+	for {
+		frame, err := resp.ReadReply(c.replies)
+		if err != nil {
+			_ = c.client.Close()
+			return
+		}
+		if frame[0] == '-' && bytes.Contains(frame, []byte(barrier)) {
+			return
+		}
+		_, _ = c.client.Write(frame)
+	}
+}
+
+func (b *bridge) subscribers() (conns []*bridgeConn) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for c, subscribed := range b.conns {
+		if subscribed {
+			conns = append(conns, c)
+		}
+	}
+	return conns
+}
+
+// awaitRunning blocks while the bridge is paused. It returns false once it is closed.
+func (b *bridge) awaitRunning() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for b.paused && !b.closed {
+		b.resumed.Wait()
+	}
+	return !b.closed
+}
+
+func (b *bridge) update(change func()) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	change()
+	b.resumed.Broadcast()
+}
+
+// setPaused replaces SIGSTOP, which would stop virtual time at the next command.
+func (b *bridge) setPaused(paused bool) { b.update(func() { b.paused = paused }) }
+
+// close refuses new connections, closes the open ones and waits for their goroutines.
+func (b *bridge) close() {
+	_ = b.listener.Close()
+	b.update(func() {
+		b.closed = true
+		for c := range b.conns {
+			_ = c.client.Close()
+			_ = c.server.Close()
+		}
+	})
+	b.tasks.Wait()
+}

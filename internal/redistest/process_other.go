@@ -1,0 +1,18 @@
+//go:build !linux
+
+package redistest
+
+import (
+	"bytes"
+	"os/exec"
+	"strconv"
+	"syscall"
+)
+
+// DieWithParent returns nil: only Linux can kill a process when its parent dies.
+func DieWithParent() *syscall.SysProcAttr { return nil }
+
+func stopped(pid int) bool {
+	state, _ := exec.Command("ps", "-o", "state=", "-p", strconv.Itoa(pid)).Output()
+	return bytes.HasPrefix(bytes.TrimSpace(state), []byte("T"))
+}

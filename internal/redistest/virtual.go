@@ -1,0 +1,82 @@
+package redistest
+
+import (
+	"cmp"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/redistest/simnet"
+)
+
+// Virtual runs test in virtual time. Servers from [Start] and [StartMiniredis],
+// clients from [NewClient] and fault proxies follow the virtual clock if they are
+// created inside test. See the package documentation for the limits.
+//
+// As with [synctest.Test], test must not call t.Run or t.Parallel.
+func Virtual(t *testing.T, test func(t *testing.T)) {
+	t.Helper()
+	done := make(chan struct{})
+	defer close(done)
+	go func() {
+		for {
+			select {
+			case call := <-realTimeCalls:
+				go call()
+			case <-done:
+				return
+			}
+		}
+	}()
+	synctest.Test(t, func(t *testing.T) {
+		// The clock stops after the last cleanup. Let go-redis's timeouts expire
+		// first, so that synctest reports only real goroutine leaks.
+		t.Cleanup(func() { time.Sleep(2 * time.Minute) })
+		test(t)
+	})
+}
+
+// RunVirtual runs test as a parallel subtest in virtual time.
+func RunVirtual(t *testing.T, name string, test func(t *testing.T)) {
+	t.Helper()
+	t.Run(name, func(t *testing.T) {
+		t.Parallel()
+		Virtual(t, test)
+	})
+}
+
+// realTimeCalls is served by every running call of Virtual.
+var realTimeCalls = make(chan func())
+
+// inRealTime calls f outside the caller's bubble, if there is one. Virtual time does
+// not advance meanwhile, because waiting for a mutex is not durably blocking.
+func inRealTime(f func()) {
+	if !simnet.Virtual() {
+		f()
+		return
+	}
+	var running sync.Mutex
+	running.Lock()
+	realTimeCalls <- func() {
+		defer running.Unlock()
+		f()
+	}
+	running.Lock()
+}
+
+// NewClient is [redis.NewClient] for both real and virtual time.
+func NewClient(options *redis.Options) *redis.Client {
+	o := *options
+	if simnet.Virtual() {
+		if o.Dialer == nil {
+			o.Dialer = simnet.Dial
+		}
+		// An exhausted go-redis pool waits on a timer from a global sync.Pool, and
+		// using one bubble's timer elsewhere crashes the process.
+		o.PoolSize = cmp.Or(o.PoolSize, 1024)
+	}
+	return redis.NewClient(&o)
+}
