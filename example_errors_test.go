@@ -85,7 +85,7 @@ func Example_status() {
 	hold, _ := orders.Lock(context.Background())
 	defer hold.Unlock(context.Background())
 
-	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
 	_, err := orders.Lock(ctx)
 	fmt.Println(status(err))

@@ -78,7 +78,7 @@ func ExampleHold_err() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
-	hold, _ := client.RLock("orders").Lock(ctx, holdfast.WithLease(500*time.Millisecond))
+	hold, _ := client.RLock("orders").Lock(ctx, holdfast.WithLease(2*time.Second))
 	defer hold.Unlock(ctx)
 
 	fmt.Println(hold.Err())
@@ -132,7 +132,7 @@ func ExampleHold_done() {
 	ctx := context.Background()
 	rdb, stop := startRedis()
 	defer stop()
-	client, _ := holdfast.New(rdb, holdfast.WithWatchdogTimeout(300*time.Millisecond),
+	client, _ := holdfast.New(rdb, holdfast.WithWatchdogTimeout(3*time.Second),
 		holdfast.WithLogger(slog.New(slog.DiscardHandler)))
 	defer client.Close()
 	hold, _ := client.RLock("orders").Lock(ctx)

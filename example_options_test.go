@@ -194,7 +194,7 @@ func ExampleWithLease() {
 	client, stop := start()
 	defer stop()
 
-	hold, _ := client.RLock("orders").Lock(ctx, holdfast.WithLease(100*time.Millisecond))
+	hold, _ := client.RLock("orders").Lock(ctx, holdfast.WithLease(2*time.Second))
 	<-hold.Done()
 	fmt.Println(hold.Err())
 	// Output: holdfast: hold lost
@@ -208,7 +208,7 @@ func ExampleWithWait() {
 	hold, _ := orders.Lock(ctx)
 	defer hold.Unlock(ctx)
 
-	_, err := orders.Lock(ctx, holdfast.WithWait(20*time.Millisecond))
+	_, err := orders.Lock(ctx, holdfast.WithWait(2*time.Second))
 	fmt.Println(errors.Is(err, holdfast.ErrNotAcquired))
 	// Output: true
 }
@@ -216,13 +216,13 @@ func ExampleWithWait() {
 // Work that hangs must not hold the lock for ever.
 func ExampleWithMaxHold() {
 	ctx := context.Background()
-	client, stop := start(holdfast.WithWatchdogTimeout(100 * time.Millisecond))
+	client, stop := start(holdfast.WithWatchdogTimeout(2 * time.Second))
 	defer stop()
 
 	err := client.RLock("orders").Do(ctx, func(ctx context.Context) error {
 		<-ctx.Done() // hangs
 		return nil
-	}, holdfast.WithMaxHold(200*time.Millisecond))
+	}, holdfast.WithMaxHold(time.Second))
 	fmt.Println(errors.Is(err, holdfast.ErrLost))
 	// Output: true
 }

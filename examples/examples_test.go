@@ -3,7 +3,6 @@ package examples_test
 
 import (
 	"bytes"
-	"context"
 	"maps"
 	"os"
 	"os/exec"
@@ -18,7 +17,10 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	redistest.AtOnce(8)
+	goleak.VerifyTestMain(m)
+}
 
 // outputs is what each example prints.
 var outputs = map[string]string{
@@ -54,29 +56,29 @@ func TestExamples(t *testing.T) {
 	if out, err := exec.Command("go", "build", "-o", bin, "./...").CombinedOutput(); err != nil {
 		t.Fatalf("build: %v\n%s", err, out)
 	}
-	s := redistest.Start(t)
-	t.Run("each", func(t *testing.T) { // until all have ended
-		for name, want := range outputs {
-			for server, url := range map[string]string{"miniredis": "", "redis": "redis://" + s.Addr()} {
-				t.Run(name+" on "+server, func(t *testing.T) {
-					t.Parallel()
-					cmd := exec.Command(filepath.Join(bin, name))
-					cmd.Env = append(os.Environ(), "REDIS_URL="+url)
-					var stderr bytes.Buffer // the library's log, among others
-					cmd.Stderr = &stderr
-					out, err := cmd.Output()
-					if err != nil || rest.ReplaceAllString(string(out), "another <time>") != want {
-						t.Errorf("got %v\n%s\nwant\n%s\nstderr %s", err, out, want, &stderr)
-					}
-					if strings.Contains("\n"+stderr.String(), "\nredis: ") {
-						t.Errorf("got words of go-redis among the example's own, want none:\n%s", &stderr)
-					}
-				})
-			}
+	for name, want := range outputs {
+		for _, backend := range []string{"miniredis", "redis"} {
+			t.Run(name+" on "+backend, func(t *testing.T) {
+				t.Parallel()
+				url := ""
+				if backend == "redis" {
+					s := redistest.Start(t)
+					url = "redis://" + s.Addr()
+					defer s.AwaitCleanup(t, "*")
+				}
+				cmd := exec.Command(filepath.Join(bin, name))
+				cmd.Env = append(os.Environ(), "REDIS_URL="+url)
+				var stderr bytes.Buffer // the library's log, among others
+				cmd.Stderr = &stderr
+				out, err := cmd.Output()
+				if err != nil || rest.ReplaceAllString(string(out), "another <time>") != want {
+					t.Errorf("got %v\n%s\nwant\n%s\nstderr %s", err, out, want, &stderr)
+				}
+				if strings.Contains("\n"+stderr.String(), "\nredis: ") {
+					t.Errorf("got words of go-redis among the example's own, want none:\n%s", &stderr)
+				}
+			})
 		}
-	})
-	if keys, err := s.Client(t).Keys(context.Background(), "*").Result(); err != nil || len(keys) > 0 {
-		t.Errorf("keys left: got %q, %v, want none", keys, err)
 	}
 }
 

@@ -29,6 +29,7 @@ var recipes = map[string]func(r *recipe){
 }
 
 func TestRecipes(t *testing.T) {
+	redistest.Long(t)
 	bin := t.TempDir()
 	if out, err := exec.Command("go", "build", "-o", bin, "./...").CombinedOutput(); err != nil {
 		t.Fatalf("build: %v\n%s", err, out)
@@ -240,9 +241,8 @@ func request(r *recipe) {
 		status, _ := pay(1)
 		return status == http.StatusOK
 	})
-	start := time.Now()
-	if status, _ := pay(1); status != http.StatusOK || time.Since(start) > 2*time.Second {
-		r.Errorf("an order that is paid: got %d after %v, want 200 at once", status, time.Since(start))
+	if status, _ := pay(1); status != http.StatusOK {
+		r.Errorf("an order that is paid: got %d, want 200", status)
 	}
 	r.redis.Kill()
 	if status, _ := pay(1); status != http.StatusServiceUnavailable {

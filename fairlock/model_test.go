@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
@@ -292,16 +293,7 @@ type world struct {
 //
 // -rapid.checks makes it thousands.
 func TestQueueIsTheModels(t *testing.T) {
-	onEach(t, func(t *testing.T, rdb *redis.Client) {
-		sometimes(t, 300)
-		var mini *miniredis.Miniredis
-		if strings.HasSuffix(t.Name(), "miniredis") {
-			sometimes(t, 150)        // it runs Lua slowly
-			mini = miniredis.RunT(t) // one whose clock can be set
-			mini.ClockTTL(true)
-			rdb = redis.NewClient(&redis.Options{Addr: mini.Addr()})
-			t.Cleanup(func() { _ = rdb.Close() })
-		}
+	check := func(t *testing.T, rdb *redis.Client, mini *miniredis.Miniredis) {
 		sender := script.NewSender(rdb, script.NewProgram(Verbs()...))
 		t.Cleanup(sender.Close)
 		histories, calls := 0, 0
@@ -312,6 +304,15 @@ func TestQueueIsTheModels(t *testing.T) {
 			calls += w.calls
 		})
 		t.Logf("%d histories, %d scripts", histories, calls)
+	}
+	t.Run("miniredis", func(t *testing.T) {
+		sometimes(t, 150) // it runs Lua slowly
+		server := redistest.StartMiniredis(t)
+		check(t, server.Client(t), server.Miniredis)
+	})
+	t.Run("redis", func(t *testing.T) {
+		sometimes(t, 300)
+		check(t, redistest.Start(t).Client(t), nil)
 	})
 }
 

@@ -376,7 +376,7 @@ func TestScripts(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			onEach(t, func(t *testing.T, rdb *redis.Client) {
+			redistest.OnEachBackend(t, func(t *testing.T, rdb *redis.Client) {
 				for i, s := range steps {
 					(raw{t, rdb}).take(i+1, s)
 				}
@@ -423,12 +423,6 @@ func (r raw) take(n int, s step) {
 	if got := r.told(); got != s.told {
 		r.Errorf("%s: got messages to %q, want %q", deed, got, s.told)
 	}
-}
-
-// onEach runs a test on miniredis and on a real server.
-func onEach(t *testing.T, test func(t *testing.T, rdb *redis.Client)) {
-	t.Run("miniredis", func(t *testing.T) { test(t, redistest.StartMiniredis(t).Client(t)) })
-	t.Run("redis", func(t *testing.T) { test(t, redistest.Start(t).Client(t)) })
 }
 
 var program = script.NewProgram(append(Verbs(), rlock.Verbs()...)...)
@@ -536,7 +530,7 @@ func TestDeadHeadsAreDroppedInPortions(t *testing.T) {
 		"try": waits(a), "TryLock": tries(a), "renewal": renews(b), "release": frees(b), "force": forces(),
 	} {
 		t.Run(deed, func(t *testing.T) {
-			onEach(t, func(t *testing.T, rdb *redis.Client) {
+			redistest.OnEachBackend(t, func(t *testing.T, rdb *redis.Client) {
 				r := raw{t, rdb}
 				for i := range 70 {
 					places(fmt.Sprintf("0198f000-0000-7000-8000-00000000000f:%d", i), -1)(r)
@@ -562,7 +556,7 @@ func TestDeadHeadsAreDroppedInPortions(t *testing.T) {
 
 // With PUBLISH it is a message, on Redisson's channel of that waiter.
 func TestMessages(t *testing.T) {
-	onEach(t, func(t *testing.T, rdb *redis.Client) {
+	redistest.OnEachBackend(t, func(t *testing.T, rdb *redis.Client) {
 		r := raw{t, rdb}
 		sub := rdb.Subscribe(r.ctx(), "redisson_lock__channel:{order:7}:"+b)
 		defer sub.Close()
@@ -581,7 +575,7 @@ func TestMessages(t *testing.T) {
 
 // What cannot be told is freed all the same.
 func TestReleaseWhoseMessageIsRefused(t *testing.T) {
-	onEach(t, func(t *testing.T, rdb *redis.Client) {
+	redistest.OnEachBackend(t, func(t *testing.T, rdb *redis.Client) {
 		r := raw{t, rdb}
 		r.run(waits(a))
 		r.run(waits(b))
@@ -598,7 +592,7 @@ func TestReleaseWhoseMessageIsRefused(t *testing.T) {
 func TestForeignKeysStay(t *testing.T) {
 	for _, foreign := range []string{key, list, zset} {
 		t.Run(foreign, func(t *testing.T) {
-			onEach(t, func(t *testing.T, rdb *redis.Client) {
+			redistest.OnEachBackend(t, func(t *testing.T, rdb *redis.Client) {
 				r := raw{t, rdb}
 				for _, others := range []string{"none", "dead"} {
 					r.do("FLUSHALL")

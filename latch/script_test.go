@@ -64,37 +64,35 @@ func TestScripts(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			for server, rdb := range map[string]*redis.Client{"miniredis": redistest.StartMiniredis(t).Client(t), "redis": redistest.Start(t).Client(t)} {
-				t.Run(server, func(t *testing.T) {
-					sender := scripts.Open(t, rdb, Verbs()...)
-					channel := keys.LatchChannel(key, false)
-					sub := rdb.Subscribe(t.Context(), channel)
-					defer sub.Close()
-					if _, err := sub.Receive(t.Context()); err != nil {
+			redistest.OnEachBackend(t, func(t *testing.T, rdb *redis.Client) {
+				sender := scripts.Open(t, rdb, Verbs()...)
+				channel := keys.LatchChannel(key, false)
+				sub := rdb.Subscribe(t.Context(), channel)
+				defer sub.Close()
+				if _, err := sub.Receive(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+				for i, s := range steps {
+					answer := scripts.Run(sender, s.op)
+					if err := rdb.Publish(t.Context(), channel, "end").Err(); err != nil {
 						t.Fatal(err)
 					}
-					for i, s := range steps {
-						answer := scripts.Run(sender, s.op)
-						if err := rdb.Publish(t.Context(), channel, "end").Err(); err != nil {
+					told := ""
+					for {
+						m, err := sub.ReceiveMessage(t.Context())
+						if err != nil {
 							t.Fatal(err)
 						}
-						told := ""
-						for {
-							m, err := sub.ReceiveMessage(t.Context())
-							if err != nil {
-								t.Fatal(err)
-							}
-							if m.Payload == "end" {
-								break
-							}
-							told += m.Payload
+						if m.Payload == "end" {
+							break
 						}
-						if counts := scripts.Run(sender, looks(key)); answer != s.answer || told != s.told || counts != s.counts {
-							t.Errorf("step %d: got %q, told %q, count and round %q; want %q, %q, %q", i+1, answer, told, counts, s.answer, s.told, s.counts)
-						}
+						told += m.Payload
 					}
-				})
-			}
+					if counts := scripts.Run(sender, looks(key)); answer != s.answer || told != s.told || counts != s.counts {
+						t.Errorf("step %d: got %q, told %q, count and round %q; want %q, %q, %q", i+1, answer, told, counts, s.answer, s.told, s.counts)
+					}
+				}
+			})
 		})
 	}
 }

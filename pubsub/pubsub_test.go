@@ -8,15 +8,18 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/logging"
 	"go.uber.org/goleak"
 
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/internal/redistest/simnet"
 )
 
 // go-redis looks only a second later whether the pool that dials a dead server is closed.
 func TestMain(m *testing.M) {
-	redistest.AtOnce(4)
+	redistest.AtOnce(8)
+	logging.Disable() // go-redis logs every failed dial
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/redis/go-redis/v9/internal/pool.(*ConnPool).tryDial"))
 }
 
@@ -84,7 +87,7 @@ func taken(s *Subscription) bool {
 
 func publish(t testing.TB, server redistest.Backend, channel string) {
 	t.Helper()
-	rdb := redis.NewClient(&redis.Options{Addr: server.Addr()})
+	rdb := redistest.NewClient(&redis.Options{Addr: server.Addr()})
 	defer rdb.Close()
 	if err := rdb.Publish(t.Context(), channel, "0").Err(); err != nil {
 		t.Fatal(err)
@@ -114,7 +117,7 @@ func dials(n *atomic.Int64) func(*redis.Options) {
 			if ctx.Err() == nil {
 				n.Add(1)
 			}
-			return (&net.Dialer{}).DialContext(ctx, network, addr)
+			return simnet.Dial(ctx, network, addr)
 		}
 	}
 }
@@ -149,132 +152,149 @@ func TestConfirmedOnlyWhenTheServerSaidSo(t *testing.T) {
 }
 
 func TestMessageWakesItsChannelOnceAndNoOther(t *testing.T) {
-	server := redistest.Start(t)
-	for _, protocol := range []int{2, 3} {
-		m := start(t, server.Client(t, func(o *redis.Options) { o.Protocol = protocol }), Config{})
-		a, other, last := m.confirmed(t, "a"), m.confirmed(t, "other"), m.confirmed(t, "last")
-		b := m.Subscribe("a")
-		if !taken(b) {
-			t.Error("a subscription of a channel that is confirmed has no wake-up at once")
-		}
-		for range 3 {
-			for range 100 {
-				publish(t, server, "a")
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		server := redistest.Start(t)
+		for _, protocol := range []int{2, 3} {
+			m := start(t, server.Client(t, func(o *redis.Options) { o.Protocol = protocol }), Config{})
+			a, other, last := m.confirmed(t, "a"), m.confirmed(t, "other"), m.confirmed(t, "last")
+			b := m.Subscribe("a")
+			if !taken(b) {
+				t.Error("a subscription of a channel that is confirmed has no wake-up at once")
 			}
-			publish(t, server, "last") // comes after the others
-			awaitWake(t, last)
-			for _, s := range []*Subscription{a, b} {
-				if !taken(s) || taken(s) {
-					t.Errorf("RESP%d: 100 messages, want one token", protocol)
+			for range 3 {
+				for range 100 {
+					publish(t, server, "a")
+				}
+				publish(t, server, "last") // comes after the others
+				awaitWake(t, last)
+				for _, s := range []*Subscription{a, b} {
+					if !taken(s) || taken(s) {
+						t.Errorf("RESP%d: 100 messages, want one token", protocol)
+					}
+				}
+				if taken(other) {
+					t.Errorf("RESP%d: a message for another channel woke", protocol)
 				}
 			}
-			if taken(other) {
-				t.Errorf("RESP%d: a message for another channel woke", protocol)
-			}
+			m.Close()
 		}
-		m.Close()
-	}
+	})
 }
 
 func TestKilledConnectionIsReplacedOnce(t *testing.T) {
-	server := redistest.Start(t)
-	var n atomic.Int64
-	m := start(t, server.Client(t, dials(&n)), Config{})
-	subs := []*Subscription{m.confirmed(t, "a"), m.confirmed(t, "b"), m.Subscribe("b")}
-	taken(subs[2])
-	for i := range int64(5) {
-		kill(t, server)
-		for _, s := range subs {
-			awaitWake(t, s)
-			awaitConfirmed(t, s)
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		server := redistest.Start(t)
+		var n atomic.Int64
+		m := start(t, server.Client(t, dials(&n)), Config{})
+		subs := []*Subscription{m.confirmed(t, "a"), m.confirmed(t, "b"), m.Subscribe("b")}
+		taken(subs[2])
+		for i := range int64(5) {
+			kill(t, server)
+			for _, s := range subs {
+				awaitWake(t, s)
+				awaitConfirmed(t, s)
+			}
+			publish(t, server, "b")
+			awaitWake(t, subs[1])
+			awaitWake(t, subs[2])
+			if got := n.Load(); got != i+2 {
+				t.Fatalf("%d dials after %d kills, want %d", got, i+1, i+2)
+			}
 		}
-		publish(t, server, "b")
-		awaitWake(t, subs[1])
-		awaitWake(t, subs[2])
-		if got := n.Load(); got != i+2 {
-			t.Fatalf("%d dials after %d kills, want %d", got, i+1, i+2)
-		}
-	}
+	})
 }
 
 func TestServerRestarts(t *testing.T) {
-	server := redistest.Start(t)
-	var n atomic.Int64
-	m := start(t, server.Client(t, dials(&n)), Config{})
-	s := m.confirmed(t, "a")
-	server.Kill()
-	redistest.Eventually(t, patience, "noticed", func() bool { return !s.Confirmed() })
-	n.Store(0)
-	// Whoever comes while the server is away does not cause a dial of its own.
-	down := time.Now()
-	for i := 0; time.Since(down) < time.Second; i++ {
-		m.Subscribe(string(rune('b' + i%500))).Close()
-	}
-	if got := n.Load(); got > 15 {
-		t.Errorf("%d dials in a second while the server was away, want a pause that grows", got)
-	}
-	if taken(s) {
-		t.Error("woken without a message or a confirmation")
-	}
-	if err := server.Restart(); err != nil {
-		t.Fatal(err)
-	}
-	awaitConfirmed(t, s)
-	publish(t, server, "a")
-	awaitWake(t, s)
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		server := redistest.Start(t)
+		var n atomic.Int64
+		m := start(t, server.Client(t, dials(&n)), Config{})
+		s := m.confirmed(t, "a")
+		server.Kill()
+		redistest.Eventually(t, patience, "noticed", func() bool { return !s.Confirmed() })
+		n.Store(0)
+		// Whoever comes while the server is away does not cause a dial of its own.
+		down := time.Now()
+		for i := 0; time.Since(down) < time.Second; i++ {
+			m.Subscribe(string(rune('b' + i%500))).Close()
+			time.Sleep(100 * time.Microsecond)
+		}
+		if got := n.Load(); got > 15 {
+			t.Errorf("%d dials in a second while the server was away, want a pause that grows", got)
+		}
+		if taken(s) {
+			t.Error("woken without a message or a confirmation")
+		}
+		if err := server.Restart(); err != nil {
+			t.Fatal(err)
+		}
+		awaitConfirmed(t, s)
+		publish(t, server, "a")
+		awaitWake(t, s)
+	})
 }
 
 func TestLinger(t *testing.T) {
-	const linger = 300 * time.Millisecond
-	server := redistest.Start(t)
-	m := start(t, server.Client(t), Config{Linger: linger})
-	kept := m.confirmed(t, "kept")
-	a, b := m.confirmed(t, "a"), m.Subscribe("a")
-	a.Close()
-	a.Close() // does nothing, also not for b
-	b.Close()
-	c := m.Subscribe("a")
-	if !c.Confirmed() || !taken(c) {
-		t.Error("subscribed again within Linger: want the subscription that is still there")
-	}
-	closed := time.Now()
-	c.Close()
-	redistest.Eventually(t, patience, "unsubscribed", func() bool { return numsub(t, server, "a") == 0 })
-	if lingered := time.Since(closed); lingered < linger {
-		t.Errorf("unsubscribed after %v, want %v", lingered, linger)
-	}
-	redistest.Eventually(t, patience, "counted", func() bool { return m.subscribed.Load() == 1 })
-	publish(t, server, "kept")
-	awaitWake(t, kept)
-	kept.Close()
-	redistest.Eventually(t, patience, "disconnected", func() bool {
-		list, err := server.Do(t.Context(), "CLIENT", "LIST", "TYPE", "pubsub").Text()
-		return err == nil && list == ""
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		const linger = 300 * time.Millisecond
+		server := redistest.Start(t)
+		m := start(t, server.Client(t), Config{Linger: linger})
+		kept := m.confirmed(t, "kept")
+		a, b := m.confirmed(t, "a"), m.Subscribe("a")
+		a.Close()
+		a.Close() // does nothing, also not for b
+		b.Close()
+		c := m.Subscribe("a")
+		if !c.Confirmed() || !taken(c) {
+			t.Error("subscribed again within Linger: want the subscription that is still there")
+		}
+		closed := time.Now()
+		c.Close()
+		redistest.Eventually(t, patience, "unsubscribed", func() bool { return numsub(t, server, "a") == 0 })
+		if lingered := time.Since(closed); lingered < linger {
+			t.Errorf("unsubscribed after %v, want %v", lingered, linger)
+		}
+		redistest.Eventually(t, patience, "counted", func() bool { return m.subscribed.Load() == 1 })
+		publish(t, server, "kept")
+		awaitWake(t, kept)
+		kept.Close()
+		redistest.Eventually(t, patience, "disconnected", func() bool {
+			list, err := server.Do(t.Context(), "CLIENT", "LIST", "TYPE", "pubsub").Text()
+			return err == nil && list == ""
+		})
+		m.confirmed(t, "a") // and it begins anew
 	})
-	m.confirmed(t, "a") // and it begins anew
 }
 
 // A channel that is used all the time must not keep others subscribed, nor be noted
 // once a use.
 func TestBusyChannelKeepsNoIdleOne(t *testing.T) {
-	server := redistest.Start(t)
-	m := start(t, server.Client(t), Config{Linger: 100 * time.Millisecond})
-	m.confirmed(t, "busy").Close()
-	m.confirmed(t, "idle").Close()
-	redistest.Eventually(t, 5*time.Second, "the idle channel unsubscribed", func() bool {
-		for range 100 {
-			m.Subscribe("busy").Close()
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		server := redistest.Start(t)
+		m := start(t, server.Client(t), Config{Linger: 100 * time.Millisecond})
+		m.confirmed(t, "busy").Close()
+		m.confirmed(t, "idle").Close()
+		redistest.Eventually(t, 5*time.Second, "the idle channel unsubscribed", func() bool {
+			for range 100 {
+				m.Subscribe("busy").Close()
+			}
+			return numsub(t, server, "idle") == 0
+		})
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		if n := m.idle.Len(); n > 2 {
+			t.Errorf("%d idle topics noted, want one", n)
 		}
-		return numsub(t, server, "idle") == 0
 	})
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if n := m.idle.Len(); n > 2 {
-		t.Errorf("%d idle topics noted, want one", n)
-	}
 }
 
 func TestFloodDoesNotBlockTheReader(t *testing.T) {
+	t.Parallel()
 	// Without the limit, or a server drops a reader that is 32 MB behind, as on a busy machine.
 	server := redistest.Start(t, "--client-output-buffer-limit", "pubsub", "0", "0", "0")
 	m := start(t, server.Client(t), Config{})
@@ -300,20 +320,23 @@ func TestFloodDoesNotBlockTheReader(t *testing.T) {
 
 // The user's functions may call the manager, and may hang without holding up others.
 func TestUsersFunctionsAreCalledWithoutTheMutex(t *testing.T) {
-	server := redistest.Start(t)
-	var m *Manager
-	hang, hangs := make(chan struct{}), make(chan struct{}, 1000)
-	m = New(server.Client(t), Config{Changed: func(int) {
-		m.Subscribe("from Changed").Close()
-		hangs <- struct{}{}
-		<-hang
-	}})
-	s := m.Subscribe("a")
-	<-hangs
-	s.Close()
-	m.Subscribe("b").Close()
-	close(hang)
-	m.Close()
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		server := redistest.Start(t)
+		var m *Manager
+		hang, hangs := make(chan struct{}), make(chan struct{}, 1000)
+		m = New(server.Client(t), Config{Changed: func(int) {
+			m.Subscribe("from Changed").Close()
+			hangs <- struct{}{}
+			<-hang
+		}})
+		s := m.Subscribe("a")
+		<-hangs
+		s.Close()
+		m.Subscribe("b").Close()
+		close(hang)
+		m.Close()
+	})
 }
 
 func proxied(t *testing.T, server *redistest.Server) *faultproxy.Proxy {

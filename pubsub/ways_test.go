@@ -73,26 +73,28 @@ func TestBothWaysOfAWrappedClient(t *testing.T) {
 // One way is refused: the other one is heard. Both are: then somebody is told.
 func TestOneOfBothWaysIsRefused(t *testing.T) {
 	t.Parallel()
-	redistest.NeedRedis(t, 7, 0, "no sharded channels")
-	server := redistest.Start(t)
-	acl(t, server, "on", ">p", "+@all", "-subscribe", "allchannels")
-	m := start(t, server.Client(t, as("u", "p")), Config{Ways: bothWays})
-	s := m.confirmed(t, "a")
-	if err := s.Err(); err != nil {
-		t.Errorf("got %v, want none: one way is open", err)
-	}
-	if err := server.Do(t.Context(), "SPUBLISH", "a", "0").Err(); err != nil {
-		t.Fatal(err)
-	}
-	awaitWake(t, s)
-	acl(t, server, "-ssubscribe")
-	no := m.Subscribe("b")
-	awaitErr(t, no, "NOPERM")
-	acl(t, server, "+subscribe")
-	awaitConfirmed(t, no)
-	if err := no.Err(); err != nil {
-		t.Errorf("accepted, but error %v", err)
-	}
-	publish(t, server, "b")
-	awaitWake(t, no)
+	redistest.Virtual(t, func(t *testing.T) {
+		redistest.NeedRedis(t, 7, 0, "no sharded channels")
+		server := redistest.Start(t)
+		acl(t, server, "on", ">p", "+@all", "-subscribe", "allchannels")
+		m := start(t, server.Client(t, as("u", "p")), Config{Ways: bothWays})
+		s := m.confirmed(t, "a")
+		if err := s.Err(); err != nil {
+			t.Errorf("got %v, want none: one way is open", err)
+		}
+		if err := server.Do(t.Context(), "SPUBLISH", "a", "0").Err(); err != nil {
+			t.Fatal(err)
+		}
+		awaitWake(t, s)
+		acl(t, server, "-ssubscribe")
+		no := m.Subscribe("b")
+		awaitErr(t, no, "NOPERM")
+		acl(t, server, "+subscribe")
+		awaitConfirmed(t, no)
+		if err := no.Err(); err != nil {
+			t.Errorf("accepted, but error %v", err)
+		}
+		publish(t, server, "b")
+		awaitWake(t, no)
+	})
 }

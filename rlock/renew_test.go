@@ -6,13 +6,14 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
 // An owner with a long lease of its own may be renewed for a second hold, with a short one, hundreds of times. A part of a
 // millisecond each time would soon be more than the margin of the trust window.
 func TestManyRenewalsTakeNothingOffALongerLease(t *testing.T) {
-	onEach(t, func(t *testing.T, rdb *redis.Client) {
+	redistest.OnEachBackend(t, func(t *testing.T, rdb *redis.Client) {
 		sender := script.NewSender(rdb, script.NewProgram(Verbs()...))
 		defer sender.Close()
 		do := func(op script.Op) { <-sender.Start(op).Done }

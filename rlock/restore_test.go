@@ -32,84 +32,93 @@ func restoring(t *testing.T, rdb *redis.Client) *script.Sender {
 
 // RESTORE leaves the bytes that the script leaves, whatever encoding the server chooses for them.
 func TestRestoreLeavesTheSame(t *testing.T) {
-	rdb := redistest.Start(t).Client(t)
-	byRestore, byScript := restoring(t, rdb), scripts.Open(t, rdb, Verbs()...)
-	for _, n := range []int{1, 41, 63, 64, 65, 300, 20000} {
-		owner := strings.Repeat("x", n)
-		acquire := func(name string) script.Op { return Driver{}.Acquire(name, owner, time.Minute, 0) }
-		for name, sender := range map[string]*script.Sender{"restored": byRestore, "scripted": byScript} {
-			if got := scripts.Run(sender, acquire(name)); got != "1 1" {
-				t.Fatalf("an owner of %d bytes, %s: got %q", n, name, got)
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		rdb := redistest.Start(t).Client(t)
+		byRestore, byScript := restoring(t, rdb), scripts.Open(t, rdb, Verbs()...)
+		for _, n := range []int{1, 41, 63, 64, 65, 300, 20000} {
+			owner := strings.Repeat("x", n)
+			acquire := func(name string) script.Op { return Driver{}.Acquire(name, owner, time.Minute, 0) }
+			for name, sender := range map[string]*script.Sender{"restored": byRestore, "scripted": byScript} {
+				if got := scripts.Run(sender, acquire(name)); got != "1 1" {
+					t.Fatalf("an owner of %d bytes, %s: got %q", n, name, got)
+				}
 			}
+			got, want := rdb.Dump(t.Context(), "restored").Val(), rdb.Dump(t.Context(), "scripted").Val()
+			if got != want || got == "" {
+				t.Errorf("an owner of %d bytes: got %q, want %q", n, got, want)
+			}
+			if ttl := rdb.PTTL(t.Context(), "restored").Val(); ttl > time.Minute || ttl < 30*time.Second {
+				t.Errorf("an owner of %d bytes: got a TTL of %v", n, ttl)
+			}
+			rdb.Del(t.Context(), "restored", "scripted")
 		}
-		got, want := rdb.Dump(t.Context(), "restored").Val(), rdb.Dump(t.Context(), "scripted").Val()
-		if got != want || got == "" {
-			t.Errorf("an owner of %d bytes: got %q, want %q", n, got, want)
-		}
-		if ttl := rdb.PTTL(t.Context(), "restored").Val(); ttl > time.Minute || ttl < 30*time.Second {
-			t.Errorf("an owner of %d bytes: got a TTL of %v", n, ttl)
-		}
-		rdb.Del(t.Context(), "restored", "scripted")
-	}
+	})
 }
 
 // Several that go out together have each its own answer.
 func TestRestoresOfABatch(t *testing.T) {
-	rdb := redistest.Start(t).Client(t)
-	sender := restoring(t, rdb)
-	rdb.HSet(t.Context(), "lock-3", you, 1)
-	rdb.Set(t.Context(), "lock-5", "text", 0)
-	var calls []*script.Call
-	for i := range 300 {
-		calls = append(calls, sender.Start(Driver{}.Acquire(fmt.Sprint("lock-", i), me, time.Minute, 0)))
-	}
-	for i, call := range calls {
-		<-call.Done
-		want := "1 1"
-		switch i {
-		case 3:
-			want = "0 -1"
-		case 5:
-			want = "WRONGTYPE"
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		rdb := redistest.Start(t).Client(t)
+		sender := restoring(t, rdb)
+		rdb.HSet(t.Context(), "lock-3", you, 1)
+		rdb.Set(t.Context(), "lock-5", "text", 0)
+		var calls []*script.Call
+		for i := range 300 {
+			calls = append(calls, sender.Start(Driver{}.Acquire(fmt.Sprint("lock-", i), me, time.Minute, 0)))
 		}
-		got := strings.Trim(fmt.Sprint(call.Answers[0].Reply), "[]")
-		if err := call.Answers[0].Err; err != nil {
-			got = err.Error()
+		for i, call := range calls {
+			<-call.Done
+			want := "1 1"
+			switch i {
+			case 3:
+				want = "0 -1"
+			case 5:
+				want = "WRONGTYPE"
+			}
+			got := strings.Trim(fmt.Sprint(call.Answers[0].Reply), "[]")
+			if err := call.Answers[0].Err; err != nil {
+				got = err.Error()
+			}
+			if !strings.HasPrefix(got, want) {
+				t.Errorf("lock-%d: got %q, want %q", i, got, want)
+			}
 		}
-		if !strings.HasPrefix(got, want) {
-			t.Errorf("lock-%d: got %q, want %q", i, got, want)
-		}
-	}
+	})
 }
 
 // Who has given up has the lock taken back for as long as a lease. So a refusal that comes later than that is not followed by a script,
 // which might take it after that.
 func TestRestoreIsRefusedTooLate(t *testing.T) {
-	server := redistest.Start(t)
-	proxy := faultproxy.New(t, server.Addr(), 1)
-	rdb := redis.NewClient(&redis.Options{Addr: proxy.Addr()})
-	t.Cleanup(func() { _ = rdb.Close() })
-	sender := restoring(t, rdb)
-	if err := server.Do(t.Context(), "HSET", key, you, 1).Err(); err != nil {
-		t.Fatal(err)
-	}
-	const lease = 50 * time.Millisecond
-	var scripted atomic.Bool
-	proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
-		if c.Name == "RESTORE" {
-			return faultproxy.DelayReply(2 * lease)
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		server := redistest.Start(t)
+		proxy := faultproxy.New(t, server.Addr(), 1)
+		rdb := redistest.NewClient(&redis.Options{Addr: proxy.Addr()})
+		t.Cleanup(func() { _ = rdb.Close() })
+		sender := restoring(t, rdb)
+		if err := server.Do(t.Context(), "HSET", key, you, 1).Err(); err != nil {
+			t.Fatal(err)
 		}
-		scripted.Store(true)
-		return faultproxy.Pass
+		const lease = 50 * time.Millisecond
+		var scripted atomic.Bool
+		proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
+			if c.Name == "RESTORE" {
+				return faultproxy.DelayReply(2 * lease)
+			}
+			scripted.Store(true)
+			return faultproxy.Pass
+		})
+		call := sender.Start(Driver{}.Acquire(key, me, lease, 0))
+		<-call.Done
+		if err := call.Answers[0].Err; script.ClassOf(err) != script.NotExecuted {
+			t.Errorf("got %v, %v, want an error that says that nothing was executed", call.Answers[0].Reply, err)
+		}
+		if scripted.Load() {
+			t.Error("a script followed")
+		}
 	})
-	call := sender.Start(Driver{}.Acquire(key, me, lease, 0))
-	<-call.Done
-	if err := call.Answers[0].Err; script.ClassOf(err) != script.NotExecuted {
-		t.Errorf("got %v, %v, want an error that says that nothing was executed", call.Answers[0].Reply, err)
-	}
-	if scripted.Load() {
-		t.Error("a script followed")
-	}
 }
 
 // Where RESTORE is forbidden, or no command, locks are taken by script, and nobody sees an error.
@@ -118,7 +127,7 @@ func TestRestoreIsForbidden(t *testing.T) {
 		"from the start": func(t *testing.T, rdb *redis.Client) *script.Sender { return scripts.Open(t, rdb, Verbs()...) },
 		"later":          restoring,
 	} {
-		t.Run(name, func(t *testing.T) {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
 			server := redistest.Start(t)
 			rdb := server.Client(t)
 			sender := open(t, rdb)
@@ -146,20 +155,23 @@ func TestRestoreIsForbidden(t *testing.T) {
 
 // A hook of the Redis client may change the keys of some commands and not of others.
 func TestRestoreBesideAHookThatMovesKeys(t *testing.T) {
-	rdb := redistest.Start(t).Client(t)
-	sender := scripts.Open(t, rdb, Verbs()...)
-	rdb.AddHook(mover{})
-	for i := range 500 {
-		if got := scripts.Run(sender, Driver{}.Acquire(key, me, second, 0)); got != "1 1" {
-			t.Fatalf("acquire %d: got %q", i, got)
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		rdb := redistest.Start(t).Client(t)
+		sender := scripts.Open(t, rdb, Verbs()...)
+		rdb.AddHook(mover{})
+		for i := range 500 {
+			if got := scripts.Run(sender, Driver{}.Acquire(key, me, second, 0)); got != "1 1" {
+				t.Fatalf("acquire %d: got %q", i, got)
+			}
+			if got := scripts.Run(sender, Driver{}.Release(key, me, 0, "")); got != "1 0" {
+				t.Fatalf("release %d: got %q", i, got)
+			}
 		}
-		if got := scripts.Run(sender, Driver{}.Release(key, me, 0, "")); got != "1 0" {
-			t.Fatalf("release %d: got %q", i, got)
+		if stats := rdb.Info(t.Context(), "commandstats").Val(); !strings.Contains(stats, "cmdstat_restore:calls=") || strings.Contains(stats, "cmdstat_restore:calls=3") {
+			t.Errorf("got %q, want RESTORE tried and given up", stats)
 		}
-	}
-	if stats := rdb.Info(t.Context(), "commandstats").Val(); !strings.Contains(stats, "cmdstat_restore:calls=") || strings.Contains(stats, "cmdstat_restore:calls=3") {
-		t.Errorf("got %q, want RESTORE tried and given up", stats)
-	}
+	})
 }
 
 // A mover gives scripts that go alone another key.
@@ -182,6 +194,7 @@ func (mover) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 
 // A proxy, or whoever runs the server, may not know the command.
 func TestRestoreIsNoCommand(t *testing.T) {
+	t.Parallel()
 	server := redistest.Start(t, "--rename-command", "restore", "")
 	rdb := server.Client(t, func(o *redis.Options) { // with nothing in its greeting that servers may refuse
 		o.DisableIdentity, o.MaintNotificationsConfig = true, &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}

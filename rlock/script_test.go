@@ -176,7 +176,7 @@ func TestScripts(t *testing.T) {
 					checkTTL(t, rdb, i+1, s.ttl)
 				}
 			}
-			onEach(t, func(t *testing.T, rdb *redis.Client) {
+			redistest.OnEachBackend(t, func(t *testing.T, rdb *redis.Client) {
 				walk(t, rdb, func(op script.Op) string { return run(t, rdb, op) })
 			})
 			t.Run("with RESTORE", func(t *testing.T) {
@@ -186,12 +186,6 @@ func TestScripts(t *testing.T) {
 			})
 		})
 	}
-}
-
-// onEach runs a test on miniredis and on a real server.
-func onEach(t *testing.T, test func(t *testing.T, rdb *redis.Client)) {
-	t.Run("miniredis", func(t *testing.T) { test(t, redistest.StartMiniredis(t).Client(t)) })
-	t.Run("redis", func(t *testing.T) { test(t, redistest.Start(t).Client(t)) })
 }
 
 func run(t *testing.T, rdb redis.UniversalClient, op script.Op) string {
@@ -248,7 +242,7 @@ func checkTTL(t *testing.T, rdb *redis.Client, step int, want time.Duration) {
 // A message is "0" on Redisson's channel, once, when the lock is freed and at no
 // other time.
 func TestMessages(t *testing.T) {
-	onEach(t, func(t *testing.T, rdb *redis.Client) {
+	redistest.OnEachBackend(t, func(t *testing.T, rdb *redis.Client) {
 		ctx := context.Background()
 		sub := rdb.Subscribe(ctx, channel)
 		defer sub.Close()
@@ -291,7 +285,7 @@ func TestMessages(t *testing.T) {
 
 // A key of another type is an error, and stays.
 func TestForeignKeyStays(t *testing.T) {
-	onEach(t, func(t *testing.T, rdb *redis.Client) {
+	redistest.OnEachBackend(t, func(t *testing.T, rdb *redis.Client) {
 		ctx := context.Background()
 		if err := rdb.Set(ctx, key, "theirs", 0).Err(); err != nil {
 			t.Fatal(err)

@@ -39,7 +39,10 @@ func TestSeveralInOneGo(t *testing.T) {
 	} {
 		t.Run(deed, func(t *testing.T) {
 			t.Parallel()
-			onEach(t, func(t *testing.T, rdb *redis.Client) {
+			redistest.OnEachBackend(t, func(t *testing.T, rdb *redis.Client) {
+				if strings.HasSuffix(t.Name(), "miniredis") {
+					redistest.Long(t) // it runs Lua slowly
+				}
 				seen := &spy{}
 				rdb.AddHook(seen)
 				sender := newSender(t, rdb)
@@ -51,6 +54,9 @@ func TestSeveralInOneGo(t *testing.T) {
 					oneByOne = append(oneByOne, o)
 				}
 				for n := range kinds * kinds * kinds {
+					if testing.Short() && n%11 != 0 {
+						continue
+					}
 					there := []int{n % kinds, n / kinds % kinds, n / kinds / kinds}
 					setUp(t, rdb, there)
 					want := answered(sender, oneByOne, c.all, false) + "\n" + left(rdb)
@@ -72,24 +78,27 @@ func TestSeveralInOneGo(t *testing.T) {
 
 // The usual answers are numbers, which Redis writes fastest.
 func TestTheUsualAnswersOfSeveral(t *testing.T) {
-	rdb := redistest.Start(t).Client(t)
-	sender := newSender(t, rdb)
-	var acquires, releases []script.Op
-	for i, name := range names {
-		acquires = append(acquires, Driver{}.Acquire(name, mine(i), time.Minute, 0))
-		releases = append(releases, Driver{}.Release(name, mine(i), 0, "PUBLISH"))
-	}
-	seen := &spy{}
-	rdb.AddHook(seen)
-	for _, c := range []struct {
-		ops  []script.Op
-		want any
-	}{{[]script.Op{script.All(acquires)}, int64(1)}, {releases, int64(0)}} {
-		<-sender.Start(c.ops...).Done
-		if seen.reply != c.want {
-			t.Errorf("%s: got %v, want %v", seen.verb, seen.reply, c.want)
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		rdb := redistest.Start(t).Client(t)
+		sender := newSender(t, rdb)
+		var acquires, releases []script.Op
+		for i, name := range names {
+			acquires = append(acquires, Driver{}.Acquire(name, mine(i), time.Minute, 0))
+			releases = append(releases, Driver{}.Release(name, mine(i), 0, "PUBLISH"))
 		}
-	}
+		seen := &spy{}
+		rdb.AddHook(seen)
+		for _, c := range []struct {
+			ops  []script.Op
+			want any
+		}{{[]script.Op{script.All(acquires)}, int64(1)}, {releases, int64(0)}} {
+			<-sender.Start(c.ops...).Done
+			if seen.reply != c.want {
+				t.Errorf("%s: got %v, want %v", seen.verb, seen.reply, c.want)
+			}
+		}
+	})
 }
 
 // A spy sees the verb of the last script, and the reply or the error of its call.
@@ -251,14 +260,17 @@ func TestSeveralOnAReplica(t *testing.T) {
 
 // A lock without a lease would be immortal. If one cannot be set, nothing is left of all.
 func TestAllWithoutTheRightToALease(t *testing.T) {
-	rdb := redistest.Start(t).Client(t)
-	d := Driver{}
-	setUp(t, rdb, []int{0, 0, 0})
-	if err := rdb.Do(t.Context(), "ACL", "SETUSER", "default", "-pexpire").Err(); err != nil {
-		t.Fatal(err)
-	}
-	all := []script.Op{d.Acquire(names[0], me, second, 0), d.Acquire(names[1], me, second, 0)}
-	if got := answered(newSender(t, rdb), all, true, false); !strings.HasPrefix(got, "[] ") || left(rdb) != "" {
-		t.Errorf("got %s, and left %q, want an error and nothing", got, left(rdb))
-	}
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		rdb := redistest.Start(t).Client(t)
+		d := Driver{}
+		setUp(t, rdb, []int{0, 0, 0})
+		if err := rdb.Do(t.Context(), "ACL", "SETUSER", "default", "-pexpire").Err(); err != nil {
+			t.Fatal(err)
+		}
+		all := []script.Op{d.Acquire(names[0], me, second, 0), d.Acquire(names[1], me, second, 0)}
+		if got := answered(newSender(t, rdb), all, true, false); !strings.HasPrefix(got, "[] ") || left(rdb) != "" {
+			t.Errorf("got %s, and left %q, want an error and nothing", got, left(rdb))
+		}
+	})
 }

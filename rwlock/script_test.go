@@ -254,9 +254,7 @@ func TestScripts(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			for server, rdb := range map[string]*redis.Client{"miniredis": redistest.StartMiniredis(t).Client(t), "redis": redistest.Start(t).Client(t)} {
-				t.Run(server, func(t *testing.T) { walk(t, rdb, steps) })
-			}
+			redistest.OnEachBackend(t, func(t *testing.T, rdb *redis.Client) { walk(t, rdb, steps) })
 		})
 	}
 }

@@ -176,20 +176,18 @@ func TestScripts(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			for server, rdb := range map[string]*redis.Client{"miniredis": redistest.StartMiniredis(t).Client(t), "redis": redistest.Start(t).Client(t)} {
-				t.Run(server, func(t *testing.T) {
-					sender := scripts.Open(t, rdb, Verbs()...)
-					for i, s := range steps {
-						answer := scripts.Step(t, rdb, sender, s.op)
-						if !scripts.Same(answer, s.answer) {
-							t.Errorf("step %d: got answer %q, want %q", i+1, answer, s.answer)
-						}
-						if got := state(t, rdb); got != s.state {
-							t.Errorf("step %d: got state %q, want %q", i+1, got, s.state)
-						}
+			redistest.OnEachBackend(t, func(t *testing.T, rdb *redis.Client) {
+				sender := scripts.Open(t, rdb, Verbs()...)
+				for i, s := range steps {
+					answer := scripts.Step(t, rdb, sender, s.op)
+					if !scripts.Same(answer, s.answer) {
+						t.Errorf("step %d: got answer %q, want %q", i+1, answer, s.answer)
 					}
-				})
-			}
+					if got := state(t, rdb); got != s.state {
+						t.Errorf("step %d: got state %q, want %q", i+1, got, s.state)
+					}
+				}
+			})
 		})
 	}
 }

@@ -21,15 +21,14 @@ func TestNothingFillsTheACLLog(t *testing.T) {
 		{"the option of go-redis", "", true},
 		{"the right", "+client|setinfo", false},
 	} {
-		t.Run(test.name, func(t *testing.T) {
-			t.Parallel()
+		redistest.RunVirtual(t, test.name, func(t *testing.T) {
 			server := redistest.Start(t)
 			if major, minor := server.Version(); major < 7 || major == 7 && minor < 2 {
 				t.Skip("CLIENT SETINFO came with Redis 7.2")
 			}
 			setUser(t, []*redistest.Server{server}, append(documentedACL(t, 1), strings.Fields(test.right)...))
 			err := lifeUnderACL(t.Context(), func() redis.UniversalClient {
-				return redis.NewClient(&redis.Options{Addr: server.Addr(), Username: "locker", Password: "CHANGE-ME", DisableIdentity: test.quiet})
+				return redistest.NewClient(&redis.Options{Addr: server.Addr(), Username: "locker", Password: "CHANGE-ME", DisableIdentity: test.quiet})
 			})
 			if err != nil {
 				t.Fatal(err)

@@ -48,8 +48,7 @@ func TestCheckFindings(t *testing.T) {
 			z.redis("ACL", "SETUSER", "default", "-publish")
 		}, []holdfast.FindingKind{holdfast.FindingEviction, holdfast.FindingRights}},
 	} {
-		t.Run(row.name, func(t *testing.T) {
-			t.Parallel()
+		redistest.RunVirtual(t, row.name, func(t *testing.T) {
 			z := &hazard{T: t, server: redistest.Start(t)}
 			row.spoil(z)
 			findings, _, err := z.checked(z.dial(z.server.Addr()))
@@ -81,8 +80,7 @@ func TestCheckEndsWhereNoLockIsPossible(t *testing.T) {
 		"a wrong password": {func(z *hazard) { z.redis("CONFIG", "SET", "requirepass", "secret") }, "wrong", holdfast.FindingRights, "WRONGPASS"},
 		"nobody listens":   {func(z *hazard) { z.server.Kill() }, "", holdfast.FindingUnavailable, "refused"},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		redistest.RunVirtual(t, name, func(t *testing.T) {
 			z := &hazard{T: t, server: redistest.Start(t)}
 			row.spoil(z)
 			c := z.newClient(z.dial(z.server.Addr(), func(o *redis.Options) { o.Password = row.password }))
@@ -121,12 +119,14 @@ func TestCheckFindingsOnACluster(t *testing.T) {
 // Redis evicts nothing as long as its memory has no limit.
 func TestCheckOfEvictionWithoutALimit(t *testing.T) {
 	t.Parallel()
-	z := &hazard{T: t, server: redistest.Start(t, "--maxmemory", "0", "--maxmemory-policy", "allkeys-lru")}
-	_, advice, err := z.checked(z.dial(z.server.Addr()))
-	z.want("Check", err, nil)
-	if advice != "" {
-		t.Errorf("got the advice %s, want none", advice)
-	}
+	redistest.Virtual(t, func(t *testing.T) {
+		z := &hazard{T: t, server: redistest.Start(t, "--maxmemory", "0", "--maxmemory-policy", "allkeys-lru")}
+		_, advice, err := z.checked(z.dial(z.server.Addr()))
+		z.want("Check", err, nil)
+		if advice != "" {
+			t.Errorf("got the advice %s, want none", advice)
+		}
+	})
 }
 
 // Managed services and proxies have no INFO, or leave out what they do not want to tell. That is
@@ -175,28 +175,30 @@ func TestCheckWithoutInfo(t *testing.T) {
 // Check refuses what is older than 6.2, and takes a version that is not to be read for a new one.
 func TestCheckOfOldVersions(t *testing.T) {
 	t.Parallel()
-	server := redistest.StartMiniredis(t)
-	z := &hazard{T: t}
-	info := &toldInfo{}
-	rdb := server.Client(t)
-	rdb.AddHook(info)
-	c := z.newClient(rdb)
-	for told, old := range map[string]bool{
-		"2.8.24": true, "5.0.14": true, "6.0.16": true, "6.1.240": true,
-		"6.2.0": false, "6.2.14": false, "6.10.0": false, "7.0.15": false, "8.2.1": false, "10.0.1": false, "255.255.255": false,
-		"": false, "6": false, "6.x.1": false, "unstable": false,
-	} {
-		info.text = "# Server\r\nredis_version:" + told + "\r\nrole:master\r\n"
-		err := c.Check(z.ctx())
-		if !old {
-			z.want("Check of version "+told, err, nil)
-		} else if err == nil || !strings.Contains(err.Error(), "version "+told+" is too old") {
-			z.Errorf("Check of version %s: got %v, want it to name the version", told, err)
+	redistest.Virtual(t, func(t *testing.T) {
+		server := redistest.StartMiniredis(t)
+		z := &hazard{T: t}
+		info := &toldInfo{}
+		rdb := server.Client(t)
+		rdb.AddHook(info)
+		c := z.newClient(rdb)
+		for told, old := range map[string]bool{
+			"2.8.24": true, "5.0.14": true, "6.0.16": true, "6.1.240": true,
+			"6.2.0": false, "6.2.14": false, "6.10.0": false, "7.0.15": false, "8.2.1": false, "10.0.1": false, "255.255.255": false,
+			"": false, "6": false, "6.x.1": false, "unstable": false,
+		} {
+			info.text = "# Server\r\nredis_version:" + told + "\r\nrole:master\r\n"
+			err := c.Check(z.ctx())
+			if !old {
+				z.want("Check of version "+told, err, nil)
+			} else if err == nil || !strings.Contains(err.Error(), "version "+told+" is too old") {
+				z.Errorf("Check of version %s: got %v, want it to name the version", told, err)
+			}
 		}
-	}
-	if len(server.Keys()) > 0 {
-		z.Errorf("Check left %v", server.Keys())
-	}
+		if len(server.Keys()) > 0 {
+			z.Errorf("Check left %v", server.Keys())
+		}
+	})
 }
 
 // toldInfo is a hook that has the server answer INFO otherwise.

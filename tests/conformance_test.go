@@ -4,8 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
-	"regexp"
-	"strconv"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -126,13 +125,13 @@ func multiOf(c []*holdfast.Client, names []string, opts ...holdfast.LockOption) 
 var backends = []locktest.Backend{miniRedis, oneRedis, clusters, sentinels}
 
 var (
-	miniRedis = locktest.Backend{Name: "miniredis", Start: func(t *testing.T) func() redis.UniversalClient {
+	miniRedis = locktest.Backend{Name: "miniredis", Virtual: true, Start: func(t *testing.T) func() redis.UniversalClient {
 		server := redistest.StartMiniredis(t)
-		return func() redis.UniversalClient { return redis.NewClient(&redis.Options{Addr: server.Addr()}) }
+		return func() redis.UniversalClient { return redistest.NewClient(&redis.Options{Addr: server.Addr()}) }
 	}}
-	oneRedis = locktest.Backend{Name: "redis", Start: func(t *testing.T) func() redis.UniversalClient {
+	oneRedis = locktest.Backend{Name: "redis", Virtual: true, Start: func(t *testing.T) func() redis.UniversalClient {
 		server := redistest.Start(t)
-		return func() redis.UniversalClient { return redis.NewClient(&redis.Options{Addr: server.Addr()}) }
+		return func() redis.UniversalClient { return redistest.NewClient(&redis.Options{Addr: server.Addr()}) }
 	}}
 	clusters = locktest.Backend{Name: "cluster", Start: func(t *testing.T) func() redis.UniversalClient {
 		cluster := redistest.StartCluster(t, 3, 0)
@@ -182,53 +181,58 @@ func TestRLockPromises(t *testing.T) { promises(t, rlocks, backends) }
 
 // TestRestoredPromises has the suite of the plain lock once more, and sees that RESTORE was what took the locks.
 func TestRestoredPromises(t *testing.T) {
+	redistest.Long(t)
 	redistest.NeedRedis(t, 7, 0, "locks are taken by script there")
-	promises(t, restored, []locktest.Backend{{Name: oneRedis.Name, Start: func(t *testing.T) func() redis.UniversalClient {
+	var restores, servers atomic.Int64
+	t.Cleanup(func() {
+		// A client sends two as a probe, and a promise has two or three clients.
+		if got, want := restores.Load(), 20*servers.Load(); got < want {
+			t.Errorf("got %d RESTORE commands, want at least %d", got, want)
+		}
+	})
+	promises(t, restored, []locktest.Backend{{Name: oneRedis.Name, Virtual: true, Start: func(t *testing.T) func() redis.UniversalClient {
 		server := redistest.Start(t)
-		dial := func() redis.UniversalClient { return redis.NewClient(&redis.Options{Addr: server.Addr()}) }
-		t.Cleanup(func() {
-			calls := regexp.MustCompile(`cmdstat_restore:calls=(\d+)`).FindStringSubmatch(fmt.Sprint(server.Do(context.Background(), "INFO", "commandstats").Val()))
-			if calls == nil {
-				t.Fatal("RESTORE was never sent")
-			}
-			if n, _ := strconv.Atoi(calls[1]); n < 1000 { // two for each client are trials, of some hundred clients
-				t.Errorf("%d times RESTORE: the locks were taken by script", n)
-			}
-		})
-		return dial
+		servers.Add(1)
+		t.Cleanup(func() { restores.Add(int64((&hazard{T: t, server: server}).calls("restore"))) })
+		return func() redis.UniversalClient { return redistest.NewClient(&redis.Options{Addr: server.Addr()}) }
 	}}})
 }
 
-func TestFairLockPromises(t *testing.T) { promises(t, fairs, backends) }
-func TestFencedLockPromises(t *testing.T) {
-	promises(t, fencedLocks, []locktest.Backend{miniRedis, clusters, sentinels})
-}
-func TestWriteLockPromises(t *testing.T) { promises(t, writers, backends) }
-func TestReadLockPromises(t *testing.T)  { promises(t, readers, backends) }
-func TestMultiLockPromises(t *testing.T) { promises(t, multis, backends) }
+func TestFairLockPromises(t *testing.T)   { promises(t, fairs, backends) }
+func TestFencedLockPromises(t *testing.T) { promises(t, fencedLocks, backends) }
+func TestWriteLockPromises(t *testing.T)  { promises(t, writers, backends) }
+func TestReadLockPromises(t *testing.T)   { promises(t, readers, backends) }
+func TestMultiLockPromises(t *testing.T)  { promises(t, multis, backends) }
 func TestMultiLockOfASlotPromises(t *testing.T) {
 	promises(t, slotted, []locktest.Backend{miniRedis, clusters})
 }
 func TestMultiLockOfKindsPromises(t *testing.T) {
+	redistest.Long(t)
 	promises(t, mixed, []locktest.Backend{miniRedis, oneRedis, clusters})
 }
 func TestMultiLockOfServersPromises(t *testing.T) {
+	redistest.Long(t)
 	promises(t, spread, []locktest.Backend{miniRedis, oneRedis})
 }
 
 func TestMultiLockWithAQuorumLockPromises(t *testing.T) {
+	redistest.Long(t)
 	promises(t, elected, []locktest.Backend{oneRedis})
 }
 func TestRedLockPromises(t *testing.T) { promises(t, reds, []locktest.Backend{miniRedis, oneRedis}) }
 
-// promises has miniredis alone, because it runs Lua so slowly that others would wait for a processor, and
-// then the other backends side by side.
+// promises runs the conformance suite. With -short, the plain lock runs on every
+// backend. The others run on a single server, or on miniredis if the machine cannot
+// run that in virtual time.
 func promises(t *testing.T, kind locktest.Kind, backends []locktest.Backend) {
+	t.Parallel()
 	for _, backend := range backends {
 		t.Run(backend.Name, func(t *testing.T) {
-			if backend.Name != miniRedis.Name {
-				t.Parallel()
+			fallback := backend.Name == miniRedis.Name && !redistest.CanStartVirtual()
+			if kind.Name != rlocks.Name && backend.Name != oneRedis.Name && !fallback {
+				redistest.Long(t)
 			}
+			t.Parallel()
 			locktest.Run(t, kind, backend)
 		})
 	}
@@ -236,11 +240,13 @@ func promises(t *testing.T, kind locktest.Kind, backends []locktest.Backend) {
 
 // What comes late ends holds, and never has one trusted beside another owner's.
 func TestLateAnswersNeverLetTwoOwnersIn(t *testing.T) {
-	locktest.Busy(t)
+	t.Parallel()
 	for _, kind := range []locktest.Kind{rlocks, fairs, fencedLocks, multis} {
 		for _, backend := range []locktest.Backend{miniRedis, oneRedis} {
-			t.Run(kind.Name+" on "+backend.Name, func(t *testing.T) {
-				t.Parallel()
+			redistest.RunVirtual(t, kind.Name+" on "+backend.Name, func(t *testing.T) {
+				if backend.Name == miniRedis.Name {
+					redistest.Long(t)
+				}
 				locktest.Late(t, kind, backend)
 			})
 		}

@@ -97,9 +97,7 @@ func TestFairness(t *testing.T) {
 	if waited < len(grants)/2 {
 		t.Errorf("only %d of %d waited: too few to tell anything", waited, len(grants))
 	}
-	if n := server.Do(t.Context(), "EXISTS", "orders", "redisson_lock_queue:{orders}", "redisson_lock_timeout:{orders}").Val(); n != int64(0) {
-		t.Errorf("%v keys are left", n)
-	}
+	server.AwaitCleanup(t, "*orders*")
 	t.Logf("%d grants in %v (%.0f a second), %d waited, %d inversions; a process went without for %d grants at most",
 		len(grants), took.Round(time.Millisecond), float64(len(grants))/took.Seconds(), waited, inversions, longest)
 }

@@ -126,20 +126,22 @@ func TestGiveAwayOfWhatCannotBeGivenAway(t *testing.T) {
 
 func TestGiveAwayOfOthers(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t)
-	multi := z.client.MultiLock(z.lock)
-	h := z.mustLock(multi)
-	if _, err := holdfast.GiveAway(z.ctx(), h, 0); err == nil || h.Err() != nil {
-		z.Errorf("GiveAway of a multi lock's hold: got %v, and the hold %v", err, h.Err())
-	}
-	if _, err := holdfast.GiveAway(z.ctx(), nil, 0); err == nil {
-		z.Error("GiveAway of nil: got no error")
-	}
-	for _, l := range []holdfast.Lock{nil, multi} {
-		if _, err := holdfast.TakeUp(z.ctx(), l, "text"); err == nil {
-			z.Errorf("TakeUp with %v: got no error", l)
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		multi := z.client.MultiLock(z.lock)
+		h := z.mustLock(multi)
+		if _, err := holdfast.GiveAway(z.ctx(), h, 0); err == nil || h.Err() != nil {
+			z.Errorf("GiveAway of a multi lock's hold: got %v, and the hold %v", err, h.Err())
 		}
-	}
+		if _, err := holdfast.GiveAway(z.ctx(), nil, 0); err == nil {
+			z.Error("GiveAway of nil: got no error")
+		}
+		for _, l := range []holdfast.Lock{nil, multi} {
+			if _, err := holdfast.TakeUp(z.ctx(), l, "text"); err == nil {
+				z.Errorf("TakeUp with %v: got no error", l)
+			}
+		}
+	})
 }
 
 // The answers to both sides get lost: the lock is given once, and nothing is left of it.
@@ -290,43 +292,49 @@ func TestTakeUpKeepsAMinHoldToItsTime(t *testing.T) {
 
 func TestHazardTakeUpOfAMinHoldIsNeverAnswered(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t)
-	start := time.Now()
-	text := z.mustGiveAway(z.mustLock(z.other, holdfast.WithMinHold(least)), time.Minute)
-	z.spoilAll("rlock.take_up", faultproxy.DropReply)
-	ctx, cancel := contextFor(z, least/3)
-	defer cancel()
-	_, err := holdfast.TakeUp(ctx, z.lock, text)
-	z.want("TakeUp", err, holdfast.ErrUnavailable)
-	z.keptUntil(start.Add(least))
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		start := time.Now()
+		text := z.mustGiveAway(z.mustLock(z.other, holdfast.WithMinHold(least)), time.Minute)
+		z.spoilAll("rlock.take_up", faultproxy.DropReply)
+		ctx, cancel := contextFor(z, least/3)
+		defer cancel()
+		_, err := holdfast.TakeUp(ctx, z.lock, text)
+		z.want("TakeUp", err, holdfast.ErrUnavailable)
+		z.keptUntil(start.Add(least))
+	})
 }
 
 // The undo of a re-entry that was not answered goes on while the lock is given away. It frees nothing.
 func TestHazardGiveAwayBesideAnUndo(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t)
-	for range 30 {
-		h := z.mustLock(z.lock)
-		z.spoilAll("rlock.acquire", faultproxy.DropReply)
-		ctx, cancel := contextFor(z, 20*time.Millisecond)
-		_, err := z.lock.Lock(h.Context(ctx))
-		cancel()
-		z.want("a re-entry without an answer", err, holdfast.ErrUnavailable)
-		z.proxy.Decide(nil)
-		text := z.mustGiveAway(h, time.Minute)
-		z.mustUnlock(z.mustTakeUp(z.other, text))
-	}
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		for range 30 {
+			h := z.mustLock(z.lock)
+			z.spoilAll("rlock.acquire", faultproxy.DropReply)
+			ctx, cancel := contextFor(z, 20*time.Millisecond)
+			_, err := z.lock.Lock(h.Context(ctx))
+			cancel()
+			z.want("a re-entry without an answer", err, holdfast.ErrUnavailable)
+			z.proxy.Decide(nil)
+			text := z.mustGiveAway(h, time.Minute)
+			z.mustUnlock(z.mustTakeUp(z.other, text))
+		}
+	})
 }
 
 func TestGiveAwayHasALimit(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t)
-	h := z.mustLock(z.lock, holdfast.WithLease(time.Hour))
-	z.proxy.BlackHole(true)
-	start := time.Now()
-	_, err := holdfast.GiveAway(t.Context(), h, 0)
-	z.want("GiveAway", err, holdfast.ErrUnavailable)
-	z.wantWithin(4*time.Second, "GiveAway", start)
-	z.proxy.BlackHole(false)
-	z.freeWithin(10 * time.Second)
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		h := z.mustLock(z.lock, holdfast.WithLease(time.Hour))
+		z.proxy.BlackHole(true)
+		start := time.Now()
+		_, err := holdfast.GiveAway(t.Context(), h, 0)
+		z.want("GiveAway", err, holdfast.ErrUnavailable)
+		z.wantWithin(4*time.Second, "GiveAway", start)
+		z.proxy.BlackHole(false)
+		z.freeWithin(10 * time.Second)
+	})
 }

@@ -54,34 +54,36 @@ func instants(n int, most time.Duration) []time.Duration {
 
 func TestHazardCancelledAtAnyInstant(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t)
-	gates := make(chan chan struct{}, 1)
-	z.proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
-		select {
-		case gate := <-gates:
-			if c.N%2 == 0 {
-				return faultproxy.GateRequest(gate)
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		gates := make(chan chan struct{}, 1)
+		z.proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
+			select {
+			case gate := <-gates:
+				if c.N%2 == 0 {
+					return faultproxy.GateRequest(gate)
+				}
+				return faultproxy.Gate(gate)
+			default:
+				return faultproxy.Pass
 			}
-			return faultproxy.Gate(gate)
-		default:
-			return faultproxy.Pass
+		})
+		for i, instant := range instants(300, 3*time.Millisecond) {
+			gate := make(chan struct{})
+			if i%3 == 0 {
+				gates <- gate // the next command hangs until after the cancelling
+			}
+			z.cancelled(z.lock, instant)
+			close(gate)
+			select {
+			case <-gates:
+			default:
+			}
 		}
+		z.proxy.Decide(nil)
+		z.freeWithin(2 * time.Second)
+		z.gets(slack, wait(z.ctx(), z.other))
 	})
-	for i, instant := range instants(300, 3*time.Millisecond) {
-		gate := make(chan struct{})
-		if i%3 == 0 {
-			gates <- gate // the next command hangs until after the cancelling
-		}
-		z.cancelled(z.lock, instant)
-		close(gate)
-		select {
-		case <-gates:
-		default:
-		}
-	}
-	z.proxy.Decide(nil)
-	z.freeWithin(2 * time.Second)
-	z.gets(slack, wait(z.ctx(), z.other))
 }
 
 var cancellations = flag.Int64("hazard.cancellations", 0,
@@ -92,6 +94,7 @@ var cancellations = flag.Int64("hazard.cancellations", 0,
 // is inside beside another one, and nothing is left: no key, no place in a queue, no
 // subscription; goroutines are counted when all tests are done.
 func TestHazardCancelledByTheThousand(t *testing.T) {
+	redistest.Long(t)
 	t.Parallel()
 	z := newHazard(t)
 	var locks []holdfast.Lock
@@ -107,10 +110,9 @@ func TestHazardCancelledByTheThousand(t *testing.T) {
 	}
 	var cancelled, acquired, failed atomic.Int64
 	var callers sync.WaitGroup
-	start := time.Now()
 	enough := func() bool {
 		if *cancellations == 0 {
-			return time.Since(start) > 3*time.Second && cancelled.Load() >= 1000 && acquired.Load() > 0
+			return cancelled.Load() >= 5000 && acquired.Load() > 0
 		}
 		return cancelled.Load() >= *cancellations
 	}
@@ -162,130 +164,139 @@ func TestHazardCancelledByTheThousand(t *testing.T) {
 // The outer hold survives whatever becomes of re-entries that are cancelled.
 func TestHazardReentryIsCancelledAtAnyInstant(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t)
-	outer := z.mustLock(z.lock)
-	gates := make(chan chan struct{}, 1)
-	z.proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
-		select {
-		case gate := <-gates:
-			if c.N%2 == 0 {
-				return faultproxy.GateRequest(gate)
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		outer := z.mustLock(z.lock)
+		gates := make(chan chan struct{}, 1)
+		z.proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
+			select {
+			case gate := <-gates:
+				if c.N%2 == 0 {
+					return faultproxy.GateRequest(gate)
+				}
+				return faultproxy.Gate(gate)
+			default:
+				return faultproxy.Pass
 			}
-			return faultproxy.Gate(gate)
-		default:
-			return faultproxy.Pass
+		})
+		for i, instant := range instants(100, 2*time.Millisecond) {
+			gate := make(chan struct{})
+			if i%4 == 0 {
+				gates <- gate
+			}
+			ctx, cancel := context.WithCancel(outer.Context(context.Background()))
+			timer := time.AfterFunc(instant, cancel)
+			inner, err := z.lock.Lock(ctx)
+			timer.Stop()
+			cancel()
+			close(gate)
+			if err == nil {
+				z.want("inner Unlock", inner.Unlock(z.ctx()), nil)
+			} else if !errors.Is(err, context.Canceled) {
+				z.Errorf("a cancelled re-entry: %v", err)
+			}
+			z.want("the outer hold", outer.Err(), nil)
+			select {
+			case <-gates:
+			default:
+			}
 		}
+		z.proxy.Decide(nil)
+		if got := z.fields(); len(got) != 1 || got[outer.Owner()] == "" {
+			z.Errorf("in Redis: got %v, want the outer owner alone", got)
+		}
+		z.mustUnlock(outer)
+		z.freeWithin(2 * time.Second)
+		z.gets(slack, wait(z.ctx(), z.other))
 	})
-	for i, instant := range instants(100, 2*time.Millisecond) {
-		gate := make(chan struct{})
-		if i%4 == 0 {
-			gates <- gate
-		}
-		ctx, cancel := context.WithCancel(outer.Context(context.Background()))
-		timer := time.AfterFunc(instant, cancel)
-		inner, err := z.lock.Lock(ctx)
-		timer.Stop()
-		cancel()
-		close(gate)
-		if err == nil {
-			z.want("inner Unlock", inner.Unlock(z.ctx()), nil)
-		} else if !errors.Is(err, context.Canceled) {
-			z.Errorf("a cancelled re-entry: %v", err)
-		}
-		z.want("the outer hold", outer.Err(), nil)
-		select {
-		case <-gates:
-		default:
-		}
-	}
-	z.proxy.Decide(nil)
-	if got := z.fields(); len(got) != 1 || got[outer.Owner()] == "" {
-		z.Errorf("in Redis: got %v, want the outer owner alone", got)
-	}
-	z.mustUnlock(outer)
-	z.freeWithin(2 * time.Second)
-	z.gets(slack, wait(z.ctx(), z.other))
 }
 
 // The outer hold is unlocked while a re-entry hangs, and the re-entry is executed after
 // that: it finds the hold gone and takes nothing.
 func TestHazardReentryHangsDuringUnlock(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t)
-	outer := z.mustLock(z.lock)
-	gate := make(chan struct{})
-	z.spoil(faultproxy.GateRequest(gate))
-	w := wait(outer.Context(z.ctx()), z.lock)
-	redistest.Eventually(z, patience, "the re-entry hangs", func() bool { return len(z.proxy.Log()) > 0 })
-	start := time.Now()
-	z.want("Unlock", outer.Unlock(z.ctx()), nil)
-	z.wantWithin(3*time.Second, "Unlock", start)
-	z.waitFor(3*time.Second, "the re-entry returns", w.done)
-	if w.err == nil { // it came first: the lock is its
-		z.wantCount(w.hold, "1")
-		z.mustUnlock(w.hold)
-	}
-	close(gate)
-	z.freeWithin(2 * time.Second)
-	z.gets(slack, wait(z.ctx(), z.other))
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		outer := z.mustLock(z.lock)
+		gate := make(chan struct{})
+		z.spoil(faultproxy.GateRequest(gate))
+		w := wait(outer.Context(z.ctx()), z.lock)
+		redistest.Eventually(z, patience, "the re-entry hangs", func() bool { return len(z.proxy.Log()) > 0 })
+		start := time.Now()
+		z.want("Unlock", outer.Unlock(z.ctx()), nil)
+		z.wantWithin(3*time.Second, "Unlock", start)
+		z.waitFor(3*time.Second, "the re-entry returns", w.done)
+		if w.err == nil { // it came first: the lock is its
+			z.wantCount(w.hold, "1")
+			z.mustUnlock(w.hold)
+		}
+		close(gate)
+		z.freeWithin(2 * time.Second)
+		z.gets(slack, wait(z.ctx(), z.other))
+	})
 }
 
 func TestHazardCancelledWhileWaiting(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t)
-	held := z.mustLock(z.other)
-	var waiters sync.WaitGroup
-	for _, instant := range instants(100, 300*time.Millisecond) {
-		waiters.Go(func() { z.cancelled(z.lock, instant) })
-	}
-	waiters.Wait()
-	z.wantCount(held, "1")
-	z.mustUnlock(held)
-	z.freeWithin(time.Second)
-	redistest.Eventually(z, 3*time.Second, "nobody is subscribed", func() bool { return z.subscribers() == 0 })
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		held := z.mustLock(z.other)
+		var waiters sync.WaitGroup
+		for _, instant := range instants(100, 300*time.Millisecond) {
+			waiters.Go(func() { z.cancelled(z.lock, instant) })
+		}
+		waiters.Wait()
+		z.wantCount(held, "1")
+		z.mustUnlock(held)
+		z.freeWithin(time.Second)
+		redistest.Eventually(z, 3*time.Second, "nobody is subscribed", func() bool { return z.subscribers() == 0 })
+	})
 }
 
 func TestHazardCancelledInABlackHole(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t)
-	z.proxy.BlackHole(true)
-	var callers sync.WaitGroup
-	for i, instant := range instants(50, 500*time.Millisecond) {
-		callers.Go(func() { z.cancelled(z.client.RLock(fmt.Sprint("orders", i)), instant) })
-	}
-	callers.Wait()
-	z.proxy.BlackHole(false)
-	redistest.Eventually(z, 3*time.Second, "nothing is locked", func() bool {
-		n, err := z.server.Do(z.ctx(), "DBSIZE").Int()
-		return err == nil && n == 0
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		z.proxy.BlackHole(true)
+		var callers sync.WaitGroup
+		for i, instant := range instants(50, 500*time.Millisecond) {
+			callers.Go(func() { z.cancelled(z.client.RLock(fmt.Sprint("orders", i)), instant) })
+		}
+		callers.Wait()
+		z.proxy.BlackHole(false)
+		redistest.Eventually(z, 3*time.Second, "nothing is locked", func() bool {
+			n, err := z.server.Do(z.ctx(), "DBSIZE").Int()
+			return err == nil && n == 0
+		})
 	})
 }
 
 func TestHazardTryLockInABlackHole(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t)
-	fresh := z.newClient(z.dial(z.proxy.Addr())).RLock("orders") // has no connection yet
-	z.proxy.BlackHole(true)
-	for name, l := range map[string]holdfast.Lock{"a connection that fell silent": z.lock, "no connection yet": fresh} {
-		start := time.Now()
-		_, err := l.TryLock(z.ctx(), 200*time.Millisecond, 0)
-		z.wantSaid(name, err, "did not answer")
-		if took := time.Since(start); took < 190*time.Millisecond || took > 200*time.Millisecond+slack {
-			z.Errorf("%s: TryLock(200ms) took %v", name, took)
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		fresh := z.newClient(z.dial(z.proxy.Addr())).RLock("orders") // has no connection yet
+		z.proxy.BlackHole(true)
+		for name, l := range map[string]holdfast.Lock{"a connection that fell silent": z.lock, "no connection yet": fresh} {
+			start := time.Now()
+			_, err := l.TryLock(z.ctx(), 200*time.Millisecond, 0)
+			z.wantSaid(name, err, "did not answer")
+			if took := time.Since(start); took < 190*time.Millisecond || took > 200*time.Millisecond+slack {
+				z.Errorf("%s: TryLock(200ms) took %v", name, took)
+			}
+			start = time.Now()
+			_, err = l.TryLock(z.ctx(), 0, 0)
+			z.wantSaid(name, err)
+			z.wantWithin(3*time.Second, "one attempt", start)
 		}
-		start = time.Now()
-		_, err = l.TryLock(z.ctx(), 0, 0)
-		z.wantSaid(name, err)
-		z.wantWithin(3*time.Second, "one attempt", start)
-	}
+	})
 }
 
 // A waiter that was told "taken" before the silence knows why it goes without, also if its last question was given up just before its wait ended.
 func TestHazardSilenceWhileWaiting(t *testing.T) {
 	t.Parallel()
 	for wait := readTimeout; wait < 3*readTimeout; wait += readTimeout / 20 {
-		t.Run(wait.String(), func(t *testing.T) {
-			t.Parallel()
+		redistest.RunVirtual(t, wait.String(), func(t *testing.T) {
 			z := newHazard(t)
 			z.mustLock(z.other)
 			result := make(chan error)
@@ -302,18 +313,20 @@ func TestHazardSilenceWhileWaiting(t *testing.T) {
 
 func TestHazardUnlockWithAnEndedContext(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t)
-	ctx, cancel := context.WithCancel(z.ctx())
-	h, err := z.lock.Lock(ctx)
-	if err != nil {
-		z.Fatal(err)
-	}
-	cancel()
-	z.want("the hold", h.Err(), nil)
-	z.want("Unlock", h.Unlock(ctx), nil)
-	if z.exists("orders") {
-		z.Errorf("after Unlock: got %v, want nothing", z.fields())
-	}
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		ctx, cancel := context.WithCancel(z.ctx())
+		h, err := z.lock.Lock(ctx)
+		if err != nil {
+			z.Fatal(err)
+		}
+		cancel()
+		z.want("the hold", h.Err(), nil)
+		z.want("Unlock", h.Unlock(ctx), nil)
+		if z.exists("orders") {
+			z.Errorf("after Unlock: got %v, want nothing", z.fields())
+		}
+	})
 }
 
 // The grant is on its way back while the caller leaves: it is taken back.
@@ -323,8 +336,7 @@ func TestHazardGrantRacesCancel(t *testing.T) {
 		"the reply comes soon":                     0,
 		"the reply comes after the client gave up": 2 * readTimeout,
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		redistest.RunVirtual(t, name, func(t *testing.T) {
 			z := newHazard(t)
 			gate := make(chan struct{})
 			z.spoil(faultproxy.Gate(gate))
@@ -359,8 +371,7 @@ func TestHazardAcquireIsExecutedLate(t *testing.T) {
 			return err
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		redistest.RunVirtual(t, name, func(t *testing.T) {
 			z := newHazard(t)
 			monitor := z.server.Monitor(t)
 			gate := make(chan struct{})
@@ -402,22 +413,24 @@ func ownerOfFirst(lines []string) string {
 
 func TestHazardServerIsDown(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t)
-	// The kernel refuses its dials, a proxy would accept them. By default go-redis tries for 0.4 s.
-	rdb := z.dial(z.server.Addr(), func(o *redis.Options) { o.DialerRetries = 1 })
-	lock := z.newClient(rdb).RLock("orders")
-	z.server.Kill()
-	start := time.Now()
-	_, err := lock.TryLock(z.ctx(), 500*time.Millisecond, 0)
-	z.wantSaid("TryLock(500ms)", err, "connection refused")
-	z.wantWithin(500*time.Millisecond, "TryLock(500ms)", start)
-	_, err = lock.TryLock(z.ctx(), 0, 0)
-	z.wantSaid("TryLock(0)", err, "connection refused")
-	w := wait(z.ctx(), lock)
-	if err := z.server.Restart(); err != nil {
-		z.Fatal(err)
-	}
-	z.gets(3*time.Second, w)
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		// The kernel refuses its dials, a proxy would accept them. By default go-redis tries for 0.4 s.
+		rdb := z.dial(z.server.Addr(), func(o *redis.Options) { o.DialerRetries = 1 })
+		lock := z.newClient(rdb).RLock("orders")
+		z.server.Kill()
+		start := time.Now()
+		_, err := lock.TryLock(z.ctx(), 500*time.Millisecond, 0)
+		z.wantSaid("TryLock(500ms)", err, "connection refused")
+		z.wantWithin(500*time.Millisecond, "TryLock(500ms)", start)
+		_, err = lock.TryLock(z.ctx(), 0, 0)
+		z.wantSaid("TryLock(0)", err, "connection refused")
+		w := wait(z.ctx(), lock)
+		if err := z.server.Restart(); err != nil {
+			z.Fatal(err)
+		}
+		z.gets(3*time.Second, w)
+	})
 }
 
 func TestHazardPoolIsExhausted(t *testing.T) {
@@ -428,7 +441,7 @@ func TestHazardPoolIsExhausted(t *testing.T) {
 	hog := make(chan error)
 	go func() { hog <- rdb.BLPop(context.Background(), 0, "nothing").Err() }() // ends with the push below
 	redistest.Eventually(z, patience, "the pool is empty", func() bool { return rdb.PoolStats().IdleConns == 0 && rdb.PoolStats().TotalConns == 1 })
-	_, err := lock.TryLock(z.ctx(), 300*time.Millisecond, 0)
+	_, err := lock.TryLock(z.ctx(), redistest.ShortLease, 0)
 	z.wantSaid("TryLock", err, "pool")
 	w := wait(z.ctx(), lock)
 	z.redis("RPUSH", "nothing", "x")

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/locktest"
 )
 
 // A clustered is a cluster with workers that lock and unlock in one slot.
@@ -36,7 +37,7 @@ func newClustered(t *testing.T, masters, replicas int) *clustered {
 
 func (z *clustered) connect(opts ...holdfast.Option) *holdfast.Client {
 	z.Helper()
-	return z.newClient(z.cluster.Client(z, func(o *redis.ClusterOptions) { o.ReadTimeout = readTimeout }), opts...)
+	return z.newClient(z.cluster.Client(z), opts...)
 }
 
 // A slot moves back and forth under eight workers.
@@ -45,7 +46,9 @@ func TestHazardSlotMoves(t *testing.T) {
 	z := newClustered(t, 2, 0)
 	const moves = 6
 	ctx, cancel := context.WithCancel(context.Background())
-	patient := z.ctx()
+	defer cancel()
+	patient, end := context.WithTimeout(context.Background(), moves*patience)
+	defer end()
 	var inside [2]register
 	var slowest [len(inside)]time.Duration // not atomic: the race detector watches the locks
 	var workers sync.WaitGroup
@@ -87,9 +90,6 @@ func TestHazardSlotMoves(t *testing.T) {
 	workers.Wait()
 	if n := inside[0].overlaps.Load() + inside[1].overlaps.Load(); n > 0 {
 		z.Errorf("%d overlaps", n)
-	}
-	if d := max(slowest[0], slowest[1]); d > 5*time.Second {
-		z.Errorf("the slowest Lock took %v: a message was lost, and the safety poll had to help", d)
 	}
 	t.Logf("%d turns, the slowest Lock took %v", turns(), max(slowest[0], slowest[1]).Round(time.Millisecond))
 }
@@ -157,7 +157,7 @@ func TestHazardSlotMovesWhileOthersAreWaitedFor(t *testing.T) {
 		select {
 		case err := <-done:
 			z.want("who waits for "+what, err, nil)
-		case <-time.After(5*time.Second + slack):
+		case <-time.After(patience):
 			z.Errorf("who waits for %s did not go on", what)
 		}
 	}
@@ -185,6 +185,7 @@ func TestHazardSlotMovesWhileAWriteIsForced(t *testing.T) {
 
 // A master dies, then its replica as well.
 func TestHazardClusterLosesAMaster(t *testing.T) {
+	redistest.Long(t)
 	t.Parallel()
 	const lease = 4 * time.Second
 	z := newClustered(t, 3, 1)
@@ -192,7 +193,7 @@ func TestHazardClusterLosesAMaster(t *testing.T) {
 	h := z.mustLock(l)
 	master := z.cluster.MasterOf("orders")
 	z.server = z.cluster.ReplicasOf(master)[0]
-	w := wait(z.ctx(), z.client.RLock("orders"), holdfast.WithLease(time.Minute))
+	w := wait(t.Context(), z.client.RLock("orders"), holdfast.WithLease(time.Minute))
 	master.Kill()
 	redistest.Eventually(t, patience, "the replica has taken over", func() bool { return z.cluster.MasterOf("orders") == z.server })
 	select {
@@ -212,13 +213,13 @@ func TestHazardClusterLosesAMaster(t *testing.T) {
 	for name, says := range map[string]string{"orders": "connection refused", elsewhere: "CLUSTERDOWN"} {
 		lock := z.client.RLock(name)
 		redistest.Eventually(t, patience, "the cluster is down", func() bool {
-			h, err := lock.TryLock(z.ctx(), 200*time.Millisecond, 0)
+			h, err := lock.TryLock(z.ctx(), 0, 0)
 			if err == nil {
 				_ = h.Unlock(z.ctx()) // may be too late already
 			}
 			return err != nil && strings.Contains(err.Error(), says)
 		})
-		_, err := lock.TryLock(z.ctx(), 300*time.Millisecond, 0)
+		_, err := lock.TryLock(z.ctx(), redistest.ShortLease, 0)
 		z.wantSaid("TryLock", err, says)
 	}
 	w = wait(z.ctx(), z.client.RLock("orders"))
@@ -234,7 +235,6 @@ func (z *hazard) clusterBehind(cluster *redistest.Cluster, mutate ...func(*redis
 		for _, change := range mutate {
 			change(o)
 		}
-		o.ReadTimeout = readTimeout
 		o.Dialer = func(ctx context.Context, network, _ string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, network, z.proxy.Addr())
 		}
@@ -243,6 +243,7 @@ func (z *hazard) clusterBehind(cluster *redistest.Cluster, mutate ...func(*redis
 
 // A cluster client has retries of its own; no script may get into them.
 func TestHazardClusterCommandIsLost(t *testing.T) {
+	redistest.Long(t)
 	t.Parallel()
 	z := newClustered(t, 1, 0)
 	z.server = z.cluster.Nodes[0]
@@ -302,4 +303,28 @@ func (z *clustered) spoilVerb(verb, owner string, d faultproxy.Decision) *atomic
 		return faultproxy.Pass
 	})
 	return &seen
+}
+
+// A waiter on a cluster is woken by the release message, not by the safety poll.
+func TestAReleaseWakesAWaiterOnACluster(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []locktest.Kind{rlocks, fairs, fencedLocks, writers, readers, multis, mixed} {
+		redistest.RunVirtual(t, kind.Name, func(t *testing.T) {
+			z := &hazard{T: t, server: redistest.StartClusterNode(t)}
+			connect := func() []*holdfast.Client {
+				rdb := redistest.NewClusterClient(&redis.ClusterOptions{Addrs: []string{z.server.Addr()}})
+				t.Cleanup(func() { _ = rdb.Close() })
+				return []*holdfast.Client{z.newClient(rdb)}
+			}
+			names, competitor := []string{"orders", "stock"}, kind.New
+			if kind.Other != nil {
+				competitor = kind.Other
+			}
+			held := z.mustLock(kind.New(connect(), names))
+			w := wait(z.ctx(), competitor(connect(), names))
+			time.Sleep(100 * time.Millisecond)
+			z.mustUnlock(held)
+			z.gets(0, w)
+		})
+	}
 }

@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -69,6 +68,16 @@ func (z *fair) queues(ctx context.Context, l holdfast.Lock, opts ...holdfast.Acq
 	return w
 }
 
+// crashableWaiters queues n waiters of one [hazard.crashable] client.
+func (z *fair) crashableWaiters(n int, lease time.Duration) (crash func()) {
+	z.Helper()
+	c, crash := z.crashable()
+	for range n {
+		z.queues(z.ctx(), c.FairLock("orders", holdfast.WithWaiterLease(lease)))
+	}
+	return crash
+}
+
 // clean fails the test unless nothing is left: no lock, no queue, no subscription.
 func (z *fair) clean() {
 	z.Helper()
@@ -110,7 +119,7 @@ func runFairProcess() {
 		_, _ = io.Copy(io.Discard, os.Stdin)
 		os.Exit(0)
 	}()
-	rdb := redis.NewClient(&redis.Options{Addr: addr})
+	rdb := redistest.NewClient(&redis.Options{Addr: addr})
 	client, err := holdfast.New(rdb)
 	if err != nil {
 		panic(err)
@@ -171,28 +180,28 @@ func startFair(t *testing.T, addr string, waiters int, lease time.Duration, turn
 // Five dead waiters cost one waiter lease, not five.
 func TestHazardFairProcessIsKilled(t *testing.T) {
 	t.Parallel()
-	const lease = 2 * waiterLease
-	z := newFair(t, holdfast.WithWaiterLease(lease))
-	held := z.mustLock(z.other)
-	p := startFair(t, z.server.Addr(), 5, lease, 0)
-	z.gone(patience, 5)
-	w := z.queues(z.ctx(), z.lock)
-	p.signal(syscall.SIGKILL)
-	<-p.dead
-	free := time.Now()
-	z.mustUnlock(held)
-	z.waitFor(2*lease, "the one that lives has the lock", w.done)
-	t.Logf("it came %v after the release, behind five dead ones", w.at.Sub(free).Round(time.Millisecond))
-	z.gets(0, w)
-	z.clean()
+	redistest.Virtual(t, func(t *testing.T) {
+		const lease = 2 * waiterLease
+		z := newFair(t, holdfast.WithWaiterLease(lease))
+		held := z.mustLock(z.other)
+		crash := z.crashableWaiters(5, lease)
+		w := z.queues(z.ctx(), z.lock)
+		crash()
+		free := time.Now()
+		z.mustUnlock(held)
+		z.waitFor(2*lease, "the one that lives has the lock", w.done)
+		t.Logf("it came %v after the release, behind five dead ones", w.at.Sub(free).Round(time.Millisecond))
+		z.gets(0, w)
+		z.clean()
+	})
 }
 
 // The one whose turn it is stands still: it is passed after its waiter lease, and once
 // it goes on it stands at the end of the queue.
 func TestHazardFairHeadIsStopped(t *testing.T) {
 	t.Parallel()
-	const lease = 2 * waiterLease
-	z := newFair(t, holdfast.WithWaiterLease(lease))
+	const lease = redistest.ShortLease
+	z := newFair(t)
 	held := z.mustLock(z.other)
 	p := startFair(t, z.server.Addr(), 1, lease, 0)
 	z.gone(patience, 1)
@@ -220,41 +229,43 @@ func TestHazardFairHeadIsStopped(t *testing.T) {
 // Whichever waiter leaves, the others keep their order, and the next one is woken.
 func TestHazardFairWaiterIsCancelled(t *testing.T) {
 	t.Parallel()
-	z := newFair(t)
-	const waiters = 5
-	for position := range waiters {
-		for _, free := range []bool{false, true} { // also in the very moment of the release
-			held := z.mustLock(z.other)
-			ctx, cancel := context.WithCancel(z.ctx())
-			var all []*waiter
-			for i := range waiters {
-				if i == position {
-					all = append(all, z.queues(ctx, z.lock))
-					continue
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newFair(t)
+		const waiters = 5
+		for position := range waiters {
+			for _, free := range []bool{false, true} { // also in the very moment of the release
+				held := z.mustLock(z.other)
+				ctx, cancel := context.WithCancel(z.ctx())
+				var all []*waiter
+				for i := range waiters {
+					if i == position {
+						all = append(all, z.queues(ctx, z.lock))
+						continue
+					}
+					all = append(all, z.queues(z.ctx(), z.lock))
 				}
-				all = append(all, z.queues(z.ctx(), z.lock))
-			}
-			if free {
-				go cancel()
-				z.mustUnlock(held)
-			} else {
+				if free {
+					go cancel()
+					z.mustUnlock(held)
+				} else {
+					cancel()
+					z.waitFor(prompt, "the one that leaves", all[position].done)
+					z.gone(time.Second, waiters-1)
+					z.mustUnlock(held)
+				}
+				for i, w := range all {
+					z.waitFor(500*time.Millisecond, fmt.Sprintf("number %d of the queue, %d left", i, position), w.done)
+					if i == position && w.err != nil {
+						z.want("Lock", w.err, context.Canceled)
+						continue
+					}
+					z.gets(0, w)
+				}
 				cancel()
-				z.waitFor(prompt, "the one that leaves", all[position].done)
-				z.gone(time.Second, waiters-1)
-				z.mustUnlock(held)
+				z.clean()
 			}
-			for i, w := range all {
-				z.waitFor(500*time.Millisecond, fmt.Sprintf("number %d of the queue, %d left", i, position), w.done)
-				if i == position && w.err != nil {
-					z.want("Lock", w.err, context.Canceled)
-					continue
-				}
-				z.gets(0, w)
-			}
-			cancel()
-			z.clean()
 		}
-	}
+	})
 }
 
 // A step of a fair lock's waiting, told from its script.
@@ -309,8 +320,7 @@ func (z *fair) spoils(s step, d faultproxy.Decision) (happened *atomic.Bool) {
 func onEachFairLoss(t *testing.T, test func(z *fair, d faultproxy.Decision, executed bool)) {
 	t.Parallel()
 	for _, loss := range losses {
-		t.Run(loss.name, func(t *testing.T) {
-			t.Parallel()
+		redistest.RunVirtual(t, loss.name, func(t *testing.T) {
 			z := newFair(t)
 			test(z, loss.decision, loss.executed)
 			z.clean()
@@ -367,25 +377,27 @@ func TestHazardFairTryLockIsLost(t *testing.T) {
 // given back, and not left to its lease.
 func TestHazardFairGrantIsLostAndThenRefused(t *testing.T) {
 	t.Parallel()
-	z := newFair(t)
-	var copies atomic.Int32
-	z.proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
-		if !c.Runs("fairlock.acquire") {
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newFair(t)
+		var copies atomic.Int32
+		z.proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
+			if !c.Runs("fairlock.acquire") {
+				return faultproxy.Pass
+			}
+			if copies.Add(1) == 1 {
+				return faultproxy.ResetAfter
+			}
+			z.server.Do(z.Context(), "CONFIG", "SET", "min-replicas-to-write", "1")
 			return faultproxy.Pass
+		})
+		_, err := z.lock.TryLock(z.ctx(), 2*time.Second, 0) // long enough for a second copy
+		z.wantSaid("TryLock", err, "NOREPLICAS")
+		if !z.exists("orders") {
+			z.Fatal("the first copy was not executed")
 		}
-		if copies.Add(1) == 1 {
-			return faultproxy.ResetAfter
-		}
-		z.server.Do(z.Context(), "CONFIG", "SET", "min-replicas-to-write", "1")
-		return faultproxy.Pass
+		z.server.Do(z.Context(), "CONFIG", "SET", "min-replicas-to-write", "0")
+		z.freeWithin(5 * time.Second)
 	})
-	_, err := z.lock.TryLock(z.ctx(), 2*time.Second, 0) // long enough for a second copy
-	z.wantSaid("TryLock", err, "NOREPLICAS")
-	if !z.exists("orders") {
-		z.Fatal("the first copy was not executed")
-	}
-	z.server.Do(z.Context(), "CONFIG", "SET", "min-replicas-to-write", "0")
-	z.freeWithin(5 * time.Second)
 }
 
 func TestHazardFairTryLockIsNeverAnswered(t *testing.T) {
@@ -400,8 +412,7 @@ func TestHazardFairTryLockIsNeverAnswered(t *testing.T) {
 func TestHazardFairRenewalIsLost(t *testing.T) {
 	t.Parallel()
 	for _, loss := range losses {
-		t.Run(loss.name, func(t *testing.T) {
-			t.Parallel()
+		redistest.RunVirtual(t, loss.name, func(t *testing.T) {
 			z := newFair(t, holdfast.WithWaiterLease(2*waiterLease))
 			held := z.mustLock(z.other)
 			lost := z.spoils(renews, loss.decision)
@@ -477,8 +488,7 @@ func TestHazardFairLeavingIsLost(t *testing.T) {
 func TestHazardFairEnteringIsExecutedLate(t *testing.T) {
 	t.Parallel()
 	for _, free := range []bool{true, false} {
-		t.Run(fmt.Sprint("the lock is free: ", free), func(t *testing.T) {
-			t.Parallel()
+		redistest.RunVirtual(t, fmt.Sprint("the lock is free: ", free), func(t *testing.T) {
 			z := newFair(t)
 			var held holdfast.Hold
 			if !free {
@@ -510,8 +520,7 @@ func TestHazardFairGrantRacesCancel(t *testing.T) {
 		"the reply comes soon":                     0,
 		"the reply comes after the client gave up": 2 * readTimeout,
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		redistest.RunVirtual(t, name, func(t *testing.T) {
 			z := newFair(t)
 			held := z.mustLock(z.other)
 			ctx, cancel := context.WithCancel(z.ctx())
@@ -537,59 +546,65 @@ func TestHazardFairGrantRacesCancel(t *testing.T) {
 // A free lock, nobody waits, and the caller leaves while the grant is on its way.
 func TestHazardFairFirstGrantRacesCancel(t *testing.T) {
 	t.Parallel()
-	z := newFair(t)
-	gate := make(chan struct{})
-	z.spoils(enters, faultproxy.Gate(gate))
-	ctx, cancel := context.WithCancel(z.ctx())
-	w := wait(ctx, z.lock)
-	redistest.Eventually(z, patience, "it is granted", func() bool { return len(z.proxy.Log()) > 0 })
-	later := z.queues(z.ctx(), z.other)
-	cancel()
-	z.waitFor(prompt, "Lock returns", w.done)
-	z.waitFor(500*time.Millisecond, "the next one", later.done)
-	close(gate)
-	z.gets(0, later)
-	z.clean()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newFair(t)
+		gate := make(chan struct{})
+		z.spoils(enters, faultproxy.Gate(gate))
+		ctx, cancel := context.WithCancel(z.ctx())
+		w := wait(ctx, z.lock)
+		redistest.Eventually(z, patience, "it is granted", func() bool { return len(z.proxy.Log()) > 0 })
+		later := z.queues(z.ctx(), z.other)
+		cancel()
+		z.waitFor(prompt, "Lock returns", w.done)
+		z.waitFor(500*time.Millisecond, "the next one", later.done)
+		close(gate)
+		z.gets(0, later)
+		z.clean()
+	})
 }
 
 func TestHazardFairCancelledAtAnyInstant(t *testing.T) {
 	t.Parallel()
-	z := newFair(t)
-	held := z.mustLock(z.other)
-	var callers sync.WaitGroup
-	for _, instant := range instants(150, 300*time.Millisecond) {
-		callers.Go(func() { z.cancelled(z.lock, instant) })
-	}
-	time.Sleep(100 * time.Millisecond) // the 150 instants lie within 300 ms; the release is to fall among them
-	z.mustUnlock(held)
-	callers.Wait()
-	z.gone(2*time.Second, 0)
-	z.clean()
-	z.gets(slack, wait(z.ctx(), z.other))
-	z.clean()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newFair(t)
+		held := z.mustLock(z.other)
+		var callers sync.WaitGroup
+		for _, instant := range instants(150, 300*time.Millisecond) {
+			callers.Go(func() { z.cancelled(z.lock, instant) })
+		}
+		time.Sleep(100 * time.Millisecond) // the 150 instants lie within 300 ms; the release is to fall among them
+		z.mustUnlock(held)
+		callers.Wait()
+		z.gone(2*time.Second, 0)
+		z.clean()
+		z.gets(slack, wait(z.ctx(), z.other))
+		z.clean()
+	})
 }
 
 // Close ends all waiters, and their places.
 func TestHazardFairCloseWithWaiters(t *testing.T) {
 	t.Parallel()
-	z := newFair(t)
-	held := z.mustLock(z.other)
-	var all []*waiter
-	for range 5 {
-		all = append(all, z.queues(z.ctx(), z.lock))
-	}
-	later := z.queues(z.ctx(), z.other)
-	start := time.Now()
-	z.want("Close", z.client.Close(), nil)
-	z.wantWithin(time.Second, "Close", start)
-	for _, w := range all {
-		z.waitFor(prompt, "a waiter", w.done)
-		z.want("Lock", w.err, holdfast.ErrClosed)
-	}
-	z.gone(0, 1)
-	z.mustUnlock(held)
-	z.gets(500*time.Millisecond, later)
-	z.clean()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newFair(t)
+		held := z.mustLock(z.other)
+		var all []*waiter
+		for range 5 {
+			all = append(all, z.queues(z.ctx(), z.lock))
+		}
+		later := z.queues(z.ctx(), z.other)
+		start := time.Now()
+		z.want("Close", z.client.Close(), nil)
+		z.wantWithin(time.Second, "Close", start)
+		for _, w := range all {
+			z.waitFor(prompt, "a waiter", w.done)
+			z.want("Lock", w.err, holdfast.ErrClosed)
+		}
+		z.gone(0, 1)
+		z.mustUnlock(held)
+		z.gets(500*time.Millisecond, later)
+		z.clean()
+	})
 }
 
 // Messages do not come: the next renewal tells.
@@ -603,8 +618,7 @@ func TestHazardFairDeafSubscription(t *testing.T) {
 			}
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		redistest.RunVirtual(t, name, func(t *testing.T) {
 			z := newFair(t)
 			held := z.mustLock(z.other)
 			w := z.queues(z.ctx(), z.lock)
@@ -623,213 +637,226 @@ func TestHazardFairDeafSubscription(t *testing.T) {
 // The subscription is confirmed after the release: the confirmation wakes.
 func TestHazardFairFreedBetweenTryAndSubscribe(t *testing.T) {
 	t.Parallel()
-	z := newFair(t)
-	held := z.mustLock(z.other)
-	gate := make(chan struct{})
-	z.proxy.OnNext("SUBSCRIBE", faultproxy.GateRequest(gate))
-	w := wait(z.ctx(), z.lock)
-	redistest.Eventually(z, patience, "it subscribes", func() bool { return len(z.proxy.Log()) > 0 })
-	z.mustUnlock(held)
-	close(gate)
-	z.gets(500*time.Millisecond, w)
-	z.clean()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newFair(t)
+		held := z.mustLock(z.other)
+		gate := make(chan struct{})
+		z.proxy.OnNext("SUBSCRIBE", faultproxy.GateRequest(gate))
+		w := wait(z.ctx(), z.lock)
+		redistest.Eventually(z, patience, "it subscribes", func() bool { return len(z.proxy.Log()) > 0 })
+		z.mustUnlock(held)
+		close(gate)
+		z.gets(500*time.Millisecond, w)
+		z.clean()
+	})
 }
 
 // Nobody tells that a holder has died: the next one's timer does.
 func TestHazardFairHolderDies(t *testing.T) {
 	t.Parallel()
-	const lease = 2 * time.Second
-	z := newFair(t)
-	start := time.Now()
-	if _, err := z.lock.TryLock(z.ctx(), 0, lease); err != nil {
-		z.Fatal(err)
-	}
-	z.proxy.BlackHole(true) // it cannot release
-	w := z.queues(z.ctx(), z.other)
-	z.waitFor(lease+500*time.Millisecond, "the next one", w.done)
-	if took := w.at.Sub(start); took < lease-50*time.Millisecond || took > lease+500*time.Millisecond {
-		z.Errorf("the next one came after %v, want %v, the lease, and half a second at most", took, lease)
-	}
-	z.gets(0, w)
-	z.proxy.BlackHole(false)
-	z.clean()
+	redistest.Virtual(t, func(t *testing.T) {
+		const lease = 2 * time.Second
+		z := newFair(t)
+		start := time.Now()
+		if _, err := z.lock.TryLock(z.ctx(), 0, lease); err != nil {
+			z.Fatal(err)
+		}
+		z.proxy.BlackHole(true) // it cannot release
+		w := z.queues(z.ctx(), z.other)
+		z.waitFor(lease+500*time.Millisecond, "the next one", w.done)
+		if took := w.at.Sub(start); took < lease-50*time.Millisecond || took > lease+500*time.Millisecond {
+			z.Errorf("the next one came after %v, want %v, the lease, and half a second at most", took, lease)
+		}
+		z.gets(0, w)
+		z.proxy.BlackHole(false)
+		z.clean()
+	})
 }
 
 func TestHazardFairScriptFlush(t *testing.T) {
 	t.Parallel()
-	z := newFair(t)
-	patient := z.ctx()
-	ctx, cancel := context.WithCancel(patient) // ends when there was enough
-	defer cancel()
-	var workers sync.WaitGroup
-	var inside register
-	for range 3 {
-		l := z.direct().FairLock("orders")
-		for range 2 {
-			workers.Go(func() {
-				for ctx.Err() == nil {
-					err := l.Do(patient, func(ctx context.Context) error {
-						inside.enter()
-						defer inside.leave()
-						return l.Do(ctx, func(context.Context) error { return nil })
-					})
-					z.want("Do within Do", err, nil)
-				}
-			})
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newFair(t)
+		patient := z.ctx()
+		ctx, cancel := context.WithCancel(patient) // ends when there was enough
+		defer cancel()
+		var workers sync.WaitGroup
+		var inside register
+		for range 3 {
+			l := z.direct().FairLock("orders")
+			for range 2 {
+				workers.Go(func() {
+					for ctx.Err() == nil {
+						err := l.Do(patient, func(ctx context.Context) error {
+							inside.enter()
+							defer inside.leave()
+							return l.Do(ctx, func(context.Context) error { return nil })
+						})
+						z.want("Do within Do", err, nil)
+					}
+				})
+			}
 		}
-	}
-	for every := time.NewTicker(3 * time.Millisecond); inside.turns.Load() < 200; <-every.C {
-		if patient.Err() != nil {
-			z.Fatalf("only %d turns", inside.turns.Load())
+		for every := time.NewTicker(3 * time.Millisecond); inside.turns.Load() < 200; <-every.C {
+			if patient.Err() != nil {
+				z.Fatalf("only %d turns", inside.turns.Load())
+			}
+			z.redis("SCRIPT", "FLUSH")
 		}
-		z.redis("SCRIPT", "FLUSH")
-	}
-	cancel()
-	workers.Wait()
-	if n := inside.overlaps.Load(); n > 0 {
-		z.Errorf("%d overlaps", n)
-	}
-	z.clean()
+		cancel()
+		workers.Wait()
+		if n := inside.overlaps.Load(); n > 0 {
+			z.Errorf("%d overlaps", n)
+		}
+		z.clean()
+	})
 }
 
 func TestHazardFairForceUnlockWakesTheHead(t *testing.T) {
 	t.Parallel()
-	z := newFair(t)
-	held := z.mustLock(z.other)
-	w := z.queues(z.ctx(), z.lock)
-	later := z.queues(z.ctx(), z.other)
-	if ok, err := z.other.ForceUnlock(z.ctx()); err != nil || !ok {
-		z.Errorf("ForceUnlock: got %v, %v", ok, err)
-	}
-	z.waitFor(500*time.Millisecond, "the first one", w.done)
-	z.waits(later)
-	z.want("the holder's Unlock", held.Unlock(z.ctx()), holdfast.ErrLost)
-	z.wantCount(w.hold, "1")
-	z.gets(0, w)
-	z.gets(500*time.Millisecond, later)
-	z.clean()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newFair(t)
+		held := z.mustLock(z.other)
+		w := z.queues(z.ctx(), z.lock)
+		later := z.queues(z.ctx(), z.other)
+		if ok, err := z.other.ForceUnlock(z.ctx()); err != nil || !ok {
+			z.Errorf("ForceUnlock: got %v, %v", ok, err)
+		}
+		z.waitFor(500*time.Millisecond, "the first one", w.done)
+		z.waits(later)
+		z.want("the holder's Unlock", held.Unlock(z.ctx()), holdfast.ErrLost)
+		z.wantCount(w.hold, "1")
+		z.gets(0, w)
+		z.gets(500*time.Millisecond, later)
+		z.clean()
+	})
 }
 
 // Who has the lock re-enters before those who wait.
 func TestHazardFairReentryWhileOthersWait(t *testing.T) {
 	t.Parallel()
-	z := newFair(t)
-	outer := z.mustLock(z.lock)
-	w := z.queues(z.ctx(), z.other)
-	inner, err := z.lock.Lock(outer.Context(z.ctx()))
-	if err != nil {
-		z.Fatal(err)
-	}
-	z.wantCount(outer, "2")
-	z.mustUnlock(inner)
-	z.wantCount(outer, "1")
-	z.waits(w)
-	if n, err := z.lock.HoldCount(outer.Context(z.ctx())); n != 1 || err != nil {
-		z.Errorf("HoldCount: got %d, %v, want 1", n, err)
-	}
-	z.mustUnlock(outer)
-	z.gets(500*time.Millisecond, w)
-	z.clean()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newFair(t)
+		outer := z.mustLock(z.lock)
+		w := z.queues(z.ctx(), z.other)
+		inner, err := z.lock.Lock(outer.Context(z.ctx()))
+		if err != nil {
+			z.Fatal(err)
+		}
+		z.wantCount(outer, "2")
+		z.mustUnlock(inner)
+		z.wantCount(outer, "1")
+		z.waits(w)
+		if n, err := z.lock.HoldCount(outer.Context(z.ctx())); n != 1 || err != nil {
+			z.Errorf("HoldCount: got %d, %v, want 1", n, err)
+		}
+		z.mustUnlock(outer)
+		z.gets(500*time.Millisecond, w)
+		z.clean()
+	})
 }
 
 // A dead head in front of fifty: nobody asks but the next one, once.
 func TestHazardFairDeadHeadIsQuiet(t *testing.T) {
 	t.Parallel()
-	const lease, clients, waiters = 7 * time.Second, 3, 50
-	z := newFair(t)
-	held := z.mustLock(z.other)
-	p := startFair(t, z.server.Addr(), 1, lease, 0)
-	z.gone(patience, 1)
-	ctx, cancel := context.WithTimeout(context.Background(), 3*patience)
-	defer cancel()
-	var first *waiter
-	var rest sync.WaitGroup
-	var locks []holdfast.Lock
-	for range clients {
-		locks = append(locks, z.direct().FairLock("orders"))
-	}
-	for i := range waiters {
-		w := wait(ctx, locks[i%clients])
-		if i == 0 {
-			first = w
-		} else {
-			rest.Go(func() { <-w.done })
+	redistest.Virtual(t, func(t *testing.T) {
+		const lease, clients, waiters = 7 * time.Second, 3, 50
+		z := newFair(t)
+		held := z.mustLock(z.other)
+		crash := z.crashableWaiters(1, lease)
+		ctx, cancel := context.WithTimeout(context.Background(), 3*patience)
+		defer cancel()
+		var first *waiter
+		var rest sync.WaitGroup
+		var locks []holdfast.Lock
+		for range clients {
+			locks = append(locks, z.direct().FairLock("orders"))
 		}
-		redistest.Eventually(z, patience, "it waits", func() bool { return len(z.queue()) == i+2 })
-	}
-	redistest.Eventually(z, patience, "all are subscribed", func() bool { return z.listeners() == waiters+1 })
-	p.signal(syscall.SIGKILL)
-	<-p.dead
-	scripts, start := z.calls("evalsha"), time.Now()
-	z.mustUnlock(held)
-	z.waitFor(lease+500*time.Millisecond, "the next one", first.done)
-	took := time.Since(start)
-	scripts = z.calls("evalsha") - scripts
-	// A client renews the places of all its waiters in one call, every 2.3 seconds or so; and
-	// there is the next one's try and the release.
-	if most := 3 * int(took.Seconds()); scripts > most {
-		z.Errorf("in %v, %d waiters behind a dead one sent %d scripts, want at most %d", took, waiters, scripts, most)
-	}
-	t.Logf("in %v, %d waiters behind a dead one sent %d scripts", took.Round(time.Millisecond), waiters, scripts)
-	cancel()
-	rest.Wait()
-	z.gets(0, first)
-	z.clean()
+		for i := range waiters {
+			w := wait(ctx, locks[i%clients])
+			if i == 0 {
+				first = w
+			} else {
+				rest.Go(func() { <-w.done })
+			}
+			redistest.Eventually(z, patience, "it waits", func() bool { return len(z.queue()) == i+2 })
+		}
+		redistest.Eventually(z, patience, "all are subscribed", func() bool { return z.listeners() == waiters+1 })
+		crash()
+		scripts, start := z.calls("evalsha"), time.Now()
+		z.mustUnlock(held)
+		z.waitFor(lease+500*time.Millisecond, "the next one", first.done)
+		took := time.Since(start)
+		scripts = z.calls("evalsha") - scripts
+		// A client renews the places of all its waiters in one call, every 2.3 seconds or so; and
+		// there is the next one's try and the release.
+		if most := 3 * int(took.Seconds()); scripts > most {
+			z.Errorf("in %v, %d waiters behind a dead one sent %d scripts, want at most %d", took, waiters, scripts, most)
+		}
+		t.Logf("in %v, %d waiters behind a dead one sent %d scripts", took.Round(time.Millisecond), waiters, scripts)
+		cancel()
+		rest.Wait()
+		z.gets(0, first)
+		z.clean()
+	})
 }
 
 // However many single attempts there are: while somebody waits, none has the lock.
 func TestHazardFairTryLockNeverJumps(t *testing.T) {
 	t.Parallel()
-	z := newFair(t)
-	ctx, cancel := context.WithCancel(z.ctx())
-	held := z.mustLock(z.other)
-	var all []*waiter
-	for range 10 {
-		all = append(all, z.queues(z.ctx(), z.lock))
-	}
-	var storm sync.WaitGroup
-	var tries, jumped atomic.Int64
-	left := make(chan struct{}) // closed when the queue is empty
-	for range 2 {
-		l := z.direct().FairLock("orders")
-		for range 3 {
-			storm.Go(func() {
-				for ctx.Err() == nil {
-					h, err := l.TryLock(z.ctx(), 0, 0)
-					tries.Add(1)
-					if err == nil {
-						select {
-						case <-left:
-						default:
-							jumped.Add(1)
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newFair(t)
+		ctx, cancel := context.WithCancel(z.ctx())
+		held := z.mustLock(z.other)
+		var all []*waiter
+		for range 10 {
+			all = append(all, z.queues(z.ctx(), z.lock))
+		}
+		var storm sync.WaitGroup
+		var tries, jumped atomic.Int64
+		left := make(chan struct{}) // closed when the queue is empty
+		for range 2 {
+			l := z.direct().FairLock("orders")
+			for range 3 {
+				storm.Go(func() {
+					for ctx.Err() == nil {
+						h, err := l.TryLock(z.ctx(), 0, 0)
+						tries.Add(1)
+						if err == nil {
+							select {
+							case <-left:
+							default:
+								jumped.Add(1)
+							}
+							err = h.Unlock(z.ctx())
 						}
-						err = h.Unlock(z.ctx())
+						if err != nil && !errors.Is(err, holdfast.ErrNotAcquired) {
+							t.Logf("TryLock: %v", err) // of a busy machine
+						}
 					}
-					if err != nil && !errors.Is(err, holdfast.ErrNotAcquired) {
-						t.Logf("TryLock: %v", err) // of a busy machine
-					}
-				}
-			})
+				})
+			}
 		}
-	}
-	z.mustUnlock(held)
-	for i, w := range all {
-		z.waitFor(500*time.Millisecond, "the next one", w.done)
-		time.Sleep(10 * time.Millisecond) // its work
-		if i == len(all)-1 {
-			close(left)
+		z.mustUnlock(held)
+		for i, w := range all {
+			z.waitFor(500*time.Millisecond, "the next one", w.done)
+			time.Sleep(10 * time.Millisecond) // its work
+			if i == len(all)-1 {
+				close(left)
+			}
+			z.gets(0, w)
 		}
-		z.gets(0, w)
-	}
-	cancel()
-	storm.Wait()
-	if tries.Load() < 100 || jumped.Load() > 0 {
-		z.Errorf("%d of %d tries jumped the queue, want none of at least 100", jumped.Load(), tries.Load())
-	}
-	z.clean()
+		cancel()
+		storm.Wait()
+		if tries.Load() < 100 || jumped.Load() > 0 {
+			z.Errorf("%d of %d tries jumped the queue, want none of at least 100", jumped.Load(), tries.Load())
+		}
+		z.clean()
+	})
 }
 
 func TestHazardFairSentinelFailover(t *testing.T) {
+	redistest.Long(t)
 	t.Parallel()
 	const lease = 3 * time.Second
 	sentinel := redistest.StartSentinel(t, 1)
@@ -844,7 +871,7 @@ func TestHazardFairSentinelFailover(t *testing.T) {
 	defer cancel()
 	var all []*waiter
 	for range 3 {
-		all = append(all, z.queues(patient, mine))
+		all = append(all, z.queues(patient, mine, holdfast.WithLease(time.Minute)))
 	}
 	old := sentinel.Master()
 	old.Kill()
@@ -929,8 +956,5 @@ func TestHazardFairSlotMoves(t *testing.T) {
 		z.Errorf("%d overlaps", n)
 	}
 	t.Logf("%d turns, the slowest Lock took %v", inside.turns.Load(), slowest.Round(time.Millisecond))
-	left := from.Do(z.ctx(), "KEYS", "*orders*").String()
-	if !strings.HasSuffix(left, "[]") {
-		z.Errorf("left: %s", left)
-	}
+	from.AwaitCleanup(t, "*orders*")
 }

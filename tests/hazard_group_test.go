@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -103,8 +102,7 @@ func (f *federation) waits(ctx context.Context, l holdfast.Lock) *waiter {
 func onEachGroup(t *testing.T, test func(t *testing.T, name string, group groupOf)) {
 	t.Parallel()
 	for name, group := range groupKinds {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		redistest.RunVirtual(t, name, func(t *testing.T) {
 			test(t, name, group)
 		})
 	}
@@ -135,7 +133,7 @@ func TestHazardGroupServerIsKilledInTheMiddle(t *testing.T) {
 			f.want("Lock", w.err, context.DeadlineExceeded)
 		}
 		redistest.Eventually(t, patience, "the others are free", func() bool { return f.keys() == 0 })
-		if err := f.servers[0].Spawn(); err != nil {
+		if err := f.servers[0].Restart(); err != nil {
 			t.Fatal(err)
 		}
 		f.mustUnlock(f.mustLock(f.lock))
@@ -164,7 +162,7 @@ func TestHazardGroupServerIsKilledWhileHeld(t *testing.T) {
 			f.want("Unlock", h.Unlock(f.ctx()), holdfast.ErrLost)
 		}
 		redistest.Eventually(t, patience, "the others are free", func() bool { return f.keys() == 0 })
-		if err := f.servers[1].Spawn(); err != nil {
+		if err := f.servers[1].Restart(); err != nil {
 			t.Fatal(err)
 		}
 		f.mustUnlock(f.mustLock(f.other))
@@ -173,9 +171,10 @@ func TestHazardGroupServerIsKilledWhileHeld(t *testing.T) {
 }
 
 func TestHazardGroupAcquireAndReleaseAreLost(t *testing.T) {
-	onEachGroup(t, func(t *testing.T, name string, group groupOf) {
+	t.Parallel()
+	for name, group := range groupKinds {
 		for _, loss := range losses {
-			t.Run(loss.name, func(t *testing.T) {
+			redistest.RunVirtual(t, name+"/"+loss.name, func(t *testing.T) {
 				f := newFederation(t, group)
 				for i, proxy := range f.proxies {
 					proxy.OnNew("EVALSHA", loss.decision)
@@ -186,15 +185,14 @@ func TestHazardGroupAcquireAndReleaseAreLost(t *testing.T) {
 				}
 			})
 		}
-	})
+	}
 }
 
 // The same for three names on one server, which are one script.
 func TestHazardGroupAllOrNothingIsLost(t *testing.T) {
 	t.Parallel()
 	for _, loss := range losses {
-		t.Run(loss.name, func(t *testing.T) {
-			t.Parallel()
+		redistest.RunVirtual(t, loss.name, func(t *testing.T) {
 			z := newHazard(t)
 			l := z.client.MultiLock(z.lock, z.client.RLock("b"), z.client.FairLock("f"))
 			left := func() int64 {
@@ -263,9 +261,7 @@ func TestHazardGroupSlotMoves(t *testing.T) {
 		z.Errorf("%d overlaps", n)
 	}
 	for _, node := range z.cluster.Nodes {
-		redistest.Eventually(t, patience, "nothing is left", func() bool {
-			return strings.HasSuffix(node.Do(z.ctx(), "KEYS", "*").String(), "[]")
-		})
+		node.AwaitCleanup(t, "*")
 	}
 }
 
@@ -275,10 +271,10 @@ func TestHazardGroupServerIsStopped(t *testing.T) {
 	onEachGroup(t, func(t *testing.T, name string, group groupOf) {
 		f := newFederation(t, group)
 		stopped := f.servers[1]
-		if err := syscall.Kill(stopped.PID(), syscall.SIGSTOP); err != nil {
+		if err := stopped.Pause(); err != nil {
 			t.Fatal(err)
 		}
-		goOn := sync.OnceFunc(func() { _ = syscall.Kill(stopped.PID(), syscall.SIGCONT) })
+		goOn := sync.OnceFunc(func() { _ = stopped.Resume() })
 		defer goOn()
 		if name == "red" {
 			h := f.mustLock(f.lock)

@@ -44,8 +44,12 @@ func (h commandHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.P
 // hookedLocks runs a test with a hook on a single server and on a cluster, where members of several slots make a pipeline.
 func hookedLocks(t *testing.T, test func(z *hazard, rdb redis.UniversalClient)) {
 	t.Parallel()
-	t.Run("single server", func(t *testing.T) { test(&hazard{T: t}, redistest.Start(t).Client(t)) })
-	t.Run("cluster", func(t *testing.T) { test(&hazard{T: t}, redistest.StartCluster(t, 1, 0).Client(t)) })
+	redistest.RunVirtual(t, "single server", func(t *testing.T) { test(&hazard{T: t}, redistest.Start(t).Client(t)) })
+	redistest.RunVirtual(t, "cluster", func(t *testing.T) {
+		rdb := redistest.NewClusterClient(&redis.ClusterOptions{Addrs: []string{redistest.StartClusterNode(t).Addr()}})
+		t.Cleanup(func() { _ = rdb.Close() })
+		test(&hazard{T: t}, rdb)
+	})
 }
 
 // Mocks put answers into the commands that pass, by reflection on what the pointer points to.
@@ -172,25 +176,27 @@ func TestHazardHooksSeeTheSpanAlone(t *testing.T) {
 // pool has room.
 func TestHazardConnectionsAreLostWithoutATimeout(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t)
-	c := z.newClient(z.dial(z.proxy.Addr(), func(o *redis.Options) { o.ReadTimeout, o.PoolSize = -1, 200 }))
-	for loss := range 4 {
-		var all sync.WaitGroup
-		for range 20 { // on as many connections as it likes
-			all.Go(func() {
-				if _, err := c.RLock("orders").IsLocked(z.ctx()); err != nil {
-					z.Errorf("after %d losses: %v", loss, err)
-				}
-			})
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		c := z.newClient(z.dial(z.proxy.Addr(), func(o *redis.Options) { o.ReadTimeout, o.PoolSize = -1, 200 }))
+		for loss := range 4 {
+			var all sync.WaitGroup
+			for range 20 { // on as many connections as it likes
+				all.Go(func() {
+					if _, err := c.RLock("orders").IsLocked(z.ctx()); err != nil {
+						z.Errorf("after %d losses: %v", loss, err)
+					}
+				})
+			}
+			all.Wait()
+			h, err := c.RLock("orders").TryLock(z.ctx(), 0, 0)
+			if err != nil {
+				z.Fatalf("after %d losses: %v", loss, err)
+			}
+			z.mustUnlock(h)
+			for _, number := range z.proxy.Conns() {
+				z.proxy.BlackHoleOne(number)
+			}
 		}
-		all.Wait()
-		h, err := c.RLock("orders").TryLock(z.ctx(), 0, 0)
-		if err != nil {
-			z.Fatalf("after %d losses: %v", loss, err)
-		}
-		z.mustUnlock(h)
-		for _, number := range z.proxy.Conns() {
-			z.proxy.BlackHoleOne(number)
-		}
-	}
+	})
 }

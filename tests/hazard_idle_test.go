@@ -3,6 +3,7 @@ package tests
 import (
 	"context"
 	"crypto/tls"
+	"net"
 	"testing"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/internal/redistest/simnet"
 )
 
 // A site is a server whose connections can die without the client being told.
@@ -33,6 +35,19 @@ func closedSite(z *hazard) site {
 	}}
 }
 
+// opaqueSite is closedSite in virtual time: like TLS, it hides the socket from go-redis.
+func opaqueSite(z *hazard) site {
+	server := redistest.Start(z.T)
+	proxy := faultproxy.New(z.T, server.Addr(), 1)
+	opaque := func(o *redis.Options) {
+		o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			conn, err := simnet.Dial(ctx, network, addr)
+			return struct{ net.Conn }{conn}, err
+		}
+	}
+	return site{z.newClient(z.dial(proxy.Addr(), opaque)), z.newClient(z.dial(server.Addr())), proxy.KillAll}
+}
+
 // Nobody can see that a firewall has forgotten a connection.
 func forgottenSite(z *hazard) site {
 	server := redistest.Start(z.T)
@@ -49,26 +64,29 @@ func forgottenSite(z *hazard) site {
 // lock each time, and so does everything else that it asks, whatever the kind of lock.
 func TestHazardIdleConnectionsHaveDied(t *testing.T) {
 	t.Parallel()
-	for name, open := range map[string]func(z *hazard) site{"closed": closedSite, "forgotten": forgottenSite} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			z := &hazard{T: t}
-			sites := []site{open(z), open(z), open(z)}
-			c := sites[0].client
-			for kind, newLock := range map[string]func(c *holdfast.Client) holdfast.Lock{
-				"plain":   func(c *holdfast.Client) holdfast.Lock { return c.RLock("plain") },
-				"fair":    func(c *holdfast.Client) holdfast.Lock { return c.FairLock("fair") },
-				"polling": func(c *holdfast.Client) holdfast.Lock { return c.RLock("polling", holdfast.WithPolling(steadily)) },
-				"multi":   func(c *holdfast.Client) holdfast.Lock { return c.MultiLock(c.RLock("a"), c.FairLock("b")) },
-			} {
-				z.onDeadConnections(kind, sites[:1], newLock(c), newLock(sites[0].direct))
-			}
-			red := func(client func(site) *holdfast.Client) holdfast.Lock {
-				return c.RedLock(client(sites[0]).RLock("red"), client(sites[1]).RLock("red"), client(sites[2]).RLock("red"))
-			}
-			z.onDeadConnections("quorum", sites, red(func(s site) *holdfast.Client { return s.client }), red(func(s site) *holdfast.Client { return s.direct }))
-		})
+	test := func(t *testing.T, open func(z *hazard) site) {
+		z := &hazard{T: t}
+		sites := []site{open(z), open(z), open(z)}
+		c := sites[0].client
+		for kind, newLock := range map[string]func(c *holdfast.Client) holdfast.Lock{
+			"plain":   func(c *holdfast.Client) holdfast.Lock { return c.RLock("plain") },
+			"fair":    func(c *holdfast.Client) holdfast.Lock { return c.FairLock("fair") },
+			"polling": func(c *holdfast.Client) holdfast.Lock { return c.RLock("polling", holdfast.WithPolling(steadily)) },
+			"multi":   func(c *holdfast.Client) holdfast.Lock { return c.MultiLock(c.RLock("a"), c.FairLock("b")) },
+		} {
+			z.onDeadConnections(kind, sites[:1], newLock(c), newLock(sites[0].direct))
+		}
+		if !simnet.Virtual() {
+			return // a quorum member would have to finish a TLS handshake in 500 ms
+		}
+		red := func(client func(site) *holdfast.Client) holdfast.Lock {
+			return c.RedLock(client(sites[0]).RLock("red"), client(sites[1]).RLock("red"), client(sites[2]).RLock("red"))
+		}
+		z.onDeadConnections("quorum", sites, red(func(s site) *holdfast.Client { return s.client }), red(func(s site) *holdfast.Client { return s.direct }))
 	}
+	redistest.RunVirtual(t, "forgotten", func(t *testing.T) { test(t, forgottenSite) })
+	redistest.RunVirtual(t, "closed", func(t *testing.T) { test(t, opaqueSite) })
+	t.Run("closed under TLS", func(t *testing.T) { test(t, closedSite) })
 }
 
 // onDeadConnections asks a lock everything once, each time on connections that have just died.
@@ -104,7 +122,7 @@ func (z *hazard) onDeadConnections(kind string, sites []site, l, other holdfast.
 			return h.Unlock(ctx)
 		}},
 		{"ForceUnlock", func(ctx context.Context) error {
-			h, err := other.TryLock(ctx, time.Second, time.Minute)
+			h, err := other.TryLock(ctx, redistest.Limit(time.Second), time.Minute)
 			if err != nil {
 				return err
 			}
@@ -132,47 +150,51 @@ func steadily() backoff.BackOff { return backoff.NewConstantBackOff(5 * time.Mil
 // hold is renewed on one that works, long before each of the dead ones has been tried.
 func TestHazardAHoldOutlivesAllConnections(t *testing.T) {
 	t.Parallel()
-	const lease, idle = 6 * time.Second, 25
-	z := &hazard{T: t, server: redistest.Start(t)}
-	z.proxy = faultproxy.New(t, z.server.Addr(), 1)
-	rdb := z.dial(z.proxy.Addr(), func(o *redis.Options) { o.ReadTimeout, o.PoolSize = lease, 2*idle })
-	h := z.mustLock(z.newClient(rdb, holdfast.WithWatchdogTimeout(lease)).RLock("orders"))
-	var busy []*redis.Conn
-	for range idle {
-		conn := rdb.Conn()
-		z.want("Ping", conn.Ping(z.ctx()).Err(), nil)
-		busy = append(busy, conn)
-	}
-	for _, conn := range busy {
-		_ = conn.Close()
-	}
-	for _, number := range z.proxy.Conns() {
-		z.proxy.BlackHoleOne(number)
-	}
-	select {
-	case <-h.Done():
-		t.Errorf("the server can be reached, and the hold is over: %v", h.Err())
-	case <-time.After(lease + lease/4):
-	}
-	z.want("Unlock", h.Unlock(z.ctx()), nil)
+	redistest.Virtual(t, func(t *testing.T) {
+		const lease, idle = 6 * time.Second, 25
+		z := &hazard{T: t, server: redistest.Start(t)}
+		z.proxy = faultproxy.New(t, z.server.Addr(), 1)
+		rdb := z.dial(z.proxy.Addr(), func(o *redis.Options) { o.ReadTimeout, o.PoolSize = lease, 2*idle })
+		h := z.mustLock(z.newClient(rdb, holdfast.WithWatchdogTimeout(lease)).RLock("orders"))
+		var busy []*redis.Conn
+		for range idle {
+			conn := rdb.Conn()
+			z.want("Ping", conn.Ping(z.ctx()).Err(), nil)
+			busy = append(busy, conn)
+		}
+		for _, conn := range busy {
+			_ = conn.Close()
+		}
+		for _, number := range z.proxy.Conns() {
+			z.proxy.BlackHoleOne(number)
+		}
+		select {
+		case <-h.Done():
+			t.Errorf("the server can be reached, and the hold is over: %v", h.Err())
+		case <-time.After(lease + lease/4):
+		}
+		z.want("Unlock", h.Unlock(z.ctx()), nil)
+	})
 }
 
 // The way to the server is cut for a while, also for connections that are dialled meanwhile. Renewals do not wait for what
 // those may still say.
 func TestHazardAHoldOutlivesABlackHole(t *testing.T) {
 	t.Parallel()
-	const lease = 6 * time.Second
-	z := &hazard{T: t, server: redistest.Start(t)}
-	z.proxy = faultproxy.New(t, z.server.Addr(), 1)
-	rdb := z.dial(z.proxy.Addr(), func(o *redis.Options) { o.ReadTimeout = lease })
-	h := z.mustLock(z.newClient(rdb, holdfast.WithWatchdogTimeout(lease)).RLock("orders"))
-	z.proxy.BlackHole(true)
-	time.Sleep(lease / 2) // renewals are under way from a third of it on
-	z.proxy.BlackHole(false)
-	select {
-	case <-h.Done():
-		t.Errorf("the server can be reached again for half of the lease, and the hold is over: %v", h.Err())
-	case <-time.After(lease + lease/4):
-	}
-	z.want("Unlock", h.Unlock(z.ctx()), nil)
+	redistest.Virtual(t, func(t *testing.T) {
+		const lease = 6 * time.Second
+		z := &hazard{T: t, server: redistest.Start(t)}
+		z.proxy = faultproxy.New(t, z.server.Addr(), 1)
+		rdb := z.dial(z.proxy.Addr(), func(o *redis.Options) { o.ReadTimeout = lease })
+		h := z.mustLock(z.newClient(rdb, holdfast.WithWatchdogTimeout(lease)).RLock("orders"))
+		z.proxy.BlackHole(true)
+		time.Sleep(lease / 2) // renewals are under way from a third of it on
+		z.proxy.BlackHole(false)
+		select {
+		case <-h.Done():
+			t.Errorf("the server can be reached again for half of the lease, and the hold is over: %v", h.Err())
+		case <-time.After(lease + lease/4):
+		}
+		z.want("Unlock", h.Unlock(z.ctx()), nil)
+	})
 }

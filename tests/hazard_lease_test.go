@@ -1,8 +1,6 @@
 package tests
 
 import (
-	"context"
-	"sync"
 	"testing"
 	"time"
 
@@ -43,36 +41,16 @@ type leaseScene struct {
 	lock    holdfast.Lock
 	servers []*redis.Client
 	keys    []string
-	ends    <-chan time.Time // one for each key, when it was heard that it has gone
 }
 
 func (l leased) scene(t *testing.T) *leaseScene {
 	t.Helper()
 	s := &leaseScene{T: t, keys: l.keys}
-	ends := make(chan time.Time, 100)
-	s.ends = ends
-	var listening sync.WaitGroup
-	t.Cleanup(listening.Wait)
 	var clients []*holdfast.Client
 	for range l.servers {
 		server := redistest.Start(t)
 		rdb := server.Client(t)
 		s.servers = append(s.servers, rdb)
-		if err := rdb.ConfigSet(t.Context(), "notify-keyspace-events", "Egx").Err(); err != nil {
-			t.Fatal(err)
-		}
-		events := rdb.Subscribe(t.Context(), "__keyevent@0__:del", "__keyevent@0__:expired")
-		for range 2 {
-			if _, err := events.Receive(t.Context()); err != nil {
-				t.Fatal(err)
-			}
-		}
-		t.Cleanup(func() { _ = events.Close() })
-		listening.Go(func() { // ends with the subscription
-			for range events.Channel() {
-				ends <- time.Now()
-			}
-		})
 		c, err := holdfast.New(server.Client(t))
 		if err != nil {
 			t.Fatal(err)
@@ -95,46 +73,27 @@ func (s *leaseScene) each(deed func(rdb *redis.Client, key string)) {
 	}
 }
 
-// hold acquires, and tells when that began. Of a quorum lock a member that is slow may be given back: all tells that
-// none was.
-func (s *leaseScene) hold(lease time.Duration) (start time.Time, h holdfast.Hold, all bool) {
-	s.Helper()
-	start = time.Now()
-	h, err := s.lock.TryLock(s.Context(), 0, lease)
-	if err != nil {
-		s.Fatal(err)
-	}
-	time.Sleep(time.Until(start.Add(time.Second))) // longer than a member may take to answer
-	all = true
-	s.each(func(rdb *redis.Client, key string) { all = all && rdb.Exists(s.Context(), key).Val() == 1 })
-	return start, h, all
-}
-
 // "Once an hour" means an hour: the hold ends with its trust window, and Redis keeps the lock for what was asked.
 func TestALeaseOfItsOwnIsKeptInFull(t *testing.T) {
 	t.Parallel()
 	const lease = 5 * time.Second // of which the window's margin is 50 ms
 	for _, kind := range leasedKinds {
-		t.Run(kind.kind, func(t *testing.T) {
-			t.Parallel()
+		redistest.RunVirtual(t, kind.kind, func(t *testing.T) {
 			s := kind.scene(t)
-			start, h, all := s.hold(lease)
-			for !all {
-				s = kind.scene(t)
-				start, h, all = s.hold(lease)
+			start := time.Now()
+			h, err := s.lock.TryLock(t.Context(), 0, lease)
+			if err != nil {
+				t.Fatal(err)
 			}
-			ctx := h.Context(context.Background())
-			select {
-			case <-ctx.Done():
-			case <-time.After(lease + slack):
-				t.Error("the hold goes on when its lease is over")
-			}
+			redistest.Await(t, lease-10*time.Millisecond, "the end of the trust window", h.Done())
 			wantError(t, "Err", h.Err(), holdfast.ErrLost)
-			s.each(func(*redis.Client, string) {
-				if kept := (<-s.ends).Sub(start); kept < lease {
-					t.Errorf("a key was free after %v, want %v", kept, lease)
+			time.Sleep(time.Until(start.Add(lease - time.Millisecond)))
+			s.each(func(rdb *redis.Client, key string) {
+				if rdb.Exists(t.Context(), key).Val() != 1 {
+					t.Errorf("%s was free after %v, want %v", key, time.Since(start), lease)
 				}
 			})
+			s.each(func(rdb *redis.Client, key string) { redistest.AwaitCleanup(t, rdb, key) })
 		})
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
 // What moves keys to another server is refused, however it is wrapped; what only has such a client beside is not.
@@ -14,7 +15,7 @@ func TestHazardClientsThatMoveKeysAreRefused(t *testing.T) {
 	t.Parallel()
 	ring := redis.NewRing(&redis.RingOptions{Addrs: map[string]string{"a": "127.0.0.1:1"}})
 	defer ring.Close()
-	plain := redis.NewClient(&redis.Options{Addr: "127.0.0.1:1"})
+	plain := redistest.NewClient(&redis.Options{Addr: "127.0.0.1:1"})
 	defer plain.Close()
 	cluster := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{"127.0.0.1:1"}})
 	defer cluster.Close()

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
 // Whatever happens to a semaphore, its permits are neither lost nor more than there were, and who can have some has them.
@@ -146,18 +147,20 @@ func TestARefusedCommandLosesNoPermit(t *testing.T) {
 // Java has set the permits for a while, and its AddPermits took that limit off the number, but not off the ids that were given out.
 func TestTheTTLOfPermitsThatJavaTookBack(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t, holdfast.WithWatchdogTimeout(shortLease))
-	seats := z.client.PermitSemaphore("orders")
-	z.redis("SET", "orders", 3, "PX", 1500)
-	h, err := seats.Acquire(z.ctx(), 1)
-	z.want("Acquire", err, nil)
-	z.redis("SET", "orders", 3)
-	time.Sleep(2 * time.Second) // longer than the TTL that the ids had
-	z.want("Err", h.Err(), nil)
-	z.mustUnlock(h)
-	if free, held, err := seats.Permits(z.ctx()); free != 4 || held != 0 || err != nil {
-		t.Errorf("got %d free, %d held, %v, want 4 and 0", free, held, err)
-	}
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t, holdfast.WithWatchdogTimeout(shortLease))
+		seats := z.client.PermitSemaphore("orders")
+		z.redis("SET", "orders", 3, "PX", 1500)
+		h, err := seats.Acquire(z.ctx(), 1)
+		z.want("Acquire", err, nil)
+		z.redis("SET", "orders", 3)
+		time.Sleep(2 * time.Second) // longer than the TTL that the ids had
+		z.want("Err", h.Err(), nil)
+		z.mustUnlock(h)
+		if free, held, err := seats.Permits(z.ctx()); free != 4 || held != 0 || err != nil {
+			t.Errorf("got %d free, %d held, %v, want 4 and 0", free, held, err)
+		}
+	})
 }
 
 // The key is somebody else's text.
@@ -172,13 +175,15 @@ func TestPermitsOfAForeignString(t *testing.T) {
 // What was refused is no success for a second copy of it either.
 func TestARefusedReleaseLeavesNoReceipt(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t)
-	seat, err := z.client.PermitSemaphore("orders", holdfast.WithInitialPermits(3)).Acquire(z.ctx(), 1)
-	z.want("Acquire", err, nil)
-	z.redis("ACL", "SETUSER", "limited", "on", ">x", "~*", "&*", "+@all", "-incrby")
-	limited := z.newClient(z.dial(z.server.Addr(), func(o *redis.Options) { o.Username, o.Password = "limited", "x" }))
-	z.wantSaid("Release", limited.PermitSemaphore("orders").Release(z.ctx(), seat.Owner()))
-	if left := z.server.Do(z.ctx(), "KEYS", "holdfast_done:*").Val().([]any); len(left) > 0 {
-		t.Errorf("got the receipt %v, want none", left)
-	}
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		seat, err := z.client.PermitSemaphore("orders", holdfast.WithInitialPermits(3)).Acquire(z.ctx(), 1)
+		z.want("Acquire", err, nil)
+		z.redis("ACL", "SETUSER", "limited", "on", ">x", "~*", "&*", "+@all", "-incrby")
+		limited := z.newClient(z.dial(z.server.Addr(), func(o *redis.Options) { o.Username, o.Password = "limited", "x" }))
+		z.wantSaid("Release", limited.PermitSemaphore("orders").Release(z.ctx(), seat.Owner()))
+		if left := z.server.Do(z.ctx(), "KEYS", "holdfast_done:*").Val().([]any); len(left) > 0 {
+			t.Errorf("got the receipt %v, want none", left)
+		}
+	})
 }

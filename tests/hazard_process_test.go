@@ -43,7 +43,7 @@ func runProcess() {
 		_, _ = io.Copy(io.Discard, os.Stdin)
 		os.Exit(0)
 	}()
-	rdb := redis.NewClient(&redis.Options{Addr: addr})
+	rdb := redistest.NewClient(&redis.Options{Addr: addr})
 	client, err := holdfast.New(rdb, holdfast.WithWatchdogTimeout(lease))
 	if err != nil {
 		panic(err)
@@ -124,7 +124,11 @@ func startProcess(t *testing.T, addr string, lease time.Duration, end string) *p
 	select {
 	case <-held:
 	case <-p.dead:
-		t.Fatal("the process ended without the lock")
+		select {
+		case <-held: // it exited right after acquiring
+		default:
+			t.Fatal("the process ended without the lock")
+		}
 	case <-time.After(patience):
 		t.Fatal("the process did not take the lock")
 	}

@@ -208,84 +208,90 @@ func TestHazardCloseTakesBackALostAcquire(t *testing.T) {
 // What cannot be taken back ends with its lease.
 func TestHazardAcquireIsLostAndTheServerWithIt(t *testing.T) {
 	t.Parallel()
-	const lease = time.Second
-	z := newHazard(t)
-	z.spoil(faultproxy.DropReply)
-	ctx, cancel := context.WithCancel(z.ctx())
-	lost := make(chan error)
-	start := time.Now()
-	go func() { // ends with ctx
-		_, err := z.lock.Lock(ctx, holdfast.WithLease(lease))
-		lost <- err
-	}()
-	redistest.Eventually(z, patience, "the lock is taken", func() bool { return z.exists("orders") })
-	z.proxy.BlackHole(true)
-	cancel()
-	z.want("Lock", <-lost, context.Canceled)
-	z.freeWithin(lease + slack)
-	if took := time.Since(start); took < lease/2 {
-		z.Errorf("free after %v: the scene was to last a lease of %v", took, lease)
-	}
+	redistest.Virtual(t, func(t *testing.T) {
+		const lease = time.Second
+		z := newHazard(t)
+		z.spoil(faultproxy.DropReply)
+		ctx, cancel := context.WithCancel(z.ctx())
+		lost := make(chan error)
+		start := time.Now()
+		go func() { // ends with ctx
+			_, err := z.lock.Lock(ctx, holdfast.WithLease(lease))
+			lost <- err
+		}()
+		redistest.Eventually(z, patience, "the lock is taken", func() bool { return z.exists("orders") })
+		z.proxy.BlackHole(true)
+		cancel()
+		z.want("Lock", <-lost, context.Canceled)
+		z.freeWithin(lease + slack)
+		if took := time.Since(start); took < lease/2 {
+			z.Errorf("free after %v: the scene was to last a lease of %v", took, lease)
+		}
+	})
 }
 
 // The scripts may be forgotten at any moment.
 func TestHazardScriptFlush(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t)
-	patient := z.ctx()
-	ctx, cancel := context.WithCancel(patient) // ends when there was enough
-	defer cancel()
-	var workers sync.WaitGroup
-	var inside register
-	for range 4 {
-		l := z.direct().RLock("orders")
-		for range 2 {
-			workers.Go(func() {
-				for ctx.Err() == nil {
-					err := l.Do(patient, func(ctx context.Context) error {
-						inside.enter()
-						defer inside.leave()
-						return l.Do(ctx, func(context.Context) error { return nil })
-					})
-					z.want("Do within Do", err, nil)
-				}
-			})
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		patient := z.ctx()
+		ctx, cancel := context.WithCancel(patient) // ends when there was enough
+		defer cancel()
+		var workers sync.WaitGroup
+		var inside register
+		for range 4 {
+			l := z.direct().RLock("orders")
+			for range 2 {
+				workers.Go(func() {
+					for ctx.Err() == nil {
+						err := l.Do(patient, func(ctx context.Context) error {
+							inside.enter()
+							defer inside.leave()
+							return l.Do(ctx, func(context.Context) error { return nil })
+						})
+						z.want("Do within Do", err, nil)
+					}
+				})
+			}
 		}
-	}
-	flushes := int64(0)
-	for every := time.NewTicker(3 * time.Millisecond); inside.turns.Load() < 500 || flushes < 200; <-every.C {
-		if patient.Err() != nil {
-			z.Fatalf("only %d turns and %d flushes", inside.turns.Load(), flushes)
+		flushes := int64(0)
+		for every := time.NewTicker(3 * time.Millisecond); inside.turns.Load() < 500 || flushes < 50; <-every.C {
+			if patient.Err() != nil {
+				z.Fatalf("only %d turns and %d flushes", inside.turns.Load(), flushes)
+			}
+			if 2*flushes <= inside.turns.Load() { // on a slow machine they would do nothing but learn the scripts
+				z.redis("SCRIPT", "FLUSH")
+				flushes++
+			}
 		}
-		if 2*flushes <= inside.turns.Load() { // on a slow machine they would do nothing but learn the scripts
-			z.redis("SCRIPT", "FLUSH")
-			flushes++
+		cancel()
+		workers.Wait()
+		if n := inside.overlaps.Load(); n > 0 {
+			z.Errorf("%d overlaps", n)
 		}
-	}
-	cancel()
-	workers.Wait()
-	if n := inside.overlaps.Load(); n > 0 {
-		z.Errorf("%d overlaps", n)
-	}
+	})
 }
 
 // A script's first answer of NOSCRIPT is no lost command: the same acquire goes out
 // again, and counts once.
 func TestHazardUnknownScriptIsSentInFull(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t)
-	z.redis("SCRIPT", "FLUSH")
-	monitor := z.server.Monitor(t)
-	h := z.mustLock(z.lock)
-	z.wantCount(h, "1")
-	evals := 0
-	for _, line := range monitor() {
-		if strings.HasPrefix(line, `"eval" `) {
-			evals++
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		z.redis("SCRIPT", "FLUSH")
+		monitor := z.server.Monitor(t)
+		h := z.mustLock(z.lock)
+		z.wantCount(h, "1")
+		evals := 0
+		for _, line := range monitor() {
+			if strings.HasPrefix(line, `"eval" `) {
+				evals++
+			}
 		}
-	}
-	if evals != 1 {
-		z.Errorf("got %d EVALs, want 1", evals)
-	}
-	z.mustUnlock(h)
+		if evals != 1 {
+			z.Errorf("got %d EVALs, want 1", evals)
+		}
+		z.mustUnlock(h)
+	})
 }

@@ -55,8 +55,7 @@ func TestHazardRightsAreTaken(t *testing.T) {
 		}, "WRONGPASS"},
 		{"the key", func(z *hazard) { z.acl("resetkeys", "~other:*") }, "ermission"}, // 6.2 and 7 word it differently
 	} {
-		t.Run(row.name, func(t *testing.T) {
-			t.Parallel()
+		redistest.RunVirtual(t, row.name, func(t *testing.T) {
 			z := newHazard(t)
 			c := z.locker(holdfast.WithWatchdogTimeout(2 * time.Second))
 			lock := c.RLock("orders")
@@ -83,50 +82,54 @@ func TestHazardRightsAreTaken(t *testing.T) {
 // The server wants a password that the client does not have.
 func TestHazardPasswordIsWanted(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t, holdfast.WithWatchdogTimeout(2*time.Second))
-	h := z.mustLock(z.lock)
-	w := z.waits(z.other)
-	z.wantsPassword()
-	start := time.Now()
-	_, err := z.client.RLock("more orders").TryLock(z.ctx(), 3*time.Second, 0)
-	z.wantSaid("TryLock", err, "NOAUTH")
-	z.wantWithin(3*time.Second, "TryLock", start)
-	z.waitFor(6*time.Second, "the waiter is told", w.done)
-	z.wantSaid("the waiter", w.err, "NOAUTH")
-	z.waitFor(2*time.Second, "the holder is told", h.Done())
-	z.want("the hold", h.Err(), holdfast.ErrLost)
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t, holdfast.WithWatchdogTimeout(2*time.Second))
+		h := z.mustLock(z.lock)
+		w := z.waits(z.other)
+		z.wantsPassword()
+		start := time.Now()
+		_, err := z.client.RLock("more orders").TryLock(z.ctx(), 3*time.Second, 0)
+		z.wantSaid("TryLock", err, "NOAUTH")
+		z.wantWithin(3*time.Second, "TryLock", start)
+		z.waitFor(6*time.Second, "the waiter is told", w.done)
+		z.wantSaid("the waiter", w.err, "NOAUTH")
+		z.waitFor(2*time.Second, "the holder is told", h.Done())
+		z.want("the hold", h.Err(), holdfast.ErrLost)
+	})
 }
 
 // Before it has a password Redis reads no long command: it refuses one in other words, and hangs up.
 func TestHazardPasswordIsWantedOfMany(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t)
-	z.mustUnlock(z.mustLock(z.lock))
-	z.wantsPassword()
-	for kind, lock := range map[string]func(c *holdfast.Client, i int) holdfast.Lock{
-		"plain": func(c *holdfast.Client, i int) holdfast.Lock { return c.RLock(fmt.Sprint("orders ", i)) },
-		"fair":  func(c *holdfast.Client, i int) holdfast.Lock { return c.FairLock(fmt.Sprint("orders ", i)) },
-		"multi": func(c *holdfast.Client, i int) holdfast.Lock {
-			name := fmt.Sprint("orders ", i)
-			return c.MultiLock(c.RLock(name), c.RLock(name+" too"), c.FairLock(name+" three"))
-		},
-	} {
-		fresh := func() *holdfast.Client { // it knows no connection that is hung up
-			return z.newClient(z.dial(z.server.Addr(), func(o *redis.Options) { o.ReadTimeout = patience }))
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		z.mustUnlock(z.mustLock(z.lock))
+		z.wantsPassword()
+		for kind, lock := range map[string]func(c *holdfast.Client, i int) holdfast.Lock{
+			"plain": func(c *holdfast.Client, i int) holdfast.Lock { return c.RLock(fmt.Sprint("orders ", i)) },
+			"fair":  func(c *holdfast.Client, i int) holdfast.Lock { return c.FairLock(fmt.Sprint("orders ", i)) },
+			"multi": func(c *holdfast.Client, i int) holdfast.Lock {
+				name := fmt.Sprint("orders ", i)
+				return c.MultiLock(c.RLock(name), c.RLock(name+" too"), c.FairLock(name+" three"))
+			},
+		} {
+			fresh := func() *holdfast.Client { // it knows no connection that is hung up
+				return z.newClient(z.dial(z.server.Addr(), func(o *redis.Options) { o.ReadTimeout = patience }))
+			}
+			_, err := lock(fresh(), 0).TryLock(z.ctx(), 0, 0)
+			z.wantSaid("TryLock at once, "+kind, err, "NOAUTH")
+			_, err = lock(fresh(), 0).ForceUnlock(z.ctx())
+			z.wantSaid("ForceUnlock, "+kind, err, "NOAUTH")
+			var all sync.WaitGroup
+			for i := range 50 { // they travel together, and some on a connection that is hung up just then
+				all.Go(func() {
+					_, err := lock(z.client, i).TryLock(z.ctx(), 3*time.Second, 0)
+					z.wantSaid("TryLock, "+kind, err, "NOAUTH")
+				})
+			}
+			all.Wait()
 		}
-		_, err := lock(fresh(), 0).TryLock(z.ctx(), 0, 0)
-		z.wantSaid("TryLock at once, "+kind, err, "NOAUTH")
-		_, err = lock(fresh(), 0).ForceUnlock(z.ctx())
-		z.wantSaid("ForceUnlock, "+kind, err, "NOAUTH")
-		var all sync.WaitGroup
-		for i := range 50 { // they travel together, and some on a connection that is hung up just then
-			all.Go(func() {
-				_, err := lock(z.client, i).TryLock(z.ctx(), 3*time.Second, 0)
-				z.wantSaid("TryLock, "+kind, err, "NOAUTH")
-			})
-		}
-		all.Wait()
-	}
+	})
 }
 
 // wantsPassword has the server want a password from now on, and from everybody.
@@ -144,8 +147,7 @@ func TestHazardPublishIsForbidden(t *testing.T) {
 		"the command": {"-publish"},
 		"the channel": {"resetchannels", "&other:*"},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		redistest.RunVirtual(t, name, func(t *testing.T) {
 			z := newHazard(t)
 			h := z.mustLock(z.locker().RLock("orders"))
 			w := z.waits(z.other)
@@ -164,8 +166,7 @@ func TestHazardSubscribeIsForbidden(t *testing.T) {
 		"the command": {"-subscribe"},
 		"the channel": {"resetchannels", "&other:*"},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		redistest.RunVirtual(t, name, func(t *testing.T) {
 			z := newHazard(t)
 			lock := z.locker().RLock("orders")
 			z.acl(rules...)
@@ -207,8 +208,7 @@ func TestHazardCheck(t *testing.T) {
 		{"too little memory", func(z *hazard) { z.redis("CONFIG", "SET", "maxmemory", "100kb") }, []string{"OOM"}},
 		{"a black hole", func(z *hazard) { z.proxy.BlackHole(true) }, []string{"timeout"}},
 	} {
-		t.Run(row.name, func(t *testing.T) {
-			t.Parallel()
+		redistest.RunVirtual(t, row.name, func(t *testing.T) {
 			z := newHazard(t)
 			c := z.locker()
 			row.spoil(z)
@@ -239,42 +239,44 @@ var queueRights = []string{"time", "llen", "lrange", "lindex", "lpos", "rpush", 
 // missing, whichever it is, and leaves neither lock nor queue behind.
 func TestHazardCheckOfFairLocks(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t)
-	c := z.locker()
-	z.want("Check without a fair lock, and without its rights", c.Check(z.ctx()), nil)
-	c.FairLock("orders")
-	left := func(deed string) {
-		if n := z.server.Do(z.ctx(), "DBSIZE").Val(); n != int64(0) {
-			z.Errorf("%s: Check left %v keys: %v", deed, n, z.server.Do(z.ctx(), "KEYS", "*").Val())
-		}
-	}
-	check := func(deed string, words ...string) {
-		err := c.Check(z.ctx())
-		for _, word := range append([]string{"fair lock: "}, words...) {
-			if err == nil || !strings.Contains(err.Error(), word) {
-				z.Errorf("%s: got %v, want it to say %q", deed, err, word)
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		c := z.locker()
+		z.want("Check without a fair lock, and without its rights", c.Check(z.ctx()), nil)
+		c.FairLock("orders")
+		left := func(deed string) {
+			if n := z.server.Do(z.ctx(), "DBSIZE").Val(); n != int64(0) {
+				z.Errorf("%s: Check left %v keys: %v", deed, n, z.server.Do(z.ctx(), "KEYS", "*").Val())
 			}
 		}
-		left(deed)
-	}
-	check("without any of its rights", "acquire")
-	for _, right := range queueRights {
-		z.acl("+" + right)
-	}
-	z.want("with all rights", c.Check(z.ctx()), nil)
-	left("with all rights")
-	for _, right := range queueRights {
-		z.acl("-" + right)
-		check("without "+right, "NOPERM", "'"+right+"'") // 7.0 says it like that to a command, to a script only that one is forbidden
-		z.acl("+" + right)
-	}
-	z.acl("resetkeys", "~holdfast-check-*")
-	check("without its keys", "NOPERM")
-	z.acl("resetkeys", "~*", "resetchannels", "&redisson_lock__channel:{holdfast-check-????????-????-????-????-????????????}") // the plain lock's
-	check("without its channels", "publish", "subscribe")
-	z.acl("allchannels")
-	z.want("with all rights", c.Check(z.ctx()), nil)
-	left("with all rights")
+		check := func(deed string, words ...string) {
+			err := c.Check(z.ctx())
+			for _, word := range append([]string{"fair lock: "}, words...) {
+				if err == nil || !strings.Contains(err.Error(), word) {
+					z.Errorf("%s: got %v, want it to say %q", deed, err, word)
+				}
+			}
+			left(deed)
+		}
+		check("without any of its rights", "acquire")
+		for _, right := range queueRights {
+			z.acl("+" + right)
+		}
+		z.want("with all rights", c.Check(z.ctx()), nil)
+		left("with all rights")
+		for _, right := range queueRights {
+			z.acl("-" + right)
+			check("without "+right, "NOPERM", "'"+right+"'") // 7.0 says it like that to a command, to a script only that one is forbidden
+			z.acl("+" + right)
+		}
+		z.acl("resetkeys", "~holdfast-check-*")
+		check("without its keys", "NOPERM")
+		z.acl("resetkeys", "~*", "resetchannels", "&redisson_lock__channel:{holdfast-check-????????-????-????-????-????????????}") // the plain lock's
+		check("without its channels", "publish", "subscribe")
+		z.acl("allchannels")
+		z.want("with all rights", c.Check(z.ctx()), nil)
+		left("with all rights")
+	})
 }
 
 func TestHazardCheckOfFairLocksOnACluster(t *testing.T) {
@@ -310,75 +312,81 @@ func (z *hazard) allButLpop(c *holdfast.Client) {
 // A client that is closed during its Check is told so, whatever else is wrong.
 func TestHazardCloseDuringCheckOfFairLocks(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t)
-	c := z.locker()
-	z.allButLpop(c)
-	closed := make(chan error, 1)
-	z.proxy.Decide(func(cmd faultproxy.Command) faultproxy.Decision {
-		if ofFairCheck(cmd) {
-			go func() { closed <- c.Close() }() // ends with the client
-			return faultproxy.DropRequest
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		c := z.locker()
+		z.allButLpop(c)
+		closed := make(chan error, 1)
+		z.proxy.Decide(func(cmd faultproxy.Command) faultproxy.Decision {
+			if ofFairCheck(cmd) {
+				go func() { closed <- c.Close() }() // ends with the client
+				return faultproxy.DropRequest
+			}
+			return faultproxy.Pass
+		})
+		err := c.Check(z.ctx())
+		z.want("Check", err, holdfast.ErrClosed)
+		if err == nil || !strings.Contains(err.Error(), "NOPERM") {
+			z.Errorf("Check: got %v, want it to name the right that is missing too", err)
 		}
-		return faultproxy.Pass
+		z.want("Close", <-closed, nil)
 	})
-	err := c.Check(z.ctx())
-	z.want("Check", err, holdfast.ErrClosed)
-	if err == nil || !strings.Contains(err.Error(), "NOPERM") {
-		z.Errorf("Check: got %v, want it to name the right that is missing too", err)
-	}
-	z.want("Close", <-closed, nil)
 }
 
 // The server falls silent when a right is missing and they are tried, and the Redis client's own patience is long.
 func TestHazardCheckOfFairLocksEndsWithItsContext(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t)
-	z.allButLpop(z.locker())
-	open := make(chan struct{})
-	t.Cleanup(func() { close(open) })
-	c := z.newClient(z.dial(z.proxy.Addr(), func(o *redis.Options) {
-		o.Username, o.Password, o.ReadTimeout = "locker", "secret", patience
-	}))
-	c.FairLock("orders")
-	z.proxy.Decide(func(cmd faultproxy.Command) faultproxy.Decision {
-		if cmd.Name == "TIME" { // the first of them
-			return faultproxy.GateRequest(open)
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		z.allButLpop(z.locker())
+		open := make(chan struct{})
+		t.Cleanup(func() { close(open) })
+		c := z.newClient(z.dial(z.proxy.Addr(), func(o *redis.Options) {
+			o.Username, o.Password, o.ReadTimeout = "locker", "secret", patience
+		}))
+		c.FairLock("orders")
+		z.proxy.Decide(func(cmd faultproxy.Command) faultproxy.Decision {
+			if cmd.Name == "TIME" { // the first of them
+				return faultproxy.GateRequest(open)
+			}
+			return faultproxy.Pass
+		})
+		ctx, cancel := context.WithTimeout(z.ctx(), 2*time.Second)
+		defer cancel()
+		start := time.Now()
+		err := c.Check(ctx)
+		z.wantWithin(2*time.Second, "Check", start)
+		if err == nil || !strings.Contains(err.Error(), "fair lock: ") {
+			z.Errorf("Check: got %v, want it to say what was found until then", err)
 		}
-		return faultproxy.Pass
+		if z.proxy.Seen()["TIME"] == 0 {
+			t.Fatal("the rights were not tried")
+		}
 	})
-	ctx, cancel := context.WithTimeout(z.ctx(), 2*time.Second)
-	defer cancel()
-	start := time.Now()
-	err := c.Check(ctx)
-	z.wantWithin(2*time.Second, "Check", start)
-	if err == nil || !strings.Contains(err.Error(), "fair lock: ") {
-		z.Errorf("Check: got %v, want it to say what was found until then", err)
-	}
-	if z.proxy.Seen()["TIME"] == 0 {
-		t.Fatal("the rights were not tried")
-	}
 }
 
 // The context ends while the rights are tried, which leaves a queue: that has no lease, and is deleted all the same.
 func TestHazardCheckOfFairLocksLeavesNoQueue(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t)
-	c := z.locker()
-	z.allButLpop(c)
-	ctx, cancel := context.WithCancel(z.ctx())
-	defer cancel()
-	z.proxy.Decide(func(cmd faultproxy.Command) faultproxy.Decision {
-		if cmd.Name == "LPOP" {
-			cancel()
-			return faultproxy.DropReply
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		c := z.locker()
+		z.allButLpop(c)
+		ctx, cancel := context.WithCancel(z.ctx())
+		defer cancel()
+		z.proxy.Decide(func(cmd faultproxy.Command) faultproxy.Decision {
+			if cmd.Name == "LPOP" {
+				cancel()
+				return faultproxy.DropReply
+			}
+			return faultproxy.Pass
+		})
+		if err := c.Check(ctx); err == nil {
+			z.Error("Check: got no error, want that of a right that is missing")
 		}
-		return faultproxy.Pass
+		if ctx.Err() == nil {
+			t.Fatal("the rights were not tried")
+		}
+		redistest.Eventually(t, 5*time.Second, "nothing is left", func() bool { return z.server.Do(z.ctx(), "DBSIZE").Val() == int64(0) })
 	})
-	if err := c.Check(ctx); err == nil {
-		z.Error("Check: got no error, want that of a right that is missing")
-	}
-	if ctx.Err() == nil {
-		t.Fatal("the rights were not tried")
-	}
-	redistest.Eventually(t, 5*time.Second, "nothing is left", func() bool { return z.server.Do(z.ctx(), "DBSIZE").Val() == int64(0) })
 }

@@ -44,8 +44,7 @@ func onEachSemaphore(t *testing.T, initial int, test func(z *sem), opts ...holdf
 			return c.PermitSemaphore("orders", opts...)
 		},
 	} {
-		t.Run(verb, func(t *testing.T) {
-			t.Parallel()
+		redistest.RunVirtual(t, verb, func(t *testing.T) {
 			z := &sem{hazard: newHazard(t, opts...), make: make, verb: verb}
 			var options []holdfast.LockOption
 			if initial > 0 {
@@ -360,51 +359,55 @@ func TestHazardPermitCancelledAtAnyInstant(t *testing.T) {
 
 func TestHazardPermitIsReleasedByAnother(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t, holdfast.WithWatchdogTimeout(shortLease))
-	seats, others := z.client.PermitSemaphore("seats", holdfast.WithInitialPermits(3)), z.direct().PermitSemaphore("seats")
-	h, err := seats.Acquire(z.ctx(), 2)
-	z.want("Acquire", err, nil)
-	z.want("Release", others.Release(z.ctx(), h.Owner()), nil)
-	z.want("a second Release", others.Release(z.ctx(), h.Owner()), holdfast.ErrNotHeld)
-	z.waitFor(shortLease, "its holder learns of it", h.Done())
-	z.want("Err", h.Err(), holdfast.ErrLost)
-	z.want("Unlock", h.Unlock(z.ctx()), holdfast.ErrLost)
-	for _, ids := range [][]string{{}, {""}, {"x"}, {h.Owner() + ",x"}, {h.Owner()[:31]}} {
-		if err := others.Release(z.ctx(), ids...); err == nil || errors.Is(err, holdfast.ErrNotHeld) {
-			t.Errorf("Release(%q): got %v, want that this is no id", ids, err)
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t, holdfast.WithWatchdogTimeout(shortLease))
+		seats, others := z.client.PermitSemaphore("seats", holdfast.WithInitialPermits(3)), z.direct().PermitSemaphore("seats")
+		h, err := seats.Acquire(z.ctx(), 2)
+		z.want("Acquire", err, nil)
+		z.want("Release", others.Release(z.ctx(), h.Owner()), nil)
+		z.want("a second Release", others.Release(z.ctx(), h.Owner()), holdfast.ErrNotHeld)
+		z.waitFor(shortLease, "its holder learns of it", h.Done())
+		z.want("Err", h.Err(), holdfast.ErrLost)
+		z.want("Unlock", h.Unlock(z.ctx()), holdfast.ErrLost)
+		for _, ids := range [][]string{{}, {""}, {"x"}, {h.Owner() + ",x"}, {h.Owner()[:31]}} {
+			if err := others.Release(z.ctx(), ids...); err == nil || errors.Is(err, holdfast.ErrNotHeld) {
+				t.Errorf("Release(%q): got %v, want that this is no id", ids, err)
+			}
 		}
-	}
-	z.want("SetPermits", seats.SetPermits(z.ctx(), 7), nil)
-	if free, held, err := others.Permits(z.ctx()); free != 7 || held != 0 || err != nil {
-		t.Errorf("got %d free, %d held, %v, want 7 and 0", free, held, err)
-	}
-	z.proxy.OnNew("EVALSHA", faultproxy.DropReply) // the second copy finds nothing, and is told what the first one did
-	h, err = others.Acquire(z.ctx(), 1)
-	z.want("Acquire", err, nil)
-	z.want("Release whose reply is lost", seats.Release(z.ctx(), h.Owner()), nil)
+		z.want("SetPermits", seats.SetPermits(z.ctx(), 7), nil)
+		if free, held, err := others.Permits(z.ctx()); free != 7 || held != 0 || err != nil {
+			t.Errorf("got %d free, %d held, %v, want 7 and 0", free, held, err)
+		}
+		z.proxy.OnNew("EVALSHA", faultproxy.DropReply) // the second copy finds nothing, and is told what the first one did
+		h, err = others.Acquire(z.ctx(), 1)
+		z.want("Acquire", err, nil)
+		z.want("Release whose reply is lost", seats.Release(z.ctx(), h.Owner()), nil)
+	})
 }
 
 func TestDrainPermits(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t)
-	gpus := z.client.Semaphore("gpus", holdfast.WithInitialPermits(5))
-	_, err := gpus.DrainPermits(z.ctx())
-	z.want("DrainPermits before there are any", err, holdfast.ErrNotAcquired)
-	one, err := gpus.Acquire(z.ctx(), 1)
-	z.want("Acquire", err, nil)
-	rest, err := gpus.DrainPermits(z.ctx())
-	z.want("DrainPermits", err, nil)
-	if rest.Count() != 4 {
-		t.Errorf("got %d, want the 4 that were free", rest.Count())
-	}
-	_, err = gpus.DrainPermits(z.ctx())
-	z.want("DrainPermits of none", err, holdfast.ErrNotAcquired)
-	_, err = gpus.DrainPermits(z.ctx(), holdfast.WithWait(time.Second))
-	if err == nil || errors.Is(err, holdfast.ErrNotAcquired) {
-		t.Errorf("DrainPermits with a wait: got %v", err)
-	}
-	z.mustUnlock(rest)
-	z.mustUnlock(one)
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		gpus := z.client.Semaphore("gpus", holdfast.WithInitialPermits(5))
+		_, err := gpus.DrainPermits(z.ctx())
+		z.want("DrainPermits before there are any", err, holdfast.ErrNotAcquired)
+		one, err := gpus.Acquire(z.ctx(), 1)
+		z.want("Acquire", err, nil)
+		rest, err := gpus.DrainPermits(z.ctx())
+		z.want("DrainPermits", err, nil)
+		if rest.Count() != 4 {
+			t.Errorf("got %d, want the 4 that were free", rest.Count())
+		}
+		_, err = gpus.DrainPermits(z.ctx())
+		z.want("DrainPermits of none", err, holdfast.ErrNotAcquired)
+		_, err = gpus.DrainPermits(z.ctx(), holdfast.WithWait(time.Second))
+		if err == nil || errors.Is(err, holdfast.ErrNotAcquired) {
+			t.Errorf("DrainPermits with a wait: got %v", err)
+		}
+		z.mustUnlock(rest)
+		z.mustUnlock(one)
+	})
 }
 
 // A wait that is over, or nearly, is one attempt.

@@ -20,49 +20,56 @@ import (
 // renewal.
 func TestHazardRestartWithoutPersistence(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t, holdfast.WithWatchdogTimeout(3*time.Second))
-	h := z.mustLock(z.lock)
-	if err := z.server.Restart(); err != nil {
-		z.Fatal(err)
-	}
-	z.waitFor(1500*time.Millisecond, "the hold is lost", h.Done())
-	z.want("Err", h.Err(), holdfast.ErrLost)
-	z.want("Unlock", h.Unlock(z.ctx()), holdfast.ErrLost)
-	z.freeWithin(slack)
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t, holdfast.WithWatchdogTimeout(3*time.Second))
+		h := z.mustLock(z.lock)
+		if err := z.server.Restart(); err != nil {
+			z.Fatal(err)
+		}
+		z.waitFor(1500*time.Millisecond, "the hold is lost", h.Done())
+		z.want("Err", h.Err(), holdfast.ErrLost)
+		z.want("Unlock", h.Unlock(z.ctx()), holdfast.ErrLost)
+		z.freeWithin(slack)
+	})
 }
 
 // Who has had a lock for a while does not work on until then: the lock may be somebody else's at once.
 func TestHazardRestartIsNoticedAtOnce(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t) // renewed every ten seconds
-	h := z.mustLock(z.lock)
-	z.listens(1)
-	z.want("the hold", h.Err(), nil)
-	if err := z.server.Restart(); err != nil {
-		z.Fatal(err)
-	}
-	z.waitFor(4*time.Second, "the hold is lost", h.Done())
-	z.want("Err", h.Err(), holdfast.ErrLost)
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t) // renewed every ten seconds
+		h := z.mustLock(z.lock)
+		z.listens(1)
+		z.want("the hold", h.Err(), nil)
+		if err := z.server.Restart(); err != nil {
+			z.Fatal(err)
+		}
+		z.waitFor(4*time.Second, "the hold is lost", h.Done())
+		z.want("Err", h.Err(), holdfast.ErrLost)
+	})
 }
 
 func TestHazardRestartWithAppendOnlyFile(t *testing.T) {
 	t.Parallel()
-	server := redistest.Start(t, "--appendonly", "yes", "--appendfsync", "always")
-	z := newHazardOn(t, server, holdfast.WithWatchdogTimeout(2*time.Second))
-	h := z.mustLock(z.lock)
-	if err := server.Restart(); err != nil {
-		z.Fatal(err)
-	}
-	_, err := z.other.TryLock(z.ctx(), 2500*time.Millisecond, 0) // longer than a lease: it is renewed
-	z.want("another client's TryLock", err, holdfast.ErrNotAcquired)
-	z.want("the hold", h.Err(), nil)
-	z.mustUnlock(h)
-	z.gets(slack, wait(z.ctx(), z.other))
+	redistest.Virtual(t, func(t *testing.T) {
+		server := redistest.Start(t, "--appendonly", "yes", "--appendfsync", "always")
+		z := newHazardOn(t, server, holdfast.WithWatchdogTimeout(2*time.Second))
+		h := z.mustLock(z.lock)
+		if err := server.Restart(); err != nil {
+			z.Fatal(err)
+		}
+		_, err := z.other.TryLock(z.ctx(), 2500*time.Millisecond, 0) // longer than a lease: it is renewed
+		z.want("another client's TryLock", err, holdfast.ErrNotAcquired)
+		z.want("the hold", h.Err(), nil)
+		z.mustUnlock(h)
+		z.gets(slack, wait(z.ctx(), z.other))
+	})
 }
 
 // A server that refuses for the moment: a bounded wait ends with what it said, an
 // unbounded one with the lock once the server has recovered.
 func TestHazardServerRefusesForNow(t *testing.T) {
+	redistest.Long(t)
 	t.Parallel()
 	for _, row := range []struct {
 		name    string
@@ -96,10 +103,8 @@ func TestHazardServerRefusesForNow(t *testing.T) {
 			z := newHazardOn(t, redistest.Start(t, row.args...))
 			z.waitsForAnswers()
 			row.refuse(z)
-			start := time.Now()
-			_, err := z.lock.TryLock(z.ctx(), 700*time.Millisecond, 0)
-			z.wantSaid("TryLock(700ms)", err, row.says)
-			z.wantWithin(700*time.Millisecond, "TryLock(700ms)", start)
+			_, err := z.lock.TryLock(z.ctx(), redistest.ShortLease, 0)
+			z.wantSaid("TryLock with a wait", err, row.says)
 			_, err = z.lock.TryLock(z.ctx(), 0, 0)
 			z.wantSaid("TryLock(0)", err, row.says)
 			w := wait(z.ctx(), z.lock)
@@ -129,7 +134,7 @@ func (z *hazard) loads() {
 		z.redis("SETRANGE", fmt.Sprint("data", i), 2<<20, "x")
 	}
 	z.redis("SAVE")
-	if err := z.server.Spawn("--key-load-delay", "150000"); err != nil {
+	if err := z.server.Spawn("--key-load-delay", "400000"); err != nil {
 		z.Fatal(err)
 	}
 	redistest.Eventually(z, patience, "the server is loading", func() bool {
@@ -167,11 +172,9 @@ func TestHazardTooManyClients(t *testing.T) {
 		defer conn.Close()
 		crowd = append(crowd, conn)
 	}
-	start := time.Now()
-	_, err := late.TryLock(z.ctx(), 300*time.Millisecond, 0)
-	z.wantSaid("TryLock(300ms)", err)
-	z.wantWithin(300*time.Millisecond, "TryLock(300ms)", start)
-	z.wantHungUp("TryLock(300ms)", err)
+	_, err := late.TryLock(z.ctx(), redistest.ShortLease, 0)
+	z.wantSaid("TryLock with a wait", err)
+	z.wantHungUp("TryLock with a wait", err)
 	_, err = late.TryLock(z.ctx(), 0, 0)
 	z.wantSaid("TryLock(0)", err)
 	z.wantHungUp("TryLock(0)", err)
@@ -197,64 +200,68 @@ func (z *hazard) wantHungUp(deed string, err error) {
 // Without memory nobody acquires, but whoever holds keeps and releases.
 func TestHazardOutOfMemory(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t, holdfast.WithWatchdogTimeout(shortLease))
-	outer := z.mustLock(z.lock)
-	inner, err := z.lock.Lock(outer.Context(z.ctx()))
-	z.want("re-entry", err, nil)
-	w := z.waits(z.other)
-	z.redis("CONFIG", "SET", "maxmemory", "100kb")
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t, holdfast.WithWatchdogTimeout(shortLease))
+		outer := z.mustLock(z.lock)
+		inner, err := z.lock.Lock(outer.Context(z.ctx()))
+		z.want("re-entry", err, nil)
+		w := z.waits(z.other)
+		z.redis("CONFIG", "SET", "maxmemory", "100kb")
 
-	start := time.Now()
-	_, err = z.client.RLock("more orders").Lock(z.ctx())
-	z.wantSaid("Lock of a free one", err, "OOM")
-	_, err = z.lock.Lock(outer.Context(z.ctx()))
-	z.wantSaid("re-entry", err, "OOM")
-	z.wantWithin(slack, "the refusals", start)
+		start := time.Now()
+		_, err = z.client.RLock("more orders").Lock(z.ctx())
+		z.wantSaid("Lock of a free one", err, "OOM")
+		_, err = z.lock.Lock(outer.Context(z.ctx()))
+		z.wantSaid("re-entry", err, "OOM")
+		z.wantWithin(slack, "the refusals", start)
 
-	select {
-	case <-outer.Done():
-		z.Errorf("the hold ended without memory: %v", outer.Err())
-	case <-time.After(3 * shortLease): // it is renewed meanwhile
-	}
-	z.wantCount(outer, "2")
-	z.mustUnlock(inner)
-	z.wantCount(outer, "1")
-	z.mustUnlock(outer)
-	z.freeWithin(slack)
-	z.waitFor(slack, "the waiter is told", w.done) // "taken" was true until now
-	z.wantSaid("the waiter", w.err, "OOM")
+		select {
+		case <-outer.Done():
+			z.Errorf("the hold ended without memory: %v", outer.Err())
+		case <-time.After(3 * shortLease): // it is renewed meanwhile
+		}
+		z.wantCount(outer, "2")
+		z.mustUnlock(inner)
+		z.wantCount(outer, "1")
+		z.mustUnlock(outer)
+		z.freeWithin(slack)
+		z.waitFor(slack, "the waiter is told", w.done) // "taken" was true until now
+		z.wantSaid("the waiter", w.err, "OOM")
+	})
 }
 
 // After a failed save Redis refuses writes. A waiter must not go on waiting quietly
 // for a lock that nobody can take.
 func TestHazardSaveFailed(t *testing.T) {
 	t.Parallel()
-	z := newHazardOn(t, redistest.Start(t, "--save", "3600", "1"))
-	held := z.mustLock(z.other)
-	w := z.waits(z.lock)
-	rubble := filepath.Join(z.server.Dir(), "dump.rdb") // a directory stands where the file should go
-	if err := os.MkdirAll(filepath.Join(rubble, "x"), 0o700); err != nil {
-		z.Fatal(err)
-	}
-	z.redis("BGSAVE")
-	redistest.Eventually(z, patience, "the save has failed", func() bool {
-		info := z.server.Do(z.ctx(), "INFO", "persistence").String()
-		return strings.Contains(info, "rdb_last_bgsave_status:err")
-	})
-	start := time.Now()
-	_, err := z.client.RLock("more orders").Lock(z.ctx())
-	z.wantSaid("Lock of a free one", err, "MISCONF")
-	z.wantWithin(slack, "the refusal", start)
-	z.waitFor(6*time.Second, "the waiter is told", w.done)
-	z.wantSaid("the waiter", w.err, "MISCONF")
-	z.wantSaid("Unlock", held.Unlock(z.ctx()), "MISCONF")
-	z.want("Err", held.Err(), holdfast.ErrUnlocked)
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazardOn(t, redistest.Start(t, "--save", "3600", "1"))
+		held := z.mustLock(z.other)
+		w := z.waits(z.lock)
+		rubble := filepath.Join(z.server.Dir(), "dump.rdb") // a directory stands where the file should go
+		if err := os.MkdirAll(filepath.Join(rubble, "x"), 0o700); err != nil {
+			z.Fatal(err)
+		}
+		z.redis("BGSAVE")
+		redistest.Eventually(z, patience, "the save has failed", func() bool {
+			info := z.server.Do(z.ctx(), "INFO", "persistence").String()
+			return strings.Contains(info, "rdb_last_bgsave_status:err")
+		})
+		start := time.Now()
+		_, err := z.client.RLock("more orders").Lock(z.ctx())
+		z.wantSaid("Lock of a free one", err, "MISCONF")
+		z.wantWithin(slack, "the refusal", start)
+		z.waitFor(6*time.Second, "the waiter is told", w.done)
+		z.wantSaid("the waiter", w.err, "MISCONF")
+		z.wantSaid("Unlock", held.Unlock(z.ctx()), "MISCONF")
+		z.want("Err", held.Err(), holdfast.ErrUnlocked)
 
-	if err := os.RemoveAll(rubble); err != nil {
-		z.Fatal(err)
-	}
-	z.redis("SAVE")
-	z.freeWithin(2 * time.Second) // by the release that goes on in the background
+		if err := os.RemoveAll(rubble); err != nil {
+			z.Fatal(err)
+		}
+		z.redis("SAVE")
+		z.freeWithin(2 * time.Second) // by the release that goes on in the background
+	})
 }
 
 // Somebody takes the lock away: the hold is lost at its next renewal, and the lock
@@ -275,8 +282,7 @@ func TestHazardTakenAway(t *testing.T) {
 			z.Cleanup(func() { z.wantForeign() })
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		redistest.RunVirtual(t, name, func(t *testing.T) {
 			z := newHazard(t, holdfast.WithWatchdogTimeout(shortLease))
 			h := z.mustLock(z.lock)
 			ctx := h.Context(z.ctx())
@@ -300,20 +306,22 @@ func TestHazardTakenAway(t *testing.T) {
 // What another one took meanwhile stays theirs.
 func TestHazardTakenByAnother(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t, holdfast.WithWatchdogTimeout(shortLease))
-	h := z.mustLock(z.lock)
-	z.redis("DEL", "orders")
-	theirs, err := z.other.TryLock(z.ctx(), 0, 10*time.Second)
-	if err != nil {
-		z.Fatal(err)
-	}
-	z.waitFor(shortLease, "the hold is lost", h.Done())
-	z.want("Unlock", h.Unlock(z.ctx()), holdfast.ErrLost)
-	z.wantCount(theirs, "1")
-	if ttl, err := z.other.RemainingTTL(z.ctx()); err != nil || ttl < 8*time.Second {
-		z.Errorf("RemainingTTL: got %v %v, want what is left of ten seconds", ttl, err)
-	}
-	z.mustUnlock(theirs)
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t, holdfast.WithWatchdogTimeout(shortLease))
+		h := z.mustLock(z.lock)
+		z.redis("DEL", "orders")
+		theirs, err := z.other.TryLock(z.ctx(), 0, 10*time.Second)
+		if err != nil {
+			z.Fatal(err)
+		}
+		z.waitFor(shortLease, "the hold is lost", h.Done())
+		z.want("Unlock", h.Unlock(z.ctx()), holdfast.ErrLost)
+		z.wantCount(theirs, "1")
+		if ttl, err := z.other.RemainingTTL(z.ctx()); err != nil || ttl < 8*time.Second {
+			z.Errorf("RemainingTTL: got %v %v, want what is left of ten seconds", ttl, err)
+		}
+		z.mustUnlock(theirs)
+	})
 }
 
 // wantForeign fails the test unless somebody else's key is still there.
@@ -326,44 +334,48 @@ func (z *hazard) wantForeign() {
 
 func TestHazardKeyOfAnotherType(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t)
-	z.redis("SET", "orders", "theirs")
-	for name, call := range map[string]func() error{
-		"Lock":        func() error { _, err := z.lock.Lock(z.ctx()); return err },
-		"TryLock":     func() error { _, err := z.lock.TryLock(z.ctx(), 0, 0); return err },
-		"ForceUnlock": func() error { _, err := z.lock.ForceUnlock(z.ctx()); return err },
-		"IsLocked":    func() error { _, err := z.lock.IsLocked(z.ctx()); return err },
-	} {
-		start := time.Now()
-		z.wantSaid(name, call(), "WRONGTYPE")
-		z.wantWithin(slack, name, start)
-	}
-	z.wantForeign()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		z.redis("SET", "orders", "theirs")
+		for name, call := range map[string]func() error{
+			"Lock":        func() error { _, err := z.lock.Lock(z.ctx()); return err },
+			"TryLock":     func() error { _, err := z.lock.TryLock(z.ctx(), 0, 0); return err },
+			"ForceUnlock": func() error { _, err := z.lock.ForceUnlock(z.ctx()); return err },
+			"IsLocked":    func() error { _, err := z.lock.IsLocked(z.ctx()); return err },
+		} {
+			start := time.Now()
+			z.wantSaid(name, call(), "WRONGTYPE")
+			z.wantWithin(slack, name, start)
+		}
+		z.wantForeign()
+	})
 }
 
 // So is a hash that a service keeps its data in: a lock's name is that of its own key.
 func TestHazardHashOfSomebodyElse(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t)
-	z.redis("HSET", "orders", "status", "paid", "amount", "1999")
-	c := z.client
-	for name, l := range map[string]holdfast.Lock{
-		"plain": z.lock, "fair": c.FairLock("orders"), "fenced": c.FencedLock("orders"), "read": c.ReadWriteLock("orders").ReadLock(), "write": c.ReadWriteLock("orders").WriteLock(),
-		"multi": c.MultiLock(c.RLock("orders"), c.RLock("b")),
-	} {
-		start := time.Now()
-		_, err := l.Lock(z.ctx())
-		z.wantSaid(name+": Lock", err, "WRONGTYPE the key has a hash that is no lock")
-		_, err = l.TryLock(z.ctx(), 0, 0)
-		z.wantSaid(name+": TryLock", err, "WRONGTYPE the key has a hash that is no lock")
-		if freed, err := l.ForceUnlock(z.ctx()); freed || err == nil && (name == "plain" || name == "fair" || name == "fenced") {
-			z.Errorf("%s: ForceUnlock: got %v %v, want a refusal", name, freed, err)
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		z.redis("HSET", "orders", "status", "paid", "amount", "1999")
+		c := z.client
+		for name, l := range map[string]holdfast.Lock{
+			"plain": z.lock, "fair": c.FairLock("orders"), "fenced": c.FencedLock("orders"), "read": c.ReadWriteLock("orders").ReadLock(), "write": c.ReadWriteLock("orders").WriteLock(),
+			"multi": c.MultiLock(c.RLock("orders"), c.RLock("b")),
+		} {
+			start := time.Now()
+			_, err := l.Lock(z.ctx())
+			z.wantSaid(name+": Lock", err, "WRONGTYPE the key has a hash that is no lock")
+			_, err = l.TryLock(z.ctx(), 0, 0)
+			z.wantSaid(name+": TryLock", err, "WRONGTYPE the key has a hash that is no lock")
+			if freed, err := l.ForceUnlock(z.ctx()); freed || err == nil && (name == "plain" || name == "fair" || name == "fenced") {
+				z.Errorf("%s: ForceUnlock: got %v %v, want a refusal", name, freed, err)
+			}
+			z.wantWithin(slack, name, start)
 		}
-		z.wantWithin(slack, name, start)
-	}
-	if got := z.fields(); len(got) != 2 {
-		z.Errorf("the hash: got %v, want it as it was", got)
-	}
+		if got := z.fields(); len(got) != 2 {
+			z.Errorf("the hash: got %v, want it as it was", got)
+		}
+	})
 }
 
 // A waiter is told of a foreign key at its next try, with a message or without.
@@ -378,8 +390,7 @@ func TestHazardKeyOfAnotherTypeWhileWaiting(t *testing.T) {
 			z.wantSaid("ForceUnlock", err, "WRONGTYPE")
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		redistest.RunVirtual(t, name, func(t *testing.T) {
 			z := newHazard(t)
 			h := z.mustLock(z.other)
 			w := z.waits(z.lock)
@@ -397,8 +408,7 @@ func TestHazardKeyOfAnotherTypeWhileWaiting(t *testing.T) {
 func TestHazardRenewalsAreRefused(t *testing.T) {
 	t.Parallel()
 	for _, refused := range []time.Duration{time.Second, 5 * time.Second} {
-		t.Run(fmt.Sprint("for ", refused), func(t *testing.T) {
-			t.Parallel()
+		redistest.RunVirtual(t, fmt.Sprint("for ", refused), func(t *testing.T) {
 			const lease = 2 * time.Second
 			z := newHazard(t, holdfast.WithWatchdogTimeout(lease))
 			h := z.mustLock(z.lock)

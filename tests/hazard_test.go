@@ -36,7 +36,7 @@ func TestMain(m *testing.M) {
 	if err := os.Chdir(".."); err != nil { // to the root: some read the pages and build programs
 		panic(err)
 	}
-	redistest.AtOnce(8)
+	redistest.AtOnce(12)
 	logging.Disable() // go-redis tells of every dial that fails, and here many do
 	// A pool that could not dial looks once a second whether it can, also for the rest of
 	// a second after it was closed.
@@ -91,7 +91,7 @@ func newHazardOn(t *testing.T, server *redistest.Server, opts ...holdfast.Option
 }
 
 func (z *hazard) dial(addr string, mutate ...func(*redis.Options)) *redis.Client {
-	options := &redis.Options{Addr: addr, ReadTimeout: readTimeout}
+	options := &redis.Options{Addr: addr, ReadTimeout: redistest.Lease(readTimeout)}
 	for _, change := range mutate {
 		change(options)
 	}
@@ -113,6 +113,13 @@ func (z *hazard) newClient(rdb redis.UniversalClient, opts ...holdfast.Option) *
 // direct makes one more client that meets no faults.
 func (z *hazard) direct(opts ...holdfast.Option) *holdfast.Client {
 	return z.newClient(z.dial(z.server.Addr()), opts...)
+}
+
+// crashable returns a client and a function that disconnects it permanently. To Redis
+// that is a killed process, but it also works in virtual time.
+func (z *hazard) crashable(opts ...holdfast.Option) (c *holdfast.Client, crash func()) {
+	proxy := faultproxy.New(z, z.server.Addr(), 1)
+	return z.newClient(z.dial(proxy.Addr()), opts...), proxy.Close
 }
 
 // warm has the server learn the scripts and the client dial, so that the next

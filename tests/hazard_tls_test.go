@@ -93,6 +93,7 @@ func (a *authority) files(dir string) (cert, key string) {
 // startTLS runs a server that speaks TLS at addr, and in the clear at its own address.
 func startTLS(t *testing.T, a *authority) (server *redistest.Server, addr string) {
 	t.Helper()
+	redistest.NeedServer(t)
 	port, err := loopback.Hold()
 	if err != nil {
 		t.Fatal(err)
@@ -123,7 +124,7 @@ func TestHazardTLS(t *testing.T) {
 	server, addr := startTLS(t, a)
 	z := &hazard{T: t, server: server}
 	encrypted := func(o *redis.Options) { o.TLSConfig = &tls.Config{RootCAs: a.pool} }
-	const lease = 1500 * time.Millisecond
+	const lease = redistest.ShortLease
 	client := func() *holdfast.Client {
 		return z.newClient(z.dial(addr, encrypted), holdfast.WithWatchdogTimeout(lease))
 	}
@@ -146,6 +147,7 @@ func TestHazardTLS(t *testing.T) {
 // single attempt has its error, waiting goes on, and Check names the reason. Nothing
 // of this is ever taken for a lock that somebody else has.
 func TestHazardTLSIsRefused(t *testing.T) {
+	redistest.Long(t)
 	t.Parallel()
 	a := newAuthority(t)
 	server, addr := startTLS(t, a)

@@ -20,6 +20,7 @@ import (
 // failed, and go-redis (since 9.24) sends nothing there. That must not pass for a release which may have been executed:
 // Unlock says that the lock was lost, or that nobody could be asked if it lasts longer than Unlock does.
 func TestHazardMasterComesBackEmpty(t *testing.T) {
+	redistest.Long(t)
 	t.Parallel()
 	z := &clustered{hazard: &hazard{T: t}, cluster: redistest.StartCluster(t, 3, 0, "--cluster-node-timeout", "1600")}
 	rdb := z.cluster.Client(t, func(o *redis.ClusterOptions) { o.MaxRedirects = -1 }) // a call looks at the cluster once

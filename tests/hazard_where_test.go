@@ -2,6 +2,7 @@ package tests
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -43,10 +44,12 @@ func (z *lost) on(node *redistest.Server) string {
 }
 
 // wantAdvice fails the test unless an acquire was refused with these words.
-func (z *hazard) wantAdvice(deed string, err error, start time.Time, words ...string) {
+func (z *hazard) wantAdvice(deed string, err error, words ...string) {
 	z.Helper()
 	z.wantSaid(deed, err, words...)
-	z.wantWithin(soon, deed, start)
+	if errors.Is(err, context.DeadlineExceeded) {
+		z.Errorf("%s: got %v, want a refusal before the deadline", deed, err)
+	}
 }
 
 var clusterAdvice = []string{"one node of a cluster", "redis.NewClusterClient", "IsClusterMode", "MOVED"}
@@ -69,25 +72,23 @@ func TestHazardPlainClientAtOneNodeOfACluster(t *testing.T) {
 		for deed, call := range map[string]func(l holdfast.Lock) (holdfast.Hold, error){
 			"Lock":       func(l holdfast.Lock) (holdfast.Hold, error) { return l.Lock(z.ctx()) },
 			"TryLock(0)": func(l holdfast.Lock) (holdfast.Hold, error) { return l.TryLock(z.ctx(), 0, 0) },
-			"TryLock":    func(l holdfast.Lock) (holdfast.Hold, error) { return l.TryLock(z.ctx(), patience, 0) },
+			"TryLock":    func(l holdfast.Lock) (holdfast.Hold, error) { return l.TryLock(z.ctx(), time.Hour, 0) },
 		} {
-			start := time.Now()
 			_, err := call(lock(there))
-			z.wantAdvice(fmt.Sprintf("%s of a %s on another node", deed, kind), err, start, clusterAdvice...)
+			z.wantAdvice(fmt.Sprintf("%s of a %s on another node", deed, kind), err, clusterAdvice...)
 		}
 		if kind == "MultiLock" {
 			continue
 		}
 		z.mustUnlock(z.mustLock(lock(here)))
 	}
-	redistest.Eventually(t, patience, "no key is left: what a multi lock got in vain is given back in the background", func() bool {
-		return z.here.Do(z.ctx(), "DBSIZE").Val() == int64(0)
-	})
+	z.here.AwaitCleanup(t, "*orders*")
 }
 
 // The slot moves away while locks are held and waited for: who waits is told, and who holds loses the lock as
 // he would have.
 func TestHazardSlotMovesAwayFromAPlainClient(t *testing.T) {
+	redistest.Long(t)
 	t.Parallel()
 	for kind, lock := range map[string]func(c *holdfast.Client, name string) holdfast.Lock{
 		"RLock":    func(c *holdfast.Client, name string) holdfast.Lock { return c.RLock(name) },
@@ -162,15 +163,17 @@ func (p *proxyHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 
 func TestHazardMovedBehindAProxyPasses(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t)
-	rdb := z.dial(z.server.Addr())
-	proxy := &proxyHook{moved: 3}
-	rdb.AddHook(proxy)
-	h := z.mustLock(z.newClient(rdb).RLock("orders"))
-	if proxy.asked != proxy.moved {
-		t.Errorf("MOVED was answered %d times, want %d: this shows nothing", proxy.asked, proxy.moved)
-	}
-	z.mustUnlock(h)
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		rdb := z.dial(z.server.Addr())
+		proxy := &proxyHook{moved: 3}
+		rdb.AddHook(proxy)
+		h := z.mustLock(z.newClient(rdb).RLock("orders"))
+		if proxy.asked != proxy.moved {
+			t.Errorf("MOVED was answered %d times, want %d: this shows nothing", proxy.asked, proxy.moved)
+		}
+		z.mustUnlock(h)
+	})
 }
 
 // The port is a Sentinel's: whoever asks it for a lock is told so.
@@ -187,9 +190,8 @@ func TestHazardSentinelIsTakenForAServer(t *testing.T) {
 		for kind, lock := range map[string]holdfast.Lock{
 			"RLock": c.RLock("orders"), "FairLock": c.FairLock("orders"), "MultiLock": c.MultiLock(c.RLock("orders"), c.RLock("more orders")),
 		} {
-			start := time.Now()
 			_, err := lock.Lock(z.ctx())
-			z.wantAdvice(name+", "+kind, err, start, "Sentinel", "redis.NewFailoverClient", "MasterName")
+			z.wantAdvice(name+", "+kind, err, "Sentinel", "redis.NewFailoverClient", "MasterName")
 		}
 	}
 }

@@ -196,57 +196,69 @@ func TestWhatMetricsCallALock(t *testing.T) {
 }
 
 func TestAWaiterIsCountedUnderTheNameOfItsGroup(t *testing.T) {
-	l := newListener()
-	client := onMiniredis(t, holdfast.WithMeterProvider(l), holdfast.WithMetricNames(beforeColon))
-	holder := client.RLock("orders:42")
-	hold, err := holder.Lock(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, err = holder.TryLock(t.Context(), time.Second, 0) // in which miniredis answers
-	wantError(t, "TryLock", err, holdfast.ErrNotAcquired)
-	wantError(t, "Unlock", hold.Unlock(t.Context()), nil)
-	series, _ := lives("rlock", "orders")
-	l.has(t, "series", l.series, append(series, "holdfast.waiting rlock orders", "holdfast.acquire.duration rlock orders not_acquired")...)
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		l := newListener()
+		client := onMiniredis(t, holdfast.WithMeterProvider(l), holdfast.WithMetricNames(beforeColon))
+		holder := client.RLock("orders:42")
+		hold, err := holder.Lock(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = holder.TryLock(t.Context(), time.Second, 0) // in which miniredis answers
+		wantError(t, "TryLock", err, holdfast.ErrNotAcquired)
+		wantError(t, "Unlock", hold.Unlock(t.Context()), nil)
+		series, _ := lives("rlock", "orders")
+		l.has(t, "series", l.series, append(series, "holdfast.waiting rlock orders", "holdfast.acquire.duration rlock orders not_acquired")...)
+	})
 }
 
 // A panic of the program's function costs the lock its name in metrics, and nothing else.
 func TestAPanicOverAMetricsNameLosesNoLock(t *testing.T) {
-	l, log := newListener(), &journal{}
-	client := onMiniredis(t, holdfast.WithMeterProvider(l), holdfast.WithLogger(log.logger()), holdfast.WithMetricNames(func(name string) string {
-		panic("no number in " + name)
-	}))
-	for i := range 3 {
-		err := client.RLock(fmt.Sprint("orders:", i)).Do(t.Context(), func(context.Context) error { return nil })
-		wantError(t, "Do", err, nil)
-	}
-	series, _ := lives("rlock", "")
-	l.has(t, "series", l.series, series...)
-	lines := log.lines(t, "holdfast: the function of WithMetricNames panicked")
-	if len(lines) != 1 || lines[0]["lock"] != "orders:0" || lines[0]["error"] != "no number in orders:0" {
-		t.Errorf("got lines %v, want one of orders:0", lines)
-	}
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		l, log := newListener(), &journal{}
+		client := onMiniredis(t, holdfast.WithMeterProvider(l), holdfast.WithLogger(log.logger()), holdfast.WithMetricNames(func(name string) string {
+			panic("no number in " + name)
+		}))
+		for i := range 3 {
+			err := client.RLock(fmt.Sprint("orders:", i)).Do(t.Context(), func(context.Context) error { return nil })
+			wantError(t, "Do", err, nil)
+		}
+		series, _ := lives("rlock", "")
+		l.has(t, "series", l.series, series...)
+		lines := log.lines(t, "holdfast: the function of WithMetricNames panicked")
+		if len(lines) != 1 || lines[0]["lock"] != "orders:0" || lines[0]["error"] != "no number in orders:0" {
+			t.Errorf("got lines %v, want one of orders:0", lines)
+		}
+	})
 }
 
 // Who has no metrics does not pay for their names.
 func TestWithoutMetricsNobodyAsksForTheirNames(t *testing.T) {
-	l := newListener()
-	client := onMiniredis(t, holdfast.WithTracerProvider(heardTracers{listener: l}), holdfast.WithMetricNames(func(string) string {
-		t.Error("the function was called")
-		return ""
-	}))
-	for _, lock := range []holdfast.Lock{client.RLock("orders:42"), client.MultiLock(client.RLock("orders:1"), client.RLock("orders:2"))} {
-		wantError(t, "Do", lock.Do(t.Context(), func(context.Context) error { return nil }), nil)
-	}
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		l := newListener()
+		client := onMiniredis(t, holdfast.WithTracerProvider(heardTracers{listener: l}), holdfast.WithMetricNames(func(string) string {
+			t.Error("the function was called")
+			return ""
+		}))
+		for _, lock := range []holdfast.Lock{client.RLock("orders:42"), client.MultiLock(client.RLock("orders:1"), client.RLock("orders:2"))} {
+			wantError(t, "Do", lock.Do(t.Context(), func(context.Context) error { return nil }), nil)
+		}
+	})
 }
 
 // A name of raw bytes is a key like any other in Redis. An exporter that was given it would refuse all
 // that it has to send.
 func TestSpansAndMetricsTakeNamesOfAnyBytes(t *testing.T) {
-	l := newListener()
-	client := onMiniredis(t, holdfast.WithMeterProvider(l), holdfast.WithTracerProvider(heardTracers{listener: l}))
-	wantError(t, "Do", client.RLock("orders:\xff\xfe1").Do(t.Context(), func(context.Context) error { return nil }), nil)
-	series, spans := lives("rlock", "orders:\uFFFD1")
-	l.has(t, "series", l.series, series...)
-	l.has(t, "spans", l.spans, spans...)
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		l := newListener()
+		client := onMiniredis(t, holdfast.WithMeterProvider(l), holdfast.WithTracerProvider(heardTracers{listener: l}))
+		wantError(t, "Do", client.RLock("orders:\xff\xfe1").Do(t.Context(), func(context.Context) error { return nil }), nil)
+		series, spans := lives("rlock", "orders:\uFFFD1")
+		l.has(t, "series", l.series, series...)
+		l.has(t, "spans", l.spans, spans...)
+	})
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
+	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
 // least is a minimum hold that a test can wait for.
@@ -112,62 +113,68 @@ func TestForceUnlockEndsAMinHold(t *testing.T) {
 // Members that a multi lock got in vain are free at once; those of its holds are kept.
 func TestMinHoldOfAMultiLock(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t)
-	multi := z.client.MultiLock(z.client.RLock("orders"), z.client.FencedLock("stock"), z.client.FairLock("users"))
-	direct := z.direct()
-	users := z.mustLock(direct.FairLock("users"))
-	_, err := multi.Lock(z.ctx(), holdfast.WithWait(slack), holdfast.WithMinHold(time.Minute))
-	z.want("an attempt while one member is taken", err, holdfast.ErrNotAcquired)
-	z.freeWithin(slack)
-	z.mustUnlock(users)
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		multi := z.client.MultiLock(z.client.RLock("orders"), z.client.FencedLock("stock"), z.client.FairLock("users"))
+		direct := z.direct()
+		users := z.mustLock(direct.FairLock("users"))
+		_, err := multi.Lock(z.ctx(), holdfast.WithWait(slack), holdfast.WithMinHold(time.Minute))
+		z.want("an attempt while one member is taken", err, holdfast.ErrNotAcquired)
+		z.freeWithin(slack)
+		z.mustUnlock(users)
 
-	start := time.Now()
-	z.mustUnlock(z.mustLock(multi, holdfast.WithMinHold(least)))
-	for _, l := range []holdfast.Lock{direct.RLock("orders"), direct.FencedLock("stock"), direct.FairLock("users")} {
-		z.other = l
-		z.keptUntil(start.Add(least))
-	}
+		start := time.Now()
+		z.mustUnlock(z.mustLock(multi, holdfast.WithMinHold(least)))
+		for _, l := range []holdfast.Lock{direct.RLock("orders"), direct.FencedLock("stock"), direct.FairLock("users")} {
+			z.other = l
+			z.keptUntil(start.Add(least))
+		}
+	})
 }
 
 func TestMinHoldOfAQuorumLock(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t)
-	red := z.client.RedLock(z.lock, z.direct().RLock("orders"), z.direct().RLock("orders"))
-	for _, l := range []holdfast.Lock{red, z.client.MultiLock(z.client.RLock("stock"), red)} {
-		_, err := l.Lock(z.ctx(), holdfast.WithMinHold(time.Second))
-		z.wantSaid("Lock", err, "WithMinHold")
-	}
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		red := z.client.RedLock(z.lock, z.direct().RLock("orders"), z.direct().RLock("orders"))
+		for _, l := range []holdfast.Lock{red, z.client.MultiLock(z.client.RLock("stock"), red)} {
+			_, err := l.Lock(z.ctx(), holdfast.WithMinHold(time.Second))
+			z.wantSaid("Lock", err, "WithMinHold")
+		}
+	})
 }
 
 // Three schedulers whose clocks differ run a job once a tick.
 func TestMinHoldRunsAJobOnceATick(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t)
-	const tick, ticks = 400 * time.Millisecond, 10
-	runs := make(chan int, 3*ticks)
-	done := make(chan struct{})
-	begin := time.Now().Add(slack)
-	for scheduler := range 3 {
-		lock := z.direct().RLock("orders")
-		go func() { // ends after its ticks
-			defer func() { done <- struct{}{} }()
-			for n := range ticks {
-				time.Sleep(time.Until(begin.Add(time.Duration(n)*tick + time.Duration(scheduler)*tick/8)))
-				_ = lock.Do(z.ctx(), func(context.Context) error { runs <- n; return nil }, holdfast.WithWait(0), holdfast.WithMinHold(tick/2))
-			}
-		}()
-	}
-	for range 3 {
-		<-done
-	}
-	close(runs)
-	count := map[int]int{}
-	for n := range runs {
-		if count[n]++; count[n] > 1 {
-			z.Errorf("tick %d: %d runs", n, count[n])
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		const tick, ticks = 400 * time.Millisecond, 10
+		runs := make(chan int, 3*ticks)
+		done := make(chan struct{})
+		begin := time.Now().Add(slack)
+		for scheduler := range 3 {
+			lock := z.direct().RLock("orders")
+			go func() { // ends after its ticks
+				defer func() { done <- struct{}{} }()
+				for n := range ticks {
+					time.Sleep(time.Until(begin.Add(time.Duration(n)*tick + time.Duration(scheduler)*tick/8)))
+					_ = lock.Do(z.ctx(), func(context.Context) error { runs <- n; return nil }, holdfast.WithWait(0), holdfast.WithMinHold(tick/2))
+				}
+			}()
 		}
-	}
-	if len(count) < ticks-1 { // a busy machine may be late for one
-		z.Errorf("%d of %d ticks were run", len(count), ticks)
-	}
+		for range 3 {
+			<-done
+		}
+		close(runs)
+		count := map[int]int{}
+		for n := range runs {
+			if count[n]++; count[n] > 1 {
+				z.Errorf("tick %d: %d runs", n, count[n])
+			}
+		}
+		if len(count) < ticks-1 { // a busy machine may be late for one
+			z.Errorf("%d of %d ticks were run", len(count), ticks)
+		}
+	})
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
 var (
@@ -24,40 +25,42 @@ var (
 // waiter has it at once.
 func TestCommandsOfTheOnCallPage(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile("docs/on-call.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	z := newHazard(t)
-	hold := z.mustLock(z.direct(holdfast.WithClientID("billing-7-4711")).RLock("orders"))
-	waiter := z.waits(z.other)
-	page := regexp.MustCompile(`billing-7-4711:\d+`).ReplaceAllString(string(text), hold.Owner())
-
-	var got []string
-	for _, command := range redisCLI.FindAllStringSubmatch(strings.ReplaceAll(page, "orders:42", "orders"), -1) {
-		var args []any
-		for _, word := range shellWord.FindAllString(command[1], -1) {
-			args = append(args, strings.Trim(word, `"'`))
-		}
-		answer, err := z.server.Do(z.ctx(), args...).Result()
+	redistest.Virtual(t, func(t *testing.T) {
+		text, err := os.ReadFile("docs/on-call.md")
 		if err != nil {
-			t.Fatalf("%s: %v", command[1], err)
+			t.Fatal(err)
 		}
-		if ttl, ok := answer.(int64); ok && args[0] == "PTTL" {
-			answer = ttl > 0 && ttl <= 30_000
+		z := newHazard(t)
+		hold := z.mustLock(z.direct(holdfast.WithClientID("billing-7-4711")).RLock("orders"))
+		waiter := z.waits(z.other)
+		page := regexp.MustCompile(`billing-7-4711:\d+`).ReplaceAllString(string(text), hold.Owner())
+
+		var got []string
+		for _, command := range redisCLI.FindAllStringSubmatch(strings.ReplaceAll(page, "orders:42", "orders"), -1) {
+			var args []any
+			for _, word := range shellWord.FindAllString(command[1], -1) {
+				args = append(args, strings.Trim(word, `"'`))
+			}
+			answer, err := z.server.Do(z.ctx(), args...).Result()
+			if err != nil {
+				t.Fatalf("%s: %v", command[1], err)
+			}
+			if ttl, ok := answer.(int64); ok && args[0] == "PTTL" {
+				answer = ttl > 0 && ttl <= 30_000
+			}
+			got = append(got, fmt.Sprint(args[0], " ", answer))
 		}
-		got = append(got, fmt.Sprint(args[0], " ", answer))
-	}
-	want := []string{
-		"HGETALL [" + hold.Owner() + " 1]", "HGETALL []", "PTTL true", // it is too young to tell of itself
-		"PUBSUB [redisson_lock__channel:{orders} 1]", "LRANGE []", // a plain lock has no queue
-		"EVAL 1", "PUBLISH 1", "PUBLISH 0",
-	}
-	if !slices.Equal(got, want) {
-		t.Errorf("got %q, want %q", got, want)
-	}
-	z.gets(time.Second, waiter)
-	z.want("Unlock of the one before", hold.Unlock(z.ctx()), holdfast.ErrLost)
+		want := []string{
+			"HGETALL [" + hold.Owner() + " 1]", "HGETALL []", "PTTL true", // it is too young to tell of itself
+			"PUBSUB [redisson_lock__channel:{orders} 1]", "LRANGE []", // a plain lock has no queue
+			"EVAL 1", "PUBLISH 1", "PUBLISH 0",
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+		z.gets(time.Second, waiter)
+		z.want("Unlock of the one before", hold.Unlock(z.ctx()), holdfast.ErrLost)
+	})
 }
 
 // Somebody frees the lock again and again from the owner that he has just seen, while others pass it on between their processes. Who
@@ -90,7 +93,7 @@ func TestForceUnlockOwnerNeverFreesASuccessor(t *testing.T) {
 		})
 	}
 	freed := 0
-	for range attempts {
+	for i := 0; i < attempts || freed == 0 && i < 100*attempts; i++ {
 		owner, err := holdfast.OwnerOf(ctx, z.other)
 		if errors.Is(err, holdfast.ErrNotHeld) {
 			continue

@@ -57,17 +57,19 @@ func TestWithoutReentry(t *testing.T) {
 
 func TestWithoutReentryOfAQuorumLock(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t)
-	var members []holdfast.Lock
-	for range 3 {
-		c := z.newClient(redistest.Start(t).Client(t))
-		members = append(members, c.RLock("orders", holdfast.WithoutReentry()))
-	}
-	red := z.client.RedLock(members...)
-	h := z.mustLock(red)
-	_, err := red.Lock(h.Context(z.ctx()))
-	z.want("re-entry", err, holdfast.ErrDeadlock)
-	z.mustUnlock(h)
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		var members []holdfast.Lock
+		for range 3 {
+			c := z.newClient(redistest.Start(t).Client(t))
+			members = append(members, c.RLock("orders", holdfast.WithoutReentry()))
+		}
+		red := z.client.RedLock(members...)
+		h := z.mustLock(red)
+		_, err := red.Lock(h.Context(z.ctx()))
+		z.want("re-entry", err, holdfast.ErrDeadlock)
+		z.mustUnlock(h)
+	})
 }
 
 func (z *hazard) ttl() time.Duration {
@@ -109,37 +111,41 @@ func TestWithRenewedLease(t *testing.T) {
 // A hold is handed over only to who wants the same lease of it.
 func TestARenewedLeaseIsNotHandedOver(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t)
-	h := z.mustLock(z.lock)
-	w := z.waits(z.client.RLock("orders", holdfast.WithRenewedLease(shortLease)))
-	z.mustUnlock(h)
-	z.waitFor(patience, "the waiter has the lock", w.done)
-	z.want("the waiter", w.err, nil)
-	if ttl := z.ttl(); ttl > shortLease || w.hold.Owner() == h.Owner() {
-		z.Errorf("got a TTL of %v and owner %s, want at most %v and a new one", ttl, w.hold.Owner(), shortLease)
-	}
-	z.mustUnlock(w.hold)
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		h := z.mustLock(z.lock)
+		w := z.waits(z.client.RLock("orders", holdfast.WithRenewedLease(shortLease)))
+		z.mustUnlock(h)
+		z.waitFor(patience, "the waiter has the lock", w.done)
+		z.want("the waiter", w.err, nil)
+		if ttl := z.ttl(); ttl > shortLease || w.hold.Owner() == h.Owner() {
+			z.Errorf("got a TTL of %v and owner %s, want at most %v and a new one", ttl, w.hold.Owner(), shortLease)
+		}
+		z.mustUnlock(w.hold)
+	})
 }
 
 func TestNonsenseInTheNewOptions(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t)
-	for _, c := range []struct {
-		err  error
-		word string
-	}{
-		{lockError(z, z.client.RLock("orders", holdfast.WithRenewedLease(0))), "renewed lease must be at least 100ms, got 0s"},
-		{lockError(z, z.client.RLock("orders", holdfast.WithRenewedLease(time.Microsecond))), "at least 100ms"},
-		{lockError(z, z.client.RLock("orders", holdfast.WithRenewedLease(99*time.Millisecond))), "at least 100ms"},
-		{lockError(z, z.client.RLock("orders", holdfast.WithRenewedLease(-time.Second))), "at least 100ms"},
-		{lockError(z, z.client.FencedLock("orders", holdfast.WithTokenRetention(time.Microsecond))), "token retention"},
-		{lockError(z, z.lock, holdfast.WithMinHold(-1)), "min hold"},
-		{lockError(z, z.lock, holdfast.WithMinHold(100000*time.Hour)), "min hold"},
-	} {
-		z.want(c.word, c.err, holdfast.ErrInvalidDuration)
-		z.wantSaid(c.word, c.err, c.word)
-	}
-	z.wantSaid("Lock", lockError(z, z.client.RLock("orders", holdfast.WithTokenRetention(time.Hour))), "a plain lock cannot honour WithTokenRetention")
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		for _, c := range []struct {
+			err  error
+			word string
+		}{
+			{lockError(z, z.client.RLock("orders", holdfast.WithRenewedLease(0))), "renewed lease must be at least 100ms, got 0s"},
+			{lockError(z, z.client.RLock("orders", holdfast.WithRenewedLease(time.Microsecond))), "at least 100ms"},
+			{lockError(z, z.client.RLock("orders", holdfast.WithRenewedLease(99*time.Millisecond))), "at least 100ms"},
+			{lockError(z, z.client.RLock("orders", holdfast.WithRenewedLease(-time.Second))), "at least 100ms"},
+			{lockError(z, z.client.FencedLock("orders", holdfast.WithTokenRetention(time.Microsecond))), "token retention"},
+			{lockError(z, z.lock, holdfast.WithMinHold(-1)), "min hold"},
+			{lockError(z, z.lock, holdfast.WithMinHold(100000*time.Hour)), "min hold"},
+		} {
+			z.want(c.word, c.err, holdfast.ErrInvalidDuration)
+			z.wantSaid(c.word, c.err, c.word)
+		}
+		z.wantSaid("Lock", lockError(z, z.client.RLock("orders", holdfast.WithTokenRetention(time.Hour))), "a plain lock cannot honour WithTokenRetention")
+	})
 }
 
 func lockError(z *hazard, l holdfast.Lock, opts ...holdfast.AcquireOption) error {
@@ -178,34 +184,38 @@ func TestNotAcquiredTellsTheRestOfTheLease(t *testing.T) {
 // A key without a TTL has no lease: nothing is made up.
 func TestNotAcquiredOfALockWithoutALease(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t)
-	z.redis("HSET", "orders", "somebody:1", 1)
-	for _, wait := range []time.Duration{0, slack} {
-		_, err := z.lock.TryLock(z.ctx(), wait, 0)
-		z.want("TryLock", err, holdfast.ErrNotAcquired)
-		if strings.Contains(err.Error(), "lease") {
-			z.Errorf("wait %v: got %q, want no word of a lease", wait, err)
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		z.redis("HSET", "orders", "somebody:1", 1)
+		for _, wait := range []time.Duration{0, slack} {
+			_, err := z.lock.TryLock(z.ctx(), wait, 0)
+			z.want("TryLock", err, holdfast.ErrNotAcquired)
+			if strings.Contains(err.Error(), "lease") {
+				z.Errorf("wait %v: got %q, want no word of a lease", wait, err)
+			}
 		}
-	}
+	})
 }
 
 // What nobody has made says so, and panics nowhere.
 func TestLocksThatNobodyHasMade(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t)
-	for _, l := range []*holdfast.FencedLock{nil, new(holdfast.FencedLock)} {
-		_, err := l.LastToken(z.ctx())
-		for _, err := range []error{err, lockError(z, l)} {
-			if err == nil || !strings.Contains(err.Error(), "the client is nil") {
-				z.Errorf("got %v, want that the client is nil", err)
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		for _, l := range []*holdfast.FencedLock{nil, new(holdfast.FencedLock)} {
+			_, err := l.LastToken(z.ctx())
+			for _, err := range []error{err, lockError(z, l)} {
+				if err == nil || !strings.Contains(err.Error(), "the client is nil") {
+					z.Errorf("got %v, want that the client is nil", err)
+				}
+			}
+			if _, ok := l.Token(z.ctx()); ok {
+				z.Error("it has a token")
 			}
 		}
-		if _, ok := l.Token(z.ctx()); ok {
-			z.Error("it has a token")
+		for _, n := range []*holdfast.NamedLocks{nil, new(holdfast.NamedLocks)} {
+			z.wantSaid("Lock", n.Lock(z.ctx(), "orders"), "nil")
+			z.want("Unlock", n.Unlock(z.ctx(), "orders"), holdfast.ErrNotHeld)
 		}
-	}
-	for _, n := range []*holdfast.NamedLocks{nil, new(holdfast.NamedLocks)} {
-		z.wantSaid("Lock", n.Lock(z.ctx(), "orders"), "nil")
-		z.want("Unlock", n.Unlock(z.ctx(), "orders"), holdfast.ErrNotHeld)
-	}
+	})
 }

@@ -84,47 +84,53 @@ func TestPollingEnds(t *testing.T) {
 }
 
 func TestPollingNeverSubscribes(t *testing.T) {
-	server := redistest.Start(t)
-	rdb := server.Client(t)
-	lines := server.Monitor(t)
-	holder := newClient(t, rdb).RLock("orders")
-	h, err := holder.Lock(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	lock := newClient(t, server.Client(t)).RLock("orders", holdfast.WithPolling(func() backoff.BackOff {
-		return backoff.NewConstantBackOff(5 * time.Millisecond)
-	}))
-	if _, err := lock.TryLock(t.Context(), 100*time.Millisecond, 0); !errors.Is(err, holdfast.ErrNotAcquired) {
-		t.Errorf("got %v, want ErrNotAcquired", err)
-	}
-	if err := h.Unlock(t.Context()); err != nil {
-		t.Error(err)
-	}
-	if err := lock.Do(t.Context(), func(context.Context) error { return nil }); err != nil {
-		t.Error(err)
-	}
-	for _, line := range lines() {
-		if strings.Contains(strings.ToLower(line), "subscribe") {
-			t.Errorf("got %s, want no subscription", line)
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		server := redistest.Start(t)
+		rdb := server.Client(t)
+		lines := server.Monitor(t)
+		holder := newClient(t, rdb).RLock("orders")
+		h, err := holder.Lock(t.Context())
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
+		lock := newClient(t, server.Client(t)).RLock("orders", holdfast.WithPolling(func() backoff.BackOff {
+			return backoff.NewConstantBackOff(5 * time.Millisecond)
+		}))
+		if _, err := lock.TryLock(t.Context(), 100*time.Millisecond, 0); !errors.Is(err, holdfast.ErrNotAcquired) {
+			t.Errorf("got %v, want ErrNotAcquired", err)
+		}
+		if err := h.Unlock(t.Context()); err != nil {
+			t.Error(err)
+		}
+		if err := lock.Do(t.Context(), func(context.Context) error { return nil }); err != nil {
+			t.Error(err)
+		}
+		for _, line := range lines() {
+			if strings.Contains(strings.ToLower(line), "subscribe") {
+				t.Errorf("got %s, want no subscription", line)
+			}
+		}
+	})
 }
 
 func TestOptionsThatAKindCannotHonour(t *testing.T) {
-	c := newClient(t, redistest.StartMiniredis(t).Client(t))
-	for name, opt := range map[string]holdfast.LockOption{
-		"WithWaiterLease": holdfast.WithWaiterLease(time.Second),
-		"WithPolling":     holdfast.WithPolling(nil),
-		"nil":             nil,
-	} {
-		_, err := c.RLock("orders", opt).Lock(t.Context())
-		if err == nil || !strings.Contains(err.Error(), name) || !strings.Contains(err.Error(), "orders") {
-			t.Errorf("got %v, want an error that names %s and the lock", err, name)
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		c := newClient(t, redistest.StartMiniredis(t).Client(t))
+		for name, opt := range map[string]holdfast.LockOption{
+			"WithWaiterLease": holdfast.WithWaiterLease(time.Second),
+			"WithPolling":     holdfast.WithPolling(nil),
+			"nil":             nil,
+		} {
+			_, err := c.RLock("orders", opt).Lock(t.Context())
+			if err == nil || !strings.Contains(err.Error(), name) || !strings.Contains(err.Error(), "orders") {
+				t.Errorf("got %v, want an error that names %s and the lock", err, name)
+			}
 		}
-	}
-	none := c.RLock("orders", holdfast.WithPolling(func() backoff.BackOff { return nil }))
-	if _, err := none.Lock(t.Context()); err == nil {
-		t.Error("a policy that makes no BackOff: got no error")
-	}
+		none := c.RLock("orders", holdfast.WithPolling(func() backoff.BackOff { return nil }))
+		if _, err := none.Lock(t.Context()); err == nil {
+			t.Error("a policy that makes no BackOff: got no error")
+		}
+	})
 }

@@ -14,29 +14,31 @@ import (
 // A holder learns of a ForceUnlock at once, also one with a lease of its own, which is never renewed.
 func TestForceUnlockIsToldAtOnce(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t)
-	renewed := z.mustLock(z.lock)
-	leased, err := z.client.FairLock("stock").Lock(z.ctx(), holdfast.WithLease(time.Minute))
-	if err != nil {
-		t.Fatal(err)
-	}
-	other := z.mustLock(z.client.RLock("users"))
-	z.listens(1)
-	z.redis("PUBLISH", "redisson_lock__channel:{holdfast_freed}", "users") // the word alone is no loss
-	start := time.Now()
-	if _, err := z.direct().RLock("orders").ForceUnlock(z.ctx()); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := holdfast.ForceUnlockOwner(z.ctx(), z.direct().FairLock("stock"), leased.Owner()); err != nil {
-		t.Fatal(err)
-	}
-	z.waitFor(time.Second, "the renewed hold ends", renewed.Done())
-	z.waitFor(time.Second, "the leased hold ends", leased.Done())
-	z.want("the renewed hold", renewed.Err(), holdfast.ErrLost)
-	z.want("the leased hold", leased.Err(), holdfast.ErrLost)
-	z.want("another hold", other.Err(), nil)
-	t.Logf("told after %v", time.Since(start))
-	z.mustUnlock(other)
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		renewed := z.mustLock(z.lock)
+		leased, err := z.client.FairLock("stock").Lock(z.ctx(), holdfast.WithLease(time.Minute))
+		if err != nil {
+			t.Fatal(err)
+		}
+		other := z.mustLock(z.client.RLock("users"))
+		z.listens(1)
+		z.redis("PUBLISH", "redisson_lock__channel:{holdfast_freed}", "users") // the word alone is no loss
+		start := time.Now()
+		if _, err := z.direct().RLock("orders").ForceUnlock(z.ctx()); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := holdfast.ForceUnlockOwner(z.ctx(), z.direct().FairLock("stock"), leased.Owner()); err != nil {
+			t.Fatal(err)
+		}
+		z.waitFor(time.Second, "the renewed hold ends", renewed.Done())
+		z.waitFor(time.Second, "the leased hold ends", leased.Done())
+		z.want("the renewed hold", renewed.Err(), holdfast.ErrLost)
+		z.want("the leased hold", leased.Err(), holdfast.ErrLost)
+		z.want("another hold", other.Err(), nil)
+		t.Logf("told after %v", time.Since(start))
+		z.mustUnlock(other)
+	})
 }
 
 // listens waits until so many clients, who have had a lock or waited for one for a second, listen for locks that are freed by force.
@@ -51,49 +53,51 @@ func (z *hazard) listens(clients int64) {
 // What a client has for long, and waits for, can be read in Redis, until it is over or the client is closed.
 func TestAClientTellsOfItself(t *testing.T) {
 	t.Parallel()
-	z := newHazard(t)
-	holder := z.newClient(z.dial(z.server.Addr()), holdfast.WithClientID("billing-7"), holdfast.WithClientInfo("billing, eu-1"), holdfast.WithWatchdogTimeout(3*time.Second))
-	hold := z.mustLock(holder.RLock("orders"))
-	waiter := z.newClient(z.dial(z.server.Addr()), holdfast.WithClientID("shop-1"), holdfast.WithWatchdogTimeout(3*time.Second))
-	w := z.waits(waiter.RLock("orders"))
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		holder := z.newClient(z.dial(z.server.Addr()), holdfast.WithClientID("billing-7"), holdfast.WithClientInfo("billing, eu-1"), holdfast.WithWatchdogTimeout(3*time.Second))
+		hold := z.mustLock(holder.RLock("orders"))
+		waiter := z.newClient(z.dial(z.server.Addr()), holdfast.WithClientID("shop-1"), holdfast.WithWatchdogTimeout(3*time.Second))
+		w := z.waits(waiter.RLock("orders"))
 
-	read := func(id string) map[string]string {
-		fields, err := z.dial(z.server.Addr()).HGetAll(z.ctx(), "holdfast_client:"+id).Result()
-		if err != nil {
+		read := func(id string) map[string]string {
+			fields, err := z.rdb.HGetAll(z.ctx(), "holdfast_client:"+id).Result()
+			if err != nil {
+				t.Fatal(err)
+			}
+			return fields
+		}
+		redistest.Eventually(t, patience, "both tell", func() bool { return len(read("billing-7")) > 0 && len(read("shop-1")) > 0 })
+		got := read("billing-7")
+		if got["name"] != "billing, eu-1" || got["pid"] != strconv.Itoa(os.Getpid()) || got["host"] == "" || got["program"] == "" {
+			t.Errorf("got %v, want who it is", got)
+		}
+		type entry struct {
+			Lock, Owner string
+			Since       time.Time
+			Waiters     int
+		}
+		entries := func(text string) (all []entry) {
+			if err := json.Unmarshal([]byte(text), &all); err != nil {
+				t.Fatal(err)
+			}
+			return all
+		}
+		if all := entries(got["holds"]); len(all) != 1 || all[0].Lock != "orders" || all[0].Owner != hold.Owner() || time.Since(all[0].Since) < 3*time.Second {
+			t.Errorf("got %+v, want its hold", all)
+		}
+		if all := entries(read("shop-1")["waits"]); len(all) != 1 || all[0].Lock != "orders" || all[0].Waiters != 1 {
+			t.Errorf("got %+v, want its waiter", all)
+		}
+
+		z.mustUnlock(hold)
+		z.gets(time.Second, w)
+		redistest.Eventually(t, patience, "the holder has nothing to tell any more", func() bool { return len(read("billing-7")) == 0 })
+		if err := waiter.Close(); err != nil {
 			t.Fatal(err)
 		}
-		return fields
-	}
-	redistest.Eventually(t, patience, "both tell", func() bool { return len(read("billing-7")) > 0 && len(read("shop-1")) > 0 })
-	got := read("billing-7")
-	if got["name"] != "billing, eu-1" || got["pid"] != strconv.Itoa(os.Getpid()) || got["host"] == "" || got["program"] == "" {
-		t.Errorf("got %v, want who it is", got)
-	}
-	type entry struct {
-		Lock, Owner string
-		Since       time.Time
-		Waiters     int
-	}
-	entries := func(text string) (all []entry) {
-		if err := json.Unmarshal([]byte(text), &all); err != nil {
-			t.Fatal(err)
+		if got := read("shop-1"); len(got) > 0 {
+			t.Errorf("after Close: got %v, want nothing", got)
 		}
-		return all
-	}
-	if all := entries(got["holds"]); len(all) != 1 || all[0].Lock != "orders" || all[0].Owner != hold.Owner() || time.Since(all[0].Since) < 3*time.Second {
-		t.Errorf("got %+v, want its hold", all)
-	}
-	if all := entries(read("shop-1")["waits"]); len(all) != 1 || all[0].Lock != "orders" || all[0].Waiters != 1 {
-		t.Errorf("got %+v, want its waiter", all)
-	}
-
-	z.mustUnlock(hold)
-	z.gets(time.Second, w)
-	redistest.Eventually(t, patience, "the holder has nothing to tell any more", func() bool { return len(read("billing-7")) == 0 })
-	if err := waiter.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if got := read("shop-1"); len(got) > 0 {
-		t.Errorf("after Close: got %v, want nothing", got)
-	}
+	})
 }

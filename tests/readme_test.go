@@ -176,6 +176,7 @@ func TestVersionsOfTheReadme(t *testing.T) {
 
 // Without a Redis it ends too, and says why.
 func TestProgramOfTheReadmeWithoutRedis(t *testing.T) {
+	redistest.Long(t)
 	t.Parallel()
 	program := strings.Replace(goBlocks(t, "README.md")[0], "localhost:6379", nobodyListens, 1)
 	out, err := goTool(t, program, "run")
@@ -379,26 +380,28 @@ func TestMistakesOfTheFailuresPage(t *testing.T) {
 // What Getting started says of errors that a test or a caller may mistake.
 func TestSurprisesOfGettingStarted(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("docs/getting-started.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	z := newHazard(t)
-	if !strings.Contains(string(page), "One server takes `a{b`") {
-		t.Error("it does not say that one server takes a name that a cluster refuses")
-	}
-	z.mustUnlock(z.mustLock(z.client.RLock("a{b")))
+	redistest.Virtual(t, func(t *testing.T) {
+		page, err := os.ReadFile("docs/getting-started.md")
+		if err != nil {
+			t.Fatal(err)
+		}
+		z := newHazard(t)
+		if !strings.Contains(string(page), "One server takes `a{b`") {
+			t.Error("it does not say that one server takes a name that a cluster refuses")
+		}
+		z.mustUnlock(z.mustLock(z.client.RLock("a{b")))
 
-	stock := z.mustLock(z.direct().RLock("stock"))
-	err = z.client.RLock("orders").Do(z.ctx(), func(ctx context.Context) error {
-		_, err := z.client.RLock("stock").TryLock(ctx, 0, 0)
-		return err
+		stock := z.mustLock(z.direct().RLock("stock"))
+		err = z.client.RLock("orders").Do(z.ctx(), func(ctx context.Context) error {
+			_, err := z.client.RLock("stock").TryLock(ctx, 0, 0)
+			return err
+		})
+		z.want("Do with an inner lock that is taken", err, holdfast.ErrNotAcquired)
+		if said, _, _ := strings.Cut(err.Error(), ","); !strings.Contains(string(page), "`"+said) {
+			t.Errorf("it does not show %q, the error of an inner lock", said)
+		}
+		z.mustUnlock(stock)
 	})
-	z.want("Do with an inner lock that is taken", err, holdfast.ErrNotAcquired)
-	if said, _, _ := strings.Cut(err.Error(), ","); !strings.Contains(string(page), "`"+said) {
-		t.Errorf("it does not show %q, the error of an inner lock", said)
-	}
-	z.mustUnlock(stock)
 }
 
 // comments are the doc comments of the root package's types and constructors, by name.
@@ -464,6 +467,7 @@ func TestNamesAreSaidToBeKeysOfTheirOwn(t *testing.T) {
 
 // A recipe compiles anywhere once its Redis is replaced as the page says.
 func TestRecipesCompileWhenCopied(t *testing.T) {
+	redistest.Long(t)
 	page, err := os.ReadFile("docs/recipes.md")
 	if err != nil {
 		t.Fatal(err)

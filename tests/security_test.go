@@ -53,11 +53,12 @@ func setUser(t *testing.T, servers []*redistest.Server, rules []string) {
 // lifeUnderACL lives the life of a lock: two clients, a re-entry, a wait that a message ends,
 // a renewal, questions, a forced end. It tells the first thing that did not work.
 func lifeUnderACL(ctx context.Context, dial func() redis.UniversalClient) (err error) {
+	lease := redistest.Lease(shortLease)
 	var locks [2]holdfast.Lock
 	for i := range locks {
 		rdb := dial()
 		defer rdb.Close()
-		c, err := holdfast.New(rdb, holdfast.WithWatchdogTimeout(600*time.Millisecond),
+		c, err := holdfast.New(rdb, holdfast.WithWatchdogTimeout(lease),
 			holdfast.WithLogger(slog.New(slog.DiscardHandler)),
 			holdfast.WithNameMapper(func(name string) string { return "shop:" + name }))
 		if err != nil {
@@ -92,7 +93,7 @@ func lifeUnderACL(ctx context.Context, dial func() redis.UniversalClient) (err e
 		return fmt.Errorf("not renewed: %w", outer.Err())
 	case r := <-waiting:
 		return errors.Join(errors.New("did not wait"), r.err)
-	case <-time.After(1200 * time.Millisecond): // renewals go out meanwhile
+	case <-time.After(2 * lease): // renewals go out meanwhile
 	}
 	if err := errors.Join(inner.Unlock(ctx), outer.Unlock(ctx)); err != nil {
 		return err
@@ -102,7 +103,7 @@ func lifeUnderACL(ctx context.Context, dial func() redis.UniversalClient) (err e
 	if r.err != nil {
 		return r.err
 	}
-	if took := time.Since(start); took > 500*time.Millisecond {
+	if took := time.Since(start); took > redistest.Limit(500*time.Millisecond) {
 		return fmt.Errorf("no message: it took %v", took)
 	}
 	if freed, err := mine.ForceUnlock(ctx); err != nil || !freed {
@@ -119,17 +120,15 @@ func lifeUnderACL(ctx context.Context, dial func() redis.UniversalClient) (err e
 
 // waitsInVain waits for a lock that somebody has, for as long as Redis needs to say so.
 func waitsInVain(ctx context.Context, l holdfast.Lock) error {
-	for wait := 50 * time.Millisecond; ; wait *= 2 {
-		if _, err := l.TryLock(ctx, wait, 0); !errors.Is(err, holdfast.ErrUnavailable) || wait > time.Second {
-			return err
-		}
-	}
+	_, err := l.TryLock(ctx, redistest.Lease(50*time.Millisecond), 0)
+	return err
 }
 
 // fairLifeUnderACL lives the life of a fair lock: somebody gives up, two wait in the queue for longer
 // than a place is kept, a message and a forced end hand it on.
 func fairLifeUnderACL(ctx context.Context, dial func() redis.UniversalClient) (err error) {
-	const name, waiterLease = "shop:tickets", 2 * time.Second
+	const name = "shop:tickets"
+	waiterLease := redistest.Lease(2 * time.Second)
 	var locks [2]holdfast.Lock
 	var queue redis.UniversalClient
 	for i := range locks {
@@ -147,7 +146,7 @@ func fairLifeUnderACL(ctx context.Context, dial func() redis.UniversalClient) (e
 	}
 	length := func(want int64) error { // of the queue, soon
 		var got int64
-		for range 100 {
+		for range redistest.Limit(time.Second) / (10 * time.Millisecond) {
 			if got, err = queue.LLen(ctx, "redisson_lock_queue:{"+name+"}").Result(); err != nil || got == want {
 				return err
 			}
@@ -195,7 +194,7 @@ func fairLifeUnderACL(ctx context.Context, dial func() redis.UniversalClient) (e
 			return r.err
 		}
 		// Without a message the first one would find out by its renewal, at a third of its lease.
-		if took := time.Since(start); took > waiterLease/4 {
+		if took := time.Since(start); took > redistest.Limit(waiterLease/4) {
 			return fmt.Errorf("no message to waiter %d: it took %v", i+1, took)
 		}
 		start = time.Now()
@@ -218,73 +217,73 @@ func fairLifeUnderACL(ctx context.Context, dial func() redis.UniversalClient) (e
 // can be left out.
 func TestDocumentedACLs(t *testing.T) {
 	t.Parallel()
-	t.Run("a single server", func(t *testing.T) {
-		t.Parallel()
+	redistest.RunVirtual(t, "a single server", func(t *testing.T) {
 		server := redistest.Start(t)
 		testACL(t, documentedACL(t, 1), []*redistest.Server{server}, func() redis.UniversalClient {
-			return redis.NewClient(&redis.Options{Addr: server.Addr(), Username: "locker", Password: "CHANGE-ME"})
+			return redistest.NewClient(&redis.Options{Addr: server.Addr(), Username: "locker", Password: "CHANGE-ME"})
 		})
 	})
-	t.Run("a fair lock", func(t *testing.T) {
-		t.Parallel()
+	redistest.RunVirtual(t, "a fair lock", func(t *testing.T) {
 		server := redistest.Start(t)
 		testAddition(t, 3, fairLifeUnderACL, documentedACL(t, 1), []*redistest.Server{server}, func() redis.UniversalClient {
-			return redis.NewClient(&redis.Options{Addr: server.Addr(), Username: "locker", Password: "CHANGE-ME"})
+			return redistest.NewClient(&redis.Options{Addr: server.Addr(), Username: "locker", Password: "CHANGE-ME"})
 		})
 	})
-	t.Run("a fenced lock", func(t *testing.T) {
-		t.Parallel()
+	redistest.RunVirtual(t, "a fenced lock", func(t *testing.T) {
 		server := redistest.Start(t)
 		dial := func() redis.UniversalClient {
-			return redis.NewClient(&redis.Options{Addr: server.Addr(), Username: "locker", Password: "CHANGE-ME"})
+			return redistest.NewClient(&redis.Options{Addr: server.Addr(), Username: "locker", Password: "CHANGE-ME"})
 		}
 		life := func(ctx context.Context, dial func() redis.UniversalClient) error {
 			return fencedLifeUnderACL(ctx, dial, server)
 		}
 		testAddition(t, 4, life, documentedACL(t, 1), []*redistest.Server{server}, dial)
 	})
-	t.Run("a read/write lock", func(t *testing.T) {
-		t.Parallel()
+	redistest.RunVirtual(t, "a read/write lock", func(t *testing.T) {
 		server := redistest.Start(t)
 		testAddition(t, 5, readWriteLifeUnderACL, documentedACL(t, 1), []*redistest.Server{server}, func() redis.UniversalClient {
-			return redis.NewClient(&redis.Options{Addr: server.Addr(), Username: "locker", Password: "CHANGE-ME"})
+			return redistest.NewClient(&redis.Options{Addr: server.Addr(), Username: "locker", Password: "CHANGE-ME"})
 		})
 	})
 	for number, life := range map[int]func(context.Context, func() redis.UniversalClient) error{6: semaphoreLifeUnderACL, 7: latchLifeUnderACL} {
-		t.Run(map[int]string{6: "semaphores", 7: "a latch"}[number], func(t *testing.T) {
-			t.Parallel()
+		redistest.RunVirtual(t, map[int]string{6: "semaphores", 7: "a latch"}[number], func(t *testing.T) {
 			server := redistest.Start(t)
 			testAddition(t, number, life, documentedACL(t, 1), []*redistest.Server{server}, func() redis.UniversalClient {
-				return redis.NewClient(&redis.Options{Addr: server.Addr(), Username: "locker", Password: "CHANGE-ME"})
+				return redistest.NewClient(&redis.Options{Addr: server.Addr(), Username: "locker", Password: "CHANGE-ME"})
 			})
 		})
 	}
-	t.Run("OwnerOf", func(t *testing.T) {
-		t.Parallel()
+	redistest.RunVirtual(t, "OwnerOf", func(t *testing.T) {
 		server := redistest.Start(t)
 		testAddition(t, 8, ownerUnderACL, documentedACL(t, 1), []*redistest.Server{server}, func() redis.UniversalClient {
-			return redis.NewClient(&redis.Options{Addr: server.Addr(), Username: "locker", Password: "CHANGE-ME"})
+			return redistest.NewClient(&redis.Options{Addr: server.Addr(), Username: "locker", Password: "CHANGE-ME"})
 		})
 	})
-	t.Run("a fair lock on a cluster", func(t *testing.T) {
-		t.Parallel()
-		cluster := redistest.StartCluster(t, 3, 0)
-		if major, _ := cluster.Nodes[0].Version(); major < 7 {
-			t.Skip("sharded channels came with Redis 7.0")
+	dialCluster := func(addrs ...string) func() redis.UniversalClient {
+		return func() redis.UniversalClient {
+			return redistest.NewClusterClient(&redis.ClusterOptions{Addrs: addrs, Username: "locker", Password: "CHANGE-ME"})
 		}
-		testAddition(t, 3, fairLifeUnderACL, documentedACL(t, 2), cluster.Nodes, func() redis.UniversalClient {
-			return redis.NewClusterClient(&redis.ClusterOptions{Addrs: cluster.Addrs(), Username: "locker", Password: "CHANGE-ME"})
-		})
+	}
+	redistest.RunVirtual(t, "a fair lock on a cluster node", func(t *testing.T) {
+		redistest.NeedRedis(t, 7, 0, "no sharded channels")
+		node := redistest.StartClusterNode(t)
+		testAddition(t, 3, fairLifeUnderACL, documentedACL(t, 2), []*redistest.Server{node}, dialCluster(node.Addr()))
 	})
-	t.Run("a cluster", func(t *testing.T) {
+	redistest.RunVirtual(t, "a cluster node", func(t *testing.T) {
+		redistest.NeedRedis(t, 7, 0, "no sharded channels")
+		node := redistest.StartClusterNode(t)
+		testACL(t, documentedACL(t, 2), []*redistest.Server{node}, dialCluster(node.Addr()))
+	})
+	t.Run("sufficient on three nodes", func(t *testing.T) {
+		redistest.Long(t)
+		redistest.NeedRedis(t, 7, 0, "no sharded channels")
 		t.Parallel()
 		cluster := redistest.StartCluster(t, 3, 0)
-		if major, _ := cluster.Nodes[0].Version(); major < 7 {
-			t.Skip("sharded channels came with Redis 7.0")
-		}
-		testACL(t, documentedACL(t, 2), cluster.Nodes, func() redis.UniversalClient {
-			return redis.NewClusterClient(&redis.ClusterOptions{Addrs: cluster.Addrs(), Username: "locker", Password: "CHANGE-ME"})
-		})
+		z := &hazard{T: t}
+		setUser(t, cluster.Nodes, documentedACL(t, 2))
+		z.want("a plain lock", lifeUnderACL(z.ctx(), dialCluster(cluster.Addrs()...)), nil)
+		setUser(t, cluster.Nodes, documentedACL(t, 3))
+		z.want("a fair lock", fairLifeUnderACL(z.ctx(), dialCluster(cluster.Addrs()...)), nil)
 	})
 }
 
@@ -479,29 +478,31 @@ func testAddition(t *testing.T, number int, life func(ctx context.Context, dial 
 // A name with a "{" of its own has a channel of the second pattern.
 func TestDocumentedACLWithBraces(t *testing.T) {
 	t.Parallel()
-	server := redistest.Start(t)
-	setUser(t, []*redistest.Server{server}, documentedACL(t, 1))
-	rdb := server.Client(t, func(o *redis.Options) { o.Username, o.Password = "locker", "CHANGE-ME" })
-	c, err := holdfast.New(rdb)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	orders := c.RLock("shop:{42}")
-	first, err := orders.Lock(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	time.AfterFunc(100*time.Millisecond, func() { _ = first.Unlock(context.Background()) })
-	start := time.Now()
-	second, err := orders.TryLock(t.Context(), patience, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if took := time.Since(start); took > 2*time.Second {
-		t.Errorf("woken after %v, want at once", took)
-	}
-	if err := second.Unlock(t.Context()); err != nil {
-		t.Error(err)
-	}
+	redistest.Virtual(t, func(t *testing.T) {
+		server := redistest.Start(t)
+		setUser(t, []*redistest.Server{server}, documentedACL(t, 1))
+		rdb := server.Client(t, func(o *redis.Options) { o.Username, o.Password = "locker", "CHANGE-ME" })
+		c, err := holdfast.New(rdb)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		orders := c.RLock("shop:{42}")
+		first, err := orders.Lock(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.AfterFunc(100*time.Millisecond, func() { _ = first.Unlock(context.Background()) })
+		start := time.Now()
+		second, err := orders.TryLock(t.Context(), patience, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if took := time.Since(start); took > 2*time.Second {
+			t.Errorf("woken after %v, want at once", took)
+		}
+		if err := second.Unlock(t.Context()); err != nil {
+			t.Error(err)
+		}
+	})
 }

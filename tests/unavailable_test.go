@@ -11,6 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
 // nobodyListens is an address of this machine where every dial is refused.
@@ -25,14 +26,13 @@ func TestRedisIsDown(t *testing.T) {
 			return z.dial(nobodyListens, func(o *redis.Options) { o.DialerRetries = 1 })
 		},
 		"a cluster": func(z *hazard) redis.UniversalClient {
-			rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{nobodyListens}, DialerRetries: 1, MaxRedirects: -1}) // or its own retries take longer than a quorum lock waits for one server
+			rdb := redistest.NewClusterClient(&redis.ClusterOptions{Addrs: []string{nobodyListens}, DialerRetries: 1, MaxRedirects: -1}) // or its own retries take longer than a quorum lock waits for one server
 			z.Cleanup(func() { _ = rdb.Close() })
 			return rdb
 		},
 	} {
 		for kind, lock := range everyKind {
-			t.Run(name+"/"+kind, func(t *testing.T) {
-				t.Parallel()
+			redistest.RunVirtual(t, name+"/"+kind, func(t *testing.T) {
 				z := &hazard{T: t}
 				var log journal
 				var clients [3]*holdfast.Client

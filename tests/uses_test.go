@@ -6,9 +6,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
-	"github.com/redis/go-redis/v9"
+	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
 // A single is a kind of lock that is one key in Redis.
@@ -33,8 +35,7 @@ var singles = []single{
 func onEachSingle(t *testing.T, test func(z *hazard, kind single), opts ...holdfast.Option) {
 	t.Parallel()
 	for _, kind := range singles {
-		t.Run(kind.name, func(t *testing.T) {
-			t.Parallel()
+		redistest.RunVirtual(t, kind.name, func(t *testing.T) {
 			z := newHazard(t, opts...)
 			z.lock, z.other = kind.lock(z.client, "orders"), kind.lock(z.direct(opts...), "orders")
 			test(z, kind)
@@ -47,8 +48,7 @@ func onEachLossOfSingles(t *testing.T, test func(z *hazard, d faultproxy.Decisio
 	t.Parallel()
 	for _, kind := range singles {
 		for _, loss := range losses {
-			t.Run(kind.name+"/"+loss.name, func(t *testing.T) {
-				t.Parallel()
+			redistest.RunVirtual(t, kind.name+"/"+loss.name, func(t *testing.T) {
 				z := newHazard(t)
 				z.lock, z.other = kind.lock(z.client, "orders"), kind.lock(z.direct(), "orders")
 				test(z, loss.decision, loss.executed)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
 // A stander is a fair lock's waiter in a bubble.
@@ -145,6 +146,7 @@ func (m *halfMutable) Write(p []byte) (int, error) {
 }
 
 func TestAFairWaiterKeepsItsPlaceForAnHour(t *testing.T) {
+	redistest.Long(t)
 	inBubble(t, func(v *virtual) {
 		h := v.fair(v.client())
 		first := v.stands()

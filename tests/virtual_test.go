@@ -16,6 +16,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
 // A virtual is a server in a bubble of virtual time: hours pass in milliseconds,
@@ -250,6 +251,7 @@ func TestALeaseThatEndsWithoutAMessageLetsTheNextOneIn(t *testing.T) {
 
 // A waiter asks for as long as it takes, and asks seldom.
 func TestAWaiterWaitsForHoursAndAsksSeldom(t *testing.T) {
+	redistest.Long(t)
 	inBubble(t, func(v *virtual) {
 		holder, waiter := v.client(), v.client()
 		h := v.lock(holder)

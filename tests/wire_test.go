@@ -21,7 +21,7 @@ func TestWireOfAPlainLock(t *testing.T) {
 		"{shop}:7": "redisson_lock__channel:{shop}:7",
 		"naïve ☃":  "redisson_lock__channel:{naïve ☃}",
 	} {
-		t.Run(name, func(t *testing.T) {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
 			ctx := t.Context()
 			server := redistest.Start(t)
 			rdb := server.Client(t)
@@ -96,38 +96,41 @@ func wantState(t *testing.T, rdb redis.UniversalClient, name string, fields map[
 
 // A lock of Redisson's, as its script leaves it, excludes us; ours can be forced by it.
 func TestAForeignOwnerExcludes(t *testing.T) {
-	ctx := t.Context()
-	rdb := redistest.Start(t).Client(t)
-	lock := newClient(t, rdb).RLock("order:7")
-	if err := rdb.HSet(ctx, "order:7", "6e3d30b7-83b1-433a-9335-5e8b9916d3ac:42", "3").Err(); err != nil {
-		t.Fatal(err)
-	}
-	rdb.PExpire(ctx, "order:7", 30*time.Second)
-	got := make(chan error, 1)
-	go func() {
-		_, err := lock.Lock(context.Background())
-		got <- err
-	}()
-	redistest.Eventually(t, 5*time.Second, "the waiter subscribes", func() bool {
-		return rdb.PubSubNumSub(ctx, "redisson_lock__channel:{order:7}").Val()["redisson_lock__channel:{order:7}"] == 1
-	})
-	// Redisson's unlock: DEL, then PUBLISH "0".
-	rdb.Del(ctx, "order:7")
-	rdb.Publish(ctx, "redisson_lock__channel:{order:7}", "0")
-	select {
-	case err := <-got:
-		if err != nil {
-			t.Error(err)
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		ctx := t.Context()
+		rdb := redistest.Start(t).Client(t)
+		lock := newClient(t, rdb).RLock("order:7")
+		if err := rdb.HSet(ctx, "order:7", "6e3d30b7-83b1-433a-9335-5e8b9916d3ac:42", "3").Err(); err != nil {
+			t.Fatal(err)
 		}
-	case <-time.After(3 * time.Second):
-		t.Error("the waiter did not hear Redisson's message")
-	}
+		rdb.PExpire(ctx, "order:7", 30*time.Second)
+		got := make(chan error, 1)
+		go func() {
+			_, err := lock.Lock(context.Background())
+			got <- err
+		}()
+		redistest.Eventually(t, 5*time.Second, "the waiter subscribes", func() bool {
+			return rdb.PubSubNumSub(ctx, "redisson_lock__channel:{order:7}").Val()["redisson_lock__channel:{order:7}"] == 1
+		})
+		// Redisson's unlock: DEL, then PUBLISH "0".
+		rdb.Del(ctx, "order:7")
+		rdb.Publish(ctx, "redisson_lock__channel:{order:7}", "0")
+		select {
+		case err := <-got:
+			if err != nil {
+				t.Error(err)
+			}
+		case <-time.After(3 * time.Second):
+			t.Error("the waiter did not hear Redisson's message")
+		}
+	})
 }
 
 // Redisson's choice: SPUBLISH in a cluster whose servers know it, PUBLISH in an older
 // cluster and everywhere else, also where a single server knows SPUBLISH.
 func TestWireOfMessages(t *testing.T) {
-	t.Run("a single server", func(t *testing.T) {
+	redistest.RunVirtual(t, "a single server", func(t *testing.T) {
 		server := redistest.Start(t)
 		rdb := server.Client(t)
 		lines := server.Monitor(t)

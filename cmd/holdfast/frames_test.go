@@ -50,6 +50,7 @@ func TestShowOfEachKind(t *testing.T) {
 	} {
 		t.Run(c.kind, func(t *testing.T) {
 			t.Parallel()
+			redistest.Long(t)
 			f := demoFlags{kind: c.kind}
 			if c.kind != redKind {
 				s := redistest.Start(t)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
@@ -153,11 +154,15 @@ func TestTheScriptOfTheOnCallPage(t *testing.T) {
 	if wake == nil {
 		t.Fatal("the page does not name the channel of a read/write lock")
 	}
-	server.Do(t.Context(), "PUBLISH", string(wake[1])+"prices"+string(wake[2]), 1)
+	channel := string(wake[1]) + "prices" + string(wake[2])
+	if want := keys.ReadWriteChannel("prices"); channel != want {
+		t.Errorf("the documented channel: got %q, want %q", channel, want)
+	}
+	server.Do(t.Context(), "PUBLISH", channel, 1)
 	select {
 	case h := <-next:
 		free("prices", h.Owner(), 1)
-	case <-time.After(2 * time.Second):
+	case <-time.After(redistest.HangTimeout):
 		t.Error("the writer that waits was not woken")
 	}
 	for name, l := range map[string]holdfast.Lock{"plain": client.RLock("plain"), "fair": client.FairLock("fair"), "fenced": client.FencedLock("fenced")} {

@@ -27,7 +27,7 @@ func TestMain(m *testing.M) {
 	}
 	_ = os.Setenv(asCommand, "crew") // for the workers of shows in this process
 	silence()
-	redistest.AtOnce(4)
+	redistest.AtOnce(8)
 	// go-redis looks once a second whether a dead server is back, until its client is closed.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/redis/go-redis/v9/internal/pool.(*ConnPool).tryDial"))
 }

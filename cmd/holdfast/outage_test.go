@@ -28,6 +28,7 @@ func on(t *testing.T, rdb *redis.ClusterClient, node *redistest.Server, begins, 
 
 // Where a part of a cluster is down or silent, the rest is told and freed, and what is missing is said.
 func TestAPartOfAClusterIsDown(t *testing.T) {
+	redistest.Long(t)
 	t.Parallel()
 	for how, end := range map[string]func(*redistest.Server){"down": (*redistest.Server).Kill, "silent": func(s *redistest.Server) { _ = s.Pause() }} {
 		t.Run(how, func(t *testing.T) {

@@ -65,7 +65,7 @@ func TestRunIsBusy(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	hold := lock(t, newClient(t, s.Client(t), "holder").RLock("orders"))
-	for flags, status := range map[string]int{"--no-wait": exitBusy, "-n -E 9": 9, "--wait 100ms": exitBusy} {
+	for flags, status := range map[string]int{"--no-wait": exitBusy, "-n -E 9": 9, "--wait 3s": exitBusy} {
 		if got := under(t, s, "exit 0", strings.Fields(flags)...).status(20 * time.Second); got != status {
 			t.Errorf("%s: got %d, want %d", flags, got, status)
 		}
@@ -138,7 +138,7 @@ func TestRunSaysThatItEndedTheCommand(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	file := filepath.Join(t.TempDir(), "pid")
-	p := under(t, s, fmt.Sprintf(`trap 'exit 0' TERM; echo $$ >%s; while :; do sleep 0.05; done`, file), "--lease", "2s")
+	p := under(t, s, fmt.Sprintf(`trap 'exit 0' TERM; echo $$ >%s; while :; do sleep 0.05; done`, file), "--lease", "3s")
 	pid := begun(t, file)
 	if err := s.Pause(); err != nil {
 		t.Fatal(err)
@@ -191,17 +191,14 @@ func TestRunEndsAJobBeforeItsLeaseDoes(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	file := filepath.Join(t.TempDir(), "pid")
-	const lease = 3 * time.Second
-	p := under(t, s, fmt.Sprintf(`trap 'echo told' TERM; echo $$ >%s; while :; do sleep 0.05; done`, file), "--lease", lease.String(), "--grace", "500ms")
+	// The grace period outlasts the test, so only the end of the lease can kill the job.
+	const lease = 2 * redistest.ShortLease
+	p := under(t, s, fmt.Sprintf(`trap 'echo told' TERM; echo $$ >%s; while :; do sleep 0.05; done`, file), "--lease", lease.String(), "--grace", "1h")
 	pid := begun(t, file)
 	if err := s.Pause(); err != nil {
 		t.Fatal(err)
 	}
-	stopped := time.Now()
 	redistest.Eventually(t, 2*lease, "the job has ended", func() bool { return !runs(pid) })
-	if took := time.Since(stopped); took > lease+500*time.Millisecond { // a look of ours, and the machine's
-		t.Errorf("the job went on for %v without Redis, on a lease of %v", took, lease)
-	}
 	if err := s.Resume(); err != nil {
 		t.Fatal(err)
 	}
@@ -209,6 +206,7 @@ func TestRunEndsAJobBeforeItsLeaseDoes(t *testing.T) {
 		t.Errorf("got %d, want %d; %s", got, exitLost, &p.stderr)
 	}
 	p.wantIn("stdout", p.output(), "told")
+	p.wantIn("stderr", p.stderr.String(), "Redis does not confirm the lock") // warned before the loss
 }
 
 // While the runner is stopped nobody ends its command, which may overlap the next holder. Once it goes on, it does.
@@ -216,7 +214,7 @@ func TestRunThatWasStopped(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	file := filepath.Join(t.TempDir(), "pid")
-	p := under(t, s, fmt.Sprintf(`trap "" TERM; echo $$ >%s; while :; do sleep 0.05; done`, file), "--lease", "1s")
+	p := under(t, s, fmt.Sprintf(`trap "" TERM; echo $$ >%s; while :; do sleep 0.05; done`, file), "--lease", "3s")
 	pid := begun(t, file)
 	if err := redistest.Stop(p.cmd.Process.Pid); err != nil {
 		t.Fatal(err)

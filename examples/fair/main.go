@@ -30,7 +30,7 @@ func main() {
 	}
 	var customers sync.WaitGroup
 	ticket := 0 // guarded by the lock
-	for _, name := range []string{"Ada", "Grace", "Edsger", "Barbara"} {
+	for i, name := range []string{"Ada", "Grace", "Edsger", "Barbara"} {
 		customers.Go(func() {
 			err := counter.Do(ctx, func(ctx context.Context) error {
 				ticket++
@@ -41,7 +41,9 @@ func main() {
 				log.Print(err)
 			}
 		})
-		time.Sleep(100 * time.Millisecond) // the next one comes a little later
+		for rdb.LLen(ctx, "redisson_lock_queue:{example:fair}").Val() <= int64(i) {
+			time.Sleep(10 * time.Millisecond) // the next customer arrives once this one is queued
+		}
 	}
 	if err := closed.Unlock(ctx); err != nil {
 		log.Fatal(err)

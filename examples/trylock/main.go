@@ -23,12 +23,12 @@ func main() {
 	defer client.Close()
 	orders := client.RLock("example:trylock")
 
-	first, err := orders.TryLock(ctx, 0, 500*time.Millisecond) // one attempt; Redis frees it after half a second
+	first, err := orders.TryLock(ctx, 0, 3*time.Second) // one attempt; Redis frees it after 3 s
 	if err != nil {
 		log.Fatal(err)
 	}
 
-	_, err = orders.TryLock(ctx, 50*time.Millisecond, 10*time.Second) // wait at most 50 ms
+	_, err = orders.TryLock(ctx, 0, 10*time.Second) // no waiting
 	switch {
 	case errors.Is(err, holdfast.ErrNotAcquired):
 		fmt.Println("somebody else has it:", err)
@@ -36,7 +36,7 @@ func main() {
 		log.Fatal("Redis did not answer: ", err)
 	}
 
-	second, err := orders.TryLock(ctx, 5*time.Second, 10*time.Second) // long enough for the first lease to end
+	second, err := orders.TryLock(ctx, 10*time.Second, 10*time.Second) // long enough for the first lease to end
 	if err != nil {
 		log.Fatal(err)
 	}

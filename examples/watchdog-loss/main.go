@@ -17,7 +17,7 @@ func main() {
 	ctx := context.Background()
 	rdb, done := anyredis.Open()
 	defer done()
-	client, err := holdfast.New(rdb, holdfast.WithWatchdogTimeout(time.Second)) // 30 s unless you say so
+	client, err := holdfast.New(rdb, holdfast.WithWatchdogTimeout(3*time.Second)) // 30 s unless you say so
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -25,13 +25,13 @@ func main() {
 	orders := client.RLock("example:watchdog-loss")
 
 	err = orders.Do(ctx, func(ctx context.Context) error {
-		work(ctx, 1500*time.Millisecond)
+		work(ctx, 4500*time.Millisecond)
 		fmt.Println("after one lease and a half:", ctx.Err())
 
 		if _, err := orders.ForceUnlock(ctx); err != nil { // somebody takes it away
 			return err
 		}
-		work(ctx, time.Minute) // told at the next renewal, a third of a second later at most
+		work(ctx, time.Minute) // told at the next renewal, a second later at most
 		fmt.Println("the work stops:", context.Cause(ctx))
 		return nil
 	})

@@ -28,36 +28,38 @@ func (counter) Side() waitline.Side      { return "counter" }
 
 // What counts is not sent again once the receipt may be gone, as after a process stood still. This one leaves none.
 func TestErrandIsNotSentLate(t *testing.T) {
-	defer func(d time.Duration) { copiesFor = d }(copiesFor)
-	copiesFor = backend.Silence
-	count := script.NewVerb("test.count", "return {1, redis.call('INCR', KEYS[1])}")
-	server := redistest.Start(t)
-	proxy := faultproxy.New(t, server.Addr(), 1)
-	rdb := redis.NewClient(&redis.Options{Addr: proxy.Addr(), ReadTimeout: time.Second})
-	defer rdb.Close()
-	e := New(Config{
-		Redis: rdb, Program: script.NewProgram(count), ID: "client", FirstOwner: 1, Watchdog: time.Minute,
-		Retry: func() backoff.BackOff { return &backoff.StopBackOff{} }, Logger: slog.New(slog.DiscardHandler),
-	})
-	defer e.Close()
-	counts := func(name string) error {
-		ctx, cancel := context.WithTimeout(t.Context(), 10*backend.Silence)
-		defer cancel()
-		_, err := Once(ctx, e.NewLock(counter{}, name, name, locking.LockOptions{}), "count", true, func(key, _, _ string) script.Op {
-			return script.Op{Verb: count, Keys: []string{key}}
+	redistest.Virtual(t, func(t *testing.T) {
+		defer func(d time.Duration) { copiesFor = d }(copiesFor)
+		copiesFor = backend.Silence
+		count := script.NewVerb("test.count", "return {1, redis.call('INCR', KEYS[1])}")
+		server := redistest.Start(t)
+		proxy := faultproxy.New(t, server.Addr(), 1)
+		rdb := redistest.NewClient(&redis.Options{Addr: proxy.Addr(), ReadTimeout: time.Second})
+		defer rdb.Close()
+		e := New(Config{
+			Redis: rdb, Program: script.NewProgram(count), ID: "client", FirstOwner: 1, Watchdog: time.Minute,
+			Retry: func() backoff.BackOff { return &backoff.StopBackOff{} }, Logger: slog.New(slog.DiscardHandler),
 		})
-		return err
-	}
-	if err := counts("warm-up"); err != nil {
-		t.Fatal(err)
-	}
-	proxy.OnNext("EVALSHA", faultproxy.DropReply)
-	if err := counts("orders"); !errors.Is(err, locking.ErrUnavailable) {
-		t.Errorf("got %v, want ErrUnavailable", err)
-	}
-	if n, err := server.Do(t.Context(), "GET", "orders").Int(); n != 1 {
-		t.Errorf("got %d executions, %v, want 1", n, err)
-	}
+		defer e.Close()
+		counts := func(name string) error {
+			ctx, cancel := context.WithTimeout(t.Context(), 10*backend.Silence)
+			defer cancel()
+			_, err := Once(ctx, e.NewLock(counter{}, name, name, locking.LockOptions{}), "count", true, func(key, _, _ string) script.Op {
+				return script.Op{Verb: count, Keys: []string{key}}
+			})
+			return err
+		}
+		if err := counts("warm-up"); err != nil {
+			t.Fatal(err)
+		}
+		proxy.OnNext("EVALSHA", faultproxy.DropReply)
+		if err := counts("orders"); !errors.Is(err, locking.ErrUnavailable) {
+			t.Errorf("got %v, want ErrUnavailable", err)
+		}
+		if n, err := server.Do(t.Context(), "GET", "orders").Int(); n != 1 {
+			t.Errorf("got %d executions, %v, want 1", n, err)
+		}
+	})
 }
 
 func TestIsLate(t *testing.T) {

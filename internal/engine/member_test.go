@@ -10,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/engine"
+	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
 	"github.com/holdfast-go/holdfast/rlock"
@@ -22,7 +23,7 @@ func TestMemberErrorNamesTheServer(t *testing.T) {
 		rdb  redis.UniversalClient
 		want string
 	}{
-		{redis.NewClient(&redis.Options{Addr: "127.0.0.1:1", DB: 3}), `member "orders" on 127.0.0.1:1/3: holdfast: hold lost`},
+		{redistest.NewClient(&redis.Options{Addr: "127.0.0.1:1", DB: 3}), `member "orders" on 127.0.0.1:1/3: holdfast: hold lost`},
 		{redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{"127.0.0.1:2", "127.0.0.1:1"}}),
 			`member "orders" on 127.0.0.1:1,127.0.0.1:2: holdfast: hold lost`},
 		{redis.NewFailoverClient(failover), `member "orders": holdfast: hold lost`},

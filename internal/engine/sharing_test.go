@@ -48,8 +48,7 @@ func (s several) Acquire(key, owner string, lease time.Duration, _ int) script.O
 // a lock that one has, each would come five seconds after the one before.
 func TestNobodySleepsBeforeALockThatSeveralMayHave(t *testing.T) {
 	for _, c := range []several{{most: 5, sharing: holding.Counted}, {most: 40, sharing: holding.Shared}} {
-		t.Run(map[holding.Sharing]string{holding.Counted: "counted", holding.Shared: "shared"}[c.sharing], func(t *testing.T) {
-			t.Parallel()
+		redistest.RunVirtual(t, map[holding.Sharing]string{holding.Counted: "counted", holding.Shared: "shared"}[c.sharing], func(t *testing.T) {
 			server := redistest.Start(t)
 			e := engine.New(engine.Config{
 				Redis: server.Client(t), Program: script.NewProgram(append(rlock.Verbs(), enterSeveral)...), ID: "client", FirstOwner: 1,
@@ -103,14 +102,17 @@ func TestNobodySleepsBeforeALockThatSeveralMayHave(t *testing.T) {
 
 // Check tries the kinds that the client has made locks of, and each kind once.
 func TestTheKindsThatWereUsed(t *testing.T) {
-	server := redistest.StartMiniredis(t)
-	e := engine.New(engine.Config{Redis: server.Client(t), Program: script.NewProgram(rlock.Verbs()...), ID: "client", FirstOwner: 1, Logger: slog.New(slog.DiscardHandler)})
-	defer e.Close()
-	for range 3 {
-		rlock.New(e, "orders", "orders")
-		e.NewLock(several{}, "orders", "orders", locking.LockOptions{})
-	}
-	if used := e.Used(); !slices.Equal(used, []engine.Driver{rlock.Driver{}, several{}}) {
-		t.Errorf("got %v, want the plain lock and several", used)
-	}
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		server := redistest.StartMiniredis(t)
+		e := engine.New(engine.Config{Redis: server.Client(t), Program: script.NewProgram(rlock.Verbs()...), ID: "client", FirstOwner: 1, Logger: slog.New(slog.DiscardHandler)})
+		defer e.Close()
+		for range 3 {
+			rlock.New(e, "orders", "orders")
+			e.NewLock(several{}, "orders", "orders", locking.LockOptions{})
+		}
+		if used := e.Used(); !slices.Equal(used, []engine.Driver{rlock.Driver{}, several{}}) {
+			t.Errorf("got %v, want the plain lock and several", used)
+		}
+	})
 }

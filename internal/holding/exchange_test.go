@@ -37,8 +37,7 @@ func TestACopyThatArrivesLateIsUndone(t *testing.T) {
 			w.want("ForceUnlock", err, nil)
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		redistest.RunVirtual(t, name, func(t *testing.T) {
 			w := newWorld(t, 600*time.Millisecond)
 			open := make(chan struct{})
 			w.spoil("acquire", 1, faultproxy.GateRequest(open))
@@ -59,64 +58,70 @@ func TestACopyThatArrivesLateIsUndone(t *testing.T) {
 // A second copy counts from its own sending: the first one may have been executed before, for a lease that is over sooner.
 func TestTrustCountsFromTheCopyThatWasAnswered(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 30*time.Second)
-	w.spoil("acquire", 1, faultproxy.DropReply)
-	start := time.Now()
-	h := w.must(w.ours.TryLock(w.ctx(), 0, time.Second))
-	acquired := time.Now()
-	<-h.Done()
-	if lasted := time.Since(start); lasted < time.Second { // the first copy's window is over by then
-		t.Errorf("the hold ended %v after the first copy was sent, want a second copy's window", lasted)
-	}
-	if lasted := time.Since(acquired); lasted > time.Second {
-		t.Errorf("the hold lasted %v after the answer, want less than its lease", lasted)
-	}
+	redistest.Virtual(t, func(t *testing.T) {
+		w := newWorld(t, 30*time.Second)
+		w.spoil("acquire", 1, faultproxy.DropReply)
+		start := time.Now()
+		h := w.must(w.ours.TryLock(w.ctx(), 0, time.Second))
+		acquired := time.Now()
+		<-h.Done()
+		if lasted := time.Since(start); lasted < time.Second { // the first copy's window is over by then
+			t.Errorf("the hold ended %v after the first copy was sent, want a second copy's window", lasted)
+		}
+		if lasted := time.Since(acquired); lasted > time.Second {
+			t.Errorf("the hold lasted %v after the answer, want less than its lease", lasted)
+		}
+	})
 }
 
 // What must not be executed twice is sent once, and not at all on a connection that is dead.
 func TestForceUnlockAsksFirst(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 30*time.Second)
-	for name, die := range map[string]func(){
-		"silent": func() {
-			for _, number := range w.proxy.Conns() {
-				w.proxy.BlackHoleOne(number)
+	redistest.Virtual(t, func(t *testing.T) {
+		w := newWorld(t, 30*time.Second)
+		for name, die := range map[string]func(){
+			"silent": func() {
+				for _, number := range w.proxy.Conns() {
+					w.proxy.BlackHoleOne(number)
+				}
+			},
+			"lost": w.proxy.KillAll,
+		} {
+			w.must(w.theirs.Lock(w.ctx()))
+			start := len(w.sent("force"))
+			die()
+			freed, err := w.ours.ForceUnlock(w.ctx())
+			if !freed || err != nil {
+				t.Errorf("%s: got %v %v, want the lock freed", name, freed, err)
 			}
-		},
-		"lost": w.proxy.KillAll,
-	} {
-		w.must(w.theirs.Lock(w.ctx()))
-		start := len(w.sent("force"))
-		die()
-		freed, err := w.ours.ForceUnlock(w.ctx())
-		if !freed || err != nil {
-			t.Errorf("%s: got %v %v, want the lock freed", name, freed, err)
+			if n := len(w.sent("force")) - start; n != 1 {
+				t.Errorf("%s: got %d copies, want one", name, n)
+			}
 		}
-		if n := len(w.sent("force")) - start; n != 1 {
-			t.Errorf("%s: got %d copies, want one", name, n)
-		}
-	}
+	})
 }
 
 // The end of ctx is the end of the call, whatever has been sent.
 func TestCopiesEndWithCtx(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 30*time.Second)
-	w.spoil("acquire", many, faultproxy.DropRequest)
-	ctx, cancel := context.WithTimeout(w.ctx(), 500*time.Millisecond)
-	defer cancel()
-	start := time.Now()
-	_, err := w.ours.TryLock(ctx, 0, 0)
-	if !errors.Is(err, context.DeadlineExceeded) || time.Since(start) > 2*time.Second {
-		t.Errorf("got %v after %v, want ctx's end", err, time.Since(start))
-	}
+	redistest.Virtual(t, func(t *testing.T) {
+		w := newWorld(t, 30*time.Second)
+		w.spoil("acquire", many, faultproxy.DropRequest)
+		ctx, cancel := context.WithTimeout(w.ctx(), 500*time.Millisecond)
+		defer cancel()
+		start := time.Now()
+		_, err := w.ours.TryLock(ctx, 0, 0)
+		if !errors.Is(err, context.DeadlineExceeded) || time.Since(start) > 2*time.Second {
+			t.Errorf("got %v after %v, want ctx's end", err, time.Since(start))
+		}
+	})
 }
 
 // A further copy that gets no connection is no reason to give up the first one.
 func TestACopyWithoutAConnectionDecidesNothing(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 30*time.Second)
-	small := w.lock(redis.NewClient(&redis.Options{Addr: w.proxy.Addr(), PoolSize: 1, PoolTimeout: 20 * time.Millisecond}), "small", 30*time.Second)
+	small := w.lock(redistest.NewClient(&redis.Options{Addr: w.proxy.Addr(), PoolSize: 1, PoolTimeout: 20 * time.Millisecond}), "small", 30*time.Second)
 	w.want("warm-up", small.Do(w.ctx(), func(context.Context) error { return nil }), nil)
 	w.spoil("acquire", 1, faultproxy.DelayReply(time.Second))
 	h := w.must(small.TryLock(w.ctx(), 0, 0))
@@ -127,33 +132,35 @@ func TestACopyWithoutAConnectionDecidesNothing(t *testing.T) {
 // Several copies may arrive one after the other, each after the one before was undone.
 func TestEachCopyThatArrivesLateIsUndone(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 30*time.Second)
-	var mu sync.Mutex
-	var gates []chan struct{}
-	w.proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
-		if !c.Runs("rlock.acquire") {
-			return faultproxy.Pass
-		}
+	redistest.Virtual(t, func(t *testing.T) {
+		w := newWorld(t, 30*time.Second)
+		var mu sync.Mutex
+		var gates []chan struct{}
+		w.proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
+			if !c.Runs("rlock.acquire") {
+				return faultproxy.Pass
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			gates = append(gates, make(chan struct{}))
+			return faultproxy.GateRequest(gates[len(gates)-1])
+		})
+		ctx, cancel := context.WithTimeout(w.ctx(), time.Second)
+		defer cancel()
+		_, err := w.ours.TryLock(ctx, 0, 0)
+		w.want("TryLock", err, context.DeadlineExceeded)
 		mu.Lock()
 		defer mu.Unlock()
-		gates = append(gates, make(chan struct{}))
-		return faultproxy.GateRequest(gates[len(gates)-1])
+		if len(gates) < 2 {
+			t.Fatalf("got %d copies, want several", len(gates))
+		}
+		for _, gate := range gates {
+			acquires := len(w.sent("acquire"))
+			close(gate)
+			redistest.Eventually(t, 5*time.Second, "a copy arrives", func() bool { return len(w.sent("acquire")) > acquires })
+			w.free(2 * time.Second) // the undo's pauses grow to a second
+		}
 	})
-	ctx, cancel := context.WithTimeout(w.ctx(), time.Second)
-	defer cancel()
-	_, err := w.ours.TryLock(ctx, 0, 0)
-	w.want("TryLock", err, context.DeadlineExceeded)
-	mu.Lock()
-	defer mu.Unlock()
-	if len(gates) < 2 {
-		t.Fatalf("got %d copies, want several", len(gates))
-	}
-	for _, gate := range gates {
-		acquires := len(w.sent("acquire"))
-		close(gate)
-		redistest.Eventually(t, 5*time.Second, "a copy arrives", func() bool { return len(w.sent("acquire")) > acquires })
-		w.free(2 * time.Second) // the undo's pauses grow to a second
-	}
 }
 
 // Where the window has passed unseen, a renewal that is answered well means that nobody else was there. But not if a second copy of
@@ -161,8 +168,7 @@ func TestEachCopyThatArrivesLateIsUndone(t *testing.T) {
 func TestALateCopyRevivesNoHold(t *testing.T) {
 	t.Parallel()
 	for name, lost := range map[string]int{"one copy": 0, "two copies": 1} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		redistest.RunVirtual(t, name, func(t *testing.T) {
 			w := newWorld(t, 30*time.Second)
 			w.spoil("acquire", lost, faultproxy.DropReply)
 			h := w.must(w.ours.TryLock(w.ctx(), 0, 0))

@@ -36,14 +36,13 @@ type bench struct {
 // onEachKind runs a test for plain, fair, multi and quorum locks.
 func onEachKind(t *testing.T, test func(b *bench)) {
 	for kind, servers := range map[string]int{"plain": 1, "fair": 1, "multi": 2, "quorum": 3} {
-		t.Run(kind, func(t *testing.T) {
-			t.Parallel()
+		redistest.RunVirtual(t, kind, func(t *testing.T) {
 			b := &bench{T: t, kind: kind}
 			var behind []*redis.Client
 			for range servers {
 				server := redistest.Start(t)
 				proxy := faultproxy.New(t, server.Addr(), 1)
-				rdb := redis.NewClient(&redis.Options{Addr: proxy.Addr(), ReadTimeout: 300 * time.Millisecond})
+				rdb := redistest.NewClient(&redis.Options{Addr: proxy.Addr(), ReadTimeout: 300 * time.Millisecond})
 				t.Cleanup(func() { _ = rdb.Close() })
 				b.servers, b.proxies, behind = append(b.servers, server.Client(t)), append(b.proxies, proxy), append(behind, rdb)
 			}

@@ -48,8 +48,7 @@ func TestRule3ALateCopyIsUndoneHoweverItsOwnerEnds(t *testing.T) {
 		"Lose":             func(w *world, h locking.Hold) { h.(*holding.Hold).End(holding.Lost) },
 		"noted too late":   nil,
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		redistest.RunVirtual(t, name, func(t *testing.T) {
 			w := newWorld(t, 30*time.Second)
 			h := w.must(w.ours.Lock(w.ctx()))
 			open := make(chan struct{})
@@ -78,28 +77,32 @@ func TestRule3ALateCopyIsUndoneHoweverItsOwnerEnds(t *testing.T) {
 // What has been answered before the release was sent cannot come after it.
 func TestAnAnsweredCopyNeedsNoUndo(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 30*time.Second)
-	h := w.must(w.ours.Lock(w.ctx()))
-	late := holding.SendAgain(h)
-	late.Note()
-	late.Await()
-	w.want("Unlock", h.Unlock(w.ctx()), nil)
-	if n := holding.Kept(h); n != 0 {
-		t.Errorf("the watchdog has %d entries, want none", n)
-	}
+	redistest.Virtual(t, func(t *testing.T) {
+		w := newWorld(t, 30*time.Second)
+		h := w.must(w.ours.Lock(w.ctx()))
+		late := holding.SendAgain(h)
+		late.Note()
+		late.Await()
+		w.want("Unlock", h.Unlock(w.ctx()), nil)
+		if n := holding.Kept(h); n != 0 {
+			t.Errorf("the watchdog has %d entries, want none", n)
+		}
+	})
 }
 
 // The heir would have the id that an undo releases.
 func TestAnOwnerWithLateCopiesIsNotHandedOver(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 30*time.Second)
-	h := w.must(w.ours.Lock(w.ctx()))
-	if !holding.HandsOver(h) {
-		t.Error("got a hold that is not handed over, want one that is")
-	}
-	holding.SendAgain(h).Note()
-	if holding.HandsOver(h) {
-		t.Error("got a hold that is handed over, though a copy of its acquire may still arrive")
-	}
-	w.want("Unlock", h.Unlock(w.ctx()), nil)
+	redistest.Virtual(t, func(t *testing.T) {
+		w := newWorld(t, 30*time.Second)
+		h := w.must(w.ours.Lock(w.ctx()))
+		if !holding.HandsOver(h) {
+			t.Error("got a hold that is not handed over, want one that is")
+		}
+		holding.SendAgain(h).Note()
+		if holding.HandsOver(h) {
+			t.Error("got a hold that is handed over, though a copy of its acquire may still arrive")
+		}
+		w.want("Unlock", h.Unlock(w.ctx()), nil)
+	})
 }

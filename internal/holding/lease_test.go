@@ -87,8 +87,7 @@ func TestCloseDoesNotWaitForALeaseOfItsOwn(t *testing.T) {
 // Holds of the watchdog are released when their window ends, whoever else of the owner has a lease of its own.
 func TestRule6OfOneOwnerWhatAskedForALeaseIsKept(t *testing.T) {
 	t.Parallel()
-	t.Run("the outer one", func(t *testing.T) {
-		t.Parallel()
+	redistest.RunVirtual(t, "the outer one", func(t *testing.T) {
 		w := newWorld(t, 30*time.Second)
 		outer := w.must(w.ours.TryLock(w.ctx(), 0, time.Minute))
 		inner := w.must(w.ours.Lock(outer.Context(w.ctx())))
@@ -100,8 +99,7 @@ func TestRule6OfOneOwnerWhatAskedForALeaseIsKept(t *testing.T) {
 		w.want("outer Unlock", outer.Unlock(w.ctx()), locking.ErrLost)
 		w.free(0)
 	})
-	t.Run("the inner one", func(t *testing.T) {
-		t.Parallel()
+	redistest.RunVirtual(t, "the inner one", func(t *testing.T) {
 		w := newWorld(t, 30*time.Second)
 		outer := w.must(w.ours.Lock(w.ctx()))
 		inner := w.must(w.ours.TryLock(outer.Context(w.ctx()), 0, time.Minute))
@@ -113,8 +111,7 @@ func TestRule6OfOneOwnerWhatAskedForALeaseIsKept(t *testing.T) {
 		w.want("inner Unlock", inner.Unlock(w.ctx()), locking.ErrLost)
 		w.free(0)
 	})
-	t.Run("none that is unlocked", func(t *testing.T) {
-		t.Parallel()
+	redistest.RunVirtual(t, "none that is unlocked", func(t *testing.T) {
 		w := newWorld(t, 30*time.Second)
 		outer := w.must(w.ours.Lock(w.ctx()))
 		inner := w.must(w.ours.TryLock(outer.Context(w.ctx()), 0, time.Minute))
@@ -123,8 +120,7 @@ func TestRule6OfOneOwnerWhatAskedForALeaseIsKept(t *testing.T) {
 		w.free(time.Second)
 		w.want("outer Unlock", outer.Unlock(w.ctx()), locking.ErrLost)
 	})
-	t.Run("what Extend has asked for", func(t *testing.T) {
-		t.Parallel()
+	redistest.RunVirtual(t, "what Extend has asked for", func(t *testing.T) {
 		w := newWorld(t, 30*time.Second)
 		h := w.must(w.ours.TryLock(w.ctx(), 0, time.Second))
 		w.want("Extend", h.Extend(w.ctx(), time.Minute), nil)
@@ -141,20 +137,22 @@ func TestRule6OfOneOwnerWhatAskedForALeaseIsKept(t *testing.T) {
 // Somebody has the lock by the time when the lease is over: the release is ours alone.
 func TestRule6TheReleaseAfterALeaseFreesNobodyElse(t *testing.T) {
 	t.Parallel()
-	const lease = time.Second
-	w := newWorld(t, 30*time.Second)
-	h := w.must(w.ours.TryLock(w.ctx(), 0, lease))
-	if _, err := w.theirs.ForceUnlock(w.ctx()); err != nil {
-		t.Fatal(err)
-	}
-	next := w.must(w.theirs.Lock(w.ctx()))
-	redistest.Eventually(t, 5*lease, "the release has come", func() bool { return w.naming(h.Owner())["rlock.release"] > 0 })
-	w.want("the next one's hold", next.Err(), nil)
-	if got := w.fields()[next.Owner()]; got != "1" {
-		t.Errorf("in Redis: got %v, want %s", w.fields(), next.Owner())
-	}
-	redistest.Eventually(t, time.Second, "the undo ends", func() bool { return holding.Kept(h) == 0 })
-	w.want("Unlock", next.Unlock(w.ctx()), nil)
+	redistest.Virtual(t, func(t *testing.T) {
+		const lease = time.Second
+		w := newWorld(t, 30*time.Second)
+		h := w.must(w.ours.TryLock(w.ctx(), 0, lease))
+		if _, err := w.theirs.ForceUnlock(w.ctx()); err != nil {
+			t.Fatal(err)
+		}
+		next := w.must(w.theirs.Lock(w.ctx()))
+		redistest.Eventually(t, 5*lease, "the release has come", func() bool { return w.naming(h.Owner())["rlock.release"] > 0 })
+		w.want("the next one's hold", next.Err(), nil)
+		if got := w.fields()[next.Owner()]; got != "1" {
+			t.Errorf("in Redis: got %v, want %s", w.fields(), next.Owner())
+		}
+		redistest.Eventually(t, time.Second, "the undo ends", func() bool { return holding.Kept(h) == 0 })
+		w.want("Unlock", next.Unlock(w.ctx()), nil)
+	})
 }
 
 // A late copy of its acquire does not have a lock released that is kept for its lease, nor is it forgotten.
@@ -164,8 +162,7 @@ func TestRule6ALateCopyIsUndoneWhenNothingIsKept(t *testing.T) {
 		"by Unlock":          func(w *world, h locking.Hold) { w.want("Unlock", h.Unlock(w.ctx()), locking.ErrLost) },
 		"by the lease's end": func(w *world, _ locking.Hold) { w.free(5 * time.Second) },
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		redistest.RunVirtual(t, name, func(t *testing.T) {
 			w := newWorld(t, 30*time.Second)
 			h := w.must(w.ours.TryLock(w.ctx(), 0, 2*time.Second))
 			open := make(chan struct{})

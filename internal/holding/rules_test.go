@@ -52,9 +52,9 @@ func newWorld(t *testing.T, watchdog time.Duration) *world {
 	server := redistest.Start(t)
 	proxy := faultproxy.New(t, server.Addr(), 1)
 	w := &world{T: t, server: server, proxy: proxy}
-	w.proxyClient = redis.NewClient(&redis.Options{Addr: proxy.Addr(), ReadTimeout: 300 * time.Millisecond})
+	w.proxyClient = redistest.NewClient(&redis.Options{Addr: proxy.Addr(), ReadTimeout: 300 * time.Millisecond})
 	w.ours = w.lock(w.proxyClient, "ours", watchdog)
-	w.theirs = w.lock(redis.NewClient(&redis.Options{Addr: server.Addr()}), "theirs", watchdog)
+	w.theirs = w.lock(redistest.NewClient(&redis.Options{Addr: server.Addr()}), "theirs", watchdog)
 	// Both know their script now. Ours takes free locks with RESTORE, as clients do that have taken many.
 	for _, l := range []*rlock.Lock{w.theirs, w.ours} {
 		turn := func() {
@@ -171,63 +171,68 @@ func (w *world) reached(n int) {
 }
 
 func TestRule1OneAcquireOrReleaseOfAnOwnerInFlight(t *testing.T) {
-	w := newWorld(t, 30*time.Second)
-	outer := w.must(w.ours.Lock(w.ctx()))
-	open := make(chan struct{})
-	w.spoil("acquire", 1, faultproxy.Gate(open))
-	var inner locking.Hold
-	reentered := make(chan error)
-	go func() {
-		h, err := w.ours.Lock(outer.Context(context.Background()))
-		inner = h
-		reentered <- err
-	}()
-	w.reached(1)
-	before := len(w.sent("release"))
-	unlocked := make(chan error)
-	go func() { unlocked <- outer.Unlock(w.ctx()) }()
-	select {
-	case err := <-unlocked:
-		t.Fatalf("Unlock returned %v while a re-entry was in flight", err)
-	case <-time.After(100 * time.Millisecond): // long enough for a release to be seen
-	}
-	if n := len(w.sent("release")); n != before {
-		t.Errorf("%d releases were sent while a re-entry was in flight", n-before)
-	}
-	close(open)
-	w.want("re-entry", <-reentered, nil)
-	w.want("Unlock", <-unlocked, nil)
-	w.want("the inner hold", inner.Err(), nil)
-	if got := w.fields()[outer.Owner()]; got != "1" {
-		t.Errorf("count in Redis: got %q, want 1", got)
-	}
-	w.want("inner Unlock", inner.Unlock(w.ctx()), nil)
-	w.free(0)
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		w := newWorld(t, 30*time.Second)
+		outer := w.must(w.ours.Lock(w.ctx()))
+		open := make(chan struct{})
+		w.spoil("acquire", 1, faultproxy.Gate(open))
+		var inner locking.Hold
+		reentered := make(chan error)
+		go func() {
+			h, err := w.ours.Lock(outer.Context(context.Background()))
+			inner = h
+			reentered <- err
+		}()
+		w.reached(1)
+		before := len(w.sent("release"))
+		unlocked := make(chan error)
+		go func() { unlocked <- outer.Unlock(w.ctx()) }()
+		select {
+		case err := <-unlocked:
+			t.Fatalf("Unlock returned %v while a re-entry was in flight", err)
+		case <-time.After(100 * time.Millisecond): // long enough for a release to be seen
+		}
+		if n := len(w.sent("release")); n != before {
+			t.Errorf("%d releases were sent while a re-entry was in flight", n-before)
+		}
+		close(open)
+		w.want("re-entry", <-reentered, nil)
+		w.want("Unlock", <-unlocked, nil)
+		w.want("the inner hold", inner.Err(), nil)
+		if got := w.fields()[outer.Owner()]; got != "1" {
+			t.Errorf("count in Redis: got %q, want 1", got)
+		}
+		w.want("inner Unlock", inner.Unlock(w.ctx()), nil)
+		w.free(0)
+	})
 }
 
 func TestRule1ReleaseSaysWhatIsLeft(t *testing.T) {
-	w := newWorld(t, 30*time.Second)
-	first := w.must(w.ours.Lock(w.ctx()))
-	second := w.must(w.ours.Lock(first.Context(w.ctx())))
-	third := w.must(w.ours.Lock(first.Context(w.ctx())))
-	start := len(w.sent("release"))
-	// Outer ones first: Count() - 1 would say 0 at once.
-	for _, h := range []locking.Hold{first, second, third} {
-		w.want("Unlock", h.Unlock(w.ctx()), nil)
-	}
-	for i, op := range w.sent("release")[start:] {
-		if want := fmt.Sprintf("%s %d ", first.Owner(), 2-i); !strings.HasPrefix(op, want) {
-			t.Errorf("release %d: got %q, want it to begin with %q", i+1, op, want)
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		w := newWorld(t, 30*time.Second)
+		first := w.must(w.ours.Lock(w.ctx()))
+		second := w.must(w.ours.Lock(first.Context(w.ctx())))
+		third := w.must(w.ours.Lock(first.Context(w.ctx())))
+		start := len(w.sent("release"))
+		// Outer ones first: Count() - 1 would say 0 at once.
+		for _, h := range []locking.Hold{first, second, third} {
+			w.want("Unlock", h.Unlock(w.ctx()), nil)
 		}
-	}
+		for i, op := range w.sent("release")[start:] {
+			if want := fmt.Sprintf("%s %d ", first.Owner(), 2-i); !strings.HasPrefix(op, want) {
+				t.Errorf("release %d: got %q, want it to begin with %q", i+1, op, want)
+			}
+		}
+	})
 }
 
 // All copies of one attempt are of one owner: with another one the second copy would find the lock taken, by the first.
 func TestRule2OneOwnerForAllCopies(t *testing.T) {
 	t.Parallel()
 	for _, lost := range []faultproxy.Decision{faultproxy.DropReply, faultproxy.ResetAfter, faultproxy.DropRequest, faultproxy.ResetBefore} {
-		t.Run(lost.String(), func(t *testing.T) {
-			t.Parallel()
+		redistest.RunVirtual(t, lost.String(), func(t *testing.T) {
 			w := newWorld(t, 30*time.Second)
 			start := len(w.sent("acquire"))
 			w.spoil("acquire", 2, lost)
@@ -248,161 +253,181 @@ func TestRule2OneOwnerForAllCopies(t *testing.T) {
 
 func TestRule2FreshOwnerAfterAnUnknownOutcome(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 30*time.Second)
-	start := len(w.sent("acquire"))
-	first := ""
-	w.proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
-		if !c.Runs("rlock.acquire") {
+	redistest.Virtual(t, func(t *testing.T) {
+		w := newWorld(t, 30*time.Second)
+		start := len(w.sent("acquire"))
+		first := ""
+		w.proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
+			if !c.Runs("rlock.acquire") {
+				return faultproxy.Pass
+			}
+			owner := anOwner.FindString(strings.Join(c.Args, " "))
+			if first == "" {
+				first = owner
+			}
+			if owner == first { // no copy of the first attempt is ever answered
+				return faultproxy.DropReply
+			}
 			return faultproxy.Pass
+		})
+		h := w.must(w.ours.Lock(w.ctx()))
+		if h.Owner() == first || len(w.sent("acquire"))-start < 3 {
+			t.Errorf("got owner %s after %d copies, want another one than %s after several", h.Owner(), len(w.sent("acquire"))-start, first)
 		}
-		owner := anOwner.FindString(strings.Join(c.Args, " "))
-		if first == "" {
-			first = owner
+		if got := w.fields(); len(got) != 1 || got[h.Owner()] != "1" {
+			t.Errorf("in Redis: got %v, want %s once", got, h.Owner())
 		}
-		if owner == first { // no copy of the first attempt is ever answered
-			return faultproxy.DropReply
-		}
-		return faultproxy.Pass
+		w.want("Unlock", h.Unlock(w.ctx()), nil)
+		w.free(0)
 	})
-	h := w.must(w.ours.Lock(w.ctx()))
-	if h.Owner() == first || len(w.sent("acquire"))-start < 3 {
-		t.Errorf("got owner %s after %d copies, want another one than %s after several", h.Owner(), len(w.sent("acquire"))-start, first)
-	}
-	if got := w.fields(); len(got) != 1 || got[h.Owner()] != "1" {
-		t.Errorf("in Redis: got %v, want %s once", got, h.Owner())
-	}
-	w.want("Unlock", h.Unlock(w.ctx()), nil)
-	w.free(0)
 }
 
 func TestRule2SameOwnerAfterTaken(t *testing.T) {
-	w := newWorld(t, 30*time.Second)
-	theirs := w.must(w.theirs.Lock(w.ctx()))
-	start := len(w.sent("acquire"))
-	done := make(chan locking.Hold)
-	go func() {
-		h, err := w.ours.Lock(context.Background())
-		if err != nil {
-			t.Error(err)
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		w := newWorld(t, 30*time.Second)
+		theirs := w.must(w.theirs.Lock(w.ctx()))
+		start := len(w.sent("acquire"))
+		done := make(chan locking.Hold)
+		go func() {
+			h, err := w.ours.Lock(context.Background())
+			if err != nil {
+				t.Error(err)
+			}
+			done <- h
+		}()
+		redistest.Eventually(t, 5*time.Second, "two attempts", func() bool { return len(w.sent("acquire")) >= start+2 })
+		w.want("Unlock", theirs.Unlock(w.ctx()), nil)
+		h := <-done
+		for _, op := range w.sent("acquire")[start:] {
+			if owner := strings.Fields(op)[1]; owner != h.Owner() {
+				t.Errorf("got owner %s, want %s in each attempt", owner, h.Owner())
+			}
 		}
-		done <- h
-	}()
-	redistest.Eventually(t, 5*time.Second, "two attempts", func() bool { return len(w.sent("acquire")) >= start+2 })
-	w.want("Unlock", theirs.Unlock(w.ctx()), nil)
-	h := <-done
-	for _, op := range w.sent("acquire")[start:] {
-		if owner := strings.Fields(op)[1]; owner != h.Owner() {
-			t.Errorf("got owner %s, want %s in each attempt", owner, h.Owner())
-		}
-	}
-	w.want("Unlock", h.Unlock(w.ctx()), nil)
+		w.want("Unlock", h.Unlock(w.ctx()), nil)
+	})
 }
 
 func TestRule3FirstAcquireIsUndoneToZero(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 30*time.Second)
-	w.spoil("acquire", many, faultproxy.DropReply)
-	_, err := w.ours.TryLock(w.ctx(), 0, 0)
-	if err == nil || errors.Is(err, locking.ErrNotAcquired) {
-		t.Errorf("got %v, want an error of unknown outcome", err)
-	}
-	w.free(time.Second)
+	redistest.Virtual(t, func(t *testing.T) {
+		w := newWorld(t, 30*time.Second)
+		w.spoil("acquire", many, faultproxy.DropReply)
+		_, err := w.ours.TryLock(w.ctx(), 0, 0)
+		if err == nil || errors.Is(err, locking.ErrNotAcquired) {
+			t.Errorf("got %v, want an error of unknown outcome", err)
+		}
+		w.free(time.Second)
+	})
 }
 
 func TestRule3ReentryIsUndoneToTheCountBefore(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 30*time.Second)
-	outer := w.must(w.ours.Lock(w.ctx()))
-	w.spoil("acquire", many, faultproxy.DropReply)
-	_, err := w.ours.TryLock(outer.Context(w.ctx()), 0, 0)
-	if err == nil {
-		t.Error("re-entry without an answer: got no error")
-	}
-	redistest.Eventually(t, 2*time.Second, "the count is lowered", func() bool { return w.fields()[outer.Owner()] == "1" })
-	w.want("the outer hold", outer.Err(), nil)
-	_, err = w.theirs.TryLock(w.ctx(), 0, 0)
-	w.want("another owner", err, locking.ErrNotAcquired)
-	w.want("Unlock", outer.Unlock(w.ctx()), nil)
-	w.free(0)
+	redistest.Virtual(t, func(t *testing.T) {
+		w := newWorld(t, 30*time.Second)
+		outer := w.must(w.ours.Lock(w.ctx()))
+		w.spoil("acquire", many, faultproxy.DropReply)
+		_, err := w.ours.TryLock(outer.Context(w.ctx()), 0, 0)
+		if err == nil {
+			t.Error("re-entry without an answer: got no error")
+		}
+		redistest.Eventually(t, 2*time.Second, "the count is lowered", func() bool { return w.fields()[outer.Owner()] == "1" })
+		w.want("the outer hold", outer.Err(), nil)
+		_, err = w.theirs.TryLock(w.ctx(), 0, 0)
+		w.want("another owner", err, locking.ErrNotAcquired)
+		w.want("Unlock", outer.Unlock(w.ctx()), nil)
+		w.free(0)
+	})
 }
 
 // "Gone" is not the end of an undo: the acquire may still arrive.
 func TestRule3UndoOutlivesGone(t *testing.T) {
-	w := newWorld(t, 30*time.Second)
-	open := make(chan struct{})
-	w.spoil("acquire", 1, faultproxy.GateRequest(open))
-	ctx, cancel := context.WithCancel(w.ctx())
-	start := len(w.sent("release"))
-	failed := make(chan error)
-	go func() {
-		_, err := w.ours.Lock(ctx)
-		failed <- err
-	}()
-	w.reached(1)
-	cancel()
-	w.want("Lock", <-failed, context.Canceled)
-	redistest.Eventually(t, 5*time.Second, "the undo is told gone", func() bool { return len(w.sent("release")) > start })
-	acquires := len(w.sent("acquire"))
-	close(open)
-	redistest.Eventually(t, 5*time.Second, "the acquire arrives", func() bool { return len(w.sent("acquire")) > acquires })
-	w.free(2 * time.Second)
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		w := newWorld(t, 30*time.Second)
+		open := make(chan struct{})
+		w.spoil("acquire", 1, faultproxy.GateRequest(open))
+		ctx, cancel := context.WithCancel(w.ctx())
+		start := len(w.sent("release"))
+		failed := make(chan error)
+		go func() {
+			_, err := w.ours.Lock(ctx)
+			failed <- err
+		}()
+		w.reached(1)
+		cancel()
+		w.want("Lock", <-failed, context.Canceled)
+		redistest.Eventually(t, 5*time.Second, "the undo is told gone", func() bool { return len(w.sent("release")) > start })
+		acquires := len(w.sent("acquire"))
+		close(open)
+		redistest.Eventually(t, 5*time.Second, "the acquire arrives", func() bool { return len(w.sent("acquire")) > acquires })
+		w.free(2 * time.Second)
+	})
 }
 
 func TestRule3LateAnswerIsNoHold(t *testing.T) {
-	w := newWorld(t, 30*time.Second)
-	w.spoil("acquire", many, faultproxy.DelayReply(200*time.Millisecond)) // a further copy that is answered in time would be one
-	h, err := w.ours.TryLock(w.ctx(), 0, 100*time.Millisecond)
-	if err == nil {
-		t.Errorf("got hold %s though the lease was over when the answer came", h.Owner())
-	}
-	w.free(time.Second)
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		w := newWorld(t, 30*time.Second)
+		w.spoil("acquire", many, faultproxy.DelayReply(200*time.Millisecond)) // a further copy that is answered in time would be one
+		h, err := w.ours.TryLock(w.ctx(), 0, 100*time.Millisecond)
+		if err == nil {
+			t.Errorf("got hold %s though the lease was over when the answer came", h.Owner())
+		}
+		w.free(time.Second)
+	})
 }
 
 // What waits for a lane and is not wanted any more was never sent: there is nothing to undo.
 func TestRule3AQueuedAcquireIsWithdrawn(t *testing.T) {
 	t.Parallel()
-	const lanes = 16 // six that count, and ten that hang
-	w := newWorld(t, 30*time.Second)
-	crowd := w.lock(redis.NewClient(&redis.Options{Addr: w.proxy.Addr(), PoolSize: 2 * lanes, MinIdleConns: lanes}), "crowd", 30*time.Second)
-	_, err := crowd.IsLocked(w.ctx())
-	w.want("IsLocked", err, nil)
-	open := make(chan struct{})
-	w.spoil("inspect", lanes, faultproxy.GateRequest(open))
-	asked := make(chan error, lanes)
-	for n := range lanes { // one after the other, or they would share a call
-		go func() {
-			_, err := crowd.IsLocked(w.ctx())
-			asked <- err
-		}()
-		w.reached(n + 1)
-	}
-	ctx, cancel := context.WithTimeout(w.ctx(), 100*time.Millisecond)
-	defer cancel()
-	_, err = crowd.Lock(ctx)
-	w.want("Lock while all lanes hang", err, context.DeadlineExceeded)
-	close(open)
-	for range lanes {
-		w.want("IsLocked", <-asked, nil)
-	}
-	_, err = crowd.IsLocked(w.ctx()) // would go out behind an acquire in the queue
-	w.want("IsLocked", err, nil)
-	for _, verb := range []string{"acquire", "release"} {
-		for _, op := range w.sent(verb) {
-			if strings.Contains(op, "crowd:") {
-				t.Errorf("a withdrawn acquire: %s %s was sent", verb, op)
+	redistest.Virtual(t, func(t *testing.T) {
+		const lanes = 16 // six that count, and ten that hang
+		w := newWorld(t, 30*time.Second)
+		crowd := w.lock(redistest.NewClient(&redis.Options{Addr: w.proxy.Addr(), PoolSize: 2 * lanes, MinIdleConns: lanes}), "crowd", 30*time.Second)
+		_, err := crowd.IsLocked(w.ctx())
+		w.want("IsLocked", err, nil)
+		open := make(chan struct{})
+		w.spoil("inspect", lanes, faultproxy.GateRequest(open))
+		asked := make(chan error, lanes)
+		for n := range lanes { // one after the other, or they would share a call
+			go func() {
+				_, err := crowd.IsLocked(w.ctx())
+				asked <- err
+			}()
+			w.reached(n + 1)
+		}
+		ctx, cancel := context.WithTimeout(w.ctx(), 100*time.Millisecond)
+		defer cancel()
+		_, err = crowd.Lock(ctx)
+		w.want("Lock while all lanes hang", err, context.DeadlineExceeded)
+		close(open)
+		for range lanes {
+			w.want("IsLocked", <-asked, nil)
+		}
+		_, err = crowd.IsLocked(w.ctx()) // would go out behind an acquire in the queue
+		w.want("IsLocked", err, nil)
+		for _, verb := range []string{"acquire", "release"} {
+			for _, op := range w.sent(verb) {
+				if strings.Contains(op, "crowd:") {
+					t.Errorf("a withdrawn acquire: %s %s was sent", verb, op)
+				}
 			}
 		}
-	}
+	})
 }
 
 func TestRule4TrustCountsFromTheSending(t *testing.T) {
-	w := newWorld(t, 30*time.Second)
-	w.spoil("acquire", many, faultproxy.DelayReply(250*time.Millisecond)) // also of a second copy, which is sent meanwhile
-	start := time.Now()
-	h := w.must(w.ours.TryLock(w.ctx(), 0, 600*time.Millisecond))
-	time.Sleep(time.Until(start.Add(600 * time.Millisecond)))                                // the end of the lease is what this is about
-	w.want("Err when the lease is over, counted from the sending", h.Err(), locking.ErrLost) // it looks at the clock, late timers or not
-	<-h.Done()
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		w := newWorld(t, 30*time.Second)
+		w.spoil("acquire", many, faultproxy.DelayReply(250*time.Millisecond)) // also of a second copy, which is sent meanwhile
+		start := time.Now()
+		h := w.must(w.ours.TryLock(w.ctx(), 0, 600*time.Millisecond))
+		time.Sleep(time.Until(start.Add(600 * time.Millisecond)))                                // the end of the lease is what this is about
+		w.want("Err when the lease is over, counted from the sending", h.Err(), locking.ErrLost) // it looks at the clock, late timers or not
+		<-h.Done()
+	})
 }
 
 // A confirmation of less does not move the end of trust back: neither one that was asked for
@@ -430,8 +455,7 @@ func TestRule4TheLargestConfirmationWins(t *testing.T) {
 		},
 		"a renewal": func(w *world, h locking.Hold) { holding.Renewed(h, time.Now().Add(short-30*time.Second)) },
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		redistest.RunVirtual(t, name, func(t *testing.T) {
 			w := newWorld(t, 30*time.Second)
 			h := w.must(w.ours.TryLock(w.ctx(), 0, 20*time.Second))
 			confirm(w, h)
@@ -448,39 +472,44 @@ func TestRule4TheLargestConfirmationWins(t *testing.T) {
 // The answer to a renewal that comes when the hold has ended has no owner kept again.
 func TestRule4AnswersAboutEndedHoldsAreIgnored(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 30*time.Second)
-	h := w.must(w.ours.Lock(w.ctx()))
-	if n := holding.Kept(h); n != 1 {
-		t.Fatalf("while it is held the watchdog keeps %d owners, want 1", n)
-	}
-	w.want("Unlock", h.Unlock(w.ctx()), nil)
-	holding.Renewed(h, time.Now())
-	if n := holding.Kept(h); n != 0 {
-		t.Errorf("an answer about an ended hold: the watchdog keeps %d owners, want none", n)
-	}
-	w.want("Err", h.Err(), locking.ErrUnlocked)
+	redistest.Virtual(t, func(t *testing.T) {
+		w := newWorld(t, 30*time.Second)
+		h := w.must(w.ours.Lock(w.ctx()))
+		if n := holding.Kept(h); n != 1 {
+			t.Fatalf("while it is held the watchdog keeps %d owners, want 1", n)
+		}
+		w.want("Unlock", h.Unlock(w.ctx()), nil)
+		holding.Renewed(h, time.Now())
+		if n := holding.Kept(h); n != 0 {
+			t.Errorf("an answer about an ended hold: the watchdog keeps %d owners, want none", n)
+		}
+		w.want("Err", h.Err(), locking.ErrUnlocked)
+	})
 }
 
 // What is freed before the subscription is confirmed is noticed by the try after it.
 func TestAReleaseBeforeTheSubscriptionIsNoticed(t *testing.T) {
-	w := newWorld(t, 30*time.Second)
-	theirs := w.must(w.theirs.Lock(w.ctx()))
-	open := make(chan struct{})
-	w.proxy.OnNext("SUBSCRIBE", faultproxy.GateRequest(open))
-	got := make(chan error)
-	go func() {
-		_, err := w.ours.Lock(context.Background())
-		got <- err
-	}()
-	w.reached(1)
-	w.want("Unlock", theirs.Unlock(w.ctx()), nil)
-	close(open)
-	select {
-	case err := <-got:
-		w.want("Lock", err, nil)
-	case <-time.After(3 * time.Second): // the safety poll comes after 4.5s
-		t.Error("the release was missed")
-	}
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		w := newWorld(t, 30*time.Second)
+		theirs := w.must(w.theirs.Lock(w.ctx()))
+		open := make(chan struct{})
+		w.proxy.OnNext("SUBSCRIBE", faultproxy.GateRequest(open))
+		got := make(chan error)
+		go func() {
+			_, err := w.ours.Lock(context.Background())
+			got <- err
+		}()
+		w.reached(1)
+		w.want("Unlock", theirs.Unlock(w.ctx()), nil)
+		close(open)
+		select {
+		case err := <-got:
+			w.want("Lock", err, nil)
+		case <-time.After(3 * time.Second): // the safety poll comes after 4.5s
+			t.Error("the release was missed")
+		}
+	})
 }
 
 func TestRule5GoneOnTheLastRelease(t *testing.T) {
@@ -492,7 +521,7 @@ func TestRule5GoneOnTheLastRelease(t *testing.T) {
 		{"an earlier copy can have run", faultproxy.DropReply, nil},
 		{"no earlier copy", faultproxy.Pass, locking.ErrLost},
 	} {
-		t.Run(c.name, func(t *testing.T) {
+		redistest.RunVirtual(t, c.name, func(t *testing.T) {
 			w := newWorld(t, 30*time.Second)
 			h := w.must(w.ours.Lock(w.ctx()))
 			if c.want != nil {
@@ -505,7 +534,7 @@ func TestRule5GoneOnTheLastRelease(t *testing.T) {
 			w.free(0)
 		})
 	}
-	t.Run("called too late", func(t *testing.T) {
+	redistest.RunVirtual(t, "called too late", func(t *testing.T) {
 		w := newWorld(t, 30*time.Second)
 		h := w.must(w.ours.TryLock(w.ctx(), 0, 100*time.Millisecond))
 		<-h.Done()
@@ -517,20 +546,22 @@ func TestRule5GoneOnTheLastRelease(t *testing.T) {
 // the field may be gone for that reason.
 func TestRule5AnAnswerOutsideTheWindowIsNoLoss(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 30*time.Second)
-	h := w.must(w.ours.TryLock(w.ctx(), 0, 200*time.Millisecond))
-	open := make(chan struct{})
-	w.spoil("release", 1, faultproxy.Gate(open))
-	if err := w.server.Do(w.ctx(), "DEL", name).Err(); err != nil {
-		t.Fatal(err)
-	}
-	unlocked := make(chan error)
-	go func() { unlocked <- h.Unlock(w.ctx()) }()
-	w.reached(1)
-	<-h.Done() // the end of its window
-	close(open)
-	w.want("Unlock", <-unlocked, nil)
-	w.want("Err", h.Err(), locking.ErrUnlocked)
+	redistest.Virtual(t, func(t *testing.T) {
+		w := newWorld(t, 30*time.Second)
+		h := w.must(w.ours.TryLock(w.ctx(), 0, 200*time.Millisecond))
+		open := make(chan struct{})
+		w.spoil("release", 1, faultproxy.Gate(open))
+		if err := w.server.Do(w.ctx(), "DEL", name).Err(); err != nil {
+			t.Fatal(err)
+		}
+		unlocked := make(chan error)
+		go func() { unlocked <- h.Unlock(w.ctx()) }()
+		w.reached(1)
+		<-h.Done() // the end of its window
+		close(open)
+		w.want("Unlock", <-unlocked, nil)
+		w.want("Err", h.Err(), locking.ErrUnlocked)
+	})
 }
 
 // Other holds should have kept the field, whatever copies came before: every hold is lost.
@@ -540,8 +571,7 @@ func TestRule5GoneOnAnInnerRelease(t *testing.T) {
 		"no earlier copy":              faultproxy.Pass,
 		"an earlier copy can have run": faultproxy.DropReply,
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		redistest.RunVirtual(t, name, func(t *testing.T) {
 			w := newWorld(t, 30*time.Second)
 			outer := w.must(w.ours.Lock(w.ctx()))
 			second := w.must(w.ours.Lock(outer.Context(w.ctx())))
@@ -560,21 +590,24 @@ func TestRule5GoneOnAnInnerRelease(t *testing.T) {
 }
 
 func TestRule6LapsedHoldIsReleasedAndNotRenewed(t *testing.T) {
-	const lease = 900 * time.Millisecond
-	w := newWorld(t, lease)
-	h := w.must(w.ours.Lock(w.ctx()))
-	// The key outlives the trust: somebody makes it immortal, and nobody hears the answers.
-	w.spoil("renew", 1000, faultproxy.DropReply)
-	if err := w.server.Do(w.ctx(), "PERSIST", name).Err(); err != nil {
-		t.Fatal(err)
-	}
-	<-h.Done()
-	w.want("Err", h.Err(), locking.ErrLost)
-	w.free(lease)
-	redistest.Eventually(t, 5*time.Second, "renewals end", func() bool {
-		n := len(w.sent("renew"))
-		time.Sleep(lease / 2) // longer than any pause between two copies
-		return len(w.sent("renew")) == n
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		const lease = 900 * time.Millisecond
+		w := newWorld(t, lease)
+		h := w.must(w.ours.Lock(w.ctx()))
+		// The key outlives the trust: somebody makes it immortal, and nobody hears the answers.
+		w.spoil("renew", 1000, faultproxy.DropReply)
+		if err := w.server.Do(w.ctx(), "PERSIST", name).Err(); err != nil {
+			t.Fatal(err)
+		}
+		<-h.Done()
+		w.want("Err", h.Err(), locking.ErrLost)
+		w.free(lease)
+		redistest.Eventually(t, 5*time.Second, "renewals end", func() bool {
+			n := len(w.sent("renew"))
+			time.Sleep(lease / 2) // longer than any pause between two copies
+			return len(w.sent("renew")) == n
+		})
 	})
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/group"
 	"github.com/holdfast-go/holdfast/internal/holding"
+	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
 	"github.com/holdfast-go/holdfast/rlock"
@@ -28,7 +29,7 @@ import (
 func oneLeft(t *testing.T) (*round, *vote) { return oneLeftAt(t, "127.0.0.1:1") }
 
 func oneLeftAt(t *testing.T, addr string) (*round, *vote) {
-	rdb := redis.NewClient(&redis.Options{Addr: addr})
+	rdb := redistest.NewClient(&redis.Options{Addr: addr})
 	e := engine.New(engine.Config{
 		Redis: rdb, Program: script.NewProgram(rlock.Verbs()...), ID: "client", FirstOwner: 1, Watchdog: time.Minute,
 		Retry: func() backoff.BackOff { return &backoff.StopBackOff{} }, Logger: slog.New(slog.DiscardHandler),

@@ -3,7 +3,10 @@ package redistest
 import (
 	"bufio"
 	"bytes"
+	"errors"
+	"fmt"
 	"net"
+	"os"
 	"strings"
 	"sync"
 	"time"
@@ -83,44 +86,55 @@ func (b *bridge) forward(client net.Conn) {
 	defer b.update(func() { delete(b.conns, c) })
 	b.update(func() { b.conns[c] = false })
 	for r := bufio.NewReader(client); b.awaitRunning(); {
-		if _, err := r.Peek(1); err != nil {
+		p, err := readPipeline(r)
+		if err != nil {
 			return
 		}
-		time.Sleep(RoundTrip)
-		commands, subscribes, err := readPipeline(r)
-		if err != nil || !b.awaitRunning() || b.clock.follow() != nil {
+		time.Sleep(p.latency)
+		if !b.awaitRunning() {
 			return
 		}
-		if subscribes {
+		if p.subscribes {
 			b.update(func() { b.conns[c] = true })
 		}
-		c.exchange(commands)
+		b.clock.follow()
+		c.exchange(p.commands)
 		for _, subscriber := range b.subscribers() {
 			subscriber.exchange(nil) // the commands may have published a message
 		}
 	}
 }
 
-// readPipeline reads the buffered commands. It never stops inside a transaction,
-// which the barrier would abort.
-func readPipeline(r *bufio.Reader) (commands []byte, subscribes bool, err error) {
-	for inTransaction := false; inTransaction || r.Buffered() > 0; {
+// A pipeline is the commands that a client has written together.
+type pipeline struct {
+	commands   []byte
+	latency    time.Duration
+	subscribes bool
+}
+
+// readPipeline waits for a command and also reads the buffered ones. It never stops
+// inside a transaction, which the barrier would abort.
+func readPipeline(r *bufio.Reader) (p pipeline, err error) {
+	for inTransaction := false; p.commands == nil || inTransaction || r.Buffered() > 0; {
 		words, raw, err := resp.ReadCommand(r)
 		if err != nil {
-			return nil, false, err
+			return p, err
 		}
 		if len(words) == 0 {
 			continue
 		}
-		commands = append(commands, raw...)
+		p.commands = append(p.commands, raw...)
 		switch name := strings.ToUpper(words[0]); name {
+		case "HELLO", "AUTH", "CLIENT", "COMMAND":
+			continue // no latency: a cluster client holds a mutex while it sends these
 		case "MULTI", "EXEC", "DISCARD":
 			inTransaction = name == "MULTI"
 		case "SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE":
-			subscribes = true
+			p.subscribes = true
 		}
+		p.latency = RoundTrip
 	}
-	return commands, subscribes, nil
+	return p, nil
 }
 
 // exchange sends commands and copies all of the server's pending output to the
@@ -128,9 +142,13 @@ func readPipeline(r *bufio.Reader) (commands []byte, subscribes bool, err error)
 func (c *bridgeConn) exchange(commands []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	_ = c.server.SetDeadline(time.Now().Add(3 * HangTimeout))  // sockets count real time
 	_, _ = c.server.Write(append(commands, barrier+"\r\n"...)) // on failure, the read fails too
 	for {
 		frame, err := resp.ReadReply(c.replies)
+		if errors.Is(err, os.ErrDeadlineExceeded) {
+			panic(fmt.Sprintf("redistest: no reply to %.80q: a blocked server stops virtual time", commands))
+		}
 		if err != nil {
 			_ = c.client.Close()
 			return

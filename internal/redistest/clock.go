@@ -11,6 +11,7 @@ import (
 	"time"
 	"unsafe"
 
+	"github.com/holdfast-go/holdfast/internal/redistest/loopback"
 	"github.com/holdfast-go/holdfast/internal/redistest/simnet"
 )
 
@@ -33,10 +34,9 @@ type clockState struct {
 // a C compiler and a dynamically linked server.
 func StartWithClock(t testing.TB, args ...string) (*Server, *Clock) {
 	t.Helper()
-	NeedServer(t)
-	clock := newClock(t)
-	clock.server = start(t, clock, args)
-	return clock.server, clock
+	s := start(t, loopback.Hold, true, args)
+	s.clock.server = s
+	return s, s.clock
 }
 
 func newClock(t testing.TB) *Clock {
@@ -88,10 +88,7 @@ func (c *Clock) Set(ctx context.Context, offset time.Duration) error {
 func (c *Clock) now() time.Time { return time.Now().Add(time.Duration(c.offset.Load())) }
 
 // follow freezes the server's clock at the current virtual time.
-func (c *Clock) follow() error {
-	c.shared.frozen.Store(c.now().UnixMicro())
-	return nil
-}
+func (c *Clock) follow() { c.shared.frozen.Store(c.now().UnixMicro()) }
 
 // unfreeze lets the clock run from the current virtual time, for a server that
 // calibrates its timers against it at startup.

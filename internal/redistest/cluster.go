@@ -15,6 +15,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/redistest/loopback"
+	"github.com/holdfast-go/holdfast/internal/redistest/simnet"
 )
 
 // slotCount is the number of hash slots of a cluster.
@@ -47,12 +48,35 @@ type Cluster struct {
 func StartCluster(t testing.TB, masters, replicas int, args ...string) *Cluster {
 	t.Helper()
 	NeedServer(t)
+	if replicas == 0 {
+		// No failover is possible, so a slow node must not take the cluster down.
+		args = append([]string{"--cluster-node-timeout", "4000"}, args...)
+	}
 	c, err := LaunchCluster(masters, replicas, args...)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(c.Close)
 	return c
+}
+
+// StartClusterNode starts a cluster of one node that serves all slots. Unlike
+// StartCluster, it also works in virtual time.
+func StartClusterNode(t testing.TB) *Server {
+	t.Helper()
+	node := start(t, loopback.HoldWithBus, simnet.Virtual(), []string{"--cluster-enabled", "yes", "--cluster-announce-ip", "127.0.0.1"})
+	addSlots := []any{"CLUSTER", "ADDSLOTS"}
+	for slot := range 16384 {
+		addSlots = append(addSlots, slot)
+	}
+	if err := node.Do(t.Context(), addSlots...).Err(); err != nil {
+		t.Fatal(err)
+	}
+	AwaitServer(t, "the cluster is up", func() bool {
+		time.Sleep(time.Second) // a new primary waits two seconds on its wall clock
+		return strings.Contains(node.Do(t.Context(), "CLUSTER", "INFO").String(), "cluster_state:ok")
+	})
+	return node
 }
 
 // LaunchCluster is StartCluster without a test: the caller must Close the cluster.

@@ -26,6 +26,12 @@ var (
 	_ Backend = Miniredis{}
 )
 
+// OnEachBackend runs test in virtual time on miniredis and on a real server.
+func OnEachBackend(t *testing.T, test func(t *testing.T, rdb *redis.Client)) {
+	RunVirtual(t, "miniredis", func(t *testing.T) { test(t, StartMiniredis(t).Client(t)) })
+	RunVirtual(t, "redis", func(t *testing.T) { test(t, Start(t).Client(t)) })
+}
+
 // Miniredis is a miniredis with a server's Client.
 type Miniredis struct {
 	*miniredis.Miniredis

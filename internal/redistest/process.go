@@ -24,7 +24,7 @@ func binary() (string, error) {
 	}
 	path, err := exec.LookPath(name)
 	if err != nil {
-		return "", fmt.Errorf("redistest: install redis-server, or set HOLDFAST_REDIS_SERVER to its path: %w", err)
+		return "", fmt.Errorf("redistest: run \"apt-get install redis-server\", or set HOLDFAST_REDIS_SERVER to its path: %w", err)
 	}
 	return path, nil
 }

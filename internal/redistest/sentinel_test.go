@@ -45,6 +45,7 @@ func TestSentinelFailsOverOnDemand(t *testing.T) {
 // A sentinel that was held up for more than two seconds mistrusts its clock, and left
 // to itself does nothing for thirty more.
 func TestSentinelFailsOverAfterAStall(t *testing.T) {
+	Long(t)
 	t.Parallel()
 	NeedRedis(t, 7, 0, "a sentinel's tilt cannot be shortened")
 	const tilt = 30 * time.Second

@@ -47,17 +47,17 @@ type Server struct {
 // the test fails if it has crashed.
 func Start(t testing.TB, args ...string) *Server {
 	t.Helper()
-	if simnet.Virtual() {
-		s, _ := StartWithClock(t, args...)
-		return s
-	}
-	NeedServer(t)
-	return start(t, nil, args)
+	return start(t, loopback.Hold, simnet.Virtual(), args)
 }
 
-func start(t testing.TB, clock *Clock, args []string) *Server {
+func start(t testing.TB, hold func() (*loopback.Port, error), withClock bool, args []string) *Server {
 	t.Helper()
-	s, err := launch(loopback.Hold, clock, args)
+	NeedServer(t)
+	var clock *Clock
+	if withClock {
+		clock = newClock(t)
+	}
+	s, err := launch(hold, clock, args)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -225,7 +225,7 @@ func (s *Server) Restart(args ...string) error {
 // restartVirtual starts the process in real time and connects it to the bubble.
 func (s *Server) restartVirtual(args []string) (err error) {
 	if s.clock == nil {
-		return errors.New("redistest: only Start and StartWithClock support virtual time")
+		return errors.New("redistest: this kind of server does not support virtual time")
 	}
 	s.Kill()
 	s.mu.Lock()

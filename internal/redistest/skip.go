@@ -3,6 +3,8 @@ package redistest
 import (
 	"fmt"
 	"os"
+	"os/exec"
+	"runtime"
 	"testing"
 )
 
@@ -25,6 +27,13 @@ func NeedServer(t testing.TB) {
 		}
 		SkipMissing(t, "redis-server")
 	}
+}
+
+// CanStartVirtual reports whether this machine can run a real server in virtual time.
+func CanStartVirtual() bool {
+	_, noServer := binary()
+	_, noCompiler := exec.LookPath("cc")
+	return runtime.GOOS == "linux" && noServer == nil && noCompiler == nil
 }
 
 // SkipMissing skips a test because the machine lacks a prerequisite, and records the

@@ -67,6 +67,20 @@ func inRealTime(f func()) {
 	running.Lock()
 }
 
+// virtualPoolSize is large enough never to be exhausted. An exhausted go-redis pool
+// waits on a timer from a global sync.Pool, and using one bubble's timer elsewhere
+// crashes the process.
+const virtualPoolSize = 1024
+
+// NewClusterClient is [redis.NewClusterClient] for both real and virtual time.
+func NewClusterClient(options *redis.ClusterOptions) *redis.ClusterClient {
+	o := *options
+	if simnet.Virtual() {
+		o.Dialer, o.PoolSize = simnet.Dial, virtualPoolSize
+	}
+	return redis.NewClusterClient(&o)
+}
+
 // NewClient is [redis.NewClient] for both real and virtual time.
 func NewClient(options *redis.Options) *redis.Client {
 	o := *options
@@ -74,9 +88,7 @@ func NewClient(options *redis.Options) *redis.Client {
 		if o.Dialer == nil {
 			o.Dialer = simnet.Dial
 		}
-		// An exhausted go-redis pool waits on a timer from a global sync.Pool, and
-		// using one bubble's timer elsewhere crashes the process.
-		o.PoolSize = cmp.Or(o.PoolSize, 1024)
+		o.PoolSize = cmp.Or(o.PoolSize, virtualPoolSize)
 	}
 	return redis.NewClient(&o)
 }

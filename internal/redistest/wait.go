@@ -12,12 +12,28 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest/simnet"
 )
 
-// pollEvery is the pause between two looks at a condition.
-const pollEvery = 5 * time.Millisecond
+// The polling interval starts at pollEvery and grows to maxPollEvery.
+const (
+	pollEvery    = 5 * time.Millisecond
+	maxPollEvery = 50 * time.Millisecond
+)
 
 // HangTimeout bounds a single step of a test in real time, only to catch a hang. It
 // is shorter than the default lease, so that expiry cannot hide a missing release.
 const HangTimeout = 20 * time.Second
+
+// ShortLease is the shortest lease or wait for a test in real time whose subject is
+// expiry. It equals the library's own reply timeout.
+const ShortLease = 3 * time.Second
+
+// Lease returns d in virtual time, and at least ShortLease in real time. Fixtures
+// that run in both use it for leases and timeouts within which Redis must reply.
+func Lease(d time.Duration) time.Duration {
+	if simnet.Virtual() {
+		return d
+	}
+	return max(d, ShortLease)
+}
 
 // Limit returns the deadline for a step that should take at most d. In virtual time
 // that is d. Real time says nothing about the code, so there it is at least
@@ -94,6 +110,19 @@ func Eventually(t testing.TB, d time.Duration, what string, cond func() bool) {
 	}
 }
 
+// AwaitServer polls cond at real-time intervals, also from a test in virtual time. Use
+// it for work that Redis does in the background, such as replication.
+func AwaitServer(t testing.TB, what string, cond func() bool) {
+	t.Helper()
+	for range HangTimeout / pollEvery {
+		if cond() {
+			return
+		}
+		inRealTime(func() { time.Sleep(pollEvery) })
+	}
+	t.Fatalf("timed out waiting for: %s", what)
+}
+
 // giveUp is an error that no further look can cure.
 type giveUp struct{ error }
 
@@ -102,17 +131,17 @@ func (g giveUp) Unwrap() error { return g.error }
 // until calls check until it returns nil, gives up, or ctx ends; then the error
 // carries what the last check said. It always looks at least once.
 func until(ctx context.Context, check func() error) error {
-	ticker := time.NewTicker(pollEvery)
-	defer ticker.Stop()
-	for {
+	for start := time.Now(); ; {
 		err := check()
 		if stop := (giveUp{}); err == nil || errors.As(err, &stop) {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if ctx.Err() != nil {
 			return fmt.Errorf("%w: %w", ctx.Err(), err)
-		case <-ticker.C:
+		}
+		select {
+		case <-ctx.Done(): // check once more at the deadline
+		case <-time.After(min(max(pollEvery, time.Since(start)/8), maxPollEvery)):
 		}
 	}
 }

@@ -14,12 +14,11 @@ import (
 // script may be executed is decided here. Versions before 9.19 do not ask a command for NoRetry.
 func TestGoRedisSendsNoScriptAgain(t *testing.T) {
 	t.Parallel()
-	server := redistest.Start(t)
 	for name, lost := range map[string]faultproxy.Decision{"lost in silence": faultproxy.DropReply, "lost with the connection": faultproxy.ResetAfter} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		redistest.RunVirtual(t, name, func(t *testing.T) {
+			server := redistest.Start(t)
 			proxy := faultproxy.New(t, server.Addr(), 1)
-			rdb := redis.NewClient(&redis.Options{Addr: proxy.Addr(), ReadTimeout: 100 * time.Millisecond, MaxRetries: 3, MaxRetryBackoff: time.Millisecond})
+			rdb := redistest.NewClient(&redis.Options{Addr: proxy.Addr(), ReadTimeout: 100 * time.Millisecond, MaxRetries: 3, MaxRetryBackoff: time.Millisecond})
 			t.Cleanup(func() { _ = rdb.Close() })
 			s := newSender(t, rdb)
 			answers(t, s.Start(op(add, name, ""))) // the server learns the scripts

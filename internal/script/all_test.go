@@ -133,18 +133,21 @@ func wantWrote(t *testing.T, rdb redis.UniversalClient, want []string) {
 // What was done is written before what fails: a diary that is no list fails at once, and
 // nothing of the others is left then either.
 func TestAllWithAKeyOfAnotherType(t *testing.T) {
-	rdb := redistest.Start(t).Client(t)
-	s := NewSender(rdb, groups)
-	t.Cleanup(s.Close)
-	if err := rdb.Set(t.Context(), "{tag}text", "x", 0).Err(); err != nil {
-		t.Fatal(err)
-	}
-	bad := op(take, "{tag}text", "b", "1")
-	got := answers(t, s.Start(All([]Op{takes("a", "1"), bad, takes("c", "1")})))[0]
-	if ClassOf(got.Err) != Refused {
-		t.Errorf("got %v, want WRONGTYPE", got.Err)
-	}
-	wantWrote(t, rdb, []string{"take a", "back a"})
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		rdb := redistest.Start(t).Client(t)
+		s := NewSender(rdb, groups)
+		t.Cleanup(s.Close)
+		if err := rdb.Set(t.Context(), "{tag}text", "x", 0).Err(); err != nil {
+			t.Fatal(err)
+		}
+		bad := op(take, "{tag}text", "b", "1")
+		got := answers(t, s.Start(All([]Op{takes("a", "1"), bad, takes("c", "1")})))[0]
+		if ClassOf(got.Err) != Refused {
+			t.Errorf("got %v, want WRONGTYPE", got.Err)
+		}
+		wantWrote(t, rdb, []string{"take a", "back a"})
+	})
 }
 
 func TestSharesOfForeignAnswers(t *testing.T) {

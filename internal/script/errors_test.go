@@ -100,7 +100,7 @@ func TestClassOfEarlyErrors(t *testing.T) {
 		rdb  processor
 		want Class
 	}{
-		"nobody listens":          {redis.NewClient(&redis.Options{Addr: nobody, DialerRetries: 1}), NotExecuted},
+		"nobody listens":          {redistest.NewClient(&redis.Options{Addr: nobody, DialerRetries: 1}), NotExecuted},
 		"no Sentinel listens":     {redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "m", SentinelAddrs: []string{nobody}, DialerRetries: 1}), NotExecuted},
 		"no node listens":         {redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{nobody}, DialerRetries: 1}), NotExecuted},
 		"a cluster without nodes": {redis.NewClusterClient(&redis.ClusterOptions{}), NotExecuted},

@@ -4,7 +4,6 @@ import (
 	"context"
 	"net"
 	"testing"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -26,7 +25,7 @@ func TestARedirectThatLeadsToSilenceIsUnknown(t *testing.T) {
 	moving, stays := on(cluster, from, "a"), on(cluster, to, "b")
 	link := faultproxy.New(t, to.Addr(), 1)
 	s := newSender(t, cluster.Client(t, func(o *redis.ClusterOptions) {
-		o.ReadTimeout = 300 * time.Millisecond
+		o.ReadTimeout = redistest.ShortLease
 		o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
 			if addr == to.Addr() {
 				addr = link.Addr()

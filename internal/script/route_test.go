@@ -11,18 +11,21 @@ import (
 
 // The race detector watches what go-redis notes of a server with the first connection to it.
 func TestALinkMayBeTheFirstConnectionBesideOthers(t *testing.T) {
-	server := redistest.Start(t)
-	for range 50 {
-		rdb := redis.NewClient(&redis.Options{Addr: server.Addr()})
-		s := NewSender(rdb, program)
-		var wg sync.WaitGroup
-		wg.Go(func() { rdb.Ping(t.Context()) })
-		wg.Go(func() {
-			l := s.alive("key", func() bool { return true })
-			l.close()
-		})
-		wg.Wait()
-		s.Close()
-		_ = rdb.Close()
-	}
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		server := redistest.Start(t)
+		for range 50 {
+			rdb := redistest.NewClient(&redis.Options{Addr: server.Addr()})
+			s := NewSender(rdb, program)
+			var wg sync.WaitGroup
+			wg.Go(func() { rdb.Ping(t.Context()) })
+			wg.Go(func() {
+				l := s.alive("key", func() bool { return true })
+				l.close()
+			})
+			wg.Wait()
+			s.Close()
+			_ = rdb.Close()
+		}
+	})
 }

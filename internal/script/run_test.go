@@ -34,6 +34,7 @@ return answers`)
 
 // Operations of a verb that has an Each are sent in one go, before the others of the call. Each has its own answer.
 func TestRuns(t *testing.T) {
+	t.Parallel()
 	dropped := func(what string) Op { return op(drop, diary, what, "!") }
 	added := op(add, "{tag}n", "x")
 	const foreign = "[] unexpected reply"
@@ -116,22 +117,24 @@ func TestAllInOneGoInSeveralSlots(t *testing.T) {
 // Redis refuses a whole call for one key that the user may not touch. The neighbours get their answers all the same.
 func TestAForbiddenKeyIsNobodyElses(t *testing.T) {
 	t.Parallel()
-	server := redistest.Start(t)
-	if err := server.Do(t.Context(), "ACL", "SETUSER", "u", "on", ">p", "~ok:*", "&*", "+@all").Err(); err != nil {
-		t.Fatal(err)
-	}
-	rdb := redis.NewClient(&redis.Options{Addr: server.Addr(), Username: "u", Password: "p"})
-	t.Cleanup(func() { _ = rdb.Close() })
-	s := newSender(t, rdb)
-	for range 2 { // when Redis does not know the program, and when it does
-		got := answers(t, s.Start(op(add, "ok:n", "x"), op(drop, "ok:a", "a", ""), op(drop, "no:b", "b", ""), op(drop, "ok:c", "c", "")))
-		for i, a := range got {
-			if _, err := a.Ints(1); (i == 2) != (err != nil && strings.HasPrefix(err.Error(), "NOPERM")) {
-				t.Errorf("operation %d: got %v %v", i+1, a.Reply, err)
+	redistest.Virtual(t, func(t *testing.T) {
+		server := redistest.Start(t)
+		if err := server.Do(t.Context(), "ACL", "SETUSER", "u", "on", ">p", "~ok:*", "&*", "+@all").Err(); err != nil {
+			t.Fatal(err)
+		}
+		rdb := redistest.NewClient(&redis.Options{Addr: server.Addr(), Username: "u", Password: "p"})
+		t.Cleanup(func() { _ = rdb.Close() })
+		s := newSender(t, rdb)
+		for range 2 { // when Redis does not know the program, and when it does
+			got := answers(t, s.Start(op(add, "ok:n", "x"), op(drop, "ok:a", "a", ""), op(drop, "no:b", "b", ""), op(drop, "ok:c", "c", "")))
+			for i, a := range got {
+				if _, err := a.Ints(1); (i == 2) != (err != nil && strings.HasPrefix(err.Error(), "NOPERM")) {
+					t.Errorf("operation %d: got %v %v", i+1, a.Reply, err)
+				}
 			}
 		}
-	}
-	if n := server.Do(t.Context(), "GET", "ok:n").Val(); n != "2" {
-		t.Errorf("what may have been done was done %v times, want 2", n)
-	}
+		if n := server.Do(t.Context(), "GET", "ok:n").Val(); n != "2" {
+			t.Errorf("what may have been done was done %v times, want 2", n)
+		}
+	})
 }

@@ -19,7 +19,10 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	redistest.AtOnce(8)
+	goleak.VerifyTestMain(m)
+}
 
 // The verbs of these tests: add counts executions, so a second one shows.
 var (
@@ -85,6 +88,7 @@ func TestOneCallManyOperations(t *testing.T) {
 
 // Operations under load travel together, each with its own answer, none twice.
 func TestManyCallersShareCalls(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, rdb redis.UniversalClient) {
 		s := newSender(t, rdb)
 		var wg sync.WaitGroup
@@ -180,7 +184,7 @@ func spoiled(t *testing.T, mutate ...func(*redis.Options)) (*faultproxy.Proxy, *
 	for _, change := range mutate {
 		change(options)
 	}
-	rdb := redis.NewClient(options)
+	rdb := redistest.NewClient(options)
 	t.Cleanup(func() { _ = rdb.Close() })
 	return proxy, server, rdb
 }
@@ -193,7 +197,7 @@ func TestNeverSentTwice(t *testing.T) {
 		"reset before": faultproxy.ResetBefore,
 		"request lost": faultproxy.DropRequest,
 	} {
-		t.Run(name, func(t *testing.T) {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
 			proxy, server, rdb := spoiled(t)
 			s := newSender(t, rdb)
 			answers(t, s.Start(op(add, "warm", ""))) // the server knows the script now
@@ -212,6 +216,7 @@ func TestNeverSentTwice(t *testing.T) {
 
 // What is too late when its turn comes is not sent; what travels with it is.
 func TestLate(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, rdb redis.UniversalClient) {
 		late := op(add, "{tag}late", "")
 		late.Late = func() bool { return true }
@@ -230,139 +235,152 @@ func TestLate(t *testing.T) {
 
 // What waits in the queue can be taken back, and is never executed then.
 func TestWithdraw(t *testing.T) {
-	server := redistest.Start(t)
-	s := newSender(t, server.Client(t))
-	l := s.lanesTo("k")
-	l.mu.Lock() // as if all lanes were out
-	l.out = laneCount
-	l.mu.Unlock()
-	c := s.Start(op(add, "k", "withdrawn"))
-	if !c.Queued() {
-		t.Fatal("the call is not queued")
-	}
-	c.Then(func(*Call) { t.Error("a withdrawn call is answered") })
-	for range 2 {
-		if !c.Withdraw() {
-			t.Error("Withdraw of a queued call: got false")
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		server := redistest.Start(t)
+		s := newSender(t, server.Client(t))
+		l := s.lanesTo("k")
+		l.mu.Lock() // as if all lanes were out
+		l.out = laneCount
+		l.mu.Unlock()
+		c := s.Start(op(add, "k", "withdrawn"))
+		if !c.Queued() {
+			t.Fatal("the call is not queued")
 		}
-	}
-	if c.hooks != nil || c.op[0].Keys != nil {
-		t.Error("a withdrawn call keeps what was asked, or those who wait for it")
-	}
-	stays := s.Start(op(add, "k", "stays"))
-	l.mu.Lock()
-	l.out = 0
-	l.summon()
-	l.mu.Unlock()
-	if got := answers(t, stays); got[0].Err != nil || got[0].Reply[0] != int64(1) {
-		t.Errorf("got %v, want the first execution", got)
-	}
-	if stays.Withdraw() {
-		t.Error("Withdraw of an answered call: got true")
-	}
-	if n, _ := server.Do(t.Context(), "GET", "k").Text(); n != "1" {
-		t.Errorf("executions: got %q, want 1", n)
-	}
+		c.Then(func(*Call) { t.Error("a withdrawn call is answered") })
+		for range 2 {
+			if !c.Withdraw() {
+				t.Error("Withdraw of a queued call: got false")
+			}
+		}
+		if c.hooks != nil || c.op[0].Keys != nil {
+			t.Error("a withdrawn call keeps what was asked, or those who wait for it")
+		}
+		stays := s.Start(op(add, "k", "stays"))
+		l.mu.Lock()
+		l.out = 0
+		l.summon()
+		l.mu.Unlock()
+		if got := answers(t, stays); got[0].Err != nil || got[0].Reply[0] != int64(1) {
+			t.Errorf("got %v, want the first execution", got)
+		}
+		if stays.Withdraw() {
+			t.Error("Withdraw of an answered call: got true")
+		}
+		if n, _ := server.Do(t.Context(), "GET", "k").Text(); n != "1" {
+			t.Errorf("executions: got %q, want 1", n)
+		}
+	})
 }
 
 // One lane comes for all that waits; others for what it cannot take along.
 func TestOneLaneTakesAllThatWaits(t *testing.T) {
-	s := newSender(t, redistest.Start(t).Client(t))
-	l := s.lanesTo("k")
-	l.mu.Lock()
-	l.out, l.coming = 1, true // this test is the lane
-	l.watched = true          // and does not hang, however long it takes
-	l.mu.Unlock()
-	calls := make([]*Call, 2*maxOps+10)
-	const heavy, load = 20, 10 // one of them is as much as ten others
-	for i := range calls {
-		o := op(add, "k"+strconv.Itoa(i), "")
-		if i == heavy {
-			o.Load = load
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		s := newSender(t, redistest.Start(t).Client(t))
+		l := s.lanesTo("k")
+		l.mu.Lock()
+		l.out, l.coming = 1, true // this test is the lane
+		l.watched = true          // and does not hang, however long it takes
+		l.mu.Unlock()
+		calls := make([]*Call, 2*maxOps+10)
+		const heavy, load = 20, 10 // one of them is as much as ten others
+		for i := range calls {
+			o := op(add, "k"+strconv.Itoa(i), "")
+			if i == heavy {
+				o.Load = load
+			}
+			calls[i] = s.Start(o)
 		}
-		calls[i] = s.Start(o)
-	}
-	const first = maxOps - load + 1
-	l.mu.Lock()
-	if l.out != 1 || len(l.queue) != len(calls) {
-		t.Errorf("while a lane is coming: got %d lanes out and %d calls that wait, want 1 and %d", l.out, len(l.queue), len(calls))
-	}
-	l.mu.Unlock()
-	var own trip
-	if !l.depart(&own) || len(own.batch) != first {
-		t.Fatalf("got a batch of %d, want %d", len(own.batch), first)
-	}
-	for _, c := range calls[first:] {
-		answers(t, c)
-	}
-	s.send(s.rdb, &own, time.Now())
-	for l.arrive(&own) && l.depart(&own) {
-		t.Error("something still waited")
-	}
-	for _, c := range calls {
-		if got := answers(t, c); got[0].Err != nil || got[0].Reply[0] != int64(1) {
-			t.Errorf("got %v, want the first execution", got)
+		const first = maxOps - load + 1
+		l.mu.Lock()
+		if l.out != 1 || len(l.queue) != len(calls) {
+			t.Errorf("while a lane is coming: got %d lanes out and %d calls that wait, want 1 and %d", l.out, len(l.queue), len(calls))
 		}
-	}
+		l.mu.Unlock()
+		var own trip
+		if !l.depart(&own) || len(own.batch) != first {
+			t.Fatalf("got a batch of %d, want %d", len(own.batch), first)
+		}
+		for _, c := range calls[first:] {
+			answers(t, c)
+		}
+		s.send(s.rdb, &own, time.Now())
+		for l.arrive(&own) && l.depart(&own) {
+			t.Error("something still waited")
+		}
+		for _, c := range calls {
+			if got := answers(t, c); got[0].Err != nil || got[0].Reply[0] != int64(1) {
+				t.Errorf("got %v, want the first execution", got)
+			}
+		}
+	})
 }
 
 // Connections that hang delay nobody else.
 func TestHangingLanesGiveTheirPlaceAway(t *testing.T) {
-	proxy, _, rdb := spoiled(t)
-	s := newSender(t, rdb)
-	answers(t, s.Start(op(add, "warm", "")))
-	open := make(chan struct{})
-	var mu sync.Mutex
-	gated := 0
-	proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
-		mu.Lock()
-		defer mu.Unlock()
-		if c.Name == "EVALSHA" && gated < laneCount {
-			gated++
-			return faultproxy.Gate(open)
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		proxy, _, rdb := spoiled(t)
+		s := newSender(t, rdb)
+		answers(t, s.Start(op(add, "warm", "")))
+		open := make(chan struct{})
+		var mu sync.Mutex
+		gated := 0
+		proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
+			mu.Lock()
+			defer mu.Unlock()
+			if c.Name == "EVALSHA" && gated < laneCount {
+				gated++
+				return faultproxy.Gate(open)
+			}
+			return faultproxy.Pass
+		})
+		var hanging []*Call
+		for n := range laneCount {
+			hanging = append(hanging, s.Start(op(add, "k", "")))
+			redistest.Eventually(t, 5*time.Second, "a lane hangs", func() bool { mu.Lock(); defer mu.Unlock(); return gated > n })
 		}
-		return faultproxy.Pass
+		if got := answers(t, s.Start(op(add, "other", ""))); got[0].Err != nil {
+			t.Errorf("an operation beside hanging lanes: %v", got[0].Err)
+		}
+		close(open)
+		for _, c := range hanging {
+			answers(t, c)
+		}
 	})
-	var hanging []*Call
-	for n := range laneCount {
-		hanging = append(hanging, s.Start(op(add, "k", "")))
-		redistest.Eventually(t, 5*time.Second, "a lane hangs", func() bool { mu.Lock(); defer mu.Unlock(); return gated > n })
-	}
-	if got := answers(t, s.Start(op(add, "other", ""))); got[0].Err != nil {
-		t.Errorf("an operation beside hanging lanes: %v", got[0].Err)
-	}
-	close(open)
-	for _, c := range hanging {
-		answers(t, c)
-	}
 }
 
 // Who is told of an answer and takes its time keeps a lane from nobody else for long.
 func TestWhoIsToldSlowlyGivesTheirLanesAway(t *testing.T) {
-	proxy, _, rdb := spoiled(t)
-	s := newSender(t, rdb)
-	answers(t, s.Start(op(add, "warm", "")))
-	told, goOn := make(chan struct{}, laneCount), make(chan struct{})
-	defer close(goOn)
-	for range laneCount {
-		open := make(chan struct{})
-		proxy.OnNext("EVALSHA", faultproxy.Gate(open))
-		s.Start(op(add, "k", "")).Then(func(*Call) {
-			told <- struct{}{}
-			<-goOn
-		})
-		close(open)
-		<-told // so each has a lane of its own
-	}
-	if got := answers(t, s.Start(op(add, "other", ""))); got[0].Err != nil {
-		t.Errorf("an operation beside them: %v", got[0].Err)
-	}
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		proxy, _, rdb := spoiled(t)
+		s := newSender(t, rdb)
+		answers(t, s.Start(op(add, "warm", "")))
+		told, goOn := make(chan struct{}, laneCount), make(chan struct{})
+		defer close(goOn)
+		for range laneCount {
+			open := make(chan struct{})
+			proxy.OnNext("EVALSHA", faultproxy.Gate(open))
+			s.Start(op(add, "k", "")).Then(func(*Call) {
+				told <- struct{}{}
+				<-goOn
+			})
+			close(open)
+			<-told // so each has a lane of its own
+		}
+		if got := answers(t, s.Start(op(add, "other", ""))); got[0].Err != nil {
+			t.Errorf("an operation beside them: %v", got[0].Err)
+		}
+	})
 }
 
 // A dead node of a cluster delays nobody on the others.
 func TestDeadNodeDelaysNobodyElse(t *testing.T) {
+	t.Parallel()
 	cluster := redistest.StartCluster(t, 3, 0, "--cluster-require-full-coverage", "no")
-	rdb := cluster.Client(t)
+	rdb := cluster.Client(t, func(o *redis.ClusterOptions) { o.ReadTimeout = -1 })
 	s := newSender(t, rdb)
 	answers(t, s.Start(op(add, "warm", "")))
 	dead := cluster.MasterOf("a")
@@ -384,7 +402,7 @@ func TestDeadNodeDelaysNobodyElse(t *testing.T) {
 		c := s.Start(op(add, key, ""))
 		select {
 		case <-c.Done:
-		case <-time.After(2 * time.Second):
+		case <-time.After(redistest.HangTimeout / 2): // before the sender gives up on the hanging lanes
 			t.Errorf("%s: no answer while another node hangs", key)
 		}
 	}
@@ -469,7 +487,7 @@ func TestClasses(t *testing.T) {
 			t.Errorf("%v: got class %d, want %d", err, got, want)
 		}
 	}
-	refused := redis.NewClient(&redis.Options{Addr: "127.0.0.1:1", MaxRetries: -1})
+	refused := redistest.NewClient(&redis.Options{Addr: "127.0.0.1:1", MaxRetries: -1})
 	defer refused.Close()
 	if got := ClassOf(refused.Ping(t.Context()).Err()); got != NotExecuted {
 		t.Errorf("dial error: got class %d, want NotExecuted", got)
@@ -478,6 +496,7 @@ func TestClasses(t *testing.T) {
 
 // A script that answers nothing has been executed: nobody may take that for a refusal.
 func TestNoAnswerIsNoRefusal(t *testing.T) {
+	t.Parallel()
 	mute := NewVerb("test.mute", "redis.call('INCR', KEYS[1])")
 	onEach(t, func(t *testing.T, rdb redis.UniversalClient) {
 		s := NewSender(rdb, NewProgram(add, mute))
@@ -535,24 +554,27 @@ func TestAnsweredCallsOfABatchAreDone(t *testing.T) {
 
 // Of several commands that go out together one is answered, and then the connection is lost.
 func TestAnAnswerOutlivesItsConnection(t *testing.T) {
-	server := redistest.Start(t)
-	proxy := faultproxy.New(t, server.Addr(), 1)
-	rdb := redis.NewClient(&redis.Options{Addr: proxy.Addr(), ReadTimeout: 300 * time.Millisecond})
-	defer func() { _ = rdb.Close() }()
-	s := newSender(t, rdb)
-	answers(t, s.Start(op(add, "warm", ""))) // the server knows the program
-	s.bySlot.Store(true)                     // a command for each key
-	proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
-		if slices.Contains(c.Args, "second") {
-			return faultproxy.DropReply
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		server := redistest.Start(t)
+		proxy := faultproxy.New(t, server.Addr(), 1)
+		rdb := redistest.NewClient(&redis.Options{Addr: proxy.Addr(), ReadTimeout: 300 * time.Millisecond})
+		defer func() { _ = rdb.Close() }()
+		s := newSender(t, rdb)
+		answers(t, s.Start(op(add, "warm", ""))) // the server knows the program
+		s.bySlot.Store(true)                     // a command for each key
+		proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
+			if slices.Contains(c.Args, "second") {
+				return faultproxy.DropReply
+			}
+			return faultproxy.Pass
+		})
+		got := answers(t, s.Start(op(add, "a", "first"), op(add, "b", "second")))
+		if got[0].Err != nil || len(got[0].Reply) != 2 || got[0].Reply[1] != "first" {
+			t.Errorf("the first: got %v, want its answer", got[0])
 		}
-		return faultproxy.Pass
+		if ClassOf(got[1].Err) != Unknown {
+			t.Errorf("the second: got %v, want an unknown outcome", got[1])
+		}
 	})
-	got := answers(t, s.Start(op(add, "a", "first"), op(add, "b", "second")))
-	if got[0].Err != nil || len(got[0].Reply) != 2 || got[0].Reply[1] != "first" {
-		t.Errorf("the first: got %v, want its answer", got[0])
-	}
-	if ClassOf(got[1].Err) != Unknown {
-		t.Errorf("the second: got %v, want an unknown outcome", got[1])
-	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
+	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
 // A scribe sends copies of the commands that pass, of words alone, over a client of its own.
@@ -45,11 +46,11 @@ func TestWhatWasNotWrittenWasNotExecuted(t *testing.T) {
 		"greeting, with a hook that sends copies": {true, true, "HELLO", Unknown},
 		"the command itself":                      {true, false, "EVALSHA", Unknown},
 	} {
-		t.Run(name, func(t *testing.T) {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
 			const idle = 100 * time.Millisecond // after that go-redis gives a connection up by itself
 			proxy, _, rdb := spoiled(t, func(o *redis.Options) { o.ConnMaxIdleTime = idle })
 			if c.hook {
-				own := redis.NewClient(&redis.Options{Addr: proxy.Addr(), MaxRetries: -1, ConnMaxIdleTime: idle})
+				own := redistest.NewClient(&redis.Options{Addr: proxy.Addr(), MaxRetries: -1, ConnMaxIdleTime: idle})
 				t.Cleanup(func() { _ = own.Close() })
 				rdb.AddHook(scribe{own})
 			}

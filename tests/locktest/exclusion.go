@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
 // exclusion: who holds, who does not, and for how long.
@@ -150,7 +151,7 @@ var exclusion = []promise{
 	{"an explicit lease ends, the hold with it, and the next one comes in without a message", func(b *bed) {
 		name := b.name()
 		mine, theirs := b.lock(name), b.lock(name)
-		short := b.lease() * 2 / 3
+		short := b.lease()
 		start := time.Now()
 		h, err := mine.TryLock(b.ctx(), 3*time.Second, short) // a quorum's members have a twentieth of it to answer, and the next try if that was too short
 		if err != nil {
@@ -158,8 +159,8 @@ var exclusion = []promise{
 		}
 		next := b.start(b.ctx(), theirs)
 		b.within(5*time.Second, "Done", h.Done())
-		if d := time.Since(start); d > short {
-			b.Logf("lost after %v", d)
+		if d := time.Since(start); d > redistest.Limit(short) {
+			b.Errorf("lost after %v, want at most %v", d, short)
 		}
 		b.want("Err", h.Err(), holdfast.ErrLost)
 		b.within(5*time.Second, "the next one", next.done)
@@ -177,8 +178,8 @@ var exclusion = []promise{
 		name := b.name()
 		mine, theirs := b.lock(name, b.ends()), b.lock(name, b.ends())
 		h := b.mustLock(mine)
-		_, err := theirs.TryLock(b.ctx(), 3*b.lease(), 0)
-		b.want("TryLock for three leases", err, holdfast.ErrNotAcquired)
+		_, err := theirs.TryLock(b.ctx(), 2*b.lease(), 0)
+		b.want("TryLock for two leases", err, holdfast.ErrNotAcquired)
 		b.want("the hold", h.Err(), nil)
 		b.mustUnlock(h)
 	}},

@@ -35,7 +35,7 @@ func goesOn(b *bed, failover func(t *testing.T) *redis.Client) {
 	b.raw(name).waits()
 
 	master := failover(b.T)
-	there := &raw{b: b, servers: []redis.UniversalClient{master}, names: b.kind.names(name)}
+	there := &raw{b: b, name: name, servers: []redis.UniversalClient{master}, names: b.kind.names(name)}
 	if got, want := there.keys(""), there.all(); got != want {
 		b.Fatalf("keys at the new master: got %d, want %d", got, want)
 	}

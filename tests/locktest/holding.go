@@ -71,7 +71,7 @@ var holding = []promise{
 	}},
 	{"a forced unlock frees, wakes, and ends the watchdog's hold as lost", func(b *bed) {
 		name := b.name()
-		mine, theirs, same := b.lock(name), b.lock(name), b.same(name)
+		mine, theirs, same := b.lock(name, b.ends()), b.lock(name), b.same(name)
 		if forced, err := same.ForceUnlock(b.ctx()); forced || err != nil {
 			b.Errorf("ForceUnlock of a free lock: got %v %v, want false", forced, err)
 		}
@@ -134,7 +134,7 @@ var holding = []promise{
 		name := b.name()
 		h := b.mustLock(b.lock(name, b.ends()))
 		b.raw(name).lose()
-		b.within(3*b.lease(), "Done", h.Done()) // how soon it is, tests in virtual time tell
+		b.within(b.lease()/2, "Done", h.Done())
 		b.want("Err", h.Err(), holdfast.ErrLost)
 		b.raw(name).gone() // and the renewal has not created it again
 	}},
@@ -178,7 +178,7 @@ var holding = []promise{
 	}},
 	{"Do releases, and joins what fn, Unlock and a loss say", func(b *bed) {
 		name := b.name()
-		l, other, same := b.lock(name), b.lock(name), b.same(name)
+		l, other, same := b.lock(name, b.ends()), b.lock(name), b.same(name)
 		ran := false
 		b.want("Do", l.Do(b.ctx(), func(ctx context.Context) error {
 			held, err := l.IsHeld(ctx)
@@ -194,7 +194,7 @@ var holding = []promise{
 		b.free(other)
 		for _, said := range []error{nil, boom} {
 			err := l.Do(b.ctx(), func(ctx context.Context) error {
-				if _, err := same.ForceUnlock(ctx); err != nil {
+				if _, err := same.ForceUnlock(b.ctx()); err != nil {
 					return err
 				}
 				<-ctx.Done()

@@ -63,23 +63,6 @@ const lateLease = 300 * time.Millisecond
 // upTo draws a duration that may be asked for.
 func upTo(d time.Duration) time.Duration { return time.Millisecond + rand.N(d) }
 
-// Busy keeps a processor busy half of the time until the test ends.
-func Busy(t *testing.T) {
-	var over atomic.Bool
-	var wg sync.WaitGroup
-	wg.Go(func() { // ends with the test
-		for !over.Load() {
-			for end := time.Now().Add(upTo(10 * time.Millisecond)); time.Now().Before(end); {
-			}
-			time.Sleep(upTo(10 * time.Millisecond))
-		}
-	})
-	t.Cleanup(func() {
-		over.Store(true)
-		wg.Wait()
-	})
-}
-
 // delays hold up what a client sends, and what it is answered.
 type delays struct{ out, in delay }
 

@@ -64,16 +64,9 @@ var refusing = []promise{
 	}},
 	{"short leases are held, to their margin", func(b *bed) {
 		l := b.lock(b.name())
-		lease := b.kind.short()
-		start := time.Now()
-		h, err := l.Lock(b.ctx(), holdfast.WithLease(lease))
-		for ; err != nil && time.Since(start) > lease/2; h, err = l.Lock(b.ctx(), holdfast.WithLease(lease)) {
-			lease, start = 4*time.Since(start), time.Now() // rightly refused: no answer fits into that lease on this machine now
-		}
-		if err != nil {
-			b.Fatalf("Lock with a lease of %v: %v", lease, err)
-		}
-		b.within(lease+time.Second, "Done", h.Done())
+		lease := redistest.Lease(b.kind.short())
+		h := b.mustLock(l, holdfast.WithLease(lease))
+		b.within(lease, "Done", h.Done())
 	}},
 	{"names that make no sense are ErrInvalidName, at the first call", func(b *bed) {
 		clients := b.clients()

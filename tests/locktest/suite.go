@@ -1,11 +1,9 @@
 // Package locktest is the one suite of promises: what every lock kind must do on
 // every backend that it can be on. A kind's own promises stand beside it in its own package.
 //
-// # A hold was lost
-//
-// Where a machine stands still for longer than a short lease lasts, renewals come too late and a hold is lost, as it should be:
-// the promise fails, and the suite tells how late the server's answers were. That two owners trusted one lock at once is another
-// thing, and never right: the Ledger says so in words of its own, "… had lock … while … trusted it".
+// A single server runs in virtual time, where the suite also asserts durations.
+// Clusters and Sentinel run in real time, where it asserts order and eventual state.
+// In both, a [Ledger] fails the test if two owners trust one lock at the same time.
 package locktest
 
 import (
@@ -13,6 +11,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -23,7 +22,9 @@ import (
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/internal/redistest/simnet"
 )
 
 // A Kind is a lock kind under test.
@@ -86,17 +87,28 @@ type Backend struct {
 	Name  string
 	Start func(t *testing.T) (dial func() redis.UniversalClient)
 
+	// Virtual runs each promise in virtual time, with its own servers.
+	Virtual bool
+
 	// Deploy starts servers of which one takes over from another; nil: they do not.
 	Deploy func(t *testing.T) Deployment
 }
 
 // Run runs every promise for one kind on one backend.
 func Run(t *testing.T, kind Kind, backend Backend) {
-	dials := []func() redis.UniversalClient{backend.Start(t)}
-	for len(dials) < kind.Servers {
-		dials = append(dials, backend.Start(t))
+	start := func(t *testing.T) (dials []func() redis.UniversalClient) {
+		for range max(kind.Servers, 1) {
+			dials = append(dials, backend.Start(t))
+		}
+		return dials
 	}
-	feelPulse(t, dials[0]())
+	if backend.Virtual {
+		for _, p := range promises {
+			redistest.RunVirtual(t, p.name, func(t *testing.T) { p.test(newBed(t, kind, start(t))) })
+		}
+		return
+	}
+	dials := start(t)
 	for _, p := range promises {
 		t.Run(p.name, func(t *testing.T) {
 			t.Parallel()
@@ -107,6 +119,7 @@ func Run(t *testing.T, kind Kind, backend Backend) {
 		return
 	}
 	t.Run("a hold goes on through a failover, and who waits waits on", func(t *testing.T) {
+		redistest.Long(t)
 		t.Parallel()
 		d := backend.Deploy(t) // its own: the failover would be in the way of the other promises
 		goesOn(newBed(t, kind, []func() redis.UniversalClient{d.Dial}), d.Failover)
@@ -145,12 +158,15 @@ func newBed(t *testing.T, kind Kind, dials []func() redis.UniversalClient) *bed 
 // that renewals and losses show within a second.
 const lease = 600 * time.Millisecond
 
-func (b *bed) lease() time.Duration { return max(b.kind.Lease, lease) }
+func (b *bed) lease() time.Duration { return redistest.Lease(max(b.kind.Lease, lease)) }
 
 // ends has the watchdog's lease be so short that the promise sees it end.
 func (b *bed) ends() holdfast.Option { return holdfast.WithWatchdogTimeout(b.lease()) }
 
 var names atomic.Int64
+
+// lockName finds the result of [bed.name] in a lock's title.
+var lockName = regexp.MustCompile(`lock-\d+`)
 
 // name returns a lock name that no other promise uses.
 func (b *bed) name() string {
@@ -232,21 +248,25 @@ func (r *raw) lose() {
 // a group that are released because another one is lost.
 func (r *raw) gone() {
 	r.b.Helper()
-	if r.b.kind.Group == "" {
+	if r.b.kind.Group == "" && simnet.Virtual() {
 		if r.keys("") != 0 {
 			r.b.Error("the key is left")
 		}
 		return
 	}
-	redistest.Eventually(r.b.T, 2*time.Second, "no key is left", func() bool { return r.keys("") == 0 })
+	r.b.awaitCleanup(r.name)
 }
 
 // clients makes clients with connections of their own, as another process would: one for
 // each server.
 func (b *bed) clients(opts ...holdfast.Option) (clients []*holdfast.Client) {
 	b.Helper()
+	timeout := 30 * time.Second
+	if simnet.Virtual() {
+		timeout = max(b.lease(), b.kind.Calm)
+	}
 	opts = append([]holdfast.Option{
-		holdfast.WithWatchdogTimeout(max(b.lease(), b.kind.Calm)),
+		holdfast.WithWatchdogTimeout(timeout),
 		holdfast.WithLogger(slog.New(slog.DiscardHandler)),
 	}, opts...)
 	for _, dial := range b.dials {
@@ -316,7 +336,7 @@ func (b *bed) countingLock(name string) (l holdfast.Lock, waiters func() int64) 
 
 // ctx ends before the test's patience does.
 func (b *bed) ctx() context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), redistest.HangTimeout)
 	b.Cleanup(cancel)
 	return ctx
 }
@@ -362,13 +382,25 @@ func (b *bed) busy(l holdfast.Lock) {
 	}
 }
 
+// awaitCleanup waits until the lock's members and their queues are gone from Redis.
+func (b *bed) awaitCleanup(name string) {
+	b.Helper()
+	r := b.raw(name)
+	for _, rdb := range r.servers {
+		for _, member := range r.names {
+			redistest.AwaitCleanup(b, rdb, member)
+			redistest.AwaitCleanup(b, rdb, keys.Queue(member))
+		}
+	}
+}
+
 // free checks that a lock can be had without waiting.
 func (b *bed) free(l holdfast.Lock) {
 	b.Helper()
-	h, err := l.TryLock(b.ctx(), 0, 0)
-	for start := time.Now(); (b.kind.Queues || b.kind.Group != "") && errors.Is(err, holdfast.ErrNotAcquired) && time.Since(start) < 2*time.Second; {
-		h, err = l.TryLock(b.ctx(), 0, 0)
+	if b.kind.Queues || b.kind.Group != "" || !simnet.Virtual() {
+		b.awaitCleanup(lockName.FindString(l.Name()))
 	}
+	h, err := l.TryLock(b.ctx(), 0, 0)
 	if err != nil {
 		b.Errorf("TryLock of a free lock: %v", err)
 		return
@@ -379,11 +411,7 @@ func (b *bed) free(l holdfast.Lock) {
 // within waits for a signal.
 func (b *bed) within(d time.Duration, what string, signal <-chan struct{}) {
 	b.Helper()
-	select {
-	case <-signal:
-	case <-time.After(d):
-		b.Fatalf("%s: not within %v", what, d)
-	}
+	redistest.Await(b, d, what, signal)
 }
 
 // held is an acquisition that runs beside the test.

@@ -7,12 +7,13 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
 // uses: locks that are held for another time than their caller works, or that are passed on.
 var uses = []promise{
 	{"a minimum hold outlives Unlock, and is over with its time", func(b *bed) {
-		const least = time.Second
+		least := redistest.Lease(time.Second)
 		name := b.name()
 		mine, theirs := b.lock(name), b.lock(name)
 		start := time.Now()

@@ -3,6 +3,7 @@ package locktest
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -36,15 +37,15 @@ var waiting = []promise{
 		name := b.name()
 		b.mustLock(b.lock(name), holdfast.WithLease(30*time.Second))
 		l := b.lock(name)
-		for _, wait := range []time.Duration{500 * time.Millisecond, time.Second} {
+		for _, wait := range slices.Compact([]time.Duration{redistest.Lease(500 * time.Millisecond), redistest.Lease(time.Second)}) {
 			start := time.Now()
 			_, err := l.TryLock(b.ctx(), wait, 0)
 			b.want("TryLock", err, holdfast.ErrNotAcquired)
-			if d := time.Since(start); d < wait || d > wait+2*time.Second {
+			if d := time.Since(start); d < wait || d > redistest.Limit(wait+10*time.Millisecond) {
 				b.Errorf("TryLock with a wait of %v returned after %v", wait, d)
 			}
 		}
-		_, err := l.Lock(b.ctx(), holdfast.WithWait(300*time.Millisecond))
+		_, err := l.Lock(b.ctx(), holdfast.WithWait(redistest.Lease(300*time.Millisecond)))
 		b.want("Lock with WithWait", err, holdfast.ErrNotAcquired)
 	}},
 	{"ctx ends the waiting with its own error", func(b *bed) {
@@ -143,7 +144,7 @@ var waiting = []promise{
 				if got != want && ordered {
 					b.Errorf("got waiter %d, want %d", got, want)
 				}
-			case <-time.After(5 * time.Second):
+			case <-time.After(redistest.Limit(time.Second)):
 				b.Fatalf("waiter %d was not served", want)
 			}
 		}

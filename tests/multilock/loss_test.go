@@ -37,7 +37,7 @@ func TestALossDuringUnlock(t *testing.T) {
 		"multi": (*holdfast.Client).MultiLock,
 		"red":   (*holdfast.Client).RedLock,
 	} {
-		t.Run(kind, func(t *testing.T) {
+		redistest.RunVirtual(t, kind, func(t *testing.T) {
 			lose := func() {}
 			provider := starts{told: func(span string) {
 				if span == "lock.release" {
@@ -82,15 +82,18 @@ func TestALossDuringUnlock(t *testing.T) {
 
 // Nobody has been told yet that a majority is gone: who re-enters is.
 func TestReentryOfAQuorumWhoseMajorityIsGone(t *testing.T) {
-	p := newParliament(t, 3)
-	h := p.whole()
-	for _, s := range p.servers[:2] {
-		s.Do(within(t), "DEL", "orders")
-	}
-	_, err := p.lock.Lock(h.Context(within(t)))
-	want(t, "the re-entry", err, holdfast.ErrLost)
-	want(t, "the outer hold", h.Err(), holdfast.ErrLost)
-	empty(t, p.servers...)
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		p := newParliament(t, 3)
+		h := p.whole()
+		for _, s := range p.servers[:2] {
+			s.Do(within(t), "DEL", "orders")
+		}
+		_, err := p.lock.Lock(h.Context(within(t)))
+		want(t, "the re-entry", err, holdfast.ErrLost)
+		want(t, "the outer hold", h.Err(), holdfast.ErrLost)
+		empty(t, p.servers...)
+	})
 }
 
 // A member's master dies, and the new one does not know the lock, which had not reached it. The hold is
@@ -114,7 +117,7 @@ func TestFailoverUnderAMultiHold(t *testing.T) {
 	ctx := h.Context(context.Background())
 	waited := make(chan holdfast.Hold, 1)
 	go func() {
-		h, err := other.RLock("b").Lock(within(t))
+		h, err := other.RLock("b").Lock(t.Context())
 		if err != nil {
 			t.Errorf("the waiter: %v", err)
 		}
@@ -133,28 +136,28 @@ func TestFailoverUnderAMultiHold(t *testing.T) {
 	}
 	unlock(t, lock(t, l))
 	empty(t, server)
-	if n := sentinel.Master().Do(within(t), "DBSIZE").Val(); n != int64(0) {
-		t.Errorf("got %v keys on the new master, want none", n)
-	}
+	sentinel.Master().AwaitCleanup(t, "a")
 }
 
 // A hold is lost because one member is; the other one was given back, and somebody else has it. Who re-enters that one
 // or the whole is told of the loss, and does not wait for that somebody.
 func TestReentryIntoALostHoldIsErrLost(t *testing.T) {
 	t.Parallel()
-	p := newPair(t, holdfast.WithWatchdogTimeout(time.Second))
-	l := p.a.MultiLock(p.a.RLock("a"), p.b.RLock("b"))
-	h := lock(t, l)
-	ctx := context.WithoutCancel(h.Context(within(t)))
-	if _, err := p.otherB.RLock("b").ForceUnlock(within(t)); err != nil {
-		t.Fatal(err)
-	}
-	signalled(t, 5*time.Second, "the loss", h.Done())
-	next := lock(t, p.otherA.RLock("a"))
-	for _, inner := range []holdfast.Lock{l, p.a.RLock("a"), p.b.RLock("b")} {
-		_, err := inner.TryLock(ctx, 100*time.Millisecond, 0)
-		want(t, "re-entry of "+inner.Name(), err, holdfast.ErrLost)
-	}
-	unlock(t, next)
-	empty(t, p.first, p.second)
+	redistest.Virtual(t, func(t *testing.T) {
+		p := newPair(t, holdfast.WithWatchdogTimeout(time.Second))
+		l := p.a.MultiLock(p.a.RLock("a"), p.b.RLock("b"))
+		h := lock(t, l)
+		ctx := context.WithoutCancel(h.Context(within(t)))
+		if _, err := p.otherB.RLock("b").ForceUnlock(within(t)); err != nil {
+			t.Fatal(err)
+		}
+		signalled(t, 5*time.Second, "the loss", h.Done())
+		next := lock(t, p.otherA.RLock("a"))
+		for _, inner := range []holdfast.Lock{l, p.a.RLock("a"), p.b.RLock("b")} {
+			_, err := inner.TryLock(ctx, 100*time.Millisecond, 0)
+			want(t, "re-entry of "+inner.Name(), err, holdfast.ErrLost)
+		}
+		unlock(t, next)
+		empty(t, p.first, p.second)
+	})
 }

@@ -11,12 +11,13 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
 // manyNames are n locks of a client that never dials.
 func manyNames(tb testing.TB, n int) (*holdfast.Client, []holdfast.Lock) {
 	tb.Helper()
-	rdb := redis.NewClient(&redis.Options{Addr: "127.0.0.1:1"})
+	rdb := redistest.NewClient(&redis.Options{Addr: "127.0.0.1:1"})
 	tb.Cleanup(func() { _ = rdb.Close() })
 	c, err := holdfast.New(rdb)
 	if err != nil {

@@ -87,19 +87,22 @@ func firstCalls(ctx context.Context, l holdfast.Lock) map[string]error {
 
 // Nested ones are their members, and one that is there twice counts once.
 func TestNestedAndRepeatedMembers(t *testing.T) {
-	server := redistest.Start(t)
-	c := client(t, server.Addr())
-	ctx := within(t)
-	l := c.MultiLock(c.MultiLock(c.RLock("a"), c.FairLock("f")), c.RLock("b"), c.RLock("a"), c.FairLock("f"))
-	if got, want := l.Name(), "multi(a, f, b)"; got != want {
-		t.Errorf("Name: got %s, want %s", got, want)
-	}
-	h := lock(t, l)
-	for _, key := range []string{"a", "f", "b"} {
-		if got := server.Do(ctx, "HVALS", key).String(); !strings.HasSuffix(got, "[1]") {
-			t.Errorf("%s: want one hold", got)
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		server := redistest.Start(t)
+		c := client(t, server.Addr())
+		ctx := within(t)
+		l := c.MultiLock(c.MultiLock(c.RLock("a"), c.FairLock("f")), c.RLock("b"), c.RLock("a"), c.FairLock("f"))
+		if got, want := l.Name(), "multi(a, f, b)"; got != want {
+			t.Errorf("Name: got %s, want %s", got, want)
 		}
-	}
-	unlock(t, h)
-	empty(t, server)
+		h := lock(t, l)
+		for _, key := range []string{"a", "f", "b"} {
+			if got := server.Do(ctx, "HVALS", key).String(); !strings.HasSuffix(got, "[1]") {
+				t.Errorf("%s: want one hold", got)
+			}
+		}
+		unlock(t, h)
+		empty(t, server)
+	})
 }

@@ -106,7 +106,7 @@ func TestAGroupIsObservedAsOneLock(t *testing.T) {
 			return c.MultiLock(c.RedLock(locks...))
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
 			kind, _, _ := strings.Cut(name, "(")
 			needsAll := !strings.Contains(name, "red")
 			o := observe(t)
@@ -181,36 +181,40 @@ func TestAGroupIsObservedAsOneLock(t *testing.T) {
 // Who asks servers that are silent waits for nobody: that is not what the gauge counts.
 func TestAQuorumOfSilentServersIsNotWaitedFor(t *testing.T) {
 	t.Parallel()
-	o := observe(t)
-	p := newParliament(t, 3, o.opts...)
-	p.servers[0].Kill()
-	p.servers[1].Kill()
-	ctx, cancel := context.WithCancel(within(t))
-	ended := make(chan error, 1)
-	go func() {
-		_, err := p.lock.Lock(ctx)
-		ended <- err
-	}()
-	attempts := p.servers[2].Monitor(t)
-	redistest.Eventually(t, 15*time.Second, "it has asked several times", func() bool { return strings.Count(strings.Join(attempts(), "\n"), "rlock.acquire") > 2 })
-	o.gauge("holdfast.waiting", "red(orders, orders, orders)", 0)
-	cancel()
-	err := <-ended
-	want(t, "Lock", err, context.Canceled)
-	says(t, "Lock", err, "1 of 3 servers answered")
+	redistest.Virtual(t, func(t *testing.T) {
+		o := observe(t)
+		p := newParliament(t, 3, o.opts...)
+		p.servers[0].Kill()
+		p.servers[1].Kill()
+		ctx, cancel := context.WithCancel(within(t))
+		ended := make(chan error, 1)
+		go func() {
+			_, err := p.lock.Lock(ctx)
+			ended <- err
+		}()
+		attempts := p.servers[2].Monitor(t)
+		redistest.Eventually(t, 15*time.Second, "it has asked several times", func() bool { return strings.Count(strings.Join(attempts(), "\n"), "rlock.acquire") > 2 })
+		o.gauge("holdfast.waiting", "red(orders, orders, orders)", 0)
+		cancel()
+		err := <-ended
+		want(t, "Lock", err, context.Canceled)
+		says(t, "Lock", err, "1 of 3 servers answered")
+	})
 }
 
 // A server that refuses has answered, and the error says with what.
 func TestAQuorumTellsWhatServersSaid(t *testing.T) {
 	t.Parallel()
-	p := newParliament(t, 5)
-	for _, s := range p.servers[:2] {
-		s.Do(within(t), "SET", "orders", "no lock")
-	}
-	p.servers[4].Kill()
-	p.direct[2].Lock(within(t))
-	_, err := p.lock.TryLock(within(t), 0, 0)
-	says(t, "TryLock", err, "4 of 5 servers answered, 1 with yes", "WRONGTYPE")
+	redistest.Virtual(t, func(t *testing.T) {
+		p := newParliament(t, 5)
+		for _, s := range p.servers[:2] {
+			s.Do(within(t), "SET", "orders", "no lock")
+		}
+		p.servers[4].Kill()
+		p.direct[2].Lock(within(t))
+		_, err := p.lock.TryLock(within(t), 0, 0)
+		says(t, "TryLock", err, "4 of 5 servers answered, 1 with yes", "WRONGTYPE")
+	})
 }
 
 // A member that is lost comes back to a hold under the watchdog also where it was re-entered
@@ -218,7 +222,7 @@ func TestAQuorumTellsWhatServersSaid(t *testing.T) {
 func TestAKeeperUnderAHoldWithoutOne(t *testing.T) {
 	t.Parallel()
 	for name, opt := range map[string]holdfast.AcquireOption{"lease": holdfast.WithLease(time.Minute), "max hold": holdfast.WithMaxHold(time.Minute)} {
-		t.Run(name, func(t *testing.T) {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
 			p := newParliament(t, 3, holdfast.WithWatchdogTimeout(1500*time.Millisecond))
 			outer := p.whole(opt)
 			inner := lockIn(t, outer.Context(within(t)), p.lock)

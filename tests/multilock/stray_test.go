@@ -41,32 +41,36 @@ const longestLimit = 600 * time.Millisecond
 // a majority may have the lock.
 func TestUnlockWhileAMajorityMayHaveIt(t *testing.T) {
 	t.Parallel()
-	p := newParliament(t, 3)
-	hangs := make(chan struct{})
-	p.keeps(0, hangs)
-	h := lock(t, p.lock) // two are enough, so the third may not have come to it yet
-	redistest.Eventually(t, 5*time.Second, "executed", func() bool { return keysOf(t, p.servers[0], "orders") == 1 })
-	p.dark(true, 0)
-	p.unlockIsNotNil(h, hangs)
-	close(hangs)
-	p.dark(false, 0)
-	redistest.Eventually(t, 5*time.Second, "they are released in the background", func() bool { return p.keys() == 0 })
+	redistest.Virtual(t, func(t *testing.T) {
+		p := newParliament(t, 3)
+		hangs := make(chan struct{})
+		p.keeps(0, hangs)
+		h := lock(t, p.lock) // two are enough, so the third may not have come to it yet
+		redistest.Eventually(t, 5*time.Second, "executed", func() bool { return keysOf(t, p.servers[0], "orders") == 1 })
+		p.dark(true, 0)
+		p.unlockIsNotNil(h, hangs)
+		close(hangs)
+		p.dark(false, 0)
+		redistest.Eventually(t, 5*time.Second, "they are released in the background", func() bool { return p.keys() == 0 })
+	})
 }
 
 // The same of a member whose connection was lost then, and to which no other one could be made: that nothing more was sent
 // does not mean that nothing was executed.
 func TestUnlockWhileAMajorityMayHaveItAndOneIsCutOff(t *testing.T) {
 	t.Parallel()
-	p := newParliament(t, 3)
-	hangs := make(chan struct{})
-	p.keeps(0, hangs)
-	h := lock(t, p.lock)
-	redistest.Eventually(t, 5*time.Second, "executed", func() bool { return keysOf(t, p.servers[0], "orders") == 1 })
-	p.cutOff(0)
-	p.unlockIsNotNil(h, hangs)
-	close(hangs)
-	_ = p.proxies[0].Refuse(false)
-	redistest.Eventually(t, 5*time.Second, "they are released in the background", func() bool { return p.keys() == 0 })
+	redistest.Virtual(t, func(t *testing.T) {
+		p := newParliament(t, 3)
+		hangs := make(chan struct{})
+		p.keeps(0, hangs)
+		h := lock(t, p.lock)
+		redistest.Eventually(t, 5*time.Second, "executed", func() bool { return keysOf(t, p.servers[0], "orders") == 1 })
+		p.cutOff(0)
+		p.unlockIsNotNil(h, hangs)
+		close(hangs)
+		_ = p.proxies[0].Refuse(false)
+		redistest.Eventually(t, 5*time.Second, "they are released in the background", func() bool { return p.keys() == 0 })
+	})
 }
 
 // cutOff ends the connections to a server, and makes new ones impossible. By the end of it no try waits for that one.
@@ -82,54 +86,60 @@ func (p *parliament) cutOff(i int) {
 // What an earlier try acquired without an answer may be there still, though the last one could not even dial.
 func TestUnlockKnowsOfAnEarlierTry(t *testing.T) {
 	t.Parallel()
-	p := newParliament(t, 3)
-	other := lock(t, p.direct[1])
-	hangs := make(chan struct{})
-	p.keeps(0, hangs)
-	type res struct {
-		h   holdfast.Hold
-		err error
-	}
-	got := make(chan res, 1)
-	go func() {
-		h, err := p.lock.TryLock(within(t), 15*time.Second, 0)
-		got <- res{h, err}
-	}()
-	redistest.Eventually(t, 5*time.Second, "executed", func() bool { return keysOf(t, p.servers[0], "orders") == 1 })
-	time.Sleep(longestLimit) // that try is over without an answer
-	p.cutOff(0)              // and another one, which cannot dial
-	unlock(t, other)
-	r := <-got
-	want(t, "TryLock", r.err, nil)
-	p.unlockIsNotNil(r.h, hangs)
-	close(hangs)
-	_ = p.proxies[0].Refuse(false)
+	redistest.Virtual(t, func(t *testing.T) {
+		p := newParliament(t, 3)
+		other := lock(t, p.direct[1])
+		hangs := make(chan struct{})
+		p.keeps(0, hangs)
+		type res struct {
+			h   holdfast.Hold
+			err error
+		}
+		got := make(chan res, 1)
+		go func() {
+			h, err := p.lock.TryLock(within(t), 15*time.Second, 0)
+			got <- res{h, err}
+		}()
+		redistest.Eventually(t, 5*time.Second, "executed", func() bool { return keysOf(t, p.servers[0], "orders") == 1 })
+		time.Sleep(longestLimit) // that try is over without an answer
+		p.cutOff(0)              // and another one, which cannot dial
+		unlock(t, other)
+		r := <-got
+		want(t, "TryLock", r.err, nil)
+		p.unlockIsNotNil(r.h, hangs)
+		close(hangs)
+		_ = p.proxies[0].Refuse(false)
+	})
 }
 
 // The same of what the keeper asked for.
 func TestUnlockKnowsWhatTheKeeperAskedFor(t *testing.T) {
 	t.Parallel()
-	p := newParliament(t, 3, holdfast.WithWatchdogTimeout(3*time.Second))
-	other := lock(t, p.direct[0])
-	h := lock(t, p.lock)
-	hangs := make(chan struct{})
-	p.keeps(0, hangs)
-	unlock(t, other)
-	redistest.Eventually(t, 5*time.Second, "the keeper's is executed", func() bool { return keysOf(t, p.servers[0], "orders") == 1 })
-	time.Sleep(longestLimit) // and over without an answer
-	p.unlockIsNotNil(h, hangs)
-	close(hangs)
+	redistest.Virtual(t, func(t *testing.T) {
+		p := newParliament(t, 3, holdfast.WithWatchdogTimeout(3*time.Second))
+		other := lock(t, p.direct[0])
+		h := lock(t, p.lock)
+		hangs := make(chan struct{})
+		p.keeps(0, hangs)
+		unlock(t, other)
+		redistest.Eventually(t, 5*time.Second, "the keeper's is executed", func() bool { return keysOf(t, p.servers[0], "orders") == 1 })
+		time.Sleep(longestLimit) // and over without an answer
+		p.unlockIsNotNil(h, hangs)
+		close(hangs)
+	})
 }
 
 // A member whose renewals are executed without an answer has lapsed, and is still there.
 func TestUnlockKnowsThatALapsedMemberIsThere(t *testing.T) {
 	t.Parallel()
-	p := newParliament(t, 3, holdfast.WithWatchdogTimeout(3*time.Second))
-	h := p.whole(holdfast.WithMaxHold(time.Minute)) // renewed, but without a keeper, who would ask for that member
-	hangs := make(chan struct{})
-	p.keeps(0, hangs)
-	time.Sleep(3200 * time.Millisecond) // the window of its last answer is over
-	want(t, "Err", h.Err(), nil)
-	p.unlockIsNotNil(h, hangs)
-	close(hangs)
+	redistest.Virtual(t, func(t *testing.T) {
+		p := newParliament(t, 3, holdfast.WithWatchdogTimeout(3*time.Second))
+		h := p.whole(holdfast.WithMaxHold(time.Minute)) // renewed, but without a keeper, who would ask for that member
+		hangs := make(chan struct{})
+		p.keeps(0, hangs)
+		time.Sleep(3200 * time.Millisecond) // the window of its last answer is over
+		want(t, "Err", h.Err(), nil)
+		p.unlockIsNotNil(h, hangs)
+		close(hangs)
+	})
 }

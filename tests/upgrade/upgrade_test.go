@@ -32,7 +32,8 @@ var versions = []struct {
 
 // Holds, waiters and queues of two versions exclude, wake and follow each other on one server.
 func TestUpgrade(t *testing.T) {
-	server, now := redistest.Start(t), build(t, ".")
+	redistest.Long(t)
+	server, now := redistest.Start(t), build(t, "worker")
 	for _, v := range versions {
 		programs := [2]string{buildOld(t, v.commit, v.files), now}
 		for i, first := range []string{"comes first", "comes second"} {
@@ -62,7 +63,7 @@ func excludeAndWake(s *scene) {
 	s.b.tell("2 lock plain " + s.name)
 	s.eventually("b listens", "PUBSUB", "NUMSUB", "redisson_lock__channel:{"+s.name+"}")
 	s.a.does("1 unlock", "unlocked")
-	s.b.hears("2", "held") // by the message: the next question would come after 5 seconds
+	s.b.hears("2", "held")
 	s.a.does("3 try plain "+s.name, "not acquired")
 	s.b.does("2 unlock", "unlocked")
 	s.a.does("4 try plain "+s.name, "held")
@@ -226,7 +227,7 @@ func (w *worker) does(line, want string) {
 // hears awaits an answer that has these words. A waiter that misses its message asks again after 5 seconds.
 func (w *worker) hears(id, want string) {
 	w.t.Helper()
-	redistest.Eventually(w.t, 4500*time.Millisecond, id+": "+want, func() bool { return w.said(id, want) })
+	redistest.Eventually(w.t, redistest.HangTimeout, id+": "+want, func() bool { return w.said(id, want) })
 }
 
 func (w *worker) said(id, want string) bool {
@@ -240,41 +241,37 @@ func (w *worker) said(id, want string) bool {
 	return false
 }
 
-// build makes the worker's program in a folder that has its module.
+func run(t *testing.T, dir, name string, args ...string) {
+	t.Helper()
+	cmd := exec.Command(name, args...)
+	cmd.Dir = dir
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %v\n%s", cmd, err, out)
+	}
+}
+
+// build compiles the worker in dir.
 func build(t *testing.T, dir string) string {
 	t.Helper()
 	program := filepath.Join(t.TempDir(), "worker")
-	cmd := exec.Command("go", "build", "-o", program, "./worker")
-	cmd.Dir = dir
-	cmd.Env = append(os.Environ(), "GOWORK=off")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("go build: %v\n%s", err, out)
-	}
+	run(t, dir, "go", "build", "-o", program, ".")
 	return program
 }
 
-// buildOld makes it with an older version, whose files come from git.
+// buildOld compiles the worker against an older commit of the library. It uses the
+// current dependencies, which are already downloaded and compiled.
 func buildOld(t *testing.T, commit string, files []string) string {
 	t.Helper()
-	dir := t.TempDir()
-	archive := filepath.Join(dir, "old.tar")
+	library, worker := t.TempDir(), t.TempDir()
+	archive := filepath.Join(library, "old.tar")
 	if out, err := exec.Command("git", "-C", "../..", "archive", "-o", archive, commit).CombinedOutput(); err != nil {
-		t.Skipf("this clone does not have commit %s, with which to compare: %s", commit, out)
+		t.Logf("git archive: %s", out)
+		redistest.SkipMissing(t, "the full git history (git fetch --unshallow)")
 	}
-	if out, err := exec.Command("tar", "-xf", archive, "-C", dir).CombinedOutput(); err != nil {
-		t.Fatalf("tar: %v\n%s", err, out)
-	}
-	if err := os.Mkdir(filepath.Join(dir, "worker"), 0o755); err != nil {
-		t.Fatal(err)
-	}
-	for _, file := range files {
-		source, err := os.ReadFile(filepath.Join("worker", file))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(filepath.Join(dir, "worker", file), source, 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	return build(t, dir)
+	run(t, library, "tar", "-xf", archive)
+	run(t, "../..", "cp", "go.mod", library)
+	run(t, "../../cmd/holdfast", "cp", "go.mod", "go.sum", worker)
+	run(t, "worker", "cp", append(files, worker)...)
+	run(t, worker, "go", "mod", "edit", "-module", "worker", "-replace", "github.com/holdfast-go/holdfast="+library)
+	return build(t, worker)
 }
