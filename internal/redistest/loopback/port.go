@@ -8,12 +8,14 @@
 // never listens. Linux gives a bound port to no one who asks for any port, lets
 // another socket with SO_REUSEADDR (every Go listener and redis-server) bind
 // and listen on it, and answers a dial with "connection refused" as long as
-// nobody does.
+// nobody does. Other systems do not share a bound port, so there a Port is only a
+// number that was free.
 package loopback
 
 import (
 	"fmt"
 	"net"
+	"runtime"
 	"strconv"
 	"syscall"
 )
@@ -33,7 +35,9 @@ func Hold() (*Port, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Port{Number: number, sockets: []int{fd}}, nil
+	port := &Port{Number: number}
+	port.keep(fd)
+	return port, nil
 }
 
 // HoldWithBus takes a free port whose cluster bus port, 10000 higher, is free
@@ -61,8 +65,16 @@ func (p *Port) holdBus() error {
 	if err != nil {
 		return err
 	}
-	p.sockets = append(p.sockets, fd)
+	p.keep(fd)
 	return nil
+}
+
+func (p *Port) keep(fd int) {
+	if runtime.GOOS != "linux" {
+		_ = syscall.Close(fd)
+		return
+	}
+	p.sockets = append(p.sockets, fd)
 }
 
 // Addr is host and port, as a dial wants it.
@@ -79,8 +91,13 @@ func (p *Port) Close() {
 // bind gives a socket bound to the port, or to any free one for 0. A socket
 // that asks for a port by number asks without SO_REUSEADDR, as with it the
 // kernel would share the port of another held one; the option is set after.
-func bind(port int, reuse bool) (fd, number int, err error) {
-	fd, err = syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
+func bind(port int, reuse bool) (_, number int, err error) {
+	syscall.ForkLock.RLock() // macOS has no SOCK_CLOEXEC
+	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
+	if err == nil {
+		syscall.CloseOnExec(fd)
+	}
+	syscall.ForkLock.RUnlock()
 	if err != nil {
 		return 0, 0, fmt.Errorf("loopback: socket: %w", err)
 	}

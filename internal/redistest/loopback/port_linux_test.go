@@ -3,6 +3,7 @@ package loopback
 import (
 	"errors"
 	"net"
+	"os"
 	"syscall"
 	"testing"
 	"time"
@@ -62,3 +63,20 @@ func TestPort(t *testing.T) {
 		}
 	})
 }
+
+// Closing the wrong descriptor would cross-wire the connections of unrelated tests.
+func TestAFailedBindClosesNoOtherDescriptor(t *testing.T) {
+	port, err := Hold()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer port.Close()
+	if _, _, err := bind(port.Number, false); !errors.Is(err, syscall.EADDRINUSE) {
+		t.Fatalf("binding a held port: got %v, want EADDRINUSE", err)
+	}
+	if info, err := os.Stdin.Stat(); err != nil || !os.SameFile(info, stdinAtStart) {
+		t.Errorf("descriptor 0 was closed (%v), want it untouched", err)
+	}
+}
+
+var stdinAtStart, _ = os.Stdin.Stat()
