@@ -37,6 +37,9 @@ func main() {
 		}
 		// The clocks of the others may differ by up to half a tick: until then they find the lock taken.
 		err := lock.Do(ctx, func(context.Context) error {
+			if time.Since(next) >= tick/2 {
+				return nil // too late: another process may have run this job and released the lock
+			}
 			log.Print("runs the job of ", next.Format(time.TimeOnly))
 			return nil
 		}, holdfast.WithWait(0), holdfast.WithMinHold(tick/2))
