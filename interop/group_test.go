@@ -48,7 +48,7 @@ func memberIsTaken(b *match) {
 	taken.acquire(0)
 	before := b.raw(b.spec.names[1])
 	red := b.kind.java == "red"
-	for _, wait := range []time.Duration{0, 300 * time.Millisecond} {
+	for _, wait := range []time.Duration{0, redistest.ShortLease} {
 		if got := one.try(wait, 0); got != red {
 			b.Errorf("with a member taken, wait %v: got %v, want %v", wait, got, red)
 		}
@@ -127,7 +127,7 @@ func overlapping(b *match) {
 // Once all members are held, each has the lease.
 func membersLease(b *match) {
 	one, two := b.hand(b.first), b.hand(b.second)
-	if !one.try(2*time.Second, 20*time.Second) {
+	if !one.try(redistest.HangTimeout, 20*time.Second) {
 		b.Fatal("not acquired")
 	}
 	b.awaitAll(b.spec.names)

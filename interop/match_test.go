@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
@@ -193,7 +194,13 @@ func (h *hand) begin(op string, wait, lease time.Duration) <-chan answer {
 // try says whether the lock was to be had.
 func (h *hand) try(wait, lease time.Duration) bool {
 	h.b.Helper()
-	return h.call("tryLock", wait, lease).ok
+	got := h.do(call{"tryLock", h.lock, wait, lease})
+	// A quorum member has only 500 ms to reply. If it is late, the lock is not acquired.
+	late := h.lock.kind == "red" && errors.Is(got.err, holdfast.ErrUnavailable)
+	if got.err != nil && !late {
+		h.b.Fatalf("%s: tryLock %v: %v", h.side, h.lock, got.err)
+	}
+	return got.ok
 }
 
 func (h *hand) unlock() answer {
@@ -208,7 +215,11 @@ func (h *hand) force() bool {
 
 func (h *hand) wantTry(want bool) {
 	h.b.Helper()
-	if got := h.try(0, 0); got != want {
+	var wait time.Duration
+	if want && h.b.kind.group() {
+		wait = redistest.HangTimeout // a failed attempt is rolled back in the background
+	}
+	if got := h.try(wait, 0); got != want {
 		h.b.Errorf("%s: tryLock %v: got %v, want %v", h.side, h.lock, got, want)
 	}
 }
@@ -246,7 +257,7 @@ func (h *hand) seesTTL(want time.Duration) {
 func (h *hand) asks(question string, fine func(answer) bool) {
 	h.b.Helper()
 	got := h.call(question, 0, 0)
-	for end := time.Now().Add(2 * time.Second); !fine(got) && h.side == "Java" && h.b.site.cluster != nil && time.Now().Before(end); {
+	for end := time.Now().Add(redistest.HangTimeout); !fine(got) && h.side == "Java" && h.b.site.cluster != nil && time.Now().Before(end); {
 		pause(10 * time.Millisecond)
 		got = h.call(question, 0, 0)
 	}
@@ -373,6 +384,7 @@ func pause(d time.Duration) { time.Sleep(d) }
 // soon gives what comes over the channel within a limit.
 func (b *match) soon(came <-chan answer, limit time.Duration) answer {
 	b.Helper()
+	limit = redistest.Limit(limit)
 	select {
 	case got := <-came:
 		return got

@@ -2,6 +2,7 @@ package interop
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -29,6 +30,8 @@ type site struct {
 // newestServer is the second redis-server, which scripts/interop.sh fetches.
 var newestServer = filepath.Join(".servers", "redis-8.8", "bin", "redis-server")
 
+var core = flag.Bool("core", false, "use only the installed redis-server")
+
 // startSites starts them all. They are closed by closeSites.
 func startSites() (sites []*site, err error) {
 	single := func(binary string) error {
@@ -47,14 +50,13 @@ func startSites() (sites []*site, err error) {
 	if err := single(""); err != nil {
 		return sites, err
 	}
-	if err := single(newestServer); err != nil {
-		return sites, err
+	if !*core {
+		if err := single(newestServer); err != nil {
+			return sites, err
+		}
 	}
-	cluster, err := redistest.LaunchCluster(3, 1)
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "once more, because of:", err)
-		cluster, err = redistest.LaunchCluster(3, 1)
-	}
+	// No case needs a failover, and a slow node must not cause one.
+	cluster, err := redistest.LaunchCluster(3, 1, "--cluster-node-timeout", "5000")
 	if err != nil {
 		return sites, err
 	}

@@ -131,10 +131,10 @@ func semaphoreOfBoth(p *pair) {
 // Permits of a Go process that died come back, and a Java waiter is woken for them.
 func permitsOfTheDead(p *pair) {
 	ctx := p.Context()
-	lives := p.client(settings{watchdog: 1500 * time.Millisecond}).Semaphore(p.name, holdfast.WithInitialPermits(3))
+	lives := p.client(settings{watchdog: redistest.ShortLease}).Semaphore(p.name, holdfast.WithInitialPermits(3))
 	one, err := lives.Acquire(ctx, 1) // whose renewals look after the dead
 	p.fine("Acquire", err)
-	dies := p.client(settings{watchdog: time.Second})
+	dies := p.client(settings{watchdog: redistest.ShortLease})
 	_, err = dies.Semaphore(p.name).Acquire(ctx, 2)
 	p.fine("Acquire", err)
 	waits := p.begin("semaphore", "acquire", request{Permits: 2})

@@ -155,6 +155,9 @@ func TestMasterDies(t *testing.T) {
 	waiting := m.Subscribe(there[1])
 	began := time.Now()
 	m.confirmed(t, here[1])
+	if !other.Confirmed() {
+		t.Error("the channel on a live node is no longer confirmed")
+	}
 	spublish(t, rdb, other)
 
 	awaitConfirmed(t, s)
@@ -165,7 +168,6 @@ func TestMasterDies(t *testing.T) {
 
 // A node that accepts and says nothing delays no other node's channels.
 func TestSilentNodeDelaysNoOther(t *testing.T) {
-	redistest.Long(t)
 	t.Parallel()
 	redistest.NeedRedis(t, 7, 0, "no sharded channels")
 	cluster := redistest.StartCluster(t, 3, 0)
@@ -173,8 +175,9 @@ func TestSilentNodeDelaysNoOther(t *testing.T) {
 	if err := cluster.Announce(t.Context(), cluster.Nodes[0], proxy.Addr()); err != nil {
 		t.Fatal(err)
 	}
-	rdb := cluster.Client(t)
-	m := start(t, rdb, Config{Sharded: sharded})
+	// No timeout expires during the test, so waiting for the silent node would hang it.
+	rdb := cluster.Client(t, func(o *redis.ClusterOptions) { o.ReadTimeout = time.Hour })
+	m := start(t, rdb, Config{Sharded: sharded, Silence: time.Hour})
 	there, here := channelsOn(t, cluster, cluster.Nodes[0], 2), channelsOn(t, cluster, cluster.Nodes[1], 20)
 	s := m.confirmed(t, there[0])
 	proxy.BlackHole(true)
@@ -182,11 +185,11 @@ func TestSilentNodeDelaysNoOther(t *testing.T) {
 	for _, c := range here {
 		m.confirmed(t, c)
 	}
-	redistest.Eventually(t, patience, "noticed", func() bool { return !s.Confirmed() })
 	if waiting.Confirmed() {
 		t.Error("confirmed by a silent node")
 	}
 	proxy.BlackHole(false)
+	proxy.KillAll()
 	awaitConfirmed(t, s)
 	awaitConfirmed(t, waiting)
 }

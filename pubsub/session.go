@@ -181,6 +181,9 @@ func (s *session) write() {
 	ctx := s.ctx
 	for {
 		for _, e := range s.next() {
+			if s.ctx.Err() != nil {
+				return
+			}
 			if err := s.send(ctx, e); err != nil {
 				s.endWith(err)
 				return

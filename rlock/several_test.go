@@ -40,9 +40,7 @@ func TestSeveralInOneGo(t *testing.T) {
 		t.Run(deed, func(t *testing.T) {
 			t.Parallel()
 			redistest.OnEachBackend(t, func(t *testing.T, rdb *redis.Client) {
-				if strings.HasSuffix(t.Name(), "miniredis") {
-					redistest.Long(t) // it runs Lua slowly
-				}
+				sample := testing.Short() || strings.HasSuffix(t.Name(), "miniredis") // which runs Lua slowly
 				seen := &spy{}
 				rdb.AddHook(seen)
 				sender := newSender(t, rdb)
@@ -54,7 +52,7 @@ func TestSeveralInOneGo(t *testing.T) {
 					oneByOne = append(oneByOne, o)
 				}
 				for n := range kinds * kinds * kinds {
-					if testing.Short() && n%11 != 0 {
+					if sample && n%11 != 0 {
 						continue
 					}
 					there := []int{n % kinds, n / kinds % kinds, n / kinds / kinds}

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/internal/redistest/simnet"
 	"github.com/holdfast-go/holdfast/tests/locktest"
 )
 
@@ -230,64 +231,68 @@ func TestHazardClusterLosesAMaster(t *testing.T) {
 }
 
 // clusterBehind makes a client of a cluster with one node, behind the proxy.
-func (z *hazard) clusterBehind(cluster *redistest.Cluster, mutate ...func(*redis.ClusterOptions)) redis.UniversalClient {
-	return cluster.Client(z, func(o *redis.ClusterOptions) {
-		for _, change := range mutate {
-			change(o)
-		}
-		o.Dialer = func(ctx context.Context, network, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, network, z.proxy.Addr())
-		}
-	})
+func (z *hazard) clusterBehind(mutate ...func(*redis.ClusterOptions)) redis.UniversalClient {
+	options := &redis.ClusterOptions{
+		Addrs: []string{z.server.Addr()}, ReadTimeout: readTimeout,
+		Dialer: func(ctx context.Context, network, _ string) (net.Conn, error) {
+			return simnet.Dial(ctx, network, z.proxy.Addr())
+		},
+	}
+	for _, change := range mutate {
+		change(options)
+	}
+	rdb := redistest.NewClusterClient(options)
+	z.Cleanup(func() { _ = rdb.Close() })
+	return rdb
 }
 
 // A cluster client has retries of its own; no script may get into them.
 func TestHazardClusterCommandIsLost(t *testing.T) {
-	redistest.Long(t)
 	t.Parallel()
-	z := newClustered(t, 1, 0)
-	z.server = z.cluster.Nodes[0]
-	z.proxy = faultproxy.New(t, z.server.Addr(), 1)
-	behind := z.newClient(z.clusterBehind(z.cluster))
-	lock, other := behind.RLock("orders"), z.client.RLock("orders")
-	if _, err := lock.IsLocked(z.ctx()); err != nil {
-		z.Fatal(err)
-	}
-	for _, loss := range losses {
-		z.spoilVerb("rlock.acquire", "", loss.decision)
-		outer := z.mustLock(lock)
-		z.wantCount(outer, "1")
-		z.spoilVerb("rlock.acquire", "", loss.decision)
-		inner, err := lock.Lock(outer.Context(z.ctx()))
-		if err != nil {
+	redistest.Virtual(t, func(t *testing.T) {
+		z := &clustered{hazard: &hazard{T: t, server: redistest.StartClusterNode(t)}}
+		z.proxy = faultproxy.New(t, z.server.Addr(), 1)
+		behind := z.newClient(z.clusterBehind())
+		lock, other := behind.RLock("orders"), z.direct().RLock("orders")
+		if _, err := lock.IsLocked(z.ctx()); err != nil {
 			z.Fatal(err)
 		}
-		z.wantCount(outer, "2")
-		z.spoilVerb("rlock.release", outer.Owner(), loss.decision)
-		z.mustUnlock(inner)
-		z.wantCount(outer, "1")
-		z.spoilVerb("rlock.release", outer.Owner(), loss.decision)
-		z.mustUnlock(outer)
-		z.freeWithin(slack)
+		for _, loss := range losses {
+			z.spoilVerb("rlock.acquire", "", loss.decision)
+			outer := z.mustLock(lock)
+			z.wantCount(outer, "1")
+			z.spoilVerb("rlock.acquire", "", loss.decision)
+			inner, err := lock.Lock(outer.Context(z.ctx()))
+			if err != nil {
+				z.Fatal(err)
+			}
+			z.wantCount(outer, "2")
+			z.spoilVerb("rlock.release", outer.Owner(), loss.decision)
+			z.mustUnlock(inner)
+			z.wantCount(outer, "1")
+			z.spoilVerb("rlock.release", outer.Owner(), loss.decision)
+			z.mustUnlock(outer)
+			z.freeWithin(slack)
 
-		held := z.mustLock(other)
-		sent := z.spoilVerb("rlock.force", "", loss.decision)
-		_, err = lock.ForceUnlock(z.ctx())
-		z.wantSaid("ForceUnlock", err)
-		if n := sent.Load(); n != 1 {
-			z.Errorf("%s: ForceUnlock was sent %d times, want once", loss.name, n)
-		}
-		_ = held.Unlock(z.ctx()) // ErrLost where it was executed
-		z.freeWithin(slack)
+			held := z.mustLock(other)
+			sent := z.spoilVerb("rlock.force", "", loss.decision)
+			_, err = lock.ForceUnlock(z.ctx())
+			z.wantSaid("ForceUnlock", err)
+			if n := sent.Load(); n != 1 {
+				z.Errorf("%s: ForceUnlock was sent %d times, want once", loss.name, n)
+			}
+			_ = held.Unlock(z.ctx()) // ErrLost where it was executed
+			z.freeWithin(slack)
 
-		z.spoilVerb("rlock.acquire", "", loss.decision)
-		single, err := lock.TryLock(z.ctx(), 0, 0)
-		if err != nil {
-			z.Fatalf("%s: TryLock: %v", loss.name, err)
+			z.spoilVerb("rlock.acquire", "", loss.decision)
+			single, err := lock.TryLock(z.ctx(), 0, 0)
+			if err != nil {
+				z.Fatalf("%s: TryLock: %v", loss.name, err)
+			}
+			z.mustUnlock(single)
+			z.freeWithin(slack)
 		}
-		z.mustUnlock(single)
-		z.freeWithin(slack)
-	}
+	})
 }
 
 // spoilVerb decides about the next script with this verb, for this owner if not "", and

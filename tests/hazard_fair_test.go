@@ -831,7 +831,7 @@ func TestHazardFairTryLockNeverJumps(t *testing.T) {
 							err = h.Unlock(z.ctx())
 						}
 						if err != nil && !errors.Is(err, holdfast.ErrNotAcquired) {
-							t.Logf("TryLock: %v", err) // of a busy machine
+							t.Errorf("TryLock: %v", err)
 						}
 					}
 				})

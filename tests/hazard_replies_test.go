@@ -260,7 +260,7 @@ func TestHazardScriptFlush(t *testing.T) {
 			if patient.Err() != nil {
 				z.Fatalf("only %d turns and %d flushes", inside.turns.Load(), flushes)
 			}
-			if 2*flushes <= inside.turns.Load() { // on a slow machine they would do nothing but learn the scripts
+			if 2*flushes <= inside.turns.Load() { // leave the workers time to reload the scripts
 				z.redis("SCRIPT", "FLUSH")
 				flushes++
 			}

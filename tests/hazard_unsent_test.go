@@ -58,15 +58,17 @@ func TestHazardMasterComesBackEmpty(t *testing.T) {
 // empty. A release that was never written is none that may have been executed, so Unlock says that the lock was lost.
 func TestHazardUnlockIsNeverWritten(t *testing.T) {
 	t.Parallel()
-	server, cluster := redistest.Start(t), redistest.StartCluster(t, 1, 0)
-	for name, node := range map[string]*redistest.Server{"single server": server, "cluster": cluster.Nodes[0]} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+	for name, start := range map[string]func(testing.TB) *redistest.Server{
+		"single server": func(t testing.TB) *redistest.Server { return redistest.Start(t) },
+		"cluster":       redistest.StartClusterNode,
+	} {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
+			node := start(t)
 			z := &hazard{T: t, server: node, proxy: faultproxy.New(t, node.Addr(), 1)}
 			const idle = 100 * time.Millisecond // after that go-redis gives a connection up by itself
 			var rdb redis.UniversalClient = z.dial(z.proxy.Addr(), func(o *redis.Options) { o.ConnMaxIdleTime = idle })
-			if node != server {
-				rdb = z.clusterBehind(cluster, func(o *redis.ClusterOptions) { o.ConnMaxIdleTime = idle })
+			if name == "cluster" {
+				rdb = z.clusterBehind(func(o *redis.ClusterOptions) { o.ConnMaxIdleTime = idle })
 			}
 			c := z.newClient(rdb)
 			for name, l := range map[string]holdfast.Lock{

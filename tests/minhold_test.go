@@ -173,7 +173,7 @@ func TestMinHoldRunsAJobOnceATick(t *testing.T) {
 				z.Errorf("tick %d: %d runs", n, count[n])
 			}
 		}
-		if len(count) < ticks-1 { // a busy machine may be late for one
+		if len(count) < ticks {
 			z.Errorf("%d of %d ticks were run", len(count), ticks)
 		}
 	})

@@ -76,8 +76,8 @@ func (f demoFlags) check() error {
 	return nil
 }
 
-// lease is short, so that renewals and a takeover can be watched.
-const lease = time.Second
+// lease is short, so that renewals and a takeover can be watched. Tests lengthen it.
+var lease = time.Second
 
 var names = []string{"worker-1", "worker-2", "worker-3", "worker-4", "worker-5"}
 

@@ -19,7 +19,7 @@ import (
 )
 
 // showLimit is how long a whole show may take where tests run beside it.
-const showLimit = 60 * time.Second
+const showLimit = 2 * time.Minute
 
 // The show as everybody sees it first.
 func TestShowOnARedisOfItsOwn(t *testing.T) {
@@ -39,7 +39,7 @@ func TestShowOnARedisOfItsOwn(t *testing.T) {
 		`with the lock  never, in [1-9]\d+ visits of 5 processes`,
 		`handing on     [1-9]\d* times? a worker unlocked`,
 		`who is next    \d+ times? a newcomer`,
-		`a long job     \d+\.\d+ s of work on a lease of 1\.00 s, which was renewed [1-9]\d* time`,
+		`a long job     \d+\.\d+ s of work on a lease of 3\.00 s, which was renewed [1-9]\d* time`,
 		`kill -9        worker-3 died with the lock; its lease ended`,
 		`force-unlock   worker-\d had the lock after .* worker-4 was`,
 		`go get github.com/holdfast-go/holdfast`,

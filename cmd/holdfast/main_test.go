@@ -22,12 +22,17 @@ import (
 const asCommand = "HOLDFAST_TEST_AS_COMMAND"
 
 func TestMain(m *testing.M) {
+	demoLease := lease
+	lease = redistest.ShortLease
 	if os.Getenv(asCommand) != "" {
 		os.Exit(run(os.Args[1:], os.Stdout, os.Stderr))
 	}
 	_ = os.Setenv(asCommand, "crew") // for the workers of shows in this process
 	silence()
 	redistest.AtOnce(8)
+	if *picture != "" {
+		lease = demoLease
+	}
 	// go-redis looks once a second whether a dead server is back, until its client is closed.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/redis/go-redis/v9/internal/pool.(*ConnPool).tryDial"))
 }

@@ -41,8 +41,11 @@ func main() {
 				log.Print(err)
 			}
 		})
-		for rdb.LLen(ctx, "redisson_lock_queue:{example:fair}").Val() <= int64(i) {
-			time.Sleep(10 * time.Millisecond) // the next customer arrives once this one is queued
+		for queued := int64(0); queued <= int64(i); { // the next customer arrives once this one is queued
+			time.Sleep(10 * time.Millisecond)
+			if queued, err = rdb.LLen(ctx, "redisson_lock_queue:{example:fair}").Result(); err != nil {
+				log.Fatal(err)
+			}
 		}
 	}
 	if err := closed.Unlock(ctx); err != nil {

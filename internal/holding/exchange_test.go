@@ -123,10 +123,10 @@ func TestACopyWithoutAConnectionDecidesNothing(t *testing.T) {
 	w := newWorld(t, 30*time.Second)
 	small := w.lock(redistest.NewClient(&redis.Options{Addr: w.proxy.Addr(), PoolSize: 1, PoolTimeout: 20 * time.Millisecond}), "small", 30*time.Second)
 	w.want("warm-up", small.Do(w.ctx(), func(context.Context) error { return nil }), nil)
-	w.spoil("acquire", 1, faultproxy.DelayReply(time.Second))
+	w.spoil("acquire", 1, faultproxy.DelayReply(600*time.Millisecond))
 	h := w.must(small.TryLock(w.ctx(), 0, 0))
 	w.want("Unlock", h.Unlock(w.ctx()), nil)
-	w.free(0)
+	w.free(redistest.HangTimeout)
 }
 
 // Several copies may arrive one after the other, each after the one before was undone.

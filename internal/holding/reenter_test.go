@@ -12,7 +12,6 @@ import (
 
 // Not parallel: the bound is everybody's.
 func TestHoldsOfAnOwnerAreBounded(t *testing.T) {
-	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		const most = 3
 		defer holding.Bound(most)()

@@ -52,7 +52,7 @@ func newWorld(t *testing.T, watchdog time.Duration) *world {
 	server := redistest.Start(t)
 	proxy := faultproxy.New(t, server.Addr(), 1)
 	w := &world{T: t, server: server, proxy: proxy}
-	w.proxyClient = redistest.NewClient(&redis.Options{Addr: proxy.Addr(), ReadTimeout: 300 * time.Millisecond})
+	w.proxyClient = redistest.NewClient(&redis.Options{Addr: proxy.Addr(), ReadTimeout: redistest.Lease(300 * time.Millisecond)})
 	w.ours = w.lock(w.proxyClient, "ours", watchdog)
 	w.theirs = w.lock(redistest.NewClient(&redis.Options{Addr: server.Addr()}), "theirs", watchdog)
 	// Both know their script now. Ours takes free locks with RESTORE, as clients do that have taken many.

@@ -43,16 +43,18 @@ func TestAKeyOfAnotherTypeIsALossAtTheNextRenewal(t *testing.T) {
 		}
 		b.want("Extend", h.Extend(b.Context(), time.Minute), locking.ErrLost)
 	})
-	w := newWorld(t, 3*time.Second)
-	start := time.Now()
-	h := w.must(w.ours.Lock(w.ctx()))
-	if err := w.server.Do(w.ctx(), "SET", name, "theirs").Err(); err != nil {
-		t.Fatal(err)
-	}
-	<-h.Done()
-	if took := time.Since(start); took > 2500*time.Millisecond {
-		t.Errorf("the watchdog was told after %v, want the next renewal", took)
-	}
+	redistest.RunVirtual(t, "watchdog", func(t *testing.T) {
+		w := newWorld(t, 3*time.Second)
+		start := time.Now()
+		h := w.must(w.ours.Lock(w.ctx()))
+		if err := w.server.Do(w.ctx(), "SET", name, "theirs").Err(); err != nil {
+			t.Fatal(err)
+		}
+		<-h.Done()
+		if took := time.Since(start); took > 1100*time.Millisecond {
+			t.Errorf("the watchdog was told after %v, want the next renewal", took)
+		}
+	})
 }
 
 // It is the queue that has another type, and not the lock: that is still ours.

@@ -5,9 +5,8 @@ import (
 	"strconv"
 )
 
-// AtOnce lets so many parallel tests of a package run at once, unless the command line says how many. Tests
-// with servers mostly wait, for leases and for servers, so there may be more of them than processors. Those whose
-// time is short are not parallel: they run alone. For TestMain, before it runs the tests.
+// AtOnce sets the default of -parallel to n. Tests with servers mostly wait, so n may
+// exceed the number of cores. Call it from TestMain.
 func AtOnce(n int) {
 	flag.Parse()
 	given := false

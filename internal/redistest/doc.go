@@ -4,8 +4,8 @@
 // run in parallel.
 //
 // The binary is redis-server from PATH, or the one that the environment
-// variable HOLDFAST_REDIS_SERVER names. Without one a test fails and says what
-// to install; it is never skipped.
+// variable HOLDFAST_REDIS_SERVER names. Without one a test is skipped, except in
+// CI: see [SkipMissing].
 //
 // StartWithClock starts a single server whose clock can be set.
 //
@@ -14,10 +14,29 @@
 // for programs without a test, which return an error and leave Close to the
 // caller.
 //
+// # Virtual time
+//
+// Inside [Virtual], a real server follows the clock of a synctest bubble. A preloaded
+// library sets its wall clock, so keys expire in virtual time, and each command takes
+// [RoundTrip] however slow the machine is. This needs Linux and a C compiler.
+//
+// Some things work only in real time:
+//
+//   - Sentinel, clusters of several nodes, TLS, host names and child processes;
+//   - commands that block the server or the connection, such as WAIT and BLPOP;
+//   - an exhausted connection pool, full socket buffers, and INFO errorstats.
+//
+// Redis's background work also runs in real time. Wait for it with [AwaitServer], and
+// count keys with KEYS, because DBSIZE includes expired ones.
+//
+// The virtual clock advances only when all goroutines are durably blocked. A test
+// hangs if it spins without sleeping, or waits for a mutex whose holder waits for a
+// reply.
+//
 // # How a server ends
 //
 // Close kills it and removes its directory. If the program that started it
-// dies first, even by SIGKILL, the kernel kills the server (Pdeathsig). Linux
+// dies first, even by SIGKILL, Linux kills the server (Pdeathsig). It
 // ties that to the thread that forked, not to the process, and the Go runtime
 // ends threads as it likes; therefore each server is forked by a goroutine that
 // is locked to its thread and stays there, waiting, until the server has ended.

@@ -76,7 +76,10 @@ const virtualPoolSize = 1024
 func NewClusterClient(options *redis.ClusterOptions) *redis.ClusterClient {
 	o := *options
 	if simnet.Virtual() {
-		o.Dialer, o.PoolSize = simnet.Dial, virtualPoolSize
+		if o.Dialer == nil {
+			o.Dialer = simnet.Dial
+		}
+		o.PoolSize = cmp.Or(o.PoolSize, virtualPoolSize)
 	}
 	return redis.NewClusterClient(&o)
 }

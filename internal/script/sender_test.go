@@ -380,7 +380,7 @@ func TestWhoIsToldSlowlyGivesTheirLanesAway(t *testing.T) {
 func TestDeadNodeDelaysNobodyElse(t *testing.T) {
 	t.Parallel()
 	cluster := redistest.StartCluster(t, 3, 0, "--cluster-require-full-coverage", "no")
-	rdb := cluster.Client(t, func(o *redis.ClusterOptions) { o.ReadTimeout = -1 })
+	rdb := cluster.Client(t, func(o *redis.ClusterOptions) { o.ReadTimeout = time.Minute })
 	s := newSender(t, rdb)
 	answers(t, s.Start(op(add, "warm", "")))
 	dead := cluster.MasterOf("a")

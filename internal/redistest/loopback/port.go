@@ -18,6 +18,9 @@ import (
 	"runtime"
 	"strconv"
 	"syscall"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/redistest/simnet"
 )
 
 // busOffset is the distance from a Redis node's port to its cluster bus.
@@ -81,11 +84,22 @@ func (p *Port) keep(fd int) {
 func (p *Port) Addr() string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(p.Number)) }
 
 // Close lets go of the port. A server that listens on it goes on listening.
+//
+// In virtual time the port stays reserved for another minute: a closed go-redis pool
+// may still dial it, and reaching another bubble's listener would crash the process.
 func (p *Port) Close() {
-	for _, fd := range p.sockets {
-		_ = syscall.Close(fd)
-	}
+	sockets := p.sockets
 	p.sockets = nil
+	release := func() {
+		for _, fd := range sockets {
+			_ = syscall.Close(fd)
+		}
+	}
+	if simnet.Virtual() {
+		time.AfterFunc(time.Minute, release)
+		return
+	}
+	release()
 }
 
 // bind gives a socket bound to the port, or to any free one for 0. A socket
