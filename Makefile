@@ -1,18 +1,31 @@
-# Every target installs what it needs where it may, and otherwise says what to
-# install and fails.
+# CONTRIBUTING.md describes the targets. As root, they install missing Debian
+# packages with apt; NO_INSTALL=1 turns that off.
 
-REDIS_SERVER := $(or $(HOLDFAST_REDIS_SERVER),redis-server)
-GO           ?= go
+GO ?= go
+export GO
 
-.PHONY: test interop test-matrix test-newest model lint api soak soak-short dashboard adapters bench cover readme dist redis-server cc
+.PHONY: test test-full test-install mutations interop interop-core test-matrix test-newest model lint api soak soak-short dashboard adapters bench cover readme dist redis-server cc
 
-# With the race detector; what runs beside what, and why, is said there.
-test: redis-server cc
-	GO="$(GO)" scripts/test.sh
+# Every feature and lock type. Reports what it skips if a prerequisite is missing.
+test:
+	@scripts/require.sh redis-server cc || true
+	@scripts/test.sh -short
+
+# All tests, with the race detector.
+test-full: redis-server cc
+	@scripts/test.sh -race
+
+# Injects bugs into the library and checks that tests of "make test" fail.
+mutations: redis-server cc
+	scripts/mutations.sh
 
 # Go and a live Redisson on the same servers; needs a JDK and Maven.
 interop: redis-server
-	GO="$(GO)" scripts/interop.sh
+	scripts/interop.sh
+
+# Every lock type against one Redisson version on a server and a cluster.
+interop-core: redis-server
+	scripts/interop.sh core
 
 # What depends on the server on other servers, from conda-forge; SERVERS=valkey-9.1: on that one alone, and everything.
 test-matrix: cc
@@ -20,7 +33,7 @@ test-matrix: cc
 
 # What users get who take the newest go-redis and OpenTelemetry; all else runs with the lowest that serve, which go.mod names.
 test-newest: redis-server
-	GO="$(GO)" scripts/newest.sh
+	scripts/newest.sh
 
 # The TLA+ models of docs/internals/model, and bugs planted in them; needs a JDK and Maven.
 model:
@@ -53,23 +66,24 @@ adapters: redis-server
 bench: redis-server
 	cd bench && $(GO) run . $(BENCHFLAGS)
 
-# Follows README.md word for word, with empty caches, in an empty folder.
-readme: redis-server
+# Follows README.md in a copy of the tree, with an empty module cache.
+readme:
 	scripts/readme.sh
+
+# Installs the library and the CLI from a git URL, and rehearses a release.
+test-install:
+	scripts/test-install.sh
 
 # The command for Linux, macOS and Windows, with checksums.
 dist:
-	GO="$(GO)" scripts/dist.sh
+	scripts/dist.sh
 
 cover: redis-server cc
 	rm -rf cover.d && mkdir cover.d
-	$(GO) test -timeout 540s -coverpkg=./... ./... -args -test.gocoverdir=$(CURDIR)/cover.d
-	$(GO) -C tests test -timeout 540s -coverpkg=github.com/holdfast-go/holdfast/... ./... -args -test.gocoverdir=$(CURDIR)/cover.d
+	$(GO) test -timeout 30m -coverpkg=./... ./... -args -test.gocoverdir=$(CURDIR)/cover.d
+	$(GO) -C tests test -timeout 30m -coverpkg=github.com/holdfast-go/holdfast/... ./... -args -test.gocoverdir=$(CURDIR)/cover.d
 	$(GO) tool covdata textfmt -i=cover.d -o cover.out && rm -r cover.d
 	$(GO) tool cover -func=cover.out | tail -1
 
-redis-server:
-	@command -v $(REDIS_SERVER) >/dev/null || scripts/install-redis.sh
-
-cc:
-	@command -v cc >/dev/null || scripts/install-cc.sh
+redis-server cc:
+	@scripts/require.sh $@

@@ -10,7 +10,7 @@ major() {
 
 missing() { [ "$(major)" -lt 17 ] || ! command -v mvn >/dev/null; }
 
-if missing && command -v apt-get >/dev/null && [ "$(id -u)" = 0 ]; then
+if missing && [ -z "${NO_INSTALL:-}" ] && command -v apt-get >/dev/null && [ "$(id -u)" = 0 ]; then
 	apt-get update -qq
 	DEBIAN_FRONTEND=noninteractive apt-get install -y -qq openjdk-17-jdk-headless maven >/dev/null
 fi

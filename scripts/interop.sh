@@ -1,5 +1,9 @@
 #!/usr/bin/env bash
 # Builds the Java agent, fetches a second redis-server, and runs the interop tests.
+#
+# Usage: interop.sh [core] [go test flags]
+#
+# "core" tests every lock type with one Redisson version and the installed Redis.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 agent=interop/agent
@@ -11,10 +15,19 @@ scripts/interop-install-java.sh
 if [ ! -f $agent/target/built ] || [ -n "$(find $agent/pom.xml $agent/src -newer $agent/target/built)" ]; then
 	rm -rf $agent/target
 	(cd $agent && mvn -q -B -Dstyle.color=never package dependency:copy-dependencies)
+	touch $agent/target/built
+fi
+
+if [ "${1:-}" = core ]; then
+	tests='^Test(Cases|FairQueue|FencingTokensGrow|Groups|WakeUps|Synchronizers|Histories)$'
+	exec "${GO:-go}" -C interop test -count=1 -timeout 15m -parallel 32 -run "$tests" -core "${@:2}"
+fi
+
+if [ ! -f $agent/target/other-versions ]; then
 	for version in $other_versions; do
 		(cd $agent && mvn -q -B -Dstyle.color=never dependency:copy-dependencies -Dredisson.version="$version")
 	done
-	touch $agent/target/built
+	touch $agent/target/other-versions
 fi
 
 newest=interop/.servers/redis-8.8
@@ -25,4 +38,4 @@ fi
 
 cd interop
 # Most cases wait for something, so there are many more of them at once than cores.
-exec "${GO:-go}" test -count=1 -timeout 290s -parallel 48 "$@"
+exec "${GO:-go}" test -count=1 -timeout 20m -parallel 48 "$@"

@@ -16,6 +16,8 @@ for module in . cmd/holdfast tests tests/dashboard examples/adapters bench inter
 		go run honnef.co/go/tools/cmd/staticcheck@v0.8.2 ./...
 	)
 done
+echo "vet for macOS"
+GOOS=darwin go vet ./... ./cmd/holdfast/... ./tests/...
 # It needs the vulnerability database; where that is out of reach, say so and go on.
 if ! go run golang.org/x/vuln/cmd/govulncheck@v1.9.0 ./... >govulncheck.out 2>&1; then
 	if grep -q 'Vulnerability #' govulncheck.out; then

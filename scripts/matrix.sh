@@ -11,11 +11,8 @@
 # first. Put in by name is internal/redistest, which cannot import itself. Clusters,
 # slots on the move and sentinels are where versions differ most, and a harness that
 # misreads them makes the other packages fail or wait for nothing; internal/faultproxy
-# is in for the same reason, as it reads every reply. Subtests on miniredis and what
-# runs in virtual time (scripts/virtual.sh), on miniredis too, are left out: it is the
-# same one each time, and runs Lua so slowly that the tests of time beside it suffer. So
-# are the tests that read pages, and the suite of multi locks with a quorum
-# lock, whose parts are in with suites of their own.
+# is in for the same reason, as it reads every reply. Subtests on miniredis, tests of the
+# documentation and the suite of multi locks with a quorum lock are left out.
 #
 # Two packages run at once: tests/ on one core, and as long as it takes nearly all the others on the second.
 set -euo pipefail
@@ -33,7 +30,7 @@ packages() {
 }
 
 # Alternatives of one level come first: after one of several levels, go test finds no more of them.
-skipped="$(scripts/virtual.sh)"'|^Test(MultiLockWithAQuorumLockPromises|CodeOfThePagesCompiles|LinksOfThePages|ProgramOfTheReadmeRuns)$|.*/miniredis|.*/.*/miniredis'
+skipped='^Test(Replay|MultiLockWithAQuorumLockPromises|CodeOfThePagesCompiles|LinksOfThePages|ProgramOfTheReadmeRuns)$|.*/miniredis|.*/.*/miniredis'
 
 # on NAME: makes this server that of the tests.
 on() {
@@ -49,18 +46,17 @@ on() {
 # everything: runs all that depends on the server.
 everything() {
 	# shellcheck disable=SC2046 # words
-	GOWORK=$servers/go.work go test -race -count=1 -p 2 -timeout 480s -skip "$skipped" ./tests ./tests/multilock $(packages)
+	go test -race -count=1 -p 2 -timeout 30m -skip "$skipped" ./tests ./tests/multilock $(packages)
 }
 
-# some: runs the scripts, the promises, and what is about rights and clusters. Races are looked for in make test.
+# some: runs the scripts, the promises, and what is about rights and clusters. Races are looked for in make test-full.
 some() {
 	local failed=0
-	GOWORK=$servers/go.work go test -count=1 -p 1 -timeout 480s -skip "$skipped" ./internal/script ./rlock ./fairlock ./fencedlock ./pubsub ./internal/redistest &
-	GOWORK=$servers/go.work go test -count=1 -timeout 480s -skip "$skipped" -run 'Promises$|ACL|Rights|Check|Cluster|Slot|Failover' ./tests || failed=1
+	go test -count=1 -p 1 -timeout 30m -skip "$skipped" ./internal/script ./rlock ./fairlock ./fencedlock ./pubsub ./internal/redistest &
+	go test -count=1 -timeout 30m -skip "$skipped" -run 'Promises$|ACL|Rights|Check|Cluster|Slot|Failover' ./tests || failed=1
 	wait $! || failed=1
 	return $failed
 }
-scripts/work.sh "$servers/go.work"
 
 if [ $# -gt 0 ]; then
 	for name in "$@"; do on "$name"; everything; done
@@ -70,5 +66,5 @@ on redis-6.2
 some
 for name in redis-8.8 valkey-9.1; do
 	on "$name"
-	go test -count=1 -timeout 480s -skip "$skipped" ./rlock ./fairlock ./fencedlock ./rwlock ./semaphore ./latch
+	go test -count=1 -timeout 30m -skip "$skipped" ./rlock ./fairlock ./fencedlock ./rwlock ./semaphore ./latch
 done

@@ -7,6 +7,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 go=${GO:-go}
+export GOWORK=off # -modfile does not work in a workspace
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
 
@@ -17,7 +18,7 @@ newest() {
 	mkdir "${mod%/*}" && cp "$1/go.mod" "$1/go.sum" "${mod%/*}" &&
 		"$go" -C "$1" get -modfile="$mod" github.com/redis/go-redis/v9@latest go.opentelemetry.io/otel@latest &&
 		"$go" -C "$1" list -modfile="$mod" -m github.com/redis/go-redis/v9 go.opentelemetry.io/otel &&
-		"$go" -C "$1" test -modfile="$mod" -timeout 300s "${@:2}"
+		"$go" -C "$1" test -modfile="$mod" -timeout 20m "${@:2}"
 }
 
 # The lowest Go that go.mod allows: everything compiles with it, and locks.

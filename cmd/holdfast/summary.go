@@ -161,11 +161,12 @@ func (s summary) lost() string {
 // whatNext is what to type after the show.
 const whatNext = `Now in your program
 
+  go mod edit -replace github.com/holdfast-go/holdfast=<path of your clone>
   go get github.com/holdfast-go/holdfast
 
 %s
 
-  https://github.com/holdfast-go/holdfast#documentation`
+  README.md in the clone links to the documentation.`
 
 // beginning and the line of each kind are compiled in summary_test.go.
 const beginning = `  rdb := redis.NewClient(&redis.Options{Addr: "localhost:6379"})

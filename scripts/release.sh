@@ -1,0 +1,35 @@
+#!/usr/bin/env bash
+# Usage: release.sh vX.Y.Z | --pin
+#
+# Tags the library, commits the CLI's requirement of that version, and tags the CLI.
+# With --pin it only makes the CLI require HEAD. It pushes nothing.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+module=github.com/holdfast-go/holdfast
+version=${1:-}
+fail() {
+	echo "$*" >&2
+	exit 2
+}
+[[ $version =~ ^(--pin|v[01]\.[0-9]+\.[0-9]+(-[0-9A-Za-z.]+)?)$ ]] || fail "usage: release.sh vX.Y.Z | --pin"
+[ -z "$(git status --porcelain)" ] || fail "commit your changes first"
+
+# The revision is not published yet, so Go fetches it from this repository.
+pin() (
+	export GOWORK=off GOPRIVATE=$module
+	export GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0=url.file://$PWD.insteadOf GIT_CONFIG_VALUE_0=https://$module
+	go -C cmd/holdfast mod edit -require "$module@$1"
+	go -C cmd/holdfast mod tidy
+	git commit -q -m "cmd: require library $1" cmd/holdfast/go.mod cmd/holdfast/go.sum
+)
+
+if [ "$version" = --pin ]; then
+	pin "$(git rev-parse --short=12 HEAD)"
+	exit
+fi
+git tag -a -m "holdfast $version" "$version"
+trap 'git tag -d "$version"; git checkout -q cmd/holdfast' EXIT # roll back if pin fails
+pin "$version"
+trap - EXIT
+git tag -a -m "holdfast CLI $version" "cmd/holdfast/$version"
+echo "To publish: git push --atomic origin main $version cmd/holdfast/$version"
