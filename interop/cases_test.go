@@ -176,6 +176,11 @@ func foreignUnlock(b *match) {
 func unlockAfterTheLease(b *match) {
 	one, two := b.hand(b.first), b.hand(b.second)
 	one.acquire(redistest.ShortLease)
+	if b.kind.java == "red" { // Redisson would settle for the members that expire first
+		for _, name := range b.spec.names {
+			redistest.AwaitCleanup(b, b.site.admin, name)
+		}
+	}
 	two.acquire(0)
 	b.awaitAll(b.spec.names)
 	before := b.raw(b.spec.names[0])

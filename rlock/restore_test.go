@@ -201,7 +201,7 @@ func TestRestoreIsNoCommand(t *testing.T) {
 	})
 	sender := scripts.Open(t, rdb, Verbs()...)
 	for i := range 500 {
-		if got := scripts.Run(sender, Driver{}.Acquire(key, me, second, 0)); got != "1 1" {
+		if got := scripts.Run(sender, Driver{}.Acquire(key, me, time.Minute, 0)); got != "1 1" {
 			t.Fatalf("acquire %d: got %q", i, got)
 		}
 		if got := scripts.Run(sender, Driver{}.Release(key, me, 0, "")); got != "1 0" {

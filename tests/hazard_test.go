@@ -37,6 +37,7 @@ func TestMain(m *testing.M) {
 		panic(err)
 	}
 	redistest.AtOnce(12)
+	slog.SetDefault(slog.New(slog.DiscardHandler))
 	logging.Disable() // go-redis tells of every dial that fails, and here many do
 	// A pool that could not dial looks once a second whether it can, also for the rest of
 	// a second after it was closed.

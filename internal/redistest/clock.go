@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -22,6 +23,8 @@ type Clock struct {
 	env    []string // makes a server use this clock
 	shared *clockState
 	offset atomic.Int64 // a time.Duration
+
+	following sync.Mutex // held until the server sees a new time
 }
 
 // clockState is mapped into the server by skew/skew.c. The unit is microseconds.
@@ -88,7 +91,15 @@ func (c *Clock) Set(ctx context.Context, offset time.Duration) error {
 func (c *Clock) now() time.Time { return time.Now().Add(time.Duration(c.offset.Load())) }
 
 // follow freezes the server's clock at the current virtual time.
-func (c *Clock) follow() { c.shared.frozen.Store(c.now().UnixMicro()) }
+func (c *Clock) follow() {
+	c.following.Lock()
+	defer c.following.Unlock()
+	now := c.now().UnixMicro()
+	if c.shared.frozen.Swap(now) != now && isValkey() {
+		// Valkey caches the wall clock for up to a millisecond.
+		inRealTime(func() { time.Sleep(1100 * time.Microsecond) })
+	}
+}
 
 // unfreeze lets the clock run from the current virtual time, for a server that
 // calibrates its timers against it at startup.

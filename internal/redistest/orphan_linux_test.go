@@ -14,6 +14,7 @@ import (
 // A server must not outlive the program that started it, even when that is
 // killed; and it must live as long as it does, whatever becomes of its threads.
 func TestServerDiesWithItsProgram(t *testing.T) {
+	NeedServer(t)
 	if os.Getenv("REDISTEST_ORPHAN") != "" {
 		s, err := Launch()
 		if err != nil {

@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"runtime"
 	"strconv"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -29,18 +30,32 @@ func binary() (string, error) {
 	return path, nil
 }
 
-// version is what the binary says of itself, asked once.
-var version = sync.OnceValues(func() ([2]int, error) {
+// versionText is the output of redis-server --version.
+var versionText = sync.OnceValues(func() (string, error) {
 	path, err := binary()
 	if err != nil {
-		return [2]int{}, err
+		return "", err
 	}
 	text, err := exec.Command(path, "--version").Output()
 	if err != nil {
-		return [2]int{}, fmt.Errorf("redistest: %s --version: %w", path, err)
+		return "", fmt.Errorf("redistest: %s --version: %w", path, err)
 	}
-	return parseVersion(string(text))
+	return string(text), nil
 })
+
+// version returns the server's major and minor version.
+func version() ([2]int, error) {
+	text, err := versionText()
+	if err != nil {
+		return [2]int{}, err
+	}
+	return parseVersion(text)
+}
+
+func isValkey() bool {
+	text, _ := versionText()
+	return strings.HasPrefix(text, "Valkey")
+}
 
 // NeedRedis skips a test on a server older than this version, and says what is
 // missing there.

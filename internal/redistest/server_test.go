@@ -136,6 +136,7 @@ func TestServer(t *testing.T) {
 }
 
 func TestStartFailure(t *testing.T) {
+	NeedServer(t)
 	t.Run("tells what the server wrote", func(t *testing.T) {
 		s, err := Launch("--no-such-option", "1")
 		if err == nil {
@@ -161,6 +162,7 @@ func TestStartFailure(t *testing.T) {
 }
 
 func TestCrashIsTold(t *testing.T) {
+	NeedServer(t)
 	s, err := Launch()
 	if err != nil {
 		t.Fatal(err)
@@ -182,6 +184,7 @@ func TestCrashIsTold(t *testing.T) {
 }
 
 func TestCloseLeavesNothing(t *testing.T) {
+	NeedServer(t)
 	s, err := Launch()
 	if err != nil {
 		t.Fatal(err)

@@ -1,0 +1,41 @@
+package redistest
+
+import (
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+func TestKeysExpireInVirtualTime(t *testing.T) {
+	OnEachBackend(t, func(t *testing.T, rdb *redis.Client) {
+		rdb.Set(t.Context(), "short", "", 10*time.Millisecond)
+		rdb.Set(t.Context(), "long", "", time.Hour)
+		inRealTime(func() { time.Sleep(50 * time.Millisecond) }) // a slow machine
+		for _, step := range []struct {
+			sleep time.Duration
+			want  int64
+		}{{0, 2}, {time.Hour - 10*time.Millisecond, 1}, {20 * time.Millisecond, 0}} {
+			time.Sleep(step.sleep)
+			if got, err := rdb.Exists(t.Context(), "short", "long").Result(); got != step.want || err != nil {
+				t.Errorf("after another %v: got %d keys, %v, want %d", step.sleep, got, err, step.want)
+			}
+		}
+	})
+}
+
+func TestAMessageTakesOneVirtualRoundTrip(t *testing.T) {
+	OnEachBackend(t, func(t *testing.T, rdb *redis.Client) {
+		sub := rdb.Subscribe(t.Context(), "channel")
+		defer sub.Close()
+		if _, err := sub.Receive(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		rdb.Ping(t.Context()) // opens the connection for PUBLISH
+		start := time.Now()
+		rdb.Publish(t.Context(), "channel", "")
+		if _, err := sub.ReceiveMessage(t.Context()); err != nil || time.Since(start) != RoundTrip {
+			t.Errorf("got %v after %v, want a message after %v", err, time.Since(start), RoundTrip)
+		}
+	})
+}
