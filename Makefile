@@ -4,7 +4,10 @@
 GO ?= go
 export GO
 
-.PHONY: test test-full test-install mutations interop interop-core test-matrix test-newest model lint api soak soak-short dashboard adapters bench cover readme dist redis-server cc
+# miniredis's Lua interpreter is very slow when instrumented, and is not under test.
+RACE = -race -gcflags=github.com/yuin/gopher-lua/...=-race=false
+
+.PHONY: test test-full test-race test-install mutations interop interop-core test-matrix test-newest model lint api soak soak-short dashboard adapters bench cover readme dist redis-server cc
 
 # Every feature and lock type. Reports what it skips if a prerequisite is missing.
 test:
@@ -13,7 +16,13 @@ test:
 
 # All tests, with the race detector.
 test-full: redis-server cc
-	@scripts/test.sh -race
+	@scripts/test.sh $(RACE)
+
+# The part of test-full that CI runs: the library's packages, and all hazard and
+# upgrade tests.
+test-race: redis-server cc
+	@PACKAGES=./... scripts/test.sh $(RACE) -short -skip '^Example|^TestExamples$$'
+	@PACKAGES=./tests/... scripts/test.sh $(RACE) -run 'Hazard|Upgrade|Quorum[A-Z].*Overlap|MakeProgress'
 
 # Injects bugs into the library and checks that tests of "make test" fail.
 mutations: redis-server cc

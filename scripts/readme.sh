@@ -20,6 +20,7 @@ while IFS= read -r command; do
 done <<<"$commands"
 grep 'with the lock  never' "$scratch/output"
 echo "$program" >main.go
+go mod tidy
 go build .
 "$GOBIN/holdfast" version
 go -C "$scratch/holdfast/cmd/holdfast" run . version

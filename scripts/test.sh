@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Usage: test.sh [go test flags]
 #
-# Tests the library, the CLI and tests/, then reports the tests that were skipped
-# for a missing prerequisite.
+# Tests the library, the CLI and tests/ (or $PACKAGES), then reports the tests that
+# were skipped for a missing prerequisite.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit
 HOLDFAST_SKIP_LOG=$(mktemp)
@@ -12,7 +12,8 @@ trap 'rm -f "$HOLDFAST_SKIP_LOG"' EXIT
 
 # The longest packages start first. Many tests mostly wait, so three packages run
 # concurrently even on two cores. "make lint" runs vet.
-"${GO:-go}" test -count=1 -p 3 -vet=off -timeout 30m "$@" ./tests/... ./cmd/holdfast/... ./... |
+read -ra packages <<<"${PACKAGES:-./tests/... ./cmd/holdfast/... ./...}"
+"${GO:-go}" test -count=1 -p 3 -vet=off -timeout 30m "$@" "${packages[@]}" |
 	grep --line-buffered -av '\[no test files\]$'
 status=${PIPESTATUS[0]}
 

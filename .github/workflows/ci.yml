@@ -19,7 +19,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [readme, test, test-full, test-install, lint, interop-core]
+        target: [readme, test, test-race, test-install, lint, interop-core]
     steps:
       - uses: actions/checkout@v4
         with:
@@ -35,7 +35,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [interop, test-matrix, test-newest, model, soak-short, mutations, adapters, dashboard, dist]
+        target: [test-full, interop, test-matrix, test-newest, model, soak-short, mutations, adapters, dashboard, dist]
     steps:
       - uses: actions/checkout@v4
         with:

@@ -42,7 +42,7 @@ func TestShowOnARedisOfItsOwn(t *testing.T) {
 		`a long job     \d+\.\d+ s of work on a lease of 3\.00 s, which was renewed [1-9]\d* time`,
 		`kill -9        worker-3 died with the lock; its lease ended`,
 		`force-unlock   worker-\d had the lock after .* worker-4 was`,
-		`go get github.com/holdfast-go/holdfast`,
+		`go mod edit -require github.com/holdfast-go/holdfast@v0.0.0`,
 	} {
 		if !regexp.MustCompile(`(?m)^  ` + line).MatchString(summary) {
 			t.Errorf("the summary: got\n%s\nwant a line %s", summary, line)

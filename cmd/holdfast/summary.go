@@ -162,11 +162,11 @@ func (s summary) lost() string {
 const whatNext = `Now in your program
 
   go mod edit -replace github.com/holdfast-go/holdfast=<path of your clone>
-  go get github.com/holdfast-go/holdfast
+  go mod edit -require github.com/holdfast-go/holdfast@v0.0.0
 
 %s
 
-  README.md in the clone links to the documentation.`
+  Then run "go mod tidy". README.md in the clone links to the documentation.`
 
 // beginning and the line of each kind are compiled in summary_test.go.
 const beginning = `  rdb := redis.NewClient(&redis.Options{Addr: "localhost:6379"})

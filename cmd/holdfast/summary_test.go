@@ -50,11 +50,11 @@ func TestSummaryTellsWhatItMeans(t *testing.T) {
 		change func(*summary)
 		want   map[string]bool
 	}{
-		{"broken", func(s *summary) { s.overlaps = 2 }, map[string]bool{"THE LOCK IS BROKEN": true, "  with the lock  never": false, "go get": false}},
+		{"broken", func(s *summary) { s.overlaps = 2 }, map[string]bool{"THE LOCK IS BROKEN": true, "  with the lock  never": false, "go mod edit": false}},
 		{"nobody waited", func(s *summary) { s.handoffs = nil }, map[string]bool{"handing on": false}},
 		{"a lost lock", func(s *summary) { s.surprises = 1 }, map[string]bool{"locks lost     1 time, ": true}},
 		{"fair", func(s *summary) { s.kind, s.neighbours = fairKind, 12 }, map[string]bool{"always the first in the queue": true, "newcomer": false}},
-		{"fair, broken", func(s *summary) { s.kind, s.inversions = fairKind, 1 }, map[string]bool{"THE QUEUE IS BROKEN": true, "go get": false}},
+		{"fair, broken", func(s *summary) { s.kind, s.inversions = fairKind, 1 }, map[string]bool{"THE QUEUE IS BROKEN": true, "go mod edit": false}},
 		{"a quorum", func(s *summary) { s.kind, s.outage = redKind, &outage{3, 70, 61} }, map[string]bool{"server 3 of 5 was killed, 61 in": true, "newcomer": false}},
 	} {
 		s := sampleSummary()
