@@ -193,6 +193,10 @@ func (c *Cluster) Healthy() error {
 		if err == nil && !strings.Contains(info, "cluster_state:ok") {
 			err = errors.New("the cluster is not ok")
 		}
+		// Without cluster-require-full-coverage, a node is ok before it knows all slots.
+		if err == nil && !strings.Contains(info, "cluster_slots_assigned:16384") {
+			err = errors.New("some slots have no known owner")
+		}
 		if err == nil {
 			err = node.linkUp(ctx)
 		}
