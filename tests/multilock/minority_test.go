@@ -86,6 +86,7 @@ func TestUnlockOfABareMajorityThatHangs(t *testing.T) {
 		others := []holdfast.Hold{lock(t, p.direct[0]), lock(t, p.direct[1])}
 		p.patient(4)
 		h := lock(t, p.lock)
+		time.Sleep(10 * time.Millisecond) // Lock can return before the two refusals are read
 		hangs := make(chan struct{})
 		p.slowed(4, "rlock.release", faultproxy.Gate(hangs))
 		unlocked := unlocking(h)
