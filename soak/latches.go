@@ -30,9 +30,7 @@ func latches(g *goroutine) {
 		g.pause(10 * time.Millisecond)
 		return
 	}
-	for work := range worksOfEach {
-		w.register.post("latches", fmt.Sprint(name, " ", work))
-	}
+	g.postWorks(name)
 	ctx, cancel := context.WithTimeout(w.ctx, 10*time.Second) // whoever dies leaves its work undone
 	defer cancel()
 	e := event{Kind: kindOpened, Call: now(), Worker: w.config.Name, Lock: name}
@@ -44,6 +42,23 @@ func latches(g *goroutine) {
 	}
 }
 
+// postWorks queues the work items of a latch, as entries of the form "latch item...". The items of one entry run in sequence.
+//
+// Concurrent items test racing count-downs, but rarely expose a duplicated one: the check detects an early opening only while
+// an item has not started, and they usually all start before a command is resent. So half of the latches use a single entry.
+func (g *goroutine) postWorks(latch string) {
+	entries := make([]string, worksOfEach)
+	for i := range entries {
+		entries[i] = strconv.Itoa(i)
+	}
+	if g.chance(0.5) {
+		entries = []string{strings.Join(entries, " ")}
+	}
+	for _, entry := range entries {
+		g.worker.register.post("latches", latch+" "+entry)
+	}
+}
+
 // workOff does a work of somebody's latch. Half of them are counted by name, and by two calls.
 func (g *goroutine) workOff() {
 	w := g.worker
@@ -51,11 +66,12 @@ func (g *goroutine) workOff() {
 	if err != nil {
 		fatal(err)
 	}
-	name, work, found := strings.Cut(text, " ")
+	name, works, found := strings.Cut(text, " ")
 	if !found {
 		g.pause(g.between(0, 10*time.Millisecond))
 		return
 	}
+	work, rest, more := strings.Cut(works, " ")
 	latch := w.client.CountDownLatch(name)
 	w.register.begin(name)
 	e := event{Kind: kindCounted, Call: now(), Worker: w.config.Name, Lock: name}
@@ -66,6 +82,10 @@ func (g *goroutine) workOff() {
 	}
 	if e.Time = now(); err == nil {
 		w.record.note(e)
+	}
+	if more {
+		g.pause(g.between(0, 20*time.Millisecond)) // time for the waiter to observe an early opening
+		w.register.post("latches", name+" "+rest)
 	}
 }
 
