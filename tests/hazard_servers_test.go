@@ -3,7 +3,6 @@ package tests
 import (
 	"context"
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -162,16 +161,9 @@ func TestHazardTooManyClients(t *testing.T) {
 	t.Parallel()
 	z := newHazard(t)
 	late := z.direct().RLock("orders") // has no connection yet
-	z.redis("CONFIG", "SET", "maxclients", "4")
-	var crowd []net.Conn
-	for range 4 {
-		conn, err := net.Dial("tcp", z.server.Addr())
-		if err != nil {
-			z.Fatal(err)
-		}
-		defer conn.Close()
-		crowd = append(crowd, conn)
-	}
+	// Existing connections stay open. Their number depends on timing, so the test
+	// changes the limit instead of filling and freeing slots.
+	z.redis("CONFIG", "SET", "maxclients", "1")
 	_, err := late.TryLock(z.ctx(), redistest.ShortLease, 0)
 	z.wantSaid("TryLock with a wait", err)
 	z.wantHungUp("TryLock with a wait", err)
@@ -179,9 +171,7 @@ func TestHazardTooManyClients(t *testing.T) {
 	z.wantSaid("TryLock(0)", err)
 	z.wantHungUp("TryLock(0)", err)
 	w := wait(z.ctx(), late)
-	for _, conn := range crowd {
-		_ = conn.Close()
-	}
+	z.redis("CONFIG", "SET", "maxclients", "100")
 	z.gets(3*time.Second, w)
 }
 
