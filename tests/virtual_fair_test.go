@@ -111,7 +111,7 @@ func (v *virtual) nothing() {
 func (v *virtual) crashing() *link {
 	v.Helper()
 	l := &link{}
-	rdb := redis.NewClient(&redis.Options{
+	rdb := redistest.NewClient(&redis.Options{
 		Addr: "127.0.0.1:1", DisableIdentity: true,
 		Dialer: func(context.Context, string, string) (net.Conn, error) {
 			conn, err := l.dial(v)

@@ -104,7 +104,7 @@ func (l *link) hangUp() {
 
 func (v *virtual) client(opts ...holdfast.Option) *link {
 	l := &link{}
-	rdb := redis.NewClient(&redis.Options{
+	rdb := redistest.NewClient(&redis.Options{
 		Addr: "127.0.0.1:1", DisableIdentity: true,
 		Dialer: func(context.Context, string, string) (net.Conn, error) {
 			conn, err := l.dial(v)

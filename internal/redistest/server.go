@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
-	"github.com/redis/go-redis/v9/maintnotifications"
 
 	"github.com/holdfast-go/holdfast/internal/redistest/loopback"
 	"github.com/holdfast-go/holdfast/internal/redistest/simnet"
@@ -103,7 +102,7 @@ func prepare(hold func() (*loopback.Port, error)) (*Server, error) {
 		Port: held.Number, dir: dir, held: held,
 		admin: NewClient(&redis.Options{
 			Addr: held.Addr(), Protocol: 2, DisableIdentity: true, ReadTimeout: Limit(5 * time.Second),
-			MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
+			MaintNotificationsConfig: withoutMaintNotifications(),
 			MaxRetries:               -1, DialerRetries: 1, ContextTimeoutEnabled: true,
 		}),
 	}, nil

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/maintnotifications"
 
 	"github.com/holdfast-go/holdfast/internal/redistest/simnet"
 )
@@ -72,6 +73,13 @@ func inRealTime(f func()) {
 // crashes the process.
 const virtualPoolSize = 1024
 
+// withoutMaintNotifications removes CLIENT MAINT_NOTIFICATIONS from the handshake.
+// go-redis holds a mutex while it waits for that reply. If another new connection
+// waits for the mutex, the virtual clock stops and a delayed reply never arrives.
+func withoutMaintNotifications() *maintnotifications.Config {
+	return &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
+}
+
 // NewClusterClient is [redis.NewClusterClient] for both real and virtual time.
 func NewClusterClient(options *redis.ClusterOptions) *redis.ClusterClient {
 	o := *options
@@ -80,6 +88,7 @@ func NewClusterClient(options *redis.ClusterOptions) *redis.ClusterClient {
 			o.Dialer = simnet.Dial
 		}
 		o.PoolSize = cmp.Or(o.PoolSize, virtualPoolSize)
+		o.MaintNotificationsConfig = withoutMaintNotifications()
 	}
 	return redis.NewClusterClient(&o)
 }
@@ -92,6 +101,7 @@ func NewClient(options *redis.Options) *redis.Client {
 			o.Dialer = simnet.Dial
 		}
 		o.PoolSize = cmp.Or(o.PoolSize, virtualPoolSize)
+		o.MaintNotificationsConfig = withoutMaintNotifications()
 	}
 	return redis.NewClient(&o)
 }

@@ -1,6 +1,7 @@
 package redistest
 
 import (
+	"sync"
 	"testing"
 	"time"
 
@@ -37,5 +38,21 @@ func TestAMessageTakesOneVirtualRoundTrip(t *testing.T) {
 		if _, err := sub.ReceiveMessage(t.Context()); err != nil || time.Since(start) != RoundTrip {
 			t.Errorf("got %v after %v, want a message after %v", err, time.Since(start), RoundTrip)
 		}
+	})
+}
+
+// Overlapping handshakes must not stop the clock: see withoutMaintNotifications.
+func TestOverlappingHandshakesInVirtualTime(t *testing.T) {
+	OnEachBackend(t, func(t *testing.T, rdb *redis.Client) {
+		var callers sync.WaitGroup
+		for range 8 {
+			callers.Go(func() {
+				if err := rdb.Ping(t.Context()).Err(); err != nil {
+					t.Error(err)
+				}
+			})
+			time.Sleep(RoundTrip / 4)
+		}
+		callers.Wait()
 	})
 }
