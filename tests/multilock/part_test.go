@@ -287,14 +287,17 @@ func TestWhatRedisSaysWhileALeaseIsStartedAnew(t *testing.T) {
 		var replica atomic.Bool
 		demoted := make(chan struct{})
 		p.proxies[0].Decide(func(cmd faultproxy.Command) faultproxy.Decision {
-			if cmd.Runs("rlock.renew") && replica.CompareAndSwap(false, true) {
+			if !cmd.Runs("rlock.renew") {
+				return faultproxy.Pass
+			}
+			if replica.CompareAndSwap(false, true) {
 				go func() {
 					defer close(demoted)
 					p.servers[0].Do(context.Background(), "REPLICAOF", "127.0.0.1", "1")
 				}()
-				return faultproxy.GateRequest(demoted)
 			}
-			return faultproxy.Pass
+			// "plain" and a quorum member are both renewed on this server, in either order.
+			return faultproxy.GateRequest(demoted)
 		})
 		_, err := p.withPlain().TryLock(within(t), 0, 20*time.Second)
 		says(t, "TryLock", err, `"plain"`, "READONLY")
