@@ -306,7 +306,7 @@ func (w *rwHistory) releaseRead(p *party) (done bool) {
 	}
 	return w.ours(script.Op{
 		Verb: verb("rwlock.read_release"), Keys: []string{prices, w.readerLeases(p) + ":1"},
-		Args: []any{p.read.owner, p.read.count, "PUBLISH", pricesChannel, pricesLeases + ":"},
+		Args: []any{p.read.owner, p.read.count, "PUBLISH", pricesChannel},
 	})[0] == 1
 }
 
@@ -369,7 +369,7 @@ func (w *rwHistory) releaseWrite(p *party, after int) (done bool) {
 	}
 	return w.ours(script.Op{
 		Verb: verb("rwlock.write_release"), Keys: []string{prices, pricesWriter},
-		Args: []any{p.write.owner, after, "PUBLISH", pricesChannel, pricesLeases + ":"},
+		Args: []any{p.write.owner, after, "PUBLISH", pricesChannel},
 	})[0] == 1
 }
 

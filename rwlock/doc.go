@@ -17,6 +17,11 @@
 //
 // All but the third are Redisson's. The hash's TTL is the longest lease of those that have the lock.
 //
+// Only Redis knows the current readers, so a release cannot declare their lease keys.
+// It derives them from a declared key. A go-redis hook or a proxy may therefore add a
+// fixed prefix to all keys. If it rewrites keys so that they cannot be derived, with a
+// suffix for example, acquiring the read lock fails with an error.
+//
 // # Who may trust it
 //
 // A reader counts on its own lease: the hash lives at least as long, whoever leaves, in Go or in Java, because whoever

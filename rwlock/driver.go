@@ -80,7 +80,10 @@ func (s side) Side() waitline.Side { return s.name }
 func (side) Channel(key, _ string) string { return keys.ReadWriteChannel(key) }
 
 func (s side) Force(key, publish string) script.Op {
-	return script.Op{Verb: force, Keys: []string{key}, Args: []any{publish, keys.ReadWriteChannel(key), string(s.name), keys.ReaderLeases(key)}}
+	return script.Op{
+		Verb: force, Keys: []string{key, keys.WaitingWriter(key)},
+		Args: []any{publish, keys.ReadWriteChannel(key), string(s.name)},
+	}
 }
 
 func (s side) Inspect(key, owner string) script.Op {
@@ -129,7 +132,7 @@ func (reading) Renew(key, owner string, lease time.Duration) script.Op {
 func (reading) Release(key, owner string, after int, publish string) script.Op {
 	return script.Op{
 		Verb: readRelease, Keys: []string{key, keys.ReaderLease(key, owner)},
-		Args: []any{owner, after, publish, keys.ReadWriteChannel(key), keys.ReaderLeases(key)},
+		Args: []any{owner, after, publish, keys.ReadWriteChannel(key)},
 	}
 }
 
@@ -181,7 +184,7 @@ func (writing) Renew(key, owner string, lease time.Duration) script.Op {
 func (writing) Release(key, owner string, after int, publish string) script.Op {
 	return script.Op{
 		Verb: writeRelease, Keys: []string{key, keys.WaitingWriter(key)},
-		Args: []any{owner, after, publish, keys.ReadWriteChannel(key), keys.ReaderLeases(key)},
+		Args: []any{owner, after, publish, keys.ReadWriteChannel(key)},
 	}
 }
 

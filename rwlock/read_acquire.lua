@@ -11,6 +11,12 @@ local reader, before = ARGV[2], tonumber(ARGV[3])
 if not string.match(ARGV[1], '^[1-9]%d*$') or #ARGV[1] > 12 then
   return redis.error_reply('ERR lease must be a whole number of milliseconds of at most 12 digits, got ' .. ARGV[1])
 end
+-- Releases derive the lease keys of other readers from their own KEYS. A reader whose
+-- key cannot be derived would look expired to them, and a writer would enter.
+local prefix = string.match(KEYS[3], '^(.*)holdfast_writer:rwlock_timeout:1$')
+if not prefix or KEYS[2] ~= prefix .. reader .. ':rwlock_timeout:1' then
+  return redis.error_reply('ERR reader lease keys were rewritten; only a fixed key prefix is supported')
+end
 local lease, patience = tonumber(ARGV[1]), tonumber(ARGV[5])
 local ttl = redis.call('PTTL', KEYS[1])
 local seen = ttl == -2 and {} or redis.call('HMGET', KEYS[1], 'mode', reader) -- -2: nobody has it

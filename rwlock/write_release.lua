@@ -1,7 +1,7 @@
 -- End a write: lower the writer's hold count to what is left. At 0 free the lock, or leave it to the writer's own readers. A writer that
 -- has waited in vain lets readers go on.
 -- KEYS[1]  name                hash, as in read_acquire.lua
--- KEYS[2]  writers that wait   set with a TTL
+-- KEYS[2]  writers that wait   set with a TTL; the readers' lease keys are derived from it
 -- ARGV     as in read_release.lua, with the writer
 -- returns  {1, count} released down to count, now or before; {-1, 0} the writer's hold is gone
 --          {2, text} freed, but the waiters could not be told
@@ -17,14 +17,18 @@ end
 -- Its own readers keep the lock for the longest of their leases. Nothing is written before that is known.
 local longest = 0
 if redis.call('HLEN', KEYS[1]) > 2 and redis.call('HEXISTS', KEYS[1], writer) == 1 then
+  local prefix = string.match(KEYS[2], '^(.*)holdfast_writer:rwlock_timeout:1$')
+  if not prefix then
+    return redis.error_reply('ERR reader lease keys were rewritten; only a fixed key prefix is supported')
+  end
   local all = redis.call('HGETALL', KEYS[1])
   for f = 1, #all, 2 do
     local rest = 0
     for i = tonumber(all[f + 1]) or 0, 1, -1 do
-      rest = math.max(rest, redis.call('PTTL', ARGV[5] .. all[f] .. ':rwlock_timeout:' .. i))
+      rest = math.max(rest, redis.call('PTTL', prefix .. all[f] .. ':rwlock_timeout:' .. i))
     end
     -- Or is the lease on its way here, with the slot? Then a command of two keys is refused, and this is sent again.
-    if rest == 0 and all[f] ~= 'mode' and all[f] ~= writer then redis.call('EXISTS', KEYS[1], ARGV[5] .. all[f] .. ':rwlock_timeout:1') end
+    if rest == 0 and all[f] ~= 'mode' and all[f] ~= writer then redis.call('EXISTS', KEYS[1], prefix .. all[f] .. ':rwlock_timeout:1') end
     longest = math.max(longest, rest)
   end
 end
