@@ -9,6 +9,7 @@
 //	sight.go     a lock as people see it   look.go   ls, show, check   free.go   unlock, wait
 //	counter.go   a semaphore or a latch as people see it
 //	top.go       the live table            run.go    a command under a lock
+//	supervisor.go  signals and grace periods of run; job_*.go: its processes
 //
 // The show, "holdfast demo", starts five worker processes (itself, five times) and a Redis inside itself:
 //

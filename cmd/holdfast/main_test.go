@@ -49,19 +49,31 @@ type program struct {
 
 func start(t *testing.T, args ...string) *program {
 	t.Helper()
+	return startOn(t, outputFile(t), args...)
+}
+
+func outputFile(t *testing.T) *os.File {
+	t.Helper()
 	out, err := os.Create(filepath.Join(t.TempDir(), "stdout"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = out.Close() })
-	return startOn(t, out, args...)
+	return out
 }
 
 // startOn lets the program write to that file.
 func startOn(t *testing.T, out *os.File, args ...string) *program {
 	t.Helper()
-	p := &program{t: t, cmd: exec.Command(os.Args[0], args...), mark: t.TempDir(), out: out, waited: make(chan error, 1)}
-	p.cmd.Env = append(os.Environ(), asCommand+"="+p.mark, "TERM=xterm")
+	return startCommand(t, out, exec.Command(os.Args[0], args...))
+}
+
+// startCommand starts cmd, which runs the test binary directly or through a wrapper.
+func startCommand(t *testing.T, out *os.File, cmd *exec.Cmd) *program {
+	t.Helper()
+	p := &program{t: t, cmd: cmd, mark: t.TempDir(), out: out, waited: make(chan error, 1)}
+	p.cmd.WaitDelay = redistest.HangTimeout // a leftover process may keep stderr open
+	p.cmd.Env = append(cmd.Environ(), asCommand+"="+p.mark, "TERM=xterm")
 	p.cmd.Stdout, p.cmd.Stderr = out, &p.stderr
 	if _, _, ok := terminalSize(out); ok {
 		p.cmd.Stdin = out

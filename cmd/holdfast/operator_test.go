@@ -65,6 +65,15 @@ func lock(t *testing.T, l holdfast.Lock) holdfast.Hold {
 	return h
 }
 
+// plantLock writes a lock that another owner holds for longer than any test.
+func plantLock(t *testing.T, s *redistest.Server, name string) {
+	t.Helper()
+	const plant = `redis.call('HSET', KEYS[1], 'billing-7:1', 1) return redis.call('EXPIRE', KEYS[1], 600)`
+	if err := s.Do(t.Context(), "EVAL", plant, 1, name).Err(); err != nil {
+		t.Fatal(err)
+	}
+}
+
 // waiting has somebody wait until the test ends, or until he has the lock.
 func waiting(t *testing.T, l holdfast.Lock) <-chan holdfast.Hold {
 	got := make(chan holdfast.Hold, 1)

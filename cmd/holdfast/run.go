@@ -9,7 +9,6 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -41,20 +40,31 @@ func runCommand(o *operator) *cobra.Command {
 	r := &runner{operator: o}
 	cmd := &cobra.Command{
 		Use: "run NAME... -- COMMAND [ARG...]", Short: "Run a command under a lock",
-		Long: `Run a command under a lock; with several names, under all of them or none. It waits for the lock unless told otherwise.
+		Long: `Run a command under a lock; with several names, under all of them or none.
+By default it waits for the lock.
 
-The command's exit status is that of "holdfast run", or 128 and the signal that has ended it; 127 and 126 are of one that cannot be
-started. It is 75 if another owner had the lock (-E changes that), 76 if the lock was lost or the command had to be ended for it, and 69
-if Redis cannot be reached at the start, or not while --wait lasts. Signals and standard input reach the command. Its environment has
-HOLDFAST_LOCK, HOLDFAST_OWNER, which is one also for several names, and with --kind fenced HOLDFAST_TOKEN, one for each name.
+The lock is held until the job has ended: the command and the processes that it
+started. Standard input and signals reach the command. If it exits after a stop
+signal, the remaining processes are killed after --grace.
 
-The command ends before the lock can be another's: while Redis does not answer, it gets SIGTERM --grace before that moment (half of
---lease at most), and SIGKILL then. If somebody deletes or frees the lock, the next owner may have it at once. The command gets
-SIGTERM when the lock would be renewed, a third of --lease later at most; or at once, if it had the lock for more than a second or two and
-"holdfast unlock" has freed it. Until then, and for --grace, it may overlap the next one. What it has started itself gets the same signals,
-but not if this runs in a terminal: there all of them belong to one job, which Ctrl-C and Ctrl-Z reach.
-While "holdfast run" alone is stopped (SIGSTOP), nobody ends the command, though the lock may go to another owner after --lease.
-` + diesWithUs,
+While Redis does not respond, the job gets SIGTERM --grace before the lock can
+expire (at most half of --lease), and then SIGKILL. If the lock is deleted or
+force-unlocked, the job gets SIGTERM a third of --lease later at most, and
+SIGKILL after --grace; until then it may overlap the next holder. So may a job
+whose "holdfast run" is suspended (SIGSTOP) for longer than --lease.
+
+` + platformHelp + `
+
+Environment of the command:
+  HOLDFAST_LOCK   the names, separated by spaces
+  HOLDFAST_OWNER  one owner, even with several names
+  HOLDFAST_TOKEN  with --kind fenced, one fencing token per name
+
+The exit status is the command's (128+N if signal N killed it), or:
+  69        Redis is unreachable at the start, or until --wait expires
+  75        the lock is busy (see -E)
+  76        the lock was lost, or the job was stopped before it could expire
+  126, 127  the command cannot be executed, or was not found`,
 		Example: "  holdfast run nightly-report --no-wait -- ./report.sh\n  holdfast run tick --no-wait --at-least 50s -- ./every-minute.sh\n  holdfast run orders stock --wait 2s -- ./move.sh",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if n := cmd.ArgsLenAtDash(); n < 1 || n == len(args) {
@@ -83,7 +93,7 @@ While "holdfast run" alone is stopped (SIGSTOP), nobody ends the command, though
 	f.BoolVarP(&r.noWait, "no-wait", "n", false, "do not wait")
 	f.DurationVar(&r.lease, "lease", 30*time.Second, "the lock is free this long after the death of this machine")
 	f.DurationVar(&r.atLeast, "at-least", 0, "keep the lock for this long, also when the command is done sooner: once a tick on many machines")
-	f.DurationVar(&r.grace, "grace", 5*time.Second, "how long the command has between SIGTERM and SIGKILL when the lock is lost")
+	f.DurationVar(&r.grace, "grace", 5*time.Second, "time until SIGKILL when the lock is lost, or when a stopped command leaves processes behind")
 	f.IntVarP(&r.busy, "busy-status", "E", exitBusy, "the exit `STATUS` if another owner has the lock")
 	return cmd
 }
@@ -131,12 +141,11 @@ func (r *runner) run(ctx context.Context, names, command []string) error {
 	if err != nil {
 		return err
 	}
-	patience := time.AfterFunc(time.Second, func() {
-		if _, _, ok := terminalSize(os.Stderr); ok {
-			fmt.Fprintf(r.stderr, "holdfast: waiting for %s\n", inspect.Text(strings.Join(names, " ")))
-		}
-	})
+	label := inspect.Quoted(strings.Join(names, " "))
+	patience := time.AfterFunc(time.Second, func() { r.progress("waiting for " + label) })
+	stopReaping := reapOrphans()
 	hold, err := lock.Lock(ctx, ask...)
+	stopReaping()
 	patience.Stop()
 	switch {
 	case errors.Is(err, holdfast.ErrNotAcquired):
@@ -161,10 +170,13 @@ func (r *runner) run(ctx context.Context, names, command []string) error {
 	if len(tokens) > 0 {
 		job.Env = append(job.Env, "HOLDFAST_TOKEN="+strings.Join(tokens, " "))
 	}
-	ended := r.guard(ctx, hold, job)
-	if err := hold.Unlock(context.Background()); errors.Is(err, holdfast.ErrLost) {
+	s := &supervisor{runner: r, name: label, hold: hold}
+	ended := s.supervise(ctx, job)
+	switch err := hold.Unlock(context.Background()); {
+	case s.aborted: // already reported
+	case errors.Is(err, holdfast.ErrLost):
 		return exit{exitLost, err}
-	} else if err != nil {
+	case err != nil:
 		fmt.Fprintln(r.stderr, "holdfast:", err)
 	}
 	return ended
@@ -280,80 +292,10 @@ func lines(name string) (all []string, err error) {
 	return all, scanner.Err()
 }
 
-// guard runs the job, and sees that it ends before the lock can be another's. It returns what the job came to.
-func (r *runner) guard(ctx context.Context, hold holdfast.Hold, command *exec.Cmd) error {
-	signals := make(chan os.Signal, 16)
-	signal.Notify(signals, unlessIgnored(passedOn)...)
-	defer signal.Stop(signals)
-	if ctx.Err() != nil { // one that came before was for us
-		return ctx.Err()
-	}
-	j := newChild(command)
-	started, ended := make(chan error, 1), make(chan error, 1)
-	go func() { // ends with the job
-		// Where a job dies with its parent, that is the thread which has started it: it has to live as long.
-		runtime.LockOSThread()
-		err := command.Start()
-		started <- err
-		if err == nil {
-			ended <- command.Wait()
-		}
-	}()
-	if err := <-started; err != nil {
-		return cannotStart(err)
-	}
-
-	// A hold without news from Redis ends at a moment that is known before.
-	grace := min(r.grace, r.lease/2)
-	look := time.NewTicker(max(min(100*time.Millisecond, r.lease/20), time.Millisecond))
-	defer look.Stop()
-	lost := hold.Done()
-	var warned, over bool
-	var result error
-	var kill <-chan time.Time
-	warn := func(why string) {
-		if !warned {
-			warned = true
-			fmt.Fprintf(r.stderr, "holdfast: %s: the command is to end\n", why)
-			j.terminate()
-		}
-	}
-	for {
-		select {
-		case err := <-ended:
-			if over, result = true, outcome(err); !warned {
-				return result
-			}
-			// Whatever it says of itself, it could not do all that it was to do.
-			if result = (exit{exitLost, errors.New("the command was ended before its time")}); !j.hasLeft() {
-				return result
-			}
-			if kill == nil { // what it had started was told with it, and has as long
-				kill = time.After(min(r.grace, time.Until(trustedUntil(hold))))
-			}
-		case s := <-signals:
-			j.pass(s)
-		case <-lost:
-			lost = nil
-			left := r.grace
-			if time.Until(trustedUntil(hold)) <= 0 {
-				left = 0 // its time is over
-			}
-			warn("the lock is lost")
-			kill = time.After(left)
-		case <-kill:
-			kill = nil
-			if j.kill(); over {
-				return result // what is dead by now may stay a zombie for ever, where process 1 reaps nobody
-			}
-		case <-look.C:
-			switch {
-			case over && !j.hasLeft():
-				return result
-			case lost != nil && time.Until(trustedUntil(hold)) <= grace:
-				warn("Redis does not confirm the lock")
-			}
-		}
+// progress explains a wait to a person. It prints nothing unless stderr is a terminal.
+func (r *runner) progress(message string) {
+	if _, _, ok := terminalSize(os.Stderr); ok {
+		fmt.Fprintln(r.stderr, "holdfast:", message)
 	}
 }
 
@@ -373,18 +315,4 @@ func cannotStart(err error) error {
 		return exit{127, err}
 	}
 	return exit{126, err}
-}
-
-// outcome has the job's exit status, and that of a shell if a signal has ended it.
-func outcome(err error) error {
-	var status *exec.ExitError
-	switch {
-	case err == nil:
-		return nil
-	case !errors.As(err, &status):
-		return err
-	case status.ExitCode() >= 0:
-		return exit{status.ExitCode(), nil}
-	}
-	return exit{128 + endedBy(status.ProcessState), nil}
 }

@@ -331,5 +331,5 @@ func TestTheEnvironmentOfRun(t *testing.T) {
 		t.Errorf("names, owners and tokens: got %s, want 2 1 2", got)
 	}
 	status, out, said = asked(t, "redis://127.0.0.1:1", "run", "-h")
-	want(t, "run -h", status, exitOK, out+said, "HOLDFAST_OWNER, which is one also for several names", "a third of --lease later at most")
+	want(t, "run -h", status, exitOK, out+said, "HOLDFAST_OWNER  one owner, even with several names", "a third of --lease later at most")
 }

@@ -1,0 +1,148 @@
+package main
+
+import (
+	"bytes"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+)
+
+const platformHelp = `To leave a daemon running after the job, start it with setsid. If "holdfast run"
+is killed with SIGKILL, the command dies too, but its children keep running and
+the lock expires after --lease.`
+
+// A processTree finds the processes of a job in /proc. A process group is not enough: in
+// a terminal the job shares ours, and programs such as timeout(1) create their own.
+//
+// As a subreaper, this process inherits the job's orphans. The job consists of the
+// command, its group, the orphans in our session, and all their descendants. An orphan
+// in another session is a daemon, and is left alone.
+type processTree struct {
+	// isMember overrides these rules. It is false for processes that are older than the
+	// job, such as the helper in "helper & exec holdfast run".
+	isMember map[processID]bool
+}
+
+// A processID stays unique when the kernel reuses a pid.
+type processID struct {
+	pid     int
+	started string
+}
+
+type processInfo struct {
+	processID
+	parent, group, session int
+	zombie                 bool
+}
+
+// newProcessTree must be called before the command is started with attr.
+func newProcessTree(attr *syscall.SysProcAttr) *processTree {
+	attr.Pdeathsig = syscall.SIGKILL
+	// Where this fails, orphans are still found by their process group.
+	const prSetChildSubreaper = 36
+	_, _, _ = syscall.RawSyscall(syscall.SYS_PRCTL, prSetChildSubreaper, 1, 0)
+	t := &processTree{isMember: map[processID]bool{}}
+	for _, p := range readProcesses() {
+		t.isMember[p.processID] = false
+	}
+	return t
+}
+
+// members returns the processes of the job, including zombies.
+func (t *processTree) members(j *lockedJob) (members []processInfo) {
+	all := readProcesses()
+	self := all[os.Getpid()]
+	others := map[int][]processInfo{} // by parent
+	for _, p := range all {
+		member, known := t.isMember[p.processID]
+		if !known {
+			member = j.startedProcess(p, self)
+		}
+		if member {
+			members = append(members, p)
+		} else {
+			others[p.parent] = append(others[p.parent], p)
+		}
+	}
+	for i := 0; i < len(members); i++ {
+		members = append(members, others[members[i].pid]...)
+	}
+	return members
+}
+
+// startedProcess reports whether p belongs to the job regardless of its ancestors.
+func (j *lockedJob) startedProcess(p, self processInfo) bool {
+	switch {
+	case p.pid == j.pid && !j.exited:
+		return true
+	case p.session != self.session:
+		return false
+	case j.group == 0:
+		return p.parent == self.pid
+	}
+	return p.group == j.group || p.parent == self.pid && p.group != self.group
+}
+
+// remember keeps the current members in the job. Otherwise a worker in another session
+// would look like a daemon as soon as a stop signal has killed its parent.
+func (t *processTree) remember(j *lockedJob) {
+	for _, p := range t.members(j) {
+		t.isMember[p.processID] = true
+	}
+}
+
+// outside returns the members that are not in a process group; all of them for group 0.
+func (t *processTree) outside(j *lockedJob, group int) (pids []int) {
+	for _, p := range t.members(j) {
+		if group == 0 || p.group != group {
+			pids = append(pids, p.pid)
+		}
+	}
+	return pids
+}
+
+// running reports whether any member remains after the command has been reaped.
+func (t *processTree) running(j *lockedJob) bool {
+	// This covers the usual case cheaply, and works without /proc.
+	if j.group != 0 {
+		if _, err := syscall.Wait4(-j.group, nil, syscall.WNOHANG, nil); err == nil {
+			return true
+		}
+	}
+	// Reading /proc is not atomic: a member may fork and exit after the directory was
+	// listed. So our own zombies count until they are reaped, which forces another scan.
+	// Other zombies do not count, because their parent may never reap them.
+	return slices.ContainsFunc(t.members(j), func(p processInfo) bool {
+		return !p.zombie || p.parent == os.Getpid()
+	})
+}
+
+// readProcesses returns all visible processes by pid. It returns none if /proc is
+// missing or belongs to another PID namespace, whose numbers mean nothing here.
+func readProcesses() map[int]processInfo {
+	if self, _ := os.Readlink("/proc/self"); self != strconv.Itoa(os.Getpid()) {
+		return nil
+	}
+	entries, _ := os.ReadDir("/proc")
+	all := map[int]processInfo{}
+	for _, entry := range entries {
+		pid, err := strconv.Atoi(entry.Name())
+		if err != nil {
+			continue
+		}
+		// See proc_pid_stat(5). The name, in parentheses, may contain any character.
+		stat, _ := os.ReadFile("/proc/" + entry.Name() + "/stat")
+		fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
+		if len(fields) < 20 {
+			continue // it was reaped in the meantime
+		}
+		p := processInfo{processID: processID{pid, fields[19]}, zombie: fields[0] == "Z"}
+		p.parent, _ = strconv.Atoi(fields[1])
+		p.group, _ = strconv.Atoi(fields[2])
+		p.session, _ = strconv.Atoi(fields[3])
+		all[pid] = p
+	}
+	return all
+}

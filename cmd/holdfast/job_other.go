@@ -1,0 +1,21 @@
+//go:build unix && !linux
+
+package main
+
+import "syscall"
+
+const platformHelp = `On this system the job is the command's process group; in a terminal it is only
+the command. If "holdfast run" is killed with SIGKILL, the job keeps running and
+the lock expires after --lease.`
+
+// A processTree knows only the job's process group on this system.
+type processTree struct{}
+
+func newProcessTree(*syscall.SysProcAttr) *processTree { return &processTree{} }
+
+func (*processTree) remember(*lockedJob)           {}
+func (*processTree) outside(*lockedJob, int) []int { return nil }
+
+func (*processTree) running(j *lockedJob) bool {
+	return j.group != 0 && syscall.Kill(-j.group, 0) != syscall.ESRCH
+}

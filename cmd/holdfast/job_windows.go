@@ -1,0 +1,55 @@
+package main
+
+import (
+	"os"
+	"os/exec"
+	"syscall"
+)
+
+const platformHelp = `On this system the job is only the command, and it gets no SIGTERM before it is
+killed. If "holdfast run" is killed, the command keeps running and the lock
+expires after --lease.`
+
+// passedOn are the signals that are left to the job. The console sends Ctrl-C to it.
+var passedOn = []os.Signal{os.Interrupt}
+
+// A lockedJob is a command that runs under a lock. See job_unix.go for the contract.
+type lockedJob struct {
+	changed chan struct{} // closed when the command has exited
+	exited  bool
+	status  int
+	fatal   os.Signal // always nil
+
+	command *exec.Cmd
+}
+
+func startJob(command *exec.Cmd) (*lockedJob, error) {
+	if err := command.Start(); err != nil {
+		return nil, err
+	}
+	j := &lockedJob{changed: make(chan struct{}), command: command}
+	go func() {
+		defer close(j.changed)
+		_ = command.Wait() // update reads the status
+	}()
+	return j, nil
+}
+
+func (j *lockedJob) update() {
+	select {
+	case <-j.changed:
+		j.exited, j.status = true, j.command.ProcessState.ExitCode()
+	default:
+	}
+}
+
+func (j *lockedJob) forward(s os.Signal) {
+	if s == syscall.SIGKILL {
+		_ = j.command.Process.Kill()
+	}
+}
+
+func (*lockedJob) signalRest(os.Signal) {}
+func (j *lockedJob) running() bool      { return !j.exited }
+
+func reapOrphans() (stop func()) { return func() {} }
