@@ -92,11 +92,11 @@ func demo(ctx context.Context, f demoFlags, stdout, stderr *os.File) int {
 	case ctx.Err() != nil && err != nil:
 		fmt.Fprintln(stderr, "holdfast: interrupted")
 		if !errors.Is(err, context.Canceled) {
-			fmt.Fprintln(stderr, "holdfast:", err)
+			fmt.Fprintln(stderr, "holdfast:", errorText(err))
 		}
 		return exitInterrupted
 	case err != nil:
-		fmt.Fprintln(stderr, "holdfast:", err)
+		fmt.Fprintln(stderr, "holdfast:", errorText(err))
 		return exitFailure
 	}
 	fmt.Fprintf(stdout, "%s%s\n", out.story(), sums)

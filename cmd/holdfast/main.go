@@ -82,17 +82,17 @@ func statusOf(ctx context.Context, err error, stderr io.Writer) int {
 		return exitOK
 	case errors.As(err, &e):
 		if e.err != nil {
-			fmt.Fprintln(stderr, "holdfast:", e.err)
+			fmt.Fprintln(stderr, "holdfast:", errorText(e.err))
 		}
 		return e.status
 	case errors.As(err, &usage):
-		fmt.Fprintf(stderr, "holdfast: %v\nRun \"holdfast -h\" for what there is.\n", err)
+		fmt.Fprintf(stderr, "holdfast: %v\nRun \"holdfast -h\" for what there is.\n", errorText(err))
 		return exitUsage
 	case ctx.Err() != nil:
 		fmt.Fprintln(stderr, "holdfast: interrupted")
 		return exitInterrupted
 	}
-	fmt.Fprintln(stderr, "holdfast:", err)
+	fmt.Fprintln(stderr, "holdfast:", errorText(err))
 	return exitFailure
 }
 

@@ -132,7 +132,7 @@ func (o *operator) connect(ctx context.Context) (*desk, error) {
 func (d *desk) client(options ...holdfast.Option) (*holdfast.Client, error) {
 	return holdfast.New(d.rdb, append([]holdfast.Option{
 		holdfast.WithNameMapper(func(name string) string { return d.prefix + name }),
-		holdfast.WithLogger(slog.New(slog.NewTextHandler(d.stderr, nil))),
+		holdfast.WithLogger(slog.New(withoutLostHolds{slog.NewTextHandler(d.stderr, nil)})),
 	}, options...)...)
 }
 

@@ -94,7 +94,7 @@ The exit status is the command's (128+N if signal N killed it), or:
 	f.DurationVar(&r.lease, "lease", 30*time.Second, "the lock is free this long after the death of this machine")
 	f.DurationVar(&r.atLeast, "at-least", 0, "keep the lock for this long, also when the command is done sooner: once a tick on many machines")
 	f.DurationVar(&r.grace, "grace", 5*time.Second, "time until SIGKILL when the lock is lost, or when a stopped command leaves processes behind")
-	f.IntVarP(&r.busy, "busy-status", "E", exitBusy, "the exit `STATUS` if another owner has the lock")
+	f.IntVarP(&r.busy, "busy-status", "E", exitBusy, "exit `STATUS` if the lock is busy; 0 also suppresses the message")
 	return cmd
 }
 
@@ -148,6 +148,8 @@ func (r *runner) run(ctx context.Context, names, command []string) error {
 	stopReaping()
 	patience.Stop()
 	switch {
+	case errors.Is(err, holdfast.ErrNotAcquired) && r.busy == exitOK:
+		return nil // not a failure, and cron would mail any output
 	case errors.Is(err, holdfast.ErrNotAcquired):
 		return exit{r.busy, err}
 	case errors.Is(err, holdfast.ErrUnavailable):
@@ -177,7 +179,7 @@ func (r *runner) run(ctx context.Context, names, command []string) error {
 	case errors.Is(err, holdfast.ErrLost):
 		return exit{exitLost, err}
 	case err != nil:
-		fmt.Fprintln(r.stderr, "holdfast:", err)
+		fmt.Fprintln(r.stderr, "holdfast:", errorText(err))
 	}
 	return ended
 }
