@@ -26,9 +26,17 @@ if not count and id == '' and redis.call('EXISTS', KEYS[1]) == 1 then
   return {0, redis.call('PTTL', KEYS[1])}
 end
 
-local token = redis.call('GET', KEYS[2])
-if token and not tonumber(token) then return redis.error_reply('ERR token is not an integer') end
+-- The token is an int64. It is handled as text because Lua numbers are exact only up to 2^53.
+local token, largest = redis.call('GET', KEYS[2]), '9223372036854775807'
+if token and token ~= '0' then
+  local digits = string.match(token, '^%-?([1-9]%d*)$')
+  if not digits then return redis.error_reply('ERR token is not an integer') end
+  if #digits > 19 or #digits == 19 and digits > largest and token ~= '-9223372036854775808' then
+    return redis.error_reply('ERR token is not an integer in the 64-bit range')
+  end
+end
 if not count or not token then
+  if token == largest then return redis.error_reply('ERR increment or decrement would overflow the token') end
   local time = redis.call('TIME')
   local now = time[1] .. string.format('%06d', time[2]) -- a string: a number of Lua's would be written with 14 digits
   if token and tonumber(token) >= tonumber(now) then

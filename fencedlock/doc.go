@@ -8,6 +8,9 @@
 // restart or a failover say, as far as the clocks of its servers agree: a new token is one more than the last, or the server's time
 // in microseconds, whichever is larger.
 //
+// Tokens are int64 values. If the stored token is not one, or is already the largest,
+// acquiring fails with an error and changes nothing.
+//
 // What it does not promise: larger tokens for Java processes after such a loss. Redisson counts from the last token on, and from 1
 // where there is none. Once a Go process has acquired the lock, Java's go on from there.
 //

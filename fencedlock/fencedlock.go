@@ -88,11 +88,7 @@ func (l *Lock) Token(ctx context.Context) (token int64, ok bool) {
 // LastToken asks Redis for the token that was given last, to whomever; 0 if none was. It is for
 // looking at, not for writing with: that is Token.
 func (l *Lock) LastToken(ctx context.Context) (int64, error) {
-	v, err := engine.Question(ctx, l.of(), "look at", func(key string) script.Op { return op(last, key) })
-	if err != nil {
-		return 0, err
-	}
-	return v[1], nil
+	return engine.LastToken(ctx, l.of(), func(key string) script.Op { return op(last, key) })
 }
 
 // Token tells the fencing token that ctx carries, for code that writes to a guarded resource

@@ -2,11 +2,15 @@ package tests
 
 import (
 	"context"
+	"math"
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
+	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
@@ -75,6 +79,52 @@ func TestFencingTokensGrow(t *testing.T) {
 				z.redis("SET", "redisson_lock_token:{orders}", last+1_000_000_000) // a clock that went back
 				last += 1_000_000_000
 			}
+		}
+	})
+}
+
+func TestLastTokenIsExact(t *testing.T) {
+	t.Parallel()
+	redistest.OnEachBackend(t, func(t *testing.T, rdb *redis.Client) {
+		z := &hazard{T: t}
+		l := z.newClient(rdb).FencedLock("orders")
+		for _, want := range []int64{math.MinInt64, 0, 1, 1<<53 + 1, math.MaxInt64} {
+			rdb.Set(z.ctx(), keys.Token("orders"), want, 0)
+			if got, err := l.LastToken(z.ctx()); got != want || err != nil {
+				t.Errorf("got %d, %v, want %d", got, err, want)
+			}
+		}
+	})
+}
+
+func TestUnusableFencingTokenLocksNothing(t *testing.T) {
+	t.Parallel()
+	redistest.OnEachBackend(t, func(t *testing.T, rdb *redis.Client) {
+		z := &hazard{T: t}
+		c := z.newClient(rdb)
+		fenced := c.FencedLock("orders")
+		refused := func(stored, want string) {
+			rdb.FlushAll(z.ctx())
+			rdb.Set(z.ctx(), keys.Token("orders"), stored, 0)
+			for _, l := range []holdfast.Lock{fenced, c.MultiLock(c.RLock("a"), fenced)} {
+				_, err := l.TryLock(z.ctx(), 0, 0)
+				z.wantSaid(stored, err, want)
+			}
+			redistest.Eventually(t, slack, "nothing is locked", func() bool {
+				return rdb.Exists(z.ctx(), "a", "orders").Val() == 0
+			})
+			if got := rdb.Get(z.ctx(), keys.Token("orders")).Val(); got != stored {
+				t.Errorf("got stored token %q, want %q", got, stored)
+			}
+		}
+		refused("9223372036854775807", "would overflow the token")
+		for _, stored := range []string{
+			"", "abc", "1.5", "1e18", "0x10", "nan", "inf", " 7", "+7", "007", "-0",
+			"9223372036854775808", "10000000000000000000", "-9223372036854775809",
+		} {
+			refused(stored, "token is not an integer")
+			_, err := fenced.LastToken(z.ctx())
+			z.wantSaid("LastToken of "+stored, err, "token is not an integer")
 		}
 	})
 }

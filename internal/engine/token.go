@@ -1,0 +1,37 @@
+package engine
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+
+	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/locking"
+)
+
+// LastToken runs op, which replies with a fencing token, and returns that token.
+func LastToken(ctx context.Context, l *Lock, op func(key string) script.Op) (int64, error) {
+	answer, err := l.question(ctx, func(string) script.Op { return op(l.resource.Key) })
+	var token int64
+	if err == nil {
+		token, err = parseToken(answer)
+	}
+	if err != nil {
+		return 0, &locking.LockError{Op: "look at", Name: l.Name(), Err: err}
+	}
+	return token, nil
+}
+
+// parseToken returns the fencing token at the end of a reply. It is sent as text because
+// Lua numbers are exact only up to 2^53. As in Redis, "+7" and "007" are not integers.
+func parseToken(answer script.Answer) (int64, error) {
+	var text string
+	if n := len(answer.Reply); n > 0 {
+		text, _ = answer.Reply[n-1].(string)
+	}
+	token, err := strconv.ParseInt(text, 10, 64)
+	if err != nil || strconv.FormatInt(token, 10) != text {
+		return 0, fmt.Errorf("holdfast: token is not an integer or out of range: %.40q", text)
+	}
+	return token, nil
+}
