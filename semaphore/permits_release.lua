@@ -1,20 +1,31 @@
 -- Release permits by their ids.
 -- KEYS[1], KEYS[2] as in permits_acquire.lua            KEYS[3]  receipt: string, what this call has answered
 -- ARGV[1]  the ids             ARGV[2]  PUBLISH, SPUBLISH or BOTH; empty: nobody is to be told           ARGV[3]  channel
--- ARGV[4]  1: with a receipt, for ids that others may have given back
+-- ARGV[4]  1: the caller is not the holder: leave a receipt, and report expired ids as gone
 -- returns  {1, 0} all given back; {-1, n} n of them were gone, the others are given back
 --          {2, text} given back, but the waiters could not be told
 if ARGV[4] == '1' and redis.call('PEXPIRE', KEYS[3], 60000) == 1 then
   local gone = tonumber(redis.call('GET', KEYS[3]))
   return {gone > 0 and -1 or 1, gone}
 end
-if ARGV[4] == '1' then redis.call('SET', KEYS[3], 0, 'PX', 60000) end
-local back = {}
+local expired = {}
+if ARGV[4] == '1' then
+  local time = redis.call('TIME')
+  local now = time[1] * 1000 + math.floor(time[2] / 1000)
+  for i = 1, #ARGV[1], 16 do
+    local id = string.sub(ARGV[1], i, i + 15)
+    local till = redis.call('ZSCORE', KEYS[2], id)
+    expired[id] = till and tonumber(till) <= now
+  end
+  redis.call('SET', KEYS[3], 0, 'PX', 60000)
+end
+local back, gone = {}, 0
 for i = 1, #ARGV[1], 16 do
   local id = string.sub(ARGV[1], i, i + 15)
-  if redis.call('ZREM', KEYS[2], id) == 1 then back[#back + 1] = id end
+  local removed = redis.call('ZREM', KEYS[2], id) == 1
+  if removed then back[#back + 1] = id end -- an expired permit becomes free too
+  if not removed or expired[id] then gone = gone + 1 end
 end
-local gone = #ARGV[1] / 16 - #back
 if ARGV[4] == '1' and gone > 0 then redis.call('SET', KEYS[3], gone, 'PX', 60000) end
 local answer = {gone > 0 and -1 or 1, gone}
 if #back == 0 or redis.call('EXISTS', KEYS[1]) == 0 then return answer end

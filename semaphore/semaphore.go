@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/engine"
@@ -102,7 +103,7 @@ func (s *Semaphore) of() *pool {
 // sees. All its methods may be called at once.
 type PermitSemaphore struct{ pool *pool }
 
-// mostIDs is how many permits with ids one call may take: Redis does nothing else meanwhile.
+// mostIDs is how many permits with ids one call may take or release: Redis does nothing else meanwhile.
 const mostIDs = 1000
 
 // NewPermits makes the permit semaphore of that name, which Redis knows as key.
@@ -159,19 +160,24 @@ func (s *PermitSemaphore) SetPermits(ctx context.Context, n int) error {
 // Release gives permits back by their ids, whoever took them: Java's ids, or what Owner told. Each argument
 // may have several, with commas between them. What is held is given back in any case; ErrNotHeld if any was not, because it was
 // given back before or its lease has run out. The hold that had a permit, if there is one, learns of it at its next renewal.
-// No id at all, or a text that is none, is an error, and nothing is given back.
+// With no id, a malformed id or more than 1000 ids, it fails and releases nothing.
 // It works with a ctx that has ended, as Unlock does.
 func (s *PermitSemaphore) Release(ctx context.Context, ids ...string) error {
-	p, all := s.of(), ""
+	p := s.of()
+	var all strings.Builder
 	for _, some := range ids {
 		bytes, ok := raw(some)
 		if !ok {
 			return fmt.Errorf("release permits of %q: holdfast: %.80q is no permit's id, which has 32 hexadecimal digits", p.name, some)
 		}
-		all += bytes
+		all.WriteString(bytes)
 	}
-	if all == "" {
+	n := all.Len() / idLength
+	if n == 0 {
 		return fmt.Errorf("release permits of %q: holdfast: no id was given", p.name)
+	}
+	if err := p.possible("release permits of", n, mostIDs); err != nil {
+		return err
 	}
 	if ctx != nil {
 		ctx = context.WithoutCancel(ctx)
@@ -179,11 +185,12 @@ func (s *PermitSemaphore) Release(ctx context.Context, ids ...string) error {
 	v, err := engine.Once(ctx, p.one, "release permits of", true, func(key, publish, receipt string) script.Op {
 		return script.Op{
 			Verb: permitsRelease, Keys: []string{key, keys.PermitTimeouts(key), receipt},
-			Args: []any{all, publish, keys.SemaphoreChannel(key), 1},
+			Args: []any{all.String(), publish, keys.SemaphoreChannel(key), 1},
+			Load: n / idsAtOnce,
 		}
 	})
 	if err == nil && v != nil && v[0] == -1 { // nil: given back, and the log says that nobody could be told
-		err = &locking.LockError{Op: "release permits of", Name: p.name, Err: fmt.Errorf("%w: %d of %d", locking.ErrNotHeld, v[1], len(all)/idLength)}
+		err = &locking.LockError{Op: "release permits of", Name: p.name, Err: fmt.Errorf("%w: %d of %d", locking.ErrNotHeld, v[1], n)}
 	}
 	return err
 }

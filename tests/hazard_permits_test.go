@@ -3,6 +3,7 @@ package tests
 import (
 	"context"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -185,5 +186,44 @@ func TestARefusedReleaseLeavesNoReceipt(t *testing.T) {
 		if left := z.server.Do(z.ctx(), "KEYS", "holdfast_done:*").Val().([]any); len(left) > 0 {
 			t.Errorf("got the receipt %v, want none", left)
 		}
+	})
+}
+
+// An expired permit is not held, even if no acquire has reclaimed it yet. A retry after
+// a lost reply reports the same result and returns no permit twice.
+func TestReleaseOfAnExpiredPermit(t *testing.T) {
+	onEachLoss(t, func(z *hazard, d faultproxy.Decision, _ bool) {
+		seats := z.client.PermitSemaphore("orders", holdfast.WithInitialPermits(3))
+		live, err := seats.Acquire(z.ctx(), 1)
+		z.want("Acquire", err, nil)
+		closed := z.direct()
+		expired, err := closed.PermitSemaphore("orders").TryAcquire(z.ctx(), 1, 0, shortLease)
+		z.want("TryAcquire", err, nil)
+		_ = closed.Close()
+		time.Sleep(shortLease + slack)
+
+		z.spoil(d)
+		err = seats.Release(z.ctx(), expired.Owner(), live.Owner())
+		z.want("Release", err, holdfast.ErrNotHeld)
+		z.wantSaid("Release", err, "1 of 2")
+		if free, held, err := seats.Permits(z.ctx()); free != 3 || held != 0 || err != nil {
+			z.Errorf("got %d free, %d held, %v, want 3 and 0", free, held, err)
+		}
+	})
+}
+
+func TestReleaseHasTheLimitOfAcquire(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		seats := z.client.PermitSemaphore("orders", holdfast.WithInitialPermits(1000))
+		h, err := seats.Acquire(z.ctx(), 1000)
+		z.want("Acquire", err, nil)
+		tooMany := h.Owner() + "," + strings.Repeat("0", 32)
+		ids := strings.Split(tooMany, ",")
+		const limit = "from 1 to 1000 permits are possible, got 1001"
+		z.wantSaid("separate ids", seats.Release(z.ctx(), ids...), limit)
+		z.wantSaid("joined ids", seats.Release(z.ctx(), tooMany), limit)
+		z.want("1000 ids", seats.Release(z.ctx(), ids[:1000]...), nil)
 	})
 }
