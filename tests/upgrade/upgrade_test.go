@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -16,18 +17,44 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// versions are those that brought something new into Redis.
+// versions are the older commits that the current code must run alongside.
 var versions = []struct {
 	commit string
-	files  []string // of the worker, that it can be built with
-	tests  map[string]func(s *scene)
+	files  []string // the worker's source files that compile against it
+	tests  []scenario
 }{
-	{"2a15b28", []string{"main.go"}, map[string]func(s *scene){
-		"exclude and wake": excludeAndWake, "a queue": queue, "several locks": severalLocks, "force-unlock": forceUnlock, "a killed holder": killedHolder,
-	}},
-	{"8679c40", []string{"main.go", "others.go"}, map[string]func(s *scene){
-		"readers and writers": readersAndWriters, "a semaphore": func(s *scene) { permits(s, "semaphore") }, "permits with ids": func(s *scene) { permits(s, "permits") }, "a latch": countDown,
-	}},
+	{"2a15b28", []string{"main.go"}, format1},
+	{"8679c40", []string{"main.go", "others.go"}, format2},
+	{"03cc1ee", []string{"main.go", "others.go"}, slices.Concat(format1, format2)},
+}
+
+type scenario struct {
+	name string
+	run  func(s *scene)
+}
+
+// format1 covers the lock types of the first version.
+var format1 = []scenario{
+	{"exclude and wake", excludeAndWake},
+	{"a queue", queue},
+	{"several locks", severalLocks},
+	{"force-unlock", forceUnlock},
+	{"a killed holder", killedHolder},
+}
+
+// format2 covers the types that were added later.
+var format2 = []scenario{
+	{"fencing tokens", fencingTokens},
+	{"readers and writers", readersAndWriters},
+	{"a downgrade", downgrade},
+	{"a semaphore", func(s *scene) { permits(s, "semaphore") }},
+	{"permits with ids", func(s *scene) { permits(s, "permits") }},
+	{"a latch", countDown},
+}
+
+func TestMain(m *testing.M) {
+	redistest.AtOnce(8) // the scenarios mostly wait for leases to expire
+	m.Run()
 }
 
 // Holds, waiters and queues of two versions exclude, wake and follow each other on one server.
@@ -37,12 +64,12 @@ func TestUpgrade(t *testing.T) {
 	for _, v := range versions {
 		programs := [2]string{buildOld(t, v.commit, v.files), now}
 		for i, first := range []string{"comes first", "comes second"} {
-			for name, test := range v.tests {
-				t.Run(v.commit+" "+first+"/"+name, func(t *testing.T) {
+			for _, test := range v.tests {
+				t.Run(v.commit+" "+first+"/"+test.name, func(t *testing.T) {
 					t.Parallel()
 					s := &scene{T: t, server: server, name: strings.NewReplacer(" ", "_", "/", "_").Replace(t.Name())}
 					s.a, s.b = start(t, programs[i], server.Addr()), start(t, programs[1-i], server.Addr())
-					test(s)
+					test.run(s)
 				})
 			}
 		}
@@ -129,6 +156,31 @@ func readersAndWriters(s *scene) {
 	s.eventually("a listens", "PUBSUB", "NUMSUB", "redisson_rwlock:{"+s.name+"}")
 	s.b.does("3 unlock", "unlocked")
 	s.a.hears("4", "held")
+}
+
+// downgrade checks that a downgraded writer keeps its read hold when a reader of the other
+// version joins and leaves.
+func downgrade(s *scene) {
+	s.a.does("1 lock downgrade "+s.name, "held")
+	s.b.does("1 try read "+s.name, "held")
+	s.b.does("1 unlock", "unlocked")
+	s.b.does("2 try write "+s.name, "not acquired")
+	s.a.does("1 unlock", "unlocked")
+	s.b.does("3 try write "+s.name, "held")
+}
+
+// fencingTokens checks that each version continues from the other's last token.
+func fencingTokens(s *scene) {
+	const seed int64 = 9e15 // ahead of the clock, so that tokens are consecutive
+	if err := s.server.Do(s.Context(), "SET", "redisson_lock_token:{"+s.name+"}", seed).Err(); err != nil {
+		s.Fatal(err)
+	}
+	s.a.does("1 lock fenced "+s.name, "held")
+	s.a.hears("token", fmt.Sprint(seed+1))
+	s.b.does("1 try fenced "+s.name, "not acquired")
+	s.a.does("1 unlock", "unlocked")
+	s.b.does("2 lock fenced "+s.name, "held")
+	s.b.hears("token", fmt.Sprint(seed+2))
 }
 
 // permits has one of two permits taken by each version. The next one that is free is given back, the one after that is a dead process's.
@@ -254,7 +306,7 @@ func run(t *testing.T, dir, name string, args ...string) {
 func build(t *testing.T, dir string) string {
 	t.Helper()
 	program := filepath.Join(t.TempDir(), "worker")
-	run(t, dir, "go", "build", "-o", program, ".")
+	run(t, dir, "go", "build", "-ldflags=-s -w", "-o", program, ".")
 	return program
 }
 

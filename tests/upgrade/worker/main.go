@@ -6,6 +6,8 @@
 //	<id> lock|try <kind> <name>...    held, or the error; later "ended", when the hold has. done, where there is nothing to hold
 //	<id> unlock                       unlocked, or the error
 //	<id> force <kind> <name>...       freed, or free
+//
+// Acquiring a fenced lock also prints "token <fencing token>".
 package main
 
 import (

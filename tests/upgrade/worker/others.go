@@ -2,6 +2,8 @@ package main
 
 import (
 	"context"
+	"errors"
+	"fmt"
 
 	"github.com/holdfast-go/holdfast"
 )
@@ -17,6 +19,22 @@ func init() {
 	}
 	others["write"] = func(ctx context.Context, c client, name string, opts options) (holdfast.Hold, error) {
 		return c.ReadWriteLock(name).WriteLock().Lock(ctx, opts...)
+	}
+	others["downgrade"] = func(ctx context.Context, c client, name string, opts options) (holdfast.Hold, error) {
+		write, err := others["write"](ctx, c, name, opts)
+		if err != nil {
+			return nil, err
+		}
+		read, err := others["read"](write.Context(ctx), c, name, opts)
+		return read, errors.Join(err, write.Unlock(ctx))
+	}
+	others["fenced"] = func(ctx context.Context, c client, name string, opts options) (holdfast.Hold, error) {
+		h, err := c.FencedLock(name).Lock(ctx, opts...)
+		if err == nil {
+			token, _ := holdfast.FencingToken(h.Context(ctx))
+			fmt.Println("token", token)
+		}
+		return h, err
 	}
 	others["semaphore"] = func(ctx context.Context, c client, name string, opts options) (holdfast.Hold, error) {
 		return c.Semaphore(name, two).Acquire(ctx, 1, opts...)
