@@ -21,6 +21,15 @@ const connectLimit = 4500 * time.Millisecond
 
 // findServer looks whether there is a server behind the URL, and of what kind.
 func findServer(ctx context.Context, url string, cluster bool) (*server, error) {
+	s, err := probeServer(ctx, url, cluster)
+	if err != nil && isSentinel(url) {
+		return retrySentinelLogin(ctx, url, err)
+	}
+	return s, err
+}
+
+// probeServer is one attempt of findServer.
+func probeServer(ctx context.Context, url string, cluster bool) (*server, error) {
 	s := &server{url: url, cluster: cluster || isCluster(url), label: redacted(url), stop: func() {}}
 	rdb, err := dial(s.url, s.cluster)
 	if err != nil {
@@ -62,7 +71,7 @@ func askCluster(ctx context.Context, rdb redisClient) (bool, error) {
 // says nothing of it: it closes the connection, or waits for the rest of what it takes for
 // a command.
 func suspectTLS(url string, err error) error {
-	encrypted := strings.HasPrefix(url, "rediss:")
+	encrypted := strings.HasPrefix(withScheme(url), "rediss:")
 	var network net.Error
 	var inTheClear tls.RecordHeaderError
 	silent := errors.Is(err, context.DeadlineExceeded) || errors.As(err, &network) && network.Timeout()
@@ -110,6 +119,9 @@ func dial(raw string, cluster bool) (redisClient, error) {
 		return nil, fmt.Errorf("%q is no Redis URL: %w", redacted(raw), err)
 	}
 	if cluster {
+		if hasParameter(parsed, "db") { // go-redis's cluster client cannot select one
+			return nil, fmt.Errorf("cannot use %s: only database 0 is supported on a cluster", redacted(raw))
+		}
 		options, err := redis.ParseClusterURL(parsed)
 		if err != nil {
 			return nil, fmt.Errorf("%q is no Redis URL: %w", redacted(raw), err)
@@ -121,6 +133,9 @@ func dial(raw string, cluster bool) (redisClient, error) {
 		options, err := redis.ParseFailoverURL(parsed)
 		if err != nil {
 			return nil, fmt.Errorf("%q is no Redis URL: %w", redacted(raw), err)
+		}
+		if options.RouteByLatency || options.RouteRandomly { // NewFailoverClient would panic
+			return nil, fmt.Errorf("cannot use %s: route_by_latency and route_randomly send commands to replicas", redacted(raw))
 		}
 		options.DialTimeout = orDefault(options.DialTimeout)
 		return redis.NewFailoverClient(options), nil

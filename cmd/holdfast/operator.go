@@ -100,13 +100,34 @@ func isSilence(err error) bool {
 	return errors.Is(err, holdfast.ErrUnavailable) || script.ClassOf(err) == script.NotExecuted || script.ConnectionLost(err)
 }
 
+// serverURL returns --redis, $REDIS_URL or the default. An empty variable is usually a
+// missing secret, and a lock on localhost would exclude no other machine.
+func (o *operator) serverURL() (string, error) {
+	env, set := os.LookupEnv("REDIS_URL")
+	if o.url == "" && set && strings.TrimSpace(env) == "" {
+		return "", misuse{errors.New("REDIS_URL is empty; set it, unset it to use localhost, or use --redis")}
+	}
+	return strings.TrimSpace(cmp.Or(o.url, env, "redis://localhost:6379")), nil
+}
+
+// warn reports something that does not stop the command.
+func (o *operator) warn(format string, args ...any) {
+	fmt.Fprintf(o.stderr, "holdfast: warning: %s\n", fmt.Sprintf(format, args...))
+}
+
 // connect reaches the server within 5 s, or says that it cannot.
 func (o *operator) connect(ctx context.Context) (*desk, error) {
-	url := strings.TrimSpace(cmp.Or(o.url, os.Getenv("REDIS_URL"), "redis://localhost:6379")) // a secret that is mounted has a newline
+	url, err := o.serverURL()
+	if err != nil {
+		return nil, err
+	}
 	if rdb, err := dial(url, o.cluster); err != nil {
 		return nil, misuse{err}
 	} else {
 		_ = rdb.Close() // it has sent nothing
+	}
+	if lacksHost(url) {
+		o.warn("%s has no host; using localhost", redacted(url))
 	}
 	limit := connectLimit
 	if o.timeout > 0 {
@@ -121,9 +142,9 @@ func (o *operator) connect(ctx context.Context) (*desk, error) {
 		}
 		return nil, exit{exitUnavailable, err}
 	}
-	rdb, err := dial(url, s.cluster)
+	rdb, err := dial(s.url, s.cluster)
 	if err != nil {
-		return nil, exit{exitUnavailable, err}
+		return nil, misuse{err}
 	}
 	return &desk{operator: o, rdb: rdb, label: s.label, reader: inspect.New(rdb, o.prefix)}, nil
 }

@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -188,6 +189,9 @@ func (r *runner) run(ctx context.Context, names, command []string) error {
 func (r *runner) clients(ctx context.Context, name string) (clients []*holdfast.Client, done func(), err error) {
 	urls := []string{r.url}
 	if r.quorum != "" {
+		if r.url != "" {
+			r.warn("--redis is ignored with --quorum")
+		}
 		if urls, err = lines(r.quorum); err == nil && len(urls) == 0 {
 			err = fmt.Errorf("%s names no server", r.quorum)
 		} else if again := twice(urls); again != "" {
@@ -208,8 +212,8 @@ func (r *runner) clients(ctx context.Context, name string) (clients []*holdfast.
 		o := *r.operator
 		o.url = url
 		d, err := o.connect(ctx)
-		if err != nil && r.quorum != "" && ctx.Err() == nil { // a minority may be down
-			rdb, invalid := dial(url, false)
+		if err != nil && r.quorum != "" && ctx.Err() == nil && !errors.As(err, &misuse{}) { // a minority may be down
+			rdb, invalid := dial(url, r.cluster)
 			if invalid != nil {
 				done()
 				return nil, nil, invalid
@@ -278,6 +282,8 @@ func twice(urls []string) string {
 	return ""
 }
 
+var comment = regexp.MustCompile(`(^|\s)#.*`)
+
 // lines are those of a file that are not empty, without comments.
 func lines(name string) (all []string, err error) {
 	f, err := os.Open(name)
@@ -287,7 +293,11 @@ func lines(name string) (all []string, err error) {
 	defer f.Close()
 	scanner := bufio.NewScanner(f)
 	for scanner.Scan() {
-		if line := strings.TrimSpace(scanner.Text()); line != "" && !strings.HasPrefix(line, "#") {
+		line := comment.ReplaceAllString(strings.TrimPrefix(scanner.Text(), "\ufeff"), "")
+		if strings.Contains(line, "\x00") {
+			return nil, fmt.Errorf("%s is not UTF-8 text", name)
+		}
+		if line = strings.TrimSpace(line); line != "" {
 			all = append(all, line)
 		}
 	}

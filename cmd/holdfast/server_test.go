@@ -68,7 +68,7 @@ func TestTLSOnOneSideIsSuspected(t *testing.T) {
 
 func TestNonsenseIsRefused(t *testing.T) {
 	for _, url := range []string{
-		"", "localhost:6379", "http://localhost", "redis://:12/34@localhost", "redis://:1?2@localhost", "redis://:1#2@localhost",
+		"", "http://localhost", "redis://:12/34@localhost", "redis://:1?2@localhost", "redis://:1#2@localhost",
 		"redis://localhost/x", "redis://localhost?nonsense=1", "redis://local host", "redis://:%zz@localhost",
 	} {
 		if rdb, err := dial(url, false); err == nil {
