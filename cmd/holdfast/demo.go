@@ -30,16 +30,13 @@ func demoCommand(stdout, stderr *os.File) *cobra.Command {
 	var f demoFlags
 	cmd := &cobra.Command{
 		Use: "demo", Short: "Show five processes without a lock, then with one; needs nothing",
-		Long: `Show five processes without a lock, then with one. It takes 10 to 20 seconds and needs nothing: it brings a Redis of its own.
+		Long: `Show five processes without a lock, then with one. It takes 10 to 20 seconds and
+uses an embedded Redis server.
 
-Exits with 0 only if no two workers were inside at once with the lock, and a fair lock was granted in the order of its queue.`,
+Exits with 0 only if the lock kept the workers apart, and a fair lock was
+granted in queue order.`,
 		Example: "  holdfast demo --kind fair",
-		Args: func(_ *cobra.Command, args []string) error {
-			if len(args) > 0 {
-				return fmt.Errorf("demo takes no arguments, got %q", args[0])
-			}
-			return nil
-		},
+		Args:    noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			f.hasRedis = cmd.Flags().Changed("redis")
 			if err := f.check(); err != nil {
@@ -49,12 +46,12 @@ Exits with 0 only if no two workers were inside at once with the lock, and a fai
 		},
 	}
 	set := cmd.Flags()
-	set.StringVar(&f.kind, "kind", plainKind, `rlock (the plain lock), fair (first come, first served), multi (several names
-as one), red (a quorum of five servers, one of them is killed), rw (readers beside
-each other, a writer alone) or semaphore (two permits for five workers)`)
-	set.StringVar(&f.redis, "redis", "", `use the server at this `+"`URL`"+` instead of one of its own: redis://, rediss:// or unix://;
-a cluster is recognised, or has several hosts: redis://a:7000,b:7000;
-not with --kind red, which brings five servers of its own`)
+	set.StringVar(&f.kind, "kind", plainKind, `rlock (the plain lock), fair (first come, first served), multi (several names `+
+		`as one), red (a quorum of five servers, one of them is killed), rw (readers beside `+
+		`each other, a writer alone) or semaphore (two permits for five workers)`)
+	set.StringVar(&f.redis, "redis", "", `use the server at this `+"`URL`"+` instead of one of its own: redis://, rediss:// or unix://; `+
+		`a cluster is recognised, or has several hosts: redis://a:7000,b:7000; `+
+		`not with --kind red, which brings five servers of its own`)
 	set.BoolVar(&f.cluster, "cluster", false, "it is a cluster, whether or not it says so")
 	set.BoolVar(&f.plain, "plain", false, "lines of text, not a screen; so by itself when the output is no terminal")
 	set.BoolVar(&f.unlocked, "without-lock", false, "")

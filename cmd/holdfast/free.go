@@ -23,14 +23,19 @@ func unlockCommand(o *operator) *cobra.Command {
 	var owner string
 	var yes, whoever bool
 	cmd := &cobra.Command{
-		Use: "unlock NAME", Short: "Free a lock from the owner that was seen, and from nobody else",
-		Long: `Free a lock from the owner that was seen, and from nobody else. Its waiters are woken, and the holder is told.
+		Use: "unlock NAME", Short: "Release a lock from its current owner",
+		SuggestFor: []string{"release", "free", "delete"},
+		Long: `Release a lock from its current owner, wake its waiters and notify the holder.
+If the owner changes in the meantime, nothing is released.
 
-Without --owner it shows the holder and asks; --yes answers. --whoever frees the lock whoever has it by then, which may be the next one,
-and also what only looks like a lock. Of several readers of a read/write lock it needs one of these two: one reader's --owner, or --whoever for them all.
-Exits with 3 if the lock is free, and with 4 if another owner has it.`,
+Without --owner or --yes, it shows the holder and asks for confirmation.
+--whoever skips the owner check, and also deletes a key that only looks like a
+lock. A read/write lock with several readers needs --owner to release one reader
+or --whoever to release all.
+
+Exits with 3 if the lock is free, and with 4 if another owner holds it.`,
 		Example: "  holdfast unlock orders:42\n  holdfast unlock orders:42 --owner billing-7-4711:2128685551329806",
-		Args:    cobra.ExactArgs(1), ValidArgsFunction: o.names,
+		Args:    exactlyOneName, ValidArgsFunction: o.names,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if whoever && owner != "" {
 				return misuse{errors.New("--owner and --whoever exclude each other")}
@@ -68,7 +73,8 @@ Exits with 3 if the lock is free, and with 4 if another owner has it.`,
 	o.flags(cmd, "give up after this long")
 	f := cmd.Flags()
 	f.StringVar(&owner, "owner", "", "free it only if this `OWNER` still has it, as \"holdfast show\" tells it")
-	f.BoolVar(&yes, "yes", false, "do not ask")
+	f.BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
+	f.BoolVarP(&yes, "force", "f", false, "same as --yes")
 	f.BoolVar(&whoever, "whoever", false, "free it whoever has it")
 	return cmd
 }
@@ -220,11 +226,12 @@ func (s sight) isDoubtful() bool {
 func waitCommand(o *operator) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "wait NAME", Short: "Wait until a lock is free, without taking it",
-		Long: `Wait until a lock is free, without taking it. Somebody else may have it a moment later: to do something under the lock, use "holdfast run".
+		Long: `Wait until a lock is free, without acquiring it. Another client may acquire it
+immediately afterwards; to work under the lock, use "holdfast run".
 
-Exits with 75 if --timeout ran out.`,
+Exits with 75 if --timeout expires.`,
 		Example: "  holdfast wait migration --timeout 10m",
-		Args:    cobra.ExactArgs(1), ValidArgsFunction: o.names,
+		Args:    exactlyOneName, ValidArgsFunction: o.names,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return o.ask(cmd.Context(), func(ctx context.Context, d *desk) error {
 				err := d.awaitFree(ctx, args[0])

@@ -19,16 +19,19 @@ import (
 
 func lsCommand(o *operator) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "ls [PATTERN]", Short: "List the locks that are held, the longest held first",
-		Long: `List the locks that are held, the longest held first.
+		Use: "ls [PATTERN]", Aliases: []string{"list"},
+		Short: "List the locks that are held, the longest held first",
+		Long: `List the locks that are held, the longest held first. It also lists semaphores
+and latches in use, and free fair locks that are reserved for a waiter.
 
-PATTERN is one of Redis's: orders:*, or user:?? . Keys are looked through in small steps, which holds up nobody.
-A KIND with a "?" only looks like a lock: it has no lease. HELD is what the holder tells of itself once it has had a lock for some seconds; a "-" is of one that has not, or of Redisson.
-WAITERS are the processes that wait, of a fair lock the callers in its queue. LEASE is when the lock is free if its holder is dead.
-A fair lock that nobody has is in the list while it is kept for somebody in its queue, for as long as LEASE says.
-A semaphore or a latch is in the list while somebody is known to have permits, or waits: in Redis it is a number like any other.`,
+PATTERN is a Redis pattern, such as 'orders:*'. Keys are scanned incrementally.
+
+  KIND     ends with "?" if the key looks like a lock but has no lease
+  HELD     "-" during the first seconds, and for Redisson clients
+  WAITERS  waiting clients; for a fair lock, the callers in its queue
+  LEASE    time until the lock or reservation expires unless it is renewed`,
 		Example: "  holdfast ls\n  holdfast ls 'orders:*' -o json | jq -r '.[].name'",
-		Args:    cobra.MaximumNArgs(1), ValidArgsFunction: o.names,
+		Args:    optionalPattern, ValidArgsFunction: o.names,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			pattern := "*"
 			if len(args) > 0 {
@@ -80,13 +83,17 @@ func table(out io.Writer, sights []sight) error {
 
 func showCommand(o *operator) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "show NAME...", Short: "Tell who holds a lock, since when, and who waits",
-		Long: `Tell who holds a lock, since when, and who waits; of a semaphore its free permits, of a latch how often it is still to be counted down.
+		Use: "show NAME...", Short: "Show who holds a lock, since when, and who waits",
+		SuggestFor: []string{"status", "get", "info", "inspect", "describe"},
+		Long: `Show a lock's holders and waiters, a semaphore's free permits, or the count of
+a latch.
 
-A process tells on which host it runs, and since when it has a lock or waits for one, once that has lasted for some seconds.
+A client reports its host and process after it has held or waited for a lock for
+about 10 seconds. Until then only the client ID of a holder is known.
+
 Exits with 3 if one of the locks is free.`,
 		Example: "  holdfast show orders:42",
-		Args:    cobra.MinimumNArgs(1), ValidArgsFunction: o.names,
+		Args:    atLeastOneName, ValidArgsFunction: o.names,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return o.ask(cmd.Context(), func(ctx context.Context, d *desk) error {
 				sights, gap := d.show(ctx, args...)
@@ -200,8 +207,17 @@ func (s sight) detail() string {
 	for i, w := range s.Waiting {
 		fmt.Fprintf(t, "  %d.\t%s\n", i+1, w)
 	}
+	if slices.ContainsFunc(s.Holders, holder.hasNotReported) {
+		fmt.Fprint(t, "  note\thost unknown: a client reports it after about 10s of holding,\n",
+			"\tunless its options or ACL permissions prevent that\n")
+	}
 	_ = t.Flush() // to a buffer
 	return b.String()
+}
+
+// hasNotReported reports whether a holdfast client is known only by its ID.
+func (h holder) hasNotReported() bool {
+	return h.Client.ID != "" && h.Client.Host == "" && !h.Client.Redisson
 }
 
 // detail tells all of a holder, in lines.
@@ -257,12 +273,13 @@ func (w waiter) String() string {
 func checkCommand(o *operator) *cobra.Command {
 	var kind string
 	cmd := &cobra.Command{
-		Use: "check", Short: "Tell whether a server suits, one problem a line",
-		Long: `Tell whether a server suits: its version and role, that it evicts no keys, and that this user has the rights that locks need.
+		Use: "check", Short: "Check a Redis server's version, configuration and permissions",
+		Long: `Check a Redis server's version, role and eviction policy, and the ACL
+permissions of this user. Prints one problem per line.
 
 Exits with 1 if there is a problem.`,
 		Example: "  holdfast check --kind fair",
-		Args:    cobra.NoArgs,
+		Args:    noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return o.ask(cmd.Context(), func(ctx context.Context, d *desk) error {
 				client, err := d.client()

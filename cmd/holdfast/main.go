@@ -38,7 +38,6 @@ import (
 	"regexp"
 	"runtime/debug"
 	"slices"
-	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -70,11 +69,12 @@ func run(args []string, stdout, stderr *os.File) int {
 	silence()
 	root := commands(stdout, stderr)
 	root.SetArgs(twoDashes(args))
-	return statusOf(ctx, root.ExecuteContext(ctx), stderr)
+	cmd, err := root.ExecuteContextC(ctx)
+	return statusOf(ctx, cmd, err, stderr)
 }
 
 // statusOf tells what went wrong, and gives it an exit status.
-func statusOf(ctx context.Context, err error, stderr io.Writer) int {
+func statusOf(ctx context.Context, cmd *cobra.Command, err error, stderr io.Writer) int {
 	var e exit
 	var usage misuse
 	switch {
@@ -86,7 +86,7 @@ func statusOf(ctx context.Context, err error, stderr io.Writer) int {
 		}
 		return e.status
 	case errors.As(err, &usage):
-		fmt.Fprintf(stderr, "holdfast: %v\nRun \"holdfast -h\" for what there is.\n", errorText(err))
+		fmt.Fprintf(stderr, "holdfast: %v\nRun \"%s -h\" for help.\n", errorText(err), cmd.CommandPath())
 		return exitUsage
 	case ctx.Err() != nil:
 		fmt.Fprintln(stderr, "holdfast: interrupted")
@@ -105,26 +105,34 @@ func (m misuse) Unwrap() error { return m.error }
 func commands(stdout, stderr *os.File) *cobra.Command {
 	root := &cobra.Command{
 		Use: "holdfast", Short: "Distributed locks on Redis", Version: version(),
-		Long: `Distributed locks on Redis: who holds them, since when, who waits, and how to free them.
+		Long: `Inspect and release distributed locks on Redis, or run commands under them.
 
-Exit statuses: 0 done, 1 failed, 2 misused, 3 the lock is free, 4 another owner has it, 69 Redis cannot be reached, 75 busy, 76 lost.`,
-		Example:       "  holdfast demo                   # five processes without a lock, then with one; needs nothing\n  holdfast show orders:42\n  holdfast run report --no-wait -- ./report.sh",
+Durations are written as 5 (seconds), 500ms, 10min, 1h30m or 1d.
+
+Exit statuses: 0 success, 1 failure, 2 usage error, 3 the lock is free,
+4 another owner holds it, 69 Redis is unreachable, 75 busy, 76 lost.`,
+		Example:       "  holdfast demo\n  holdfast show orders:42\n  holdfast run report --no-wait -- ./report.sh",
 		SilenceErrors: true, SilenceUsage: true,
-		Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+		SuggestionsMinimumDistance: 2,
+		Args:                       knownCommand, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	root.SetOut(stdout)
 	root.SetErr(stderr)
-	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error {
+	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		if cmd == root && root.Flags().NArg() > 0 { // the flag follows a mistyped command
+			return misuse{knownCommand(root, root.Flags().Args())}
+		}
 		var invalid *pflag.InvalidValueError
 		if errors.As(err, &invalid) && isDuration(invalid.GetFlag()) {
 			return noDuration(invalid.GetFlag(), invalid.GetValue())
 		}
 		return misuse{err}
 	})
+	wrapFlagHelp(root)
 	root.PersistentPreRunE = meant
 	root.SetVersionTemplate("holdfast {{.Version}}\n")
 	root.AddCommand(&cobra.Command{
-		Use: "version", Short: "Tell the version", Args: cobra.NoArgs,
+		Use: "version", Short: "Print the version", Args: noArguments,
 		Run: func(*cobra.Command, []string) { fmt.Fprintln(stdout, "holdfast", version()) },
 	}, demoCommand(stdout, stderr))
 	for _, command := range []func(*operator) *cobra.Command{
@@ -155,11 +163,8 @@ func meant(cmd *cobra.Command, args []string) (err error) {
 		return misuse{fmt.Errorf("%s got an empty name", cmd.Name())}
 	}
 	cmd.Flags().Visit(func(f *pflag.Flag) {
-		switch value := f.Value.String(); {
-		case value == "" && f.Name != "prefix":
+		if f.Value.String() == "" && f.Name != "prefix" {
 			err = misuse{fmt.Errorf("--%s is empty", f.Name)}
-		case isDuration(f) && strings.HasPrefix(value, "-"):
-			err = noDuration(f, value)
 		}
 	})
 	return err

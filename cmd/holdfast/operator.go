@@ -38,15 +38,26 @@ const (
 // flags gives a command the common flags; timeout says what ends then.
 func (o *operator) flags(cmd *cobra.Command, timeout string) {
 	f := cmd.Flags()
-	f.StringVar(&o.url, "redis", "", "the server's `URL`, also of a cluster or sentinels; by default $REDIS_URL, which keeps a password out of the list of processes, or redis://localhost:6379")
+	f.StringVar(&o.url, "redis", "", "`URL` or host:port of a server, cluster or sentinel; defaults to $REDIS_URL, which keeps a password out of the process list, or localhost:6379")
 	f.StringVar(&o.prefix, "prefix", "", "what the programs' name mapper puts before each name")
 	f.BoolVar(&o.cluster, "cluster", false, "it is a cluster, whether or not it says so")
-	f.DurationVar(&o.timeout, "timeout", 0, timeout)
+	durationFlag(f, &o.timeout, "timeout", 0, timeout)
 }
 
 // output gives a command the choice of its output.
 func (o *operator) output(cmd *cobra.Command) {
 	cmd.Flags().StringVarP(&o.format, "output", "o", inText, "text, or json for programs")
+	asJSON := cmd.Flags().Bool("json", false, "same as --output json")
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		if !*asJSON {
+			return nil
+		}
+		if cmd.Flags().Changed("output") && o.format != inJSON {
+			return misuse{fmt.Errorf("--json conflicts with --output %q", o.format)}
+		}
+		o.format = inJSON
+		return nil
+	}
 	_ = cmd.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{inText, inJSON}, cobra.ShellCompDirectiveNoFileComp)) // the flag is there
 }
 

@@ -89,12 +89,12 @@ The exit status is the command's (128+N if signal N killed it), or:
 	_ = cmd.Flags().MarkHidden("timeout") // the flag is there
 	kindFlag(cmd, &r.kind, lockKinds)
 	f := cmd.Flags()
-	f.StringVar(&r.quorum, "quorum", "", "a `FILE` with the URL of a server in each line: the lock is held if a majority of them says so")
-	f.DurationVar(&r.wait, "wait", 0, "wait no longer than this for the lock")
+	f.StringVar(&r.quorum, "quorum", "", "lock on a majority of the servers in `FILE`, one URL per line")
+	durationFlag(f, &r.wait, "wait", 0, "wait no longer than this for the lock")
 	f.BoolVarP(&r.noWait, "no-wait", "n", false, "do not wait")
-	f.DurationVar(&r.lease, "lease", 30*time.Second, "the lock is free this long after the death of this machine")
-	f.DurationVar(&r.atLeast, "at-least", 0, "keep the lock for this long, also when the command is done sooner: once a tick on many machines")
-	f.DurationVar(&r.grace, "grace", 5*time.Second, "time until SIGKILL when the lock is lost, or when a stopped command leaves processes behind")
+	durationFlag(f, &r.lease, "lease", 30*time.Second, "lock TTL, renewed while the job runs")
+	durationFlag(f, &r.atLeast, "at-least", 0, "keep the lock this long even if the job ends sooner, so that only one machine runs a cron job")
+	durationFlag(f, &r.grace, "grace", 5*time.Second, "time until SIGKILL when the lock is lost, or when a stopped command leaves processes behind")
 	f.IntVarP(&r.busy, "busy-status", "E", exitBusy, "exit `STATUS` if the lock is busy; 0 also suppresses the message")
 	return cmd
 }

@@ -21,11 +21,13 @@ import (
 func topCommand(o *operator) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "top [PATTERN]", Short: "Watch the locks that are held, the longest waits first",
-		Long: `Watch the locks that are held, the longest waits first. CHANGES counts how often another owner was seen since the start.
+		Long: `Watch the locks that are held, the longest waits first. CHANGES counts the
+changes of owner seen since the start.
 
-Up and down choose a lock, enter shows all of it, u frees it after a question, and q ends.`,
+Up and Down select a lock, Enter shows its details, u releases it after
+confirmation, and q quits.`,
 		Example: "  holdfast top 'orders:*'",
-		Args:    cobra.MaximumNArgs(1), ValidArgsFunction: o.names,
+		Args:    optionalPattern, ValidArgsFunction: o.names,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			pattern := "*"
 			if len(args) > 0 {

@@ -35,8 +35,8 @@ func TestEmptyValuesAreRefused(t *testing.T) {
 // A duration that is none is told with the flag and an example.
 func TestDurationsAreExplained(t *testing.T) {
 	for args, got := range map[string]string{
-		"wait a --timeout 5": `--timeout "5"`, "ls --timeout 1d": `--timeout "1d"`, "show a --timeout -1": `--timeout "-1"`, "show a --timeout -1s": `--timeout "-1s"`,
-		"run a --wait 5 -- true": `--wait "5"`, "run a --lease -1s -- true": `--lease "-1s"`, "run a --at-least 1d -- true": `--at-least "1d"`,
+		"wait a --timeout 1,5": `--timeout "1,5"`, "ls --timeout 1mo": `--timeout "1mo"`, "show a --timeout -1": `--timeout "-1"`, "show a --timeout -1s": `--timeout "-1s"`,
+		"run a --wait 1,5 -- true": `--wait "1,5"`, "run a --lease -1s -- true": `--lease "-1s"`, "run a --at-least 1mo -- true": `--at-least "1mo"`,
 	} {
 		flag, value, _ := strings.Cut(got, " ")
 		status, _, said := asked(t, "redis://127.0.0.1:1", strings.Fields(args)...)

@@ -1,0 +1,77 @@
+package main
+
+import (
+	"errors"
+	"math"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+)
+
+// durationFlag defines a flag whose value is read by parseDuration.
+func durationFlag(flags *pflag.FlagSet, value *time.Duration, name string, initial time.Duration, usage string) {
+	*value = initial
+	flags.Var((*durationValue)(value), name, usage)
+}
+
+type durationValue time.Duration
+
+func (d *durationValue) Type() string   { return "duration" }
+func (d *durationValue) String() string { return time.Duration(*d).String() }
+
+func (d *durationValue) Set(text string) error {
+	value, ok := parseDuration(text)
+	if !ok {
+		return errors.New("invalid duration")
+	}
+	*d = durationValue(value)
+	return nil
+}
+
+var durationTerm = regexp.MustCompile(`^([0-9.]+) *([a-zA-Z]+) *`)
+
+// parseDuration reads a duration that is not negative: Go's syntax, a number of seconds
+// as for sleep(1), or terms such as "1d 12h" and "5 minutes".
+func parseDuration(text string) (total time.Duration, ok bool) {
+	text = strings.TrimSpace(text)
+	if strings.Trim(text, "0123456789.") == "" {
+		text += "s"
+	}
+	if d, err := time.ParseDuration(text); err == nil {
+		return d, d >= 0
+	}
+	for text != "" {
+		term := durationTerm.FindStringSubmatch(text)
+		if term == nil || term[2] == "M" { // months in systemd
+			return 0, false
+		}
+		factor, unit := goUnit(strings.ToLower(term[2]))
+		d, err := time.ParseDuration(term[1] + unit)
+		if err != nil || d > (math.MaxInt64-total)/factor {
+			return 0, false
+		}
+		total, text = total+d*factor, text[len(term[0]):]
+	}
+	return total, true
+}
+
+// goUnit expresses a unit as a multiple of one that time.ParseDuration knows.
+func goUnit(name string) (factor time.Duration, unit string) {
+	switch name {
+	case "msec", "millisecond", "milliseconds":
+		return 1, "ms"
+	case "sec", "secs", "second", "seconds":
+		return 1, "s"
+	case "min", "mins", "minute", "minutes":
+		return 1, "m"
+	case "hr", "hrs", "hour", "hours":
+		return 1, "h"
+	case "d", "day", "days":
+		return 24, "h"
+	case "w", "week", "weeks":
+		return 7 * 24, "h"
+	}
+	return 1, name
+}
