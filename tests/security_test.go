@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -505,4 +507,49 @@ func TestDocumentedACLWithBraces(t *testing.T) {
 			t.Error(err)
 		}
 	})
+}
+
+// Some servers replay the append-only file with the default user's permissions. The
+// documented line must disable that user without losing anything in a restart.
+func TestDocumentedDefaultUserSurvivesARestart(t *testing.T) {
+	t.Parallel()
+	page, err := os.ReadFile("docs/security.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	line := regexp.MustCompile(`(?m)^user default .*$`).Find(page)
+	users := filepath.Join(t.TempDir(), "users.acl")
+	if err := os.WriteFile(users, fmt.Appendf(nil, "%s\nuser app on >x ~* &* +@all\n", line), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	server := redistest.Start(t, "--aclfile", users, "--appendonly", "yes", "--appendfsync", "always")
+	if err := server.Do(t.Context(), "PING").Err(); !redis.HasErrorPrefix(err, "NOAUTH") {
+		t.Fatalf("default user with %q: got %v, want NOAUTH", line, err)
+	}
+	z := &hazard{T: t}
+	login := func(o *redis.Options) { o.Username, o.Password = "app", "x" }
+	acquireAll := func(want error) {
+		c, one := z.newClient(server.Client(t, login)), holdfast.WithInitialPermits(1)
+		for _, l := range []holdfast.Lock{
+			c.RLock("plain"), c.FairLock("fair"), c.FencedLock("fenced"), c.ReadWriteLock("write").WriteLock(),
+		} {
+			_, err := l.TryLock(z.ctx(), 0, time.Hour)
+			z.want(l.Name(), err, want)
+		}
+		_, err := c.Semaphore("semaphore", one).TryAcquire(z.ctx(), 1, 0, time.Hour)
+		z.want("semaphore", err, want)
+		_, err = c.PermitSemaphore("permits", one).TryAcquire(z.ctx(), 1, 0, time.Hour)
+		z.want("permits", err, want)
+		if set, err := c.CountDownLatch("latch").TrySetCount(z.ctx(), 1); set != (want == nil) || err != nil {
+			t.Errorf("TrySetCount: got %v, %v, want %v", set, err, want == nil)
+		}
+	}
+
+	acquireAll(nil)
+	if err := server.Restart(); err != nil {
+		t.Fatal(err)
+	}
+	rdb := server.Client(t, login) // Restart sees only NOAUTH, not LOADING
+	redistest.Eventually(t, patience, "the data is loaded", func() bool { return rdb.DBSize(z.ctx()).Err() == nil })
+	acquireAll(holdfast.ErrNotAcquired)
 }
