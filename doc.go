@@ -70,7 +70,8 @@
 // on the monotonic clock. The margin is 1 % of the lease, at least 10 ms and at most a quarter of the lease.
 //
 // A lock that somebody else has is [ErrNotAcquired]. A Redis that does not answer is [ErrUnavailable]. A
-// Redis that refuses says why, in its own words.
+// Redis that refuses says why, in its own words. One error can match several of these, so
+// test for [ErrLost] first.
 //
 // # Limits
 //

@@ -4,7 +4,14 @@ import "github.com/holdfast-go/holdfast/locking"
 
 // Errors come in a LockError, which has the deed and the lock's name; test for them with
 // errors.Is. What Redis said keeps its own words.
+//
+// Test for ErrLost first. Do joins the errors of its function and of Unlock, so a loss
+// can also match ErrUnavailable, ErrNotAcquired or context.Canceled.
 var (
+	// ErrLost: the hold can no longer be trusted. Its lease ran out without a
+	// confirmed renewal, or its key was deleted, force-unlocked or taken.
+	ErrLost = locking.ErrLost
+
 	// ErrNotAcquired: the wait ran out, or ctx's deadline ended, while somebody else
 	// had the lock; after a deadline errors.Is finds context.DeadlineExceeded too.
 	// Never used for a Redis that refused or was silent for 8 seconds, nor for a cancelled ctx.
@@ -19,10 +26,6 @@ var (
 	// behind it. Any call may return it. Never used for a cancelled ctx, nor where Redis
 	// refuses for good: NOPERM, WRONGTYPE, OOM.
 	ErrUnavailable = locking.ErrUnavailable
-
-	// ErrLost: the hold can no longer be trusted. Its lease ran out without a
-	// confirmed renewal, or its key was deleted, force-unlocked or taken.
-	ErrLost = locking.ErrLost
 
 	// ErrNotHeld: nobody holds the lock, so RemainingTTL and OwnerOf have nothing to tell; or NamedLocks have
 	// nothing to unlock.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"syscall"
 	"time"
@@ -62,34 +61,6 @@ func ExampleLockError() {
 	var of *holdfast.LockError
 	fmt.Println(errors.As(err, &of), of.Op, of.Name, errors.Is(err, holdfast.ErrNotAcquired))
 	// Output: true acquire stock true
-}
-
-// Each error has one HTTP status, also where ctx's deadline ends the call.
-func Example_status() {
-	status := func(err error) int {
-		switch {
-		case err == nil:
-			return http.StatusOK
-		case errors.Is(err, holdfast.ErrNotAcquired):
-			return http.StatusConflict // somebody else has it
-		case errors.Is(err, holdfast.ErrUnavailable), errors.Is(err, holdfast.ErrClosed):
-			return http.StatusServiceUnavailable // Redis does not answer, or this process is about to end
-		default:
-			return http.StatusInternalServerError
-		}
-	}
-
-	client, stop := start()
-	defer stop()
-	orders := client.RLock("orders")
-	hold, _ := orders.Lock(context.Background())
-	defer hold.Unlock(context.Background())
-
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
-	defer cancel()
-	_, err := orders.Lock(ctx)
-	fmt.Println(status(err))
-	// Output: 409
 }
 
 // Re-entry after the outer hold was lost takes nothing.

@@ -438,8 +438,13 @@ func (busy) Do(context.Context, func(context.Context) error, ...holdfast.Acquire
 // Code that takes a small interface is tested without a Redis.
 func Example_fake() {
 	ship := func(ctx context.Context, order locker) string {
-		if err := order.Do(ctx, func(context.Context) error { return nil }); errors.Is(err, holdfast.ErrNotAcquired) {
+		switch err := order.Do(ctx, func(context.Context) error { return nil }); {
+		case errors.Is(err, holdfast.ErrLost):
+			return "check the shipment"
+		case errors.Is(err, holdfast.ErrNotAcquired):
 			return "try again later"
+		case err != nil:
+			return "failed"
 		}
 		return "shipped"
 	}

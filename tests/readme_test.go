@@ -256,6 +256,9 @@ func TestErrorsOfGettingStarted(t *testing.T) {
 	if len(declared) == 0 || !slices.Equal(told, declared) {
 		t.Errorf("rows of docs/getting-started.md with all that they need: got %v, want %v", told, declared)
 	}
+	if slices.Index(told, "ErrLost") != 0 {
+		t.Errorf("got rows %v, want ErrLost first", told)
+	}
 }
 
 // pkg.go.dev does not show the methods of an alias, so the package's own page lists those of Lock and Hold. Its links

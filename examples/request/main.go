@@ -71,6 +71,9 @@ func pay(w http.ResponseWriter, r *http.Request, client *holdfast.Client, rdb re
 			log.Print(err)
 		}
 		fmt.Fprintln(w, "paid")
+	case errors.Is(err, holdfast.ErrLost): // a loss may also match the errors below
+		log.Print(err)
+		http.Error(w, "the payment was interrupted", http.StatusInternalServerError)
 	case errors.Is(err, holdfast.ErrNotAcquired):
 		w.Header().Set("Retry-After", "1")
 		http.Error(w, "another request pays this order", http.StatusConflict)

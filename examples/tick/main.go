@@ -43,7 +43,7 @@ func main() {
 			log.Print("runs the job of ", next.Format(time.TimeOnly))
 			return nil
 		}, holdfast.WithWait(0), holdfast.WithMinHold(tick/2))
-		if err != nil && !errors.Is(err, holdfast.ErrNotAcquired) {
+		if errors.Is(err, holdfast.ErrLost) || err != nil && !errors.Is(err, holdfast.ErrNotAcquired) {
 			log.Print(err)
 		}
 	}
