@@ -5,7 +5,7 @@
 //	...
 //	defer client.Close()
 //
-//	order := client.RLock("orders:42")
+//	order := client.RLock("lock:orders:42")
 //	err = order.Do(ctx, func(ctx context.Context) error {
 //		return charge(ctx) // ctx ends if the lock is lost
 //	})

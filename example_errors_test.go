@@ -19,7 +19,7 @@ func Example_errNotAcquired() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
-	orders := client.RLock("orders")
+	orders := client.RLock("lock:orders")
 	hold, _ := orders.Lock(ctx)
 	defer hold.Unlock(ctx)
 
@@ -38,7 +38,7 @@ func Example_errUnavailable() {
 	defer client.Close()
 	server.Close()
 
-	_, err := client.RLock("orders").TryLock(ctx, 0, 0)
+	_, err := client.RLock("lock:orders").TryLock(ctx, 0, 0)
 	fmt.Println(errors.Is(err, holdfast.ErrUnavailable), errors.Is(err, holdfast.ErrNotAcquired))
 	fmt.Println(errors.Is(err, syscall.ECONNREFUSED))
 	// Output:
@@ -51,16 +51,16 @@ func ExampleLockError() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
-	other, _ := client.RLock("stock").Lock(ctx)
+	other, _ := client.RLock("lock:stock").Lock(ctx)
 	defer other.Unlock(ctx)
 
-	err := client.RLock("orders").Do(ctx, func(context.Context) error {
-		_, err := client.RLock("stock").TryLock(ctx, 0, 0)
+	err := client.RLock("lock:orders").Do(ctx, func(context.Context) error {
+		_, err := client.RLock("lock:stock").TryLock(ctx, 0, 0)
 		return err
 	})
 	var of *holdfast.LockError
 	fmt.Println(errors.As(err, &of), of.Op, of.Name, errors.Is(err, holdfast.ErrNotAcquired))
-	// Output: true acquire stock true
+	// Output: true acquire lock:stock true
 }
 
 // Re-entry after the outer hold was lost takes nothing.
@@ -68,7 +68,7 @@ func Example_errLost() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
-	orders := client.RLock("orders")
+	orders := client.RLock("lock:orders")
 
 	hold, _ := orders.Lock(ctx)
 	mine := context.WithoutCancel(hold.Context(ctx)) // keeps the owner, but not the end
@@ -129,7 +129,7 @@ func Example_errNotHeld() {
 	client, stop := start()
 	defer stop()
 
-	_, err := client.RLock("orders").RemainingTTL(context.Background())
+	_, err := client.RLock("lock:orders").RemainingTTL(context.Background())
 	fmt.Println(errors.Is(err, holdfast.ErrNotHeld))
 	// Output: true
 }
@@ -139,7 +139,7 @@ func Example_errUnlocked() {
 	client, stop := start()
 	defer stop()
 
-	hold, _ := client.RLock("orders").Lock(ctx)
+	hold, _ := client.RLock("lock:orders").Lock(ctx)
 	work := hold.Context(ctx)
 	_ = hold.Unlock(ctx)
 	fmt.Println(errors.Is(hold.Err(), holdfast.ErrUnlocked), context.Cause(work))
@@ -151,7 +151,7 @@ func Example_errClosed() {
 	defer stop()
 
 	_ = client.Close()
-	_, err := client.RLock("orders").Lock(context.Background())
+	_, err := client.RLock("lock:orders").Lock(context.Background())
 	fmt.Println(errors.Is(err, holdfast.ErrClosed))
 	// Output: true
 }
@@ -169,7 +169,7 @@ func Example_errInvalidDuration() {
 	client, stop := start()
 	defer stop()
 
-	_, err := client.RLock("orders").Lock(context.Background(), holdfast.WithLease(-time.Second))
+	_, err := client.RLock("lock:orders").Lock(context.Background(), holdfast.WithLease(-time.Second))
 	fmt.Println(errors.Is(err, holdfast.ErrInvalidDuration), err)
-	// Output: true acquire "orders": holdfast: invalid duration: lease must not be negative, got -1s
+	// Output: true acquire "lock:orders": holdfast: invalid duration: lease must not be negative, got -1s
 }

@@ -15,7 +15,7 @@ func ExampleHold() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
-	orders := client.RLock("orders")
+	orders := client.RLock("lock:orders")
 	finished := make(chan holdfast.Hold)
 
 	go func() { // ends when the hold is taken from it
@@ -35,10 +35,10 @@ func ExampleHold_name() {
 	client, stop := start()
 	defer stop()
 
-	hold, _ := client.RLock("orders").Lock(ctx)
+	hold, _ := client.RLock("lock:orders").Lock(ctx)
 	defer hold.Unlock(ctx)
 	fmt.Println(hold.Name())
-	// Output: orders
+	// Output: lock:orders
 }
 
 // Who asks Redis sees the owner, with the number of its holds.
@@ -49,9 +49,9 @@ func ExampleHold_owner() {
 	client, _ := holdfast.New(rdb)
 	defer client.Close()
 
-	hold, _ := client.RLock("orders").Lock(ctx)
+	hold, _ := client.RLock("lock:orders").Lock(ctx)
 	defer hold.Unlock(ctx)
-	fmt.Println(rdb.HGet(ctx, "orders", hold.Owner()).Val())
+	fmt.Println(rdb.HGet(ctx, "lock:orders", hold.Owner()).Val())
 	// Output: 1
 }
 
@@ -60,7 +60,7 @@ func ExampleHold_count() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
-	orders := client.RLock("orders")
+	orders := client.RLock("lock:orders")
 
 	outer, _ := orders.Lock(ctx)
 	inner, _ := orders.Lock(outer.Context(ctx))
@@ -78,7 +78,7 @@ func ExampleHold_err() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
-	hold, _ := client.RLock("orders").Lock(ctx, holdfast.WithLease(2*time.Second))
+	hold, _ := client.RLock("lock:orders").Lock(ctx, holdfast.WithLease(2*time.Second))
 	defer hold.Unlock(ctx)
 
 	fmt.Println(hold.Err())
@@ -94,7 +94,7 @@ func ExampleHold_context() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
-	orders := client.RLock("orders")
+	orders := client.RLock("lock:orders")
 
 	outer, _ := orders.Lock(ctx)
 	inner, _ := orders.Lock(outer.Context(ctx))
@@ -114,7 +114,7 @@ func ExampleHold_extend() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
-	orders := client.RLock("orders")
+	orders := client.RLock("lock:orders")
 
 	hold, _ := orders.TryLock(ctx, 0, 5*time.Second)
 	defer hold.Unlock(ctx)
@@ -135,10 +135,10 @@ func ExampleHold_done() {
 	client, _ := holdfast.New(rdb, holdfast.WithWatchdogTimeout(3*time.Second),
 		holdfast.WithLogger(slog.New(slog.DiscardHandler)))
 	defer client.Close()
-	hold, _ := client.RLock("orders").Lock(ctx)
+	hold, _ := client.RLock("lock:orders").Lock(ctx)
 	work := hold.Context(ctx)
 
-	rdb.Del(ctx, "orders")
+	rdb.Del(ctx, "lock:orders")
 	<-hold.Done()
 	fmt.Println(hold.Err())
 	<-work.Done()
@@ -147,7 +147,7 @@ func ExampleHold_done() {
 	// Output:
 	// holdfast: hold lost
 	// context canceled because: holdfast: hold lost
-	// unlock "orders": holdfast: hold lost
+	// unlock "lock:orders": holdfast: hold lost
 }
 
 // Unlock frees the lock also with a context that has ended, and only once.
@@ -155,7 +155,7 @@ func ExampleHold_unlock() {
 	ctx, cancel := context.WithCancel(context.Background())
 	client, stop := start()
 	defer stop()
-	orders := client.RLock("orders")
+	orders := client.RLock("lock:orders")
 	hold, _ := orders.Lock(ctx)
 
 	cancel()

@@ -13,13 +13,13 @@ import (
 func ExampleLock_name() {
 	client, stop := start(holdfast.WithNameMapper(func(name string) string { return "shop:" + name }))
 	defer stop()
-	orders, stock := client.RLock("orders"), client.RLock("stock")
+	orders, stock := client.RLock("lock:orders"), client.RLock("lock:stock")
 
-	fmt.Println(orders.Name()) // not its key in Redis, shop:orders
+	fmt.Println(orders.Name()) // not its key in Redis, shop:lock:orders
 	fmt.Println(client.MultiLock(orders, stock).Name())
 	// Output:
-	// orders
-	// multi(orders, stock)
+	// lock:orders
+	// multi(lock:orders, lock:stock)
 }
 
 func ExampleLock_do() {
@@ -27,7 +27,7 @@ func ExampleLock_do() {
 	client, stop := start()
 	defer stop()
 
-	err := client.RLock("orders").Do(ctx, func(ctx context.Context) error {
+	err := client.RLock("lock:orders").Do(ctx, func(ctx context.Context) error {
 		return errors.New("no such order")
 	}, holdfast.WithWait(3*time.Second))
 	fmt.Println(err)
@@ -39,14 +39,14 @@ func ExampleLock_lock() {
 	client, stop := start()
 	defer stop()
 
-	hold, err := client.RLock("orders").Lock(ctx)
+	hold, err := client.RLock("lock:orders").Lock(ctx)
 	if err != nil {
 		log.Fatal(err)
 	}
 	fmt.Println(hold.Name(), "count", hold.Count())
 	fmt.Println(hold.Unlock(ctx), hold.Err())
 	// Output:
-	// orders count 1
+	// lock:orders count 1
 	// <nil> holdfast: hold unlocked
 }
 
@@ -54,7 +54,7 @@ func ExampleLock_lock() {
 func ExampleLock_tryLock() {
 	client, stop := start()
 	defer stop()
-	orders := client.RLock("orders")
+	orders := client.RLock("lock:orders")
 	work := func(context.Context) error { fmt.Println("working"); return nil }
 
 	charge := func(ctx context.Context) error {
@@ -81,7 +81,7 @@ func ExampleLock_forceUnlock() {
 	ctx := context.Background()
 	client, stop := start(holdfast.WithWatchdogTimeout(3 * time.Second))
 	defer stop()
-	orders := client.RLock("orders")
+	orders := client.RLock("lock:orders")
 	hold, _ := orders.Lock(ctx)
 
 	fmt.Println(orders.ForceUnlock(ctx))
@@ -98,7 +98,7 @@ func ExampleLock_isLocked() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
-	orders := client.RLock("orders")
+	orders := client.RLock("lock:orders")
 
 	hold, _ := orders.Lock(ctx)
 	fmt.Println(orders.IsLocked(ctx))
@@ -114,7 +114,7 @@ func ExampleLock_isHeld() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
-	orders := client.RLock("orders")
+	orders := client.RLock("lock:orders")
 
 	hold, _ := orders.Lock(ctx)
 	defer hold.Unlock(ctx)
@@ -129,7 +129,7 @@ func ExampleLock_holdCount() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
-	orders := client.RLock("orders")
+	orders := client.RLock("lock:orders")
 
 	outer, _ := orders.Lock(ctx)
 	mine := outer.Context(ctx)
@@ -147,7 +147,7 @@ func ExampleLock_remainingTTL() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
-	orders := client.RLock("orders")
+	orders := client.RLock("lock:orders")
 
 	hold, _ := orders.Lock(ctx)
 	left, _ := orders.RemainingTTL(ctx)

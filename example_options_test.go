@@ -34,7 +34,7 @@ func ExampleAcquireOption() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
-	orders := client.RLock("orders")
+	orders := client.RLock("lock:orders")
 	short := []holdfast.AcquireOption{holdfast.WithWait(time.Second), holdfast.WithLease(5 * time.Second)}
 
 	hold, _ := orders.Lock(ctx, short...)
@@ -49,7 +49,7 @@ func ExampleWithWatchdogTimeout() {
 	ctx := context.Background()
 	client, stop := start(holdfast.WithWatchdogTimeout(3 * time.Second))
 	defer stop()
-	orders := client.RLock("orders")
+	orders := client.RLock("lock:orders")
 
 	hold, _ := orders.Lock(ctx)
 	defer hold.Unlock(ctx)
@@ -65,7 +65,7 @@ func ExampleWithTracerProvider() {
 
 	ctx, span := otel.Tracer("shop").Start(context.Background(), "pay")
 	defer span.End()
-	hold, err := client.RLock("orders").Lock(ctx) // lock.acquire and lock.hold are children of pay
+	hold, err := client.RLock("lock:orders").Lock(ctx) // lock.acquire and lock.hold are children of pay
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -79,7 +79,7 @@ func ExampleWithMeterProvider() {
 	client, stop := start(holdfast.WithMeterProvider(otel.GetMeterProvider()))
 	defer stop()
 
-	for _, name := range []string{"import", "report"} {
+	for _, name := range []string{"lock:import", "lock:report"} {
 		fmt.Println(client.RLock(name).Do(ctx, func(context.Context) error { return nil }))
 	}
 	// Output:
@@ -95,8 +95,8 @@ func ExampleWithMetricNames() {
 	client, err := holdfast.New(rdb,
 		holdfast.WithMeterProvider(otel.GetMeterProvider()),
 		holdfast.WithMetricNames(func(name string) string {
-			prefix, _, _ := strings.Cut(name, ":")
-			return prefix // "orders" for "orders:42"
+			prefix, _, _ := strings.Cut(strings.TrimPrefix(name, "lock:"), ":")
+			return prefix // "orders" for "lock:orders:42"
 		}),
 	)
 	if err != nil {
@@ -104,7 +104,7 @@ func ExampleWithMetricNames() {
 	}
 	defer client.Close()
 
-	err = client.RLock("orders:42").Do(context.Background(), func(context.Context) error { return nil })
+	err = client.RLock("lock:orders:42").Do(context.Background(), func(context.Context) error { return nil })
 	fmt.Println(err)
 	// Output: <nil>
 }
@@ -139,7 +139,7 @@ func ExampleWithLogger() {
 	client, stop := start(holdfast.WithLogger(slog.New(text)))
 	defer stop()
 
-	hold, _ := client.RLock("orders").Lock(ctx)
+	hold, _ := client.RLock("lock:orders").Lock(ctx)
 	_ = client.Close()
 	_ = hold.Unlock(ctx)
 	// Output: level=WARN msg="holdfast: client closed with open holds; their locks stay until their leases run out" holds=1
@@ -150,7 +150,7 @@ func ExampleWithRetry() {
 	client, stop := start(holdfast.WithRetry(func() backoff.BackOff { return &backoff.StopBackOff{} }))
 	defer stop()
 
-	fmt.Println(client.RLock("orders").IsLocked(context.Background()))
+	fmt.Println(client.RLock("lock:orders").IsLocked(context.Background()))
 	// Output: false <nil>
 }
 
@@ -161,10 +161,10 @@ func ExampleWithNameMapper() {
 	client, _ := holdfast.New(rdb, holdfast.WithNameMapper(func(name string) string { return "shop:" + name }))
 	defer client.Close()
 
-	hold, _ := client.RLock("orders").Lock(ctx)
+	hold, _ := client.RLock("lock:orders").Lock(ctx)
 	defer hold.Unlock(ctx)
 	fmt.Println(hold.Name(), rdb.Keys(ctx, "*").Val())
-	// Output: orders [shop:orders]
+	// Output: lock:orders [shop:lock:orders]
 }
 
 // An id tells people which process holds a lock. It must be of one client alone.
@@ -173,18 +173,18 @@ func ExampleWithClientID() {
 	client, stop := start(holdfast.WithClientID("billing-7"))
 	defer stop()
 
-	hold, _ := client.RLock("orders").Lock(ctx)
+	hold, _ := client.RLock("lock:orders").Lock(ctx)
 	defer hold.Unlock(ctx)
 	fmt.Println(strings.HasPrefix(hold.Owner(), "billing-7:"))
 	// Output: true
 }
 
-// When this lock has been held for 10 seconds, "holdfast show orders" names its process so.
+// When this lock has been held for 10 seconds, "holdfast show lock:orders" names its process so.
 func ExampleWithClientInfo() {
 	client, stop := start(holdfast.WithClientInfo("billing, eu-1"))
 	defer stop()
 
-	fmt.Println(client.RLock("orders").Do(context.Background(), func(context.Context) error { return nil }))
+	fmt.Println(client.RLock("lock:orders").Do(context.Background(), func(context.Context) error { return nil }))
 	// Output: <nil>
 }
 
@@ -194,7 +194,7 @@ func ExampleWithLease() {
 	client, stop := start()
 	defer stop()
 
-	hold, _ := client.RLock("orders").Lock(ctx, holdfast.WithLease(2*time.Second))
+	hold, _ := client.RLock("lock:orders").Lock(ctx, holdfast.WithLease(2*time.Second))
 	<-hold.Done()
 	fmt.Println(hold.Err())
 	// Output: holdfast: hold lost
@@ -204,7 +204,7 @@ func ExampleWithWait() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
-	orders := client.RLock("orders")
+	orders := client.RLock("lock:orders")
 	hold, _ := orders.Lock(ctx)
 	defer hold.Unlock(ctx)
 
@@ -219,7 +219,7 @@ func ExampleWithMaxHold() {
 	client, stop := start(holdfast.WithWatchdogTimeout(2 * time.Second))
 	defer stop()
 
-	err := client.RLock("orders").Do(ctx, func(ctx context.Context) error {
+	err := client.RLock("lock:orders").Do(ctx, func(ctx context.Context) error {
 		<-ctx.Done() // hangs
 		return nil
 	}, holdfast.WithMaxHold(time.Second))
@@ -240,10 +240,10 @@ func ExampleWithPolling() {
 			backoff.WithMaxElapsedTime(0), // until ctx or wait ends
 		)
 	}
-	first, _ := client.RLock("orders").Lock(ctx)
+	first, _ := client.RLock("lock:orders").Lock(ctx)
 	time.AfterFunc(20*time.Millisecond, func() { _ = first.Unlock(ctx) })
 
-	hold, err := client.RLock("orders", holdfast.WithPolling(policy)).Lock(ctx)
+	hold, err := client.RLock("lock:orders", holdfast.WithPolling(policy)).Lock(ctx)
 	fmt.Println(err)
 	_ = hold.Unlock(ctx)
 	// Output: <nil>
@@ -261,7 +261,7 @@ func ExamplePolicyOf() {
 	defer stop()
 	policy := holdfast.PolicyOf(func() steady { return steady{10 * time.Millisecond} })
 
-	hold, err := client.RLock("orders", holdfast.WithPolling(policy)).Lock(ctx)
+	hold, err := client.RLock("lock:orders", holdfast.WithPolling(policy)).Lock(ctx)
 	fmt.Println(err)
 	_ = hold.Unlock(ctx)
 	// Output: <nil>
@@ -273,7 +273,7 @@ func ExampleWithWaiterLease() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
-	orders := client.FairLock("orders", holdfast.WithWaiterLease(time.Second))
+	orders := client.FairLock("lock:orders", holdfast.WithWaiterLease(time.Second))
 
 	first, _ := orders.Lock(ctx)
 	time.AfterFunc(20*time.Millisecond, func() { _ = first.Unlock(ctx) })
@@ -291,7 +291,7 @@ func ExampleLockOption() {
 	defer stop()
 
 	patient := []holdfast.LockOption{holdfast.WithWaiterLease(time.Second)}
-	_, err := client.RLock("orders", patient...).Lock(context.Background())
+	_, err := client.RLock("lock:orders", patient...).Lock(context.Background())
 	fmt.Println(err)
-	// Output: acquire "orders": holdfast: a plain lock cannot honour WithWaiterLease
+	// Output: acquire "lock:orders": holdfast: a plain lock cannot honour WithWaiterLease
 }

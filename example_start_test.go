@@ -67,7 +67,7 @@ func work(ctx context.Context) error {
 func Example_shutdown() {
 	client, stop := start()
 	defer stop()
-	report := client.RLock("report")
+	report := client.RLock("lock:report")
 
 	fmt.Println(nightly(report))
 	fmt.Println(report.IsLocked(context.Background()))
@@ -86,10 +86,10 @@ func TestCharge(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer client.Close()
-	order := client.RLock("orders:42")
+	order := client.RLock("lock:orders:42")
 
-	server.HSet("orders:42", "another process:1", "1") // it has the lock
-	server.SetTTL("orders:42", 30*time.Second)
+	server.HSet("lock:orders:42", "another process:1", "1") // it has the lock
+	server.SetTTL("lock:orders:42", 30*time.Second)
 	if err := charge(t.Context(), order); !errors.Is(err, holdfast.ErrNotAcquired) {
 		t.Errorf("got %v, want ErrNotAcquired", err)
 	}

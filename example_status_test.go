@@ -32,7 +32,7 @@ func status(err error) int {
 func Example_status() {
 	client, stop := start()
 	defer stop()
-	orders := client.RLock("orders")
+	orders := client.RLock("lock:orders")
 	hold, _ := orders.Lock(context.Background())
 	defer hold.Unlock(context.Background())
 

@@ -54,7 +54,7 @@ func Example() {
 	}
 	defer client.Close()
 
-	order := client.RLock("orders:42")
+	order := client.RLock("lock:orders:42")
 	err = order.Do(ctx, func(ctx context.Context) error {
 		fmt.Println("order 42 is ours alone") // give this ctx to the work: it ends if the lock is lost
 		return ctx.Err()
@@ -96,14 +96,14 @@ func ExampleClient_Close() {
 	rdb, stop := startRedis()
 	defer stop()
 	client, _ := holdfast.New(rdb, holdfast.WithLogger(slog.New(slog.DiscardHandler)))
-	hold, _ := client.RLock("orders").Lock(ctx)
+	hold, _ := client.RLock("lock:orders").Lock(ctx)
 
 	_ = client.Close()
 	fmt.Println(hold.Err())
-	fmt.Println("keys:", rdb.Exists(ctx, "orders").Val())
+	fmt.Println("keys:", rdb.Exists(ctx, "lock:orders").Val())
 
 	_ = hold.Unlock(ctx) // still possible
-	fmt.Println("keys:", rdb.Exists(ctx, "orders").Val())
+	fmt.Println("keys:", rdb.Exists(ctx, "lock:orders").Val())
 	// Output:
 	// holdfast: client closed
 	// keys: 1
@@ -116,9 +116,9 @@ func ExampleClient_RLock() {
 	client, stop := start()
 	defer stop()
 
-	hold, _ := client.RLock("orders").Lock(ctx)
+	hold, _ := client.RLock("lock:orders").Lock(ctx)
 	defer hold.Unlock(ctx)
-	_, err := client.RLock("orders").TryLock(ctx, 0, 0)
+	_, err := client.RLock("lock:orders").TryLock(ctx, 0, 0)
 	fmt.Println(errors.Is(err, holdfast.ErrNotAcquired)) // err also tells how long the other lease lasts
 	// Output: true
 }
@@ -130,7 +130,7 @@ func ExampleClient_FairLock() {
 	defer stop()
 	client, _ := holdfast.New(rdb)
 	defer client.Close()
-	orders := client.FairLock("orders")
+	orders := client.FairLock("lock:orders")
 	hold, _ := orders.Lock(ctx)
 
 	var waiters sync.WaitGroup
@@ -141,7 +141,7 @@ func ExampleClient_FairLock() {
 				return nil
 			})
 		})
-		for rdb.LLen(ctx, "redisson_lock_queue:{orders}").Val() <= n { // until it is in the queue
+		for rdb.LLen(ctx, "redisson_lock_queue:{lock:orders}").Val() <= n { // until it is in the queue
 			time.Sleep(time.Millisecond) // Redis tells nobody when the queue grows
 		}
 	}
@@ -158,7 +158,7 @@ func ExampleClient_MultiLock() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
-	alice, bob := client.RLock("{account}:alice"), client.RLock("{account}:bob")
+	alice, bob := client.RLock("lock:{account}:alice"), client.RLock("lock:{account}:bob")
 
 	both, err := client.MultiLock(bob, alice).Lock(ctx)
 	if err != nil {
@@ -189,7 +189,7 @@ func ExampleClient_RedLock() {
 		client, stop := start() // one for each server
 		defer stop()
 		clients = append(clients, client)
-		members = append(members, client.RLock("orders"))
+		members = append(members, client.RLock("lock:orders"))
 	}
 	orders := clients[0].RedLock(members...)
 
@@ -212,9 +212,9 @@ func ExampleClient_MultiLock_quorum() {
 		client, stop := start() // one for each server
 		defer stop()
 		clients = append(clients, client)
-		members = append(members, client.RLock("orders"))
+		members = append(members, client.RLock("lock:orders"))
 	}
-	both := clients[0].MultiLock(clients[0].RLock("report"), clients[0].RedLock(members...))
+	both := clients[0].MultiLock(clients[0].RLock("lock:report"), clients[0].RedLock(members...))
 
 	err := both.Do(ctx, func(context.Context) error {
 		fmt.Println("the report is ours, and a majority of the orders")
@@ -223,5 +223,5 @@ func ExampleClient_MultiLock_quorum() {
 	fmt.Println(both.Name(), err)
 	// Output:
 	// the report is ours, and a majority of the orders
-	// multi(report, red(orders, orders, orders, orders, orders)) <nil>
+	// multi(lock:report, red(lock:orders, lock:orders, lock:orders, lock:orders, lock:orders)) <nil>
 }

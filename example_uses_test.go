@@ -18,7 +18,7 @@ func ExampleClient_FencedLock() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
-	var account *holdfast.FencedLock = client.FencedLock("account:7")
+	var account *holdfast.FencedLock = client.FencedLock("lock:account:7")
 
 	tokens := map[string]int64{}
 	for _, holder := range []string{"first", "second"} {
@@ -39,7 +39,7 @@ func ExampleClient_ReadWriteLock() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
-	var prices *holdfast.ReadWriteLock = client.ReadWriteLock("prices")
+	var prices *holdfast.ReadWriteLock = client.ReadWriteLock("lock:prices")
 
 	write, err := prices.WriteLock().Lock(ctx)
 	if err != nil {
@@ -72,7 +72,7 @@ func ExampleClient_Semaphore() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
-	var gpus *holdfast.Semaphore = client.Semaphore("gpus", holdfast.WithInitialPermits(3))
+	var gpus *holdfast.Semaphore = client.Semaphore("semaphore:gpus", holdfast.WithInitialPermits(3))
 
 	err := gpus.Do(ctx, 1, func(context.Context) error {
 		free, held, err := gpus.Permits(ctx)
@@ -90,7 +90,7 @@ func ExampleClient_PermitSemaphore() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
-	var seats *holdfast.PermitSemaphore = client.PermitSemaphore("seats", holdfast.WithInitialPermits(100))
+	var seats *holdfast.PermitSemaphore = client.PermitSemaphore("semaphore:seats", holdfast.WithInitialPermits(100))
 
 	seat, err := seats.Acquire(ctx, 1, holdfast.WithLease(10*time.Minute))
 	if err != nil {
@@ -119,14 +119,14 @@ func Example_readersPermitsAndLatches() {
 		}
 	}
 
-	prices := client.ReadWriteLock("prices")
+	prices := client.ReadWriteLock("lock:prices")
 	report(prices.ReadLock().Do(ctx, show))    // any number at once
 	report(prices.WriteLock().Do(ctx, change)) // alone
 
-	gpus := client.Semaphore("gpus", holdfast.WithInitialPermits(3))
+	gpus := client.Semaphore("semaphore:gpus", holdfast.WithInitialPermits(3))
 	report(gpus.Do(ctx, 1, train)) // at most 3 at once, in all processes
 
-	parts := client.CountDownLatch("import:7")
+	parts := client.CountDownLatch("latch:import:7")
 	_, err := parts.TrySetCount(ctx, 1) // before anybody counts or waits: until then it is open
 	report(err)
 	report(parts.CountDownOnce(ctx, "part 1")) // by each worker when its part is done
@@ -142,7 +142,7 @@ func ExampleClient_CountDownLatch() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
-	var imports *holdfast.CountDownLatch = client.CountDownLatch("import:7")
+	var imports *holdfast.CountDownLatch = client.CountDownLatch("latch:import:7")
 	if _, err := imports.TrySetCount(ctx, 2); err != nil {
 		log.Fatal(err)
 	}
@@ -161,7 +161,7 @@ func ExampleWithInitialPermits() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
-	err := client.Semaphore("uploads", holdfast.WithInitialPermits(2)).Do(ctx, 2, func(context.Context) error { return nil })
+	err := client.Semaphore("semaphore:uploads", holdfast.WithInitialPermits(2)).Do(ctx, 2, func(context.Context) error { return nil })
 	fmt.Println(err)
 	// Output: <nil>
 }
@@ -181,7 +181,7 @@ func ExampleFencingToken() {
 	}
 
 	fmt.Println(save(ctx))
-	fmt.Println(client.FencedLock("account:7").Do(ctx, save))
+	fmt.Println(client.FencedLock("lock:account:7").Do(ctx, save))
 	// Output:
 	// save: there is no fencing token in ctx
 	// saved with a token: true
@@ -194,7 +194,7 @@ func ExampleWithTokenRetention() {
 	client, stop := start()
 	defer stop()
 
-	upload := client.FencedLock("upload:0f3a", holdfast.WithTokenRetention(24*time.Hour))
+	upload := client.FencedLock("lock:upload:0f3a", holdfast.WithTokenRetention(24*time.Hour))
 	fmt.Println(upload.Do(ctx, func(context.Context) error { return nil }))
 	// Output: <nil>
 }
@@ -205,7 +205,7 @@ func ExampleWithMinHold() {
 	client, stop := start()
 	defer stop()
 	const tick = time.Minute
-	report := client.RLock("report")
+	report := client.RLock("lock:report")
 
 	for range 2 { // two schedulers
 		err := report.Do(ctx, func(context.Context) error {
@@ -225,7 +225,7 @@ func ExampleWithRenewedLease() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
-	leader := client.RLock("leader", holdfast.WithRenewedLease(5*time.Second))
+	leader := client.RLock("lock:leader", holdfast.WithRenewedLease(5*time.Second))
 
 	hold, err := leader.Lock(ctx)
 	if err != nil {
@@ -242,21 +242,21 @@ func ExampleWithoutReentry() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
-	stock := client.RLock("stock", holdfast.WithoutReentry())
+	stock := client.RLock("lock:stock", holdfast.WithoutReentry())
 
 	err := stock.Do(ctx, func(ctx context.Context) error {
 		_, err := stock.Lock(ctx)
 		return err
 	})
 	fmt.Println(errors.Is(err, holdfast.ErrDeadlock), err)
-	// Output: true acquire "stock": holdfast: it would wait for itself
+	// Output: true acquire "lock:stock": holdfast: it would wait for itself
 }
 
 func ExampleOwnerOf() {
 	ctx := context.Background()
 	client, stop := start(holdfast.WithClientID("billing-7"))
 	defer stop()
-	order := client.RLock("orders:42")
+	order := client.RLock("lock:orders:42")
 	hold, err := order.Lock(ctx)
 	if err != nil {
 		log.Fatal(err)
@@ -269,7 +269,7 @@ func ExampleOwnerOf() {
 	fmt.Println(err)
 	// Output:
 	// true <nil>
-	// look at "orders:42": holdfast: not held
+	// look at "lock:orders:42": holdfast: not held
 }
 
 // Free the lock of a holder that hangs, and not that of the next one, who may have it by now.
@@ -277,7 +277,7 @@ func ExampleForceUnlockOwner() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
-	order := client.RLock("orders:42")
+	order := client.RLock("lock:orders:42")
 	hangs, err := order.Lock(ctx)
 	if err != nil {
 		log.Fatal(err)
@@ -293,7 +293,7 @@ func ExampleForceUnlockOwner() {
 	// Output:
 	// true <nil>
 	// false <nil>
-	// unlock "orders:42": holdfast: hold lost
+	// unlock "lock:orders:42": holdfast: hold lost
 }
 
 // A request locks an order, and a worker goes on and unlocks. Between the two the text is on its way, in a queue say.
@@ -301,7 +301,7 @@ func ExampleGiveAway() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
-	order := client.RLock("orders:42")
+	order := client.RLock("lock:orders:42")
 	request, err := order.TryLock(ctx, 0, 0)
 	if err != nil {
 		log.Fatal(err)
@@ -323,7 +323,7 @@ func ExampleTakeUp() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
-	order := client.RLock("orders:42")
+	order := client.RLock("lock:orders:42")
 	request, err := order.Lock(ctx)
 	if err != nil {
 		log.Fatal(err)
@@ -352,7 +352,7 @@ func ExampleLead() {
 	client, stop := start()
 	defer stop()
 
-	err := holdfast.Lead(ctx, client.RLock("leader"), func(ctx context.Context, hold holdfast.Hold) error {
+	err := holdfast.Lead(ctx, client.RLock("lock:leader"), func(ctx context.Context, hold holdfast.Hold) error {
 		fmt.Println("this process leads")
 		cancel() // as a signal does
 		<-ctx.Done()
@@ -372,11 +372,11 @@ func ExampleClient_NamedLocks() {
 		Lock(ctx context.Context, name string) error
 		Unlock(ctx context.Context, name string) error
 	}) error {
-		if err := locker.Lock(ctx, "example.com"); err != nil {
+		if err := locker.Lock(ctx, "lock:example.com"); err != nil {
 			return err
 		}
 		fmt.Println("the certificate is renewed")
-		return locker.Unlock(ctx, "example.com")
+		return locker.Unlock(ctx, "lock:example.com")
 	}
 
 	var locks *holdfast.NamedLocks = client.NamedLocks()
@@ -393,8 +393,8 @@ func ExampleNamedLocks_Lock() {
 	defer stop()
 	locks := client.NamedLocks()
 
-	fmt.Println(locks.Lock(ctx, "example.com"))
-	fmt.Println(locks.Unlock(ctx, "example.com"))
+	fmt.Println(locks.Lock(ctx, "lock:example.com"))
+	fmt.Println(locks.Unlock(ctx, "lock:example.com"))
 	// Output:
 	// <nil>
 	// <nil>
@@ -406,8 +406,8 @@ func ExampleNamedLocks_TryLock() {
 	defer stop()
 	locks := client.NamedLocks()
 
-	fmt.Println(locks.TryLock(ctx, "example.com"))
-	fmt.Println(locks.TryLock(ctx, "example.com"))
+	fmt.Println(locks.TryLock(ctx, "lock:example.com"))
+	fmt.Println(locks.TryLock(ctx, "lock:example.com"))
 	// Output:
 	// true <nil>
 	// false <nil>
@@ -419,8 +419,8 @@ func ExampleNamedLocks_Unlock() {
 	defer stop()
 	locks := client.NamedLocks()
 
-	fmt.Println(locks.Unlock(ctx, "example.com"))
-	// Output: unlock "example.com": holdfast: not held
+	fmt.Println(locks.Unlock(ctx, "lock:example.com"))
+	// Output: unlock "lock:example.com": holdfast: not held
 }
 
 // A locker is what the code under test needs of a holdfast.Lock.
@@ -451,7 +451,7 @@ func Example_fake() {
 	client, stop := start()
 	defer stop()
 
-	fmt.Println(ship(context.Background(), client.RLock("orders:42")))
+	fmt.Println(ship(context.Background(), client.RLock("lock:orders:42")))
 	fmt.Println(ship(context.Background(), busy{}))
 	// Output:
 	// shipped

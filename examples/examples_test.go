@@ -25,9 +25,9 @@ func TestMain(m *testing.M) {
 // outputs is what each example prints.
 var outputs = map[string]string{
 	"quickstart": "total: 10\n",
-	"trylock": `somebody else has it: acquire "example:trylock": holdfast: not acquired, its lease lasts another <time>
+	"trylock": `somebody else has it: acquire "lock:example:trylock": holdfast: not acquired, its lease lasts another <time>
 acquired, after the first lease had ended
-the first hold: unlock "example:trylock": holdfast: hold lost
+the first hold: unlock "lock:example:trylock": holdfast: hold lost
 `,
 	"reentrant": `hold number 2 of the same owner
 still owed: 1 <nil>

@@ -193,7 +193,7 @@ func shutdown(r *recipe) {
 	works.says("page 1 of 10")
 	waits := r.start()
 	redistest.Eventually(r.T, patience, "the other one waits", func() bool {
-		n, err := r.redis.Do(r.Context(), "PUBSUB", "NUMSUB", "redisson_lock__channel:{example:shutdown}").Slice()
+		n, err := r.redis.Do(r.Context(), "PUBSUB", "NUMSUB", "redisson_lock__channel:{lock:example:shutdown}").Slice()
 		return err == nil && len(n) == 2 && n[1] == int64(1)
 	})
 	waits.stop()
@@ -229,7 +229,7 @@ func request(r *recipe) {
 		pay(0)
 	}()
 	redistest.Eventually(r.T, patience, "the order is locked", func() bool {
-		n, err := r.redis.Do(r.Context(), "EXISTS", "example:order:42").Int()
+		n, err := r.redis.Do(r.Context(), "EXISTS", "lock:example:order:42").Int()
 		return n == 1 && err == nil
 	})
 	if status, after := pay(1); status != http.StatusConflict || after != "1" {

@@ -180,7 +180,7 @@ func TestProgramOfTheReadmeWithoutRedis(t *testing.T) {
 	t.Parallel()
 	program := strings.Replace(goBlocks(t, "README.md")[0], "localhost:6379", nobodyListens, 1)
 	out, err := goTool(t, program, "run")
-	if want := `acquire "orders:42": dial tcp ` + nobodyListens + ": connect: connection refused\n"; err != nil || !strings.Contains(out, want) { // go-redis may tell of a last dial after it
+	if want := `acquire "lock:orders:42": dial tcp ` + nobodyListens + ": connect: connection refused\n"; err != nil || !strings.Contains(out, want) { // go-redis may tell of a last dial after it
 		t.Errorf("got %q, %v, want %q in it", out, err, want)
 	}
 }
@@ -394,9 +394,9 @@ func TestSurprisesOfGettingStarted(t *testing.T) {
 		}
 		z.mustUnlock(z.mustLock(z.client.RLock("a{b")))
 
-		stock := z.mustLock(z.direct().RLock("stock"))
+		stock := z.mustLock(z.direct().RLock("lock:stock"))
 		err = z.client.RLock("orders").Do(z.ctx(), func(ctx context.Context) error {
-			_, err := z.client.RLock("stock").TryLock(ctx, 0, 0)
+			_, err := z.client.RLock("lock:stock").TryLock(ctx, 0, 0)
 			return err
 		})
 		z.want("Do with an inner lock that is taken", err, holdfast.ErrNotAcquired)
@@ -495,6 +495,32 @@ func TestRecipesCompileWhenCopied(t *testing.T) {
 		}
 		if out, err := goTool(t, code, "build", "-o", os.DevNull); err != nil {
 			t.Errorf("%s: a copy does not compile: %v\n%s", program[1], err, out)
+		}
+	}
+}
+
+// Users copy examples, so no example may lock a name that could be the key of their data.
+func TestExamplesUsePrefixedNames(t *testing.T) {
+	constructor := regexp.MustCompile(`(?:Lock|Semaphore|Latch)\((?:ctx, )?"([^"]+)"`)
+	prefixed := regexp.MustCompile(`^(lock|semaphore|latch):`)
+	for _, pattern := range []string{
+		"README.md", "doc.go", "example*_test.go", "examples/*/*.go", "examples/*/*/*.go",
+		"docs/getting-started.md", "docs/recipes.md", "docs/security.md", "docs/observability.md",
+	} {
+		files, err := filepath.Glob(pattern)
+		if len(files) == 0 {
+			t.Fatalf("%s: got no files (%v), want some", pattern, err)
+		}
+		for _, file := range files {
+			text, err := os.ReadFile(file)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, match := range constructor.FindAllSubmatch(text, -1) {
+				if !prefixed.Match(match[1]) {
+					t.Errorf("%s: got name %q, want one that matches %s", file, match[1], prefixed)
+				}
+			}
 		}
 	}
 }

@@ -104,7 +104,7 @@ func TestGocronElector(t *testing.T) {
 	wantOnce(t, schedulers(t, func(i int) gocron.SchedulerOption {
 		leader := new(Leader)
 		standing.Go(func() {
-			if err := leader.Stand(ctx, clients[i].RLock("leader")); err != nil {
+			if err := leader.Stand(ctx, clients[i].RLock("lock:leader")); err != nil {
 				t.Error(err)
 			}
 		})
@@ -178,7 +178,7 @@ func TestGolangMigrate(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		m, err := migrate.NewWithInstance("files", source, "sqlite", Migrations{driver, client.NamedLocks(), "migrations"})
+		m, err := migrate.NewWithInstance("files", source, "sqlite", Migrations{driver, client.NamedLocks(), "lock:migrations"})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -212,7 +212,7 @@ func TestGoose(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer db.Close()
-		provider, err := goose.NewProvider(goose.DialectSQLite3, db, steps, goose.WithLocker(Goose{client.NamedLocks(), "migrations"}))
+		provider, err := goose.NewProvider(goose.DialectSQLite3, db, steps, goose.WithLocker(Goose{client.NamedLocks(), "lock:migrations"}))
 		if err != nil {
 			t.Fatal(err)
 		}

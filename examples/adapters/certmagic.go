@@ -15,14 +15,16 @@ type Certificates struct {
 }
 
 // Lock waits for the lock of that name.
-func (c Certificates) Lock(ctx context.Context, name string) error { return c.Locks.Lock(ctx, name) }
+func (c Certificates) Lock(ctx context.Context, name string) error {
+	return c.Locks.Lock(ctx, "lock:"+name)
+}
 
 // TryLock makes one attempt.
 func (c Certificates) TryLock(ctx context.Context, name string) (bool, error) {
-	return c.Locks.TryLock(ctx, name)
+	return c.Locks.TryLock(ctx, "lock:"+name)
 }
 
 // Unlock ends a Lock or TryLock that was successful.
 func (c Certificates) Unlock(ctx context.Context, name string) error {
-	return c.Locks.Unlock(ctx, name)
+	return c.Locks.Unlock(ctx, "lock:"+name)
 }

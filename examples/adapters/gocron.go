@@ -20,7 +20,7 @@ type Jobs struct {
 
 // Lock makes one attempt: who comes too late leaves this run out. Give each job a name of its own, by gocron.WithName.
 func (j Jobs) Lock(ctx context.Context, job string) (gocron.Lock, error) {
-	return j.Client.RLock("job:"+job).Lock(ctx, holdfast.WithWait(0), holdfast.WithMinHold(j.Apart))
+	return j.Client.RLock("lock:job:"+job).Lock(ctx, holdfast.WithWait(0), holdfast.WithMinHold(j.Apart))
 }
 
 // A Leader is a gocron.Elector: the scheduler of one process runs all jobs.

@@ -10,7 +10,7 @@ import (
 // Goose is a Locker of goose, for goose.WithLocker.
 type Goose struct {
 	Locks *holdfast.NamedLocks
-	Name  string // of the lock: one for each database
+	Name  string // of the lock, such as "lock:migrations": one for each database
 }
 
 // Lock waits until no other process migrates, or ctx ends.

@@ -13,7 +13,7 @@ import (
 type Migrations struct {
 	database.Driver
 	Locks *holdfast.NamedLocks
-	Name  string // of the lock: one for each database
+	Name  string // of the lock, such as "lock:migrations": one for each database
 }
 
 // Lock waits for less than migrate.DefaultLockTimeout, 15 seconds. After that nobody would unlock what it gets. Where migrations may take

@@ -22,7 +22,7 @@ func main() {
 		log.Fatal(err)
 	}
 	defer client.Close()
-	counter := client.FairLock("example:fair") // the same name in each process
+	counter := client.FairLock("lock:example:fair") // the same name in each process
 
 	closed, err := counter.Lock(ctx) // until everybody has come
 	if err != nil {
@@ -43,7 +43,7 @@ func main() {
 		})
 		for queued := int64(0); queued <= int64(i); { // the next customer arrives once this one is queued
 			time.Sleep(10 * time.Millisecond)
-			if queued, err = rdb.LLen(ctx, "redisson_lock_queue:{example:fair}").Result(); err != nil {
+			if queued, err = rdb.LLen(ctx, "redisson_lock_queue:{lock:example:fair}").Result(); err != nil {
 				log.Fatal(err)
 			}
 		}

@@ -31,7 +31,7 @@ func main() {
 	}
 	defer client.Close()
 	lockOf := func(order string) holdfast.Lock {
-		return client.RLock("example:order:"+order, holdfast.WithRenewedLease(5*time.Second))
+		return client.RLock("lock:example:order:"+order, holdfast.WithRenewedLease(5*time.Second))
 	}
 	for _, order := range os.Args[1:] {
 		if err := request(ctx, rdb, lockOf(order), order); err != nil {

@@ -25,7 +25,7 @@ func main() {
 	}
 	defer client.Close()
 
-	lock := client.RLock("example:leader", holdfast.WithRenewedLease(5*time.Second))
+	lock := client.RLock("lock:example:leader", holdfast.WithRenewedLease(5*time.Second))
 	if err := holdfast.Lead(ctx, lock, lead); err != nil {
 		log.Fatal(err)
 	}

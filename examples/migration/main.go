@@ -25,7 +25,7 @@ func main() {
 		log.Fatal(err)
 	}
 	defer client.Close()
-	lock := client.RLock("example:migration", holdfast.WithRenewedLease(5*time.Second))
+	lock := client.RLock("lock:example:migration", holdfast.WithRenewedLease(5*time.Second))
 	if err := lock.Do(ctx, func(ctx context.Context) error { return migrate(ctx, rdb) }); err != nil {
 		log.Fatal(err)
 	}

@@ -32,7 +32,7 @@ func main() {
 		log.Fatal(err)
 	}
 	defer client.Close()
-	orders := client.RLock("example:polling", holdfast.WithPolling(pauses))
+	orders := client.RLock("lock:example:polling", holdfast.WithPolling(pauses))
 
 	first, err := orders.Lock(ctx)
 	if err != nil {

@@ -22,7 +22,7 @@ func main() {
 	}
 	defer client.Close()
 
-	orders := client.RLock("example:quickstart") // cheap: make it anew or keep it
+	orders := client.RLock("lock:example:quickstart") // cheap: make it anew or keep it
 
 	total := 0 // guarded by the lock, here and in any other process
 	var group sync.WaitGroup

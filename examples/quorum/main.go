@@ -27,7 +27,7 @@ func main() {
 		}
 		defer client.Close()
 		clients = append(clients, client)
-		members = append(members, client.RLock("example:quorum"))
+		members = append(members, client.RLock("lock:example:quorum"))
 	}
 	orders := clients[0].RedLock(members...) // whose client makes it does not matter
 

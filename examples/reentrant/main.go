@@ -21,7 +21,7 @@ func main() {
 		log.Fatal(err)
 	}
 	defer client.Close()
-	orders := client.RLock("example:reentrant")
+	orders := client.RLock("lock:example:reentrant")
 
 	outer, err := orders.Lock(ctx)
 	if err != nil {

@@ -50,7 +50,7 @@ func pay(w http.ResponseWriter, r *http.Request, client *holdfast.Client, rdb re
 	const journal = "example:paid"
 	id, paid := r.PathValue("id"), false
 	// If this process dies, the order is locked for no longer than 5 seconds.
-	order := client.RLock("example:order:"+id, holdfast.WithRenewedLease(5*time.Second))
+	order := client.RLock("lock:example:order:"+id, holdfast.WithRenewedLease(5*time.Second))
 	// The customer may leave, and the payment goes on.
 	err := order.Do(context.WithoutCancel(r.Context()), func(ctx context.Context) error {
 		done, err := rdb.SIsMember(ctx, journal, id).Result()

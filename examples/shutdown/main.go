@@ -25,7 +25,7 @@ func main() {
 		log.Fatal(err)
 	}
 	defer client.Close()
-	if err := report(ctx, client.RLock("example:shutdown")); err != nil {
+	if err := report(ctx, client.RLock("lock:example:shutdown")); err != nil {
 		log.Print(err)
 	}
 }

@@ -26,7 +26,7 @@ func main() {
 		log.Fatal(err)
 	}
 	defer client.Close()
-	lock := client.RLock("example:tick", holdfast.WithRenewedLease(tick/2)) // if this process dies, no other tick is left out
+	lock := client.RLock("lock:example:tick", holdfast.WithRenewedLease(tick/2)) // if this process dies, no other tick is left out
 
 	for {
 		next := time.Now().Truncate(tick).Add(tick)

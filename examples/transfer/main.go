@@ -52,5 +52,5 @@ func transfer(ctx context.Context, client *holdfast.Client, from, to string, amo
 // account is the lock of one account. On a cluster the braces put all of them into one
 // slot, where both are acquired in one script.
 func account(client *holdfast.Client, name string) holdfast.Lock {
-	return client.RLock("example:{accounts}:" + name)
+	return client.RLock("lock:example:{accounts}:" + name)
 }

@@ -21,7 +21,7 @@ func main() {
 		log.Fatal(err)
 	}
 	defer client.Close()
-	orders := client.RLock("example:trylock")
+	orders := client.RLock("lock:example:trylock")
 
 	first, err := orders.TryLock(ctx, 0, 3*time.Second) // one attempt; Redis frees it after 3 s
 	if err != nil {

@@ -22,7 +22,7 @@ func main() {
 		log.Fatal(err)
 	}
 	defer client.Close()
-	orders := client.RLock("example:watchdog-loss")
+	orders := client.RLock("lock:example:watchdog-loss")
 
 	err = orders.Do(ctx, func(ctx context.Context) error {
 		work(ctx, 4500*time.Millisecond)

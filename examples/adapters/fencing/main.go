@@ -38,7 +38,7 @@ func main() {
 	}
 	defer db.Close()
 
-	account := client.FencedLock("example:account", holdfast.WithRenewedLease(time.Second))
+	account := client.FencedLock("lock:example:account", holdfast.WithRenewedLease(time.Second))
 	for ctx.Err() == nil {
 		if err := account.Do(ctx, func(ctx context.Context) error { return deposit(ctx, db) }); err != nil {
 			log.Print(err)

@@ -34,7 +34,7 @@ func TestTheTableRefusesTheOlderToken(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer db.Close()
-	account := client.FencedLock("account")
+	account := client.FencedLock("lock:account")
 	var holders []context.Context
 	for range 2 {
 		hold, err := account.Lock(t.Context(), holdfast.WithLease(50*time.Millisecond))
