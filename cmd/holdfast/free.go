@@ -41,7 +41,11 @@ Exits with 3 if the lock is free, and with 4 if another owner holds it.`,
 				return misuse{errors.New("--owner and --whoever exclude each other")}
 			}
 			return o.ask(cmd.Context(), func(ctx context.Context, d *desk) error {
-				sights, err := d.show(ctx, args[0])
+				names, err := d.resolveNames(ctx, args, owner == "")
+				if err != nil {
+					return err
+				}
+				sights, err := d.show(ctx, names[0])
 				if err != nil {
 					return err
 				}
@@ -71,6 +75,7 @@ Exits with 3 if the lock is free, and with 4 if another owner holds it.`,
 		},
 	}
 	o.flags(cmd, "give up after this long")
+	o.escapedFlag(cmd)
 	f := cmd.Flags()
 	f.StringVar(&owner, "owner", "", "free it only if this `OWNER` still has it, as \"holdfast show\" tells it")
 	f.BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
@@ -234,7 +239,11 @@ Exits with 75 if --timeout expires.`,
 		Args:    exactlyOneName, ValidArgsFunction: o.names,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return o.ask(cmd.Context(), func(ctx context.Context, d *desk) error {
-				err := d.awaitFree(ctx, args[0])
+				names, err := d.resolveNames(ctx, args, false)
+				if err != nil {
+					return err
+				}
+				err = d.awaitFree(ctx, names[0])
 				if errors.Is(err, context.DeadlineExceeded) && o.timeout > 0 {
 					return exit{exitBusy, fmt.Errorf("%s is still held after %v", inspect.Quoted(args[0]), o.timeout)}
 				}
@@ -243,6 +252,7 @@ Exits with 75 if --timeout expires.`,
 		},
 	}
 	o.flags(cmd, "wait no longer than this")
+	o.escapedFlag(cmd)
 	return cmd
 }
 
@@ -265,6 +275,9 @@ func (d *desk) awaitFree(ctx context.Context, name string) error {
 			_ = d.reader.Count(ctx, locks) // otherwise it is something else
 			return sight{Name: name, Kind: string(locks[0].Kind)}.isNoLock()
 		case err == nil && len(locks[0].Holders) == 0:
+			if mistake := (sight{Name: name}).isNoPattern(); mistake != nil && pause == soon {
+				d.warn("%v", mistake)
+			}
 			return nil
 		}
 		said = err

@@ -33,17 +33,14 @@ PATTERN is a Redis pattern, such as 'orders:*'. Keys are scanned incrementally.
 		Example: "  holdfast ls\n  holdfast ls 'orders:*' -o json | jq -r '.[].name'",
 		Args:    optionalPattern, ValidArgsFunction: o.names,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			pattern := "*"
-			if len(args) > 0 {
-				pattern = args[0]
-			}
+			pattern := patternOf(args)
 			return o.ask(cmd.Context(), func(ctx context.Context, d *desk) error {
 				sights, gap := d.list(ctx, pattern)
 				err := inspect.ButGap(gap)
 				switch {
 				case err != nil:
 				case o.format == inJSON:
-					err = o.printJSON(sights)
+					err = o.printJSON(withJSONNames(sights))
 				default:
 					err = table(o.stdout, sights)
 				}
@@ -96,13 +93,17 @@ Exits with 3 if one of the locks is free.`,
 		Args:    atLeastOneName, ValidArgsFunction: o.names,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return o.ask(cmd.Context(), func(ctx context.Context, d *desk) error {
-				sights, gap := d.show(ctx, args...)
-				err := inspect.ButGap(gap)
+				names, err := d.resolveNames(ctx, args, false)
+				if err != nil {
+					return err
+				}
+				sights, gap := d.show(ctx, names...)
+				err = inspect.ButGap(gap)
 				if err != nil || len(sights) == 0 {
 					return gap
 				}
 				if o.format == inJSON {
-					err = o.printJSON(sights)
+					err = o.printJSON(withJSONNames(sights))
 				} else {
 					for _, s := range sights {
 						fmt.Fprint(o.stdout, s.detail())
@@ -120,6 +121,7 @@ Exits with 3 if one of the locks is free.`,
 	}
 	o.flags(cmd, "give up after this long")
 	o.output(cmd)
+	o.escapedFlag(cmd)
 	return cmd
 }
 

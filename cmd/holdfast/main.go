@@ -10,6 +10,7 @@
 //	counter.go   a semaphore or a latch as people see it
 //	top.go       the live table            run.go    a command under a lock
 //	supervisor.go  signals and grace periods of run; job_*.go: its processes
+//	names.go, duration.go, usage.go  arguments as people type them
 //
 // The show, "holdfast demo", starts five worker processes (itself, five times) and a Redis inside itself:
 //
@@ -156,6 +157,9 @@ Exit statuses: 0 success, 1 failure, 2 usage error, 3 the lock is free,
 // meant refuses what is understood, but cannot be meant. An empty value is mostly that of a variable which is not set: it must not stand for
 // the default, nor for everything.
 func meant(cmd *cobra.Command, args []string) (err error) {
+	if cmd.Name() == cobra.ShellCompRequestCmd {
+		return nil // the word to complete may be empty
+	}
 	if n := cmd.ArgsLenAtDash(); n >= 0 && cmd.Name() == "run" {
 		args = args[:n] // what follows is the command, which may have empty arguments
 	}
@@ -187,7 +191,8 @@ func twoDashes(args []string) []string {
 			copy(all[i:], args[i:])
 			break
 		}
-		if all[i] = arg; oneDash.MatchString(arg) {
+		isValue := i > 0 && slices.Contains([]string{"--prefix", "--owner", "--quorum"}, args[i-1])
+		if all[i] = arg; oneDash.MatchString(arg) && !isValue {
 			all[i] = "-" + arg
 		}
 	}

@@ -25,6 +25,7 @@ type operator struct {
 	stdout, stderr io.Writer
 	url            string
 	prefix         string
+	escaped        bool
 	cluster        bool
 	timeout        time.Duration
 	format         string
@@ -83,6 +84,7 @@ func (o *operator) ask(ctx context.Context, question func(ctx context.Context, d
 	if o.format != "" && o.format != inText && o.format != inJSON { // "": it has no such flag
 		return misuse{fmt.Errorf("--output is text or json, got %q", o.format)}
 	}
+	o.checkPrefix()
 	d, err := o.connect(ctx)
 	if err != nil {
 		return err
@@ -193,13 +195,16 @@ func (o *operator) printJSON(v any) error {
 
 // names completes the names of locks that are held.
 func (o *operator) names(cmd *cobra.Command, _ []string, begun string) ([]string, cobra.ShellCompDirective) {
-	ctx, cancel := context.WithTimeout(cmd.Context(), time.Second)
+	ctx, cancel := context.WithTimeout(cmd.Context(), cmp.Or(o.timeout, time.Second))
 	defer cancel()
 	var names []string
 	err := o.ask(ctx, func(ctx context.Context, d *desk) error {
-		locks, err := d.reader.List(ctx, inspect.Literal(begun)+"*")
+		plain, _, _ := strings.Cut(begun, `\`)
+		locks, err := d.reader.List(ctx, inspect.Literal(plain)+"*")
 		for _, l := range locks {
-			names = append(names, l.Name)
+			if arg, ok := o.spelling(cmd, l.Name); ok && strings.HasPrefix(arg, begun) {
+				names = append(names, arg)
+			}
 		}
 		return inspect.ButGap(err)
 	})

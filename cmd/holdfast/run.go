@@ -34,7 +34,8 @@ type runner struct {
 	grace   time.Duration
 	busy    int
 
-	waits bool // --wait was given
+	waits  bool  // --wait was given
+	server *desk // a server that responded at the start
 }
 
 func runCommand(o *operator) *cobra.Command {
@@ -74,7 +75,8 @@ The exit status is the command's (128+N if signal N killed it), or:
 			return nil
 		},
 		ValidArgsFunction: func(cmd *cobra.Command, args []string, begun string) ([]string, cobra.ShellCompDirective) {
-			if cmd.ArgsLenAtDash() >= 0 {
+			// ArgsLenAtDash does not help: cobra appends a "--" while it completes.
+			if slices.Contains(os.Args, "--") {
 				return nil, cobra.ShellCompDirectiveDefault // the command, and its files
 			}
 			return o.names(cmd, args, begun)
@@ -87,6 +89,7 @@ The exit status is the command's (128+N if signal N killed it), or:
 	}
 	o.flags(cmd, "the same as --wait")
 	_ = cmd.Flags().MarkHidden("timeout") // the flag is there
+	o.escapedFlag(cmd)
 	kindFlag(cmd, &r.kind, lockKinds)
 	f := cmd.Flags()
 	f.StringVar(&r.quorum, "quorum", "", "lock on a majority of the servers in `FILE`, one URL per line")
@@ -124,7 +127,12 @@ func (r *runner) options() (ask []holdfast.AcquireOption, err error) {
 	return ask, nil
 }
 
-func (r *runner) run(ctx context.Context, names, command []string) error {
+func (r *runner) run(ctx context.Context, args, command []string) error {
+	r.checkPrefix()
+	names, err := r.parseNames(args)
+	if err != nil {
+		return err
+	}
 	ask, err := r.options()
 	if err != nil {
 		return err
@@ -138,6 +146,7 @@ func (r *runner) run(ctx context.Context, names, command []string) error {
 		return err
 	}
 	defer done()
+	r.server.warnOfLookAlikes(ctx, names)
 	lock, err := r.lock(clients, names)
 	if err != nil {
 		return err
@@ -163,7 +172,7 @@ func (r *runner) run(ctx context.Context, names, command []string) error {
 	job := exec.Command(path, command[1:]...)
 	job.Args[0] = command[0]
 	job.Stdin, job.Stdout, job.Stderr = os.Stdin, r.stdout, r.stderr
-	job.Env = append(os.Environ(), "HOLDFAST_LOCK="+strings.Join(names, " "), "HOLDFAST_OWNER="+hold.Owner())
+	job.Env = append(os.Environ(), "HOLDFAST_LOCK="+strings.Join(args, " "), "HOLDFAST_OWNER="+hold.Owner())
 	var tokens []string
 	for _, name := range names {
 		if token, ok := clients[0].FencedLock(name).Token(hold.Context(ctx)); ok {
@@ -223,6 +232,7 @@ func (r *runner) clients(ctx context.Context, name string) (clients []*holdfast.
 			done()
 			return nil, nil, err
 		} else {
+			r.server = d
 			reached++
 		}
 		client, err := d.client(holdfast.WithWatchdogTimeout(r.lease), holdfast.WithClientInfo("holdfast run "+name))

@@ -29,10 +29,7 @@ confirmation, and q quits.`,
 		Example: "  holdfast top 'orders:*'",
 		Args:    optionalPattern, ValidArgsFunction: o.names,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			pattern := "*"
-			if len(args) > 0 {
-				pattern = args[0]
-			}
+			pattern := patternOf(args)
 			if _, _, ok := terminalSize(os.Stdout); !ok {
 				return misuse{errors.New(`top needs a terminal; "holdfast ls" does not`)}
 			}

@@ -435,3 +435,15 @@ func TestTextIsSafeInATerminal(t *testing.T) {
 		}
 	}
 }
+
+func FuzzUnescapeReversesText(f *testing.F) {
+	for _, name := range []string{"a\tb", "\xff\x00ü", " ", "  a\\ ", "\\\"\n", "a\u202e\u0085'"} {
+		f.Add(name)
+	}
+	f.Fuzz(func(t *testing.T, name string) {
+		text := inspect.Text(name)
+		if got, ok := inspect.Unescape(text); text != name && (!ok || got != name) {
+			t.Errorf("%s: got %q, %v, want %q", text, got, ok, name)
+		}
+	})
+}

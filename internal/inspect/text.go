@@ -6,16 +6,45 @@ import (
 	"unicode/utf8"
 )
 
-// Text is a name or an owner as it may be shown in a terminal, and pasted from there. Anybody who can write to
-// Redis chose it: if something in it would move the cursor, colour or hide something, it is written as in a
-// Go string, with \x1b.
+// Text makes a name or an owner safe to print in a terminal and to copy from there. If s
+// has unprintable characters, or a space at either end, it is escaped as in a Go string,
+// which Unescape reverses. Otherwise it is returned unchanged, backslashes included.
 func Text(s string) string {
-	if utf8.ValidString(s) && !strings.ContainsFunc(s, func(r rune) bool { return !strconv.IsPrint(r) }) {
+	unprintable := func(r rune) bool { return !strconv.IsPrint(r) }
+	if utf8.ValidString(s) && !strings.ContainsFunc(s, unprintable) && s == strings.Trim(s, " ") {
 		return s
 	}
 	quoted := strconv.Quote(s)
-	return strings.ReplaceAll(quoted[1:len(quoted)-1], `\"`, `"`)
+	text := strings.ReplaceAll(quoted[1:len(quoted)-1], `\"`, `"`)
+	if rest, ok := strings.CutPrefix(text, " "); ok {
+		text = `\x20` + rest
+	}
+	if rest, ok := strings.CutSuffix(text, " "); ok {
+		text = rest + `\x20`
+	}
+	return text
 }
 
-// Quoted is the same in quotes, for a sentence.
+// Quoted returns Text(s) in double quotes.
 func Quoted(s string) string { return `"` + Text(s) + `"` }
+
+// Unescape decodes the escapes of a Go string, and reports whether all were valid.
+func Unescape(text string) (string, bool) {
+	var decoded []byte
+	for {
+		i := strings.IndexByte(text, '\\')
+		if i < 0 {
+			return string(decoded) + text, true
+		}
+		r, multibyte, rest, err := strconv.UnquoteChar(text[i:], '"')
+		if err != nil {
+			return "", false
+		}
+		decoded, text = append(decoded, text[:i]...), rest
+		if multibyte {
+			decoded = utf8.AppendRune(decoded, r)
+		} else {
+			decoded = append(decoded, byte(r))
+		}
+	}
+}

@@ -1,0 +1,141 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-go/holdfast/internal/inspect"
+)
+
+// A name with unprintable characters is printed with escapes, and any other name as it
+// is. So the argument a\tb can mean two locks: one with a backslash and one with a tab.
+// show, wait and unlock use the one that exists. run must lock the same key every time,
+// so it takes names literally. --escaped removes the ambiguity for all of them.
+
+func (o *operator) escapedFlag(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&o.escaped, "escaped", false, `decode \t, \xff, \\ and other Go escapes in names`)
+}
+
+// parseNames returns the names that the arguments spell, without contacting Redis.
+func (o *operator) parseNames(args []string) ([]string, error) {
+	names := slices.Clone(args)
+	for i, arg := range args {
+		if !o.escaped {
+			o.warnOfSpace("name", arg)
+		} else if name, ok := inspect.Unescape(arg); ok {
+			names[i] = name
+		} else {
+			return nil, misuse{fmt.Errorf(`invalid escape in %s; write a backslash as \\`, inspect.Quoted(arg))}
+		}
+	}
+	return names, nil
+}
+
+// warnOfSpace reports what is usually left over from a CRLF file or from pasting.
+func (o *operator) warnOfSpace(what, text string) {
+	if text != strings.TrimSpace(text) {
+		o.warn("%s %s begins or ends with white space, which is part of the key", what, inspect.Quoted(text))
+	}
+}
+
+// checkPrefix warns of a prefix that was probably not intended.
+func (o *operator) checkPrefix() {
+	o.warnOfSpace("--prefix", o.prefix)
+	if strings.HasPrefix(o.prefix, "-") { // as in: --prefix $UNSET --no-wait
+		o.warn("--prefix %s looks like a flag; is its value missing?", inspect.Quoted(o.prefix))
+	}
+}
+
+// printedAs returns the name with unprintable characters that is printed as text, if any.
+func printedAs(text string) (name string, ok bool) {
+	name, ok = inspect.Unescape(text)
+	return name, ok && name != text && inspect.Text(name) == text
+}
+
+// lookAlike returns another name that is in use and is printed as arg, or "". If there is
+// one, both reports whether arg itself is in use too.
+func (d *desk) lookAlike(ctx context.Context, arg string) (other string, both bool, err error) {
+	other, ok := printedAs(arg)
+	if d.escaped || !ok {
+		return "", false, nil
+	}
+	locks, err := d.reader.Locks(ctx, arg, other)
+	if err == nil {
+		err = d.reader.Count(ctx, locks)
+	}
+	if err != nil || locks[1].Kind == inspect.Free {
+		return "", false, err
+	}
+	return other, locks[0].Kind != inspect.Free, nil
+}
+
+const lookAlikeWarning = "%s is taken literally, but another lock is printed the same way; --escaped selects that one"
+
+// resolveNames returns the locks that the arguments refer to. An argument that matches
+// two locks is an error if strict is set, and is taken literally otherwise.
+func (d *desk) resolveNames(ctx context.Context, args []string, strict bool) ([]string, error) {
+	names, err := d.parseNames(args)
+	if err != nil {
+		return nil, err
+	}
+	for i, name := range names {
+		switch other, both, err := d.lookAlike(ctx, name); {
+		case err != nil:
+			return nil, err
+		case both && strict:
+			return nil, misuse{fmt.Errorf(`%s is ambiguous: two locks are printed that way; use --escaped, with \\ for a literal backslash`, inspect.Quoted(name))}
+		case both:
+			d.warn(lookAlikeWarning, inspect.Quoted(name))
+		case other != "":
+			d.warn("decoding the escapes in %s, because the literal name is not in use", inspect.Quoted(name))
+			names[i] = other
+		}
+	}
+	return names, nil
+}
+
+// warnOfLookAlikes is best effort: the user of run need not be allowed to inspect locks.
+func (d *desk) warnOfLookAlikes(ctx context.Context, names []string) {
+	for _, name := range names {
+		if other, _, _ := d.lookAlike(ctx, name); other != "" {
+			d.warn(lookAlikeWarning, inspect.Quoted(name))
+		}
+	}
+}
+
+// patternOf returns the Redis pattern for an optional argument, which may contain escapes
+// as they are printed.
+func patternOf(args []string) string {
+	if len(args) == 0 {
+		return "*"
+	}
+	if pattern, ok := printedAs(args[0]); ok {
+		return strings.ReplaceAll(pattern, `\`, `\\`)
+	}
+	return args[0]
+}
+
+// withJSONNames escapes the names that are not UTF-8, which JSON cannot represent.
+func withJSONNames(sights []sight) []sight {
+	sights = slices.Clone(sights)
+	for i, s := range sights {
+		if !utf8.ValidString(s.Name) {
+			sights[i].Name = inspect.Text(s.Name)
+		}
+	}
+	return sights
+}
+
+// spelling returns the argument that makes cmd use a name, if there is one.
+func (o *operator) spelling(cmd *cobra.Command, name string) (arg string, ok bool) {
+	arg = inspect.Text(name)
+	if arg == name && o.escaped {
+		return strings.ReplaceAll(name, `\`, `\\`), true
+	}
+	return arg, arg == name || o.escaped || cmd.Name() != "run"
+}
