@@ -33,6 +33,7 @@ type runner struct {
 	atLeast time.Duration
 	grace   time.Duration
 	busy    int
+	permits int
 
 	waits  bool  // --wait was given
 	server *desk // a server that responded at the start
@@ -43,7 +44,8 @@ func runCommand(o *operator) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "run NAME... -- COMMAND [ARG...]", Short: "Run a command under a lock",
 		Long: `Run a command under a lock; with several names, under all of them or none.
-By default it waits for the lock.
+By default it waits for the lock. With --kind semaphore it holds one permit,
+which limits the number of concurrent jobs.
 
 The lock is held until the job has ended: the command and the processes that it
 started. Standard input and signals reach the command. If it exits after a stop
@@ -67,7 +69,7 @@ The exit status is the command's (128+N if signal N killed it), or:
   75        the lock is busy (see -E)
   76        the lock was lost, or the job was stopped before it could expire
   126, 127  the command cannot be executed, or was not found`,
-		Example: "  holdfast run nightly-report --no-wait -- ./report.sh\n  holdfast run tick --no-wait --at-least 50s -- ./every-minute.sh\n  holdfast run orders stock --wait 2s -- ./move.sh",
+		Example: "  holdfast run nightly-report --no-wait -- ./report.sh\n  holdfast run tick --no-wait --at-least 50s -- ./every-minute.sh\n  holdfast run orders stock --wait 2s -- ./move.sh\n  holdfast run encoders --kind semaphore --permits 4 -- ./encode.sh",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if n := cmd.ArgsLenAtDash(); n < 1 || n == len(args) {
 				return errors.New(`run needs a name, "--" and a command, as in: holdfast run orders -- ./job.sh`)
@@ -83,6 +85,9 @@ The exit status is the command's (128+N if signal N killed it), or:
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			n := cmd.ArgsLenAtDash()
+			if err := r.checkKind(n, cmd.Flags().Changed("permits")); err != nil {
+				return misuse{err}
+			}
 			r.waits = cmd.Flags().Changed("wait")
 			return r.run(cmd.Context(), args[:n], args[n:])
 		},
@@ -90,8 +95,9 @@ The exit status is the command's (128+N if signal N killed it), or:
 	o.flags(cmd, "the same as --wait")
 	_ = cmd.Flags().MarkHidden("timeout") // the flag is there
 	o.escapedFlag(cmd)
-	kindFlag(cmd, &r.kind, lockKinds)
+	kindFlag(cmd, &r.kind, runKinds)
 	f := cmd.Flags()
+	f.IntVar(&r.permits, "permits", 0, "with --kind semaphore, create it with `N` permits if it does not exist")
 	f.StringVar(&r.quorum, "quorum", "", "lock on a majority of the servers in `FILE`, one URL per line")
 	durationFlag(f, &r.wait, "wait", 0, "wait no longer than this for the lock")
 	f.BoolVarP(&r.noWait, "no-wait", "n", false, "do not wait")
@@ -147,7 +153,7 @@ func (r *runner) run(ctx context.Context, args, command []string) error {
 	}
 	defer done()
 	r.server.warnOfLookAlikes(ctx, names)
-	lock, err := r.lock(clients, names)
+	lock, err := r.lock(ctx, clients, names)
 	if err != nil {
 		return err
 	}
@@ -251,7 +257,10 @@ func (r *runner) clients(ctx context.Context, name string) (clients []*holdfast.
 }
 
 // lock is the lock of these names, on all servers.
-func (r *runner) lock(clients []*holdfast.Client, names []string) (holdfast.Lock, error) {
+func (r *runner) lock(ctx context.Context, clients []*holdfast.Client, names []string) (locker, error) {
+	if r.kind == semaphoreKind {
+		return r.permit(ctx, clients[0], names[0])
+	}
 	var locks []holdfast.Lock
 	for _, name := range names {
 		var members []holdfast.Lock

@@ -1,0 +1,63 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/inspect"
+)
+
+var runKinds = append(slices.Clone(lockKinds), semaphoreKind)
+
+// checkKind refuses an unknown --kind, and flags that the kind does not support.
+func (r *runner) checkKind(names int, hasPermits bool) error {
+	switch {
+	case !slices.Contains(runKinds, r.kind) && r.kind != string(inspect.Plain):
+		return fmt.Errorf("--kind is one of %s, got %q", strings.Join(runKinds, ", "), r.kind)
+	case r.kind != semaphoreKind && hasPermits:
+		return errors.New("--permits needs --kind semaphore")
+	case r.kind != semaphoreKind:
+		return nil
+	case hasPermits && (r.permits < 1 || r.permits > math.MaxInt32):
+		return fmt.Errorf("--permits must be from 1 to %d, got %d", math.MaxInt32, r.permits)
+	case names > 1:
+		return fmt.Errorf("--kind semaphore takes one name, got %d", names)
+	case r.quorum != "":
+		return errors.New("--kind semaphore does not support --quorum")
+	case r.atLeast != 0:
+		return errors.New("--kind semaphore does not support --at-least")
+	}
+	return nil
+}
+
+// permit returns one permit of a semaphore as a lock. Without --permits the semaphore
+// must exist, because the library would wait indefinitely for it to be created.
+func (r *runner) permit(ctx context.Context, client *holdfast.Client, name string) (locker, error) {
+	// Permits cannot distinguish a missing semaphore from one that Java has exhausted.
+	_, err := r.server.rdb.Get(ctx, r.prefix+name).Int64()
+	missing := errors.Is(err, redis.Nil)
+	switch {
+	case redis.HasErrorPrefix(err, "WRONGTYPE") || errors.Is(err, strconv.ErrSyntax):
+		return nil, fmt.Errorf("%s is not a semaphore: its key holds something else", inspect.Quoted(name))
+	case missing && r.permits == 0:
+		return nil, misuse{fmt.Errorf("semaphore %s does not exist; add --permits N to allow N concurrent jobs", inspect.Quoted(name))}
+	case r.permits == 0: // the acquisition retries or reports any other error
+		return onePermit{client.Semaphore(name)}, nil
+	}
+	semaphore := client.Semaphore(name, holdfast.WithInitialPermits(r.permits))
+	if err == nil {
+		if free, held, err := semaphore.Permits(ctx); err == nil && free+held != r.permits {
+			r.warn("semaphore %s has %s, plus any that Redisson holds; --permits %d does not resize it",
+				inspect.Quoted(name), count(free+held, "permit"), r.permits)
+		}
+	}
+	return onePermit{semaphore}, nil
+}

@@ -1,0 +1,57 @@
+//go:build unix
+
+package main
+
+import (
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/holdfast-go/holdfast/internal/redistest"
+)
+
+func TestRunLimitsConcurrentJobs(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	job := func(flags string) (*program, string) {
+		file := filepath.Join(t.TempDir(), "pid")
+		return under(t, s, "echo $$ >"+file+"; exec sleep 60", strings.Fields("--kind semaphore "+flags)...), file
+	}
+	first, file := job("--permits 2")
+	begun(t, file)
+	_, file = job("") // uses the existing size
+	begun(t, file)
+	busy, _ := job("--permits 3 -n")
+	want(t, "a third job", busy.status(redistest.HangTimeout), exitBusy, busy.stderr.String(), "has 2 permits")
+
+	waiter, file := job("--permits 2 --lease 3s")
+	first.signal(syscall.SIGTERM)
+	begun(t, file)
+	s.Do(t.Context(), "DEL", "orders")
+	want(t, "a lost permit", waiter.status(redistest.HangTimeout), exitLost, waiter.stderr.String())
+}
+
+func TestRunRefusesInvalidSemaphores(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	for flags, message := range map[string]string{
+		"--kind semaphore":                           "--permits N",
+		"--permits 2":                                "--kind semaphore",
+		"--kind semaphore --permits 0":               "from 1",
+		"--kind semaphore --permits 2147483648":      "from 1",
+		"--kind semaphore --permits 2 stock":         "one name",
+		"--kind semaphore --permits 2 --quorum x":    "--quorum",
+		"--kind semaphore --permits 2 --at-least 1m": "--at-least",
+		"--kind spin":                                "fenced, semaphore",
+	} {
+		p := under(t, s, "true", strings.Fields(flags)...)
+		want(t, flags, p.status(redistest.HangTimeout), exitUsage, p.stderr.String(), message)
+	}
+	if got := s.Do(t.Context(), "DBSIZE").Val(); got != int64(0) {
+		t.Errorf("got %v keys, want none", got)
+	}
+	plantLock(t, s, "orders")
+	p := under(t, s, "true", "--kind", "semaphore", "--permits", "2")
+	want(t, "the name of a lock", p.status(redistest.HangTimeout), exitFailure, p.stderr.String(), "not a semaphore")
+}
