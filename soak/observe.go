@@ -256,7 +256,7 @@ func operation(verb string, keys, args []string) event {
 		e.Verb, e.Reads, e.Lock, e.Lease, e.Owner = "rwlock.renew", true, keys[0], number(0)*ms, args[1]
 	case verb == "rwlock.write" && len(args) == 4:
 		e.Verb, e.Lock, e.Lease, e.Owner, e.Count = "rwlock.acquire", keys[0], number(0)*ms, args[1], int(number(2))
-	case (verb == "rwlock.read_release" || verb == "rwlock.write_release") && len(args) == 5:
+	case (verb == "rwlock.read_release" || verb == "rwlock.write_release") && len(args) == 4:
 		e.Verb, e.Reads, e.Lock, e.Owner, e.Count = "rwlock.release", verb == "rwlock.read_release", keys[0], args[0], int(number(1))
 	case verb == "semaphore.acquire" || verb == "permits.acquire":
 		e.Lock, e.Lease, e.Owner = keys[0], number(0)*ms, holderOf(verb, args[1])
