@@ -6,7 +6,7 @@
 -- ARGV[4]  how long the last token is kept, ms; 0: for ever
 -- ARGV[5]  the id that has the lock if it was given away, to take it up; empty: acquire it
 -- ARGV[6]  PUBLISH, SPUBLISH or BOTH, to tell the waiters of a lock that is taken up; empty: nobody is to be told       ARGV[7]  channel
--- returns  {1, count, token} acquired; {0, ttl ms} held by another owner (-1: without a TTL); {-1, 0} the owner's hold is gone, or the id's
+-- returns  {1, count, token as text} acquired; {0, ttl ms} held by another owner (-1: without a TTL); {-1, 0} the owner's hold is gone, or the id's
 local owner, before, id = ARGV[2], tonumber(ARGV[3]), ARGV[5]
 if not string.match(ARGV[1], '^[1-9]%d*$') or #ARGV[1] > 12 then
   return redis.error_reply('ERR lease must be a whole number of milliseconds of at most 12 digits, got ' .. ARGV[1])
@@ -63,4 +63,4 @@ if taken then -- waiters of Redisson sleep for the TTL that they were told, and 
   if ARGV[6] == 'BOTH' then redis.pcall('SPUBLISH', ARGV[7], '0') end
   if ARGV[6] ~= '' then redis.pcall(ARGV[6] == 'BOTH' and 'PUBLISH' or ARGV[6], ARGV[7], '0') end
 end
-return {1, count, tonumber(token)}
+return {1, count, token}

@@ -62,6 +62,11 @@ func TestScripts(t *testing.T) {
 			{"SET " + token + " 9000000000000000", "", "-", none},
 			{d.Acquire(key, me, 30*second, 0), "1 1", me + "=1", next},
 		},
+		"a duplicate has the same token, even the largest": {
+			{"SET " + token + " 9223372036854775806", "", "-", none},
+			{d.Acquire(key, me, 30*second, 0), "1 1", me + "=1", next},
+			{d.Acquire(key, me, 30*second, 0), "1 1", me + "=1", same},
+		},
 		"it goes by the clock where Java has begun at 1": {
 			{"SET " + token + " 1", "", "-", none},
 			{d.Acquire(key, me, 30*second, 0), "1 1", me + "=1", clock},
@@ -123,7 +128,9 @@ func walk(t *testing.T, rdb *redis.Client, steps []step) {
 			<-call.Done
 			a := call.Answers[0]
 			if len(a.Reply) == 3 {
-				answered = a.Reply[2].(int64)
+				if answered, err = strconv.ParseInt(a.Reply[2].(string), 10, 64); err != nil {
+					t.Fatal(err)
+				}
 				a.Reply = a.Reply[:2]
 			}
 			answer = strings.Trim(fmt.Sprint(a.Reply), "[]")

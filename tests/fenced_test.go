@@ -83,6 +83,30 @@ func TestFencingTokensGrow(t *testing.T) {
 	})
 }
 
+// Tokens are exact above 2^53. A retry after a lost reply returns the same token, even
+// if it is the largest one.
+func TestLargeFencingTokensAreExact(t *testing.T) {
+	onEachLoss(t, func(z *hazard, d faultproxy.Decision, _ bool) {
+		l := z.client.FencedLock("orders")
+		for _, last := range []int64{1 << 53, 1_800_000_000_000_000_000, math.MaxInt64 - 3} {
+			z.redis("SET", keys.Token("orders"), last)
+			wantNext := func(h holdfast.Hold) holdfast.Hold {
+				z.Helper()
+				last++
+				if got := z.token(l, h); got != last {
+					z.Errorf("got token %d, want %d", got, last)
+				}
+				return h
+			}
+			z.mustUnlock(wantNext(z.mustLock(z.client.MultiLock(l, z.client.RLock("stock")))))
+			z.spoil(d)
+			transfer := z.mustGiveAway(wantNext(z.mustLock(l)), 0)
+			z.spoil(d)
+			z.mustUnlock(wantNext(z.mustTakeUp(l, transfer)))
+		}
+	})
+}
+
 func TestLastTokenIsExact(t *testing.T) {
 	t.Parallel()
 	redistest.OnEachBackend(t, func(t *testing.T, rdb *redis.Client) {

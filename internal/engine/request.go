@@ -112,7 +112,7 @@ func (f *first) reply(answer script.Answer, x backend.Exchange) (busyUntil time.
 			f.o.MayArrive(x.Stray...)
 		}
 		if len(answer.Reply) == 3 {
-			if token, ok := answer.Reply[2].(int64); ok {
+			if token, err := parseToken(answer); err == nil {
 				f.o.Answer = []int64{token}
 			}
 		}
