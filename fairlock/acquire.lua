@@ -47,21 +47,26 @@ local kept = score(owner)
 -- more in one call than take no time.
 local dead = {}
 local head
-for _, entry in ipairs(redis.call('LRANGE', queue, 0, 32)) do
+local front = redis.call('LRANGE', queue, 0, 33)
+for _, entry in ipairs(front) do
   head = entry
   if entry == owner or #dead == 32 or (score(entry) or 0) > now then break end
   dead[#dead + 1], head = entry, nil
+end
+-- Wakes a new head of the queue if the lock is free, or may expire before the head learns
+-- the TTL by renewing its place, which it does at least every 5 s. The message only causes
+-- an attempt, so a lost or duplicate one cannot affect who holds the lock.
+local function wake(entry, remaining)
+  if not entry or remaining < 0 or remaining > 5000 then return end
+  if ARGV[2] == 'BOTH' then redis.pcall('SPUBLISH', ARGV[3] .. entry, '0') end
+  redis.pcall(ARGV[2] == 'BOTH' and 'PUBLISH' or ARGV[2], ARGV[3] .. entry, '0')
 end
 local function drop()
   for _, entry in ipairs(dead) do
     redis.call('LPOP', queue)
     redis.call('ZREM', timeout, entry)
   end
-  -- It is the first one now. Without the message its timer tells it.
-  if not held and #dead > 0 and head and head ~= owner then
-    if ARGV[2] == 'BOTH' then redis.pcall('SPUBLISH', ARGV[3] .. head, '0') end
-    redis.pcall(ARGV[2] == 'BOTH' and 'PUBLISH' or ARGV[2], ARGV[3] .. head, '0')
-  end
+  if #dead > 0 and head ~= owner then wake(head, ttl) end
   length = length - #dead
 end
 
@@ -86,6 +91,7 @@ if not held and not renew and (not head or head == owner) then
     redis.call('DEL', name) -- refused, by an ACL say: a lock without a lease would be immortal
     return set
   end
+  wake(front[#dead + 2], lease)
   return {1, 1, us, 0, length, 0, position and 0 or 1}
 end
 

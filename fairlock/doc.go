@@ -28,7 +28,7 @@
 //	orders                                     hash        owner -> hold count, with the lease as TTL
 //	redisson_lock_queue:{orders}               list        waiting owners, the next one first
 //	redisson_lock_timeout:{orders}             sorted set  waiting owner -> until when it keeps its place
-//	redisson_lock__channel:{orders}:<owner>    channel     "0" when this waiter is the next one and the lock is free
+//	redisson_lock__channel:{orders}:<owner>    channel     "0" when this waiter is next and the lock is free or expires soon
 //
 // These are Redisson's. What is left of dead waiters is removed by the next script that
 // looks; without one it stays, as Redisson's does.
@@ -46,6 +46,11 @@
 // others come when those before them could all be dead: when the place of the first, and
 // that of the one right before them, have run out. So behind a dead waiter only the
 // next one comes, and asks once.
+//
+// Redis publishes nothing when a lease expires, so the head must know the holder's TTL.
+// A script that makes a waiter the head wakes it if that TTL is at most 5 seconds; the
+// head learns a longer one from its next renewal. Redisson's scripts do not send this
+// message.
 //
 // A waiter keeps its owner id from try to try, because the id is its place. A try of
 // unknown outcome may have been granted the lock, or may be executed late; leaving

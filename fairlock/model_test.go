@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"pgregory.net/rapid"
 
+	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
@@ -59,6 +60,14 @@ func (q queue) ttl(now int64) int64 {
 	return q.until - now
 }
 
+// headToWake is the head, unless its next renewal comes before the lease expires.
+func (q queue) headToWake(now int64) string {
+	if q.ttl(now) > backend.SafetyPoll.Milliseconds() {
+		return ""
+	}
+	return q.head()
+}
+
 func ofRedisson(entry string) bool { return entry[14] == '4' }
 
 // stood is what acquire.lua is to do, in Go: the answer without the server's time, and
@@ -67,21 +76,21 @@ func (q *queue) stood(us int64, owner string, lease int64, p engine.Place) (answ
 	now, wants := us/1000, p.Lease.Milliseconds()
 	dropped := q.drop(now, owner)
 	length := func() int64 { return int64(len(q.line)) }
+	if dropped && q.head() != owner {
+		told = q.headToWake(now)
+	}
 	if q.owner == owner {
 		if p.Renew {
-			return [6]int64{0, 0, 0, length()}, ""
+			return [6]int64{0, 0, 0, length()}, told
 		}
 		q.until = max(q.until, now+lease)
-		return [6]int64{1, 1, 0, length()}, ""
+		return [6]int64{1, 1, 0, length()}, told
 	}
 	position := slices.Index(q.line, owner)
 	if q.owner == "" && !p.Renew && (q.head() == "" || q.head() == owner) {
 		q.out(owner)
 		q.owner, q.until = owner, now+lease
-		return [6]int64{1, 1, 0, length(), 0, number(position < 0)}, ""
-	}
-	if q.owner == "" && dropped && q.head() != owner {
-		told = q.head()
+		return [6]int64{1, 1, 0, length(), 0, number(position < 0)}, q.headToWake(now)
 	}
 	if wants == 0 {
 		return [6]int64{0, q.ttl(now), 0, length()}, told
@@ -167,8 +176,8 @@ func (q *queue) freed(now int64, owner string) (code int64, told string) {
 	if held {
 		q.owner = ""
 	}
-	if q.owner == "" && (held || q.head() != first) {
-		told = q.head()
+	if held || q.head() != first {
+		told = q.headToWake(now)
 	}
 	switch {
 	case held || left:
@@ -289,7 +298,8 @@ type world struct {
 // promises with both: list and scores name the same; a waiter of ours that is renewed in
 // time is never out of the queue, nor passed by one that came later (but for the known
 // limit, see excuses); any number of dead ones cost one waiter lease together; whoever
-// becomes the first one of a free lock is told, once, and nobody else is.
+// becomes the first one of a lock that is free or expires soon is told, once, and nobody
+// else is.
 //
 // -rapid.checks makes it thousands.
 func TestQueueIsTheModels(t *testing.T) {
@@ -621,7 +631,10 @@ func (w *world) compare(deed string, want queue, got, wantAnswer []int64, wantTo
 		w.Fatalf("%s: got answer %v, want %v", deed, got, wantAnswer)
 	}
 	told := strings.Join(w.messages(), " ")
-	if told != wantTold {
+	// On a real server, the script and the model may see a TTL on either side of the limit.
+	beyond := want.ttl(w.now()) - backend.SafetyPoll.Milliseconds()
+	borderline := want.owner != "" && max(beyond, -beyond) < w.tolerance()
+	if told != wantTold && !borderline {
 		w.Fatalf("%s: got messages to %q, want %q", deed, told, wantTold)
 	}
 	if told != "" {

@@ -36,6 +36,12 @@ for i, entry in ipairs(redis.call('LRANGE', queue, 0, 33)) do
     dead[#dead + 1], head = entry, nil
   end
 end
+-- A new head is woken if the lock is free or expires soon: see wake in acquire.lua.
+local wake = head and (holds or head ~= first)
+if wake and held and not holds then
+  local ttl = redis.call('PTTL', name)
+  wake = ttl >= 0 and ttl <= 5000
+end
 
 if waits then
   redis.call('ZREM', timeout, owner)
@@ -51,9 +57,8 @@ elseif not waits then
   redis.call('HDEL', name, owner) -- changes nothing; a replica must not answer for the lock
 end
 
--- Who was the first one before has been told before.
 local told
-if head and (holds or not held and head ~= first) then
+if wake then
   if ARGV[2] == 'BOTH' then redis.pcall('SPUBLISH', ARGV[3] .. head, '0') end
   told = redis.pcall(ARGV[2] == 'BOTH' and 'PUBLISH' or ARGV[2], ARGV[3] .. head, '0')
 end

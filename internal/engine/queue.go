@@ -147,7 +147,13 @@ func (p *inQueue) hear(v []int64, sent time.Time) {
 	if p.left {
 		return
 	}
-	p.said = standing{at: time.Now(), until: until(v[1]), since: v[2], mixed: v[5] == 1}
+	retryAt := until(v[1])
+	if sent.Before(p.said.at) && p.said.until.Before(retryAt) {
+		// A renewal and an attempt overlapped, so this reply may be the older one. It
+		// must not replace the TTL that the waiter has since learned as the head.
+		retryAt = p.said.until
+	}
+	p.said = standing{at: time.Now(), until: retryAt, since: v[2], mixed: v[5] == 1}
 	every := min(p.lease/3, backend.SafetyPoll)
 	p.a.Watchdog.Put(&p.entry, p, watchdog.Schedule{
 		RenewAt:  p.a.together(sent.Add(every), every/2),
