@@ -7,7 +7,8 @@
 // lock in the order in which their acquire scripts ran on the server, whichever
 // goroutines, processes or clients they belong to, Go's and Java's alike. A waiter
 // keeps its place for as long as it waits, also for hours. One that gives up, whatever
-// the reason, is out of the queue as soon as Redis answers, and the next one is told.
+// the reason, has left the queue when its call returns. If Redis does not reply within
+// 100 ms, the call returns and the removal continues in the background.
 //
 // A waiter that dies keeps its place for its waiter lease (WithWaiterLease, 15 seconds).
 // If it was the first one, the lock stands idle for at most that long; any number

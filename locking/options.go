@@ -37,6 +37,9 @@ func WithLease(lease time.Duration) AcquireOption {
 // returns ErrNotAcquired. From a millisecond to ten years. Whatever is shorter is a single attempt,
 // also 0 and a negative wait, so time.Until(deadline) may be given as it is. The wait bounds Redis's
 // answers too: one of a few milliseconds may end with ErrUnavailable. Defaults to waiting until ctx ends.
+//
+// A call that times out or is canceled may take up to 100 ms longer to leave a fair lock's
+// queue, withdraw a waiting writer, or release the members that it has acquired.
 func WithWait(wait time.Duration) AcquireOption {
 	return func(a *Acquire) { a.Wait, a.Bounded = wait, true }
 }

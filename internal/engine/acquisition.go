@@ -36,6 +36,8 @@ type acquisition struct {
 	began  time.Time       // of a lock with two sides
 	unset  bool            // nobody has set the permits that it waits for
 	odd    bool            // others have the lock, but it has no TTL
+
+	cleanups []cleanup // what the call waits for if it fails
 }
 
 // ErrLate: the lock was acquired, but its lease had run out by then.

@@ -20,6 +20,7 @@ import (
 type Claim struct {
 	Lock *Lock
 
+	set       *claimSet
 	a         *acquisition
 	request   request
 	waiter    waiter         // the same request, while it waits; or nil
@@ -39,9 +40,10 @@ type Claim struct {
 // each. The error is of a call that is not possible.
 func NewClaims(ctx, wait context.Context, ask locking.Acquire, locks ...*Lock) ([]*Claim, error) {
 	all, claims := make([]Claim, len(locks)), make([]*Claim, len(locks)) // in two pieces
+	set := &claimSet{claims: all}
 	for i, l := range locks {
 		c := &all[i]
-		c.Lock, c.a = l, &c.room.a
+		c.Lock, c.set, c.a = l, set, &c.room.a
 		c.a.ask = ask
 		o, err := c.a.begin(l, ctx, wait)
 		if err != nil {
@@ -64,7 +66,8 @@ func (c *Claim) Trace(span tracing.Acquire) {
 	c.a.span, c.a.seen = span, backend.SeenBy(span.Context(c.a.ctx))
 }
 
-// End must be called once for each claim, after which it is over.
+// End must be called once for each claim, after which it is over. The last End of a
+// failed call may block for up to cleanupLimit.
 func (c *Claim) End() {
 	c.StopWaiting()
 	if f, ok := c.request.(*first); ok {
@@ -73,6 +76,7 @@ func (c *Claim) End() {
 	if c.sub != nil {
 		c.sub.Close()
 	}
+	c.set.endClaim()
 	c.a.Calls.Done()
 }
 
@@ -355,6 +359,7 @@ func (c *Claim) Drop() {
 
 // spent: what was won is given back.
 func (c *Claim) spent() {
+	c.a.trackCleanup(c.asked)
 	c.won = nil
 	if c.waiter != nil {
 		c.waiter.leave(nil)

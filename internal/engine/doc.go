@@ -21,6 +21,7 @@
 //	acquisition.go   each of the ways
 //	request.go       one try
 //	line.go          waiting in line; queue.go: waiting in a queue in Redis
+//	cleanup.go       what a failed call waits for before it returns
 //	gift.go          taking up a hold that was given away
 //	claim.go         one lock's part in the acquisition of several
 //	errand.go        what counts once, of semaphores and latches; await.go: waiting for a latch

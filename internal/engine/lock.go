@@ -115,6 +115,7 @@ func (l *Lock) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking
 		a.tell(h, err)
 	}
 	if err != nil {
+		a.awaitCleanups()
 		return nil, &locking.LockError{Op: "acquire", Name: l.resource.Name, Err: err}
 	}
 	return h, nil

@@ -249,6 +249,7 @@ func (p *inQueue) leave(h *holding.Hold) {
 	}
 	if h == nil && p.asked && p.o.Ended() == nil { // one that had the lock and has ended is released already
 		p.o.Undo()
+		p.a.trackCleanup(p.o)
 	}
 }
 

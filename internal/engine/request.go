@@ -122,6 +122,7 @@ func (f *first) reply(answer script.Answer, x backend.Exchange) (busyUntil time.
 		stray := x.Stray
 		if f.marks() { // then a copy that finds others with the lock leaves something too
 			f.o.MayArrive(stray...)
+			f.a.trackCleanup(f.o)
 			stray = nil
 		}
 		f.o.Undo(stray...)
@@ -163,6 +164,7 @@ func (f *first) marks() bool {
 func (f *first) giveUp() {
 	if f.marks() && f.o != nil && f.o.Ended() == nil && f.o.Count() == 0 {
 		f.o.Undo()
+		f.a.trackCleanup(f.o)
 		f.o = nil
 	}
 }

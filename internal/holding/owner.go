@@ -45,6 +45,7 @@ type Owner struct {
 	early     time.Duration  // how much before its time the next renewal is sent
 	ended     error          // nil while the owner may be re-entered
 	late      []backend.Copy // acquires that may still be executed, and take the lock or a place after a release; see MayArrive
+	lastUndo  *undo          // the most recently started one, see AwaitUndo
 	keeping   *keeping       // nil: Redis need not keep the lock after the last hold
 	handUntil time.Time      // the lock may be handed over until then
 	free      chan struct{}  // closed when reserved ends; nil while nobody waits

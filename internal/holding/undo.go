@@ -33,9 +33,10 @@ type undo struct {
 	since time.Time // replies to releases that were sent before do not count: an acquire may have taken the lock again since
 	over  bool
 
-	out     int       // acquires whose calls have not come back, with an answer or without
-	back    time.Time // when the last one did
-	settled bool      // Close need not wait for it
+	out     int           // acquires whose calls have not come back, with an answer or without
+	back    time.Time     // when the last one did
+	settled bool          // Close need not wait for it
+	done    chan struct{} // closed when settled is set
 }
 
 const (
@@ -115,14 +116,32 @@ func (o *Owner) undoUnless(release *script.Call, share int) {
 
 // newUndo makes one that lasts for a lease from now, and counts it in.
 func (o *Owner) newUndo() *undo {
+	o.Undos.Add()
 	o.mu.Lock()
+	defer o.mu.Unlock()
 	lease, held := o.lease, !o.renewed.IsZero()
 	o.undone = true
-	o.mu.Unlock()
-	o.Undos.Add()
-	return &undo{
-		owner: o, held: held, until: time.Now().Add(lease),
+	o.lastUndo = &undo{
+		owner: o, held: held, until: time.Now().Add(lease), done: make(chan struct{}),
 		pause: firstPause, longest: min(max(time.Second, lease/60), longestPause),
+	}
+	return o.lastUndo
+}
+
+// AwaitUndo waits until the owner's most recent undo, if any, is settled or the deadline
+// has passed. The undo continues in the background either way.
+func (o *Owner) AwaitUndo(deadline time.Time) {
+	o.mu.Lock()
+	u := o.lastUndo
+	o.mu.Unlock()
+	if u == nil {
+		return
+	}
+	timer := time.NewTimer(time.Until(deadline))
+	defer timer.Stop()
+	select {
+	case <-u.done:
+	case <-timer.C:
 	}
 }
 
@@ -229,6 +248,7 @@ func (u *undo) end() {
 func (u *undo) settle() {
 	if !u.settled && (u.over || u.heir == nil) {
 		u.settled = true
+		close(u.done)
 		u.owner.Undos.Remove()
 	}
 }

@@ -1,0 +1,60 @@
+package engine
+
+import (
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/holding"
+)
+
+// cleanupLimit is how long a failed call waits for Redis to confirm a cleanup. It counts
+// from the start of each cleanup, so the waits of a multi lock's members do not add up.
+const cleanupLimit = 100 * time.Millisecond
+
+// A cleanup is the background removal of something that blocks other callers: a place in
+// a queue, a waiting writer's mark, or a member of an incomplete multi lock.
+//
+// A failed call waits for its cleanups, even if it was canceled, because the process may
+// exit or be frozen as soon as the call returns. Mutual exclusion does not depend on the
+// wait. If it times out, the undo continues; if the process dies, the state expires.
+type cleanup struct {
+	owner    *holding.Owner
+	deadline time.Time
+}
+
+// trackCleanup makes awaitCleanups wait for the undo that is being started for o, if any.
+func (a *acquisition) trackCleanup(o *holding.Owner) {
+	now := time.Now()
+	a.cleanups = slices.DeleteFunc(a.cleanups, func(c cleanup) bool { return now.After(c.deadline) })
+	a.cleanups = append(a.cleanups, cleanup{o, now.Add(cleanupLimit)})
+}
+
+// awaitCleanups waits for the tracked cleanups, for at most cleanupLimit in total.
+func (a *acquisition) awaitCleanups() {
+	for _, c := range a.cleanups {
+		c.owner.AwaitUndo(c.deadline)
+	}
+}
+
+// A claimSet is the claims of one call.
+type claimSet struct {
+	claims []Claim
+	ended  atomic.Int32
+}
+
+// endClaim is called once per claim. If the call has failed, the last claim to end waits
+// for the cleanups of all claims, which have all been started by then.
+func (s *claimSet) endClaim() {
+	if int(s.ended.Add(1)) < len(s.claims) {
+		return
+	}
+	for i := range s.claims {
+		if s.claims[i].won != nil {
+			return // waiting would use up the lease
+		}
+	}
+	for i := range s.claims {
+		s.claims[i].a.awaitCleanups()
+	}
+}
