@@ -29,6 +29,9 @@ type Acquire struct {
 // renewed, and so learns of a force-unlock only from Unlock, Extend or its end. From
 // one millisecond to ten years, rounded up to milliseconds; 0 is the watchdog.
 // Defaults to the watchdog.
+//
+// A read lock with a lease longer than the client's watchdog timeout is still confirmed at
+// the client's pace, and is lost if Redis is unreachable for that timeout.
 func WithLease(lease time.Duration) AcquireOption {
 	return func(a *Acquire) { a.Lease = lease }
 }
@@ -169,6 +172,9 @@ const LeastRenewed = 100 * time.Millisecond
 // for all locks of a client. The watchdog renews them at a third of it. Take a short one for a leader that is to
 // be replaced soon after its death. RLock, FairLock, FencedLock, ReadWriteLock and both semaphores honour it. At least 100ms. Defaults to the
 // client's.
+//
+// A read lock with a lease longer than the client's watchdog timeout is still confirmed at
+// the client's pace, and is lost if Redis is unreachable for that timeout.
 func WithRenewedLease(lease time.Duration) LockOption {
 	return func(o *LockOptions) {
 		o.Given = append(o.Given, "WithRenewedLease")

@@ -13,6 +13,7 @@
 // on the monotonic clock. While it lasts, Redis cannot have given the lock to anybody else, whatever became of the network since:
 // the server started to count the lease later than we did. When it has passed the hold is lost, also if Redis still has the key. The
 // watchdog watches it with its own timer, and every question to a hold looks at the clock too.
+// A reader's window is also limited by the client's watchdog timeout: see Resource.reliable.
 //
 // # The life of an Unlock
 //

@@ -147,7 +147,7 @@ func (h *Hold) extend(ctx context.Context, lease time.Duration) error {
 			o.mu.Lock()
 			if o.ended == nil {
 				h.kept = later(h.kept, leaseEnd(time.Now(), lease))
-				o.confirm(x.Sent, lease)
+				o.confirm(x.Sent, lease, lease)
 			}
 			o.mu.Unlock()
 			return h.Err()

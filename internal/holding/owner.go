@@ -40,7 +40,8 @@ type Owner struct {
 	first     Hold           // the room for that one
 	leaving   *Hold          // the one whose Unlock is under way; not among holds any more
 	trusted   time.Time      // the lock is ours until then, whatever has become of Redis
-	renewed   time.Time      // sending of the latest confirmation
+	leased    time.Time      // readers only: end of the longest confirmed lease, less the margin
+	renewed   time.Time      // sending of the confirmation from which the next renewal counts
 	lease     time.Duration  // the longest lease that was sent
 	early     time.Duration  // how much before its time the next renewal is sent
 	ended     error          // nil while the owner may be re-entered
@@ -66,6 +67,21 @@ func (o *Owner) Token() int64 {
 func window(sent time.Time, lease time.Duration) time.Time {
 	margin := max(lease/100, 10*time.Millisecond)
 	return sent.Add(lease - min(margin, lease/4))
+}
+
+// reliable returns how much of a confirmed TTL an owner may rely on.
+//
+// Readers share one TTL. A Redisson reader's renewal sets it to Redisson's watchdog
+// timeout, even if that shortens it. If that reader is then killed, a writer can enter
+// one such timeout later, unless a renewal of ours restores the TTL first. So whatever
+// its lease, a reader renews at the client's pace and trusts each confirmation for at
+// most the client's watchdog timeout. If Redisson's timeout is no shorter, a reader whose
+// renewals are lost ends before the TTL does. Duplicate renewals never shorten the TTL.
+func (r *Resource) reliable(ttl time.Duration) time.Duration {
+	if r.Sharing == Shared {
+		return min(ttl, r.WatchdogTimeout)
+	}
+	return ttl
 }
 
 // leaseEnd is when a lease that has been confirmed by now is over in Redis, too: it counts whole milliseconds, and the
@@ -197,7 +213,8 @@ func (o *Owner) Sending(lease time.Duration) bool {
 
 // Admit makes a hold of a confirmed acquisition. It fails if the answer came outside of its own trust window, or if the
 // last hold of an owner that had some has been unlocked meanwhile: then it is no hold.
-func (o *Owner) Admit(h *Hold, sent time.Time, lease time.Duration) bool {
+func (o *Owner) Admit(h *Hold, sent time.Time, requested time.Duration) bool {
+	lease := o.reliable(requested)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	now, isFirst := time.Now(), o.renewed.IsZero()
@@ -210,29 +227,37 @@ func (o *Owner) Admit(h *Hold, sent time.Time, lease time.Duration) bool {
 	}
 	h.owner, h.sent = o, sent.Sub(epoch)
 	if !h.renews {
-		h.kept = leaseEnd(now, lease)
+		h.kept = leaseEnd(now, requested)
 	}
 	h.count = max(o.Weight, len(o.holds)+1)
 	o.holds = append(o.holds, h)
-	o.confirm(sent, lease)
+	o.confirm(sent, requested, requested)
 	o.Attend()
 	return true
 }
 
 // confirm takes note that Redis keeps the lock for a lease from sent on. The
-// largest confirmation wins. Under o.mu.
+// largest confirmation wins. ttl is the least TTL that the command left on the lock; it
+// exceeds lease if a renewal restored the rest of an earlier lease. Under o.mu.
 //
 // After the window an answer "it is yours" still says that nobody else has been there, so a process that stood still goes
 // on. Not so where a copy of the acquire may arrive late: that may have taken the lock anew, after somebody else had it.
-func (o *Owner) confirm(sent time.Time, lease time.Duration) {
+func (o *Owner) confirm(sent time.Time, lease, ttl time.Duration) {
 	if len(o.late) > 0 && !o.renewed.IsZero() && !time.Now().Before(o.trusted) {
 		return
 	}
-	if until := window(sent, lease); until.After(o.trusted) {
-		o.trusted = until
+	until := window(sent, lease)
+	if o.Sharing == Shared {
+		o.leased = later(o.leased, until)
+		if until = window(sent, o.reliable(ttl)); until.After(o.leased) {
+			until = o.leased
+		}
 	}
-	if sent.After(o.renewed) {
-		o.renewed = sent
+	o.trusted = later(o.trusted, until)
+	// A short re-entry or Extend does not replace a renewal. If it postponed one, a series
+	// of them would let the outer hold expire.
+	if o.renewed.IsZero() || ttl >= o.reliable(o.renewedFor()) {
+		o.renewed = later(o.renewed, sent)
 	}
 	o.lease = max(o.lease, lease)
 	o.schedule()
@@ -241,7 +266,7 @@ func (o *Owner) confirm(sent time.Time, lease time.Duration) {
 // schedule tells the watchdog when to renew, if any hold wants it, and when the
 // trust window ends; of an owner that has ended, until when it is kept in Redis. Under o.mu.
 func (o *Owner) schedule() {
-	every := o.Lease / 3
+	every := o.reliable(o.Lease) / 3
 	for _, h := range o.holds { // the shortest lease sets the pace
 		if h.renews {
 			every = min(every, h.lease/3)
@@ -289,8 +314,7 @@ func (o *Owner) Renewal() script.Op {
 	}
 	lease := o.renewedFor()
 	if !o.wantsRenewal(time.Now()) {
-		// Of several that have one TTL together. Redisson's renewals cut that to their own lease, and were its process to die then, somebody
-		// else would get in too early. This lengthens nothing, and sets the TTL to what is left of the lease.
+		// This restores a shared TTL to the rest of the lease without extending it; see reliable.
 		lease = time.Millisecond
 	}
 	return o.Driver.Renew(o.Key, o.ID, lease)
@@ -329,11 +353,13 @@ func (o *Owner) Renewed(answer script.Answer, sent time.Time) {
 		o.schedule()
 	case v[0] != Gone:
 		o.early = rand.N(o.Lease / 30) // those that were acquired together drift apart
-		lease := time.Duration(v[1]) * time.Millisecond
+		ttl := time.Duration(v[1]) * time.Millisecond
+		lease := min(o.renewedFor(), ttl) // the holds may have changed since it was sent
 		if !o.wantsRenewal(time.Now()) {
-			lease = time.Millisecond // it was told again, and is trusted no longer than before
+			lease = time.Millisecond // the TTL was restored, but the lease was not extended
 		}
-		o.confirm(sent, min(o.renewedFor(), lease)) // there may be others since it was sent
+		o.renewed = later(o.renewed, sent)
+		o.confirm(sent, lease, ttl)
 	}
 	o.mu.Unlock()
 	switch {
