@@ -23,6 +23,10 @@ import (
 // lease out of bounds (ErrInvalidDuration), is an error that leaves the hold as it is. ErrLost if it was lost.
 // When Redis does not answer in ctx's time, or within 3 seconds, GiveAway returns that error, and the lock is freed in
 // the background. After an error call Unlock, or defer it before: the hold may still be there, if ctx had ended say.
+//
+// GiveAway recovers from a lost reply. It also retries a lost request, unless a duplicate
+// of the hold's acquire may still reach Redis. It returns ErrUnavailable in that case,
+// because a second request could make a used text valid again.
 func GiveAway(ctx context.Context, hold Hold, lease time.Duration) (text string, err error) {
 	h, is := hold.(*holding.Hold)
 	if !is || h == nil {

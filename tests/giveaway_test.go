@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/redistest"
@@ -336,5 +338,45 @@ func TestGiveAwayHasALimit(t *testing.T) {
 		z.wantWithin(4*time.Second, "GiveAway", start)
 		z.proxy.BlackHole(false)
 		z.freeWithin(10 * time.Second)
+	})
+}
+
+func TestGiveAwayDefaultsToTheLeaseOfTheHold(t *testing.T) {
+	onEachSingle(t, func(z *hazard, _ single) {
+		z.mustGiveAway(z.mustLock(z.lock), 0)
+		if ttl := z.ttl(); ttl > shortLease || ttl < shortLease-slack {
+			z.Errorf("TTL: got %v, want %v", ttl, shortLease)
+		}
+	}, holdfast.WithWatchdogTimeout(shortLease))
+}
+
+func TestHazardGiveAwayAfterARetriedAcquire(t *testing.T) {
+	onEachSingle(t, func(z *hazard, kind single) {
+		// With the default read timeout, a dropped reply outlasts GiveAway's time limit.
+		rdb := z.dial(z.proxy.Addr(), func(o *redis.Options) { o.ReadTimeout = 0 })
+		lock := kind.lock(z.newClient(rdb), "orders")
+		for _, loss := range losses {
+			z.spoil(faultproxy.ResetAfter)
+			h := z.mustLock(lock)
+			var sent atomic.Int32
+			z.proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
+				if c.Runs("rlock.pass_on") && sent.Add(1) == 1 {
+					return loss.decision
+				}
+				return faultproxy.Pass
+			})
+			text, err := holdfast.GiveAway(z.ctx(), h, time.Minute)
+			// A duplicate that follows a late acquire would make a used text valid again.
+			if got := sent.Load(); got != 1 {
+				z.Errorf("%s: got %d transfers, want 1", loss.name, got)
+			}
+			if loss.executed {
+				z.want(loss.name, err, nil)
+				z.mustUnlock(z.mustTakeUp(z.other, text))
+			} else {
+				z.want(loss.name, err, holdfast.ErrUnavailable)
+			}
+			z.freeWithin(time.Second)
+		}
 	})
 }

@@ -64,7 +64,8 @@ func (a *acquisition) takePlace(q Queue) *inQueue {
 	if lease == 0 {
 		lease = defaultWaiterLease
 	}
-	o := a.lock.resource.NewOwner(max(a.lease, lease)) // what it leaves in Redis is gone that long after
+	o := a.lock.resource.NewOwner(a.lease)
+	o.WaiterLease = lease
 	return &inQueue{a: a, queue: q, o: o, lease: lease, news: make(chan struct{}, 1), began: time.Now()}
 }
 

@@ -19,7 +19,7 @@ var errNotSingle = errors.New("holdfast: its owner has several holds, and only a
 // Who may trust the lock: the hold, until it has ended; nobody, while the id has the lock; and then whoever takes it up, from
 // his answer on. The id leaves this function only after the hold has ended. Without an answer it does not leave: undoGift.
 // Copies of PassOn that come late find no owner, and change nothing. But where a copy of the acquire may come late too, and take the lock
-// again for the owner, they would give that to the id once more: there PassOn is sent once.
+// again for the owner, they would give that to the id once more: there PassOn is sent once (transferOnce).
 func (h *Hold) GiveAway(ctx context.Context, lease time.Duration) (id string, least time.Duration, err error) {
 	o := h.owner
 	if _, passes := o.Driver.(Passing); !passes {
@@ -98,6 +98,42 @@ func (r *release) beginGift(trusted *time.Time) (free <-chan struct{}, err error
 	}
 	o.leaving, o.giving = h, true
 	return nil, nil
+}
+
+// transferPatience is how long transferOnce waits for a reply before it queries the
+// outcome. It leaves most of unlockLimit for the queries.
+const transferPatience = unlockLimit / 3
+
+// transferOnce sends at most one PassOn. If the reply is lost, it queries whether the heir
+// has the lock, with a renewal of 1 ms that is safe to duplicate.
+//
+// Only that PassOn can have given the lock to the heir. So if the heir has it, nothing is
+// left in flight that could make the id valid again after it was taken up. If the heir does
+// not, the PassOn may still arrive: the exchange fails, and the id is never revealed.
+func (r *release) transferOnce(ctx context.Context) backend.Exchange {
+	o, seen := r.h.owner, backend.SeenBy(ctx)
+	limited, cancel := context.WithTimeout(ctx, transferPatience)
+	defer cancel()
+	x := o.AskOnce(limited, seen, nil, true, r.op())
+	if len(x.Stray) == 0 {
+		return x
+	}
+	transfer := x.Stray[0]
+	for {
+		// Stop querying when a merely slow reply arrives.
+		pending := transfer.Call.Done
+		if backend.IsDone(transfer.Call) {
+			pending = nil
+		}
+		query := o.Ask(ctx, seen, pending, o.Driver.Renew(o.Key, r.heir.ID, time.Millisecond))
+		v, err := renewal(query.Answers[0])
+		if err == nil && v[0] == Done {
+			return query
+		}
+		if transfer.IsAnswered() || err == nil && pending == nil || !o.Pause(ctx, answerPause, nil) {
+			return backend.Settle(transfer.Call)
+		}
+	}
 }
 
 // undoGift frees a lock of which nobody knows whether the heir has it. The owner's release comes first: were it the other way

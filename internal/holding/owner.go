@@ -25,6 +25,10 @@ type Owner struct {
 	ID     string
 	Answer []int64 // of the acquire, beside the count: a fencing token alone, or a place in the order. Written before there is a hold
 
+	// WaiterLease is how long a place in a queue can outlive the owner's last command, or 0.
+	// It is set before the owner is used.
+	WaiterLease time.Duration
+
 	entry  watchdog.Entry
 	zeroed atomic.Bool // an undo has sent a release to 0, so Unlock's own may find nothing
 

@@ -119,7 +119,7 @@ func (o *Owner) newUndo() *undo {
 	o.Undos.Add()
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	lease, held := o.lease, !o.renewed.IsZero()
+	lease, held := max(o.lease, o.WaiterLease), !o.renewed.IsZero()
 	o.undone = true
 	o.lastUndo = &undo{
 		owner: o, held: held, until: time.Now().Add(lease), done: make(chan struct{}),

@@ -220,7 +220,7 @@ func (r *release) send(p *patience, earlier ...backend.Copy) error {
 	for {
 		var x backend.Exchange
 		if r.once {
-			x = o.AskOnce(ctx, backend.SeenBy(ctx), nil, true, r.op())
+			x = r.transferOnce(ctx)
 		} else {
 			x = o.Ask(ctx, backend.SeenBy(ctx), nil, r.op())
 		}
@@ -234,7 +234,7 @@ func (r *release) send(p *patience, earlier ...backend.Copy) error {
 			}
 			return answer.Err
 		}
-		if r.once {
+		if r.once && (len(x.Stray) > 0 || backend.ClassOf(answer.Err) == script.Unknown) {
 			return answer.Err
 		}
 		earlier = append(earlier, x.Stray...)
