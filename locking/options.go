@@ -141,6 +141,9 @@ type LockOptions struct {
 // backoff.Stop ends the waiting with ErrNotAcquired. backoff's exponential policy does so
 // by itself after 15 minutes, even if nothing else bounds the call: give it
 // backoff.WithMaxElapsedTime(0) to wait on. Defaults to waiting for messages.
+//
+// Holding the lock does not subscribe either, so a holder may not learn of a ForceUnlock
+// until its next renewal. A MultiLock or RedLock ignores the policy and waits for messages.
 func WithPolling(policy func() backoff.BackOff) LockOption {
 	return func(o *LockOptions) {
 		o.Given = append(o.Given, "WithPolling")

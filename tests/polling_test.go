@@ -103,7 +103,11 @@ func TestPollingNeverSubscribes(t *testing.T) {
 		if err := h.Unlock(t.Context()); err != nil {
 			t.Error(err)
 		}
-		if err := lock.Do(t.Context(), func(context.Context) error { return nil }); err != nil {
+		work := func(context.Context) error {
+			time.Sleep(3 * time.Second) // other holders subscribe to forced unlocks by now
+			return nil
+		}
+		if err := lock.Do(t.Context(), work); err != nil {
 			t.Error(err)
 		}
 		for _, line := range lines() {

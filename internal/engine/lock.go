@@ -33,6 +33,7 @@ var _ locking.Lock = (*Lock)(nil)
 func (e *Engine) NewLock(d Driver, name, key string, options locking.LockOptions) *Lock {
 	l := &Lock{engine: e, driver: d, polling: options.Polling, waiterLease: options.WaiterLease, err: options.Err}
 	l.resource = holding.Resource{Name: name, Key: key, Line: waitline.Name{Key: key, Side: d.Side()}, Driver: d, Sharing: d.Sharing(), Lease: options.Lease, NoReentry: options.NoReentry}
+	l.resource.Polling = options.Polling != nil
 	l.locker, _ = d.(Locker)
 	l.sided, _ = d.(Sided)
 	if w, ok := d.(holding.Weighty); ok {

@@ -85,6 +85,7 @@ type Resource struct {
 	Weight     int           // of a hold whose owner has no other one; 0: 1
 	Lease      time.Duration // of holds that have none of their own: the watchdog renews them
 	NoReentry  bool          // its holds are never re-entered
+	Polling    bool          // it was created with WithPolling, so it must not cause a subscription
 	ContextKey any           // under which a context has the owner; made once
 }
 

@@ -16,7 +16,8 @@ type Lasting struct {
 	Lease time.Duration // that it is renewed for, or was taken with; 0 of one who waits
 	Waits bool
 
-	Waiters int // callers of this client that wait for it in line
+	Polling bool // see Resource.Polling
+	Waiters int  // callers of this client that wait for it in line
 }
 
 // Lasting tells since when the owner has its lock; ok is false if it has none.
@@ -27,6 +28,7 @@ func (o *Owner) Lasting() (l Lasting, ok bool) {
 		return Lasting{}, false
 	}
 	l = Lasting{Name: o.Name, Kind: o.Driver.Kind(), Key: o.Key, Owner: o.ID, Since: epoch.Add(o.holds[0].sent), Lease: o.lease}
+	l.Polling = o.Polling
 	if o.wantsRenewal(time.Now()) {
 		l.Lease = o.renewedFor()
 	}

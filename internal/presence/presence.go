@@ -41,9 +41,9 @@ const briefly = time.Second
 // Look looks at all that lasts: each second until something does, then a few times for each report, and of many thousands only as often
 // as that.
 func (p *Presence) Look() (again time.Duration) {
-	holds, waits, n := p.lasting(time.Now().Add(-briefly))
+	holds, waits, n, subscribe := p.lasting(time.Now().Add(-briefly))
 	lasts := len(holds)+len(waits) > 0
-	p.freed.listen(lasts) // who waits for long has the lock soon
+	p.freed.listen(subscribe) // who waits for long has the lock soon
 	p.long.look(holds)
 	p.report.look(holds, waits)
 	if n == 0 && !p.report.isThere() {
@@ -63,7 +63,8 @@ func (p *Presence) Leave() {
 }
 
 // lasting are the holds and waits that began before then, the oldest of n that there are.
-func (p *Presence) lasting(before time.Time) (holds, waits []holding.Lasting, n int) {
+// subscribe reports whether any that began before then is on a lock without WithPolling.
+func (p *Presence) lasting(before time.Time) (holds, waits []holding.Lasting, n int, subscribe bool) {
 	h, w := oldest{before: before}, oldest{before: before}
 	for _, lease := range p.Watchdog.Leases() {
 		l, ok := lease.(interface {
@@ -78,6 +79,7 @@ func (p *Presence) lasting(before time.Time) (holds, waits []holding.Lasting, n 
 			w.add(l)
 		default:
 			h.add(l)
+			subscribe = subscribe || !l.Polling && l.Since.Before(before)
 		}
 		n++
 	}
@@ -89,7 +91,7 @@ func (p *Presence) lasting(before time.Time) (holds, waits []holding.Lasting, n 
 	for i := range holds {
 		holds[i].Waiters = lines[holds[i].Key].Callers
 	}
-	return holds, waits, n + len(lines)
+	return holds, waits, n + len(lines), subscribe || len(waits) > 0 // polling waits are not listed
 }
 
 // most bounds what a client tells of, holds and waits each.
