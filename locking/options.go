@@ -42,7 +42,7 @@ func WithLease(lease time.Duration) AcquireOption {
 // answers too: one of a few milliseconds may end with ErrUnavailable. Defaults to waiting until ctx ends.
 //
 // A call that times out or is canceled may take up to 100 ms longer to leave a fair lock's
-// queue, withdraw a waiting writer, or release the members that it has acquired.
+// queue, withdraw a waiting writer, or release the members of a MultiLock.
 func WithWait(wait time.Duration) AcquireOption {
 	return func(a *Acquire) { a.Wait, a.Bounded = wait, true }
 }

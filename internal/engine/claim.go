@@ -294,6 +294,7 @@ func admitAll(claims []*Claim, sent time.Time) (err error) {
 // It is nil if the claim Waits: for the owner that it re-enters, or for a cluster that has to be
 // asked how releases are told.
 func (c *Claim) Start() *script.Call {
+	c.set.async.Store(true)
 	c.won, c.stray = nil, false
 	if c.Waits() {
 		return nil

@@ -41,12 +41,16 @@ func (a *acquisition) awaitCleanups() {
 type claimSet struct {
 	claims []Claim
 	ended  atomic.Int32
+
+	// async is set by Claim.Start. The claims of a quorum round may be ended by the sender's
+	// goroutine that delivers the last reply, which must not block.
+	async atomic.Bool
 }
 
 // endClaim is called once per claim. If the call has failed, the last claim to end waits
 // for the cleanups of all claims, which have all been started by then.
 func (s *claimSet) endClaim() {
-	if int(s.ended.Add(1)) < len(s.claims) {
+	if int(s.ended.Add(1)) < len(s.claims) || s.async.Load() {
 		return
 	}
 	for i := range s.claims {
