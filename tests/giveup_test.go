@@ -111,3 +111,20 @@ func TestFailedMultiLockHasReleasedItsMembers(t *testing.T) {
 		}
 	})
 }
+
+// A place in the queue outlives a short lock lease, so its removal must be retried longer.
+func TestQueueCleanupIsRetriedForTheWaiterLease(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		z.mustLock(z.direct().FairLock("orders"))
+		z.spoilAll("fairlock.release", faultproxy.ResetBefore)
+		_, err := z.client.FairLock("orders").TryLock(z.ctx(), slack, shortLease)
+		z.want("TryLock", err, holdfast.ErrNotAcquired)
+		time.Sleep(2 * shortLease)
+		z.proxy.Decide(nil)
+		redistest.Eventually(t, 2*time.Second, "the queue is empty", func() bool {
+			return !z.exists(keys.Queue("orders"))
+		})
+	})
+}
