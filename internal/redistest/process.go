@@ -86,19 +86,15 @@ func parseVersion(text string) ([2]int, error) {
 	return [2]int{major, minor}, err
 }
 
-// A process is one run of redis-server.
+// A process is one run of a server.
 type process struct {
 	cmd   *exec.Cmd
 	ended chan struct{} // closed once it has ended and been reaped
 }
 
-// startProcess runs the binary in dir, with env beside this process's environment; its
-// output is added to dir's redis.log.
-func startProcess(dir string, env, args []string) (*process, error) {
-	path, err := binary()
-	if err != nil {
-		return nil, err
-	}
+// startProcess runs a program in dir, with env added to this process's environment. Its
+// output is appended to dir's redis.log.
+func startProcess(path, dir string, env, args []string) (*process, error) {
 	log, err := os.OpenFile(filepath.Join(dir, "redis.log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return nil, err

@@ -251,7 +251,11 @@ func (s *Server) Spawn(args ...string) error {
 	if s.clock != nil {
 		env = s.clock.env
 	}
-	run, err := startProcess(s.dir, env, s.args)
+	path, err := binary()
+	if err != nil {
+		return err
+	}
+	run, err := startProcess(path, s.dir, env, s.args)
 	if err != nil {
 		return err
 	}
