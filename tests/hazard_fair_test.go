@@ -71,11 +71,14 @@ func (z *fair) queues(ctx context.Context, l holdfast.Lock, opts ...holdfast.Acq
 // crashableWaiters queues n waiters of one [hazard.crashable] client.
 func (z *fair) crashableWaiters(n int, lease time.Duration) (crash func()) {
 	z.Helper()
-	c, crash := z.crashable()
+	c, disconnect := z.crashable()
 	for range n {
 		z.queues(z.ctx(), c.FairLock("orders", holdfast.WithWaiterLease(lease)))
 	}
-	return crash
+	return func() {
+		disconnect()
+		time.Sleep(10 * redistest.RoundTrip) // a command in flight still renews a queue entry
+	}
 }
 
 // clean fails the test unless nothing is left: no lock, no queue, no subscription.
