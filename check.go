@@ -51,8 +51,8 @@ const (
 	// FindingRights: this user lacks a right that locks need, or is not let in at all.
 	FindingRights FindingKind = "rights"
 
-	// FindingServer: this server cannot keep locks, another one is needed: it is too old, or
-	// no master.
+	// FindingServer: this server cannot keep locks, another one is needed: it is too old,
+	// no master, or a proxy that separates the keys of a lock.
 	FindingServer FindingKind = "server"
 
 	// FindingRefused: something else is refused, by Redis or for it, and will be again: the
@@ -83,7 +83,7 @@ const checkLimit = 10 * time.Second
 
 // Check tells whether the servers suit, before anybody relies on them: the version
 // (6.2 or later), that they are masters, that they evict no keys, and that this
-// user may run every script, subscribe and publish. For that it runs the life of
+// user may run every script, subscribe and publish. It also looks for a sharding proxy. For that it runs the life of
 // a lock on a name of its own, "holdfast-check-<uuid>" after the name mapper, so the
 // user's ACL must allow that key and its channel. Beside the plain lock it tries each kind that this client has
 // made, semaphores and latches too: make one of each, which sends nothing, then call Check. What it leaves is gone
@@ -164,7 +164,7 @@ func kindOf(err error) FindingKind {
 // checkLocks runs the life of a plain lock, and of one of each other kind that this client has made.
 func (c *Client) checkLocks(ctx context.Context, found *report) {
 	check := func(kind string, d engine.Driver) {
-		name := "holdfast-check-" + uuid.NewString()
+		name := checkName()
 		key := c.mapper(name)
 		err := c.engine.NewLock(d, name, key, locking.LockOptions{}).Check(ctx)
 		if err == nil {
@@ -233,7 +233,8 @@ func (c *Client) suspectTLS(err error) error {
 	var network net.Error
 	switch {
 	case !encrypted && (errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)):
-		return fmt.Errorf("%w: the server closed the connection; maybe it wants TLS, and this client has no TLSConfig", err)
+		return fmt.Errorf("%w: the server closed the connection; maybe it wants TLS, and this client has no TLSConfig, "+
+			"or it is a proxy that does not support HELLO or INFO, such as twemproxy", err)
 	case encrypted && (errors.Is(err, context.DeadlineExceeded) || errors.As(err, &network) && network.Timeout()):
 		return fmt.Errorf("%w; maybe it does not speak TLS, and this client does", err)
 	}
@@ -264,6 +265,9 @@ func (c *Client) askServers(ctx context.Context, found *report) {
 	cluster, ok := c.rdb.(*redis.ClusterClient)
 	if !ok {
 		c.checkServer(ctx, c.rdb, found)
+		if !found.hasOther(FindingEviction) {
+			c.checkProxy(found)
+		}
 		return
 	}
 	if err := cluster.PubSubShardNumSub(ctx).Err(); redis.HasErrorPrefix(err, "NOPERM") {
@@ -277,6 +281,19 @@ func (c *Client) askServers(ctx context.Context, found *report) {
 		found.fail(kindOf(err), "", c.suspectTLS(err))
 	}
 }
+
+// checkProxy reports a proxy that limits or prevents locking.
+func (c *Client) checkProxy(found *report) {
+	switch err := c.engine.Sender.FindProxy(c.mapper(checkName())); {
+	case errors.Is(err, script.ErrUnroutable):
+		found.fail(FindingServer, addressOf(c.rdb), err)
+	case err != nil:
+		found.advise(FindingServer, addressOf(c.rdb), fmt.Errorf("%w: operations are not batched, and the proxy must never move keys to another server", err))
+	}
+}
+
+// checkName returns an unused lock name.
+func checkName() string { return "holdfast-check-" + uuid.NewString() }
 
 func (c *Client) checkServer(ctx context.Context, rdb redis.UniversalClient, found *report) {
 	server := addressOf(rdb)

@@ -87,6 +87,7 @@ func New(rdb redis.UniversalClient, opts ...Option) (*Client, error) {
 		engine: engine.New(engine.Config{
 			Redis:      rdb,
 			Program:    program(),
+			Sending:    o.sending,
 			ID:         o.id,
 			FirstOwner: first,
 			Watchdog:   o.watchdog,
@@ -250,7 +251,7 @@ func (c *Client) CountDownLatch(name string, opts ...LockOption) *CountDownLatch
 // of this client or of others, on one server or on several. It
 // is all or nothing, acquires in one order wherever it is used, and holds nothing while
 // it waits. Members on one server, or in one slot of a cluster, are acquired and released
-// in one script. It sends nothing. Members that are not possible, none at all say, are an error
+// in one script, except behind a sharding proxy. It sends nothing. Members that are not possible, none at all say, are an error
 // of its first call that names which.
 func (c *Client) MultiLock(locks ...Lock) Lock { return multilock.New(c.traces(), locks...) }
 

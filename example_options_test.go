@@ -295,3 +295,22 @@ func ExampleLockOption() {
 	fmt.Println(err)
 	// Output: acquire "lock:orders": holdfast: a plain lock cannot honour WithWaiterLease
 }
+
+// Behind a sharding proxy, each lock's operations are sent as separate scripts.
+func ExampleWithoutBatching() {
+	client, stop := start(holdfast.WithoutBatching())
+	defer stop()
+
+	both := client.MultiLock(client.RLock("lock:orders"), client.RLock("lock:stock"))
+	fmt.Println(both.Do(context.Background(), func(context.Context) error { return nil }))
+	// Output: <nil>
+}
+
+// The client never sends RESTORE, so busy locks never count as Redis errors.
+func ExampleWithoutRestore() {
+	client, stop := start(holdfast.WithoutRestore())
+	defer stop()
+
+	fmt.Println(client.RLock("lock:orders").Do(context.Background(), func(context.Context) error { return nil }))
+	// Output: <nil>
+}

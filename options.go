@@ -13,6 +13,7 @@ import (
 	"go.opentelemetry.io/otel/metric"
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
 )
 
@@ -31,6 +32,7 @@ type options struct {
 	idWasGiven bool
 	info       string
 	hidden     bool
+	sending    script.Options
 }
 
 // WithWatchdogTimeout sets the lease of holds that have none of their own. The
@@ -114,6 +116,20 @@ func WithClientID(id string) Option {
 func WithClientInfo(name string) Option {
 	return func(o *options) { o.info, o.hidden = name, name == "" }
 }
+
+// WithoutBatching sends the operations of different locks as separate script calls.
+// They still share pipelines. A MultiLock then acquires its members one by one, and
+// RESTORE is not used.
+//
+// Use it behind a sharding proxy. By default the client combines locks only after a
+// probe has shown that their keys reach one server, but a probe cannot detect every
+// routing rule; see docs/deployments.md.
+func WithoutBatching() Option { return func(o *options) { o.sending.NoBatching = true } }
+
+// WithoutRestore acquires every lock with a script. By default, a client whose plain
+// locks are almost always free acquires them with RESTORE, which is cheaper for Redis
+// but can cause an occasional BUSYKEY error in hooks and server statistics.
+func WithoutRestore() Option { return func(o *options) { o.sending.NoRestore = true } }
 
 // WithLease makes Redis free the lock after this long unless it is unlocked
 // or extended before. The hold itself ends a little sooner, by 1 % of the lease but

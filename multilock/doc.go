@@ -30,7 +30,8 @@
 // made: make them alike too. Members of one client that are
 // on one server, or in one slot of a cluster, make a batch: one script takes all of them if all are free (where there
 // are fair locks or re-entries it asks for one after the other, and takes back those before the first that is not
-// free), so that nobody sees a part of it. They are released in one call too.
+// free), so that nobody sees a part of it. They are released in one call too. Behind a sharding proxy, and until a probe has
+// shown that there is none, each member is a batch of its own. A call waits up to 100 ms for that probe.
 //
 // It cannot deadlock, because it holds nothing while it waits; and of those that meet,
 // the one that has the last of the locks in question, in the common order, gets the rest too (quorum locks are

@@ -21,6 +21,9 @@ func (l *Multi) ForceUnlock(ctx context.Context) (bool, error) {
 		return false, err
 	}
 	var asks []func() deed
+	if ctx != nil {
+		l.awaitProbes(ctx)
+	}
 	all := batches(l.order(), (*engine.Lock).Together)
 	for _, batch := range all {
 		if len(all)+len(l.quorums) == 1 {

@@ -92,10 +92,22 @@ func (a *acquisition) trace(span tracing.Acquire) {
 // order is the order of acquisition. A server that turned out to be a cluster, behind a
 // proxy, has slots to order by that were not known when the lock was made.
 func (l *Multi) order() []*engine.Lock {
-	if l.slots == slices.ContainsFunc(l.ordered, (*engine.Lock).Slots) {
+	if l.isOrdered() {
 		return l.ordered
 	}
 	return inOrder(l.group.Locks)
+}
+
+// awaitProbes lets each client find out whether its members can share a script.
+func (l *Multi) awaitProbes(ctx context.Context) {
+	for _, locks := range batches(l.ordered, (*engine.Lock).OneClient) {
+		engine.AwaitProbe(ctx, locks)
+	}
+}
+
+// isOrdered reports whether l.ordered is still the order of acquisition.
+func (l *Multi) isOrdered() bool {
+	return l.slots == slices.ContainsFunc(l.ordered, (*engine.Lock).Slots)
 }
 
 // An acquisition is one call of Lock on its way.
@@ -107,6 +119,7 @@ type acquisition struct {
 	users   atomic.Int32          // of the claims: this call, and the quorums
 	span    tracing.Acquire
 	later   bool // not the first try
+	split   bool // the last round had several batches
 
 	inquiry backend.Inquiry
 }
@@ -201,7 +214,7 @@ func (a *acquisition) win() error {
 		case errors.Is(err, locking.ErrLost), backend.ClassOf(err) == script.Refused, a.Single:
 			return a.over(err)
 		}
-		if waiting != nil && !a.inOneGo() {
+		if waiting != nil && a.split {
 			waiting.StopWaiting() // another server is silent: nobody stands still behind us for that
 			waiting = nil
 		}
@@ -216,7 +229,7 @@ func (a *acquisition) win() error {
 // that were acquired first would have less of it.
 func (a *acquisition) hold(won []*group.Hold) (*group.Hold, error) {
 	h := group.NewHold(a.multi.group, a.holds(won), len(a.multi.group.Parts), 0)
-	if a.Ask.Lease == 0 || len(won) == 0 && a.inOneGo() {
+	if a.Ask.Lease == 0 || len(won) == 0 && !a.split {
 		for i, part := range won {
 			a.quorums[i].Keep(part)
 		}
@@ -263,7 +276,11 @@ func (a *acquisition) over(err error) error {
 // round asks each batch in its turn, or all at once. What it got it gives back, in
 // reverse, unless it got all.
 func (a *acquisition) round(atOnce bool) (busy *engine.Claim, err error) {
+	if a.multi.awaitProbes(a.Wait); !a.multi.isOrdered() {
+		a.resort()
+	}
 	batches := batches(a.claims, together)
+	a.split = len(batches) > 1
 	a.span.Attempt()
 	if atOnce && len(batches) > 1 {
 		busy, err = askTogether(batches)
@@ -288,6 +305,7 @@ func (a *acquisition) round(atOnce bool) (busy *engine.Claim, err error) {
 func (a *acquisition) askInTurn() (busy *engine.Claim, err error) {
 	for rest := a.claims; len(rest) > 0; {
 		batch := leading(rest, together)
+		a.split = a.split || len(batch) < len(a.claims)
 		busy, err = engine.Ask(batch)
 		switch {
 		case errors.Is(err, script.ErrSplit) && len(leading(rest, together)) < len(batch):
@@ -337,9 +355,6 @@ func batches[T any](all []T, together func(a, b T) bool) (batches [][]T) {
 	}
 	return batches
 }
-
-// inOneGo tells whether all go together.
-func (a *acquisition) inOneGo() bool { return len(leading(a.claims, together)) == len(a.claims) }
 
 func together(c, other *engine.Claim) bool { return c.Lock.Together(other.Lock) }
 

@@ -147,6 +147,9 @@ const refusedAgain = 2 * time.Second
 
 // refuse gives a channel up for a while, and tells those who wait for it.
 func (s *session) refuse(t *topic, err error) {
+	if hasPrefix(err, "unknown command") {
+		err = fmt.Errorf("%w; a proxy without pub/sub requires WithPolling", err)
+	}
 	t.err, t.alone = err, true // no other channel is to be refused with it the next time
 	t.rouse()
 	s.yield(t, time.Now().Add(refusedAgain))

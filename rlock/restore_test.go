@@ -168,7 +168,7 @@ func TestRestoreBesideAHookThatMovesKeys(t *testing.T) {
 				t.Fatalf("release %d: got %q", i, got)
 			}
 		}
-		if stats := rdb.Info(t.Context(), "commandstats").Val(); !strings.Contains(stats, "cmdstat_restore:calls=") || strings.Contains(stats, "cmdstat_restore:calls=3") {
+		if stats := rdb.Info(t.Context(), "commandstats").Val(); !strings.Contains(stats, "cmdstat_restore:calls=32,") {
 			t.Errorf("got %q, want RESTORE tried and given up", stats)
 		}
 	})

@@ -164,6 +164,10 @@ func setUp(t *testing.T, rdb *redis.Client, there []int) {
 func newSender(t *testing.T, rdb *redis.Client) *script.Sender {
 	sender := script.NewSender(rdb, script.NewProgram(Verbs()...))
 	t.Cleanup(sender.Close)
+	redistest.Eventually(t, time.Second, "the probe finds a single server", func() bool {
+		sender.AwaitProbe(t.Context(), nil, names[:])
+		return sender.Together(names[0], names[1])
+	})
 	return sender
 }
 
@@ -222,14 +226,17 @@ func left(rdb *redis.Client) string {
 // it has to look for the master.
 func TestSeveralOnAReplica(t *testing.T) {
 	server := redistest.Start(t)
-	master, replica := server.Client(t), redistest.Start(t, "--replicaof", "127.0.0.1", strconv.Itoa(server.Port)).Client(t)
+	master, replica := server.Client(t), redistest.Start(t).Client(t)
+	sender := newSender(t, replica) // its probe needs a master
+	if err := replica.Do(t.Context(), "REPLICAOF", "127.0.0.1", strconv.Itoa(server.Port)).Err(); err != nil {
+		t.Fatal(err)
+	}
 	// Redis 6.2.6 crashes when FLUSHALL, of setUp, ends the child that feeds a new replica.
 	redistest.Eventually(t, 10*time.Second, "the replica follows", func() bool {
 		return strings.Contains(master.Info(t.Context(), "replication").Val(), "state=online")
 	})
 	seen := &spy{}
 	replica.AddHook(seen)
-	sender := newSender(t, replica)
 	d := Driver{}
 	all := []script.Op{script.All([]script.Op{d.Acquire(names[0], mine(0), second, 0), d.Acquire(names[1], mine(1), second, 0)})}
 	for there, ops := range map[string][]script.Op{
@@ -263,11 +270,12 @@ func TestAllWithoutTheRightToALease(t *testing.T) {
 		rdb := redistest.Start(t).Client(t)
 		d := Driver{}
 		setUp(t, rdb, []int{0, 0, 0})
+		sender := newSender(t, rdb)
 		if err := rdb.Do(t.Context(), "ACL", "SETUSER", "default", "-pexpire").Err(); err != nil {
 			t.Fatal(err)
 		}
 		all := []script.Op{d.Acquire(names[0], me, second, 0), d.Acquire(names[1], me, second, 0)}
-		if got := answered(newSender(t, rdb), all, true, false); !strings.HasPrefix(got, "[] ") || left(rdb) != "" {
+		if got := answered(sender, all, true, false); !strings.HasPrefix(got, "[] ") || left(rdb) != "" {
 			t.Errorf("got %s, and left %q, want an error and nothing", got, left(rdb))
 		}
 	})

@@ -3,7 +3,9 @@ package tests
 import (
 	"context"
 	"errors"
+	"fmt"
 	"reflect"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -39,6 +41,25 @@ func (h commandHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.P
 		}
 		return next(ctx, cmds)
 	}
+}
+
+// rewriteKeys is a hook that rewrites the keys of every script.
+func rewriteKeys(rewrite func(key string) string) commandHook {
+	return func(_ context.Context, cmd redis.Cmder) error {
+		if !strings.HasPrefix(cmd.Name(), "eval") {
+			return nil
+		}
+		args := cmd.Args()
+		n, err := strconv.Atoi(fmt.Sprint(args[2]))
+		for i := range n {
+			args[3+i] = rewrite(fmt.Sprint(args[3+i]))
+		}
+		return err
+	}
+}
+
+func keyPrefix(prefix string) commandHook {
+	return rewriteKeys(func(key string) string { return prefix + key })
 }
 
 // hookedLocks runs a test with a hook on a single server and on a cluster, where members of several slots make a pipeline.
@@ -199,4 +220,25 @@ func TestHazardConnectionsAreLostWithoutATimeout(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A prefix moves a lock's key to another slot than its auxiliary keys and its channel.
+func TestHazardKeyPrefixOnACluster(t *testing.T) {
+	t.Parallel()
+	z := newClustered(t, 2, 0)
+	connect := func() *holdfast.Client {
+		rdb := z.cluster.Client(t)
+		rdb.AddHook(keyPrefix("app:"))
+		return z.newClient(rdb)
+	}
+	c, observer := connect(), connect()
+	names := numbered("orders:%d", 16)
+	holds := z.lockAll(c, names)
+	z.wantLocked(observer, names, true)
+	z.unlockAll(holds)
+	z.wantLocked(observer, names, false)
+	for _, l := range []holdfast.Lock{c.FairLock("orders"), c.FencedLock("orders"), c.ReadWriteLock("orders").WriteLock()} {
+		_, err := l.Lock(z.ctx())
+		z.wantAdvice("Lock", err, "CROSSSLOT", "key-prefix hook")
+	}
 }

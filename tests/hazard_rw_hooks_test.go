@@ -1,14 +1,10 @@
 package tests
 
 import (
-	"context"
 	"fmt"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/keys"
@@ -18,17 +14,7 @@ import (
 // rewrittenRW returns a lock of a new client whose hook rewrites the keys of every script.
 func (z *hazard) rewrittenRW(name string, rewrite func(string) string) *holdfast.ReadWriteLock {
 	rdb := z.dial(z.server.Addr())
-	rdb.AddHook(commandHook(func(_ context.Context, cmd redis.Cmder) error {
-		if !strings.HasPrefix(cmd.Name(), "eval") {
-			return nil
-		}
-		args := cmd.Args()
-		n, err := strconv.Atoi(fmt.Sprint(args[2]))
-		for i := range n {
-			args[3+i] = rewrite(fmt.Sprint(args[3+i]))
-		}
-		return err
-	}))
+	rdb.AddHook(rewriteKeys(rewrite))
 	return z.newClient(rdb).ReadWriteLock(name)
 }
 

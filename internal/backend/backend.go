@@ -21,6 +21,7 @@ import (
 type Config struct {
 	Redis           redis.UniversalClient
 	Program         *script.Program
+	Sending         script.Options
 	WatchdogTimeout time.Duration // the lease of what the watchdog renews
 	Retry           func() backoff.BackOff
 	Tracer          *tracing.Tracer
@@ -61,6 +62,7 @@ func New(config Config) *Backend {
 		Publishing: newPublishing(config.Redis),
 	}
 	b.Sender.Unseen = unseen()
+	b.Sender.Configure(config.Sending)
 	b.Watchdog = watchdog.New(b.sendRenewals, b.Sender.Server)
 	b.Messages = pubsub.New(config.Redis, pubsub.Config{
 		Ways:    b.Publishing.ways,

@@ -162,6 +162,10 @@ func (l *Lock) checkQueue(ctx context.Context, q Queue) error {
 	return errors.Join(problems...)
 }
 
+// deleteKeys is a script so that it takes the route of the scripts that wrote the keys. A
+// proxy would split a DEL by key.
+var deleteKeys = redis.NewScript(`return redis.call('DEL', unpack(KEYS))`)
+
 // probe tells which commands this user may not use, if one of the problems is such a want, and deletes
 // the keys: who may not leave a queue leaves it by this, and nobody else knows the name. That goes
 // beyond ctx, because a queue has no lease. go-redis does not heed ctx while a socket hangs, so it
@@ -183,7 +187,7 @@ func (e *Engine) probe(ctx context.Context, probes [][]any, problems []error, ke
 		}
 		beyond, cancel := context.WithTimeout(context.WithoutCancel(ctx), backend.AnswerLimit)
 		defer cancel()
-		_ = e.Redis.Del(beyond, keys...).Err()
+		_ = deleteKeys.Run(beyond, e.Redis, keys).Err()
 		found <- errs
 	}()
 	select {
@@ -224,7 +228,7 @@ func (l *Lock) checkChannel(ctx context.Context, o *holding.Owner) error {
 		case <-ctx.Done():
 			return fmt.Errorf("subscribe: %w", backend.ContextError(ctx))
 		case <-limit.C:
-			return fmt.Errorf("subscribe: %w", backend.ErrSilent)
+			return fmt.Errorf("subscribe: %w; if this is a proxy without pub/sub, waiters are woken up to 5s late unless they use WithPolling", backend.ErrSilent)
 		}
 	}
 	return nil

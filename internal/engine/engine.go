@@ -21,6 +21,7 @@ import (
 type Config struct {
 	Redis      redis.UniversalClient
 	Program    *script.Program
+	Sending    script.Options
 	ID         string // of the client: the first part of each owner
 	FirstOwner uint64 // the number of the first owner
 	Watchdog   time.Duration
@@ -42,7 +43,7 @@ type Engine struct {
 
 // New makes an engine. It sends nothing.
 func New(c Config) *Engine {
-	b := backend.New(backend.Config{Redis: c.Redis, Program: c.Program, WatchdogTimeout: c.Watchdog, Retry: c.Retry, Tracer: c.Tracer, Logger: c.Logger})
+	b := backend.New(backend.Config{Redis: c.Redis, Program: c.Program, Sending: c.Sending, WatchdogTimeout: c.Watchdog, Retry: c.Retry, Tracer: c.Tracer, Logger: c.Logger})
 	client := holding.NewClient(b, c.ID, c.FirstOwner)
 	p := presence.New(presence.Config{Client: client, Key: c.Key, ID: c.ID, Name: c.Name})
 	if !c.Hidden {

@@ -19,6 +19,20 @@ func (l *Lock) Together(other *Lock) bool {
 	return l.engine == other.engine && l.engine.Sender.Together(l.resource.Key, other.resource.Key)
 }
 
+// AwaitProbe waits briefly until it is known whether these locks of one client are
+// Together. Until then they are not, which is safe but makes their operations non-atomic.
+func AwaitProbe(ctx context.Context, locks []*Lock) {
+	e := locks[0].engine
+	if len(locks) == 1 || e.Running.Err() != nil {
+		return
+	}
+	keys := make([]string, len(locks))
+	for i, l := range locks {
+		keys[i] = l.resource.Key
+	}
+	e.Sender.AwaitProbe(ctx, e.Closed, keys)
+}
+
 // Slots tells whether the lock's server is known to be a cluster.
 func (l *Lock) Slots() bool { return l.engine.Sender.Slots() }
 

@@ -59,6 +59,10 @@ func (l *long) ask(h holding.Lasting) {
 	}
 }
 
+// queueLength is a script so that a proxy routes it by the lock's key, like the scripts
+// that write the queue.
+var queueLength = redis.NewScript(`return redis.call('LLEN', KEYS[2])`)
+
 // waiters is how many wait: callers of this client, and other clients; of a fair lock all in its queue.
 func (l *long) waiters(h holding.Lasting) (n int64, err error) {
 	defer func() {
@@ -68,7 +72,7 @@ func (l *long) waiters(h holding.Lasting) (n int64, err error) {
 	}()
 	ctx := context.Background()
 	if h.Kind == "fair" {
-		return l.Redis.LLen(ctx, keys.Queue(h.Key)).Result()
+		return queueLength.Run(ctx, l.Redis, []string{h.Key, keys.Queue(h.Key)}).Int64()
 	}
 	channel := keys.Channel(h.Key)
 	switch h.Kind {

@@ -12,7 +12,7 @@ var all = NewVerb("all", "")
 
 // All makes one operation of several, all or nothing: they run in their order until one
 // does not answer {1, ...}; then those before it are taken back in reverse, within the
-// same script. Each must have a verb with an Undo, and all keys must be in one slot. Shares reads the answer.
+// same script. Each must have a verb with an Undo, and all must be Together. Shares reads the answer.
 func All(ops []Op) Op {
 	op := Op{Verb: ops[0].Verb.All, Keys: make([]string, 0, len(ops)), ops: ops}
 	for i := range ops {
@@ -28,9 +28,9 @@ func All(ops []Op) Op {
 // possible. Its class is NotExecuted.
 var ErrUndone = errors.New("holdfast: taken back with the others")
 
-// ErrSplit: nothing of an All was executed, because its operations are in several slots. To
-// be asked again in parts (Together). Its class is NotExecuted.
-var ErrSplit = errors.New("holdfast: the keys are in several slots of a cluster")
+// ErrSplit: nothing of an All was executed, because its keys may be on different servers.
+// The caller retries in parts (Together). Its class is NotExecuted.
+var ErrSplit = errors.New("holdfast: the keys may be on different servers")
 
 // crossed is what an operation is told that Redis refused with CROSSSLOT. If it is an All it may
 // have been made before anybody knew that slots matter. Otherwise the keys of one lock are
@@ -39,7 +39,7 @@ func crossed(op *Op, err error) error {
 	if op.ops != nil && len(slots(op)) > 1 {
 		return ErrSplit
 	}
-	return fmt.Errorf("%w: %q", err, op.Keys)
+	return fmt.Errorf("%w: the cluster or proxy puts %q in different slots; check the name and any key-prefix hook", err, op.Keys)
 }
 
 // slots are those of the operations of an All, each by its first key.

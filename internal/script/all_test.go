@@ -58,7 +58,7 @@ func TestAll(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			onEach(t, func(t *testing.T, rdb redis.UniversalClient) {
-				s := NewSender(rdb, groups)
+				s := newBatchingSender(rdb, groups)
 				t.Cleanup(s.Close)
 				alone := answers(t, s.Start(All(c.ops)))
 				wantShares(t, alone[0], c.shares)
@@ -83,7 +83,7 @@ func TestAll(t *testing.T) {
 func TestTheSameAnswerOfAll(t *testing.T) {
 	t.Parallel()
 	onEach(t, func(t *testing.T, rdb redis.UniversalClient) {
-		s := NewSender(rdb, groups)
+		s := newBatchingSender(rdb, groups)
 		t.Cleanup(s.Close)
 		for _, c := range []struct {
 			ops  []Op
@@ -136,7 +136,7 @@ func TestAllWithAKeyOfAnotherType(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		rdb := redistest.Start(t).Client(t)
-		s := NewSender(rdb, groups)
+		s := newBatchingSender(rdb, groups)
 		t.Cleanup(s.Close)
 		if err := rdb.Set(t.Context(), "{tag}text", "x", 0).Err(); err != nil {
 			t.Fatal(err)
@@ -186,7 +186,7 @@ func cluster(t *testing.T) *redis.Client { return redistest.StartCluster(t, 1, 0
 func TestAllAmongOthersInSeveralSlots(t *testing.T) {
 	t.Parallel()
 	rdb := cluster(t)
-	s := NewSender(rdb, groups)
+	s := newBatchingSender(rdb, groups)
 	t.Cleanup(s.Close)
 	there := op(take, "{other}diary", "b", "1")
 	torn := takes("c", "1")

@@ -8,8 +8,6 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
-
-	"github.com/holdfast-go/holdfast/internal/keys"
 )
 
 // An item is one operation in a batch, and the place for its answer in its call.
@@ -18,6 +16,9 @@ type item struct {
 	answer *Answer
 	call   *Call
 }
+
+// key is the key of the operation's lock.
+func (it item) key() string { return it.op.Keys[0] }
 
 // send sends a trip's batch now and finishes its calls. What was not executed at first and
 // goes out again within it keeps the date of the first copy: a trust window that
@@ -51,17 +52,15 @@ func (s *Sender) send(to processor, t *trip, now time.Time) (answered bool) {
 			}
 		}
 	}
-	commands := split(t.commands[:0], items, scripted)
+	commands := s.appendScripts(t.commands[:0], items[:scripted])
+	commands = appendRestores(commands, items[scripted:])
 	t.commands = commands
-	if s.bySlot.Load() {
-		commands = bySlot(items)
-	}
-	s.restorer.count(s, items[:scripted])
 	for len(commands) > 0 {
 		for _, c := range commands {
 			c.write(ctx, s.program)
 		}
 		process(ctx, to, commands...)
+		s.explainHangUp(commands)
 		err := commands[0].Err()
 		answered = answered || err == nil || isReply(err)
 		commands = s.deliver(commands, now)
@@ -70,6 +69,21 @@ func (s *Sender) send(to processor, t *trip, now time.Time) (answered bool) {
 	finish(batch, nil) // if all were too late to be sent
 	clear(t.commands)
 	return answered
+}
+
+// explainHangUp gives the rest of a pipeline the error with which Redis closed an
+// unauthenticated connection. Otherwise those commands would seem to have been lost. Only
+// a plain client sends a whole pipeline over one connection.
+func (s *Sender) explainHangUp(commands []*command) {
+	i := slices.IndexFunc(commands, func(c *command) bool { return isUnauthenticated(c.Err()) })
+	if _, plain := s.rdb.(*redis.Client); i < 0 || !plain {
+		return
+	}
+	for _, c := range commands[i+1:] {
+		if ConnectionLost(c.Err()) {
+			c.SetErr(commands[i].Err())
+		}
+	}
 }
 
 // finish finishes the calls of which nothing goes out again, and returns the others.
@@ -109,32 +123,48 @@ func (v *Verb) way(restores bool) way {
 	return byScript
 }
 
-// split makes one command of the first n operations, and a RESTORE of each other one.
-func split(commands []*command, items []item, n int) []*command {
-	made := make([]command, min(n, 1)+len(items)-n) // in one piece
-	if n > 0 {
-		made[0].items = items[:n]
-		commands, made = append(commands, &made[0]), made[1:]
+// appendScripts appends one script call for each group of operations that may share
+// one. It fails the operations that cannot be sent safely.
+func (s *Sender) appendScripts(commands []*command, items []item) []*command {
+	if len(items) == 0 {
+		return commands
 	}
-	for i := range made {
-		made[i].items, made[i].restores = items[n+i:n+i+1], true
-		commands = append(commands, &made[i])
+	l := &s.layout
+	if len(items) == 1 && items[0].op.ops == nil && !l.unsafe.Load() { // the usual case without load
+		return append(commands, &command{items: items})
+	}
+	s.refreshEvidence(items)
+	e := l.newerThan(expireAfter)
+	items = slices.DeleteFunc(items, func(it item) bool {
+		it.answer.Err = l.check(it.op, e)
+		return it.answer.Err != nil
+	})
+	if len(items) == 0 {
+		return commands
+	}
+	first := l.groupOf(items[0].key(), e)
+	if !slices.ContainsFunc(items[1:], func(it item) bool { return l.groupOf(it.key(), e) != first }) {
+		return append(commands, &command{items: items})
+	}
+	groups := map[group]*command{}
+	for _, it := range items {
+		g := l.groupOf(it.key(), e)
+		c := groups[g]
+		if c == nil {
+			c = new(command)
+			groups[g], commands = c, append(commands, c)
+		}
+		c.items = append(c.items, it)
 	}
 	return commands
 }
 
-// bySlot makes a command for each slot.
-func bySlot(items []item) (commands []*command) {
-	index := map[int]int{}
-	for _, it := range items {
-		slot := keys.Slot(it.op.Keys[0])
-		i, ok := index[slot]
-		if !ok {
-			i = len(commands)
-			index[slot] = i
-			commands = append(commands, &command{})
-		}
-		commands[i].items = append(commands[i].items, it)
+// appendRestores appends a RESTORE for each operation.
+func appendRestores(commands []*command, items []item) []*command {
+	made := make([]command, len(items)) // one allocation
+	for i := range made {
+		made[i].items, made[i].restores = items[i:i+1], true
+		commands = append(commands, &made[i])
 	}
 	return commands
 }
@@ -143,6 +173,7 @@ func bySlot(items []item) (commands []*command) {
 // certainly executed nothing of them.
 func (s *Sender) deliver(commands []*command, sent time.Time) (again []*command) {
 	var taken []item
+	loading := false
 	for _, c := range commands {
 		err := s.errorOf(c)
 		several := len(c.items) > 1
@@ -157,6 +188,7 @@ func (s *Sender) deliver(commands []*command, sent time.Time) (again []*command)
 			default:
 				*c.items[0].answer = read(c.Val())
 			}
+			s.restorer.count(s, c.items)
 		case c.restores && isReply(err): // the script says what there is to say
 			s.restorer.refused(err)
 			if lease, _ := c.items[0].op.Args[0].(int64); time.Since(sent) >= time.Duration(lease)*time.Millisecond {
@@ -166,12 +198,15 @@ func (s *Sender) deliver(commands []*command, sent time.Time) (again []*command)
 			}
 			taken = append(taken, c.items...)
 		case redis.HasErrorPrefix(err, "NOSCRIPT") && !c.text:
-			again = append(again, &command{items: c.items, text: true})
+			// The first command of a pipeline loads the program for the others. Behind a
+			// proxy they may be on other servers, and then send it themselves.
+			again = append(again, &command{items: c.items, text: !loading || c.retried, retried: true})
+			loading = true
 		case redis.HasErrorPrefix(err, "CROSSSLOT") && several:
-			s.bySlot.Store(true)
+			s.layout.bySlot.Store(true)
 			again = append(again, c.each()...)
 		case redis.HasErrorPrefix(err, "CROSSSLOT"):
-			s.bySlot.Store(true)
+			s.layout.bySlot.Store(true)
 			c.items[0].answer.Err = crossed(c.items[0].op, err)
 		case redis.HasErrorPrefix(err, "TRYAGAIN") && several, // a slot on the move serves single keys
 			redis.HasErrorPrefix(err, "NOPERM") && several: // maybe for the key of one
@@ -184,10 +219,7 @@ func (s *Sender) deliver(commands []*command, sent time.Time) (again []*command)
 			run(c.items).fail(unauthenticated(err))
 		}
 	}
-	if len(taken) > 0 {
-		again = append(again, &command{items: taken})
-	}
-	return again
+	return s.appendScripts(again, taken)
 }
 
 // errorOf is a command's error, and says so if the connection was lost before the command was written.

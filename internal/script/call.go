@@ -15,7 +15,7 @@ func Milliseconds(d time.Duration) int64 {
 // An Op is one operation: a verb with its keys and arguments.
 type Op struct {
 	Verb *Verb
-	Keys []string // at least one; all in one slot
+	Keys []string // the key of the lock first, because proxies route by it; all in one slot
 	Args []any    // strings and whole numbers
 	Load int      // how many others it takes as long as; 0: one
 

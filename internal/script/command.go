@@ -15,6 +15,7 @@ type command struct {
 	*redis.Cmd // nil until it is written
 	items      []item
 	text       bool // it brings the program itself, Redis does not know it
+	retried    bool // after NOSCRIPT
 	restores   bool // it takes one lock without the program, see restorer
 	last       lastWord
 }

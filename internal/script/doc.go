@@ -34,9 +34,9 @@
 // connection does not stop the others.
 //
 // On a cluster the lanes are kept for each node, and a call is a pipeline with one
-// EVALSHA a slot. A plain client may talk to a cluster through a proxy: from the
-// first CROSSSLOT answer on (nothing was executed) it splits by slot too. An All of
-// several slots is refused then with ErrSplit, and asked for in parts.
+// EVALSHA a slot. Any other endpoint may be a sharding proxy, so a call is a pipeline with
+// one EVALSHA for each lock until a probe has found a single server: see layout. An All
+// whose members may not share a script fails with ErrSplit, and is retried in parts.
 //
 // # Dead connections
 //

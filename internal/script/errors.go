@@ -169,8 +169,12 @@ func newReplyError(text string) error {
 // unauthenticated puts NOAUTH before what Redis says instead of it: from a connection without a
 // password it reads no command of more than ten words, and no long word, and hangs up.
 func unauthenticated(err error) error {
-	if !redis.HasErrorPrefix(err, "Protocol error: unauthenticated") {
+	if !isUnauthenticated(err) {
 		return err
 	}
 	return replyError("NOAUTH Authentication required. (" + err.Error() + ")")
+}
+
+func isUnauthenticated(err error) bool {
+	return err != nil && redis.HasErrorPrefix(err, "Protocol error: unauthenticated")
 }

@@ -3,6 +3,7 @@ package script
 import (
 	"fmt"
 	"hash/crc64"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -21,96 +22,124 @@ import (
 //
 // Not every user may send it, as it can write any bytes, nor does every server read them as a hash, or every hook of the Redis client
 // change its key as it does a script's. So one is tried beside the callers' commands, on a key that a script has to free.
+//
+// A RESTORE of a busy lock costs another round trip, and its BUSYKEY reply counts as an
+// error in hooks and server statistics. So RESTORE is used only after a streak of
+// acquires that all found their lock free. Each streak that ends with BUSYKEY makes the
+// required streak ten times longer, so a client that keeps meeting busy locks stops
+// using RESTORE.
 type restorer struct {
-	state  atomic.Int32
-	pauses atomic.Int32 // so many acquires go by script before the next RESTORE
+	state    atomic.Int32
+	streak   atomic.Int64 // consecutive acquires of free locks
+	required atomic.Int64 // the streak at which RESTORE is used
 }
 
 const (
 	untried int32 = iota
+	trying
 	works
 	fails
 )
 
 const (
-	// tryAfter is how many acquires a client sends before RESTORE is tried: who locks now and then has nothing of it.
-	tryAfter = 100
-	// pauseAfter is how many go by script after a lock was taken: where others want the same locks RESTORE costs one more trip, and hooks
-	// see its refusal as an error.
-	pauseAfter = 10
+	firstStreak   = 100
+	longestStreak = 100_000
+
+	// trialKeys is the number of keys in a trial. A proxy may route RESTORE and scripts
+	// differently, yet send both to the same server for some keys.
+	trialKeys = 32
 )
 
-// restores tells whether RESTORE may be sent. On a cluster locks of several servers would share a pipeline.
+// restores reports whether RESTORE may be sent. It is not used on a cluster, where locks
+// of several servers would share a pipeline, or behind a known proxy.
 func (s *Sender) restores() bool {
 	r := &s.restorer
-	return r.state.Load() == works && r.pauses.Load() <= 0 && !s.bySlot.Load()
+	return r.state.Load() == works && r.streak.Load() >= r.required.Load() && s.layout.mayBeOneServer()
 }
 
-// count takes note of acquires that go by script, and has RESTORE tried when it is time.
-func (r *restorer) count(s *Sender, scripted []item) {
+// count records the replies to acquires, and starts the trial after the first streak.
+func (r *restorer) count(s *Sender, answered []item) {
 	if r.state.Load() == fails {
 		return
 	}
-	for _, it := range scripted {
-		if it.op.Verb.Frees == nil || r.pauses.Add(-1) != 0 || r.state.Load() != untried {
+	for _, it := range answered {
+		if it.op.Verb.Frees == nil {
+			continue
+		}
+		if reply := it.answer.Reply; len(reply) == 0 || reply[0] != int64(1) {
+			r.streak.Store(0)
+			continue
+		}
+		if r.streak.Add(1) < firstStreak || r.state.Load() != untried || !r.state.CompareAndSwap(untried, trying) {
 			continue
 		}
 		// A limiter counts refusals, and may stop the program's other commands. Of other types nobody knows where they lead.
-		if client, plain := s.rdb.(*redis.Client); plain && client.Options().Limiter == nil {
-			go s.try(it.op) // ends with the client's own timeouts
+		if client, plain := s.rdb.(*redis.Client); plain && client.Options().Limiter == nil && s.layout.mayBeOneServer() {
+			go func() { r.state.Store(s.try(it.op)) }() // ends with the client's own timeouts
 		} else {
 			r.state.Store(fails)
 		}
 	}
 }
 
-// try takes a lock with RESTORE, beside that of an acquire, and has a script free it: twice, once with the one alone and the other one in a
-// pipeline, and once the other way. So a hook that changes the keys of some of them is found out. Nobody else has a lock with an owner's id
-// in its name, and what may be left of it has a TTL of a second.
-func (s *Sender) try(acquire *Op) {
-	owner := acquire.Args[1]
-	name := fmt.Sprint(acquire.Keys[0], ":try:", owner)
+// try creates locks with RESTORE, releases them by script, and returns the restorer's
+// next state. Each command is sent both alone and in a pipeline, because a hook may
+// rewrite the keys in only one of these cases. The keys are random and expire after a
+// second.
+func (s *Sender) try(acquire *Op) (state int32) {
+	owner, began := acquire.Args[1], time.Now()
 	one := func(verb *Verb, key string, args ...any) *command {
 		c := &command{items: []item{{op: &Op{Verb: verb, Keys: []string{key}, Args: args}}}, restores: verb == acquire.Verb}
 		c.write(s.Unseen, s.program)
 		return c
 	}
-	send := func(amongOthers bool, c *command) (any, error) {
-		if amongOthers {
-			process(s.Unseen, s.rdb, c, one(acquire.Verb.Frees, name+":not", owner, 0, "", ""))
-		} else {
-			process(s.Unseen, s.rdb, c)
-		}
-		return c.Val(), c.Err()
+	var names []string
+	var takes, frees []*command
+	for range trialKeys {
+		name := randomKey(acquire.Keys[0])
+		names = append(names, name)
+		takes = append(takes, one(acquire.Verb, name, Milliseconds(time.Second), owner, 0))
+		frees = append(frees, one(acquire.Verb.Frees, name, owner, 0, "", ""))
 	}
-	r := &s.restorer
-	for _, amongOthers := range []bool{false, true} {
-		freed, began := any(nil), time.Now()
-		_, err := send(amongOthers, one(acquire.Verb, name, Milliseconds(time.Second), owner, 0))
-		if err == nil {
-			freed, err = send(!amongOthers, one(acquire.Verb.Frees, name, owner, 0, "", ""))
-		}
-		switch {
-		case err == nil && freed == int64(0): // {1, 0}, as dispatch.lua writes it
-		case err != nil && ClassOf(err) != Refused, time.Since(began) >= time.Second: // it has not said anything, or there was nothing left to free
-			r.pauses.Store(tryAfter) // another time
-			return
-		default:
-			r.state.Store(fails)
-			process(s.Unseen, s.rdb, &command{Cmd: redis.NewCmd(s.Unseen, "del", name)}) // miniredis makes a text of it, and its time may stand still
-			return
+	for step, commands := range [][]*command{takes[:1], slices.Concat(frees[:1], takes[1:]), frees[1:2], frees[2:]} {
+		process(s.Unseen, s.rdb, commands...)
+		for _, c := range commands {
+			switch err := c.Err(); {
+			case err == nil && (c.restores || c.Val() == int64(0)): // {1, 0}, as dispatch.lua writes it
+			case err != nil && ClassOf(err) != Refused, time.Since(began) >= time.Second: // no reply, or the keys have expired
+				s.restorer.streak.Store(0)
+				return untried
+			case step == 0:
+				return fails
+			default:
+				s.deleteEach(names)
+				return fails
+			}
 		}
 	}
-	r.state.Store(works)
+	return works
 }
 
-// refused takes note of what RESTORE was answered in place of OK.
+// deleteEach deletes the keys of a failed trial. miniredis restores them as strings, and
+// its clock may be stopped.
+func (s *Sender) deleteEach(keys []string) {
+	commands := make([]*command, len(keys))
+	for i, key := range keys {
+		commands[i] = &command{Cmd: redis.NewCmd(s.Unseen, "del", key)}
+	}
+	process(s.Unseen, s.rdb, commands...)
+}
+
+// refused records an error reply to RESTORE.
 func (r *restorer) refused(err error) {
 	if strings.HasPrefix(err.Error(), "ERR ") || redis.HasErrorPrefix(err, "NOPERM") && strings.Contains(err.Error(), "restore") {
 		r.state.Store(fails) // not any more: another server has taken over, say, or the user has lost the right
 		return
 	}
-	r.pauses.Store(pauseAfter) // BUSYKEY mostly
+	// Only the first refusal of a batch ends a streak.
+	if required := r.required.Load(); r.streak.Swap(0) >= required && redis.HasErrorPrefix(err, "BUSYKEY") {
+		r.required.Store(min(10*required, longestStreak))
+	}
 }
 
 // restored reads the answer to a RESTORE as that of the script.

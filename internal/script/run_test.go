@@ -69,7 +69,7 @@ func TestRuns(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			onEach(t, func(t *testing.T, rdb redis.UniversalClient) {
-				s := NewSender(rdb, NewProgram(add, take, drop, dropEach, grab, grabAll))
+				s := newBatchingSender(rdb, NewProgram(add, take, drop, dropEach, grab, grabAll))
 				t.Cleanup(s.Close)
 				for i, a := range answers(t, s.Start(c.ops...)) {
 					if got := fmt.Sprint(a.Reply, " ", a.Err); !strings.HasPrefix(got, c.answers[i]) {
@@ -86,7 +86,7 @@ func TestRuns(t *testing.T) {
 func TestRunsInSeveralSlots(t *testing.T) {
 	t.Parallel()
 	rdb := cluster(t)
-	s := NewSender(rdb, NewProgram(add, drop, dropEach))
+	s := newBatchingSender(rdb, NewProgram(add, drop, dropEach))
 	t.Cleanup(s.Close)
 	call := []Op{op(drop, diary, "a", ""), op(drop, "{other}diary", "b", ""), op(drop, diary, "c", ""), op(add, "elsewhere", "x")}
 	for _, wrote := range [][]string{{"drop a", "drop c"}, {"each of 2", "drop a", "drop c"}} { // when it is not known yet that slots matter, and when it is
@@ -106,7 +106,7 @@ func TestRunsInSeveralSlots(t *testing.T) {
 // An All whose verb does all in one go is told of several slots like any other.
 func TestAllInOneGoInSeveralSlots(t *testing.T) {
 	t.Parallel()
-	s := NewSender(cluster(t), NewProgram(grab, grabAll))
+	s := newBatchingSender(cluster(t), NewProgram(grab, grabAll))
 	t.Cleanup(s.Close)
 	got := answers(t, s.Start(All([]Op{op(grab, diary, "a"), op(grab, "{other}diary", "b")})))[0]
 	if !errors.Is(got.Err, ErrSplit) || ClassOf(got.Err) != NotExecuted {

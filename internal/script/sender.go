@@ -26,14 +26,28 @@ type Sender struct {
 
 	closed  chan struct{}
 	routed  atomic.Bool // the cluster client knows who serves which slot
-	bySlot  atomic.Bool // never mix slots in a call
 	only    *lanes      // of a client that has one server, as far as it knows; otherwise nil
 	servers sync.Map    // server -> *lanes
 	met     atomic.Bool // see meet
 
 	sees, blind atomic.Bool // see errorOf
 
+	layout   layout
 	restorer restorer
+}
+
+// Options turn off optimizations.
+type Options struct {
+	NoBatching bool // operations on different locks never share a script call
+	NoRestore  bool // locks are always acquired by script
+}
+
+// Configure applies options. Call it before the first operation.
+func (s *Sender) Configure(o Options) {
+	s.layout.separate.Store(o.NoBatching)
+	if o.NoRestore {
+		s.restorer.state.Store(fails)
+	}
 }
 
 // NewSender makes a sender that never closes rdb.
@@ -41,11 +55,12 @@ func NewSender(rdb redis.UniversalClient, program *Program) *Sender {
 	s := &Sender{Unseen: context.Background(), rdb: rdb, program: program, closed: make(chan struct{})}
 	if cluster, ok := rdb.(*redis.ClusterClient); ok {
 		s.cluster = cluster
-		s.bySlot.Store(true)
+		s.layout.bySlot.Store(true)
+		s.layout.byTag = cluster.Options().ClusterSlots != nil
 	} else {
 		s.only = s.newLanes(true)
 	}
-	s.restorer.pauses.Store(tryAfter)
+	s.restorer.required.Store(firstStreak)
 	return s
 }
 
@@ -107,14 +122,6 @@ func (s *Sender) Hangs(key string) bool {
 // Close ends the lanes that are idle. Operations are still sent, each lane then ends
 // when its queue is empty. To be called once.
 func (s *Sender) Close() { close(s.closed) }
-
-// Together tells whether two keys can be in one operation.
-func (s *Sender) Together(key, other string) bool {
-	return !s.bySlot.Load() || keys.Slot(key) == keys.Slot(other)
-}
-
-// Slots tells whether slots matter: on a cluster, as far as it is known to be one.
-func (s *Sender) Slots() bool { return s.bySlot.Load() }
 
 // Server tells which server has a key, as a name for grouping: operations with
 // the same one may travel in one call.

@@ -35,8 +35,19 @@ var (
 )
 
 func newSender(t *testing.T, rdb redis.UniversalClient) *Sender {
-	s := NewSender(rdb, program)
+	s := newBatchingSender(rdb, program)
 	t.Cleanup(s.Close)
+	return s
+}
+
+// newBatchingSender returns a sender that already has evidence of a single server.
+func newBatchingSender(rdb redis.UniversalClient, program *Program) *Sender {
+	s := NewSender(rdb, program)
+	e := &evidence{at: time.Now(), anchor: "anchor", samples: map[string]string{}}
+	for i := range maxPrefixes {
+		e.add(strings.Repeat(":", i))
+	}
+	s.layout.evidence.Store(e)
 	return s
 }
 
@@ -425,7 +436,7 @@ func TestCrossSlotIsSplit(t *testing.T) {
 	if got[0].Err != nil || got[1].Err != nil || got[2].Err != nil || got[2].Reply[0] != int64(2) {
 		t.Errorf("got %v, want three answers", got)
 	}
-	if !s.bySlot.Load() {
+	if !s.layout.bySlot.Load() {
 		t.Error("the sender has not learned to split by slot")
 	}
 }
@@ -499,7 +510,7 @@ func TestNoAnswerIsNoRefusal(t *testing.T) {
 	t.Parallel()
 	mute := NewVerb("test.mute", "redis.call('INCR', KEYS[1])")
 	onEach(t, func(t *testing.T, rdb redis.UniversalClient) {
-		s := NewSender(rdb, NewProgram(add, mute))
+		s := newBatchingSender(rdb, NewProgram(add, mute))
 		t.Cleanup(s.Close)
 		for _, ops := range [][]Op{{op(mute, "{tag}n")}, {op(add, "{tag}n", "x"), op(mute, "{tag}n"), op(add, "{tag}n", "x")}} {
 			for i, a := range answers(t, s.Start(ops...)) {
@@ -562,7 +573,7 @@ func TestAnAnswerOutlivesItsConnection(t *testing.T) {
 		defer func() { _ = rdb.Close() }()
 		s := newSender(t, rdb)
 		answers(t, s.Start(op(add, "warm", ""))) // the server knows the program
-		s.bySlot.Store(true)                     // a command for each key
+		s.layout.bySlot.Store(true)              // a command for each key
 		proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
 			if slices.Contains(c.Args, "second") {
 				return faultproxy.DropReply

@@ -69,7 +69,7 @@ func UntilRestored(t testing.TB, rdb redis.UniversalClient, turn func()) {
 		}
 		_, after, _ := strings.Cut(stats, "cmdstat_restore:calls=")
 		calls, _, _ := strings.Cut(after, ",")
-		if n, _ := strconv.Atoi(calls); n > 2 { // the first two were tried
+		if n, _ := strconv.Atoi(calls); n > 32 { // the first 32 are the trial
 			return
 		}
 	}

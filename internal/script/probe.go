@@ -1,0 +1,149 @@
+package script
+
+import (
+	"crypto/rand"
+	_ "embed"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+//go:embed probe.lua
+var probeSource string
+
+const (
+	// randomKeys is the sample size. A server that gets half of all keys is missed with
+	// a probability of 2^-64, and one that gets a tenth with 0.1 %.
+	randomKeys = 64
+
+	// taggedKeys is the sample size for the keys of a single lock.
+	taggedKeys = 16
+
+	markerTTL = 3 * time.Second
+)
+
+// What a probe can find out about a proxy.
+var (
+	// ErrSharded means that keys of different locks must not share a script call.
+	ErrSharded = errors.New("a proxy distributes keys over several servers")
+
+	// ErrNoHello is treated like ErrSharded: Redis never rejects HELLO.
+	ErrNoHello = errors.New("the server rejects HELLO, so it may be a sharding proxy")
+
+	// ErrUnroutable means that two scripts of one lock may run on different servers.
+	// Its class is Refused.
+	ErrUnroutable error = replyError("the proxy neither routes scripts by their first key nor supports hash tags, " +
+		"so it cannot keep a lock that has several keys")
+)
+
+var errMarkerLost = errors.New("the marker of the probe expired or was lost")
+
+// probe tests whether all keys reach one server. It returns nil in that case, along
+// with the given keys that the ACL permits.
+//
+// HELLO and INFO cannot show this, because a proxy may forward them to one of its
+// servers. So the probe writes a marker, and looks for it with scripts that are routed
+// by other keys: the given ones, which expose routing by prefix, and random ones, which
+// expose routing by hash. Keys are derived from anchor, to stay within its ACL pattern.
+func (s *Sender) probe(anchor string, keys []string) (permitted []string, err error) {
+	marker := randomKey(anchor)
+	if err := s.probeAlone("write", marker).Err(); err != nil {
+		return nil, err
+	}
+	permitted, err = s.findMarker(marker, anchor, keys)
+	s.probeAlone("delete", marker) // otherwise it expires
+	if err != nil {
+		return nil, err
+	}
+
+	// A known proxy is never trusted, whatever its routing rules or number of servers.
+	// miniredis knows HELLO, but requires an argument.
+	hello := &command{Cmd: redis.NewCmd(s.Unseen, "hello")}
+	process(s.Unseen, s.rdb, hello)
+	switch err := hello.Err(); {
+	case err == nil, redis.HasErrorPrefix(err, "wrong number of arguments"):
+		return permitted, nil
+	case ClassOf(err) == Refused && isReply(err) && !redis.IsAuthError(err):
+		return nil, ErrNoHello
+	default:
+		return nil, fmt.Errorf("%w: %w", errHelloFailed, err)
+	}
+}
+
+// errHelloFailed may be an outage, or a proxy that closes the connection on HELLO.
+var errHelloFailed = errors.New("HELLO failed")
+
+// findMarker looks for the marker through many keys, in one pipeline.
+func (s *Sender) findMarker(marker, anchor string, keys []string) (permitted []string, err error) {
+	var given, random, tagged []*command
+	for _, key := range keys {
+		given = append(given, s.probeCommand("read", key, marker, key))
+	}
+	for range randomKeys {
+		key := randomKey(anchor)
+		random = append(random, s.probeCommand("read", key, marker, key))
+	}
+	// These have the form of a lock's scripts: the same first key, and varying
+	// auxiliary keys with its hash tag.
+	for i := range taggedKeys {
+		tagged = append(tagged, s.probeCommand("read", marker, marker, marker+strconv.Itoa(i)))
+	}
+	// If the marker exists before and after the other reads, a miss is caused by
+	// routing, and not by an expiry, a flush or a failover.
+	first, last := s.probeCommand("read", marker, marker, marker), s.probeCommand("read", marker, marker, marker)
+	process(s.Unseen, s.rdb, slices.Concat([]*command{first}, given, random, tagged, []*command{last})...)
+
+	missed := func(c *command) bool { return c.Val() != int64(1) }
+	if missed(first) || missed(last) {
+		return nil, errMarkerLost
+	}
+	if slices.ContainsFunc(tagged, func(c *command) bool { return c.Val() == int64(0) }) {
+		return nil, ErrUnroutable
+	}
+	for i, c := range slices.Concat(given, random) {
+		switch err := c.Err(); {
+		case !missed(c):
+			if i < len(keys) {
+				permitted = append(permitted, keys[i])
+			}
+		case redis.HasErrorPrefix(err, "NOPERM"):
+			if i >= len(keys) {
+				return nil, err
+			}
+		case redis.HasErrorPrefix(err, "CROSSSLOT"), err != nil && ClassOf(err) != Refused:
+			return nil, err
+		default: // another server, or a proxy that checks the keys and has its own error for it
+			return nil, ErrSharded
+		}
+	}
+	return permitted, nil
+}
+
+// probeCommand returns a call of probe.lua. The marker is the middle key, so that a
+// proxy that routes by the first or by the last key does not route by the marker.
+func (s *Sender) probeCommand(action, first, marker, last string) *command {
+	c := &command{Cmd: redis.NewCmd(s.Unseen, "eval", probeSource, 3, first, marker, last, action, Milliseconds(markerTTL))}
+	c.SetFirstKeyPos(3)
+	return c
+}
+
+func (s *Sender) probeAlone(action, marker string) *command {
+	c := s.probeCommand(action, marker, marker, marker)
+	process(s.Unseen, s.rdb, c)
+	return c
+}
+
+// randomKey returns an unused key that starts like the given one and has a random hash
+// tag. Its hash is random whether or not a proxy supports tags.
+func randomKey(like string) string {
+	start, _, tagged := strings.Cut(like, "{")
+	if !tagged {
+		start += ":"
+	}
+	return start + "{" + rand.Text() + "}:holdfast_probe"
+}
