@@ -7,22 +7,27 @@ export GO
 # miniredis's Lua interpreter is very slow when instrumented, and is not under test.
 RACE = -race -gcflags=github.com/yuin/gopher-lua/...=-race=false
 
-.PHONY: test test-full test-race test-install mutations interop interop-core test-matrix test-newest model lint api soak soak-short dashboard adapters bench cover readme dist redis-server cc
+.PHONY: test test-full test-race test-deployments test-install mutations interop interop-core test-matrix test-newest model lint api soak soak-short dashboard adapters bench cover readme dist redis-server cc nutcracker
 
 # Every feature and lock type. Reports what it skips if a prerequisite is missing.
 test:
-	@scripts/require.sh redis-server cc || true
+	@scripts/require.sh redis-server cc nutcracker || true
 	@scripts/test.sh -short
 
 # All tests, with the race detector.
-test-full: redis-server cc
+test-full: redis-server cc nutcracker
 	@scripts/test.sh $(RACE)
 
 # The part of test-full that CI runs: the library's packages, and all hazard and
 # upgrade tests.
-test-race: redis-server cc
+test-race: redis-server cc nutcracker
 	@PACKAGES=./... scripts/test.sh $(RACE) -short -skip '^Example|^TestExamples$$'
 	@PACKAGES=./tests/... scripts/test.sh $(RACE) -run 'Hazard|Upgrade|Quorum[A-Z].*Overlap|MakeProgress'
+
+# The conformance suite for every lock type behind hooks and proxies, with the minimal
+# ACL, RESP2, another database and RESTORE.
+test-deployments: redis-server cc nutcracker
+	@HOLDFAST_DEPLOYMENTS=1 PACKAGES=./tests scripts/test.sh -run '^TestDeployments$$'
 
 # Injects bugs into the library and checks that tests of "make test" fail.
 mutations: redis-server cc
@@ -87,12 +92,12 @@ test-install:
 dist:
 	scripts/dist.sh
 
-cover: redis-server cc
+cover: redis-server cc nutcracker
 	rm -rf cover.d && mkdir cover.d
 	$(GO) test -timeout 30m -coverpkg=./... ./... -args -test.gocoverdir=$(CURDIR)/cover.d
 	$(GO) -C tests test -timeout 30m -coverpkg=github.com/holdfast-go/holdfast/... ./... -args -test.gocoverdir=$(CURDIR)/cover.d
 	$(GO) tool covdata textfmt -i=cover.d -o cover.out && rm -r cover.d
 	$(GO) tool cover -func=cover.out | tail -1
 
-redis-server cc:
+redis-server cc nutcracker:
 	@scripts/require.sh $@

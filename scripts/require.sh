@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Usage: require.sh [redis-server] [cc]
+# Usage: require.sh [redis-server] [cc] [nutcracker]
 #
 # Fails unless the programs are installed. As root it first installs them with apt,
 # unless NO_INSTALL is set.
@@ -8,6 +8,7 @@ status=0
 for program; do
 	case $program in
 	redis-server) packages=(redis-server) program=${HOLDFAST_REDIS_SERVER:-redis-server} ;;
+	nutcracker) packages=(nutcracker) PATH=$PATH:/usr/sbin ;;
 	cc) packages=(gcc libc6-dev) ;;
 	esac
 	command -v "$program" >/dev/null && continue

@@ -1,10 +1,7 @@
 package tests
 
 import (
-	"context"
-	"crypto/rand"
 	"fmt"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -18,18 +15,6 @@ import (
 var rlocks = locktest.Kind{
 	Name: "rlock",
 	New: func(c []*holdfast.Client, names []string, opts ...holdfast.LockOption) holdfast.Lock {
-		return c[0].RLock(names[0], opts...)
-	},
-}
-
-// restored are of clients that have taken so many that they take free ones with RESTORE.
-var restored = locktest.Kind{
-	Name: "plain by RESTORE",
-	New: func(c []*holdfast.Client, names []string, opts ...holdfast.LockOption) holdfast.Lock {
-		others := c[0].RLock("others of " + rand.Text())
-		for range 120 {
-			_ = others.Do(context.Background(), func(context.Context) error { return nil }) // a promise says what is wrong, if anything is
-		}
 		return c[0].RLock(names[0], opts...)
 	},
 }
@@ -178,25 +163,6 @@ func everythingIsReplicated(t *testing.T, master *redistest.Server) {
 
 // The one suite of promises, for each kind on every backend that it can be on.
 func TestRLockPromises(t *testing.T) { promises(t, rlocks, backends) }
-
-// TestRestoredPromises has the suite of the plain lock once more, and sees that RESTORE was what took the locks.
-func TestRestoredPromises(t *testing.T) {
-	redistest.Long(t)
-	redistest.NeedRedis(t, 7, 0, "locks are taken by script there")
-	var restores, servers atomic.Int64
-	t.Cleanup(func() {
-		// A client sends two as a probe, and a promise has two or three clients.
-		if got, want := restores.Load(), 20*servers.Load(); got < want {
-			t.Errorf("got %d RESTORE commands, want at least %d", got, want)
-		}
-	})
-	promises(t, restored, []locktest.Backend{{Name: oneRedis.Name, Virtual: true, Start: func(t *testing.T) func() redis.UniversalClient {
-		server := redistest.Start(t)
-		servers.Add(1)
-		t.Cleanup(func() { restores.Add(int64((&hazard{T: t, server: server}).calls("restore"))) })
-		return func() redis.UniversalClient { return redistest.NewClient(&redis.Options{Addr: server.Addr()}) }
-	}}})
-}
 
 func TestFairLockPromises(t *testing.T)   { promises(t, fairs, backends) }
 func TestFencedLockPromises(t *testing.T) { promises(t, fencedLocks, backends) }

@@ -19,7 +19,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [readme, test, test-race, test-install, lint, interop-core]
+        target: [readme, test, test-race, test-deployments, test-install, lint, interop-core]
     steps:
       - uses: actions/checkout@v4
         with:

@@ -26,6 +26,7 @@ var exclusion = []promise{
 	}},
 	{"many workers never overlap, and each has its turn", func(b *bed) {
 		b.alone()
+		b.needsPubSub()
 		name := b.name()
 		var inside, overlaps, turns atomic.Int32
 		counter := 0 // not atomic: the race detector watches the lock

@@ -18,7 +18,7 @@ import (
 // leases last. Holds are lost then, as they should be, but no lock may be trusted by two owners: the ledger sees to that.
 func Late(t *testing.T, kind Kind, backend Backend) {
 	dial := backend.Start(t)
-	b := newBed(t, kind, []func() redis.UniversalClient{func() redis.UniversalClient {
+	b := newBed(t, kind, backend, []func() redis.UniversalClient{func() redis.UniversalClient {
 		rdb := dial()
 		rdb.AddHook(&delays{out: newDelay(3 * lateLease / 2), in: newDelay(lateLease)})
 		return rdb

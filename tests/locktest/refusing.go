@@ -84,7 +84,7 @@ var refusing = []promise{
 		}
 	}},
 	{"hostile names are names like any other", func(b *bed) {
-		for _, suffix := range []string{"\n", "\x00\xff", "'; return redis.call('FLUSHALL') --", " ", "naïve ☃", `"`, "{tag}", strings.Repeat("x", 480)} {
+		for _, suffix := range []string{"\n", "\x00\xff", "'; return redis.call('FLUSHALL') --", " ", "naïve ☃", `"`, "{tag}", strings.Repeat("x", 480-len(b.backend.NamePrefix))} {
 			name := b.name() + suffix
 			h := b.mustLock(b.lock(name))
 			b.busy(b.lock(name))
@@ -93,7 +93,7 @@ var refusing = []promise{
 	}},
 	{"a name mapper changes the key, not the name", func(b *bed) {
 		name := b.name()
-		l := b.lock(name, holdfast.WithNameMapper(func(name string) string { return "team:" + name }))
+		l := b.lock(name, holdfast.WithNameMapper(func(name string) string { return b.backend.NamePrefix + "team:" + name }))
 		h := b.mustLock(l)
 		raw := b.raw(name)
 		redistest.Eventually(b.T, 2*time.Second, "all keys have the mapped name", func() bool { return raw.keys("team:") == raw.all() })

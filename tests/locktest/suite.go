@@ -92,10 +92,24 @@ type Backend struct {
 
 	// Deploy starts servers of which one takes over from another; nil: they do not.
 	Deploy func(t *testing.T) Deployment
+
+	// Connect derives the Redis client for holdfast from a dialed one, which the suite
+	// also uses to inspect keys. It may add a hook or log in as another user. Optional.
+	Connect func(rdb redis.UniversalClient) redis.UniversalClient
+
+	// Prepare is called with each new client. Optional.
+	Prepare func(t *testing.T, c *holdfast.Client, rdb redis.UniversalClient)
+
+	NamePrefix string // added by the name mapper
+	KeyPrefix  string // added to keys, but not to channels, by the hook of Connect
+	Sharded    bool   // there is a sharding proxy
+	NoPubSub   bool   // SUBSCRIBE is not supported
 }
 
 // Run runs every promise for one kind on one backend.
-func Run(t *testing.T, kind Kind, backend Backend) {
+func Run(t *testing.T, kind Kind, backend Backend) { run(t, kind, backend, promises) }
+
+func run(t *testing.T, kind Kind, backend Backend, promises []promise) {
 	start := func(t *testing.T) (dials []func() redis.UniversalClient) {
 		for range max(kind.Servers, 1) {
 			dials = append(dials, backend.Start(t))
@@ -104,7 +118,7 @@ func Run(t *testing.T, kind Kind, backend Backend) {
 	}
 	if backend.Virtual {
 		for _, p := range promises {
-			redistest.RunVirtual(t, p.name, func(t *testing.T) { p.test(newBed(t, kind, start(t))) })
+			redistest.RunVirtual(t, p.name, func(t *testing.T) { p.test(newBed(t, kind, backend, start(t))) })
 		}
 		return
 	}
@@ -112,7 +126,7 @@ func Run(t *testing.T, kind Kind, backend Backend) {
 	for _, p := range promises {
 		t.Run(p.name, func(t *testing.T) {
 			t.Parallel()
-			p.test(newBed(t, kind, dials))
+			p.test(newBed(t, kind, backend, dials))
 		})
 	}
 	if backend.Deploy == nil {
@@ -122,7 +136,7 @@ func Run(t *testing.T, kind Kind, backend Backend) {
 		redistest.Long(t)
 		t.Parallel()
 		d := backend.Deploy(t) // its own: the failover would be in the way of the other promises
-		goesOn(newBed(t, kind, []func() redis.UniversalClient{d.Dial}), d.Failover)
+		goesOn(newBed(t, kind, backend, []func() redis.UniversalClient{d.Dial}), d.Failover)
 	})
 }
 
@@ -131,7 +145,7 @@ type promise struct {
 	test func(b *bed)
 }
 
-var promises = concat(exclusion, holding, waiting, refusing, uses)
+var promises = concat(exclusion, batching, holding, waiting, refusing, uses)
 
 func concat(lists ...[]promise) (all []promise) {
 	for _, l := range lists {
@@ -143,15 +157,16 @@ func concat(lists ...[]promise) (all []promise) {
 // A bed is the test bed of one promise.
 type bed struct {
 	*testing.T
-	kind  Kind
-	dials []func() redis.UniversalClient // one for each server
+	kind    Kind
+	backend Backend
+	dials   []func() redis.UniversalClient // one for each server
 
 	ledger *Ledger         // of all its locks
 	made   map[string]bool // whether there is a lock of that name already
 }
 
-func newBed(t *testing.T, kind Kind, dials []func() redis.UniversalClient) *bed {
-	return &bed{T: t, kind: kind, dials: dials, ledger: NewLedger(t), made: map[string]bool{}}
+func newBed(t *testing.T, kind Kind, backend Backend, dials []func() redis.UniversalClient) *bed {
+	return &bed{T: t, kind: kind, backend: backend, dials: dials, ledger: NewLedger(t), made: map[string]bool{}}
 }
 
 // lease is what the watchdog of a bed's clients renews if the kind needs no longer one: short, so
@@ -193,7 +208,17 @@ func (b *bed) oneServer() bool {
 	rdb := b.dials[0]()
 	defer func() { _ = rdb.Close() }()
 	_, cluster := rdb.(*redis.ClusterClient)
-	return len(b.dials) == 1 && !cluster
+	return len(b.dials) == 1 && !cluster && !b.backend.Sharded
+}
+
+// key returns the key in Redis for a lock name.
+func (b *bed) key(name string) string { return b.backend.KeyPrefix + b.backend.NamePrefix + name }
+
+// needsPubSub skips a promise about how promptly waiters are woken.
+func (b *bed) needsPubSub() {
+	if b.backend.NoPubSub {
+		b.Skip("without pub/sub, waiters are woken up to 5 s late")
+	}
 }
 
 // A raw is the test's own look at a lock's keys, on all servers that have some of it.
@@ -218,7 +243,7 @@ func (b *bed) raw(name string) *raw {
 func (r *raw) keys(prefix string) (n int) {
 	for _, rdb := range r.servers {
 		for _, name := range r.names {
-			exists, err := rdb.Exists(r.b.ctx(), prefix+name).Result()
+			exists, err := rdb.Exists(r.b.ctx(), r.b.key(prefix+name)).Result()
 			if err != nil {
 				r.b.Error(err)
 			}
@@ -238,7 +263,7 @@ func (r *raw) lose() {
 	redistest.Eventually(r.b.T, 2*time.Second, "all keys are there", func() bool { return r.keys("") == r.all() })
 	r.b.ledger.free(r.name)
 	for _, rdb := range r.servers[:len(r.servers)/2+1] {
-		if err := rdb.Del(r.b.ctx(), r.names[len(r.names)-1]).Err(); err != nil {
+		if err := rdb.Del(r.b.ctx(), r.b.key(r.names[len(r.names)-1])).Err(); err != nil {
 			r.b.Fatal(err)
 		}
 	}
@@ -268,9 +293,15 @@ func (b *bed) clients(opts ...holdfast.Option) (clients []*holdfast.Client) {
 	opts = append([]holdfast.Option{
 		holdfast.WithWatchdogTimeout(timeout),
 		holdfast.WithLogger(slog.New(slog.DiscardHandler)),
+		holdfast.WithNameMapper(func(name string) string { return b.backend.NamePrefix + name }),
 	}, opts...)
 	for _, dial := range b.dials {
 		rdb := dial()
+		if b.backend.Connect != nil {
+			dialed := rdb
+			b.Cleanup(func() { _ = dialed.Close() })
+			rdb = b.backend.Connect(dialed)
+		}
 		c, err := holdfast.New(rdb, opts...)
 		if err != nil {
 			b.Fatal(err)
@@ -279,6 +310,9 @@ func (b *bed) clients(opts ...holdfast.Option) (clients []*holdfast.Client) {
 			_ = c.Close()
 			_ = rdb.Close()
 		})
+		if b.backend.Prepare != nil {
+			b.backend.Prepare(b.T, c, rdb)
+		}
 		clients = append(clients, c)
 	}
 	return clients
@@ -388,8 +422,13 @@ func (b *bed) awaitCleanup(name string) {
 	r := b.raw(name)
 	for _, rdb := range r.servers {
 		for _, member := range r.names {
-			redistest.AwaitCleanup(b, rdb, member)
-			redistest.AwaitCleanup(b, rdb, keys.Queue(member))
+			for _, key := range []string{b.key(member), b.backend.KeyPrefix + keys.Queue(b.backend.NamePrefix+member)} {
+				// EXISTS, because a proxy does not search all its servers for KEYS.
+				redistest.Eventually(b.T, 5*time.Second, key+" is removed", func() bool {
+					n, err := rdb.Exists(b.ctx(), key).Result()
+					return n == 0 && err == nil
+				})
+			}
 		}
 	}
 }
@@ -436,6 +475,7 @@ func (b *bed) start(ctx context.Context, l holdfast.Lock, opts ...holdfast.Acqui
 // waits blocks until a lock has a waiter whose subscription the server has.
 func (r *raw) waits() {
 	r.b.Helper()
+	r.b.needsPubSub()
 	redistest.Eventually(r.b.T, 10*time.Second, "a waiter subscribes", func() bool { return r.subscribers() > 0 })
 }
 
@@ -444,7 +484,7 @@ func (r *raw) waits() {
 func (r *raw) subscribers() (n int) {
 	for _, rdb := range r.servers {
 		for _, name := range r.names {
-			n += subscribers(r.b, rdb, cmp.Or(r.b.kind.Channel, "redisson_lock__channel")+":{"+name+"}")
+			n += subscribers(r.b, rdb, cmp.Or(r.b.kind.Channel, "redisson_lock__channel")+":{"+r.b.backend.NamePrefix+name+"}")
 		}
 	}
 	return n

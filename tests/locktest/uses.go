@@ -114,6 +114,7 @@ var uses = []promise{
 	}},
 	{"one of several leads, and is followed", func(b *bed) {
 		b.alone()
+		b.needsPubSub()
 		name := b.name()
 		names := b.kind.names(name)
 		ctx, cancel := context.WithCancel(b.ctx())

@@ -116,6 +116,7 @@ var waiting = []promise{
 		if b.kind.quorum() {
 			b.Skip("a quorum lock's waiters stand in no line")
 		}
+		b.needsPubSub()
 		name := b.name()
 		h := b.mustLock(b.lock(name), holdfast.WithLease(30*time.Second))
 		l, inLine := b.countingLock(name)

@@ -1,5 +1,5 @@
 name: Set up
-description: Installs Go and Redis. The runner image provides a C compiler, a JDK and Maven.
+description: Installs Go, Redis and twemproxy. The runner image provides a C compiler, a JDK and Maven.
 runs:
   using: composite
   steps:
@@ -7,5 +7,5 @@ runs:
       with:
         go-version: "1.26"
         cache-dependency-path: "**/go.sum"
-    - run: sudo scripts/require.sh redis-server
+    - run: sudo scripts/require.sh redis-server nutcracker
       shell: bash

@@ -1,0 +1,139 @@
+package tests
+
+import (
+	"context"
+	"crypto/rand"
+	"os"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/locktest"
+)
+
+// TestDeployments runs the conformance suite for every lock type in every deployment of
+// docs/deployments.md. It takes minutes, so it has its own target.
+func TestDeployments(t *testing.T) {
+	if os.Getenv("HOLDFAST_DEPLOYMENTS") == "" {
+		t.Skip("slow: runs in make test-deployments")
+	}
+	t.Parallel()
+	for _, backend := range deployments {
+		t.Run(backend.Name, func(t *testing.T) {
+			t.Parallel()
+			for _, kind := range []locktest.Kind{rlocks, fairs, fencedLocks, writers, readers, multis, reds} {
+				t.Run(kind.Name, func(t *testing.T) {
+					t.Parallel()
+					locktest.Run(t, kind, backend)
+				})
+			}
+			t.Run("shared", func(t *testing.T) {
+				t.Parallel()
+				locktest.RunShared(t, backend)
+			})
+		})
+	}
+}
+
+func TestSharedPromises(t *testing.T) {
+	t.Parallel()
+	for _, backend := range append(slices.Clone(backends), hooked, proxied) {
+		t.Run(backend.Name, func(t *testing.T) {
+			if !backend.Virtual {
+				redistest.Long(t)
+			}
+			t.Parallel()
+			locktest.RunShared(t, backend)
+		})
+	}
+}
+
+var deployments = []locktest.Backend{
+	twemproxy, // first, because it waits in real time
+	hooked,
+	proxied,
+	restoring,
+	{Name: "name mapper", Virtual: true, Start: oneRedis.Start, NamePrefix: "shop:"},
+	{Name: "RESP2", Virtual: true, Start: startWith(redis.Options{Protocol: 2})},
+	{Name: "database 3", Virtual: true, Start: startWith(redis.Options{DB: 3})},
+	{
+		Name: "minimal ACL", Virtual: true, NamePrefix: "shop:",
+		Start: func(t *testing.T) func() redis.UniversalClient {
+			server := redistest.Start(t)
+			rules := documentedACL(t, 1)
+			for n := 3; n <= 8; n++ { // the second one is for clusters
+				rules = slices.Concat(rules, documentedACL(t, n))
+			}
+			setUser(t, []*redistest.Server{server}, rules)
+			return dialer(redis.Options{Addr: server.Addr()})
+		},
+		Connect: func(admin redis.UniversalClient) redis.UniversalClient {
+			return dialer(redis.Options{Addr: admin.(*redis.Client).Options().Addr, Username: "locker", Password: "CHANGE-ME"})()
+		},
+	},
+}
+
+var hooked = locktest.Backend{
+	Name: "key-prefix hook", Virtual: true, Start: oneRedis.Start, KeyPrefix: "app:",
+	Connect: func(rdb redis.UniversalClient) redis.UniversalClient {
+		rdb.AddHook(keyPrefix("app:"))
+		return rdb
+	},
+}
+
+var proxied = locktest.Backend{
+	Name: "sharding proxy", Virtual: true, Sharded: true,
+	Start: func(t *testing.T) func() redis.UniversalClient {
+		proxy := redistest.ShardProxy{Servers: []*redistest.Server{redistest.Start(t), redistest.Start(t)}}
+		return dialer(redis.Options{Addr: proxy.Start(t)})
+	},
+}
+
+var twemproxy = locktest.Backend{
+	Name: "twemproxy", Sharded: true, NoPubSub: true,
+	Start: func(t *testing.T) func() redis.UniversalClient {
+		addr := redistest.StartTwemproxy(t, "{}", redistest.Start(t), redistest.Start(t))
+		return func() redis.UniversalClient { return redistest.NewTwemproxyClient(addr) }
+	},
+}
+
+// restoring has clients that already acquire free plain locks with RESTORE.
+var restoring = locktest.Backend{
+	Name: "RESTORE", Virtual: true,
+	Start: func(t *testing.T) func() redis.UniversalClient {
+		redistest.NeedRedis(t, 7, 0, "locks are taken by script there")
+		return oneRedis.Start(t)
+	},
+	Prepare: func(t *testing.T, c *holdfast.Client, rdb redis.UniversalClient) {
+		var restored atomic.Bool
+		rdb.AddHook(commandHook(func(_ context.Context, cmd redis.Cmder) error {
+			restored.Store(restored.Load() || cmd.Name() == "restore")
+			return nil
+		}))
+		z, name := &hazard{T: t}, rand.Text()
+		z.unlockAll(z.lockAll(c, numbered(name+":%d", 100)))
+		time.Sleep(20 * redistest.RoundTrip) // for the trial
+		restored.Store(false)
+		z.mustUnlock(z.mustLock(c.RLock(name)))
+		if !restored.Load() {
+			t.Fatal("got an acquire by script, want RESTORE")
+		}
+	},
+}
+
+func dialer(options redis.Options) func() redis.UniversalClient {
+	return func() redis.UniversalClient { return redistest.NewClient(&options) }
+}
+
+func startWith(options redis.Options) func(t *testing.T) func() redis.UniversalClient {
+	return func(t *testing.T) func() redis.UniversalClient {
+		options := options
+		options.Addr = redistest.Start(t).Addr()
+		return dialer(options)
+	}
+}
