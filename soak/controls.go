@@ -38,8 +38,11 @@ var controls = []control{
 		round:  round{Load: map[string]int{"hot": 4, "stay": 4, "victim": 3}, Rate: 30, Faults: []string{}, Duration: 10 * time.Second},
 		caught: []string{checkOverlap},
 	}, {
-		name:   "RESTORE takes what others have",
-		edits:  []edit{{"internal/script/command.go", `op.Args[0], &c.last)`, `op.Args[0], &c.last, "REPLACE")`}},
+		name: "RESTORE takes what others have",
+		edits: []edit{
+			{"internal/script/command.go", `op.Args[0], &c.last)`, `op.Args[0], &c.last, "REPLACE")`},
+			{"internal/script/restore.go", "r.streak.Store(0)\n\t\t\tcontinue", "continue"}, // contention would keep RESTORE off
+		},
 		round:  round{Load: map[string]int{"hot": 4, "stay": 4}, Gentle: true, Faults: []string{}, Duration: 10 * time.Second},
 		caught: []string{checkOverlap},
 	}, {

@@ -26,6 +26,7 @@ func plan(s settings, cycle int) []round {
 		{Name: "quorum", Topology: "quorum", Workers: 3, Mortals: 1, Load: quorum, Duration: 24 * time.Second, Pace: 400 * time.Millisecond},
 		{Name: "uses", Topology: "standalone", Gentle: true, Workers: 2, Mortals: 2, Load: uses, Faults: []string{killed}, Duration: 16 * time.Second, Pace: 400 * time.Millisecond},
 		{Name: "lossy-sentinel", Topology: "sentinel", Lossy: true, Gentle: true, Workers: 3, Load: lossy, Duration: 16 * time.Second, Pace: 700 * time.Millisecond},
+		{Name: "restore", Topology: "standalone", Workers: 2, Mortals: 2, Load: map[string]int{"free": 8}, Duration: 12 * time.Second, Pace: 500 * time.Millisecond},
 		{Name: "lossy-cluster", Topology: "cluster", Lossy: true, Gentle: true, Workers: 3, Load: lossy, Duration: 11 * time.Second, Pace: 700 * time.Millisecond},
 		{Name: "lossy-standalone", Topology: "standalone", Lossy: true, Forgetful: true, Gentle: true, Workers: 3, Load: lossy,
 			OwnLoad: map[string]int{"force": 1}, Duration: 10 * time.Second, Pace: 600 * time.Millisecond},

@@ -41,6 +41,7 @@ var workloads = []workload{
 	{"readers", readWrite},
 	{"seats", seats},
 	{"latches", latches},
+	{"free", free},
 }
 
 // ownLease is the lease of holds that have one of their own.
@@ -95,8 +96,13 @@ func (g *goroutine) inside(h *guarded, d time.Duration) {
 }
 
 // cold is one of many locks that hardly anybody else wants.
-func cold(g *goroutine) {
-	name := fmt.Sprintf("cold:%d", g.rng.IntN(2000))
+func cold(g *goroutine) { oneOf(g, "cold:%d", 2000) }
+
+// free is so rarely busy that a client with no other workload acquires with RESTORE.
+func free(g *goroutine) { oneOf(g, "free:%d", 50_000) }
+
+func oneOf(g *goroutine, format string, names int) {
+	name := fmt.Sprintf(format, g.rng.IntN(names))
 	h := g.acquire(name, 0, false, func() (holdfast.Hold, error) {
 		return g.worker.client.RLock(name).TryLock(g.worker.ctx, time.Second, 0)
 	})
