@@ -36,7 +36,7 @@ func TestCommandsOfTheOnCallPage(t *testing.T) {
 		page := regexp.MustCompile(`billing-7-4711:\d+`).ReplaceAllString(string(text), hold.Owner())
 
 		var got []string
-		for _, command := range redisCLI.FindAllStringSubmatch(strings.ReplaceAll(page, "orders:42", "orders"), -1) {
+		for _, command := range redisCLI.FindAllStringSubmatch(strings.ReplaceAll(page, "lock:orders:42", "orders"), -1) {
 			var args []any
 			for _, word := range shellWord.FindAllString(command[1], -1) {
 				args = append(args, strings.Trim(word, `"'`))

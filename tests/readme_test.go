@@ -506,6 +506,7 @@ func TestExamplesUsePrefixedNames(t *testing.T) {
 	for _, pattern := range []string{
 		"README.md", "doc.go", "example*_test.go", "examples/*/*.go", "examples/*/*/*.go",
 		"docs/getting-started.md", "docs/recipes.md", "docs/security.md", "docs/observability.md",
+		"docs/on-call.md", "docs/from-redisson.md", "cmd/holdfast/summary.go",
 	} {
 		files, err := filepath.Glob(pattern)
 		if len(files) == 0 {

@@ -34,7 +34,7 @@ lock. A read/write lock with several readers needs --owner to release one reader
 or --whoever to release all.
 
 Exits with 3 if the lock is free, and with 4 if another owner holds it.`,
-		Example: "  holdfast unlock orders:42\n  holdfast unlock orders:42 --owner billing-7-4711:2128685551329806",
+		Example: "  holdfast unlock lock:orders:42\n  holdfast unlock lock:orders:42 --owner billing-7-4711:2128685551329806",
 		Args:    exactlyOneName, ValidArgsFunction: o.names,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if whoever && owner != "" {

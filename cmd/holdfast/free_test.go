@@ -150,7 +150,7 @@ func TestTheScriptOfTheOnCallPage(t *testing.T) {
 		t.Errorf("one of two readers is freed: got %v, want the other one", left)
 	}
 	free("prices", two.Owner(), 1)
-	wake := regexp.MustCompile("`'(redisson_rwlock:{)orders:42(})'`, and the message is 1").FindSubmatch(page)
+	wake := regexp.MustCompile("`'(redisson_rwlock:{)lock:orders:42(})'`, and the message is 1").FindSubmatch(page)
 	if wake == nil {
 		t.Fatal("the page does not name the channel of a read/write lock")
 	}

@@ -24,13 +24,13 @@ func lsCommand(o *operator) *cobra.Command {
 		Long: `List the locks that are held, the longest held first. It also lists semaphores
 and latches in use, and free fair locks that are reserved for a waiter.
 
-PATTERN is a Redis pattern, such as 'orders:*'. Keys are scanned incrementally.
+PATTERN is a Redis pattern, such as 'lock:*'. Keys are scanned incrementally.
 
   KIND     ends with "?" if the key looks like a lock but has no lease
   HELD     "-" during the first seconds, and for Redisson clients
   WAITERS  waiting clients; for a fair lock, the callers in its queue
   LEASE    time until the lock or reservation expires unless it is renewed`,
-		Example: "  holdfast ls\n  holdfast ls 'orders:*' -o json | jq -r '.[].name'",
+		Example: "  holdfast ls\n  holdfast ls 'lock:orders:*' -o json | jq -r '.[].name'",
 		Args:    optionalPattern, ValidArgsFunction: o.names,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			pattern := patternOf(args)
@@ -89,7 +89,7 @@ A client reports its host and process after it has held or waited for a lock for
 about 10 seconds. Until then only the client ID of a holder is known.
 
 Exits with 3 if one of the locks is free.`,
-		Example: "  holdfast show orders:42",
+		Example: "  holdfast show lock:orders:42",
 		Args:    atLeastOneName, ValidArgsFunction: o.names,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return o.ask(cmd.Context(), func(ctx context.Context, d *desk) error {

@@ -112,7 +112,7 @@ Durations are written as 5 (seconds), 500ms, 10min, 1h30m or 1d.
 
 Exit statuses: 0 success, 1 failure, 2 usage error, 3 the lock is free,
 4 another owner holds it, 69 Redis is unreachable, 75 busy, 76 lost.`,
-		Example:       "  holdfast demo\n  holdfast show orders:42\n  holdfast run report --no-wait -- ./report.sh",
+		Example:       "  holdfast demo\n  holdfast show lock:orders:42\n  holdfast run lock:report --no-wait -- ./report.sh",
 		SilenceErrors: true, SilenceUsage: true,
 		SuggestionsMinimumDistance: 2,
 		Args:                       knownCommand, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },

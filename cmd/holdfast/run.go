@@ -69,10 +69,10 @@ The exit status is the command's (128+N if signal N killed it), or:
   75        the lock is busy (see -E)
   76        the lock was lost, or the job was stopped before it could expire
   126, 127  the command cannot be executed, or was not found`,
-		Example: "  holdfast run nightly-report --no-wait -- ./report.sh\n  holdfast run tick --no-wait --at-least 50s -- ./every-minute.sh\n  holdfast run orders stock --wait 2s -- ./move.sh\n  holdfast run encoders --kind semaphore --permits 4 -- ./encode.sh",
+		Example: "  holdfast run lock:nightly-report --no-wait -- ./report.sh\n  holdfast run lock:tick --no-wait --at-least 50s -- ./every-minute.sh\n  holdfast run lock:orders lock:stock --wait 2s -- ./move.sh\n  holdfast run semaphore:gpu --kind semaphore --permits 4 -- ./encode.sh",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if n := cmd.ArgsLenAtDash(); n < 1 || n == len(args) {
-				return errors.New(`run needs a name, "--" and a command, as in: holdfast run orders -- ./job.sh`)
+				return errors.New(`run needs a name, "--" and a command, as in: holdfast run lock:orders -- ./job.sh`)
 			}
 			return nil
 		},

@@ -174,10 +174,10 @@ const beginning = `  rdb := redis.NewClient(&redis.Options{Addr: "localhost:6379
 `
 
 var lastLine = map[string]string{
-	plainKind:     `client.RLock("orders").Do(ctx, work) // one process at a time`,
-	fairKind:      `client.FairLock("orders").Do(ctx, work) // one after the other`,
-	rwKind:        `client.ReadWriteLock("orders").ReadLock().Do(ctx, work) // or WriteLock()`,
-	semaphoreKind: `client.Semaphore("orders", holdfast.WithInitialPermits(2)).Do(ctx, 1, work)`,
+	plainKind:     `client.RLock("lock:orders").Do(ctx, work) // one process at a time`,
+	fairKind:      `client.FairLock("lock:orders").Do(ctx, work) // one after the other`,
+	rwKind:        `client.ReadWriteLock("lock:orders").ReadLock().Do(ctx, work) // or WriteLock()`,
+	semaphoreKind: `client.Semaphore("semaphore:orders", holdfast.WithInitialPermits(2)).Do(ctx, 1, work)`,
 }
 
 func ofKind(kind string) string {

@@ -80,19 +80,19 @@ func first(ctx context.Context, work func(context.Context) error) error {
 	if err != nil {
 		return err
 	}
-	err = client.RLock("orders").Do(ctx, work) // one process at a time
+	err = client.RLock("lock:orders").Do(ctx, work) // one process at a time
 	if err != nil {
 		return err
 	}
-	err = client.FairLock("orders").Do(ctx, work) // one after the other
+	err = client.FairLock("lock:orders").Do(ctx, work) // one after the other
 	if err != nil {
 		return err
 	}
-	err = client.ReadWriteLock("orders").ReadLock().Do(ctx, work) // or WriteLock()
+	err = client.ReadWriteLock("lock:orders").ReadLock().Do(ctx, work) // or WriteLock()
 	if err != nil {
 		return err
 	}
-	err = client.Semaphore("orders", holdfast.WithInitialPermits(2)).Do(ctx, 1, work)
+	err = client.Semaphore("semaphore:orders", holdfast.WithInitialPermits(2)).Do(ctx, 1, work)
 	return err
 }
 

@@ -26,7 +26,7 @@ changes of owner seen since the start.
 
 Up and Down select a lock, Enter shows its details, u releases it after
 confirmation, and q quits.`,
-		Example: "  holdfast top 'orders:*'",
+		Example: "  holdfast top 'lock:orders:*'",
 		Args:    optionalPattern, ValidArgsFunction: o.names,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			pattern := patternOf(args)
