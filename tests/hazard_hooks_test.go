@@ -242,3 +242,20 @@ func TestHazardKeyPrefixOnACluster(t *testing.T) {
 		z.wantAdvice("Lock", err, "CROSSSLOT", "key-prefix hook")
 	}
 }
+
+// outsidePipelines applies a hook only to commands that are sent alone.
+type outsidePipelines struct{ commandHook }
+
+func (outsidePipelines) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return next
+}
+
+func TestHazardKeyPrefixHookIgnoresPipelines(t *testing.T) {
+	hookedLocks(t, func(z *hazard, rdb redis.UniversalClient) {
+		rdb.AddHook(outsidePipelines{keyPrefix("app:")})
+		observer := z.newClient(rdb)
+		for _, opts := range [][]holdfast.Option{nil, {holdfast.WithoutBatching()}} {
+			z.wantPlaced(z.newClient(rdb, opts...), observer, numbered("orders:%d", 8))
+		}
+	})
+}

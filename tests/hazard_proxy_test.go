@@ -133,6 +133,10 @@ func TestHazardProxyBatchingKeepsKeysOnTheirServers(t *testing.T) {
 			byKey(func(key string) int { return strings.Count(key, "users:") }),
 			[][]string{orders, slices.Concat(orders, numbered("users:%d", 16))},
 		},
+		"routes by a prefix with a digit": {
+			byKey(func(key string) int { return strings.Count(key, "v2:") }),
+			[][]string{numbered("v1:orders:%d", 4), {"v1:orders:1", "v2:orders:1"}},
+		},
 		"routes by the last key": {
 			redistest.ShardProxy{Route: func(_ string, keys []string) int { return redistest.HashTag(keys[len(keys)-1]) }},
 			[][]string{orders},
@@ -149,6 +153,17 @@ func TestHazardProxyBatchingKeepsKeysOnTheirServers(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Each cluster checks slots, but the proxy chooses the cluster by the first key.
+func TestHazardProxyRoutesByPrefixToTwoClusters(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		proxy := byKey(func(key string) int { return strings.Count(key, "users:") })
+		proxy.Servers = []*redistest.Server{redistest.StartClusterNode(t), redistest.StartClusterNode(t)}
+		z := &sharded{hazard: &hazard{T: t}, addr: proxy.Start(t)}
+		z.wantPlaced(z.connect(), z.connect(), []string{"orders:{42}", "users:{42}", "users:{43}"})
+	})
 }
 
 func TestHazardProxyGetsASecondServer(t *testing.T) {
@@ -339,5 +354,43 @@ func TestHazardProbeIsForbidden(t *testing.T) {
 		if err != nil || len(entries) > 2 {
 			t.Errorf("got %d entries in ACL LOG, %v, want one a minute", len(entries), err)
 		}
+	})
+}
+
+// This ACL forbids the probe's random hash tags.
+func TestAnACLWithAHashTagKeepsBatchingAndRestore(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t, holdfast.WithClientInfo(""))
+		z.redis("ACL", "SETUSER", "default", "resetkeys", "~{shop}:*")
+		before := z.calls("evalsha")
+		z.mustUnlock(z.mustLock(multiOf([]*holdfast.Client{z.client}, numbered("{shop}:orders:%d", 20))))
+		if got := z.calls("evalsha") - before; got != 2 {
+			t.Errorf("got %d script calls, want one to acquire and one to release", got)
+		}
+		if major, _ := z.server.Version(); major < 7 {
+			return
+		}
+		c, restores := z.countRestores(func(key string) bool { return key == "{shop}:0" })
+		for range 5 {
+			z.tryAll(c, numbered("{shop}:%d", 50))
+		}
+		if restores.Load() == 0 {
+			t.Error("got no RESTORE")
+		}
+	})
+}
+
+// What a probe finds within one hash tag does not apply to another.
+func TestHazardProxyWithAnACLForEachHashTag(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newSharded(t, byKey(func(key string) int { return strings.Count(key, "{2}") }))
+		for _, s := range z.Servers {
+			z.want("ACL", s.Do(z.ctx(), "ACL", "SETUSER", "default", "resetkeys", "~{1}:*", "~{2}:*").Err(), nil)
+		}
+		client, observer := z.connect(), z.connect()
+		z.wantPlaced(client, observer, []string{"{1}:a", "{1}:b"})
+		z.wantPlaced(client, observer, []string{"{1}:a", "{2}:a"})
 	})
 }

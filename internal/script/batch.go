@@ -31,6 +31,16 @@ func (s *Sender) send(to processor, t *trip, now time.Time) (answered bool) {
 			ctx = c.seen
 		}
 	}
+	if size > 1 { // it may become a pipeline
+		if err := s.checkPipelines(to, t.key); ConnectionLost(err) {
+			s.reroute(err)
+			for _, c := range batch {
+				c.fail(unwritten{unsent{err}})
+				c.finish()
+			}
+			return false
+		}
+	}
 	items, restores := make([]item, 0, size), s.restores() // anew: hooks may keep the commands
 	scripted := 0                                          // of them
 	// Those that can be done in one go come first, so that they make one run, and those without the script last. Operations that wait
@@ -59,8 +69,7 @@ func (s *Sender) send(to processor, t *trip, now time.Time) (answered bool) {
 		for _, c := range commands {
 			c.write(ctx, s.program)
 		}
-		process(ctx, to, commands...)
-		s.explainHangUp(commands)
+		s.processAll(ctx, to, commands)
 		err := commands[0].Err()
 		answered = answered || err == nil || isReply(err)
 		commands = s.deliver(commands, now)
@@ -69,21 +78,6 @@ func (s *Sender) send(to processor, t *trip, now time.Time) (answered bool) {
 	finish(batch, nil) // if all were too late to be sent
 	clear(t.commands)
 	return answered
-}
-
-// explainHangUp gives the rest of a pipeline the error with which Redis closed an
-// unauthenticated connection. Otherwise those commands would seem to have been lost. Only
-// a plain client sends a whole pipeline over one connection.
-func (s *Sender) explainHangUp(commands []*command) {
-	i := slices.IndexFunc(commands, func(c *command) bool { return isUnauthenticated(c.Err()) })
-	if _, plain := s.rdb.(*redis.Client); i < 0 || !plain {
-		return
-	}
-	for _, c := range commands[i+1:] {
-		if ConnectionLost(c.Err()) {
-			c.SetErr(commands[i].Err())
-		}
-	}
 }
 
 // finish finishes the calls of which nothing goes out again, and returns the others.

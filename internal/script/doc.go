@@ -51,7 +51,7 @@
 // # Hooks
 //
 // Hooks of the Redis client see commands that are pointers, as go-redis's own are. What they panic with is the error of
-// the operations. Of a caller's context they see what StartFor is given, never the caller's own: a call belongs to many.
+// the operations. One that rewrites keys may skip pipelines: see checkPipelines. Of a caller's context they see what StartFor is given, never the caller's own: a call belongs to many.
 //
 // # What is never done
 //

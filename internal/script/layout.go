@@ -23,7 +23,8 @@ import (
 // So operations on different locks are combined only with evidence:
 //
 //	endpoint                                 may share a call
-//	a cluster, or it replied CROSSSLOT       keys of one slot; the server checks them
+//	a cluster client                         keys of one slot; the server checks them
+//	another client that got CROSSSLOT        keys of one slot with the same prefix
 //	a cluster client with its own slot map   keys with the same hash tag
 //	a recent probe found a single server     keys whose prefix the probe included
 //	anything else                            operations with the same first key
@@ -32,7 +33,8 @@ import (
 // of them run on one server, and no other command accesses the auxiliary keys. That
 // holds even if the proxy would hash those keys elsewhere.
 type layout struct {
-	byTag    bool        // fixed
+	cluster  bool        // the client is a cluster client
+	byTag    bool        // it has its own slot map
 	separate atomic.Bool // by option, or because a probe found a proxy
 	bySlot   atomic.Bool
 	unsafe   atomic.Bool // see ErrUnroutable
@@ -47,7 +49,7 @@ type layout struct {
 // evidence is the immutable result of a probe that found a single server.
 type evidence struct {
 	at      time.Time
-	anchor  string
+	space   keySpace          // of the random keys
 	samples map[string]string // one probed key for each prefix
 }
 
@@ -67,7 +69,7 @@ const (
 
 // covers reports whether the evidence applies to a key. e may be nil.
 func (e *evidence) covers(key string) bool {
-	if e == nil {
+	if e == nil || !e.space.contains(key) {
 		return false
 	}
 	if len(e.samples) >= maxPrefixes {
@@ -78,18 +80,25 @@ func (e *evidence) covers(key string) bool {
 }
 
 func (e *evidence) add(key string) {
-	if !e.covers(key) {
+	if e.space.contains(key) && !e.covers(key) {
 		e.samples[prefix(key)] = key
 	}
 }
 
-// prefix returns the part of a key that a routing rule is likely to match: up to the
-// last punctuation before the first digit. For "lock:orders:42" that is "lock:orders:".
+// prefix returns the part of a key that a routing rule is likely to match: its segments
+// without the last one, up to the first that looks like an ID. An ID starts with a digit
+// or has more than two, and is not the first segment. For "v1:orders:42:lock" the prefix
+// is "v1:orders:".
 func prefix(key string) string {
-	end := 0
-	for i := 0; i < len(key) && (key[i] < '0' || key[i] > '9'); i++ {
-		if c := key[i]; c < 'A' || c == '_' || c == '|' {
-			end = i + 1
+	end, digits := 0, 0
+	for i := range len(key) {
+		switch c := key[i]; {
+		case '0' <= c && c <= '9':
+			if digits++; end > 0 && (i == end || digits > 2) {
+				return key[:end]
+			}
+		case c < 'A' || c == '_' || c == '|':
+			end, digits = i+1, 0
 		}
 	}
 	return key[:end]
@@ -117,8 +126,10 @@ func (l *layout) groupOf(key string, e *evidence) group {
 		return group{name: key}
 	case l.byTag:
 		return group{name: tagOrKey(key)}
-	case l.bySlot.Load():
+	case l.cluster:
 		return group{slot: keys.Slot(key) + 1}
+	case l.bySlot.Load(): // a proxy may choose among several clusters by prefix
+		return group{slot: keys.Slot(key) + 1, name: prefix(key)}
 	case e.covers(key):
 		return group{}
 	}
@@ -236,10 +247,10 @@ func (s *Sender) startProbe(keys []string) (started time.Time, finished <-chan s
 // collectEvidence probes the new keys and the prefixes that are already known. It
 // returns the minimum pause before the next probe.
 func (s *Sender) collectEvidence(keys []string) (pause time.Duration) {
-	next := &evidence{at: time.Now(), anchor: keys[0], samples: map[string]string{}}
+	next := &evidence{at: time.Now(), space: keySpace{like: keys[0]}, samples: map[string]string{}}
 	wanted := &evidence{samples: map[string]string{}}
 	if e := s.layout.newerThan(expireAfter); e != nil {
-		next.anchor, wanted.samples = e.anchor, maps.Clone(e.samples)
+		next.space, wanted.samples = e.space, maps.Clone(e.samples)
 	}
 	for _, key := range keys {
 		wanted.add(key)
@@ -248,7 +259,10 @@ func (s *Sender) collectEvidence(keys []string) (pause time.Duration) {
 	slices.Sort(probed)
 	probed = slices.Compact(probed)
 
-	permitted, err := s.probe(next.anchor, probed)
+	permitted, err := s.probe(next.space, probed)
+	if next.space.narrow(err) {
+		permitted, err = s.probe(next.space, probed)
+	}
 	s.layout.learn(err)
 	switch {
 	case ClassOf(err) == Refused, errors.Is(err, errHelloFailed):
@@ -260,8 +274,8 @@ func (s *Sender) collectEvidence(keys []string) (pause time.Duration) {
 		next.add(key)
 	}
 	s.layout.evidence.Store(next)
-	if len(permitted) < len(probed) {
-		return time.Second // a forbidden key never becomes covered
+	if slices.ContainsFunc(keys, func(key string) bool { return !next.covers(key) }) {
+		return 10 * time.Second // the ACL is the reason, so the next probe is unlikely to help
 	}
 	return 0
 }
@@ -286,7 +300,7 @@ func (s *Sender) FindProxy(key string) error {
 	if s.cluster != nil {
 		return nil
 	}
-	_, err := s.probe(key, nil)
+	_, err := s.probe(keySpace{like: key}, nil)
 	s.layout.learn(err)
 	if errors.Is(err, ErrSharded) || errors.Is(err, ErrNoHello) || errors.Is(err, ErrUnroutable) {
 		return err

@@ -20,6 +20,10 @@ func TestPrefix(t *testing.T) {
 		"lock:orders:42":     "lock:orders:",
 		"lock:user:42:email": "lock:user:",
 		"lock:alice":         "lock:",
+		"v1:orders:1":        "v1:orders:",
+		"prod:db2:a":         "prod:db2:",
+		"7:orders:1":         "7:orders:",
+		"lock:a3f1b2c4-aa":   "lock:",
 		"job_a-7":            "job_a-",
 		"{shop}/cart":        "{shop}/",
 	} {
@@ -35,7 +39,7 @@ func TestProbeFindsACluster(t *testing.T) {
 		s := NewSender(redistest.StartClusterNode(t).Client(t), program)
 		t.Cleanup(s.Close)
 		s.AwaitProbe(t.Context(), nil, []string{"a", "b"})
-		if !s.Slots() || s.Together("a", "b") || !s.Together("a", "{a}") {
+		if !s.Slots() || s.Together("a", "b") || !s.Together("{a}:1", "{a}:2") {
 			t.Error("got no grouping by slot")
 		}
 	})
@@ -50,6 +54,7 @@ func TestProbeLosesItsMarker(t *testing.T) {
 			rdb := server.Client(t)
 			rdb.AddHook(flushAt{server, &after})
 			s := NewSender(rdb, program)
+			s.pipelines.Store(pipelinesSafe)
 			t.Cleanup(s.Close)
 			for _, want := range []bool{false, true} {
 				s.AwaitProbe(t.Context(), nil, []string{"a", "b"})
@@ -117,6 +122,7 @@ func TestAPipelineLoadsTheProgramOnce(t *testing.T) {
 		rdb := redistest.Start(t).Client(t)
 		s := NewSender(rdb, program)
 		s.Configure(Options{NoBatching: true})
+		s.pipelines.Store(pipelinesSafe)
 		t.Cleanup(s.Close)
 		for _, a := range answers(t, s.Start(op(add, "a", ""), op(add, "b", ""), op(add, "c", ""))) {
 			if v, err := a.Ints(1); err != nil || v[0] != 1 {

@@ -49,13 +49,15 @@ var errMarkerLost = errors.New("the marker of the probe expired or was lost")
 // HELLO and INFO cannot show this, because a proxy may forward them to one of its
 // servers. So the probe writes a marker, and looks for it with scripts that are routed
 // by other keys: the given ones, which expose routing by prefix, and random ones, which
-// expose routing by hash. Keys are derived from anchor, to stay within its ACL pattern.
-func (s *Sender) probe(anchor string, keys []string) (permitted []string, err error) {
-	marker := randomKey(anchor)
+// expose routing by hash.
+func (s *Sender) probe(space keySpace, keys []string) (permitted []string, err error) {
+	marker := space.randomKey()
 	if err := s.probeAlone("write", marker).Err(); err != nil {
 		return nil, err
 	}
-	permitted, err = s.findMarker(marker, anchor, keys)
+	if err = s.checkPipelines(s.rdb, marker); err == nil {
+		permitted, err = s.findMarker(marker, space, keys)
+	}
 	s.probeAlone("delete", marker) // otherwise it expires
 	if err != nil {
 		return nil, err
@@ -79,13 +81,13 @@ func (s *Sender) probe(anchor string, keys []string) (permitted []string, err er
 var errHelloFailed = errors.New("HELLO failed")
 
 // findMarker looks for the marker through many keys, in one pipeline.
-func (s *Sender) findMarker(marker, anchor string, keys []string) (permitted []string, err error) {
+func (s *Sender) findMarker(marker string, space keySpace, keys []string) (permitted []string, err error) {
 	var given, random, tagged []*command
 	for _, key := range keys {
 		given = append(given, s.probeCommand("read", key, marker, key))
 	}
 	for range randomKeys {
-		key := randomKey(anchor)
+		key := space.randomKey()
 		random = append(random, s.probeCommand("read", key, marker, key))
 	}
 	// These have the form of a lock's scripts: the same first key, and varying
@@ -96,7 +98,7 @@ func (s *Sender) findMarker(marker, anchor string, keys []string) (permitted []s
 	// If the marker exists before and after the other reads, a miss is caused by
 	// routing, and not by an expiry, a flush or a failover.
 	first, last := s.probeCommand("read", marker, marker, marker), s.probeCommand("read", marker, marker, marker)
-	process(s.Unseen, s.rdb, slices.Concat([]*command{first}, given, random, tagged, []*command{last})...)
+	s.processAll(s.Unseen, s.rdb, slices.Concat([]*command{first}, given, random, tagged, []*command{last}))
 
 	missed := func(c *command) bool { return c.Val() != int64(1) }
 	if missed(first) || missed(last) {
@@ -138,12 +140,34 @@ func (s *Sender) probeAlone(action, marker string) *command {
 	return c
 }
 
-// randomKey returns an unused key that starts like the given one and has a random hash
-// tag. Its hash is random whether or not a proxy supports tags.
-func randomKey(like string) string {
-	start, _, tagged := strings.Cut(like, "{")
-	if !tagged {
-		start += ":"
+// A keySpace generates unused keys that start like a lock's key, so that an ACL is
+// likely to permit them.
+type keySpace struct {
+	like    string
+	sameTag bool // keep its hash tag
+}
+
+// randomKey returns a key whose hash is random. Unless sameTag is set, that includes its
+// hash tag.
+func (k keySpace) randomKey() string {
+	start, _, tagged := strings.Cut(k.like, "{")
+	if !tagged || k.sameTag {
+		start = k.like + ":"
 	}
 	return start + "{" + rand.Text() + "}:holdfast_probe"
+}
+
+// narrow reports whether a random key was refused for its hash tag, as with the ACL
+// pattern ~{app}:*, and switches to keys with the original tag.
+func (k *keySpace) narrow(err error) bool {
+	if k.sameTag || tagOrKey(k.like) == k.like || !redis.HasErrorPrefix(err, "NOPERM") || !strings.Contains(err.Error(), "key") {
+		return false
+	}
+	k.sameTag = true
+	return true
+}
+
+// contains reports whether the generated keys are representative of a key.
+func (k keySpace) contains(key string) bool {
+	return !k.sameTag || tagOrKey(key) == tagOrKey(k.like)
 }

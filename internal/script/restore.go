@@ -75,7 +75,7 @@ func (r *restorer) count(s *Sender, answered []item) {
 		}
 		// A limiter counts refusals, and may stop the program's other commands. Of other types nobody knows where they lead.
 		if client, plain := s.rdb.(*redis.Client); plain && client.Options().Limiter == nil && s.layout.mayBeOneServer() {
-			go func() { r.state.Store(s.try(it.op)) }() // ends with the client's own timeouts
+			go func() { r.state.Store(s.try(it.op, keySpace{like: it.key()})) }() // ends with the client's own timeouts
 		} else {
 			r.state.Store(fails)
 		}
@@ -86,7 +86,7 @@ func (r *restorer) count(s *Sender, answered []item) {
 // next state. Each command is sent both alone and in a pipeline, because a hook may
 // rewrite the keys in only one of these cases. The keys are random and expire after a
 // second.
-func (s *Sender) try(acquire *Op) (state int32) {
+func (s *Sender) try(acquire *Op, space keySpace) (state int32) {
 	owner, began := acquire.Args[1], time.Now()
 	one := func(verb *Verb, key string, args ...any) *command {
 		c := &command{items: []item{{op: &Op{Verb: verb, Keys: []string{key}, Args: args}}}, restores: verb == acquire.Verb}
@@ -96,7 +96,7 @@ func (s *Sender) try(acquire *Op) (state int32) {
 	var names []string
 	var takes, frees []*command
 	for range trialKeys {
-		name := randomKey(acquire.Keys[0])
+		name := space.randomKey()
 		names = append(names, name)
 		takes = append(takes, one(acquire.Verb, name, Milliseconds(time.Second), owner, 0))
 		frees = append(frees, one(acquire.Verb.Frees, name, owner, 0, "", ""))
@@ -109,6 +109,8 @@ func (s *Sender) try(acquire *Op) (state int32) {
 			case err != nil && ClassOf(err) != Refused, time.Since(began) >= time.Second: // no reply, or the keys have expired
 				s.restorer.streak.Store(0)
 				return untried
+			case step == 0 && space.narrow(err):
+				return s.try(acquire, space)
 			case step == 0:
 				return fails
 			default:

@@ -32,8 +32,9 @@ type Sender struct {
 
 	sees, blind atomic.Bool // see errorOf
 
-	layout   layout
-	restorer restorer
+	pipelines atomic.Int32 // see checkPipelines
+	layout    layout
+	restorer  restorer
 }
 
 // Options turn off optimizations.
@@ -56,7 +57,7 @@ func NewSender(rdb redis.UniversalClient, program *Program) *Sender {
 	if cluster, ok := rdb.(*redis.ClusterClient); ok {
 		s.cluster = cluster
 		s.layout.bySlot.Store(true)
-		s.layout.byTag = cluster.Options().ClusterSlots != nil
+		s.layout.cluster, s.layout.byTag = true, cluster.Options().ClusterSlots != nil
 	} else {
 		s.only = s.newLanes(true)
 	}

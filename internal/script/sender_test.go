@@ -43,11 +43,12 @@ func newSender(t *testing.T, rdb redis.UniversalClient) *Sender {
 // newBatchingSender returns a sender that already has evidence of a single server.
 func newBatchingSender(rdb redis.UniversalClient, program *Program) *Sender {
 	s := NewSender(rdb, program)
-	e := &evidence{at: time.Now(), anchor: "anchor", samples: map[string]string{}}
+	e := &evidence{at: time.Now(), samples: map[string]string{}}
 	for i := range maxPrefixes {
 		e.add(strings.Repeat(":", i))
 	}
 	s.layout.evidence.Store(e)
+	s.pipelines.Store(pipelinesSafe)
 	return s
 }
 

@@ -1,0 +1,77 @@
+package script
+
+import (
+	"context"
+	"slices"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// A go-redis hook has separate functions for single commands and for pipelines. If it
+// rewrites keys in only one of them, a lock's key would depend on the load, and two
+// clients could hold it under different keys. So scripts are pipelined only after
+// checkPipelines has seen a key arrive unchanged or changed alike in both cases.
+const (
+	pipelinesUnchecked int32 = iota
+	pipelinesSafe
+	pipelinesUnsafe
+)
+
+// checkPipelines compares how a key arrives alone and in a pipeline, unless that is
+// already known. After an error it remains unknown.
+func (s *Sender) checkPipelines(to processor, key string) error {
+	if s.pipelines.Load() != pipelinesUnchecked {
+		return nil
+	}
+	var echoes [3]*command
+	for i := range echoes {
+		echoes[i] = &command{Cmd: redis.NewCmd(s.Unseen, "eval", "return KEYS[1]", 1, key)}
+		echoes[i].SetFirstKeyPos(3)
+	}
+	for _, commands := range [][]*command{echoes[:1], echoes[1:]} {
+		if process(s.Unseen, to, commands...); commands[0].Err() != nil {
+			return commands[0].Err()
+		}
+	}
+	alone, _ := echoes[0].Text()
+	if pipelined, _ := echoes[1].Text(); pipelined == alone {
+		s.pipelines.Store(pipelinesSafe)
+	} else {
+		s.pipelines.Store(pipelinesUnsafe)
+	}
+	return nil
+}
+
+// processAll sends commands as a pipeline if that is safe, and otherwise one by one. It
+// stops at a command that gets no reply, and gives its error to the remaining ones.
+func (s *Sender) processAll(ctx context.Context, to processor, commands []*command) {
+	if s.pipelines.Load() == pipelinesSafe {
+		process(ctx, to, commands...)
+		s.explainHangUp(commands)
+		return
+	}
+	for i, c := range commands {
+		process(ctx, to, c)
+		if err := c.Err(); err != nil && !isReply(err) {
+			for _, rest := range commands[i+1:] {
+				rest.SetErr(err)
+			}
+			return
+		}
+	}
+}
+
+// explainHangUp gives the rest of a pipeline the error with which Redis closed an
+// unauthenticated connection. Otherwise those commands would seem to have been lost. Only
+// a plain client sends a whole pipeline over one connection.
+func (s *Sender) explainHangUp(commands []*command) {
+	i := slices.IndexFunc(commands, func(c *command) bool { return isUnauthenticated(c.Err()) })
+	if _, plain := s.rdb.(*redis.Client); i < 0 || !plain {
+		return
+	}
+	for _, c := range commands[i+1:] {
+		if ConnectionLost(c.Err()) {
+			c.SetErr(commands[i].Err())
+		}
+	}
+}
