@@ -43,7 +43,7 @@ func (s *Sender) checkPipelines(to processor, key string) error {
 }
 
 // processAll sends commands as a pipeline if that is safe, and otherwise one by one. It
-// stops at a command that gets no reply, and gives its error to the remaining ones.
+// stops when the connection fails or is closed, and gives that error to the remaining ones.
 func (s *Sender) processAll(ctx context.Context, to processor, commands []*command) {
 	if s.pipelines.Load() == pipelinesSafe {
 		process(ctx, to, commands...)
@@ -52,7 +52,7 @@ func (s *Sender) processAll(ctx context.Context, to processor, commands []*comma
 	}
 	for i, c := range commands {
 		process(ctx, to, c)
-		if err := c.Err(); err != nil && !isReply(err) {
+		if err := c.Err(); err != nil && !isReply(err) || isUnauthenticated(err) {
 			for _, rest := range commands[i+1:] {
 				rest.SetErr(err)
 			}
