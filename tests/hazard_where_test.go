@@ -195,3 +195,27 @@ func TestHazardSentinelIsTakenForAServer(t *testing.T) {
 		}
 	}
 }
+
+func TestHazardAdviceDoesNotDependOnAPromptHello(t *testing.T) {
+	t.Parallel()
+	for answer, advice := range map[reply]string{
+		"MOVED 7629 127.0.0.1:6379":     "redis.NewClusterClient",
+		"ERR unknown command 'evalsha'": "redis.NewFailoverClient",
+	} {
+		redistest.RunVirtual(t, advice, func(t *testing.T) {
+			z := newHazard(t)
+			rdb := z.dial(z.server.Addr())
+			rdb.AddHook(commandHook(func(_ context.Context, cmd redis.Cmder) error {
+				switch {
+				case cmd.Name() == "evalsha":
+					return answer
+				case cmd.Name() == "hello" && len(cmd.Args()) == 1:
+					time.Sleep(time.Second)
+				}
+				return nil
+			}))
+			_, err := z.newClient(rdb).RLock("orders").TryLock(z.ctx(), 0, 0)
+			z.wantAdvice("TryLock", err, advice)
+		})
+	}
+}

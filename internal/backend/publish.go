@@ -289,13 +289,13 @@ func (p *Publishing) hearing(ctx context.Context) (ways pubsub.Ways, err error) 
 	return cmp.Or(ways, pubsub.Sharded), nil // who may do neither is told so when he waits
 }
 
-// greeting is what the server said of itself, or nothing.
-func (p *Publishing) greeting() greeting {
+// greeting returns the server's reply to HELLO, and whether it has arrived.
+func (p *Publishing) greeting() (server greeting, known bool) {
 	p.Settled()
 	if !p.Sure.Load() {
-		return greeting{}
+		return greeting{}, false
 	}
-	return p.server
+	return p.server, true
 }
 
 // IsCluster tells whether the client was told that it is one of a cluster, whose slots matter.

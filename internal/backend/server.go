@@ -117,7 +117,10 @@ const (
 )
 
 // Mode is what HELLO tells of the server: "standalone", "cluster", "sentinel"; empty if that is not known.
-func (b *Backend) Mode() string { return b.Publishing.greeting().mode }
+func (b *Backend) Mode() string {
+	server, _ := b.Publishing.greeting()
+	return server.mode
+}
 
 // Misled tells of an acquire's error whether it comes from a Redis client that is the wrong one for its server.
 // Then it says which one to use, and is of class script.Refused: no other try can help. Any other error
@@ -132,11 +135,15 @@ func (b *Backend) Misled(err error) error {
 	if !moved && !isUnknownCommand(err) {
 		return err
 	}
-	switch server := b.Publishing.greeting(); {
-	case moved && server.mode == modeCluster:
-		return misdirected{err, "this Redis client knows one node of a cluster, and the lock is on another one: " + ForCluster}
-	case !moved && server.mode == modeSentinel:
-		return misdirected{err, ForSentinel}
+	mode, advice := modeSentinel, ForSentinel
+	if moved {
+		mode, advice = modeCluster, "this Redis client knows one node of a cluster, and the lock is on another one: "+ForCluster
+	}
+	switch server, known := b.Publishing.greeting(); {
+	case server.mode == mode:
+		return misdirected{err, advice}
+	case !known: // HELLO is slow, so this is only a hint and the class is unchanged
+		return fmt.Errorf("%w; maybe %s", err, advice)
 	}
 	return err
 }
