@@ -19,15 +19,15 @@ test-full: redis-server cc nutcracker
 	@scripts/test.sh $(RACE)
 
 # The part of test-full that CI runs: the library's packages, and all hazard and
-# upgrade tests.
+# upgrade tests except the slowest proxy tests, which test-deployments runs.
 test-race: redis-server cc nutcracker
 	@PACKAGES=./... scripts/test.sh $(RACE) -short -skip '^Example|^TestExamples$$'
-	@PACKAGES=./tests/... scripts/test.sh $(RACE) -run 'Hazard|Upgrade|Quorum[A-Z].*Overlap|MakeProgress'
+	@PACKAGES=./tests/... scripts/test.sh $(RACE) -run 'Hazard|Upgrade|Quorum[A-Z].*Overlap|MakeProgress' -skip '^TestHazardProxy(Batching|RoutesRestore)'
 
 # The conformance suite for every lock type behind hooks and proxies, with the minimal
 # ACL, RESP2, another database and RESTORE.
 test-deployments: redis-server cc nutcracker
-	@HOLDFAST_DEPLOYMENTS=1 PACKAGES=./tests scripts/test.sh -run '^TestDeployments$$'
+	@HOLDFAST_DEPLOYMENTS=1 PACKAGES=./tests scripts/test.sh -run '^TestDeployments$$|^TestHazardProxy'
 
 # Injects bugs into the library and checks that tests of "make test" fail.
 mutations: redis-server cc
