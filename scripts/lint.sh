@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # gofmt, go vet and staticcheck over every module of the tree, govulncheck over the library.
+# "lint.sh core" leaves out govulncheck and the vet for macOS, which take minutes to build.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 unformatted=$(gofmt -l .)
@@ -16,6 +17,7 @@ for module in . cmd/holdfast tests tests/dashboard examples/adapters bench inter
 		go run honnef.co/go/tools/cmd/staticcheck@v0.8.2 ./...
 	)
 done
+[ "${1:-}" != core ] || exit 0
 echo "vet for macOS"
 GOOS=darwin go vet ./... ./cmd/holdfast/... ./tests/...
 # It needs the vulnerability database; where that is out of reach, say so and go on.

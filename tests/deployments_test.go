@@ -58,9 +58,12 @@ var deployments = []locktest.Backend{
 	hooked,
 	proxied,
 	restoring,
-	{Name: "name mapper", Virtual: true, Start: oneRedis.Start, NamePrefix: "shop:"},
-	{Name: "RESP2", Virtual: true, Start: startWith(redis.Options{Protocol: 2})},
-	{Name: "database 3", Virtual: true, Start: startWith(redis.Options{DB: 3})},
+	{
+		Name: "name mapper, RESP2 and database 3", Virtual: true, NamePrefix: "shop:",
+		Start: func(t *testing.T) func() redis.UniversalClient {
+			return dialer(redis.Options{Addr: redistest.Start(t).Addr(), Protocol: 2, DB: 3})
+		},
+	},
 	{
 		Name: "minimal ACL", Virtual: true, NamePrefix: "shop:",
 		Start: func(t *testing.T) func() redis.UniversalClient {
@@ -128,12 +131,4 @@ var restoring = locktest.Backend{
 
 func dialer(options redis.Options) func() redis.UniversalClient {
 	return func() redis.UniversalClient { return redistest.NewClient(&options) }
-}
-
-func startWith(options redis.Options) func(t *testing.T) func() redis.UniversalClient {
-	return func(t *testing.T) func() redis.UniversalClient {
-		options := options
-		options.Addr = redistest.Start(t).Addr()
-		return dialer(options)
-	}
 }
