@@ -31,7 +31,7 @@ func (s *Sender) send(to processor, t *trip, now time.Time) (answered bool) {
 			ctx = c.seen
 		}
 	}
-	if size > 1 { // it may become a pipeline
+	if size > 1 && s.pipelines.Load() == pipelinesUnchecked { // it may become a pipeline
 		if err := s.checkPipelines(to, t.key); ConnectionLost(err) {
 			s.reroute(err)
 			for _, c := range batch {
@@ -40,6 +40,7 @@ func (s *Sender) send(to processor, t *trip, now time.Time) (answered bool) {
 			}
 			return false
 		}
+		now = time.Now()
 	}
 	items, restores := make([]item, 0, size), s.restores() // anew: hooks may keep the commands
 	scripted := 0                                          // of them

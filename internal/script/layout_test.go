@@ -153,3 +153,19 @@ func TestEvidenceIsBounded(t *testing.T) {
 		}
 	})
 }
+
+func TestTheCheckOfPipelinesDoesNotShortenTheTrustWindow(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		proxy, _, rdb := spoiled(t)
+		s := NewSender(rdb, program)
+		t.Cleanup(s.Close)
+		const delay = 40 * time.Millisecond
+		proxy.OnNew("EVAL", faultproxy.DelayReply(delay))
+		start, call := time.Now(), s.Start(op(add, "a", ""), op(add, "b", ""))
+		answers(t, call)
+		if got := call.Sent.Sub(start); got < delay {
+			t.Errorf("got Sent %v after the start, want at least %v", got, delay)
+		}
+	})
+}
