@@ -3,6 +3,7 @@ package rlock
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -168,11 +169,14 @@ func TestRestoreBesideAHookThatMovesKeys(t *testing.T) {
 				t.Fatalf("release %d: got %q", i, got)
 			}
 		}
-		if stats := rdb.Info(t.Context(), "commandstats").Val(); !strings.Contains(stats, "cmdstat_restore:calls=32,") {
+		if stats := rdb.Info(t.Context(), "commandstats").Val(); !trialOnly.MatchString(stats) {
 			t.Errorf("got %q, want RESTORE tried and given up", stats)
 		}
 	})
 }
+
+// trialOnly matches a whole trial, or its first RESTORE, which Redis 6.2 rejects.
+var trialOnly = regexp.MustCompile(`cmdstat_restore:calls=(1|32),`)
 
 // A mover gives scripts that go alone another key.
 type mover struct{}

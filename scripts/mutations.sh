@@ -42,6 +42,6 @@ mutate "missing undo" TestHazardTryLockIsNeverAnswered internal/holding/undo.go 
 	"u.send(at)" "u.end()"
 mutate "batching without evidence" 'TestSharedPromises/sharding_proxy' internal/script/layout.go \
 	"case e.covers(key):" "case true:"
-mutate "a probe without random keys" 'TestHazardProxyBatching.*/one_hash_tag' internal/script/probe.go \
-	"randomKeys = 64" "randomKeys = 0"
+mutate "a probe within one hash tag" 'TestHazardProxyBatching.*/one_hash_tag' internal/script/probe.go \
+	"!tagged || k.sameTag {" "!tagged || true {"
 exit $status
