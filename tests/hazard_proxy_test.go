@@ -125,7 +125,7 @@ func TestHazardProxyBatchingKeepsKeysOnTheirServers(t *testing.T) {
 		"forwards HELLO and INFO":  {names: [][]string{orders}},
 		"rejects HELLO and INFO":   {redistest.ShardProxy{Unknown: []string{"HELLO", "INFO"}}, [][]string{orders}},
 		"names in one Redis slot":  {names: [][]string{oneSlot}},
-		"one hash tag, then many":  {names: [][]string{numbered("{1}:%d", 8), numbered("{%d}:orders", 16)}},
+		"one hash tag, then many":  {names: [][]string{numbered("orders:{100}:%d", 8), numbered("orders:{10%d}", 16)}},
 		"ignores hash tags":        {byKey(redistest.Hash), [][]string{numbered("{orders}:%d", 16)}},
 		"hashes one key segment":   {segment, [][]string{numbered("user:1:%d", 8), numbered("user:%d:lock", 16)}},
 		"weights of seven and one": {byKey(func(key string) int { return redistest.HashTag(key) / 224 }), [][]string{orders}},
