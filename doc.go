@@ -93,5 +93,5 @@
 //
 // [exact bounds]: https://github.com/holdfast-go/holdfast/blob/main/docs/guarantees.md#after-a-failover
 // [Getting started]: https://github.com/holdfast-go/holdfast/blob/main/docs/getting-started.md
-// [Failures]: https://github.com/holdfast-go/holdfast/blob/main/docs/failures.md
+// [Failures]: https://github.com/holdfast-go/holdfast/blob/main/docs/troubleshooting.md
 package holdfast

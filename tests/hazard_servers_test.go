@@ -175,7 +175,7 @@ func TestHazardTooManyClients(t *testing.T) {
 	z.gets(3*time.Second, w)
 }
 
-// wantHungUp fails the test unless err says, in the words of docs/failures.md, that the
+// wantHungUp fails the test unless err says, in the words of docs/troubleshooting.md, that the
 // connection was closed. Which word it is depends on when the client notices.
 func (z *hazard) wantHungUp(deed string, err error) {
 	z.Helper()

@@ -21,12 +21,12 @@ var (
 	shellWord = regexp.MustCompile(`"[^"]*"|'[^']*'|\S+`)
 )
 
-// What docs/on-call.md tells to type does what it says: the holder that was seen loses the lock, and the next
+// What docs/cli.md tells to type does what it says: the holder that was seen loses the lock, and the next
 // waiter has it at once.
 func TestCommandsOfTheOnCallPage(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
-		text, err := os.ReadFile("docs/on-call.md")
+		text, err := os.ReadFile("docs/cli.md")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -36,7 +36,7 @@ var redisson = strings.Fields(`
 
 // Whatever a user of Redisson looks for begins a row that tells what became of it.
 func TestRedissonsMethodsAndSettingsAreOnThePage(t *testing.T) {
-	text, err := os.ReadFile("docs/from-redisson.md")
+	text, err := os.ReadFile("docs/redisson.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +48,7 @@ func TestRedissonsMethodsAndSettingsAreOnThePage(t *testing.T) {
 		// As a whole word: "lock()" is not in "tryLock()", nor "timeout" in "connectTimeout".
 		word := regexp.MustCompile("[`(.]" + regexp.QuoteMeta(name) + "[`(.…]")
 		if !slices.ContainsFunc(cells, word.MatchString) {
-			t.Errorf("docs/from-redisson.md: no row begins with %s", name)
+			t.Errorf("docs/redisson.md: no row begins with %s", name)
 		}
 	}
 }

@@ -122,10 +122,10 @@ func TestThousandsOfReaders(t *testing.T) {
 	}
 }
 
-// The script that docs/on-call.md has for people without the command frees locks of every kind, and leaves nothing behind.
+// The script that docs/cli.md has for people without the command frees locks of every kind, and leaves nothing behind.
 func TestTheScriptOfTheOnCallPage(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/on-call.md")
+	page, err := os.ReadFile("../../docs/cli.md")
 	if err != nil {
 		t.Fatal(err)
 	}

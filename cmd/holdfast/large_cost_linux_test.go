@@ -64,7 +64,7 @@ func scriptTime(t *testing.T, s *redistest.Server) time.Duration {
 	return time.Duration(used) * time.Microsecond
 }
 
-// What a client tells of itself costs little beside its renewals. It prints the shares; docs/internals/evidence.md has them.
+// What a client tells of itself costs little beside its renewals. It prints the shares; docs/internals/verification.md has them.
 func TestCostOfAClientsKey(t *testing.T) {
 	if !*large {
 		t.Skip("only with -large")

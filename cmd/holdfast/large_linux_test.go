@@ -52,7 +52,7 @@ const hold = `for c = ARGV[1] / 250, (ARGV[2] + 1) / 250 - 1 do
   redis.call('PEXPIRE', 'holdfast_client:client-' .. c, 3600000)
 end`
 
-// The commands are harmless on a large server, and quick enough to be of use. It prints what each has cost; docs/internals/evidence.md
+// The commands are harmless on a large server, and quick enough to be of use. It prints what each has cost; docs/internals/verification.md
 // has the figures.
 func TestLargeServer(t *testing.T) {
 	if !*large {

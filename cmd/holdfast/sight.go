@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// A sight is a lock as people on call see it, also in JSON: docs/on-call.md has the fields.
+// A sight is a lock as people on call see it, also in JSON: docs/cli.md has the fields.
 type sight struct {
 	Name    string   `json:"name"`
 	Kind    string   `json:"kind"`
