@@ -233,10 +233,10 @@ func (c *Client) suspectTLS(err error) error {
 	var network net.Error
 	switch {
 	case !encrypted && (errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)):
-		return fmt.Errorf("%w: the server closed the connection; maybe it wants TLS, and this client has no TLSConfig, "+
+		return fmt.Errorf("%w: the server closed the connection; either it requires TLS and this client has no TLSConfig, "+
 			"or it is a proxy that does not support HELLO or INFO, such as twemproxy", err)
 	case encrypted && (errors.Is(err, context.DeadlineExceeded) || errors.As(err, &network) && network.Timeout()):
-		return fmt.Errorf("%w; maybe it does not speak TLS, and this client does", err)
+		return fmt.Errorf("%w; this client uses TLS, but the server may not", err)
 	}
 	return err
 }
@@ -271,7 +271,7 @@ func (c *Client) askServers(ctx context.Context, found *report) {
 		return
 	}
 	if err := cluster.PubSubShardNumSub(ctx).Err(); redis.HasErrorPrefix(err, "NOPERM") {
-		found.advise(FindingRights, "", fmt.Errorf("without the right pubsub|shardnumsub releases are told in two ways, and a Redisson without it hears one of them: %w", err))
+		found.advise(FindingRights, "", fmt.Errorf("without the ACL permission pubsub|shardnumsub, releases are published with both PUBLISH and SPUBLISH, and a Redisson client without that permission receives only one of them: %w", err))
 	}
 	err := cluster.ForEachMaster(ctx, func(ctx context.Context, node *redis.Client) error {
 		c.checkServer(ctx, node, found)
@@ -303,7 +303,7 @@ func (c *Client) checkServer(ctx context.Context, rdb redis.UniversalClient, fou
 		return
 	}
 	if role := info["role"]; role != "" && role != "master" {
-		found.fail(FindingServer, server, fmt.Errorf("this server is a replica (role %s), locks need the master", role))
+		found.fail(FindingServer, server, fmt.Errorf("this server is a replica (role %s); connect to the master", role))
 		return
 	}
 	var reply redis.Error
@@ -312,18 +312,18 @@ func (c *Client) checkServer(ctx context.Context, rdb redis.UniversalClient, fou
 		found.fail(FindingRights, server, err)
 	case err == nil && info["maxmemory_policy"] != "":
 	case err == nil:
-		err = errors.New("INFO does not say")
+		err = errors.New("INFO does not report maxmemory_policy")
 		fallthrough
 	case errors.As(err, &reply) && backend.ClassOf(err) == script.Refused: // if more than INFO is refused, a lock shows it
-		found.advise(FindingEviction, server, fmt.Errorf("cannot tell whether it evicts keys: maxmemory-policy must be noeviction: %w", err))
+		found.advise(FindingEviction, server, fmt.Errorf("cannot verify that maxmemory-policy is noeviction: %w", err))
 	default:
 		found.fail(kindOf(err), server, c.suspectTLS(err))
 	}
 	if version := info["redis_version"]; older(version, 6, 2) {
-		found.fail(FindingServer, server, fmt.Errorf("version %s is too old, Redis 6.2 or later is needed", version))
+		found.fail(FindingServer, server, fmt.Errorf("version %s is too old; Redis 6.2 or later is required", version))
 	}
 	if policy := info["maxmemory_policy"]; policy != "" && policy != "noeviction" && info["maxmemory"] != "0" {
-		found.fail(FindingEviction, server, fmt.Errorf("maxmemory-policy is %s: Redis may evict locks that are held, it must be noeviction", policy))
+		found.fail(FindingEviction, server, fmt.Errorf("maxmemory-policy is %s, so Redis may evict held locks; set it to noeviction", policy))
 	}
 }
 
@@ -337,9 +337,9 @@ func (c *Client) isMisled(ctx context.Context, rdb redis.UniversalClient, mode s
 	case mode == "cluster" && plain:
 		slots, err := rdb.ClusterSlots(ctx).Result()
 		if err != nil {
-			found.advise(FindingServer, server, fmt.Errorf("cannot tell whether it is the only node of its cluster; if not, %s: %w", backend.ForCluster, err))
+			found.advise(FindingServer, server, fmt.Errorf("cannot determine whether the cluster has other nodes; if it does, %s: %w", backend.ForCluster, err))
 		} else if slices.ContainsFunc(slots, func(s redis.ClusterSlot) bool { return s.Nodes[0].ID != slots[0].Nodes[0].ID }) {
-			found.fail(FindingServer, server, errors.New("this Redis client knows one node of a cluster of several: "+backend.ForCluster))
+			found.fail(FindingServer, server, errors.New("a single-node Redis client is connected to a multi-node cluster: "+backend.ForCluster))
 			return true
 		}
 	}

@@ -68,7 +68,7 @@ func New(rdb redis.UniversalClient, opts ...Option) (*Client, error) {
 		return nil, errors.New("holdfast: the Redis client is nil")
 	}
 	if name := backend.MovesKeys(rdb); name != "" {
-		return nil, fmt.Errorf("holdfast: a %s cannot keep locks: it moves keys to another server when one is down", name)
+		return nil, fmt.Errorf("holdfast: a %s is not supported: it moves keys to another server when one is down, which breaks mutual exclusion", name)
 	}
 	o, err := newOptions(opts)
 	if err != nil {

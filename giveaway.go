@@ -30,7 +30,7 @@ import (
 func GiveAway(ctx context.Context, hold Hold, lease time.Duration) (text string, err error) {
 	h, is := hold.(*holding.Hold)
 	if !is || h == nil {
-		return "", fmt.Errorf("give away: holdfast: a %T cannot be given away, only a hold of an RLock, a FairLock or a FencedLock", hold)
+		return "", fmt.Errorf("give away: holdfast: cannot transfer a %T; GiveAway requires a hold of an RLock, a FairLock or a FencedLock", hold)
 	}
 	return engine.GiveAway(ctx, h, lease)
 }

@@ -50,7 +50,7 @@ func Lead(ctx context.Context, lock Lock, fn func(ctx context.Context, hold Hold
 			return err
 		}
 		if err != nil && (hold != nil || ctx.Err() == nil) {
-			group.Log(lock, "leading ended with an error", "lock", lock.Name(), "error", err)
+			group.Log(lock, "leader election or leader function failed", "lock", lock.Name(), "error", err)
 		}
 		rest := time.NewTimer(betweenTerms)
 		select {

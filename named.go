@@ -50,7 +50,7 @@ func (n *NamedLocks) TryLock(ctx context.Context, name string) (bool, error) {
 
 func (n *NamedLocks) acquire(ctx context.Context, name string, opts ...AcquireOption) (bool, error) {
 	if n == nil {
-		return false, fmt.Errorf("acquire %q: holdfast: the named locks are nil", name)
+		return false, fmt.Errorf("acquire %q: holdfast: NamedLocks is nil", name)
 	}
 	hold, err := n.client.RLock(name, n.opts...).Lock(ctx, opts...)
 	if err != nil {

@@ -216,7 +216,7 @@ func (o *options) askMetricName() func(string) string {
 	return func(name string) (called string) {
 		defer func() {
 			if reason := recover(); reason != nil {
-				told.Do(func() { o.warn("the function of WithMetricNames panicked", "lock", name, "error", fmt.Sprint(reason)) })
+				told.Do(func() { o.warn("the function passed to WithMetricNames panicked", "lock", name, "error", fmt.Sprint(reason)) })
 			}
 		}()
 		return o.metricName(name)
@@ -241,7 +241,7 @@ func newOptions(opts []Option) (*options, error) {
 	if !o.idWasGiven {
 		id, err := uuid.NewV7()
 		if err != nil {
-			return nil, fmt.Errorf("holdfast: no randomness for a client id: %w", err)
+			return nil, fmt.Errorf("holdfast: generate a random client ID: %w", err)
 		}
 		o.id = id.String()
 	}
@@ -258,9 +258,9 @@ func (o *options) validate() error {
 	case o.logger == nil:
 		return errors.New("holdfast: WithLogger needs a logger, got nil")
 	case o.retry == nil:
-		return errors.New("holdfast: WithRetry needs a function that makes a BackOff, got nil")
+		return errors.New("holdfast: WithRetry needs a function that returns a BackOff, got nil")
 	case o.retry() == nil:
-		return errors.New("holdfast: WithRetry's function made no BackOff, got nil")
+		return errors.New("holdfast: the function passed to WithRetry returned a nil BackOff")
 	case o.mapper == nil:
 		return errors.New("holdfast: WithNameMapper needs a function, got nil")
 	}
@@ -272,7 +272,7 @@ func validateID(id string) error {
 		return fmt.Errorf(`holdfast: WithClientID needs 1 to 64 letters, digits, "-", "_" or ".", got %q`, id)
 	}
 	if u, err := uuid.Parse(id); err == nil && u.Version() == 4 {
-		return fmt.Errorf("holdfast: WithClientID must not be a version-4 UUID, those are Redisson's, got %s", id)
+		return fmt.Errorf("holdfast: WithClientID must not be a version-4 UUID, which identifies a Redisson client, got %s", id)
 	}
 	return nil
 }

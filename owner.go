@@ -14,7 +14,7 @@ import (
 // ErrNotHeld if the lock is free. OwnerOf needs a right that the smallest ACL lacks (docs/security.md); without it
 // the error says so. lock is an RLock, a FairLock, a FencedLock or a side of a ReadWriteLock; any other is an error.
 func OwnerOf(ctx context.Context, lock Lock) (owner string, err error) {
-	l, err := single("look at", lock)
+	l, err := single("inspect", lock)
 	if err != nil {
 		return "", err
 	}
@@ -42,7 +42,7 @@ func single(deed string, lock Lock) (*engine.Lock, error) {
 	}
 	l := engine.Single(lock)
 	if l == nil {
-		return nil, fmt.Errorf("%s: holdfast: a %T cannot be used here, only an RLock, a FairLock or a FencedLock", deed, lock)
+		return nil, fmt.Errorf("%s: holdfast: a %T is not supported; use an RLock, a FairLock or a FencedLock", deed, lock)
 	}
 	return l, nil
 }

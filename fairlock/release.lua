@@ -15,7 +15,7 @@ local now = time[1] * 1000 + math.floor(time[2] / 1000)
 -- All that is read comes first, see acquire.lua.
 local fields = redis.call('HLEN', name)
 if forced and fields > 1 and redis.call('HEXISTS', name, 'mode') == 0 then
-  return redis.error_reply('WRONGTYPE the key has a hash that is no lock') -- as rlock/force.lua
+  return redis.error_reply('WRONGTYPE the key holds a hash that is not a lock') -- as rlock/force.lua
 end
 local held = fields > 0
 local holds = held and (forced or redis.call('HGET', name, owner))

@@ -63,7 +63,7 @@ func (l *Latch) Name() string { return l.of().line.Name() }
 // not ended, and its count goes on. n is from 1 to 2147483647. After ErrUnavailable it may have been set: look at Count.
 func (l *Latch) TrySetCount(ctx context.Context, n int) (bool, error) {
 	if n < 1 || n > math.MaxInt32 {
-		return false, fmt.Errorf("set %q: holdfast: a count is from 1 to %d, got %d", l.Name(), math.MaxInt32, n)
+		return false, fmt.Errorf("set %q: holdfast: count must be between 1 and %d, got %d", l.Name(), math.MaxInt32, n)
 	}
 	v, err := l.once(ctx, "set", set, false, n)
 	return err == nil && v == 1, err
@@ -90,7 +90,7 @@ func (l *Latch) CountDown(ctx context.Context) error {
 // Where Java processes open a latch and set it again, give each run a latch of its own name: works of the run before would not count.
 func (l *Latch) CountDownOnce(ctx context.Context, work string) error {
 	if len(work) < 1 || len(work) > keys.MaxName {
-		return fmt.Errorf("count down %q: holdfast: a work's name has from 1 to %d bytes, got %d", l.Name(), keys.MaxName, len(work))
+		return fmt.Errorf("count down %q: holdfast: work name must be 1 to %d bytes long, got %d", l.Name(), keys.MaxName, len(work))
 	}
 	_, err := l.once(detached(ctx), "count down", countDown, true, work)
 	return err
@@ -98,7 +98,7 @@ func (l *Latch) CountDownOnce(ctx context.Context, work string) error {
 
 // Count tells how often CountDown has still to be called.
 func (l *Latch) Count(ctx context.Context) (int, error) {
-	v, err := engine.Question(ctx, l.of().line, "look at", looks)
+	v, err := engine.Question(ctx, l.of().line, "inspect", looks)
 	if err != nil {
 		return 0, err
 	}

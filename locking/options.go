@@ -148,7 +148,7 @@ func WithPolling(policy func() backoff.BackOff) LockOption {
 	return func(o *LockOptions) {
 		o.Given = append(o.Given, "WithPolling")
 		if policy == nil {
-			o.fail(fmt.Errorf("holdfast: WithPolling needs a function that makes a BackOff, got nil"))
+			o.fail(fmt.Errorf("holdfast: WithPolling needs a function that returns a BackOff, got nil"))
 		}
 		o.Polling = policy
 	}
@@ -216,7 +216,7 @@ func WithInitialPermits(n int) LockOption {
 	return func(o *LockOptions) {
 		o.Given = append(o.Given, "WithInitialPermits")
 		if n < 1 || n > math.MaxInt32 {
-			o.fail(fmt.Errorf("holdfast: a semaphore begins with 1 to %d permits, got %d", math.MaxInt32, n))
+			o.fail(fmt.Errorf("holdfast: WithInitialPermits needs 1 to %d permits, got %d", math.MaxInt32, n))
 		}
 		o.InitialPermits = n
 	}
@@ -257,7 +257,7 @@ given:
 				continue given
 			}
 		}
-		o.fail(fmt.Errorf("holdfast: %s cannot honour %s", kind, given))
+		o.fail(fmt.Errorf("holdfast: %s does not support %s", kind, given))
 	}
 	return o
 }

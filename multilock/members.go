@@ -95,7 +95,7 @@ func sameKey(parts []group.Part, having map[any][]int, part group.Part) error {
 	if first == len(parts) {
 		return nil
 	}
-	return fmt.Errorf("holdfast: a multi lock has %q twice, as %s and as %s: they are one key, and would wait for each other",
+	return fmt.Errorf("holdfast: a multi lock contains %q twice, as %s and as %s: both use the same key and would deadlock",
 		name, kindOf(parts[first]), kindOf(part))
 }
 

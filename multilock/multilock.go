@@ -386,7 +386,7 @@ func (a *acquisition) holds(won []*group.Hold) []holding.Held {
 
 // IsLocked tells whether all members are locked, by whomever.
 func (l *Multi) IsLocked(ctx context.Context) (bool, error) {
-	locked, err := ask(l.group, "look at", func(m locking.Lock) (bool, error) { return m.IsLocked(ctx) })
+	locked, err := ask(l.group, "inspect", func(m locking.Lock) (bool, error) { return m.IsLocked(ctx) })
 	return err == nil && !slices.Contains(locked, false), err
 }
 
@@ -407,7 +407,7 @@ func (l *Multi) HoldCount(ctx context.Context) (int, error) {
 
 // RemainingTTL tells the smallest of the members'; ErrNotHeld if one is free.
 func (l *Multi) RemainingTTL(ctx context.Context) (time.Duration, error) {
-	ttls, err := ask(l.group, "look at", func(m locking.Lock) (time.Duration, error) { return m.RemainingTTL(ctx) })
+	ttls, err := ask(l.group, "inspect", func(m locking.Lock) (time.Duration, error) { return m.RemainingTTL(ctx) })
 	if err != nil {
 		return 0, err
 	}

@@ -49,7 +49,7 @@ func aboutCommand(err error) bool {
 func (s *session) subscribed(channel string) error {
 	t := s.pop(subscribe)
 	if t == nil || t.channel != channel {
-		return fmt.Errorf("the server confirmed %q, which was not the next", channel)
+		return fmt.Errorf("unexpected subscription confirmation for channel %q", channel)
 	}
 	if t.session != s {
 		return nil // dropped meanwhile; it is unsubscribed next

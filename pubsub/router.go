@@ -99,7 +99,7 @@ func (r *router) miss(err error) {
 	r.mu.Lock()
 	defer r.unlock()
 	if r.misses.fail() {
-		r.warn("no server for channels", err)
+		r.warn("cannot find a server for pub/sub channels; retrying", err)
 	}
 }
 

@@ -145,7 +145,7 @@ func (s *session) end(reason error) {
 	delete(m.sessions, s.server.name)
 	if reason != nil && !m.closed {
 		if m.failed(s.server.name, s.lastFrame.Sub(s.opened)) {
-			m.warn("connection for messages lost", reason)
+			m.warn("pub/sub connection lost; reconnecting", reason)
 		}
 		m.reload()
 	}

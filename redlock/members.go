@@ -18,10 +18,10 @@ func checked(locks []locking.Lock) ([]*engine.Lock, error) {
 	for i, l := range locks {
 		switch _, isGroup := group.Of(l); l.(type) {
 		case *Lock:
-			return nil, fmt.Errorf("holdfast: member %d of a quorum lock is a RedLock; each member must be one lock on a server of its own", i+1)
+			return nil, fmt.Errorf("holdfast: member %d of a quorum lock is a RedLock; each member must be a single lock on a separate server", i+1)
 		default:
 			if isGroup {
-				return nil, fmt.Errorf("holdfast: member %d of a quorum lock is a multi lock; each member must be one lock on a server of its own", i+1)
+				return nil, fmt.Errorf("holdfast: member %d of a quorum lock is a multi lock; each member must be a single lock on a separate server", i+1)
 			}
 		}
 		m, err := group.Single(l)
@@ -30,7 +30,7 @@ func checked(locks []locking.Lock) ([]*engine.Lock, error) {
 		}
 		for j, other := range members[:i] {
 			if m.Same(other) {
-				return nil, fmt.Errorf("holdfast: members %d and %d of a quorum lock are the same one, %q; each needs a server of its own", j+1, i+1, m.Name())
+				return nil, fmt.Errorf("holdfast: members %d and %d of a quorum lock are the same lock, %q; each member needs a separate server", j+1, i+1, m.Name())
 			}
 		}
 		members[i] = m
@@ -39,15 +39,15 @@ func checked(locks []locking.Lock) ([]*engine.Lock, error) {
 		switch m.Kind() {
 		case "rlock":
 		case "fair":
-			return nil, fmt.Errorf("holdfast: member %d of a quorum lock, %q, is a fair lock: a turn in one queue is no turn in the others", i+1, m.Name())
+			return nil, fmt.Errorf("holdfast: member %d of a quorum lock, %q, is a fair lock, which is not supported: each server would order its queue differently", i+1, m.Name())
 		case "fenced":
-			return nil, fmt.Errorf("holdfast: member %d of a quorum lock, %q, is a fenced lock: the tokens of several servers do not compare", i+1, m.Name())
+			return nil, fmt.Errorf("holdfast: member %d of a quorum lock, %q, is a fenced lock, which is not supported: fencing tokens from different servers are not comparable", i+1, m.Name())
 		default:
-			return nil, fmt.Errorf("holdfast: member %d of a quorum lock, %q, is a %s lock: only plain ones can be", i+1, m.Name(), m.Kind())
+			return nil, fmt.Errorf("holdfast: member %d of a quorum lock, %q, is a %s lock, which is not supported: members must be plain locks (RLock)", i+1, m.Name(), m.Kind())
 		}
 		for j, other := range members[:i] {
 			if m.OneClient(other) {
-				return nil, fmt.Errorf("holdfast: members %d and %d of a quorum lock, %q and %q, are of one client; each needs a server of its own, and so a client of its own",
+				return nil, fmt.Errorf("holdfast: members %d and %d of a quorum lock, %q and %q, use the same client; each member needs a separate server and client",
 					j+1, i+1, other.Name(), m.Name())
 			}
 		}

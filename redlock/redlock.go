@@ -118,7 +118,7 @@ func (l *Lock) ForceFrom(ctx context.Context, holders map[*engine.Lock][]engine.
 
 // IsLocked tells whether a majority of the members is locked, by whomever.
 func (l *Lock) IsLocked(ctx context.Context) (bool, error) {
-	locked, err := poll(l, "look at", func(m *engine.Lock) (bool, error) { return m.IsLocked(ctx) }, yes)
+	locked, err := poll(l, "inspect", func(m *engine.Lock) (bool, error) { return m.IsLocked(ctx) }, yes)
 	n := 0
 	for _, is := range locked {
 		if is {
@@ -143,7 +143,7 @@ func (l *Lock) HoldCount(ctx context.Context) (int, error) {
 // RemainingTTL tells the time that a majority of the members reaches; ErrNotHeld if no
 // majority is locked.
 func (l *Lock) RemainingTTL(ctx context.Context) (time.Duration, error) {
-	ttls, err := poll(l, "look at", func(m *engine.Lock) (time.Duration, error) {
+	ttls, err := poll(l, "inspect", func(m *engine.Lock) (time.Duration, error) {
 		ttl, err := m.RemainingTTL(ctx)
 		if errors.Is(err, locking.ErrNotHeld) {
 			return -1, nil
@@ -155,7 +155,7 @@ func (l *Lock) RemainingTTL(ctx context.Context) (time.Duration, error) {
 	}
 	ttls = slices.DeleteFunc(ttls, func(d time.Duration) bool { return d < 0 })
 	if len(ttls) < l.majority() {
-		return 0, &locking.LockError{Op: "look at", Name: l.Name(), Err: locking.ErrNotHeld}
+		return 0, &locking.LockError{Op: "inspect", Name: l.Name(), Err: locking.ErrNotHeld}
 	}
 	return group.Reached(ttls, l.majority()), nil
 }

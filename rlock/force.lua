@@ -9,7 +9,7 @@ if fields == 0 then
   return {0, 0}
 end
 if fields > 1 and redis.call('HEXISTS', KEYS[1], 'mode') == 0 then
-  return redis.error_reply('WRONGTYPE the key has a hash that is no lock')
+  return redis.error_reply('WRONGTYPE the key holds a hash that is not a lock')
 end
 redis.call('DEL', KEYS[1])
 if ARGV[1] == 'BOTH' then redis.pcall('SPUBLISH', ARGV[2], '0') end

@@ -2,6 +2,6 @@
 -- KEYS[1]  name                hash: owner -> hold count
 -- returns  {1, 0} it does not; an error if it does
 if redis.call('HLEN', KEYS[1]) > 1 and redis.call('HEXISTS', KEYS[1], 'mode') == 0 then
-  return redis.error_reply('WRONGTYPE the key has a hash that is no lock')
+  return redis.error_reply('WRONGTYPE the key holds a hash that is not a lock')
 end
 return {1, 0}

@@ -71,7 +71,7 @@ func (s *Semaphore) TrySetPermits(ctx context.Context, n int) (bool, error) {
 func (s *Semaphore) DrainPermits(ctx context.Context, opts ...locking.AcquireOption) (locking.Hold, error) {
 	ask, err := locking.NewAcquire(opts...)
 	if err == nil && ask.Bounded && ask.Wait != 0 {
-		err = errors.New("holdfast: DrainPermits never waits")
+		err = errors.New("holdfast: DrainPermits does not support waiting; remove WithWait")
 	}
 	for err == nil {
 		free, _, failed := s.Permits(ctx)
@@ -168,13 +168,13 @@ func (s *PermitSemaphore) Release(ctx context.Context, ids ...string) error {
 	for _, some := range ids {
 		bytes, ok := raw(some)
 		if !ok {
-			return fmt.Errorf("release permits of %q: holdfast: %.80q is no permit's id, which has 32 hexadecimal digits", p.name, some)
+			return fmt.Errorf("release permits of %q: holdfast: invalid permit ID %.80q: must be 32 hexadecimal digits", p.name, some)
 		}
 		all.WriteString(bytes)
 	}
 	n := all.Len() / idLength
 	if n == 0 {
-		return fmt.Errorf("release permits of %q: holdfast: no id was given", p.name)
+		return fmt.Errorf("release permits of %q: holdfast: no permit ID was given", p.name)
 	}
 	if err := p.possible("release permits of", n, mostIDs); err != nil {
 		return err
@@ -236,7 +236,7 @@ func (p *pool) lock(n int) *engine.Lock {
 // possible refuses a number of permits that makes no sense.
 func (p *pool) possible(deed string, n, most int) error {
 	if n < 1 || n > most {
-		return fmt.Errorf("%s %q: holdfast: from 1 to %d permits are possible, got %d", deed, p.name, most, n)
+		return fmt.Errorf("%s %q: holdfast: the number of permits must be between 1 and %d, got %d", deed, p.name, most, n)
 	}
 	return nil
 }
@@ -266,7 +266,7 @@ func (p *pool) during(ctx context.Context, n int, fn func(context.Context) error
 
 func (p *pool) add(ctx context.Context, n int) error {
 	if n < -math.MaxInt32 || n > math.MaxInt32 {
-		return fmt.Errorf("add permits to %q: holdfast: at most %d are possible, got %d", p.name, math.MaxInt32, n)
+		return fmt.Errorf("add permits to %q: holdfast: at most %d permits can be added or removed, got %d", p.name, math.MaxInt32, n)
 	}
 	_, err := p.set(ctx, "add permits to", n, onTop)
 	return err
@@ -287,7 +287,7 @@ func (p *pool) set(ctx context.Context, deed string, n, how int) (done bool, err
 }
 
 func (p *pool) look(ctx context.Context, verb *script.Verb) (free, held int, err error) {
-	v, err := engine.Question(ctx, p.one, "look at", func(key string) script.Op {
+	v, err := engine.Question(ctx, p.one, "inspect", func(key string) script.Op {
 		return looking(verb, key, p.holders(key))
 	})
 	if err != nil {

@@ -34,25 +34,25 @@ func newInstruments(m metric.Meter) (*instruments, error) {
 	var errs [9]error
 	i.acquireDuration, errs[0] = m.Float64Histogram(MetricAcquireDuration, metric.WithUnit("s"),
 		metric.WithExplicitBucketBoundaries(buckets...),
-		metric.WithDescription("From the call of Lock to its return, by outcome."))
+		metric.WithDescription("Time taken to acquire a lock, including waiting, by outcome."))
 	i.holdDuration, errs[1] = m.Float64Histogram(MetricHoldDuration, metric.WithUnit("s"),
 		metric.WithExplicitBucketBoundaries(buckets...),
-		metric.WithDescription("From acquired to ended, by outcome."))
+		metric.WithDescription("Time from acquiring a lock to the end of the hold, by outcome."))
 	i.held, errs[2] = m.Int64UpDownCounter(MetricHeld, metric.WithUnit("{hold}"),
-		metric.WithDescription("Holds that have not ended."))
+		metric.WithDescription("Number of active holds."))
 	i.waiting, errs[3] = m.Int64UpDownCounter(MetricWaiting, metric.WithUnit("{waiter}"),
-		metric.WithDescription("Calls of Lock that wait for another owner."))
+		metric.WithDescription("Number of acquire calls waiting for another owner to release a lock."))
 	i.renewals, errs[4] = m.Int64Counter(MetricRenewals, metric.WithUnit("{renewal}"),
-		metric.WithDescription("Renewals by outcome: renewed, lost, unknown."))
+		metric.WithDescription("Number of lease renewals, by outcome: renewed, lost or unknown."))
 	i.lost, errs[5] = m.Int64Counter(MetricLost, metric.WithUnit("{hold}"),
-		metric.WithDescription("Holds that ended as lost."))
+		metric.WithDescription("Number of holds that were lost."))
 	i.subscriptions, errs[6] = m.Int64UpDownCounter(MetricSubscriptions, metric.WithUnit("{channel}"),
-		metric.WithDescription("Channels that are subscribed."))
+		metric.WithDescription("Number of subscribed pub/sub channels."))
 	i.permits, errs[7] = m.Int64UpDownCounter(MetricPermits, metric.WithUnit("{permit}"),
-		metric.WithDescription("Permits of semaphores that are held."))
+		metric.WithDescription("Number of semaphore permits currently held."))
 	i.latchWait, errs[8] = m.Float64Histogram(MetricLatchWait, metric.WithUnit("s"),
 		metric.WithExplicitBucketBoundaries(buckets...),
-		metric.WithDescription("From the call of Wait to its return, by outcome."))
+		metric.WithDescription("Time spent waiting for a latch, by outcome."))
 	return i, errors.Join(errs[:]...)
 }
 

@@ -120,10 +120,10 @@ func (b *Backend) Close() error {
 		}
 	}
 	if open > 0 {
-		b.Log("client closed with open holds; their locks stay until their leases run out", "holds", open)
+		b.Log("client closed with open holds; their locks remain held until their leases expire", "holds", open)
 	}
 	if !b.Undos.wait(closeLimit) {
-		b.Log("client closed before Redis had confirmed all: a lock may stay until its lease runs out, and a latch may not have been counted down")
+		b.Log("client closed with unconfirmed operations; a lock may remain held until its lease expires, and a latch may not have been counted down")
 	}
 	b.Messages.Close()
 	b.Watchdog.Close()

@@ -64,7 +64,7 @@ func (t taken) String() string {
 	if t.rest < time.Second {
 		unit = time.Millisecond
 	}
-	return fmt.Sprintf("its lease lasts another %v", max(t.rest.Round(unit), unit))
+	return fmt.Sprintf("the holder's lease has %v left", max(t.rest.Round(unit), unit))
 }
 
 // ForCallers gives an error of Redis, or of the way to it, its meaning for callers: after one that is

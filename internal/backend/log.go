@@ -10,7 +10,7 @@ func (b *Backend) Log(msg string, args ...any) { b.Logger.Warn("holdfast: "+msg,
 
 // LogUnanswered logs that the renewals of a lock get no answer.
 func (b *Backend) LogUnanswered(lock string, err error) {
-	b.seldom.unanswered.log(b, "renewals are not answered", "lock", lock, "error", err)
+	b.seldom.unanswered.log(b, "lease renewal failed", "lock", lock, "error", err)
 }
 
 // LogLost logs that a hold was lost.
@@ -20,7 +20,7 @@ func (b *Backend) LogLost(lock, owner string) {
 
 // LogWaiting logs that a waiting call gets no answer.
 func (b *Backend) LogWaiting(lock string, err error) {
-	b.seldom.waiting.log(b, "waiting calls are not answered", "lock", lock, "error", err)
+	b.seldom.waiting.log(b, "Redis is unavailable; waiting calls keep retrying", "lock", lock, "error", err)
 }
 
 // seldom is a line of the log that may be due for 100,000 locks at once. It is written at

@@ -113,7 +113,7 @@ func isUnknownCommand(err error) bool {
 // Which Redis client to use instead.
 const (
 	ForCluster  = "use redis.NewClusterClient, or IsClusterMode of redis.UniversalOptions"
-	ForSentinel = "this is a Sentinel, which keeps no locks: use redis.NewFailoverClient, or MasterName of redis.UniversalOptions"
+	ForSentinel = "the server is a Sentinel, which cannot store locks: use redis.NewFailoverClient, or MasterName of redis.UniversalOptions"
 )
 
 // Mode is what HELLO tells of the server: "standalone", "cluster", "sentinel"; empty if that is not known.
@@ -137,13 +137,13 @@ func (b *Backend) Misled(err error) error {
 	}
 	mode, advice := modeSentinel, ForSentinel
 	if moved {
-		mode, advice = modeCluster, "this Redis client knows one node of a cluster, and the lock is on another one: "+ForCluster
+		mode, advice = modeCluster, "a single-node Redis client is connected to a cluster, and the lock is on another node: "+ForCluster
 	}
 	switch server, known := b.Publishing.greeting(); {
 	case server.mode == mode:
 		return misdirected{err, advice}
 	case !known: // HELLO is slow, so this is only a hint and the class is unchanged
-		return fmt.Errorf("%w; maybe %s", err, advice)
+		return fmt.Errorf("%w; possible cause: %s", err, advice)
 	}
 	return err
 }

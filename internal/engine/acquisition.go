@@ -61,7 +61,7 @@ func (a *acquisition) begin(l *Lock, ctx, until context.Context, opts ...locking
 	a.seen = context.Background()
 	if _, passes := l.driver.(Passing); a.ask.MinHold != 0 && !passes {
 		a.Calls.Done()
-		return nil, errors.New("holdfast: WithMinHold is for an RLock, a FairLock or a FencedLock")
+		return nil, errors.New("holdfast: WithMinHold requires an RLock, a FairLock or a FencedLock")
 	}
 	if a.anew || l.resource.Sharing == holding.Counted { // permits are taken anew each time
 		return nil, nil
@@ -217,7 +217,7 @@ func (a *acquisition) reenter(o *holding.Owner) (*holding.Hold, error) {
 // poll waits by the policy's pauses alone. Pauses after errors are the client's.
 func (a *acquisition) poll(policy backoff.BackOff) (*holding.Hold, error) {
 	if policy == nil {
-		return nil, errors.New("holdfast: the policy of WithPolling made no BackOff, got nil")
+		return nil, errors.New("holdfast: the function passed to WithPolling returned a nil BackOff")
 	}
 	policy.Reset()
 	q := backend.Inquiry{Backend: a.Backend, Lock: a.lock.resource.Name}
@@ -326,7 +326,7 @@ func (a *acquisition) over(busy bool, refusal error) error {
 // busy is ErrNotAcquired, and says what is known: until when another owner has the lock, or that nobody has set the permits.
 func (a *acquisition) busy(taken time.Time) error {
 	if a.unset {
-		return fmt.Errorf("%w, nobody has set its permits", locking.ErrNotAcquired)
+		return fmt.Errorf("%w, the semaphore's permits have not been set", locking.ErrNotAcquired)
 	}
 	return backend.Taken(taken)
 }

@@ -27,7 +27,7 @@ func Await(ctx context.Context, l *Lock, op func(key string) script.Op, does fun
 	w := awaiting{l: l, q: backend.Inquiry{Backend: l.engine.Backend, Lock: l.Name()}}
 	if l.polling != nil {
 		if w.pauses = l.polling(); w.pauses == nil {
-			return errors.New("holdfast: the policy of WithPolling made no BackOff, got nil")
+			return errors.New("holdfast: the function passed to WithPolling returned a nil BackOff")
 		}
 		w.pauses.Reset()
 	}
@@ -81,7 +81,7 @@ func (w *awaiting) sleep(ctx context.Context) (goesOn bool, err error) {
 	select {
 	case <-w.sub.Wake(): // its confirmation is one, too
 		if err := w.sub.Err(); err != nil {
-			return false, fmt.Errorf("subscribe to its channel: %w", err)
+			return false, fmt.Errorf("subscribe to the pub/sub channel: %w", err)
 		}
 	case <-timer.C:
 	case <-ctx.Done():

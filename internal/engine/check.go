@@ -43,8 +43,8 @@ func (l *Lock) Check(ctx context.Context) error {
 	if d.Sharing() == holding.Shared { // who leaves others there looks at them
 		other := l.resource.NewOwner(lease)
 		others = errors.Join(
-			step("acquire beside another owner", func(string) script.Op { return d.Acquire(key, other.ID, lease, 0) }),
-			step("leave another owner", func(publish string) script.Op { return d.Release(key, other.ID, 0, publish) }),
+			step("acquire as a second owner", func(string) script.Op { return d.Acquire(key, other.ID, lease, 0) }),
+			step("release as a second owner", func(publish string) script.Op { return d.Release(key, other.ID, 0, publish) }),
 		)
 		if others != nil {
 			other.Undo()
@@ -52,7 +52,7 @@ func (l *Lock) Check(ctx context.Context) error {
 	}
 	if l.sided != nil && l.sided.Opposite().Marks {
 		other := l.resource.NewOwner(lease)
-		others = step("give up waiting", func(publish string) script.Op { return d.Release(key, other.ID, 0, publish) })
+		others = step("cancel a wait", func(publish string) script.Op { return d.Release(key, other.ID, 0, publish) })
 	}
 	problems := errors.Join(
 		others,
@@ -70,7 +70,7 @@ func (l *Lock) Check(ctx context.Context) error {
 
 // Advise tells the log what Check has found and does not fail for.
 func (e *Engine) Advise(kind, server string, err error) {
-	e.Log("Check advises", "kind", kind, "server", server, "error", err)
+	e.Log("Check found a possible problem", "kind", kind, "server", server, "error", err)
 }
 
 // checkStep sends one operation of the life of a lock.
@@ -130,12 +130,12 @@ func (l *Lock) checkQueue(ctx context.Context, q Queue) error {
 		op   func(publish string) script.Op
 	}{
 		{"acquire", stand(holder, Place{})},
-		{"take a place in the queue", stand(next, place)},
-		{"take a place behind others", stand(last, place)},
-		{"renew a place", stand(last, Place{Lease: lease, Since: 1, Mixed: true, Renew: true})},
+		{"join the queue", stand(next, place)},
+		{"join the queue behind another waiter", stand(last, place)},
+		{"renew a queue entry", stand(last, Place{Lease: lease, Since: 1, Mixed: true, Renew: true})},
 		{"leave the queue", release(last)},
 		{"release and publish", release(holder)},
-		{"acquire when its turn has come", stand(next, place)},
+		{"acquire from the head of the queue", stand(next, place)},
 		{"release", release(next)},
 	} {
 		if err := l.checkStep(ctx, step.name, step.op); err != nil && !isKnown(problems, err) {

@@ -38,7 +38,7 @@ func (g gift) String() string {
 
 func checksum(text string) string { return fmt.Sprintf("%08x", crc32.ChecksumIEEE([]byte(text))) }
 
-var errNoGift = errors.New("holdfast: this text is not from GiveAway")
+var errNoGift = errors.New("holdfast: invalid transfer token; pass the string that GiveAway returned")
 
 // readGift reads the text, with the spaces and newlines around it that it may have picked up on its way.
 func readGift(text string) (g gift, err error) {
@@ -92,14 +92,14 @@ func TakeUp(ctx context.Context, l *Lock, text string, opts ...locking.AcquireOp
 func (l *Lock) takeUp(ctx context.Context, text string, opts []locking.AcquireOption) (*holding.Hold, error) {
 	driver, ok := l.driver.(Passing)
 	if !ok {
-		return nil, fmt.Errorf("holdfast: a %s lock cannot be taken up", l.Kind())
+		return nil, fmt.Errorf("holdfast: TakeUp does not support %s locks", l.Kind())
 	}
 	ask, err := locking.NewAcquire(opts...)
 	if err != nil {
 		return nil, err
 	}
 	if ask.Bounded || ask.MinHold != 0 {
-		return nil, errors.New("holdfast: TakeUp takes WithLease and WithMaxHold, and no other option")
+		return nil, errors.New("holdfast: TakeUp supports only the options WithLease and WithMaxHold")
 	}
 	g, err := readGift(text)
 	if err != nil {

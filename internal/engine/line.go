@@ -166,7 +166,7 @@ func (w *inLine) sleep() error {
 		a.span.Event(tracing.EventSubscribe)
 	}
 	if err := l.Sub.Err(); err != nil { // the head before has taken the wake-up along
-		return fmt.Errorf("subscribe to its channel: %w", err)
+		return fmt.Errorf("subscribe to the pub/sub channel: %w", err)
 	}
 	most := backend.SafetyPoll - rand.N(backend.SafetyPoll/10)
 	timer := time.NewTimer(min(max(time.Until(l.BusyUntil)+rand.N(backend.ShortestWait), backend.ShortestWait), most))
@@ -179,7 +179,7 @@ func (w *inLine) sleep() error {
 	case <-l.Sub.Wake():
 		a.span.Event(tracing.EventWakeUp)
 		if err := l.Sub.Err(); err != nil {
-			return fmt.Errorf("subscribe to its channel: %w", err)
+			return fmt.Errorf("subscribe to the pub/sub channel: %w", err)
 		}
 	case <-timer.C:
 	case <-a.until.Done():

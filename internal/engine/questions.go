@@ -57,7 +57,7 @@ func (l *Lock) questions(ctx context.Context, ops func(publish string) []script.
 		case !silent:
 			said = answer.Err
 		case said != nil:
-			answer.Err = fmt.Errorf("%w; before that: %w", answer.Err, said)
+			answer.Err = fmt.Errorf("%w; previous error: %w", answer.Err, said)
 		}
 		retry := class == script.NotExecuted || class == script.Unknown && again
 		if !retry || !e.Pause(bounded, pauses.Next(e.Retry), e.Closed) {
@@ -105,10 +105,10 @@ func HolderOf(ctx context.Context, l *Lock) (owner string, err error) {
 		owner, err = holder(answer)
 	}
 	if backend.Forbidden(err) {
-		err = fmt.Errorf("%w; to ask who has a lock takes the right to HKEYS", err)
+		err = fmt.Errorf("%w; reading a lock's owner requires the ACL permission for HKEYS", err)
 	}
 	if err != nil {
-		return "", &locking.LockError{Op: "look at", Name: l.Name(), Err: err}
+		return "", &locking.LockError{Op: "inspect", Name: l.Name(), Err: err}
 	}
 	return owner, nil
 }
@@ -154,7 +154,7 @@ func (l *Lock) inspect(ctx context.Context, deed string) (inspection, error) {
 
 // IsLocked tells whether anybody holds the lock.
 func (l *Lock) IsLocked(ctx context.Context) (bool, error) {
-	i, err := l.inspect(ctx, "look at")
+	i, err := l.inspect(ctx, "inspect")
 	return i.held, err
 }
 
@@ -172,12 +172,12 @@ func (l *Lock) HoldCount(ctx context.Context) (int, error) {
 
 // RemainingTTL tells how long Redis keeps the lock unless it is renewed.
 func (l *Lock) RemainingTTL(ctx context.Context) (time.Duration, error) {
-	i, err := l.inspect(ctx, "look at")
+	i, err := l.inspect(ctx, "inspect")
 	if err != nil {
 		return 0, err
 	}
 	if !i.held {
-		return 0, &locking.LockError{Op: "look at", Name: l.Name(), Err: locking.ErrNotHeld}
+		return 0, &locking.LockError{Op: "inspect", Name: l.Name(), Err: locking.ErrNotHeld}
 	}
 	return max(i.ttl, 0), nil
 }

@@ -214,7 +214,7 @@ func (p *inQueue) sleep(until time.Time) (over bool, err error) {
 	case <-p.sub.Wake():
 		a.span.Event(tracing.EventWakeUp)
 		if err := p.sub.Err(); err != nil {
-			return true, fmt.Errorf("subscribe to its channel: %w", err)
+			return true, fmt.Errorf("subscribe to the pub/sub channel: %w", err)
 		}
 	case <-p.news:
 		return false, nil

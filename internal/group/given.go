@@ -22,7 +22,7 @@ func Single(l locking.Lock) (*engine.Lock, error) {
 	if _, ours := l.(interface{ Single() *engine.Lock }); ours || l == nil {
 		return nil, errors.New(" is nil")
 	}
-	return nil, fmt.Errorf(", a %T, cannot be one: it must be a lock of this library", l)
+	return nil, fmt.Errorf(", a %T, is not supported: members must be locks created by holdfast", l)
 }
 
 // Impossible is why no call of a lock is possible, or nil; also for locks that are not ours.

@@ -97,7 +97,7 @@ func (g *Group) Open(ctx context.Context, members []*engine.Lock, opts []locking
 		return c, err
 	}
 	if c.Ask.MinHold != 0 && (g.Kind == "red" || len(g.Locks) < len(g.Parts)) {
-		return c, errors.New("holdfast: a quorum lock cannot honour WithMinHold")
+		return c, errors.New("holdfast: a quorum lock does not support WithMinHold")
 	}
 	if ctx == nil {
 		return c, backend.ErrNilContext

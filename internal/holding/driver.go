@@ -123,6 +123,6 @@ func (r *Resource) Freed(answer script.Answer) (unpublished bool) {
 	if len(answer.Reply) < 2 || answer.Reply[0] != int64(Unpublished) {
 		return false
 	}
-	r.Log("lock freed, but its waiters could not be told", "lock", r.Name, "error", answer.Reply[1])
+	r.Log("lock released, but notifying its waiters failed", "lock", r.Name, "error", answer.Reply[1])
 	return true
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // errNotSingle is why a hold cannot be given away.
-var errNotSingle = errors.New("holdfast: its owner has several holds, and only a single one can be given away")
+var errNotSingle = errors.New("holdfast: cannot transfer a reentered lock; unlock the owner's other holds first")
 
 // GiveAway ends the hold and gives the lock to an id that nobody trusts, until somebody takes it up (Driver.TakeUp). It is kept there
 // for at least that lease; 0 is the one that the owner had. It returns the id, and for how long the lock is to be kept in any case.
@@ -23,7 +23,7 @@ var errNotSingle = errors.New("holdfast: its owner has several holds, and only a
 func (h *Hold) GiveAway(ctx context.Context, lease time.Duration) (id string, least time.Duration, err error) {
 	o := h.owner
 	if _, passes := o.Driver.(Passing); !passes {
-		return "", 0, fmt.Errorf("holdfast: a hold of a %s lock cannot be given away", o.Driver.Kind())
+		return "", 0, fmt.Errorf("holdfast: GiveAway does not support %s locks", o.Driver.Kind())
 	}
 	if lease == 0 {
 		o.mu.Lock()

@@ -201,7 +201,7 @@ func (o *Owner) Reentrant() (holds int, err error) {
 		return 0, locking.ErrUnlocked // everything, or it was on its way and has not got the lock
 	}
 	if len(o.holds) >= mostHolds {
-		return 0, fmt.Errorf("holdfast: owner %s has %d holds, no more are possible", o.ID, mostHolds)
+		return 0, fmt.Errorf("holdfast: owner %s has reached the limit of %d reentrant holds", o.ID, mostHolds)
 	}
 	return len(o.holds), nil
 }

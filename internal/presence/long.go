@@ -55,7 +55,7 @@ func (l *long) ask(h holding.Lasting) {
 	}
 	l.mu.Unlock()
 	if waiters > 0 && l.Running.Err() == nil {
-		l.Log("a lock is held for long, and others wait", "lock", h.Name, "owner", h.Owner, "held", time.Since(h.Since).Round(time.Second), "waiters", waiters)
+		l.Log("lock held for a long time while others are waiting", "lock", h.Name, "owner", h.Owner, "held", time.Since(h.Since).Round(time.Second), "waiters", waiters)
 	}
 }
 

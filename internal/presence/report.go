@@ -159,7 +159,7 @@ func (r *report) send(script *redis.Script, fields []any) bool {
 		r.sending = nil
 		r.mu.Unlock()
 		if first && backend.Forbidden(err) {
-			r.Log("this client does not show who it is: it may not write its key", "key", r.key, "error", err)
+			r.Log("client info disabled: no ACL permission to write the client key", "key", r.key, "error", err)
 		}
 		close(over)
 	}()

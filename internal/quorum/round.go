@@ -361,12 +361,12 @@ func (o Result) err(n int) error {
 		}
 	}
 	if o.stale {
-		return fmt.Errorf("holdfast: %d of %d servers said yes, but too late for the lease: %w", o.won, n, engine.ErrLate)
+		return fmt.Errorf("holdfast: %d of %d servers granted the lock, but too late: %w", o.won, n, engine.ErrLate)
 	}
 	if len(o.errs) == 0 {
-		return fmt.Errorf("holdfast: %d of %d servers answered, %d with yes, a majority is needed", answered, n, o.won)
+		return fmt.Errorf("holdfast: no quorum: %d of %d servers replied and %d agreed, but a majority is required", answered, n, o.won)
 	}
-	return fmt.Errorf("holdfast: %d of %d servers answered, %d with yes, a majority is needed: %w", answered, n, o.won, errors.Join(o.errs...))
+	return fmt.Errorf("holdfast: no quorum: %d of %d servers replied and %d agreed, but a majority is required: %w", answered, n, o.won, errors.Join(o.errs...))
 }
 
 // spoke tells whether an error is what Redis said, or what it said came too late; otherwise it

@@ -130,7 +130,7 @@ func ConnectionLost(err error) bool {
 // errLed: a redirect is all that is left as the answer. A cluster client follows it; if the
 // other node's answer is lost then, it may leave the redirect as the command's error. It also does
 // when it has followed as many as it may.
-var errLed = errors.New("led to another node, and no further answer")
+var errLed = errors.New("redirected to another node, with no further reply")
 
 // says tells whether an error has one of these texts.
 func says(err error, texts []string) bool {
@@ -139,7 +139,7 @@ func says(err error, texts []string) bool {
 }
 
 // errLate: the operation was not sent, see Op.Late.
-var errLate = errors.New("holdfast: it is too late to send it once more")
+var errLate = errors.New("holdfast: the deadline for retrying the command has passed")
 
 func isReply(err error) bool {
 	var reply redis.Error

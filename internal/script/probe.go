@@ -41,7 +41,7 @@ var (
 		"so it cannot keep a lock that has several keys")
 )
 
-var errMarkerLost = errors.New("the marker of the probe expired or was lost")
+var errMarkerLost = errors.New("the proxy probe's marker key expired or was lost")
 
 // probe tests whether all keys reach one server. It returns nil in that case, along
 // with the given keys that the ACL permits.

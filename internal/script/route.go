@@ -64,7 +64,7 @@ func (s *Sender) alive(key string, wanted func() bool) link {
 	}
 }
 
-var errUnwanted = errors.New("holdfast: nobody waits any more")
+var errUnwanted = errors.New("holdfast: no caller is waiting for the command")
 
 // ask asks a question on one connection: the next one that the pool gives out. What is sent then sees all hooks of the Redis client,
 // or one that changes keys would have a copy lock something else. So only of a plain client the link is that very
