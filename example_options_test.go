@@ -142,7 +142,7 @@ func ExampleWithLogger() {
 	hold, _ := client.RLock("lock:orders").Lock(ctx)
 	_ = client.Close()
 	_ = hold.Unlock(ctx)
-	// Output: level=WARN msg="holdfast: client closed with open holds; their locks stay until their leases run out" holds=1
+	// Output: level=WARN msg="holdfast: client closed with open holds; their locks remain held until their leases expire" holds=1
 }
 
 // A client that does not send again what Redis refused for now.
@@ -285,7 +285,7 @@ func ExampleWithWaiterLease() {
 	// Output: <nil>
 }
 
-// An option that a kind of lock cannot honour is an error of its first call.
+// An option that a kind of lock does not support is an error of its first call.
 func ExampleLockOption() {
 	client, stop := start()
 	defer stop()
@@ -293,7 +293,7 @@ func ExampleLockOption() {
 	patient := []holdfast.LockOption{holdfast.WithWaiterLease(time.Second)}
 	_, err := client.RLock("lock:orders", patient...).Lock(context.Background())
 	fmt.Println(err)
-	// Output: acquire "lock:orders": holdfast: a plain lock cannot honour WithWaiterLease
+	// Output: acquire "lock:orders": holdfast: a plain lock does not support WithWaiterLease
 }
 
 // Behind a sharding proxy, each lock's operations are sent as separate scripts.

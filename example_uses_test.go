@@ -269,7 +269,7 @@ func ExampleOwnerOf() {
 	fmt.Println(err)
 	// Output:
 	// true <nil>
-	// look at "lock:orders:42": holdfast: not held
+	// inspect "lock:orders:42": holdfast: not held
 }
 
 // Free the lock of a holder that hangs, and not that of the next one, who may have it by now.

@@ -272,6 +272,6 @@ func TestLogIsSparse(t *testing.T) {
 type logged struct{ n atomic.Int64 }
 
 func (l *logged) Write(p []byte) (int, error) {
-	l.n.Add(int64(strings.Count(string(p), "connection for messages lost")))
+	l.n.Add(int64(strings.Count(string(p), "pub/sub connection lost; reconnecting")))
 	return len(p), nil
 }

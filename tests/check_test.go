@@ -134,7 +134,7 @@ func TestCheckOfEvictionWithoutALimit(t *testing.T) {
 func TestCheckWithoutInfo(t *testing.T) {
 	t.Parallel()
 	renamed := []string{"--rename-command", "INFO", ""}
-	unsaid := "cannot tell whether it evicts keys"
+	unsaid := "cannot verify that maxmemory-policy is noeviction"
 	for name, rdb := range map[string]func(z *hazard) redis.UniversalClient{
 		"unknown command": func(z *hazard) redis.UniversalClient { return redistest.Start(z, renamed...).Client(z) },
 		"cluster": func(z *hazard) redis.UniversalClient {

@@ -100,7 +100,7 @@ func TestGiveAwayOfWhatCannotBeGivenAway(t *testing.T) {
 		inner, err := z.lock.Lock(outer.Context(z.ctx()))
 		z.want("re-entry", err, nil)
 		_, err = holdfast.GiveAway(z.ctx(), inner, 0)
-		z.wantSaid("GiveAway of one of two holds", err, "several")
+		z.wantSaid("GiveAway of one of two holds", err, "reentered")
 		z.mustUnlock(inner)
 		_, err = holdfast.GiveAway(z.ctx(), outer, time.Microsecond)
 		z.want("GiveAway with nonsense", err, holdfast.ErrInvalidDuration)
@@ -109,7 +109,7 @@ func TestGiveAwayOfWhatCannotBeGivenAway(t *testing.T) {
 
 		for _, text := range []string{"", outer.Owner(), "holdfast-lock.", "holdfast-lock.0." + outer.Owner() + ".00000000"} {
 			_, err = holdfast.TakeUp(z.ctx(), z.other, text)
-			z.wantSaid("TakeUp of "+text, err, "not from GiveAway")
+			z.wantSaid("TakeUp of "+text, err, "invalid transfer token")
 		}
 		z.want("the hold", outer.Err(), nil)
 		z.mustUnlock(outer)

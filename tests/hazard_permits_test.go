@@ -221,7 +221,7 @@ func TestReleaseHasTheLimitOfAcquire(t *testing.T) {
 		z.want("Acquire", err, nil)
 		tooMany := h.Owner() + "," + strings.Repeat("0", 32)
 		ids := strings.Split(tooMany, ",")
-		const limit = "from 1 to 1000 permits are possible, got 1001"
+		const limit = "the number of permits must be between 1 and 1000, got 1001"
 		z.wantSaid("separate ids", seats.Release(z.ctx(), ids...), limit)
 		z.wantSaid("joined ids", seats.Release(z.ctx(), tooMany), limit)
 		z.want("1000 ids", seats.Release(z.ctx(), ids[:1000]...), nil)

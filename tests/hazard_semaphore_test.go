@@ -221,7 +221,7 @@ func TestHazardPermitsWereNeverSet(t *testing.T) {
 	onEachSemaphore(t, 0, func(z *sem) {
 		_, err := z.mine.TryAcquire(z.ctx(), 1, 0, 0)
 		z.want("TryAcquire", err, holdfast.ErrNotAcquired)
-		if err == nil || !strings.Contains(err.Error(), "nobody has set its permits") {
+		if err == nil || !strings.Contains(err.Error(), "permits have not been set") {
 			z.Errorf("got %v, want it to say that nobody has set the permits", err)
 		}
 		w := z.acquires(z.mine, 1)

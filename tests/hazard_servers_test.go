@@ -354,9 +354,9 @@ func TestHazardHashOfSomebodyElse(t *testing.T) {
 		} {
 			start := time.Now()
 			_, err := l.Lock(z.ctx())
-			z.wantSaid(name+": Lock", err, "WRONGTYPE the key has a hash that is no lock")
+			z.wantSaid(name+": Lock", err, "WRONGTYPE the key holds a hash that is not a lock")
 			_, err = l.TryLock(z.ctx(), 0, 0)
-			z.wantSaid(name+": TryLock", err, "WRONGTYPE the key has a hash that is no lock")
+			z.wantSaid(name+": TryLock", err, "WRONGTYPE the key holds a hash that is not a lock")
 			if freed, err := l.ForceUnlock(z.ctx()); freed || err == nil && (name == "plain" || name == "fair" || name == "fenced") {
 				z.Errorf("%s: ForceUnlock: got %v %v, want a refusal", name, freed, err)
 			}

@@ -170,11 +170,11 @@ func TestHazardTLSIsRefused(t *testing.T) {
 	}, {
 		name: "in the clear to a TLS port", addr: addr,
 		once: "EOF", waits: true,
-		checks: "EOF: the server closed the connection; maybe it wants TLS, and this client has no TLSConfig",
+		checks: "EOF: the server closed the connection; either it requires TLS and this client has no TLSConfig",
 	}, {
 		name: "TLS to a port in the clear", addr: server.Addr(), tls: &tls.Config{RootCAs: a.pool},
 		once: "Redis did not answer in time", waits: true,
-		checks: "the server did not answer: context deadline exceeded; maybe it does not speak TLS, and this client does",
+		checks: "the server did not answer: context deadline exceeded; this client uses TLS, but the server may not",
 		limit:  time.Second,
 	}} {
 		t.Run(row.name, func(t *testing.T) {

@@ -52,7 +52,7 @@ func (z *hazard) wantAdvice(deed string, err error, words ...string) {
 	}
 }
 
-var clusterAdvice = []string{"one node of a cluster", "redis.NewClusterClient", "IsClusterMode", "MOVED"}
+var clusterAdvice = []string{"single-node Redis client is connected to a cluster", "redis.NewClusterClient", "IsClusterMode", "MOVED"}
 
 // Whoever asks for a lock of another node is told at once which client to use, whatever the kind and the
 // call. The locks of its own node work.

@@ -114,7 +114,7 @@ func TestLeadLogs(t *testing.T) {
 		}), nil)
 		select {
 		case line := <-lines:
-			if line != "holdfast: leading ended with an error lock=multi(orders, stock) error=no reports today" {
+			if line != "holdfast: leader election or leader function failed lock=multi(orders, stock) error=no reports today" {
 				z.Errorf("got %q", line)
 			}
 		default:

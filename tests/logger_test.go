@@ -76,7 +76,7 @@ func TestTheDefaultLoggerIsTheOneOfTheMoment(t *testing.T) {
 			z.redis("DEL", "orders")
 			z.waitFor(shortLease, "the hold is lost", h.Done())
 			z.gets(patience, w)
-			for _, message := range []string{"holdfast: hold lost", "holdfast: connection for messages lost"} {
+			for _, message := range []string{"holdfast: hold lost", "holdfast: pub/sub connection lost; reconnecting"} {
 				redistest.Eventually(t, patience, message, func() bool { return len(own.lines(t, message)) > 0 })
 				line := own.lines(t, message)[0]
 				if _, grouped := line["library"].(map[string]any); !grouped || line["program"] != program || line["level"] != "WARN" {

@@ -227,7 +227,7 @@ func TestAPanicOverAMetricsNameLosesNoLock(t *testing.T) {
 		}
 		series, _ := lives("rlock", "")
 		l.has(t, "series", l.series, series...)
-		lines := log.lines(t, "holdfast: the function of WithMetricNames panicked")
+		lines := log.lines(t, "holdfast: the function passed to WithMetricNames panicked")
 		if len(lines) != 1 || lines[0]["lock"] != "orders:0" || lines[0]["error"] != "no number in orders:0" {
 			t.Errorf("got lines %v, want one of orders:0", lines)
 		}

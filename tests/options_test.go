@@ -144,7 +144,7 @@ func TestNonsenseInTheNewOptions(t *testing.T) {
 			z.want(c.word, c.err, holdfast.ErrInvalidDuration)
 			z.wantSaid(c.word, c.err, c.word)
 		}
-		z.wantSaid("Lock", lockError(z, z.client.RLock("orders", holdfast.WithTokenRetention(time.Hour))), "a plain lock cannot honour WithTokenRetention")
+		z.wantSaid("Lock", lockError(z, z.client.RLock("orders", holdfast.WithTokenRetention(time.Hour))), "a plain lock does not support WithTokenRetention")
 	})
 }
 
@@ -173,7 +173,7 @@ func TestNotAcquiredTellsTheRestOfTheLease(t *testing.T) {
 			h := z.mustLock(kind.lock(holder, name), holdfast.WithLease(20*time.Second))
 			err := attempt(kind.lock(z.client, name))
 			z.want(name, err, holdfast.ErrNotAcquired)
-			if !regexp.MustCompile(`its lease lasts another (19\.\d|18\.\d|20)s$`).MatchString(err.Error()) {
+			if !regexp.MustCompile(`the holder's lease has (19\.\d|18\.\d|20)s left$`).MatchString(err.Error()) {
 				z.Errorf("%s: got %q, want the rest of the lease", name, err)
 			}
 			z.mustUnlock(h)

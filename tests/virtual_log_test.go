@@ -85,7 +85,7 @@ func TestCloseTellsHowManyHoldsAreLost(t *testing.T) {
 	})
 }
 
-const notAnswered = "holdfast: waiting calls are not answered"
+const notAnswered = "holdfast: Redis is unavailable; waiting calls keep retrying"
 
 // waitingLines are the lines about calls that wait and get no answer. Each names the lock, and the error.
 func (s *trio) waitingLines() (lines []map[string]any) {
@@ -190,7 +190,7 @@ func TestTheLogTellsOfHoldersWithoutAnswers(t *testing.T) {
 
 // The holder's own log says that it has a lock for an hour while others wait, and again an hour later; not so where nobody does.
 func TestTheLogTellsOfLocksThatAreHeldForLong(t *testing.T) {
-	const message = "holdfast: a lock is held for long, and others wait"
+	const message = "holdfast: lock held for a long time while others are waiting"
 	inBubble(t, func(v *virtual) {
 		var log journal
 		l := v.client(holdfast.WithLogger(log.logger()), holdfast.WithClientInfo("billing"))

@@ -21,7 +21,7 @@ func TestHoldsOfAnOwnerAreBounded(t *testing.T) {
 		for len(holds) < most {
 			holds = append(holds, w.must(w.ours.Lock(ctx)))
 		}
-		if h, err := w.ours.Lock(ctx); err == nil || !strings.Contains(err.Error(), "has 3 holds") {
+		if h, err := w.ours.Lock(ctx); err == nil || !strings.Contains(err.Error(), "limit of 3 reentrant holds") {
 			t.Errorf("re-entry at the bound: got %v %v, want an error that names it", h, err)
 		}
 		if got := w.fields()[holds[0].Owner()]; got != "3" {

@@ -235,10 +235,10 @@ func TestWhatAQuorumTells(t *testing.T) {
 		n    int
 		want []string
 	}{
-		{Result{won: 3, stale: true}, 3, []string{"3 of 3 servers said yes, but too late", engine.ErrLate.Error()}},
+		{Result{won: 3, stale: true}, 3, []string{"3 of 3 servers granted the lock, but too late", engine.ErrLate.Error()}},
 		{Result{won: 1, errs: []error{refusal, fmt.Errorf("member: %w", engine.ErrLate), backend.ErrSilent, backend.ErrSilent}}, 5,
-			[]string{"3 of 5 servers answered, 1 with yes", refused("").Error(), engine.ErrLate.Error(), backend.ErrSilent.Error()}},
-		{Result{errs: []error{backend.ErrSilent, backend.ErrSilent, backend.ErrSilent}}, 3, []string{"0 of 3 servers answered, 0 with yes"}},
+			[]string{"3 of 5 servers replied and 1 agreed", refused("").Error(), engine.ErrLate.Error(), backend.ErrSilent.Error()}},
+		{Result{errs: []error{backend.ErrSilent, backend.ErrSilent, backend.ErrSilent}}, 3, []string{"0 of 3 servers replied and 0 agreed"}},
 	} {
 		err := c.o.err(c.n)
 		for _, words := range c.want {

@@ -198,7 +198,7 @@ func TestAQuorumOfSilentServersIsNotWaitedFor(t *testing.T) {
 		cancel()
 		err := <-ended
 		want(t, "Lock", err, context.Canceled)
-		says(t, "Lock", err, "1 of 3 servers answered")
+		says(t, "Lock", err, "1 of 3 servers replied")
 	})
 }
 
@@ -213,7 +213,7 @@ func TestAQuorumTellsWhatServersSaid(t *testing.T) {
 		p.servers[4].Kill()
 		p.direct[2].Lock(within(t))
 		_, err := p.lock.TryLock(within(t), 0, 0)
-		says(t, "TryLock", err, "4 of 5 servers answered, 1 with yes", "WRONGTYPE")
+		says(t, "TryLock", err, "4 of 5 servers replied and 1 agreed", "WRONGTYPE")
 	})
 }
 
