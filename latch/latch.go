@@ -141,7 +141,7 @@ func (l *Latch) once(ctx context.Context, deed string, verb *script.Verb, insist
 }
 
 func looks(key string) script.Op {
-	return script.Op{Verb: look, Keys: []string{key, keys.LatchOpenings(key)}}
+	return script.Op{Verb: look, Keys: []string{key, keys.LatchGeneration(key)}}
 }
 
 func detached(ctx context.Context) context.Context {
@@ -183,7 +183,7 @@ func round() int64 { return 1e12 + rand.Int64N(9e12) }
 
 func (d driver) op(verb *script.Verb, key, publish, receipt string, arg any) script.Op {
 	return script.Op{
-		Verb: verb, Keys: []string{key, receipt, keys.LatchOpenings(key), keys.LatchWorks(key)},
+		Verb: verb, Keys: []string{key, receipt, keys.LatchGeneration(key), keys.LatchWorkIDs(key)},
 		Args: []any{publish, d.Channel(key, ""), arg, round()},
 	}
 }

@@ -81,7 +81,7 @@ func (side) Channel(key, _ string) string { return keys.ReadWriteChannel(key) }
 
 func (s side) Force(key, publish string) script.Op {
 	return script.Op{
-		Verb: force, Keys: []string{key, keys.WaitingWriter(key)},
+		Verb: force, Keys: []string{key, keys.WaitingWriters(key)},
 		Args: []any{publish, keys.ReadWriteChannel(key), string(s.name)},
 	}
 }
@@ -120,7 +120,7 @@ func (r reading) Enter(key, owner string, lease time.Duration, c engine.Call) sc
 
 func (reading) acquire(key, owner string, lease time.Duration, before int, beside string, patience time.Duration) script.Op {
 	return script.Op{
-		Verb: readAcquire, Keys: []string{key, keys.ReaderLease(key, owner), keys.WaitingWriter(key)},
+		Verb: readAcquire, Keys: []string{key, keys.ReaderLease(key, owner), keys.WaitingWriters(key)},
 		Args: []any{script.Milliseconds(lease), owner, before, beside, script.Milliseconds(patience)},
 	}
 }
@@ -171,7 +171,7 @@ func (w writing) Enter(key, owner string, lease time.Duration, c engine.Call) sc
 
 func (writing) acquire(key, owner string, lease time.Duration, before int, first time.Duration) script.Op {
 	return script.Op{
-		Verb: writeAcquire, Keys: []string{key, keys.WaitingWriter(key)},
+		Verb: writeAcquire, Keys: []string{key, keys.WaitingWriters(key)},
 		Args: []any{script.Milliseconds(lease), owner, before, script.Milliseconds(first)},
 	}
 }
@@ -183,7 +183,7 @@ func (writing) Renew(key, owner string, lease time.Duration) script.Op {
 
 func (writing) Release(key, owner string, after int, publish string) script.Op {
 	return script.Op{
-		Verb: writeRelease, Keys: []string{key, keys.WaitingWriter(key)},
+		Verb: writeRelease, Keys: []string{key, keys.WaitingWriters(key)},
 		Args: []any{owner, after, publish, keys.ReadWriteChannel(key)},
 	}
 }

@@ -313,7 +313,7 @@ func state(t *testing.T, rdb *redis.Client) string {
 	default:
 		text += ", " + seconds(left) + " s"
 	}
-	if rdb.Exists(ctx, keys.WaitingWriter(key)).Val() == 1 {
+	if rdb.Exists(ctx, keys.WaitingWriters(key)).Val() == 1 {
 		text += ", a writer waits"
 	}
 	return text

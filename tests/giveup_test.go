@@ -55,7 +55,7 @@ func TestCallerThatGivesUpLeavesNoWaiterState(t *testing.T) {
 			lock := test.waiter(z.client)
 			wantNoState := func(when string) {
 				t.Helper()
-				state := []string{keys.Queue("orders"), keys.Timeout("orders"), keys.WaitingWriter("orders")}
+				state := []string{keys.Queue("orders"), keys.Timeout("orders"), keys.WaitingWriters("orders")}
 				for range 2 { // an attempt may still be in flight
 					if i := slices.IndexFunc(state, z.exists); i >= 0 {
 						t.Errorf("%s: got key %s, want none", when, state[i])

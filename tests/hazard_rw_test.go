@@ -49,7 +49,7 @@ func (z *rw) busy(l holdfast.Lock) {
 // awaitsMark waits until a writer has said that it waits.
 func (z *rw) awaitsMark() {
 	z.Helper()
-	redistest.Eventually(z, patience, "a writer waits", func() bool { return z.exists(keys.WaitingWriter("orders")) })
+	redistest.Eventually(z, patience, "a writer waits", func() bool { return z.exists(keys.WaitingWriters("orders")) })
 }
 
 // wantNothingLeft fails the test unless all keys go in time: a command without an answer is taken back in the background.
@@ -265,7 +265,7 @@ func TestHazardWriteWaiterGivesUp(t *testing.T) {
 			if w.err == nil {
 				t.Fatal("it writes while another one reads")
 			}
-			redistest.Eventually(z, time.Second, "nobody waits any more", func() bool { return !z.exists(keys.WaitingWriter("orders")) })
+			redistest.Eventually(z, time.Second, "nobody waits any more", func() bool { return !z.exists(keys.WaitingWriters("orders")) })
 		}
 		z.mustUnlock(reads)
 		z.wantNothingLeft(time.Second)

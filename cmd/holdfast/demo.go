@@ -177,7 +177,7 @@ func clear(rdb redisClient, prefix string) error {
 	for _, name := range groupNames {
 		all = append(all, prefix+name)
 	}
-	for _, companion := range []func(string) string{keys.Queue, keys.Timeout, keys.WaitingWriter, keys.PermitHolders} {
+	for _, companion := range []func(string) string{keys.Queue, keys.Timeout, keys.WaitingWriters, keys.PermitHolders} {
 		all = append(all, companion(prefix+lockName))
 	}
 	return rdb.Del(ctx, all...).Err()

@@ -61,7 +61,7 @@ func (r *Reader) Count(ctx context.Context, locks []Lock) error {
 		if l := &locks[i]; l.Kind == Free || l.Kind == Other {
 			key := r.prefix + l.Name
 			some = append(some, l)
-			all = append(all, r.reachable(key, keys.PermitHolders(key), keys.PermitTimeouts(key), keys.LatchOpenings(key)))
+			all = append(all, r.reachable(key, keys.PermitHolders(key), keys.PermitTimeouts(key), keys.LatchGeneration(key)))
 			channels = append(channels, r.channelOf(Semaphore, r.prefix+l.Name), r.channelOf(Latch, r.prefix+l.Name))
 		}
 	}

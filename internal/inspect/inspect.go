@@ -139,7 +139,7 @@ func (r *Reader) run(ctx context.Context, script *redis.Script, all [][]string) 
 // hasCompanions tells whether something may stand beside a key. On a cluster some odd names end in two slots, and then nothing does.
 func (r *Reader) hasCompanions(key string) bool {
 	_, cluster := r.rdb.(*redis.ClusterClient)
-	return !cluster || keys.OneSlot(key)
+	return !cluster || keys.InOneSlot(key)
 }
 
 // reachable are a key and its companions. Where there are none no script may ask for them, and the key stands for each.

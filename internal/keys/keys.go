@@ -27,7 +27,7 @@ func Token(name string) string { return companion("redisson_lock_token", name) }
 func ReadWriteChannel(name string) string { return companion("redisson_rwlock", name) }
 
 // ReaderLeases begins the names of the strings that have the leases of a read/write lock's readers.
-func ReaderLeases(name string) string {
+func ReaderLeasePrefix(name string) string {
 	if strings.Contains(name, "{") {
 		return name + ":"
 	}
@@ -37,12 +37,12 @@ func ReaderLeases(name string) string {
 // ReaderLease names the string whose TTL is a reader's lease. Redisson has one for each of its holds, and finds this one
 // as that of the first.
 func ReaderLease(name, reader string) string {
-	return ReaderLeases(name) + reader + ":rwlock_timeout:1"
+	return ReaderLeasePrefix(name) + reader + ":rwlock_timeout:1"
 }
 
 // WaitingWriter names the set of the writers that wait. Redisson has none. It is called like the lease of a reader that nobody
 // is, so that a user who may use a read/write lock may use it.
-func WaitingWriter(name string) string { return ReaderLease(name, "holdfast_writer") }
+func WaitingWriters(name string) string { return ReaderLease(name, "holdfast_writer") }
 
 // SemaphoreChannel names the channel on which free permits are told.
 func SemaphoreChannel(name string) string { return companion("redisson_sc", name) }
@@ -68,10 +68,10 @@ func LatchChannel(name string, cluster bool) string {
 }
 
 // LatchOpenings names the string that is another one since a latch was 0. Redisson has none.
-func LatchOpenings(name string) string { return companion("holdfast_opened", name) }
+func LatchGeneration(name string) string { return companion("holdfast_opened", name) }
 
 // LatchWorks names the set of the works that have counted a latch down. Redisson has none.
-func LatchWorks(name string) string { return companion("holdfast_works", name) }
+func LatchWorkIDs(name string) string { return companion("holdfast_works", name) }
 
 // Receipt names the string that says that an operation of that id was executed, and what it has answered.
 func Receipt(name, id string) string { return companion("holdfast_done", name) + ":" + id }
@@ -89,7 +89,7 @@ func companion(prefix, name string) string {
 
 // OneSlot tells whether a lock of this name keeps its key and its companions
 // in one slot. "a}b", "a{b" and "a{}b" do not, and cannot be locked on a cluster.
-func OneSlot(name string) bool { return Slot(name) == Slot(Channel(name)) }
+func InOneSlot(name string) bool { return Slot(name) == Slot(Channel(name)) }
 
 // Slot tells the hash slot of a key: CRC16 of its hash tag, which is what
 // stands between the first "{" and the next "}", or of the whole key if there

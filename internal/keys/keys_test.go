@@ -44,12 +44,12 @@ func TestCompanionsAreRedissons(t *testing.T) {
 // The rows of redisson-wire.md 1.2 and of hazard 0.10.
 func TestOneSlotRefusesTheNamesThatRedissonBreaks(t *testing.T) {
 	for _, name := range []string{"plain", "a{b}c", "{b}", "a{b}{c}", "}{x}", "{a}}", "naïve name", "{shop}:7"} {
-		if !OneSlot(name) {
+		if !InOneSlot(name) {
 			t.Errorf("OneSlot(%q): got false, want true", name)
 		}
 	}
 	for _, name := range []string{"a{b", "a}b", "a{}b", "{}", "{}x", "a{", "}", "a{}b{c}"} {
-		if OneSlot(name) {
+		if InOneSlot(name) {
 			t.Errorf("OneSlot(%q): got true, want false", name)
 		}
 	}
@@ -60,13 +60,13 @@ func FuzzOneSlot(f *testing.F) {
 	f.Add("a{b}c")
 	f.Add("}{")
 	f.Fuzz(func(t *testing.T, name string) {
-		if !strings.ContainsAny(name, "{}") && !OneSlot(name) && name != "" {
+		if !strings.ContainsAny(name, "{}") && !InOneSlot(name) && name != "" {
 			t.Errorf("OneSlot(%q): got false for a name without braces", name)
 		}
 		for _, companion := range []func(string) string{Channel, Queue, Timeout} {
-			if OneSlot(name) != (Slot(name) == Slot(companion(name))) {
+			if InOneSlot(name) != (Slot(name) == Slot(companion(name))) {
 				t.Errorf("OneSlot(%q): got %v, but its key is in slot %d, %s in %d",
-					name, OneSlot(name), Slot(name), companion(name), Slot(companion(name)))
+					name, InOneSlot(name), Slot(name), companion(name), Slot(companion(name)))
 			}
 		}
 	})
