@@ -17,12 +17,12 @@ var (
 	//go:embed release.lua
 	releaseSource string
 
-	acquire = script.NewVerb("fairlock.acquire", acquireSource).With(release, nil, nil) // whose arguments are the first three
-	release = script.NewVerb("fairlock.release", releaseSource)
+	acquire = script.New("fairlock.acquire", acquireSource).WithVariants(release, nil, nil) // whose arguments are the first three
+	release = script.New("fairlock.release", releaseSource)
 )
 
 // Verbs are the scripts of this kind, beside those of the plain lock.
-func Verbs() []*script.Verb { return []*script.Verb{acquire, release} }
+func Verbs() []*script.Script { return []*script.Script{acquire, release} }
 
 // driver is the plain lock's, with a queue before it: what a hold does (re-enter,
 // renew, release but for the last one) is the same.
@@ -84,8 +84,8 @@ func (driver) Probes(key string) [][]any {
 	}
 }
 
-func op(verb *script.Verb, key string, args ...any) script.Op {
-	return script.Op{Verb: verb, Keys: []string{key, keys.Queue(key), keys.Timeout(key)}, Args: args}
+func op(verb *script.Script, key string, args ...any) script.Op {
+	return script.Op{Script: verb, Keys: []string{key, keys.Queue(key), keys.Timeout(key)}, Args: args}
 }
 
 // prefix is the channel of a waiter without its owner.

@@ -490,12 +490,12 @@ func (w *world) runs(op script.Op) []int64 {
 	w.calls++
 	call := w.sender.Start(op)
 	<-call.Done
-	answer := call.Answers[0]
+	answer := call.Replies[0]
 	if answer.Err != nil {
-		w.Fatalf("%s%v: %v", op.Verb.Name, op.Args, answer.Err)
+		w.Fatalf("%s%v: %v", op.Script.Name, op.Args, answer.Err)
 	}
 	var all []int64
-	for _, n := range answer.Reply {
+	for _, n := range answer.Values {
 		all = append(all, n.(int64))
 	}
 	return all

@@ -45,8 +45,10 @@ func renews(owner string) script.Op {
 }
 func tries(owner string) script.Op { return stand(owner, engine.Place{}) }
 func frees(owner string) script.Op { return driver{}.Release(key, owner, 0, tell) }
-func back(o script.Op) script.Op   { return script.Op{Verb: o.Verb.Undo, Keys: o.Keys, Args: o.Args} }
-func forces() script.Op            { return driver{}.Force(key, tell) }
+func back(o script.Op) script.Op {
+	return script.Op{Script: o.Script.Rollback, Keys: o.Keys, Args: o.Args}
+}
+func forces() script.Op { return driver{}.Force(key, tell) }
 
 func waitsFor(owner string, lease time.Duration) script.Op {
 	return stand(owner, engine.Place{Lease: lease, Mixed: true})
@@ -412,7 +414,7 @@ func (r raw) take(n int, s step) {
 		s.op = op(r)
 	}
 	if op, ok := s.op.(script.Op); ok {
-		deed += fmt.Sprintf(", %s%v", op.Verb.Name, op.Args[:2])
+		deed += fmt.Sprintf(", %s%v", op.Script.Name, op.Args[:2])
 		if got := r.run(op); !sameAnswer(got, s.answer) {
 			r.Errorf("%s: got answer %q, want %q", deed, got, s.answer)
 		}
@@ -433,11 +435,11 @@ func (r raw) run(op script.Op) string {
 	defer sender.Close()
 	call := sender.Start(op)
 	<-call.Done
-	answer := call.Answers[0]
+	answer := call.Replies[0]
 	if answer.Err != nil {
 		return answer.Err.Error()
 	}
-	fields := strings.Fields(strings.Trim(fmt.Sprint(answer.Reply), "[]"))
+	fields := strings.Fields(strings.Trim(fmt.Sprint(answer.Values), "[]"))
 	if len(fields) == 7 {
 		fields = append(fields[:2], fields[3:]...)
 	}
@@ -607,10 +609,10 @@ func TestForeignKeysStay(t *testing.T) {
 						waits(a), waits(b), renews(b), tries(a), tries(c), frees(a), frees(b), forces(),
 					} {
 						if got := r.run(op); !strings.Contains(got, "WRONGTYPE") && !(foreign != key && op.Args[0] == "" && others == "none") {
-							t.Errorf("%s, %s%v: got %q, want WRONGTYPE", others, op.Verb.Name, op.Args, got)
+							t.Errorf("%s, %s%v: got %q, want WRONGTYPE", others, op.Script.Name, op.Args, got)
 						}
 						if after := r.dump(); after != before {
-							t.Errorf("%s, %s%v: got %q, want it untouched: %q", others, op.Verb.Name, op.Args, after, before)
+							t.Errorf("%s, %s%v: got %q, want it untouched: %q", others, op.Script.Name, op.Args, after, before)
 						}
 					}
 				}

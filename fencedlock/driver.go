@@ -18,12 +18,12 @@ var (
 	//go:embed last.lua
 	lastSource string
 
-	acquire = script.NewVerb("fencedlock.acquire", acquireSource).With(rlock.Undo, nil, nil) // whose arguments are the first three
-	last    = script.NewVerb("fencedlock.last", lastSource)
+	acquire = script.New("fencedlock.acquire", acquireSource).WithVariants(rlock.Undo, nil, nil) // whose arguments are the first three
+	last    = script.New("fencedlock.last", lastSource)
 )
 
 // Verbs are the scripts of this kind, beside those of the plain lock.
-func Verbs() []*script.Verb { return []*script.Verb{acquire, last} }
+func Verbs() []*script.Script { return []*script.Script{acquire, last} }
 
 // driver is the plain lock's, but for a token with each acquisition.
 type driver struct {
@@ -57,6 +57,6 @@ func (d driver) acquire(key, owner string, lease time.Duration, before int, id, 
 	return op(acquire, key, script.Milliseconds(lease), owner, before, d.retention, id, publish, keys.Channel(key))
 }
 
-func op(verb *script.Verb, key string, args ...any) script.Op {
-	return script.Op{Verb: verb, Keys: []string{key, keys.Token(key)}, Args: args}
+func op(verb *script.Script, key string, args ...any) script.Op {
+	return script.Op{Script: verb, Keys: []string{key, keys.Token(key)}, Args: args}
 }

@@ -126,14 +126,14 @@ func walk(t *testing.T, rdb *redis.Client, steps []step) {
 		case script.Op:
 			call := sender.Start(o)
 			<-call.Done
-			a := call.Answers[0]
-			if len(a.Reply) == 3 {
-				if answered, err = strconv.ParseInt(a.Reply[2].(string), 10, 64); err != nil {
+			a := call.Replies[0]
+			if len(a.Values) == 3 {
+				if answered, err = strconv.ParseInt(a.Values[2].(string), 10, 64); err != nil {
 					t.Fatal(err)
 				}
-				a.Reply = a.Reply[:2]
+				a.Values = a.Values[:2]
 			}
-			answer = strings.Trim(fmt.Sprint(a.Reply), "[]")
+			answer = strings.Trim(fmt.Sprint(a.Values), "[]")
 			if a.Err != nil {
 				answer = a.Err.Error()
 			}
@@ -166,7 +166,7 @@ func TestRetention(t *testing.T) {
 		d := driver{retention: script.Milliseconds(c.retention)}
 		call := sender.Start(d.Acquire(key, me, second, 0))
 		<-call.Done
-		if err := call.Answers[0].Err; err != nil {
+		if err := call.Replies[0].Err; err != nil {
 			t.Fatal(err)
 		}
 		if ttl := rdb.PTTL(t.Context(), keys.Token(key)).Val(); ttl > c.want || ttl < c.want-second {

@@ -169,7 +169,7 @@ func (p *permitHistory) op(verbName string, s *some, lease time.Duration, renews
 	if p.withIDs {
 		kind, holder, set = "permits.", strings.Join(s.ids, ""), gpusIDs
 	}
-	op := script.Op{Verb: verb(kind + verbName), Keys: []string{gpus, set}}
+	op := script.Op{Script: verb(kind + verbName), Keys: []string{gpus, set}}
 	if verbName == "acquire" {
 		op.Args = []any{lease.Milliseconds(), holder, p.size, renews, "PUBLISH", gpusChannel}
 	} else {

@@ -184,7 +184,7 @@ func (w *rwHistory) askToRead(p *party, lease time.Duration) []int64 {
 		patience = w.random.IntN(2) * 500_000
 	}
 	return w.ours(script.Op{
-		Verb: verb("rwlock.read"), Keys: []string{prices, w.readerLeases(p) + ":1", pricesWriter},
+		Script: verb("rwlock.read"), Keys: []string{prices, w.readerLeases(p) + ":1", pricesWriter},
 		Args: []any{lease.Milliseconds(), p.read.owner, p.read.count, beside, patience},
 	})
 }
@@ -266,7 +266,7 @@ func (w *rwHistory) askToWrite(p *party, lease, mark time.Duration) []int64 {
 		p.write.owner = w.owner(false) + ":write"
 	}
 	return w.ours(script.Op{
-		Verb: verb("rwlock.write"), Keys: []string{prices, pricesWriter},
+		Script: verb("rwlock.write"), Keys: []string{prices, pricesWriter},
 		Args: []any{lease.Milliseconds(), p.write.owner, p.write.count, mark.Milliseconds()},
 	})
 }
@@ -305,7 +305,7 @@ func (w *rwHistory) releaseRead(p *party) (done bool) {
 			"0", p.read.owner, "PUBLISH", latchMillis)
 	}
 	return w.ours(script.Op{
-		Verb: verb("rwlock.read_release"), Keys: []string{prices, w.readerLeases(p) + ":1"},
+		Script: verb("rwlock.read_release"), Keys: []string{prices, w.readerLeases(p) + ":1"},
 		Args: []any{p.read.owner, p.read.count, "PUBLISH", pricesChannel},
 	})[0] == 1
 }
@@ -368,7 +368,7 @@ func (w *rwHistory) releaseWrite(p *party, after int) (done bool) {
 			"1", watchdogLease.Milliseconds(), p.write.owner, "PUBLISH", latchMillis)
 	}
 	return w.ours(script.Op{
-		Verb: verb("rwlock.write_release"), Keys: []string{prices, pricesWriter},
+		Script: verb("rwlock.write_release"), Keys: []string{prices, pricesWriter},
 		Args: []any{p.write.owner, after, "PUBLISH", pricesChannel},
 	})[0] == 1
 }
@@ -392,7 +392,7 @@ func (w *rwHistory) renew(p *party) {
 		w.whole = max(w.whole, w.now+lease)
 	case !p.java && p.read.count > 0:
 		w.renewed(p, &p.read, lease, script.Op{
-			Verb: verb("rwlock.read_renew"), Keys: []string{prices, w.readerLeases(p) + ":1"}, Args: []any{lease.Milliseconds(), p.read.owner},
+			Script: verb("rwlock.read_renew"), Keys: []string{prices, w.readerLeases(p) + ":1"}, Args: []any{lease.Milliseconds(), p.read.owner},
 		})
 	case !p.java && p.write.count > 0:
 		w.renewed(p, &p.write, lease, rlock.Driver{}.Renew(prices, p.write.owner, lease))
@@ -454,7 +454,7 @@ func (w *rwHistory) end() {
 	}
 }
 
-func verb(name string) *script.Verb {
+func verb(name string) *script.Script {
 	all := slices.Concat(rwlock.Verbs(), semaphore.Verbs())
-	return all[slices.IndexFunc(all, func(v *script.Verb) bool { return v.Name == name })]
+	return all[slices.IndexFunc(all, func(v *script.Script) bool { return v.Name == name })]
 }

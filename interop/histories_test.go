@@ -27,7 +27,7 @@ var (
 // A historyKind is a kind of lock with what happens in its histories.
 type historyKind struct {
 	name    string
-	verbs   []*script.Verb
+	verbs   []*script.Script
 	play    func(*history)
 	planted []planted
 }
@@ -38,13 +38,13 @@ var historyKinds = []historyKind{readWriteHistories, semaphoreHistories, permitH
 type planted struct{ name, verb, old, new string }
 
 // in gives the verbs with the bug.
-func (p planted) in(verbs []*script.Verb) []*script.Verb {
+func (p planted) in(verbs []*script.Script) []*script.Script {
 	verbs = slices.Clone(verbs)
-	i := slices.IndexFunc(verbs, func(v *script.Verb) bool { return v.Name == p.verb })
+	i := slices.IndexFunc(verbs, func(v *script.Script) bool { return v.Name == p.verb })
 	if strings.Count(verbs[i].Source, p.old) != 1 {
 		panic(fmt.Sprintf("%s has %q not once: plant the bug somewhere else", p.verb, p.old))
 	}
-	verbs[i] = script.NewVerb(p.verb, strings.Replace(verbs[i].Source, p.old, p.new, 1))
+	verbs[i] = script.New(p.verb, strings.Replace(verbs[i].Source, p.old, p.new, 1))
 	return verbs
 }
 
@@ -85,7 +85,7 @@ func TestHistories(t *testing.T) {
 }
 
 // histories plays one after the other, for so long or until something is wrong.
-func (k historyKind) histories(t *testing.T, server *redistest.Server, db int, verbs []*script.Verb, seed uint64, limit time.Duration, happened *happenings) (fault string) {
+func (k historyKind) histories(t *testing.T, server *redistest.Server, db int, verbs []*script.Script, seed uint64, limit time.Duration, happened *happenings) (fault string) {
 	rdb := server.Client(t, func(o *redis.Options) { o.DB = db })
 	sender := script.NewSender(rdb, script.NewProgram(verbs...))
 	defer sender.Close()
@@ -211,12 +211,12 @@ func (h *history) ours(op script.Op) []int64 {
 	before := h.kept()
 	again := h.send(op)
 	if after := h.kept(); !maps.Equal(before, after) {
-		h.wrong("%s, executed twice, changed %q to %q", op.Verb.Name, before, after)
+		h.wrong("%s, executed twice, changed %q to %q", op.Script.Name, before, after)
 	}
 	gone := got[0] == 1 && got[1] == 0 && again[0] == -1 ||
-		got[0] == -1 && again[0] == -1 && again[1] >= got[1] && strings.HasSuffix(op.Verb.Name, ".release") // of several permits some were gone, now all are
+		got[0] == -1 && again[0] == -1 && again[1] >= got[1] && strings.HasSuffix(op.Script.Name, ".release") // of several permits some were gone, now all are
 	if !gone && (again[0] != got[0] || again[1] > got[1] || again[1] < got[1]-blur.Milliseconds()) {
-		h.wrong("%s, executed twice, answered %d and then %d", op.Verb.Name, got, again)
+		h.wrong("%s, executed twice, answered %d and then %d", op.Script.Name, got, again)
 	}
 	return got
 }
@@ -224,11 +224,11 @@ func (h *history) ours(op script.Op) []int64 {
 func (h *history) send(op script.Op) []int64 {
 	call := h.sender.Start(op)
 	<-call.Done
-	numbers, err := call.Answers[0].Ints(len(call.Answers[0].Reply))
+	numbers, err := call.Replies[0].Ints(len(call.Replies[0].Values))
 	if err != nil {
-		h.wrong("%s %q %v: %v", op.Verb.Name, op.Keys, op.Args, err)
+		h.wrong("%s %q %v: %v", op.Script.Name, op.Keys, op.Args, err)
 	}
-	h.note("  %s %v: %d", op.Verb.Name, op.Args, numbers)
+	h.note("  %s %v: %d", op.Script.Name, op.Args, numbers)
 	return numbers
 }
 

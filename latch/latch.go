@@ -26,14 +26,14 @@ var (
 	//go:embed look.lua
 	lookSource string
 
-	countDown = script.NewVerb("latch.count_down", countDownSource)
-	set       = script.NewVerb("latch.set", setSource)
-	remove    = script.NewVerb("latch.delete", deleteSource)
-	look      = script.NewVerb("latch.look", lookSource)
+	countDown = script.New("latch.count_down", countDownSource)
+	set       = script.New("latch.set", setSource)
+	remove    = script.New("latch.delete", deleteSource)
+	look      = script.New("latch.look", lookSource)
 )
 
 // Verbs are the scripts of this kind.
-func Verbs() []*script.Verb { return []*script.Verb{countDown, set, remove, look} }
+func Verbs() []*script.Script { return []*script.Script{countDown, set, remove, look} }
 
 // Latch lets those who wait go on once it has been counted down to 0. All its methods may be called at once.
 type Latch struct {
@@ -129,7 +129,7 @@ func (l *Latch) Delete(ctx context.Context) (bool, error) {
 	return err == nil && v == 1, err
 }
 
-func (l *Latch) once(ctx context.Context, deed string, verb *script.Verb, insist bool, arg any) (int64, error) {
+func (l *Latch) once(ctx context.Context, deed string, verb *script.Script, insist bool, arg any) (int64, error) {
 	l = l.of()
 	v, err := engine.Once(ctx, l.line, deed, insist, func(key, publish, receipt string) script.Op {
 		return l.driver.op(verb, key, publish, receipt, arg)
@@ -141,7 +141,7 @@ func (l *Latch) once(ctx context.Context, deed string, verb *script.Verb, insist
 }
 
 func looks(key string) script.Op {
-	return script.Op{Verb: look, Keys: []string{key, keys.LatchGeneration(key)}}
+	return script.Op{Script: look, Keys: []string{key, keys.LatchGeneration(key)}}
 }
 
 func detached(ctx context.Context) context.Context {
@@ -172,7 +172,7 @@ func (d driver) Channel(key, _ string) string {
 
 // Trial sets a latch, looks at it and counts it down.
 func (d driver) Trial(key, _, publish string) []script.Op {
-	op := func(verb *script.Verb, id string, arg any) script.Op {
+	op := func(verb *script.Script, id string, arg any) script.Op {
 		return d.op(verb, key, publish, keys.Receipt(key, id), arg)
 	}
 	return []script.Op{op(set, "1", 1), looks(key), op(countDown, "2", "work"), op(remove, "3", "")}
@@ -181,9 +181,9 @@ func (d driver) Trial(key, _, publish string) []script.Op {
 // round is a number that hardly any other round of any latch has: none that Redis has lost, nor one that another client begins at this moment.
 func round() int64 { return 1e12 + rand.Int64N(9e12) }
 
-func (d driver) op(verb *script.Verb, key, publish, receipt string, arg any) script.Op {
+func (d driver) op(verb *script.Script, key, publish, receipt string, arg any) script.Op {
 	return script.Op{
-		Verb: verb, Keys: []string{key, receipt, keys.LatchGeneration(key), keys.LatchWorkIDs(key)},
+		Script: verb, Keys: []string{key, receipt, keys.LatchGeneration(key), keys.LatchWorkIDs(key)},
 		Args: []any{publish, d.Channel(key, ""), arg, round()},
 	}
 }

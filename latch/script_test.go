@@ -18,7 +18,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 const key = "run"
 
 // does is an operation of the call that has that receipt. A round that it begins has the same number.
-func does(verb *script.Verb, receipt string, arg any) script.Op {
+func does(verb *script.Script, receipt string, arg any) script.Op {
 	op := driver{}.op(verb, key, "PUBLISH", keys.Receipt(key, receipt), arg)
 	op.Args[3] = receipt
 	return op

@@ -37,32 +37,32 @@ var (
 	//go:embed other.lua
 	otherSource string
 
-	acquire = script.NewVerb("rlock.acquire", acquireSource).With(undo, nil, nil)
-	renew   = script.NewVerb("rlock.renew", renewSource)
-	release = script.NewVerb("rlock.release", releaseSource)
-	undo    = script.NewVerb("rlock.undo", undoSource)
+	acquire = script.New("rlock.acquire", acquireSource).WithVariants(undo, nil, nil)
+	renew   = script.New("rlock.renew", renewSource)
+	release = script.New("rlock.release", releaseSource)
+	undo    = script.New("rlock.undo", undoSource)
 
-	acquireAll  = script.NewVerb("rlock.acquire_all", acquireAllSource)
-	releaseEach = script.NewVerb("rlock.release_each", releaseEachSource)
+	acquireAll  = script.New("rlock.acquire_all", acquireAllSource)
+	releaseEach = script.New("rlock.release_each", releaseEachSource)
 
-	enter = acquire.With(undo, acquireAll, nil).Taking(release) // of a new owner
-	free  = release.With(nil, nil, releaseEach)                 // the last one
+	enter = acquire.WithVariants(undo, acquireAll, nil).WithRestore(release) // of a new owner
+	free  = release.WithVariants(nil, nil, releaseEach)                      // the last one
 
-	passOn = script.NewVerb("rlock.pass_on", passOnSource)
-	takeUp = script.NewVerb("rlock.take_up", takeUpSource)
-	holder = script.NewVerb("rlock.holder", holderSource)
+	passOn = script.New("rlock.pass_on", passOnSource)
+	takeUp = script.New("rlock.take_up", takeUpSource)
+	holder = script.New("rlock.holder", holderSource)
 
-	force   = script.NewVerb("rlock.force", forceSource)
-	inspect = script.NewVerb("rlock.inspect", inspectSource)
-	other   = script.NewVerb("rlock.other", otherSource)
+	force   = script.New("rlock.force", forceSource)
+	inspect = script.New("rlock.inspect", inspectSource)
+	other   = script.New("rlock.other", otherSource)
 )
 
 // Undo takes an acquire back: for kinds whose acquires begin with the same arguments.
 var Undo = undo
 
 // Verbs are the scripts of this kind.
-func Verbs() []*script.Verb {
-	return []*script.Verb{acquire, acquireAll, renew, release, releaseEach, undo, passOn, takeUp, holder, force, inspect, other}
+func Verbs() []*script.Script {
+	return []*script.Script{acquire, acquireAll, renew, release, releaseEach, undo, passOn, takeUp, holder, force, inspect, other}
 }
 
 // Driver tells the engine how a plain lock is acquired, renewed and released. A fair
@@ -152,10 +152,10 @@ func (Driver) Inspect(key, owner string) script.Op { return op(inspect, key, own
 // Other asks whether the key has something else than a lock.
 func (Driver) Other(key string) script.Op { return op(other, key) }
 
-func op(verb *script.Verb, key string, args ...any) script.Op {
+func op(verb *script.Script, key string, args ...any) script.Op {
 	own := &struct { // in one piece
 		keys [1]string
 		args [4]any
 	}{keys: [1]string{key}}
-	return script.Op{Verb: verb, Keys: own.keys[:], Args: append(own.args[:0], args...)}
+	return script.Op{Script: verb, Keys: own.keys[:], Args: append(own.args[:0], args...)}
 }

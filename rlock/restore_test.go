@@ -78,8 +78,8 @@ func TestRestoresOfABatch(t *testing.T) {
 			case 5:
 				want = "WRONGTYPE"
 			}
-			got := strings.Trim(fmt.Sprint(call.Answers[0].Reply), "[]")
-			if err := call.Answers[0].Err; err != nil {
+			got := strings.Trim(fmt.Sprint(call.Replies[0].Values), "[]")
+			if err := call.Replies[0].Err; err != nil {
 				got = err.Error()
 			}
 			if !strings.HasPrefix(got, want) {
@@ -113,8 +113,8 @@ func TestRestoreIsRefusedTooLate(t *testing.T) {
 		})
 		call := sender.Start(Driver{}.Acquire(key, me, lease, 0))
 		<-call.Done
-		if err := call.Answers[0].Err; script.ClassOf(err) != script.NotExecuted {
-			t.Errorf("got %v, %v, want an error that says that nothing was executed", call.Answers[0].Reply, err)
+		if err := call.Replies[0].Err; script.ClassOf(err) != script.NotExecuted {
+			t.Errorf("got %v, %v, want an error that says that nothing was executed", call.Replies[0].Values, err)
 		}
 		if scripted.Load() {
 			t.Error("a script followed")

@@ -36,7 +36,9 @@ type step struct {
 }
 
 // back takes an acquire back.
-func back(o script.Op) script.Op { return script.Op{Verb: o.Verb.Undo, Keys: o.Keys, Args: o.Args} }
+func back(o script.Op) script.Op {
+	return script.Op{Script: o.Script.Rollback, Keys: o.Keys, Args: o.Args}
+}
 
 // TestScripts is the table of scripts: run on miniredis and on a real server alike.
 func TestScripts(t *testing.T) {
@@ -168,10 +170,10 @@ func TestScripts(t *testing.T) {
 			walk := func(t *testing.T, rdb *redis.Client, run func(op script.Op) string) {
 				for i, s := range steps {
 					if got := run(s.op); !sameAnswer(got, s.answer) {
-						t.Errorf("step %d, %s%v: got answer %q, want %q", i+1, s.op.Verb.Name, s.op.Args, got, s.answer)
+						t.Errorf("step %d, %s%v: got answer %q, want %q", i+1, s.op.Script.Name, s.op.Args, got, s.answer)
 					}
 					if got := state(t, rdb); got != s.state {
-						t.Errorf("step %d, %s%v: got state %q, want %q", i+1, s.op.Verb.Name, s.op.Args, got, s.state)
+						t.Errorf("step %d, %s%v: got state %q, want %q", i+1, s.op.Script.Name, s.op.Args, got, s.state)
 					}
 					checkTTL(t, rdb, i+1, s.ttl)
 				}
@@ -194,11 +196,11 @@ func run(t *testing.T, rdb redis.UniversalClient, op script.Op) string {
 	defer sender.Close()
 	call := sender.Start(op)
 	<-call.Done
-	answer := call.Answers[0]
+	answer := call.Replies[0]
 	if answer.Err != nil {
 		return answer.Err.Error()
 	}
-	return strings.Trim(fmt.Sprint(answer.Reply), "[]")
+	return strings.Trim(fmt.Sprint(answer.Values), "[]")
 }
 
 // sameAnswer lets an error match by its beginning, and a lease by a second.
@@ -297,7 +299,7 @@ func TestForeignKeyStays(t *testing.T) {
 			d.PassOn(key, me, heir, second, true, "PUBLISH"), d.TakeUp(key, heir, me, second, ""), d.Holder(key),
 		} {
 			if got := run(t, rdb, op); !strings.HasPrefix(got, "WRONGTYPE") {
-				t.Errorf("%s: got %q, want WRONGTYPE", op.Verb.Name, got)
+				t.Errorf("%s: got %q, want WRONGTYPE", op.Script.Name, got)
 			}
 		}
 		if got := rdb.Get(ctx, key).Val(); got != "theirs" {

@@ -24,7 +24,7 @@ func TestSeveralInOneGo(t *testing.T) {
 	d := Driver{}
 	for deed, c := range map[string]struct {
 		op     func(i int, key string) script.Op // each has its own owner and lease
-		single *script.Verb                      // of which there is none for several
+		single *script.Script                    // of which there is none for several
 		sent   string                            // by name, when there is
 		all    bool
 	}{
@@ -48,7 +48,7 @@ func TestSeveralInOneGo(t *testing.T) {
 				for i, name := range names {
 					o := c.op(i, name)
 					inOneGo = append(inOneGo, o)
-					o.Verb = c.single
+					o.Script = c.single
 					oneByOne = append(oneByOne, o)
 				}
 				for n := range kinds * kinds * kinds {
@@ -90,7 +90,7 @@ func TestTheUsualAnswersOfSeveral(t *testing.T) {
 		for _, c := range []struct {
 			ops  []script.Op
 			want any
-		}{{[]script.Op{script.All(acquires)}, int64(1)}, {releases, int64(0)}} {
+		}{{[]script.Op{script.Atomic(acquires)}, int64(1)}, {releases, int64(0)}} {
 			<-sender.Start(c.ops...).Done
 			if seen.reply != c.want {
 				t.Errorf("%s: got %v, want %v", seen.verb, seen.reply, c.want)
@@ -166,7 +166,7 @@ func newSender(t *testing.T, rdb *redis.Client) *script.Sender {
 	t.Cleanup(sender.Close)
 	redistest.Eventually(t, time.Second, "the probe finds a single server", func() bool {
 		sender.AwaitProbe(t.Context(), nil, names[:])
-		return sender.Together(names[0], names[1])
+		return sender.CanShareCall(names[0], names[1])
 	})
 	return sender
 }
@@ -175,27 +175,27 @@ func newSender(t *testing.T, rdb *redis.Client) *script.Sender {
 func answered(sender *script.Sender, ops []script.Op, all, amongOthers bool) string {
 	n := len(ops)
 	if all {
-		ops = []script.Op{script.All(ops)}
+		ops = []script.Op{script.Atomic(ops)}
 	}
 	if amongOthers {
 		ops = slices.Concat([]script.Op{Driver{}.Inspect("{s}other", me)}, ops, []script.Op{Driver{}.Renew("{s}other", me, second)})
 	}
 	call := sender.Start(ops...)
 	<-call.Done
-	answers := call.Answers
+	answers := call.Replies
 	if amongOthers {
 		answers = answers[1 : len(answers)-1]
 	}
 	if all {
-		answers = answers[0].Shares(n)
+		answers = answers[0].Split(n)
 	}
 	var told []string
 	for _, a := range answers {
-		if len(a.Reply) == 2 && a.Reply[0] == int64(0) {
-			ms, _ := a.Reply[1].(int64)
-			a.Reply = []any{int64(0), about(time.Duration(ms) * time.Millisecond)}
+		if len(a.Values) == 2 && a.Values[0] == int64(0) {
+			ms, _ := a.Values[1].(int64)
+			a.Values = []any{int64(0), about(time.Duration(ms) * time.Millisecond)}
 		}
-		told = append(told, place.ReplaceAllString(fmt.Sprint(a.Reply, " ", a.Err), ""))
+		told = append(told, place.ReplaceAllString(fmt.Sprint(a.Values, " ", a.Err), ""))
 	}
 	return strings.Join(told, "; ")
 }
@@ -238,7 +238,7 @@ func TestSeveralOnAReplica(t *testing.T) {
 	seen := &spy{}
 	replica.AddHook(seen)
 	d := Driver{}
-	all := []script.Op{script.All([]script.Op{d.Acquire(names[0], mine(0), second, 0), d.Acquire(names[1], mine(1), second, 0)})}
+	all := []script.Op{script.Atomic([]script.Op{d.Acquire(names[0], mine(0), second, 0), d.Acquire(names[1], mine(1), second, 0)})}
 	for there, ops := range map[string][]script.Op{
 		"nothing":           all,
 		"somebody else's":   all,
@@ -252,9 +252,9 @@ func TestSeveralOnAReplica(t *testing.T) {
 		})
 		call := sender.Start(ops...)
 		<-call.Done
-		for _, a := range call.Answers {
+		for _, a := range call.Replies {
 			if a.Err == nil || !strings.HasPrefix(a.Err.Error(), "READONLY") || script.ClassOf(a.Err) != script.NotExecuted {
-				t.Errorf("where there is %s: got %v %v, want READONLY", there, a.Reply, a.Err)
+				t.Errorf("where there is %s: got %v %v, want READONLY", there, a.Values, a.Err)
 			}
 		}
 		if !redis.HasErrorPrefix(seen.err, "READONLY") {

@@ -34,23 +34,23 @@ var (
 	//go:embed inspect.lua
 	inspectSource string
 
-	readAcquire = script.NewVerb("rwlock.read", readAcquireSource).With(readUndo, nil, nil)
-	readRenew   = script.NewVerb("rwlock.read_renew", readRenewSource)
-	readRelease = script.NewVerb("rwlock.read_release", readReleaseSource)
-	readUndo    = script.NewVerb("rwlock.read_undo", readUndoSource)
+	readAcquire = script.New("rwlock.read", readAcquireSource).WithVariants(readUndo, nil, nil)
+	readRenew   = script.New("rwlock.read_renew", readRenewSource)
+	readRelease = script.New("rwlock.read_release", readReleaseSource)
+	readUndo    = script.New("rwlock.read_undo", readUndoSource)
 
-	writeAcquire = script.NewVerb("rwlock.write", writeAcquireSource).With(writeUndo, nil, nil)
-	writeRelease = script.NewVerb("rwlock.write_release", writeReleaseSource)
-	writeUndo    = script.NewVerb("rwlock.write_undo", writeUndoSource)
+	writeAcquire = script.New("rwlock.write", writeAcquireSource).WithVariants(writeUndo, nil, nil)
+	writeRelease = script.New("rwlock.write_release", writeReleaseSource)
+	writeUndo    = script.New("rwlock.write_undo", writeUndoSource)
 
-	holder  = script.NewVerb("rwlock.holder", holderSource)
-	force   = script.NewVerb("rwlock.force", forceSource)
-	inspect = script.NewVerb("rwlock.inspect", inspectSource)
+	holder  = script.New("rwlock.holder", holderSource)
+	force   = script.New("rwlock.force", forceSource)
+	inspect = script.New("rwlock.inspect", inspectSource)
 )
 
 // Verbs are the scripts of this kind, beside those of the plain lock.
-func Verbs() []*script.Verb {
-	return []*script.Verb{readAcquire, readRenew, readRelease, readUndo, writeAcquire, writeRelease, writeUndo, holder, force, inspect}
+func Verbs() []*script.Script {
+	return []*script.Script{readAcquire, readRenew, readRelease, readUndo, writeAcquire, writeRelease, writeUndo, holder, force, inspect}
 }
 
 const (
@@ -81,19 +81,19 @@ func (side) Channel(key, _ string) string { return keys.ReadWriteChannel(key) }
 
 func (s side) Force(key, publish string) script.Op {
 	return script.Op{
-		Verb: force, Keys: []string{key, keys.WaitingWriters(key)},
+		Script: force, Keys: []string{key, keys.WaitingWriters(key)},
 		Args: []any{publish, keys.ReadWriteChannel(key), string(s.name)},
 	}
 }
 
 func (s side) Inspect(key, owner string) script.Op {
-	return script.Op{Verb: inspect, Keys: []string{key}, Args: []any{string(s.name), owner}}
+	return script.Op{Script: inspect, Keys: []string{key}, Args: []any{string(s.name), owner}}
 }
 
 func (side) Other(key string) script.Op { return rlock.Driver{}.Other(key) }
 
 func (s side) Holder(key string) script.Op {
-	return script.Op{Verb: holder, Keys: []string{key}, Args: []any{string(s.name)}}
+	return script.Op{Script: holder, Keys: []string{key}, Args: []any{string(s.name)}}
 }
 
 // reading is the driver of the lock that is shared.
@@ -120,18 +120,18 @@ func (r reading) Enter(key, owner string, lease time.Duration, c engine.Call) sc
 
 func (reading) acquire(key, owner string, lease time.Duration, before int, beside string, patience time.Duration) script.Op {
 	return script.Op{
-		Verb: readAcquire, Keys: []string{key, keys.ReaderLease(key, owner), keys.WaitingWriters(key)},
+		Script: readAcquire, Keys: []string{key, keys.ReaderLease(key, owner), keys.WaitingWriters(key)},
 		Args: []any{script.Milliseconds(lease), owner, before, beside, script.Milliseconds(patience)},
 	}
 }
 
 func (reading) Renew(key, owner string, lease time.Duration) script.Op {
-	return script.Op{Verb: readRenew, Keys: []string{key, keys.ReaderLease(key, owner)}, Args: []any{script.Milliseconds(lease), owner}}
+	return script.Op{Script: readRenew, Keys: []string{key, keys.ReaderLease(key, owner)}, Args: []any{script.Milliseconds(lease), owner}}
 }
 
 func (reading) Release(key, owner string, after int, publish string) script.Op {
 	return script.Op{
-		Verb: readRelease, Keys: []string{key, keys.ReaderLease(key, owner)},
+		Script: readRelease, Keys: []string{key, keys.ReaderLease(key, owner)},
 		Args: []any{owner, after, publish, keys.ReadWriteChannel(key)},
 	}
 }
@@ -171,7 +171,7 @@ func (w writing) Enter(key, owner string, lease time.Duration, c engine.Call) sc
 
 func (writing) acquire(key, owner string, lease time.Duration, before int, first time.Duration) script.Op {
 	return script.Op{
-		Verb: writeAcquire, Keys: []string{key, keys.WaitingWriters(key)},
+		Script: writeAcquire, Keys: []string{key, keys.WaitingWriters(key)},
 		Args: []any{script.Milliseconds(lease), owner, before, script.Milliseconds(first)},
 	}
 }
@@ -183,7 +183,7 @@ func (writing) Renew(key, owner string, lease time.Duration) script.Op {
 
 func (writing) Release(key, owner string, after int, publish string) script.Op {
 	return script.Op{
-		Verb: writeRelease, Keys: []string{key, keys.WaitingWriters(key)},
+		Script: writeRelease, Keys: []string{key, keys.WaitingWriters(key)},
 		Args: []any{owner, after, publish, keys.ReadWriteChannel(key)},
 	}
 }

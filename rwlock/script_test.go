@@ -75,7 +75,9 @@ func writeEnds(owner string, after int) script.Op {
 }
 
 // back takes an acquire back.
-func back(o script.Op) script.Op { return script.Op{Verb: o.Verb.Undo, Keys: o.Keys, Args: o.Args} }
+func back(o script.Op) script.Op {
+	return script.Op{Script: o.Script.Rollback, Keys: o.Keys, Args: o.Args}
+}
 
 // javaReads is what is left of Redisson's read lock, held twice.
 var javaReads = []step{

@@ -33,21 +33,21 @@ var (
 	//go:embed size.lua
 	sizeSource string
 
-	acquire = script.NewVerb("semaphore.acquire", acquireSource)
-	release = script.NewVerb("semaphore.release", releaseSource)
-	look    = script.NewVerb("semaphore.look", lookSource)
+	acquire = script.New("semaphore.acquire", acquireSource)
+	release = script.New("semaphore.release", releaseSource)
+	look    = script.New("semaphore.look", lookSource)
 
-	permitsAcquire = script.NewVerb("permits.acquire", permitsAcquireSource)
-	permitsRelease = script.NewVerb("permits.release", permitsReleaseSource)
-	permitsLook    = script.NewVerb("permits.look", permitsLookSource)
+	permitsAcquire = script.New("permits.acquire", permitsAcquireSource)
+	permitsRelease = script.New("permits.release", permitsReleaseSource)
+	permitsLook    = script.New("permits.look", permitsLookSource)
 
-	set  = script.NewVerb("semaphore.set", setSource)
-	size = script.NewVerb("permits.size", sizeSource)
+	set  = script.New("semaphore.set", setSource)
+	size = script.New("permits.size", sizeSource)
 )
 
 // Verbs are the scripts of both kinds.
-func Verbs() []*script.Verb {
-	return []*script.Verb{acquire, release, look, permitsAcquire, permitsRelease, permitsLook, set, size}
+func Verbs() []*script.Script {
+	return []*script.Script{acquire, release, look, permitsAcquire, permitsRelease, permitsLook, set, size}
 }
 
 // permits is what both drivers do alike. They are those of one call: each may want another number.
@@ -98,13 +98,13 @@ func (c counted) Renew(key, owner string, lease time.Duration) script.Op {
 
 func (c counted) op(key, owner string, lease time.Duration, renews int, publish string) script.Op {
 	return script.Op{
-		Verb: acquire, Keys: []string{key, keys.PermitHolders(key)},
+		Script: acquire, Keys: []string{key, keys.PermitHolders(key)},
 		Args: []any{script.Milliseconds(lease), owner, c.initial, renews, publish, keys.SemaphoreChannel(key)},
 	}
 }
 
 func (counted) Release(key, owner string, _ int, publish string) script.Op {
-	return script.Op{Verb: release, Keys: []string{key, keys.PermitHolders(key)}, Args: []any{owner, publish, keys.SemaphoreChannel(key)}}
+	return script.Op{Script: release, Keys: []string{key, keys.PermitHolders(key)}, Args: []any{owner, publish, keys.SemaphoreChannel(key)}}
 }
 
 // Trial sets permits, takes one, keeps it and gives it back.
@@ -149,17 +149,17 @@ func (n named) Renew(key, owner string, lease time.Duration) script.Op {
 func (n named) op(key, owner string, lease time.Duration, renews int, publish string) script.Op {
 	ids, _ := raw(owner)
 	return script.Op{
-		Verb: permitsAcquire, Keys: []string{key, keys.PermitTimeouts(key)},
+		Script: permitsAcquire, Keys: []string{key, keys.PermitTimeouts(key)},
 		Args: []any{script.Milliseconds(lease), ids, n.initial, renews, publish, keys.SemaphoreChannel(key)},
-		Load: len(ids) / idLength / idsAtOnce,
+		Cost: len(ids) / idLength / idsAtOnce,
 	}
 }
 
 func (named) Release(key, owner string, _ int, publish string) script.Op {
 	ids, _ := raw(owner)
 	return script.Op{
-		Verb: permitsRelease, Keys: []string{key, keys.PermitTimeouts(key)}, Args: []any{ids, publish, keys.SemaphoreChannel(key), 0},
-		Load: len(ids) / idLength / idsAtOnce,
+		Script: permitsRelease, Keys: []string{key, keys.PermitTimeouts(key)}, Args: []any{ids, publish, keys.SemaphoreChannel(key), 0},
+		Cost: len(ids) / idLength / idsAtOnce,
 	}
 }
 
@@ -183,15 +183,15 @@ const (
 )
 
 func setting(key, holders string, n, weighty, how int, publish, receipt string) script.Op {
-	return script.Op{Verb: set, Keys: []string{key, holders, receipt}, Args: []any{n, weighty, publish, keys.SemaphoreChannel(key), how}}
+	return script.Op{Script: set, Keys: []string{key, holders, receipt}, Args: []any{n, weighty, publish, keys.SemaphoreChannel(key), how}}
 }
 
 func sizing(key string, n int, publish, receipt string) script.Op {
-	return script.Op{Verb: size, Keys: []string{key, keys.PermitTimeouts(key), receipt}, Args: []any{n, publish, keys.SemaphoreChannel(key)}}
+	return script.Op{Script: size, Keys: []string{key, keys.PermitTimeouts(key), receipt}, Args: []any{n, publish, keys.SemaphoreChannel(key)}}
 }
 
-func looking(verb *script.Verb, key, holders string) script.Op {
-	return script.Op{Verb: verb, Keys: []string{key, holders}}
+func looking(verb *script.Script, key, holders string) script.Op {
+	return script.Op{Script: verb, Keys: []string{key, holders}}
 }
 
 const (

@@ -184,9 +184,9 @@ func (s *PermitSemaphore) Release(ctx context.Context, ids ...string) error {
 	}
 	v, err := engine.Once(ctx, p.one, "release permits of", true, func(key, publish, receipt string) script.Op {
 		return script.Op{
-			Verb: permitsRelease, Keys: []string{key, keys.PermitTimeouts(key), receipt},
+			Script: permitsRelease, Keys: []string{key, keys.PermitTimeouts(key), receipt},
 			Args: []any{all.String(), publish, keys.SemaphoreChannel(key), 1},
-			Load: n / idsAtOnce,
+			Cost: n / idsAtOnce,
 		}
 	})
 	if err == nil && v != nil && v[0] == -1 { // nil: given back, and the log says that nobody could be told
@@ -286,7 +286,7 @@ func (p *pool) set(ctx context.Context, deed string, n, how int) (done bool, err
 	return err == nil && v[1] == 1, err
 }
 
-func (p *pool) look(ctx context.Context, verb *script.Verb) (free, held int, err error) {
+func (p *pool) look(ctx context.Context, verb *script.Script) (free, held int, err error) {
 	v, err := engine.Question(ctx, p.one, "inspect", func(key string) script.Op {
 		return looking(verb, key, p.holders(key))
 	})

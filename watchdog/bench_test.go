@@ -18,9 +18,9 @@ type benchLease struct {
 	keys  []string
 }
 
-func (l *benchLease) Renewal() script.Op               { return script.Op{Keys: l.keys} }
-func (l *benchLease) Renewed(script.Answer, time.Time) { l.done <- struct{}{} }
-func (l *benchLease) Lapsed()                          {}
+func (l *benchLease) Renewal() script.Op              { return script.Op{Keys: l.keys} }
+func (l *benchLease) Renewed(script.Reply, time.Time) { l.done <- struct{}{} }
+func (l *benchLease) Lapsed()                         {}
 
 // fill puts 100,000 leases whose renewals are spread over ten seconds, an hour from now.
 func fill(w *Watchdog, leases []benchLease) {
@@ -32,8 +32,8 @@ func fill(w *Watchdog, leases []benchLease) {
 }
 
 // answerAll is a Send whose calls are answered at once.
-func answerAll(ops []script.Op, answered func([]script.Answer, time.Time)) func() bool {
-	answers := make([]script.Answer, len(ops))
+func answerAll(ops []script.Op, answered func([]script.Reply, time.Time)) func() bool {
+	answers := make([]script.Reply, len(ops))
 	for i := range answers {
 		answers[i] = renewed
 	}

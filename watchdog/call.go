@@ -29,7 +29,7 @@ func (s sentCopy) there() bool { return s.entry.index > 0 && s.entry.life == s.l
 func (w *Watchdog) start(c *call) {
 	ops := c.ops
 	c.ops = nil
-	c.queued = w.send(ops, func(answers []script.Answer, sent time.Time) { w.answered(c, answers, sent) })
+	c.queued = w.send(ops, func(answers []script.Reply, sent time.Time) { w.answered(c, answers, sent) })
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if c.answered {
@@ -43,7 +43,7 @@ func (w *Watchdog) start(c *call) {
 }
 
 // answered tells each lease what became of its copy, unless it has been removed.
-func (w *Watchdog) answered(c *call, answers []script.Answer, sent time.Time) {
+func (w *Watchdog) answered(c *call, answers []script.Reply, sent time.Time) {
 	w.mu.Lock()
 	c.answered = true
 	w.mu.Unlock()

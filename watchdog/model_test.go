@@ -45,7 +45,7 @@ type modelCall struct {
 	leases   []*modelLease
 	lives    []int
 	queued   bool // guarded by m.mu
-	answered func([]script.Answer, time.Time)
+	answered func([]script.Reply, time.Time)
 	sent     time.Time
 }
 
@@ -92,7 +92,7 @@ func (l *modelLease) Renewal() script.Op {
 	return script.Op{Keys: []string{l.key}}
 }
 
-func (l *modelLease) Renewed(_ script.Answer, _ time.Time) {
+func (l *modelLease) Renewed(_ script.Reply, _ time.Time) {
 	l.m.mu.Lock()
 	l.told++
 	reply, s := l.reply, l.schedule
@@ -118,7 +118,7 @@ func (l *modelLease) Lapsed() {
 	l.there = false
 }
 
-func (m *model) send(ops []script.Op, answered func([]script.Answer, time.Time)) func() bool {
+func (m *model) send(ops []script.Op, answered func([]script.Reply, time.Time)) func() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	c := &modelCall{m: m, queued: true, answered: answered, sent: time.Now()}
@@ -159,14 +159,14 @@ func (c *modelCall) leave() {
 func (c *modelCall) answer(t *rapid.T, reply string) {
 	c.leave()
 	m := c.m
-	answers := make([]script.Answer, len(c.leases))
+	answers := make([]script.Reply, len(c.leases))
 	want := map[*modelLease]int{}
 	m.mu.Lock()
 	m.calls = slices.DeleteFunc(m.calls, func(other *modelCall) bool { return other == c })
 	for i, l := range c.leases {
 		answers[i] = renewed
 		if reply == "unknown" {
-			answers[i] = script.Answer{Err: errors.New("EOF")}
+			answers[i] = script.Reply{Err: errors.New("EOF")}
 		}
 		l.reply = reply
 		want[l] = l.told

@@ -22,8 +22,8 @@ func (l *funcLease) Renewal() script.Op {
 	do(l.renewal)
 	return script.Op{Keys: []string{"k"}}
 }
-func (l *funcLease) Renewed(script.Answer, time.Time) { do(l.renewed) }
-func (l *funcLease) Lapsed()                          { do(l.lapsed) }
+func (l *funcLease) Renewed(script.Reply, time.Time) { do(l.renewed) }
+func (l *funcLease) Lapsed()                         { do(l.lapsed) }
 
 func do(f func()) {
 	if f != nil {
@@ -75,7 +75,7 @@ func TestALapseIsCalledOffBeforeItsTurn(t *testing.T) {
 // The same for renewals that are due at once.
 func TestARenewalIsCalledOffBeforeItsTurn(t *testing.T) {
 	bubble(t, func(t *testing.T, s *server, w *Watchdog) {
-		s.change(func() { s.answer = func(string) (script.Answer, bool) { return script.Answer{}, false } })
+		s.change(func() { s.answer = func(string) (script.Reply, bool) { return script.Reply{}, false } })
 		leases := make([]funcLease, 3)
 		calls := 0
 		for i := range leases {

@@ -138,7 +138,7 @@ func (w *Watchdog) renew(due []renewal) {
 		}
 		c.ops = append(c.ops, op)
 		c.copies = append(c.copies, sentCopy{r.entry, life})
-		if c.load += script.LoadOf(c.ops[len(c.ops)-1:]); c.load >= mostOps {
+		if c.load += script.CostOf(c.ops[len(c.ops)-1:]); c.load >= mostOps {
 			w.start(c)
 			delete(open, server)
 		}

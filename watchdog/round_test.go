@@ -43,7 +43,7 @@ func TestARenewalIsNotEarlyAlone(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			bubble(t, func(t *testing.T, s *server, w *Watchdog) {
-				s.change(func() { s.answer = func(string) (script.Answer, bool) { return script.Answer{}, false } })
+				s.change(func() { s.answer = func(string) (script.Reply, bool) { return script.Reply{}, false } })
 				start := time.Now()
 				var after []time.Duration
 				l := &funcLease{renewal: func() { after = append(after, time.Since(start)) }}
@@ -108,10 +108,10 @@ func TestAnAnsweredCallIsForgotten(t *testing.T) {
 	for _, delay := range []time.Duration{0, time.Second} {
 		t.Run(fmt.Sprint(delay), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := New(func(ops []script.Op, answered func([]script.Answer, time.Time)) func() bool {
+				w := New(func(ops []script.Op, answered func([]script.Reply, time.Time)) func() bool {
 					go func() {
 						time.Sleep(delay)
-						answered([]script.Answer{renewed}, time.Now())
+						answered([]script.Reply{renewed}, time.Now())
 					}()
 					time.Sleep(time.Millisecond) // nothing that a Send should do, but the answer may be that quick
 					return func() bool { return false }
@@ -136,7 +136,7 @@ func TestQueuedIsAskedWithNoMutexHeld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		asked := 0
 		var w *Watchdog
-		w = New(func([]script.Op, func([]script.Answer, time.Time)) func() bool {
+		w = New(func([]script.Op, func([]script.Reply, time.Time)) func() bool {
 			w.Len()
 			return func() bool {
 				asked++

@@ -14,7 +14,7 @@ type Lease interface {
 	Renewal() script.Op
 	// Renewed is told what became of one copy that was sent at that time. It may
 	// call Put and Remove.
-	Renewed(answer script.Answer, sent time.Time)
+	Renewed(answer script.Reply, sent time.Time)
 	// Lapsed is called when the deadline has passed, once for each that was put and
 	// neither moved nor removed. The entry has been removed before.
 	Lapsed()
@@ -30,7 +30,7 @@ type Schedule struct {
 // Send sends operations to one server as one call, and never blocks. It calls
 // answered once they are answered, from another goroutine, with an answer for each;
 // maybe never. queued tells whether they still wait to be sent.
-type Send func(ops []script.Op, answered func(answers []script.Answer, sent time.Time)) (queued func() bool)
+type Send func(ops []script.Op, answered func(answers []script.Reply, sent time.Time)) (queued func() bool)
 
 // A Watchdog renews leases and watches their deadlines. All its methods may be
 // called at once.

@@ -38,13 +38,13 @@ func (l *lease) Renewal() script.Op {
 	return script.Op{Keys: []string{l.key}}
 }
 
-func (l *lease) Renewed(answer script.Answer, sent time.Time) {
+func (l *lease) Renewed(answer script.Reply, sent time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
 	case answer.Err != nil:
 		l.answers = append(l.answers, "unknown")
-	case answer.Reply[0] == "gone":
+	case answer.Values[0] == "gone":
 		l.answers = append(l.answers, "gone")
 		l.w.Remove(&l.entry)
 	default:
@@ -76,17 +76,17 @@ type server struct {
 	mu     sync.Mutex
 	calls  [][]string // keys, a call each
 	delay  time.Duration
-	answer func(key string) (script.Answer, bool) // false: no answer to the whole call
+	answer func(key string) (script.Reply, bool) // false: no answer to the whole call
 	queued bool
 }
 
-var renewed = script.Answer{Reply: []any{"renewed"}}
+var renewed = script.Reply{Values: []any{"renewed"}}
 
-func (s *server) send(ops []script.Op, answered func([]script.Answer, time.Time)) func() bool {
+func (s *server) send(ops []script.Op, answered func([]script.Reply, time.Time)) func() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var keys []string
-	answers := make([]script.Answer, len(ops))
+	answers := make([]script.Reply, len(ops))
 	ok := true
 	for i, op := range ops {
 		keys = append(keys, op.Keys[0])
@@ -151,7 +151,7 @@ func TestEachLeaseIsRenewedForHours(t *testing.T) {
 
 func TestADeadlineIsExact(t *testing.T) {
 	bubble(t, func(t *testing.T, s *server, w *Watchdog) {
-		s.change(func() { s.answer = func(string) (script.Answer, bool) { return script.Answer{}, false } })
+		s.change(func() { s.answer = func(string) (script.Reply, bool) { return script.Reply{}, false } })
 		for i := range 20 {
 			l := &lease{w: w, key: "k", term: time.Second + time.Duration(i)*time.Nanosecond}
 			l.start()
@@ -187,7 +187,7 @@ func TestCopiesFollowUntilThereIsAnAnswer(t *testing.T) {
 	bubble(t, func(t *testing.T, s *server, w *Watchdog) {
 		silent := true
 		s.change(func() {
-			s.answer = func(string) (script.Answer, bool) { return renewed, !silent }
+			s.answer = func(string) (script.Reply, bool) { return renewed, !silent }
 		})
 		l := &lease{w: w, key: "k", term: 30 * time.Second}
 		l.start()
@@ -211,7 +211,7 @@ func TestWhatIsStillQueuedIsNotDoubled(t *testing.T) {
 	bubble(t, func(t *testing.T, s *server, w *Watchdog) {
 		s.change(func() {
 			s.queued = true
-			s.answer = func(string) (script.Answer, bool) { return script.Answer{}, false }
+			s.answer = func(string) (script.Reply, bool) { return script.Reply{}, false }
 		})
 		l := &lease{w: w, key: "k", term: 30 * time.Second}
 		l.start()
@@ -235,7 +235,7 @@ func TestWhatIsStillQueuedIsNotDoubled(t *testing.T) {
 func TestGoneEndsRenewal(t *testing.T) {
 	bubble(t, func(t *testing.T, s *server, w *Watchdog) {
 		s.change(func() {
-			s.answer = func(string) (script.Answer, bool) { return script.Answer{Reply: []any{"gone"}}, true }
+			s.answer = func(string) (script.Reply, bool) { return script.Reply{Values: []any{"gone"}}, true }
 		})
 		l := &lease{w: w, key: "k", term: 30 * time.Second}
 		l.start()
@@ -279,9 +279,9 @@ func TestNothingAfterRemove(t *testing.T) {
 func TestOneServerDelaysNoOther(t *testing.T) {
 	bubble(t, func(t *testing.T, s *server, w *Watchdog) {
 		s.change(func() {
-			s.answer = func(key string) (script.Answer, bool) {
+			s.answer = func(key string) (script.Reply, bool) {
 				if shard(key) == "b" {
-					return script.Answer{Err: errors.New("down")}, true
+					return script.Reply{Err: errors.New("down")}, true
 				}
 				return renewed, shard(key) != "a"
 			}

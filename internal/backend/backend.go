@@ -61,9 +61,9 @@ func New(config Config) *Backend {
 		Spread:     rand.N(config.WatchdogTimeout/30 + 1),
 		Publishing: newPublishing(config.Redis),
 	}
-	b.Sender.Unseen = unseen()
+	b.Sender.BackgroundContext = unseen()
 	b.Sender.Configure(config.Sending)
-	b.Watchdog = watchdog.New(b.sendRenewals, b.Sender.Server)
+	b.Watchdog = watchdog.New(b.sendRenewals, b.Sender.ServerOf)
 	b.Messages = pubsub.New(config.Redis, pubsub.Config{
 		Ways:    b.Publishing.ways,
 		Logger:  config.Logger,
@@ -74,13 +74,13 @@ func New(config Config) *Backend {
 
 // sendRenewals is how the watchdog sends: through the same lanes as everybody. While one of them hangs, its connection may be
 // dead, and so may be the next ones that the Redis client gives out: then only one that has just answered will do.
-func (b *Backend) sendRenewals(ops []script.Op, answered func([]script.Answer, time.Time)) (queued func() bool) {
+func (b *Backend) sendRenewals(ops []script.Op, answered func([]script.Reply, time.Time)) (queued func() bool) {
 	on := script.AnyConnection
-	if b.Sender.Hangs(ops[0].Keys[0]) {
-		on = script.AliveConnection
+	if b.Sender.IsStalled(ops[0].Keys[0]) {
+		on = script.VerifiedConnection
 	}
-	call := b.Sender.StartFor(b.Sender.Unseen, on, ops...)
-	call.Then(func(c *script.Call) { answered(c.Answers, c.Sent) })
+	call := b.Sender.StartContext(b.Sender.BackgroundContext, on, ops...)
+	call.OnDone(func(c *script.Call) { answered(c.Replies, c.Sent) })
 	return call.Queued
 }
 

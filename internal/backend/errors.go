@@ -70,7 +70,7 @@ func (t taken) String() string {
 // ForCallers gives an error of Redis, or of the way to it, its meaning for callers: after one that is
 // no refusal a waiting call goes on, so it is ErrUnavailable. A loss stays one.
 func ForCallers(err error) error {
-	if class := ClassOf(err); class == script.Done || class == script.Refused || errors.Is(err, locking.ErrLost) {
+	if class := ClassOf(err); class == script.OK || class == script.Refused || errors.Is(err, locking.ErrLost) {
 		return err
 	}
 	return Unavailable(err)
@@ -125,7 +125,7 @@ func IsSilence(refusal error) bool {
 // ClassOf is script.ClassOf that knows an operation withdrawn in time.
 func ClassOf(err error) script.Class {
 	if err == nil {
-		return script.Done
+		return script.OK
 	}
 	var n notSent
 	if errors.As(err, &n) {

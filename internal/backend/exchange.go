@@ -22,8 +22,8 @@ const (
 
 // An Exchange is what came of operations that somebody waited for.
 type Exchange struct {
-	Answers []script.Answer // one for each; without any from Redis all have the same error
-	Sent    time.Time       // when the copy went out that was answered
+	Answers []script.Reply // one for each; without any from Redis all have the same error
+	Sent    time.Time      // when the copy went out that was answered
 
 	// Stray are the copies that were sent and not answered: each may have been executed, or may still be. There may be
 	// some beside one that was answered.
@@ -52,12 +52,12 @@ type Copy struct {
 }
 
 // Answer is what the copy was answered, once its call is done.
-func (c Copy) Answer() script.Answer {
-	answers := c.Call.Answers
+func (c Copy) Answer() script.Reply {
+	answers := c.Call.Replies
 	if c.Of == 0 {
 		return answers[c.Share]
 	}
-	return answers[0].Shares(c.Of)[c.Share]
+	return answers[0].Split(c.Of)[c.Share]
 }
 
 // IsAnswered tells whether it is known what became of the copy.
@@ -74,11 +74,11 @@ func (c Copy) IsAnswered() bool {
 // that a server that is only slow has little more to do. The answer to any copy is the answer. The operations must be such
 // that a copy does no harm whenever it arrives; what it may leave behind is for the caller to undo (Exchange.Stray).
 func (b *Backend) Ask(ctx, seen context.Context, stop <-chan struct{}, ops ...script.Op) Exchange {
-	sent, call := time.Now(), b.Sender.StartFor(seen, script.AnyConnection, ops...)
+	sent, call := time.Now(), b.Sender.StartContext(seen, script.AnyConnection, ops...)
 	select {
 	case <-call.Done:
-		if call.Answers[0].Err == nil { // mostly
-			return Exchange{Answers: call.Answers, Sent: call.Sent}
+		if call.Replies[0].Err == nil { // mostly
+			return Exchange{Answers: call.Replies, Sent: call.Sent}
 		}
 	case <-b.clock.tick(ctx):
 	case <-ctx.Done():
@@ -93,11 +93,11 @@ func (b *Backend) Ask(ctx, seen context.Context, stop <-chan struct{}, ops ...sc
 // the server lately, it goes on a connection that has just answered too: then it hardly happens that nobody knows what has become of it.
 func (b *Backend) AskOnce(ctx, seen context.Context, stop <-chan struct{}, sure bool, ops ...script.Op) Exchange {
 	on := script.AnyConnection
-	if sure || !b.Sender.HeardLately(ops[0].Keys[0]) {
-		on = script.AliveConnection
+	if sure || !b.Sender.RepliedRecently(ops[0].Keys[0]) {
+		on = script.VerifiedConnection
 	}
 	now := time.Now()
-	return b.await(ctx, seen, stop, b.Sender.StartFor(seen, on, ops...), now, now.Add(AnswerLimit), true, ops)
+	return b.await(ctx, seen, stop, b.Sender.StartContext(seen, on, ops...), now, now.Add(AnswerLimit), true, ops)
 }
 
 // GoOn is Ask for operations that were started: it sends further copies, the first one at once.
@@ -140,8 +140,8 @@ func (b *Backend) await(ctx, seen context.Context, stop <-chan struct{}, first *
 
 // another sends one more copy, which tells of its end.
 func (b *Backend) another(seen context.Context, ops []script.Op, news chan<- struct{}) *script.Call {
-	call := b.Sender.StartFor(seen, script.AliveConnection, ops...)
-	call.Then(func(*script.Call) {
+	call := b.Sender.StartContext(seen, script.VerifiedConnection, ops...)
+	call.OnDone(func(*script.Call) {
 		select {
 		case news <- struct{}{}:
 		default:
@@ -154,18 +154,18 @@ func (b *Backend) another(seen context.Context, ops []script.Op, news chan<- str
 func Settle(calls ...*script.Call) (x Exchange) {
 	answered := answerOf(calls)
 	if answered >= 0 {
-		x.Answers, x.Sent = calls[answered].Answers, calls[answered].Sent
+		x.Answers, x.Sent = calls[answered].Replies, calls[answered].Sent
 	}
 	var said error // by the network, of copies that were not sent
 	for i, call := range calls {
 		class := script.Unknown
 		if IsDone(call) {
-			class = script.ClassOf(call.Answers[0].Err)
+			class = script.ClassOf(call.Replies[0].Err)
 		}
 		switch {
 		case i == answered && class != script.Unknown:
 		case class == script.NotExecuted:
-			said = call.Answers[0].Err
+			said = call.Replies[0].Err
 		case !call.Withdraw():
 			x.Stray = append(x.Stray, Copy{Call: call})
 		}
@@ -173,12 +173,12 @@ func Settle(calls ...*script.Call) (x Exchange) {
 	switch {
 	case answered >= 0:
 	case len(x.Stray) > 0:
-		x.Answers = []script.Answer{{Err: x.silence()}}
+		x.Answers = []script.Reply{{Err: x.silence()}}
 	default:
 		if said == nil {
 			said = ErrSilent
 		}
-		x.Answers = []script.Answer{{Err: notSent{said}}}
+		x.Answers = []script.Reply{{Err: notSent{said}}}
 	}
 	return x
 }
@@ -187,7 +187,7 @@ func Settle(calls ...*script.Call) (x Exchange) {
 func (x Exchange) silence() error {
 	for _, c := range slices.Backward(x.Stray) {
 		if IsDone(c.Call) {
-			return c.Call.Answers[0].Err
+			return c.Call.Replies[0].Err
 		}
 	}
 	return ErrSilent
@@ -202,7 +202,7 @@ func answerOf(calls []*script.Call) int {
 		case !IsDone(call):
 			pending = true
 		case !hasAnswer(call):
-		case errors.Is(call.Answers[0].Err, redis.ErrPoolTimeout):
+		case errors.Is(call.Replies[0].Err, redis.ErrPoolTimeout):
 			crowded = i
 		default:
 			return i
@@ -224,7 +224,7 @@ func Unanswered(call *script.Call) error {
 
 // hasAnswer tells whether a call has come back with more than the news that its connection was lost.
 func hasAnswer(call *script.Call) bool {
-	return IsDone(call) && !script.ConnectionLost(call.Answers[0].Err)
+	return IsDone(call) && !script.ConnectionLost(call.Replies[0].Err)
 }
 
 // IsDone tells whether a call has come back.

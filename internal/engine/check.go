@@ -77,7 +77,7 @@ func (e *Engine) Advise(kind, server string, err error) {
 func (l *Lock) checkStep(ctx context.Context, name string, op func(publish string) script.Op) error {
 	answer, err := l.question(ctx, op)
 	if err == nil && l.resource.Freed(answer) {
-		err = fmt.Errorf("%v", answer.Reply[1])
+		err = fmt.Errorf("%v", answer.Values[1])
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", name, err)
@@ -96,7 +96,7 @@ func (l *Lock) checkAll(ctx context.Context, d Tried) error {
 	var left []string
 	for _, op := range d.Trial(l.resource.Key, owner.ID, publish) {
 		left = append(left, op.Keys...)
-		if err := l.checkStep(ctx, op.Verb.Name, func(string) script.Op { return op }); err != nil && !isKnown(problems, err) {
+		if err := l.checkStep(ctx, op.Script.Name, func(string) script.Op { return op }); err != nil && !isKnown(problems, err) {
 			problems = append(problems, err)
 		}
 	}

@@ -178,7 +178,7 @@ func Ask(claims []*Claim) (busy *Claim, err error) {
 		for i, c := range claims[1:] {
 			ops[i+1] = c.op()
 		}
-		op = script.All(ops)
+		op = script.Atomic(ops)
 	}
 	var x backend.Exchange
 	if len(claims) == 1 {
@@ -186,14 +186,14 @@ func Ask(claims []*Claim) (busy *Claim, err error) {
 	} else {
 		// A second copy could come late, find one of the locks busy, and take back others that are holds by then.
 		x = a.AskOnce(a.until, a.seen, a.Closed, a.single, op)
-		x.Answers = x.Answers[0].Shares(len(claims))
+		x.Answers = x.Answers[0].Split(len(claims))
 	}
 	for i, c := range claims {
 		isBusy, failed := c.reply(x.Answers[i], x.Of(i, len(claims)))
 		if isBusy {
 			busy = c
 		}
-		if err == nil || errors.Is(err, script.ErrUndone) {
+		if err == nil || errors.Is(err, script.ErrRolledBack) {
 			err = c.named(failed)
 		}
 	}
@@ -259,7 +259,7 @@ func freeAll(claims []*Claim) {
 }
 
 // reply takes the claim's share of the answer: busy, another owner has the lock; or an error.
-func (c *Claim) reply(answer script.Answer, x backend.Exchange) (busy bool, err error) {
+func (c *Claim) reply(answer script.Reply, x backend.Exchange) (busy bool, err error) {
 	c.stray = len(x.Stray) > 0
 	busyUntil, err := c.request.reply(answer, x)
 	if _, queues := c.request.(*inQueue); queues && len(x.Stray) > 0 && x.Stray[0].Of > 0 {
@@ -301,7 +301,7 @@ func (c *Claim) Start() *script.Call {
 	}
 	op := c.op()
 	c.asked.TryReserve() // nobody else knows this owner yet
-	return c.a.Sender.StartFor(c.a.seen, script.AnyConnection, op)
+	return c.a.Sender.StartContext(c.a.seen, script.AnyConnection, op)
 }
 
 // Carrier is the owner that Start asked for.
@@ -394,7 +394,7 @@ func GiveBack(wait context.Context, claims []*Claim) {
 }
 
 func (c *Claim) named(err error) error {
-	if errors.Is(err, script.ErrUndone) {
+	if errors.Is(err, script.ErrRolledBack) {
 		return err
 	}
 	return c.Lock.MemberError(err)

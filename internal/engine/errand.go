@@ -43,7 +43,7 @@ func (l *Lock) once(ctx context.Context, insist bool, op func(key, publish, rece
 	late := func() bool { return isLate(began, time.Now()) }
 	dated := func(publish string) script.Op {
 		op := op(l.resource.Key, publish, receipt)
-		op.Late = late
+		op.Expired = late
 		return op
 	}
 	answer, err := l.question(ctx, dated)
@@ -61,7 +61,7 @@ func (l *Lock) once(ctx context.Context, insist bool, op func(key, publish, rece
 }
 
 // numbers are the two of an answer; none if it was done, and the log says that nobody could be told.
-func (l *Lock) numbers(answer script.Answer) ([]int64, error) {
+func (l *Lock) numbers(answer script.Reply) ([]int64, error) {
 	if l.resource.Freed(answer) {
 		return nil, nil
 	}
@@ -85,11 +85,11 @@ type errand struct {
 	op       script.Op
 	entry    watchdog.Entry
 	over     atomic.Bool
-	answered chan script.Answer // has room for the last one
+	answered chan script.Reply // has room for the last one
 }
 
 func (l *Lock) send(op script.Op) *errand {
-	e := &errand{engine: l.engine, op: op, answered: make(chan script.Answer, 1)}
+	e := &errand{engine: l.engine, op: op, answered: make(chan script.Reply, 1)}
 	e.engine.Undos.Add()
 	now := time.Now()
 	e.engine.Watchdog.Put(&e.entry, e, watchdog.Schedule{RenewAt: now, Retry: time.Second, Deadline: now.Add(insistFor)})
@@ -97,7 +97,7 @@ func (l *Lock) send(op script.Op) *errand {
 }
 
 // wait waits for the answer, for as long as Close does.
-func (e *errand) wait() (answer script.Answer, ok bool) {
+func (e *errand) wait() (answer script.Reply, ok bool) {
 	limit := time.NewTimer(backend.AnswerLimit)
 	defer limit.Stop()
 	select {
@@ -112,7 +112,7 @@ func (e *errand) wait() (answer script.Answer, ok bool) {
 func (e *errand) Renewal() script.Op { return e.op }
 
 // Renewed takes the answer to one copy.
-func (e *errand) Renewed(answer script.Answer, _ time.Time) {
+func (e *errand) Renewed(answer script.Reply, _ time.Time) {
 	if isFinal(answer) {
 		e.engine.Watchdog.Remove(&e.entry)
 		select {

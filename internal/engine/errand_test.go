@@ -31,7 +31,7 @@ func TestErrandIsNotSentLate(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		defer func(d time.Duration) { copiesFor = d }(copiesFor)
 		copiesFor = backend.Silence
-		count := script.NewVerb("test.count", "return {1, redis.call('INCR', KEYS[1])}")
+		count := script.New("test.count", "return {1, redis.call('INCR', KEYS[1])}")
 		server := redistest.Start(t)
 		proxy := faultproxy.New(t, server.Addr(), 1)
 		rdb := redistest.NewClient(&redis.Options{Addr: proxy.Addr(), ReadTimeout: time.Second})
@@ -45,7 +45,7 @@ func TestErrandIsNotSentLate(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 10*backend.Silence)
 			defer cancel()
 			_, err := Once(ctx, e.NewLock(counter{}, name, name, locking.LockOptions{}), "count", true, func(key, _, _ string) script.Op {
-				return script.Op{Verb: count, Keys: []string{key}}
+				return script.Op{Script: count, Keys: []string{key}}
 			})
 			return err
 		}

@@ -79,7 +79,7 @@ func TellFreed(freed ...Forced) {
 	}
 }
 
-func (l *Lock) forced(answer script.Answer) (bool, error) {
+func (l *Lock) forced(answer script.Reply) (bool, error) {
 	if l.resource.Freed(answer) {
 		return true, nil
 	}

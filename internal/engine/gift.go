@@ -144,7 +144,7 @@ func (t *taking) op() (*holding.Owner, script.Op) {
 	return t.o, t.driver.TakeUp(l.resource.Key, t.id, t.o.ID, t.a.lease, t.a.Publishing.Settled())
 }
 
-func (t *taking) reply(answer script.Answer, x backend.Exchange) (time.Time, error) {
+func (t *taking) reply(answer script.Reply, x backend.Exchange) (time.Time, error) {
 	busyUntil, err := t.first.reply(answer, x)
 	if err == nil && !busyUntil.IsZero() {
 		err = locking.ErrLost // that id does not have the lock

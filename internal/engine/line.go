@@ -73,7 +73,7 @@ func (w *inLine) late() error { return w.a.over(w.known()) }
 
 // reply keeps the answer for the callers behind too. Where one has the lock, the next head begins by sleeping, and asks
 // Redis later: a wake-up that came after this answer is still there.
-func (w *inLine) reply(answer script.Answer, x backend.Exchange) (busyUntil time.Time, err error) {
+func (w *inLine) reply(answer script.Reply, x backend.Exchange) (busyUntil time.Time, err error) {
 	l, lines, sharing := w.w.Line, &w.a.Lines, w.a.lock.resource.Sharing
 	busyUntil, err = w.first.reply(answer, x)
 	switch {
@@ -87,7 +87,7 @@ func (w *inLine) reply(answer script.Answer, x backend.Exchange) (busyUntil time
 		if busy, _ := w.known(); busy && backend.IsSilence(err) {
 			cut = true // nor does silence: another owner had the lock a moment ago
 		}
-		if !cut && backend.ClassOf(err) != script.Refused && !errors.Is(err, script.ErrUndone) && !errors.Is(err, script.ErrSplit) {
+		if !cut && backend.ClassOf(err) != script.Refused && !errors.Is(err, script.ErrRolledBack) && !errors.Is(err, script.ErrSplit) {
 			lines.Learn(l, false, time.Time{}, err)
 		}
 		return busyUntil, err

@@ -16,7 +16,7 @@ import (
 
 // Together tells whether two locks can be asked for in one Ask.
 func (l *Lock) Together(other *Lock) bool {
-	return l.engine == other.engine && l.engine.Sender.Together(l.resource.Key, other.resource.Key)
+	return l.engine == other.engine && l.engine.Sender.CanShareCall(l.resource.Key, other.resource.Key)
 }
 
 // AwaitProbe waits briefly until it is known whether these locks of one client are
@@ -34,7 +34,7 @@ func AwaitProbe(ctx context.Context, locks []*Lock) {
 }
 
 // Slots tells whether the lock's server is known to be a cluster.
-func (l *Lock) Slots() bool { return l.engine.Sender.Slots() }
+func (l *Lock) Slots() bool { return l.engine.Sender.IsCluster() }
 
 // Server is where the lock is.
 func (l *Lock) Server() *backend.Server { return l.engine.Server }

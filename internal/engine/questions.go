@@ -17,10 +17,10 @@ import (
 const questionLimit = backend.AnswerLimit
 
 // question is questions for a single operation.
-func (l *Lock) question(ctx context.Context, op func(publish string) script.Op) (script.Answer, error) {
+func (l *Lock) question(ctx context.Context, op func(publish string) script.Op) (script.Reply, error) {
 	answers, err := l.questions(ctx, func(publish string) []script.Op { return []script.Op{op(publish)} }, true)
 	if err != nil {
-		return script.Answer{}, err
+		return script.Reply{}, err
 	}
 	return answers[0], answers[0].Err
 }
@@ -28,7 +28,7 @@ func (l *Lock) question(ctx context.Context, op func(publish string) script.Op) 
 // questions sends operations that are no acquisitions, in one call. While certainly none was
 // executed they are sent again until ctx ends or the limit has passed, and where again
 // allows it, so is what may have been. Without an error each has its own answer.
-func (l *Lock) questions(ctx context.Context, ops func(publish string) []script.Op, again bool) ([]script.Answer, error) {
+func (l *Lock) questions(ctx context.Context, ops func(publish string) []script.Op, again bool) ([]script.Reply, error) {
 	if err := l.enter(ctx); err != nil {
 		return nil, err
 	}
@@ -41,7 +41,7 @@ func (l *Lock) questions(ctx context.Context, ops func(publish string) []script.
 	var pauses backend.Retries
 	var said error // before the silence, if it ends in one
 	for err == nil {
-		var answers []script.Answer
+		var answers []script.Reply
 		if again {
 			answers = e.Ask(bounded, backend.SeenBy(ctx), e.Closed, ops(publish)...).Answers
 		} else {
@@ -71,9 +71,9 @@ func (l *Lock) questions(ctx context.Context, ops func(publish string) []script.
 }
 
 // isFinal tells whether an answer is Redis's last word.
-func isFinal(a script.Answer) bool {
+func isFinal(a script.Reply) bool {
 	class := backend.ClassOf(a.Err)
-	return class == script.Done || class == script.Refused
+	return class == script.OK || class == script.Refused
 }
 
 // Carried is the owner of this lock that ctx carries, or nil.
@@ -114,15 +114,15 @@ func HolderOf(ctx context.Context, l *Lock) (owner string, err error) {
 }
 
 // holder reads the answer to a driver's Holder; ErrNotHeld if nobody has the lock.
-func holder(answer script.Answer) (owner string, err error) {
+func holder(answer script.Reply) (owner string, err error) {
 	v, err := answer.Ints(1)
 	switch {
 	case err != nil:
 		return "", err
 	case v[0] != holding.Done:
 		return "", locking.ErrNotHeld
-	case len(answer.Reply) > 1:
-		owner, _ = answer.Reply[1].(string)
+	case len(answer.Values) > 1:
+		owner, _ = answer.Values[1].(string)
 	}
 	return owner, nil
 }

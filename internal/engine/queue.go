@@ -77,7 +77,7 @@ func (p *inQueue) op() (*holding.Owner, script.Op) {
 }
 
 // reply takes note of an answer. If it is not the lock, the place is renewed from now on.
-func (p *inQueue) reply(answer script.Answer, x backend.Exchange) (busyUntil time.Time, err error) {
+func (p *inQueue) reply(answer script.Reply, x backend.Exchange) (busyUntil time.Time, err error) {
 	v, err := answer.Ints(standingInts)
 	p.asked = p.asked || err == nil || len(x.Stray) > 0 || backend.ClassOf(err) == script.Unknown
 	p.unknown = append(p.unknown, x.Stray...)
@@ -173,7 +173,7 @@ func (p *inQueue) Renewal() script.Op { return p.stand(true) }
 
 // Renewed takes the answer to one renewal of the place. It tells the same as a try
 // that has to wait, so who only waits has nothing to ask.
-func (p *inQueue) Renewed(answer script.Answer, sent time.Time) {
+func (p *inQueue) Renewed(answer script.Reply, sent time.Time) {
 	v, err := answer.Ints(standingInts)
 	if err != nil && script.ClassOf(err) != script.Refused && !redis.HasErrorPrefix(err, "MOVED") {
 		p.a.LogWaiting(p.o.Name, err)

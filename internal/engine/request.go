@@ -17,7 +17,7 @@ type request interface {
 	// op is what to send, and for whom.
 	op() (*holding.Owner, script.Op)
 	// reply takes what came of it. Another owner has the lock until that time, unless a message comes; zero: it is acquired.
-	reply(answer script.Answer, x backend.Exchange) (busyUntil time.Time, err error)
+	reply(answer script.Reply, x backend.Exchange) (busyUntil time.Time, err error)
 	// discard: the lock was acquired, but it is no hold.
 	discard()
 }
@@ -105,13 +105,13 @@ func (f *first) op() (*holding.Owner, script.Op) {
 }
 
 // reply keeps the owner only while no copy for it may still arrive; or once it has the lock: then that is undone when it has ended.
-func (f *first) reply(answer script.Answer, x backend.Exchange) (busyUntil time.Time, err error) {
+func (f *first) reply(answer script.Reply, x backend.Exchange) (busyUntil time.Time, err error) {
 	v, err := answer.Ints(2)
 	if err == nil && v[0] == holding.Done {
 		if len(x.Stray) > 0 {
 			f.o.MayArrive(x.Stray...)
 		}
-		if len(answer.Reply) == 3 {
+		if len(answer.Values) == 3 {
 			if token, err := parseToken(answer); err == nil {
 				f.o.Answer = []int64{token}
 			}
@@ -131,7 +131,7 @@ func (f *first) reply(answer script.Answer, x backend.Exchange) (busyUntil time.
 		f.o = nil
 	}
 	if err == nil {
-		if len(answer.Reply) == 3 && answer.Reply[2] == int64(1) {
+		if len(answer.Values) == 3 && answer.Values[2] == int64(1) {
 			f.a.span.Event(tracing.EventGiveWay)
 		}
 		busyUntil, f.a.taken = until(v[1]), time.Time{}
@@ -141,7 +141,7 @@ func (f *first) reply(answer script.Answer, x backend.Exchange) (busyUntil time.
 			f.a.odd = v[1] == noTTL
 		}
 		// It is the lease of one owner only where nobody stands in a queue, nor gives way to a writer.
-		alone := len(answer.Reply) == 2 || len(answer.Reply) == standingInts && answer.Reply[4] == int64(0)
+		alone := len(answer.Values) == 2 || len(answer.Values) == standingInts && answer.Values[4] == int64(0)
 		if v[1] > 0 && alone && f.a.lock.resource.Sharing != holding.Counted {
 			f.a.taken = busyUntil
 		}
@@ -193,7 +193,7 @@ func (r *again) op() (*holding.Owner, script.Op) {
 	return r.o, r.a.lock.driver.Acquire(r.a.lock.resource.Key, r.o.ID, r.a.lease, r.before)
 }
 
-func (r *again) reply(answer script.Answer, x backend.Exchange) (busyUntil time.Time, err error) {
+func (r *again) reply(answer script.Reply, x backend.Exchange) (busyUntil time.Time, err error) {
 	r.stray = append(r.stray, x.Stray...)
 	v, err := answer.Ints(2)
 	switch {

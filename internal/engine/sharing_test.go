@@ -27,7 +27,7 @@ type several struct {
 	sharing holding.Sharing
 }
 
-var enterSeveral = script.NewVerb("several.enter", `
+var enterSeveral = script.New("several.enter", `
 local most = tonumber(ARGV[3])
 if redis.call('HEXISTS', KEYS[1], 'most') == 0 and redis.call('EXISTS', KEYS[1]) == 1 or redis.call('HLEN', KEYS[1]) > most then
   return {0, redis.call('PTTL', KEYS[1])}
@@ -41,7 +41,7 @@ func (several) Side() waitline.Side        { return "several" }
 func (s several) Sharing() holding.Sharing { return s.sharing }
 
 func (s several) Acquire(key, owner string, lease time.Duration, _ int) script.Op {
-	return script.Op{Verb: enterSeveral, Keys: []string{key}, Args: []any{script.Milliseconds(lease), owner, s.most}}
+	return script.Op{Script: enterSeveral, Keys: []string{key}, Args: []any{script.Milliseconds(lease), owner, s.most}}
 }
 
 // Nobody sleeps before a lock that is free: where several may have it, one who gets in lets others ask. Were they to wait as before

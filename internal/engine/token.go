@@ -24,10 +24,10 @@ func LastToken(ctx context.Context, l *Lock, op func(key string) script.Op) (int
 
 // parseToken returns the fencing token at the end of a reply. It is sent as text because
 // Lua numbers are exact only up to 2^53. As in Redis, "+7" and "007" are not integers.
-func parseToken(answer script.Answer) (int64, error) {
+func parseToken(answer script.Reply) (int64, error) {
 	var text string
-	if n := len(answer.Reply); n > 0 {
-		text, _ = answer.Reply[n-1].(string)
+	if n := len(answer.Values); n > 0 {
+		text, _ = answer.Values[n-1].(string)
 	}
 	token, err := strconv.ParseInt(text, 10, 64)
 	if err != nil || strconv.FormatInt(token, 10) != text {

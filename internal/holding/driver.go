@@ -119,10 +119,10 @@ func (r *Resource) NewOwner(lease time.Duration) *Owner {
 
 // Freed reads the answer to a release that freed the lock, or to a ForceUnlock. Where the waiters could not be told it logs that:
 // they find out by the end of the lease, or when they ask the next time.
-func (r *Resource) Freed(answer script.Answer) (unpublished bool) {
-	if len(answer.Reply) < 2 || answer.Reply[0] != int64(Unpublished) {
+func (r *Resource) Freed(answer script.Reply) (unpublished bool) {
+	if len(answer.Values) < 2 || answer.Values[0] != int64(Unpublished) {
 		return false
 	}
-	r.Log("lock released, but notifying its waiters failed", "lock", r.Name, "error", answer.Reply[1])
+	r.Log("lock released, but notifying its waiters failed", "lock", r.Name, "error", answer.Values[1])
 	return true
 }

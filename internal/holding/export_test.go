@@ -26,7 +26,7 @@ func Kept(h locking.Hold) int { return h.(*Hold).owner.Watchdog.Len() }
 // Renewed tells a hold's owner that a renewal was answered which was sent then, for tests.
 func Renewed(h locking.Hold, sent time.Time) {
 	o := h.(*Hold).owner
-	o.Renewed(script.Answer{Reply: []any{int64(Done), script.Milliseconds(o.Lease)}}, sent)
+	o.Renewed(script.Reply{Values: []any{int64(Done), script.Milliseconds(o.Lease)}}, sent)
 }
 
 // Bound sets the most holds of an owner, for tests.
@@ -38,7 +38,7 @@ func Bound(n int) (reset func()) {
 
 // IsGone tells a hold's owner that a renewal has not found it, for tests.
 func IsGone(h locking.Hold) {
-	h.(*Hold).owner.Renewed(script.Answer{Reply: []any{int64(Gone), int64(0)}}, time.Now())
+	h.(*Hold).owner.Renewed(script.Reply{Values: []any{int64(Gone), int64(0)}}, time.Now())
 }
 
 // A Keyed lock has its owner in contexts under that key.

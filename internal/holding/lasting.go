@@ -38,8 +38,8 @@ func (o *Owner) Lasting() (l Lasting, ok bool) {
 // Doubt asks Redis whether the owner still has the lock, as somebody says that it was freed by force. That word alone is never a loss. It is
 // asked by a renewal for a millisecond, which lengthens nothing. What "gone" means is the same as with any other renewal.
 func (o *Owner) Doubt() {
-	o.Sender.Start(o.Driver.Renew(o.Key, o.ID, time.Millisecond)).Then(func(c *script.Call) {
-		v, err := renewal(c.Answers[0])
+	o.Sender.Start(o.Driver.Renew(o.Key, o.ID, time.Millisecond)).OnDone(func(c *script.Call) {
+		v, err := renewal(c.Replies[0])
 		if err != nil || v[0] != Gone {
 			return
 		}

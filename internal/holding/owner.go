@@ -337,7 +337,7 @@ func (o *Owner) renewedFor() time.Duration {
 
 // Renewed takes the answer to one copy of a renewal. Lost is lost at once; without
 // an answer the window keeps running, and the watchdog sends another copy.
-func (o *Owner) Renewed(answer script.Answer, sent time.Time) {
+func (o *Owner) Renewed(answer script.Reply, sent time.Time) {
 	v, err := renewal(answer)
 	if err != nil {
 		o.Tracer.Renewal("unknown")
@@ -377,7 +377,7 @@ func (o *Owner) Renewed(answer script.Answer, sent time.Time) {
 
 // renewal reads the answer to a renewal, which asks for the lock's own key alone: one that has another type by now is
 // not the owner's.
-func renewal(answer script.Answer) ([]int64, error) {
+func renewal(answer script.Reply) ([]int64, error) {
 	if isOtherType(answer.Err) {
 		return []int64{Gone, 0}, nil
 	}

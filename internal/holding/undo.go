@@ -111,7 +111,7 @@ func (o *Owner) undoUnless(release *script.Call, share int) {
 	u := o.newUndo()
 	u.pause = answerPause
 	u.start(time.Now().Add(u.pause), nil)
-	release.Then(func(*script.Call) { u.Renewed(release.Answers[share], release.Sent) })
+	release.OnDone(func(*script.Call) { u.Renewed(release.Replies[share], release.Sent) })
 }
 
 // newUndo makes one that lasts for a lease from now, and counts it in.
@@ -149,7 +149,7 @@ func (o *Owner) AwaitUndo(deadline time.Time) {
 func (u *undo) start(at time.Time, copies []backend.Copy) {
 	u.out = len(copies)
 	for _, c := range copies {
-		c.Call.Then(func(*script.Call) { u.returned(c.Answer()) })
+		c.Call.OnDone(func(*script.Call) { u.returned(c.Answer()) })
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -178,7 +178,7 @@ func (u *undo) Renewal() script.Op {
 // Renewed takes the answer to one release. "Gone" is not the end of it while the first
 // acquire may still arrive; nor is a count that is low enough while the owner has
 // holds left and a re-entry may still arrive.
-func (u *undo) Renewed(answer script.Answer, sent time.Time) {
+func (u *undo) Renewed(answer script.Reply, sent time.Time) {
 	v, err := answer.Ints(2)
 	if err == nil {
 		u.owner.heardLast(v)
@@ -187,7 +187,7 @@ func (u *undo) Renewed(answer script.Answer, sent time.Time) {
 	defer u.mu.Unlock()
 	zero := u.owner.Count() == 0
 	known := u.open == 0 && !sent.Before(u.since) // it was sent after all that could be executed
-	if class := script.ClassOf(err); u.out == 0 && !sent.Before(u.back) && (class == script.Done || class == script.Refused) {
+	if class := script.ClassOf(err); u.out == 0 && !sent.Before(u.back) && (class == script.OK || class == script.Refused) {
 		u.settle()
 	}
 	switch {
@@ -203,7 +203,7 @@ func (u *undo) Renewed(answer script.Answer, sent time.Time) {
 
 // returned is told what became of an acquire at last. Without an answer it may still
 // be executed, though mostly it has been by now.
-func (u *undo) returned(answer script.Answer) {
+func (u *undo) returned(answer script.Reply) {
 	v, err := answer.Ints(1)
 	u.mu.Lock()
 	defer u.mu.Unlock()

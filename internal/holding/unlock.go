@@ -249,7 +249,7 @@ func (r *release) send(p *patience, earlier ...backend.Copy) error {
 }
 
 // isGone tells whether a release found no such owner.
-func isGone(answer script.Answer) bool {
+func isGone(answer script.Reply) bool {
 	v, err := answer.Ints(1)
 	return err == nil && v[0] == Gone
 }
@@ -288,7 +288,7 @@ func (o *Owner) isReplaced(ctx context.Context) bool {
 // because an earlier copy of this very release took it, or an undo, so it is a loss only if
 // no earlier copy can have run and the answer came within the window, or if Unlock
 // was called too late anyway. What was given away is there, whichever copy is answered.
-func (r *release) read(answer script.Answer, earlier func() bool) error {
+func (r *release) read(answer script.Reply, earlier func() bool) error {
 	o := r.h.owner
 	v, err := answer.Ints(2)
 	switch {

@@ -187,7 +187,7 @@ func (a *releasing) send(ready []*member) {
 		for _, m := range batch {
 			m.call = call
 		}
-		call.Then(func(*script.Call) {
+		call.OnDone(func(*script.Call) {
 			for _, m := range batch {
 				a.report(result{m: m, step: answered})
 			}
@@ -204,7 +204,7 @@ func (a *releasing) report(r result) {
 	enough := true
 	if r.step == answered {
 		n.out--
-		if v, err := r.m.call.Answers[r.m.share].Ints(1); err == nil && v[0] != Gone && r.m.after == 0 {
+		if v, err := r.m.call.Replies[r.m.share].Ints(1); err == nil && v[0] != Gone && r.m.after == 0 {
 			n.released++
 			enough = n.released >= min(a.least, a.enough) || n.out == 0
 		}
@@ -235,7 +235,7 @@ func together(ready []*member, server func(*Owner) string) (batch, rest []*membe
 }
 
 // server names the server that has the owner's lock, as far as that is known.
-func (o *Owner) server() string { return o.Sender.Server(o.Key) }
+func (o *Owner) server() string { return o.Sender.ServerOf(o.Key) }
 
 // wait waits until enough are released, nothing is expected any more, or the limit; and for what can be spared
 // only until that moment.
@@ -333,10 +333,10 @@ func (a *releasing) look() bool {
 // answered reads the answer to a release. Without a good one it is sent again, if the
 // caller has the patience for it, or if it takes one more question to know what it means.
 func (a *releasing) answered(m *member) {
-	answer := m.call.Answers[m.share]
+	answer := m.call.Replies[m.share]
 	class := script.ClassOf(answer.Err)
 	switch {
-	case class == script.Done && !(isGone(answer) && m.again && !a.last):
+	case class == script.OK && !(isGone(answer) && m.again && !a.last):
 		a.settle(m, m.end(m.read(answer, func() bool { return m.again })))
 	case m.again && !a.last: // the copies that are on their way tell more
 	case !a.last && (isOtherType(answer.Err) || class != script.Refused && (a.patient || backend.IsSilence(answer.Err))):

@@ -174,7 +174,7 @@ func (r *report) run(script *redis.Script, args []any) (err error) {
 			err = fmt.Errorf("holdfast: a hook of the Redis client panicked: %v", panicked)
 		}
 	}()
-	return script.Run(r.Sender.Unseen, r.Redis, []string{r.key}, args...).Err()
+	return script.Run(r.Sender.BackgroundContext, r.Redis, []string{r.key}, args...).Err()
 }
 
 // leaveLimit is how long a client that is closed waits for its key to go. Otherwise that goes by itself, soon.

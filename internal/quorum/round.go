@@ -158,7 +158,7 @@ func (t *round) ask(f *vote) {
 	t.mu.Lock()
 	f.call, f.owner = call, f.Claim.Carrier()
 	t.mu.Unlock()
-	call.Then(func(*script.Call) { t.heard(f) })
+	call.OnDone(func(*script.Call) { t.heard(f) })
 	if t.bounded.Err() != nil { // the limit may have found nothing yet
 		t.heard(f)
 	}

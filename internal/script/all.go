@@ -8,17 +8,17 @@ import (
 )
 
 // all is the verb of dispatch.lua's own.
-var all = NewVerb("all", "")
+var all = New("all", "")
 
 // All makes one operation of several, all or nothing: they run in their order until one
 // does not answer {1, ...}; then those before it are taken back in reverse, within the
 // same script. Each must have a verb with an Undo, and all must be Together. Shares reads the answer.
-func All(ops []Op) Op {
-	op := Op{Verb: ops[0].Verb.All, Keys: make([]string, 0, len(ops)), ops: ops}
+func Atomic(ops []Op) Op {
+	op := Op{Script: ops[0].Script.Atomic, Keys: make([]string, 0, len(ops)), ops: ops}
 	for i := range ops {
 		op.Keys = append(op.Keys, ops[i].Keys...)
-		if op.Verb == nil || ops[i].Verb != ops[0].Verb {
-			op.Verb = all
+		if op.Script == nil || ops[i].Script != ops[0].Script {
+			op.Script = all
 		}
 	}
 	return op
@@ -26,7 +26,7 @@ func All(ops []Op) Op {
 
 // ErrUndone: nothing of this operation is left, because another one of its All was not
 // possible. Its class is NotExecuted.
-var ErrUndone = errors.New("holdfast: taken back with the others")
+var ErrRolledBack = errors.New("holdfast: taken back with the others")
 
 // ErrSplit: nothing of an All was executed, because its keys may be on different servers.
 // The caller retries in parts (Together). Its class is NotExecuted.
@@ -53,8 +53,8 @@ func slots(op *Op) map[int]bool {
 
 // Shares splits the answer to an All of n operations into theirs. If one of them was not
 // possible, that one has its answer and the others ErrUndone. An error is everybody's.
-func (a Answer) Shares(n int) []Answer {
-	shares := make([]Answer, n)
+func (a Reply) Split(n int) []Reply {
+	shares := make([]Reply, n)
 	if a.alike(shares) {
 		return shares
 	}
@@ -63,23 +63,23 @@ func (a Answer) Shares(n int) []Answer {
 		err = a.split(int(failed[0]), shares)
 	}
 	for _, share := range shares {
-		if share.Err != nil && !errors.Is(share.Err, ErrUndone) {
-			err = fmt.Errorf("%w: %v", errReply, a.Reply)
+		if share.Err != nil && !errors.Is(share.Err, ErrRolledBack) {
+			err = fmt.Errorf("%w: %v", errReply, a.Values)
 		}
 	}
 	return everybodys(err, shares)
 }
 
 // each splits the answer to an Each: no operation's failure is another one's.
-func (a Answer) each(n int) []Answer {
-	shares := make([]Answer, n)
+func (a Reply) each(n int) []Reply {
+	shares := make([]Reply, n)
 	failed, err := a.Ints(1)
 	switch {
 	case a.alike(shares):
 		return shares
 	case err != nil:
 	case failed[0] != 0:
-		err = fmt.Errorf("%w: %v", errReply, a.Reply)
+		err = fmt.Errorf("%w: %v", errReply, a.Values)
 	default:
 		err = a.split(0, shares)
 	}
@@ -87,11 +87,11 @@ func (a Answer) each(n int) []Answer {
 }
 
 // alike reads {1, n}, the answer of each of them, and tells whether that is what it is.
-func (a Answer) alike(shares []Answer) bool {
-	if len(a.Reply) != 2 || a.Reply[0] != int64(1) {
+func (a Reply) alike(shares []Reply) bool {
+	if len(a.Values) != 2 || a.Values[0] != int64(1) {
 		return false
 	}
-	if _, ok := a.Reply[1].(int64); !ok {
+	if _, ok := a.Values[1].(int64); !ok {
 		return false
 	}
 	for i := range shares {
@@ -101,35 +101,35 @@ func (a Answer) alike(shares []Answer) bool {
 }
 
 // everybodys makes an error, if there is one, that of all shares.
-func everybodys(err error, shares []Answer) []Answer {
+func everybodys(err error, shares []Reply) []Reply {
 	for i := range shares {
 		if err != nil {
-			shares[i] = Answer{Err: err}
+			shares[i] = Reply{Err: err}
 		}
 	}
 	return shares
 }
 
 // split reads {0, answer, answer, ...}, or {which one failed, its answer}.
-func (a Answer) split(failed int, shares []Answer) error {
-	given := a.Reply[1:]
+func (a Reply) split(failed int, shares []Reply) error {
+	given := a.Values[1:]
 	want := len(shares)
 	if failed > 0 {
 		want = 1
 	}
 	if failed < 0 || failed > len(shares) || len(given) != want {
-		return fmt.Errorf("%w: %v", errReply, a.Reply)
+		return fmt.Errorf("%w: %v", errReply, a.Values)
 	}
 	for i := range shares {
-		shares[i].Err = ErrUndone
+		shares[i].Err = ErrRolledBack
 	}
 	for i, share := range given {
 		if failed > 0 {
 			i = failed - 1
 		}
 		answer := read(share)
-		if failed > 0 && len(answer.Reply) > 0 && answer.Reply[0] == int64(1) { // one that failed does not say that it was done
-			return fmt.Errorf("%w: %v", errReply, a.Reply)
+		if failed > 0 && len(answer.Values) > 0 && answer.Values[0] == int64(1) { // one that failed does not say that it was done
+			return fmt.Errorf("%w: %v", errReply, a.Values)
 		}
 		shares[i] = answer
 	}

@@ -14,11 +14,11 @@ import (
 
 // The verbs of these tests write what they do to a list, so that the order shows.
 var (
-	take  = NewVerb("test.take", "redis.call('RPUSH', KEYS[1], 'take ' .. ARGV[1])\nreturn {tonumber(ARGV[2]), ARGV[1]}").With(back, nil, nil)
-	back  = NewVerb("test.back", "redis.call('RPUSH', KEYS[1], 'back ' .. ARGV[1])\nreturn {0}")
-	broke = NewVerb("test.trip", "redis.call('RPUSH', KEYS[1], 'trip ' .. ARGV[1])\nreturn redis.call('HGET', KEYS[1], 'x')").With(back, nil, nil)
+	take  = New("test.take", "redis.call('RPUSH', KEYS[1], 'take ' .. ARGV[1])\nreturn {tonumber(ARGV[2]), ARGV[1]}").WithVariants(back, nil, nil)
+	back  = New("test.back", "redis.call('RPUSH', KEYS[1], 'back ' .. ARGV[1])\nreturn {0}")
+	broke = New("test.trip", "redis.call('RPUSH', KEYS[1], 'trip ' .. ARGV[1])\nreturn redis.call('HGET', KEYS[1], 'x')").WithVariants(back, nil, nil)
 
-	count = NewVerb("test.count", "redis.call('RPUSH', KEYS[1], 'take ' .. ARGV[1])\nreturn {1, 7}").With(back, nil, nil)
+	count = New("test.count", "redis.call('RPUSH', KEYS[1], 'take ' .. ARGV[1])\nreturn {1, 7}").WithVariants(back, nil, nil)
 
 	groups = NewProgram(add, take, back, broke, count)
 )
@@ -60,14 +60,14 @@ func TestAll(t *testing.T) {
 			onEach(t, func(t *testing.T, rdb redis.UniversalClient) {
 				s := newBatchingSender(rdb, groups)
 				t.Cleanup(s.Close)
-				alone := answers(t, s.Start(All(c.ops)))
+				alone := answers(t, s.Start(Atomic(c.ops)))
 				wantShares(t, alone[0], c.shares)
 				wantWrote(t, rdb, c.wrote)
 
 				// Beside others each has its own keys and arguments, and its own answer.
-				among := answers(t, s.Start(op(add, "{tag}n", "before"), All(c.ops), All(c.ops), op(add, "{tag}n", "after")))
+				among := answers(t, s.Start(op(add, "{tag}n", "before"), Atomic(c.ops), Atomic(c.ops), op(add, "{tag}n", "after")))
 				for i, want := range map[int]string{0: "[1 before] <nil>", 3: "[2 after] <nil>"} {
-					if got := fmt.Sprint(among[i].Reply, " ", among[i].Err); got != want {
+					if got := fmt.Sprint(among[i].Values, " ", among[i].Err); got != want {
 						t.Errorf("operation %d: got %s, want %s", i+1, got, want)
 					}
 				}
@@ -95,7 +95,7 @@ func TestTheSameAnswerOfAll(t *testing.T) {
 			{[]Op{takes("a", "1"), takes("a", "1")}, "[0 [1 a] [1 a]]"},
 			{[]Op{takes("a", "1")}, "[0 [1 a]]"},
 		} {
-			if got := fmt.Sprint(answers(t, s.Start(All(c.ops)))[0].Reply); got != c.want {
+			if got := fmt.Sprint(answers(t, s.Start(Atomic(c.ops)))[0].Values); got != c.want {
 				t.Errorf("got %s, want %s", got, c.want)
 			}
 		}
@@ -104,12 +104,12 @@ func TestTheSameAnswerOfAll(t *testing.T) {
 
 const undone = "undone"
 
-func wantShares(t *testing.T, answer Answer, want []string) {
+func wantShares(t *testing.T, answer Reply, want []string) {
 	t.Helper()
-	for i, share := range answer.Shares(len(want)) {
-		got := fmt.Sprint(share.Reply, " ", share.Err)
+	for i, share := range answer.Split(len(want)) {
+		got := fmt.Sprint(share.Values, " ", share.Err)
 		switch {
-		case want[i] == undone && !errors.Is(share.Err, ErrUndone):
+		case want[i] == undone && !errors.Is(share.Err, ErrRolledBack):
 			t.Errorf("share %d: got %s, want ErrUndone", i+1, got)
 		case want[i] == undone && ClassOf(share.Err) != NotExecuted:
 			t.Errorf("share %d: got class %v, want NotExecuted", i+1, ClassOf(share.Err))
@@ -142,7 +142,7 @@ func TestAllWithAKeyOfAnotherType(t *testing.T) {
 			t.Fatal(err)
 		}
 		bad := op(take, "{tag}text", "b", "1")
-		got := answers(t, s.Start(All([]Op{takes("a", "1"), bad, takes("c", "1")})))[0]
+		got := answers(t, s.Start(Atomic([]Op{takes("a", "1"), bad, takes("c", "1")})))[0]
 		if ClassOf(got.Err) != Refused {
 			t.Errorf("got %v, want WRONGTYPE", got.Err)
 		}
@@ -152,25 +152,25 @@ func TestAllWithAKeyOfAnotherType(t *testing.T) {
 
 func TestSharesOfForeignAnswers(t *testing.T) {
 	boom := errors.New("boom")
-	for _, answer := range []Answer{
+	for _, answer := range []Reply{
 		{Err: boom},
 		{},
-		{Reply: []any{}},
-		{Reply: []any{"0"}},
-		{Reply: []any{int64(0), []any{int64(1)}}},
-		{Reply: []any{int64(3), []any{int64(1)}}},
-		{Reply: []any{int64(-1), []any{int64(1)}}},
-		{Reply: []any{int64(1)}},
-		{Reply: []any{int64(1), "7"}},
-		{Reply: []any{int64(2), int64(7)}},
-		{Reply: []any{int64(1), int64(7), int64(8)}},
-		{Reply: []any{int64(0), "a", "b"}},
-		{Reply: []any{int64(0), "WRONGTYPE a", int64(1)}},
-		{Reply: []any{int64(2), "WRONGTYPE b"}},
-		{Reply: []any{int64(1), []any{int64(1), int64(1)}}}, // failed, and done
+		{Values: []any{}},
+		{Values: []any{"0"}},
+		{Values: []any{int64(0), []any{int64(1)}}},
+		{Values: []any{int64(3), []any{int64(1)}}},
+		{Values: []any{int64(-1), []any{int64(1)}}},
+		{Values: []any{int64(1)}},
+		{Values: []any{int64(1), "7"}},
+		{Values: []any{int64(2), int64(7)}},
+		{Values: []any{int64(1), int64(7), int64(8)}},
+		{Values: []any{int64(0), "a", "b"}},
+		{Values: []any{int64(0), "WRONGTYPE a", int64(1)}},
+		{Values: []any{int64(2), "WRONGTYPE b"}},
+		{Values: []any{int64(1), []any{int64(1), int64(1)}}}, // failed, and done
 	} {
-		for i, share := range answer.Shares(2) {
-			if share.Err == nil || errors.Is(share.Err, ErrUndone) || answer.Err != nil && !errors.Is(share.Err, boom) {
+		for i, share := range answer.Split(2) {
+			if share.Err == nil || errors.Is(share.Err, ErrRolledBack) || answer.Err != nil && !errors.Is(share.Err, boom) {
 				t.Errorf("share %d of %v: got %v, want an error that says so", i+1, answer, share)
 			}
 		}
@@ -192,7 +192,7 @@ func TestAllAmongOthersInSeveralSlots(t *testing.T) {
 	torn := takes("c", "1")
 	torn.Keys = append(torn.Keys, "{other}queue")
 	for range 2 { // when it is not known yet that slots matter, and when it is
-		got := answers(t, s.Start(op(add, "elsewhere", ""), All([]Op{takes("a", "1"), takes("a", "1")}), All([]Op{takes("a", "1"), there}), All([]Op{torn})))
+		got := answers(t, s.Start(op(add, "elsewhere", ""), Atomic([]Op{takes("a", "1"), takes("a", "1")}), Atomic([]Op{takes("a", "1"), there}), Atomic([]Op{torn})))
 		wantShares(t, got[1], []string{"[1 a] <nil>", "[1 a] <nil>"})
 		if err := got[2].Err; !errors.Is(err, ErrSplit) || ClassOf(err) != NotExecuted {
 			t.Errorf("several slots: got %v of class %v, want ErrSplit", err, ClassOf(err))
@@ -202,7 +202,7 @@ func TestAllAmongOthersInSeveralSlots(t *testing.T) {
 		}
 		wantWrote(t, rdb, []string{"take a", "take a"})
 	}
-	if !s.Slots() {
+	if !s.IsCluster() {
 		t.Error("the sender has not learned to split by slot")
 	}
 }

@@ -13,7 +13,7 @@ import (
 // An item is one operation in a batch, and the place for its answer in its call.
 type item struct {
 	op     *Op
-	answer *Answer
+	answer *Reply
 	call   *Call
 }
 
@@ -24,10 +24,10 @@ func (it item) key() string { return it.op.Keys[0] }
 // goes out again within it keeps the date of the first copy: a trust window that
 // begins too early errs on the safe side. It tells whether the server has answered anything.
 func (s *Sender) send(to processor, t *trip, now time.Time) (answered bool) {
-	batch, ctx, size := t.batch, s.Unseen, 0
+	batch, ctx, size := t.batch, s.BackgroundContext, 0
 	for _, c := range slices.Backward(batch) {
 		size += len(c.ops)
-		if c.seen != s.Unseen {
+		if c.seen != s.BackgroundContext {
 			ctx = c.seen
 		}
 	}
@@ -54,11 +54,11 @@ func (s *Sender) send(to processor, t *trip, now time.Time) (answered bool) {
 			c.Sent = now
 			for i := range c.ops {
 				switch op := &c.ops[i]; {
-				case way != op.Verb.way(restores):
-				case op.Late != nil && op.Late():
-					c.Answers[i].Err = errLate
+				case way != op.Script.way(restores):
+				case op.Expired != nil && op.Expired():
+					c.Replies[i].Err = errLate
 				default:
-					items = append(items, item{op, &c.Answers[i], c})
+					items = append(items, item{op, &c.Replies[i], c})
 				}
 			}
 		}
@@ -108,11 +108,11 @@ const (
 	byRestore
 )
 
-func (v *Verb) way(restores bool) way {
+func (v *Script) way(restores bool) way {
 	switch {
-	case v.Each != nil:
+	case v.Batch != nil:
 		return inOneGo
-	case v.Frees != nil && restores:
+	case v.Release != nil && restores:
 		return byRestore
 	}
 	return byScript

@@ -69,13 +69,13 @@ func ops(key string) (acquire, release script.Op) {
 }
 
 // sends sends one operation, or several in one go, as a Sender does.
-func sends(b *testing.B, rdb *redis.Client) func(ctx context.Context, verb *script.Verb, ops ...script.Op) error {
+func sends(b *testing.B, rdb *redis.Client) func(ctx context.Context, verb *script.Script, ops ...script.Op) error {
 	program := script.NewProgram(rlock.Verbs()...)
 	sha, err := rdb.ScriptLoad(context.Background(), program.Source()).Result()
 	if err != nil {
 		b.Fatal(err)
 	}
-	return func(ctx context.Context, verb *script.Verb, ops ...script.Op) error {
+	return func(ctx context.Context, verb *script.Script, ops ...script.Op) error {
 		args := []any{"evalsha", sha, len(ops)}
 		for _, op := range ops {
 			args = append(args, op.Keys[0])
@@ -97,10 +97,10 @@ func threeByCaller(b *testing.B, rdb *redis.Client) func(context.Context, string
 		for i := range acquires {
 			acquires[i], releases[i] = ops(key + ":" + strconv.Itoa(i))
 		}
-		if err := send(ctx, acquires[0].Verb.All, acquires[:]...); err != nil {
+		if err := send(ctx, acquires[0].Script.Atomic, acquires[:]...); err != nil {
 			return err
 		}
-		return send(ctx, releases[0].Verb.Each, releases[:]...)
+		return send(ctx, releases[0].Script.Batch, releases[:]...)
 	}
 }
 
@@ -108,10 +108,10 @@ func byCaller(b *testing.B, rdb *redis.Client) func(context.Context, string) err
 	send := sends(b, rdb)
 	return func(ctx context.Context, key string) error {
 		acquire, release := ops(key)
-		if err := send(ctx, acquire.Verb, acquire); err != nil {
+		if err := send(ctx, acquire.Script, acquire); err != nil {
 			return err
 		}
-		return send(ctx, release.Verb, release)
+		return send(ctx, release.Script, release)
 	}
 }
 
@@ -123,7 +123,7 @@ func byLanes(b *testing.B, rdb *redis.Client) func(context.Context, string) erro
 		for _, op := range []script.Op{acquire, release} {
 			call := sender.Start(op)
 			<-call.Done
-			if err := call.Answers[0].Err; err != nil {
+			if err := call.Replies[0].Err; err != nil {
 				return err
 			}
 		}

@@ -14,22 +14,22 @@ func Milliseconds(d time.Duration) int64 {
 
 // An Op is one operation: a verb with its keys and arguments.
 type Op struct {
-	Verb *Verb
-	Keys []string // the key of the lock first, because proxies route by it; all in one slot
-	Args []any    // strings and whole numbers
-	Load int      // how many others it takes as long as; 0: one
+	Script *Script
+	Keys   []string // the key of the lock first, because proxies route by it; all in one slot
+	Args   []any    // strings and whole numbers
+	Cost   int      // how many others it takes as long as; 0: one
 
 	// Late tells that it must not be sent any more; nil: it may be, whenever. It is asked at the last moment, since a process may stand
 	// still for a minute between any two others. The answer of one that is late has an error of class Unknown: a copy before it may have been executed.
-	Late func() bool
+	Expired func() bool
 
 	ops []Op // of an All, in place of Args
 }
 
 // LoadOf tells how many operations of the usual kind take Redis as long as these. It does nothing else while it runs a command.
-func LoadOf(ops []Op) (load int) {
+func CostOf(ops []Op) (load int) {
 	for i := range ops {
-		load += max(1, ops[i].Load)
+		load += max(1, ops[i].Cost)
 	}
 	return load
 }
@@ -39,13 +39,13 @@ func (op *Op) appendArgs(args []any) []any {
 	if op.ops == nil {
 		return append(args, op.Args...)
 	}
-	if op.Verb != all {
+	if op.Script != all {
 		args = append(args, len(op.ops))
 	}
 	for i := range op.ops {
 		o := &op.ops[i]
-		if op.Verb == all {
-			args = append(args, o.Verb.word, o.Verb.Undo.word, len(o.Keys), len(o.Args))
+		if op.Script == all {
+			args = append(args, o.Script.word, o.Script.Rollback.word, len(o.Keys), len(o.Args))
 		}
 		args = append(args, o.Args...)
 	}
@@ -53,25 +53,25 @@ func (op *Op) appendArgs(args []any) []any {
 }
 
 // An Answer is what became of one operation.
-type Answer struct {
-	Reply []any // what the script returned; not to be changed
-	Err   error // the operation's own error, or its call's; ClassOf tells what it means
+type Reply struct {
+	Values []any // what the script returned; not to be changed
+	Err    error // the operation's own error, or its call's; ClassOf tells what it means
 }
 
 // read reads an answer as dispatch.lua writes it.
-func read(answer any) Answer {
+func read(answer any) Reply {
 	switch answer := answer.(type) {
 	case int64:
 		if 0 <= answer && answer < int64(len(done)) {
-			return Answer{Reply: done[answer].reply}
+			return Reply{Values: done[answer].reply}
 		}
-		return Answer{Reply: []any{int64(1), answer}}
+		return Reply{Values: []any{int64(1), answer}}
 	case []any:
-		return Answer{Reply: answer}
+		return Reply{Values: answer}
 	case string:
-		return Answer{Err: newReplyError(answer)}
+		return Reply{Err: newReplyError(answer)}
 	default:
-		return Answer{Err: fmt.Errorf("%w: %v", errReply, answer)}
+		return Reply{Err: fmt.Errorf("%w: %v", errReply, answer)}
 	}
 }
 
@@ -89,23 +89,23 @@ var done = func() (made [4]struct {
 
 // Ints returns the first n numbers of the reply, not to be changed, and an error when the reply is
 // anything else: a foreign server must not make us panic or guess.
-func (a Answer) Ints(n int) ([]int64, error) {
+func (a Reply) Ints(n int) ([]int64, error) {
 	if a.Err != nil {
 		return nil, a.Err
 	}
-	if len(a.Reply) < n {
-		return nil, fmt.Errorf("%w: %v", errReply, a.Reply)
+	if len(a.Values) < n {
+		return nil, fmt.Errorf("%w: %v", errReply, a.Values)
 	}
 	for i := range done {
-		if n > 0 && &a.Reply[0] == &done[i].reply[0] {
+		if n > 0 && &a.Values[0] == &done[i].reply[0] {
 			return done[i].numbers[:n], nil
 		}
 	}
 	out := make([]int64, n)
 	for i := range out {
-		v, ok := a.Reply[i].(int64)
+		v, ok := a.Values[i].(int64)
 		if !ok {
-			return nil, fmt.Errorf("%w: %v", errReply, a.Reply)
+			return nil, fmt.Errorf("%w: %v", errReply, a.Values)
 		}
 		out[i] = v
 	}
@@ -115,14 +115,14 @@ func (a Answer) Ints(n int) ([]int64, error) {
 // A Call is some operations on their way to one server.
 type Call struct {
 	Done    chan struct{} // closed once the answers are there
-	Answers []Answer      // what became of the operations, in their order; valid once Done is closed
+	Replies []Reply       // what became of the operations, in their order; valid once Done is closed
 	Sent    time.Time     // when the copy went out that was answered, a trust window counts from here; valid once Done is closed
 
 	ops    []Op
 	load   int
 	lanes  *lanes
 	op     [1]Op // the room for a single one
-	answer [1]Answer
+	answer [1]Reply
 
 	sure bool            // it goes out on a connection that has just answered
 	seen context.Context // what hooks of the Redis client see
@@ -152,7 +152,7 @@ func (c *Call) Withdraw() bool {
 		return c.state == withdrawn
 	}
 	c.state = withdrawn
-	c.ops, c.op, c.Answers, c.hooks = nil, [1]Op{}, nil, nil // it stays in the queue until a lane comes by
+	c.ops, c.op, c.Replies, c.hooks = nil, [1]Op{}, nil, nil // it stays in the queue until a lane comes by
 	return true
 }
 
@@ -166,7 +166,7 @@ func (c *Call) Queued() bool {
 
 // Then has fn called once the call is answered, at once if it is already. fn must
 // not block.
-func (c *Call) Then(fn func(*Call)) {
+func (c *Call) OnDone(fn func(*Call)) {
 	c.lanes.mu.Lock()
 	late := c.state == answered
 	if !late {
@@ -180,8 +180,8 @@ func (c *Call) Then(fn func(*Call)) {
 
 // fail gives all operations the same error.
 func (c *Call) fail(err error) {
-	for i := range c.Answers {
-		c.Answers[i].Err = err
+	for i := range c.Replies {
+		c.Replies[i].Err = err
 	}
 }
 

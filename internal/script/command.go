@@ -17,7 +17,7 @@ type command struct {
 	text       bool // it brings the program itself, Redis does not know it
 	retried    bool // after NOSCRIPT
 	restores   bool // it takes one lock without the program, see restorer
-	last       lastWord
+	last       writeTracker
 }
 
 // write makes the command's words, as dispatch.lua reads them.
@@ -49,7 +49,7 @@ func (c *command) write(ctx context.Context, program *Program) {
 		}
 	}
 	if op := c.items[0].op; len(c.items) == 1 { // mostly
-		args, c.last.word = op.appendArgs(args), op.Verb.Name
+		args, c.last.word = op.appendArgs(args), op.Script.Name
 	} else {
 		args, c.last.word = appendRuns(args, c.items)
 	}
@@ -69,7 +69,7 @@ func (c *command) each() []*command {
 // A lastWord is the last argument of a command, and knows whether that was ever written to a connection: go-redis greets
 // the server on a new one first, writes the arguments in their order, and asks this one for its bytes only when it comes
 // to it. Of a command that was not written nothing was executed, whatever has become of the connection.
-type lastWord struct {
+type writeTracker struct {
 	word    string
 	dumped  bool // it is an owner, and written as the hash that has it
 	written atomic.Bool
@@ -77,7 +77,7 @@ type lastWord struct {
 }
 
 // MarshalBinary is what go-redis writes.
-func (w *lastWord) MarshalBinary() ([]byte, error) {
+func (w *writeTracker) MarshalBinary() ([]byte, error) {
 	w.written.Store(true)
 	if w.dumped {
 		return appendDump(w.room[:0], w.word), nil
@@ -86,7 +86,7 @@ func (w *lastWord) MarshalBinary() ([]byte, error) {
 }
 
 // String is what hooks print.
-func (w *lastWord) String() string { return w.word }
+func (w *writeTracker) String() string { return w.word }
 
 // NoRetry is what go-redis asks before it sends a command again.
 func (*command) NoRetry() bool { return true }

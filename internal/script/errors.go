@@ -17,7 +17,7 @@ type Class uint8
 
 const (
 	// Done: no error.
-	Done Class = iota
+	OK Class = iota
 	// Refused: nothing was executed, and the same words will be refused again.
 	Refused
 	// NotExecuted: nothing was executed; the operation may be sent again.
@@ -69,7 +69,7 @@ const moved = "cript attempted to access a non local key"
 // executed.)
 func ClassOf(err error) Class {
 	if err == nil {
-		return Done
+		return OK
 	}
 	var (
 		dial        *net.OpError
@@ -99,7 +99,7 @@ func ClassOf(err error) Class {
 		return Refused
 	case errors.Is(err, redis.ErrClosed), errors.As(err, &certificate), errors.As(err, &plaintext), says(err, never):
 		return Refused
-	case errors.Is(err, redis.ErrPoolTimeout), errors.Is(err, redis.ErrPoolExhausted), errors.Is(err, ErrUndone), errors.Is(err, ErrSplit):
+	case errors.Is(err, redis.ErrPoolTimeout), errors.Is(err, redis.ErrPoolExhausted), errors.Is(err, ErrRolledBack), errors.Is(err, ErrSplit):
 		return NotExecuted
 	case errors.As(err, &dial) && dial.Op == "dial":
 		return NotExecuted

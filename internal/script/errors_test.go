@@ -29,7 +29,7 @@ func TestClassOfErrors(t *testing.T) {
 		err  error
 		want Class
 	}{
-		{nil, Done},
+		{nil, OK},
 		{dial, NotExecuted},
 		{fmt.Errorf("a hook: %w", dial), NotExecuted},
 		{redis.ErrPoolTimeout, NotExecuted},

@@ -168,13 +168,13 @@ func (l *layout) check(op *Op, e *evidence) error {
 }
 
 // Together reports whether two keys can be in one operation.
-func (s *Sender) Together(key, other string) bool {
+func (s *Sender) CanShareCall(key, other string) bool {
 	e := s.layout.newerThan(expireAfter)
 	return s.layout.groupOf(key, e) == s.layout.groupOf(other, e)
 }
 
 // Slots reports whether the endpoint is known to be a cluster.
-func (s *Sender) Slots() bool { return s.layout.bySlot.Load() }
+func (s *Sender) IsCluster() bool { return s.layout.bySlot.Load() }
 
 // mayBeOneServer reports whether the endpoint is not known to be a cluster or a proxy.
 func (l *layout) mayBeOneServer() bool { return !l.separate.Load() && !l.bySlot.Load() }

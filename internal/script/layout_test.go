@@ -39,7 +39,7 @@ func TestProbeFindsACluster(t *testing.T) {
 		s := NewSender(redistest.StartClusterNode(t).Client(t), program)
 		t.Cleanup(s.Close)
 		s.AwaitProbe(t.Context(), nil, []string{"a", "b"})
-		if !s.Slots() || s.Together("a", "b") || !s.Together("{a}:1", "{a}:2") {
+		if !s.IsCluster() || s.CanShareCall("a", "b") || !s.CanShareCall("{a}:1", "{a}:2") {
 			t.Error("got no grouping by slot")
 		}
 	})
@@ -58,7 +58,7 @@ func TestProbeLosesItsMarker(t *testing.T) {
 			t.Cleanup(s.Close)
 			for _, want := range []bool{false, true} {
 				s.AwaitProbe(t.Context(), nil, []string{"a", "b"})
-				if got := s.Together("a", "b"); got != want {
+				if got := s.CanShareCall("a", "b"); got != want {
 					t.Errorf("Together: got %v, want %v", got, want)
 				}
 				time.Sleep(time.Second)
@@ -105,12 +105,12 @@ func TestAHangingProbeDelaysCallersBrieflyAndIsReplaced(t *testing.T) {
 		}{{short, 10 * time.Millisecond}, {t.Context(), 90 * time.Millisecond}, {t.Context(), 0}} {
 			start := time.Now()
 			s.AwaitProbe(c.ctx, nil, []string{"a", "b"})
-			if got := time.Since(start); got != c.want || s.Together("a", "b") {
+			if got := time.Since(start); got != c.want || s.CanShareCall("a", "b") {
 				t.Errorf("got a delay of %v, want %v and no evidence", got, c.want)
 			}
 		}
 		time.Sleep(lost)
-		if s.AwaitProbe(t.Context(), nil, []string{"a", "b"}); !s.Together("a", "b") {
+		if s.AwaitProbe(t.Context(), nil, []string{"a", "b"}); !s.CanShareCall("a", "b") {
 			t.Error("got no evidence from a second probe")
 		}
 	})

@@ -25,11 +25,11 @@ func (s *Sender) checkPipelines(to processor, key string) error {
 	}
 	var echoes [3]*command
 	for i := range echoes {
-		echoes[i] = &command{Cmd: redis.NewCmd(s.Unseen, "eval", "return KEYS[1]", 1, key)}
+		echoes[i] = &command{Cmd: redis.NewCmd(s.BackgroundContext, "eval", "return KEYS[1]", 1, key)}
 		echoes[i].SetFirstKeyPos(3)
 	}
 	for _, commands := range [][]*command{echoes[:1], echoes[1:]} {
-		if process(s.Unseen, to, commands...); commands[0].Err() != nil {
+		if process(s.BackgroundContext, to, commands...); commands[0].Err() != nil {
 			return commands[0].Err()
 		}
 	}

@@ -65,8 +65,8 @@ func (s *Sender) probe(space keySpace, keys []string) (permitted []string, err e
 
 	// A known proxy is never trusted, whatever its routing rules or number of servers.
 	// miniredis knows HELLO, but requires an argument.
-	hello := &command{Cmd: redis.NewCmd(s.Unseen, "hello")}
-	process(s.Unseen, s.rdb, hello)
+	hello := &command{Cmd: redis.NewCmd(s.BackgroundContext, "hello")}
+	process(s.BackgroundContext, s.rdb, hello)
 	switch err := hello.Err(); {
 	case err == nil, redis.HasErrorPrefix(err, "wrong number of arguments"):
 		return permitted, nil
@@ -98,7 +98,7 @@ func (s *Sender) findMarker(marker string, space keySpace, keys []string) (permi
 	// If the marker exists before and after the other reads, a miss is caused by
 	// routing, and not by an expiry, a flush or a failover.
 	first, last := s.probeCommand("read", marker, marker, marker), s.probeCommand("read", marker, marker, marker)
-	s.processAll(s.Unseen, s.rdb, slices.Concat([]*command{first}, given, random, tagged, []*command{last}))
+	s.processAll(s.BackgroundContext, s.rdb, slices.Concat([]*command{first}, given, random, tagged, []*command{last}))
 
 	missed := func(c *command) bool { return c.Val() != int64(1) }
 	if missed(first) || missed(last) {
@@ -129,14 +129,14 @@ func (s *Sender) findMarker(marker string, space keySpace, keys []string) (permi
 // probeCommand returns a call of probe.lua. The marker is the middle key, so that a
 // proxy that routes by the first or by the last key does not route by the marker.
 func (s *Sender) probeCommand(action, first, marker, last string) *command {
-	c := &command{Cmd: redis.NewCmd(s.Unseen, "eval", probeSource, 3, first, marker, last, action, Milliseconds(markerTTL))}
+	c := &command{Cmd: redis.NewCmd(s.BackgroundContext, "eval", probeSource, 3, first, marker, last, action, Milliseconds(markerTTL))}
 	c.SetFirstKeyPos(3)
 	return c
 }
 
 func (s *Sender) probeAlone(action, marker string) *command {
 	c := s.probeCommand(action, marker, marker, marker)
-	process(s.Unseen, s.rdb, c)
+	process(s.BackgroundContext, s.rdb, c)
 	return c
 }
 

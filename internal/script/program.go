@@ -18,33 +18,33 @@ var dispatch string
 // is the number of operations, and then come the arguments of all. An All answers as dispatch.lua does for one: {1, n},
 // if that is the answer of each; {0, answer, ...}; or {which one was not possible, its answer}. An Each answers {1, n} or {0, answer, ...}, with
 // the text of an error in place of an answer.
-type Verb struct {
+type Script struct {
 	Name   string // as it is sent, and seen in MONITOR: "rlock.acquire"
 	Source string // the text of its .lua file
 
-	Undo *Verb // takes an operation back within an All: with its keys and arguments, of which it may need the first only
-	All  *Verb // does several at once, all or nothing
-	Each *Verb // does several at once, each by itself
+	Rollback *Script // takes an operation back within an All: with its keys and arguments, of which it may need the first only
+	Atomic   *Script // does several at once, all or nothing
+	Batch    *Script // does several at once, each by itself
 
 	// Frees gives back what the verb takes, with the arguments owner, 0, "" and "". If it is there, the verb's own are lease, owner and 0, and
 	// where its key is free it does no more than a RESTORE: see restorer.
-	Frees *Verb
+	Release *Script
 
 	word any // Name, as it is sent: made once
 }
 
 // NewVerb makes a verb of the text of its .lua file.
-func NewVerb(name, source string) *Verb { return &Verb{Name: name, Source: source, word: name} }
+func New(name, source string) *Script { return &Script{Name: name, Source: source, word: name} }
 
 // With is the same verb with others that do more with its operations; nil: none.
-func (v Verb) With(undo, all, each *Verb) *Verb {
-	v.Undo, v.All, v.Each = undo, all, each
+func (v Script) WithVariants(undo, all, each *Script) *Script {
+	v.Rollback, v.Atomic, v.Batch = undo, all, each
 	return &v
 }
 
 // Taking is the same verb, of which RESTORE does the same where its key is free.
-func (v Verb) Taking(frees *Verb) *Verb {
-	v.Frees = frees
+func (v Script) WithRestore(frees *Script) *Script {
+	v.Release = frees
 	return &v
 }
 
@@ -59,7 +59,7 @@ type Program struct {
 var own = strings.NewReplacer("KEYS[", "KEYS[K + ", "ARGV[", "ARGV[A + ")
 
 // NewProgram makes a program of verbs with distinct names.
-func NewProgram(verbs ...*Verb) *Program {
+func NewProgram(verbs ...*Script) *Program {
 	var b strings.Builder
 	b.WriteString("local function run(verb, KEYS, K, ARGV, A)\n")
 	for _, v := range verbs {

@@ -63,10 +63,10 @@ func (r *restorer) count(s *Sender, answered []item) {
 		return
 	}
 	for _, it := range answered {
-		if it.op.Verb.Frees == nil {
+		if it.op.Script.Release == nil {
 			continue
 		}
-		if reply := it.answer.Reply; len(reply) == 0 || reply[0] != int64(1) {
+		if reply := it.answer.Values; len(reply) == 0 || reply[0] != int64(1) {
 			r.streak.Store(0)
 			continue
 		}
@@ -88,9 +88,9 @@ func (r *restorer) count(s *Sender, answered []item) {
 // second.
 func (s *Sender) try(acquire *Op, space keySpace) (state int32) {
 	owner, began := acquire.Args[1], time.Now()
-	one := func(verb *Verb, key string, args ...any) *command {
-		c := &command{items: []item{{op: &Op{Verb: verb, Keys: []string{key}, Args: args}}}, restores: verb == acquire.Verb}
-		c.write(s.Unseen, s.program)
+	one := func(verb *Script, key string, args ...any) *command {
+		c := &command{items: []item{{op: &Op{Script: verb, Keys: []string{key}, Args: args}}}, restores: verb == acquire.Script}
+		c.write(s.BackgroundContext, s.program)
 		return c
 	}
 	var names []string
@@ -98,11 +98,11 @@ func (s *Sender) try(acquire *Op, space keySpace) (state int32) {
 	for range trialKeys {
 		name := space.randomKey()
 		names = append(names, name)
-		takes = append(takes, one(acquire.Verb, name, Milliseconds(time.Second), owner, 0))
-		frees = append(frees, one(acquire.Verb.Frees, name, owner, 0, "", ""))
+		takes = append(takes, one(acquire.Script, name, Milliseconds(time.Second), owner, 0))
+		frees = append(frees, one(acquire.Script.Release, name, owner, 0, "", ""))
 	}
 	for step, commands := range [][]*command{takes[:1], slices.Concat(frees[:1], takes[1:]), frees[1:2], frees[2:]} {
-		process(s.Unseen, s.rdb, commands...)
+		process(s.BackgroundContext, s.rdb, commands...)
 		for _, c := range commands {
 			switch err := c.Err(); {
 			case err == nil && (c.restores || c.Val() == int64(0)): // {1, 0}, as dispatch.lua writes it
@@ -127,9 +127,9 @@ func (s *Sender) try(acquire *Op, space keySpace) (state int32) {
 func (s *Sender) deleteEach(keys []string) {
 	commands := make([]*command, len(keys))
 	for i, key := range keys {
-		commands[i] = &command{Cmd: redis.NewCmd(s.Unseen, "del", key)}
+		commands[i] = &command{Cmd: redis.NewCmd(s.BackgroundContext, "del", key)}
 	}
-	process(s.Unseen, s.rdb, commands...)
+	process(s.BackgroundContext, s.rdb, commands...)
 }
 
 // refused records an error reply to RESTORE.
@@ -145,11 +145,11 @@ func (r *restorer) refused(err error) {
 }
 
 // restored reads the answer to a RESTORE as that of the script.
-func restored(reply any) Answer {
+func restored(reply any) Reply {
 	if reply != "OK" {
-		return Answer{Err: fmt.Errorf("%w: %v", errReply, reply)}
+		return Reply{Err: fmt.Errorf("%w: %v", errReply, reply)}
 	}
-	return Answer{Reply: done[1].reply}
+	return Reply{Values: done[1].reply}
 }
 
 var jones = crc64.MakeTable(0x95ac9329ac4bc9b5) // Redis's

@@ -76,7 +76,7 @@ func (s *Sender) ask(key string) link {
 			return noLink(err)
 		}
 		conn := node.Conn()
-		if err := ping(s.Unseen, conn); err != nil {
+		if err := ping(s.BackgroundContext, conn); err != nil {
 			_ = conn.Close()
 			return noLink(err)
 		}
@@ -84,13 +84,13 @@ func (s *Sender) ask(key string) link {
 	}
 	var asked processor = s.rdb
 	if s.cluster != nil {
-		node, err := s.cluster.MasterForKey(s.Unseen, key)
+		node, err := s.cluster.MasterForKey(s.BackgroundContext, key)
 		if err != nil {
 			return noLink(err)
 		}
 		asked = node
 	}
-	if err := ping(s.Unseen, asked); err != nil {
+	if err := ping(s.BackgroundContext, asked); err != nil {
 		return noLink(err)
 	}
 	return link{processor: s.rdb, close: func() {}}
@@ -112,7 +112,7 @@ func (s *Sender) meet(node *redis.Client) error {
 	if s.met.Load() {
 		return nil
 	}
-	err := ping(s.Unseen, node)
+	err := ping(s.BackgroundContext, node)
 	if err == nil {
 		s.met.Store(true)
 	}

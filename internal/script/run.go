@@ -9,8 +9,8 @@ type run []item
 func runs(items []item) (all []run) {
 	for len(items) > 0 {
 		n := 1
-		if items[0].op.Verb.Each != nil {
-			for n < len(items) && items[n].op.Verb == items[0].op.Verb {
+		if items[0].op.Script.Batch != nil {
+			for n < len(items) && items[n].op.Script == items[0].op.Script {
 				n++
 			}
 		}
@@ -37,11 +37,11 @@ func appendRuns(args []any, items []item) (_ []any, last string) {
 }
 
 // verb is the one that does all of them.
-func (r run) verb() *Verb {
+func (r run) verb() *Script {
 	if len(r) > 1 {
-		return r[0].op.Verb.Each
+		return r[0].op.Script.Batch
 	}
-	return r[0].op.Verb
+	return r[0].op.Script
 }
 
 func (r run) keys() (n int) {

@@ -15,7 +15,7 @@ import (
 
 // Verbs that have others which do several in one go. These write it down.
 var (
-	dropEach = NewVerb("test.drop_each", `if ARGV[2] == 'replica' then return {err = "READONLY You can't write against a read only replica."} end
+	dropEach = New("test.drop_each", `if ARGV[2] == 'replica' then return {err = "READONLY You can't write against a read only replica."} end
 redis.call('RPUSH', KEYS[1], 'each of ' .. ARGV[1])
 local answers = {0}
 for i = 1, tonumber(ARGV[1]) do
@@ -26,10 +26,10 @@ for i = 1, tonumber(ARGV[1]) do
   if ARGV[2 * i] == 'foreign' then return {2, {0, 5}} end
 end
 return answers`)
-	drop = NewVerb("test.drop", "redis.call('RPUSH', KEYS[1], 'drop ' .. ARGV[1] .. ARGV[2])\nreturn {1, 0}").With(nil, nil, dropEach)
+	drop = New("test.drop", "redis.call('RPUSH', KEYS[1], 'drop ' .. ARGV[1] .. ARGV[2])\nreturn {1, 0}").WithVariants(nil, nil, dropEach)
 
-	grabAll = NewVerb("test.grab_all", "redis.call('RPUSH', KEYS[1], 'all of ' .. ARGV[1] .. ARGV[2] .. ARGV[3])\nif ARGV[3] == 'no' then return {2, {0, 5}} end\nreturn {0, 1, {1, 7, 8}}")
-	grab    = NewVerb("test.grab", "redis.call('RPUSH', KEYS[1], 'grab ' .. ARGV[1])\nreturn {1, 9}").With(drop, grabAll, nil)
+	grabAll = New("test.grab_all", "redis.call('RPUSH', KEYS[1], 'all of ' .. ARGV[1] .. ARGV[2] .. ARGV[3])\nif ARGV[3] == 'no' then return {2, {0, 5}} end\nreturn {0, 1, {1, 7, 8}}")
+	grab    = New("test.grab", "redis.call('RPUSH', KEYS[1], 'grab ' .. ARGV[1])\nreturn {1, 9}").WithVariants(drop, grabAll, nil)
 )
 
 // Operations of a verb that has an Each are sent in one go, before the others of the call. Each has its own answer.
@@ -60,10 +60,10 @@ func TestRuns(t *testing.T) {
 		{"none makes the others fail", []Op{dropped("a"), dropped("foreign")}, []string{"each of 2", "drop a!", "drop foreign!"}, []string{foreign, foreign}},
 		{"a replica refuses all", []Op{added, dropped("replica"), dropped("a")}, nil,
 			[]string{"[] READONLY", "[] READONLY", "[] READONLY"}},
-		{"all or nothing", []Op{added, All([]Op{op(grab, diary, "a"), op(grab, diary, "b")})}, []string{"all of 2ab"},
+		{"all or nothing", []Op{added, Atomic([]Op{op(grab, diary, "a"), op(grab, diary, "b")})}, []string{"all of 2ab"},
 			[]string{"[1 x] <nil>", "[0 1 [1 7 8]] <nil>"}},
-		{"nothing", []Op{All([]Op{op(grab, diary, "a"), op(grab, diary, "no")})}, []string{"all of 2ano"}, []string{"[2 [0 5]] <nil>"}},
-		{"with another one, one after the other", []Op{All([]Op{op(grab, diary, "a"), op(take, diary, "b", "1")})}, []string{"grab a", "take b"},
+		{"nothing", []Op{Atomic([]Op{op(grab, diary, "a"), op(grab, diary, "no")})}, []string{"all of 2ano"}, []string{"[2 [0 5]] <nil>"}},
+		{"with another one, one after the other", []Op{Atomic([]Op{op(grab, diary, "a"), op(take, diary, "b", "1")})}, []string{"grab a", "take b"},
 			[]string{"[0 9 [1 b]] <nil>"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -72,7 +72,7 @@ func TestRuns(t *testing.T) {
 				s := newBatchingSender(rdb, NewProgram(add, take, drop, dropEach, grab, grabAll))
 				t.Cleanup(s.Close)
 				for i, a := range answers(t, s.Start(c.ops...)) {
-					if got := fmt.Sprint(a.Reply, " ", a.Err); !strings.HasPrefix(got, c.answers[i]) {
+					if got := fmt.Sprint(a.Values, " ", a.Err); !strings.HasPrefix(got, c.answers[i]) {
 						t.Errorf("operation %d: got %s, want %s", i+1, got, c.answers[i])
 					}
 				}
@@ -108,7 +108,7 @@ func TestAllInOneGoInSeveralSlots(t *testing.T) {
 	t.Parallel()
 	s := newBatchingSender(cluster(t), NewProgram(grab, grabAll))
 	t.Cleanup(s.Close)
-	got := answers(t, s.Start(All([]Op{op(grab, diary, "a"), op(grab, "{other}diary", "b")})))[0]
+	got := answers(t, s.Start(Atomic([]Op{op(grab, diary, "a"), op(grab, "{other}diary", "b")})))[0]
 	if !errors.Is(got.Err, ErrSplit) || ClassOf(got.Err) != NotExecuted {
 		t.Errorf("got %v of class %v, want ErrSplit", got.Err, ClassOf(got.Err))
 	}
@@ -129,7 +129,7 @@ func TestAForbiddenKeyIsNobodyElses(t *testing.T) {
 			got := answers(t, s.Start(op(add, "ok:n", "x"), op(drop, "ok:a", "a", ""), op(drop, "no:b", "b", ""), op(drop, "ok:c", "c", "")))
 			for i, a := range got {
 				if _, err := a.Ints(1); (i == 2) != (err != nil && strings.HasPrefix(err.Error(), "NOPERM")) {
-					t.Errorf("operation %d: got %v %v", i+1, a.Reply, err)
+					t.Errorf("operation %d: got %v %v", i+1, a.Values, err)
 				}
 			}
 		}

@@ -18,7 +18,7 @@ import (
 type Sender struct {
 	// Unseen is what hooks of the Redis client see with the commands of calls that nobody waits for. To be set before the
 	// first one.
-	Unseen context.Context
+	BackgroundContext context.Context
 
 	rdb     redis.UniversalClient
 	cluster *redis.ClusterClient // nil unless rdb is one
@@ -53,7 +53,7 @@ func (s *Sender) Configure(o Options) {
 
 // NewSender makes a sender that never closes rdb.
 func NewSender(rdb redis.UniversalClient, program *Program) *Sender {
-	s := &Sender{Unseen: context.Background(), rdb: rdb, program: program, closed: make(chan struct{})}
+	s := &Sender{BackgroundContext: context.Background(), rdb: rdb, program: program, closed: make(chan struct{})}
 	if cluster, ok := rdb.(*redis.ClusterClient); ok {
 		s.cluster = cluster
 		s.layout.bySlot.Store(true)
@@ -67,7 +67,9 @@ func NewSender(rdb redis.UniversalClient, program *Program) *Sender {
 
 // Start sends operations that nobody waits for as one call, answered together; all their keys must be
 // on one server (Server). It never blocks.
-func (s *Sender) Start(ops ...Op) *Call { return s.StartFor(s.Unseen, AnyConnection, ops...) }
+func (s *Sender) Start(ops ...Op) *Call {
+	return s.StartContext(s.BackgroundContext, AnyConnection, ops...)
+}
 
 // A Connection is what a call goes out on.
 type Connection uint8
@@ -77,19 +79,19 @@ const (
 	AnyConnection Connection = iota
 	// AliveConnection is one that has just answered a question: so it hardly happens that nobody knows what became of the call.
 	// Until then it can be withdrawn.
-	AliveConnection
+	VerifiedConnection
 )
 
 // StartFor is Start for somebody who waits. Hooks of the Redis client see ctx; a call that many share has that of the first.
-func (s *Sender) StartFor(ctx context.Context, on Connection, ops ...Op) *Call {
-	c := &Call{Done: make(chan struct{}), seen: ctx, sure: on == AliveConnection}
+func (s *Sender) StartContext(ctx context.Context, on Connection, ops ...Op) *Call {
+	c := &Call{Done: make(chan struct{}), seen: ctx, sure: on == VerifiedConnection}
 	if len(ops) == 1 { // mostly; one allocation instead of three
 		c.op[0] = ops[0]
-		c.ops, c.Answers = c.op[:], c.answer[:]
-		c.load = max(1, ops[0].Load)
+		c.ops, c.Replies = c.op[:], c.answer[:]
+		c.load = max(1, ops[0].Cost)
 	} else {
-		c.ops, c.Answers = slices.Clone(ops), make([]Answer, len(ops))
-		c.load = LoadOf(ops)
+		c.ops, c.Replies = slices.Clone(ops), make([]Reply, len(ops))
+		c.load = CostOf(ops)
 	}
 	l := s.only
 	if l == nil {
@@ -105,7 +107,7 @@ func (s *Sender) StartFor(ctx context.Context, on Connection, ops ...Op) *Call {
 
 // HeardLately tells whether calls to the server of a key came back within the last second: connections that are used now are
 // not forgotten by anybody.
-func (s *Sender) HeardLately(key string) bool {
+func (s *Sender) RepliedRecently(key string) bool {
 	l := s.lanesTo(key)
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -113,7 +115,7 @@ func (s *Sender) HeardLately(key string) bool {
 }
 
 // Hangs tells whether a call to the server of a key has been out for long.
-func (s *Sender) Hangs(key string) bool {
+func (s *Sender) IsStalled(key string) bool {
 	l := s.lanesTo(key)
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -126,7 +128,7 @@ func (s *Sender) Close() { close(s.closed) }
 
 // Server tells which server has a key, as a name for grouping: operations with
 // the same one may travel in one call.
-func (s *Sender) Server(key string) string {
+func (s *Sender) ServerOf(key string) string {
 	if s.cluster == nil {
 		return ""
 	}
@@ -144,7 +146,7 @@ func (s *Sender) lanesTo(key string) *lanes {
 	if s.only != nil {
 		return s.only
 	}
-	server := s.Server(key)
+	server := s.ServerOf(key)
 	if l, ok := s.servers.Load(server); ok {
 		return l.(*lanes)
 	}

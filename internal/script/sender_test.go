@@ -26,10 +26,10 @@ func TestMain(m *testing.M) {
 
 // The verbs of these tests: add counts executions, so a second one shows.
 var (
-	add   = NewVerb("test.add", "return {redis.call('INCR', KEYS[1]), ARGV[1]}")
-	size  = NewVerb("test.size", "return {redis.call('HLEN', KEYS[1])}")
-	fault = NewVerb("test.fault", "local nothing = nil\nreturn nothing.field")
-	set   = NewVerb("test.set", "redis.call('SET', KEYS[1], ARGV[1])\nreturn {1}")
+	add   = New("test.add", "return {redis.call('INCR', KEYS[1]), ARGV[1]}")
+	size  = New("test.size", "return {redis.call('HLEN', KEYS[1])}")
+	fault = New("test.fault", "local nothing = nil\nreturn nothing.field")
+	set   = New("test.set", "redis.call('SET', KEYS[1], ARGV[1])\nreturn {1}")
 
 	program = NewProgram(add, size, fault, set, drop, dropEach, grab, grabAll)
 )
@@ -52,8 +52,8 @@ func newBatchingSender(rdb redis.UniversalClient, program *Program) *Sender {
 	return s
 }
 
-func op(verb *Verb, key string, args ...any) Op {
-	return Op{Verb: verb, Keys: []string{key}, Args: args}
+func op(verb *Script, key string, args ...any) Op {
+	return Op{Script: verb, Keys: []string{key}, Args: args}
 }
 
 // onEach runs a test against miniredis and a real server.
@@ -63,11 +63,11 @@ func onEach(t *testing.T, test func(t *testing.T, rdb redis.UniversalClient)) {
 	t.Run("cluster", func(t *testing.T) { test(t, redistest.StartCluster(t, 3, 0).Client(t)) })
 }
 
-func answers(t *testing.T, c *Call) []Answer {
+func answers(t *testing.T, c *Call) []Reply {
 	t.Helper()
 	select {
 	case <-c.Done:
-		return c.Answers
+		return c.Replies
 	case <-time.After(20 * time.Second):
 		t.Fatal("no answer within 20s")
 		return nil
@@ -88,7 +88,7 @@ func TestOneCallManyOperations(t *testing.T) {
 			op(add, "{tag}a", "third"),
 		))
 		for i, want := range []string{"[1 first] <nil>", "[] WRONGTYPE", "[] ", "[1 second] <nil>", "[2 third] <nil>"} {
-			if s := fmt.Sprint(got[i].Reply, " ", got[i].Err); !strings.HasPrefix(s, want) {
+			if s := fmt.Sprint(got[i].Values, " ", got[i].Err); !strings.HasPrefix(s, want) {
 				t.Errorf("operation %d: got %s, want %s", i+1, s, want)
 			}
 		}
@@ -109,7 +109,7 @@ func TestManyCallersShareCalls(t *testing.T) {
 				key := "k" + strconv.Itoa(i)
 				for n := 1; n <= 3; n++ {
 					got := answers(t, s.Start(op(add, key, key)))
-					if v := fmt.Sprint(got[0].Reply); got[0].Err != nil || v != fmt.Sprintf("[%d %s]", n, key) {
+					if v := fmt.Sprint(got[0].Values); got[0].Err != nil || v != fmt.Sprintf("[%d %s]", n, key) {
 						t.Errorf("%s, time %d: got %v %v", key, n, v, got[0].Err)
 					}
 				}
@@ -126,7 +126,7 @@ func TestNoScriptIsAnsweredWithTheText(t *testing.T) {
 		for n := range 3 {
 			flush(t, rdb)
 			got := answers(t, s.Start(op(add, "{x}", ""), op(add, "{x}", "")))
-			if got[0].Err != nil || got[1].Err != nil || got[1].Reply[0] != int64(2*n+2) {
+			if got[0].Err != nil || got[1].Err != nil || got[1].Values[0] != int64(2*n+2) {
 				t.Errorf("got %v, want count %d", got, 2*n+2)
 			}
 		}
@@ -146,8 +146,8 @@ func TestNoScriptInAPipeline(t *testing.T) {
 		flush(t, rdb)
 		got := answers(t, s.Start(op(add, keys[0], ""), op(add, keys[1], ""), op(add, keys[0], "")))
 		for i, want := range []int64{2*n + 1, n + 1, 2*n + 2} {
-			if got[i].Err != nil || got[i].Reply[0] != want {
-				t.Errorf("operation %d: got %v %v, want count %d", i+1, got[i].Reply, got[i].Err, want)
+			if got[i].Err != nil || got[i].Values[0] != want {
+				t.Errorf("operation %d: got %v %v, want count %d", i+1, got[i].Values, got[i].Err, want)
 			}
 		}
 		if refused.noScript != 2*(int(n)+1) {
@@ -231,7 +231,7 @@ func TestLate(t *testing.T) {
 	t.Parallel()
 	onEach(t, func(t *testing.T, rdb redis.UniversalClient) {
 		late := op(add, "{tag}late", "")
-		late.Late = func() bool { return true }
+		late.Expired = func() bool { return true }
 		s := newSender(t, rdb)
 		for _, ops := range [][]Op{{late}, {late, op(add, "{tag}a", "")}} {
 			got := answers(t, s.Start(ops...))
@@ -259,7 +259,7 @@ func TestWithdraw(t *testing.T) {
 		if !c.Queued() {
 			t.Fatal("the call is not queued")
 		}
-		c.Then(func(*Call) { t.Error("a withdrawn call is answered") })
+		c.OnDone(func(*Call) { t.Error("a withdrawn call is answered") })
 		for range 2 {
 			if !c.Withdraw() {
 				t.Error("Withdraw of a queued call: got false")
@@ -273,7 +273,7 @@ func TestWithdraw(t *testing.T) {
 		l.out = 0
 		l.summon()
 		l.mu.Unlock()
-		if got := answers(t, stays); got[0].Err != nil || got[0].Reply[0] != int64(1) {
+		if got := answers(t, stays); got[0].Err != nil || got[0].Values[0] != int64(1) {
 			t.Errorf("got %v, want the first execution", got)
 		}
 		if stays.Withdraw() {
@@ -300,7 +300,7 @@ func TestOneLaneTakesAllThatWaits(t *testing.T) {
 		for i := range calls {
 			o := op(add, "k"+strconv.Itoa(i), "")
 			if i == heavy {
-				o.Load = load
+				o.Cost = load
 			}
 			calls[i] = s.Start(o)
 		}
@@ -322,7 +322,7 @@ func TestOneLaneTakesAllThatWaits(t *testing.T) {
 			t.Error("something still waited")
 		}
 		for _, c := range calls {
-			if got := answers(t, c); got[0].Err != nil || got[0].Reply[0] != int64(1) {
+			if got := answers(t, c); got[0].Err != nil || got[0].Values[0] != int64(1) {
 				t.Errorf("got %v, want the first execution", got)
 			}
 		}
@@ -375,7 +375,7 @@ func TestWhoIsToldSlowlyGivesTheirLanesAway(t *testing.T) {
 		for range laneCount {
 			open := make(chan struct{})
 			proxy.OnNext("EVALSHA", faultproxy.Gate(open))
-			s.Start(op(add, "k", "")).Then(func(*Call) {
+			s.Start(op(add, "k", "")).OnDone(func(*Call) {
 				told <- struct{}{}
 				<-goOn
 			})
@@ -434,7 +434,7 @@ func TestCrossSlotIsSplit(t *testing.T) {
 	rdb := cluster.Nodes[0].Client(t)
 	s := newSender(t, rdb)
 	got := answers(t, s.Start(op(add, "a", ""), op(add, "b", ""), op(add, "a", "")))
-	if got[0].Err != nil || got[1].Err != nil || got[2].Err != nil || got[2].Reply[0] != int64(2) {
+	if got[0].Err != nil || got[1].Err != nil || got[2].Err != nil || got[2].Values[0] != int64(2) {
 		t.Errorf("got %v, want three answers", got)
 	}
 	if !s.layout.bySlot.Load() {
@@ -494,7 +494,7 @@ func TestClasses(t *testing.T) {
 			t.Errorf("got text %q, want %q", got, text)
 		}
 	}
-	for err, want := range map[error]Class{nil: Done, io.EOF: Unknown, errReply: Unknown, redis.ErrClosed: Refused, redis.ErrPoolTimeout: NotExecuted, errors.New("other"): Unknown} {
+	for err, want := range map[error]Class{nil: OK, io.EOF: Unknown, errReply: Unknown, redis.ErrClosed: Refused, redis.ErrPoolTimeout: NotExecuted, errors.New("other"): Unknown} {
 		if got := ClassOf(err); got != want {
 			t.Errorf("%v: got class %d, want %d", err, got, want)
 		}
@@ -509,14 +509,14 @@ func TestClasses(t *testing.T) {
 // A script that answers nothing has been executed: nobody may take that for a refusal.
 func TestNoAnswerIsNoRefusal(t *testing.T) {
 	t.Parallel()
-	mute := NewVerb("test.mute", "redis.call('INCR', KEYS[1])")
+	mute := New("test.mute", "redis.call('INCR', KEYS[1])")
 	onEach(t, func(t *testing.T, rdb redis.UniversalClient) {
 		s := newBatchingSender(rdb, NewProgram(add, mute))
 		t.Cleanup(s.Close)
 		for _, ops := range [][]Op{{op(mute, "{tag}n")}, {op(add, "{tag}n", "x"), op(mute, "{tag}n"), op(add, "{tag}n", "x")}} {
 			for i, a := range answers(t, s.Start(ops...)) {
-				if ops[i].Verb == mute && ClassOf(a.Err) != Unknown {
-					t.Errorf("%d of %d: got %v %v of class %d, want Unknown", i+1, len(ops), a.Reply, a.Err, ClassOf(a.Err))
+				if ops[i].Script == mute && ClassOf(a.Err) != Unknown {
+					t.Errorf("%d of %d: got %v %v of class %d, want Unknown", i+1, len(ops), a.Values, a.Err, ClassOf(a.Err))
 				}
 			}
 		}
@@ -532,11 +532,11 @@ func FuzzAnswer(f *testing.F) {
 		for _, reply := range replies {
 			items := make([]item, 1+size>>2&1)
 			for i := range items {
-				items[i] = item{op: &Op{Verb: []*Verb{add, drop}[size>>3&1]}, answer: &Answer{}} // each by itself, or in one go
+				items[i] = item{op: &Op{Script: []*Script{add, drop}[size>>3&1]}, answer: &Reply{}} // each by itself, or in one go
 			}
 			deliver(items, reply)
 			for _, it := range items {
-				if _, err := it.answer.Ints(1 + size&3); err == nil && len(it.answer.Reply) == 0 {
+				if _, err := it.answer.Ints(1 + size&3); err == nil && len(it.answer.Values) == 0 {
 					t.Errorf("%v became numbers", reply)
 				}
 			}
@@ -582,7 +582,7 @@ func TestAnAnswerOutlivesItsConnection(t *testing.T) {
 			return faultproxy.Pass
 		})
 		got := answers(t, s.Start(op(add, "a", "first"), op(add, "b", "second")))
-		if got[0].Err != nil || len(got[0].Reply) != 2 || got[0].Reply[1] != "first" {
+		if got[0].Err != nil || len(got[0].Values) != 2 || got[0].Values[1] != "first" {
 			t.Errorf("the first: got %v, want its answer", got[0])
 		}
 		if ClassOf(got[1].Err) != Unknown {

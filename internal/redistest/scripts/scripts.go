@@ -15,7 +15,7 @@ import (
 )
 
 // Open makes a sender, which sends the program once.
-func Open(t *testing.T, rdb redis.UniversalClient, verbs ...*script.Verb) *script.Sender {
+func Open(t *testing.T, rdb redis.UniversalClient, verbs ...*script.Script) *script.Sender {
 	sender := script.NewSender(rdb, script.NewProgram(verbs...))
 	t.Cleanup(sender.Close)
 	return sender
@@ -25,10 +25,10 @@ func Open(t *testing.T, rdb redis.UniversalClient, verbs ...*script.Verb) *scrip
 func Run(sender *script.Sender, op script.Op) string {
 	call := sender.Start(op)
 	<-call.Done
-	if err := call.Answers[0].Err; err != nil {
+	if err := call.Replies[0].Err; err != nil {
 		return err.Error()
 	}
-	return strings.Trim(fmt.Sprint(call.Answers[0].Reply), "[]")
+	return strings.Trim(fmt.Sprint(call.Replies[0].Values), "[]")
 }
 
 // Step runs an operation, or a command of the test's own by its words, which has no answer.
