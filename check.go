@@ -153,7 +153,7 @@ func (r *report) hasOther(kind FindingKind) bool {
 // kindOf tells what an error of a command is about.
 func kindOf(err error) FindingKind {
 	switch {
-	case backend.Forbidden(err), redis.IsAuthError(err):
+	case backend.IsPermissionDenied(err), redis.IsAuthError(err):
 		return FindingRights
 	case backend.ClassOf(err) == script.Refused, errors.Is(err, ErrClosed):
 		return FindingRefused
@@ -332,14 +332,14 @@ func (c *Client) isMisled(ctx context.Context, rdb redis.UniversalClient, mode s
 	_, plain := c.rdb.(*redis.Client)
 	switch server := addressOf(rdb); {
 	case mode == "sentinel":
-		found.fail(FindingServer, server, errors.New(backend.ForSentinel))
+		found.fail(FindingServer, server, errors.New(backend.SentinelAdvice))
 		return true
 	case mode == "cluster" && plain:
 		slots, err := rdb.ClusterSlots(ctx).Result()
 		if err != nil {
-			found.advise(FindingServer, server, fmt.Errorf("cannot determine whether the cluster has other nodes; if it does, %s: %w", backend.ForCluster, err))
+			found.advise(FindingServer, server, fmt.Errorf("cannot determine whether the cluster has other nodes; if it does, %s: %w", backend.ClusterAdvice, err))
 		} else if slices.ContainsFunc(slots, func(s redis.ClusterSlot) bool { return s.Nodes[0].ID != slots[0].Nodes[0].ID }) {
-			found.fail(FindingServer, server, errors.New("a single-node Redis client is connected to a multi-node cluster: "+backend.ForCluster))
+			found.fail(FindingServer, server, errors.New("a single-node Redis client is connected to a multi-node cluster: "+backend.ClusterAdvice))
 			return true
 		}
 	}

@@ -67,7 +67,7 @@ func New(rdb redis.UniversalClient, opts ...Option) (*Client, error) {
 	if rdb == nil || reflect.ValueOf(rdb).Kind() == reflect.Pointer && reflect.ValueOf(rdb).IsNil() {
 		return nil, errors.New("holdfast: the Redis client is nil")
 	}
-	if name := backend.MovesKeys(rdb); name != "" {
+	if name := backend.RebalancingClient(rdb); name != "" {
 		return nil, fmt.Errorf("holdfast: a %s is not supported: it moves keys to another server when one is down, which breaks mutual exclusion", name)
 	}
 	o, err := newOptions(opts)

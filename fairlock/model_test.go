@@ -62,7 +62,7 @@ func (q queue) ttl(now int64) int64 {
 
 // headToWake is the head, unless its next renewal comes before the lease expires.
 func (q queue) headToWake(now int64) string {
-	if q.ttl(now) > backend.SafetyPoll.Milliseconds() {
+	if q.ttl(now) > backend.FallbackPollInterval.Milliseconds() {
 		return ""
 	}
 	return q.head()
@@ -632,7 +632,7 @@ func (w *world) compare(deed string, want queue, got, wantAnswer []int64, wantTo
 	}
 	told := strings.Join(w.messages(), " ")
 	// On a real server, the script and the model may see a TTL on either side of the limit.
-	beyond := want.ttl(w.now()) - backend.SafetyPoll.Milliseconds()
+	beyond := want.ttl(w.now()) - backend.FallbackPollInterval.Milliseconds()
 	borderline := want.owner != "" && max(beyond, -beyond) < w.tolerance()
 	if told != wantTold && !borderline {
 		w.Fatalf("%s: got messages to %q, want %q", deed, told, wantTold)

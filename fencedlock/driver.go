@@ -40,7 +40,7 @@ func (driver) Sharing() holding.Sharing { return holding.Exclusive }
 
 // Trial keeps the token no longer than the lock.
 func (d driver) Trial() engine.Locker {
-	d.retention = script.Milliseconds(backend.AnswerLimit)
+	d.retention = script.Milliseconds(backend.ReplyTimeout)
 	return d
 }
 

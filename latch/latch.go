@@ -166,7 +166,7 @@ func (driver) Side() waitline.Side      { return "latch" }
 // Channel is the latch's. For a name with braces it matters whether the servers are a cluster. Of a Redis client whose type we do not know only they
 // can tell, and are asked once.
 func (d driver) Channel(key, _ string) string {
-	cluster := strings.ContainsAny(key, "{}") && d.engine != nil && (d.engine.Publishing.IsCluster() || d.engine.Mode() == "cluster")
+	cluster := strings.ContainsAny(key, "{}") && d.engine != nil && (d.engine.PublishMode.IsCluster() || d.engine.Mode() == "cluster")
 	return keys.LatchChannel(key, cluster)
 }
 

@@ -40,7 +40,7 @@ func (l *Multi) ForceUnlock(ctx context.Context) (bool, error) {
 	for _, d := range deeds {
 		engine.TellFreed(d.held...)
 	}
-	if err := backend.Join(errs, 0); err != nil {
+	if err := backend.JoinMemberErrors(errs, 0); err != nil {
 		return slices.Contains(freed, true), &locking.LockError{Op: "force-unlock", Name: l.Name(), Err: err}
 	}
 	return slices.Contains(freed, true), nil

@@ -121,7 +121,7 @@ type acquisition struct {
 	later   bool // not the first try
 	split   bool // the last round had several batches
 
-	inquiry backend.Inquiry
+	inquiry backend.RetryState
 }
 
 // run asks for all; if there are quorum locks too, for these once the others are won. Without a majority of one
@@ -145,15 +145,15 @@ func (a *acquisition) run(ctx context.Context) (*group.Hold, error) {
 			switch {
 			case h != nil:
 				return h, nil
-			case !errors.Is(err, backend.ErrSilent):
+			case !errors.Is(err, backend.ErrNoReply):
 				return nil, a.over(err)
 			}
-			if a.Single || !a.inquiry.Again(a.Wait, err) {
+			if a.Single || !a.inquiry.WaitToRetry(a.Wait, err) {
 				return nil, a.over(err)
 			}
 		}
 		a.later = true
-		a.inquiry.Tell(0)
+		a.inquiry.LogIfProlonged(0)
 		a.span.Event(tracing.EventRetry)
 	}
 }
@@ -193,7 +193,7 @@ func (a *acquisition) win() error {
 		if a.Wait.Err() != nil {
 			return a.over(nil)
 		}
-		a.inquiry.Asked = time.Now()
+		a.inquiry.LastTry = time.Now()
 		busy, err := a.round(!a.later && !a.Single)
 		switch {
 		case err == nil && busy == nil:
@@ -201,9 +201,9 @@ func (a *acquisition) win() error {
 		case errors.Is(err, script.ErrSplit):
 			continue // the batches are others by now
 		case busy != nil && a.Single:
-			return backend.Ended(a.Wait, busy.Taken())
+			return backend.WithContextError(a.Wait, busy.Taken())
 		case busy != nil:
-			a.inquiry.Taken()
+			a.inquiry.RecordBusy()
 			a.span.Waiting()
 			if waiting != nil && waiting != busy {
 				waiting.StopWaiting()
@@ -218,7 +218,7 @@ func (a *acquisition) win() error {
 			waiting.StopWaiting() // another server is silent: nobody stands still behind us for that
 			waiting = nil
 		}
-		if !a.inquiry.Again(a.Wait, err) {
+		if !a.inquiry.WaitToRetry(a.Wait, err) {
 			return a.over(nil)
 		}
 		a.span.Event(tracing.EventRetry)
@@ -235,7 +235,7 @@ func (a *acquisition) hold(won []*group.Hold) (*group.Hold, error) {
 		}
 		return h, nil
 	}
-	limited, cancel := context.WithTimeout(a.Wait, backend.AnswerLimit)
+	limited, cancel := context.WithTimeout(a.Wait, backend.ReplyTimeout)
 	defer cancel()
 	defer a.Claims[0].Lock.OnClose(cancel)() // Wait does not end with an only client
 	err := h.ExtendAll(limited, a.Ask.Lease)
@@ -248,7 +248,7 @@ func (a *acquisition) hold(won []*group.Hold) (*group.Hold, error) {
 	case errors.Is(err, locking.ErrLost):
 		err = engine.ErrLate // the first ones had run out before the last were there
 	case limited.Err() != nil:
-		err = fmt.Errorf("%w: %w", backend.ErrSilent, backend.Without(context.DeadlineExceeded, err)) // which is not the caller's
+		err = fmt.Errorf("%w: %w", backend.ErrNoReply, backend.MaskSentinel(context.DeadlineExceeded, err)) // which is not the caller's
 	}
 	return nil, err
 }
@@ -263,9 +263,9 @@ func (a *acquisition) over(err error) error {
 	case errors.Is(err, locking.ErrNotAcquired):
 		return err
 	}
-	busy, refusal := a.inquiry.Known()
+	busy, refusal := a.inquiry.LastOutcome()
 	if err == nil && refusal == nil && busy && a.Single {
-		return backend.Ended(a.Wait, locking.ErrNotAcquired)
+		return backend.WithContextError(a.Wait, locking.ErrNotAcquired)
 	}
 	if err == nil {
 		err = refusal
@@ -423,7 +423,7 @@ func ask[T any](g *group.Group, deed string, question func(locking.Lock) (T, err
 		answer, err := question(part)
 		return answer, group.MemberError(part, err)
 	})
-	if err := backend.Join(errs, 0); err != nil {
+	if err := backend.JoinMemberErrors(errs, 0); err != nil {
 		return nil, &locking.LockError{Op: deed, Name: g.Title, Err: err}
 	}
 	return answers, nil

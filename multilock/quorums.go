@@ -52,7 +52,7 @@ func (a *acquisition) done() {
 // majority, everything is given back, and the pause is that of the quorum lock: again, it is time to begin anew.
 func (a *acquisition) acquireQuorums() (won []*group.Hold, again bool, err error) {
 	for _, q := range a.quorums {
-		a.inquiry.Asked = time.Now()
+		a.inquiry.LastTry = time.Now()
 		res := q.Round()
 		if res.Hold != nil {
 			won = append(won, res.Hold)
@@ -66,9 +66,9 @@ func (a *acquisition) acquireQuorums() (won []*group.Hold, again bool, err error
 		}
 		again = q.Again(res)
 		if busy, refusal := q.Known(); busy {
-			a.inquiry.Taken()
+			a.inquiry.RecordBusy()
 		} else {
-			a.inquiry.Failed(named(q, refusal), cut)
+			a.inquiry.RecordError(named(q, refusal), cut)
 		}
 		if !again {
 			err = a.over(nil)

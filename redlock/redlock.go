@@ -108,7 +108,7 @@ func (l *Lock) ForceFrom(ctx context.Context, holders map[*engine.Lock][]engine.
 	freed, err := poll(l, "force-unlock", func(m *engine.Lock) (bool, error) {
 		held, told := holders[m]
 		if !told {
-			return false, backend.ErrSilent
+			return false, backend.ErrNoReply
 		}
 		freed, errs := engine.ForceUnlock(ctx, held...)
 		return slices.Contains(freed, true), errors.Join(errs...)
@@ -177,13 +177,13 @@ func poll[T any](l *Lock, deed string, question func(*engine.Lock) (T, error), l
 	replies := make(chan reply, len(members))
 	awaited := map[int]bool{}
 	for i, m := range members {
-		if !m.Server().IsSilent() {
+		if !m.Server().IsUnresponsive() {
 			awaited[i] = true
 		}
 		go func() { // ends within the limit of a question
 			answer, err := question(m)
 			if err == nil {
-				m.Server().SetSilent(false)
+				m.Server().SetUnresponsive(false)
 			}
 			replies <- reply{i, answer, err}
 		}()
@@ -197,7 +197,7 @@ func poll[T any](l *Lock, deed string, question func(*engine.Lock) (T, error), l
 	for left := len(members); left > 0; {
 		if max(locks, len(answers)-locks) >= l.majority() && (len(awaited) == 0 || impatient) {
 			for i := range awaited {
-				members[i].Server().SetSilent(true)
+				members[i].Server().SetUnresponsive(true)
 			}
 			return answers, nil
 		}
@@ -216,7 +216,7 @@ func poll[T any](l *Lock, deed string, question func(*engine.Lock) (T, error), l
 		}
 	}
 	if len(answers) < l.majority() {
-		return nil, &locking.LockError{Op: deed, Name: l.Name(), Err: backend.Join(errs, len(errs)-l.majority())}
+		return nil, &locking.LockError{Op: deed, Name: l.Name(), Err: backend.JoinMemberErrors(errs, len(errs)-l.majority())}
 	}
 	return answers, nil
 }

@@ -52,9 +52,9 @@ func Verbs() []*script.Script {
 
 // permits is what both drivers do alike. They are those of one call: each may want another number.
 type permits struct {
-	n       int                         // wanted
-	initial int                         // to begin with, if nobody has set any; 0: none
-	telling interface{ Known() string } // how the waiters are told: also who acquires or renews may find permits of the dead
+	n       int                           // wanted
+	initial int                           // to begin with, if nobody has set any; 0: none
+	telling interface{ Command() string } // how the waiters are told: also who acquires or renews may find permits of the dead
 }
 
 // Sharing is holding.Counted: a hold is never re-entered, and several have permits at once.
@@ -89,11 +89,11 @@ func (counted) Kind() string { return "semaphore" }
 func (c counted) OwnerID(id string) string { return id + "/" + strconv.Itoa(c.n) }
 
 func (c counted) Acquire(key, owner string, lease time.Duration, _ int) script.Op {
-	return c.op(key, owner, lease, 0, c.telling.Known())
+	return c.op(key, owner, lease, 0, c.telling.Command())
 }
 
 func (c counted) Renew(key, owner string, lease time.Duration) script.Op {
-	return c.op(key, owner, lease, 1, c.telling.Known())
+	return c.op(key, owner, lease, 1, c.telling.Command())
 }
 
 func (c counted) op(key, owner string, lease time.Duration, renews int, publish string) script.Op {
@@ -139,11 +139,11 @@ func (n named) OwnerID(string) string {
 }
 
 func (n named) Acquire(key, owner string, lease time.Duration, _ int) script.Op {
-	return n.op(key, owner, lease, 0, n.telling.Known())
+	return n.op(key, owner, lease, 0, n.telling.Command())
 }
 
 func (n named) Renew(key, owner string, lease time.Duration) script.Op {
-	return n.op(key, owner, lease, 1, n.telling.Known())
+	return n.op(key, owner, lease, 1, n.telling.Command())
 }
 
 func (n named) op(key, owner string, lease time.Duration, renews int, publish string) script.Op {

@@ -36,7 +36,7 @@ var (
 
 type publish struct{}
 
-func (publish) Known() string { return "PUBLISH" }
+func (publish) Command() string { return "PUBLISH" }
 
 func of(initial int) counted    { return counted{permits{initial: initial, telling: publish{}}} }
 func withIDs(initial int) named { return named{permits{initial: initial, telling: publish{}}} }

@@ -228,7 +228,7 @@ func newPool(e *engine.Engine, name, key string, kind pool, opts []locking.LockO
 func (p *pool) lock(n int) *engine.Lock {
 	some := permits{n: n, initial: p.options.InitialPermits}
 	if p.engine != nil {
-		some.telling = p.engine.Publishing
+		some.telling = p.engine.PublishMode
 	}
 	return p.engine.NewLock(p.driver(some), p.name, p.key, p.options)
 }

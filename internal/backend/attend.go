@@ -7,11 +7,11 @@ import (
 )
 
 // An Attendant looks after what lasts.
-type Attendant interface {
+type Monitor interface {
 	// Look does so, and tells when to look again; 0: nobody has a lock or waits for one.
-	Look() (again time.Duration)
+	Scan() (again time.Duration)
 	// Leave is called once, by Close: nobody looks any more.
-	Leave()
+	Stop()
 }
 
 // firstLook is how long locks are held or waited for before anybody looks: what is taken and freed at once costs one comparison.
@@ -19,7 +19,7 @@ const firstLook = time.Second
 
 // attendance has the attendant look.
 type attendance struct {
-	attendant Attendant
+	attendant Monitor
 	due       atomic.Bool // a look is due, or under way
 
 	mu      sync.Mutex
@@ -29,10 +29,10 @@ type attendance struct {
 }
 
 // SetAttendant has a look after this client. To be called before anything else.
-func (b *Backend) SetAttendant(a Attendant) { b.attendance.attendant = a }
+func (b *Backend) SetMonitor(a Monitor) { b.attendance.attendant = a }
 
 // Attend has the attendant look soon, unless it does anyway. What it is to see is there by now.
-func (b *Backend) Attend() {
+func (b *Backend) ScheduleScan() {
 	if !b.attendance.due.Load() {
 		b.attendance.arm(firstLook)
 	}
@@ -65,11 +65,11 @@ func (a *attendance) look() {
 	a.looking.Add(1)
 	a.mu.Unlock()
 	defer a.looking.Done()
-	again := a.attendant.Look()
+	again := a.attendant.Scan()
 	if again == 0 {
 		// Whoever came after this look and found another one due is seen by the next one, whoever comes from here on arms it.
 		a.due.Store(false)
-		if again = a.attendant.Look(); again == 0 || !a.due.CompareAndSwap(false, true) {
+		if again = a.attendant.Scan(); again == 0 || !a.due.CompareAndSwap(false, true) {
 			return
 		}
 	}
@@ -91,6 +91,6 @@ func (a *attendance) close() {
 	a.mu.Unlock()
 	a.looking.Wait()
 	if !closed && a.attendant != nil {
-		a.attendant.Leave()
+		a.attendant.Stop()
 	}
 }

@@ -21,7 +21,7 @@ import (
 type Config struct {
 	Redis           redis.UniversalClient
 	Program         *script.Program
-	Sending         script.Options
+	SenderOptions   script.Options
 	WatchdogTimeout time.Duration // the lease of what the watchdog renews
 	Retry           func() backoff.BackOff
 	Tracer          *tracing.Tracer
@@ -31,16 +31,16 @@ type Config struct {
 // A Backend is what the locks of one client share. All its methods may be called at once.
 type Backend struct {
 	Config
-	Sender     *script.Sender
-	Messages   *pubsub.Manager
-	Watchdog   *watchdog.Watchdog
-	Server     *Server
-	Publishing *Publishing
-	Calls      sync.WaitGroup  // Enter counts one in, Done counts it out
-	Undos      Tally           // what goes on in the background, and Close waits for
-	Running    context.Context // ends with Close
-	Spread     time.Duration   // how much before their time first renewals are sent: not those of all clients that began at once
-	Closed     <-chan struct{} // the same as a channel, which waiting calls watch
+	Sender        *script.Sender
+	PubSub        *pubsub.Manager
+	Watchdog      *watchdog.Watchdog
+	Server        *Server
+	PublishMode   *PublishMode
+	Calls         sync.WaitGroup  // Enter counts one in, Done counts it out
+	Background    PendingCounter  // what goes on in the background, and Close waits for
+	Running       context.Context // ends with Close
+	RenewalJitter time.Duration   // how much before their time first renewals are sent: not those of all clients that began at once
+	Closed        <-chan struct{} // the same as a channel, which waiting calls watch
 
 	clock      clock
 	attendance attendance
@@ -58,14 +58,14 @@ func New(config Config) *Backend {
 		Sender:  script.NewSender(config.Redis, config.Program),
 		Server:  newServer(config.Redis),
 		Running: life, Closed: life.Done(), end: end,
-		Spread:     rand.N(config.WatchdogTimeout/30 + 1),
-		Publishing: newPublishing(config.Redis),
+		RenewalJitter: rand.N(config.WatchdogTimeout/30 + 1),
+		PublishMode:   newPublishing(config.Redis),
 	}
 	b.Sender.BackgroundContext = unseen()
-	b.Sender.Configure(config.Sending)
+	b.Sender.Configure(config.SenderOptions)
 	b.Watchdog = watchdog.New(b.sendRenewals, b.Sender.ServerOf)
-	b.Messages = pubsub.New(config.Redis, pubsub.Config{
-		Ways:    b.Publishing.ways,
+	b.PubSub = pubsub.New(config.Redis, pubsub.Config{
+		Ways:    b.PublishMode.ways,
 		Logger:  config.Logger,
 		Changed: config.Tracer.Subscriptions,
 	})
@@ -85,7 +85,7 @@ func (b *Backend) sendRenewals(ops []script.Op, answered func([]script.Reply, ti
 }
 
 // Enter counts a call in; Calls.Done must follow. It fails once the client is closed.
-func (b *Backend) Enter() error {
+func (b *Backend) BeginCall() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.Running.Err() != nil {
@@ -120,12 +120,12 @@ func (b *Backend) Close() error {
 		}
 	}
 	if open > 0 {
-		b.Log("client closed with open holds; their locks remain held until their leases expire", "holds", open)
+		b.Warn("client closed with open holds; their locks remain held until their leases expire", "holds", open)
 	}
-	if !b.Undos.wait(closeLimit) {
-		b.Log("client closed with unconfirmed operations; a lock may remain held until its lease expires, and a latch may not have been counted down")
+	if !b.Background.wait(closeLimit) {
+		b.Warn("client closed with unconfirmed operations; a lock may remain held until its lease expires, and a latch may not have been counted down")
 	}
-	b.Messages.Close()
+	b.PubSub.Close()
 	b.Watchdog.Close()
 	b.Sender.Close()
 	b.seldom.unanswered.close(b, true)
@@ -142,7 +142,7 @@ type holder interface {
 
 // Pause waits for d, the next pause of a policy; false when there is none, ctx ended
 // or stop was closed.
-func (b *Backend) Pause(ctx context.Context, d time.Duration, stop <-chan struct{}) bool {
+func (b *Backend) Sleep(ctx context.Context, d time.Duration, stop <-chan struct{}) bool {
 	if d == backoff.Stop || ctx.Err() != nil {
 		return false
 	}

@@ -48,7 +48,7 @@ func find(v reflect.Value, depth int) (found []reflect.Value) {
 
 // MovesKeys names the client beneath rdb that moves keys from one server to another, where a lock that is
 // held is not. Empty: none that is known to.
-func MovesKeys(rdb redis.UniversalClient) (name string) {
+func RebalancingClient(rdb redis.UniversalClient) (name string) {
 	for _, v := range beneath(rdb) {
 		t := v.Type()
 		if !movesKeys(t.Elem().Name()) {

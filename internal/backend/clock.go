@@ -19,11 +19,11 @@ const tick = 250 * time.Millisecond
 // go, or never if ctx ends before that.
 func (c *clock) tick(ctx context.Context) <-chan struct{} {
 	if deadline, has := ctx.Deadline(); has && time.Until(deadline) < 4*tick {
-		if time.Until(deadline) <= Silence {
+		if time.Until(deadline) <= ResendDelay {
 			return nil
 		}
 		passed := make(chan struct{})
-		time.AfterFunc(Silence, func() { close(passed) })
+		time.AfterFunc(ResendDelay, func() { close(passed) })
 		return passed
 	}
 	c.mu.Lock()
@@ -43,7 +43,7 @@ func (c *clock) tick(ctx context.Context) <-chan struct{} {
 
 // Towards returns a channel that is closed when it is time to look whether a limit has passed: within a tick, and only for
 // the last stretch by a timer of its own, which stop ends.
-func (b *Backend) Towards(limit time.Time) (look <-chan struct{}, stop func()) {
+func (b *Backend) TickUntil(limit time.Time) (look <-chan struct{}, stop func()) {
 	left := time.Until(limit)
 	if left > tick {
 		return b.clock.tick(context.Background()), func() {}

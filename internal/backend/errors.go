@@ -15,7 +15,7 @@ import (
 
 var (
 	// ErrSilent: no answer came in time.
-	ErrSilent = errors.New("holdfast: Redis did not answer in time")
+	ErrNoReply = errors.New("holdfast: Redis did not answer in time")
 	// ErrNilContext: a call has a nil context.
 	ErrNilContext = errors.New("holdfast: ctx is nil")
 )
@@ -23,7 +23,7 @@ var (
 // Ended is the error of a call that came to err, with ctx's own if that has ended. A deadline
 // says how long a caller waits, and so err stays what it is. Who cancels gives up, whatever the
 // reason: that is neither ErrNotAcquired nor ErrUnavailable.
-func Ended(ctx context.Context, err error) error {
+func WithContextError(ctx context.Context, err error) error {
 	if ctx.Err() == nil {
 		return err
 	}
@@ -40,13 +40,13 @@ func Ended(ctx context.Context, err error) error {
 		return err
 	}
 	if !late {
-		err = Without(locking.ErrUnavailable, err)
+		err = MaskSentinel(locking.ErrUnavailable, err)
 	}
 	return fmt.Errorf("%w: %w", ContextError(ctx), err)
 }
 
 // Taken is ErrNotAcquired. It tells how long the other owner's lease lasts, if that is known: until then, unless it is renewed.
-func Taken(until time.Time) error {
+func BusyError(until time.Time) error {
 	if rest := time.Until(until); rest > 0 {
 		return taken{rest}
 	}
@@ -69,19 +69,19 @@ func (t taken) String() string {
 
 // ForCallers gives an error of Redis, or of the way to it, its meaning for callers: after one that is
 // no refusal a waiting call goes on, so it is ErrUnavailable. A loss stays one.
-func ForCallers(err error) error {
+func PublicError(err error) error {
 	if class := ClassOf(err); class == script.OK || class == script.Refused || errors.Is(err, locking.ErrLost) {
 		return err
 	}
-	return Unavailable(err)
+	return MarkUnavailable(err)
 }
 
 // Unavailable makes an error ErrUnavailable too.
-func Unavailable(err error) error { return is{err, locking.ErrUnavailable} }
+func MarkUnavailable(err error) error { return is{err, locking.ErrUnavailable} }
 
 // Join is the error of several locks of which so many can be spared. Where more are refused
 // for good, it is not ErrUnavailable: what the others would say makes no difference.
-func Join(errs []error, spare int) error {
+func JoinMemberErrors(errs []error, spare int) error {
 	refused := 0
 	for _, err := range errs {
 		if ClassOf(err) == script.Refused && !errors.Is(err, locking.ErrUnavailable) {
@@ -90,7 +90,7 @@ func Join(errs []error, spare int) error {
 	}
 	err := errors.Join(errs...)
 	if refused > spare {
-		return Without(locking.ErrUnavailable, err)
+		return MaskSentinel(locking.ErrUnavailable, err)
 	}
 	return err
 }
@@ -105,7 +105,7 @@ func (e is) Unwrap() error        { return e.error }
 func (e is) Is(target error) bool { return target == e.meaning }
 
 // Without takes a meaning from an error that one behind it has.
-func Without(meaning, err error) error { return isNot{err, meaning} }
+func MaskSentinel(meaning, err error) error { return isNot{err, meaning} }
 
 type isNot struct {
 	error
@@ -117,9 +117,9 @@ func (e isNot) As(target any) bool   { return errors.As(e.error, target) }
 
 // IsSilence tells whether Redis has said nothing: no answer came, the connection broke, or
 // the last question was not even sent, because no connection answered in time.
-func IsSilence(refusal error) bool {
+func IsNoReply(refusal error) bool {
 	var network net.Error
-	return refusal == nil || errors.Is(refusal, ErrSilent) || script.ConnectionLost(refusal) || errors.As(refusal, &network) && network.Timeout()
+	return refusal == nil || errors.Is(refusal, ErrNoReply) || script.ConnectionLost(refusal) || errors.As(refusal, &network) && network.Timeout()
 }
 
 // ClassOf is script.ClassOf that knows an operation withdrawn in time.
@@ -146,7 +146,7 @@ func ContextError(ctx context.Context) error {
 
 // Forbidden tells whether an error is of a right that this user does not have. Of a command inside of a
 // script versions of Redis say it differently.
-func Forbidden(err error) bool {
+func IsPermissionDenied(err error) bool {
 	return err != nil && slices.ContainsFunc([]string{"NOPERM", "The user executing the script can't", "ACL failure in script"}, func(words string) bool {
 		return strings.Contains(err.Error(), words)
 	})

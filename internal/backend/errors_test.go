@@ -27,8 +27,8 @@ func TestWhatIsUnavailable(t *testing.T) {
 		err         error
 		unavailable bool
 	}{
-		{ErrSilent, true},
-		{notSent{ErrSilent}, true},
+		{ErrNoReply, true},
+		{notSent{ErrNoReply}, true},
 		{errors.New("late"), true},
 		{io.EOF, true},
 		{&net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}, true},
@@ -51,7 +51,7 @@ func TestWhatIsUnavailable(t *testing.T) {
 		{redis.ErrClosed, false},
 		{locking.ErrLost, false},
 	} {
-		err := ForCallers(fmt.Errorf("member: %w", c.err))
+		err := PublicError(fmt.Errorf("member: %w", c.err))
 		if got := errors.Is(err, locking.ErrUnavailable); got != c.unavailable || !errors.Is(err, c.err) {
 			t.Errorf("%v: got ErrUnavailable %v, want %v, and the error itself behind it", c.err, got, c.unavailable)
 		}
@@ -59,7 +59,7 @@ func TestWhatIsUnavailable(t *testing.T) {
 			t.Errorf("got %q, want the words as they were", err)
 		}
 	}
-	if ForCallers(nil) != nil {
+	if PublicError(nil) != nil {
 		t.Error("nothing is wrong, and it is an error")
 	}
 }
@@ -67,7 +67,7 @@ func TestWhatIsUnavailable(t *testing.T) {
 // Of several locks some may be spared: where more are refused, the others' silence makes no difference.
 func TestJoinedErrors(t *testing.T) {
 	t.Parallel()
-	silence, refusal := ForCallers(ErrSilent), reply("NOPERM this user has no permissions")
+	silence, refusal := PublicError(ErrNoReply), reply("NOPERM this user has no permissions")
 	for _, c := range []struct {
 		errs        []error
 		spare       int
@@ -77,11 +77,11 @@ func TestJoinedErrors(t *testing.T) {
 		{[]error{silence, refusal}, 0, false},
 		{[]error{refusal, silence, silence}, 1, true},
 		{[]error{refusal, silence, refusal}, 1, false},
-		{[]error{Join([]error{refusal, silence, silence}, 1), nil}, 0, true},
-		{[]error{Join([]error{refusal, silence, refusal}, 1), silence}, 0, false},
+		{[]error{JoinMemberErrors([]error{refusal, silence, silence}, 1), nil}, 0, true},
+		{[]error{JoinMemberErrors([]error{refusal, silence, refusal}, 1), silence}, 0, false},
 	} {
-		err := Join(c.errs, c.spare)
-		if got := errors.Is(err, locking.ErrUnavailable); got != c.unavailable || !errors.Is(err, ErrSilent) {
+		err := JoinMemberErrors(c.errs, c.spare)
+		if got := errors.Is(err, locking.ErrUnavailable); got != c.unavailable || !errors.Is(err, ErrNoReply) {
 			t.Errorf("%q: got ErrUnavailable %v, want %v", err, got, c.unavailable)
 		}
 		var refusal reply
@@ -90,7 +90,7 @@ func TestJoinedErrors(t *testing.T) {
 			t.Errorf("%q: what Redis said is not found", err)
 		}
 	}
-	if Join([]error{nil, nil}, 0) != nil {
+	if JoinMemberErrors([]error{nil, nil}, 0) != nil {
 		t.Error("nothing is wrong, and it is an error")
 	}
 }
@@ -111,14 +111,14 @@ func TestTheEndOfACtxAndItsMeaning(t *testing.T) {
 		{context.Background(), locking.ErrNotAcquired, []error{locking.ErrNotAcquired}, nil, "holdfast: not acquired", "it has not ended"},
 		{late, locking.ErrNotAcquired, []error{locking.ErrNotAcquired, context.DeadlineExceeded}, []error{locking.ErrUnavailable},
 			"context deadline exceeded while another owner has the lock", "a deadline is a wait"},
-		{late, ForCallers(io.EOF), []error{locking.ErrUnavailable, context.DeadlineExceeded, io.EOF}, []error{locking.ErrNotAcquired},
+		{late, PublicError(io.EOF), []error{locking.ErrUnavailable, context.DeadlineExceeded, io.EOF}, []error{locking.ErrNotAcquired},
 			"context deadline exceeded: EOF", "a deadline is a wait"},
 		{cancelled, locking.ErrNotAcquired, []error{context.Canceled, locking.ErrUnlocked}, []error{locking.ErrNotAcquired},
 			"context canceled: holdfast: hold unlocked while another owner has the lock", "the caller gave up"},
-		{cancelled, ForCallers(io.EOF), []error{context.Canceled, locking.ErrUnlocked, io.EOF}, []error{locking.ErrUnavailable},
+		{cancelled, PublicError(io.EOF), []error{context.Canceled, locking.ErrUnlocked, io.EOF}, []error{locking.ErrUnavailable},
 			"context canceled: holdfast: hold unlocked: EOF", "the caller gave up"},
 	} {
-		err := Ended(c.ctx, c.err)
+		err := WithContextError(c.ctx, c.err)
 		for _, target := range c.is {
 			if !errors.Is(err, target) {
 				t.Errorf("%q is not %v, want that: %s", err, target, c.because)
@@ -143,14 +143,14 @@ func TestWhatIsSilence(t *testing.T) {
 		silent bool
 	}{
 		{nil, true},
-		{ErrSilent, true},
+		{ErrNoReply, true},
 		{io.EOF, true},
 		{notSent{os.ErrDeadlineExceeded}, true},
 		{&net.OpError{Op: "dial", Err: os.ErrDeadlineExceeded}, true},
 		{&net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}, false},
 		{reply("LOADING Redis is loading the dataset in memory"), false},
 	} {
-		if got := IsSilence(c.err); got != c.silent {
+		if got := IsNoReply(c.err); got != c.silent {
 			t.Errorf("%v: got %v, want %v", c.err, got, c.silent)
 		}
 	}

@@ -15,54 +15,54 @@ import (
 const (
 	// AnswerLimit bounds the wait for one answer. Without one by then the outcome
 	// counts as unknown, and a waiter tries anew.
-	AnswerLimit = 3 * time.Second
+	ReplyTimeout = 3 * time.Second
 	// Silence is how long a copy may be without an answer before another one is sent beside it; a tick may come on top.
-	Silence = 100 * time.Millisecond
+	ResendDelay = 100 * time.Millisecond
 )
 
 // An Exchange is what came of operations that somebody waited for.
-type Exchange struct {
-	Answers []script.Reply // one for each; without any from Redis all have the same error
+type Result struct {
+	Replies []script.Reply // one for each; without any from Redis all have the same error
 	Sent    time.Time      // when the copy went out that was answered
 
 	// Stray are the copies that were sent and not answered: each may have been executed, or may still be. There may be
 	// some beside one that was answered.
-	Stray []Copy
+	Unconfirmed []Attempt
 }
 
 // Of is what an exchange means for one of several operations that were one, see script.All.
-func (x Exchange) Of(share, n int) Exchange {
-	if n == 1 || len(x.Stray) == 0 {
+func (x Result) ForMember(share, n int) Result {
+	if n == 1 || len(x.Unconfirmed) == 0 {
 		return x
 	}
-	stray := make([]Copy, len(x.Stray))
-	for i, c := range x.Stray {
-		stray[i] = Copy{Call: c.Call, Share: share, Of: n}
+	stray := make([]Attempt, len(x.Unconfirmed))
+	for i, c := range x.Unconfirmed {
+		stray[i] = Attempt{Call: c.Call, Index: share, Members: n}
 	}
-	x.Stray = stray
+	x.Unconfirmed = stray
 	return x
 }
 
 // A Copy is one copy of an operation on its way: one of its call's, mostly the only one, or a share of an
 // all-or-nothing one.
-type Copy struct {
-	Call  *script.Call
-	Share int
-	Of    int // 0 if it is an operation of its own
+type Attempt struct {
+	Call    *script.Call
+	Index   int
+	Members int // 0 if it is an operation of its own
 }
 
 // Answer is what the copy was answered, once its call is done.
-func (c Copy) Answer() script.Reply {
+func (c Attempt) Reply() script.Reply {
 	answers := c.Call.Replies
-	if c.Of == 0 {
-		return answers[c.Share]
+	if c.Members == 0 {
+		return answers[c.Index]
 	}
-	return answers[0].Split(c.Of)[c.Share]
+	return answers[0].Split(c.Members)[c.Index]
 }
 
 // IsAnswered tells whether it is known what became of the copy.
-func (c Copy) IsAnswered() bool {
-	return IsDone(c.Call) && script.ClassOf(c.Answer().Err) != script.Unknown
+func (c Attempt) HasOutcome() bool {
+	return IsDone(c.Call) && script.ClassOf(c.Reply().Err) != script.Unknown
 }
 
 // Ask sends operations as one call, and waits for the answer until ctx ends, stop is closed or it has lasted too long.
@@ -73,53 +73,53 @@ func (c Copy) IsAnswered() bool {
 // the connection was lost, others while there is silence. Each goes on a connection that has just answered a question, so
 // that a server that is only slow has little more to do. The answer to any copy is the answer. The operations must be such
 // that a copy does no harm whenever it arrives; what it may leave behind is for the caller to undo (Exchange.Stray).
-func (b *Backend) Ask(ctx, seen context.Context, stop <-chan struct{}, ops ...script.Op) Exchange {
+func (b *Backend) Exec(ctx, seen context.Context, stop <-chan struct{}, ops ...script.Op) Result {
 	sent, call := time.Now(), b.Sender.StartContext(seen, script.AnyConnection, ops...)
 	select {
 	case <-call.Done:
 		if call.Replies[0].Err == nil { // mostly
-			return Exchange{Answers: call.Replies, Sent: call.Sent}
+			return Result{Replies: call.Replies, Sent: call.Sent}
 		}
 	case <-b.clock.tick(ctx):
 	case <-ctx.Done():
-		return Settle(call)
+		return Collect(call)
 	case <-stop:
-		return Settle(call)
+		return Collect(call)
 	}
-	return b.await(ctx, seen, stop, call, sent, sent.Add(AnswerLimit), false, ops)
+	return b.await(ctx, seen, stop, call, sent, sent.Add(ReplyTimeout), false, ops)
 }
 
 // AskOnce is Ask for what must not be executed twice: at most one copy is sent. If it is to be sure, or nothing was heard of
 // the server lately, it goes on a connection that has just answered too: then it hardly happens that nobody knows what has become of it.
-func (b *Backend) AskOnce(ctx, seen context.Context, stop <-chan struct{}, sure bool, ops ...script.Op) Exchange {
+func (b *Backend) ExecOnce(ctx, seen context.Context, stop <-chan struct{}, sure bool, ops ...script.Op) Result {
 	on := script.AnyConnection
 	if sure || !b.Sender.RepliedRecently(ops[0].Keys[0]) {
 		on = script.VerifiedConnection
 	}
 	now := time.Now()
-	return b.await(ctx, seen, stop, b.Sender.StartContext(seen, on, ops...), now, now.Add(AnswerLimit), true, ops)
+	return b.await(ctx, seen, stop, b.Sender.StartContext(seen, on, ops...), now, now.Add(ReplyTimeout), true, ops)
 }
 
 // GoOn is Ask for operations that were started: it sends further copies, the first one at once.
-func (b *Backend) GoOn(ctx, seen context.Context, stop <-chan struct{}, started *script.Call, ops ...script.Op) Exchange {
-	return b.await(ctx, seen, stop, started, time.Time{}, time.Now().Add(AnswerLimit), false, ops)
+func (b *Backend) Resume(ctx, seen context.Context, stop <-chan struct{}, started *script.Call, ops ...script.Op) Result {
+	return b.await(ctx, seen, stop, started, time.Time{}, time.Now().Add(ReplyTimeout), false, ops)
 }
 
 // await waits for the answer to a call, of which further copies may be sent. latest is when the last one was. once: the next
 // one may go only in place of one that is withdrawn.
-func (b *Backend) await(ctx, seen context.Context, stop <-chan struct{}, first *script.Call, latest, limit time.Time, once bool, ops []script.Op) Exchange {
+func (b *Backend) await(ctx, seen context.Context, stop <-chan struct{}, first *script.Call, latest, limit time.Time, once bool, ops []script.Op) Result {
 	calls := append(make([]*script.Call, 0, 4), first) // mostly it stays alone
 	done := first.Done
 	var news chan struct{} // of the others
 	for over := false; ; {
-		if time.Since(latest) >= Silence && (!once || calls[len(calls)-1].Withdraw()) {
+		if time.Since(latest) >= ResendDelay && (!once || calls[len(calls)-1].Withdraw()) {
 			latest = time.Now()
 			if news == nil {
 				news = make(chan struct{}, 1)
 			}
 			calls = append(calls, b.another(seen, ops, news))
 		}
-		look, off := b.Towards(limit)
+		look, off := b.TickUntil(limit)
 		select {
 		case <-done:
 			done, latest = nil, time.Time{} // if it was lost, another one goes at once
@@ -133,7 +133,7 @@ func (b *Backend) await(ctx, seen context.Context, stop <-chan struct{}, first *
 		}
 		off()
 		if over || answerOf(calls) >= 0 || once && slices.ContainsFunc(calls, IsDone) {
-			return Settle(calls...)
+			return Collect(calls...)
 		}
 	}
 }
@@ -151,10 +151,10 @@ func (b *Backend) another(seen context.Context, ops []script.Op, news chan<- str
 }
 
 // Settle is what has come of the copies of a call by now. Those that were not sent yet are withdrawn.
-func Settle(calls ...*script.Call) (x Exchange) {
+func Collect(calls ...*script.Call) (x Result) {
 	answered := answerOf(calls)
 	if answered >= 0 {
-		x.Answers, x.Sent = calls[answered].Replies, calls[answered].Sent
+		x.Replies, x.Sent = calls[answered].Replies, calls[answered].Sent
 	}
 	var said error // by the network, of copies that were not sent
 	for i, call := range calls {
@@ -167,30 +167,30 @@ func Settle(calls ...*script.Call) (x Exchange) {
 		case class == script.NotExecuted:
 			said = call.Replies[0].Err
 		case !call.Withdraw():
-			x.Stray = append(x.Stray, Copy{Call: call})
+			x.Unconfirmed = append(x.Unconfirmed, Attempt{Call: call})
 		}
 	}
 	switch {
 	case answered >= 0:
-	case len(x.Stray) > 0:
-		x.Answers = []script.Reply{{Err: x.silence()}}
+	case len(x.Unconfirmed) > 0:
+		x.Replies = []script.Reply{{Err: x.silence()}}
 	default:
 		if said == nil {
-			said = ErrSilent
+			said = ErrNoReply
 		}
-		x.Answers = []script.Reply{{Err: notSent{said}}}
+		x.Replies = []script.Reply{{Err: notSent{said}}}
 	}
 	return x
 }
 
 // silence is the error of an exchange without an answer: the network's words, if there are any.
-func (x Exchange) silence() error {
-	for _, c := range slices.Backward(x.Stray) {
+func (x Result) silence() error {
+	for _, c := range slices.Backward(x.Unconfirmed) {
 		if IsDone(c.Call) {
 			return c.Call.Replies[0].Err
 		}
 	}
-	return ErrSilent
+	return ErrNoReply
 }
 
 // answerOf is the copy that has the answer, or -1. That no connection was to be had for a further copy is none as long as
@@ -215,11 +215,11 @@ func answerOf(calls []*script.Call) int {
 }
 
 // Unanswered is why a call has no answer, and GoOn may get one: its connection was lost, or is silent. Otherwise it is nil.
-func Unanswered(call *script.Call) error {
+func NoReplyError(call *script.Call) error {
 	if hasAnswer(call) {
 		return nil
 	}
-	return Exchange{Stray: []Copy{{Call: call}}}.silence()
+	return Result{Unconfirmed: []Attempt{{Call: call}}}.silence()
 }
 
 // hasAnswer tells whether a call has come back with more than the news that its connection was lost.
@@ -240,7 +240,7 @@ func IsDone(call *script.Call) bool {
 // SeenBy is what hooks of the Redis client see of a caller's ctx: its span, so that traces join. They see no other value: a
 // command may carry the operations of several callers, and a hook that makes the key depend on one of them would have them
 // lock something else.
-func SeenBy(ctx context.Context) context.Context {
+func HookContext(ctx context.Context) context.Context {
 	span := trace.SpanFromContext(ctx)
 	if !span.SpanContext().IsValid() {
 		return context.Background()

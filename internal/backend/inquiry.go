@@ -12,13 +12,13 @@ import (
 // after errors. Its caller hears nothing meanwhile, so the log tells if that lasts.
 //
 // Each question sets Asked. Taken, Failed or Again must follow, unless it has the lock.
-type Inquiry struct {
+type RetryState struct {
 	Backend *Backend
 	Lock    string          // its name for the log
 	Stop    <-chan struct{} // ends a pause; nil: Close does
-	Asked   time.Time       // when the last question began
+	LastTry time.Time       // when the last question began
 
-	retries Retries
+	retries LazyBackOff
 	taken   time.Time // when another owner had the lock, if the last question that had its time came to that
 	wrong   error     // what it came to instead, and those before; silence only if that is all
 	since   time.Time // when the first of these began
@@ -28,54 +28,54 @@ type Inquiry struct {
 const aWhile = time.Second
 
 // Taken notes that another owner has the lock.
-func (q *Inquiry) Taken() {
-	q.retries = Retries{}
+func (q *RetryState) RecordBusy() {
+	q.retries = LazyBackOff{}
 	q.taken, q.wrong = time.Now(), nil
 }
 
 // Failed notes an error. One of a question that the end of the waiting has cut short tells less
 // than what was before, unless that is long ago: who stands in line does not ask.
-func (q *Inquiry) Failed(err error, cut bool) {
-	if cut && (Lately(q.taken) || q.wrong != nil) {
+func (q *RetryState) RecordError(err error, cut bool) {
+	if cut && (IsRecent(q.taken) || q.wrong != nil) {
 		return
 	}
 	q.taken = time.Time{}
 	if q.wrong == nil {
-		q.since = q.Asked
+		q.since = q.LastTry
 	}
-	if q.wrong == nil || !errors.Is(err, ErrSilent) {
+	if q.wrong == nil || !errors.Is(err, ErrNoReply) {
 		q.wrong = err
 	}
 }
 
 // Again notes an error and waits before the next question; false if there is none.
-func (q *Inquiry) Again(wait context.Context, err error) bool {
+func (q *RetryState) WaitToRetry(wait context.Context, err error) bool {
 	over := wait.Err() != nil
-	q.Failed(err, over)
+	q.RecordError(err, over)
 	pause := q.retries.Next(q.Backend.Retry)
 	if !over && pause != backoff.Stop {
-		q.Tell(pause)
+		q.LogIfProlonged(pause)
 	}
 	stop := q.Stop
 	if stop == nil {
 		stop = q.Backend.Closed
 	}
-	return q.Backend.Pause(wait, pause, stop)
+	return q.Backend.Sleep(wait, pause, stop)
 }
 
 // Tell logs what is wrong, if by the next question, after that pause, it will have been so for
 // a while.
-func (q *Inquiry) Tell(pause time.Duration) {
+func (q *RetryState) LogIfProlonged(pause time.Duration) {
 	if q.wrong != nil && time.Since(q.since)+pause >= aWhile && q.Backend.Running.Err() == nil {
-		q.Backend.LogWaiting(q.Lock, q.wrong)
+		q.Backend.LogWaitFailure(q.Lock, q.wrong)
 	}
 }
 
 // Known is what the questions came to: told, others have the lock; or else a refusal.
-func (q *Inquiry) Known() (told bool, refusal error) { return !q.taken.IsZero(), q.wrong }
+func (q *RetryState) LastOutcome() (told bool, refusal error) { return !q.taken.IsZero(), q.wrong }
 
 // Wrong is the refusal alone, or otherwise.
-func (q *Inquiry) Wrong(otherwise error) error {
+func (q *RetryState) LastError(otherwise error) error {
 	if q.wrong != nil {
 		return q.wrong
 	}
@@ -84,20 +84,22 @@ func (q *Inquiry) Wrong(otherwise error) error {
 
 // How often a caller that waits asks.
 const (
-	SafetyPoll   = 5 * time.Second       // at least, whatever it was told
-	ShortestWait = 10 * time.Millisecond // "0 ms" must not become a busy loop
+	FallbackPollInterval = 5 * time.Second       // at least, whatever it was told
+	MinPollInterval      = 10 * time.Millisecond // "0 ms" must not become a busy loop
 )
 
 // Lately tells whether an answer is no older than it takes a waiter to ask again, and to give up the wait for an answer. zero: there
 // was none.
-func Lately(answered time.Time) bool { return time.Since(answered) < SafetyPoll+AnswerLimit }
+func IsRecent(answered time.Time) bool {
+	return time.Since(answered) < FallbackPollInterval+ReplyTimeout
+}
 
 // Retries are the client's pauses for one operation. Most operations need none, so the policy is asked for one only then.
 // The zero value is ready to use.
-type Retries struct{ pauses backoff.BackOff }
+type LazyBackOff struct{ pauses backoff.BackOff }
 
 // Next is the next pause of that policy.
-func (r *Retries) Next(policy func() backoff.BackOff) time.Duration {
+func (r *LazyBackOff) Next(policy func() backoff.BackOff) time.Duration {
 	if r.pauses == nil {
 		if r.pauses = policy(); r.pauses == nil {
 			return backoff.Stop

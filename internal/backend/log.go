@@ -6,10 +6,10 @@ import (
 )
 
 // Log writes a line of the log.
-func (b *Backend) Log(msg string, args ...any) { b.Logger.Warn("holdfast: "+msg, args...) }
+func (b *Backend) Warn(msg string, args ...any) { b.Logger.Warn("holdfast: "+msg, args...) }
 
 // LogUnanswered logs that the renewals of a lock get no answer.
-func (b *Backend) LogUnanswered(lock string, err error) {
+func (b *Backend) LogRenewalFailure(lock string, err error) {
 	b.seldom.unanswered.log(b, "lease renewal failed", "lock", lock, "error", err)
 }
 
@@ -19,7 +19,7 @@ func (b *Backend) LogLost(lock, owner string) {
 }
 
 // LogWaiting logs that a waiting call gets no answer.
-func (b *Backend) LogWaiting(lock string, err error) {
+func (b *Backend) LogWaitFailure(lock string, err error) {
 	b.seldom.waiting.log(b, "Redis is unavailable; waiting calls keep retrying", "lock", lock, "error", err)
 }
 
@@ -50,7 +50,7 @@ func (s *seldom) log(b *Backend, msg string, args ...any) {
 	if s.late == nil && !now.Before(s.next) {
 		s.next = now.Add(inAWhile)
 		s.mu.Unlock()
-		b.Log(msg, args...) // under no mutex: a logger may take its time
+		b.Warn(msg, args...) // under no mutex: a logger may take its time
 		return
 	}
 	defer s.mu.Unlock()
@@ -73,7 +73,7 @@ func (s *seldom) write(b *Backend) {
 	if l.others > 0 {
 		l.args = append(l.args, "skipped", l.others)
 	}
-	b.Log(l.msg, l.args...)
+	b.Warn(l.msg, l.args...)
 }
 
 // close writes what is late, or drops it if it is no news any more, and returns when that is done.

@@ -37,12 +37,12 @@ const (
 // Who may not ask cannot know what a Redisson with the same rights has chosen, which takes a refusal for an
 // old server. Any other client may lead to a cluster too: a cluster client in a type of a team's own, or
 // a plain one at its only node. Both means as far as this user's rights go.
-type Publishing struct {
+type PublishMode struct {
 	rdb     redis.UniversalClient
 	cluster *redis.ClusterClient   // nil: HELLO is asked
 	channel atomic.Pointer[string] // of one of our locks, to try rights with
 
-	Sure atomic.Bool // the finding does not change any more: nothing has to be waited for
+	Resolved atomic.Bool // the finding does not change any more: nothing has to be waited for
 
 	mu       sync.Mutex
 	finding                // so far
@@ -58,8 +58,8 @@ type finding struct {
 	server  greeting // what HELLO said
 }
 
-func newPublishing(rdb redis.UniversalClient) *Publishing {
-	p := &Publishing{rdb: rdb}
+func newPublishing(rdb redis.UniversalClient) *PublishMode {
+	p := &PublishMode{rdb: rdb}
 	switch rdb := rdb.(type) {
 	case *redis.Client:
 		p.command = classic // mostly it stays so: no acquire waits for HELLO, or fails for want of an answer, see Meet
@@ -69,14 +69,14 @@ func newPublishing(rdb redis.UniversalClient) *Publishing {
 			// A cluster client with slots of its own is spread over plain servers, behind
 			// sentinels say. Redisson sees no cluster there.
 			p.cluster, p.command = nil, classic
-			p.Sure.Store(true)
+			p.Resolved.Store(true)
 		}
 	}
 	return p
 }
 
 // Sample keeps the channel of a lock that is about to be asked for, to try rights with.
-func (p *Publishing) Sample(key string) {
+func (p *PublishMode) SetSampleKey(key string) {
 	if p.channel.Load() == nil {
 		channel := keys.Channel(key)
 		p.channel.CompareAndSwap(nil, &channel)
@@ -84,8 +84,8 @@ func (p *Publishing) Sample(key string) {
 }
 
 // Known is the command with which a release is told, as far as it is known by now; otherwise it is "".
-func (p *Publishing) Known() string {
-	if !p.Sure.Load() {
+func (p *PublishMode) Command() string {
+	if !p.Resolved.Load() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 	}
@@ -93,21 +93,21 @@ func (p *Publishing) Known() string {
 }
 
 // Find finds out how releases are told. Only a cluster has to be asked, and only once.
-func (p *Publishing) Find(ctx context.Context, stop <-chan struct{}) (string, error) {
-	if p.Known() != "" {
-		return p.Settled(), nil
+func (p *PublishMode) Resolve(ctx context.Context, stop <-chan struct{}) (string, error) {
+	if p.Command() != "" {
+		return p.ReleaseCommand(), nil
 	}
-	return p.ask(ctx, stop, AnswerLimit)
+	return p.ask(ctx, stop, ReplyTimeout)
 }
 
 // Meet has the question asked beside, if it was not yet: a server has just answered, and a release will be to be told.
-func (p *Publishing) Meet() {
-	if p.Sure.Load() {
+func (p *PublishMode) ResolveAsync() {
+	if p.Resolved.Load() {
 		return
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.Sure.Load() && time.Now().After(p.again) {
+	if !p.Resolved.Load() && time.Now().After(p.again) {
 		p.begin()
 	}
 }
@@ -116,8 +116,8 @@ func (p *Publishing) Meet() {
 const aTrip = 100 * time.Millisecond
 
 // Settled is the command for a release now. The acquire has asked for it.
-func (p *Publishing) Settled() string {
-	if p.Sure.Load() {
+func (p *PublishMode) ReleaseCommand() string {
+	if p.Resolved.Load() {
 		return p.command
 	}
 	p.mu.Lock()
@@ -133,7 +133,7 @@ func (p *Publishing) Settled() string {
 
 // begin has the question asked, unless one is under way. It goes out on a goroutine of its own, so
 // that a hanging server holds up nobody whose ctx ends. Under p.mu.
-func (p *Publishing) begin() {
+func (p *PublishMode) begin() {
 	if p.asking == nil {
 		p.asking = make(chan struct{})
 		go p.probe() // ends with the client's own timeouts
@@ -141,12 +141,12 @@ func (p *Publishing) begin() {
 }
 
 // ask returns the command once it is sure.
-func (p *Publishing) ask(ctx context.Context, stop <-chan struct{}, patience time.Duration) (string, error) {
+func (p *PublishMode) ask(ctx context.Context, stop <-chan struct{}, patience time.Duration) (string, error) {
 	limit := time.NewTimer(patience)
 	defer limit.Stop()
 	for asked := false; ; asked = true {
 		p.mu.Lock()
-		if p.Sure.Load() || asked && p.asking == nil {
+		if p.Resolved.Load() || asked && p.asking == nil {
 			defer p.mu.Unlock()
 			return p.command, p.question
 		}
@@ -156,23 +156,23 @@ func (p *Publishing) ask(ctx context.Context, stop <-chan struct{}, patience tim
 		select {
 		case <-asking:
 		case <-ctx.Done():
-			return "", ErrSilent
+			return "", ErrNoReply
 		case <-stop:
-			return "", ErrSilent
+			return "", ErrNoReply
 		case <-limit.C:
-			return "", ErrSilent
+			return "", ErrNoReply
 		}
 	}
 }
 
-func (p *Publishing) probe() {
+func (p *PublishMode) probe() {
 	found, err := p.find(unseen())
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.question, p.again = err, time.Now().Add(time.Second)
 	if err == nil {
 		p.finding = found
-		p.Sure.Store(true)
+		p.Resolved.Store(true)
 	}
 	close(p.asking)
 	p.asking = nil
@@ -180,7 +180,7 @@ func (p *Publishing) probe() {
 
 // find asks. A hook of the Redis client is somebody else's code, and this is a goroutine where nobody could
 // recover from its panic.
-func (p *Publishing) find(ctx context.Context) (found finding, err error) {
+func (p *PublishMode) find(ctx context.Context) (found finding, err error) {
 	defer func() {
 		if panicked := recover(); panicked != nil {
 			err = fmt.Errorf("holdfast: a hook of the Redis client panicked: %v", panicked)
@@ -199,7 +199,7 @@ func (p *Publishing) find(ctx context.Context) (found finding, err error) {
 }
 
 // choice is what others choose on this cluster.
-func (p *Publishing) choice(ctx context.Context) (string, error) {
+func (p *PublishMode) choice(ctx context.Context) (string, error) {
 	err := p.cluster.PubSubShardNumSub(ctx).Err()
 	switch {
 	case err == nil:
@@ -214,7 +214,7 @@ func (p *Publishing) choice(ctx context.Context) (string, error) {
 
 // allowed tells in which of both ways this user may publish, by doing it: some waiter looks once too often. In
 // a script each refusal would be one more entry of ACL LOG. two: the servers know both.
-func (p *Publishing) allowed(ctx context.Context) (command string, two bool, err error) {
+func (p *PublishMode) allowed(ctx context.Context) (command string, two bool, err error) {
 	err = p.rdb.SPublish(ctx, p.trial(), "0").Err()
 	if isUnknownCommand(err) {
 		return classic, false, nil
@@ -248,7 +248,7 @@ func may(answer error) (bool, error) {
 }
 
 // trial is the channel to try rights with.
-func (p *Publishing) trial() string {
+func (p *PublishMode) trial() string {
 	if channel := p.channel.Load(); channel != nil {
 		return *channel
 	}
@@ -256,8 +256,8 @@ func (p *Publishing) trial() string {
 }
 
 // ways is the subscription manager's question: SUBSCRIBE, SSUBSCRIBE or both.
-func (p *Publishing) ways(ctx context.Context) (pubsub.Ways, error) {
-	command, err := p.ask(ctx, nil, AnswerLimit)
+func (p *PublishMode) ways(ctx context.Context) (pubsub.Ways, error) {
+	command, err := p.ask(ctx, nil, ReplyTimeout)
 	if err != nil {
 		return 0, err
 	}
@@ -271,12 +271,12 @@ func (p *Publishing) ways(ctx context.Context) (pubsub.Ways, error) {
 }
 
 // hearing tells in which of both ways this user may listen, by doing it.
-func (p *Publishing) hearing(ctx context.Context) (ways pubsub.Ways, err error) {
+func (p *PublishMode) hearing(ctx context.Context) (ways pubsub.Ways, err error) {
 	for way, open := range map[pubsub.Ways]func(context.Context, ...string) *redis.PubSub{
 		pubsub.Classic: p.rdb.Subscribe, pubsub.Sharded: p.rdb.SSubscribe,
 	} {
 		sub := open(ctx, p.trial())
-		_, answer := sub.ReceiveTimeout(ctx, AnswerLimit)
+		_, answer := sub.ReceiveTimeout(ctx, ReplyTimeout)
 		_ = sub.Close()
 		allowed, err := may(answer)
 		if err != nil {
@@ -290,13 +290,13 @@ func (p *Publishing) hearing(ctx context.Context) (ways pubsub.Ways, err error) 
 }
 
 // greeting returns the server's reply to HELLO, and whether it has arrived.
-func (p *Publishing) greeting() (server greeting, known bool) {
-	p.Settled()
-	if !p.Sure.Load() {
+func (p *PublishMode) greeting() (server greeting, known bool) {
+	p.ReleaseCommand()
+	if !p.Resolved.Load() {
 		return greeting{}, false
 	}
 	return p.server, true
 }
 
 // IsCluster tells whether the client was told that it is one of a cluster, whose slots matter.
-func (p *Publishing) IsCluster() bool { return p.cluster != nil }
+func (p *PublishMode) IsCluster() bool { return p.cluster != nil }

@@ -60,10 +60,10 @@ func (s *Server) MemberError(lock string, err error) error {
 
 // IsSilent tells whether the server did not answer a quorum lock's try in time, or could not be dialled, the last time that
 // it was asked.
-func (s *Server) IsSilent() bool { return s.silent.Load() }
+func (s *Server) IsUnresponsive() bool { return s.silent.Load() }
 
 // SetSilent notes it.
-func (s *Server) SetSilent(silent bool) { s.silent.Store(silent) }
+func (s *Server) SetUnresponsive(silent bool) { s.silent.Store(silent) }
 
 // A greeting is what a server says of itself. HELLO without arguments changes nothing, and needs no right.
 type greeting struct {
@@ -112,13 +112,13 @@ func isUnknownCommand(err error) bool {
 
 // Which Redis client to use instead.
 const (
-	ForCluster  = "use redis.NewClusterClient, or IsClusterMode of redis.UniversalOptions"
-	ForSentinel = "the server is a Sentinel, which cannot store locks: use redis.NewFailoverClient, or MasterName of redis.UniversalOptions"
+	ClusterAdvice  = "use redis.NewClusterClient, or IsClusterMode of redis.UniversalOptions"
+	SentinelAdvice = "the server is a Sentinel, which cannot store locks: use redis.NewFailoverClient, or MasterName of redis.UniversalOptions"
 )
 
 // Mode is what HELLO tells of the server: "standalone", "cluster", "sentinel"; empty if that is not known.
 func (b *Backend) Mode() string {
-	server, _ := b.Publishing.greeting()
+	server, _ := b.PublishMode.greeting()
 	return server.mode
 }
 
@@ -129,17 +129,17 @@ func (b *Backend) Mode() string {
 //   - A plain client knows one node of a cluster, and the lock is on another one (MOVED). Behind a proxy, which does not say that it is a
 //     cluster, or in a type that we do not know, MOVED may pass.
 //   - A Sentinel has no keys, and knows no scripts.
-func (b *Backend) Misled(err error) error {
+func (b *Backend) ExplainClientMismatch(err error) error {
 	_, plain := b.Redis.(*redis.Client)
 	moved := plain && redis.HasErrorPrefix(err, "MOVED")
 	if !moved && !isUnknownCommand(err) {
 		return err
 	}
-	mode, advice := modeSentinel, ForSentinel
+	mode, advice := modeSentinel, SentinelAdvice
 	if moved {
-		mode, advice = modeCluster, "a single-node Redis client is connected to a cluster, and the lock is on another node: "+ForCluster
+		mode, advice = modeCluster, "a single-node Redis client is connected to a cluster, and the lock is on another node: "+ClusterAdvice
 	}
-	switch server, known := b.Publishing.greeting(); {
+	switch server, known := b.PublishMode.greeting(); {
 	case server.mode == mode:
 		return misdirected{err, advice}
 	case !known: // HELLO is slow, so this is only a hint and the class is unchanged

@@ -6,21 +6,21 @@ import (
 )
 
 // A Tally counts what is under way, so that Close can wait for it for a while.
-type Tally struct {
+type PendingCounter struct {
 	mu   sync.Mutex
 	n    int
 	zero chan struct{} // closed at zero; nil while nobody waits
 }
 
 // Add counts one in.
-func (t *Tally) Add() {
+func (t *PendingCounter) Add() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.n++
 }
 
 // Remove counts one out.
-func (t *Tally) Remove() {
+func (t *PendingCounter) Remove() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.n--
@@ -31,7 +31,7 @@ func (t *Tally) Remove() {
 }
 
 // wait tells whether the count reached zero in time.
-func (t *Tally) wait(limit time.Duration) bool {
+func (t *PendingCounter) wait(limit time.Duration) bool {
 	t.mu.Lock()
 	if t.n == 0 {
 		t.mu.Unlock()

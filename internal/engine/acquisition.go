@@ -91,7 +91,7 @@ func (l *Lock) enter(ctx context.Context) error {
 	case ctx.Err() != nil:
 		return backend.ContextError(ctx)
 	}
-	return l.engine.Enter()
+	return l.engine.BeginCall()
 }
 
 // tell ends the span, and gives the hold its own.
@@ -138,8 +138,8 @@ func (a *acquisition) prepare() error {
 		}
 		seen = a.span.Context(a.ctx)
 	}
-	a.seen = backend.SeenBy(seen)
-	if a.Publishing.Sure.Load() {
+	a.seen = backend.HookContext(seen)
+	if a.PublishMode.Resolved.Load() {
 		return nil
 	}
 	return a.findPublish()
@@ -148,18 +148,18 @@ func (a *acquisition) prepare() error {
 // findPublish finds out how a release will be told, so that nothing is acquired that
 // could not be released. Only a cluster has to be asked, and only once.
 func (a *acquisition) findPublish() error {
-	if a.Publishing.Known() != "" {
+	if a.PublishMode.Command() != "" {
 		return nil
 	}
-	q := backend.Inquiry{Backend: a.Backend, Lock: a.lock.resource.Name}
+	q := backend.RetryState{Backend: a.Backend, Lock: a.lock.resource.Name}
 	for {
-		q.Asked = time.Now()
-		_, err := a.Publishing.Find(a.until, a.Closed)
+		q.LastTry = time.Now()
+		_, err := a.PublishMode.Resolve(a.until, a.Closed)
 		if err == nil {
 			return nil
 		}
-		if a.single || backend.ClassOf(err) == script.Refused || !q.Again(a.until, err) {
-			return a.over(false, q.Wrong(err))
+		if a.single || backend.ClassOf(err) == script.Refused || !q.WaitToRetry(a.until, err) {
+			return a.over(false, q.LastError(err))
 		}
 	}
 }
@@ -171,7 +171,7 @@ func (a *acquisition) once() (*holding.Hold, error) {
 	case err != nil:
 		return nil, a.over(false, err)
 	case h == nil:
-		return nil, backend.Ended(a.ctx, a.busy(a.taken))
+		return nil, backend.WithContextError(a.ctx, a.busy(a.taken))
 	}
 	return h, nil
 }
@@ -181,7 +181,7 @@ func (a *acquisition) once() (*holding.Hold, error) {
 func (a *acquisition) reenter(o *holding.Owner) (*holding.Hold, error) {
 	until := a.until
 	if a.single {
-		limited, cancel := context.WithTimeout(until, backend.AnswerLimit)
+		limited, cancel := context.WithTimeout(until, backend.ReplyTimeout)
 		defer cancel()
 		until = limited
 	}
@@ -190,7 +190,7 @@ func (a *acquisition) reenter(o *holding.Owner) (*holding.Hold, error) {
 		return nil, a.over(false, nil)
 	}
 	defer r.end()
-	q := backend.Inquiry{Backend: a.Backend, Lock: a.lock.resource.Name}
+	q := backend.RetryState{Backend: a.Backend, Lock: a.lock.resource.Name}
 	for {
 		if err := r.begin(); errors.Is(err, locking.ErrUnlocked) {
 			if a.waitsForItself() {
@@ -200,15 +200,15 @@ func (a *acquisition) reenter(o *holding.Owner) (*holding.Hold, error) {
 		} else if err != nil {
 			return nil, err
 		}
-		q.Asked = time.Now()
+		q.LastTry = time.Now()
 		h, err := a.try(r)
 		switch {
 		case err == nil:
 			return h, nil
 		case errors.Is(err, locking.ErrLost), backend.ClassOf(err) == script.Refused:
 			return nil, err
-		case a.single || !q.Again(a.until, err):
-			return nil, a.over(false, q.Wrong(err))
+		case a.single || !q.WaitToRetry(a.until, err):
+			return nil, a.over(false, q.LastError(err))
 		}
 		a.span.Event(tracing.EventRetry)
 	}
@@ -220,11 +220,11 @@ func (a *acquisition) poll(policy backoff.BackOff) (*holding.Hold, error) {
 		return nil, errors.New("holdfast: the function passed to WithPolling returned a nil BackOff")
 	}
 	policy.Reset()
-	q := backend.Inquiry{Backend: a.Backend, Lock: a.lock.resource.Name}
+	q := backend.RetryState{Backend: a.Backend, Lock: a.lock.resource.Name}
 	r := &first{a: a}
 	defer r.giveUp()
 	for {
-		q.Asked = time.Now()
+		q.LastTry = time.Now()
 		h, err := a.try(r)
 		goOn := false
 		switch {
@@ -233,17 +233,17 @@ func (a *acquisition) poll(policy backoff.BackOff) (*holding.Hold, error) {
 		case backend.ClassOf(err) == script.Refused:
 			return nil, err
 		case err != nil:
-			goOn = q.Again(a.until, err)
+			goOn = q.WaitToRetry(a.until, err)
 		default:
-			q.Taken()
+			q.RecordBusy()
 			a.span.Waiting()
-			goOn = a.Pause(a.until, policy.NextBackOff(), a.Closed)
+			goOn = a.Sleep(a.until, policy.NextBackOff(), a.Closed)
 			if !goOn && a.until.Err() == nil && a.Running.Err() == nil {
 				return nil, a.busy(a.taken) // the policy said Stop
 			}
 		}
 		if !goOn {
-			return nil, a.over(q.Known())
+			return nil, a.over(q.LastOutcome())
 		}
 		a.span.Event(tracing.EventRetry)
 	}
@@ -278,11 +278,11 @@ func (a *acquisition) newWaiter() waiter {
 // another one; one that comes beside a hand-over leaves the question to who is next.
 func (a *acquisition) wait(w waiter) (h *holding.Hold, err error) {
 	defer func() { w.leave(h) }() // also when a tracer or a back-off of the caller's panics
-	q := backend.Inquiry{Backend: a.Backend, Lock: a.lock.resource.Name}
+	q := backend.RetryState{Backend: a.Backend, Lock: a.lock.resource.Name}
 	over := func() error {
 		busy, refusal := w.known()
 		if refusal == nil {
-			refusal = q.Wrong(nil)
+			refusal = q.LastError(nil)
 		}
 		return a.over(busy, refusal)
 	}
@@ -293,20 +293,20 @@ func (a *acquisition) wait(w waiter) (h *holding.Hold, err error) {
 		if a.until.Err() != nil {
 			return nil, over()
 		}
-		q.Asked = time.Now()
+		q.LastTry = time.Now()
 		h, err = a.try(w)
 		if h != nil {
 			return h, nil
 		}
 		if err == nil {
-			q.Taken()
+			q.RecordBusy()
 			a.span.Waiting()
 			continue
 		}
 		if backend.ClassOf(err) == script.Refused {
 			return nil, err
 		}
-		if !q.Again(a.until, err) {
+		if !q.WaitToRetry(a.until, err) {
 			return nil, over()
 		}
 		if errors.Is(err, ErrLate) {
@@ -328,19 +328,19 @@ func (a *acquisition) busy(taken time.Time) error {
 	if a.unset {
 		return fmt.Errorf("%w, the semaphore's permits have not been set", locking.ErrNotAcquired)
 	}
-	return backend.Taken(taken)
+	return backend.BusyError(taken)
 }
 
 func (a *acquisition) overBy(until context.Context, taken time.Time, busy bool, refusal error) error {
 	switch {
 	case a.Running.Err() != nil:
 		return locking.ErrClosed
-	case busy && until.Err() != nil && backend.IsSilence(refusal):
-		return backend.Ended(a.ctx, a.busy(taken))
+	case busy && until.Err() != nil && backend.IsNoReply(refusal):
+		return backend.WithContextError(a.ctx, a.busy(taken))
 	case refusal == nil:
-		refusal = backend.ErrSilent
+		refusal = backend.ErrNoReply
 	}
-	return backend.Ended(a.ctx, backend.ForCallers(refusal))
+	return backend.WithContextError(a.ctx, backend.PublicError(refusal))
 }
 
 // Outcome is how a span tells the end of an acquisition.

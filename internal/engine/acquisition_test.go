@@ -22,10 +22,10 @@ func TestOutcomesOfSpans(t *testing.T) {
 		{context.Background(), nil, tracing.Acquired},
 		{context.Background(), locking.ErrNotAcquired, tracing.NotAcquired},
 		{late, locking.ErrNotAcquired, tracing.NotAcquired}, // ctx ended after the wait
-		{late, backend.Ended(late, locking.ErrNotAcquired), tracing.Cancelled},
-		{late, backend.Ended(late, backend.ForCallers(backend.ErrSilent)), tracing.Cancelled},
+		{late, backend.WithContextError(late, locking.ErrNotAcquired), tracing.Cancelled},
+		{late, backend.WithContextError(late, backend.PublicError(backend.ErrNoReply)), tracing.Cancelled},
 		{context.Background(), locking.ErrClosed, tracing.Cancelled},
-		{context.Background(), backend.ForCallers(backend.ErrSilent), tracing.Error},
+		{context.Background(), backend.PublicError(backend.ErrNoReply), tracing.Error},
 	} {
 		if got := Outcome(c.ctx, c.err); got != c.want {
 			t.Errorf("%v: got %s, want %s", c.err, got, c.want)

@@ -24,7 +24,7 @@ func Await(ctx context.Context, l *Lock, op func(key string) script.Op, does fun
 	defer l.engine.Calls.Done()
 	span := l.engine.Tracer.LatchWait(ctx, l.Kind(), l.Name())
 	defer func() { span.End(err) }()
-	w := awaiting{l: l, q: backend.Inquiry{Backend: l.engine.Backend, Lock: l.Name()}}
+	w := awaiting{l: l, q: backend.RetryState{Backend: l.engine.Backend, Lock: l.Name()}}
 	if l.polling != nil {
 		if w.pauses = l.polling(); w.pauses == nil {
 			return errors.New("holdfast: the function passed to WithPolling returned a nil BackOff")
@@ -37,14 +37,14 @@ func Await(ctx context.Context, l *Lock, op func(key string) script.Op, does fun
 		}
 	}()
 	for {
-		w.q.Asked = time.Now()
-		v, err := l.engine.Ask(ctx, backend.SeenBy(span.Context(ctx)), l.engine.Closed, op(l.resource.Key)).Answers[0].Ints(2)
+		w.q.LastTry = time.Now()
+		v, err := l.engine.Exec(ctx, backend.HookContext(span.Context(ctx)), l.engine.Closed, op(l.resource.Key)).Replies[0].Ints(2)
 		goesOn := false
 		switch {
 		case err == nil && does(v):
 			return nil
 		case err == nil:
-			w.q.Taken()
+			w.q.RecordBusy()
 			span.Waiting()
 			if goesOn, err = w.sleep(ctx); err != nil {
 				return err
@@ -52,7 +52,7 @@ func Await(ctx context.Context, l *Lock, op func(key string) script.Op, does fun
 		case backend.ClassOf(err) == script.Refused:
 			return err
 		default:
-			goesOn = w.q.Again(ctx, err)
+			goesOn = w.q.WaitToRetry(ctx, err)
 		}
 		if !goesOn {
 			return w.over(ctx)
@@ -62,7 +62,7 @@ func Await(ctx context.Context, l *Lock, op func(key string) script.Op, does fun
 
 type awaiting struct {
 	l      *Lock
-	q      backend.Inquiry
+	q      backend.RetryState
 	sub    *pubsub.Subscription // nil until there was something to wait for
 	pauses backoff.BackOff      // of WithPolling
 }
@@ -71,12 +71,12 @@ type awaiting struct {
 func (w *awaiting) sleep(ctx context.Context) (goesOn bool, err error) {
 	e := w.l.engine
 	if w.pauses != nil {
-		return e.Pause(ctx, w.pauses.NextBackOff(), e.Closed), nil
+		return e.Sleep(ctx, w.pauses.NextBackOff(), e.Closed), nil
 	}
 	if w.sub == nil {
-		w.sub = e.Messages.Subscribe(w.l.driver.Channel(w.l.resource.Key, ""))
+		w.sub = e.PubSub.Subscribe(w.l.driver.Channel(w.l.resource.Key, ""))
 	}
-	timer := time.NewTimer(backend.SafetyPoll - rand.N(backend.SafetyPoll/10))
+	timer := time.NewTimer(backend.FallbackPollInterval - rand.N(backend.FallbackPollInterval/10))
 	defer timer.Stop()
 	select {
 	case <-w.sub.Wake(): // its confirmation is one, too
@@ -94,7 +94,7 @@ func (w *awaiting) sleep(ctx context.Context) (goesOn bool, err error) {
 
 // over tells why the waiting ended.
 func (w *awaiting) over(ctx context.Context) error {
-	told, refusal := w.q.Known()
+	told, refusal := w.q.LastOutcome()
 	switch {
 	case w.l.engine.Running.Err() != nil:
 		return locking.ErrClosed
@@ -103,7 +103,7 @@ func (w *awaiting) over(ctx context.Context) error {
 	case told:
 		return locking.ErrNotAcquired // the policy said Stop
 	case refusal == nil:
-		refusal = backend.ErrSilent
+		refusal = backend.ErrNoReply
 	}
-	return backend.Ended(ctx, backend.ForCallers(refusal))
+	return backend.WithContextError(ctx, backend.PublicError(refusal))
 }

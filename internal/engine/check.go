@@ -25,7 +25,7 @@ func (l *Lock) Check(ctx context.Context) error {
 	if tried, ok := l.driver.(Tried); ok {
 		return l.checkAll(ctx, tried)
 	}
-	const lease = backend.AnswerLimit
+	const lease = backend.ReplyTimeout
 	d, key, o := l.locker, l.resource.Key, l.resource.NewOwner(lease)
 	if lasting, ok := d.(Lasting); ok {
 		d = lasting.Trial()
@@ -70,7 +70,7 @@ func (l *Lock) Check(ctx context.Context) error {
 
 // Advise tells the log what Check has found and does not fail for.
 func (e *Engine) Advise(kind, server string, err error) {
-	e.Log("Check found a possible problem", "kind", kind, "server", server, "error", err)
+	e.Warn("Check found a possible problem", "kind", kind, "server", server, "error", err)
 }
 
 // checkStep sends one operation of the life of a lock.
@@ -87,11 +87,11 @@ func (l *Lock) checkStep(ctx context.Context, name string, op func(publish strin
 
 // checkAll tries one operation after the other.
 func (l *Lock) checkAll(ctx context.Context, d Tried) error {
-	publish, err := l.engine.Publishing.Find(ctx, l.engine.Closed)
+	publish, err := l.engine.PublishMode.Resolve(ctx, l.engine.Closed)
 	if err != nil {
 		return err
 	}
-	owner := l.resource.NewOwner(backend.AnswerLimit)
+	owner := l.resource.NewOwner(backend.ReplyTimeout)
 	var problems []error
 	var left []string
 	for _, op := range d.Trial(l.resource.Key, owner.ID, publish) {
@@ -110,7 +110,7 @@ func (l *Lock) checkAll(ctx context.Context, d Tried) error {
 // checkQueue is the life of a lock with a queue: one has it, two stand in the queue, the last one
 // gives up, the other one is told and gets it.
 func (l *Lock) checkQueue(ctx context.Context, q Queue) error {
-	const lease = backend.AnswerLimit
+	const lease = backend.ReplyTimeout
 	var owners [3]*holding.Owner
 	for i := range owners {
 		owners[i] = l.resource.NewOwner(lease)
@@ -171,7 +171,7 @@ var deleteKeys = redis.NewScript(`return redis.call('DEL', unpack(KEYS))`)
 // beyond ctx, because a queue has no lease. go-redis does not heed ctx while a socket hangs, so it
 // runs beside.
 func (e *Engine) probe(ctx context.Context, probes [][]any, problems []error, keys []string) []error {
-	if !slices.ContainsFunc(problems, backend.Forbidden) {
+	if !slices.ContainsFunc(problems, backend.IsPermissionDenied) {
 		probes = nil
 	}
 	found := make(chan []error, 1)
@@ -185,7 +185,7 @@ func (e *Engine) probe(ctx context.Context, probes [][]any, problems []error, ke
 				errs = append(errs, fmt.Errorf("%v: %w", probe[0], err))
 			}
 		}
-		beyond, cancel := context.WithTimeout(context.WithoutCancel(ctx), backend.AnswerLimit)
+		beyond, cancel := context.WithTimeout(context.WithoutCancel(ctx), backend.ReplyTimeout)
 		defer cancel()
 		_ = deleteKeys.Run(beyond, e.Redis, keys).Err()
 		found <- errs
@@ -213,9 +213,9 @@ func withoutStep(err error) string {
 
 // checkChannel waits for a subscription to be confirmed.
 func (l *Lock) checkChannel(ctx context.Context, o *holding.Owner) error {
-	sub := l.engine.Messages.Subscribe(l.driver.Channel(l.resource.Key, o.ID))
+	sub := l.engine.PubSub.Subscribe(l.driver.Channel(l.resource.Key, o.ID))
 	defer sub.Close()
-	limit := time.NewTimer(backend.AnswerLimit)
+	limit := time.NewTimer(backend.ReplyTimeout)
 	defer limit.Stop()
 	for !sub.Confirmed() {
 		select {
@@ -228,7 +228,7 @@ func (l *Lock) checkChannel(ctx context.Context, o *holding.Owner) error {
 		case <-ctx.Done():
 			return fmt.Errorf("subscribe: %w", backend.ContextError(ctx))
 		case <-limit.C:
-			return fmt.Errorf("subscribe: %w; if this is a proxy without pub/sub, waiters are woken up to 5s late unless they use WithPolling", backend.ErrSilent)
+			return fmt.Errorf("subscribe: %w; if this is a proxy without pub/sub, waiters are woken up to 5s late unless they use WithPolling", backend.ErrNoReply)
 		}
 	}
 	return nil

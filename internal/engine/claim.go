@@ -63,7 +63,7 @@ func NewClaims(ctx, wait context.Context, ask locking.Acquire, locks ...*Lock) (
 
 // Trace has the claim's waiting seen on a span.
 func (c *Claim) Trace(span tracing.Acquire) {
-	c.a.span, c.a.seen = span, backend.SeenBy(span.Context(c.a.ctx))
+	c.a.span, c.a.seen = span, backend.HookContext(span.Context(c.a.ctx))
 }
 
 // End must be called once for each claim, after which it is over. The last End of a
@@ -87,7 +87,7 @@ func (c *Claim) Prepare() error {
 
 // PrepareOnce is Prepare without a second try: for who has more to do with the time than to wait for this one.
 func (c *Claim) PrepareOnce() error {
-	if _, err := c.a.Publishing.Find(c.a.until, c.a.Closed); err != nil {
+	if _, err := c.a.PublishMode.Resolve(c.a.until, c.a.Closed); err != nil {
 		return c.named(c.a.over(false, err))
 	}
 	return nil
@@ -136,7 +136,7 @@ func (c *Claim) StopWaiting() {
 }
 
 // Taken is the error of an attempt that found another owner with this lock.
-func (c *Claim) Taken() error { return c.Lock.MemberError(backend.Taken(c.a.taken)) }
+func (c *Claim) Taken() error { return c.Lock.MemberError(backend.BusyError(c.a.taken)) }
 
 // BusyFor is after which time the lock may be free, as Redis said when another owner had it.
 func (c *Claim) BusyFor() time.Duration { return time.Until(c.busyUntil) }
@@ -147,14 +147,14 @@ func (c *Claim) Over(wait context.Context, busy bool, refusal error) error {
 }
 
 // Inquiry is for what one call for several locks asks; the log knows them by that name.
-func (c *Claim) Inquiry(name string) backend.Inquiry {
-	return backend.Inquiry{Backend: c.a.Backend, Lock: name}
+func (c *Claim) Inquiry(name string) backend.RetryState {
+	return backend.RetryState{Backend: c.a.Backend, Lock: name}
 }
 
 // Listen has messages of the lock told by wake, which has room for one.
 func (c *Claim) Listen(wake chan struct{}) error {
 	if c.sub == nil {
-		c.sub = c.a.Messages.Join(c.Lock.driver.Channel(c.Lock.resource.Key, ""), wake)
+		c.sub = c.a.PubSub.Join(c.Lock.driver.Channel(c.Lock.resource.Key, ""), wake)
 	}
 	return c.sub.Err()
 }
@@ -180,16 +180,16 @@ func Ask(claims []*Claim) (busy *Claim, err error) {
 		}
 		op = script.Atomic(ops)
 	}
-	var x backend.Exchange
+	var x backend.Result
 	if len(claims) == 1 {
-		x = a.Ask(a.until, a.seen, a.Closed, op)
+		x = a.Exec(a.until, a.seen, a.Closed, op)
 	} else {
 		// A second copy could come late, find one of the locks busy, and take back others that are holds by then.
-		x = a.AskOnce(a.until, a.seen, a.Closed, a.single, op)
-		x.Answers = x.Answers[0].Split(len(claims))
+		x = a.ExecOnce(a.until, a.seen, a.Closed, a.single, op)
+		x.Replies = x.Replies[0].Split(len(claims))
 	}
 	for i, c := range claims {
-		isBusy, failed := c.reply(x.Answers[i], x.Of(i, len(claims)))
+		isBusy, failed := c.reply(x.Replies[i], x.ForMember(i, len(claims)))
 		if isBusy {
 			busy = c
 		}
@@ -259,10 +259,10 @@ func freeAll(claims []*Claim) {
 }
 
 // reply takes the claim's share of the answer: busy, another owner has the lock; or an error.
-func (c *Claim) reply(answer script.Reply, x backend.Exchange) (busy bool, err error) {
-	c.stray = len(x.Stray) > 0
+func (c *Claim) reply(answer script.Reply, x backend.Result) (busy bool, err error) {
+	c.stray = len(x.Unconfirmed) > 0
 	busyUntil, err := c.request.reply(answer, x)
-	if _, queues := c.request.(*inQueue); queues && len(x.Stray) > 0 && x.Stray[0].Of > 0 {
+	if _, queues := c.request.(*inQueue); queues && len(x.Unconfirmed) > 0 && x.Unconfirmed[0].Members > 0 {
 		// A place keeps its owner. Were that one asked for again, this copy could still come,
 		// find it with the lock and another member busy, and take back what is a hold by then.
 		c.StopWaiting()
@@ -271,7 +271,7 @@ func (c *Claim) reply(answer script.Reply, x backend.Exchange) (busy bool, err e
 		c.busyUntil = busyUntil
 		return true, nil
 	}
-	return false, c.a.Misled(err)
+	return false, c.a.ExplainClientMismatch(err)
 }
 
 func admitAll(claims []*Claim, sent time.Time) (err error) {
@@ -310,27 +310,27 @@ func (c *Claim) Carrier() holding.Carrier { return c.asked }
 // Waits tells whether there may be something to wait for before the claim can ask.
 func (c *Claim) Waits() bool {
 	_, reenters := c.request.(*again)
-	return reenters || c.a.Publishing.Known() == ""
+	return reenters || c.a.PublishMode.Command() == ""
 }
 
 // Unanswered is why Start has no answer, and GoOn may get one: its connection was lost, or is silent. Otherwise it is nil.
-func (c *Claim) Unanswered(call *script.Call) error { return c.named(backend.Unanswered(call)) }
+func (c *Claim) Unanswered(call *script.Call) error { return c.named(backend.NoReplyError(call)) }
 
 // Heard takes what has come of Start by now, as Ask would: won, or busy, or an error. What has
 // not been answered is withdrawn, or undone in the background.
-func (c *Claim) Heard(call *script.Call) (busy bool, err error) { return c.take(backend.Settle(call)) }
+func (c *Claim) Heard(call *script.Call) (busy bool, err error) { return c.take(backend.Collect(call)) }
 
 // GoOn is Heard for a call that is lost, or silent for long: it sends further copies and waits for an answer.
 func (c *Claim) GoOn(call *script.Call) (busy bool, err error) {
 	a := c.a
-	return c.take(a.Engine.GoOn(a.until, a.seen, a.Closed, call, c.op()))
+	return c.take(a.Engine.Resume(a.until, a.seen, a.Closed, call, c.op()))
 }
 
 // take takes what has come of a call for the claim alone.
-func (c *Claim) take(x backend.Exchange) (busy bool, err error) {
+func (c *Claim) take(x backend.Result) (busy bool, err error) {
 	o := c.asked
 	defer o.Free()
-	busy, err = c.reply(x.Answers[0], x)
+	busy, err = c.reply(x.Replies[0], x)
 	if err == nil && !busy {
 		c.won, err = c.a.admit(c.request, o, x.Sent)
 	}

@@ -43,11 +43,11 @@ type Engine struct {
 
 // New makes an engine. It sends nothing.
 func New(c Config) *Engine {
-	b := backend.New(backend.Config{Redis: c.Redis, Program: c.Program, Sending: c.Sending, WatchdogTimeout: c.Watchdog, Retry: c.Retry, Tracer: c.Tracer, Logger: c.Logger})
+	b := backend.New(backend.Config{Redis: c.Redis, Program: c.Program, SenderOptions: c.Sending, WatchdogTimeout: c.Watchdog, Retry: c.Retry, Tracer: c.Tracer, Logger: c.Logger})
 	client := holding.NewClient(b, c.ID, c.FirstOwner)
 	p := presence.New(presence.Config{Client: client, Key: c.Key, ID: c.ID, Name: c.Name})
 	if !c.Hidden {
-		b.SetAttendant(p)
+		b.SetMonitor(p)
 	}
 	return &Engine{Client: client, presence: p, began: time.Now()}
 }

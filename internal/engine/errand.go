@@ -51,10 +51,10 @@ func (l *Lock) once(ctx context.Context, insist bool, op func(key, publish, rece
 		v, err = l.numbers(answer)
 	}
 	if errors.Is(err, locking.ErrClosed) {
-		err = backend.Unavailable(err)
+		err = backend.MarkUnavailable(err)
 	}
 	if err != nil && insist && backend.ClassOf(err) != script.Refused && !late() {
-		publish := l.engine.Publishing.Known()
+		publish := l.engine.PublishMode.Command()
 		rest = l.send(dated(cmp.Or(publish, "BOTH"))) // a cluster that is silent has not said how releases are told
 	}
 	return v, rest, err
@@ -90,7 +90,7 @@ type errand struct {
 
 func (l *Lock) send(op script.Op) *errand {
 	e := &errand{engine: l.engine, op: op, answered: make(chan script.Reply, 1)}
-	e.engine.Undos.Add()
+	e.engine.Background.Add()
 	now := time.Now()
 	e.engine.Watchdog.Put(&e.entry, e, watchdog.Schedule{RenewAt: now, Retry: time.Second, Deadline: now.Add(insistFor)})
 	return e
@@ -98,7 +98,7 @@ func (l *Lock) send(op script.Op) *errand {
 
 // wait waits for the answer, for as long as Close does.
 func (e *errand) wait() (answer script.Reply, ok bool) {
-	limit := time.NewTimer(backend.AnswerLimit)
+	limit := time.NewTimer(backend.ReplyTimeout)
 	defer limit.Stop()
 	select {
 	case answer = <-e.answered:
@@ -126,6 +126,6 @@ func (e *errand) Renewed(answer script.Reply, _ time.Time) {
 // Lapsed is its end.
 func (e *errand) Lapsed() {
 	if e.over.CompareAndSwap(false, true) {
-		e.engine.Undos.Remove()
+		e.engine.Background.Remove()
 	}
 }

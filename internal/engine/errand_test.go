@@ -30,7 +30,7 @@ func (counter) Side() waitline.Side      { return "counter" }
 func TestErrandIsNotSentLate(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		defer func(d time.Duration) { copiesFor = d }(copiesFor)
-		copiesFor = backend.Silence
+		copiesFor = backend.ResendDelay
 		count := script.New("test.count", "return {1, redis.call('INCR', KEYS[1])}")
 		server := redistest.Start(t)
 		proxy := faultproxy.New(t, server.Addr(), 1)
@@ -42,7 +42,7 @@ func TestErrandIsNotSentLate(t *testing.T) {
 		})
 		defer e.Close()
 		counts := func(name string) error {
-			ctx, cancel := context.WithTimeout(t.Context(), 10*backend.Silence)
+			ctx, cancel := context.WithTimeout(t.Context(), 10*backend.ResendDelay)
 			defer cancel()
 			_, err := Once(ctx, e.NewLock(counter{}, name, name, locking.LockOptions{}), "count", true, func(key, _, _ string) script.Op {
 				return script.Op{Script: count, Keys: []string{key}}

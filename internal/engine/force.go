@@ -37,7 +37,7 @@ func HoldersOf(ctx context.Context, locks ...*Lock) (held []Forced, err error) {
 	for i, l := range locks {
 		// With a key of another type it has no owner, and to free it from nobody says what is wrong.
 		if owner, err := holder(answers[i]); !errors.Is(err, locking.ErrNotHeld) {
-			held = append(held, Forced{l, owner, backend.Forbidden(err) || l.resource.Sharing == holding.Shared}) // readers are freed together
+			held = append(held, Forced{l, owner, backend.IsPermissionDenied(err) || l.resource.Sharing == holding.Shared}) // readers are freed together
 		}
 	}
 	return held, nil

@@ -141,10 +141,10 @@ func (t *taking) op() (*holding.Owner, script.Op) {
 	if t.a.ask.MinHold > 0 {
 		t.o.KeepFor(t.a.ask.MinHold) // also if nobody hears the answer
 	}
-	return t.o, t.driver.TakeUp(l.resource.Key, t.id, t.o.ID, t.a.lease, t.a.Publishing.Settled())
+	return t.o, t.driver.TakeUp(l.resource.Key, t.id, t.o.ID, t.a.lease, t.a.PublishMode.ReleaseCommand())
 }
 
-func (t *taking) reply(answer script.Reply, x backend.Exchange) (time.Time, error) {
+func (t *taking) reply(answer script.Reply, x backend.Result) (time.Time, error) {
 	busyUntil, err := t.first.reply(answer, x)
 	if err == nil && !busyUntil.IsZero() {
 		err = locking.ErrLost // that id does not have the lock

@@ -73,7 +73,7 @@ func (w *inLine) late() error { return w.a.over(w.known()) }
 
 // reply keeps the answer for the callers behind too. Where one has the lock, the next head begins by sleeping, and asks
 // Redis later: a wake-up that came after this answer is still there.
-func (w *inLine) reply(answer script.Reply, x backend.Exchange) (busyUntil time.Time, err error) {
+func (w *inLine) reply(answer script.Reply, x backend.Result) (busyUntil time.Time, err error) {
 	l, lines, sharing := w.w.Line, &w.a.Lines, w.a.lock.resource.Sharing
 	busyUntil, err = w.first.reply(answer, x)
 	switch {
@@ -84,7 +84,7 @@ func (w *inLine) reply(answer script.Reply, x backend.Exchange) (busyUntil time.
 		return busyUntil, err
 	case err != nil:
 		cut := w.a.until.Err() != nil // by the end of the waiting: it tells nothing
-		if busy, _ := w.known(); busy && backend.IsSilence(err) {
+		if busy, _ := w.known(); busy && backend.IsNoReply(err) {
 			cut = true // nor does silence: another owner had the lock a moment ago
 		}
 		if !cut && backend.ClassOf(err) != script.Refused && !errors.Is(err, script.ErrRolledBack) && !errors.Is(err, script.ErrSplit) {
@@ -124,7 +124,7 @@ func (w *inLine) joinAgain(busyUntil time.Time) {
 func (w *inLine) known() (busy bool, refusal error) {
 	busyAt, busyUntil, refusal := w.a.Lines.Learned(w.w.Line)
 	w.a.taken = busyUntil
-	return backend.Lately(busyAt), refusal
+	return backend.IsRecent(busyAt), refusal
 }
 
 // await waits until the caller is the head; then to be handed the lock, for a message, or for the lease to end.
@@ -160,16 +160,16 @@ func (w *inLine) await() (*holding.Hold, error) {
 func (w *inLine) sleep() error {
 	a, l := w.a, w.w.Line
 	a.Lines.Wait(w.w)
-	a.Attend()
+	a.ScheduleScan()
 	if l.Sub == nil {
-		l.Sub = a.Messages.Subscribe(a.lock.driver.Channel(a.lock.resource.Key, ""))
+		l.Sub = a.PubSub.Subscribe(a.lock.driver.Channel(a.lock.resource.Key, ""))
 		a.span.Event(tracing.EventSubscribe)
 	}
 	if err := l.Sub.Err(); err != nil { // the head before has taken the wake-up along
 		return fmt.Errorf("subscribe to the pub/sub channel: %w", err)
 	}
-	most := backend.SafetyPoll - rand.N(backend.SafetyPoll/10)
-	timer := time.NewTimer(min(max(time.Until(l.BusyUntil)+rand.N(backend.ShortestWait), backend.ShortestWait), most))
+	most := backend.FallbackPollInterval - rand.N(backend.FallbackPollInterval/10)
+	timer := time.NewTimer(min(max(time.Until(l.BusyUntil)+rand.N(backend.MinPollInterval), backend.MinPollInterval), most))
 	defer timer.Stop()
 	a.Lines.Open(w.w)
 	select {

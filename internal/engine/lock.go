@@ -57,7 +57,7 @@ func (e *Engine) NewLock(d Driver, name, key string, options locking.LockOptions
 	}
 	if l.err == nil {
 		e.use(d)
-		e.Publishing.Sample(key)
+		e.PublishMode.SetSampleKey(key)
 	}
 	return l
 }
@@ -68,7 +68,7 @@ func (e *Engine) checkKey(key string) error {
 		return fmt.Errorf("%w: its key is empty", locking.ErrInvalidName)
 	case len(key) > keys.MaxName:
 		return fmt.Errorf("%w: it is %d bytes long, the maximum is %d", locking.ErrInvalidName, len(key), keys.MaxName)
-	case e.Publishing.IsCluster() && !keys.InOneSlot(key):
+	case e.PublishMode.IsCluster() && !keys.InOneSlot(key):
 		return fmt.Errorf("%w: its braces do not form a hash tag, so on a cluster the key %q and its channel %q are in different slots",
 			locking.ErrInvalidName, key, keys.Channel(key))
 	}
@@ -76,7 +76,7 @@ func (e *Engine) checkKey(key string) error {
 }
 
 // Log tells the log of the lock's client.
-func (l *Lock) Log(message string, args ...any) { l.engine.Log(message, args...) }
+func (l *Lock) Log(message string, args ...any) { l.engine.Warn(message, args...) }
 
 // Name tells the name as the caller gave it.
 func (l *Lock) Name() string { return l.resource.Name }

@@ -14,7 +14,7 @@ import (
 )
 
 // questionLimit bounds questions and ForceUnlock, which wait for nobody.
-const questionLimit = backend.AnswerLimit
+const questionLimit = backend.ReplyTimeout
 
 // question is questions for a single operation.
 func (l *Lock) question(ctx context.Context, op func(publish string) script.Op) (script.Reply, error) {
@@ -37,22 +37,22 @@ func (l *Lock) questions(ctx context.Context, ops func(publish string) []script.
 	bounded, cancel := context.WithTimeout(ctx, questionLimit)
 	defer cancel()
 
-	publish, err := e.Publishing.Find(bounded, e.Closed)
-	var pauses backend.Retries
+	publish, err := e.PublishMode.Resolve(bounded, e.Closed)
+	var pauses backend.LazyBackOff
 	var said error // before the silence, if it ends in one
 	for err == nil {
 		var answers []script.Reply
 		if again {
-			answers = e.Ask(bounded, backend.SeenBy(ctx), e.Closed, ops(publish)...).Answers
+			answers = e.Exec(bounded, backend.HookContext(ctx), e.Closed, ops(publish)...).Replies
 		} else {
-			answers = e.AskOnce(bounded, backend.SeenBy(ctx), e.Closed, true, ops(publish)...).Answers
+			answers = e.ExecOnce(bounded, backend.HookContext(ctx), e.Closed, true, ops(publish)...).Replies
 		}
 		if slices.ContainsFunc(answers, isFinal) {
 			return answers, nil
 		}
 		answer := answers[0]
 		class := backend.ClassOf(answer.Err)
-		silent := errors.Is(answer.Err, backend.ErrSilent) || class == script.Unknown
+		silent := errors.Is(answer.Err, backend.ErrNoReply) || class == script.Unknown
 		switch {
 		case !silent:
 			said = answer.Err
@@ -60,14 +60,14 @@ func (l *Lock) questions(ctx context.Context, ops func(publish string) []script.
 			answer.Err = fmt.Errorf("%w; previous error: %w", answer.Err, said)
 		}
 		retry := class == script.NotExecuted || class == script.Unknown && again
-		if !retry || !e.Pause(bounded, pauses.Next(e.Retry), e.Closed) {
+		if !retry || !e.Sleep(bounded, pauses.Next(e.Retry), e.Closed) {
 			err = answer.Err
 		}
 	}
 	if e.Running.Err() != nil {
 		return nil, locking.ErrClosed
 	}
-	return nil, backend.Ended(ctx, backend.ForCallers(err))
+	return nil, backend.WithContextError(ctx, backend.PublicError(err))
 }
 
 // isFinal tells whether an answer is Redis's last word.
@@ -104,7 +104,7 @@ func HolderOf(ctx context.Context, l *Lock) (owner string, err error) {
 	if err == nil {
 		owner, err = holder(answer)
 	}
-	if backend.Forbidden(err) {
+	if backend.IsPermissionDenied(err) {
 		err = fmt.Errorf("%w; reading a lock's owner requires the ACL permission for HKEYS", err)
 	}
 	if err != nil {

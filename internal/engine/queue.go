@@ -41,9 +41,9 @@ type inQueue struct {
 	sub   *pubsub.Subscription // to the owner's own channel; nil until it was told to wait
 	news  chan struct{}        // capacity 1: look at what follows
 
-	unknown []backend.Copy // tries that may still be executed
-	asked   bool           // a try may have reached Redis
-	began   time.Time      // when it began to wait
+	unknown []backend.Attempt // tries that may still be executed
+	asked   bool              // a try may have reached Redis
+	began   time.Time         // when it began to wait
 
 	mu    sync.Mutex
 	said  standing
@@ -77,10 +77,10 @@ func (p *inQueue) op() (*holding.Owner, script.Op) {
 }
 
 // reply takes note of an answer. If it is not the lock, the place is renewed from now on.
-func (p *inQueue) reply(answer script.Reply, x backend.Exchange) (busyUntil time.Time, err error) {
+func (p *inQueue) reply(answer script.Reply, x backend.Result) (busyUntil time.Time, err error) {
 	v, err := answer.Ints(standingInts)
-	p.asked = p.asked || err == nil || len(x.Stray) > 0 || backend.ClassOf(err) == script.Unknown
-	p.unknown = append(p.unknown, x.Stray...)
+	p.asked = p.asked || err == nil || len(x.Unconfirmed) > 0 || backend.ClassOf(err) == script.Unknown
+	p.unknown = append(p.unknown, x.Unconfirmed...)
 	if err == nil && v[6] == 1 {
 		p.o.Answer = v[2:4]
 		if v[0] != holding.Done {
@@ -114,8 +114,8 @@ func (p *inQueue) await() (*holding.Hold, error) {
 		return nil, nil
 	}
 	if p.sub == nil {
-		p.a.Attend()
-		p.sub = p.a.Messages.Subscribe(p.queue.Channel(p.o.Key, p.o.ID))
+		p.a.ScheduleScan()
+		p.sub = p.a.PubSub.Subscribe(p.queue.Channel(p.o.Key, p.o.ID))
 		p.a.span.Event(tracing.EventSubscribe)
 	}
 	for {
@@ -140,7 +140,7 @@ func (p *inQueue) stand(renew bool) script.Op {
 	p.mu.Unlock()
 	return p.queue.Stand(p.o.Key, p.o.ID, p.a.lease, Place{
 		Lease: p.lease, Since: said.since, Mixed: said.since == 0 || said.mixed, Renew: renew,
-	}, p.a.Publishing.Known())
+	}, p.a.PublishMode.Command())
 }
 
 // hear takes note of where the place stands, and when it is renewed next. Under p.mu.
@@ -155,7 +155,7 @@ func (p *inQueue) hear(v []int64, sent time.Time) {
 		retryAt = p.said.until
 	}
 	p.said = standing{at: time.Now(), until: retryAt, since: v[2], mixed: v[5] == 1}
-	every := min(p.lease/3, backend.SafetyPoll)
+	every := min(p.lease/3, backend.FallbackPollInterval)
 	p.a.Watchdog.Put(&p.entry, p, watchdog.Schedule{
 		RenewAt:  p.a.together(sent.Add(every), every/2),
 		Retry:    min(max(every/10, 20*time.Millisecond), time.Second),
@@ -176,7 +176,7 @@ func (p *inQueue) Renewal() script.Op { return p.stand(true) }
 func (p *inQueue) Renewed(answer script.Reply, sent time.Time) {
 	v, err := answer.Ints(standingInts)
 	if err != nil && script.ClassOf(err) != script.Refused && !redis.HasErrorPrefix(err, "MOVED") {
-		p.a.LogWaiting(p.o.Name, err)
+		p.a.LogWaitFailure(p.o.Name, err)
 		return // the watchdog sends another copy
 	}
 	p.mu.Lock()
@@ -208,7 +208,7 @@ func (p *inQueue) rouse() {
 // sleep waits until then; over is false if there is news of the place instead.
 func (p *inQueue) sleep(until time.Time) (over bool, err error) {
 	a := p.a
-	timer := time.NewTimer(max(time.Until(until)+rand.N(backend.ShortestWait), backend.ShortestWait))
+	timer := time.NewTimer(max(time.Until(until)+rand.N(backend.MinPollInterval), backend.MinPollInterval))
 	defer timer.Stop()
 	select {
 	case <-p.sub.Wake():
@@ -231,7 +231,7 @@ func (p *inQueue) sleep(until time.Time) (over bool, err error) {
 func (p *inQueue) known() (busy bool, refusal error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return backend.Lately(p.said.at), nil
+	return backend.IsRecent(p.said.at), nil
 }
 
 // leave ends the waiting. Without a hold the owner is out of the queue as soon as Redis

@@ -17,7 +17,7 @@ type request interface {
 	// op is what to send, and for whom.
 	op() (*holding.Owner, script.Op)
 	// reply takes what came of it. Another owner has the lock until that time, unless a message comes; zero: it is acquired.
-	reply(answer script.Reply, x backend.Exchange) (busyUntil time.Time, err error)
+	reply(answer script.Reply, x backend.Result) (busyUntil time.Time, err error)
 	// discard: the lock was acquired, but it is no hold.
 	discard()
 }
@@ -27,11 +27,11 @@ type request interface {
 func (a *acquisition) try(r request) (*holding.Hold, error) {
 	a.span.Attempt()
 	o, op := r.op()
-	x := a.Ask(a.until, a.seen, a.Closed, op)
-	busyUntil, err := r.reply(x.Answers[0], x)
+	x := a.Exec(a.until, a.seen, a.Closed, op)
+	busyUntil, err := r.reply(x.Replies[0], x)
 	switch {
 	case err != nil:
-		return nil, a.Misled(err)
+		return nil, a.ExplainClientMismatch(err)
 	case !busyUntil.IsZero():
 		return nil, a.doubt()
 	}
@@ -45,8 +45,8 @@ func (a *acquisition) doubt() error {
 		return nil
 	}
 	a.odd = false
-	x := a.Ask(a.until, a.seen, a.Closed, a.lock.locker.Other(a.lock.resource.Key))
-	if err := x.Answers[0].Err; redis.HasErrorPrefix(err, "WRONGTYPE") {
+	x := a.Exec(a.until, a.seen, a.Closed, a.lock.locker.Other(a.lock.resource.Key))
+	if err := x.Replies[0].Err; redis.HasErrorPrefix(err, "WRONGTYPE") {
 		return err
 	}
 	return nil // it is one, or nobody knows
@@ -58,8 +58,8 @@ func (a *acquisition) admit(r request, o *holding.Owner, sent time.Time) (*holdi
 		r.discard()
 		return nil, locking.ErrClosed
 	}
-	if !a.Publishing.Sure.Load() {
-		a.Publishing.Meet()
+	if !a.PublishMode.Resolved.Load() {
+		a.PublishMode.ResolveAsync()
 	}
 	h := o.NewHold(&a.lock.resource, a.ask)
 	if !o.Admit(h, sent, a.lease) {
@@ -72,7 +72,7 @@ func (a *acquisition) admit(r request, o *holding.Owner, sent time.Time) (*holdi
 // until is when to ask again after an answer {0, ms}.
 func until(ms int64) time.Time {
 	if ms < 0 {
-		return time.Now().Add(backend.SafetyPoll)
+		return time.Now().Add(backend.FallbackPollInterval)
 	}
 	return time.Now().Add(time.Duration(ms) * time.Millisecond)
 }
@@ -96,7 +96,7 @@ func (f *first) op() (*holding.Owner, script.Op) {
 		f.o = l.resource.NewOwner(f.a.lease)
 	}
 	if q, ok := l.driver.(Queue); ok {
-		return f.o, q.Stand(l.resource.Key, f.o.ID, f.a.lease, Place{}, f.a.Publishing.Known())
+		return f.o, q.Stand(l.resource.Key, f.o.ID, f.a.lease, Place{}, f.a.PublishMode.Command())
 	}
 	if l.sided != nil {
 		return f.o, l.sided.Enter(l.resource.Key, f.o.ID, f.a.lease, f.a.call())
@@ -105,11 +105,11 @@ func (f *first) op() (*holding.Owner, script.Op) {
 }
 
 // reply keeps the owner only while no copy for it may still arrive; or once it has the lock: then that is undone when it has ended.
-func (f *first) reply(answer script.Reply, x backend.Exchange) (busyUntil time.Time, err error) {
+func (f *first) reply(answer script.Reply, x backend.Result) (busyUntil time.Time, err error) {
 	v, err := answer.Ints(2)
 	if err == nil && v[0] == holding.Done {
-		if len(x.Stray) > 0 {
-			f.o.MayArrive(x.Stray...)
+		if len(x.Unconfirmed) > 0 {
+			f.o.MayArrive(x.Unconfirmed...)
 		}
 		if len(answer.Values) == 3 {
 			if token, err := parseToken(answer); err == nil {
@@ -118,8 +118,8 @@ func (f *first) reply(answer script.Reply, x backend.Exchange) (busyUntil time.T
 		}
 		return busyUntil, nil
 	}
-	if len(x.Stray) > 0 || backend.ClassOf(err) == script.Unknown || err != nil && f.marks() { // also where the answer makes no sense, or a try before has left a mark
-		stray := x.Stray
+	if len(x.Unconfirmed) > 0 || backend.ClassOf(err) == script.Unknown || err != nil && f.marks() { // also where the answer makes no sense, or a try before has left a mark
+		stray := x.Unconfirmed
 		if f.marks() { // then a copy that finds others with the lock leaves something too
 			f.o.MayArrive(stray...)
 			f.a.trackCleanup(f.o)
@@ -127,7 +127,7 @@ func (f *first) reply(answer script.Reply, x backend.Exchange) (busyUntil time.T
 		}
 		f.o.Undo(stray...)
 	}
-	if err != nil || len(x.Stray) > 0 {
+	if err != nil || len(x.Unconfirmed) > 0 {
 		f.o = nil
 	}
 	if err == nil {
@@ -175,8 +175,8 @@ func (f *first) giveUp() {
 type again struct {
 	a      *acquisition
 	o      *holding.Owner
-	before int            // how many holds the owner has
-	stray  []backend.Copy // copies that may have been executed, or may still be; none once a hold has come of them
+	before int               // how many holds the owner has
+	stray  []backend.Attempt // copies that may have been executed, or may still be; none once a hold has come of them
 }
 
 // begin must be called before each try. ErrUnlocked: the owner has unlocked everything.
@@ -193,8 +193,8 @@ func (r *again) op() (*holding.Owner, script.Op) {
 	return r.o, r.a.lock.driver.Acquire(r.a.lock.resource.Key, r.o.ID, r.a.lease, r.before)
 }
 
-func (r *again) reply(answer script.Reply, x backend.Exchange) (busyUntil time.Time, err error) {
-	r.stray = append(r.stray, x.Stray...)
+func (r *again) reply(answer script.Reply, x backend.Result) (busyUntil time.Time, err error) {
+	r.stray = append(r.stray, x.Unconfirmed...)
 	v, err := answer.Ints(2)
 	switch {
 	case err != nil:

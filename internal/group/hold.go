@@ -248,7 +248,7 @@ func (h *Hold) ExtendAll(ctx context.Context, lease time.Duration) error {
 		return err
 	}
 	if extended < h.need {
-		return backend.Join(refused, len(members)-h.need)
+		return backend.JoinMemberErrors(refused, len(members)-h.need)
 	}
 	return nil
 }
@@ -345,5 +345,5 @@ func unlockErrors(errs []error, lost bool) error {
 			told[i] = errors.New(err.Error())
 		}
 	}
-	return backend.Join(told, 0)
+	return backend.JoinMemberErrors(told, 0)
 }

@@ -128,7 +128,7 @@ func (h *Hold) Join(l *engine.Lock, m holding.Held) bool {
 // catchUp extends a member that has joined after Extend; otherwise the hold would be left with those that had been
 // there.
 func catchUp(m holding.Held, lease time.Duration) {
-	ctx, cancel := context.WithTimeout(context.Background(), backend.AnswerLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), backend.ReplyTimeout)
 	defer cancel()
 	_ = m.Extend(ctx, lease)
 }

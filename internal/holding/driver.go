@@ -109,7 +109,7 @@ func NewClient(b *backend.Backend, id string, first uint64) *Client {
 func (r *Resource) NewOwner(lease time.Duration) *Owner {
 	var room [64]byte // mostly 36 of a UUID, 1, and 20 at most
 	id := strconv.AppendUint(append(append(room[:0], r.id...), ':'), r.number.Add(1), 10)
-	o := &Owner{Resource: r, ID: string(id), lease: lease, early: r.Spread}
+	o := &Owner{Resource: r, ID: string(id), lease: lease, early: r.RenewalJitter}
 	if r.Names != nil {
 		o.ID = r.Names.OwnerID(o.ID)
 	}
@@ -123,6 +123,6 @@ func (r *Resource) Freed(answer script.Reply) (unpublished bool) {
 	if len(answer.Values) < 2 || answer.Values[0] != int64(Unpublished) {
 		return false
 	}
-	r.Log("lock released, but notifying its waiters failed", "lock", r.Name, "error", answer.Values[1])
+	r.Warn("lock released, but notifying its waiters failed", "lock", r.Name, "error", answer.Values[1])
 	return true
 }

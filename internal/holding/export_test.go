@@ -92,7 +92,7 @@ func HandsOver(h locking.Hold) bool {
 // A Copy is a second copy of the acquire of a hold, for tests.
 type Copy struct {
 	owner *Owner
-	copy  backend.Copy
+	copy  backend.Attempt
 }
 
 // An Acquirer is a driver that acquires.
@@ -103,7 +103,7 @@ type Acquirer interface {
 // SendAgain sends one.
 func SendAgain(h locking.Hold) Copy {
 	o := h.(*Hold).owner
-	return Copy{o, backend.Copy{Call: o.Sender.Start(o.Driver.(Acquirer).Acquire(o.Key, o.ID, o.lease, 0))}}
+	return Copy{o, backend.Attempt{Call: o.Sender.Start(o.Driver.(Acquirer).Acquire(o.Key, o.ID, o.lease, 0))}}
 }
 
 // Note has the owner know of it.

@@ -46,7 +46,7 @@ func (h *Hold) GiveAway(ctx context.Context, lease time.Duration) (id string, le
 		select {
 		case <-free:
 		case <-limited.Done():
-			return "", 0, backend.Ended(ctx, backend.ForCallers(backend.ErrSilent))
+			return "", 0, backend.WithContextError(ctx, backend.PublicError(backend.ErrNoReply))
 		}
 	}
 	defer h.life.EndUnlock(&o.mu)
@@ -60,7 +60,7 @@ func (h *Hold) GiveAway(ctx context.Context, lease time.Duration) (id string, le
 	err = r.end(r.send(&p))
 	_ = h.life.Look(&o.mu) // whoever has ended the hold, its contexts have ended too
 	if err != nil {
-		return "", 0, backend.Ended(ctx, backend.ForCallers(err))
+		return "", 0, backend.WithContextError(ctx, backend.PublicError(err))
 	}
 	if k := r.heir.keeping; k != nil {
 		least = max(0, time.Until(k.until))
@@ -110,28 +110,28 @@ const transferPatience = unlockLimit / 3
 // Only that PassOn can have given the lock to the heir. So if the heir has it, nothing is
 // left in flight that could make the id valid again after it was taken up. If the heir does
 // not, the PassOn may still arrive: the exchange fails, and the id is never revealed.
-func (r *release) transferOnce(ctx context.Context) backend.Exchange {
-	o, seen := r.h.owner, backend.SeenBy(ctx)
+func (r *release) transferOnce(ctx context.Context) backend.Result {
+	o, seen := r.h.owner, backend.HookContext(ctx)
 	limited, cancel := context.WithTimeout(ctx, transferPatience)
 	defer cancel()
-	x := o.AskOnce(limited, seen, nil, true, r.op())
-	if len(x.Stray) == 0 {
+	x := o.ExecOnce(limited, seen, nil, true, r.op())
+	if len(x.Unconfirmed) == 0 {
 		return x
 	}
-	transfer := x.Stray[0]
+	transfer := x.Unconfirmed[0]
 	for {
 		// Stop querying when a merely slow reply arrives.
 		pending := transfer.Call.Done
 		if backend.IsDone(transfer.Call) {
 			pending = nil
 		}
-		query := o.Ask(ctx, seen, pending, o.Driver.Renew(o.Key, r.heir.ID, time.Millisecond))
-		v, err := renewal(query.Answers[0])
+		query := o.Exec(ctx, seen, pending, o.Driver.Renew(o.Key, r.heir.ID, time.Millisecond))
+		v, err := renewal(query.Replies[0])
 		if err == nil && v[0] == Done {
 			return query
 		}
-		if transfer.IsAnswered() || err == nil && pending == nil || !o.Pause(ctx, answerPause, nil) {
-			return backend.Settle(transfer.Call)
+		if transfer.HasOutcome() || err == nil && pending == nil || !o.Sleep(ctx, answerPause, nil) {
+			return backend.Collect(transfer.Call)
 		}
 	}
 }

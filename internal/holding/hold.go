@@ -125,7 +125,7 @@ func (h *Hold) extend(ctx context.Context, lease time.Duration) error {
 		return err
 	}
 	o := h.owner
-	q := backend.Inquiry{Backend: o.Backend, Lock: o.Name}
+	q := backend.RetryState{Backend: o.Backend, Lock: o.Name}
 	for {
 		if err := h.Err(); err != nil {
 			return err
@@ -136,9 +136,9 @@ func (h *Hold) extend(ctx context.Context, lease time.Duration) error {
 		if !o.Sending(lease) {
 			return h.Err() // who has the owner's id now may be another one, see handOver
 		}
-		q.Asked = time.Now()
-		x := o.Ask(ctx, backend.SeenBy(ctx), nil, o.Driver.Renew(o.Key, o.ID, lease))
-		v, err := renewal(x.Answers[0])
+		q.LastTry = time.Now()
+		x := o.Exec(ctx, backend.HookContext(ctx), nil, o.Driver.Renew(o.Key, o.ID, lease))
+		v, err := renewal(x.Replies[0])
 		switch {
 		case err == nil && v[0] == Gone:
 			o.End(Lost)
@@ -155,12 +155,12 @@ func (h *Hold) extend(ctx context.Context, lease time.Duration) error {
 			return err
 		}
 		q.Stop = h.Done()
-		if q.Again(ctx, err) {
+		if q.WaitToRetry(ctx, err) {
 			continue
 		}
 		if err := h.Err(); err != nil && ctx.Err() == nil {
 			return err
 		}
-		return backend.Ended(ctx, backend.ForCallers(q.Wrong(err)))
+		return backend.WithContextError(ctx, backend.PublicError(q.LastError(err)))
 	}
 }

@@ -39,21 +39,21 @@ type Owner struct {
 	giving   bool // its hold is being given away, see GiveAway
 
 	mu        sync.Mutex
-	holds     []*Hold        // those that owe an Unlock; once the owner has ended, only those that are kept, see Lapsed
-	single    [1]*Hold       // the room for a single one, as mostly
-	first     Hold           // the room for that one
-	leaving   *Hold          // the one whose Unlock is under way; not among holds any more
-	trusted   time.Time      // the lock is ours until then, whatever has become of Redis
-	leased    time.Time      // readers only: end of the longest confirmed lease, less the margin
-	renewed   time.Time      // sending of the confirmation from which the next renewal counts
-	lease     time.Duration  // the longest lease that was sent
-	early     time.Duration  // how much before its time the next renewal is sent
-	ended     error          // nil while the owner may be re-entered
-	late      []backend.Copy // acquires that may still be executed, and take the lock or a place after a release; see MayArrive
-	lastUndo  *undo          // the most recently started one, see AwaitUndo
-	keeping   *keeping       // nil: Redis need not keep the lock after the last hold
-	handUntil time.Time      // the lock may be handed over until then
-	free      chan struct{}  // closed when reserved ends; nil while nobody waits
+	holds     []*Hold           // those that owe an Unlock; once the owner has ended, only those that are kept, see Lapsed
+	single    [1]*Hold          // the room for a single one, as mostly
+	first     Hold              // the room for that one
+	leaving   *Hold             // the one whose Unlock is under way; not among holds any more
+	trusted   time.Time         // the lock is ours until then, whatever has become of Redis
+	leased    time.Time         // readers only: end of the longest confirmed lease, less the margin
+	renewed   time.Time         // sending of the confirmation from which the next renewal counts
+	lease     time.Duration     // the longest lease that was sent
+	early     time.Duration     // how much before its time the next renewal is sent
+	ended     error             // nil while the owner may be re-entered
+	late      []backend.Attempt // acquires that may still be executed, and take the lock or a place after a release; see MayArrive
+	lastUndo  *undo             // the most recently started one, see AwaitUndo
+	keeping   *keeping          // nil: Redis need not keep the lock after the last hold
+	handUntil time.Time         // the lock may be handed over until then
+	free      chan struct{}     // closed when reserved ends; nil while nobody waits
 }
 
 // Token is the fencing token of a fenced lock's owner, otherwise 0.
@@ -236,7 +236,7 @@ func (o *Owner) Admit(h *Hold, sent time.Time, requested time.Duration) bool {
 	h.count = max(o.Weight, len(o.holds)+1)
 	o.holds = append(o.holds, h)
 	o.confirm(sent, requested, requested)
-	o.Attend()
+	o.ScheduleScan()
 	return true
 }
 
@@ -341,7 +341,7 @@ func (o *Owner) Renewed(answer script.Reply, sent time.Time) {
 	v, err := renewal(answer)
 	if err != nil {
 		o.Tracer.Renewal("unknown")
-		o.LogUnanswered(o.Name, err)
+		o.LogRenewalFailure(o.Name, err)
 		o.mu.Lock()
 		if o.ended == nil && !o.wantsRenewal(time.Now()) && !o.isToldAgain() {
 			o.schedule() // a hold's limit has passed: nobody wants further copies

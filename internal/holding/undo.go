@@ -48,7 +48,7 @@ const (
 // MayArrive notes copies of an acquire that may still be executed once another one was answered. They are
 // undone when the owner has ended, however it does. An owner that has such copies is not handed over: note
 // them before anybody else has its hold.
-func (o *Owner) MayArrive(copies ...backend.Copy) {
+func (o *Owner) MayArrive(copies ...backend.Attempt) {
 	o.mu.Lock()
 	o.late = append(o.late, copies...)
 	ended := o.ended != nil
@@ -59,7 +59,7 @@ func (o *Owner) MayArrive(copies ...backend.Copy) {
 }
 
 // takeLate returns the copies that may still be executed to who undoes them: none, while there are holds.
-func (o *Owner) takeLate() (late []backend.Copy) {
+func (o *Owner) takeLate() (late []backend.Attempt) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if len(o.holds) == 0 {
@@ -71,7 +71,7 @@ func (o *Owner) takeLate() (late []backend.Copy) {
 // Undo starts an undo. copies are the acquires whose outcomes are unknown: the release goes
 // out at once, on whichever lane is free, and so may overtake them; when one has come
 // back it is sent again.
-func (o *Owner) Undo(copies ...backend.Copy) {
+func (o *Owner) Undo(copies ...backend.Attempt) {
 	late := o.takeLate()
 	if len(late) > 0 || len(copies) > 1 && o.Count() == 0 { // of several each may come after the one before was undone
 		o.undoAnew(append(late, copies...), nil)
@@ -94,7 +94,7 @@ func (o *Owner) undoLate() {
 }
 
 // undoAnew is the undo of an owner that has ended, and of whose acquires some may still take the lock or a place.
-func (o *Owner) undoAnew(late []backend.Copy, heir *Owner) {
+func (o *Owner) undoAnew(late []backend.Attempt, heir *Owner) {
 	u := o.newUndo()
 	u.heir = heir
 	u.held, u.anew, u.open, u.since = false, true, len(late), time.Now()
@@ -116,7 +116,7 @@ func (o *Owner) undoUnless(release *script.Call, share int) {
 
 // newUndo makes one that lasts for a lease from now, and counts it in.
 func (o *Owner) newUndo() *undo {
-	o.Undos.Add()
+	o.Background.Add()
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	lease, held := max(o.lease, o.WaiterLease), !o.renewed.IsZero()
@@ -146,10 +146,10 @@ func (o *Owner) AwaitUndo(deadline time.Time) {
 }
 
 // start has the first release sent at that time, and further ones when copies come back.
-func (u *undo) start(at time.Time, copies []backend.Copy) {
+func (u *undo) start(at time.Time, copies []backend.Attempt) {
 	u.out = len(copies)
 	for _, c := range copies {
-		c.Call.OnDone(func(*script.Call) { u.returned(c.Answer()) })
+		c.Call.OnDone(func(*script.Call) { u.returned(c.Reply()) })
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -167,7 +167,7 @@ func (u *undo) send(at time.Time) {
 // Renewal is the watchdog's question: what to send now.
 func (u *undo) Renewal() script.Op {
 	o, after := u.owner, u.owner.inRedis()
-	publish := o.Publishing.Known() // an acquire has asked for it before
+	publish := o.PublishMode.Command() // an acquire has asked for it before
 	if after == 0 {
 		o.zeroed.Store(true)
 		return o.last(publish)
@@ -249,6 +249,6 @@ func (u *undo) settle() {
 	if !u.settled && (u.over || u.heir == nil) {
 		u.settled = true
 		close(u.done)
-		u.owner.Undos.Remove()
+		u.owner.Background.Remove()
 	}
 }

@@ -49,7 +49,7 @@ func (h *Hold) Unlock(ctx context.Context) (err error) {
 	err = h.unlock(&p)
 	over = true
 	if err != nil {
-		return &locking.LockError{Op: "unlock", Name: o.Name, Err: backend.ForCallers(err)}
+		return &locking.LockError{Op: "unlock", Name: o.Name, Err: backend.PublicError(err)}
 	}
 	return nil
 }
@@ -88,7 +88,7 @@ type patience struct {
 // given up, and then others wait for the lock.
 func newPatience(ctx context.Context) patience {
 	now := time.Now()
-	p := patience{ctx: backend.SeenBy(ctx), until: now.Add(unlockLimit)}
+	p := patience{ctx: backend.HookContext(ctx), until: now.Add(unlockLimit)}
 	if deadline, has := ctx.Deadline(); has && ctx.Err() == nil && now.Before(deadline) {
 		p.atMost(later(deadline, now.Add(unlockLeast)))
 	}
@@ -190,7 +190,7 @@ func (r *release) takeOut() bool {
 		o.distrust()
 		o.schedule() // maybe nobody wants a renewal any more
 	}
-	o.late = slices.DeleteFunc(o.late, backend.Copy.IsAnswered)
+	o.late = slices.DeleteFunc(o.late, backend.Attempt.HasOutcome)
 	r.after = len(rest)
 	return true
 }
@@ -201,32 +201,34 @@ func (r *release) op() script.Op {
 	case r.heir != nil:
 		return o.Driver.(Passing).PassOn(o.Key, o.ID, r.heir.ID, r.heir.lease, true, "")
 	case r.keeps && r.after == 0:
-		return o.last(o.Publishing.Settled())
+		return o.last(o.PublishMode.ReleaseCommand())
 	}
-	return o.Driver.Release(o.Key, o.ID, r.after, o.Publishing.Settled())
+	return o.Driver.Release(o.Key, o.ID, r.after, o.PublishMode.ReleaseCommand())
 }
 
 // send sends the release until it is answered or p is over; executed twice it
 // does no harm. earlier are the copies that were sent before.
-func (r *release) send(p *patience, earlier ...backend.Copy) error {
+func (r *release) send(p *patience, earlier ...backend.Attempt) error {
 	o := r.h.owner
-	p.waited = p.waited || !o.Publishing.Sure.Load() // for how to publish
-	var pauses backend.Retries
+	p.waited = p.waited || !o.PublishMode.Resolved.Load() // for how to publish
+	var pauses backend.LazyBackOff
 	ctx, cancel := p.ctx, context.CancelFunc(func() {}) // an exchange has a limit of its own, as long as ours
 	if p.waited {
 		ctx, cancel = p.limited()
 	}
 	defer func() { cancel() }()
 	for {
-		var x backend.Exchange
+		var x backend.Result
 		if r.once {
 			x = r.transferOnce(ctx)
 		} else {
-			x = o.Ask(ctx, backend.SeenBy(ctx), nil, r.op())
+			x = o.Exec(ctx, backend.HookContext(ctx), nil, r.op())
 		}
-		answer := x.Answers[0]
+		answer := x.Replies[0]
 		if answer.Err == nil {
-			return r.read(answer, func() bool { return mayHaveReleased(ctx, p.until, time.Since(x.Sent), append(earlier, x.Stray...)) })
+			return r.read(answer, func() bool {
+				return mayHaveReleased(ctx, p.until, time.Since(x.Sent), append(earlier, x.Unconfirmed...))
+			})
 		}
 		if script.ClassOf(answer.Err) == script.Refused {
 			if isOtherType(answer.Err) && o.isReplaced(ctx) {
@@ -234,15 +236,15 @@ func (r *release) send(p *patience, earlier ...backend.Copy) error {
 			}
 			return answer.Err
 		}
-		if r.once && (len(x.Stray) > 0 || backend.ClassOf(answer.Err) == script.Unknown) {
+		if r.once && (len(x.Unconfirmed) > 0 || backend.ClassOf(answer.Err) == script.Unknown) {
 			return answer.Err
 		}
-		earlier = append(earlier, x.Stray...)
+		earlier = append(earlier, x.Unconfirmed...)
 		if !p.waited {
 			p.waited = true
 			ctx, cancel = p.limited()
 		}
-		if !o.Pause(ctx, pauses.Next(o.Retry), nil) {
+		if !o.Sleep(ctx, pauses.Next(o.Retry), nil) {
 			return answer.Err
 		}
 	}
@@ -256,7 +258,7 @@ func isGone(answer script.Reply) bool {
 
 // mayHaveReleased tells, where one copy of a release was answered with "gone", whether another one may have been the reason.
 // A slow server has several before it answers one: the others take about as long then, and are waited for.
-func mayHaveReleased(ctx context.Context, until time.Time, took time.Duration, others []backend.Copy) bool {
+func mayHaveReleased(ctx context.Context, until time.Time, took time.Duration, others []backend.Attempt) bool {
 	limit := time.NewTimer(min(2*took, time.Until(until)))
 	defer limit.Stop()
 	for _, c := range others {
@@ -267,7 +269,7 @@ func mayHaveReleased(ctx context.Context, until time.Time, took time.Duration, o
 		case <-ctx.Done():
 			return true
 		}
-		answer := c.Answer()
+		answer := c.Reply()
 		if script.ClassOf(answer.Err) == script.Unknown || answer.Err == nil && !isGone(answer) {
 			return true
 		}
@@ -277,8 +279,8 @@ func mayHaveReleased(ctx context.Context, until time.Time, took time.Duration, o
 
 // isReplaced tells whether the lock's own key has another type by now. A release may have meant its queue.
 func (o *Owner) isReplaced(ctx context.Context) bool {
-	x := o.Ask(ctx, backend.SeenBy(ctx), nil, o.Driver.Renew(o.Key, o.ID, time.Millisecond))
-	return isOtherType(x.Answers[0].Err)
+	x := o.Exec(ctx, backend.HookContext(ctx), nil, o.Driver.Renew(o.Key, o.ID, time.Millisecond))
+	return isOtherType(x.Replies[0].Err)
 }
 
 // read is what the answer to the release says. earlier tells whether another copy of it may have been executed before.
@@ -390,5 +392,5 @@ func (r *release) drop(why Cause) error {
 	if r.wasLost {
 		return locking.ErrLost
 	}
-	return backend.ErrSilent
+	return backend.ErrNoReply
 }

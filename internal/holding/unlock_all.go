@@ -28,7 +28,7 @@ func UnlockAll(ctx context.Context, holds []*Hold, least, enough int) []error {
 	errs := make([]error, len(holds))
 	for i := range a.members {
 		m := &a.members[i]
-		errs[i] = m.h.MemberError(backend.ForCallers(m.err))
+		errs[i] = m.h.MemberError(backend.PublicError(m.err))
 	}
 	return errs
 }
@@ -164,7 +164,7 @@ func (m *member) await(ctx context.Context, free <-chan struct{}) (err error) {
 		case <-free:
 			free, err = m.begin()
 		case <-ctx.Done():
-			return backend.ErrSilent
+			return backend.ErrNoReply
 		}
 	}
 	return err
@@ -249,14 +249,14 @@ func (a *releasing) wait(moment time.Time) {
 		if brief && a.released >= a.least || !now.Before(a.p.until) || a.p.ctx.Err() != nil {
 			return
 		}
-		if !now.Before(moment.Add(backend.Silence - aMoment)) {
+		if !now.Before(moment.Add(backend.ResendDelay - aMoment)) {
 			a.insist()
 		}
 		limit := a.p.until
 		if !brief && moment.Before(limit) {
 			limit = moment
 		}
-		tick, stop := a.members[0].h.owner.Towards(limit)
+		tick, stop := a.members[0].h.owner.TickUntil(limit)
 		select {
 		case <-a.results.wake:
 			a.look()
@@ -284,7 +284,7 @@ func (a *releasing) sendAgain(m *member) {
 		p.until = moment
 	}
 	a.others.Go(func() { // ends with the limit, or with end
-		a.report(result{m, again, m.release.send(p, backend.Copy{Call: m.call, Share: m.share})})
+		a.report(result{m, again, m.release.send(p, backend.Attempt{Call: m.call, Index: m.share})})
 	})
 }
 
@@ -302,7 +302,7 @@ func (a *releasing) end() {
 		switch {
 		case m.settled:
 		case m.begun:
-			a.settle(m, m.end(backend.ErrSilent))
+			a.settle(m, m.end(backend.ErrNoReply))
 		default:
 			a.settle(m, m.drop(Unlocked))
 		}
@@ -339,7 +339,7 @@ func (a *releasing) answered(m *member) {
 	case class == script.OK && !(isGone(answer) && m.again && !a.last):
 		a.settle(m, m.end(m.read(answer, func() bool { return m.again })))
 	case m.again && !a.last: // the copies that are on their way tell more
-	case !a.last && (isOtherType(answer.Err) || class != script.Refused && (a.patient || backend.IsSilence(answer.Err))):
+	case !a.last && (isOtherType(answer.Err) || class != script.Refused && (a.patient || backend.IsNoReply(answer.Err))):
 		a.sendAgain(m)
 	default:
 		a.settle(m, m.end(answer.Err))

@@ -45,7 +45,7 @@ func (f *freed) listen(on bool) {
 	}
 	switch {
 	case on && f.sub == nil:
-		f.sub = f.Messages.Follow(f.channel, f.heard, f.missed)
+		f.sub = f.PubSub.Follow(f.channel, f.heard, f.missed)
 	case !on && f.sub != nil:
 		f.sub.Close()
 		f.sub = nil
@@ -87,7 +87,7 @@ func (f *freed) doubt() {
 		if !ok || !all && !told[o.Key] {
 			continue
 		}
-		if asked++; asked%atOnce == 0 && !f.Pause(f.Running, 5*together, nil) {
+		if asked++; asked%atOnce == 0 && !f.Sleep(f.Running, 5*together, nil) {
 			return
 		}
 		o.Doubt()
@@ -96,9 +96,9 @@ func (f *freed) doubt() {
 
 // TellFreed tells everybody that a lock was freed by force. It waits for nobody.
 func (p *Presence) TellFreed(key string) {
-	p.Undos.Add()
+	p.Background.Add()
 	go func() { // ends with the Redis client's own timeouts
-		defer p.Undos.Remove()
+		defer p.Background.Remove()
 		p.freed.tell(key)
 	}()
 }
@@ -106,7 +106,7 @@ func (p *Presence) TellFreed(key string) {
 // tell publishes a key. If that fails, its holder finds out by itself.
 func (f *freed) tell(key string) {
 	defer func() { _ = recover() }() // a hook of the Redis client is somebody else's code
-	command := f.Publishing.Settled()
+	command := f.PublishMode.ReleaseCommand()
 	if command != "PUBLISH" {
 		_ = f.Redis.SPublish(context.Background(), f.channel, key).Err()
 	}

@@ -49,13 +49,13 @@ func (l *long) look(holds []holding.Lasting) {
 func (l *long) ask(h holding.Lasting) {
 	waiters, err := l.waiters(h)
 	l.mu.Lock()
-	l.quiet = l.quiet || backend.Forbidden(err)
+	l.quiet = l.quiet || backend.IsPermissionDenied(err)
 	if waiters > 0 && l.next != nil {
 		l.next[h.Owner] = time.Now().Add(tooLong)
 	}
 	l.mu.Unlock()
 	if waiters > 0 && l.Running.Err() == nil {
-		l.Log("lock held for a long time while others are waiting", "lock", h.Name, "owner", h.Owner, "held", time.Since(h.Since).Round(time.Second), "waiters", waiters)
+		l.Warn("lock held for a long time while others are waiting", "lock", h.Name, "owner", h.Owner, "held", time.Since(h.Since).Round(time.Second), "waiters", waiters)
 	}
 }
 
@@ -82,7 +82,7 @@ func (l *long) waiters(h holding.Lasting) (n int64, err error) {
 		channel = keys.SemaphoreChannel(h.Key)
 	}
 	var listeners map[string]int64
-	if cluster, ok := l.Redis.(*redis.ClusterClient); ok && l.Publishing.Settled() != "PUBLISH" {
+	if cluster, ok := l.Redis.(*redis.ClusterClient); ok && l.PublishMode.ReleaseCommand() != "PUBLISH" {
 		var node *redis.Client
 		if node, err = cluster.MasterForKey(ctx, channel); err == nil {
 			listeners, err = node.PubSubShardNumSub(ctx, channel).Result()

@@ -40,7 +40,7 @@ const briefly = time.Second
 
 // Look looks at all that lasts: each second until something does, then a few times for each report, and of many thousands only as often
 // as that.
-func (p *Presence) Look() (again time.Duration) {
+func (p *Presence) Scan() (again time.Duration) {
 	holds, waits, n, subscribe := p.lasting(time.Now().Add(-briefly))
 	lasts := len(holds)+len(waits) > 0
 	p.freed.listen(subscribe) // who waits for long has the lock soon
@@ -57,7 +57,7 @@ func (p *Presence) Look() (again time.Duration) {
 }
 
 // Leave ends all that there is of the client for others to see.
-func (p *Presence) Leave() {
+func (p *Presence) Stop() {
 	p.freed.listen(false)
 	p.report.leave()
 }

@@ -153,13 +153,13 @@ func (r *report) send(script *redis.Script, fields []any) bool {
 		err := r.run(script, append([]any{r.ttl()}, fields...))
 		r.mu.Lock()
 		first := !r.off
-		if r.off = r.off || backend.Forbidden(err); err == nil && script == wipe {
+		if r.off = r.off || backend.IsPermissionDenied(err); err == nil && script == wipe {
 			r.written = false
 		}
 		r.sending = nil
 		r.mu.Unlock()
-		if first && backend.Forbidden(err) {
-			r.Log("client info disabled: no ACL permission to write the client key", "key", r.key, "error", err)
+		if first && backend.IsPermissionDenied(err) {
+			r.Warn("client info disabled: no ACL permission to write the client key", "key", r.key, "error", err)
 		}
 		close(over)
 	}()

@@ -96,7 +96,7 @@ const LongestLimit = 500 * time.Millisecond
 func drift(lease time.Duration) time.Duration { return lease/100 + 2*time.Millisecond }
 
 // Run asks round by round, until there is a majority or the wait is over.
-func (a *Acquisition) Run(inquiry backend.Inquiry) (*group.Hold, error) {
+func (a *Acquisition) Run(inquiry backend.RetryState) (*group.Hold, error) {
 	if err := a.Group.Reentrant(a.ctx); err != nil {
 		return nil, err
 	}
@@ -104,7 +104,7 @@ func (a *Acquisition) Run(inquiry backend.Inquiry) (*group.Hold, error) {
 		if a.wait.Err() != nil {
 			return nil, a.over()
 		}
-		inquiry.Asked = time.Now()
+		inquiry.LastTry = time.Now()
 		res := a.Round()
 		switch {
 		case res.Hold != nil:
@@ -116,10 +116,10 @@ func (a *Acquisition) Run(inquiry backend.Inquiry) (*group.Hold, error) {
 			return nil, a.over()
 		}
 		if a.busy {
-			inquiry.Taken()
+			inquiry.RecordBusy()
 		} else {
-			inquiry.Failed(a.last, false)
-			inquiry.Tell(0)
+			inquiry.RecordError(a.last, false)
+			inquiry.LogIfProlonged(0)
 		}
 	}
 }
@@ -128,7 +128,7 @@ func (a *Acquisition) Run(inquiry backend.Inquiry) (*group.Hold, error) {
 func (a *Acquisition) Again(res Result) bool {
 	contended := len(res.busy) > 0 && len(res.busy)+res.won >= a.Majority
 	if contended || a.last == nil || a.wait.Err() == nil { // one that the end of the wait cut short tells less than those before
-		a.busy, a.last = contended, backend.Unavailable(res.err(len(a.Members)))
+		a.busy, a.last = contended, backend.MarkUnavailable(res.err(len(a.Members)))
 	}
 	if a.single {
 		return false
@@ -153,9 +153,9 @@ func (a *Acquisition) over() error {
 	case a.busy:
 		err = locking.ErrNotAcquired
 	case err == nil:
-		err = backend.Unavailable(backend.ErrSilent) // the wait was over before the first round
+		err = backend.MarkUnavailable(backend.ErrNoReply) // the wait was over before the first round
 	}
-	return backend.Ended(a.ctx, err)
+	return backend.WithContextError(a.ctx, err)
 }
 
 // pause waits before the next round: if others have the lock, for a message or the end of

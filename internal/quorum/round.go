@@ -67,10 +67,10 @@ func (a *Acquisition) Round() Result {
 	free := make([]*vote, 0, len(a.Members))
 	for _, m := range a.Members {
 		if !m.TryLock() {
-			t.errs = append(t.errs, m.Claim.Lock.MemberError(backend.ErrSilent))
+			t.errs = append(t.errs, m.Claim.Lock.MemberError(backend.ErrNoReply))
 			continue // it is still in the round before
 		}
-		silent := m.Claim.Lock.Server().IsSilent()
+		silent := m.Claim.Lock.Server().IsUnresponsive()
 		free = append(free, &vote{Member: m, wasSilent: silent})
 		t.left++
 		if !silent {
@@ -120,7 +120,7 @@ func (t *round) silent() (errs []error) {
 		case f.lost != nil:
 			errs = append(errs, f.lost)
 		default:
-			errs = append(errs, f.Claim.Lock.MemberError(backend.ErrSilent))
+			errs = append(errs, f.Claim.Lock.MemberError(backend.ErrNoReply))
 		}
 	}
 	return errs
@@ -197,9 +197,9 @@ func (t *round) count(f *vote, busy bool, err error) {
 	switch {
 	case !engine.WasAsked(err), errors.Is(err, locking.ErrLost):
 	case err == nil, spoke(err), backend.ClassOf(err) == script.Refused:
-		f.Claim.Lock.Server().SetSilent(false)
+		f.Claim.Lock.Server().SetUnresponsive(false)
 	case !errors.Is(t.bounded.Err(), context.Canceled):
-		f.Claim.Lock.Server().SetSilent(true)
+		f.Claim.Lock.Server().SetUnresponsive(true)
 	}
 	t.mu.Lock()
 	f.counted = true

@@ -53,12 +53,12 @@ func TestWhoIsSilentIsNamedOnce(t *testing.T) {
 	x, f := oneLeft(t)
 	x.asked = []*vote{f}
 	named := func(errs []error) bool {
-		return len(errs) == 1 && errors.Is(errs[0], backend.ErrSilent) && strings.Contains(errs[0].Error(), `member "orders" on 127.0.0.1:1/0: `)
+		return len(errs) == 1 && errors.Is(errs[0], backend.ErrNoReply) && strings.Contains(errs[0].Error(), `member "orders" on 127.0.0.1:1/0: `)
 	}
 	if errs := x.silent(); !named(errs) {
 		t.Errorf("before the answer: got %v", errs)
 	}
-	x.count(f, false, f.Claim.Lock.MemberError(backend.ErrSilent))
+	x.count(f, false, f.Claim.Lock.MemberError(backend.ErrNoReply))
 	if errs := x.silent(); len(errs) != 0 || !named(x.errs) {
 		t.Errorf("after it: got %v and %v", errs, x.errs)
 	}
@@ -142,7 +142,7 @@ func TestWhatAHoldExpects(t *testing.T) {
 		f.owner = onItsWay{}
 		x.asked, x.a.Members, x.a.longest = []*vote{f}, []*Member{f.Member}, time.Minute
 		if early {
-			x.count(f, false, backend.ErrSilent)
+			x.count(f, false, backend.ErrNoReply)
 		}
 		x.over, x.hold = true, group.NewHold(&group.Group{Title: "red(orders, orders, orders)"}, []holding.Held{&lapsing{}, &lapsing{}}, 2, 0)
 		x.mayBeLocked()
@@ -150,7 +150,7 @@ func TestWhatAHoldExpects(t *testing.T) {
 			t.Error("without an answer: it expects nobody")
 		}
 		if !early {
-			x.count(f, false, backend.ErrSilent)
+			x.count(f, false, backend.ErrNoReply)
 		}
 		if x.hold.Awaits(f.Claim.Lock) {
 			t.Errorf("after the answer (before the hold: %v): it expects the member", early)
@@ -170,7 +170,7 @@ func TestWhoIsDark(t *testing.T) {
 		dark, was bool
 	}{
 		{"an answer", nil, false, true},
-		{"silence", named(backend.ErrSilent), true, false},
+		{"silence", named(backend.ErrNoReply), true, false},
 		{"a dial that is refused", named(&net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}), true, false},
 		{"a refusal for good", named(refused("")), false, true},
 		{"a refusal for now", named(passing("")), false, true},
@@ -179,9 +179,9 @@ func TestWhoIsDark(t *testing.T) {
 		{"a loss that was known, of one that is dark", named(locking.ErrLost), true, true},
 	} {
 		x, f := oneLeft(t)
-		f.Claim.Lock.Server().SetSilent(c.was)
+		f.Claim.Lock.Server().SetUnresponsive(c.was)
 		x.count(f, c.err == nil, c.err)
-		if got := f.Claim.Lock.Server().IsSilent(); got != c.dark {
+		if got := f.Claim.Lock.Server().IsUnresponsive(); got != c.dark {
 			t.Errorf("after %s: dark is %v, want %v", c.name, got, c.dark)
 		}
 	}
@@ -236,9 +236,9 @@ func TestWhatAQuorumTells(t *testing.T) {
 		want []string
 	}{
 		{Result{won: 3, stale: true}, 3, []string{"3 of 3 servers granted the lock, but too late", engine.ErrLate.Error()}},
-		{Result{won: 1, errs: []error{refusal, fmt.Errorf("member: %w", engine.ErrLate), backend.ErrSilent, backend.ErrSilent}}, 5,
-			[]string{"3 of 5 servers replied and 1 agreed", refused("").Error(), engine.ErrLate.Error(), backend.ErrSilent.Error()}},
-		{Result{errs: []error{backend.ErrSilent, backend.ErrSilent, backend.ErrSilent}}, 3, []string{"0 of 3 servers replied and 0 agreed"}},
+		{Result{won: 1, errs: []error{refusal, fmt.Errorf("member: %w", engine.ErrLate), backend.ErrNoReply, backend.ErrNoReply}}, 5,
+			[]string{"3 of 5 servers replied and 1 agreed", refused("").Error(), engine.ErrLate.Error(), backend.ErrNoReply.Error()}},
+		{Result{errs: []error{backend.ErrNoReply, backend.ErrNoReply, backend.ErrNoReply}}, 3, []string{"0 of 3 servers replied and 0 agreed"}},
 	} {
 		err := c.o.err(c.n)
 		for _, words := range c.want {

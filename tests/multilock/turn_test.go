@@ -174,7 +174,7 @@ func TestAMemberWhoseOwnerIsBusyIsNotDark(t *testing.T) {
 			unlock(t, h)
 		}
 		empty(t, p.servers...)
-		if p.members[0].(*engine.Lock).Server().IsSilent() {
+		if p.members[0].(*engine.Lock).Server().IsUnresponsive() {
 			t.Error("a server that was not asked is dark")
 		}
 	})
