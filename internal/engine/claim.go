@@ -108,9 +108,9 @@ func (c *Claim) StartWaiting() {
 	if f, ok := c.request.(*first); ok && c.Lock.sided != nil {
 		c.waiter.(*inLine).o, f.o = f.o, nil // with its mark
 	}
-	if w, ok := c.waiter.(*inLine); ok && w.w.Head == nil && w.w.Line.BusyUntil.IsZero() {
-		w.w.Line.BusyUntil = c.busyUntil
-		c.a.Lines.Learn(w.w.Line, true, c.a.taken, nil)
+	if w, ok := c.waiter.(*inLine); ok && w.w.BecameHead == nil && w.w.Queue.BusyUntil.IsZero() {
+		w.w.Queue.BusyUntil = c.busyUntil
+		c.a.Lines.RecordOutcome(w.w.Queue, true, c.a.taken, nil)
 	}
 	c.request = c.waiter
 }

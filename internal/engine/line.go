@@ -19,14 +19,14 @@ import (
 type inLine struct {
 	first
 	w     *waitline.Waiter[*holding.Hold]
-	heir  waitline.Caller[*holding.Hold] // nil: it is handed nothing
-	ended error                          // why it did not become the head
-	left  bool                           // the line
-	given *holding.Hold                  // that was handed over, and is not the caller's yet
+	heir  waitline.Successor[*holding.Hold] // nil: it is handed nothing
+	ended error                             // why it did not become the head
+	left  bool                              // the line
+	given *holding.Hold                     // that was handed over, and is not the caller's yet
 }
 
 func (a *acquisition) joinLine() *inLine {
-	var heir waitline.Caller[*holding.Hold]
+	var heir waitline.Successor[*holding.Hold]
 	if a.alone && a.ask.Lease == 0 && a.ask.MinHold == 0 && a.lock.resource.Sharing == holding.Passed {
 		heir = a
 	}
@@ -39,7 +39,7 @@ func (a *acquisition) joinLine() *inLine {
 }
 
 // Inherit makes the caller's hold of the one that is handed over.
-func (a *acquisition) Inherit(before *holding.Hold) *holding.Hold {
+func (a *acquisition) AcceptHandoff(before *holding.Hold) *holding.Hold {
 	if a.hasGivenUp() {
 		return nil
 	}
@@ -55,10 +55,10 @@ func (a *acquisition) hasGivenUp() (over bool) {
 // becomeHead waits until a caller that is not the head of the line is. If that does not happen, await tells why.
 func (w *inLine) becomeHead() {
 	w.a.span.Waiting()
-	w.a.Lines.Wait(w.w)
+	w.a.Lines.MarkWaiting(w.w)
 	select {
-	case <-w.w.Head:
-		w.w.Head = nil
+	case <-w.w.BecameHead:
+		w.w.BecameHead = nil
 	case <-w.a.until.Done():
 		w.ended = w.late()
 	case <-w.a.Closed:
@@ -74,10 +74,10 @@ func (w *inLine) late() error { return w.a.over(w.known()) }
 // reply keeps the answer for the callers behind too. Where one has the lock, the next head begins by sleeping, and asks
 // Redis later: a wake-up that came after this answer is still there.
 func (w *inLine) reply(answer script.Reply, x backend.Result) (busyUntil time.Time, err error) {
-	l, lines, sharing := w.w.Line, &w.a.Lines, w.a.lock.resource.Sharing
+	l, lines, sharing := w.w.Queue, &w.a.Lines, w.a.lock.resource.Sharing
 	busyUntil, err = w.first.reply(answer, x)
 	switch {
-	case w.w.Out:
+	case w.w.Dismissed:
 		if !busyUntil.IsZero() {
 			w.joinAgain(busyUntil)
 		}
@@ -88,7 +88,7 @@ func (w *inLine) reply(answer script.Reply, x backend.Result) (busyUntil time.Ti
 			cut = true // nor does silence: another owner had the lock a moment ago
 		}
 		if !cut && backend.ClassOf(err) != script.Refused && !errors.Is(err, script.ErrRolledBack) && !errors.Is(err, script.ErrSplit) {
-			lines.Learn(l, false, time.Time{}, err)
+			lines.RecordOutcome(l, false, time.Time{}, err)
 		}
 		return busyUntil, err
 	case !busyUntil.IsZero():
@@ -99,56 +99,56 @@ func (w *inLine) reply(answer script.Reply, x backend.Result) (busyUntil time.Ti
 	default:
 		l.BusyUntil = time.Time{} // the next head asks
 		if sharing == holding.Shared {
-			lines.LetOut(w.w) // and so do all others
+			lines.DismissFollowers(w.w) // and so do all others
 		}
-		lines.Learn(l, true, time.Time{}, nil) // who gives up now has waited for others, and Redis answers
+		lines.RecordOutcome(l, true, time.Time{}, nil) // who gives up now has waited for others, and Redis answers
 		return busyUntil, nil
 	}
-	lines.Learn(l, true, w.a.taken, nil)
+	lines.RecordOutcome(l, true, w.a.taken, nil)
 	return busyUntil, nil
 }
 
 // joinAgain puts the caller back into a line, which it had been let out of.
 func (w *inLine) joinAgain(busyUntil time.Time) {
 	lines := &w.a.Lines
-	if w.w = lines.Join(w.a.lineName(), w.heir); w.w.Head == nil {
-		w.w.Line.BusyUntil = busyUntil
+	if w.w = lines.Join(w.a.lineName(), w.heir); w.w.BecameHead == nil {
+		w.w.Queue.BusyUntil = busyUntil
 	}
 	if w.a.lock.sided != nil {
-		lines.WaitSince(w.w, w.a.began)
+		lines.MarkWaitingSince(w.w, w.a.began)
 	}
-	lines.Learn(w.w.Line, true, w.a.taken, nil)
+	lines.RecordOutcome(w.w.Queue, true, w.a.taken, nil)
 }
 
 // known is what the head has learned lately: it asks more often than that, so an older answer means that Redis is silent.
 func (w *inLine) known() (busy bool, refusal error) {
-	busyAt, busyUntil, refusal := w.a.Lines.Learned(w.w.Line)
+	busyAt, busyUntil, refusal := w.a.Lines.LastOutcome(w.w.Queue)
 	w.a.taken = busyUntil
 	return backend.IsRecent(busyAt), refusal
 }
 
 // await waits until the caller is the head; then to be handed the lock, for a message, or for the lease to end.
 func (w *inLine) await() (*holding.Hold, error) {
-	if w.w.Head != nil && w.ended == nil {
+	if w.w.BecameHead != nil && w.ended == nil {
 		w.becomeHead()
 	}
 	if w.ended != nil {
 		return nil, w.ended
 	}
-	if w.w.Out || w.w.Line.BusyUntil.IsZero() {
+	if w.w.Dismissed || w.w.Queue.BusyUntil.IsZero() {
 		return nil, nil
 	}
 	err := w.sleep()
-	if w.a.Lines.Close(w.w) {
-		w.given = <-w.w.Given
+	if w.a.Lines.DisableHandoff(w.w) {
+		w.given = <-w.w.Handoff
 	}
 	if err != nil || w.given == nil || w.a.until.Err() != nil {
 		return nil, err // leave gives back what was handed over too late
 	}
-	if w.w.Line.BusyUntil.IsZero() {
+	if w.w.Queue.BusyUntil.IsZero() {
 		// A message came at the same moment, and is still to be answered with a question. The next head does not ask while the
 		// lock may be handed over again: who asks cannot be handed anything.
-		w.w.Line.BusyUntil = time.Now().Add(holding.HandOverTime)
+		w.w.Queue.BusyUntil = time.Now().Add(holding.HandOverTime)
 	}
 	w.a.span.Event(tracing.EventHandOver)
 	h := w.given
@@ -158,8 +158,8 @@ func (w *inLine) await() (*holding.Hold, error) {
 
 // sleep waits at the head of the line.
 func (w *inLine) sleep() error {
-	a, l := w.a, w.w.Line
-	a.Lines.Wait(w.w)
+	a, l := w.a, w.w.Queue
+	a.Lines.MarkWaiting(w.w)
 	a.ScheduleScan()
 	if l.Sub == nil {
 		l.Sub = a.PubSub.Subscribe(a.lock.driver.Channel(a.lock.resource.Key, ""))
@@ -171,10 +171,10 @@ func (w *inLine) sleep() error {
 	most := backend.FallbackPollInterval - rand.N(backend.FallbackPollInterval/10)
 	timer := time.NewTimer(min(max(time.Until(l.BusyUntil)+rand.N(backend.MinPollInterval), backend.MinPollInterval), most))
 	defer timer.Stop()
-	a.Lines.Open(w.w)
+	a.Lines.EnableHandoff(w.w)
 	select {
-	case w.given = <-w.w.Given: // nil: it was too late for that, so ask
-		a.Lines.Close(w.w)
+	case w.given = <-w.w.Handoff: // nil: it was too late for that, so ask
+		a.Lines.DisableHandoff(w.w)
 		return nil
 	case <-l.Sub.Wake():
 		a.span.Event(tracing.EventWakeUp)
@@ -199,12 +199,12 @@ func (w *inLine) leave(h *holding.Hold) {
 	w.left = true
 	if h == nil {
 		w.giveUp()
-		if w.w.Head == nil && !w.w.Out && w.a.lock.resource.Sharing == holding.Counted {
-			w.w.Line.BusyUntil = time.Time{} // too few were free for this head; the next one may want fewer
+		if w.w.BecameHead == nil && !w.w.Dismissed && w.a.lock.resource.Sharing == holding.Counted {
+			w.w.Queue.BusyUntil = time.Time{} // too few were free for this head; the next one may want fewer
 		}
 	}
 	if w.a.Lines.Leave(w.w) {
-		w.given = <-w.w.Given
+		w.given = <-w.w.Handoff
 	}
 	if w.given != nil {
 		w.given.End(holding.Unlocked)

@@ -106,7 +106,7 @@ func (l *Lock) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking
 		default:
 			// Crowds wait in becomeHead. It is called from here and not from deeper, so that a goroutine that does little
 			// else makes do with the smallest stack, 2 KB: half of that is kept free, and a third of the rest is select's.
-			if a.line = a.joinLine(); a.line.w.Head != nil {
+			if a.line = a.joinLine(); a.line.w.BecameHead != nil {
 				a.line.becomeHead()
 			}
 			h, err = a.wait(a.line)

@@ -27,8 +27,8 @@ func (a *acquisition) waitsForItself() bool {
 // call is what the driver has to know of this one.
 func (a *acquisition) call() Call {
 	began := a.began
-	if a.line != nil && !a.line.w.Out { // it asks for those behind it, too
-		if oldest := a.Lines.Oldest(a.line.w.Line); !oldest.IsZero() && oldest.Before(began) {
+	if a.line != nil && !a.line.w.Dismissed { // it asks for those behind it, too
+		if oldest := a.Lines.OldestWait(a.line.w.Queue); !oldest.IsZero() && oldest.Before(began) {
 			began = oldest
 		}
 	}

@@ -92,7 +92,7 @@ type Resource struct {
 // A Client is what all owners of one client share.
 type Client struct {
 	*backend.Backend
-	Lines waitline.Lines[*Hold]
+	Lines waitline.Queues[*Hold]
 
 	id     string // the first part of each owner's
 	number atomic.Uint64

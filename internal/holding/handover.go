@@ -20,13 +20,13 @@ const HandOverTime = time.Millisecond
 // context of it can re-enter.
 func (h *Hold) handOver() bool {
 	o := h.owner
-	if o.Sharing != Passed || !o.Lines.IsOpen(o.Line) {
+	if o.Sharing != Passed || !o.Lines.AcceptsHandoff(o.Line) {
 		return false
 	}
 	o.mu.Lock()
 	may := o.handsOver(h, time.Now()) // otherwise nobody is woken in vain; Bequeath decides
 	o.mu.Unlock()
-	if !may || !o.Lines.HandOver(o.Line, h) {
+	if !may || !o.Lines.HandOff(o.Line, h) {
 		return false
 	}
 	h.life.EndUnlock(&o.mu)

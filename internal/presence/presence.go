@@ -83,7 +83,7 @@ func (p *Presence) lasting(before time.Time) (holds, waits []holding.Lasting, n 
 		}
 		n++
 	}
-	lines := p.Lines.Waits()
+	lines := p.Lines.Snapshot()
 	for _, line := range lines {
 		w.add(holding.Lasting{Key: line.Key, Since: line.Since, Waits: true, Waiters: line.Callers})
 	}

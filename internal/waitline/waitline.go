@@ -23,16 +23,16 @@ type Subscription interface {
 }
 
 // A Caller can be handed a lock: H is a hold of it.
-type Caller[H any] interface {
+type Successor[H any] interface {
 	// Inherit makes the caller's hold of the one before. The zero value is none: the caller has stopped waiting, or that
 	// hold cannot be handed over any more.
-	Inherit(before H) H
+	AcceptHandoff(before H) H
 }
 
 // Lines are the lines of one client, one for each lock that somebody waits for. All methods may be called at once.
-type Lines[H comparable] struct {
+type Queues[H comparable] struct {
 	mu sync.Mutex
-	m  map[Name]*Line[H]
+	m  map[Name]*Queue[H]
 }
 
 // A Name names a line: the key of a lock, and the side on which its callers want it, if it has several: who reads does not wait
@@ -46,7 +46,7 @@ type Name struct {
 type Side string
 
 // A Line is the queue before one lock, and what its waiters know about the lock. It exists while somebody waits.
-type Line[H comparable] struct {
+type Queue[H comparable] struct {
 	name       Name
 	head, tail *Waiter[H] // guarded by Lines.mu
 
@@ -61,15 +61,15 @@ type Line[H comparable] struct {
 
 // A Waiter is one caller in a line.
 type Waiter[H comparable] struct {
-	Line  *Line[H]
-	Head  chan struct{} // closed when the waiter has become the head; nil if it was from the start
-	Given chan H        // capacity 1; made when the waiter may be handed the lock for the first time
-	Out   bool          // it was let out of the line, see LetOut. Written before Head is closed
+	Queue      *Queue[H]
+	BecameHead chan struct{} // closed when the waiter has become the head; nil if it was from the start
+	Handoff    chan H        // capacity 1; made when the waiter may be handed the lock for the first time
+	Dismissed  bool          // it was let out of the line, see LetOut. Written before Head is closed
 
-	caller     Caller[H]  // nil: it is handed nothing
-	prev, next *Waiter[H] // guarded by Lines.mu
-	offer      offer      // guarded by Lines.mu
-	since      time.Time  // when it began to wait; zero: it has not. Guarded by Lines.mu
+	caller     Successor[H] // nil: it is handed nothing
+	prev, next *Waiter[H]   // guarded by Lines.mu
+	offer      offer        // guarded by Lines.mu
+	since      time.Time    // when it began to wait; zero: it has not. Guarded by Lines.mu
 }
 
 // An offer says whether a waiter can be handed the lock.
@@ -82,39 +82,39 @@ const (
 )
 
 // Join puts a caller at the end of a line. The lock is handed over to c, unless that is nil.
-func (ls *Lines[H]) Join(name Name, c Caller[H]) *Waiter[H] {
+func (ls *Queues[H]) Join(name Name, c Successor[H]) *Waiter[H] {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	l := ls.m[name]
 	if l == nil {
 		if ls.m == nil {
-			ls.m = map[Name]*Line[H]{}
+			ls.m = map[Name]*Queue[H]{}
 		}
 		first := &struct { // in one piece: mostly nobody else comes
-			l Line[H]
+			l Queue[H]
 			w Waiter[H]
-		}{l: Line[H]{name: name}}
-		l, first.w.Line, first.w.caller = &first.l, &first.l, c
+		}{l: Queue[H]{name: name}}
+		l, first.w.Queue, first.w.caller = &first.l, &first.l, c
 		l.head, l.tail = &first.w, &first.w
 		ls.m[name] = l
 		return l.head
 	}
-	w := &Waiter[H]{Line: l, prev: l.tail, caller: c}
+	w := &Waiter[H]{Queue: l, prev: l.tail, caller: c}
 	l.tail = w
 	w.prev.next = w
-	w.Head = make(chan struct{})
+	w.BecameHead = make(chan struct{})
 	return w
 }
 
 // Leave takes a waiter out of its line, wherever it stands. If it was the head, the next one is now, whether the one that
 // leaves had noticed or not: no place is ever lost. wasChosen: it must still receive from Given.
-func (ls *Lines[H]) Leave(w *Waiter[H]) (wasChosen bool) {
+func (ls *Queues[H]) Leave(w *Waiter[H]) (wasChosen bool) {
 	ls.mu.Lock()
-	if w.Out {
+	if w.Dismissed {
 		ls.mu.Unlock()
 		return false
 	}
-	l, was := w.Line, w.offer
+	l, was := w.Queue, w.offer
 	w.offer = closed
 	if w.next != nil {
 		w.next.prev = w.prev
@@ -129,7 +129,7 @@ func (ls *Lines[H]) Leave(w *Waiter[H]) (wasChosen bool) {
 			if !l.BusyUntil.IsZero() {
 				w.next.open() // it will sleep, and need not have woken up for that
 			}
-			close(w.next.Head)
+			close(w.next.BecameHead)
 		}
 	}
 	w.prev, w.next = nil, nil // or the line would keep all that ever stood in it
@@ -147,22 +147,22 @@ func (ls *Lines[H]) Leave(w *Waiter[H]) (wasChosen bool) {
 
 // LetOut ends the line behind its head: all others have Head closed, and ask Redis at once, each by itself. Who has to wait then
 // joins a line again.
-func (ls *Lines[H]) LetOut(head *Waiter[H]) {
+func (ls *Queues[H]) DismissFollowers(head *Waiter[H]) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	l := head.Line
+	l := head.Queue
 	for w := head.next; w != nil; w = w.next {
-		w.Out = true
-		close(w.Head)
+		w.Dismissed = true
+		close(w.BecameHead)
 	}
 	head.next, l.tail = nil, head
 }
 
 // Wait takes note that a caller has to wait.
-func (ls *Lines[H]) Wait(w *Waiter[H]) { ls.WaitSince(w, time.Now()) }
+func (ls *Queues[H]) MarkWaiting(w *Waiter[H]) { ls.MarkWaitingSince(w, time.Now()) }
 
 // WaitSince is Wait for one that has waited since then already, in another line.
-func (ls *Lines[H]) WaitSince(w *Waiter[H], since time.Time) {
+func (ls *Queues[H]) MarkWaitingSince(w *Waiter[H], since time.Time) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	if w.since.IsZero() {
@@ -171,7 +171,7 @@ func (ls *Lines[H]) WaitSince(w *Waiter[H], since time.Time) {
 }
 
 // Oldest is since when the one has waited that has done so longest; zero: nobody in the line has.
-func (ls *Lines[H]) Oldest(l *Line[H]) (since time.Time) {
+func (ls *Queues[H]) OldestWait(l *Queue[H]) (since time.Time) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	for w := l.head; w != nil; w = w.next {
@@ -183,17 +183,17 @@ func (ls *Lines[H]) Oldest(l *Line[H]) (since time.Time) {
 }
 
 // A Wait is what a line tells of itself.
-type Wait struct {
+type WaitInfo struct {
 	Key     string
 	Since   time.Time // when its head began to wait
 	Callers int
 }
 
 // Waits are the lines in which somebody waits, by the keys of their locks.
-func (ls *Lines[H]) Waits() map[string]Wait {
+func (ls *Queues[H]) Snapshot() map[string]WaitInfo {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	waits := map[string]Wait{}
+	waits := map[string]WaitInfo{}
 	for name, l := range ls.m {
 		if l.head.since.IsZero() {
 			continue // it asks, and is mostly gone at once
@@ -211,7 +211,7 @@ func (ls *Lines[H]) Waits() map[string]Wait {
 }
 
 // Learn keeps the last answer of Redis: another owner has the lock, until then if it has a lease; or a refusal, or neither.
-func (ls *Lines[H]) Learn(l *Line[H], busy bool, until time.Time, refusal error) {
+func (ls *Queues[H]) RecordOutcome(l *Queue[H], busy bool, until time.Time, refusal error) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	l.busyAt = time.Time{}
@@ -222,21 +222,21 @@ func (ls *Lines[H]) Learn(l *Line[H], busy bool, until time.Time, refusal error)
 }
 
 // Learned is the last answer of Redis: when another owner had the lock, if it was that, and until when; or else a refusal.
-func (ls *Lines[H]) Learned(l *Line[H]) (busyAt, busyUntil time.Time, refusal error) {
+func (ls *Queues[H]) LastOutcome(l *Queue[H]) (busyAt, busyUntil time.Time, refusal error) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	return l.busyAt, l.until, l.refusal
 }
 
 // Open lets the head be handed the lock from now on.
-func (ls *Lines[H]) Open(w *Waiter[H]) {
+func (ls *Queues[H]) EnableHandoff(w *Waiter[H]) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	w.open()
 }
 
 // Close ends that. wasChosen: it must still receive from Given.
-func (ls *Lines[H]) Close(w *Waiter[H]) (wasChosen bool) {
+func (ls *Queues[H]) DisableHandoff(w *Waiter[H]) (wasChosen bool) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	wasChosen = w.offer == chosen
@@ -245,7 +245,7 @@ func (ls *Lines[H]) Close(w *Waiter[H]) (wasChosen bool) {
 }
 
 // IsOpen tells whether the head of a line can be handed the lock.
-func (ls *Lines[H]) IsOpen(name Name) bool {
+func (ls *Queues[H]) AcceptsHandoff(name Name) bool {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	l := ls.m[name]
@@ -253,7 +253,7 @@ func (ls *Lines[H]) IsOpen(name Name) bool {
 }
 
 // HandOver gives the head of a line what it inherits, if it can be handed the lock, and tells whether that was a hold.
-func (ls *Lines[H]) HandOver(name Name, before H) bool {
+func (ls *Queues[H]) HandOff(name Name, before H) bool {
 	ls.mu.Lock()
 	var w *Waiter[H]
 	if l := ls.m[name]; l != nil && l.head.offer == open {
@@ -265,8 +265,8 @@ func (ls *Lines[H]) HandOver(name Name, before H) bool {
 		return false
 	}
 	var next, none H
-	defer func() { w.Given <- next }() // whatever happens: it waits for that
-	next = w.caller.Inherit(before)
+	defer func() { w.Handoff <- next }() // whatever happens: it waits for that
+	next = w.caller.AcceptHandoff(before)
 	return next != none
 }
 
@@ -275,8 +275,8 @@ func (w *Waiter[H]) open() {
 	if w.caller == nil || w.offer == chosen {
 		return
 	}
-	if w.Given == nil {
-		w.Given = make(chan H, 1)
+	if w.Handoff == nil {
+		w.Handoff = make(chan H, 1)
 	}
 	w.offer = open
 }

@@ -13,14 +13,14 @@ import (
 // A plain caller is handed locks.
 type plain struct{}
 
-func (plain) Inherit(before int) int { return before }
+func (plain) AcceptHandoff(before int) int { return before }
 
 // However waiters come and go, and are handed the lock: the one that came first is the head, exactly one is,
 // and it has been told; only the head is handed anything, and learns of it once, also when it leaves;
 // nobody is forgotten, and an empty line is gone.
 func TestLinesNeverForgetAWaiter(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		var ls Lines[int]
+		var ls Queues[int]
 		sides := []Name{{"orders", "read"}, {"orders", "write"}}
 		var out []*Waiter[int]
 		inLine := map[Name][]*Waiter[int]{}
@@ -38,9 +38,9 @@ func TestLinesNeverForgetAWaiter(t *testing.T) {
 				t.Fatalf("chosen: got %v, want %v", chosen, given[w])
 			}
 			if chosen {
-				<-w.Given
+				<-w.Handoff
 			}
-			if given[w] = false; len(w.Given) > 0 {
+			if given[w] = false; len(w.Handoff) > 0 {
 				t.Fatal("it is given more than one hold")
 			}
 		}
@@ -51,13 +51,13 @@ func TestLinesNeverForgetAWaiter(t *testing.T) {
 			},
 			"open": func(t *rapid.T) {
 				w := head(t)
-				ls.Open(w)
-				w.Line.BusyUntil = time.Now() // the next one becomes the head open
+				ls.EnableHandoff(w)
+				w.Queue.BusyUntil = time.Now() // the next one becomes the head open
 			},
 			"hand over": func(t *rapid.T) {
 				w := head(t)
-				open := ls.IsOpen(w.Line.name)
-				if handed := ls.HandOver(w.Line.name, 1); handed != open || handed && given[w] {
+				open := ls.AcceptsHandoff(w.Queue.name)
+				if handed := ls.HandOff(w.Queue.name, 1); handed != open || handed && given[w] {
 					t.Fatalf("handed over: %v, to one that was open: %v, and had been given one: %v", handed, open, given[w])
 				} else if handed {
 					given[w] = true
@@ -65,16 +65,16 @@ func TestLinesNeverForgetAWaiter(t *testing.T) {
 			},
 			"hand over nothing": func(t *rapid.T) {
 				w := head(t)
-				open := ls.IsOpen(w.Line.name)
-				if ls.HandOver(w.Line.name, 0) {
+				open := ls.AcceptsHandoff(w.Queue.name)
+				if ls.HandOff(w.Queue.name, 0) {
 					t.Fatal("nothing was a hold")
 				}
 				given[w] = given[w] || open // it is woken all the same
 			},
 			"close": func(t *rapid.T) {
 				w := head(t)
-				learns(t, w, ls.Close(w))
-				if ls.HandOver(w.Line.name, 1) {
+				learns(t, w, ls.DisableHandoff(w))
+				if ls.HandOff(w.Queue.name, 1) {
 					t.Fatal("it was handed the lock though it was closed")
 				}
 			},
@@ -89,9 +89,9 @@ func TestLinesNeverForgetAWaiter(t *testing.T) {
 			},
 			"let out": func(t *rapid.T) {
 				w := head(t)
-				ls.LetOut(w)
-				all := inLine[w.Line.name]
-				out, inLine[w.Line.name] = append(out, all[1:]...), all[:1]
+				ls.DismissFollowers(w)
+				all := inLine[w.Queue.name]
+				out, inLine[w.Queue.name] = append(out, all[1:]...), all[:1]
 			},
 			"leave from outside": func(t *rapid.T) {
 				if len(out) == 0 {
@@ -102,7 +102,7 @@ func TestLinesNeverForgetAWaiter(t *testing.T) {
 			},
 			"": func(t *rapid.T) {
 				for _, w := range out {
-					if !w.Out || !isHead(w) {
+					if !w.Dismissed || !isHead(w) {
 						t.Fatal("who was let out does not know it")
 					}
 				}
@@ -123,11 +123,11 @@ func TestLinesNeverForgetAWaiter(t *testing.T) {
 
 // isHead tells whether a waiter knows that it is the head.
 func isHead(w *Waiter[int]) bool {
-	if w.Head == nil {
+	if w.BecameHead == nil {
 		return true
 	}
 	select {
-	case <-w.Head:
+	case <-w.BecameHead:
 		return true
 	default:
 		return false
@@ -136,7 +136,7 @@ func isHead(w *Waiter[int]) bool {
 
 // A line that is never empty does not keep those who have left it: each has its caller, and the caller's ctx.
 func TestALineKeepsNobodyWhoHasLeft(t *testing.T) {
-	var ls Lines[int]
+	var ls Queues[int]
 	first, second := ls.Join(Name{Key: "orders"}, plain{}), ls.Join(Name{Key: "orders"}, plain{})
 	gone := weak.Make(second)
 	last := ls.Join(Name{Key: "orders"}, plain{})
