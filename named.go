@@ -60,7 +60,7 @@ func (n *NamedLocks) acquire(ctx context.Context, name string, opts ...AcquireOp
 	defer n.mu.Unlock()
 	holds := n.holds[name]
 	i := len(holds)
-	for i > 0 && holding.Earlier(hold, holds[i-1]) { // it was lost, and the next caller was faster to come here
+	for i > 0 && holding.AcquiredBefore(hold, holds[i-1]) { // it was lost, and the next caller was faster to come here
 		i--
 	}
 	n.holds[name] = slices.Insert(holds, i, hold)

@@ -95,7 +95,7 @@ func (l *Lock) LastToken(ctx context.Context) (int64, error) {
 // and does not know the lock. ok is false if ctx carries a hold of no fenced lock, and also
 // if it carries holds of several.
 func Token(ctx context.Context) (token int64, ok bool) {
-	owners := holding.Fenced(ctx)
+	owners := holding.FencedOwners(ctx)
 	if len(owners) != 1 {
 		return 0, false
 	}

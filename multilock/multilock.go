@@ -368,9 +368,9 @@ func leading[T any](all []T, together func(a, b T) bool) []T {
 }
 
 // holds are the holds of all parts, in the order in which these were given.
-func (a *acquisition) holds(won []*group.Hold) []holding.Held {
+func (a *acquisition) holds(won []*group.Hold) []holding.MemberHold {
 	parts := a.multi.group.Parts
-	holds := make([]holding.Held, 0, len(parts))
+	holds := make([]holding.MemberHold, 0, len(parts))
 	for _, part := range parts {
 		switch part := part.(type) {
 		case *engine.Lock:

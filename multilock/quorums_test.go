@@ -38,7 +38,7 @@ func TestALateMemberIsGivenBackWithItsHold(t *testing.T) {
 	if busy, err := engine.Ask(claims); busy != nil || err != nil {
 		t.Fatal(busy, err)
 	}
-	h := group.NewHold(&group.Group{Title: "red(orders, orders, orders)"}, []holding.Held{claims[0].Won()}, 1, 0)
+	h := group.NewHold(&group.Group{Title: "red(orders, orders, orders)"}, []holding.MemberHold{claims[0].Won()}, 1, 0)
 	m := &quorum.Member{Claim: claims[0]}
 	m.Lock() // as if its round had not let go of it yet
 	a := &acquisition{Call: group.Call{Single: true}, quorums: []*quorum.Acquisition{{Members: []*quorum.Member{m}}}}

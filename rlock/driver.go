@@ -75,7 +75,7 @@ var _ engine.Locker = Driver{}
 func (Driver) Kind() string { return "rlock" }
 
 // Sharing is holding.Passed: the callers of one client hand the lock over.
-func (Driver) Sharing() holding.Sharing { return holding.Passed }
+func (Driver) Sharing() holding.Sharing { return holding.ExclusiveHandoff }
 
 // Side is "": all owners are alike.
 func (Driver) Side() waitline.Side { return "" }

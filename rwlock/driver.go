@@ -144,8 +144,8 @@ func (r reading) ForceOwner(key, owner, publish string) script.Op {
 type writing struct{ side }
 
 var (
-	_ engine.Sided  = writing{}
-	_ holding.Named = writing{}
+	_ engine.Sided          = writing{}
+	_ holding.OwnerIDDriver = writing{}
 )
 
 // Sharing is holding.Exclusive: a writer may have readers beside it, and so is not handed over.

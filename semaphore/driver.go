@@ -78,9 +78,9 @@ func (p permits) Weight() int { return p.n }
 type counted struct{ permits }
 
 var (
-	_ engine.Tried    = counted{}
-	_ holding.Named   = counted{}
-	_ holding.Weighty = counted{}
+	_ engine.Tried           = counted{}
+	_ holding.OwnerIDDriver  = counted{}
+	_ holding.WeightedDriver = counted{}
 )
 
 func (counted) Kind() string { return "semaphore" }
@@ -120,9 +120,9 @@ func (c counted) Trial(key, owner, publish string) []script.Op {
 type named struct{ permits }
 
 var (
-	_ engine.Tried    = named{}
-	_ holding.Named   = named{}
-	_ holding.Weighty = named{}
+	_ engine.Tried           = named{}
+	_ holding.OwnerIDDriver  = named{}
+	_ holding.WeightedDriver = named{}
 )
 
 func (named) Kind() string { return "permits" }

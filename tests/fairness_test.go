@@ -20,7 +20,7 @@ import (
 type turn struct{ time, position int64 }
 
 func turnOf(h holdfast.Hold) turn {
-	answer := h.(*holding.Hold).Answer()
+	answer := h.(*holding.Hold).AcquireData()
 	return turn{answer[0], answer[1]}
 }
 

@@ -83,7 +83,7 @@ func TestWhatIsDroppedIsNotHandedOver(t *testing.T) {
 			time.Sleep(time.Microsecond)
 		}
 		m.holdEnds.Store(&unlock)
-		go inner.(holding.Held).End(holding.Unlocked)
+		go inner.(holding.MemberHold).End(holding.Unlocked)
 		next := o.next()
 		time.Sleep(100 * time.Millisecond)
 		h, err := v.client().client.RLock("orders").TryLock(context.Background(), 0, 0)

@@ -67,7 +67,7 @@ func (a *acquisition) begin(l *Lock, ctx, until context.Context, opts ...locking
 		return nil, nil
 	}
 	outer, _ = ctx.Value(l.resource.ContextKey).(*holding.Owner)
-	if outer != nil && (outer.NoReentry || l.resource.NoReentry) && outer.Ended() == nil && outer.Count() > 0 {
+	if outer != nil && (outer.NoReentry || l.resource.NoReentry) && outer.EndCause() == nil && outer.Count() > 0 {
 		a.Calls.Done()
 		return nil, locking.ErrDeadlock
 	}

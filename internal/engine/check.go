@@ -34,7 +34,7 @@ func (l *Lock) Check(ctx context.Context) error {
 	err := step("acquire", func(string) script.Op { return d.Acquire(key, o.ID, lease, 0) })
 	if err != nil {
 		if backend.ClassOf(err) == script.Unknown {
-			o.Undo()
+			o.StartRollback()
 		}
 		return err // nothing else can be told apart from this
 	}
@@ -47,7 +47,7 @@ func (l *Lock) Check(ctx context.Context) error {
 			step("release as a second owner", func(publish string) script.Op { return d.Release(key, other.ID, 0, publish) }),
 		)
 		if others != nil {
-			other.Undo()
+			other.StartRollback()
 		}
 	}
 	if l.sided != nil && l.sided.Opposite().Marks {
@@ -63,7 +63,7 @@ func (l *Lock) Check(ctx context.Context) error {
 		step("force-unlock", func(p string) script.Op { return d.Force(key, p) }),
 	)
 	if problems != nil {
-		o.Undo() // the release may be among them
+		o.StartRollback() // the release may be among them
 	}
 	return problems
 }
@@ -76,7 +76,7 @@ func (e *Engine) Advise(kind, server string, err error) {
 // checkStep sends one operation of the life of a lock.
 func (l *Lock) checkStep(ctx context.Context, name string, op func(publish string) script.Op) error {
 	answer, err := l.question(ctx, op)
-	if err == nil && l.resource.Freed(answer) {
+	if err == nil && l.resource.LogIfPublishFailed(answer) {
 		err = fmt.Errorf("%v", answer.Values[1])
 	}
 	if err != nil {
@@ -152,7 +152,7 @@ func (l *Lock) checkQueue(ctx context.Context, q Queue) error {
 		return nil
 	}
 	for _, o := range owners {
-		o.Undo() // what was not answered may still be executed
+		o.StartRollback() // what was not answered may still be executed
 	}
 	for _, err := range l.engine.probe(ctx, q.Probes(key), problems, release(next)("").Keys) {
 		if !isKnown(problems, err) {

@@ -110,7 +110,7 @@ func (c *Claim) StartWaiting() {
 	}
 	if w, ok := c.waiter.(*inLine); ok && w.w.BecameHead == nil && w.w.Queue.BusyUntil.IsZero() {
 		w.w.Queue.BusyUntil = c.busyUntil
-		c.a.Lines.RecordOutcome(w.w.Queue, true, c.a.taken, nil)
+		c.a.WaitQueues.RecordOutcome(w.w.Queue, true, c.a.taken, nil)
 	}
 	c.request = c.waiter
 }
@@ -227,7 +227,7 @@ func (c *Claim) begin() error {
 	}
 	err := r.begin()
 	if err != nil {
-		r.o.Free()
+		r.o.Unreserve()
 	}
 	if errors.Is(err, locking.ErrUnlocked) { // everything: ctx names nobody any more
 		if c.request = (&first{a: c.a}); c.a.waitsForItself() {
@@ -305,7 +305,7 @@ func (c *Claim) Start() *script.Call {
 }
 
 // Carrier is the owner that Start asked for.
-func (c *Claim) Carrier() holding.Carrier { return c.asked }
+func (c *Claim) Carrier() holding.OwnerLookup { return c.asked }
 
 // Waits tells whether there may be something to wait for before the claim can ask.
 func (c *Claim) Waits() bool {
@@ -329,7 +329,7 @@ func (c *Claim) GoOn(call *script.Call) (busy bool, err error) {
 // take takes what has come of a call for the claim alone.
 func (c *Claim) take(x backend.Result) (busy bool, err error) {
 	o := c.asked
-	defer o.Free()
+	defer o.Unreserve()
 	busy, err = c.reply(x.Replies[0], x)
 	if err == nil && !busy {
 		c.won, err = c.a.admit(c.request, o, x.Sent)
@@ -338,7 +338,7 @@ func (c *Claim) take(x backend.Result) (busy bool, err error) {
 }
 
 // Won is the hold that the last try won; nil if it did not.
-func (c *Claim) Won() holding.Held {
+func (c *Claim) Won() holding.MemberHold {
 	if c.won == nil {
 		return nil
 	}
@@ -385,7 +385,7 @@ func GiveBack(wait context.Context, claims []*Claim) {
 	wait, cancel := context.WithCancel(wait)
 	defer cancel()
 	defer claims[0].Lock.OnClose(cancel)() // wait ends with each of several clients, not with an only one
-	holding.GiveBack(wait, won)
+	holding.ReleaseUnused(wait, won)
 	for _, c := range claims {
 		if c.won != nil {
 			c.spent()

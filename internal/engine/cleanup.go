@@ -33,7 +33,7 @@ func (a *acquisition) trackCleanup(o *holding.Owner) {
 // awaitCleanups waits for the tracked cleanups, for at most cleanupLimit in total.
 func (a *acquisition) awaitCleanups() {
 	for _, c := range a.cleanups {
-		c.owner.AwaitUndo(c.deadline)
+		c.owner.AwaitRollback(c.deadline)
 	}
 }
 

@@ -34,7 +34,7 @@ type Locker interface {
 
 // A Passing is a Driver whose holds may be given away, or be kept in Redis for a while after Unlock.
 type Passing interface {
-	holding.Passing
+	holding.TransferDriver
 	// TakeUp makes the lock that an id was given the owner's: {1, count}, or {-1, 0} the id does not have it. publish tells the waiters
 	// that the lease is another one now.
 	TakeUp(key, id, owner string, lease time.Duration, publish string) script.Op

@@ -62,7 +62,7 @@ func (l *Lock) once(ctx context.Context, insist bool, op func(key, publish, rece
 
 // numbers are the two of an answer; none if it was done, and the log says that nobody could be told.
 func (l *Lock) numbers(answer script.Reply) ([]int64, error) {
-	if l.resource.Freed(answer) {
+	if l.resource.LogIfPublishFailed(answer) {
 		return nil, nil
 	}
 	return answer.Ints(2)

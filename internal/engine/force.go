@@ -80,11 +80,11 @@ func TellFreed(freed ...Forced) {
 }
 
 func (l *Lock) forced(answer script.Reply) (bool, error) {
-	if l.resource.Freed(answer) {
+	if l.resource.LogIfPublishFailed(answer) {
 		return true, nil
 	}
 	v, err := answer.Ints(1)
-	return err == nil && v[0] == holding.Done, err
+	return err == nil && v[0] == holding.StatusOK, err
 }
 
 // ForceUnlock frees the lock whoever holds it, and tells whether anybody did.

@@ -139,7 +139,7 @@ func (t *taking) op() (*holding.Owner, script.Op) {
 	l := t.a.lock
 	t.o = l.resource.NewOwner(t.a.lease)
 	if t.a.ask.MinHold > 0 {
-		t.o.KeepFor(t.a.ask.MinHold) // also if nobody hears the answer
+		t.o.SetMinHold(t.a.ask.MinHold) // also if nobody hears the answer
 	}
 	return t.o, t.driver.TakeUp(l.resource.Key, t.id, t.o.ID, t.a.lease, t.a.PublishMode.ReleaseCommand())
 }

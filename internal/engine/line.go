@@ -27,14 +27,14 @@ type inLine struct {
 
 func (a *acquisition) joinLine() *inLine {
 	var heir waitline.Successor[*holding.Hold]
-	if a.alone && a.ask.Lease == 0 && a.ask.MinHold == 0 && a.lock.resource.Sharing == holding.Passed {
+	if a.alone && a.ask.Lease == 0 && a.ask.MinHold == 0 && a.lock.resource.Sharing == holding.ExclusiveHandoff {
 		heir = a
 	}
-	line := a.lock.resource.Line
+	line := a.lock.resource.QueueName
 	if a.lock.sided != nil {
 		line = a.lineName()
 	}
-	a.place = inLine{first: first{a: a}, w: a.Lines.Join(line, heir), heir: heir}
+	a.place = inLine{first: first{a: a}, w: a.WaitQueues.Join(line, heir), heir: heir}
 	return &a.place
 }
 
@@ -43,7 +43,7 @@ func (a *acquisition) AcceptHandoff(before *holding.Hold) *holding.Hold {
 	if a.hasGivenUp() {
 		return nil
 	}
-	return before.Bequeath(&a.lock.resource, a.ask)
+	return before.NewSuccessor(&a.lock.resource, a.ask)
 }
 
 // hasGivenUp tells whether the caller's waiting is over. Another caller of the client asks that: a ctx that panics is this one's to meet.
@@ -55,7 +55,7 @@ func (a *acquisition) hasGivenUp() (over bool) {
 // becomeHead waits until a caller that is not the head of the line is. If that does not happen, await tells why.
 func (w *inLine) becomeHead() {
 	w.a.span.Waiting()
-	w.a.Lines.MarkWaiting(w.w)
+	w.a.WaitQueues.MarkWaiting(w.w)
 	select {
 	case <-w.w.BecameHead:
 		w.w.BecameHead = nil
@@ -74,7 +74,7 @@ func (w *inLine) late() error { return w.a.over(w.known()) }
 // reply keeps the answer for the callers behind too. Where one has the lock, the next head begins by sleeping, and asks
 // Redis later: a wake-up that came after this answer is still there.
 func (w *inLine) reply(answer script.Reply, x backend.Result) (busyUntil time.Time, err error) {
-	l, lines, sharing := w.w.Queue, &w.a.Lines, w.a.lock.resource.Sharing
+	l, lines, sharing := w.w.Queue, &w.a.WaitQueues, w.a.lock.resource.Sharing
 	busyUntil, err = w.first.reply(answer, x)
 	switch {
 	case w.w.Dismissed:
@@ -93,7 +93,7 @@ func (w *inLine) reply(answer script.Reply, x backend.Result) (busyUntil time.Ti
 		return busyUntil, err
 	case !busyUntil.IsZero():
 		l.BusyUntil = busyUntil
-	case sharing == holding.Passed, sharing == holding.Exclusive:
+	case sharing == holding.ExclusiveHandoff, sharing == holding.Exclusive:
 		l.BusyUntil = time.Now().Add(w.a.lease)
 		w.a.taken = l.BusyUntil
 	default:
@@ -110,7 +110,7 @@ func (w *inLine) reply(answer script.Reply, x backend.Result) (busyUntil time.Ti
 
 // joinAgain puts the caller back into a line, which it had been let out of.
 func (w *inLine) joinAgain(busyUntil time.Time) {
-	lines := &w.a.Lines
+	lines := &w.a.WaitQueues
 	if w.w = lines.Join(w.a.lineName(), w.heir); w.w.BecameHead == nil {
 		w.w.Queue.BusyUntil = busyUntil
 	}
@@ -122,7 +122,7 @@ func (w *inLine) joinAgain(busyUntil time.Time) {
 
 // known is what the head has learned lately: it asks more often than that, so an older answer means that Redis is silent.
 func (w *inLine) known() (busy bool, refusal error) {
-	busyAt, busyUntil, refusal := w.a.Lines.LastOutcome(w.w.Queue)
+	busyAt, busyUntil, refusal := w.a.WaitQueues.LastOutcome(w.w.Queue)
 	w.a.taken = busyUntil
 	return backend.IsRecent(busyAt), refusal
 }
@@ -139,7 +139,7 @@ func (w *inLine) await() (*holding.Hold, error) {
 		return nil, nil
 	}
 	err := w.sleep()
-	if w.a.Lines.DisableHandoff(w.w) {
+	if w.a.WaitQueues.DisableHandoff(w.w) {
 		w.given = <-w.w.Handoff
 	}
 	if err != nil || w.given == nil || w.a.until.Err() != nil {
@@ -148,7 +148,7 @@ func (w *inLine) await() (*holding.Hold, error) {
 	if w.w.Queue.BusyUntil.IsZero() {
 		// A message came at the same moment, and is still to be answered with a question. The next head does not ask while the
 		// lock may be handed over again: who asks cannot be handed anything.
-		w.w.Queue.BusyUntil = time.Now().Add(holding.HandOverTime)
+		w.w.Queue.BusyUntil = time.Now().Add(holding.HandoffWindow)
 	}
 	w.a.span.Event(tracing.EventHandOver)
 	h := w.given
@@ -159,7 +159,7 @@ func (w *inLine) await() (*holding.Hold, error) {
 // sleep waits at the head of the line.
 func (w *inLine) sleep() error {
 	a, l := w.a, w.w.Queue
-	a.Lines.MarkWaiting(w.w)
+	a.WaitQueues.MarkWaiting(w.w)
 	a.ScheduleScan()
 	if l.Sub == nil {
 		l.Sub = a.PubSub.Subscribe(a.lock.driver.Channel(a.lock.resource.Key, ""))
@@ -171,10 +171,10 @@ func (w *inLine) sleep() error {
 	most := backend.FallbackPollInterval - rand.N(backend.FallbackPollInterval/10)
 	timer := time.NewTimer(min(max(time.Until(l.BusyUntil)+rand.N(backend.MinPollInterval), backend.MinPollInterval), most))
 	defer timer.Stop()
-	a.Lines.EnableHandoff(w.w)
+	a.WaitQueues.EnableHandoff(w.w)
 	select {
 	case w.given = <-w.w.Handoff: // nil: it was too late for that, so ask
-		a.Lines.DisableHandoff(w.w)
+		a.WaitQueues.DisableHandoff(w.w)
 		return nil
 	case <-l.Sub.Wake():
 		a.span.Event(tracing.EventWakeUp)
@@ -203,7 +203,7 @@ func (w *inLine) leave(h *holding.Hold) {
 			w.w.Queue.BusyUntil = time.Time{} // too few were free for this head; the next one may want fewer
 		}
 	}
-	if w.a.Lines.Leave(w.w) {
+	if w.a.WaitQueues.Leave(w.w) {
 		w.given = <-w.w.Handoff
 	}
 	if w.given != nil {

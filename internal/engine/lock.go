@@ -32,14 +32,14 @@ var _ locking.Lock = (*Lock)(nil)
 // is told by its first call.
 func (e *Engine) NewLock(d Driver, name, key string, options locking.LockOptions) *Lock {
 	l := &Lock{engine: e, driver: d, polling: options.Polling, waiterLease: options.WaiterLease, err: options.Err}
-	l.resource = holding.Resource{Name: name, Key: key, Line: waitline.Name{Key: key, Side: d.Side()}, Driver: d, Sharing: d.Sharing(), Lease: options.Lease, NoReentry: options.NoReentry}
+	l.resource = holding.Resource{Name: name, Key: key, QueueName: waitline.Name{Key: key, Side: d.Side()}, Driver: d, Sharing: d.Sharing(), Lease: options.Lease, NoReentry: options.NoReentry}
 	l.resource.Polling = options.Polling != nil
 	l.locker, _ = d.(Locker)
 	l.sided, _ = d.(Sided)
-	if w, ok := d.(holding.Weighty); ok {
+	if w, ok := d.(holding.WeightedDriver); ok {
 		l.resource.Weight = w.Weight()
 	}
-	l.resource.Names, _ = d.(holding.Named)
+	l.resource.OwnerIDs, _ = d.(holding.OwnerIDDriver)
 	if e == nil {
 		l.err = errors.New("holdfast: the client is nil")
 		return l

@@ -40,10 +40,10 @@ func (l *Lock) Slots() bool { return l.engine.Sender.IsCluster() }
 func (l *Lock) Server() *backend.Server { return l.engine.Server }
 
 // Owns tells whether a hold is one of this lock.
-func (l *Lock) Owns(held holding.Held) bool { return l.resource.Has(held) }
+func (l *Lock) Owns(held holding.MemberHold) bool { return l.resource.Owns(held) }
 
 // Carries tells whether an owner is one of this lock.
-func (l *Lock) Carries(c holding.Carrier) bool { return c.Value(l.resource.ContextKey) != nil }
+func (l *Lock) Carries(c holding.OwnerLookup) bool { return c.Value(l.resource.ContextKey) != nil }
 
 // OneClient tells whether two locks are of one client.
 func (l *Lock) OneClient(other *Lock) bool { return l.engine == other.engine }

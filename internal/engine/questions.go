@@ -119,7 +119,7 @@ func holder(answer script.Reply) (owner string, err error) {
 	switch {
 	case err != nil:
 		return "", err
-	case v[0] != holding.Done:
+	case v[0] != holding.StatusOK:
 		return "", locking.ErrNotHeld
 	case len(answer.Values) > 1:
 		owner, _ = answer.Values[1].(string)
@@ -138,7 +138,7 @@ type inspection struct {
 // names the question for errors.
 func (l *Lock) inspect(ctx context.Context, deed string) (inspection, error) {
 	o, owner := Carried(ctx, l), ""
-	if o != nil && o.Ended() == nil && o.Count() > 0 { // otherwise it holds nothing, whatever is still on its way to Redis
+	if o != nil && o.EndCause() == nil && o.Count() > 0 { // otherwise it holds nothing, whatever is still on its way to Redis
 		owner = o.ID
 	}
 	v, err := Question(ctx, l, deed, func(key string) script.Op { return l.locker.Inspect(key, owner) })

@@ -82,8 +82,8 @@ func (p *inQueue) reply(answer script.Reply, x backend.Result) (busyUntil time.T
 	p.asked = p.asked || err == nil || len(x.Unconfirmed) > 0 || backend.ClassOf(err) == script.Unknown
 	p.unknown = append(p.unknown, x.Unconfirmed...)
 	if err == nil && v[6] == 1 {
-		p.o.Answer = v[2:4]
-		if v[0] != holding.Done {
+		p.o.AcquireData = v[2:4]
+		if v[0] != holding.StatusOK {
 			p.a.span.Queued(v[3], v[4]) // under no mutex: a tracer may take its time
 		}
 	}
@@ -92,7 +92,7 @@ func (p *inQueue) reply(answer script.Reply, x backend.Result) (busyUntil time.T
 	switch {
 	case err != nil:
 		p.again = true
-	case v[0] != holding.Done:
+	case v[0] != holding.StatusOK:
 		busyUntil, p.a.odd = until(v[1]), v[1] == noTTL
 		if v[3] == 1 && v[1] > 0 { // of others it is when they may come
 			p.a.taken = busyUntil
@@ -164,8 +164,8 @@ func (p *inQueue) hear(v []int64, sent time.Time) {
 }
 
 // Lasting tells since when the caller waits.
-func (p *inQueue) Lasting() (l holding.Lasting, ok bool) {
-	return holding.Lasting{Key: p.o.Key, Owner: p.o.ID, Since: p.began, Waits: true}, true
+func (p *inQueue) Activity() (l holding.Activity, ok bool) {
+	return holding.Activity{Key: p.o.Key, Owner: p.o.ID, Since: p.began, Waits: true}, true
 }
 
 // Renewal is the watchdog's question: what to send now.
@@ -182,7 +182,7 @@ func (p *inQueue) Renewed(answer script.Reply, sent time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
-	case err != nil, v[0] == holding.Gone, v[1] == 0:
+	case err != nil, v[0] == holding.StatusNotHeld, v[1] == 0:
 		p.again = true
 	default:
 		p.hear(v, sent)
@@ -246,10 +246,10 @@ func (p *inQueue) leave(h *holding.Hold) {
 		p.sub.Close()
 	}
 	if len(p.unknown) > 0 {
-		p.o.MayArrive(p.unknown...)
+		p.o.TrackUnconfirmed(p.unknown...)
 	}
-	if h == nil && p.asked && p.o.Ended() == nil { // one that had the lock and has ended is released already
-		p.o.Undo()
+	if h == nil && p.asked && p.o.EndCause() == nil { // one that had the lock and has ended is released already
+		p.o.StartRollback()
 		p.a.trackCleanup(p.o)
 	}
 }

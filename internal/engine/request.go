@@ -62,7 +62,7 @@ func (a *acquisition) admit(r request, o *holding.Owner, sent time.Time) (*holdi
 		a.PublishMode.ResolveAsync()
 	}
 	h := o.NewHold(&a.lock.resource, a.ask)
-	if !o.Admit(h, sent, a.lease) {
+	if !o.AddHold(h, sent, a.lease) {
 		r.discard()
 		return nil, ErrLate
 	}
@@ -107,13 +107,13 @@ func (f *first) op() (*holding.Owner, script.Op) {
 // reply keeps the owner only while no copy for it may still arrive; or once it has the lock: then that is undone when it has ended.
 func (f *first) reply(answer script.Reply, x backend.Result) (busyUntil time.Time, err error) {
 	v, err := answer.Ints(2)
-	if err == nil && v[0] == holding.Done {
+	if err == nil && v[0] == holding.StatusOK {
 		if len(x.Unconfirmed) > 0 {
-			f.o.MayArrive(x.Unconfirmed...)
+			f.o.TrackUnconfirmed(x.Unconfirmed...)
 		}
 		if len(answer.Values) == 3 {
 			if token, err := parseToken(answer); err == nil {
-				f.o.Answer = []int64{token}
+				f.o.AcquireData = []int64{token}
 			}
 		}
 		return busyUntil, nil
@@ -121,11 +121,11 @@ func (f *first) reply(answer script.Reply, x backend.Result) (busyUntil time.Tim
 	if len(x.Unconfirmed) > 0 || backend.ClassOf(err) == script.Unknown || err != nil && f.marks() { // also where the answer makes no sense, or a try before has left a mark
 		stray := x.Unconfirmed
 		if f.marks() { // then a copy that finds others with the lock leaves something too
-			f.o.MayArrive(stray...)
+			f.o.TrackUnconfirmed(stray...)
 			f.a.trackCleanup(f.o)
 			stray = nil
 		}
-		f.o.Undo(stray...)
+		f.o.StartRollback(stray...)
 	}
 	if err != nil || len(x.Unconfirmed) > 0 {
 		f.o = nil
@@ -150,7 +150,7 @@ func (f *first) reply(answer script.Reply, x backend.Result) (busyUntil time.Tim
 }
 
 func (f *first) discard() {
-	f.o.Undo()
+	f.o.StartRollback()
 	f.o = nil
 }
 
@@ -162,8 +162,8 @@ func (f *first) marks() bool {
 
 // giveUp takes the mark back of a call that will not have the lock.
 func (f *first) giveUp() {
-	if f.marks() && f.o != nil && f.o.Ended() == nil && f.o.Count() == 0 {
-		f.o.Undo()
+	if f.marks() && f.o != nil && f.o.EndCause() == nil && f.o.Count() == 0 {
+		f.o.StartRollback()
 		f.a.trackCleanup(f.o)
 		f.o = nil
 	}
@@ -181,7 +181,7 @@ type again struct {
 
 // begin must be called before each try. ErrUnlocked: the owner has unlocked everything.
 func (r *again) begin() (err error) {
-	r.before, err = r.o.Reentrant()
+	r.before, err = r.o.CheckReentry()
 	if err == nil && (r.o.NoReentry || r.a.lock.resource.NoReentry) {
 		return locking.ErrDeadlock // the hold came while we waited: a quorum lock's member, say
 	}
@@ -189,7 +189,7 @@ func (r *again) begin() (err error) {
 }
 
 func (r *again) op() (*holding.Owner, script.Op) {
-	r.o.Sending(r.a.lease)
+	r.o.RecordLease(r.a.lease)
 	return r.o, r.a.lock.driver.Acquire(r.a.lock.resource.Key, r.o.ID, r.a.lease, r.before)
 }
 
@@ -198,7 +198,7 @@ func (r *again) reply(answer script.Reply, x backend.Result) (busyUntil time.Tim
 	v, err := answer.Ints(2)
 	switch {
 	case err != nil:
-	case v[0] != holding.Done:
+	case v[0] != holding.StatusOK:
 		r.o.End(holding.Lost) // it is gone, though no hold had been told
 		err = locking.ErrLost
 	default:
@@ -213,8 +213,8 @@ func (r *again) discard() {}
 // end frees the owner. What may have been executed in vain is undone, down to the holds that there are.
 func (r *again) end() {
 	if len(r.stray) > 0 {
-		r.o.Undo(r.stray...)
+		r.o.StartRollback(r.stray...)
 		r.stray = nil
 	}
-	r.o.Free()
+	r.o.Unreserve()
 }

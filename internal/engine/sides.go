@@ -13,7 +13,7 @@ import (
 func (a *acquisition) beside() *holding.Owner {
 	key := holding.ContextKey{Backend: a.Backend, Key: a.lock.resource.Key, Side: a.lock.sided.Opposite().Side}
 	o, _ := a.ctx.Value(key).(*holding.Owner)
-	if o == nil || o.Ended() != nil || o.Count() == 0 {
+	if o == nil || o.EndCause() != nil || o.Count() == 0 {
 		return nil
 	}
 	return o
@@ -28,7 +28,7 @@ func (a *acquisition) waitsForItself() bool {
 func (a *acquisition) call() Call {
 	began := a.began
 	if a.line != nil && !a.line.w.Dismissed { // it asks for those behind it, too
-		if oldest := a.Lines.OldestWait(a.line.w.Queue); !oldest.IsZero() && oldest.Before(began) {
+		if oldest := a.WaitQueues.OldestWait(a.line.w.Queue); !oldest.IsZero() && oldest.Before(began) {
 			began = oldest
 		}
 	}
@@ -41,7 +41,7 @@ func (a *acquisition) call() Call {
 
 // lineName is the line to wait in. Who has the other side has one of his own: before the others in theirs he would wait for himself.
 func (a *acquisition) lineName() waitline.Name {
-	name := a.lock.resource.Line
+	name := a.lock.resource.QueueName
 	if a.lock.sided != nil {
 		if o := a.beside(); o != nil {
 			name.Side += waitline.Side(" beside " + o.ID)

@@ -16,7 +16,7 @@ type carrying struct {
 }
 
 // Carry returns ctx with the hold, and an owner for each member.
-func (h *Hold) Carry(ctx context.Context) context.Context { return carrying{ctx, h} }
+func (h *Hold) AttachOwner(ctx context.Context) context.Context { return carrying{ctx, h} }
 
 // groupKey is the key of the group holds that a context carries, the innermost last: a multi lock's, and then
 // those of its quorum locks.
@@ -37,7 +37,7 @@ func (c carrying) Value(key any) any {
 		return c.hold.appendGroups(slices.Clip(Carried(c.Context)))
 	}
 	if key == (holding.FencedKey{}) {
-		return c.hold.appendFenced(holding.Fenced(c.Context))
+		return c.hold.appendFenced(holding.FencedOwners(c.Context))
 	}
 	if v := c.hold.Value(key); v != nil {
 		return v
@@ -103,15 +103,15 @@ func (h *Hold) Awaits(l *engine.Lock) bool {
 }
 
 // Expect has the hold carry the owner of a member that is on its way.
-func (h *Hold) Expect(c holding.Carrier) {
+func (h *Hold) Expect(c holding.OwnerLookup) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.coming = append(h.coming, c)
 }
 
 // Arrived ends that, whatever has come of it.
-func (h *Hold) Arrived(c holding.Carrier) {
+func (h *Hold) Arrived(c holding.OwnerLookup) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.coming = slices.DeleteFunc(h.coming, func(other holding.Carrier) bool { return other == c })
+	h.coming = slices.DeleteFunc(h.coming, func(other holding.OwnerLookup) bool { return other == c })
 }

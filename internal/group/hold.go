@@ -21,16 +21,16 @@ type Hold struct {
 	need  int
 
 	mu       sync.Mutex
-	members  []holding.Held             // those that live; a quorum lock's come and go. What is in it stays: it may be read without the mutex
-	latest   []holding.Held             // of each member the latest one there was; the same
-	coming   []holding.Carrier          // owners of those that are on their way
-	ending   []holding.Held             // those that have ended, but may still be in Redis: Unlock releases them
+	members  []holding.MemberHold       // those that live; a quorum lock's come and go. What is in it stays: it may be read without the mutex
+	latest   []holding.MemberHold       // of each member the latest one there was; the same
+	coming   []holding.OwnerLookup      // owners of those that are on their way
+	ending   []holding.MemberHold       // those that have ended, but may still be in Redis: Unlock releases them
 	maybe    map[*engine.Lock]time.Time // a quorum lock's that are no members, but may be locked in Redis until then at most
 	lease    time.Duration              // the longest that a member may have
 	extended time.Time                  // until when Extend has made them last
 	owner    string                     // of the first one there was
 	count    int
-	life     holding.Life
+	life     holding.Lifecycle
 	leaving  bool  // Unlock is under way: it says how it ends
 	lost     error // the last loss of a member that did not end the hold
 	lastLoss time.Time
@@ -38,10 +38,10 @@ type Hold struct {
 	keeper   func() // ends what gets missing members; nil: nobody does
 }
 
-var _ holding.Held = (*Hold)(nil) // a quorum lock's hold can itself be one of a multi lock's
+var _ holding.MemberHold = (*Hold)(nil) // a quorum lock's hold can itself be one of a multi lock's
 
 // NewHold makes a hold of members that were just acquired, whose slice is its own then; a quorum lock's with the longest lease of them.
-func NewHold(g *Group, members []holding.Held, need int, lease time.Duration) *Hold {
+func NewHold(g *Group, members []holding.MemberHold, need int, lease time.Duration) *Hold {
 	h := &Hold{group: g, need: need, lease: lease, owner: members[0].Owner()}
 	counts := make([]int, len(members))
 	for i, m := range members {
@@ -80,8 +80,8 @@ func Reached[T int | time.Duration](values []T, n int) T {
 // memberEnded takes a member out that has ended by itself. If there are not enough left
 // the hold ends, and the others are released; not if a client was closed, the work may go on then, nor if it was the time
 // of the member that is over: the others are kept for as long as it is.
-func (h *Hold) memberEnded(m holding.Held, cause error) {
-	remains := m.Remains()
+func (h *Hold) memberEnded(m holding.MemberHold, cause error) {
+	remains := m.NeedsRelease()
 	h.mu.Lock()
 	for i, member := range h.members {
 		if member == m {
@@ -112,13 +112,13 @@ func (h *Hold) memberEnded(m holding.Held, cause error) {
 	if !over {
 		return
 	}
-	_ = h.life.Look(&h.mu) // its contexts end before anything is released
+	_ = h.life.Cause(&h.mu) // its contexts end before anything is released
 	why := holding.Lost
 	switch {
 	case errors.Is(cause, locking.ErrClosed):
 		why = holding.Closed // the work may go on: its locks stay as long as those of the closed client
 	case remains:
-		why = holding.Lapsed
+		why = holding.Expired
 	}
 	for _, other := range rest {
 		other.End(why)
@@ -134,7 +134,7 @@ func (h *Hold) tell() {
 	if end != nil {
 		end()
 	}
-	h.life.Tell(&h.mu, h)
+	h.life.NotifyEnded(&h.mu, h)
 }
 
 // LastLoss is when the hold lost a member the last time.
@@ -152,7 +152,7 @@ func (h *Hold) look() {
 }
 
 // Living are the members that have not ended.
-func (h *Hold) Living() []holding.Held {
+func (h *Hold) Living() []holding.MemberHold {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.members
@@ -161,7 +161,7 @@ func (h *Hold) Living() []holding.Held {
 // Err is nil while enough members are held.
 func (h *Hold) Err() error {
 	h.look()
-	return h.life.Look(&h.mu)
+	return h.life.Cause(&h.mu)
 }
 
 // IsLive tells whether nobody has seen the hold end.
@@ -198,7 +198,7 @@ func (h *Hold) Context(parent context.Context) context.Context {
 		parent = context.Background()
 	}
 	h.look()
-	return h.life.Context(&h.mu, parent, h.Carry(parent))
+	return h.life.Context(&h.mu, parent, h.AttachOwner(parent))
 }
 
 // Extend lengthens the lease of the members; it fails unless enough are.
@@ -260,7 +260,7 @@ func (h *Hold) Unlock(ctx context.Context) error {
 		ctx = context.Background()
 	}
 	lost := h.Err() // looks, and releases the others if one is lost
-	if !h.life.FirstUnlock(&h.mu) {
+	if !h.life.BeginUnlock(&h.mu) {
 		return nil
 	}
 	over := false

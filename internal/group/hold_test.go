@@ -11,20 +11,20 @@ import (
 
 // A lapsing is a member whose time may be over without anybody having looked.
 type lapsing struct {
-	holding.Held
+	holding.MemberHold
 	over    bool
 	ended   bool
-	told    func(holding.Held, error)
+	told    func(holding.MemberHold, error)
 	dropped bool
 }
 
-func (l *lapsing) Name() string                         { return "orders" }
-func (l *lapsing) Owner() string                        { return "client:1" }
-func (l *lapsing) Count() int                           { return 1 }
-func (l *lapsing) End(holding.Cause)                    { l.dropped = true }
-func (l *lapsing) Remains() bool                        { return false }
-func (l *lapsing) OnEnd(told func(holding.Held, error)) { l.told = told }
-func (l *lapsing) MemberError(err error) error          { return err }
+func (l *lapsing) Name() string                               { return "orders" }
+func (l *lapsing) Owner() string                              { return "client:1" }
+func (l *lapsing) Count() int                                 { return 1 }
+func (l *lapsing) End(holding.EndReason)                      { l.dropped = true }
+func (l *lapsing) NeedsRelease() bool                         { return false }
+func (l *lapsing) OnEnd(told func(holding.MemberHold, error)) { l.told = told }
+func (l *lapsing) MemberError(err error) error                { return err }
 
 func (l *lapsing) Err() error {
 	if !l.over {
@@ -41,7 +41,7 @@ func (l *lapsing) Err() error {
 // comes then does not complete the hold, which is over.
 func TestNobodyJoinsAHoldWhoseMajorityHasJustEnded(t *testing.T) {
 	members := []*lapsing{{}, {}, {}}
-	h := NewHold(&Group{Title: "red(orders, orders, orders)"}, []holding.Held{members[0], members[1]}, 2, 0)
+	h := NewHold(&Group{Title: "red(orders, orders, orders)"}, []holding.MemberHold{members[0], members[1]}, 2, 0)
 	if !h.Join(&engine.Lock{}, members[2]) {
 		t.Fatal("a member that comes in time does not join")
 	}

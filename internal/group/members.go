@@ -15,7 +15,7 @@ func (h *Hold) MemberError(err error) error { return h.group.MemberError(err) }
 
 // OnEnd has told called with the hold and the cause once it has ended, at once if it has. Call it
 // once, before anybody else has the hold.
-func (h *Hold) OnEnd(told func(h holding.Held, cause error)) {
+func (h *Hold) OnEnd(told func(h holding.MemberHold, cause error)) {
 	h.mu.Lock()
 	h.isPart = true
 	h.mu.Unlock()
@@ -23,9 +23,9 @@ func (h *Hold) OnEnd(told func(h holding.Held, cause error)) {
 }
 
 // End ends the hold without its Unlock, and its members with it.
-func (h *Hold) End(why holding.Cause) {
+func (h *Hold) End(why holding.EndReason) {
 	released := why == holding.Unlocked || why == holding.Lost
-	ended := h.Forgo(holding.Errs[why], released)
+	ended := h.Forgo(holding.EndErrors[why], released)
 	if !ended && !released {
 		return
 	}
@@ -44,12 +44,12 @@ func (h *Hold) Forgo(cause error, released bool) bool {
 	h.leaving = h.leaving || released
 	ended := h.life.End(cause)
 	h.mu.Unlock()
-	_ = h.life.Look(&h.mu) // its contexts end before anything is released
+	_ = h.life.Cause(&h.mu) // its contexts end before anything is released
 	return ended
 }
 
 // Remains tells whether some of its members have ended, but may still be in Redis.
-func (h *Hold) Remains() bool {
+func (h *Hold) NeedsRelease() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return len(h.ending) > 0
@@ -57,7 +57,7 @@ func (h *Hold) Remains() bool {
 
 // unlockAll releases members, each group by itself and the others together, see holding.UnlockAll. Where there are
 // groups, all have to be released.
-func unlockAll(ctx context.Context, members []holding.Held, least, enough int) []error {
+func unlockAll(ctx context.Context, members []holding.MemberHold, least, enough int) []error {
 	singles := make([]*holding.Hold, 0, len(members))
 	var groups map[int]chan error
 	for i, m := range members {
@@ -105,7 +105,7 @@ func (h *Hold) Has(m *engine.Lock) bool {
 func (h *Hold) MayHave(m *engine.Lock) bool { return slices.ContainsFunc(h.group.Locks, m.Same) }
 
 // Join takes one more member into the hold, unless it has ended or has that one.
-func (h *Hold) Join(l *engine.Lock, m holding.Held) bool {
+func (h *Hold) Join(l *engine.Lock, m holding.MemberHold) bool {
 	h.look() // members whose time is over do not count: then the hold is over, not completed
 	h.mu.Lock()
 	ok := h.life.Err == nil && !h.leaving && !slices.ContainsFunc(h.members, l.Owns)
@@ -127,7 +127,7 @@ func (h *Hold) Join(l *engine.Lock, m holding.Held) bool {
 
 // catchUp extends a member that has joined after Extend; otherwise the hold would be left with those that had been
 // there.
-func catchUp(m holding.Held, lease time.Duration) {
+func catchUp(m holding.MemberHold, lease time.Duration) {
 	ctx, cancel := context.WithTimeout(context.Background(), backend.ReplyTimeout)
 	defer cancel()
 	_ = m.Extend(ctx, lease)

@@ -28,7 +28,7 @@ type Driver interface {
 }
 
 // A Passing is a Driver whose lock may be left to an id that nobody trusts: to be kept for a while after Unlock, or to be given away.
-type Passing interface {
+type TransferDriver interface {
 	Driver
 	// PassOn gives the lock of an owner to another id, which nobody trusts or renews: the lock never falls free in between. It is
 	// kept for at most that long; or, with least, for that long at least. Executed again it changes nothing. The answer is
@@ -37,13 +37,13 @@ type Passing interface {
 }
 
 // A Named is a Driver whose owners are not called by their ids alone.
-type Named interface {
+type OwnerIDDriver interface {
 	Driver
 	OwnerID(id string) string
 }
 
 // A Weighty is a Driver whose holds count for more than one.
-type Weighty interface {
+type WeightedDriver interface {
 	Driver
 	Weight() int
 }
@@ -53,7 +53,7 @@ type Sharing uint8
 
 const (
 	// Passed: one has it, and may hand it over: one acquisition is as good as another.
-	Passed Sharing = iota
+	ExclusiveHandoff Sharing = iota
 	// Exclusive: one has it, and each acquisition is Redis's to decide: it has an order there, or a token.
 	Exclusive
 	// Counted: several have it. Once one has got in, the next one may.
@@ -64,10 +64,10 @@ const (
 
 // The first number of an answer.
 const (
-	Gone        = -1 // the owner does not have the lock
-	Busy        = 0  // another owner has it
-	Done        = 1
-	Unpublished = 2 // the lock is free, but its waiters could not be told
+	StatusNotHeld       = -1 // the owner does not have the lock
+	StatusBusy          = 0  // another owner has it
+	StatusOK            = 1
+	StatusPublishFailed = 2 // the lock is free, but its waiters could not be told
 )
 
 // PassedOn is the second number of an answer that says that another id has the owner's lock now.
@@ -78,10 +78,10 @@ type Resource struct {
 	*Client
 	Name       string        // as the caller gave it
 	Key        string        // as it is called in Redis
-	Line       waitline.Name // of this client's callers who wait for it
+	QueueName  waitline.Name // of this client's callers who wait for it
 	Driver     Driver
 	Sharing    Sharing       // the driver's
-	Names      Named         // the driver, if it is one
+	OwnerIDs   OwnerIDDriver // the driver, if it is one
 	Weight     int           // of a hold whose owner has no other one; 0: 1
 	Lease      time.Duration // of holds that have none of their own: the watchdog renews them
 	NoReentry  bool          // its holds are never re-entered
@@ -92,7 +92,7 @@ type Resource struct {
 // A Client is what all owners of one client share.
 type Client struct {
 	*backend.Backend
-	Lines waitline.Queues[*Hold]
+	WaitQueues waitline.Queues[*Hold]
 
 	id     string // the first part of each owner's
 	number atomic.Uint64
@@ -110,8 +110,8 @@ func (r *Resource) NewOwner(lease time.Duration) *Owner {
 	var room [64]byte // mostly 36 of a UUID, 1, and 20 at most
 	id := strconv.AppendUint(append(append(room[:0], r.id...), ':'), r.number.Add(1), 10)
 	o := &Owner{Resource: r, ID: string(id), lease: lease, early: r.RenewalJitter}
-	if r.Names != nil {
-		o.ID = r.Names.OwnerID(o.ID)
+	if r.OwnerIDs != nil {
+		o.ID = r.OwnerIDs.OwnerID(o.ID)
 	}
 	o.holds = o.single[:0]
 	return o
@@ -119,8 +119,8 @@ func (r *Resource) NewOwner(lease time.Duration) *Owner {
 
 // Freed reads the answer to a release that freed the lock, or to a ForceUnlock. Where the waiters could not be told it logs that:
 // they find out by the end of the lease, or when they ask the next time.
-func (r *Resource) Freed(answer script.Reply) (unpublished bool) {
-	if len(answer.Values) < 2 || answer.Values[0] != int64(Unpublished) {
+func (r *Resource) LogIfPublishFailed(answer script.Reply) (unpublished bool) {
+	if len(answer.Values) < 2 || answer.Values[0] != int64(StatusPublishFailed) {
 		return false
 	}
 	r.Warn("lock released, but notifying its waiters failed", "lock", r.Name, "error", answer.Values[1])

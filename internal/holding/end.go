@@ -18,22 +18,22 @@ import (
 //	Lapsed    the clock, when the trust window is over, of this       ErrLost      kept for as long as somebody has asked
 //	          lock or of another member                                            for a lease, or until Unlock; then released
 //	Closed    Close, of this client or of another member's            ErrClosed    left to its lease, or to Unlock
-type Cause uint8
+type EndReason uint8
 
 // The causes.
 const (
-	Unlocked Cause = iota
+	Unlocked EndReason = iota
 	Lost
-	Lapsed
+	Expired
 	Closed
 )
 
 // Errs are what users are told.
-var Errs = [...]error{Unlocked: locking.ErrUnlocked, Lost: locking.ErrLost, Lapsed: locking.ErrLost, Closed: locking.ErrClosed}
+var EndErrors = [...]error{Unlocked: locking.ErrUnlocked, Lost: locking.ErrLost, Expired: locking.ErrLost, Closed: locking.ErrClosed}
 
 // End ends the hold without its Unlock. Other holds of its owner go on; but if it was the last one, and is released, whoever
 // re-enters the owner is told the cause.
-func (h *Hold) End(why Cause) {
+func (h *Hold) End(why EndReason) {
 	o := h.owner
 	if why == Unlocked || why == Lost {
 		(&release{h: h, vain: why == Unlocked}).drop(why)
@@ -41,17 +41,17 @@ func (h *Hold) End(why Cause) {
 	}
 	o.mu.Lock()
 	h.renews = false
-	ended := h.life.End(Errs[why])
-	if why == Lapsed {
+	ended := h.life.End(EndErrors[why])
+	if why == Expired {
 		h.expired = h.expired || ended && !h.kept.IsZero()
 		o.distrust()
 	}
 	o.schedule()
 	o.mu.Unlock()
 	if ended {
-		h.life.Tell(&o.mu, h)
+		h.life.NotifyEnded(&o.mu, h)
 	}
-	_ = o.Ended() // maybe none of its holds is trusted any more
+	_ = o.EndCause() // maybe none of its holds is trusted any more
 }
 
 // distrust ends the trust window of an owner whose holds are all lost, one after the other, though it is
@@ -64,23 +64,23 @@ func (o *Owner) distrust() {
 
 // End ends the owner with all its holds, if it has not ended. Copies of its acquire that may still arrive are undone, unless
 // an undo has been started that does it.
-func (o *Owner) End(why Cause) {
+func (o *Owner) End(why EndReason) {
 	o.mu.Lock()
 	ended := o.end(why, time.Now())
 	o.mu.Unlock()
 	o.tell(ended)
 	o.undoLate()
 	if why == Lost && ended != nil && o.Weight > 0 {
-		o.Undo() // one of its permits may be gone, and the others there; or the semaphore, and its permits count when it is set anew
+		o.StartRollback() // one of its permits may be gone, and the others there; or the semaphore, and its permits count when it is set anew
 	}
 }
 
 // end is End under o.mu. Those holds that it returns must be told outside.
-func (o *Owner) end(why Cause, now time.Time) (ended []*Hold) {
+func (o *Owner) end(why EndReason, now time.Time) (ended []*Hold) {
 	if o.ended != nil {
 		return nil
 	}
-	o.ended = Errs[why]
+	o.ended = EndErrors[why]
 	inner := len(o.holds) > 0 // whose Unlock is under way: others of the owner should have kept the lock
 	var kept []*Hold          // still owe an Unlock: they have asked for a longer lease than until now
 	ended = o.holds[:0]
@@ -88,7 +88,7 @@ func (o *Owner) end(why Cause, now time.Time) (ended []*Hold) {
 		if h.least != 0 {
 			o.keep(epoch.Add(h.least))
 		}
-		if why == Lapsed {
+		if why == Expired {
 			h.expired = !h.kept.IsZero()
 			if now.Before(h.kept) {
 				kept = append(kept, h)
@@ -121,7 +121,7 @@ func (o *Owner) tell(ended []*Hold) {
 		o.LogLost(o.Name, o.ID)
 	}
 	for _, h := range ended {
-		h.life.Tell(&o.mu, h)
+		h.life.NotifyEnded(&o.mu, h)
 	}
 }
 
@@ -136,7 +136,7 @@ func (o *Owner) Lapsed() {
 		return
 	}
 	release := o.ended == nil
-	ended := o.end(Lapsed, now)
+	ended := o.end(Expired, now)
 	release = release || len(o.holds) > 0
 	over := !now.Before(o.keptUntil())
 	if over {
@@ -145,7 +145,7 @@ func (o *Owner) Lapsed() {
 	o.mu.Unlock()
 	o.tell(ended)
 	if over && release {
-		o.Undo()
+		o.StartRollback()
 	}
 }
 

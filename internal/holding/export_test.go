@@ -17,7 +17,7 @@ func Reserve(h locking.Hold) (free func()) {
 	if o.TryReserve() != nil {
 		panic("the owner is reserved")
 	}
-	return o.Free
+	return o.Unreserve
 }
 
 // Kept tells how many owners and undos of a hold's client the watchdog has, for tests.
@@ -26,7 +26,7 @@ func Kept(h locking.Hold) int { return h.(*Hold).owner.Watchdog.Len() }
 // Renewed tells a hold's owner that a renewal was answered which was sent then, for tests.
 func Renewed(h locking.Hold, sent time.Time) {
 	o := h.(*Hold).owner
-	o.Renewed(script.Reply{Values: []any{int64(Done), script.Milliseconds(o.Lease)}}, sent)
+	o.Renewed(script.Reply{Values: []any{int64(StatusOK), script.Milliseconds(o.Lease)}}, sent)
 }
 
 // Bound sets the most holds of an owner, for tests.
@@ -38,7 +38,7 @@ func Bound(n int) (reset func()) {
 
 // IsGone tells a hold's owner that a renewal has not found it, for tests.
 func IsGone(h locking.Hold) {
-	h.(*Hold).owner.Renewed(script.Reply{Values: []any{int64(Gone), int64(0)}}, time.Now())
+	h.(*Hold).owner.Renewed(script.Reply{Values: []any{int64(StatusNotHeld), int64(0)}}, time.Now())
 }
 
 // A Keyed lock has its owner in contexts under that key.
@@ -50,14 +50,14 @@ func Lapse[L Keyed](h locking.Hold, members ...L) {
 		own.owner.lapse()
 	}
 	for _, l := range members {
-		h.(Carrier).Value(l.Key()).(*Owner).lapse()
+		h.(OwnerLookup).Value(l.Key()).(*Owner).lapse()
 	}
 }
 
 // Joined tells whether a group's hold has all members: one that answers late may be given back.
 func Joined[L Keyed](h locking.Hold, members ...L) bool {
 	for _, l := range members {
-		o, ok := h.(Carrier).Value(l.Key()).(*Owner)
+		o, ok := h.(OwnerLookup).Value(l.Key()).(*Owner)
 		if !ok {
 			return false
 		}
@@ -107,7 +107,7 @@ func SendAgain(h locking.Hold) Copy {
 }
 
 // Note has the owner know of it.
-func (c Copy) Note() { c.owner.MayArrive(c.copy) }
+func (c Copy) Note() { c.owner.TrackUnconfirmed(c.copy) }
 
 // Await waits until it is answered.
 func (c Copy) Await() { <-c.copy.Call.Done }

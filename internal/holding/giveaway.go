@@ -22,7 +22,7 @@ var errNotSingle = errors.New("holdfast: cannot transfer a reentered lock; unloc
 // again for the owner, they would give that to the id once more: there PassOn is sent once (transferOnce).
 func (h *Hold) GiveAway(ctx context.Context, lease time.Duration) (id string, least time.Duration, err error) {
 	o := h.owner
-	if _, passes := o.Driver.(Passing); !passes {
+	if _, passes := o.Driver.(TransferDriver); !passes {
 		return "", 0, fmt.Errorf("holdfast: GiveAway does not support %s locks", o.Driver.Kind())
 	}
 	if lease == 0 {
@@ -55,10 +55,10 @@ func (h *Hold) GiveAway(ctx context.Context, lease time.Duration) (id string, le
 		defer func() { span.End(err) }()
 	}
 	// After the window the lock might have been somebody else's meanwhile.
-	p := patience{ctx: ctx, until: limit, waited: true}
+	p := unlockDeadline{ctx: ctx, until: limit, waited: true}
 	p.atMost(trusted)
 	err = r.end(r.send(&p))
-	_ = h.life.Look(&o.mu) // whoever has ended the hold, its contexts have ended too
+	_ = h.life.Cause(&o.mu) // whoever has ended the hold, its contexts have ended too
 	if err != nil {
 		return "", 0, backend.WithContextError(ctx, backend.PublicError(err))
 	}
@@ -127,7 +127,7 @@ func (r *release) transferOnce(ctx context.Context) backend.Result {
 		}
 		query := o.Exec(ctx, seen, pending, o.Driver.Renew(o.Key, r.heir.ID, time.Millisecond))
 		v, err := renewal(query.Replies[0])
-		if err == nil && v[0] == Done {
+		if err == nil && v[0] == StatusOK {
 			return query
 		}
 		if transfer.HasOutcome() || err == nil && pending == nil || !o.Sleep(ctx, answerPause, nil) {

@@ -8,7 +8,7 @@ import (
 
 // HandOverTime bounds for how long the callers of one client pass a lock on among themselves,
 // counted from the answer to the acquire that they owe it to.
-const HandOverTime = time.Millisecond
+const HandoffWindow = time.Millisecond
 
 // handOver gives the lock to the caller of this client who waits for it next, without asking
 // Redis, and tells whether it did. This is lock cohorting (Dice, Marathe, Shavit: Lock Cohorting,
@@ -18,19 +18,19 @@ const HandOverTime = time.Millisecond
 // For Redis nothing happens: one owner has the lock. Here the next hold has an owner of its own,
 // which goes on with the id, the trust window and the renewal. The one before has ended, so no
 // context of it can re-enter.
-func (h *Hold) handOver() bool {
+func (h *Hold) handOff() bool {
 	o := h.owner
-	if o.Sharing != Passed || !o.Lines.AcceptsHandoff(o.Line) {
+	if o.Sharing != ExclusiveHandoff || !o.WaitQueues.AcceptsHandoff(o.QueueName) {
 		return false
 	}
 	o.mu.Lock()
 	may := o.handsOver(h, time.Now()) // otherwise nobody is woken in vain; Bequeath decides
 	o.mu.Unlock()
-	if !may || !o.Lines.HandOff(o.Line, h) {
+	if !may || !o.WaitQueues.HandOff(o.QueueName, h) {
 		return false
 	}
 	h.life.EndUnlock(&o.mu)
-	h.life.Tell(&o.mu, h) // only now: a tracer may take its time, or panic
+	h.life.NotifyEnded(&o.mu, h) // only now: a tracer may take its time, or panic
 	return true
 }
 
@@ -45,7 +45,7 @@ func (o *Owner) handsOver(h *Hold, now time.Time) bool {
 
 // Bequeath makes the hold that follows this one, with an owner of the same id, and ends this one. It is nil if that is not
 // possible any more, or if the lock would be renewed for another lease.
-func (h *Hold) Bequeath(r *Resource, ask locking.Acquire) *Hold {
+func (h *Hold) NewSuccessor(r *Resource, ask locking.Acquire) *Hold {
 	o := h.owner
 	if r.Lease != o.Lease {
 		return nil
@@ -66,7 +66,7 @@ func (h *Hold) Bequeath(r *Resource, ask locking.Acquire) *Hold {
 	o.end(Unlocked, now) // in one step: now nobody but the heir releases what has this id
 	o.mu.Unlock()
 	if h.life.carried {
-		_ = h.life.Look(&o.mu) // its contexts end before the next caller begins
+		_ = h.life.Cause(&o.mu) // its contexts end before the next caller begins
 	}
 
 	heir.mu.Lock()

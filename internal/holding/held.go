@@ -11,25 +11,25 @@ import (
 )
 
 // A Held is a hold that can be part of one of several locks: a Hold, or such a group itself.
-type Held interface {
+type MemberHold interface {
 	locking.Hold
-	Carrier
+	OwnerLookup
 	// Carry returns ctx with the owner: a Lock with it re-enters.
-	Carry(ctx context.Context) context.Context
+	AttachOwner(ctx context.Context) context.Context
 	// MemberError says which of several locks an error is about.
 	MemberError(err error) error
 	// OnEnd has told called with the hold and the cause once it has ended.
-	OnEnd(told func(h Held, cause error))
+	OnEnd(told func(h MemberHold, cause error))
 	// End ends the hold without its Unlock.
-	End(why Cause)
+	End(why EndReason)
 	// TrustedUntil is when the hold ends unless it is renewed before.
 	TrustedUntil() time.Time
 	// Remains tells whether the hold has ended, but may still be in Redis, where Unlock would release it.
-	Remains() bool
+	NeedsRelease() bool
 }
 
 // A Carrier knows owners by the keys under which contexts have them: nil for any other key.
-type Carrier interface{ Value(key any) any }
+type OwnerLookup interface{ Value(key any) any }
 
 // A ContextKey finds the owner in a context: of this client, for this key and side.
 type ContextKey struct {
@@ -48,7 +48,7 @@ func IsContextKey(key any) bool {
 type FencedKey struct{}
 
 // Fenced are the owners with a fencing token that ctx carries, one for each lock.
-func Fenced(ctx context.Context) []*Owner {
+func FencedOwners(ctx context.Context) []*Owner {
 	if ctx == nil {
 		return nil
 	}
@@ -80,13 +80,13 @@ func (h *Hold) Value(key any) any { return h.owner.Value(key) }
 func (h *Hold) MemberError(err error) error { return h.owner.Server.MemberError(h.owner.Name, err) }
 
 // Has tells whether the hold is one of this lock.
-func (r *Resource) Has(held Held) bool {
+func (r *Resource) Owns(held MemberHold) bool {
 	h, ok := held.(*Hold)
 	return ok && h.owner.Backend == r.Backend && h.owner.Key == r.Key
 }
 
 // Remains tells whether the hold was left to its lease.
-func (h *Hold) Remains() bool {
+func (h *Hold) NeedsRelease() bool {
 	h.owner.mu.Lock()
 	defer h.owner.mu.Unlock()
 	return h.expired || h.life.Err == locking.ErrClosed

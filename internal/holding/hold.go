@@ -21,7 +21,7 @@ type Hold struct {
 	limit   time.Duration // not renewed after this, from epoch on; 0: no limit
 	kept    time.Time     // until when Redis has the lock for a lease that was asked for; zero: none was
 	least   time.Duration // until when Redis is to have the lock, also after Unlock, from epoch on; 0: until that
-	life    Life
+	life    Lifecycle
 }
 
 var _ locking.Hold = (*Hold)(nil)
@@ -30,7 +30,7 @@ var _ locking.Hold = (*Hold)(nil)
 var epoch = time.Now()
 
 // Earlier tells of two holds of one lock whether the first had it before the second.
-func Earlier(a, b locking.Hold) bool { return a.(*Hold).sent < b.(*Hold).sent }
+func AcquiredBefore(a, b locking.Hold) bool { return a.(*Hold).sent < b.(*Hold).sent }
 
 // NewHold makes the hold that an acquisition of a lock asks for, once that was answered: of one that re-enters, that lock may have another lease than
 // the owner's. It is a hold when the owner has admitted it. The owner must be reserved, or nobody else's yet.
@@ -62,7 +62,7 @@ func (h *Hold) Count() int { return h.count }
 func (h *Hold) Token() int64 { return h.owner.Token() }
 
 // Answer is what the acquire was answered beside the count, see Owner.Answer.
-func (h *Hold) Answer() []int64 { return h.owner.Answer }
+func (h *Hold) AcquireData() []int64 { return h.owner.AcquireData }
 
 // Trace gives the hold its span.
 func (h *Hold) Trace(span tracing.Hold) { h.life.Trace(&h.owner.mu, span) }
@@ -70,8 +70,8 @@ func (h *Hold) Trace(span tracing.Hold) { h.life.Trace(&h.owner.mu, span) }
 // Err looks at the clock too: a hold is never reported as held outside of its
 // trust window.
 func (h *Hold) Err() error {
-	_ = h.owner.Ended()
-	return h.life.Look(&h.owner.mu)
+	_ = h.owner.EndCause()
+	return h.life.Cause(&h.owner.mu)
 }
 
 // TrustedUntil is when the hold ends unless it is renewed before.
@@ -83,7 +83,7 @@ func (h *Hold) TrustedUntil() time.Time {
 
 // Done is closed when the hold has ended.
 func (h *Hold) Done() <-chan struct{} {
-	_ = h.owner.Ended()
+	_ = h.owner.EndCause()
 	return h.life.Done(&h.owner.mu)
 }
 
@@ -92,21 +92,21 @@ func (h *Hold) Context(parent context.Context) context.Context {
 	if parent == nil {
 		parent = context.Background()
 	}
-	_ = h.owner.Ended()
-	return h.life.Context(&h.owner.mu, parent, h.Carry(parent))
+	_ = h.owner.EndCause()
+	return h.life.Context(&h.owner.mu, parent, h.AttachOwner(parent))
 }
 
 // Carry returns ctx with the owner: a Lock with it re-enters.
-func (h *Hold) Carry(ctx context.Context) context.Context {
+func (h *Hold) AttachOwner(ctx context.Context) context.Context {
 	if h.owner.Token() != 0 {
-		ctx = context.WithValue(ctx, FencedKey{}, h.AppendFenced(Fenced(ctx)))
+		ctx = context.WithValue(ctx, FencedKey{}, h.AppendFenced(FencedOwners(ctx)))
 	}
 	return context.WithValue(ctx, h.owner.ContextKey, h.owner)
 }
 
 // OnEnd has told called with the hold and the cause once it has ended, at once if it has. Call it
 // once, before anybody else has the hold.
-func (h *Hold) OnEnd(told func(h Held, cause error)) { h.life.OnEnd(&h.owner.mu, h, told) }
+func (h *Hold) OnEnd(told func(h MemberHold, cause error)) { h.life.OnEnd(&h.owner.mu, h, told) }
 
 // Extend is a renewal with a lease of its own. Executed twice it does no harm,
 // so it is sent until it is answered, ctx ends or the hold does.
@@ -133,14 +133,14 @@ func (h *Hold) extend(ctx context.Context, lease time.Duration) error {
 		if ctx.Err() != nil {
 			return backend.ContextError(ctx)
 		}
-		if !o.Sending(lease) {
+		if !o.RecordLease(lease) {
 			return h.Err() // who has the owner's id now may be another one, see handOver
 		}
 		q.LastTry = time.Now()
 		x := o.Exec(ctx, backend.HookContext(ctx), nil, o.Driver.Renew(o.Key, o.ID, lease))
 		v, err := renewal(x.Replies[0])
 		switch {
-		case err == nil && v[0] == Gone:
+		case err == nil && v[0] == StatusNotHeld:
 			o.End(Lost)
 			return h.Err()
 		case err == nil:

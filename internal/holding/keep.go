@@ -7,7 +7,7 @@ import (
 )
 
 // A keeping is for how long Redis is to have the lock of an owner, also after its last hold.
-type keeping struct {
+type minHold struct {
 	until     time.Time
 	successor string // the id that has it then
 	passedOn  bool   // Redis has confirmed that
@@ -16,13 +16,13 @@ type keeping struct {
 // keep has Redis keep the lock until then at least. Under o.mu.
 func (o *Owner) keep(until time.Time) {
 	if o.keeping == nil {
-		o.keeping = &keeping{}
+		o.keeping = &minHold{}
 	}
 	o.keeping.until = later(o.keeping.until, until)
 }
 
 // KeepFor has Redis keep the lock for at least that long from now, whatever becomes of the owner.
-func (o *Owner) KeepFor(least time.Duration) {
+func (o *Owner) SetMinHold(least time.Duration) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.keep(time.Now().Add(least))
@@ -40,7 +40,7 @@ func (o *Owner) last(publish string) script.Op {
 			if k.successor == "" {
 				k.successor = o.NewOwner(0).ID // it is never more than that
 			}
-			return o.Driver.(Passing).PassOn(o.Key, o.ID, k.successor, rest, false, publish)
+			return o.Driver.(TransferDriver).PassOn(o.Key, o.ID, k.successor, rest, false, publish)
 		}
 	}
 	return o.Driver.Release(o.Key, o.ID, 0, publish)
@@ -48,7 +48,7 @@ func (o *Owner) last(publish string) script.Op {
 
 // heardLast takes note of an answer that says that the lock was passed on.
 func (o *Owner) heardLast(v []int64) {
-	if v[0] != Done || v[1] != PassedOn {
+	if v[0] != StatusOK || v[1] != PassedOn {
 		return
 	}
 	o.mu.Lock()

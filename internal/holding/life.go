@@ -15,11 +15,11 @@ import (
 //
 // Between the two somebody may look. So before Look says that the life has ended it ends the contexts itself, if that is not
 // done yet: error, channel and contexts agree, and nobody waits for anybody.
-type Life struct {
+type Lifecycle struct {
 	Err error // nil until the end; under the mutex
 
 	span     tracing.Hold
-	onEnd    func(h Held, cause error)
+	onEnd    func(h MemberHold, cause error)
 	done     chan struct{} // made when somebody asks for it; closedChan once all contexts have ended
 	contexts map[*lifeContext]struct{}
 	carried  bool // there were contexts at the end; not written after that
@@ -37,7 +37,7 @@ type lifeContext struct {
 var closedChan = func() chan struct{} { c := make(chan struct{}); close(c); return c }()
 
 // End ends the life, and tells whether it did: then Tell must follow. Under the mutex.
-func (l *Life) End(cause error) bool {
+func (l *Lifecycle) End(cause error) bool {
 	if l.Err != nil {
 		return false
 	}
@@ -49,7 +49,7 @@ func (l *Life) End(cause error) bool {
 }
 
 // close closes Done. Under the mutex.
-func (l *Life) close() {
+func (l *Lifecycle) close() {
 	if l.done != nil && l.done != closedChan {
 		close(l.done)
 	}
@@ -57,9 +57,9 @@ func (l *Life) close() {
 }
 
 // Tell tells everybody of the end, the hold's span and OnEnd too. To be called once, not under the mutex.
-func (l *Life) Tell(mu *sync.Mutex, h Held) {
+func (l *Lifecycle) NotifyEnded(mu *sync.Mutex, h MemberHold) {
 	if l.carried {
-		_ = l.Look(mu)
+		_ = l.Cause(mu)
 	}
 	if l.span != (tracing.Hold{}) {
 		l.span.End(OutcomeOf(l.Err))
@@ -70,7 +70,7 @@ func (l *Life) Tell(mu *sync.Mutex, h Held) {
 }
 
 // Look is the error, nil while the life goes on.
-func (l *Life) Look(mu *sync.Mutex) error {
+func (l *Lifecycle) Cause(mu *sync.Mutex) error {
 	mu.Lock()
 	cause, contexts, told := l.Err, l.contexts, l.done == closedChan
 	mu.Unlock()
@@ -94,8 +94,8 @@ func (c *lifeContext) end(cause error) {
 }
 
 // Done is closed at the end.
-func (l *Life) Done(mu *sync.Mutex) <-chan struct{} {
-	if l.Look(mu) != nil {
+func (l *Lifecycle) Done(mu *sync.Mutex) <-chan struct{} {
+	if l.Cause(mu) != nil {
 		return closedChan
 	}
 	mu.Lock()
@@ -107,7 +107,7 @@ func (l *Life) Done(mu *sync.Mutex) <-chan struct{} {
 }
 
 // Context returns ctx, which has parent's end, so that it also ends with the life.
-func (l *Life) Context(mu *sync.Mutex, parent, ctx context.Context) context.Context {
+func (l *Lifecycle) Context(mu *sync.Mutex, parent, ctx context.Context) context.Context {
 	ctx, cancel := context.WithCancelCause(ctx)
 	c := &lifeContext{cancel: cancel}
 	mu.Lock()
@@ -128,7 +128,7 @@ func (l *Life) Context(mu *sync.Mutex, parent, ctx context.Context) context.Cont
 }
 
 // forget has the life forget a context when its parent ends: a long hold may make many with short-lived parents.
-func (l *Life) forget(mu *sync.Mutex, parent context.Context, c *lifeContext) {
+func (l *Lifecycle) forget(mu *sync.Mutex, parent context.Context, c *lifeContext) {
 	stop := context.AfterFunc(parent, func() {
 		mu.Lock()
 		defer mu.Unlock()
@@ -148,7 +148,7 @@ func (l *Life) forget(mu *sync.Mutex, parent context.Context, c *lifeContext) {
 }
 
 // Trace gives the life its span, unless it has ended meanwhile.
-func (l *Life) Trace(mu *sync.Mutex, span tracing.Hold) {
+func (l *Lifecycle) Trace(mu *sync.Mutex, span tracing.Hold) {
 	mu.Lock()
 	ended := l.Err
 	if ended == nil {
@@ -162,7 +162,7 @@ func (l *Life) Trace(mu *sync.Mutex, span tracing.Hold) {
 
 // OnEnd has told called with the hold and the cause once the life has ended, at once if it has. To be called
 // once, before anybody else has the hold.
-func (l *Life) OnEnd(mu *sync.Mutex, h Held, told func(h Held, cause error)) {
+func (l *Lifecycle) OnEnd(mu *sync.Mutex, h MemberHold, told func(h MemberHold, cause error)) {
 	mu.Lock()
 	ended := l.Err
 	if ended == nil {
@@ -176,7 +176,7 @@ func (l *Life) OnEnd(mu *sync.Mutex, h Held, told func(h Held, cause error)) {
 
 // FirstUnlock tells whether this is the first Unlock, which decides: EndUnlock must follow. Any other one waits until the
 // first is over, which has a limit.
-func (l *Life) FirstUnlock(mu *sync.Mutex) bool {
+func (l *Lifecycle) BeginUnlock(mu *sync.Mutex) bool {
 	if l.unlock.CompareAndSwap(locked, unlocking) {
 		return true
 	}
@@ -194,7 +194,7 @@ func (l *Life) FirstUnlock(mu *sync.Mutex) bool {
 }
 
 // EndUnlock ends the first Unlock, if it is under way.
-func (l *Life) EndUnlock(mu *sync.Mutex) {
+func (l *Lifecycle) EndUnlock(mu *sync.Mutex) {
 	if l.unlock.CompareAndSwap(unlocking, unlocked) || l.unlock.Load() != awaited { // mostly nobody waits for that
 		return
 	}

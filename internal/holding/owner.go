@@ -22,8 +22,8 @@ import (
 // what is re-entered under it and who it is handed over to, then never again.
 type Owner struct {
 	*Resource
-	ID     string
-	Answer []int64 // of the acquire, beside the count: a fencing token alone, or a place in the order. Written before there is a hold
+	ID          string
+	AcquireData []int64 // of the acquire, beside the count: a fencing token alone, or a place in the order. Written before there is a hold
 
 	// WaiterLease is how long a place in a queue can outlive the owner's last command, or 0.
 	// It is set before the owner is used.
@@ -50,16 +50,16 @@ type Owner struct {
 	early     time.Duration     // how much before its time the next renewal is sent
 	ended     error             // nil while the owner may be re-entered
 	late      []backend.Attempt // acquires that may still be executed, and take the lock or a place after a release; see MayArrive
-	lastUndo  *undo             // the most recently started one, see AwaitUndo
-	keeping   *keeping          // nil: Redis need not keep the lock after the last hold
+	lastUndo  *rollback         // the most recently started one, see AwaitUndo
+	keeping   *minHold          // nil: Redis need not keep the lock after the last hold
 	handUntil time.Time         // the lock may be handed over until then
 	free      chan struct{}     // closed when reserved ends; nil while nobody waits
 }
 
 // Token is the fencing token of a fenced lock's owner, otherwise 0.
 func (o *Owner) Token() int64 {
-	if len(o.Answer) == 1 {
-		return o.Answer[0]
+	if len(o.AcquireData) == 1 {
+		return o.AcquireData[0]
 	}
 	return 0
 }
@@ -135,7 +135,7 @@ func (o *Owner) reserve() (free <-chan struct{}) {
 }
 
 // Free ends what the owner was reserved for.
-func (o *Owner) Free() {
+func (o *Owner) Unreserve() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.unreserve()
@@ -153,7 +153,7 @@ func (o *Owner) unreserve() {
 // Ended tells why the owner can no longer be re-entered, nil if it can: it looks at the clock
 // too, because the watchdog may be late (a process that was stopped, say). An owner that has not had the
 // lock yet has not ended.
-func (o *Owner) Ended() error {
+func (o *Owner) EndCause() error {
 	o.mu.Lock()
 	ended, lapsed := o.ended, o.isOver(time.Now())
 	o.mu.Unlock()
@@ -191,8 +191,8 @@ func (o *Owner) inRedis() int {
 var mostHolds = 1<<31 - 1
 
 // Reentrant tells how many holds the owner has, or why it cannot be re-entered: ErrUnlocked if it has unlocked everything.
-func (o *Owner) Reentrant() (holds int, err error) {
-	if err := o.Ended(); err != nil {
+func (o *Owner) CheckReentry() (holds int, err error) {
+	if err := o.EndCause(); err != nil {
 		return 0, err
 	}
 	o.mu.Lock()
@@ -208,7 +208,7 @@ func (o *Owner) Reentrant() (holds int, err error) {
 
 // Sending notes the lease of a command: what it may have locked is gone that long
 // after. It tells whether the owner has not ended yet.
-func (o *Owner) Sending(lease time.Duration) bool {
+func (o *Owner) RecordLease(lease time.Duration) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.lease = max(o.lease, lease)
@@ -217,7 +217,7 @@ func (o *Owner) Sending(lease time.Duration) bool {
 
 // Admit makes a hold of a confirmed acquisition. It fails if the answer came outside of its own trust window, or if the
 // last hold of an owner that had some has been unlocked meanwhile: then it is no hold.
-func (o *Owner) Admit(h *Hold, sent time.Time, requested time.Duration) bool {
+func (o *Owner) AddHold(h *Hold, sent time.Time, requested time.Duration) bool {
 	lease := o.reliable(requested)
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -227,7 +227,7 @@ func (o *Owner) Admit(h *Hold, sent time.Time, requested time.Duration) bool {
 	}
 	if isFirst {
 		// For about four round trips, so that callers of other clients hardly notice.
-		o.handUntil = now.Add(min(4*now.Sub(sent), HandOverTime))
+		o.handUntil = now.Add(min(4*now.Sub(sent), HandoffWindow))
 	}
 	h.owner, h.sent = o, sent.Sub(epoch)
 	if !h.renews {
@@ -355,7 +355,7 @@ func (o *Owner) Renewed(answer script.Reply, sent time.Time) {
 	case o.ended != nil:
 	case !isHeld: // its release says what has become of it, and nobody wants further copies
 		o.schedule()
-	case v[0] != Gone:
+	case v[0] != StatusNotHeld:
 		o.early = rand.N(o.Lease / 30) // those that were acquired together drift apart
 		ttl := time.Duration(v[1]) * time.Millisecond
 		lease := min(o.renewedFor(), ttl) // the holds may have changed since it was sent
@@ -367,7 +367,7 @@ func (o *Owner) Renewed(answer script.Reply, sent time.Time) {
 	}
 	o.mu.Unlock()
 	switch {
-	case v[0] != Gone:
+	case v[0] != StatusNotHeld:
 		o.Tracer.Renewal("renewed")
 	case isHeld: // otherwise its own release was first
 		o.Tracer.Renewal("lost")
@@ -379,7 +379,7 @@ func (o *Owner) Renewed(answer script.Reply, sent time.Time) {
 // not the owner's.
 func renewal(answer script.Reply) ([]int64, error) {
 	if isOtherType(answer.Err) {
-		return []int64{Gone, 0}, nil
+		return []int64{StatusNotHeld, 0}, nil
 	}
 	return answer.Ints(2)
 }

@@ -35,11 +35,11 @@ func TestRule5WhatGoneMeans(t *testing.T) {
 			}
 			o.zeroed.Store(c.zeroed)
 			r := &release{h: &Hold{owner: o}, after: c.after, inside: c.inside}
-			err := r.read(script.Reply{Values: []any{int64(Gone), int64(0)}}, func() bool { return c.earlier })
+			err := r.read(script.Reply{Values: []any{int64(StatusNotHeld), int64(0)}}, func() bool { return c.earlier })
 			if lost := errors.Is(err, locking.ErrLost); lost != c.lost || !lost && err != nil {
 				t.Errorf("got %v, want lost: %v", err, c.lost)
 			}
-			if err := r.read(script.Reply{Values: []any{int64(Done), int64(c.after)}}, func() bool { return c.earlier }); err != nil {
+			if err := r.read(script.Reply{Values: []any{int64(StatusOK), int64(c.after)}}, func() bool { return c.earlier }); err != nil {
 				t.Errorf("released: got %v, want nil", err)
 			}
 		})

@@ -17,7 +17,7 @@ import (
 //
 // It is a customer of the watchdog, which sends it as it sends renewals: many in
 // one call, and no goroutine each.
-type undo struct {
+type rollback struct {
 	owner *Owner
 	entry watchdog.Entry
 	until time.Time
@@ -48,7 +48,7 @@ const (
 // MayArrive notes copies of an acquire that may still be executed once another one was answered. They are
 // undone when the owner has ended, however it does. An owner that has such copies is not handed over: note
 // them before anybody else has its hold.
-func (o *Owner) MayArrive(copies ...backend.Attempt) {
+func (o *Owner) TrackUnconfirmed(copies ...backend.Attempt) {
 	o.mu.Lock()
 	o.late = append(o.late, copies...)
 	ended := o.ended != nil
@@ -71,7 +71,7 @@ func (o *Owner) takeLate() (late []backend.Attempt) {
 // Undo starts an undo. copies are the acquires whose outcomes are unknown: the release goes
 // out at once, on whichever lane is free, and so may overtake them; when one has come
 // back it is sent again.
-func (o *Owner) Undo(copies ...backend.Attempt) {
+func (o *Owner) StartRollback(copies ...backend.Attempt) {
 	late := o.takeLate()
 	if len(late) > 0 || len(copies) > 1 && o.Count() == 0 { // of several each may come after the one before was undone
 		o.undoAnew(append(late, copies...), nil)
@@ -115,13 +115,13 @@ func (o *Owner) undoUnless(release *script.Call, share int) {
 }
 
 // newUndo makes one that lasts for a lease from now, and counts it in.
-func (o *Owner) newUndo() *undo {
+func (o *Owner) newUndo() *rollback {
 	o.Background.Add()
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	lease, held := max(o.lease, o.WaiterLease), !o.renewed.IsZero()
 	o.undone = true
-	o.lastUndo = &undo{
+	o.lastUndo = &rollback{
 		owner: o, held: held, until: time.Now().Add(lease), done: make(chan struct{}),
 		pause: firstPause, longest: min(max(time.Second, lease/60), longestPause),
 	}
@@ -130,7 +130,7 @@ func (o *Owner) newUndo() *undo {
 
 // AwaitUndo waits until the owner's most recent undo, if any, is settled or the deadline
 // has passed. The undo continues in the background either way.
-func (o *Owner) AwaitUndo(deadline time.Time) {
+func (o *Owner) AwaitRollback(deadline time.Time) {
 	o.mu.Lock()
 	u := o.lastUndo
 	o.mu.Unlock()
@@ -146,7 +146,7 @@ func (o *Owner) AwaitUndo(deadline time.Time) {
 }
 
 // start has the first release sent at that time, and further ones when copies come back.
-func (u *undo) start(at time.Time, copies []backend.Attempt) {
+func (u *rollback) start(at time.Time, copies []backend.Attempt) {
 	u.out = len(copies)
 	for _, c := range copies {
 		c.Call.OnDone(func(*script.Call) { u.returned(c.Reply()) })
@@ -158,14 +158,14 @@ func (u *undo) start(at time.Time, copies []backend.Attempt) {
 
 // send has the watchdog send a release at that time, and further copies after
 // growing pauses while there is no answer. Under u.mu.
-func (u *undo) send(at time.Time) {
+func (u *rollback) send(at time.Time) {
 	if !u.over {
 		u.owner.Watchdog.Put(&u.entry, u, watchdog.Schedule{RenewAt: at, Retry: u.pause, Deadline: u.until})
 	}
 }
 
 // Renewal is the watchdog's question: what to send now.
-func (u *undo) Renewal() script.Op {
+func (u *rollback) Renewal() script.Op {
 	o, after := u.owner, u.owner.inRedis()
 	publish := o.PublishMode.Command() // an acquire has asked for it before
 	if after == 0 {
@@ -178,7 +178,7 @@ func (u *undo) Renewal() script.Op {
 // Renewed takes the answer to one release. "Gone" is not the end of it while the first
 // acquire may still arrive; nor is a count that is low enough while the owner has
 // holds left and a re-entry may still arrive.
-func (u *undo) Renewed(answer script.Reply, sent time.Time) {
+func (u *rollback) Renewed(answer script.Reply, sent time.Time) {
 	v, err := answer.Ints(2)
 	if err == nil {
 		u.owner.heardLast(v)
@@ -192,8 +192,8 @@ func (u *undo) Renewed(answer script.Reply, sent time.Time) {
 	}
 	switch {
 	case err != nil:
-	case u.anew && v[0] == Done && v[1] == PassedOn: // a place in a queue may be left, and only a release removes that: it is next
-	case v[0] != Gone && (zero && !u.anew || known), v[0] == Gone && zero && (u.held || known && !u.since.IsZero()):
+	case u.anew && v[0] == StatusOK && v[1] == PassedOn: // a place in a queue may be left, and only a release removes that: it is next
+	case v[0] != StatusNotHeld && (zero && !u.anew || known), v[0] == StatusNotHeld && zero && (u.held || known && !u.since.IsZero()):
 		u.end()
 		return
 	}
@@ -203,7 +203,7 @@ func (u *undo) Renewed(answer script.Reply, sent time.Time) {
 
 // returned is told what became of an acquire at last. Without an answer it may still
 // be executed, though mostly it has been by now.
-func (u *undo) returned(answer script.Reply) {
+func (u *rollback) returned(answer script.Reply) {
 	v, err := answer.Ints(1)
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -215,7 +215,7 @@ func (u *undo) returned(answer script.Reply) {
 	}
 	u.open--
 	switch {
-	case u.anew, err == nil && v[0] == Done:
+	case u.anew, err == nil && v[0] == StatusOK:
 		u.since = time.Now()
 		u.send(u.since)
 	case u.open == 0 && u.since.IsZero():
@@ -224,28 +224,28 @@ func (u *undo) returned(answer script.Reply) {
 }
 
 // Lapsed is called one lease after the last command: nothing can be left.
-func (u *undo) Lapsed() {
+func (u *rollback) Lapsed() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.end()
 }
 
 // end is called under u.mu.
-func (u *undo) end() {
+func (u *rollback) end() {
 	if u.over {
 		return
 	}
 	u.over = true
 	u.owner.Watchdog.Remove(&u.entry)
 	if u.heir != nil {
-		u.heir.Undo()
+		u.heir.StartRollback()
 	}
 	u.settle()
 }
 
 // settle has Close not wait for it any more: Redis has answered a release that was sent when nothing of the owner was in
 // flight, as far as we know. What may come all the same is looked after for as long as the client lives. Under u.mu.
-func (u *undo) settle() {
+func (u *rollback) settle() {
 	if !u.settled && (u.over || u.heir == nil) {
 		u.settled = true
 		close(u.done)

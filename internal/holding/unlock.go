@@ -23,7 +23,7 @@ func (h *Hold) Unlock(ctx context.Context) (err error) {
 		ctx = context.Background()
 	}
 	o := h.owner
-	if !h.life.FirstUnlock(&o.mu) {
+	if !h.life.BeginUnlock(&o.mu) {
 		return nil
 	}
 	over := false
@@ -54,9 +54,9 @@ func (h *Hold) Unlock(ctx context.Context) (err error) {
 	return nil
 }
 
-func (h *Hold) unlock(p *patience) error {
+func (h *Hold) unlock(p *unlockDeadline) error {
 	r := release{h: h}
-	for !h.handOver() {
+	for !h.handOff() {
 		free, err := r.begin()
 		if err != nil {
 			return err
@@ -78,7 +78,7 @@ func (h *Hold) unlock(p *patience) error {
 
 // A patience is Unlock's own time limit: a context that is made only when something has
 // to be waited for, because mostly nothing has.
-type patience struct {
+type unlockDeadline struct {
 	ctx    context.Context
 	until  time.Time
 	waited bool // some of it is gone
@@ -86,9 +86,9 @@ type patience struct {
 
 // newPatience is that of an Unlock. A ctx that has ended or is cancelled changes nothing: that is how most work is
 // given up, and then others wait for the lock.
-func newPatience(ctx context.Context) patience {
+func newPatience(ctx context.Context) unlockDeadline {
 	now := time.Now()
-	p := patience{ctx: backend.HookContext(ctx), until: now.Add(unlockLimit)}
+	p := unlockDeadline{ctx: backend.HookContext(ctx), until: now.Add(unlockLimit)}
 	if deadline, has := ctx.Deadline(); has && ctx.Err() == nil && now.Before(deadline) {
 		p.atMost(later(deadline, now.Add(unlockLeast)))
 	}
@@ -96,18 +96,18 @@ func newPatience(ctx context.Context) patience {
 }
 
 // atMost shortens it.
-func (p *patience) atMost(until time.Time) {
+func (p *unlockDeadline) atMost(until time.Time) {
 	if until.Before(p.until) {
 		p.until, p.waited = until, true
 	}
 }
 
-func (p *patience) limited() (context.Context, context.CancelFunc) {
+func (p *unlockDeadline) limited() (context.Context, context.CancelFunc) {
 	return context.WithDeadline(p.ctx, p.until)
 }
 
 // wait tells whether the channel was closed in time.
-func (p *patience) wait(free <-chan struct{}) bool {
+func (p *unlockDeadline) wait(free <-chan struct{}) bool {
 	p.waited = true
 	ctx, cancel := p.limited()
 	defer cancel()
@@ -199,7 +199,7 @@ func (r *release) op() script.Op {
 	o := r.h.owner
 	switch {
 	case r.heir != nil:
-		return o.Driver.(Passing).PassOn(o.Key, o.ID, r.heir.ID, r.heir.lease, true, "")
+		return o.Driver.(TransferDriver).PassOn(o.Key, o.ID, r.heir.ID, r.heir.lease, true, "")
 	case r.keeps && r.after == 0:
 		return o.last(o.PublishMode.ReleaseCommand())
 	}
@@ -208,7 +208,7 @@ func (r *release) op() script.Op {
 
 // send sends the release until it is answered or p is over; executed twice it
 // does no harm. earlier are the copies that were sent before.
-func (r *release) send(p *patience, earlier ...backend.Attempt) error {
+func (r *release) send(p *unlockDeadline, earlier ...backend.Attempt) error {
 	o := r.h.owner
 	p.waited = p.waited || !o.PublishMode.Resolved.Load() // for how to publish
 	var pauses backend.LazyBackOff
@@ -253,7 +253,7 @@ func (r *release) send(p *patience, earlier ...backend.Attempt) error {
 // isGone tells whether a release found no such owner.
 func isGone(answer script.Reply) bool {
 	v, err := answer.Ints(1)
-	return err == nil && v[0] == Gone
+	return err == nil && v[0] == StatusNotHeld
 }
 
 // mayHaveReleased tells, where one copy of a release was answered with "gone", whether another one may have been the reason.
@@ -294,11 +294,11 @@ func (r *release) read(answer script.Reply, earlier func() bool) error {
 	o := r.h.owner
 	v, err := answer.Ints(2)
 	switch {
-	case err != nil && o.Freed(answer):
+	case err != nil && o.LogIfPublishFailed(answer):
 		return nil
 	case err != nil:
 		return err
-	case v[0] == Gone && (r.after > 0 || !r.inside || r.heir != nil || !earlier() && !o.zeroed.Load() && o.isTrusted()):
+	case v[0] == StatusNotHeld && (r.after > 0 || !r.inside || r.heir != nil || !earlier() && !o.zeroed.Load() && o.isTrusted()):
 		return locking.ErrLost
 	}
 	if r.keeps {
@@ -330,7 +330,7 @@ func (r *release) end(err error) error {
 	if r.heir != nil {
 		o.giving = false
 	}
-	ended := h.life.End(Errs[why])
+	ended := h.life.End(EndErrors[why])
 	r.wasLost = r.wasLost || why != Lost && h.life.Err == locking.ErrLost // or while the release was on its way
 	var others []*Hold
 	if r.after == 0 || why == Lost {
@@ -343,7 +343,7 @@ func (r *release) end(err error) error {
 
 	h.life.EndUnlock(&o.mu) // as above
 	if ended {
-		h.life.Tell(&o.mu, h)
+		h.life.NotifyEnded(&o.mu, h)
 	}
 	if len(others) > 0 {
 		o.tell(others)
@@ -354,7 +354,7 @@ func (r *release) end(err error) error {
 	case undo && r.after == 0 && r.call != nil && !backend.IsDone(r.call):
 		o.undoUnless(r.call, r.share) // mostly it is answered in a moment
 	case undo:
-		o.Undo()
+		o.StartRollback()
 	case late:
 		o.undoLate()
 	}
@@ -365,7 +365,7 @@ func (r *release) end(err error) error {
 }
 
 // drop releases the hold in the background, whatever else of the owner is in flight.
-func (r *release) drop(why Cause) error {
+func (r *release) drop(why EndReason) error {
 	h, o := r.h, r.h.owner
 	o.mu.Lock()
 	o.undone = true // the hold that may be left must not be handed over: this release comes out of turn
@@ -381,11 +381,11 @@ func (r *release) drop(why Cause) error {
 	o.mu.Unlock()
 	h.life.EndUnlock(&o.mu)
 	if ended {
-		h.life.Tell(&o.mu, h)
+		h.life.NotifyEnded(&o.mu, h)
 	}
 	o.tell(others)
 	if r.after > 0 {
-		o.Undo()
+		o.StartRollback()
 	} else {
 		o.undoUnless(o.Sender.Start(r.op()), 0)
 	}

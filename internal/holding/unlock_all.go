@@ -36,14 +36,14 @@ func UnlockAll(ctx context.Context, holds []*Hold, least, enough int) []error {
 // GiveBack releases holds that were acquired in vain, and waits for the answers: who
 // asks again would find what is still there of its own. It waits no longer than wait, nor
 // than for a moment; the rest is done in the background.
-func GiveBack(wait context.Context, holds []*Hold) {
-	releaseAll(patience{ctx: wait, until: time.Now().Add(aMoment)}, holds, len(holds), len(holds), true)
+func ReleaseUnused(wait context.Context, holds []*Hold) {
+	releaseAll(unlockDeadline{ctx: wait, until: time.Now().Add(aMoment)}, holds, len(holds), len(holds), true)
 }
 
 // A releasing is one UnlockAll on its way. One goroutine runs it; what others wait for, they
 // report, and it is woken when that may be enough.
 type releasing struct {
-	p       patience
+	p       unlockDeadline
 	patient bool // what is not answered is sent again, for as long as there is time
 	last    bool // nothing is sent any more
 	least   int  // so many have to be released
@@ -102,7 +102,7 @@ func (r *results) take() []result {
 }
 
 // releaseAll releases holds, and waits within the patience until enough of them are. vain: they were acquired in vain.
-func releaseAll(p patience, holds []*Hold, least, enough int, vain bool) *releasing {
+func releaseAll(p unlockDeadline, holds []*Hold, least, enough int, vain bool) *releasing {
 	a := &releasing{
 		p: p, patient: least >= len(holds), least: least, enough: enough,
 		members: make([]member, len(holds)),
@@ -204,7 +204,7 @@ func (a *releasing) report(r result) {
 	enough := true
 	if r.step == answered {
 		n.out--
-		if v, err := r.m.call.Replies[r.m.share].Ints(1); err == nil && v[0] != Gone && r.m.after == 0 {
+		if v, err := r.m.call.Replies[r.m.share].Ints(1); err == nil && v[0] != StatusNotHeld && r.m.after == 0 {
 			n.released++
 			enough = n.released >= min(a.least, a.enough) || n.out == 0
 		}
@@ -279,7 +279,7 @@ func (a *releasing) insist() {
 // sendAgain goes on with a release that was not answered: for a moment only, if the caller has no patience with it.
 func (a *releasing) sendAgain(m *member) {
 	m.again = true
-	p := &patience{ctx: a.within(), until: a.p.until, waited: true}
+	p := &unlockDeadline{ctx: a.within(), until: a.p.until, waited: true}
 	if moment := time.Now().Add(aMoment); !a.patient && moment.Before(p.until) {
 		p.until = moment
 	}

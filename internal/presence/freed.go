@@ -90,7 +90,7 @@ func (f *freed) doubt() {
 		if asked++; asked%atOnce == 0 && !f.Sleep(f.Running, 5*together, nil) {
 			return
 		}
-		o.Doubt()
+		o.VerifyHeld()
 	}
 }
 

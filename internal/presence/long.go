@@ -28,7 +28,7 @@ type long struct {
 }
 
 // look takes the holds, the oldest first.
-func (l *long) look(holds []holding.Lasting) {
+func (l *long) look(holds []holding.Activity) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now, next := time.Now(), map[string]time.Time{}
@@ -46,7 +46,7 @@ func (l *long) look(holds []holding.Lasting) {
 	l.next = next // those of holds that have ended are forgotten
 }
 
-func (l *long) ask(h holding.Lasting) {
+func (l *long) ask(h holding.Activity) {
 	waiters, err := l.waiters(h)
 	l.mu.Lock()
 	l.quiet = l.quiet || backend.IsPermissionDenied(err)
@@ -64,7 +64,7 @@ func (l *long) ask(h holding.Lasting) {
 var queueLength = redis.NewScript(`return redis.call('LLEN', KEYS[2])`)
 
 // waiters is how many wait: callers of this client, and other clients; of a fair lock all in its queue.
-func (l *long) waiters(h holding.Lasting) (n int64, err error) {
+func (l *long) waiters(h holding.Activity) (n int64, err error) {
 	defer func() {
 		if panicked := recover(); panicked != nil { // a hook of the Redis client is somebody else's code
 			err = fmt.Errorf("holdfast: a hook of the Redis client panicked: %v", panicked)

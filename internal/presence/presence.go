@@ -64,16 +64,16 @@ func (p *Presence) Stop() {
 
 // lasting are the holds and waits that began before then, the oldest of n that there are.
 // subscribe reports whether any that began before then is on a lock without WithPolling.
-func (p *Presence) lasting(before time.Time) (holds, waits []holding.Lasting, n int, subscribe bool) {
+func (p *Presence) lasting(before time.Time) (holds, waits []holding.Activity, n int, subscribe bool) {
 	h, w := oldest{before: before}, oldest{before: before}
 	for _, lease := range p.Watchdog.Leases() {
 		l, ok := lease.(interface {
-			Lasting() (holding.Lasting, bool)
+			Activity() (holding.Activity, bool)
 		})
 		if !ok {
 			continue
 		}
-		switch l, ok := l.Lasting(); {
+		switch l, ok := l.Activity(); {
 		case !ok:
 		case l.Waits:
 			w.add(l)
@@ -83,9 +83,9 @@ func (p *Presence) lasting(before time.Time) (holds, waits []holding.Lasting, n 
 		}
 		n++
 	}
-	lines := p.Lines.Snapshot()
+	lines := p.WaitQueues.Snapshot()
 	for _, line := range lines {
-		w.add(holding.Lasting{Key: line.Key, Since: line.Since, Waits: true, Waiters: line.Callers})
+		w.add(holding.Activity{Key: line.Key, Since: line.Since, Waits: true, Waiters: line.Callers})
 	}
 	holds, waits = h.sorted(), w.sorted()
 	for i := range holds {
@@ -100,10 +100,10 @@ const most = 250
 // oldest keeps the oldest of many, without sorting them all.
 type oldest struct {
 	before time.Time // later ones are of no interest
-	all    []holding.Lasting
+	all    []holding.Activity
 }
 
-func (o *oldest) add(l holding.Lasting) {
+func (o *oldest) add(l holding.Activity) {
 	if !l.Since.Before(o.before) {
 		return
 	}
@@ -115,7 +115,7 @@ func (o *oldest) add(l holding.Lasting) {
 }
 
 // sorted are those that are kept, the oldest first.
-func (o *oldest) sorted() []holding.Lasting {
-	slices.SortFunc(o.all, func(a, b holding.Lasting) int { return a.Since.Compare(b.Since) })
+func (o *oldest) sorted() []holding.Activity {
+	slices.SortFunc(o.all, func(a, b holding.Activity) int { return a.Since.Compare(b.Since) })
 	return o.all[:min(len(o.all), most)]
 }

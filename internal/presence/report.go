@@ -68,9 +68,9 @@ type Entry struct {
 
 // look tells of all that lasts, once some of it is old enough and until there is nothing left: when that has changed, or the key is to be
 // kept.
-func (r *report) look(holds, waits []holding.Lasting) {
+func (r *report) look(holds, waits []holding.Activity) {
 	now := time.Now()
-	isOld := func(l holding.Lasting) bool { return now.Sub(l.Since) >= r.every }
+	isOld := func(l holding.Activity) bool { return now.Sub(l.Since) >= r.every }
 	all := len(holds)+len(waits) > 0
 	if all && !r.isThere() && !slices.ContainsFunc(holds, isOld) && !slices.ContainsFunc(waits, isOld) {
 		return
@@ -90,7 +90,7 @@ func (r *report) look(holds, waits []holding.Lasting) {
 	}
 }
 
-func entries(all []holding.Lasting) []Entry {
+func entries(all []holding.Activity) []Entry {
 	told := make([]Entry, len(all))
 	for i, l := range all {
 		told[i] = Entry{l.Key, short(l.Owner), l.Since.UTC().Truncate(time.Millisecond), l.Lease.Milliseconds(), l.Waiters}

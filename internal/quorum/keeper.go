@@ -91,7 +91,7 @@ func (k *keeper) fetch(h *group.Hold, m *engine.Lock) {
 	for _, outer := range k.outer {
 		for _, held := range outer.Living() {
 			if m.Owns(held) {
-				owners = held.Carry(owners)
+				owners = held.AttachOwner(owners)
 			}
 		}
 	}

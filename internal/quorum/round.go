@@ -129,9 +129,9 @@ func (t *round) silent() (errs []error) {
 // A vote is one member's part in a round.
 type vote struct {
 	*Member
-	wasSilent bool            // the last time
-	call      *script.Call    // that was started; nil: it is asked by a goroutine of its own
-	owner     holding.Carrier // that it was started for
+	wasSilent bool                // the last time
+	call      *script.Call        // that was started; nil: it is asked by a goroutine of its own
+	owner     holding.OwnerLookup // that it was started for
 
 	// Guarded by round.mu.
 	heard   bool  // its call was dealt with
@@ -339,7 +339,7 @@ func (t *round) mayBeLocked() {
 
 // inOrder are the holds that were won in the order of the members, but first those of
 // owners that had the lock before: a member that a re-entered hold did not have begins anew.
-func (t *round) inOrder() (won []holding.Held) {
+func (t *round) inOrder() (won []holding.MemberHold) {
 	for _, l := range t.a.Group.Locks {
 		for _, c := range t.won {
 			if c.Lock == l {
@@ -347,7 +347,7 @@ func (t *round) inOrder() (won []holding.Held) {
 			}
 		}
 	}
-	slices.SortStableFunc(won, func(a, b holding.Held) int { return b.Count() - a.Count() })
+	slices.SortStableFunc(won, func(a, b holding.MemberHold) int { return b.Count() - a.Count() })
 	return won
 }
 

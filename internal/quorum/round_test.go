@@ -84,7 +84,7 @@ func TestAMemberThatHasAnsweredIsFreeForTheNextTry(t *testing.T) {
 func TestALateMemberTellsOfTheEndUnderNoMutex(t *testing.T) {
 	x, f := oneLeft(t)
 	members := []*lapsing{{}, {}}
-	x.over, x.hold = true, group.NewHold(&group.Group{Title: "red(orders, orders, orders)"}, []holding.Held{members[0], members[1]}, 2, 0)
+	x.over, x.hold = true, group.NewHold(&group.Group{Title: "red(orders, orders, orders)"}, []holding.MemberHold{members[0], members[1]}, 2, 0)
 	var told, locked atomic.Bool
 	x.hold.SetKeeper(func() {
 		told.Store(true)
@@ -122,7 +122,7 @@ func TestWhatAHoldOwes(t *testing.T) {
 		f.known = c.known
 		f.maybe.Store(c.stray.UnixNano())
 		x.asked, x.a.Members, x.a.longest = []*vote{f}, []*Member{f.Member}, time.Minute
-		x.hold = group.NewHold(&group.Group{Title: "red(orders, orders, orders)"}, []holding.Held{&lapsing{}, &lapsing{}}, 2, 0)
+		x.hold = group.NewHold(&group.Group{Title: "red(orders, orders, orders)"}, []holding.MemberHold{&lapsing{}, &lapsing{}}, 2, 0)
 		x.mayBeLocked()
 		if n := x.hold.MaybeLocked(); n != c.owed {
 			t.Errorf("after %s: %d members may be locked, want %d", c.name, n, c.owed)
@@ -144,7 +144,7 @@ func TestWhatAHoldExpects(t *testing.T) {
 		if early {
 			x.count(f, false, backend.ErrNoReply)
 		}
-		x.over, x.hold = true, group.NewHold(&group.Group{Title: "red(orders, orders, orders)"}, []holding.Held{&lapsing{}, &lapsing{}}, 2, 0)
+		x.over, x.hold = true, group.NewHold(&group.Group{Title: "red(orders, orders, orders)"}, []holding.MemberHold{&lapsing{}, &lapsing{}}, 2, 0)
 		x.mayBeLocked()
 		if !x.hold.Awaits(f.Claim.Lock) && !early {
 			t.Error("without an answer: it expects nobody")
@@ -195,20 +195,20 @@ func (passing) RedisError()   {}
 
 // A lapsing is a member whose time may be over without anybody having looked.
 type lapsing struct {
-	holding.Held
+	holding.MemberHold
 	over    bool
 	ended   bool
-	told    func(holding.Held, error)
+	told    func(holding.MemberHold, error)
 	dropped bool
 }
 
-func (l *lapsing) Name() string                         { return "orders" }
-func (l *lapsing) Owner() string                        { return "client:1" }
-func (l *lapsing) Count() int                           { return 1 }
-func (l *lapsing) End(holding.Cause)                    { l.dropped = true }
-func (l *lapsing) Remains() bool                        { return false }
-func (l *lapsing) OnEnd(told func(holding.Held, error)) { l.told = told }
-func (l *lapsing) MemberError(err error) error          { return err }
+func (l *lapsing) Name() string                               { return "orders" }
+func (l *lapsing) Owner() string                              { return "client:1" }
+func (l *lapsing) Count() int                                 { return 1 }
+func (l *lapsing) End(holding.EndReason)                      { l.dropped = true }
+func (l *lapsing) NeedsRelease() bool                         { return false }
+func (l *lapsing) OnEnd(told func(holding.MemberHold, error)) { l.told = told }
+func (l *lapsing) MemberError(err error) error                { return err }
 
 func (l *lapsing) Err() error {
 	if !l.over {
