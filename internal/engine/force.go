@@ -75,7 +75,7 @@ func ForceUnlock(ctx context.Context, held ...Forced) (freed []bool, errs []erro
 // a context that ends with the hold.
 func TellFreed(freed ...Forced) {
 	for _, f := range freed {
-		f.Lock.engine.presence.TellFreed(f.Lock.resource.Key)
+		f.Lock.engine.presence.PublishForceUnlock(f.Lock.resource.Key)
 	}
 }
 

@@ -95,7 +95,7 @@ func (f *freed) doubt() {
 }
 
 // TellFreed tells everybody that a lock was freed by force. It waits for nobody.
-func (p *Presence) TellFreed(key string) {
+func (p *Presence) PublishForceUnlock(key string) {
 	p.Background.Add()
 	go func() { // ends with the Redis client's own timeouts
 		defer p.Background.Remove()
