@@ -108,7 +108,7 @@ func (c *Client) Check(ctx context.Context) error {
 		c.checkLocks(ctx, found)
 	}
 	for _, advice := range found.advice {
-		c.engine.Advise(string(advice.Kind), advice.Server, advice.Err)
+		c.engine.LogAdvice(string(advice.Kind), advice.Server, advice.Err)
 	}
 	if len(found.wrong) > 0 {
 		return fmt.Errorf("check: %w", found.wrong)
@@ -181,7 +181,7 @@ func (c *Client) checkLocks(ctx context.Context, found *report) {
 	}
 	plain := engine.Driver(rlock.Driver{})
 	check("", plain)
-	for _, d := range c.engine.Used() {
+	for _, d := range c.engine.UsedDrivers() {
 		if found.has(FindingUnavailable) {
 			return // the others would wait for the same
 		}

@@ -34,12 +34,12 @@ func Lead(ctx context.Context, lock Lock, fn func(ctx context.Context, hold Hold
 	case lock == nil:
 		return errors.New("lead: holdfast: the lock is nil")
 	case fn == nil:
-		return engine.NoFunc(lock.Name())
+		return engine.NilFuncError(lock.Name())
 	}
 	for ctx.Err() == nil {
 		hold, err := lock.Lock(ctx)
 		if err == nil {
-			err = engine.During(ctx, hold, func(held context.Context) error {
+			err = engine.RunAndUnlock(ctx, hold, func(held context.Context) error {
 				err := fn(held, hold)
 				if saysOnlyTheEnd(ctx, err) {
 					return nil

@@ -28,7 +28,7 @@ func Verbs() []*script.Script { return []*script.Script{acquire, release} }
 // renew, release but for the last one) is the same.
 type driver struct{ rlock.Driver }
 
-var _ engine.Queue = driver{}
+var _ engine.FairQueueDriver = driver{}
 
 func (driver) Kind() string { return "fair" }
 
@@ -40,7 +40,7 @@ func (driver) Channel(key, owner string) string { return prefix(key) + owner }
 
 // Stand takes a free lock if nobody stands before the owner; otherwise it takes a
 // place in the queue, renews it, or neither, as p says.
-func (driver) Stand(key, owner string, lease time.Duration, p engine.Place, publish string) script.Op {
+func (driver) AcquireOrEnqueue(key, owner string, lease time.Duration, p engine.QueueEntry, publish string) script.Op {
 	return op(acquire, key, owner, publish, prefix(key), script.Milliseconds(lease), script.Milliseconds(p.Lease), p.Since,
 		flag(p.Renew), flag(p.Mixed))
 }
@@ -75,7 +75,7 @@ func (d driver) TakeUp(key, id, owner string, lease time.Duration, publish strin
 }
 
 // Probes has those of both scripts.
-func (driver) Probes(key string) [][]any {
+func (driver) PermissionProbes(key string) [][]any {
 	queue, timeout := keys.Queue(key), keys.Timeout(key)
 	return [][]any{
 		{"TIME"}, {"LLEN", queue}, {"LRANGE", queue, 0, 0}, {"LINDEX", queue, 0}, {"LPOS", queue, ""},

@@ -72,7 +72,7 @@ func ofRedisson(entry string) bool { return entry[14] == '4' }
 
 // stood is what acquire.lua is to do, in Go: the answer without the server's time, and
 // who is told.
-func (q *queue) stood(us int64, owner string, lease int64, p engine.Place) (answer [6]int64, told string) {
+func (q *queue) stood(us int64, owner string, lease int64, p engine.QueueEntry) (answer [6]int64, told string) {
 	now, wants := us/1000, p.Lease.Milliseconds()
 	dropped := q.drop(now, owner)
 	length := func() int64 { return int64(len(q.line)) }
@@ -542,7 +542,7 @@ func (w *world) tolerance() int64 {
 
 // stands runs one script of a waiter of ours, and the model beside it.
 func (w *world) stands(p *party, renew bool) []int64 {
-	place := engine.Place{
+	place := engine.QueueEntry{
 		Lease: time.Duration(p.lease) * time.Millisecond, Renew: renew,
 		Mixed: p.since == 0 || p.mixed,
 	}
@@ -550,7 +550,7 @@ func (w *world) stands(p *party, renew bool) []int64 {
 		place.Since = p.since - w.offset*1000
 	}
 	before := w.q.clone()
-	answer := w.runs(driver{}.Stand(key, p.id, modelLease, place, tell))
+	answer := w.runs(driver{}.AcquireOrEnqueue(key, p.id, modelLease, place, tell))
 	us := answer[2] + w.offset*1000
 	got := append(slices.Clone(answer[:2]), answer[3:]...)
 	want := before.clone()

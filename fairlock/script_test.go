@@ -41,9 +41,9 @@ var (
 // waits is a try of a waiter, renews its renewal, tries a TryLock without a wait.
 func waits(owner string) script.Op { return waitsFor(owner, 15*second) }
 func renews(owner string) script.Op {
-	return stand(owner, engine.Place{Lease: 15 * second, Renew: true})
+	return stand(owner, engine.QueueEntry{Lease: 15 * second, Renew: true})
 }
-func tries(owner string) script.Op { return stand(owner, engine.Place{}) }
+func tries(owner string) script.Op { return stand(owner, engine.QueueEntry{}) }
 func frees(owner string) script.Op { return driver{}.Release(key, owner, 0, tell) }
 func back(o script.Op) script.Op {
 	return script.Op{Script: o.Script.Rollback, Keys: o.Keys, Args: o.Args}
@@ -51,11 +51,11 @@ func back(o script.Op) script.Op {
 func forces() script.Op { return driver{}.Force(key, tell) }
 
 func waitsFor(owner string, lease time.Duration) script.Op {
-	return stand(owner, engine.Place{Lease: lease, Mixed: true})
+	return stand(owner, engine.QueueEntry{Lease: lease, Mixed: true})
 }
 
-func stand(owner string, p engine.Place) script.Op {
-	return driver{}.Stand(key, owner, 30*second, p, tell)
+func stand(owner string, p engine.QueueEntry) script.Op {
+	return driver{}.AcquireOrEnqueue(key, owner, 30*second, p, tell)
 }
 
 // A step is one script and what must come of it: the answer, the raw state of all three
@@ -400,7 +400,7 @@ func renewsSince(owner string, ago int) func(raw) script.Op {
 			r.Fatal(err)
 		}
 		since := now.Add(-time.Duration(ago) * second).UnixMicro()
-		return stand(owner, engine.Place{Lease: 15 * second, Renew: true, Since: since, Mixed: true})
+		return stand(owner, engine.QueueEntry{Lease: 15 * second, Renew: true, Since: since, Mixed: true})
 	}
 }
 

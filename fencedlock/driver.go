@@ -31,7 +31,7 @@ type driver struct {
 	retention int64 // how long the last token is kept, ms; 0: for ever
 }
 
-var _ engine.Lasting = driver{}
+var _ engine.PersistentDriver = driver{}
 
 func (driver) Kind() string { return "fenced" }
 
@@ -39,7 +39,7 @@ func (driver) Kind() string { return "fenced" }
 func (driver) Sharing() holding.Sharing { return holding.Exclusive }
 
 // Trial keeps the token no longer than the lock.
-func (d driver) Trial() engine.Locker {
+func (d driver) ForCheck() engine.LockDriver {
 	d.retention = script.Milliseconds(backend.ReplyTimeout)
 	return d
 }

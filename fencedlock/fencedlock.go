@@ -79,7 +79,7 @@ func (l *Lock) Name() string { return l.of().Name() }
 // of the hold after its end too, for a late write has to show it. Re-entered holds have the token of
 // the first. One that has re-entered an RLock's or a FairLock's hold of that name has none.
 func (l *Lock) Token(ctx context.Context) (token int64, ok bool) {
-	if o := engine.Carried(ctx, l.of()); o != nil {
+	if o := engine.OwnerFromContext(ctx, l.of()); o != nil {
 		token = o.Token()
 	}
 	return token, token != 0

@@ -98,7 +98,7 @@ func (l *Latch) CountDownOnce(ctx context.Context, work string) error {
 
 // Count tells how often CountDown has still to be called.
 func (l *Latch) Count(ctx context.Context) (int, error) {
-	v, err := engine.Question(ctx, l.of().line, "inspect", looks)
+	v, err := engine.Query(ctx, l.of().line, "inspect", looks)
 	if err != nil {
 		return 0, err
 	}
@@ -110,7 +110,7 @@ func (l *Latch) Count(ctx context.Context) (int, error) {
 // ErrClosed when the client is closed; ErrNotAcquired when the policy of WithPolling stops; what Redis said where it refuses.
 func (l *Latch) Wait(ctx context.Context) error {
 	first := int64(-1) // the round at the first look
-	err := engine.Await(ctx, l.of().line, looks, func(v []int64) bool {
+	err := engine.AwaitCondition(ctx, l.of().line, looks, func(v []int64) bool {
 		count, round := v[0], v[1]
 		if first < 0 {
 			first = round
@@ -131,7 +131,7 @@ func (l *Latch) Delete(ctx context.Context) (bool, error) {
 
 func (l *Latch) once(ctx context.Context, deed string, verb *script.Script, insist bool, arg any) (int64, error) {
 	l = l.of()
-	v, err := engine.Once(ctx, l.line, deed, insist, func(key, publish, receipt string) script.Op {
+	v, err := engine.ExecIdempotent(ctx, l.line, deed, insist, func(key, publish, receipt string) script.Op {
 		return l.driver.op(verb, key, publish, receipt, arg)
 	})
 	if err != nil || v == nil {
@@ -157,7 +157,7 @@ type driver struct {
 	engine *engine.Engine
 }
 
-var _ engine.Tried = driver{}
+var _ engine.CheckDriver = driver{}
 
 func (driver) Kind() string             { return "latch" }
 func (driver) Sharing() holding.Sharing { return holding.Shared }
@@ -171,7 +171,7 @@ func (d driver) Channel(key, _ string) string {
 }
 
 // Trial sets a latch, looks at it and counts it down.
-func (d driver) Trial(key, _, publish string) []script.Op {
+func (d driver) CheckOps(key, _, publish string) []script.Op {
 	op := func(verb *script.Script, id string, arg any) script.Op {
 		return d.op(verb, key, publish, keys.Receipt(key, id), arg)
 	}

@@ -24,7 +24,7 @@ func (l *Multi) ForceUnlock(ctx context.Context) (bool, error) {
 	if ctx != nil {
 		l.awaitProbes(ctx)
 	}
-	all := batches(l.order(), (*engine.Lock).Together)
+	all := batches(l.order(), (*engine.Lock).CanShareCall)
 	for _, batch := range all {
 		if len(all)+len(l.quorums) == 1 {
 			asks = append(asks, func() deed { return fromWhoever(ctx, batch) })
@@ -38,7 +38,7 @@ func (l *Multi) ForceUnlock(ctx context.Context) (bool, error) {
 	deeds, _ := group.Each(asks, func(ask func() deed) (deed, error) { return ask(), nil })
 	freed, errs := group.Each(deeds, func(d deed) (bool, error) { return d.free() })
 	for _, d := range deeds {
-		engine.TellFreed(d.held...)
+		engine.PublishForceUnlock(d.held...)
 	}
 	if err := backend.JoinMemberErrors(errs, 0); err != nil {
 		return slices.Contains(freed, true), &locking.LockError{Op: "force-unlock", Name: l.Name(), Err: err}
@@ -48,14 +48,14 @@ func (l *Multi) ForceUnlock(ctx context.Context) (bool, error) {
 
 // A deed frees some of the members, and tells whether any was held.
 type deed struct {
-	held []engine.Forced
+	held []engine.ForceTarget
 	free func() (bool, error)
 }
 
 func fromWhoever(ctx context.Context, batch []*engine.Lock) deed {
-	held := make([]engine.Forced, len(batch))
+	held := make([]engine.ForceTarget, len(batch))
 	for i, l := range batch {
-		held[i] = engine.Forced{Lock: l, Whoever: true}
+		held[i] = engine.ForceTarget{Lock: l, Whoever: true}
 	}
 	return from(ctx, held)
 }
@@ -79,7 +79,7 @@ func fromHoldersOfQuorum(ctx context.Context, q *redlock.Lock) deed {
 	}}
 }
 
-func from(ctx context.Context, held []engine.Forced) deed {
+func from(ctx context.Context, held []engine.ForceTarget) deed {
 	return deed{held, func() (bool, error) {
 		freed, errs := engine.ForceUnlock(ctx, held...)
 		for i, h := range held {

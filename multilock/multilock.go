@@ -45,7 +45,7 @@ func New(tracer *tracing.Tracer, locks ...locking.Lock) *Multi {
 	l := &Multi{group: &group.Group{Kind: "multi", Title: group.TitleOf("multi", parts, locks), Parts: parts, Err: err, Tracer: tracer}}
 	l.group.Locks, l.quorums = split(parts)
 	l.ordered = inOrder(l.group.Locks)
-	l.slots = slices.ContainsFunc(l.ordered, (*engine.Lock).Slots)
+	l.slots = slices.ContainsFunc(l.ordered, (*engine.Lock).IsCluster)
 	l.group.Acquire = l.acquire
 	l.door = l.group.Door()
 	return l
@@ -69,7 +69,7 @@ func (l *Multi) acquire(ctx context.Context, opts []locking.AcquireOption) (*gro
 		return nil, err
 	}
 	a := &acquisition{Call: call, multi: l, claims: call.Claims[:len(l.ordered)]}
-	a.inquiry = call.Claims[0].Inquiry(l.Name())
+	a.inquiry = call.Claims[0].NewRetryState(l.Name())
 	a.begin(ctx)
 	defer a.leave() // also when a tracer panics
 	span, end := l.group.Trace(ctx)
@@ -100,14 +100,14 @@ func (l *Multi) order() []*engine.Lock {
 
 // awaitProbes lets each client find out whether its members can share a script.
 func (l *Multi) awaitProbes(ctx context.Context) {
-	for _, locks := range batches(l.ordered, (*engine.Lock).OneClient) {
+	for _, locks := range batches(l.ordered, (*engine.Lock).SameClient) {
 		engine.AwaitProbe(ctx, locks)
 	}
 }
 
 // isOrdered reports whether l.ordered is still the order of acquisition.
 func (l *Multi) isOrdered() bool {
-	return l.slots == slices.ContainsFunc(l.ordered, (*engine.Lock).Slots)
+	return l.slots == slices.ContainsFunc(l.ordered, (*engine.Lock).IsCluster)
 }
 
 // An acquisition is one call of Lock on its way.
@@ -201,7 +201,7 @@ func (a *acquisition) win() error {
 		case errors.Is(err, script.ErrSplit):
 			continue // the batches are others by now
 		case busy != nil && a.Single:
-			return backend.WithContextError(a.Wait, busy.Taken())
+			return backend.WithContextError(a.Wait, busy.BusyError())
 		case busy != nil:
 			a.inquiry.RecordBusy()
 			a.span.Waiting()
@@ -246,7 +246,7 @@ func (a *acquisition) hold(won []*group.Hold) (*group.Hold, error) {
 	a.giveBack(won)
 	switch {
 	case errors.Is(err, locking.ErrLost):
-		err = engine.ErrLate // the first ones had run out before the last were there
+		err = engine.ErrReplyAfterExpiry // the first ones had run out before the last were there
 	case limited.Err() != nil:
 		err = fmt.Errorf("%w: %w", backend.ErrNoReply, backend.MaskSentinel(context.DeadlineExceeded, err)) // which is not the caller's
 	}
@@ -270,7 +270,7 @@ func (a *acquisition) over(err error) error {
 	if err == nil {
 		err = refusal
 	}
-	return a.Claims[0].Over(a.Wait, busy, err)
+	return a.Claims[0].WaitError(a.Wait, busy, err)
 }
 
 // round asks each batch in its turn, or all at once. What it got it gives back, in
@@ -291,10 +291,10 @@ func (a *acquisition) round(atOnce bool) (busy *engine.Claim, err error) {
 	case busy == nil && err == nil:
 	case a.Single && !errors.Is(err, script.ErrSplit):
 		for _, c := range slices.Backward(a.claims) {
-			c.Drop()
+			c.ReleaseAsync()
 		}
 	default:
-		engine.GiveBack(a.Wait, a.claims) // or the next round would find them taken, by this one
+		engine.ReleaseUnused(a.Wait, a.claims) // or the next round would find them taken, by this one
 		a.resort()
 	}
 	return busy, err
@@ -306,7 +306,7 @@ func (a *acquisition) askInTurn() (busy *engine.Claim, err error) {
 	for rest := a.claims; len(rest) > 0; {
 		batch := leading(rest, together)
 		a.split = a.split || len(batch) < len(a.claims)
-		busy, err = engine.Ask(batch)
+		busy, err = engine.TryAcquireAll(batch)
 		switch {
 		case errors.Is(err, script.ErrSplit) && len(leading(rest, together)) < len(batch):
 		case busy != nil || err != nil:
@@ -329,7 +329,7 @@ func askTogether(batches [][]*engine.Claim) (busy *engine.Claim, err error) {
 	busies, errs := make([]*engine.Claim, len(batches)), make([]error, len(batches))
 	var wg sync.WaitGroup
 	for i, batch := range batches {
-		wg.Go(func() { busies[i], errs[i] = engine.Ask(batch) }) // ends with the wait, or the limit of an attempt
+		wg.Go(func() { busies[i], errs[i] = engine.TryAcquireAll(batch) }) // ends with the wait, or the limit of an attempt
 	}
 	wg.Wait()
 	for i := range batches {
@@ -356,7 +356,7 @@ func batches[T any](all []T, together func(a, b T) bool) (batches [][]T) {
 	return batches
 }
 
-func together(c, other *engine.Claim) bool { return c.Lock.Together(other.Lock) }
+func together(c, other *engine.Claim) bool { return c.Lock.CanShareCall(other.Lock) }
 
 // leading are those at the beginning that go together.
 func leading[T any](all []T, together func(a, b T) bool) []T {
@@ -375,7 +375,7 @@ func (a *acquisition) holds(won []*group.Hold) []holding.MemberHold {
 		switch part := part.(type) {
 		case *engine.Lock:
 			i := slices.IndexFunc(a.claims, func(c *engine.Claim) bool { return c.Lock == part })
-			holds = append(holds, a.claims[i].Won())
+			holds = append(holds, a.claims[i].Hold())
 		case *redlock.Lock:
 			i := slices.IndexFunc(a.quorums, func(q *quorum.Acquisition) bool { return q.Group == part.Group() })
 			holds = append(holds, won[i])

@@ -107,11 +107,11 @@ func (a *acquisition) giveBack(won []*group.Hold) {
 		}
 	}
 	if !a.Single {
-		engine.GiveBack(a.Wait, claims)
+		engine.ReleaseUnused(a.Wait, claims)
 		a.resort()
 		return
 	}
 	for _, c := range slices.Backward(claims) {
-		c.Drop()
+		c.ReleaseAsync()
 	}
 }

@@ -35,10 +35,10 @@ func TestALateMemberIsGivenBackWithItsHold(t *testing.T) {
 	if err := claims[0].Prepare(); err != nil {
 		t.Fatal(err)
 	}
-	if busy, err := engine.Ask(claims); busy != nil || err != nil {
+	if busy, err := engine.TryAcquireAll(claims); busy != nil || err != nil {
 		t.Fatal(busy, err)
 	}
-	h := group.NewHold(&group.Group{Title: "red(orders, orders, orders)"}, []holding.MemberHold{claims[0].Won()}, 1, 0)
+	h := group.NewHold(&group.Group{Title: "red(orders, orders, orders)"}, []holding.MemberHold{claims[0].Hold()}, 1, 0)
 	m := &quorum.Member{Claim: claims[0]}
 	m.Lock() // as if its round had not let go of it yet
 	a := &acquisition{Call: group.Call{Single: true}, quorums: []*quorum.Acquisition{{Members: []*quorum.Member{m}}}}

@@ -46,7 +46,7 @@ func checked(locks []locking.Lock) ([]*engine.Lock, error) {
 			return nil, fmt.Errorf("holdfast: member %d of a quorum lock, %q, is a %s lock, which is not supported: members must be plain locks (RLock)", i+1, m.Name(), m.Kind())
 		}
 		for j, other := range members[:i] {
-			if m.OneClient(other) {
+			if m.SameClient(other) {
 				return nil, fmt.Errorf("holdfast: members %d and %d of a quorum lock, %q and %q, use the same client; each member needs a separate server and client",
 					j+1, i+1, other.Name(), m.Name())
 			}

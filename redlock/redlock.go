@@ -56,13 +56,13 @@ func (l *Lock) acquire(ctx context.Context, opts []locking.AcquireOption) (*grou
 	}
 	a := quorum.Begin(ctx, l.group, call, call.Claims)
 	defer a.Leave()
-	a.Early = !slices.ContainsFunc(call.Claims, (*engine.Claim).Waits)
+	a.Early = !slices.ContainsFunc(call.Claims, (*engine.Claim).MayBlock)
 	span, end := l.group.Trace(ctx)
 	a.Span = span
 	for _, c := range call.Claims {
 		c.Trace(span)
 	}
-	h, err := a.Run(call.Claims[0].Inquiry(l.Name()))
+	h, err := a.Run(call.Claims[0].NewRetryState(l.Name()))
 	if h != nil {
 		a.Keep(h)
 	}
@@ -81,22 +81,22 @@ func (l *Lock) ForceUnlock(ctx context.Context) (bool, error) {
 	}
 	freed, err := l.ForceFrom(ctx, holders)
 	for _, held := range holders {
-		engine.TellFreed(held...)
+		engine.PublishForceUnlock(held...)
 	}
 	return freed, err
 }
 
 // HoldersOf asks who has the members, see engine.HoldersOf. Those that have told are in the map.
-func (l *Lock) HoldersOf(ctx context.Context) (map[*engine.Lock][]engine.Forced, error) {
+func (l *Lock) HoldersOf(ctx context.Context) (map[*engine.Lock][]engine.ForceTarget, error) {
 	type told struct {
 		member *engine.Lock
-		by     []engine.Forced
+		by     []engine.ForceTarget
 	}
 	all, err := poll(l, "force-unlock", func(m *engine.Lock) (told, error) {
 		by, err := engine.HoldersOf(ctx, m)
 		return told{m, by}, err
 	}, func(told) bool { return true })
-	holders := map[*engine.Lock][]engine.Forced{}
+	holders := map[*engine.Lock][]engine.ForceTarget{}
 	for _, t := range all {
 		holders[t.member] = t.by
 	}
@@ -104,7 +104,7 @@ func (l *Lock) HoldersOf(ctx context.Context) (map[*engine.Lock][]engine.Forced,
 }
 
 // ForceFrom frees the members from those who had them then, and leaves out those that have not told.
-func (l *Lock) ForceFrom(ctx context.Context, holders map[*engine.Lock][]engine.Forced) (bool, error) {
+func (l *Lock) ForceFrom(ctx context.Context, holders map[*engine.Lock][]engine.ForceTarget) (bool, error) {
 	freed, err := poll(l, "force-unlock", func(m *engine.Lock) (bool, error) {
 		held, told := holders[m]
 		if !told {

@@ -69,7 +69,7 @@ func Verbs() []*script.Script {
 // lock is one with a queue before it.
 type Driver struct{}
 
-var _ engine.Locker = Driver{}
+var _ engine.LockDriver = Driver{}
 
 // Kind is "rlock".
 func (Driver) Kind() string { return "rlock" }

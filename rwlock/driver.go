@@ -99,23 +99,25 @@ func (s side) Holder(key string) script.Op {
 // reading is the driver of the lock that is shared.
 type reading struct{ side }
 
-var _ engine.Sided = reading{}
+var _ engine.ReadWriteDriver = reading{}
 
 func (reading) Sharing() holding.Sharing { return holding.Shared }
 
 // Opposite lets a writer read beside its own hold.
-func (reading) Opposite() engine.Opposite { return engine.Opposite{Side: writeSide, Beside: true} }
+func (reading) Opposite() engine.OppositeSide {
+	return engine.OppositeSide{Side: writeSide, CanHoldBoth: true}
+}
 
 func (r reading) Acquire(key, owner string, lease time.Duration, before int) script.Op {
 	return r.acquire(key, owner, lease, before, "", 0)
 }
 
-func (r reading) Enter(key, owner string, lease time.Duration, c engine.Call) script.Op {
+func (r reading) AcquireInitial(key, owner string, lease time.Duration, c engine.CallInfo) script.Op {
 	left := time.Duration(0)
 	if c.Waits {
 		left = max(0, patience-c.Waited)
 	}
-	return r.acquire(key, owner, lease, 0, c.Beside, left)
+	return r.acquire(key, owner, lease, 0, c.OppositeOwner, left)
 }
 
 func (reading) acquire(key, owner string, lease time.Duration, before int, beside string, patience time.Duration) script.Op {
@@ -144,15 +146,17 @@ func (r reading) ForceOwner(key, owner, publish string) script.Op {
 type writing struct{ side }
 
 var (
-	_ engine.Sided          = writing{}
-	_ holding.OwnerIDDriver = writing{}
+	_ engine.ReadWriteDriver = writing{}
+	_ holding.OwnerIDDriver  = writing{}
 )
 
 // Sharing is holding.Exclusive: a writer may have readers beside it, and so is not handed over.
 func (writing) Sharing() holding.Sharing { return holding.Exclusive }
 
 // Opposite has a reader that wants to write wait for itself.
-func (writing) Opposite() engine.Opposite { return engine.Opposite{Side: readSide, Marks: true} }
+func (writing) Opposite() engine.OppositeSide {
+	return engine.OppositeSide{Side: readSide, MarksWaiters: true}
+}
 
 // OwnerID is what Redisson calls a writer.
 func (writing) OwnerID(id string) string { return id + ":write" }
@@ -161,7 +165,7 @@ func (w writing) Acquire(key, owner string, lease time.Duration, before int) scr
 	return w.acquire(key, owner, lease, before, 0)
 }
 
-func (w writing) Enter(key, owner string, lease time.Duration, c engine.Call) script.Op {
+func (w writing) AcquireInitial(key, owner string, lease time.Duration, c engine.CallInfo) script.Op {
 	first := time.Duration(0)
 	if c.Waits {
 		first = marked

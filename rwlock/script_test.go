@@ -51,11 +51,11 @@ func read(owner string, lease time.Duration) script.Op {
 }
 
 func readBeside(owner, writer string, lease time.Duration) script.Op {
-	return readSideOf.Enter(key, owner, lease, engine.Call{Beside: writer})
+	return readSideOf.AcquireInitial(key, owner, lease, engine.CallInfo{OppositeOwner: writer})
 }
 
 func readWaits(owner string, waited time.Duration) script.Op {
-	return readSideOf.Enter(key, owner, 30*second, engine.Call{Waits: true, Waited: waited})
+	return readSideOf.AcquireInitial(key, owner, 30*second, engine.CallInfo{Waits: true, Waited: waited})
 }
 
 func readEnds(owner string, after int) script.Op {
@@ -67,7 +67,7 @@ func write(owner string, lease time.Duration) script.Op {
 }
 
 func writeWaits(owner string) script.Op {
-	return writeSideOf.Enter(key, owner, 30*second, engine.Call{Waits: true})
+	return writeSideOf.AcquireInitial(key, owner, 30*second, engine.CallInfo{Waits: true})
 }
 
 func writeEnds(owner string, after int) script.Op {

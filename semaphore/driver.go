@@ -78,7 +78,7 @@ func (p permits) Weight() int { return p.n }
 type counted struct{ permits }
 
 var (
-	_ engine.Tried           = counted{}
+	_ engine.CheckDriver     = counted{}
 	_ holding.OwnerIDDriver  = counted{}
 	_ holding.WeightedDriver = counted{}
 )
@@ -108,7 +108,7 @@ func (counted) Release(key, owner string, _ int, publish string) script.Op {
 }
 
 // Trial sets permits, takes one, keeps it and gives it back.
-func (c counted) Trial(key, owner, publish string) []script.Op {
+func (c counted) CheckOps(key, owner, publish string) []script.Op {
 	c.n = 1
 	return []script.Op{
 		setting(key, keys.PermitHolders(key), 1, 1, ifNone, publish, keys.Receipt(key, "1")), c.Acquire(key, owner, second, 0), c.Renew(key, owner, second),
@@ -120,7 +120,7 @@ func (c counted) Trial(key, owner, publish string) []script.Op {
 type named struct{ permits }
 
 var (
-	_ engine.Tried           = named{}
+	_ engine.CheckDriver     = named{}
 	_ holding.OwnerIDDriver  = named{}
 	_ holding.WeightedDriver = named{}
 )
@@ -164,7 +164,7 @@ func (named) Release(key, owner string, _ int, publish string) script.Op {
 }
 
 // Trial sets permits, takes one, keeps it and gives it back.
-func (n named) Trial(key, _, publish string) []script.Op {
+func (n named) CheckOps(key, _, publish string) []script.Op {
 	n.n = 1
 	owner := n.OwnerID("")
 	return []script.Op{

@@ -151,7 +151,7 @@ func (s *PermitSemaphore) SetPermits(ctx context.Context, n int) error {
 	if err := p.possible("set permits of", n, math.MaxInt32); err != nil {
 		return err
 	}
-	_, err := engine.Once(ctx, p.one, "set permits of", false, func(key, publish, receipt string) script.Op {
+	_, err := engine.ExecIdempotent(ctx, p.one, "set permits of", false, func(key, publish, receipt string) script.Op {
 		return sizing(key, n, publish, receipt)
 	})
 	return err
@@ -182,7 +182,7 @@ func (s *PermitSemaphore) Release(ctx context.Context, ids ...string) error {
 	if ctx != nil {
 		ctx = context.WithoutCancel(ctx)
 	}
-	v, err := engine.Once(ctx, p.one, "release permits of", true, func(key, publish, receipt string) script.Op {
+	v, err := engine.ExecIdempotent(ctx, p.one, "release permits of", true, func(key, publish, receipt string) script.Op {
 		return script.Op{
 			Script: permitsRelease, Keys: []string{key, keys.PermitTimeouts(key), receipt},
 			Args: []any{all.String(), publish, keys.SemaphoreChannel(key), 1},
@@ -255,13 +255,13 @@ func (p *pool) acquire(ctx context.Context, n int, opts []locking.AcquireOption)
 
 func (p *pool) during(ctx context.Context, n int, fn func(context.Context) error, opts []locking.AcquireOption) error {
 	if fn == nil {
-		return engine.NoFunc(p.name)
+		return engine.NilFuncError(p.name)
 	}
 	h, err := p.acquire(ctx, n, opts)
 	if err != nil {
 		return err
 	}
-	return engine.During(ctx, h, fn)
+	return engine.RunAndUnlock(ctx, h, fn)
 }
 
 func (p *pool) add(ctx context.Context, n int) error {
@@ -280,14 +280,14 @@ func (p *pool) trySet(ctx context.Context, n int) (bool, error) {
 }
 
 func (p *pool) set(ctx context.Context, deed string, n, how int) (done bool, err error) {
-	v, err := engine.Once(ctx, p.one, deed, false, func(key, publish, receipt string) script.Op {
+	v, err := engine.ExecIdempotent(ctx, p.one, deed, false, func(key, publish, receipt string) script.Op {
 		return setting(key, p.holders(key), n, p.weighty, how, publish, receipt)
 	})
 	return err == nil && v[1] == 1, err
 }
 
 func (p *pool) look(ctx context.Context, verb *script.Script) (free, held int, err error) {
-	v, err := engine.Question(ctx, p.one, "inspect", func(key string) script.Op {
+	v, err := engine.Query(ctx, p.one, "inspect", func(key string) script.Op {
 		return looking(verb, key, p.holders(key))
 	})
 	if err != nil {

@@ -30,8 +30,8 @@ type acquisition struct {
 	cancel func()          // ends until, if it is not ctx
 	span   tracing.Acquire
 	seen   context.Context // what hooks of the Redis client see, see backend.SeenBy
-	line   *inLine         // where it stands in line, if it does
-	place  inLine          // the room for that
+	line   *localWaiter    // where it stands in line, if it does
+	place  localWaiter     // the room for that
 	taken  time.Time       // until when another owner has the lock, as Redis has said; zero: it has not
 	began  time.Time       // of a lock with two sides
 	unset  bool            // nobody has set the permits that it waits for
@@ -41,7 +41,7 @@ type acquisition struct {
 }
 
 // ErrLate: the lock was acquired, but its lease had run out by then.
-var ErrLate = errors.New("holdfast: Redis answered after the lease had run out")
+var ErrReplyAfterExpiry = errors.New("holdfast: Redis answered after the lease had run out")
 
 // begin counts a call in, for what is in ask or what opts say, unless the lock, ctx or the client forbids it; end must follow. Its waiting ends with until. outer is the
 // owner of the lock that ctx carries.
@@ -59,7 +59,7 @@ func (a *acquisition) begin(l *Lock, ctx, until context.Context, opts ...locking
 		a.lease = max(l.resource.Lease, a.ask.MinHold)
 	}
 	a.seen = context.Background()
-	if _, passes := l.driver.(Passing); a.ask.MinHold != 0 && !passes {
+	if _, passes := l.driver.(TransferDriver); a.ask.MinHold != 0 && !passes {
 		a.Calls.Done()
 		return nil, errors.New("holdfast: WithMinHold requires an RLock, a FairLock or a FencedLock")
 	}
@@ -159,17 +159,17 @@ func (a *acquisition) findPublish() error {
 			return nil
 		}
 		if a.single || backend.ClassOf(err) == script.Refused || !q.WaitToRetry(a.until, err) {
-			return a.over(false, q.LastError(err))
+			return a.waitError(false, q.LastError(err))
 		}
 	}
 }
 
 // once is a single attempt, beside the line or the queue.
 func (a *acquisition) once() (*holding.Hold, error) {
-	h, err := a.try(&first{a: a})
+	h, err := a.try(&initialAcquire{a: a})
 	switch {
 	case err != nil:
-		return nil, a.over(false, err)
+		return nil, a.waitError(false, err)
 	case h == nil:
 		return nil, backend.WithContextError(a.ctx, a.busy(a.taken))
 	}
@@ -185,9 +185,9 @@ func (a *acquisition) reenter(o *holding.Owner) (*holding.Hold, error) {
 		defer cancel()
 		until = limited
 	}
-	r := &again{a: a, o: o}
+	r := &reentrantAcquire{a: a, o: o}
 	if err := o.Reserve(until, a.Closed); err != nil {
-		return nil, a.over(false, nil)
+		return nil, a.waitError(false, nil)
 	}
 	defer r.end()
 	q := backend.RetryState{Backend: a.Backend, Lock: a.lock.resource.Name}
@@ -208,7 +208,7 @@ func (a *acquisition) reenter(o *holding.Owner) (*holding.Hold, error) {
 		case errors.Is(err, locking.ErrLost), backend.ClassOf(err) == script.Refused:
 			return nil, err
 		case a.single || !q.WaitToRetry(a.until, err):
-			return nil, a.over(false, q.LastError(err))
+			return nil, a.waitError(false, q.LastError(err))
 		}
 		a.span.Event(tracing.EventRetry)
 	}
@@ -221,7 +221,7 @@ func (a *acquisition) poll(policy backoff.BackOff) (*holding.Hold, error) {
 	}
 	policy.Reset()
 	q := backend.RetryState{Backend: a.Backend, Lock: a.lock.resource.Name}
-	r := &first{a: a}
+	r := &initialAcquire{a: a}
 	defer r.giveUp()
 	for {
 		q.LastTry = time.Now()
@@ -243,7 +243,7 @@ func (a *acquisition) poll(policy backoff.BackOff) (*holding.Hold, error) {
 			}
 		}
 		if !goOn {
-			return nil, a.over(q.LastOutcome())
+			return nil, a.waitError(q.LastOutcome())
 		}
 		a.span.Event(tracing.EventRetry)
 	}
@@ -263,7 +263,7 @@ type waiter interface {
 }
 
 func (a *acquisition) newWaiter() waiter {
-	if q, ok := a.lock.driver.(Queue); ok {
+	if q, ok := a.lock.driver.(FairQueueDriver); ok {
 		return a.takePlace(q)
 	}
 	return a.joinLine()
@@ -284,7 +284,7 @@ func (a *acquisition) wait(w waiter) (h *holding.Hold, err error) {
 		if refusal == nil {
 			refusal = q.LastError(nil)
 		}
-		return a.over(busy, refusal)
+		return a.waitError(busy, refusal)
 	}
 	for {
 		if h, err = w.await(); h != nil || err != nil {
@@ -309,7 +309,7 @@ func (a *acquisition) wait(w waiter) (h *holding.Hold, err error) {
 		if !q.WaitToRetry(a.until, err) {
 			return nil, over()
 		}
-		if errors.Is(err, ErrLate) {
+		if errors.Is(err, ErrReplyAfterExpiry) {
 			w.leave(nil)
 			w = a.newWaiter()
 		}
@@ -319,7 +319,7 @@ func (a *acquisition) wait(w waiter) (h *holding.Hold, err error) {
 
 // over tells why the waiting ended without the lock. busy: Redis answered that
 // another owner has it. refusal: what it said instead, or that it did not answer.
-func (a *acquisition) over(busy bool, refusal error) error {
+func (a *acquisition) waitError(busy bool, refusal error) error {
 	return a.overBy(a.until, a.taken, busy, refusal)
 }
 

@@ -17,7 +17,7 @@ import (
 
 // Await asks a question until its answer, two numbers, will do: at once, at each message on the lock's channel, and every few seconds. So
 // a message that is lost, or comes before the subscription, costs a few seconds and no more.
-func Await(ctx context.Context, l *Lock, op func(key string) script.Op, does func(v []int64) bool) (err error) {
+func AwaitCondition(ctx context.Context, l *Lock, op func(key string) script.Op, does func(v []int64) bool) (err error) {
 	if err := l.enter(ctx); err != nil {
 		return err
 	}

@@ -19,16 +19,16 @@ import (
 // subscription, and the right to publish. It tells all that is refused. What it leaves is gone after
 // backend.AnswerLimit.
 func (l *Lock) Check(ctx context.Context) error {
-	if q, ok := l.driver.(Queue); ok {
+	if q, ok := l.driver.(FairQueueDriver); ok {
 		return l.checkQueue(ctx, q)
 	}
-	if tried, ok := l.driver.(Tried); ok {
+	if tried, ok := l.driver.(CheckDriver); ok {
 		return l.checkAll(ctx, tried)
 	}
 	const lease = backend.ReplyTimeout
 	d, key, o := l.locker, l.resource.Key, l.resource.NewOwner(lease)
-	if lasting, ok := d.(Lasting); ok {
-		d = lasting.Trial()
+	if lasting, ok := d.(PersistentDriver); ok {
+		d = lasting.ForCheck()
 	}
 	step := func(name string, op func(publish string) script.Op) error { return l.checkStep(ctx, name, op) }
 	err := step("acquire", func(string) script.Op { return d.Acquire(key, o.ID, lease, 0) })
@@ -50,7 +50,7 @@ func (l *Lock) Check(ctx context.Context) error {
 			other.StartRollback()
 		}
 	}
-	if l.sided != nil && l.sided.Opposite().Marks {
+	if l.sided != nil && l.sided.Opposite().MarksWaiters {
 		other := l.resource.NewOwner(lease)
 		others = step("cancel a wait", func(publish string) script.Op { return d.Release(key, other.ID, 0, publish) })
 	}
@@ -69,7 +69,7 @@ func (l *Lock) Check(ctx context.Context) error {
 }
 
 // Advise tells the log what Check has found and does not fail for.
-func (e *Engine) Advise(kind, server string, err error) {
+func (e *Engine) LogAdvice(kind, server string, err error) {
 	e.Warn("Check found a possible problem", "kind", kind, "server", server, "error", err)
 }
 
@@ -86,7 +86,7 @@ func (l *Lock) checkStep(ctx context.Context, name string, op func(publish strin
 }
 
 // checkAll tries one operation after the other.
-func (l *Lock) checkAll(ctx context.Context, d Tried) error {
+func (l *Lock) checkAll(ctx context.Context, d CheckDriver) error {
 	publish, err := l.engine.PublishMode.Resolve(ctx, l.engine.Closed)
 	if err != nil {
 		return err
@@ -94,7 +94,7 @@ func (l *Lock) checkAll(ctx context.Context, d Tried) error {
 	owner := l.resource.NewOwner(backend.ReplyTimeout)
 	var problems []error
 	var left []string
-	for _, op := range d.Trial(l.resource.Key, owner.ID, publish) {
+	for _, op := range d.CheckOps(l.resource.Key, owner.ID, publish) {
 		left = append(left, op.Keys...)
 		if err := l.checkStep(ctx, op.Script.Name, func(string) script.Op { return op }); err != nil && !isKnown(problems, err) {
 			problems = append(problems, err)
@@ -109,7 +109,7 @@ func (l *Lock) checkAll(ctx context.Context, d Tried) error {
 
 // checkQueue is the life of a lock with a queue: one has it, two stand in the queue, the last one
 // gives up, the other one is told and gets it.
-func (l *Lock) checkQueue(ctx context.Context, q Queue) error {
+func (l *Lock) checkQueue(ctx context.Context, q FairQueueDriver) error {
 	const lease = backend.ReplyTimeout
 	var owners [3]*holding.Owner
 	for i := range owners {
@@ -117,22 +117,22 @@ func (l *Lock) checkQueue(ctx context.Context, q Queue) error {
 	}
 	key := l.resource.Key
 	holder, next, last := owners[0], owners[1], owners[2]
-	stand := func(o *holding.Owner, p Place) func(string) script.Op {
-		return func(publish string) script.Op { return q.Stand(key, o.ID, lease, p, publish) }
+	stand := func(o *holding.Owner, p QueueEntry) func(string) script.Op {
+		return func(publish string) script.Op { return q.AcquireOrEnqueue(key, o.ID, lease, p, publish) }
 	}
 	release := func(o *holding.Owner) func(string) script.Op {
 		return func(publish string) script.Op { return q.Release(key, o.ID, 0, publish) }
 	}
-	place := Place{Lease: lease, Mixed: true}
+	place := QueueEntry{Lease: lease, Mixed: true}
 	var problems []error
 	for _, step := range []struct {
 		name string
 		op   func(publish string) script.Op
 	}{
-		{"acquire", stand(holder, Place{})},
+		{"acquire", stand(holder, QueueEntry{})},
 		{"join the queue", stand(next, place)},
 		{"join the queue behind another waiter", stand(last, place)},
-		{"renew a queue entry", stand(last, Place{Lease: lease, Since: 1, Mixed: true, Renew: true})},
+		{"renew a queue entry", stand(last, QueueEntry{Lease: lease, Since: 1, Mixed: true, Renew: true})},
 		{"leave the queue", release(last)},
 		{"release and publish", release(holder)},
 		{"acquire from the head of the queue", stand(next, place)},
@@ -154,7 +154,7 @@ func (l *Lock) checkQueue(ctx context.Context, q Queue) error {
 	for _, o := range owners {
 		o.StartRollback() // what was not answered may still be executed
 	}
-	for _, err := range l.engine.probe(ctx, q.Probes(key), problems, release(next)("").Keys) {
+	for _, err := range l.engine.probe(ctx, q.PermissionProbes(key), problems, release(next)("").Keys) {
 		if !isKnown(problems, err) {
 			problems = append(problems, err)
 		}

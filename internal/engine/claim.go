@@ -32,7 +32,7 @@ type Claim struct {
 
 	room struct { // what a and, at first, request point to, in one piece with the claim
 		a     acquisition
-		first first
+		first initialAcquire
 	}
 }
 
@@ -54,7 +54,7 @@ func NewClaims(ctx, wait context.Context, ask locking.Acquire, locks ...*Lock) (
 		}
 		c.room.first.a = c.a
 		if c.request = &c.room.first; o != nil {
-			c.request = &again{a: c.a, o: o}
+			c.request = &reentrantAcquire{a: c.a, o: o}
 		}
 		claims[i] = c
 	}
@@ -70,7 +70,7 @@ func (c *Claim) Trace(span tracing.Acquire) {
 // failed call may block for up to cleanupLimit.
 func (c *Claim) End() {
 	c.StopWaiting()
-	if f, ok := c.request.(*first); ok {
+	if f, ok := c.request.(*initialAcquire); ok {
 		f.giveUp()
 	}
 	if c.sub != nil {
@@ -88,13 +88,13 @@ func (c *Claim) Prepare() error {
 // PrepareOnce is Prepare without a second try: for who has more to do with the time than to wait for this one.
 func (c *Claim) PrepareOnce() error {
 	if _, err := c.a.PublishMode.Resolve(c.a.until, c.a.Closed); err != nil {
-		return c.named(c.a.over(false, err))
+		return c.named(c.a.waitError(false, err))
 	}
 	return nil
 }
 
 // Bound has the claim's waiting end with wait from now on.
-func (c *Claim) Bound(wait context.Context) { c.a.until = wait }
+func (c *Claim) SetWaitContext(wait context.Context) { c.a.until = wait }
 
 // Lease is the lease that is asked for: the watchdog's if none is.
 func (c *Claim) Lease() time.Duration { return c.a.lease }
@@ -105,10 +105,10 @@ func (c *Claim) StartWaiting() {
 		return
 	}
 	c.waiter = c.a.newWaiter()
-	if f, ok := c.request.(*first); ok && c.Lock.sided != nil {
-		c.waiter.(*inLine).o, f.o = f.o, nil // with its mark
+	if f, ok := c.request.(*initialAcquire); ok && c.Lock.sided != nil {
+		c.waiter.(*localWaiter).o, f.o = f.o, nil // with its mark
 	}
-	if w, ok := c.waiter.(*inLine); ok && w.w.BecameHead == nil && w.w.Queue.BusyUntil.IsZero() {
+	if w, ok := c.waiter.(*localWaiter); ok && w.w.BecameHead == nil && w.w.Queue.BusyUntil.IsZero() {
 		w.w.Queue.BusyUntil = c.busyUntil
 		c.a.WaitQueues.RecordOutcome(w.w.Queue, true, c.a.taken, nil)
 	}
@@ -122,7 +122,7 @@ func (c *Claim) Await() error {
 	}
 	_, err := c.waiter.await() // a claim is handed nothing
 	if err == nil && c.a.until.Err() != nil {
-		err = c.a.over(c.waiter.known())
+		err = c.a.waitError(c.waiter.known())
 	}
 	return c.named(err)
 }
@@ -131,28 +131,28 @@ func (c *Claim) Await() error {
 func (c *Claim) StopWaiting() {
 	if c.waiter != nil {
 		c.waiter.leave(c.won)
-		c.waiter, c.request = nil, &first{a: c.a}
+		c.waiter, c.request = nil, &initialAcquire{a: c.a}
 	}
 }
 
 // Taken is the error of an attempt that found another owner with this lock.
-func (c *Claim) Taken() error { return c.Lock.MemberError(backend.BusyError(c.a.taken)) }
+func (c *Claim) BusyError() error { return c.Lock.MemberError(backend.BusyError(c.a.taken)) }
 
 // BusyFor is after which time the lock may be free, as Redis said when another owner had it.
 func (c *Claim) BusyFor() time.Duration { return time.Until(c.busyUntil) }
 
 // Over tells why a call for several locks ended without them, whose waiting ends with that context. See acquisition.over.
-func (c *Claim) Over(wait context.Context, busy bool, refusal error) error {
+func (c *Claim) WaitError(wait context.Context, busy bool, refusal error) error {
 	return c.a.overBy(wait, time.Time{}, busy, refusal)
 }
 
 // Inquiry is for what one call for several locks asks; the log knows them by that name.
-func (c *Claim) Inquiry(name string) backend.RetryState {
+func (c *Claim) NewRetryState(name string) backend.RetryState {
 	return backend.RetryState{Backend: c.a.Backend, Lock: name}
 }
 
 // Listen has messages of the lock told by wake, which has room for one.
-func (c *Claim) Listen(wake chan struct{}) error {
+func (c *Claim) Subscribe(wake chan struct{}) error {
 	if c.sub == nil {
 		c.sub = c.a.PubSub.Join(c.Lock.driver.Channel(c.Lock.resource.Key, ""), wake)
 	}
@@ -162,7 +162,7 @@ func (c *Claim) Listen(wake chan struct{}) error {
 // Ask asks for the locks of all claims at once, all or nothing. They must go together
 // (Together). Neither an error nor a busy one: all are won (Won). busy: that one has another owner, and nothing of the others
 // is left. Nor is it after an error, once what may have been executed is undone in the background.
-func Ask(claims []*Claim) (busy *Claim, err error) {
+func TryAcquireAll(claims []*Claim) (busy *Claim, err error) {
 	a := claims[0].a
 	for i, c := range claims {
 		if err := c.begin(); err != nil {
@@ -218,19 +218,19 @@ func (c *Claim) op() (op script.Op) {
 // begin reserves the owner of a claim that re-enters.
 func (c *Claim) begin() error {
 	c.won, c.stray = nil, false
-	r, ok := c.request.(*again)
+	r, ok := c.request.(*reentrantAcquire)
 	if !ok {
 		return nil
 	}
 	if err := r.o.Reserve(c.a.until, c.a.Closed); err != nil {
-		return notAsked{c.a.over(false, nil)}
+		return notAsked{c.a.waitError(false, nil)}
 	}
 	err := r.begin()
 	if err != nil {
 		r.o.Unreserve()
 	}
 	if errors.Is(err, locking.ErrUnlocked) { // everything: ctx names nobody any more
-		if c.request = (&first{a: c.a}); c.a.waitsForItself() {
+		if c.request = (&initialAcquire{a: c.a}); c.a.waitsForItself() {
 			return locking.ErrDeadlock
 		}
 		return nil
@@ -244,7 +244,7 @@ type notAsked struct{ error }
 func (n notAsked) Unwrap() error { return n.error }
 
 // WasAsked tells whether the error that a claim got is one of Redis, or of its silence.
-func WasAsked(err error) bool {
+func WasSent(err error) bool {
 	var n notAsked
 	return !errors.As(err, &n)
 }
@@ -252,7 +252,7 @@ func WasAsked(err error) bool {
 // freeAll frees the owners that re-enter.
 func freeAll(claims []*Claim) {
 	for _, c := range claims {
-		if r, ok := c.request.(*again); ok {
+		if r, ok := c.request.(*reentrantAcquire); ok {
 			r.end()
 		}
 	}
@@ -262,7 +262,7 @@ func freeAll(claims []*Claim) {
 func (c *Claim) reply(answer script.Reply, x backend.Result) (busy bool, err error) {
 	c.stray = len(x.Unconfirmed) > 0
 	busyUntil, err := c.request.reply(answer, x)
-	if _, queues := c.request.(*inQueue); queues && len(x.Unconfirmed) > 0 && x.Unconfirmed[0].Members > 0 {
+	if _, queues := c.request.(*fairWaiter); queues && len(x.Unconfirmed) > 0 && x.Unconfirmed[0].Members > 0 {
 		// A place keeps its owner. Were that one asked for again, this copy could still come,
 		// find it with the lock and another member busy, and take back what is a hold by then.
 		c.StopWaiting()
@@ -283,7 +283,7 @@ func admitAll(claims []*Claim, sent time.Time) (err error) {
 	}
 	if err != nil {
 		for _, c := range claims {
-			c.Drop()
+			c.ReleaseAsync()
 		}
 	}
 	return err
@@ -296,7 +296,7 @@ func admitAll(claims []*Claim, sent time.Time) (err error) {
 func (c *Claim) Start() *script.Call {
 	c.set.async.Store(true)
 	c.won, c.stray = nil, false
-	if c.Waits() {
+	if c.MayBlock() {
 		return nil
 	}
 	op := c.op()
@@ -305,23 +305,25 @@ func (c *Claim) Start() *script.Call {
 }
 
 // Carrier is the owner that Start asked for.
-func (c *Claim) Carrier() holding.OwnerLookup { return c.asked }
+func (c *Claim) OwnerLookup() holding.OwnerLookup { return c.asked }
 
 // Waits tells whether there may be something to wait for before the claim can ask.
-func (c *Claim) Waits() bool {
-	_, reenters := c.request.(*again)
+func (c *Claim) MayBlock() bool {
+	_, reenters := c.request.(*reentrantAcquire)
 	return reenters || c.a.PublishMode.Command() == ""
 }
 
 // Unanswered is why Start has no answer, and GoOn may get one: its connection was lost, or is silent. Otherwise it is nil.
-func (c *Claim) Unanswered(call *script.Call) error { return c.named(backend.NoReplyError(call)) }
+func (c *Claim) NoReplyError(call *script.Call) error { return c.named(backend.NoReplyError(call)) }
 
 // Heard takes what has come of Start by now, as Ask would: won, or busy, or an error. What has
 // not been answered is withdrawn, or undone in the background.
-func (c *Claim) Heard(call *script.Call) (busy bool, err error) { return c.take(backend.Collect(call)) }
+func (c *Claim) Collect(call *script.Call) (busy bool, err error) {
+	return c.take(backend.Collect(call))
+}
 
 // GoOn is Heard for a call that is lost, or silent for long: it sends further copies and waits for an answer.
-func (c *Claim) GoOn(call *script.Call) (busy bool, err error) {
+func (c *Claim) Resume(call *script.Call) (busy bool, err error) {
 	a := c.a
 	return c.take(a.Engine.Resume(a.until, a.seen, a.Closed, call, c.op()))
 }
@@ -338,7 +340,7 @@ func (c *Claim) take(x backend.Result) (busy bool, err error) {
 }
 
 // Won is the hold that the last try won; nil if it did not.
-func (c *Claim) Won() holding.MemberHold {
+func (c *Claim) Hold() holding.MemberHold {
 	if c.won == nil {
 		return nil
 	}
@@ -347,11 +349,11 @@ func (c *Claim) Won() holding.MemberHold {
 
 // MayArrive tells whether a lock that was not won may be there all the same, or still come. The error of the last try
 // alone does not tell: it is that of one copy, and there may be others.
-func (c *Claim) MayArrive(err error) bool { return c.stray || backend.ClassOf(err) == script.Unknown }
+func (c *Claim) MayBeLocked(err error) bool { return c.stray || backend.ClassOf(err) == script.Unknown }
 
 // Drop gives back what was won, and with it the place where the claim waited: its owner is
 // used up.
-func (c *Claim) Drop() {
+func (c *Claim) ReleaseAsync() {
 	if c.won != nil {
 		c.won.End(holding.Unlocked)
 		c.spent()
@@ -366,13 +368,13 @@ func (c *Claim) spent() {
 		c.waiter.leave(nil)
 		c.waiter = nil
 	}
-	if _, reenters := c.request.(*again); !reenters {
-		c.request = &first{a: c.a}
+	if _, reenters := c.request.(*reentrantAcquire); !reenters {
+		c.request = &initialAcquire{a: c.a}
 	}
 }
 
 // GiveBack is Drop for all claims that won, the last one first, but waits for the answers, see holding.GiveBack.
-func GiveBack(wait context.Context, claims []*Claim) {
+func ReleaseUnused(wait context.Context, claims []*Claim) {
 	var won []*holding.Hold
 	for _, c := range slices.Backward(claims) {
 		if c.won != nil {

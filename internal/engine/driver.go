@@ -23,7 +23,7 @@ type Driver interface {
 }
 
 // A Locker is a Driver of a kind that can do all that a locking.Lock does.
-type Locker interface {
+type LockDriver interface {
 	Driver
 	Force(key, publish string) script.Op
 	ForceOwner(key, owner, publish string) script.Op // frees the lock if that owner has it: as Release
@@ -33,7 +33,7 @@ type Locker interface {
 }
 
 // A Passing is a Driver whose holds may be given away, or be kept in Redis for a while after Unlock.
-type Passing interface {
+type TransferDriver interface {
 	holding.TransferDriver
 	// TakeUp makes the lock that an id was given the owner's: {1, count}, or {-1, 0} the id does not have it. publish tells the waiters
 	// that the lease is another one now.
@@ -41,58 +41,58 @@ type Passing interface {
 }
 
 // A Sided is a Driver of one side of a lock, for readers or for writers say. Who wants it has to do with the other side too.
-type Sided interface {
-	Locker
-	Opposite() Opposite
+type ReadWriteDriver interface {
+	LockDriver
+	Opposite() OppositeSide
 	// Enter is Acquire for an owner that does not have the lock yet.
-	Enter(key, owner string, lease time.Duration, c Call) script.Op
+	AcquireInitial(key, owner string, lease time.Duration, c CallInfo) script.Op
 }
 
 // An Opposite is the other side, as this one sees it.
-type Opposite struct {
-	Side   waitline.Side
-	Beside bool // who has that side may have this one too; otherwise he would wait for himself
-	Marks  bool // who waits for this side leaves a mark in Redis, which Release down to 0 takes away
+type OppositeSide struct {
+	Side         waitline.Side
+	CanHoldBoth  bool // who has that side may have this one too; otherwise he would wait for himself
+	MarksWaiters bool // who waits for this side leaves a mark in Redis, which Release down to 0 takes away
 }
 
 // A Call is what a Sided has to know of one.
-type Call struct {
-	Beside string        // the owner of the other side that its context carries, if it has the lock; or empty
-	Waits  bool          // it waits if it does not get the lock at once
-	Waited time.Duration // for so long already
+type CallInfo struct {
+	OppositeOwner string        // the owner of the other side that its context carries, if it has the lock; or empty
+	Waits         bool          // it waits if it does not get the lock at once
+	Waited        time.Duration // for so long already
 }
 
 // A Lasting is a Driver of which something stays in Redis when a lock is free.
-type Lasting interface {
-	Locker
+type PersistentDriver interface {
+	LockDriver
 	// Trial is the driver for a lock that Check tries: of that nothing stays.
-	Trial() Locker
+	ForCheck() LockDriver
 }
 
 // A Tried is a Driver that is no Locker. Check tries these operations of it, one after the other, and deletes their keys.
-type Tried interface {
+type CheckDriver interface {
 	Driver
-	Trial(key, owner, publish string) []script.Op
+	CheckOps(key, owner, publish string) []script.Op
 }
 
 // A Queue is a Driver whose waiters stand in a queue in Redis, in the order in which
 // they came. Release down to 0 also takes the owner out of the queue.
-type Queue interface {
-	Locker
+type FairQueueDriver interface {
+	LockDriver
 	// Stand acquires for an owner that does not have the lock yet, or takes a place in
 	// the queue. The answer is {1, count, ...} acquired, {0, ms, ...} wait for a message
 	// but at most that long, {-1, 0, ...} no place to renew; followed by the server's time
 	// in us, position and length of the queue, Mixed for the next time, and 1 if
 	// this call decided the order. Its Undo tells the next one, who may have been the owner itself.
-	Stand(key, owner string, lease time.Duration, p Place, publish string) script.Op
+	AcquireOrEnqueue(key, owner string, lease time.Duration, p QueueEntry, publish string) script.Op
 	// Probes are commands, one for each that the queue's scripts use and a plain lock's do not:
 	// Redis names the one that is forbidden, where it tells a script only that one is. They may
 	// spoil the queue of that key.
-	Probes(key string) [][]any
+	PermissionProbes(key string) [][]any
 }
 
 // A Place is what a waiter wants of the queue.
-type Place struct {
+type QueueEntry struct {
 	Lease time.Duration // how long it is kept without being renewed; 0: none is taken
 	Since int64         // when it was renewed last, the server's time in us; 0: never
 	Mixed bool          // others than ours may stand before it

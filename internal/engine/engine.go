@@ -19,18 +19,18 @@ import (
 // Config is what an engine is made of. Every field but Tracer is set; a nil
 // Tracer traces nothing.
 type Config struct {
-	Redis      redis.UniversalClient
-	Program    *script.Program
-	Sending    script.Options
-	ID         string // of the client: the first part of each owner
-	FirstOwner uint64 // the number of the first owner
-	Watchdog   time.Duration
-	Retry      func() backoff.BackOff
-	Tracer     *tracing.Tracer
-	Logger     *slog.Logger
-	Key        func(name string) string // what Redis calls something of that name
-	Name       string                   // that people gave the client; may be empty
-	Hidden     bool                     // people on call see nothing of it, and it hears nothing from them
+	Redis         redis.UniversalClient
+	Program       *script.Program
+	SenderOptions script.Options
+	ID            string // of the client: the first part of each owner
+	FirstOwner    uint64 // the number of the first owner
+	Watchdog      time.Duration
+	Retry         func() backoff.BackOff
+	Tracer        *tracing.Tracer
+	Logger        *slog.Logger
+	Key           func(name string) string // what Redis calls something of that name
+	Name          string                   // that people gave the client; may be empty
+	NoClientInfo  bool                     // people on call see nothing of it, and it hears nothing from them
 }
 
 // An Engine makes the locks of one client, of all kinds. All its methods may be called at once.
@@ -43,10 +43,10 @@ type Engine struct {
 
 // New makes an engine. It sends nothing.
 func New(c Config) *Engine {
-	b := backend.New(backend.Config{Redis: c.Redis, Program: c.Program, SenderOptions: c.Sending, WatchdogTimeout: c.Watchdog, Retry: c.Retry, Tracer: c.Tracer, Logger: c.Logger})
+	b := backend.New(backend.Config{Redis: c.Redis, Program: c.Program, SenderOptions: c.SenderOptions, WatchdogTimeout: c.Watchdog, Retry: c.Retry, Tracer: c.Tracer, Logger: c.Logger})
 	client := holding.NewClient(b, c.ID, c.FirstOwner)
 	p := presence.New(presence.Config{Client: client, Key: c.Key, ID: c.ID, Name: c.Name})
-	if !c.Hidden {
+	if !c.NoClientInfo {
 		b.SetMonitor(p)
 	}
 	return &Engine{Client: client, presence: p, began: time.Now()}
@@ -70,7 +70,7 @@ func (e *Engine) use(d Driver) {
 }
 
 // Used are the drivers of the kinds that this client has made locks of.
-func (e *Engine) Used() []Driver {
+func (e *Engine) UsedDrivers() []Driver {
 	if used := e.used.Load(); used != nil {
 		return *used
 	}

@@ -20,7 +20,7 @@ import (
 //
 // When the client is closed meanwhile, Close waits for a moment for what goes on in the background, and so does this call. An error that is
 // ErrClosed alone means that nothing was sent. If it is ErrUnavailable too, nobody knows.
-func Once(ctx context.Context, l *Lock, deed string, insist bool, op func(key, publish, receipt string) script.Op) ([]int64, error) {
+func ExecIdempotent(ctx context.Context, l *Lock, deed string, insist bool, op func(key, publish, receipt string) script.Op) ([]int64, error) {
 	v, rest, err := l.once(ctx, insist, op)
 	if rest != nil && errors.Is(err, locking.ErrClosed) {
 		if answer, ok := rest.wait(); ok {
@@ -34,7 +34,7 @@ func Once(ctx context.Context, l *Lock, deed string, insist bool, op func(key, p
 }
 
 // once is Once until the rest of it is in the background.
-func (l *Lock) once(ctx context.Context, insist bool, op func(key, publish, receipt string) script.Op) (v []int64, rest *errand, err error) {
+func (l *Lock) once(ctx context.Context, insist bool, op func(key, publish, receipt string) script.Op) (v []int64, rest *backgroundOp, err error) {
 	if err := l.enter(ctx); err != nil { // until the errand is on its way, or Close would overtake it
 		return nil, nil, err
 	}
@@ -80,7 +80,7 @@ func isLate(began, now time.Time) bool {
 }
 
 // An errand is an operation that is sent in the background until it is answered, as undos are.
-type errand struct {
+type backgroundOp struct {
 	engine   *Engine
 	op       script.Op
 	entry    watchdog.Entry
@@ -88,8 +88,8 @@ type errand struct {
 	answered chan script.Reply // has room for the last one
 }
 
-func (l *Lock) send(op script.Op) *errand {
-	e := &errand{engine: l.engine, op: op, answered: make(chan script.Reply, 1)}
+func (l *Lock) send(op script.Op) *backgroundOp {
+	e := &backgroundOp{engine: l.engine, op: op, answered: make(chan script.Reply, 1)}
 	e.engine.Background.Add()
 	now := time.Now()
 	e.engine.Watchdog.Put(&e.entry, e, watchdog.Schedule{RenewAt: now, Retry: time.Second, Deadline: now.Add(insistFor)})
@@ -97,7 +97,7 @@ func (l *Lock) send(op script.Op) *errand {
 }
 
 // wait waits for the answer, for as long as Close does.
-func (e *errand) wait() (answer script.Reply, ok bool) {
+func (e *backgroundOp) wait() (answer script.Reply, ok bool) {
 	limit := time.NewTimer(backend.ReplyTimeout)
 	defer limit.Stop()
 	select {
@@ -109,10 +109,10 @@ func (e *errand) wait() (answer script.Reply, ok bool) {
 }
 
 // Renewal is the watchdog's question: what to send now.
-func (e *errand) Renewal() script.Op { return e.op }
+func (e *backgroundOp) Renewal() script.Op { return e.op }
 
 // Renewed takes the answer to one copy.
-func (e *errand) Renewed(answer script.Reply, _ time.Time) {
+func (e *backgroundOp) Renewed(answer script.Reply, _ time.Time) {
 	if isFinal(answer) {
 		e.engine.Watchdog.Remove(&e.entry)
 		select {
@@ -124,7 +124,7 @@ func (e *errand) Renewed(answer script.Reply, _ time.Time) {
 }
 
 // Lapsed is its end.
-func (e *errand) Lapsed() {
+func (e *backgroundOp) Lapsed() {
 	if e.over.CompareAndSwap(false, true) {
 		e.engine.Background.Remove()
 	}

@@ -44,7 +44,7 @@ func TestErrandIsNotSentLate(t *testing.T) {
 		counts := func(name string) error {
 			ctx, cancel := context.WithTimeout(t.Context(), 10*backend.ResendDelay)
 			defer cancel()
-			_, err := Once(ctx, e.NewLock(counter{}, name, name, locking.LockOptions{}), "count", true, func(key, _, _ string) script.Op {
+			_, err := ExecIdempotent(ctx, e.NewLock(counter{}, name, name, locking.LockOptions{}), "count", true, func(key, _, _ string) script.Op {
 				return script.Op{Script: count, Keys: []string{key}}
 			})
 			return err

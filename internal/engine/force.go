@@ -11,7 +11,7 @@ import (
 )
 
 // A Forced is a lock that is to be freed: from one owner, or from whoever has it.
-type Forced struct {
+type ForceTarget struct {
 	Lock    *Lock
 	Owner   string
 	Whoever bool
@@ -23,7 +23,7 @@ type Forced struct {
 // Locks on several servers are freed one after the other. Their holder may learn of the first loss and release the rest; the next
 // owner may have all of them before the last command arrives, which would take one away from him, unless it names the owner that
 // was there before any of them was freed.
-func HoldersOf(ctx context.Context, locks ...*Lock) (held []Forced, err error) {
+func HoldersOf(ctx context.Context, locks ...*Lock) (held []ForceTarget, err error) {
 	answers, err := locks[0].questions(ctx, func(string) []script.Op {
 		ops := make([]script.Op, len(locks))
 		for i, l := range locks {
@@ -37,7 +37,7 @@ func HoldersOf(ctx context.Context, locks ...*Lock) (held []Forced, err error) {
 	for i, l := range locks {
 		// With a key of another type it has no owner, and to free it from nobody says what is wrong.
 		if owner, err := holder(answers[i]); !errors.Is(err, locking.ErrNotHeld) {
-			held = append(held, Forced{l, owner, backend.IsPermissionDenied(err) || l.resource.Sharing == holding.Shared}) // readers are freed together
+			held = append(held, ForceTarget{l, owner, backend.IsPermissionDenied(err) || l.resource.Sharing == holding.Shared}) // readers are freed together
 		}
 	}
 	return held, nil
@@ -46,7 +46,7 @@ func HoldersOf(ctx context.Context, locks ...*Lock) (held []Forced, err error) {
 // ForceUnlock frees locks, and tells of each whether it did. They must go together, and are freed in one step: who waits for several
 // of them must not get one while another one is still to be freed, and then lose what it has got. It is sent once: a second copy
 // could free them under the next owners, and an owner's id may come back, as that of a thread of Redisson's does.
-func ForceUnlock(ctx context.Context, held ...Forced) (freed []bool, errs []error) {
+func ForceUnlock(ctx context.Context, held ...ForceTarget) (freed []bool, errs []error) {
 	freed, errs = make([]bool, len(held)), make([]error, len(held))
 	if len(held) == 0 {
 		return freed, errs
@@ -73,7 +73,7 @@ func ForceUnlock(ctx context.Context, held ...Forced) (freed []bool, errs []erro
 
 // TellFreed tells the holders that these locks were freed. Of several on their way to be freed that comes last: the call may have
 // a context that ends with the hold.
-func TellFreed(freed ...Forced) {
+func PublishForceUnlock(freed ...ForceTarget) {
 	for _, f := range freed {
 		f.Lock.engine.presence.PublishForceUnlock(f.Lock.resource.Key)
 	}
@@ -89,18 +89,18 @@ func (l *Lock) forced(answer script.Reply) (bool, error) {
 
 // ForceUnlock frees the lock whoever holds it, and tells whether anybody did.
 func (l *Lock) ForceUnlock(ctx context.Context) (bool, error) {
-	return Forced{Lock: l, Whoever: true}.free(ctx)
+	return ForceTarget{Lock: l, Whoever: true}.free(ctx)
 }
 
 // ForceUnlockOwner frees the lock if that owner has it, and tells whether it did.
 func ForceUnlockOwner(ctx context.Context, l *Lock, owner string) (bool, error) {
-	return Forced{Lock: l, Owner: owner}.free(ctx)
+	return ForceTarget{Lock: l, Owner: owner}.free(ctx)
 }
 
-func (f Forced) free(ctx context.Context) (bool, error) {
+func (f ForceTarget) free(ctx context.Context) (bool, error) {
 	freed, errs := ForceUnlock(ctx, f)
 	if freed[0] {
-		TellFreed(f)
+		PublishForceUnlock(f)
 	}
 	if errs[0] != nil {
 		return freed[0], &locking.LockError{Op: "force-unlock", Name: f.Lock.Name(), Err: errs[0]}

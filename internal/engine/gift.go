@@ -18,7 +18,7 @@ import (
 // A gift is a lock on its way from one hold to another, as a text that people send about:
 // "holdfast-lock.<least>.<until>.<id>.<checksum>", with numbers in base 36. An owner's id alone is none, so nobody takes the lock from
 // one that lives.
-type gift struct {
+type transferToken struct {
 	id    string        // has the lock in Redis, and is trusted by nobody
 	least time.Duration // for how long the lock is to be kept in any case
 }
@@ -27,7 +27,7 @@ const giftMark = "holdfast-lock."
 
 // String has two numbers for the time that is left: how much it is now, and when it is over by the time of day. Clocks may differ, so
 // the reader takes the smaller rest.
-func (g gift) String() string {
+func (g transferToken) String() string {
 	until := int64(0)
 	if g.least > 0 {
 		until = time.Now().Add(g.least).UnixMilli()
@@ -41,7 +41,7 @@ func checksum(text string) string { return fmt.Sprintf("%08x", crc32.ChecksumIEE
 var errNoGift = errors.New("holdfast: invalid transfer token; pass the string that GiveAway returned")
 
 // readGift reads the text, with the spaces and newlines around it that it may have picked up on its way.
-func readGift(text string) (g gift, err error) {
+func readGift(text string) (g transferToken, err error) {
 	text = strings.TrimSpace(text)
 	end := strings.LastIndexByte(text, '.')
 	if !strings.HasPrefix(text, giftMark) || end < len(giftMark) || text[end+1:] != checksum(text[:end]) {
@@ -57,7 +57,7 @@ func readGift(text string) (g gift, err error) {
 		return g, errNoGift
 	}
 	rest := min(time.Duration(ms)*time.Millisecond, time.Until(time.UnixMilli(until)))
-	return gift{parts[2], max(0, rest)}, nil
+	return transferToken{parts[2], max(0, rest)}, nil
 }
 
 // GiveAway ends a hold, and returns a text with which the lock can be taken up.
@@ -70,7 +70,7 @@ func GiveAway(ctx context.Context, h *holding.Hold, lease time.Duration) (text s
 	case lease != 0:
 		err = locking.CheckDuration("lease", lease)
 	}
-	var g gift
+	var g transferToken
 	if err == nil {
 		g.id, g.least, err = h.GiveAway(ctx, lease)
 	}
@@ -90,7 +90,7 @@ func TakeUp(ctx context.Context, l *Lock, text string, opts ...locking.AcquireOp
 }
 
 func (l *Lock) takeUp(ctx context.Context, text string, opts []locking.AcquireOption) (*holding.Hold, error) {
-	driver, ok := l.driver.(Passing)
+	driver, ok := l.driver.(TransferDriver)
 	if !ok {
 		return nil, fmt.Errorf("holdfast: TakeUp does not support %s locks", l.Kind())
 	}
@@ -116,9 +116,9 @@ func (l *Lock) takeUp(ctx context.Context, text string, opts []locking.AcquireOp
 	defer a.end()
 	var h *holding.Hold
 	if err = a.prepare(); err == nil {
-		h, err = a.try(&taking{first{a: a}, driver, g.id})
+		h, err = a.try(&takeUpRequest{initialAcquire{a: a}, driver, g.id})
 		if err != nil && !errors.Is(err, locking.ErrLost) {
-			err = a.over(false, err)
+			err = a.waitError(false, err)
 		}
 	}
 	if a.Tracer != nil {
@@ -129,13 +129,13 @@ func (l *Lock) takeUp(ctx context.Context, text string, opts []locking.AcquireOp
 
 // A taking is the request of who takes up a lock that was given away. Its copies are all for one owner: the first one that is executed
 // takes the lock, and the others find that it has it. Without an answer it is undone, as any acquire.
-type taking struct {
-	first
-	driver Passing
+type takeUpRequest struct {
+	initialAcquire
+	driver TransferDriver
 	id     string // has the lock
 }
 
-func (t *taking) op() (*holding.Owner, script.Op) {
+func (t *takeUpRequest) op() (*holding.Owner, script.Op) {
 	l := t.a.lock
 	t.o = l.resource.NewOwner(t.a.lease)
 	if t.a.ask.MinHold > 0 {
@@ -144,8 +144,8 @@ func (t *taking) op() (*holding.Owner, script.Op) {
 	return t.o, t.driver.TakeUp(l.resource.Key, t.id, t.o.ID, t.a.lease, t.a.PublishMode.ReleaseCommand())
 }
 
-func (t *taking) reply(answer script.Reply, x backend.Result) (time.Time, error) {
-	busyUntil, err := t.first.reply(answer, x)
+func (t *takeUpRequest) reply(answer script.Reply, x backend.Result) (time.Time, error) {
+	busyUntil, err := t.initialAcquire.reply(answer, x)
 	if err == nil && !busyUntil.IsZero() {
 		err = locking.ErrLost // that id does not have the lock
 	}

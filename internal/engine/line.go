@@ -16,8 +16,8 @@ import (
 
 // An inLine is a caller in line before a plain lock. Of those of one client only the head
 // asks Redis; the others sleep until they are it.
-type inLine struct {
-	first
+type localWaiter struct {
+	initialAcquire
 	w     *waitline.Waiter[*holding.Hold]
 	heir  waitline.Successor[*holding.Hold] // nil: it is handed nothing
 	ended error                             // why it did not become the head
@@ -25,7 +25,7 @@ type inLine struct {
 	given *holding.Hold                     // that was handed over, and is not the caller's yet
 }
 
-func (a *acquisition) joinLine() *inLine {
+func (a *acquisition) joinLine() *localWaiter {
 	var heir waitline.Successor[*holding.Hold]
 	if a.alone && a.ask.Lease == 0 && a.ask.MinHold == 0 && a.lock.resource.Sharing == holding.ExclusiveHandoff {
 		heir = a
@@ -34,7 +34,7 @@ func (a *acquisition) joinLine() *inLine {
 	if a.lock.sided != nil {
 		line = a.lineName()
 	}
-	a.place = inLine{first: first{a: a}, w: a.WaitQueues.Join(line, heir), heir: heir}
+	a.place = localWaiter{initialAcquire: initialAcquire{a: a}, w: a.WaitQueues.Join(line, heir), heir: heir}
 	return &a.place
 }
 
@@ -53,7 +53,7 @@ func (a *acquisition) hasGivenUp() (over bool) {
 }
 
 // becomeHead waits until a caller that is not the head of the line is. If that does not happen, await tells why.
-func (w *inLine) becomeHead() {
+func (w *localWaiter) becomeHead() {
 	w.a.span.Waiting()
 	w.a.WaitQueues.MarkWaiting(w.w)
 	select {
@@ -69,13 +69,13 @@ func (w *inLine) becomeHead() {
 // late is why the waiting ended. It has a frame of its own, see Lock.
 //
 //go:noinline
-func (w *inLine) late() error { return w.a.over(w.known()) }
+func (w *localWaiter) late() error { return w.a.waitError(w.known()) }
 
 // reply keeps the answer for the callers behind too. Where one has the lock, the next head begins by sleeping, and asks
 // Redis later: a wake-up that came after this answer is still there.
-func (w *inLine) reply(answer script.Reply, x backend.Result) (busyUntil time.Time, err error) {
+func (w *localWaiter) reply(answer script.Reply, x backend.Result) (busyUntil time.Time, err error) {
 	l, lines, sharing := w.w.Queue, &w.a.WaitQueues, w.a.lock.resource.Sharing
-	busyUntil, err = w.first.reply(answer, x)
+	busyUntil, err = w.initialAcquire.reply(answer, x)
 	switch {
 	case w.w.Dismissed:
 		if !busyUntil.IsZero() {
@@ -109,7 +109,7 @@ func (w *inLine) reply(answer script.Reply, x backend.Result) (busyUntil time.Ti
 }
 
 // joinAgain puts the caller back into a line, which it had been let out of.
-func (w *inLine) joinAgain(busyUntil time.Time) {
+func (w *localWaiter) joinAgain(busyUntil time.Time) {
 	lines := &w.a.WaitQueues
 	if w.w = lines.Join(w.a.lineName(), w.heir); w.w.BecameHead == nil {
 		w.w.Queue.BusyUntil = busyUntil
@@ -121,14 +121,14 @@ func (w *inLine) joinAgain(busyUntil time.Time) {
 }
 
 // known is what the head has learned lately: it asks more often than that, so an older answer means that Redis is silent.
-func (w *inLine) known() (busy bool, refusal error) {
+func (w *localWaiter) known() (busy bool, refusal error) {
 	busyAt, busyUntil, refusal := w.a.WaitQueues.LastOutcome(w.w.Queue)
 	w.a.taken = busyUntil
 	return backend.IsRecent(busyAt), refusal
 }
 
 // await waits until the caller is the head; then to be handed the lock, for a message, or for the lease to end.
-func (w *inLine) await() (*holding.Hold, error) {
+func (w *localWaiter) await() (*holding.Hold, error) {
 	if w.w.BecameHead != nil && w.ended == nil {
 		w.becomeHead()
 	}
@@ -157,7 +157,7 @@ func (w *inLine) await() (*holding.Hold, error) {
 }
 
 // sleep waits at the head of the line.
-func (w *inLine) sleep() error {
+func (w *localWaiter) sleep() error {
 	a, l := w.a, w.w.Queue
 	a.WaitQueues.MarkWaiting(w.w)
 	a.ScheduleScan()
@@ -183,7 +183,7 @@ func (w *inLine) sleep() error {
 		}
 	case <-timer.C:
 	case <-a.until.Done():
-		return a.over(w.known())
+		return a.waitError(w.known())
 	case <-a.Closed:
 		return locking.ErrClosed
 	}
@@ -192,7 +192,7 @@ func (w *inLine) sleep() error {
 }
 
 // leave gives back what was handed over when nobody waited any more. Only the first call does anything.
-func (w *inLine) leave(h *holding.Hold) {
+func (w *localWaiter) leave(h *holding.Hold) {
 	if w.left {
 		return
 	}

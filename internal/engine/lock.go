@@ -19,8 +19,8 @@ type Lock struct {
 	engine      *Engine
 	resource    holding.Resource
 	driver      Driver
-	locker      Locker                 // the driver, if it is one; its methods are called for no other
-	sided       Sided                  // the driver, if it is one
+	locker      LockDriver             // the driver, if it is one; its methods are called for no other
+	sided       ReadWriteDriver        // the driver, if it is one
 	polling     func() backoff.BackOff // of WithPolling
 	waiterLease time.Duration          // of WithWaiterLease
 	err         error                  // why no call can be made; told by the first one
@@ -34,8 +34,8 @@ func (e *Engine) NewLock(d Driver, name, key string, options locking.LockOptions
 	l := &Lock{engine: e, driver: d, polling: options.Polling, waiterLease: options.WaiterLease, err: options.Err}
 	l.resource = holding.Resource{Name: name, Key: key, QueueName: waitline.Name{Key: key, Side: d.Side()}, Driver: d, Sharing: d.Sharing(), Lease: options.Lease, NoReentry: options.NoReentry}
 	l.resource.Polling = options.Polling != nil
-	l.locker, _ = d.(Locker)
-	l.sided, _ = d.(Sided)
+	l.locker, _ = d.(LockDriver)
+	l.sided, _ = d.(ReadWriteDriver)
 	if w, ok := d.(holding.WeightedDriver); ok {
 		l.resource.Weight = w.Weight()
 	}
@@ -76,7 +76,7 @@ func (e *Engine) checkKey(key string) error {
 }
 
 // Log tells the log of the lock's client.
-func (l *Lock) Log(message string, args ...any) { l.engine.Warn(message, args...) }
+func (l *Lock) Warn(message string, args ...any) { l.engine.Warn(message, args...) }
 
 // Name tells the name as the caller gave it.
 func (l *Lock) Name() string { return l.resource.Name }
@@ -92,7 +92,7 @@ func (l *Lock) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking
 	}
 	defer a.end() // also when a tracer panics, or the caller's ctx does
 	var h *holding.Hold
-	queue, queues := l.driver.(Queue)
+	queue, queues := l.driver.(FairQueueDriver)
 	for err = a.prepare(); h == nil && err == nil; outer = nil {
 		switch {
 		case outer != nil: // neither a hold nor an error: it has unlocked everything, so ctx names nobody any more
@@ -130,20 +130,20 @@ func (l *Lock) TryLock(ctx context.Context, wait, lease time.Duration) (locking.
 // Do acquires the lock, runs fn with the hold's context and releases it.
 func (l *Lock) Do(ctx context.Context, fn func(context.Context) error, opts ...locking.AcquireOption) error {
 	if fn == nil {
-		return NoFunc(l.Name())
+		return NilFuncError(l.Name())
 	}
 	h, err := l.Lock(ctx, opts...)
 	if err != nil {
 		return err
 	}
-	return During(ctx, h, fn)
+	return RunAndUnlock(ctx, h, fn)
 }
 
 // NoFunc is the error of Do without a function.
-func NoFunc(name string) error { return fmt.Errorf("do %q: holdfast: fn is nil", name) }
+func NilFuncError(name string) error { return fmt.Errorf("do %q: holdfast: fn is nil", name) }
 
 // During runs fn with the hold's context and unlocks then, also when fn panics: the rest of Do.
-func During(ctx context.Context, h locking.Hold, fn func(context.Context) error) (err error) {
+func RunAndUnlock(ctx context.Context, h locking.Hold, fn func(context.Context) error) (err error) {
 	defer func() {
 		lost := h.Err()
 		unlocked := h.Unlock(ctx)

@@ -15,7 +15,7 @@ import (
 // the same, and in which order they are acquired.
 
 // Together tells whether two locks can be asked for in one Ask.
-func (l *Lock) Together(other *Lock) bool {
+func (l *Lock) CanShareCall(other *Lock) bool {
 	return l.engine == other.engine && l.engine.Sender.CanShareCall(l.resource.Key, other.resource.Key)
 }
 
@@ -34,7 +34,7 @@ func AwaitProbe(ctx context.Context, locks []*Lock) {
 }
 
 // Slots tells whether the lock's server is known to be a cluster.
-func (l *Lock) Slots() bool { return l.engine.Sender.IsCluster() }
+func (l *Lock) IsCluster() bool { return l.engine.Sender.IsCluster() }
 
 // Server is where the lock is.
 func (l *Lock) Server() *backend.Server { return l.engine.Server }
@@ -43,10 +43,10 @@ func (l *Lock) Server() *backend.Server { return l.engine.Server }
 func (l *Lock) Owns(held holding.MemberHold) bool { return l.resource.Owns(held) }
 
 // Carries tells whether an owner is one of this lock.
-func (l *Lock) Carries(c holding.OwnerLookup) bool { return c.Value(l.resource.ContextKey) != nil }
+func (l *Lock) HasOwnerIn(c holding.OwnerLookup) bool { return c.Value(l.resource.ContextKey) != nil }
 
 // OneClient tells whether two locks are of one client.
-func (l *Lock) OneClient(other *Lock) bool { return l.engine == other.engine }
+func (l *Lock) SameClient(other *Lock) bool { return l.engine == other.engine }
 
 // Key is the same for all locks of one client and one key in Redis, and can be compared with ==.
 func (l *Lock) Key() any {
@@ -79,13 +79,13 @@ func (l *Lock) Members() []*Lock { return []*Lock{l} }
 func (l *Lock) Kind() string { return l.driver.Kind() }
 
 // Queues tells whether waiters of the lock stand in a queue in Redis.
-func (l *Lock) Queues() bool {
-	_, ok := l.driver.(Queue)
+func (l *Lock) IsFair() bool {
+	_, ok := l.driver.(FairQueueDriver)
 	return ok
 }
 
 // Impossible is why no call of the lock is possible, or nil.
-func (l *Lock) Impossible() error { return l.err }
+func (l *Lock) ConfigError() error { return l.err }
 
 // OnClose has f called on a goroutine of its own when the client closes, unless it is
 // stopped before.
@@ -103,7 +103,7 @@ func (l *Lock) Compare(other *Lock) int {
 		return n
 	}
 	key, otherKey := l.resource.Key, other.resource.Key
-	if l.Slots() || other.Slots() { // of two clients of one cluster behind a proxy only one may know it yet
+	if l.IsCluster() || other.IsCluster() { // of two clients of one cluster behind a proxy only one may know it yet
 		if n := keys.Slot(key) - keys.Slot(otherKey); n != 0 {
 			return n
 		}

@@ -77,7 +77,7 @@ func isFinal(a script.Reply) bool {
 }
 
 // Carried is the owner of this lock that ctx carries, or nil.
-func Carried(ctx context.Context, l *Lock) *holding.Owner {
+func OwnerFromContext(ctx context.Context, l *Lock) *holding.Owner {
 	if ctx == nil {
 		return nil
 	}
@@ -86,7 +86,7 @@ func Carried(ctx context.Context, l *Lock) *holding.Owner {
 }
 
 // Question asks one thing about the lock, which is answered with two numbers. deed names it for errors.
-func Question(ctx context.Context, l *Lock, deed string, op func(key string) script.Op) ([]int64, error) {
+func Query(ctx context.Context, l *Lock, deed string, op func(key string) script.Op) ([]int64, error) {
 	answer, err := l.question(ctx, func(string) script.Op { return op(l.resource.Key) })
 	var v []int64
 	if err == nil {
@@ -137,11 +137,11 @@ type inspection struct {
 // inspect asks Redis about the lock, and about the owner that ctx carries. deed
 // names the question for errors.
 func (l *Lock) inspect(ctx context.Context, deed string) (inspection, error) {
-	o, owner := Carried(ctx, l), ""
+	o, owner := OwnerFromContext(ctx, l), ""
 	if o != nil && o.EndCause() == nil && o.Count() > 0 { // otherwise it holds nothing, whatever is still on its way to Redis
 		owner = o.ID
 	}
-	v, err := Question(ctx, l, deed, func(key string) script.Op { return l.locker.Inspect(key, owner) })
+	v, err := Query(ctx, l, deed, func(key string) script.Op { return l.locker.Inspect(key, owner) })
 	if err != nil {
 		return inspection{}, err
 	}

@@ -32,9 +32,9 @@ const defaultWaiterLease = 15 * time.Second
 //
 // Every way out that does not have the lock leaves the queue, and gives back what a try
 // without an answer may have got: one release does both (undo).
-type inQueue struct {
+type fairWaiter struct {
 	a     *acquisition
-	queue Queue
+	queue FairQueueDriver
 	o     *holding.Owner
 	lease time.Duration
 	entry watchdog.Entry
@@ -59,17 +59,17 @@ type standing struct {
 	mixed bool
 }
 
-func (a *acquisition) takePlace(q Queue) *inQueue {
+func (a *acquisition) takePlace(q FairQueueDriver) *fairWaiter {
 	lease := a.lock.waiterLease
 	if lease == 0 {
 		lease = defaultWaiterLease
 	}
 	o := a.lock.resource.NewOwner(a.lease)
 	o.WaiterLease = lease
-	return &inQueue{a: a, queue: q, o: o, lease: lease, news: make(chan struct{}, 1), began: time.Now()}
+	return &fairWaiter{a: a, queue: q, o: o, lease: lease, news: make(chan struct{}, 1), began: time.Now()}
 }
 
-func (p *inQueue) op() (*holding.Owner, script.Op) {
+func (p *fairWaiter) op() (*holding.Owner, script.Op) {
 	p.mu.Lock()
 	p.again = false // what comes from here on may be newer than the answer
 	p.mu.Unlock()
@@ -77,7 +77,7 @@ func (p *inQueue) op() (*holding.Owner, script.Op) {
 }
 
 // reply takes note of an answer. If it is not the lock, the place is renewed from now on.
-func (p *inQueue) reply(answer script.Reply, x backend.Result) (busyUntil time.Time, err error) {
+func (p *fairWaiter) reply(answer script.Reply, x backend.Result) (busyUntil time.Time, err error) {
 	v, err := answer.Ints(standingInts)
 	p.asked = p.asked || err == nil || len(x.Unconfirmed) > 0 || backend.ClassOf(err) == script.Unknown
 	p.unknown = append(p.unknown, x.Unconfirmed...)
@@ -103,10 +103,10 @@ func (p *inQueue) reply(answer script.Reply, x backend.Result) (busyUntil time.T
 }
 
 // discard needs to do nothing: leaving gives the lock back too.
-func (p *inQueue) discard() {}
+func (p *fairWaiter) discard() {}
 
 // await waits until it is time for a try. A place in a queue is not handed over.
-func (p *inQueue) await() (*holding.Hold, error) {
+func (p *fairWaiter) await() (*holding.Hold, error) {
 	p.mu.Lock()
 	waits := !p.said.at.IsZero()
 	p.mu.Unlock()
@@ -134,17 +134,17 @@ func (p *inQueue) await() (*holding.Hold, error) {
 
 const standingInts = 7
 
-func (p *inQueue) stand(renew bool) script.Op {
+func (p *fairWaiter) stand(renew bool) script.Op {
 	p.mu.Lock()
 	said := p.said
 	p.mu.Unlock()
-	return p.queue.Stand(p.o.Key, p.o.ID, p.a.lease, Place{
+	return p.queue.AcquireOrEnqueue(p.o.Key, p.o.ID, p.a.lease, QueueEntry{
 		Lease: p.lease, Since: said.since, Mixed: said.since == 0 || said.mixed, Renew: renew,
 	}, p.a.PublishMode.Command())
 }
 
 // hear takes note of where the place stands, and when it is renewed next. Under p.mu.
-func (p *inQueue) hear(v []int64, sent time.Time) {
+func (p *fairWaiter) hear(v []int64, sent time.Time) {
 	if p.left {
 		return
 	}
@@ -164,16 +164,16 @@ func (p *inQueue) hear(v []int64, sent time.Time) {
 }
 
 // Lasting tells since when the caller waits.
-func (p *inQueue) Activity() (l holding.Activity, ok bool) {
+func (p *fairWaiter) Activity() (l holding.Activity, ok bool) {
 	return holding.Activity{Key: p.o.Key, Owner: p.o.ID, Since: p.began, Waits: true}, true
 }
 
 // Renewal is the watchdog's question: what to send now.
-func (p *inQueue) Renewal() script.Op { return p.stand(true) }
+func (p *fairWaiter) Renewal() script.Op { return p.stand(true) }
 
 // Renewed takes the answer to one renewal of the place. It tells the same as a try
 // that has to wait, so who only waits has nothing to ask.
-func (p *inQueue) Renewed(answer script.Reply, sent time.Time) {
+func (p *fairWaiter) Renewed(answer script.Reply, sent time.Time) {
 	v, err := answer.Ints(standingInts)
 	if err != nil && script.ClassOf(err) != script.Refused && !redis.HasErrorPrefix(err, "MOVED") {
 		p.a.LogWaitFailure(p.o.Name, err)
@@ -191,14 +191,14 @@ func (p *inQueue) Renewed(answer script.Reply, sent time.Time) {
 }
 
 // Lapsed is called when the place may be gone.
-func (p *inQueue) Lapsed() {
+func (p *fairWaiter) Lapsed() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.again = true
 	p.rouse()
 }
 
-func (p *inQueue) rouse() {
+func (p *fairWaiter) rouse() {
 	select {
 	case p.news <- struct{}{}:
 	default:
@@ -206,7 +206,7 @@ func (p *inQueue) rouse() {
 }
 
 // sleep waits until then; over is false if there is news of the place instead.
-func (p *inQueue) sleep(until time.Time) (over bool, err error) {
+func (p *fairWaiter) sleep(until time.Time) (over bool, err error) {
 	a := p.a
 	timer := time.NewTimer(max(time.Until(until)+rand.N(backend.MinPollInterval), backend.MinPollInterval))
 	defer timer.Stop()
@@ -220,7 +220,7 @@ func (p *inQueue) sleep(until time.Time) (over bool, err error) {
 		return false, nil
 	case <-timer.C:
 	case <-a.until.Done():
-		return true, a.over(p.known())
+		return true, a.waitError(p.known())
 	case <-a.Closed:
 		return true, locking.ErrClosed
 	}
@@ -228,7 +228,7 @@ func (p *inQueue) sleep(until time.Time) (over bool, err error) {
 }
 
 // known tells whether Redis said not long ago that others are before us.
-func (p *inQueue) known() (busy bool, refusal error) {
+func (p *fairWaiter) known() (busy bool, refusal error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return backend.IsRecent(p.said.at), nil
@@ -237,7 +237,7 @@ func (p *inQueue) known() (busy bool, refusal error) {
 // leave ends the waiting. Without a hold the owner is out of the queue as soon as Redis
 // answers, and the next one is told. With one, what earlier tries may still bring about is
 // undone once the lock is unlocked.
-func (p *inQueue) leave(h *holding.Hold) {
+func (p *fairWaiter) leave(h *holding.Hold) {
 	p.mu.Lock()
 	p.left = true
 	p.a.Watchdog.Remove(&p.entry)
@@ -254,4 +254,4 @@ func (p *inQueue) leave(h *holding.Hold) {
 	}
 }
 
-var _ watchdog.Lease = (*inQueue)(nil)
+var _ watchdog.Lease = (*fairWaiter)(nil)

@@ -64,7 +64,7 @@ func (a *acquisition) admit(r request, o *holding.Owner, sent time.Time) (*holdi
 	h := o.NewHold(&a.lock.resource, a.ask)
 	if !o.AddHold(h, sent, a.lease) {
 		r.discard()
-		return nil, ErrLate
+		return nil, ErrReplyAfterExpiry
 	}
 	return h, nil
 }
@@ -85,27 +85,27 @@ const (
 
 // A first request is of an owner that does not have the lock, and takes no place in a queue. After an answer of unknown outcome
 // it asks for a new owner.
-type first struct {
+type initialAcquire struct {
 	a *acquisition
 	o *holding.Owner // nil until it is needed: most callers of a crowd have none
 }
 
-func (f *first) op() (*holding.Owner, script.Op) {
+func (f *initialAcquire) op() (*holding.Owner, script.Op) {
 	l := f.a.lock
 	if f.o == nil {
 		f.o = l.resource.NewOwner(f.a.lease)
 	}
-	if q, ok := l.driver.(Queue); ok {
-		return f.o, q.Stand(l.resource.Key, f.o.ID, f.a.lease, Place{}, f.a.PublishMode.Command())
+	if q, ok := l.driver.(FairQueueDriver); ok {
+		return f.o, q.AcquireOrEnqueue(l.resource.Key, f.o.ID, f.a.lease, QueueEntry{}, f.a.PublishMode.Command())
 	}
 	if l.sided != nil {
-		return f.o, l.sided.Enter(l.resource.Key, f.o.ID, f.a.lease, f.a.call())
+		return f.o, l.sided.AcquireInitial(l.resource.Key, f.o.ID, f.a.lease, f.a.call())
 	}
 	return f.o, l.driver.Acquire(l.resource.Key, f.o.ID, f.a.lease, 0)
 }
 
 // reply keeps the owner only while no copy for it may still arrive; or once it has the lock: then that is undone when it has ended.
-func (f *first) reply(answer script.Reply, x backend.Result) (busyUntil time.Time, err error) {
+func (f *initialAcquire) reply(answer script.Reply, x backend.Result) (busyUntil time.Time, err error) {
 	v, err := answer.Ints(2)
 	if err == nil && v[0] == holding.StatusOK {
 		if len(x.Unconfirmed) > 0 {
@@ -149,19 +149,19 @@ func (f *first) reply(answer script.Reply, x backend.Result) (busyUntil time.Tim
 	return busyUntil, err
 }
 
-func (f *first) discard() {
+func (f *initialAcquire) discard() {
 	f.o.StartRollback()
 	f.o = nil
 }
 
 // marks tells whether the caller leaves a mark in Redis while it waits.
-func (f *first) marks() bool {
+func (f *initialAcquire) marks() bool {
 	s := f.a.lock.sided
-	return s != nil && s.Opposite().Marks && !f.a.single
+	return s != nil && s.Opposite().MarksWaiters && !f.a.single
 }
 
 // giveUp takes the mark back of a call that will not have the lock.
-func (f *first) giveUp() {
+func (f *initialAcquire) giveUp() {
 	if f.marks() && f.o != nil && f.o.EndCause() == nil && f.o.Count() == 0 {
 		f.o.StartRollback()
 		f.a.trackCleanup(f.o)
@@ -172,7 +172,7 @@ func (f *first) giveUp() {
 // An again is the request of an owner that has the lock already, and is reserved for it. The owner's id stays,
 // so a copy of unknown outcome may be followed by another one: both say which count
 // is to be reached.
-type again struct {
+type reentrantAcquire struct {
 	a      *acquisition
 	o      *holding.Owner
 	before int               // how many holds the owner has
@@ -180,7 +180,7 @@ type again struct {
 }
 
 // begin must be called before each try. ErrUnlocked: the owner has unlocked everything.
-func (r *again) begin() (err error) {
+func (r *reentrantAcquire) begin() (err error) {
 	r.before, err = r.o.CheckReentry()
 	if err == nil && (r.o.NoReentry || r.a.lock.resource.NoReentry) {
 		return locking.ErrDeadlock // the hold came while we waited: a quorum lock's member, say
@@ -188,12 +188,12 @@ func (r *again) begin() (err error) {
 	return err
 }
 
-func (r *again) op() (*holding.Owner, script.Op) {
+func (r *reentrantAcquire) op() (*holding.Owner, script.Op) {
 	r.o.RecordLease(r.a.lease)
 	return r.o, r.a.lock.driver.Acquire(r.a.lock.resource.Key, r.o.ID, r.a.lease, r.before)
 }
 
-func (r *again) reply(answer script.Reply, x backend.Result) (busyUntil time.Time, err error) {
+func (r *reentrantAcquire) reply(answer script.Reply, x backend.Result) (busyUntil time.Time, err error) {
 	r.stray = append(r.stray, x.Unconfirmed...)
 	v, err := answer.Ints(2)
 	switch {
@@ -208,10 +208,10 @@ func (r *again) reply(answer script.Reply, x backend.Result) (busyUntil time.Tim
 }
 
 // discard needs to do nothing: the next command of the owner says how many holds there are.
-func (r *again) discard() {}
+func (r *reentrantAcquire) discard() {}
 
 // end frees the owner. What may have been executed in vain is undone, down to the holds that there are.
-func (r *again) end() {
+func (r *reentrantAcquire) end() {
 	if len(r.stray) > 0 {
 		r.o.StartRollback(r.stray...)
 		r.stray = nil

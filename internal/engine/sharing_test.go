@@ -111,7 +111,7 @@ func TestTheKindsThatWereUsed(t *testing.T) {
 			rlock.New(e, "orders", "orders")
 			e.NewLock(several{}, "orders", "orders", locking.LockOptions{})
 		}
-		if used := e.Used(); !slices.Equal(used, []engine.Driver{rlock.Driver{}, several{}}) {
+		if used := e.UsedDrivers(); !slices.Equal(used, []engine.Driver{rlock.Driver{}, several{}}) {
 			t.Errorf("got %v, want the plain lock and several", used)
 		}
 	})

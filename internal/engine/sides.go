@@ -21,20 +21,20 @@ func (a *acquisition) beside() *holding.Owner {
 
 // waitsForItself tells whether the caller has the other side, beside which this one is not to be had.
 func (a *acquisition) waitsForItself() bool {
-	return a.lock.sided != nil && !a.lock.sided.Opposite().Beside && a.beside() != nil
+	return a.lock.sided != nil && !a.lock.sided.Opposite().CanHoldBoth && a.beside() != nil
 }
 
 // call is what the driver has to know of this one.
-func (a *acquisition) call() Call {
+func (a *acquisition) call() CallInfo {
 	began := a.began
 	if a.line != nil && !a.line.w.Dismissed { // it asks for those behind it, too
 		if oldest := a.WaitQueues.OldestWait(a.line.w.Queue); !oldest.IsZero() && oldest.Before(began) {
 			began = oldest
 		}
 	}
-	c := Call{Waits: !a.single, Waited: time.Since(began)}
+	c := CallInfo{Waits: !a.single, Waited: time.Since(began)}
 	if o := a.beside(); o != nil {
-		c.Beside = o.ID
+		c.OppositeOwner = o.ID
 	}
 	return c
 }

@@ -99,7 +99,7 @@ func (h *Hold) Value(key any) any {
 func (h *Hold) Awaits(l *engine.Lock) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return slices.ContainsFunc(h.coming, l.Carries)
+	return slices.ContainsFunc(h.coming, l.HasOwnerIn)
 }
 
 // Expect has the hold carry the owner of a member that is on its way.

@@ -14,7 +14,7 @@ import (
 func Single(l locking.Lock) (*engine.Lock, error) {
 	single := engine.Single(l)
 	if single != nil {
-		if err := single.Impossible(); err != nil {
+		if err := single.ConfigError(); err != nil {
 			return nil, fmt.Errorf(", %q: %w", l.Name(), err)
 		}
 		return single, nil
@@ -31,7 +31,7 @@ func Impossible(l locking.Lock) error {
 		return g.Err
 	}
 	if single := engine.Single(l); single != nil {
-		return single.Impossible()
+		return single.ConfigError()
 	}
 	return nil
 }
@@ -46,7 +46,7 @@ func Log(l locking.Lock, message string, args ...any) {
 		slog.Default().Warn("holdfast: "+message, args...)
 		return
 	}
-	single.Log(message, args...)
+	single.Warn(message, args...)
 }
 
 // Of is the group that a lock is, if it is one. The group is nil if the lock is.

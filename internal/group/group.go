@@ -62,13 +62,13 @@ func (d *Door) TryLock(ctx context.Context, wait, lease time.Duration) (locking.
 // Do acquires, runs fn with the hold's context and releases.
 func (d *Door) Do(ctx context.Context, fn func(context.Context) error, opts ...locking.AcquireOption) error {
 	if fn == nil {
-		return engine.NoFunc(d.g.Title)
+		return engine.NilFuncError(d.g.Title)
 	}
 	h, err := d.Lock(ctx, opts...)
 	if err != nil {
 		return err
 	}
-	return engine.During(ctx, h, fn)
+	return engine.RunAndUnlock(ctx, h, fn)
 }
 
 // MemberError says which of a multi lock's members an error is about.
@@ -125,7 +125,7 @@ func untilOneCloses(ctx context.Context, ask locking.Acquire, members []*engine.
 	if ask.Bounded && ask.Wait > 0 {
 		wait, unbound = context.WithTimeout(wait, ask.Wait)
 	}
-	if !slices.ContainsFunc(members, func(m *engine.Lock) bool { return !m.OneClient(members[0]) }) {
+	if !slices.ContainsFunc(members, func(m *engine.Lock) bool { return !m.SameClient(members[0]) }) {
 		return wait, unbound
 	}
 	wait, cancel := context.WithCancelCause(wait)
@@ -133,7 +133,7 @@ func untilOneCloses(ctx context.Context, ask locking.Acquire, members []*engine.
 	var clients []*engine.Lock // a lock of each
 	var stops []func() bool
 	for _, m := range members {
-		if !slices.ContainsFunc(clients, m.OneClient) {
+		if !slices.ContainsFunc(clients, m.SameClient) {
 			clients, stops = append(clients, m), append(stops, m.OnClose(closed))
 		}
 	}

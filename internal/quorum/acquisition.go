@@ -168,7 +168,7 @@ func (a *Acquisition) pause(res Result, taken bool) bool {
 		d, wake = a.shortest(res), a.wake
 		var deaf []error
 		for _, c := range res.busy {
-			if err := c.Listen(a.wake); err != nil {
+			if err := c.Subscribe(a.wake); err != nil {
 				deaf = append(deaf, c.Lock.MemberError(err))
 			}
 		}

@@ -104,13 +104,13 @@ func (k *keeper) fetch(h *group.Hold, m *engine.Lock) {
 	if c.Prepare() != nil {
 		return
 	}
-	busy, err := engine.Ask(claims)
+	busy, err := engine.TryAcquireAll(claims)
 	switch {
 	case busy == nil && err == nil:
-		if !h.Join(m, c.Won()) {
-			c.Drop()
+		if !h.Join(m, c.Hold()) {
+			c.ReleaseAsync()
 		}
-	case c.MayArrive(err):
+	case c.MayBeLocked(err):
 		h.MayBeLocked(m, time.Now().Add(c.Lease()))
 	}
 }

@@ -90,7 +90,7 @@ func (a *Acquisition) Round() Result {
 	}
 	a.users.Add(int32(len(free)))
 	for _, f := range free {
-		f.Claim.Bound(t.bounded)
+		f.Claim.SetWaitContext(t.bounded)
 		t.ask(f)
 	}
 	for !t.decide(false) {
@@ -149,14 +149,14 @@ func (t *round) ask(f *vote) {
 			var busy *engine.Claim
 			err := f.Claim.PrepareOnce() // the next round asks again; what this one says is known before the limit
 			if err == nil {
-				busy, err = engine.Ask([]*engine.Claim{f.Claim})
+				busy, err = engine.TryAcquireAll([]*engine.Claim{f.Claim})
 			}
 			t.count(f, busy != nil, err)
 		}()
 		return
 	}
 	t.mu.Lock()
-	f.call, f.owner = call, f.Claim.Carrier()
+	f.call, f.owner = call, f.Claim.OwnerLookup()
 	t.mu.Unlock()
 	call.OnDone(func(*script.Call) { t.heard(f) })
 	if t.bounded.Err() != nil { // the limit may have found nothing yet
@@ -176,17 +176,17 @@ func (t *round) heard(f *vote) {
 	if !first {
 		return
 	}
-	if err := f.Claim.Unanswered(f.call); err != nil && t.bounded.Err() == nil {
+	if err := f.Claim.NoReplyError(f.call); err != nil && t.bounded.Err() == nil {
 		t.mu.Lock()
 		f.lost = err
 		t.mu.Unlock()
 		go func() { // ends with the limit
-			busy, err := f.Claim.GoOn(f.call)
+			busy, err := f.Claim.Resume(f.call)
 			t.count(f, busy, err)
 		}()
 		return
 	}
-	busy, err := f.Claim.Heard(f.call)
+	busy, err := f.Claim.Collect(f.call)
 	t.count(f, busy, err)
 }
 
@@ -195,7 +195,7 @@ func (t *round) heard(f *vote) {
 // owner was not free in time, or the hold that is re-entered is lost.
 func (t *round) count(f *vote, busy bool, err error) {
 	switch {
-	case !engine.WasAsked(err), errors.Is(err, locking.ErrLost):
+	case !engine.WasSent(err), errors.Is(err, locking.ErrLost):
 	case err == nil, spoke(err), backend.ClassOf(err) == script.Refused:
 		f.Claim.Lock.Server().SetUnresponsive(false)
 	case !errors.Is(t.bounded.Err(), context.Canceled):
@@ -219,7 +219,7 @@ func (t *round) count(f *vote, busy bool, err error) {
 		t.errs = append(t.errs, err)
 	}
 	last, h, ripe := t.left == 0, t.hold, t.ripe()
-	if f.known = won || !f.Claim.MayArrive(err); !f.known {
+	if f.known = won || !f.Claim.MayBeLocked(err); !f.known {
 		f.maybe.Store(time.Now().Add(t.a.longest).UnixNano())
 	}
 	if h != nil && !late {
@@ -255,12 +255,12 @@ func (t *round) end() {
 // join takes what was won when its round was over into the hold, if there is one. Under no mutex of the
 // round's: a hold that turns out to have ended tells the caller's tracer.
 func join(h *group.Hold, f *vote) {
-	joined := h != nil && h.Join(f.Claim.Lock, f.Claim.Won())
+	joined := h != nil && h.Join(f.Claim.Lock, f.Claim.Hold())
 	if h != nil {
 		h.Arrived(f.owner)
 	}
 	if !joined {
-		f.Claim.Drop()
+		f.Claim.ReleaseAsync()
 	}
 }
 
@@ -275,7 +275,7 @@ func (t *round) decide(must bool) (over bool) {
 	t.vain = nil
 	t.mu.Unlock()
 	for _, c := range vain { // under no mutex: how to publish may have to be asked
-		c.Drop() // its owner is used up
+		c.ReleaseAsync() // its owner is used up
 	}
 	return over
 }
@@ -325,7 +325,7 @@ func (t *round) mayBeLocked() {
 	for _, m := range t.a.Members {
 		i := slices.IndexFunc(t.asked, func(f *vote) bool { return f.Member == m })
 		if i >= 0 && t.asked[i].known {
-			if m.Claim.Won() == nil {
+			if m.Claim.Hold() == nil {
 				t.hold.MayBeLocked(m.Claim.Lock, time.Unix(0, m.maybe.Load()))
 			}
 			continue
@@ -343,7 +343,7 @@ func (t *round) inOrder() (won []holding.MemberHold) {
 	for _, l := range t.a.Group.Locks {
 		for _, c := range t.won {
 			if c.Lock == l {
-				won = append(won, c.Won())
+				won = append(won, c.Hold())
 			}
 		}
 	}
@@ -361,7 +361,7 @@ func (o Result) err(n int) error {
 		}
 	}
 	if o.stale {
-		return fmt.Errorf("holdfast: %d of %d servers granted the lock, but too late: %w", o.won, n, engine.ErrLate)
+		return fmt.Errorf("holdfast: %d of %d servers granted the lock, but too late: %w", o.won, n, engine.ErrReplyAfterExpiry)
 	}
 	if len(o.errs) == 0 {
 		return fmt.Errorf("holdfast: no quorum: %d of %d servers replied and %d agreed, but a majority is required", answered, n, o.won)
@@ -373,5 +373,5 @@ func (o Result) err(n int) error {
 // was silent.
 func spoke(err error) bool {
 	var reply redis.Error
-	return errors.As(err, &reply) || errors.Is(err, engine.ErrLate)
+	return errors.As(err, &reply) || errors.Is(err, engine.ErrReplyAfterExpiry)
 }

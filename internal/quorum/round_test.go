@@ -174,7 +174,7 @@ func TestWhoIsDark(t *testing.T) {
 		{"a dial that is refused", named(&net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}), true, false},
 		{"a refusal for good", named(refused("")), false, true},
 		{"a refusal for now", named(passing("")), false, true},
-		{"a late yes", named(engine.ErrLate), false, true},
+		{"a late yes", named(engine.ErrReplyAfterExpiry), false, true},
 		{"a loss that was known", named(locking.ErrLost), false, false},
 		{"a loss that was known, of one that is dark", named(locking.ErrLost), true, true},
 	} {
@@ -235,9 +235,9 @@ func TestWhatAQuorumTells(t *testing.T) {
 		n    int
 		want []string
 	}{
-		{Result{won: 3, stale: true}, 3, []string{"3 of 3 servers granted the lock, but too late", engine.ErrLate.Error()}},
-		{Result{won: 1, errs: []error{refusal, fmt.Errorf("member: %w", engine.ErrLate), backend.ErrNoReply, backend.ErrNoReply}}, 5,
-			[]string{"3 of 5 servers replied and 1 agreed", refused("").Error(), engine.ErrLate.Error(), backend.ErrNoReply.Error()}},
+		{Result{won: 3, stale: true}, 3, []string{"3 of 3 servers granted the lock, but too late", engine.ErrReplyAfterExpiry.Error()}},
+		{Result{won: 1, errs: []error{refusal, fmt.Errorf("member: %w", engine.ErrReplyAfterExpiry), backend.ErrNoReply, backend.ErrNoReply}}, 5,
+			[]string{"3 of 5 servers replied and 1 agreed", refused("").Error(), engine.ErrReplyAfterExpiry.Error(), backend.ErrNoReply.Error()}},
 		{Result{errs: []error{backend.ErrNoReply, backend.ErrNoReply, backend.ErrNoReply}}, 3, []string{"0 of 3 servers replied and 0 agreed"}},
 	} {
 		err := c.o.err(c.n)
