@@ -125,17 +125,17 @@ func (c cell) String() string {
 	}
 }
 
-// compare tells whether docs/internals/wire-format.md shows these very tables. Only a run of
-// everything can, on the servers that the page is about.
+// compare checks both tables against their golden files and returns the exit code. It
+// needs a run of all cases, and skips the check if the files are from other servers.
 func (t *tally) compare(out io.Writer) (code int) {
 	head, _, _ := strings.Cut(t.table(), "\n")
-	if !*update && !document.has(head) {
-		fmt.Fprintf(out, "%s has its tables from other servers, so they were not compared\n", document.path)
+	if !*update && resultsFile.hasOtherHeader(head) {
+		fmt.Fprintf(out, "%s is from other servers, so the tables were not compared\n", resultsFile)
 		return 0
 	}
-	for name, got := range map[string]string{"table": t.table(), "versions": t.versionTable()} {
-		if problem := document.compare(name, got); problem != "" {
-			fmt.Fprintln(out, problem)
+	for file, got := range map[golden]string{resultsFile: t.table(), versionsFile: t.versionTable()} {
+		if err := file.compare(got); err != nil {
+			fmt.Fprintln(out, err)
 			code = 1
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -40,7 +39,7 @@ func TestTracesOfSynchronizers(t *testing.T) {
 					if s.cluster != nil {
 						got = plain(t, got)
 					}
-					document.want(t, fmt.Sprintf("trace %s %s", scene.kind, side), "```\n"+aligned(got)+"```\n")
+					traceFile(scene.kind, side).check(t, aligned(got))
 				})
 			}
 		}

@@ -13,9 +13,13 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// What each side writes, publishes and subscribes to is what docs/internals/wire-format.md shows,
-// on every site: taken with MONITOR, one deed after the other. What only reads is left
-// out, and so is how scripts are sent.
+// TestTraces records with MONITOR what each side writes, publishes and subscribes to, one
+// operation at a time, and compares it with testdata/traces on every site. A trace lists
+// each distinct command once per operation. It omits reads, the commands that send
+// scripts, and notifications on holdfast_freed.
+//
+// The lock is named "orders" and the watchdog timeout is 30 s. Owners are A, B, ... in
+// order of appearance, and <rest> is a remaining lease or the sum of two.
 func TestTraces(t *testing.T) {
 	for _, s := range sites {
 		t.Run(s.name, func(t *testing.T) {
@@ -31,7 +35,7 @@ func TestTraces(t *testing.T) {
 						if s.cluster != nil {
 							got = plain(t, got)
 						}
-						document.want(t, fmt.Sprintf("trace %s %s", k.name, side), "```\n"+aligned(got)+"```\n")
+						traceFile(k.name, side).check(t, aligned(got))
 					})
 				}
 			}
