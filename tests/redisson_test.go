@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// redisson is what a user of Redisson 4.7.0 may look for: the factories of its client,
-// the methods of RLock and of the objects beside it, and the settings that concern locks.
+// redisson lists the names that a user of Redisson 4.7.0 may search for: the client's
+// factories, the methods of its locks, semaphores and latches, and the lock settings.
 var redisson = strings.Fields(`
 	getLock getNonReentrantLock getFairLock getNonReentrantFairLock getSpinLock getFencedLock getReadWriteLock
 	getMultiLock(locks…) getMultiLock(group,values) getRedLock getSemaphore getPermitExpirableSemaphore getCountDownLatch
@@ -18,7 +18,7 @@ var redisson = strings.Fields(`
 
 	lock() lock(lease,unit) lockInterruptibly tryLock() tryLock(wait,unit) tryLock(wait,lease,unit) unlock forceUnlock isLocked
 	isHeldByCurrentThread isHeldByThread getHoldCount remainTimeToLive getName newCondition
-	addListener(ExpiredObjectListener addListener(DeletedObjectListener removeListener
+	addListener(ExpiredObjectListener) addListener(DeletedObjectListener) removeListener
 	lockAsync lockAsync(threadId) tryLockAsync unlockAsync forceUnlockAsync isLockedAsync isHeldByThreadAsync getHoldCountAsync
 	remainTimeToLiveAsync
 
@@ -34,14 +34,14 @@ var redisson = strings.Fields(`
 	useScriptCache keepPubSubOrder nameMapper commandMapper protocol codec connectionPoolSize database password
 `)
 
-// Whatever a user of Redisson looks for begins a row that tells what became of it.
+// Every name appears in the first cell of a table row whose holdfast cell is not empty.
 func TestRedissonsMethodsAndSettingsAreOnThePage(t *testing.T) {
 	text, err := os.ReadFile("docs/redisson.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	var cells []string // the first of each row, without spaces
-	for _, row := range regexp.MustCompile(`(?m)^\| ([^|]+) \| [^|]*[^| ] \| [^|]*\|$`).FindAllStringSubmatch(string(text), -1) {
+	var cells []string // the first cell of each row, without spaces
+	for _, row := range regexp.MustCompile(`(?m)^\| ([^|]+) \| [^|]*[^| ] \|$`).FindAllStringSubmatch(string(text), -1) {
 		cells = append(cells, strings.ReplaceAll(row[1], " ", ""))
 	}
 	for _, name := range redisson {
