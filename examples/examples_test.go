@@ -1,4 +1,4 @@
-// Package examples_test runs every example, as its reader would.
+// Package examples_test builds and runs every example program.
 package examples_test
 
 import (
@@ -25,18 +25,18 @@ func TestMain(m *testing.M) {
 // outputs is what each example prints.
 var outputs = map[string]string{
 	"quickstart": "total: 10\n",
-	"trylock": `somebody else has it: acquire "lock:example:trylock": holdfast: not acquired, its lease lasts another <time>
-acquired, after the first lease had ended
-the first hold: unlock "lock:example:trylock": holdfast: hold lost
+	"trylock": `busy: acquire "lock:example:trylock": holdfast: not acquired, the holder's lease has <time> left
+acquired after the first lease expired
+first hold: unlock "lock:example:trylock": holdfast: hold lost
 `,
-	"reentrant": `hold number 2 of the same owner
-still owed: 1 <nil>
-with a plain context it is taken
+	"reentrant": `hold count after reentering: 2
+hold count after the inner Unlock: 1 <nil>
+busy for a caller without the hold's context
 locked after the last Unlock: false <nil>
 `,
-	"watchdog-loss": `after one lease and a half: <nil>
-the work stops: holdfast: hold lost
-Do tells too, though the work returned nil: true
+	"watchdog-loss": `context error after 1.5 leases: <nil>
+work canceled: holdfast: hold lost
+Do returned ErrLost: true
 `,
 	"polling": "acquired without a subscription\n",
 	"fair": `ticket 1: Ada
@@ -45,11 +45,11 @@ ticket 3: Edsger
 ticket 4: Barbara
 `,
 	"transfer": "alice: 500 bob: 1500\n",
-	"quorum":   "held with five servers\nheld with three of five\n",
+	"quorum":   "acquired with 5 of 5 servers\nacquired with 3 of 5 servers\n",
 }
 
-// rest is a time that is never the same.
-var rest = regexp.MustCompile(`another [0-9.]+m?s`)
+// remainingLease matches a duration that varies between runs.
+var remainingLease = regexp.MustCompile(`[0-9.]+m?s left`)
 
 func TestExamples(t *testing.T) {
 	bin := t.TempDir()
@@ -68,21 +68,21 @@ func TestExamples(t *testing.T) {
 				}
 				cmd := exec.Command(filepath.Join(bin, name))
 				cmd.Env = append(os.Environ(), "REDIS_URL="+url)
-				var stderr bytes.Buffer // the library's log, among others
+				var stderr bytes.Buffer // includes the library's log
 				cmd.Stderr = &stderr
 				out, err := cmd.Output()
-				if err != nil || rest.ReplaceAllString(string(out), "another <time>") != want {
+				if err != nil || remainingLease.ReplaceAllString(string(out), "<time> left") != want {
 					t.Errorf("got %v\n%s\nwant\n%s\nstderr %s", err, out, want, &stderr)
 				}
 				if strings.Contains("\n"+stderr.String(), "\nredis: ") {
-					t.Errorf("got words of go-redis among the example's own, want none:\n%s", &stderr)
+					t.Errorf("got go-redis log lines, want none:\n%s", &stderr)
 				}
 			})
 		}
 	}
 }
 
-// Each is short enough to be read at a glance, and begins with what it shows.
+// Each example is short, starts with a summary, and is run by a test.
 func TestExamplesAreShort(t *testing.T) {
 	files, err := filepath.Glob("*/main.go")
 	if err != nil {
@@ -96,12 +96,12 @@ func TestExamplesAreShort(t *testing.T) {
 		}
 		name := filepath.Dir(file)
 		found = append(found, name)
-		most := 60
+		limit := 60
 		if recipes[name] != nil {
-			most = 100
+			limit = 100
 		}
-		if n := strings.Count(string(text), "\n"); n >= most {
-			t.Errorf("%s: got %d lines, want fewer than %d", file, n, most)
+		if n := strings.Count(string(text), "\n"); n >= limit {
+			t.Errorf("%s: got %d lines, want fewer than %d", file, n, limit)
 		}
 		if want := "// " + strings.ToUpper(name[:1]) + name[1:] + ": "; !strings.HasPrefix(string(text), want) {
 			t.Errorf("%s: got no comment that begins with %q", file, want)

@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// recipes are the examples for several processes, each with what it shows.
+// recipes maps each multi-process example to its test.
 var recipes = map[string]func(r *recipe){
 	"leader":    leader,
 	"tick":      tick,
@@ -42,8 +42,8 @@ func TestRecipes(t *testing.T) {
 	}
 }
 
-// patience is for what a busy machine does late.
-const patience = 20 * time.Second
+// timeout is generous so that the tests pass on a busy machine.
+const timeout = 20 * time.Second
 
 // A recipe is run by several processes on one server.
 type recipe struct {
@@ -52,7 +52,7 @@ type recipe struct {
 	redis *redistest.Server
 }
 
-// A process is one of them, and what it has written so far.
+// A process is a running example and its log output so far.
 type process struct {
 	r     *recipe
 	cmd   *exec.Cmd
@@ -91,44 +91,44 @@ func (p *process) kill() {
 	<-p.ended
 }
 
-// stop ends it as an operator does, and waits for that.
+// stop sends SIGTERM and waits for the process to exit.
 func (p *process) stop() {
 	p.r.Helper()
 	_ = p.cmd.Process.Signal(syscall.SIGTERM)
 	select {
 	case <-p.ended:
-	case <-time.After(patience):
-		p.r.Fatalf("it goes on after SIGTERM:\n%s", p)
+	case <-time.After(timeout):
+		p.r.Fatalf("still running after SIGTERM:\n%s", p)
 	}
 }
 
-func (p *process) String() string { return strings.Join(p.said(""), "\n") }
+func (p *process) String() string { return strings.Join(p.logged(""), "\n") }
 
-// said are the lines that have these words in them.
-func (p *process) said(words string) (lines []string) {
+// logged returns the log lines that contain substr.
+func (p *process) logged(substr string) (lines []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(p.lines), func(line string) bool { return !strings.Contains(line, words) })
+	return slices.DeleteFunc(slices.Clone(p.lines), func(line string) bool { return !strings.Contains(line, substr) })
 }
 
-// says waits until it does.
-func (p *process) says(words string) {
+// awaitLog waits until the process logs substr.
+func (p *process) awaitLog(substr string) {
 	p.r.Helper()
-	redistest.Eventually(p.r.T, patience, "it says "+words, func() bool { return len(p.said(words)) > 0 })
+	redistest.Eventually(p.r.T, timeout, "the process logs "+substr, func() bool { return len(p.logged(substr)) > 0 })
 }
 
-// first waits until one of the processes says something, and returns that.
-func (r *recipe) first(words string, all ...*process) *process {
+// first waits until one of the processes logs substr, and returns that process.
+func (r *recipe) first(substr string, all ...*process) *process {
 	r.Helper()
 	found := -1
-	redistest.Eventually(r.T, patience, "one says "+words, func() bool {
-		found = slices.IndexFunc(all, func(p *process) bool { return len(p.said(words)) > 0 })
+	redistest.Eventually(r.T, timeout, "a process logs "+substr, func() bool {
+		found = slices.IndexFunc(all, func(p *process) bool { return len(p.logged(substr)) > 0 })
 		return found >= 0
 	})
 	return all[found]
 }
 
-// at is when a line was written.
+// at returns a log line's timestamp.
 func (r *recipe) at(line string) time.Time {
 	r.Helper()
 	const layout = "2006/01/02 15:04:05.000000"
@@ -139,12 +139,12 @@ func (r *recipe) at(line string) time.Time {
 	return at
 }
 
-// One leads; after its death, and after its end, another one.
+// A new leader takes over after a crash and after a shutdown, without overlap.
 func leader(r *recipe) {
 	all := []*process{r.start(), r.start(), r.start()}
 	var leaders []*process
 	for len(all) > 0 {
-		p := r.first("works", all...)
+		p := r.first("working", all...)
 		leaders = append(leaders, p)
 		all = slices.DeleteFunc(all, func(other *process) bool { return other == p })
 		if len(leaders) == 1 {
@@ -155,29 +155,29 @@ func leader(r *recipe) {
 	}
 	var last time.Time
 	for i, p := range leaders {
-		lines := p.said("")
+		lines := p.logged("")
 		if first := r.at(lines[0]); first.Before(last) {
-			r.Errorf("leader %d began %v before the one before had ended", i+1, last.Sub(first))
+			r.Errorf("leader %d began %v before its predecessor ended", i+1, last.Sub(first))
 		}
 		last = r.at(lines[len(lines)-1])
 	}
 }
 
-// Each tick is run once, though three processes try, and one dies.
+// Each tick runs once, although three processes compete and some are killed.
 func tick(r *recipe) {
 	all := []*process{r.start(), r.start(), r.start()}
 	jobs := func() map[string]int {
 		runs := map[string]int{}
 		for _, p := range all {
-			for _, line := range p.said("runs the job of ") {
-				_, job, _ := strings.Cut(line, "runs the job of ")
+			for _, line := range p.logged("running the job for ") {
+				_, job, _ := strings.Cut(line, "running the job for ")
 				runs[job]++
 			}
 		}
 		return runs
 	}
 	for _, n := range []int{2, 6} {
-		redistest.Eventually(r.T, patience, fmt.Sprint(n, " ticks"), func() bool { return len(jobs()) >= n })
+		redistest.Eventually(r.T, timeout, fmt.Sprint(n, " ticks"), func() bool { return len(jobs()) >= n })
 		all[n%3].kill()
 	}
 	for job, runs := range jobs() {
@@ -187,22 +187,22 @@ func tick(r *recipe) {
 	}
 }
 
-// Whoever has begun finishes. Whoever waits goes at once.
+// After SIGTERM, the holder finishes its work and the waiter exits immediately.
 func shutdown(r *recipe) {
-	works := r.start()
-	works.says("page 1 of 10")
-	waits := r.start()
-	redistest.Eventually(r.T, patience, "the other one waits", func() bool {
+	holder := r.start()
+	holder.awaitLog("page 1 of 10")
+	waiter := r.start()
+	redistest.Eventually(r.T, timeout, "the waiter subscribes", func() bool {
 		n, err := r.redis.Do(r.Context(), "PUBSUB", "NUMSUB", "redisson_lock__channel:{lock:example:shutdown}").Slice()
 		return err == nil && len(n) == 2 && n[1] == int64(1)
 	})
-	waits.stop()
-	works.stop()
-	if len(works.said("page 10 of 10")) != 1 || len(works.said("holdfast")) > 0 {
-		r.Errorf("got\n%s\nwant all pages, and no error", works)
+	waiter.stop()
+	holder.stop()
+	if len(holder.logged("page 10 of 10")) != 1 || len(holder.logged("holdfast")) > 0 {
+		r.Errorf("got\n%s\nwant all pages, and no error", holder)
 	}
-	if len(waits.said("page")) > 0 || len(waits.said("context canceled")) != 1 {
-		r.Errorf("got\n%s\nwant a waiter that was cancelled", waits)
+	if len(waiter.logged("page")) > 0 || len(waiter.logged("context canceled")) != 1 {
+		r.Errorf("got\n%s\nwant a waiter that was canceled", waiter)
 	}
 	if n, err := r.redis.Do(r.Context(), "DBSIZE").Int(); n != 0 || err != nil {
 		r.Errorf("got %d keys (%v) at the end, want none", n, err)
@@ -212,15 +212,15 @@ func shutdown(r *recipe) {
 func request(r *recipe) {
 	servers := []*process{r.start(), r.start()}
 	pay := func(server int) (status int, retryAfter string) {
-		servers[server].says("listens on ")
-		_, addr, _ := strings.Cut(servers[server].said("listens on ")[0], "listens on ")
-		answer, err := http.Post("http://"+addr+"/orders/42/pay", "", nil)
+		servers[server].awaitLog("listening on ")
+		_, addr, _ := strings.Cut(servers[server].logged("listening on ")[0], "listening on ")
+		resp, err := http.Post("http://"+addr+"/orders/42/pay", "", nil)
 		if err != nil {
 			return 0, ""
 		}
-		defer answer.Body.Close()
-		_, _ = io.Copy(io.Discard, answer.Body)
-		return answer.StatusCode, answer.Header.Get("Retry-After")
+		defer resp.Body.Close()
+		_, _ = io.Copy(io.Discard, resp.Body)
+		return resp.StatusCode, resp.Header.Get("Retry-After")
 	}
 	defer http.DefaultClient.CloseIdleConnections()
 	began := make(chan struct{})
@@ -228,7 +228,7 @@ func request(r *recipe) {
 		defer close(began)
 		pay(0)
 	}()
-	redistest.Eventually(r.T, patience, "the order is locked", func() bool {
+	redistest.Eventually(r.T, timeout, "the order is locked", func() bool {
 		n, err := r.redis.Do(r.Context(), "EXISTS", "lock:example:order:42").Int()
 		return n == 1 && err == nil
 	})
@@ -237,7 +237,7 @@ func request(r *recipe) {
 	}
 	servers[0].kill() // in the middle of a payment
 	<-began
-	redistest.Eventually(r.T, patience, "the dead server's order is free", func() bool {
+	redistest.Eventually(r.T, timeout, "the dead server's order is free", func() bool {
 		status, _ := pay(1)
 		return status == http.StatusOK
 	})
@@ -250,14 +250,14 @@ func request(r *recipe) {
 	}
 }
 
-// The next process goes on where the dead one was.
+// Another process resumes the migration of a killed one.
 func migration(r *recipe) {
 	all := []*process{r.start(), r.start(), r.start()}
 	first := r.first("step 5 of 20", all...)
 	first.kill()
 	for _, p := range all {
 		if p != first {
-			p.says("everything is migrated")
+			p.awaitLog("migration complete")
 		}
 	}
 	steps, err := r.redis.Do(r.Context(), "SMEMBERS", "example:migration:steps").StringSlice()
@@ -274,25 +274,25 @@ func handoff(r *recipe) {
 	<-r.start(orders...).ended
 	busy := r.start("42")
 	<-busy.ended
-	if len(busy.said("not acquired")) != 1 {
-		r.Errorf("a request for an order that waits for a worker: got\n%s\nwant that it is busy", busy)
+	if len(busy.logged("not acquired")) != 1 {
+		r.Errorf("a request for an order that waits for a worker: got\n%s\nwant a busy error", busy)
 	}
 	workers := []*process{r.start(), r.start()}
 	r.first("shipped", workers...).kill()
 	workers = append(workers, r.start())
-	workers[2].says("shipped")
+	workers[2].awaitLog("shipped")
 	workers[2].stop() // it finishes its job
 	workers = append(workers, r.start())
-	redistest.Eventually(r.T, 2*patience, "all are shipped", func() bool {
+	redistest.Eventually(r.T, 2*timeout, "all are shipped", func() bool {
 		n, err := r.redis.Do(r.Context(), "SCARD", "example:handoff:shipped").Int()
 		return n == len(orders) && err == nil
 	})
 	for _, order := range orders {
 		n := 0
 		for _, p := range workers {
-			n += len(p.said("shipped " + order))
+			n += len(p.logged("shipped " + order))
 		}
-		if n > 1 { // none: its worker died before it could say so
+		if n > 1 { // 0 is possible if the worker was killed before logging
 			r.Errorf("order %s was shipped %d times, want once", order, n)
 		}
 	}

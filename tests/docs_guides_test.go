@@ -17,7 +17,7 @@ var (
 	errorRow  = regexp.MustCompile("(?m)^\\| `(Err\\w+)` \\| [^|]*[^| ] \\| [^|]*[^| ] \\|$")
 )
 
-// Each error has a row that tells what it means and what to do.
+// Each sentinel error has a table row with its meaning and an action.
 func TestErrorsOfGettingStarted(t *testing.T) {
 	source, err := os.ReadFile("errors.go")
 	if err != nil {
@@ -27,23 +27,23 @@ func TestErrorsOfGettingStarted(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var declared, told []string
+	var declared, documented []string
 	for _, match := range errorName.FindAllStringSubmatch(string(source), -1) {
 		declared = append(declared, match[1])
 	}
 	for _, match := range errorRow.FindAllStringSubmatch(string(text), -1) {
-		told = append(told, match[1])
+		documented = append(documented, match[1])
 	}
-	if len(declared) == 0 || !slices.Equal(told, declared) {
-		t.Errorf("rows of docs/getting-started.md with all that they need: got %v, want %v", told, declared)
+	if len(declared) == 0 || !slices.Equal(documented, declared) {
+		t.Errorf("complete error rows in docs/getting-started.md: got %v, want %v", documented, declared)
 	}
-	if slices.Index(told, "ErrLost") != 0 {
-		t.Errorf("got rows %v, want ErrLost first", told)
+	if slices.Index(documented, "ErrLost") != 0 {
+		t.Errorf("got rows %v, want ErrLost first", documented)
 	}
 }
 
-// What Getting started says of errors that a test or a caller may mistake.
-func TestSurprisesOfGettingStarted(t *testing.T) {
+// The error pitfalls that Getting started describes are real.
+func TestPitfallsOfGettingStarted(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		page, err := os.ReadFile("docs/getting-started.md")
@@ -51,8 +51,8 @@ func TestSurprisesOfGettingStarted(t *testing.T) {
 			t.Fatal(err)
 		}
 		z := newHazard(t)
-		if !strings.Contains(string(page), "One server takes `a{b`") {
-			t.Error("it does not say that one server takes a name that a cluster refuses")
+		if !strings.Contains(string(page), "A standalone server accepts `a{b`") {
+			t.Error("the page does not warn that a standalone server accepts names that a cluster rejects")
 		}
 		z.mustUnlock(z.mustLock(z.client.RLock("a{b")))
 
@@ -62,14 +62,14 @@ func TestSurprisesOfGettingStarted(t *testing.T) {
 			return err
 		})
 		z.want("Do with an inner lock that is taken", err, holdfast.ErrNotAcquired)
-		if said, _, _ := strings.Cut(err.Error(), ","); !strings.Contains(string(page), "`"+said) {
-			t.Errorf("it does not show %q, the error of an inner lock", said)
+		if prefix, _, _ := strings.Cut(err.Error(), ","); !strings.Contains(string(page), "`"+prefix) {
+			t.Errorf("the page does not show %q, the error of an inner lock", prefix)
 		}
 		z.mustUnlock(stock)
 	})
 }
 
-// A recipe compiles anywhere once its Redis is replaced as the page says.
+// Each recipe compiles after the anyredis replacements that the page lists.
 func TestRecipesCompileWhenCopied(t *testing.T) {
 	redistest.Long(t)
 	page, err := os.ReadFile("docs/recipes.md")
@@ -86,13 +86,13 @@ func TestRecipesCompileWhenCopied(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		code := strings.Replace(string(text), "package main", "package recipe", 1) // which nobody has to link
+		code := strings.Replace(string(text), "package main", "package recipe", 1) // skips linking
 		for _, row := range rows {
-			mine := row[2]
-			if strings.HasPrefix(mine, `"`) && strings.Contains(code, mine) {
-				mine = "" // it is imported already
+			replacement := row[2]
+			if strings.HasPrefix(replacement, `"`) && strings.Contains(code, replacement) {
+				replacement = "" // already imported
 			}
-			code = strings.ReplaceAll(code, row[1], mine)
+			code = strings.ReplaceAll(code, row[1], replacement)
 		}
 		if out, err := goTool(t, code, "build", "-o", os.DevNull); err != nil {
 			t.Errorf("%s: a copy does not compile: %v\n%s", program[1], err, out)

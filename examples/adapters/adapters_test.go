@@ -30,7 +30,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// instances are three clients of one server, as three processes have them.
+// instances returns three clients of one server, simulating three processes.
 func instances(t *testing.T) (clients []*holdfast.Client) {
 	server := redistest.Start(t)
 	for range 3 {
@@ -45,7 +45,8 @@ func instances(t *testing.T) (clients []*holdfast.Client) {
 	return clients
 }
 
-// schedulers run a job of 1 ms every half second, with clocks that differ by 60 ms from one to the next. It tells which of them ran each.
+// schedulers runs a job every 500 ms on three schedulers whose clocks are skewed in steps
+// of 60 ms. It returns the tick number of each run.
 func schedulers(t *testing.T, option func(i int) gocron.SchedulerOption) (runs []string) {
 	t.Helper()
 	const tick = 500 * time.Millisecond
@@ -56,19 +57,19 @@ func schedulers(t *testing.T, option func(i int) gocron.SchedulerOption) (runs [
 		if err != nil {
 			t.Fatal(err)
 		}
-		apart := time.Duration(i) * 60 * time.Millisecond
+		skew := time.Duration(i) * 60 * time.Millisecond
 		_, err = s.NewJob(gocron.DurationJob(tick), gocron.NewTask(func() {
 			mu.Lock()
 			defer mu.Unlock()
-			runs = append(runs, fmt.Sprint(time.Since(first.Add(apart-tick/4))/tick))
-		}), gocron.WithName("report"), gocron.WithStartAt(gocron.WithStartDateTime(first.Add(apart))))
+			runs = append(runs, fmt.Sprint(time.Since(first.Add(skew-tick/4))/tick))
+		}), gocron.WithName("report"), gocron.WithStartAt(gocron.WithStartDateTime(first.Add(skew))))
 		if err != nil {
 			t.Fatal(err)
 		}
 		s.Start()
 		defer func() { _ = s.Shutdown() }()
 	}
-	time.Sleep(time.Until(first) + 7*tick + tick/2) // no signal tells of a job that did not run
+	time.Sleep(time.Until(first) + 7*tick + tick/2) // a skipped run cannot be awaited
 	mu.Lock()
 	defer mu.Unlock()
 	return runs
@@ -98,13 +99,13 @@ func TestGocronLocker(t *testing.T) {
 func TestGocronElector(t *testing.T) {
 	clients := instances(t)
 	ctx, cancel := context.WithCancel(t.Context())
-	var standing sync.WaitGroup
-	defer standing.Wait()
+	var candidates sync.WaitGroup
+	defer candidates.Wait()
 	defer cancel()
 	wantOnce(t, schedulers(t, func(i int) gocron.SchedulerOption {
 		leader := new(Leader)
-		standing.Go(func() {
-			if err := leader.Stand(ctx, clients[i].RLock("lock:leader")); err != nil {
+		candidates.Go(func() {
+			if err := leader.Campaign(ctx, clients[i].RLock("lock:leader")); err != nil {
 				t.Error(err)
 			}
 		})
@@ -112,14 +113,14 @@ func TestGocronElector(t *testing.T) {
 	}))
 }
 
-// An issuer signs whatever it is asked for, and takes its time.
+// An issuer signs every request after a delay.
 type issuer struct{ issued atomic.Int32 }
 
 func (*issuer) IssuerKey() string { return "test" }
 
 func (i *issuer) Issue(_ context.Context, request *x509.CertificateRequest) (*certmagic.IssuedCertificate, error) {
 	i.issued.Add(1)
-	time.Sleep(20 * time.Millisecond) // in which the other instances ask too
+	time.Sleep(20 * time.Millisecond) // let the other instances contend
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, err
@@ -129,7 +130,7 @@ func (i *issuer) Issue(_ context.Context, request *x509.CertificateRequest) (*ce
 	return &certmagic.IssuedCertificate{Certificate: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate})}, err
 }
 
-// Three instances want the same certificates, and each is issued once.
+// Three instances request the same certificates, and each is issued once.
 func TestCertmagic(t *testing.T) {
 	const names = 5
 	files, ca := &certmagic.FileStorage{Path: t.TempDir()}, new(issuer)

@@ -8,23 +8,23 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-// Certificates is a certmagic.Storage whose locks are kept in Redis, wherever the certificates are.
+// Certificates wraps a certmagic.Storage and keeps its locks in Redis.
 type Certificates struct {
 	certmagic.Storage
 	Locks *holdfast.NamedLocks
 }
 
-// Lock waits for the lock of that name.
+// Lock waits until it acquires the named lock or ctx is done.
 func (c Certificates) Lock(ctx context.Context, name string) error {
 	return c.Locks.Lock(ctx, "lock:"+name)
 }
 
-// TryLock makes one attempt.
+// TryLock makes one attempt to acquire the named lock.
 func (c Certificates) TryLock(ctx context.Context, name string) (bool, error) {
 	return c.Locks.TryLock(ctx, "lock:"+name)
 }
 
-// Unlock ends a Lock or TryLock that was successful.
+// Unlock releases a lock acquired by Lock or TryLock.
 func (c Certificates) Unlock(ctx context.Context, name string) error {
 	return c.Locks.Unlock(ctx, "lock:"+name)
 }

@@ -1,2 +1,3 @@
-// Package adapters has locks for libraries that take a foreign one: copy what you need.
+// Package adapters implements the lock interfaces of other libraries with holdfast. Copy
+// the adapter that you need.
 package adapters

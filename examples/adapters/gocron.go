@@ -11,24 +11,28 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-// Jobs is a gocron.Locker: of several schedulers one runs a job each time. Their clocks may differ by less than Apart, which has to
-// be shorter than the time between two runs.
+// Jobs is a gocron.Locker that lets only one of several schedulers execute each run of a
+// job. MaxSkew must exceed the schedulers' clock skew and be shorter than the interval
+// between runs.
 type Jobs struct {
-	Client *holdfast.Client
-	Apart  time.Duration
+	Client  *holdfast.Client
+	MaxSkew time.Duration
 }
 
-// Lock makes one attempt: who comes too late leaves this run out. Give each job a name of its own, by gocron.WithName.
+// Lock makes one attempt, so a scheduler that finds the lock busy skips the run. Give
+// each job a unique name with gocron.WithName.
 func (j Jobs) Lock(ctx context.Context, job string) (gocron.Lock, error) {
-	return j.Client.RLock("lock:job:"+job).Lock(ctx, holdfast.WithWait(0), holdfast.WithMinHold(j.Apart))
+	return j.Client.RLock("lock:job:"+job).Lock(ctx, holdfast.WithWait(0), holdfast.WithMinHold(j.MaxSkew))
 }
 
-// A Leader is a gocron.Elector: the scheduler of one process runs all jobs.
+// A Leader is a gocron.Elector that lets one process run all jobs. If that process
+// crashes, runs are skipped until its lease expires.
 type Leader struct{ hold atomic.Pointer[holdfast.Hold] }
 
-// Stand has this process compete for the lead until ctx ends. End ctx after Scheduler.Shutdown, or the next leader begins while jobs of
-// this one still run. These do not learn that the lead was lost.
-func (l *Leader) Stand(ctx context.Context, lock holdfast.Lock) error {
+// Campaign competes for leadership until ctx is done. Cancel ctx only after
+// Scheduler.Shutdown, or the next leader may start while this one's jobs are running.
+// Running jobs are not notified if leadership is lost.
+func (l *Leader) Campaign(ctx context.Context, lock holdfast.Lock) error {
 	return holdfast.Lead(ctx, lock, func(ctx context.Context, hold holdfast.Hold) error {
 		l.hold.Store(&hold)
 		<-ctx.Done()
@@ -36,10 +40,10 @@ func (l *Leader) Stand(ctx context.Context, lock holdfast.Lock) error {
 	})
 }
 
-// IsLeader is asked before each job.
+// IsLeader returns nil if this process is the leader. gocron calls it before each run.
 func (l *Leader) IsLeader(context.Context) error {
 	if hold := l.hold.Load(); hold != nil {
-		return (*hold).Err() // also when it has ended
+		return (*hold).Err() // non-nil once the hold has ended
 	}
-	return errors.New("another process leads")
+	return errors.New("another process is the leader")
 }

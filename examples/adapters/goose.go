@@ -7,14 +7,14 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-// Goose is a Locker of goose, for goose.WithLocker.
+// Goose is a lock.Locker for goose.WithLocker.
 type Goose struct {
 	Locks *holdfast.NamedLocks
-	Name  string // of the lock, such as "lock:migrations": one for each database
+	Name  string // one lock name per database, such as "lock:migrations"
 }
 
-// Lock waits until no other process migrates, or ctx ends.
+// Lock waits until no other process is migrating or ctx is done.
 func (g Goose) Lock(ctx context.Context, _ *sql.DB) error { return g.Locks.Lock(ctx, g.Name) }
 
-// Unlock ends a Lock that was successful.
+// Unlock releases the lock acquired by Lock.
 func (g Goose) Unlock(ctx context.Context, _ *sql.DB) error { return g.Locks.Unlock(ctx, g.Name) }

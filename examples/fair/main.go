@@ -1,5 +1,5 @@
-// Fair: first come, first served, at any counter of any process. Customers enter the
-// queue one after the other, and are served in that order.
+// Fair: a fair lock serves waiters in FIFO order, across all processes. Four customers
+// join the queue one at a time and are served in that order.
 package main
 
 import (
@@ -22,9 +22,9 @@ func main() {
 		log.Fatal(err)
 	}
 	defer client.Close()
-	counter := client.FairLock("lock:example:fair") // the same name in each process
+	counter := client.FairLock("lock:example:fair") // use the same name in every process
 
-	closed, err := counter.Lock(ctx) // until everybody has come
+	gate, err := counter.Lock(ctx) // held until all customers are queued
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -41,14 +41,15 @@ func main() {
 				log.Print(err)
 			}
 		})
-		for queued := int64(0); queued <= int64(i); { // the next customer arrives once this one is queued
+		// Start the next customer only after this one is queued.
+		for queued := int64(0); queued <= int64(i); {
 			time.Sleep(10 * time.Millisecond)
 			if queued, err = rdb.LLen(ctx, "redisson_lock_queue:{lock:example:fair}").Result(); err != nil {
 				log.Fatal(err)
 			}
 		}
 	}
-	if err := closed.Unlock(ctx); err != nil {
+	if err := gate.Unlock(ctx); err != nil {
 		log.Fatal(err)
 	}
 	customers.Wait()

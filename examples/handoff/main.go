@@ -1,4 +1,5 @@
-// Handoff: a request locks an order, and a worker in another process goes on under the same lock.
+// Handoff: transfer a lock from a request to a worker in another process. "handoff 42"
+// locks order 42 and queues a job. Without arguments, the program is the worker.
 package main
 
 import (
@@ -17,9 +18,8 @@ import (
 	"github.com/holdfast-go/holdfast/examples/internal/anyredis"
 )
 
-const jobs, begun, shipped = "example:handoff:jobs", "example:handoff:begun", "example:handoff:shipped"
+const jobs, started, shipped = "example:handoff:jobs", "example:handoff:started", "example:handoff:shipped"
 
-// With names of orders it is the request, without any a worker.
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -39,19 +39,19 @@ func main() {
 		}
 	}
 	for len(os.Args) == 1 && ctx.Err() == nil {
-		job, err := rdb.BLMove(ctx, jobs, begun, "RIGHT", "LEFT", time.Second).Result()
-		if errors.Is(err, redis.Nil) { // nothing is new: one that was begun may have failed, or its worker has died
-			err = rdb.LMove(ctx, begun, jobs, "RIGHT", "LEFT").Err()
+		job, err := rdb.BLMove(ctx, jobs, started, "RIGHT", "LEFT", time.Second).Result()
+		if errors.Is(err, redis.Nil) { // idle: requeue a job whose worker may have failed
+			err = rdb.LMove(ctx, started, jobs, "RIGHT", "LEFT").Err()
 			if err == nil || errors.Is(err, redis.Nil) {
 				continue
 			}
 		}
 		if err == nil {
-			order, text, _ := strings.Cut(job, " ")
-			err = work(ctx, rdb, lockOf(order), order, text)
+			order, token, _ := strings.Cut(job, " ")
+			err = work(ctx, rdb, lockOf(order), order, token)
 		}
 		if err == nil {
-			err = rdb.LRem(context.WithoutCancel(ctx), begun, 0, job).Err()
+			err = rdb.LRem(context.WithoutCancel(ctx), started, 0, job).Err()
 		}
 		if err != nil {
 			log.Print(err)
@@ -62,32 +62,32 @@ func main() {
 func request(ctx context.Context, rdb redis.UniversalClient, lock holdfast.Lock, order string) error {
 	hold, err := lock.TryLock(ctx, 0, 0)
 	if err != nil {
-		return err // the customer is told at once that the order is busy
+		return err // ErrNotAcquired if the order is busy
 	}
-	defer hold.Unlock(ctx)                                    // it does nothing once the lock is given away
-	text, err := holdfast.GiveAway(ctx, hold, 10*time.Minute) // so long the job may wait for a worker
+	defer hold.Unlock(ctx)                                     // a no-op after a successful transfer
+	token, err := holdfast.GiveAway(ctx, hold, 10*time.Minute) // maximum time in the queue
 	if err != nil {
 		return err
 	}
-	return rdb.LPush(context.WithoutCancel(ctx), jobs, order+" "+text).Err() // if that fails, the lock is free after the 10 minutes
+	return rdb.LPush(context.WithoutCancel(ctx), jobs, order+" "+token).Err() // on failure, the lock expires
 }
 
-func work(ctx context.Context, rdb redis.UniversalClient, lock holdfast.Lock, order, text string) (err error) {
-	hold, err := holdfast.TakeUp(ctx, lock, text)
-	if errors.Is(err, holdfast.ErrLost) { // another worker has begun with this job, or it has waited for too long
+func work(ctx context.Context, rdb redis.UniversalClient, lock holdfast.Lock, order, token string) (err error) {
+	hold, err := holdfast.TakeUp(ctx, lock, token)
+	if errors.Is(err, holdfast.ErrLost) { // the token was already used or has expired
 		hold, err = lock.Lock(ctx)
 	}
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, hold.Unlock(ctx)) }()
-	ctx = hold.Context(context.WithoutCancel(ctx)) // a signal lets the job finish, and only a lost lock ends it
+	ctx = hold.Context(context.WithoutCancel(ctx)) // canceled by a loss, but not by a signal
 	done, err := rdb.SIsMember(ctx, shipped, order).Result()
 	if done || err != nil {
 		return err
 	}
 	select {
-	case <-time.After(300 * time.Millisecond): // the parcel
+	case <-time.After(300 * time.Millisecond): // simulate shipping
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}

@@ -1,4 +1,5 @@
-// Leader: of many processes one leads. When it dies, another one follows within 5 seconds.
+// Leader: leader election. If the leader crashes, another process takes over within
+// 5 seconds.
 package main
 
 import (
@@ -31,13 +32,13 @@ func main() {
 	}
 }
 
-// lead works until this process no longer leads.
+// lead works until ctx is canceled by a shutdown or by the loss of the lock.
 func lead(ctx context.Context, _ holdfast.Hold) error {
-	log.Print("leads")
+	log.Print("elected leader")
 	for {
 		select {
 		case <-time.After(100 * time.Millisecond):
-			log.Print("works") // one step, and a short one
+			log.Print("working") // keep steps short, so that a loss stops the work quickly
 		case <-ctx.Done():
 			return nil
 		}

@@ -1,4 +1,5 @@
-// Migration: long work that stops when its lock is lost, and that the next process goes on with.
+// Migration: long-running work that stops if its lock is lost, and that another process
+// can resume.
 package main
 
 import (
@@ -29,10 +30,11 @@ func main() {
 	if err := lock.Do(ctx, func(ctx context.Context) error { return migrate(ctx, rdb) }); err != nil {
 		log.Fatal(err)
 	}
-	log.Print("everything is migrated")
+	log.Print("migration complete")
 }
 
-// migrate looks each time how far the work is, whoever has done it, and stops before the next step when ctx has ended.
+// migrate runs the remaining steps until ctx is canceled. It reads the progress before
+// each step, because another process may have advanced it.
 func migrate(ctx context.Context, rdb redis.UniversalClient) error {
 	const steps, journal = 20, "example:migration:steps"
 	for {
@@ -41,11 +43,12 @@ func migrate(ctx context.Context, rdb redis.UniversalClient) error {
 			return err
 		}
 		select {
-		case <-time.After(100 * time.Millisecond): // the step itself, which may be done twice
+		case <-time.After(100 * time.Millisecond): // the step, which must be idempotent
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		if err := rdb.SAdd(context.WithoutCancel(ctx), journal, n+1).Err(); err != nil { // written twice it counts once
+		// The journal is a set, so recording a step twice is harmless.
+		if err := rdb.SAdd(context.WithoutCancel(ctx), journal, n+1).Err(); err != nil {
 			return err
 		}
 		log.Print("step ", n+1, " of ", steps)

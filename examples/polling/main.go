@@ -1,5 +1,5 @@
-// Polling: wait by trying again after pauses of your own, without a subscription. For
-// servers or users that must not subscribe; a release is noticed at the next try.
+// Polling: wait for a lock by retrying with backoff, for servers or users that do not
+// allow pub/sub. The waiter notices a release at its next attempt.
 package main
 
 import (
@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-go/holdfast/examples/internal/anyredis"
 )
 
-// pauses makes the policy of one waiter: from 10 ms to 200 ms, with jitter, for ever.
-func pauses() backoff.BackOff {
+// newBackOff returns one waiter's policy: 10 ms to 200 ms, with jitter and no time limit.
+func newBackOff() backoff.BackOff {
 	return backoff.NewExponentialBackOff(
 		backoff.WithInitialInterval(10*time.Millisecond),
 		backoff.WithMaxInterval(200*time.Millisecond),
@@ -32,7 +32,7 @@ func main() {
 		log.Fatal(err)
 	}
 	defer client.Close()
-	orders := client.RLock("lock:example:polling", holdfast.WithPolling(pauses))
+	orders := client.RLock("lock:example:polling", holdfast.WithPolling(newBackOff))
 
 	first, err := orders.Lock(ctx)
 	if err != nil {

@@ -1,5 +1,5 @@
-// Quickstart: only one of many runs at a time. Do acquires the lock, runs a function
-// with a context that ends if the lock is lost, and releases the lock again.
+// Quickstart: mutual exclusion between concurrent callers. Do acquires the lock, runs a
+// function with a context that is canceled if the lock is lost, and releases the lock.
 package main
 
 import (
@@ -22,14 +22,14 @@ func main() {
 	}
 	defer client.Close()
 
-	orders := client.RLock("lock:example:quickstart") // cheap: make it anew or keep it
+	orders := client.RLock("lock:example:quickstart") // does not contact Redis
 
-	total := 0 // guarded by the lock, here and in any other process
+	total := 0 // guarded by the lock
 	var group sync.WaitGroup
 	for range 10 {
 		group.Go(func() {
 			err := orders.Do(ctx, func(ctx context.Context) error {
-				total++ // pass ctx on to whatever takes long
+				total++ // pass ctx to any slow work
 				return nil
 			})
 			if err != nil {

@@ -1,5 +1,5 @@
-// Quorum: one lock on five servers that know nothing of each other. It works as long as
-// three of them do. It brings its own five, and stops two.
+// Quorum: a lock on five independent servers stays available while three are up. The
+// program ignores REDIS_URL, starts five embedded servers and stops two of them.
 package main
 
 import (
@@ -14,14 +14,14 @@ import (
 )
 
 func main() {
-	logging.Disable() // go-redis tells of every dial that fails
+	logging.Disable() // go-redis logs every failed dial
 	ctx := context.Background()
 	var members []holdfast.Lock
 	var clients []*holdfast.Client
 	servers := anyredis.OpenServers(5)
 	for _, s := range servers {
 		defer s.Close()
-		client, err := holdfast.New(s.Redis) // one a server
+		client, err := holdfast.New(s.Redis) // one client per server
 		if err != nil {
 			log.Fatal(err)
 		}
@@ -29,19 +29,19 @@ func main() {
 		clients = append(clients, client)
 		members = append(members, client.RLock("lock:example:quorum"))
 	}
-	orders := clients[0].RedLock(members...) // whose client makes it does not matter
+	orders := clients[0].RedLock(members...) // any of the clients can create it
 
 	run := func(text string) {
 		err := orders.Do(ctx, func(ctx context.Context) error {
-			fmt.Println(text) // work with this ctx: it ends when the majority is lost
+			fmt.Println(text) // ctx is canceled if the majority is lost
 			return ctx.Err()
 		})
 		if err != nil {
 			log.Fatal(err)
 		}
 	}
-	run("held with five servers")
+	run("acquired with 5 of 5 servers")
 	servers[0].Stop()
 	servers[3].Stop()
-	run("held with three of five")
+	run("acquired with 3 of 5 servers")
 }

@@ -1,5 +1,5 @@
-// Reentrant: who is given a hold's context may take the lock again; the lock is free
-// after the last Unlock. Without that context it is somebody else.
+// Reentrant: a caller with a hold's context can acquire the lock again, and the last
+// Unlock frees it. A caller with any other context is a different owner.
 package main
 
 import (
@@ -30,7 +30,7 @@ func main() {
 	ship(outer.Context(ctx), orders) // this context carries the owner
 
 	if _, err := orders.TryLock(ctx, 0, 0); errors.Is(err, holdfast.ErrNotAcquired) {
-		fmt.Println("with a plain context it is taken")
+		fmt.Println("busy for a caller without the hold's context")
 	}
 	if err := outer.Unlock(ctx); err != nil {
 		log.Fatal(err)
@@ -39,16 +39,16 @@ func main() {
 	fmt.Println("locked after the last Unlock:", locked, err)
 }
 
-// ship takes the lock for itself. It need not know whether its caller has it.
+// ship acquires the lock, whether or not its caller already holds it.
 func ship(ctx context.Context, orders holdfast.Lock) {
 	inner, err := orders.Lock(ctx)
 	if err != nil {
 		log.Fatal(err)
 	}
-	fmt.Println("hold number", inner.Count(), "of the same owner")
+	fmt.Println("hold count after reentering:", inner.Count())
 	if err := inner.Unlock(ctx); err != nil {
 		log.Fatal(err)
 	}
 	count, err := orders.HoldCount(ctx)
-	fmt.Println("still owed:", count, err)
+	fmt.Println("hold count after the inner Unlock:", count, err)
 }

@@ -1,4 +1,9 @@
-// Request: an order is paid by one request at a time, and once. Others get 409, and 503 while Redis is down.
+// Request: a lock per HTTP request, so that each order is paid once. Concurrent requests
+// get 409, and all requests get 503 while Redis is down. Try it with:
+//
+//	curl -X POST localhost:8080/orders/42/pay
+//
+// Set ADDR=127.0.0.1:8081 to start a second instance.
 package main
 
 import (
@@ -35,11 +40,12 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	log.Print("listens on ", listener.Addr())
+	log.Print("listening on ", listener.Addr())
 
 	var server http.Server
 	finished := make(chan error)
-	context.AfterFunc(ctx, func() { finished <- server.Shutdown(context.Background()) }) // it waits for payments under way
+	// Shutdown waits for payments in progress.
+	context.AfterFunc(ctx, func() { finished <- server.Shutdown(context.Background()) })
 	if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
 		log.Fatal(err)
 	}
@@ -49,16 +55,17 @@ func main() {
 func pay(w http.ResponseWriter, r *http.Request, client *holdfast.Client, rdb redis.UniversalClient) {
 	const journal = "example:paid"
 	id, paid := r.PathValue("id"), false
-	// If this process dies, the order is locked for no longer than 5 seconds.
+	// If this process crashes, the order stays locked for at most 5 seconds.
 	order := client.RLock("lock:example:order:"+id, holdfast.WithRenewedLease(5*time.Second))
-	// The customer may leave, and the payment goes on.
+	// The payment continues even if the customer disconnects.
 	err := order.Do(context.WithoutCancel(r.Context()), func(ctx context.Context) error {
 		done, err := rdb.SIsMember(ctx, journal, id).Result()
-		if paid = done; done || err != nil { // paid by a request before this one
+		if paid = done; done || err != nil { // an earlier request has paid
 			return err
 		}
+		// Simulate the bank call. A real one should send id as an idempotency key.
 		select {
-		case <-time.After(3 * time.Second): // the bank takes its time; tell it the id too, so that it pays once
+		case <-time.After(3 * time.Second):
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -67,7 +74,7 @@ func pay(w http.ResponseWriter, r *http.Request, client *holdfast.Client, rdb re
 	}, holdfast.WithWait(time.Second))
 	switch {
 	case paid:
-		if err != nil { // that is for us, and not for the customer
+		if err != nil { // the payment succeeded, so only log the error
 			log.Print(err)
 		}
 		fmt.Fprintln(w, "paid")
@@ -76,11 +83,11 @@ func pay(w http.ResponseWriter, r *http.Request, client *holdfast.Client, rdb re
 		http.Error(w, "the payment was interrupted", http.StatusInternalServerError)
 	case errors.Is(err, holdfast.ErrNotAcquired):
 		w.Header().Set("Retry-After", "1")
-		http.Error(w, "another request pays this order", http.StatusConflict)
+		http.Error(w, "another request is paying this order", http.StatusConflict)
 	case errors.Is(err, holdfast.ErrUnavailable):
 		http.Error(w, "try again later", http.StatusServiceUnavailable)
 	default:
 		log.Print(err)
-		http.Error(w, "something went wrong", http.StatusInternalServerError)
+		http.Error(w, "internal error", http.StatusInternalServerError)
 	}
 }

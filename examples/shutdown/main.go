@@ -1,4 +1,5 @@
-// Shutdown: a signal ends the waiting for the lock, but not the work under it.
+// Shutdown: graceful shutdown. A signal cancels the wait for the lock, but lets work that
+// has started finish.
 package main
 
 import (
@@ -17,7 +18,7 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	context.AfterFunc(ctx, stop) // a second signal ends the process at once
+	context.AfterFunc(ctx, stop) // a second signal terminates the process immediately
 	rdb, done := anyredis.Open()
 	defer done()
 	client, err := holdfast.New(rdb)
@@ -35,9 +36,9 @@ func report(ctx context.Context, lock holdfast.Lock) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, hold.Unlock(ctx)) }() // it works with a ctx that has ended
+	defer func() { err = errors.Join(err, hold.Unlock(ctx)) }() // works after cancellation
 
-	return work(hold.Context(context.WithoutCancel(ctx))) // this one ends only if the lock is lost
+	return work(hold.Context(context.WithoutCancel(ctx))) // canceled only by a loss
 }
 
 func work(ctx context.Context) error {

@@ -1,4 +1,4 @@
-// Tick: many processes have the same schedule, and one of them runs the job each time.
+// Tick: run a cron job once per interval, although several processes schedule it.
 package main
 
 import (
@@ -26,7 +26,8 @@ func main() {
 		log.Fatal(err)
 	}
 	defer client.Close()
-	lock := client.RLock("lock:example:tick", holdfast.WithRenewedLease(tick/2)) // if this process dies, no other tick is left out
+	// If this process crashes, the lease expires before the next run.
+	lock := client.RLock("lock:example:tick", holdfast.WithRenewedLease(tick/2))
 
 	for {
 		next := time.Now().Truncate(tick).Add(tick)
@@ -35,12 +36,12 @@ func main() {
 		case <-ctx.Done():
 			return
 		}
-		// The clocks of the others may differ by up to half a tick: until then they find the lock taken.
+		// The minimum hold time tolerates clock skew of up to half a tick.
 		err := lock.Do(ctx, func(context.Context) error {
 			if time.Since(next) >= tick/2 {
-				return nil // too late: another process may have run this job and released the lock
+				return nil // too late: another process may have run this job
 			}
-			log.Print("runs the job of ", next.Format(time.TimeOnly))
+			log.Print("running the job for ", next.Format(time.TimeOnly))
 			return nil
 		}, holdfast.WithWait(0), holdfast.WithMinHold(tick/2))
 		if errors.Is(err, holdfast.ErrLost) || err != nil && !errors.Is(err, holdfast.ErrNotAcquired) {

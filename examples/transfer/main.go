@@ -1,5 +1,5 @@
-// Transfer: two accounts as one lock, held if both are. Transfers in opposite directions
-// cannot block each other, and one that has to wait holds nothing meanwhile.
+// Transfer: move money between two accounts under a multi lock. Transfers in opposite
+// directions cannot deadlock, because a waiting multi lock holds none of its members.
 package main
 
 import (
@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-go/holdfast/examples/internal/anyredis"
 )
 
-// balances are guarded by a lock for each account.
+// Each balance is guarded by its account's lock.
 var (
 	alice, bob = 1000, 1000
 	balances   = map[string]*int{"alice": &alice, "bob": &bob}
@@ -38,7 +38,7 @@ func main() {
 }
 
 func transfer(ctx context.Context, client *holdfast.Client, from, to string, amount int) {
-	both := client.MultiLock(account(client, from), account(client, to)) // in whatever order
+	both := client.MultiLock(account(client, from), account(client, to)) // in any order
 	err := both.Do(ctx, func(ctx context.Context) error {
 		*balances[from] -= amount
 		*balances[to] += amount
@@ -49,8 +49,8 @@ func transfer(ctx context.Context, client *holdfast.Client, from, to string, amo
 	}
 }
 
-// account is the lock of one account. On a cluster the braces put all of them into one
-// slot, where both are acquired in one script.
+// account returns an account's lock. On a cluster, the hash tag puts all accounts in one
+// slot, so that one script acquires both locks atomically.
 func account(client *holdfast.Client, name string) holdfast.Lock {
 	return client.RLock("lock:example:{accounts}:" + name)
 }

@@ -1,4 +1,4 @@
-// Trylock: wait for so long and no longer, and hold for so long and no longer.
+// Trylock: acquire a lock with a bounded wait and a fixed lease.
 package main
 
 import (
@@ -23,27 +23,29 @@ func main() {
 	defer client.Close()
 	orders := client.RLock("lock:example:trylock")
 
-	first, err := orders.TryLock(ctx, 0, 3*time.Second) // one attempt; Redis frees it after 3 s
+	first, err := orders.TryLock(ctx, 0, 3*time.Second) // one attempt; expires after 3 s
 	if err != nil {
 		log.Fatal(err)
 	}
 
-	_, err = orders.TryLock(ctx, 0, 10*time.Second) // no waiting
+	_, err = orders.TryLock(ctx, 0, 10*time.Second) // does not wait
 	switch {
 	case errors.Is(err, holdfast.ErrNotAcquired):
-		fmt.Println("somebody else has it:", err)
+		fmt.Println("busy:", err)
 	case err != nil:
-		log.Fatal("Redis did not answer: ", err)
+		log.Fatal(err)
 	}
 
-	second, err := orders.TryLock(ctx, 10*time.Second, 10*time.Second) // long enough for the first lease to end
+	// Wait long enough for the first lease to expire.
+	second, err := orders.TryLock(ctx, 10*time.Second, 10*time.Second)
 	if err != nil {
 		log.Fatal(err)
 	}
-	fmt.Println("acquired, after the first lease had ended")
+	fmt.Println("acquired after the first lease expired")
 
-	if err := first.Unlock(ctx); errors.Is(err, holdfast.ErrLost) { // too late; it takes nothing away from the second
-		fmt.Println("the first hold:", err)
+	// Unlocking an expired hold does not affect the new holder.
+	if err := first.Unlock(ctx); errors.Is(err, holdfast.ErrLost) {
+		fmt.Println("first hold:", err)
 	}
 	if err := second.Unlock(ctx); err != nil {
 		log.Fatal(err)

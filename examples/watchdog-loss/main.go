@@ -1,5 +1,5 @@
-// Watchdog-loss: a lock without a lease is renewed for as long as the work takes. If it
-// is lost all the same, the work's context ends, with the cause.
+// Watchdog-loss: the watchdog renews a lock for as long as the work takes. If the lock is
+// lost anyway, the work's context is canceled with ErrLost as its cause.
 package main
 
 import (
@@ -17,7 +17,7 @@ func main() {
 	ctx := context.Background()
 	rdb, done := anyredis.Open()
 	defer done()
-	client, err := holdfast.New(rdb, holdfast.WithWatchdogTimeout(3*time.Second)) // 30 s unless you say so
+	client, err := holdfast.New(rdb, holdfast.WithWatchdogTimeout(3*time.Second))
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -26,19 +26,19 @@ func main() {
 
 	err = orders.Do(ctx, func(ctx context.Context) error {
 		work(ctx, 4500*time.Millisecond)
-		fmt.Println("after one lease and a half:", ctx.Err())
+		fmt.Println("context error after 1.5 leases:", ctx.Err())
 
-		if _, err := orders.ForceUnlock(ctx); err != nil { // somebody takes it away
+		if _, err := orders.ForceUnlock(ctx); err != nil { // simulate a loss
 			return err
 		}
-		work(ctx, time.Minute) // told at the next renewal, a second later at most
-		fmt.Println("the work stops:", context.Cause(ctx))
-		return nil
+		work(ctx, time.Minute) // canceled by the next renewal, within a second
+		fmt.Println("work canceled:", context.Cause(ctx))
+		return nil // Do reports the loss anyway
 	})
-	fmt.Println("Do tells too, though the work returned nil:", errors.Is(err, holdfast.ErrLost))
+	fmt.Println("Do returned ErrLost:", errors.Is(err, holdfast.ErrLost))
 }
 
-// work works until it is done or ctx ends.
+// work simulates a task that takes d and stops early if ctx is canceled.
 func work(ctx context.Context, d time.Duration) {
 	select {
 	case <-time.After(d):

@@ -1,4 +1,9 @@
-// Fencing: a table that refuses whoever has lost the lock, and does not know it yet.
+// Fencing: a table that rejects writes from a process that has lost its lock without
+// noticing. Each process repeatedly adds 1 to a balance in a shared SQLite database.
+//
+// This module needs Go 1.26 and a Redis server. From the repository root, run:
+//
+//	REDIS_URL=redis://localhost:6379 go -C examples/adapters run ./fencing /tmp/accounts.db
 package main
 
 import (
@@ -17,7 +22,6 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-// Each process adds 1 to the balance again and again. It needs a Redis, and the path of a database that all share.
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -60,7 +64,7 @@ func deposit(ctx context.Context, db *sql.DB) error {
 	if err != nil {
 		return err
 	}
-	time.Sleep(10 * time.Millisecond) // the process may stand still here for longer than its lease
+	time.Sleep(10 * time.Millisecond) // a pause here may outlast the lease
 	if err := save(ctx, db, balance+1); err != nil {
 		return err
 	}
@@ -68,11 +72,12 @@ func deposit(ctx context.Context, db *sql.DB) error {
 	return nil
 }
 
-var errOvertaken = errors.New("somebody has had the lock since")
+var errStaleToken = errors.New("stale fencing token: a later holder has taken over")
 
-var errNoToken = errors.New("there is no fencing token in ctx")
+var errNoToken = errors.New("no fencing token in the context")
 
-// read shows the table the token before it reads: from then on nobody writes who had the lock before.
+// read atomically stores the token and returns the balance. From then on, the table
+// rejects writes from earlier holders.
 func read(ctx context.Context, db *sql.DB) (balance int, err error) {
 	token, ok := holdfast.FencingToken(ctx)
 	if !ok {
@@ -80,7 +85,7 @@ func read(ctx context.Context, db *sql.DB) (balance int, err error) {
 	}
 	err = db.QueryRowContext(ctx, `UPDATE accounts SET token = ? WHERE id = 1 AND token <= ? RETURNING balance`, token, token).Scan(&balance)
 	if errors.Is(err, sql.ErrNoRows) {
-		return 0, errOvertaken
+		return 0, errStaleToken
 	}
 	return balance, err
 }
@@ -98,5 +103,5 @@ func save(ctx context.Context, db *sql.DB, balance int) error {
 	if n, err := result.RowsAffected(); n == 1 || err != nil {
 		return err
 	}
-	return errOvertaken
+	return errStaleToken
 }

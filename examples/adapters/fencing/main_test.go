@@ -20,7 +20,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// The first holder writes when its lease is over, and the second one has read, and after that one has written.
+// An expired holder's write is rejected after its successor has read, and again after the
+// successor has written.
 func TestTheTableRefusesTheOlderToken(t *testing.T) {
 	rdb := redis.NewClient(&redis.Options{Addr: redistest.Start(t).Addr()})
 	defer rdb.Close()
@@ -47,19 +48,19 @@ func TestTheTableRefusesTheOlderToken(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 2 {
-		if err := save(holders[0], db, 1); !errors.Is(err, errOvertaken) {
-			t.Errorf("the first holder: got %v, want %v", err, errOvertaken)
+		if err := save(holders[0], db, 1); !errors.Is(err, errStaleToken) {
+			t.Errorf("the first holder: got %v, want %v", err, errStaleToken)
 		}
 		if err := save(holders[1], db, 2); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if err := save(t.Context(), db, 3); err == nil {
-		t.Error("somebody without the lock has written")
+		t.Error("save without the lock: got nil, want an error")
 	}
 }
 
-// Three processes deposit, and each now and then stands still for longer than its lease. No deposit is lost.
+// No deposit is lost when three processes are paused at random for longer than the lease.
 func TestNoDepositIsLost(t *testing.T) {
 	dir := t.TempDir()
 	path, program := filepath.Join(dir, "accounts.db"), filepath.Join(dir, "fencing")

@@ -1,6 +1,5 @@
-// Package anyredis gives the examples a Redis: the one that the environment variable
-// REDIS_URL names, or a miniredis inside the process; and several of the latter to those
-// that need independent servers.
+// Package anyredis connects the examples to the Redis server named by the REDIS_URL
+// environment variable, or to an embedded miniredis.
 package anyredis
 
 import (
@@ -13,19 +12,20 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// Open returns a client, and a function that closes what was opened: of the Redis that
-// REDIS_URL names, or of one inside this process.
+// Open returns a client for REDIS_URL, or for a new embedded server if it is unset, and a
+// cleanup function. It exits the process if the URL is invalid or Redis is unreachable.
 func Open() (rdb redis.UniversalClient, done func()) {
 	if url := os.Getenv("REDIS_URL"); url != "" {
 		options, err := redis.ParseURL(url)
 		if err != nil {
-			log.Fatal("REDIS_URL is no Redis URL, as redis://user:password@host:6379/0 is") // err may repeat the password
+			// Do not print err, which may contain the password.
+			log.Fatal("invalid REDIS_URL: use the form redis://user:password@host:6379/0")
 		}
 		client := redis.NewClient(options)
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		defer cancel()
 		if err := client.Ping(ctx).Err(); err != nil {
-			log.Fatalf("the Redis at %s that REDIS_URL names does not answer: %v", options.Addr, err)
+			log.Fatalf("cannot connect to Redis at %s (REDIS_URL): %v", options.Addr, err)
 		}
 		return client, func() { _ = client.Close() }
 	}
@@ -33,14 +33,13 @@ func Open() (rdb redis.UniversalClient, done func()) {
 	return s.Redis, s.Close
 }
 
-// A Server is a Redis inside this process.
+// A Server is an embedded Redis server.
 type Server struct {
-	Redis redis.UniversalClient // a client of it
+	Redis redis.UniversalClient // connected to this server
 	inner *miniredis.Miniredis
 }
 
-// OpenServers returns so many servers that know nothing of each other. They are inside
-// this process, whatever REDIS_URL says.
+// OpenServers starts n independent embedded servers. It ignores REDIS_URL.
 func OpenServers(n int) []*Server {
 	servers := make([]*Server, n)
 	for i := range servers {
@@ -54,14 +53,14 @@ func start() *Server {
 	if err != nil {
 		log.Fatal(err)
 	}
-	m.ClockTTL(true) // keys expire as time passes
+	m.ClockTTL(true) // expire keys in real time
 	return &Server{redis.NewClient(&redis.Options{Addr: m.Addr()}), m}
 }
 
-// Stop ends the server, as a crash does; its client stays.
+// Stop simulates a server crash. The client stays open.
 func (s *Server) Stop() { s.inner.Close() }
 
-// Close closes the client, and ends the server.
+// Close closes the client and stops the server.
 func (s *Server) Close() {
 	_ = s.Redis.Close()
 	s.inner.Close()
