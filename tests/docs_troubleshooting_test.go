@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-// What is refused before anything is sent is told in the words of the page.
-func TestRefusalsOfTheFailuresPage(t *testing.T) {
+// The page quotes the errors for invalid durations and names exactly.
+func TestTroubleshootingQuotesValidationErrors(t *testing.T) {
 	text, err := os.ReadFile("docs/troubleshooting.md")
 	if err != nil {
 		t.Fatal(err)
@@ -52,8 +52,8 @@ func TestRefusalsOfTheFailuresPage(t *testing.T) {
 	}
 }
 
-// What a program's own mistakes are told, too.
-func TestMistakesOfTheFailuresPage(t *testing.T) {
+// The page quotes the errors for misuse of the API exactly.
+func TestTroubleshootingQuotesUsageErrors(t *testing.T) {
 	text, err := os.ReadFile("docs/troubleshooting.md")
 	if err != nil {
 		t.Fatal(err)
@@ -74,7 +74,7 @@ func TestMistakesOfTheFailuresPage(t *testing.T) {
 	if err := closed.Close(); err != nil {
 		t.Fatal(err)
 	}
-	made := func(rdb redis.UniversalClient, opts ...holdfast.Option) error {
+	newClient := func(rdb redis.UniversalClient, opts ...holdfast.Option) error {
 		_, err := holdfast.New(rdb, opts...)
 		return err
 	}
@@ -82,20 +82,20 @@ func TestMistakesOfTheFailuresPage(t *testing.T) {
 		_, err := l.Lock(t.Context(), opts...)
 		return err
 	}
-	_, look := closed.RLock("orders").IsLocked(t.Context())
+	_, inspectErr := closed.RLock("orders").IsLocked(t.Context())
 	var none *holdfast.Client
 	for _, err := range []error{
-		made(nil), made(rdb, nil), made(ring), lock(none.RLock("orders")), lock(closed.RLock("orders")), look,
+		newClient(nil), newClient(rdb, nil), newClient(ring), lock(none.RLock("orders")), lock(closed.RLock("orders")), inspectErr,
 		lock(client.RLock("orders", nil)), lock(client.RLock("orders"), nil),
 	} {
 		if err == nil {
 			t.Error("got no error, want one")
 			continue
 		}
-		told, _, _ := strings.Cut(err.Error(), "it moves keys") // the page leaves the reason out
-		_, end, _ := strings.Cut(told, ": holdfast: ")
-		if told = strings.TrimSpace(told); !strings.Contains(string(text), "`"+told) && (end == "" || !strings.Contains(string(text), "`… "+end+"`")) {
-			t.Errorf("docs/troubleshooting.md: got neither %q nor its end, want one", told)
+		message, _, _ := strings.Cut(err.Error(), "it moves keys") // the page leaves the reason out
+		_, end, _ := strings.Cut(message, ": holdfast: ")
+		if message = strings.TrimSpace(message); !strings.Contains(string(text), "`"+message) && (end == "" || !strings.Contains(string(text), "`… "+end+"`")) {
+			t.Errorf("docs/troubleshooting.md: got neither %q nor its end, want one", message)
 		}
 	}
 	if err := none.Close(); err != nil {

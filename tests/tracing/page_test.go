@@ -62,32 +62,32 @@ func names(cell string) []string {
 	return all
 }
 
-// constants reads names.go, so that a constant that is added there is missed here.
-// It returns their values by the comment over their block.
-func constants(t *testing.T) map[string][]string {
+// constants parses names.go, so that the tests notice a constant that the page lacks.
+// It returns the values of each const block.
+func constants(t *testing.T) (blocks [][]string) {
 	t.Helper()
 	file, err := parser.ParseFile(token.NewFileSet(), "../../tracing/names.go", nil, parser.ParseComments)
 	if err != nil {
 		t.Fatal(err)
 	}
-	blocks := map[string][]string{}
 	for _, decl := range file.Decls {
 		group, ok := decl.(*ast.GenDecl)
 		if !ok || group.Tok != token.CONST || !group.Lparen.IsValid() {
 			continue
 		}
-		title := strings.TrimSpace(group.Doc.Text())
+		var values []string
 		ast.Inspect(group, func(n ast.Node) bool {
 			if literal, ok := n.(*ast.BasicLit); ok {
 				value, err := strconv.Unquote(literal.Value)
 				if err != nil {
 					t.Fatal(err)
 				}
-				blocks[title] = append(blocks[title], value)
+				values = append(values, value)
 			}
 			return true
 		})
-		slices.Sort(blocks[title])
+		slices.Sort(values)
+		blocks = append(blocks, values)
 	}
 	return blocks
 }
@@ -95,33 +95,37 @@ func constants(t *testing.T) map[string][]string {
 func TestThePageListsEveryName(t *testing.T) {
 	code := constants(t)
 	compared := 0
-	for title, heading := range map[string]string{
-		"Spans.": "Spans", "Attributes.": "Attributes", "Events of lock.acquire.": "Events", "Metrics.": "Metrics",
-		"The values of error.type, beside the codes with which Redis refuses.": "Errors",
+	// block returns the const block that contains a value.
+	block := func(value string) []string {
+		i := slices.IndexFunc(code, func(values []string) bool { return slices.Contains(values, value) })
+		if i < 0 {
+			t.Fatalf("names.go has no constant %q", value)
+		}
+		return slices.Clone(code[i])
+	}
+	for heading, want := range map[string][]string{
+		"Spans":      block(tracing.SpanAcquire),
+		"Attributes": block(string(tracing.AttrName)),
+		"Events":     block(tracing.EventSubscribe),
+		"Metrics":    block(tracing.MetricHeld),
+		"Errors":     block("_OTHER"),
 	} {
 		var listed []string
 		for _, row := range table(t, heading) {
 			listed = append(listed, names(row[0])...)
 		}
 		slices.Sort(listed)
-		if want := code[title]; !slices.Equal(listed, want) {
+		if !slices.Equal(listed, want) {
 			t.Errorf("section %s: got %v, want %v", heading, listed, want)
 		}
 		compared++
 	}
-	for title, row := range map[string]string{
-		"The outcomes of lock.acquire.":                                   tracing.SpanAcquire,
-		"The outcomes of lock.hold.":                                      tracing.SpanHold,
-		"The outcomes of a renewal, beside Lost.":                         tracing.MetricRenewals,
-		"The outcomes of latch.wait, beside Cancelled, Closed and Error.": tracing.SpanLatchWait,
+	for row, want := range map[string][]string{
+		tracing.SpanAcquire:    block(string(tracing.Acquired)),
+		tracing.SpanHold:       block(tracing.Unlocked),
+		tracing.MetricRenewals: append(block(tracing.Renewed), tracing.Lost),
+		tracing.SpanLatchWait:  append(block(tracing.Open), string(tracing.Cancelled), tracing.Closed, string(tracing.Error)),
 	} {
-		want := slices.Clone(code[title])
-		switch row {
-		case tracing.MetricRenewals:
-			want = append(want, tracing.Lost)
-		case tracing.SpanLatchWait:
-			want = append(want, string(tracing.Cancelled), tracing.Closed, string(tracing.Error))
-		}
 		slices.Sort(want)
 		var listed []string
 		for _, cells := range table(t, "Outcomes") {
@@ -222,7 +226,7 @@ func kindOf(c *collector, key string) string {
 	return "nothing"
 }
 
-// What the library logs is written in other packages; the page lists all of it.
+// The page lists every log message in the library's source.
 func TestThePageListsEveryLogLine(t *testing.T) {
 	var logged []string
 	for _, dir := range []string{"../..", "../../internal/backend", "../../internal/holding", "../../internal/engine", "../../internal/presence", "../../pubsub", "../../watchdog", "../../internal/script"} {
@@ -240,8 +244,8 @@ func TestThePageListsEveryLogLine(t *testing.T) {
 	}
 }
 
-// logLines finds the texts that the files of a package hand to methods called log, Log or
-// warn, which put "holdfast: " in front.
+// logLines returns the messages that a package passes to methods named log or warn,
+// exported or not. These methods add the prefix "holdfast: ".
 func logLines(t *testing.T, dir string) (lines []string) {
 	t.Helper()
 	files, err := filepath.Glob(dir + "/*.go")
@@ -261,7 +265,7 @@ func logLines(t *testing.T, dir string) (lines []string) {
 			if !ok {
 				return true
 			}
-			if f, ok := call.Fun.(*ast.SelectorExpr); ok && slices.Contains([]string{"log", "Log", "warn"}, f.Sel.Name) {
+			if f, ok := call.Fun.(*ast.SelectorExpr); ok && slices.Contains([]string{"log", "warn"}, strings.ToLower(f.Sel.Name)) {
 				lines = append(lines, firstText(call.Args)...)
 			}
 			return true
@@ -270,9 +274,12 @@ func logLines(t *testing.T, dir string) (lines []string) {
 	return lines
 }
 
-// firstText is the first argument that is a literal, as a line of the log has it.
+// firstText returns the first string literal among args, with the log prefix.
 func firstText(args []ast.Expr) []string {
 	for _, arg := range args {
+		if _, ok := arg.(*ast.BinaryExpr); ok {
+			return nil // the slog call that adds the prefix
+		}
 		if literal, ok := arg.(*ast.BasicLit); ok && literal.Kind == token.STRING {
 			if text, err := strconv.Unquote(literal.Value); err == nil {
 				return []string{"holdfast: " + text}
