@@ -1,5 +1,101 @@
-// Command bench compares holdfast with three other lock libraries for Go, in one
-// run on one machine. README.md tells how its figures are made.
+// Command bench compares holdfast with three other Go lock libraries and with Redisson,
+// in one run on one machine. README.md explains how to run it and summarizes the
+// results in results.txt. This comment describes the method in detail.
+//
+// # Libraries
+//
+// Every lease is 30 seconds, except in the held workload. The libraries that use
+// go-redis share one version of it and its default pool of ten connections per CPU.
+//
+//   - holdfast uses RLock(name).Lock with the watchdog. Tracing and metrics are off.
+//   - redislock uses Obtain with LinearBackoff(100ms), as in its example of waiting. By
+//     default it does not wait.
+//   - redsync uses NewMutex(name).Lock with the go-redis v9 adapter, its default random
+//     delay of 50 to 250 ms, and unlimited tries.
+//   - rueidislock uses WithContext, KeyMajority 1 and NoLoopTracking, as its README
+//     recommends for one server. Its client sends everything over one connection.
+//   - Redisson 4.8.0 runs in a separate JVM with its defaults and one thread per caller.
+//     It takes part only in workloads that count pairs.
+//   - "the wire" is a baseline without a library. It sends two "return 1" scripts per
+//     pair over one plain TCP connection that all callers share. It never counts as the
+//     best peer.
+//
+// # Measurements
+//
+// Before each measurement, the program flushes Redis, collects garbage and creates new
+// clients. Counting starts after a warm-up of a quarter of the measured time, and stops
+// while all callers are still running.
+//
+// Failures are listed below the table, and a failure of holdfast makes the exit status
+// 1. Callers that get stuck still count with the work that they completed, because
+// dropping the library from that round would often remove the best peer. The library's
+// value is then too low, and the ratio favors holdfast.
+//
+// rueidislock gets stuck on a busy machine. For uncontended locks, the likely cause is
+// TryNextAfter (20 ms by default): it abandons a slower attempt and then waits for a
+// notification. Under load with 128 callers, 2 of 6 rounds got stuck with 20 ms and none
+// of 6 with 5 s. In the hot workload it got stuck with both values, for unknown reasons.
+//
+// # Workloads
+//
+// The names are those that -only matches. A number after a slash is the number of
+// concurrent callers. A pair is one lock and one unlock.
+//
+// In pairs, each caller cycles through 16 names that no other caller uses. With one
+// caller, taskset pins the client and the server to the same processor, because their
+// placement by the kernel otherwise accounted for half of the ratio.
+//
+// The latency and far workloads report p50 and p99 of the same pairs. In far, a relay
+// process delays traffic by 0.25 ms in each direction, to resemble two machines in one
+// zone. The table also shows the resulting PING time.
+//
+// In hot, 32 callers of one client contend for one name. The critical section only
+// increments an unsynchronized counter. The measurement fails unless the counter equals
+// the number of critical sections. A polling library looks fast here, because the caller
+// that just released the lock acquires it again while the others sleep. The table
+// therefore also shows the share of the busiest caller.
+//
+// In handoff, two processes pass a lock back and forth. The time runs from the Unlock
+// call in one process to the return of Lock in the other, by the machine's clock. Eight
+// such locks are in use concurrently, and they are almost always idle. Each release
+// comes a random 5 to 255 ms after the other side starts to wait, so that it can fall
+// anywhere in a polling interval.
+//
+// In held, a process acquires 100,000 locks and then only keeps them. It runs at most
+// two rounds. Heap and stack sizes are the increase in MemStats after a collection. CPU
+// time and renewals are counted over one 15-second lease, in which holdfast renews each
+// lock three times and rueidislock, by default, twice. A renewal is a PEXPIRE or
+// PEXPIREAT in the server's statistics. A lock counts as lost if either the library or
+// Redis no longer has it.
+//
+// In waiters, 10,000 callers of one process wait for a lock that another client holds.
+// Memory is the heap and stacks in use, including each waiter's goroutine. A goroutine
+// in holdfast's local wait queue usually keeps the minimum stack of 2 KB until its turn,
+// provided that the caller of Lock or Do uses only a few hundred bytes of it. Otherwise
+// it has 4 KB. The lock is then released and passes from waiter to waiter, a thousand
+// times or for three times the measured time. Requests per turn are the EVALSHA, RESTORE
+// and (for redsync) SET commands in the server's statistics. One holdfast request can
+// carry several operations, and a local handoff needs none.
+//
+// The fair and multi workloads alternate with holdfast's plain lock, and the rounds
+// alternate which goes first. In fair, 32 callers contend as in hot, but both locks use
+// fixed leases, which disables local handoff so that every turn goes through Redis. In
+// multi, each caller cycles through 16 uncontended groups of three names on one server,
+// and the plain lock takes one name. A multi lock needs two scripts per pair, like the
+// plain lock, but they run fifteen commands instead of five and involve three owners,
+// holds and leases. The clients may not send RESTORE, so the plain lock uses a script,
+// as the other lock types do.
+//
+// The read, write, semaphore and permits workloads count uncontended pairs, and compare
+// them with holdfast's plain lock and with the same type in Redisson. Both semaphores
+// need two round trips per pair, but holdfast's also records who holds each permit and
+// until when. In readers, 1,000 callers of one client wait for a writer of another
+// client.
+//
+// The quorum workload counts uncontended pairs on five servers, which share the CPUs
+// with the callers. It compares RedLock, with one client per server, and redsync, with
+// five pools, both with their defaults. RedLock runs a script on each server and returns
+// once a majority has replied. redsync sends SET and waits for all servers.
 package main
 
 import (
