@@ -1,11 +1,32 @@
 #!/usr/bin/env bash
-# Checks the TLA+ models of docs/internals/model with TLC: each module as it is, each with one
-# planted bug after the other, which has to break the invariant that is named here, and
-# probes, whose states have to be reached. Anything else than expected is a failure.
+# Checks the TLA+ models in docs/internals/model with TLC. Each model must satisfy its
+# properties, each mutation must violate the invariant named here, and each probe's state
+# must be reachable. Any other result is a failure.
 #
-#   scripts/model.sh            all
-#   scripts/model.sh REGEX      the checks whose names match; a check's name is its first word,
-#                               for a bug or a probe that and what it is
+#   scripts/model.sh            run all checks
+#   scripts/model.sh REGEX      run the checks whose names match, such as "pair",
+#                               "bug: no undo" or "probe: NeverStale"
+#
+# The table lists each configuration's distinct states and run time in seconds (two
+# workers on two cores), as measured at the given commit. An asterisk marks a heavily
+# loaded machine, and two asterisks a single worker on it. Mutations, probes and limits
+# take a second or two each.
+#
+#   name     states     s      commit   contents
+#   pair       584,094   21    7ec5ee5  two plain lock owners; one renews and hands off
+#   alone    1,546,191   40    7ec5ee5  one owner that renews, re-enters, hands off and
+#                                       drops a hold
+#   leased     428,343  142*   feaa19e  two owners; one has a fixed lease and extends it
+#   twice       19,149   27**  6e5c221  one owner that retries its acquire, renews and
+#                                       hands off
+#   ours        81,698   15*   1aca567  three Go waiters in a fair queue, with deaths and
+#                                       lost replies
+#   mixed        2,274    3*   1aca567  one Go waiter and two Redisson waiters whose quota
+#                                       exceeds the waiter lease; scores up to 12 ticks
+#   between      3,673    4*   1aca567  two Go waiters and one Redisson waiter
+#   sides      519,086   30*   c6003da  two readers and two writers
+#   turns        1,651   24**  6e5c221  the same without delays; no writer may starve
+#   seats      167,913   10    e507965  two permits; two owners want one, a third both
 set -euo pipefail
 cd "$(dirname "$0")/../docs/internals/model"
 only=${1:-.}
@@ -22,7 +43,8 @@ scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 ran=0
 
-# The sizes. A name in capitals is a constant of the module, see there.
+# The bounds. Each capitalized name is a constant that the module describes. MaxNet limits
+# the commands in flight.
 pair='Owners={a,b} Full={a} Leased={} Twice={} Lease=2 MaxHolds=1 MaxNet=3'
 alone='Owners={a} Full={a} Leased={} Twice={} Lease=2 MaxHolds=2 MaxNet=3'
 leased='Owners={a,b} Full={} Leased={a} Twice={} Lease=2 MaxHolds=1 MaxNet=3'
@@ -34,9 +56,10 @@ sides='Readers={r,s} Writers={w,x} Lease=2 MaxNet=2 Prompt=FALSE Read=1 Patience
 seats='Ones={a,b} Twos={c} N=2 Lease=2 MaxNet=2 Deletes=1'
 turns='Readers={r,s} Writers={w,x} Lease=1 MaxNet=0 Prompt=TRUE Read=1 Patience=3 Mark=2 Quits={x}'
 
-# check EXPECTED NAME MODULE SIZE BUG CHECKED...: runs TLC. EXPECTED is "holds", or the
-# invariant that has to be violated. What is CHECKED are invariants, and after "then" properties.
-# One that holds has all workers; the others, of one worker each, run side by side.
+# check EXPECTED NAME MODULE SIZE BUG CHECKED... runs TLC. EXPECTED is "holds", or the
+# invariant that must be violated. CHECKED lists invariants and, after "then", temporal
+# properties. A check that must hold uses all workers. The others use one worker each and
+# run concurrently.
 check() {
 	[[ $2 =~ $only ]] || return 0
 	ran=$((ran + 1))
@@ -48,11 +71,11 @@ check() {
 	tlc "$@" &
 }
 
-# tlc is one check. What is as expected has a line in the file "right".
+# tlc runs one check. If the result is as expected, it adds a line to the file "right".
 tlc() {
 	local expected=$1 name=$2 module=$3 size=$4 bug=$5 kind=INVARIANTS java="-XX:+UseParallelGC" many=$workers saw start took
 	shift 5
-	# What is found soon is found sooner by a compiler that is quick to start.
+	# Violations are found quickly, so those checks favor a fast JVM startup.
 	[ "$expected" = holds ] || java="-XX:+UseSerialGC -XX:TieredStopAtLevel=1" many=1
 	local dir=$scratch/$ran
 	mkdir "$dir"
@@ -61,7 +84,7 @@ tlc() {
 		echo "SPECIFICATION Spec"
 		echo "CHECK_DEADLOCK FALSE"
 		[ "$module" != FairQueue ] || echo "CONSTRAINT Small"
-		[[ $module != ReadWrite && $module != Permits || " $* " == *" then "* ]] || echo "SYMMETRY Sym" # it would be wrong with properties
+		[[ $module != ReadWrite && $module != Permits || " $* " == *" then "* ]] || echo "SYMMETRY Sym" # unsound with temporal properties
 		printf 'CONSTANTS None=None Bug="%s"\n' "$bug"
 		printf '%s\n' $size # words
 		for what; do
@@ -104,73 +127,122 @@ fair='InStep PlaceKept NothingLeft DeadCostOneLease then Order'
 	check holds 'seats' Permits "$seats" none $permits
 	check holds 'turns' ReadWrite "$turns" none Modes then Served
 
+	# Each mutation is a value of the constant Bug. Its comment gives the equivalent bug in
+	# the code.
 	bug() { check "$1" "bug: $2" "$3" "$4" "$2" "$1"; }
+	# release.lua has no owner check.
 	bug Owned 'release any owner' PlainLock "$pair"
+	# renew.lua has no owner check.
 	bug Exclusion 'renew any owner' PlainLock "$pair"
+	# The hold count is incremented and decremented instead of set, so retries count twice.
 	bug Owned 'increment' PlainLock "$alone"
+	# An owner is reused after an acquire with an unknown outcome.
 	bug Owned 'owner used again' PlainLock "$pair"
+	# An acquire with an unknown outcome is not rolled back, and blocks until it expires.
 	bug NoOrphan 'no undo' PlainLock "$pair"
+	# The rollback runs before the acquire, gets "gone" and is not repeated.
 	bug NoOrphan 'gone ends the undo' PlainLock "$pair"
+	# A withdrawn operation stays in the batch workers' queue.
 	bug NoOrphan 'withdrawn but sent' PlainLock "$pair"
+	# A hold whose trust window has expired is not released.
 	bug NoOrphan 'lapsed hold stays' PlainLock "$pair"
+	# The rollback stops after one release, although a duplicate acquire may still arrive.
 	bug NoOrphan 'one release for several copies' PlainLock "$twice"
+	# A renewal reopens an expired trust window after a duplicate acquired the lock again.
 	bug NoFalseLoss 'revived by a late copy' PlainLock "$twice"
+	# A duplicate of a successful acquire is not rolled back when the hold ends.
 	bug NoOrphan 'late copy forgotten' PlainLock "$twice"
+	# The same, for an owner that is handed off.
 	bug NoOrphan 'handed over beside a late copy' PlainLock "$twice"
+	# The end of the trust window releases a lock whose fixed lease is still running.
 	bug InFull 'lease cut short' PlainLock "$leased"
+	# A lease extended without a reply is not released when the confirmed lease expires.
 	bug NoOrphan 'longer lease stays' PlainLock "$leased"
+	# The trust window starts at the reply instead of when the command was sent.
 	bug Exclusion 'window from the answer' PlainLock "$pair"
+	# The rollback of a re-entry also releases the remaining holds.
 	bug Owned 'undo of a re-entry to 0' PlainLock "$alone"
+	# A release sends its own nesting level instead of the number of remaining holds.
 	bug Owned 'after by level' PlainLock "$alone"
+	# A reply creates a hold although the owner is retired.
 	bug Owned 're-entry after the last Unlock' PlainLock "$alone"
+	# A successful reply creates a hold although its call has returned.
 	bug Exclusion 'late answer accepted' PlainLock "$pair"
+	# "gone" counts as a loss although an earlier attempt or a rollback released the lock.
 	bug NoFalseLoss 'gone is a loss' PlainLock "$pair"
+	# The successor inherits an owner ID that a running rollback releases.
 	bug Owned 'handed over beside an undo' PlainLock "$alone"
+	# The same, after a multi lock drops an inner hold and before its rollback starts.
 	bug Owned 'dropped, then undone' PlainLock "$alone"
+	# The successor's trust window starts at the handoff.
 	bug Owned 'window from the hand-over' PlainLock "$alone"
+	# acquire.lua does not drop expired entries from the head of the queue.
 	bug DeadCostOneLease 'dead head stays' FairQueue "$ours"
+	# Scores are chained as in Redisson, so k dead waiters cost k leases.
 	bug DeadCostOneLease 'chained places' FairQueue "$ours"
+	# A score is never updated.
 	bug PlaceKept 'place not renewed' FairQueue "$ours"
+	# A waiter that gives up stays in the queue.
 	bug NothingLeft 'cancelled waiter stays' FairQueue "$ours"
+	# A waiter that gives up does not release a lock that an attempt may have acquired.
 	bug NothingLeft 'leaves the queue only' FairQueue "$ours"
+	# A renewal adds a score for an owner that is not in the list.
 	bug InStep 'score without entry' FairQueue "$ours"
+	# An entry behind Redisson's waiters is not extended by their quotas.
 	bug PlaceKept 'plain place' FairQueue "$mixed"
+	# A free lock is granted regardless of the queue.
 	check Order 'bug: free for all' FairQueue "$ours" 'free for all' then Order
+	# read_release.lua mistakes the reader's own writer for a dead reader.
 	bug Exclusion 'a read frees the write' ReadWrite "$sides"
+	# A departing reader sets the lock's TTL to its own remaining lease.
 	bug Exclusion 'its own lease for all' ReadWrite "$sides"
+	# read_acquire.lua does not set the reader's lease, so the reader appears dead.
 	bug Exclusion 'no lease of its own' ReadWrite "$sides"
+	# write_release.lua deletes the hash while a reader remains.
 	bug Exclusion 'a write frees its readers' ReadWrite "$sides"
+	# A delayed read is admitted on behalf of a writer that has already left.
 	bug Exclusion 'beside a write that is over' ReadWrite "$sides"
+	# write_acquire.lua checks only for other writers.
 	bug Exclusion 'a writer among readers' ReadWrite "$sides"
+	# acquire.lua does not extend the expiry of renewed permits.
 	bug Exclusion 'renewed in name only' Permits "$seats"
+	# acquire.lua does not check whether the owner already has its permits.
 	bug Conserved 'a copy takes once more' Permits "$seats"
+	# release.lua adds permits although the owner no longer has any.
 	bug Conserved 'given back by a count' Permits "$seats"
+	# set.lua ignores the permits that are still held after a deletion.
 	bug Exclusion 'set anew without the holders' Permits "$seats"
+	# A renewal after a deletion removes permits that are trusted until its reply arrives.
 	bug Exclusion 'deleted, then forgotten' Permits "$seats"
+	# The trust window starts at the reply instead of when the command was sent.
 	bug Exclusion 'window from the answer' Permits "$seats"
+	# Readers cannot see that a writer is waiting.
 	check Served 'bug: no mark' ReadWrite "$turns" 'no mark' then Served
+	# A writer that gives up removes the marker of another waiting writer.
 	check Served 'bug: one mark for all' ReadWrite "$turns" 'one mark for all' then Served
 
+	# A probe claims that a state never occurs. TLC must refute it, which shows that the
+	# model reaches the state in its comment.
 	probe() { check "$1" "probe: $1" "$2" "$3" none "$1"; }
-	probe NeverTwoHolds PlainLock "$alone"
-	probe NeverOvertaken PlainLock "$pair"
-	probe NeverStale PlainLock "$pair"
-	probe NeverLateRenewal PlainLock "$pair"
-	probe NeverUnheardRenewal PlainLock "$alone"
-	probe NeverGivenUp PlainLock "$pair"
-	probe NeverKept PlainLock "$leased"
-	probe NeverLateCopy PlainLock "$twice"
-	probe NeverTwoDead FairQueue "$ours"
-	probe NeverWholeLease FairQueue "$ours"
-	probe NeverUnheard FairQueue "$ours"
-	probe NeverTakenOff FairQueue "$mixed"
-	probe NeverBeside ReadWrite "$sides"
-	probe NeverGoneOver ReadWrite "$sides"
-	probe NeverLateRead ReadWrite "$sides"
-	probe NeverAll Permits "$seats"
-	probe NeverReaped Permits "$seats"
-	probe NeverAnew Permits "$seats"
-	# Where a promise ends: each is known and said, and here seen to be so.
+	probe NeverTwoHolds PlainLock "$alone"       # two holds, and a renewal in flight
+	probe NeverOvertaken PlainLock "$pair"       # a rollback that runs before its acquire
+	probe NeverStale PlainLock "$pair"           # an old release in flight under a new holder
+	probe NeverLateRenewal PlainLock "$pair"     # an old renewal in flight under a new holder
+	probe NeverUnheardRenewal PlainLock "$alone" # a renewal ignored after a handoff
+	probe NeverGivenUp PlainLock "$pair"         # a rollback that fails for a whole lease
+	probe NeverKept PlainLock "$leased"          # an Extend without a reply
+	probe NeverLateCopy PlainLock "$twice"       # a duplicate that outlives the hold
+	probe NeverTwoDead FairQueue "$ours"         # two dead waiters ahead of a live one
+	probe NeverWholeLease FairQueue "$ours"      # dead waiters that cost a whole lease
+	probe NeverUnheard FairQueue "$ours"         # a waiter that holds the lock unknowingly
+	probe NeverTakenOff FairQueue "$mixed"       # a lease left after Redisson subtracts its quota
+	probe NeverBeside ReadWrite "$sides"         # a read under a write hold
+	probe NeverGoneOver ReadWrite "$sides"       # a downgraded writer among other readers
+	probe NeverLateRead ReadWrite "$sides"       # a read that arrives under another writer
+	probe NeverAll Permits "$seats"              # all permits trusted
+	probe NeverReaped Permits "$seats"           # expired permits of a dead owner
+	probe NeverAnew Permits "$seats"             # permits held in a recreated semaphore
+	# Known limits, which docs/internals/verification.md describes. TLC must confirm each.
 	check Count 'limit: a late copy raises the count' PlainLock "$alone" none Count
 	check PlaceKept 'limit: most of a quota was waited for' FairQueue "${mixed/Limit=TRUE/Limit=FALSE}" none PlaceKept
 	check Served 'limit: reads longer than the patience' ReadWrite "${turns/Read=1/Read=4}" none then Served

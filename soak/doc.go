@@ -1,41 +1,150 @@
-// Command soak runs lock clients in several processes against real Redis servers,
-// spoils their links, servers and processes by a seeded schedule, and then checks
-// from a recorded history that the promises of docs/guarantees.md were kept.
+// Command soak runs lock clients in several processes against real Redis servers. It
+// injects faults into their connections, servers and processes on a seeded schedule, and
+// then checks the recorded history against docs/guarantees.md. The results and the gaps
+// in coverage are in docs/internals/verification.md.
 //
-//	go run . -duration 2m -seed 7         rounds over all topologies
-//	go run . check history.jsonl          the checks of one round again, without servers
-//	go run . controls                     planted bugs, each must be caught by name
+//	go run . -duration 2m -seed 7                  rounds on all topologies
+//	go run . -only cluster -short -dir out -keep   matching rounds, keeping histories
+//	go run . check out/00-cluster.jsonl            recheck a history without servers
+//	go run . controls                              only the mutations
+//
+// The make targets pass SOAKFLAGS to the command. Two rounds run concurrently by default
+// (-at-once). A status line counts acquires, faults and violations. At the end, or after
+// Ctrl-C, the command prints a table, writes report.json and stops its processes.
+//
+// The exit status is 0 only if there was no violation and the run did enough work. A
+// short run needs 15,000 acquires and 300 faults, and must catch every mutation. A long
+// run needs 20,000 acquires per minute. Both need every type of fault three times, two
+// failovers, ten slot migrations and ten histories that Porcupine decided. -only turns
+// these minimums off.
 //
 // # Parts
 //
-//	controller   runs servers and proxies, inflicts faults, checks, reports
-//	worker       the same binary once more: one client, its goroutines, one record of what they saw
-//	link         a worker's connections to one server; each leads through a proxy of its own
-//	round        servers, links and workers made anew, one class of faults, one history
-//	history      JSON lines, appended by all processes, all times from one monotonic clock
+//	controller   runs servers and proxies, injects faults, checks and reports
+//	worker       a child process with one client, which records what its goroutines see
+//	link         a worker's connections to one server, through a dedicated proxy
+//	round        new servers, links and up to four workers, with one history
+//	history      JSON lines from all processes, timed by one monotonic clock
 //
-// # Two classes of rounds
+// A round uses a single server, a Sentinel deployment, a six-node cluster or five servers
+// for a quorum. The servers sync the append-only file on every write, except in rounds
+// without persistence and in the round "held", which syncs once a second.
 //
-// In a safe round no fault loses data that was acknowledged, and two holders at once
-// are a violation. In a lossy round data is lost on purpose (a master is killed before
-// it has replicated, a key is deleted); overlaps are expected, counted, and held
-// against the bound that docs/guarantees.md states.
+// # Workloads
 //
-// # What is observed, and where
+//   - Four contended names and two thousand rarely used ones. The round "restore" uses
+//     so many names that clients acquire with RESTORE.
+//   - Re-entry, single attempts, and callers that give up at random moments.
+//   - Fixed leases held until they expire or released early, and watchdog holds that
+//     last three leases.
+//   - A fair queue in which one waiter in ten gives up.
+//   - Two read/write locks with 90% reads. A tenth of the writers downgrade, and a tenth
+//     of all callers give up.
+//   - Two semaphores of three permits, one of them with permit IDs. Each caller requests
+//     one to three permits.
+//   - Latches that other callers count down, half of them by name and twice.
+//   - Fenced locks whose last token is repeatedly deleted.
+//   - Lock transfers whose transfer tokens are delivered twice.
+//   - Scheduled jobs in processes with 150 ms of clock skew, successive leaders, and work
+//     that fans out under its lock.
+//   - Multi locks over random subsets, quorum locks over five servers, and multi locks
+//     that contain a quorum lock.
+//   - In a long run, one client that holds 100,000 locks for more than two leases (the
+//     round "held").
 //
-// A worker notes when Lock was called and returned, until when the hold said that it
-// was held (the moment before the last Err that was nil), and what Unlock said. So the
-// recorded interval lies within the one in which the hold was trusted, whatever the
-// scheduler did in between. A hook in its Redis client notes each operation of each
-// script with its answer; what was sent and not answered is unknown.
+// The round "uses" concentrates on scheduled jobs, leaders and transfers, and its only
+// fault is killing workers.
 //
-// An invariant register on a server of its own, which meets no faults, is entered
-// inside of the lock and left before Unlock. It needs no clock to see two at once.
+// # Faults
+//
+// In a safe round, no fault loses acknowledged data, and overlapping holds are a
+// violation. Automatic failover is disabled in these rounds, because on a busy machine it
+// would trigger too early and lose data. The faults affect:
+//
+//   - Commands: a lost request or reply, a connection reset before or after execution,
+//     delays, and gates that hold a command back.
+//   - Connections: half-open subscriptions, black holes, refused dials and resets.
+//   - Servers: kill -9 and restart, LOADING, SIGSTOP, SCRIPT FLUSH, CLIENT KILL,
+//     CLIENT PAUSE, BUSY, OOM, maxclients and revoked ACL permissions.
+//   - Deployments: Sentinel failover after the replica has caught up, replica lag, slot
+//     migration, cluster failover, killed replicas, and one to three of five quorum
+//     servers killed, stopped or partitioned.
+//   - Workers: SIGSTOP for up to one and a half leases, and kill -9.
+//
+// A lossy round loses data on purpose, through kill -9 without persistence, FLUSHALL,
+// deleted keys, force-unlocks and killed masters. Overlaps are expected there. They may
+// last a third of the lease plus one second to reach the new master with the watchdog,
+// and one lease without it.
+//
+// # Observations
+//
+// A worker records when Lock was called and returned, the moment before the last call of
+// Err that returned nil, and the result of Unlock. The recorded interval therefore lies
+// within the time for which the hold was trusted, regardless of scheduling, and the
+// checks need no tolerance. A go-redis hook records every operation of every script with
+// its reply. An operation without a reply has an unknown outcome.
+//
+// A worker also enters a register after Lock and leaves it before Unlock. The register is
+// on a separate server without faults, and detects overlaps without a clock.
+//
+// # Checks
+//
+// Each violation is reported under one of these names:
+//
+//   - overlap: two holds of one lock were trusted at the same time, other than two
+//     readers or a read under its own write hold. For a semaphore, more permits were
+//     trusted than exist.
+//   - register: two holders that must exclude each other were in the register.
+//   - opened: a latch opened before all of its tasks had started.
+//   - window: a hold was trusted for longer than its lease minus the margin, counted from
+//     when the confirmed command was sent, or reported its loss over 0.3 s after that.
+//   - loss: a hold was lost before its trust window ended, although no data was lost. In
+//     the round "held", any loss counts unless the machine froze for a tenth of the
+//     lease.
+//   - linear: Porcupine found no order of operations that explains the replies.
+//     Operations without a reply and lease expiries may or may not have taken effect.
+//   - undecided: Porcupine could not decide a history. This counts as a failure.
+//   - stall: a lock with a waiter was free for over 200 ms, and neither a machine freeze
+//     nor a fault on that lock, the waiter's link or the servers explains it.
+//   - order: a fair lock's waiter was overtaken by a caller that arrived after the
+//     waiter's queue entry was confirmed.
+//   - token: a fencing token was not larger than an earlier one.
+//   - kept: a lock was acquired again before its minimum hold time had passed.
+//   - ghost: at the end, permits were missing or in excess; keys, queue entries,
+//     channels, connections, goroutines or calls were left; or the heap had grown by
+//     over 32 MiB.
+//   - bound: an overlap after data loss lasted longer than allowed.
+//
+// The linear check omits final releases that found no lock, which the loss check covers.
+// It first searches for an order in which acquires without a reply were not executed, and
+// then for one in which they were. Among readers, it omits those acquires and the
+// rejections that they explain. It skips fair locks, which order covers, and fenced
+// locks, transfers and minimum hold times, which token, overlap and kept cover.
+//
+// For the stall check, a semaphore is free when no permit is held, and a latch when its
+// last task is counted. A reader may wait for both active and waiting writers. In the
+// round "uses", a dead leader must be replaced within its lease plus the one second for
+// which other candidates may pause. A fault explains a stall only for as long as the
+// library's documented delays allow:
+//
+//	connection reset                                   0.7 s
+//	lost reply                                         1.2 s
+//	unavailable server                                 2.2 s
+//	unresponsive subscription                          3.7 s
+//	partitioned client that may have acquired a lock   one lease
+//
+// If the subscriber's process was stopped, the 3.7 s count from when it resumes.
+//
+// # Mutations
+//
+// controls.go lists the mutations, each with the checks that must catch it. A mutation
+// gets up to three rounds, because some show only if a notification arrives within a few
+// milliseconds. A mutation that no longer applies to the library's source is an error.
 //
 // # Seeds
 //
-// One seed gives a stream to each worker, link and schedule, and the n-th command of a
-// link meets the same fate in each run. Real servers are not exact, so what a run
-// finds is kept as a history; replay_test.go of the library runs the same scenes in
-// virtual time, where a seed is exact.
+// One seed derives a random stream for each worker, link and schedule, so the nth command
+// on a link meets the same fault in every run. Real servers are not deterministic, so the
+// history of a failed round is kept. tests/replay_test.go runs the same scenarios in
+// virtual time.
 package main

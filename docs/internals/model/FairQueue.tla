@@ -1,29 +1,41 @@
 ------------------------------ MODULE FairQueue ------------------------------
-(* The fair lock's queue as it is built: fairlock/acquire.lua and release.lua, *)
-(* the places of internal/engine/queue.go, and Redisson's waiters beside them. *)
-(*                                                                             *)
-(* Time is relative: a score is the ticks for which a place is still kept, 0   *)
-(* when it may be dropped. A living waiter of ours renews its place every      *)
-(* Every ticks, and tries when a renewal says that it is its turn: only these  *)
-(* two are forced to happen before a Tick. A lock is renewed while its holder  *)
-(* lives; trust windows are PlainLock's.                                       *)
+(*
+A model of the fair lock's queue: entries ("places" here) that are renewed, waiters that
+die or leave, delayed attempts, and Redisson's waiters (Java) among holdfast's (Go).
+PlainLock.tla explains how to read the models.
+
+Assumptions:
+  - Time is relative. A score is the number of ticks for which an entry is still valid.
+    At 0, the entry may be dropped.
+  - A live Go waiter renews its entry every Every ticks, and tries to acquire when a
+    renewal reports that it is first. Only these two steps must happen before a Tick.
+  - A lock is renewed while its holder lives. PlainLock models trust windows.
+  - Redisson's waiters do not die, return only when the queue is empty, and use the
+    server's clock.
+
+Actions and the code that they model:
+  Stand, Look, Counted, Cut, Drop  fairlock/acquire.lua
+  Released                         fairlock/release.lua
+  Enter, Try, Renew, Leave, Undo   internal/engine/queue.go, internal/holding/undo.go
+  Java...                          Redisson's scripts, as in fairlock/model_test.go
+*)
 EXTENDS Integers, Sequences, FiniteSets, TLC
 
 CONSTANTS Go, Java, None,
           Lease,     \* of the lock
-          Place,     \* a place's lease, the waiter lease (15 s); also what it is cut to
-          Every,     \* how often a place is renewed
-          Quota,     \* what a waiter of Redisson adds and takes off: 5 minutes with lock(), else its wait
-          Five,      \* what we take a large one for: 5 minutes
-          Silent,    \* TRUE: tries may be executed of which nothing is heard
-          Limit,     \* TRUE: leave out what fairlock/doc.go says that it does not promise, see Excused
-          Bug        \* a planted bug by name, or "none"
+          Place,     \* the waiter lease (15 s), which is also the limit that Cut applies
+          Every,     \* the renewal interval of an entry
+          Quota,     \* what a Redisson waiter adds to and subtracts from scores: 5 minutes with lock(), else its wait
+          Five,      \* the value that holdfast assumes for a large quota: 5 minutes
+          Silent,    \* TRUE: an attempt may be executed without a reply
+          Limit,     \* TRUE: exclude the limit that fairlock/doc.go documents, see Excused
+          Bug        \* the name of a mutation, or "none"
 
 VARIABLES key,       \* the hash: [o: owner or None, t: ticks left]
           q, z,      \* the list; the sorted set as ticks left, None as -1
-          w,         \* waiters: [st: idle, wait, held, undo, dead; due: ticks until its place is renewed; again: try now;
-                     \* mixed: what it is to send as ARGV[6]; copy: a try is on its way of which nothing is known]
-          idle       \* [who, n]: for n ticks the lock is free, and who of ours is the first living waiter
+          w,         \* waiters: [st: idle, wait, held, undo, dead; due: ticks until its entry is renewed; again: try now;
+                     \* mixed: the value to send as ARGV[6]; copy: an attempt with an unknown outcome is in flight]
+          idle       \* [who, n]: the lock has been free for n ticks while Go waiter who was the first live waiter
 vars == <<key, q, z, w, idle>>
 
 All == Go \cup Java
@@ -38,13 +50,14 @@ Without(s, x) == SelectSeq(s, LAMBDA e : e # x)
 Behind(s, x) == {e \in All : In(s, x) /\ In(s, e) /\ Pos(s, e) > Pos(s, x)}
 Set(x, r) == w' = [w EXCEPT ![x] = r]
 
-\* Stale heads have left without saying so. but: the caller, who is there.
+\* Drops expired entries from the head. It stops at the caller (but), which is alive.
 RECURSIVE Drop(_, _, _)
 Drop(s, zz, but) == IF s # <<>> /\ Head(s) # but /\ zz[Head(s)] = 0 /\ (Bug # "dead head stays" \/ but \in Java)
                     THEN Drop(Tail(s), [zz EXCEPT ![Head(s)] = -1], but) ELSE [q |-> s, z |-> zz]
 
 (* --------------------------- fairlock/acquire.lua --------------------------- *)
-\* For how much longer than its lease a place behind the first n of s is kept, and whether any of them is Redisson's.
+\* Look returns how much longer than its lease an entry behind the first n of s stays
+\* valid, and whether any of those n is Redisson's.
 Counted(quota, theirs) == IF quota <= Place THEN Max(quota, 0)
                           ELSE Place + (IF theirs THEN quota ELSE IF quota > Five + Place THEN 2 * quota ELSE Five)
 RECURSIVE Look(_, _, _)
@@ -58,14 +71,15 @@ Look(s, zz, n) ==
 NoneOfTheirs(s, e) == In(s, e) /\ \A i \in 1..Pos(s, e) : s[i] \in Go
 Cut(s, zz) == [e \in All |-> IF NoneOfTheirs(s, e) THEN Min(zz[e], Place) ELSE zz[e]]
 
-\* What one call does, and what it says: got, wait, again (renewed, and it is its turn), gone (no place to renew).
+\* The effect of one script call, and its reply: got, wait, again (renewed, and first in
+\* the queue) or gone (no entry to renew).
 Stand(x, renew) ==
   LET d == Drop(q, z, x)
       entered == ~In(d.q, x)
       s == IF entered THEN Append(d.q, x) ELSE d.q
       look == w[x].mixed \/ entered
       l == IF look THEN Look(s, d.z, Pos(s, x) - 1) ELSE [mixed |-> FALSE, more |-> 0]
-      kept == IF l.mixed /\ ~entered THEN d.z[x] + (Every - w[x].due) ELSE 0   \* as allowed then, less what was taken off since
+      kept == IF l.mixed /\ ~entered THEN d.z[x] + (Every - w[x].due) ELSE 0   \* the earlier allowance, less what was subtracted since
       last == IF d.q = <<>> THEN key.t ELSE d.z[d.q[Len(d.q)]]
       till == CASE Bug = "plain place" -> Place
                 [] Bug = "place not renewed" /\ ~entered -> d.z[x]
@@ -82,43 +96,44 @@ Stand(x, renew) ==
 Did(a) == /\ key' = a.key /\ q' = a.q /\ z' = a.z
           /\ idle' = IF a.key.o = None /\ In(a.q, idle.who) THEN idle ELSE Nobody
 
-(* --------------------------- ours: internal/engine/queue.go --------------------------- *)
+(* --------------------------- Go waiters: internal/engine/queue.go --------------------------- *)
 Heard(x, a) == Set(x, CASE a.says = "got" -> [w[x] EXCEPT !.st = "held", !.due = 0, !.again = FALSE, !.mixed = TRUE]
                         [] a.says = "wait" -> [w[x] EXCEPT !.st = "wait", !.due = Every, !.again = FALSE, !.mixed = a.mixed]
                         [] OTHER -> [w[x] EXCEPT !.again = TRUE, !.due = Every])
 
-\* fairlock/doc.go, "Places among Redisson's waiters": a quota of which most has been waited for looks smaller than it is.
+\* A Redisson quota that has mostly elapsed looks smaller than it is (fairlock/doc.go).
 Excused(x) == \E i \in 1..Len(q) : /\ q[i] \in Java /\ Quota > Place
                                    /\ LET left == z[q[i]] - IF i = 1 THEN key.t ELSE z[q[i-1]] IN
                                       left <= Place \/ (left <= Five + Place /\ Five < Quota)
 Enter(x) == w[x].st = "idle" /\ ~(Limit /\ Excused(x)) /\ LET a == Stand(x, FALSE) IN Did(a) /\ Heard(x, a)
-\* After a message or its timer. While others hold the lock a try does what a renewal does, so it is left out.
+\* An attempt after a notification or a timer. While another owner holds the lock, an
+\* attempt has the effect of a renewal, so that case is omitted.
 Try(x) == w[x].st = "wait" /\ key.o \in {None, x} /\ LET a == Stand(x, FALSE) IN Did(a) /\ Heard(x, a)
 Renew(x) == w[x].st = "wait" /\ w[x].due = 0 /\ LET a == Stand(x, TRUE) IN Did(a) /\ Heard(x, a)
 
-\* A try of which nothing is heard: it may be executed now, or much later, or never.
+\* An attempt without a reply may be executed now, much later or never.
 TrySilent(x) == Silent /\ w[x].st \in {"idle", "wait"} /\ ~w[x].copy /\ UNCHANGED <<key, q, z, idle>>
                 /\ Set(x, [w[x] EXCEPT !.copy = TRUE, !.st = IF @ = "idle" THEN "undo" ELSE @])
 Late(x) == w[x].copy /\ Did(Stand(x, FALSE)) /\ Set(x, [w[x] EXCEPT !.copy = FALSE])
 LateRenewal(x) == w[x].st \in {"idle", "held", "undo"} /\ ~In(q, x) /\ key.o # x /\ Did(Stand(x, TRUE)) /\ UNCHANGED w
 
-TryOnce(x) == w[x].st = "idle" /\ LET d == Drop(q, z, x) IN    \* a single attempt: it takes no place
+TryOnce(x) == w[x].st = "idle" /\ LET d == Drop(q, z, x) IN    \* a single attempt: it creates no entry
   IF key.o = None /\ d.q = <<>> THEN Did([key |-> [o |-> x, t |-> Lease], q |-> d.q, z |-> d.z]) /\ Set(x, [w[x] EXCEPT !.st = "held"])
   ELSE Did([key |-> key, q |-> d.q, z |-> d.z]) /\ UNCHANGED w
 
-(* fairlock/release.lua: whatever the owner has *)
+(* fairlock/release.lua: releases both the lock and the queue entry *)
 Released(x) == LET d == Drop(Without(q, x), [z EXCEPT ![x] = -1], x)
                IN [key |-> IF key.o = x /\ ~(Bug = "leaves the queue only" /\ w[x].st # "held") THEN Free ELSE key, q |-> d.q, z |-> d.z]
 Leave(x) == /\ w[x].st = "wait" \/ (w[x].st = "held" /\ key.o = x)                       \* gives up, or unlocks
             /\ IF Bug = "cancelled waiter stays" /\ w[x].st = "wait" THEN UNCHANGED <<key, q, z, idle>> ELSE Did(Released(x))
             /\ Set(x, IF w[x].copy THEN [Fresh EXCEPT !.st = "undo", !.copy = TRUE] ELSE Fresh)
-Undo(x) == w[x].st = "undo" /\ Did(Released(x)) /\ Set(x, IF w[x].copy THEN w[x] ELSE Fresh)    \* until no copy is left
+Undo(x) == w[x].st = "undo" /\ Did(Released(x)) /\ Set(x, IF w[x].copy THEN w[x] ELSE Fresh)    \* until no attempt is in flight
 GiveUp(x) == w[x].st = "undo" /\ Set(x, [w[x] EXCEPT !.st = "dead"]) /\ UNCHANGED <<key, q, z, idle>>
 Die(x) == w[x].st \in {"wait", "held"} /\ Set(x, [w[x] EXCEPT !.st = "dead", !.due = 0, !.again = FALSE, !.mixed = TRUE])
           /\ UNCHANGED <<key, q, z, idle>>
 Recycle(x) == w[x].st = "dead" /\ ~In(q, x) /\ z[x] = -1 /\ key.o # x /\ ~w[x].copy /\ Set(x, Fresh) /\ UNCHANGED <<key, q, z, idle>>
 
-(* --------------------------- Redisson's, by its scripts --------------------------- *)
+(* --------------------------- Redisson's waiters --------------------------- *)
 JavaTry(j) == /\ w[j].st \in {"idle", "wait"}
   /\ LET d == Drop(q, z, None)
          last == IF d.q = <<>> THEN key.t ELSE d.z[d.q[Len(d.q)]] IN
@@ -134,7 +149,7 @@ JavaAbandon(j) == /\ w[j].st = "wait" /\ Set(j, [w[j] EXCEPT !.st = "dead"])
 JavaUnlock(j) == /\ w[j].st = "held" /\ Set(j, [w[j] EXCEPT !.st = "dead"])
                  /\ LET d == Drop(q, z, None) IN Did([key |-> Free, q |-> d.q, z |-> d.z])
 
-JavaBack(j) == w[j].st = "dead" /\ q = <<>> /\ Set(j, Fresh) /\ UNCHANGED <<key, q, z, idle>>   \* not before: scores would grow and grow
+JavaBack(j) == w[j].st = "dead" /\ q = <<>> /\ Set(j, Fresh) /\ UNCHANGED <<key, q, z, idle>>   \* otherwise scores would grow without bound
 
 (* --------------------------- time --------------------------- *)
 First == LET f == SelectSeq(q, LAMBDA x : w[x].st = "wait") IN IF f = <<>> THEN None ELSE Head(f)
@@ -150,24 +165,26 @@ Ours(x) == \/ Enter(x) \/ Try(x) \/ Renew(x) \/ TrySilent(x) \/ Late(x) \/ LateR
 Init == key = Free /\ q = <<>> /\ z = [x \in All |-> -1] /\ w = [x \in All |-> Fresh] /\ idle = Nobody
 Next == Tick \/ (\E x \in Go : Ours(x)) \/ (\E j \in Java : JavaTry(j) \/ JavaAbandon(j) \/ JavaUnlock(j) \/ JavaBack(j))
 Spec == Init /\ [][Next]_vars
-\* A waiter of Redisson that is dropped and comes back behind ours gets a score on top of theirs, so scores could grow for ever.
+\* A Redisson waiter that is dropped and rejoins behind Go waiters adds to their scores,
+\* so scores need a bound.
 Small == \A x \in All : z[x] <= 12
 
-(* --------------------------- what is promised: docs/guarantees.md --------------------------- *)
-InStep == /\ \A x \in All : In(q, x) <=> z[x] >= 0             \* list and scores name the same, once each
+(* --------------------------- properties: docs/guarantees.md --------------------------- *)
+InStep == /\ \A x \in All : In(q, x) <=> z[x] >= 0             \* the list and the set have the same owners, once each
           /\ Cardinality({q[i] : i \in 1..Len(q)}) = Len(q)
-PlaceKept == \A x \in Go : w[x].st = "wait" => In(q, x) \/ key.o = x                       \* F1
-\* F1: nobody who came later is before a living waiter of ours, in the queue or as holder.
+PlaceKept == \A x \in Go : w[x].st = "wait" => In(q, x) \/ key.o = x   \* a live waiter keeps its entry
+\* FIFO order: no later arrival overtakes a live Go waiter, in the queue or as the holder.
 Order == [][\A v \in Go, x \in All :
               v # x /\ In(q, v) /\ w[v].st = "wait" /\ w'[v].st = "wait" /\ (In(q, x) => Pos(q, x) > Pos(q, v))
               => /\ key'.o = x => key.o = x
                  /\ In(q', x) /\ In(q', v) => Pos(q', x) > Pos(q', v)]_vars
-\* M5, F2: of one that has left, and has nothing on its way, nothing is left.
+\* A waiter that has left and has no command in flight leaves nothing behind.
 NothingLeft == \A x \in Go : w[x].st = "idle" => ~In(q, x) /\ z[x] = -1 /\ key.o # x
-\* F2: any number of dead before the first living one cost one place's lease, and up to Every until somebody looks.
+\* Any number of dead waiters delay the first live one by one waiter lease, plus up to
+\* Every ticks until its next renewal.
 DeadCostOneLease == idle.n <= Place + Every
 
-(* --------------------------- probes: each is to be violated --------------------------- *)
+(* --------------------------- probes: TLC must violate each --------------------------- *)
 NeverTwoDead == ~(key.o = None /\ Len(q) = 3 /\ w[q[1]].st = "dead" /\ w[q[2]].st = "dead" /\ w[q[3]].st = "wait")
 NeverWholeLease == idle.n < Place
 NeverUnheard == ~\E x \in Go : w[x].st = "wait" /\ key.o = x

@@ -1,18 +1,23 @@
 ------------------------------- MODULE Permits -------------------------------
-(* The semaphore as it is built. One server that loses nothing; owners of some *)
-(* permits each, whose commands are late, lost or executed after nobody waits  *)
-(* for them; and somebody who deletes the semaphore and sets it again. Time is *)
-(* relative, as in PlainLock, which has what is common to all holds.           *)
+(*
+A model of the semaphore. Owners hold one or two permits and may die. Their commands may
+be delayed, lost, executed twice, or executed after the caller has stopped waiting. The
+semaphore may be deleted and recreated while permits are held. PlainLock.tla explains how
+to read the models, and its assumptions about the server and time apply here too.
+
+Acquire, Reaped, Release and SetAnew model semaphore/acquire.lua, release.lua and
+set.lua. The other actions are a simplified form of PlainLock's.
+*)
 EXTENDS Naturals, Integers, FiniteSets, TLC
 
-CONSTANTS Ones, Twos,  \* owners who want one permit, and two
+CONSTANTS Ones, Twos,  \* owners that want one permit, and owners that want two
           None, N, Lease, MaxNet,
           Deletes,     \* how often the semaphore may be deleted
-          Bug          \* a planted bug by name, or "none"
+          Bug          \* the name of a mutation, or "none"
 
-VARIABLES db,   \* free; set: there is such a key; lk: of each owner what is left of its lease, 0 if it is over, Out if it has no permits
-          net,  \* copies of commands on their way, or of their answers
-          own,  \* what the client knows of each owner
+VARIABLES db,   \* free: free permits; set: the key exists; lk: each owner's remaining lease, 0 if expired, Out without permits
+          net,  \* commands and replies in flight
+          own,  \* the client's state of each owner
           gone  \* how often the semaphore was deleted
 vars == <<db, net, own, gone>>
 
@@ -23,7 +28,8 @@ Sub(a, b) == IF a > b THEN a - b ELSE 0
 Sum(who) == Cardinality(who \cap Ones) + 2 * Cardinality(who \cap Twos)
 Has(d) == {o \in Owners : d.lk[o] # Out}
 
-\* st: idle (what may be left of it is released; then it is as good as a new one), ask, held; tl: ticks of trust left
+\* st: idle (anything left in Redis is released, then the owner is reused), ask or held
+\* tl: ticks left in the trust window
 Fresh == [st |-> "idle", tl |-> 0]
 Trusted(o) == own[o].st = "held" /\ own[o].tl > 0
 
@@ -45,14 +51,14 @@ SetAnew(d) ==  \* semaphore/set.lua
   LET e == Reaped(d) IN [e EXCEPT !.set = TRUE, !.free = IF Bug = "set anew without the holders" THEN N ELSE N - Sum(Has(e))]
 Script(d, c) == IF c.k = "rel" THEN Release(d, c.o) ELSE Acquire(d, c.o, c.k = "ren")
 
-(* ------------------------------- late and lost commands ------------------------------- *)
+(* ------------------------------- delayed and lost commands ------------------------------- *)
 Copy(k, o) == [k |-> k, o |-> o, at |-> "out", age |-> 0]
 Send(c) == net' = net \cup {c} /\ Cardinality(net') <= MaxNet
 Set(o, r) == own' = [own EXCEPT ![o] = r]
 Mine(o, k) == {c \in net : c.o = o /\ c.k = k}
 
-Awaited(c) == (c.k = "acq" /\ own[c.o].st = "ask") \/ (c.k = "ren" /\ own[c.o].st = "held")  \* any other answer is as good as lost
-\* An acquire may be executed twice: the connection broke, and it was sent once more.
+Awaited(c) == (c.k = "acq" /\ own[c.o].st = "ask") \/ (c.k = "ren" /\ own[c.o].st = "held")  \* any other reply is ignored
+\* An acquire may be executed twice, because it is retried after a broken connection.
 Execute == \E c \in net : LET s == Script(db, c) IN
   /\ c.at = "out" /\ db' = s[1] /\ UNCHANGED <<own, gone>>
   /\ \/ net' = (net \ {c}) \cup (IF Awaited(c) THEN {[c EXCEPT !.at = s[2]]} ELSE {})
@@ -71,7 +77,7 @@ Heard(r, c) ==
     [] OTHER -> Fresh                                                  \* taken, gone or too late
 Answered(o) == \E c \in net : c.o = o /\ c.at # "out" /\ net' = net \ {c} /\ UNCHANGED <<db, gone>> /\ Set(o, Heard(own[o], c))
 Renew(o) == own[o].st = "held" /\ own[o].tl \in 1..(Lease - 1) /\ Mine(o, "ren") = {} /\ Send(Copy("ren", o)) /\ UNCHANGED <<db, own, gone>>
-\* Unlock; or no answer comes; or the window has passed. Releases go out until nothing is left.
+\* Unlock, a timeout or an expired trust window. Releases repeat until nothing is left.
 End(o) == own[o].st # "idle" /\ Set(o, Fresh) /\ UNCHANGED <<db, net, gone>>
 GiveBack(o) == own[o].st = "idle" /\ (o \in Has(db) \/ Mine(o, "acq") # {}) /\ Mine(o, "rel") = {} /\ Send(Copy("rel", o)) /\ UNCHANGED <<db, own, gone>>
 
@@ -83,12 +89,12 @@ Next == Execute \/ Lose \/ Tick \/ Delete \/ Begin \/ \E o \in Owners : Ask(o) \
 Spec == Init /\ [][Next]_vars
 Sym == Permutations(Ones) \cup Permutations(Twos)
 
-(* ------------------------------- what is promised: semaphore/doc.go ------------------------------- *)
+(* ------------------------------- properties: semaphore/doc.go ------------------------------- *)
 Exclusion == Sum({o \in Owners : Trusted(o)}) <= N
-Conserved == db.set => db.free >= 0 /\ db.free + Sum(Has(db)) = N  \* none is lost, and there is none too many
-Mortal == \A o \in Owners : db.lk[o] \in Out..Lease                \* what the dead have comes back
+Conserved == db.set => db.free >= 0 /\ db.free + Sum(Has(db)) = N  \* no permit is lost or created
+Mortal == \A o \in Owners : db.lk[o] \in Out..Lease                \* a dead owner's permits expire
 
-(* ------------------------------- probes: each is to be violated ------------------------------- *)
+(* ------------------------------- probes: TLC must violate each ------------------------------- *)
 NeverAll == Sum({o \in Owners : Trusted(o)}) < N
 NeverReaped == ~\E o \in Owners : db.lk[o] = 0 /\ ~Trusted(o)
 NeverAnew == ~(gone > 0 /\ db.set /\ \E o \in Owners : Trusted(o))

@@ -1,22 +1,38 @@
 ------------------------------ MODULE ReadWrite ------------------------------
-(* The read/write lock as it is built. One server that loses nothing; readers  *)
-(* and writers whose commands are late, lost or executed after nobody waits    *)
-(* for them. Time is relative, as in PlainLock, which has what both share:     *)
-(* re-entry, hand-over, and how an undo goes on.                               *)
-(*                                                                             *)
-(* With Prompt nothing is late, and the question is another one: whether who   *)
-(* wants to write gets in, though readers come and go without end.             *)
+(*
+A model of the read/write lock: readers with individual leases, writers, and a writer
+that also reads and then downgrades. PlainLock.tla explains how to read the models, and
+its assumptions about the server and time apply here too.
+
+The model has two modes:
+  - Without Prompt, commands may be delayed, lost, or executed after the caller has
+    stopped waiting. This mode checks mutual exclusion. It omits writer priority, on
+    which mutual exclusion does not depend.
+  - With Prompt, calls take no time. This mode checks that no writer starves while
+    readers keep arriving.
+
+Re-entry, retries, local handoff and the duration of a rollback are modeled only in
+PlainLock. Redisson's owners are not modeled; interop/ runs random histories with
+Redisson's scripts.
+
+Actions and the code that they model:
+  ReadAcquire, ReadRelease, ReadRenew,  rwlock/read_acquire.lua and the other scripts
+  WriteAcquire, WriteRelease            with matching names
+  WriteRenew                            rlock/renew.lua
+  Ask, Answered, Renew, End, Release    a simplified form of PlainLock's actions
+  Look, Leave                           rwlock/driver.go, internal/engine/request.go
+*)
 EXTENDS Naturals, FiniteSets, TLC
 
 CONSTANTS Readers, Writers, None, Lease, MaxNet,
-          Prompt,                \* TRUE: calls take no time, and the following count, in ticks
-          Read, Patience, Mark,  \* the longest read or write; for how long a reader lets writers go first; how long a mark stands
+          Prompt,                \* TRUE: calls take no time, and the next three apply (in ticks)
+          Read, Patience, Mark,  \* the longest hold; how long a reader yields to writers; the waiting-writer marker's TTL
           Quits,                 \* the writers that may give up
-          Bug                    \* a planted bug by name, or "none"
+          Bug                    \* the name of a mutation, or "none"
 
-VARIABLES db,   \* m: mode, in: who is in the hash, t: ticks left of it; lk: of each reader's lease; mark, wait: the writers that wait, and the ticks left of that
-          net,  \* copies of commands on their way, or of their answers
-          own   \* what the client knows of each owner
+VARIABLES db,   \* m: mode; in: owners in the hash; t: its TTL; lk: each reader's lease; wait: waiting writers; mark: their marker's TTL
+          net,  \* commands and replies in flight
+          own   \* the client's state of each owner
 vars == <<db, net, own>>
 
 Owners == Readers \cup Writers
@@ -25,13 +41,16 @@ Sub(a, b) == IF a > b THEN a - b ELSE 0
 Free(d) == [d EXCEPT !.m = "none", !.in = {}, !.t = 0]
 Longest(d, who) == CHOOSE n \in 0..Lease : (\A o \in who : d.lk[o] <= n) /\ (n = 0 \/ \E o \in who : d.lk[o] = n)
 
-\* st: idle (what may be left of it is released; then it is as good as a new one), ask, held
-\* tl: ticks of trust left; b: the writer beside whose hold it reads; age: with Prompt, ticks since it came, asked or got in
+\* st: idle (anything left in Redis is released, then the owner is reused), ask or held
+\* tl: ticks left in the trust window
+\* b: the writer under whose hold this owner reads
+\* age: with Prompt, ticks since the owner arrived, last tried or acquired
 Fresh == [st |-> "idle", tl |-> 0, b |-> None, age |-> 0]
 Trusted(o) == own[o].st = "held" /\ own[o].tl > 0
 
 (* ------------------------------- the scripts ------------------------------- *)
-\* c.o: the owner, c.b: the writer beside whom it reads, c.w: of a reader, it lets writers go first; of a writer, it waits
+\* c.o is the owner, and c.b is the writer under whose hold it reads. c.w means that a
+\* reader yields to writers, or that a writer will wait.
 ReadAcquire(d, c) ==  \* rwlock/read_acquire.lua
   LET beside == c.b \in d.in \/ (Bug = "beside a write that is over" /\ c.b # None)
       waits == IF d.m = "write" THEN ~beside ELSE c.w /\ d.mark > 0
@@ -65,13 +84,13 @@ Script(d, c) == CASE c.k = "acq" -> IF c.o \in Readers THEN ReadAcquire(d, c) EL
                   [] OTHER -> IF c.o \in Readers THEN ReadRelease(d, c) ELSE WriteRelease(d, c)
 Aged(d) == LET e == [d EXCEPT !.lk = [o \in Owners |-> Sub(@[o], 1)], !.t = Sub(@, 1)] IN IF e.t = 0 THEN Free(e) ELSE e
 
-(* ------------------------------- late and lost commands ------------------------------- *)
+(* ------------------------------- delayed and lost commands ------------------------------- *)
 Copy(k, o, b) == [k |-> k, o |-> o, b |-> b, w |-> FALSE, at |-> "out", age |-> 0]
 Send(c) == net' = net \cup {c} /\ Cardinality(net') <= MaxNet
 Set(o, r) == own' = [own EXCEPT ![o] = r]
 Mine(o, k) == {c \in net : c.o = o /\ c.k = k}
 
-Awaited(c) == (c.k = "acq" /\ own[c.o].st = "ask") \/ (c.k = "ren" /\ own[c.o].st = "held")  \* any other answer is as good as lost
+Awaited(c) == (c.k = "acq" /\ own[c.o].st = "ask") \/ (c.k = "ren" /\ own[c.o].st = "held")  \* any other reply is ignored
 Execute == \E c \in net : LET s == Script(db, c) IN
   /\ c.at = "out" /\ db' = s[1] /\ UNCHANGED own
   /\ net' = (net \ {c}) \cup (IF Awaited(c) THEN {[c EXCEPT !.at = s[2]]} ELSE {})
@@ -79,7 +98,7 @@ Lose == \E c \in net : net' = net \ {c} /\ UNCHANGED <<db, own>>
 Tick == /\ db' = Aged(db) /\ net' = {[c EXCEPT !.age = IF ~Awaited(c) THEN 0 ELSE IF @ < Lease THEN @ + 1 ELSE @] : c \in net}
         /\ own' = [o \in Owners |-> [own[o] EXCEPT !.tl = Sub(@, 1)]]
 
-\* Who has a writer's hold in its context may read beside it.
+\* A caller whose context carries a write hold may also read.
 Gone(o) == o \notin db.in /\ ~\E c \in net : c.o = o \/ c.b = o
 Ask(o) == /\ own[o].st = "idle" /\ Gone(o) /\ ~(\E r \in Readers : own[r].b = o) /\ UNCHANGED db
           /\ \E b \in {None} \cup (IF o \in Readers THEN {w \in Writers : Trusted(w)} ELSE {}) :
@@ -92,13 +111,14 @@ Heard(r, c) ==
     [] OTHER -> Fresh                                                  \* taken, gone or too late
 Answered(o) == \E c \in net : /\ c.o = o /\ c.at # "out" /\ net' = net \ {c} /\ UNCHANGED db /\ Set(o, Heard(own[o], c))
 Renew(o) == own[o].st = "held" /\ own[o].tl \in 1..(Lease - 1) /\ Mine(o, "ren") = {} /\ Send(Copy("ren", o, None)) /\ UNCHANGED <<db, own>>
-\* Unlock; or no answer comes; or the window has passed. Releases go out until nothing is left.
+\* Unlock, a timeout or an expired trust window. Releases repeat until nothing is left.
 End(o) == own[o].st # "idle" /\ Set(o, Fresh) /\ UNCHANGED <<db, net>>
 Release(o) == own[o].st = "idle" /\ (o \in db.in \/ Mine(o, "acq") # {}) /\ Mine(o, "rel") = {} /\ Send(Copy("rel", o, None)) /\ UNCHANGED <<db, own>>
 Late == Execute \/ Lose \/ Tick \/ \E o \in Owners : Ask(o) \/ Answered(o) \/ Renew(o) \/ End(o) \/ Release(o)
 
-(* ------------------------------- writers first ------------------------------- *)
-\* Every hold is renewed in time, so leases are left out. Who waits may ask at any moment; a writer does so once a tick.
+(* ------------------------------- writer priority ------------------------------- *)
+\* Every hold is renewed in time, so leases are omitted. A waiter may try at any moment,
+\* and a writer tries at least once per tick.
 Come(o) == own[o].st = "idle" /\ Set(o, [own[o] EXCEPT !.st = "ask"]) /\ UNCHANGED <<db, net>>
 Look(o) == /\ own[o].st = "ask" /\ UNCHANGED net
            /\ \E b \in {None} \cup (IF o \in Readers THEN {w \in Writers : own[w].st = "held"} ELSE {}) :
@@ -117,13 +137,14 @@ Timely == Pass \/ \E o \in Owners : Come(o) \/ Look(o) \/ Leave(o)
 Init == /\ db = [m |-> "none", in |-> {}, t |-> 0, lk |-> [o \in Owners |-> 0], mark |-> 0, wait |-> {}]
         /\ net = {} /\ own = [o \in Owners |-> Fresh]
 Next == IF Prompt THEN Timely ELSE Late
-\* A writer that finds the lock free again and again gets it at some time, though others may be quicker.
+\* A writer that repeatedly finds the lock free eventually acquires it, even if others are
+\* sometimes faster.
 Fair == Prompt => /\ WF_vars(Pass) /\ \A o \in Owners : WF_vars(own[o].st = "held" /\ Leave(o))
                   /\ \A w \in Writers : WF_vars(Look(w)) /\ SF_vars(GetIn(w))
 Spec == Init /\ [][Next]_vars /\ Fair
 Sym == Permutations(Readers) \cup Permutations(Writers)
 
-(* ------------------------------- what is promised: rwlock/doc.go ------------------------------- *)
+(* ------------------------------- properties: rwlock/doc.go ------------------------------- *)
 Exclusion == \A w \in Writers, o \in Owners : o # w /\ Trusted(w) /\ Trusted(o) => own[o].b = w
 Owned == \A o \in Owners : Trusted(o) => o \in db.in /\ db.t >= own[o].tl /\ (o \in Readers => db.lk[o] >= own[o].tl)
 Modes == /\ db.m = "none" <=> db.in = {}
@@ -132,7 +153,7 @@ Modes == /\ db.m = "none" <=> db.in = {}
 Mortal == db.in # {} => db.t \in 1..Lease
 Served == \A w \in Writers : own[w].st = "ask" ~> own[w].st # "ask"
 
-(* ------------------------------- probes: each is to be violated ------------------------------- *)
+(* ------------------------------- probes: TLC must violate each ------------------------------- *)
 NeverBeside == ~\E w \in Writers, r \in Readers : Trusted(w) /\ Trusted(r) /\ own[r].b = w
 NeverGoneOver == ~\E w \in Writers, r, s \in Readers : Trusted(r) /\ Trusted(s) /\ r # s /\ own[r].b = w /\ own[w].st = "idle"
 NeverLateRead == ~\E c \in net : c.k = "acq" /\ c.at = "out" /\ c.b # None /\ \E w \in Writers : w # c.b /\ Trusted(w)
