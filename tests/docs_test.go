@@ -230,7 +230,7 @@ func TestExamplesUsePrefixedNames(t *testing.T) {
 	for _, pattern := range []string{
 		"README.md", "doc.go", "example*_test.go", "examples/*/*.go", "examples/*/*/*.go",
 		"docs/getting-started.md", "docs/recipes.md", "docs/security.md", "docs/observability.md",
-		"docs/cli.md", "docs/redisson.md", "cmd/holdfast/summary.go",
+		"docs/cli.md", "docs/redisson.md", "cmd/holdfast/internal/demo/summary.go",
 	} {
 		files, err := filepath.Glob(pattern)
 		if len(files) == 0 {

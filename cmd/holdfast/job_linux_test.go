@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/clitest"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
@@ -21,7 +23,8 @@ while [ -e worker.sh ]; do sleep 0.05; done`
 
 // A jobFixture runs a shell script under a lock, in a directory that has worker.sh.
 type jobFixture struct {
-	*program
+	*clitest.Program
+	t        *testing.T
 	server   *redistest.Server
 	keyboard *os.File // nil without a terminal
 }
@@ -35,7 +38,7 @@ type jobOptions struct {
 
 func startJobFixture(t *testing.T, script string, o jobOptions) *jobFixture {
 	t.Helper()
-	f := &jobFixture{server: redistest.Start(t)}
+	f := &jobFixture{t: t, server: redistest.Start(t)}
 	if o.grace == "" {
 		o.grace = "1h"
 	}
@@ -54,22 +57,22 @@ func startJobFixture(t *testing.T, script string, o jobOptions) *jobFixture {
 	if err := os.WriteFile(filepath.Join(cmd.Dir, "worker.sh"), []byte(workerScript), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	out := outputFile(t)
+	out := clitest.OutputFile(t)
 	if o.terminal {
-		f.keyboard, out = openTerminal(t, 80, 24)
+		f.keyboard, out = clitest.OpenTerminal(t, 80, 24)
 		t.Cleanup(func() { _ = out.Close() })
 	}
-	f.program = startCommand(t, out, cmd)
+	f.Program = clitest.StartCommand(t, out, cmd)
 	return f
 }
 
 // pid waits for the process ID that the job writes to a file.
 func (f *jobFixture) pid(file string) int {
 	f.t.Helper()
-	return begun(f.t, filepath.Join(f.cmd.Dir, file))
+	return begun(f.t, filepath.Join(f.Cmd.Dir, file))
 }
 
-func (f *jobFixture) finishWorker() { _ = os.Remove(filepath.Join(f.cmd.Dir, "worker.sh")) }
+func (f *jobFixture) finishWorker() { _ = os.Remove(filepath.Join(f.Cmd.Dir, "worker.sh")) }
 
 // wantRenewal waits for the next renewal of the lock.
 func (f *jobFixture) wantRenewal() {
@@ -88,7 +91,7 @@ func (f *jobFixture) wantRenewal() {
 
 func (f *jobFixture) wantExit(status int) {
 	f.t.Helper()
-	want(f.t, "run", f.status(redistest.HangTimeout), status, f.stderr.String())
+	want(f.t, "run", f.Status(redistest.HangTimeout), status, f.Stderr.String())
 	if f.server.Do(f.t.Context(), "EXISTS", "orders").Val() != int64(0) {
 		f.t.Error("got a held lock, want it released")
 	}
@@ -126,7 +129,7 @@ func TestRunHoldsTheLockUntilTheWorkerEnds(t *testing.T) {
 			o := jobOptions{terminal: terminal}
 			if c.signal == 0 {
 				o.grace = "1ms" // must not apply: the job is not being stopped
-			} else if len(unlessIgnored([]os.Signal{c.signal})) == 0 {
+			} else if len(cli.WithoutIgnored([]os.Signal{c.signal})) == 0 {
 				t.Skipf("the tests were started with %v ignored", c.signal)
 			}
 			f := startJobFixture(t, c.script, o)
@@ -135,7 +138,7 @@ func TestRunHoldsTheLockUntilTheWorkerEnds(t *testing.T) {
 			if terminal && c.signal == syscall.SIGINT {
 				_, _ = f.keyboard.WriteString("\x03")
 			} else if c.signal != 0 {
-				f.signal(c.signal)
+				f.Signal(c.signal)
 			}
 			redistest.Eventually(t, redistest.HangTimeout, "the shell exits", func() bool { return !runs(shell) })
 			f.wantRenewal()
@@ -157,19 +160,19 @@ func TestRunKillsWorkersAfterTheGracePeriod(t *testing.T) {
 	}{
 		{"stopped", "sh worker.sh; true", 143},
 		{"stopped after the command exited", afterShell, 7},
-		{"lost", "timeout 600 sh worker.sh; true", exitLost},
-		{"lost after the command exited", afterShell, exitLost},
+		{"lost", "timeout 600 sh worker.sh; true", cli.ExitLost},
+		{"lost after the command exited", afterShell, cli.ExitLost},
 	} {
 		withAndWithoutTerminal(t, c.name, func(t *testing.T, terminal bool) {
-			if c.status == exitLost {
+			if c.status == cli.ExitLost {
 				redistest.Long(t)
 			}
 			f := startJobFixture(t, c.script, jobOptions{terminal: terminal, grace: "50ms"})
 			worker := f.pid("worker")
-			if c.status == exitLost {
+			if c.status == cli.ExitLost {
 				f.server.Do(t.Context(), "DEL", "orders")
 			} else {
-				f.signal(syscall.SIGTERM)
+				f.Signal(syscall.SIGTERM)
 			}
 			f.wantExit(c.status)
 			if runs(worker) {
@@ -184,11 +187,11 @@ func TestRunLetsTheCommandHandleASignalWithoutATimeLimit(t *testing.T) {
 	t.Parallel()
 	f := startJobFixture(t, "exec sh worker.sh", jobOptions{grace: "1ms"})
 	f.pid("worker")
-	f.signal(syscall.SIGTERM)
+	f.Signal(syscall.SIGTERM)
 	f.pid("signaled")
 	f.wantRenewal()
 	f.finishWorker()
-	f.wantExit(exitOK)
+	f.wantExit(cli.ExitOK)
 }
 
 func TestRunDoesNotWaitForOtherProcesses(t *testing.T) {
@@ -202,7 +205,7 @@ func TestRunDoesNotWaitForOtherProcesses(t *testing.T) {
 		withAndWithoutTerminal(t, name, func(t *testing.T, terminal bool) {
 			f := startJobFixture(t, c.script, jobOptions{terminal: terminal, before: c.before})
 			worker := f.pid("worker")
-			f.wantExit(exitOK)
+			f.wantExit(cli.ExitOK)
 			if !runs(worker) {
 				t.Fatal("got an ended process, want it left alone")
 			}
@@ -219,7 +222,7 @@ func TestRunStopsTheJobWhenStderrIsABrokenPipe(t *testing.T) {
 	})
 	worker := f.pid("worker")
 	f.server.Do(t.Context(), "DEL", "orders")
-	f.wantExit(exitLost)
+	f.wantExit(cli.ExitLost)
 	if runs(worker) {
 		t.Error("got a running worker, want it killed")
 	}
@@ -230,7 +233,7 @@ func TestRunAdoptsAndReapsOrphans(t *testing.T) {
 	f := startJobFixture(t, "(sh worker.sh &); echo $$ >orphaned; exec sleep 60", jobOptions{})
 	f.pid("orphaned")
 	worker := f.pid("worker")
-	if got, want := readProcesses()[worker].parent, f.cmd.Process.Pid; got != want {
+	if got, want := readProcesses()[worker].parent, f.Cmd.Process.Pid; got != want {
 		t.Errorf("parent of the orphan: got %d, want %d", got, want)
 	}
 	f.finishWorker()
@@ -267,9 +270,9 @@ func TestRunReapsAsProcess1(t *testing.T) {
 			if err := exec.Command(words[0], append(words[1:], "true")...).Run(); err != nil {
 				t.Skipf("no PID namespace (%v); TestRunAdoptsAndReapsOrphans runs the same code", err)
 			}
-			p := startCommand(t, outputFile(t), exec.Command(words[0], append(words[1:], os.Args[0],
+			p := clitest.StartCommand(t, clitest.OutputFile(t), exec.Command(words[0], append(words[1:], os.Args[0],
 				"run", "orders", "--redis", "redis://"+redistest.Start(t).Addr(), "--", "sh", "-c", script)...))
-			want(t, "run", p.status(redistest.HangTimeout), 7, p.stderr.String())
+			want(t, "run", p.Status(redistest.HangTimeout), 7, p.Stderr.String())
 		})
 	}
 }

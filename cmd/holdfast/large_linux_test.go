@@ -17,6 +17,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/clitest"
 	"github.com/holdfast-go/holdfast/internal/inspect"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
@@ -82,7 +83,7 @@ func TestLargeServer(t *testing.T) {
 		for _, args := range [][]string{{"ls"}, {"ls", "orders:99*"}, {"show", "orders:42"}} {
 			measure(t, s, strings.Join(args, " "), func() (memory int64) {
 				cmd := exec.Command(os.Args[0], append(args[:1:1], append([]string{"--redis", url}, args[1:]...)...)...)
-				cmd.Env = append(os.Environ(), asCommand+"=large")
+				cmd.Env = append(os.Environ(), clitest.AsCommand+"=large")
 				out, err := cmd.Output()
 				if err != nil {
 					t.Errorf("%q: %v", args, err)

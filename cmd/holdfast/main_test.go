@@ -1,130 +1,29 @@
 package main
 
 import (
-	"bytes"
+	"context"
+	"encoding/json"
 	"errors"
+	"fmt"
+	"io"
 	"os"
-	"os/exec"
-	"path/filepath"
+	"regexp"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
-	"go.uber.org/goleak"
+	"github.com/redis/go-redis/v9"
 
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/clitest"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/connection"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/demo"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// asCommand is the environment variable that makes the test binary the command itself,
-// so that it and its workers run with whatever the tests are built with. Its value
-// marks the processes of one test.
-const asCommand = "HOLDFAST_TEST_AS_COMMAND"
-
 func TestMain(m *testing.M) {
-	demoLease := lease
-	lease = redistest.ShortLease
-	if os.Getenv(asCommand) != "" {
-		os.Exit(run(os.Args[1:], os.Stdout, os.Stderr))
-	}
-	_ = os.Setenv(asCommand, "crew") // for the workers of shows in this process
-	silence()
-	redistest.AtOnce(8)
-	if *picture != "" {
-		lease = demoLease
-	}
-	// go-redis looks once a second whether a dead server is back, until its client is closed.
-	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/redis/go-redis/v9/internal/pool.(*ConnPool).tryDial"))
-}
-
-// A program is one run of the command.
-type program struct {
-	t      *testing.T
-	cmd    *exec.Cmd
-	mark   string
-	out    *os.File
-	stderr bytes.Buffer
-	waited chan error
-}
-
-func start(t *testing.T, args ...string) *program {
-	t.Helper()
-	return startOn(t, outputFile(t), args...)
-}
-
-func outputFile(t *testing.T) *os.File {
-	t.Helper()
-	out, err := os.Create(filepath.Join(t.TempDir(), "stdout"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = out.Close() })
-	return out
-}
-
-// startOn lets the program write to that file.
-func startOn(t *testing.T, out *os.File, args ...string) *program {
-	t.Helper()
-	return startCommand(t, out, exec.Command(os.Args[0], args...))
-}
-
-// startCommand starts cmd, which runs the test binary directly or through a wrapper.
-func startCommand(t *testing.T, out *os.File, cmd *exec.Cmd) *program {
-	t.Helper()
-	p := &program{t: t, cmd: cmd, mark: t.TempDir(), out: out, waited: make(chan error, 1)}
-	p.cmd.WaitDelay = redistest.HangTimeout // a leftover process may keep stderr open
-	p.cmd.Env = append(cmd.Environ(), asCommand+"="+p.mark, "TERM=xterm")
-	p.cmd.Stdout, p.cmd.Stderr = out, &p.stderr
-	if _, _, ok := terminalSize(out); ok {
-		p.cmd.Stdin = out
-		p.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true} // it is /dev/tty
-	}
-	if err := p.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	ended := make(chan struct{})
-	go func() { // ends with the process
-		defer close(ended)
-		p.waited <- p.cmd.Wait()
-	}()
-	t.Cleanup(func() {
-		_ = p.cmd.Process.Kill()
-		<-ended
-	})
-	return p
-}
-
-// status waits for the end of the program.
-func (p *program) status(limit time.Duration) int {
-	p.t.Helper()
-	select {
-	case err := <-p.waited:
-		var exit *exec.ExitError
-		if err != nil && !errors.As(err, &exit) {
-			p.t.Fatal(err)
-		}
-		return p.cmd.ProcessState.ExitCode()
-	case <-time.After(limit):
-		p.t.Fatalf("still runs after %v:\n%s", limit, p.output())
-		return 0
-	}
-}
-
-func (p *program) output() string {
-	text, err := os.ReadFile(p.out.Name())
-	if err != nil {
-		p.t.Fatal(err)
-	}
-	return string(text)
-}
-
-func (p *program) wantIn(what, text string, parts ...string) {
-	p.t.Helper()
-	for _, part := range parts {
-		if !strings.Contains(text, part) {
-			p.t.Errorf("%s: got\n%s\nwant %q in it", what, text, part)
-		}
-	}
+	clitest.Main(m, func(args []string) int { return run(args, os.Stdout, os.Stderr) })
 }
 
 func TestCommandsAndMisuse(t *testing.T) {
@@ -135,26 +34,216 @@ func TestCommandsAndMisuse(t *testing.T) {
 		stdout string
 		stderr string
 	}{
-		{"alone", "", exitOK, "holdfast demo", ""},
-		{"help", "-h", exitOK, "holdfast demo", ""},
-		{"help of the demo", "demo -h", exitOK, "--redis URL", ""},
-		{"help of a command under a lock", "run -h", exitOK, "(SIGSTOP)", ""},
-		{"version", "version", exitOK, "holdfast ", ""},
-		{"unknown command", "dmeo", exitUsage, "", `unknown command "dmeo"`},
-		{"unknown flag", "demo --plian", exitUsage, "", "-plian"},
-		{"an argument too many", "demo redis://localhost", exitUsage, "", `takes no arguments, got "redis://localhost"`},
-		{"a kind that there is not", "demo --kind spin", exitUsage, "", `--kind is one of rlock, fair, multi, red, rw, semaphore, got "spin"`},
-		{"a quorum on one server", "demo --kind red --redis redis://localhost", exitUsage, "", "brings five servers of its own"},
-		{"a cluster without a URL", "demo --cluster", exitUsage, "", "--cluster needs --redis"},
-		{"a worker without a parent", workerCommand, exitUsage, "", `started by "holdfast demo" only`},
+		{"alone", "", cli.ExitOK, "holdfast demo", ""},
+		{"help", "-h", cli.ExitOK, "holdfast demo", ""},
+		{"help of the demo", "demo -h", cli.ExitOK, "--redis URL", ""},
+		{"help of a command under a lock", "run -h", cli.ExitOK, "(SIGSTOP)", ""},
+		{"version", "version", cli.ExitOK, "holdfast ", ""},
+		{"unknown command", "dmeo", cli.ExitUsage, "", `unknown command "dmeo"`},
+		{"unknown flag", "demo --plian", cli.ExitUsage, "", "-plian"},
+		{"an argument too many", "demo redis://localhost", cli.ExitUsage, "", `takes no arguments, got "redis://localhost"`},
+		{"a worker without a parent", demo.WorkerCommand, cli.ExitUsage, "", `"holdfast demo"`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			p := start(t, strings.Fields(c.args)...)
-			if got := p.status(20 * time.Second); got != c.status {
+			p := clitest.Start(t, strings.Fields(c.args)...)
+			if got := p.Status(20 * time.Second); got != c.status {
 				t.Errorf("exit status: got %d, want %d", got, c.status)
 			}
-			p.wantIn("stdout", p.output(), c.stdout)
-			p.wantIn("stderr", p.stderr.String(), c.stderr)
+			p.WantIn("stdout", p.Output(), c.stdout)
+			p.WantIn("stderr", p.Stderr.String(), c.stderr)
 		})
+	}
+}
+
+// lasting is how long a client has a lock before it tells who it is, with the watchdog of these tests.
+const lasting = 3 * time.Second
+
+// asked runs the command to its end.
+func asked(t *testing.T, url string, args ...string) (status int, stdout, stderr string) {
+	t.Helper()
+	p := clitest.Start(t, append(args[:1:1], append([]string{"--redis", url}, args[1:]...)...)...)
+	status = p.Status(30 * time.Second)
+	return status, p.Output(), p.Stderr.String()
+}
+
+func want(t *testing.T, deed string, got, status int, text string, parts ...string) {
+	t.Helper()
+	if got != status {
+		t.Errorf("%s: got exit status %d, want %d; it said\n%s", deed, got, status, text)
+	}
+	for _, part := range parts {
+		if !strings.Contains(text, part) {
+			t.Errorf("%s: got\n%s\nwant %q in it", deed, text, part)
+		}
+	}
+}
+
+func newClient(t *testing.T, rdb redis.UniversalClient, id string, opts ...holdfast.Option) *holdfast.Client {
+	t.Helper()
+	c, err := holdfast.New(rdb, append(opts, holdfast.WithClientID(id), holdfast.WithWatchdogTimeout(lasting))...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = c.Close() })
+	return c
+}
+
+func lock(t *testing.T, l holdfast.Lock) holdfast.Hold {
+	t.Helper()
+	h, err := l.Lock(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return h
+}
+
+// plantLock writes a lock that another owner holds for longer than any test.
+func plantLock(t *testing.T, s *redistest.Server, name string) {
+	t.Helper()
+	const plant = `redis.call('HSET', KEYS[1], 'billing-7:1', 1) return redis.call('EXPIRE', KEYS[1], 600)`
+	if err := s.Do(t.Context(), "EVAL", plant, 1, name).Err(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// waiting has somebody wait until the test ends, or until he has the lock.
+func waiting(t *testing.T, l holdfast.Lock) <-chan holdfast.Hold {
+	got := make(chan holdfast.Hold, 1)
+	ctx, cancel := context.WithCancel(context.Background())
+	done := make(chan struct{})
+	go func() { // ends with ctx
+		defer close(done)
+		if h, err := l.Lock(ctx); err == nil {
+			got <- h
+		}
+	}()
+	t.Cleanup(func() { cancel(); <-done })
+	return got
+}
+
+// Wherever Redis is: who holds it, since when, who waits, and free it from that one.
+func TestTheFourQuestions(t *testing.T) {
+	t.Parallel()
+	for name, connect := range map[string]func(*testing.T) (string, redis.UniversalClient){
+		"single": func(t *testing.T) (string, redis.UniversalClient) {
+			s := redistest.Start(t)
+			return "redis://" + s.Addr(), s.Client(t)
+		},
+		"sentinel": func(t *testing.T) (string, redis.UniversalClient) {
+			s := redistest.StartSentinel(t, 1)
+			return "redis://" + s.Addrs()[0] + "?master_name=" + s.Name, s.Client(t)
+		},
+		"cluster": func(t *testing.T) (string, redis.UniversalClient) {
+			c := redistest.StartCluster(t, 3, 0)
+			return "redis://" + c.Nodes[1].Addr(), c.Client(t)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			url, rdb := connect(t)
+			billing, shop := newClient(t, rdb, "billing-7", holdfast.WithClientInfo("billing, eu-1")), newClient(t, rdb, "shop-1")
+			hold, fair := lock(t, billing.RLock("orders:42")), lock(t, billing.FairLock("stock"))
+			next := waiting(t, shop.RLock("orders:42"))
+			waiting(t, shop.FairLock("stock"))
+			redistest.Eventually(t, 20*time.Second, "both clients tell who they are", func() bool {
+				told := rdb.HGet(t.Context(), "holdfast_client:billing-7", "holds").Val() + rdb.HGet(t.Context(), "holdfast_client:shop-1", "waits").Val()
+				return strings.Count(told, `"lock"`) == 4
+			})
+
+			status, out, _ := asked(t, url, "ls", "orders:*")
+			want(t, "ls", status, cli.ExitOK, out, "NAME ", "orders:42 ", "billing, eu-1 ")
+			if strings.Contains(out, "stock") {
+				t.Errorf("ls of a pattern: got\n%s", out)
+			}
+			status, out, _ = asked(t, url, "show", "orders:42", "stock")
+			want(t, "show", status, cli.ExitOK, out, "billing, eu-1 on ", hold.Owner(), fair.Owner(), "since ", "renewed ", "waiters  1", ", for ")
+
+			var sights []sight
+			status, out, _ = asked(t, url, "show", "-o", "json", "stock")
+			if err := json.Unmarshal([]byte(out), &sights); err != nil || status != cli.ExitOK {
+				t.Fatalf("json: got %d, %v:\n%s", status, err, out)
+			}
+			if s := sights[0]; s.Kind != "fair" || s.Holders[0].Client.Name != "billing, eu-1" || *s.Holders[0].HeldMS < 3000 || len(s.Waiting) != 1 || s.Waiting[0].Client.ID != "shop-1" || *s.Waiting[0].WaitsMS < 3000 {
+				t.Errorf("json: got %+v", s)
+			}
+
+			status, _, said := asked(t, url, "unlock", "orders:42", "--owner", "shop-1:1")
+			want(t, "unlock of another owner", status, cli.ExitOtherOwner, said, hold.Owner())
+			status, _, said = asked(t, url, "unlock", "orders:42")
+			want(t, "unlock where nobody can be asked", status, cli.ExitUsage, said, "--owner")
+			status, _, said = asked(t, url, "unlock", "orders:42", "--owner", hold.Owner())
+			want(t, "unlock", status, cli.ExitOK, said, "orders:42 was freed; billing, eu-1 ")
+			select {
+			case h := <-next:
+				defer h.Unlock(context.Background())
+			case <-time.After(10 * time.Second):
+				t.Fatal("the waiter was not woken")
+			}
+			if <-hold.Done(); !errors.Is(hold.Err(), holdfast.ErrLost) {
+				t.Errorf("the holder: got %v, want ErrLost", hold.Err())
+			}
+			status, _, said = asked(t, url, "unlock", "orders:42", "--owner", hold.Owner())
+			want(t, "unlock once more", status, cli.ExitOtherOwner, said, "shop-1:")
+			status, _, said = asked(t, url, "unlock", "nothing", "--yes")
+			want(t, "unlock of a free lock", status, cli.ExitFree, said, `"nothing" is free`)
+			status, out, _ = asked(t, url, "show", "nothing")
+			want(t, "show of a free lock", status, cli.ExitFree, out, "nothing  free")
+			status, _, said = asked(t, url, "wait", "stock", "--timeout", "3s") // the way to the server is part of it
+			want(t, "wait", status, cli.ExitBusy, said, "still held after 3s")
+			status, _, said = asked(t, url, "wait", "nothing")
+			want(t, "wait for a free lock", status, cli.ExitOK, said)
+			status, _, said = asked(t, url, "check", "--kind", "fair")
+			want(t, "check", status, cli.ExitOK, said, "no problems")
+			status, _, said = asked(t, url, "run", "stock", "--kind", "fair", "--no-wait", "--", "true")
+			want(t, "run under a lock that another owner has", status, cli.ExitBusy, said)
+			status, out, said = asked(t, url, "run", "nothing", "--wait", "20s", "--", "echo", "it ran")
+			want(t, "run", status, cli.ExitOK, out+said, "it ran\n")
+
+			d, err := (&operator{Flags: connection.Flags{URL: url}, stderr: io.Discard}).connect(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer d.rdb.Close()
+			top := newTop(d, "*")
+			top.see(top.look(t.Context()))
+			if s := top.sights[0]; top.err != nil || len(top.sights) != 2 || s.Name != "stock" || s.longestWait() < 3000 {
+				t.Errorf("top: got %+v, %v, want two locks, and first the one that somebody waits for", top.sights, top.err)
+			}
+		})
+	}
+}
+
+// The rights that docs/security.md names are enough to look and to free.
+func TestRightsOfAnOperator(t *testing.T) {
+	t.Parallel()
+	text, err := os.ReadFile("../../docs/security.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	rule := regexp.MustCompile(`(?m)^ACL SETUSER oncall .*$`).FindString(string(text))
+	s := redistest.Start(t)
+	var words []any
+	for _, word := range strings.Fields(rule) {
+		words = append(words, word)
+	}
+	if err := s.Do(t.Context(), words...).Err(); err != nil {
+		t.Fatalf("%q: %v", rule, err)
+	}
+	hold := lock(t, newClient(t, s.Client(t), "billing-7").RLock("orders:42"))
+	url := "redis://oncall:CHANGE-ME@" + s.Addr()
+	for _, args := range [][]string{{"ls"}, {"show", "orders:42"}, {"wait", "stock"}, {"unlock", "orders:42", "--owner", hold.Owner()}} {
+		status, out, said := asked(t, url, args...)
+		want(t, fmt.Sprint(args), status, cli.ExitOK, out+said)
+	}
+	prices := newClient(t, s.Client(t), "billing-8").ReadWriteLock("prices")
+	lock(t, prices.ReadLock())
+	writes := lock(t, newClient(t, s.Client(t), "billing-9").ReadWriteLock("stock").WriteLock())
+	reads := lock(t, prices.ReadLock())
+	for name, owner := range map[string]string{"prices": reads.Owner(), "stock": writes.Owner()} {
+		status, out, said := asked(t, url, "unlock", name, "--owner", owner)
+		want(t, "unlock "+name, status, cli.ExitOK, out+said)
+	}
+	if log, err := s.Do(t.Context(), "ACL", "LOG").Slice(); err != nil || len(log) > 0 {
+		t.Errorf("ACL LOG: got %v, %v", log, err)
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-go/holdfast/internal/inspect"
 )
 
@@ -30,7 +31,7 @@ func (o *operator) parseNames(args []string) ([]string, error) {
 		} else if name, ok := inspect.Unescape(arg); ok {
 			names[i] = name
 		} else {
-			return nil, misuse{fmt.Errorf(`invalid escape in %s; write a backslash as \\`, inspect.Quoted(arg))}
+			return nil, cli.UsageError(fmt.Errorf(`invalid escape in %s; write a backslash as \\`, inspect.Quoted(arg)))
 		}
 	}
 	return names, nil
@@ -88,7 +89,7 @@ func (d *desk) resolveNames(ctx context.Context, args []string, strict bool) ([]
 		case err != nil:
 			return nil, err
 		case both && strict:
-			return nil, misuse{fmt.Errorf(`%s is ambiguous: two locks are printed that way; use --escaped, with \\ for a literal backslash`, inspect.Quoted(name))}
+			return nil, cli.UsageError(fmt.Errorf(`%s is ambiguous: two locks are printed that way; use --escaped, with \\ for a literal backslash`, inspect.Quoted(name)))
 		case both:
 			d.warn(lookAlikeWarning, inspect.Quoted(name))
 		case other != "":

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/clitest"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
@@ -16,7 +18,7 @@ func TestPrintedNamesWorkAsInput(t *testing.T) {
 	for name, printed := range map[string]string{"o:a\tb": `o:a\tb`, "\xff\x00\\\" ": `\xff\x00\\"\x20`} {
 		plantLock(t, s, name)
 		status, stdout, _ := asked(t, url, "ls", printed)
-		want(t, "ls", status, exitOK, stdout, printed)
+		want(t, "ls", status, cli.ExitOK, stdout, printed)
 		_, stdout, _ = asked(t, url, "ls", "-o", "json")
 		var listed []sight
 		if err := json.Unmarshal([]byte(stdout), &listed); err != nil {
@@ -24,14 +26,14 @@ func TestPrintedNamesWorkAsInput(t *testing.T) {
 		}
 		for _, input := range []string{printed, listed[0].Name} {
 			status, stdout, _ = asked(t, url, "show", input)
-			want(t, "show "+input, status, exitOK, stdout, printed+"  held")
+			want(t, "show "+input, status, cli.ExitOK, stdout, printed+"  held")
 		}
 		status, _, stderr := asked(t, url, "run", printed, "--escaped", "-n", "--", "true")
-		want(t, "run --escaped", status, exitBusy, stderr)
+		want(t, "run --escaped", status, cli.ExitBusy, stderr)
 		status, _, stderr = asked(t, url, "run", printed, "-n", "--", "true")
-		want(t, "run locks the literal name", status, exitOK, stderr, "--escaped")
+		want(t, "run locks the literal name", status, cli.ExitOK, stderr, "--escaped")
 		status, _, stderr = asked(t, url, "unlock", printed, "--yes")
-		want(t, "unlock", status, exitOK, stderr, "was freed")
+		want(t, "unlock", status, cli.ExitOK, stderr, "was freed")
 	}
 }
 
@@ -41,7 +43,7 @@ func TestWaitAcceptsAPrintedName(t *testing.T) {
 	s := redistest.Start(t)
 	plantLock(t, s, "a\tb")
 	status, _, stderr := asked(t, "redis://"+s.Addr(), "wait", `a\tb`, "--timeout", "3s")
-	want(t, "wait", status, exitBusy, stderr)
+	want(t, "wait", status, cli.ExitBusy, stderr)
 }
 
 func TestTwoLocksThatPrintAlike(t *testing.T) {
@@ -55,13 +57,13 @@ func TestTwoLocksThatPrintAlike(t *testing.T) {
 		status       int
 		output, held string
 	}{
-		{`show a\tb`, exitOK, "--escaped", "1 1"},
-		{`run a\tb -n -- true`, exitBusy, "--escaped", "1 1"},
-		{`unlock a\tb --yes`, exitUsage, "ambiguous", "1 1"},
-		{`unlock a\qb --yes --escaped`, exitUsage, "invalid escape", "1 1"},
-		{`show a\\tb --escaped -o json`, exitOK, `"a\\tb"`, "1 1"},
-		{`unlock a\tb --yes --escaped`, exitOK, "was freed", "1 0"},
-		{`unlock a\tb --yes`, exitOK, "was freed", "0 0"},
+		{`show a\tb`, cli.ExitOK, "--escaped", "1 1"},
+		{`run a\tb -n -- true`, cli.ExitBusy, "--escaped", "1 1"},
+		{`unlock a\tb --yes`, cli.ExitUsage, "ambiguous", "1 1"},
+		{`unlock a\qb --yes --escaped`, cli.ExitUsage, "invalid escape", "1 1"},
+		{`show a\\tb --escaped -o json`, cli.ExitOK, `"a\\tb"`, "1 1"},
+		{`unlock a\tb --yes --escaped`, cli.ExitOK, "was freed", "1 0"},
+		{`unlock a\tb --yes`, cli.ExitOK, "was freed", "0 0"},
 	} {
 		status, stdout, stderr := asked(t, "redis://"+s.Addr(), strings.Fields(c.args)...)
 		want(t, c.args, status, c.status, stdout+stderr, c.output)
@@ -83,7 +85,7 @@ func TestLikelyMistakesInNamesAreReported(t *testing.T) {
 		"for a pattern":                              {"wait", "orders:*"},
 	} {
 		status, _, stderr := asked(t, url, args...)
-		want(t, fmt.Sprint(args), status, exitOK, stderr, warning)
+		want(t, fmt.Sprint(args), status, cli.ExitOK, stderr, warning)
 	}
 }
 
@@ -101,10 +103,46 @@ func TestCompletion(t *testing.T) {
 		"ls -o ":         "text json :4",
 	} {
 		words := strings.Split(line, " ")
-		p := start(t, append([]string{"__complete", words[0], "--redis", "redis://" + s.Addr(), "--timeout", "20s"}, words[1:]...)...)
-		status := p.status(redistest.HangTimeout)
-		if got := strings.Join(strings.Fields(p.output()), " "); status != exitOK || got != want {
+		p := clitest.Start(t, append([]string{"__complete", words[0], "--redis", "redis://" + s.Addr(), "--timeout", "20s"}, words[1:]...)...)
+		status := p.Status(redistest.HangTimeout)
+		if got := strings.Join(strings.Fields(p.Output()), " "); status != cli.ExitOK || got != want {
 			t.Errorf("%q: got %d, %q, want %q", line, status, got, want)
+		}
+	}
+}
+
+// What others have written stays text, whatever it is.
+func TestNamesStayText(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	rdb := s.Client(t)
+	names := []string{"\x1b[2Jgone", "a\nb", "a\u202eb", "\xff", "a\u009bb", `q"u"o`, "tab\tbed"}
+	for _, name := range names {
+		rdb.HSet(t.Context(), name, "evil:1", 1)
+	}
+	rdb.HSet(t.Context(), "holdfast_client:evil", "host", "\x1b]0;x\a", "program", "\x1b[31m", "name", "\x1b[1A")
+	url := "redis://" + s.Addr()
+	for _, args := range [][]string{{"ls"}, {"ls", "-o", "json"}, append([]string{"show"}, names...), append([]string{"show", "-o", "json"}, names...)} {
+		status, out, said := asked(t, url, args...)
+		if status != cli.ExitOK || strings.ContainsFunc(out+said, func(r rune) bool { return r < ' ' && r != '\n' || r >= 0x7f && r <= 0x9f || r == 0x202e }) {
+			t.Errorf("%q: got %d, and what a terminal obeys:\n%q\n%q", args, status, out, said)
+		}
+		var sights []sight
+		if err := json.Unmarshal([]byte(out), &sights); args[len(args)-1] == "json" && (err != nil || len(sights) != len(names)) {
+			t.Errorf("%q: got %v, %d locks, want %d", args, err, len(sights), len(names))
+		}
+	}
+}
+
+// A name with a backslash is shown as it is typed in single quotes.
+func TestNamesCanBePasted(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	const name = `shop\orders`
+	url, hold := "redis://"+s.Addr(), lock(t, newClient(t, s.Client(t), "billing-7").RLock(name))
+	for _, args := range [][]string{{"ls"}, {"show", name}, {"unlock", name, "--owner", hold.Owner()}, {"unlock", name, "--yes"}} {
+		if _, out, said := asked(t, url, args...); !strings.Contains(out+said, name) {
+			t.Errorf("%q: got\n%s%s\nwant %s in it", args, out, said, name)
 		}
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"os/signal"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -15,10 +14,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/redis/go-redis/v9"
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/connection"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/terminal"
 	"github.com/holdfast-go/holdfast/internal/inspect"
 )
 
@@ -86,7 +87,7 @@ The exit status is the command's (128+N if signal N killed it), or:
 		RunE: func(cmd *cobra.Command, args []string) error {
 			n := cmd.ArgsLenAtDash()
 			if err := r.checkKind(n, cmd.Flags().Changed("permits")); err != nil {
-				return misuse{err}
+				return cli.UsageError(err)
 			}
 			r.waits = cmd.Flags().Changed("wait")
 			return r.run(cmd.Context(), args[:n], args[n:])
@@ -104,7 +105,7 @@ The exit status is the command's (128+N if signal N killed it), or:
 	durationFlag(f, &r.lease, "lease", 30*time.Second, "lock TTL, renewed while the job runs")
 	durationFlag(f, &r.atLeast, "at-least", 0, "keep the lock this long even if the job ends sooner, so that only one machine runs a cron job")
 	durationFlag(f, &r.grace, "grace", 5*time.Second, "time until SIGKILL when the lock is lost, or when a stopped command leaves processes behind")
-	f.IntVarP(&r.busy, "busy-status", "E", exitBusy, "exit `STATUS` if the lock is busy; 0 also suppresses the message")
+	f.IntVarP(&r.busy, "busy-status", "E", cli.ExitBusy, "exit `STATUS` if the lock is busy; 0 also suppresses the message")
 	return cmd
 }
 
@@ -115,11 +116,11 @@ const leastLease = 100 * time.Millisecond
 func (r *runner) options() (ask []holdfast.AcquireOption, err error) {
 	switch {
 	case r.noWait && (r.waits || r.timeout > 0):
-		return nil, misuse{errors.New("--wait and --no-wait exclude each other")}
+		return nil, cli.UsageError(errors.New("--wait and --no-wait exclude each other"))
 	case r.busy < 0 || r.busy > 255:
-		return nil, misuse{fmt.Errorf("-E is an exit status, 0 to 255, got %d", r.busy)}
+		return nil, cli.UsageError(fmt.Errorf("-E is an exit status, 0 to 255, got %d", r.busy))
 	case r.lease < leastLease:
-		return nil, misuse{fmt.Errorf("--lease is at least %v, got %v", leastLease, r.lease)}
+		return nil, cli.UsageError(fmt.Errorf("--lease is at least %v, got %v", leastLease, r.lease))
 	case r.noWait:
 		ask = append(ask, holdfast.WithWait(0))
 	case r.waits:
@@ -164,14 +165,14 @@ func (r *runner) run(ctx context.Context, args, command []string) error {
 	stopReaping()
 	patience.Stop()
 	switch {
-	case errors.Is(err, holdfast.ErrNotAcquired) && r.busy == exitOK:
+	case errors.Is(err, holdfast.ErrNotAcquired) && r.busy == cli.ExitOK:
 		return nil // not a failure, and cron would mail any output
 	case errors.Is(err, holdfast.ErrNotAcquired):
-		return exit{r.busy, err}
+		return cli.Exit(r.busy, err)
 	case errors.Is(err, holdfast.ErrUnavailable):
-		return exit{exitUnavailable, err}
+		return cli.Exit(cli.ExitUnavailable, err)
 	case errors.Is(err, holdfast.ErrInvalidName), errors.Is(err, holdfast.ErrInvalidDuration):
-		return misuse{err}
+		return cli.UsageError(err)
 	case err != nil:
 		return err
 	}
@@ -193,27 +194,27 @@ func (r *runner) run(ctx context.Context, args, command []string) error {
 	switch err := hold.Unlock(context.Background()); {
 	case s.aborted: // already reported
 	case errors.Is(err, holdfast.ErrLost):
-		return exit{exitLost, err}
+		return cli.Exit(cli.ExitLost, err)
 	case err != nil:
-		fmt.Fprintln(r.stderr, "holdfast:", errorText(err))
+		fmt.Fprintln(r.stderr, "holdfast:", cli.ErrorText(err))
 	}
 	return ended
 }
 
 // clients are those of all servers that the lock is on.
 func (r *runner) clients(ctx context.Context, name string) (clients []*holdfast.Client, done func(), err error) {
-	urls := []string{r.url}
+	urls := []string{r.URL}
 	if r.quorum != "" {
-		if r.url != "" {
+		if r.URL != "" {
 			r.warn("--redis is ignored with --quorum")
 		}
 		if urls, err = lines(r.quorum); err == nil && len(urls) == 0 {
 			err = fmt.Errorf("%s names no server", r.quorum)
-		} else if again := twice(urls); again != "" {
-			err = fmt.Errorf("%s names one server twice: %s", r.quorum, redacted(again))
+		} else if again := connection.FirstDuplicate(urls); again != "" {
+			err = fmt.Errorf("%s names one server twice: %s", r.quorum, connection.Redact(again))
 		}
 		if err != nil {
-			return nil, nil, misuse{err}
+			return nil, nil, cli.UsageError(err)
 		}
 	}
 	var closers []func()
@@ -225,10 +226,10 @@ func (r *runner) clients(ctx context.Context, name string) (clients []*holdfast.
 	reached := 0
 	for _, url := range urls {
 		o := *r.operator
-		o.url = url
+		o.URL = url
 		d, err := o.connect(ctx)
-		if err != nil && r.quorum != "" && ctx.Err() == nil && !errors.As(err, &misuse{}) { // a minority may be down
-			rdb, invalid := dial(url, r.cluster)
+		if err != nil && r.quorum != "" && ctx.Err() == nil && !cli.IsUsageError(err) { // a minority may be down
+			rdb, invalid := connection.Dial(url, r.Cluster)
 			if invalid != nil {
 				done()
 				return nil, nil, invalid
@@ -244,14 +245,14 @@ func (r *runner) clients(ctx context.Context, name string) (clients []*holdfast.
 		client, err := d.client(holdfast.WithWatchdogTimeout(r.lease), holdfast.WithClientInfo("holdfast run "+name))
 		if err != nil {
 			done()
-			return nil, nil, misuse{err}
+			return nil, nil, cli.UsageError(err)
 		}
 		clients = append(clients, client)
 		closers = append(closers, func() { _ = client.Close(); _ = d.rdb.Close() })
 	}
 	if reached <= len(urls)/2 {
 		done()
-		return nil, nil, exit{exitUnavailable, fmt.Errorf("only %d of %d servers can be reached", reached, len(urls))}
+		return nil, nil, cli.Exit(cli.ExitUnavailable, fmt.Errorf("only %d of %d servers can be reached", reached, len(urls)))
 	}
 	return clients, done, nil
 }
@@ -283,24 +284,6 @@ func (r *runner) lock(ctx context.Context, clients []*holdfast.Client, names []s
 	return clients[0].MultiLock(locks...), nil
 }
 
-// twice is the first URL of a server that is among them already: a quorum lock would wait for itself there.
-func twice(urls []string) string {
-	seen := map[string]bool{}
-	for _, url := range urls {
-		server := url
-		if parsed, err := parseURL(url); err == nil {
-			if options, err := redis.ParseURL(parsed); err == nil { // not of sentinels or a cluster
-				server = fmt.Sprint(options.Addr, "/", options.DB)
-			}
-		}
-		if seen[server] {
-			return url
-		}
-		seen[server] = true
-	}
-	return ""
-}
-
 var comment = regexp.MustCompile(`(^|\s)#.*`)
 
 // lines are those of a file that are not empty, without comments.
@@ -325,14 +308,9 @@ func lines(name string) (all []string, err error) {
 
 // progress explains a wait to a person. It prints nothing unless stderr is a terminal.
 func (r *runner) progress(message string) {
-	if _, _, ok := terminalSize(os.Stderr); ok {
+	if terminal.IsTerminal(os.Stderr) {
 		fmt.Fprintln(r.stderr, "holdfast:", message)
 	}
-}
-
-// unlessIgnored leaves out the signals that whoever has started us wants ignored, as nohup does.
-func unlessIgnored(all []os.Signal) []os.Signal {
-	return slices.DeleteFunc(slices.Clone(all), signal.Ignored)
 }
 
 // trustedUntil is when a hold ends unless it is renewed.
@@ -343,7 +321,7 @@ func trustedUntil(hold holdfast.Hold) time.Time {
 // cannotStart has the exit status of a shell.
 func cannotStart(err error) error {
 	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) {
-		return exit{127, err}
+		return cli.Exit(127, err)
 	}
-	return exit{126, err}
+	return cli.Exit(126, err)
 }

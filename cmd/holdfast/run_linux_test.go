@@ -17,6 +17,6 @@ func TestTheJobDiesWithItsRunner(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "pid")
 	p := under(t, s, fmt.Sprintf(`echo $$ >%s; while :; do sleep 0.1; done`, file))
 	pid := begun(t, file)
-	p.signal(syscall.SIGKILL)
+	p.Signal(syscall.SIGKILL)
 	redistest.Eventually(t, 5*time.Second, "the job is dead", func() bool { return !runs(pid) })
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-go/holdfast/internal/inspect"
 )
 
@@ -48,7 +49,7 @@ func (r *runner) permit(ctx context.Context, client *holdfast.Client, name strin
 	case redis.HasErrorPrefix(err, "WRONGTYPE") || errors.Is(err, strconv.ErrSyntax):
 		return nil, fmt.Errorf("%s is not a semaphore: its key holds something else", inspect.Quoted(name))
 	case missing && r.permits == 0:
-		return nil, misuse{fmt.Errorf("semaphore %s does not exist; add --permits N to allow N concurrent jobs", inspect.Quoted(name))}
+		return nil, cli.UsageError(fmt.Errorf("semaphore %s does not exist; add --permits N to allow N concurrent jobs", inspect.Quoted(name)))
 	case r.permits == 0: // the acquisition retries or reports any other error
 		return onePermit{client.Semaphore(name)}, nil
 	}
@@ -56,8 +57,20 @@ func (r *runner) permit(ctx context.Context, client *holdfast.Client, name strin
 	if err == nil {
 		if free, held, err := semaphore.Permits(ctx); err == nil && free+held != r.permits {
 			r.warn("semaphore %s has %s, plus any that Redisson holds; --permits %d does not resize it",
-				inspect.Quoted(name), count(free+held, "permit"), r.permits)
+				inspect.Quoted(name), cli.Plural(free+held, "permit"), r.permits)
 		}
 	}
 	return onePermit{semaphore}, nil
+}
+
+// A locker is the part of holdfast.Lock that run needs.
+type locker interface {
+	Lock(ctx context.Context, opts ...holdfast.AcquireOption) (holdfast.Hold, error)
+}
+
+// A onePermit is a locker that acquires one permit of a semaphore.
+type onePermit struct{ semaphore *holdfast.Semaphore }
+
+func (p onePermit) Lock(ctx context.Context, opts ...holdfast.AcquireOption) (holdfast.Hold, error) {
+	return p.semaphore.Acquire(ctx, 1, opts...)
 }

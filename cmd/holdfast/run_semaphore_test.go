@@ -8,13 +8,15 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/clitest"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
 func TestRunLimitsConcurrentJobs(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
-	job := func(flags string) (*program, string) {
+	job := func(flags string) (*clitest.Program, string) {
 		file := filepath.Join(t.TempDir(), "pid")
 		return under(t, s, "echo $$ >"+file+"; exec sleep 60", strings.Fields("--kind semaphore "+flags)...), file
 	}
@@ -23,13 +25,13 @@ func TestRunLimitsConcurrentJobs(t *testing.T) {
 	_, file = job("") // uses the existing size
 	begun(t, file)
 	busy, _ := job("--permits 3 -n")
-	want(t, "a third job", busy.status(redistest.HangTimeout), exitBusy, busy.stderr.String(), "has 2 permits")
+	want(t, "a third job", busy.Status(redistest.HangTimeout), cli.ExitBusy, busy.Stderr.String(), "has 2 permits")
 
 	waiter, file := job("--permits 2 --lease 3s")
-	first.signal(syscall.SIGTERM)
+	first.Signal(syscall.SIGTERM)
 	begun(t, file)
 	s.Do(t.Context(), "DEL", "orders")
-	want(t, "a lost permit", waiter.status(redistest.HangTimeout), exitLost, waiter.stderr.String())
+	want(t, "a lost permit", waiter.Status(redistest.HangTimeout), cli.ExitLost, waiter.Stderr.String())
 }
 
 func TestRunRefusesInvalidSemaphores(t *testing.T) {
@@ -46,12 +48,12 @@ func TestRunRefusesInvalidSemaphores(t *testing.T) {
 		"--kind spin":                                "fenced, semaphore",
 	} {
 		p := under(t, s, "true", strings.Fields(flags)...)
-		want(t, flags, p.status(redistest.HangTimeout), exitUsage, p.stderr.String(), message)
+		want(t, flags, p.Status(redistest.HangTimeout), cli.ExitUsage, p.Stderr.String(), message)
 	}
 	if got := s.Do(t.Context(), "DBSIZE").Val(); got != int64(0) {
 		t.Errorf("got %v keys, want none", got)
 	}
 	plantLock(t, s, "orders")
 	p := under(t, s, "true", "--kind", "semaphore", "--permits", "2")
-	want(t, "the name of a lock", p.status(redistest.HangTimeout), exitFailure, p.stderr.String(), "not a semaphore")
+	want(t, "the name of a lock", p.Status(redistest.HangTimeout), cli.ExitFailure, p.Stderr.String(), "not a semaphore")
 }

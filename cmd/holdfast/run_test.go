@@ -15,14 +15,16 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/clitest"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
 // under runs a shell script under a lock.
-func under(t *testing.T, s *redistest.Server, script string, flags ...string) *program {
+func under(t *testing.T, s *redistest.Server, script string, flags ...string) *clitest.Program {
 	t.Helper()
 	args := append([]string{"run", "--redis", "redis://" + s.Addr(), "orders"}, flags...)
-	return start(t, append(args, "--", "sh", "-c", script)...)
+	return clitest.Start(t, append(args, "--", "sh", "-c", script)...)
 }
 
 func TestRunHasTheStatusOfTheCommand(t *testing.T) {
@@ -40,19 +42,19 @@ func TestRunHasTheStatusOfTheCommand(t *testing.T) {
 		{`echo "$HOLDFAST_LOCK, $HOLDFAST_OWNER."`, "", 0, "orders, "},
 		{`test "$HOLDFAST_TOKEN" -gt 0`, "--kind fenced", 0, ""},
 		{`test -z "$HOLDFAST_TOKEN"`, "--kind fair", 0, ""},
-		{"exit 0", "--kind spin", exitUsage, ""},
-		{"exit 0", "--wait 1s --no-wait", exitUsage, ""},
-		{"exit 0", "--lease 1ms", exitUsage, ""},
+		{"exit 0", "--kind spin", cli.ExitUsage, ""},
+		{"exit 0", "--wait 1s --no-wait", cli.ExitUsage, ""},
+		{"exit 0", "--lease 1ms", cli.ExitUsage, ""},
 	} {
 		p := under(t, s, c.script, strings.Fields(c.flags)...)
-		if got := p.status(20 * time.Second); got != c.status {
-			t.Errorf("%s %s: got %d, want %d; %s", c.script, c.flags, got, c.status, &p.stderr)
+		if got := p.Status(20 * time.Second); got != c.status {
+			t.Errorf("%s %s: got %d, want %d; %s", c.script, c.flags, got, c.status, &p.Stderr)
 		}
-		p.wantIn("stdout", p.output(), c.stdout)
+		p.WantIn("stdout", p.Output(), c.stdout)
 	}
 	for command, status := range map[string]int{"no-such-command": 127, t.TempDir(): 126} {
-		p := start(t, "run", "--redis", "redis://"+s.Addr(), "orders", "--", command)
-		if got := p.status(20 * time.Second); got != status {
+		p := clitest.Start(t, "run", "--redis", "redis://"+s.Addr(), "orders", "--", command)
+		if got := p.Status(20 * time.Second); got != status {
 			t.Errorf("%s: got %d, want %d", command, got, status)
 		}
 	}
@@ -65,28 +67,28 @@ func TestRunIsBusy(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	hold := lock(t, newClient(t, s.Client(t), "holder").RLock("orders"))
-	for flags, status := range map[string]int{"--no-wait": exitBusy, "-n -E 9": 9, "--wait 3s": exitBusy} {
-		if got := under(t, s, "exit 0", strings.Fields(flags)...).status(20 * time.Second); got != status {
+	for flags, status := range map[string]int{"--no-wait": cli.ExitBusy, "-n -E 9": 9, "--wait 3s": cli.ExitBusy} {
+		if got := under(t, s, "exit 0", strings.Fields(flags)...).Status(20 * time.Second); got != status {
 			t.Errorf("%s: got %d, want %d", flags, got, status)
 		}
 	}
-	both := start(t, "run", "stock", "orders", "--no-wait", "--redis", "redis://"+s.Addr(), "--", "true")
-	if got := both.status(20 * time.Second); got != exitBusy || s.Do(t.Context(), "EXISTS", "stock").Val() != int64(0) {
-		t.Errorf("two names, one of them busy: got %d, want %d, and the other one free", got, exitBusy)
+	both := clitest.Start(t, "run", "stock", "orders", "--no-wait", "--redis", "redis://"+s.Addr(), "--", "true")
+	if got := both.Status(20 * time.Second); got != cli.ExitBusy || s.Do(t.Context(), "EXISTS", "stock").Val() != int64(0) {
+		t.Errorf("two names, one of them busy: got %d, want %d, and the other one free", got, cli.ExitBusy)
 	}
 	p := under(t, s, "echo ran")
 	wantWaiter(t, s)
 	if err := hold.Unlock(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if got := p.status(20 * time.Second); got != 0 || p.output() != "ran\n" {
-		t.Errorf("after the wait: got %d, %q", got, p.output())
+	if got := p.Status(20 * time.Second); got != 0 || p.Output() != "ran\n" {
+		t.Errorf("after the wait: got %d, %q", got, p.Output())
 	}
-	if got := under(t, s, "exit 0", "--no-wait", "--at-least", "1m").status(20 * time.Second); got != 0 {
+	if got := under(t, s, "exit 0", "--no-wait", "--at-least", "1m").Status(20 * time.Second); got != 0 {
 		t.Errorf("the first one of a tick: got %d, want 0", got)
 	}
-	if got := under(t, s, "exit 0", "--no-wait").status(20 * time.Second); got != exitBusy {
-		t.Errorf("the second one of a tick: got %d, want %d", got, exitBusy)
+	if got := under(t, s, "exit 0", "--no-wait").Status(20 * time.Second); got != cli.ExitBusy {
+		t.Errorf("the second one of a tick: got %d, want %d", got, cli.ExitBusy)
 	}
 }
 
@@ -111,8 +113,8 @@ func TestRunOutlivesRedis(t *testing.T) {
 	if err := s.Restart(); err != nil {
 		t.Fatal(err)
 	}
-	if got := p.status(30 * time.Second); got != exitOK || p.output() != "ran\n" { // the lock went with the server
-		t.Errorf("got %d, %q, want 0; %s", got, p.output(), &p.stderr)
+	if got := p.Status(30 * time.Second); got != cli.ExitOK || p.Output() != "ran\n" { // the lock went with the server
+		t.Errorf("got %d, %q, want 0; %s", got, p.Output(), &p.Stderr)
 	}
 }
 
@@ -147,8 +149,8 @@ func TestRunSaysThatItEndedTheCommand(t *testing.T) {
 	if err := s.Resume(); err != nil {
 		t.Fatal(err)
 	}
-	if got := p.status(20 * time.Second); got != exitLost {
-		t.Errorf("got %d, want %d", got, exitLost)
+	if got := p.Status(20 * time.Second); got != cli.ExitLost {
+		t.Errorf("got %d, want %d", got, cli.ExitLost)
 	}
 }
 
@@ -163,9 +165,9 @@ func TestRunPassesSignalsOn(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "pid")
 		p := under(t, s, fmt.Sprintf(`trap 'echo told; exit 7' INT TERM HUP USR1; echo $$ >%s; while :; do sleep 0.1; done`, file))
 		begun(t, file)
-		p.signal(sig)
-		if got := p.status(20 * time.Second); got != 7 || p.output() != "told\n" {
-			t.Errorf("%v: got %d, %q, want 7", sig, got, p.output())
+		p.Signal(sig)
+		if got := p.Status(20 * time.Second); got != 7 || p.Output() != "told\n" {
+			t.Errorf("%v: got %d, %q, want 7", sig, got, p.Output())
 		}
 	}
 }
@@ -180,8 +182,8 @@ func TestRunEndsAJobThatHasLostItsLock(t *testing.T) {
 	if err := s.Do(t.Context(), "DEL", "orders").Err(); err != nil {
 		t.Fatal(err)
 	}
-	if got := p.status(20 * time.Second); got != exitLost {
-		t.Errorf("got %d, want %d; %s", got, exitLost, &p.stderr)
+	if got := p.Status(20 * time.Second); got != cli.ExitLost {
+		t.Errorf("got %d, want %d; %s", got, cli.ExitLost, &p.Stderr)
 	}
 	redistest.Eventually(t, 5*time.Second, "what it had started has ended", func() bool { return !runs(child) })
 }
@@ -202,11 +204,11 @@ func TestRunEndsAJobBeforeItsLeaseDoes(t *testing.T) {
 	if err := s.Resume(); err != nil {
 		t.Fatal(err)
 	}
-	if got := p.status(20 * time.Second); got != exitLost {
-		t.Errorf("got %d, want %d; %s", got, exitLost, &p.stderr)
+	if got := p.Status(20 * time.Second); got != cli.ExitLost {
+		t.Errorf("got %d, want %d; %s", got, cli.ExitLost, &p.Stderr)
 	}
-	p.wantIn("stdout", p.output(), "told")
-	p.wantIn("stderr", p.stderr.String(), "Redis does not confirm the lock") // warned before the loss
+	p.WantIn("stdout", p.Output(), "told")
+	p.WantIn("stderr", p.Stderr.String(), "Redis does not confirm the lock") // warned before the loss
 }
 
 // While the runner is stopped nobody ends its command, which may overlap the next holder. Once it goes on, it does.
@@ -216,16 +218,16 @@ func TestRunThatWasStopped(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "pid")
 	p := under(t, s, fmt.Sprintf(`trap "" TERM; echo $$ >%s; while :; do sleep 0.05; done`, file), "--lease", "3s")
 	pid := begun(t, file)
-	if err := redistest.Stop(p.cmd.Process.Pid); err != nil {
+	if err := redistest.Stop(p.Cmd.Process.Pid); err != nil {
 		t.Fatal(err)
 	}
 	next := lock(t, newClient(t, s.Client(t), "next").RLock("orders"))
 	if !runs(pid) {
 		t.Error("the command has ended: the help says that nobody ends it")
 	}
-	p.signal(syscall.SIGCONT)
-	if got := p.status(20 * time.Second); got != exitLost {
-		t.Errorf("got %d, want %d; %s", got, exitLost, &p.stderr)
+	p.Signal(syscall.SIGCONT)
+	if got := p.Status(20 * time.Second); got != cli.ExitLost {
+		t.Errorf("got %d, want %d; %s", got, cli.ExitLost, &p.Stderr)
 	}
 	if runs(pid) {
 		t.Error("the command goes on without its lock")
@@ -248,13 +250,13 @@ func TestRunOnAQuorum(t *testing.T) {
 	if err := os.WriteFile(file, []byte("# ours\n"+strings.Join(urls, "\n")+"\n\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for down, status := range []int{0, 0, exitUnavailable} {
+	for down, status := range []int{0, 0, cli.ExitUnavailable} {
 		if down > 0 {
 			servers[down-1].Kill()
 		}
-		p := start(t, "run", "orders", "stock", "--quorum", file, "--", "true")
-		if got := p.status(30 * time.Second); got != status {
-			t.Errorf("%d of 3 down: got %d, want %d; %s", down, got, status, &p.stderr)
+		p := clitest.Start(t, "run", "orders", "stock", "--quorum", file, "--", "true")
+		if got := p.Status(30 * time.Second); got != status {
+			t.Errorf("%d of 3 down: got %d, want %d; %s", down, got, status, &p.Stderr)
 		}
 	}
 }
@@ -266,7 +268,7 @@ func TestRunPassesInputOn(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, os.Args[0], "run", "--redis", "redis://"+s.Addr(), "orders", "--", "cat")
-	cmd.Env = append(os.Environ(), asCommand+"=cat")
+	cmd.Env = append(os.Environ(), clitest.AsCommand+"=cat")
 	cmd.Stdin = strings.NewReader("some text")
 	if out, err := cmd.Output(); err != nil || string(out) != "some text" {
 		t.Errorf("got %q, %v", out, err)
@@ -283,8 +285,8 @@ func TestRunEndsWhatTheCommandHasLeft(t *testing.T) {
 	if err := s.Do(t.Context(), "DEL", "orders").Err(); err != nil {
 		t.Fatal(err)
 	}
-	if got := p.status(20 * time.Second); got != exitLost {
-		t.Errorf("got %d, want %d; %s", got, exitLost, &p.stderr)
+	if got := p.Status(20 * time.Second); got != cli.ExitLost {
+		t.Errorf("got %d, want %d; %s", got, cli.ExitLost, &p.Stderr)
 	}
 	redistest.Eventually(t, time.Second, "the worker has ended", func() bool { return !runs(worker) })
 }
@@ -294,14 +296,14 @@ func TestRunLeavesTheGrace(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	file := filepath.Join(t.TempDir(), "pid")
-	p := start(t, "run", "--redis", "redis://"+s.Addr(), "orders", "stock", "--grace", "20s", "--lease", "9s", "--",
+	p := clitest.Start(t, "run", "--redis", "redis://"+s.Addr(), "orders", "stock", "--grace", "20s", "--lease", "9s", "--",
 		"sh", "-c", fmt.Sprintf(`trap 'sleep 0.5; echo tidy; exit' TERM; echo $$ >%s; while :; do sleep 0.1; done`, file))
 	begun(t, file)
 	if err := s.Do(t.Context(), "DEL", "stock").Err(); err != nil {
 		t.Fatal(err)
 	}
-	if got := p.status(30 * time.Second); got != exitLost || p.output() != "tidy\n" {
-		t.Errorf("got %d, %q, want %d after it has tidied up", got, p.output(), exitLost)
+	if got := p.Status(30 * time.Second); got != cli.ExitLost || p.Output() != "tidy\n" {
+		t.Errorf("got %d, %q, want %d after it has tidied up", got, p.Output(), cli.ExitLost)
 	}
 }
 
@@ -311,7 +313,7 @@ func TestRunIgnoresWhatItIsToIgnore(t *testing.T) {
 	s := redistest.Start(t)
 	file := filepath.Join(t.TempDir(), "pid")
 	cmd := exec.Command("sh", "-c", fmt.Sprintf(`trap '' HUP; exec "%s" run --redis redis://%s orders -- sh -c 'echo $$ >%s; sleep 1; exit 7'`, os.Args[0], s.Addr(), file))
-	cmd.Env = append(os.Environ(), asCommand+"=nohup")
+	cmd.Env = append(os.Environ(), clitest.AsCommand+"=nohup")
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -326,10 +328,10 @@ func TestRunIgnoresWhatItIsToIgnore(t *testing.T) {
 func TestTheEnvironmentOfRun(t *testing.T) {
 	t.Parallel()
 	status, out, said := asked(t, "redis://"+redistest.Start(t).Addr(), "run", "orders", "stock", "--kind", "fenced", "--", "sh", "-c", `for v in "$HOLDFAST_LOCK" "$HOLDFAST_OWNER" "$HOLDFAST_TOKEN"; do echo $v | wc -w; done`)
-	want(t, "run under two locks", status, exitOK, out+said)
+	want(t, "run under two locks", status, cli.ExitOK, out+said)
 	if got := strings.Join(strings.Fields(out), " "); got != "2 1 2" {
 		t.Errorf("names, owners and tokens: got %s, want 2 1 2", got)
 	}
 	status, out, said = asked(t, "redis://127.0.0.1:1", "run", "-h")
-	want(t, "run -h", status, exitOK, out+said, "HOLDFAST_OWNER  one owner, even with several names", "a third of --lease later at most")
+	want(t, "run -h", status, cli.ExitOK, out+said, "HOLDFAST_OWNER  one owner, even with several names", "a third of --lease later at most")
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
 )
 
 // A supervisor keeps a job within its hold: it waits for all processes of the job, and
@@ -35,7 +36,7 @@ type supervisor struct {
 // supervise runs the command and returns its exit status once the whole job has ended.
 func (s *supervisor) supervise(ctx context.Context, command *exec.Cmd) (err error) {
 	signals := make(chan os.Signal, 16)
-	signal.Notify(signals, unlessIgnored(passedOn)...)
+	signal.Notify(signals, cli.WithoutIgnored(passedOn)...)
 	defer signal.Stop(signals)
 	if ctx.Err() != nil { // a signal that arrived earlier was meant for us
 		return ctx.Err()
@@ -71,9 +72,9 @@ func (s *supervisor) supervise(ctx context.Context, command *exec.Cmd) (err erro
 		}
 	}
 	if s.aborted {
-		return exit{exitLost, nil}
+		return cli.Exit(cli.ExitLost, nil)
 	}
-	return exit{s.job.status, nil}
+	return cli.Exit(s.job.status, nil)
 }
 
 // asksToStop distinguishes stop requests from signals that programs use for reloading.

@@ -15,6 +15,8 @@ import (
 	"github.com/mattn/go-runewidth"
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/terminal"
 	"github.com/holdfast-go/holdfast/internal/inspect"
 )
 
@@ -30,14 +32,14 @@ confirmation, and q quits.`,
 		Args:    optionalPattern, ValidArgsFunction: o.names,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			pattern := patternOf(args)
-			if _, _, ok := terminalSize(os.Stdout); !ok {
-				return misuse{errors.New(`top needs a terminal; "holdfast ls" does not`)}
+			if _, _, ok := terminal.Size(os.Stdout); !ok {
+				return cli.UsageError(errors.New(`top needs a terminal; "holdfast ls" does not`))
 			}
 			return o.ask(cmd.Context(), func(ctx context.Context, d *desk) error {
 				d.stderr = io.Discard // what is logged would spoil the screen
 				screen, err := tcell.NewScreen()
 				if err != nil {
-					return misuse{fmt.Errorf(`this terminal is not known: %w; "holdfast ls" needs none`, err)}
+					return cli.UsageError(fmt.Errorf(`this terminal is not known: %w; "holdfast ls" needs none`, err))
 				}
 				err = newTop(d, pattern).run(ctx, screen)
 				if errors.Is(err, context.DeadlineExceeded) {
@@ -101,8 +103,8 @@ func (t *top) run(ctx context.Context, screen tcell.Screen) error {
 		for y, line := range t.lines(width, height) {
 			x := 0
 			for _, s := range line {
-				screen.PutStrStyled(x, y, s.text, looks[s.style])
-				x += runewidth.StringWidth(s.text)
+				screen.PutStrStyled(x, y, s.Text, looks[s.Style])
+				x += runewidth.StringWidth(s.Text)
 			}
 		}
 		screen.Show()
@@ -259,81 +261,81 @@ func (t *top) choose(at int) {
 }
 
 // looks are the styles as the library of the screen has them.
-var looks = map[style]tcell.Style{
-	bold: tcell.StyleDefault.Bold(true), dim: tcell.StyleDefault.Dim(true), red: tcell.StyleDefault.Foreground(tcell.ColorMaroon),
-	green: tcell.StyleDefault.Foreground(tcell.ColorGreen), yellow: tcell.StyleDefault.Foreground(tcell.ColorOlive),
+var looks = map[terminal.Style]tcell.Style{
+	terminal.Bold: tcell.StyleDefault.Bold(true), terminal.Dim: tcell.StyleDefault.Dim(true), terminal.Red: tcell.StyleDefault.Foreground(tcell.ColorMaroon),
+	terminal.Green: tcell.StyleDefault.Foreground(tcell.ColorGreen), terminal.Yellow: tcell.StyleDefault.Foreground(tcell.ColorOlive),
 }
 
 // lines are the screen's.
-func (t *top) lines(width, height int) [][]span {
-	head := span{dim, fmt.Sprintf("%s: %s held", inspect.Text(t.label), count(len(t.sights), "lock"))}
+func (t *top) lines(width, height int) [][]terminal.Span {
+	head := terminal.Dim.Span(fmt.Sprintf("%s: %s held", inspect.Text(t.label), cli.Plural(len(t.sights), "lock")))
 	if inspect.ButGap(t.err) != nil {
-		head = span{red, "no answer, this is old: " + inspect.Text(t.err.Error())}
+		head = terminal.Red.Span("no answer, this is old: " + inspect.Text(t.err.Error()))
 	} else if t.err != nil {
-		head = span{red, inspect.Text(t.err.Error())}
+		head = terminal.Red.Span(inspect.Text(t.err.Error()))
 	}
-	foot := span{dim, "up/down choose, enter shows, u frees, q ends"}
+	foot := terminal.Dim.Span("up/down choose, enter shows, u frees, q ends")
 	at := t.at()
-	var body [][]span
+	var body [][]terminal.Span
 	switch {
 	case t.mode == asking:
 		body = told(t.asked.Holders[0].cannotTell() + freeIt + "\n\n" + t.asked.detail()) // which may be long
-		foot = span{bold, "y frees it, any other key does not"}
+		foot = terminal.Bold.Span("y frees it, any other key does not")
 	case t.mode != listing && at < 0:
-		body, foot.text = [][]span{{{plainText, inspect.Text(t.chosen) + " is free"}}}, "esc goes back"
+		body, foot.Text = [][]terminal.Span{{terminal.Plain.Span(inspect.Text(t.chosen) + " is free")}}, "esc goes back"
 	case t.mode != listing:
-		body, foot.text = told(t.sights[at].detail()), "esc goes back, u frees, q ends"
+		body, foot.Text = told(t.sights[at].detail()), "esc goes back, u frees, q ends"
 	default:
 		body = t.table(at, width, height-3)
 	}
 	if t.said != "" {
-		foot = span{bold, t.said}
+		foot = terminal.Bold.Span(t.said)
 	}
 	room := max(height-3, 1)
 	if len(body) > room {
-		body = append(body[:room-1:room-1], []span{{dim, fmt.Sprintf("… %d more", len(body)-room+1)}})
+		body = append(body[:room-1:room-1], []terminal.Span{terminal.Dim.Span(fmt.Sprintf("… %d more", len(body)-room+1))})
 	}
-	screen := slices.Concat([][]span{{head}, nil}, body, make([][]span, max(0, room-len(body))), [][]span{{foot}})
+	screen := slices.Concat([][]terminal.Span{{head}, nil}, body, make([][]terminal.Span, max(0, room-len(body))), [][]terminal.Span{{foot}})
 	for i, line := range screen {
-		screen[i] = clip(line, width)
+		screen[i] = terminal.Clip(line, width)
 	}
 	return screen
 }
 
 // told is a text, in lines.
-func told(text string) (lines [][]span) {
+func told(text string) (lines [][]terminal.Span) {
 	for line := range strings.Lines(strings.TrimSpace(text)) {
-		lines = append(lines, []span{{plainText, strings.TrimSuffix(line, "\n")}})
+		lines = append(lines, []terminal.Span{terminal.Plain.Span(strings.TrimSuffix(line, "\n"))})
 	}
 	return lines
 }
 
 // table is what fits of the list, with the chosen lock in it.
-func (t *top) table(at, width, height int) [][]span {
-	var heads []span
+func (t *top) table(at, width, height int) [][]terminal.Span {
+	var heads []terminal.Span
 	for i, column := range append(slices.Clone(columns), "WAITS", "CHANGES") {
 		if i == 0 {
 			column = "  " + column
 		}
-		heads = append(heads, span{bold, column})
+		heads = append(heads, terminal.Bold.Span(column))
 	}
-	rows := [][]span{heads}
+	rows := [][]terminal.Span{heads}
 	first := max(0, min(at-height/2, len(t.sights)-height+1))
 	for i, s := range t.sights[first:min(len(t.sights), first+max(height-1, 0))] {
-		mark, look := "  ", plainText
+		mark, look := "  ", terminal.Plain
 		if first+i == at {
-			mark, look = "> ", bold
+			mark, look = "> ", terminal.Bold
 		}
-		var row []span
+		var row []terminal.Span
 		for _, cell := range s.row() {
-			row = append(row, span{look, mark + cell})
+			row = append(row, look.Span(mark+cell))
 			mark = ""
 		}
-		waits := span{look, "-"}
+		waits := look.Span("-")
 		if ms := s.longestWait(); ms >= 0 {
-			waits = span{yellow, age(&ms)}
+			waits = terminal.Yellow.Span(age(&ms))
 		}
-		rows = append(rows, append(row, waits, span{look, fmt.Sprint(t.changes[s.Name])}))
+		rows = append(rows, append(row, waits, look.Span(fmt.Sprint(t.changes[s.Name]))))
 	}
-	return fit(rows, width)
+	return terminal.Fit(rows, width)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -13,6 +14,9 @@ import (
 	"github.com/gdamore/tcell/v2"
 	"github.com/mattn/go-runewidth"
 
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/clitest"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/terminal"
 	"github.com/holdfast-go/holdfast/internal/inspect"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
@@ -127,7 +131,7 @@ func TestTopCountsChanges(t *testing.T) {
 	for _, owner := range []string{"a:1", "a:1", "b:1", "a:2"} {
 		top.see(glance{sights: []sight{{Name: "orders", Kind: "plain", Holders: []holder{{Owner: owner}}}}})
 	}
-	if line := textOf(top.lines(80, 24)[3]); !strings.HasSuffix(line, " 2") {
+	if line := terminal.Text(top.lines(80, 24)[3]); !strings.HasSuffix(line, " 2") {
 		t.Errorf("got %q, want 2 changes", line)
 	}
 }
@@ -152,46 +156,120 @@ func TestTopOnATerminal(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	lock(t, newClient(t, s.Client(t), "billing-7").RLock("orders:42"))
-	terminal, slave := openTerminal(t, 80, 24)
-	written := &transcript{}
+	master, slave := clitest.OpenTerminal(t, 80, 24)
+	written := &clitest.Transcript{}
 	read := make(chan struct{})
 	go func() { // ends when the program has, and this process has closed the slave
 		defer close(read)
-		_, _ = io.Copy(written, terminal)
+		_, _ = io.Copy(written, master)
 	}()
-	p := startOn(t, slave, "top", "--redis", "redis://"+s.Addr())
-	redistest.Eventually(t, 20*time.Second, "the lock is shown", func() bool { return strings.Contains(written.text(), "orders:42") })
-	if _, err := io.WriteString(terminal, "q"); err != nil {
+	p := clitest.StartOn(t, slave, "top", "--redis", "redis://"+s.Addr())
+	redistest.Eventually(t, 20*time.Second, "the lock is shown", func() bool { return strings.Contains(written.Text(), "orders:42") })
+	if _, err := io.WriteString(master, "q"); err != nil {
 		t.Fatal(err)
 	}
-	if got := p.status(20 * time.Second); got != exitOK {
-		t.Errorf("exit status: got %d, want 0; %s", got, &p.stderr)
+	if got := p.Status(20 * time.Second); got != cli.ExitOK {
+		t.Errorf("exit status: got %d, want 0; %s", got, &p.Stderr)
 	}
 	_ = slave.Close()
 	<-read
-	if text := written.text(); strings.Count(text, "\x1b[?1049h") != 1 || strings.Count(text, "\x1b[?1049l") != 1 {
+	if text := written.Text(); strings.Count(text, "\x1b[?1049h") != 1 || strings.Count(text, "\x1b[?1049l") != 1 {
 		t.Errorf("the alternate screen is entered and left: got %q", text)
 	}
 }
 
-// Rows are as wide as the terminal at most, also with letters that take two columns, and what is cut has a mark.
-func TestFit(t *testing.T) {
-	rows := [][]span{{{bold, "NAME"}, {bold, "HOLDER"}}, {{plainText, strings.Repeat("注文", 30)}, {red, strings.Repeat("b", 50)}}, {{plainText, "a"}, {plainText, "b"}}, {{plainText, "alone   "}}}
-	for _, width := range []int{200, 80, 40, 12, 3} {
-		for _, row := range fit(rows, width) {
-			if line := textOf(clip(row, width)); runewidth.StringWidth(line) > width {
-				t.Errorf("%d columns: got %q", width, line)
-			}
+// On a terminal of either size the table is whole, or says what is left out, and tells the same everywhere.
+func TestTopOnTerminals(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	client := newClient(t, s.Client(t), "billing-7-on-a-host-with-a-very-long-name.eu-west-1.example.com")
+	long := strings.Repeat("orders/", 40)
+	lock(t, client.RLock(long))
+	for i := range 30 {
+		lock(t, client.RLock(fmt.Sprintf("lock %02d", i)))
+	}
+	waiting(t, newClient(t, s.Client(t), "shop-1").RLock("lock 07"))
+	for _, size := range []struct{ width, height, rows int }{{80, 24, 20}, {200, 50, 31}} {
+		p, master, written := onTerminal(t, uint16(size.width), uint16(size.height), "top", "--redis", "redis://"+s.Addr())
+		var lines []string
+		see := func(what string, is func() bool) {
+			t.Helper()
+			defer func() {
+				if t.Failed() {
+					t.Logf("%d x %d:\n%s", size.width, size.height, strings.Join(lines, "\n"))
+				}
+			}()
+			redistest.Eventually(t, 30*time.Second, what, func() bool { lines = screenOf(written.Text(), size.width, size.height); return is() })
 		}
-	}
-	if cut := textOf(fit(rows, 60)[1]); strings.Count(cut, "…") != 2 {
-		t.Errorf("got %q, want a mark where it is cut", cut)
-	}
-	for width, want := range map[int]string{20: "one two three", 13: "one two three", 12: "one two thr…", 8: "one two…", 7: "one tw…", 4: "one…", 3: "on…", 1: "…"} {
-		if got := textOf(clip([]span{{red, "one "}, {plainText, "two"}, {dim, " three"}}, width)); got != want {
-			t.Errorf("%d columns: got %q, want %q", width, got, want)
+		row := regexp.MustCompile(`^(> |  )(lock \d\d|orders/\S*…) +plain +\S.* (-|[\d.]+s) +[01] +[\d.]+s +(-|[\d.]+s) +0$`)
+		// A frame is written bit by bit, so one that is not whole yet says nothing.
+		see("whole rows, or marks where they are cut", func() bool {
+			rows := 0
+			for _, line := range lines[3 : len(lines)-1] {
+				if row.MatchString(line) {
+					rows++
+				} else if line != "" {
+					return false
+				}
+			}
+			first := strings.Fields(lines[3])
+			return rows == size.rows && strings.Contains(lines[0], "31 locks held") && strings.Contains(lines[4], "orders/") && // the oldest
+				strings.Contains(lines[3], "lock 07 ") && first[len(first)-2] != "-" && first[len(first)-4] == "1" // somebody waits for it
+		})
+		_, _ = io.WriteString(master, strings.Repeat("k", 40)+"\r") // the first one
+		see("all of it, with its waiter", func() bool {
+			all := strings.Join(lines, "\n")
+			return strings.HasPrefix(lines[2], "lock 07  held") && strings.Contains(all, "  waiters  1\n  1.       ") && strings.Contains(all, ", for ")
+		})
+		_, _ = io.WriteString(master, "q")
+		if got := p.Status(20 * time.Second); got != cli.ExitOK {
+			t.Errorf("got %d, want 0; %s", got, &p.Stderr)
 		}
 	}
 }
 
-func textOf(line []span) string { return strings.TrimSuffix(text([][]span{line}), "\n") }
+var sequence = regexp.MustCompile(`^\x1b(\[[0-9;?]*[ -/]*[@-~]|[()][0-9A-Za-z]|\][^\a]*\a|[=>])`)
+
+// screenOf is what a terminal shows that was sent this text: as far as it matters here, moves of the cursor and letters.
+func screenOf(text string, width, height int) []string {
+	cells := make([][]rune, height)
+	clear := func() {
+		for y := range cells {
+			cells[y] = []rune(strings.Repeat(" ", width))
+		}
+	}
+	clear()
+	x, y := 0, 0
+	for text != "" {
+		if found := sequence.FindString(text); found != "" {
+			text = text[len(found):]
+			switch found[len(found)-1] {
+			case 'H':
+				x, y = 0, 0
+				_, _ = fmt.Sscanf(found, "\x1b[%d;%dH", &y, &x) // without numbers: the corner
+				x, y = max(x-1, 0), max(y-1, 0)
+			case 'J':
+				clear()
+			}
+			continue
+		}
+		for _, r := range text {
+			text = text[len(string(r)):]
+			switch {
+			case r == '\r':
+				x = 0
+			case r == '\n':
+				y++
+			case r >= ' ' && x < width && y < height:
+				cells[y][x] = r
+				x += runewidth.RuneWidth(r)
+			}
+			break
+		}
+	}
+	lines := make([]string, height)
+	for y := range cells {
+		lines[y] = strings.TrimRight(string(cells[y]), " ")
+	}
+	return lines
+}

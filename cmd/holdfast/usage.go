@@ -2,10 +2,14 @@ package main
 
 import (
 	"fmt"
+	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
 )
 
 func init() { cobra.AddTemplateFunc("flagHelp", flagHelp) }
@@ -43,32 +47,66 @@ func knownCommand(root *cobra.Command, args []string) error {
 
 func atLeastOneName(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
-		return withUsage(cmd, "needs a lock name")
+		return cli.ArgumentError(cmd, "needs a lock name")
 	}
 	return nil
 }
 
 func exactlyOneName(cmd *cobra.Command, args []string) error {
 	if len(args) > 1 {
-		return withUsage(cmd, fmt.Sprintf("takes one lock name, got %d", len(args)))
+		return cli.ArgumentError(cmd, fmt.Sprintf("takes one lock name, got %d", len(args)))
 	}
 	return atLeastOneName(cmd, args)
 }
 
 func optionalPattern(cmd *cobra.Command, args []string) error {
 	if len(args) > 1 {
-		return withUsage(cmd, "takes one pattern; quote it so that the shell does not expand it")
+		return cli.ArgumentError(cmd, "takes one pattern; quote it so that the shell does not expand it")
 	}
 	return nil
 }
 
-func noArguments(cmd *cobra.Command, args []string) error {
-	if len(args) > 0 {
-		return withUsage(cmd, fmt.Sprintf("takes no arguments, got %q", redacted(args[0])))
+// meant refuses what is understood, but cannot be meant. An empty value is mostly that of a variable which is not set: it must not stand for
+// the default, nor for everything.
+func meant(cmd *cobra.Command, args []string) (err error) {
+	if cmd.Name() == cobra.ShellCompRequestCmd {
+		return nil // the word to complete may be empty
 	}
-	return nil
+	if n := cmd.ArgsLenAtDash(); n >= 0 && cmd.Name() == "run" {
+		args = args[:n] // what follows is the command, which may have empty arguments
+	}
+	if slices.Contains(args, "") {
+		return cli.UsageError(fmt.Errorf("%s got an empty name", cmd.Name()))
+	}
+	cmd.Flags().Visit(func(f *pflag.Flag) {
+		if f.Value.String() == "" && f.Name != "prefix" {
+			err = cli.UsageError(fmt.Errorf("--%s is empty", f.Name))
+		}
+	})
+	return err
 }
 
-func withUsage(cmd *cobra.Command, problem string) error {
-	return fmt.Errorf("%s %s\nUsage: %s", cmd.Name(), problem, cmd.UseLine())
+func isDuration(f *pflag.Flag) bool { return f.Value.Type() == "duration" }
+
+func noDuration(f *pflag.Flag, value string) error {
+	return cli.UsageError(fmt.Errorf("--%s is a duration such as 5s, 10m or 1h30m, and not negative: got %q", f.Name, value))
+}
+
+// oneDash is a flag as the first version took it, too.
+var oneDash = regexp.MustCompile(`^-(help|version|kind|redis|cluster|plain|without-lock)(=.*)?$`)
+
+// twoDashes writes the flags of the first version as they are written now. What follows "--" is somebody else's.
+func twoDashes(args []string) []string {
+	all := make([]string, len(args))
+	for i, arg := range args {
+		if arg == "--" {
+			copy(all[i:], args[i:])
+			break
+		}
+		isValue := i > 0 && slices.Contains([]string{"--prefix", "--owner", "--quorum"}, args[i-1])
+		if all[i] = arg; oneDash.MatchString(arg) && !isValue {
+			all[i] = "-" + arg
+		}
+	}
+	return all
 }

@@ -2,38 +2,15 @@ package main
 
 import (
 	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/clitest"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
-
-func TestDurationsAsPeopleTypeThem(t *testing.T) {
-	const refused = -1
-	for text, want := range map[string]time.Duration{
-		"5": 5 * time.Second, "0": 0, ".5": 500 * time.Millisecond, "5S": 5 * time.Second,
-		"1d": 24 * time.Hour, "1.5d": 36 * time.Hour, "1d12h": 36 * time.Hour, "1w": 168 * time.Hour,
-		"1min": time.Minute, " 2 Minutes\r": 2 * time.Minute, "1h 30m": 90 * time.Minute,
-		"+1h30m": 90 * time.Minute, "5µs": 5 * time.Microsecond,
-		"": refused, "-1": refused, "-1s": refused, "1h30": refused, "1 000": refused, "1,5": refused,
-		"1M": refused, "1mo": refused, "1:30": refused, "1e3": refused, "NaN": refused, "1.2.3": refused,
-		"999999d": refused, "99999d 99999d": refused, "99999999999": refused,
-	} {
-		flags := runCommand(&operator{}).Flags()
-		for _, name := range []string{"wait", "timeout", "lease", "grace", "at-least"} {
-			got := time.Duration(refused)
-			if flags.Set(name, text) == nil {
-				got, _ = flags.GetDuration(name)
-			}
-			if got != want {
-				t.Errorf("--%s %q: got %v, want %v", name, text, got, want)
-				break
-			}
-		}
-	}
-}
 
 func TestAliasesAndUsageErrors(t *testing.T) {
 	t.Parallel()
@@ -46,19 +23,19 @@ func TestAliasesAndUsageErrors(t *testing.T) {
 		status int
 		output string
 	}{
-		{"list --json", exitOK, `"name": "a"`},
-		{"show a --json", exitOK, `"name": "a"`},
-		{"ls --json -o text", exitUsage, "--json conflicts"},
-		{"show a", exitOK, "after about 10s"},
-		{"unlock -y a", exitOK, "was freed"},
-		{"unlock --force b", exitOK, "was freed"},
-		{"unlock --force data", exitFailure, "only looks like a lock"},
-		{"shwo a", exitUsage, `did you mean "show"?`},
-		{"release a", exitUsage, `did you mean "unlock"?`},
-		{"show", exitUsage, "Usage: holdfast show NAME..."},
-		{"wait", exitUsage, "wait needs a lock name"},
-		{"unlock a b", exitUsage, "Usage: holdfast unlock NAME"},
-		{"ls a b", exitUsage, "quote"},
+		{"list --json", cli.ExitOK, `"name": "a"`},
+		{"show a --json", cli.ExitOK, `"name": "a"`},
+		{"ls --json -o text", cli.ExitUsage, "--json conflicts"},
+		{"show a", cli.ExitOK, "after about 10s"},
+		{"unlock -y a", cli.ExitOK, "was freed"},
+		{"unlock --force b", cli.ExitOK, "was freed"},
+		{"unlock --force data", cli.ExitFailure, "only looks like a lock"},
+		{"shwo a", cli.ExitUsage, `did you mean "show"?`},
+		{"release a", cli.ExitUsage, `did you mean "unlock"?`},
+		{"show", cli.ExitUsage, "Usage: holdfast show NAME..."},
+		{"wait", cli.ExitUsage, "wait needs a lock name"},
+		{"unlock a b", cli.ExitUsage, "Usage: holdfast unlock NAME"},
+		{"ls a b", cli.ExitUsage, "quote"},
 	} {
 		status, stdout, stderr := asked(t, "redis://"+s.Addr(), strings.Fields(c.args)...)
 		want(t, c.args, status, c.status, stdout+stderr, c.output)
@@ -82,4 +59,42 @@ func TestHelpFitsIn80Columns(t *testing.T) {
 			}
 		}
 	}
+}
+
+// The shell completes names of locks that are held, and each command shows how it is used.
+func TestCompletionAndExamples(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	lock(t, newClient(t, s.Client(t), "billing-7").RLock("orders:42"))
+	cmd := exec.CommandContext(t.Context(), os.Args[0], "__complete", "show", "ord")
+	cmd.Env = append(os.Environ(), clitest.AsCommand+"=completion", "REDIS_URL=redis://"+s.Addr())
+	if out, err := cmd.Output(); err != nil || !strings.HasPrefix(string(out), "orders:42\n") {
+		t.Errorf("got %q, %v, want orders:42", out, err)
+	}
+	for _, cmd := range commands(os.Stdout, os.Stderr).Commands() {
+		if cmd.Name() != "version" && cmd.Example == "" {
+			t.Errorf("%s has no example", cmd.Name())
+		}
+	}
+}
+
+// An empty value is mostly that of a variable which is not set. It is refused, and never stands for "anybody", "anything" or the default.
+func TestEmptyValuesAreRefused(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	url := "redis://" + s.Addr()
+	lock(t, newClient(t, s.Client(t), "billing-7").RLock("orders"))
+	for _, args := range [][]string{
+		{"unlock", "orders", "--yes", "--owner", ""}, {"unlock", "orders", "--whoever", "--owner="}, {"unlock", "", "--whoever"}, {"unlock", "--whoever", "--", ""},
+		{"wait", ""}, {"show", "stock", ""}, {"ls", ""}, {"ls", "-o", ""}, {"ls", "--redis", ""}, {"check", "--kind", ""}, {"demo", "--redis", ""},
+		{"run", "stock", "--quorum", "", "--", "true"}, {"run", "stock", "", "--", "true"}, {"run", "", "--prefix", "shop:", "--", "true"},
+	} {
+		status, _, said := asked(t, url, args...)
+		want(t, strings.Join(args, " "), status, cli.ExitUsage, said, "empty")
+	}
+	if s.Do(t.Context(), "EXISTS", "orders").Val() != int64(1) {
+		t.Error("the lock was freed")
+	}
+	status, out, said := asked(t, url, "run", "stock", "--prefix", "", "--", "echo", "", "it ran")
+	want(t, "what may be empty", status, cli.ExitOK, out+said, " it ran\n")
 }

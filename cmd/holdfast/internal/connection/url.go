@@ -1,0 +1,190 @@
+package connection
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// withScheme returns an address with a scheme that go-redis knows. The default is redis,
+// or unix for an absolute path.
+func withScheme(raw string) string {
+	raw = strings.TrimSpace(raw) // a mounted secret ends with a newline
+	if scheme, rest, ok := strings.Cut(raw, "://"); ok {
+		return strings.Replace(strings.ToLower(scheme), "valkey", "redis", 1) + "://" + rest
+	}
+	if strings.HasPrefix(raw, "/") {
+		return "unix://" + raw
+	}
+	return "redis://" + raw
+}
+
+// parseURL rewrites a URL for go-redis: further hosts (a:7000,b:7000) become addr
+// parameters, and a database other than 0 becomes the db parameter. It refuses what
+// go-redis would misread. Its errors do not quote the URL, which may contain a password.
+func parseURL(raw string) (string, error) {
+	if raw = strings.TrimSpace(raw); raw == "" {
+		return "", errors.New("it is empty")
+	}
+	if isNumber(strings.TrimPrefix(raw, "/")) {
+		return "", errors.New("it needs a host, as in localhost:6379/0")
+	}
+	scheme, rest, _ := strings.Cut(withScheme(raw), "://")
+	before, hosts, after := splitHosts(rest)
+	if strings.ContainsAny(before, "/?#") {
+		return "", errors.New(`a "/", "?", "#" or "@" in a user name or password must be written as %2F, %3F, %23 or %40`)
+	}
+	first, others, _ := strings.Cut(hosts, ",")
+	u, err := url.Parse(scheme + "://" + before + first + after)
+	if err != nil {
+		return "", errors.New("host, port, user name or password are not as in redis://user:password@host:port/0")
+	}
+	query, err := url.ParseQuery(u.RawQuery)
+	if err != nil {
+		return "", errors.New(`its parameters must be percent-encoded and separated by "&"`)
+	}
+	if others != "" {
+		query["addr"] = append(query["addr"], strings.Split(others, ",")...)
+	}
+	if err := checkAddress(u, query); err != nil {
+		return "", err
+	}
+	if err := normalizeDatabase(u, query); err != nil {
+		return "", err
+	}
+	u.RawQuery = query.Encode()
+	return u.String(), nil
+}
+
+func isNumber(text string) bool { return text != "" && strings.Trim(text, "0123456789") == "" }
+
+// checkAddress refuses parts of a URL that go-redis would drop or replace by a default.
+func checkAddress(u *url.URL, query url.Values) error {
+	for _, addr := range query["addr"] {
+		if _, port, _ := net.SplitHostPort(addr); port == "" {
+			return errors.New("each additional host must be written as host:port")
+		}
+	}
+	masters := query["master_name"]
+	switch {
+	case strings.HasSuffix(u.Host, ":"):
+		return errors.New("its port is empty")
+	case u.Scheme == "unix" && u.Host != "" && u.Host != "localhost":
+		return errors.New("a socket needs an absolute path, as in unix:///run/redis.sock")
+	case strings.ContainsAny(u.Fragment, "/=") || isNumber(u.Fragment):
+		return errors.New(`everything after "#" would be ignored; remove it or write it as %23`)
+	case slices.ContainsFunc(masters, func(name string) bool { return name == "" || name != masters[0] }):
+		return errors.New("master_name must name exactly one master")
+	}
+	return nil
+}
+
+// normalizeDatabase leaves the database in at most one db parameter. go-redis would use
+// database 0 for a negative or empty number, and the last of several.
+func normalizeDatabase(u *url.URL, query url.Values) error {
+	given := query["db"]
+	if path := strings.Trim(u.Path, "/"); path != "" && u.Scheme != "unix" {
+		given, u.Path = append(given, path), "/"
+	}
+	db := 0
+	for i, text := range given {
+		n, err := strconv.Atoi(text)
+		if err != nil || n < 0 {
+			return errors.New("its database must be a number, 0 or greater")
+		}
+		if i > 0 && n != db {
+			return fmt.Errorf("it names two databases, %d and %d", n, db)
+		}
+		db = n
+	}
+	query.Del("db")
+	if db != 0 {
+		query.Set("db", strconv.Itoa(db))
+	}
+	return nil
+}
+
+// hasParameter reports whether a URL has a query parameter.
+func hasParameter(raw, name string) bool {
+	return strings.Contains(raw, "?"+name+"=") || strings.Contains(raw, "&"+name+"=")
+}
+
+// lacksHost reports whether go-redis would assume localhost.
+func LacksHost(raw string) bool {
+	scheme, rest, _ := strings.Cut(withScheme(raw), "://")
+	_, hosts, _ := splitHosts(rest)
+	return scheme != "unix" && (hosts == "" || hosts[0] == ':' || hosts[0] == ',')
+}
+
+// splitHosts cuts what follows the scheme into the part up to the last "@", the hosts,
+// and the rest.
+func splitHosts(rest string) (before, hosts, after string) {
+	at := strings.LastIndexByte(rest, '@') + 1
+	before, hosts = rest[:at], rest[at:]
+	if end := strings.IndexAny(hosts, "/?#"); end >= 0 {
+		hosts, after = hosts[:end], hosts[end:]
+	}
+	return before, hosts, after
+}
+
+// isCluster tells whether the URL is of a cluster, without asking: only that has several hosts.
+func isCluster(raw string) bool { return severalHosts(raw) && !isSentinel(raw) }
+
+// severalHosts tells whether the URL names more than one.
+func severalHosts(raw string) bool {
+	_, rest, _ := strings.Cut(withScheme(raw), "://")
+	_, hosts, after := splitHosts(rest)
+	return strings.Contains(hosts, ",") || hasParameter(after, "addr")
+}
+
+// redacted is the URL with everything left out that may be a secret: what stands before
+// the last "@", a port that is none, and the parameters.
+func Redact(raw string) string {
+	scheme, rest, ok := strings.Cut(raw, "://")
+	if !ok {
+		scheme, rest = "", raw
+	} else {
+		scheme += "://"
+	}
+	before, hosts, after := splitHosts(rest)
+	if before != "" {
+		before = "***@"
+	}
+	if setting, _, ok := strings.Cut(hosts, "="); ok { // host,password=secret, as in .NET
+		hosts, after = setting+"=***", ""
+	}
+	if colon := strings.LastIndexByte(hosts, ':'); colon >= 0 && strings.Trim(hosts[colon+1:], "0123456789]") != "" {
+		hosts = hosts[:colon+1] + "***"
+	}
+	if end := strings.IndexAny(after, "?#"); end >= 0 {
+		after = after[:end]
+	}
+	return scheme + before + hosts + after
+}
+
+// isSentinel tells whether the URL is of sentinels: it names their master.
+func isSentinel(raw string) bool { return hasParameter(raw, "master_name") }
+
+// twice is the first URL of a server that is among them already: a quorum lock would wait for itself there.
+func FirstDuplicate(urls []string) string {
+	seen := map[string]bool{}
+	for _, url := range urls {
+		server := url
+		if parsed, err := parseURL(url); err == nil {
+			if options, err := redis.ParseURL(parsed); err == nil { // not of sentinels or a cluster
+				server = fmt.Sprint(options.Addr, "/", options.DB)
+			}
+		}
+		if seen[server] {
+			return url
+		}
+		seen[server] = true
+	}
+	return ""
+}

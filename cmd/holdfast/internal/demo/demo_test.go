@@ -1,0 +1,287 @@
+package demo
+
+import (
+	"context"
+	"net"
+	"os"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/connection"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/internal/redistest/loopback"
+)
+
+// showLimit is how long a whole show may take where tests run beside it.
+const showLimit = 2 * time.Minute
+
+// The show as everybody sees it first.
+func TestShowOnARedisOfItsOwn(t *testing.T) {
+	t.Parallel()
+	p := start(t, "demo")
+	if got := p.Status(showLimit); got != cli.ExitOK {
+		t.Errorf("exit status: got %d, want 0; stderr %s", got, &p.Stderr)
+	}
+	out := p.Output()
+	p.WantIn("stdout", out,
+		"\nfirst, without a lock\n", "\nact 1 of 5: taking turns\n", "act 5 of 5", "let go (it waited for", "the watchdog renews worker-2's lease",
+		"worker-3 (pid ", "is killed by SIGKILL", "after the kill",
+		"ForceUnlock takes the lock away from worker-4", `its context ends with "holdfast: hold lost"`)
+	_, summary, _ := strings.Cut(out, "\nWhat you saw\n")
+	for _, line := range []string{
+		`without a lock two workers were inside at once [1-9]\d* times? in a second`,
+		`with the lock  never, in [1-9]\d+ visits of 5 processes`,
+		`handing on     [1-9]\d* times? a worker unlocked`,
+		`who is next    \d+ times? a newcomer`,
+		`a long job     \d+\.\d+ s of work on a lease of 3\.00 s, which was renewed [1-9]\d* time`,
+		`kill -9        worker-3 died with the lock; its lease ended`,
+		`force-unlock   worker-\d had the lock after .* worker-4 was`,
+		`go mod edit -require github.com/holdfast-go/holdfast@v0.0.0`,
+	} {
+		if !regexp.MustCompile(`(?m)^  ` + line).MatchString(summary) {
+			t.Errorf("the summary: got\n%s\nwant a line %s", summary, line)
+		}
+	}
+	if strings.Contains(out, "\x1b") {
+		t.Errorf("escape sequences in plain output:\n%q", out)
+	}
+	p.wantGone()
+}
+
+func TestShowOnARealServerLeavesNoKey(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t, "--requirepass", "s3cret")
+	rdb := s.Client(t, func(o *redis.Options) { o.Password = "s3cret" })
+	p := start(t, "demo", "--plain", "--redis", "redis://:s3cret@"+s.Addr()+"/0")
+	p.waitFor("act 2 of 5")
+	p.wantHidden("s3cret")
+	if got := p.Status(showLimit); got != cli.ExitOK {
+		t.Errorf("exit status: got %d, want 0; stderr %s", got, &p.Stderr)
+	}
+	p.WantIn("stdout", p.Output(), "with the lock  never, in ", "redis://***@"+s.Addr())
+	if strings.Contains(p.Output()+p.Stderr.String(), "s3cret") {
+		t.Errorf("the password is in the output:\n%s", p.Output())
+	}
+	wantNoKeys(t, rdb)
+	p.wantGone()
+}
+
+func TestShowOnAClusterLeavesNoKey(t *testing.T) {
+	redistest.Long(t)
+	t.Parallel()
+	c := redistest.StartCluster(t, 3, 0)
+	p := start(t, "demo", "--plain", "--redis", "redis://"+c.Nodes[1].Addr())
+	if got := p.Status(showLimit); got != cli.ExitOK {
+		t.Errorf("exit status: got %d, want 0; stderr %s", got, &p.Stderr)
+	}
+	p.WantIn("stdout", p.Output(), "(cluster)", "with the lock  never, in ")
+	for _, node := range c.Nodes {
+		wantNoKeys(t, node.Client(t))
+	}
+	p.wantGone()
+}
+
+func wantNoKeys(t *testing.T, rdb *redis.Client) {
+	t.Helper()
+	keys, err := rdb.Keys(context.Background(), "*").Result()
+	if err != nil || len(keys) > 0 {
+		t.Errorf("keys: got %q, %v, want none", keys, err)
+	}
+}
+
+// The register is worth something only if it sees a lock that lets two in.
+func TestWithoutALockTheRegisterCounts(t *testing.T) {
+	t.Parallel()
+	p := start(t, "demo", "--without-lock")
+	if got := p.Status(showLimit); got != cli.ExitFailure {
+		t.Errorf("exit status: got %d, want 1", got)
+	}
+	if found := regexp.MustCompile(`with the lock  THE LOCK IS BROKEN: two relied on it at once [1-9]`).FindString(p.Output()); found == "" {
+		t.Errorf("got\n%s\nwant it counted", p.Output())
+	}
+}
+
+func TestInterruptEndsIt(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name   string
+		signal syscall.Signal
+	}{{"Ctrl-C", syscall.SIGINT}, {"terminate", syscall.SIGTERM}} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			s := redistest.Start(t)
+			p := start(t, "demo", "--redis", "redis://"+s.Addr())
+			p.waitFor("act 2 of 5")
+			p.Signal(c.signal)
+			if got := p.Status(20 * time.Second); got != cli.ExitInterrupted {
+				t.Errorf("exit status: got %d, want 130", got)
+			}
+			if got, want := p.Stderr.String(), "holdfast: interrupted\n"; got != want {
+				t.Errorf("stderr: got %q, want %q", got, want)
+			}
+			p.wantGone()
+			wantNoKeys(t, s.Client(t))
+		})
+	}
+}
+
+func TestWorkersDieWithTheirParent(t *testing.T) {
+	t.Parallel()
+	p := start(t, "demo")
+	p.waitFor("act 2 of 5")
+	if len(p.processes()) < 2 {
+		t.Fatalf("processes: got %v, want a parent and its workers", p.processes())
+	}
+	p.Signal(syscall.SIGKILL)
+	p.Status(20 * time.Second)
+	redistest.Eventually(t, 10*time.Second, "the workers are gone", func() bool { return len(p.processes()) == 0 })
+}
+
+func TestAServerThatIsNotThere(t *testing.T) {
+	t.Parallel()
+	silent, err := net.Listen("tcp", "127.0.0.1:0") // takes connections and never answers
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = silent.Close() }) // after the parallel subtests
+	gone, err := loopback.Hold()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(gone.Close)
+	closed := gone.Addr()
+	inTheClear := redistest.Start(t)
+
+	for _, c := range []struct{ name, url, named string }{
+		{"refuses", "redis://me:s3cret@" + closed + "/1", "redis://***@" + closed + "/1"},
+		{"refuses, cluster", "redis://me:s3cret@" + closed + "," + closed, "redis://***@" + closed + "," + closed},
+		{"hangs", "redis://:s3cret@" + silent.Addr().String(), "redis://***@" + silent.Addr().String()},
+		{"TLS to a server without", "rediss://:s3cret@" + inTheClear.Addr(), "maybe it does not speak TLS: then the URL begins with redis://"},
+		{"no URL", "redis://:s3cret@lo calhost", "redis://***@lo calhost"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			p := start(t, "demo", "--redis", c.url)
+			if got := p.Status(30 * time.Second); got != cli.ExitFailure {
+				t.Errorf("exit status: got %d, want 1", got)
+			}
+			p.WantIn("stderr", p.Stderr.String(), c.named)
+			if strings.Contains(p.Output()+p.Stderr.String(), "s3cret") {
+				t.Errorf("the password is in %q, %q", p.Output(), &p.Stderr)
+			}
+		})
+	}
+}
+
+// In this process, for goleak.
+func TestCrewLeavesNothingBehind(t *testing.T) {
+	s, err := ownServer()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.stop()
+	c, err := startCrew(names[:2], brief{URL: s.URL, Prefix: "x:", Lease: time.Second})
+	if err != nil {
+		t.Fatal(err)
+	}
+	seen := 0
+	for seen < 2 {
+		if e := <-c.events; e.Kind != ready {
+			t.Fatalf("got %+v, want ready", e)
+		}
+		seen++
+	}
+	_ = tell(c.processes[0].stdin, job{Hold: forever, Times: 1})
+	for (<-c.events).Kind != holds { // waits, then holds
+	}
+	c.stop()
+	rdb, err := connection.Dial(s.URL, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer rdb.Close()
+	if n := rdb.Exists(context.Background(), "x:"+lockName, "x:inside").Val(); n != 0 {
+		t.Errorf("keys after the crew went home: got %d, want 0", n)
+	}
+}
+
+func (p *program) waitFor(text string) {
+	p.t.Helper()
+	redistest.Eventually(p.t, showLimit, text, func() bool { return strings.Contains(p.Output(), text) })
+}
+
+// processes are those of this program and its workers that live, by their environment.
+func (p *program) processes() (found []string) {
+	p.t.Helper()
+	if runtime.GOOS != "linux" {
+		redistest.SkipMissing(p.t, "Linux, to list processes in /proc")
+	}
+	all, err := filepath.Glob("/proc/[0-9]*/environ")
+	if err != nil || len(all) == 0 {
+		p.t.Fatalf("/proc: got %v, %v", all, err)
+	}
+	for _, file := range all {
+		text, err := os.ReadFile(file) // that of a process which has just ended is empty
+		if err == nil && strings.Contains(string(text), p.Mark) {
+			found = append(found, filepath.Base(filepath.Dir(file)))
+		}
+	}
+	return found
+}
+
+func (p *program) wantGone() {
+	p.t.Helper()
+	if left := p.processes(); len(left) > 0 {
+		p.t.Errorf("processes left: got %v, want none", left)
+	}
+}
+
+// wantHidden looks at the arguments of the workers, which everybody on the machine may
+// read; those of the parent are the user's own.
+func (p *program) wantHidden(secret string) {
+	p.t.Helper()
+	workers := 0
+	for _, pid := range p.processes() {
+		args, _ := os.ReadFile("/proc/" + pid + "/cmdline")
+		if !strings.Contains(string(args), WorkerCommand) {
+			continue
+		}
+		workers++
+		environ, _ := os.ReadFile("/proc/" + pid + "/environ")
+		if strings.Contains(string(args)+string(environ), secret) {
+			p.t.Errorf("the password is to be seen in worker %s: %q", pid, args)
+		}
+	}
+	if workers == 0 {
+		p.t.Error("got no workers to look at, want some")
+	}
+}
+
+func TestUsageErrors(t *testing.T) {
+	for _, c := range []struct {
+		name   string
+		args   string
+		stderr string
+	}{
+		{"a kind that there is not", "demo --kind spin", `--kind is one of rlock, fair, multi, red, rw, semaphore, got "spin"`},
+		{"a quorum on one server", "demo --kind red --redis redis://localhost", "brings five servers of its own"},
+		{"a cluster without a URL", "demo --cluster", "--cluster needs --redis"},
+		{"a worker without a parent", WorkerCommand, `started by "holdfast demo" only`},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			p := start(t, strings.Fields(c.args)...)
+			if got := p.Status(20 * time.Second); got != cli.ExitUsage {
+				t.Errorf("exit status: got %d, want %d", got, cli.ExitUsage)
+			}
+			p.WantIn("stderr", p.Stderr.String(), c.stderr)
+		})
+	}
+}

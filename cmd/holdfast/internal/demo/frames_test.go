@@ -1,0 +1,158 @@
+package demo
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/redistest"
+)
+
+// A recorder keeps what a screen would have shown.
+type recorder struct {
+	screen
+	views []view
+}
+
+func (r *recorder) close() {}
+func (r *recorder) draw(v view) {
+	v.log = slices.Clone(r.log)
+	r.views = append(r.views, v)
+}
+
+// record plays a whole show in this process, with workers of their own.
+func record(t *testing.T, f demoFlags) ([]view, summary) {
+	t.Helper()
+	out := &recorder{}
+	ctx, cancel := context.WithTimeout(t.Context(), showLimit)
+	defer cancel()
+	sums, err := perform(ctx, f, func() output { return out })
+	if err != nil || sums.overlaps > 0 || sums.inversions > 0 {
+		t.Fatalf("got %v, %v, want a show that ends well", sums, err)
+	}
+	return out.views, sums
+}
+
+func TestShowOfEachKind(t *testing.T) {
+	for _, c := range []struct{ kind, title, log, summary string }{
+		{plainKind, `lock "orders" on redis://`, "act 5 of 5", "who is next    "},
+		{fairKind, `fair lock "orders" on redis://`, "act 5 of 5", "always the first in the queue"},
+		{multiKind, "multi lock of orders, stock, invoices on redis://", "act 5 of 5", "force-unlock   "},
+		{redKind, `quorum lock "orders" on 5 Redis servers inside this program`, "server 3 of 5 is killed", "a dead server  "},
+		{rwKind, `read/write lock "orders" on redis://`, "act 5 of 5", "together       up to 3 read at once"},
+		{semaphoreKind, `semaphore "orders" of 2 permits on redis://`, "act 4 of 4", "together       up to 2 had one of the 2 permits"},
+	} {
+		t.Run(c.kind, func(t *testing.T) {
+			t.Parallel()
+			redistest.Long(t)
+			f := demoFlags{kind: c.kind}
+			if c.kind != redKind {
+				s := redistest.Start(t)
+				f.URL, f.hasRedis = "redis://"+s.Addr(), true
+				defer wantNoKeys(t, s.Client(t))
+			}
+			views, sums := record(t, f)
+			wantFrames(t, views, sums)
+			last := views[len(views)-1]
+			for got, want := range map[string]string{last.title: c.title, strings.Join(last.log, "\n"): c.log, sums.String(): c.summary} {
+				if !strings.Contains(got, want) {
+					t.Errorf("got\n%s\nwant %q in it", got, want)
+				}
+			}
+		})
+	}
+}
+
+// wantFrames looks at all frames of a show: whatever the moment, each tells one thing, and
+// tells it whole on a small terminal.
+func wantFrames(t *testing.T, views []view, sums summary) {
+	t.Helper()
+	crowded := false
+	for _, v := range views {
+		frame := text(render(v, 80, 24))
+		if sums.surprises == 0 { // who lost its lock, on a machine that stood still, may be inside for a moment after
+			if shared(sums.kind) {
+				wantCompany(t, sums.kind, v, frame)
+			} else {
+				wantOnePicture(t, v, frame)
+			}
+		}
+		crowded = crowded || strings.Contains(frame, "ARE INSIDE AT ONCE")
+		v.log = nil
+		if got, want := strings.Fields(text(render(v, 80, 24))), strings.Fields(text(render(v, 1000, 100))); !slices.Equal(got, want) {
+			t.Errorf("on 80x24: got %q, want %q", got, want)
+		}
+	}
+	if !crowded {
+		t.Errorf("got %d frames without two inside at once, want the first act to show it", len(views))
+	}
+}
+
+var isInside = regexp.MustCompile(`(?m)^  (worker-\d) +pid \d+ +INSIDE `)
+
+// Redis was asked before the lock changed hands, and the one before has not come back from its
+// Unlock: neither is to be seen.
+func TestAFrameWhileTheLockChangesHands(t *testing.T) {
+	s := &stage{kind: fairKind, lease: time.Second, server: &server{}, out: &recorder{}, book: newBook()}
+	for _, name := range names[:3] {
+		s.actors = append(s.actors, &actor{process: &process{name: name, cmd: &exec.Cmd{Process: &os.Process{Pid: 1}}}})
+	}
+	for i, e := range []event{
+		{Worker: "worker-1", Kind: waits}, {Worker: "worker-1", Kind: holds, Visit: "a", Owner: "worker-1-1:1"},
+		{Worker: "worker-3", Kind: waits}, {Worker: "worker-2", Kind: waits},
+	} {
+		e.At = at(i)
+		s.hear(e)
+	}
+	s.see(look{sent: at(5), need: 1, queue: []string{"worker-2-1:1", "worker-3-1:1"}, leases: map[string][]time.Duration{"worker-1-1:1": {time.Second}}})
+	for i, c := range []struct {
+		event event
+		queue []string
+	}{
+		{event{Worker: "worker-1", Kind: leaves}, []string{"worker-2", "worker-3"}},
+		{event{Worker: "worker-2", Kind: holds, Visit: "b", Owner: "worker-2-1:1"}, []string{"worker-3"}},
+		{event{Worker: "worker-1", Kind: left}, []string{"worker-3"}},
+		{event{Worker: "worker-1", Kind: waits}, []string{"worker-3", "worker-1"}},
+	} {
+		c.event.At = at(6 + i)
+		s.hear(c.event)
+		v := s.view(at(6 + i))
+		wantOnePicture(t, v, text(render(v, 80, 24)))
+		if !slices.Equal(v.queue, c.queue) {
+			t.Errorf("once %s %s: got the queue %q, want %q", c.event.Worker, c.event.Kind, v.queue, c.queue)
+		}
+	}
+}
+
+func wantOnePicture(t *testing.T, v view, frame string) {
+	t.Helper()
+	var inside []string
+	for _, match := range isInside.FindAllStringSubmatch(frame, -1) {
+		inside = append(inside, match[1])
+	}
+	want := "\n\n" // of the line that tells the state
+	switch {
+	case len(inside) > 1:
+		want += fmt.Sprintf("%d ARE INSIDE AT ONCE\n", len(inside))
+	case len(inside) == 1 && strings.HasPrefix(v.heading, "first"):
+		want += inside[0] + " is inside\n"
+	case len(inside) == 1:
+		want += "held by " + inside[0] // and for how long, unless Redis has not said so since the lease would be over
+	case strings.Contains(frame, "its lease goes on"):
+		want += "worker-3 is dead, its lease goes on "
+	default:
+		want += "free\n"
+	}
+	if !strings.Contains(frame, want) || len(inside) > 1 && !strings.HasPrefix(v.heading, "first") {
+		t.Errorf("got\n%s\nwant %q in it", frame, want)
+	}
+	if len(inside) == 1 && slices.Contains(v.queue, inside[0]) {
+		t.Errorf("got\n%s\nwant nobody in the queue who is inside", frame)
+	}
+}

@@ -1,0 +1,121 @@
+package demo
+
+import (
+	"encoding/xml"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/terminal"
+)
+
+var picture = flag.String("picture", "", "write a picture of a real show to this file (scripts/picture.sh)")
+
+// A cell of the picture, in pixels.
+const (
+	cellWidth, cellHeight = 8.4, 18.0
+	border                = 16.0
+)
+
+var colours = map[terminal.Style]string{
+	terminal.Plain: "#e6edf3", terminal.Bold: "#e6edf3", terminal.Dim: "#9198a1", terminal.Red: "#ff7b72", terminal.Green: "#56d364", terminal.Yellow: "#e3b341",
+}
+
+// svg draws frames one below the other, each as a terminal of so many columns. It brings its
+// own background, so it can be read on a light page and on a dark one.
+func svg(title string, frames [][][]terminal.Span, columns int) string {
+	var b strings.Builder
+	width, top := 2*border+cellWidth*float64(columns), 0.0
+	for _, frame := range frames {
+		height := 2*border + cellHeight*float64(len(frame))
+		fmt.Fprintf(&b, `<rect y="%.0f" width="%.0f" height="%.0f" rx="8" fill="#0d1117" stroke="#3d444d"/>`+"\n", top, width, height)
+		for i, line := range frame {
+			baseline := top + border + cellHeight*(float64(i)+0.75)
+			column := 0
+			for _, s := range line {
+				b.WriteString(svgText(s, border+cellWidth*float64(column), baseline))
+				column += len([]rune(s.Text))
+			}
+		}
+		top += height + border/2
+	}
+	return fmt.Sprintf(`<svg xmlns="http://www.w3.org/2000/svg" role="img" viewBox="0 0 %.0f %.0f" width="%.0f" height="%.0f" `+
+		`font-family="ui-monospace, SFMono-Regular, Menlo, Consolas, 'DejaVu Sans Mono', monospace" font-size="14" style="white-space: pre">`+
+		"\n<title>%s</title>\n%s</svg>\n", width, top, width, top, escaped(title), b.String())
+}
+
+// svgText puts a span where its cells are, however wide the reader's font is.
+func svgText(s terminal.Span, x, y float64) string {
+	text := strings.TrimLeft(s.Text, " ")
+	x += cellWidth * float64(len(s.Text)-len(text))
+	text = strings.TrimRight(text, " ")
+	if text == "" {
+		return ""
+	}
+	weight := ""
+	if s.Style == terminal.Bold {
+		weight = ` font-weight="bold"`
+	}
+	return fmt.Sprintf(`<text x="%.1f" y="%.1f" fill="%s"%s textLength="%.1f" lengthAdjust="spacingAndGlyphs" xml:space="preserve">%s</text>`+"\n",
+		x, y, colours[s.Style], weight, cellWidth*float64(len([]rune(text))), escaped(text))
+}
+
+func escaped(text string) string {
+	var b strings.Builder
+	_ = xml.EscapeText(&b, []byte(text))
+	return b.String()
+}
+
+func TestPictureHasTheWordsOfItsFrames(t *testing.T) {
+	frame := render(sample, 80, 24)
+	got := ""
+	for d := xml.NewDecoder(strings.NewReader(svg("a show", [][][]terminal.Span{frame, frame}, 80))); ; {
+		token, err := d.Token()
+		if err == io.EOF {
+			break
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		if data, ok := token.(xml.CharData); ok {
+			got += together(string(data))
+		}
+	}
+	if want := "ashow" + together(text(frame)+text(frame)); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// together is a text without its white space.
+func together(text string) string { return strings.Join(strings.Fields(text), "") }
+
+// With -picture it draws two moments of a real show: without the lock, and with it. It also
+// prints them.
+func TestPictureOfAShow(t *testing.T) {
+	if *picture == "" {
+		t.Skip("there is no -picture")
+	}
+	var without, with view
+	views, _ := record(t, demoFlags{kind: plainKind})
+	for _, v := range views {
+		switch {
+		case v.elapsed < 900*time.Millisecond:
+			without = v
+		case strings.HasPrefix(v.heading, "act 2") && strings.HasPrefix(v.state, "held") && len(v.log) > 0 && with.elapsed < v.elapsed-2*time.Second:
+			with = v
+		}
+	}
+	without.log = nil
+	const columns, lines = 80, 18
+	frames := [][][]terminal.Span{render(without, columns, lines), render(with, columns, lines)}
+	if err := os.WriteFile(*picture, []byte(svg("holdfast demo: five processes without a lock, and with it", frames, columns)), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	for _, frame := range frames {
+		fmt.Println(text(frame))
+	}
+}

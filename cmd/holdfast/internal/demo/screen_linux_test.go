@@ -1,0 +1,40 @@
+package demo
+
+import (
+	"io"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/clitest"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+)
+
+// On a terminal there is a screen, which a Ctrl-C leaves as it was.
+func TestShowOnATerminal(t *testing.T) {
+	t.Parallel()
+	terminal, slave := clitest.OpenTerminal(t, 90, 20)
+	shown := &clitest.Transcript{}
+	read := make(chan struct{})
+	go func() { // ends when the program has, and this process has closed the slave
+		defer close(read)
+		_, _ = io.Copy(shown, terminal)
+	}()
+	p := startOn(t, slave, "demo")
+	redistest.Eventually(t, showLimit, "act 2 on the screen", func() bool {
+		return strings.Contains(shown.Text(), "act 2 of 5") && strings.Contains(shown.Text(), "INSIDE")
+	})
+	p.Signal(syscall.SIGINT)
+	if got := p.Status(20 * time.Second); got != cli.ExitInterrupted {
+		t.Errorf("exit status: got %d, want 130", got)
+	}
+	_ = slave.Close()
+	<-read
+	got := shown.Text()
+	if !strings.HasPrefix(got, enterScreen) || !strings.HasSuffix(got, leaveScreen) {
+		t.Errorf("got %q ... %q, want the alternate screen entered and left", got[:min(40, len(got))], got[max(0, len(got)-40):])
+	}
+	p.wantGone()
+}

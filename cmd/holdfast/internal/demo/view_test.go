@@ -1,0 +1,138 @@
+package demo
+
+import (
+	"bytes"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+	"unicode/utf8"
+
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/terminal"
+)
+
+var sample = view{
+	title: `lock "orders" on a Redis inside this program`, elapsed: 4100 * time.Millisecond,
+	heading: "act 2 of 5: a long job", text: "It takes three times as long as its lease: the watchdog renews the lease.",
+	state: "held by worker-2", look: terminal.Green, ttl: 680 * time.Millisecond, lease: time.Second,
+	queue: []string{"worker-1", "worker-3"},
+	rows: []row{
+		{"worker-1", 4218, "waits   1.60 s", terminal.Yellow, 4, "orders+stock"},
+		{"worker-2", 4219, "INSIDE  1.60 s", terminal.Green, 1, ""},
+	},
+	numbers: []string{"two inside at once: never; without the lock it was 166 times in a second"},
+	log:     []string{"  1.787  worker-1 holds", "  2.494  worker-2 holds, 2.1 ms after worker-1 let go", "  2.862  the watchdog renews"},
+}
+
+const sampleScreen = `holdfast demo, 4.1 s: lock "orders" on a Redis inside this program
+act 2 of 5: a long job
+It takes three times as long as its lease: the watchdog renews the
+lease.
+
+held by worker-2   =============....... 0.68 s left
+next in line: worker-1, worker-3
+
+  worker-1  pid 4218    waits   1.60 s        4 visits   orders+stock
+  worker-2  pid 4219    INSIDE  1.60 s        1 visit
+
+two inside at once: never; without the lock it was 166 times in a
+second
+
+  2.494  worker-2 holds, 2.1 ms after worker-1 let go
+  2.862  the watchdog renews
+`
+
+// text is what is read of the lines, without their styles.
+func text(lines [][]terminal.Span) string {
+	var b strings.Builder
+	for _, line := range lines {
+		for _, s := range line {
+			b.WriteString(s.Text)
+		}
+		b.WriteString("\n")
+	}
+	return b.String()
+}
+
+func TestViewIsRendered(t *testing.T) {
+	if got := text(render(sample, 71, 16)); got != sampleScreen {
+		t.Errorf("got\n%s\nwant\n%s", got, sampleScreen)
+	}
+}
+
+func TestViewKeepsToTheTerminal(t *testing.T) {
+	for _, size := range []struct{ width, height int }{{1, 1}, {20, 5}, {33, 11}, {80, 24}, {300, 100}} {
+		lines := render(sample, size.width, size.height)
+		if len(lines) > size.height {
+			t.Errorf("%v: got %d lines", size, len(lines))
+		}
+		for line := range strings.Lines(text(lines)) {
+			if n := utf8.RuneCountInString(strings.TrimSuffix(line, "\n")); n > size.width {
+				t.Errorf("%v: got a line of %d columns: %q", size, n, line)
+			}
+		}
+	}
+}
+
+// The widest row that there can be fits 80 columns.
+func TestTheWidestRowIsWhole(t *testing.T) {
+	wide := view{rows: []row{{name: "worker-1", pid: 4194304, doing: "lost its lock, stops", acquired: 100, names: strings.Join(groupNames, "+")}}}
+	if got := text(render(wide, 80, 24)); !strings.Contains(got, strings.Join(groupNames, "+")) || strings.Contains(got, "…") {
+		t.Errorf("got\n%s", got)
+	}
+}
+
+func TestTextIsBrokenBetweenWords(t *testing.T) {
+	for _, c := range []struct {
+		text  string
+		width int
+		want  []string
+	}{
+		{"one two three", 13, []string{"one two three"}},
+		{"one two three", 12, []string{"one two", "three"}},
+		{"one two three", 7, []string{"one two", "three"}},
+		{"  1.0  one two three", 16, []string{"  1.0  one two", "       three"}},
+		{"é é é é", 3, []string{"é é", "é é"}},
+		{"abcdefgh i", 4, []string{"abcd", "efgh", "i"}},
+		{"for all of 10 ms, or so", 14, []string{"for all of", "10 ms, or so"}},
+		{"", 4, []string{""}},
+	} {
+		if got := wrap(c.text, c.width); !slices.Equal(got, c.want) {
+			t.Errorf("%q in %d columns: got %q, want %q", c.text, c.width, got, c.want)
+		}
+	}
+}
+
+func TestFrameIsPainted(t *testing.T) {
+	lines := [][]terminal.Span{{terminal.Green.Span("held"), terminal.Plain.Span(" by")}, nil}
+	for colour, want := range map[bool]string{
+		true:  "\x1b[?2026h\x1b[H\x1b[32mheld\x1b[0m by\x1b[K\r\n\x1b[K\x1b[J\x1b[?2026l",
+		false: "\x1b[?2026h\x1b[Hheld by\x1b[K\r\n\x1b[K\x1b[J\x1b[?2026l",
+	} {
+		if got := frame(lines, colour); got != want {
+			t.Errorf("colour %v: got %q, want %q", colour, got, want)
+		}
+	}
+}
+
+func TestScreenLeavesTheTerminalAsItWas(t *testing.T) {
+	var out bytes.Buffer
+	s := &screen{out: &out, size: func() (int, int) { return 80, 24 }}
+	s.open()
+	s.act("act 1 of 5: taking turns", "")
+	s.line(time.Second, "worker-1 holds")
+	s.draw(sample)
+	s.close()
+	if got, want := s.story(), "act 1 of 5: taking turns\n  1.000  worker-1 holds\n\n"; got != want {
+		t.Errorf("the story: got %q, want %q", got, want)
+	}
+	got := out.String()
+	if !strings.HasPrefix(got, "\x1b[?1049h\x1b[?25l") || !strings.HasSuffix(got, "\x1b[?25h\x1b[?1049l") {
+		t.Errorf("got %q, want the alternate screen entered and left, the cursor hidden and shown", got)
+	}
+	for _, part := range []string{"act 1 of 5: taking turns", "  1.000  worker-1 holds"} {
+		if !strings.Contains(got, part) {
+			t.Errorf("got %q, want %q in it", got, part)
+		}
+	}
+}

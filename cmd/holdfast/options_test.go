@@ -1,0 +1,204 @@
+package main
+
+import (
+	"crypto/tls"
+	"fmt"
+	"io"
+	"net"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/alicebob/miniredis/v2"
+	miniserver "github.com/alicebob/miniredis/v2/server"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/clitest"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+)
+
+func quorumFile(t *testing.T, text string) string {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), "servers")
+	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return file
+}
+
+// The mock is a cluster node that accepts SELECT, like Valkey with cluster-databases.
+func TestADatabaseOfADetectedClusterIsRefused(t *testing.T) {
+	t.Parallel()
+	m := miniredis.RunT(t)
+	m.Server().SetPreHook(func(peer *miniserver.Peer, command string, _ ...string) bool {
+		if command == "INFO" {
+			peer.WriteBulk("cluster_enabled:1\r\n")
+		}
+		return command == "INFO"
+	})
+	url := "redis://" + m.Addr()
+	for _, args := range [][]string{
+		{"show", "a"}, {"wait", "a", "--cluster"}, {"run", "a", "--", "true"},
+		{"run", "a", "--quorum", quorumFile(t, url+"/3"), "--", "true"},
+	} {
+		status, _, stderr := asked(t, url+"/3", args...)
+		want(t, fmt.Sprint(args), status, cli.ExitUsage, stderr, "database 0")
+	}
+	status, _, stderr := asked(t, url+"/0?db=0", "wait", "a")
+	want(t, "database 0", status, cli.ExitOK, stderr)
+}
+
+func TestAnAssumedOrIgnoredServerIsReported(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	status, _, stderr := asked(t, fmt.Sprint("redis://:", s.Port), "ls")
+	want(t, "no host", status, cli.ExitOK, stderr, "using localhost")
+	file := quorumFile(t, fmt.Sprintf("\ufeff%s  # eu-1\r\n%s\r\n%s", s.Addr(), redistest.Start(t).Addr(), redistest.Start(t).Addr()))
+	status, _, stderr = asked(t, s.Addr()+"/3", "run", "a", "--quorum", file, "--", "true")
+	want(t, "--quorum", status, cli.ExitOK, stderr, "--redis is ignored")
+}
+
+func TestSentinelCredentials(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name, sentinel, master string // user:password that each requires
+		userinfo, query        string
+		status                 int
+	}{
+		{"shared password", "default:s3cret", "default:s3cret", ":s3cret", "", cli.ExitOK},
+		{"shared user", "me:s3cret", "me:s3cret", "me:s3cret", "", cli.ExitOK},
+		{"sentinel only", "me:s3cret", "", "me:s3cret", "", cli.ExitOK},
+		{"master only", "", "me:s3cret", "me:s3cret", "", cli.ExitOK},
+		{"separate", "me:s3cret", "default:other", "me:s3cret", "&password=other", cli.ExitOK},
+		{"wrong", "me:s3cret", "default:other", "me:s3cret", "", cli.ExitUnavailable},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			master, sentinel := redistest.Start(t), miniredis.RunT(t)
+			if user, password, ok := strings.Cut(c.master, ":"); ok {
+				master.Do(t.Context(), "ACL", "SETUSER", user, "on", ">"+password, "~*", "&*", "+@all")
+				if user != "default" {
+					master.Do(t.Context(), "ACL", "SETUSER", "default", "off")
+				}
+			}
+			sentinel.Server().SetPreHook(mockSentinel(master, c.sentinel))
+			url := "redis://" + c.userinfo + "@" + sentinel.Addr() + "?master_name=m" + c.query
+			status, _, stderr := asked(t, url, "run", "a", "--", "true")
+			want(t, "run", status, c.status, stderr)
+			if strings.Contains(stderr, "s3cret") || status != cli.ExitOK && !strings.Contains(stderr, "&password=") {
+				t.Errorf("got %q, want advice and no password", stderr)
+			}
+		})
+	}
+}
+
+// mockSentinel announces a master to clients that log in with "user:password", or without
+// credentials if that is empty.
+func mockSentinel(master *redistest.Server, credentials string) miniserver.Hook {
+	return func(peer *miniserver.Peer, command string, args ...string) bool {
+		switch {
+		case command == "AUTH" && strings.Join(args, ":") == strings.TrimPrefix(credentials, "default:"):
+			peer.Ctx = true
+			peer.WriteOK()
+		case command == "AUTH":
+			peer.WriteError("WRONGPASS invalid username-password pair")
+		case credentials != "" && peer.Ctx == nil:
+			peer.WriteError("NOAUTH Authentication required.")
+		case command == "SENTINEL" && args[0] == "get-master-addr-by-name":
+			peer.WriteStrings(strings.Split(master.Addr(), ":"))
+		default:
+			peer.WriteError("ERR unknown command")
+		}
+		return true
+	}
+}
+
+// The ways to say where Redis is, and what its programs put before each name.
+func TestWhereRedisIs(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	client := newClient(t, s.Client(t), "billing-7", holdfast.WithNameMapper(func(name string) string { return "shop:" + name }))
+	hold := lock(t, client.FairLock("orders:42"))
+	for name, args := range map[string][]string{
+		"in the environment": {"show", "orders:42", "--prefix", "shop:"}, "over TLS": {"show", "orders:42", "--prefix", "shop:", "--redis", overTLS(t, s.Addr())},
+	} {
+		cmd := exec.CommandContext(t.Context(), os.Args[0], args...)
+		cmd.Env = append(os.Environ(), clitest.AsCommand+"=url", "REDIS_URL=redis://"+s.Addr())
+		if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "orders:42  held\n") || !strings.Contains(string(out), hold.Owner()) {
+			t.Errorf("%s: got %v\n%s", name, err, out)
+		}
+	}
+	status, _, said := asked(t, "redis://"+s.Addr(), "unlock", "orders:42", "--prefix", "shop:", "--owner", hold.Owner())
+	want(t, "unlock", status, cli.ExitOK, said, "was freed")
+}
+
+// overTLS passes on to a server what comes over TLS.
+func overTLS(t *testing.T, addr string) (url string) {
+	web := httptest.NewTLSServer(nil) // has a certificate
+	t.Cleanup(web.Close)
+	l, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: web.TLS.Certificates})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var passing sync.WaitGroup
+	t.Cleanup(func() { _ = l.Close(); passing.Wait() })
+	passing.Go(func() { // ends with the listener
+		for {
+			from, err := l.Accept()
+			if err != nil {
+				return
+			}
+			to, err := net.Dial("tcp", addr)
+			if err != nil {
+				t.Error(err)
+				return
+			}
+			passing.Go(func() { _, _ = io.Copy(to, from); _ = to.Close() })
+			passing.Go(func() { _, _ = io.Copy(from, to); _ = from.Close() })
+		}
+	})
+	return "rediss://" + l.Addr().String() + "?skip_verify=true"
+}
+
+// Redis that cannot be reached is told within seconds, with a status of its own.
+func TestNobodyAnswers(t *testing.T) {
+	t.Parallel()
+	gone := redistest.Start(t)
+	gone.Kill()
+	for _, args := range [][]string{{"ls"}, {"show", "a"}, {"unlock", "a", "--yes"}, {"wait", "a"}, {"check"}, {"run", "a", "--", "true"}} {
+		status, _, said := asked(t, "redis://:s3cret@"+gone.Addr(), args...)
+		want(t, fmt.Sprint(args), status, cli.ExitUnavailable, said, "cannot use the Redis at redis://***@"+gone.Addr())
+	}
+}
+
+// A secret that is mounted as a file ends with a newline.
+func TestSpaceAroundAURL(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	cmd := exec.CommandContext(t.Context(), os.Args[0], "ls")
+	cmd.Env = append(os.Environ(), clitest.AsCommand+"=url", "REDIS_URL= redis://"+s.Addr()+"\n")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Errorf("got %v\n%s", err, out)
+	}
+}
+
+// A quorum of one server, named three times, would wait for itself.
+func TestAQuorumHasDifferentServers(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	url := "redis://" + s.Addr()
+	file := filepath.Join(t.TempDir(), "servers")
+	for _, text := range []string{strings.Repeat(url+"\n", 3), url + "/0\n" + url + "/1\n" + strings.Replace(url, "//", "//:s3cret@", 1)} {
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		p := clitest.Start(t, "run", "orders", "--quorum", file, "--", "true")
+		want(t, text, p.Status(20*time.Second), cli.ExitUsage, p.Stderr.String(), "names one server twice", s.Addr())
+	}
+}

@@ -1,0 +1,208 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+)
+
+// Of a read/write lock one reader is freed, or all, or the writer, and nobody else.
+func TestUnlockOfAReadWriteLock(t *testing.T) {
+	server := redistest.Start(t)
+	url := "redis://" + server.Addr()
+	prices := newClient(t, server.Client(t), "shop").ReadWriteLock("prices")
+	unlock := func(args ...string) (int, string) {
+		status, _, said := asked(t, url, append([]string{"unlock", "prices"}, args...)...)
+		return status, said
+	}
+	ends := func(deed string, h holdfast.Hold, want error) {
+		t.Helper()
+		if err := h.Unlock(context.Background()); !errors.Is(err, want) {
+			t.Errorf("%s: Unlock: got %v, want %v", deed, err, want)
+		}
+	}
+
+	one, two := lock(t, prices.ReadLock()), lock(t, prices.ReadLock())
+	status, said := unlock("--yes")
+	want(t, "unlock of two readers", status, 2, said, "2 holders", "--owner", "--whoever")
+	status, said = unlock("--owner", one.Owner())
+	want(t, "unlock of one", status, 0, said, "prices: "+one.Owner()+"'s hold was ended, 1 other reader still has it\n")
+	ends("the one", one, holdfast.ErrLost)
+	ends("the other one", two, nil)
+
+	one, two = lock(t, prices.ReadLock()), lock(t, prices.ReadLock())
+	status, said = unlock("--whoever", "--yes")
+	want(t, "unlock of all", status, 0, said, "was freed")
+	ends("one of all", one, holdfast.ErrLost)
+	ends("another one of all", two, holdfast.ErrLost)
+
+	for _, owner := range []func(h holdfast.Hold) string{holdfast.Hold.Owner, func(h holdfast.Hold) string { return h.Owner()[:len(h.Owner())-len(":write")] }} {
+		writes := lock(t, prices.WriteLock())
+		status, said = unlock("--owner", "shop:1")
+		want(t, "unlock of another one", status, 4, said, "is held by")
+		status, said = unlock("--owner", owner(writes))
+		want(t, "unlock of a writer", status, 0, said, "was freed")
+		ends("the writer", writes, holdfast.ErrLost)
+	}
+
+	writes := lock(t, prices.WriteLock())
+	reads, err := prices.ReadLock().Lock(writes.Context(t.Context()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	status, said = unlock("--owner", writes.Owner())
+	want(t, "unlock of a writer beside his read", status, 0, said, "1 other reader still has it")
+	ends("the write", writes, holdfast.ErrLost)
+	ends("the read", reads, nil)
+}
+
+// A thread of Java that writes and reads has one owner for both, and loses both.
+func TestUnlockOfWhoWritesAndReads(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	rdb, url, ctx := server.Client(t), "redis://"+server.Addr(), t.Context()
+	const java = "6e3d30b7-83b1-433a-9335-5e8b9916d3ac:42"
+	for _, args := range [][]string{{"--owner", java}, {"--owner", java + ":write"}, {"--yes"}, {"--whoever", "--yes"}} {
+		rdb.HSet(ctx, "prices", "mode", "write", java+":write", 1, java, 1)
+		rdb.PExpire(ctx, "prices", time.Minute)
+		rdb.Set(ctx, "{prices}:"+java+":rwlock_timeout:1", 1, time.Minute)
+		status, _, said := asked(t, url, append([]string{"unlock", "prices"}, args...)...)
+		want(t, fmt.Sprint("unlock ", args), status, cli.ExitOK, said, "prices was freed")
+		if left := rdb.HGetAll(ctx, "prices").Val(); len(left) > 0 {
+			t.Errorf("unlock %v: %v is left", args, left)
+		}
+	}
+}
+
+// However many read, it is a lock: shown, listed, and freed from one reader or from all.
+func TestThousandsOfReaders(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	rdb, url, ctx := server.Client(t), "redis://"+server.Addr(), t.Context()
+	const readers = 2500
+	fields := []any{"mode", "read"}
+	for i := range readers {
+		fields = append(fields, fmt.Sprint("shop-1:", i+1), 1)
+		rdb.Set(ctx, fmt.Sprint("{catalog}:shop-1:", i+1, ":rwlock_timeout:1"), 1, time.Minute)
+	}
+	rdb.HSet(ctx, "catalog", fields...)
+	rdb.PExpire(ctx, "catalog", time.Minute)
+
+	status, out, said := asked(t, url, "show", "catalog")
+	want(t, "show", status, cli.ExitOK, out+said, "catalog  held by 2500 readers\n", "  …  ", "1500 more\n")
+	status, out, said = asked(t, url, "ls")
+	want(t, "ls", status, cli.ExitOK, out+said, "catalog ", "2500 readers, shop-1 …")
+	for i := range readers {
+		if owner := fmt.Sprint("shop-1:", i+1); !strings.Contains(out, owner+"\n") { // it is not among those that are shown
+			status, _, said = asked(t, url, "unlock", "catalog", "--owner", owner)
+			want(t, "unlock of one", status, cli.ExitOK, said)
+			if rdb.HExists(ctx, "catalog", owner).Val() {
+				t.Errorf("%s still reads", owner)
+			}
+			break
+		}
+	}
+	status, _, said = asked(t, url, "unlock", "catalog", "--owner", "shop-2:1")
+	want(t, "unlock of nobody", status, cli.ExitOtherOwner, said, "nothing was freed")
+	status, _, said = asked(t, url, "unlock", "catalog", "--yes")
+	want(t, "unlock of whom", status, cli.ExitUsage, said, "has 2499 holders")
+	status, _, said = asked(t, url, "unlock", "catalog", "--whoever", "--yes")
+	want(t, "unlock of all", status, cli.ExitOK, said, "was freed")
+	if rdb.Exists(ctx, "catalog").Val() != 0 {
+		t.Error("it is still held")
+	}
+}
+
+// The script that docs/cli.md has for people without the command frees locks of every kind, and leaves nothing behind.
+func TestTheScriptOfTheOnCallPage(t *testing.T) {
+	t.Parallel()
+	page, err := os.ReadFile("../../docs/cli.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	script := regexp.MustCompile(`redis-cli EVAL "([^"]*)" 1 `).FindSubmatch(page)[1]
+	server := redistest.Start(t)
+	rdb := server.Client(t)
+	client := newClient(t, rdb, "shop")
+	prices := client.ReadWriteLock("prices")
+	free := func(name, owner string, want int64) {
+		t.Helper()
+		if got := server.Do(t.Context(), "EVAL", string(script), 1, name, owner).Val(); got != want {
+			t.Errorf("free %s from %s: got %v, want %d", name, owner, got, want)
+		}
+	}
+	writer, reader := prices.WriteLock(), prices.ReadLock()
+
+	one, two := lock(t, reader), lock(t, reader)
+	next := waiting(t, writer)
+	free("prices", "shop:1", 0)
+	free("prices", one.Owner(), 1)
+	if left := rdb.HGetAll(t.Context(), "prices").Val(); len(left) != 2 {
+		t.Errorf("one of two readers is freed: got %v, want the other one", left)
+	}
+	free("prices", two.Owner(), 1)
+	wake := regexp.MustCompile("`'(redisson_rwlock:{)lock:orders:42(})'`, and the message is 1").FindSubmatch(page)
+	if wake == nil {
+		t.Fatal("the page does not name the channel of a read/write lock")
+	}
+	channel := string(wake[1]) + "prices" + string(wake[2])
+	if want := keys.ReadWriteChannel("prices"); channel != want {
+		t.Errorf("the documented channel: got %q, want %q", channel, want)
+	}
+	server.Do(t.Context(), "PUBLISH", channel, 1)
+	select {
+	case h := <-next:
+		free("prices", h.Owner(), 1)
+	case <-time.After(redistest.HangTimeout):
+		t.Error("the writer that waits was not woken")
+	}
+	for name, l := range map[string]holdfast.Lock{"plain": client.RLock("plain"), "fair": client.FairLock("fair"), "fenced": client.FencedLock("fenced")} {
+		h := lock(t, l)
+		free(name, "shop:1", 0)
+		free(name, h.Owner(), 1)
+	}
+	if n := rdb.Exists(t.Context(), "prices", "plain", "fair", "fenced").Val(); n != 0 {
+		t.Errorf("%d of the locks are still there", n)
+	}
+}
+
+// What is no lock is not freed by mistake, and a name is not taken for a pattern.
+func TestWhatIsNoLock(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	rdb, url := s.Client(t), "redis://"+s.Addr()
+	rdb.HSet(t.Context(), "seen:1", "user:17", 3)
+	rdb.Set(t.Context(), "text", "a", 0)
+	status, out, _ := asked(t, url, "ls")
+	want(t, "ls", status, cli.ExitOK, out, "plain?")
+	for _, c := range []struct {
+		args   string
+		status int
+		says   string
+	}{
+		{"unlock seen:1 --yes", cli.ExitFailure, "only looks like a lock"},
+		{"unlock text --yes", cli.ExitFailure, "is no lock"},
+		{"show text", cli.ExitFailure, ""},
+		{"wait text", cli.ExitFailure, "is no lock"},
+		{"show orders:*", cli.ExitFree, `for a pattern use "holdfast ls"`},
+		{"unlock orders:* --yes", cli.ExitFree, `for a pattern use "holdfast ls"`},
+		{"unlock seen:1 --yes --whoever", cli.ExitOK, "was freed"},
+		{"ls -o xml", cli.ExitUsage, "text or json"},
+		{"run a --lease 10ms -- true", cli.ExitUsage, "--lease is at least 100ms"},
+		{"run a --wait -1s -- true", cli.ExitUsage, "not negative"},
+		{"run a true", cli.ExitUsage, `"--" and a command`},
+	} {
+		status, _, said := asked(t, url, strings.Fields(c.args)...)
+		want(t, c.args, status, c.status, said, c.says)
+	}
+}

@@ -1,0 +1,31 @@
+package main
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/clitest"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+)
+
+// Whoever waits goes on while Redis is away for a moment.
+func TestWaitOutlivesRedis(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	s.Do(t.Context(), "HSET", "orders", "billing-7:1", 1)
+	s.Do(t.Context(), "PEXPIRE", "orders", 600_000)
+	p := clitest.Start(t, "wait", "orders", "--redis", "redis://"+s.Addr())
+	looks := func() bool {
+		return strings.Contains(s.Do(t.Context(), "INFO", "commandstats").String(), "cmdstat_evalsha")
+	}
+	redistest.Eventually(t, 20*time.Second, "it looks", looks)
+	s.Kill()
+	if err := s.Restart(); err != nil {
+		t.Fatal(err)
+	}
+	if got := p.Status(20 * time.Second); got != cli.ExitOK { // the lock went with the server
+		t.Errorf("got %d, want 0; %s", got, &p.Stderr)
+	}
+}
