@@ -1,5 +1,6 @@
-// Package keys names everything that a lock has in Redis, byte for byte as
-// Redisson does, and tells in which slot of a cluster a key lives.
+// Package keys builds the names of the Redis keys and pub/sub channels of every lock
+// type, and computes Redis Cluster hash slots. Names that Redisson also uses match
+// Redisson's byte for byte.
 package keys
 
 import "strings"
@@ -7,26 +8,30 @@ import "strings"
 // Slots is the number of hash slots of a Redis Cluster.
 const Slots = 16384
 
-// MaxName is the longest lock name in bytes, after the name mapper.
+// MaxName is the maximum length of a lock name in bytes, after the name mapper has been
+// applied.
 const MaxName = 512
 
-// Channel names the channel on which a release of the lock is told.
-func Channel(name string) string { return companion("redisson_lock__channel", name) }
+// Channel returns the pub/sub channel on which releases of the lock are published.
+func Channel(name string) string { return auxiliary("redisson_lock__channel", name) }
 
-// Queue names the list of a fair lock's waiters, the next one first.
-func Queue(name string) string { return companion("redisson_lock_queue", name) }
+// Queue returns the key of a fair lock's queue, a list of waiters with the next one
+// first.
+func Queue(name string) string { return auxiliary("redisson_lock_queue", name) }
 
-// Timeout names the sorted set of the moments until which a fair lock's waiters keep
-// their places.
-func Timeout(name string) string { return companion("redisson_lock_timeout", name) }
+// Timeout returns the key of the sorted set that stores when each entry of a fair lock's
+// queue expires.
+func Timeout(name string) string { return auxiliary("redisson_lock_timeout", name) }
 
-// Token names the string with the last fencing token of a lock.
-func Token(name string) string { return companion("redisson_lock_token", name) }
+// Token returns the key of the string that stores a lock's latest fencing token.
+func Token(name string) string { return auxiliary("redisson_lock_token", name) }
 
-// ReadWriteChannel names the channel on which the release of a read/write lock is told.
-func ReadWriteChannel(name string) string { return companion("redisson_rwlock", name) }
+// ReadWriteChannel returns the pub/sub channel on which releases of a read/write lock are
+// published.
+func ReadWriteChannel(name string) string { return auxiliary("redisson_rwlock", name) }
 
-// ReaderLeases begins the names of the strings that have the leases of a read/write lock's readers.
+// ReaderLeasePrefix returns the common prefix of the ReaderLease keys of a read/write
+// lock.
 func ReaderLeasePrefix(name string) string {
 	if strings.Contains(name, "{") {
 		return name + ":"
@@ -34,20 +39,23 @@ func ReaderLeasePrefix(name string) string {
 	return "{" + name + "}:"
 }
 
-// ReaderLease names the string whose TTL is a reader's lease. Redisson has one for each of its holds, and finds this one
-// as that of the first.
+// ReaderLease returns the key of the string whose TTL is a reader's lease. Redisson keeps
+// one such key for each reentrant hold, and treats this one as the key of the first hold.
 func ReaderLease(name, reader string) string {
 	return ReaderLeasePrefix(name) + reader + ":rwlock_timeout:1"
 }
 
-// WaitingWriter names the set of the writers that wait. Redisson has none. It is called like the lease of a reader that nobody
-// is, so that a user who may use a read/write lock may use it.
+// WaitingWriters returns the key of the set of waiting writers, which Redisson does not
+// have. The key is named like the lease of a reader that does not exist, so that any ACL
+// that permits the keys of a read/write lock also permits this one.
 func WaitingWriters(name string) string { return ReaderLease(name, "holdfast_writer") }
 
-// SemaphoreChannel names the channel on which free permits are told.
-func SemaphoreChannel(name string) string { return companion("redisson_sc", name) }
+// SemaphoreChannel returns the pub/sub channel on which a semaphore's waiters are
+// notified of available permits.
+func SemaphoreChannel(name string) string { return auxiliary("redisson_sc", name) }
 
-// PermitTimeouts names the sorted set of the moments until which the permits of a permit semaphore are held.
+// PermitTimeouts returns the key of the sorted set that stores when each held permit of a
+// permit semaphore expires.
 func PermitTimeouts(name string) string {
 	if strings.Contains(name, "{") {
 		return name + ":timeout"
@@ -55,45 +63,56 @@ func PermitTimeouts(name string) string {
 	return "{" + name + "}:timeout"
 }
 
-// PermitHolders names the sorted set of those who hold permits of a semaphore. Redisson has none.
-func PermitHolders(name string) string { return companion("holdfast_permits", name) }
+// PermitHolders returns the key of the sorted set of owners that hold permits of a
+// semaphore. Redisson does not have this key.
+func PermitHolders(name string) string { return auxiliary("holdfast_permits", name) }
 
-// LatchChannel names the channel on which a latch's count of 0 is told. Redisson puts braces around every name, so on a cluster one with
-// braces of its own has its channel in another slot, and cannot be told of from a script: there the channel is one that Redisson does not know.
+// LatchChannel returns the pub/sub channel on which a latch's waiters are notified that
+// the count has reached zero.
+//
+// Redisson puts braces around every latch name. If the name already has braces, the
+// channel can therefore be in a different slot than the latch, and on a cluster a script
+// cannot publish to it. In that case LatchChannel returns a channel in the latch's slot,
+// which Redisson does not use.
 func LatchChannel(name string, cluster bool) string {
 	if channel := "redisson_countdownlatch__channel__{" + name + "}"; !cluster || Slot(channel) == Slot(name) {
 		return channel
 	}
-	return companion("holdfast_latch", name)
+	return auxiliary("holdfast_latch", name)
 }
 
-// LatchOpenings names the string that is another one since a latch was 0. Redisson has none.
-func LatchGeneration(name string) string { return companion("holdfast_opened", name) }
+// LatchGeneration returns the key of a string that changes whenever a latch is set or
+// reaches zero. It lets a waiter detect that the count reached zero even if the latch has
+// been set again since. Redisson does not have this key.
+func LatchGeneration(name string) string { return auxiliary("holdfast_opened", name) }
 
-// LatchWorks names the set of the works that have counted a latch down. Redisson has none.
-func LatchWorkIDs(name string) string { return companion("holdfast_works", name) }
+// LatchWorkIDs returns the key of the set of work names that have already counted a latch
+// down. Redisson does not have this key.
+func LatchWorkIDs(name string) string { return auxiliary("holdfast_works", name) }
 
-// Receipt names the string that says that an operation of that id was executed, and what it has answered.
-func Receipt(name, id string) string { return companion("holdfast_done", name) + ":" + id }
+// Receipt returns the key of a string that records that the operation with this ID was
+// executed, and its result. It makes a retry of the operation idempotent.
+func Receipt(name, id string) string { return auxiliary("holdfast_done", name) + ":" + id }
 
-// companion names a key or channel beside the lock's own key. Braces keep it
-// in the lock's slot; a name that has a brace already is trusted to bring its
-// own hash tag. The test is Redisson's, to the letter: it asks only whether
-// there is a "{", so a few odd names end in two slots (see OneSlot).
-func companion(prefix, name string) string {
+// auxiliary returns the name of a key or channel that accompanies the lock's own key.
+// Braces keep it in the lock's slot. A name that already contains a brace is assumed to
+// have its own hash tag. Like Redisson, auxiliary only checks for a "{", so a few unusual
+// names end up in two slots (see InOneSlot).
+func auxiliary(prefix, name string) string {
 	if strings.Contains(name, "{") {
 		return prefix + ":" + name
 	}
 	return prefix + ":{" + name + "}"
 }
 
-// OneSlot tells whether a lock of this name keeps its key and its companions
-// in one slot. "a}b", "a{b" and "a{}b" do not, and cannot be locked on a cluster.
+// InOneSlot reports whether a lock's key and its auxiliary keys are in the same slot.
+// That is not the case for names such as "a}b", "a{b" and "a{}b", which cannot be locked
+// on a cluster.
 func InOneSlot(name string) bool { return Slot(name) == Slot(Channel(name)) }
 
-// Slot tells the hash slot of a key: CRC16 of its hash tag, which is what
-// stands between the first "{" and the next "}", or of the whole key if there
-// is no such tag or it is empty.
+// Slot returns the hash slot of a key. It is the CRC16 of the hash tag, which is the text
+// between the first "{" and the next "}". If the tag is missing or empty, the whole key
+// is hashed. See
 // https://redis.io/docs/latest/operate/oss_and_stack/reference/cluster-spec/#hash-tags
 func Slot(key string) int {
 	if open := strings.IndexByte(key, '{'); open >= 0 {
