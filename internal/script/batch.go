@@ -10,30 +10,33 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// An item is one operation in a batch, and the place for its answer in its call.
+// An item is one operation in a batch, with the place in its call that receives the
+// reply.
 type item struct {
-	op     *Op
-	answer *Reply
-	call   *Call
+	op    *Op
+	reply *Reply
+	call  *Call
 }
 
-// key is the key of the operation's lock.
+// key returns the key of the operation's lock.
 func (it item) key() string { return it.op.Keys[0] }
 
-// send sends a trip's batch now and finishes its calls. What was not executed at first and
-// goes out again within it keeps the date of the first copy: a trust window that
-// begins too early errs on the safe side. It tells whether the server has answered anything.
-func (s *Sender) send(to processor, t *trip, now time.Time) (answered bool) {
+// send sends a trip's batch and finishes its calls. It reports whether the server replied
+// to anything.
+//
+// An operation that is resent within the trip keeps the time of its first transmission as
+// Call.Sent. That is safe, because a trust window that starts early also ends early.
+func (s *Sender) send(to processor, t *roundTrip, now time.Time) (replied bool) {
 	batch, ctx, size := t.batch, s.BackgroundContext, 0
 	for _, c := range slices.Backward(batch) {
 		size += len(c.ops)
-		if c.seen != s.BackgroundContext {
-			ctx = c.seen
+		if c.hookCtx != s.BackgroundContext {
+			ctx = c.hookCtx
 		}
 	}
-	if size > 1 && s.pipelines.Load() == pipelinesUnchecked { // it may become a pipeline
+	if size > 1 && s.pipelines.Load() == pipelinesUnchecked { // the batch may need a pipeline
 		if err := s.checkPipelines(to, t.key); ConnectionLost(err) {
-			s.reroute(err)
+			s.reloadSlots(err)
 			for _, c := range batch {
 				c.fail(unwritten{unsent{err}})
 				c.finish()
@@ -42,21 +45,23 @@ func (s *Sender) send(to processor, t *trip, now time.Time) (answered bool) {
 		}
 		now = time.Now()
 	}
-	items, restores := make([]item, 0, size), s.restores() // anew: hooks may keep the commands
-	scripted := 0                                          // of them
-	// Those that can be done in one go come first, so that they make one run, and those without the script last. Operations that wait
-	// together have no order that anybody relies on: lanes overtake each other all the time.
-	for _, way := range []way{inOneGo, byScript, byRestore} {
-		if way == byRestore {
+	// items is not reused between trips, because hooks may retain the commands.
+	items, useRestore := make([]item, 0, size), s.useRestore()
+	scripted := 0 // the number of items that use a script
+	// Put operations with a Batch variant first, so that they form one run, and RESTOREs
+	// last. Reordering is safe: no caller can rely on the order of queued operations,
+	// because workers overtake each other anyway.
+	for _, method := range []sendMethod{byBatchScript, byScript, byRestore} {
+		if method == byRestore {
 			scripted = len(items)
 		}
 		for _, c := range batch {
 			c.Sent = now
 			for i := range c.ops {
 				switch op := &c.ops[i]; {
-				case way != op.Script.way(restores):
+				case method != op.Script.sendMethod(useRestore):
 				case op.Expired != nil && op.Expired():
-					c.Replies[i].Err = errLate
+					c.Replies[i].Err = errExpired
 				default:
 					items = append(items, item{op, &c.Replies[i], c})
 				}
@@ -68,51 +73,52 @@ func (s *Sender) send(to processor, t *trip, now time.Time) (answered bool) {
 	t.commands = commands
 	for len(commands) > 0 {
 		for _, c := range commands {
-			c.write(ctx, s.program)
+			c.build(ctx, s.program)
 		}
 		s.processAll(ctx, to, commands)
 		err := commands[0].Err()
-		answered = answered || err == nil || isReply(err)
+		replied = replied || err == nil || isReply(err)
 		commands = s.deliver(commands, now)
-		batch = finish(batch, commands)
+		batch = finishCalls(batch, commands)
 	}
-	finish(batch, nil) // if all were too late to be sent
+	finishCalls(batch, nil) // needed if every operation had expired
 	clear(t.commands)
-	return answered
+	return replied
 }
 
-// finish finishes the calls of which nothing goes out again, and returns the others.
-func finish(batch []*Call, again []*command) (others []*Call) {
-	for _, c := range again {
+// finishCalls finishes the calls that have no operation in resend, and returns the
+// others.
+func finishCalls(batch []*Call, resend []*command) (unfinished []*Call) {
+	for _, c := range resend {
 		for _, it := range c.items {
-			it.call.again = true
+			it.call.resend = true
 		}
 	}
 	for _, c := range batch {
-		if c.again {
-			c.again = false
-			others = append(others, c)
+		if c.resend {
+			c.resend = false
+			unfinished = append(unfinished, c)
 		} else {
 			c.finish()
 		}
 	}
-	return others
+	return unfinished
 }
 
-// A way is how an operation goes out.
-type way uint8
+// A sendMethod is how an operation is sent.
+type sendMethod uint8
 
 const (
-	inOneGo way = iota // with others of its verb
+	byBatchScript sendMethod = iota // combined with other operations of its script
 	byScript
 	byRestore
 )
 
-func (v *Script) way(restores bool) way {
+func (v *Script) sendMethod(useRestore bool) sendMethod {
 	switch {
 	case v.Batch != nil:
-		return inOneGo
-	case v.Release != nil && restores:
+		return byBatchScript
+	case v.Release != nil && useRestore:
 		return byRestore
 	}
 	return byScript
@@ -125,14 +131,15 @@ func (s *Sender) appendScripts(commands []*command, items []item) []*command {
 		return commands
 	}
 	l := &s.layout
-	if len(items) == 1 && items[0].op.ops == nil && !l.unsafe.Load() { // the usual case without load
+	if len(items) == 1 && items[0].op.members == nil && !l.unsafe.Load() {
+		// This is the common case without load.
 		return append(commands, &command{items: items})
 	}
 	s.refreshEvidence(items)
 	e := l.newerThan(expireAfter)
 	items = slices.DeleteFunc(items, func(it item) bool {
-		it.answer.Err = l.check(it.op, e)
-		return it.answer.Err != nil
+		it.reply.Err = l.check(it.op, e)
+		return it.reply.Err != nil
 	})
 	if len(items) == 0 {
 		return commands
@@ -154,91 +161,100 @@ func (s *Sender) appendScripts(commands []*command, items []item) []*command {
 	return commands
 }
 
-// appendRestores appends a RESTORE for each operation.
+// appendRestores appends one RESTORE command for each operation.
 func appendRestores(commands []*command, items []item) []*command {
-	made := make([]command, len(items)) // one allocation
-	for i := range made {
-		made[i].items, made[i].restores = items[i:i+1], true
-		commands = append(commands, &made[i])
+	restores := make([]command, len(items)) // one allocation
+	for i := range restores {
+		restores[i].items, restores[i].isRestore = items[i:i+1], true
+		commands = append(commands, &restores[i])
 	}
 	return commands
 }
 
-// deliver gives out the answers to commands, and returns those that are to be sent again in another form, because Redis
-// certainly executed nothing of them.
-func (s *Sender) deliver(commands []*command, sent time.Time) (again []*command) {
-	var taken []item
+// deliver stores the replies to commands in their items. It returns new commands for the
+// operations that Redis certainly did not execute and that can be resent in another form.
+func (s *Sender) deliver(commands []*command, sent time.Time) (resend []*command) {
+	var fallback []item
 	loading := false
 	for _, c := range commands {
 		err := s.errorOf(c)
 		several := len(c.items) > 1
 		switch {
-		case err == nil, errors.Is(err, redis.Nil): // nothing at all is no answer, but no refusal either
-			s.routed.Store(true)
+		case err == nil, errors.Is(err, redis.Nil):
+			// A nil reply is invalid, but it is not a refusal, so it is parsed like any
+			// other.
+			s.slotsKnown.Store(true)
 			switch {
-			case c.restores:
-				*c.items[0].answer = restored(c.Val())
+			case c.isRestore:
+				*c.items[0].reply = parseRestoreReply(c.Val())
 			case several:
-				deliver(c.items, c.Val())
+				deliverRuns(c.items, c.Val())
 			default:
-				*c.items[0].answer = read(c.Val())
+				*c.items[0].reply = parseReply(c.Val())
 			}
-			s.restorer.count(s, c.items)
-		case c.restores && isReply(err): // the script says what there is to say
-			s.restorer.refused(err)
+			s.restorer.recordReplies(s, c.items)
+		case c.isRestore && isReply(err):
+			// Fall back to the script, which reports the holder's lease or the error.
+			s.restorer.recordRefusal(err)
 			if lease, _ := c.items[0].op.Args[0].(int64); time.Since(sent) >= time.Duration(lease)*time.Millisecond {
-				// Whoever gave up has it undone for as long as a lease: one that begins later would stay.
-				c.items[0].answer.Err = unsent{errLate}
+				// If the caller has given up, its rollback runs for only one lease. An
+				// acquire that is sent later than that would not be rolled back.
+				c.items[0].reply.Err = unsent{errExpired}
 				continue
 			}
-			taken = append(taken, c.items...)
-		case redis.HasErrorPrefix(err, "NOSCRIPT") && !c.text:
+			fallback = append(fallback, c.items...)
+		case redis.HasErrorPrefix(err, "NOSCRIPT") && !c.withSource:
 			// The first command of a pipeline loads the program for the others. Behind a
 			// proxy they may be on other servers, and then send it themselves.
-			again = append(again, &command{items: c.items, text: !loading || c.retried, retried: true})
+			resend = append(resend, &command{items: c.items, withSource: !loading || c.retried, retried: true})
 			loading = true
 		case redis.HasErrorPrefix(err, "CROSSSLOT") && several:
 			s.layout.bySlot.Store(true)
-			again = append(again, c.each()...)
+			resend = append(resend, c.splitByOp()...)
 		case redis.HasErrorPrefix(err, "CROSSSLOT"):
 			s.layout.bySlot.Store(true)
-			c.items[0].answer.Err = crossed(c.items[0].op, err)
-		case redis.HasErrorPrefix(err, "TRYAGAIN") && several, // a slot on the move serves single keys
-			redis.HasErrorPrefix(err, "NOPERM") && several: // maybe for the key of one
-			again = append(again, c.each()...)
+			c.items[0].reply.Err = crossSlotError(c.items[0].op, err)
+		case redis.HasErrorPrefix(err, "TRYAGAIN") && several, // a migrating slot serves single keys
+			redis.HasErrorPrefix(err, "NOPERM") && several: // perhaps only one key is forbidden
+			resend = append(resend, c.splitByOp()...)
 		default:
 			if s.cluster != nil && (redis.HasErrorPrefix(err, "MOVED") || redis.HasErrorPrefix(err, "ASK")) {
-				err = fmt.Errorf("%w: %w", errLed, err)
+				err = fmt.Errorf("%w: %w", errRedirected, err)
 			}
-			s.reroute(err)
-			run(c.items).fail(unauthenticated(err))
+			s.reloadSlots(err)
+			run(c.items).fail(explainUnauthenticated(err))
 		}
 	}
-	return s.appendScripts(again, taken)
+	return s.appendScripts(resend, fallback)
 }
 
-// errorOf is a command's error, and says so if the connection was lost before the command was written.
+// errorOf returns a command's error. If the connection was lost before the command was
+// written, the error is marked as unwritten, which means that nothing was executed.
 //
-// A hook of the Redis client may send a command of its own in place of ours. So nothing is concluded before an answer to one
-// that was written has shown that we see it, nor ever again after an answer to one that was not.
+// A hook of the Redis client may send its own command in place of this one, which then
+// looks unwritten although it was executed. So errorOf trusts the writeTracker only after
+// a written command has succeeded, and never again after an unwritten one has.
 func (s *Sender) errorOf(c *command) error {
 	err, written := c.Err(), c.last.written.Load()
-	if err != nil && isWhole(c.Val()) && ConnectionLost(err) {
-		err = nil // go-redis gives the error to all of a pipeline, also to those that were answered before it
+	if err != nil && isComplete(c.Val()) && ConnectionLost(err) {
+		// go-redis sets the error on every command of a pipeline, including those whose
+		// replies it had already read.
+		err = nil
 	}
 	switch {
 	case err == nil && written:
-		s.sees.Store(true)
+		s.trackingWorks.Store(true)
 	case err == nil:
-		s.blind.Store(true)
-	case !written && s.sees.Load() && !s.blind.Load() && ConnectionLost(err):
+		s.trackingBypassed.Store(true)
+	case !written && s.trackingWorks.Load() && !s.trackingBypassed.Load() && ConnectionLost(err):
 		return unwritten{unsent{err}}
 	}
 	return err
 }
 
-// isWhole tells whether a reply has been read to its end: otherwise go-redis leaves nothing, or an empty one.
-func isWhole(reply any) bool {
+// isComplete reports whether a reply was read completely. Otherwise go-redis leaves nil
+// or an empty value.
+func isComplete(reply any) bool {
 	switch reply := reply.(type) {
 	case int64:
 		return true
@@ -250,9 +266,10 @@ func isWhole(reply any) bool {
 	return false
 }
 
-// reroute makes a cluster client look again who serves which slot: with NoRetry
-// it would not do so for up to a minute after a dial error.
-func (s *Sender) reroute(err error) {
+// reloadSlots makes a cluster client reload its slot map, unless err is a permanent
+// refusal. With NoRetry, the client would keep a stale map for up to a minute after a
+// dial error.
+func (s *Sender) reloadSlots(err error) {
 	if s.cluster != nil && ClassOf(err) != Refused {
 		s.cluster.ReloadState(context.Background())
 	}

@@ -6,64 +6,70 @@ import (
 	"time"
 )
 
-// Milliseconds writes a duration for Redis, rounded up: a lease of 1.5 ms must not
-// end before the holder thinks so.
+// Milliseconds converts a duration for Redis. It rounds up, so that a lease of 1.5 ms
+// does not expire earlier than the holder expects.
 func Milliseconds(d time.Duration) int64 {
 	return int64((d + time.Millisecond - 1) / time.Millisecond)
 }
 
-// An Op is one operation: a verb with its keys and arguments.
+// An Op is one operation: a script with its keys and arguments.
 type Op struct {
 	Script *Script
-	Keys   []string // the key of the lock first, because proxies route by it; all in one slot
-	Args   []any    // strings and whole numbers
-	Cost   int      // how many others it takes as long as; 0: one
+	// Keys starts with the lock's own key, because proxies route by the first key. All
+	// keys must be in one slot.
+	Keys []string
+	Args []any // strings and integers
+	Cost int   // execution time in units of a typical operation; 0 means 1
 
-	// Late tells that it must not be sent any more; nil: it may be, whenever. It is asked at the last moment, since a process may stand
-	// still for a minute between any two others. The answer of one that is late has an error of class Unknown: a copy before it may have been executed.
+	// Expired, if not nil, reports whether it is too late to send the operation. It is
+	// called just before sending, because the process may be paused for a long time after
+	// any earlier check. An expired operation gets an error of class Unknown, since an
+	// earlier attempt may have been executed.
 	Expired func() bool
 
-	ops []Op // of an All, in place of Args
+	members []Op // set by Atomic, instead of Args
 }
 
-// LoadOf tells how many operations of the usual kind take Redis as long as these. It does nothing else while it runs a command.
-func CostOf(ops []Op) (load int) {
+// CostOf returns the execution time of ops in units of a typical operation. It is used to
+// limit the size of a batch, because Redis serves no other client while it runs a script.
+func CostOf(ops []Op) (cost int) {
 	for i := range ops {
-		load += max(1, ops[i].Cost)
+		cost += max(1, ops[i].Cost)
 	}
-	return load
+	return cost
 }
 
-// appendArgs writes its arguments as dispatch.lua reads them, or a verb that does several.
+// appendArgs appends the operation's arguments in the format that dispatch.lua or the
+// script's Atomic variant expects.
 func (op *Op) appendArgs(args []any) []any {
-	if op.ops == nil {
+	if op.members == nil {
 		return append(args, op.Args...)
 	}
-	if op.Script != all {
-		args = append(args, len(op.ops))
+	if op.Script != atomicScript {
+		args = append(args, len(op.members))
 	}
-	for i := range op.ops {
-		o := &op.ops[i]
-		if op.Script == all {
-			args = append(args, o.Script.word, o.Script.Rollback.word, len(o.Keys), len(o.Args))
+	for i := range op.members {
+		o := &op.members[i]
+		if op.Script == atomicScript {
+			args = append(args, o.Script.nameArg, o.Script.Rollback.nameArg, len(o.Keys), len(o.Args))
 		}
 		args = append(args, o.Args...)
 	}
 	return args
 }
 
-// An Answer is what became of one operation.
+// A Reply is the outcome of one operation.
 type Reply struct {
-	Values []any // what the script returned; not to be changed
-	Err    error // the operation's own error, or its call's; ClassOf tells what it means
+	Values []any // what the script returned; must not be modified
+	Err    error // the error of the operation or its command; see ClassOf
 }
 
-// read reads an answer as dispatch.lua writes it.
-func read(answer any) Reply {
-	switch answer := answer.(type) {
+// parseReply decodes one operation's reply in the format of dispatch.lua.
+func parseReply(value any) Reply {
+	switch answer := value.(type) {
 	case int64:
-		if 0 <= answer && answer < int64(len(done)) {
-			return Reply{Values: done[answer].reply}
+		if 0 <= answer && answer < int64(len(commonReplies)) {
+			return Reply{Values: commonReplies[answer].reply}
 		}
 		return Reply{Values: []any{int64(1), answer}}
 	case []any:
@@ -71,12 +77,13 @@ func read(answer any) Reply {
 	case string:
 		return Reply{Err: newReplyError(answer)}
 	default:
-		return Reply{Err: fmt.Errorf("%w: %v", errReply, answer)}
+		return Reply{Err: fmt.Errorf("%w: %v", errUnexpectedReply, answer)}
 	}
 }
 
-// done are the replies {1, 0}, {1, 1} and so on: nearly all that there are, and made once.
-var done = func() (made [4]struct {
+// commonReplies preallocates the replies {1, 0} to {1, 3}, which cover nearly all
+// operations.
+var commonReplies = func() (made [4]struct {
 	reply   []any
 	numbers []int64
 }) {
@@ -87,98 +94,104 @@ var done = func() (made [4]struct {
 	return made
 }()
 
-// Ints returns the first n numbers of the reply, not to be changed, and an error when the reply is
-// anything else: a foreign server must not make us panic or guess.
+// Ints returns the first n values of the reply as integers. The result must not be
+// modified. A reply of any other form is an error, so that an incompatible server causes
+// neither a panic nor a wrong result.
 func (a Reply) Ints(n int) ([]int64, error) {
 	if a.Err != nil {
 		return nil, a.Err
 	}
 	if len(a.Values) < n {
-		return nil, fmt.Errorf("%w: %v", errReply, a.Values)
+		return nil, fmt.Errorf("%w: %v", errUnexpectedReply, a.Values)
 	}
-	for i := range done {
-		if n > 0 && &a.Values[0] == &done[i].reply[0] {
-			return done[i].numbers[:n], nil
+	for i := range commonReplies {
+		if n > 0 && &a.Values[0] == &commonReplies[i].reply[0] {
+			return commonReplies[i].numbers[:n], nil
 		}
 	}
 	out := make([]int64, n)
 	for i := range out {
 		v, ok := a.Values[i].(int64)
 		if !ok {
-			return nil, fmt.Errorf("%w: %v", errReply, a.Values)
+			return nil, fmt.Errorf("%w: %v", errUnexpectedReply, a.Values)
 		}
 		out[i] = v
 	}
 	return out, nil
 }
 
-// A Call is some operations on their way to one server.
+// A Call is a group of operations that are sent to one server and finish together.
 type Call struct {
-	Done    chan struct{} // closed once the answers are there
-	Replies []Reply       // what became of the operations, in their order; valid once Done is closed
-	Sent    time.Time     // when the copy went out that was answered, a trust window counts from here; valid once Done is closed
+	Done chan struct{} // closed when the call has finished
+	// Replies has one reply per operation, in order. It is valid once Done is closed.
+	Replies []Reply
+	// Sent is when the call was sent, which is where a trust window starts. It is valid
+	// once Done is closed.
+	Sent time.Time
 
-	ops    []Op
-	load   int
-	lanes  *lanes
-	op     [1]Op // the room for a single one
-	answer [1]Reply
+	ops         []Op
+	cost        int
+	pool        *workerPool
+	singleOp    [1]Op // avoids allocations for a call with one operation
+	singleReply [1]Reply
 
-	sure bool            // it goes out on a connection that has just answered
-	seen context.Context // what hooks of the Redis client see
+	verify  bool            // needs a VerifiedConnection
+	hookCtx context.Context // the context that hooks of the Redis client see
 
-	state callState     // guarded by lanes.mu
-	taken bool          // by a lane; guarded by lanes.mu
-	again bool          // something of it goes out again; its lane's
-	hooks []func(*Call) // guarded by lanes.mu
+	state     callState     // guarded by pool.mu
+	hasWorker bool          // guarded by pool.mu
+	resend    bool          // an operation must be resent; used only by the worker
+	callbacks []func(*Call) // guarded by pool.mu
 }
 
 type callState uint8
 
 const (
-	queued callState = iota // or, if it is to be sure, its connection has not answered yet
-	out
-	withdrawn
-	answered
+	callQueued callState = iota // waiting for a worker or for a verified connection
+	callSent
+	callWithdrawn
+	callDone
 )
 
-// Withdraw takes the call back if it has not been sent yet, and tells whether
-// it did: then nothing was or will be executed, and Done is never closed.
-// False means that it may have been executed, or will be.
+// Withdraw cancels the call if it has not been sent yet, and reports whether the call is
+// withdrawn. If so, nothing was or will be executed, and Done is never closed. Otherwise
+// the call may have been executed, or may still be.
 func (c *Call) Withdraw() bool {
-	c.lanes.mu.Lock()
-	defer c.lanes.mu.Unlock()
-	if c.state != queued {
-		return c.state == withdrawn
+	c.pool.mu.Lock()
+	defer c.pool.mu.Unlock()
+	if c.state != callQueued {
+		return c.state == callWithdrawn
 	}
-	c.state = withdrawn
-	c.ops, c.op, c.Replies, c.hooks = nil, [1]Op{}, nil, nil // it stays in the queue until a lane comes by
+	c.state = callWithdrawn
+	// The call stays in the queue until a worker skips it, so drop its references.
+	c.ops, c.singleOp, c.Replies, c.callbacks = nil, [1]Op{}, nil, nil
 	return true
 }
 
-// Queued tells whether the call still waits for a lane. One that has a lane, which looks for a connection, does not: that may
-// take long, and another call may find one sooner.
+// Queued reports whether the call is still waiting for a worker. It returns false once a
+// worker is searching for a verified connection, because that search may take long and
+// another call may find a connection sooner.
 func (c *Call) Queued() bool {
-	c.lanes.mu.Lock()
-	defer c.lanes.mu.Unlock()
-	return c.state == queued && !c.taken
+	c.pool.mu.Lock()
+	defer c.pool.mu.Unlock()
+	return c.state == callQueued && !c.hasWorker
 }
 
-// Then has fn called once the call is answered, at once if it is already. fn must
-// not block.
+// OnDone arranges for fn to be called when the call finishes. If it has already finished,
+// fn is called immediately. fn must not block.
 func (c *Call) OnDone(fn func(*Call)) {
-	c.lanes.mu.Lock()
-	late := c.state == answered
-	if !late {
-		c.hooks = append(c.hooks, fn)
+	c.pool.mu.Lock()
+	done := c.state == callDone
+	if !done {
+		c.callbacks = append(c.callbacks, fn)
 	}
-	c.lanes.mu.Unlock()
-	if late {
+	c.pool.mu.Unlock()
+	if done {
 		fn(c)
 	}
 }
 
-// fail gives all operations the same error.
+// fail sets err as the error of every operation.
 func (c *Call) fail(err error) {
 	for i := range c.Replies {
 		c.Replies[i].Err = err
@@ -187,11 +200,11 @@ func (c *Call) fail(err error) {
 
 func (c *Call) finish() {
 	close(c.Done)
-	c.lanes.mu.Lock()
-	c.state = answered
-	hooks := c.hooks
-	c.lanes.mu.Unlock()
-	for _, hook := range hooks {
-		hook(c)
+	c.pool.mu.Lock()
+	c.state = callDone
+	callbacks := c.callbacks
+	c.pool.mu.Unlock()
+	for _, fn := range callbacks {
+		fn(c)
 	}
 }

@@ -9,23 +9,25 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// A command is an EVALSHA, EVAL or RESTORE that go-redis must not send again once it may have been executed. It is a pointer
-// to what embeds a *redis.Cmd, as hooks expect that put an answer into it or look at it by reflection.
+// A command is an EVALSHA, EVAL or RESTORE that go-redis must not retry once it may have
+// been executed. It is used as a pointer to a struct that embeds *redis.Cmd, because
+// hooks that set a reply or inspect the command by reflection expect that.
 type command struct {
-	*redis.Cmd // nil until it is written
+	*redis.Cmd // nil until build is called
 	items      []item
-	text       bool // it brings the program itself, Redis does not know it
-	retried    bool // after NOSCRIPT
-	restores   bool // it takes one lock without the program, see restorer
+	withSource bool // sent as EVAL, because Redis has not cached the program
+	retried    bool // resent after NOSCRIPT
+	isRestore  bool // acquires one lock with RESTORE; see restorer
 	last       writeTracker
 }
 
-// write makes the command's words, as dispatch.lua reads them.
-func (c *command) write(ctx context.Context, program *Program) {
-	if c.restores {
+// build creates the go-redis command, with script arguments in the format that
+// dispatch.lua expects.
+func (c *command) build(ctx context.Context, program *Program) {
+	if c.isRestore {
 		op := c.items[0].op
-		c.last.word, _ = op.Args[1].(string)
-		c.last.dumped = true
+		c.last.value, _ = op.Args[1].(string)
+		c.last.asDump = true
 		c.Cmd = redis.NewCmd(ctx, "restore", op.Keys[0], op.Args[0], &c.last)
 		return
 	}
@@ -33,12 +35,12 @@ func (c *command) write(ctx context.Context, program *Program) {
 	for _, it := range c.items {
 		nkeys += len(it.op.Keys)
 		nargs += len(it.op.Args) + 3
-		for i := range it.op.ops {
-			nargs += len(it.op.ops[i].Args) + 4
+		for i := range it.op.members {
+			nargs += len(it.op.members[i].Args) + 4
 		}
 	}
 	args := make([]any, 0, 3+nkeys+nargs)
-	if c.text {
+	if c.withSource {
 		args = append(args, "eval", program.source, nkeys)
 	} else {
 		args = append(args, "evalsha", program.sha, nkeys)
@@ -48,64 +50,70 @@ func (c *command) write(ctx context.Context, program *Program) {
 			args = append(args, key)
 		}
 	}
-	if op := c.items[0].op; len(c.items) == 1 { // mostly
-		args, c.last.word = op.appendArgs(args), op.Script.Name
+	if op := c.items[0].op; len(c.items) == 1 { // the common case
+		args, c.last.value = op.appendArgs(args), op.Script.Name
 	} else {
-		args, c.last.word = appendRuns(args, c.items)
+		args, c.last.value = appendRuns(args, c.items)
 	}
 	c.Cmd = redis.NewCmd(ctx, append(args, &c.last)...)
 	c.SetFirstKeyPos(3)
 }
 
-// each makes a command of each operation.
-func (c *command) each() []*command {
+// splitByOp returns a separate command for each operation.
+func (c *command) splitByOp() []*command {
 	commands := make([]*command, len(c.items))
 	for i := range c.items {
-		commands[i] = &command{items: c.items[i : i+1], text: c.text}
+		commands[i] = &command{items: c.items[i : i+1], withSource: c.withSource}
 	}
 	return commands
 }
 
-// A lastWord is the last argument of a command, and knows whether that was ever written to a connection: go-redis greets
-// the server on a new one first, writes the arguments in their order, and asks this one for its bytes only when it comes
-// to it. Of a command that was not written nothing was executed, whatever has become of the connection.
+// A writeTracker is the last argument of a command, and records whether the command was
+// ever written to a connection. go-redis completes the handshake of a new connection
+// first, then writes the arguments in order, and calls MarshalBinary only when it reaches
+// this one. If that never happened, Redis cannot have executed the command, whatever
+// happened to the connection.
 type writeTracker struct {
-	word    string
-	dumped  bool // it is an owner, and written as the hash that has it
+	value   string
+	asDump  bool // value is an owner, to be written as a RESTORE payload
 	written atomic.Bool
-	room    [80]byte // for the bytes
+	buf     [80]byte // avoids an allocation in MarshalBinary
 }
 
-// MarshalBinary is what go-redis writes.
+// MarshalBinary returns the bytes that go-redis writes, and records the write.
 func (w *writeTracker) MarshalBinary() ([]byte, error) {
 	w.written.Store(true)
-	if w.dumped {
-		return appendDump(w.room[:0], w.word), nil
+	if w.asDump {
+		return appendDump(w.buf[:0], w.value), nil
 	}
-	return append(w.room[:0], w.word...), nil
+	return append(w.buf[:0], w.value...), nil
 }
 
-// String is what hooks print.
-func (w *writeTracker) String() string { return w.word }
+// String returns the argument for hooks that print commands.
+func (w *writeTracker) String() string { return w.value }
 
-// NoRetry is what go-redis asks before it sends a command again.
+// NoRetry prevents go-redis from resending the command.
 func (*command) NoRetry() bool { return true }
 
-// Clone is what go-redis sends where it sends a command to several servers.
+// Clone returns a copy that also has NoRetry. go-redis calls it when it sends a command
+// to several servers.
 func (c *command) Clone() redis.Cmder {
 	if clone, ok := c.Cmd.Clone().(*redis.Cmd); ok {
-		return &command{Cmd: clone} // its last argument is the same one
+		return &command{Cmd: clone} // shares the writeTracker
 	}
 	return c
 }
 
-// errHook: a hook of the Redis client panicked. Whether the command was executed is unknown.
+// errHook means that a hook of the Redis client panicked. It is unknown whether the
+// command was executed.
 var errHook = errors.New("holdfast: a hook of the Redis client panicked")
 
-// process sends commands, several as a pipeline. Each has its own error then.
+// process sends commands, as a pipeline if there are several, and leaves each command's
+// error in that command.
 //
-// A lane belongs to all callers, so nobody's ctx ends a command: it is bounded by the client's own timeouts. Hooks are somebody
-// else's code, and this is a lane's goroutine, where nobody could recover from their panics: they are the commands' error.
+// A worker serves many callers, so no caller's context cancels a command. Only the Redis
+// client's timeouts bound it. A panic in a hook becomes the error of the commands,
+// because the application cannot recover a panic on a worker's goroutine.
 func process(ctx context.Context, to processor, commands ...*command) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -125,7 +133,8 @@ func process(ctx context.Context, to processor, commands ...*command) {
 	_, err := pipe.Exec(ctx)
 	for _, c := range commands {
 		if err != nil && c.Err() == nil && c.Val() == nil {
-			c.SetErr(err) // a hook has ended it without a word to this one
+			// A hook aborted the pipeline without setting this command's error.
+			c.SetErr(err)
 		}
 	}
 }

@@ -1,83 +1,86 @@
--- Dispatch: run one operation, or a list of them, each with its own answer and error.
--- One:   KEYS and ARGV are the operation's own; after its arguments ARGV has its verb.
--- List:  KEYS are the keys of all, one after the other. ARGV is for each operation its verb, the number
---        of its keys, the number of its arguments and its arguments; the last one of all is empty.
--- An operation with the verb "all" has others in its arguments, see all.
--- returns  of one: its answer
---          of a list: an array of their answers
--- An answer is what the operation's script returns, an array that begins with a number; but {1, n} is returned as the number n, which
--- Redis writes in a quarter of the time. It is the text of an error (a string) in place of that.
--- run(verb, KEYS, K, ARGV, A) is above: the operation's keys begin after KEYS[K], its arguments after ARGV[A].
-local verb = ARGV[#ARGV]
-local replica = "READONLY You can't write against a read only replica." -- as the call's own error it makes the client look for the master
+-- Dispatch: run one operation or a list of them, each with its own reply or error.
+-- One:   KEYS and ARGV are the operation's own, and the last ARGV is its script's name.
+-- List:  KEYS has the keys of all operations in order. ARGV has, for each operation, its
+--        script's name, key count, argument count and arguments. The last ARGV is empty.
+-- The script name "all" denotes an atomic group of operations; see runAtomic.
+-- returns  the reply to one operation, or an array of the replies to a list
+-- A reply is the script's result, an array that starts with a number, or an error string.
+-- {1, n} is returned as the number n, which Redis writes in a quarter of the time.
+-- NewProgram defines run(verb, KEYS, K, ARGV, A) above, where verb is a script's name.
+-- The operation's keys start after KEYS[K], and its arguments after ARGV[A].
+local name = ARGV[#ARGV]
+-- Returned as the error of the whole command, this makes the client look for the master.
+local readonlyError = "READONLY You can't write against a read only replica."
 
-if verb ~= '' and verb ~= 'all' then
-  -- Mostly it is one. What the others need is not made for it: Redis would make it anew in every call.
-  local _, answer = pcall(run, verb, KEYS, 0, ARGV, 0)
-  if type(answer) == 'table' then
-    if answer[1] == 1 and not answer[3] and type(answer[2]) == 'number' then return answer[2] end
-    if not answer.err then return answer end
-    answer = answer.err
+if name ~= '' and name ~= 'all' then
+  -- The common case returns early, so that Redis does not create the functions below.
+  local _, reply = pcall(run, name, KEYS, 0, ARGV, 0)
+  if type(reply) == 'table' then
+    if reply[1] == 1 and not reply[3] and type(reply[2]) == 'number' then return reply[2] end
+    if not reply.err then return reply end
+    reply = reply.err
   end
-  if type(answer) == 'string' and string.find(answer, 'READONLY ', 1, true) then return redis.error_reply(replica) end
-  return answer
+  if type(reply) == 'string' and string.find(reply, 'READONLY ', 1, true) then return redis.error_reply(readonlyError) end
+  return reply
 end
 
 local KEYS, ARGV, pcall, type = KEYS, ARGV, pcall, type
-local refused = false -- by a replica: nothing of this call can have been written
+local refused = false -- a replica refused a write, so this command wrote nothing
 
-local function attempt(verb, key, arg)
-  local _, answer = pcall(run, verb, KEYS, key, ARGV, arg)
-  if type(answer) == 'table' then
-    if answer[1] == 1 and not answer[3] and type(answer[2]) == 'number' then return answer[2] end
-    if not answer.err then return answer end
-    answer = answer.err
+local function runOne(name, key, arg)
+  local _, reply = pcall(run, name, KEYS, key, ARGV, arg)
+  if type(reply) == 'table' then
+    if reply[1] == 1 and not reply[3] and type(reply[2]) == 'number' then return reply[2] end
+    if not reply.err then return reply end
+    reply = reply.err
   end
-  refused = refused or type(answer) == 'string' and string.find(answer, 'READONLY ', 1, true)
-  return answer
+  refused = refused or type(reply) == 'string' and string.find(reply, 'READONLY ', 1, true)
+  return reply
 end
 
--- All: run operations until one does not answer {1, ...}; then take back those before it, in reverse.
--- Their keys begin after KEYS[key], one after the other. ARGV has, from arg + 1 to last, for each its verb, the
--- verb that takes it back, the number of keys and of arguments, which both verbs have, and the arguments.
--- returns  n, if each answered {1, n}; {0, answer, ...}; {number of the one that was not possible, its answer}; or the text of its error
-local function all(key, arg, last)
-  local answers, starts, alike = {0}, {}, true
+-- Run operations until one does not reply {1, ...}, then roll back the earlier ones in
+-- reverse order. Their keys start after KEYS[key]. ARGV from arg + 1 to last has, for
+-- each operation, its script's name, its rollback script's name, and the key count,
+-- argument count and arguments, which both scripts share.
+-- returns  n if every reply is {1, n}; {0, reply, ...} for other successes;
+--          {i, reply} if operation i failed; or the error string of that operation
+local function runAtomic(key, arg, last)
+  local replies, starts, uniform = {0}, {}, true
   while arg < last do
-    local n = #answers
+    local n = #replies
     starts[n] = arg
-    local answer = attempt(ARGV[arg + 1], key, arg + 4)
-    if type(answer) ~= 'number' and (type(answer) ~= 'table' or answer[1] ~= 1) then
+    local reply = runOne(ARGV[arg + 1], key, arg + 4)
+    if type(reply) ~= 'number' and (type(reply) ~= 'table' or reply[1] ~= 1) then
       for i = n - 1, 1, -1 do
         arg = starts[i]
         key = key - ARGV[arg + 3]
-        attempt(ARGV[arg + 2], key, arg + 4)
+        runOne(ARGV[arg + 2], key, arg + 4)
       end
-      if type(answer) == 'string' then return answer end
-      return {n, answer}
+      if type(reply) == 'string' then return reply end
+      return {n, reply}
     end
-    answers[n + 1] = answer
-    alike = alike and answer == answers[2]
+    replies[n + 1] = reply
+    uniform = uniform and reply == replies[2]
     key, arg = key + ARGV[arg + 3], arg + 4 + ARGV[arg + 4]
   end
-  return alike and type(answers[2]) == 'number' and answers[2] or answers
+  return uniform and type(replies[2]) == 'number' and replies[2] or replies
 end
 
-local answers, last = {}, #ARGV - 1
-if verb == 'all' then
-  answers = all(0, 0, last)
+local replies, last = {}, #ARGV - 1
+if name == 'all' then
+  replies = runAtomic(0, 0, last)
 else
   local key, arg = 0, 0
   while arg < last do
     local nkeys, nargs = ARGV[arg + 2], ARGV[arg + 3]
     arg = arg + 3
     if ARGV[arg - 2] == 'all' then
-      answers[#answers + 1] = all(key, arg, arg + nargs)
+      replies[#replies + 1] = runAtomic(key, arg, arg + nargs)
     else
-      answers[#answers + 1] = attempt(ARGV[arg - 2], key, arg)
+      replies[#replies + 1] = runOne(ARGV[arg - 2], key, arg)
     end
     key, arg = key + nkeys, arg + nargs
   end
 end
-if refused then return redis.error_reply(replica) end
-return answers
+if refused then return redis.error_reply(readonlyError) end
+return replies

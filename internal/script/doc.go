@@ -1,63 +1,80 @@
-// Package script is the one place through which every script goes to Redis.
+// Package script sends all Lua scripts to Redis. It batches concurrent operations, finds
+// working connections and classifies errors.
 //
 // # One program, many operations
 //
-// Each .lua file is a plain Redis script of one verb: "redis-cli --eval" runs it as it
-// is. NewProgram makes one program of all of them: the text of each file becomes a
-// branch of one Lua function, which is told where in the KEYS and ARGV of the call the
-// operation's own begin, and dispatch.lua runs a list of operations with it, each under pcall,
-// so that the error of one operation is its own answer and touches no other. A single
-// operation uses the same program, so there is one script for Redis to know.
+// Each .lua file of a lock type is an ordinary Redis script that "redis-cli --eval" can
+// run unchanged. [NewProgram] combines them into one program. Each file becomes a branch
+// of one Lua function, which receives the offsets of the operation's keys and arguments
+// within KEYS and ARGV. dispatch.lua calls that function for each operation under pcall,
+// so an error affects only the operation that caused it. A single operation uses the same
+// program, so Redis has to cache only one script.
 //
-// What is around a command in Lua takes Redis longer than the command. So a verb may have others that do
-// several of its operations in one go, see Verb: for the members of a multi lock, and for the releases of many callers.
+// The Lua code around a command takes Redis longer than the command itself. A [Script]
+// may therefore have variants that execute several operations in one pass, such as the
+// acquires of a multi lock or the releases of many callers.
 //
-// # Lanes
+// # Batch workers
 //
-// A Sender keeps a few lanes to each server, and a queue before them. An operation summons a free
-// lane, unless one is coming already, and that one departs at once with all that waits by then, up to 128, in one
-// EVALSHA, and a RESTORE for each lock that is taken without a script (see restorer). While all lanes are out, the queue
-// grows, and the next one that comes back takes it. So calls grow with the load, and nobody waits for a batch to fill.
+// A [Sender] has a queue and a small pool of batch workers for each server. A new call
+// wakes a free worker, unless one is already starting. The worker immediately takes
+// everything that is queued, up to 128 operations, and sends it as one EVALSHA, plus one
+// RESTORE for each lock that is acquired without a script (see restorer). While all
+// workers are busy, the queue grows, and the next worker to finish takes it. Batches thus
+// grow with the load, and no caller waits for a batch to fill.
 //
-//	free lane           all lanes out             a lane comes back
-//	op -> EVALSHA(op)   op, op, op -> queue       EVALSHA(op, op, op)
+//	a worker is free    all workers are busy    a worker finishes
+//	op -> EVALSHA(op)   op, op, op -> queue     EVALSHA(op, op, op)
 //
-// A lane that has others at work beside it first yields its processor to goroutines that can
-// run. Many of them have just been answered together and are about to ask for more; they then share a call,
-// where each would have taken the next free lane by itself. A caller alone is mostly spared that.
+// When several callers are active, a worker yields the processor before it takes the
+// queue. Callers that have just received their replies together are often about to send
+// more operations. They then share one batch instead of each occupying a worker. A lone
+// caller rarely pays for the yield.
 //
-// A lane's goroutine stays for the next operation until Close: a new one would have to grow its
-// stack again.
+// Idle workers stay until Close, because a new goroutine would have to grow its stack
+// again.
 //
-// Callers wait on a channel, never on a socket: Call.Done beside their ctx. A
-// lane that has been out for long no longer counts, so that one hanging
-// connection does not stop the others.
+// Callers never block on a socket. They select on Call.Done and their own context. A
+// worker that has waited too long for a reply is considered stalled and is replaced, so
+// that one hanging connection does not block other calls.
 //
-// On a cluster the lanes are kept for each node, and a call is a pipeline with one
-// EVALSHA a slot. Any other endpoint may be a sharding proxy, so a call is a pipeline with
-// one EVALSHA for each lock until a probe has found a single server: see layout. An All
-// whose members may not share a script fails with ErrSplit, and is retried in parts.
+// On a cluster, each node has its own pool, and a batch is a pipeline with one EVALSHA
+// per slot. Any other endpoint may be a sharding proxy, so a batch is a pipeline with one
+// EVALSHA per lock until a probe has found a single server (see layout). An [Atomic]
+// operation whose members may not share a script call fails with [ErrSplit], and the
+// caller retries it in parts.
 //
 // # Dead connections
 //
-// A connection that was idle for long may be dead without anybody having been told: over TLS go-redis cannot see that the
-// other end has closed it, and of what a firewall has forgotten nobody hears. With AliveConnection a call goes out on one on
-// which the server has just answered a PING. Several are asked, one shortly after the other, until one answers or one was dialled anew.
-// Meanwhile the call can still be withdrawn.
+// An idle connection may be dead without the client knowing. Over TLS, go-redis cannot
+// see that the peer has closed it, and a firewall drops connections without notice. With
+// [VerifiedConnection], a call is sent on a connection on which the server has just
+// replied to a PING. Connections are tested at short intervals until one replies or a new
+// one has been dialed. The call can be withdrawn during that search.
 //
-// One that is dialled anew may break while go-redis greets the server on it, before the command is written. The command's
-// last argument knows whether it was, see lastWord: if not, nothing was executed.
+// A new connection may also break during the go-redis handshake, before the command is
+// written. The command's last argument records whether it was written (see writeTracker).
+// If it was not, nothing was executed.
 //
 // # Hooks
 //
-// Hooks of the Redis client see commands that are pointers, as go-redis's own are. What they panic with is the error of
-// the operations. One that rewrites keys may skip pipelines: see checkPipelines. Of a caller's context they see what StartFor is given, never the caller's own: a call belongs to many.
+// Hooks of the Redis client receive commands that are pointers, like those of go-redis. A
+// panic in a hook becomes the error of the operations. A hook that rewrites keys may skip
+// pipelines (see checkPipelines). Hooks see the context that is passed to
+// [Sender.StartContext], which is never the caller's own, because a batch serves many
+// callers.
 //
-// # What is never done
+// # Retries
 //
-// A command that may have been executed is never sent again from here: commands
-// carry NoRetry, which go-redis honours. Only NOSCRIPT (send the text instead), what a RESTORE is
-// refused with (ask the script), CROSSSLOT and the TRYAGAIN or NOPERM of a call with several operations (send them one by one)
-// are answered here, because Redis executed nothing. Everything else is for the
-// caller, operation by operation; ClassOf tells what an error means.
+// This package never resends a command that may have been executed, and it sets NoRetry
+// so that go-redis does not either. It resends only after these replies, which prove that
+// Redis executed nothing:
+//
+//   - After NOSCRIPT, it sends the program's source.
+//   - After an error reply to RESTORE, it runs the acquire script.
+//   - After CROSSSLOT, TRYAGAIN or NOPERM for a command with several operations, it sends
+//     the operations separately.
+//
+// All other errors are returned to the caller, for each operation. [ClassOf] reports
+// whether the operation may have been executed.
 package script

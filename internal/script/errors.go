@@ -12,30 +12,35 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// A Class tells what an error means for the operation that got it.
+// A Class describes whether an operation was executed and whether a retry can succeed.
 type Class uint8
 
 const (
-	// Done: no error.
+	// OK means that there was no error.
 	OK Class = iota
-	// Refused: nothing was executed, and the same words will be refused again.
+	// Refused means that nothing was executed, and that a retry would fail the same way.
 	Refused
-	// NotExecuted: nothing was executed; the operation may be sent again.
+	// NotExecuted means that nothing was executed, and that a retry may succeed.
 	NotExecuted
-	// Unknown: it may have been executed, or may still be.
+	// Unknown means that the operation may have been executed, or may still be.
 	Unknown
 )
 
-// passing are the beginnings of errors with which Redis executes nothing now,
-// but may later.
-var passing = []string{
+// transientReplies are the prefixes of error replies that mean that Redis executed
+// nothing, but may accept the command later.
+//
+// OOM and MISCONF are not listed, so they are refusals and end a waiting call. A waiter
+// for a plain lock gets OOM only once the lock is free, and MISCONF on its next try,
+// within 5 seconds. Under OOM, an acquire occasionally succeeds anyway.
+var transientReplies = []string{
 	"LOADING", "BUSY", "CLUSTERDOWN", "TRYAGAIN", "MASTERDOWN", "READONLY", "NOREPLICAS",
 	"MOVED", "ASK", "NOSCRIPT", "max number of clients",
 }
 
-// early are errors that go-redis makes before it sends anything, and that may pass. They are known by their texts, because
-// some have no name that can be imported, and others none in older versions.
-var early = []string{
+// transientClientErrors are temporary errors that go-redis returns before it sends
+// anything. They are matched by text, because some are not exported, and others are not
+// exported in older versions.
+var transientClientErrors = []string{
 	"redis: cluster topology contains a node that is not online",
 	"redis: cluster has no nodes",
 	"redis: all sentinels specified in configuration are unreachable",
@@ -51,22 +56,25 @@ var early = []string{
 	"panic in queuedNewConn",
 }
 
-// never are those that will not pass: of a client that is made in such a way that it refuses every call.
-var never = []string{
+// permanentClientErrors are errors of a go-redis client whose configuration makes every
+// call fail.
+var permanentClientErrors = []string{
 	"redis: no sentinels configured",
 	"failed to enable maintnotifications: server does not support RESP3",
 	"redis: cannot determine the routing key for command",
 	"redis: cannot pipeline command",
 }
 
-// moved is what a script says that asks for a key which has left the node while it
-// ran: it had emptied it, in a slot on the move. Redis 6.2 begins with "Lua script", later ones with "Script".
-const moved = "cript attempted to access a non local key"
+// keyMigrated is part of the error that a script gets when it accesses a key that it has
+// just emptied while the key's slot is migrating. The first letter is omitted, because
+// Redis 6.2 writes "Lua script" and later versions write "Script".
+const keyMigrated = "cript attempted to access a non local key"
 
-// ClassOf tells what an error means. An error reply means that nothing was
-// executed: each script checks its arguments before its first write, and Redis
-// refuses either the whole script or its first write. (But for moved and errLed: then it may have been
-// executed.)
+// ClassOf classifies an error.
+//
+// An error reply means that nothing was executed, because each script validates its
+// arguments before its first write, and Redis refuses either the whole script or its
+// first write. The exceptions are keyMigrated and errRedirected, whose class is Unknown.
 func ClassOf(err error) Class {
 	if err == nil {
 		return OK
@@ -83,23 +91,27 @@ func ClassOf(err error) Class {
 			return Refused
 		}
 		return NotExecuted
-	case errors.Is(err, errLed):
+	case errors.Is(err, errRedirected):
 		return Unknown
-	case says(err, early): // before isReply: it may have the reply to a question of go-redis's own in it
+	case containsAny(err, transientClientErrors):
+		// This case precedes isReply, because the error may wrap the reply to a command
+		// that go-redis sent for its own purposes.
 		return NotExecuted
 	case isReply(err):
-		for _, prefix := range passing {
+		for _, prefix := range transientReplies {
 			if redis.HasErrorPrefix(err, prefix) {
 				return NotExecuted
 			}
 		}
-		if strings.Contains(err.Error(), moved) {
+		if strings.Contains(err.Error(), keyMigrated) {
 			return Unknown
 		}
 		return Refused
-	case errors.Is(err, redis.ErrClosed), errors.As(err, &certificate), errors.As(err, &plaintext), says(err, never):
+	case errors.Is(err, redis.ErrClosed), errors.As(err, &certificate), errors.As(err, &plaintext),
+		containsAny(err, permanentClientErrors):
 		return Refused
-	case errors.Is(err, redis.ErrPoolTimeout), errors.Is(err, redis.ErrPoolExhausted), errors.Is(err, ErrRolledBack), errors.Is(err, ErrSplit):
+	case errors.Is(err, redis.ErrPoolTimeout), errors.Is(err, redis.ErrPoolExhausted),
+		errors.Is(err, ErrRolledBack), errors.Is(err, ErrSplit):
 		return NotExecuted
 	case errors.As(err, &dial) && dial.Op == "dial":
 		return NotExecuted
@@ -107,68 +119,76 @@ func ClassOf(err error) Class {
 	return Unknown
 }
 
-// unsent marks the error of an operation that was not sent: no connection worked.
+// unsent marks the error of an operation that was not sent, usually because no connection
+// worked.
 type unsent struct{ error }
 
 func (u unsent) Unwrap() error { return u.error }
 
-// unwritten marks an unsent one whose connection was lost, where another one may do.
+// unwritten marks an unsent error whose connection was lost before the command was
+// written. Another connection may work.
 type unwritten struct{ error }
 
 func (u unwritten) Unwrap() error { return u.error }
 
-// ConnectionLost tells whether an error is no answer at all: the connection has broken, or was silent for too long,
-// before the operation was written or after that; or it was not sent any more, while a copy may still be answered.
+// ConnectionLost reports whether err is the absence of a reply: the connection broke or
+// timed out, before or after the operation was written. It also reports true for an
+// operation that expired before it was sent (see Op.Expired), because an earlier attempt
+// may still get a reply.
 func ConnectionLost(err error) bool {
 	var (
 		u       unwritten
 		network net.Error
 	)
-	return errors.As(err, &u) || errors.Is(err, errLate) || ClassOf(err) == Unknown && (errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.As(err, &network))
+	return errors.As(err, &u) || errors.Is(err, errExpired) ||
+		ClassOf(err) == Unknown &&
+			(errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.As(err, &network))
 }
 
-// errLed: a redirect is all that is left as the answer. A cluster client follows it; if the
-// other node's answer is lost then, it may leave the redirect as the command's error. It also does
-// when it has followed as many as it may.
-var errLed = errors.New("redirected to another node, with no further reply")
+// errRedirected marks a MOVED or ASK that a cluster client returned as a command's error.
+// The client follows redirects, but may keep the redirect as the error if the other
+// node's reply is lost, so the command may have been executed. It also returns the
+// redirect when it has reached its limit of redirects.
+var errRedirected = errors.New("redirected to another node, with no further reply")
 
-// says tells whether an error has one of these texts.
-func says(err error, texts []string) bool {
-	said := err.Error()
-	return slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(said, text) })
+// containsAny reports whether err's message contains one of texts.
+func containsAny(err error, texts []string) bool {
+	message := err.Error()
+	return slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(message, text) })
 }
 
-// errLate: the operation was not sent, see Op.Late.
-var errLate = errors.New("holdfast: the deadline for retrying the command has passed")
+// errExpired means that it was too late to send the operation. See Op.Expired.
+var errExpired = errors.New("holdfast: the deadline for retrying the command has passed")
 
 func isReply(err error) bool {
 	var reply redis.Error
 	return errors.As(err, &reply)
 }
 
-// errReply: the server answered something that no script of ours returns. What
-// it executed is unknown.
-var errReply = errors.New("unexpected reply from Redis")
+// errUnexpectedReply means that the server sent a reply that no holdfast script returns.
+// It is unknown what the server executed.
+var errUnexpectedReply = errors.New("unexpected reply from Redis")
 
-// A replyError is the error of one operation in a call, in Redis's own words.
+// A replyError is the error reply to one operation of a command, with Redis's message.
 type replyError string
 
 func (e replyError) Error() string { return string(e) }
 
-// RedisError marks it as an error that Redis replied (redis.Error).
+// RedisError implements redis.Error, which marks an error as a reply from Redis.
 func (e replyError) RedisError() {}
 
-// caught is what Redis before 7.0, and miniredis, put before the text of an error
+// caughtPrefix matches the prefix that miniredis and Redis before 7.0 add to an error
 // that a script caught.
-var caught = regexp.MustCompile(`^(@?user_script)?: ?\d+: ?-?`)
+var caughtPrefix = regexp.MustCompile(`^(@?user_script)?: ?\d+: ?-?`)
 
 func newReplyError(text string) error {
-	return replyError(strings.TrimPrefix(caught.ReplaceAllString(text, ""), "-"))
+	return replyError(strings.TrimPrefix(caughtPrefix.ReplaceAllString(text, ""), "-"))
 }
 
-// unauthenticated puts NOAUTH before what Redis says instead of it: from a connection without a
-// password it reads no command of more than ten words, and no long word, and hangs up.
-func unauthenticated(err error) error {
+// explainUnauthenticated converts a protocol error that stands for NOAUTH. On an
+// unauthenticated connection, Redis rejects a command with more than ten arguments or a
+// long argument as a protocol error, and closes the connection.
+func explainUnauthenticated(err error) error {
 	if !isUnauthenticated(err) {
 		return err
 	}

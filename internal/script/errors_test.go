@@ -64,8 +64,8 @@ func TestClassOfErrors(t *testing.T) {
 		{errors.New("redis: autopipeline full-duplex reader exited"), Unknown},
 		{errors.New("redis: autopipeline: retry budget exhausted before shutdown flush"), Unknown},
 		{errors.New("an error that nobody knows"), Unknown},
-		{errLed, Unknown},
-		{errReply, Unknown},
+		{errRedirected, Unknown},
+		{errUnexpectedReply, Unknown},
 	} {
 		if got := ClassOf(row.err); got != row.want {
 			t.Errorf("%v: got class %d, want %d", row.err, got, row.want)
@@ -143,7 +143,7 @@ func TestTextsAreThoseOfGoRedis(t *testing.T) {
 		"redis: cluster topology contains a node that is not online": "9.24",
 		"redis: cannot determine the routing key for command":        "9.24",
 	}
-	for _, text := range append(early, never...) {
+	for _, text := range append(transientClientErrors, permanentClientErrors...) {
 		if !strings.Contains(source, text) && redis.Version() >= since[text] {
 			t.Errorf("go-redis %s never says %q", redis.Version(), text)
 		}

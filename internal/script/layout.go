@@ -149,38 +149,38 @@ func tagOrKey(key string) string {
 
 // check returns an error if the keys of one operation may be on different servers.
 func (l *layout) check(op *Op, e *evidence) error {
-	if op.ops == nil {
+	if op.members == nil {
 		if len(op.Keys) > 1 && l.unsafe.Load() {
 			return ErrUnroutable
 		}
 		return nil
 	}
 	first := l.groupOf(op.Keys[0], e)
-	for i := range op.ops {
-		if l.groupOf(op.ops[i].Keys[0], e) != first {
+	for i := range op.members {
+		if l.groupOf(op.members[i].Keys[0], e) != first {
 			return ErrSplit
 		}
-		if err := l.check(&op.ops[i], e); err != nil {
+		if err := l.check(&op.members[i], e); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// Together reports whether two keys can be in one operation.
+// CanShareCall reports whether two keys can be in one operation.
 func (s *Sender) CanShareCall(key, other string) bool {
 	e := s.layout.newerThan(expireAfter)
 	return s.layout.groupOf(key, e) == s.layout.groupOf(other, e)
 }
 
-// Slots reports whether the endpoint is known to be a cluster.
+// IsCluster reports whether the endpoint is known to be a cluster.
 func (s *Sender) IsCluster() bool { return s.layout.bySlot.Load() }
 
 // mayBeOneServer reports whether the endpoint is not known to be a cluster or a proxy.
 func (l *layout) mayBeOneServer() bool { return !l.separate.Load() && !l.bySlot.Load() }
 
 // AwaitProbe gives a probe of these keys a moment to finish, if one is due. Callers that
-// prefer a single atomic operation call it before Together. It uses at most a quarter
+// prefer a single atomic operation call it before CanShareCall. It uses at most a quarter
 // of the time until ctx's deadline.
 func (s *Sender) AwaitProbe(ctx context.Context, stop <-chan struct{}, keys []string) {
 	limit := time.Now().Add(maxProbeWait)
@@ -189,7 +189,8 @@ func (s *Sender) AwaitProbe(ctx context.Context, stop <-chan struct{}, keys []st
 	}
 	for range 2 { // the first probe may have been started for other keys
 		fresh := s.layout.newerThan(refreshAfter)
-		if !s.layout.mayBeOneServer() || !slices.ContainsFunc(keys, func(key string) bool { return !fresh.covers(key) }) {
+		if !s.layout.mayBeOneServer() ||
+			!slices.ContainsFunc(keys, func(key string) bool { return !fresh.covers(key) }) {
 			return
 		}
 		started, finished := s.startProbe(keys)
@@ -210,7 +211,8 @@ func (s *Sender) AwaitProbe(ctx context.Context, stop <-chan struct{}, keys []st
 // refreshEvidence starts a probe if the operations are on several locks and fresh
 // evidence does not cover them. It does not wait.
 func (s *Sender) refreshEvidence(items []item) {
-	if !s.layout.mayBeOneServer() || !slices.ContainsFunc(items, func(it item) bool { return it.key() != items[0].key() }) {
+	if !s.layout.mayBeOneServer() ||
+		!slices.ContainsFunc(items, func(it item) bool { return it.key() != items[0].key() }) {
 		return
 	}
 	fresh := s.layout.newerThan(refreshAfter)
@@ -232,8 +234,8 @@ func (s *Sender) startProbe(keys []string) (started time.Time, finished <-chan s
 	if now := time.Now(); !now.Before(l.nextProbe) {
 		done := make(chan struct{})
 		l.started, l.finished = now, done
-		l.nextProbe = now.Add(lost) // replace it if it hangs
-		go func() {                 // ends with the client's own timeouts
+		l.nextProbe = now.Add(abandonAfter) // replace it if it hangs
+		go func() {                         // ends with the client's own timeouts
 			defer close(done)
 			pause := s.collectEvidence(keys)
 			l.mu.Lock()

@@ -59,7 +59,7 @@ func TestProbeLosesItsMarker(t *testing.T) {
 			for _, want := range []bool{false, true} {
 				s.AwaitProbe(t.Context(), nil, []string{"a", "b"})
 				if got := s.CanShareCall("a", "b"); got != want {
-					t.Errorf("Together: got %v, want %v", got, want)
+					t.Errorf("CanShareCall: got %v, want %v", got, want)
 				}
 				time.Sleep(time.Second)
 			}
@@ -109,7 +109,7 @@ func TestAHangingProbeDelaysCallersBrieflyAndIsReplaced(t *testing.T) {
 				t.Errorf("got a delay of %v, want %v and no evidence", got, c.want)
 			}
 		}
-		time.Sleep(lost)
+		time.Sleep(abandonAfter)
 		if s.AwaitProbe(t.Context(), nil, []string{"a", "b"}); !s.CanShareCall("a", "b") {
 			t.Error("got no evidence from a second probe")
 		}

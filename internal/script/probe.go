@@ -129,7 +129,8 @@ func (s *Sender) findMarker(marker string, space keySpace, keys []string) (permi
 // probeCommand returns a call of probe.lua. The marker is the middle key, so that a
 // proxy that routes by the first or by the last key does not route by the marker.
 func (s *Sender) probeCommand(action, first, marker, last string) *command {
-	c := &command{Cmd: redis.NewCmd(s.BackgroundContext, "eval", probeSource, 3, first, marker, last, action, Milliseconds(markerTTL))}
+	c := &command{Cmd: redis.NewCmd(s.BackgroundContext, "eval", probeSource,
+		3, first, marker, last, action, Milliseconds(markerTTL))}
 	c.SetFirstKeyPos(3)
 	return c
 }
@@ -160,7 +161,8 @@ func (k keySpace) randomKey() string {
 // narrow reports whether a random key was refused for its hash tag, as with the ACL
 // pattern ~{app}:*, and switches to keys with the original tag.
 func (k *keySpace) narrow(err error) bool {
-	if k.sameTag || tagOrKey(k.like) == k.like || !redis.HasErrorPrefix(err, "NOPERM") || !strings.Contains(err.Error(), "key") {
+	if k.sameTag || tagOrKey(k.like) == k.like ||
+		!redis.HasErrorPrefix(err, "NOPERM") || !strings.Contains(err.Error(), "key") {
 		return false
 	}
 	k.sameTag = true

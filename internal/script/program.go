@@ -11,60 +11,71 @@ import (
 //go:embed dispatch.lua
 var dispatch string
 
-// A Verb is one script of a lock kind.
+// A Script is one Lua script of a lock type.
 //
-// What takes more time in Redis than the commands is what is around them in Lua. So a verb may have others that
-// do several of its operations in one go, All and Each. Both have the keys of all, one after the other; their first argument
-// is the number of operations, and then come the arguments of all. An All answers as dispatch.lua does for one: {1, n},
-// if that is the answer of each; {0, answer, ...}; or {which one was not possible, its answer}. An Each answers {1, n} or {0, answer, ...}, with
-// the text of an error in place of an answer.
+// The Lua code around the commands takes Redis longer than the commands themselves, so a
+// script may have the variants Atomic and Batch, which execute several of its operations
+// in one pass. The KEYS of a variant are the keys of all operations in order. Its ARGV is
+// the number of operations, followed by the arguments of all operations. It returns:
+//
+//	{1, n}           if that is the reply to every operation
+//	{0, reply, ...}  one reply per operation; in a Batch, a string is an error
+//	{i, reply}       only Atomic: operation i failed, and none took effect
+//
+// The replies of an Atomic variant are the same as those of "all" in dispatch.lua.
 type Script struct {
-	Name   string // as it is sent, and seen in MONITOR: "rlock.acquire"
-	Source string // the text of its .lua file
+	Name   string // as sent to Redis and shown by MONITOR, such as "rlock.acquire"
+	Source string // the contents of the .lua file
 
-	Rollback *Script // takes an operation back within an All: with its keys and arguments, of which it may need the first only
-	Atomic   *Script // does several at once, all or nothing
-	Batch    *Script // does several at once, each by itself
+	// Rollback reverts the operation within an Atomic operation. It receives the same
+	// keys and arguments, and may ignore the trailing ones.
+	Rollback *Script
+	Atomic   *Script // executes several operations, all or nothing
+	Batch    *Script // executes several operations independently
 
-	// Frees gives back what the verb takes, with the arguments owner, 0, "" and "". If it is there, the verb's own are lease, owner and 0, and
-	// where its key is free it does no more than a RESTORE: see restorer.
+	// Release is set if RESTORE can replace this script when the key does not exist (see
+	// restorer). The script's arguments must then be lease, owner and 0. Release frees
+	// the lock, given the arguments owner, 0, "" and "".
 	Release *Script
 
-	word any // Name, as it is sent: made once
+	nameArg any // Name, converted once to avoid an allocation per command
 }
 
-// NewVerb makes a verb of the text of its .lua file.
-func New(name, source string) *Script { return &Script{Name: name, Source: source, word: name} }
+// New returns a script with the given name and Lua source.
+func New(name, source string) *Script { return &Script{Name: name, Source: source, nameArg: name} }
 
-// With is the same verb with others that do more with its operations; nil: none.
-func (v Script) WithVariants(undo, all, each *Script) *Script {
-	v.Rollback, v.Atomic, v.Batch = undo, all, each
+// WithVariants returns a copy of the script with the given Rollback, Atomic and Batch
+// variants. Each may be nil.
+func (v Script) WithVariants(rollback, atomic, batch *Script) *Script {
+	v.Rollback, v.Atomic, v.Batch = rollback, atomic, batch
 	return &v
 }
 
-// Taking is the same verb, of which RESTORE does the same where its key is free.
-func (v Script) WithRestore(frees *Script) *Script {
-	v.Release = frees
+// WithRestore returns a copy of the script that RESTORE can replace when the key does not
+// exist. See Script.Release.
+func (v Script) WithRestore(release *Script) *Script {
+	v.Release = release
 	return &v
 }
 
-// A Program is all verbs in one Redis script.
+// A Program combines all scripts into one Redis script.
 type Program struct {
 	source string
-	sha    any // a text: an argument, made once
+	sha    any // a string, converted once to avoid an allocation per command
 }
 
-// own finds where a script reads its own KEYS[1], which is KEYS[K + 1] in the program: cutting the own
-// ones out of those of a call would take Redis more time than most of what the script does with them.
-var own = strings.NewReplacer("KEYS[", "KEYS[K + ", "ARGV[", "ARGV[A + ")
+// offsetIndexes rewrites a script's KEYS[1] to KEYS[K + 1], and likewise for ARGV, so
+// that the script reads its own part of the call's keys and arguments. Copying that part
+// into new tables would take Redis longer than most of the script's work.
+var offsetIndexes = strings.NewReplacer("KEYS[", "KEYS[K + ", "ARGV[", "ARGV[A + ")
 
-// NewProgram makes a program of verbs with distinct names.
-func NewProgram(verbs ...*Script) *Program {
+// NewProgram combines scripts, whose names must be distinct.
+func NewProgram(scripts ...*Script) *Program {
 	var b strings.Builder
 	b.WriteString("local function run(verb, KEYS, K, ARGV, A)\n")
-	for _, v := range verbs {
-		// One function for all: Redis makes the program's functions anew in every call.
-		fmt.Fprintf(&b, "if verb == %q then\n%s\nend\n", v.Name, own.Replace(v.Source))
+	for _, v := range scripts {
+		// Use a single function, because Redis recreates each function on every call.
+		fmt.Fprintf(&b, "if verb == %q then\n%s\nend\n", v.Name, offsetIndexes.Replace(v.Source))
 	}
 	b.WriteString("end\n" + dispatch)
 	sum := sha1.Sum([]byte(b.String()))

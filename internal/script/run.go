@@ -2,11 +2,12 @@ package script
 
 import "fmt"
 
-// A run is one operation, or several in a row whose verb does them in one go (Each).
+// A run is a single operation, or consecutive operations of one script that its Batch
+// variant executes together.
 type run []item
 
-// runs are the runs of a command of several operations.
-func runs(items []item) (all []run) {
+// splitRuns splits the operations of a command into runs.
+func splitRuns(items []item) (all []run) {
 	for len(items) > 0 {
 		n := 1
 		if items[0].op.Script.Batch != nil {
@@ -20,31 +21,32 @@ func runs(items []item) (all []run) {
 	return all
 }
 
-// appendRuns writes the arguments of a command's several operations, and tells its last word: the verb, or nothing if there are
-// several runs.
+// appendRuns appends the arguments of a command with several operations. It also returns
+// the command's last argument, which is the script name if there is one run, and
+// otherwise empty.
 func appendRuns(args []any, items []item) (_ []any, last string) {
-	all := runs(items)
+	all := splitRuns(items)
 	if len(all) == 1 {
-		return all[0].appendArgs(args), all[0].verb().Name
+		return all[0].appendArgs(args), all[0].script().Name
 	}
 	for _, r := range all {
 		header := len(args)
-		args = append(args, r.verb().word, r.keys(), nil)
+		args = append(args, r.script().nameArg, r.keyCount(), nil)
 		args = r.appendArgs(args)
 		args[header+2] = len(args) - header - 3
 	}
 	return args, ""
 }
 
-// verb is the one that does all of them.
-func (r run) verb() *Script {
+// script returns the script that executes the whole run.
+func (r run) script() *Script {
 	if len(r) > 1 {
 		return r[0].op.Script.Batch
 	}
 	return r[0].op.Script
 }
 
-func (r run) keys() (n int) {
+func (r run) keyCount() (n int) {
 	for _, it := range r {
 		n += len(it.op.Keys)
 	}
@@ -61,37 +63,38 @@ func (r run) appendArgs(args []any) []any {
 	return args
 }
 
-// deliver gives each of several operations its answer out of the reply to one command, see dispatch.lua.
-func deliver(items []item, reply any) {
-	all := runs(items)
+// deliverRuns distributes the reply to one command among its operations. dispatch.lua
+// describes the format.
+func deliverRuns(items []item, reply any) {
+	all := splitRuns(items)
 	if len(all) == 1 {
 		all[0].deliver(reply)
 		return
 	}
-	answers, ok := reply.([]any)
+	replies, ok := reply.([]any)
 	for i, r := range all {
-		if !ok || len(answers) != len(all) {
-			r.fail(fmt.Errorf("%w: %v", errReply, reply))
+		if !ok || len(replies) != len(all) {
+			r.fail(fmt.Errorf("%w: %v", errUnexpectedReply, reply))
 		} else {
-			r.deliver(answers[i])
+			r.deliver(replies[i])
 		}
 	}
 }
 
-// deliver gives each its answer.
+// deliver distributes the run's reply among its operations.
 func (r run) deliver(reply any) {
-	answer := read(reply)
+	parsed := parseReply(reply)
 	if len(r) == 1 {
-		*r[0].answer = answer
+		*r[0].reply = parsed
 		return
 	}
-	for i, share := range answer.each(len(r)) {
-		*r[i].answer = share
+	for i, member := range parsed.splitBatch(len(r)) {
+		*r[i].reply = member
 	}
 }
 
 func (r run) fail(err error) {
 	for _, it := range r {
-		it.answer.Err = err
+		it.reply.Err = err
 	}
 }

@@ -13,24 +13,24 @@ import (
 	"github.com/holdfast-go/holdfast/internal/keys"
 )
 
-// A Sender sends operations to the servers behind one client. All its methods
-// may be called at once.
+// A Sender sends operations to the servers behind one Redis client. It is safe for
+// concurrent use.
 type Sender struct {
-	// Unseen is what hooks of the Redis client see with the commands of calls that nobody waits for. To be set before the
-	// first one.
+	// BackgroundContext is the context that hooks of the Redis client see for commands
+	// that no caller waits for. Set it before the first operation.
 	BackgroundContext context.Context
 
 	rdb     redis.UniversalClient
-	cluster *redis.ClusterClient // nil unless rdb is one
+	cluster *redis.ClusterClient // nil unless rdb is a cluster client
 	program *Program
 
-	closed  chan struct{}
-	routed  atomic.Bool // the cluster client knows who serves which slot
-	only    *lanes      // of a client that has one server, as far as it knows; otherwise nil
-	servers sync.Map    // server -> *lanes
-	met     atomic.Bool // see meet
+	closed     chan struct{}
+	slotsKnown atomic.Bool // the cluster client has loaded its slot map
+	singlePool *workerPool // nil for a cluster client
+	pools      sync.Map    // ServerOf(key) -> *workerPool, for a cluster client
+	connected  atomic.Bool // see connectOnce
 
-	sees, blind atomic.Bool // see errorOf
+	trackingWorks, trackingBypassed atomic.Bool // see errorOf
 
 	pipelines atomic.Int32 // see checkPipelines
 	layout    layout
@@ -47,11 +47,11 @@ type Options struct {
 func (s *Sender) Configure(o Options) {
 	s.layout.separate.Store(o.NoBatching)
 	if o.NoRestore {
-		s.restorer.state.Store(fails)
+		s.restorer.state.Store(restoreUnusable)
 	}
 }
 
-// NewSender makes a sender that never closes rdb.
+// NewSender returns a Sender that uses rdb. The Sender never closes rdb.
 func NewSender(rdb redis.UniversalClient, program *Program) *Sender {
 	s := &Sender{BackgroundContext: context.Background(), rdb: rdb, program: program, closed: make(chan struct{})}
 	if cluster, ok := rdb.(*redis.ClusterClient); ok {
@@ -59,103 +59,108 @@ func NewSender(rdb redis.UniversalClient, program *Program) *Sender {
 		s.layout.bySlot.Store(true)
 		s.layout.cluster, s.layout.byTag = true, cluster.Options().ClusterSlots != nil
 	} else {
-		s.only = s.newLanes(true)
+		s.singlePool = s.newPool(true)
 	}
 	s.restorer.required.Store(firstStreak)
 	return s
 }
 
-// Start sends operations that nobody waits for as one call, answered together; all their keys must be
-// on one server (Server). It never blocks.
+// Start queues background operations as one call and returns without blocking. All their
+// keys must be on one server (see ServerOf).
 func (s *Sender) Start(ops ...Op) *Call {
 	return s.StartContext(s.BackgroundContext, AnyConnection, ops...)
 }
 
-// A Connection is what a call goes out on.
+// A Connection selects the kind of connection on which a call is sent.
 type Connection uint8
 
 const (
-	// AnyConnection may have died while it was idle, and the call with it.
+	// AnyConnection is the next connection in the pool. It may have died while it was
+	// idle, in which case the call is lost.
 	AnyConnection Connection = iota
-	// AliveConnection is one that has just answered a question: so it hardly happens that nobody knows what became of the call.
-	// Until then it can be withdrawn.
+	// VerifiedConnection is a connection that has just replied to a PING, which makes an
+	// unknown outcome unlikely. The call can be withdrawn until one is found.
 	VerifiedConnection
 )
 
-// StartFor is Start for somebody who waits. Hooks of the Redis client see ctx; a call that many share has that of the first.
-func (s *Sender) StartContext(ctx context.Context, on Connection, ops ...Op) *Call {
-	c := &Call{Done: make(chan struct{}), seen: ctx, sure: on == VerifiedConnection}
-	if len(ops) == 1 { // mostly; one allocation instead of three
-		c.op[0] = ops[0]
-		c.ops, c.Replies = c.op[:], c.answer[:]
-		c.load = max(1, ops[0].Cost)
+// StartContext is like Start, with a choice of connection and of the context that hooks
+// of the Redis client see. A batch of several calls uses the first context that is not
+// BackgroundContext.
+func (s *Sender) StartContext(ctx context.Context, conn Connection, ops ...Op) *Call {
+	c := &Call{Done: make(chan struct{}), hookCtx: ctx, verify: conn == VerifiedConnection}
+	if len(ops) == 1 { // the common case: one allocation instead of three
+		c.singleOp[0] = ops[0]
+		c.ops, c.Replies = c.singleOp[:], c.singleReply[:]
+		c.cost = max(1, ops[0].Cost)
 	} else {
 		c.ops, c.Replies = slices.Clone(ops), make([]Reply, len(ops))
-		c.load = CostOf(ops)
+		c.cost = CostOf(ops)
 	}
-	l := s.only
+	l := s.singlePool
 	if l == nil {
-		l = s.lanesTo(ops[0].Keys[0])
+		l = s.poolFor(ops[0].Keys[0])
 	}
-	c.lanes = l
+	c.pool = l
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.queue = append(l.queue, c)
-	l.summon()
+	l.wakeWorker()
 	return c
 }
 
-// HeardLately tells whether calls to the server of a key came back within the last second: connections that are used now are
-// not forgotten by anybody.
+// RepliedRecently reports whether the server of key replied to a call that was sent
+// within the last second. Connections in such recent use are not dropped as idle.
 func (s *Sender) RepliedRecently(key string) bool {
-	l := s.lanesTo(key)
+	l := s.poolFor(key)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return !l.heard.IsZero() && time.Since(l.heard) < time.Second
+	return !l.lastReply.IsZero() && time.Since(l.lastReply) < time.Second
 }
 
-// Hangs tells whether a call to the server of a key has been out for long.
+// IsStalled reports whether a worker for the server of key is stalled.
 func (s *Sender) IsStalled(key string) bool {
-	l := s.lanesTo(key)
+	l := s.poolFor(key)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.hanging > 0
+	return l.stalled > 0
 }
 
-// Close ends the lanes that are idle. Operations are still sent, each lane then ends
-// when its queue is empty. To be called once.
+// Close stops the idle workers. Operations can still be sent afterwards, and each worker
+// then exits when the queue is empty. Close must be called only once.
 func (s *Sender) Close() { close(s.closed) }
 
-// Server tells which server has a key, as a name for grouping: operations with
-// the same one may travel in one call.
+// ServerOf returns an opaque name for the server that has key. Operations whose keys have
+// the same name may be started in one call.
 func (s *Sender) ServerOf(key string) string {
 	if s.cluster == nil {
 		return ""
 	}
-	if s.routed.Load() {
-		// The client has the cluster's picture in memory: this does not block.
+	if s.slotsKnown.Load() {
+		// The client has the slot map in memory, so this does not block.
 		if node, err := s.cluster.MasterForKey(context.Background(), key); err == nil {
 			return node.Options().Addr
 		}
 	}
-	return strconv.Itoa(keys.Slot(key)) // a dead server must delay no other slot
+	// Until the slot map is known, keep slots apart, so that a dead server does not delay
+	// the slots of other servers.
+	return strconv.Itoa(keys.Slot(key))
 }
 
-// lanesTo are the lanes to the server that has a key.
-func (s *Sender) lanesTo(key string) *lanes {
-	if s.only != nil {
-		return s.only
+// poolFor returns the worker pool for the server that has key.
+func (s *Sender) poolFor(key string) *workerPool {
+	if s.singlePool != nil {
+		return s.singlePool
 	}
 	server := s.ServerOf(key)
-	if l, ok := s.servers.Load(server); ok {
-		return l.(*lanes)
+	if l, ok := s.pools.Load(server); ok {
+		return l.(*workerPool)
 	}
-	_, err := strconv.Atoi(server) // a slot, until the cluster's picture is there
-	l, _ := s.servers.LoadOrStore(server, s.newLanes(err != nil))
-	return l.(*lanes)
+	_, err := strconv.Atoi(server) // a slot number, until the slot map is known
+	l, _ := s.pools.LoadOrStore(server, s.newPool(err != nil))
+	return l.(*workerPool)
 }
 
-// newLanes makes the lanes to one server; they stay for the next call if its name lasts.
-func (s *Sender) newLanes(stay bool) *lanes {
-	return &lanes{sender: s, work: make(chan struct{}, 1), stays: stay}
+// newPool returns an empty worker pool for one server.
+func (s *Sender) newPool(keepIdle bool) *workerPool {
+	return &workerPool{sender: s, wake: make(chan struct{}, 1), keepIdle: keepIdle}
 }

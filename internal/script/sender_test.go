@@ -251,9 +251,9 @@ func TestWithdraw(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		server := redistest.Start(t)
 		s := newSender(t, server.Client(t))
-		l := s.lanesTo("k")
+		l := s.poolFor("k")
 		l.mu.Lock() // as if all lanes were out
-		l.out = laneCount
+		l.active = maxWorkers
 		l.mu.Unlock()
 		c := s.Start(op(add, "k", "withdrawn"))
 		if !c.Queued() {
@@ -265,13 +265,13 @@ func TestWithdraw(t *testing.T) {
 				t.Error("Withdraw of a queued call: got false")
 			}
 		}
-		if c.hooks != nil || c.op[0].Keys != nil {
+		if c.callbacks != nil || c.singleOp[0].Keys != nil {
 			t.Error("a withdrawn call keeps what was asked, or those who wait for it")
 		}
 		stays := s.Start(op(add, "k", "stays"))
 		l.mu.Lock()
-		l.out = 0
-		l.summon()
+		l.active = 0
+		l.wakeWorker()
 		l.mu.Unlock()
 		if got := answers(t, stays); got[0].Err != nil || got[0].Values[0] != int64(1) {
 			t.Errorf("got %v, want the first execution", got)
@@ -290,10 +290,10 @@ func TestOneLaneTakesAllThatWaits(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		s := newSender(t, redistest.Start(t).Client(t))
-		l := s.lanesTo("k")
+		l := s.poolFor("k")
 		l.mu.Lock()
-		l.out, l.coming = 1, true // this test is the lane
-		l.watched = true          // and does not hang, however long it takes
+		l.active, l.starting = 1, true // this test is the lane
+		l.checkScheduled = true        // and does not hang, however long it takes
 		l.mu.Unlock()
 		calls := make([]*Call, 2*maxOps+10)
 		const heavy, load = 20, 10 // one of them is as much as ten others
@@ -306,19 +306,19 @@ func TestOneLaneTakesAllThatWaits(t *testing.T) {
 		}
 		const first = maxOps - load + 1
 		l.mu.Lock()
-		if l.out != 1 || len(l.queue) != len(calls) {
-			t.Errorf("while a lane is coming: got %d lanes out and %d calls that wait, want 1 and %d", l.out, len(l.queue), len(calls))
+		if l.active != 1 || len(l.queue) != len(calls) {
+			t.Errorf("while a lane is coming: got %d lanes out and %d calls that wait, want 1 and %d", l.active, len(l.queue), len(calls))
 		}
 		l.mu.Unlock()
-		var own trip
-		if !l.depart(&own) || len(own.batch) != first {
+		var own roundTrip
+		if !l.beginTrip(&own) || len(own.batch) != first {
 			t.Fatalf("got a batch of %d, want %d", len(own.batch), first)
 		}
 		for _, c := range calls[first:] {
 			answers(t, c)
 		}
 		s.send(s.rdb, &own, time.Now())
-		for l.arrive(&own) && l.depart(&own) {
+		for l.endTrip(&own) && l.beginTrip(&own) {
 			t.Error("something still waited")
 		}
 		for _, c := range calls {
@@ -342,14 +342,14 @@ func TestHangingLanesGiveTheirPlaceAway(t *testing.T) {
 		proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
 			mu.Lock()
 			defer mu.Unlock()
-			if c.Name == "EVALSHA" && gated < laneCount {
+			if c.Name == "EVALSHA" && gated < maxWorkers {
 				gated++
 				return faultproxy.Gate(open)
 			}
 			return faultproxy.Pass
 		})
 		var hanging []*Call
-		for n := range laneCount {
+		for n := range maxWorkers {
 			hanging = append(hanging, s.Start(op(add, "k", "")))
 			redistest.Eventually(t, 5*time.Second, "a lane hangs", func() bool { mu.Lock(); defer mu.Unlock(); return gated > n })
 		}
@@ -370,9 +370,9 @@ func TestWhoIsToldSlowlyGivesTheirLanesAway(t *testing.T) {
 		proxy, _, rdb := spoiled(t)
 		s := newSender(t, rdb)
 		answers(t, s.Start(op(add, "warm", "")))
-		told, goOn := make(chan struct{}, laneCount), make(chan struct{})
+		told, goOn := make(chan struct{}, maxWorkers), make(chan struct{})
 		defer close(goOn)
-		for range laneCount {
+		for range maxWorkers {
 			open := make(chan struct{})
 			proxy.OnNext("EVALSHA", faultproxy.Gate(open))
 			s.Start(op(add, "k", "")).OnDone(func(*Call) {
@@ -494,7 +494,7 @@ func TestClasses(t *testing.T) {
 			t.Errorf("got text %q, want %q", got, text)
 		}
 	}
-	for err, want := range map[error]Class{nil: OK, io.EOF: Unknown, errReply: Unknown, redis.ErrClosed: Refused, redis.ErrPoolTimeout: NotExecuted, errors.New("other"): Unknown} {
+	for err, want := range map[error]Class{nil: OK, io.EOF: Unknown, errUnexpectedReply: Unknown, redis.ErrClosed: Refused, redis.ErrPoolTimeout: NotExecuted, errors.New("other"): Unknown} {
 		if got := ClassOf(err); got != want {
 			t.Errorf("%v: got class %d, want %d", err, got, want)
 		}
@@ -528,15 +528,15 @@ func FuzzAnswer(f *testing.F) {
 	f.Add(int64(1), "x", 2)
 	f.Add(int64(1)<<32, "x", 3)
 	f.Fuzz(func(t *testing.T, n int64, s string, size int) {
-		replies := []any{nil, n, s, []any{}, []any{n}, []any{s, n}, []any{[]any{n}, s}, []any{[]any{s}, nil}, errReply}
+		replies := []any{nil, n, s, []any{}, []any{n}, []any{s, n}, []any{[]any{n}, s}, []any{[]any{s}, nil}, errUnexpectedReply}
 		for _, reply := range replies {
 			items := make([]item, 1+size>>2&1)
 			for i := range items {
-				items[i] = item{op: &Op{Script: []*Script{add, drop}[size>>3&1]}, answer: &Reply{}} // each by itself, or in one go
+				items[i] = item{op: &Op{Script: []*Script{add, drop}[size>>3&1]}, reply: &Reply{}} // each by itself, or in one go
 			}
-			deliver(items, reply)
+			deliverRuns(items, reply)
 			for _, it := range items {
-				if _, err := it.answer.Ints(1 + size&3); err == nil && len(it.answer.Values) == 0 {
+				if _, err := it.reply.Ints(1 + size&3); err == nil && len(it.reply.Values) == 0 {
 					t.Errorf("%v became numbers", reply)
 				}
 			}
@@ -546,9 +546,9 @@ func FuzzAnswer(f *testing.F) {
 
 // Who has an answer does not wait for those of whom something goes out again.
 func TestAnsweredCallsOfABatchAreDone(t *testing.T) {
-	l := new(lanes)
-	answered, partly := &Call{Done: make(chan struct{}), lanes: l}, &Call{Done: make(chan struct{}), lanes: l}
-	rest := finish([]*Call{answered, partly}, []*command{{items: []item{{call: partly}}}})
+	l := new(workerPool)
+	answered, partly := &Call{Done: make(chan struct{}), pool: l}, &Call{Done: make(chan struct{}), pool: l}
+	rest := finishCalls([]*Call{answered, partly}, []*command{{items: []item{{call: partly}}}})
 	select {
 	case <-answered.Done:
 	default:
@@ -559,7 +559,7 @@ func TestAnsweredCallsOfABatchAreDone(t *testing.T) {
 		t.Error("the one that goes on is done")
 	default:
 	}
-	if !slices.Equal(rest, []*Call{partly}) || len(finish(rest, nil)) > 0 {
+	if !slices.Equal(rest, []*Call{partly}) || len(finishCalls(rest, nil)) > 0 {
 		t.Errorf("got %v, want the one that goes on, and then none", rest)
 	}
 }

@@ -20,7 +20,7 @@ func TestALinkMayBeTheFirstConnectionBesideOthers(t *testing.T) {
 			var wg sync.WaitGroup
 			wg.Go(func() { rdb.Ping(t.Context()) })
 			wg.Go(func() {
-				l := s.alive("key", func() bool { return true })
+				l := s.findConnection("key", func() bool { return true })
 				l.close()
 			})
 			wg.Wait()

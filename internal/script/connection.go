@@ -1,0 +1,138 @@
+package script
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// A processor sends commands. It is a Redis client or one of its connections.
+type processor interface {
+	Process(ctx context.Context, cmd redis.Cmder) error
+	Pipeline() redis.Pipeliner
+}
+
+// A checkedConn is the result of testing a connection with PING.
+type checkedConn struct {
+	processor
+	close func() // does nothing if err is set
+	err   error  // why the connection is unusable
+}
+
+func failedConn(err error) checkedConn { return checkedConn{close: func() {}, err: err} }
+
+// pingStagger is how long findConnection waits for one connection before it also tests
+// the next.
+const pingStagger = 50 * time.Millisecond
+
+// findConnection returns a connection on which the server has just replied to a PING,
+// even if with an error. The caller must close it.
+//
+// Idle connections may be dead because a server, load balancer or firewall dropped them
+// without notice. findConnection therefore tests up to one more connection than the pool
+// has idle, so that the last one is newly dialed. It gives up when wanted returns false.
+func (s *Sender) findConnection(key string, wanted func() bool) checkedConn {
+	left := int(s.rdb.PoolStats().IdleConns) + 1
+	results := make(chan checkedConn, left)
+	next := time.NewTimer(pingStagger)
+	defer next.Stop()
+	for pending, due := 0, true; ; {
+		if due {
+			if !wanted() {
+				go closeAll(results, pending)
+				return failedConn(errUnwanted)
+			}
+			if left > 0 {
+				left--
+				pending++
+				// The Redis client's timeouts bound this goroutine.
+				go func() { results <- s.checkConnection(key) }()
+			}
+			next.Reset(pingStagger)
+			due = false
+		}
+		select {
+		case <-next.C:
+			due = true
+		case l := <-results:
+			pending--
+			lost := l.err != nil && ClassOf(l.err) == Unknown
+			if !lost || left+pending == 0 {
+				go closeAll(results, pending)
+				return l
+			}
+			due = true
+		}
+	}
+}
+
+var errUnwanted = errors.New("holdfast: no caller is waiting for the command")
+
+// checkConnection sends a PING on the next connection in the pool.
+//
+// Commands that are sent through the result must pass all hooks of the Redis client.
+// Otherwise a hook that rewrites keys would be skipped, and a duplicate would lock a
+// different key. So the result is the tested connection itself only for a plain client.
+// The nodes of a cluster client do not have its hooks. For a cluster client or a wrapper
+// type, the result is the whole client, whose pool hands out the most recently returned
+// connection first.
+func (s *Sender) checkConnection(key string) checkedConn {
+	if node, ok := s.rdb.(*redis.Client); ok {
+		if err := s.connectOnce(node); err != nil {
+			return failedConn(err)
+		}
+		conn := node.Conn()
+		if err := ping(s.BackgroundContext, conn); err != nil {
+			_ = conn.Close()
+			return failedConn(err)
+		}
+		return checkedConn{processor: conn, close: func() { _ = conn.Close() }}
+	}
+	var target processor = s.rdb
+	if s.cluster != nil {
+		node, err := s.cluster.MasterForKey(s.BackgroundContext, key)
+		if err != nil {
+			return failedConn(err)
+		}
+		target = node
+	}
+	if err := ping(s.BackgroundContext, target); err != nil {
+		return failedConn(err)
+	}
+	return checkedConn{processor: s.rdb, close: func() {}}
+}
+
+// ping returns nil if the server sent any reply, including an error reply.
+func ping(ctx context.Context, to processor) error {
+	cmd := &command{Cmd: redis.NewCmd(ctx, "ping")}
+	process(ctx, to, cmd)
+	if err := cmd.Err(); err != nil && !isReply(err) {
+		return err
+	}
+	return nil
+}
+
+// connectOnce makes the client connect through its pool before dedicated connections are
+// taken from it. go-redis stores what it learns in the first handshake in options that
+// both share, and a dedicated connection does so without a lock, which would be a data
+// race.
+func (s *Sender) connectOnce(node *redis.Client) error {
+	if s.connected.Load() {
+		return nil
+	}
+	err := ping(s.BackgroundContext, node)
+	if err == nil {
+		s.connected.Store(true)
+	}
+	return err
+}
+
+// closeAll waits for n outstanding results and closes their connections.
+func closeAll(results <-chan checkedConn, n int) {
+	for range n {
+		l := <-results
+		l.close()
+	}
+}

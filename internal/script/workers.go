@@ -1,0 +1,278 @@
+package script
+
+import (
+	"runtime"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	maxWorkers = 6   // active workers per server
+	maxOps     = 128 // total cost of the operations in one batch
+	// stallAfter is how long a round trip may take before its worker is considered
+	// stalled and no longer counts toward maxWorkers.
+	stallAfter = 50 * time.Millisecond
+	// maxStalled limits the number of stalled workers, each of which occupies a
+	// connection.
+	maxStalled = 10
+	// abandonAfter is when a stalled worker stops counting toward maxStalled. Without a
+	// ReadTimeout it stays blocked for as long as TCP keeps retransmitting.
+	abandonAfter = 20 * time.Second
+)
+
+// A workerPool is the queue of calls for one server and the batch workers that send them.
+type workerPool struct {
+	sender *Sender
+
+	wake chan struct{} // wakes an idle worker; capacity 1
+	// keepIdle makes workers wait for more work instead of exiting. It is false for the
+	// temporary per-slot pools that are used until the cluster's slot map is known.
+	keepIdle bool
+
+	mu             sync.Mutex
+	queue          []*Call      // FIFO; withdrawn calls are skipped
+	idle           int          // workers that are waiting on wake
+	active         int          // workers that are starting or sending, and not stalled
+	starting       bool         // an active worker is about to take the queue
+	lastShared     bool         // the latest batch had more than one call
+	stalled        int          // workers that are stalled, and not abandoned
+	inFlight       []*roundTrip // including stalled and abandoned ones
+	checkScheduled bool         // a timer will run checkStalled
+	lastReply      time.Time    // the start of the latest trip that got a reply
+}
+
+// wakeWorker wakes an idle worker or starts a new one to take the queue. It does nothing
+// if the queue is empty, a worker is already starting, or maxWorkers are active. l.mu
+// must be held.
+func (l *workerPool) wakeWorker() {
+	if l.starting || l.active >= maxWorkers || len(l.queue) == 0 {
+		return
+	}
+	l.starting = true
+	l.active++
+	if l.idle > 0 {
+		l.idle--
+		l.wake <- struct{}{} // never blocks, because no other worker is starting
+		return
+	}
+	go l.runWorker() // exits on Close, or when enough workers are idle
+}
+
+// runWorker is the main loop of a worker. It sends batches until the queue is empty, and
+// then waits for more work.
+func (l *workerPool) runWorker() {
+	s := l.sender
+	var t roundTrip
+	for {
+		for l.beginTrip(&t) {
+			// The trip includes the calls' OnDone callbacks, so checkStalled also
+			// replaces a worker that a slow callback delays.
+			if t.batch[0].verify {
+				l.sendVerified(&t)
+			} else {
+				t.replied = s.send(s.rdb, &t, t.start)
+			}
+			if !l.endTrip(&t) {
+				break
+			}
+		}
+		if !l.waitForWork() {
+			return
+		}
+	}
+}
+
+// waitForWork blocks until the worker is woken. It returns false if the worker should
+// exit, because the pool needs no more idle workers or the Sender is closed.
+func (l *workerPool) waitForWork() bool {
+	l.mu.Lock()
+	if !l.keepIdle || l.idle >= maxWorkers {
+		l.mu.Unlock()
+		return false
+	}
+	l.idle++
+	l.mu.Unlock()
+	select {
+	case <-l.wake:
+		return true
+	case <-l.sender.closed:
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	select {
+	case <-l.wake:
+		// wakeWorker ran concurrently with Close and counts on an idle worker to take the
+		// queue, so this one must not exit yet.
+		return true
+	default:
+		l.idle--
+		return false
+	}
+}
+
+// A roundTrip is the sending of one batch and the wait for its replies. Each worker
+// reuses one value. While it is in workerPool.inFlight, it is guarded by workerPool.mu,
+// except for batch, replied and commands, which only its worker uses.
+type roundTrip struct {
+	batch     []*Call // either all calls need a verified connection, or none
+	key       string  // the first key of the first call
+	start     time.Time
+	stalled   bool // no longer counts toward maxWorkers
+	abandoned bool // no longer counts toward maxStalled
+
+	replied bool // the server replied
+
+	commands []*command // buffer that send reuses
+}
+
+// sendVerified sends the batch on a connection that has just replied to a PING. If there
+// is none, the calls fail without having been sent.
+func (l *workerPool) sendVerified(t *roundTrip) {
+	s := l.sender
+	to := s.findConnection(t.key, func() bool { return l.hasQueuedCall(t) })
+	defer to.close()
+	l.markSent(t)
+	switch {
+	case len(t.batch) == 0:
+	case to.err == nil:
+		t.replied = s.send(to, t, time.Now())
+	default:
+		s.reloadSlots(to.err)
+		for _, c := range t.batch {
+			c.fail(unsent{to.err})
+			c.finish()
+		}
+	}
+}
+
+// hasQueuedCall reports whether the unsent batch has a call that has not been withdrawn.
+func (l *workerPool) hasQueuedCall(t *roundTrip) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.ContainsFunc(t.batch, func(c *Call) bool { return c.state == callQueued })
+}
+
+// markSent removes the calls that were withdrawn during the search for a connection, and
+// marks the others as sent, so that they can no longer be withdrawn.
+func (l *workerPool) markSent(t *roundTrip) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	t.batch = slices.DeleteFunc(t.batch, func(c *Call) bool { return c.state != callQueued })
+	for _, c := range t.batch {
+		c.state = callSent
+	}
+}
+
+// beginTrip moves queued calls into t. If there are none, it returns false, and the
+// worker is no longer active.
+func (l *workerPool) beginTrip(t *roundTrip) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.lastShared || len(l.inFlight) > 0 {
+		// Several callers are active, or were a moment ago. Those that just got their
+		// replies are about to run and queue more operations, so yield to let them join
+		// this batch. If the processors are busy, the worker waits for its turn. A lone
+		// caller gets here only if it queues a call before its previous worker has
+		// reached endTrip.
+		l.mu.Unlock()
+		runtime.Gosched()
+		l.mu.Lock()
+	}
+	l.starting = false
+	t.batch = l.takeBatch(t.batch)
+	if len(t.batch) == 0 {
+		l.active--
+		return false
+	}
+	t.key = t.batch[0].ops[0].Keys[0]
+	t.start, t.stalled, t.abandoned, t.replied = time.Now(), false, false, false
+	l.lastShared = len(t.batch) > 1
+	l.inFlight = append(l.inFlight, t)
+	if !l.checkScheduled {
+		l.checkScheduled = true
+		time.AfterFunc(stallAfter/2, l.checkStalled)
+	}
+	l.wakeWorker() // for the calls that did not fit
+	return true
+}
+
+// checkStalled marks workers that have waited for stallAfter as stalled, up to
+// maxStalled, so that other workers can replace them. One timer checks the whole pool,
+// because a timer for each trip would cost more than the rest of the trip.
+func (l *workerPool) checkStalled() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.checkScheduled = false
+	for _, t := range l.inFlight {
+		elapsed := time.Since(t.start)
+		switch {
+		case t.stalled && !t.abandoned && elapsed >= abandonAfter:
+			t.abandoned = true
+			l.stalled--
+		case !t.stalled && l.stalled < maxStalled && elapsed >= stallAfter:
+			t.stalled = true
+			l.stalled++
+			l.active--
+		}
+		l.checkScheduled = l.checkScheduled || !t.abandoned
+	}
+	if l.checkScheduled {
+		time.AfterFunc(stallAfter/2, l.checkStalled)
+	}
+	l.wakeWorker()
+}
+
+// endTrip finishes a trip and reports whether the worker should take the queue again. It
+// should not if another worker is starting, or if it was replaced while stalled and
+// maxWorkers are active.
+func (l *workerPool) endTrip(t *roundTrip) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if t.replied {
+		l.lastReply = t.start
+	}
+	i := slices.Index(l.inFlight, t)
+	l.inFlight = slices.Delete(l.inFlight, i, i+1)
+	clear(t.batch)
+	t.batch = t.batch[:0]
+	switch {
+	case !t.stalled:
+		l.active--
+	case !t.abandoned:
+		l.stalled--
+	}
+	if l.starting || l.active >= maxWorkers {
+		return false
+	}
+	l.active++
+	l.starting = true
+	return true
+}
+
+// takeBatch moves calls from the head of the queue to batch. It stops before a call that
+// would exceed maxOps or needs a different kind of connection. The first call is always
+// taken, whatever its cost.
+func (l *workerPool) takeBatch(batch []*Call) []*Call {
+	size, taken := 0, 0
+	for _, c := range l.queue {
+		if c.state == callQueued {
+			if size > 0 && (size+c.cost > maxOps || c.verify != batch[0].verify) {
+				break
+			}
+			size += c.cost
+			if c.hasWorker = true; !c.verify {
+				c.state = callSent
+			}
+			batch = append(batch, c)
+		}
+		taken++
+	}
+	clear(l.queue[:taken])
+	if taken == len(l.queue) {
+		l.queue = l.queue[:0]
+	} else {
+		l.queue = l.queue[taken:]
+	}
+	return batch
+}
