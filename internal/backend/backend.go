@@ -17,74 +17,83 @@ import (
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
-// Config is what a Backend is made of. Every field but Tracer is set; a nil Tracer traces nothing.
+// Config holds the dependencies and settings of a Backend. Every field except Tracer is
+// required. A nil Tracer disables tracing.
 type Config struct {
 	Redis           redis.UniversalClient
 	Program         *script.Program
 	SenderOptions   script.Options
-	WatchdogTimeout time.Duration // the lease of what the watchdog renews
+	WatchdogTimeout time.Duration // the lease of locks that the watchdog renews
 	Retry           func() backoff.BackOff
 	Tracer          *tracing.Tracer
 	Logger          *slog.Logger
 }
 
-// A Backend is what the locks of one client share. All its methods may be called at once.
+// A Backend holds the state that the locks of one client share. It is safe for concurrent
+// use.
 type Backend struct {
 	Config
-	Sender        *script.Sender
-	PubSub        *pubsub.Manager
-	Watchdog      *watchdog.Watchdog
-	Server        *Server
-	PublishMode   *PublishMode
-	Calls         sync.WaitGroup  // Enter counts one in, Done counts it out
-	Background    PendingCounter  // what goes on in the background, and Close waits for
-	Running       context.Context // ends with Close
-	RenewalJitter time.Duration   // how much before their time first renewals are sent: not those of all clients that began at once
-	Closed        <-chan struct{} // the same as a channel, which waiting calls watch
+	Sender      *script.Sender
+	PubSub      *pubsub.Manager
+	Watchdog    *watchdog.Watchdog
+	Server      *Server
+	PublishMode *PublishMode
+	Calls       sync.WaitGroup  // calls in progress; see BeginCall
+	Background  PendingCounter  // background operations that Close waits for
+	Running     context.Context // canceled by Close
+	// RenewalJitter is how much earlier than scheduled an owner's first renewal is sent.
+	// It is random for each client, so that clients that started together do not renew
+	// together.
+	RenewalJitter time.Duration
+	Closed        <-chan struct{} // Running.Done(); waiting calls select on it
 
-	clock      clock
-	attendance attendance
-	seldom     struct{ unanswered, lost, waiting seldom } // what may happen to many locks at once
+	clock clock
+	scans scanScheduler
+	// throttles rate-limit the warnings that many locks can trigger at the same time.
+	throttles struct{ renewalFailed, lost, waitFailed logThrottle }
 
-	end context.CancelFunc
-	mu  sync.Mutex // Closed is closed under it
+	cancel context.CancelFunc
+	mu     sync.Mutex // orders BeginCall and the closing of Closed
 }
 
-// New makes a Backend. It sends nothing.
+// New returns a Backend. It does not contact Redis.
 func New(config Config) *Backend {
-	life, end := context.WithCancel(context.Background())
+	running, cancel := context.WithCancel(context.Background())
 	b := &Backend{
 		Config:  config,
 		Sender:  script.NewSender(config.Redis, config.Program),
 		Server:  newServer(config.Redis),
-		Running: life, Closed: life.Done(), end: end,
+		Running: running, Closed: running.Done(), cancel: cancel,
 		RenewalJitter: rand.N(config.WatchdogTimeout/30 + 1),
-		PublishMode:   newPublishing(config.Redis),
+		PublishMode:   newPublishMode(config.Redis),
 	}
-	b.Sender.BackgroundContext = unseen()
+	b.Sender.BackgroundContext = unsampledContext()
 	b.Sender.Configure(config.SenderOptions)
 	b.Watchdog = watchdog.New(b.sendRenewals, b.Sender.ServerOf)
 	b.PubSub = pubsub.New(config.Redis, pubsub.Config{
-		Ways:    b.PublishMode.ways,
+		Ways:    b.PublishMode.subscribeWays,
 		Logger:  config.Logger,
 		Changed: config.Tracer.Subscriptions,
 	})
 	return b
 }
 
-// sendRenewals is how the watchdog sends: through the same lanes as everybody. While one of them hangs, its connection may be
-// dead, and so may be the next ones that the Redis client gives out: then only one that has just answered will do.
-func (b *Backend) sendRenewals(ops []script.Op, answered func([]script.Reply, time.Time)) (queued func() bool) {
-	on := script.AnyConnection
+// sendRenewals sends the watchdog's operations through the same batch workers as all
+// other operations. If a worker is stalled, its connection may be dead, and so may the
+// next connections in the Redis client's pool. The renewals then use a verified
+// connection.
+func (b *Backend) sendRenewals(ops []script.Op, onReplies func([]script.Reply, time.Time)) (queued func() bool) {
+	conn := script.AnyConnection
 	if b.Sender.IsStalled(ops[0].Keys[0]) {
-		on = script.VerifiedConnection
+		conn = script.VerifiedConnection
 	}
-	call := b.Sender.StartContext(b.Sender.BackgroundContext, on, ops...)
-	call.OnDone(func(c *script.Call) { answered(c.Replies, c.Sent) })
+	call := b.Sender.StartContext(b.Sender.BackgroundContext, conn, ops...)
+	call.OnDone(func(c *script.Call) { onReplies(c.Replies, c.Sent) })
 	return call.Queued
 }
 
-// Enter counts a call in; Calls.Done must follow. It fails once the client is closed.
+// BeginCall registers a call that Close must wait for, or returns ErrClosed if the client
+// is closed. After a nil result the caller must call b.Calls.Done.
 func (b *Backend) BeginCall() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -95,23 +104,31 @@ func (b *Backend) BeginCall() error {
 	return nil
 }
 
-// closeLimit bounds how long Close waits for releases that are under way.
-const closeLimit = 3 * time.Second
+// closeTimeout limits how long Close waits for background operations, such as rollbacks
+// and releases.
+const closeTimeout = 3 * time.Second
 
-// Close wakes every waiter and ends every hold with ErrClosed. The keys of open
-// holds stay until their leases run out: the work that they guard may go on. In
-// order: no new calls; waiters leave, which may start undos; holds end; undos and
-// releases get a few seconds; then messages, the watchdog and idle lanes stop.
+// Close wakes every waiter and ends every hold with ErrClosed. It does not release open
+// holds, because the work that they protect may still be running. Their keys remain until
+// their leases expire.
+//
+// The steps are, in order:
+//
+//  1. New calls are rejected.
+//  2. Waiting calls return, which may start rollbacks.
+//  3. The monitor stops and open holds end.
+//  4. Background rollbacks and releases get closeTimeout to finish.
+//  5. Pub/sub, the watchdog and idle batch workers stop.
 func (b *Backend) Close() error {
 	b.mu.Lock()
 	if b.Running.Err() != nil {
 		b.mu.Unlock()
 		return nil
 	}
-	b.end()
+	b.cancel()
 	b.mu.Unlock()
-	b.Calls.Wait() // they all watch Closed
-	b.attendance.close()
+	b.Calls.Wait() // every call selects on Closed
+	b.scans.close()
 
 	open := 0
 	for _, l := range b.Watchdog.Leases() {
@@ -122,26 +139,27 @@ func (b *Backend) Close() error {
 	if open > 0 {
 		b.Warn("client closed with open holds; their locks remain held until their leases expire", "holds", open)
 	}
-	if !b.Background.wait(closeLimit) {
+	if !b.Background.wait(closeTimeout) {
 		b.Warn("client closed with unconfirmed operations; a lock may remain held until its lease expires, and a latch may not have been counted down")
 	}
 	b.PubSub.Close()
 	b.Watchdog.Close()
 	b.Sender.Close()
-	b.seldom.unanswered.close(b, true)
-	b.seldom.lost.close(b, true)
-	b.seldom.waiting.close(b, false) // who waited has been told
+	b.throttles.renewalFailed.close(b, true)
+	b.throttles.lost.close(b, true)
+	b.throttles.waitFailed.close(b, false) // the waiting calls have returned an error
 	return nil
 }
 
-// A holder is a lease of the watchdog that has holds: each of them is there from its beginning to its end.
+// A holder is a watchdog lease that has holds. Every hold belongs to such a lease for its
+// whole lifetime, so Close finds all holds through the watchdog.
 type holder interface {
-	// Close ends the holds that still owe an Unlock, and counts them.
+	// Close ends the holds that have not been unlocked and returns their number.
 	Close() (open int)
 }
 
-// Pause waits for d, the next pause of a policy; false when there is none, ctx ended
-// or stop was closed.
+// Sleep waits for the backoff delay d and reports whether the caller should retry. It
+// returns false if d is backoff.Stop, ctx is done or stop is closed.
 func (b *Backend) Sleep(ctx context.Context, d time.Duration, stop <-chan struct{}) bool {
 	if d == backoff.Stop || ctx.Err() != nil {
 		return false

@@ -6,19 +6,22 @@ import (
 	"time"
 )
 
-// A clock ticks for everybody who waits for an answer. Answers come within a
-// millisecond, and a timer for each would cost more than the rest of the wait.
+// A clock is one timer shared by all calls that wait for a reply. Replies usually arrive
+// within a millisecond, and a timer for each call would cost more than the rest of the
+// wait.
 type clock struct {
 	mu   sync.Mutex
-	next chan struct{} // closed by the next tick; nil: nobody has asked for one
+	next chan struct{} // closed by the next tick; nil if none is scheduled
 }
 
-const tick = 250 * time.Millisecond
+const tickInterval = 250 * time.Millisecond
 
-// tick returns a channel that is closed within a tick from now. Where ctx ends soon, it is closed as soon as another copy may
-// go, or never if ctx ends before that.
-func (c *clock) tick(ctx context.Context) <-chan struct{} {
-	if deadline, has := ctx.Deadline(); has && time.Until(deadline) < 4*tick {
+// nextTick returns a channel that is closed within tickInterval.
+//
+// If ctx's deadline is near, the shared tick could leave no time for a duplicate. The
+// channel is then closed after ResendDelay, or is nil if ctx expires before that.
+func (c *clock) nextTick(ctx context.Context) <-chan struct{} {
+	if deadline, has := ctx.Deadline(); has && time.Until(deadline) < 4*tickInterval {
 		if time.Until(deadline) <= ResendDelay {
 			return nil
 		}
@@ -31,7 +34,7 @@ func (c *clock) tick(ctx context.Context) <-chan struct{} {
 	if c.next == nil {
 		next := make(chan struct{})
 		c.next = next
-		time.AfterFunc(tick, func() {
+		time.AfterFunc(tickInterval, func() {
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			close(next)
@@ -41,12 +44,14 @@ func (c *clock) tick(ctx context.Context) <-chan struct{} {
 	return c.next
 }
 
-// Towards returns a channel that is closed when it is time to look whether a limit has passed: within a tick, and only for
-// the last stretch by a timer of its own, which stop ends.
-func (b *Backend) TickUntil(limit time.Time) (look <-chan struct{}, stop func()) {
-	left := time.Until(limit)
-	if left > tick {
-		return b.clock.tick(context.Background()), func() {}
+// TickUntil returns a channel that is closed when the caller should check whether
+// deadline has passed. It uses the shared clock until the deadline is within
+// tickInterval, and then a dedicated timer. The caller must call stop to release that
+// timer.
+func (b *Backend) TickUntil(deadline time.Time) (wake <-chan struct{}, stop func()) {
+	left := time.Until(deadline)
+	if left > tickInterval {
+		return b.clock.nextTick(context.Background()), func() {}
 	}
 	passed := make(chan struct{})
 	timer := time.AfterFunc(left, func() { close(passed) })

@@ -1,17 +1,35 @@
-// Package backend is what all locks of one client share: the way to Redis and back, messages, the watchdog, timers, retries,
-// the log, and the end of it all. It knows no lock.
+// Package backend contains the infrastructure that all locks of one client share:
+// executing operations on Redis, pub/sub, the watchdog, timers, retries, logging and
+// shutdown. It does not depend on any lock type.
 //
-//	backend.go    a Backend, and its Close
-//	exchange.go   Ask: operations, and the answer to them or to a copy of them
-//	inquiry.go    how a call that waits asks again and again, and what it was told last
-//	errors.go     what an error means for the caller
-//	publish.go    with which command releases are told: PUBLISH, SPUBLISH or both
-//	server.go     which server that is, what kind it is, and whether it answers
-//	beneath.go    the go-redis client inside of a type of somebody's own
-//	clock.go, tally.go, log.go   a timer, a counter and a line of the log that many share
+//	backend.go  Backend, its construction and Close
+//	exec.go     Exec, which sends operations and handles lost replies
+//	retry.go    backoff and the latest outcome of a call that waits for a lock
+//	errors.go   conversion of errors to those that callers see
+//	publish.go  the choice between PUBLISH, SPUBLISH and both
+//	server.go   the server's name, mode and responsiveness
+//	unwrap.go   finding the go-redis client inside a wrapper type
+//	monitor.go  periodic scans while locks are held or awaited
+//	clock.go    the shared timer for calls that wait for a reply
+//	counter.go  the counter of background operations that Close waits for
+//	log.go      rate-limited warnings
+//
+// # Lost replies
+//
+// When a reply does not arrive, the client cannot know whether Redis executed the
+// command. [Backend.Exec] is the first place that handles this. It sends duplicates of
+// the operation, returns the first reply to any of them, and lists the attempts that may
+// also have been executed in [Result.Unconfirmed]. This package rolls nothing back. For
+// an acquire, package engine passes those attempts to package holding, which does.
+//
+// Some failures to connect also look like lost replies. When Redis is at maxclients,
+// go-redis hides the server's message, and a call that does not wait for the lock fails
+// after 0.1 to 0.2 s. An invalid TLS certificate is a refusal instead, which is reported
+// within about 0.5 s.
 //
 // # Goroutines
 //
-// It starts none that last. The Sender has its lanes, the watchdog and the subscription manager have one goroutine and more,
-// and Close ends all of them. A question how to publish runs on a goroutine that ends with the Redis client's own timeouts.
+// The package starts no long-lived goroutines itself. The Sender's batch workers, the
+// watchdog and the subscription manager have their own, and Close stops all of them. The
+// probe of a [PublishMode] runs on a goroutine that the Redis client's timeouts bound.
 package backend

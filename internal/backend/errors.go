@@ -14,61 +14,66 @@ import (
 )
 
 var (
-	// ErrSilent: no answer came in time.
+	// ErrNoReply means that Redis did not reply in time.
 	ErrNoReply = errors.New("holdfast: Redis did not answer in time")
-	// ErrNilContext: a call has a nil context.
+	// ErrNilContext means that the caller passed a nil context.
 	ErrNilContext = errors.New("holdfast: ctx is nil")
 )
 
-// Ended is the error of a call that came to err, with ctx's own if that has ended. A deadline
-// says how long a caller waits, and so err stays what it is. Who cancels gives up, whatever the
-// reason: that is neither ErrNotAcquired nor ErrUnavailable.
+// WithContextError adds ctx's error to err if ctx is done.
+//
+// A deadline only limits how long the caller waits, so after a deadline the result still
+// matches ErrNotAcquired or ErrUnavailable if err does. A cancellation means that the
+// caller gave up for its own reasons, so the result then matches neither.
 func WithContextError(ctx context.Context, err error) error {
 	if ctx.Err() == nil {
 		return err
 	}
-	late := errors.Is(ctx.Err(), context.DeadlineExceeded)
+	timedOut := errors.Is(ctx.Err(), context.DeadlineExceeded)
 	if errors.Is(err, locking.ErrNotAcquired) {
-		rest := ""
-		if t := (taken{}); errors.As(err, &t) {
-			rest = ", " + t.String()
+		detail := ""
+		if t := (busyError{}); errors.As(err, &t) {
+			detail = ", " + t.String()
 		}
-		err = fmt.Errorf("%w while another owner has the lock%s", ContextError(ctx), rest)
-		if late {
-			err = is{err, locking.ErrNotAcquired}
+		err = fmt.Errorf("%w while another owner has the lock%s", ContextError(ctx), detail)
+		if timedOut {
+			err = markedError{err, locking.ErrNotAcquired}
 		}
 		return err
 	}
-	if !late {
+	if !timedOut {
 		err = MaskSentinel(locking.ErrUnavailable, err)
 	}
 	return fmt.Errorf("%w: %w", ContextError(ctx), err)
 }
 
-// Taken is ErrNotAcquired. It tells how long the other owner's lease lasts, if that is known: until then, unless it is renewed.
+// BusyError returns an error that matches ErrNotAcquired. until is when the holder's
+// lease expires unless it is renewed. If that is in the future, the message includes the
+// time left.
 func BusyError(until time.Time) error {
-	if rest := time.Until(until); rest > 0 {
-		return taken{rest}
+	if remaining := time.Until(until); remaining > 0 {
+		return busyError{remaining}
 	}
 	return locking.ErrNotAcquired
 }
 
-type taken struct{ rest time.Duration }
+type busyError struct{ remaining time.Duration }
 
-func (t taken) Error() string { return fmt.Sprintf("%v, %s", locking.ErrNotAcquired, t.String()) }
-func (t taken) Unwrap() error { return locking.ErrNotAcquired }
+func (t busyError) Error() string { return fmt.Sprintf("%v, %s", locking.ErrNotAcquired, t.String()) }
+func (t busyError) Unwrap() error { return locking.ErrNotAcquired }
 
-// String rounds to what people read: 19.9s, 250ms.
-func (t taken) String() string {
+// String describes the remaining lease, rounded for readability, as in 19.9s or 250ms.
+func (t busyError) String() string {
 	unit := 100 * time.Millisecond
-	if t.rest < time.Second {
+	if t.remaining < time.Second {
 		unit = time.Millisecond
 	}
-	return fmt.Sprintf("the holder's lease has %v left", max(t.rest.Round(unit), unit))
+	return fmt.Sprintf("the holder's lease has %v left", max(t.remaining.Round(unit), unit))
 }
 
-// ForCallers gives an error of Redis, or of the way to it, its meaning for callers: after one that is
-// no refusal a waiting call goes on, so it is ErrUnavailable. A loss stays one.
+// PublicError converts a Redis or network error to the error that callers see. Errors
+// that a waiting call would retry are marked as ErrUnavailable. Permanent refusals and
+// ErrLost are returned unchanged.
 func PublicError(err error) error {
 	if class := ClassOf(err); class == script.OK || class == script.Refused || errors.Is(err, locking.ErrLost) {
 		return err
@@ -76,12 +81,14 @@ func PublicError(err error) error {
 	return MarkUnavailable(err)
 }
 
-// Unavailable makes an error ErrUnavailable too.
-func MarkUnavailable(err error) error { return is{err, locking.ErrUnavailable} }
+// MarkUnavailable returns an error with err's message that also matches ErrUnavailable.
+func MarkUnavailable(err error) error { return markedError{err, locking.ErrUnavailable} }
 
-// Join is the error of several locks of which so many can be spared. Where more are refused
-// for good, it is not ErrUnavailable: what the others would say makes no difference.
-func JoinMemberErrors(errs []error, spare int) error {
+// JoinMemberErrors joins the errors of a group of locks that can tolerate the given
+// number of failed members. If more members than that were refused permanently, the
+// result does not match ErrUnavailable, because the operation would fail even if the
+// unavailable members replied.
+func JoinMemberErrors(errs []error, tolerated int) error {
 	refused := 0
 	for _, err := range errs {
 		if ClassOf(err) == script.Refused && !errors.Is(err, locking.ErrUnavailable) {
@@ -89,40 +96,44 @@ func JoinMemberErrors(errs []error, spare int) error {
 		}
 	}
 	err := errors.Join(errs...)
-	if refused > spare {
+	if refused > tolerated {
 		return MaskSentinel(locking.ErrUnavailable, err)
 	}
 	return err
 }
 
-// An is gives an error a meaning that its words do not have.
-type is struct {
+// A markedError makes an error match a sentinel without changing its message.
+type markedError struct {
 	error
-	meaning error
+	sentinel error
 }
 
-func (e is) Unwrap() error        { return e.error }
-func (e is) Is(target error) bool { return target == e.meaning }
+func (e markedError) Unwrap() error        { return e.error }
+func (e markedError) Is(target error) bool { return target == e.sentinel }
 
-// Without takes a meaning from an error that one behind it has.
-func MaskSentinel(meaning, err error) error { return isNot{err, meaning} }
+// MaskSentinel returns an error that matches everything that err matches, except
+// sentinel.
+func MaskSentinel(sentinel, err error) error { return maskedError{err, sentinel} }
 
-type isNot struct {
+type maskedError struct {
 	error
-	meaning error
+	sentinel error
 }
 
-func (e isNot) Is(target error) bool { return target != e.meaning && errors.Is(e.error, target) }
-func (e isNot) As(target any) bool   { return errors.As(e.error, target) }
+func (e maskedError) Is(target error) bool { return target != e.sentinel && errors.Is(e.error, target) }
+func (e maskedError) As(target any) bool   { return errors.As(e.error, target) }
 
-// IsSilence tells whether Redis has said nothing: no answer came, the connection broke, or
-// the last question was not even sent, because no connection answered in time.
-func IsNoReply(refusal error) bool {
+// IsNoReply reports whether err means that Redis sent no reply: the wait timed out, the
+// connection broke, or the command was never sent because no connection responded in
+// time. It also reports true for nil, which means that no error was recorded.
+func IsNoReply(err error) bool {
 	var network net.Error
-	return refusal == nil || errors.Is(refusal, ErrNoReply) || script.ConnectionLost(refusal) || errors.As(refusal, &network) && network.Timeout()
+	return err == nil || errors.Is(err, ErrNoReply) || script.ConnectionLost(err) ||
+		errors.As(err, &network) && network.Timeout()
 }
 
-// ClassOf is script.ClassOf that knows an operation withdrawn in time.
+// ClassOf is like script.ClassOf, but also recognizes an operation that was withdrawn
+// before it was sent.
 func ClassOf(err error) script.Class {
 	if err == nil {
 		return script.OK
@@ -134,8 +145,8 @@ func ClassOf(err error) script.Class {
 	return script.ClassOf(err)
 }
 
-// ContextError is ctx's error, with its cause where that says more: the end of a
-// hold, say.
+// ContextError returns ctx's error, together with its cause if that adds information,
+// such as the reason why a hold ended.
 func ContextError(ctx context.Context) error {
 	err, cause := ctx.Err(), context.Cause(ctx)
 	if cause == nil || errors.Is(err, cause) {
@@ -144,10 +155,12 @@ func ContextError(ctx context.Context) error {
 	return fmt.Errorf("%w: %w", err, cause)
 }
 
-// Forbidden tells whether an error is of a right that this user does not have. Of a command inside of a
-// script versions of Redis say it differently.
+// IsPermissionDenied reports whether err is caused by a missing ACL permission. For a
+// command inside a script, the message differs between Redis versions.
 func IsPermissionDenied(err error) bool {
-	return err != nil && slices.ContainsFunc([]string{"NOPERM", "The user executing the script can't", "ACL failure in script"}, func(words string) bool {
-		return strings.Contains(err.Error(), words)
+	return err != nil && slices.ContainsFunc([]string{
+		"NOPERM", "The user executing the script can't", "ACL failure in script",
+	}, func(text string) bool {
+		return strings.Contains(err.Error(), text)
 	})
 }

@@ -5,87 +5,89 @@ import (
 	"time"
 )
 
-// Log writes a line of the log.
+// Warn logs a warning with the prefix "holdfast: ".
 func (b *Backend) Warn(msg string, args ...any) { b.Logger.Warn("holdfast: "+msg, args...) }
 
-// LogUnanswered logs that the renewals of a lock get no answer.
+// LogRenewalFailure logs that a lock's lease could not be renewed. It is rate-limited.
 func (b *Backend) LogRenewalFailure(lock string, err error) {
-	b.seldom.unanswered.log(b, "lease renewal failed", "lock", lock, "error", err)
+	b.throttles.renewalFailed.log(b, "lease renewal failed", "lock", lock, "error", err)
 }
 
-// LogLost logs that a hold was lost.
+// LogLost logs that a hold was lost. It is rate-limited.
 func (b *Backend) LogLost(lock, owner string) {
-	b.seldom.lost.log(b, "hold lost", "lock", lock, "owner", owner)
+	b.throttles.lost.log(b, "hold lost", "lock", lock, "owner", owner)
 }
 
-// LogWaiting logs that a waiting call gets no answer.
+// LogWaitFailure logs that the tries of a waiting call are failing. It is rate-limited.
 func (b *Backend) LogWaitFailure(lock string, err error) {
-	b.seldom.waiting.log(b, "Redis is unavailable; waiting calls keep retrying", "lock", lock, "error", err)
+	b.throttles.waitFailed.log(b, "Redis is unavailable; waiting calls keep retrying", "lock", lock, "error", err)
 }
 
-// seldom is a line of the log that may be due for 100,000 locks at once. It is written at
-// once, and then at most once in a while: of those that came meanwhile the last one, which
-// tells how many others there were.
-type seldom struct {
-	mu      sync.Mutex
-	next    time.Time // none is written before
-	late    *late     // the last one that came too soon; nil: none has
-	timer   *time.Timer
-	closed  bool
-	writing sync.WaitGroup // a late one, from when the first came until it is written
+// A logThrottle rate-limits a warning that 100,000 locks may trigger at the same time. It
+// logs the first occurrence immediately, and then at most one per logInterval. That one
+// is the latest occurrence, and its "skipped" attribute counts those that were dropped.
+type logThrottle struct {
+	mu       sync.Mutex
+	next     time.Time  // the earliest time for the next warning
+	deferred *logRecord // the latest record that arrived too early, or nil
+	timer    *time.Timer
+	closed   bool
+	writing  sync.WaitGroup // held from deferring a record until it is logged
 }
 
-// A late line is written when it is time for the next one.
-type late struct {
-	msg    string
-	args   []any
-	others int // that came before it
+// A logRecord is a warning that is deferred until the interval has passed.
+type logRecord struct {
+	msg     string
+	args    []any
+	skipped int // earlier records that this one replaced
 }
 
-const inAWhile = 5 * time.Second
+const logInterval = 5 * time.Second
 
-func (s *seldom) log(b *Backend, msg string, args ...any) {
+func (s *logThrottle) log(b *Backend, msg string, args ...any) {
 	s.mu.Lock()
 	now := time.Now()
-	if s.late == nil && !now.Before(s.next) {
-		s.next = now.Add(inAWhile)
+	if s.deferred == nil && !now.Before(s.next) {
+		s.next = now.Add(logInterval)
 		s.mu.Unlock()
-		b.Warn(msg, args...) // under no mutex: a logger may take its time
+		b.Warn(msg, args...) // outside the mutex, because the logger may be slow
 		return
 	}
 	defer s.mu.Unlock()
 	switch {
-	case s.late != nil:
-		s.late = &late{msg, args, s.late.others + 1}
+	case s.deferred != nil:
+		s.deferred = &logRecord{msg, args, s.deferred.skipped + 1}
 	case !s.closed:
-		s.late = &late{msg: msg, args: args}
+		s.deferred = &logRecord{msg: msg, args: args}
 		s.writing.Add(1)
-		s.timer = time.AfterFunc(s.next.Sub(now), func() { s.write(b) }) // ended by close
+		// close stops the timer.
+		s.timer = time.AfterFunc(s.next.Sub(now), func() { s.flush(b) })
 	}
 }
 
-func (s *seldom) write(b *Backend) {
+func (s *logThrottle) flush(b *Backend) {
 	defer s.writing.Done()
 	s.mu.Lock()
-	l := s.late
-	s.late, s.next = nil, time.Now().Add(inAWhile)
+	l := s.deferred
+	s.deferred, s.next = nil, time.Now().Add(logInterval)
 	s.mu.Unlock()
-	if l.others > 0 {
-		l.args = append(l.args, "skipped", l.others)
+	if l.skipped > 0 {
+		l.args = append(l.args, "skipped", l.skipped)
 	}
 	b.Warn(l.msg, l.args...)
 }
 
-// close writes what is late, or drops it if it is no news any more, and returns when that is done.
-func (s *seldom) close(b *Backend, news bool) {
+// close logs the deferred record if flush is set, and otherwise drops it. It also waits
+// for a record that the timer is already logging.
+func (s *logThrottle) close(b *Backend, flush bool) {
 	s.mu.Lock()
 	s.closed = true
-	due := s.timer != nil && s.timer.Stop()
+	pending := s.timer != nil && s.timer.Stop()
 	s.mu.Unlock()
 	switch {
-	case due && news:
-		s.write(b)
-	case due:
+	case pending && flush:
+		s.flush(b)
+	case pending:
 		s.writing.Done()
 	}
 	s.writing.Wait()

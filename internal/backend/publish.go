@@ -15,75 +15,88 @@ import (
 	"github.com/holdfast-go/holdfast/pubsub"
 )
 
-// What the scripts are told to publish with.
+// The publish commands that are passed to scripts.
 const (
-	classic = "PUBLISH"
-	sharded = "SPUBLISH"
-	both    = "BOTH" // SPUBLISH, and PUBLISH; one refusal is no error
+	publishClassic = "PUBLISH"
+	publishSharded = "SPUBLISH"
+	publishBoth    = "BOTH" // SPUBLISH and PUBLISH; one of them may be refused
 )
 
-// Publishing knows whether releases are told with PUBLISH, SPUBLISH or both. In a cluster whose
-// servers know sharded channels others choose SPUBLISH, everywhere else PUBLISH, also where a single server
-// would know SPUBLISH. The choice is Redisson's, or the two would not hear each other.
+// PublishMode determines whether releases are published with PUBLISH, SPUBLISH or both.
 //
-//	client                            asks                  answer              tells, and listens
-//	*redis.ClusterClient              PUBSUB SHARDNUMSUB    a number            SPUBLISH
-//	                                                        unknown: below 7.0  PUBLISH
-//	                                                        not allowed         both
-//	   with slots of its own          nothing                                   PUBLISH
-//	any other                         HELLO                 a cluster           both
-//	                                                        anything else       PUBLISH
+// The choice must match Redisson's, or the two would miss each other's notifications.
+// Redisson uses SPUBLISH on a cluster that supports sharded pub/sub. Everywhere else it
+// uses PUBLISH, even on a single server that supports SPUBLISH.
 //
-// Who may not ask cannot know what a Redisson with the same rights has chosen, which takes a refusal for an
-// old server. Any other client may lead to a cluster too: a cluster client in a type of a team's own, or
-// a plain one at its only node. Both means as far as this user's rights go.
+//	client                   probe               reply            command
+//	*redis.ClusterClient     PUBSUB SHARDNUMSUB  success          SPUBLISH
+//	                                             unknown (< 7.0)  PUBLISH
+//	                                             NOPERM           both
+//	  with its own slot map  none                                 PUBLISH
+//	any other                HELLO               cluster mode     both
+//	                                             anything else    PUBLISH
+//
+// Subscriptions use the corresponding commands.
+//
+// After NOPERM, the choice of other clients is unknown: a Redisson client with the same
+// permissions mistakes the refusal for an old server. A client of any other type may also
+// be connected to a cluster, as a wrapped cluster client or as a plain client of the
+// cluster's only node. In these cases both commands are used, as far as the user's ACL
+// permits.
 type PublishMode struct {
-	rdb     redis.UniversalClient
-	cluster *redis.ClusterClient   // nil: HELLO is asked
-	channel atomic.Pointer[string] // of one of our locks, to try rights with
+	rdb           redis.UniversalClient
+	cluster       *redis.ClusterClient   // nil if the probe uses HELLO
+	sampleChannel atomic.Pointer[string] // see SetSampleKey
 
-	Resolved atomic.Bool // the finding does not change any more: nothing has to be waited for
+	// Resolved is set once the detection is final. The detection can then be read without
+	// mu, and no method waits for a probe.
+	Resolved atomic.Bool
 
-	mu       sync.Mutex
-	finding                // so far
-	asking   chan struct{} // closed when the question under way is answered; nil: none is
-	question error         // what became of the last one
-	again    time.Time     // nobody asks sooner who can do without the answer
+	mu        sync.Mutex
+	detection               // provisional until Resolved is set
+	probeDone chan struct{} // closed when the running probe ends; nil if none runs
+	probeErr  error         // the error of the latest probe
+	nextProbe time.Time     // callers that can do without a probe start none earlier
 }
 
-// A finding is what is known of the servers.
-type finding struct {
-	command string   // empty: not known
-	two     bool     // others may tell in either way
-	server  greeting // what HELLO said
+// A detection is what is known about the servers.
+type detection struct {
+	command       string // empty if unknown
+	subscribeBoth bool   // other clients may publish with either command
+	hello         helloReply
 }
 
-func newPublishing(rdb redis.UniversalClient) *PublishMode {
+func newPublishMode(rdb redis.UniversalClient) *PublishMode {
 	p := &PublishMode{rdb: rdb}
 	switch rdb := rdb.(type) {
 	case *redis.Client:
-		p.command = classic // mostly it stays so: no acquire waits for HELLO, or fails for want of an answer, see Meet
+		// This default is usually correct. With it, an acquire neither waits for HELLO
+		// nor fails if HELLO gets no reply. See ResolveAsync.
+		p.command = publishClassic
 	case *redis.ClusterClient:
 		p.cluster = rdb
 		if rdb.Options().ClusterSlots != nil {
-			// A cluster client with slots of its own is spread over plain servers, behind
-			// sentinels say. Redisson sees no cluster there.
-			p.cluster, p.command = nil, classic
+			// A cluster client with its own slot map spreads keys over standalone
+			// servers, for example behind Sentinels. Redisson does not see a cluster
+			// there.
+			p.cluster, p.command = nil, publishClassic
 			p.Resolved.Store(true)
 		}
 	}
 	return p
 }
 
-// Sample keeps the channel of a lock that is about to be asked for, to try rights with.
+// SetSampleKey remembers the channel of the client's first lock. Probes use it to test
+// ACL permissions, which may be limited to certain channels.
 func (p *PublishMode) SetSampleKey(key string) {
-	if p.channel.Load() == nil {
+	if p.sampleChannel.Load() == nil {
 		channel := keys.Channel(key)
-		p.channel.CompareAndSwap(nil, &channel)
+		p.sampleChannel.CompareAndSwap(nil, &channel)
 	}
 }
 
-// Known is the command with which a release is told, as far as it is known by now; otherwise it is "".
+// Command returns the publish command as currently known, or "" if it is unknown. It does
+// not wait for a probe.
 func (p *PublishMode) Command() string {
 	if !p.Resolved.Load() {
 		p.mu.Lock()
@@ -92,193 +105,208 @@ func (p *PublishMode) Command() string {
 	return p.command
 }
 
-// Find finds out how releases are told. Only a cluster has to be asked, and only once.
+// Resolve returns the publish command. If there is a provisional or final command, it
+// behaves like ReleaseCommand. Otherwise it waits for a probe until ctx is done, stop is
+// closed or ReplyTimeout has passed. One successful probe serves all later calls.
 func (p *PublishMode) Resolve(ctx context.Context, stop <-chan struct{}) (string, error) {
 	if p.Command() != "" {
 		return p.ReleaseCommand(), nil
 	}
-	return p.ask(ctx, stop, ReplyTimeout)
+	return p.awaitProbe(ctx, stop, ReplyTimeout)
 }
 
-// Meet has the question asked beside, if it was not yet: a server has just answered, and a release will be to be told.
+// ResolveAsync starts a probe in the background, unless the mode is resolved or a probe
+// has just failed. It is called when the server has just replied to an acquire, so that
+// the command is known by the time of the release.
 func (p *PublishMode) ResolveAsync() {
 	if p.Resolved.Load() {
 		return
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.Resolved.Load() && time.Now().After(p.again) {
-		p.begin()
+	if !p.Resolved.Load() && time.Now().After(p.nextProbe) {
+		p.startProbe()
 	}
 }
 
-// aTrip bounds how long a release waits for the answer of a server that has just been met.
-const aTrip = 100 * time.Millisecond
+// maxReleaseDelay limits how long a release waits for a probe.
+const maxReleaseDelay = 100 * time.Millisecond
 
-// Settled is the command for a release now. The acquire has asked for it.
+// ReleaseCommand returns the command for a release that is about to be sent. The acquire
+// has already obtained at least a provisional command. If the mode is not resolved,
+// ReleaseCommand waits up to maxReleaseDelay for a probe, unless one has just failed, and
+// falls back to the provisional command.
 func (p *PublishMode) ReleaseCommand() string {
 	if p.Resolved.Load() {
 		return p.command
 	}
 	p.mu.Lock()
-	command, wait := p.command, time.Now().After(p.again)
+	command, wait := p.command, time.Now().After(p.nextProbe)
 	p.mu.Unlock()
 	if wait {
-		if surely, err := p.ask(context.Background(), nil, aTrip); err == nil {
-			return surely
+		if resolved, err := p.awaitProbe(context.Background(), nil, maxReleaseDelay); err == nil {
+			return resolved
 		}
 	}
 	return command
 }
 
-// begin has the question asked, unless one is under way. It goes out on a goroutine of its own, so
-// that a hanging server holds up nobody whose ctx ends. Under p.mu.
-func (p *PublishMode) begin() {
-	if p.asking == nil {
-		p.asking = make(chan struct{})
-		go p.probe() // ends with the client's own timeouts
+// startProbe starts a probe unless one is running. The probe has its own goroutine, so
+// that an unresponsive server cannot block a caller whose context is done. p.mu must be
+// held.
+func (p *PublishMode) startProbe() {
+	if p.probeDone == nil {
+		p.probeDone = make(chan struct{})
+		go p.probe() // bounded by the Redis client's timeouts
 	}
 }
 
-// ask returns the command once it is sure.
-func (p *PublishMode) ask(ctx context.Context, stop <-chan struct{}, patience time.Duration) (string, error) {
-	limit := time.NewTimer(patience)
-	defer limit.Stop()
-	for asked := false; ; asked = true {
+// awaitProbe returns the final command, starting a probe if necessary. It returns the
+// probe's error if that fails, and ErrNoReply if the wait ends first.
+func (p *PublishMode) awaitProbe(ctx context.Context, stop <-chan struct{}, timeout time.Duration) (string, error) {
+	timer := time.NewTimer(timeout)
+	defer timer.Stop()
+	for waited := false; ; waited = true {
 		p.mu.Lock()
-		if p.Resolved.Load() || asked && p.asking == nil {
+		if p.Resolved.Load() || waited && p.probeDone == nil {
 			defer p.mu.Unlock()
-			return p.command, p.question
+			return p.command, p.probeErr
 		}
-		p.begin()
-		asking := p.asking
+		p.startProbe()
+		done := p.probeDone
 		p.mu.Unlock()
 		select {
-		case <-asking:
+		case <-done:
 		case <-ctx.Done():
 			return "", ErrNoReply
 		case <-stop:
 			return "", ErrNoReply
-		case <-limit.C:
+		case <-timer.C:
 			return "", ErrNoReply
 		}
 	}
 }
 
 func (p *PublishMode) probe() {
-	found, err := p.find(unseen())
+	found, err := p.detect(unsampledContext())
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.question, p.again = err, time.Now().Add(time.Second)
+	p.probeErr, p.nextProbe = err, time.Now().Add(time.Second)
 	if err == nil {
-		p.finding = found
+		p.detection = found
 		p.Resolved.Store(true)
 	}
-	close(p.asking)
-	p.asking = nil
+	close(p.probeDone)
+	p.probeDone = nil
 }
 
-// find asks. A hook of the Redis client is somebody else's code, and this is a goroutine where nobody could
-// recover from its panic.
-func (p *PublishMode) find(ctx context.Context) (found finding, err error) {
+// detect queries the server. It turns a panic in a hook of the Redis client into an
+// error, because the application cannot recover a panic on this goroutine.
+func (p *PublishMode) detect(ctx context.Context) (found detection, err error) {
 	defer func() {
 		if panicked := recover(); panicked != nil {
 			err = fmt.Errorf("holdfast: a hook of the Redis client panicked: %v", panicked)
 		}
 	}()
-	found.command = classic
+	found.command = publishClassic
 	if p.cluster != nil {
-		found.command, err = p.choice(ctx)
-	} else if found.server, err = greet(ctx, p.rdb); found.server.mode == modeCluster {
-		found.command = both
+		found.command, err = p.clusterCommand(ctx)
+	} else if found.hello, err = sendHello(ctx, p.rdb); found.hello.mode == modeCluster {
+		found.command = publishBoth
 	}
-	if err == nil && found.command == both {
-		found.command, found.two, err = p.allowed(ctx)
+	if err == nil && found.command == publishBoth {
+		found.command, found.subscribeBoth, err = p.permittedCommand(ctx)
 	}
 	return found, err
 }
 
-// choice is what others choose on this cluster.
-func (p *PublishMode) choice(ctx context.Context) (string, error) {
+// clusterCommand returns the command that other clients, including Redisson, choose on
+// this cluster.
+func (p *PublishMode) clusterCommand(ctx context.Context) (string, error) {
 	err := p.cluster.PubSubShardNumSub(ctx).Err()
 	switch {
 	case err == nil:
-		return sharded, nil
+		return publishSharded, nil
 	case redis.HasErrorPrefix(err, "NOPERM"):
-		return both, nil
+		return publishBoth, nil
 	case isUnknownCommand(err):
-		return classic, nil // a server before 7.0
+		return publishClassic, nil // a server before 7.0
 	}
 	return "", err
 }
 
-// allowed tells in which of both ways this user may publish, by doing it: some waiter looks once too often. In
-// a script each refusal would be one more entry of ACL LOG. two: the servers know both.
-func (p *PublishMode) allowed(ctx context.Context) (command string, two bool, err error) {
-	err = p.rdb.SPublish(ctx, p.trial(), "0").Err()
+// permittedCommand finds out which publish commands the user's ACL permits by trying
+// both, which at worst wakes a waiter needlessly. Leaving this to the scripts would add
+// an ACL LOG entry for every refused command. subscribeBoth reports whether the servers
+// support both commands.
+func (p *PublishMode) permittedCommand(ctx context.Context) (command string, subscribeBoth bool, err error) {
+	err = p.rdb.SPublish(ctx, p.testChannel(), "0").Err()
 	if isUnknownCommand(err) {
-		return classic, false, nil
+		return publishClassic, false, nil
 	}
-	maySharded, err := may(err)
+	maySharded, err := isPermitted(err)
 	if err != nil {
 		return "", false, err
 	}
-	mayClassic, err := may(p.rdb.Publish(ctx, p.trial(), "0").Err())
+	mayClassic, err := isPermitted(p.rdb.Publish(ctx, p.testChannel(), "0").Err())
 	switch {
 	case err != nil:
 		return "", false, err
-	case !mayClassic: // nor the other one, maybe: then the releases say so
-		return sharded, true, nil
+	case !mayClassic:
+		// SPUBLISH may be forbidden too, in which case releases report the error.
+		return publishSharded, true, nil
 	case !maySharded:
-		return classic, true, nil
+		return publishClassic, true, nil
 	}
-	return both, true, nil
+	return publishBoth, true, nil
 }
 
-// may tells whether a user has the right to a command that was answered so. What is said of the channel, or of who
-// serves its slot, is said of that lock alone.
-func may(answer error) (bool, error) {
+// isPermitted reports whether the reply to a command shows that the user may run it. A
+// NOPERM for the channel and a MOVED concern only the sample lock, so they count as
+// permitted.
+func isPermitted(replyErr error) (bool, error) {
 	switch {
-	case redis.HasErrorPrefix(answer, "NOPERM"):
-		return !strings.Contains(answer.Error(), "command"), nil
-	case redis.HasErrorPrefix(answer, "MOVED"):
+	case redis.HasErrorPrefix(replyErr, "NOPERM"):
+		return !strings.Contains(replyErr.Error(), "command"), nil
+	case redis.HasErrorPrefix(replyErr, "MOVED"):
 		return true, nil
 	}
-	return true, answer
+	return true, replyErr
 }
 
-// trial is the channel to try rights with.
-func (p *PublishMode) trial() string {
-	if channel := p.channel.Load(); channel != nil {
+// testChannel returns the channel on which ACL permissions are tested.
+func (p *PublishMode) testChannel() string {
+	if channel := p.sampleChannel.Load(); channel != nil {
 		return *channel
 	}
 	return keys.Channel("holdfast")
 }
 
-// ways is the subscription manager's question: SUBSCRIBE, SSUBSCRIBE or both.
-func (p *PublishMode) ways(ctx context.Context) (pubsub.Ways, error) {
-	command, err := p.ask(ctx, nil, ReplyTimeout)
+// subscribeWays returns whether the subscription manager should use SUBSCRIBE, SSUBSCRIBE
+// or both.
+func (p *PublishMode) subscribeWays(ctx context.Context) (pubsub.Ways, error) {
+	command, err := p.awaitProbe(ctx, nil, ReplyTimeout)
 	if err != nil {
 		return 0, err
 	}
 	switch {
-	case p.two:
-		return p.hearing(ctx)
-	case command == sharded:
+	case p.subscribeBoth:
+		return p.permittedWays(ctx)
+	case command == publishSharded:
 		return pubsub.Sharded, nil
 	}
 	return pubsub.Classic, nil
 }
 
-// hearing tells in which of both ways this user may listen, by doing it.
-func (p *PublishMode) hearing(ctx context.Context) (ways pubsub.Ways, err error) {
+// permittedWays finds out which subscribe commands the user's ACL permits by trying both.
+func (p *PublishMode) permittedWays(ctx context.Context) (ways pubsub.Ways, err error) {
 	for way, open := range map[pubsub.Ways]func(context.Context, ...string) *redis.PubSub{
 		pubsub.Classic: p.rdb.Subscribe, pubsub.Sharded: p.rdb.SSubscribe,
 	} {
-		sub := open(ctx, p.trial())
-		_, answer := sub.ReceiveTimeout(ctx, ReplyTimeout)
+		sub := open(ctx, p.testChannel())
+		_, replyErr := sub.ReceiveTimeout(ctx, ReplyTimeout)
 		_ = sub.Close()
-		allowed, err := may(answer)
+		allowed, err := isPermitted(replyErr)
 		if err != nil {
 			return 0, err
 		}
@@ -286,17 +314,20 @@ func (p *PublishMode) hearing(ctx context.Context) (ways pubsub.Ways, err error)
 			ways |= way
 		}
 	}
-	return cmp.Or(ways, pubsub.Sharded), nil // who may do neither is told so when he waits
+	// If neither is permitted, a waiter gets the ACL error when it subscribes.
+	return cmp.Or(ways, pubsub.Sharded), nil
 }
 
-// greeting returns the server's reply to HELLO, and whether it has arrived.
-func (p *PublishMode) greeting() (server greeting, known bool) {
+// serverInfo returns the server's reply to HELLO, and whether the probe has succeeded. It
+// may wait up to maxReleaseDelay.
+func (p *PublishMode) serverInfo() (server helloReply, known bool) {
 	p.ReleaseCommand()
 	if !p.Resolved.Load() {
-		return greeting{}, false
+		return helloReply{}, false
 	}
-	return p.server, true
+	return p.hello, true
 }
 
-// IsCluster tells whether the client was told that it is one of a cluster, whose slots matter.
+// IsCluster reports whether the Redis client is a *redis.ClusterClient without its own
+// slot map, which means that the servers enforce hash slots.
 func (p *PublishMode) IsCluster() bool { return p.cluster != nil }

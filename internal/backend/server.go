@@ -12,27 +12,32 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// A Server is where the locks of a client are, as far as its Redis client tells: one server, or a cluster.
+// A Server identifies the server or cluster that stores a client's locks, according to
+// the configuration of its Redis client.
 type Server struct {
-	Name   string // its address and database as the Redis client was told, of a cluster all addresses
-	Number uint64 // of the clients of this process, in the order in which they were made
+	// Name is the configured address and database, or all configured addresses of a
+	// cluster. It is empty if the type of the Redis client is unknown.
+	Name string
+	// Number is the client's position in the order of creation within this process.
+	Number uint64
 
-	silent atomic.Bool // see IsSilent
+	unresponsive atomic.Bool
 }
 
-// clients counts those that were made in this process.
-var clients atomic.Uint64
+// clientCount is the number of clients that this process has created.
+var clientCount atomic.Uint64
 
 func newServer(rdb redis.UniversalClient) *Server {
-	return &Server{Name: nameOf(rdb), Number: clients.Add(1)}
+	return &Server{Name: nameOf(rdb), Number: clientCount.Add(1)}
 }
 
-// behindSentinels is how nameOf names what the sentinels know: go-redis calls it so, instead of an address.
-const behindSentinels = "FailoverClient/"
+// failoverPrefix starts the name of a server that is found through Sentinels. go-redis
+// reports this placeholder instead of an address.
+const failoverPrefix = "FailoverClient/"
 
-// nameOf names the server, or the cluster, as the Redis client was told.
+// nameOf returns the Server.Name for a Redis client.
 func nameOf(rdb redis.UniversalClient) string {
-	if inner := beneath(rdb); len(inner) == 1 && inner[0].CanInterface() {
+	if inner := unwrapClients(rdb); len(inner) == 1 && inner[0].CanInterface() {
 		rdb, _ = inner[0].Interface().(redis.UniversalClient)
 	}
 	switch rdb := rdb.(type) {
@@ -46,29 +51,31 @@ func nameOf(rdb redis.UniversalClient) string {
 	return ""
 }
 
-// MemberError says which of several locks an error is about: by name, and by server, as those
-// of a quorum lock may all have one name. It is nil if err is.
+// MemberError adds to err which member of a group of locks it concerns. It names the
+// server as well as the lock, because the members of a quorum lock may all have the same
+// name. It returns nil if err is nil.
 func (s *Server) MemberError(lock string, err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case s.Name == "" || strings.HasPrefix(s.Name, behindSentinels): // go-redis knows no address
+	case s.Name == "" || strings.HasPrefix(s.Name, failoverPrefix): // no address
 		return fmt.Errorf("member %q: %w", lock, err)
 	}
 	return fmt.Errorf("member %q on %s: %w", lock, s.Name, err)
 }
 
-// IsSilent tells whether the server did not answer a quorum lock's try in time, or could not be dialled, the last time that
-// it was asked.
-func (s *Server) IsUnresponsive() bool { return s.silent.Load() }
+// IsUnresponsive reports whether a quorum lock's latest try on this server timed out or
+// could not connect.
+func (s *Server) IsUnresponsive() bool { return s.unresponsive.Load() }
 
-// SetSilent notes it.
-func (s *Server) SetUnresponsive(silent bool) { s.silent.Store(silent) }
+// SetUnresponsive records the value that IsUnresponsive reports.
+func (s *Server) SetUnresponsive(unresponsive bool) { s.unresponsive.Store(unresponsive) }
 
-// A greeting is what a server says of itself. HELLO without arguments changes nothing, and needs no right.
-type greeting struct {
-	mode string // modeCluster, modeSentinel, "standalone"; empty: it does not say, as proxies
-	role string // "master", "replica"; a Sentinel has none
+// A helloReply is a server's description of itself. HELLO without arguments has no side
+// effects and needs no ACL permission.
+type helloReply struct {
+	mode string // modeCluster, modeSentinel or "standalone"; empty for proxies that omit it
+	role string // "master" or "replica"; empty for a Sentinel
 }
 
 const (
@@ -76,26 +83,28 @@ const (
 	modeSentinel = "sentinel"
 )
 
-// greet asks a server. An error is of one that has not answered, or of a connection that it refuses.
-func greet(ctx context.Context, rdb redis.UniversalClient) (g greeting, err error) {
+// sendHello sends HELLO. It returns an error only if the server did not reply, is
+// temporarily unavailable or rejected the credentials.
+func sendHello(ctx context.Context, rdb redis.UniversalClient) (g helloReply, err error) {
 	reply, err := rdb.Do(ctx, "HELLO").Result()
 	switch reply := reply.(type) {
 	case map[any]any: // RESP3
 		for name, value := range reply {
-			g.learn(name, value)
+			g.setField(name, value)
 		}
 	case []any: // RESP2
 		for i := 0; i+1 < len(reply); i += 2 {
-			g.learn(reply[i], reply[i+1])
+			g.setField(reply[i], reply[i+1])
 		}
 	}
-	if script.ClassOf(err) == script.Refused && !redis.HasErrorPrefix(err, "NOAUTH") && !redis.HasErrorPrefix(err, "WRONGPASS") {
-		return greeting{}, nil // it does not know the question
+	if script.ClassOf(err) == script.Refused &&
+		!redis.HasErrorPrefix(err, "NOAUTH") && !redis.HasErrorPrefix(err, "WRONGPASS") {
+		return helloReply{}, nil // the server does not support HELLO
 	}
 	return g, err
 }
 
-func (g *greeting) learn(name, value any) {
+func (g *helloReply) setField(name, value any) {
 	text, _ := value.(string)
 	switch name {
 	case "mode":
@@ -105,30 +114,34 @@ func (g *greeting) learn(name, value any) {
 	}
 }
 
-// isUnknownCommand tells whether a server does not know what it was asked.
+// isUnknownCommand reports whether the server rejected a command or subcommand as
+// unknown.
 func isUnknownCommand(err error) bool {
 	return redis.HasErrorPrefix(err, "Unknown") || redis.HasErrorPrefix(err, "unknown")
 }
 
-// Which Redis client to use instead.
+// Advice for errors that are caused by the wrong type of Redis client.
 const (
 	ClusterAdvice  = "use redis.NewClusterClient, or IsClusterMode of redis.UniversalOptions"
 	SentinelAdvice = "the server is a Sentinel, which cannot store locks: use redis.NewFailoverClient, or MasterName of redis.UniversalOptions"
 )
 
-// Mode is what HELLO tells of the server: "standalone", "cluster", "sentinel"; empty if that is not known.
+// Mode returns the server's mode according to HELLO: "standalone", "cluster" or
+// "sentinel". It returns "" if the mode is unknown.
 func (b *Backend) Mode() string {
-	server, _ := b.PublishMode.greeting()
+	server, _ := b.PublishMode.serverInfo()
 	return server.mode
 }
 
-// Misled tells of an acquire's error whether it comes from a Redis client that is the wrong one for its server.
-// Then it says which one to use, and is of class script.Refused: no other try can help. Any other error
-// stays what it is.
+// ExplainClientMismatch checks whether an acquire failed because the Redis client is of
+// the wrong type for its server. If so, it returns an error that names the right client
+// and has the class script.Refused, because a retry cannot help. It recognizes two cases,
+// and returns other errors unchanged:
 //
-//   - A plain client knows one node of a cluster, and the lock is on another one (MOVED). Behind a proxy, which does not say that it is a
-//     cluster, or in a type that we do not know, MOVED may pass.
-//   - A Sentinel has no keys, and knows no scripts.
+//   - A plain client is connected to one node of a cluster, and the lock is on another
+//     node (MOVED). MOVED may be temporary behind a proxy, which does not report cluster
+//     mode, or with a client of an unknown type, so those are excluded.
+//   - The server is a Sentinel, which stores no keys and does not support scripts.
 func (b *Backend) ExplainClientMismatch(err error) error {
 	_, plain := b.Redis.(*redis.Client)
 	moved := plain && redis.HasErrorPrefix(err, "MOVED")
@@ -139,24 +152,25 @@ func (b *Backend) ExplainClientMismatch(err error) error {
 	if moved {
 		mode, advice = modeCluster, "a single-node Redis client is connected to a cluster, and the lock is on another node: "+ClusterAdvice
 	}
-	switch server, known := b.PublishMode.greeting(); {
+	switch server, known := b.PublishMode.serverInfo(); {
 	case server.mode == mode:
-		return misdirected{err, advice}
-	case !known: // HELLO is slow, so this is only a hint and the class is unchanged
+		return clientMismatchError{err, advice}
+	case !known:
+		// HELLO has not replied yet, so add only a hint and keep the error's class.
 		return fmt.Errorf("%w; possible cause: %s", err, advice)
 	}
 	return err
 }
 
-// A misdirected is a refusal by Redis that says what to do about it.
-type misdirected struct {
-	answer error
+// A clientMismatchError is an error reply from Redis with advice on how to fix it.
+type clientMismatchError struct {
+	err    error
 	advice string
 }
 
-func (m misdirected) Error() string { return fmt.Sprintf("holdfast: %s (%v)", m.advice, m.answer) }
+func (m clientMismatchError) Error() string { return fmt.Sprintf("holdfast: %s (%v)", m.advice, m.err) }
 
-func (m misdirected) Unwrap() error { return m.answer }
+func (m clientMismatchError) Unwrap() error { return m.err }
 
-// RedisError marks it as an error that Redis replied (redis.Error).
-func (m misdirected) RedisError() {}
+// RedisError implements redis.Error, which marks an error as a reply from Redis.
+func (m clientMismatchError) RedisError() {}

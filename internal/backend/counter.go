@@ -5,21 +5,22 @@ import (
 	"time"
 )
 
-// A Tally counts what is under way, so that Close can wait for it for a while.
+// A PendingCounter counts operations in progress, so that Close can wait for them with a
+// timeout.
 type PendingCounter struct {
 	mu   sync.Mutex
 	n    int
-	zero chan struct{} // closed at zero; nil while nobody waits
+	zero chan struct{} // closed when n reaches 0; nil until wait needs it
 }
 
-// Add counts one in.
+// Add registers an operation.
 func (t *PendingCounter) Add() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.n++
 }
 
-// Remove counts one out.
+// Remove records that an operation has finished.
 func (t *PendingCounter) Remove() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -30,8 +31,8 @@ func (t *PendingCounter) Remove() {
 	}
 }
 
-// wait tells whether the count reached zero in time.
-func (t *PendingCounter) wait(limit time.Duration) bool {
+// wait reports whether the count reached zero within timeout.
+func (t *PendingCounter) wait(timeout time.Duration) bool {
 	t.mu.Lock()
 	if t.n == 0 {
 		t.mu.Unlock()
@@ -42,7 +43,7 @@ func (t *PendingCounter) wait(limit time.Duration) bool {
 	}
 	zero := t.zero
 	t.mu.Unlock()
-	timer := time.NewTimer(limit)
+	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	select {
 	case <-zero:

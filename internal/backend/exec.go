@@ -1,0 +1,302 @@
+package backend
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/holdfast-go/holdfast/internal/script"
+)
+
+const (
+	// ReplyTimeout limits the wait for a reply. After it, the outcome is treated as
+	// unknown, and a caller that waits for a lock starts a new try.
+	ReplyTimeout = 3 * time.Second
+	// ResendDelay is how long an attempt may go without a reply before a duplicate is
+	// sent. The shared clock can add up to tickInterval, so a dead idle connection delays
+	// a call by a few tenths of a second.
+	ResendDelay = 100 * time.Millisecond
+)
+
+// A Result is the outcome of Exec, ExecOnce, Resume or Collect.
+type Result struct {
+	// Replies has one element for each operation. If no attempt got a reply, it has a
+	// single element, whose error applies to all operations.
+	Replies []script.Reply
+	// Sent is when the attempt that produced Replies was sent. It is zero if no attempt
+	// got a reply.
+	Sent time.Time
+
+	// Unconfirmed lists the attempts that Redis may have executed, or may still execute,
+	// and whose outcome Replies does not report. It can be non-empty even after a
+	// success: a duplicate got the reply while an earlier attempt is still in flight. The
+	// caller must roll back any effect that these attempts may have.
+	Unconfirmed []Attempt
+}
+
+// ForMember returns the result for the member at index of a script.Atomic operation with
+// n members. Only Unconfirmed changes: each attempt then refers to that member.
+func (x Result) ForMember(index, n int) Result {
+	if n == 1 || len(x.Unconfirmed) == 0 {
+		return x
+	}
+	attempts := make([]Attempt, len(x.Unconfirmed))
+	for i, c := range x.Unconfirmed {
+		attempts[i] = Attempt{Call: c.Call, Index: index, Members: n}
+	}
+	x.Unconfirmed = attempts
+	return x
+}
+
+// An Attempt is one transmission of an operation. If Members is 0, Index is the position
+// of the operation in Call, which usually has only one. Otherwise Call has a single
+// script.Atomic operation, and Index is the position among its members.
+type Attempt struct {
+	Call    *script.Call
+	Index   int
+	Members int // size of the atomic operation, or 0
+}
+
+// Reply returns the reply to the attempt. It may be called only after Call is done.
+func (c Attempt) Reply() script.Reply {
+	replies := c.Call.Replies
+	if c.Members == 0 {
+		return replies[c.Index]
+	}
+	return replies[0].Split(c.Members)[c.Index]
+}
+
+// HasOutcome reports whether the attempt has finished and it is known whether Redis
+// executed it.
+func (c Attempt) HasOutcome() bool {
+	return IsDone(c.Call) && script.ClassOf(c.Reply().Err) != script.Unknown
+}
+
+// Exec sends ops as one call and waits for the reply until ctx is done, stop is closed or
+// ReplyTimeout has passed. Hooks of the Redis client see hookCtx (see HookContext).
+//
+// Exec may send the operations more than once. An idle connection can be dead without the
+// client knowing, so Exec sends a duplicate immediately if the connection breaks, and
+// further duplicates, at least ResendDelay apart, while no reply arrives. Each duplicate
+// waits for a connection that has just replied to a PING, so a server that is merely slow
+// gets little extra load. The first reply to any attempt is the result.
+//
+// The other attempts may be executed too, even after Exec has returned. Therefore:
+//
+//   - The operations must be idempotent, and safe to execute at any later time.
+//   - The caller must check Result.Unconfirmed, also after a success, and roll back what
+//     those attempts may leave behind. For example, a delayed duplicate of an acquire can
+//     take the lock again after it was released.
+//
+// If no attempt gets a reply, the error is ErrNoReply or the network's error, and its
+// class is script.Unknown. If no attempt was sent at all, the error is wrapped in
+// notSent, and ClassOf reports that nothing was executed.
+func (b *Backend) Exec(ctx, hookCtx context.Context, stop <-chan struct{}, ops ...script.Op) Result {
+	sent, call := time.Now(), b.Sender.StartContext(hookCtx, script.AnyConnection, ops...)
+	select {
+	case <-call.Done:
+		if call.Replies[0].Err == nil { // the common case
+			return Result{Replies: call.Replies, Sent: call.Sent}
+		}
+	case <-b.clock.nextTick(ctx):
+	case <-ctx.Done():
+		return Collect(call)
+	case <-stop:
+		return Collect(call)
+	}
+	return b.await(ctx, hookCtx, stop, call, sent, sent.Add(ReplyTimeout), false, ops)
+}
+
+// ExecOnce is like Exec for operations that must not be executed twice. It sends at most
+// one attempt.
+//
+// If verify is set, or the server has not replied recently, the attempt uses a connection
+// that has just replied to a PING. That makes an unknown outcome unlikely.
+func (b *Backend) ExecOnce(ctx, hookCtx context.Context, stop <-chan struct{}, verify bool, ops ...script.Op) Result {
+	conn := script.AnyConnection
+	if verify || !b.Sender.RepliedRecently(ops[0].Keys[0]) {
+		conn = script.VerifiedConnection
+	}
+	now := time.Now()
+	return b.await(ctx, hookCtx, stop, b.Sender.StartContext(hookCtx, conn, ops...),
+		now, now.Add(ReplyTimeout), true, ops)
+}
+
+// Resume is like Exec for operations that the caller has already started and that have no
+// reply (see NoReplyError). It starts the first duplicate immediately.
+func (b *Backend) Resume(
+	ctx, hookCtx context.Context, stop <-chan struct{}, started *script.Call, ops ...script.Op,
+) Result {
+	return b.await(ctx, hookCtx, stop, started, time.Time{}, time.Now().Add(ReplyTimeout), false, ops)
+}
+
+// await waits until deadline for a reply to first or to one of the duplicates that it
+// sends. lastStart is when the latest attempt was started. If once is set, a new attempt
+// may only replace one that was withdrawn before it was sent.
+func (b *Backend) await(
+	ctx, hookCtx context.Context, stop <-chan struct{},
+	first *script.Call, lastStart, deadline time.Time, once bool, ops []script.Op,
+) Result {
+	calls := append(make([]*script.Call, 0, 4), first) // usually the only attempt
+	done := first.Done
+	var resendDone chan struct{} // signaled when a duplicate finishes
+	for giveUp := false; ; {
+		if time.Since(lastStart) >= ResendDelay && (!once || calls[len(calls)-1].Withdraw()) {
+			lastStart = time.Now()
+			if resendDone == nil {
+				resendDone = make(chan struct{}, 1)
+			}
+			calls = append(calls, b.resend(hookCtx, ops, resendDone))
+		}
+		wake, stopTimer := b.TickUntil(deadline)
+		select {
+		case <-done:
+			// If the connection was lost, the next iteration resends immediately.
+			done, lastStart = nil, time.Time{}
+		case <-resendDone:
+		case <-wake:
+			giveUp = !time.Now().Before(deadline)
+		case <-ctx.Done():
+			giveUp = true
+		case <-stop:
+			giveUp = true
+		}
+		stopTimer()
+		if giveUp || indexOfReply(calls) >= 0 || once && slices.ContainsFunc(calls, IsDone) {
+			return Collect(calls...)
+		}
+	}
+}
+
+// resend starts a duplicate on a verified connection, and signals done when it finishes.
+func (b *Backend) resend(hookCtx context.Context, ops []script.Op, done chan<- struct{}) *script.Call {
+	call := b.Sender.StartContext(hookCtx, script.VerifiedConnection, ops...)
+	call.OnDone(func(*script.Call) {
+		select {
+		case done <- struct{}{}:
+		default:
+		}
+	})
+	return call
+}
+
+// Collect returns the current result of calls, which are attempts of the same operations,
+// without waiting. It withdraws the attempts that have not been sent yet.
+func Collect(calls ...*script.Call) (x Result) {
+	replied := indexOfReply(calls)
+	if replied >= 0 {
+		x.Replies, x.Sent = calls[replied].Replies, calls[replied].Sent
+	}
+	var notSentErr error // the error of an attempt that was not executed
+	for i, call := range calls {
+		class := script.Unknown
+		if IsDone(call) {
+			class = script.ClassOf(call.Replies[0].Err)
+		}
+		switch {
+		case i == replied && class != script.Unknown:
+		case class == script.NotExecuted:
+			notSentErr = call.Replies[0].Err
+		case !call.Withdraw():
+			x.Unconfirmed = append(x.Unconfirmed, Attempt{Call: call})
+		}
+	}
+	switch {
+	case replied >= 0:
+	case len(x.Unconfirmed) > 0:
+		x.Replies = []script.Reply{{Err: x.noReplyError()}}
+	default:
+		if notSentErr == nil {
+			notSentErr = ErrNoReply
+		}
+		x.Replies = []script.Reply{{Err: notSent{notSentErr}}}
+	}
+	return x
+}
+
+// noReplyError returns the error for a result without a reply. That is the network error
+// of the latest attempt that failed, or ErrNoReply if all are still in flight.
+func (x Result) noReplyError() error {
+	for _, c := range slices.Backward(x.Unconfirmed) {
+		if IsDone(c.Call) {
+			return c.Call.Replies[0].Err
+		}
+	}
+	return ErrNoReply
+}
+
+// indexOfReply returns the index of the attempt whose reply is the result, or -1. A pool
+// timeout counts as a reply only if no other attempt is in flight, because a duplicate
+// that found no free connection says nothing about the other attempts.
+func indexOfReply(calls []*script.Call) int {
+	poolTimeout, pending := -1, false
+	for i, call := range calls {
+		switch {
+		case !IsDone(call):
+			pending = true
+		case !hasReply(call):
+		case errors.Is(call.Replies[0].Err, redis.ErrPoolTimeout):
+			poolTimeout = i
+		default:
+			return i
+		}
+	}
+	if pending {
+		return -1
+	}
+	return poolTimeout
+}
+
+// NoReplyError returns nil if call has a reply. Otherwise it returns the reason: the
+// connection was lost, or the call is still in flight. Resume may then get a reply.
+func NoReplyError(call *script.Call) error {
+	if hasReply(call) {
+		return nil
+	}
+	return Result{Unconfirmed: []Attempt{{Call: call}}}.noReplyError()
+}
+
+// hasReply reports whether call has finished with anything other than a lost connection.
+func hasReply(call *script.Call) bool {
+	return IsDone(call) && !script.ConnectionLost(call.Replies[0].Err)
+}
+
+// IsDone reports whether call has finished.
+func IsDone(call *script.Call) bool {
+	select {
+	case <-call.Done:
+		return true
+	default:
+		return false
+	}
+}
+
+// HookContext returns the context that hooks of the Redis client see for a caller's ctx.
+// It carries the caller's span, so that the hook's spans join the trace, and no other
+// value. One command may carry the operations of several callers. If a hook derived keys
+// from one caller's context values, the others would lock the wrong keys.
+func HookContext(ctx context.Context) context.Context {
+	span := trace.SpanFromContext(ctx)
+	if !span.SpanContext().IsValid() {
+		return context.Background()
+	}
+	return trace.ContextWithSpan(context.Background(), span)
+}
+
+// unsampledContext returns the context that hooks see for background commands. Its span
+// is not sampled, so that renewals do not create traces.
+func unsampledContext() context.Context {
+	return trace.ContextWithSpanContext(context.Background(), trace.NewSpanContext(trace.SpanContextConfig{
+		TraceID: trace.TraceID{0: 1}, SpanID: trace.SpanID{0: 1},
+	}))
+}
+
+// notSent marks the error of an operation that Redis did not execute, because every
+// attempt was withdrawn or failed before execution.
+type notSent struct{ error }
+
+func (n notSent) Unwrap() error { return n.error }

@@ -1,0 +1,124 @@
+package backend
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/cenkalti/backoff/v4"
+)
+
+// A RetryState tracks the tries of one call that waits for a lock: the latest outcome,
+// and the backoff after errors. The caller sees no error while the call retries, so
+// failures that persist are logged.
+//
+// Set LastTry before each try. Unless the try acquires the lock, call RecordBusy,
+// RecordError or WaitToRetry after it.
+type RetryState struct {
+	Backend *Backend
+	Lock    string          // the lock's name, for the log
+	Stop    <-chan struct{} // interrupts WaitToRetry; nil means Backend.Closed
+	LastTry time.Time       // when the latest try began
+
+	backOff LazyBackOff
+	// busyAt is when the lock was last found busy. It is zero if an error has been
+	// recorded since.
+	busyAt time.Time
+	// lastErr is the latest error since the lock was last found busy. ErrNoReply does not
+	// replace an earlier error.
+	lastErr      error
+	failingSince time.Time // when the first of the consecutive failed tries began
+}
+
+// logWaitFailureAfter is how long the tries of a waiting call must fail before a warning
+// is logged.
+const logWaitFailureAfter = time.Second
+
+// RecordBusy records that another owner holds the lock, and resets the backoff.
+func (q *RetryState) RecordBusy() {
+	q.backOff = LazyBackOff{}
+	q.busyAt, q.lastErr = time.Now(), nil
+}
+
+// RecordError records the error of a try. interrupted means that the end of the wait cut
+// the try short. Such an error says less than an earlier error or a recent busy reply, so
+// it does not replace them. It does replace a stale busy reply, which can occur because a
+// caller makes no tries while it is behind others in the local wait queue.
+func (q *RetryState) RecordError(err error, interrupted bool) {
+	if interrupted && (IsRecent(q.busyAt) || q.lastErr != nil) {
+		return
+	}
+	q.busyAt = time.Time{}
+	if q.lastErr == nil {
+		q.failingSince = q.LastTry
+	}
+	if q.lastErr == nil || !errors.Is(err, ErrNoReply) {
+		q.lastErr = err
+	}
+}
+
+// WaitToRetry records err and sleeps for the next backoff delay. It returns false if the
+// caller must not retry, because the policy has stopped, wait is done or Stop is closed.
+func (q *RetryState) WaitToRetry(wait context.Context, err error) bool {
+	waitEnded := wait.Err() != nil
+	q.RecordError(err, waitEnded)
+	pause := q.backOff.Next(q.Backend.Retry)
+	if !waitEnded && pause != backoff.Stop {
+		q.LogIfProlonged(pause)
+	}
+	stop := q.Stop
+	if stop == nil {
+		stop = q.Backend.Closed
+	}
+	return q.Backend.Sleep(wait, pause, stop)
+}
+
+// LogIfProlonged logs the latest error if the tries will have been failing for
+// logWaitFailureAfter by the end of pause.
+func (q *RetryState) LogIfProlonged(pause time.Duration) {
+	if q.lastErr != nil && time.Since(q.failingSince)+pause >= logWaitFailureAfter && q.Backend.Running.Err() == nil {
+		q.Backend.LogWaitFailure(q.Lock, q.lastErr)
+	}
+}
+
+// LastOutcome reports whether the latest recorded try found the lock busy, and otherwise
+// returns the recorded error, if any.
+func (q *RetryState) LastOutcome() (busy bool, err error) { return !q.busyAt.IsZero(), q.lastErr }
+
+// LastError returns the recorded error, or fallback if there is none.
+func (q *RetryState) LastError(fallback error) error {
+	if q.lastErr != nil {
+		return q.lastErr
+	}
+	return fallback
+}
+
+// Limits on the time between two tries of a waiting caller.
+const (
+	// FallbackPollInterval is the longest time between tries, regardless of the holder's
+	// lease and of notifications.
+	FallbackPollInterval = 5 * time.Second
+	// MinPollInterval keeps a remaining lease of 0 ms from causing a busy loop.
+	MinPollInterval = 10 * time.Millisecond
+)
+
+// IsRecent reports whether a reply is younger than the time that a waiter needs to poll
+// again and for that try to time out. The zero time means no reply and is not recent.
+func IsRecent(repliedAt time.Time) bool {
+	return time.Since(repliedAt) < FallbackPollInterval+ReplyTimeout
+}
+
+// A LazyBackOff is the backoff of one operation. Most operations never retry, so it
+// creates the BackOff on first use. The zero value is ready to use.
+type LazyBackOff struct{ backOff backoff.BackOff }
+
+// Next returns the next delay. It returns backoff.Stop if policy returns nil.
+func (r *LazyBackOff) Next(policy func() backoff.BackOff) time.Duration {
+	if r.backOff == nil {
+		if r.backOff = policy(); r.backOff == nil {
+			return backoff.Stop
+		}
+		r.backOff.Reset()
+	}
+	return r.backOff.NextBackOff()
+}
