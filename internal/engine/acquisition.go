@@ -15,55 +15,62 @@ import (
 	"github.com/holdfast-go/holdfast/tracing"
 )
 
-// An acquisition is one call of Lock on its way.
+// An acquisition holds the state of one call to Lock or TakeUp, or of one Claim.
 type acquisition struct {
 	*Engine
-	lock   *Lock
-	ask    locking.Acquire
-	lease  time.Duration
-	single bool // the caller wants a single attempt
-	alone  bool // it asks for no other lock
-	anew   bool // it is for a new owner, whatever ctx carries
+	lock          *Lock
+	options       locking.Acquire
+	lease         time.Duration
+	singleAttempt bool // the caller does not want to wait
+	standalone    bool // the call acquires no other lock, so it is not a Claim
+	forceNewOwner bool // use a new owner even if ctx carries one
 
-	ctx    context.Context // the caller's
-	until  context.Context // ends with ctx, and when the wait runs out
-	cancel func()          // ends until, if it is not ctx
-	span   tracing.Acquire
-	seen   context.Context // what hooks of the Redis client see, see backend.SeenBy
-	line   *localWaiter    // where it stands in line, if it does
-	place  localWaiter     // the room for that
-	taken  time.Time       // until when another owner has the lock, as Redis has said; zero: it has not
-	began  time.Time       // of a lock with two sides
-	unset  bool            // nobody has set the permits that it waits for
-	odd    bool            // others have the lock, but it has no TTL
+	ctx           context.Context // the caller's context
+	waitCtx       context.Context // done when ctx is done or the wait times out
+	cancelWait    func()          // cancels waitCtx; nil unless prepare derived it
+	span          tracing.Acquire
+	hookCtx       context.Context // passed to go-redis hooks; see backend.HookContext
+	waiter        *localWaiter    // set by Lock when it joins the local wait queue
+	waiterStorage localWaiter     // backs the localWaiter, to save an allocation
+	holderExpiry  time.Time       // when the holder's lease expires; zero if unknown
+	began         time.Time       // start of the call; set for read/write locks only
+	permitsUnset  bool            // the semaphore's permits have not been set
+	keyHasNoTTL   bool            // the last reply was "busy" without a TTL
 
-	cleanups []cleanup // what the call waits for if it fails
+	cleanups []cleanup // awaited before a failed call returns
 }
 
-// ErrLate: the lock was acquired, but its lease had run out by then.
+// ErrReplyAfterExpiry reports that Redis granted the lock, but the reply arrived too late
+// to be trusted: the lease may already have expired.
 var ErrReplyAfterExpiry = errors.New("holdfast: Redis answered after the lease had run out")
 
-// begin counts a call in, for what is in ask or what opts say, unless the lock, ctx or the client forbids it; end must follow. Its waiting ends with until. outer is the
-// owner of the lock that ctx carries.
-func (a *acquisition) begin(l *Lock, ctx, until context.Context, opts ...locking.AcquireOption) (outer *holding.Owner, err error) {
+// begin validates the call and registers it with the client, so that Close waits for it.
+// If begin succeeds, the caller must call end. If opts is not empty, it replaces
+// a.options. The call stops waiting when waitCtx is done.
+//
+// outer is the owner of this lock that ctx carries, if any. The call reenters that owner.
+func (a *acquisition) begin(
+	l *Lock, ctx, waitCtx context.Context, opts ...locking.AcquireOption,
+) (outer *holding.Owner, err error) {
 	if len(opts) > 0 {
-		if a.ask, err = locking.NewAcquire(opts...); err != nil {
+		if a.options, err = locking.NewAcquire(opts...); err != nil {
 			return nil, err
 		}
 	}
-	if err := l.enter(ctx); err != nil {
+	if err := l.beginCall(ctx); err != nil {
 		return nil, err
 	}
-	a.Engine, a.lock, a.ctx, a.until, a.lease, a.single = l.engine, l, ctx, until, a.ask.Lease, a.ask.Bounded && a.ask.Wait == 0
+	a.Engine, a.lock, a.ctx, a.waitCtx, a.lease, a.singleAttempt =
+		l.engine, l, ctx, waitCtx, a.options.Lease, a.options.Bounded && a.options.Wait == 0
 	if a.lease == 0 {
-		a.lease = max(l.resource.Lease, a.ask.MinHold)
+		a.lease = max(l.resource.Lease, a.options.MinHold)
 	}
-	a.seen = context.Background()
-	if _, passes := l.driver.(TransferDriver); a.ask.MinHold != 0 && !passes {
+	a.hookCtx = context.Background()
+	if _, canTransfer := l.driver.(TransferDriver); a.options.MinHold != 0 && !canTransfer {
 		a.Calls.Done()
 		return nil, errors.New("holdfast: WithMinHold requires an RLock, a FairLock or a FencedLock")
 	}
-	if a.anew || l.resource.Sharing == holding.Counted { // permits are taken anew each time
+	if a.forceNewOwner || l.resource.Sharing == holding.Counted { // permits are not reentrant
 		return nil, nil
 	}
 	outer, _ = ctx.Value(l.resource.ContextKey).(*holding.Owner)
@@ -71,9 +78,9 @@ func (a *acquisition) begin(l *Lock, ctx, until context.Context, opts ...locking
 		a.Calls.Done()
 		return nil, locking.ErrDeadlock
 	}
-	if l.sided != nil {
+	if l.rwDriver != nil {
 		a.began = time.Now()
-		if outer == nil && a.waitsForItself() {
+		if outer == nil && a.wouldSelfDeadlock() {
 			a.Calls.Done()
 			return nil, locking.ErrDeadlock
 		}
@@ -81,8 +88,10 @@ func (a *acquisition) begin(l *Lock, ctx, until context.Context, opts ...locking
 	return outer, nil
 }
 
-// enter counts a call in, unless the lock, ctx or the client forbids it. Calls.Done must follow.
-func (l *Lock) enter(ctx context.Context) error {
+// beginCall registers a call with the client, so that Close waits for it. It fails if the
+// lock is misconfigured, ctx is nil or done, or the client is closed. If it succeeds, the
+// caller must call Calls.Done.
+func (l *Lock) beginCall(ctx context.Context) error {
 	switch {
 	case l.err != nil:
 		return l.err
@@ -94,15 +103,17 @@ func (l *Lock) enter(ctx context.Context) error {
 	return l.engine.BeginCall()
 }
 
-// tell ends the span, and gives the hold its own.
-func (a *acquisition) tell(h *holding.Hold, err error) {
+// traceResult ends the acquire span and, on success, starts the hold's span.
+func (a *acquisition) traceResult(h *holding.Hold, err error) {
 	if err != nil {
 		a.span.End(Outcome(a.ctx, err), "", false, a.lease, err)
 		return
 	}
-	told := false
+	traced := false
 	defer func() {
-		if !told { // the tracer has panicked, and nobody gets the hold
+		if !traced {
+			// The tracer panicked, so the caller never receives the hold and cannot
+			// unlock it.
 			h.End(holding.Unlocked)
 		}
 	}()
@@ -112,202 +123,215 @@ func (a *acquisition) tell(h *holding.Hold, err error) {
 		span.Token(token)
 	}
 	h.Trace(span)
-	told = true
+	traced = true
 }
 
+// end releases the call's resources and unregisters it from the client.
 func (a *acquisition) end() {
-	if a.line != nil {
-		a.line.leave(nil) // mostly it has left
+	if a.waiter != nil {
+		a.waiter.leave(nil) // a no-op if wait has already left the queue
 	}
-	if a.cancel != nil {
-		a.cancel()
+	if a.cancelWait != nil {
+		a.cancelWait()
 	}
 	a.Calls.Done()
 }
 
-// prepare starts the wait and the span. Then it finds out how a release will be told.
+// prepare starts the wait timeout and the acquire span, and then makes sure that the
+// publish mode is known.
 func (a *acquisition) prepare() error {
-	if a.ask.Bounded && !a.single {
-		a.until, a.cancel = context.WithTimeout(a.ctx, a.ask.Wait)
+	if a.options.Bounded && !a.singleAttempt {
+		a.waitCtx, a.cancelWait = context.WithTimeout(a.ctx, a.options.Wait)
 	}
-	seen := a.ctx
+	hookCtx := a.ctx
 	if a.Tracer != nil {
 		a.span = a.Tracer.Acquire(a.ctx, a.lock.driver.Kind(), a.lock.resource.Name)
 		if n := a.lock.resource.Weight; n > 0 {
 			a.span.Permits(n)
 		}
-		seen = a.span.Context(a.ctx)
+		hookCtx = a.span.Context(a.ctx)
 	}
-	a.seen = backend.HookContext(seen)
+	a.hookCtx = backend.HookContext(hookCtx)
 	if a.PublishMode.Resolved.Load() {
 		return nil
 	}
-	return a.findPublish()
+	return a.resolvePublishMode()
 }
 
-// findPublish finds out how a release will be told, so that nothing is acquired that
-// could not be released. Only a cluster has to be asked, and only once.
-func (a *acquisition) findPublish() error {
+// resolvePublishMode determines whether releases are published with PUBLISH or SPUBLISH.
+// It runs before the first attempt, so that the client never acquires a lock that it
+// could not release. It contacts Redis only if the mode has no default, as on a cluster,
+// and only until the client has learned the mode.
+func (a *acquisition) resolvePublishMode() error {
 	if a.PublishMode.Command() != "" {
 		return nil
 	}
-	q := backend.RetryState{Backend: a.Backend, Lock: a.lock.resource.Name}
+	retry := backend.RetryState{Backend: a.Backend, Lock: a.lock.resource.Name}
 	for {
-		q.LastTry = time.Now()
-		_, err := a.PublishMode.Resolve(a.until, a.Closed)
+		retry.LastTry = time.Now()
+		_, err := a.PublishMode.Resolve(a.waitCtx, a.Closed)
 		if err == nil {
 			return nil
 		}
-		if a.single || backend.ClassOf(err) == script.Refused || !q.WaitToRetry(a.until, err) {
-			return a.waitError(false, q.LastError(err))
+		if a.singleAttempt || backend.ClassOf(err) == script.Refused || !retry.WaitToRetry(a.waitCtx, err) {
+			return a.waitError(false, retry.LastError(err))
 		}
 	}
 }
 
-// once is a single attempt, beside the line or the queue.
-func (a *acquisition) once() (*holding.Hold, error) {
+// tryOnce makes a single attempt, without joining the local wait queue or the fair queue.
+func (a *acquisition) tryOnce() (*holding.Hold, error) {
 	h, err := a.try(&initialAcquire{a: a})
 	switch {
 	case err != nil:
 		return nil, a.waitError(false, err)
 	case h == nil:
-		return nil, backend.WithContextError(a.ctx, a.busy(a.taken))
+		return nil, backend.WithContextError(a.ctx, a.busyError(a.holderExpiry))
 	}
 	return h, nil
 }
 
-// reenter acquires once more for an owner that has the lock. It is neither a hold nor an error if the owner has unlocked
-// everything.
+// reenter adds a hold for an owner that already holds the lock. It returns nil, nil if
+// the owner has meanwhile unlocked all of its holds.
 func (a *acquisition) reenter(o *holding.Owner) (*holding.Hold, error) {
-	until := a.until
-	if a.single {
-		limited, cancel := context.WithTimeout(until, backend.ReplyTimeout)
+	reserveCtx := a.waitCtx
+	if a.singleAttempt {
+		limited, cancel := context.WithTimeout(reserveCtx, backend.ReplyTimeout)
 		defer cancel()
-		until = limited
+		reserveCtx = limited
 	}
 	r := &reentrantAcquire{a: a, o: o}
-	if err := o.Reserve(until, a.Closed); err != nil {
+	if err := o.Reserve(reserveCtx, a.Closed); err != nil {
 		return nil, a.waitError(false, nil)
 	}
 	defer r.end()
-	q := backend.RetryState{Backend: a.Backend, Lock: a.lock.resource.Name}
+	retry := backend.RetryState{Backend: a.Backend, Lock: a.lock.resource.Name}
 	for {
 		if err := r.begin(); errors.Is(err, locking.ErrUnlocked) {
-			if a.waitsForItself() {
+			if a.wouldSelfDeadlock() {
 				return nil, locking.ErrDeadlock
 			}
 			return nil, nil
 		} else if err != nil {
 			return nil, err
 		}
-		q.LastTry = time.Now()
+		retry.LastTry = time.Now()
 		h, err := a.try(r)
 		switch {
 		case err == nil:
 			return h, nil
 		case errors.Is(err, locking.ErrLost), backend.ClassOf(err) == script.Refused:
 			return nil, err
-		case a.single || !q.WaitToRetry(a.until, err):
-			return nil, a.waitError(false, q.LastError(err))
+		case a.singleAttempt || !retry.WaitToRetry(a.waitCtx, err):
+			return nil, a.waitError(false, retry.LastError(err))
 		}
 		a.span.Event(tracing.EventRetry)
 	}
 }
 
-// poll waits by the policy's pauses alone. Pauses after errors are the client's.
+// poll retries at the intervals that policy returns, without subscribing to
+// notifications. After an error it uses the client's retry policy instead.
 func (a *acquisition) poll(policy backoff.BackOff) (*holding.Hold, error) {
 	if policy == nil {
 		return nil, errors.New("holdfast: the function passed to WithPolling returned a nil BackOff")
 	}
 	policy.Reset()
-	q := backend.RetryState{Backend: a.Backend, Lock: a.lock.resource.Name}
+	retry := backend.RetryState{Backend: a.Backend, Lock: a.lock.resource.Name}
 	r := &initialAcquire{a: a}
-	defer r.giveUp()
+	defer r.removeMarker()
 	for {
-		q.LastTry = time.Now()
+		retry.LastTry = time.Now()
 		h, err := a.try(r)
-		goOn := false
+		keepWaiting := false
 		switch {
 		case h != nil:
 			return h, nil
 		case backend.ClassOf(err) == script.Refused:
 			return nil, err
 		case err != nil:
-			goOn = q.WaitToRetry(a.until, err)
+			keepWaiting = retry.WaitToRetry(a.waitCtx, err)
 		default:
-			q.RecordBusy()
+			retry.RecordBusy()
 			a.span.Waiting()
-			goOn = a.Sleep(a.until, policy.NextBackOff(), a.Closed)
-			if !goOn && a.until.Err() == nil && a.Running.Err() == nil {
-				return nil, a.busy(a.taken) // the policy said Stop
+			keepWaiting = a.Sleep(a.waitCtx, policy.NextBackOff(), a.Closed)
+			if !keepWaiting && a.waitCtx.Err() == nil && a.Running.Err() == nil {
+				return nil, a.busyError(a.holderExpiry) // the policy returned backoff.Stop
 			}
 		}
-		if !goOn {
-			return nil, a.waitError(q.LastOutcome())
+		if !keepWaiting {
+			return nil, a.waitError(retry.LastOutcome())
 		}
 		a.span.Event(tracing.EventRetry)
 	}
 }
 
-// A waiter is a request that waits between its tries: in line with other callers of this client (inLine), or at a
-// place in a queue in Redis (inQueue).
+// A waiter is a request that blocks between attempts. A localWaiter waits in the client's
+// local wait queue, and a fairWaiter waits in the fair queue in Redis.
 type waiter interface {
 	request
-	// await waits until it is time to ask. At first it is. A hold was handed over meanwhile.
+	// await blocks until the next attempt is due. It returns immediately if nothing
+	// suggests that the lock is busy. It returns a hold if the waiter received the lock
+	// through a local handoff.
 	await() (*holding.Hold, error)
-	// known is what Redis said last: busy, another owner had the lock; or else a refusal.
-	known() (busy bool, refusal error)
-	// leave ends the waiting, with a hold or without. Nothing of another owner is left
-	// behind, and whoever is next comes.
+	// lastOutcome reports whether Redis recently replied that the lock is busy. Otherwise
+	// lastErr is the error of the last attempt, if known.
+	lastOutcome() (busy bool, lastErr error)
+	// leave stops waiting. h is the acquired hold, or nil if the call failed. leave
+	// cleans up whatever would block other owners and lets the next waiter proceed.
 	leave(h *holding.Hold)
 }
 
+// newWaiter joins the queue that suits the lock type.
 func (a *acquisition) newWaiter() waiter {
 	if q, ok := a.lock.driver.(FairQueueDriver); ok {
-		return a.takePlace(q)
+		return a.newFairWaiter(q)
 	}
-	return a.joinLine()
+	return a.joinLocalQueue()
 }
 
-// wait is the wait loop: ask; if another owner has the lock, wait for a message or for the
-// moment when it may be ours without one; ask again.
+// wait is the wait loop. It tries to acquire the lock, and if the lock is busy, it sleeps
+// until a notification arrives or the lock may have expired, and then tries again.
 //
-// No message can be missed. A waiter subscribes when it is told to wait, and the
-// confirmation is a wake-up like any message, so what was published before it is made
-// good by the try that follows. A wake-up that comes during a try stays there and causes
-// another one; one that comes beside a hand-over leaves the question to who is next.
+// A release cannot slip through between an attempt and the sleep that follows it:
+//
+//   - A waiter subscribes after its first "busy" reply. The subscription's
+//     confirmation wakes it like a notification, so the attempt that follows sees any
+//     release that was published before the subscription took effect.
+//   - A wake-up that arrives during an attempt stays pending and causes another one.
+//   - If a wake-up coincides with a local handoff, the next waiter makes the attempt.
 func (a *acquisition) wait(w waiter) (h *holding.Hold, err error) {
-	defer func() { w.leave(h) }() // also when a tracer or a back-off of the caller's panics
-	q := backend.RetryState{Backend: a.Backend, Lock: a.lock.resource.Name}
-	over := func() error {
-		busy, refusal := w.known()
-		if refusal == nil {
-			refusal = q.LastError(nil)
+	// Deferred so that it also runs if the caller's tracer or back-off policy panics.
+	defer func() { w.leave(h) }()
+	retry := backend.RetryState{Backend: a.Backend, Lock: a.lock.resource.Name}
+	waitError := func() error {
+		busy, lastErr := w.lastOutcome()
+		if lastErr == nil {
+			lastErr = retry.LastError(nil)
 		}
-		return a.waitError(busy, refusal)
+		return a.waitError(busy, lastErr)
 	}
 	for {
 		if h, err = w.await(); h != nil || err != nil {
 			return h, err
 		}
-		if a.until.Err() != nil {
-			return nil, over()
+		if a.waitCtx.Err() != nil {
+			return nil, waitError()
 		}
-		q.LastTry = time.Now()
+		retry.LastTry = time.Now()
 		h, err = a.try(w)
 		if h != nil {
 			return h, nil
 		}
 		if err == nil {
-			q.RecordBusy()
+			retry.RecordBusy()
 			a.span.Waiting()
 			continue
 		}
 		if backend.ClassOf(err) == script.Refused {
 			return nil, err
 		}
-		if !q.WaitToRetry(a.until, err) {
-			return nil, over()
+		if !retry.WaitToRetry(a.waitCtx, err) {
+			return nil, waitError()
 		}
 		if errors.Is(err, ErrReplyAfterExpiry) {
 			w.leave(nil)
@@ -317,33 +341,36 @@ func (a *acquisition) wait(w waiter) (h *holding.Hold, err error) {
 	}
 }
 
-// over tells why the waiting ended without the lock. busy: Redis answered that
-// another owner has it. refusal: what it said instead, or that it did not answer.
-func (a *acquisition) waitError(busy bool, refusal error) error {
-	return a.overBy(a.until, a.taken, busy, refusal)
+// waitError returns the error for a wait that ended without the lock. busy means that
+// Redis replied that another owner holds it. lastErr is the error of the last attempt,
+// which may be a timeout.
+func (a *acquisition) waitError(busy bool, lastErr error) error {
+	return a.waitErrorFor(a.waitCtx, a.holderExpiry, busy, lastErr)
 }
 
-// busy is ErrNotAcquired, and says what is known: until when another owner has the lock, or that nobody has set the permits.
-func (a *acquisition) busy(taken time.Time) error {
-	if a.unset {
+// busyError returns an ErrNotAcquired with the known detail: how much is left of the
+// holder's lease, or that the semaphore's permits have not been set.
+func (a *acquisition) busyError(holderExpiry time.Time) error {
+	if a.permitsUnset {
 		return fmt.Errorf("%w, the semaphore's permits have not been set", locking.ErrNotAcquired)
 	}
-	return backend.BusyError(taken)
+	return backend.BusyError(holderExpiry)
 }
 
-func (a *acquisition) overBy(until context.Context, taken time.Time, busy bool, refusal error) error {
+// waitErrorFor is waitError with an explicit wait context and holder expiry.
+func (a *acquisition) waitErrorFor(waitCtx context.Context, holderExpiry time.Time, busy bool, lastErr error) error {
 	switch {
 	case a.Running.Err() != nil:
 		return locking.ErrClosed
-	case busy && until.Err() != nil && backend.IsNoReply(refusal):
-		return backend.WithContextError(a.ctx, a.busy(taken))
-	case refusal == nil:
-		refusal = backend.ErrNoReply
+	case busy && waitCtx.Err() != nil && backend.IsNoReply(lastErr):
+		return backend.WithContextError(a.ctx, a.busyError(holderExpiry))
+	case lastErr == nil:
+		lastErr = backend.ErrNoReply
 	}
-	return backend.WithContextError(a.ctx, backend.PublicError(refusal))
+	return backend.WithContextError(a.ctx, backend.PublicError(lastErr))
 }
 
-// Outcome is how a span tells the end of an acquisition.
+// Outcome maps the result of an acquisition to the outcome that its span records.
 func Outcome(ctx context.Context, err error) tracing.Outcome {
 	switch {
 	case err == nil:

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-go/holdfast/tracing"
 )
 
-// A span tells who ended the waiting: what the caller learns of the lock besides makes no difference.
+// A span's outcome depends on what ended the wait, not on what else the error reports.
 func TestOutcomesOfSpans(t *testing.T) {
 	t.Parallel()
 	late, end := context.WithTimeout(context.Background(), 0)

@@ -15,20 +15,21 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
-// Check runs the life of a lock on a name that nobody uses: every script, a
-// subscription, and the right to publish. It tells all that is refused. What it leaves is gone after
-// backend.AnswerLimit.
+// Check exercises the lock's life cycle to verify the server and the user's ACL
+// permissions. It runs every script, subscribes and publishes, and returns all failures
+// joined. The lock must have a name that is not in use. Anything that Check leaves in
+// Redis expires after backend.ReplyTimeout.
 func (l *Lock) Check(ctx context.Context) error {
 	if q, ok := l.driver.(FairQueueDriver); ok {
-		return l.checkQueue(ctx, q)
+		return l.checkFairQueue(ctx, q)
 	}
-	if tried, ok := l.driver.(CheckDriver); ok {
-		return l.checkAll(ctx, tried)
+	if checker, ok := l.driver.(CheckDriver); ok {
+		return l.checkOps(ctx, checker)
 	}
 	const lease = backend.ReplyTimeout
-	d, key, o := l.locker, l.resource.Key, l.resource.NewOwner(lease)
-	if lasting, ok := d.(PersistentDriver); ok {
-		d = lasting.ForCheck()
+	d, key, o := l.lockDriver, l.resource.Key, l.resource.NewOwner(lease)
+	if persistent, ok := d.(PersistentDriver); ok {
+		d = persistent.ForCheck()
 	}
 	step := func(name string, op func(publish string) script.Op) error { return l.checkStep(ctx, name, op) }
 	err := step("acquire", func(string) script.Op { return d.Acquire(key, o.ID, lease, 0) })
@@ -36,21 +37,24 @@ func (l *Lock) Check(ctx context.Context) error {
 		if backend.ClassOf(err) == script.Unknown {
 			o.StartRollback()
 		}
-		return err // nothing else can be told apart from this
+		return err // the remaining steps depend on this one
 	}
 	release := func(publish string) script.Op { return d.Release(key, o.ID, 0, publish) }
-	var others error                   // of the steps with another owner
-	if d.Sharing() == holding.Shared { // who leaves others there looks at them
+	var others error // errors of the steps that use a second owner
+	if d.Sharing() == holding.Shared {
+		// A release inspects the remaining readers, which only happens if there are two.
 		other := l.resource.NewOwner(lease)
 		others = errors.Join(
 			step("acquire as a second owner", func(string) script.Op { return d.Acquire(key, other.ID, lease, 0) }),
-			step("release as a second owner", func(publish string) script.Op { return d.Release(key, other.ID, 0, publish) }),
+			step("release as a second owner", func(publish string) script.Op {
+				return d.Release(key, other.ID, 0, publish)
+			}),
 		)
 		if others != nil {
 			other.StartRollback()
 		}
 	}
-	if l.sided != nil && l.sided.Opposite().MarksWaiters {
+	if l.rwDriver != nil && l.rwDriver.Opposite().MarksWaiters {
 		other := l.resource.NewOwner(lease)
 		others = step("cancel a wait", func(publish string) script.Op { return d.Release(key, other.ID, 0, publish) })
 	}
@@ -63,21 +67,22 @@ func (l *Lock) Check(ctx context.Context) error {
 		step("force-unlock", func(p string) script.Op { return d.Force(key, p) }),
 	)
 	if problems != nil {
-		o.StartRollback() // the release may be among them
+		o.StartRollback() // the release may be among the failed steps
 	}
 	return problems
 }
 
-// Advise tells the log what Check has found and does not fail for.
+// LogAdvice logs a finding of Check that is not severe enough to fail the check.
 func (e *Engine) LogAdvice(kind, server string, err error) {
 	e.Warn("Check found a possible problem", "kind", kind, "server", server, "error", err)
 }
 
-// checkStep sends one operation of the life of a lock.
+// checkStep runs one operation and prefixes its error with the step's name. A failure to
+// publish counts as an error.
 func (l *Lock) checkStep(ctx context.Context, name string, op func(publish string) script.Op) error {
-	answer, err := l.question(ctx, op)
-	if err == nil && l.resource.LogIfPublishFailed(answer) {
-		err = fmt.Errorf("%v", answer.Values[1])
+	reply, err := l.execOne(ctx, op)
+	if err == nil && l.resource.LogIfPublishFailed(reply) {
+		err = fmt.Errorf("%v", reply.Values[1])
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", name, err)
@@ -85,31 +90,33 @@ func (l *Lock) checkStep(ctx context.Context, name string, op func(publish strin
 	return nil
 }
 
-// checkAll tries one operation after the other.
-func (l *Lock) checkAll(ctx context.Context, d CheckDriver) error {
+// checkOps runs the driver's CheckOps in order and then deletes their keys.
+func (l *Lock) checkOps(ctx context.Context, d CheckDriver) error {
 	publish, err := l.engine.PublishMode.Resolve(ctx, l.engine.Closed)
 	if err != nil {
 		return err
 	}
 	owner := l.resource.NewOwner(backend.ReplyTimeout)
 	var problems []error
-	var left []string
+	var usedKeys []string
 	for _, op := range d.CheckOps(l.resource.Key, owner.ID, publish) {
-		left = append(left, op.Keys...)
-		if err := l.checkStep(ctx, op.Script.Name, func(string) script.Op { return op }); err != nil && !isKnown(problems, err) {
+		usedKeys = append(usedKeys, op.Keys...)
+		if err := l.checkStep(ctx, op.Script.Name, func(string) script.Op { return op }); err != nil &&
+			!isDuplicate(problems, err) {
 			problems = append(problems, err)
 		}
 	}
 	if err := l.checkChannel(ctx, owner); err != nil {
 		problems = append(problems, err)
 	}
-	_ = l.engine.probe(ctx, nil, nil, left)
+	_ = l.engine.probeAndDelete(ctx, nil, nil, usedKeys)
 	return errors.Join(problems...)
 }
 
-// checkQueue is the life of a lock with a queue: one has it, two stand in the queue, the last one
-// gives up, the other one is told and gets it.
-func (l *Lock) checkQueue(ctx context.Context, q FairQueueDriver) error {
+// checkFairQueue exercises the life cycle of a fair lock. One owner acquires the lock and
+// two join the queue. The last one leaves, and the other is notified and acquires the
+// lock.
+func (l *Lock) checkFairQueue(ctx context.Context, q FairQueueDriver) error {
 	const lease = backend.ReplyTimeout
 	var owners [3]*holding.Owner
 	for i := range owners {
@@ -117,32 +124,32 @@ func (l *Lock) checkQueue(ctx context.Context, q FairQueueDriver) error {
 	}
 	key := l.resource.Key
 	holder, next, last := owners[0], owners[1], owners[2]
-	stand := func(o *holding.Owner, p QueueEntry) func(string) script.Op {
+	enqueue := func(o *holding.Owner, p QueueEntry) func(string) script.Op {
 		return func(publish string) script.Op { return q.AcquireOrEnqueue(key, o.ID, lease, p, publish) }
 	}
 	release := func(o *holding.Owner) func(string) script.Op {
 		return func(publish string) script.Op { return q.Release(key, o.ID, 0, publish) }
 	}
-	place := QueueEntry{Lease: lease, Mixed: true}
+	entry := QueueEntry{Lease: lease, Mixed: true}
 	var problems []error
 	for _, step := range []struct {
 		name string
 		op   func(publish string) script.Op
 	}{
-		{"acquire", stand(holder, QueueEntry{})},
-		{"join the queue", stand(next, place)},
-		{"join the queue behind another waiter", stand(last, place)},
-		{"renew a queue entry", stand(last, QueueEntry{Lease: lease, Since: 1, Mixed: true, Renew: true})},
+		{"acquire", enqueue(holder, QueueEntry{})},
+		{"join the queue", enqueue(next, entry)},
+		{"join the queue behind another waiter", enqueue(last, entry)},
+		{"renew a queue entry", enqueue(last, QueueEntry{Lease: lease, Since: 1, Mixed: true, Renew: true})},
 		{"leave the queue", release(last)},
 		{"release and publish", release(holder)},
-		{"acquire from the head of the queue", stand(next, place)},
+		{"acquire from the head of the queue", enqueue(next, entry)},
 		{"release", release(next)},
 	} {
-		if err := l.checkStep(ctx, step.name, step.op); err != nil && !isKnown(problems, err) {
+		if err := l.checkStep(ctx, step.name, step.op); err != nil && !isDuplicate(problems, err) {
 			problems = append(problems, err)
 		}
 		if len(problems) > 0 && step.name == "acquire" {
-			break // nothing else can be told apart from this
+			break // the remaining steps depend on this one
 		}
 	}
 	if err := l.checkChannel(ctx, next); err != nil {
@@ -152,30 +159,33 @@ func (l *Lock) checkQueue(ctx context.Context, q FairQueueDriver) error {
 		return nil
 	}
 	for _, o := range owners {
-		o.StartRollback() // what was not answered may still be executed
+		o.StartRollback() // an operation without a reply may still execute
 	}
-	for _, err := range l.engine.probe(ctx, q.PermissionProbes(key), problems, release(next)("").Keys) {
-		if !isKnown(problems, err) {
+	for _, err := range l.engine.probeAndDelete(ctx, q.PermissionProbes(key), problems, release(next)("").Keys) {
+		if !isDuplicate(problems, err) {
 			problems = append(problems, err)
 		}
 	}
 	return errors.Join(problems...)
 }
 
-// deleteKeys is a script so that it takes the route of the scripts that wrote the keys. A
-// proxy would split a DEL by key.
+// deleteKeys is a script so that a proxy routes it like the scripts that wrote the keys.
+// A proxy would split a plain DEL by key.
 var deleteKeys = redis.NewScript(`return redis.call('DEL', unpack(KEYS))`)
 
-// probe tells which commands this user may not use, if one of the problems is such a want, and deletes
-// the keys: who may not leave a queue leaves it by this, and nobody else knows the name. That goes
-// beyond ctx, because a queue has no lease. go-redis does not heed ctx while a socket hangs, so it
-// runs beside.
-func (e *Engine) probe(ctx context.Context, probes [][]any, problems []error, keys []string) []error {
+// probeAndDelete deletes keys. If one of the problems is an ACL error, it first runs the
+// probes and returns an error for each command that the user may not run.
+//
+// The deletion cleans up for a user who lacks the permissions to leave the queue. It is
+// safe because no other caller knows the lock's name. It runs even if ctx is done,
+// because a queue has no TTL. The work happens on a separate goroutine because go-redis
+// ignores ctx while a socket is blocked.
+func (e *Engine) probeAndDelete(ctx context.Context, probes [][]any, problems []error, keys []string) []error {
 	if !slices.ContainsFunc(problems, backend.IsPermissionDenied) {
 		probes = nil
 	}
 	found := make(chan []error, 1)
-	go func() { // ends with the Redis client's own timeouts
+	go func() { // bounded by the Redis client's own timeouts
 		var errs []error
 		for _, probe := range probes {
 			if ctx.Err() != nil {
@@ -185,9 +195,9 @@ func (e *Engine) probe(ctx context.Context, probes [][]any, problems []error, ke
 				errs = append(errs, fmt.Errorf("%v: %w", probe[0], err))
 			}
 		}
-		beyond, cancel := context.WithTimeout(context.WithoutCancel(ctx), backend.ReplyTimeout)
+		detached, cancel := context.WithTimeout(context.WithoutCancel(ctx), backend.ReplyTimeout)
 		defer cancel()
-		_ = deleteKeys.Run(beyond, e.Redis, keys).Err()
+		_ = deleteKeys.Run(detached, e.Redis, keys).Err()
 		found <- errs
 	}()
 	select {
@@ -198,20 +208,20 @@ func (e *Engine) probe(ctx context.Context, probes [][]any, problems []error, ke
 	}
 }
 
-// isKnown tells whether Redis said the same before, to an earlier step.
-func isKnown(problems []error, err error) bool {
+// isDuplicate reports whether an earlier step failed with the same message.
+func isDuplicate(problems []error, err error) bool {
 	return slices.ContainsFunc(problems, func(p error) bool { return withoutStep(p) == withoutStep(err) })
 }
 
-// withoutStep is the text of an error without the step that it is of.
+// withoutStep returns the text of err without the step name that checkStep added.
 func withoutStep(err error) string {
-	if words := errors.Unwrap(err); words != nil {
-		return words.Error()
+	if cause := errors.Unwrap(err); cause != nil {
+		return cause.Error()
 	}
 	return err.Error()
 }
 
-// checkChannel waits for a subscription to be confirmed.
+// checkChannel subscribes to the lock's channel and waits for the confirmation.
 func (l *Lock) checkChannel(ctx context.Context, o *holding.Owner) error {
 	sub := l.engine.PubSub.Subscribe(l.driver.Channel(l.resource.Key, o.ID))
 	defer sub.Close()
@@ -228,7 +238,8 @@ func (l *Lock) checkChannel(ctx context.Context, o *holding.Owner) error {
 		case <-ctx.Done():
 			return fmt.Errorf("subscribe: %w", backend.ContextError(ctx))
 		case <-limit.C:
-			return fmt.Errorf("subscribe: %w; if this is a proxy without pub/sub, waiters are woken up to 5s late unless they use WithPolling", backend.ErrNoReply)
+			return fmt.Errorf("subscribe: %w; if this is a proxy without pub/sub, waiters are woken up to 5s late unless they use WithPolling",
+				backend.ErrNoReply)
 		}
 	}
 	return nil

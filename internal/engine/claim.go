@@ -14,46 +14,52 @@ import (
 	"github.com/holdfast-go/holdfast/tracing"
 )
 
-// A Claim is one lock's part in the acquisition of several. It asks without waiting, together
-// with others (Ask), and waits by itself when it is told to. It is used by one goroutine
-// at a time.
+// A Claim is one lock's part in the acquisition of a multi lock or a quorum lock. It
+// splits the wait loop into steps that the caller drives. Attempts (TryAcquireAll, Start)
+// never wait for a busy lock, and the claim joins a wait queue only when StartWaiting is
+// called.
+//
+// A Claim is not safe for concurrent use.
 type Claim struct {
 	Lock *Lock
 
-	set       *claimSet
-	a         *acquisition
-	request   request
-	waiter    waiter         // the same request, while it waits; or nil
-	busyUntil time.Time      // as Redis said when another owner had the lock
-	asked     *holding.Owner // by the last try, or the one under way
-	won       *holding.Hold
-	stray     bool // copies of the last try may still be executed, or have been
-	sub       *pubsub.Subscription
+	set         *claimSet
+	a           *acquisition
+	request     request
+	waiter      waiter         // the same value as request while waiting, otherwise nil
+	busyUntil   time.Time      // when to retry, from the last "busy" reply
+	owner       *holding.Owner // the owner used by the current or last attempt
+	hold        *holding.Hold
+	unconfirmed bool // the last attempt has sends that got no reply
+	sub         *pubsub.Subscription
 
-	room struct { // what a and, at first, request point to, in one piece with the claim
-		a     acquisition
-		first initialAcquire
+	// storage backs a and the first request, to save two allocations.
+	storage struct {
+		a       acquisition
+		initial initialAcquire
 	}
 }
 
-// NewClaims makes a claim for each of these locks, of a call with ctx, whose waiting ends with wait. End must follow for
-// each. The error is of a call that is not possible.
-func NewClaims(ctx, wait context.Context, ask locking.Acquire, locks ...*Lock) ([]*Claim, error) {
-	all, claims := make([]Claim, len(locks)), make([]*Claim, len(locks)) // in two pieces
+// NewClaims returns a claim for each lock. ctx is the caller's context, and the claims
+// stop waiting when waitCtx is done. The caller must call End on every claim. NewClaims
+// fails if the call is invalid for any of the locks.
+func NewClaims(ctx, waitCtx context.Context, options locking.Acquire, locks ...*Lock) ([]*Claim, error) {
+	// Allocate all claims at once.
+	all, claims := make([]Claim, len(locks)), make([]*Claim, len(locks))
 	set := &claimSet{claims: all}
 	for i, l := range locks {
 		c := &all[i]
-		c.Lock, c.set, c.a = l, set, &c.room.a
-		c.a.ask = ask
-		o, err := c.a.begin(l, ctx, wait)
+		c.Lock, c.set, c.a = l, set, &c.storage.a
+		c.a.options = options
+		o, err := c.a.begin(l, ctx, waitCtx)
 		if err != nil {
 			for _, c := range claims[:i] {
 				c.End()
 			}
 			return nil, err
 		}
-		c.room.first.a = c.a
-		if c.request = &c.room.first; o != nil {
+		c.storage.initial.a = c.a
+		if c.request = &c.storage.initial; o != nil {
 			c.request = &reentrantAcquire{a: c.a, o: o}
 		}
 		claims[i] = c
@@ -61,17 +67,18 @@ func NewClaims(ctx, wait context.Context, ask locking.Acquire, locks ...*Lock) (
 	return claims, nil
 }
 
-// Trace has the claim's waiting seen on a span.
+// Trace makes the claim record its events on span.
 func (c *Claim) Trace(span tracing.Acquire) {
-	c.a.span, c.a.seen = span, backend.HookContext(span.Context(c.a.ctx))
+	c.a.span, c.a.hookCtx = span, backend.HookContext(span.Context(c.a.ctx))
 }
 
-// End must be called once for each claim, after which it is over. The last End of a
-// failed call may block for up to cleanupLimit.
+// End releases the claim's resources, but not a hold that it acquired. It must be called
+// exactly once, and the claim must not be used afterward. The last End of a failed call
+// may block for up to cleanupTimeout.
 func (c *Claim) End() {
 	c.StopWaiting()
-	if f, ok := c.request.(*initialAcquire); ok {
-		f.giveUp()
+	if r, ok := c.request.(*initialAcquire); ok {
+		r.removeMarker()
 	}
 	if c.sub != nil {
 		c.sub.Close()
@@ -80,78 +87,87 @@ func (c *Claim) End() {
 	c.a.Calls.Done()
 }
 
-// Prepare finds out how releases are told.
+// Prepare makes sure that the publish mode is known, retrying until the wait ends.
 func (c *Claim) Prepare() error {
-	return c.named(c.a.findPublish())
+	return c.memberError(c.a.resolvePublishMode())
 }
 
-// PrepareOnce is Prepare without a second try: for who has more to do with the time than to wait for this one.
+// PrepareOnce is like Prepare but does not retry. It is for callers that have other
+// members to attend to.
 func (c *Claim) PrepareOnce() error {
-	if _, err := c.a.PublishMode.Resolve(c.a.until, c.a.Closed); err != nil {
-		return c.named(c.a.waitError(false, err))
+	if _, err := c.a.PublishMode.Resolve(c.a.waitCtx, c.a.Closed); err != nil {
+		return c.memberError(c.a.waitError(false, err))
 	}
 	return nil
 }
 
-// Bound has the claim's waiting end with wait from now on.
-func (c *Claim) SetWaitContext(wait context.Context) { c.a.until = wait }
+// SetWaitContext replaces the context that bounds the claim's waiting.
+func (c *Claim) SetWaitContext(waitCtx context.Context) { c.a.waitCtx = waitCtx }
 
-// Lease is the lease that is asked for: the watchdog's if none is.
+// Lease returns the lease that the claim requests: the fixed lease if the caller set one,
+// otherwise the lease that the watchdog renews.
 func (c *Claim) Lease() time.Duration { return c.a.lease }
 
-// StartWaiting has the claim wait, once Redis has said that another owner has the lock.
+// StartWaiting puts the claim in the lock's wait queue. Call it after Redis has replied
+// that the lock is busy.
 func (c *Claim) StartWaiting() {
 	if c.waiter != nil {
 		return
 	}
 	c.waiter = c.a.newWaiter()
-	if f, ok := c.request.(*initialAcquire); ok && c.Lock.sided != nil {
-		c.waiter.(*localWaiter).o, f.o = f.o, nil // with its mark
+	if r, ok := c.request.(*initialAcquire); ok && c.Lock.rwDriver != nil {
+		// Keep the owner, because a waiting writer's marker is stored under its ID.
+		c.waiter.(*localWaiter).o, r.o = r.o, nil
 	}
-	if w, ok := c.waiter.(*localWaiter); ok && w.w.BecameHead == nil && w.w.Queue.BusyUntil.IsZero() {
-		w.w.Queue.BusyUntil = c.busyUntil
-		c.a.WaitQueues.RecordOutcome(w.w.Queue, true, c.a.taken, nil)
+	if w, ok := c.waiter.(*localWaiter); ok && w.entry.BecameHead == nil && w.entry.Queue.BusyUntil.IsZero() {
+		w.entry.Queue.BusyUntil = c.busyUntil
+		c.a.WaitQueues.RecordOutcome(w.entry.Queue, true, c.a.holderExpiry, nil)
 	}
 	c.request = c.waiter
 }
 
-// Await waits until it is time to ask; it is, if the claim does not wait.
+// Await blocks until the next attempt is due. It returns immediately if the claim is not
+// waiting.
 func (c *Claim) Await() error {
 	if c.waiter == nil {
 		return nil
 	}
-	_, err := c.waiter.await() // a claim is handed nothing
-	if err == nil && c.a.until.Err() != nil {
-		err = c.a.waitError(c.waiter.known())
+	_, err := c.waiter.await() // a claim never receives a local handoff
+	if err == nil && c.a.waitCtx.Err() != nil {
+		err = c.a.waitError(c.waiter.lastOutcome())
 	}
-	return c.named(err)
+	return c.memberError(err)
 }
 
-// StopWaiting gives the place up where the claim waits, or keeps what was won with it.
+// StopWaiting leaves the wait queue. A hold that the claim has acquired is kept.
 func (c *Claim) StopWaiting() {
 	if c.waiter != nil {
-		c.waiter.leave(c.won)
+		c.waiter.leave(c.hold)
 		c.waiter, c.request = nil, &initialAcquire{a: c.a}
 	}
 }
 
-// Taken is the error of an attempt that found another owner with this lock.
-func (c *Claim) BusyError() error { return c.Lock.MemberError(backend.BusyError(c.a.taken)) }
+// BusyError returns the error for an attempt that found this lock busy.
+func (c *Claim) BusyError() error { return c.Lock.MemberError(backend.BusyError(c.a.holderExpiry)) }
 
-// BusyFor is after which time the lock may be free, as Redis said when another owner had it.
+// BusyFor returns how long until the lock may be free, according to the last "busy"
+// reply.
 func (c *Claim) BusyFor() time.Duration { return time.Until(c.busyUntil) }
 
-// Over tells why a call for several locks ended without them, whose waiting ends with that context. See acquisition.over.
-func (c *Claim) WaitError(wait context.Context, busy bool, refusal error) error {
-	return c.a.overBy(wait, time.Time{}, busy, refusal)
+// WaitError returns the error for a call that ended without acquiring its locks. waitCtx
+// is the context that bounded the whole call. See acquisition.waitError.
+func (c *Claim) WaitError(waitCtx context.Context, busy bool, lastErr error) error {
+	return c.a.waitErrorFor(waitCtx, time.Time{}, busy, lastErr)
 }
 
-// Inquiry is for what one call for several locks asks; the log knows them by that name.
+// NewRetryState returns the retry state for a call that acquires several locks. name
+// identifies the call in log messages.
 func (c *Claim) NewRetryState(name string) backend.RetryState {
 	return backend.RetryState{Backend: c.a.Backend, Lock: name}
 }
 
-// Listen has messages of the lock told by wake, which has room for one.
+// Subscribe delivers the lock's notifications to wake, which must have capacity 1. It
+// returns the subscription's error, if any. Repeated calls subscribe only once.
 func (c *Claim) Subscribe(wake chan struct{}) error {
 	if c.sub == nil {
 		c.sub = c.a.PubSub.Join(c.Lock.driver.Channel(c.Lock.resource.Key, ""), wake)
@@ -159,18 +175,22 @@ func (c *Claim) Subscribe(wake chan struct{}) error {
 	return c.sub.Err()
 }
 
-// Ask asks for the locks of all claims at once, all or nothing. They must go together
-// (Together). Neither an error nor a busy one: all are won (Won). busy: that one has another owner, and nothing of the others
-// is left. Nor is it after an error, once what may have been executed is undone in the background.
+// TryAcquireAll makes one atomic attempt to acquire the locks of all claims. The locks
+// must be able to share a call (see [Lock.CanShareCall]).
+//
+// If both results are nil, every claim has a hold (see [Claim.Hold]). If busy is not nil,
+// another owner holds that claim's lock, and none of the others was acquired. After an
+// error no claim has a hold, and whatever may have executed is rolled back in the
+// background.
 func TryAcquireAll(claims []*Claim) (busy *Claim, err error) {
 	a := claims[0].a
 	for i, c := range claims {
 		if err := c.begin(); err != nil {
-			freeAll(claims[:i])
-			return nil, c.named(err)
+			unreserveAll(claims[:i])
+			return nil, c.memberError(err)
 		}
 	}
-	defer freeAll(claims)
+	defer unreserveAll(claims)
 	op := claims[0].op()
 	if len(claims) > 1 {
 		ops := make([]script.Op, len(claims))
@@ -180,57 +200,60 @@ func TryAcquireAll(claims []*Claim) (busy *Claim, err error) {
 		}
 		op = script.Atomic(ops)
 	}
-	var x backend.Result
+	var result backend.Result
 	if len(claims) == 1 {
-		x = a.Exec(a.until, a.seen, a.Closed, op)
+		result = a.Exec(a.waitCtx, a.hookCtx, a.Closed, op)
 	} else {
-		// A second copy could come late, find one of the locks busy, and take back others that are holds by then.
-		x = a.ExecOnce(a.until, a.seen, a.Closed, a.single, op)
-		x.Replies = x.Replies[0].Split(len(claims))
+		// The atomic acquire must not be resent. A delayed duplicate could find one of
+		// the locks busy and roll back others that have become holds by then.
+		result = a.ExecOnce(a.waitCtx, a.hookCtx, a.Closed, a.singleAttempt, op)
+		result.Replies = result.Replies[0].Split(len(claims))
 	}
 	for i, c := range claims {
-		isBusy, failed := c.reply(x.Replies[i], x.ForMember(i, len(claims)))
+		isBusy, claimErr := c.handleReply(result.Replies[i], result.ForMember(i, len(claims)))
 		if isBusy {
 			busy = c
 		}
 		if err == nil || errors.Is(err, script.ErrRolledBack) {
-			err = c.named(failed)
+			err = c.memberError(claimErr)
 		}
 	}
 	if busy != nil {
-		if err := busy.a.doubt(); err != nil {
-			return nil, busy.named(err)
+		if err := busy.a.checkKeyIsLock(); err != nil {
+			return nil, busy.memberError(err)
 		}
 		return busy, nil
 	}
 	if err == nil {
-		err = admitAll(claims, x.Sent)
+		err = createHolds(claims, result.Sent)
 	}
 	return nil, err
 }
 
-// op is what to send.
+// op returns the operation for the next attempt and records its owner.
 func (c *Claim) op() (op script.Op) {
-	c.asked, op = c.request.op()
+	c.owner, op = c.request.op()
 	return op
 }
 
-// begin reserves the owner of a claim that re-enters.
+// begin resets the claim for a new attempt. If the claim reenters, begin also reserves
+// the owner.
 func (c *Claim) begin() error {
-	c.won, c.stray = nil, false
+	c.hold, c.unconfirmed = nil, false
 	r, ok := c.request.(*reentrantAcquire)
 	if !ok {
 		return nil
 	}
-	if err := r.o.Reserve(c.a.until, c.a.Closed); err != nil {
-		return notAsked{c.a.waitError(false, nil)}
+	if err := r.o.Reserve(c.a.waitCtx, c.a.Closed); err != nil {
+		return notSentError{c.a.waitError(false, nil)}
 	}
 	err := r.begin()
 	if err != nil {
 		r.o.Unreserve()
 	}
-	if errors.Is(err, locking.ErrUnlocked) { // everything: ctx names nobody any more
-		if c.request = (&initialAcquire{a: c.a}); c.a.waitsForItself() {
+	if errors.Is(err, locking.ErrUnlocked) {
+		// The owner in ctx has unlocked all of its holds, so acquire as a new owner.
+		if c.request = (&initialAcquire{a: c.a}); c.a.wouldSelfDeadlock() {
 			return locking.ErrDeadlock
 		}
 		return nil
@@ -238,19 +261,21 @@ func (c *Claim) begin() error {
 	return err
 }
 
-// notAsked marks the error of a claim whose owner was not free in time: Redis was not asked.
-type notAsked struct{ error }
+// notSentError wraps the error of a claim that could not reserve its owner in time, and
+// therefore sent nothing to Redis.
+type notSentError struct{ error }
 
-func (n notAsked) Unwrap() error { return n.error }
+func (n notSentError) Unwrap() error { return n.error }
 
-// WasAsked tells whether the error that a claim got is one of Redis, or of its silence.
+// WasSent reports whether a claim's result says something about the server. It is false
+// if the claim gave up before sending because it could not reserve its owner in time.
 func WasSent(err error) bool {
-	var n notAsked
+	var n notSentError
 	return !errors.As(err, &n)
 }
 
-// freeAll frees the owners that re-enter.
-func freeAll(claims []*Claim) {
+// unreserveAll ends the reservations of the claims that reenter.
+func unreserveAll(claims []*Claim) {
 	for _, c := range claims {
 		if r, ok := c.request.(*reentrantAcquire); ok {
 			r.end()
@@ -258,13 +283,17 @@ func freeAll(claims []*Claim) {
 	}
 }
 
-// reply takes the claim's share of the answer: busy, another owner has the lock; or an error.
-func (c *Claim) reply(answer script.Reply, x backend.Result) (busy bool, err error) {
-	c.stray = len(x.Unconfirmed) > 0
-	busyUntil, err := c.request.reply(answer, x)
-	if _, queues := c.request.(*fairWaiter); queues && len(x.Unconfirmed) > 0 && x.Unconfirmed[0].Members > 0 {
-		// A place keeps its owner. Were that one asked for again, this copy could still come,
-		// find it with the lock and another member busy, and take back what is a hold by then.
+// handleReply processes the claim's part of a reply. busy means that another owner holds
+// the lock.
+func (c *Claim) handleReply(reply script.Reply, result backend.Result) (busy bool, err error) {
+	c.unconfirmed = len(result.Unconfirmed) > 0
+	busyUntil, err := c.request.handleReply(reply, result)
+	if _, isFair := c.request.(*fairWaiter); isFair && len(result.Unconfirmed) > 0 &&
+		result.Unconfirmed[0].Members > 0 {
+		// A fairWaiter keeps its owner across attempts, so it has to be replaced. If the
+		// next attempt acquired the lock for the same owner, this unconfirmed atomic
+		// acquire could still arrive, find another member busy, and roll back a lock that
+		// is a hold by then.
 		c.StopWaiting()
 	}
 	if err == nil && !busyUntil.IsZero() {
@@ -274,11 +303,13 @@ func (c *Claim) reply(answer script.Reply, x backend.Result) (busy bool, err err
 	return false, c.a.ExplainClientMismatch(err)
 }
 
-func admitAll(claims []*Claim, sent time.Time) (err error) {
+// createHolds creates a hold for every claim after a successful atomic acquire. If that
+// fails for one of them, it releases the others.
+func createHolds(claims []*Claim, sent time.Time) (err error) {
 	for _, c := range claims {
-		var failed error
-		if c.won, failed = c.a.admit(c.request, c.asked, sent); failed != nil {
-			err = c.named(failed)
+		var claimErr error
+		if c.hold, claimErr = c.a.createHold(c.request, c.owner, sent); claimErr != nil {
+			err = c.memberError(claimErr)
 		}
 	}
 	if err != nil {
@@ -289,81 +320,93 @@ func admitAll(claims []*Claim, sent time.Time) (err error) {
 	return err
 }
 
-// Start sends what Ask would send for the claim alone, and does not wait; Heard must follow, or GoOn. Until then
-// the owner is reserved: who has it from a context already, see Carrier, waits for the answer.
-// It is nil if the claim Waits: for the owner that it re-enters, or for a cluster that has to be
-// asked how releases are told.
+// Start is the asynchronous form of TryAcquireAll for a single claim. It sends the
+// acquire and returns without waiting. The caller must then call Collect or Resume. Until
+// then the owner stays reserved, so a caller that has already obtained it through
+// OwnerLookup waits for the outcome before it can reenter.
+//
+// Start sends nothing and returns nil if MayBlock is true.
 func (c *Claim) Start() *script.Call {
 	c.set.async.Store(true)
-	c.won, c.stray = nil, false
+	c.hold, c.unconfirmed = nil, false
 	if c.MayBlock() {
 		return nil
 	}
 	op := c.op()
-	c.asked.TryReserve() // nobody else knows this owner yet
-	return c.a.Sender.StartContext(c.a.seen, script.AnyConnection, op)
+	c.owner.TryReserve() // succeeds, because the owner has not been shared yet
+	return c.a.Sender.StartContext(c.a.hookCtx, script.AnyConnection, op)
 }
 
-// Carrier is the owner that Start asked for.
-func (c *Claim) OwnerLookup() holding.OwnerLookup { return c.asked }
+// OwnerLookup returns the owner that Start used.
+func (c *Claim) OwnerLookup() holding.OwnerLookup { return c.owner }
 
-// Waits tells whether there may be something to wait for before the claim can ask.
+// MayBlock reports whether the claim may have to wait before it can send an acquire,
+// either to reserve the owner that it reenters or to learn a cluster's publish mode.
 func (c *Claim) MayBlock() bool {
 	_, reenters := c.request.(*reentrantAcquire)
 	return reenters || c.a.PublishMode.Command() == ""
 }
 
-// Unanswered is why Start has no answer, and GoOn may get one: its connection was lost, or is silent. Otherwise it is nil.
-func (c *Claim) NoReplyError(call *script.Call) error { return c.named(backend.NoReplyError(call)) }
-
-// Heard takes what has come of Start by now, as Ask would: won, or busy, or an error. What has
-// not been answered is withdrawn, or undone in the background.
-func (c *Claim) Collect(call *script.Call) (busy bool, err error) {
-	return c.take(backend.Collect(call))
+// NoReplyError returns nil if the call from Start has a reply. Otherwise it returns the
+// reason: the connection was lost or is unresponsive. Resume may still get a reply in
+// that case.
+func (c *Claim) NoReplyError(call *script.Call) error {
+	return c.memberError(backend.NoReplyError(call))
 }
 
-// GoOn is Heard for a call that is lost, or silent for long: it sends further copies and waits for an answer.
+// Collect processes the current state of the call from Start without waiting. As with
+// TryAcquireAll, the result is a hold, busy or an error. An acquire that has no reply is
+// withdrawn if it is still unsent, and otherwise rolled back in the background.
+func (c *Claim) Collect(call *script.Call) (busy bool, err error) {
+	return c.handleResult(backend.Collect(call))
+}
+
+// Resume is like Collect, for a call whose connection was lost or is unresponsive. It
+// resends the acquire and waits for a reply.
 func (c *Claim) Resume(call *script.Call) (busy bool, err error) {
 	a := c.a
-	return c.take(a.Engine.Resume(a.until, a.seen, a.Closed, call, c.op()))
+	return c.handleResult(a.Engine.Resume(a.waitCtx, a.hookCtx, a.Closed, call, c.op()))
 }
 
-// take takes what has come of a call for the claim alone.
-func (c *Claim) take(x backend.Result) (busy bool, err error) {
-	o := c.asked
+// handleResult completes the attempt that Start began and ends the owner's reservation.
+func (c *Claim) handleResult(result backend.Result) (busy bool, err error) {
+	o := c.owner
 	defer o.Unreserve()
-	busy, err = c.reply(x.Replies[0], x)
+	busy, err = c.handleReply(result.Replies[0], result)
 	if err == nil && !busy {
-		c.won, err = c.a.admit(c.request, o, x.Sent)
+		c.hold, err = c.a.createHold(c.request, o, result.Sent)
 	}
-	return busy, c.named(err)
+	return busy, c.memberError(err)
 }
 
-// Won is the hold that the last try won; nil if it did not.
+// Hold returns the hold that the last attempt acquired, or nil.
 func (c *Claim) Hold() holding.MemberHold {
-	if c.won == nil {
+	if c.hold == nil {
 		return nil
 	}
-	return c.won
+	return c.hold
 }
 
-// MayArrive tells whether a lock that was not won may be there all the same, or still come. The error of the last try
-// alone does not tell: it is that of one copy, and there may be others.
-func (c *Claim) MayBeLocked(err error) bool { return c.stray || backend.ClassOf(err) == script.Unknown }
+// MayBeLocked reports whether an attempt that produced no hold may nevertheless have
+// locked the key in Redis, or may still do so. err, the attempt's error, is not enough to
+// decide that: it describes one send, and duplicates may be unconfirmed.
+func (c *Claim) MayBeLocked(err error) bool {
+	return c.unconfirmed || backend.ClassOf(err) == script.Unknown
+}
 
-// Drop gives back what was won, and with it the place where the claim waited: its owner is
-// used up.
+// ReleaseAsync releases the claim's hold, if any, in the background. The claim also
+// leaves its wait queue, because an owner cannot be reused after its last release.
 func (c *Claim) ReleaseAsync() {
-	if c.won != nil {
-		c.won.End(holding.Unlocked)
-		c.spent()
+	if c.hold != nil {
+		c.hold.End(holding.Unlocked)
+		c.resetAfterRelease()
 	}
 }
 
-// spent: what was won is given back.
-func (c *Claim) spent() {
-	c.a.trackCleanup(c.asked)
-	c.won = nil
+// resetAfterRelease prepares the claim for a new attempt after its hold was released.
+func (c *Claim) resetAfterRelease() {
+	c.a.trackCleanup(c.owner)
+	c.hold = nil
 	if c.waiter != nil {
 		c.waiter.leave(nil)
 		c.waiter = nil
@@ -373,29 +416,34 @@ func (c *Claim) spent() {
 	}
 }
 
-// GiveBack is Drop for all claims that won, the last one first, but waits for the answers, see holding.GiveBack.
-func ReleaseUnused(wait context.Context, claims []*Claim) {
-	var won []*holding.Hold
+// ReleaseUnused releases the holds of all claims in reverse order. Unlike ReleaseAsync,
+// it waits for the replies; see [holding.ReleaseUnused].
+func ReleaseUnused(waitCtx context.Context, claims []*Claim) {
+	var holds []*holding.Hold
 	for _, c := range slices.Backward(claims) {
-		if c.won != nil {
-			won = append(won, c.won)
+		if c.hold != nil {
+			holds = append(holds, c.hold)
 		}
 	}
-	if len(won) == 0 {
+	if len(holds) == 0 {
 		return
 	}
-	wait, cancel := context.WithCancel(wait)
+	waitCtx, cancel := context.WithCancel(waitCtx)
 	defer cancel()
-	defer claims[0].Lock.OnClose(cancel)() // wait ends with each of several clients, not with an only one
-	holding.ReleaseUnused(wait, won)
+	// Stop waiting if the client is closed. The caller's waitCtx covers that only when
+	// the locks belong to several clients.
+	defer claims[0].Lock.OnClose(cancel)()
+	holding.ReleaseUnused(waitCtx, holds)
 	for _, c := range claims {
-		if c.won != nil {
-			c.spent()
+		if c.hold != nil {
+			c.resetAfterRelease()
 		}
 	}
 }
 
-func (c *Claim) named(err error) error {
+// memberError adds the lock's name and server to err. ErrRolledBack is left as it is,
+// because another member caused it.
+func (c *Claim) memberError(err error) error {
 	if errors.Is(err, script.ErrRolledBack) {
 		return err
 	}

@@ -8,29 +8,32 @@ import (
 	"github.com/holdfast-go/holdfast/internal/holding"
 )
 
-// cleanupLimit is how long a failed call waits for Redis to confirm a cleanup. It counts
-// from the start of each cleanup, so the waits of a multi lock's members do not add up.
-const cleanupLimit = 100 * time.Millisecond
+// cleanupTimeout is how long a failed call waits for Redis to confirm a cleanup. It
+// counts from the start of each cleanup, so the waits of a multi lock's members do not
+// add up.
+const cleanupTimeout = 100 * time.Millisecond
 
-// A cleanup is the background removal of something that blocks other callers: a place in
-// a queue, a waiting writer's mark, or a member of an incomplete multi lock.
+// A cleanup is the background removal of something that blocks other callers: a fair
+// queue entry, a waiting writer's marker, or a member of an incomplete multi lock.
 //
 // A failed call waits for its cleanups, even if it was canceled, because the process may
 // exit or be frozen as soon as the call returns. Mutual exclusion does not depend on the
-// wait. If it times out, the undo continues; if the process dies, the state expires.
+// wait. If the wait times out, the rollback continues. If the process dies, the state
+// expires.
 type cleanup struct {
 	owner    *holding.Owner
 	deadline time.Time
 }
 
-// trackCleanup makes awaitCleanups wait for the undo that is being started for o, if any.
+// trackCleanup makes awaitCleanups wait for the rollback that is being started for o, if
+// any.
 func (a *acquisition) trackCleanup(o *holding.Owner) {
 	now := time.Now()
 	a.cleanups = slices.DeleteFunc(a.cleanups, func(c cleanup) bool { return now.After(c.deadline) })
-	a.cleanups = append(a.cleanups, cleanup{o, now.Add(cleanupLimit)})
+	a.cleanups = append(a.cleanups, cleanup{o, now.Add(cleanupTimeout)})
 }
 
-// awaitCleanups waits for the tracked cleanups, for at most cleanupLimit in total.
+// awaitCleanups waits for the tracked cleanups, for at most cleanupTimeout in total.
 func (a *acquisition) awaitCleanups() {
 	for _, c := range a.cleanups {
 		c.owner.AwaitRollback(c.deadline)
@@ -42,8 +45,8 @@ type claimSet struct {
 	claims []Claim
 	ended  atomic.Int32
 
-	// async is set by Claim.Start. The claims of a quorum round may be ended by the sender's
-	// goroutine that delivers the last reply, which must not block.
+	// async is set by Claim.Start. The claims of a quorum round may be ended by the batch
+	// worker that delivers the last reply, which must not block.
 	async atomic.Bool
 }
 
@@ -54,7 +57,7 @@ func (s *claimSet) endClaim() {
 		return
 	}
 	for i := range s.claims {
-		if s.claims[i].won != nil {
+		if s.claims[i].hold != nil {
 			return // waiting would use up the lease
 		}
 	}

@@ -1,48 +1,130 @@
-// Package engine is one call of Lock on its way: it asks Redis, waits, and asks again. All kinds of lock share it; a kind is a
-// Driver, which knows its scripts and its channel. Who has a lock, and how that ends, is package holding. What the locks of one
-// client share is package backend.
+// Package engine acquires locks. It implements the attempts, waiting and retries that all
+// lock types share. A lock type plugs in as a [Driver], which supplies its scripts and
+// its pub/sub channel. Package holding takes over once a lock is acquired (renewal,
+// unlock, loss), and package backend has the state that all locks of a client share.
 //
-// # The life of a Lock
+// # A Lock call
 //
-//	Lock.Lock            chooses one of five ways: re-enter, one attempt, poll, wait in a queue in Redis, wait in line
-//	  begin              counts the call in: Close waits for it
-//	  prepare            starts its time and its span, and finds out how its release will be told
-//	  joinLine           puts it behind the other callers of this client. Only the head of that line asks Redis
-//	  wait               asks until it has the lock, and waits in between:
-//	    inLine.await     for the lock to be handed over, for a message, or for the end of the lease
-//	    try              sends one acquire (first.op, Backend.Ask) and reads the answer (inLine.reply)
-//	    admit            makes a hold of it (Owner.Admit), unless the lease has run out meanwhile
-//	  inLine.leave       makes the next caller the head
+// [Lock.Lock] keeps the state of the call in an acquisition and runs these steps:
 //
-// What asks is a request: first, of an owner that does not have the lock; again, of one that re-enters; inLine and inQueue, of one
-// that waits between its tries. Acquiring several locks has a Claim for each, which asks by the same requests.
+//  1. acquisition.begin validates the call, registers it so that Close waits for it, and
+//     looks in ctx for an owner to reenter.
+//  2. acquisition.prepare starts the wait timeout and the span, and makes sure that the
+//     client knows how to publish a release.
+//  3. Lock chooses a strategy: reenter, tryOnce, poll, or wait with a fairWaiter or a
+//     localWaiter. The remaining steps describe the last one, which is the default.
+//  4. acquisition.joinLocalQueue appends the caller to the client's local wait queue for
+//     the lock, and localWaiter.waitUntilHead blocks until it is first. Only the head
+//     contacts Redis, so a release costs one attempt per client, not one per goroutine.
+//  5. acquisition.wait alternates between localWaiter.await and acquisition.try. If the
+//     lock is known to be busy, await sleeps until a local handoff, a pub/sub
+//     notification, the expiry of the holder's lease, or backend.FallbackPollInterval.
+//  6. acquisition.try makes one attempt. It builds the operation (request.op), sends it
+//     (backend.Backend.Exec) and interprets the reply (request.handleReply).
+//  7. If Redis granted the lock, acquisition.createHold calls [holding.Owner.AddHold],
+//     which starts the trust window and schedules the renewal. If the reply came too late
+//     to be trusted, the acquire is rolled back and the loop tries again.
+//  8. localWaiter.leave makes the next caller the head. A call that failed then waits
+//     briefly for its cleanups (acquisition.awaitCleanups).
 //
-//	lock.go          a Lock, and the five ways
-//	acquisition.go   each of the ways
-//	request.go       one try
-//	line.go          waiting in line; queue.go: waiting in a queue in Redis
-//	cleanup.go       what a failed call waits for before it returns
-//	gift.go          taking up a hold that was given away
-//	claim.go         one lock's part in the acquisition of several
-//	errand.go        what counts once, of semaphores and latches; await.go: waiting for a latch
-//	questions.go     IsLocked and its like; force.go: ForceUnlock; check.go: Client.Check
+// Every strategy makes its attempts through a request: initialAcquire for a new owner,
+// reentrantAcquire for an owner that holds the lock, and localWaiter or fairWaiter for a
+// caller that waits between attempts. Multi locks and quorum locks use the same requests
+// through one [Claim] per member.
+//
+// # Rolling back an acquire whose reply was lost
+//
+// An acquire without a reply may have executed, or may still execute later. Either way it
+// would block the lock for a lease although no caller holds it. The engine prevents that
+// as follows (invariants 2 and 3 in package holding):
+//
+//  1. Backend.Exec resends the acquire for the same owner if the connection is lost or
+//     stays unresponsive. The script is idempotent, so a reply to any duplicate is
+//     the result. Exec lists the sends that got no reply in Result.Unconfirmed.
+//  2. If no reply granted the lock, initialAcquire.handleReply passes those sends to
+//     [holding.Owner.StartRollback] and drops the owner. The next attempt uses a new
+//     owner ID, so the rollback can never release a lock that a later attempt acquires.
+//  3. The watchdog sends the rollback's release in the background (rollback.Renewal in
+//     package holding). The release may overtake the acquire, so "not held" does not end
+//     the rollback while an acquire may still arrive (rollback.Renewed). The release is
+//     repeated until nothing can be left, and for one lease at most.
+//  4. If a duplicate did grant the lock, the call succeeds, but an unconfirmed send could
+//     take the lock again after Unlock. handleReply records these sends with
+//     [holding.Owner.TrackUnconfirmed]. They are rolled back when the owner ends, and
+//     they rule out a local handoff.
+//
+// Two requests must keep their owner, and so they roll back when they finish rather than
+// after each attempt. fairWaiter.leave does so because the owner ID is the queue entry.
+// reentrantAcquire.end rolls back to the owner's actual hold count instead of to zero.
+//
+// # Local handoff
+//
+// An Unlock can pass a plain lock directly to a waiter of the same client, without a
+// round trip to Redis:
+//
+//  1. joinLocalQueue registers the acquisition as a possible successor, unless the call
+//     has a fixed lease or a minimum hold time or acquires several locks.
+//  2. The head of the queue accepts a handoff only while it has no acquire in flight.
+//     localWaiter.sleep calls waitline.Queues.EnableHandoff and blocks on the waiter's
+//     Handoff channel.
+//  3. [holding.Hold.Unlock] calls Hold.handOff. If the hold qualifies, which it does for
+//     at most [holding.HandoffWindow] after Redis granted the lock, handOff calls
+//     waitline.Queues.HandOff. That chooses the head and calls acquisition.AcceptHandoff,
+//     still on the unlocking goroutine.
+//  4. AcceptHandoff calls [holding.Hold.NewSuccessor], which ends the old owner and
+//     creates a new one with the same ID, trust window and renewal schedule. Nothing
+//     changes in Redis.
+//  5. HandOff sends the new hold on the channel, and localWaiter.await returns it. If the
+//     handoff failed, HandOff sends nil and Unlock releases the lock in Redis as usual.
+//
+// A waiter that was chosen always receives from the channel, even if its wait ends at the
+// same moment. localWaiter.leave then releases the hold, so the lock cannot leak.
+//
+// # Files
+//
+//	lock.go            Lock, and the choice of strategy
+//	acquisition.go     the strategies and the wait loop
+//	request.go         one attempt
+//	wait_local.go      waiting in the local wait queue; local handoff
+//	wait_fair.go       waiting in the fair queue in Redis
+//	wait_condition.go  waiting for a latch
+//	cleanup.go         what a failed call waits for before it returns
+//	readwrite.go       the two sides of a read/write lock
+//	transfer.go        GiveAway and TakeUp
+//	fencing.go         reading fencing tokens
+//	claim.go           acquiring a member of a multi lock or quorum lock
+//	member.go          batching and ordering such members
+//	idempotent.go      at-most-once operations of semaphores and latches
+//	query.go           IsLocked and other queries
+//	force.go           ForceUnlock
+//	check.go           Client.Check
+//	driver.go          the interfaces that lock types implement
+//	engine.go          the per-client Engine
 //
 // # Goroutines
 //
-// All this runs on the caller's goroutine. The watchdog has its own: it renews the places in a queue (inQueue), and sends what a call has left to the background (errand).
+// A Lock call runs on the caller's goroutine. The watchdog renews fair queue entries
+// (fairWaiter) and resends operations that a call has left to the background
+// (backgroundOp). It calls their methods from its own goroutine and from the batch
+// workers that deliver replies. AcceptHandoff runs on the goroutine that calls Unlock.
 //
-// # Mutexes
+// # Mutex order
 //
-//	owner.mu, undo.mu       package holding: who has a lock, and what is taken back. undo.mu comes first
-//	inQueue.mu              what Redis said of a place in a queue
-//	Lines.mu                package waitline: who stands where
-//	Backend.mu              whether the client is closed
-//	Hold.mu, round.mu       packages group and quorum: holds of several locks. They come before those of their members
-//	watchdog, script        have their own, and call nobody under them
-//	quorum.Member           is no guard of data: a round has it for as long as it asks that server, so that the next one does not
+// This list covers the whole library. Mutexes that are not listed guard one thing in one
+// file.
 //
-// Others guard one thing in one file.
+//	quorum.Member         Guards no data. A round holds it while it waits for that
+//	                      server, which keeps the next round away from the server.
+//	group.Hold.mu,        Guard holds of several locks. They are locked before the
+//	quorum round.mu       mutexes of their members.
+//	holding rollback.mu   Guards a rollback. It is locked before Owner.mu.
+//	holding.Owner.mu      Guards an owner and its holds.
+//	fairWaiter.mu         Guards the last known state of a fair queue entry.
+//	waitline.Queues.mu    Guards the local wait queues.
+//	backend.Backend.mu    Guards whether the client is closed.
+//	watchdog, script      Have their own mutexes, and make no outside calls under them.
 //
-// Whoever has one of the first two or inQueue.mu may call the watchdog and Backend.Attend, and nobody else. Nobody waits for Redis, or
-// runs code of the user's, while he has one of these but the last.
+// Code that holds rollback.mu, Owner.mu or fairWaiter.mu may call the watchdog and
+// Backend.ScheduleScan, but no other component. No code waits for Redis or runs user code
+// while it holds any of these mutexes, except for quorum.Member.
 package engine

@@ -8,93 +8,136 @@ import (
 	"github.com/holdfast-go/holdfast/internal/waitline"
 )
 
-// A Driver is what makes a lock kind: its scripts and its channel. It has no
-// state and sends nothing, and can be compared.
+// A Driver implements a lock type by building its script operations and naming its
+// pub/sub channel. A Driver is stateless and comparable, and never contacts Redis itself.
 //
-// The answers of all kinds read alike, see holding.Driver for the others. Acquire: {1, count} acquired, {0, ttl in
-// ms} held by another owner, {-1, 0} the owner's hold is gone. Force: as Release, {0, 0} when nobody
-// held it. Inspect: {ttl, count of the owner}.
+// All lock types use the same reply formats. [holding.Driver] documents those of Renew
+// and Release.
 type Driver interface {
 	holding.Driver
-	// Channel names the channel on which this owner is told of a release while it waits.
+	// Channel returns the pub/sub channel on which a waiting owner is notified of
+	// releases.
 	Channel(key, owner string) string
 
-	Acquire(key, owner string, lease time.Duration, before int) script.Op // with an Undo that tells nobody, if it may be one of several
+	// Acquire takes the lock or reenters it. before is the owner's current hold count.
+	// The reply is {1, count} on success, {0, TTL in ms} if another owner holds the lock,
+	// and {-1, 0} if the hold to reenter is gone.
+	//
+	// If the lock can be part of an atomic acquire of several locks, the script must have
+	// a Rollback variant that notifies no waiters.
+	Acquire(key, owner string, lease time.Duration, before int) script.Op
 }
 
-// A Locker is a Driver of a kind that can do all that a locking.Lock does.
+// A LockDriver is a Driver that supports every method of [locking.Lock].
 type LockDriver interface {
 	Driver
+
+	// Force releases the lock regardless of its owner. It replies like Release, or with
+	// {0, 0} if the lock was not held.
 	Force(key, publish string) script.Op
-	ForceOwner(key, owner, publish string) script.Op // frees the lock if that owner has it: as Release
+
+	// ForceOwner releases the lock if owner holds it. It replies like Release.
+	ForceOwner(key, owner, publish string) script.Op
+
+	// Inspect replies with {TTL in ms, hold count of owner}. The TTL is -2 if the lock is
+	// not held.
 	Inspect(key, owner string) script.Op
-	Holder(key string) script.Op // {1, owner}, or {0, 0} the lock is free
-	Other(key string) script.Op  // an error if the key has something else than a lock
+
+	// Holder replies with {1, owner}, or with {0, 0} if the lock is free.
+	Holder(key string) script.Op
+
+	// Other fails with WRONGTYPE if the key stores something other than a lock.
+	Other(key string) script.Op
 }
 
-// A Passing is a Driver whose holds may be given away, or be kept in Redis for a while after Unlock.
+// A TransferDriver is a Driver that supports transfers (GiveAway and TakeUp) and a
+// minimum hold time.
 type TransferDriver interface {
 	holding.TransferDriver
-	// TakeUp makes the lock that an id was given the owner's: {1, count}, or {-1, 0} the id does not have it. publish tells the waiters
-	// that the lease is another one now.
+	// TakeUp moves the lock from the transfer ID id to owner. The reply is {1, count}, or
+	// {-1, 0} if id does not hold the lock. The script notifies waiters, because the
+	// lease may have become shorter.
 	TakeUp(key, id, owner string, lease time.Duration, publish string) script.Op
 }
 
-// A Sided is a Driver of one side of a lock, for readers or for writers say. Who wants it has to do with the other side too.
+// A ReadWriteDriver is the Driver of one side (read or write) of a lock. Acquiring one
+// side depends on whether the caller holds the opposite side.
 type ReadWriteDriver interface {
 	LockDriver
 	Opposite() OppositeSide
-	// Enter is Acquire for an owner that does not have the lock yet.
+	// AcquireInitial replaces Acquire for an owner that does not hold the lock yet.
 	AcquireInitial(key, owner string, lease time.Duration, c CallInfo) script.Op
 }
 
-// An Opposite is the other side, as this one sees it.
+// An OppositeSide describes how a side of a read/write lock relates to the other side.
 type OppositeSide struct {
-	Side         waitline.Side
-	CanHoldBoth  bool // who has that side may have this one too; otherwise he would wait for himself
-	MarksWaiters bool // who waits for this side leaves a mark in Redis, which Release down to 0 takes away
+	Side waitline.Side
+
+	// CanHoldBoth means that a holder of the opposite side may also acquire this side. If
+	// it is false, such a call would wait for itself and fails with ErrDeadlock.
+	CanHoldBoth bool
+
+	// MarksWaiters means that a caller that waits for this side stores a marker in Redis.
+	// A Release down to 0 removes the marker.
+	MarksWaiters bool
 }
 
-// A Call is what a Sided has to know of one.
+// CallInfo describes the Lock call on whose behalf AcquireInitial runs.
 type CallInfo struct {
-	OppositeOwner string        // the owner of the other side that its context carries, if it has the lock; or empty
-	Waits         bool          // it waits if it does not get the lock at once
-	Waited        time.Duration // for so long already
+	// OppositeOwner is the ID of the owner in the caller's context that holds the
+	// opposite side, or empty.
+	OppositeOwner string
+	// Waits is true if the caller waits when the lock is busy.
+	Waits bool
+	// Waited is how long the call has waited so far. The head of a local wait queue
+	// reports the longest wait in the queue.
+	Waited time.Duration
 }
 
-// A Lasting is a Driver of which something stays in Redis when a lock is free.
+// A PersistentDriver is a LockDriver that keeps data in Redis while the lock is free,
+// such as a fencing counter.
 type PersistentDriver interface {
 	LockDriver
-	// Trial is the driver for a lock that Check tries: of that nothing stays.
+	// ForCheck returns a variant for Check that leaves nothing behind.
 	ForCheck() LockDriver
 }
 
-// A Tried is a Driver that is no Locker. Check tries these operations of it, one after the other, and deletes their keys.
+// A CheckDriver is a Driver that is not a LockDriver, and so lists its own operations for
+// Check. Check runs them in order and then deletes their keys.
 type CheckDriver interface {
 	Driver
 	CheckOps(key, owner, publish string) []script.Op
 }
 
-// A Queue is a Driver whose waiters stand in a queue in Redis, in the order in which
-// they came. Release down to 0 also takes the owner out of the queue.
+// A FairQueueDriver is a LockDriver whose waiters form a FIFO queue in Redis. A Release
+// down to 0 also removes the owner from the queue.
 type FairQueueDriver interface {
 	LockDriver
-	// Stand acquires for an owner that does not have the lock yet, or takes a place in
-	// the queue. The answer is {1, count, ...} acquired, {0, ms, ...} wait for a message
-	// but at most that long, {-1, 0, ...} no place to renew; followed by the server's time
-	// in us, position and length of the queue, Mixed for the next time, and 1 if
-	// this call decided the order. Its Undo tells the next one, who may have been the owner itself.
+	// AcquireOrEnqueue acquires the lock for an owner that does not hold it yet, or
+	// creates or renews the owner's queue entry. The reply has seven integers:
+	//
+	//	0  1: acquired; 0: wait; -1: there is no entry to renew
+	//	1  the hold count, or the longest time to wait for a notification in ms
+	//	2  the server's time in microseconds
+	//	3  the owner's position in the queue (1 is the head, 0 is not queued)
+	//	4  the length of the queue
+	//	5  the value of QueueEntry.Mixed for the next call
+	//	6  1 if this call determined the owner's position in the order
+	//
+	// The script's Rollback variant notifies the next waiter, because the owner itself
+	// may have been the head of the queue.
 	AcquireOrEnqueue(key, owner string, lease time.Duration, p QueueEntry, publish string) script.Op
-	// Probes are commands, one for each that the queue's scripts use and a plain lock's do not:
-	// Redis names the one that is forbidden, where it tells a script only that one is. They may
-	// spoil the queue of that key.
+	// PermissionProbes returns one command for each Redis command that the queue's
+	// scripts use and a plain lock's scripts do not. Redis names a forbidden command when
+	// it is sent directly, but not necessarily when a script calls it. The probes may
+	// corrupt the queue of key.
 	PermissionProbes(key string) [][]any
 }
 
-// A Place is what a waiter wants of the queue.
+// A QueueEntry specifies the fair queue entry that a waiter wants to create or renew.
 type QueueEntry struct {
-	Lease time.Duration // how long it is kept without being renewed; 0: none is taken
-	Since int64         // when it was renewed last, the server's time in us; 0: never
-	Mixed bool          // others than ours may stand before it
-	Renew bool          // only renew it, the lock is not wanted now
+	Lease time.Duration // how long the entry lives without a renewal; 0: do not enqueue
+	Since int64         // server time of the last renewal in microseconds; 0: none yet
+	Mixed bool          // Redisson waiters may be ahead of this entry
+	Renew bool          // only renew the entry; do not acquire the lock
 }

@@ -16,46 +16,50 @@ import (
 	"github.com/holdfast-go/holdfast/tracing"
 )
 
-// Config is what an engine is made of. Every field but Tracer is set; a nil
-// Tracer traces nothing.
+// Config configures an Engine. Tracer may be nil, which disables tracing. New applies no
+// defaults to the Redis client, program, watchdog timeout, retry policy or logger.
 type Config struct {
 	Redis         redis.UniversalClient
 	Program       *script.Program
 	SenderOptions script.Options
-	ID            string // of the client: the first part of each owner
-	FirstOwner    uint64 // the number of the first owner
+	ID            string // client ID, the prefix of every owner ID
+	FirstOwner    uint64 // number of the first owner
 	Watchdog      time.Duration
 	Retry         func() backoff.BackOff
 	Tracer        *tracing.Tracer
 	Logger        *slog.Logger
-	Key           func(name string) string // what Redis calls something of that name
-	Name          string                   // that people gave the client; may be empty
-	NoClientInfo  bool                     // people on call see nothing of it, and it hears nothing from them
+	Key           func(name string) string // maps a name to its Redis key
+	Name          string                   // client name for operators; may be empty
+	NoClientInfo  bool                     // disables package presence
 }
 
-// An Engine makes the locks of one client, of all kinds. All its methods may be called at once.
+// An Engine creates the locks of one client, of all lock types. It is safe for concurrent
+// use.
 type Engine struct {
 	*holding.Client
-	presence *presence.Presence
-	began    time.Time // together counts from here
-	used     atomic.Pointer[[]Driver]
+	presence    *presence.Presence
+	created     time.Time // origin of the time grid in alignRenewal
+	usedDrivers atomic.Pointer[[]Driver]
 }
 
-// New makes an engine. It sends nothing.
+// New returns an Engine. It does not contact Redis.
 func New(c Config) *Engine {
-	b := backend.New(backend.Config{Redis: c.Redis, Program: c.Program, SenderOptions: c.SenderOptions, WatchdogTimeout: c.Watchdog, Retry: c.Retry, Tracer: c.Tracer, Logger: c.Logger})
+	b := backend.New(backend.Config{
+		Redis: c.Redis, Program: c.Program, SenderOptions: c.SenderOptions,
+		WatchdogTimeout: c.Watchdog, Retry: c.Retry, Tracer: c.Tracer, Logger: c.Logger,
+	})
 	client := holding.NewClient(b, c.ID, c.FirstOwner)
 	p := presence.New(presence.Config{Client: client, Key: c.Key, ID: c.ID, Name: c.Name})
 	if !c.NoClientInfo {
 		b.SetMonitor(p)
 	}
-	return &Engine{Client: client, presence: p, began: time.Now()}
+	return &Engine{Client: client, presence: p, created: time.Now()}
 }
 
-// use notes that a lock of a kind was made.
-func (e *Engine) use(d Driver) {
+// recordDriver adds d to UsedDrivers unless its lock type is already listed.
+func (e *Engine) recordDriver(d Driver) {
 	for {
-		used := e.used.Load()
+		used := e.usedDrivers.Load()
 		if used != nil && slices.ContainsFunc(*used, func(other Driver) bool { return other.Kind() == d.Kind() }) {
 			return
 		}
@@ -63,22 +67,24 @@ func (e *Engine) use(d Driver) {
 		if used != nil {
 			all = append(slices.Clone(*used), d)
 		}
-		if e.used.CompareAndSwap(used, &all) {
+		if e.usedDrivers.CompareAndSwap(used, &all) {
 			return
 		}
 	}
 }
 
-// Used are the drivers of the kinds that this client has made locks of.
+// UsedDrivers returns one driver for each lock type that this client has created a lock
+// of.
 func (e *Engine) UsedDrivers() []Driver {
-	if used := e.used.Load(); used != nil {
+	if used := e.usedDrivers.Load(); used != nil {
 		return *used
 	}
 	return nil
 }
 
-// together moves a renewal forward to a moment that many share, at most that much: a
-// thousand waiters then cost a few commands, however they came.
-func (e *Engine) together(at time.Time, most time.Duration) time.Time {
-	return at.Add(-(at.Sub(e.began) % most))
+// alignRenewal rounds at down to a grid with the given interval that the whole client
+// shares. The renewals of a thousand waiters then fit into a few batched commands, no
+// matter when each waiter arrived.
+func (e *Engine) alignRenewal(at time.Time, interval time.Duration) time.Time {
+	return at.Add(-(at.Sub(e.created) % interval))
 }

@@ -10,24 +10,29 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
-// A Forced is a lock that is to be freed: from one owner, or from whoever has it.
+// A ForceTarget is a lock to force-unlock. If Whoever is true, the lock is released
+// regardless of its owner. Otherwise it is released only if Owner holds it.
 type ForceTarget struct {
 	Lock    *Lock
 	Owner   string
 	Whoever bool
 }
 
-// HoldersOf asks who has these locks, which must go together (Together), so that they can be freed from those alone. A lock that
-// is free is left out. Where the user may not ask, it is to be freed whoever has it.
+// HoldersOf looks up the current owners of locks and returns targets that force-unlock
+// only those owners. The locks must be able to share a call (see [Lock.CanShareCall]).
+// Free locks are omitted. A target has Whoever set if the user lacks the ACL permission
+// to read the owner, or if it is a read lock, whose readers are all released together.
 //
-// Locks on several servers are freed one after the other. Their holder may learn of the first loss and release the rest; the next
-// owner may have all of them before the last command arrives, which would take one away from him, unless it names the owner that
-// was there before any of them was freed.
-func HoldersOf(ctx context.Context, locks ...*Lock) (held []ForceTarget, err error) {
-	answers, err := locks[0].questions(ctx, func(string) []script.Op {
+// Naming the owner matters for locks on several servers, which are force-unlocked one
+// after another. The holder may notice the first loss and release the rest, and the next
+// owner may then acquire all of them before the last force-unlock arrives. That command
+// would take a lock away from the new owner, unless it names the owner that was read
+// before the first lock was released.
+func HoldersOf(ctx context.Context, locks ...*Lock) (targets []ForceTarget, err error) {
+	replies, err := locks[0].execBatch(ctx, func(string) []script.Op {
 		ops := make([]script.Op, len(locks))
 		for i, l := range locks {
-			ops[i] = l.locker.Holder(l.resource.Key)
+			ops[i] = l.lockDriver.Holder(l.resource.Key)
 		}
 		return ops
 	}, true)
@@ -35,69 +40,79 @@ func HoldersOf(ctx context.Context, locks ...*Lock) (held []ForceTarget, err err
 		return nil, err
 	}
 	for i, l := range locks {
-		// With a key of another type it has no owner, and to free it from nobody says what is wrong.
-		if owner, err := holder(answers[i]); !errors.Is(err, locking.ErrNotHeld) {
-			held = append(held, ForceTarget{l, owner, backend.IsPermissionDenied(err) || l.resource.Sharing == holding.Shared}) // readers are freed together
+		// A key of the wrong type yields a target with an empty owner, so that
+		// ForceUnlock reports the error.
+		if owner, err := parseHolder(replies[i]); !errors.Is(err, locking.ErrNotHeld) {
+			targets = append(targets, ForceTarget{
+				l, owner, backend.IsPermissionDenied(err) || l.resource.Sharing == holding.Shared,
+			})
 		}
 	}
-	return held, nil
+	return targets, nil
 }
 
-// ForceUnlock frees locks, and tells of each whether it did. They must go together, and are freed in one step: who waits for several
-// of them must not get one while another one is still to be freed, and then lose what it has got. It is sent once: a second copy
-// could free them under the next owners, and an owner's id may come back, as that of a thread of Redisson's does.
-func ForceUnlock(ctx context.Context, held ...ForceTarget) (freed []bool, errs []error) {
-	freed, errs = make([]bool, len(held)), make([]error, len(held))
-	if len(held) == 0 {
+// ForceUnlock releases the targets and reports for each whether it was released. The
+// locks must be able to share a call. They are released atomically. Otherwise a waiter
+// for several of them could acquire one while the force-unlock is still in progress, and
+// then lose what it has acquired.
+//
+// The command is never resent once it may have executed, because a duplicate could
+// release the locks of the next owners. Naming the owner does not prevent that: an owner
+// ID can recur, as that of a Redisson thread does.
+func ForceUnlock(ctx context.Context, targets ...ForceTarget) (freed []bool, errs []error) {
+	freed, errs = make([]bool, len(targets)), make([]error, len(targets))
+	if len(targets) == 0 {
 		return freed, errs
 	}
-	answers, err := held[0].Lock.questions(ctx, func(publish string) []script.Op {
-		ops := make([]script.Op, len(held))
-		for i, h := range held {
-			d, key := h.Lock.locker, h.Lock.resource.Key
-			if h.Whoever {
+	replies, err := targets[0].Lock.execBatch(ctx, func(publish string) []script.Op {
+		ops := make([]script.Op, len(targets))
+		for i, t := range targets {
+			d, key := t.Lock.lockDriver, t.Lock.resource.Key
+			if t.Whoever {
 				ops[i] = d.Force(key, publish)
 			} else {
-				ops[i] = d.ForceOwner(key, h.Owner, publish)
+				ops[i] = d.ForceOwner(key, t.Owner, publish)
 			}
 		}
 		return ops
 	}, false)
-	for i, h := range held {
+	for i, t := range targets {
 		if errs[i] = err; err == nil {
-			freed[i], errs[i] = h.Lock.forced(answers[i])
+			freed[i], errs[i] = t.Lock.parseForceReply(replies[i])
 		}
 	}
 	return freed, errs
 }
 
-// TellFreed tells the holders that these locks were freed. Of several on their way to be freed that comes last: the call may have
-// a context that ends with the hold.
+// PublishForceUnlock notifies the former holders that these locks were force-unlocked.
+// When force-unlocking several locks, call it after the last one: the caller's context
+// may be one that is canceled when the hold ends.
 func PublishForceUnlock(freed ...ForceTarget) {
 	for _, f := range freed {
 		f.Lock.engine.presence.PublishForceUnlock(f.Lock.resource.Key)
 	}
 }
 
-func (l *Lock) forced(answer script.Reply) (bool, error) {
-	if l.resource.LogIfPublishFailed(answer) {
+// parseForceReply reports whether a force-unlock released the lock.
+func (l *Lock) parseForceReply(reply script.Reply) (bool, error) {
+	if l.resource.LogIfPublishFailed(reply) {
 		return true, nil
 	}
-	v, err := answer.Ints(1)
+	v, err := reply.Ints(1)
 	return err == nil && v[0] == holding.StatusOK, err
 }
 
-// ForceUnlock frees the lock whoever holds it, and tells whether anybody did.
+// ForceUnlock releases the lock regardless of its owner and reports whether it was held.
 func (l *Lock) ForceUnlock(ctx context.Context) (bool, error) {
-	return ForceTarget{Lock: l, Whoever: true}.free(ctx)
+	return ForceTarget{Lock: l, Whoever: true}.forceUnlock(ctx)
 }
 
-// ForceUnlockOwner frees the lock if that owner has it, and tells whether it did.
+// ForceUnlockOwner releases the lock if owner holds it and reports whether it did.
 func ForceUnlockOwner(ctx context.Context, l *Lock, owner string) (bool, error) {
-	return ForceTarget{Lock: l, Owner: owner}.free(ctx)
+	return ForceTarget{Lock: l, Owner: owner}.forceUnlock(ctx)
 }
 
-func (f ForceTarget) free(ctx context.Context) (bool, error) {
+func (f ForceTarget) forceUnlock(ctx context.Context) (bool, error) {
 	freed, errs := ForceUnlock(ctx, f)
 	if freed[0] {
 		PublishForceUnlock(f)

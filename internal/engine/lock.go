@@ -14,28 +14,33 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
-// A Lock is what all kinds that are one key in Redis have in common. It is stateless; all its methods may be called at once.
+// A Lock implements what all lock types with a single main key in Redis have in common.
+// It is stateless and safe for concurrent use. The query and force-unlock methods may be
+// called only if the driver is a LockDriver.
 type Lock struct {
 	engine      *Engine
 	resource    holding.Resource
 	driver      Driver
-	locker      LockDriver             // the driver, if it is one; its methods are called for no other
-	sided       ReadWriteDriver        // the driver, if it is one
-	polling     func() backoff.BackOff // of WithPolling
-	waiterLease time.Duration          // of WithWaiterLease
-	err         error                  // why no call can be made; told by the first one
+	lockDriver  LockDriver             // driver as a LockDriver, or nil
+	rwDriver    ReadWriteDriver        // driver as a ReadWriteDriver, or nil
+	polling     func() backoff.BackOff // set by WithPolling
+	waiterLease time.Duration          // set by WithWaiterLease
+	err         error                  // configuration error, returned by every call
 }
 
 var _ locking.Lock = (*Lock)(nil)
 
-// NewLock makes the lock of that name, which Redis knows as key. What is not possible
-// is told by its first call.
+// NewLock returns the lock with the given name, which is stored in Redis under key. It
+// does not contact Redis. An invalid name or option is reported when the lock is used.
 func (e *Engine) NewLock(d Driver, name, key string, options locking.LockOptions) *Lock {
 	l := &Lock{engine: e, driver: d, polling: options.Polling, waiterLease: options.WaiterLease, err: options.Err}
-	l.resource = holding.Resource{Name: name, Key: key, QueueName: waitline.Name{Key: key, Side: d.Side()}, Driver: d, Sharing: d.Sharing(), Lease: options.Lease, NoReentry: options.NoReentry}
+	l.resource = holding.Resource{
+		Name: name, Key: key, QueueName: waitline.Name{Key: key, Side: d.Side()},
+		Driver: d, Sharing: d.Sharing(), Lease: options.Lease, NoReentry: options.NoReentry,
+	}
 	l.resource.Polling = options.Polling != nil
-	l.locker, _ = d.(LockDriver)
-	l.sided, _ = d.(ReadWriteDriver)
+	l.lockDriver, _ = d.(LockDriver)
+	l.rwDriver, _ = d.(ReadWriteDriver)
 	if w, ok := d.(holding.WeightedDriver); ok {
 		l.resource.Weight = w.Weight()
 	}
@@ -56,7 +61,7 @@ func (e *Engine) NewLock(d Driver, name, key string, options locking.LockOptions
 		l.err = fmt.Errorf("%w: it is empty", locking.ErrInvalidName)
 	}
 	if l.err == nil {
-		e.use(d)
+		e.recordDriver(d)
 		e.PublishMode.SetSampleKey(key)
 	}
 	return l
@@ -75,45 +80,53 @@ func (e *Engine) checkKey(key string) error {
 	return nil
 }
 
-// Log tells the log of the lock's client.
+// Warn logs a warning with the logger of the lock's client.
 func (l *Lock) Warn(message string, args ...any) { l.engine.Warn(message, args...) }
 
-// Name tells the name as the caller gave it.
+// Name returns the name that the caller gave the lock.
 func (l *Lock) Name() string { return l.resource.Name }
 
-// Lock acquires the lock in one of five ways. It re-enters where ctx carries an owner that has the lock; makes one
-// attempt where the wait is 0; asks by a policy of the caller's; waits in the lock's queue in Redis; or waits in line with the
-// other callers of this client.
+// Lock acquires the lock with the first of five strategies that applies:
+//
+//  1. If ctx carries an owner that holds the lock, Lock reenters it.
+//  2. If the wait is 0, Lock makes a single attempt.
+//  3. If the lock has a polling policy, Lock polls.
+//  4. If the lock is fair, Lock waits in the fair queue in Redis.
+//  5. Otherwise Lock waits in the client's local wait queue.
 func (l *Lock) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking.Hold, error) {
-	a := &acquisition{alone: true}
+	a := &acquisition{standalone: true}
 	outer, err := a.begin(l, ctx, ctx, opts...)
 	if err != nil {
 		return nil, &locking.LockError{Op: "acquire", Name: l.resource.Name, Err: err}
 	}
-	defer a.end() // also when a tracer panics, or the caller's ctx does
+	defer a.end() // also runs if the caller's tracer or ctx panics
 	var h *holding.Hold
-	queue, queues := l.driver.(FairQueueDriver)
+	queue, isFair := l.driver.(FairQueueDriver)
 	for err = a.prepare(); h == nil && err == nil; outer = nil {
 		switch {
-		case outer != nil: // neither a hold nor an error: it has unlocked everything, so ctx names nobody any more
+		case outer != nil:
+			// reenter returns nil, nil if the owner has unlocked all of its holds. The
+			// next iteration then acquires as a new owner.
 			h, err = a.reenter(outer)
-		case a.single:
-			h, err = a.once()
+		case a.singleAttempt:
+			h, err = a.tryOnce()
 		case l.polling != nil:
 			h, err = a.poll(l.polling())
-		case queues:
-			h, err = a.wait(a.takePlace(queue))
+		case isFair:
+			h, err = a.wait(a.newFairWaiter(queue))
 		default:
-			// Crowds wait in becomeHead. It is called from here and not from deeper, so that a goroutine that does little
-			// else makes do with the smallest stack, 2 KB: half of that is kept free, and a third of the rest is select's.
-			if a.line = a.joinLine(); a.line.w.BecameHead != nil {
-				a.line.becomeHead()
+			// Under contention, most goroutines block in waitUntilHead. It is called here
+			// rather than deeper in the call chain, so that a goroutine that does little
+			// else fits in the minimum stack of 2 KB. The runtime keeps half of that
+			// free, and select uses a third of the rest.
+			if a.waiter = a.joinLocalQueue(); a.waiter.entry.BecameHead != nil {
+				a.waiter.waitUntilHead()
 			}
-			h, err = a.wait(a.line)
+			h, err = a.wait(a.waiter)
 		}
 	}
 	if a.Tracer != nil {
-		a.tell(h, err)
+		a.traceResult(h, err)
 	}
 	if err != nil {
 		a.awaitCleanups()
@@ -122,12 +135,12 @@ func (l *Lock) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking
 	return h, nil
 }
 
-// TryLock waits at most that long for another owner.
+// TryLock is Lock with WithWait(wait) and WithLease(lease).
 func (l *Lock) TryLock(ctx context.Context, wait, lease time.Duration) (locking.Hold, error) {
 	return l.Lock(ctx, locking.WithWait(wait), locking.WithLease(lease))
 }
 
-// Do acquires the lock, runs fn with the hold's context and releases it.
+// Do acquires the lock, runs fn with the hold's context, and releases the lock.
 func (l *Lock) Do(ctx context.Context, fn func(context.Context) error, opts ...locking.AcquireOption) error {
 	if fn == nil {
 		return NilFuncError(l.Name())
@@ -139,19 +152,20 @@ func (l *Lock) Do(ctx context.Context, fn func(context.Context) error, opts ...l
 	return RunAndUnlock(ctx, h, fn)
 }
 
-// NoFunc is the error of Do without a function.
+// NilFuncError returns the error for a call to Do with a nil function.
 func NilFuncError(name string) error { return fmt.Errorf("do %q: holdfast: fn is nil", name) }
 
-// During runs fn with the hold's context and unlocks then, also when fn panics: the rest of Do.
+// RunAndUnlock runs fn with the hold's context and then unlocks, even if fn panics. It
+// joins fn's error with Unlock's, and adds ErrLost if the hold was lost while fn ran.
 func RunAndUnlock(ctx context.Context, h locking.Hold, fn func(context.Context) error) (err error) {
 	defer func() {
-		lost := h.Err()
-		unlocked := h.Unlock(ctx)
-		if !errors.Is(lost, locking.ErrLost) || errors.Is(unlocked, locking.ErrLost) {
-			lost = nil // said already
+		holdErr := h.Err()
+		unlockErr := h.Unlock(ctx)
+		if !errors.Is(holdErr, locking.ErrLost) || errors.Is(unlockErr, locking.ErrLost) {
+			holdErr = nil // the hold was not lost, or Unlock already reports it
 		}
-		if unlocked != nil || lost != nil {
-			err = errors.Join(err, unlocked, lost)
+		if unlockErr != nil || holdErr != nil {
+			err = errors.Join(err, unlockErr, holdErr)
 		}
 	}()
 	return fn(h.Context(ctx))

@@ -11,16 +11,18 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
-// What follows is what locks are asked that are members of others: what goes together, what is
-// the same, and in which order they are acquired.
+// This file has the methods that multi locks and quorum locks use to batch, deduplicate
+// and order their members.
 
-// Together tells whether two locks can be asked for in one Ask.
+// CanShareCall reports whether two locks can be sent in one script call, as TryAcquireAll
+// and ForceUnlock require.
 func (l *Lock) CanShareCall(other *Lock) bool {
 	return l.engine == other.engine && l.engine.Sender.CanShareCall(l.resource.Key, other.resource.Key)
 }
 
-// AwaitProbe waits briefly until it is known whether these locks of one client are
-// Together. Until then they are not, which is safe but makes their operations non-atomic.
+// AwaitProbe waits briefly until it is known whether these locks, which must belong to
+// one client, can share a call. Until then CanShareCall reports false, which is safe but
+// makes their operations non-atomic.
 func AwaitProbe(ctx context.Context, locks []*Lock) {
 	e := locks[0].engine
 	if len(locks) == 1 || e.Running.Err() != nil {
@@ -33,22 +35,23 @@ func AwaitProbe(ctx context.Context, locks []*Lock) {
 	e.Sender.AwaitProbe(ctx, e.Closed, keys)
 }
 
-// Slots tells whether the lock's server is known to be a cluster.
+// IsCluster reports whether the lock's server is known to be a cluster.
 func (l *Lock) IsCluster() bool { return l.engine.Sender.IsCluster() }
 
-// Server is where the lock is.
+// Server returns the Redis deployment that stores the lock.
 func (l *Lock) Server() *backend.Server { return l.engine.Server }
 
-// Owns tells whether a hold is one of this lock.
+// Owns reports whether held is a hold of this lock.
 func (l *Lock) Owns(held holding.MemberHold) bool { return l.resource.Owns(held) }
 
-// Carries tells whether an owner is one of this lock.
+// HasOwnerIn reports whether c has an owner of this lock.
 func (l *Lock) HasOwnerIn(c holding.OwnerLookup) bool { return c.Value(l.resource.ContextKey) != nil }
 
-// OneClient tells whether two locks are of one client.
+// SameClient reports whether two locks belong to the same client.
 func (l *Lock) SameClient(other *Lock) bool { return l.engine == other.engine }
 
-// Key is the same for all locks of one client and one key in Redis, and can be compared with ==.
+// Key returns a comparable value that is equal for all locks with the same client and
+// Redis key.
 func (l *Lock) Key() any {
 	if l.engine == nil {
 		return nil
@@ -56,15 +59,17 @@ func (l *Lock) Key() any {
 	return holding.ContextKey{Backend: l.engine.Backend, Key: l.resource.Key}
 }
 
-// Same tells whether two locks are the same one: of one client, one key, one kind.
+// Same reports whether two locks have the same client, key and lock type.
 func (l *Lock) Same(other *Lock) bool {
 	return l.engine == other.engine && l.resource.Key == other.resource.Key && l.Kind() == other.Kind()
 }
 
-// Single is the lock itself; a type that has one inside is a single lock too.
+// Single returns l. A type that wraps a Lock provides this method so that the function
+// Single recognizes it.
 func (l *Lock) Single() *Lock { return l }
 
-// Single is the one lock that a Lock is, or nil if it is several, or none of ours.
+// Single returns the Lock behind l, or nil if l consists of several locks or is not
+// implemented by this module.
 func Single(l locking.Lock) *Lock {
 	if single, is := l.(interface{ Single() *Lock }); is {
 		return single.Single()
@@ -72,38 +77,41 @@ func Single(l locking.Lock) *Lock {
 	return nil
 }
 
-// Members are those of a part of a group: a single lock is its own.
+// Members returns l as the only member, so that a Lock can be a part of a group.
 func (l *Lock) Members() []*Lock { return []*Lock{l} }
 
-// Kind is the driver's name.
+// Kind returns the name of the lock type.
 func (l *Lock) Kind() string { return l.driver.Kind() }
 
-// Queues tells whether waiters of the lock stand in a queue in Redis.
+// IsFair reports whether the lock's waiters form a queue in Redis.
 func (l *Lock) IsFair() bool {
 	_, ok := l.driver.(FairQueueDriver)
 	return ok
 }
 
-// Impossible is why no call of the lock is possible, or nil.
+// ConfigError returns the error that makes every call on the lock fail, or nil.
 func (l *Lock) ConfigError() error { return l.err }
 
-// OnClose has f called on a goroutine of its own when the client closes, unless it is
-// stopped before.
+// OnClose arranges for f to run on its own goroutine when the client is closed. stop
+// cancels that, as with [context.AfterFunc].
 func (l *Lock) OnClose(f func()) (stop func() bool) { return context.AfterFunc(l.engine.Running, f) }
 
-// MemberError says which of several locks an error is about: by name, and by server, as those
-// of a quorum lock may all have one name. It is nil if err is.
+// MemberError wraps err with the lock's name and server. The server is included because
+// the members of a quorum lock may all have the same name. It returns nil if err is nil.
 func (l *Lock) MemberError(err error) error { return l.engine.Server.MemberError(l.Name(), err) }
 
-// Compare orders locks the same way in all processes that name their servers alike: by
-// server, slot and key. Servers of one name are ordered as their clients were made: a client
-// behind sentinels does not tell which ones these are, or the name of its master.
+// Compare orders locks by server name, cluster slot and key. The order is the same in all
+// processes that use the same server addresses. Ties are broken by the order in which the
+// clients were created, because a Sentinel client exposes neither its sentinels nor its
+// master's name.
 func (l *Lock) Compare(other *Lock) int {
 	if n := strings.Compare(l.Server().Name, other.Server().Name); n != 0 {
 		return n
 	}
 	key, otherKey := l.resource.Key, other.resource.Key
-	if l.IsCluster() || other.IsCluster() { // of two clients of one cluster behind a proxy only one may know it yet
+	// If two clients reach one cluster through a proxy, only one of them may have
+	// detected the cluster so far.
+	if l.IsCluster() || other.IsCluster() {
 		if n := keys.Slot(key) - keys.Slot(otherKey); n != 0 {
 			return n
 		}

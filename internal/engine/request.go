@@ -12,48 +12,53 @@ import (
 	"github.com/holdfast-go/holdfast/tracing"
 )
 
-// A request asks Redis for a lock, once a try.
+// A request builds the acquire operation for each attempt and interprets the reply. It is
+// responsible for rolling back whatever may have executed without becoming a hold.
 type request interface {
-	// op is what to send, and for whom.
+	// op returns the operation for the next attempt and the owner that it acquires for.
 	op() (*holding.Owner, script.Op)
-	// reply takes what came of it. Another owner has the lock until that time, unless a message comes; zero: it is acquired.
-	reply(answer script.Reply, x backend.Result) (busyUntil time.Time, err error)
-	// discard: the lock was acquired, but it is no hold.
+	// handleReply processes the result of an attempt. A zero busyUntil and a nil error
+	// mean that Redis granted the lock. A nonzero busyUntil means that the lock is busy,
+	// and is when to retry unless a notification arrives earlier.
+	handleReply(reply script.Reply, result backend.Result) (busyUntil time.Time, err error)
+	// discard is called if Redis granted the lock but no hold could be created.
 	discard()
 }
 
-// try sends one acquire. Neither a hold nor an error: another owner has the lock. What may
-// have reached Redis without becoming a hold is the request's to undo.
+// try makes one attempt to acquire the lock. It returns nil, nil if the lock is busy.
 func (a *acquisition) try(r request) (*holding.Hold, error) {
 	a.span.Attempt()
 	o, op := r.op()
-	x := a.Exec(a.until, a.seen, a.Closed, op)
-	busyUntil, err := r.reply(x.Replies[0], x)
+	result := a.Exec(a.waitCtx, a.hookCtx, a.Closed, op)
+	busyUntil, err := r.handleReply(result.Replies[0], result)
 	switch {
 	case err != nil:
 		return nil, a.ExplainClientMismatch(err)
 	case !busyUntil.IsZero():
-		return nil, a.doubt()
+		return nil, a.checkKeyIsLock()
 	}
-	return a.admit(r, o, x.Sent)
+	return a.createHold(r, o, result.Sent)
 }
 
-// doubt asks whether what has no TTL is a lock at all: locks have one, and data of others that are kept under the same name mostly have not. Who waits for them would do
-// so for ever.
-func (a *acquisition) doubt() error {
-	if !a.odd {
+// checkKeyIsLock verifies that a busy key without a TTL really stores a lock. Locks have
+// a TTL, whereas unrelated data under the same name usually does not, and a caller would
+// wait for such a key forever.
+func (a *acquisition) checkKeyIsLock() error {
+	if !a.keyHasNoTTL {
 		return nil
 	}
-	a.odd = false
-	x := a.Exec(a.until, a.seen, a.Closed, a.lock.locker.Other(a.lock.resource.Key))
-	if err := x.Replies[0].Err; redis.HasErrorPrefix(err, "WRONGTYPE") {
+	a.keyHasNoTTL = false
+	result := a.Exec(a.waitCtx, a.hookCtx, a.Closed, a.lock.lockDriver.Other(a.lock.resource.Key))
+	if err := result.Replies[0].Err; redis.HasErrorPrefix(err, "WRONGTYPE") {
 		return err
 	}
-	return nil // it is one, or nobody knows
+	return nil // the key is a lock, or the check failed
 }
 
-// admit makes a hold of the owner's acquire that was answered.
-func (a *acquisition) admit(r request, o *holding.Owner, sent time.Time) (*holding.Hold, error) {
+// createHold turns a successful acquire into a hold. sent is when the acquire that got
+// the reply was sent. If the client is closed or the reply came too late, createHold
+// discards the acquire and returns an error.
+func (a *acquisition) createHold(r request, o *holding.Owner, sent time.Time) (*holding.Hold, error) {
 	if a.Running.Err() != nil {
 		r.discard()
 		return nil, locking.ErrClosed
@@ -61,7 +66,7 @@ func (a *acquisition) admit(r request, o *holding.Owner, sent time.Time) (*holdi
 	if !a.PublishMode.Resolved.Load() {
 		a.PublishMode.ResolveAsync()
 	}
-	h := o.NewHold(&a.lock.resource, a.ask)
+	h := o.NewHold(&a.lock.resource, a.options)
 	if !o.AddHold(h, sent, a.lease) {
 		r.discard()
 		return nil, ErrReplyAfterExpiry
@@ -69,152 +74,171 @@ func (a *acquisition) admit(r request, o *holding.Owner, sent time.Time) (*holdi
 	return h, nil
 }
 
-// until is when to ask again after an answer {0, ms}.
-func until(ms int64) time.Time {
+// retryTime returns when to retry after the reply {0, ms}.
+func retryTime(ms int64) time.Time {
 	if ms < 0 {
 		return time.Now().Add(backend.FallbackPollInterval)
 	}
 	return time.Now().Add(time.Duration(ms) * time.Millisecond)
 }
 
-// The second number of an answer that says that others have the lock.
+// Special values of ms in a "busy" reply {0, ms}.
 const (
-	noTTL = -1
-	unset = -2 // of a semaphore: nobody has given it permits
+	noTTL         = -1
+	permitsNotSet = -2 // semaphores only
 )
 
-// A first request is of an owner that does not have the lock, and takes no place in a queue. After an answer of unknown outcome
-// it asks for a new owner.
+// An initialAcquire is the request for an owner that does not hold the lock yet. It never
+// joins a fair queue. After an attempt with an unknown outcome it switches to a new
+// owner.
 type initialAcquire struct {
 	a *acquisition
-	o *holding.Owner // nil until it is needed: most callers of a crowd have none
+	o *holding.Owner // created on demand; under contention most waiters never need one
 }
 
-func (f *initialAcquire) op() (*holding.Owner, script.Op) {
-	l := f.a.lock
-	if f.o == nil {
-		f.o = l.resource.NewOwner(f.a.lease)
+func (r *initialAcquire) op() (*holding.Owner, script.Op) {
+	l := r.a.lock
+	if r.o == nil {
+		r.o = l.resource.NewOwner(r.a.lease)
 	}
 	if q, ok := l.driver.(FairQueueDriver); ok {
-		return f.o, q.AcquireOrEnqueue(l.resource.Key, f.o.ID, f.a.lease, QueueEntry{}, f.a.PublishMode.Command())
+		return r.o, q.AcquireOrEnqueue(l.resource.Key, r.o.ID, r.a.lease, QueueEntry{}, r.a.PublishMode.Command())
 	}
-	if l.sided != nil {
-		return f.o, l.sided.AcquireInitial(l.resource.Key, f.o.ID, f.a.lease, f.a.call())
+	if l.rwDriver != nil {
+		return r.o, l.rwDriver.AcquireInitial(l.resource.Key, r.o.ID, r.a.lease, r.a.callInfo())
 	}
-	return f.o, l.driver.Acquire(l.resource.Key, f.o.ID, f.a.lease, 0)
+	return r.o, l.driver.Acquire(l.resource.Key, r.o.ID, r.a.lease, 0)
 }
 
-// reply keeps the owner only while no copy for it may still arrive; or once it has the lock: then that is undone when it has ended.
-func (f *initialAcquire) reply(answer script.Reply, x backend.Result) (busyUntil time.Time, err error) {
-	v, err := answer.Ints(2)
+// handleReply decides what becomes of the owner (invariants 2 and 3 in package holding).
+//
+// If the lock was acquired, unconfirmed duplicates are attached to the owner and rolled
+// back when it ends. Otherwise anything that may have executed is rolled back now, and
+// the next attempt uses a new owner, so that the rollback cannot release what that
+// attempt acquires. The owner is reused only after a "busy" reply with no unconfirmed
+// duplicates.
+func (r *initialAcquire) handleReply(reply script.Reply, result backend.Result) (busyUntil time.Time, err error) {
+	v, err := reply.Ints(2)
 	if err == nil && v[0] == holding.StatusOK {
-		if len(x.Unconfirmed) > 0 {
-			f.o.TrackUnconfirmed(x.Unconfirmed...)
+		if len(result.Unconfirmed) > 0 {
+			r.o.TrackUnconfirmed(result.Unconfirmed...)
 		}
-		if len(answer.Values) == 3 {
-			if token, err := parseToken(answer); err == nil {
-				f.o.AcquireData = []int64{token}
+		if len(reply.Values) == 3 {
+			if token, err := parseToken(reply); err == nil {
+				r.o.AcquireData = []int64{token}
 			}
 		}
 		return busyUntil, nil
 	}
-	if len(x.Unconfirmed) > 0 || backend.ClassOf(err) == script.Unknown || err != nil && f.marks() { // also where the answer makes no sense, or a try before has left a mark
-		stray := x.Unconfirmed
-		if f.marks() { // then a copy that finds others with the lock leaves something too
-			f.o.TrackUnconfirmed(stray...)
-			f.a.trackCleanup(f.o)
-			stray = nil
+	// A malformed reply also counts as an unknown outcome. A writer rolls back after any
+	// error, because an earlier attempt may have left its marker.
+	if len(result.Unconfirmed) > 0 || backend.ClassOf(err) == script.Unknown || err != nil && r.leavesMarker() {
+		unconfirmed := result.Unconfirmed
+		if r.leavesMarker() {
+			// Even a duplicate that finds the lock busy leaves a marker.
+			r.o.TrackUnconfirmed(unconfirmed...)
+			r.a.trackCleanup(r.o)
+			unconfirmed = nil
 		}
-		f.o.StartRollback(stray...)
+		r.o.StartRollback(unconfirmed...)
 	}
-	if err != nil || len(x.Unconfirmed) > 0 {
-		f.o = nil
+	if err != nil || len(result.Unconfirmed) > 0 {
+		r.o = nil
 	}
 	if err == nil {
-		if len(answer.Values) == 3 && answer.Values[2] == int64(1) {
-			f.a.span.Event(tracing.EventGiveWay)
+		if len(reply.Values) == 3 && reply.Values[2] == int64(1) {
+			r.a.span.Event(tracing.EventGiveWay)
 		}
-		busyUntil, f.a.taken = until(v[1]), time.Time{}
-		if f.a.lock.resource.Sharing == holding.Counted { // and so never a member of a group, of which another goroutine may read this
-			f.a.unset = v[1] == unset
+		busyUntil, r.a.holderExpiry = retryTime(v[1]), time.Time{}
+		if r.a.lock.resource.Sharing == holding.Counted {
+			// Only semaphores may write permitsUnset. They are never members of a group,
+			// where another goroutine may read the field concurrently.
+			r.a.permitsUnset = v[1] == permitsNotSet
 		} else {
-			f.a.odd = v[1] == noTTL
+			r.a.keyHasNoTTL = v[1] == noTTL
 		}
-		// It is the lease of one owner only where nobody stands in a queue, nor gives way to a writer.
-		alone := len(answer.Values) == 2 || len(answer.Values) == standingInts && answer.Values[4] == int64(0)
-		if v[1] > 0 && alone && f.a.lock.resource.Sharing != holding.Counted {
-			f.a.taken = busyUntil
+		// The time in the reply is the holder's lease only if the fair queue is empty and
+		// the reply is not about priority for a waiting writer.
+		isHolderTTL := len(reply.Values) == 2 || len(reply.Values) == queueReplyLen && reply.Values[4] == int64(0)
+		if v[1] > 0 && isHolderTTL && r.a.lock.resource.Sharing != holding.Counted {
+			r.a.holderExpiry = busyUntil
 		}
 	}
 	return busyUntil, err
 }
 
-func (f *initialAcquire) discard() {
-	f.o.StartRollback()
-	f.o = nil
+func (r *initialAcquire) discard() {
+	r.o.StartRollback()
+	r.o = nil
 }
 
-// marks tells whether the caller leaves a mark in Redis while it waits.
-func (f *initialAcquire) marks() bool {
-	s := f.a.lock.sided
-	return s != nil && s.Opposite().MarksWaiters && !f.a.single
+// leavesMarker reports whether an attempt that finds the lock busy stores a waiting
+// writer's marker in Redis.
+func (r *initialAcquire) leavesMarker() bool {
+	s := r.a.lock.rwDriver
+	return s != nil && s.Opposite().MarksWaiters && !r.a.singleAttempt
 }
 
-// giveUp takes the mark back of a call that will not have the lock.
-func (f *initialAcquire) giveUp() {
-	if f.marks() && f.o != nil && f.o.EndCause() == nil && f.o.Count() == 0 {
-		f.o.StartRollback()
-		f.a.trackCleanup(f.o)
-		f.o = nil
+// removeMarker removes the waiting writer's marker of a call that ends without the lock.
+func (r *initialAcquire) removeMarker() {
+	if r.leavesMarker() && r.o != nil && r.o.EndCause() == nil && r.o.Count() == 0 {
+		r.o.StartRollback()
+		r.a.trackCleanup(r.o)
+		r.o = nil
 	}
 }
 
-// An again is the request of an owner that has the lock already, and is reserved for it. The owner's id stays,
-// so a copy of unknown outcome may be followed by another one: both say which count
-// is to be reached.
+// A reentrantAcquire is the request for an owner that already holds the lock. The owner
+// must be reserved while the request is in use. The owner ID stays the same after an
+// attempt with an unknown outcome. Retrying is safe, because every attempt specifies the
+// same resulting hold count.
 type reentrantAcquire struct {
-	a      *acquisition
-	o      *holding.Owner
-	before int               // how many holds the owner has
-	stray  []backend.Attempt // copies that may have been executed, or may still be; none once a hold has come of them
+	a           *acquisition
+	o           *holding.Owner
+	holdsBefore int               // the owner's hold count before this acquire
+	unconfirmed []backend.Attempt // sends without a reply; cleared by a success
 }
 
-// begin must be called before each try. ErrUnlocked: the owner has unlocked everything.
+// begin must be called before each attempt. It returns ErrUnlocked if the owner has
+// unlocked all of its holds.
 func (r *reentrantAcquire) begin() (err error) {
-	r.before, err = r.o.CheckReentry()
+	r.holdsBefore, err = r.o.CheckReentry()
 	if err == nil && (r.o.NoReentry || r.a.lock.resource.NoReentry) {
-		return locking.ErrDeadlock // the hold came while we waited: a quorum lock's member, say
+		// acquisition.begin saw no hold, but one was added while this call waited for the
+		// reservation. That can happen to a member of a quorum lock.
+		return locking.ErrDeadlock
 	}
 	return err
 }
 
 func (r *reentrantAcquire) op() (*holding.Owner, script.Op) {
 	r.o.RecordLease(r.a.lease)
-	return r.o, r.a.lock.driver.Acquire(r.a.lock.resource.Key, r.o.ID, r.a.lease, r.before)
+	return r.o, r.a.lock.driver.Acquire(r.a.lock.resource.Key, r.o.ID, r.a.lease, r.holdsBefore)
 }
 
-func (r *reentrantAcquire) reply(answer script.Reply, x backend.Result) (busyUntil time.Time, err error) {
-	r.stray = append(r.stray, x.Unconfirmed...)
-	v, err := answer.Ints(2)
+func (r *reentrantAcquire) handleReply(reply script.Reply, result backend.Result) (busyUntil time.Time, err error) {
+	r.unconfirmed = append(r.unconfirmed, result.Unconfirmed...)
+	v, err := reply.Ints(2)
 	switch {
 	case err != nil:
 	case v[0] != holding.StatusOK:
-		r.o.End(holding.Lost) // it is gone, though no hold had been told
+		r.o.End(holding.Lost) // the lock is gone, and no renewal has noticed yet
 		err = locking.ErrLost
 	default:
-		r.stray = nil // they reach for the same count
+		r.unconfirmed = nil // duplicates set the same count, so they are harmless
 	}
 	return busyUntil, err
 }
 
-// discard needs to do nothing: the next command of the owner says how many holds there are.
+// discard does nothing, because the owner's next command sets the correct hold count.
 func (r *reentrantAcquire) discard() {}
 
-// end frees the owner. What may have been executed in vain is undone, down to the holds that there are.
+// end releases the owner's reservation. If an attempt may have executed without producing
+// a hold, end first starts a rollback to the actual hold count.
 func (r *reentrantAcquire) end() {
-	if len(r.stray) > 0 {
-		r.o.StartRollback(r.stray...)
-		r.stray = nil
+	if len(r.unconfirmed) > 0 {
+		r.o.StartRollback(r.unconfirmed...)
+		r.unconfirmed = nil
 	}
 	r.o.Unreserve()
 }

@@ -26,11 +26,12 @@ func (counter) Kind() string             { return "counter" }
 func (counter) Sharing() holding.Sharing { return holding.Shared }
 func (counter) Side() waitline.Side      { return "counter" }
 
-// What counts is not sent again once the receipt may be gone, as after a process stood still. This one leaves none.
-func TestErrandIsNotSentLate(t *testing.T) {
+// An operation is not resent once its receipt may have expired, as after a process pause.
+// The test's script stores no receipt, so a resend would count twice.
+func TestIdempotentOpIsNotResentLate(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
-		defer func(d time.Duration) { copiesFor = d }(copiesFor)
-		copiesFor = backend.ResendDelay
+		defer func(d time.Duration) { resendWindow = d }(resendWindow)
+		resendWindow = backend.ResendDelay
 		count := script.New("test.count", "return {1, redis.call('INCR', KEYS[1])}")
 		server := redistest.Start(t)
 		proxy := faultproxy.New(t, server.Addr(), 1)
@@ -62,14 +63,14 @@ func TestErrandIsNotSentLate(t *testing.T) {
 	})
 }
 
-func TestIsLate(t *testing.T) {
+func TestResendWindowExpired(t *testing.T) {
 	now := time.Now()
 	for _, c := range []struct {
 		after time.Duration
 		want  bool
-	}{{copiesFor - time.Millisecond, false}, {copiesFor, true}} {
+	}{{resendWindow - time.Millisecond, false}, {resendWindow, true}} {
 		for clock, at := range map[string]time.Time{"monotonic": now.Add(c.after), "wall": now.Add(c.after).Round(0)} {
-			if got := isLate(now, at); got != c.want {
+			if got := resendWindowExpired(now, at); got != c.want {
 				t.Errorf("%v later by the %s clock: got %v, want %v", c.after, clock, got, c.want)
 			}
 		}

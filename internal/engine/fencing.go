@@ -11,10 +11,10 @@ import (
 
 // LastToken runs op, which replies with a fencing token, and returns that token.
 func LastToken(ctx context.Context, l *Lock, op func(key string) script.Op) (int64, error) {
-	answer, err := l.question(ctx, func(string) script.Op { return op(l.resource.Key) })
+	reply, err := l.execOne(ctx, func(string) script.Op { return op(l.resource.Key) })
 	var token int64
 	if err == nil {
-		token, err = parseToken(answer)
+		token, err = parseToken(reply)
 	}
 	if err != nil {
 		return 0, &locking.LockError{Op: "inspect", Name: l.Name(), Err: err}
@@ -24,10 +24,10 @@ func LastToken(ctx context.Context, l *Lock, op func(key string) script.Op) (int
 
 // parseToken returns the fencing token at the end of a reply. It is sent as text because
 // Lua numbers are exact only up to 2^53. As in Redis, "+7" and "007" are not integers.
-func parseToken(answer script.Reply) (int64, error) {
+func parseToken(reply script.Reply) (int64, error) {
 	var text string
-	if n := len(answer.Values); n > 0 {
-		text, _ = answer.Values[n-1].(string)
+	if n := len(reply.Values); n > 0 {
+		text, _ = reply.Values[n-1].(string)
 	}
 	token, err := strconv.ParseInt(text, 10, 64)
 	if err != nil || strconv.FormatInt(token, 10) != text {

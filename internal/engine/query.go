@@ -1,0 +1,192 @@
+package engine
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/backend"
+	"github.com/holdfast-go/holdfast/internal/holding"
+	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/locking"
+)
+
+// queryTimeout bounds calls that never wait for a lock, such as queries and ForceUnlock.
+const queryTimeout = backend.ReplyTimeout
+
+// execOne is execBatch for a single idempotent operation.
+func (l *Lock) execOne(ctx context.Context, op func(publish string) script.Op) (script.Reply, error) {
+	replies, err := l.execBatch(ctx, func(publish string) []script.Op { return []script.Op{op(publish)} }, true)
+	if err != nil {
+		return script.Reply{}, err
+	}
+	return replies[0], replies[0].Err
+}
+
+// execBatch sends operations other than acquires in one call. It retries until ctx is
+// done or queryTimeout has passed, as long as it is certain that none of them executed.
+// If idempotent is true, it also retries when the outcome is unknown. If the error is
+// nil, there is one reply per operation, and each reply may have an error of its own.
+func (l *Lock) execBatch(
+	ctx context.Context, ops func(publish string) []script.Op, idempotent bool,
+) ([]script.Reply, error) {
+	if err := l.beginCall(ctx); err != nil {
+		return nil, err
+	}
+	e := l.engine
+	defer e.Calls.Done()
+	bounded, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+
+	publish, err := e.PublishMode.Resolve(bounded, e.Closed)
+	var backOff backend.LazyBackOff
+	var lastRedisErr error // reported along with a later timeout
+	for err == nil {
+		var replies []script.Reply
+		if idempotent {
+			replies = e.Exec(bounded, backend.HookContext(ctx), e.Closed, ops(publish)...).Replies
+		} else {
+			replies = e.ExecOnce(bounded, backend.HookContext(ctx), e.Closed, true, ops(publish)...).Replies
+		}
+		if slices.ContainsFunc(replies, isFinal) {
+			return replies, nil
+		}
+		reply := replies[0]
+		class := backend.ClassOf(reply.Err)
+		noReply := errors.Is(reply.Err, backend.ErrNoReply) || class == script.Unknown
+		switch {
+		case !noReply:
+			lastRedisErr = reply.Err
+		case lastRedisErr != nil:
+			reply.Err = fmt.Errorf("%w; previous error: %w", reply.Err, lastRedisErr)
+		}
+		retry := class == script.NotExecuted || class == script.Unknown && idempotent
+		if !retry || !e.Sleep(bounded, backOff.Next(e.Retry), e.Closed) {
+			err = reply.Err
+		}
+	}
+	if e.Running.Err() != nil {
+		return nil, locking.ErrClosed
+	}
+	return nil, backend.WithContextError(ctx, backend.PublicError(err))
+}
+
+// isFinal reports whether a reply is a success or an error that a retry cannot fix.
+func isFinal(a script.Reply) bool {
+	class := backend.ClassOf(a.Err)
+	return class == script.OK || class == script.Refused
+}
+
+// OwnerFromContext returns the owner of this lock that ctx carries, or nil.
+func OwnerFromContext(ctx context.Context, l *Lock) *holding.Owner {
+	if ctx == nil {
+		return nil
+	}
+	o, _ := ctx.Value(l.resource.ContextKey).(*holding.Owner)
+	return o
+}
+
+// Query runs a read-only operation and returns the two integers of its reply. opName
+// names the operation in errors.
+func Query(ctx context.Context, l *Lock, opName string, op func(key string) script.Op) ([]int64, error) {
+	reply, err := l.execOne(ctx, func(string) script.Op { return op(l.resource.Key) })
+	var v []int64
+	if err == nil {
+		v, err = reply.Ints(2)
+	}
+	if err != nil {
+		return nil, &locking.LockError{Op: opName, Name: l.Name(), Err: err}
+	}
+	return v, nil
+}
+
+// HolderOf returns the ID of the lock's owner, or ErrNotHeld if the lock is free.
+func HolderOf(ctx context.Context, l *Lock) (owner string, err error) {
+	reply, err := l.execOne(ctx, func(string) script.Op { return l.lockDriver.Holder(l.resource.Key) })
+	if err == nil {
+		owner, err = parseHolder(reply)
+	}
+	if backend.IsPermissionDenied(err) {
+		err = fmt.Errorf("%w; reading a lock's owner requires the ACL permission for HKEYS", err)
+	}
+	if err != nil {
+		return "", &locking.LockError{Op: "inspect", Name: l.Name(), Err: err}
+	}
+	return owner, nil
+}
+
+// parseHolder parses the reply to LockDriver.Holder. It returns ErrNotHeld if the lock is
+// free.
+func parseHolder(reply script.Reply) (owner string, err error) {
+	v, err := reply.Ints(1)
+	switch {
+	case err != nil:
+		return "", err
+	case v[0] != holding.StatusOK:
+		return "", locking.ErrNotHeld
+	case len(reply.Values) > 1:
+		owner, _ = reply.Values[1].(string)
+	}
+	return owner, nil
+}
+
+// An inspection is the state of a lock in Redis.
+type inspection struct {
+	held  bool
+	ttl   time.Duration // negative if the key has no TTL
+	count int           // hold count of the owner that ctx carries
+}
+
+// inspect queries the state of the lock and of the owner that ctx carries. opName names
+// the operation in errors.
+func (l *Lock) inspect(ctx context.Context, opName string) (inspection, error) {
+	o, owner := OwnerFromContext(ctx, l), ""
+	// An owner that has ended or has no holds does not hold the lock, even if its release
+	// has not reached Redis yet.
+	if o != nil && o.EndCause() == nil && o.Count() > 0 {
+		owner = o.ID
+	}
+	v, err := Query(ctx, l, opName, func(key string) script.Op { return l.lockDriver.Inspect(key, owner) })
+	if err != nil {
+		return inspection{}, err
+	}
+	i := inspection{held: v[0] != -2, ttl: time.Duration(v[0]) * time.Millisecond}
+	if owner != "" && v[1] > 0 {
+		// Use the local count. The count in Redis can be off during a rollback.
+		i.count = o.Count()
+	}
+	return i, nil
+}
+
+// IsLocked reports whether any owner holds the lock.
+func (l *Lock) IsLocked(ctx context.Context) (bool, error) {
+	i, err := l.inspect(ctx, "inspect")
+	return i.held, err
+}
+
+// IsHeld reports whether the owner that ctx carries holds the lock.
+func (l *Lock) IsHeld(ctx context.Context) (bool, error) {
+	count, err := l.HoldCount(ctx)
+	return count > 0, err
+}
+
+// HoldCount returns how many holds of the owner that ctx carries are not unlocked yet.
+func (l *Lock) HoldCount(ctx context.Context) (int, error) {
+	i, err := l.inspect(ctx, "count holds of")
+	return i.count, err
+}
+
+// RemainingTTL returns how long Redis keeps the lock unless it is renewed. It returns
+// ErrNotHeld if the lock is free, and 0 if the key has no TTL.
+func (l *Lock) RemainingTTL(ctx context.Context) (time.Duration, error) {
+	i, err := l.inspect(ctx, "inspect")
+	if err != nil {
+		return 0, err
+	}
+	if !i.held {
+		return 0, &locking.LockError{Op: "inspect", Name: l.Name(), Err: locking.ErrNotHeld}
+	}
+	return max(i.ttl, 0), nil
+}

@@ -1,0 +1,274 @@
+package engine
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/backend"
+	"github.com/holdfast-go/holdfast/internal/holding"
+	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/locking"
+	"github.com/holdfast-go/holdfast/pubsub"
+	"github.com/holdfast-go/holdfast/tracing"
+	"github.com/holdfast-go/holdfast/watchdog"
+)
+
+// defaultWaiterLease is how long a fair queue entry lives without a renewal.
+const defaultWaiterLease = 15 * time.Second
+
+// A fairWaiter is a caller that waits in a fair lock's queue in Redis. The queue entry is
+// the owner ID, so the owner stays the same across attempts, even after one with an
+// unknown outcome. While the caller waits, the watchdog renews the entry in batches, as
+// it renews holds. A renewal never acquires the lock and never creates an entry.
+//
+// A waiter cannot miss its turn. A release notifies only the head of the queue, and only
+// once, so the waiter must make an attempt after it has subscribed. It does, because the
+// subscription's confirmation wakes it. If a later notification is lost, the reply to the
+// next renewal shows that it is the waiter's turn.
+//
+// Whenever the call ends without the lock, leave starts a rollback. Its single release
+// both removes the queue entry and frees a lock that an unconfirmed attempt may have
+// acquired.
+type fairWaiter struct {
+	a            *acquisition
+	driver       FairQueueDriver
+	o            *holding.Owner
+	waiterLease  time.Duration
+	entry        watchdog.Entry
+	sub          *pubsub.Subscription // the owner's own channel; nil until the first wait
+	stateChanged chan struct{}        // capacity 1; signals a change to state or retryNow
+
+	unconfirmed []backend.Attempt // sends that may still execute
+	mayBeQueued bool              // an attempt may have reached Redis
+	began       time.Time         // start of the wait
+
+	mu       sync.Mutex
+	state    queueState
+	retryNow bool // it is this waiter's turn, or its entry is gone or cannot be renewed
+	left     bool // leave was called; the entry is no longer renewed
+}
+
+// A queueState is what Redis last reported about a queue entry.
+type queueState struct {
+	receivedAt time.Time // when the reply was processed
+	retryAt    time.Time // when to try again unless a notification arrives
+	serverTime int64     // in microseconds; sent back as QueueEntry.Since
+	mixed      bool      // sent back as QueueEntry.Mixed
+}
+
+func (a *acquisition) newFairWaiter(q FairQueueDriver) *fairWaiter {
+	lease := a.lock.waiterLease
+	if lease == 0 {
+		lease = defaultWaiterLease
+	}
+	o := a.lock.resource.NewOwner(a.lease)
+	o.WaiterLease = lease
+	return &fairWaiter{
+		a: a, driver: q, o: o, waiterLease: lease, stateChanged: make(chan struct{}, 1), began: time.Now(),
+	}
+}
+
+func (w *fairWaiter) op() (*holding.Owner, script.Op) {
+	w.mu.Lock()
+	// Clear the flag before sending. If a renewal sets it from now on, that may be newer
+	// information than this attempt's reply.
+	w.retryNow = false
+	w.mu.Unlock()
+	return w.o, w.queueOp(false)
+}
+
+// handleReply records the result of an attempt. If the caller has to wait, the watchdog
+// renews the queue entry from now on. See FairQueueDriver.AcquireOrEnqueue for the
+// elements of the reply.
+func (w *fairWaiter) handleReply(reply script.Reply, result backend.Result) (busyUntil time.Time, err error) {
+	v, err := reply.Ints(queueReplyLen)
+	w.mayBeQueued = w.mayBeQueued || err == nil || len(result.Unconfirmed) > 0 || backend.ClassOf(err) == script.Unknown
+	w.unconfirmed = append(w.unconfirmed, result.Unconfirmed...)
+	if err == nil && v[6] == 1 {
+		w.o.AcquireData = v[2:4]
+		if v[0] != holding.StatusOK {
+			w.a.span.Queued(v[3], v[4]) // outside w.mu, because a tracer may block
+		}
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	switch {
+	case err != nil:
+		w.retryNow = true
+	case v[0] != holding.StatusOK:
+		busyUntil, w.a.keyHasNoTTL = retryTime(v[1]), v[1] == noTTL
+		if v[3] == 1 && v[1] > 0 {
+			// Only the head is sent the holder's TTL. The others are sent an estimate of
+			// when their turn may come.
+			w.a.holderExpiry = busyUntil
+		}
+		w.recordState(v, result.Sent)
+	}
+	return busyUntil, err
+}
+
+// discard does nothing, because the rollback in leave also releases the lock.
+func (w *fairWaiter) discard() {}
+
+// await blocks until the next attempt is due. It never returns a hold, because fair locks
+// have no local handoff.
+func (w *fairWaiter) await() (*holding.Hold, error) {
+	w.mu.Lock()
+	queued := !w.state.receivedAt.IsZero()
+	w.mu.Unlock()
+	if !queued {
+		return nil, nil
+	}
+	if w.sub == nil {
+		w.a.ScheduleScan()
+		w.sub = w.a.PubSub.Subscribe(w.driver.Channel(w.o.Key, w.o.ID))
+		w.a.span.Event(tracing.EventSubscribe)
+	}
+	for {
+		w.mu.Lock()
+		retryAt, retryNow := w.state.retryAt, w.retryNow
+		w.mu.Unlock()
+		if retryNow {
+			return nil, nil
+		}
+		shouldTry, err := w.sleep(retryAt)
+		if shouldTry || err != nil {
+			return nil, err
+		}
+	}
+}
+
+// queueReplyLen is the number of integers in a reply to AcquireOrEnqueue.
+const queueReplyLen = 7
+
+// queueOp returns the operation for an attempt or, if renew is true, for a renewal of the
+// queue entry.
+func (w *fairWaiter) queueOp(renew bool) script.Op {
+	w.mu.Lock()
+	state := w.state
+	w.mu.Unlock()
+	return w.driver.AcquireOrEnqueue(w.o.Key, w.o.ID, w.a.lease, QueueEntry{
+		Lease: w.waiterLease, Since: state.serverTime, Mixed: state.serverTime == 0 || state.mixed, Renew: renew,
+	}, w.a.PublishMode.Command())
+}
+
+// recordState stores a "wait" reply and schedules the next renewal of the queue entry.
+// The caller must hold w.mu.
+func (w *fairWaiter) recordState(v []int64, sent time.Time) {
+	if w.left {
+		return
+	}
+	retryAt := retryTime(v[1])
+	if sent.Before(w.state.receivedAt) && w.state.retryAt.Before(retryAt) {
+		// A renewal and an attempt overlapped, so this reply may be the older one. It
+		// must not replace the TTL that the waiter has since learned as the head.
+		retryAt = w.state.retryAt
+	}
+	w.state = queueState{receivedAt: time.Now(), retryAt: retryAt, serverTime: v[2], mixed: v[5] == 1}
+	interval := min(w.waiterLease/3, backend.FallbackPollInterval)
+	w.a.Watchdog.Put(&w.entry, w, watchdog.Schedule{
+		RenewAt:  w.a.alignRenewal(sent.Add(interval), interval/2),
+		Retry:    min(max(interval/10, 20*time.Millisecond), time.Second),
+		Deadline: sent.Add(w.waiterLease),
+	})
+}
+
+// Activity describes the wait for the client info. Package presence calls it.
+func (w *fairWaiter) Activity() (l holding.Activity, ok bool) {
+	return holding.Activity{Key: w.o.Key, Owner: w.o.ID, Since: w.began, Waits: true}, true
+}
+
+// Renewal returns the operation with which the watchdog renews the queue entry.
+func (w *fairWaiter) Renewal() script.Op { return w.queueOp(true) }
+
+// Renewed handles the reply to a renewal. The reply has the same information as that of
+// an unsuccessful attempt, so a waiter makes no attempts just to follow the queue.
+func (w *fairWaiter) Renewed(reply script.Reply, sent time.Time) {
+	v, err := reply.Ints(queueReplyLen)
+	if err != nil && script.ClassOf(err) != script.Refused && !redis.HasErrorPrefix(err, "MOVED") {
+		w.a.LogWaitFailure(w.o.Name, err)
+		return // the watchdog retries
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	switch {
+	case err != nil, v[0] == holding.StatusNotHeld, v[1] == 0:
+		w.retryNow = true
+	default:
+		w.recordState(v, sent)
+	}
+	w.signalStateChanged()
+}
+
+// Lapsed is called by the watchdog when the queue entry may have expired. It triggers an
+// attempt, which joins the queue again if necessary.
+func (w *fairWaiter) Lapsed() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.retryNow = true
+	w.signalStateChanged()
+}
+
+func (w *fairWaiter) signalStateChanged() {
+	select {
+	case w.stateChanged <- struct{}{}:
+	default:
+	}
+}
+
+// sleep blocks until retryAt or a notification. It returns false if it was interrupted by
+// stateChanged, in which case the caller must read the state again.
+func (w *fairWaiter) sleep(retryAt time.Time) (shouldTry bool, err error) {
+	a := w.a
+	timer := time.NewTimer(max(time.Until(retryAt)+rand.N(backend.MinPollInterval), backend.MinPollInterval))
+	defer timer.Stop()
+	select {
+	case <-w.sub.Wake():
+		a.span.Event(tracing.EventWakeUp)
+		if err := w.sub.Err(); err != nil {
+			return true, fmt.Errorf("subscribe to the pub/sub channel: %w", err)
+		}
+	case <-w.stateChanged:
+		return false, nil
+	case <-timer.C:
+	case <-a.waitCtx.Done():
+		return true, a.waitError(w.lastOutcome())
+	case <-a.Closed:
+		return true, locking.ErrClosed
+	}
+	return true, nil
+}
+
+// lastOutcome reports whether Redis recently replied that the caller has to wait.
+func (w *fairWaiter) lastOutcome() (busy bool, lastErr error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return backend.IsRecent(w.state.receivedAt), nil
+}
+
+// leave stops renewing the queue entry. If h is nil, it starts a rollback, which removes
+// the entry and notifies the next waiter. If the lock was acquired, unconfirmed attempts
+// are rolled back after it is unlocked.
+func (w *fairWaiter) leave(h *holding.Hold) {
+	w.mu.Lock()
+	w.left = true
+	w.a.Watchdog.Remove(&w.entry)
+	w.mu.Unlock()
+	if w.sub != nil {
+		w.sub.Close()
+	}
+	if len(w.unconfirmed) > 0 {
+		w.o.TrackUnconfirmed(w.unconfirmed...)
+	}
+	// An owner that held the lock and has ended has been released already.
+	if h == nil && w.mayBeQueued && w.o.EndCause() == nil {
+		w.o.StartRollback()
+		w.a.trackCleanup(w.o)
+	}
+}
+
+var _ watchdog.Lease = (*fairWaiter)(nil)
