@@ -59,7 +59,7 @@ func withoutAPart(t *testing.T, end func(*redistest.Server)) {
 
 	status, out, said := asked(t, url, "show", name)
 	want(t, "show", status, cli.ExitOK, out, name+"  held\n", id+":17")
-	want(t, "show", status, cli.ExitOK, said, "does not answer")
+	want(t, "show", status, cli.ExitOK, said, "part of the cluster is unavailable")
 	status, _, said = asked(t, url, "wait", lost, "--timeout", "2s")
 	want(t, "wait for a lock on the dead node", status, cli.ExitUnavailable, said, "no answer")
 	status, _, said = asked(t, url, "unlock", name, "--owner", id+":17")
@@ -74,7 +74,7 @@ func withoutAPart(t *testing.T, end func(*redistest.Server)) {
 	want(t, "show of two", status, cli.ExitUnavailable, said, lost)
 	status, out, said = asked(t, url, "ls")
 	want(t, "ls", status, cli.ExitUnavailable, out, other)
-	want(t, "ls", status, cli.ExitUnavailable, said, "locks are missing: a part of the cluster does not answer")
+	want(t, "ls", status, cli.ExitUnavailable, said, "locks are missing: part of the cluster is unavailable")
 	status, _, said = asked(t, url, "unlock", lost, "--owner", id+":17")
 	want(t, "unlock of a lock on the dead node", status, cli.ExitUnavailable, said, lost)
 	status, _, said = asked(t, url, "show", name)

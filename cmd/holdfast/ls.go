@@ -34,7 +34,7 @@ PATTERN is a Redis pattern, such as 'lock:*'. Keys are scanned incrementally.
 			pattern := patternOf(args)
 			return o.ask(cmd.Context(), func(ctx context.Context, d *desk) error {
 				sights, gap := d.list(ctx, pattern)
-				err := inspect.ButGap(gap)
+				err := inspect.IgnorePartial(gap)
 				switch {
 				case err != nil:
 				case o.format == inJSON:
@@ -54,7 +54,7 @@ PATTERN is a Redis pattern, such as 'lock:*'. Keys are scanned incrementally.
 // list finds the locks that are held and match a pattern, the longest held first. With an inspect.Gap some are missing.
 func (d *desk) list(ctx context.Context, pattern string) ([]sight, error) {
 	locks, gap := d.reader.List(ctx, pattern)
-	if err := inspect.ButGap(gap); err != nil {
+	if err := inspect.IgnorePartial(gap); err != nil {
 		return nil, err
 	}
 	if gap != nil {

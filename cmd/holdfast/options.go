@@ -179,13 +179,13 @@ func (o *operator) names(cmd *cobra.Command, _ []string, begun string) ([]string
 	var names []string
 	err := o.ask(ctx, func(ctx context.Context, d *desk) error {
 		plain, _, _ := strings.Cut(begun, `\`)
-		locks, err := d.reader.List(ctx, inspect.Literal(plain)+"*")
+		locks, err := d.reader.List(ctx, inspect.EscapePattern(plain)+"*")
 		for _, l := range locks {
 			if arg, ok := o.spelling(cmd, l.Name); ok && strings.HasPrefix(arg, begun) {
 				names = append(names, arg)
 			}
 		}
-		return inspect.ButGap(err)
+		return inspect.IgnorePartial(err)
 	})
 	if err != nil && !errors.Is(err, context.DeadlineExceeded) {
 		return nil, cobra.ShellCompDirectiveError

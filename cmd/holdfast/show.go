@@ -35,7 +35,7 @@ Exits with 3 if one of the locks is free.`,
 					return err
 				}
 				sights, gap := d.show(ctx, names...)
-				err = inspect.ButGap(gap)
+				err = inspect.IgnorePartial(gap)
 				if err != nil || len(sights) == 0 {
 					return gap
 				}
@@ -95,7 +95,7 @@ func (s sight) kept() *waiter {
 // show tells of locks by name. With an inspect.Gap some are missing.
 func (d *desk) show(ctx context.Context, names ...string) ([]sight, error) {
 	locks, gap := d.reader.Locks(ctx, names...)
-	err := inspect.ButGap(gap)
+	err := inspect.IgnorePartial(gap)
 	if err == nil {
 		err = d.reader.Count(ctx, locks)
 	}
@@ -162,7 +162,7 @@ func (h holder) hasNotReported() bool {
 // detail tells all of a holder, in lines.
 func (h holder) detail(t io.Writer, kind inspect.Kind) {
 	role := "holder"
-	if kind == inspect.Shared && !h.Writes {
+	if kind == inspect.ReadWrite && !h.Writes {
 		role = "reader"
 	}
 	if h.Client.ID != "" {

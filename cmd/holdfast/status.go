@@ -93,18 +93,18 @@ func (c clientInfo) long(owner string) string {
 
 // sights tells of locks, who has them, and how many wait; if asked, also who waits.
 func (d *desk) sights(ctx context.Context, locks []inspect.Lock, whoWaits bool) ([]sight, error) {
-	listeners, err := d.reader.Listeners(ctx, locks...)
+	listeners, err := d.reader.Subscribers(ctx, locks...)
 	if err != nil && script.ClassOf(err) != script.Refused { // who may not ask sees the rest
 		return nil, err
 	}
 	clients, gap := d.clients(ctx, locks, listeners, whoWaits)
-	if err := inspect.ButGap(gap); err != nil {
+	if err := inspect.IgnorePartial(gap); err != nil {
 		return nil, err
 	} else if gap != nil {
 		fmt.Fprintln(d.stderr, "holdfast: what the holders and waiters tell of themselves may be missing:", gap)
 	}
 	type hold struct {
-		inspect.Lasting
+		inspect.Activity
 		client string
 	}
 	held := map[string]hold{}      // by lock and owner
@@ -116,12 +116,12 @@ func (d *desk) sights(ctx context.Context, locks []inspect.Lock, whoWaits bool) 
 			}
 		}
 		for _, w := range c.Waits {
-			waits[w.Lock] = append(waits[w.Lock], waiter{Owner: w.Owner, WaitsMS: milliseconds(w.For), Callers: w.Waiters, Client: infoOf(id, c)})
+			waits[w.Lock] = append(waits[w.Lock], waiter{Owner: w.Owner, WaitsMS: milliseconds(w.Age), Callers: w.Waiters, Client: infoOf(id, c)})
 		}
 	}
 	sights := make([]sight, len(locks))
 	for i, l := range locks {
-		s := sight{Name: l.Name, Kind: string(l.Kind), Holders: []holder{}, Value: l.Value, More: l.More}
+		s := sight{Name: l.Name, Kind: string(l.Kind), Holders: []holder{}, Value: l.Value, More: l.Omitted}
 		if listeners != nil {
 			s.Waiters = &listeners[i]
 		}
@@ -147,7 +147,7 @@ func (d *desk) sights(ctx context.Context, locks []inspect.Lock, whoWaits bool) 
 			}
 			told := holder{Owner: h.Owner, Count: h.Count, Writes: h.Writes, Client: infoOf(id, clients[id])}
 			if known {
-				told.HeldMS, told.callers = milliseconds(lasting.For), lasting.Waiters
+				told.HeldMS, told.callers = milliseconds(lasting.Age), lasting.Waiters
 				if lasting.Lease > 0 {
 					told.RenewedMS = milliseconds(max(0, lasting.Lease-left))
 				}
@@ -194,14 +194,14 @@ func (d *desk) clients(ctx context.Context, locks []inspect.Lock, listeners []in
 }
 
 // queue is who waits for a fair lock, in the order of Redis.
-func queue(places []inspect.Place, told []waiter, clients map[string]inspect.Client) (all []waiter) {
+func queue(places []inspect.QueueEntry, told []waiter, clients map[string]inspect.Client) (all []waiter) {
 	for _, place := range places {
 		id := inspect.ClientOf(place.Owner)
 		w := waiter{Owner: place.Owner, Client: infoOf(id, clients[id])}
 		if i := slices.IndexFunc(told, func(w waiter) bool { return w.Owner == place.Owner }); i >= 0 {
 			w.WaitsMS = told[i].WaitsMS
 		}
-		w.KeptMS = milliseconds(place.Kept)
+		w.KeptMS = milliseconds(place.TTL)
 		all = append(all, w)
 	}
 	return all
@@ -267,7 +267,7 @@ func (s sight) holder() string {
 
 // readers is how many have a read/write lock that nobody writes under.
 func (s sight) readers() int {
-	if s.kind() != inspect.Shared || slices.ContainsFunc(s.Holders, func(h holder) bool { return h.Writes }) {
+	if s.kind() != inspect.ReadWrite || slices.ContainsFunc(s.Holders, func(h holder) bool { return h.Writes }) {
 		return 0
 	}
 	return len(s.Holders) + s.More

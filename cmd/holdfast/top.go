@@ -173,7 +173,7 @@ func (t *top) watch(ctx context.Context, glances chan<- glance) {
 // look asks about all locks, and who waits for them.
 func (t *top) look(ctx context.Context) (g glance) {
 	locks, gap := t.reader.List(ctx, t.pattern)
-	if err := inspect.ButGap(gap); err != nil {
+	if err := inspect.IgnorePartial(gap); err != nil {
 		return glance{err: err}
 	}
 	g.sights, g.err = t.desk.sights(ctx, locks, true)
@@ -182,7 +182,7 @@ func (t *top) look(ctx context.Context) (g glance) {
 }
 
 func (t *top) see(g glance) {
-	if t.err = g.err; inspect.ButGap(g.err) != nil {
+	if t.err = g.err; inspect.IgnorePartial(g.err) != nil {
 		return
 	}
 	slices.SortFunc(g.sights, func(a, b sight) int { return cmp.Or(cmp.Compare(b.longestWait(), a.longestWait()), byAge(a, b)) })
@@ -269,7 +269,7 @@ var looks = map[terminal.Style]tcell.Style{
 // lines are the screen's.
 func (t *top) lines(width, height int) [][]terminal.Span {
 	head := terminal.Dim.Span(fmt.Sprintf("%s: %s held", inspect.Text(t.label), cli.Plural(len(t.sights), "lock")))
-	if inspect.ButGap(t.err) != nil {
+	if inspect.IgnorePartial(t.err) != nil {
 		head = terminal.Red.Span("no answer, this is old: " + inspect.Text(t.err.Error()))
 	} else if t.err != nil {
 		head = terminal.Red.Span(inspect.Text(t.err.Error()))

@@ -104,7 +104,7 @@ func (d *desk) whatIsLeft(ctx context.Context, seen, ended sight) string {
 		if err != nil {
 			return fmt.Sprintf("%s: %s's hold was ended", name, inspect.Text(h.Owner))
 		}
-		if others := len(locks[0].Holders) + locks[0].More; others > 0 {
+		if others := len(locks[0].Holders) + locks[0].Omitted; others > 0 {
 			role, have := "other reader", "have"
 			if slices.ContainsFunc(locks[0].Holders, func(h inspect.Holder) bool { return h.Writes }) {
 				role = "other holder"
@@ -195,9 +195,9 @@ func (s sight) lock(client *holdfast.Client, write bool) holdfast.Lock {
 	switch {
 	case s.kind() == inspect.Fair:
 		return client.FairLock(s.Name)
-	case s.kind() == inspect.Shared && write:
+	case s.kind() == inspect.ReadWrite && write:
 		return client.ReadWriteLock(s.Name).WriteLock()
-	case s.kind() == inspect.Shared:
+	case s.kind() == inspect.ReadWrite:
 		return client.ReadWriteLock(s.Name).ReadLock()
 	}
 	return client.RLock(s.Name)

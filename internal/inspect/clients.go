@@ -15,58 +15,60 @@ import (
 	"github.com/holdfast-go/holdfast/internal/presence"
 )
 
-// A Client is what a client of this library tells of itself, once it has had a lock or waited for one for some seconds. One of Redisson
-// tells nothing, nor does one that was told not to.
+// A Client is the client info that a holdfast client publishes after it has held or
+// waited for a lock for several seconds. Redisson clients publish none, nor do clients
+// that have it disabled.
 type Client struct {
 	ID      string
-	Name    string // that people gave it
+	Name    string // from WithClientInfo
 	Host    string
 	PID     int
 	Program string
 	Version string
-	Holds   []Lasting // the oldest
-	Waits   []Lasting // the oldest
+	Holds   []Activity // only the oldest are published
+	Waits   []Activity // only the oldest are published
 }
 
-// A Lasting is a hold or a wait that has lasted for some seconds.
-type Lasting struct {
+// An Activity is a hold or a wait that is listed in client info.
+type Activity struct {
 	Lock    string
-	Owner   string        // "" of callers in line before a plain lock
-	For     time.Duration // by now
-	Lease   time.Duration // that a hold is renewed for
-	Waiters int           // callers in that client that wait for the lock
+	Owner   string        // empty for callers in a local wait queue
+	Age     time.Duration // how long it has lasted until now
+	Lease   time.Duration // the lease that each renewal of a hold sets
+	Waiters int           // callers of the same client that wait for the lock
 }
 
-// Clients tells of the clients with these ids, as far as they tell anything. With a Gap, some may be missing.
+// Clients returns the client info for these IDs, omitting clients that publish none. With
+// a PartialError, more may be missing.
 func (r *Reader) Clients(ctx context.Context, ids ...string) (map[string]Client, error) {
 	found := map[string]Client{}
-	var silence error
-	for some := range slices.Chunk(ids, step) {
-		keys := make([]string, len(some))
-		for i, id := range some {
+	var unavailable error
+	for batch := range slices.Chunk(ids, batchSize) {
+		keys := make([]string, len(batch))
+		for i, id := range batch {
 			keys[i] = r.prefix + presence.KeyPrefix + id
 		}
-		clients, err := r.clients(ctx, r.rdb, keys)
-		if err = r.gap(ctx, err); ButGap(err) != nil {
+		clients, err := r.readClients(ctx, r.rdb, keys)
+		if err = r.asPartial(ctx, err); IgnorePartial(err) != nil {
 			return nil, err
 		} else if err != nil {
-			silence = err
+			unavailable = err
 		}
 		maps.Copy(found, clients)
 	}
-	return found, silence
+	return found, unavailable
 }
 
-// AllClients finds all that tell of themselves. It goes through all keys, as List does.
+// AllClients returns all client info, by client ID. Like List, it scans all keys.
 func (r *Reader) AllClients(ctx context.Context) (map[string]Client, error) {
 	var mu sync.Mutex
 	found := map[string]Client{}
-	err := r.onEach(ctx, func(ctx context.Context, node redis.UniversalClient) error {
-		return steps(ctx, node, "hash", Literal(r.prefix+presence.KeyPrefix)+"*", func(keys []string) error {
-			some, err := r.clients(ctx, node, keys)
+	err := r.forEachMaster(ctx, func(ctx context.Context, node redis.UniversalClient) error {
+		return scanKeys(ctx, node, "hash", EscapePattern(r.prefix+presence.KeyPrefix)+"*", func(keys []string) error {
+			batch, err := r.readClients(ctx, node, keys)
 			mu.Lock()
 			defer mu.Unlock()
-			for id, c := range some {
+			for id, c := range batch {
 				found[id] = c
 			}
 			return err
@@ -75,43 +77,50 @@ func (r *Reader) AllClients(ctx context.Context) (map[string]Client, error) {
 	return found, err
 }
 
-func (r *Reader) clients(ctx context.Context, node redis.UniversalClient, keys []string) (map[string]Client, error) {
-	left, err := ask(ctx, node, keys, func(p redis.Pipeliner, key string) *redis.DurationCmd { return p.PTTL(ctx, key) })
-	if ButGap(r.gap(ctx, err)) != nil {
+func (r *Reader) readClients(ctx context.Context, node redis.UniversalClient, keys []string) (map[string]Client, error) {
+	ttls, err := pipeline(ctx, node, keys, func(p redis.Pipeliner, key string) *redis.DurationCmd {
+		return p.PTTL(ctx, key)
+	})
+	if IgnorePartial(r.asPartial(ctx, err)) != nil {
 		return nil, err
 	}
-	hashes, err := ask(ctx, node, keys, func(p redis.Pipeliner, key string) *redis.MapStringStringCmd { return p.HGetAll(ctx, key) })
-	if ButGap(r.gap(ctx, err)) != nil {
+	hashes, err := pipeline(ctx, node, keys, func(p redis.Pipeliner, key string) *redis.MapStringStringCmd {
+		return p.HGetAll(ctx, key)
+	})
+	if IgnorePartial(r.asPartial(ctx, err)) != nil {
 		return nil, err
 	}
 	found := map[string]Client{}
 	for i, hash := range hashes {
 		if id := strings.TrimPrefix(keys[i], r.prefix+presence.KeyPrefix); len(hash.Val()) > 0 {
-			found[id] = r.client(id, hash.Val(), left[i].Val())
+			found[id] = r.parseClient(id, hash.Val(), ttls[i].Val())
 		}
 	}
 	return found, err
 }
 
-// client reads what a client has written when the key had its whole TTL. Times are by the clock of its machine, so only what lies
-// between two of them counts.
-func (r *Reader) client(id string, fields map[string]string, left time.Duration) Client {
+// parseClient decodes a client key whose remaining TTL is left.
+//
+// The timestamps come from the client's clock, so they are compared only with each other,
+// which avoids clock skew. The time since the key was written is derived from how much of
+// its TTL has elapsed.
+func (r *Reader) parseClient(id string, fields map[string]string, left time.Duration) Client {
 	c := Client{ID: id, Name: fields["name"], Host: fields["host"], Program: fields["program"], Version: fields["version"]}
 	c.PID, _ = strconv.Atoi(fields["pid"])
 	at, _ := time.Parse(time.RFC3339, fields["at"])
 	ttl, _ := strconv.Atoi(fields["ttl"])
-	since := max(0, time.Duration(ttl)*time.Millisecond-left)
-	read := func(field string) (all []Lasting) {
+	sinceWrite := max(0, time.Duration(ttl)*time.Millisecond-left)
+	parse := func(field string) (activities []Activity) {
 		var entries []presence.Entry
-		_ = json.Unmarshal([]byte(fields[field]), &entries) // what is no list of ours tells nothing
+		_ = json.Unmarshal([]byte(fields[field]), &entries) // an invalid list is treated as empty
 		for _, e := range entries {
-			all = append(all, Lasting{
+			activities = append(activities, Activity{
 				Lock: strings.TrimPrefix(e.Lock, r.prefix), Owner: e.Owner, Waiters: e.Waiters,
-				For: max(0, at.Sub(e.Since)+since), Lease: time.Duration(e.Lease) * time.Millisecond,
+				Age: max(0, at.Sub(e.Since)+sinceWrite), Lease: time.Duration(e.Lease) * time.Millisecond,
 			})
 		}
-		return all
+		return activities
 	}
-	c.Holds, c.Waits = read("holds"), read("waits")
+	c.Holds, c.Waits = parse("holds"), parse("waits")
 	return c
 }

@@ -15,24 +15,25 @@ import (
 	"github.com/holdfast-go/holdfast/internal/keys"
 )
 
-// Counter tells whether it is a number: a semaphore, a latch, or what only looks like one.
+// Counter reports whether the kind is stored as an integer: a semaphore, a latch, or a
+// number that could be either.
 func (k Kind) Counter() bool { return k == Semaphore || k == Permits || k == Latch || k == Number }
 
 const (
-	permitLength = 16 // of the id of a Redisson permit, in bytes
-	timeout      = ":timeout"
+	permitLength        = 16 // bytes in a permit ID
+	permitTimeoutSuffix = ":timeout"
 )
 
-// What the names of companions begin with, before the braces.
+// The prefixes of auxiliary keys and channels, up to the hash tag.
 var (
-	waitingTimes     = strings.TrimSuffix(keys.Timeout("{"), "{")
-	permits          = strings.TrimSuffix(keys.PermitHolders("{"), "{")
-	semaphoreChannel = strings.TrimSuffix(keys.SemaphoreChannel("{"), "{")
-	latchChannel     = strings.TrimSuffix(keys.LatchChannel("", false), "{}")
-	ownLatchChannel  = "holdfast_latch:" // on a cluster, of names with braces
+	queueTimeoutPrefix        = strings.TrimSuffix(keys.Timeout("{"), "{")
+	permitHoldersPrefix       = strings.TrimSuffix(keys.PermitHolders("{"), "{")
+	semaphoreChannelPrefix    = strings.TrimSuffix(keys.SemaphoreChannel("{"), "{")
+	latchChannelPrefix        = strings.TrimSuffix(keys.LatchChannel("", false), "{}")
+	clusterLatchChannelPrefix = "holdfast_latch:" // for names with braces on a cluster
 )
 
-// channelOf is where a release is told to those who wait.
+// channelOf returns the channel on which waiters are notified of a release.
 func (r *Reader) channelOf(kind Kind, key string) string {
 	switch kind {
 	case Semaphore, Permits:
@@ -40,64 +41,67 @@ func (r *Reader) channelOf(kind Kind, key string) string {
 	case Latch:
 		_, cluster := r.rdb.(*redis.ClusterClient)
 		return keys.LatchChannel(key, cluster)
-	case Shared:
+	case ReadWrite:
 		return keys.ReadWriteChannel(key)
 	}
 	return keys.Channel(key)
 }
 
-//go:embed count.lua
-var countScript string
+//go:embed read_counter.lua
+var counterSource string
 
-var count = redis.NewScript(countScript)
+var counterScript = redis.NewScript(counterSource)
 
-// Count looks once more at those of these locks that are free, or none: they may be semaphores or latches. These are numbers in Redis, so
-// it takes what stands beside them, or somebody who waits, to know them from any other counter.
+// Count reads the Free and Other entries of locks again, and updates in place those that
+// turn out to be semaphores, latches or numbers. A semaphore or a latch differs from any
+// other integer only by its auxiliary keys or its subscribers.
 func (r *Reader) Count(ctx context.Context, locks []Lock) error {
-	var some []*Lock
-	var all [][]string
+	var candidates []*Lock
+	var keySets [][]string
 	var channels []string
 	for i := range locks {
 		if l := &locks[i]; l.Kind == Free || l.Kind == Other {
 			key := r.prefix + l.Name
-			some = append(some, l)
-			all = append(all, r.reachable(key, keys.PermitHolders(key), keys.PermitTimeouts(key), keys.LatchGeneration(key)))
+			candidates = append(candidates, l)
+			keySets = append(keySets, r.scriptKeys(key, keys.PermitHolders(key), keys.PermitTimeouts(key), keys.LatchGeneration(key)))
 			channels = append(channels, r.channelOf(Semaphore, r.prefix+l.Name), r.channelOf(Latch, r.prefix+l.Name))
 		}
 	}
-	if len(some) == 0 {
+	if len(candidates) == 0 {
 		return nil
 	}
-	answers := r.run(ctx, count, all)
-	listeners := map[string]int64{}
-	for some := range slices.Chunk(channels, together) {
-		if err := r.count(ctx, some, listeners); err != nil && !redis.HasErrorPrefix(err, "NOPERM") { // who may not ask sees the rest
+	replies := r.runScript(ctx, counterScript, keySets)
+	subscribers := map[string]int64{}
+	for batch := range slices.Chunk(channels, channelBatchSize) {
+		// Without the ACL permission for PUBSUB, only the keys are considered.
+		if err := r.countSubscribers(ctx, batch, subscribers); err != nil && !redis.HasErrorPrefix(err, "NOPERM") {
 			return err
 		}
 	}
-	for i, l := range some {
-		parts, err := answers[i].Slice()
+	for i, l := range candidates {
+		parts, err := replies[i].Slice()
 		if err == nil && len(parts) != 6 {
-			err = fmt.Errorf("the script answered %v", parts)
+			err = fmt.Errorf("unexpected script reply %v", parts)
 		}
 		if err != nil {
 			return fmt.Errorf("inspect %q: %w", l.Name, err)
 		}
-		l.count(parts, listeners[channels[2*i]] > 0, listeners[channels[2*i+1]] > 0)
+		l.parseCounter(parts, subscribers[channels[2*i]] > 0, subscribers[channels[2*i+1]] > 0)
 	}
 	return nil
 }
 
-// count makes of a lock what the script has found, and who waits.
-func (l *Lock) count(parts []any, semaphore, latch bool) {
+// parseCounter updates l from the reply of read_counter.lua. The flags report whether the
+// semaphore channel and the latch channel of this name have subscribers.
+func (l *Lock) parseCounter(parts []any, semaphoreAwaited, latchAwaited bool) {
 	text := fmt.Sprint(parts[0])
 	value, err := strconv.ParseInt(text, 10, 64)
 	if err != nil && (text != "" || l.Kind == Other) {
-		return // it is something else
+		return // the key holds something other than an integer
 	}
 	now, _ := parts[5].(int64)
-	owners, ids := texts(parts[1]), texts(parts[2])
-	more, _ := parts[3].(int64)
+	owners, ids := toStrings(parts[1]), toStrings(parts[2])
+	omitted, _ := parts[3].(int64)
 	isPermit := len(ids) > 0
 	for i := 0; i < len(ids); i += 2 {
 		isPermit = isPermit && len(ids[i]) == permitLength
@@ -106,18 +110,18 @@ func (l *Lock) count(parts []any, semaphore, latch bool) {
 	case isPermit:
 		l.Kind = Permits
 		for i := 0; i+1 < len(ids); i += 2 {
-			l.Holders = append(l.Holders, Holder{Owner: hex.EncodeToString([]byte(ids[i])), Count: 1, Left: leftOf(ids[i+1], now)})
+			l.Holders = append(l.Holders, Holder{Owner: hex.EncodeToString([]byte(ids[i])), Count: 1, Left: remainingLease(ids[i+1], now)})
 		}
 	case len(owners) > 0:
 		l.Kind = Semaphore
 		for i := 0; i+1 < len(owners); i += 2 {
 			cut := strings.LastIndexByte(owners[i], '/')
 			n, _ := strconv.Atoi(owners[i][cut+1:])
-			l.Holders = append(l.Holders, Holder{Owner: owners[i][:max(cut, 0)], Count: n, Left: leftOf(owners[i+1], now)})
+			l.Holders = append(l.Holders, Holder{Owner: owners[i][:max(cut, 0)], Count: n, Left: remainingLease(owners[i+1], now)})
 		}
-	case semaphore:
+	case semaphoreAwaited:
 		l.Kind = Semaphore
-	case latch, parts[4] == int64(1):
+	case latchAwaited, parts[4] == int64(1):
 		l.Kind = Latch
 	case err == nil:
 		l.Kind = Number
@@ -125,19 +129,19 @@ func (l *Lock) count(parts []any, semaphore, latch bool) {
 	if err == nil {
 		for _, h := range l.Holders {
 			if h.Left == 0 {
-				value += int64(h.Count) // anybody can have them
+				value += int64(h.Count) // expired permits are free
 			}
 		}
 		l.Value = &value
 	}
 	if len(l.Holders) > 0 {
-		l.More = int(max(0, more))
+		l.Omitted = int(max(0, omitted))
 	}
 }
 
-// leftOf reads until when somebody has permits.
-func leftOf(score string, now int64) time.Duration {
-	const never = 922337203685477 // Redisson's
+// remainingLease converts the deadline of a permit, in Unix milliseconds, to a duration.
+func remainingLease(score string, now int64) time.Duration {
+	const never = 922337203685477 // Redisson's deadline for a permit without a lease
 	until, _ := strconv.ParseFloat(score, 64)
 	if until >= never {
 		return NoLease
@@ -145,124 +149,133 @@ func leftOf(score string, now int64) time.Duration {
 	return max(0, time.Duration(until-float64(now))*time.Millisecond)
 }
 
-// scanSets goes through one server's sorted sets that stand beside semaphores and fair locks.
-func (r *Reader) scanSets(ctx context.Context, node redis.UniversalClient, pattern string, each func([]Lock)) error {
-	return steps(ctx, node, "zset", "*{*", func(found []string) error { // what stands beside a key has braces
-		var ids, all, fair []string
+// scanSortedSets finds semaphores and reserved fair locks on one server by their
+// auxiliary sorted sets.
+func (r *Reader) scanSortedSets(ctx context.Context, node redis.UniversalClient, pattern string, emit func([]Lock)) error {
+	return scanKeys(ctx, node, "zset", "*{*", func(found []string) error { // every auxiliary key has a hash tag
+		var permitSets, semaphores, fair []string
 		for _, name := range found {
-			if companion, ours := strings.CutPrefix(name, permits); ours {
-				all = append(all, keysOf(companion)...)
-			} else if companion, ours := strings.CutPrefix(name, waitingTimes); ours {
-				fair = append(fair, keysOf(companion)...)
-			} else if strings.HasSuffix(name, timeout) {
-				ids = append(ids, name)
+			if tagged, ok := strings.CutPrefix(name, permitHoldersPrefix); ok {
+				semaphores = append(semaphores, candidateKeys(tagged)...)
+			} else if tagged, ok := strings.CutPrefix(name, queueTimeoutPrefix); ok {
+				fair = append(fair, candidateKeys(tagged)...)
+			} else if strings.HasSuffix(name, permitTimeoutSuffix) {
+				permitSets = append(permitSets, name)
 			}
 		}
-		// Any program may call a sorted set like that.
-		first, err := ask(ctx, node, ids, func(p redis.Pipeliner, key string) *redis.StringSliceCmd { return p.ZRange(ctx, key, 0, 0) })
+		// An application's own key may also end in ":timeout", so check for a permit ID.
+		first, err := pipeline(ctx, node, permitSets, func(p redis.Pipeliner, key string) *redis.StringSliceCmd {
+			return p.ZRange(ctx, key, 0, 0)
+		})
 		for i, id := range first {
 			if len(id.Val()) == 1 && len(id.Val()[0]) == permitLength {
-				all = append(all, keysOf(strings.TrimSuffix(ids[i], timeout))...)
+				semaphores = append(semaphores, candidateKeys(strings.TrimSuffix(permitSets[i], permitTimeoutSuffix))...)
 			}
 		}
 		if err == nil {
-			err = r.kept(ctx, fair, pattern, each)
+			err = r.findReserved(ctx, fair, pattern, emit)
 		}
 		if err != nil {
 			return err
 		}
-		return r.counters(ctx, all, pattern, each)
+		return r.findCounters(ctx, semaphores, pattern, emit)
 	})
 }
 
-// kept looks for fair locks among these keys that nobody has, and that are kept for somebody in their queue.
-func (r *Reader) kept(ctx context.Context, fair []string, pattern string, each func([]Lock)) error {
-	locks, err := r.Locks(ctx, r.matching(fair, pattern)...)
-	told := map[string]bool{} // by queue: "jobs" and "{jobs}" have the same
+// findReserved emits the fair locks among these keys that are free but reserved for a
+// waiter whose queue entry has not expired.
+func (r *Reader) findReserved(ctx context.Context, fair []string, pattern string, emit func([]Lock)) error {
+	locks, err := r.Locks(ctx, r.matchingNames(fair, pattern)...)
+	listed := map[string]bool{} // by queue, which "jobs" and "{jobs}" share
 	for _, l := range locks {
 		if len(l.Holders) > 0 {
-			told[keys.Queue(r.prefix+l.Name)] = true
+			listed[keys.Queue(r.prefix+l.Name)] = true
 		}
 	}
-	each(slices.DeleteFunc(locks, func(l Lock) bool {
+	emit(slices.DeleteFunc(locks, func(l Lock) bool {
 		queue := keys.Queue(r.prefix + l.Name)
-		if told[queue] || !slices.ContainsFunc(l.Queue, func(p Place) bool { return p.Kept > 0 }) {
+		if listed[queue] || !slices.ContainsFunc(l.Queue, func(p QueueEntry) bool { return p.TTL > 0 }) {
 			return true
 		}
-		told[queue] = true
+		listed[queue] = true
 		return false
 	}))
 	return err
 }
 
-// matching are the names of these keys that match the pattern.
-func (r *Reader) matching(keys []string, pattern string) (names []string) {
+// matchingNames returns the lock names of the keys that have the prefix and match the
+// pattern.
+func (r *Reader) matchingNames(keys []string, pattern string) (names []string) {
 	for _, key := range keys {
-		if name, ours := strings.CutPrefix(key, r.prefix); ours && Matches(pattern, name) {
+		if name, ok := strings.CutPrefix(key, r.prefix); ok && Matches(pattern, name) {
 			names = append(names, name)
 		}
 	}
 	return names
 }
 
-// hearCounters finds the semaphores and latches that somebody waits for.
-func (r *Reader) hearCounters(ctx context.Context, pattern string, each func([]Lock)) error {
-	var all []string
-	for _, prefix := range []string{semaphoreChannel, ownLatchChannel} {
+// findAwaitedCounters finds the semaphores and latches whose channels have subscribers.
+func (r *Reader) findAwaitedCounters(ctx context.Context, pattern string, emit func([]Lock)) error {
+	var candidates []string
+	for _, prefix := range []string{semaphoreChannelPrefix, clusterLatchChannelPrefix} {
 		channels, err := r.channels(ctx, prefix+"*")
 		if err != nil {
 			return err
 		}
 		for _, channel := range channels {
-			all = append(all, keysOf(strings.TrimPrefix(channel, prefix))...)
+			candidates = append(candidates, candidateKeys(strings.TrimPrefix(channel, prefix))...)
 		}
 	}
-	latches, err := r.channels(ctx, latchChannel+"{*}")
+	latches, err := r.channels(ctx, latchChannelPrefix+"{*}")
 	if err != nil {
 		return err
 	}
 	for _, channel := range latches {
-		all = append(all, channel[len(latchChannel)+1:len(channel)-1])
+		candidates = append(candidates, channel[len(latchChannelPrefix)+1:len(channel)-1])
 	}
-	for some := range slices.Chunk(all, together) {
-		if err := r.counters(ctx, some, pattern, each); err != nil {
+	for batch := range slices.Chunk(candidates, channelBatchSize) {
+		if err := r.findCounters(ctx, batch, pattern, emit); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// keysOf are the keys beside which something of this name stands: "{gpus}" is that of "gpus", and that of "{gpus}".
-func keysOf(companion string) (all []string) {
-	bare := strings.TrimSuffix(strings.TrimPrefix(companion, "{"), "}")
-	for _, key := range slices.Compact([]string{bare, companion}) {
-		if keys.PermitHolders(key) == permits+companion {
-			all = append(all, key)
+// candidateKeys returns the keys that an auxiliary key or a channel may belong to, given
+// its name without the prefix. For example, "{gpus}" is derived both from "gpus" and from
+// "{gpus}".
+func candidateKeys(tagged string) (candidates []string) {
+	bare := strings.TrimSuffix(strings.TrimPrefix(tagged, "{"), "}")
+	for _, key := range slices.Compact([]string{bare, tagged}) {
+		if keys.PermitHolders(key) == permitHoldersPrefix+tagged {
+			candidates = append(candidates, key)
 		}
 	}
-	return all
+	return candidates
 }
 
-// counters looks at those of these keys that match the pattern.
-func (r *Reader) counters(ctx context.Context, keys []string, pattern string, each func([]Lock)) error {
-	names := r.matching(keys, pattern)
+// findCounters emits the semaphores and latches among these keys that match the pattern.
+// Of two names that share auxiliary keys (see candidateKeys), it prefers the one whose
+// key is set, and otherwise the one without braces.
+func (r *Reader) findCounters(ctx context.Context, keys []string, pattern string, emit func([]Lock)) error {
+	names := r.matchingNames(keys, pattern)
 	if len(names) == 0 {
 		return nil
 	}
 	locks, err := r.Locks(ctx, names...)
-	if err = ButGap(err); err == nil { // who goes through the nodes tells of that
+	if err = IgnorePartial(err); err == nil { // List's scan reports unavailable nodes
 		err = r.Count(ctx, locks)
 	}
 	if err != nil {
 		return err
 	}
-	there := map[string]bool{}
+	hasValue := map[string]bool{}
 	for _, l := range locks {
-		there[l.Name] = l.Value != nil
+		hasValue[l.Name] = l.Value != nil
 	}
-	each(slices.DeleteFunc(locks, func(l Lock) bool {
-		isOther := !there[l.Name] && (there["{"+l.Name+"}"] || strings.HasPrefix(l.Name, "{") && slices.Contains(names, strings.Trim(l.Name, "{}")))
-		return isOther || !l.Kind.Counter() || l.Kind == Number
+	emit(slices.DeleteFunc(locks, func(l Lock) bool {
+		isAlias := !hasValue[l.Name] && (hasValue["{"+l.Name+"}"] || strings.HasPrefix(l.Name, "{") && slices.Contains(names, strings.Trim(l.Name, "{}")))
+		return isAlias || !l.Kind.Counter() || l.Kind == Number
 	}))
 	return nil
 }

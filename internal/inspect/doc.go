@@ -1,22 +1,21 @@
-// Package inspect tells what Redis has of a lock: who holds it and how often, how much is
-// left of the lease, who waits. It is for people who look on, at a demo or on call: it reads
-// the keys themselves, holds nothing, changes nothing, and needs none of the processes that
-// use the lock.
+// Package inspect reads the state of locks, semaphores and latches from their keys in
+// Redis, for the CLI and its demo. It is read-only, and needs no cooperation from the
+// processes that use the locks. It works with a single server, Sentinel or a cluster.
 //
-//	Reader.Locks      locks by name, each as it was at one moment
-//	Reader.Count      what of them is a semaphore or a latch
-//	Reader.List       all of these that are in use and whose names match a pattern
-//	Reader.Listeners  how many listen for the release of one
-//	Text              a name or an owner, safe for a terminal
+//   - [Reader.Locks] reads locks by name, each one atomically.
+//   - [Reader.Count] recognizes the semaphores and latches among those results.
+//   - [Reader.List] finds everything in use whose name matches a pattern.
+//   - [Reader.Subscribers] counts the clients that wait for a release.
+//   - [Reader.Clients] reads the client info that holders and waiters publish.
+//   - [Text] makes a name or an owner safe to print in a terminal.
 //
-// A Redis client of any make will do: of a single server, behind Sentinel, of a cluster.
+// # Limits
 //
-// # What cannot be told
+// In Redis, a member of a multi lock is indistinguishable from a plain lock, and so is a
+// fair lock without waiters. A quorum lock is a plain lock on each of its servers, which
+// must be read separately. A lock's key does not record when it was acquired; only client
+// info does.
 //
-// A member of a multi lock is in Redis what a plain lock is, and so is a fair lock that
-// nobody waits for. A quorum lock is a plain lock on each of its servers: ask each.
-// Since when a lock is held is not in Redis.
-//
-// A semaphore and a latch are a number each, like any other counter. What tells them apart are
-// the sorted sets beside a semaphore, and the channels on which people wait for either.
+// A semaphore or a latch is stored as an integer, like any application counter. It is
+// recognized only by its auxiliary keys or by subscribers on its channel.
 package inspect

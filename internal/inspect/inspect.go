@@ -16,203 +16,214 @@ import (
 	"github.com/holdfast-go/holdfast/internal/keys"
 )
 
-// A Kind is what a lock is, as far as Redis can tell.
+// A Kind is the type of a lock, as far as its keys reveal it. The values appear in the
+// CLI's JSON output and must not change.
 type Kind string
 
 const (
-	Free   Kind = "free"  // nobody holds it, nobody waits in a queue
-	Plain  Kind = "plain" // or a member of a multi lock, or a fair lock without a queue
-	Fair   Kind = "fair"  // it has a queue
-	Shared Kind = "rw"    // Redisson's read/write lock
-	Other  Kind = "other" // there is something else under this name
+	Free      Kind = "free"  // no holder and no queue
+	Plain     Kind = "plain" // includes multi lock members and fair locks without a queue
+	Fair      Kind = "fair"  // a lock with a queue
+	ReadWrite Kind = "rw"    // a read/write lock
+	Other     Kind = "other" // the key holds something other than a lock
 
-	// Reader.Count tells these apart.
+	// Only Reader.Count and Reader.List report the following kinds.
 	Semaphore Kind = "semaphore"
-	Permits   Kind = "permits" // a semaphore whose permits have ids
+	Permits   Kind = "permits" // a semaphore whose permits have IDs
 	Latch     Kind = "latch"
-	Number    Kind = "number" // a semaphore or a latch that nobody waits for, or any other counter
+	Number    Kind = "number" // an idle semaphore or latch, or any other integer
 )
 
-// A Lock is what Redis has of one lock, all of it at the same moment.
+// A Lock is an atomic snapshot of one lock, semaphore or latch.
 type Lock struct {
 	Name    string
 	Kind    Kind
-	Holders []Holder      // none if it is free; only a read/write lock and a semaphore have several
-	TTL     time.Duration // what is left of the lease; NoLease if it has none
-	Queue   []Place       // of a fair lock: who waits, the next one first
+	Holders []Holder      // several only for a read/write lock or a semaphore
+	TTL     time.Duration // the remaining lease, or NoLease
+	Queue   []QueueEntry  // the waiters for a fair lock, next one first
 
-	Value *int64 // of a semaphore: free permits; of a latch: what is still to be counted down; nil: nobody has set it
-	More  int    // holders that were left out: of a read/write lock and a semaphore a thousand are told
+	// Value is the number of free permits of a semaphore, or the count of a latch. It is
+	// nil if the key is not set.
+	Value *int64
+	// Omitted is the number of holders beyond the first 1,000, which are not read.
+	Omitted int
 }
 
-// NoLease is the TTL of a lock that stays until it is unlocked.
+// NoLease is the TTL of a lock or permit that never expires.
 const NoLease time.Duration = -1
 
-// A Holder is an owner, "<client>:<number>", and how often it has to unlock; of a semaphore, how many permits it has, or the id of one.
+// A Holder is an owner that holds a lock or permits.
 type Holder struct {
-	Owner  string
-	Count  int
-	Writes bool          // of a read/write lock
-	Left   time.Duration // of a semaphore: the permits are its for so long; NoLease: for ever; 0: it is over, and they count as free
+	Owner  string // "<client ID>:<number>"; for kind Permits, the ID of a permit
+	Count  int    // the reentrant hold count, or the number of permits
+	Writes bool   // the owner holds the write lock of a read/write lock
+
+	// Left is the remaining lease of permits, or NoLease. It is 0 if they have expired,
+	// in which case they count as free.
+	Left time.Duration
 }
 
-// ClientOf is the part of an owner that says which client it is.
+// ClientOf returns the client ID in an owner.
 func ClientOf(owner string) string {
 	client, _, _ := strings.Cut(owner, ":")
 	return client
 }
 
-// A Place is where an owner stands in a queue.
-type Place struct {
+// A QueueEntry is a waiter in the queue of a fair lock.
+type QueueEntry struct {
 	Owner string
-	Kept  time.Duration // for so long, if the owner does not renew it; 0: it will be dropped
+	TTL   time.Duration // until the entry expires unless it is renewed; 0 if it has expired
 }
 
-// A Reader looks at the locks of one Redis.
+// A Reader reads the locks of one Redis deployment. It is safe for concurrent use.
 type Reader struct {
 	rdb    redis.UniversalClient
 	prefix string
 }
 
-// New makes a reader. The prefix is what the users' name mapper puts before each name.
+// New returns a Reader. prefix is what the applications' name mapper prepends to names.
 func New(rdb redis.UniversalClient, prefix string) *Reader { return &Reader{rdb, prefix} }
 
-//go:embed look.lua
-var lookScript string
+//go:embed read_lock.lua
+var lockSource string
 
-var look = redis.NewScript(lookScript)
+var lockScript = redis.NewScript(lockSource)
 
-// Locks tells of each of these names, in one round trip. With a Gap, those are left out of which nothing is known.
+// Locks reads the named locks in one pipeline and returns them in the same order. With a
+// PartialError, the locks on unavailable nodes are omitted.
 func (r *Reader) Locks(ctx context.Context, names ...string) ([]Lock, error) {
-	var all [][]string
+	var keySets [][]string
 	for _, name := range names {
 		key := r.prefix + name
-		all = append(all, r.reachable(key, keys.Queue(key), keys.Timeout(key)))
+		keySets = append(keySets, r.scriptKeys(key, keys.Queue(key), keys.Timeout(key)))
 	}
-	answers := r.run(ctx, look, all)
+	replies := r.runScript(ctx, lockScript, keySets)
 	var locks []Lock
 	var missing []string
-	var silence error
+	var unavailable error
 	for i, name := range names {
-		l, err := read(name, answers[i])
-		if err = r.gap(ctx, err); ButGap(err) != nil {
+		l, err := parseLock(name, replies[i])
+		if err = r.asPartial(ctx, err); IgnorePartial(err) != nil {
 			return nil, fmt.Errorf("inspect %q: %w", name, err)
 		} else if err != nil {
-			missing, silence = append(missing, name), errors.Unwrap(err)
+			missing, unavailable = append(missing, name), errors.Unwrap(err)
 			continue
 		}
 		locks = append(locks, l)
 	}
-	if silence != nil {
-		return locks, Gap{fmt.Errorf("inspect %q: %w", short(missing), silence)}
+	if unavailable != nil {
+		return locks, PartialError{fmt.Errorf("inspect %q: %w", firstFew(missing), unavailable)}
 	}
 	return locks, nil
 }
 
-// short is the first of many names, for an error.
-func short(names []string) []string { return names[:min(len(names), 3)] }
+// firstFew shortens a list of names for an error message.
+func firstFew(names []string) []string { return names[:min(len(names), 3)] }
 
-// run runs a script for each of these sets of keys. Its text goes only to a server that does not have it yet.
-func (r *Reader) run(ctx context.Context, script *redis.Script, all [][]string) []*redis.Cmd {
-	answers := make([]*redis.Cmd, len(all))
-	_, _ = r.rdb.Pipelined(ctx, func(p redis.Pipeliner) error { // each has its error
-		for i, keys := range all {
-			answers[i] = script.EvalSha(ctx, p, keys)
+// runScript runs a script once for each set of keys. It sends the source only if the
+// server has not cached it.
+func (r *Reader) runScript(ctx context.Context, script *redis.Script, keySets [][]string) []*redis.Cmd {
+	replies := make([]*redis.Cmd, len(keySets))
+	_, _ = r.rdb.Pipelined(ctx, func(p redis.Pipeliner) error { // each command records its own error
+		for i, keys := range keySets {
+			replies[i] = script.EvalSha(ctx, p, keys)
 		}
 		return nil
 	})
-	unknown := func(answer *redis.Cmd) bool { return redis.HasErrorPrefix(answer.Err(), "NOSCRIPT") }
-	if !slices.ContainsFunc(answers, unknown) {
-		return answers
+	notCached := func(reply *redis.Cmd) bool { return redis.HasErrorPrefix(reply.Err(), "NOSCRIPT") }
+	if !slices.ContainsFunc(replies, notCached) {
+		return replies
 	}
 	_, _ = r.rdb.Pipelined(ctx, func(p redis.Pipeliner) error {
-		for i, keys := range all {
-			if unknown(answers[i]) {
-				answers[i] = script.Eval(ctx, p, keys)
+		for i, keys := range keySets {
+			if notCached(replies[i]) {
+				replies[i] = script.Eval(ctx, p, keys)
 			}
 		}
 		return nil
 	})
-	return answers
+	return replies
 }
 
-// hasCompanions tells whether something may stand beside a key. On a cluster some odd names end in two slots, and then nothing does.
-func (r *Reader) hasCompanions(key string) bool {
+// hasAuxiliaryKeys reports whether key can have auxiliary keys. On a cluster it cannot if
+// its braces would put them in a different slot, as with "a{b".
+func (r *Reader) hasAuxiliaryKeys(key string) bool {
 	_, cluster := r.rdb.(*redis.ClusterClient)
 	return !cluster || keys.InOneSlot(key)
 }
 
-// reachable are a key and its companions. Where there are none no script may ask for them, and the key stands for each.
-func (r *Reader) reachable(key string, companions ...string) []string {
-	if !r.hasCompanions(key) {
-		for i := range companions {
-			companions[i] = key
+// scriptKeys returns key and its auxiliary keys. If it cannot have any, a script must not
+// name them, so key is repeated in their place.
+func (r *Reader) scriptKeys(key string, auxiliary ...string) []string {
+	if !r.hasAuxiliaryKeys(key) {
+		for i := range auxiliary {
+			auxiliary[i] = key
 		}
 	}
-	return append([]string{key}, companions...)
+	return append([]string{key}, auxiliary...)
 }
 
-// read makes a lock of the script's answer.
-func read(name string, answer *redis.Cmd) (Lock, error) {
-	parts, err := answer.Slice()
+// parseLock decodes the reply of read_lock.lua.
+func parseLock(name string, reply *redis.Cmd) (Lock, error) {
+	parts, err := reply.Slice()
 	if err != nil {
 		return Lock{}, err
 	}
 	if len(parts) != 7 {
-		return Lock{}, fmt.Errorf("the script answered %v", parts)
+		return Lock{}, fmt.Errorf("unexpected script reply %v", parts)
 	}
 	kind, _ := parts[0].(string)
 	ttl, _ := parts[1].(int64)
 	now, _ := parts[5].(int64)
-	l := Lock{Name: name, Queue: places(texts(parts[3]), texts(parts[4]), now)}
-	holders, ok := holdersOf(texts(parts[2]))
+	l := Lock{Name: name, Queue: parseQueue(toStrings(parts[3]), toStrings(parts[4]), now)}
+	holders, ok := parseHolders(toStrings(parts[2]))
 	switch {
 	case kind != "none" && !ok:
 		l.Kind = Other
 		return l, nil
 	case len(l.Queue) > 0:
 		l.Kind = Fair
-	case slices.Contains(texts(parts[2]), modeField):
-		l.Kind = Shared
+	case slices.Contains(toStrings(parts[2]), modeField):
+		l.Kind = ReadWrite
 	case kind == "none":
 		l.Kind = Free
 	default:
 		l.Kind = Plain
 	}
-	more, _ := parts[6].(int64)
-	l.Holders, l.More = holders, int(more)
+	omitted, _ := parts[6].(int64)
+	l.Holders, l.Omitted = holders, int(omitted)
 	if kind != "none" {
 		l.TTL = max(NoLease, time.Duration(ttl)*time.Millisecond)
 	}
 	return l, nil
 }
 
-var owner = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,64}:[0-9]+$`)
+var ownerPattern = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,64}:[0-9]+$`)
 
-// modeField is what a read/write lock has beside its owners.
+// modeField is the only hash field of a read/write lock that is not an owner.
 const modeField = "mode"
 
-// mayBeLock tells whether these are the fields of one.
+// mayBeLock reports whether all of these hash fields are valid in a lock.
 func mayBeLock(fields []string) bool {
 	for _, field := range fields {
-		if field != modeField && !owner.MatchString(strings.TrimSuffix(field, ":write")) {
+		if field != modeField && !ownerPattern.MatchString(strings.TrimSuffix(field, ":write")) {
 			return false
 		}
 	}
 	return len(fields) > 0
 }
 
-// holdersOf reads the fields of a hash and their values. What has none, or one that is not
-// an owner's, is not a lock.
-func holdersOf(fields []string) (holders []Holder, ok bool) {
-	shared := slices.Contains(fields, modeField)
+// parseHolders decodes the alternating fields and values of a hash. ok is false if the
+// hash is not a lock, because it has no owner or has an invalid field or count.
+func parseHolders(fields []string) (holders []Holder, ok bool) {
+	readWrite := slices.Contains(fields, modeField)
 	for i := 0; i+1 < len(fields); i += 2 {
 		if fields[i] == modeField {
 			continue
 		}
 		name, writes := strings.CutSuffix(fields[i], ":write")
 		count, err := strconv.Atoi(fields[i+1])
-		if err != nil || count < 1 || writes && !shared || !owner.MatchString(name) {
+		if err != nil || count < 1 || writes && !readWrite || !ownerPattern.MatchString(name) {
 			return nil, false
 		}
 		holders = append(holders, Holder{Owner: name, Count: count, Writes: writes})
@@ -220,20 +231,21 @@ func holdersOf(fields []string) (holders []Holder, ok bool) {
 	return holders, len(holders) > 0
 }
 
-// places reads a queue and the moments until which places are kept.
-func places(queue, scores []string, now int64) []Place {
-	till := map[string]float64{}
+// parseQueue combines a fair queue with the deadlines of its entries. scores alternates
+// owners and deadlines; these and now are Unix times in milliseconds.
+func parseQueue(queue, scores []string, now int64) []QueueEntry {
+	deadlines := map[string]float64{}
 	for i := 0; i+1 < len(scores); i += 2 {
-		till[scores[i]], _ = strconv.ParseFloat(scores[i+1], 64)
+		deadlines[scores[i]], _ = strconv.ParseFloat(scores[i+1], 64)
 	}
-	var all []Place
+	var entries []QueueEntry
 	for _, owner := range queue {
-		all = append(all, Place{owner, max(0, time.Duration(till[owner]-float64(now))*time.Millisecond)})
+		entries = append(entries, QueueEntry{owner, max(0, time.Duration(deadlines[owner]-float64(now))*time.Millisecond)})
 	}
-	return all
+	return entries
 }
 
-func texts(part any) []string {
+func toStrings(part any) []string {
 	list, _ := part.([]any)
 	all := make([]string, len(list))
 	for i := range list {

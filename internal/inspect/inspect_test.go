@@ -18,9 +18,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-const prefix = "shop[1]:" // no pattern
+const prefix = "shop[1]:" // must not be treated as a pattern
 
-// user is a client of the library, whose keys have the prefix.
+// user returns a holdfast client whose keys have the prefix.
 func user(t *testing.T, rdb redis.UniversalClient) *holdfast.Client {
 	t.Helper()
 	c, err := holdfast.New(rdb, holdfast.WithNameMapper(func(name string) string { return prefix + name }))
@@ -31,7 +31,7 @@ func user(t *testing.T, rdb redis.UniversalClient) *holdfast.Client {
 	return c
 }
 
-// hold locks, and unlocks when the test ends.
+// hold acquires a lock until the test ends.
 func hold(t *testing.T, ctx context.Context, l holdfast.Lock, opts ...holdfast.AcquireOption) holdfast.Hold {
 	t.Helper()
 	h, err := l.Lock(ctx, opts...)
@@ -42,7 +42,7 @@ func hold(t *testing.T, ctx context.Context, l holdfast.Lock, opts ...holdfast.A
 	return h
 }
 
-// wait lets somebody wait for a lock until the test ends.
+// wait starts a caller that waits for a lock until the test ends.
 func wait(t *testing.T, l holdfast.Lock) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
@@ -62,7 +62,8 @@ func one(t *testing.T, r *inspect.Reader, name string) inspect.Lock {
 	return locks[0]
 }
 
-// Wherever Redis is, locks of every kind are found as the library holds them.
+// Locks of every type are read correctly from a server, through Sentinel and from a
+// cluster.
 func TestLocksOfEveryKind(t *testing.T) {
 	for name, connect := range map[string]func(*testing.T) redis.UniversalClient{
 		"single":   func(t *testing.T) redis.UniversalClient { return redistest.Start(t).Client(t) },
@@ -105,8 +106,8 @@ func TestLocksOfEveryKind(t *testing.T) {
 				t.Errorf("queue: got %+v, want %s before another one", got.Queue, first)
 			}
 			for _, place := range got.Queue {
-				if place.Kept <= 0 || place.Kept > 15*time.Second {
-					t.Errorf("a place is kept for %v, want up to 15s", place.Kept)
+				if place.TTL <= 0 || place.TTL > 15*time.Second {
+					t.Errorf("a place is kept for %v, want up to 15s", place.TTL)
 				}
 			}
 			wantListeners(t, r, "fair", 2)
@@ -136,7 +137,7 @@ func wantHeld(t *testing.T, got inspect.Lock, kind inspect.Kind, by holdfast.Hol
 func wantListeners(t *testing.T, r *inspect.Reader, name string, want int) {
 	t.Helper()
 	redistest.Eventually(t, 10*time.Second, "those who wait listen", func() bool {
-		n, err := r.Listeners(t.Context(), one(t, r, name))
+		n, err := r.Subscribers(t.Context(), one(t, r, name))
 		if err != nil || n[0] > want {
 			t.Fatalf("%s: got %d listeners, %v, want %d", name, n, err, want)
 		}
@@ -151,7 +152,7 @@ func namesOf(locks []inspect.Lock) (names []string) {
 	return names
 }
 
-// A quorum lock is a lock on each of its servers, of one client.
+// A quorum lock appears as a plain lock on each of its servers.
 func TestAQuorumLockIsOnEachServer(t *testing.T) {
 	t.Parallel()
 	var members []holdfast.Lock
@@ -172,11 +173,11 @@ func TestAQuorumLockIsOnEachServer(t *testing.T) {
 	}
 }
 
-// A permit of Redisson's has 16 bytes for a name, which it shows in hexadecimal.
+// A permit ID has 16 bytes, which Redisson displays in hexadecimal.
 const permitID = "0123456789abcdef"
 
-// Semaphores and latches, as Redisson and holdfast keep them, are found by what stands beside them, or by who waits for them. A number
-// alone may be anybody's.
+// Semaphores and latches of Redisson and holdfast are recognized by their auxiliary keys
+// or their subscribers. A bare integer could belong to any application.
 func TestSemaphoresAndLatches(t *testing.T) {
 	for name, connect := range map[string]func(*testing.T) redis.UniversalClient{
 		"miniredis": func(t *testing.T) redis.UniversalClient { return redistest.StartMiniredis(t).Client(t) },
@@ -214,7 +215,7 @@ func TestSemaphoresAndLatches(t *testing.T) {
 			want := []inspect.Lock{
 				{Name: "gpus", Kind: inspect.Semaphore, Value: number(2)},
 				{Name: "import", Kind: inspect.Latch, Value: number(3)},
-				{Name: "prices", Kind: inspect.Shared, TTL: inspect.NoLease},
+				{Name: "prices", Kind: inspect.ReadWrite, TTL: inspect.NoLease},
 				{Name: "queue", Kind: inspect.Semaphore, Value: number(0)},
 				{Name: "seats", Kind: inspect.Permits, Value: number(0)},
 				{Name: "unset", Kind: inspect.Semaphore},
@@ -261,14 +262,14 @@ func TestSemaphoresAndLatches(t *testing.T) {
 					t.Errorf("got %+v, want %+v", shown[i], want)
 				}
 			}
-			if n, err := r.Listeners(ctx, append(shown, all...)...); err != nil || !slices.Equal(n, []int{0, 0, 1, 0, 0, 0, 1, 1, 1, 0, 1, 0}) {
+			if n, err := r.Subscribers(ctx, append(shown, all...)...); err != nil || !slices.Equal(n, []int{0, 0, 1, 0, 0, 0, 1, 1, 1, 0, 1, 0}) {
 				t.Errorf("listeners: got %v, %v", n, err)
 			}
 		})
 	}
 }
 
-// What a hash has in its fields is read only if it may be a lock.
+// The values of a hash are read only if it may be a lock.
 func TestLargeValuesStayWhereTheyAre(t *testing.T) {
 	t.Parallel()
 	rdb := redistest.Start(t).Client(t)
@@ -294,7 +295,7 @@ func TestLargeValuesStayWhereTheyAre(t *testing.T) {
 	}
 }
 
-// PUBSUB CHANNELS goes through all channels at once. Where there are many, those who wait are not looked for that way.
+// PUBSUB CHANNELS visits all channels in one step, so it is skipped if there are many.
 func TestManyChannelsAreLeftAlone(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -323,7 +324,7 @@ func TestManyChannelsAreLeftAlone(t *testing.T) {
 	}
 }
 
-// A name whose companions would be in another slot is a lock all the same, for who holds it.
+// A name whose auxiliary keys would be in another slot can still be read.
 func TestNamesThatEndInTwoSlots(t *testing.T) {
 	t.Parallel()
 	rdb := redistest.StartCluster(t, 3, 0).Client(t)
@@ -342,7 +343,7 @@ func TestNamesThatEndInTwoSlots(t *testing.T) {
 	}
 }
 
-// A pattern means what it does to Redis.
+// Matches agrees with Redis.
 func TestPatterns(t *testing.T) {
 	t.Parallel()
 	rdb := redistest.Start(t).Client(t)
@@ -368,7 +369,7 @@ func TestPatterns(t *testing.T) {
 	}
 }
 
-// What others have written is told as it is, and never taken for a lock.
+// Keys written by other programs are classified by their contents.
 func TestRawKeys(t *testing.T) {
 	t.Parallel()
 	for name, backend := range map[string]redistest.Backend{
@@ -386,9 +387,9 @@ func TestRawKeys(t *testing.T) {
 			{Name: "immortal", Kind: inspect.Plain, Holders: []inspect.Holder{{Owner: "a:1", Count: 3}}, TTL: inspect.NoLease},
 			{Name: "text", Kind: inspect.Other},
 			{Name: "object", Kind: inspect.Other},
-			{Name: "half", Kind: inspect.Shared, Holders: []inspect.Holder{{Owner: "a:1", Count: 1}}, TTL: inspect.NoLease},
+			{Name: "half", Kind: inspect.ReadWrite, Holders: []inspect.Holder{{Owner: "a:1", Count: 1}}, TTL: inspect.NoLease},
 			{Name: "nothing", Kind: inspect.Free},
-			{Name: "left", Kind: inspect.Fair, Queue: []inspect.Place{{Owner: "dead:1"}}},
+			{Name: "left", Kind: inspect.Fair, Queue: []inspect.QueueEntry{{Owner: "dead:1"}}},
 		} {
 			if got := one(t, r, want.Name); !reflect.DeepEqual(got, want) {
 				t.Errorf("%s: got %+v, want %+v", name, got, want)
@@ -397,7 +398,8 @@ func TestRawKeys(t *testing.T) {
 	}
 }
 
-// Of a lock with thousands of readers a thousand are told, and how many more there are. What only has a mode, and that many fields, is none.
+// Only 1,000 readers are returned, with the number of the rest. A large hash that merely
+// has a mode field is not a lock.
 func TestManyReaders(t *testing.T) {
 	t.Parallel()
 	for name, backend := range map[string]redistest.Backend{
@@ -412,8 +414,8 @@ func TestManyReaders(t *testing.T) {
 				rdb.HSet(ctx, "settings", "mode", "read", fmt.Sprint("colour ", i), 1)
 			}
 			got := one(t, r, key)
-			if got.Kind != inspect.Shared || len(got.Holders) != min(n, 1000) || got.More != max(0, n-1000) {
-				t.Errorf("%s, %d readers: got kind %s, %d holders and %d more", name, n, got.Kind, len(got.Holders), got.More)
+			if got.Kind != inspect.ReadWrite || len(got.Holders) != min(n, 1000) || got.Omitted != max(0, n-1000) {
+				t.Errorf("%s, %d readers: got kind %s, %d holders and %d more", name, n, got.Kind, len(got.Holders), got.Omitted)
 			}
 		}
 		if got := one(t, r, "settings"); got.Kind != inspect.Other {

@@ -14,13 +14,17 @@ import (
 	"github.com/holdfast-go/holdfast/internal/keys"
 )
 
-// List finds the locks that are held and whose names match a pattern of Redis's
-// ("orders:*"), sorted by name, the fair locks that are kept for somebody in their queue, and the semaphores and latches that are in use. It goes through the keys in small steps (SCAN), which holds
-// up nobody, and so may miss a lock that comes or goes meanwhile. On a server with thousands of channels it
-// also misses semaphores and latches of which only those who wait give a sign. With a Gap, the locks of the other nodes are told.
+// List returns what is in use under names that match a Redis pattern such as "orders:*",
+// sorted by name: held locks, free fair locks that are reserved for a waiter, semaphores
+// and latches.
+//
+// It uses SCAN so as not to block the server, and may therefore miss a lock that is
+// acquired or released meanwhile. On a server with more than maxListedChannels channels,
+// it also misses semaphores and latches that are recognizable only by their subscribers.
+// With a PartialError, it returns what the available nodes have.
 func (r *Reader) List(ctx context.Context, pattern string) ([]Lock, error) {
 	var mu sync.Mutex
-	found := map[string]Lock{} // a step may bring a key again
+	found := map[string]Lock{} // SCAN may return a key more than once
 	add := func(locks []Lock) {
 		mu.Lock()
 		defer mu.Unlock()
@@ -28,15 +32,16 @@ func (r *Reader) List(ctx context.Context, pattern string) ([]Lock, error) {
 			found[l.Name] = l
 		}
 	}
-	err := r.onEach(ctx, func(ctx context.Context, node redis.UniversalClient) error {
-		if err := r.scan(ctx, node, pattern, add); err != nil {
+	err := r.forEachMaster(ctx, func(ctx context.Context, node redis.UniversalClient) error {
+		if err := r.scanHashes(ctx, node, pattern, add); err != nil {
 			return err
 		}
-		return r.scanSets(ctx, node, pattern, add)
+		return r.scanSortedSets(ctx, node, pattern, add)
 	})
-	if ButGap(err) == nil {
-		if heard := r.hearCounters(ctx, pattern, add); heard != nil && !redis.HasErrorPrefix(heard, "NOPERM") { // who may not ask who listens sees the rest
-			err = heard
+	if IgnorePartial(err) == nil {
+		// Without the ACL permission for PUBSUB, the rest of the list is still useful.
+		if awaitedErr := r.findAwaitedCounters(ctx, pattern, add); awaitedErr != nil && !redis.HasErrorPrefix(awaitedErr, "NOPERM") {
+			err = awaitedErr
 		}
 	}
 	var locks []Lock
@@ -47,51 +52,54 @@ func (r *Reader) List(ctx context.Context, pattern string) ([]Lock, error) {
 	return locks, err
 }
 
-// onEach does something with each server that has keys of its own. Nodes that do not answer are a Gap, unless another one says no.
-func (r *Reader) onEach(ctx context.Context, do func(ctx context.Context, node redis.UniversalClient) error) error {
+// forEachMaster calls fn for the server, or concurrently for each master of a cluster.
+// Unavailable nodes result in a PartialError, unless another node returns a different
+// error, which takes precedence.
+func (r *Reader) forEachMaster(ctx context.Context, fn func(ctx context.Context, node redis.UniversalClient) error) error {
 	cluster, ok := r.rdb.(*redis.ClusterClient)
 	if !ok {
-		return do(ctx, r.rdb)
+		return fn(ctx, r.rdb)
 	}
-	var silent atomic.Pointer[error]
+	var partialErr atomic.Pointer[error]
 	err := cluster.ForEachMaster(ctx, func(ctx context.Context, node *redis.Client) error {
-		err := r.gap(ctx, do(ctx, node))
-		if err != nil && ButGap(err) == nil {
-			silent.Store(&err)
+		err := r.asPartial(ctx, fn(ctx, node))
+		if err != nil && IgnorePartial(err) == nil {
+			partialErr.Store(&err)
 		}
-		return ButGap(err)
+		return IgnorePartial(err)
 	})
-	if gap := silent.Load(); err == nil && gap != nil {
-		return *gap
+	if partial := partialErr.Load(); err == nil && partial != nil {
+		return *partial
 	}
-	return r.gap(ctx, err)
+	return r.asPartial(ctx, err)
 }
 
-// scan goes through one server's hashes, each step's locks in one call.
-func (r *Reader) scan(ctx context.Context, node redis.UniversalClient, pattern string, each func([]Lock)) error {
-	return steps(ctx, node, "hash", Literal(r.prefix)+pattern, func(keys []string) error {
-		plain, names, err := r.likely(ctx, node, keys)
+// scanHashes finds the held locks on one server, and calls emit with each batch.
+func (r *Reader) scanHashes(ctx context.Context, node redis.UniversalClient, pattern string, emit func([]Lock)) error {
+	return scanKeys(ctx, node, "hash", EscapePattern(r.prefix)+pattern, func(keys []string) error {
+		plain, names, err := r.filterHashes(ctx, node, keys)
 		if err != nil {
 			return err
 		}
-		each(plain)
+		emit(plain)
 		locks, err := r.Locks(ctx, names...)
-		each(slices.DeleteFunc(locks, func(l Lock) bool { return len(l.Holders) == 0 }))
+		emit(slices.DeleteFunc(locks, func(l Lock) bool { return len(l.Holders) == 0 }))
 		return err
 	})
 }
 
-// step is how many keys are looked at in one go.
-const step = 500
+// batchSize is the COUNT of a SCAN, and the number of client keys in one pipeline.
+const batchSize = 500
 
-// steps goes through one server's keys of a type and a pattern in small steps.
-func steps(ctx context.Context, node redis.UniversalClient, kind, pattern string, each func(keys []string) error) error {
+// scanKeys scans one server for the keys of a Redis type that match a pattern, and calls
+// emit with each batch.
+func scanKeys(ctx context.Context, node redis.UniversalClient, kind, pattern string, emit func(keys []string) error) error {
 	for cursor := uint64(0); ; {
-		keys, next, err := node.ScanType(ctx, cursor, pattern, step, kind).Result()
+		keys, next, err := node.ScanType(ctx, cursor, pattern, batchSize, kind).Result()
 		if err != nil {
 			return err
 		}
-		if err := each(keys); err != nil {
+		if err := emit(keys); err != nil {
 			return err
 		}
 		if cursor = next; cursor == 0 {
@@ -100,29 +108,34 @@ func steps(ctx context.Context, node redis.UniversalClient, kind, pattern string
 	}
 }
 
-// likely are the locks among these keys as far as they are plain, and the names of what else looks like one. Most hashes of a server are
-// none, and some are huge: no more than the names of a few fields are read.
-func (r *Reader) likely(ctx context.Context, node redis.UniversalClient, hashes []string) (plain []Lock, names []string, err error) {
-	const few = 5
-	fields, err := ask(ctx, node, hashes, func(p redis.Pipeliner, key string) *redis.StringSliceCmd { return p.HRandField(ctx, key, few) })
+// filterHashes returns the plain locks among these hashes, and the names of other hashes
+// that look like locks and must be read with Locks. Most hashes on a server are not locks
+// and some are huge, so it first samples a few field names, without values.
+func (r *Reader) filterHashes(ctx context.Context, node redis.UniversalClient, hashes []string) (plain []Lock, names []string, err error) {
+	const sampleSize = 5
+	fields, err := pipeline(ctx, node, hashes, func(p redis.Pipeliner, key string) *redis.StringSliceCmd {
+		return p.HRandField(ctx, key, sampleSize)
+	})
 	if err != nil {
 		return nil, nil, err
 	}
 	owners := map[string]string{} // by key
 	var large []string
-	for i, some := range fields {
+	for i, sample := range fields {
 		switch {
-		case !mayBeLock(some.Val()):
-		case len(some.Val()) == 1 && r.hasCompanions(hashes[i]):
-			owners[hashes[i]] = some.Val()[0]
-		case len(some.Val()) < few:
+		case !mayBeLock(sample.Val()):
+		case len(sample.Val()) == 1 && r.hasAuxiliaryKeys(hashes[i]):
+			owners[hashes[i]] = sample.Val()[0]
+		case len(sample.Val()) < sampleSize:
 			names = append(names, strings.TrimPrefix(hashes[i], r.prefix))
 		default:
 			large = append(large, hashes[i])
 		}
 	}
 	// A read/write lock has a field for each reader.
-	modes, err := ask(ctx, node, large, func(p redis.Pipeliner, key string) *redis.StringCmd { return p.HGet(ctx, key, modeField) })
+	modes, err := pipeline(ctx, node, large, func(p redis.Pipeliner, key string) *redis.StringCmd {
+		return p.HGet(ctx, key, modeField)
+	})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -131,75 +144,86 @@ func (r *Reader) likely(ctx context.Context, node redis.UniversalClient, hashes 
 			names = append(names, strings.TrimPrefix(large[i], r.prefix))
 		}
 	}
-	plain, queued, err := r.plain(ctx, node, owners)
+	plain, queued, err := r.readPlainLocks(ctx, node, owners)
 	return plain, append(names, queued...), err
 }
 
-// plain reads locks of one owner, without the script: it takes Redis five times as long. Those with a queue are left to it.
-func (r *Reader) plain(ctx context.Context, node redis.UniversalClient, owners map[string]string) (locks []Lock, queued []string, err error) {
-	all := slices.Collect(maps.Keys(owners))
-	lengths, err := ask(ctx, node, all, func(p redis.Pipeliner, key string) *redis.IntCmd { return p.HStrLen(ctx, key, owners[key]) })
+// readPlainLocks reads hashes with a single owner, given as a map from key to owner. It
+// uses ordinary commands, because the script takes Redis five times as long. Locks with a
+// queue need the script, so only their names are returned.
+func (r *Reader) readPlainLocks(ctx context.Context, node redis.UniversalClient, owners map[string]string) (locks []Lock, queued []string, err error) {
+	hashes := slices.Collect(maps.Keys(owners))
+	lengths, err := pipeline(ctx, node, hashes, func(p redis.Pipeliner, key string) *redis.IntCmd {
+		return p.HStrLen(ctx, key, owners[key])
+	})
 	if err != nil {
 		return nil, nil, err
 	}
-	for i := len(all) - 1; i >= 0; i-- {
-		if lengths[i].Val() > 20 { // no count
-			all = slices.Delete(all, i, i+1)
+	for i := len(hashes) - 1; i >= 0; i-- {
+		if lengths[i].Val() > 20 { // too long to be a hold count
+			hashes = slices.Delete(hashes, i, i+1)
 		}
 	}
-	counts, err := ask(ctx, node, all, func(p redis.Pipeliner, key string) *redis.StringCmd { return p.HGet(ctx, key, owners[key]) })
+	counts, err := pipeline(ctx, node, hashes, func(p redis.Pipeliner, key string) *redis.StringCmd {
+		return p.HGet(ctx, key, owners[key])
+	})
 	if err != nil {
 		return nil, nil, err
 	}
-	left, err := ask(ctx, node, all, func(p redis.Pipeliner, key string) *redis.DurationCmd { return p.PTTL(ctx, key) })
+	ttls, err := pipeline(ctx, node, hashes, func(p redis.Pipeliner, key string) *redis.DurationCmd {
+		return p.PTTL(ctx, key)
+	})
 	if err != nil {
 		return nil, nil, err
 	}
-	queues, err := ask(ctx, node, all, func(p redis.Pipeliner, key string) *redis.IntCmd { return p.LLen(ctx, keys.Queue(key)) })
+	queues, err := pipeline(ctx, node, hashes, func(p redis.Pipeliner, key string) *redis.IntCmd {
+		return p.LLen(ctx, keys.Queue(key))
+	})
 	if err != nil {
 		return nil, nil, err
 	}
-	for i, key := range all {
+	for i, key := range hashes {
 		name := strings.TrimPrefix(key, r.prefix)
-		holders, ok := holdersOf([]string{owners[key], counts[i].Val()})
+		holders, ok := parseHolders([]string{owners[key], counts[i].Val()})
 		switch {
-		case !ok: // or it has gone
+		case !ok: // not a lock, or released in the meantime
 		case queues[i].Val() > 0:
 			queued = append(queued, name)
 		default:
-			locks = append(locks, Lock{Name: name, Kind: Plain, Holders: holders, TTL: max(NoLease, left[i].Val())})
+			locks = append(locks, Lock{Name: name, Kind: Plain, Holders: holders, TTL: max(NoLease, ttls[i].Val())})
 		}
 	}
 	return locks, queued, nil
 }
 
-// ask asks the same about many keys in one round trip. A key that has another type by now has no answer. Beside an error the others'
-// answers are there.
-func ask[C redis.Cmder](ctx context.Context, node redis.UniversalClient, keys []string, question func(redis.Pipeliner, string) C) ([]C, error) {
+// pipeline runs one command per key in a single round trip. A key that has disappeared or
+// changed its type is not an error; its reply is empty. All replies are returned, even
+// with an error.
+func pipeline[C redis.Cmder](ctx context.Context, node redis.UniversalClient, keys []string, command func(redis.Pipeliner, string) C) ([]C, error) {
 	if len(keys) == 0 {
 		return nil, nil
 	}
-	answers := make([]C, len(keys))
-	_, _ = node.Pipelined(ctx, func(all redis.Pipeliner) error { // each has its error
+	replies := make([]C, len(keys))
+	_, _ = node.Pipelined(ctx, func(p redis.Pipeliner) error { // each command records its own error
 		for i, key := range keys {
-			answers[i] = question(all, key)
+			replies[i] = command(p, key)
 		}
 		return nil
 	})
-	for _, answer := range answers {
-		if said := answer.Err(); said != nil && !errors.Is(said, redis.Nil) && !redis.HasErrorPrefix(said, "WRONGTYPE") {
-			return answers, said
+	for _, reply := range replies {
+		if err := reply.Err(); err != nil && !errors.Is(err, redis.Nil) && !redis.HasErrorPrefix(err, "WRONGTYPE") {
+			return replies, err
 		}
 	}
-	return answers, nil
+	return replies, nil
 }
 
-// Literal takes from a text what it means in a pattern.
-func Literal(text string) string { return special.Replace(text) }
+// EscapePattern returns a Redis pattern that matches only text.
+func EscapePattern(text string) string { return patternEscaper.Replace(text) }
 
-var special = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)
+var patternEscaper = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)
 
-// Matches tells whether a name matches a pattern, as Redis does.
+// Matches reports whether name matches a glob pattern, by the rules of Redis.
 func Matches(pattern, name string) bool {
 	for pattern != "" {
 		switch first := pattern[0]; {
@@ -217,8 +241,8 @@ func Matches(pattern, name string) bool {
 		case name == "":
 			return false
 		case first == '[':
-			var among bool
-			if among, pattern = class(pattern[1:], name[0]); !among {
+			var matched bool
+			if matched, pattern = matchClass(pattern[1:], name[0]); !matched {
 				return false
 			}
 			name = name[1:]
@@ -236,8 +260,9 @@ func Matches(pattern, name string) bool {
 	return name == ""
 }
 
-// class tells whether a letter is among those of a pattern up to the next "]", and what of the pattern follows.
-func class(pattern string, letter byte) (among bool, rest string) {
+// matchClass matches c against the character class that pattern starts with, after its
+// opening "[". It returns the pattern after the closing "]".
+func matchClass(pattern string, c byte) (matched bool, rest string) {
 	pattern, not := strings.CutPrefix(pattern, "^")
 	for pattern != "" && pattern[0] != ']' {
 		first, last := pattern[0], pattern[0]
@@ -247,8 +272,8 @@ func class(pattern string, letter byte) (among bool, rest string) {
 		case len(pattern) > 2 && pattern[1] == '-':
 			last, pattern = pattern[2], pattern[2:]
 		}
-		among = among || min(first, last) <= letter && letter <= max(first, last)
+		matched = matched || min(first, last) <= c && c <= max(first, last)
 		pattern = pattern[1:]
 	}
-	return among != not, strings.TrimPrefix(pattern, "]")
+	return matched != not, strings.TrimPrefix(pattern, "]")
 }
