@@ -1,8 +1,9 @@
-// Package presence is what people on call see of a client, and what it hears from them. It looks after locks that are held or
-// waited for longer than a second; shorter ones pay nothing for it.
+// Package presence makes a client visible to operators and lets it react to their
+// force-unlocks. It periodically scans the locks that have been held or waited for longer
+// than a second, so shorter holds and waits cause no extra commands.
 //
-//	presence.go   the looks, and what there is to see
-//	report.go     the client's own key: who it is, what it has had for long, what it waits for
-//	long.go       the log tells of locks that are held for an hour while others wait
-//	freed.go      the channel on which a ForceUnlock is told: its holder asks Redis at once
+//	presence.go      the periodic scan
+//	client_info.go   the client key, which lists the client's identity, holds and waits
+//	long_hold.go     the warning about a lock held for an hour while others wait
+//	force_unlock.go  force-unlock notifications, which make a holder check its lock
 package presence

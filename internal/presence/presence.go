@@ -7,65 +7,73 @@ import (
 	"github.com/holdfast-go/holdfast/internal/holding"
 )
 
-// Config is what a Presence is made of.
+// Config configures a Presence.
 type Config struct {
 	Client *holding.Client
-	Key    func(name string) string // what Redis calls something of that name; nil: the same
-	ID     string                   // of the client
-	Name   string                   // that people gave it; may be empty
+	Key    func(name string) string // maps a name to its Redis key; nil: identity
+	ID     string                   // client ID
+	Name   string                   // client name for operators; may be empty
 }
 
-// A Presence is a client as people on call know it. It is the client's attendant, whose looks come one after the other.
+// A Presence publishes a client's long-running holds and waits and listens for
+// force-unlocks. It implements backend.Monitor, and the backend never runs two scans
+// concurrently.
 type Presence struct {
 	*holding.Client
-	report report
-	freed  freed
-	long   long
+	info         clientInfo
+	forceUnlocks forceUnlockListener
+	longHolds    longHoldLogger
 }
 
-// New makes a presence. It does nothing until the first look.
+// New returns a Presence. It does nothing until the first Scan.
 func New(c Config) *Presence {
 	if c.Key == nil {
 		c.Key = func(name string) string { return name }
 	}
 	p := &Presence{Client: c.Client}
-	p.report.init(c)
-	p.freed.init(c)
-	p.long.Client = c.Client
+	p.info.init(c)
+	p.forceUnlocks.init(c)
+	p.longHolds.Client = c.Client
 	return p
 }
 
-// briefly is what nobody has to know of: it is over before anybody could look.
-const briefly = time.Second
+// minAge is how long a hold or wait must last before a scan considers it. Shorter ones
+// end before an operator could inspect them.
+const minAge = time.Second
 
-// Look looks at all that lasts: each second until something does, then a few times for each report, and of many thousands only as often
-// as that.
-func (p *Presence) Scan() (again time.Duration) {
-	holds, waits, n, subscribe := p.lasting(time.Now().Add(-briefly))
-	lasts := len(holds)+len(waits) > 0
-	p.freed.listen(subscribe) // who waits for long has the lock soon
-	p.long.look(holds)
-	p.report.look(holds, waits)
-	if n == 0 && !p.report.isThere() {
+// Scan examines the client's holds and waits and returns the delay until the next scan,
+// or 0 if there is nothing left to monitor. The delay is one second until something has
+// lasted for minAge, and then a quarter of the client info interval, but at least a
+// second. It grows with every 5,000 holds and waits, up to the full interval.
+func (p *Presence) Scan() (next time.Duration) {
+	holds, waits, n, subscribe := p.collectActivity(time.Now().Add(-minAge))
+	active := len(holds)+len(waits) > 0
+	// A long wait counts too, because the waiter may soon hold the lock.
+	p.forceUnlocks.setSubscribed(subscribe)
+	p.longHolds.scan(holds)
+	p.info.update(holds, waits)
+	if n == 0 && !p.info.mayExist() {
 		return 0
 	}
-	again = briefly
-	if lasts {
-		again = max(again, p.report.every/4)
+	next = minAge
+	if active {
+		next = max(next, p.info.interval/4)
 	}
-	return min(again*time.Duration(1+n/5000), p.report.every)
+	return min(next*time.Duration(1+n/5000), p.info.interval)
 }
 
-// Leave ends all that there is of the client for others to see.
+// Stop unsubscribes and deletes the client key.
 func (p *Presence) Stop() {
-	p.freed.listen(false)
-	p.report.leave()
+	p.forceUnlocks.setSubscribed(false)
+	p.info.stop()
 }
 
-// lasting are the holds and waits that began before then, the oldest of n that there are.
-// subscribe reports whether any that began before then is on a lock without WithPolling.
-func (p *Presence) lasting(before time.Time) (holds, waits []holding.Activity, n int, subscribe bool) {
-	h, w := oldest{before: before}, oldest{before: before}
+// collectActivity returns the oldest holds and waits that began before cutoff, oldest
+// first and at most maxEntries of each. n counts all holds and waits, regardless of age.
+// subscribe reports whether any that began before cutoff is on a lock without
+// WithPolling.
+func (p *Presence) collectActivity(cutoff time.Time) (holds, waits []holding.Activity, n int, subscribe bool) {
+	h, w := oldestActivities{cutoff: cutoff}, oldestActivities{cutoff: cutoff}
 	for _, lease := range p.Watchdog.Leases() {
 		l, ok := lease.(interface {
 			Activity() (holding.Activity, bool)
@@ -79,43 +87,45 @@ func (p *Presence) lasting(before time.Time) (holds, waits []holding.Activity, n
 			w.add(l)
 		default:
 			h.add(l)
-			subscribe = subscribe || !l.Polling && l.Since.Before(before)
+			subscribe = subscribe || !l.Polling && l.Since.Before(cutoff)
 		}
 		n++
 	}
-	lines := p.WaitQueues.Snapshot()
-	for _, line := range lines {
-		w.add(holding.Activity{Key: line.Key, Since: line.Since, Waits: true, Waiters: line.Callers})
+	queues := p.WaitQueues.Snapshot()
+	for _, queue := range queues {
+		w.add(holding.Activity{Key: queue.Key, Since: queue.Since, Waits: true, Waiters: queue.Callers})
 	}
 	holds, waits = h.sorted(), w.sorted()
 	for i := range holds {
-		holds[i].Waiters = lines[holds[i].Key].Callers
+		holds[i].Waiters = queues[holds[i].Key].Callers
 	}
-	return holds, waits, n + len(lines), subscribe || len(waits) > 0 // polling waits are not listed
+	// Waits that poll are not listed, so any wait justifies the subscription.
+	return holds, waits, n + len(queues), subscribe || len(waits) > 0
 }
 
-// most bounds what a client tells of, holds and waits each.
-const most = 250
+// maxEntries is the maximum number of holds, and of waits, in the client key.
+const maxEntries = 250
 
-// oldest keeps the oldest of many, without sorting them all.
-type oldest struct {
-	before time.Time // later ones are of no interest
-	all    []holding.Activity
+// oldestActivities selects the maxEntries oldest activities without sorting all of them
+// at once.
+type oldestActivities struct {
+	cutoff time.Time // later activities are ignored
+	items  []holding.Activity
 }
 
-func (o *oldest) add(l holding.Activity) {
-	if !l.Since.Before(o.before) {
+func (o *oldestActivities) add(a holding.Activity) {
+	if !a.Since.Before(o.cutoff) {
 		return
 	}
-	o.all = append(o.all, l)
-	if len(o.all) == 4*most {
-		o.all = o.sorted()
-		o.before = o.all[most-1].Since
+	o.items = append(o.items, a)
+	if len(o.items) == 4*maxEntries {
+		o.items = o.sorted()
+		o.cutoff = o.items[maxEntries-1].Since
 	}
 }
 
-// sorted are those that are kept, the oldest first.
-func (o *oldest) sorted() []holding.Activity {
-	slices.SortFunc(o.all, func(a, b holding.Activity) int { return a.Since.Compare(b.Since) })
-	return o.all[:min(len(o.all), most)]
+// sorted returns the selected activities, oldest first.
+func (o *oldestActivities) sorted() []holding.Activity {
+	slices.SortFunc(o.items, func(a, b holding.Activity) int { return a.Since.Compare(b.Since) })
+	return o.items[:min(len(o.items), maxEntries)]
 }

@@ -1,0 +1,123 @@
+package presence
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/holding"
+	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/pubsub"
+)
+
+// forceUnlockName is the lock name whose pub/sub channel carries force-unlock
+// notifications. Each message is the key of a lock.
+const forceUnlockName = "holdfast_freed"
+
+// A forceUnlockListener subscribes to force-unlock notifications, so that a holder
+// detects the loss immediately. Without the subscription, the holder detects it with its
+// next renewal.
+//
+// If the pub/sub connection was lost, the server may have restarted or failed over. The
+// new server may not know this client's locks and may grant them to others. After
+// resubscribing, the listener therefore verifies every hold.
+type forceUnlockListener struct {
+	*holding.Client
+	channel string
+
+	mu          sync.Mutex
+	sub         *pubsub.Subscription // nil while not subscribed
+	disabled    bool                 // the user lacks the ACL permission
+	pendingKeys map[string]bool      // keys whose holds are still to be verified
+	verifyAll   bool                 // notifications may have been missed
+}
+
+func (f *forceUnlockListener) init(c Config) {
+	f.Client, f.channel = c.Client, keys.Channel(c.Key(forceUnlockName))
+}
+
+// setSubscribed subscribes or unsubscribes. After Redis has refused the subscription, it
+// never subscribes again.
+func (f *forceUnlockListener) setSubscribed(on bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	switch {
+	case f.sub != nil && f.sub.Err() != nil:
+		f.disabled, on = true, false // every retry would add an entry to ACL LOG
+	case f.disabled:
+		on = false
+	}
+	switch {
+	case on && f.sub == nil:
+		f.sub = f.PubSub.Follow(f.channel, f.onMessage, f.onResubscribe)
+	case !on && f.sub != nil:
+		f.sub.Close()
+		f.sub = nil
+	}
+}
+
+// coalesceDelay is how long notifications are collected, so that one pass over all holds
+// handles many of them.
+const coalesceDelay = 5 * time.Millisecond
+
+// onMessage handles the notification that key was force-unlocked.
+func (f *forceUnlockListener) onMessage(key string) { f.enqueue(func() { f.pendingKeys[key] = true }) }
+
+// onResubscribe handles a reconnect, during which any notification may have been missed.
+func (f *forceUnlockListener) onResubscribe() { f.enqueue(func() { f.verifyAll = true }) }
+
+// enqueue runs add under f.mu and makes sure that verifyPending is scheduled.
+func (f *forceUnlockListener) enqueue(add func()) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.pendingKeys == nil {
+		f.pendingKeys = map[string]bool{}
+		time.AfterFunc(coalesceDelay, f.verifyPending)
+	}
+	add()
+}
+
+// verifyBatchSize is how many holds are verified between pauses. Without the pauses, a
+// client with 100,000 locks would delay all of its other commands.
+const verifyBatchSize = 500
+
+// verifyPending checks with Redis whether the affected owners still hold their locks.
+func (f *forceUnlockListener) verifyPending() {
+	f.mu.Lock()
+	pending, all := f.pendingKeys, f.verifyAll
+	f.pendingKeys, f.verifyAll = nil, false
+	f.mu.Unlock()
+	verified := 0
+	for _, lease := range f.Watchdog.Leases() {
+		o, ok := lease.(*holding.Owner)
+		if !ok || !all && !pending[o.Key] {
+			continue
+		}
+		if verified++; verified%verifyBatchSize == 0 && !f.Sleep(f.Running, 5*coalesceDelay, nil) {
+			return
+		}
+		o.VerifyHeld()
+	}
+}
+
+// PublishForceUnlock notifies all clients that key was force-unlocked. It does not block.
+func (p *Presence) PublishForceUnlock(key string) {
+	p.Background.Add()
+	go func() { // bounded by the Redis client's own timeouts
+		defer p.Background.Remove()
+		p.forceUnlocks.publish(key)
+	}()
+}
+
+// publish publishes key. It ignores errors, because the holder also detects the loss with
+// its next renewal.
+func (f *forceUnlockListener) publish(key string) {
+	defer func() { _ = recover() }() // a go-redis hook is user code and may panic
+	command := f.PublishMode.ReleaseCommand()
+	if command != "PUBLISH" {
+		_ = f.Redis.SPublish(context.Background(), f.channel, key).Err()
+	}
+	if command != "SPUBLISH" {
+		_ = f.Redis.Publish(context.Background(), f.channel, key).Err()
+	}
+}

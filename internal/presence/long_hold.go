@@ -1,0 +1,101 @@
+package presence
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/backend"
+	"github.com/holdfast-go/holdfast/internal/holding"
+	"github.com/holdfast-go/holdfast/internal/keys"
+)
+
+const (
+	longHoldThreshold = time.Hour        // age of a hold at which waiters are logged
+	recheckInterval   = 10 * time.Minute // how often such a hold is checked for waiters
+)
+
+// A longHoldLogger logs a warning when a lock has been held for longHoldThreshold and
+// other callers are waiting for it. It repeats the warning at most once per
+// longHoldThreshold for each owner.
+type longHoldLogger struct {
+	*holding.Client
+
+	mu        sync.Mutex
+	nextCheck map[string]time.Time // by owner ID
+	disabled  bool                 // the user lacks the ACL permission to count waiters
+}
+
+// scan starts a check for each long hold that is due for one. holds must be sorted oldest
+// first.
+func (l *longHoldLogger) scan(holds []holding.Activity) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	now, next := time.Now(), map[string]time.Time{}
+	for _, h := range holds {
+		if now.Sub(h.Since) < longHoldThreshold {
+			break
+		}
+		at := l.nextCheck[h.Owner]
+		if next[h.Owner] = at; now.Before(at) || l.disabled {
+			continue
+		}
+		next[h.Owner] = now.Add(recheckInterval)
+		go l.warnIfContended(h) // bounded by the Redis client's own timeouts
+	}
+	l.nextCheck = next // drops the entries of holds that have ended
+}
+
+// warnIfContended logs the warning if the lock has waiters.
+func (l *longHoldLogger) warnIfContended(h holding.Activity) {
+	waiters, err := l.countWaiters(h)
+	l.mu.Lock()
+	l.disabled = l.disabled || backend.IsPermissionDenied(err)
+	if waiters > 0 && l.nextCheck != nil {
+		l.nextCheck[h.Owner] = time.Now().Add(longHoldThreshold)
+	}
+	l.mu.Unlock()
+	if waiters > 0 && l.Running.Err() == nil {
+		l.Warn("lock held for a long time while others are waiting",
+			"lock", h.Name, "owner", h.Owner, "held", time.Since(h.Since).Round(time.Second), "waiters", waiters)
+	}
+}
+
+// queueLength is a script so that a proxy routes it by the lock's key, like the scripts
+// that write the queue.
+var queueLength = redis.NewScript(`return redis.call('LLEN', KEYS[2])`)
+
+// countWaiters estimates the number of waiters. For a fair lock it is the length of the
+// queue. For other locks it is the number of local waiters or of clients subscribed to
+// the lock's channel, whichever is larger.
+func (l *longHoldLogger) countWaiters(h holding.Activity) (n int64, err error) {
+	defer func() {
+		if panicked := recover(); panicked != nil { // a go-redis hook is user code
+			err = fmt.Errorf("holdfast: a hook of the Redis client panicked: %v", panicked)
+		}
+	}()
+	ctx := context.Background()
+	if h.Kind == "fair" {
+		return queueLength.Run(ctx, l.Redis, []string{h.Key, keys.Queue(h.Key)}).Int64()
+	}
+	channel := keys.Channel(h.Key)
+	switch h.Kind {
+	case "read", "write":
+		channel = keys.ReadWriteChannel(h.Key)
+	case "semaphore", "permits":
+		channel = keys.SemaphoreChannel(h.Key)
+	}
+	var subscribers map[string]int64
+	if cluster, ok := l.Redis.(*redis.ClusterClient); ok && l.PublishMode.ReleaseCommand() != "PUBLISH" {
+		var node *redis.Client
+		if node, err = cluster.MasterForKey(ctx, channel); err == nil {
+			subscribers, err = node.PubSubShardNumSub(ctx, channel).Result()
+		}
+	} else {
+		subscribers, err = l.Redis.PubSubNumSub(ctx, channel).Result()
+	}
+	return max(int64(h.Waiters), subscribers[channel]), err
+}
