@@ -1,62 +1,91 @@
-// Package holding is who has a lock: owners and their holds, until when these are trusted, their renewal, their end, and what is
-// taken back of those that ended without an answer.
+// Package holding tracks acquired locks: who holds them, how long they can be trusted,
+// how they are renewed and released, and how commands of unknown outcome are rolled back.
 //
-//	Owner   who has the lock in Redis: one id, one field of its hash, one trust window
-//	Hold    one acquisition of an owner: the thing that is unlocked
-//	Life    what users see of the end of a hold: Err, Done, contexts, spans
-//	undo    takes back in the background what an owner may have left in Redis
+//	Owner      the identity in Redis: one ID, one hash field, one trust window
+//	Hold       one acquisition by an owner; the value that is unlocked
+//	Lifecycle  publishes the end of a hold: Err, Done, contexts and the span
+//	release    one Unlock in progress
+//	rollback   removes, in the background, what an owner may have left in Redis
 //
 // # The trust window
 //
-//	trusted until = sending of the confirmed acquire or renewal + lease - margin
+//	trusted until = send time of the confirmed acquire or renewal + lease - margin
 //
-// on the monotonic clock. While it lasts, Redis cannot have given the lock to anybody else, whatever became of the network since:
-// the server started to count the lease later than we did. When it has passed the hold is lost, also if Redis still has the key. The
-// watchdog watches it with its own timer, and every question to a hold looks at the clock too.
-// A reader's window is also limited by the client's watchdog timeout: see Resource.reliable.
+// The window is measured on the monotonic clock. Redis started counting the lease after
+// the command was sent, so the lock cannot expire during the window, whatever happens to
+// the network. After the window the hold is lost, even if Redis still has the key. The
+// watchdog has a timer for this deadline, and Err, Done and Context also check the clock.
+// A reader's window is further limited by the watchdog timeout; see Resource.reliableTTL.
 //
-// # The life of an Unlock
+// # Unlock
 //
-//	Hold.Unlock        the first call decides, others wait for its end
-//	  handOver         gives the lock to the next caller of this client, without Redis. Mostly nobody waits; then:
-//	  release.begin    reserves the owner, and takes the hold out of it
-//	  release.send     sends the release until it is answered, and at most for 3 seconds; release.read says what the answer means
-//	  release.end      ends the hold, and with the last one its owner. Without an answer an undo goes on
+//	Hold.Unlock      the first call does the work; concurrent calls wait for it
+//	  handOff        passes the lock to a local waiter if it can (handoff.go); otherwise:
+//	  release.begin  reserves the owner and removes the hold from it
+//	  release.send   retries the release until Redis replies, for at most 3 seconds
+//	  release.end    ends the hold, and the owner with its last hold; starts a rollback
+//	                 if the release failed
 //
-// Two of its releases do not free the lock, but pass it on in Redis to an id that nobody trusts: the last one of an owner whose lock
-// is to be kept for a while longer (keep.go), and Hold.GiveAway, whose id somebody takes up later (giveaway.go).
+// Two operations move the lock to a placeholder ID instead of freeing it: the last Unlock
+// during a minimum hold time (minhold.go), and Hold.GiveAway (transfer.go). Holds that
+// end without an Unlock go through Hold.End or Owner.End; see EndReason.
 //
-// Every other way in which holds end goes through Hold.End and Owner.End: the table at Cause has who calls them, and what becomes
-// of the lock in Redis.
+// # Lost replies
 //
-// # Rules
+// If an acquire gets no reply, Redis may have executed it, or may still do so. Package
+// engine abandons that owner and calls Owner.StartRollback with the unconfirmed attempts.
+// The rollback sends a release immediately, again whenever an attempt returns, and with
+// backoff in between. It ends when a reply proves that nothing is left, or after one
+// lease. The caller's next try uses a new owner ID, which these releases cannot affect.
 //
-// They come from model checking. Who breaks one of them lets two owners in, or leaves a lock behind.
+// If one attempt succeeds while duplicates are still in flight, the caller gets a hold.
+// Owner.TrackUnconfirmed records the duplicates, and they are rolled back when the owner
+// ends.
 //
-//  1. One acquire or release of an owner is in flight at a time (Owner.Reserve). A release says how many holds are left. After the
-//     last one the owner's id is never used again. An heir goes on with it only where no release was sent, nor will be (handOver).
-//     An Unlock that has stopped waiting frees the owner with its release still on its way: its time is over, or, of a
-//     quorum lock, enough others were released. An undo follows it then, which says how many are left by that time.
-//  2. A call of Lock may send several copies of its acquire, all for one owner: another one would find what the first copy has
-//     taken, and say "busy". The answer to any of them is the answer. The others may still arrive, and take the lock for nobody. So
-//     they are undone however the call or the hold ends, and the hold is not handed over (Owner.late). If no copy was answered, the
-//     next try has a new owner; only a definite "busy", of which no copy is left, keeps the id. A place in a
-//     queue keeps it always, because it is the place. What acquires several locks, all or nothing, is sent once: a late copy of that
-//     could take back what is a hold by then. The next try has new owners, in a queue too.
-//  3. What may have been executed is undone: a first acquisition down to 0, a re-entry down to the holds that there are. "Gone"
-//     is not the end of it, the acquire may still arrive. One lease later it cannot have left anything.
-//  4. The window counts from the sending of the copy that was answered, and never moves back. Answers about holds that have ended
-//     are ignored.
-//  5. "Gone" on an inner release is a loss. On the last one it is a loss if no earlier copy of the release can have run, or if
-//     Unlock was called too late.
-//  6. A hold that lapsed is not renewed any more, and is released in the background. One that has asked for a lease is kept in Redis
-//     until that is over (Hold.kept), or until its Unlock: others may count on it. What an Extend without an answer has left
-//     beyond that, or a late copy of the acquire, goes then.
-//  7. The margin is 1 % of the lease, at least 10 ms, at most a quarter of the lease.
+// # Safety invariants
+//
+// These invariants come from model checking (docs/internals/verification.md). Breaking
+// one either violates mutual exclusion or leaves a lock behind.
+//
+//  1. An owner has at most one acquire or release in flight (Owner.Reserve). A release
+//     carries the remaining hold count, and after the final release the owner ID is
+//     never used again. A successor inherits the ID only if no release has been or will
+//     be sent for it (canHandOff). There is one exception: an Unlock that stops waiting,
+//     because it timed out or a quorum is already released, unreserves the owner with
+//     its release in flight. A rollback follows it and sends the current count.
+//
+//  2. All duplicate attempts of one acquire use the same owner; a different owner would
+//     find the lock taken by the first attempt. A reply to any attempt is the result.
+//     The others may still arrive and lock the key with no holder, so they are rolled
+//     back however the call or the hold ends, and the hold is never handed off
+//     (Owner.unconfirmed). The next try keeps the owner only after a "busy" reply with no
+//     attempt outstanding. A fair queue waiter always keeps it, because the ID is its
+//     queue entry. An atomic acquire of several locks is never duplicated: a late
+//     duplicate could find one lock busy and roll back others that are held by then. If
+//     its outcome is unknown, the next try uses new owners, even in a fair queue.
+//
+//  3. An acquire that may have been executed is rolled back: an initial acquire to count
+//     0, a reentrant one to the current count. StatusNotHeld does not end the rollback
+//     while the acquire may still arrive. One lease does.
+//
+//  4. The trust window counts from the send time of the attempt that got the reply, and
+//     never shrinks. Replies about holds that have ended are ignored.
+//
+//  5. StatusNotHeld in reply to a non-final release is a loss. For the final release it
+//     is a loss if no earlier attempt can have run, or if Unlock was called after the
+//     trust window (release.notHeldMeansLost).
+//
+//  6. An expired hold is no longer renewed and is released in the background. If it has
+//     a fixed lease, others may rely on that, so the release waits for the end of the
+//     lease (Hold.leaseEnd) or for Unlock. That release also removes any longer TTL left
+//     by an unconfirmed Extend or a late duplicate of the acquire.
+//
+//  7. The margin is 1% of the lease, at least 10 ms, and at most a quarter of the lease.
 //
 // # Goroutines
 //
-// Renewals, undos and the end of trust windows are the watchdog's: it calls Owner and undo from its own goroutine, and from those of
-// the lanes that bring answers. UnlockAll starts one for each lock that has to be waited for, and ends them before it returns.
-// Package engine has the order of all mutexes.
+// The watchdog drives renewals, rollbacks and the end of trust windows. It calls Owner
+// and rollback from its own goroutine and from the batch workers that deliver replies.
+// UnlockAll starts a goroutine for each lock that it must wait for or retry, and stops
+// them before it returns. Package engine documents the mutex order.
 package holding

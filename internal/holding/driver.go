@@ -10,119 +10,129 @@ import (
 	"github.com/holdfast-go/holdfast/internal/waitline"
 )
 
-// A Driver is what a kind of lock does while somebody has it. It has no state and sends nothing.
+// A Driver builds the operations that a lock type needs while it is held. It is stateless
+// and sends nothing itself.
 //
-// The answers of all kinds read alike. Renew: {1, ttl}, or {-1, 0} the owner does not have the lock. Release: {1, count} the
-// owner has so many holds left, {-1, 0} it does not have the lock, {2, text} the lock is free, but its waiters could not be told.
+// All lock types use the same reply format. Renew replies {StatusOK, ttl} or
+// {StatusNotHeld, 0}. Release replies {StatusOK, remaining holds}, {StatusNotHeld, 0} or
+// {StatusPublishFailed, error text}.
 type Driver interface {
-	// Kind names the kind of lock for people: errors, spans, metrics.
+	// Kind returns the name of the lock type for errors, spans and metrics.
 	Kind() string
-	// Sharing tells who may have the lock beside an owner.
+	// Sharing returns how many owners may hold the lock at the same time.
 	Sharing() Sharing
-	// Side tells apart owners of one key that do not re-enter each other's holds, and do not wait in one line: readers and
-	// writers, say. It is "" for a kind that has one side.
+	// Side distinguishes owners of one key that neither reenter each other's holds nor
+	// share a local wait queue, such as readers and writers. It is "" for other lock
+	// types.
 	Side() waitline.Side
 
 	Renew(key, owner string, lease time.Duration) script.Op
 	Release(key, owner string, after int, publish string) script.Op
 }
 
-// A Passing is a Driver whose lock may be left to an id that nobody trusts: to be kept for a while after Unlock, or to be given away.
+// A TransferDriver is a Driver that can move its lock to a placeholder ID, which no
+// client trusts or renews. Minimum hold times and GiveAway are built on it.
 type TransferDriver interface {
 	Driver
-	// PassOn gives the lock of an owner to another id, which nobody trusts or renews: the lock never falls free in between. It is
-	// kept for at most that long; or, with least, for that long at least. Executed again it changes nothing. The answer is
-	// {1, PassedOn}, or {-1, 0} neither has it.
+	// PassOn atomically moves the lock from owner to id, so the lock is never free in
+	// between. The resulting TTL is at most lease or, if least is set, at least lease.
+	// PassOn is idempotent. It replies {StatusOK, PassedOn}, or {StatusNotHeld, 0} if
+	// neither owner nor id holds the lock.
 	PassOn(key, owner, id string, lease time.Duration, least bool, publish string) script.Op
 }
 
-// A Named is a Driver whose owners are not called by their ids alone.
+// An OwnerIDDriver is a Driver that decorates the owner IDs that it stores in Redis.
 type OwnerIDDriver interface {
 	Driver
 	OwnerID(id string) string
 }
 
-// A Weighty is a Driver whose holds count for more than one.
+// A WeightedDriver is a Driver whose holds each stand for several permits.
 type WeightedDriver interface {
 	Driver
 	Weight() int
 }
 
-// Sharing is what one owner of a lock means for the next one of the same client.
+// Sharing describes how many owners a lock admits, and therefore what the next local
+// waiter does after a caller has acquired it.
 type Sharing uint8
 
 const (
-	// Passed: one has it, and may hand it over: one acquisition is as good as another.
+	// ExclusiveHandoff locks have one owner. All acquisitions are equivalent, so the
+	// holder may hand the lock off to a local waiter.
 	ExclusiveHandoff Sharing = iota
-	// Exclusive: one has it, and each acquisition is Redis's to decide: it has an order there, or a token.
+	// Exclusive locks have one owner, and every acquisition must go through Redis, which
+	// enforces an order or issues a fencing token.
 	Exclusive
-	// Counted: several have it. Once one has got in, the next one may.
+	// Counted locks have several owners. When one caller succeeds, the next one tries.
 	Counted
-	// Shared: any number has it. Once one has got in, all others may.
+	// Shared locks have any number of owners. When one caller succeeds, all others try.
 	Shared
 )
 
-// The first number of an answer.
+// Status codes: the first number of a script's reply.
 const (
-	StatusNotHeld       = -1 // the owner does not have the lock
-	StatusBusy          = 0  // another owner has it
+	StatusNotHeld       = -1 // the owner does not hold the lock
+	StatusBusy          = 0  // another owner holds the lock
 	StatusOK            = 1
-	StatusPublishFailed = 2 // the lock is free, but its waiters could not be told
+	StatusPublishFailed = 2 // released, but the waiters were not notified
 )
 
-// PassedOn is the second number of an answer that says that another id has the owner's lock now.
+// PassedOn is the second number of a reply if the lock has moved to a placeholder ID.
 const PassedOn = -1
 
-// A Resource is a lock as its owners know it.
+// A Resource is the description of a lock that all its owners share.
 type Resource struct {
 	*Client
-	Name       string        // as the caller gave it
-	Key        string        // as it is called in Redis
-	QueueName  waitline.Name // of this client's callers who wait for it
+	Name       string        // as given by the caller
+	Key        string        // the Redis key
+	QueueName  waitline.Name // the local wait queue
 	Driver     Driver
-	Sharing    Sharing       // the driver's
-	OwnerIDs   OwnerIDDriver // the driver, if it is one
-	Weight     int           // of a hold whose owner has no other one; 0: 1
-	Lease      time.Duration // of holds that have none of their own: the watchdog renews them
-	NoReentry  bool          // its holds are never re-entered
-	Polling    bool          // it was created with WithPolling, so it must not cause a subscription
-	ContextKey any           // under which a context has the owner; made once
+	Sharing    Sharing       // cached Driver.Sharing()
+	OwnerIDs   OwnerIDDriver // Driver, if it implements OwnerIDDriver
+	Weight     int           // permits per hold; 0 for locks
+	Lease      time.Duration // the lease of watchdog-renewed holds
+	NoReentry  bool          // reentering a hold is an error
+	Polling    bool          // created with WithPolling: must not subscribe
+	ContextKey any           // context key of the owner, boxed once
 }
 
-// A Client is what all owners of one client share.
+// A Client is the state that all owners of one holdfast client share.
 type Client struct {
 	*backend.Backend
 	WaitQueues waitline.Queues[*Hold]
 
-	id     string // the first part of each owner's
+	id     string // the prefix of every owner ID
 	number atomic.Uint64
 }
 
-// NewClient makes a client whose first owner has that number.
+// NewClient returns a Client whose owner numbers start at first.
 func NewClient(b *backend.Backend, id string, first uint64) *Client {
 	c := &Client{Backend: b, id: id}
 	c.number.Store(first - 1)
 	return c
 }
 
-// NewOwner makes an owner that does not have the lock yet. What it may leave in Redis is gone after that lease.
+// NewOwner returns an owner with a new ID that does not hold the lock yet. lease is the
+// longest time that its first acquire can leave state in Redis.
 func (r *Resource) NewOwner(lease time.Duration) *Owner {
-	var room [64]byte // mostly 36 of a UUID, 1, and 20 at most
-	id := strconv.AppendUint(append(append(room[:0], r.id...), ':'), r.number.Add(1), 10)
-	o := &Owner{Resource: r, ID: string(id), lease: lease, early: r.RenewalJitter}
+	var buf [64]byte // fits a UUID, a colon and a uint64
+	id := strconv.AppendUint(append(append(buf[:0], r.id...), ':'), r.number.Add(1), 10)
+	o := &Owner{Resource: r, ID: string(id), lease: lease, jitter: r.RenewalJitter}
 	if r.OwnerIDs != nil {
 		o.ID = r.OwnerIDs.OwnerID(o.ID)
 	}
-	o.holds = o.single[:0]
+	o.holds = o.holdStorage[:0]
 	return o
 }
 
-// Freed reads the answer to a release that freed the lock, or to a ForceUnlock. Where the waiters could not be told it logs that:
-// they find out by the end of the lease, or when they ask the next time.
-func (r *Resource) LogIfPublishFailed(answer script.Reply) (unpublished bool) {
-	if len(answer.Values) < 2 || answer.Values[0] != int64(StatusPublishFailed) {
+// LogIfPublishFailed reports whether a release or ForceUnlock freed the lock but could
+// not notify its waiters, and logs a warning if so. The waiters then find the lock free
+// when the lease they saw ends, or at their next poll.
+func (r *Resource) LogIfPublishFailed(reply script.Reply) (unpublished bool) {
+	if len(reply.Values) < 2 || reply.Values[0] != int64(StatusPublishFailed) {
 		return false
 	}
-	r.Warn("lock released, but notifying its waiters failed", "lock", r.Name, "error", answer.Values[1])
+	r.Warn("lock released, but notifying its waiters failed", "lock", r.Name, "error", reply.Values[1])
 	return true
 }

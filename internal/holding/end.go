@@ -7,94 +7,109 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
-// A Cause is why holds end. It decides what their users are told, and what becomes of the lock in Redis.
-//
-//	cause     who ends them with it                                   Err          in Redis
-//	Unlocked  Unlock, once the release has gone out; who acquires     ErrUnlocked  released; or kept, and handed over to
-//	          several locks and gives one back                                     the next caller of this client
-//	Lost      a renewal, an Extend, a re-entry or a release that      ErrLost      released in the background, if there
-//	          finds another owner or none                                          may be anything left
-//	          another member of a multi lock that is lost             ErrUnlocked; who re-enters is told ErrLost
-//	Lapsed    the clock, when the trust window is over, of this       ErrLost      kept for as long as somebody has asked
-//	          lock or of another member                                            for a lease, or until Unlock; then released
-//	Closed    Close, of this client or of another member's            ErrClosed    left to its lease, or to Unlock
+// An EndReason is why a hold ends. It determines the hold's error and what happens to the
+// lock in Redis.
 type EndReason uint8
 
-// The causes.
 const (
+	// Unlocked: Unlock released the lock or handed it off, or a multi or quorum lock
+	// released a member that it could not use. The error is ErrUnlocked.
 	Unlocked EndReason = iota
+
+	// Lost: a renewal, Extend, reentrant acquire or release did not find the owner. The
+	// error is ErrLost, and anything that may be left is released in the background.
+	// When a multi lock ends a member because another one was lost, the member's error
+	// is ErrUnlocked, but an attempt to reenter it gets ErrLost.
 	Lost
+
+	// Expired: the trust window of this lock or of another member has passed. The error
+	// is ErrLost. The lock is released when its fixed lease, if any, has expired, or by
+	// Unlock.
 	Expired
+
+	// Closed: the client of this lock or of another member was closed. The error is
+	// ErrClosed. The lock stays in Redis until its lease expires or Unlock is called.
 	Closed
 )
 
-// Errs are what users are told.
-var EndErrors = [...]error{Unlocked: locking.ErrUnlocked, Lost: locking.ErrLost, Expired: locking.ErrLost, Closed: locking.ErrClosed}
+// EndErrors maps each reason to the error that users see.
+var EndErrors = [...]error{
+	Unlocked: locking.ErrUnlocked,
+	Lost:     locking.ErrLost,
+	Expired:  locking.ErrLost,
+	Closed:   locking.ErrClosed,
+}
 
-// End ends the hold without its Unlock. Other holds of its owner go on; but if it was the last one, and is released, whoever
-// re-enters the owner is told the cause.
-func (h *Hold) End(why EndReason) {
+// End ends the hold without an Unlock. The owner's other holds continue. If this was the
+// last hold and it is released, the owner ends too, and an attempt to reenter it gets the
+// reason's error.
+func (h *Hold) End(reason EndReason) {
 	o := h.owner
-	if why == Unlocked || why == Lost {
-		(&release{h: h, vain: why == Unlocked}).drop(why)
+	if reason == Unlocked || reason == Lost {
+		(&release{h: h, unused: reason == Unlocked}).inBackground(reason)
 		return
 	}
 	o.mu.Lock()
 	h.renews = false
-	ended := h.life.End(EndErrors[why])
-	if why == Expired {
-		h.expired = h.expired || ended && !h.kept.IsZero()
-		o.distrust()
+	ended := h.lifecycle.End(EndErrors[reason])
+	if reason == Expired {
+		h.expired = h.expired || ended && !h.leaseEnd.IsZero()
+		o.expireIfAllLost()
 	}
 	o.schedule()
 	o.mu.Unlock()
 	if ended {
-		h.life.NotifyEnded(&o.mu, h)
+		h.lifecycle.NotifyEnded(&o.mu, h)
 	}
-	_ = o.EndCause() // maybe none of its holds is trusted any more
+	_ = o.EndCause() // ends the owner if expireIfAllLost closed its window
 }
 
-// distrust ends the trust window of an owner whose holds are all lost, one after the other, though it is
-// not. Under o.mu.
-func (o *Owner) distrust() {
-	if o.ended == nil && len(o.holds) > 0 && !slices.ContainsFunc(o.holds, func(h *Hold) bool { return h.life.Err != locking.ErrLost }) {
-		o.trusted = time.Now()
+// expireIfAllLost closes the trust window if the owner is still active but each of its
+// holds has been lost individually. o.mu must be held.
+func (o *Owner) expireIfAllLost() {
+	notLost := func(h *Hold) bool { return h.lifecycle.Err != locking.ErrLost }
+	if o.endCause == nil && len(o.holds) > 0 && !slices.ContainsFunc(o.holds, notLost) {
+		o.trustedUntil = time.Now()
 	}
 }
 
-// End ends the owner with all its holds, if it has not ended. Copies of its acquire that may still arrive are undone, unless
-// an undo has been started that does it.
-func (o *Owner) End(why EndReason) {
+// End ends the owner and all its holds, unless it has already ended. It rolls back any
+// unconfirmed acquires that no rollback covers yet.
+func (o *Owner) End(reason EndReason) {
 	o.mu.Lock()
-	ended := o.end(why, time.Now())
+	ended := o.end(reason, time.Now())
 	o.mu.Unlock()
-	o.tell(ended)
-	o.undoLate()
-	if why == Lost && ended != nil && o.Weight > 0 {
-		o.StartRollback() // one of its permits may be gone, and the others there; or the semaphore, and its permits count when it is set anew
+	o.notifyEnded(ended)
+	o.rollBackUnconfirmed()
+	if reason == Lost && ended != nil && o.Weight > 0 {
+		// A lost semaphore owner may still have permits in Redis: only some of them may
+		// be gone, or the semaphore was deleted and they would count against it when it
+		// is created again.
+		o.StartRollback()
 	}
 }
 
-// end is End under o.mu. Those holds that it returns must be told outside.
-func (o *Owner) end(why EndReason, now time.Time) (ended []*Hold) {
-	if o.ended != nil {
+// end implements End. o.mu must be held. The caller must pass the returned holds to
+// notifyEnded after releasing the mutex.
+func (o *Owner) end(reason EndReason, now time.Time) (ended []*Hold) {
+	if o.endCause != nil {
 		return nil
 	}
-	o.ended = EndErrors[why]
-	inner := len(o.holds) > 0 // whose Unlock is under way: others of the owner should have kept the lock
-	var kept []*Hold          // still owe an Unlock: they have asked for a longer lease than until now
+	o.endCause = EndErrors[reason]
+	inner := len(o.holds) > 0 // other holds remain besides o.releasing
+	var kept []*Hold          // holds whose fixed lease has not expired
 	ended = o.holds[:0]
 	for _, h := range o.holds {
-		if h.least != 0 {
-			o.keep(epoch.Add(h.least))
+		if h.minHoldUntil != 0 {
+			o.extendMinHold(epoch.Add(h.minHoldUntil))
 		}
-		if why == Expired {
-			h.expired = !h.kept.IsZero()
-			if now.Before(h.kept) {
+		if reason == Expired {
+			h.expired = !h.leaseEnd.IsZero()
+			if now.Before(h.leaseEnd) {
 				kept = append(kept, h)
 			}
 		}
-		if h.life.End(o.ended) {
+		if h.lifecycle.End(o.endCause) {
 			ended = append(ended, h)
 		}
 	}
@@ -103,66 +118,72 @@ func (o *Owner) end(why EndReason, now time.Time) (ended []*Hold) {
 	} else {
 		o.Watchdog.Remove(&o.entry)
 	}
-	if l := o.leaving; l != nil {
-		cause := o.ended
-		if cause == locking.ErrLost && (why != Lost || !inner) { // maybe it was this release: that is its Unlock's to say
+	if l := o.releasing; l != nil {
+		cause := o.endCause
+		// The hold's own release may have removed the lock, so its Unlock decides whether
+		// this is a loss.
+		if cause == locking.ErrLost && (reason != Lost || !inner) {
 			cause = locking.ErrUnlocked
 		}
-		if l.life.End(cause) {
+		if l.lifecycle.End(cause) {
 			ended = append(ended, l)
 		}
 	}
 	return ended
 }
 
-// tell tells of the end of holds, under no mutex.
-func (o *Owner) tell(ended []*Hold) {
-	if slices.ContainsFunc(ended, func(h *Hold) bool { return h.life.Err == locking.ErrLost }) {
+// notifyEnded logs a loss and notifies the holds' observers. No mutex may be held.
+func (o *Owner) notifyEnded(ended []*Hold) {
+	if slices.ContainsFunc(ended, func(h *Hold) bool { return h.lifecycle.Err == locking.ErrLost }) {
 		o.LogLost(o.Name, o.ID)
 	}
 	for _, h := range ended {
-		h.life.NotifyEnded(&o.mu, h)
+		h.lifecycle.NotifyEnded(&o.mu, h)
 	}
 }
 
-// Lapsed is called when the trust window has passed: every hold is lost, and nothing is renewed any more. What may
-// still be ours in Redis is released in the background, now or when the last lease is over that a hold has asked
-// for: a lock is kept for as long as somebody wanted it. Lapsed is called again then.
+// Lapsed implements watchdog.Lease. It is called when the trust window has passed: all
+// holds are lost and renewals stop.
+//
+// The owner may still hold the lock in Redis, so Lapsed starts a rollback. If a hold has
+// a fixed lease, the caller asked for the lock to stay that long. The rollback is then
+// deferred, and the watchdog calls Lapsed again when the last such lease has expired.
 func (o *Owner) Lapsed() {
 	now := time.Now()
 	o.mu.Lock()
-	if o.ended == nil && now.Before(o.trusted) { // confirmed a moment ago
+	// A renewal has just extended the window.
+	if o.endCause == nil && now.Before(o.trustedUntil) {
 		o.mu.Unlock()
 		return
 	}
-	release := o.ended == nil
+	release := o.endCause == nil
 	ended := o.end(Expired, now)
 	release = release || len(o.holds) > 0
-	over := !now.Before(o.keptUntil())
-	if over {
+	leasesOver := !now.Before(o.fixedLeaseEnd())
+	if leasesOver {
 		o.holds = nil
 	}
 	o.mu.Unlock()
-	o.tell(ended)
-	if over && release {
+	o.notifyEnded(ended)
+	if leasesOver && release {
 		o.StartRollback()
 	}
 }
 
-// Close ends the holds that still owe an Unlock, and counts them. Nothing is renewed any more.
+// Close stops renewals, ends the open holds with ErrClosed and returns their number.
 func (o *Owner) Close() (open int) {
 	o.mu.Lock()
 	o.closed = true
 	var ended []*Hold
-	if o.ended == nil {
+	if o.endCause == nil {
 		o.Watchdog.Remove(&o.entry)
 		for _, h := range o.holds {
-			if h.life.End(locking.ErrClosed) {
+			if h.lifecycle.End(locking.ErrClosed) {
 				ended = append(ended, h)
 			}
 		}
 	}
 	o.mu.Unlock()
-	o.tell(ended)
+	o.notifyEnded(ended)
 	return len(ended)
 }

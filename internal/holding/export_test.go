@@ -9,7 +9,7 @@ import (
 )
 
 // Window is window, for tests.
-var Window = window
+var Window = trustWindowEnd
 
 // Reserve reserves the free owner of a hold, for tests.
 func Reserve(h locking.Hold) (free func()) {
@@ -31,9 +31,9 @@ func Renewed(h locking.Hold, sent time.Time) {
 
 // Bound sets the most holds of an owner, for tests.
 func Bound(n int) (reset func()) {
-	before := mostHolds
-	mostHolds = n
-	return func() { mostHolds = before }
+	before := maxHolds
+	maxHolds = n
+	return func() { maxHolds = before }
 }
 
 // IsGone tells a hold's owner that a renewal has not found it, for tests.
@@ -62,7 +62,7 @@ func Joined[L Keyed](h locking.Hold, members ...L) bool {
 			return false
 		}
 		o.mu.Lock()
-		joined := len(o.holds) == 1 && o.holds[0].life.onEnd != nil
+		joined := len(o.holds) == 1 && o.holds[0].lifecycle.onEnd != nil
 		o.mu.Unlock()
 		if !joined {
 			return false
@@ -73,8 +73,8 @@ func Joined[L Keyed](h locking.Hold, members ...L) bool {
 
 func (o *Owner) lapse() {
 	o.mu.Lock()
-	if o.ended == nil {
-		o.trusted = time.Now()
+	if o.endCause == nil {
+		o.trustedUntil = time.Now()
 	}
 	o.mu.Unlock()
 	o.Lapsed()
@@ -85,8 +85,8 @@ func HandsOver(h locking.Hold) bool {
 	own := h.(*Hold)
 	own.owner.mu.Lock()
 	defer own.owner.mu.Unlock()
-	own.owner.handUntil = time.Now().Add(time.Minute)
-	return own.owner.handsOver(own, time.Now())
+	own.owner.handoffUntil = time.Now().Add(time.Minute)
+	return own.owner.canHandOff(own, time.Now())
 }
 
 // A Copy is a second copy of the acquire of a hold, for tests.
@@ -117,5 +117,5 @@ func StandStill(h locking.Hold) {
 	o := h.(*Hold).owner
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.trusted = time.Now()
+	o.trustedUntil = time.Now()
 }

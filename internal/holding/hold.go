@@ -10,93 +10,101 @@ import (
 	"github.com/holdfast-go/holdfast/tracing"
 )
 
-// A Hold is one acquisition of an owner: the thing that is unlocked. Its fields are guarded by its owner's mutex.
+// A Hold is one successful acquisition by an owner, and the value that is unlocked. The
+// owner's mutex guards its fields.
+//
+// The fields sent, renewUntil and minHoldUntil are points in time, stored as offsets from
+// epoch.
 type Hold struct {
-	owner   *Owner
-	count   int
-	renews  bool          // kept by the watchdog
-	expired bool          // its time was over, and it is left to the lease that was asked for
-	lease   time.Duration // that it is renewed for
-	sent    time.Duration // from epoch on, the copy of its acquire that was answered
-	limit   time.Duration // not renewed after this, from epoch on; 0: no limit
-	kept    time.Time     // until when Redis has the lock for a lease that was asked for; zero: none was
-	least   time.Duration // until when Redis is to have the lock, also after Unlock, from epoch on; 0: until that
-	life    Lifecycle
+	owner        *Owner
+	count        int
+	renews       bool          // the watchdog renews it
+	expired      bool          // lost by expiry; its fixed lease runs on in Redis
+	lease        time.Duration // the lease that the watchdog renews
+	sent         time.Duration // when the successful acquire was sent
+	renewUntil   time.Duration // end of the maximum hold time; 0 if unlimited
+	leaseEnd     time.Time     // when its fixed lease expires; zero if it has none
+	minHoldUntil time.Duration // end of the minimum hold time; 0 if it has none
+	lifecycle    Lifecycle
 }
 
 var _ locking.Hold = (*Hold)(nil)
 
-// epoch is when moments begin that are kept in 8 bytes.
+// epoch lets a Hold store a point in time in 8 bytes instead of 24.
 var epoch = time.Now()
 
-// Earlier tells of two holds of one lock whether the first had it before the second.
+// AcquiredBefore reports whether a was acquired before b. Both must be holds of the same
+// lock.
 func AcquiredBefore(a, b locking.Hold) bool { return a.(*Hold).sent < b.(*Hold).sent }
 
-// NewHold makes the hold that an acquisition of a lock asks for, once that was answered: of one that re-enters, that lock may have another lease than
-// the owner's. It is a hold when the owner has admitted it. The owner must be reserved, or nobody else's yet.
-func (o *Owner) NewHold(r *Resource, ask locking.Acquire) *Hold {
-	h := &o.first
+// NewHold returns the hold for a confirmed acquire. It becomes valid only when AddHold
+// accepts it. For a reentrant acquire, r may have a different lease than the owner's
+// Resource. The owner must be reserved or not yet shared with another goroutine.
+func (o *Owner) NewHold(r *Resource, opts locking.Acquire) *Hold {
+	h := &o.firstHold
 	if h.owner != nil {
 		h = new(Hold)
 	}
-	*h = Hold{renews: ask.Lease == 0, lease: r.Lease}
-	if ask.MaxHold > 0 {
-		h.limit = time.Since(epoch) + ask.MaxHold
+	*h = Hold{renews: opts.Lease == 0, lease: r.Lease}
+	if opts.MaxHold > 0 {
+		h.renewUntil = time.Since(epoch) + opts.MaxHold
 	}
-	if ask.MinHold > 0 {
-		h.least = time.Since(epoch) + ask.MinHold
+	if opts.MinHold > 0 {
+		h.minHoldUntil = time.Since(epoch) + opts.MinHold
 	}
 	return h
 }
 
-// Name is the lock's name.
+// Name returns the name of the lock.
 func (h *Hold) Name() string { return h.owner.Name }
 
-// Owner is the owner's id.
+// Owner returns the owner ID.
 func (h *Hold) Owner() string { return h.owner.ID }
 
-// Count is how many holds the owner had when this one began, this one too.
+// Count returns the owner's hold count just after this acquisition.
 func (h *Hold) Count() int { return h.count }
 
-// Token is the fencing token of a fenced lock's hold, otherwise 0.
+// Token returns the fencing token of a fenced lock's hold, and 0 for other lock types.
 func (h *Hold) Token() int64 { return h.owner.Token() }
 
-// Answer is what the acquire was answered beside the count, see Owner.Answer.
+// AcquireData returns Owner.AcquireData.
 func (h *Hold) AcquireData() []int64 { return h.owner.AcquireData }
 
-// Trace gives the hold its span.
-func (h *Hold) Trace(span tracing.Hold) { h.life.Trace(&h.owner.mu, span) }
+// Trace sets the span that ends with the hold.
+func (h *Hold) Trace(span tracing.Hold) { h.lifecycle.Trace(&h.owner.mu, span) }
 
-// Err looks at the clock too: a hold is never reported as held outside of its
-// trust window.
+// Err returns why the hold has ended, or nil. It checks the clock, so a hold is never
+// reported as valid outside its trust window.
 func (h *Hold) Err() error {
 	_ = h.owner.EndCause()
-	return h.life.Cause(&h.owner.mu)
+	return h.lifecycle.Cause(&h.owner.mu)
 }
 
-// TrustedUntil is when the hold ends unless it is renewed before.
+// TrustedUntil returns when the hold is lost unless it is renewed first.
 func (h *Hold) TrustedUntil() time.Time {
 	h.owner.mu.Lock()
 	defer h.owner.mu.Unlock()
-	return h.owner.trusted
+	return h.owner.trustedUntil
 }
 
-// Done is closed when the hold has ended.
+// Done returns a channel that is closed when the hold ends.
 func (h *Hold) Done() <-chan struct{} {
 	_ = h.owner.EndCause()
-	return h.life.Done(&h.owner.mu)
+	return h.lifecycle.Done(&h.owner.mu)
 }
 
-// Context returns a context that ends with the hold, and with which a Lock of the same lock re-enters.
+// Context returns a context that is canceled when the hold ends. Acquiring the same lock
+// with that context reenters it.
 func (h *Hold) Context(parent context.Context) context.Context {
 	if parent == nil {
 		parent = context.Background()
 	}
 	_ = h.owner.EndCause()
-	return h.life.Context(&h.owner.mu, parent, h.AttachOwner(parent))
+	return h.lifecycle.Context(&h.owner.mu, parent, h.AttachOwner(parent))
 }
 
-// Carry returns ctx with the owner: a Lock with it re-enters.
+// AttachOwner returns a copy of ctx that carries the owner, so that acquiring the same
+// lock with it reenters.
 func (h *Hold) AttachOwner(ctx context.Context) context.Context {
 	if h.owner.Token() != 0 {
 		ctx = context.WithValue(ctx, FencedKey{}, h.AppendFenced(FencedOwners(ctx)))
@@ -104,12 +112,12 @@ func (h *Hold) AttachOwner(ctx context.Context) context.Context {
 	return context.WithValue(ctx, h.owner.ContextKey, h.owner)
 }
 
-// OnEnd has told called with the hold and the cause once it has ended, at once if it has. Call it
-// once, before anybody else has the hold.
-func (h *Hold) OnEnd(told func(h MemberHold, cause error)) { h.life.OnEnd(&h.owner.mu, h, told) }
+// OnEnd registers fn to be called when the hold ends, or calls it immediately if it has
+// ended. Call it at most once, before the hold is shared.
+func (h *Hold) OnEnd(fn func(h MemberHold, cause error)) { h.lifecycle.OnEnd(&h.owner.mu, h, fn) }
 
-// Extend is a renewal with a lease of its own. Executed twice it does no harm,
-// so it is sent until it is answered, ctx ends or the hold does.
+// Extend renews the lock with the given lease. A renewal is idempotent, so Extend retries
+// until Redis replies, ctx is done or the hold ends.
 func (h *Hold) Extend(ctx context.Context, lease time.Duration) error {
 	if err := h.extend(ctx, lease); err != nil {
 		return &locking.LockError{Op: "extend", Name: h.Name(), Err: err}
@@ -125,7 +133,7 @@ func (h *Hold) extend(ctx context.Context, lease time.Duration) error {
 		return err
 	}
 	o := h.owner
-	q := backend.RetryState{Backend: o.Backend, Lock: o.Name}
+	retry := backend.RetryState{Backend: o.Backend, Lock: o.Name}
 	for {
 		if err := h.Err(); err != nil {
 			return err
@@ -134,33 +142,33 @@ func (h *Hold) extend(ctx context.Context, lease time.Duration) error {
 			return backend.ContextError(ctx)
 		}
 		if !o.RecordLease(lease) {
-			return h.Err() // who has the owner's id now may be another one, see handOver
+			return h.Err() // a successor may be using the ID now; see handOff
 		}
-		q.LastTry = time.Now()
-		x := o.Exec(ctx, backend.HookContext(ctx), nil, o.Driver.Renew(o.Key, o.ID, lease))
-		v, err := renewal(x.Replies[0])
+		retry.LastTry = time.Now()
+		result := o.Exec(ctx, backend.HookContext(ctx), nil, o.Driver.Renew(o.Key, o.ID, lease))
+		v, err := parseRenewal(result.Replies[0])
 		switch {
 		case err == nil && v[0] == StatusNotHeld:
 			o.End(Lost)
 			return h.Err()
 		case err == nil:
 			o.mu.Lock()
-			if o.ended == nil {
-				h.kept = later(h.kept, leaseEnd(time.Now(), lease))
-				o.confirm(x.Sent, lease, lease)
+			if o.endCause == nil {
+				h.leaseEnd = later(h.leaseEnd, leaseEnd(time.Now(), lease))
+				o.confirm(result.Sent, lease, lease)
 			}
 			o.mu.Unlock()
 			return h.Err()
 		case script.ClassOf(err) == script.Refused:
 			return err
 		}
-		q.Stop = h.Done()
-		if q.WaitToRetry(ctx, err) {
+		retry.Stop = h.Done()
+		if retry.WaitToRetry(ctx, err) {
 			continue
 		}
 		if err := h.Err(); err != nil && ctx.Err() == nil {
 			return err
 		}
-		return backend.WithContextError(ctx, backend.PublicError(q.LastError(err)))
+		return backend.WithContextError(ctx, backend.PublicError(retry.LastError(err)))
 	}
 }

@@ -17,46 +17,55 @@ import (
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
-// An Owner is who holds one lock in Redis: the holds that share one field of its
-// hash, their trust window and their renewal. Its id is used for one acquisition,
-// what is re-entered under it and who it is handed over to, then never again.
+// An Owner is the identity that holds a lock in Redis. Its holds share one field of the
+// lock's hash, one trust window and one renewal schedule.
+//
+// An owner ID serves one acquisition, its reentrant acquisitions and the successors of
+// local handoffs. It is never reused afterwards.
 type Owner struct {
 	*Resource
-	ID          string
-	AcquireData []int64 // of the acquire, beside the count: a fencing token alone, or a place in the order. Written before there is a hold
+	ID string
+	// AcquireData holds the extra values of the acquire reply: either a single fencing
+	// token or the position in a fair lock's order. It is written before the first hold
+	// exists.
+	AcquireData []int64
 
-	// WaiterLease is how long a place in a queue can outlive the owner's last command, or 0.
-	// It is set before the owner is used.
+	// WaiterLease is how long a fair queue entry can outlive the owner's last command, or
+	// 0. It is set before the owner is used.
 	WaiterLease time.Duration
 
-	entry  watchdog.Entry
-	zeroed atomic.Bool // an undo has sent a release to 0, so Unlock's own may find nothing
+	entry watchdog.Entry
+	// rollbackSentZero is set once a rollback has sent a release to count 0. Unlock's own
+	// release may then find the lock gone without that being a loss.
+	rollbackSentZero atomic.Bool
 
-	// All that follows is guarded by mu. What is small comes first, which saves room.
-	closed   bool // the client was closed, and has ended the holds
-	undone   bool // an undo was started, or is about to be, which may send a release at any time
-	reserved bool // an acquire or release is in flight, see Reserve
-	giving   bool // its hold is being given away, see GiveAway
+	// mu guards all the remaining fields. The booleans come first to avoid padding.
+	closed          bool // Client.Close has ended the holds
+	rollbackStarted bool // a rollback may send a release at any time
+	reserved        bool // an acquire or release is in flight; see Reserve
+	transferring    bool // GiveAway is in progress
 
-	mu        sync.Mutex
-	holds     []*Hold           // those that owe an Unlock; once the owner has ended, only those that are kept, see Lapsed
-	single    [1]*Hold          // the room for a single one, as mostly
-	first     Hold              // the room for that one
-	leaving   *Hold             // the one whose Unlock is under way; not among holds any more
-	trusted   time.Time         // the lock is ours until then, whatever has become of Redis
-	leased    time.Time         // readers only: end of the longest confirmed lease, less the margin
-	renewed   time.Time         // sending of the confirmation from which the next renewal counts
-	lease     time.Duration     // the longest lease that was sent
-	early     time.Duration     // how much before its time the next renewal is sent
-	ended     error             // nil while the owner may be re-entered
-	late      []backend.Attempt // acquires that may still be executed, and take the lock or a place after a release; see MayArrive
-	lastUndo  *rollback         // the most recently started one, see AwaitUndo
-	keeping   *minHold          // nil: Redis need not keep the lock after the last hold
-	handUntil time.Time         // the lock may be handed over until then
-	free      chan struct{}     // closed when reserved ends; nil while nobody waits
+	mu sync.Mutex
+	// holds are the holds that have not been unlocked. After the owner has ended, only
+	// those with an unexpired fixed lease remain; see Lapsed.
+	holds        []*Hold
+	holdStorage  [1]*Hold          // backing array of holds, to save an allocation
+	firstHold    Hold              // storage for the first hold, likewise
+	releasing    *Hold             // the hold being unlocked; no longer in holds
+	trustedUntil time.Time         // end of the trust window
+	leasedUntil  time.Time         // readers: end of the longest lease, less the margin
+	renewedAt    time.Time         // send time that the next renewal counts from
+	lease        time.Duration     // the longest lease sent to Redis
+	jitter       time.Duration     // how early the next renewal is sent
+	endCause     error             // nil while the owner can be reentered
+	unconfirmed  []backend.Attempt // acquires that may still run; see TrackUnconfirmed
+	lastRollback *rollback         // the latest rollback; see AwaitRollback
+	minHold      *minHold          // nil if no minimum hold time applies
+	handoffUntil time.Time         // local handoffs are allowed until then
+	unreserved   chan struct{}     // closed by Unreserve; nil without waiters
 }
 
-// Token is the fencing token of a fenced lock's owner, otherwise 0.
+// Token returns the fencing token of a fenced lock's owner, and 0 for other lock types.
 func (o *Owner) Token() int64 {
 	if len(o.AcquireData) == 1 {
 		return o.AcquireData[0]
@@ -64,16 +73,16 @@ func (o *Owner) Token() int64 {
 	return 0
 }
 
-// window tells until when a lease that was confirmed is trusted: it counts from
-// the sending of the copy that was answered, less a margin for clocks that run
-// apart. The margin is 1 % of the lease but at least 10 ms, and never more than a
-// quarter, or short leases could not be held at all.
-func window(sent time.Time, lease time.Duration) time.Time {
+// trustWindowEnd returns when the client stops trusting a confirmed lease. The window
+// starts when the successful attempt was sent, and ends a margin before the lease does,
+// to allow for clock drift. The margin is 1% of the lease and at least 10 ms, but at most
+// a quarter of the lease so that short leases remain usable.
+func trustWindowEnd(sent time.Time, lease time.Duration) time.Time {
 	margin := max(lease/100, 10*time.Millisecond)
 	return sent.Add(lease - min(margin, lease/4))
 }
 
-// reliable returns how much of a confirmed TTL an owner may rely on.
+// reliableTTL returns how much of a confirmed TTL an owner may rely on.
 //
 // Readers share one TTL. A Redisson reader's renewal sets it to Redisson's watchdog
 // timeout, even if that shortens it. If that reader is then killed, a writer can enter
@@ -81,32 +90,34 @@ func window(sent time.Time, lease time.Duration) time.Time {
 // its lease, a reader renews at the client's pace and trusts each confirmation for at
 // most the client's watchdog timeout. If Redisson's timeout is no shorter, a reader whose
 // renewals are lost ends before the TTL does. Duplicate renewals never shorten the TTL.
-func (r *Resource) reliable(ttl time.Duration) time.Duration {
+func (r *Resource) reliableTTL(ttl time.Duration) time.Duration {
 	if r.Sharing == Shared {
 		return min(ttl, r.WatchdogTimeout)
 	}
 	return ttl
 }
 
-// leaseEnd is when a lease that has been confirmed by now is over in Redis, too: it counts whole milliseconds, and the
-// last one to its end.
+// leaseEnd returns the latest time at which a lease that was confirmed by now can expire
+// in Redis. Redis counts whole milliseconds and keeps a key through the last one.
 func leaseEnd(now time.Time, lease time.Duration) time.Time {
 	return now.Add(time.Duration(script.Milliseconds(lease)+1) * time.Millisecond)
 }
 
-// Reserve waits until no acquire or release of the owner is in flight, and reserves the owner for the caller's: a release
-// could overtake the re-entry that is to keep the lock. Free must follow.
+// Reserve waits until the owner has no acquire or release in flight, and reserves it for
+// the caller's command. The caller must call Unreserve. Without this serialization, a
+// release could overtake a reentrant acquire and free the lock that it should keep.
 //
-// An Unlock that gives up while its release is in flight frees the owner all the same. That release may arrive after the next
-// acquire. The count in Redis is too low then, until the next command of the owner: each says how many holds there are.
+// An Unlock that times out unreserves the owner while its release is still in flight. If
+// that release arrives after the next acquire, the hold count in Redis is too low until
+// the owner's next command, which carries the absolute count.
 func (o *Owner) Reserve(ctx context.Context, stop <-chan struct{}) error {
 	for {
-		free := o.TryReserve()
-		if free == nil {
+		unreserved := o.TryReserve()
+		if unreserved == nil {
 			return nil
 		}
 		select {
-		case <-free:
+		case <-unreserved:
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-stop:
@@ -115,82 +126,86 @@ func (o *Owner) Reserve(ctx context.Context, stop <-chan struct{}) error {
 	}
 }
 
-// TryReserve reserves the owner if nothing is in flight. Otherwise it returns a channel that is closed when that is over.
-func (o *Owner) TryReserve() (free <-chan struct{}) {
+// TryReserve reserves the owner and returns nil if nothing is in flight. Otherwise it
+// returns a channel that is closed when the current reservation ends.
+func (o *Owner) TryReserve() (unreserved <-chan struct{}) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.reserve()
 }
 
-// reserve is TryReserve under o.mu.
-func (o *Owner) reserve() (free <-chan struct{}) {
+// reserve implements TryReserve. o.mu must be held.
+func (o *Owner) reserve() (unreserved <-chan struct{}) {
 	if !o.reserved {
 		o.reserved = true
 		return nil
 	}
-	if o.free == nil {
-		o.free = make(chan struct{})
+	if o.unreserved == nil {
+		o.unreserved = make(chan struct{})
 	}
-	return o.free
+	return o.unreserved
 }
 
-// Free ends what the owner was reserved for.
+// Unreserve ends the owner's reservation.
 func (o *Owner) Unreserve() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.unreserve()
 }
 
-// unreserve is Free under o.mu.
+// unreserve implements Unreserve. o.mu must be held.
 func (o *Owner) unreserve() {
 	o.reserved = false
-	if o.free != nil {
-		close(o.free)
-		o.free = nil
+	if o.unreserved != nil {
+		close(o.unreserved)
+		o.unreserved = nil
 	}
 }
 
-// Ended tells why the owner can no longer be re-entered, nil if it can: it looks at the clock
-// too, because the watchdog may be late (a process that was stopped, say). An owner that has not had the
-// lock yet has not ended.
+// EndCause returns why the owner can no longer be reentered, or nil. It checks the clock
+// itself, because the watchdog may be late, for example after a process pause. An owner
+// that has never held the lock has not ended.
 func (o *Owner) EndCause() error {
 	o.mu.Lock()
-	ended, lapsed := o.ended, o.isOver(time.Now())
+	ended, expired := o.endCause, o.windowExpired(time.Now())
 	o.mu.Unlock()
-	if lapsed {
+	if expired {
 		o.Lapsed()
 		return locking.ErrLost
 	}
 	return ended
 }
 
-// isOver tells whether the trust window has passed, and nobody has noticed yet. Under o.mu.
-func (o *Owner) isOver(now time.Time) bool {
-	return o.ended == nil && !o.renewed.IsZero() && !now.Before(o.trusted)
+// windowExpired reports whether the trust window has passed without the owner having been
+// ended yet. o.mu must be held.
+func (o *Owner) windowExpired(now time.Time) bool {
+	return o.endCause == nil && !o.renewedAt.IsZero() && !now.Before(o.trustedUntil)
 }
 
-// Count is how many holds owe an Unlock.
+// Count returns the number of holds that have not been unlocked.
 func (o *Owner) Count() int {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return len(o.holds)
 }
 
-// inRedis is how many holds Redis is to know of: one that is given away is there until that has been answered.
-func (o *Owner) inRedis() int {
+// redisCount returns the hold count that Redis should have. A hold that is being
+// transferred counts until the transfer has finished.
+func (o *Owner) redisCount() int {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.giving {
+	if o.transferring {
 		return len(o.holds) + 1
 	}
 	return len(o.holds)
 }
 
-// mostHolds bounds the hold count of one owner, far below what Redis and Lua count
-// exactly. Only a test changes it.
-var mostHolds = 1<<31 - 1
+// maxHolds limits the hold count of one owner to a value that Redis and Lua represent
+// exactly. It is a variable for tests.
+var maxHolds = 1<<31 - 1
 
-// Reentrant tells how many holds the owner has, or why it cannot be re-entered: ErrUnlocked if it has unlocked everything.
+// CheckReentry returns the owner's hold count, or the reason why the owner cannot be
+// reentered. The error is ErrUnlocked if it has no holds.
 func (o *Owner) CheckReentry() (holds int, err error) {
 	if err := o.EndCause(); err != nil {
 		return 0, err
@@ -198,40 +213,44 @@ func (o *Owner) CheckReentry() (holds int, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if len(o.holds) == 0 {
-		return 0, locking.ErrUnlocked // everything, or it was on its way and has not got the lock
+		return 0, locking.ErrUnlocked // all unlocked, or never acquired
 	}
-	if len(o.holds) >= mostHolds {
-		return 0, fmt.Errorf("holdfast: owner %s has reached the limit of %d reentrant holds", o.ID, mostHolds)
+	if len(o.holds) >= maxHolds {
+		return 0, fmt.Errorf("holdfast: owner %s has reached the limit of %d reentrant holds", o.ID, maxHolds)
 	}
 	return len(o.holds), nil
 }
 
-// Sending notes the lease of a command: what it may have locked is gone that long
-// after. It tells whether the owner has not ended yet.
+// RecordLease records the lease of a command that is about to be sent, so that a rollback
+// knows how long its effects can last. It returns false if the owner has ended.
 func (o *Owner) RecordLease(lease time.Duration) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.lease = max(o.lease, lease)
-	return o.ended == nil
+	return o.endCause == nil
 }
 
-// Admit makes a hold of a confirmed acquisition. It fails if the answer came outside of its own trust window, or if the
-// last hold of an owner that had some has been unlocked meanwhile: then it is no hold.
+// AddHold adds h to the owner after Redis has confirmed an acquire that was sent at the
+// given time. It returns false, and the caller must not use h, if the owner has ended, if
+// its earlier holds have all been unlocked in the meantime, or if the reply arrived after
+// both its own trust window and the owner's.
 func (o *Owner) AddHold(h *Hold, sent time.Time, requested time.Duration) bool {
-	lease := o.reliable(requested)
+	lease := o.reliableTTL(requested)
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	now, isFirst := time.Now(), o.renewed.IsZero()
-	if o.ended != nil || !isFirst && len(o.holds) == 0 || !now.Before(window(sent, lease)) && !now.Before(o.trusted) {
+	now, isFirst := time.Now(), o.renewedAt.IsZero()
+	allUnlocked := !isFirst && len(o.holds) == 0
+	tooLate := !now.Before(trustWindowEnd(sent, lease)) && !now.Before(o.trustedUntil)
+	if o.endCause != nil || allUnlocked || tooLate {
 		return false
 	}
 	if isFirst {
-		// For about four round trips, so that callers of other clients hardly notice.
-		o.handUntil = now.Add(min(4*now.Sub(sent), HandoffWindow))
+		// Allow handoffs for about four round trips, which other clients hardly notice.
+		o.handoffUntil = now.Add(min(4*now.Sub(sent), HandoffWindow))
 	}
 	h.owner, h.sent = o, sent.Sub(epoch)
 	if !h.renews {
-		h.kept = leaseEnd(now, requested)
+		h.leaseEnd = leaseEnd(now, requested)
 	}
 	h.count = max(o.Weight, len(o.holds)+1)
 	o.holds = append(o.holds, h)
@@ -240,92 +259,101 @@ func (o *Owner) AddHold(h *Hold, sent time.Time, requested time.Duration) bool {
 	return true
 }
 
-// confirm takes note that Redis keeps the lock for a lease from sent on. The
-// largest confirmation wins. ttl is the least TTL that the command left on the lock; it
-// exceeds lease if a renewal restored the rest of an earlier lease. Under o.mu.
+// confirm extends the trust window after Redis has confirmed a lease for a command that
+// was sent at the given time. The window never shrinks. ttl is the minimum TTL that the
+// command left on the lock; it exceeds lease if a renewal restored the rest of an earlier
+// lease. o.mu must be held.
 //
-// After the window an answer "it is yours" still says that nobody else has been there, so a process that stood still goes
-// on. Not so where a copy of the acquire may arrive late: that may have taken the lock anew, after somebody else had it.
+// A confirmation that arrives after the window normally still proves that no other owner
+// held the lock in between, so a paused process can continue. That does not hold while an
+// unconfirmed acquire is outstanding: it may have locked the key again after another
+// owner had it. Such a confirmation is ignored.
 func (o *Owner) confirm(sent time.Time, lease, ttl time.Duration) {
-	if len(o.late) > 0 && !o.renewed.IsZero() && !time.Now().Before(o.trusted) {
+	if len(o.unconfirmed) > 0 && !o.renewedAt.IsZero() && !time.Now().Before(o.trustedUntil) {
 		return
 	}
-	until := window(sent, lease)
+	until := trustWindowEnd(sent, lease)
 	if o.Sharing == Shared {
-		o.leased = later(o.leased, until)
-		if until = window(sent, o.reliable(ttl)); until.After(o.leased) {
-			until = o.leased
+		o.leasedUntil = later(o.leasedUntil, until)
+		if until = trustWindowEnd(sent, o.reliableTTL(ttl)); until.After(o.leasedUntil) {
+			until = o.leasedUntil
 		}
 	}
-	o.trusted = later(o.trusted, until)
-	// A short re-entry or Extend does not replace a renewal. If it postponed one, a series
-	// of them would let the outer hold expire.
-	if o.renewed.IsZero() || ttl >= o.reliable(o.renewedFor()) {
-		o.renewed = later(o.renewed, sent)
+	o.trustedUntil = later(o.trustedUntil, until)
+	// A reentrant acquire or Extend with a short lease must not postpone the next
+	// renewal, or a series of them would let the outer hold expire.
+	if o.renewedAt.IsZero() || ttl >= o.reliableTTL(o.renewalLease()) {
+		o.renewedAt = later(o.renewedAt, sent)
 	}
 	o.lease = max(o.lease, lease)
 	o.schedule()
 }
 
-// schedule tells the watchdog when to renew, if any hold wants it, and when the
-// trust window ends; of an owner that has ended, until when it is kept in Redis. Under o.mu.
+// schedule updates the owner's watchdog entry: the next renewal, if one is needed, and
+// the end of the trust window. For an owner that has ended, the deadline is the end of
+// its last fixed lease. o.mu must be held.
 func (o *Owner) schedule() {
-	every := o.reliable(o.Lease) / 3
-	for _, h := range o.holds { // the shortest lease sets the pace
+	every := o.reliableTTL(o.Lease) / 3
+	for _, h := range o.holds { // the shortest lease sets the interval
 		if h.renews {
 			every = min(every, h.lease/3)
 		}
 	}
-	s := watchdog.Schedule{Retry: min(max(every/10, 20*time.Millisecond), time.Second), Deadline: o.trusted}
-	if o.ended != nil {
-		if s.Deadline = o.keptUntil(); s.Deadline.IsZero() {
+	s := watchdog.Schedule{Retry: min(max(every/10, 20*time.Millisecond), time.Second), Deadline: o.trustedUntil}
+	if o.endCause != nil {
+		if s.Deadline = o.fixedLeaseEnd(); s.Deadline.IsZero() {
 			o.Watchdog.Remove(&o.entry)
 			return
 		}
-	} else if at := o.renewed.Add(every - min(o.early, every/10)); o.wantsRenewal(at) || o.isToldAgain() {
+	} else if at := o.renewedAt.Add(every - min(o.jitter, every/10)); o.wantsRenewal(at) || o.restoresSharedTTL() {
 		s.RenewAt = at
 	}
-	if !o.closed { // then nothing is renewed any more, the leases run out
+	if !o.closed { // after Close, leases are left to expire
 		o.Watchdog.Put(&o.entry, o, s)
 	}
 }
 
-// wantsRenewal tells whether a hold is to be kept by the watchdog at that time, or now if it is past. Under o.mu.
+// wantsRenewal reports whether a hold still needs the watchdog at the given time, or now
+// if that time has passed. o.mu must be held.
 func (o *Owner) wantsRenewal(at time.Time) bool {
 	return slices.ContainsFunc(o.holds, func(h *Hold) bool {
-		return h.renews && (h.limit == 0 || h.limit > at.Sub(epoch) && h.limit > time.Since(epoch))
+		return h.renews && (h.renewUntil == 0 || h.renewUntil > at.Sub(epoch) && h.renewUntil > time.Since(epoch))
 	})
 }
 
-// isToldAgain tells whether Redis is told of a lease that nobody wants to be longer, see Renewal: while somebody has the lock. Under o.mu.
-func (o *Owner) isToldAgain() bool { return o.Sharing == Shared && len(o.holds) > 0 }
+// restoresSharedTTL reports whether the owner is a reader with holds. Readers send
+// renewals even for a fixed lease; see reliableTTL. o.mu must be held.
+func (o *Owner) restoresSharedTTL() bool { return o.Sharing == Shared && len(o.holds) > 0 }
 
-// keptUntil is when the last lease is over that one of the holds has asked for. Under o.mu.
-func (o *Owner) keptUntil() (until time.Time) {
+// fixedLeaseEnd returns when the last lease that a hold requested explicitly expires in
+// Redis, or the zero time. o.mu must be held.
+func (o *Owner) fixedLeaseEnd() (until time.Time) {
 	for _, h := range o.holds {
-		until = later(until, h.kept)
+		until = later(until, h.leaseEnd)
 	}
 	return until
 }
 
-// Renewal is the watchdog's question: what to send now.
+// Renewal implements watchdog.Lease. It returns the renewal to send now, if any.
 func (o *Owner) Renewal() script.Op {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if len(o.holds) == 0 { // its release is on its way
+	if len(o.holds) == 0 { // the final release is in flight
 		o.schedule()
 		return script.Op{}
 	}
-	lease := o.renewedFor()
+	lease := o.renewalLease()
 	if !o.wantsRenewal(time.Now()) {
-		// This restores a shared TTL to the rest of the lease without extending it; see reliable.
+		// This restores a shared TTL to the rest of the lease without extending it; see
+		// reliableTTL.
 		lease = time.Millisecond
 	}
 	return o.Driver.Renew(o.Key, o.ID, lease)
 }
 
-// renewedFor is the longest lease for which the watchdog renews one of the holds. Under o.mu.
-func (o *Owner) renewedFor() time.Duration {
+// renewalLease returns the longest lease of the holds that the watchdog renews, and at
+// least the lock's own. o.mu must be held.
+func (o *Owner) renewalLease() time.Duration {
 	lease := o.Lease
 	for _, h := range o.holds {
 		if h.renews {
@@ -335,56 +363,57 @@ func (o *Owner) renewedFor() time.Duration {
 	return lease
 }
 
-// Renewed takes the answer to one copy of a renewal. Lost is lost at once; without
-// an answer the window keeps running, and the watchdog sends another copy.
-func (o *Owner) Renewed(answer script.Reply, sent time.Time) {
-	v, err := renewal(answer)
+// Renewed implements watchdog.Lease. It handles the outcome of one renewal attempt.
+// StatusNotHeld loses the lock immediately. After an error the trust window keeps running
+// and the watchdog retries.
+func (o *Owner) Renewed(reply script.Reply, sent time.Time) {
+	v, err := parseRenewal(reply)
 	if err != nil {
 		o.Tracer.Renewal("unknown")
 		o.LogRenewalFailure(o.Name, err)
 		o.mu.Lock()
-		if o.ended == nil && !o.wantsRenewal(time.Now()) && !o.isToldAgain() {
-			o.schedule() // a hold's limit has passed: nobody wants further copies
+		if o.endCause == nil && !o.wantsRenewal(time.Now()) && !o.restoresSharedTTL() {
+			o.schedule() // the maximum hold time has passed: stop retrying
 		}
 		o.mu.Unlock()
 		return
 	}
 	o.mu.Lock()
-	isHeld := o.ended == nil && len(o.holds) > 0
+	isHeld := o.endCause == nil && len(o.holds) > 0
 	switch {
-	case o.ended != nil:
-	case !isHeld: // its release says what has become of it, and nobody wants further copies
+	case o.endCause != nil:
+	case !isHeld: // the release in flight decides; stop renewing
 		o.schedule()
 	case v[0] != StatusNotHeld:
-		o.early = rand.N(o.Lease / 30) // those that were acquired together drift apart
+		o.jitter = rand.N(o.Lease / 30) // spread out renewals of locks acquired together
 		ttl := time.Duration(v[1]) * time.Millisecond
-		lease := min(o.renewedFor(), ttl) // the holds may have changed since it was sent
+		lease := min(o.renewalLease(), ttl) // the holds may have changed since
 		if !o.wantsRenewal(time.Now()) {
-			lease = time.Millisecond // the TTL was restored, but the lease was not extended
+			lease = time.Millisecond // the TTL was restored, the lease not extended
 		}
-		o.renewed = later(o.renewed, sent)
+		o.renewedAt = later(o.renewedAt, sent)
 		o.confirm(sent, lease, ttl)
 	}
 	o.mu.Unlock()
 	switch {
 	case v[0] != StatusNotHeld:
 		o.Tracer.Renewal("renewed")
-	case isHeld: // otherwise its own release was first
+	case isHeld: // otherwise the owner's own release ran first
 		o.Tracer.Renewal("lost")
 		o.End(Lost)
 	}
 }
 
-// renewal reads the answer to a renewal, which asks for the lock's own key alone: one that has another type by now is
-// not the owner's.
-func renewal(answer script.Reply) ([]int64, error) {
-	if isOtherType(answer.Err) {
+// parseRenewal parses the reply to a renewal. A renewal touches only the lock's own key,
+// so WRONGTYPE means that the key was replaced and the owner has lost the lock.
+func parseRenewal(reply script.Reply) ([]int64, error) {
+	if isWrongType(reply.Err) {
 		return []int64{StatusNotHeld, 0}, nil
 	}
-	return answer.Ints(2)
+	return reply.Ints(2)
 }
 
-func isOtherType(err error) bool { return redis.HasErrorPrefix(err, "WRONGTYPE") }
+func isWrongType(err error) bool { return redis.HasErrorPrefix(err, "WRONGTYPE") }
 
 func later(a, b time.Time) time.Time {
 	if a.After(b) {

@@ -19,7 +19,7 @@ func TestUnlockGroupsByAPictureThatChanges(t *testing.T) {
 	seen := map[*member]int{}
 	for rest := ready; len(rest) > 0; {
 		var batch []*member
-		if batch, rest = together(rest, moving); len(batch) == 0 {
+		if batch, rest = nextBatch(rest, moving); len(batch) == 0 {
 			t.Fatal("a batch of nothing")
 		}
 		for _, l := range batch {
@@ -31,7 +31,7 @@ func TestUnlockGroupsByAPictureThatChanges(t *testing.T) {
 			t.Errorf("release %d is sent %d times", i, seen[l])
 		}
 	}
-	if batch, rest := together(ready, func(*Owner) string { return "one" }); len(batch) != 2 || len(rest) != 1 {
+	if batch, rest := nextBatch(ready, func(*Owner) string { return "one" }); len(batch) != 2 || len(rest) != 1 {
 		t.Errorf("%d go together and %d do not, want the two of one client and the other one", len(batch), len(rest))
 	}
 }

@@ -11,253 +11,269 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
-// An Unlock waits for at most unlockLimit, and less if ctx has a deadline before that, but not less than unlockLeast.
+// Unlock waits for Redis until ctx's deadline, but at least minUnlockWait and at most
+// maxUnlockWait.
 const (
-	unlockLimit = 3 * time.Second
-	unlockLeast = 100 * time.Millisecond
+	maxUnlockWait = 3 * time.Second
+	minUnlockWait = 100 * time.Millisecond
 )
 
-// Unlock releases the hold, or hands the lock over to the next caller of this client.
+// Unlock hands the lock off to the first local waiter if possible, and otherwise releases
+// the hold in Redis.
 func (h *Hold) Unlock(ctx context.Context) (err error) {
 	if ctx == nil {
 		ctx = context.Background()
 	}
 	o := h.owner
-	if !h.life.BeginUnlock(&o.mu) {
+	if !h.lifecycle.BeginUnlock(&o.mu) {
 		return nil
 	}
-	over := false
+	returned := false
 	defer func() {
-		// The ctx or a tracer has panicked, and nobody else would release it. A hold that was handed over or released by then is not among
-		// the owner's any more, so that drop sends nothing: it would free the lock of the next one, who has the same id.
-		if !over {
-			_ = (&release{h: h}).drop(Unlocked)
+		// If ctx or a tracer panicked, release the hold here, because no later Unlock
+		// will. A hold that was already handed off or released is no longer in o.holds,
+		// so inBackground sends nothing. A release would free the successor's lock, which
+		// has the same owner ID.
+		if !returned {
+			_ = (&release{h: h}).inBackground(Unlocked)
 		}
-		h.life.EndUnlock(&o.mu)
+		h.lifecycle.EndUnlock(&o.mu)
 	}()
-	p := newPatience(ctx)
+	deadline := newUnlockDeadline(ctx)
 	if o.Tracer != nil {
 		span := o.Tracer.Release(ctx, o.Driver.Kind(), o.Name, o.ID)
 		if o.Weight > 0 {
 			span.Permits(o.Weight)
 		}
 		defer func() {
-			h.life.EndUnlock(&o.mu) // a tracer may unlock it once more
+			h.lifecycle.EndUnlock(&o.mu) // the tracer may call Unlock again
 			span.End(err)
 		}()
 	}
-	err = h.unlock(&p)
-	over = true
+	err = h.unlock(&deadline)
+	returned = true
 	if err != nil {
 		return &locking.LockError{Op: "unlock", Name: o.Name, Err: backend.PublicError(err)}
 	}
 	return nil
 }
 
-func (h *Hold) unlock(p *unlockDeadline) error {
+func (h *Hold) unlock(deadline *unlockDeadline) error {
 	r := release{h: h}
 	for !h.handOff() {
-		free, err := r.begin()
+		unreserved, err := r.begin()
 		if err != nil {
 			return err
 		}
-		if !r.inside {
-			p.atMost(r.kept)
+		if !r.inWindow {
+			deadline.shortenTo(r.leaseEnd)
 		}
-		if free == nil {
-			return r.end(r.send(p))
+		if unreserved == nil {
+			return r.end(r.send(deadline))
 		}
-		if !p.wait(free) {
-			// Something else of this owner hangs. If it is a re-entry, it finds the owner
-			// ended when it comes back, and is undone too.
-			return r.drop(Unlocked)
+		if !deadline.wait(unreserved) {
+			// Another command of this owner is stuck. If it is a reentrant acquire, it
+			// will find that the owner has ended and be rolled back too.
+			return r.inBackground(Unlocked)
 		}
 	}
 	return nil
 }
 
-// A patience is Unlock's own time limit: a context that is made only when something has
-// to be waited for, because mostly nothing has.
+// An unlockDeadline is the time limit of an Unlock. It creates a context with that
+// deadline only when one is needed, which keeps the common path free of timers.
 type unlockDeadline struct {
-	ctx    context.Context
-	until  time.Time
-	waited bool // some of it is gone
+	ctx   context.Context
+	until time.Time
+	// Less than the full limit remains, so the timeout of Backend.Exec is not enough.
+	needsTimeout bool
 }
 
-// newPatience is that of an Unlock. A ctx that has ended or is cancelled changes nothing: that is how most work is
-// given up, and then others wait for the lock.
-func newPatience(ctx context.Context) unlockDeadline {
+// newUnlockDeadline returns the limit for an Unlock with ctx. Cancellation and a deadline
+// in the past are ignored: that is how most work is abandoned, and other callers are
+// waiting for the lock.
+func newUnlockDeadline(ctx context.Context) unlockDeadline {
 	now := time.Now()
-	p := unlockDeadline{ctx: backend.HookContext(ctx), until: now.Add(unlockLimit)}
+	d := unlockDeadline{ctx: backend.HookContext(ctx), until: now.Add(maxUnlockWait)}
 	if deadline, has := ctx.Deadline(); has && ctx.Err() == nil && now.Before(deadline) {
-		p.atMost(later(deadline, now.Add(unlockLeast)))
+		d.shortenTo(later(deadline, now.Add(minUnlockWait)))
 	}
-	return p
+	return d
 }
 
-// atMost shortens it.
-func (p *unlockDeadline) atMost(until time.Time) {
-	if until.Before(p.until) {
-		p.until, p.waited = until, true
+// shortenTo moves the deadline to until if that is earlier.
+func (d *unlockDeadline) shortenTo(until time.Time) {
+	if until.Before(d.until) {
+		d.until, d.needsTimeout = until, true
 	}
 }
 
-func (p *unlockDeadline) limited() (context.Context, context.CancelFunc) {
-	return context.WithDeadline(p.ctx, p.until)
+func (d *unlockDeadline) withDeadline() (context.Context, context.CancelFunc) {
+	return context.WithDeadline(d.ctx, d.until)
 }
 
-// wait tells whether the channel was closed in time.
-func (p *unlockDeadline) wait(free <-chan struct{}) bool {
-	p.waited = true
-	ctx, cancel := p.limited()
+// wait reports whether the channel was closed before the deadline.
+func (d *unlockDeadline) wait(unreserved <-chan struct{}) bool {
+	d.needsTimeout = true
+	ctx, cancel := d.withDeadline()
 	defer cancel()
 	select {
-	case <-free:
+	case <-unreserved:
 		return true
 	case <-ctx.Done():
 		return false
 	}
 }
 
-// A release is one hold on its way out of its owner: begin, send, end. UnlockAll has several. It is used by one goroutine at a
-// time.
+// A release is the state of one hold being unlocked. Its steps are begin, send and end.
+// It is not safe for concurrent use.
 type release struct {
-	h       *Hold
-	vain    bool      // it was acquired in vain, so the lock is not kept for it
-	heir    *Owner    // who has the lock then: it is given away, see GiveAway; nil: nobody
-	called  bool      // what follows is known
-	inside  bool      // the trust window had not passed when it began
-	kept    time.Time // until when the lock stays in Redis by itself, if it was called later
-	after   int       // holds that the owner has left
-	once    bool      // it is sent once, see GiveAway
-	keeps   bool      // Redis is to keep the lock for a while, see Owner.last
-	wasLost bool      // the hold was lost when its release began: that is what Unlock says, whatever comes of the release
+	h              *Hold
+	unused         bool      // never returned to a caller: no minimum hold time
+	transferTarget *Owner    // the placeholder of a GiveAway, or nil
+	started        bool      // begin has set inWindow and leaseEnd
+	inWindow       bool      // the release began within the trust window
+	leaseEnd       time.Time // if not inWindow, when the lock expires by itself
+	remaining      int       // the owner's hold count after this release
+	sendOnce       bool      // must not be duplicated; see transferOnce
+	hasMinHold     bool      // see Owner.finalOp
+	wasLost        bool      // Unlock returns ErrLost whatever Redis replies
 
-	call  *script.Call // with others, see UnlockAll; nil: it is sent by itself
-	share int
+	call    *script.Call // the batch of an UnlockAll, or nil
+	opIndex int
 }
 
-// begin reserves the owner and takes the hold out of it, in one step. It is to be called again when free is closed, if
-// that is not nil: something else of the owner is in flight. The error is of a hold of which nothing is left to release.
-func (r *release) begin() (free <-chan struct{}, err error) {
+// begin atomically reserves the owner and removes the hold from it. If another command of
+// the owner is in flight, it returns a channel instead, and must be called again when
+// that is closed. It returns ErrLost if nothing is left to release.
+func (r *release) begin() (unreserved <-chan struct{}, err error) {
 	h, o := r.h, r.h.owner
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if !r.called {
-		if o.ended == nil && !time.Now().Before(o.trusted) { // the watchdog is late
+	if !r.started {
+		if o.endCause == nil && !time.Now().Before(o.trustedUntil) { // the watchdog is late
 			o.mu.Unlock()
-			h.life.EndUnlock(&o.mu) // a tracer is told, and may unlock it once more
+			h.lifecycle.EndUnlock(&o.mu) // Lapsed calls the tracer, which may Unlock again
 			o.Lapsed()
 			o.mu.Lock()
 		}
-		r.called, r.inside, r.kept = true, o.ended == nil, h.kept
+		r.started, r.inWindow, r.leaseEnd = true, o.endCause == nil, h.leaseEnd
 	}
-	if free := o.reserve(); free != nil {
-		return free, nil
+	if unreserved := o.reserve(); unreserved != nil {
+		return unreserved, nil
 	}
-	if !r.takeOut() {
+	if !r.removeHold() {
 		o.unreserve()
 		return nil, locking.ErrLost
 	}
-	if o.leaving == nil {
-		o.leaving = h
+	if o.releasing == nil {
+		o.releasing = h
 	}
 	return nil, nil
 }
 
-// takeOut takes the hold out of those that owe an Unlock. It fails if the hold is not there any more. Under o.mu.
+// removeHold removes the hold from its owner, and returns false if it was no longer
+// there. o.mu must be held.
 //
-// The release comes next: acquires that have been answered by now cannot come after it. Nor does it leave what is kept for a
-// lease that is over. If it is the last one, the owner leaves the watchdog when that has come back: mostly before anything is due.
-func (r *release) takeOut() bool {
+// The release is sent next, so acquires whose outcome is known by now cannot run after it
+// and need no more tracking. Lost holds whose fixed lease has expired are released with
+// it. After the last hold, the watchdog entry stays until the release returns, which is
+// usually before anything is due.
+func (r *release) removeHold() bool {
 	h, o := r.h, r.h.owner
 	i := slices.Index(o.holds, h)
 	if i < 0 {
 		return false
 	}
-	r.wasLost = h.life.Err == locking.ErrLost || o.ended == locking.ErrLost
-	if h.least != 0 && !r.vain {
-		o.keep(epoch.Add(h.least))
+	r.wasLost = h.lifecycle.Err == locking.ErrLost || o.endCause == locking.ErrLost
+	if h.minHoldUntil != 0 && !r.unused {
+		o.extendMinHold(epoch.Add(h.minHoldUntil))
 	}
-	r.keeps = o.keeping != nil
+	r.hasMinHold = o.minHold != nil
 	rest := slices.Delete(o.holds, i, i+1)
 	if len(rest) > 0 {
 		now := time.Now()
-		rest = slices.DeleteFunc(rest, func(other *Hold) bool { return other.life.Err == locking.ErrLost && !now.Before(other.kept) })
+		rest = slices.DeleteFunc(rest, func(other *Hold) bool {
+			return other.lifecycle.Err == locking.ErrLost && !now.Before(other.leaseEnd)
+		})
 	}
 	o.holds = rest
-	if len(rest) > 0 || o.ended != nil {
-		o.distrust()
-		o.schedule() // maybe nobody wants a renewal any more
+	if len(rest) > 0 || o.endCause != nil {
+		o.expireIfAllLost()
+		o.schedule() // the remaining holds may need no renewal
 	}
-	o.late = slices.DeleteFunc(o.late, backend.Attempt.HasOutcome)
-	r.after = len(rest)
+	o.unconfirmed = slices.DeleteFunc(o.unconfirmed, backend.Attempt.HasOutcome)
+	r.remaining = len(rest)
 	return true
 }
 
 func (r *release) op() script.Op {
 	o := r.h.owner
 	switch {
-	case r.heir != nil:
-		return o.Driver.(TransferDriver).PassOn(o.Key, o.ID, r.heir.ID, r.heir.lease, true, "")
-	case r.keeps && r.after == 0:
-		return o.last(o.PublishMode.ReleaseCommand())
+	case r.transferTarget != nil:
+		return o.Driver.(TransferDriver).PassOn(o.Key, o.ID, r.transferTarget.ID, r.transferTarget.lease, true, "")
+	case r.hasMinHold && r.remaining == 0:
+		return o.finalOp(o.PublishMode.ReleaseCommand())
 	}
-	return o.Driver.Release(o.Key, o.ID, r.after, o.PublishMode.ReleaseCommand())
+	return o.Driver.Release(o.Key, o.ID, r.remaining, o.PublishMode.ReleaseCommand())
 }
 
-// send sends the release until it is answered or p is over; executed twice it
-// does no harm. earlier are the copies that were sent before.
-func (r *release) send(p *unlockDeadline, earlier ...backend.Attempt) error {
+// send sends the release, which is idempotent, until Redis replies or the deadline
+// passes. earlier are the attempts that the caller has already sent.
+func (r *release) send(deadline *unlockDeadline, earlier ...backend.Attempt) error {
 	o := r.h.owner
-	p.waited = p.waited || !o.PublishMode.Resolved.Load() // for how to publish
+	// Resolving the publish mode may take time.
+	deadline.needsTimeout = deadline.needsTimeout || !o.PublishMode.Resolved.Load()
 	var pauses backend.LazyBackOff
-	ctx, cancel := p.ctx, context.CancelFunc(func() {}) // an exchange has a limit of its own, as long as ours
-	if p.waited {
-		ctx, cancel = p.limited()
+	// Backend.Exec has its own timeout, equal to maxUnlockWait.
+	ctx, cancel := deadline.ctx, context.CancelFunc(func() {})
+	if deadline.needsTimeout {
+		ctx, cancel = deadline.withDeadline()
 	}
 	defer func() { cancel() }()
 	for {
-		var x backend.Result
-		if r.once {
-			x = r.transferOnce(ctx)
+		var result backend.Result
+		if r.sendOnce {
+			result = r.transferOnce(ctx)
 		} else {
-			x = o.Exec(ctx, backend.HookContext(ctx), nil, r.op())
+			result = o.Exec(ctx, backend.HookContext(ctx), nil, r.op())
 		}
-		answer := x.Replies[0]
-		if answer.Err == nil {
-			return r.read(answer, func() bool {
-				return mayHaveReleased(ctx, p.until, time.Since(x.Sent), append(earlier, x.Unconfirmed...))
+		reply := result.Replies[0]
+		if reply.Err == nil {
+			return r.interpret(reply, func() bool {
+				return mayHaveReleased(ctx, deadline.until, time.Since(result.Sent), append(earlier, result.Unconfirmed...))
 			})
 		}
-		if script.ClassOf(answer.Err) == script.Refused {
-			if isOtherType(answer.Err) && o.isReplaced(ctx) {
+		if script.ClassOf(reply.Err) == script.Refused {
+			if isWrongType(reply.Err) && o.hasWrongType(ctx) {
 				return locking.ErrLost
 			}
-			return answer.Err
+			return reply.Err
 		}
-		if r.once && (len(x.Unconfirmed) > 0 || backend.ClassOf(answer.Err) == script.Unknown) {
-			return answer.Err
+		if r.sendOnce && (len(result.Unconfirmed) > 0 || backend.ClassOf(reply.Err) == script.Unknown) {
+			return reply.Err
 		}
-		earlier = append(earlier, x.Unconfirmed...)
-		if !p.waited {
-			p.waited = true
-			ctx, cancel = p.limited()
+		earlier = append(earlier, result.Unconfirmed...)
+		if !deadline.needsTimeout {
+			deadline.needsTimeout = true
+			ctx, cancel = deadline.withDeadline()
 		}
 		if !o.Sleep(ctx, pauses.Next(o.Retry), nil) {
-			return answer.Err
+			return reply.Err
 		}
 	}
 }
 
-// isGone tells whether a release found no such owner.
-func isGone(answer script.Reply) bool {
-	v, err := answer.Ints(1)
+// isNotHeld reports whether a release did not find the owner.
+func isNotHeld(reply script.Reply) bool {
+	v, err := reply.Ints(1)
 	return err == nil && v[0] == StatusNotHeld
 }
 
-// mayHaveReleased tells, where one copy of a release was answered with "gone", whether another one may have been the reason.
-// A slow server has several before it answers one: the others take about as long then, and are waited for.
+// mayHaveReleased is called when a release got StatusNotHeld, and reports whether one of
+// its other attempts may have removed the lock. A slow server receives several attempts
+// before it replies to one. Their replies then take about as long, so mayHaveReleased
+// waits for them for twice the time that the first reply took.
 func mayHaveReleased(ctx context.Context, until time.Time, took time.Duration, others []backend.Attempt) bool {
 	limit := time.NewTimer(min(2*took, time.Until(until)))
 	defer limit.Stop()
@@ -269,94 +285,111 @@ func mayHaveReleased(ctx context.Context, until time.Time, took time.Duration, o
 		case <-ctx.Done():
 			return true
 		}
-		answer := c.Reply()
-		if script.ClassOf(answer.Err) == script.Unknown || answer.Err == nil && !isGone(answer) {
+		reply := c.Reply()
+		if script.ClassOf(reply.Err) == script.Unknown || reply.Err == nil && !isNotHeld(reply) {
 			return true
 		}
 	}
 	return false
 }
 
-// isReplaced tells whether the lock's own key has another type by now. A release may have meant its queue.
-func (o *Owner) isReplaced(ctx context.Context) bool {
-	x := o.Exec(ctx, backend.HookContext(ctx), nil, o.Driver.Renew(o.Key, o.ID, time.Millisecond))
-	return isOtherType(x.Replies[0].Err)
+// hasWrongType reports whether the lock's own key has been replaced by another data type.
+// A WRONGTYPE reply to a release is ambiguous, because it may refer to the fair queue.
+func (o *Owner) hasWrongType(ctx context.Context) bool {
+	result := o.Exec(ctx, backend.HookContext(ctx), nil, o.Driver.Renew(o.Key, o.ID, time.Millisecond))
+	return isWrongType(result.Replies[0].Err)
 }
 
-// read is what the answer to the release says. earlier tells whether another copy of it may have been executed before.
-//
-// "Gone" has two readings. On an inner release it is always a loss: other holds
-// of the owner should have kept the field. On the last one the field may be gone
-// because an earlier copy of this very release took it, or an undo, so it is a loss only if
-// no earlier copy can have run and the answer came within the window, or if Unlock
-// was called too late anyway. What was given away is there, whichever copy is answered.
-func (r *release) read(answer script.Reply, earlier func() bool) error {
+// interpret converts the reply to a release into the result of Unlock. earlierMayHaveRun
+// reports whether another attempt may have been executed first.
+func (r *release) interpret(reply script.Reply, earlierMayHaveRun func() bool) error {
 	o := r.h.owner
-	v, err := answer.Ints(2)
+	v, err := reply.Ints(2)
 	switch {
-	case err != nil && o.LogIfPublishFailed(answer):
+	case err != nil && o.LogIfPublishFailed(reply):
 		return nil
 	case err != nil:
 		return err
-	case v[0] == StatusNotHeld && (r.after > 0 || !r.inside || r.heir != nil || !earlier() && !o.zeroed.Load() && o.isTrusted()):
+	case v[0] == StatusNotHeld && r.notHeldMeansLost(earlierMayHaveRun):
 		return locking.ErrLost
 	}
-	if r.keeps {
-		o.heardLast(v)
+	if r.hasMinHold {
+		o.recordFinalReply(v)
 	}
 	return nil
 }
 
-// isTrusted tells whether the trust window has not passed yet.
+// notHeldMeansLost reports whether a release that did not find the owner proves a loss
+// (invariant 5).
+func (r *release) notHeldMeansLost(earlierMayHaveRun func() bool) bool {
+	switch {
+	case r.remaining > 0:
+		return true // the owner's other holds should have kept the lock
+	case !r.inWindow:
+		return true // the hold was already lost when Unlock was called
+	case r.transferTarget != nil:
+		return true // a duplicate PassOn would have found the placeholder
+	}
+	// The final release is inconclusive if an earlier attempt or a rollback may have
+	// removed the lock, or if the lease may have expired while the release was in flight.
+	o := r.h.owner
+	return !earlierMayHaveRun() && !o.rollbackSentZero.Load() && o.isTrusted()
+}
+
+// isTrusted reports whether the trust window is still open.
 func (o *Owner) isTrusted() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return time.Now().Before(o.trusted)
+	return time.Now().Before(o.trustedUntil)
 }
 
-// end ends the hold as its release ended, and frees the owner, in one step. Without an answer that goes on in the background,
-// until one lease from now. It returns what Unlock says.
+// end atomically ends the hold and unreserves the owner, given the result of send. If the
+// release failed, a rollback continues it in the background for up to one lease. end
+// returns the result of Unlock.
 func (r *release) end(err error) error {
 	h, o := r.h, r.h.owner
-	why := Unlocked
+	reason := Unlocked
 	if errors.Is(err, locking.ErrLost) {
-		why = Lost
+		reason = Lost
 	}
-	undo := err != nil && why != Lost
+	needsRollback := err != nil && reason != Lost
 	o.mu.Lock()
-	if o.leaving == h {
-		o.leaving = nil
+	if o.releasing == h {
+		o.releasing = nil
 	}
-	if r.heir != nil {
-		o.giving = false
+	if r.transferTarget != nil {
+		o.transferring = false
 	}
-	ended := h.life.End(EndErrors[why])
-	r.wasLost = r.wasLost || why != Lost && h.life.Err == locking.ErrLost // or while the release was on its way
+	ended := h.lifecycle.End(EndErrors[reason])
+	// The hold may also have been lost while the release was in flight.
+	r.wasLost = r.wasLost || reason != Lost && h.lifecycle.Err == locking.ErrLost
 	var others []*Hold
-	if r.after == 0 || why == Lost {
-		others = o.end(why, time.Now())
+	if r.remaining == 0 || reason == Lost {
+		others = o.end(reason, time.Now())
 	}
-	late := len(o.late) > 0 && len(o.holds) == 0
-	o.undone = o.undone || undo // before somebody else has the owner, who might hand it over
+	unconfirmed := len(o.unconfirmed) > 0 && len(o.holds) == 0
+	// Set this before unreserving, or another hold could be handed off during the
+	// rollback.
+	o.rollbackStarted = o.rollbackStarted || needsRollback
 	o.unreserve()
 	o.mu.Unlock()
 
-	h.life.EndUnlock(&o.mu) // as above
+	h.lifecycle.EndUnlock(&o.mu) // before NotifyEnded: the tracer may Unlock again
 	if ended {
-		h.life.NotifyEnded(&o.mu, h)
+		h.lifecycle.NotifyEnded(&o.mu, h)
 	}
 	if len(others) > 0 {
-		o.tell(others)
+		o.notifyEnded(others)
 	}
 	switch {
-	case undo && r.heir != nil:
-		o.undoGift(r.heir)
-	case undo && r.after == 0 && r.call != nil && !backend.IsDone(r.call):
-		o.undoUnless(r.call, r.share) // mostly it is answered in a moment
-	case undo:
+	case needsRollback && r.transferTarget != nil:
+		o.rollBackTransfer(r.transferTarget)
+	case needsRollback && r.remaining == 0 && r.call != nil && !backend.IsDone(r.call):
+		o.rollBackUnlessConfirmed(r.call, r.opIndex) // the reply is probably imminent
+	case needsRollback:
 		o.StartRollback()
-	case late:
-		o.undoLate()
+	case unconfirmed:
+		o.rollBackUnconfirmed()
 	}
 	if r.wasLost {
 		return locking.ErrLost
@@ -364,30 +397,32 @@ func (r *release) end(err error) error {
 	return err
 }
 
-// drop releases the hold in the background, whatever else of the owner is in flight.
-func (r *release) drop(why EndReason) error {
+// inBackground ends the hold and releases it asynchronously, without reserving the owner.
+// It returns ErrLost if the hold was lost and ErrNoReply otherwise.
+func (r *release) inBackground(reason EndReason) error {
 	h, o := r.h, r.h.owner
 	o.mu.Lock()
-	o.undone = true // the hold that may be left must not be handed over: this release comes out of turn
-	if !r.takeOut() {
+	// This release bypasses the reservation, so a remaining hold must not be handed off.
+	o.rollbackStarted = true
+	if !r.removeHold() {
 		o.mu.Unlock()
 		return locking.ErrLost
 	}
-	ended := h.life.End(locking.ErrUnlocked)
+	ended := h.lifecycle.End(locking.ErrUnlocked)
 	var others []*Hold
-	if r.after == 0 {
-		others = o.end(why, time.Now())
+	if r.remaining == 0 {
+		others = o.end(reason, time.Now())
 	}
 	o.mu.Unlock()
-	h.life.EndUnlock(&o.mu)
+	h.lifecycle.EndUnlock(&o.mu)
 	if ended {
-		h.life.NotifyEnded(&o.mu, h)
+		h.lifecycle.NotifyEnded(&o.mu, h)
 	}
-	o.tell(others)
-	if r.after > 0 {
+	o.notifyEnded(others)
+	if r.remaining > 0 {
 		o.StartRollback()
 	} else {
-		o.undoUnless(o.Sender.Start(r.op()), 0)
+		o.rollBackUnlessConfirmed(o.Sender.Start(r.op()), 0)
 	}
 	if r.wasLost {
 		return locking.ErrLost

@@ -11,20 +11,22 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
-// aMoment is how long a server that does not answer is waited for where it can be done without.
-const aMoment = 500 * time.Millisecond
+// optionalReleaseWait is how long to wait for a release that the caller can do without.
+const optionalReleaseWait = 500 * time.Millisecond
 
-// UnlockAll releases the holds of several locks, those that go together in one call. It
-// returns an error for each, nil or not, once enough of them are released, or nothing
-// more can be expected within Unlock's limit. Once the least number of them is released, it waits for the
-// others only for a moment. The rest is released in the background. If none can be spared, what is not
-// answered is sent again until the limit.
+// UnlockAll releases the holds of several locks, with one call per server, and returns
+// one result per hold.
 //
-// Nobody waits for somebody else: those whose owners are free go out at once, those with a
-// re-entry in flight when that is over, and each is sent again by itself if it has to be. An
-// owner that has holds left is free as soon as its release is answered, whatever the others do.
-func UnlockAll(ctx context.Context, holds []*Hold, least, enough int) []error {
-	a := releaseAll(newPatience(ctx), holds, least, enough, false)
+// It returns as soon as sufficient holds are released, all releases have finished, or
+// Unlock's deadline has passed. Once required holds are released, it waits for the others
+// only until optionalReleaseWait has passed. Unfinished releases continue in the
+// background. If all holds are required, failed releases are retried until the deadline.
+//
+// The releases are independent. Those whose owners are idle are sent immediately, the
+// others when their reentrant acquire has finished, and each is retried separately. An
+// owner with remaining holds is unreserved as soon as its own release gets a reply.
+func UnlockAll(ctx context.Context, holds []*Hold, required, sufficient int) []error {
+	a := releaseAll(newUnlockDeadline(ctx), holds, required, sufficient, false)
 	errs := make([]error, len(holds))
 	for i := range a.members {
 		m := &a.members[i]
@@ -33,41 +35,43 @@ func UnlockAll(ctx context.Context, holds []*Hold, least, enough int) []error {
 	return errs
 }
 
-// GiveBack releases holds that were acquired in vain, and waits for the answers: who
-// asks again would find what is still there of its own. It waits no longer than wait, nor
-// than for a moment; the rest is done in the background.
+// ReleaseUnused releases holds that were acquired for a multi or quorum lock that then
+// failed. It waits for the replies, because a retry would otherwise find the caller's own
+// earlier locks busy. When wait is done or optionalReleaseWait has passed, the releases
+// continue in the background.
 func ReleaseUnused(wait context.Context, holds []*Hold) {
-	releaseAll(unlockDeadline{ctx: wait, until: time.Now().Add(aMoment)}, holds, len(holds), len(holds), true)
+	deadline := unlockDeadline{ctx: wait, until: time.Now().Add(optionalReleaseWait)}
+	releaseAll(deadline, holds, len(holds), len(holds), true)
 }
 
-// A releasing is one UnlockAll on its way. One goroutine runs it; what others wait for, they
-// report, and it is woken when that may be enough.
-type releasing struct {
-	p       unlockDeadline
-	patient bool // what is not answered is sent again, for as long as there is time
-	last    bool // nothing is sent any more
-	least   int  // so many have to be released
-	enough  int  // for more than so many it does not wait at all
-	members []member
-	results results
+// A multiRelease is the state of one UnlockAll. The calling goroutine drives it. Workers
+// and reply callbacks queue their results with report, which wakes the caller.
+type multiRelease struct {
+	deadline    unlockDeadline
+	allRequired bool // retry failed releases until the deadline
+	finishing   bool // end has been called: send nothing more
+	required    int  // see UnlockAll
+	sufficient  int  // see UnlockAll
+	members     []member
+	results     results
 
 	settled, released int
 
-	limited context.Context // of others; nil: there are none
-	cancel  context.CancelFunc
-	others  sync.WaitGroup // goroutines that wait for an owner, or send again
+	workerCtx context.Context // nil until the first worker starts
+	cancel    context.CancelFunc
+	workers   sync.WaitGroup // goroutines that wait for an owner or resend
 }
 
-// A member is one of several holds on its way out.
+// A member is the release of one hold within a multiRelease.
 type member struct {
 	release
-	begun   bool // its owner is reserved
-	again   bool // further copies of its release are sent
-	settled bool
-	err     error
+	reserved bool // its owner is reserved
+	resent   bool // a worker is resending its release
+	settled  bool
+	err      error
 }
 
-// A result is what has come of one step of a member.
+// A result is the outcome of one step of a member's release.
 type result struct {
 	m    *member
 	step step
@@ -77,22 +81,22 @@ type result struct {
 type step uint8
 
 const (
-	begun    step = iota // its owner is reserved for it, unless there is an error
-	answered             // its release has come back
-	again                // so have the copies that were sent after it
+	stepReserved step = iota // begin has returned
+	stepReplied              // the first release has returned
+	stepResent               // the worker that resent it has finished
 )
 
-// results are those that were not looked at yet.
+// results is the queue of results that have not been processed.
 type results struct {
 	wake chan struct{} // capacity 1
 
 	mu       sync.Mutex
 	queue    []result
-	out      int // releases that were not answered yet
-	released int // those whose answers say so
+	inFlight int // first releases that have not returned
+	released int // final releases that Redis has confirmed
 }
 
-// take empties it.
+// take removes and returns all queued results.
 func (r *results) take() []result {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -101,68 +105,71 @@ func (r *results) take() []result {
 	return queue
 }
 
-// releaseAll releases holds, and waits within the patience until enough of them are. vain: they were acquired in vain.
-func releaseAll(p unlockDeadline, holds []*Hold, least, enough int, vain bool) *releasing {
-	a := &releasing{
-		p: p, patient: least >= len(holds), least: least, enough: enough,
+// releaseAll implements UnlockAll and ReleaseUnused.
+func releaseAll(deadline unlockDeadline, holds []*Hold, required, sufficient int, unused bool) *multiRelease {
+	a := &multiRelease{
+		deadline: deadline, allRequired: required >= len(holds), required: required, sufficient: sufficient,
 		members: make([]member, len(holds)),
 		results: results{wake: make(chan struct{}, 1), queue: make([]result, 0, len(holds))},
 	}
-	moment := time.Now().Add(aMoment)
-	a.start(holds, vain)
-	a.wait(moment)
+	optionalUntil := time.Now().Add(optionalReleaseWait)
+	a.start(holds, unused)
+	a.wait(optionalUntil)
 	a.end()
 	return a
 }
 
-// start sends those that can go at once.
-func (a *releasing) start(holds []*Hold, vain bool) {
+// start sends the releases whose owners are idle, and starts a worker for each of the
+// others.
+func (a *multiRelease) start(holds []*Hold, unused bool) {
 	ready := make([]*member, 0, len(holds))
-	var needed time.Time // until when the answers are of use
+	var needed time.Time // after this, all the locks have expired anyway
 	var busy map[*member]<-chan struct{}
 	for i, h := range holds {
 		m := &a.members[i]
-		m.h, m.vain = h, vain
-		free, err := m.begin()
-		if m.inside {
-			needed = a.p.until
+		m.h, m.unused = h, unused
+		unreserved, err := m.begin()
+		if m.inWindow {
+			needed = a.deadline.until
 		} else {
-			needed = later(needed, m.kept)
+			needed = later(needed, m.leaseEnd)
 		}
 		switch {
 		case err != nil:
 			a.settle(m, err)
-		case free != nil:
+		case unreserved != nil:
 			if busy == nil {
 				busy = map[*member]<-chan struct{}{}
 			}
-			busy[m] = free
+			busy[m] = unreserved
 		default:
 			ready = append(ready, m)
 		}
 	}
-	a.p.atMost(needed)
-	for m, free := range busy {
-		ctx := a.within()
-		a.others.Go(func() { a.report(result{m, begun, m.await(ctx, free)}) }) // ends with the limit, or with end
+	a.deadline.shortenTo(needed)
+	for m, unreserved := range busy {
+		ctx := a.workerContext()
+		// Stopped by the deadline or by end.
+		a.workers.Go(func() { a.report(result{m, stepReserved, m.beginWhenUnreserved(ctx, unreserved)}) })
 	}
 	a.send(ready)
 }
 
-// within is a context for others, which ends with the limit, or with end.
-func (a *releasing) within() context.Context {
-	if a.limited == nil {
-		a.limited, a.cancel = a.p.limited()
+// workerContext returns the workers' context, which is canceled at the deadline or by
+// end.
+func (a *multiRelease) workerContext() context.Context {
+	if a.workerCtx == nil {
+		a.workerCtx, a.cancel = a.deadline.withDeadline()
 	}
-	return a.limited
+	return a.workerCtx
 }
 
-// await begins once the owner is free.
-func (m *member) await(ctx context.Context, free <-chan struct{}) (err error) {
-	for err == nil && free != nil {
+// beginWhenUnreserved calls begin as soon as the owner is idle.
+func (m *member) beginWhenUnreserved(ctx context.Context, unreserved <-chan struct{}) (err error) {
+	for err == nil && unreserved != nil {
 		select {
-		case <-free:
-			free, err = m.begin()
+		case <-unreserved:
+			unreserved, err = m.begin()
 		case <-ctx.Done():
 			return backend.ErrNoReply
 		}
@@ -170,18 +177,18 @@ func (m *member) await(ctx context.Context, free <-chan struct{}) (err error) {
 	return err
 }
 
-// send sends releases, in one call those that go together.
-func (a *releasing) send(ready []*member) {
+// send sends the members' releases, with one call per server.
+func (a *multiRelease) send(ready []*member) {
 	a.results.mu.Lock()
-	a.results.out += len(ready)
+	a.results.inFlight += len(ready)
 	a.results.mu.Unlock()
 	for len(ready) > 0 {
-		batch, rest := together(ready, (*Owner).server)
+		batch, rest := nextBatch(ready, (*Owner).server)
 		ready = rest
-		ops := make([]script.Op, 0, 8) // mostly on the stack
+		ops := make([]script.Op, 0, 8) // usually stays on the stack
 		for i, m := range batch {
-			m.begun = true
-			ops, m.share = append(ops, m.op()), i
+			m.reserved = true
+			ops, m.opIndex = append(ops, m.op()), i
 		}
 		call := batch[0].h.owner.Sender.Start(ops...)
 		for _, m := range batch {
@@ -189,28 +196,30 @@ func (a *releasing) send(ready []*member) {
 		}
 		call.OnDone(func(*script.Call) {
 			for _, m := range batch {
-				a.report(result{m: m, step: answered})
+				a.report(result{m: m, step: stepReplied})
 			}
 		})
 	}
 }
 
-// report adds a result. It wakes the one who waits only if this one can complete the call: with one caller a wake-up
-// costs as much as all else. The owner of a member that has holds left is always freed at once, as others may wait for it.
-func (a *releasing) report(r result) {
+// report queues a result. It wakes the caller only if this result may complete the
+// UnlockAll, because for a single caller a wake-up costs as much as the rest of the work.
+// It always wakes the caller for an owner with remaining holds, since other goroutines
+// may be waiting to reserve it.
+func (a *multiRelease) report(r result) {
 	n := &a.results
 	n.mu.Lock()
 	n.queue = append(n.queue, r)
-	enough := true
-	if r.step == answered {
-		n.out--
-		if v, err := r.m.call.Replies[r.m.share].Ints(1); err == nil && v[0] != StatusNotHeld && r.m.after == 0 {
+	wake := true
+	if r.step == stepReplied {
+		n.inFlight--
+		if v, err := r.m.call.Replies[r.m.opIndex].Ints(1); err == nil && v[0] != StatusNotHeld && r.m.remaining == 0 {
 			n.released++
-			enough = n.released >= min(a.least, a.enough) || n.out == 0
+			wake = n.released >= min(a.required, a.sufficient) || n.inFlight == 0
 		}
 	}
 	n.mu.Unlock()
-	if enough {
+	if wake {
 		select {
 		case n.wake <- struct{}{}:
 		default:
@@ -218,14 +227,15 @@ func (a *releasing) report(r result) {
 	}
 }
 
-// together splits off those that can go in one call with the first; ready is used up. It asks for each one's server
-// once: a cluster's slots may move between two questions.
-func together(ready []*member, server func(*Owner) string) (batch, rest []*member) {
+// nextBatch splits off the members that can share a call with the first, reusing the
+// memory of ready. It looks up each member's server only once, because cluster slots may
+// move between two lookups.
+func nextBatch(ready []*member, server func(*Owner) string) (batch, rest []*member) {
 	first := ready[0].h.owner
-	place := server(first)
+	target := server(first)
 	batch = ready[:1]
 	for _, m := range ready[1:] {
-		if o := m.h.owner; o.Backend == first.Backend && server(o) == place {
+		if o := m.h.owner; o.Backend == first.Backend && server(o) == target {
 			batch = append(batch, m)
 		} else {
 			rest = append(rest, m)
@@ -234,95 +244,97 @@ func together(ready []*member, server func(*Owner) string) (batch, rest []*membe
 	return batch, rest
 }
 
-// server names the server that has the owner's lock, as far as that is known.
+// server returns the name of the server that is believed to store the lock.
 func (o *Owner) server() string { return o.Sender.ServerOf(o.Key) }
 
-// wait waits until enough are released, nothing is expected any more, or the limit; and for what can be spared
-// only until that moment.
-func (a *releasing) wait(moment time.Time) {
-	for a.released < a.enough && a.settled < len(a.members) {
+// wait processes results until sufficient holds are released, all are settled, or the
+// deadline passes. After optionalUntil it waits only for the required number.
+func (a *multiRelease) wait(optionalUntil time.Time) {
+	for a.released < a.sufficient && a.settled < len(a.members) {
 		now := time.Now()
-		brief := !now.Before(moment)
-		if brief && a.look() { // also at those for which nobody was woken
+		optionalOver := !now.Before(optionalUntil)
+		if optionalOver && a.processResults() { // including results that caused no wake-up
 			continue
 		}
-		if brief && a.released >= a.least || !now.Before(a.p.until) || a.p.ctx.Err() != nil {
+		if optionalOver && a.released >= a.required || !now.Before(a.deadline.until) || a.deadline.ctx.Err() != nil {
 			return
 		}
-		if !now.Before(moment.Add(backend.ResendDelay - aMoment)) {
-			a.insist()
+		if !now.Before(optionalUntil.Add(backend.ResendDelay - optionalReleaseWait)) {
+			a.resendPending()
 		}
-		limit := a.p.until
-		if !brief && moment.Before(limit) {
-			limit = moment
+		limit := a.deadline.until
+		if !optionalOver && optionalUntil.Before(limit) {
+			limit = optionalUntil
 		}
 		tick, stop := a.members[0].h.owner.TickUntil(limit)
 		select {
 		case <-a.results.wake:
-			a.look()
+			a.processResults()
 		case <-tick:
-		case <-a.p.ctx.Done():
+		case <-a.deadline.ctx.Done():
 		}
 		stop()
 	}
 }
 
-// insist sends again what has not been answered: its connection may be dead.
-func (a *releasing) insist() {
+// resendPending resends the releases that have no reply yet, since their connection may
+// be dead.
+func (a *multiRelease) resendPending() {
 	for i := range a.members {
-		if m := &a.members[i]; m.call != nil && !m.settled && !m.again && !backend.IsDone(m.call) {
-			a.sendAgain(m)
+		if m := &a.members[i]; m.call != nil && !m.settled && !m.resent && !backend.IsDone(m.call) {
+			a.resend(m)
 		}
 	}
 }
 
-// sendAgain goes on with a release that was not answered: for a moment only, if the caller has no patience with it.
-func (a *releasing) sendAgain(m *member) {
-	m.again = true
-	p := &unlockDeadline{ctx: a.within(), until: a.p.until, waited: true}
-	if moment := time.Now().Add(aMoment); !a.patient && moment.Before(p.until) {
-		p.until = moment
+// resend retries a release on a worker goroutine. Unless all holds are required, the
+// worker gives up after optionalReleaseWait.
+func (a *multiRelease) resend(m *member) {
+	m.resent = true
+	deadline := &unlockDeadline{ctx: a.workerContext(), until: a.deadline.until, needsTimeout: true}
+	if optionalUntil := time.Now().Add(optionalReleaseWait); !a.allRequired && optionalUntil.Before(deadline.until) {
+		deadline.until = optionalUntil
 	}
-	a.others.Go(func() { // ends with the limit, or with end
-		a.report(result{m, again, m.release.send(p, backend.Attempt{Call: m.call, Index: m.share})})
+	a.workers.Go(func() { // stopped by the deadline or by end
+		a.report(result{m, stepResent, m.release.send(deadline, backend.Attempt{Call: m.call, Index: m.opIndex})})
 	})
 }
 
-// end stops those who still wait, takes what has come until then, and leaves the rest to
-// the background.
-func (a *releasing) end() {
-	if a.limited != nil {
+// end stops the workers, processes their last results, and leaves the unfinished releases
+// to rollbacks.
+func (a *multiRelease) end() {
+	if a.workerCtx != nil {
 		a.cancel()
-		a.others.Wait()
+		a.workers.Wait()
 	}
-	a.last = true
-	a.look()
+	a.finishing = true
+	a.processResults()
 	for i := range a.members {
 		m := &a.members[i]
 		switch {
 		case m.settled:
-		case m.begun:
+		case m.reserved:
 			a.settle(m, m.end(backend.ErrNoReply))
 		default:
-			a.settle(m, m.drop(Unlocked))
+			a.settle(m, m.inBackground(Unlocked))
 		}
 	}
 }
 
-// look looks at the results, and tells whether there were any.
-func (a *releasing) look() bool {
+// processResults handles the queued results and reports whether there were any.
+func (a *multiRelease) processResults() bool {
 	queue := a.results.take()
 	for _, r := range queue {
 		switch m := r.m; {
-		case m.settled: // by another copy
-		case r.step == again:
+		case m.settled: // by another attempt
+		case r.step == stepResent:
 			a.settle(m, m.end(r.err))
-		case r.step == answered:
-			a.answered(m)
+		case r.step == stepReplied:
+			a.handleReply(m)
 		case errors.Is(r.err, locking.ErrLost):
 			a.settle(m, r.err)
-		case r.err == nil && a.last:
-			m.begun = true // too late to send anything and wait for it
+		case r.err == nil && a.finishing:
+			m.reserved = true // too late to send; end starts a rollback
 		case r.err == nil:
 			a.send([]*member{m})
 		}
@@ -330,24 +342,26 @@ func (a *releasing) look() bool {
 	return len(queue) > 0
 }
 
-// answered reads the answer to a release. Without a good one it is sent again, if the
-// caller has the patience for it, or if it takes one more question to know what it means.
-func (a *releasing) answered(m *member) {
-	answer := m.call.Replies[m.share]
-	class := script.ClassOf(answer.Err)
+// handleReply handles the return of a member's first release. It resends the release
+// after a timeout, after any retryable error if all holds are required, and after
+// WRONGTYPE, which send must investigate.
+func (a *multiRelease) handleReply(m *member) {
+	reply := m.call.Replies[m.opIndex]
+	class := script.ClassOf(reply.Err)
 	switch {
-	case class == script.OK && !(isGone(answer) && m.again && !a.last):
-		a.settle(m, m.end(m.read(answer, func() bool { return m.again })))
-	case m.again && !a.last: // the copies that are on their way tell more
-	case !a.last && (isOtherType(answer.Err) || class != script.Refused && (a.patient || backend.IsNoReply(answer.Err))):
-		a.sendAgain(m)
+	case class == script.OK && !(isNotHeld(reply) && m.resent && !a.finishing):
+		a.settle(m, m.end(m.interpret(reply, func() bool { return m.resent })))
+	case m.resent && !a.finishing: // the worker's result will decide
+	case !a.finishing && (isWrongType(reply.Err) ||
+		class != script.Refused && (a.allRequired || backend.IsNoReply(reply.Err))):
+		a.resend(m)
 	default:
-		a.settle(m, m.end(answer.Err))
+		a.settle(m, m.end(reply.Err))
 	}
 }
 
-// settle keeps what has become of a member at last.
-func (a *releasing) settle(m *member, err error) {
+// settle records the final result of a member.
+func (a *multiRelease) settle(m *member, err error) {
 	m.settled, m.err = true, err
 	a.settled++
 	if err == nil {

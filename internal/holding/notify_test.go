@@ -29,17 +29,17 @@ func TestRule5WhatGoneMeans(t *testing.T) {
 	} {
 		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
 			t.Parallel()
-			o := &Owner{Resource: &Resource{}, trusted: time.Now().Add(-time.Second)}
+			o := &Owner{Resource: &Resource{}, trustedUntil: time.Now().Add(-time.Second)}
 			if c.within {
-				o.trusted = time.Now().Add(time.Hour)
+				o.trustedUntil = time.Now().Add(time.Hour)
 			}
-			o.zeroed.Store(c.zeroed)
-			r := &release{h: &Hold{owner: o}, after: c.after, inside: c.inside}
-			err := r.read(script.Reply{Values: []any{int64(StatusNotHeld), int64(0)}}, func() bool { return c.earlier })
+			o.rollbackSentZero.Store(c.zeroed)
+			r := &release{h: &Hold{owner: o}, remaining: c.after, inWindow: c.inside}
+			err := r.interpret(script.Reply{Values: []any{int64(StatusNotHeld), int64(0)}}, func() bool { return c.earlier })
 			if lost := errors.Is(err, locking.ErrLost); lost != c.lost || !lost && err != nil {
 				t.Errorf("got %v, want lost: %v", err, c.lost)
 			}
-			if err := r.read(script.Reply{Values: []any{int64(StatusOK), int64(c.after)}}, func() bool { return c.earlier }); err != nil {
+			if err := r.interpret(script.Reply{Values: []any{int64(StatusOK), int64(c.after)}}, func() bool { return c.earlier }); err != nil {
 				t.Errorf("released: got %v, want nil", err)
 			}
 		})

@@ -10,44 +10,47 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
-// A Held is a hold that can be part of one of several locks: a Hold, or such a group itself.
+// A MemberHold is a hold that can be a member of a multi or quorum hold: a Hold, or
+// another such group.
 type MemberHold interface {
 	locking.Hold
 	OwnerLookup
-	// Carry returns ctx with the owner: a Lock with it re-enters.
+	// AttachOwner returns a copy of ctx that carries the owner, for reentrancy.
 	AttachOwner(ctx context.Context) context.Context
-	// MemberError says which of several locks an error is about.
+	// MemberError wraps err with the name and server of this member.
 	MemberError(err error) error
-	// OnEnd has told called with the hold and the cause once it has ended.
+	// OnEnd registers fn to be called when the hold ends.
 	OnEnd(told func(h MemberHold, cause error))
-	// End ends the hold without its Unlock.
-	End(why EndReason)
-	// TrustedUntil is when the hold ends unless it is renewed before.
+	// End ends the hold without an Unlock.
+	End(reason EndReason)
+	// TrustedUntil returns when the hold is lost unless it is renewed first.
 	TrustedUntil() time.Time
-	// Remains tells whether the hold has ended, but may still be in Redis, where Unlock would release it.
+	// NeedsRelease reports whether the hold has ended but may still be in Redis, so that
+	// Unlock has something to release.
 	NeedsRelease() bool
 }
 
-// A Carrier knows owners by the keys under which contexts have them: nil for any other key.
+// An OwnerLookup finds owners by their ContextKey. Value returns nil for any other key.
 type OwnerLookup interface{ Value(key any) any }
 
-// A ContextKey finds the owner in a context: of this client, for this key and side.
+// A ContextKey is the key under which a context carries the owner for one client, Redis
+// key and side.
 type ContextKey struct {
 	Backend *backend.Backend
 	Key     string
 	Side    waitline.Side
 }
 
-// IsContextKey tells whether a context's key is one of an owner.
+// IsContextKey reports whether key is a ContextKey.
 func IsContextKey(key any) bool {
 	_, is := key.(ContextKey)
 	return is
 }
 
-// FencedKey is the key under which a context has the owners of fenced locks.
+// FencedKey is the key under which a context carries the owners of fenced locks.
 type FencedKey struct{}
 
-// Fenced are the owners with a fencing token that ctx carries, one for each lock.
+// FencedOwners returns the owners with a fencing token that ctx carries, one per lock.
 func FencedOwners(ctx context.Context) []*Owner {
 	if ctx == nil {
 		return nil
@@ -56,7 +59,8 @@ func FencedOwners(ctx context.Context) []*Owner {
 	return owners
 }
 
-// AppendFenced appends the hold's owner to those that a context has, if it has a token; in the place of an earlier one of the same lock.
+// AppendFenced returns a copy of owners with the hold's owner added, replacing an earlier
+// owner of the same lock. It returns owners unchanged if the hold has no token.
 func (h *Hold) AppendFenced(owners []*Owner) []*Owner {
 	if h.owner.Token() == 0 {
 		return owners
@@ -65,7 +69,7 @@ func (h *Hold) AppendFenced(owners []*Owner) []*Owner {
 	return append(others, h.owner)
 }
 
-// Value is the owner itself under its own key.
+// Value implements OwnerLookup.
 func (o *Owner) Value(key any) any {
 	if key == o.ContextKey {
 		return o
@@ -73,21 +77,22 @@ func (o *Owner) Value(key any) any {
 	return nil
 }
 
-// Value is the owner under its key.
+// Value implements OwnerLookup.
 func (h *Hold) Value(key any) any { return h.owner.Value(key) }
 
-// MemberError says which of several locks an error is about.
+// MemberError wraps err with the name and server of this member.
 func (h *Hold) MemberError(err error) error { return h.owner.Server.MemberError(h.owner.Name, err) }
 
-// Has tells whether the hold is one of this lock.
+// Owns reports whether held is a hold of this lock.
 func (r *Resource) Owns(held MemberHold) bool {
 	h, ok := held.(*Hold)
 	return ok && h.owner.Backend == r.Backend && h.owner.Key == r.Key
 }
 
-// Remains tells whether the hold was left to its lease.
+// NeedsRelease reports whether the hold ended by expiry with a fixed lease, or by Close.
+// In both cases the lock was left in Redis.
 func (h *Hold) NeedsRelease() bool {
 	h.owner.mu.Lock()
 	defer h.owner.mu.Unlock()
-	return h.expired || h.life.Err == locking.ErrClosed
+	return h.expired || h.lifecycle.Err == locking.ErrClosed
 }

@@ -1,0 +1,55 @@
+package holding
+
+import (
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/script"
+)
+
+// An Activity describes a current hold or wait, for package presence.
+type Activity struct {
+	Name  string // as given by the caller
+	Kind  string // the lock type
+	Key   string
+	Owner string // "" for a caller in the local wait queue
+	Since time.Time
+	Lease time.Duration // the renewed or fixed lease; 0 for a wait
+	Waits bool
+
+	Polling bool // see Resource.Polling
+	Waiters int  // callers in the local wait queue
+}
+
+// Activity describes the owner's hold. ok is false if it has none.
+func (o *Owner) Activity() (l Activity, ok bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.endCause != nil || len(o.holds) == 0 {
+		return Activity{}, false
+	}
+	l = Activity{
+		Name: o.Name, Kind: o.Driver.Kind(), Key: o.Key, Owner: o.ID,
+		Since: epoch.Add(o.holds[0].sent), Lease: o.lease, Polling: o.Polling,
+	}
+	if o.wantsRenewal(time.Now()) {
+		l.Lease = o.renewalLease()
+	}
+	return l, true
+}
+
+// VerifyHeld checks in the background whether the owner still holds the lock. It is
+// called after a force-unlock notification, which is only a hint and never ends a hold by
+// itself. The check is a renewal of 1 ms, which extends nothing, and StatusNotHeld is a
+// loss as for any other renewal.
+func (o *Owner) VerifyHeld() {
+	o.Sender.Start(o.Driver.Renew(o.Key, o.ID, time.Millisecond)).OnDone(func(c *script.Call) {
+		v, err := parseRenewal(c.Replies[0])
+		if err != nil || v[0] != StatusNotHeld {
+			return
+		}
+		if _, held := o.Activity(); held { // otherwise the owner's own release ran first
+			o.Tracer.Renewal("lost")
+			o.End(Lost)
+		}
+	})
+}

@@ -1,0 +1,90 @@
+package holding
+
+import (
+	"time"
+
+	"github.com/holdfast-go/holdfast/locking"
+)
+
+// HandoffWindow limits how long the callers of one client may hand a lock off among
+// themselves. It counts from the reply to the acquire that obtained the lock from Redis.
+const HandoffWindow = time.Millisecond
+
+// handOff passes the lock to the first local waiter without contacting Redis, and reports
+// whether it did. This is lock cohorting (Dice, Marathe, Shavit: Lock Cohorting, PPoPP
+// 2012): a lock that stays inside the client costs no round trip, and HandoffWindow
+// bounds the delay for other clients.
+//
+// WaitQueues.HandOff selects the waiter and calls its AcceptHandoff on this goroutine.
+// That calls NewSuccessor, and the queue sends the new hold to the waiter.
+//
+// Redis sees one owner ID hold the lock throughout. Locally the successor gets a new
+// Owner that takes over the ID, the trust window and the renewals. The previous Owner
+// ends, so its contexts cannot reenter the lock.
+func (h *Hold) handOff() bool {
+	o := h.owner
+	if o.Sharing != ExclusiveHandoff || !o.WaitQueues.AcceptsHandoff(o.QueueName) {
+		return false
+	}
+	o.mu.Lock()
+	// This check only avoids waking a waiter needlessly. NewSuccessor repeats it and
+	// decides.
+	allowed := o.canHandOff(h, time.Now())
+	o.mu.Unlock()
+	if !allowed || !o.WaitQueues.HandOff(o.QueueName, h) {
+		return false
+	}
+	h.lifecycle.EndUnlock(&o.mu)
+	h.lifecycle.NotifyEnded(&o.mu, h) // last, because a tracer may block or panic
+	return true
+}
+
+// canHandOff reports whether h may be handed off now. o.mu must be held.
+func (o *Owner) canHandOff(h *Hold, now time.Time) bool {
+	onlyHold := len(o.holds) == 1 && o.holds[0] == h
+	// A fixed lease and a minimum hold time count from the holder's own acquire, so a
+	// successor cannot inherit them.
+	inheritable := h.renews && o.lease == o.Lease && h.minHoldUntil == 0 && o.minHold == nil
+	// An acquire or release that Redis may still execute would affect the successor.
+	idle := !o.reserved && !o.rollbackStarted && len(o.unconfirmed) == 0
+	return onlyHold && inheritable && idle &&
+		now.Before(o.handoffUntil) && now.Before(o.trustedUntil) && o.Running.Err() == nil
+}
+
+// NewSuccessor ends h and returns a hold for the next local waiter, under a new Owner
+// with the same ID. It returns nil if a handoff is no longer possible, or if the waiter's
+// lock renews a different lease.
+func (h *Hold) NewSuccessor(r *Resource, opts locking.Acquire) *Hold {
+	o := h.owner
+	if r.Lease != o.Lease {
+		return nil
+	}
+	successor := &Owner{Resource: r, ID: o.ID}
+	next := successor.NewHold(r, opts)
+	successor.holdStorage[0] = next
+	successor.holds = successor.holdStorage[:1]
+	now := time.Now()
+	next.owner, next.count, next.sent = successor, 1, now.Sub(epoch)
+
+	o.mu.Lock()
+	if !o.canHandOff(h, now) {
+		o.mu.Unlock()
+		return nil
+	}
+	successor.trustedUntil, successor.handoffUntil = o.trustedUntil, o.handoffUntil
+	successor.renewedAt, successor.lease, successor.jitter = o.renewedAt, o.lease, o.jitter
+	// Ending the owner in the same critical section as the check guarantees that from now
+	// on only the successor releases this ID.
+	o.end(Unlocked, now)
+	o.mu.Unlock()
+	if h.lifecycle.hadContexts {
+		_ = h.lifecycle.Cause(&o.mu) // cancel the contexts before the successor starts
+	}
+
+	successor.mu.Lock()
+	defer successor.mu.Unlock()
+	// The reply to a renewal in flight goes to the old owner and is ignored. In that case
+	// the successor's renewal is due immediately.
+	successor.schedule()
+	return next
+}

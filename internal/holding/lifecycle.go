@@ -1,0 +1,237 @@
+package holding
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+
+	"github.com/holdfast-go/holdfast/locking"
+	"github.com/holdfast-go/holdfast/tracing"
+)
+
+// A Lifecycle publishes the end of a hold through an error, a channel, contexts and a
+// span. It is guarded by a mutex of the hold that contains it, which its methods take as
+// an argument.
+//
+// A hold ends in two steps: End with the mutex held, then NotifyEnded without it, because
+// that runs user code. Another goroutine may call Cause between the two steps. Cause then
+// cancels the contexts itself before it returns the error, so the error, the channel and
+// the contexts always agree and no goroutine waits for another.
+type Lifecycle struct {
+	Err error // nil until the hold ends; guarded by the mutex
+
+	span        tracing.Hold
+	onEnd       func(h MemberHold, cause error)
+	done        chan struct{} // lazy; closedChan once all contexts are canceled
+	contexts    map[*holdContext]struct{}
+	hadContexts bool // End found contexts; not written afterwards
+
+	unlockState atomic.Int32  // progress of the first Unlock
+	unlockDone  chan struct{} // lazy; closed when the first Unlock finishes
+}
+
+// A holdContext is a context that is canceled when the hold ends.
+type holdContext struct {
+	cancel context.CancelCauseFunc
+	stop   func() bool // undoes forgetOnParentDone; may be nil
+}
+
+var closedChan = func() chan struct{} { c := make(chan struct{}); close(c); return c }()
+
+// End records the cause and reports whether this call ended the hold. If so, the caller
+// must call NotifyEnded. The mutex must be held.
+func (l *Lifecycle) End(cause error) bool {
+	if l.Err != nil {
+		return false
+	}
+	l.Err = cause
+	if l.hadContexts = len(l.contexts) > 0; !l.hadContexts {
+		l.close()
+	}
+	return true
+}
+
+// close closes the Done channel. The mutex must be held.
+func (l *Lifecycle) close() {
+	if l.done != nil && l.done != closedChan {
+		close(l.done)
+	}
+	l.done, l.contexts = closedChan, nil
+}
+
+// NotifyEnded cancels the contexts, ends the span and calls the OnEnd function. Call it
+// once, without holding the mutex.
+func (l *Lifecycle) NotifyEnded(mu *sync.Mutex, h MemberHold) {
+	if l.hadContexts {
+		_ = l.Cause(mu)
+	}
+	if l.span != (tracing.Hold{}) {
+		l.span.End(OutcomeOf(l.Err))
+	}
+	if l.onEnd != nil {
+		l.onEnd(h, l.Err)
+	}
+}
+
+// Cause returns why the hold has ended, or nil. When it returns an error, all contexts of
+// the hold have been canceled.
+func (l *Lifecycle) Cause(mu *sync.Mutex) error {
+	mu.Lock()
+	cause, contexts, notified := l.Err, l.contexts, l.done == closedChan
+	mu.Unlock()
+	if cause == nil || notified {
+		return cause
+	}
+	for c := range contexts { // the map is read-only after End
+		c.end(cause)
+	}
+	mu.Lock()
+	defer mu.Unlock()
+	l.close()
+	return cause
+}
+
+func (c *holdContext) end(cause error) {
+	if c.stop != nil {
+		c.stop()
+	}
+	c.cancel(cause)
+}
+
+// Done returns a channel that is closed when the hold ends.
+func (l *Lifecycle) Done(mu *sync.Mutex) <-chan struct{} {
+	if l.Cause(mu) != nil {
+		return closedChan
+	}
+	mu.Lock()
+	defer mu.Unlock()
+	if l.done == nil {
+		l.done = make(chan struct{})
+	}
+	return l.done
+}
+
+// Context returns a child of ctx that is also canceled when the hold ends. ctx must be
+// parent with added values.
+func (l *Lifecycle) Context(mu *sync.Mutex, parent, ctx context.Context) context.Context {
+	ctx, cancel := context.WithCancelCause(ctx)
+	c := &holdContext{cancel: cancel}
+	mu.Lock()
+	cause := l.Err
+	if cause == nil {
+		if l.contexts == nil {
+			l.contexts = map[*holdContext]struct{}{}
+		}
+		l.contexts[c] = struct{}{}
+	}
+	mu.Unlock()
+	if cause != nil {
+		cancel(cause)
+	} else if parent.Done() != nil {
+		l.forgetOnParentDone(mu, parent, c)
+	}
+	return ctx
+}
+
+// forgetOnParentDone unregisters c when its parent is done. Otherwise a long hold would
+// accumulate the contexts of short-lived parents.
+func (l *Lifecycle) forgetOnParentDone(mu *sync.Mutex, parent context.Context, c *holdContext) {
+	stop := context.AfterFunc(parent, func() {
+		mu.Lock()
+		defer mu.Unlock()
+		if l.Err == nil {
+			delete(l.contexts, c)
+		}
+	})
+	mu.Lock()
+	ended := l.Err != nil
+	if !ended {
+		c.stop = stop
+	}
+	mu.Unlock()
+	if ended {
+		stop()
+	}
+}
+
+// Trace sets the span that ends with the hold, or ends the span immediately if the hold
+// has ended.
+func (l *Lifecycle) Trace(mu *sync.Mutex, span tracing.Hold) {
+	mu.Lock()
+	ended := l.Err
+	if ended == nil {
+		l.span = span
+	}
+	mu.Unlock()
+	if ended != nil {
+		span.End(OutcomeOf(ended))
+	}
+}
+
+// OnEnd registers fn to be called when the hold ends, or calls it immediately if it has
+// ended. Call it at most once, before the hold is shared.
+func (l *Lifecycle) OnEnd(mu *sync.Mutex, h MemberHold, fn func(h MemberHold, cause error)) {
+	mu.Lock()
+	ended := l.Err
+	if ended == nil {
+		l.onEnd = fn
+	}
+	mu.Unlock()
+	if ended != nil {
+		fn(h, ended)
+	}
+}
+
+// BeginUnlock returns true for the first Unlock of the hold, which must then call
+// EndUnlock. Any later call waits for the first, whose duration is bounded, and returns
+// false.
+func (l *Lifecycle) BeginUnlock(mu *sync.Mutex) bool {
+	if l.unlockState.CompareAndSwap(locked, unlocking) {
+		return true
+	}
+	mu.Lock()
+	if l.unlockDone == nil {
+		l.unlockDone = make(chan struct{})
+	}
+	done := l.unlockDone
+	if !l.unlockState.CompareAndSwap(unlocking, unlockingWithWaiters) && l.unlockState.Load() == unlocked {
+		done = closedChan
+	}
+	mu.Unlock()
+	<-done
+	return false
+}
+
+// EndUnlock marks the first Unlock as finished and wakes the others. It is idempotent.
+func (l *Lifecycle) EndUnlock(mu *sync.Mutex) {
+	// Fast path: no other Unlock is waiting.
+	if l.unlockState.CompareAndSwap(unlocking, unlocked) || l.unlockState.Load() != unlockingWithWaiters {
+		return
+	}
+	mu.Lock()
+	defer mu.Unlock()
+	if l.unlockState.CompareAndSwap(unlockingWithWaiters, unlocked) {
+		close(l.unlockDone)
+	}
+}
+
+// The values of Lifecycle.unlockState.
+const (
+	locked = iota
+	unlocking
+	unlockingWithWaiters // another Unlock is waiting for the first
+	unlocked
+)
+
+// OutcomeOf returns the span outcome for the cause that ended a hold.
+func OutcomeOf(cause error) string {
+	switch {
+	case errors.Is(cause, locking.ErrUnlocked):
+		return tracing.Unlocked
+	case errors.Is(cause, locking.ErrClosed):
+		return tracing.Closed
+	default:
+		return tracing.Lost
+	}
+}

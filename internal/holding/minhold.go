@@ -1,0 +1,65 @@
+package holding
+
+import (
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/script"
+)
+
+// A minHold is the minimum hold time of an owner (WithMinHold): Redis must keep the lock
+// until then, even after the last Unlock.
+type minHold struct {
+	until         time.Time
+	placeholderID string // the ID that holds the lock after the last Unlock
+	passedOn      bool   // Redis has confirmed the move to placeholderID
+}
+
+// extendMinHold makes the minimum hold time last at least until the given time. o.mu must
+// be held.
+func (o *Owner) extendMinHold(until time.Time) {
+	if o.minHold == nil {
+		o.minHold = &minHold{}
+	}
+	o.minHold.until = later(o.minHold.until, until)
+}
+
+// SetMinHold makes Redis keep the lock for at least d from now, however the owner ends.
+func (o *Owner) SetMinHold(d time.Duration) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.extendMinHold(time.Now().Add(d))
+}
+
+// finalOp returns the operation that an owner without holds sends. Normally that is a
+// release. During the minimum hold time it is a PassOn to a placeholder ID that no client
+// trusts, renews or rolls back.
+//
+// Once Redis has confirmed the PassOn, finalOp returns releases again. They clean up
+// after unconfirmed acquires and cannot affect the placeholder. If a delayed acquire is
+// followed by a delayed duplicate of the PassOn, the lock is kept once more, but for no
+// longer than the minimum hold time.
+func (o *Owner) finalOp(publish string) script.Op {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if k := o.minHold; k != nil && !k.passedOn {
+		if rest := time.Until(k.until); rest > 0 {
+			if k.placeholderID == "" {
+				k.placeholderID = o.NewOwner(0).ID // only the ID is used
+			}
+			return o.Driver.(TransferDriver).PassOn(o.Key, o.ID, k.placeholderID, rest, false, publish)
+		}
+	}
+	return o.Driver.Release(o.Key, o.ID, 0, publish)
+}
+
+// recordFinalReply records whether the reply to finalOp confirms a PassOn.
+func (o *Owner) recordFinalReply(v []int64) {
+	if v[0] != StatusOK || v[1] != PassedOn {
+		return
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.minHold != nil { // nil after a GiveAway without a minimum hold time
+		o.minHold.passedOn = true
+	}
+}

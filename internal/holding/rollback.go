@@ -1,0 +1,284 @@
+package holding
+
+import (
+	"sync"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/backend"
+	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/watchdog"
+)
+
+// A rollback removes, in the background, whatever an owner may have in Redis that no hold
+// accounts for: an acquire of unknown outcome, an expired hold, or a release without a
+// reply.
+//
+// It sends releases down to the owner's current hold count until a reply proves that
+// nothing is left (see Renewed), or until one lease has passed, by when anything left has
+// expired.
+//
+// A rollback implements watchdog.Lease. The watchdog sends its releases like renewals, in
+// batches and without a goroutine per rollback.
+type rollback struct {
+	owner    *Owner
+	entry    watchdog.Entry
+	deadline time.Time
+
+	maxPause time.Duration // upper bound of pause
+	// The owner held the lock, so its acquire has already run: once its field is gone, it
+	// cannot come back.
+	wasHeld bool
+	// An unconfirmed acquire may take the lock or a queue entry even after a release has
+	// been confirmed; see Owner.unconfirmed.
+	mayReacquire   bool
+	transferTarget *Owner // rolled back next, or nil; see rollBackTransfer
+
+	mu         sync.Mutex
+	pause      time.Duration
+	unresolved int // acquires whose outcome is unknown
+	// A release that was sent before validFrom proves nothing, because an acquire may
+	// have taken the lock after it.
+	validFrom time.Time
+	finished  bool
+
+	inFlight   int           // acquires whose calls have not returned
+	lastReturn time.Time     // when the last of them returned
+	settled    bool          // Close need not wait for this rollback
+	done       chan struct{} // closed when settled is set
+}
+
+const (
+	firstPause       = 20 * time.Millisecond
+	replyPause       = 100 * time.Millisecond // time allowed for a release in flight
+	maxRollbackPause = 5 * time.Second        // even for a lease of hours
+)
+
+// TrackUnconfirmed records duplicate acquire attempts that Redis may still execute
+// although another attempt got a reply. They are rolled back when the owner ends, for
+// whatever reason. An owner with such attempts is never handed off, so call this before
+// its hold is shared.
+func (o *Owner) TrackUnconfirmed(attempts ...backend.Attempt) {
+	o.mu.Lock()
+	o.unconfirmed = append(o.unconfirmed, attempts...)
+	ended := o.endCause != nil
+	o.mu.Unlock()
+	if ended {
+		o.rollBackUnconfirmed()
+	}
+}
+
+// takeUnconfirmed removes and returns the unconfirmed attempts for the caller to roll
+// back. It returns none while the owner has holds.
+func (o *Owner) takeUnconfirmed() (unconfirmed []backend.Attempt) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if len(o.holds) == 0 {
+		unconfirmed, o.unconfirmed = o.unconfirmed, nil
+	}
+	return unconfirmed
+}
+
+// StartRollback starts a rollback. attempts are the acquires whose outcome is unknown.
+// The first release is sent immediately by any free batch worker and may overtake them,
+// so it is sent again when one of them returns.
+func (o *Owner) StartRollback(attempts ...backend.Attempt) {
+	unconfirmed := o.takeUnconfirmed()
+	// With several attempts, each may run after the previous one was rolled back.
+	if len(unconfirmed) > 0 || len(attempts) > 1 && o.Count() == 0 {
+		o.rollBackAttempts(append(unconfirmed, attempts...), nil)
+		return
+	}
+	now := time.Now()
+	u := o.newRollback()
+	u.unresolved = len(attempts)
+	if len(attempts) == 0 {
+		u.validFrom = now // no acquire is outstanding
+	}
+	u.start(now, attempts)
+}
+
+// rollBackUnconfirmed rolls back the unconfirmed attempts of an ended owner, if any.
+func (o *Owner) rollBackUnconfirmed() {
+	if unconfirmed := o.takeUnconfirmed(); len(unconfirmed) > 0 {
+		o.rollBackAttempts(unconfirmed, nil)
+	}
+}
+
+// rollBackAttempts starts the rollback of an ended owner whose attempts may each still
+// take the lock or a queue entry.
+func (o *Owner) rollBackAttempts(unconfirmed []backend.Attempt, transferTarget *Owner) {
+	u := o.newRollback()
+	u.transferTarget = transferTarget
+	u.wasHeld, u.mayReacquire, u.unresolved, u.validFrom = false, true, len(unconfirmed), time.Now()
+	u.start(u.validFrom, unconfirmed)
+}
+
+// rollBackUnlessConfirmed starts the rollback of an owner whose release is already in
+// flight. It sends another release only if that one fails, gets no reply within
+// replyPause, or may be followed by an unconfirmed acquire.
+func (o *Owner) rollBackUnlessConfirmed(release *script.Call, opIndex int) {
+	if unconfirmed := o.takeUnconfirmed(); len(unconfirmed) > 0 {
+		o.rollBackAttempts(unconfirmed, nil)
+		return
+	}
+	u := o.newRollback()
+	u.pause = replyPause
+	u.start(time.Now().Add(u.pause), nil)
+	release.OnDone(func(*script.Call) { u.Renewed(release.Replies[opIndex], release.Sent) })
+}
+
+// newRollback returns a rollback that lasts one lease, and registers it so that Close
+// waits for it.
+func (o *Owner) newRollback() *rollback {
+	o.Background.Add()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	lease, held := max(o.lease, o.WaiterLease), !o.renewedAt.IsZero()
+	o.rollbackStarted = true
+	o.lastRollback = &rollback{
+		owner: o, wasHeld: held, deadline: time.Now().Add(lease), done: make(chan struct{}),
+		pause: firstPause, maxPause: min(max(time.Second, lease/60), maxRollbackPause),
+	}
+	return o.lastRollback
+}
+
+// AwaitRollback waits until the owner's most recent rollback, if any, is settled or the
+// deadline has passed. The rollback continues in the background either way.
+func (o *Owner) AwaitRollback(deadline time.Time) {
+	o.mu.Lock()
+	u := o.lastRollback
+	o.mu.Unlock()
+	if u == nil {
+		return
+	}
+	timer := time.NewTimer(time.Until(deadline))
+	defer timer.Stop()
+	select {
+	case <-u.done:
+	case <-timer.C:
+	}
+}
+
+// start schedules the first release for the given time, and reacts to each attempt when
+// it returns.
+func (u *rollback) start(at time.Time, attempts []backend.Attempt) {
+	u.inFlight = len(attempts)
+	for _, c := range attempts {
+		c.Call.OnDone(func(*script.Call) { u.acquireReturned(c.Reply()) })
+	}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.send(at)
+}
+
+// send schedules a release for the given time. The watchdog resends it every u.pause
+// until there is a reply. u.mu must be held.
+func (u *rollback) send(at time.Time) {
+	if !u.finished {
+		u.owner.Watchdog.Put(&u.entry, u, watchdog.Schedule{RenewAt: at, Retry: u.pause, Deadline: u.deadline})
+	}
+}
+
+// Renewal implements watchdog.Lease. It returns the release to send now.
+func (u *rollback) Renewal() script.Op {
+	o, after := u.owner, u.owner.redisCount()
+	publish := o.PublishMode.Command() // resolved before the acquire
+	if after == 0 {
+		o.rollbackSentZero.Store(true)
+		return o.finalOp(publish)
+	}
+	return o.Driver.Release(o.Key, o.ID, after, publish)
+}
+
+// Renewed implements watchdog.Lease. It handles the outcome of one release, and ends the
+// rollback if the reply proves that nothing is left.
+//
+// StatusNotHeld is no proof while an initial acquire may still arrive. Likewise, a
+// correct count is no proof while the owner has holds and a reentrant acquire may still
+// arrive.
+func (u *rollback) Renewed(reply script.Reply, sent time.Time) {
+	v, err := reply.Ints(2)
+	if err == nil {
+		u.owner.recordFinalReply(v)
+	}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	noHolds := u.owner.Count() == 0
+	// No acquire can run after a release that was sent when all of them were resolved.
+	sentAfterAcquires := u.unresolved == 0 && !sent.Before(u.validFrom)
+	class := script.ClassOf(err)
+	if u.inFlight == 0 && !sent.Before(u.lastReturn) && (class == script.OK || class == script.Refused) {
+		u.settle()
+	}
+	switch {
+	case err != nil:
+	case u.mayReacquire && v[0] == StatusOK && v[1] == PassedOn:
+		// A queue entry may remain. Only a release removes it, and that is sent next.
+	case v[0] != StatusNotHeld && (noHolds && !u.mayReacquire || sentAfterAcquires):
+		// The release removed what the only acquire wrote, or no acquire can follow it.
+		u.end()
+		return
+	case v[0] == StatusNotHeld && noHolds && (u.wasHeld || sentAfterAcquires && !u.validFrom.IsZero()):
+		// The owner is gone, and no acquire can bring it back.
+		u.end()
+		return
+	}
+	u.pause = min(2*u.pause, u.maxPause)
+	u.send(time.Now().Add(u.pause))
+}
+
+// acquireReturned handles the eventual outcome of an unconfirmed acquire. If the call
+// failed without a reply, the acquire has probably run by now but may still run later, so
+// it stays unresolved.
+func (u *rollback) acquireReturned(reply script.Reply) {
+	v, err := reply.Ints(1)
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.inFlight--
+	u.lastReturn = time.Now()
+	if script.ClassOf(err) == script.Unknown {
+		u.send(u.lastReturn)
+		return
+	}
+	u.unresolved--
+	switch {
+	case u.mayReacquire, err == nil && v[0] == StatusOK:
+		u.validFrom = time.Now()
+		u.send(u.validFrom)
+	case u.unresolved == 0 && u.validFrom.IsZero():
+		u.end() // no attempt took the lock
+	}
+}
+
+// Lapsed implements watchdog.Lease. One lease has passed, so anything that the owner left
+// in Redis has expired.
+func (u *rollback) Lapsed() {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.end()
+}
+
+// end finishes the rollback. u.mu must be held.
+func (u *rollback) end() {
+	if u.finished {
+		return
+	}
+	u.finished = true
+	u.owner.Watchdog.Remove(&u.entry)
+	if u.transferTarget != nil {
+		u.transferTarget.StartRollback()
+	}
+	u.settle()
+}
+
+// settle stops Close and AwaitRollback from waiting for the rollback. It is called when
+// Redis has replied to a release that was sent after all known acquires had returned. The
+// rollback keeps running while the client is open, in case an acquire still arrives. u.mu
+// must be held.
+func (u *rollback) settle() {
+	if !u.settled && (u.finished || u.transferTarget == nil) {
+		u.settled = true
+		close(u.done)
+		u.owner.Background.Remove()
+	}
+}

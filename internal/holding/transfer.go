@@ -1,0 +1,152 @@
+package holding
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/backend"
+	"github.com/holdfast-go/holdfast/locking"
+)
+
+var errNotSingle = errors.New("holdfast: cannot transfer a reentered lock; unlock the owner's other holds first")
+
+// GiveAway ends the hold and moves the lock to a new placeholder ID, where it stays until
+// a recipient claims it with TakeUp. The lock's TTL becomes at least lease; 0 means the
+// owner's lease. GiveAway returns the ID and the rest of the minimum hold time.
+//
+// Safety: the hold may trust the lock until it ends. No client may while the placeholder
+// has it. The recipient may from the reply to its TakeUp on. The ID is returned only
+// after the hold has ended. If Redis does not reply, the ID is never revealed and
+// rollBackTransfer frees the lock.
+//
+// A delayed duplicate of PassOn normally finds no owner and changes nothing. But if an
+// unconfirmed acquire is outstanding, it could lock the key again for the owner, and the
+// duplicate would then make the ID valid a second time. In that case PassOn is sent only
+// once; see transferOnce.
+func (h *Hold) GiveAway(ctx context.Context, lease time.Duration) (id string, minHold time.Duration, err error) {
+	o := h.owner
+	if _, passes := o.Driver.(TransferDriver); !passes {
+		return "", 0, fmt.Errorf("holdfast: GiveAway does not support %s locks", o.Driver.Kind())
+	}
+	if lease == 0 {
+		o.mu.Lock()
+		lease = o.lease
+		o.mu.Unlock()
+	}
+	r := release{h: h, transferTarget: o.NewOwner(lease)}
+	limit := time.Now().Add(maxUnlockWait)
+	limited, cancel := context.WithDeadline(ctx, limit)
+	defer cancel()
+	var trustedUntil time.Time
+	for {
+		unreserved, err := r.beginTransfer(&trustedUntil)
+		if err != nil {
+			return "", 0, err
+		}
+		if unreserved == nil {
+			break
+		}
+		select {
+		case <-unreserved:
+		case <-limited.Done():
+			return "", 0, backend.WithContextError(ctx, backend.PublicError(backend.ErrNoReply))
+		}
+	}
+	defer h.lifecycle.EndUnlock(&o.mu)
+	if o.Tracer != nil {
+		span := o.Tracer.Release(ctx, o.Driver.Kind(), o.Name, o.ID)
+		defer func() { span.End(err) }()
+	}
+	// Stop at the end of the trust window: after it, another owner may have held the
+	// lock.
+	deadline := unlockDeadline{ctx: ctx, until: limit, needsTimeout: true}
+	deadline.shortenTo(trustedUntil)
+	err = r.end(r.send(&deadline))
+	_ = h.lifecycle.Cause(&o.mu) // cancels the contexts, whichever goroutine ended the hold
+	if err != nil {
+		return "", 0, backend.WithContextError(ctx, backend.PublicError(err))
+	}
+	if k := r.transferTarget.minHold; k != nil {
+		minHold = max(0, time.Until(k.until))
+	}
+	return r.transferTarget.ID, minHold, nil
+}
+
+// beginTransfer is the counterpart of begin for GiveAway. The hold must be the owner's
+// only one. On success no Unlock has begun and none can begin. On error nothing has
+// changed.
+func (r *release) beginTransfer(trustedUntil *time.Time) (unreserved <-chan struct{}, err error) {
+	h, o := r.h, r.h.owner
+	if err := h.Err(); err != nil {
+		return nil, err
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	switch {
+	case h.lifecycle.Err != nil: // it ended after the check above
+		return nil, h.lifecycle.Err
+	case len(o.holds) != 1 || o.holds[0] != h:
+		return nil, errNotSingle
+	}
+	if unreserved := o.reserve(); unreserved != nil {
+		return unreserved, nil
+	}
+	if !h.lifecycle.unlockState.CompareAndSwap(locked, unlocking) {
+		o.unreserve()
+		return nil, locking.ErrUnlocked
+	}
+	r.started, r.inWindow, *trustedUntil = true, true, o.trustedUntil
+	r.removeHold()
+	r.sendOnce = len(o.unconfirmed) > 0
+	if o.minHold != nil {
+		r.transferTarget.extendMinHold(o.minHold.until)
+	}
+	o.releasing, o.transferring = h, true
+	return nil, nil
+}
+
+// transferReplyTimeout is how long transferOnce waits for a reply before it queries the
+// outcome. It leaves most of maxUnlockWait for the queries.
+const transferReplyTimeout = maxUnlockWait / 3
+
+// transferOnce sends at most one PassOn. If the reply is lost, it queries whether the
+// placeholder holds the lock, with a renewal of 1 ms that is safe to duplicate.
+//
+// Only that PassOn can have moved the lock to the placeholder. So if the placeholder
+// holds it, nothing is left in flight that could make the ID valid again after TakeUp. If
+// it does not, the PassOn may still arrive: the transfer fails and the ID is never
+// revealed.
+func (r *release) transferOnce(ctx context.Context) backend.Result {
+	o, seen := r.h.owner, backend.HookContext(ctx)
+	limited, cancel := context.WithTimeout(ctx, transferReplyTimeout)
+	defer cancel()
+	result := o.ExecOnce(limited, seen, nil, true, r.op())
+	if len(result.Unconfirmed) == 0 {
+		return result
+	}
+	transfer := result.Unconfirmed[0]
+	for {
+		// Stop querying when a merely slow reply arrives.
+		pending := transfer.Call.Done
+		if backend.IsDone(transfer.Call) {
+			pending = nil
+		}
+		query := o.Exec(ctx, seen, pending, o.Driver.Renew(o.Key, r.transferTarget.ID, time.Millisecond))
+		v, err := parseRenewal(query.Replies[0])
+		if err == nil && v[0] == StatusOK {
+			return query
+		}
+		if transfer.HasOutcome() || err == nil && pending == nil || !o.Sleep(ctx, replyPause, nil) {
+			return backend.Collect(transfer.Call)
+		}
+	}
+}
+
+// rollBackTransfer frees a lock after a transfer of unknown outcome. It releases the
+// owner first and the placeholder second. In the opposite order, a delayed PassOn could
+// run between the two releases and leave the lock with the placeholder for a whole lease.
+func (o *Owner) rollBackTransfer(transferTarget *Owner) {
+	o.rollBackAttempts(o.takeUnconfirmed(), transferTarget)
+}
