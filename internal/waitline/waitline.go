@@ -1,13 +1,14 @@
-// Package waitline queues the callers of one client that wait for the same lock. It knows neither Redis nor holds.
+// Package waitline implements local wait queues: the callers of one client that wait for
+// the same lock. It has no knowledge of Redis or of holds.
 //
-// Only the caller at the head asks Redis, the others sleep until they are the head. So a release costs each client one
-// question, however many callers wait.
+// Only the caller at the head of a queue contacts Redis; the others sleep until they
+// become the head. A release therefore costs each client one request, however many of its
+// callers are waiting.
 //
-// While the head sleeps, another caller of the client may hand the lock over to it, without asking Redis:
-//
-//	closed --Open--> open --Choose--> chosen --one value on Given--> closed
-//	   ^               |
-//	   +----Close------+
+// While the head sleeps, a holder in the same client may hand the lock off to it without
+// contacting Redis. The head calls EnableHandoff before it sleeps and DisableHandoff when
+// it wakes. If HandOff selects it in between, it receives exactly one value on
+// Waiter.Handoff, and must wait for that value even if it is giving up.
 package waitline
 
 import (
@@ -15,166 +16,175 @@ import (
 	"time"
 )
 
-// A Subscription wakes the head when the lock may be free.
+// A Subscription wakes the head of a queue when the lock may be free.
 type Subscription interface {
 	Wake() <-chan struct{}
 	Err() error
 	Close()
 }
 
-// A Caller can be handed a lock: H is a hold of it.
+// A Successor is a waiter that can receive a local handoff. H is the type of a hold.
 type Successor[H any] interface {
-	// Inherit makes the caller's hold of the one before. The zero value is none: the caller has stopped waiting, or that
-	// hold cannot be handed over any more.
-	AcceptHandoff(before H) H
+	// AcceptHandoff creates the waiter's hold from the previous one. It runs on the
+	// goroutine of the previous holder. It returns the zero value if the waiter has given
+	// up or the handoff is no longer possible.
+	AcceptHandoff(previous H) H
 }
 
-// Lines are the lines of one client, one for each lock that somebody waits for. All methods may be called at once.
+// Queues are the wait queues of one client, one for each lock that has waiters. The zero
+// value is ready to use, and its methods are safe for concurrent use.
 type Queues[H comparable] struct {
-	mu sync.Mutex
-	m  map[Name]*Queue[H]
+	mu     sync.Mutex
+	queues map[Name]*Queue[H]
 }
 
-// A Name names a line: the key of a lock, and the side on which its callers want it, if it has several: who reads does not wait
-// behind who writes.
+// A Name identifies a queue by the lock's key and side, so that readers do not wait
+// behind writers.
 type Name struct {
 	Key  string
 	Side Side
 }
 
-// A Side is one of several on which a lock can be wanted; "" where there is only one.
+// A Side is one of several ways to hold a lock, such as reading or writing. It is "" for
+// a lock that has only one.
 type Side string
 
-// A Line is the queue before one lock, and what its waiters know about the lock. It exists while somebody waits.
+// A Queue is the waiters for one lock and what they know about it. It exists only while
+// it has waiters.
 type Queue[H comparable] struct {
 	name       Name
-	head, tail *Waiter[H] // guarded by Lines.mu
+	head, tail *Waiter[H] // guarded by Queues.mu
 
-	// Sub and BusyUntil belong to the head, and pass to the next waiter with its place.
-	Sub       Subscription // nil until the lock was found busy
-	BusyUntil time.Time    // another owner has the lock until then, unless a message comes; zero: ask Redis
+	// Only the head accesses Sub and BusyUntil. The next head inherits them.
+	Sub       Subscription // nil until the lock is found busy
+	BusyUntil time.Time    // when to retry without a notification; zero: now
 
-	busyAt  time.Time // when Redis last said that another owner had the lock; zero: its last answer was another one. Guarded by Lines.mu
-	until   time.Time // when that owner's lease is over; zero: it has none. Guarded by Lines.mu
-	refusal error     // what Redis said instead; guarded by Lines.mu
+	// The outcome of the head's last try, guarded by Queues.mu. busyAt is when Redis
+	// replied that the lock was busy, and zero after any other outcome.
+	busyAt   time.Time
+	leaseEnd time.Time // when the holder's lease ends; zero if unknown
+	lastErr  error     // the error, if the last try failed
 }
 
-// A Waiter is one caller in a line.
+// A Waiter is one caller in a queue.
 type Waiter[H comparable] struct {
 	Queue      *Queue[H]
-	BecameHead chan struct{} // closed when the waiter has become the head; nil if it was from the start
-	Handoff    chan H        // capacity 1; made when the waiter may be handed the lock for the first time
-	Dismissed  bool          // it was let out of the line, see LetOut. Written before Head is closed
+	BecameHead chan struct{} // nil for a waiter that started as the head
+	Handoff    chan H        // capacity 1; made by the first enableHandoff
+	Dismissed  bool          // set by DismissFollowers before BecameHead closes
 
-	caller     Successor[H] // nil: it is handed nothing
-	prev, next *Waiter[H]   // guarded by Lines.mu
-	offer      offer        // guarded by Lines.mu
-	since      time.Time    // when it began to wait; zero: it has not. Guarded by Lines.mu
+	successor  Successor[H] // nil if the waiter accepts no handoff
+	prev, next *Waiter[H]   // guarded by Queues.mu
+	handoff    handoffState // guarded by Queues.mu
+	since      time.Time    // zero until MarkWaiting; guarded by Queues.mu
 }
 
-// An offer says whether a waiter can be handed the lock.
-type offer uint8
+// A handoffState is whether a waiter can receive a handoff.
+type handoffState uint8
 
 const (
-	closed offer = iota // it is not the head, or asks Redis
-	open                // it sleeps
-	chosen              // it gets exactly one value on Given, and waits for that without a limit
+	handoffDisabled handoffState = iota // not the head, or contacting Redis
+	handoffEnabled                      // sleeping at the head
+	handoffPending                      // will receive exactly one value on Handoff
 )
 
-// Join puts a caller at the end of a line. The lock is handed over to c, unless that is nil.
-func (ls *Queues[H]) Join(name Name, c Successor[H]) *Waiter[H] {
-	ls.mu.Lock()
-	defer ls.mu.Unlock()
-	l := ls.m[name]
-	if l == nil {
-		if ls.m == nil {
-			ls.m = map[Name]*Queue[H]{}
+// Join appends a waiter to the named queue. If c is not nil, the waiter can receive a
+// handoff.
+func (qs *Queues[H]) Join(name Name, c Successor[H]) *Waiter[H] {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	q := qs.queues[name]
+	if q == nil {
+		if qs.queues == nil {
+			qs.queues = map[Name]*Queue[H]{}
 		}
-		first := &struct { // in one piece: mostly nobody else comes
+		first := &struct { // one allocation for the common case of a single waiter
 			l Queue[H]
 			w Waiter[H]
 		}{l: Queue[H]{name: name}}
-		l, first.w.Queue, first.w.caller = &first.l, &first.l, c
-		l.head, l.tail = &first.w, &first.w
-		ls.m[name] = l
-		return l.head
+		q, first.w.Queue, first.w.successor = &first.l, &first.l, c
+		q.head, q.tail = &first.w, &first.w
+		qs.queues[name] = q
+		return q.head
 	}
-	w := &Waiter[H]{Queue: l, prev: l.tail, caller: c}
-	l.tail = w
+	w := &Waiter[H]{Queue: q, prev: q.tail, successor: c}
+	q.tail = w
 	w.prev.next = w
 	w.BecameHead = make(chan struct{})
 	return w
 }
 
-// Leave takes a waiter out of its line, wherever it stands. If it was the head, the next one is now, whether the one that
-// leaves had noticed or not: no place is ever lost. wasChosen: it must still receive from Given.
-func (ls *Queues[H]) Leave(w *Waiter[H]) (wasChosen bool) {
-	ls.mu.Lock()
+// Leave removes a waiter from its queue. If it was the head, the next waiter becomes the
+// head, even if w had not noticed its own promotion, so no wake-up is lost. If
+// handoffStarted is true, the caller must still receive from w.Handoff.
+func (qs *Queues[H]) Leave(w *Waiter[H]) (handoffStarted bool) {
+	qs.mu.Lock()
 	if w.Dismissed {
-		ls.mu.Unlock()
+		qs.mu.Unlock()
 		return false
 	}
-	l, was := w.Queue, w.offer
-	w.offer = closed
+	q, state := w.Queue, w.handoff
+	w.handoff = handoffDisabled
 	if w.next != nil {
 		w.next.prev = w.prev
 	} else {
-		l.tail = w.prev
+		q.tail = w.prev
 	}
 	if w.prev != nil {
 		w.prev.next = w.next
 	} else {
-		l.head = w.next
+		q.head = w.next
 		if w.next != nil {
-			if !l.BusyUntil.IsZero() {
-				w.next.open() // it will sleep, and need not have woken up for that
+			if !q.BusyUntil.IsZero() {
+				w.next.enableHandoff() // it would only go back to sleep
 			}
 			close(w.next.BecameHead)
 		}
 	}
-	w.prev, w.next = nil, nil // or the line would keep all that ever stood in it
+	w.prev, w.next = nil, nil // do not retain former waiters
 	var unused Subscription
-	if l.head == nil {
-		delete(ls.m, l.name)
-		unused = l.Sub
+	if q.head == nil {
+		delete(qs.queues, q.name)
+		unused = q.Sub
 	}
-	ls.mu.Unlock()
+	qs.mu.Unlock()
 	if unused != nil {
 		unused.Close()
 	}
-	return was == chosen
+	return state == handoffPending
 }
 
-// LetOut ends the line behind its head: all others have Head closed, and ask Redis at once, each by itself. Who has to wait then
-// joins a line again.
-func (ls *Queues[H]) DismissFollowers(head *Waiter[H]) {
-	ls.mu.Lock()
-	defer ls.mu.Unlock()
-	l := head.Queue
+// DismissFollowers removes all waiters behind the head and wakes them, so that each
+// contacts Redis itself. Any that find the lock busy must join a queue again.
+func (qs *Queues[H]) DismissFollowers(head *Waiter[H]) {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	q := head.Queue
 	for w := head.next; w != nil; w = w.next {
 		w.Dismissed = true
 		close(w.BecameHead)
 	}
-	head.next, l.tail = nil, head
+	head.next, q.tail = nil, head
 }
 
-// Wait takes note that a caller has to wait.
-func (ls *Queues[H]) MarkWaiting(w *Waiter[H]) { ls.MarkWaitingSince(w, time.Now()) }
+// MarkWaiting records that the caller has started to wait.
+func (qs *Queues[H]) MarkWaiting(w *Waiter[H]) { qs.MarkWaitingSince(w, time.Now()) }
 
-// WaitSince is Wait for one that has waited since then already, in another line.
-func (ls *Queues[H]) MarkWaitingSince(w *Waiter[H], since time.Time) {
-	ls.mu.Lock()
-	defer ls.mu.Unlock()
+// MarkWaitingSince is like MarkWaiting for a caller that already waited in another queue.
+func (qs *Queues[H]) MarkWaitingSince(w *Waiter[H], since time.Time) {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
 	if w.since.IsZero() {
 		w.since = since
 	}
 }
 
-// Oldest is since when the one has waited that has done so longest; zero: nobody in the line has.
-func (ls *Queues[H]) OldestWait(l *Queue[H]) (since time.Time) {
-	ls.mu.Lock()
-	defer ls.mu.Unlock()
-	for w := l.head; w != nil; w = w.next {
+// OldestWait returns the earliest time at which a caller in the queue started to wait, or
+// the zero time if none has.
+func (qs *Queues[H]) OldestWait(q *Queue[H]) (since time.Time) {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	for w := q.head; w != nil; w = w.next {
 		if since.IsZero() || !w.since.IsZero() && w.since.Before(since) {
 			since = w.since
 		}
@@ -182,27 +192,27 @@ func (ls *Queues[H]) OldestWait(l *Queue[H]) (since time.Time) {
 	return since
 }
 
-// A Wait is what a line tells of itself.
+// A WaitInfo summarizes the waiters for one lock.
 type WaitInfo struct {
 	Key     string
-	Since   time.Time // when its head began to wait
+	Since   time.Time // when the head started to wait
 	Callers int
 }
 
-// Waits are the lines in which somebody waits, by the keys of their locks.
-func (ls *Queues[H]) Snapshot() map[string]WaitInfo {
-	ls.mu.Lock()
-	defer ls.mu.Unlock()
+// Snapshot returns a summary of the waiting callers, by lock key.
+func (qs *Queues[H]) Snapshot() map[string]WaitInfo {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
 	waits := map[string]WaitInfo{}
-	for name, l := range ls.m {
-		if l.head.since.IsZero() {
-			continue // it asks, and is mostly gone at once
+	for name, q := range qs.queues {
+		if q.head.since.IsZero() {
+			continue // still on its first try, which usually succeeds
 		}
-		wait, also := waits[name.Key] // on another side
-		if !also || l.head.since.Before(wait.Since) {
-			wait.Key, wait.Since = name.Key, l.head.since
+		wait, found := waits[name.Key] // the other side may have a queue too
+		if !found || q.head.since.Before(wait.Since) {
+			wait.Key, wait.Since = name.Key, q.head.since
 		}
-		for w := l.head; w != nil; w = w.next {
+		for w := q.head; w != nil; w = w.next {
 			wait.Callers++
 		}
 		waits[name.Key] = wait
@@ -210,73 +220,76 @@ func (ls *Queues[H]) Snapshot() map[string]WaitInfo {
 	return waits
 }
 
-// Learn keeps the last answer of Redis: another owner has the lock, until then if it has a lease; or a refusal, or neither.
-func (ls *Queues[H]) RecordOutcome(l *Queue[H], busy bool, until time.Time, refusal error) {
-	ls.mu.Lock()
-	defer ls.mu.Unlock()
-	l.busyAt = time.Time{}
+// RecordOutcome stores the outcome of the head's last try for the other waiters: either
+// busy, with the end of the holder's lease if known, or an error, or neither.
+func (qs *Queues[H]) RecordOutcome(q *Queue[H], busy bool, until time.Time, err error) {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	q.busyAt = time.Time{}
 	if busy {
-		l.busyAt, l.until = time.Now(), until
+		q.busyAt, q.leaseEnd = time.Now(), until
 	}
-	l.refusal = refusal
+	q.lastErr = err
 }
 
-// Learned is the last answer of Redis: when another owner had the lock, if it was that, and until when; or else a refusal.
-func (ls *Queues[H]) LastOutcome(l *Queue[H]) (busyAt, busyUntil time.Time, refusal error) {
-	ls.mu.Lock()
-	defer ls.mu.Unlock()
-	return l.busyAt, l.until, l.refusal
+// LastOutcome returns what RecordOutcome stored. busyAt is zero unless the lock was busy.
+func (qs *Queues[H]) LastOutcome(q *Queue[H]) (busyAt, busyUntil time.Time, err error) {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	return q.busyAt, q.leaseEnd, q.lastErr
 }
 
-// Open lets the head be handed the lock from now on.
-func (ls *Queues[H]) EnableHandoff(w *Waiter[H]) {
-	ls.mu.Lock()
-	defer ls.mu.Unlock()
-	w.open()
+// EnableHandoff allows the head to receive a handoff.
+func (qs *Queues[H]) EnableHandoff(w *Waiter[H]) {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	w.enableHandoff()
 }
 
-// Close ends that. wasChosen: it must still receive from Given.
-func (ls *Queues[H]) DisableHandoff(w *Waiter[H]) (wasChosen bool) {
-	ls.mu.Lock()
-	defer ls.mu.Unlock()
-	wasChosen = w.offer == chosen
-	w.offer = closed
-	return wasChosen
+// DisableHandoff reverses EnableHandoff. If handoffStarted is true, the caller must still
+// receive from w.Handoff.
+func (qs *Queues[H]) DisableHandoff(w *Waiter[H]) (handoffStarted bool) {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	handoffStarted = w.handoff == handoffPending
+	w.handoff = handoffDisabled
+	return handoffStarted
 }
 
-// IsOpen tells whether the head of a line can be handed the lock.
-func (ls *Queues[H]) AcceptsHandoff(name Name) bool {
-	ls.mu.Lock()
-	defer ls.mu.Unlock()
-	l := ls.m[name]
-	return l != nil && l.head.offer == open
+// AcceptsHandoff reports whether the head of the queue can receive a handoff now.
+func (qs *Queues[H]) AcceptsHandoff(name Name) bool {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	q := qs.queues[name]
+	return q != nil && q.head.handoff == handoffEnabled
 }
 
-// HandOver gives the head of a line what it inherits, if it can be handed the lock, and tells whether that was a hold.
-func (ls *Queues[H]) HandOff(name Name, before H) bool {
-	ls.mu.Lock()
+// HandOff offers the lock to the head of the queue, and reports whether it accepted. The
+// head receives the result of its AcceptHandoff on Waiter.Handoff.
+func (qs *Queues[H]) HandOff(name Name, previous H) bool {
+	qs.mu.Lock()
 	var w *Waiter[H]
-	if l := ls.m[name]; l != nil && l.head.offer == open {
-		w = l.head
-		w.offer = chosen
+	if q := qs.queues[name]; q != nil && q.head.handoff == handoffEnabled {
+		w = q.head
+		w.handoff = handoffPending
 	}
-	ls.mu.Unlock()
+	qs.mu.Unlock()
 	if w == nil {
 		return false
 	}
 	var next, none H
-	defer func() { w.Handoff <- next }() // whatever happens: it waits for that
-	next = w.caller.AcceptHandoff(before)
+	defer func() { w.Handoff <- next }() // even on a panic: the waiter blocks on this
+	next = w.successor.AcceptHandoff(previous)
 	return next != none
 }
 
-// open is Lines.Open under Lines.mu.
-func (w *Waiter[H]) open() {
-	if w.caller == nil || w.offer == chosen {
+// enableHandoff implements Queues.EnableHandoff. Queues.mu must be held.
+func (w *Waiter[H]) enableHandoff() {
+	if w.successor == nil || w.handoff == handoffPending {
 		return
 	}
 	if w.Handoff == nil {
 		w.Handoff = make(chan H, 1)
 	}
-	w.offer = open
+	w.handoff = handoffEnabled
 }

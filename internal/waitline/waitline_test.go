@@ -107,7 +107,7 @@ func TestLinesNeverForgetAWaiter(t *testing.T) {
 					}
 				}
 				for _, name := range sides {
-					if _, there := ls.m[name]; there != (len(inLine[name]) > 0) {
+					if _, there := ls.queues[name]; there != (len(inLine[name]) > 0) {
 						t.Fatalf("line %v: there is one: %v, with %d waiters", name, there, len(inLine[name]))
 					}
 					for i, w := range inLine[name] {
