@@ -17,7 +17,7 @@ import (
 // together are freed in one step. If that is not all of them, it is first asked who has each, and they are freed from those alone: see
 // engine.HoldersOf.
 func (l *Multi) ForceUnlock(ctx context.Context) (bool, error) {
-	if err := l.group.Possible("force-unlock"); err != nil {
+	if err := l.group.CheckConfig("force-unlock"); err != nil {
 		return false, err
 	}
 	var asks []func() deed
@@ -35,8 +35,8 @@ func (l *Multi) ForceUnlock(ctx context.Context) (bool, error) {
 	for _, q := range l.quorums {
 		asks = append(asks, func() deed { return fromHoldersOfQuorum(ctx, q) })
 	}
-	deeds, _ := group.Each(asks, func(ask func() deed) (deed, error) { return ask(), nil })
-	freed, errs := group.Each(deeds, func(d deed) (bool, error) { return d.free() })
+	deeds, _ := group.Parallel(asks, func(ask func() deed) (deed, error) { return ask(), nil })
+	freed, errs := group.Parallel(deeds, func(d deed) (bool, error) { return d.free() })
 	for _, d := range deeds {
 		engine.PublishForceUnlock(d.held...)
 	}

@@ -29,7 +29,7 @@ type Multi struct {
 	quorums []*redlock.Lock // which are acquired after those
 }
 
-type door = group.Door // embedded, and not exported
+type door = group.Base // embedded, and not exported
 
 var _ locking.Lock = (*Multi)(nil)
 
@@ -47,7 +47,7 @@ func New(tracer *tracing.Tracer, locks ...locking.Lock) *Multi {
 	l.ordered = inOrder(l.group.Locks)
 	l.slots = slices.ContainsFunc(l.ordered, (*engine.Lock).IsCluster)
 	l.group.Acquire = l.acquire
-	l.door = l.group.Door()
+	l.door = l.group.Base()
 	return l
 }
 
@@ -64,7 +64,7 @@ func (l *Multi) acquire(ctx context.Context, opts []locking.AcquireOption) (*gro
 	for _, q := range l.quorums {
 		members = append(members, q.Members()...)
 	}
-	call, err := l.group.Open(ctx, members, opts)
+	call, err := l.group.NewCall(ctx, members, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -128,7 +128,7 @@ type acquisition struct {
 // everything is given back, and it begins anew after a pause.
 func (a *acquisition) run(ctx context.Context) (*group.Hold, error) {
 	for _, q := range a.quorums {
-		if err := q.Group.Reentrant(ctx); err != nil {
+		if err := q.Group.CheckReentry(ctx); err != nil {
 			return nil, named(q, err)
 		}
 	}
@@ -148,7 +148,7 @@ func (a *acquisition) run(ctx context.Context) (*group.Hold, error) {
 			case !errors.Is(err, backend.ErrNoReply):
 				return nil, a.over(err)
 			}
-			if a.Single || !a.inquiry.WaitToRetry(a.Wait, err) {
+			if a.SingleAttempt || !a.inquiry.WaitToRetry(a.Wait, err) {
 				return nil, a.over(err)
 			}
 		}
@@ -194,13 +194,13 @@ func (a *acquisition) win() error {
 			return a.over(nil)
 		}
 		a.inquiry.LastTry = time.Now()
-		busy, err := a.round(!a.later && !a.Single)
+		busy, err := a.round(!a.later && !a.SingleAttempt)
 		switch {
 		case err == nil && busy == nil:
 			return nil
 		case errors.Is(err, script.ErrSplit):
 			continue // the batches are others by now
-		case busy != nil && a.Single:
+		case busy != nil && a.SingleAttempt:
 			return backend.WithContextError(a.Wait, busy.BusyError())
 		case busy != nil:
 			a.inquiry.RecordBusy()
@@ -211,7 +211,7 @@ func (a *acquisition) win() error {
 			waiting = busy
 			waiting.StartWaiting()
 			continue
-		case errors.Is(err, locking.ErrLost), backend.ClassOf(err) == script.Refused, a.Single:
+		case errors.Is(err, locking.ErrLost), backend.ClassOf(err) == script.Refused, a.SingleAttempt:
 			return a.over(err)
 		}
 		if waiting != nil && a.split {
@@ -229,7 +229,7 @@ func (a *acquisition) win() error {
 // that were acquired first would have less of it.
 func (a *acquisition) hold(won []*group.Hold) (*group.Hold, error) {
 	h := group.NewHold(a.multi.group, a.holds(won), len(a.multi.group.Parts), 0)
-	if a.Ask.Lease == 0 || len(won) == 0 && !a.split {
+	if a.Options.Lease == 0 || len(won) == 0 && !a.split {
 		for i, part := range won {
 			a.quorums[i].Keep(part)
 		}
@@ -238,11 +238,11 @@ func (a *acquisition) hold(won []*group.Hold) (*group.Hold, error) {
 	limited, cancel := context.WithTimeout(a.Wait, backend.ReplyTimeout)
 	defer cancel()
 	defer a.Claims[0].Lock.OnClose(cancel)() // Wait does not end with an only client
-	err := h.ExtendAll(limited, a.Ask.Lease)
+	err := h.ExtendAll(limited, a.Options.Lease)
 	if err == nil {
 		return h, nil
 	}
-	h.Forgo(locking.ErrUnlocked, true)
+	h.MarkEnded(locking.ErrUnlocked, true)
 	a.giveBack(won)
 	switch {
 	case errors.Is(err, locking.ErrLost):
@@ -264,7 +264,7 @@ func (a *acquisition) over(err error) error {
 		return err
 	}
 	busy, refusal := a.inquiry.LastOutcome()
-	if err == nil && refusal == nil && busy && a.Single {
+	if err == nil && refusal == nil && busy && a.SingleAttempt {
 		return backend.WithContextError(a.Wait, locking.ErrNotAcquired)
 	}
 	if err == nil {
@@ -289,7 +289,7 @@ func (a *acquisition) round(atOnce bool) (busy *engine.Claim, err error) {
 	}
 	switch {
 	case busy == nil && err == nil:
-	case a.Single && !errors.Is(err, script.ErrSplit):
+	case a.SingleAttempt && !errors.Is(err, script.ErrSplit):
 		for _, c := range slices.Backward(a.claims) {
 			c.ReleaseAsync()
 		}
@@ -416,10 +416,10 @@ func (l *Multi) RemainingTTL(ctx context.Context) (time.Duration, error) {
 
 // ask asks all members, and wants an answer of all.
 func ask[T any](g *group.Group, deed string, question func(locking.Lock) (T, error)) ([]T, error) {
-	if err := g.Possible(deed); err != nil {
+	if err := g.CheckConfig(deed); err != nil {
 		return nil, err
 	}
-	answers, errs := group.Each(g.Parts, func(part group.Part) (T, error) {
+	answers, errs := group.Parallel(g.Parts, func(part group.Part) (T, error) {
 		answer, err := question(part)
 		return answer, group.MemberError(part, err)
 	})

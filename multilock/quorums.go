@@ -90,7 +90,7 @@ func named(q *quorum.Acquisition, err error) error {
 // again. What is still on its way is given back when it arrives.
 func (a *acquisition) giveBack(won []*group.Hold) {
 	for _, h := range won {
-		h.Forgo(locking.ErrUnlocked, true)
+		h.MarkEnded(locking.ErrUnlocked, true)
 	}
 	claims := slices.Clone(a.claims)
 	for _, q := range a.quorums {
@@ -106,7 +106,7 @@ func (a *acquisition) giveBack(won []*group.Hold) {
 			}
 		}
 	}
-	if !a.Single {
+	if !a.SingleAttempt {
 		engine.ReleaseUnused(a.Wait, claims)
 		a.resort()
 		return

@@ -41,7 +41,7 @@ func TestALateMemberIsGivenBackWithItsHold(t *testing.T) {
 	h := group.NewHold(&group.Group{Title: "red(orders, orders, orders)"}, []holding.MemberHold{claims[0].Hold()}, 1, 0)
 	m := &quorum.Member{Claim: claims[0]}
 	m.Lock() // as if its round had not let go of it yet
-	a := &acquisition{Call: group.Call{Single: true}, quorums: []*quorum.Acquisition{{Members: []*quorum.Member{m}}}}
+	a := &acquisition{Call: group.Call{SingleAttempt: true}, quorums: []*quorum.Acquisition{{Members: []*quorum.Member{m}}}}
 	done := make(chan struct{})
 	go func() {
 		a.giveBack([]*group.Hold{h})

@@ -21,7 +21,7 @@ type Lock struct {
 	group *group.Group
 }
 
-type door = group.Door // embedded, and not exported
+type door = group.Base // embedded, and not exported
 
 var _ group.Part = (*Lock)(nil)
 
@@ -34,7 +34,7 @@ func New(tracer *tracing.Tracer, locks ...locking.Lock) *Lock {
 	}
 	l.group.Title = group.TitleOf("red", l.group.Parts, locks)
 	l.group.Acquire = l.acquire
-	l.door = l.group.Door()
+	l.door = l.group.Base()
 	return l
 }
 
@@ -50,7 +50,7 @@ func (l *Lock) Group() *group.Group {
 func (l *Lock) Members() []*engine.Lock { return l.group.Locks }
 
 func (l *Lock) acquire(ctx context.Context, opts []locking.AcquireOption) (*group.Hold, error) {
-	call, err := l.group.Open(ctx, l.group.Locks, opts)
+	call, err := l.group.NewCall(ctx, l.group.Locks, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -137,7 +137,7 @@ func (l *Lock) IsHeld(ctx context.Context) (bool, error) {
 // HoldCount tells the hold count that a majority of the members reaches.
 func (l *Lock) HoldCount(ctx context.Context) (int, error) {
 	counts, err := poll(l, "count holds of", func(m *engine.Lock) (int, error) { return m.HoldCount(ctx) }, func(n int) bool { return n > 0 })
-	return group.Reached(counts, l.majority()), err
+	return group.NthLargest(counts, l.majority()), err
 }
 
 // RemainingTTL tells the time that a majority of the members reaches; ErrNotHeld if no
@@ -157,7 +157,7 @@ func (l *Lock) RemainingTTL(ctx context.Context) (time.Duration, error) {
 	if len(ttls) < l.majority() {
 		return 0, &locking.LockError{Op: "inspect", Name: l.Name(), Err: locking.ErrNotHeld}
 	}
-	return group.Reached(ttls, l.majority()), nil
+	return group.NthLargest(ttls, l.majority()), nil
 }
 
 func yes(answer bool) bool { return answer }
@@ -165,7 +165,7 @@ func yes(answer bool) bool { return answer }
 // poll asks all members, and wants the same of a majority: that they are locked, or that they are not. For the others it waits no longer
 // than a try does, and for those that were silent the last time not at all.
 func poll[T any](l *Lock, deed string, question func(*engine.Lock) (T, error), locked func(T) bool) ([]T, error) {
-	if err := l.group.Possible(deed); err != nil {
+	if err := l.group.CheckConfig(deed); err != nil {
 		return nil, err
 	}
 	members := l.group.Locks

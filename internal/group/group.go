@@ -1,4 +1,3 @@
-// Package group is what multi and quorum locks have in common: several locks as one, and their holds as one.
 package group
 
 import (
@@ -16,62 +15,77 @@ import (
 	"github.com/holdfast-go/holdfast/tracing"
 )
 
-// A Group is several locks as one.
+// A Group describes a multi or quorum lock. It is not modified after construction.
 type Group struct {
-	Kind   string         // for spans: "multi", "red"
-	Title  string         // "multi(a, b)", "red(a, b, c)"
-	Parts  []Part         // what it is made of, in the order in which that was given
-	Locks  []*engine.Lock // those parts that are no quorum locks, in the same order
-	Err    error          // why no call can be made
+	Kind   string         // "multi" or "red"; also reported in spans
+	Title  string         // the lock's name: "multi(a, b)" or "red(a, b, c)"
+	Parts  []Part         // in the order that the caller gave
+	Locks  []*engine.Lock // the parts that are single locks, in the same order
+	Err    error          // a configuration error, returned by every call
 	Tracer *tracing.Tracer
 
-	// Acquire is the kind's own way to acquire.
+	// Acquire runs the lock type's acquisition algorithm.
 	Acquire func(ctx context.Context, opts []locking.AcquireOption) (*Hold, error)
 }
 
-// A Part is what a group is made of: a single lock, or a quorum lock.
+// A Part is a direct member of a group: a single lock or a quorum lock.
 type Part interface {
 	locking.Lock
-	// Members are the locks of a quorum lock; a single lock is its own.
+	// Members returns the members of a quorum lock. A single lock returns itself.
 	Members() []*engine.Lock
 }
 
-// A Door is what all groups do alike. It is embedded in their types.
-type Door struct{ g *Group }
+// Base implements the methods that multi and quorum locks share. Both types embed it.
+// Their type comments summarize these methods, because go doc does not list them.
+type Base struct{ g *Group }
 
-// Door makes it.
-func (g *Group) Door() Door { return Door{g} }
+// Base returns the shared methods, bound to g.
+func (g *Group) Base() Base { return Base{g} }
 
-// Name lists the members.
-func (d *Door) Name() string { return d.g.Title }
+// Name returns a name that lists the members, such as "multi(a, b)" or "red(a, a, a)".
+func (b *Base) Name() string { return b.g.Title }
 
-// Lock waits until enough members are acquired, or ctx ends.
-func (d *Door) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking.Hold, error) {
-	h, err := d.g.Acquire(ctx, opts)
+// Lock blocks until it has acquired all members of a multi lock, or a majority of a
+// quorum lock's members, or until ctx is done. ctx limits only the wait: canceling it
+// later does not release the lock. If ctx comes from a hold of this lock, Lock reenters.
+//
+// The error is a [*locking.LockError]. It wraps [locking.ErrNotAcquired] if the wait
+// timed out while another owner held the lock, and [locking.ErrUnavailable] if a required
+// server did not reply. [locking.Lock] lists the other errors. After an error, members
+// that were acquired are released, in the background if necessary.
+//
+// [locking.WithMinHold] applies to each member of a multi lock. It is an error for a
+// quorum lock and for a multi lock that contains one.
+func (b *Base) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking.Hold, error) {
+	h, err := b.g.Acquire(ctx, opts)
 	if err != nil {
-		return nil, &locking.LockError{Op: "acquire", Name: d.g.Title, Err: err}
+		return nil, &locking.LockError{Op: "acquire", Name: b.g.Title, Err: err}
 	}
 	return h, nil
 }
 
-// TryLock waits at most that long for other owners.
-func (d *Door) TryLock(ctx context.Context, wait, lease time.Duration) (locking.Hold, error) {
-	return d.Lock(ctx, locking.WithWait(wait), locking.WithLease(lease))
+// TryLock is Lock with [locking.WithWait] and [locking.WithLease]. A wait below one
+// millisecond makes a single attempt. With a lease of 0, the watchdog renews the hold.
+func (b *Base) TryLock(ctx context.Context, wait, lease time.Duration) (locking.Hold, error) {
+	return b.Lock(ctx, locking.WithWait(wait), locking.WithLease(lease))
 }
 
-// Do acquires, runs fn with the hold's context and releases.
-func (d *Door) Do(ctx context.Context, fn func(context.Context) error, opts ...locking.AcquireOption) error {
+// Do acquires the lock, calls fn with the hold's context, and releases the lock, even if
+// fn panics. It returns the error from Lock, or else joins the errors from fn and Unlock.
+// The result wraps [locking.ErrLost] if the hold was lost, even if fn returned nil.
+func (b *Base) Do(ctx context.Context, fn func(context.Context) error, opts ...locking.AcquireOption) error {
 	if fn == nil {
-		return engine.NilFuncError(d.g.Title)
+		return engine.NilFuncError(b.g.Title)
 	}
-	h, err := d.Lock(ctx, opts...)
+	h, err := b.Lock(ctx, opts...)
 	if err != nil {
 		return err
 	}
 	return engine.RunAndUnlock(ctx, h, fn)
 }
 
-// MemberError says which of a multi lock's members an error is about.
+// MemberError wraps err with the group's name, for a group that is a member of a multi
+// lock. It returns nil if err is nil.
 func (g *Group) MemberError(err error) error {
 	if err == nil {
 		return nil
@@ -79,58 +93,63 @@ func (g *Group) MemberError(err error) error {
 	return fmt.Errorf("member %q: %w", g.Title, err)
 }
 
-// A Call is one call of Lock on its way: a claim for each member.
+// A Call is the state of one Lock call in progress. It has a claim for each member.
 type Call struct {
-	Ask    locking.Acquire
-	Claims []*engine.Claim
-	Single bool            // the caller wants a single attempt
-	Wait   context.Context // bounds the waiting of all claims
-	End    func()          // ends the claims, to be called after all that uses them
+	Options       locking.Acquire
+	Claims        []*engine.Claim
+	SingleAttempt bool            // the caller does not want to wait
+	Wait          context.Context // limits the wait of all claims
+	End           func()          // ends the claims; call it after their last use
 }
 
-// Open begins a call.
-func (g *Group) Open(ctx context.Context, members []*engine.Lock, opts []locking.AcquireOption) (c Call, err error) {
+// NewCall validates the arguments of a Lock call and creates a claim for each of members.
+// If it succeeds, the caller must call End.
+func (g *Group) NewCall(ctx context.Context, members []*engine.Lock, opts []locking.AcquireOption) (c Call, err error) {
 	if g.Err != nil {
 		return c, g.Err
 	}
-	if c.Ask, err = locking.NewAcquire(opts...); err != nil {
+	if c.Options, err = locking.NewAcquire(opts...); err != nil {
 		return c, err
 	}
-	if c.Ask.MinHold != 0 && (g.Kind == "red" || len(g.Locks) < len(g.Parts)) {
+	if c.Options.MinHold != 0 && (g.Kind == "red" || len(g.Locks) < len(g.Parts)) {
 		return c, errors.New("holdfast: a quorum lock does not support WithMinHold")
 	}
 	if ctx == nil {
 		return c, backend.ErrNilContext
 	}
-	wait, unbound := untilOneCloses(ctx, c.Ask, members)
-	if c.Claims, err = engine.NewClaims(ctx, wait, c.Ask, members...); err != nil {
-		unbound()
+	wait, cancelTimeout := waitContext(ctx, c.Options, members)
+	if c.Claims, err = engine.NewClaims(ctx, wait, c.Options, members...); err != nil {
+		cancelTimeout()
 		return c, err
 	}
 	claims := c.Claims
-	c.Wait, c.Single = wait, c.Ask.Bounded && c.Ask.Wait == 0
+	c.Wait, c.SingleAttempt = wait, c.Options.Bounded && c.Options.Wait == 0
 	c.End = func() {
 		for _, claim := range slices.Backward(claims) {
 			claim.End()
 		}
-		unbound()
+		cancelTimeout()
 	}
 	return c, nil
 }
 
-// untilOneCloses is a context that ends with ctx, with the wait, and, if the members are of several clients, with
-// each of these. A claim that waits looks after its own client by itself.
-func untilOneCloses(ctx context.Context, ask locking.Acquire, members []*engine.Lock) (wait context.Context, end func()) {
-	wait, unbound := ctx, context.CancelFunc(func() {})
-	if ask.Bounded && ask.Wait > 0 {
-		wait, unbound = context.WithTimeout(wait, ask.Wait)
+// waitContext returns a context that is done when ctx is done or the WithWait timeout
+// expires. If the members belong to several clients, it is also canceled with ErrClosed
+// when any of them closes. A single client needs no such hook, because a waiting claim
+// watches its own client.
+func waitContext(
+	ctx context.Context, options locking.Acquire, members []*engine.Lock,
+) (wait context.Context, end func()) {
+	wait, cancelTimeout := ctx, context.CancelFunc(func() {})
+	if options.Bounded && options.Wait > 0 {
+		wait, cancelTimeout = context.WithTimeout(wait, options.Wait)
 	}
 	if !slices.ContainsFunc(members, func(m *engine.Lock) bool { return !m.SameClient(members[0]) }) {
-		return wait, unbound
+		return wait, cancelTimeout
 	}
 	wait, cancel := context.WithCancelCause(wait)
 	closed := func() { cancel(locking.ErrClosed) }
-	var clients []*engine.Lock // a lock of each
+	var clients []*engine.Lock // one lock per client
 	var stops []func() bool
 	for _, m := range members {
 		if !slices.ContainsFunc(clients, m.SameClient) {
@@ -142,11 +161,12 @@ func untilOneCloses(ctx context.Context, ask locking.Acquire, members []*engine.
 			stop()
 		}
 		cancel(nil)
-		unbound()
+		cancelTimeout()
 	}
 }
 
-// Trace begins the span of an acquisition; the function ends it.
+// Trace starts the span of an acquisition. The returned function ends that span and, if h
+// is not nil, starts the hold's span.
 func (g *Group) Trace(ctx context.Context) (tracing.Acquire, func(h *Hold, lease time.Duration, err error)) {
 	span := g.Tracer.AcquireGroup(ctx, g.Kind, g.Title, g.names)
 	return span, func(h *Hold, lease time.Duration, err error) {
@@ -154,19 +174,20 @@ func (g *Group) Trace(ctx context.Context) (tracing.Acquire, func(h *Hold, lease
 			span.End(engine.Outcome(ctx, err), "", false, lease, err)
 			return
 		}
-		told := false
+		traced := false
 		defer func() {
-			if !told { // the tracer has panicked, and nobody gets the hold
+			if !traced { // the tracer panicked, so the caller will never get the hold
 				h.End(holding.Unlocked)
 			}
 		}()
 		span.End(tracing.Acquired, h.Owner(), h.Count() > 1, lease, nil)
 		h.life.Trace(&h.mu, span.Hold(h.Owner()))
-		told = true
+		traced = true
 	}
 }
 
-// names are those of all locks in it, also of those in its quorum locks.
+// names returns the names of all single locks in the group, including the members of its
+// quorum locks.
 func (g *Group) names() (names []string) {
 	for _, part := range g.Parts {
 		for _, m := range part.Members() {
@@ -176,33 +197,35 @@ func (g *Group) names() (names []string) {
 	return names
 }
 
-// Each asks all at once, and gives their answers in the order of the parts.
-func Each[P, T any](parts []P, ask func(P) (T, error)) ([]T, []error) {
-	answers, errs := make([]T, len(parts)), make([]error, len(parts))
+// Parallel calls fn concurrently for each part and waits for all calls to return. The
+// results and errors are in the order of parts.
+func Parallel[P, T any](parts []P, fn func(P) (T, error)) ([]T, []error) {
+	results, errs := make([]T, len(parts)), make([]error, len(parts))
 	var wg sync.WaitGroup
 	for i, m := range parts {
-		wg.Go(func() { answers[i], errs[i] = ask(m) }) // ends within the limit of a question
+		wg.Go(func() { results[i], errs[i] = fn(m) }) // bounded by the query timeout
 	}
 	wg.Wait()
-	return answers, errs
+	return results, errs
 }
 
-// Possible is why a question cannot be asked.
-func (g *Group) Possible(deed string) error {
+// CheckConfig returns the group's configuration error as a LockError for op, or nil.
+func (g *Group) CheckConfig(op string) error {
 	if g.Err != nil {
-		return &locking.LockError{Op: deed, Name: g.Title, Err: g.Err}
+		return &locking.LockError{Op: op, Name: g.Title, Err: g.Err}
 	}
 	return nil
 }
 
-// SameMembers tells whether two groups have the same locks.
+// SameMembers reports whether ps and qs contain the same locks, in any order.
 func SameMembers(ps, qs []*engine.Lock) bool {
-	return len(ps) == len(qs) && !slices.ContainsFunc(ps, func(m *engine.Lock) bool { return !slices.ContainsFunc(qs, m.Same) })
+	return len(ps) == len(qs) &&
+		!slices.ContainsFunc(ps, func(m *engine.Lock) bool { return !slices.ContainsFunc(qs, m.Same) })
 }
 
-// Outer is the innermost hold of this group that ctx carries, or nil.
-func (g *Group) Outer(ctx context.Context) *Hold {
-	for _, h := range slices.Backward(Carried(ctx)) {
+// OuterHold returns the innermost hold of this group that ctx carries, or nil.
+func (g *Group) OuterHold(ctx context.Context) *Hold {
+	for _, h := range slices.Backward(HoldsFromContext(ctx)) {
 		if h.group.Kind == g.Kind && SameMembers(h.group.Locks, g.Locks) {
 			return h
 		}
@@ -210,10 +233,11 @@ func (g *Group) Outer(ctx context.Context) *Hold {
 	return nil
 }
 
-// Reentrant is ErrLost if ctx carries a hold of this group that is lost. Its members do not tell: a
-// majority of the servers may never have been asked for it, or have been released when it ended.
-func (g *Group) Reentrant(ctx context.Context) error {
-	if outer := g.Outer(ctx); outer != nil {
+// CheckReentry returns an error that wraps ErrLost if ctx carries a lost hold of this
+// group. Checking the members is not enough: a majority of them may never have been part
+// of that hold, or may have been released when it ended.
+func (g *Group) CheckReentry(ctx context.Context) error {
+	if outer := g.OuterHold(ctx); outer != nil {
 		if err := outer.Err(); errors.Is(err, locking.ErrLost) {
 			return err
 		}

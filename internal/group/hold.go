@@ -14,40 +14,49 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
-// A Hold is the holds of a group's members as one. It lives as long as enough of them
-// do: all of a multi lock's, a majority of a quorum lock's.
+// A Hold combines the holds of a group's members. It stays live while the required number
+// of them do: all for a multi lock, a majority for a quorum lock.
 type Hold struct {
-	group *Group
-	need  int
+	group    *Group
+	required int
 
-	mu       sync.Mutex
-	members  []holding.MemberHold       // those that live; a quorum lock's come and go. What is in it stays: it may be read without the mutex
-	latest   []holding.MemberHold       // of each member the latest one there was; the same
-	coming   []holding.OwnerLookup      // owners of those that are on their way
-	ending   []holding.MemberHold       // those that have ended, but may still be in Redis: Unlock releases them
-	maybe    map[*engine.Lock]time.Time // a quorum lock's that are no members, but may be locked in Redis until then at most
-	lease    time.Duration              // the longest that a member may have
-	extended time.Time                  // until when Extend has made them last
-	owner    string                     // of the first one there was
-	count    int
-	life     holding.Lifecycle
-	leaving  bool  // Unlock is under way: it says how it ends
-	lost     error // the last loss of a member that did not end the hold
-	lastLoss time.Time
-	isPart   bool   // of a multi lock's hold, which has the spans
-	keeper   func() // ends what gets missing members; nil: nobody does
+	mu sync.Mutex
+	// The live members. Members of a quorum hold can join and leave. Elements are never
+	// overwritten, so a copy of the slice header can be read without mu.
+	members []holding.MemberHold
+	// The most recent hold of each member, live or not. It can be read like members.
+	latest []holding.MemberHold
+	// The owners of members whose acquire is in flight.
+	pending []holding.OwnerLookup
+	// Members that have ended but may still be locked in Redis. Unlock releases them.
+	unreleased []holding.MemberHold
+	// Locks of a quorum that the hold does not have but may have locked in Redis, each
+	// with the time by which it will have expired.
+	unconfirmed   map[*engine.Lock]time.Time
+	lease         time.Duration // the longest lease that a member may have
+	extendedUntil time.Time     // the latest expiry that Extend has requested
+	owner         string        // the first member's owner ID; see SetOwner
+	count         int
+	life          holding.Lifecycle
+	releasing     bool  // members are being released, so their ends do not end the hold
+	lastLossErr   error // the last loss of a member that did not end the hold
+	lastLoss      time.Time
+	isPart        bool   // it belongs to a multi lock's hold, which does the tracing
+	stopKeeper    func() // nil if the hold has no keeper
 }
 
-var _ holding.MemberHold = (*Hold)(nil) // a quorum lock's hold can itself be one of a multi lock's
+var _ holding.MemberHold = (*Hold)(nil) // a quorum hold can be a member of a multi lock's hold
 
-// NewHold makes a hold of members that were just acquired, whose slice is its own then; a quorum lock's with the longest lease of them.
-func NewHold(g *Group, members []holding.MemberHold, need int, lease time.Duration) *Hold {
-	h := &Hold{group: g, need: need, lease: lease, owner: members[0].Owner()}
+// NewHold combines newly acquired members into a hold that stays live while at least
+// required of them do. It takes ownership of the slice. For a quorum lock, lease is the
+// longest of the members' leases. A multi lock passes 0.
+func NewHold(g *Group, members []holding.MemberHold, required int, lease time.Duration) *Hold {
+	h := &Hold{group: g, required: required, lease: lease, owner: members[0].Owner()}
 	counts := make([]int, len(members))
 	for i, m := range members {
 		counts[i] = m.Count()
 	}
-	h.count = Reached(counts, need)
+	h.count = NthLargest(counts, required)
 	h.members = slices.Clip(members)
 	h.latest = h.members
 	for _, m := range members {
@@ -56,20 +65,23 @@ func NewHold(g *Group, members []holding.MemberHold, need int, lease time.Durati
 	return h
 }
 
-// Name lists the members.
+// Name returns the lock's name, which lists its members.
 func (h *Hold) Name() string { return h.group.Title }
 
-// Owner is the id of the first member's owner.
+// Owner returns the ID of the first member's owner.
 func (h *Hold) Owner() string { return h.owner }
 
-// Count is the hold count that enough members reached.
+// Count returns the highest hold count that the required number of members had reached
+// when the hold began.
 func (h *Hold) Count() int { return h.count }
 
-// SetOwner names the hold after one that it re-enters.
+// SetOwner sets the ID that Owner returns, so that a reentrant hold reports the same ID
+// as the outer one. It must be called before the hold is shared.
 func (h *Hold) SetOwner(owner string) { h.owner = owner }
 
-// Reached is the n-th largest, or 0.
-func Reached[T int | time.Duration](values []T, n int) T {
+// NthLargest returns the n-th largest value, or 0 if there are fewer than n. It sorts
+// values in place.
+func NthLargest[T int | time.Duration](values []T, n int) T {
 	if len(values) < n {
 		return 0
 	}
@@ -77,105 +89,118 @@ func Reached[T int | time.Duration](values []T, n int) T {
 	return values[len(values)-n]
 }
 
-// memberEnded takes a member out that has ended by itself. If there are not enough left
-// the hold ends, and the others are released; not if a client was closed, the work may go on then, nor if it was the time
-// of the member that is over: the others are kept for as long as it is.
+// memberEnded is each member's OnEnd callback. It removes the member. If too few remain,
+// it ends the hold and the other members.
+//
+// The others are normally released, with two exceptions. If a client was closed, the
+// caller's work may still be running, so they stay locked. If the member only reached the
+// end of its trust window and stays locked for the rest of its lease, so do they.
 func (h *Hold) memberEnded(m holding.MemberHold, cause error) {
-	remains := m.NeedsRelease()
+	needsRelease := m.NeedsRelease()
 	h.mu.Lock()
 	for i, member := range h.members {
 		if member == m {
-			if i == 0 { // mostly, as they are released in this order: nothing is to be copied
+			if i == 0 { // the usual case, given the release order; it needs no copy
 				h.members = h.members[1:]
 			} else {
 				h.members = append(h.members[:i:i], h.members[i+1:]...)
 			}
-			if remains {
-				h.ending = append(h.ending, m)
-			} else if j := slices.IndexFunc(h.group.Locks, func(l *engine.Lock) bool { return l.Owns(m) }); j >= 0 && errors.Is(cause, locking.ErrLost) {
-				h.mayBeLocked(h.group.Locks[j], time.Now().Add(h.lease)) // gone, or not heard of any more
+			if needsRelease {
+				h.unreleased = append(h.unreleased, m)
+			} else if j := slices.IndexFunc(h.group.Locks, func(l *engine.Lock) bool {
+				return l.Owns(m)
+			}); j >= 0 && errors.Is(cause, locking.ErrLost) {
+				// The key may be gone, or the server may only have stopped replying.
+				h.trackUnconfirmedLocked(h.group.Locks[j], time.Now().Add(h.lease))
 			}
 			break
 		}
 	}
-	over, lost := !h.leaving && len(h.members) < h.need && h.life.Err == nil, errors.Is(cause, locking.ErrLost)
-	if over || lost {
+	ended, lost := !h.releasing && len(h.members) < h.required && h.life.Err == nil, errors.Is(cause, locking.ErrLost)
+	if ended || lost {
 		cause = m.MemberError(cause)
 	}
-	if over {
+	if ended {
 		h.life.End(cause)
 	} else if lost {
-		h.lost, h.lastLoss = cause, time.Now()
+		h.lastLossErr, h.lastLoss = cause, time.Now()
 	}
 	rest := h.members
 	h.mu.Unlock()
-	if !over {
+	if !ended {
 		return
 	}
-	_ = h.life.Cause(&h.mu) // its contexts end before anything is released
-	why := holding.Lost
+	_ = h.life.Cause(&h.mu) // cancels the hold's contexts before anything is released
+	reason := holding.Lost
 	switch {
 	case errors.Is(cause, locking.ErrClosed):
-		why = holding.Closed // the work may go on: its locks stay as long as those of the closed client
-	case remains:
-		why = holding.Expired
+		// The work may still be running, so all members stay locked, like those of the
+		// closed client.
+		reason = holding.Closed
+	case needsRelease:
+		reason = holding.Expired
 	}
 	for _, other := range rest {
-		other.End(why)
+		other.End(reason)
 	}
-	h.tell()
+	h.notifyEnded()
 }
 
-// tell tells everybody of the end, the keeper first.
-func (h *Hold) tell() {
+// notifyEnded stops the keeper and then notifies contexts, the tracer and the OnEnd
+// callback that the hold has ended.
+func (h *Hold) notifyEnded() {
 	h.mu.Lock()
-	end := h.keeper
+	stop := h.stopKeeper
 	h.mu.Unlock()
-	if end != nil {
-		end()
+	if stop != nil {
+		stop()
 	}
 	h.life.NotifyEnded(&h.mu, h)
 }
 
-// LastLoss is when the hold lost a member the last time.
+// LastLoss returns when the hold last lost a member without ending.
 func (h *Hold) LastLoss() time.Time {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.lastLoss
 }
 
-// look has each member look at the clock, which may end the hold.
-func (h *Hold) look() {
-	for _, m := range h.Living() {
+// checkExpiry makes each member compare its trust window with the clock, which can end
+// the member and with it the hold. h.mu must not be held.
+func (h *Hold) checkExpiry() {
+	for _, m := range h.LiveMembers() {
 		_ = m.Err()
 	}
 }
 
-// Living are the members that have not ended.
-func (h *Hold) Living() []holding.MemberHold {
+// LiveMembers returns the members that have not ended. The caller must not modify the
+// slice.
+func (h *Hold) LiveMembers() []holding.MemberHold {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.members
 }
 
-// Err is nil while enough members are held.
+// Err returns nil while enough members are held, and otherwise why the hold ended.
 func (h *Hold) Err() error {
-	h.look()
+	h.checkExpiry()
 	return h.life.Cause(&h.mu)
 }
 
-// IsLive tells whether nobody has seen the hold end.
+// IsLive reports whether the hold has not been marked as ended. Unlike Err, it does not
+// check the clock, so it runs no callbacks.
 func (h *Hold) IsLive() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.life.Err == nil
 }
 
-// TrustedUntil is when the hold ends unless enough members are renewed before. Of one that has ended it is when it would have.
+// TrustedUntil returns when the hold will end unless enough members are renewed first.
+// For a hold that has ended, it returns when the trust window would have ended.
 func (h *Hold) TrustedUntil() time.Time {
 	h.mu.Lock()
 	members := h.members
-	if len(members) < h.need {
+	if len(members) < h.required {
 		members = h.latest
 	}
 	h.mu.Unlock()
@@ -183,25 +208,27 @@ func (h *Hold) TrustedUntil() time.Time {
 	for i, m := range members {
 		until[i] = m.TrustedUntil().Sub(now)
 	}
-	return now.Add(Reached(until, h.need))
+	return now.Add(NthLargest(until, h.required))
 }
 
-// Done is closed once the hold has ended.
+// Done returns a channel that is closed when the hold ends.
 func (h *Hold) Done() <-chan struct{} {
-	h.look()
+	h.checkExpiry()
 	return h.life.Done(&h.mu)
 }
 
-// Context returns a context that ends with the hold and carries an owner for each member.
+// Context returns a context that is canceled when the hold ends and carries each member's
+// owner.
 func (h *Hold) Context(parent context.Context) context.Context {
 	if parent == nil {
 		parent = context.Background()
 	}
-	h.look()
+	h.checkExpiry()
 	return h.life.Context(&h.mu, parent, h.AttachOwner(parent))
 }
 
-// Extend lengthens the lease of the members; it fails unless enough are.
+// Extend extends the members' leases. It fails unless the required number of members is
+// extended.
 func (h *Hold) Extend(ctx context.Context, lease time.Duration) error {
 	if err := h.ExtendAll(ctx, lease); err != nil {
 		return &locking.LockError{Op: "extend", Name: h.Name(), Err: err}
@@ -209,7 +236,7 @@ func (h *Hold) Extend(ctx context.Context, lease time.Duration) error {
 	return nil
 }
 
-// ExtendAll is Extend without its name in the error.
+// ExtendAll is Extend without the LockError wrapper.
 func (h *Hold) ExtendAll(ctx context.Context, lease time.Duration) error {
 	if ctx == nil {
 		return backend.ErrNilContext
@@ -222,59 +249,60 @@ func (h *Hold) ExtendAll(ctx context.Context, lease time.Duration) error {
 	}
 	h.mu.Lock()
 	h.lease = max(h.lease, lease)
-	if until := time.Now().Add(lease); until.After(h.extended) {
-		h.extended = until
+	if until := time.Now().Add(lease); until.After(h.extendedUntil) {
+		h.extendedUntil = until
 	}
-	members := h.members // those that join after this see until when
+	members := h.members // members that join later see extendedUntil
 	h.mu.Unlock()
 	errs := make(chan error, len(members))
 	for _, m := range members {
-		go func() { // ends with ctx or with the member
+		go func() { // returns when ctx is done or the member ends
 			errs <- m.MemberError(m.Extend(ctx, lease))
 		}()
 	}
-	extended, refused := 0, []error(nil)
+	extended, failures := 0, []error(nil)
 	for range members {
 		if err := <-errs; err != nil {
-			refused = append(refused, err)
-			if h.need == len(members) && backend.ClassOf(err) == script.Refused {
-				break // whatever the others say
+			failures = append(failures, err)
+			if h.required == len(members) && backend.ClassOf(err) == script.Refused {
+				break // every member is required, so the other replies do not matter
 			}
-		} else if extended++; extended >= h.need && h.need < len(members) {
+		} else if extended++; extended >= h.required && h.required < len(members) {
 			return h.Err()
 		}
 	}
 	if err := h.Err(); err != nil {
 		return err
 	}
-	if extended < h.need {
-		return backend.JoinMemberErrors(refused, len(members)-h.need)
+	if extended < h.required {
+		return backend.JoinMemberErrors(failures, len(members)-h.required)
 	}
 	return nil
 }
 
-// Unlock releases the members, those that go together in one call, and tries each of them. After a
-// loss those that are kept for their lease, or whose client was closed, are all that is left to release.
+// Unlock releases every member, even if some fail, and batches the releases that can
+// share a call. After a loss, it releases only the members that stayed locked for the
+// rest of their lease or because a client was closed.
 func (h *Hold) Unlock(ctx context.Context) error {
 	if ctx == nil {
 		ctx = context.Background()
 	}
-	lost := h.Err() // looks, and releases the others if one is lost
+	lost := h.Err() // checks for expiry, which can end the hold and release members
 	if !h.life.BeginUnlock(&h.mu) {
 		return nil
 	}
-	over := false
+	finished := false
 	defer func() {
-		if !over { // the ctx or a tracer has panicked, and nobody else would release them
+		if !finished { // ctx or a tracer panicked; nothing else would release the members
 			h.End(holding.Unlocked)
 		}
 		h.life.EndUnlock(&h.mu)
 	}()
 	tracer := h.group.Tracer
 	h.mu.Lock()
-	h.leaving = true
+	h.releasing = true
 	if lost == nil {
-		lost = h.life.Err // a moment ago
+		lost = h.life.Err // the hold may have ended since the call to Err
 	}
 	if h.isPart {
 		tracer = nil
@@ -282,7 +310,7 @@ func (h *Hold) Unlock(ctx context.Context) error {
 	h.mu.Unlock()
 	span := tracer.Release(ctx, h.group.Kind, h.Name(), h.owner)
 	err := h.unlock(ctx, lost)
-	over = true
+	finished = true
 	if err != nil {
 		err = &locking.LockError{Op: "unlock", Name: h.Name(), Err: err}
 	}
@@ -293,16 +321,18 @@ func (h *Hold) Unlock(ctx context.Context) error {
 
 func (h *Hold) unlock(ctx context.Context, lost error) error {
 	h.mu.Lock()
-	members, ending := h.members, h.ending
+	members, unreleased := h.members, h.unreleased
 	h.mu.Unlock()
-	maybe := h.MaybeLocked()
+	unconfirmed := h.CountUnconfirmed()
 	if errors.Is(lost, locking.ErrLost) {
-		unlockAll(ctx, ending, len(ending), len(ending)) // the others were released when the hold ended
+		// The other members were released when the hold ended.
+		unlockAll(ctx, unreleased, len(unreleased), len(unreleased))
 		return lost
 	}
-	members = append(slices.Clip(members), ending...)
-	free := len(h.group.Parts) - len(members) - maybe // the hold has nothing of these
-	errs := unlockAll(ctx, members, h.need-free, h.need)
+	members = append(slices.Clip(members), unreleased...)
+	// These parts are certainly not locked by this hold, so they count as released.
+	free := len(h.group.Parts) - len(members) - unconfirmed
+	errs := unlockAll(ctx, members, h.required-free, h.required)
 	released, losses := 0, 0
 	for _, err := range errs {
 		switch {
@@ -313,14 +343,14 @@ func (h *Hold) unlock(ctx context.Context, lost error) error {
 		}
 	}
 	lost = nil
-	if len(members) < h.need {
+	if len(members) < h.required {
 		h.mu.Lock()
-		lost = h.lost // which Unlock had not seen when it began
+		lost = h.lastLossErr // a loss that occurred after Unlock began
 		h.mu.Unlock()
 	}
 	var err error
-	if over := len(members)-losses < h.need; over || free+released < h.need {
-		err = errors.Join(unlockErrors(errs, over), lost)
+	if holdLost := len(members)-losses < h.required; holdLost || free+released < h.required {
+		err = errors.Join(unlockErrors(errs, holdLost), lost)
 	}
 	h.mu.Lock()
 	cause := locking.ErrUnlocked
@@ -329,21 +359,21 @@ func (h *Hold) unlock(ctx context.Context, lost error) error {
 	}
 	ended := h.life.End(cause)
 	h.mu.Unlock()
-	h.life.EndUnlock(&h.mu) // a tracer may unlock it once more
+	h.life.EndUnlock(&h.mu) // before notifyEnded, because a tracer may call Unlock again
 	if ended {
-		h.tell()
+		h.notifyEnded()
 	}
 	return err
 }
 
-// unlockErrors joins what became of the members. A loss that left enough of them does not make it a
-// loss of the hold: then only its words are told.
-func unlockErrors(errs []error, lost bool) error {
-	told := make([]error, len(errs))
+// unlockErrors joins the members' errors. Unless the hold itself is lost, a member's
+// ErrLost is reduced to its text, so that the result does not match ErrLost.
+func unlockErrors(errs []error, holdLost bool) error {
+	masked := make([]error, len(errs))
 	for i, err := range errs {
-		if told[i] = err; !lost && errors.Is(err, locking.ErrLost) {
-			told[i] = errors.New(err.Error())
+		if masked[i] = err; !holdLost && errors.Is(err, locking.ErrLost) {
+			masked[i] = errors.New(err.Error())
 		}
 	}
-	return backend.JoinMemberErrors(told, 0)
+	return backend.JoinMemberErrors(masked, 0)
 }

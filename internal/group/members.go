@@ -10,53 +10,57 @@ import (
 	"github.com/holdfast-go/holdfast/internal/holding"
 )
 
-// MemberError says which of a multi lock's members an error is about.
+// MemberError wraps err with the lock's name, for a hold that is a member of a multi
+// lock's hold.
 func (h *Hold) MemberError(err error) error { return h.group.MemberError(err) }
 
-// OnEnd has told called with the hold and the cause once it has ended, at once if it has. Call it
-// once, before anybody else has the hold.
-func (h *Hold) OnEnd(told func(h holding.MemberHold, cause error)) {
+// OnEnd arranges for fn to be called with the hold and the cause when the hold ends, or
+// immediately if it already has. Call it at most once, before the hold is shared.
+func (h *Hold) OnEnd(fn func(h holding.MemberHold, cause error)) {
 	h.mu.Lock()
 	h.isPart = true
 	h.mu.Unlock()
-	h.life.OnEnd(&h.mu, h, told)
+	h.life.OnEnd(&h.mu, h, fn)
 }
 
-// End ends the hold without its Unlock, and its members with it.
-func (h *Hold) End(why holding.EndReason) {
-	released := why == holding.Unlocked || why == holding.Lost
-	ended := h.Forgo(holding.EndErrors[why], released)
+// End ends the hold and its members without a call to Unlock.
+func (h *Hold) End(reason holding.EndReason) {
+	released := reason == holding.Unlocked || reason == holding.Lost
+	ended := h.MarkEnded(holding.EndErrors[reason], released)
 	if !ended && !released {
 		return
 	}
-	for _, m := range slices.Backward(h.Living()) {
-		m.End(why) // one that remains is among the ending ones then
+	for _, m := range slices.Backward(h.LiveMembers()) {
+		m.End(reason) // a member that stays locked moves to h.unreleased
 	}
 	if ended {
-		h.tell()
+		h.notifyEnded()
 	}
 }
 
-// Forgo ends the hold, and tells whether it did. Its members are still to be ended; released: that does not concern the hold any
-// more.
-func (h *Hold) Forgo(cause error, released bool) bool {
+// MarkEnded ends the hold and cancels its contexts, and reports whether the hold was
+// still live. It leaves ending the members to the caller. released means that the caller
+// is about to release them, so the hold must not react when they end.
+func (h *Hold) MarkEnded(cause error, released bool) bool {
 	h.mu.Lock()
-	h.leaving = h.leaving || released
+	h.releasing = h.releasing || released
 	ended := h.life.End(cause)
 	h.mu.Unlock()
-	_ = h.life.Cause(&h.mu) // its contexts end before anything is released
+	_ = h.life.Cause(&h.mu) // cancels the hold's contexts before anything is released
 	return ended
 }
 
-// Remains tells whether some of its members have ended, but may still be in Redis.
+// NeedsRelease reports whether any member has ended but may still be locked in Redis.
 func (h *Hold) NeedsRelease() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return len(h.ending) > 0
+	return len(h.unreleased) > 0
 }
 
-// unlockAll releases members, each group by itself and the others together, see holding.UnlockAll. Where there are
-// groups, all have to be released.
+// unlockAll releases members concurrently and returns an error or nil for each. Single
+// locks go through holding.UnlockAll, which defines least and enough. Quorum holds are
+// unlocked separately. They occur only in a multi lock's hold, so if there are any, all
+// members must be released.
 func unlockAll(ctx context.Context, members []holding.MemberHold, least, enough int) []error {
 	singles := make([]*holding.Hold, 0, len(members))
 	var groups map[int]chan error
@@ -70,105 +74,109 @@ func unlockAll(ctx context.Context, members []holding.MemberHold, least, enough 
 			}
 			done := make(chan error, 1)
 			groups[i] = done
-			go func() { done <- m.Unlock(ctx) }() // ends within Unlock's limit
+			go func() { done <- m.Unlock(ctx) }() // bounded by Unlock's timeout
 		}
 	}
 	if groups == nil {
 		return holding.UnlockAll(ctx, singles, least, enough)
 	}
-	left := holding.UnlockAll(ctx, singles, len(singles), len(singles))
+	singleErrs := holding.UnlockAll(ctx, singles, len(singles), len(singles))
 	errs := make([]error, len(members))
 	for i := range members {
 		if done := groups[i]; done != nil {
 			errs[i] = <-done
 		} else {
-			errs[i], left = left[0], left[1:]
+			errs[i], singleErrs = singleErrs[0], singleErrs[1:]
 		}
 	}
 	return errs
 }
 
-// IsKept tells whether a keeper looks after the hold.
-func (h *Hold) IsKept() bool {
-	h.look()
+// HasKeeper reports whether a keeper is still restoring the hold's missing members.
+func (h *Hold) HasKeeper() bool {
+	h.checkExpiry()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.keeper != nil && h.life.Err == nil && !h.leaving
+	return h.stopKeeper != nil && h.life.Err == nil && !h.releasing
 }
 
-// Has tells whether the hold has this member.
+// Has reports whether m is a live member of the hold.
 func (h *Hold) Has(m *engine.Lock) bool {
-	return slices.ContainsFunc(h.Living(), m.Owns)
+	return slices.ContainsFunc(h.LiveMembers(), m.Owns)
 }
 
-// MayHave tells whether a lock is one of the group's.
-func (h *Hold) MayHave(m *engine.Lock) bool { return slices.ContainsFunc(h.group.Locks, m.Same) }
+// InGroup reports whether m belongs to the hold's group, whether or not it is held.
+func (h *Hold) InGroup(m *engine.Lock) bool { return slices.ContainsFunc(h.group.Locks, m.Same) }
 
-// Join takes one more member into the hold, unless it has ended or has that one.
+// Join adds m, a hold of lock l, and reports whether it did. It refuses if the hold has
+// ended, is being released, or already has l. The caller must then release m.
 func (h *Hold) Join(l *engine.Lock, m holding.MemberHold) bool {
-	h.look() // members whose time is over do not count: then the hold is over, not completed
+	// Expired members must be removed first. Otherwise the new member could complete a
+	// majority that has already been lost.
+	h.checkExpiry()
 	h.mu.Lock()
-	ok := h.life.Err == nil && !h.leaving && !slices.ContainsFunc(h.members, l.Owns)
+	ok := h.life.Err == nil && !h.releasing && !slices.ContainsFunc(h.members, l.Owns)
 	if ok {
 		h.members = append(h.members, m)
 		h.latest = append(slices.DeleteFunc(slices.Clone(h.latest), l.Owns), m)
-		delete(h.maybe, l)
+		delete(h.unconfirmed, l)
 	}
-	lease := time.Until(h.extended)
+	lease := time.Until(h.extendedUntil)
 	h.mu.Unlock()
 	if ok {
 		m.OnEnd(h.memberEnded)
 	}
 	if ok && lease >= time.Millisecond {
-		go catchUp(m, lease) // ends with the member, or the limit of an answer
+		go extendLateMember(m, lease) // bounded by the member's end and ReplyTimeout
 	}
 	return ok
 }
 
-// catchUp extends a member that has joined after Extend; otherwise the hold would be left with those that had been
-// there.
-func catchUp(m holding.MemberHold, lease time.Duration) {
+// extendLateMember extends a member that joined after Extend. Otherwise it would expire
+// early and leave the hold with only the members that it had during Extend.
+func extendLateMember(m holding.MemberHold, lease time.Duration) {
 	ctx, cancel := context.WithTimeout(context.Background(), backend.ReplyTimeout)
 	defer cancel()
 	_ = m.Extend(ctx, lease)
 }
 
-// SetKeeper has end called at the end of the hold: it ends what gets missing members. It tells whether the hold has not ended yet.
-func (h *Hold) SetKeeper(end func()) bool {
+// SetKeeper registers stop, which stops the hold's keeper and is called when the hold
+// ends. It reports whether the hold is still live.
+func (h *Hold) SetKeeper(stop func()) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.keeper = end
+	h.stopKeeper = stop
 	return h.life.Err == nil
 }
 
-// A quorum lock's hold does not have all members, but some of the others may be locked by it in Redis for a while. Unlock must
-// not count them as free.
-
-// MayBeLocked notes until when a member may be locked that was asked for without an answer: what comes of it
-// joins, is taken back, or has run out by then.
-func (h *Hold) MayBeLocked(l *engine.Lock, until time.Time) {
+// TrackUnconfirmed records that the hold may have l locked in Redis until the given time,
+// because an acquire was sent without a reply. By then the member will have joined, been
+// rolled back or expired. Until then, Unlock must not count it as free. A time that has
+// passed clears the record.
+func (h *Hold) TrackUnconfirmed(l *engine.Lock, until time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.mayBeLocked(l, until)
+	h.trackUnconfirmedLocked(l, until)
 }
 
-// mayBeLocked is MayBeLocked under h.mu.
-func (h *Hold) mayBeLocked(l *engine.Lock, until time.Time) {
+// trackUnconfirmedLocked is TrackUnconfirmed for callers that hold h.mu.
+func (h *Hold) trackUnconfirmedLocked(l *engine.Lock, until time.Time) {
 	if !time.Now().Before(until) {
-		delete(h.maybe, l)
+		delete(h.unconfirmed, l)
 		return
 	}
-	if h.maybe == nil {
-		h.maybe = map[*engine.Lock]time.Time{}
+	if h.unconfirmed == nil {
+		h.unconfirmed = map[*engine.Lock]time.Time{}
 	}
-	h.maybe[l] = until
+	h.unconfirmed[l] = until
 }
 
-// MaybeLocked counts those that may still be locked.
-func (h *Hold) MaybeLocked() (n int) {
+// CountUnconfirmed returns the number of locks that the hold does not have but may still
+// have locked in Redis.
+func (h *Hold) CountUnconfirmed() (n int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for _, until := range h.maybe {
+	for _, until := range h.unconfirmed {
 		if time.Now().Before(until) {
 			n++
 		}

@@ -18,7 +18,7 @@ import (
 // Begin begins the acquisition of a group with these claims, a part of that call. Leave must follow.
 func Begin(ctx context.Context, g *group.Group, call group.Call, claims []*engine.Claim) *Acquisition {
 	a := &Acquisition{
-		Group: g, Majority: Majority(len(claims)), ask: call.Ask, ctx: ctx, wait: call.Wait, single: call.Single,
+		Group: g, Majority: Majority(len(claims)), ask: call.Options, ctx: ctx, wait: call.Wait, single: call.SingleAttempt,
 		Lease: shortestLease(claims), wake: make(chan struct{}, 1), Done: call.End,
 	}
 	a.users.Store(1)
@@ -97,7 +97,7 @@ func drift(lease time.Duration) time.Duration { return lease/100 + 2*time.Millis
 
 // Run asks round by round, until there is a majority or the wait is over.
 func (a *Acquisition) Run(inquiry backend.RetryState) (*group.Hold, error) {
-	if err := a.Group.Reentrant(a.ctx); err != nil {
+	if err := a.Group.CheckReentry(a.ctx); err != nil {
 		return nil, err
 	}
 	for {

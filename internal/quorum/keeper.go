@@ -31,7 +31,7 @@ func (a *Acquisition) Keep(h *group.Hold) {
 		return
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	k := &keeper{group: a.Group, every: a.Lease / 3, outer: group.Carried(a.ctx), ctx: ctx, cancel: cancel}
+	k := &keeper{group: a.Group, every: a.Lease / 3, outer: group.HoldsFromContext(a.ctx), ctx: ctx, cancel: cancel}
 	live := h.SetKeeper(k.stop)
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -60,7 +60,7 @@ func (k *keeper) look(h *group.Hold) {
 		return
 	}
 	for _, m := range k.group.Locks {
-		if k.ctx.Err() == nil && !h.Has(m) && !h.Awaits(m) && !k.follows(m) {
+		if k.ctx.Err() == nil && !h.Has(m) && !h.IsPending(m) && !k.follows(m) {
 			k.fetch(h, m)
 		}
 	}
@@ -80,7 +80,7 @@ func (k *keeper) again(after time.Duration) {
 // otherwise the two would compete for one lock. An outer hold without a keeper acquires nothing, so it is not waited for.
 func (k *keeper) follows(m *engine.Lock) bool {
 	return slices.ContainsFunc(k.outer, func(outer *group.Hold) bool {
-		return outer.MayHave(m) && outer.IsKept() && !outer.Has(m)
+		return outer.InGroup(m) && outer.HasKeeper() && !outer.Has(m)
 	})
 }
 
@@ -89,7 +89,7 @@ func (k *keeper) fetch(h *group.Hold, m *engine.Lock) {
 	defer cancel()
 	owners := context.Background() // with that of the innermost hold that has the member
 	for _, outer := range k.outer {
-		for _, held := range outer.Living() {
+		for _, held := range outer.LiveMembers() {
 			if m.Owns(held) {
 				owners = held.AttachOwner(owners)
 			}
@@ -111,6 +111,6 @@ func (k *keeper) fetch(h *group.Hold, m *engine.Lock) {
 			c.ReleaseAsync()
 		}
 	case c.MayBeLocked(err):
-		h.MayBeLocked(m, time.Now().Add(c.Lease()))
+		h.TrackUnconfirmed(m, time.Now().Add(c.Lease()))
 	}
 }

@@ -61,7 +61,7 @@ type Result struct {
 // win, or all have answered, or the limit is over. It does not wait for those that were silent the
 // last time if the others make it clear.
 func (a *Acquisition) Round() Result {
-	t := &round{a: a, start: time.Now(), outer: a.Group.Outer(a.ctx), changed: make(chan struct{}, 1)}
+	t := &round{a: a, start: time.Now(), outer: a.Group.OuterHold(a.ctx), changed: make(chan struct{}, 1)}
 	t.bounded, t.cancel = context.WithTimeout(context.WithoutCancel(a.ctx), limit(a.Lease))
 	a.Span.Attempt()
 	free := make([]*vote, 0, len(a.Members))
@@ -223,8 +223,8 @@ func (t *round) count(f *vote, busy bool, err error) {
 		f.maybe.Store(time.Now().Add(t.a.longest).UnixNano())
 	}
 	if h != nil && !late {
-		h.Arrived(f.owner)
-		h.MayBeLocked(f.Claim.Lock, time.Unix(0, f.maybe.Load()))
+		h.RemovePending(f.owner)
+		h.TrackUnconfirmed(f.Claim.Lock, time.Unix(0, f.maybe.Load()))
 	}
 	if !late {
 		f.Unlock() // before anybody sees that it has answered: then the next round may ask it
@@ -257,7 +257,7 @@ func (t *round) end() {
 func join(h *group.Hold, f *vote) {
 	joined := h != nil && h.Join(f.Claim.Lock, f.Claim.Hold())
 	if h != nil {
-		h.Arrived(f.owner)
+		h.RemovePending(f.owner)
 	}
 	if !joined {
 		f.Claim.ReleaseAsync()
@@ -326,13 +326,13 @@ func (t *round) mayBeLocked() {
 		i := slices.IndexFunc(t.asked, func(f *vote) bool { return f.Member == m })
 		if i >= 0 && t.asked[i].known {
 			if m.Claim.Hold() == nil {
-				t.hold.MayBeLocked(m.Claim.Lock, time.Unix(0, m.maybe.Load()))
+				t.hold.TrackUnconfirmed(m.Claim.Lock, time.Unix(0, m.maybe.Load()))
 			}
 			continue
 		}
-		t.hold.MayBeLocked(m.Claim.Lock, time.Now().Add(t.a.longest))
+		t.hold.TrackUnconfirmed(m.Claim.Lock, time.Now().Add(t.a.longest))
 		if i >= 0 && !t.asked[i].counted && t.asked[i].owner != nil {
-			t.hold.Expect(t.asked[i].owner)
+			t.hold.AddPending(t.asked[i].owner)
 		}
 	}
 }

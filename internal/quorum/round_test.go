@@ -124,7 +124,7 @@ func TestWhatAHoldOwes(t *testing.T) {
 		x.asked, x.a.Members, x.a.longest = []*vote{f}, []*Member{f.Member}, time.Minute
 		x.hold = group.NewHold(&group.Group{Title: "red(orders, orders, orders)"}, []holding.MemberHold{&lapsing{}, &lapsing{}}, 2, 0)
 		x.mayBeLocked()
-		if n := x.hold.MaybeLocked(); n != c.owed {
+		if n := x.hold.CountUnconfirmed(); n != c.owed {
 			t.Errorf("after %s: %d members may be locked, want %d", c.name, n, c.owed)
 		}
 	}
@@ -146,16 +146,16 @@ func TestWhatAHoldExpects(t *testing.T) {
 		}
 		x.over, x.hold = true, group.NewHold(&group.Group{Title: "red(orders, orders, orders)"}, []holding.MemberHold{&lapsing{}, &lapsing{}}, 2, 0)
 		x.mayBeLocked()
-		if !x.hold.Awaits(f.Claim.Lock) && !early {
+		if !x.hold.IsPending(f.Claim.Lock) && !early {
 			t.Error("without an answer: it expects nobody")
 		}
 		if !early {
 			x.count(f, false, backend.ErrNoReply)
 		}
-		if x.hold.Awaits(f.Claim.Lock) {
+		if x.hold.IsPending(f.Claim.Lock) {
 			t.Errorf("after the answer (before the hold: %v): it expects the member", early)
 		}
-		if n := x.hold.MaybeLocked(); n != 1 {
+		if n := x.hold.CountUnconfirmed(); n != 1 {
 			t.Errorf("after the answer (before the hold: %v): %d members may be locked, want 1", early, n)
 		}
 	}

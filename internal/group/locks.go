@@ -10,7 +10,8 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
-// Single is a lock that was given for a member, if it is a single one. The error goes on from the lock's number.
+// Single returns l as a single lock, or an error if it cannot be a member. The error text
+// continues a message that the caller starts, such as "member 2 of a multi lock".
 func Single(l locking.Lock) (*engine.Lock, error) {
 	single := engine.Single(l)
 	if single != nil {
@@ -19,13 +20,14 @@ func Single(l locking.Lock) (*engine.Lock, error) {
 		}
 		return single, nil
 	}
-	if _, ours := l.(interface{ Single() *engine.Lock }); ours || l == nil {
+	if _, isHoldfast := l.(interface{ Single() *engine.Lock }); isHoldfast || l == nil {
 		return nil, errors.New(" is nil")
 	}
 	return nil, fmt.Errorf(", a %T, is not supported: members must be locks created by holdfast", l)
 }
 
-// Impossible is why no call of a lock is possible, or nil; also for locks that are not ours.
+// Impossible returns the configuration error that makes every call of l fail. It returns
+// nil if l is valid or was not created by holdfast.
 func Impossible(l locking.Lock) error {
 	if g, _ := Of(l); g != nil {
 		return g.Err
@@ -36,7 +38,8 @@ func Impossible(l locking.Lock) error {
 	return nil
 }
 
-// Log tells the log of a lock's client, or of its first member's; the default one for a lock that is not ours.
+// Log logs a warning with the logger of l's client or, for a group, of its first member's
+// client. If there is no such client, it uses the default logger.
 func Log(l locking.Lock, message string, args ...any) {
 	single := engine.Single(l)
 	if g, _ := Of(l); g != nil && len(g.Parts) > 0 {
@@ -49,24 +52,28 @@ func Log(l locking.Lock, message string, args ...any) {
 	single.Warn(message, args...)
 }
 
-// Of is the group that a lock is, if it is one. The group is nil if the lock is.
-func Of(l locking.Lock) (g *Group, is bool) {
-	group, is := l.(interface{ Group() *Group })
-	if !is {
+// Of reports whether l is a multi or quorum lock, and returns its group. The group is nil
+// if l is a nil pointer.
+func Of(l locking.Lock) (g *Group, ok bool) {
+	group, ok := l.(interface{ Group() *Group })
+	if !ok {
 		return nil, false
 	}
 	return group.Group(), true
 }
 
-// MemberError says which of a multi lock's members an error is about.
+// MemberError wraps err with the name of a multi lock's part. It returns nil if err is
+// nil.
 func MemberError(part Part, err error) error {
-	if g, is := Of(part); is {
+	if g, ok := Of(part); ok {
 		return g.MemberError(err)
 	}
 	return part.(*engine.Lock).MemberError(err)
 }
 
-// TitleOf names a group by its parts; by what was given if that makes no group.
+// TitleOf returns a group's name, such as "multi(a, b)". If parts is nil because the
+// members are invalid, it uses the locks that the caller gave, with "?" for any that is
+// nil or was not created by holdfast.
 func TitleOf(kind string, parts []Part, given []locking.Lock) string {
 	if parts != nil {
 		given = make([]locking.Lock, len(parts))
