@@ -231,7 +231,7 @@ func (a *acquisition) hold(won []*group.Hold) (*group.Hold, error) {
 	h := group.NewHold(a.multi.group, a.holds(won), len(a.multi.group.Parts), 0)
 	if a.Options.Lease == 0 || len(won) == 0 && !a.split {
 		for i, part := range won {
-			a.quorums[i].Keep(part)
+			a.quorums[i].StartKeeper(part)
 		}
 		return h, nil
 	}

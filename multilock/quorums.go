@@ -19,8 +19,8 @@ func (a *acquisition) begin(ctx context.Context) {
 	rest := a.Claims[len(a.claims):]
 	for _, l := range a.multi.quorums {
 		n := len(l.Members())
-		q := quorum.Begin(ctx, l.Group(), a.Call, rest[:n])
-		q.Done = a.done
+		q := quorum.NewAcquisition(ctx, l.Group(), a.Call, rest[:n])
+		q.EndClaims = a.done
 		a.quorums = append(a.quorums, q)
 		rest = rest[n:]
 	}
@@ -35,7 +35,7 @@ func (a *acquisition) leave() {
 		c.StopWaiting() // whoever is next waits for none of these
 	}
 	for _, q := range a.quorums {
-		q.Leave()
+		q.Unref()
 	}
 	a.done()
 }
@@ -64,8 +64,8 @@ func (a *acquisition) acquireQuorums() (won []*group.Hold, again bool, err error
 		if res.Refused != nil {
 			return nil, false, a.over(named(q, res.Refused))
 		}
-		again = q.Again(res)
-		if busy, refusal := q.Known(); busy {
+		again = q.WaitToRetry(res)
+		if busy, refusal := q.LastOutcome(); busy {
 			a.inquiry.RecordBusy()
 		} else {
 			a.inquiry.RecordError(named(q, refusal), cut)

@@ -54,9 +54,9 @@ func (l *Lock) acquire(ctx context.Context, opts []locking.AcquireOption) (*grou
 	if err != nil {
 		return nil, err
 	}
-	a := quorum.Begin(ctx, l.group, call, call.Claims)
-	defer a.Leave()
-	a.Early = !slices.ContainsFunc(call.Claims, (*engine.Claim).MayBlock)
+	a := quorum.NewAcquisition(ctx, l.group, call, call.Claims)
+	defer a.Unref()
+	a.ReturnEarly = !slices.ContainsFunc(call.Claims, (*engine.Claim).MayBlock)
 	span, end := l.group.Trace(ctx)
 	a.Span = span
 	for _, c := range call.Claims {
@@ -64,7 +64,7 @@ func (l *Lock) acquire(ctx context.Context, opts []locking.AcquireOption) (*grou
 	}
 	h, err := a.Run(call.Claims[0].NewRetryState(l.Name()))
 	if h != nil {
-		a.Keep(h)
+		a.StartKeeper(h)
 	}
 	end(h, a.Lease, err)
 	return h, err
@@ -188,7 +188,7 @@ func poll[T any](l *Lock, deed string, question func(*engine.Lock) (T, error), l
 			replies <- reply{i, answer, err}
 		}()
 	}
-	patience := time.NewTimer(quorum.LongestLimit)
+	patience := time.NewTimer(quorum.MaxRoundTimeout)
 	defer patience.Stop()
 	var answers []T
 	locks := 0 // of the answers

@@ -15,66 +15,79 @@ import (
 	"github.com/holdfast-go/holdfast/tracing"
 )
 
-// Begin begins the acquisition of a group with these claims, a part of that call. Leave must follow.
-func Begin(ctx context.Context, g *group.Group, call group.Call, claims []*engine.Claim) *Acquisition {
+// NewAcquisition starts the acquisition of quorum lock g. claims are the claims of call
+// that belong to g. The caller must call Unref when it has finished.
+func NewAcquisition(ctx context.Context, g *group.Group, call group.Call, claims []*engine.Claim) *Acquisition {
 	a := &Acquisition{
-		Group: g, Majority: Majority(len(claims)), ask: call.Options, ctx: ctx, wait: call.Wait, single: call.SingleAttempt,
-		Lease: shortestLease(claims), wake: make(chan struct{}, 1), Done: call.End,
+		Group: g, Majority: Majority(len(claims)), options: call.Options,
+		ctx: ctx, wait: call.Wait, singleAttempt: call.SingleAttempt,
+		Lease: shortestLease(claims), wake: make(chan struct{}, 1), EndClaims: call.End,
 	}
-	a.users.Store(1)
+	a.refs.Store(1)
 	for _, c := range claims {
-		a.longest = max(a.longest, c.Lease())
+		a.longestLease = max(a.longestLease, c.Lease())
 		a.Members = append(a.Members, &Member{Claim: c})
 	}
 	return a
 }
 
-// Majority is how many of n servers have to say yes.
+// Majority returns how many of n servers must grant the lock.
 func Majority(n int) int { return n/2 + 1 }
 
-// An Acquisition is one call of Lock for a quorum on its way, or the part of it that is a quorum lock's: all members are
-// asked at once, round by round. What is exported of it may be written before the first round.
+// An Acquisition is one Lock call of a quorum lock, or a quorum lock's share of a multi
+// lock's call. It proceeds in rounds, each of which tries all members concurrently. The
+// exported fields may be set before the first round.
 type Acquisition struct {
 	Group    *group.Group
-	Majority int // of the members
+	Majority int // the number of members that must grant the lock
 	Members  []*Member
-	Lease    time.Duration // the shortest of the members'
+	Lease    time.Duration // the shortest of the members' leases
 	Span     tracing.Acquire
-	Early    bool   // return as soon as a majority said yes. Not for re-entries: their hold count is the one that a majority reaches, so all replies are needed
-	Done     func() // called when nobody uses the claims any more
+	// ReturnEarly ends a round as soon as a majority has granted the lock. A reentry must
+	// not set it: its hold count is the one that a majority reaches, so it needs all
+	// replies.
+	ReturnEarly bool
+	EndClaims   func() // called when the claims are no longer in use
 
-	ask     locking.Acquire
-	ctx     context.Context // the caller's
-	wait    context.Context
-	single  bool
-	longest time.Duration // the longest lease of the members'
-	wake    chan struct{} // messages of any member
-	users   atomic.Int32  // of the claims: members that have not answered, and the call itself
+	options       locking.Acquire
+	ctx           context.Context // the caller's context
+	wait          context.Context
+	singleAttempt bool
+	longestLease  time.Duration
+	wake          chan struct{} // receives pub/sub notifications from any member
+	refs          atomic.Int32  // users of the claims: the call and each uncounted vote
 
-	rounds int
-	busy   bool  // by the last round others have some of what makes a majority
-	last   error // what the last round came to
+	rounds  int
+	busy    bool  // in the last round, other owners prevented a majority
+	lastErr error // why the last round failed
 }
 
-// Leave ends the call's use of the claims.
-func (a *Acquisition) Leave() {
-	if a.users.Add(-1) == 0 {
-		a.Done()
+// Unref drops one reference to the claims. The last one calls EndClaims, which can be
+// after Lock has returned, because replies may still be outstanding.
+func (a *Acquisition) Unref() {
+	if a.refs.Add(-1) == 0 {
+		a.EndClaims()
 	}
 }
 
-// Known is what the last round came to: busy, others have the lock; or an error.
-func (a *Acquisition) Known() (busy bool, refusal error) { return a.busy, a.last }
+// LastOutcome returns the outcome of the last failed round. busy means that other owners
+// prevented a majority. Otherwise err explains the failure.
+func (a *Acquisition) LastOutcome() (busy bool, err error) { return a.busy, a.lastErr }
 
 // A Member is one server of the quorum.
 type Member struct {
-	Claim      *engine.Claim
-	sync.Mutex // held from when a round asks the member until its answer, or the limit, is dealt with
+	Claim *engine.Claim
+	// The mutex keeps rounds from using the claim concurrently. A round locks it before
+	// it sends the acquire, and unlocks it after it has processed the reply or timeout.
+	sync.Mutex
 
-	maybe atomic.Int64 // until when (Unix time, ns) the member may be locked by a round that had no answer
+	// The time, in Unix nanoseconds, until which an acquire that got no reply may keep
+	// the member locked.
+	unconfirmedUntil atomic.Int64
 }
 
-// shortestLease is what all members have: without one of the caller's, each client has its own.
+// shortestLease returns the shortest lease among the claims. The leases can differ if the
+// caller set no fixed lease, because each member then uses its own watchdog lease.
 func shortestLease(claims []*engine.Claim) time.Duration {
 	lease := claims[0].Lease()
 	for _, c := range claims {
@@ -83,28 +96,30 @@ func shortestLease(claims []*engine.Claim) time.Duration {
 	return lease
 }
 
-// limit is how long one member may take to answer: a small part of the lease.
-func limit(lease time.Duration) time.Duration {
-	return min(max(lease/20, 100*time.Millisecond), LongestLimit, lease/2)
+// roundTimeout returns how long a round waits for a member's reply. It is a small part of
+// the lease, so that an unresponsive server does not use up the validity.
+func roundTimeout(lease time.Duration) time.Duration {
+	return min(max(lease/20, 100*time.Millisecond), MaxRoundTimeout, lease/2)
 }
 
-// LongestLimit is the most that one member gets to answer.
-const LongestLimit = 500 * time.Millisecond
+// MaxRoundTimeout is the longest that a round waits for a member's reply.
+const MaxRoundTimeout = 500 * time.Millisecond
 
-// drift is what is taken off the validity for clocks that run apart: 1 % and 2 ms, see
+// drift returns the allowance for clock drift that is subtracted from the validity: 1% of
+// the lease plus 2 ms. See
 // https://redis.io/docs/latest/develop/use/patterns/distributed-locks/
 func drift(lease time.Duration) time.Duration { return lease/100 + 2*time.Millisecond }
 
-// Run asks round by round, until there is a majority or the wait is over.
-func (a *Acquisition) Run(inquiry backend.RetryState) (*group.Hold, error) {
+// Run runs rounds until one wins a majority, the lock is refused, or the wait ends.
+func (a *Acquisition) Run(retry backend.RetryState) (*group.Hold, error) {
 	if err := a.Group.CheckReentry(a.ctx); err != nil {
 		return nil, err
 	}
 	for {
 		if a.wait.Err() != nil {
-			return nil, a.over()
+			return nil, a.waitError()
 		}
-		inquiry.LastTry = time.Now()
+		retry.LastTry = time.Now()
 		res := a.Round()
 		switch {
 		case res.Hold != nil:
@@ -112,25 +127,28 @@ func (a *Acquisition) Run(inquiry backend.RetryState) (*group.Hold, error) {
 		case res.Refused != nil:
 			return nil, res.Refused
 		}
-		if !a.Again(res) {
-			return nil, a.over()
+		if !a.WaitToRetry(res) {
+			return nil, a.waitError()
 		}
 		if a.busy {
-			inquiry.RecordBusy()
+			retry.RecordBusy()
 		} else {
-			inquiry.RecordError(a.last, false)
-			inquiry.LogIfProlonged(0)
+			retry.RecordError(a.lastErr, false)
+			retry.LogIfProlonged(0)
 		}
 	}
 }
 
-// Again learns from a round that failed and waits before the next one; false if there is none.
-func (a *Acquisition) Again(res Result) bool {
+// WaitToRetry records the outcome of a failed round and waits until the next one is due.
+// It returns false if there is to be no further round.
+func (a *Acquisition) WaitToRetry(res Result) bool {
 	contended := len(res.busy) > 0 && len(res.busy)+res.won >= a.Majority
-	if contended || a.last == nil || a.wait.Err() == nil { // one that the end of the wait cut short tells less than those before
-		a.busy, a.last = contended, backend.MarkUnavailable(res.err(len(a.Members)))
+	// A round that was interrupted by the end of the wait is less informative than the
+	// previous one, so it replaces that outcome only if it found contention.
+	if contended || a.lastErr == nil || a.wait.Err() == nil {
+		a.busy, a.lastErr = contended, backend.MarkUnavailable(res.err(len(a.Members)))
 	}
-	if a.single {
+	if a.singleAttempt {
 		return false
 	}
 	if contended {
@@ -144,45 +162,51 @@ func (a *Acquisition) Again(res Result) bool {
 	return true
 }
 
-// over tells why the waiting ended.
-func (a *Acquisition) over() error {
-	err := a.last
+// waitError returns the error for a call that ends without the lock.
+func (a *Acquisition) waitError() error {
+	err := a.lastErr
 	switch {
 	case errors.Is(context.Cause(a.wait), locking.ErrClosed):
 		return locking.ErrClosed
 	case a.busy:
 		err = locking.ErrNotAcquired
 	case err == nil:
-		err = backend.MarkUnavailable(backend.ErrNoReply) // the wait was over before the first round
+		// The wait ended before the first round.
+		err = backend.MarkUnavailable(backend.ErrNoReply)
 	}
 	return backend.WithContextError(a.ctx, err)
 }
 
-// pause waits before the next round: if others have the lock, for a message or the end of
-// a lease; if nobody got a majority, for a random time, or those who meet would meet again.
-func (a *Acquisition) pause(res Result, taken bool) bool {
-	// Those who met are apart after a few times as long as a round takes.
+// pause waits before the next round. If other owners hold the lock, it waits for a
+// release notification or for a lease to expire. Otherwise it backs off for a random
+// time, so that contenders that split the vote do not collide again.
+//
+// It returns false if the wait ends, or if subscribing fails on so many members that the
+// rest are not a majority.
+func (a *Acquisition) pause(res Result, heldByOthers bool) bool {
+	// A random delay of a few times the round's duration separates the contenders.
 	d := time.Millisecond + rand.N(max(res.took, time.Millisecond)<<min(a.rounds+1, 5))
 	var wake chan struct{}
-	if taken {
-		d, wake = a.shortest(res), a.wake
-		var deaf []error
+	if heldByOthers {
+		d, wake = a.busyDelay(res), a.wake
+		var subscribeErrs []error
 		for _, c := range res.busy {
 			if err := c.Subscribe(a.wake); err != nil {
-				deaf = append(deaf, c.Lock.MemberError(err))
+				subscribeErrs = append(subscribeErrs, c.Lock.MemberError(err))
 			}
 		}
-		if len(deaf) > len(a.Members)-a.Majority { // otherwise the timer has to do where messages are refused
-			a.busy, a.last = false, errors.Join(deaf...)
+		// With fewer failures, the timer covers the members without a subscription.
+		if len(subscribeErrs) > len(a.Members)-a.Majority {
+			a.busy, a.lastErr = false, errors.Join(subscribeErrs...)
 			return false
 		}
 	}
-	timer := time.NewTimer(min(d, longestPause))
+	timer := time.NewTimer(min(d, maxPause))
 	defer timer.Stop()
 	select {
 	case <-wake:
 		a.Span.Event(tracing.EventWakeUp)
-		return a.breathe()
+		return a.sleepAfterWakeUp()
 	case <-timer.C:
 		return true
 	case <-a.wait.Done():
@@ -190,12 +214,13 @@ func (a *Acquisition) pause(res Result, taken bool) bool {
 	}
 }
 
-// longestPause is how long a waiter waits at most, whatever it was told.
-const longestPause = 5 * time.Second
+// maxPause limits the time between rounds, whatever TTL the servers reported.
+const maxPause = 5 * time.Second
 
-// breathe lets the other members be released too, and whoever else was woken go first or
-// last.
-func (a *Acquisition) breathe() bool {
+// sleepAfterWakeUp waits up to 3 ms after a notification. That gives the holder time to
+// release its other members, and spreads out the waiters that were woken together. It
+// returns false if the wait ends first.
+func (a *Acquisition) sleepAfterWakeUp() bool {
 	timer := time.NewTimer(rand.N(3 * time.Millisecond))
 	defer timer.Stop()
 	select {
@@ -206,10 +231,10 @@ func (a *Acquisition) breathe() bool {
 	}
 }
 
-// shortest is when the first of the members that are taken may be free, but not later
-// than a waiter asks anyway, and a little apart from others.
-func (a *Acquisition) shortest(res Result) time.Duration {
-	d := longestPause
+// busyDelay returns the time until the first busy member may expire, at most maxPause,
+// plus jitter to separate this waiter from others.
+func (a *Acquisition) busyDelay(res Result) time.Duration {
+	d := maxPause
 	for _, c := range res.busy {
 		d = min(d, c.BusyFor())
 	}

@@ -1,7 +1,10 @@
-// Package quorum acquires the same lock on a majority of independent servers, for quorum locks, and for multi locks that have
-// some among their members. redlock/doc.go says what is promised, and why.
+// Package quorum acquires the same lock on a majority of independent servers. It
+// implements the Redlock algorithm for quorum locks, including those that are members of
+// a multi lock. The documentation of package redlock states the guarantees.
 //
-//	acquisition.go   one call on its way: round by round, with pauses
-//	round.go         one round: all servers are asked at once
-//	keeper.go        acquires members again that a hold misses
+// An [Acquisition] runs rounds until one succeeds, and pauses between them. A round sends
+// the acquire to all servers concurrently and counts the replies as votes. It can be
+// decided before all replies have arrived, so a round can outlive the Lock call: a late
+// grant joins the hold or is released. Afterwards, a keeper periodically acquires the
+// members that the hold is missing.
 package quorum

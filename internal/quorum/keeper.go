@@ -11,27 +11,28 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
-// A keeper gets the members back that a quorum hold misses: those that did not answer
-// when it was acquired, and those that came back without the lock. A member that is asked
-// again gives nothing away, because a majority has the lock all along.
+// A keeper acquires the members that a quorum hold is missing: those that did not reply
+// when the lock was acquired, and those whose server came back without the lock. This
+// does not weaken mutual exclusion, because the hold has a majority the whole time.
 type keeper struct {
-	group *group.Group
-	every time.Duration
-	outer []*group.Hold // those that this one was re-entered from
+	group    *group.Group
+	interval time.Duration
+	outer    []*group.Hold // the group holds that the caller's context carried
 
-	ctx    context.Context // ends with the hold
+	ctx    context.Context // canceled when the hold ends
 	cancel context.CancelFunc
 	mu     sync.Mutex
 	timer  *time.Timer
 }
 
-// Keep has a keeper look after a hold until it ends, if its members are renewed for as long as it lives.
-func (a *Acquisition) Keep(h *group.Hold) {
-	if a.ask.Lease != 0 || a.ask.MaxHold != 0 {
+// StartKeeper starts a keeper that runs until h ends. Only a hold that is renewed
+// indefinitely gets one, so it does nothing with a fixed lease or WithMaxHold.
+func (a *Acquisition) StartKeeper(h *group.Hold) {
+	if a.options.Lease != 0 || a.options.MaxHold != 0 {
 		return
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	k := &keeper{group: a.Group, every: a.Lease / 3, outer: group.HoldsFromContext(a.ctx), ctx: ctx, cancel: cancel}
+	k := &keeper{group: a.Group, interval: a.Lease / 3, outer: group.HoldsFromContext(a.ctx), ctx: ctx, cancel: cancel}
 	live := h.SetKeeper(k.stop)
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -39,7 +40,8 @@ func (a *Acquisition) Keep(h *group.Hold) {
 		k.cancel()
 		return
 	}
-	k.timer = time.AfterFunc(k.every+k.every/10, func() { k.look(h) }) // when first renewals have been due
+	// The first run comes just after the first renewals are due.
+	k.timer = time.AfterFunc(k.interval+k.interval/10, func() { k.restoreMissing(h) })
 }
 
 func (k *keeper) stop() {
@@ -51,24 +53,27 @@ func (k *keeper) stop() {
 	}
 }
 
-// look asks the members that are missing, one after the other, each for the short limit. After a loss it waits until the renewals
-// of all others have been due: if the lock was forced on all servers, the hold is to find that out, and not to get back
-// one after the other.
-func (k *keeper) look(h *group.Hold) {
-	if wait := k.every - time.Since(h.LastLoss()); wait > 0 {
-		k.again(wait + k.every/10)
+// restoreMissing tries to acquire each missing member in turn, and schedules its next
+// run.
+//
+// After a member is lost, it first waits until every other member's renewal has been due.
+// If the lock was force-unlocked on all servers, the hold must discover that and end.
+// Without the delay, it could reacquire the members one by one as it lost them.
+func (k *keeper) restoreMissing(h *group.Hold) {
+	if wait := k.interval - time.Since(h.LastLoss()); wait > 0 {
+		k.schedule(wait + k.interval/10)
 		return
 	}
 	for _, m := range k.group.Locks {
-		if k.ctx.Err() == nil && !h.Has(m) && !h.IsPending(m) && !k.follows(m) {
-			k.fetch(h, m)
+		if k.ctx.Err() == nil && !h.Has(m) && !h.IsPending(m) && !k.outerWillAcquire(m) {
+			k.acquire(h, m)
 		}
 	}
-	k.again(k.every)
+	k.schedule(k.interval)
 }
 
-// again has look called after that time, unless the hold has ended.
-func (k *keeper) again(after time.Duration) {
+// schedule runs restoreMissing after the given delay, unless the hold has ended.
+func (k *keeper) schedule(after time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.ctx.Err() == nil {
@@ -76,18 +81,20 @@ func (k *keeper) again(after time.Duration) {
 	}
 }
 
-// follows tells whether an outer hold is itself about to acquire this member again. Then let it, and re-enter the member after that:
-// otherwise the two would compete for one lock. An outer hold without a keeper acquires nothing, so it is not waited for.
-func (k *keeper) follows(m *engine.Lock) bool {
+// outerWillAcquire reports whether the keeper of an outer hold is going to acquire m. If
+// so, this keeper waits and reenters m afterwards, because otherwise the two would
+// compete for the same lock. An outer hold without a keeper acquires nothing, so it is
+// not waited for.
+func (k *keeper) outerWillAcquire(m *engine.Lock) bool {
 	return slices.ContainsFunc(k.outer, func(outer *group.Hold) bool {
 		return outer.InGroup(m) && outer.HasKeeper() && !outer.Has(m)
 	})
 }
 
-func (k *keeper) fetch(h *group.Hold, m *engine.Lock) {
-	wait, cancel := context.WithTimeout(k.ctx, limit(3*k.every))
+func (k *keeper) acquire(h *group.Hold, m *engine.Lock) {
+	wait, cancel := context.WithTimeout(k.ctx, roundTimeout(3*k.interval))
 	defer cancel()
-	owners := context.Background() // with that of the innermost hold that has the member
+	owners := context.Background() // gets the owner of the innermost outer hold that has m
 	for _, outer := range k.outer {
 		for _, held := range outer.LiveMembers() {
 			if m.Owns(held) {
@@ -97,7 +104,7 @@ func (k *keeper) fetch(h *group.Hold, m *engine.Lock) {
 	}
 	claims, err := engine.NewClaims(owners, wait, locking.Acquire{}, m)
 	if err != nil {
-		return // its client is closed
+		return // the member's client is closed
 	}
 	c := claims[0]
 	defer c.End()

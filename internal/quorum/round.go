@@ -18,330 +18,365 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
-// A round asks every member once, at the same time, each with a short limit. What a member
-// answers when the round is decided already joins the hold, or is given back.
+// A round tries every member once, concurrently and with a short timeout. A member that
+// is granted after the round has been decided joins the hold, or is released if it
+// cannot.
 type round struct {
 	a     *Acquisition
 	start time.Time
-	outer *group.Hold // that this one re-enters, or nil
+	outer *group.Hold // the hold that this call reenters, or nil
 
-	bounded context.Context // ends with the limit, also for those who are asked while the hold has begun
-	cancel  func()
-	unbound func() // ends what waits for the limit, and for half of it
+	// ctx expires after the round's timeout. It outlives the Lock call, so that members
+	// can still reply after the hold has begun.
+	ctx        context.Context
+	cancel     func()
+	stopTimers func() // stops the callbacks for the timeout and for half of it
 
-	asked []*vote // of those that were not still in the round before
+	votes []*vote // one per member that the previous round was no longer using
 
-	mu      sync.Mutex
-	won     []*engine.Claim
-	vain    []*engine.Claim // those of them that are to be given back
+	mu          sync.Mutex
+	won         []*engine.Claim
+	toRelease   []*engine.Claim // won claims that must be released because the round failed
+	busy        []*engine.Claim
+	errs        []error
+	refused     error
+	expired     bool // a majority was won, but with no validity left
+	outstanding int  // members that have not replied
+	awaited     int  // outstanding members that were not marked unresponsive
+	decided     bool
+	hold        *group.Hold
+	changed     chan struct{} // signals that the round can be decided; capacity 1
+}
+
+// A Result is the state of a round when it was decided.
+type Result struct {
+	Hold *group.Hold
+	// Refused is set if retrying is pointless: too many servers refused permanently, or
+	// the hold being reentered is lost.
+	Refused error
+
+	won     int
 	busy    []*engine.Claim
 	errs    []error
-	refused error
-	stale   bool // a majority, but with no validity left
-	left    int  // members that have not answered
-	awaited int  // of those, the ones that answered the last time
-	over    bool // decided
-	hold    *group.Hold
-	changed chan struct{} // capacity 1
+	expired bool // a majority was won, but with no validity left
+	took    time.Duration
 }
 
-// A Result is what a round had come to when it was decided.
-type Result struct {
-	Hold    *group.Hold
-	Refused error // by so many that a majority is not possible
-
-	won   int
-	busy  []*engine.Claim
-	errs  []error
-	stale bool // a majority said yes, with no validity left
-	took  time.Duration
-}
-
-// Round asks all members, and returns once it is decided: there is a majority, or others have so many that there is none to
-// win, or all have answered, or the limit is over. It does not wait for those that were silent the
-// last time if the others make it clear.
+// Round tries all members and returns when the round is decided (see canDecide), its
+// timeout expires, or the caller's wait ends. If it fails, it releases the members that
+// it won in the background.
 func (a *Acquisition) Round() Result {
-	t := &round{a: a, start: time.Now(), outer: a.Group.OuterHold(a.ctx), changed: make(chan struct{}, 1)}
-	t.bounded, t.cancel = context.WithTimeout(context.WithoutCancel(a.ctx), limit(a.Lease))
+	r := &round{a: a, start: time.Now(), outer: a.Group.OuterHold(a.ctx), changed: make(chan struct{}, 1)}
+	r.ctx, r.cancel = context.WithTimeout(context.WithoutCancel(a.ctx), roundTimeout(a.Lease))
 	a.Span.Attempt()
-	free := make([]*vote, 0, len(a.Members))
+	votes := make([]*vote, 0, len(a.Members))
 	for _, m := range a.Members {
 		if !m.TryLock() {
-			t.errs = append(t.errs, m.Claim.Lock.MemberError(backend.ErrNoReply))
-			continue // it is still in the round before
+			r.errs = append(r.errs, m.Claim.Lock.MemberError(backend.ErrNoReply))
+			continue // the previous round is still using the member
 		}
-		silent := m.Claim.Lock.Server().IsUnresponsive()
-		free = append(free, &vote{Member: m, wasSilent: silent})
-		t.left++
-		if !silent {
-			t.awaited++
-		}
-	}
-	t.asked = free
-	all := func() {
-		for _, f := range free {
-			t.heard(f)
+		unresponsive := m.Claim.Lock.Server().IsUnresponsive()
+		votes = append(votes, &vote{Member: m, wasUnresponsive: unresponsive})
+		r.outstanding++
+		if !unresponsive {
+			r.awaited++
 		}
 	}
-	off, half := context.AfterFunc(t.bounded, all), time.AfterFunc(limit(a.Lease)/2, all)
-	t.unbound = func() { off(); half.Stop() }
-	if len(free) == 0 {
-		t.end()
+	r.votes = votes
+	collectAll := func() {
+		for _, v := range votes {
+			r.collect(v)
+		}
 	}
-	a.users.Add(int32(len(free)))
-	for _, f := range free {
-		f.Claim.SetWaitContext(t.bounded)
-		t.ask(f)
+	stopCollect, halfway := context.AfterFunc(r.ctx, collectAll), time.AfterFunc(roundTimeout(a.Lease)/2, collectAll)
+	r.stopTimers = func() { stopCollect(); halfway.Stop() }
+	if len(votes) == 0 {
+		r.stop()
 	}
-	for !t.decide(false) {
+	a.refs.Add(int32(len(votes)))
+	for _, v := range votes {
+		v.Claim.SetWaitContext(r.ctx)
+		r.send(v)
+	}
+	for !r.decide(false) {
 		select {
-		case <-t.changed:
-		case <-t.bounded.Done():
-			t.decide(true)
+		case <-r.changed:
+		case <-r.ctx.Done():
+			r.decide(true)
 		case <-a.wait.Done():
-			if t.decide(true); t.hold == nil {
-				t.cancel() // nobody wants the answers any more
+			if r.decide(true); r.hold == nil {
+				r.cancel() // the remaining replies are no longer needed
 			}
 		}
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return Result{t.hold, t.refused, len(t.won), slices.Clone(t.busy), append(slices.Clone(t.errs), t.silent()...), t.stale, time.Since(t.start)}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return Result{
+		r.hold, r.refused, len(r.won), slices.Clone(r.busy),
+		append(slices.Clone(r.errs), r.noReplyErrors()...), r.expired, time.Since(r.start),
+	}
 }
 
-// silent is an error for each member that has not answered, if there is no hold. Under t.mu.
-func (t *round) silent() (errs []error) {
-	if t.hold != nil || t.left == 0 {
+// noReplyErrors returns an error for each member that has not replied, or nil if the
+// round produced a hold. r.mu must be held.
+func (r *round) noReplyErrors() (errs []error) {
+	if r.hold != nil || r.outstanding == 0 {
 		return nil
 	}
-	for _, f := range t.asked {
+	for _, v := range r.votes {
 		switch {
-		case f.counted:
-		case f.lost != nil:
-			errs = append(errs, f.lost)
+		case v.counted:
+		case v.noReplyErr != nil:
+			errs = append(errs, v.noReplyErr)
 		default:
-			errs = append(errs, f.Claim.Lock.MemberError(backend.ErrNoReply))
+			errs = append(errs, v.Claim.Lock.MemberError(backend.ErrNoReply))
 		}
 	}
 	return errs
 }
 
-// A vote is one member's part in a round.
+// A vote is one member's state in a round.
 type vote struct {
 	*Member
-	wasSilent bool                // the last time
-	call      *script.Call        // that was started; nil: it is asked by a goroutine of its own
-	owner     holding.OwnerLookup // that it was started for
+	wasUnresponsive bool                // the server's state when the round began
+	call            *script.Call        // the asynchronous acquire; nil if a goroutine sends it
+	owner           holding.OwnerLookup // the owner that call acquires for
 
 	// Guarded by round.mu.
-	heard   bool  // its call was dealt with
-	lost    error // why it is asked further
-	counted bool
-	known   bool // it is known whether the member was acquired
+	collected    bool  // collect has handled call
+	noReplyErr   error // why call is being retried
+	counted      bool
+	outcomeKnown bool // it is certain whether the member was acquired
 }
 
-// ask asks one member. Mostly nothing has to be waited for before, and the answer is heard
-// where it arrives.
-func (t *round) ask(f *vote) {
-	call := f.Claim.Start()
+// send starts the acquire of one member. Usually nothing has to be waited for first, so
+// the call is asynchronous and its reply is handled by the goroutine that receives it. A
+// claim that may block gets its own goroutine.
+func (r *round) send(v *vote) {
+	call := v.Claim.Start()
 	if call == nil {
-		go func() { // ends with the limit
+		go func() { // bounded by the round's timeout
 			var busy *engine.Claim
-			err := f.Claim.PrepareOnce() // the next round asks again; what this one says is known before the limit
+			// Do not retry here, so that an error is known before the timeout. The next
+			// round retries.
+			err := v.Claim.PrepareOnce()
 			if err == nil {
-				busy, err = engine.TryAcquireAll([]*engine.Claim{f.Claim})
+				busy, err = engine.TryAcquireAll([]*engine.Claim{v.Claim})
 			}
-			t.count(f, busy != nil, err)
+			r.count(v, busy != nil, err)
 		}()
 		return
 	}
-	t.mu.Lock()
-	f.call, f.owner = call, f.Claim.OwnerLookup()
-	t.mu.Unlock()
-	call.OnDone(func(*script.Call) { t.heard(f) })
-	if t.bounded.Err() != nil { // the limit may have found nothing yet
-		t.heard(f)
+	r.mu.Lock()
+	v.call, v.owner = call, v.Claim.OwnerLookup()
+	r.mu.Unlock()
+	call.OnDone(func(*script.Call) { r.collect(v) })
+	if r.ctx.Err() != nil { // the timeout may have fired before v.call was set
+		r.collect(v)
 	}
 }
 
-// heard takes what a started call has come to, once: its answer, or at the limit that there is none. If the connection was
-// lost, or is silent for half of the time, another one is tried for the rest of it.
-func (t *round) heard(f *vote) {
-	t.mu.Lock()
-	first := f.call != nil && !f.heard
+// collect handles the outcome of an asynchronous acquire. It is called on the reply, at
+// half of the timeout and at the timeout, and only the first call has an effect. If the
+// connection was lost or there is no reply at half time, it retries on another connection
+// for the rest of the timeout.
+func (r *round) collect(v *vote) {
+	r.mu.Lock()
+	first := v.call != nil && !v.collected
 	if first {
-		f.heard = true
+		v.collected = true
 	}
-	t.mu.Unlock()
+	r.mu.Unlock()
 	if !first {
 		return
 	}
-	if err := f.Claim.NoReplyError(f.call); err != nil && t.bounded.Err() == nil {
-		t.mu.Lock()
-		f.lost = err
-		t.mu.Unlock()
-		go func() { // ends with the limit
-			busy, err := f.Claim.Resume(f.call)
-			t.count(f, busy, err)
+	if err := v.Claim.NoReplyError(v.call); err != nil && r.ctx.Err() == nil {
+		r.mu.Lock()
+		v.noReplyErr = err
+		r.mu.Unlock()
+		go func() { // bounded by the round's timeout
+			busy, err := v.Claim.Resume(v.call)
+			r.count(v, busy, err)
 		}()
 		return
 	}
-	busy, err := f.Claim.Collect(f.call)
-	t.count(f, busy, err)
+	busy, err := v.Claim.Collect(v.call)
+	r.count(v, busy, err)
 }
 
-// count counts what a member has said. A server that does not answer is silent from then on, until it answers again: for
-// the whole limit, or because nobody listens at its address. What was not asked changes nothing: an
-// owner was not free in time, or the hold that is re-entered is lost.
-func (t *round) count(f *vote, busy bool, err error) {
+// count records a member's outcome and wakes Round if the round can now be decided.
+//
+// It also updates the server's state. A server that does not reply within the timeout, or
+// refuses the connection, is marked unresponsive until it replies again. The state is
+// unchanged if nothing was sent, which happens when the owner could not be reserved in
+// time or the hold being reentered is lost.
+func (r *round) count(v *vote, busy bool, err error) {
 	switch {
 	case !engine.WasSent(err), errors.Is(err, locking.ErrLost):
-	case err == nil, spoke(err), backend.ClassOf(err) == script.Refused:
-		f.Claim.Lock.Server().SetUnresponsive(false)
-	case !errors.Is(t.bounded.Err(), context.Canceled):
-		f.Claim.Lock.Server().SetUnresponsive(true)
+	case err == nil, isReply(err), backend.ClassOf(err) == script.Refused:
+		v.Claim.Lock.Server().SetUnresponsive(false)
+	case !errors.Is(r.ctx.Err(), context.Canceled):
+		v.Claim.Lock.Server().SetUnresponsive(true)
 	}
-	t.mu.Lock()
-	f.counted = true
-	t.left--
-	if !f.wasSilent {
-		t.awaited--
+	r.mu.Lock()
+	v.counted = true
+	r.outstanding--
+	if !v.wasUnresponsive {
+		r.awaited--
 	}
 	won := err == nil && !busy
-	late := won && t.over
+	late := won && r.decided
 	switch {
-	case late: // into the hold, or back
+	case late: // joins the hold or is released below
 	case won:
-		t.won = append(t.won, f.Claim)
+		r.won = append(r.won, v.Claim)
 	case busy:
-		t.busy = append(t.busy, f.Claim)
+		r.busy = append(r.busy, v.Claim)
 	default:
-		t.errs = append(t.errs, err)
+		r.errs = append(r.errs, err)
 	}
-	last, h, ripe := t.left == 0, t.hold, t.ripe()
-	if f.known = won || !f.Claim.MayBeLocked(err); !f.known {
-		f.maybe.Store(time.Now().Add(t.a.longest).UnixNano())
+	last, h, canDecide := r.outstanding == 0, r.hold, r.canDecide()
+	if v.outcomeKnown = won || !v.Claim.MayBeLocked(err); !v.outcomeKnown {
+		v.unconfirmedUntil.Store(time.Now().Add(r.a.longestLease).UnixNano())
 	}
 	if h != nil && !late {
-		h.RemovePending(f.owner)
-		h.TrackUnconfirmed(f.Claim.Lock, time.Unix(0, f.maybe.Load()))
+		h.RemovePending(v.owner)
+		h.TrackUnconfirmed(v.Claim.Lock, time.Unix(0, v.unconfirmedUntil.Load()))
 	}
 	if !late {
-		f.Unlock() // before anybody sees that it has answered: then the next round may ask it
+		// Unlock the member before its vote becomes visible, so that the next round can
+		// use it.
+		v.Unlock()
 	}
-	t.mu.Unlock()
+	r.mu.Unlock()
 	if late {
-		join(h, f)
-		f.Unlock()
+		joinOrRelease(h, v)
+		v.Unlock()
 	}
 	if last {
-		t.end()
+		r.stop()
 	}
-	if ripe { // a wake-up for each member would cost more than all else
+	if canDecide { // waking Round for every reply would dominate the cost
 		select {
-		case t.changed <- struct{}{}:
+		case r.changed <- struct{}{}:
 		default:
 		}
 	}
-	t.a.Leave()
+	r.a.Unref()
 }
 
-// end stops the limit, as all have answered.
-func (t *round) end() {
-	t.unbound()
-	t.cancel()
+// stop cancels the round's timers and context once no reply is outstanding.
+func (r *round) stop() {
+	r.stopTimers()
+	r.cancel()
 }
 
-// join takes what was won when its round was over into the hold, if there is one. Under no mutex of the
-// round's: a hold that turns out to have ended tells the caller's tracer.
-func join(h *group.Hold, f *vote) {
-	joined := h != nil && h.Join(f.Claim.Lock, f.Claim.Hold())
+// joinOrRelease adds a member that was granted after its round was decided to h. It
+// releases the member if h is nil or refuses it. The round's mutex must not be held,
+// because Join can discover that the hold has ended and call the user's tracer.
+func joinOrRelease(h *group.Hold, v *vote) {
+	joined := h != nil && h.Join(v.Claim.Lock, v.Claim.Hold())
 	if h != nil {
-		h.RemovePending(f.owner)
+		h.RemovePending(v.owner)
 	}
 	if !joined {
-		f.Claim.ReleaseAsync()
+		v.Claim.ReleaseAsync()
 	}
 }
 
-// decide decides the round if it can be, or must, and tells whether it is over. What was won in vain is given back.
-func (t *round) decide(must bool) (over bool) {
-	t.mu.Lock()
-	if !t.over && (must || t.ripe()) {
-		t.finish()
+// decide decides the round if the votes allow it or force is set, and reports whether the
+// round is decided. If the round failed, it releases the members that were won.
+func (r *round) decide(force bool) (decided bool) {
+	r.mu.Lock()
+	if !r.decided && (force || r.canDecide()) {
+		r.finish()
 	}
-	over = t.over
-	vain := t.vain
-	t.vain = nil
-	t.mu.Unlock()
-	for _, c := range vain { // under no mutex: how to publish may have to be asked
-		c.ReleaseAsync() // its owner is used up
+	decided = r.decided
+	toRelease := r.toRelease
+	r.toRelease = nil
+	r.mu.Unlock()
+	// Release outside the mutex, because finding the publish command may need a round
+	// trip.
+	for _, c := range toRelease {
+		c.ReleaseAsync() // the claim's next acquire uses a new owner, unless it reenters
 	}
-	return over
+	return decided
 }
 
-// ripe tells whether there is enough to decide. Under t.mu.
-func (t *round) ripe() bool {
-	need := t.a.Majority
-	clear := len(t.won) >= need || len(t.won)+t.left < need // whether there is a majority
-	return t.left == 0 || t.a.Early && len(t.won) >= need || clear && t.awaited == 0 || len(t.busy) > len(t.a.Members)-need
+// canDecide reports whether there are enough votes to decide the round, which is when:
+//   - all members have replied;
+//   - a majority is won and ReturnEarly is set;
+//   - the outcome is certain and only unresponsive servers are outstanding; or
+//   - other owners hold so many members that a majority is impossible.
+//
+// r.mu must be held.
+func (r *round) canDecide() bool {
+	need := r.a.Majority
+	outcomeCertain := len(r.won) >= need || len(r.won)+r.outstanding < need
+	return r.outstanding == 0 ||
+		r.a.ReturnEarly && len(r.won) >= need ||
+		outcomeCertain && r.awaited == 0 ||
+		len(r.busy) > len(r.a.Members)-need
 }
 
-// finish decides: a majority, with enough validity left, is a hold. Otherwise everything is
-// to be given back. Under t.mu.
-func (t *round) finish() {
-	t.over = true
-	need, g := t.a.Majority, t.a.Group
-	valid := t.a.Lease - time.Since(t.start) - drift(t.a.Lease)
-	if len(t.won) >= need && valid > 0 {
-		t.hold = group.NewHold(g, t.inOrder(), need, t.a.longest)
-		if t.outer != nil && t.outer.IsLive() {
-			t.hold.SetOwner(t.outer.Owner()) // whichever member answered first then
+// finish decides the round. A majority with validity left becomes a hold. Otherwise all
+// members that were won are marked for release. r.mu must be held.
+func (r *round) finish() {
+	r.decided = true
+	need, g := r.a.Majority, r.a.Group
+	validity := r.a.Lease - time.Since(r.start) - drift(r.a.Lease)
+	if len(r.won) >= need && validity > 0 {
+		r.hold = group.NewHold(g, r.wonHolds(), need, r.a.longestLease)
+		if r.outer != nil && r.outer.IsLive() {
+			// Report the outer hold's owner, whichever member was first in its round.
+			r.hold.SetOwner(r.outer.Owner())
 		}
-		t.mayBeLocked()
+		r.trackUnconfirmed()
 		return
 	}
-	t.stale = len(t.won) >= need
-	for _, err := range t.errs {
+	r.expired = len(r.won) >= need
+	for _, err := range r.errs {
 		if errors.Is(err, locking.ErrLost) {
-			t.refused = err
+			r.refused = err
 		}
 	}
 	refusals := 0
-	for _, err := range t.errs {
+	for _, err := range r.errs {
 		if backend.ClassOf(err) == script.Refused {
 			refusals++
 		}
 	}
-	if refusals > len(t.a.Members)-need {
-		t.refused = errors.Join(t.errs...)
+	if refusals > len(r.a.Members)-need {
+		r.refused = errors.Join(r.errs...)
 	}
-	t.vain = t.won
+	r.toRelease = r.won
 }
 
-// mayBeLocked has the hold know which members may have been acquired by this round or one before, though they did
-// not say so. What comes of them joins it, is taken back, or runs out.
-func (t *round) mayBeLocked() {
-	for _, m := range t.a.Members {
-		i := slices.IndexFunc(t.asked, func(f *vote) bool { return f.Member == m })
-		if i >= 0 && t.asked[i].known {
+// trackUnconfirmed records in the new hold which members this round or an earlier one may
+// have locked without a reply. Each of them will join the hold, be rolled back or expire.
+// Members whose acquire is still in flight are also added as pending. r.mu must be held.
+func (r *round) trackUnconfirmed() {
+	for _, m := range r.a.Members {
+		i := slices.IndexFunc(r.votes, func(v *vote) bool { return v.Member == m })
+		if i >= 0 && r.votes[i].outcomeKnown {
 			if m.Claim.Hold() == nil {
-				t.hold.TrackUnconfirmed(m.Claim.Lock, time.Unix(0, m.maybe.Load()))
+				r.hold.TrackUnconfirmed(m.Claim.Lock, time.Unix(0, m.unconfirmedUntil.Load()))
 			}
 			continue
 		}
-		t.hold.TrackUnconfirmed(m.Claim.Lock, time.Now().Add(t.a.longest))
-		if i >= 0 && !t.asked[i].counted && t.asked[i].owner != nil {
-			t.hold.AddPending(t.asked[i].owner)
+		r.hold.TrackUnconfirmed(m.Claim.Lock, time.Now().Add(r.a.longestLease))
+		if i >= 0 && !r.votes[i].counted && r.votes[i].owner != nil {
+			r.hold.AddPending(r.votes[i].owner)
 		}
 	}
 }
 
-// inOrder are the holds that were won in the order of the members, but first those of
-// owners that had the lock before: a member that a re-entered hold did not have begins anew.
-func (t *round) inOrder() (won []holding.MemberHold) {
-	for _, l := range t.a.Group.Locks {
-		for _, c := range t.won {
+// wonHolds returns the holds that were won, by descending hold count and then in member
+// order. In a reentry, that puts the outer hold's owners first: a member that the outer
+// hold did not have starts with a new owner and a count of 1.
+func (r *round) wonHolds() (won []holding.MemberHold) {
+	for _, l := range r.a.Group.Locks {
+		for _, c := range r.won {
 			if c.Lock == l {
 				won = append(won, c.Hold())
 			}
@@ -351,27 +386,30 @@ func (t *round) inOrder() (won []holding.MemberHold) {
 	return won
 }
 
-// err tells what went wrong where nobody else has the lock: how many answered, and what the others
-// said or did not say.
-func (o Result) err(n int) error {
-	answered := n
-	for _, err := range o.errs {
-		if !spoke(err) {
-			answered--
+// err describes a failed round of n members: how many replied, how many granted the lock,
+// and the errors of the others.
+func (res Result) err(n int) error {
+	replied := n
+	for _, err := range res.errs {
+		if !isReply(err) {
+			replied--
 		}
 	}
-	if o.stale {
-		return fmt.Errorf("holdfast: %d of %d servers granted the lock, but too late: %w", o.won, n, engine.ErrReplyAfterExpiry)
+	if res.expired {
+		return fmt.Errorf("holdfast: %d of %d servers granted the lock, but too late: %w",
+			res.won, n, engine.ErrReplyAfterExpiry)
 	}
-	if len(o.errs) == 0 {
-		return fmt.Errorf("holdfast: no quorum: %d of %d servers replied and %d agreed, but a majority is required", answered, n, o.won)
+	if len(res.errs) == 0 {
+		return fmt.Errorf("holdfast: no quorum: %d of %d servers replied and %d agreed, but a majority is required",
+			replied, n, res.won)
 	}
-	return fmt.Errorf("holdfast: no quorum: %d of %d servers replied and %d agreed, but a majority is required: %w", answered, n, o.won, errors.Join(o.errs...))
+	return fmt.Errorf("holdfast: no quorum: %d of %d servers replied and %d agreed, but a majority is required: %w",
+		replied, n, res.won, errors.Join(res.errs...))
 }
 
-// spoke tells whether an error is what Redis said, or what it said came too late; otherwise it
-// was silent.
-func spoke(err error) bool {
+// isReply reports whether err shows that the server replied, either with an error or too
+// late.
+func isReply(err error) bool {
 	var reply redis.Error
 	return errors.As(err, &reply) || errors.Is(err, engine.ErrReplyAfterExpiry)
 }

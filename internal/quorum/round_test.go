@@ -41,25 +41,25 @@ func oneLeftAt(t *testing.T, addr string) (*round, *vote) {
 	}
 	c := claims[0]
 	t.Cleanup(c.End)
-	a := &Acquisition{Group: &group.Group{}, Majority: 2, Members: make([]*Member, 3), wait: context.Background(), Done: func() {}}
-	a.users.Store(2) // the member's, and the call's
+	a := &Acquisition{Group: &group.Group{}, Majority: 2, Members: make([]*Member, 3), wait: context.Background(), EndClaims: func() {}}
+	a.refs.Store(2) // the member's, and the call's
 	f := &vote{Member: &Member{Claim: c}}
 	f.Lock()
-	return &round{a: a, bounded: context.Background(), left: 1, awaited: 1, changed: make(chan struct{}, 1), unbound: func() {}, cancel: func() {}}, f
+	return &round{a: a, ctx: context.Background(), outstanding: 1, awaited: 1, changed: make(chan struct{}, 1), stopTimers: func() {}, cancel: func() {}}, f
 }
 
 // A member that has not answered is named once, whether the limit finds it or the end of the try does.
 func TestWhoIsSilentIsNamedOnce(t *testing.T) {
 	x, f := oneLeft(t)
-	x.asked = []*vote{f}
+	x.votes = []*vote{f}
 	named := func(errs []error) bool {
 		return len(errs) == 1 && errors.Is(errs[0], backend.ErrNoReply) && strings.Contains(errs[0].Error(), `member "orders" on 127.0.0.1:1/0: `)
 	}
-	if errs := x.silent(); !named(errs) {
+	if errs := x.noReplyErrors(); !named(errs) {
 		t.Errorf("before the answer: got %v", errs)
 	}
 	x.count(f, false, f.Claim.Lock.MemberError(backend.ErrNoReply))
-	if errs := x.silent(); len(errs) != 0 || !named(x.errs) {
+	if errs := x.noReplyErrors(); len(errs) != 0 || !named(x.errs) {
 		t.Errorf("after it: got %v and %v", errs, x.errs)
 	}
 }
@@ -84,7 +84,7 @@ func TestAMemberThatHasAnsweredIsFreeForTheNextTry(t *testing.T) {
 func TestALateMemberTellsOfTheEndUnderNoMutex(t *testing.T) {
 	x, f := oneLeft(t)
 	members := []*lapsing{{}, {}}
-	x.over, x.hold = true, group.NewHold(&group.Group{Title: "red(orders, orders, orders)"}, []holding.MemberHold{members[0], members[1]}, 2, 0)
+	x.decided, x.hold = true, group.NewHold(&group.Group{Title: "red(orders, orders, orders)"}, []holding.MemberHold{members[0], members[1]}, 2, 0)
 	var told, locked atomic.Bool
 	x.hold.SetKeeper(func() {
 		told.Store(true)
@@ -119,11 +119,11 @@ func TestWhatAHoldOwes(t *testing.T) {
 		{"an answer, and none in a try that is long over", true, time.Now().Add(-time.Second), 0},
 	} {
 		x, f := oneLeft(t)
-		f.known = c.known
-		f.maybe.Store(c.stray.UnixNano())
-		x.asked, x.a.Members, x.a.longest = []*vote{f}, []*Member{f.Member}, time.Minute
+		f.outcomeKnown = c.known
+		f.unconfirmedUntil.Store(c.stray.UnixNano())
+		x.votes, x.a.Members, x.a.longestLease = []*vote{f}, []*Member{f.Member}, time.Minute
 		x.hold = group.NewHold(&group.Group{Title: "red(orders, orders, orders)"}, []holding.MemberHold{&lapsing{}, &lapsing{}}, 2, 0)
-		x.mayBeLocked()
+		x.trackUnconfirmed()
 		if n := x.hold.CountUnconfirmed(); n != c.owed {
 			t.Errorf("after %s: %d members may be locked, want %d", c.name, n, c.owed)
 		}
@@ -140,12 +140,12 @@ func TestWhatAHoldExpects(t *testing.T) {
 	for _, early := range []bool{true, false} {
 		x, f := oneLeft(t)
 		f.owner = onItsWay{}
-		x.asked, x.a.Members, x.a.longest = []*vote{f}, []*Member{f.Member}, time.Minute
+		x.votes, x.a.Members, x.a.longestLease = []*vote{f}, []*Member{f.Member}, time.Minute
 		if early {
 			x.count(f, false, backend.ErrNoReply)
 		}
-		x.over, x.hold = true, group.NewHold(&group.Group{Title: "red(orders, orders, orders)"}, []holding.MemberHold{&lapsing{}, &lapsing{}}, 2, 0)
-		x.mayBeLocked()
+		x.decided, x.hold = true, group.NewHold(&group.Group{Title: "red(orders, orders, orders)"}, []holding.MemberHold{&lapsing{}, &lapsing{}}, 2, 0)
+		x.trackUnconfirmed()
 		if !x.hold.IsPending(f.Claim.Lock) && !early {
 			t.Error("without an answer: it expects nobody")
 		}
@@ -235,7 +235,7 @@ func TestWhatAQuorumTells(t *testing.T) {
 		n    int
 		want []string
 	}{
-		{Result{won: 3, stale: true}, 3, []string{"3 of 3 servers granted the lock, but too late", engine.ErrReplyAfterExpiry.Error()}},
+		{Result{won: 3, expired: true}, 3, []string{"3 of 3 servers granted the lock, but too late", engine.ErrReplyAfterExpiry.Error()}},
 		{Result{won: 1, errs: []error{refusal, fmt.Errorf("member: %w", engine.ErrReplyAfterExpiry), backend.ErrNoReply, backend.ErrNoReply}}, 5,
 			[]string{"3 of 5 servers replied and 1 agreed", refused("").Error(), engine.ErrReplyAfterExpiry.Error(), backend.ErrNoReply.Error()}},
 		{Result{errs: []error{backend.ErrNoReply, backend.ErrNoReply, backend.ErrNoReply}}, 3, []string{"0 of 3 servers replied and 0 agreed"}},
