@@ -1,84 +1,121 @@
-// Package multilock has the lock that is made of others (Redisson's MultiLock): held if all its members are. It
-// has no key of its own in Redis: whoever locks a member alone is excluded too, and a hold's context re-enters the members.
-// The quorum lock is package redlock; its names here are what they were when it was a part of this one.
+// Package multilock implements the lock that
+// [github.com/holdfast-go/holdfast.Client.MultiLock] returns. A multi lock combines
+// several locks, its members, and is held when all of them are held. It corresponds to
+// Redisson's MultiLock.
 //
-// What it promises: all that its members promise, together. There is no moment in which a
-// caller has it without all members, or is left with some. The hold is lost as soon as one
-// member is, the cause names that member, and the others are released; at the end of a lease that the caller asked for
-// all members stay locked until it is over, or until Unlock. Members may be any locks of this
-// library: RLocks, FairLocks, quorum locks, and other multi locks, whose members count as its own; the same
-// lock twice counts once. A plain and a fair lock of one name are refused, they are one key and would wait
-// for each other; so are a quorum lock and a member of it. That is seen within one client only: name no key
-// twice through two clients of one server, that lock would wait for itself.
+// A multi lock has no Redis key of its own. It also excludes callers that lock a single
+// member, and a hold's context can be used to reenter any member.
 //
-// What it does not promise: an order among those who wait, also where all members are fair
-// locks, see below. Nor more than its servers: if one of them is down, unless it is one of a quorum lock's
-// minority, it cannot be acquired, and its holds are lost at the end of a trust window.
+// For the quorum lock, see package [redlock]. [Red] and [NewRed] are aliases for it.
 //
-// How it acquires:
+// # Members
 //
-//	ask for all, batch by batch -> all won -> a try of each quorum lock -> a majority of each -> a hold
-//	      ^                          |                     |
-//	      |                          +---------------------+-- one is busy: give back what was won, in reverse
-//	      +-- its turn has come <-- wait for that one alone, holding nothing
+// Any holdfast lock can be a member, including fair locks, quorum locks and other multi
+// locks. A nested multi lock contributes its members, and a lock that is given twice
+// counts once.
 //
-// Members are asked in one order wherever they are used, whatever order they were given in: by
-// server, by slot on a cluster, by key. A server is known by the address and database that the
-// Redis client was told, so name it alike in all processes; a client behind Sentinel
-// tells neither its sentinels nor its master's name, so all those count as one server, and locks of
-// one key in two such deployments are asked for in the order in which the holdfast clients were
-// made: make them alike too. Members of one client that are
-// on one server, or in one slot of a cluster, make a batch: one script takes all of them if all are free (where there
-// are fair locks or re-entries it asks for one after the other, and takes back those before the first that is not
-// free), so that nobody sees a part of it. They are released in one call too. Behind a sharding proxy, and until a probe has
-// shown that there is none, each member is a batch of its own. A call waits up to 100 ms for that probe.
+// Two different members must not use the same key, because they would wait for each
+// other. Examples are a plain and a fair lock with the same name, or a quorum lock and
+// one of its own members. The multi lock rejects these, but can detect them only within
+// one client. A multi lock that names one key through two clients of the same server
+// blocks itself.
 //
-// It cannot deadlock, because it holds nothing while it waits; and of those that meet,
-// the one that has the last of the locks in question, in the common order, gets the rest too (quorum locks are
-// another matter, see below).
-// The first try goes to all servers at once, since mostly nothing is taken. Every later one goes
-// from server to server, and so does a TryLock without waiting, whose first try is its
-// only one: asking at once, those that meet could all fail.
+// # Guarantees
 //
-// A member that is busy is waited for by messages: in line, or at a place in the
-// queue of a fair lock. The policy of a member with WithPolling is not asked, here and in a
-// quorum lock. That place is kept while this member is the one that is waited for, and
-// is given up when another member turns out to be busy, so that nobody stands still behind
-// somebody who waits elsewhere. So a fair member gives its turn in order, but may have
-// to be waited for again. A try that does not wait takes a fair member only if nobody stands
-// in its queue.
+// A multi lock gives all the guarantees of its members. Acquisition is all or nothing:
+// Lock returns with every member or leaves the caller with none. If the reply to an
+// acquire is lost, the member is rolled back in the background until Redis confirms the
+// release or one lease has passed. Unlock tries every member and joins the errors.
 //
-// A lease of the caller's starts anew once all are held, where there is more than one batch:
-// or the members that were acquired first would have less of it. Without one the watchdog
-// renews each member.
+// The hold is lost as soon as one member is lost. The error names that member, and the
+// other members are released. When a hold with a fixed lease reaches the end of its trust
+// window, all members stay locked until the lease expires or Unlock is called.
 //
-// Quorum locks come last, each with one try at a time, while the others are held: for the round trip to its servers,
-// or up to a try's short limit where one of them is silent. A try without a majority has everything given
-// back, and then the pause is the quorum lock's own: for a message of a member that is taken, or for a random time
-// where the votes were split. So it takes longer than by itself where many want that quorum lock, and there nobody is
-// certain to get it in the end, as with every quorum lock: of many that try without waiting, none may. While a majority
-// of its servers is silent each try holds the others for the short limit, up to half a second, in
-// vain; who wants only those has to wait for that long. A hold with
-// a lease starts it anew for all at the end, for which a server that is silent is waited for up to 3 seconds, and the
-// quorum lock's validity is checked before that.
+// Closing any member's client ends the hold with [locking.ErrClosed], unless a quorum
+// lock still has a majority without that client. The caller's work may still be running,
+// so nothing is released: the members of all clients stay locked until their leases
+// expire or Unlock is called.
 //
-// What is not known is undone: a member whose answer was lost is released in the background
-// until that is confirmed, or one lease is over. Unlock tries every member, and joins the
-// errors.
+// A multi lock does not guarantee:
 //
-// A client that is closed ends the hold with ErrClosed, whichever member it had, unless it was of a quorum
-// lock's minority. As the work
-// may go on, nothing is released: the members of all clients stay until their leases run
-// out, or Unlock comes before. The same goes for a quorum hold that is left without a majority.
+//   - FIFO order among waiters, even if all members are fair locks.
+//   - Availability while a member's server is down, unless that server is in a quorum
+//     lock's minority. The lock cannot be acquired, and existing holds are lost at the
+//     end of their trust window.
 //
-// # What is different from Redisson, and why
+// # Algorithm
 //
-// A lease is a time.Duration from the call to the end, so no round that has to be
-// repeated makes it longer; in Redisson 4.7.0 a MultiLock with a lease converts it anew
-// in each round, and holds for hours. With a wait and a lease Redisson acquires the members for twice the wait; ours
-// have the lease from the start. A failure gives back all members and tells all errors, where
-// Redisson stops at the first one and leaves the others locked. Members are acquired in one order for
-// all, where two MultiLocks of Redisson in opposite orders can hinder each other for
-// long. The wait and ctx bound the commands too, not only the waiting: TryLock with
-// 200 ms returns after 200 ms also if a server hangs.
+//	try all batches -> all won -> try each quorum lock once -> all won -> hold
+//	      ^        |                         |
+//	      |        +-------------------------+-> one is busy: release the others
+//	      |                                      in reverse order
+//	      |                                                |
+//	      +---- wait for that member, holding nothing <----+
+//
+// Every caller acquires members in the same global order, regardless of the order of the
+// arguments: by server, then by slot on a cluster, then by key. A server is identified by
+// the address and database in the Redis client's options, so use the same address in all
+// processes. A Sentinel client exposes neither its sentinels nor its master's name, so
+// all Sentinel deployments count as one server. Locks with the same key in two such
+// deployments are ordered by when their holdfast clients were created, so create those
+// clients in the same order in all processes.
+//
+// Members that share a client and a server, or a slot on a cluster, form a batch. One
+// script call acquires the whole batch atomically if all its members are free, and one
+// call releases it. If the batch includes fair locks or reentries, the script acquires
+// the members in turn and rolls them back when it finds a busy one, so other clients
+// never see a partial batch. Behind a sharding proxy, and until a probe has shown that
+// there is none, each member is a separate batch. A call waits up to 100 ms for that
+// probe.
+//
+// A multi lock cannot deadlock, because it holds nothing while it waits. Contenders also
+// make progress: the one that gets the last contested lock in the global order gets the
+// rest as well. (This does not extend to quorum locks.) The first attempt goes to all
+// servers concurrently, since the members are usually free. Later attempts go from server
+// to server, because concurrent attempts could all fail each other. For the same reason,
+// the only attempt of a TryLock without a wait is sequential.
+//
+// The caller waits for one busy member at a time, in the local wait queue or, for a fair
+// lock, in its fair queue. It is woken by pub/sub notifications; a member's WithPolling
+// policy is ignored. If another member then turns out to be busy, the caller leaves the
+// queue, so that it does not block the waiters behind it while it waits elsewhere. A fair
+// member therefore grants turns in order, but the caller may have to queue for it again.
+// An attempt that does not wait acquires a fair member only if its queue is empty.
+//
+// If there is more than one batch, a fixed lease is restarted on all members once they
+// are all held. Otherwise the members acquired first would expire early. Without a fixed
+// lease, the watchdog renews each member.
+//
+// # Quorum locks as members
+//
+// Quorum locks are acquired last, with one attempt each, while the other members are
+// held. An attempt takes one round trip to the quorum's servers, or up to the attempt's
+// timeout of at most 500 ms if one of them does not reply. If it gets no majority, the
+// multi lock releases everything and pauses as the quorum lock would: until a busy member
+// is released, or for a random time after a split vote.
+//
+// As a result:
+//
+//   - Under contention, a quorum lock takes longer to acquire as a member than by itself.
+//     As with any quorum lock, no caller is certain to succeed, and concurrent callers
+//     that do not wait may all fail.
+//   - While a majority of its servers is unresponsive, every attempt holds the other
+//     members for up to 500 ms. Callers that need only those members are delayed by that
+//     much.
+//   - A fixed lease is restarted on all members at the end, after the quorum lock's
+//     validity has been checked. That step waits up to 3 seconds for an unresponsive
+//     server.
+//
+// # Differences from Redisson
+//
+//   - Retries never change the lease. Redisson 4.7.0 converts a MultiLock's lease again
+//     in each round, which can leave the members locked for hours.
+//   - Members have the requested lease from the start. Given a wait and a lease, Redisson
+//     first acquires them for twice the wait.
+//   - After a failure, all members are released and all errors are reported. Redisson
+//     stops at the first error and leaves the other members locked.
+//   - All callers use one acquisition order. Two Redisson MultiLocks with opposite orders
+//     can obstruct each other for a long time.
+//   - The wait and the context also limit the Redis commands. TryLock with a wait of 200
+//     ms returns after 200 ms even if a server hangs.
 package multilock

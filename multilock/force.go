@@ -13,32 +13,38 @@ import (
 	"github.com/holdfast-go/holdfast/redlock"
 )
 
-// ForceUnlock frees whatever members are held, whoever holds them, and tells whether any was. It tries all. Those that go
-// together are freed in one step. If that is not all of them, it is first asked who has each, and they are freed from those alone: see
-// engine.HoldersOf.
+// ForceUnlock releases all members, whoever holds them, and reports whether any was held.
+// It tries every member and joins the errors, so it can return true together with an
+// error.
+//
+// Members in one batch are released atomically. If there are several batches or any
+// quorum locks, ForceUnlock first reads each member's owner and then releases the member
+// only from that owner. Otherwise a delayed command could take a member from the next
+// holder. Where the ACL does not permit reading the owner, and for a read lock, the
+// member is released whoever holds it.
 func (l *Multi) ForceUnlock(ctx context.Context) (bool, error) {
 	if err := l.group.CheckConfig("force-unlock"); err != nil {
 		return false, err
 	}
-	var asks []func() deed
+	var planners []func() forceStep
 	if ctx != nil {
 		l.awaitProbes(ctx)
 	}
 	all := batches(l.order(), (*engine.Lock).CanShareCall)
 	for _, batch := range all {
 		if len(all)+len(l.quorums) == 1 {
-			asks = append(asks, func() deed { return fromWhoever(ctx, batch) })
+			planners = append(planners, func() forceStep { return forceAnyOwner(ctx, batch) })
 		} else {
-			asks = append(asks, func() deed { return fromHolders(ctx, batch) })
+			planners = append(planners, func() forceStep { return forceCurrentOwners(ctx, batch) })
 		}
 	}
 	for _, q := range l.quorums {
-		asks = append(asks, func() deed { return fromHoldersOfQuorum(ctx, q) })
+		planners = append(planners, func() forceStep { return forceQuorumOwners(ctx, q) })
 	}
-	deeds, _ := group.Parallel(asks, func(ask func() deed) (deed, error) { return ask(), nil })
-	freed, errs := group.Parallel(deeds, func(d deed) (bool, error) { return d.free() })
-	for _, d := range deeds {
-		engine.PublishForceUnlock(d.held...)
+	steps, _ := group.Parallel(planners, func(plan func() forceStep) (forceStep, error) { return plan(), nil })
+	freed, errs := group.Parallel(steps, func(step forceStep) (bool, error) { return step.run() })
+	for _, step := range steps {
+		engine.PublishForceUnlock(step.targets...)
 	}
 	if err := backend.JoinMemberErrors(errs, 0); err != nil {
 		return slices.Contains(freed, true), &locking.LockError{Op: "force-unlock", Name: l.Name(), Err: err}
@@ -46,47 +52,50 @@ func (l *Multi) ForceUnlock(ctx context.Context) (bool, error) {
 	return slices.Contains(freed, true), nil
 }
 
-// A deed frees some of the members, and tells whether any was held.
-type deed struct {
-	held []engine.ForceTarget
-	free func() (bool, error)
+// A forceStep force-unlocks one batch or one quorum lock. run reports whether any of its
+// members was held.
+type forceStep struct {
+	targets []engine.ForceTarget
+	run     func() (bool, error)
 }
 
-func fromWhoever(ctx context.Context, batch []*engine.Lock) deed {
-	held := make([]engine.ForceTarget, len(batch))
+func forceAnyOwner(ctx context.Context, batch []*engine.Lock) forceStep {
+	targets := make([]engine.ForceTarget, len(batch))
 	for i, l := range batch {
-		held[i] = engine.ForceTarget{Lock: l, Whoever: true}
+		targets[i] = engine.ForceTarget{Lock: l, Whoever: true}
 	}
-	return from(ctx, held)
+	return forceTargets(ctx, targets)
 }
 
-func fromHolders(ctx context.Context, batch []*engine.Lock) deed {
-	held, err := engine.HoldersOf(ctx, batch...)
+func forceCurrentOwners(ctx context.Context, batch []*engine.Lock) forceStep {
+	targets, err := engine.HoldersOf(ctx, batch...)
 	if err != nil {
-		return failed(batch[0].MemberError(err))
+		return failedStep(batch[0].MemberError(err))
 	}
-	return from(ctx, held)
+	return forceTargets(ctx, targets)
 }
 
-func fromHoldersOfQuorum(ctx context.Context, q *redlock.Lock) deed {
+func forceQuorumOwners(ctx context.Context, q *redlock.Lock) forceStep {
 	holders, err := q.HoldersOf(ctx)
 	if err != nil {
-		return failed(q.Group().MemberError(err))
+		return failedStep(q.Group().MemberError(err))
 	}
-	return deed{slices.Concat(slices.Collect(maps.Values(holders))...), func() (bool, error) {
+	return forceStep{slices.Concat(slices.Collect(maps.Values(holders))...), func() (bool, error) {
 		freed, err := q.ForceFrom(ctx, holders)
 		return freed, q.Group().MemberError(err)
 	}}
 }
 
-func from(ctx context.Context, held []engine.ForceTarget) deed {
-	return deed{held, func() (bool, error) {
-		freed, errs := engine.ForceUnlock(ctx, held...)
-		for i, h := range held {
-			errs[i] = h.Lock.MemberError(errs[i])
+func forceTargets(ctx context.Context, targets []engine.ForceTarget) forceStep {
+	return forceStep{targets, func() (bool, error) {
+		freed, errs := engine.ForceUnlock(ctx, targets...)
+		for i, target := range targets {
+			errs[i] = target.Lock.MemberError(errs[i])
 		}
 		return slices.Contains(freed, true), errors.Join(errs...)
 	}}
 }
 
-func failed(err error) deed { return deed{free: func() (bool, error) { return false, err }} }
+func failedStep(err error) forceStep {
+	return forceStep{run: func() (bool, error) { return false, err }}
+}

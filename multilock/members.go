@@ -11,38 +11,39 @@ import (
 	"github.com/holdfast-go/holdfast/redlock"
 )
 
-// flatten lists what a multi lock is made of: each member once, nested multi locks as their
-// own members. The error names what cannot be one.
+// flatten returns the parts of a multi lock, with nested multi locks replaced by their
+// parts and duplicates removed. The error identifies an invalid member.
 func flatten(locks []locking.Lock) (parts []group.Part, err error) {
 	if len(locks) == 0 {
 		return nil, errors.New("holdfast: a multi lock has no members")
 	}
-	having := map[any][]int{} // which parts have a key
-	var twice error
+	partsByKey := map[any][]int{} // for each Redis key, the indexes of the parts that use it
+	var conflict error
 	for i, l := range locks {
-		own, err := unfold(l)
+		own, err := partsOf(l)
 		if err != nil {
 			return nil, fmt.Errorf("holdfast: member %d of a multi lock%w", i+1, err)
 		}
 		for _, m := range own {
 			members := m.Members()
-			if slices.ContainsFunc(having[members[0].Key()], func(n int) bool { return same(parts[n], m) }) {
+			if slices.ContainsFunc(partsByKey[members[0].Key()], func(n int) bool { return samePart(parts[n], m) }) {
 				continue
 			}
-			if twice == nil {
-				twice = sameKey(parts, having, m)
+			if conflict == nil {
+				conflict = checkKeyConflict(parts, partsByKey, m)
 			}
 			for _, l := range members {
-				having[l.Key()] = append(having[l.Key()], len(parts))
+				partsByKey[l.Key()] = append(partsByKey[l.Key()], len(parts))
 			}
 			parts = append(parts, m)
 		}
 	}
-	return parts, twice
+	return parts, conflict
 }
 
-// unfold is a lock itself, or what a multi lock is made of. The error goes on from the lock's number.
-func unfold(l locking.Lock) ([]group.Part, error) {
+// partsOf returns the parts of l if it is a multi lock, and otherwise l itself. The error
+// text continues the message that flatten starts.
+func partsOf(l locking.Lock) ([]group.Part, error) {
 	switch l.(type) {
 	case *redlock.Lock, *Multi:
 		g, _ := group.Of(l)
@@ -60,17 +61,17 @@ func unfold(l locking.Lock) ([]group.Part, error) {
 	return []group.Part{single}, err
 }
 
-// same tells whether two parts are the same lock.
-func same(p, q group.Part) bool {
+// samePart reports whether p and q are the same lock.
+func samePart(p, q group.Part) bool {
 	return isQuorum(p) == isQuorum(q) && group.SameMembers(p.Members(), q.Members())
 }
 
 func isQuorum(part group.Part) bool {
-	_, is := part.(*redlock.Lock)
-	return is
+	_, ok := part.(*redlock.Lock)
+	return ok
 }
 
-// split sorts the parts of a multi lock into plain or fair locks and quorum locks.
+// split separates the parts into single locks and quorum locks.
 func split(parts []group.Part) (single []*engine.Lock, quorums []*redlock.Lock) {
 	for _, part := range parts {
 		switch l := part.(type) {
@@ -83,12 +84,13 @@ func split(parts []group.Part) (single []*engine.Lock, quorums []*redlock.Lock) 
 	return single, quorums
 }
 
-// sameKey refuses a part that has a key of one before it: a plain and a fair lock of one name, or a lock
-// that is a member of a quorum lock too. They would wait for each other.
-func sameKey(parts []group.Part, having map[any][]int, part group.Part) error {
+// checkKeyConflict returns an error if part uses the key of an earlier part. Examples are
+// a plain and a fair lock with the same name, or a lock that is also a member of a quorum
+// lock. The two would wait for each other forever.
+func checkKeyConflict(parts []group.Part, partsByKey map[any][]int, part group.Part) error {
 	first, name := len(parts), ""
 	for _, l := range part.Members() {
-		if before := having[l.Key()]; len(before) > 0 && before[0] < first {
+		if before := partsByKey[l.Key()]; len(before) > 0 && before[0] < first {
 			first, name = before[0], l.Name()
 		}
 	}
@@ -106,8 +108,8 @@ func kindOf(part group.Part) string {
 	return "a member of " + part.Name()
 }
 
-// inOrder sorts members into the order in which they are acquired.
-func inOrder(members []*engine.Lock) []*engine.Lock {
+// sortedLocks returns a copy of members in acquisition order.
+func sortedLocks(members []*engine.Lock) []*engine.Lock {
 	sorted := slices.Clone(members)
 	slices.SortStableFunc(sorted, func(a, b *engine.Lock) int { return a.Compare(b) })
 	return sorted

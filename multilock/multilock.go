@@ -20,38 +20,54 @@ import (
 	"github.com/holdfast-go/holdfast/tracing"
 )
 
-// Multi is several locks as one: held if all are. All its methods may be called at once.
+// Multi is a lock that is held when all of its members are held. Create one with
+// [github.com/holdfast-go/holdfast.Client.MultiLock]. It is safe for concurrent use.
+//
+// Multi also has the methods Name, Lock, TryLock and Do, with the semantics and errors
+// that [locking.Lock] describes. Name lists the members, as in "multi(a, b)".
+// [locking.WithMinHold] applies to each member, and is an error if any member is a quorum
+// lock.
 type Multi struct {
-	door
+	base
 	group   *group.Group
-	ordered []*engine.Lock  // those that are no quorum locks, as they are acquired
-	slots   bool            // by slot, where a member's server was known to be a cluster
-	quorums []*redlock.Lock // which are acquired after those
+	ordered []*engine.Lock // the single locks, in acquisition order
+	// A member was known to be on a cluster when ordered was sorted.
+	orderedBySlot bool
+	quorums       []*redlock.Lock // acquired after the single locks
 }
 
-type door = group.Base // embedded, and not exported
+type base = group.Base // lets Multi embed group.Base as an unexported field
 
 var _ locking.Lock = (*Multi)(nil)
 
-// Red is the quorum lock, which has a package of its own.
+// Red is an alias for [redlock.Lock].
 type Red = redlock.Lock
 
-// NewRed is redlock.New.
+// NewRed calls [redlock.New]. Applications should use
+// [github.com/holdfast-go/holdfast.Client.RedLock].
 func NewRed(tracer *tracing.Tracer, locks ...locking.Lock) *Red { return redlock.New(tracer, locks...) }
 
-// New makes a multi lock; nil traces nothing. What is not possible is told by its first call.
+// New returns a multi lock with the given members. Applications should use
+// [github.com/holdfast-go/holdfast.Client.MultiLock], which supplies the client's tracer.
+// A nil tracer disables tracing.
+//
+// New does not contact Redis. Invalid members are reported when the lock is first used.
 func New(tracer *tracing.Tracer, locks ...locking.Lock) *Multi {
 	parts, err := flatten(locks)
-	l := &Multi{group: &group.Group{Kind: "multi", Title: group.TitleOf("multi", parts, locks), Parts: parts, Err: err, Tracer: tracer}}
+	l := &Multi{group: &group.Group{
+		Kind: "multi", Title: group.TitleOf("multi", parts, locks),
+		Parts: parts, Err: err, Tracer: tracer,
+	}}
 	l.group.Locks, l.quorums = split(parts)
-	l.ordered = inOrder(l.group.Locks)
-	l.slots = slices.ContainsFunc(l.ordered, (*engine.Lock).IsCluster)
+	l.ordered = sortedLocks(l.group.Locks)
+	l.orderedBySlot = slices.ContainsFunc(l.ordered, (*engine.Lock).IsCluster)
 	l.group.Acquire = l.acquire
-	l.door = l.group.Base()
+	l.base = l.group.Base()
 	return l
 }
 
-// Group is for other multi locks, whose members this one's may become.
+// Group returns the lock's internal representation, or nil if l is nil. It exists so that
+// multi locks can be nested and is not meant for applications.
 func (l *Multi) Group() *group.Group {
 	if l == nil {
 		return nil
@@ -69,9 +85,9 @@ func (l *Multi) acquire(ctx context.Context, opts []locking.AcquireOption) (*gro
 		return nil, err
 	}
 	a := &acquisition{Call: call, multi: l, claims: call.Claims[:len(l.ordered)]}
-	a.inquiry = call.Claims[0].NewRetryState(l.Name())
-	a.begin(ctx)
-	defer a.leave() // also when a tracer panics
+	a.retry = call.Claims[0].NewRetryState(l.Name())
+	a.initQuorums(ctx)
+	defer a.finish() // even if a tracer panics
 	span, end := l.group.Trace(ctx)
 	a.trace(span)
 	h, err := a.run(ctx)
@@ -89,87 +105,89 @@ func (a *acquisition) trace(span tracing.Acquire) {
 	}
 }
 
-// order is the order of acquisition. A server that turned out to be a cluster, behind a
-// proxy, has slots to order by that were not known when the lock was made.
+// order returns the single locks in acquisition order. That can differ from l.ordered: a
+// server behind a proxy may turn out to be a cluster after the lock was created, and its
+// keys are then ordered by slot.
 func (l *Multi) order() []*engine.Lock {
 	if l.isOrdered() {
 		return l.ordered
 	}
-	return inOrder(l.group.Locks)
+	return sortedLocks(l.group.Locks)
 }
 
-// awaitProbes lets each client find out whether its members can share a script.
+// awaitProbes waits briefly for each client to learn whether its members can share a
+// script call.
 func (l *Multi) awaitProbes(ctx context.Context) {
 	for _, locks := range batches(l.ordered, (*engine.Lock).SameClient) {
 		engine.AwaitProbe(ctx, locks)
 	}
 }
 
-// isOrdered reports whether l.ordered is still the order of acquisition.
+// isOrdered reports whether l.ordered is still the acquisition order.
 func (l *Multi) isOrdered() bool {
-	return l.slots == slices.ContainsFunc(l.ordered, (*engine.Lock).IsCluster)
+	return l.orderedBySlot == slices.ContainsFunc(l.ordered, (*engine.Lock).IsCluster)
 }
 
-// An acquisition is one call of Lock on its way.
+// An acquisition is the state of one Lock call in progress.
 type acquisition struct {
 	group.Call
-	multi   *Multi
-	claims  []*engine.Claim       // those that are not for quorum locks, in the global order
-	quorums []*quorum.Acquisition // see acquireQuorums
-	users   atomic.Int32          // of the claims: this call, and the quorums
-	span    tracing.Acquire
-	later   bool // not the first try
-	split   bool // the last round had several batches
+	multi           *Multi
+	claims          []*engine.Claim       // the single locks' claims, in acquisition order
+	quorums         []*quorum.Acquisition // see acquireQuorums
+	refs            atomic.Int32          // users of the claims: the call and each quorum
+	span            tracing.Acquire
+	retrying        bool // this is not the first round
+	multipleBatches bool // the last round had more than one batch
 
-	inquiry backend.RetryState
+	retry backend.RetryState
 }
 
-// run asks for all; if there are quorum locks too, for these once the others are won. Without a majority of one
-// everything is given back, and it begins anew after a pause.
+// run acquires the single locks and then the quorum locks. If a quorum lock gets no
+// majority, run releases everything and starts again after a pause.
 func (a *acquisition) run(ctx context.Context) (*group.Hold, error) {
 	for _, q := range a.quorums {
 		if err := q.Group.CheckReentry(ctx); err != nil {
-			return nil, named(q, err)
+			return nil, quorumError(q, err)
 		}
 	}
 	for {
-		if err := a.win(); err != nil {
+		if err := a.acquireSingles(); err != nil {
 			return nil, err
 		}
-		won, again, err := a.acquireQuorums()
+		won, retry, err := a.acquireQuorums()
 		if err != nil {
 			return nil, err
 		}
-		if !again {
-			h, err := a.hold(won)
+		if !retry {
+			h, err := a.newHold(won)
 			switch {
 			case h != nil:
 				return h, nil
 			case !errors.Is(err, backend.ErrNoReply):
-				return nil, a.over(err)
+				return nil, a.waitError(err)
 			}
-			if a.SingleAttempt || !a.inquiry.WaitToRetry(a.Wait, err) {
-				return nil, a.over(err)
+			if a.SingleAttempt || !a.retry.WaitToRetry(a.Wait, err) {
+				return nil, a.waitError(err)
 			}
 		}
-		a.later = true
-		a.inquiry.LogIfProlonged(0)
+		a.retrying = true
+		a.retry.LogIfProlonged(0)
 		a.span.Event(tracing.EventRetry)
 	}
 }
 
-// win asks for all that are no quorum locks; if one is busy, gives back those that it got and waits for that one
-// alone; and asks for all again, in the global order.
+// acquireSingles acquires all members that are not quorum locks. If one is busy, it
+// releases the others, waits for that member alone, and then tries all of them again in
+// the global order.
 //
-// It cannot deadlock, because it holds nothing while it waits. Nor do two acquisitions keep
-// each other from succeeding: of those that meet, the one that has the last of the locks
-// in question, in the order that is common to all, gets the rest too. Only the first try
-// goes to all servers at once, if it is not the only one: or of those that meet none might
-// succeed.
-func (a *acquisition) win() error {
+// It cannot deadlock, because it holds nothing while it waits. Contenders cannot all fail
+// each other either: the one that gets the last contested lock in the global order also
+// gets the rest. That argument needs sequential rounds, so only the first round is
+// concurrent, and only if the caller allows further rounds.
+func (a *acquisition) acquireSingles() error {
 	if len(a.claims) == 0 {
 		if a.Wait.Err() != nil {
-			return a.over(nil)
+			return a.waitError(nil)
 		}
 		return nil
 	}
@@ -179,31 +197,31 @@ func (a *acquisition) win() error {
 			return err
 		}
 	}
-	for ; ; a.later = true {
+	for ; ; a.retrying = true {
 		if waiting != nil {
 			switch err := waiting.Await(); {
 			case errors.Is(err, locking.ErrUnavailable):
-				return err // it is complete
+				return err // already the final error
 			case err != nil && a.Wait.Err() != nil:
-				return a.over(nil) // it says no more than that
+				return a.waitError(nil) // err only says that the wait ended
 			case err != nil:
-				return a.over(err)
+				return a.waitError(err)
 			}
 		}
 		if a.Wait.Err() != nil {
-			return a.over(nil)
+			return a.waitError(nil)
 		}
-		a.inquiry.LastTry = time.Now()
-		busy, err := a.round(!a.later && !a.SingleAttempt)
+		a.retry.LastTry = time.Now()
+		busy, err := a.round(!a.retrying && !a.SingleAttempt)
 		switch {
 		case err == nil && busy == nil:
 			return nil
 		case errors.Is(err, script.ErrSplit):
-			continue // the batches are others by now
+			continue // the batches have changed
 		case busy != nil && a.SingleAttempt:
 			return backend.WithContextError(a.Wait, busy.BusyError())
 		case busy != nil:
-			a.inquiry.RecordBusy()
+			a.retry.RecordBusy()
 			a.span.Waiting()
 			if waiting != nil && waiting != busy {
 				waiting.StopWaiting()
@@ -212,24 +230,27 @@ func (a *acquisition) win() error {
 			waiting.StartWaiting()
 			continue
 		case errors.Is(err, locking.ErrLost), backend.ClassOf(err) == script.Refused, a.SingleAttempt:
-			return a.over(err)
+			return a.waitError(err)
 		}
-		if waiting != nil && a.split {
-			waiting.StopWaiting() // another server is silent: nobody stands still behind us for that
+		if waiting != nil && a.multipleBatches {
+			// Another server may be the one that is failing. Leave the queue, so that the
+			// waiters behind this call are not blocked meanwhile.
+			waiting.StopWaiting()
 			waiting = nil
 		}
-		if !a.inquiry.WaitToRetry(a.Wait, err) {
-			return a.over(nil)
+		if !a.retry.WaitToRetry(a.Wait, err) {
+			return a.waitError(nil)
 		}
 		a.span.Event(tracing.EventRetry)
 	}
 }
 
-// hold makes one hold of all. A lease of the caller's starts anew once all are held, or those
-// that were acquired first would have less of it.
-func (a *acquisition) hold(won []*group.Hold) (*group.Hold, error) {
+// newHold combines the members into one hold. With a fixed lease and several batches or
+// any quorum lock, it restarts the lease on all members, because those acquired first
+// have already used part of it. If that fails, it releases everything.
+func (a *acquisition) newHold(won []*group.Hold) (*group.Hold, error) {
 	h := group.NewHold(a.multi.group, a.holds(won), len(a.multi.group.Parts), 0)
-	if a.Options.Lease == 0 || len(won) == 0 && !a.split {
+	if a.Options.Lease == 0 || len(won) == 0 && !a.multipleBatches {
 		for i, part := range won {
 			a.quorums[i].StartKeeper(part)
 		}
@@ -237,55 +258,60 @@ func (a *acquisition) hold(won []*group.Hold) (*group.Hold, error) {
 	}
 	limited, cancel := context.WithTimeout(a.Wait, backend.ReplyTimeout)
 	defer cancel()
-	defer a.Claims[0].Lock.OnClose(cancel)() // Wait does not end with an only client
+	// With a single client, Close does not cancel a.Wait.
+	defer a.Claims[0].Lock.OnClose(cancel)()
 	err := h.ExtendAll(limited, a.Options.Lease)
 	if err == nil {
 		return h, nil
 	}
 	h.MarkEnded(locking.ErrUnlocked, true)
-	a.giveBack(won)
+	a.releaseAll(won)
 	switch {
 	case errors.Is(err, locking.ErrLost):
-		err = engine.ErrReplyAfterExpiry // the first ones had run out before the last were there
+		// The first members expired before the last were acquired.
+		err = engine.ErrReplyAfterExpiry
 	case limited.Err() != nil:
-		err = fmt.Errorf("%w: %w", backend.ErrNoReply, backend.MaskSentinel(context.DeadlineExceeded, err)) // which is not the caller's
+		// The deadline is not the caller's, so the error must not match DeadlineExceeded.
+		err = fmt.Errorf("%w: %w", backend.ErrNoReply, backend.MaskSentinel(context.DeadlineExceeded, err))
 	}
 	return nil, err
 }
 
-// over tells why it ended without the locks.
-func (a *acquisition) over(err error) error {
+// waitError returns the error for a call that ends without the lock. err is the immediate
+// cause, or nil to report the last recorded outcome.
+func (a *acquisition) waitError(err error) error {
 	switch {
 	case errors.Is(err, locking.ErrLost), errors.Is(err, locking.ErrClosed):
 		return err
 	case errors.Is(context.Cause(a.Wait), locking.ErrClosed):
-		return locking.ErrClosed // also if it is another member's client
+		return locking.ErrClosed // whichever member's client was closed
 	case errors.Is(err, locking.ErrNotAcquired):
 		return err
 	}
-	busy, refusal := a.inquiry.LastOutcome()
-	if err == nil && refusal == nil && busy && a.SingleAttempt {
+	busy, lastErr := a.retry.LastOutcome()
+	if err == nil && lastErr == nil && busy && a.SingleAttempt {
 		return backend.WithContextError(a.Wait, locking.ErrNotAcquired)
 	}
 	if err == nil {
-		err = refusal
+		err = lastErr
 	}
 	return a.Claims[0].WaitError(a.Wait, busy, err)
 }
 
-// round asks each batch in its turn, or all at once. What it got it gives back, in
-// reverse, unless it got all.
-func (a *acquisition) round(atOnce bool) (busy *engine.Claim, err error) {
+// round tries every batch once, concurrently or in order. Unless it acquires all of them,
+// it releases what it acquired in reverse order. busy is the claim of a member that
+// another owner holds.
+func (a *acquisition) round(concurrent bool) (busy *engine.Claim, err error) {
 	if a.multi.awaitProbes(a.Wait); !a.multi.isOrdered() {
-		a.resort()
+		a.sortClaims()
 	}
-	batches := batches(a.claims, together)
-	a.split = len(batches) > 1
+	batches := batches(a.claims, canShareCall)
+	a.multipleBatches = len(batches) > 1
 	a.span.Attempt()
-	if atOnce && len(batches) > 1 {
-		busy, err = askTogether(batches)
+	if concurrent && len(batches) > 1 {
+		busy, err = tryConcurrently(batches)
 	} else {
-		busy, err = a.askInTurn()
+		busy, err = a.trySequentially()
 	}
 	switch {
 	case busy == nil && err == nil:
@@ -294,21 +320,23 @@ func (a *acquisition) round(atOnce bool) (busy *engine.Claim, err error) {
 			c.ReleaseAsync()
 		}
 	default:
-		engine.ReleaseUnused(a.Wait, a.claims) // or the next round would find them taken, by this one
-		a.resort()
+		// Wait for the releases, or the next round would find this round's locks.
+		engine.ReleaseUnused(a.Wait, a.claims)
+		a.sortClaims()
 	}
 	return busy, err
 }
 
-// askInTurn asks one batch after the other. One that turns out to be of several slots is
-// asked in parts, and what was won before it is kept.
-func (a *acquisition) askInTurn() (busy *engine.Claim, err error) {
+// trySequentially tries the batches in order and stops at the first that fails. If a
+// batch turns out to span several slots, it is split and retried, and the earlier batches
+// stay acquired.
+func (a *acquisition) trySequentially() (busy *engine.Claim, err error) {
 	for rest := a.claims; len(rest) > 0; {
-		batch := leading(rest, together)
-		a.split = a.split || len(batch) < len(a.claims)
+		batch := firstBatch(rest, canShareCall)
+		a.multipleBatches = a.multipleBatches || len(batch) < len(a.claims)
 		busy, err = engine.TryAcquireAll(batch)
 		switch {
-		case errors.Is(err, script.ErrSplit) && len(leading(rest, together)) < len(batch):
+		case errors.Is(err, script.ErrSplit) && len(firstBatch(rest, canShareCall)) < len(batch):
 		case busy != nil || err != nil:
 			return busy, err
 		default:
@@ -318,18 +346,20 @@ func (a *acquisition) askInTurn() (busy *engine.Claim, err error) {
 	return nil, nil
 }
 
-// resort puts the claims into the order of acquisition anew: a server that turned out to be
-// a cluster has slots to order by.
-func (a *acquisition) resort() {
+// sortClaims restores the acquisition order, which changes when a server turns out to be
+// a cluster and its keys are ordered by slot.
+func (a *acquisition) sortClaims() {
 	slices.SortStableFunc(a.claims, func(x, y *engine.Claim) int { return x.Lock.Compare(y.Lock) })
 }
 
-// askTogether asks all batches at once. Of several that are busy the first counts.
-func askTogether(batches [][]*engine.Claim) (busy *engine.Claim, err error) {
+// tryConcurrently tries all batches concurrently. It returns the first error in batch
+// order or, if there is none, the first busy claim.
+func tryConcurrently(batches [][]*engine.Claim) (busy *engine.Claim, err error) {
 	busies, errs := make([]*engine.Claim, len(batches)), make([]error, len(batches))
 	var wg sync.WaitGroup
 	for i, batch := range batches {
-		wg.Go(func() { busies[i], errs[i] = engine.TryAcquireAll(batch) }) // ends with the wait, or the limit of an attempt
+		// Each call is bounded by the wait and the timeout of an attempt.
+		wg.Go(func() { busies[i], errs[i] = engine.TryAcquireAll(batch) })
 	}
 	wg.Wait()
 	for i := range batches {
@@ -346,28 +376,28 @@ func askTogether(batches [][]*engine.Claim) (busy *engine.Claim, err error) {
 	return busy, err
 }
 
-// batches are those that go together, in their order.
-func batches[T any](all []T, together func(a, b T) bool) (batches [][]T) {
+// batches splits all into runs of consecutive elements that belong in the same batch.
+func batches[T any](all []T, sameBatch func(a, b T) bool) (batches [][]T) {
 	for rest := all; len(rest) > 0; {
-		batch := leading(rest, together)
+		batch := firstBatch(rest, sameBatch)
 		batches = append(batches, batch)
 		rest = rest[len(batch):]
 	}
 	return batches
 }
 
-func together(c, other *engine.Claim) bool { return c.Lock.CanShareCall(other.Lock) }
+func canShareCall(c, other *engine.Claim) bool { return c.Lock.CanShareCall(other.Lock) }
 
-// leading are those at the beginning that go together.
-func leading[T any](all []T, together func(a, b T) bool) []T {
+// firstBatch returns the leading elements of all that belong in the same batch.
+func firstBatch[T any](all []T, sameBatch func(a, b T) bool) []T {
 	n := min(1, len(all))
-	for n < len(all) && together(all[0], all[n]) {
+	for n < len(all) && sameBatch(all[0], all[n]) {
 		n++
 	}
 	return all[:n:n]
 }
 
-// holds are the holds of all parts, in the order in which these were given.
+// holds returns the holds of all parts, in the order in which the caller gave the locks.
 func (a *acquisition) holds(won []*group.Hold) []holding.MemberHold {
 	parts := a.multi.group.Parts
 	holds := make([]holding.MemberHold, 0, len(parts))
@@ -384,47 +414,52 @@ func (a *acquisition) holds(won []*group.Hold) []holding.MemberHold {
 	return holds
 }
 
-// IsLocked tells whether all members are locked, by whomever.
+// IsLocked reports whether every member is locked, not necessarily by the same holder. It
+// returns an error if any member cannot be queried.
 func (l *Multi) IsLocked(ctx context.Context) (bool, error) {
-	locked, err := ask(l.group, "inspect", func(m locking.Lock) (bool, error) { return m.IsLocked(ctx) })
+	locked, err := queryAll(l.group, "inspect", func(m locking.Lock) (bool, error) { return m.IsLocked(ctx) })
 	return err == nil && !slices.Contains(locked, false), err
 }
 
-// IsHeld tells whether ctx carries an owner of each member that holds it.
+// IsHeld reports whether every member is held by the owner that ctx carries for it (see
+// [locking.Hold]). It returns an error if any member cannot be queried.
 func (l *Multi) IsHeld(ctx context.Context) (bool, error) {
 	n, err := l.HoldCount(ctx)
 	return n > 0, err
 }
 
-// HoldCount tells the smallest of the members' hold counts.
+// HoldCount returns the smallest of the members' hold counts for the owners that ctx
+// carries, or 0 if it carries none. It returns an error if any member cannot be queried.
 func (l *Multi) HoldCount(ctx context.Context) (int, error) {
-	counts, err := ask(l.group, "count holds of", func(m locking.Lock) (int, error) { return m.HoldCount(ctx) })
+	counts, err := queryAll(l.group, "count holds of", func(m locking.Lock) (int, error) { return m.HoldCount(ctx) })
 	if err != nil {
 		return 0, err
 	}
 	return slices.Min(counts), nil
 }
 
-// RemainingTTL tells the smallest of the members'; ErrNotHeld if one is free.
+// RemainingTTL returns the shortest TTL among the members, whoever holds them. It returns
+// an error if any member cannot be queried, and one that wraps [locking.ErrNotHeld] if
+// any member is free.
 func (l *Multi) RemainingTTL(ctx context.Context) (time.Duration, error) {
-	ttls, err := ask(l.group, "inspect", func(m locking.Lock) (time.Duration, error) { return m.RemainingTTL(ctx) })
+	ttls, err := queryAll(l.group, "inspect", func(m locking.Lock) (time.Duration, error) { return m.RemainingTTL(ctx) })
 	if err != nil {
 		return 0, err
 	}
 	return slices.Min(ttls), nil
 }
 
-// ask asks all members, and wants an answer of all.
-func ask[T any](g *group.Group, deed string, question func(locking.Lock) (T, error)) ([]T, error) {
-	if err := g.CheckConfig(deed); err != nil {
+// queryAll runs query on all parts concurrently, and fails if any of them fails.
+func queryAll[T any](g *group.Group, op string, query func(locking.Lock) (T, error)) ([]T, error) {
+	if err := g.CheckConfig(op); err != nil {
 		return nil, err
 	}
-	answers, errs := group.Parallel(g.Parts, func(part group.Part) (T, error) {
-		answer, err := question(part)
-		return answer, group.MemberError(part, err)
+	results, errs := group.Parallel(g.Parts, func(part group.Part) (T, error) {
+		result, err := query(part)
+		return result, group.MemberError(part, err)
 	})
 	if err := backend.JoinMemberErrors(errs, 0); err != nil {
-		return nil, &locking.LockError{Op: deed, Name: g.Title, Err: err}
+		return nil, &locking.LockError{Op: op, Name: g.Title, Err: err}
 	}
-	return answers, nil
+	return results, nil
 }

@@ -12,95 +12,101 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
-// begin begins the acquisition of each quorum lock of a multi lock. They are acquired after the others, in an order that
-// is common to all, as the others are. leave must follow.
-func (a *acquisition) begin(ctx context.Context) {
-	a.users.Store(1 + int32(len(a.multi.quorums)))
+// initQuorums creates an acquisition for each quorum lock and sorts them into an order
+// that all callers share, as with the single locks. The caller must call finish.
+func (a *acquisition) initQuorums(ctx context.Context) {
+	a.refs.Store(1 + int32(len(a.multi.quorums)))
 	rest := a.Claims[len(a.claims):]
 	for _, l := range a.multi.quorums {
 		n := len(l.Members())
 		q := quorum.NewAcquisition(ctx, l.Group(), a.Call, rest[:n])
-		q.EndClaims = a.done
+		q.EndClaims = a.unref
 		a.quorums = append(a.quorums, q)
 		rest = rest[n:]
 	}
 	slices.SortStableFunc(a.quorums, func(x, y *quorum.Acquisition) int {
-		return inOrder(x.Group.Locks)[0].Compare(inOrder(y.Group.Locks)[0])
+		return sortedLocks(x.Group.Locks)[0].Compare(sortedLocks(y.Group.Locks)[0])
 	})
 }
 
-// leave ends the call, but not what is still on its way to a server of a quorum lock's.
-func (a *acquisition) leave() {
+// finish ends the call. The claims stay open until the outstanding acquires of its quorum
+// locks have completed.
+func (a *acquisition) finish() {
 	for _, c := range a.claims {
-		c.StopWaiting() // whoever is next waits for none of these
+		c.StopWaiting() // the next waiter must not have to wait for those acquires
 	}
 	for _, q := range a.quorums {
 		q.Unref()
 	}
-	a.done()
+	a.unref()
 }
 
-// done is called by all that use the claims when they do not any more.
-func (a *acquisition) done() {
-	if a.users.Add(-1) == 0 {
+// unref drops one reference to the claims. The last one ends them.
+func (a *acquisition) unref() {
+	if a.refs.Add(-1) == 0 {
 		a.End()
 	}
 }
 
-// acquireQuorums asks for the quorum locks, one after the other. Each of
-// them is tried once, so that nobody waits for long for the locks that are held meanwhile. If one has no
-// majority, everything is given back, and the pause is that of the quorum lock: again, it is time to begin anew.
-func (a *acquisition) acquireQuorums() (won []*group.Hold, again bool, err error) {
+// acquireQuorums tries the quorum locks in order. Each gets a single round, so that the
+// members that are already held do not block other callers for long. If one gets no
+// majority, acquireQuorums releases everything and pauses as that quorum lock would.
+// retry then reports whether the caller should start again.
+func (a *acquisition) acquireQuorums() (won []*group.Hold, retry bool, err error) {
 	for _, q := range a.quorums {
-		a.inquiry.LastTry = time.Now()
+		a.retry.LastTry = time.Now()
 		res := q.Round()
 		if res.Hold != nil {
 			won = append(won, res.Hold)
 			continue
 		}
-		deadline, has := a.Wait.Deadline()
-		cut := a.Wait.Err() != nil || has && !time.Now().Before(deadline) // then it tells less than what was before
-		a.giveBack(won)
+		deadline, hasDeadline := a.Wait.Deadline()
+		// An interrupted round is less informative than the previous one.
+		interrupted := a.Wait.Err() != nil || hasDeadline && !time.Now().Before(deadline)
+		a.releaseAll(won)
 		if res.Refused != nil {
-			return nil, false, a.over(named(q, res.Refused))
+			return nil, false, a.waitError(quorumError(q, res.Refused))
 		}
-		again = q.WaitToRetry(res)
-		if busy, refusal := q.LastOutcome(); busy {
-			a.inquiry.RecordBusy()
+		retry = q.WaitToRetry(res)
+		if busy, lastErr := q.LastOutcome(); busy {
+			a.retry.RecordBusy()
 		} else {
-			a.inquiry.RecordError(named(q, refusal), cut)
+			a.retry.RecordError(quorumError(q, lastErr), interrupted)
 		}
-		if !again {
-			err = a.over(nil)
+		if !retry {
+			err = a.waitError(nil)
 		}
-		return nil, again, err
+		return nil, retry, err
 	}
 	return won, false, nil
 }
 
-// named says which of a multi lock's quorum locks an error is about.
-func named(q *quorum.Acquisition, err error) error {
+// quorumError wraps err with the quorum lock's name, unless err is nil or ErrClosed.
+func quorumError(q *quorum.Acquisition, err error) error {
 	if err == nil || errors.Is(err, locking.ErrClosed) {
 		return err
 	}
 	return q.Group.MemberError(err)
 }
 
-// giveBack gives back what was won, the last one first, and waits for the answers if it will be asked for
-// again. What is still on its way is given back when it arrives.
-func (a *acquisition) giveBack(won []*group.Hold) {
+// releaseAll releases everything that the call has acquired, in reverse order. If another
+// round may follow, it waits for the replies. A quorum member whose acquire is still in
+// flight is skipped, because its round releases it when the reply arrives.
+func (a *acquisition) releaseAll(won []*group.Hold) {
 	for _, h := range won {
 		h.MarkEnded(locking.ErrUnlocked, true)
 	}
 	claims := slices.Clone(a.claims)
 	for _, q := range a.quorums {
 		for _, m := range q.Members {
-			mine := m.TryLock()
-			if !mine && slices.ContainsFunc(won, func(h *group.Hold) bool { return h.Has(m.Claim.Lock) }) {
-				m.Lock() // a late member has just joined: it is let go in a moment
-				mine = true
+			locked := m.TryLock()
+			if !locked && slices.ContainsFunc(won, func(h *group.Hold) bool { return h.Has(m.Claim.Lock) }) {
+				// The member has just joined the hold, so its round will not release it,
+				// and is about to unlock the mutex.
+				m.Lock()
+				locked = true
 			}
-			if mine {
+			if locked {
 				defer m.Unlock()
 				claims = append(claims, m.Claim)
 			}
@@ -108,7 +114,7 @@ func (a *acquisition) giveBack(won []*group.Hold) {
 	}
 	if !a.SingleAttempt {
 		engine.ReleaseUnused(a.Wait, claims)
-		a.resort()
+		a.sortClaims()
 		return
 	}
 	for _, c := range slices.Backward(claims) {

@@ -44,7 +44,7 @@ func TestALateMemberIsGivenBackWithItsHold(t *testing.T) {
 	a := &acquisition{Call: group.Call{SingleAttempt: true}, quorums: []*quorum.Acquisition{{Members: []*quorum.Member{m}}}}
 	done := make(chan struct{})
 	go func() {
-		a.giveBack([]*group.Hold{h})
+		a.releaseAll([]*group.Hold{h})
 		close(done)
 	}()
 	select {
