@@ -1,68 +1,112 @@
-// Package redlock has the quorum lock (Redisson's RedLock): the same lock on an odd number of independent servers, at least 3. It
-// is held if a majority is. So it does without a minority of the servers, whether they are dead, slow or cut off, and
-// does not depend on replication. It is the published Redlock algorithm
-// (https://redis.io/docs/latest/develop/use/patterns/distributed-locks/).
+// Package redlock implements the quorum lock that
+// [github.com/holdfast-go/holdfast.Client.RedLock] returns. A quorum lock is the same
+// lock on several independent servers, and is held when a majority of them has granted
+// it. It keeps working while a minority of the servers is down, slow or partitioned, and
+// does not depend on replication. It implements the [Redlock algorithm] and corresponds
+// to Redisson's RedLock.
 //
-// It has no key of its own in Redis: whoever locks a member alone is excluded too, and a hold's context re-enters the members.
+// A quorum lock has no Redis key of its own. It also excludes callers that lock one of
+// its held members directly, and a hold's context can be used to reenter the members.
 //
-// Its members are RLocks, each of a client of its own. Two members of one client would be one
-// server, which would vote twice; whether two clients have two servers is yours to see to. An
-// even number stands no more failures than the odd one below it. A fair lock is refused:
-// a turn in one queue is no turn in the others.
+// # Members
 //
-// # How it acquires
+// The number of members must be odd and at least 3. An even number would tolerate no more
+// failures than the odd number below it.
 //
-// A try asks all members at the same time, each with a short limit: a twentieth of the lease,
-// but at least 100 ms or half the lease, and at most 500 ms. It is won if a majority says yes and
+// Each member must be an RLock with a separate client, because two members of one client
+// would let one server vote twice. The caller must ensure that the clients connect to
+// different servers. Fair locks are rejected because each server would order its queue
+// differently. A member's WithPolling policy is ignored.
 //
-//	validity = lease - elapsed - drift > 0, drift = 1 % of the lease + 2 ms
+// # Guarantees
 //
-// The hold begins with that majority. The others join it as they answer, mostly within a
-// millisecond, and are given back if it has ended by then; a context of the hold knows them from the
-// beginning, and who locks one inside of it waits for its answer. Only a re-entry, whose count is that of most
-// members, a quorum lock that is one of a multi lock's, which may have to give everything back and ask
-// again, and the first call of a cluster's client, which has to ask how releases are told, wait for all that are alive.
+// At most one caller trusts the lock at a time, subject to the limits below. Each member
+// is a hold with its own trust window, measured from when its command was sent. The
+// quorum hold is trusted while a majority of the members is. It is lost at the moment
+// that ends, whether or not the holder is checking.
 //
-// Without a majority every member is given back, also those that did not answer. Who finds a majority taken and wins no member waits
-// for a message of any of them, for the first lease to end or for 5 seconds. Where the
-// votes were split, or servers were silent, there is a random pause, longer from try to try.
+// If closing a member's client leaves the hold without a majority, the hold ends with
+// [locking.ErrClosed]. The caller's work may still be running, so the members stay locked
+// until their leases expire or Unlock is called.
 //
-// A member that has not answered within its limit is silent until it does, and one whose server
-// refuses to be dialled is at once: it is asked with the others, but where all are waited for it is not,
-// once a majority is won. So dead servers cost the first Lock nothing, and a re-entry the limit once.
+// A quorum lock does not protect against:
 //
-// Each member is a hold with a trust window of its own, counted from the sending of its own
-// command. The quorum hold is trusted as long as a majority of them is, and is lost at the
-// moment when that ends, not when somebody asks next.
+//   - Data loss on a server, such as a restart without persistence. The server forgets
+//     that it granted the lock and can grant it again while the first grant still counts.
+//     The library cannot detect this. Either keep a server down for at least the longest
+//     lease in use before restarting it, or use the append-only file with "appendfsync
+//     always".
+//   - Clock drift beyond the drift allowance and the members' safety margins. A server
+//     whose clock jumps forward expires the lock early and can grant it twice.
+//   - Work that continues after the hold is lost. A paused process detects the loss when
+//     it resumes, but a write that is already in flight cannot be recalled.
 //
-// Under the watchdog a keeper asks for what is missing, every third of a lease: members that
-// were silent, or that came back without the lock. This gives nothing away. While the hold has
-// a majority nobody else can win one, so a free member can only be of use to those who are
-// about to fail; and one that somebody else has is left to them. A hold with a lease or
-// with WithMaxHold has no keeper. After a loss it waits for a third
-// of a lease, in which all renewals are due: where the lock was freed on all servers, by a ForceUnlock say, the hold finds out, and does
-// not get its members back one after the other. Only if a server is silent just then may it live on.
+// It provides no fencing token, no FIFO order and no bound on the wait: concurrent
+// callers can split the vote so that none gets a majority.
 //
-// # What it does not promise
+// [Martin Kleppmann's critique] is that Redlock's safety depends on bounds on clock
+// drift, process pauses and network delay, and that without a fencing token a paused
+// holder can still write after its successor. That applies here too. If even a brief
+// overlap of two writers is unacceptable, the protected resource must reject the older
+// one.
 //
-//   - A server that lost its data has forgotten its yes, and may give another one while the
-//     first still counts. Start it again no sooner than one lease, the longest that is used, after it
-//     went down; or keep the append-only file with fsync always. The library cannot see it.
-//   - Clocks that run apart by more than the drift and the members' margins. A server's clock that jumps
-//     forward is a member that says yes twice.
-//   - Work that does not look. A process that was stopped finds out when it runs again, but
-//     a write that is on its way then is not called back.
-//   - A fencing token.
-//   - An order, or that somebody gets it soon: of many that ask at once none may have a majority.
+// # Algorithm
 //
-// Martin Kleppmann's critique
-// (https://martin.kleppmann.com/2016/02/08/how-to-do-distributed-locking.html) is that
-// Redlock's safety rests on bounds for clocks, pauses and networks, and that without a fencing token a
-// holder that was paused can still write after another one. That is true here too: where
-// two writers for a moment would be a disaster, the resource has to refuse the older one.
+// An attempt sends the acquire to all members concurrently. Its timeout is a twentieth of
+// the lease, clamped to between 100 ms and 500 ms, and never more than half the lease.
+// The attempt succeeds if a majority grants the lock and the validity is positive:
 //
-// # What is different from Redisson, and why
+//	drift    = 1% of the lease + 2 ms
+//	validity = lease - elapsed - drift
 //
-// Redisson's RedLock takes any number of members on any servers, and has no validity. It asks one member after the other, and with a
-// wait and a lease it acquires them for twice the wait. Ours asks all at once, and they have the lease from the start.
+// The hold begins as soon as there is a majority. The other members join it as they
+// reply, usually within a millisecond, or are released if it has ended by then. The
+// hold's context carries their owners from the start, so a caller that reenters such a
+// member waits for its reply. Only three kinds of calls wait for all responsive members:
+//
+//   - A reentry, because its hold count is the one that a majority reaches.
+//   - An attempt on behalf of a multi lock, which may have to release everything and
+//     retry.
+//   - The first call of a cluster client, which must find out how to publish releases.
+//
+// Without a majority, all members are released, including those that did not reply. If
+// too few servers were available, the error says how many replied and how many granted
+// the lock. A caller that finds a majority held by others and wins no member waits for a
+// release notification from any of those members, for the first of their leases to
+// expire, or for 5 seconds, whichever comes first. After a split vote or missing replies,
+// it backs off for a random time that grows with each attempt.
+//
+// # Unresponsive servers
+//
+// A server is marked unresponsive when it misses an attempt's timeout, or immediately
+// when it refuses a connection. The mark is cleared when it replies again. Attempts still
+// include such a server, but do not wait for it once they have a majority.
+//
+// An unresponsive minority therefore does not delay an ordinary Lock. A reentry, a multi
+// lock that contains the quorum lock, a query such as IsLocked, ForceUnlock and Unlock
+// can take up to 500 ms longer, once. After that, queries do not wait for the minority.
+//
+// # Restoring missing members
+//
+// While the watchdog renews a hold, the client tries every third of a lease to acquire
+// the members that the hold is missing, such as a server that did not reply or that
+// restarted without the lock. This is safe. While the hold has a majority, no other
+// caller can get one, so a free member is useful only to callers that are about to fail.
+// A member that another owner holds is left alone. Members are not restored for a hold
+// with a fixed lease or WithMaxHold.
+//
+// After losing a member, the client first waits a third of a lease, during which every
+// renewal is due. If the lock was released on all servers, for example by ForceUnlock,
+// the hold discovers that and is lost, instead of reacquiring its members one by one. It
+// can survive only if a server is unresponsive at just that time.
+//
+// # Differences from Redisson
+//
+// Redisson's RedLock accepts any number of members on any servers and does not check the
+// validity. It tries the members sequentially and, given a wait and a lease, first
+// acquires them for twice the wait. This lock tries all members concurrently, with the
+// requested lease from the start.
+//
+// [Redlock algorithm]: https://redis.io/docs/latest/develop/use/patterns/distributed-locks/
+// [Martin Kleppmann's critique]: https://martin.kleppmann.com/2016/02/08/how-to-do-distributed-locking.html
 package redlock

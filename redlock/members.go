@@ -9,8 +9,9 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
-// checked are the members of a quorum lock. The error names what cannot be one.
-func checked(locks []locking.Lock) ([]*engine.Lock, error) {
+// checkMembers validates the members of a quorum lock and returns them as single locks.
+// The error identifies an invalid member.
+func checkMembers(locks []locking.Lock) ([]*engine.Lock, error) {
 	if len(locks) == 0 {
 		return nil, errors.New("holdfast: a quorum lock has no members")
 	}
@@ -18,10 +19,12 @@ func checked(locks []locking.Lock) ([]*engine.Lock, error) {
 	for i, l := range locks {
 		switch _, isGroup := group.Of(l); l.(type) {
 		case *Lock:
-			return nil, fmt.Errorf("holdfast: member %d of a quorum lock is a RedLock; each member must be a single lock on a separate server", i+1)
+			return nil, fmt.Errorf("holdfast: member %d of a quorum lock is a RedLock; each member must be a single lock on a separate server",
+				i+1)
 		default:
 			if isGroup {
-				return nil, fmt.Errorf("holdfast: member %d of a quorum lock is a multi lock; each member must be a single lock on a separate server", i+1)
+				return nil, fmt.Errorf("holdfast: member %d of a quorum lock is a multi lock; each member must be a single lock on a separate server",
+					i+1)
 			}
 		}
 		m, err := group.Single(l)
@@ -30,7 +33,8 @@ func checked(locks []locking.Lock) ([]*engine.Lock, error) {
 		}
 		for j, other := range members[:i] {
 			if m.Same(other) {
-				return nil, fmt.Errorf("holdfast: members %d and %d of a quorum lock are the same lock, %q; each member needs a separate server", j+1, i+1, m.Name())
+				return nil, fmt.Errorf("holdfast: members %d and %d of a quorum lock are the same lock, %q; each member needs a separate server",
+					j+1, i+1, m.Name())
 			}
 		}
 		members[i] = m
@@ -39,11 +43,14 @@ func checked(locks []locking.Lock) ([]*engine.Lock, error) {
 		switch m.Kind() {
 		case "rlock":
 		case "fair":
-			return nil, fmt.Errorf("holdfast: member %d of a quorum lock, %q, is a fair lock, which is not supported: each server would order its queue differently", i+1, m.Name())
+			return nil, fmt.Errorf("holdfast: member %d of a quorum lock, %q, is a fair lock, which is not supported: each server would order its queue differently",
+				i+1, m.Name())
 		case "fenced":
-			return nil, fmt.Errorf("holdfast: member %d of a quorum lock, %q, is a fenced lock, which is not supported: fencing tokens from different servers are not comparable", i+1, m.Name())
+			return nil, fmt.Errorf("holdfast: member %d of a quorum lock, %q, is a fenced lock, which is not supported: fencing tokens from different servers are not comparable",
+				i+1, m.Name())
 		default:
-			return nil, fmt.Errorf("holdfast: member %d of a quorum lock, %q, is a %s lock, which is not supported: members must be plain locks (RLock)", i+1, m.Name(), m.Kind())
+			return nil, fmt.Errorf("holdfast: member %d of a quorum lock, %q, is a %s lock, which is not supported: members must be plain locks (RLock)",
+				i+1, m.Name(), m.Kind())
 		}
 		for j, other := range members[:i] {
 			if m.SameClient(other) {

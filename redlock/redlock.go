@@ -14,31 +14,42 @@ import (
 	"github.com/holdfast-go/holdfast/tracing"
 )
 
-// Lock is a quorum lock: held if a majority of its members, each on a server of its own, is.
-// All its methods may be called at once.
+// Lock is a quorum lock: it is held when a majority of its members, each on a separate
+// server, is held. Create one with [github.com/holdfast-go/holdfast.Client.RedLock]. It
+// is safe for concurrent use.
+//
+// It also has the methods Name, Lock, TryLock and Do, with the semantics and errors that
+// [locking.Lock] describes. Name lists the members, as in "red(a, a, a)". An acquisition
+// that times out because too few servers reply fails with [locking.ErrUnavailable].
+// [locking.WithMinHold] is not supported and is an error.
 type Lock struct {
-	door
+	base
 	group *group.Group
 }
 
-type door = group.Base // embedded, and not exported
+type base = group.Base // lets Lock embed group.Base as an unexported field
 
 var _ group.Part = (*Lock)(nil)
 
-// New makes a quorum lock; nil traces nothing. What is not possible is told by its first call.
+// New returns a quorum lock with the given members. Applications should use
+// [github.com/holdfast-go/holdfast.Client.RedLock], which supplies the client's tracer. A
+// nil tracer disables tracing.
+//
+// New does not contact Redis. Invalid members are reported when the lock is first used.
 func New(tracer *tracing.Tracer, locks ...locking.Lock) *Lock {
-	members, err := checked(locks)
+	members, err := checkMembers(locks)
 	l := &Lock{group: &group.Group{Kind: "red", Locks: members, Err: err, Tracer: tracer}}
 	for _, m := range members {
 		l.group.Parts = append(l.group.Parts, m)
 	}
 	l.group.Title = group.TitleOf("red", l.group.Parts, locks)
 	l.group.Acquire = l.acquire
-	l.door = l.group.Base()
+	l.base = l.group.Base()
 	return l
 }
 
-// Group is for multi locks, of which this may be a member.
+// Group returns the lock's internal representation, or nil if l is nil. It exists for
+// multi locks that contain l and is not meant for applications.
 func (l *Lock) Group() *group.Group {
 	if l == nil {
 		return nil
@@ -46,7 +57,8 @@ func (l *Lock) Group() *group.Group {
 	return l.group
 }
 
-// Members are the locks that it is made of.
+// Members returns the lock's members. It exists for multi locks that contain l and is not
+// meant for applications. The caller must not modify the slice.
 func (l *Lock) Members() []*engine.Lock { return l.group.Locks }
 
 func (l *Lock) acquire(ctx context.Context, opts []locking.AcquireOption) (*group.Hold, error) {
@@ -72,78 +84,96 @@ func (l *Lock) acquire(ctx context.Context, opts []locking.AcquireOption) (*grou
 
 func (l *Lock) majority() int { return quorum.Majority(len(l.group.Locks)) }
 
-// ForceUnlock frees all members that answer from those who have them, and tells whether any was held. It fails
-// unless a majority answers, and does not wait for a minority that is silent for half a second.
+// ForceUnlock releases the members on all servers that reply, whoever holds them, and
+// reports whether any was held. It first reads each member's owner and then releases the
+// member only from that owner, so that a delayed command cannot take it from the next
+// holder. Where the ACL does not permit reading the owner, the member is released whoever
+// holds it.
+//
+// It returns an error unless a majority replies. Each of the two steps waits at most 500
+// ms for an unresponsive minority.
 func (l *Lock) ForceUnlock(ctx context.Context) (bool, error) {
 	holders, err := l.HoldersOf(ctx)
 	if err != nil {
 		return false, err
 	}
 	freed, err := l.ForceFrom(ctx, holders)
-	for _, held := range holders {
-		engine.PublishForceUnlock(held...)
+	for _, targets := range holders {
+		engine.PublishForceUnlock(targets...)
 	}
 	return freed, err
 }
 
-// HoldersOf asks who has the members, see engine.HoldersOf. Those that have told are in the map.
+// HoldersOf is the first step of [Lock.ForceUnlock]. It returns the current owners of
+// each member that replied, or an error unless a majority replied. It exists for multi
+// locks that contain l and is not meant for applications.
 func (l *Lock) HoldersOf(ctx context.Context) (map[*engine.Lock][]engine.ForceTarget, error) {
-	type told struct {
-		member *engine.Lock
-		by     []engine.ForceTarget
+	type memberOwners struct {
+		member  *engine.Lock
+		targets []engine.ForceTarget
 	}
-	all, err := poll(l, "force-unlock", func(m *engine.Lock) (told, error) {
-		by, err := engine.HoldersOf(ctx, m)
-		return told{m, by}, err
-	}, func(told) bool { return true })
+	all, err := queryMajority(l, "force-unlock", func(m *engine.Lock) (memberOwners, error) {
+		targets, err := engine.HoldersOf(ctx, m)
+		return memberOwners{m, targets}, err
+	}, func(memberOwners) bool { return true })
 	holders := map[*engine.Lock][]engine.ForceTarget{}
-	for _, t := range all {
-		holders[t.member] = t.by
+	for _, o := range all {
+		holders[o.member] = o.targets
 	}
 	return holders, err
 }
 
-// ForceFrom frees the members from those who had them then, and leaves out those that have not told.
+// ForceFrom is the second step of [Lock.ForceUnlock]. It releases the members from the
+// owners that [Lock.HoldersOf] returned, and reports whether any was held. A member that
+// is missing from holders is skipped and counts as not having replied. ForceFrom exists
+// for multi locks that contain l and is not meant for applications.
 func (l *Lock) ForceFrom(ctx context.Context, holders map[*engine.Lock][]engine.ForceTarget) (bool, error) {
-	freed, err := poll(l, "force-unlock", func(m *engine.Lock) (bool, error) {
-		held, told := holders[m]
-		if !told {
+	freed, err := queryMajority(l, "force-unlock", func(m *engine.Lock) (bool, error) {
+		targets, replied := holders[m]
+		if !replied {
 			return false, backend.ErrNoReply
 		}
-		freed, errs := engine.ForceUnlock(ctx, held...)
+		freed, errs := engine.ForceUnlock(ctx, targets...)
 		return slices.Contains(freed, true), errors.Join(errs...)
 	}, func(bool) bool { return true })
 	return slices.Contains(freed, true), err
 }
 
-// IsLocked tells whether a majority of the members is locked, by whomever.
+// IsLocked reports whether a majority of the members is locked, not necessarily by the
+// same holder. It returns an error unless a majority replies.
 func (l *Lock) IsLocked(ctx context.Context) (bool, error) {
-	locked, err := poll(l, "inspect", func(m *engine.Lock) (bool, error) { return m.IsLocked(ctx) }, yes)
+	locked, err := queryMajority(l, "inspect", func(m *engine.Lock) (bool, error) { return m.IsLocked(ctx) }, isTrue)
 	n := 0
-	for _, is := range locked {
-		if is {
+	for _, isLocked := range locked {
+		if isLocked {
 			n++
 		}
 	}
 	return n >= l.majority(), err
 }
 
-// IsHeld tells whether ctx carries owners that hold a majority.
+// IsHeld reports whether the owners that ctx carries (see [locking.Hold]) hold a majority
+// of the members. It returns an error unless a majority can be queried.
 func (l *Lock) IsHeld(ctx context.Context) (bool, error) {
 	n, err := l.HoldCount(ctx)
 	return n > 0, err
 }
 
-// HoldCount tells the hold count that a majority of the members reaches.
+// HoldCount returns the highest hold count that a majority of the members reaches for the
+// owners that ctx carries, or 0 if it carries none. It returns an error unless a majority
+// can be queried.
 func (l *Lock) HoldCount(ctx context.Context) (int, error) {
-	counts, err := poll(l, "count holds of", func(m *engine.Lock) (int, error) { return m.HoldCount(ctx) }, func(n int) bool { return n > 0 })
+	counts, err := queryMajority(l, "count holds of", func(m *engine.Lock) (int, error) {
+		return m.HoldCount(ctx)
+	}, func(n int) bool { return n > 0 })
 	return group.NthLargest(counts, l.majority()), err
 }
 
-// RemainingTTL tells the time that a majority of the members reaches; ErrNotHeld if no
-// majority is locked.
+// RemainingTTL returns how long a majority of the members stays locked without a renewal,
+// whoever holds them. It returns an error unless a majority replies, and one that wraps
+// [locking.ErrNotHeld] if no majority is known to be locked.
 func (l *Lock) RemainingTTL(ctx context.Context) (time.Duration, error) {
-	ttls, err := poll(l, "inspect", func(m *engine.Lock) (time.Duration, error) {
+	ttls, err := queryMajority(l, "inspect", func(m *engine.Lock) (time.Duration, error) {
 		ttl, err := m.RemainingTTL(ctx)
 		if errors.Is(err, locking.ErrNotHeld) {
 			return -1, nil
@@ -160,18 +190,22 @@ func (l *Lock) RemainingTTL(ctx context.Context) (time.Duration, error) {
 	return group.NthLargest(ttls, l.majority()), nil
 }
 
-func yes(answer bool) bool { return answer }
+func isTrue(result bool) bool { return result }
 
-// poll asks all members, and wants the same of a majority: that they are locked, or that they are not. For the others it waits no longer
-// than a try does, and for those that were silent the last time not at all.
-func poll[T any](l *Lock, deed string, question func(*engine.Lock) (T, error), locked func(T) bool) ([]T, error) {
-	if err := l.group.CheckConfig(deed); err != nil {
+// queryMajority runs query on all members concurrently and returns the successful
+// results. It fails if they are fewer than a majority.
+//
+// It waits for all members unless a majority agrees on isLocked. Once a majority does, it
+// does not wait for servers that are marked unresponsive. It waits for the others until
+// MaxRoundTimeout after the start, and then marks them unresponsive.
+func queryMajority[T any](l *Lock, op string, query func(*engine.Lock) (T, error), isLocked func(T) bool) ([]T, error) {
+	if err := l.group.CheckConfig(op); err != nil {
 		return nil, err
 	}
 	members := l.group.Locks
 	type reply struct {
 		from   int
-		answer T
+		result T
 		err    error
 	}
 	replies := make(chan reply, len(members))
@@ -180,43 +214,46 @@ func poll[T any](l *Lock, deed string, question func(*engine.Lock) (T, error), l
 		if !m.Server().IsUnresponsive() {
 			awaited[i] = true
 		}
-		go func() { // ends within the limit of a question
-			answer, err := question(m)
+		go func() { // bounded by the query timeout
+			result, err := query(m)
 			if err == nil {
 				m.Server().SetUnresponsive(false)
 			}
-			replies <- reply{i, answer, err}
+			replies <- reply{i, result, err}
 		}()
 	}
-	patience := time.NewTimer(quorum.MaxRoundTimeout)
-	defer patience.Stop()
-	var answers []T
-	locks := 0 // of the answers
+	timer := time.NewTimer(quorum.MaxRoundTimeout)
+	defer timer.Stop()
+	var results []T
+	lockedCount := 0
 	errs := make([]error, len(members))
-	impatient := false
-	for left := len(members); left > 0; {
-		if max(locks, len(answers)-locks) >= l.majority() && (len(awaited) == 0 || impatient) {
+	timedOut := false
+	for outstanding := len(members); outstanding > 0; {
+		if max(lockedCount, len(results)-lockedCount) >= l.majority() && (len(awaited) == 0 || timedOut) {
 			for i := range awaited {
 				members[i].Server().SetUnresponsive(true)
 			}
-			return answers, nil
+			return results, nil
 		}
 		select {
 		case r := <-replies:
-			left--
+			outstanding--
 			delete(awaited, r.from)
 			if errs[r.from] = members[r.from].MemberError(r.err); r.err == nil {
-				answers = append(answers, r.answer)
-				if locked(r.answer) {
-					locks++
+				results = append(results, r.result)
+				if isLocked(r.result) {
+					lockedCount++
 				}
 			}
-		case <-patience.C:
-			impatient = true
+		case <-timer.C:
+			timedOut = true
 		}
 	}
-	if len(answers) < l.majority() {
-		return nil, &locking.LockError{Op: deed, Name: l.Name(), Err: backend.JoinMemberErrors(errs, len(errs)-l.majority())}
+	if len(results) < l.majority() {
+		return nil, &locking.LockError{
+			Op: op, Name: l.Name(),
+			Err: backend.JoinMemberErrors(errs, len(errs)-l.majority()),
+		}
 	}
-	return answers, nil
+	return results, nil
 }
