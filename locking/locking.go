@@ -1,11 +1,14 @@
-// Package locking is the contract of all locks of this library: what a lock
-// and a hold can do, the errors they return, and the options of a call.
+// Package locking defines the [Lock] and [Hold] interfaces that all holdfast locks
+// implement, along with their errors and options.
 //
-// Users read and import it through the root package, which re-exports what they
-// need: [Lock], [Hold], the errors, the With… options and their types. The rest is
-// for the packages that make locks: [NewAcquire] and [NewLockOptions] apply a call's and
-// a lock's options, [CheckDuration] is the one bound of all durations. It imports
-// nothing else of this library, so every other package may build on it.
+// Applications do not need to import it. Create a lock with a Client method such as
+// [github.com/holdfast-go/holdfast.Client.RLock], and use the aliases, errors and options
+// of package [github.com/holdfast-go/holdfast]. This page is the reference for the
+// methods of Lock and Hold.
+//
+// [NewAcquire], [NewLockOptions] and [CheckDuration] are for the packages that implement
+// locks. Package locking imports no other holdfast package, so all of them can depend on
+// it.
 package locking
 
 import (
@@ -13,116 +16,158 @@ import (
 	"time"
 )
 
-// A Lock is a named lock in Redis, or several of them as one. It is stateless and
-// cheap: it may be kept or made anew for each use, and shared between goroutines.
+// A Lock is a named lock in Redis, or a group of locks that act as one. It holds no
+// state, is cheap to create and is safe for concurrent use.
+//
+// Every method that contacts Redis returns [ErrUnavailable] if Redis does not reply. For
+// a single lock, ForceUnlock and the query methods time out after 3 seconds, or earlier
+// if their context is done.
 type Lock interface {
-	// Name tells the name as the caller gave it; a name mapper changes only
-	// the keys in Redis. A multi or quorum lock's name lists its members:
-	// "multi(a, b)", "red(a, a, a)".
+	// Name returns the name that the lock was created with. A name mapper changes only
+	// the key in Redis. The name of a multi or quorum lock lists its members, as in
+	// "multi(a, b)" or "red(a, a, a)".
 	Name() string
 
-	// Lock waits until the lock is acquired or ctx ends. ctx bounds the
-	// waiting alone: its later end neither releases the lock nor stops the
-	// renewal. Without WithLease the watchdog renews the hold until it is
-	// unlocked.
+	// Lock waits until it acquires the lock or ctx is done. Unless WithLease is given,
+	// the watchdog renews the lock until the hold is unlocked.
 	//
-	// Called with a context of a hold of this lock (Hold.Context), Lock
-	// re-enters: the new hold has the same owner and a count one higher. With a lock made
-	// WithoutReentry it is ErrDeadlock.
+	// ctx limits only the wait. Canceling it later neither releases the lock nor stops
+	// its renewal. If ctx is done just as Redis grants the lock, Lock returns either a
+	// hold or the context's error.
 	//
-	// Errors: ErrNotAcquired when WithWait ran out, or ctx's deadline ended, and
-	// somebody else has the lock; ErrUnavailable when Redis did not answer; with
-	// either, or alone, ctx's error when ctx ended; ErrLost when ctx's own hold of
-	// this lock is lost; ErrDeadlock, ErrClosed, ErrInvalidName, ErrInvalidDuration; or what
-	// Redis said. An error leaves nothing locked:
-	// whatever may have reached Redis is undone in the background.
+	// If ctx carries a hold of this lock (see Hold.Context), Lock reenters. The new hold
+	// has the same owner and a count that is one higher.
+	//
+	// After an error, the caller holds nothing. An acquire that may have reached Redis is
+	// rolled back in the background. The error is a *LockError that wraps:
+	//
+	//   - ErrNotAcquired if another owner still held the lock when the wait or ctx's
+	//     deadline expired
+	//   - ErrUnavailable if Redis did not reply or temporarily cannot serve
+	//   - ctx's error if ctx is done, alone or with one of the above
+	//   - ErrLost if ctx carries a lost hold of this lock
+	//   - ErrDeadlock if the call would wait for a hold in ctx, as with WithoutReentry
+	//   - ErrClosed, ErrInvalidName or ErrInvalidDuration
+	//   - the error reply if Redis rejected the command
 	Lock(ctx context.Context, opts ...AcquireOption) (Hold, error)
 
-	// TryLock is Lock with a wait and a lease, in Redisson's order. A wait below a
-	// millisecond is one attempt, also 0 and what is negative; lease 0 is the watchdog. Both are
-	// at most ten years, and a lease is at least a millisecond.
+	// TryLock is Lock with WithWait(wait) and WithLease(lease). Its parameters are in the
+	// same order as Redisson's. It returns ErrNotAcquired if the lock stays busy.
+	//
+	// A wait shorter than 1 ms, including zero or a negative wait, makes a single
+	// attempt. A lease of 0 lets the watchdog renew the lock, and any other lease must be
+	// at least 1 ms. Neither may exceed ten years.
 	TryLock(ctx context.Context, wait, lease time.Duration) (Hold, error)
 
-	// Do acquires the lock, runs fn with the hold's context and releases it,
-	// also when fn panics. It joins what fn returned, what Unlock returned,
-	// and ErrLost if the hold was lost meanwhile, even where fn returned nil.
+	// Do acquires the lock, calls fn with the hold's context and releases the lock, even
+	// if fn panics. If acquisition fails, Do returns the error of Lock without calling
+	// fn.
+	//
+	// Otherwise Do joins the errors of fn and Unlock. If the hold was lost in the
+	// meantime, the result matches ErrLost even if fn returned nil.
 	Do(ctx context.Context, fn func(context.Context) error, opts ...AcquireOption) error
 
-	// ForceUnlock frees the lock whoever holds it, wakes the waiters and tells
-	// whether anybody held it. It is sent once. A holder that has had the lock for a second or
-	// two hears of it at once; otherwise at its next renewal, and one with WithLease from
-	// Unlock, Extend or the end of its lease.
-	// Of a multi or quorum lock it frees all members that it can, and tells whether
-	// any was held; those of a multi lock that are on one server in one step.
+	// ForceUnlock releases the lock regardless of its owner and wakes the waiters. It
+	// reports whether the lock was held. The command is executed at most once.
+	//
+	// A holder that has held the lock for a second or two is normally notified
+	// immediately. Otherwise it detects the loss at its next renewal or, with a fixed
+	// lease, at Unlock, Extend or the end of the lease.
+	//
+	// For a multi or quorum lock, ForceUnlock releases as many members as it can and
+	// reports whether any was held. Members of a multi lock that are on the same server
+	// are released atomically.
 	ForceUnlock(ctx context.Context) (bool, error)
 
-	// IsLocked tells whether anybody holds the lock: all members of a multi lock, a
-	// majority of a quorum lock's, though not necessarily one owner all of them.
+	// IsLocked reports whether any owner holds the lock. A multi lock is locked if all of
+	// its members are, and a quorum lock if a majority is, even if their owners differ.
 	IsLocked(ctx context.Context) (bool, error)
 
-	// IsHeld tells whether the owner that ctx carries (Hold.Context) holds it.
-	// False for a context that carries none. Of a multi lock that is each member's
-	// owner, of a quorum lock the owners of a majority.
+	// IsHeld reports whether the owner that ctx carries (see Hold.Context) holds the
+	// lock. It returns false if ctx carries no owner. A multi lock requires all members
+	// to be held, and a quorum lock requires a majority.
 	IsHeld(ctx context.Context) (bool, error)
 
-	// HoldCount tells how many holds the owner that ctx carries still owes an
-	// Unlock; 0 if ctx carries none. Of a multi lock it is the smallest of the members'
-	// counts, of a quorum lock the count that a majority reaches.
+	// HoldCount returns the number of holds that the owner in ctx has yet to unlock. It
+	// returns 0 if ctx carries no owner or the owner no longer holds the lock. For a
+	// multi lock it returns the smallest count of any member, and for a quorum lock the
+	// count that a majority reaches.
+	//
+	// HoldCount never reports more holds than this process knows of. If another program
+	// changes the count in Redis to any positive number, the next Unlock corrects it.
 	HoldCount(ctx context.Context) (int, error)
 
-	// RemainingTTL tells how long Redis keeps the lock unless it is renewed,
-	// whoever holds it; 0 for a key that has no TTL, which none of ours is.
-	// ErrNotHeld when it is free. Of a multi lock it is the smallest of the members', of a
-	// quorum lock the one that a majority reaches.
+	// RemainingTTL returns the time until the lock expires unless it is renewed,
+	// regardless of its owner. It returns ErrNotHeld if the lock is free, and 0 if the
+	// key has no TTL, which holdfast always sets. For a multi lock it returns the
+	// smallest TTL of any member, and for a quorum lock the TTL that a majority reaches.
 	RemainingTTL(ctx context.Context) (time.Duration, error)
 }
 
-// A Hold is one successful acquisition: the thing that is unlocked. All its
-// methods may be called at once and after its end, and none panics.
+// A Hold is one successful acquisition. It ends when it is unlocked or lost, or when its
+// client is closed. Its methods are safe for concurrent use, may be called after the hold
+// has ended, and never panic.
 type Hold interface {
-	// Name tells the lock's name, as Lock.Name does.
+	// Name returns the lock's name, as Lock.Name does.
 	Name() string
 
-	// Owner tells who holds: "<client uuid>:<number>", the hash field in Redis. Callers of one
-	// client that hand a plain lock over have the same one, one after the other. Each
-	// member of a multi or quorum lock has an owner of its own; this is the one of the
-	// first member that is held.
+	// Owner returns the owner, "<client id>:<number>", which is the lock's hash field in
+	// Redis. Callers of one client that hand off a plain lock locally use the same owner
+	// in turn. Each member of a multi or quorum lock has its own owner, and Owner returns
+	// that of the first member that is held.
 	Owner() string
 
-	// Count tells which acquisition of its owner this was: 1 for the first,
-	// 2 when re-entered, and so on. Of a multi lock it is the smallest of the members',
-	// of a quorum lock the one that a majority reaches.
+	// Count returns the owner's number of holds at the time of this acquisition: 1 for
+	// the first, 2 for a reentry, and so on. For a multi lock it returns the smallest
+	// count of any member, and for a quorum lock the count that a majority reaches.
+	//
+	// Redis stores the current number of open holds in the owner's hash field. After a
+	// network error, or an inner Unlock of a quorum lock, that number may be off by one
+	// until the owner's next command.
 	Count() int
 
-	// Context returns a context with parent's values and cancellation that
-	// also ends with the hold, with the cause ErrLost, ErrUnlocked or
-	// ErrClosed. It carries the owner, or those of all members: a Lock of the same
-	// client and name called with it re-enters. All goroutines that are given it are
-	// that one owner. It is kept until its parent or the hold ends.
+	// Context returns a context derived from parent that is also canceled when the hold
+	// ends, with the cause ErrLost, ErrUnlocked or ErrClosed. Pass it to the work that
+	// the lock guards. Its resources are retained until parent is done or the hold ends.
+	//
+	// The context carries the hold's owner, or the owners of all members. Acquiring a
+	// lock of the same client and name with it reenters. All goroutines that share the
+	// context act as that one owner.
+	//
+	// After the last Unlock, acquiring with the context fails with ErrUnlocked. If the
+	// cancellation is removed with context.WithoutCancel, the call waits as a new owner
+	// instead. After a loss, acquiring fails with ErrLost in both cases.
 	Context(parent context.Context) context.Context
 
-	// Done is closed once the hold has ended.
+	// Done returns a channel that is closed when the hold ends.
 	Done() <-chan struct{}
 
-	// Err is nil while the lock is held, then ErrLost, ErrUnlocked or ErrClosed; of
-	// a multi or quorum lock it wraps that and names the member: use errors.Is.
+	// Err returns nil while the hold is valid, and afterwards ErrLost, ErrUnlocked or
+	// ErrClosed. A multi or quorum lock wraps the error with the name of the member, so
+	// test for it with errors.Is.
 	Err() error
 
-	// Extend makes the lease at least that long from now on; it never shortens
-	// it. ErrLost if the hold is no longer ours, and what Redis said or that it
-	// did not answer in ctx's time: then the old lease still counts, of a multi or
-	// quorum lock for some members at least.
+	// Extend makes the lease last at least the given duration from now, which must be
+	// between 1 ms and ten years. It never shortens the lease.
+	//
+	// If the hold has ended, Extend returns an error that matches Err, such as ErrLost.
+	// If Redis rejects the command or does not reply before ctx is done, Extend returns
+	// that error and the previous lease still applies. A multi or quorum lock may then
+	// have extended only some members.
 	Extend(ctx context.Context, lease time.Duration) error
 
-	// Unlock releases the hold. It waits for Redis until ctx's deadline, but for at least
-	// 100 milliseconds and at most 3 seconds. A ctx that has ended or is cancelled changes
-	// nothing: Unlock works, and has its 3 seconds. The first call decides, each further one
-	// returns nil without asking Redis.
+	// Unlock ends the hold. The lock is released when its owner's last hold is unlocked.
+	// Unlock is idempotent: later calls return nil without contacting Redis.
 	//
-	// ErrLost if the hold was no longer ours; what Redis still keeps of it, for a lease
-	// of its own, is released all the same. When Redis does not answer,
-	// Unlock returns that error and goes on trying in the background until the
-	// lease would have run out. It tries all members of a multi or quorum lock; the
-	// error joins what went wrong, unless a majority of a quorum lock is released.
+	// Unlock waits for Redis until ctx's deadline, but for at least 100 ms and at most 3
+	// seconds. It ignores cancellation, and if ctx is already done it waits up to the
+	// full 3 seconds. If Redis does not reply, Unlock returns an error and retries in the
+	// background until the lease would have expired.
+	//
+	// Unlock returns ErrLost if the hold was lost. It still releases whatever Redis has
+	// kept of a hold with a fixed lease.
+	//
+	// For a multi or quorum lock, Unlock tries every member and joins the errors. A
+	// quorum lock returns nil once a majority is released.
 	Unlock(ctx context.Context) error
 }

@@ -8,73 +8,51 @@ import (
 	"github.com/cenkalti/backoff/v4"
 )
 
-// MaxDuration is the longest wait, lease or limit that is accepted: ten years.
+// MaxDuration is the longest valid wait, lease or limit: ten years.
 const MaxDuration = 10 * 365 * 24 * time.Hour
 
-// An AcquireOption changes one call of Lock or Do.
+// An AcquireOption configures a single call that acquires a lock or permits.
 type AcquireOption func(*Acquire)
 
-// Acquire is what one call asks for, once its options are applied.
+// Acquire holds the settings of one acquisition after its options are applied.
 type Acquire struct {
-	Wait    time.Duration // how long to wait for another owner; meaningful only with Bounded
-	Bounded bool          // Wait was given; otherwise only ctx bounds the waiting
-	Lease   time.Duration // 0: the watchdog renews
-	MaxHold time.Duration // 0: renewed until unlocked
-	MinHold time.Duration // how long Redis keeps the lock at least, whatever becomes of the hold
+	Wait    time.Duration // maximum wait if Bounded is set; 0 means a single attempt
+	Bounded bool          // whether WithWait was given
+	Lease   time.Duration // fixed lease; 0 means that the watchdog renews the lock
+	MaxHold time.Duration // time after which renewal stops; 0 means no limit
+	MinHold time.Duration // minimum hold time; 0 means none
 }
 
-// WithLease makes Redis free the lock after this long unless it is unlocked
-// or extended before. The hold itself ends a little sooner, by 1 % of the lease but
-// at least 10 ms, so that it is over when somebody else gets the lock. It is not
-// renewed, and so learns of a force-unlock only from Unlock, Extend or its end. From
-// one millisecond to ten years, rounded up to milliseconds; 0 is the watchdog.
-// Defaults to the watchdog.
-//
-// A read lock with a lease longer than the client's watchdog timeout is still confirmed at
-// the client's pace, and is lost if Redis is unreachable for that timeout.
+// WithLease sets a fixed lease, which is not renewed. See
+// [github.com/holdfast-go/holdfast.WithLease] for details.
 func WithLease(lease time.Duration) AcquireOption {
 	return func(a *Acquire) { a.Lease = lease }
 }
 
-// WithWait bounds the waiting for another owner; when it runs out, the call
-// returns ErrNotAcquired. From a millisecond to ten years. Whatever is shorter is a single attempt,
-// also 0 and a negative wait, so time.Until(deadline) may be given as it is. The wait bounds Redis's
-// answers too: one of a few milliseconds may end with ErrUnavailable. Defaults to waiting until ctx ends.
-//
-// A call that times out or is canceled may take up to 100 ms longer to leave a fair lock's
-// queue, withdraw a waiting writer, or release the members of a MultiLock.
+// WithWait limits how long a call waits for another owner to release the lock. See
+// [github.com/holdfast-go/holdfast.WithWait] for details.
 func WithWait(wait time.Duration) AcquireOption {
 	return func(a *Acquire) { a.Wait, a.Bounded = wait, true }
 }
 
-// WithMaxHold stops the watchdog's renewal this long after the acquisition;
-// the hold then ends, lost, with its trust window. For work that must not hold
-// a lock for ever when it hangs. No effect on a hold with WithLease. Defaults to no
-// limit.
+// WithMaxHold stops renewing the lock once limit has passed since the acquisition. See
+// [github.com/holdfast-go/holdfast.WithMaxHold] for details.
 func WithMaxHold(limit time.Duration) AcquireOption {
 	return func(a *Acquire) { a.MaxHold = limit }
 }
 
-// WithMinHold keeps the lock for at least this long from its acquisition, also after Unlock or the death of the
-// process. Unlock does not wait for that. It is for a job that runs once a tick, on machines whose clocks differ:
-//
-//	err := lock.Do(ctx, job, holdfast.WithWait(0), holdfast.WithMinHold(tick/2))
-//
-// WithWait(0) belongs to it, or the other machines wait and run the job after the first one. Take more than the
-// clocks differ by, and less than a tick, or the next tick finds the lock taken. Work that takes longer is renewed
-// as ever; a shorter WithLease is made as long. ForceUnlock frees the lock at once.
-//
-// From one millisecond to ten years; 0 is none. RLock, FairLock and FencedLock honour it, and a MultiLock of them;
-// with any other it is an error of the call. Defaults to none: Unlock frees the lock.
-func WithMinHold(least time.Duration) AcquireOption {
-	return func(a *Acquire) { a.MinHold = least }
+// WithMinHold keeps the lock for a minimum time, even after Unlock or a crash. See
+// [github.com/holdfast-go/holdfast.WithMinHold] for details.
+func WithMinHold(minimum time.Duration) AcquireOption {
+	return func(a *Acquire) { a.MinHold = minimum }
 }
 
-// NewAcquire applies opts and refuses nonsense by name, with
-// ErrInvalidDuration for every duration out of bounds.
+// NewAcquire applies and validates opts. It returns [ErrInvalidDuration] if a duration is
+// out of range. A wait shorter than 1 ms becomes 0, and a fixed lease is raised to the
+// minimum hold time.
 func NewAcquire(opts ...AcquireOption) (Acquire, error) {
 	if len(opts) == 0 {
-		return Acquire{}, nil // mostly; nothing has to be made for it
+		return Acquire{}, nil // the common case; avoids an allocation
 	}
 	var a Acquire
 	for i, opt := range opts {
@@ -84,7 +62,7 @@ func NewAcquire(opts ...AcquireOption) (Acquire, error) {
 		opt(&a)
 	}
 	if a.Wait < time.Millisecond {
-		a.Wait = 0 // a wait until a deadline that is over, or nearly: there is time for one attempt, and none to wait
+		a.Wait = 0 // a deadline that has (nearly) passed still gets one attempt
 	}
 	for _, d := range []struct {
 		name  string
@@ -103,8 +81,8 @@ func NewAcquire(opts ...AcquireOption) (Acquire, error) {
 	return a, nil
 }
 
-// CheckDuration returns ErrInvalidDuration, naming the duration, unless it is
-// between a millisecond and ten years.
+// CheckDuration returns an error that wraps [ErrInvalidDuration] unless d is between 1 ms
+// and [MaxDuration]. name identifies the duration in the message.
 func CheckDuration(name string, d time.Duration) error {
 	switch {
 	case d < 0:
@@ -117,33 +95,25 @@ func CheckDuration(name string, d time.Duration) error {
 	return nil
 }
 
-// A LockOption changes one lock. An option that the lock's kind cannot honour
-// is an error of the lock's first call, which names both.
+// A LockOption configures a lock, semaphore or latch. If an option is invalid or the lock
+// type does not support it, the error is reported when the lock is first used.
 type LockOption func(*LockOptions)
 
-// LockOptions is what a lock was made with, once its options are applied.
+// LockOptions holds the settings of a lock after its options are applied.
 type LockOptions struct {
-	Polling     func() backoff.BackOff // nil: wait for messages
-	WaiterLease time.Duration          // 0: the default of the kind
-	Lease       time.Duration          // of holds that have none of their own; 0: the client's
-	NoReentry   bool                   // its holds are never re-entered
+	Polling     func() backoff.BackOff // nil means pub/sub notifications
+	WaiterLease time.Duration          // 0 means the lock type's default
+	Lease       time.Duration          // renewed lease; 0 means the watchdog timeout
+	NoReentry   bool                   // whether WithoutReentry was given
 
-	InitialPermits int           // that a semaphore begins with; 0: none
-	TokenRetention time.Duration // how long the last fencing token is kept; 0: for ever
-	Given          []string      // the names of the options that were given
-	Err            error         // the first option that made no sense
+	InitialPermits int           // a semaphore's initial permits; 0 means none
+	TokenRetention time.Duration // TTL of the last fencing token; 0 means forever
+	Given          []string      // names of the options that were given
+	Err            error         // error of the first invalid or unsupported option
 }
 
-// WithPolling makes the lock wait by trying again after the pauses of a policy,
-// and never subscribe: Redisson's spin lock. policy is called for every waiter
-// anew, because a BackOff has state. The pauses are the policy's own, from the
-// first failed attempt on; ctx and wait bound them, and a policy that returns
-// backoff.Stop ends the waiting with ErrNotAcquired. backoff's exponential policy does so
-// by itself after 15 minutes, even if nothing else bounds the call: give it
-// backoff.WithMaxElapsedTime(0) to wait on. Defaults to waiting for messages.
-//
-// Holding the lock does not subscribe either, so a holder may not learn of a ForceUnlock
-// until its next renewal. A MultiLock or RedLock ignores the policy and waits for messages.
+// WithPolling makes waiters poll instead of subscribing to pub/sub notifications. See
+// [github.com/holdfast-go/holdfast.WithPolling] for details.
 func WithPolling(policy func() backoff.BackOff) LockOption {
 	return func(o *LockOptions) {
 		o.Given = append(o.Given, "WithPolling")
@@ -154,10 +124,8 @@ func WithPolling(policy func() backoff.BackOff) LockOption {
 	}
 }
 
-// WithWaiterLease sets how long a fair lock's waiter that died keeps its place
-// in the queue. While it lives its place is renewed, at a third of this or every 5 seconds,
-// whichever is shorter. Use the same for all clients of a lock. Only a fair lock has a
-// queue: with any other kind it is an error of the lock's first call. Defaults to 15 seconds.
+// WithWaiterLease sets how long a dead waiter's entry stays in a fair lock's queue. See
+// [github.com/holdfast-go/holdfast.WithWaiterLease] for details.
 func WithWaiterLease(lease time.Duration) LockOption {
 	return func(o *LockOptions) {
 		o.Given = append(o.Given, "WithWaiterLease")
@@ -168,16 +136,11 @@ func WithWaiterLease(lease time.Duration) LockOption {
 	}
 }
 
-// LeastRenewed is the shortest lease that the watchdog renews.
+// LeastRenewed is the shortest lease that the watchdog can renew.
 const LeastRenewed = 100 * time.Millisecond
 
-// WithRenewedLease sets the lease of this lock's holds that have none of their own, as WithWatchdogTimeout does
-// for all locks of a client. The watchdog renews them at a third of it. Take a short one for a leader that is to
-// be replaced soon after its death. RLock, FairLock, FencedLock, ReadWriteLock and both semaphores honour it. At least 100ms. Defaults to the
-// client's.
-//
-// A read lock with a lease longer than the client's watchdog timeout is still confirmed at
-// the client's pace, and is lost if Redis is unreachable for that timeout.
+// WithRenewedLease overrides the client's watchdog timeout for one lock. See
+// [github.com/holdfast-go/holdfast.WithRenewedLease] for details.
 func WithRenewedLease(lease time.Duration) LockOption {
 	return func(o *LockOptions) {
 		o.Given = append(o.Given, "WithRenewedLease")
@@ -192,26 +155,20 @@ func WithRenewedLease(lease time.Duration) LockOption {
 	}
 }
 
-// WithTokenRetention has Redis forget a fenced lock's last token this long after the last
-// acquisition, so that locks with ever new names leave nothing behind. Tokens go on growing after
-// that, because they follow the server's clock. Not for a name that Java processes lock too:
-// theirs would begin at 1 again. From one millisecond to ten years. FencedLock honours it. Defaults
-// to keeping it for ever, as Redisson does.
-func WithTokenRetention(after time.Duration) LockOption {
+// WithTokenRetention sets how long Redis keeps a fenced lock's last token. See
+// [github.com/holdfast-go/holdfast.WithTokenRetention] for details.
+func WithTokenRetention(retention time.Duration) LockOption {
 	return func(o *LockOptions) {
 		o.Given = append(o.Given, "WithTokenRetention")
-		if err := CheckDuration("token retention", after); err != nil {
+		if err := CheckDuration("token retention", retention); err != nil {
 			o.fail(err)
 		}
-		o.TokenRetention = after
+		o.TokenRetention = retention
 	}
 }
 
-// WithInitialPermits has a semaphore begin with n permits: whoever acquires first sets them, if nobody
-// has, also after Redis has lost them. A semaphore that has permits keeps what it has, whatever n the
-// next release of a program comes with: AddPermits changes it, or PermitSemaphore.SetPermits. From 1 to
-// 2147483647. Semaphore and PermitSemaphore honour it. Defaults to none: the permits are set by
-// TrySetPermits or by a Java process, and until then Acquire waits.
+// WithInitialPermits gives a semaphore n permits if its permits are not set. See
+// [github.com/holdfast-go/holdfast.WithInitialPermits] for details.
 func WithInitialPermits(n int) LockOption {
 	return func(o *LockOptions) {
 		o.Given = append(o.Given, "WithInitialPermits")
@@ -222,10 +179,8 @@ func WithInitialPermits(n int) LockOption {
 	}
 }
 
-// WithoutReentry makes a lock whose holds are never re-entered: a call with a context of one of them returns
-// ErrDeadlock at once. So work that fans out under the lock can be given the hold's context, which ends with the
-// hold, and nobody gets in twice. It is enough if one of the two was made so: the Lock of the hold, or that of the
-// call. RLock, FairLock, FencedLock and ReadWriteLock honour it. Defaults to re-entrant.
+// WithoutReentry makes a reentrant call fail with [ErrDeadlock]. See
+// [github.com/holdfast-go/holdfast.WithoutReentry] for details.
 func WithoutReentry() LockOption {
 	return func(o *LockOptions) {
 		o.Given = append(o.Given, "WithoutReentry")
@@ -239,9 +194,10 @@ func (o *LockOptions) fail(err error) {
 	}
 }
 
-// NewLockOptions applies opts for a lock of this kind, which honours only the
-// options named in honoured. What does not make sense is told by Err.
-func NewLockOptions(kind string, honoured []string, opts ...LockOption) LockOptions {
+// NewLockOptions applies opts for a lock type that accepts only the options named in
+// supported. kind describes the type in error messages, as in "a fair lock". The first
+// invalid or unsupported option is reported in the Err field of the result.
+func NewLockOptions(kind string, supported []string, opts ...LockOption) LockOptions {
 	var o LockOptions
 	for i, opt := range opts {
 		if opt == nil {
@@ -252,7 +208,7 @@ func NewLockOptions(kind string, honoured []string, opts ...LockOption) LockOpti
 	}
 given:
 	for _, given := range o.Given {
-		for _, name := range honoured {
+		for _, name := range supported {
 			if given == name {
 				continue given
 			}
