@@ -10,48 +10,52 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
-// An Acquire is the span of one acquisition. The zero value does nothing. It is
-// used by one goroutine; copies are the same acquisition.
+// An Acquire records the span and metrics of one acquisition. The zero value does
+// nothing. Copies refer to the same acquisition. It is not safe for concurrent use.
 type Acquire struct {
 	s *acquireSpan
 }
 
 type acquireSpan struct {
-	tracer     *Tracer
-	parent     context.Context // ctx as the caller gave it
-	span       trace.Span
-	kind, name string
-	inMetrics  string // what metrics call the lock
-	start      time.Time
-	attempts   int
-	waiting    bool
-	permits    int
+	tracer      *Tracer
+	parent      context.Context // the caller's context
+	span        trace.Span
+	kind, name  string
+	metricLabel string // lock.name in metrics
+	start       time.Time
+	attempts    int
+	waiting     bool
+	permits     int
 }
 
-// Acquire starts the span lock.acquire, a child of ctx's span. End must follow.
+// Acquire starts a lock.acquire span as a child of the span in ctx. The caller must call
+// [Acquire.End].
 func (t *Tracer) Acquire(ctx context.Context, kind, name string) Acquire {
 	if t == nil {
 		return Acquire{}
 	}
-	return t.acquire(ctx, kind, name, t.inMetrics(name))
+	return t.acquire(ctx, kind, name, t.metricLabel(name))
 }
 
-// AcquireGroup is Acquire for a lock that is made of several. members are their names, which are
-// asked for only if metrics call locks otherwise.
+// AcquireGroup is [Tracer.Acquire] for a multi or quorum lock. members returns the names
+// of its members, and is called only if names are mapped for metrics.
 func (t *Tracer) AcquireGroup(ctx context.Context, kind, name string, members func() []string) Acquire {
 	if t == nil {
 		return Acquire{}
 	}
-	return t.acquire(ctx, kind, name, t.groupInMetrics(kind, name, members))
+	return t.acquire(ctx, kind, name, t.groupMetricLabel(kind, name, members))
 }
 
-func (t *Tracer) acquire(ctx context.Context, kind, name, inMetrics string) Acquire {
+func (t *Tracer) acquire(ctx context.Context, kind, name, metricLabel string) Acquire {
 	span := t.start(ctx, SpanAcquire, kind, name, "")
-	return Acquire{&acquireSpan{tracer: t, parent: ctx, span: span, kind: kind, name: name, inMetrics: inMetrics, start: time.Now()}}
+	return Acquire{&acquireSpan{
+		tracer: t, parent: ctx, span: span,
+		kind: kind, name: name, metricLabel: metricLabel, start: time.Now(),
+	}}
 }
 
-// Context returns ctx with the span lock.acquire, for commands that shall be its
-// children; ctx itself where there is none.
+// Context returns ctx with the lock.acquire span, so that the spans of Redis commands
+// become its children. It returns ctx unchanged if spans are disabled.
 func (a Acquire) Context(ctx context.Context) context.Context {
 	if a.s == nil || a.s.tracer.spans == nil {
 		return ctx
@@ -59,38 +63,37 @@ func (a Acquire) Context(ctx context.Context) context.Context {
 	return trace.ContextWithSpan(ctx, a.s.span)
 }
 
-// Event adds one of the events of lock.acquire.
+// Event adds an event, such as [EventRetry], to the span.
 func (a Acquire) Event(name string) {
 	if a.s != nil {
 		a.s.span.AddEvent(name)
 	}
 }
 
-// Attempt counts one acquire that is sent.
+// Attempt counts one acquire request sent to Redis.
 func (a Acquire) Attempt() {
 	if a.s != nil {
 		a.s.attempts++
 	}
 }
 
-// Waiting counts the caller among those that wait, from now until End. Only the
-// first call counts.
+// Waiting counts the caller in holdfast.waiting until End. Later calls do nothing.
 func (a Acquire) Waiting() {
 	if a.s != nil && !a.s.waiting {
 		a.s.waiting = true
-		a.s.waiters(1)
+		a.s.addWaiters(1)
 	}
 }
 
-// Queued tells the place that the call took in a queue, 1 is the next one, and how many
-// stood there then.
+// Queued records the caller's position on joining a fair queue, starting at 1, and the
+// length of the queue at that time.
 func (a Acquire) Queued(position, length int64) {
 	if a.recording() {
 		a.s.span.SetAttributes(AttrQueuePosition.Int64(position), AttrQueueLength.Int64(length))
 	}
 }
 
-// Permits tells how many permits are asked for.
+// Permits records the number of permits requested.
 func (a Acquire) Permits(n int) {
 	if a.s == nil {
 		return
@@ -101,52 +104,57 @@ func (a Acquire) Permits(n int) {
 	}
 }
 
-// recording tells whether anybody sees attributes: their list is paid for otherwise too.
+// recording reports whether the span records attributes. Callers check it first, because
+// building the attribute list has a cost even if the span discards it.
 func (a Acquire) recording() bool { return a.s != nil && a.s.span.IsRecording() }
 
 // End ends the span and records its duration. owner is empty unless the lock was
-// acquired; err is recorded where the outcome is Error, and where ctx ended while Redis was unavailable:
-// or an outage would look like callers that changed their minds.
+// acquired.
+//
+// err is recorded if the outcome is [Error], and also if the context was done while Redis
+// was unavailable. Otherwise an outage would look like ordinary cancellations.
 func (a Acquire) End(outcome Outcome, owner string, reentrant bool, lease time.Duration, err error) {
 	s := a.s
 	if s == nil {
 		return
 	}
-	took := time.Since(s.start)
+	elapsed := time.Since(s.start)
 	isError := outcome == Error || errors.Is(err, locking.ErrUnavailable)
 	if s.waiting {
 		s.waiting = false
-		s.waiters(-1)
+		s.addWaiters(-1)
 	}
 	if m := s.tracer.metrics; m != nil {
-		failed := ""
+		errType := ""
 		if isError {
-			failed = errorType(err)
+			errType = errorType(err)
 		}
-		m.acquireDuration.Record(s.context(), took.Seconds(), m.end(s.kind, s.inMetrics, string(outcome), failed))
+		m.acquireDuration.Record(s.context(), elapsed.Seconds(), m.outcomeAttrs(s.kind, s.metricLabel, string(outcome), errType))
 	}
 	if a.recording() {
-		s.span.SetAttributes(AttrOutcome.String(string(outcome)), AttrAttempts.Int(s.attempts), AttrReentrant.Bool(reentrant),
-			AttrWait.Int64(took.Milliseconds()), AttrLease.Int64(lease.Milliseconds()))
+		s.span.SetAttributes(
+			AttrOutcome.String(string(outcome)), AttrAttempts.Int(s.attempts), AttrReentrant.Bool(reentrant),
+			AttrWait.Int64(elapsed.Milliseconds()), AttrLease.Int64(lease.Milliseconds()),
+		)
 		if owner != "" {
 			s.span.SetAttributes(AttrOwner.String(owner))
 		}
 	}
 	if isError {
-		fail(s.span, err)
+		recordError(s.span, err)
 	}
 	s.span.End()
 }
 
-func (s *acquireSpan) waiters(delta int64) {
+func (s *acquireSpan) addWaiters(delta int64) {
 	if m := s.tracer.metrics; m != nil {
-		m.waiting.Add(s.context(), delta, m.lock(s.kind, s.inMetrics))
+		m.waiting.Add(s.context(), delta, m.lockAttrs(s.kind, s.metricLabel))
 	}
 }
 
-// context is the one to measure in: it carries the span for exemplars and the
-// baggage of the caller, but not its end. A provider may drop what is measured in a
-// context that is over, and a waiter that gave up would be counted for ever.
+// context returns the context for measurements. It carries the span, for exemplars, and
+// the caller's baggage, but is never canceled. A provider may drop measurements whose
+// context is done, and a waiter that gave up would then be counted forever.
 func (s *acquireSpan) context() context.Context {
 	return Acquire{s}.Context(context.WithoutCancel(s.parent))
 }

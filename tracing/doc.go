@@ -1,45 +1,52 @@
-// Package tracing is all that the library tells OpenTelemetry: spans and metrics of
-// a lock's life. It uses the API only; the program brings the SDK.
+// Package tracing implements holdfast's OpenTelemetry instrumentation. Applications do
+// not call it directly. Enable it with the Client options
+// [github.com/holdfast-go/holdfast.WithTracerProvider] and
+// [github.com/holdfast-go/holdfast.WithMeterProvider], and limit metric cardinality with
+// [github.com/holdfast-go/holdfast.WithMetricNames].
+//
+// The package uses only the OpenTelemetry API, so the application supplies the SDK. Its
+// constants name every span, attribute, event and metric. They are described in
+// docs/observability.md, which a test keeps in sync with this package.
 //
 // # Spans
 //
 //	caller's span
-//	├─ lock.acquire   from the call of Lock to its return
-//	│    · subscribe, wake-up, retry
-//	├─ lock.hold      from acquired to ended; linked to its lock.acquire
-//	└─ lock.release   from the call of Unlock to its return
+//	├─ lock.acquire   the call to Lock
+//	│    events: subscribe, wake-up, hand-over, give-way, retry
+//	├─ lock.hold      from acquisition to the end of the hold; links to lock.acquire
+//	└─ lock.release   the call to Unlock
 //
-// A hold is no child of its acquisition: that is over before the hold begins, and a
-// child that starts after its parent's end reads like a mistake. It is not a root
-// either, because then the caller's trace would not show what the work inside waited
-// for. So it stands beside the acquisition, and a link says which one made it.
+// lock.hold is a sibling of lock.acquire, and links to it. As a child, it would start
+// after its parent had ended. As a root span, it would be missing from the caller's
+// trace.
 //
-// A hold that is never unlocked is never exported as a span, since OpenTelemetry
-// exports what has ended. The metric holdfast.held sees it.
+// OpenTelemetry exports a span only when it ends, so a hold that never ends has no span.
+// The metric holdfast.held still counts it.
+//
+// Errors are recorded on spans as exceptions, except that a lost hold only gets the error
+// status "hold lost". A busy lock and a canceled wait are not span errors.
 //
 // # Metrics
 //
-// Lock names are attributes, never names of spans or metrics. Each name is then a
-// series of its own in every metric of locks; a program that makes names from its
-// data (an order's number) says with WithMetricNames what metrics call them. Spans keep them: a span is one
-// event, and costs the same whatever is written on it.
+// Lock names are attributes, never part of a span or metric name. Each name creates its
+// own series in every per-lock metric, so programs whose names contain data should group
+// them with WithMetricNames. Spans keep the full name, because their cost does not depend
+// on cardinality.
 //
-// Attribute sets without a lock's name are few, and are kept. Sets with a name are
-// made when they are needed: a cache of them would have to forget, or grow for ever.
+// Attribute sets without a lock name are few and are cached. Sets with a name are built
+// on each use, because a cache of them would need eviction or grow without bound.
 //
-// Gauges are sums of +1 and -1, and each +1 must find its -1 or they drift for as
-// long as the process lives. A provider may ignore what is measured in a context that
-// is over, and the context of a waiter that gave up is over; therefore nothing is
-// measured in a context that can end.
+// The gauges are up-down counters, so a dropped decrement would skew them until the
+// process exits. A provider may drop measurements whose context is done, as that of a
+// waiter that gave up is. Measurements therefore never use a cancelable context.
 //
-// What goes wrong seldom is counted from 0: a series that appears with its first
-// lost hold begins at 1, and an alert on its increase would sleep through it.
+// Counters of rare failures are initialized to 0. Otherwise a series would first appear
+// with the value 1, and an alert on its increase would miss the first failure.
 //
-// # Cost
+// # Overhead
 //
-// Without a provider there is no Tracer: all methods work on a nil *Tracer and on
-// zero values, do nothing and allocate nothing. An Acquire and a Hold are one pointer
-// each, so 100,000 holds carry 800 kB of nil pointers and no more. With one provider,
-// the other signal is not prepared either. docs/observability.md has the figures, and
-// lists every span, attribute, event and metric; a test compares it with this package.
+// Without a provider, the [Tracer] is nil. All methods work on a nil *Tracer and on zero
+// values, and then neither record nor allocate anything. An [Acquire] and a [Hold] are
+// one pointer each, so 100,000 holds cost 800 kB. With only one provider, no work is done
+// for the other signal. docs/observability.md has measurements.
 package tracing

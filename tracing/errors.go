@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
-// fail tells a span's reader what went wrong.
-func fail(span trace.Span, err error) {
+// recordError marks span as failed and records err and its type.
+func recordError(span trace.Span, err error) {
 	span.SetAttributes(AttrErrorType.String(errorType(err)))
 	if err == nil {
 		span.SetStatus(codes.Error, "")
@@ -21,11 +21,12 @@ func fail(span trace.Span, err error) {
 	span.SetStatus(codes.Error, err.Error())
 }
 
-// errorType is an error's class, one of few words: a series of a metric for each.
+// errorType returns the error.type value for err. Each value creates a metric series, so
+// the set of values must stay small.
 func errorType(err error) string {
 	var reply interface {
 		error
-		RedisError() // of go-redis: Redis itself has said it
+		RedisError() // marks an error reply from Redis in go-redis
 	}
 	switch {
 	case errors.Is(err, locking.ErrLost):

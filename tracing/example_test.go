@@ -29,7 +29,8 @@ func (printingTracer) Start(ctx context.Context, name string, _ ...trace.SpanSta
 
 func (s printingSpan) End(...trace.SpanEndOption) { fmt.Println(s.name) }
 
-// What the library does when a program locks, works and unlocks.
+// This example shows the calls that holdfast makes when a program acquires and releases a
+// lock. Applications use holdfast.WithTracerProvider instead.
 func Example() {
 	tracer, err := tracing.New(printer{}, nil) // no metrics
 	if err != nil {
@@ -38,12 +39,12 @@ func Example() {
 	}
 
 	ctx := context.Background()
-	acquire := tracer.Acquire(ctx, "rlock", "orders")
+	acquire := tracer.Acquire(ctx, "rlock", "lock:orders")
 	acquire.Attempt()
 	acquire.End(tracing.Acquired, "id:1", false, 30*time.Second, nil)
 	hold := acquire.Hold("id:1")
 
-	release := tracer.Release(ctx, "rlock", "orders", "id:1")
+	release := tracer.Release(ctx, "rlock", "lock:orders", "id:1")
 	hold.End(tracing.Unlocked)
 	release.End(nil)
 	// Output:
@@ -55,7 +56,7 @@ func Example() {
 func ExampleNew() {
 	tracer, err := tracing.New(nil, nil)
 	fmt.Println(tracer.Enabled(), err)
-	// All methods of a tracer without providers do nothing.
-	tracer.Acquire(context.Background(), "rlock", "orders").Hold("id:1").End(tracing.Unlocked)
+	// Without providers, all methods are no-ops.
+	tracer.Acquire(context.Background(), "rlock", "lock:orders").Hold("id:1").End(tracing.Unlocked)
 	// Output: false <nil>
 }

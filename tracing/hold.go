@@ -9,24 +9,24 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
-// A Hold is the span of one hold. The zero value does nothing. A pointer and no
-// more, because a program may have a hundred thousand of them.
+// A Hold records the span and metrics of one hold. The zero value does nothing. It is a
+// single pointer, because a program may have a hundred thousand holds.
 type Hold struct {
 	s *holdSpan
 }
 
 type holdSpan struct {
-	tracer    *Tracer
-	span      trace.Span
-	kind      string
-	inMetrics string // what metrics call the lock
-	start     time.Time
-	permits   int
-	ended     atomic.Bool
+	tracer      *Tracer
+	span        trace.Span
+	kind        string
+	metricLabel string // lock.name in metrics
+	start       time.Time
+	permits     int
+	ended       atomic.Bool
 }
 
-// Hold starts the span of the hold that an acquisition made: beside it under the
-// caller's span, and linked to it.
+// Hold starts the lock.hold span for a successful acquisition. The span is a child of the
+// caller's span and links to the lock.acquire span.
 func (a Acquire) Hold(owner string) Hold {
 	if a.s == nil {
 		return Hold{}
@@ -34,9 +34,10 @@ func (a Acquire) Hold(owner string) Hold {
 	return a.s.tracer.Hold(a.s.parent, &a, a.s.kind, a.s.name, owner)
 }
 
-// Hold starts the span lock.hold and counts a hold until its End. It is linked to a,
-// which may be nil, and a child of ctx's span; give ctx as it was before the
-// acquisition, because a hold outlives that.
+// Hold starts a lock.hold span as a child of the span in ctx, and counts the hold in
+// holdfast.held until [Hold.End]. The span links to a, which may be nil. Pass the
+// caller's original context, not the one from [Acquire.Context], because the hold
+// outlives the acquisition.
 func (t *Tracer) Hold(ctx context.Context, a *Acquire, kind, name, owner string) Hold {
 	if t == nil {
 		return Hold{}
@@ -44,22 +45,25 @@ func (t *Tracer) Hold(ctx context.Context, a *Acquire, kind, name, owner string)
 	var linked []trace.SpanStartOption
 	s := &holdSpan{tracer: t, kind: kind, start: time.Now()}
 	if a == nil || a.s == nil {
-		s.inMetrics = t.inMetrics(name)
+		s.metricLabel = t.metricLabel(name)
 	} else {
 		s.permits = a.s.permits
-		s.inMetrics = a.s.inMetrics // the program is asked once, before it has the lock
-		if made := a.s.span.SpanContext(); made.IsValid() {
-			linked = append(linked, trace.WithLinks(trace.Link{SpanContext: made}))
+		// Reuse the label, so that the application's function runs only once, before the
+		// lock is held.
+		s.metricLabel = a.s.metricLabel
+		if acquired := a.s.span.SpanContext(); acquired.IsValid() {
+			linked = append(linked, trace.WithLinks(trace.Link{SpanContext: acquired}))
 		}
 	}
 	s.span = t.start(ctx, SpanHold, kind, name, owner, linked...)
 	if m := t.metrics; m != nil {
-		lock := m.lock(kind, s.inMetrics)
+		lock := m.lockAttrs(kind, s.metricLabel)
 		m.held.Add(s.context(), 1, lock)
 		if s.permits > 0 {
 			m.permits.Add(s.context(), int64(s.permits), lock)
 		}
-		m.lost.Add(context.Background(), 0, lock) // a series that begins at 1 has never increased, for Prometheus
+		// Initialize the series. Prometheus sees no increase in one that starts at 1.
+		m.lost.Add(context.Background(), 0, lock)
 	}
 	if s.permits > 0 && s.span.IsRecording() {
 		s.span.SetAttributes(AttrPermits.Int(s.permits))
@@ -67,21 +71,21 @@ func (t *Tracer) Hold(ctx context.Context, a *Acquire, kind, name, owner string)
 	return Hold{s}
 }
 
-// Token tells the hold's fencing token.
+// Token records the hold's fencing token.
 func (h Hold) Token(token int64) {
 	if h.s != nil && h.s.span.IsRecording() {
 		h.s.span.SetAttributes(AttrFencingToken.Int64(token))
 	}
 }
 
-// End ends the span and records its duration: "unlocked", "lost" or "closed". Only
-// the first call counts; it may be called at once from many goroutines.
+// End ends the span and records its duration. outcome is [Unlocked], [Lost] or [Closed].
+// End is safe for concurrent use, and only the first call has an effect.
 func (h Hold) End(outcome string) {
 	s := h.s
 	if s == nil || s.ended.Swap(true) {
 		return
 	}
-	s.measure(outcome, time.Since(s.start))
+	s.recordEnd(outcome, time.Since(s.start))
 	s.span.SetAttributes(AttrOutcome.String(outcome))
 	if outcome == Lost {
 		s.span.SetAttributes(AttrErrorType.String(errorLost))
@@ -90,25 +94,25 @@ func (h Hold) End(outcome string) {
 	s.span.End()
 }
 
-func (s *holdSpan) measure(outcome string, held time.Duration) {
+func (s *holdSpan) recordEnd(outcome string, held time.Duration) {
 	m := s.tracer.metrics
 	if m == nil {
 		return
 	}
-	ctx, failed := s.context(), ""
+	ctx, errType := s.context(), ""
 	if outcome == Lost {
-		failed = errorLost
-		m.lost.Add(ctx, 1, m.lock(s.kind, s.inMetrics))
+		errType = errorLost
+		m.lost.Add(ctx, 1, m.lockAttrs(s.kind, s.metricLabel))
 	}
-	m.held.Add(ctx, -1, m.lock(s.kind, s.inMetrics))
+	m.held.Add(ctx, -1, m.lockAttrs(s.kind, s.metricLabel))
 	if s.permits > 0 {
-		m.permits.Add(ctx, -int64(s.permits), m.lock(s.kind, s.inMetrics))
+		m.permits.Add(ctx, -int64(s.permits), m.lockAttrs(s.kind, s.metricLabel))
 	}
-	m.holdDuration.Record(ctx, held.Seconds(), m.end(s.kind, s.inMetrics, outcome, failed))
+	m.holdDuration.Record(ctx, held.Seconds(), m.outcomeAttrs(s.kind, s.metricLabel, outcome, errType))
 }
 
-// context carries the span, for exemplars, and nothing of the caller's: a hold
-// would keep that alive for as long as it lives.
+// context returns the context for measurements. It carries the span, for exemplars, but
+// none of the caller's values, which the hold would otherwise keep in memory.
 func (s *holdSpan) context() context.Context {
 	if s.tracer.spans == nil {
 		return context.Background()

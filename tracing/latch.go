@@ -8,46 +8,52 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
-// A LatchWait is the span of one wait for a latch. The zero value does nothing. It is used by one goroutine.
+// A LatchWait records the span and metrics of one wait for a latch. The zero value does
+// nothing. It is not safe for concurrent use.
 type LatchWait struct{ s *acquireSpan }
 
-// LatchWait starts the span latch.wait, a child of ctx's span. End must follow.
+// LatchWait starts a latch.wait span as a child of the span in ctx. The caller must call
+// [LatchWait.End].
 func (t *Tracer) LatchWait(ctx context.Context, kind, name string) LatchWait {
 	if t == nil {
 		return LatchWait{}
 	}
 	span := t.start(ctx, SpanLatchWait, kind, name, "")
-	return LatchWait{&acquireSpan{tracer: t, parent: ctx, span: span, kind: kind, name: name, inMetrics: t.inMetrics(name), start: time.Now()}}
+	return LatchWait{&acquireSpan{
+		tracer: t, parent: ctx, span: span,
+		kind: kind, name: name, metricLabel: t.metricLabel(name), start: time.Now(),
+	}}
 }
 
-// Context returns ctx with the span, for commands that shall be its children.
+// Context returns ctx with the latch.wait span, so that the spans of Redis commands
+// become its children.
 func (w LatchWait) Context(ctx context.Context) context.Context { return Acquire(w).Context(ctx) }
 
-// Waiting counts the caller among those that wait, from now until End.
+// Waiting counts the caller in holdfast.waiting until End.
 func (w LatchWait) Waiting() { Acquire(w).Waiting() }
 
-// End ends the span and records its duration. err is nil if the latch is open.
+// End ends the span and records its duration. err is nil if the count reached zero.
 func (w LatchWait) End(err error) {
 	s := w.s
 	if s == nil {
 		return
 	}
 	if s.waiting {
-		s.waiters(-1)
+		s.addWaiters(-1)
 	}
-	outcome, failed := Open, ""
+	outcome, errType := Open, ""
 	switch {
 	case err == nil:
 	case errors.Is(err, locking.ErrClosed):
 		outcome = Closed
 	case errors.Is(err, locking.ErrUnavailable), s.parent.Err() == nil:
-		outcome, failed = string(Error), errorType(err)
-		fail(s.span, err)
+		outcome, errType = string(Error), errorType(err)
+		recordError(s.span, err)
 	default:
 		outcome = string(Cancelled)
 	}
 	if m := s.tracer.metrics; m != nil {
-		m.latchWait.Record(s.context(), time.Since(s.start).Seconds(), m.end("", s.inMetrics, outcome, failed))
+		m.latchWait.Record(s.context(), time.Since(s.start).Seconds(), m.outcomeAttrs("", s.metricLabel, outcome, errType))
 	}
 	s.span.SetAttributes(AttrOutcome.String(outcome))
 	s.span.End()

@@ -10,11 +10,12 @@ import (
 	"go.opentelemetry.io/otel/metric"
 )
 
-// buckets, in seconds, tell a free lock (about a millisecond) from a wait for a
-// neighbour, for a batch job, and from one that outlived the default lease.
+// buckets are the histogram boundaries in seconds. They distinguish an uncontended
+// acquire (about 1 ms), brief contention, a wait for a batch job, and a wait longer than
+// the default lease.
 var buckets = []float64{.0005, .001, .002, .005, .01, .02, .05, .1, .2, .5, 1, 2, 5, 10, 30, 60, 300, 1800}
 
-// instruments are the metrics, and the attributes that go with them.
+// instruments holds the metric instruments and their cached attribute sets.
 type instruments struct {
 	acquireDuration metric.Float64Histogram
 	holdDuration    metric.Float64Histogram
@@ -26,7 +27,8 @@ type instruments struct {
 	permits         metric.Int64UpDownCounter
 	latchWait       metric.Float64Histogram
 
-	sets sync.Map // label -> metric.MeasurementOption, of labels without a name
+	// attrCache maps an attrKey without a lock name to its metric.MeasurementOption.
+	attrCache sync.Map
 }
 
 func newInstruments(m metric.Meter) (*instruments, error) {
@@ -56,24 +58,26 @@ func newInstruments(m metric.Meter) (*instruments, error) {
 	return i, errors.Join(errs[:]...)
 }
 
-// inMetrics is what metrics call the lock of that name; empty is no attribute.
-func (t *Tracer) inMetrics(name string) string {
+// metricLabel returns the lock.name attribute for a lock's metrics. An empty result omits
+// the attribute.
+func (t *Tracer) metricLabel(name string) string {
 	if t.metrics == nil || t.metricName == nil {
 		return name
 	}
 	return t.metricName(name)
 }
 
-// groupInMetrics names a group as its own name does, "multi(orders, users)", but each member's name once and in
-// one order: a hundred orders are one series, and so are three.
-func (t *Tracer) groupInMetrics(kind, name string, members func() []string) string {
+// groupMetricLabel is metricLabel for a multi or quorum lock, as in "multi(orders,
+// users)". The members' labels are sorted and deduplicated, so groups of three orders and
+// of a hundred orders share a series.
+func (t *Tracer) groupMetricLabel(kind, name string, members func() []string) string {
 	if t.metrics == nil || t.metricName == nil {
 		return name
 	}
 	var names []string
 	for _, member := range members() {
-		if called := t.metricName(member); called != "" {
-			names = append(names, called)
+		if label := t.metricName(member); label != "" {
+			names = append(names, label)
 		}
 	}
 	if len(names) == 0 {
@@ -83,41 +87,42 @@ func (t *Tracer) groupInMetrics(kind, name string, members func() []string) stri
 	return kind + "(" + strings.Join(slices.Compact(names), ", ") + ")"
 }
 
-// A label is what a metric tells apart; an empty field is no attribute.
-type label struct{ kind, name, outcome, failed string }
+// An attrKey identifies the attribute set of a series. Empty fields are omitted.
+type attrKey struct{ kind, name, outcome, errType string }
 
-// lock labels a metric of one lock.
-func (i *instruments) lock(kind, name string) metric.MeasurementOption {
-	return i.labels(label{kind: kind, name: name})
+// lockAttrs returns the attributes of a per-lock metric.
+func (i *instruments) lockAttrs(kind, name string) metric.MeasurementOption {
+	return i.attrs(attrKey{kind: kind, name: name})
 }
 
-// end labels a metric of one lock that tells outcomes apart, and of those that are errors the types.
-func (i *instruments) end(kind, name, outcome, failed string) metric.MeasurementOption {
-	return i.labels(label{kind, name, outcome, failed})
+// outcomeAttrs returns the attributes of a per-lock metric that also has an outcome and,
+// for failures, an error type.
+func (i *instruments) outcomeAttrs(kind, name, outcome, errType string) metric.MeasurementOption {
+	return i.attrs(attrKey{kind, name, outcome, errType})
 }
 
-// renewal labels the renewals, which are counted for all locks together: a batch
-// renews many.
-func (i *instruments) renewal(outcome string) metric.MeasurementOption {
-	return i.labels(label{outcome: outcome})
+// renewalAttrs returns the attributes of holdfast.renewals. They include no lock name,
+// because one batch renews many locks.
+func (i *instruments) renewalAttrs(outcome string) metric.MeasurementOption {
+	return i.attrs(attrKey{outcome: outcome})
 }
 
-// labels makes the attributes of a label. Those without a name are few, kinds times
-// outcomes and types of errors, and kept. Those with one are not: names come and go, and a cache that
-// forgets nothing would grow for as long as the program runs.
-func (i *instruments) labels(l label) metric.MeasurementOption {
+// attrs returns the attribute set for l. Sets without a lock name are cached, since there
+// is at most one per lock type, outcome and error type. Sets with a name are not, because
+// the number of names is unbounded.
+func (i *instruments) attrs(l attrKey) metric.MeasurementOption {
 	if l.name != "" {
 		return l.option()
 	}
-	if kept, ok := i.sets.Load(l); ok {
-		return kept.(metric.MeasurementOption)
+	if cached, ok := i.attrCache.Load(l); ok {
+		return cached.(metric.MeasurementOption)
 	}
-	kept, _ := i.sets.LoadOrStore(l, l.option())
-	return kept.(metric.MeasurementOption)
+	cached, _ := i.attrCache.LoadOrStore(l, l.option())
+	return cached.(metric.MeasurementOption)
 }
 
-func (l label) option() metric.MeasurementOption {
-	all := make([]attribute.KeyValue, 0, 3) // one more of what failed
+func (l attrKey) option() metric.MeasurementOption {
+	all := make([]attribute.KeyValue, 0, 3) // only failures need a fourth
 	if l.kind != "" {
 		all = append(all, AttrKind.String(l.kind))
 	}
@@ -127,8 +132,8 @@ func (l label) option() metric.MeasurementOption {
 	if l.outcome != "" {
 		all = append(all, AttrOutcome.String(l.outcome))
 	}
-	if l.failed != "" {
-		all = append(all, AttrErrorType.String(l.failed))
+	if l.errType != "" {
+		all = append(all, AttrErrorType.String(l.errType))
 	}
 	return metric.WithAttributeSet(attribute.NewSet(all...))
 }

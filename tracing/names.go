@@ -5,16 +5,16 @@ import "go.opentelemetry.io/otel/attribute"
 // Scope is the instrumentation scope of all spans and metrics.
 const Scope = "github.com/holdfast-go/holdfast"
 
-// Spans.
+// Span names.
 const (
 	SpanAcquire = "lock.acquire"
 	SpanHold    = "lock.hold"
 	SpanRelease = "lock.release"
 
-	SpanLatchWait = "latch.wait" // of a latch, which nobody holds
+	SpanLatchWait = "latch.wait" // a latch's Wait; a latch has no holds
 )
 
-// Attributes.
+// Attribute keys.
 const (
 	AttrName      = attribute.Key("lock.name")
 	AttrKind      = attribute.Key("lock.kind")
@@ -25,41 +25,42 @@ const (
 	AttrLease     = attribute.Key("lock.lease_ms")
 	AttrOutcome   = attribute.Key("lock.outcome")
 
-	// Of a waiter that entered a queue: its place, 1 is the next one, and how many
-	// stood there then.
+	// AttrQueuePosition is a waiter's position on joining a fair queue, starting at 1.
+	// AttrQueueLength is the length of the queue at that time.
 	AttrQueuePosition = attribute.Key("lock.queue.position")
 	AttrQueueLength   = attribute.Key("lock.queue.length")
 
-	// Of permits, how many: asked for, held or given back.
+	// AttrPermits is the number of permits requested, held or released.
 	AttrPermits = attribute.Key("lock.permits")
 
-	// Of a fenced lock's hold, to be found beside what was written with it.
+	// AttrFencingToken is a hold's fencing token, for correlating the hold with its
+	// writes.
 	AttrFencingToken = attribute.Key("lock.fencing_token")
 
-	// Of what failed, its class: the attribute that OpenTelemetry has for all libraries.
+	// AttrErrorType is OpenTelemetry's standard attribute for the class of an error.
 	AttrErrorType = attribute.Key("error.type")
 )
 
-// The values of error.type, beside the codes with which Redis refuses.
+// Values of error.type, in addition to Redis error codes such as NOPERM.
 const (
 	errorLost        = "lost"        // the hold could no longer be trusted
-	errorUnavailable = "unavailable" // Redis did not answer
-	errorOther       = "_OTHER"      // OpenTelemetry's word for all else
+	errorUnavailable = "unavailable" // Redis did not reply
+	errorOther       = "_OTHER"      // OpenTelemetry's fallback value
 )
 
-// Events of lock.acquire.
+// Events of the lock.acquire span.
 const (
-	EventSubscribe = "subscribe" // the lock was taken; messages are awaited
-	EventWakeUp    = "wake-up"   // a message came, or the subscription was confirmed
-	EventHandOver  = "hand-over" // a caller of the same client has handed the lock over
-	EventGiveWay   = "give-way"  // a reader lets a writer that waits go first
-	EventRetry     = "retry"     // an attempt failed or its answer was lost; the next one follows
+	EventSubscribe = "subscribe" // the lock is busy; the waiter subscribes
+	EventWakeUp    = "wake-up"   // a notification or subscription confirmation arrived
+	EventHandOver  = "hand-over" // a caller of the same client handed off the lock
+	EventGiveWay   = "give-way"  // a reader yields to a waiting writer
+	EventRetry     = "retry"     // another attempt follows a failure or a lost reply
 )
 
-// An Outcome is how an acquisition ended.
+// An Outcome is the result of an acquisition.
 type Outcome string
 
-// The outcomes of lock.acquire.
+// Outcomes of lock.acquire.
 const (
 	Acquired    Outcome = "acquired"
 	NotAcquired Outcome = "not_acquired"
@@ -67,25 +68,25 @@ const (
 	Error       Outcome = "error"
 )
 
-// The outcomes of lock.hold.
+// Outcomes of lock.hold.
 const (
-	Unlocked = "unlocked" // by Unlock
-	Lost     = "lost"     // it can no longer be trusted, whoever found out
-	Closed   = "closed"   // by the Close of the client
+	Unlocked = "unlocked" // Unlock was called
+	Lost     = "lost"     // the hold can no longer be trusted
+	Closed   = "closed"   // the client was closed
 )
 
-// The outcomes of latch.wait, beside Cancelled, Closed and Error.
+// Outcomes of latch.wait, in addition to [Cancelled], [Closed] and [Error].
 const (
-	Open = "open" // its count was 0
+	Open = "open" // the count reached zero
 )
 
-// The outcomes of a renewal, beside Lost.
+// Outcomes of a renewal, in addition to [Lost].
 const (
-	Renewed = "renewed" // the lease runs anew
-	Unknown = "unknown" // no answer came, or none that tells
+	Renewed = "renewed" // Redis confirmed the renewal
+	Unknown = "unknown" // the renewal failed or timed out
 )
 
-// Metrics.
+// Metric names.
 const (
 	MetricAcquireDuration = "holdfast.acquire.duration"
 	MetricHoldDuration    = "holdfast.hold.duration"

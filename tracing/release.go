@@ -6,12 +6,13 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
-// A Release is the span of one Unlock. The zero value does nothing.
+// A Release records the span of one Unlock. The zero value does nothing.
 type Release struct {
 	span trace.Span
 }
 
-// Release starts the span lock.release, a child of ctx's span. End must follow.
+// Release starts a lock.release span as a child of the span in ctx. The caller must call
+// [Release.End].
 func (t *Tracer) Release(ctx context.Context, kind, name, owner string) Release {
 	if t == nil || t.spans == nil {
 		return Release{}
@@ -19,15 +20,15 @@ func (t *Tracer) Release(ctx context.Context, kind, name, owner string) Release 
 	return Release{t.start(ctx, SpanRelease, kind, name, owner)}
 }
 
-// Permits tells how many permits are given back.
+// Permits records the number of permits released.
 func (r Release) Permits(n int) {
 	if r.span != nil && r.span.IsRecording() {
 		r.span.SetAttributes(AttrPermits.Int(n))
 	}
 }
 
-// Context returns ctx with the span lock.release, for commands that shall be its
-// children; ctx itself where there is none.
+// Context returns ctx with the lock.release span, so that the spans of Redis commands
+// become its children. It returns ctx unchanged if spans are disabled.
 func (r Release) Context(ctx context.Context) context.Context {
 	if r.span == nil {
 		return ctx
@@ -35,13 +36,13 @@ func (r Release) Context(ctx context.Context) context.Context {
 	return trace.ContextWithSpan(ctx, r.span)
 }
 
-// End ends the span, and records err unless it is nil.
+// End ends the span and records err if it is not nil.
 func (r Release) End(err error) {
 	if r.span == nil {
 		return
 	}
 	if err != nil {
-		fail(r.span, err)
+		recordError(r.span, err)
 	}
 	r.span.End()
 }

@@ -9,21 +9,24 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
-// A Tracer emits spans and metrics. A nil one emits nothing. All its methods may be
-// called at once.
+// A Tracer emits spans and metrics. A nil *Tracer is valid and emits nothing. It is safe
+// for concurrent use.
 type Tracer struct {
-	spans   trace.Tracer // nil: no spans
-	metrics *instruments // nil: no metrics
+	spans   trace.Tracer // nil if spans are disabled
+	metrics *instruments // nil if metrics are disabled
 
-	metricName func(name string) string // nil: metrics call a lock by its name
+	metricName func(name string) string // nil if metrics use the full name
 }
 
-// New makes a tracer. A nil provider means that its signal is not emitted, never
-// that the global one is used; without any provider there is no tracer: nil, which
-// is fine to use. metricNames tells whether lock.name is an attribute of metrics (it
-// always is one of spans); for programs with so many names that their series would
-// be too many. Defaults to true; only the first counts.
-// The error is that of the meter provider, for an instrument it refuses.
+// New returns a Tracer for the given providers. A nil provider disables its signal and
+// does not select the global provider. If both are nil, New returns a nil *Tracer, which
+// is valid.
+//
+// If the first metricNames argument is false, metrics omit the lock.name attribute, which
+// limits their cardinality. The default is true, and further arguments are ignored. Spans
+// always have the attribute.
+//
+// New returns an error if the meter provider cannot create an instrument.
 func New(tp trace.TracerProvider, mp metric.MeterProvider, metricNames ...bool) (*Tracer, error) {
 	if tp == nil && mp == nil {
 		return nil, nil
@@ -43,14 +46,15 @@ func New(tp trace.TracerProvider, mp metric.MeterProvider, metricNames ...bool) 
 		return nil, err
 	}
 	for _, outcome := range []string{Renewed, Lost, Unknown} {
-		t.Renewals(outcome, 0) // the series begin before the first one goes wrong
+		t.Renewals(outcome, 0) // initialize the series before the first failure
 	}
 	return t, nil
 }
 
-// WithMetricNames returns a tracer of the same spans and metrics, in whose metrics a lock is called
-// what metricName makes of its name; nothing if that is empty. metricName is called once an acquisition,
-// before anything is sent, and must not panic; nil is the name itself.
+// WithMetricNames returns a copy of t whose metrics use metricName(name) as the lock.name
+// attribute. An empty result omits the attribute, and a nil function keeps the full name.
+// metricName is called once per acquisition, before any command is sent, and must not
+// panic.
 func (t *Tracer) WithMetricNames(metricName func(name string) string) *Tracer {
 	if t == nil {
 		return nil
@@ -60,35 +64,35 @@ func (t *Tracer) WithMetricNames(metricName func(name string) string) *Tracer {
 	return &renamed
 }
 
-// Enabled tells whether anything is emitted, so that costly attributes need not be
-// made for nobody.
+// Enabled reports whether t emits anything, so that callers can skip computing expensive
+// attributes.
 func (t *Tracer) Enabled() bool { return t != nil }
 
-// Renewal counts the answer to one renewal: "renewed", "lost" or "unknown".
+// Renewal counts one renewal. outcome is [Renewed], [Lost] or [Unknown].
 func (t *Tracer) Renewal(outcome string) { t.Renewals(outcome, 1) }
 
-// Renewals counts the answers to n renewals that went out together.
+// Renewals counts n renewals with the same outcome.
 func (t *Tracer) Renewals(outcome string, n int64) {
 	if t != nil && t.metrics != nil {
-		t.metrics.renewals.Add(context.Background(), n, t.metrics.renewal(outcome))
+		t.metrics.renewals.Add(context.Background(), n, t.metrics.renewalAttrs(outcome))
 	}
 }
 
-// Subscriptions counts channels that were subscribed, or unsubscribed (negative).
+// Subscriptions adds delta, which may be negative, to the number of subscribed channels.
 func (t *Tracer) Subscriptions(delta int) {
 	if t != nil && t.metrics != nil {
 		t.metrics.subscriptions.Add(context.Background(), int64(delta))
 	}
 }
 
-// attrName is the name of a lock, which may be any bytes. What is no UTF-8 in it is replaced: exporters
-// refuse that, and with it all that they were to send.
+// attrName returns the lock.name attribute. A name may contain any bytes, so invalid
+// UTF-8 is replaced. Exporters would otherwise reject the whole batch that contains it.
 func attrName(name string) attribute.KeyValue {
 	return AttrName.String(strings.ToValidUTF8(name, "\uFFFD"))
 }
 
-// start starts a span, or returns one that records nothing. The options are made
-// here so that without spans nobody pays for them.
+// start starts a span, or returns a no-op span if spans are disabled. It builds the
+// attributes itself, so that callers pay nothing for them in that case.
 func (t *Tracer) start(ctx context.Context, span, kind, name, owner string, opts ...trace.SpanStartOption) trace.Span {
 	if t.spans == nil {
 		return trace.SpanFromContext(context.Background())

@@ -5,8 +5,9 @@ import (
 	"sync"
 )
 
-// version is that of this module in the program, as the go command recorded it; empty where
-// that is not known.
+// version returns the version of the holdfast module in the running program, which is the
+// version of the instrumentation scope. It is empty if the build did not record one, as
+// for a working copy.
 var version = sync.OnceValue(func() string {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
