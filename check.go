@@ -24,43 +24,52 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// Findings are all that made Check fail, each with what a program can decide by. They are
-// found in Check's error with errors.As.
+// Findings lists the problems that made [Client.Check] fail. Use [errors.As] to obtain it
+// from the returned error.
 type Findings []Finding
 
-// A Finding is one thing that is wrong with a server, or with what this client may do there.
+// A Finding is one problem with a server or with the client's permissions on it.
 type Finding struct {
-	Kind   FindingKind
-	Server string // its address; empty where that is not known, behind Sentinel say
-	Err    error  // says it in a sentence, with the server; what Redis or go-redis said is in it
+	// Kind classifies the problem.
+	Kind FindingKind
+
+	// Server is the server's address. It is empty if the address is unknown, for example
+	// behind Sentinel.
+	Server string
+
+	// Err describes the problem, including the address, and wraps any error from Redis or
+	// go-redis.
+	Err error
 }
 
-// A FindingKind tells what a finding is about, and so what a program can do: start all
-// the same, ask again, or end.
+// A FindingKind classifies a [Finding], so that a program can decide whether to start
+// anyway, retry or exit.
 type FindingKind string
 
 const (
-	// FindingUnavailable: a server did not answer, or is loading, busy or without a
-	// master. That may pass, and locks wait for it: a program can start all the same.
+	// FindingUnavailable means that a server did not reply, or is loading, busy or
+	// without a master. The condition may be temporary and locks wait for it to end, so a
+	// program can start anyway.
 	FindingUnavailable FindingKind = "unavailable"
 
-	// FindingEviction: Redis may evict locks that are held once its memory is full; then
-	// two owners have one. Until then all works.
+	// FindingEviction means that Redis may evict held locks when its memory is full,
+	// which breaks mutual exclusion. Locks work normally until then.
 	FindingEviction FindingKind = "eviction"
 
-	// FindingRights: this user lacks a right that locks need, or is not let in at all.
+	// FindingRights means that authentication failed or that the user lacks an ACL
+	// permission that locks need.
 	FindingRights FindingKind = "rights"
 
-	// FindingServer: this server cannot keep locks, another one is needed: it is too old,
-	// no master, or a proxy that separates the keys of a lock.
+	// FindingServer means that the server cannot store locks. For example, it is too old,
+	// is not a master, or is a proxy that separates a lock's keys.
 	FindingServer FindingKind = "server"
 
-	// FindingRefused: something else is refused, by Redis or for it, and will be again: the
-	// memory is full, a certificate does not pass, this client is closed.
+	// FindingRefused is any other failure that a retry will not fix. For example, Redis
+	// is out of memory, a certificate is invalid, or the client is closed.
 	FindingRefused FindingKind = "refused"
 )
 
-// Error has a line for each finding.
+// Error returns one line per finding.
 func (f Findings) Error() string {
 	lines := make([]string, len(f))
 	for i := range f {
@@ -69,7 +78,7 @@ func (f Findings) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-// Unwrap lets errors.Is and errors.As look into each finding.
+// Unwrap returns the error of each finding, for [errors.Is] and [errors.As].
 func (f Findings) Unwrap() []error {
 	errs := make([]error, len(f))
 	for i := range f {
@@ -78,22 +87,26 @@ func (f Findings) Unwrap() []error {
 	return errs
 }
 
-// checkLimit bounds Check where ctx does not.
-const checkLimit = 10 * time.Second
+// checkTimeout is the longest that Check runs.
+const checkTimeout = 10 * time.Second
 
-// Check tells whether the servers suit, before anybody relies on them: the version
-// (6.2 or later), that they are masters, that they evict no keys, and that this
-// user may run every script, subscribe and publish. It also looks for a sharding proxy. For that it runs the life of
-// a lock on a name of its own, "holdfast-check-<uuid>" after the name mapper, so the
-// user's ACL must allow that key and its channel. Beside the plain lock it tries each kind that this client has
-// made, semaphores and latches too: make one of each, which sends nothing, then call Check. What it leaves is gone
-// after 3 seconds.
+// Check verifies that the Redis servers are suitable for locking. Call it at startup. It
+// checks that each server is a master, runs version 6.2 or later and does not evict keys,
+// and that the user may run every script, subscribe and publish. It also detects sharding
+// proxies and suggests when a TLS mismatch may be the cause of a failure.
 //
-// The error has Findings: all that is wrong, each in one sentence and with a kind to decide by. Where no lock is
-// possible at all, on a replica or with a wrong password say, it says that and tries none. What
-// cannot be known, because a server has no INFO or this user may not ask, is no reason to
-// fail, nor is what locks can do without: both are warnings in the log
-// (WithLogger). Where maybe only one side speaks TLS it says so. Bounded by ctx, and by 10 seconds.
+// To test permissions, Check runs a lock through its life cycle under the name
+// "holdfast-check-<uuid>", passed through the name mapper. The user's ACL must allow that
+// key and its channel. Any keys that Check leaves behind expire within 3 seconds. Check
+// tests the plain lock and every other lock, semaphore or latch type that this client has
+// created, so create one of each type that you use before calling it.
+//
+// The returned error wraps [Findings], which lists every problem. If no lock can work at
+// all, for example on a replica or with a wrong password, Check reports that and skips
+// the lock tests. Check only logs a warning (see [WithLogger]) for a missing optional
+// permission, or for a setting that it cannot read because INFO is unsupported or denied.
+//
+// Check returns when ctx is done, and after 10 seconds at most.
 func (c *Client) Check(ctx context.Context) error {
 	if ctx == nil {
 		return errors.New("holdfast: ctx is nil")
@@ -101,57 +114,59 @@ func (c *Client) Check(ctx context.Context) error {
 	if c == nil || c.engine == nil {
 		return errors.New("holdfast: the client is nil")
 	}
-	ctx, cancel := context.WithTimeout(ctx, checkLimit)
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	found := c.checkServers(ctx)
-	if !found.hasOther(FindingEviction) { // with anything else no lock is possible, and each of its steps would say so
-		c.checkLocks(ctx, found)
+	report := c.checkServers(ctx)
+	// Any finding other than eviction means that no lock can work, and each step of the
+	// lock tests would only repeat it.
+	if !report.hasOther(FindingEviction) {
+		c.checkLocks(ctx, report)
 	}
-	for _, advice := range found.advice {
-		c.engine.LogAdvice(string(advice.Kind), advice.Server, advice.Err)
+	for _, warning := range report.warnings {
+		c.engine.LogAdvice(string(warning.Kind), warning.Server, warning.Err)
 	}
-	if len(found.wrong) > 0 {
-		return fmt.Errorf("check: %w", found.wrong)
+	if len(report.failures) > 0 {
+		return fmt.Errorf("check: %w", report.failures)
 	}
 	return nil
 }
 
-// A report is what Check has found: what it fails for, and what it only advises. Servers are asked
-// at once.
-type report struct {
-	mu            sync.Mutex
-	wrong, advice Findings
+// A checkReport collects the results of Check. Failures are returned, and warnings are
+// only logged. mu is needed because servers are checked concurrently.
+type checkReport struct {
+	mu                 sync.Mutex
+	failures, warnings Findings
 }
 
-func (r *report) fail(kind FindingKind, server string, err error) {
+func (r *checkReport) fail(kind FindingKind, server string, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.wrong = append(r.wrong, finding(kind, server, err))
+	r.failures = append(r.failures, newFinding(kind, server, err))
 }
 
-func (r *report) advise(kind FindingKind, server string, err error) {
+func (r *checkReport) warn(kind FindingKind, server string, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.advice = append(r.advice, finding(kind, server, err))
+	r.warnings = append(r.warnings, newFinding(kind, server, err))
 }
 
-func finding(kind FindingKind, server string, err error) Finding {
+func newFinding(kind FindingKind, server string, err error) Finding {
 	if server != "" {
 		err = fmt.Errorf("%s: %w", server, err)
 	}
 	return Finding{Kind: kind, Server: server, Err: err}
 }
 
-func (r *report) has(kind FindingKind) bool {
-	return slices.ContainsFunc(r.wrong, func(f Finding) bool { return f.Kind == kind })
+func (r *checkReport) has(kind FindingKind) bool {
+	return slices.ContainsFunc(r.failures, func(f Finding) bool { return f.Kind == kind })
 }
 
-func (r *report) hasOther(kind FindingKind) bool {
-	return slices.ContainsFunc(r.wrong, func(f Finding) bool { return f.Kind != kind })
+func (r *checkReport) hasOther(kind FindingKind) bool {
+	return slices.ContainsFunc(r.failures, func(f Finding) bool { return f.Kind != kind })
 }
 
-// kindOf tells what an error of a command is about.
-func kindOf(err error) FindingKind {
+// findingKindOf classifies a command's error.
+func findingKindOf(err error) FindingKind {
 	switch {
 	case backend.IsPermissionDenied(err), redis.IsAuthError(err):
 		return FindingRights
@@ -161,8 +176,9 @@ func kindOf(err error) FindingKind {
 	return FindingUnavailable
 }
 
-// checkLocks runs the life of a plain lock, and of one of each other kind that this client has made.
-func (c *Client) checkLocks(ctx context.Context, found *report) {
+// checkLocks runs the life cycle of a plain lock and of every other type that the client
+// has created.
+func (c *Client) checkLocks(ctx context.Context, report *checkReport) {
 	check := func(kind string, d engine.Driver) {
 		name := checkName()
 		key := c.mapper(name)
@@ -176,19 +192,19 @@ func (c *Client) checkLocks(ctx context.Context, found *report) {
 		}
 		server := c.serverOf(ctx, key)
 		for _, problem := range problems {
-			found.fail(kindOf(problem), server, fmt.Errorf("%s%w", kind, problem))
+			report.fail(findingKindOf(problem), server, fmt.Errorf("%s%w", kind, problem))
 		}
 	}
 	plain := engine.Driver(rlock.Driver{})
 	check("", plain)
 	for _, d := range c.engine.UsedDrivers() {
-		if found.has(FindingUnavailable) {
-			return // the others would wait for the same
+		if report.has(FindingUnavailable) {
+			return // the remaining types would time out too
 		}
 		if d != plain {
 			kind := d.Kind()
 			switch kind {
-			case "semaphore", "permits", "latch": // are no locks
+			case "semaphore", "permits", "latch": // these are not locks
 			default:
 				kind += " lock"
 			}
@@ -197,7 +213,7 @@ func (c *Client) checkLocks(ctx context.Context, found *report) {
 	}
 }
 
-// serverOf names the server that has a key.
+// serverOf returns the address of the server that stores key, or "" if it is unknown.
 func (c *Client) serverOf(ctx context.Context, key string) string {
 	if cluster, ok := c.rdb.(*redis.ClusterClient); ok {
 		node, err := cluster.MasterForKey(ctx, key)
@@ -209,7 +225,8 @@ func (c *Client) serverOf(ctx context.Context, key string) string {
 	return addressOf(c.rdb)
 }
 
-// addressOf names the server of a client; behind Sentinel go-redis does not tell.
+// addressOf returns the address of a single-node client, or "" for any other client.
+// go-redis does not expose the master's address behind Sentinel.
 func addressOf(rdb redis.UniversalClient) string {
 	if client, ok := rdb.(*redis.Client); ok && client.Options().Addr != "FailoverClient" {
 		return client.Options().Addr
@@ -217,10 +234,11 @@ func addressOf(rdb redis.UniversalClient) string {
 	return ""
 }
 
-// suspectTLS adds to the error of a first question what it may come from if one side
-// speaks TLS and the other does not. Redis says nothing of it: a TLS port closes a connection in the
-// clear, and one in the clear takes the client's greeting for the beginning of a command.
-func (c *Client) suspectTLS(err error) error {
+// addTLSHint adds a hint to the error of the first command if it suggests that only one
+// side uses TLS. Redis sends no error reply in that case. A TLS port closes a plaintext
+// connection, and a plaintext port treats the TLS handshake as the start of a command and
+// waits for the rest.
+func (c *Client) addTLSHint(err error) error {
 	encrypted := false
 	switch rdb := c.rdb.(type) {
 	case *redis.Client:
@@ -241,112 +259,114 @@ func (c *Client) suspectTLS(err error) error {
 	return err
 }
 
-// checkServers asks each master about itself. go-redis does not heed ctx while a socket hangs, so it runs
-// beside.
-func (c *Client) checkServers(ctx context.Context) *report {
-	done := make(chan *report, 1)
-	go func() { // ends with the Redis client's own timeouts
-		found := new(report)
-		c.askServers(ctx, found)
-		done <- found
+// checkServers checks the configuration of each master. It does so in a goroutine,
+// because go-redis ignores ctx while it is blocked on a socket.
+func (c *Client) checkServers(ctx context.Context) *checkReport {
+	done := make(chan *checkReport, 1)
+	go func() { // bounded by the Redis client's own timeouts
+		report := new(checkReport)
+		c.checkMasters(ctx, report)
+		done <- report
 	}()
 	select {
-	case found := <-done:
-		return found
+	case report := <-done:
+		return report
 	case <-ctx.Done():
-		found := new(report)
+		report := new(checkReport)
 		err := fmt.Errorf("the server did not answer: %w", ctx.Err())
-		found.fail(FindingUnavailable, addressOf(c.rdb), c.suspectTLS(err))
-		return found
+		report.fail(FindingUnavailable, addressOf(c.rdb), c.addTLSHint(err))
+		return report
 	}
 }
 
-func (c *Client) askServers(ctx context.Context, found *report) {
+func (c *Client) checkMasters(ctx context.Context, report *checkReport) {
 	cluster, ok := c.rdb.(*redis.ClusterClient)
 	if !ok {
-		c.checkServer(ctx, c.rdb, found)
-		if !found.hasOther(FindingEviction) {
-			c.checkProxy(found)
+		c.checkServer(ctx, c.rdb, report)
+		if !report.hasOther(FindingEviction) {
+			c.checkProxy(report)
 		}
 		return
 	}
 	if err := cluster.PubSubShardNumSub(ctx).Err(); redis.HasErrorPrefix(err, "NOPERM") {
-		found.advise(FindingRights, "", fmt.Errorf("without the ACL permission pubsub|shardnumsub, releases are published with both PUBLISH and SPUBLISH, and a Redisson client without that permission receives only one of them: %w", err))
+		report.warn(FindingRights, "", fmt.Errorf("without the ACL permission pubsub|shardnumsub, releases are published with both PUBLISH and SPUBLISH, and a Redisson client without that permission receives only one of them: %w", err))
 	}
 	err := cluster.ForEachMaster(ctx, func(ctx context.Context, node *redis.Client) error {
-		c.checkServer(ctx, node, found)
+		c.checkServer(ctx, node, report)
 		return nil
 	})
 	if err != nil {
-		found.fail(kindOf(err), "", c.suspectTLS(err))
+		report.fail(findingKindOf(err), "", c.addTLSHint(err))
 	}
 }
 
 // checkProxy reports a proxy that limits or prevents locking.
-func (c *Client) checkProxy(found *report) {
+func (c *Client) checkProxy(report *checkReport) {
 	switch err := c.engine.Sender.FindProxy(c.mapper(checkName())); {
 	case errors.Is(err, script.ErrUnroutable):
-		found.fail(FindingServer, addressOf(c.rdb), err)
+		report.fail(FindingServer, addressOf(c.rdb), err)
 	case err != nil:
-		found.advise(FindingServer, addressOf(c.rdb), fmt.Errorf("%w: operations are not batched, and the proxy must never move keys to another server", err))
+		report.warn(FindingServer, addressOf(c.rdb), fmt.Errorf("%w: operations are not batched, and the proxy must never move keys to another server", err))
 	}
 }
 
 // checkName returns an unused lock name.
 func checkName() string { return "holdfast-check-" + uuid.NewString() }
 
-func (c *Client) checkServer(ctx context.Context, rdb redis.UniversalClient, found *report) {
+func (c *Client) checkServer(ctx context.Context, rdb redis.UniversalClient, report *checkReport) {
 	server := addressOf(rdb)
 	text, err := rdb.Info(ctx).Result()
 	info := parseInfo(text)
-	if c.isMisled(ctx, rdb, cmp.Or(info["redis_mode"], c.engine.Mode()), found) {
+	if c.checkClientMismatch(ctx, rdb, cmp.Or(info["redis_mode"], c.engine.Mode()), report) {
 		return
 	}
 	if role := info["role"]; role != "" && role != "master" {
-		found.fail(FindingServer, server, fmt.Errorf("this server is a replica (role %s); connect to the master", role))
+		report.fail(FindingServer, server, fmt.Errorf("this server is a replica (role %s); connect to the master", role))
 		return
 	}
 	var reply redis.Error
 	switch {
 	case redis.IsAuthError(err):
-		found.fail(FindingRights, server, err)
+		report.fail(FindingRights, server, err)
 	case err == nil && info["maxmemory_policy"] != "":
 	case err == nil:
 		err = errors.New("INFO does not report maxmemory_policy")
 		fallthrough
-	case errors.As(err, &reply) && backend.ClassOf(err) == script.Refused: // if more than INFO is refused, a lock shows it
-		found.advise(FindingEviction, server, fmt.Errorf("cannot verify that maxmemory-policy is noeviction: %w", err))
+	case errors.As(err, &reply) && backend.ClassOf(err) == script.Refused:
+		// If the server rejects more than INFO, the lock tests will report it.
+		report.warn(FindingEviction, server, fmt.Errorf("cannot verify that maxmemory-policy is noeviction: %w", err))
 	default:
-		found.fail(kindOf(err), server, c.suspectTLS(err))
+		report.fail(findingKindOf(err), server, c.addTLSHint(err))
 	}
-	if version := info["redis_version"]; older(version, 6, 2) {
-		found.fail(FindingServer, server, fmt.Errorf("version %s is too old; Redis 6.2 or later is required", version))
+	if version := info["redis_version"]; versionBefore(version, 6, 2) {
+		report.fail(FindingServer, server, fmt.Errorf("version %s is too old; Redis 6.2 or later is required", version))
 	}
 	if policy := info["maxmemory_policy"]; policy != "" && policy != "noeviction" && info["maxmemory"] != "0" {
-		found.fail(FindingEviction, server, fmt.Errorf("maxmemory-policy is %s, so Redis may evict held locks; set it to noeviction", policy))
+		report.fail(FindingEviction, server, fmt.Errorf("maxmemory-policy is %s, so Redis may evict held locks; set it to noeviction", policy))
 	}
 }
 
-// isMisled tells whether the Redis client is the wrong one for a server of that mode.
-func (c *Client) isMisled(ctx context.Context, rdb redis.UniversalClient, mode string, found *report) bool {
+// checkClientMismatch reports whether the Redis client is of the wrong type for a server
+// in the given mode. If so, it adds a failure to report.
+func (c *Client) checkClientMismatch(ctx context.Context, rdb redis.UniversalClient, mode string, report *checkReport) bool {
 	_, plain := c.rdb.(*redis.Client)
 	switch server := addressOf(rdb); {
 	case mode == "sentinel":
-		found.fail(FindingServer, server, errors.New(backend.SentinelAdvice))
+		report.fail(FindingServer, server, errors.New(backend.SentinelAdvice))
 		return true
 	case mode == "cluster" && plain:
 		slots, err := rdb.ClusterSlots(ctx).Result()
 		if err != nil {
-			found.advise(FindingServer, server, fmt.Errorf("cannot determine whether the cluster has other nodes; if it does, %s: %w", backend.ClusterAdvice, err))
+			report.warn(FindingServer, server, fmt.Errorf("cannot determine whether the cluster has other nodes; if it does, %s: %w", backend.ClusterAdvice, err))
 		} else if slices.ContainsFunc(slots, func(s redis.ClusterSlot) bool { return s.Nodes[0].ID != slots[0].Nodes[0].ID }) {
-			found.fail(FindingServer, server, errors.New("a single-node Redis client is connected to a multi-node cluster: "+backend.ClusterAdvice))
+			report.fail(FindingServer, server, errors.New("a single-node Redis client is connected to a multi-node cluster: "+backend.ClusterAdvice))
 			return true
 		}
 	}
 	return false
 }
 
-// parseInfo reads the "name:value" lines of INFO.
+// parseInfo parses the "name:value" lines of an INFO reply.
 func parseInfo(text string) map[string]string {
 	info := map[string]string{}
 	for line := range strings.Lines(text) {
@@ -357,9 +377,9 @@ func parseInfo(text string) map[string]string {
 	return info
 }
 
-// older tells whether a version such as "7.0.15" comes before major.minor. One that
-// is not to be read does not.
-func older(version string, major, minor int) bool {
+// versionBefore reports whether a version such as "7.0.15" is older than major.minor. It
+// returns false if the version cannot be parsed.
+func versionBefore(version string, major, minor int) bool {
 	parts := strings.SplitN(version, ".", 3)
 	if len(parts) < 2 {
 		return false

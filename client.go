@@ -26,26 +26,33 @@ import (
 	"github.com/holdfast-go/holdfast/tracing"
 )
 
-// A Lock is a named lock in Redis, or several of them as one. It is stateless and cheap: it
-// may be kept or made anew for each use, and shared between goroutines. Its methods are documented
-// at [locking.Lock]: Lock, TryLock, Do, ForceUnlock, IsLocked, IsHeld, HoldCount,
-// RemainingTTL.
+// A Lock is a named lock in Redis, or a group of locks that act as one. It holds no
+// state, is cheap to create and is safe for concurrent use.
+//
+// Its methods are documented at [locking.Lock]: Do, Lock, TryLock, ForceUnlock, IsLocked,
+// IsHeld, HoldCount, RemainingTTL and Name.
 type Lock = locking.Lock
 
-// A Hold is one successful acquisition: the thing that is unlocked. Its methods are
-// documented at [locking.Hold]: Name, Owner, Count, Context, Done, Err, Extend, Unlock.
+// A Hold is one successful acquisition. Call its Unlock method to release it. It is safe
+// for concurrent use.
+//
+// Its methods are documented at [locking.Hold]: Unlock, Context, Done, Err, Extend,
+// Owner, Count and Name.
 type Hold = locking.Hold
 
-// An AcquireOption changes one call of Lock or Do.
+// An AcquireOption configures a single call that acquires a lock or permits, such as
+// Lock, Do or Acquire.
 type AcquireOption = locking.AcquireOption
 
-// A LockOption changes one lock. An option that the lock's kind cannot honour is an
-// error of the lock's first call, which names both.
+// A LockOption configures a lock, semaphore or latch. If an option is invalid or the lock
+// type does not support it, the error is reported when the lock is first used.
 type LockOption = locking.LockOption
 
-// A Client makes locks. One a process is enough for each Redis; all its methods may be
-// called at once. It keeps, beside the connections of its Redis client's pool, one
-// connection for messages to each server that it waits on.
+// A Client creates locks and renews their leases. Create one Client per Redis deployment
+// and reuse it. It is safe for concurrent use.
+//
+// In addition to the Redis client's connection pool, a Client keeps one pub/sub
+// connection to each server on which it subscribes.
 type Client struct {
 	engine *engine.Engine
 	tracer *tracing.Tracer
@@ -53,16 +60,19 @@ type Client struct {
 	rdb    redis.UniversalClient
 }
 
-// New makes a client that sends through rdb and never closes it. It sends nothing
-// yet: Check tells whether the server suits. rdb may be a *redis.Client (also from
-// NewFailoverClient), a *redis.ClusterClient, or a type of your own around one of them. A *redis.Ring and a
-// *redis.MultiDBClient are refused, also inside of another type: when a server is down they
-// move keys to another one, where they are not locked.
+// New returns a Client that sends commands through rdb. The Client never closes rdb. New
+// does not contact Redis; call [Client.Check] to verify the server.
 //
-// A cluster wants a cluster client. A plain one, as NewUniversalClient makes it of a single address, knows one
-// node: a lock whose key is on another one is refused.
+// rdb may be a [*redis.Client] (including one from [redis.NewFailoverClient]), a
+// [*redis.ClusterClient], or your own type that wraps one of them. New rejects a
+// *redis.Ring and a *redis.MultiDBClient, even when wrapped. They move keys to another
+// server when one is down, which breaks mutual exclusion.
 //
-// An option that makes no sense is an error that names it.
+// A Redis Cluster requires a cluster client. Given a single address,
+// [redis.NewUniversalClient] returns a single-node client, which fails for locks whose
+// keys are on other nodes.
+//
+// If an option is invalid, New returns an error that names it.
 func New(rdb redis.UniversalClient, opts ...Option) (*Client, error) {
 	if rdb == nil || reflect.ValueOf(rdb).Kind() == reflect.Pointer && reflect.ValueOf(rdb).IsNil() {
 		return nil, errors.New("holdfast: the Redis client is nil")
@@ -78,25 +88,27 @@ func New(rdb redis.UniversalClient, opts ...Option) (*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("holdfast: %w", err)
 	}
-	tracer = tracer.WithMetricNames(o.askMetricName())
-	first := uint64(1)
-	if o.idWasGiven {
-		first += rand.Uint64N(1 << 52) // an earlier process with this id may have left a lock
+	tracer = tracer.WithMetricNames(o.safeMetricName())
+	firstOwner := uint64(1)
+	if o.customID {
+		// An earlier process with the same ID may have left a lock behind. Start at a
+		// random number, so that a new owner does not match that lock.
+		firstOwner += rand.Uint64N(1 << 52)
 	}
 	return &Client{
 		engine: engine.New(engine.Config{
 			Redis:         rdb,
 			Program:       program(),
-			SenderOptions: o.sending,
+			SenderOptions: o.sender,
 			ID:            o.id,
-			FirstOwner:    first,
+			FirstOwner:    firstOwner,
 			Watchdog:      o.watchdog,
 			Retry:         o.retry,
 			Tracer:        tracer,
 			Logger:        o.logger,
 			Key:           o.mapper,
-			Name:          o.info,
-			NoClientInfo:  o.hidden,
+			Name:          o.clientName,
+			NoClientInfo:  o.noClientInfo,
 		}),
 		tracer: tracer,
 		mapper: o.mapper,
@@ -104,178 +116,241 @@ func New(rdb redis.UniversalClient, opts ...Option) (*Client, error) {
 	}, nil
 }
 
-// program has the scripts of all kinds. It is the same for every client, so it is made once.
+// program returns the Lua program that contains the scripts of all lock types. All
+// clients share it.
 var program = sync.OnceValue(func() *script.Program {
-	return script.NewProgram(slices.Concat(rlock.Verbs(), fairlock.Verbs(), fencedlock.Verbs(), rwlock.Verbs(), semaphore.Verbs(), latch.Verbs())...)
+	return script.NewProgram(slices.Concat(
+		rlock.Verbs(), fairlock.Verbs(), fencedlock.Verbs(),
+		rwlock.Verbs(), semaphore.Verbs(), latch.Verbs(),
+	)...)
 })
 
-// RLock returns the plain reentrant lock of that name (Redisson's RLock, not Go's
-// read lock). It sends nothing. A name or an option that is not possible is an
-// error of the lock's first call.
+// RLock returns the plain reentrant lock with the given name. The method is named after
+// Redisson's RLock and does not return a read lock. It supports [WithPolling],
+// [WithRenewedLease] and [WithoutReentry].
 //
-// The name is a key of its own in Redis, never that of the data it guards. Where data are under that key, nobody gets
-// the lock; what is written there while it is held is deleted when its lease is over.
+// The name must be a dedicated key in Redis, never the key of the data that the lock
+// guards. Existing data under that key blocks acquisition, and data written there while
+// the lock is held is deleted with the lock.
+//
+// RLock does not contact Redis. An invalid name or option is reported when the lock is
+// first used.
 func (c *Client) RLock(name string, opts ...LockOption) Lock {
 	if c == nil || c.engine == nil {
-		return rlock.New(nil, name, name, opts...) // says so at its first call
+		return rlock.New(nil, name, name, opts...) // reports the nil client on first use
 	}
 	return rlock.New(c.engine, name, c.mapper(name), opts...)
 }
 
-// FairLock returns the fair lock of that name (Redisson's FairLock): whoever asked first
-// gets it first, in whichever process, Go or Java. It re-enters, renews and ends like
-// an RLock. Do not use one name for a fair and for a plain lock: they exclude each
-// other, but a plain lock's release wakes nobody in the queue. It sends nothing. A name
-// or an option that is not possible is an error of the lock's first call; WithPolling is
-// one of them. The name is a key of its own in Redis, as RLock says.
+// FairLock returns the fair lock with the given name (Redisson's FairLock). Waiters
+// acquire it in FIFO order across all Go and Java processes. Reentrancy, renewal and loss
+// work as for [Client.RLock]. It supports [WithWaiterLease], [WithRenewedLease] and
+// [WithoutReentry], but not [WithPolling].
+//
+// The name must be a dedicated key in Redis; see [Client.RLock]. Do not use the same name
+// for a fair lock and a plain lock. They exclude each other, but releasing the plain lock
+// does not wake the fair queue.
+//
+// FairLock does not contact Redis. An invalid name or option is reported when the lock is
+// first used.
 func (c *Client) FairLock(name string, opts ...LockOption) Lock {
 	if c == nil || c.engine == nil {
-		return fairlock.New(nil, name, name, opts...) // says so at its first call
+		return fairlock.New(nil, name, name, opts...) // reports the nil client on first use
 	}
 	return fairlock.New(c.engine, name, c.mapper(name), opts...)
 }
 
-// A FencedLock is a plain lock that gives each hold a fencing token: a number that is larger than
-// that of every hold before it. The resource that the lock guards keeps the largest one it has seen and
-// refuses smaller ones, and so a holder that was paused cannot write after the next one. It is
-// Redisson's RFencedLock. It has all methods of a Lock, and is one.
+// A FencedLock is a plain lock that gives each hold a fencing token, a number larger than
+// that of every earlier hold. The guarded resource stores the largest token it has seen
+// and rejects smaller ones, so a holder that was paused cannot write after its successor.
+// FencedLock implements [Lock] and corresponds to Redisson's RFencedLock.
 //
-// Its methods are documented at [fencedlock.Lock]: those of a Lock, Token, LastToken.
+// Its methods are documented at [fencedlock.Lock]: those of Lock, plus Token and
+// LastToken.
 type FencedLock = fencedlock.Lock
 
-// FencedLock makes the fenced lock of that name. It sends nothing. It honours WithPolling, WithRenewedLease, WithoutReentry and
-// WithTokenRetention. A name or an option that is not possible is an error of the lock's first call. The name is a key of its own in
-// Redis, as RLock says.
+// FencedLock returns the fenced lock with the given name. It supports [WithPolling],
+// [WithRenewedLease], [WithoutReentry] and [WithTokenRetention]. The name must be a
+// dedicated key in Redis; see [Client.RLock].
+//
+// FencedLock does not contact Redis. An invalid name or option is reported when the lock
+// is first used.
 func (c *Client) FencedLock(name string, opts ...LockOption) *FencedLock {
 	if c == nil || c.engine == nil {
-		return fencedlock.New(nil, name, name, opts...) // says so at its first call
+		return fencedlock.New(nil, name, name, opts...) // reports the nil client on first use
 	}
 	return fencedlock.New(c.engine, name, c.mapper(name), opts...)
 }
 
-// FencingToken tells the fencing token that ctx carries, for code that writes to a guarded resource
-// and does not know the lock. ok is false if ctx carries a hold of no fenced lock, and also
-// if it carries holds of several: which one guards the resource only FencedLock.Token can tell.
-// Nor can this function tell whether the only one guards it: where callers may hold a fenced lock for
-// something else, ask FencedLock.Token.
+// FencingToken returns the fencing token of the hold that ctx carries. It is for code
+// that writes to a guarded resource but has no reference to the lock. ok is false unless
+// ctx carries holds of exactly one fenced lock.
+//
+// FencingToken cannot know whether that lock is the one that guards the resource. If
+// callers may hold other fenced locks, use [fencedlock.Lock.Token] instead.
 func FencingToken(ctx context.Context) (token int64, ok bool) { return fencedlock.Token(ctx) }
 
-// A ReadWriteLock is a pair of locks of one name: many may hold the read lock at once, or one
-// owner the write lock. It is Redisson's RReadWriteLock. Stateless and cheap, as a Lock is.
-// Its methods are documented at [rwlock.Lock]: ReadLock, WriteLock. Each gives a Lock.
+// A ReadWriteLock is a pair of locks with one name. Any number of owners may hold the
+// read lock concurrently, or a single owner may hold the write lock. It corresponds to
+// Redisson's RReadWriteLock. Like a [Lock], it is cheap to create and safe for concurrent
+// use.
 //
-// A plain lock of that name excludes both sides, and the other way round, among Go's clients. But they do not wake
-// each other: who waits for the other kind asks again after 5 seconds at the latest. Java's
-// read/write lock does not heed a plain lock that is held: do not mix the kinds of one name there.
+// Its methods are documented at [rwlock.Lock]: ReadLock, WriteLock and Name.
+//
+// Among Go clients, a plain lock and a ReadWriteLock with the same name exclude each
+// other. They do not wake each other's waiters, which retry within 5 seconds instead.
+// Java's read/write lock ignores a held plain lock, so do not mix lock types on a name
+// that Java processes use.
 type ReadWriteLock = rwlock.Lock
 
-// ReadWriteLock makes the pair of locks of that name. It sends nothing. It honours WithPolling, WithRenewedLease and WithoutReentry. A
-// name or an option that is not possible is an error of the first call of either. The name is a key of its own in Redis, as RLock says.
+// ReadWriteLock returns the read/write lock with the given name. It supports
+// [WithPolling], [WithRenewedLease] and [WithoutReentry]. The name must be a dedicated
+// key in Redis; see [Client.RLock].
+//
+// ReadWriteLock does not contact Redis. An invalid name or option is reported when the
+// read lock or the write lock is first used.
 func (c *Client) ReadWriteLock(name string, opts ...LockOption) *ReadWriteLock {
 	if c == nil || c.engine == nil {
-		return rwlock.New(nil, name, name, opts...) // says so at its first call
+		return rwlock.New(nil, name, name, opts...) // reports the nil client on first use
 	}
 	return rwlock.New(c.engine, name, c.mapper(name), opts...)
 }
 
-// A Semaphore has a number of permits, which are held one or several at a time. It is Redisson's
-// RSemaphore, and shares its permits with Java processes. Stateless and cheap, as a Lock is.
-// Its methods are documented at [semaphore.Semaphore]: Acquire, TryAcquire, Do, Permits, TrySetPermits, AddPermits,
-// DrainPermits.
+// A Semaphore has a number of permits, which callers acquire one or several at a time. It
+// corresponds to Redisson's RSemaphore and shares its permits with Java processes. Like a
+// [Lock], it is cheap to create and safe for concurrent use.
 //
-// Permits are got as a Hold, like a lock, and given back by its Unlock. The watchdog keeps them, also
-// where the hold was thrown away; those of a
-// process that died come back once its lease is over and any process of this library acquires, waits or
-// holds. A context of such a hold re-enters nothing: each Acquire takes permits of its own. So do not wait for permits while you hold
-// some, or you may wait for yourself.
+// Its methods are documented at [semaphore.Semaphore]: Do, Acquire, TryAcquire,
+// DrainPermits, Permits, TrySetPermits, AddPermits and Name.
 //
-// Of a hold, Count is the number of its permits, and Owner what they are kept under in Redis.
+// Acquiring permits returns a [Hold], whose Unlock releases them. The hold's Count is its
+// number of permits, and its Owner is the ID under which Redis stores them. The watchdog
+// renews the permits until Unlock, even if the program discards the Hold. If a process
+// dies, its permits return once their lease has expired and any holdfast client acquires,
+// waits for or holds permits of the semaphore.
 //
-// Do not use its name for a PermitSemaphore or a CountDownLatch: all three keep their number under it.
+// A Semaphore is not reentrant. Each Acquire takes new permits, even with a hold's
+// context, so waiting for permits while holding others can deadlock.
+//
+// Do not use the same name for a [PermitSemaphore] or a [CountDownLatch], because all
+// three store their count under that key.
 type Semaphore = semaphore.Semaphore
 
-// Semaphore makes the semaphore of that name. It sends nothing. It honours WithInitialPermits, WithPolling and WithRenewedLease.
-// The name is a key of its own in Redis, never that of data.
+// Semaphore returns the semaphore with the given name. It supports [WithInitialPermits],
+// [WithPolling] and [WithRenewedLease]. The name must be a dedicated key in Redis; see
+// [Client.RLock].
+//
+// Semaphore does not contact Redis. An invalid name or option is reported when the
+// semaphore is first used.
 func (c *Client) Semaphore(name string, opts ...LockOption) *Semaphore {
 	if c == nil || c.engine == nil {
-		return semaphore.New(nil, name, name, opts...) // says so at its first call
+		return semaphore.New(nil, name, name, opts...) // reports the nil client on first use
 	}
 	return semaphore.New(c.engine, name, c.mapper(name), opts...)
 }
 
-// A PermitSemaphore is a semaphore each of whose permits has an id and a lease that every process
-// sees. It is Redisson's RPermitExpirableSemaphore. Take it where Java processes use that one, where one
-// process is to give back what another one took, or where the size is to be set while it is in use;
-// otherwise a Semaphore.
-// Its methods are documented at [semaphore.PermitSemaphore]: Acquire, TryAcquire, Do, Release, Permits, TrySetPermits,
-// SetPermits, AddPermits.
+// A PermitSemaphore is a semaphore in which each permit has an ID and a lease that are
+// visible to every process. It corresponds to Redisson's RPermitExpirableSemaphore. Use
+// it if Java processes use that type, if one process releases permits that another
+// acquired, or to set the size while the semaphore is in use. Otherwise use a
+// [Semaphore].
 //
-// Permits are got as a Hold, as those of a Semaphore. Without WithLease the watchdog renews
-// them, so they neither run out under work that goes on nor stay taken by a process that died. Permits
-// that are left to another process need WithLease, and no Unlock here.
+// Its methods are documented at [semaphore.PermitSemaphore]: Do, Acquire, TryAcquire,
+// Release, Permits, TrySetPermits, SetPermits, AddPermits and Name.
 //
-// Of a hold, Count is the number of its permits. Owner has their ids as Redisson shows them, 32
-// hexadecimal digits each, with commas between several.
+// Acquiring permits returns a [Hold]. The hold's Count is its number of permits. Its
+// Owner is a comma-separated list of their IDs in Redisson's format, 32 hexadecimal
+// digits each.
 //
-// Do not use its name for a Semaphore or a CountDownLatch: all three keep their number under it.
+// By default the watchdog renews the permits, so they stay valid while the work runs and
+// expire if the process dies. If another process will release them, acquire them with
+// [WithLease] and do not call Unlock.
+//
+// Do not use the same name for a Semaphore or a [CountDownLatch], because all three store
+// their count under that key.
 type PermitSemaphore = semaphore.PermitSemaphore
 
-// PermitSemaphore makes the semaphore of that name. It sends nothing. It honours WithInitialPermits, WithPolling and
-// WithRenewedLease. The name is a key of its own in Redis, never that of data.
+// PermitSemaphore returns the permit semaphore with the given name. It supports
+// [WithInitialPermits], [WithPolling] and [WithRenewedLease]. The name must be a
+// dedicated key in Redis; see [Client.RLock].
+//
+// PermitSemaphore does not contact Redis. An invalid name or option is reported when the
+// semaphore is first used.
 func (c *Client) PermitSemaphore(name string, opts ...LockOption) *PermitSemaphore {
 	if c == nil || c.engine == nil {
-		return semaphore.NewPermits(nil, name, name, opts...) // says so at its first call
+		return semaphore.NewPermits(nil, name, name, opts...) // reports the nil client on first use
 	}
 	return semaphore.NewPermits(c.engine, name, c.mapper(name), opts...)
 }
 
-// A CountDownLatch lets those who wait go on once it has been counted down to 0. It is Redisson's
-// RCountDownLatch. Stateless and cheap, as a Lock is.
-// Its methods are documented at [latch.Latch]: TrySetCount, CountDown, CountDownOnce, Count, Wait, Delete.
+// A CountDownLatch blocks its waiters until its count reaches zero. It corresponds to
+// Redisson's RCountDownLatch. Like a [Lock], it is cheap to create and safe for
+// concurrent use.
 //
-// A latch that has not been set is at 0, and so is one that was deleted, or that Redis has lost: nobody waits for it.
-// So set it before anybody can wait, and give each run a latch of its own name. Do not use that name for a
-// semaphore: both keep their number under it.
+// Its methods are documented at [latch.Latch]: TrySetCount, CountDown, CountDownOnce,
+// Wait, Count, Delete and Name.
+//
+// The count is zero, and Wait returns immediately, if the latch was never set, was
+// deleted or was lost by Redis. Set the count before any caller can wait, and use a new
+// name for each run.
+//
+// Do not use the same name for a semaphore, because both store their count under that
+// key.
 type CountDownLatch = latch.Latch
 
-// CountDownLatch makes the latch of that name. It sends nothing. It honours WithPolling. The name is a key of its own in
-// Redis, never that of data.
+// CountDownLatch returns the latch with the given name. It supports [WithPolling]. The
+// name must be a dedicated key in Redis; see [Client.RLock].
+//
+// CountDownLatch does not contact Redis. An invalid name or option is reported when the
+// latch is first used.
 func (c *Client) CountDownLatch(name string, opts ...LockOption) *CountDownLatch {
 	if c == nil || c.engine == nil {
-		return latch.New(nil, name, name, opts...) // says so at its first call
+		return latch.New(nil, name, name, opts...) // reports the nil client on first use
 	}
 	return latch.New(c.engine, name, c.mapper(name), opts...)
 }
 
-// MultiLock returns several locks as one, which is held if all of them are: locks of any kind,
-// of this client or of others, on one server or on several. It
-// is all or nothing, acquires in one order wherever it is used, and holds nothing while
-// it waits. Members on one server, or in one slot of a cluster, are acquired and released
-// in one script, except behind a sharding proxy. It sends nothing. Members that are not possible, none at all say, are an error
-// of its first call that names which.
-func (c *Client) MultiLock(locks ...Lock) Lock { return multilock.New(c.traces(), locks...) }
+// MultiLock returns a lock that is held when all of the given locks are held. The members
+// may be holdfast locks of any type, from any client and on any server.
+//
+// A multi lock acquires all members or none. It always acquires them in the same order
+// and holds none while it waits, so multi locks cannot deadlock each other. Members of
+// one client on the same server, or in the same cluster slot, are acquired and released
+// by a single script, except behind a sharding proxy or with [WithoutBatching]. Package
+// [multilock] has the details.
+//
+// MultiLock does not contact Redis. An invalid member, or an empty list, is reported when
+// the lock is first used.
+func (c *Client) MultiLock(locks ...Lock) Lock { return multilock.New(c.tracerOrNil(), locks...) }
 
-// RedLock returns a quorum lock: the same lock on an odd number of independent servers, at
-// least 3, each with a client of its own; it is held if a majority of them is. It
-// implements the published Redlock algorithm, and works as long as a majority of the servers
-// does. Its members are RLocks. It sends nothing. Members that are not possible
-// are an error of its first call that names which.
-func (c *Client) RedLock(locks ...Lock) Lock { return redlock.New(c.traces(), locks...) }
+// RedLock returns a quorum lock, which implements the Redlock algorithm. It is held when
+// a majority of its members is held, and it stays available while a majority of the
+// servers is. Package [redlock] has the details.
+//
+// Pass the same [Client.RLock] from each of an odd number of clients, at least three,
+// that are connected to independent servers.
+//
+// RedLock does not contact Redis. An invalid member is reported when the lock is first
+// used.
+func (c *Client) RedLock(locks ...Lock) Lock { return redlock.New(c.tracerOrNil(), locks...) }
 
-func (c *Client) traces() *tracing.Tracer {
+func (c *Client) tracerOrNil() *tracing.Tracer {
 	if c == nil {
 		return nil
 	}
 	return c.tracer
 }
 
-// Close wakes every waiter with ErrClosed and ends every open hold with ErrClosed:
-// Done closes, contexts end with that cause. The keys of open holds stay in Redis
-// until their leases run out, because the work that they guard may still be
-// running; one warning in the log tells how many. Releases that are not confirmed yet get
-// 3 seconds. The Redis client stays open, and Unlock of an open hold still releases;
-// one that Redis does not answer is not continued in the background any more.
-// A second call does nothing.
+// Close ends all waiting calls and open holds with [ErrClosed]. Each hold's Done channel
+// is closed, and its contexts are canceled with that cause. Close waits up to 3 seconds
+// for releases that Redis has not confirmed yet.
+//
+// Close does not release the locks of open holds, because the work that they guard may
+// still be running. It logs one warning with their number, and their keys stay in Redis
+// until the leases expire. Unlock still releases such a lock, but it no longer retries in
+// the background if Redis does not reply.
+//
+// Close does not close the Redis client. Calling Close again does nothing.
 func (c *Client) Close() error {
 	if c == nil || c.engine == nil {
 		return nil

@@ -1,97 +1,178 @@
-// Package holdfast gives Go the distributed locks of Redisson, on Redis or Valkey. Keys,
-// fields and messages are Redisson's own, so Go and Java processes exclude each other.
+// Package holdfast provides distributed locks, semaphores and latches on Redis or Valkey.
+// It uses the same keys and pub/sub notifications as Redisson, so Go and Java processes
+// can share a lock.
 //
-//	client, err := holdfast.New(rdb) // rdb: your go-redis client
-//	...
+//	client, err := holdfast.New(rdb) // rdb is your go-redis client
+//	if err != nil {
+//		return err
+//	}
 //	defer client.Close()
 //
 //	order := client.RLock("lock:orders:42")
 //	err = order.Do(ctx, func(ctx context.Context) error {
-//		return charge(ctx) // ctx ends if the lock is lost
+//		return charge(ctx) // ctx is canceled if the lock is lost
 //	})
 //
-// A lock's name is a key of its own in Redis, never that of the data it guards: what is written under it is deleted
-// with the lock.
+// A lock's name is a dedicated key in Redis. Never use the key of the data that the lock
+// guards, because data stored under that key is deleted with the lock.
 //
-// # Locks and holds
+// # Locks
 //
-// A [Client] makes locks: [Client.RLock] is the plain one, [Client.FairLock] serves in order of
-// arrival, [Client.MultiLock] is several locks as one, and [Client.RedLock] needs a majority of several
-// servers. [Client.FencedLock] gives each hold a token, by which a database refuses late writes. All are a [Lock]:
+// A [Client] creates locks. These methods all return a [Lock]:
 //
-//	Do(ctx, fn, opts...) error                    acquires, runs fn, releases
-//	Lock(ctx, opts...) (Hold, error)              waits until it has the lock, or ctx ends
-//	TryLock(ctx, wait, lease) (Hold, error)       waits so long at most; 0 is one attempt
-//	ForceUnlock(ctx) (bool, error)                frees the lock, whoever has it
-//	IsLocked(ctx) (bool, error)                   does anybody have it?
-//	IsHeld(ctx) (bool, error)                     does the hold that ctx belongs to?
-//	HoldCount(ctx) (int, error)                   how many times?
-//	RemainingTTL(ctx) (time.Duration, error)      how long does Redis keep it without a renewal?
-//	Name() string
+//   - [Client.RLock] returns a plain reentrant lock, the right choice for most uses.
+//   - [Client.FairLock] returns a lock that serves waiters in FIFO order.
+//   - [Client.FencedLock] returns a lock that gives each hold a fencing token, so that a
+//     database can reject late writes.
+//   - [Client.MultiLock] combines several locks and acquires all of them or none.
+//   - [Client.RedLock] returns a quorum lock, held on a majority of independent servers.
 //
-// [Client.ReadWriteLock] has two of them, for those who read and for those who write. [Client.Semaphore] and
-// [Client.PermitSemaphore] have permits, which are held one or several at a time. [Client.CountDownLatch] lets those go
-// on who wait for a number of things to be done.
+// Lock and the other types below are aliases, so their methods are documented in other
+// packages. A Lock has these methods:
 //
-// What you acquire is a [Hold], and that is what you unlock:
+//   - [locking.Lock.Do] acquires the lock, runs a function and releases the lock.
+//   - [locking.Lock.Lock] waits for the lock and returns a [Hold].
+//   - [locking.Lock.TryLock] is Lock with a maximum wait and a lease.
+//   - [locking.Lock.ForceUnlock] releases the lock regardless of its owner.
+//   - [locking.Lock.IsLocked] reports whether any owner holds the lock.
+//   - [locking.Lock.IsHeld] reports whether the owner in a context holds the lock.
+//   - [locking.Lock.HoldCount] returns that owner's number of open holds.
+//   - [locking.Lock.RemainingTTL] returns the time until the lock expires.
+//   - [locking.Lock.Name] returns the lock's name.
 //
-//	Unlock(ctx) error                             releases; works also when ctx has ended
-//	Context(parent) context.Context               for the work: ends with the hold, and re-enters
-//	Done() <-chan struct{}                        closed when the hold has ended
-//	Err() error                                   nil while it is held
-//	Extend(ctx, lease) error                      makes the lease longer
-//	Owner() string                                who holds, as it is in Redis
-//	Count() int                                   2 or more if it was re-entered
-//	Name() string
+// # Holds
 //
-// [locking.Lock] and [locking.Hold] document each method.
+// Each successful acquisition returns a [Hold], which represents the critical section:
 //
-// # Words
+//   - [locking.Hold.Unlock] releases the hold, even with a canceled context.
+//   - [locking.Hold.Context] returns a context that is canceled when the hold ends.
+//   - [locking.Hold.Done] returns a channel that is closed when the hold ends.
+//   - [locking.Hold.Err] returns nil while the hold is valid, and then why it ended.
+//   - [locking.Hold.Extend] extends the lease.
+//   - [locking.Hold.Owner] returns the owner as it is stored in Redis.
+//   - [locking.Hold.Count] returns 1 for a first acquisition and more for a reentrant
+//     one.
+//   - [locking.Hold.Name] returns the lock's name.
 //
-// An owner is who holds in Redis, "<client uuid>:<number>". Each Lock makes a new owner, unless its
-// ctx comes from [locking.Hold.Context]. Then it re-enters: the same owner has one more hold, and the lock is
-// free when all of them are unlocked, in any order. The goroutine that calls makes no difference.
+// # Fenced locks
 //
-// The wait is how long a call waits for another owner. It is bounded by ctx, too. Once the lock is
-// held, the end of ctx changes nothing.
+// A [FencedLock] adds two methods to those of a Lock:
 //
-// The lease is how long Redis keeps the lock without a renewal. By default it is 30 seconds, and the
-// client's watchdog renews it at a third of that, until Unlock. [WithLease] gives a lock a lease of its
-// own, which is not renewed.
+//   - [fencedlock.Lock.Token] returns the fencing token of the hold in a context.
+//   - [fencedlock.Lock.LastToken] returns the most recently issued token.
 //
-// # The end of a hold
+// It implements Lock with [fencedlock.Lock.Do], [fencedlock.Lock.Lock],
+// [fencedlock.Lock.TryLock], [fencedlock.Lock.ForceUnlock], [fencedlock.Lock.IsLocked],
+// [fencedlock.Lock.IsHeld], [fencedlock.Lock.HoldCount], [fencedlock.Lock.RemainingTTL]
+// and [fencedlock.Lock.Name]. [fencedlock.Lock.Single] is for internal use.
 //
-// A hold ends by Unlock, or it is lost: its lease ended without a confirmed renewal, or its key was
-// deleted, forced or taken. Then Done is closed, Err returns [ErrLost], and every context that Context
-// made ends with that as its cause. A hold is trusted a little less long than Redis keeps it:
+// # Read/write locks
 //
-//	trusted until = sending of the confirmed acquire or renewal + lease - margin
+// [Client.ReadWriteLock] returns a [ReadWriteLock], a pair of locks that admits many
+// readers or one writer:
 //
-// on the monotonic clock. The margin is 1 % of the lease, at least 10 ms and at most a quarter of the lease.
+//   - [rwlock.Lock.ReadLock] returns the shared Lock.
+//   - [rwlock.Lock.WriteLock] returns the exclusive Lock.
+//   - [rwlock.Lock.Name] returns their common name.
 //
-// A lock that somebody else has is [ErrNotAcquired]. A Redis that does not answer is [ErrUnavailable]. A
-// Redis that refuses says why, in its own words. One error can match several of these, so
-// test for [ErrLost] first.
+// # Semaphores
 //
-// # Limits
+// [Client.Semaphore] returns a [Semaphore], which limits concurrency across processes:
 //
-// As long as the Redis master loses no data, only one owner holds a lock. After a failover two may hold it, usually for
-// up to 10 seconds; there are [exact bounds]. Work has to stop when its context ends.
+//   - [semaphore.Semaphore.Do] acquires permits, runs a function and releases them.
+//   - [semaphore.Semaphore.Acquire] waits for permits and returns a Hold.
+//   - [semaphore.Semaphore.TryAcquire] is Acquire with a maximum wait and a lease.
+//   - [semaphore.Semaphore.DrainPermits] acquires all free permits.
+//   - [semaphore.Semaphore.Permits] returns the numbers of free and held permits.
+//   - [semaphore.Semaphore.TrySetPermits] sets the number of permits if it is not set.
+//   - [semaphore.Semaphore.AddPermits] changes the number of permits.
+//   - [semaphore.Semaphore.Name] returns the semaphore's name.
 //
-// # Concurrency and Close
+// [Client.PermitSemaphore] returns a [PermitSemaphore], whose permits have IDs:
 //
-// All methods of Client, Lock and Hold may be called at once. Locks are cheap: make them when you need
-// them, or keep them.
+//   - [semaphore.PermitSemaphore.Do] acquires permits, runs a function and releases them.
+//   - [semaphore.PermitSemaphore.Acquire] waits for permits and returns a Hold.
+//   - [semaphore.PermitSemaphore.TryAcquire] is Acquire with a maximum wait and a lease.
+//   - [semaphore.PermitSemaphore.Release] releases permits by ID, from any process.
+//   - [semaphore.PermitSemaphore.Permits] returns the numbers of free and held permits.
+//   - [semaphore.PermitSemaphore.TrySetPermits] sets the number of permits if it is not
+//     set.
+//   - [semaphore.PermitSemaphore.SetPermits] sets the number of permits unconditionally.
+//   - [semaphore.PermitSemaphore.AddPermits] changes the number of permits.
+//   - [semaphore.PermitSemaphore.Name] returns the semaphore's name.
 //
-// Close ends waiting calls and open holds with [ErrClosed]. It does not release the locks, because the work may
-// still be running. They are free when their leases are over, or after Unlock, which works after Close too.
-// Close the Redis client last.
+// # Latches
 //
-// # More
+// [Client.CountDownLatch] returns a [CountDownLatch], which waits for a number of tasks:
 //
-// [Getting started] has errors, shutdown and how to test your code, [Failures] what you see when something goes wrong.
+//   - [latch.Latch.TrySetCount] sets the count if it is zero.
+//   - [latch.Latch.CountDown] decrements the count.
+//   - [latch.Latch.CountDownOnce] decrements the count once per work item.
+//   - [latch.Latch.Wait] blocks until the count reaches zero.
+//   - [latch.Latch.Count] returns the current count.
+//   - [latch.Latch.Delete] deletes the latch, which unblocks its waiters.
+//   - [latch.Latch.Name] returns the latch's name.
 //
-// [exact bounds]: https://github.com/holdfast-go/holdfast/blob/main/docs/guarantees.md#after-a-failover
+// # Owners and reentrancy
+//
+// An owner is the identity stored in Redis, "<client id>:<number>". Reentrancy follows
+// the context, not the goroutine. Each acquisition creates a new owner unless its context
+// comes from Do or [locking.Hold.Context]. In that case the same owner gains another
+// hold, and the lock is released when all of its holds are unlocked, in any order.
+//
+// # Waits and leases
+//
+// The wait is how long a call blocks while another owner holds the lock. It is limited by
+// the context and by [WithWait]. Canceling the context after acquisition neither releases
+// the lock nor stops its renewal.
+//
+// The lease is how long Redis keeps the lock without a renewal. It defaults to 30
+// seconds, and the client's watchdog renews it every third of the lease until Unlock.
+// [WithLease] sets a fixed lease, which is not renewed.
+//
+// # Lost locks
+//
+// A hold is lost when its trust window ends without a confirmed renewal, or when its key
+// is deleted, force-unlocked or taken by another owner. Done is then closed, Err returns
+// [ErrLost], and the hold's contexts are canceled with ErrLost as their cause. The work
+// must stop at that point. The trust window is slightly shorter than the lease:
+//
+//	trusted until = send time of the confirmed acquire or renewal + lease - margin
+//
+// It is measured on the monotonic clock. The margin is 1% of the lease, but at least
+// 10 ms and at most a quarter of the lease.
+//
+// Mutual exclusion holds as long as the Redis master loses no data. After a failover, two
+// owners may hold a lock concurrently, usually for at most 10 seconds. [Guarantees] gives
+// the exact bounds.
+//
+// # Errors
+//
+// Acquiring a busy lock fails with [ErrNotAcquired] when the wait expires. If Redis does
+// not reply, calls fail with [ErrUnavailable]. If Redis rejects a command, the error
+// wraps its reply. One error can match several sentinels, so test for [ErrLost] first.
+//
+// # Concurrency and shutdown
+//
+// Clients, locks and holds are safe for concurrent use. Locks are cheap to create, so you
+// can keep one or create it for each use.
+//
+// [Client.Close] ends waiting calls and open holds with [ErrClosed]. It does not release
+// the locks, because the work may still be running. They are released by Unlock, which
+// still works after Close, or when their leases expire. Close the Redis client last.
+//
+// # Further reading
+//
+// [Lead] implements leader election, and [WithMinHold] runs a cron job on only one
+// machine. [GiveAway] transfers a lock to another process. [Client.Check] verifies a
+// server at startup.
+//
+// [Getting started] covers timeouts, error handling and graceful shutdown, [Testing]
+// shows how to test code that uses locks, and [Troubleshooting] explains error and log
+// messages.
+//
+// [Guarantees]: https://github.com/holdfast-go/holdfast/blob/main/docs/guarantees.md#after-a-failover
 // [Getting started]: https://github.com/holdfast-go/holdfast/blob/main/docs/getting-started.md
-// [Failures]: https://github.com/holdfast-go/holdfast/blob/main/docs/troubleshooting.md
+// [Testing]: https://github.com/holdfast-go/holdfast/blob/main/docs/testing.md
+// [Troubleshooting]: https://github.com/holdfast-go/holdfast/blob/main/docs/troubleshooting.md
 package holdfast

@@ -2,54 +2,64 @@ package holdfast
 
 import "github.com/holdfast-go/holdfast/locking"
 
-// Errors come in a LockError, which has the deed and the lock's name; test for them with
-// errors.Is. What Redis said keeps its own words.
+// Sentinel errors. Lock operations wrap them in a [LockError], so test for them with
+// [errors.Is]. An error reply from Redis is wrapped with its text unchanged.
 //
 // Test for ErrLost first. Do joins the errors of its function and of Unlock, so a loss
-// can also match ErrUnavailable, ErrNotAcquired or context.Canceled.
+// can also match ErrUnavailable, ErrNotAcquired or [context.Canceled].
 var (
-	// ErrLost: the hold can no longer be trusted. Its lease ran out without a
-	// confirmed renewal, or its key was deleted, force-unlocked or taken.
+	// ErrLost means that the hold can no longer be trusted. Its lease expired without a
+	// confirmed renewal, or its key was deleted, force-unlocked or taken by another
+	// owner.
 	ErrLost = locking.ErrLost
 
-	// ErrNotAcquired: the wait ran out, or ctx's deadline ended, while somebody else
-	// had the lock; after a deadline errors.Is finds context.DeadlineExceeded too.
-	// Never used for a Redis that refused or was silent for 8 seconds, nor for a cancelled ctx.
+	// ErrNotAcquired means that another owner still held the lock when the wait or the
+	// context's deadline expired. After a deadline, the error also matches
+	// context.DeadlineExceeded. It is never returned for a canceled context, or if Redis
+	// rejected the command or has not replied for 8 seconds.
 	ErrNotAcquired = locking.ErrNotAcquired
 
-	// ErrUnavailable: Redis did not answer, or cannot serve for the time being; to try
-	// again later may help. That is what a waiting call goes on after: silence, a
-	// connection that is refused or lost, no connection free in the pool, a quorum lock
-	// without a majority of its servers, an answer that came after the lease, and
-	// Redis's own LOADING, BUSY, READONLY, MASTERDOWN, CLUSTERDOWN, TRYAGAIN, NOREPLICAS
-	// and "max number of clients". errors.Is and errors.As find what go-redis said
-	// behind it. Any call may return it. Never used for a cancelled ctx, nor where Redis
-	// refuses for good: NOPERM, WRONGTYPE, OOM.
+	// ErrUnavailable means that Redis did not reply or temporarily cannot serve, so a
+	// later retry may succeed. Any call can return it, and it wraps the underlying
+	// go-redis error. It covers these conditions, all of which a waiting call retries:
+	//
+	//   - a timeout, a refused or lost connection, or an exhausted connection pool
+	//   - a quorum lock that cannot reach a majority of its servers
+	//   - a reply that arrived after the lease had expired
+	//   - the replies LOADING, BUSY, READONLY, MASTERDOWN, CLUSTERDOWN, TRYAGAIN,
+	//     NOREPLICAS and "max number of clients"
+	//
+	// It is never returned for a canceled context, or for a permanent rejection such as
+	// NOPERM, WRONGTYPE or OOM.
 	ErrUnavailable = locking.ErrUnavailable
 
-	// ErrNotHeld: nobody holds the lock, so RemainingTTL and OwnerOf have nothing to tell; or NamedLocks have
-	// nothing to unlock.
+	// ErrNotHeld is returned by RemainingTTL and OwnerOf if the lock is free, and by
+	// NamedLocks.Unlock and PermitSemaphore.Release if there is nothing to release.
 	ErrNotHeld = locking.ErrNotHeld
 
-	// ErrUnlocked: the hold has ended by Unlock. Hold.Err returns it, and the
-	// hold's contexts end with it as their cause.
+	// ErrUnlocked means that the hold was ended by Unlock. Hold.Err returns it, and it is
+	// the cause with which the hold's contexts are canceled.
 	ErrUnlocked = locking.ErrUnlocked
 
-	// ErrClosed: the client is closed.
+	// ErrClosed means that the client is closed.
 	ErrClosed = locking.ErrClosed
 
-	// ErrDeadlock: the call would wait for a hold that its own ctx carries: a lock made
-	// WithoutReentry is locked again, or a reader wants to write. It comes at once, and is never ErrNotAcquired.
+	// ErrDeadlock means that the call would wait for a hold that its own context carries.
+	// This happens when a caller reenters a lock created with WithoutReentry, or when a
+	// reader requests the write lock. The error is returned immediately and never matches
+	// ErrNotAcquired.
 	ErrDeadlock = locking.ErrDeadlock
 
-	// ErrInvalidName: the lock's name is empty, longer than 512 bytes, or cannot
-	// be kept in one slot of a Redis Cluster ("a}b", "a{b", "a{}b").
+	// ErrInvalidName means that the name is empty or longer than 512 bytes. On a Redis
+	// Cluster, it also means that the name's braces would put the lock's keys in
+	// different slots, as in "a}b", "a{b" or "a{}b".
 	ErrInvalidName = locking.ErrInvalidName
 
-	// ErrInvalidDuration: a lease or limit is negative, below a millisecond
-	// (a watchdog timeout: below 100), or it or a wait is over ten years.
+	// ErrInvalidDuration means that a lease or limit is negative or shorter than 1 ms
+	// (100 ms for a renewed lease), or that a lease, limit or wait exceeds ten years.
 	ErrInvalidDuration = locking.ErrInvalidDuration
 )
 
-// LockError is the error of a call for a lock, with its name: see locking.LockError.
+// A LockError records a failed operation (Op), the name of the lock (Name) and the cause
+// (Err). Use [errors.As] to obtain it. See [locking.LockError] for details.
 type LockError = locking.LockError

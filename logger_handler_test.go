@@ -13,14 +13,14 @@ func TestTheDefaultLoggersHandler(t *testing.T) {
 	var text bytes.Buffer
 	slogtest.Run(t, func(*testing.T) slog.Handler {
 		text.Reset()
-		return latest{func() slog.Handler { return slog.NewJSONHandler(&text, nil) }}
+		return dynamicHandler{func() slog.Handler { return slog.NewJSONHandler(&text, nil) }}
 	}, func(t *testing.T) (line map[string]any) {
 		if err := json.Unmarshal(text.Bytes(), &line); err != nil {
 			t.Fatal(err)
 		}
 		return line
 	})
-	quiet := latest{func() slog.Handler { return slog.NewJSONHandler(&text, &slog.HandlerOptions{Level: slog.LevelError}) }}
+	quiet := dynamicHandler{func() slog.Handler { return slog.NewJSONHandler(&text, &slog.HandlerOptions{Level: slog.LevelError}) }}
 	if slog.New(quiet).With("a", 1).WithGroup("b").Enabled(t.Context(), slog.LevelWarn) {
 		t.Error("warnings are enabled where the other handler has errors alone")
 	}

@@ -17,206 +17,276 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
-// An Option changes a Client. The zero configuration works.
+// An Option configures a [Client]. All options have working defaults.
 type Option func(*options)
 
 type options struct {
-	watchdog   time.Duration
-	tracer     trace.TracerProvider
-	meter      metric.MeterProvider
-	metricName func(string) string
-	logger     *slog.Logger
-	retry      func() backoff.BackOff
-	mapper     func(string) string
-	id         string
-	idWasGiven bool
-	info       string
-	hidden     bool
-	sending    script.Options
+	watchdog     time.Duration
+	tracer       trace.TracerProvider
+	meter        metric.MeterProvider
+	metricName   func(string) string
+	logger       *slog.Logger
+	retry        func() backoff.BackOff
+	mapper       func(string) string
+	id           string
+	customID     bool
+	clientName   string
+	noClientInfo bool
+	sender       script.Options
 }
 
-// WithWatchdogTimeout sets the lease of holds that have none of their own. The
-// watchdog renews them at a third of it; a process that dies frees its locks after
-// at most this long. It need not be the same on all clients, nor that of
-// Redisson's lockWatchdogTimeout. At least 100ms. Defaults to 30 seconds.
+// WithWatchdogTimeout sets the lease of holds that have no fixed lease. The watchdog
+// renews them every third of this duration. If the process dies, its locks expire within
+// this time.
+//
+// The default is 30 seconds and the minimum is 100 ms. The value need not match that of
+// other clients or Redisson's lockWatchdogTimeout. [WithRenewedLease] overrides it for
+// one lock.
 func WithWatchdogTimeout(lease time.Duration) Option {
 	return func(o *options) { o.watchdog = lease }
 }
 
-// WithTracerProvider emits the spans lock.acquire, lock.hold and lock.release.
-// Defaults to none; pass otel.GetTracerProvider() for the global one.
+// WithTracerProvider enables the OpenTelemetry spans lock.acquire, lock.hold,
+// lock.release and latch.wait. By default the client emits no spans. Pass
+// otel.GetTracerProvider() to use the global provider.
 func WithTracerProvider(provider trace.TracerProvider) Option {
 	return func(o *options) { o.tracer = provider }
 }
 
-// WithMeterProvider records the metrics that docs/observability.md lists. Defaults
-// to none; pass otel.GetMeterProvider() for the global one.
+// WithMeterProvider enables the OpenTelemetry metrics listed in docs/observability.md. By
+// default the client records no metrics. Pass otel.GetMeterProvider() to use the global
+// provider.
 //
-// Each name of a lock makes series of its own. The OpenTelemetry SDK keeps 2,000 of them for each metric; it counts
-// later ones together, without their names, and alerts do not see those locks. Add WithMetricNames where
-// names come from data, as orders:42 does.
+// Each lock name creates its own series. The OpenTelemetry SDK keeps 2,000 series per
+// metric and merges any others into one without a name, which hides those locks from
+// alerts. If names contain data, as "lock:orders:42" does, limit the cardinality with
+// [WithMetricNames].
 func WithMeterProvider(provider metric.MeterProvider) Option {
 	return func(o *options) { o.meter = provider }
 }
 
-// WithMetricNames sets what metrics call a lock, so that names that come from data make few series: orders
-// for orders:42, orders:43 and so on. An empty result leaves the name out. A multi or quorum lock is
-// called by its members, each result once: multi(orders, users). Spans, errors and the log keep the whole name.
-// Defaults to the name itself.
+// WithMetricNames sets a function that maps a lock's name to the lock.name attribute of
+// its metrics. Use it to limit cardinality, for example by mapping "lock:orders:42" and
+// "lock:orders:43" to "orders". An empty result omits the attribute. A multi or quorum
+// lock is named after its members' results, sorted and without duplicates, as in
+// "multi(orders, users)". By default, metrics use the full name. Spans, errors and logs
+// always do.
 //
-// The function is called once for each lock that a call wants, before anything is sent, and at once from many goroutines. If it
-// panics, the call goes on, the lock has no name in metrics, and the log tells of the first time. Without
-// WithMeterProvider it is never called.
+// metricName must be safe for concurrent use. It is called once for each lock that a call
+// tries to acquire, before any command is sent, and never without [WithMeterProvider]. If
+// it panics, the call continues and its metrics omit the name. Only the first panic is
+// logged.
 func WithMetricNames(metricName func(name string) string) Option {
 	return func(o *options) { o.metricName = metricName }
 }
 
-// WithLogger logs what no caller is told: renewals without an answer, locks that
-// were freed without a message, a Close with open holds. Defaults to slog.Default(), as it is
-// when a line is written.
+// WithLogger sets the logger for problems that no call returns, such as failed renewals,
+// releases whose waiters could not be notified, and Close with open holds. The default is
+// whichever logger [slog.Default] returns when a message is logged.
 func WithLogger(logger *slog.Logger) Option {
 	return func(o *options) { o.logger = logger }
 }
 
-// WithRetry sets the pauses before sending again what Redis certainly did not
-// execute (it was down, loading, busy, failing over) and before a waiter asks
-// again after an answer was lost. policy is called for every operation anew, because
-// a BackOff has state; where it returns backoff.Stop the operation ends with the
-// last error. backoff's exponential policy does so by itself after 15 minutes of errors, even if
-// nothing else bounds the call: give it backoff.WithMaxElapsedTime(0) to go on. PolicyOf takes
-// policies of other makes. A single attempt (wait 0) is not sent again. Defaults to exponential
-// pauses from 10 milliseconds to 1 second, with jitter, until ctx or wait ends.
+// WithRetry sets the backoff policy for retries. It applies when Redis certainly did not
+// execute a command, because it was down, loading, busy or failing over, and when a
+// waiter tries again after a lost reply. A single attempt (a wait of 0) is not retried.
+//
+// The default is exponential backoff with jitter, from 10 ms to 1 second, until the
+// context is done or the wait expires.
+//
+// A BackOff is stateful, so policy must return a new one on each call. When it returns
+// [backoff.Stop], the operation fails with the last error.
+// [backoff.NewExponentialBackOff] stops after 15 minutes unless you pass
+// backoff.WithMaxElapsedTime(0). Use [PolicyOf] to adapt other backoff types.
 func WithRetry(policy func() backoff.BackOff) Option {
 	return func(o *options) { o.retry = policy }
 }
 
-// WithNameMapper changes every lock's name into its key in Redis, as Redisson's
-// NameMapper does: a prefix for an environment, say. It is called at once from
-// many goroutines, and must return the same key for the same name. Defaults to the
-// name itself.
+// WithNameMapper sets a function that maps a lock's name to its key in Redis, like
+// Redisson's NameMapper. A typical use is to add a prefix for each environment. By
+// default the key is the name.
+//
+// mapper must be safe for concurrent use and must always return the same key for the same
+// name.
 func WithNameMapper(mapper func(name string) string) Option {
 	return func(o *options) { o.mapper = mapper }
 }
 
-// WithClientID sets the first part of each owner, which is seen in Redis. It must
-// belong to this client alone, or two clients would take each other's locks for
-// their own: at most 64 letters, digits, "-", "_" and ".", and no version-4 UUID,
-// because by that a Redisson client is told apart. Owners are then numbered from a random
-// number on, because an earlier process of that id may have left a lock. Defaults to a new version-7 UUID.
+// WithClientID sets the client ID, the first part of every owner that the client stores
+// in Redis. The default is a new version 7 UUID.
+//
+// The ID must be unique among running clients, or two clients could mistake each other's
+// locks for their own. It consists of 1 to 64 ASCII letters, digits, "-", "_" and ".". It
+// must not be a version 4 UUID, which identifies a Redisson client.
+//
+// With a custom ID, owner numbers start at a random value, because an earlier process
+// with the same ID may have left a lock behind.
 func WithClientID(id string) Option {
-	return func(o *options) { o.id, o.idWasGiven = id, true }
+	return func(o *options) { o.id, o.customID = id, true }
 }
 
-// WithClientInfo gives the client a name of your own, "checkout, eu-1" say, for people on call: "holdfast show" tells it with a lock. An
-// empty name has the client tell nothing of itself, and hear nothing: it learns that its lock was freed by force at its next renewal.
+// WithClientInfo sets a descriptive name for the client, such as "checkout, eu-1", which
+// "holdfast show" prints with the client's locks. By default the client publishes its
+// info without a name.
 //
-// A client that has had a lock, or waited for one, for a third of the watchdog's lease, and 3 seconds at least, keeps a key of its own in
-// Redis for as long as that lasts: holdfast_client: and its id, through the name mapper. It says on which host it runs, as which process
-// and program, and what it has and waits for since when. Defaults to a client without a name of yours.
+// Client info lists the host, process and program, and the locks that the client holds or
+// waits for, with their start times. It is stored under the key "holdfast_client:<client
+// id>", passed through the name mapper. The client writes the key once a hold or wait has
+// lasted a third of the watchdog timeout, but at least 3 seconds, and keeps it while such
+// a hold or wait lasts.
+//
+// An empty name disables client info, and also the notifications of a ForceUnlock. The
+// client then detects a force-unlock at its next renewal.
 func WithClientInfo(name string) Option {
-	return func(o *options) { o.info, o.hidden = name, name == "" }
+	return func(o *options) { o.clientName, o.noClientInfo = name, name == "" }
 }
 
-// WithoutBatching sends the operations of different locks as separate script calls.
-// They still share pipelines. A MultiLock then acquires its members one by one, and
-// RESTORE is not used.
+// WithoutBatching sends the operations of different locks as separate script calls,
+// although they still share pipelines. A multi lock then acquires its members one by one,
+// and RESTORE is not used.
 //
-// Use it behind a sharding proxy. By default the client combines locks only after a
-// probe has shown that their keys reach one server, but a probe cannot detect every
-// routing rule; see docs/deployments.md.
-func WithoutBatching() Option { return func(o *options) { o.sending.NoBatching = true } }
+// Use it behind a sharding proxy. By default the client combines locks only after a probe
+// has shown that their keys reach one server, but a probe cannot detect every routing
+// rule; see docs/deployments.md#sharding-proxies.
+func WithoutBatching() Option { return func(o *options) { o.sender.NoBatching = true } }
 
 // WithoutRestore acquires every lock with a script. By default, a client whose plain
 // locks are almost always free acquires them with RESTORE, which is cheaper for Redis
 // but can cause an occasional BUSYKEY error in hooks and server statistics.
-func WithoutRestore() Option { return func(o *options) { o.sending.NoRestore = true } }
+func WithoutRestore() Option { return func(o *options) { o.sender.NoRestore = true } }
 
-// WithLease makes Redis free the lock after this long unless it is unlocked
-// or extended before. The hold itself ends a little sooner, by 1 % of the lease but
-// at least 10 ms, so that it is over when somebody else gets the lock. It is not
-// renewed, and so a deleted key shows only at Unlock, Extend or its end. From
-// one millisecond to ten years, rounded up to milliseconds; 0 is the watchdog.
-// Defaults to the watchdog.
+// WithLease sets a fixed lease. The lock is not renewed and expires after this duration
+// unless it is unlocked or extended first. The hold ends slightly earlier, by 1% of the
+// lease but at least 10 ms (at most a quarter of the lease), so that it has ended before
+// another owner can acquire the lock.
+//
+// The lease must be between 1 ms and ten years and is rounded up to milliseconds. The
+// default, 0, lets the watchdog renew the lock until Unlock.
+//
+// Without renewals, a deleted key may go undetected until Unlock, Extend or the end of
+// the lease.
+//
+// A read lock whose lease exceeds the client's watchdog timeout must still be confirmed
+// every third of that timeout. It is lost if Redis is unreachable for the whole timeout.
 func WithLease(lease time.Duration) AcquireOption { return locking.WithLease(lease) }
 
-// WithWait bounds the waiting for another owner; when it runs out, the call
-// returns ErrNotAcquired. From a millisecond to ten years. Whatever is shorter is a single attempt,
-// also 0 and a negative wait, so time.Until(deadline) may be given as it is. The wait bounds Redis's
-// answers too: one of a few milliseconds may end with ErrUnavailable. Defaults to waiting until ctx ends.
+// WithWait limits how long a call waits for another owner to release the lock. When the
+// wait expires, the call returns [ErrNotAcquired]. By default a call waits until its
+// context is done.
+//
+// A wait shorter than 1 ms, including zero or a negative wait, makes a single attempt, so
+// you can pass time.Until(deadline) directly. The maximum is ten years. The wait also
+// limits round trips to Redis, so a wait of a few milliseconds may fail with
+// [ErrUnavailable].
+//
+// A call that times out or is canceled may take up to 100 ms longer to leave a fair
+// lock's queue, withdraw a waiting writer or release the members of a multi lock.
 func WithWait(wait time.Duration) AcquireOption { return locking.WithWait(wait) }
 
-// WithMaxHold stops the watchdog's renewal this long after the acquisition;
-// the hold then ends, lost, with its trust window. For work that must not hold
-// a lock for ever when it hangs. No effect on a hold with WithLease. Defaults to no
-// limit.
+// WithMaxHold stops renewing the lock once limit has passed since the acquisition. The
+// hold is then lost when its trust window ends, at most one lease later. Use it so that
+// work that hangs cannot hold a lock forever. It has no effect with [WithLease].
+//
+// The limit must be between 1 ms and ten years. The default, 0, means no limit.
 func WithMaxHold(limit time.Duration) AcquireOption { return locking.WithMaxHold(limit) }
 
-// WithPolling makes the lock wait by trying again after the pauses of a policy,
-// and never subscribe: Redisson's spin lock. policy is called for every waiter
-// anew, because a BackOff has state. The pauses are the policy's own, from the
-// first failed attempt on; ctx and wait bound them, and a policy that returns
-// backoff.Stop ends the waiting with ErrNotAcquired. backoff's exponential policy does so
-// by itself after 15 minutes, even if nothing else bounds the call: give it
-// backoff.WithMaxElapsedTime(0) to wait on. PolicyOf takes policies of other makes.
-// Defaults to waiting for messages.
+// WithPolling makes waiters poll instead of subscribing to pub/sub notifications, like
+// Redisson's spin lock. After each failed attempt, a waiter sleeps for the policy's next
+// interval, limited by the context and the wait. Fair locks do not support polling. A
+// multi or quorum lock ignores its members' policies and uses notifications.
+//
+// A BackOff is stateful, so policy must return a new one on each call. When it returns
+// [backoff.Stop], the call fails with [ErrNotAcquired]. [backoff.NewExponentialBackOff]
+// stops after 15 minutes unless you pass backoff.WithMaxElapsedTime(0). Use [PolicyOf] to
+// adapt other backoff types.
+//
+// Holding the lock does not subscribe either, so a holder may not detect a ForceUnlock
+// until its next renewal.
 func WithPolling(policy func() backoff.BackOff) LockOption { return locking.WithPolling(policy) }
 
-// WithWaiterLease sets how long a fair lock's waiter that died keeps its place
-// in the queue. While it lives its place is renewed, at a third of this or every 5 seconds,
-// whichever is shorter. Use the same for all clients of a lock. Only a fair lock has a
-// queue: with any other kind it is an error of the lock's first call. Defaults to 15 seconds.
+// WithWaiterLease sets how long a dead waiter's entry stays in a fair lock's queue. A
+// live waiter renews its entry every third of this duration or every 5 seconds, whichever
+// is shorter. Use the same value in all clients of a lock.
+//
+// The default is 15 seconds, and the lease must be between 1 ms and ten years. Only
+// [Client.FairLock] supports this option.
 func WithWaiterLease(lease time.Duration) LockOption { return locking.WithWaiterLease(lease) }
 
-// WithMinHold keeps the lock for at least this long from its acquisition, also after Unlock or the death of the
-// process. Unlock does not wait for that. It is for a job that runs once a tick, on machines whose clocks differ:
+// WithMinHold keeps the lock for a minimum time from its acquisition, even after Unlock
+// or a crash. Unlock does not wait for that time to pass. Use it to run a cron job on
+// only one of several machines, despite clock skew:
 //
-//	err := lock.Do(ctx, job, holdfast.WithWait(0), holdfast.WithMinHold(tick/2))
+//	err := lock.Do(ctx, job, holdfast.WithWait(0), holdfast.WithMinHold(interval/2))
 //
-// WithWait(0) belongs to it, or the other machines wait and run the job after the first one. Take more than the
-// clocks differ by, and less than a tick, or the next tick finds the lock taken. Work that takes longer is renewed
-// as ever; a shorter WithLease is made as long. ForceUnlock frees the lock at once.
+// Combine it with WithWait(0), or the other machines will wait and then run the job
+// again. Choose a minimum that is longer than the clock skew but shorter than the job's
+// interval, or the next run will find the lock busy.
 //
-// From one millisecond to ten years; 0 is none. RLock, FairLock and FencedLock honour it, and a MultiLock of them;
-// with any other it is an error of the call. Defaults to none: Unlock frees the lock.
-func WithMinHold(least time.Duration) AcquireOption { return locking.WithMinHold(least) }
+// If the work takes longer than the minimum, the lock is renewed as usual. A shorter
+// lease is raised to the minimum. Between the last Unlock and the end of the minimum hold
+// time, IsLocked reports true and [OwnerOf] names the client that held the lock.
+// ForceUnlock releases the lock immediately.
+//
+// The minimum must be between 1 ms and ten years. With the default, 0, Unlock releases
+// the lock. RLock, FairLock and FencedLock support this option, and a MultiLock of these
+// applies it to each member. With any other lock type, the call fails.
+func WithMinHold(minimum time.Duration) AcquireOption { return locking.WithMinHold(minimum) }
 
-// WithRenewedLease sets the lease of this lock's holds that have none of their own, as WithWatchdogTimeout does
-// for all locks of a client. The watchdog renews them at a third of it. Take a short one for a leader that is to
-// be replaced soon after its death. All locks of one name and both semaphores honour it. At least 100ms. Defaults
-// to the client's.
+// WithRenewedLease overrides [WithWatchdogTimeout] for one lock. It sets the lease of
+// holds that have no fixed lease, and the watchdog renews them every third of this
+// duration. Use a short lease for a leader that must be replaced quickly after a crash.
+//
+// The default is the client's watchdog timeout, and the minimum is 100 ms. RLock,
+// FairLock, FencedLock, ReadWriteLock and both semaphores support this option.
+//
+// A read lock whose lease exceeds the client's watchdog timeout must still be confirmed
+// every third of that timeout. It is lost if Redis is unreachable for the whole timeout.
 func WithRenewedLease(lease time.Duration) LockOption { return locking.WithRenewedLease(lease) }
 
-// WithoutReentry makes a lock whose holds are never re-entered: a call with a context of one of them returns
-// ErrDeadlock at once. So work that fans out under the lock can be given the hold's context, which ends with the
-// hold, and nobody gets in twice. It is enough if one of the two was made so: the Lock of the hold, or that of the
-// call. RLock, FairLock, FencedLock and ReadWriteLock honour it. Defaults to re-entrant.
+// WithoutReentry makes a lock non-reentrant. Acquiring it with the context of one of its
+// holds returns [ErrDeadlock] immediately. You can then pass the hold's context to
+// concurrent goroutines without the risk that several of them enter the critical section.
+//
+// Reentry fails if the option is set on either the Lock that created the hold or the Lock
+// being called. RLock, FairLock, FencedLock and ReadWriteLock support this option. By
+// default they are reentrant.
 func WithoutReentry() LockOption { return locking.WithoutReentry() }
 
-// WithInitialPermits has a semaphore begin with n permits: whoever acquires first sets them, if nobody
-// has, also after Redis has lost them. A semaphore that has permits keeps what it has, whatever n the
-// next release of a program comes with: AddPermits changes it, or PermitSemaphore.SetPermits. From 1 to
-// 2147483647. Semaphore and PermitSemaphore honour it. Defaults to none: the permits are set by
-// TrySetPermits or by a Java process, and until then Acquire waits.
+// WithInitialPermits makes an acquisition set the semaphore to n permits if its permits
+// are not set, either because it is new or because Redis lost them. n must be between 1
+// and 2147483647. [Semaphore] and [PermitSemaphore] support this option.
+//
+// The option does not resize an existing semaphore, so deploying a different n has no
+// effect. Use AddPermits or [semaphore.PermitSemaphore.SetPermits] for that.
+//
+// Without this option, Acquire waits until TrySetPermits or a Java process sets the
+// permits.
 func WithInitialPermits(n int) LockOption { return locking.WithInitialPermits(n) }
 
-// WithTokenRetention has Redis forget a fenced lock's last token this long after the last
-// acquisition, so that locks with ever new names leave nothing behind. Tokens go on growing after
-// that, because they follow the server's clock. Not for a name that Java processes lock too:
-// theirs would begin at 1 again. From one millisecond to ten years. FencedLock honours it. Defaults
-// to keeping it for ever, as Redisson does.
-func WithTokenRetention(after time.Duration) LockOption { return locking.WithTokenRetention(after) }
+// WithTokenRetention makes a fenced lock's last token expire this long after the last
+// acquisition, so that names that are used only once leave no keys behind. Tokens keep
+// increasing after that, because they follow the server's clock. Do not use it for a name
+// that Java processes also lock, because their tokens would restart at 1.
+//
+// The retention must be between 1 ms and ten years. By default the token is kept forever,
+// as in Redisson. Only [FencedLock] supports this option.
+func WithTokenRetention(retention time.Duration) LockOption {
+	return locking.WithTokenRetention(retention)
+}
 
-// askMetricName is the function of WithMetricNames, which may panic: that costs a lock its name in metrics,
-// and is told once.
-func (o *options) askMetricName() func(string) string {
+// safeMetricName wraps the function passed to WithMetricNames. If that function panics,
+// the wrapper returns an empty name and logs the first panic.
+func (o *options) safeMetricName() func(string) string {
 	if o.metricName == nil {
 		return nil
 	}
-	var told sync.Once
-	return func(name string) (called string) {
+	var logOnce sync.Once
+	return func(name string) (label string) {
 		defer func() {
 			if reason := recover(); reason != nil {
-				told.Do(func() { o.warn("the function passed to WithMetricNames panicked", "lock", name, "error", fmt.Sprint(reason)) })
+				logOnce.Do(func() {
+					o.warn("the function passed to WithMetricNames panicked", "lock", name, "error", fmt.Sprint(reason))
+				})
 			}
 		}()
 		return o.metricName(name)
@@ -238,7 +308,7 @@ func newOptions(opts []Option) (*options, error) {
 		}
 		opt(o)
 	}
-	if !o.idWasGiven {
+	if !o.customID {
 		id, err := uuid.NewV7()
 		if err != nil {
 			return nil, fmt.Errorf("holdfast: generate a random client ID: %w", err)
@@ -248,7 +318,7 @@ func newOptions(opts []Option) (*options, error) {
 	return o, o.validate()
 }
 
-// validate refuses nonsense by name.
+// validate returns an error that names the first invalid option.
 func (o *options) validate() error {
 	switch {
 	case o.watchdog < locking.LeastRenewed:

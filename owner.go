@@ -7,42 +7,53 @@ import (
 	"github.com/holdfast-go/holdfast/internal/engine"
 )
 
-// OwnerOf asks Redis who holds a lock, and tells it as Hold.Owner does: "<client id>:<number>". Of a Java process
-// it is Redisson's id and thread. With WithClientID the owner says which process it is. A lock that WithMinHold
-// keeps, or that was given away, still shows the client that had it.
+// OwnerOf returns the current owner of lock in the format of [locking.Hold.Owner],
+// "<client id>:<number>". For a Java holder, these are Redisson's client ID and thread
+// ID. Use [WithClientID] to make owners identify a process. During a minimum hold time
+// ([WithMinHold]) or a transfer ([GiveAway]), the owner still names the client that held
+// the lock.
 //
-// ErrNotHeld if the lock is free. OwnerOf needs a right that the smallest ACL lacks (docs/security.md); without it
-// the error says so. lock is an RLock, a FairLock, a FencedLock or a side of a ReadWriteLock; any other is an error.
+// lock must be an RLock, a FairLock, a FencedLock or one side of a ReadWriteLock. If
+// there are several readers, OwnerOf returns one of them.
+//
+// OwnerOf returns [ErrNotHeld] if the lock is free. It requires the ACL permission for
+// HKEYS, which the minimal ACL in docs/security.md does not grant.
 func OwnerOf(ctx context.Context, lock Lock) (owner string, err error) {
-	l, err := single("inspect", lock)
+	l, err := singleLock("inspect", lock)
 	if err != nil {
 		return "", err
 	}
 	return engine.HolderOf(ctx, l)
 }
 
-// ForceUnlockOwner is ForceUnlock for one owner only: it frees the lock if that owner still has it, however often
-// it has re-entered, wakes the waiters and tells whether it did. Any process may call it. It is sent once. The
-// holder learns of it as of a ForceUnlock. lock is an RLock, a FairLock, a FencedLock or a side of a ReadWriteLock; any other is an error.
+// ForceUnlockOwner releases lock if owner still holds it, regardless of the hold count,
+// and wakes the waiters. It reports whether it released the lock. Any process may call
+// it. The command is executed at most once, and the holder detects the loss as it does
+// after [locking.Lock.ForceUnlock].
 //
-// An owner is no more than its text says: callers of one client that hand a plain lock over have the same one, one
-// after the other, and a thread of Redisson has the same one each time.
+// lock must be an RLock, a FairLock, a FencedLock or one side of a ReadWriteLock.
+//
+// An owner does not always identify a single hold. Callers of one client that hand off a
+// plain lock locally use the same owner in turn, and a Redisson thread uses the same
+// owner for every acquisition.
 func ForceUnlockOwner(ctx context.Context, lock Lock, owner string) (bool, error) {
-	l, err := single("force-unlock", lock)
+	l, err := singleLock("force-unlock", lock)
 	if err != nil {
 		return false, err
 	}
 	return engine.ForceUnlockOwner(ctx, l, owner)
 }
 
-// single is the one lock that a Lock is. What is several, or of another library, has no owner to speak of.
-func single(deed string, lock Lock) (*engine.Lock, error) {
+// singleLock returns the engine lock behind lock. It fails for multi locks, quorum locks
+// and foreign implementations, which have no single owner. op names the operation in the
+// error.
+func singleLock(op string, lock Lock) (*engine.Lock, error) {
 	if lock == nil {
-		return nil, fmt.Errorf("%s: holdfast: the lock is nil", deed)
+		return nil, fmt.Errorf("%s: holdfast: the lock is nil", op)
 	}
 	l := engine.Single(lock)
 	if l == nil {
-		return nil, fmt.Errorf("%s: holdfast: a %T is not supported; use an RLock, a FairLock or a FencedLock", deed, lock)
+		return nil, fmt.Errorf("%s: holdfast: a %T is not supported; use an RLock, a FairLock or a FencedLock", op, lock)
 	}
 	return l, nil
 }

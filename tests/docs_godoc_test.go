@@ -1,7 +1,14 @@
 package tests
 
 import (
+	"go/ast"
+	"go/doc"
+	"go/doc/comment"
+	"go/parser"
+	"go/token"
 	"os"
+	"path"
+	"path/filepath"
 	"reflect"
 	"regexp"
 	"slices"
@@ -12,91 +19,192 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-// pkg.go.dev does not show the methods of an alias, so the package's own page lists those of Lock and Hold. Its links
-// lead somewhere.
-func TestMethodsOnThePackagesPage(t *testing.T) {
-	text, err := os.ReadFile("doc.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, link := range regexp.MustCompile(`holdfast/blob/main/([^#\s]+)(?:#(\S+))?`).FindAllStringSubmatch(string(text), -1) {
-		if all := anchors(t, link[1]); link[2] != "" && !slices.Contains(all, link[2]) {
-			t.Errorf("doc.go: %s has no heading #%s", link[1], link[2])
-		}
-	}
-	var want, got []string
-	for _, kind := range []reflect.Type{reflect.TypeFor[holdfast.Lock](), reflect.TypeFor[holdfast.Hold]()} {
-		for i := range kind.NumMethod() {
-			want = append(want, kind.Method(i).Name)
-		}
-	}
-	for _, match := range regexp.MustCompile(`(?m)^//\t([A-Z]\w*)\(`).FindAllStringSubmatch(string(text), -1) {
-		got = append(got, match[1])
-	}
-	slices.Sort(want)
-	slices.Sort(got)
-	if !slices.Equal(got, want) {
-		t.Errorf("methods in doc.go: got %v, want %v", got, want)
-	}
+const rootImportPath = "github.com/holdfast-go/holdfast"
+
+// aliasedTypes maps the root package's aliases to the types that have their methods.
+// Neither go doc nor pkg.go.dev shows the methods of an alias.
+var aliasedTypes = map[string]reflect.Type{
+	"Lock":            reflect.TypeFor[holdfast.Lock](),
+	"Hold":            reflect.TypeFor[holdfast.Hold](),
+	"FencedLock":      reflect.TypeFor[holdfast.FencedLock](),
+	"ReadWriteLock":   reflect.TypeFor[holdfast.ReadWriteLock](),
+	"Semaphore":       reflect.TypeFor[holdfast.Semaphore](),
+	"PermitSemaphore": reflect.TypeFor[holdfast.PermitSemaphore](),
+	"CountDownLatch":  reflect.TypeFor[holdfast.CountDownLatch](),
 }
 
-// comments are the doc comments of the root package's types and constructors, by name.
-func comments(t *testing.T) map[string]string {
+// methodNames returns the exported methods of an interface, or of a pointer to a struct.
+func methodNames(typ reflect.Type) (names []string) {
+	if typ.Kind() != reflect.Interface {
+		typ = reflect.PointerTo(typ)
+	}
+	for i := range typ.NumMethod() {
+		names = append(names, typ.Method(i).Name)
+	}
+	return names
+}
+
+// loadGodoc returns the documentation of a package of this module.
+func loadGodoc(t *testing.T, importPath string) *doc.Package {
 	t.Helper()
-	all := map[string]string{}
-	for _, file := range []string{"client.go", "named.go"} {
-		text, err := os.ReadFile(file)
+	paths, err := filepath.Glob("." + strings.TrimPrefix(importPath, rootImportPath) + "/*.go")
+	if err != nil || len(paths) == 0 {
+		t.Fatalf("%s: got no source files (%v), want some", importPath, err)
+	}
+	fset := token.NewFileSet()
+	var files []*ast.File
+	for _, name := range paths {
+		if strings.HasSuffix(name, "_test.go") {
+			continue
+		}
+		file, err := parser.ParseFile(fset, name, nil, parser.ParseComments)
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, match := range regexp.MustCompile(`(?m)((?:^//.*\n)+)^(type|func \(c \*Client\)) (\w+)`).FindAllStringSubmatch(string(text), -1) {
-			all[match[2]+" "+match[3]] = strings.Join(strings.Fields(strings.ReplaceAll(match[1], "//", " ")), " ")
+		files = append(files, file)
+	}
+	pkg, err := doc.NewFromFiles(fset, files, importPath)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return pkg
+}
+
+// docComments returns the doc comments of a package's types, functions and methods, by
+// names such as "Lock" and "Client.RLock". The package comment has the name "package".
+func docComments(pkg *doc.Package) map[string]string {
+	comments := map[string]string{"package": pkg.Doc}
+	for _, f := range pkg.Funcs {
+		comments[f.Name] = f.Doc
+	}
+	for _, typ := range pkg.Types {
+		comments[typ.Name] = typ.Doc
+		for _, f := range typ.Funcs {
+			comments[f.Name] = f.Doc
+		}
+		for _, method := range typ.Methods {
+			comments[typ.Name+"."+method.Name] = method.Doc
+		}
+	}
+	return comments
+}
+
+// inlineText returns the plain text and links in the paragraphs and lists of a comment.
+func inlineText(blocks []comment.Block) (all []comment.Text) {
+	for _, block := range blocks {
+		switch block := block.(type) {
+		case *comment.Paragraph:
+			all = append(all, block.Text...)
+		case *comment.List:
+			for _, item := range block.Items {
+				all = append(all, inlineText(item.Content)...)
+			}
 		}
 	}
 	return all
 }
 
-// go doc shows no methods of an alias: its comment says where they are, and names them.
-func TestCommentsNameTheMethodsOfAliases(t *testing.T) {
-	every := reflect.TypeFor[holdfast.Lock]()
-	told := comments(t)
-	for name, kind := range map[string]reflect.Type{
-		"Lock": every, "Hold": reflect.TypeFor[holdfast.Hold](),
-		"FencedLock": reflect.TypeFor[*holdfast.FencedLock](), "ReadWriteLock": reflect.TypeFor[*holdfast.ReadWriteLock](),
-		"Semaphore": reflect.TypeFor[*holdfast.Semaphore](), "PermitSemaphore": reflect.TypeFor[*holdfast.PermitSemaphore](),
-		"CountDownLatch": reflect.TypeFor[*holdfast.CountDownLatch](),
-	} {
-		_, methods, found := strings.Cut(told["type "+name], "Its methods are documented at ["+strings.TrimPrefix(kind.String(), "*")+"]: ")
-		if !found {
-			t.Errorf("%s: its comment does not say that its methods are documented at %v", name, kind)
+// oneLine undoes line wrapping.
+func oneLine(text string) string { return strings.Join(strings.Fields(text), " ") }
+
+func TestPackageCommentLinksToEveryMethod(t *testing.T) {
+	root := loadGodoc(t, rootImportPath)
+	linked := map[string]bool{}
+	for _, text := range inlineText(root.Parser().Parse(root.Doc).Content) {
+		if link, ok := text.(*comment.DocLink); ok {
+			linked[link.ImportPath+"."+link.Recv+"."+link.Name] = true
 		}
-		methods, _, _ = strings.Cut(methods, ".")
-		named := strings.FieldsFunc(methods, func(r rune) bool { return !unicode.IsLetter(r) })
-		for i := range kind.NumMethod() {
-			method := kind.Method(i).Name
-			if _, general := every.MethodByName(method); !general && method != "Single" && !slices.Contains(named, method) {
-				t.Errorf("%s: its comment does not name %s", name, method)
+	}
+	for alias, typ := range aliasedTypes {
+		for _, method := range methodNames(typ) {
+			if !linked[typ.PkgPath()+"."+typ.Name()+"."+method] {
+				t.Errorf("%s.%s: got no link in doc.go, want [%v.%s]", alias, method, typ, method)
 			}
 		}
 	}
 }
 
-// Who locks the name of his data loses them with the lock. It is said wherever a first lock is made.
-func TestNamesAreSaidToBeKeysOfTheirOwn(t *testing.T) {
-	const words = "key of its own"
-	for _, page := range []string{"README.md", "docs/getting-started.md", "doc.go"} {
+// The parser leaves an unknown link as plain text, and it accepts any symbol of another
+// package. This test catches both mistakes, and links to missing pages or headings.
+func TestGodocLinksResolve(t *testing.T) {
+	bracketed := regexp.MustCompile(`\[[^]]+\]`)
+	packages := map[string]*doc.Package{}
+	load := func(importPath string) *doc.Package {
+		if packages[importPath] == nil {
+			packages[importPath] = loadGodoc(t, importPath)
+		}
+		return packages[importPath]
+	}
+	for _, dir := range []string{"", "locking", "tracing"} {
+		pkg := load(path.Join(rootImportPath, dir))
+		for name, source := range docComments(pkg) {
+			for _, text := range inlineText(pkg.Parser().Parse(source).Content) {
+				switch text := text.(type) {
+				case comment.Plain:
+					if link := bracketed.FindString(string(text)); link != "" {
+						t.Errorf("%s, %s: %s is not a link", pkg.Name, name, link)
+					}
+				case *comment.DocLink:
+					if text.Name != "" && strings.HasPrefix(text.ImportPath, rootImportPath) &&
+						!load(text.ImportPath).Parser().LookupSym(text.Recv, text.Name) {
+						t.Errorf("%s, %s: %s does not exist", pkg.Name, name, text.DefaultURL(""))
+					}
+				case *comment.Link:
+					if _, target, ok := strings.Cut(text.URL, "holdfast/blob/main/"); ok {
+						page, anchor, _ := strings.Cut(target, "#")
+						if all := anchors(t, page); anchor != "" && !slices.Contains(all, anchor) {
+							t.Errorf("%s, %s: %s has no heading #%s", pkg.Name, name, page, anchor)
+						}
+					}
+				}
+			}
+		}
+	}
+}
+
+// The comment of each alias links to the aliased type and lists its methods.
+func TestCommentsNameTheMethodsOfAliases(t *testing.T) {
+	comments := docComments(loadGodoc(t, rootImportPath))
+	for alias, typ := range aliasedTypes {
+		intro := "Its methods are documented at [" + typ.String() + "]: "
+		_, list, found := strings.Cut(oneLine(comments[alias]), intro)
+		if !found {
+			t.Errorf("%s: its comment does not contain %q", alias, intro)
+			continue
+		}
+		list, _, _ = strings.Cut(list, ".")
+		listed := strings.FieldsFunc(list, func(r rune) bool { return !unicode.IsLetter(r) })
+		if strings.HasPrefix(list, "those of Lock") {
+			listed = append(listed, methodNames(aliasedTypes["Lock"])...)
+		}
+		for _, method := range methodNames(typ) {
+			if method != "Single" && !slices.Contains(listed, method) { // Single is for internal use
+				t.Errorf("%s: its comment does not list %s", alias, method)
+			}
+		}
+	}
+}
+
+// Data under a lock's name is deleted with the lock, so every place that introduces a
+// lock must warn about it.
+func TestNamesAreDocumentedAsDedicatedKeys(t *testing.T) {
+	const phrase = "dedicated key"
+	for _, page := range []string{"README.md", "docs/getting-started.md"} {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if !strings.Contains(string(text), words) {
-			t.Errorf("%s does not say %q", page, words)
+		if !strings.Contains(string(text), phrase) {
+			t.Errorf("%s does not contain %q", page, phrase)
 		}
 	}
-	told := comments(t)
-	for _, name := range []string{"RLock", "FairLock", "FencedLock", "ReadWriteLock", "Semaphore", "PermitSemaphore", "CountDownLatch", "NamedLocks"} {
-		if !strings.Contains(told["func (c *Client) "+name], words) {
-			t.Errorf("the comment of Client.%s does not say %q", name, words)
+	comments := docComments(loadGodoc(t, rootImportPath))
+	for _, name := range []string{
+		"package", "Client.RLock", "Client.FairLock", "Client.FencedLock", "Client.ReadWriteLock",
+		"Client.Semaphore", "Client.PermitSemaphore", "Client.CountDownLatch", "Client.NamedLocks",
+	} {
+		if !strings.Contains(oneLine(comments[name]), phrase) {
+			t.Errorf("the comment of %s does not contain %q", name, phrase)
 		}
 	}
 }

@@ -1,0 +1,89 @@
+package holdfast
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/backend"
+	"github.com/holdfast-go/holdfast/internal/engine"
+	"github.com/holdfast-go/holdfast/internal/group"
+)
+
+// reelectionDelay is how long Lead waits before it tries to acquire the lock again.
+const reelectionDelay = time.Second
+
+// Lead implements leader election. Until ctx is done, it repeatedly acquires lock and
+// calls fn while holding it. Any [Lock] can be used. Of all processes that call Lead with
+// the same lock, one is the leader at a time. If the leader dies, another takes over when
+// the lease expires; use [WithRenewedLease] to shorten that delay.
+//
+// When fn returns, with or without an error, Lead releases the lock and waits one second
+// before it competes again. To stop competing, cancel ctx.
+//
+// The context passed to fn is canceled when ctx is done or the lock is lost. Lead keeps
+// the lock until fn returns. To finish work during a graceful shutdown, use
+// hold.Context(context.WithoutCancel(ctx)), which is canceled only when the hold ends.
+//
+// Lead returns nil once ctx is done and fn has returned. It returns immediately if
+// acquisition fails with a permanent error: [ErrClosed], [ErrInvalidName],
+// [ErrInvalidDuration], [ErrDeadlock], [ErrLost] (ctx carries a lost hold of the lock) or
+// an unsupported option. It logs all other errors from fn and from Redis (see
+// [WithLogger]) and continues. If fn returns only the error of ctx, nothing is logged.
+func Lead(ctx context.Context, lock Lock, fn func(ctx context.Context, hold Hold) error) error {
+	switch {
+	case ctx == nil:
+		return backend.ErrNilContext
+	case lock == nil:
+		return errors.New("lead: holdfast: the lock is nil")
+	case fn == nil:
+		return engine.NilFuncError(lock.Name())
+	}
+	for ctx.Err() == nil {
+		hold, err := lock.Lock(ctx)
+		if err == nil {
+			err = engine.RunAndUnlock(ctx, hold, func(held context.Context) error {
+				err := fn(held, hold)
+				if isOnlyContextError(ctx, err) {
+					return nil
+				}
+				return err
+			})
+		} else if ctx.Err() == nil && isPermanent(lock, err) {
+			return err
+		}
+		if err != nil && (hold != nil || ctx.Err() == nil) {
+			group.Log(lock, "leader election or leader function failed", "lock", lock.Name(), "error", err)
+		}
+		pause := time.NewTimer(reelectionDelay)
+		select {
+		case <-pause.C:
+		case <-ctx.Done():
+			pause.Stop()
+		}
+	}
+	return nil
+}
+
+// isOnlyContextError reports whether err, including every error joined in it, matches the
+// error or cause of ctx.
+func isOnlyContextError(ctx context.Context, err error) bool {
+	if joined, ok := err.(interface{ Unwrap() []error }); ok {
+		return !slices.ContainsFunc(joined.Unwrap(), func(part error) bool { return !isOnlyContextError(ctx, part) })
+	}
+	return errors.Is(err, ctx.Err()) || errors.Is(err, context.Cause(ctx))
+}
+
+// isPermanent reports whether err means that no later attempt to acquire lock can
+// succeed.
+func isPermanent(lock Lock, err error) bool {
+	for _, permanent := range []error{
+		ErrClosed, ErrInvalidName, ErrInvalidDuration, ErrDeadlock, ErrLost, group.Impossible(lock),
+	} {
+		if permanent != nil && errors.Is(err, permanent) {
+			return true
+		}
+	}
+	return false
+}
