@@ -137,7 +137,7 @@ func TestProgramOfTheReadmeRuns(t *testing.T) {
 	}
 	server := redistest.Start(t)
 	out, err := goTool(t, strings.Replace(program, address, server.Addr(), 1), "run")
-	if want := "order 42 is ours alone\n"; err != nil || out != want {
+	if want := "processing order 42\n"; err != nil || out != want {
 		t.Errorf("got %q, %v, want %q", out, err, want)
 	}
 	if n, err := server.Do(t.Context(), "DBSIZE").Int(); n != 0 || err != nil {
@@ -229,6 +229,7 @@ func TestExamplesUsePrefixedNames(t *testing.T) {
 	prefixed := regexp.MustCompile(`^(lock|semaphore|latch):`)
 	for _, pattern := range []string{
 		"README.md", "doc.go", "example*_test.go", "examples/*/*.go", "examples/*/*/*.go",
+		"docs/choosing-a-lock.md", "docs/testing.md",
 		"docs/getting-started.md", "docs/recipes.md", "docs/security.md", "docs/observability.md",
 		"docs/cli.md", "docs/redisson.md", "cmd/holdfast/internal/demo/summary.go",
 	} {
