@@ -1,11 +1,12 @@
--- Acquire all: take several free locks, all or none. It does what acquire.lua does one after the other, and undo.lua.
--- The names must be distinct.
--- KEYS[i]  name                hash: owner -> hold count
--- ARGV[1]  how many            and for each what acquire.lua is given: lease, ms; owner; 0
--- returns  {1, 1}              all acquired, and the count of each is 1
---          {0, count, ...}     all acquired
---          {i, {0, ttl ms}}    the i-th is held by another owner, and none is taken
-local n, lease, there, ttl = tonumber(ARGV[1]), '', {}, {}
+-- Acquires several distinct locks, all or none. Equivalent to running acquire.lua for
+-- each lock, and undo.lua for the earlier ones if one is busy.
+-- KEYS[i]  lock: hash, owner -> hold count
+-- ARGV[1]  number of locks, followed for each lock by: lease in ms, owner, 0
+-- Reply    {1, 1}            all acquired, each with a count of 1
+--          {0, count, ...}   all acquired
+--          {i, {0, ttl ms}}  lock i is held by another owner; none is acquired
+-- Idempotent: a lock that the owner already has keeps its count.
+local n, lease, ownCount, ttl = tonumber(ARGV[1]), '', {}, {}
 for i = 1, n do
   if ARGV[3 * i - 1] ~= lease then
     lease = ARGV[3 * i - 1]
@@ -18,30 +19,32 @@ end
 for i = 1, n do
   if redis.call('EXISTS', KEYS[i]) == 1 then
     local count = redis.pcall('HGET', KEYS[i], ARGV[3 * i])
-    there[i] = type(count) == 'string' and tonumber(count) -- then this call is executed once more
-    if not there[i] then
+    ownCount[i] = type(count) == 'string' and tonumber(count) -- set for a duplicate call
+    if not ownCount[i] then
+      -- All or none: release what an earlier execution of this call acquired.
       for j = 1, i - 1 do
-        if there[j] then redis.call('HDEL', KEYS[j], ARGV[3 * j]) end
+        if ownCount[j] then redis.call('HDEL', KEYS[j], ARGV[3 * j]) end
       end
       if type(count) == 'table' then return count end
       if count then return redis.error_reply('ERR hash value is not an integer') end
-      redis.call('HDEL', KEYS[i], ARGV[3 * i]) -- changes nothing, but only a master may say that the lock is taken
+      redis.call('HDEL', KEYS[i], ARGV[3 * i]) -- no-op write: fails on a replica
       return {i, {0, redis.call('PTTL', KEYS[i])}}
     end
     ttl[i] = redis.call('PTTL', KEYS[i])
   end
 end
 
-local answers, alike = {0}, true
+local replies, allOnes = {0}, true
 for i = 1, n do
-  local count, lease = there[i] and math.max(there[i], 1), ARGV[3 * i - 1]
-  local set = redis.pcall('HSET', KEYS[i], ARGV[3 * i], count or '1') -- also what is there: a replica must not confirm it
-  if type(set) == 'number' and not (there[i] and ttl[i] >= tonumber(lease)) then set = redis.pcall('PEXPIRE', KEYS[i], lease) end
-  if type(set) == 'table' then -- refused, by an ACL say
+  local count, lease = ownCount[i] and math.max(ownCount[i], 1), ARGV[3 * i - 1]
+  -- Write even if the field exists, so that a replica cannot confirm the lock.
+  local result = redis.pcall('HSET', KEYS[i], ARGV[3 * i], count or '1')
+  if type(result) == 'number' and not (ownCount[i] and ttl[i] >= tonumber(lease)) then result = redis.pcall('PEXPIRE', KEYS[i], lease) end
+  if type(result) == 'table' then -- rejected, for example by an ACL
     for j = 1, i do redis.pcall('HDEL', KEYS[j], ARGV[3 * j]) end
-    return set
+    return result
   end
-  answers[i + 1] = count or 1
-  alike = alike and answers[i + 1] == 1
+  replies[i + 1] = count or 1
+  allOnes = allOnes and replies[i + 1] == 1
 end
-return alike and {1, 1} or answers
+return allOnes and {1, 1} or replies

@@ -1,49 +1,79 @@
-// Package rlock is the plain reentrant lock, Redisson's RLock. (The name has
-// nothing to do with Go's read lock.)
+// Package rlock implements the lock that [github.com/holdfast-go/holdfast.Client.RLock]
+// returns: the plain reentrant lock, compatible with Redisson's RLock. The name is
+// unrelated to the read lock of sync.RWMutex.
 //
-// # What it promises
+//	lock := client.RLock("lock:orders")
 //
-// On one Redis master that loses no data: at most one owner trusts the lock at any
-// time; an owner that acquired n times frees it with the n-th Unlock and not
-// before; a hold that ends in any other way says so no later than its trust
-// window; and nothing stays locked longer than one lease when a process dies or an
-// answer is lost. It is not fair: whoever asks first after a release gets it,
-// though the waiters of one client ask in order of arrival, and hand the lock over among
-// themselves for up to a millisecond.
+// Its methods are documented at [locking.Lock]. It supports the lock options WithPolling,
+// WithRenewedLease and WithoutReentry.
 //
-// What it does not promise: exclusion after a failover that loses the
-// acquisition, after the key was deleted or evicted, or when the server's clock
-// jumps forward. The hold then learns of it at its next renewal.
+// # Guarantees
 //
-// # In Redis
+// On one Redis master that loses no data:
 //
-//	orders                              hash     owner -> hold count, with the lease as TTL
-//	redisson_lock__channel:{orders}     channel  "0" when the lock is freed
+//   - Mutual exclusion. At most one owner trusts the lock at any time.
+//   - Reentrancy. An owner that acquired the lock n times frees it with the n-th Unlock,
+//     and not before.
+//   - Loss detection. A hold that ends in any other way reports the loss no later than
+//     the end of its trust window.
+//   - Cleanup. If a process dies or a reply is lost, the lock stays held for at most one
+//     lease.
 //
-// A name with a "{" keeps its own hash tag: shop:{7} has the channel
-// redisson_lock__channel:shop:{7}. An owner is "<client uuid>:<number>". These are
-// the very keys of a Redisson 4 RLock, so a Java process and a Go process exclude
-// and wake each other.
+// The lock is not fair: the first acquire to reach Redis after a release succeeds. Within
+// one client, waiters try in FIFO order, and they hand the lock off to each other for up
+// to a millisecond.
 //
-// # The scripts
+// Mutual exclusion is not guaranteed if a failover loses the acquisition, if the key is
+// deleted or evicted, or if the server's clock jumps forward. The hold detects such a
+// loss at its next renewal. See docs/guarantees.md for the details and a glossary.
 //
-// acquire.lua, renew.lua, release.lua, force.lua and inspect.lua are one verb each
-// and can be run by hand with redis-cli --eval. Each may be executed twice without
-// harm, because it carries the hold count that is to be reached instead of adding to
-// the one that is there; each checks its arguments before its first write; and
-// releasing works while Redis refuses memory.
+// # Redis keys
 //
-// acquire_all.lua and release_each.lua do what acquire.lua and release.lua do for several
-// locks in one go: the members of a multi lock, and releases that share a call. undo.lua
-// takes an acquire back in the call that made it.
+// For a lock named "orders":
 //
-// # What is different from Redisson, and why
+//	orders                           hash     owner -> hold count; the TTL is the lease
+//	redisson_lock__channel:{orders}  channel  "0" is published when the lock is freed
 //
-// Redisson adds to the count, so a command that is sent again after a lost reply
-// counts twice (its issue 7367). Its acquire replaces the lease even by a shorter
-// one; ours keeps the longer, since the outer hold counts on it. Its holder is not
-// told when a renewal finds the lock gone (issue 4698); ours sees its context end.
-// Its spin lock frees without a message; ours publishes always, so that waiters of
-// either kind may be mixed. And there is no thread: an owner is a hold and whoever
-// was given its context.
+// A name that contains "{" keeps its own hash tag, so the channel of shop:{7} is
+// redisson_lock__channel:shop:{7}. An owner is "<client uuid>:<number>". A Redisson 4
+// RLock uses the same key and channel, so Java and Go processes exclude and wake each
+// other.
+//
+// The hold count is the owner's number of open holds. After a network error, or an inner
+// Unlock of a quorum lock, it may be off by one until the owner's next command. The last
+// Unlock deletes the key regardless of the count.
+//
+// # Differences from Redisson
+//
+//   - Redisson increments the hold count, so a command that is retried after a lost reply
+//     counts twice (Redisson issue 7367). holdfast sends the count to reach.
+//   - A reentrant acquire in Redisson replaces the lease, even with a shorter one.
+//     holdfast keeps the longer lease, because the outer hold relies on it.
+//   - Redisson does not notify the holder when a renewal finds the lock gone (Redisson
+//     issue 4698). holdfast cancels the hold's context.
+//   - Redisson's spin lock releases without publishing. holdfast always publishes, so
+//     polling and subscribing waiters can share a lock.
+//   - A Redisson lock belongs to a thread. In holdfast, the owner is a hold together with
+//     every goroutine that has the hold's context.
+//
+// # Scripts
+//
+// Each .lua file is one operation and can be run by hand with redis-cli --eval. The
+// acquire, renew and release scripts are idempotent, because the caller sends the hold
+// count to reach instead of an increment. Scripts validate a lease before their first
+// write, and a release works while Redis is out of memory.
+//
+// acquire_all.lua and release_each.lua do the work of acquire.lua and release.lua for
+// several locks at a time: the members of a multi lock, and releases that are batched.
+// undo.lua rolls back an acquire within the call that made it.
+//
+// The scripts of all lock types share two techniques:
+//
+//   - A path whose reply must come from the master, but that has nothing to write, makes
+//     a no-op write, such as deleting a field that does not exist. A replica rejects the
+//     write, so a client that is connected to a demoted master gets an error instead of
+//     stale data.
+//   - Redis rejects a write for lack of memory only if the script has not written yet. A
+//     script that must work in that state first makes a write that Redis always accepts,
+//     such as HDEL or PEXPIRE.
 package rlock

@@ -34,8 +34,8 @@ var (
 	forceSource string
 	//go:embed inspect.lua
 	inspectSource string
-	//go:embed other.lua
-	otherSource string
+	//go:embed check_type.lua
+	checkTypeSource string
 
 	acquire = script.New("rlock.acquire", acquireSource).WithVariants(undo, nil, nil)
 	renew   = script.New("rlock.renew", renewSource)
@@ -45,117 +45,139 @@ var (
 	acquireAll  = script.New("rlock.acquire_all", acquireAllSource)
 	releaseEach = script.New("rlock.release_each", releaseEachSource)
 
-	enter = acquire.WithVariants(undo, acquireAll, nil).WithRestore(release) // of a new owner
-	free  = release.WithVariants(nil, nil, releaseEach)                      // the last one
+	// initialAcquire is acquire for an owner without holds. Several can run as one
+	// acquireAll, and RESTORE can replace it when the key is free.
+	initialAcquire = acquire.WithVariants(undo, acquireAll, nil).WithRestore(release)
+	// finalRelease is release for an owner's last hold. Several can run as one
+	// releaseEach.
+	finalRelease = release.WithVariants(nil, nil, releaseEach)
 
 	passOn = script.New("rlock.pass_on", passOnSource)
 	takeUp = script.New("rlock.take_up", takeUpSource)
 	holder = script.New("rlock.holder", holderSource)
 
-	force   = script.New("rlock.force", forceSource)
-	inspect = script.New("rlock.inspect", inspectSource)
-	other   = script.New("rlock.other", otherSource)
+	force     = script.New("rlock.force", forceSource)
+	inspect   = script.New("rlock.inspect", inspectSource)
+	checkType = script.New("rlock.other", checkTypeSource)
 )
 
-// Undo takes an acquire back: for kinds whose acquires begin with the same arguments.
+// Undo is the script that rolls back an acquire. It is for holdfast's own use: other lock
+// types share it if their acquire script starts with the same three arguments.
 var Undo = undo
 
-// Verbs are the scripts of this kind.
+// Verbs returns the Lua scripts of the plain lock. It is for holdfast's own use.
+// Applications call [github.com/holdfast-go/holdfast.Client.RLock].
 func Verbs() []*script.Script {
-	return []*script.Script{acquire, acquireAll, renew, release, releaseEach, undo, passOn, takeUp, holder, force, inspect, other}
+	return []*script.Script{
+		acquire, acquireAll, renew, release, releaseEach, undo,
+		passOn, takeUp, holder, force, inspect, checkType,
+	}
 }
 
-// Driver tells the engine how a plain lock is acquired, renewed and released. A fair
-// lock is one with a queue before it.
+// Driver builds the Redis operations of the plain lock, without sending them. The fair
+// lock and the fenced lock embed it.
+//
+// Driver and its methods are for holdfast's own use. Applications call
+// [github.com/holdfast-go/holdfast.Client.RLock].
 type Driver struct{}
 
 var _ engine.LockDriver = Driver{}
 
-// Kind is "rlock".
+// Kind returns "rlock", the lock type's name in errors, spans and metrics.
 func (Driver) Kind() string { return "rlock" }
 
-// Sharing is holding.Passed: the callers of one client hand the lock over.
+// Sharing returns holding.ExclusiveHandoff: the lock has one owner, and callers of the
+// same client may hand it off to each other.
 func (Driver) Sharing() holding.Sharing { return holding.ExclusiveHandoff }
 
-// Side is "": all owners are alike.
+// Side returns "", because the lock has no read and write sides.
 func (Driver) Side() waitline.Side { return "" }
 
-// Channel names the channel on which every release is told, the same for all waiters.
+// Channel returns the pub/sub channel for releases, which all waiters share.
 func (Driver) Channel(key, _ string) string { return keys.Channel(key) }
 
-// Acquire takes a free lock, or counts one more hold for the owner that has it:
-// before is the count that it has reached, so executing it twice changes nothing.
+// Acquire returns the operation that acquires a free lock, or adds a hold if owner
+// already has the lock. before is the owner's hold count before the call, which makes the
+// operation idempotent.
 func (Driver) Acquire(key, owner string, lease time.Duration, before int) script.Op {
-	verb := acquire
+	s := acquire
 	if before == 0 {
-		verb = enter
+		s = initialAcquire
 	}
-	return op(verb, key, script.Milliseconds(lease), owner, before)
+	return op(s, key, script.Milliseconds(lease), owner, before)
 }
 
-// Renew makes the lease at least that long from now, if the owner still has the lock.
+// Renew returns the operation that extends the TTL to at least lease, if owner still
+// holds the lock.
 func (Driver) Renew(key, owner string, lease time.Duration) script.Op {
 	return op(renew, key, script.Milliseconds(lease), owner)
 }
 
-// Release lowers the owner's count to after; at 0 it frees the lock and tells
-// the waiters with publish (PUBLISH or SPUBLISH).
+// Release returns the operation that lowers the owner's hold count to after. At 0, it
+// frees the lock and notifies the waiters with the publish command: PUBLISH, SPUBLISH,
+// BOTH, or "" for no notification.
 func (Driver) Release(key, owner string, after int, publish string) script.Op {
 	if publish == "" {
 		return op(release, key, owner, after, "", "")
 	}
-	verb := release
+	s := release
 	if after == 0 {
-		verb = free
+		s = finalRelease
 	}
-	return op(verb, key, owner, after, publish, keys.Channel(key))
+	return op(s, key, owner, after, publish, keys.Channel(key))
 }
 
-// PassOn gives the lock to an id that nobody trusts, for that lease at most, or with least at least.
-func (Driver) PassOn(key, owner, id string, lease time.Duration, least bool, publish string) script.Op {
+// PassOn returns the operation that moves the lock from owner to id, a placeholder that
+// no client trusts or renews. It serves transfers and the minimum hold time. lease is an
+// upper bound for the TTL, or a lower bound if atLeast is true.
+func (Driver) PassOn(key, owner, id string, lease time.Duration, atLeast bool, publish string) script.Op {
 	bound := "most"
-	if least {
+	if atLeast {
 		bound = "least"
 	}
 	return op(passOn, key, owner, id, script.Milliseconds(lease), bound, publish, keys.Channel(key), "")
 }
 
-// TakeUp makes the lock that an id has the owner's.
+// TakeUp returns the operation that completes a transfer by moving the lock from id to
+// owner.
 func (Driver) TakeUp(key, id, owner string, lease time.Duration, publish string) script.Op {
 	return op(takeUp, key, script.Milliseconds(lease), owner, id, publish, keys.Channel(key), "")
 }
 
-// ForQueue makes of a PassOn or a TakeUp that of a lock with a queue: only the first one is told, on a channel that
-// begins like that.
-func ForQueue(o script.Op, queue, channel string) script.Op {
+// ForQueue adapts a PassOn or TakeUp operation to a fair lock. The result notifies only
+// the head of the queue, on the channel channelPrefix + owner. It is for holdfast's own
+// use. Applications call [github.com/holdfast-go/holdfast.Client.FairLock].
+func ForQueue(o script.Op, queue, channelPrefix string) script.Op {
 	o.Keys = append(o.Keys, queue)
-	o.Args[len(o.Args)-2], o.Args[len(o.Args)-1] = channel, "queue"
+	o.Args[len(o.Args)-2], o.Args[len(o.Args)-1] = channelPrefix, "queue"
 	return o
 }
 
-// Holder asks who has the lock.
+// Holder returns the operation that reads the current owner.
 func (Driver) Holder(key string) script.Op { return op(holder, key) }
 
-// ForceOwner frees the lock if that owner has it, however often it has re-entered.
+// ForceOwner returns the operation that frees the lock if owner holds it, regardless of
+// the hold count.
 func (Driver) ForceOwner(key, owner, publish string) script.Op {
 	return op(release, key, owner, 0, publish, keys.Channel(key))
 }
 
-// Force frees the lock whoever holds it.
+// Force returns the operation that frees the lock regardless of its owner.
 func (Driver) Force(key, publish string) script.Op {
 	return op(force, key, publish, keys.Channel(key))
 }
 
-// Inspect asks how long the lock is held, and how often by one owner.
+// Inspect returns the operation that reads the TTL and the owner's hold count.
 func (Driver) Inspect(key, owner string) script.Op { return op(inspect, key, owner) }
 
-// Other asks whether the key has something else than a lock.
-func (Driver) Other(key string) script.Op { return op(other, key) }
+// Other returns the operation that fails if the key holds something other than a lock.
+func (Driver) Other(key string) script.Op { return op(checkType, key) }
 
-func op(verb *script.Script, key string, args ...any) script.Op {
-	own := &struct { // in one piece
+func op(s *script.Script, key string, args ...any) script.Op {
+	// The keys and the arguments share one allocation.
+	storage := &struct {
 		keys [1]string
 		args [4]any
 	}{keys: [1]string{key}}
-	return script.Op{Script: verb, Keys: own.keys[:], Args: append(own.args[:0], args...)}
+	return script.Op{Script: s, Keys: storage.keys[:], Args: append(storage.args[:0], args...)}
 }

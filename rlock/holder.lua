@@ -1,7 +1,7 @@
--- Holder: tell who has the lock.
--- KEYS[1]  name                hash: owner -> hold count
--- returns  {1, owner}; {0, 0} it is free
-redis.call('HDEL', KEYS[1], '') -- changes nothing; a replica must not answer for the lock
+-- Returns the owner of the lock. Changes nothing.
+-- KEYS[1]  lock: hash, owner -> hold count
+-- Reply    {1, owner}, or {0, 0} if the lock is free
+redis.call('HDEL', KEYS[1], '') -- no-op write: fails on a replica
 if redis.call('HLEN', KEYS[1]) > 1 and redis.call('HEXISTS', KEYS[1], 'mode') == 0 then
   return redis.error_reply('WRONGTYPE the key holds a hash that is not a lock')
 end

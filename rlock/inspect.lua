@@ -1,6 +1,6 @@
--- Inspect: tell whether the lock is held, for how long, and how often by one owner.
--- KEYS[1]  name                hash: owner -> hold count
+-- Returns the lock's TTL and one owner's hold count. Changes nothing.
+-- KEYS[1]  lock: hash, owner -> hold count
 -- ARGV[1]  owner, may be empty
--- returns  {ttl ms, count}     ttl -2: free, -1: held without a TTL
+-- Reply    {ttl ms, count}; ttl is -2 if the lock is free, -1 if it has no TTL
 local count = redis.call('HGET', KEYS[1], ARGV[1])
 return {redis.call('PTTL', KEYS[1]), tonumber(count) or 0}

@@ -1,21 +1,25 @@
--- Release: lower the owner's hold count to what is left; free the lock at 0 and tell the waiters.
--- KEYS[1]  name                hash: owner -> hold count
--- ARGV[1]  owner               ARGV[2]  hold count after this call
--- ARGV[3]  PUBLISH, SPUBLISH or BOTH; empty: nobody is to be told        ARGV[4]  channel
--- returns  {1, count} released down to count, now or before; {-1, 0} the owner's hold is gone
---          {2, text} freed, but the waiters could not be told
+-- Lowers the owner's hold count. At 0, frees the lock and notifies the waiters.
+-- KEYS[1]  lock: hash, owner -> hold count
+-- ARGV[1]  owner
+-- ARGV[2]  hold count after this call
+-- ARGV[3]  PUBLISH, SPUBLISH or BOTH; empty: do not publish
+-- ARGV[4]  channel
+-- Reply    {1, count}  released down to count
+--          {-1, 0}     the owner's hold is gone
+--          {2, error}  freed, but publishing failed
+-- Idempotent: the count is lowered to the given value, not decremented.
 local owner, after = ARGV[1], tonumber(ARGV[2])
 if after > 0 then
   local count = redis.call('HGET', KEYS[1], owner)
   if not count then
-    redis.call('HDEL', KEYS[1], owner) -- changes nothing; a replica must not answer for the lock
+    redis.call('HDEL', KEYS[1], owner) -- no-op write: fails on a replica
     return {-1, 0}
   end
   if tonumber(count) > after then
-    local set = redis.pcall('HSET', KEYS[1], owner, after)
-    if type(set) == 'table' and set.err then
-      -- Out of memory, probably. Redis refuses that only to a script that has written
-      -- nothing yet, and PEXPIRE is never refused for it.
+    local result = redis.pcall('HSET', KEYS[1], owner, after)
+    if type(result) == 'table' and result.err then
+      -- Probably out of memory. Redis enforces the limit only until a script's first
+      -- write, and always accepts PEXPIRE, so write that first and try again.
       local ttl = redis.call('PTTL', KEYS[1])
       if ttl > 0 then redis.call('PEXPIRE', KEYS[1], ttl) end
       redis.call('HSET', KEYS[1], owner, after)
@@ -24,10 +28,11 @@ if after > 0 then
   return {1, after}
 end
 
--- The owner's field is the only one: with it the key goes, whatever the count. Never refused for want of memory.
+-- The owner is the only field, so this deletes the key, whatever the count. HDEL is
+-- allowed when Redis is out of memory.
 if redis.call('HDEL', KEYS[1], owner) == 0 then return {-1, 0} end
 if ARGV[3] == '' then return {1, 0} end
 if ARGV[3] == 'BOTH' then redis.pcall('SPUBLISH', ARGV[4], '0') end
-local told = redis.pcall(ARGV[3] == 'BOTH' and 'PUBLISH' or ARGV[3], ARGV[4], '0')
-if type(told) == 'table' and told.err then return {2, told.err} end
+local published = redis.pcall(ARGV[3] == 'BOTH' and 'PUBLISH' or ARGV[3], ARGV[4], '0')
+if type(published) == 'table' and published.err then return {2, published.err} end
 return {1, 0}

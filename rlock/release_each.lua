@@ -1,22 +1,26 @@
--- Release each: free several locks, each by itself, and tell the waiters of each.
--- KEYS[i]  name                hash: owner -> hold count
--- ARGV[1]  how many            and for each what release.lua is given: owner; 0; PUBLISH, SPUBLISH or BOTH; channel
--- returns  {1, 0}              each freed
---          {0, answer, ...}    as those of release.lua: 0, which stands for {1, 0}; {-1, 0}; {2, text}; or the text of an error
-local answers, alike = {0}, true
+-- Frees several locks independently of each other, and notifies the waiters of each.
+-- KEYS[i]  lock: hash, owner -> hold count
+-- ARGV[1]  number of locks, followed for each lock by the arguments of release.lua:
+--          owner, 0, publish command (not empty), channel
+-- Reply    {1, 0}           all freed
+--          {0, reply, ...}  for each lock: 0 (short for {1, 0}), {-1, 0}, {2, error},
+--                           or an error text
+-- Idempotent: it deletes only the given owners' fields.
+local replies, allFreed = {0}, true
 for i = 1, tonumber(ARGV[1]) do
-  local freed, answer = redis.pcall('HDEL', KEYS[i], ARGV[4 * i - 2]), 0
+  local freed, reply = redis.pcall('HDEL', KEYS[i], ARGV[4 * i - 2]), 0
   if freed == 0 then
-    answer = {-1, 0}
+    reply = {-1, 0}
   elseif type(freed) == 'table' then
-    if string.find(freed.err, 'READONLY ', 1, true) then return freed end -- by a replica, and so are all
-    answer = freed.err
+    -- On a replica, every other release would fail too.
+    if string.find(freed.err, 'READONLY ', 1, true) then return freed end
+    reply = freed.err
   else
     if ARGV[4 * i] == 'BOTH' then redis.pcall('SPUBLISH', ARGV[4 * i + 1], '0') end
-    local told = redis.pcall(ARGV[4 * i] == 'BOTH' and 'PUBLISH' or ARGV[4 * i], ARGV[4 * i + 1], '0')
-    if type(told) == 'table' and told.err then answer = {2, told.err} end
+    local published = redis.pcall(ARGV[4 * i] == 'BOTH' and 'PUBLISH' or ARGV[4 * i], ARGV[4 * i + 1], '0')
+    if type(published) == 'table' and published.err then reply = {2, published.err} end
   end
-  answers[i + 1] = answer
-  alike = alike and answer == 0
+  replies[i + 1] = reply
+  allFreed = allFreed and reply == 0
 end
-return alike and {1, 0} or answers
+return allFreed and {1, 0} or replies
