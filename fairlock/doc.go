@@ -1,99 +1,138 @@
-// Package fairlock is the fair lock, Redisson's FairLock: whoever asked first gets it
-// first.
+// Package fairlock implements the lock that
+// [github.com/holdfast-go/holdfast.Client.FairLock] returns: a reentrant lock that is
+// granted in FIFO order, compatible with Redisson's FairLock.
 //
-// # What it promises
+//	lock := client.FairLock("lock:orders")
 //
-// All that a plain lock promises (package rlock), and the order: owners are granted the
-// lock in the order in which their acquire scripts ran on the server, whichever
-// goroutines, processes or clients they belong to, Go's and Java's alike. A waiter
-// keeps its place for as long as it waits, also for hours. One that gives up, whatever
-// the reason, has left the queue when its call returns. If Redis does not reply within
-// 100 ms, the call returns and the removal continues in the background.
+// Its methods are documented at [locking.Lock]. It supports the lock options
+// WithWaiterLease, WithRenewedLease and WithoutReentry. It rejects WithPolling, because
+// every waiter in the queue would have to wait for the head's next poll.
 //
-// A waiter that dies keeps its place for its waiter lease (WithWaiterLease, 15 seconds).
-// If it was the first one, the lock stands idle for at most that long; any number
-// of dead waiters cost one waiter lease together, because their leases run side by side.
-// Give all users of a lock the same waiter lease: who waits behind the dead learns that
-// the lock is free when it renews its own place, a third of its lease or 5 seconds
-// later at most.
+// # Guarantees
 //
-// TryLock without waiting never queues and never jumps the queue: it takes a free
-// lock only if nobody waits.
+// A fair lock has all the guarantees of a plain lock (package [rlock]). In addition,
+// owners acquire it in the order in which their acquire scripts ran on the server, across
+// goroutines, clients and processes, in Go and in Java.
 //
-// What it does not promise, beside what a plain lock does not: the order among waiters
-// of which one was cut off from Redis for longer than its waiter lease, or after a
-// failover that lost entries of the queue. They enter it again, at its end.
+// A waiter keeps its queue entry for as long as it waits, even for hours. A waiter that
+// gives up for any reason has left the queue when its call returns. If Redis does not
+// reply within 100 ms, the call returns and the removal continues in the background.
 //
-// # In Redis
+// The entry of a waiter that dies expires after the waiter lease (WithWaiterLease, 15
+// seconds by default). If that waiter is the head of the queue, the lock stays idle for
+// at most that long. Any number of dead waiters cost one waiter lease in total, because
+// their leases run concurrently. If the server's clock jumps back, a dead waiter's entry
+// lasts longer, until a new waiter joins the queue and caps it (see the last section).
 //
-//	orders                                     hash        owner -> hold count, with the lease as TTL
-//	redisson_lock_queue:{orders}               list        waiting owners, the next one first
-//	redisson_lock_timeout:{orders}             sorted set  waiting owner -> until when it keeps its place
-//	redisson_lock__channel:{orders}:<owner>    channel     "0" when this waiter is next and the lock is free or expires soon
+// Use the same waiter lease for all clients of a lock. A waiter behind dead ones learns
+// that the lock is free when it renews its own entry, which it does after a third of its
+// waiter lease or 5 seconds, whichever is shorter.
 //
-// These are Redisson's. What is left of dead waiters is removed by the next script that
-// looks; without one it stays, as Redisson's does.
+// TryLock without a wait neither joins nor bypasses the queue: it acquires a free lock
+// only if the queue is empty. ForceUnlock keeps the queue and notifies its head.
+//
+// The order is not guaranteed for a waiter that is cut off from Redis for longer than its
+// waiter lease, or whose entry is lost in a failover. That waiter rejoins at the end of
+// the queue. The limits of a plain lock apply too.
+//
+// # Redis keys
+//
+// For a lock named "orders":
+//
+//	orders                                   hash        owner -> hold count
+//	redisson_lock_queue:{orders}             list        waiting owners, head first
+//	redisson_lock_timeout:{orders}           sorted set  waiting owner -> entry's expiry
+//	redisson_lock__channel:{orders}:<owner>  channel     "0" wakes this waiter
+//
+// Redisson uses the same keys. The TTL of the hash is the lease. A waiter is woken when
+// it is the head and the lock is free or expires soon. As in Redisson, the entries of
+// dead waiters stay until a later script removes them.
+//
+// The queue needs these ACL permissions in addition to those of a plain lock:
+//
+//   - TIME dates the entries. LLEN, LRANGE, LPOS and ZSCORE read the queue, so every
+//     acquire needs them.
+//   - RPUSH, ZADD and ZREVRANGE add an entry, and LINDEX adds one behind other waiters.
+//   - LPOP and ZREM remove the entry of a waiter that acquires the lock.
+//   - LREM removes the entry of a waiter that gives up. Without it, the entry stays until
+//     a later script drops it.
+//
+// # Differences from Redisson
+//
+//   - A dead waiter delays the queue by seconds, not minutes (Redisson issues 6150 and
+//     4595), and a waiter does not lose its entry by waiting for a long time.
+//   - Waiters do not poll in a tight loop while the head is dead.
+//   - A waiter leaves the queue however its call ends, including by cancellation.
+//   - Entries expire by the server's clock, not the client's.
+//   - Unlocking a lock that is not held is an error.
+//   - Redisson's tryLock() behaves like TryLock without a wait. Its tryLock(0, unit)
+//     joins the queue and leaves it again.
 //
 // # How a waiter waits
 //
-//	acquire -> told to wait -> subscribe -> confirmed -> acquire -> ... message or timer -> acquire
-//	             |
-//	             +-- from now on the watchdog renews the place, at a third of the waiter lease
-//	                 or every 5 seconds, many waiters in one call
+// A waiter whose first attempt fails is now in the queue. It subscribes to its own
+// channel, tries again when Redis confirms the subscription, and then tries whenever it
+// is notified or its timer fires. Meanwhile the watchdog renews its entry, batched with
+// those of other waiters.
 //
-// The answer to a renewal tells the same as an acquire that has to wait. So a waiter
-// that lost its message is told its turn by the next renewal, and one that only waits
-// asks nothing itself. The first one's timer is the lease of the holder. The
-// others come when those before them could all be dead: when the place of the first, and
-// that of the one right before them, have run out. So behind a dead waiter only the
-// next one comes, and asks once.
+// The reply to a renewal has the same information as the reply to a failed attempt. A
+// waiter therefore needs no polling of its own, and one that missed its notification
+// learns from the next renewal that it is its turn.
 //
-// Redis publishes nothing when a lease expires, so the head must know the holder's TTL.
-// A script that makes a waiter the head wakes it if that TTL is at most 5 seconds; the
-// head learns a longer one from its next renewal. Redisson's scripts do not send this
-// message.
+// The head sets its timer to the holder's TTL. Every other waiter sets it to the time
+// when all waiters ahead of it could be dead, which is when the entries of both the head
+// and its own predecessor have expired. So when a waiter dies, only its successor wakes
+// up, and it makes one attempt.
 //
-// A waiter keeps its owner id from try to try, because the id is its place. A try of
-// unknown outcome may have been granted the lock, or may be executed late; leaving
-// releases and leaves in one script, and is repeated until no try can arrive any more.
+// Redis publishes nothing when a lease expires, so the head must know the holder's TTL. A
+// script that makes a waiter the head wakes it if that TTL is at most 5 seconds. The head
+// learns a longer TTL from its next renewal. Redisson's scripts do not send this
+// notification.
 //
-// # Places among Redisson's waiters
+// A waiter uses the same owner ID for all attempts, because the ID is its queue entry. An
+// attempt that got no reply may have acquired the lock, or may still be executed. A
+// waiter that gives up therefore runs one script that both releases the lock and leaves
+// the queue, and repeats it until no attempt can still arrive.
 //
-// A score in the sorted set says when a waiter may be dropped. Redisson's waiters compute
-// theirs once, by their own clock: the predecessor's, plus a quota of their own
-// (5 minutes, or the wait of a tryLock). When one of them is granted the lock or gives
-// up, it takes its quota off the scores of all behind it. Ours are set anew at each
-// renewal, by the server's clock:
+// # Sharing a queue with Redisson
 //
-//	now + waiter lease + quotas of Redisson's waiters before it
+// A waiter's score in the sorted set is the time at which its entry may be dropped. A
+// Redisson waiter computes its score once, by its own clock, as its predecessor's score
+// plus a quota: 5 minutes, or the wait time of tryLock. When it acquires the lock or
+// gives up, it subtracts its quota from the scores of all waiters behind it.
 //
-// so that what those take off leaves it a waiter lease. A quota is the difference of two
-// neighbours' scores. That is exact between two of Redisson's, unless one of ours was between
-// them and has left. Where one of ours, or
-// nobody, stands before Redisson's waiter, the difference shrinks as time passes,
-// so a large one counts as 5 minutes, or as twice what is left if that is more. A small one
-// (below our waiter lease) is taken as it is. What was allowed at first stays allowed until
-// it is taken off, also to those of ours that come later. Once no waiter of Redisson
-// is before our entries, any waiter of ours that came behind Redisson's, and any that
-// comes, cuts their scores to its waiter lease, or 15 seconds if that is more.
+// A holdfast waiter recomputes its score at each renewal, by the server's clock. It adds
+// an allowance, so that a full waiter lease remains after those subtractions:
 //
-// What follows: a waiter of ours that lives keeps its place behind Redisson's, with long
-// and short quotas; except behind one that had waited for nearly all of a quota longer
-// than our waiter lease when ours came, or for half of one longer than 5 minutes; and behind two
-// between which one of ours has left, if both go before ours is renewed the next time.
-// One of ours that died costs its waiter lease, also if only Redisson's waiters are there
-// to notice; if it died behind a waiter of Redisson with a quota longer than that, up to five
-// minutes more, or as much more as the quota if that is longer, unless another client of
-// ours looks. A dead waiter of Redisson costs what Redisson gives it.
+//	now + waiter lease + quotas of the Redisson waiters ahead
 //
-// Redisson's waiters judge staleness by the clock of their own process: one that runs fast
-// drops our places as it drops Redisson's own.
+// Redis does not store a quota, so holdfast estimates it as the waiter's score minus its
+// predecessor's. The estimate is exact between two Redisson waiters, unless a holdfast
+// waiter between them has left. If the predecessor is a holdfast waiter, or there is
+// none, the difference shrinks over time. In that case a difference of up to the waiter
+// lease is used as it is. A larger one counts as 5 minutes, or is doubled if it exceeds 5
+// minutes plus the waiter lease.
 //
-// # What is different from Redisson, and why
+// An allowance stays until Redisson subtracts it, and holdfast waiters that join later
+// inherit it. Once no Redisson waiter is ahead of a holdfast entry, its score is capped.
+// Any holdfast waiter that joins the queue, or that had joined behind a Redisson waiter,
+// lowers the score to now plus its own waiter lease or 15 seconds, whichever is longer.
 //
-// A dead waiter costs seconds, not minutes (its issues 6150, 4595), and a long wait does
-// not lose its place. Nobody polls at network speed while the first one is dead. Every
-// way out leaves the queue, an interruption too. Staleness is judged by the server's clock.
-// Unlocking what nobody holds is an error. A tryLock() of Redisson behaves as our
-// TryLock without a wait; its tryLock(0, unit) enters and leaves the queue.
+// As a result, a live holdfast waiter keeps its entry behind Redisson waiters with long
+// or short quotas, except in these cases:
+//
+//   - When it joined, a Redisson waiter ahead had already used nearly all of a quota
+//     longer than the waiter lease, or half of a quota longer than 5 minutes.
+//   - A holdfast waiter between two Redisson waiters ahead has left, and both of those
+//     leave before its next renewal.
+//   - A Java process has a fast clock. Redisson expires entries by the client's clock, so
+//     that process drops entries early, both holdfast's and Redisson's.
+//
+// A dead holdfast waiter delays the queue by its waiter lease, even if only Redisson
+// waiters remain. If it died behind a Redisson waiter with a quota longer than the waiter
+// lease, the delay grows by up to 5 minutes or that quota, whichever is longer, unless
+// another holdfast waiter caps the score. Behind lock() with the default
+// fairLockWaitTimeout, or behind a tryLock whose wait is below the waiter lease, the
+// delay is about 30 seconds. A dead Redisson waiter delays the queue for as long as it
+// does in Redisson.
 package fairlock

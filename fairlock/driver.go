@@ -17,64 +17,73 @@ var (
 	//go:embed release.lua
 	releaseSource string
 
-	acquire = script.New("fairlock.acquire", acquireSource).WithVariants(release, nil, nil) // whose arguments are the first three
+	// release is the rollback of acquire. Their first three arguments are the same.
+	acquire = script.New("fairlock.acquire", acquireSource).WithVariants(release, nil, nil)
 	release = script.New("fairlock.release", releaseSource)
 )
 
-// Verbs are the scripts of this kind, beside those of the plain lock.
+// Verbs returns the Lua scripts that the fair lock adds to those of the plain lock. It is
+// for holdfast's own use. Applications call
+// [github.com/holdfast-go/holdfast.Client.FairLock].
 func Verbs() []*script.Script { return []*script.Script{acquire, release} }
 
-// driver is the plain lock's, with a queue before it: what a hold does (re-enter,
-// renew, release but for the last one) is the same.
+// driver adds a queue to the plain lock's driver. Reentrant acquires, renewals and all
+// but the last release do not involve the queue, and use the plain lock's scripts.
 type driver struct{ rlock.Driver }
 
 var _ engine.FairQueueDriver = driver{}
 
 func (driver) Kind() string { return "fair" }
 
-// Sharing is holding.Exclusive: the order is in Redis.
+// Sharing returns holding.Exclusive. A local handoff would bypass the queue in Redis.
 func (driver) Sharing() holding.Sharing { return holding.Exclusive }
 
-// Channel is each waiter's own: only the next one is told.
-func (driver) Channel(key, owner string) string { return prefix(key) + owner }
+// Channel returns a separate channel for each waiter, so that a release wakes only the
+// head of the queue.
+func (driver) Channel(key, owner string) string { return channelPrefix(key) + owner }
 
-// Stand takes a free lock if nobody stands before the owner; otherwise it takes a
-// place in the queue, renews it, or neither, as p says.
-func (driver) AcquireOrEnqueue(key, owner string, lease time.Duration, p engine.QueueEntry, publish string) script.Op {
-	return op(acquire, key, owner, publish, prefix(key), script.Milliseconds(lease), script.Milliseconds(p.Lease), p.Since,
-		flag(p.Renew), flag(p.Mixed))
+// AcquireOrEnqueue acquires a free lock if no waiter is ahead of owner. Otherwise it adds
+// a queue entry, renews the entry, or does neither, as entry specifies.
+func (driver) AcquireOrEnqueue(
+	key, owner string, lease time.Duration, entry engine.QueueEntry, publish string,
+) script.Op {
+	return op(acquire, key, owner, publish, channelPrefix(key),
+		script.Milliseconds(lease), script.Milliseconds(entry.Lease), entry.Since,
+		flag(entry.Renew), flag(entry.Mixed))
 }
 
-// Release lowers the owner's hold count. At 0 it frees the lock, or leaves the queue, and
-// tells the next one.
+// Release lowers the owner's hold count. At 0, it frees the lock or removes the owner
+// from the queue, and notifies the next waiter.
 func (d driver) Release(key, owner string, after int, publish string) script.Op {
 	if after > 0 {
 		return d.Driver.Release(key, owner, after, publish)
 	}
-	return op(release, key, owner, publish, prefix(key), "")
+	return op(release, key, owner, publish, channelPrefix(key), "")
 }
 
-// Force frees the lock whoever holds it. The queue stays, its first one is told.
+// Force frees the lock regardless of its owner. It keeps the queue and notifies the head.
 func (driver) Force(key, publish string) script.Op {
-	return op(release, key, "", publish, prefix(key), "")
+	return op(release, key, "", publish, channelPrefix(key), "")
 }
 
-// ForceOwner frees the lock if that owner has it. One that only waits keeps its place.
+// ForceOwner frees the lock if owner holds it. An owner that is only waiting keeps its
+// queue entry.
 func (driver) ForceOwner(key, owner, publish string) script.Op {
-	return op(release, key, owner, publish, prefix(key), "held")
+	return op(release, key, owner, publish, channelPrefix(key), "held")
 }
 
-// PassOn tells the first in the queue.
-func (d driver) PassOn(key, owner, id string, lease time.Duration, least bool, publish string) script.Op {
-	return rlock.ForQueue(d.Driver.PassOn(key, owner, id, lease, least, publish), keys.Queue(key), prefix(key))
+// PassOn is like the plain lock's, but notifies only the head of the queue.
+func (d driver) PassOn(key, owner, id string, lease time.Duration, atLeast bool, publish string) script.Op {
+	return rlock.ForQueue(d.Driver.PassOn(key, owner, id, lease, atLeast, publish), keys.Queue(key), channelPrefix(key))
 }
 
-// TakeUp tells the first in the queue.
+// TakeUp is like the plain lock's, but notifies only the head of the queue.
 func (d driver) TakeUp(key, id, owner string, lease time.Duration, publish string) script.Op {
-	return rlock.ForQueue(d.Driver.TakeUp(key, id, owner, lease, publish), keys.Queue(key), prefix(key))
+	return rlock.ForQueue(d.Driver.TakeUp(key, id, owner, lease, publish), keys.Queue(key), channelPrefix(key))
 }
 
-// Probes has those of both scripts.
+// PermissionProbes returns one call of each command that acquire.lua and release.lua need
+// in addition to those of the plain lock.
 func (driver) PermissionProbes(key string) [][]any {
 	queue, timeout := keys.Queue(key), keys.Timeout(key)
 	return [][]any{
@@ -84,12 +93,12 @@ func (driver) PermissionProbes(key string) [][]any {
 	}
 }
 
-func op(verb *script.Script, key string, args ...any) script.Op {
-	return script.Op{Script: verb, Keys: []string{key, keys.Queue(key), keys.Timeout(key)}, Args: args}
+func op(s *script.Script, key string, args ...any) script.Op {
+	return script.Op{Script: s, Keys: []string{key, keys.Queue(key), keys.Timeout(key)}, Args: args}
 }
 
-// prefix is the channel of a waiter without its owner.
-func prefix(key string) string { return keys.Channel(key) + ":" }
+// channelPrefix returns a waiter's channel without the owner ID at its end.
+func channelPrefix(key string) string { return keys.Channel(key) + ":" }
 
 func flag(b bool) string {
 	if b {

@@ -5,15 +5,16 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
-// Lock is a fair lock: whoever asked first gets it first, in whichever process. All its
-// methods may be called at once.
+// Lock is the fair lock that [github.com/holdfast-go/holdfast.Client.FairLock] returns.
+// It is granted in FIFO order across all processes. Its methods are documented at
+// [locking.Lock]. It is safe for concurrent use.
 type Lock = engine.Lock
 
-// New makes the lock of that name, which Redis knows as key.
-//
-// It honours WithWaiterLease, and refuses WithPolling: the one whose turn it is has to
-// come at once, or everybody behind waits for its pause as well.
+// New returns the lock with the given name, stored in Redis under key. It is for
+// holdfast's own use. Applications call
+// [github.com/holdfast-go/holdfast.Client.FairLock].
 func New(e *engine.Engine, name, key string, opts ...locking.LockOption) *Lock {
-	options := locking.NewLockOptions("a fair lock", []string{"WithWaiterLease", "WithRenewedLease", "WithoutReentry"}, opts...)
+	options := locking.NewLockOptions("a fair lock",
+		[]string{"WithWaiterLease", "WithRenewedLease", "WithoutReentry"}, opts...)
 	return e.NewLock(driver{}, name, key, options)
 }

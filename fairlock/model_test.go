@@ -761,7 +761,7 @@ func (w *world) unlocks() {
 		}
 		return
 	}
-	w.redisson(redissonReleases, h.id, w.now()-w.offset, prefix(key), tell)
+	w.redisson(redissonReleases, h.id, w.now()-w.offset, channelPrefix(key), tell)
 }
 
 func (w *world) dies(p *party) { p.dead = true }

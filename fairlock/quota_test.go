@@ -32,7 +32,7 @@ func TestTheFirstQuotaIsNotTold(t *testing.T) {
 		return n == 1
 	}
 	tries := func(who string, quota int64) bool { return redisson(redissonTries, 30000, who, now, quota) }
-	unlocks := func(who string) { redisson(redissonReleases, who, now, prefix(key), tell) }
+	unlocks := func(who string) { redisson(redissonReleases, who, now, channelPrefix(key), tell) }
 	waitsSince := func(ms, quota int64) string {
 		r.do("FLUSHALL")
 		at(-ms)

@@ -389,7 +389,7 @@ func TestScripts(t *testing.T) {
 
 // acquires is the script for a with arguments that no driver gives it.
 func acquires(args ...any) script.Op {
-	return op(acquire, key, append([]any{a, tell, prefix(key)}, args...)...)
+	return op(acquire, key, append([]any{a, tell, channelPrefix(key)}, args...)...)
 }
 
 // renewsSince renews a place that was renewed so many seconds ago.
