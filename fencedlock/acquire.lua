@@ -1,13 +1,20 @@
--- Acquire: as rlock's, and a fencing token for a new owner. A token is larger than all before it: one more than the last, or the
--- server's time, whichever is larger, so that tokens also grow when the last one was lost.
--- KEYS[1]  name                hash: owner -> hold count
--- KEYS[2]  token               string: the last one that was given
--- ARGV[1]  lease, ms           ARGV[2]  owner          ARGV[3]  hold count before this call
--- ARGV[4]  how long the last token is kept, ms; 0: for ever
--- ARGV[5]  the id that has the lock if it was given away, to take it up; empty: acquire it
--- ARGV[6]  PUBLISH, SPUBLISH or BOTH, to tell the waiters of a lock that is taken up; empty: nobody is to be told       ARGV[7]  channel
--- returns  {1, count, token as text} acquired; {0, ttl ms} held by another owner (-1: without a TTL); {-1, 0} the owner's hold is gone, or the id's
-local owner, before, id = ARGV[2], tonumber(ARGV[3]), ARGV[5]
+-- Like rlock/acquire.lua, and issues a fencing token to a new owner. The token is the
+-- previous one plus 1 or the server's time in microseconds, whichever is larger, so
+-- tokens increase even if the stored one was lost.
+-- KEYS[1]  lock: hash, owner -> hold count
+-- KEYS[2]  latest token: string
+-- ARGV[1]  lease, ms
+-- ARGV[2]  owner
+-- ARGV[3]  hold count before this call
+-- ARGV[4]  TTL of the token, ms; 0: none
+-- ARGV[5]  placeholder ID of a transfer to take up; empty: an ordinary acquire
+-- ARGV[6]  PUBLISH, SPUBLISH or BOTH, used after a transfer; empty: do not publish
+-- ARGV[7]  channel
+-- Reply    {1, count, token as text}  acquired
+--          {0, ttl ms}                held by another owner (-1: no TTL)
+--          {-1, 0}                    the owner's hold, or the transfer, is gone
+-- Idempotent: a duplicate finds the owner's hold and returns the stored token.
+local owner, before, transferID = ARGV[2], tonumber(ARGV[3]), ARGV[5]
 if not string.match(ARGV[1], '^[1-9]%d*$') or #ARGV[1] > 12 then
   return redis.error_reply('ERR lease must be a whole number of milliseconds of at most 12 digits, got ' .. ARGV[1])
 end
@@ -17,28 +24,30 @@ end
 
 local count = redis.call('HGET', KEYS[1], owner)
 if count and not tonumber(count) then return redis.error_reply('ERR hash value is not an integer') end
-if not count and (before > 0 or id ~= '' and redis.call('HEXISTS', KEYS[1], id) == 0) then
-  redis.call('HDEL', KEYS[1], owner) -- changes nothing; a replica must not answer for the lock
+if not count and (before > 0 or transferID ~= '' and redis.call('HEXISTS', KEYS[1], transferID) == 0) then
+  redis.call('HDEL', KEYS[1], owner) -- no-op write: fails on a replica
   return {-1, 0}
 end
-if not count and id == '' and redis.call('EXISTS', KEYS[1]) == 1 then
+if not count and transferID == '' and redis.call('EXISTS', KEYS[1]) == 1 then
   redis.call('HDEL', KEYS[1], owner)
   return {0, redis.call('PTTL', KEYS[1])}
 end
 
--- The token is an int64. It is handled as text because Lua numbers are exact only up to 2^53.
-local token, largest = redis.call('GET', KEYS[2]), '9223372036854775807'
+-- The token is an int64. It is handled as text because Lua numbers are exact only up to
+-- 2^53.
+local token, maxToken = redis.call('GET', KEYS[2]), '9223372036854775807'
 if token and token ~= '0' then
   local digits = string.match(token, '^%-?([1-9]%d*)$')
   if not digits then return redis.error_reply('ERR token is not an integer') end
-  if #digits > 19 or #digits == 19 and digits > largest and token ~= '-9223372036854775808' then
+  if #digits > 19 or #digits == 19 and digits > maxToken and token ~= '-9223372036854775808' then
     return redis.error_reply('ERR token is not an integer in the 64-bit range')
   end
 end
 if not count or not token then
-  if token == largest then return redis.error_reply('ERR increment or decrement would overflow the token') end
+  if token == maxToken then return redis.error_reply('ERR increment or decrement would overflow the token') end
   local time = redis.call('TIME')
-  local now = time[1] .. string.format('%06d', time[2]) -- a string: a number of Lua's would be written with 14 digits
+  -- Build a string: Lua would format a number with only 14 digits.
+  local now = time[1] .. string.format('%06d', time[2])
   if token and tonumber(token) >= tonumber(now) then
     redis.call('INCR', KEYS[2])
   else
@@ -48,18 +57,21 @@ if not count or not token then
 end
 if ARGV[4] ~= '0' then redis.call('PEXPIRE', KEYS[2], ARGV[4]) end
 
-local taken = id ~= '' and not count -- then the time for which the lock waited for its new owner ends here
+-- When taking up a transfer, the lease replaces its TTL, even a longer one.
+local takingUp = transferID ~= '' and not count
 count = math.max(tonumber(count) or 0, before + 1)
 redis.call('HSET', KEYS[1], owner, count)
-if id ~= '' then redis.call('HDEL', KEYS[1], id) end
-if taken or redis.call('PTTL', KEYS[1]) < tonumber(ARGV[1]) then
-  local set = redis.pcall('PEXPIRE', KEYS[1], ARGV[1])
-  if type(set) == 'table' and set.err then
-    redis.call('HDEL', KEYS[1], owner) -- refused, by an ACL say: a lock without a lease would be immortal
-    return set
+if transferID ~= '' then redis.call('HDEL', KEYS[1], transferID) end
+if takingUp or redis.call('PTTL', KEYS[1]) < tonumber(ARGV[1]) then
+  local result = redis.pcall('PEXPIRE', KEYS[1], ARGV[1])
+  if type(result) == 'table' and result.err then
+    -- Rejected, for example by an ACL. A lock without a TTL would never expire.
+    redis.call('HDEL', KEYS[1], owner)
+    return result
   end
 end
-if taken then -- waiters of Redisson sleep for the TTL that they were told, and that may have become shorter
+if takingUp then
+  -- Redisson's waiters sleep for the TTL that they last saw, which may now be too long.
   if ARGV[6] == 'BOTH' then redis.pcall('SPUBLISH', ARGV[7], '0') end
   if ARGV[6] ~= '' then redis.pcall(ARGV[6] == 'BOTH' and 'PUBLISH' or ARGV[6], ARGV[7], '0') end
 end

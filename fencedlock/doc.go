@@ -1,30 +1,48 @@
-// Package fencedlock is the fenced lock, Redisson's FencedLock: a plain lock that gives each hold a fencing token, a number that is
-// larger than that of every hold before it. The resource that the lock guards keeps the largest one that it has seen, and refuses
-// smaller ones. So a holder that was paused, or cut off, cannot write after the next one.
+// Package fencedlock implements the lock that
+// [github.com/holdfast-go/holdfast.Client.FencedLock] returns: a reentrant lock that
+// issues fencing tokens, compatible with Redisson's FencedLock.
 //
-// # What it promises
+//	lock := client.FencedLock("lock:orders")
 //
-// All that a plain lock promises (package rlock), and that tokens grow. They do so also after Redis has lost the last one, by a
-// restart or a failover say, as far as the clocks of its servers agree: a new token is one more than the last, or the server's time
-// in microseconds, whichever is larger.
+// Each hold gets a token that is larger than the tokens of all earlier holds. The holder
+// sends it ([Lock.Token]) with every write. The protected resource stores the largest
+// token that it has seen and rejects smaller ones. A holder that was paused or cut off
+// from Redis therefore cannot write after its successor has written. See
+// docs/recipes.md#fencing-tokens.
 //
-// Tokens are int64 values. If the stored token is not one, or is already the largest,
-// acquiring fails with an error and changes nothing.
+// The lock supports the options WithPolling, WithRenewedLease, WithoutReentry and
+// WithTokenRetention.
 //
-// What it does not promise: larger tokens for Java processes after such a loss. Redisson counts from the last token on, and from 1
-// where there is none. Once a Go process has acquired the lock, Java's go on from there.
+// # Guarantees
 //
-// # In Redis
+// A fenced lock has all the guarantees of a plain lock (package [rlock]), and its tokens
+// increase monotonically. A new token is the previous token plus one or the server's time
+// in microseconds, whichever is larger. Tokens therefore keep increasing even if a
+// restart or failover loses the stored token, as far as the servers' clocks agree.
 //
-//	orders                              hash     owner -> hold count, with the lease as TTL
-//	redisson_lock_token:{orders}        string   the last token; it stays after a release
-//	redisson_lock__channel:{orders}     channel  "0" when the lock is freed
+// Tokens are int64 values. If the stored token is not an int64, or is already the largest
+// one, acquiring fails with an error and changes nothing.
 //
-// These are Redisson's. WithTokenRetention gives the token a TTL.
+// After the stored token is lost, Java processes may get smaller tokens. Redisson
+// increments the stored token, and starts at 1 if there is none. Once a Go process has
+// acquired the lock, Redisson continues from that process's token.
 //
-// # What is different from Redisson, and why
+// # Redis keys
 //
-// A hold has one token, which re-entered ones share; Redisson has a new one for each, so the outer one's writes
-// would be refused after an inner one's. An acquire that is executed twice has one token. A lock is not handed over within a
-// client: each acquisition needs a token of its own.
+// For a lock named "orders":
+//
+//	orders                           hash     owner -> hold count; the TTL is the lease
+//	redisson_lock_token:{orders}     string   the latest token; kept after a release
+//	redisson_lock__channel:{orders}  channel  "0" is published when the lock is freed
+//
+// Redisson uses the same keys. The token has no TTL unless WithTokenRetention sets one.
+//
+// # Differences from Redisson
+//
+// Reentrant holds share the token of the outermost hold. Redisson issues a new token for
+// each, so the resource would reject the outer hold's writes after an inner hold has
+// written. An acquire that is executed twice also issues only one token.
+//
+// Unlike a plain lock, a fenced lock is never handed off within a client, because each
+// acquisition needs a new token from Redis.
 package fencedlock

@@ -15,30 +15,34 @@ import (
 var (
 	//go:embed acquire.lua
 	acquireSource string
-	//go:embed last.lua
-	lastSource string
+	//go:embed last_token.lua
+	lastTokenSource string
 
-	acquire = script.New("fencedlock.acquire", acquireSource).WithVariants(rlock.Undo, nil, nil) // whose arguments are the first three
-	last    = script.New("fencedlock.last", lastSource)
+	// rlock.Undo is the rollback of acquire. Their first three arguments are the same.
+	acquire   = script.New("fencedlock.acquire", acquireSource).WithVariants(rlock.Undo, nil, nil)
+	lastToken = script.New("fencedlock.last", lastTokenSource)
 )
 
-// Verbs are the scripts of this kind, beside those of the plain lock.
-func Verbs() []*script.Script { return []*script.Script{acquire, last} }
+// Verbs returns the Lua scripts that the fenced lock adds to those of the plain lock. It
+// is for holdfast's own use. Applications call
+// [github.com/holdfast-go/holdfast.Client.FencedLock].
+func Verbs() []*script.Script { return []*script.Script{acquire, lastToken} }
 
-// driver is the plain lock's, but for a token with each acquisition.
+// driver extends the plain lock's driver to issue a token with each acquisition.
 type driver struct {
 	rlock.Driver
-	retention int64 // how long the last token is kept, ms; 0: for ever
+	retention int64 // TTL of the stored token in ms; 0 keeps it forever
 }
 
 var _ engine.PersistentDriver = driver{}
 
 func (driver) Kind() string { return "fenced" }
 
-// Sharing is holding.Exclusive: a token belongs to one hold.
+// Sharing returns holding.Exclusive. A local handoff would give two holds the same token.
 func (driver) Sharing() holding.Sharing { return holding.Exclusive }
 
-// Trial keeps the token no longer than the lock.
+// ForCheck returns a driver whose token expires, so that Client.Check leaves no key
+// behind.
 func (d driver) ForCheck() engine.LockDriver {
 	d.retention = script.Milliseconds(backend.ReplyTimeout)
 	return d
@@ -48,7 +52,8 @@ func (d driver) Acquire(key, owner string, lease time.Duration, before int) scri
 	return d.acquire(key, owner, lease, before, "", "")
 }
 
-// TakeUp is an acquisition too: its hold has a new token.
+// TakeUp completes a transfer. It uses the acquire script, because the new owner needs a
+// new token.
 func (d driver) TakeUp(key, id, owner string, lease time.Duration, publish string) script.Op {
 	return d.acquire(key, owner, lease, 0, id, publish)
 }
@@ -57,6 +62,6 @@ func (d driver) acquire(key, owner string, lease time.Duration, before int, id, 
 	return op(acquire, key, script.Milliseconds(lease), owner, before, d.retention, id, publish, keys.Channel(key))
 }
 
-func op(verb *script.Script, key string, args ...any) script.Op {
-	return script.Op{Script: verb, Keys: []string{key, keys.Token(key)}, Args: args}
+func op(s *script.Script, key string, args ...any) script.Op {
+	return script.Op{Script: s, Keys: []string{key, keys.Token(key)}, Args: args}
 }

@@ -10,19 +10,25 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
-// Lock is a plain lock that gives each hold a fencing token. It has all methods of a Lock, and is one. All its methods may be
-// called at once.
+// Lock is the fenced lock that [github.com/holdfast-go/holdfast.Client.FencedLock]
+// returns. It implements [locking.Lock], and adds [Lock.Token] and [Lock.LastToken]. It
+// is safe for concurrent use. Calls on a nil or zero Lock return an error.
 type Lock struct{ single *engine.Lock }
 
 var _ locking.Lock = (*Lock)(nil)
 
-// New makes the lock of that name, which Redis knows as key.
+// New returns the lock with the given name, stored in Redis under key. It is for
+// holdfast's own use. Applications call
+// [github.com/holdfast-go/holdfast.Client.FencedLock].
 func New(e *engine.Engine, name, key string, opts ...locking.LockOption) *Lock {
-	options := locking.NewLockOptions("a fenced lock", []string{"WithPolling", "WithRenewedLease", "WithoutReentry", "WithTokenRetention"}, opts...)
+	options := locking.NewLockOptions("a fenced lock",
+		[]string{"WithPolling", "WithRenewedLease", "WithoutReentry", "WithTokenRetention"}, opts...)
 	return &Lock{e.NewLock(driver{retention: script.Milliseconds(options.TokenRetention)}, name, key, options)}
 }
 
-// Single is the lock as others know it that may have it as a member.
+// Single returns the underlying engine lock, or nil for a nil or zero Lock. It is for
+// holdfast's own use, for example when the lock is a member of a
+// [github.com/holdfast-go/holdfast.Client.MultiLock].
 func (l *Lock) Single() *engine.Lock {
 	if l == nil {
 		return nil
@@ -30,70 +36,92 @@ func (l *Lock) Single() *engine.Lock {
 	return l.single
 }
 
-// of is the lock within. One that nobody has made has no client, and its calls say so.
-func (l *Lock) of() *engine.Lock {
+// inner returns the underlying engine lock. For a nil or zero Lock, it returns one
+// without a client, whose calls return an error instead of panicking.
+func (l *Lock) inner() *engine.Lock {
 	if single := l.Single(); single != nil {
 		return single
 	}
 	return New(nil, "", "").single
 }
 
-// Lock waits until the lock is acquired or ctx ends.
+// Lock blocks until the lock is acquired or ctx is done. By default, it waits without a
+// time limit and the watchdog renews the hold until Unlock. Pass the hold's context to
+// [Lock.Token] to get the fencing token.
+//
+// It returns ErrNotAcquired if the wait expires while another owner holds the lock, and
+// ErrUnavailable if Redis does not reply. See [locking.Lock] for reentrancy and the other
+// errors.
 func (l *Lock) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking.Hold, error) {
-	return l.of().Lock(ctx, opts...)
+	return l.inner().Lock(ctx, opts...)
 }
 
-// TryLock waits at most that long for another owner; 0 is one attempt.
+// TryLock is like [Lock.Lock] with WithWait(wait) and WithLease(lease). A wait of 0 makes
+// a single attempt, and a lease of 0 lets the watchdog renew the hold.
 func (l *Lock) TryLock(ctx context.Context, wait, lease time.Duration) (locking.Hold, error) {
-	return l.of().TryLock(ctx, wait, lease)
+	return l.inner().TryLock(ctx, wait, lease)
 }
 
-// Do acquires the lock, runs fn with the hold's context and releases it.
+// Do acquires the lock, calls fn with the hold's context, and unlocks, even if fn panics.
+// fn can pass its context to [Lock.Token]. Do returns the error of [Lock.Lock], or else
+// joins the errors of fn and Unlock, and ErrLost if the hold was lost.
 func (l *Lock) Do(ctx context.Context, fn func(context.Context) error, opts ...locking.AcquireOption) error {
-	return l.of().Do(ctx, fn, opts...)
+	return l.inner().Do(ctx, fn, opts...)
 }
 
-// ForceUnlock frees the lock, whoever has it, and tells whether anybody had. The last token stays.
-func (l *Lock) ForceUnlock(ctx context.Context) (bool, error) { return l.of().ForceUnlock(ctx) }
+// ForceUnlock frees the lock regardless of its owner, and reports whether it was held.
+// The stored token is kept.
+func (l *Lock) ForceUnlock(ctx context.Context) (bool, error) { return l.inner().ForceUnlock(ctx) }
 
-// IsLocked tells whether anybody has the lock.
-func (l *Lock) IsLocked(ctx context.Context) (bool, error) { return l.of().IsLocked(ctx) }
+// IsLocked reports whether any owner holds the lock.
+func (l *Lock) IsLocked(ctx context.Context) (bool, error) { return l.inner().IsLocked(ctx) }
 
-// IsHeld tells whether the hold has it that ctx belongs to.
-func (l *Lock) IsHeld(ctx context.Context) (bool, error) { return l.of().IsHeld(ctx) }
+// IsHeld reports whether the owner that ctx carries holds the lock. It returns false if
+// ctx is not derived from a hold's context.
+func (l *Lock) IsHeld(ctx context.Context) (bool, error) { return l.inner().IsHeld(ctx) }
 
-// HoldCount tells how often that hold's owner has it.
-func (l *Lock) HoldCount(ctx context.Context) (int, error) { return l.of().HoldCount(ctx) }
+// HoldCount returns the number of open holds of the owner that ctx carries, or 0 if ctx
+// carries none.
+func (l *Lock) HoldCount(ctx context.Context) (int, error) { return l.inner().HoldCount(ctx) }
 
-// RemainingTTL tells how long Redis keeps the lock without a renewal.
+// RemainingTTL returns how long Redis keeps the lock without a renewal. It returns
+// ErrNotHeld if the lock is free.
 func (l *Lock) RemainingTTL(ctx context.Context) (time.Duration, error) {
-	return l.of().RemainingTTL(ctx)
+	return l.inner().RemainingTTL(ctx)
 }
 
-// Name is the name that the lock was made with.
-func (l *Lock) Name() string { return l.of().Name() }
+// Name returns the name that the lock was created with.
+func (l *Lock) Name() string { return l.inner().Name() }
 
-// Token tells the fencing token of the hold of this lock that ctx carries: a context of Hold.Context
-// or of Do, not the one that Lock was called with. ok is false if it carries none; do not write then.
-// It asks nobody, and any FencedLock of the same client and name tells the same. The token stays that
-// of the hold after its end too, for a late write has to show it. Re-entered holds have the token of
-// the first. One that has re-entered an RLock's or a FairLock's hold of that name has none.
+// Token returns the fencing token of this lock's hold in ctx. ctx must be derived from
+// Hold.Context or from the context that Do passes to its function. The context that was
+// passed to Lock carries no hold. If ok is false, there is no token and the caller must
+// not write to the resource.
+//
+// Token does not contact Redis, and every Lock with the same client and name returns the
+// same result. It still returns the token after the hold has ended, so that the resource
+// can reject a late write. Reentrant holds share the token of the outermost hold. If that
+// is the hold of an RLock or FairLock with the same name, there is no token.
 func (l *Lock) Token(ctx context.Context) (token int64, ok bool) {
-	if o := engine.OwnerFromContext(ctx, l.of()); o != nil {
+	if o := engine.OwnerFromContext(ctx, l.inner()); o != nil {
 		token = o.Token()
 	}
 	return token, token != 0
 }
 
-// LastToken asks Redis for the token that was given last, to whomever; 0 if none was. It is for
-// looking at, not for writing with: that is Token.
+// LastToken returns the latest token that Redis issued to any owner, or 0 if none is
+// stored. It is for monitoring only. Use [Lock.Token] for writes.
+//
+// It waits for Redis until ctx is done, but at most 3 seconds, and returns ErrUnavailable
+// if there is no reply.
 func (l *Lock) LastToken(ctx context.Context) (int64, error) {
-	return engine.LastToken(ctx, l.of(), func(key string) script.Op { return op(last, key) })
+	return engine.LastToken(ctx, l.inner(), func(key string) script.Op { return op(lastToken, key) })
 }
 
-// Token tells the fencing token that ctx carries, for code that writes to a guarded resource
-// and does not know the lock. ok is false if ctx carries a hold of no fenced lock, and also
-// if it carries holds of several.
+// Token returns the fencing token that ctx carries, for code that writes to a protected
+// resource and has no access to the lock. ok is false unless ctx carries a hold of
+// exactly one fenced lock. [github.com/holdfast-go/holdfast.FencingToken] is the same
+// function.
 func Token(ctx context.Context) (token int64, ok bool) {
 	owners := holding.FencedOwners(ctx)
 	if len(owners) != 1 {
