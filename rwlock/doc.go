@@ -1,51 +1,99 @@
-// Package rwlock is the read/write lock, Redisson's ReadWriteLock: many may read at once, or one owner writes.
+// Package rwlock implements the lock that
+// [github.com/holdfast-go/holdfast.Client.ReadWriteLock] returns: a reentrant read/write
+// lock, compatible with Redisson's ReadWriteLock. Any number of readers, or one writer,
+// can hold it.
 //
-// # What it promises
+//	rw := client.ReadWriteLock("lock:prices")
+//	err := rw.ReadLock().Do(ctx, readPrices)
 //
-// Each side is a lock (package locking), with holds, renewals and losses of its own. Nobody reads while somebody writes, but for the
-// writer itself: with a context of its hold it reads beside that, and when it unlocks the write first, others may read too and nobody has
-// written in between. A writer that waits goes first, for some seconds.
+// It supports the lock options WithPolling, WithRenewedLease and WithoutReentry.
 //
-// A reader that wants to write would wait for itself: ErrDeadlock, and nothing is sent.
+// # Guarantees
 //
-// # In Redis
+// Each side is a [locking.Lock] with its own holds, renewals and loss detection. While a
+// writer holds the lock, no other owner reads or writes.
 //
-//	prices                                      hash     mode -> read or write; reader -> hold count; writer -> hold count
-//	{prices}:<reader>:rwlock_timeout:1          string   with the reader's lease as TTL
-//	{prices}:holdfast_writer:rwlock_timeout:1   set      writers that wait; for 2 seconds, and set again every second
-//	redisson_rwlock:{prices}                    channel  "0" when the last reader has gone, "1" when a writer has
+// A writer can downgrade. It acquires the read lock with its write hold's context, and
+// then unlocks the write hold. Other readers can then enter, and no other writer has held
+// the lock in between.
 //
-// All but the third are Redisson's. The hash's TTL is the longest lease of those that have the lock.
+// A reader cannot upgrade, because it would wait for itself. Acquiring the write lock
+// with a read hold's context returns ErrDeadlock without contacting Redis.
 //
-// Only Redis knows the current readers, so a release cannot declare their lease keys.
-// It derives them from a declared key. A go-redis hook or a proxy may therefore add a
-// fixed prefix to all keys. If it rewrites keys so that they cannot be derived, with a
-// suffix for example, acquiring the read lock fails with an error.
+// # Writer priority
 //
-// # Who may trust it
+// A writer that waits for readers leaves a mark in Redis. While any mark exists, each new
+// reader yields for at most 5 seconds. A read that an existing reader depends on is
+// therefore delayed, but never deadlocked. Single attempts, reentrant reads and
+// Redisson's readers ignore the marks.
 //
-// A reader counts on its own lease: the hash lives at least as long, whoever leaves, in Go or in Java, because whoever
-// leaves sets the TTL to the longest lease that is left. Redisson's renewals set it to their own, and if that process dies then, others
-// would be cut short. So readers here tell their leases again at the watchdog's pace, also those that are not renewed: that is enough if Redisson's
-// lockWatchdogTimeout is no shorter than a third of ours. What is not cured from here is a Java reader that leaves while a cluster moves the slot: it may
-// take the others for dead. A writer counts on the hash's TTL, which nobody shortens while it writes: a read beside it may have made that
-// longer, but so may an Extend of the write, and Redis does not know which. So a writer that dies leaves the lock for the longest of these leases.
-// Nobody writes before the hash is gone, so a reader whose lease has run out while others kept the hash may go on. Copies that come late
-// do what those of a plain lock do: an owner's id is used once, so they find nothing, or take something for nobody, which is undone.
-// A hash without a mode is a plain lock, and both sides wait for it.
+// A writer that acquires the lock removes all marks, so readers and writers compete
+// equally after its hold. A writer that gives up removes only its own mark, and notifies
+// the readers if that was the last one. With one shared mark, writers that give up could
+// repeatedly let readers overtake a writer that is still waiting.
 //
-// # Writers first
+// # Redis keys
 //
-// Whoever is told that others read, and waits to write, leaves a mark, and readers that come wait while it stands, each for at most
-// 5 seconds. So a read on behalf of another one that has not ended is held up, but never for good. A single attempt, a re-entry and
-// Redisson's readers do not heed it. Whichever writer gets in removes all marks: after it all have the same chance. One that gives
-// up removes its own, and tells the readers if it was the last. Were there one mark for all, writers that give up would let readers in before one that
-// waits on, again and again.
+// For a lock named "prices":
 //
-// # What is different from Redisson, and why
+//	prices
+//		hash: "mode" -> "read" or "write"; each reader and writer -> hold count
+//	{prices}:<reader>:rwlock_timeout:1
+//		string whose TTL is the reader's lease
+//	{prices}:holdfast_writer:rwlock_timeout:1
+//		set of waiting writers (the marks); 2-second TTL, refreshed every second
+//	redisson_rwlock:{prices}
+//		channel: "0" when the last reader leaves, "1" when a writer leaves
 //
-// Re-entered reads have one lease, the longest; Redisson has one for each. Two owners have two renewals: when a Java thread ends a read beside
-// its write, the write is not renewed any more. Readers are told when a writer goes over to reading; Redisson's sleep on. Where a thread of
-// Redisson reads twice beside its write and ends one read, its write lease is cut down to that of the other one; here
-// reads never touch it.
+// Redisson uses all of these except the set of waiting writers. The TTL of the hash is
+// the longest lease of its holders. A hash without a mode is a plain lock, and both sides
+// wait for it.
+//
+// Only Redis knows the current readers, so a release cannot declare their lease keys. It
+// derives them from a declared key. A go-redis hook or a proxy may therefore add a fixed
+// prefix to all keys. If it rewrites keys so that they cannot be derived, with a suffix
+// for example, acquiring the read lock fails with an error.
+//
+// The lock needs these ACL permissions in addition to those of a plain lock:
+//
+//   - Readers need HMGET and SET.
+//   - Without HGETALL, Unlock fails while other readers remain, and the lock stays until
+//     the longest lease expires.
+//   - ForceUnlock of a writer needs HKEYS.
+//   - Without SADD and SREM, a writer that must wait gets NOPERM, and so does Unlock.
+//
+// # Differences from Redisson
+//
+//   - Reentrant reads share one lease, the longest. Redisson keeps a lease for each.
+//   - A write hold and a read hold within it are separate owners that are renewed
+//     separately. Redisson stops renewing the write lock when the thread unlocks such a
+//     read.
+//   - Waiting readers are notified when a writer downgrades. In Redisson, they keep
+//     sleeping.
+//   - Reads never shorten the write lease. If a Redisson writer acquires the read lock
+//     twice and unlocks it once, its write lease is cut to that of the remaining read.
+//
+// # Why leases are safe
+//
+// A reader relies on its own lease. The hash lives at least that long, because a release,
+// in Go or in Java, sets its TTL to the longest remaining lease.
+//
+// A Redisson renewal, however, sets the TTL to that process's own lease. If the process
+// then died, the hash would expire before the longer leases of other readers. holdfast
+// readers therefore confirm their leases at the watchdog's interval, even fixed leases.
+// That is sufficient if Redisson's lockWatchdogTimeout is at least a third of holdfast's
+// watchdog timeout. One case cannot be fixed from Go: a Java reader that unlocks while a
+// cluster migrates the slot may treat the other readers as expired.
+//
+// A writer relies on the TTL of the hash, which is never shortened while it holds the
+// lock. Either Extend or a read within the write may have raised the TTL, and Redis does
+// not record which. A writer that dies therefore blocks the lock for the longest of these
+// leases.
+//
+// No writer can enter before the hash is gone. A reader whose lease key expired while
+// other readers kept the hash alive can therefore safely continue.
+//
+// Delayed duplicates are as harmless as for a plain lock. Owner IDs are never reused, so
+// a duplicate either finds nothing or acquires the lock for an abandoned owner, which the
+// client rolls back.
 package rwlock

@@ -48,9 +48,15 @@ var (
 	inspect = script.New("rwlock.inspect", inspectSource)
 )
 
-// Verbs are the scripts of this kind, beside those of the plain lock.
+// Verbs returns the Lua scripts that the read/write lock adds to those of the plain lock.
+// It is for holdfast's own use. Applications call
+// [github.com/holdfast-go/holdfast.Client.ReadWriteLock].
 func Verbs() []*script.Script {
-	return []*script.Script{readAcquire, readRenew, readRelease, readUndo, writeAcquire, writeRelease, writeUndo, holder, force, inspect}
+	return []*script.Script{
+		readAcquire, readRenew, readRelease, readUndo,
+		writeAcquire, writeRelease, writeUndo,
+		holder, force, inspect,
+	}
 }
 
 const (
@@ -59,24 +65,27 @@ const (
 )
 
 const (
-	// patience is for how long a reader that waits lets writers go first. Longer than a pause between two of its questions, so that
-	// it is not overtaken by chance; and short, because somebody who reads on behalf of another reader may wait for a writer who
-	// waits for that one.
-	patience = 5 * time.Second
-	// marked is for how long it is known that a writer waits. It asks again after half of that.
-	marked = 2 * time.Second
+	// maxReaderYield is how long a waiting reader yields to waiting writers. It is longer
+	// than the pause between a writer's attempts, so that readers do not overtake the
+	// writer by chance. It is short because of a possible cycle: a new reader waits for a
+	// writer, which waits for an existing reader, which depends on the new reader.
+	maxReaderYield = 5 * time.Second
+	// writerMarkTTL is the TTL of the set of waiting writers. A waiting writer tries
+	// again after half of it, which refreshes the TTL.
+	writerMarkTTL = 2 * time.Second
 )
 
-// A side is what both sides of the lock do alike.
+// side implements the driver methods that the read and write sides share.
 type side struct{ name waitline.Side }
 
-// Kind is "read" or "write".
+// Kind returns "read" or "write".
 func (s side) Kind() string { return string(s.name) }
 
-// Side is that too: a reader is another owner than a writer, also of the same caller.
+// Side returns "read" or "write", so that a caller's read and write holds have separate
+// owners.
 func (s side) Side() waitline.Side { return s.name }
 
-// Channel is the same for both sides.
+// Channel returns the same channel for both sides.
 func (side) Channel(key, _ string) string { return keys.ReadWriteChannel(key) }
 
 func (s side) Force(key, publish string) script.Op {
@@ -96,102 +105,112 @@ func (s side) Holder(key string) script.Op {
 	return script.Op{Script: holder, Keys: []string{key}, Args: []any{string(s.name)}}
 }
 
-// reading is the driver of the lock that is shared.
-type reading struct{ side }
+// readDriver is the driver of the read lock.
+type readDriver struct{ side }
 
-var _ engine.ReadWriteDriver = reading{}
+var _ engine.ReadWriteDriver = readDriver{}
 
-func (reading) Sharing() holding.Sharing { return holding.Shared }
+func (readDriver) Sharing() holding.Sharing { return holding.Shared }
 
-// Opposite lets a writer read beside its own hold.
-func (reading) Opposite() engine.OppositeSide {
+// Opposite allows the holder of the write lock to acquire the read lock too.
+func (readDriver) Opposite() engine.OppositeSide {
 	return engine.OppositeSide{Side: writeSide, CanHoldBoth: true}
 }
 
-func (r reading) Acquire(key, owner string, lease time.Duration, before int) script.Op {
+func (r readDriver) Acquire(key, owner string, lease time.Duration, before int) script.Op {
 	return r.acquire(key, owner, lease, before, "", 0)
 }
 
-func (r reading) AcquireInitial(key, owner string, lease time.Duration, c engine.CallInfo) script.Op {
-	left := time.Duration(0)
+func (r readDriver) AcquireInitial(key, owner string, lease time.Duration, c engine.CallInfo) script.Op {
+	yield := time.Duration(0)
 	if c.Waits {
-		left = max(0, patience-c.Waited)
+		yield = max(0, maxReaderYield-c.Waited)
 	}
-	return r.acquire(key, owner, lease, 0, c.OppositeOwner, left)
+	return r.acquire(key, owner, lease, 0, c.OppositeOwner, yield)
 }
 
-func (reading) acquire(key, owner string, lease time.Duration, before int, beside string, patience time.Duration) script.Op {
+// acquire builds the read_acquire.lua operation. writer is the caller's own write owner,
+// if it has one. yield is how much longer the reader yields to waiting writers.
+func (readDriver) acquire(
+	key, owner string, lease time.Duration, before int, writer string, yield time.Duration,
+) script.Op {
 	return script.Op{
 		Script: readAcquire, Keys: []string{key, keys.ReaderLease(key, owner), keys.WaitingWriters(key)},
-		Args: []any{script.Milliseconds(lease), owner, before, beside, script.Milliseconds(patience)},
+		Args: []any{script.Milliseconds(lease), owner, before, writer, script.Milliseconds(yield)},
 	}
 }
 
-func (reading) Renew(key, owner string, lease time.Duration) script.Op {
-	return script.Op{Script: readRenew, Keys: []string{key, keys.ReaderLease(key, owner)}, Args: []any{script.Milliseconds(lease), owner}}
+func (readDriver) Renew(key, owner string, lease time.Duration) script.Op {
+	return script.Op{
+		Script: readRenew, Keys: []string{key, keys.ReaderLease(key, owner)},
+		Args: []any{script.Milliseconds(lease), owner},
+	}
 }
 
-func (reading) Release(key, owner string, after int, publish string) script.Op {
+func (readDriver) Release(key, owner string, after int, publish string) script.Op {
 	return script.Op{
 		Script: readRelease, Keys: []string{key, keys.ReaderLease(key, owner)},
 		Args: []any{owner, after, publish, keys.ReadWriteChannel(key)},
 	}
 }
 
-func (r reading) ForceOwner(key, owner, publish string) script.Op {
+func (r readDriver) ForceOwner(key, owner, publish string) script.Op {
 	return r.Release(key, owner, 0, publish)
 }
 
-// writing is the driver of the lock that excludes everybody else.
-type writing struct{ side }
+// writeDriver is the driver of the write lock.
+type writeDriver struct{ side }
 
 var (
-	_ engine.ReadWriteDriver = writing{}
-	_ holding.OwnerIDDriver  = writing{}
+	_ engine.ReadWriteDriver = writeDriver{}
+	_ holding.OwnerIDDriver  = writeDriver{}
 )
 
-// Sharing is holding.Exclusive: a writer may have readers beside it, and so is not handed over.
-func (writing) Sharing() holding.Sharing { return holding.Exclusive }
+// Sharing returns holding.Exclusive. The write lock cannot be handed off locally, because
+// the previous writer may still hold the read lock.
+func (writeDriver) Sharing() holding.Sharing { return holding.Exclusive }
 
-// Opposite has a reader that wants to write wait for itself.
-func (writing) Opposite() engine.OppositeSide {
+// Opposite leaves CanHoldBoth false, so a reader that tries to write gets ErrDeadlock.
+func (writeDriver) Opposite() engine.OppositeSide {
 	return engine.OppositeSide{Side: readSide, MarksWaiters: true}
 }
 
-// OwnerID is what Redisson calls a writer.
-func (writing) OwnerID(id string) string { return id + ":write" }
+// OwnerID adds the suffix by which Redisson recognizes a writer.
+func (writeDriver) OwnerID(id string) string { return id + ":write" }
 
-func (w writing) Acquire(key, owner string, lease time.Duration, before int) script.Op {
+func (w writeDriver) Acquire(key, owner string, lease time.Duration, before int) script.Op {
 	return w.acquire(key, owner, lease, before, 0)
 }
 
-func (w writing) AcquireInitial(key, owner string, lease time.Duration, c engine.CallInfo) script.Op {
-	first := time.Duration(0)
+func (w writeDriver) AcquireInitial(key, owner string, lease time.Duration, c engine.CallInfo) script.Op {
+	markTTL := time.Duration(0)
 	if c.Waits {
-		first = marked
+		markTTL = writerMarkTTL
 	}
-	return w.acquire(key, owner, lease, 0, first)
+	return w.acquire(key, owner, lease, 0, markTTL)
 }
 
-func (writing) acquire(key, owner string, lease time.Duration, before int, first time.Duration) script.Op {
+// acquire builds the write_acquire.lua operation. With a markTTL of 0, a writer that
+// finds readers leaves no mark.
+func (writeDriver) acquire(key, owner string, lease time.Duration, before int, markTTL time.Duration) script.Op {
 	return script.Op{
 		Script: writeAcquire, Keys: []string{key, keys.WaitingWriters(key)},
-		Args: []any{script.Milliseconds(lease), owner, before, script.Milliseconds(first)},
+		Args: []any{script.Milliseconds(lease), owner, before, script.Milliseconds(markTTL)},
 	}
 }
 
-// Renew is the plain lock's: the hash has the writer's lease.
-func (writing) Renew(key, owner string, lease time.Duration) script.Op {
+// Renew uses the plain lock's script, because the writer's lease is the TTL of the hash.
+func (writeDriver) Renew(key, owner string, lease time.Duration) script.Op {
 	return rlock.Driver{}.Renew(key, owner, lease)
 }
 
-func (writing) Release(key, owner string, after int, publish string) script.Op {
+func (writeDriver) Release(key, owner string, after int, publish string) script.Op {
 	return script.Op{
 		Script: writeRelease, Keys: []string{key, keys.WaitingWriters(key)},
 		Args: []any{owner, after, publish, keys.ReadWriteChannel(key)},
 	}
 }
 
-func (w writing) ForceOwner(key, owner, publish string) script.Op {
+func (w writeDriver) ForceOwner(key, owner, publish string) script.Op {
 	return w.Release(key, owner, 0, publish)
 }

@@ -1,9 +1,10 @@
--- Inspect: tell whether one side of the lock is held, for how long, and how often by one owner.
--- KEYS[1]  name                hash, as in read_acquire.lua
--- ARGV[1]  read or write       ARGV[2]  owner, may be empty
--- returns  {ttl ms, count}     ttl -2: that side is free, -1: held without a TTL
--- A hash without a mode is a plain lock, for which both sides wait: so both are held.
-local seen = redis.call('HMGET', KEYS[1], 'mode', ARGV[2])
--- Beside the mode and the writer, whoever is there reads.
-if seen[1] and seen[1] ~= ARGV[1] and not (ARGV[1] == 'read' and redis.call('HLEN', KEYS[1]) > 2) then return {-2, 0} end
-return {redis.call('PTTL', KEYS[1]), tonumber(seen[2]) or 0}
+-- Returns the TTL of one side of the lock and one owner's hold count. Changes nothing. A
+-- hash without a mode is a plain lock, which blocks both sides, so both count as held.
+-- KEYS[1]  lock: hash, as in read_acquire.lua
+-- ARGV[1]  "read" or "write"
+-- ARGV[2]  owner, may be empty
+-- Reply    {ttl ms, count}; ttl is -2 if that side is free, -1 if it has no TTL
+local values = redis.call('HMGET', KEYS[1], 'mode', ARGV[2])
+-- In write mode, any field other than the mode and the writer is a reader.
+if values[1] and values[1] ~= ARGV[1] and not (ARGV[1] == 'read' and redis.call('HLEN', KEYS[1]) > 2) then return {-2, 0} end
+return {redis.call('PTTL', KEYS[1]), tonumber(values[2]) or 0}

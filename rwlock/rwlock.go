@@ -5,44 +5,62 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
-// Lock is a pair of locks of one name: many may hold the read lock at once, or one owner the write lock. It is stateless and cheap; all
-// its methods may be called at once.
+// Lock is the read/write lock that [github.com/holdfast-go/holdfast.Client.ReadWriteLock]
+// returns. Any number of owners can hold [Lock.ReadLock] concurrently, or one owner can
+// hold [Lock.WriteLock].
+//
+// A Lock is stateless, cheap to create, and safe for concurrent use. Calls on either side
+// of a nil or zero Lock return an error.
 type Lock struct {
 	name        string
 	read, write *engine.Lock
 }
 
-// New makes the pair of locks of that name, which Redis knows as key.
+// New returns the lock with the given name, stored in Redis under key. It is for
+// holdfast's own use. Applications call
+// [github.com/holdfast-go/holdfast.Client.ReadWriteLock].
 func New(e *engine.Engine, name, key string, opts ...locking.LockOption) *Lock {
-	options := locking.NewLockOptions("a read/write lock", []string{"WithPolling", "WithRenewedLease", "WithoutReentry"}, opts...)
-	return &Lock{name, e.NewLock(reading{side{readSide}}, name, key, options), e.NewLock(writing{side{writeSide}}, name, key, options)}
+	options := locking.NewLockOptions("a read/write lock",
+		[]string{"WithPolling", "WithRenewedLease", "WithoutReentry"}, opts...)
+	return &Lock{
+		name,
+		e.NewLock(readDriver{side{readSide}}, name, key, options),
+		e.NewLock(writeDriver{side{writeSide}}, name, key, options),
+	}
 }
 
-// of is the pair itself. One that nobody has made has no client, and its calls say so.
-func (l *Lock) of() *Lock {
+// orInvalid returns l. For a nil or zero Lock, it returns one without a client, whose
+// calls return an error instead of panicking.
+func (l *Lock) orInvalid() *Lock {
 	if l == nil || l.read == nil {
 		return New(nil, "", "")
 	}
 	return l
 }
 
-// Name is the name that the lock was made with. Both sides have it.
-func (l *Lock) Name() string { return l.of().name }
+// Name returns the name that the lock was created with. Both sides have this name.
+func (l *Lock) Name() string { return l.orInvalid().name }
 
-// ReadLock is the lock that is shared. It is held as long as anybody reads; ForceUnlock ends all readers, and does nothing while the
-// write lock is held.
+// ReadLock returns the shared side of the lock, without contacting Redis. See
+// [locking.Lock] for its methods, defaults and errors. It counts as locked while any
+// reader holds it. Its ForceUnlock removes all readers, and does nothing while the write
+// lock is held.
 //
-// Called with a context of a hold of the write lock, it is acquired at once beside it. Unlock the
-// write lock then, and others may read too: that is how to go from writing to reading without
-// letting another writer in. The write hold's contexts end with it, and so do those made of them: go on
-// with Context of the read hold, given the ctx from before the write.
+// With the context of a write hold, the read lock is acquired without waiting. To
+// downgrade without letting another writer in, acquire the read lock that way and then
+// unlock the write hold. That cancels the write hold's contexts and all contexts derived
+// from them. Continue with the read hold's Context, and pass it the ctx from before the
+// write.
 //
-// A call that waits lets writers of this library that wait go first, for at most 5 seconds.
-// One attempt (wait 0) and a re-entry do not.
-func (l *Lock) ReadLock() locking.Lock { return l.of().read }
+// A call that may wait yields to waiting holdfast writers for at most 5 seconds. A single
+// attempt (a wait of 0) and a reentrant acquire do not yield.
+func (l *Lock) ReadLock() locking.Lock { return l.orInvalid().read }
 
-// WriteLock is the lock that excludes everybody else. Called with a context of a hold of the read
-// lock it returns ErrDeadlock at once, unless that context carries a hold of the write lock too. Called
-// inside of a read with any other context, it waits for that read, and so for itself. The Owner of
-// its holds ends in ":write", as it does in Redis.
-func (l *Lock) WriteLock() locking.Lock { return l.of().write }
+// WriteLock returns the exclusive side of the lock, without contacting Redis. See
+// [locking.Lock] for its methods, defaults and errors. The Owner of a write hold ends in
+// ":write", as it does in Redis.
+//
+// Acquiring it with the context of a read hold returns ErrDeadlock immediately, unless
+// the context also carries a write hold. If a reader acquires it with any other context,
+// the deadlock is not detected and the call waits for the caller's own read hold.
+func (l *Lock) WriteLock() locking.Lock { return l.orInvalid().write }

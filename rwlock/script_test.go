@@ -35,8 +35,8 @@ const (
 var called = strings.NewReplacer(a, "a", b, "b", java, "java")
 
 var (
-	readSideOf  = reading{side{readSide}}
-	writeSideOf = writing{side{writeSide}}
+	readSideOf  = readDriver{side{readSide}}
+	writeSideOf = writeDriver{side{writeSide}}
 )
 
 // A step is one script, or a command of the test's own, and what must come of it: the answer, and the state of the lock, see state.

@@ -1,50 +1,54 @@
--- End a write: lower the writer's hold count to what is left. At 0 free the lock, or leave it to the writer's own readers. A writer that
--- has waited in vain lets readers go on.
--- KEYS[1]  name                hash, as in read_acquire.lua
--- KEYS[2]  writers that wait   set with a TTL; the readers' lease keys are derived from it
--- ARGV     as in read_release.lua, with the writer
--- returns  {1, count} released down to count, now or before; {-1, 0} the writer's hold is gone
---          {2, text} freed, but the waiters could not be told
+-- Lowers the writer's hold count. At 0, frees the lock, or downgrades it if the writer
+-- also has read holds. For a writer that gave up waiting, removes its mark, and notifies
+-- the readers if it was the last mark.
+-- KEYS[1]  lock: hash, as in read_acquire.lua
+-- KEYS[2]  waiting writers: set with a TTL; the readers' lease keys are derived from it
+-- ARGV     as in read_release.lua, with the writer in place of the reader
+-- Reply    {1, count}  released down to count
+--          {-1, 0}     the writer does not hold the lock
+--          {2, error}  freed, but publishing failed
+-- Idempotent: the count is lowered to the given value, not decremented.
 local writer, after = ARGV[1], tonumber(ARGV[2])
 if after > 0 then
-  redis.call('HDEL', KEYS[1], '') -- changes nothing, but after a write Redis does not refuse HSET for want of memory
+  redis.call('HDEL', KEYS[1], '') -- no-op write: allows HSET when out of memory
   local count = redis.call('HGET', KEYS[1], writer)
   if not count then return {-1, 0} end
   if tonumber(count) > after then redis.call('HSET', KEYS[1], writer, after) end
   return {1, after}
 end
 
--- Its own readers keep the lock for the longest of their leases. Nothing is written before that is known.
-local longest = 0
+-- The writer's own reads keep the lock for their longest lease. Find it before writing.
+local longestLease = 0
 if redis.call('HLEN', KEYS[1]) > 2 and redis.call('HEXISTS', KEYS[1], writer) == 1 then
   local prefix = string.match(KEYS[2], '^(.*)holdfast_writer:rwlock_timeout:1$')
   if not prefix then
     return redis.error_reply('ERR reader lease keys were rewritten; only a fixed key prefix is supported')
   end
-  local all = redis.call('HGETALL', KEYS[1])
-  for f = 1, #all, 2 do
-    local rest = 0
-    for i = tonumber(all[f + 1]) or 0, 1, -1 do
-      rest = math.max(rest, redis.call('PTTL', prefix .. all[f] .. ':rwlock_timeout:' .. i))
+  local hash = redis.call('HGETALL', KEYS[1])
+  for f = 1, #hash, 2 do
+    local remaining = 0
+    for i = tonumber(hash[f + 1]) or 0, 1, -1 do
+      remaining = math.max(remaining, redis.call('PTTL', prefix .. hash[f] .. ':rwlock_timeout:' .. i))
     end
-    -- Or is the lease on its way here, with the slot? Then a command of two keys is refused, and this is sent again.
-    if rest == 0 and all[f] ~= 'mode' and all[f] ~= writer then redis.call('EXISTS', KEYS[1], prefix .. all[f] .. ':rwlock_timeout:1') end
-    longest = math.max(longest, rest)
+    -- The key may only be missing because the slot is migrating. In that case a command
+    -- with two keys fails, and the client retries.
+    if remaining == 0 and hash[f] ~= 'mode' and hash[f] ~= writer then redis.call('EXISTS', KEYS[1], prefix .. hash[f] .. ':rwlock_timeout:1') end
+    longestLease = math.max(longestLease, remaining)
   end
 end
 
-local had = redis.call('HDEL', KEYS[1], writer) == 1
--- Who has written waits no more: its acquire took all marks away.
-local waited = not had and redis.call('SREM', KEYS[2], writer) == 1 and redis.call('EXISTS', KEYS[2]) == 0 -- and nobody else does
-if had and longest > 0 then
-  redis.call('PEXPIRE', KEYS[1], longest)
+local held = redis.call('HDEL', KEYS[1], writer) == 1
+-- A writer that held the lock has no mark, because its acquire removed all marks.
+local wasLastWaiter = not held and redis.call('SREM', KEYS[2], writer) == 1 and redis.call('EXISTS', KEYS[2]) == 0
+if held and longestLease > 0 then
+  redis.call('PEXPIRE', KEYS[1], longestLease)
   redis.call('HSET', KEYS[1], 'mode', 'read')
-elseif had then
+elseif held then
   redis.call('DEL', KEYS[1])
 end
-local answer = {had and 1 or -1, 0}
-if ARGV[3] == '' or not had and not waited then return answer end
+local reply = {held and 1 or -1, 0}
+if ARGV[3] == '' or not held and not wasLastWaiter then return reply end
 if ARGV[3] == 'BOTH' then redis.pcall('SPUBLISH', ARGV[4], '1') end
-local told = redis.pcall(ARGV[3] == 'BOTH' and 'PUBLISH' or ARGV[3], ARGV[4], '1')
-if had and type(told) == 'table' and told.err then return {2, told.err} end
-return answer
+local published = redis.pcall(ARGV[3] == 'BOTH' and 'PUBLISH' or ARGV[3], ARGV[4], '1')
+if held and type(published) == 'table' and published.err then return {2, published.err} end
+return reply
