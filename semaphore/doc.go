@@ -1,34 +1,69 @@
-// Package semaphore has Redisson's two semaphores: a number of permits, of which callers hold one or several.
+// Package semaphore implements the counting semaphores that
+// [github.com/holdfast-go/holdfast.Client.Semaphore] and
+// [github.com/holdfast-go/holdfast.Client.PermitSemaphore] return. They limit concurrency
+// across processes: each caller holds one or more of a fixed number of permits.
 //
-// # What they promise
+//	gpus := client.Semaphore("semaphore:gpus", holdfast.WithInitialPermits(3))
+//	err := gpus.Do(ctx, 1, train)
 //
-// Permits are got as a hold (package locking), with a trust window, a renewal and an end. Of n permits never more than n are trusted at a
-// time. Those of a process that died come back when their lease is over and somebody of this library looks: who acquires or waits, or holds permits of a Semaphore.
-// What Permits calls free, one attempt gets, also from thousands of the dead.
+// [Semaphore] is compatible with Redisson's RSemaphore. [PermitSemaphore], whose permits
+// have IDs, is compatible with RPermitExpirableSemaphore. Both support the lock options
+// WithInitialPermits, WithPolling and WithRenewedLease.
 //
-// # In Redis
+// # Guarantees
 //
-//	gpus                     string       free permits
-//	redisson_sc:{gpus}       channel      how many are free, told where that is more than 0
-//	holdfast_permits:{gpus}  sorted set   of a Semaphore: "owner/permits" -> until when, ms since 1970
-//	{gpus}:timeout           sorted set   of a PermitSemaphore: id -> until when
-//	holdfast_done:{gpus}:…   string       the receipt of a call that sets or adds permits, for a minute
+// Acquired permits are a [locking.Hold], with a lease, a trust window and loss detection,
+// like a hold of a lock. Of n permits, at most n are trusted at any time.
 //
-// Those that begin with holdfast_ are ours. Whoever deletes the holders of a Semaphore loses the permits that are held, as Redisson's are lost when
-// a process dies.
+// The permits of a process that died are reclaimed after their lease expires, as soon as
+// any holdfast client acquires or waits for permits, or renews permits of a Semaphore. A
+// single attempt can acquire everything that Permits reports as free, even if that means
+// reclaiming thousands of expired permits.
 //
-// # Who may trust them
+// If the key of a Semaphore is deleted, its holds are lost at their next renewal. The
+// holds of a PermitSemaphore continue. When either is created again, permits that are
+// still held count against the new number, so the limit is not exceeded.
 //
-// A permit is taken and given back by name: an owner with its number, or ids. Executed twice that changes nothing, and a copy that comes late
-// takes permits for nobody, which are given back as those of any acquire. The leases are counted by the server's clock alone. Where a Semaphore was
-// deleted, holders learn of it at their next renewal. Those of a PermitSemaphore go on. Either counts them when it is set anew before that, so that there are never more than n.
+// Semaphores are not reentrant. Do not wait for permits while holding some, unless there
+// are enough for all callers. The caller may wait for its own permits, and it also waits
+// behind the other callers of its client.
 //
-// Who holds permits must not wait for more, unless there are enough for all: he may wait for himself, as before any semaphore, and stands in line behind others of his client.
+// holdfast measures leases only by the server's clock. Redisson uses the client's clock,
+// so a Java process with a fast clock reclaims permits of a PermitSemaphore too early.
 //
-// Java's clients count by their own clocks: one that runs ahead takes permits of a PermitSemaphore for dead too early.
+// # Errors
 //
-// # What is different from Redisson, and why
+// All methods that contact Redis return ErrUnavailable if it does not reply, ErrClosed if
+// the client is closed, ErrInvalidName for an invalid name, and Redis's own error if it
+// rejects the command. Methods that do not acquire permits wait for Redis for at most 3
+// seconds. Test for these errors with errors.Is.
 //
-// Redisson's semaphore does not know who has its permits, so those of a dead process are lost. Its release makes a semaphore that was deleted anew, with too
-// few permits. Adding permits removes a TTL there; here it stays. A message with a negative number makes its listener throw; none is sent here.
+// # Redis keys
+//
+// For a semaphore named "gpus":
+//
+//	gpus                     string      number of free permits
+//	redisson_sc:{gpus}       channel     number of free permits, published only if above 0
+//	holdfast_permits:{gpus}  sorted set  Semaphore: "owner/permits" -> expiry, Unix ms
+//	{gpus}:timeout           sorted set  PermitSemaphore: permit ID -> expiry, Unix ms
+//	holdfast_done:{gpus}:…   string      receipt of one call; expires after a minute
+//
+// Redisson does not use the keys that start with holdfast_. If holdfast_permits:{gpus} is
+// deleted, the permits that are held never return, as in Redisson when a holder dies.
+//
+// Permits are acquired and released by name, as "owner/permits" or by their IDs, which
+// makes both operations idempotent. A delayed duplicate of an acquire may take permits
+// for an abandoned owner, and the client rolls that back as it does for a lock. Calls
+// that set or add permits, and [PermitSemaphore.Release], store their result in a
+// receipt, which a duplicate finds and returns.
+//
+// # Differences from Redisson
+//
+//   - Redisson's semaphore does not record its holders, so the permits of a process that
+//     dies are lost.
+//   - In Redisson, a release recreates a deleted semaphore with too few permits. In
+//     holdfast, it does not create the key.
+//   - In Redisson, adding permits removes the key's TTL. holdfast keeps it.
+//   - holdfast never publishes a negative number, which would make Redisson's listener
+//     throw an exception.
 package semaphore

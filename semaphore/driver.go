@@ -20,14 +20,14 @@ var (
 	acquireSource string
 	//go:embed release.lua
 	releaseSource string
-	//go:embed look.lua
-	lookSource string
+	//go:embed inspect.lua
+	inspectSource string
 	//go:embed permits_acquire.lua
 	permitsAcquireSource string
 	//go:embed permits_release.lua
 	permitsReleaseSource string
-	//go:embed permits_look.lua
-	permitsLookSource string
+	//go:embed permits_inspect.lua
+	permitsInspectSource string
 	//go:embed set.lua
 	setSource string
 	//go:embed size.lua
@@ -35,33 +35,40 @@ var (
 
 	acquire = script.New("semaphore.acquire", acquireSource)
 	release = script.New("semaphore.release", releaseSource)
-	look    = script.New("semaphore.look", lookSource)
+	inspect = script.New("semaphore.look", inspectSource)
 
 	permitsAcquire = script.New("permits.acquire", permitsAcquireSource)
 	permitsRelease = script.New("permits.release", permitsReleaseSource)
-	permitsLook    = script.New("permits.look", permitsLookSource)
+	permitsInspect = script.New("permits.look", permitsInspectSource)
 
 	set  = script.New("semaphore.set", setSource)
 	size = script.New("permits.size", sizeSource)
 )
 
-// Verbs are the scripts of both kinds.
+// Verbs returns the Lua scripts of both semaphore types. It is for holdfast's own use.
+// Applications call [github.com/holdfast-go/holdfast.Client.Semaphore] or
+// [github.com/holdfast-go/holdfast.Client.PermitSemaphore].
 func Verbs() []*script.Script {
-	return []*script.Script{acquire, release, look, permitsAcquire, permitsRelease, permitsLook, set, size}
+	return []*script.Script{acquire, release, inspect, permitsAcquire, permitsRelease, permitsInspect, set, size}
 }
 
-// permits is what both drivers do alike. They are those of one call: each may want another number.
+// permits is the part that both drivers share. A driver stands for a fixed number of
+// permits, so calls with different numbers use different drivers.
 type permits struct {
-	n       int                           // wanted
-	initial int                           // to begin with, if nobody has set any; 0: none
-	telling interface{ Command() string } // how the waiters are told: also who acquires or renews may find permits of the dead
+	n       int // permits to acquire
+	initial int // value of WithInitialPermits; 0 if it was not given
+	// publishMode supplies the publish command. Acquires and renewals need it too,
+	// because they notify the waiters when they reclaim expired permits.
+	publishMode interface{ Command() string }
 }
 
-// Sharing is holding.Counted: a hold is never re-entered, and several have permits at once.
+// Sharing returns holding.Counted: several owners hold permits concurrently, and holds
+// are not reentrant.
 func (permits) Sharing() holding.Sharing { return holding.Counted }
 
-// Side keeps those who wait for permits apart from those who take the name for a lock's.
-// Who brings some waits apart from those who do not: behind one of them he would wait for himself.
+// Side separates the local wait queue from that of a lock with the same name. Callers
+// with initial permits get a queue of their own. Otherwise such a caller could wait
+// forever behind one that is waiting for the permits to be set.
 func (p permits) Side() waitline.Side {
 	if p.initial > 0 {
 		return "initial permits"
@@ -71,64 +78,75 @@ func (p permits) Side() waitline.Side {
 
 func (permits) Channel(key, _ string) string { return keys.SemaphoreChannel(key) }
 
-// Weight is what Hold.Count tells.
+// Weight returns the number of permits, which Hold.Count reports.
 func (p permits) Weight() int { return p.n }
 
-// counted is the driver of a Semaphore's permits. Redis knows them by their owner and number.
-type counted struct{ permits }
+// countDriver is the driver of a Semaphore. Redis stores each hold as one entry,
+// "owner/permits".
+type countDriver struct{ permits }
 
 var (
-	_ engine.CheckDriver     = counted{}
-	_ holding.OwnerIDDriver  = counted{}
-	_ holding.WeightedDriver = counted{}
+	_ engine.CheckDriver     = countDriver{}
+	_ holding.OwnerIDDriver  = countDriver{}
+	_ holding.WeightedDriver = countDriver{}
 )
 
-func (counted) Kind() string { return "semaphore" }
+func (countDriver) Kind() string { return "semaphore" }
 
-// OwnerID has the number in it, so that whoever finds it knows how many come back.
-func (c counted) OwnerID(id string) string { return id + "/" + strconv.Itoa(c.n) }
+// OwnerID appends the number of permits, so that a script that removes the entry knows
+// how many to return.
+func (c countDriver) OwnerID(id string) string { return id + "/" + strconv.Itoa(c.n) }
 
-func (c counted) Acquire(key, owner string, lease time.Duration, _ int) script.Op {
-	return c.op(key, owner, lease, 0, c.telling.Command())
+func (c countDriver) Acquire(key, owner string, lease time.Duration, _ int) script.Op {
+	return c.op(key, owner, lease, 0, c.publishMode.Command())
 }
 
-func (c counted) Renew(key, owner string, lease time.Duration) script.Op {
-	return c.op(key, owner, lease, 1, c.telling.Command())
+func (c countDriver) Renew(key, owner string, lease time.Duration) script.Op {
+	return c.op(key, owner, lease, 1, c.publishMode.Command())
 }
 
-func (c counted) op(key, owner string, lease time.Duration, renews int, publish string) script.Op {
+func (c countDriver) op(key, owner string, lease time.Duration, renewOnly int, publish string) script.Op {
 	return script.Op{
 		Script: acquire, Keys: []string{key, keys.PermitHolders(key)},
-		Args: []any{script.Milliseconds(lease), owner, c.initial, renews, publish, keys.SemaphoreChannel(key)},
+		Args: []any{script.Milliseconds(lease), owner, c.initial, renewOnly, publish, keys.SemaphoreChannel(key)},
 	}
 }
 
-func (counted) Release(key, owner string, _ int, publish string) script.Op {
-	return script.Op{Script: release, Keys: []string{key, keys.PermitHolders(key)}, Args: []any{owner, publish, keys.SemaphoreChannel(key)}}
+func (countDriver) Release(key, owner string, _ int, publish string) script.Op {
+	return script.Op{
+		Script: release, Keys: []string{key, keys.PermitHolders(key)},
+		Args: []any{owner, publish, keys.SemaphoreChannel(key)},
+	}
 }
 
-// Trial sets permits, takes one, keeps it and gives it back.
-func (c counted) CheckOps(key, owner, publish string) []script.Op {
+// CheckOps returns the operations with which Client.Check tests ACL permissions: set,
+// acquire, renew, inspect, release and add.
+func (c countDriver) CheckOps(key, owner, publish string) []script.Op {
 	c.n = 1
 	return []script.Op{
-		setting(key, keys.PermitHolders(key), 1, 1, ifNone, publish, keys.Receipt(key, "1")), c.Acquire(key, owner, second, 0), c.Renew(key, owner, second),
-		looking(look, key, keys.PermitHolders(key)), c.Release(key, owner, 0, publish), setting(key, keys.PermitHolders(key), 1, 1, onTop, publish, keys.Receipt(key, "2")),
+		setOp(key, keys.PermitHolders(key), 1, 1, setIfAbsent, publish, keys.Receipt(key, "1")),
+		c.Acquire(key, owner, second, 0),
+		c.Renew(key, owner, second),
+		inspectOp(inspect, key, keys.PermitHolders(key)),
+		c.Release(key, owner, 0, publish),
+		setOp(key, keys.PermitHolders(key), 1, 1, addToExisting, publish, keys.Receipt(key, "2")),
 	}
 }
 
-// named is the driver of a PermitSemaphore's permits. Each has an id of its own.
-type named struct{ permits }
+// idDriver is the driver of a PermitSemaphore. Redis stores one entry for each permit.
+type idDriver struct{ permits }
 
 var (
-	_ engine.CheckDriver     = named{}
-	_ holding.OwnerIDDriver  = named{}
-	_ holding.WeightedDriver = named{}
+	_ engine.CheckDriver     = idDriver{}
+	_ holding.OwnerIDDriver  = idDriver{}
+	_ holding.WeightedDriver = idDriver{}
 )
 
-func (named) Kind() string { return "permits" }
+func (idDriver) Kind() string { return "permits" }
 
-// OwnerID draws the ids, and writes them as Redisson shows them.
-func (n named) OwnerID(string) string {
+// OwnerID generates a random ID for each permit. It returns them in hexadecimal, as
+// Redisson displays them, separated by commas.
+func (n idDriver) OwnerID(string) string {
 	ids := make([]byte, idLength)
 	text := make([]string, n.n)
 	for i := range text {
@@ -138,69 +156,85 @@ func (n named) OwnerID(string) string {
 	return strings.Join(text, ",")
 }
 
-func (n named) Acquire(key, owner string, lease time.Duration, _ int) script.Op {
-	return n.op(key, owner, lease, 0, n.telling.Command())
+func (n idDriver) Acquire(key, owner string, lease time.Duration, _ int) script.Op {
+	return n.op(key, owner, lease, 0, n.publishMode.Command())
 }
 
-func (n named) Renew(key, owner string, lease time.Duration) script.Op {
-	return n.op(key, owner, lease, 1, n.telling.Command())
+func (n idDriver) Renew(key, owner string, lease time.Duration) script.Op {
+	return n.op(key, owner, lease, 1, n.publishMode.Command())
 }
 
-func (n named) op(key, owner string, lease time.Duration, renews int, publish string) script.Op {
-	ids, _ := raw(owner)
+func (n idDriver) op(key, owner string, lease time.Duration, renewOnly int, publish string) script.Op {
+	ids, _ := decodeIDs(owner)
 	return script.Op{
 		Script: permitsAcquire, Keys: []string{key, keys.PermitTimeouts(key)},
-		Args: []any{script.Milliseconds(lease), ids, n.initial, renews, publish, keys.SemaphoreChannel(key)},
-		Cost: len(ids) / idLength / idsAtOnce,
+		Args: []any{script.Milliseconds(lease), ids, n.initial, renewOnly, publish, keys.SemaphoreChannel(key)},
+		Cost: len(ids) / idLength / idsPerCostUnit,
 	}
 }
 
-func (named) Release(key, owner string, _ int, publish string) script.Op {
-	ids, _ := raw(owner)
+func (idDriver) Release(key, owner string, _ int, publish string) script.Op {
+	ids, _ := decodeIDs(owner)
 	return script.Op{
-		Script: permitsRelease, Keys: []string{key, keys.PermitTimeouts(key)}, Args: []any{ids, publish, keys.SemaphoreChannel(key), 0},
-		Cost: len(ids) / idLength / idsAtOnce,
+		Script: permitsRelease, Keys: []string{key, keys.PermitTimeouts(key)},
+		Args: []any{ids, publish, keys.SemaphoreChannel(key), 0},
+		Cost: len(ids) / idLength / idsPerCostUnit,
 	}
 }
 
-// Trial sets permits, takes one, keeps it and gives it back.
-func (n named) CheckOps(key, _, publish string) []script.Op {
+// CheckOps is like countDriver.CheckOps, and also resizes the semaphore.
+func (n idDriver) CheckOps(key, _, publish string) []script.Op {
 	n.n = 1
 	owner := n.OwnerID("")
 	return []script.Op{
-		setting(key, keys.PermitTimeouts(key), 1, 0, ifNone, publish, keys.Receipt(key, "1")), n.Acquire(key, owner, second, 0), n.Renew(key, owner, second),
-		looking(permitsLook, key, keys.PermitTimeouts(key)), n.Release(key, owner, 0, publish), setting(key, keys.PermitTimeouts(key), 1, 0, onTop, publish, keys.Receipt(key, "2")),
-		sizing(key, 1, publish, keys.Receipt(key, "3")),
+		setOp(key, keys.PermitTimeouts(key), 1, 0, setIfAbsent, publish, keys.Receipt(key, "1")),
+		n.Acquire(key, owner, second, 0),
+		n.Renew(key, owner, second),
+		inspectOp(permitsInspect, key, keys.PermitTimeouts(key)),
+		n.Release(key, owner, 0, publish),
+		setOp(key, keys.PermitTimeouts(key), 1, 0, addToExisting, publish, keys.Receipt(key, "2")),
+		sizeOp(key, 1, publish, keys.Receipt(key, "3")),
 	}
 }
 
+// second is the lease of the permit that CheckOps acquires.
 const second = time.Second
 
-// What becomes of permits that are set where there are some.
+// Modes of set.lua, which differ only if the semaphore already exists.
 const (
-	ifNone = 0 // nothing
-	onTop  = 1 // they come on top
+	setIfAbsent   = 0 // leave it unchanged
+	addToExisting = 1 // add the permits to it
 )
 
-func setting(key, holders string, n, weighty, how int, publish, receipt string) script.Op {
-	return script.Op{Script: set, Keys: []string{key, holders, receipt}, Args: []any{n, weighty, publish, keys.SemaphoreChannel(key), how}}
+func setOp(key, holders string, n, weighted, mode int, publish, receipt string) script.Op {
+	return script.Op{
+		Script: set, Keys: []string{key, holders, receipt},
+		Args: []any{n, weighted, publish, keys.SemaphoreChannel(key), mode},
+	}
 }
 
-func sizing(key string, n int, publish, receipt string) script.Op {
-	return script.Op{Script: size, Keys: []string{key, keys.PermitTimeouts(key), receipt}, Args: []any{n, publish, keys.SemaphoreChannel(key)}}
+func sizeOp(key string, n int, publish, receipt string) script.Op {
+	return script.Op{
+		Script: size, Keys: []string{key, keys.PermitTimeouts(key), receipt},
+		Args: []any{n, publish, keys.SemaphoreChannel(key)},
+	}
 }
 
-func looking(verb *script.Script, key, holders string) script.Op {
-	return script.Op{Script: verb, Keys: []string{key, holders}}
+func inspectOp(s *script.Script, key, holders string) script.Op {
+	return script.Op{Script: s, Keys: []string{key, holders}}
 }
 
 const (
-	idLength  = 16
-	idsAtOnce = 10 // are renewed in the time that another operation takes
+	// idLength is the length of a permit ID in bytes.
+	idLength = 16
+	// idsPerCostUnit is how many IDs Redis renews in the time of one ordinary operation.
+	// It converts a number of IDs to script.Op.Cost.
+	idsPerCostUnit = 10
 )
 
-// raw are ids as Redis has them, one after the other. false: one of them is none.
-func raw(owner string) (ids string, ok bool) {
+// decodeIDs converts comma-separated hexadecimal IDs to the concatenated bytes that the
+// scripts take. ok is false if any ID is malformed.
+func decodeIDs(owner string) (ids string, ok bool) {
 	var b strings.Builder
 	for id := range strings.SplitSeq(owner, ",") {
 		bytes, err := hex.DecodeString(strings.TrimSpace(id))

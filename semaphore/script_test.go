@@ -38,8 +38,12 @@ type publish struct{}
 
 func (publish) Command() string { return "PUBLISH" }
 
-func of(initial int) counted    { return counted{permits{initial: initial, telling: publish{}}} }
-func withIDs(initial int) named { return named{permits{initial: initial, telling: publish{}}} }
+func of(initial int) countDriver {
+	return countDriver{permits{initial: initial, publishMode: publish{}}}
+}
+func withIDs(initial int) idDriver {
+	return idDriver{permits{initial: initial, publishMode: publish{}}}
+}
 
 // A step is one script, or a command of the test's own, and what must come of it: the answer, and the permits in Redis: how many are
 // free, who has some, and for how many seconds.
@@ -50,15 +54,15 @@ type step struct {
 }
 
 func sets(n int, receipt string) script.Op {
-	return setting(key, keys.PermitHolders(key), n, 1, ifNone, "PUBLISH", keys.Receipt(key, receipt))
+	return setOp(key, keys.PermitHolders(key), n, 1, setIfAbsent, "PUBLISH", keys.Receipt(key, receipt))
 }
 
 func setsIDs(n int, receipt string) script.Op {
-	return setting(key, keys.PermitTimeouts(key), n, 0, ifNone, "PUBLISH", keys.Receipt(key, receipt))
+	return setOp(key, keys.PermitTimeouts(key), n, 0, setIfAbsent, "PUBLISH", keys.Receipt(key, receipt))
 }
 
 func adds(n int, receipt string) script.Op {
-	return setting(key, keys.PermitHolders(key), n, 1, onTop, "PUBLISH", keys.Receipt(key, receipt))
+	return setOp(key, keys.PermitHolders(key), n, 1, addToExisting, "PUBLISH", keys.Receipt(key, receipt))
 }
 
 func ends(owner string) script.Op    { return of(0).Release(key, owner, 0, "PUBLISH") }
@@ -94,7 +98,7 @@ func TestScripts(t *testing.T) {
 		"the dead give back what they had": {
 			{of(3).Acquire(key, a2, 30*second, 0), "1 2", "1 a:1/2=30"},
 			{dead(a2), "", "1 a:1/2=0"},
-			{looking(look, key, keys.PermitHolders(key)), "3 0", "1 a:1/2=0"},
+			{inspectOp(inspect, key, keys.PermitHolders(key)), "3 0", "1 a:1/2=0"},
 			{of(3).Acquire(key, b2, 30*second, 0), "1 2", "1 b/5:1/2=30"},
 			{of(3).Renew(key, a2, 30*second), "-1 0", "1 b/5:1/2=30"},
 			{ends(a2), "-1 0", "1 b/5:1/2=30"},
@@ -154,13 +158,13 @@ func TestScripts(t *testing.T) {
 		"the dead give back their ids": {
 			{withIDs(3).Acquire(key, a+","+b, 30*second, 0), "1 2", "1 a=30 b=30"},
 			{deadID(a), "", "1 a=0 b=30"},
-			{looking(permitsLook, key, keys.PermitTimeouts(key)), "2 1", "1 a=0 b=30"},
+			{inspectOp(permitsInspect, key, keys.PermitTimeouts(key)), "2 1", "1 a=0 b=30"},
 			{withIDs(3).Acquire(key, c, 30*second, 0), "1 1", "1 b=30 c=30"},
 		},
 		"a size counts those that are held": {
 			{withIDs(3).Acquire(key, a+","+b, 30*second, 0), "1 2", "1 a=30 b=30"},
-			{sizing(key, 10, "PUBLISH", keys.Receipt(key, "size 10")), "1 0", "8 a=30 b=30"},
-			{sizing(key, 1, "PUBLISH", keys.Receipt(key, "size 1")), "1 0", "-1 a=30 b=30"},
+			{sizeOp(key, 10, "PUBLISH", keys.Receipt(key, "size 10")), "1 0", "8 a=30 b=30"},
+			{sizeOp(key, 1, "PUBLISH", keys.Receipt(key, "size 1")), "1 0", "-1 a=30 b=30"},
 			{withIDs(3).Acquire(key, c, 30*second, 0), "0 30000", "-1 a=30 b=30"},
 			{endsIDs(a + "," + b), "1 0", "1"},
 		},
@@ -236,7 +240,7 @@ func TestMessages(t *testing.T) {
 		{adds(-5, "2"), ""},
 		{adds(1, "3"), ""},
 		{adds(2, "4"), "1 "},
-		{sizing(key, 7, "PUBLISH", keys.Receipt(key, "size 7")), "7 "},
+		{sizeOp(key, 7, "PUBLISH", keys.Receipt(key, "size 7")), "7 "},
 	} {
 		scripts.Run(sender, s.op)
 		if err := rdb.Publish(t.Context(), "redisson_sc:{gpus}", "end").Err(); err != nil {
@@ -276,8 +280,8 @@ func TestThousandsAreDead(t *testing.T) {
 		look    script.Op
 		acquire script.Op
 	}{
-		"semaphore": {holders, keys.PermitHolders(key), looking(look, key, keys.PermitHolders(key)), of(0).Acquire(key, fmt.Sprintf("b:1/%d", n), 30*second, 0)},
-		"permits":   {ids, keys.PermitTimeouts(key), looking(permitsLook, key, keys.PermitTimeouts(key)), withIDs(0).Acquire(key, strings.Repeat(a+",", 999)+a, 30*second, 0)},
+		"semaphore": {holders, keys.PermitHolders(key), inspectOp(inspect, key, keys.PermitHolders(key)), of(0).Acquire(key, fmt.Sprintf("b:1/%d", n), 30*second, 0)},
+		"permits":   {ids, keys.PermitTimeouts(key), inspectOp(permitsInspect, key, keys.PermitTimeouts(key)), withIDs(0).Acquire(key, strings.Repeat(a+",", 999)+a, 30*second, 0)},
 	} {
 		if err := rdb.FlushAll(ctx).Err(); err != nil {
 			t.Fatal(err)

@@ -15,160 +15,246 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
-// Semaphore has a number of permits, which are held one or several at a time. All its methods may be called at once.
+// Semaphore is the counting semaphore that
+// [github.com/holdfast-go/holdfast.Client.Semaphore] returns. It is safe for concurrent
+// use. Calls on a nil or zero Semaphore return an error.
+//
+// A semaphore has no permits until WithInitialPermits, [Semaphore.TrySetPermits],
+// [Semaphore.AddPermits] or a Java process sets them. See the package documentation for
+// the errors that all methods share.
 type Semaphore struct{ pool *pool }
 
-// New makes the semaphore of that name, which Redis knows as key.
+// New returns the semaphore with the given name, stored in Redis under key. It is for
+// holdfast's own use. Applications call
+// [github.com/holdfast-go/holdfast.Client.Semaphore].
 func New(e *engine.Engine, name, key string, opts ...locking.LockOption) *Semaphore {
-	return &Semaphore{newPool(e, name, key, pool{most: math.MaxInt32, driver: func(p permits) engine.Driver { return counted{p} }, holders: keys.PermitHolders, weighty: 1}, opts)}
+	return &Semaphore{newPool(e, name, key, pool{
+		maxPerCall: math.MaxInt32,
+		driver:     func(p permits) engine.Driver { return countDriver{p} },
+		holdersKey: keys.PermitHolders,
+		weighted:   1,
+	}, opts)}
 }
 
-// Name tells the name as the caller gave it.
-func (s *Semaphore) Name() string { return s.of().name }
+// Name returns the name that the semaphore was created with.
+func (s *Semaphore) Name() string { return s.inner().name }
 
-// Acquire waits until n permits are free at once, and takes them, or until ctx ends. The options are those of
-// a lock, and so are the errors: ErrNotAcquired when WithWait ran out before enough were free;
-// ctx's error; ErrClosed, ErrInvalidName, ErrInvalidDuration; what Redis said, or that it did not
-// answer. n below 1 is an error; more than the semaphore has is waited for, because some may be added.
-// An error leaves nothing taken.
+// Acquire blocks until n permits are free or ctx is done, and acquires all n atomically.
+// The hold's Unlock releases them. n must be from 1 to 2147483647. If n exceeds the
+// semaphore's size, Acquire waits, because permits may be added.
 //
-// The callers of one client are served in order of arrival, so one that wants many is not overtaken for ever.
+// By default, Acquire waits without a time limit and the watchdog renews the hold until
+// Unlock. It supports WithWait, WithLease and WithMaxHold. The callers in one client's
+// wait queue are served in FIFO order, so smaller requests of that client cannot starve a
+// large one.
+//
+// After an error, the caller holds no permits. The errors are:
+//
+//   - ErrNotAcquired if the wait or ctx's deadline expires while too few permits are
+//     free.
+//   - ErrUnavailable if Redis does not reply.
+//   - ctx's error if ctx is done, alone or together with one of the above.
+//   - ErrClosed, ErrInvalidName or ErrInvalidDuration.
+//   - Redis's own error if it rejects the command.
 func (s *Semaphore) Acquire(ctx context.Context, n int, opts ...locking.AcquireOption) (locking.Hold, error) {
-	return s.of().acquire(ctx, n, opts)
+	return s.inner().acquire(ctx, n, opts)
 }
 
-// TryAcquire is Acquire with a wait and a lease, in Redisson's order. Wait 0 is one attempt, lease 0
-// the watchdog.
+// TryAcquire is like [Semaphore.Acquire] with WithWait(wait) and WithLease(lease). The
+// arguments are in Redisson's order. A wait of 0 makes a single attempt, and a lease of 0
+// lets the watchdog renew the hold.
 func (s *Semaphore) TryAcquire(ctx context.Context, n int, wait, lease time.Duration) (locking.Hold, error) {
 	return s.Acquire(ctx, n, locking.WithWait(wait), locking.WithLease(lease))
 }
 
-// Do acquires n permits, runs fn with the hold's context and gives them back, as Lock.Do does.
-func (s *Semaphore) Do(ctx context.Context, n int, fn func(context.Context) error, opts ...locking.AcquireOption) error {
-	return s.of().during(ctx, n, fn, opts)
+// Do acquires n permits, calls fn with the hold's context, and releases the permits, even
+// if fn panics. It returns the error of [Semaphore.Acquire], or else joins the errors of
+// fn and Unlock, and ErrLost if the hold was lost.
+func (s *Semaphore) Do(
+	ctx context.Context, n int, fn func(context.Context) error, opts ...locking.AcquireOption,
+) error {
+	return s.inner().do(ctx, n, fn, opts)
 }
 
-// AddPermits raises the number of free permits, or lowers it, also below 0. It makes the semaphore if
-// there is none. It also gives back what a Java process has taken: Redisson's release(n) is AddPermits(n).
-// Not so for what a Hold has: Unlock gives that back, and it would be there twice. After ErrUnavailable it may have been done, or may still
-// be: look at Permits before you repeat it.
-func (s *Semaphore) AddPermits(ctx context.Context, n int) error { return s.of().add(ctx, n) }
+// AddPermits adds n to the number of free permits, and creates the semaphore if it does
+// not exist. n may be negative, and so may the result. Its magnitude must be at most
+// 2147483647.
+//
+// AddPermits(n) is the equivalent of Redisson's release(n), so it can return permits that
+// a Java process acquired. Do not use it for the permits of a Hold: Unlock returns those,
+// so they would be added twice.
+//
+// After ErrUnavailable, the change may have been applied, or may still be applied. Check
+// [Semaphore.Permits] before retrying.
+func (s *Semaphore) AddPermits(ctx context.Context, n int) error { return s.inner().add(ctx, n) }
 
-// Permits tells how many permits are free, which is negative after AddPermits took away more than there
-// were, and how many are held by processes of this library; nobody knows how many Java processes hold.
+// Permits returns the number of free permits and the number that holdfast clients hold.
+// Expired permits count as free. free is negative if AddPermits removed more permits than
+// were free. held excludes Java processes, because Redisson does not record holders. Both
+// are 0 for a semaphore that was never set.
 func (s *Semaphore) Permits(ctx context.Context) (free, held int, err error) {
-	return s.of().look(ctx, look)
+	return s.inner().inspect(ctx, inspect)
 }
 
-// TrySetPermits sets the number of permits if nobody has, and tells whether it did. n is at least 1. After ErrUnavailable it may have been
-// done, or may still be: look at Permits.
+// TrySetPermits creates the semaphore with n permits if it does not exist, and reports
+// whether it did. n must be from 1 to 2147483647. If the semaphore was deleted, permits
+// that are still held count against n.
+//
+// After ErrUnavailable, the permits may have been set, or may still be set. Check
+// [Semaphore.Permits].
 func (s *Semaphore) TrySetPermits(ctx context.Context, n int) (bool, error) {
-	return s.of().trySet(ctx, n)
+	return s.inner().trySet(ctx, n)
 }
 
-// DrainPermits takes all permits that are free, in one attempt; the hold's Count tells how many.
-// ErrNotAcquired if none is. It never waits: WithWait, unless it is 0, is an error.
+// DrainPermits acquires all free permits. The hold's Count returns how many. It returns
+// ErrNotAcquired if none is free.
+//
+// It never waits for permits, so WithWait with a positive duration is an error. The other
+// options and errors are those of [Semaphore.Acquire].
 func (s *Semaphore) DrainPermits(ctx context.Context, opts ...locking.AcquireOption) (locking.Hold, error) {
-	ask, err := locking.NewAcquire(opts...)
-	if err == nil && ask.Bounded && ask.Wait != 0 {
+	options, err := locking.NewAcquire(opts...)
+	if err == nil && options.Bounded && options.Wait != 0 {
 		err = errors.New("holdfast: DrainPermits does not support waiting; remove WithWait")
 	}
 	for err == nil {
-		free, _, failed := s.Permits(ctx)
+		free, _, callErr := s.Permits(ctx)
 		switch {
-		case failed != nil:
-			return nil, failed
+		case callErr != nil:
+			return nil, callErr
 		case free <= 0:
 			err = locking.ErrNotAcquired
 			continue
 		}
-		// Whoever gets one meanwhile is first. One that comes back meanwhile may as well have come a moment later.
-		h, failed := s.Acquire(ctx, free, append(slices.Clip(opts), locking.WithWait(0))...)
-		if !errors.Is(failed, locking.ErrNotAcquired) {
-			return h, failed
+		// If another caller takes a permit after Permits, this attempt fails and the loop
+		// reads the number again. A permit that is released after Permits is missed, as
+		// if it had been released just after the drain.
+		h, callErr := s.Acquire(ctx, free, append(slices.Clip(opts), locking.WithWait(0))...)
+		if !errors.Is(callErr, locking.ErrNotAcquired) {
+			return h, callErr
 		}
 	}
 	return nil, &locking.LockError{Op: "drain", Name: s.Name(), Err: err}
 }
 
-// of is what it is made of. One that nobody has made has no client, and its calls say so.
-func (s *Semaphore) of() *pool {
+// inner returns the implementation. For a nil or zero Semaphore, it returns one without a
+// client, whose calls return an error instead of panicking.
+func (s *Semaphore) inner() *pool {
 	if s == nil || s.pool == nil {
 		return New(nil, "", "").pool
 	}
 	return s.pool
 }
 
-// PermitSemaphore is a semaphore each of whose permits has an id and a lease that every process
-// sees. All its methods may be called at once.
+// PermitSemaphore is the counting semaphore that
+// [github.com/holdfast-go/holdfast.Client.PermitSemaphore] returns. Each permit has an ID
+// and a lease that Go and Java processes can see, and any process can release a permit by
+// its ID. It is safe for concurrent use. Calls on a nil or zero PermitSemaphore return an
+// error.
+//
+// See the package documentation for the errors that all methods share.
 type PermitSemaphore struct{ pool *pool }
 
-// mostIDs is how many permits with ids one call may take or release: Redis does nothing else meanwhile.
-const mostIDs = 1000
+// maxIDs is the most permit IDs that one call may acquire or release. It bounds the time
+// for which the script blocks Redis.
+const maxIDs = 1000
 
-// NewPermits makes the permit semaphore of that name, which Redis knows as key.
+// NewPermits returns the permit semaphore with the given name, stored in Redis under key.
+// It is for holdfast's own use. Applications call
+// [github.com/holdfast-go/holdfast.Client.PermitSemaphore].
 func NewPermits(e *engine.Engine, name, key string, opts ...locking.LockOption) *PermitSemaphore {
-	return &PermitSemaphore{newPool(e, name, key, pool{most: mostIDs, driver: func(p permits) engine.Driver { return named{p} }, holders: keys.PermitTimeouts}, opts)}
+	return &PermitSemaphore{newPool(e, name, key, pool{
+		maxPerCall: maxIDs,
+		driver:     func(p permits) engine.Driver { return idDriver{p} },
+		holdersKey: keys.PermitTimeouts,
+	}, opts)}
 }
 
-// Name tells the name as the caller gave it.
-func (s *PermitSemaphore) Name() string { return s.of().name }
+// Name returns the name that the semaphore was created with.
+func (s *PermitSemaphore) Name() string { return s.inner().name }
 
-// Acquire is that of a Semaphore, but for at most 1000 permits.
+// Acquire blocks until n permits are free or ctx is done, and acquires all n atomically.
+// n must be from 1 to 1000. The hold's Owner returns the permit IDs, separated by commas.
+//
+// The options, defaults and errors, including ErrNotAcquired and ErrUnavailable, are
+// those of [Semaphore.Acquire].
 func (s *PermitSemaphore) Acquire(ctx context.Context, n int, opts ...locking.AcquireOption) (locking.Hold, error) {
-	return s.of().acquire(ctx, n, opts)
+	return s.inner().acquire(ctx, n, opts)
 }
 
-// TryAcquire is that of a Semaphore.
+// TryAcquire is like [PermitSemaphore.Acquire] with WithWait(wait) and WithLease(lease).
+// A wait of 0 makes a single attempt, and a lease of 0 lets the watchdog renew the hold.
 func (s *PermitSemaphore) TryAcquire(ctx context.Context, n int, wait, lease time.Duration) (locking.Hold, error) {
 	return s.Acquire(ctx, n, locking.WithWait(wait), locking.WithLease(lease))
 }
 
-// Do is that of a Semaphore.
-func (s *PermitSemaphore) Do(ctx context.Context, n int, fn func(context.Context) error, opts ...locking.AcquireOption) error {
-	return s.of().during(ctx, n, fn, opts)
+// Do acquires n permits, calls fn with the hold's context, and releases the permits, even
+// if fn panics. It returns the error of [PermitSemaphore.Acquire], or else joins the
+// errors of fn and Unlock, and ErrLost if the hold was lost.
+func (s *PermitSemaphore) Do(
+	ctx context.Context, n int, fn func(context.Context) error, opts ...locking.AcquireOption,
+) error {
+	return s.inner().do(ctx, n, fn, opts)
 }
 
-// AddPermits raises the semaphore's size, or lowers it. It makes the semaphore if there is none.
-func (s *PermitSemaphore) AddPermits(ctx context.Context, n int) error { return s.of().add(ctx, n) }
+// AddPermits adds n to the semaphore's size, and creates the semaphore if it does not
+// exist. n may be negative. Its magnitude must be at most 2147483647.
+//
+// After ErrUnavailable, the change may have been applied, or may still be applied. Check
+// [PermitSemaphore.Permits] before retrying.
+func (s *PermitSemaphore) AddPermits(ctx context.Context, n int) error { return s.inner().add(ctx, n) }
 
-// Permits tells how many permits are free, which may be negative, and how many are held, by Go and Java processes alike.
-// Their sum is the semaphore's size.
+// Permits returns the number of free permits and the number that Go and Java processes
+// hold. Their sum is the semaphore's size. Expired permits count as free, and free is
+// negative if the size was reduced below the number held.
 func (s *PermitSemaphore) Permits(ctx context.Context) (free, held int, err error) {
-	return s.of().look(ctx, permitsLook)
+	return s.inner().inspect(ctx, permitsInspect)
 }
 
-// TrySetPermits sets the number of permits if nobody has, and tells whether it did. n is at least 1. After ErrUnavailable it may have been
-// done, or may still be: look at Permits.
+// TrySetPermits creates the semaphore with n permits if it does not exist, and reports
+// whether it did. n must be from 1 to 2147483647. If the semaphore was deleted, permits
+// that are still held count against n.
+//
+// After ErrUnavailable, the permits may have been set, or may still be set. Check
+// [PermitSemaphore.Permits].
 func (s *PermitSemaphore) TrySetPermits(ctx context.Context, n int) (bool, error) {
-	return s.of().trySet(ctx, n)
+	return s.inner().trySet(ctx, n)
 }
 
-// SetPermits makes n the semaphore's size, whatever it was; n is at least 1. Permits that are held count: with
-// fewer than those, none is free until enough have come back.
+// SetPermits sets the semaphore's size to n, and creates the semaphore if it does not
+// exist. n must be from 1 to 2147483647. Held permits count toward the size. If more than
+// n are held, none is free until enough have been released.
+//
+// After ErrUnavailable, the size may have been set, or may still be set. Check
+// [PermitSemaphore.Permits].
 func (s *PermitSemaphore) SetPermits(ctx context.Context, n int) error {
-	p := s.of()
-	if err := p.possible("set permits of", n, math.MaxInt32); err != nil {
+	p := s.inner()
+	if err := p.checkCount("set permits of", n, math.MaxInt32); err != nil {
 		return err
 	}
-	_, err := engine.ExecIdempotent(ctx, p.one, "set permits of", false, func(key, publish, receipt string) script.Op {
-		return sizing(key, n, publish, receipt)
+	_, err := engine.ExecIdempotent(ctx, p.onePermit, "set permits of", false, func(key, publish, receipt string) script.Op {
+		return sizeOp(key, n, publish, receipt)
 	})
 	return err
 }
 
-// Release gives permits back by their ids, whoever took them: Java's ids, or what Owner told. Each argument
-// may have several, with commas between them. What is held is given back in any case; ErrNotHeld if any was not, because it was
-// given back before or its lease has run out. The hold that had a permit, if there is one, learns of it at its next renewal.
-// With no id, a malformed id or more than 1000 ids, it fails and releases nothing.
-// It works with a ctx that has ended, as Unlock does.
+// Release releases permits by their IDs, regardless of which process acquired them. The
+// IDs come from Hold.Owner or from Redisson, and each argument may be a comma-separated
+// list. A hold that had one of the permits is lost at its next renewal.
+//
+// Release returns ErrNotHeld if any permit was already released or has expired, and still
+// releases the others. With no ID, a malformed ID or more than 1000 IDs, it returns an
+// error and releases nothing.
+//
+// Like Unlock, it works even if ctx is done. If Redis does not reply within 3 seconds, it
+// returns ErrUnavailable and retries in the background for 30 seconds.
 func (s *PermitSemaphore) Release(ctx context.Context, ids ...string) error {
-	p := s.of()
+	p := s.inner()
 	var all strings.Builder
-	for _, some := range ids {
-		bytes, ok := raw(some)
+	for _, list := range ids {
+		bytes, ok := decodeIDs(list)
 		if !ok {
-			return fmt.Errorf("release permits of %q: holdfast: invalid permit ID %.80q: must be 32 hexadecimal digits", p.name, some)
+			return fmt.Errorf("release permits of %q: holdfast: invalid permit ID %.80q: must be 32 hexadecimal digits",
+				p.name, list)
 		}
 		all.WriteString(bytes)
 	}
@@ -176,84 +262,93 @@ func (s *PermitSemaphore) Release(ctx context.Context, ids ...string) error {
 	if n == 0 {
 		return fmt.Errorf("release permits of %q: holdfast: no permit ID was given", p.name)
 	}
-	if err := p.possible("release permits of", n, mostIDs); err != nil {
+	if err := p.checkCount("release permits of", n, maxIDs); err != nil {
 		return err
 	}
 	if ctx != nil {
 		ctx = context.WithoutCancel(ctx)
 	}
-	v, err := engine.ExecIdempotent(ctx, p.one, "release permits of", true, func(key, publish, receipt string) script.Op {
+	v, err := engine.ExecIdempotent(ctx, p.onePermit, "release permits of", true, func(key, publish, receipt string) script.Op {
 		return script.Op{
 			Script: permitsRelease, Keys: []string{key, keys.PermitTimeouts(key), receipt},
 			Args: []any{all.String(), publish, keys.SemaphoreChannel(key), 1},
-			Cost: n / idsAtOnce,
+			Cost: n / idsPerCostUnit,
 		}
 	})
-	if err == nil && v != nil && v[0] == -1 { // nil: given back, and the log says that nobody could be told
-		err = &locking.LockError{Op: "release permits of", Name: p.name, Err: fmt.Errorf("%w: %d of %d", locking.ErrNotHeld, v[1], n)}
+	// v is nil if the permits were released but publishing failed, which is logged.
+	if err == nil && v != nil && v[0] == -1 {
+		err = &locking.LockError{
+			Op: "release permits of", Name: p.name,
+			Err: fmt.Errorf("%w: %d of %d", locking.ErrNotHeld, v[1], n),
+		}
 	}
 	return err
 }
 
-func (s *PermitSemaphore) of() *pool {
+// inner is like Semaphore.inner.
+func (s *PermitSemaphore) inner() *pool {
 	if s == nil || s.pool == nil {
 		return NewPermits(nil, "", "").pool
 	}
 	return s.pool
 }
 
-// A pool is what both semaphores are.
+// pool implements both semaphore types.
 type pool struct {
-	engine  *engine.Engine
-	name    string
-	key     string
-	options locking.LockOptions
-	one     *engine.Lock // a permit, as most want it
+	engine    *engine.Engine
+	name      string
+	key       string
+	options   locking.LockOptions
+	onePermit *engine.Lock // the lock for n == 1, cached because it is the common case
 
-	most    int // that one call may take
-	driver  func(permits) engine.Driver
-	holders func(key string) string // the sorted set of those who have some
-	weighty int                     // 1: each has an entry for all of his; 0: an entry is one permit
+	// The remaining fields differ between Semaphore and PermitSemaphore.
+	maxPerCall int
+	driver     func(permits) engine.Driver
+	holdersKey func(key string) string // names the sorted set of holders
+	// weighted is 1 if an entry of the sorted set is "owner/permits", and 0 if each entry
+	// is one permit. It is passed to set.lua.
+	weighted int
 }
 
-func newPool(e *engine.Engine, name, key string, kind pool, opts []locking.LockOption) *pool {
-	p := &kind
+func newPool(e *engine.Engine, name, key string, config pool, opts []locking.LockOption) *pool {
+	p := &config
 	p.engine, p.name, p.key = e, name, key
-	p.options = locking.NewLockOptions("a semaphore", []string{"WithInitialPermits", "WithPolling", "WithRenewedLease"}, opts...)
-	p.one = p.lock(1)
+	p.options = locking.NewLockOptions("a semaphore",
+		[]string{"WithInitialPermits", "WithPolling", "WithRenewedLease"}, opts...)
+	p.onePermit = p.lock(1)
 	return p
 }
 
-// lock is what n permits are to the engine.
+// lock returns an engine lock that stands for n permits.
 func (p *pool) lock(n int) *engine.Lock {
-	some := permits{n: n, initial: p.options.InitialPermits}
+	base := permits{n: n, initial: p.options.InitialPermits}
 	if p.engine != nil {
-		some.telling = p.engine.PublishMode
+		base.publishMode = p.engine.PublishMode
 	}
-	return p.engine.NewLock(p.driver(some), p.name, p.key, p.options)
+	return p.engine.NewLock(p.driver(base), p.name, p.key, p.options)
 }
 
-// possible refuses a number of permits that makes no sense.
-func (p *pool) possible(deed string, n, most int) error {
-	if n < 1 || n > most {
-		return fmt.Errorf("%s %q: holdfast: the number of permits must be between 1 and %d, got %d", deed, p.name, most, n)
+// checkCount returns an error unless n is from 1 to limit.
+func (p *pool) checkCount(opName string, n, limit int) error {
+	if n < 1 || n > limit {
+		return fmt.Errorf("%s %q: holdfast: the number of permits must be between 1 and %d, got %d",
+			opName, p.name, limit, n)
 	}
 	return nil
 }
 
-// acquire takes n permits.
 func (p *pool) acquire(ctx context.Context, n int, opts []locking.AcquireOption) (locking.Hold, error) {
-	if err := p.possible("acquire", n, p.most); err != nil {
+	if err := p.checkCount("acquire", n, p.maxPerCall); err != nil {
 		return nil, err
 	}
-	l := p.one
+	l := p.onePermit
 	if n > 1 {
 		l = p.lock(n)
 	}
 	return l.Lock(ctx, opts...)
 }
 
-func (p *pool) during(ctx context.Context, n int, fn func(context.Context) error, opts []locking.AcquireOption) error {
+func (p *pool) do(ctx context.Context, n int, fn func(context.Context) error, opts []locking.AcquireOption) error {
 	if fn == nil {
 		return engine.NilFuncError(p.name)
 	}
@@ -266,29 +361,30 @@ func (p *pool) during(ctx context.Context, n int, fn func(context.Context) error
 
 func (p *pool) add(ctx context.Context, n int) error {
 	if n < -math.MaxInt32 || n > math.MaxInt32 {
-		return fmt.Errorf("add permits to %q: holdfast: at most %d permits can be added or removed, got %d", p.name, math.MaxInt32, n)
+		return fmt.Errorf("add permits to %q: holdfast: at most %d permits can be added or removed, got %d",
+			p.name, math.MaxInt32, n)
 	}
-	_, err := p.set(ctx, "add permits to", n, onTop)
+	_, err := p.set(ctx, "add permits to", n, addToExisting)
 	return err
 }
 
 func (p *pool) trySet(ctx context.Context, n int) (bool, error) {
-	if err := p.possible("set permits of", n, math.MaxInt32); err != nil {
+	if err := p.checkCount("set permits of", n, math.MaxInt32); err != nil {
 		return false, err
 	}
-	return p.set(ctx, "set permits of", n, ifNone)
+	return p.set(ctx, "set permits of", n, setIfAbsent)
 }
 
-func (p *pool) set(ctx context.Context, deed string, n, how int) (done bool, err error) {
-	v, err := engine.ExecIdempotent(ctx, p.one, deed, false, func(key, publish, receipt string) script.Op {
-		return setting(key, p.holders(key), n, p.weighty, how, publish, receipt)
+func (p *pool) set(ctx context.Context, opName string, n, mode int) (done bool, err error) {
+	v, err := engine.ExecIdempotent(ctx, p.onePermit, opName, false, func(key, publish, receipt string) script.Op {
+		return setOp(key, p.holdersKey(key), n, p.weighted, mode, publish, receipt)
 	})
 	return err == nil && v[1] == 1, err
 }
 
-func (p *pool) look(ctx context.Context, verb *script.Script) (free, held int, err error) {
-	v, err := engine.Query(ctx, p.one, "inspect", func(key string) script.Op {
-		return looking(verb, key, p.holders(key))
+func (p *pool) inspect(ctx context.Context, s *script.Script) (free, held int, err error) {
+	v, err := engine.Query(ctx, p.onePermit, "inspect", func(key string) script.Op {
+		return inspectOp(s, key, p.holdersKey(key))
 	})
 	if err != nil {
 		return 0, 0, err

@@ -1,20 +1,26 @@
--- Set: begin with so many permits, if nobody has set any, or add some. Those that are still held, of a semaphore that was deleted, count.
--- KEYS[1]  name                string: free permits
--- KEYS[2]  holders             as in acquire.lua or permits_acquire.lua
--- KEYS[3]  receipt             string: what this call has answered
--- ARGV[1]  permits             ARGV[2]  1: each holder's entry says how many it has; 0: each is one permit
--- ARGV[3]  PUBLISH, SPUBLISH or BOTH                 ARGV[4]  channel                    ARGV[5]  1: add them to those that there are
--- returns  {1, 1} set, or added; {1, 0} there are some already
+-- Creates a semaphore of either type, or adds permits to it. If the semaphore was
+-- deleted, permits that are still held count against the new number.
+-- KEYS[1]  number of free permits: string
+-- KEYS[2]  holders: as in acquire.lua or permits_acquire.lua
+-- KEYS[3]  receipt: string, this call's result
+-- ARGV[1]  number of permits
+-- ARGV[2]  1: entries of the holders are "owner/permits"; 0: each entry is one permit
+-- ARGV[3]  PUBLISH, SPUBLISH or BOTH
+-- ARGV[4]  channel
+-- ARGV[5]  if the semaphore exists, 1: add the permits; 0: change nothing
+-- Reply    {1, 1}  created or added
+--          {1, 0}  the semaphore already exists
+-- Idempotent: a duplicate within a minute returns the result in the receipt.
 if redis.call('PEXPIRE', KEYS[3], 60000) == 1 then return {1, tonumber(redis.call('GET', KEYS[3]))} end
-local there, free = redis.call('EXISTS', KEYS[1]) == 1, tonumber(ARGV[1])
-if there and ARGV[5] == '0' then
+local exists, free = redis.call('EXISTS', KEYS[1]) == 1, tonumber(ARGV[1])
+if exists and ARGV[5] == '0' then
   redis.call('SET', KEYS[3], 0, 'PX', 60000)
   return {1, 0}
 end
-if there then
+if exists then
   redis.call('SET', KEYS[3], 1, 'PX', 60000)
-  free = redis.pcall('INCRBY', KEYS[1], ARGV[1]) -- keeps a TTL, which Redisson's removes
-  if type(free) == 'table' then -- refused
+  free = redis.pcall('INCRBY', KEYS[1], ARGV[1]) -- keeps the TTL, unlike Redisson
+  if type(free) == 'table' then -- rejected: remove the receipt
     redis.call('DEL', KEYS[3])
     return free
   end

@@ -1,7 +1,11 @@
--- Size: make a semaphore whose permits have ids that large, with those that are held.
--- KEYS[1], KEYS[2] as in permits_acquire.lua            KEYS[3]  receipt: string, there if this call was executed before
--- ARGV[1]  size                ARGV[2]  PUBLISH, SPUBLISH or BOTH         ARGV[3]  channel
--- returns  {1, 0}              executed twice it changes nothing
+-- Sets the size of a PermitSemaphore. Held permits count toward the size.
+-- KEYS[1], KEYS[2]  as in permits_acquire.lua
+-- KEYS[3]  receipt: string, exists if this call was already executed
+-- ARGV[1]  size
+-- ARGV[2]  PUBLISH, SPUBLISH or BOTH
+-- ARGV[3]  channel
+-- Reply    {1, 0}
+-- Idempotent: a duplicate within a minute finds the receipt and changes nothing.
 if redis.call('PEXPIRE', KEYS[3], 60000) == 1 then return {1, 0} end
 local time = redis.call('TIME')
 redis.call('ZREMRANGEBYSCORE', KEYS[2], 0, time[1] * 1000 + math.floor(time[2] / 1000))
