@@ -1,23 +1,57 @@
-// Package latch has Redisson's count-down latch: whoever waits goes on once it has been counted down to 0.
+// Package latch implements the countdown latch that
+// [github.com/holdfast-go/holdfast.Client.CountDownLatch] returns, compatible with
+// Redisson's RCountDownLatch. A latch is not a lock. Like a sync.WaitGroup across
+// processes, it blocks [Latch.Wait] until its count reaches zero.
 //
-// # What it promises
+//	parts := client.CountDownLatch("latch:import:7")
 //
-// A call counts once, whatever the network loses: it leaves a receipt, which a copy finds that comes within a minute. No copy is sent later than 45 seconds
-// after the call began, also by a process that stood still.
-// Who waits goes on though the message was lost, the latch was deleted, or Redis lost it, or it was set again before he looked.
+// A latch that was never set has a count of zero, so call [Latch.TrySetCount] before any
+// process waits or counts down. The only supported lock option is WithPolling.
 //
-// # In Redis
+// # Guarantees
 //
-//	run                                    string    the count; no key: 0
-//	redisson_countdownlatch__channel__{run} channel  "0" when it is open, "1" when it is set
-//	holdfast_opened:{run}                  string    the round: a random number, another one whenever it is set or comes to 0; for a day
-//	holdfast_works:{run}                   set       the works that have counted it down by name, while it is above 0; for 30 days after the last
-//	holdfast_done:{run}:…                  string    the receipt of a call, for a minute
+// Retries do not make a call count twice. The first execution stores a receipt in Redis
+// for a minute, and duplicates find it. The client sends no retry later than 45 seconds
+// after the call began, even if the process was paused. A call can therefore count twice
+// only if the network delays a duplicate by 15 seconds or more.
 //
-// Those that begin with holdfast_ are ours, and a Java process needs none of them. Redisson puts braces around every name for its channel. On a cluster a name with braces of
-// its own would have it in another slot, where a script cannot tell of it, so such a latch has a channel of ours, and Java cannot use it at all.
+// A waiter does not depend on the pub/sub notification, because it also reads the count
+// at least every 5 seconds (with WithPolling, as the policy specifies). It also returns
+// if the latch is deleted, if Redis loses it, or if the count reached zero and was set
+// again before the waiter's next read.
 //
-// # What is different from Redisson, and why
+// # Errors
 //
-// There a deleted latch leaves its waiters waiting, and so does a message that is lost.
+// All methods that contact Redis return ErrUnavailable if it does not reply, ErrClosed if
+// the client is closed, ErrInvalidName for an invalid name, and Redis's own error if it
+// rejects the command. All except Wait wait for Redis for at most 3 seconds. Test for
+// these errors with errors.Is.
+//
+// # Redis keys
+//
+// For a latch named "run":
+//
+//	run
+//		string: the count; a missing key means 0
+//	redisson_countdownlatch__channel__{run}
+//		channel: "0" when the count reaches zero, "1" when it is set
+//	holdfast_opened:{run}
+//		string: the generation, a random number that changes whenever the count
+//		is set or reaches zero; expires after a day
+//	holdfast_works:{run}
+//		set: the work names passed to CountDownOnce while the count is above
+//		zero; expires 30 days after the last such call
+//	holdfast_done:{run}:…
+//		string: the receipt of one call; expires after a minute
+//
+// Redisson does not use or need the keys that start with holdfast_.
+//
+// Redisson puts braces around every name to form the channel. On a cluster, a name with
+// braces of its own would then have its channel in another slot, where a script cannot
+// publish. Such a latch uses a holdfast-specific channel, and Java processes cannot use
+// it at all.
+//
+// # Differences from Redisson
+//
+// Redisson's waiters keep waiting if the latch is deleted or the notification is lost.
 package latch

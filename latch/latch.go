@@ -23,99 +23,135 @@ var (
 	setSource string
 	//go:embed delete.lua
 	deleteSource string
-	//go:embed look.lua
-	lookSource string
+	//go:embed inspect.lua
+	inspectSource string
 
 	countDown = script.New("latch.count_down", countDownSource)
 	set       = script.New("latch.set", setSource)
 	remove    = script.New("latch.delete", deleteSource)
-	look      = script.New("latch.look", lookSource)
+	inspect   = script.New("latch.look", inspectSource)
 )
 
-// Verbs are the scripts of this kind.
-func Verbs() []*script.Script { return []*script.Script{countDown, set, remove, look} }
+// Verbs returns the Lua scripts of the latch. It is for holdfast's own use. Applications
+// call [github.com/holdfast-go/holdfast.Client.CountDownLatch].
+func Verbs() []*script.Script { return []*script.Script{countDown, set, remove, inspect} }
 
-// Latch lets those who wait go on once it has been counted down to 0. All its methods may be called at once.
+// Latch is the countdown latch that
+// [github.com/holdfast-go/holdfast.Client.CountDownLatch] returns. It is safe for
+// concurrent use. Calls on a nil or zero Latch return an error.
+//
+// See the package documentation for the errors that all methods share.
 type Latch struct {
-	line   *engine.Lock
+	lock   *engine.Lock // never acquired; supplies the name, key and options
 	driver driver
 }
 
-// New makes the latch of that name, which Redis knows as key.
+// New returns the latch with the given name, stored in Redis under key. It is for
+// holdfast's own use. Applications call
+// [github.com/holdfast-go/holdfast.Client.CountDownLatch].
 func New(e *engine.Engine, name, key string, opts ...locking.LockOption) *Latch {
 	options := locking.NewLockOptions("a latch", []string{"WithPolling"}, opts...)
 	d := driver{engine: e}
 	return &Latch{e.NewLock(d, name, key, options), d}
 }
 
-// of is the latch itself. One that nobody has made has no client, and its calls say so.
-func (l *Latch) of() *Latch {
-	if l == nil || l.line == nil {
+// orInvalid returns l. For a nil or zero Latch, it returns one without a client, whose
+// calls return an error instead of panicking.
+func (l *Latch) orInvalid() *Latch {
+	if l == nil || l.lock == nil {
 		return New(nil, "", "")
 	}
 	return l
 }
 
-// Name tells the name as the caller gave it.
-func (l *Latch) Name() string { return l.of().line.Name() }
+// Name returns the name that the latch was created with.
+func (l *Latch) Name() string { return l.orInvalid().lock.Name() }
 
-// TrySetCount sets the count if it is 0, and tells whether it did: if not, an earlier run of that name has
-// not ended, and its count goes on. n is from 1 to 2147483647. After ErrUnavailable it may have been set: look at Count.
+// TrySetCount sets the count to n if it is zero, and reports whether it did. A result of
+// false means that an earlier run with this name has not finished, and its count is
+// unchanged. n must be from 1 to 2147483647.
+//
+// After ErrUnavailable, the count may have been set. Check [Latch.Count].
 func (l *Latch) TrySetCount(ctx context.Context, n int) (bool, error) {
 	if n < 1 || n > math.MaxInt32 {
 		return false, fmt.Errorf("set %q: holdfast: count must be between 1 and %d, got %d", l.Name(), math.MaxInt32, n)
 	}
-	v, err := l.once(ctx, "set", set, false, n)
+	v, err := l.exec(ctx, "set", set, false, n)
 	return err == nil && v == 1, err
 }
 
-// CountDown takes 1 off the count, and at 0 lets all go on who wait. At 0 already it does nothing. One call counts
-// once, however often the network makes it send; two calls count twice, also for the same work. So a worker that is
-// run again after a failure calls it when the work is done, not by defer.
+// CountDown decrements the count, and wakes all waiters when it reaches zero. It does
+// nothing if the count is already zero.
 //
-// It works with a ctx that has ended, as Unlock does: it has a time limit of its own, 3 seconds. When Redis does not answer by then it returns
-// ErrUnavailable and goes on trying in the background for half a minute. So do not call it again for the same thing, nor return that error to a
-// queue that would. It gives up if the process ends, or stands still for most of a minute: then nobody knows whether it has counted.
+// One call counts once, even if the client has to retry it. Two calls count twice, even
+// for the same work. A worker that is restarted after a failure should therefore call
+// CountDown when its work is done and not in a defer, or use [Latch.CountDownOnce].
 //
-// If the client is closed meanwhile, Close and this call wait for Redis for 3 seconds. ErrClosed alone means that it has not counted; with
-// ErrUnavailable too, nobody knows.
+// Like Unlock, CountDown works even if ctx is done. If Redis does not reply within 3
+// seconds, it returns ErrUnavailable and retries in the background for 30 seconds. Do not
+// call it again for the same work, and do not return that error to a job queue that
+// would. The retries stop if the process exits or is paused for most of a minute, and the
+// outcome is then unknown.
+//
+// If the client is closed during the call, both Close and CountDown wait up to 3 seconds
+// for Redis. An error that matches only ErrClosed means that the call did not count. If
+// it also matches ErrUnavailable, the outcome is unknown.
 func (l *Latch) CountDown(ctx context.Context) error {
-	_, err := l.once(detached(ctx), "count down", countDown, true, "")
+	_, err := l.exec(withoutCancel(ctx), "count down", countDown, true, "")
 	return err
 }
 
-// CountDownOnce is CountDown for a piece of work that may be run again: it counts once for each work, whoever calls it and however often, for as
-// long as the latch is above 0. Works are forgotten 30 days after the last call. work is a name of the caller's, from 1 to 512 bytes.
+// CountDownOnce is an idempotent [Latch.CountDown] for work that may run more than once.
+// While the count is above zero, each work name counts once, however many calls or
+// processes report it. work is chosen by the caller and must be 1 to 512 bytes long.
+// Redis forgets the names 30 days after the last call.
 //
-// Where Java processes open a latch and set it again, give each run a latch of its own name: works of the run before would not count.
+// Timeouts and errors are those of CountDown, but it is safe to call again after an
+// error.
+//
+// If Java processes count the latch down to zero and set it again, use a new latch name
+// for each run. Otherwise the work names of the previous run remain and do not count
+// again.
 func (l *Latch) CountDownOnce(ctx context.Context, work string) error {
 	if len(work) < 1 || len(work) > keys.MaxName {
-		return fmt.Errorf("count down %q: holdfast: work name must be 1 to %d bytes long, got %d", l.Name(), keys.MaxName, len(work))
+		return fmt.Errorf("count down %q: holdfast: work name must be 1 to %d bytes long, got %d",
+			l.Name(), keys.MaxName, len(work))
 	}
-	_, err := l.once(detached(ctx), "count down", countDown, true, work)
+	_, err := l.exec(withoutCancel(ctx), "count down", countDown, true, work)
 	return err
 }
 
-// Count tells how often CountDown has still to be called.
+// Count returns the current count. It is 0 for a latch that was never set or was deleted.
 func (l *Latch) Count(ctx context.Context) (int, error) {
-	v, err := engine.Query(ctx, l.of().line, "inspect", looks)
+	v, err := engine.Query(ctx, l.orInvalid().lock, "inspect", inspectOp)
 	if err != nil {
 		return 0, err
 	}
 	return int(v[0]), nil
 }
 
-// Wait waits until the count is 0, and returns nil; or until ctx ends, and returns its error. It also returns nil if the count has been 0 since
-// its first look and was set again, also where Redis had lost it; unless Java processes alone did all that between two looks.
-// ErrClosed when the client is closed; ErrNotAcquired when the policy of WithPolling stops; what Redis said where it refuses.
+// Wait blocks until the count is zero, and then returns nil. It also returns nil if,
+// since Wait first read the count, the latch reached zero or was lost by Redis and was
+// then set again. It misses that only if Java processes alone did both between two of its
+// reads.
+//
+// Wait has no timeout other than ctx, and keeps retrying while Redis is unreachable. The
+// errors are:
+//
+//   - ctx's error if ctx is done, together with ErrUnavailable if Redis was not replying.
+//   - ErrNotAcquired if the policy of WithPolling stops.
+//   - ErrClosed if the client is closed.
+//   - Redis's own error if it rejects the command.
 func (l *Latch) Wait(ctx context.Context) error {
-	first := int64(-1) // the round at the first look
-	err := engine.AwaitCondition(ctx, l.of().line, looks, func(v []int64) bool {
-		count, round := v[0], v[1]
+	first := int64(-1) // the generation in the first reply
+	err := engine.AwaitCondition(ctx, l.orInvalid().lock, inspectOp, func(v []int64) bool {
+		count, generation := v[0], v[1]
 		if first < 0 {
-			first = round
+			first = generation
 		}
-		return count <= 0 || round != 0 && round != first // 0: that is forgotten by now
+		// A generation of 0 means that its key is missing, not that the latch has
+		// changed.
+		return count <= 0 || generation != 0 && generation != first
 	})
 	if err != nil {
 		return &locking.LockError{Op: "wait for", Name: l.Name(), Err: err}
@@ -123,35 +159,43 @@ func (l *Latch) Wait(ctx context.Context) error {
 	return nil
 }
 
-// Delete removes the latch, which lets all go on who wait, and tells whether there was one.
+// Delete removes the latch and reports whether it existed. All waiters return as if the
+// count had reached zero. After ErrUnavailable, the latch may have been deleted.
 func (l *Latch) Delete(ctx context.Context) (bool, error) {
-	v, err := l.once(ctx, "delete", remove, false, "")
+	v, err := l.exec(ctx, "delete", remove, false, "")
 	return err == nil && v == 1, err
 }
 
-func (l *Latch) once(ctx context.Context, deed string, verb *script.Script, insist bool, arg any) (int64, error) {
-	l = l.of()
-	v, err := engine.ExecIdempotent(ctx, l.line, deed, insist, func(key, publish, receipt string) script.Op {
-		return l.driver.op(verb, key, publish, receipt, arg)
+// exec runs a script that stores a receipt, and returns the second number of its reply.
+func (l *Latch) exec(
+	ctx context.Context, opName string, s *script.Script, retryInBackground bool, arg any,
+) (int64, error) {
+	l = l.orInvalid()
+	v, err := engine.ExecIdempotent(ctx, l.lock, opName, retryInBackground, func(key, publish, receipt string) script.Op {
+		return l.driver.op(s, key, publish, receipt, arg)
 	})
 	if err != nil || v == nil {
-		return 1, err // it was done, and the log says that nobody could be told
+		// Without an error, v is nil if the script succeeded but publishing failed, which
+		// is logged.
+		return 1, err
 	}
 	return v[1], nil
 }
 
-func looks(key string) script.Op {
-	return script.Op{Script: look, Keys: []string{key, keys.LatchGeneration(key)}}
+func inspectOp(key string) script.Op {
+	return script.Op{Script: inspect, Keys: []string{key, keys.LatchGeneration(key)}}
 }
 
-func detached(ctx context.Context) context.Context {
+func withoutCancel(ctx context.Context) context.Context {
 	if ctx == nil {
-		return nil // an error, as everywhere
+		return nil // the engine reports a nil context as an error
 	}
 	return context.WithoutCancel(ctx)
 }
 
-// driver tells the engine what a latch's channel is. Nobody ever holds a latch, and so the rest of a driver is missing.
+// driver gives the engine the latch's channel and the operations for Client.Check. A
+// latch is never acquired, so the embedded engine.Driver is nil and its other methods are
+// never called.
 type driver struct {
 	engine.Driver
 	engine *engine.Engine
@@ -163,27 +207,32 @@ func (driver) Kind() string             { return "latch" }
 func (driver) Sharing() holding.Sharing { return holding.Shared }
 func (driver) Side() waitline.Side      { return "latch" }
 
-// Channel is the latch's. For a name with braces it matters whether the servers are a cluster. Of a Redis client whose type we do not know only they
-// can tell, and are asked once.
+// Channel returns the latch's channel. For a name with braces, it depends on whether
+// Redis is a cluster. If the type of the go-redis client does not reveal that, the engine
+// queries the server once.
 func (d driver) Channel(key, _ string) string {
-	cluster := strings.ContainsAny(key, "{}") && d.engine != nil && (d.engine.PublishMode.IsCluster() || d.engine.Mode() == "cluster")
+	cluster := strings.ContainsAny(key, "{}") && d.engine != nil &&
+		(d.engine.PublishMode.IsCluster() || d.engine.Mode() == "cluster")
 	return keys.LatchChannel(key, cluster)
 }
 
-// Trial sets a latch, looks at it and counts it down.
+// CheckOps returns the operations with which Client.Check tests ACL permissions: set,
+// inspect, count down and delete.
 func (d driver) CheckOps(key, _, publish string) []script.Op {
-	op := func(verb *script.Script, id string, arg any) script.Op {
-		return d.op(verb, key, publish, keys.Receipt(key, id), arg)
+	op := func(s *script.Script, id string, arg any) script.Op {
+		return d.op(s, key, publish, keys.Receipt(key, id), arg)
 	}
-	return []script.Op{op(set, "1", 1), looks(key), op(countDown, "2", "work"), op(remove, "3", "")}
+	return []script.Op{op(set, "1", 1), inspectOp(key), op(countDown, "2", "work"), op(remove, "3", "")}
 }
 
-// round is a number that hardly any other round of any latch has: none that Redis has lost, nor one that another client begins at this moment.
-func round() int64 { return 1e12 + rand.Int64N(9e12) }
+// newGeneration returns a random 13-digit number. Unlike a counter, it is very unlikely
+// to repeat a generation that Redis has lost or that another client is starting
+// concurrently.
+func newGeneration() int64 { return 1e12 + rand.Int64N(9e12) }
 
-func (d driver) op(verb *script.Script, key, publish, receipt string, arg any) script.Op {
+func (d driver) op(s *script.Script, key, publish, receipt string, arg any) script.Op {
 	return script.Op{
-		Script: verb, Keys: []string{key, receipt, keys.LatchGeneration(key), keys.LatchWorkIDs(key)},
-		Args: []any{publish, d.Channel(key, ""), arg, round()},
+		Script: s, Keys: []string{key, receipt, keys.LatchGeneration(key), keys.LatchWorkIDs(key)},
+		Args: []any{publish, d.Channel(key, ""), arg, newGeneration()},
 	}
 }
