@@ -218,7 +218,7 @@ func TestSlotOfNobody(t *testing.T) {
 	redistest.Eventually(t, patience, "some refusals", func() bool {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		return s.topic.refusals.failures >= 6
+		return s.topic.retryBackoff.failures >= 6
 	})
 	if s.Confirmed() || taken(s) {
 		t.Error("woken by a refusal that is not for good")

@@ -1,53 +1,72 @@
-// Package pubsub is the subscription manager: it wakes those who wait for a
-// channel. One a client, shared by all its locks; it knows no lock kind.
+// Package pubsub is used internally by holdfast.Client; programs do not need it. It is
+// exported only for compatibility.
 //
-// # What it promises
+// A [Manager] maintains the Redis pub/sub subscriptions of one client and wakes the
+// goroutines that wait for a notification. All locks of the client share it, and it is
+// independent of the lock type.
 //
-// A Subscription's wake-up is sticky: it stays until somebody takes it. There is
-// one after every message, after every confirmation by the server (the first one
-// and each one after a reconnection, since messages may have been lost before it),
-// when Redis refuses the channel for good, and when the manager closes. So whoever
-// looks after each wake-up misses nothing that happens while the server is reachable.
-// Wake-ups are hints: one too many costs one look.
+// # Guarantees
 //
-// A server that stops answering is noticed within Config.Silence and replaced, also
-// when its connection stays open.
+// A [Subscription] receives a wake-up:
 //
-// # Why not go-redis's channel
+//   - after every message on its channel;
+//   - whenever the server confirms the subscription, both initially and after each
+//     reconnection, because earlier messages may have been missed;
+//   - when Redis permanently refuses the channel (see [Subscription.Err]);
+//   - when the Manager is closed.
 //
-// PubSub.Channel only writes its PINGs and never asks for a PONG, so it stays deaf on
-// a half-open connection; it tells nothing of reconnections; and after a slot has
-// moved a sharded subscription is dead. So the manager reads frames itself.
+// A wake-up stays pending until it is received. A waiter that checks its condition after
+// every wake-up therefore misses no change while the server is reachable. Wake-ups are
+// only hints. A spurious one, for example from a forged notification, costs the waiter
+// one extra check in Redis.
 //
-//	Manager   topics by channel; the router decides which server has a channel
-//	topic     one channel: its subscriptions, whether the server has confirmed it
-//	session   one connection to one server, for the life of one redis.PubSub
+// If a server stops responding, the Manager detects that within [Config.Silence] and
+// replaces the connection, even if the connection is still open.
 //
-// # A session
+// # Why the Manager reads connections itself
 //
-// A session is never mended: whatever goes wrong ends it, and its topics are routed
-// anew after a short pause, which grows while a server's sessions do not last. Its
-// writer writes, its reader reads, and either may be held up by go-redis's mutex. So
-// the guard, which touches no network, looks when the last frame came, asks the writer
-// for a PING, and ends the session when no answer comes, whatever the other two are
-// stuck in. Then it closes the connection.
+// PubSub.Channel in go-redis has three limitations. It sends PING but does not require a
+// PONG, so it never detects a half-open connection. It does not report reconnections. And
+// it does not restore a sharded subscription after its slot has moved. The Manager
+// therefore reads the frames (replies and messages) from the connection itself.
 //
-// go-redis would replace a lost connection by itself, under our feet. It is not given
-// the means: once the first command is written, the PubSub gets a context that has
-// ended, with which it reads and writes but cannot dial.
+// # Design
 //
-// Replies come in the order of commands. The session keeps what it expects in that
-// order, so that an error belongs to the channels of one command: a channel that
-// this user may not read fails alone.
+//	topic     one channel, its Subscriptions, and whether the server has confirmed it
+//	session   one connection to one server, for the lifetime of one redis.PubSub
+//	router    the goroutine that assigns topics to sessions and drops idle topics
+//	finder    looks up the server of a channel for the router
 //
-// # Life of a topic
+// The router starts with the first subscription and runs until [Manager.Close]. It moves
+// each topic through these states:
 //
-//	wanted -> asked -> confirmed -> (no subscription for Config.Linger) -> gone
-//	  ^         |          |
-//	  +---------+----------+   session ended, slot moved, channel refused
+//	pending -> requested -> confirmed -> (no Subscription for Config.Linger) -> dropped
+//	   ^           |            |
+//	   +-----------+------------+   session ended, slot moved, or channel refused
+//
+// # Sessions
+//
+// A session is never repaired. Any connection failure ends it, and its topics are routed
+// again after a backoff, which grows while sessions to that server keep failing quickly.
+//
+// A session has three goroutines: a writer, a reader and a monitor. The writer and the
+// reader can both block on a mutex inside go-redis, so neither can enforce a timeout. The
+// monitor does no network I/O. It checks when the last frame arrived, queues a PING for
+// the writer, and ends the session if no reply arrives, even if the other two are
+// blocked. The writer then closes the connection.
+//
+// By default, go-redis replaces a lost connection and resubscribes, which would produce
+// confirmations that the session does not expect. To prevent that, the session passes an
+// already canceled context to every call after its first command. With that context,
+// go-redis can read and write but cannot dial.
+//
+// Redis replies in command order. The session records the expected replies in the same
+// order, so it can attribute an error to the channels of one command. If there are
+// several, it retries them individually, so a channel that the ACL denies does not make
+// others fail.
 //
 // # Lock order
 //
-// There is one mutex, Manager.mu. Nothing waits for the network with it held, and
-// the user's functions are called without it (see Manager.unlock).
+// One mutex, Manager.mu, guards all topics and sessions. It is never held during network
+// I/O or while a callback runs (see Manager.unlock).
 package pubsub

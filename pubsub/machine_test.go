@@ -91,8 +91,8 @@ func (x *machine) check(t *rapid.T) {
 	if sum := x.sum.Load(); sum != int64(confirmed) {
 		t.Fatalf("Changed adds up to %d, want %d", sum, confirmed)
 	}
-	if len(x.m.topics) > len(channels) || x.m.idle.Len() > len(channels) || len(x.m.sessions) > 1 || len(x.m.wanted) > 0 {
-		t.Fatalf("%d topics, %d idle, %d sessions, %d wanted", len(x.m.topics), x.m.idle.Len(), len(x.m.sessions), len(x.m.wanted))
+	if len(x.m.topics) > len(channels) || x.m.idle.Len() > len(channels) || len(x.m.sessions) > 1 || len(x.m.pending) > 0 {
+		t.Fatalf("%d topics, %d idle, %d sessions, %d wanted", len(x.m.topics), x.m.idle.Len(), len(x.m.sessions), len(x.m.pending))
 	}
 }
 
@@ -160,7 +160,7 @@ func (x *machine) end(t *rapid.T) {
 			t.Fatal("Close did not wake everybody")
 		}
 	}
-	if n := len(x.m.topics) + len(x.m.sessions) + x.m.idle.Len() + len(x.m.resting) + len(x.server.conns) + int(x.sum.Load()); n != 0 {
+	if n := len(x.m.topics) + len(x.m.sessions) + x.m.idle.Len() + len(x.m.delayed) + len(x.server.conns) + int(x.sum.Load()); n != 0 {
 		t.Fatalf("%d things are left after Close, want none", n)
 	}
 	_ = x.rdb.Close()

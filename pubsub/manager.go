@@ -10,72 +10,78 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// Config changes a Manager. The zero value works.
+// Config configures a Manager. The zero value is valid.
 type Config struct {
-	// Sharded tells whether to subscribe with SSUBSCRIBE; it is asked before the
-	// first subscription, and again after an error. nil: never.
-	// It must return when its ctx ends. To any client but a *redis.ClusterClient it means nothing.
+	// Sharded reports whether to subscribe with SSUBSCRIBE. It is called before the first
+	// subscription, and again for as long as it returns an error. It must return when ctx
+	// is done. If Sharded is nil, or the client is not a *redis.ClusterClient, the
+	// Manager uses SUBSCRIBE.
 	Sharded func(ctx context.Context) (bool, error)
-	// Ways tells how to subscribe, with any client, and takes the place of Sharded: it is asked when
-	// that would be.
+	// Ways selects the subscribe commands for any type of client. If it is set, it is
+	// called instead of Sharded, under the same rules.
 	Ways func(ctx context.Context) (Ways, error)
-	// Silence is how long a server may send nothing, not even a PONG, or leave a command
-	// unanswered, before its connection is replaced; a dial counts as silence. Defaults
-	// to 3 seconds.
+	// Silence is the timeout after which a connection is replaced because the server has
+	// sent nothing, not even a PONG, or has not replied to a command. Time spent dialing
+	// counts toward it. The default is 3 seconds.
 	Silence time.Duration
-	// Linger is how long a channel stays subscribed after its last Subscription was
-	// closed. Defaults to 1 second.
+	// Linger is how long a channel stays subscribed after its last Subscription is
+	// closed. The default is 1 second.
 	Linger time.Duration
-	// Logger hears of lost connections, of many in a row only the 1st, 2nd, 4th, 8th,
-	// and so on. Defaults to none.
+	// Logger receives warnings about lost connections and failed server lookups. Of
+	// consecutive failures, only the 1st, 2nd, 4th, 8th and so on are logged. By default,
+	// nothing is logged.
 	Logger *slog.Logger
-	// Changed is told how many channels are subscribed more than before, or less
-	// (negative). Calls may overlap; their sum is the number of subscribed channels.
+	// Changed is called with the change in the number of subscribed channels, which may
+	// be negative. It may be called concurrently. The sum of all deltas is the current
+	// number. With [Both], a channel counts once for each subscribe command.
 	Changed func(delta int)
 }
 
-// A Manager keeps the subscriptions of one client. All its methods may be called at
-// once.
+// A Manager maintains the subscriptions of one client. It is safe for concurrent use.
 type Manager struct {
 	rdb    redis.UniversalClient
 	config Config
 	finder *finder
-	find   func(ctx context.Context, channel string, twin bool) (server, error) // the finder's, for the router
+	// findServer is finder.serverOf, except in tests. Only the router calls it.
+	findServer func(ctx context.Context, channel string, twin bool) (server, error)
 
-	ctx    context.Context // ends with Close
-	cancel context.CancelFunc
-	spent  context.Context // has ended: reads and writes, but dials no more
-	rouse  chan struct{}   // capacity 1: the router has something to do
-	wg     sync.WaitGroup  // every goroutine
+	ctx        context.Context // canceled by Close
+	cancel     context.CancelFunc
+	noDialCtx  context.Context // already canceled: go-redis can do I/O but not dial
+	routerWake chan struct{}   // capacity 1; signals that the router has work
+	wg         sync.WaitGroup  // the router and all session goroutines
 
-	mu       sync.Mutex // guards what follows, and all topics and sessions; see unlock
-	topics   map[string]*topic
-	wanted   []*topic  // to be routed now
-	resting  []*topic  // to be routed when their pauses are over
-	restedAt time.Time // when the first of them is due; zero: none rests
-	idle     list.List // of *topic: those without subscription, the longest first
-	sessions map[string]*session
-	failures map[string]*backoff // of sessions, by server
-	started  bool
-	closed   bool
-	delta    int       // what Changed has not been told yet
-	warnings []warning // what Logger has not been told yet
-	messages []message // what who hears them has not been told yet
+	// mu guards the fields below and all topics and sessions. Code that may queue a
+	// callback must release it with unlock.
+	mu          sync.Mutex
+	topics      map[string]*topic
+	pending     []*topic  // to be routed immediately
+	delayed     []*topic  // to be routed at their retryAt
+	nextRetryAt time.Time // earliest retryAt in delayed; zero if there is none
+	idle        list.List // of *topic without Subscriptions, longest idle first
+	sessions    map[string]*session
+	failures    map[string]*backoff // session failures by server name
+	started     bool
+	closed      bool
+	delta       int        // queued for Config.Changed
+	warnings    []warning  // queued for Config.Logger
+	deliveries  []delivery // queued for the callbacks of Hear and Follow
 }
 
-// A message is what was published, for who hears it.
-type message struct {
-	text  string
-	heard func(text string)
+// A delivery is a queued call to a callback of Hear or Follow.
+type delivery struct {
+	payload string
+	handler func(payload string)
 }
 
-// A warning is one line for the Logger.
+// A warning is a queued log message.
 type warning struct {
 	msg string
 	err error
 }
 
-// New makes a manager. It does nothing until the first Subscribe.
+// New returns a Manager that subscribes through rdb. It opens no connection and starts no
+// goroutine until the first subscription.
 func New(rdb redis.UniversalClient, config Config) *Manager {
 	if config.Silence <= 0 {
 		config.Silence = 3 * time.Second
@@ -90,24 +96,25 @@ func New(rdb redis.UniversalClient, config Config) *Manager {
 		config.Changed = func(int) {}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	spent, spend := context.WithCancel(ctx)
-	spend()
-	f := &finder{rdb: rdb, ask: waysOf(rdb, config)}
+	noDialCtx, cancelNoDial := context.WithCancel(ctx)
+	cancelNoDial()
+	f := &finder{rdb: rdb, resolveWays: waysResolver(rdb, config)}
 	return &Manager{
-		rdb: rdb, config: config, ctx: ctx, cancel: cancel, spent: spent,
-		finder: f, find: f.serverOf,
-		rouse:    make(chan struct{}, 1),
-		topics:   map[string]*topic{},
-		sessions: map[string]*session{},
-		failures: map[string]*backoff{},
+		rdb: rdb, config: config, ctx: ctx, cancel: cancel, noDialCtx: noDialCtx,
+		finder: f, findServer: f.serverOf,
+		routerWake: make(chan struct{}, 1),
+		topics:     map[string]*topic{},
+		sessions:   map[string]*session{},
+		failures:   map[string]*backoff{},
 	}
 }
 
-// unlock frees the mutex, and then tells the user's functions what has happened
-// under it: they may take their time, or call the manager.
+// unlock releases m.mu and then runs the callbacks that were queued while it was held.
+// Callbacks can therefore be slow, or call the Manager, without blocking other users of
+// the mutex.
 func (m *Manager) unlock() {
-	delta, warnings, messages := m.delta, m.warnings, m.messages
-	m.delta, m.warnings, m.messages = 0, nil, nil
+	delta, warnings, deliveries := m.delta, m.warnings, m.deliveries
+	m.delta, m.warnings, m.deliveries = 0, nil, nil
 	m.mu.Unlock()
 	if delta != 0 {
 		m.config.Changed(delta)
@@ -115,69 +122,81 @@ func (m *Manager) unlock() {
 	for _, w := range warnings {
 		m.config.Logger.Warn("holdfast: "+w.msg, "error", w.err)
 	}
-	for _, f := range messages {
-		f.heard(f.text)
+	for _, d := range deliveries {
+		d.handler(d.payload)
 	}
 }
 
-// warn has the Logger told. Under m.mu.
+// warn queues a warning, unless the Manager is closed. m.mu must be held.
 func (m *Manager) warn(msg string, err error) {
 	if !m.closed {
 		m.warnings = append(m.warnings, warning{msg, err})
 	}
 }
 
-// A topic is one channel. It is in one place: with a session, among the wanted or the
-// resting, or in the router's hands. Guarded by Manager.mu.
+// A topic is the state of one channel. At any time it is in one place: assigned to a
+// session, in Manager.pending, in Manager.delayed, or being routed. It is guarded by
+// Manager.mu.
 type topic struct {
-	channel   string
-	heard     func(string) // nil: what is published there does not matter
-	missed    func()       // nil: nor does what was published while nobody heard it
-	known     bool         // the server has confirmed it before
-	subs      map[*Subscription]struct{}
-	session   *session // where it is asked for or confirmed
-	confirmed bool
-	alone     bool          // ask for it in a command of its own: one with others was refused
-	err       error         // Redis refused it for good
-	rest      time.Time     // not to be routed before
-	refusals  backoff       // of other kinds, since it was confirmed
-	twin      *topic        // the same channel in the other way, for the same subscriptions; nil: one way is enough
-	second    bool          // it is such a twin
-	idle      *list.Element // nil: it has subscriptions
+	channel       string
+	onMessage     func(string) // set by Hear and Follow; may be nil
+	onResubscribe func()       // set by Follow; may be nil
+	everConfirmed bool         // the server has confirmed it at least once
+	subs          map[*Subscription]struct{}
+	session       *session // where it is requested or confirmed; nil if unassigned
+	confirmed     bool
+	// unbatched makes the topic use a separate command, because a command that included
+	// it was refused.
+	unbatched    bool
+	err          error     // the permanent refusal by Redis, if any
+	retryAt      time.Time // not to be routed before this time
+	retryBackoff backoff   // temporary refusals since the last confirmation
+	// twin is the SSUBSCRIBE topic of a channel that is subscribed with Both, and
+	// otherwise nil. It shares subs with this topic and is not in Manager.topics.
+	twin      *topic
+	isTwin    bool          // this topic is the twin of another
+	idle      *list.Element // its element in Manager.idle; nil if it has Subscriptions
 	idleSince time.Time
 }
 
-// A Subscription is one waiter's interest in a channel.
+// A Subscription delivers the wake-ups of one channel to one waiter. It is safe for
+// concurrent use.
 type Subscription struct {
 	manager *Manager
 	topic   *topic
 	wake    chan struct{}
 }
 
-// Subscribe subscribes to a channel. It never blocks and never fails: what becomes
-// of it shows by wake-ups.
+// Subscribe subscribes to a channel in the background. It neither blocks nor fails. The
+// Subscription receives a wake-up when the server confirms or permanently refuses the
+// channel; see [Subscription.Confirmed] and [Subscription.Err].
 func (m *Manager) Subscribe(channel string) *Subscription {
 	return m.Join(channel, make(chan struct{}, 1))
 }
 
-// Hear is Subscribe for what is published: heard is called with each message that arrives, one at a time for each connection, and
-// must not block. Each channel has one heard, the latest.
-func (m *Manager) Hear(channel string, heard func(text string)) *Subscription {
-	return m.Follow(channel, heard, nil)
+// Hear is like [Manager.Subscribe], but also calls onMessage with the payload of each
+// message. The callback runs on the goroutine that reads the connection and must not
+// block. Calls for one connection are sequential.
+//
+// A channel has only one callback: that of the latest call to Hear or Follow.
+func (m *Manager) Hear(channel string, onMessage func(payload string)) *Subscription {
+	return m.Follow(channel, onMessage, nil)
 }
 
-// Follow is Hear for who also wants to know when messages may have been missed: missed is called once the channel is subscribed again after its
-// connection was lost, as heard is.
-func (m *Manager) Follow(channel string, heard func(text string), missed func()) *Subscription {
+// Follow is like [Manager.Hear], but also calls onResubscribe when the channel is
+// confirmed again after an interruption, during which messages may have been missed. The
+// same rules apply to both callbacks. With [Both], only interruptions of the SUBSCRIBE
+// connection are reported.
+func (m *Manager) Follow(channel string, onMessage func(payload string), onResubscribe func()) *Subscription {
 	s := m.Subscribe(channel)
 	m.mu.Lock()
 	defer m.unlock()
-	s.topic.heard, s.topic.missed = heard, missed
+	s.topic.onMessage, s.topic.onResubscribe = onMessage, onResubscribe
 	return s
 }
 
-// Join is Subscribe with a channel for the wake-ups, which has room for one. Several
-// subscriptions, also of several managers, may share it.
+// Join is like [Manager.Subscribe], but sends the wake-ups to wake, which must have a
+// capacity of one. Several Subscriptions, even of different Managers, may share wake.
 func (m *Manager) Join(channel string, wake chan struct{}) *Subscription {
 	m.mu.Lock()
 	defer m.unlock()
@@ -186,7 +205,7 @@ func (m *Manager) Join(channel string, wake chan struct{}) *Subscription {
 		t = &topic{channel: channel, subs: map[*Subscription]struct{}{}}
 		if !m.closed {
 			m.topics[channel] = t
-			m.want(t)
+			m.routeNow(t)
 		}
 	}
 	s := &Subscription{manager: m, topic: t, wake: wake}
@@ -195,61 +214,65 @@ func (m *Manager) Join(channel string, wake chan struct{}) *Subscription {
 		m.idle.Remove(t.idle)
 		t.idle = nil
 	}
-	if t.confirmed || t.twin != nil && t.twin.confirmed || t.refusal() != nil || m.closed {
-		// Confirmed before: a message may have passed between the subscriber's last look
-		// and this call.
-		s.rouse()
+	if t.confirmed || t.twin != nil && t.twin.confirmed || t.subscribeError() != nil || m.closed {
+		// The confirmation, refusal or Close has already happened, so it will not wake
+		// this Subscription. A message may also have arrived between the caller's last
+		// check and this call.
+		s.signal()
 	}
 	return s
 }
 
-// want has the router find a server for a topic. Under m.mu.
-func (m *Manager) want(t *topic) {
+// routeNow queues t for the router, and starts the router if necessary. m.mu must be
+// held.
+func (m *Manager) routeNow(t *topic) {
 	if m.closed {
 		return
 	}
-	m.wanted = append(m.wanted, t)
+	m.pending = append(m.pending, t)
 	if !m.started {
 		m.started = true
 		m.wg.Add(1)
-		go (&router{Manager: m}).route() // ended by Close
+		go (&router{Manager: m}).run() // stopped by Close
 	}
-	m.poke()
+	m.wakeRouter()
 }
 
-// rest is want at a later time. Under m.mu.
-func (m *Manager) rest(t *topic, until time.Time) {
+// routeAt queues t to be routed no earlier than until. m.mu must be held.
+func (m *Manager) routeAt(t *topic, until time.Time) {
 	if m.closed {
 		return
 	}
-	t.rest = until
-	m.resting = append(m.resting, t)
-	if m.restedAt.IsZero() || until.Before(m.restedAt) {
-		m.restedAt = until
-		m.poke()
+	t.retryAt = until
+	m.delayed = append(m.delayed, t)
+	if m.nextRetryAt.IsZero() || until.Before(m.nextRetryAt) {
+		m.nextRetryAt = until
+		m.wakeRouter()
 	}
 }
 
-func (m *Manager) poke() {
+func (m *Manager) wakeRouter() {
 	select {
-	case m.rouse <- struct{}{}:
+	case m.routerWake <- struct{}{}:
 	default:
 	}
 }
 
-// Wake has a token after each message and each confirmation, when the channel is
-// refused for good (Err) and when the manager closes. It holds one token at most.
+// Wake returns the Go channel that receives a wake-up after each message, after each
+// confirmation, when Redis permanently refuses the subscription (see [Subscription.Err]),
+// and when the Manager is closed. At most one wake-up is pending at a time.
 func (s *Subscription) Wake() <-chan struct{} { return s.wake }
 
-func (s *Subscription) rouse() {
+func (s *Subscription) signal() {
 	select {
 	case s.wake <- struct{}{}:
-	default: // one look is enough for many reasons
+	default: // a wake-up is already pending, and one check covers both
 	}
 }
 
-// Confirmed tells whether the server has confirmed the subscription, in each way that it
-// has not refused, and its connection has not been lost since.
+// Confirmed reports whether the server has confirmed the subscription and the connection
+// has not been lost since. With [Both], at least one subscribe command must be confirmed,
+// and the other must be confirmed or permanently refused.
 func (s *Subscription) Confirmed() bool {
 	s.manager.mu.Lock()
 	defer s.manager.mu.Unlock()
@@ -260,24 +283,26 @@ func (s *Subscription) Confirmed() bool {
 	return t.twin.confirmed && (t.confirmed || t.err != nil)
 }
 
-// Err is what Redis said when it refused the channel for good (no permission, say), in every way;
-// nil if it did not, or has accepted it since.
+// Err returns the error with which Redis permanently refused the channel, for example for
+// lack of ACL permissions. With [Both], Redis must have refused both subscribe commands.
+// The Manager keeps retrying, and Err returns nil again once Redis accepts the channel.
 func (s *Subscription) Err() error {
 	s.manager.mu.Lock()
 	defer s.manager.mu.Unlock()
-	return s.topic.refusal()
+	return s.topic.subscribeError()
 }
 
-// refusal is why the topic cannot be heard. Under m.mu.
-func (t *topic) refusal() error {
+// subscribeError returns t.err, unless t has a twin that Redis has not refused.
+// Manager.mu must be held.
+func (t *topic) subscribeError() error {
 	if t.twin != nil && t.twin.err == nil {
 		return nil
 	}
 	return t.err
 }
 
-// Close ends the subscription; a second call does nothing. The last one of a channel
-// unsubscribes it after Config.Linger.
+// Close ends the Subscription. It is idempotent. When a channel has had no Subscription
+// for [Config.Linger], the Manager unsubscribes from it.
 func (s *Subscription) Close() {
 	m, t := s.manager, s.topic
 	m.mu.Lock()
@@ -290,20 +315,21 @@ func (s *Subscription) Close() {
 		t.idleSince = time.Now()
 		t.idle = m.idle.PushBack(t)
 		if m.idle.Len() == 1 {
-			m.poke() // it is the next to be dropped
+			m.wakeRouter() // the router must set its timer for this topic
 		}
 	}
 }
 
-// rouse wakes all of a topic's subscriptions. Under m.mu.
-func (t *topic) rouse() {
+// wakeAll wakes every Subscription of t. Manager.mu must be held.
+func (t *topic) wakeAll() {
 	for s := range t.subs {
-		s.rouse()
+		s.signal()
 	}
 }
 
-// confirm notes whether the server has the subscription. Under m.mu.
-func (m *Manager) confirm(t *topic, confirmed bool) {
+// setConfirmed records whether the server has confirmed t, and queues the change for
+// Config.Changed. m.mu must be held.
+func (m *Manager) setConfirmed(t *topic, confirmed bool) {
 	if t.confirmed == confirmed {
 		return
 	}
@@ -315,13 +341,14 @@ func (m *Manager) confirm(t *topic, confirmed bool) {
 	}
 }
 
-// closeLimit bounds how long Close waits for goroutines that hang in the network.
-const closeLimit = 2 * time.Second
+// closeTimeout limits how long Close waits for goroutines that are blocked in network
+// I/O.
+const closeTimeout = 2 * time.Second
 
-// Close wakes every subscription and ends every connection. In order: nothing new is
-// wanted; sessions end; the router stops; what hangs in the network gets a moment,
-// and ends by itself if that is not enough.
-// A second call does nothing.
+// Close shuts the Manager down. It stops accepting channels, ends all sessions, wakes
+// every Subscription and stops the router. It then waits up to 2 seconds for its
+// goroutines. Any that are still blocked in network I/O exit later on their own. Close is
+// idempotent.
 func (m *Manager) Close() {
 	m.mu.Lock()
 	if m.closed {
@@ -333,17 +360,18 @@ func (m *Manager) Close() {
 		s.end(nil)
 	}
 	for _, t := range m.topics {
-		t.rouse()
+		t.wakeAll()
 	}
 	clear(m.topics)
-	m.wanted, m.resting = nil, nil
+	m.pending, m.delayed = nil, nil
 	m.idle.Init()
 	m.unlock()
 	m.cancel()
 
 	done := make(chan struct{})
-	go func() { m.wg.Wait(); close(done) }() // ends with the Redis client's own timeouts
-	timer := time.NewTimer(closeLimit)
+	// The timeouts of the Redis client limit how long this goroutine can outlive Close.
+	go func() { m.wg.Wait(); close(done) }()
+	timer := time.NewTimer(closeTimeout)
 	defer timer.Stop()
 	select {
 	case <-done:

@@ -50,14 +50,14 @@ func newFakes(names ...string) *fakes {
 // manager makes a manager of these servers, in a cluster if there are several.
 func (f *fakes) manager(config Config) *Manager {
 	m := New(nil, config)
-	m.find = func(_ context.Context, channel string, twin bool) (server, error) {
+	m.findServer = func(_ context.Context, channel string, twin bool) (server, error) {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		n := f.nodes[f.picture[channel]]
 		if c := f.classic; c != nil && !twin {
-			return server{name: c.name, also: true, open: func(context.Context) wire { return f.open(c) }}, nil
+			return server{name: c.name, needsTwin: true, open: func(context.Context) pubSubConn { return f.open(c) }}, nil
 		}
-		return server{name: n.name, sharded: len(f.nodes) > 1, open: func(context.Context) wire { return f.open(n) }}, nil
+		return server{name: n.name, sharded: len(f.nodes) > 1, open: func(context.Context) pubSubConn { return f.open(n) }}, nil
 	}
 	return m
 }

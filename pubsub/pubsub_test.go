@@ -40,7 +40,7 @@ func start(t testing.TB, rdb redis.UniversalClient, config Config) *tested {
 		if n := m.subscribed.Load(); n != 0 {
 			t.Errorf("after Close the calls of Changed add up to %d, want 0", n)
 		}
-		if n := len(m.topics) + len(m.wanted) + len(m.resting) + m.idle.Len() + len(m.sessions); n != 0 {
+		if n := len(m.topics) + len(m.pending) + len(m.delayed) + m.idle.Len() + len(m.sessions); n != 0 {
 			t.Errorf("after Close %d things are left, want none", n)
 		}
 	})

@@ -9,96 +9,103 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// frame takes one frame, or the error that came instead. Under m.mu.
-func (s *session) frame(frame any, err error) error {
+// handleFrame processes the result of one read, which is a frame or an error. If it
+// returns an error, the session must end. Manager.mu must be held, here and in all other
+// session methods in this file.
+func (s *session) handleFrame(frame any, err error) error {
 	m := s.manager
-	if err != nil && !aboutCommand(err) {
+	if err != nil && !isCommandError(err) {
 		return err
 	}
 	s.lastFrame = time.Now()
 	s.pinged = false
 	switch f := frame.(type) {
 	case nil:
-		return s.refused(err)
+		return s.handleErrorReply(err)
 	case *redis.Message:
 		if t := m.topics[f.Channel]; t != nil {
-			t.rouse()
-			if t.heard != nil {
-				m.messages = append(m.messages, message{f.Payload, t.heard})
+			t.wakeAll()
+			if t.onMessage != nil {
+				m.deliveries = append(m.deliveries, delivery{f.Payload, t.onMessage})
 			}
 		}
 	case *redis.Pong:
-		s.pop(ping)
+		s.popExpected(ping)
 	case *redis.Subscription:
 		if f.Kind == "subscribe" || f.Kind == "ssubscribe" {
-			return s.subscribed(f.Channel)
+			return s.handleSubscribed(f.Channel)
 		}
-		s.unsubscribed(f.Channel)
+		s.handleUnsubscribed(f.Channel)
 	}
 	return nil
 }
 
-// aboutCommand tells whether an error is the reply to one command, and not one of
-// the connection or of the whole server.
-func aboutCommand(err error) bool {
-	var refusal redis.Error
-	return errors.As(err, &refusal) && !hasPrefix(err, "READONLY", "LOADING", "NOAUTH", "WRONGPASS")
+// isCommandError reports whether err is the reply to one command, as opposed to a failure
+// of the connection or of the whole server.
+func isCommandError(err error) bool {
+	var redisErr redis.Error
+	return errors.As(err, &redisErr) && !hasPrefix(err, "READONLY", "LOADING", "NOAUTH", "WRONGPASS")
 }
 
-// subscribed takes a confirmation: everybody on that channel looks again.
-func (s *session) subscribed(channel string) error {
-	t := s.pop(subscribe)
+// handleSubscribed processes a subscription confirmation. It wakes the channel's waiters,
+// because they may have missed messages before it.
+func (s *session) handleSubscribed(channel string) error {
+	t := s.popExpected(subscribe)
 	if t == nil || t.channel != channel {
 		return fmt.Errorf("unexpected subscription confirmation for channel %q", channel)
 	}
 	if t.session != s {
-		return nil // dropped meanwhile; it is unsubscribed next
+		return nil // dropped in the meantime; an unsubscribe command follows
 	}
-	t.err, t.alone, t.refusals = nil, false, backoff{}
-	s.manager.confirm(t, true)
-	if t.known && t.missed != nil {
-		s.manager.messages = append(s.manager.messages, message{heard: func(string) { t.missed() }})
+	t.err, t.unbatched, t.retryBackoff = nil, false, backoff{}
+	s.manager.setConfirmed(t, true)
+	if t.everConfirmed && t.onResubscribe != nil {
+		s.manager.deliveries = append(s.manager.deliveries, delivery{handler: func(string) { t.onResubscribe() }})
 	}
-	t.known = true
-	t.rouse()
+	t.everConfirmed = true
+	t.wakeAll()
 	return nil
 }
 
-// unsubscribed takes the answer to an unsubscribe, or the news that the channel's
-// slot has moved to another server.
-func (s *session) unsubscribed(channel string) {
+// handleUnsubscribed processes an unsubscribe frame. That is either the reply to the
+// session's own command, or the server's notice that the channel's slot has moved to
+// another server.
+func (s *session) handleUnsubscribed(channel string) {
 	if len(s.expected) > 0 && s.expected[0].kind == unsubscribe && s.expected[0].topics[0].channel == channel {
-		s.pop(unsubscribe)
+		s.popExpected(unsubscribe)
 		return
 	}
 	for t := s.manager.topics[channel]; t != nil; t = t.twin {
 		if t.session == s {
-			s.moved(t)
+			s.reroute(t)
 		}
 	}
 }
 
-// moved gives a topic back to the router: its slot has moved, or cannot be served now.
-func (s *session) moved(t *topic) {
-	t.refusals.fail()
-	s.manager.reload()
-	s.yield(t, t.refusals.until)
+// reroute returns t to the router with a backoff, because its slot has moved or is
+// temporarily unavailable.
+func (s *session) reroute(t *topic) {
+	t.retryBackoff.fail()
+	s.manager.reloadSlots()
+	s.detach(t, t.retryBackoff.until)
 }
 
-// yield has a topic rest; without any topic the session ends.
-func (s *session) yield(t *topic, until time.Time) {
+// detach removes t from the session and has it routed again no earlier than until. It
+// ends the session if no topics remain.
+func (s *session) detach(t *topic, until time.Time) {
 	m := s.manager
-	m.confirm(t, false)
+	m.setConfirmed(t, false)
 	t.session = nil
 	delete(s.topics, t)
-	m.rest(t, until)
+	m.routeAt(t, until)
 	if len(s.topics) == 0 {
 		s.end(nil)
 	}
 }
 
-// pop takes the next topic off what is expected, if it is of that kind.
-func (s *session) pop(k kind) *topic {
+// popExpected consumes one expected reply if the oldest outstanding command is of kind k,
+// and returns the topic of that reply. It returns nil for a PING or a different kind.
+func (s *session) popExpected(k commandKind) *topic {
 	if len(s.expected) == 0 || s.expected[0].kind != k {
 		return nil
 	}
@@ -116,8 +123,9 @@ func (s *session) pop(k kind) *topic {
 	return t
 }
 
-// refused takes the error reply to one command.
-func (s *session) refused(err error) error {
+// handleErrorReply processes an error reply to the oldest outstanding command. It returns
+// err if no command is outstanding.
+func (s *session) handleErrorReply(err error) error {
 	if len(s.expected) == 0 {
 		return err
 	}
@@ -125,38 +133,41 @@ func (s *session) refused(err error) error {
 	e := s.expected[0]
 	s.expected = s.expected[1:]
 	if e.kind != subscribe {
-		return nil // PING without permission: an answer is all that was wanted
+		return nil // even a denied PING shows that the server is responsive
 	}
 	for _, t := range e.topics {
 		switch {
 		case t.session != s:
 		case len(e.topics) > 1:
-			t.alone = true // one of them was refused: which one?
-			s.do(command{subscribe, t})
-		case refusedForGood(err):
-			s.refuse(t, err)
+			// Redis does not identify the refused channel, so retry each one separately.
+			t.unbatched = true
+			s.enqueue(command{subscribe, t})
+		case isPermanentRefusal(err):
+			s.markRefused(t, err)
 		default:
-			s.moved(t) // MOVED, CLUSTERDOWN: another server, or the same one later
+			s.reroute(t) // for example MOVED or CLUSTERDOWN
 		}
 	}
 	return nil
 }
 
-// refusedAgain is how long a channel rests that Redis refused for good.
-const refusedAgain = 2 * time.Second
+// refusedRetryInterval is the delay before a permanently refused channel is retried.
+const refusedRetryInterval = 2 * time.Second
 
-// refuse gives a channel up for a while, and tells those who wait for it.
-func (s *session) refuse(t *topic, err error) {
+// markRefused records a permanent refusal, wakes the topic's waiters so that they see the
+// error, and schedules a retry.
+func (s *session) markRefused(t *topic, err error) {
 	if hasPrefix(err, "unknown command") {
 		err = fmt.Errorf("%w; a proxy without pub/sub requires WithPolling", err)
 	}
-	t.err, t.alone = err, true // no other channel is to be refused with it the next time
-	t.rouse()
-	s.yield(t, time.Now().Add(refusedAgain))
+	t.err, t.unbatched = err, true // a batched retry would make other channels fail too
+	t.wakeAll()
+	s.detach(t, time.Now().Add(refusedRetryInterval))
 }
 
-// refusedForGood tells whether Redis will refuse the same again.
-func refusedForGood(err error) bool {
+// isPermanentRefusal reports whether a retry will fail in the same way until the
+// configuration changes.
+func isPermanentRefusal(err error) bool {
 	return hasPrefix(err, "NOPERM", "NOAUTH", "WRONGPASS", "unknown command")
 }
 

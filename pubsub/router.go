@@ -5,24 +5,24 @@ import (
 	"time"
 )
 
-// A router is the goroutine that gives wanted topics to sessions and drops idle
-// ones. It is the only one that may have to wait for the cluster's picture.
+// A router is the goroutine that assigns pending topics to sessions and drops idle
+// topics. It is the only goroutine that may block on a lookup of the cluster topology.
 type router struct {
 	*Manager
-	misses backoff // of the cluster's picture
+	lookupBackoff backoff // consecutive failures of findServer
 }
 
-// route runs until Close.
-func (r *router) route() {
+// run is the router's main loop. It returns after Close.
+func (r *router) run() {
 	defer r.wg.Done()
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for {
-		topics, wait := r.next(time.Now())
-		r.place(topics)
+		topics, wait := r.takeDue(time.Now())
+		r.route(topics)
 		timer.Reset(wait)
 		select {
-		case <-r.rouse:
+		case <-r.routerWake:
 		case <-timer.C:
 		case <-r.ctx.Done():
 			return
@@ -30,12 +30,12 @@ func (r *router) route() {
 	}
 }
 
-// next takes the topics that are due, drops those that have had no subscription for
-// long enough, and tells when to look again.
-func (r *router) next(now time.Time) (due []*topic, wait time.Duration) {
+// takeDue drops the topics that have been idle for Config.Linger. It returns the topics
+// that must be routed now, and how long the router may sleep.
+func (r *router) takeDue(now time.Time) (due []*topic, wait time.Duration) {
 	r.mu.Lock()
 	defer r.unlock()
-	wait = time.Hour // whatever comes earlier pokes
+	wait = time.Hour // any earlier event calls wakeRouter
 	for e := r.idle.Front(); e != nil; e = r.idle.Front() {
 		t := e.Value.(*topic)
 		if left := r.config.Linger - now.Sub(t.idleSince); left > 0 {
@@ -50,26 +50,27 @@ func (r *router) next(now time.Time) (due []*topic, wait time.Duration) {
 			}
 		}
 	}
-	due = r.wanted
-	r.wanted = nil
-	if !r.restedAt.IsZero() && !r.restedAt.After(now) {
-		due = append(due, r.rested(now)...)
+	due = r.pending
+	r.pending = nil
+	if !r.nextRetryAt.IsZero() && !r.nextRetryAt.After(now) {
+		due = append(due, r.takeDueRetries(now)...)
 	}
-	if !r.restedAt.IsZero() {
-		wait = min(wait, r.restedAt.Sub(now))
+	if !r.nextRetryAt.IsZero() {
+		wait = min(wait, r.nextRetryAt.Sub(now))
 	}
 	return due, wait
 }
 
-// rested takes the topics whose pauses are over. Under m.mu.
-func (r *router) rested(now time.Time) (due []*topic) {
-	resting := r.resting
-	r.resting, r.restedAt = nil, time.Time{}
-	for _, t := range resting {
+// takeDueRetries removes and returns the delayed topics whose retryAt has passed.
+// Manager.mu must be held.
+func (r *router) takeDueRetries(now time.Time) (due []*topic) {
+	delayed := r.delayed
+	r.delayed, r.nextRetryAt = nil, time.Time{}
+	for _, t := range delayed {
 		switch {
-		case !r.has(t): // dropped meanwhile
-		case t.rest.After(now):
-			r.rest(t, t.rest)
+		case !r.isLive(t): // dropped in the meantime
+		case t.retryAt.After(now):
+			r.routeAt(t, t.retryAt)
 		default:
 			due = append(due, t)
 		}
@@ -77,110 +78,119 @@ func (r *router) rested(now time.Time) (due []*topic) {
 	return due
 }
 
-// place finds a server for each topic. What cannot be found now rests.
-func (r *router) place(topics []*topic) {
+// route assigns each topic to its server. If a lookup fails, or the backoff after an
+// earlier failure is still running, it delays all remaining topics.
+func (r *router) route(topics []*topic) {
 	for i, t := range topics {
-		if time.Now().Before(r.misses.until) {
-			r.restAll(topics[i:])
+		if time.Now().Before(r.lookupBackoff.until) {
+			r.delayAll(topics[i:])
 			return
 		}
-		server, err := r.find(r.ctx, t.channel, t.second)
-		if err != nil { // the picture of the whole cluster is missing
-			r.miss(err)
-			r.restAll(topics[i:])
+		server, err := r.findServer(r.ctx, t.channel, t.isTwin)
+		if err != nil { // the failure affects every channel, not only this one
+			r.lookupFailed(err)
+			r.delayAll(topics[i:])
 			return
 		}
-		r.misses = backoff{}
-		r.give(t, server)
+		r.lookupBackoff = backoff{}
+		r.assign(t, server)
 	}
 }
 
-func (r *router) miss(err error) {
+func (r *router) lookupFailed(err error) {
 	r.mu.Lock()
 	defer r.unlock()
-	if r.misses.fail() {
+	if r.lookupBackoff.fail() {
 		r.warn("cannot find a server for pub/sub channels; retrying", err)
 	}
 }
 
-func (r *router) restAll(topics []*topic) {
+func (r *router) delayAll(topics []*topic) {
 	r.mu.Lock()
 	defer r.unlock()
 	for _, t := range topics {
-		r.rest(t, r.misses.until)
+		r.routeAt(t, r.lookupBackoff.until)
 	}
 }
 
-// give hands a topic to the session to its server, to a new one if there is none.
-func (r *router) give(t *topic, server server) {
+// assign adds t to the session for server, and opens that session if necessary. It delays
+// t instead if the backoff after the server's last failed session is still running.
+func (r *router) assign(t *topic, server server) {
 	r.mu.Lock()
 	defer r.unlock()
-	if r.closed || !r.has(t) {
-		return // dropped meanwhile
+	if r.closed || !r.isLive(t) {
+		return // dropped in the meantime
 	}
-	if server.also && t.twin == nil {
-		t.twin = &topic{channel: t.channel, subs: t.subs, second: true}
-		r.want(t.twin)
+	if server.needsTwin && t.twin == nil {
+		t.twin = &topic{channel: t.channel, subs: t.subs, isTwin: true}
+		r.routeNow(t.twin)
 	}
 	s := r.sessions[server.name]
 	if s == nil {
 		if f := r.failures[server.name]; f != nil && time.Now().Before(f.until) {
-			r.rest(t, f.until)
+			r.routeAt(t, f.until)
 			return
 		}
-		s = r.open(server)
+		s = r.openSession(server)
 	}
 	s.add(t)
 }
 
-// has tells whether somebody may still want a topic. Under m.mu.
-func (r *router) has(t *topic) bool {
+// isLive reports whether t is still the registered topic of its channel, or the twin of
+// that topic. Manager.mu must be held.
+func (r *router) isLive(t *topic) bool {
 	first := r.topics[t.channel]
 	return first == t || first != nil && first.twin == t
 }
 
-// A backoff is a pause that grows with each failure in a row.
+// A backoff is an exponential backoff with jitter.
 type backoff struct {
 	failures int
 	until    time.Time
 }
 
 const (
-	shortestPause = 10 * time.Millisecond
-	longestPause  = time.Second
+	minBackoff = 10 * time.Millisecond
+	maxBackoff = time.Second
 )
 
-// fail counts one more failure, and tells whether it is worth a line in the log.
-func (b *backoff) fail() (worthTelling bool) {
-	d := b.pause()
+// fail records a failure and sets the time of the next attempt. It reports whether to log
+// the failure, which it does for the 1st, 2nd, 4th, 8th and so on.
+func (b *backoff) fail() (shouldLog bool) {
+	d := b.nextDelay()
 	b.failures++
 	b.until = time.Now().Add(d/2 + rand.N(d))
 	return b.failures&(b.failures-1) == 0
 }
 
-// pause is what comes next, on average.
-func (b *backoff) pause() time.Duration {
-	return min(shortestPause<<min(b.failures, 10), longestPause)
+// nextDelay returns the delay after the next failure, before jitter of ±50% is applied.
+func (b *backoff) nextDelay() time.Duration {
+	return min(minBackoff<<min(b.failures, 10), maxBackoff)
 }
 
-// failed counts a failure of a session; lived is from its opening to the last thing it
-// heard, nothing if it was never connected. One that lived longer than the pause before it counts as a good one, so that a connection that is lost now and then is
-// back at once, while one that never lasts is not made in a loop. Under m.mu.
-func (m *Manager) failed(server string, lived time.Duration) (worthTelling bool) {
+// recordFailure records that a session to server has failed, and reports whether to log
+// that. The lifetime runs from the opening of the session to its last frame, and is zero
+// if it never connected. m.mu must be held.
+//
+// A session that lasted longer than the current delay resets the backoff. An occasional
+// disconnect is therefore repaired almost immediately, while a connection that always
+// fails is not reopened in a tight loop.
+func (m *Manager) recordFailure(server string, lifetime time.Duration) (shouldLog bool) {
 	f := m.failures[server]
 	if f == nil {
-		m.forget()
+		m.pruneFailures()
 		f = &backoff{}
 		m.failures[server] = f
 	}
-	if lived > f.pause() {
+	if lifetime > f.nextDelay() {
 		f.failures = 0
 	}
 	return f.fail()
 }
 
-// forget drops the failures of servers that are not tried any more. Under m.mu.
-func (m *Manager) forget() {
+// pruneFailures deletes the backoff state of servers that are no longer in use. m.mu must
+// be held.
+func (m *Manager) pruneFailures() {
 	for name, f := range m.failures {
 		if time.Since(f.until) > time.Minute && m.sessions[name] == nil {
 			delete(m.failures, name)

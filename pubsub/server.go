@@ -13,29 +13,34 @@ import (
 	"github.com/holdfast-go/holdfast/internal/keys"
 )
 
-// Ways are how a channel is subscribed. Who listens in one way hears nothing of what is
-// published in the other one.
+// Ways is the set of commands with which a channel is subscribed. Classic and sharded
+// pub/sub are separate: a subscriber of one does not receive messages published with the
+// other.
 type Ways uint8
 
 const (
-	// Classic is SUBSCRIBE, which hears PUBLISH.
+	// Classic uses SUBSCRIBE, which receives messages sent with PUBLISH.
 	Classic Ways = 1 << iota
-	// Sharded is SSUBSCRIBE, which hears SPUBLISH.
+	// Sharded uses SSUBSCRIBE, which receives messages sent with SPUBLISH.
 	Sharded
-	// Both is each of them, over connections of their own.
+	// Both uses both commands, on separate connections.
 	Both = Classic | Sharded
 )
 
-// A server is where a session goes.
+// A server describes where a session connects. Topics whose servers have the same name
+// share a session.
 type server struct {
 	name    string
 	sharded bool
-	also    bool                           // the channel is wanted from a second one too, see topic.twin
-	open    func(ctx context.Context) wire // makes a wire that has not dialled yet
+	// needsTwin means that the channel must also be subscribed with SSUBSCRIBE; see
+	// topic.twin.
+	needsTwin bool
+	// open returns a connection that has not been dialed yet.
+	open func(ctx context.Context) pubSubConn
 }
 
-// A wire is what a session uses of a redis.PubSub.
-type wire interface {
+// pubSubConn is the subset of *redis.PubSub that a session uses.
+type pubSubConn interface {
 	Subscribe(ctx context.Context, channels ...string) error
 	Unsubscribe(ctx context.Context, channels ...string) error
 	SSubscribe(ctx context.Context, channels ...string) error
@@ -45,18 +50,21 @@ type wire interface {
 	Close() error
 }
 
-// A finder tells which server has a channel. Only the router uses it, but for old.
+// A finder looks up the server of a channel. Only the router goroutine uses it, except
+// that other goroutines set stale.
 type finder struct {
-	rdb  redis.UniversalClient
-	ask  func(ctx context.Context) (Ways, error) // Config.Ways
-	ways Ways                                    // what it has told; 0: nothing yet
+	rdb         redis.UniversalClient
+	resolveWays func(ctx context.Context) (Ways, error) // see waysResolver
+	// ways caches the result of resolveWays. It is 0 until a call has succeeded.
+	ways Ways
 
-	slots []redis.ClusterSlot // who has which, see nodeOf
-	old   atomic.Bool         // they may have changed
+	slots []redis.ClusterSlot // cached slot map; see nodeOf
+	stale atomic.Bool         // slots may be out of date
 }
 
-// waysOf is Config.Ways, or what Config.Sharded means.
-func waysOf(rdb redis.UniversalClient, config Config) func(ctx context.Context) (Ways, error) {
+// waysResolver returns config.Ways if it is set, and otherwise an equivalent function
+// based on config.Sharded.
+func waysResolver(rdb redis.UniversalClient, config Config) func(ctx context.Context) (Ways, error) {
 	if config.Ways != nil {
 		return config.Ways
 	}
@@ -73,60 +81,75 @@ func waysOf(rdb redis.UniversalClient, config Config) func(ctx context.Context) 
 	}
 }
 
-// serverOf may have to wait for the network. twin asks for the second server of a channel.
+// serverOf returns the server of a channel or, if twin is set, the server of the
+// channel's sharded twin. It may block on network I/O.
 func (f *finder) serverOf(ctx context.Context, channel string, twin bool) (server, error) {
 	if f.ways == 0 {
-		ways, err := f.ask(ctx)
+		ways, err := f.resolveWays(ctx)
 		if err != nil {
 			return server{}, err
 		}
 		f.ways = cmp.Or(ways, Classic)
 	}
 	if f.ways&Classic != 0 && !twin {
-		return server{also: f.ways == Both, open: func(ctx context.Context) wire { return f.rdb.Subscribe(ctx) }}, nil
+		return server{
+			needsTwin: f.ways == Both,
+			open:      func(ctx context.Context) pubSubConn { return f.rdb.Subscribe(ctx) },
+		}, nil
 	}
 	cluster, ok := f.rdb.(*redis.ClusterClient)
 	if !ok {
-		return server{name: f.nodeOf(ctx, channel), sharded: true, open: func(ctx context.Context) wire { return f.rdb.SSubscribe(ctx) }}, nil
+		return server{
+			name:    f.nodeOf(ctx, channel),
+			sharded: true,
+			open:    func(ctx context.Context) pubSubConn { return f.rdb.SSubscribe(ctx) },
+		}, nil
 	}
 	node, err := cluster.MasterForKey(ctx, channel)
 	if err != nil {
 		return server{}, err
 	}
-	open := func(ctx context.Context) wire { return node.SSubscribe(ctx) }
+	open := func(ctx context.Context) pubSubConn { return node.SSubscribe(ctx) }
 	return server{name: node.Options().Addr, sharded: true, open: open}, nil
 }
 
-// nodeOf names the node that has a sharded channel, of a client that does not tell us. The client finds
-// the node by itself, by the first channel of a connection; the name is for those that can share one. Without
-// the cluster's picture they are those of one slot.
+// nodeOf returns the server name for a sharded channel when the client is not a
+// *redis.ClusterClient and so does not expose its nodes.
+//
+// Such a client selects the node itself, from the first channel of a connection. The name
+// only determines which channels share a connection. If the slot map is unavailable, only
+// channels of the same slot share one.
 func (f *finder) nodeOf(ctx context.Context, channel string) string {
 	if _, ok := f.rdb.(*redis.Client); ok {
-		return "sharded" // it has one node
+		return "sharded" // a plain client has only one node
 	}
-	if f.slots == nil || f.old.Swap(false) {
-		f.slots = f.picture(ctx)
+	if f.slots == nil || f.stale.Swap(false) {
+		f.slots = f.loadSlots(ctx)
 	}
 	slot := keys.Slot(channel)
-	i := slices.IndexFunc(f.slots, func(s redis.ClusterSlot) bool { return s.Start <= slot && slot <= s.End && len(s.Nodes) > 0 })
+	i := slices.IndexFunc(f.slots, func(s redis.ClusterSlot) bool {
+		return s.Start <= slot && slot <= s.End && len(s.Nodes) > 0
+	})
 	if i < 0 {
 		return strconv.Itoa(slot)
 	}
 	return f.slots[i].Nodes[0].Addr
 }
 
-// picture asks who serves which slot.
-func (f *finder) picture(ctx context.Context) (slots []redis.ClusterSlot) {
-	defer func() { _ = recover() }() // from a hook of the client: somebody else's code, and nobody else could
+// loadSlots returns the result of CLUSTER SLOTS, or nil if the command fails.
+func (f *finder) loadSlots(ctx context.Context) (slots []redis.ClusterSlot) {
+	// A hook of the Redis client may panic. This is the router's goroutine, so the
+	// application could not recover from that panic itself.
+	defer func() { _ = recover() }()
 	slots, _ = f.rdb.ClusterSlots(ctx).Result()
 	return slots
 }
 
-// reload has the client look again who serves which slot. It only begins
-// that, so it is done under m.mu.
-func (m *Manager) reload() {
+// reloadSlots requests a refresh of the slot map. It does not wait for the refresh, so it
+// is safe to call with m.mu held.
+func (m *Manager) reloadSlots() {
 	if cluster, ok := m.rdb.(*redis.ClusterClient); ok {
 		cluster.ReloadState(m.ctx)
 	}
-	m.finder.old.Store(true)
+	m.finder.stale.Store(true)
 }

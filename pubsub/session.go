@@ -6,216 +6,220 @@ import (
 	"time"
 )
 
-// mostChannels is how many channels one command subscribes.
-const mostChannels = 500
+// maxChannelsPerCommand limits the number of channels in one SUBSCRIBE or UNSUBSCRIBE.
+const maxChannelsPerCommand = 500
 
-// A session is one connection to one server, from its first command until anything
-// goes wrong. Guarded by Manager.mu.
+// A session is one connection to one server. It lasts until the first connection failure
+// or until it has no topics. It is guarded by Manager.mu.
 type session struct {
-	manager *Manager
-	server  server
-	wire    wire
-	ctx     context.Context // ended by end
-	cancel  context.CancelFunc
-	rouse   chan struct{} // capacity 1: the writer has something to do
-	opened  time.Time
+	manager    *Manager
+	server     server
+	conn       pubSubConn
+	ctx        context.Context // canceled by end
+	cancel     context.CancelFunc
+	writerWake chan struct{} // capacity 1; signals that the writer has work
+	opened     time.Time
 
 	topics    map[*topic]struct{}
-	todo      []command     // not written yet
-	expected  []expectation // written, not answered yet
-	lastReply time.Time     // or when the first expectation was written, if there was none
+	queued    []command     // not yet taken by the writer
+	expected  []expectation // taken by the writer and awaiting replies, oldest first
+	lastReply time.Time     // start of the current wait for an expected reply
 	lastFrame time.Time
-	pinged    bool // since the last frame
-	over      bool
+	pinged    bool // a PING has been queued since the last frame
+	ended     bool
 }
 
-type kind uint8
+type commandKind uint8
 
 const (
-	subscribe kind = iota
+	subscribe commandKind = iota
 	unsubscribe
 	ping
 )
 
-// A command is what the writer is to do.
+// A command is a request that is queued for the writer.
 type command struct {
-	kind  kind
-	topic *topic // of subscribe and unsubscribe
+	kind  commandKind
+	topic *topic // nil for ping
 }
 
-// An expectation is one written command: the topics that its replies are about, in
-// their order.
+// An expectation is one Redis command, with the topics whose replies are outstanding, in
+// reply order.
 type expectation struct {
-	kind   kind
+	kind   commandKind
 	topics []*topic
 }
 
-// open makes a session. Under m.mu.
-func (m *Manager) open(server server) *session {
+// openSession creates a session and starts its writer and monitor. m.mu must be held.
+func (m *Manager) openSession(server server) *session {
 	now := time.Now()
 	s := &session{
-		manager: m, server: server, wire: server.open(m.ctx),
-		rouse:  make(chan struct{}, 1),
-		topics: map[*topic]struct{}{},
-		opened: now, lastFrame: now,
+		manager: m, server: server, conn: server.open(m.ctx),
+		writerWake: make(chan struct{}, 1),
+		topics:     map[*topic]struct{}{},
+		opened:     now, lastFrame: now,
 	}
 	s.ctx, s.cancel = context.WithCancel(m.ctx)
 	m.sessions[server.name] = s
 	m.wg.Add(2)
-	go s.write() // ended by end
-	go s.guard() // ended by end
+	go s.writeLoop() // stopped by end
+	go s.monitor()   // stopped by end
 	return s
 }
 
-// add has a topic subscribed here. Under m.mu.
+// add assigns t to the session and queues its subscribe command. Manager.mu must be held.
 func (s *session) add(t *topic) {
 	t.session = s
 	s.topics[t] = struct{}{}
-	s.do(command{subscribe, t})
+	s.enqueue(command{subscribe, t})
 }
 
-// drop has a topic unsubscribed; without any topic the session ends. Under m.mu.
+// drop removes t from the session and queues its unsubscribe command. If no topics
+// remain, it ends the session instead. Manager.mu must be held.
 func (s *session) drop(t *topic) {
-	s.manager.confirm(t, false)
+	s.manager.setConfirmed(t, false)
 	delete(s.topics, t)
 	t.session = nil
 	if len(s.topics) == 0 {
 		s.end(nil)
 		return
 	}
-	s.do(command{unsubscribe, t})
+	s.enqueue(command{unsubscribe, t})
 }
 
-func (s *session) do(c command) {
-	s.todo = append(s.todo, c)
+// enqueue queues c for the writer. Manager.mu must be held.
+func (s *session) enqueue(c command) {
+	s.queued = append(s.queued, c)
 	select {
-	case s.rouse <- struct{}{}:
+	case s.writerWake <- struct{}{}:
 	default:
 	}
 }
 
-// guard is the session's own clock. It writes nothing and reads nothing itself, so
-// nothing can hold it up before the end.
-func (s *session) guard() {
+// monitor runs the session's health checks. It does no network I/O, so a stalled
+// connection cannot keep it from ending the session.
+func (s *session) monitor() {
 	defer s.manager.wg.Done()
-	timer := time.NewTimer(s.look())
+	timer := time.NewTimer(s.checkHealth())
 	defer timer.Stop()
 	for {
 		select {
 		case <-timer.C:
-			timer.Reset(s.look())
+			timer.Reset(s.checkHealth())
 		case <-s.ctx.Done():
 			return
 		}
 	}
 }
 
-// look asks for a PONG when nothing has come for a third of the silence that is
-// allowed, and ends the session after all of it, or when the server leaves a command
-// unanswered that long. It tells when to look again.
-func (s *session) look() time.Duration {
+// checkHealth queues a PING if no frame has arrived for a third of Config.Silence. It
+// ends the session if no frame has arrived, or no outstanding command has received a
+// reply, for all of Config.Silence. It returns the delay until the next check.
+func (s *session) checkHealth() time.Duration {
 	m := s.manager
 	m.mu.Lock()
 	defer m.unlock()
-	silent := time.Since(s.lastFrame)
+	sinceLastFrame := time.Since(s.lastFrame)
 	switch {
-	case s.over:
+	case s.ended:
 	case len(s.expected) > 0 && time.Since(s.lastReply) >= m.config.Silence:
-		// Messages may come all the while: no PING would be sent, and the channels that
-		// are asked for would never be confirmed.
+		// This needs its own timeout because messages may keep arriving. They update
+		// lastFrame, so no PING would be sent, and the requested channels would stay
+		// unconfirmed forever.
 		s.end(fmt.Errorf("no reply to a command for %v", time.Since(s.lastReply).Round(time.Millisecond)))
-	case silent >= m.config.Silence:
-		s.end(fmt.Errorf("no answer from the server for %v", silent.Round(time.Millisecond)))
-	case silent >= m.config.Silence/3 && !s.pinged:
+	case sinceLastFrame >= m.config.Silence:
+		s.end(fmt.Errorf("no answer from the server for %v", sinceLastFrame.Round(time.Millisecond)))
+	case sinceLastFrame >= m.config.Silence/3 && !s.pinged:
 		s.pinged = true
-		s.do(command{kind: ping})
+		s.enqueue(command{kind: ping})
 	}
-	return max(min(m.config.Silence/6, m.config.Silence-silent), time.Millisecond)
+	return max(min(m.config.Silence/6, m.config.Silence-sinceLastFrame), time.Millisecond)
 }
 
-// end ends the session for a reason, nil if it is not needed any more. Its topics
-// are wanted again. Under m.mu.
+// end ends the session and returns its topics to the router. The reason is the failure,
+// or nil if the session is no longer needed. Manager.mu must be held.
 func (s *session) end(reason error) {
-	if s.over {
+	if s.ended {
 		return
 	}
 	m := s.manager
-	s.over = true
+	s.ended = true
 	s.cancel()
 	delete(m.sessions, s.server.name)
 	if reason != nil && !m.closed {
-		if m.failed(s.server.name, s.lastFrame.Sub(s.opened)) {
+		if m.recordFailure(s.server.name, s.lastFrame.Sub(s.opened)) {
 			m.warn("pub/sub connection lost; reconnecting", reason)
 		}
-		m.reload()
+		m.reloadSlots()
 	}
 	for t := range s.topics {
-		m.confirm(t, false)
+		m.setConfirmed(t, false)
 		t.session = nil
-		if refusedForGood(reason) {
+		if isPermanentRefusal(reason) {
 			t.err = reason
-			t.rouse()
+			t.wakeAll()
 		}
-		m.want(t)
+		m.routeNow(t)
 	}
 }
 
-func (s *session) endWith(reason error) {
+func (s *session) lockAndEnd(reason error) {
 	s.manager.mu.Lock()
 	defer s.manager.unlock()
 	s.end(reason)
 }
 
-// write is the writer. Its first command dials, and the reader starts when that has
-// been written. From then on the wire is given a context that has ended: it reads and
-// writes with it, but when its connection is lost it can make no other one, whose
-// confirmations nobody would expect.
+// writeLoop is the writer goroutine. Its first command dials the connection, and it
+// starts the reader once that command is written. All later calls use noDialCtx, so
+// go-redis cannot replace a lost connection with a new one whose confirmations the
+// session would not expect.
 //
-// The writer also closes the connection. go-redis holds a mutex while it dials or
-// writes, so no other goroutine could close it sooner, and one that waited for that
-// mutex would stop the clock of a synctest bubble.
-func (s *session) write() {
+// The writer also closes the connection. While go-redis dials or writes, it holds a
+// mutex, so no other goroutine could close the connection sooner. A goroutine that waited
+// for that mutex would also stop the clock of a synctest bubble.
+func (s *session) writeLoop() {
 	m := s.manager
 	defer m.wg.Done()
-	defer s.wire.Close()
+	defer s.conn.Close()
 	ctx := s.ctx
 	for {
-		for _, e := range s.next() {
+		for _, e := range s.takeBatches() {
 			if s.ctx.Err() != nil {
 				return
 			}
 			if err := s.send(ctx, e); err != nil {
-				s.endWith(err)
+				s.lockAndEnd(err)
 				return
 			}
 			if ctx == s.ctx {
-				ctx = m.spent
+				ctx = m.noDialCtx
 				m.wg.Add(1)
-				go s.read() // ended by end, which has its connection closed
+				go s.readLoop() // stopped by end, after which the writer closes conn
 			}
 		}
 		select {
-		case <-s.rouse:
+		case <-s.writerWake:
 		case <-s.ctx.Done():
 			return
 		}
 	}
 }
 
-// next takes what is to be done, as commands of many channels each. They are
-// expected from now on, because an answer may come before the write returns.
-func (s *session) next() (commands []expectation) {
+// takeBatches empties the queue and merges consecutive commands where possible. It adds
+// them to s.expected before they are written, because a reply may arrive before the write
+// returns.
+func (s *session) takeBatches() (commands []expectation) {
 	s.manager.mu.Lock()
 	defer s.manager.unlock()
-	if s.over {
+	if s.ended {
 		return nil
 	}
-	for _, c := range s.todo {
+	for _, c := range s.queued {
 		if c.kind == subscribe && c.topic.session != s {
-			continue // dropped meanwhile
+			continue // dropped in the meantime
 		}
 		last := len(commands) - 1
-		if last >= 0 && s.joins(c, commands[last]) {
+		if last >= 0 && s.canBatch(c, commands[last]) {
 			commands[last].topics = append(commands[last].topics, c.topic)
 			continue
 		}
@@ -225,7 +229,7 @@ func (s *session) next() (commands []expectation) {
 		}
 		commands = append(commands, e)
 	}
-	s.todo = nil
+	s.queued = nil
 	if len(s.expected) == 0 {
 		s.lastReply = time.Now()
 	}
@@ -233,11 +237,12 @@ func (s *session) next() (commands []expectation) {
 	return commands
 }
 
-// joins tells whether a command can be written together with the one before. Sharded
-// channels cannot: those of one command would have to be of one slot.
-func (s *session) joins(c command, e expectation) bool {
-	return c.kind != ping && c.kind == e.kind && len(e.topics) < mostChannels &&
-		!s.server.sharded && !c.topic.alone && !e.topics[0].alone
+// canBatch reports whether c can be merged into the preceding command e. Sharded channels
+// are never merged, because all channels of one command would have to be in the same
+// slot.
+func (s *session) canBatch(c command, e expectation) bool {
+	return c.kind != ping && c.kind == e.kind && len(e.topics) < maxChannelsPerCommand &&
+		!s.server.sharded && !c.topic.unbatched && !e.topics[0].unbatched
 }
 
 func (s *session) send(ctx context.Context, e expectation) error {
@@ -247,34 +252,35 @@ func (s *session) send(ctx context.Context, e expectation) error {
 	}
 	switch {
 	case e.kind == ping:
-		return s.wire.Ping(ctx)
+		return s.conn.Ping(ctx)
 	case e.kind == subscribe && s.server.sharded:
-		return s.wire.SSubscribe(ctx, channels...)
+		return s.conn.SSubscribe(ctx, channels...)
 	case e.kind == subscribe:
-		return s.wire.Subscribe(ctx, channels...)
+		return s.conn.Subscribe(ctx, channels...)
 	case s.server.sharded:
-		return s.wire.SUnsubscribe(ctx, channels...)
+		return s.conn.SUnsubscribe(ctx, channels...)
 	default:
-		return s.wire.Unsubscribe(ctx, channels...)
+		return s.conn.Unsubscribe(ctx, channels...)
 	}
 }
 
-// read is the reader. Whatever goes wrong ends the session.
-func (s *session) read() {
+// readLoop is the reader goroutine. It processes frames until the session ends. Any error
+// other than the reply to a single command ends the session.
+func (s *session) readLoop() {
 	m := s.manager
 	defer m.wg.Done()
 	for {
-		frame, err := s.wire.ReceiveTimeout(m.spent, 2*m.config.Silence)
+		frame, err := s.conn.ReceiveTimeout(m.noDialCtx, 2*m.config.Silence)
 		m.mu.Lock()
-		if !s.over {
-			err = s.frame(frame, err)
+		if !s.ended {
+			err = s.handleFrame(frame, err)
 		}
 		if err != nil {
 			s.end(err)
 		}
-		over := s.over
+		ended := s.ended
 		m.unlock()
-		if over {
+		if ended {
 			return
 		}
 	}

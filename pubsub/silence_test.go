@@ -163,8 +163,8 @@ func TestCloseWhileADialHangs(t *testing.T) {
 			t.Errorf("woken after %v", took)
 		}
 		<-closed
-		if took := time.Since(began); took > closeLimit+slack {
-			t.Errorf("Close took %v, want at most %v", took, closeLimit)
+		if took := time.Since(began); took > closeTimeout+slack {
+			t.Errorf("Close took %v, want at most %v", took, closeTimeout)
 		}
 		close(hang)
 	})

@@ -76,7 +76,7 @@ func TestManyRefusedChannels(t *testing.T) {
 			f.do(func() { f.forbidden[c] = i%2 == 0 })
 			subs[i] = m.Subscribe(c)
 		}
-		time.Sleep(refusedAgain / 2) // virtual
+		time.Sleep(refusedRetryInterval / 2) // virtual
 		for i, s := range subs {
 			if refused := i%2 == 0; s.Confirmed() == refused || (s.Err() != nil) != refused || !taken(s) {
 				t.Fatalf("%s: confirmed %v, error %v, refused %v", s.topic.channel, s.Confirmed(), s.Err(), refused)
@@ -84,13 +84,13 @@ func TestManyRefusedChannels(t *testing.T) {
 		}
 		var written []int
 		f.do(func() { written, f.nodes[""].written = f.nodes[""].written, nil })
-		if most := slices.Max(written); most > mostChannels {
-			t.Errorf("%d channels in one command, want %d at most", most, mostChannels)
+		if most := slices.Max(written); most > maxChannelsPerCommand {
+			t.Errorf("%d channels in one command, want %d at most", most, maxChannelsPerCommand)
 		}
-		time.Sleep(10 * refusedAgain) // virtual
+		time.Sleep(10 * refusedRetryInterval) // virtual
 		f.do(func() { written = f.nodes[""].written })
 		if n := len(written); n < 9*channels/2 || n > 10*channels/2 {
-			t.Errorf("%d commands in %v for %d refused channels, want one each %v", n, 10*refusedAgain, channels/2, refusedAgain)
+			t.Errorf("%d commands in %v for %d refused channels, want one each %v", n, 10*refusedRetryInterval, channels/2, refusedRetryInterval)
 		}
 	})
 }
