@@ -6,63 +6,68 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// A call is some renewals on their way to one server.
+// A call is a batch of renewals for one server.
 type call struct {
-	ops      []script.Op // until it is started
-	load     int
-	copies   []sentCopy
-	queued   func() bool // written before any entry has the call
-	answered bool        // guarded by Watchdog.mu
+	ops      []script.Op // nil once the call has started
+	cost     int
+	attempts []attempt
+	queued   func() bool // set before any entry refers to the call
+	replied  bool        // guarded by Watchdog.mu
 }
 
-// A sentCopy tells whose renewal it is: an entry in one of its lives.
-type sentCopy struct {
-	entry *Entry
-	life  uint32
+// An attempt identifies the entry, and the generation of that entry, for which an
+// operation was sent.
+type attempt struct {
+	entry      *Entry
+	generation uint32
 }
 
-// there tells whether the entry still lives that life. Under Watchdog.mu.
-func (s sentCopy) there() bool { return s.entry.index > 0 && s.entry.life == s.life }
+// isCurrent reports whether the entry is still scheduled in the same generation.
+// Watchdog.mu must be held.
+func (s attempt) isCurrent() bool { return s.entry.index > 0 && s.entry.generation == s.generation }
 
-// start sends a call, and has its entries remember it until it is answered, which
-// it may be already.
-func (w *Watchdog) start(c *call) {
+// startCall sends c and records it in its entries, so that beginAttempt can check whether
+// it is still queued. The replies may arrive before startCall acquires the mutex. In that
+// case it records nothing, because deliverReplies would not clear the references.
+func (w *Watchdog) startCall(c *call) {
 	ops := c.ops
 	c.ops = nil
-	c.queued = w.send(ops, func(answers []script.Reply, sent time.Time) { w.answered(c, answers, sent) })
+	c.queued = w.send(ops, func(replies []script.Reply, sent time.Time) { w.deliverReplies(c, replies, sent) })
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if c.answered {
+	if c.replied {
 		return
 	}
-	for _, s := range c.copies {
-		if s.there() {
+	for _, s := range c.attempts {
+		if s.isCurrent() {
 			s.entry.call = c
 		}
 	}
 }
 
-// answered tells each lease what became of its copy, unless it has been removed.
-func (w *Watchdog) answered(c *call, answers []script.Reply, sent time.Time) {
+// deliverReplies passes each reply to its lease, unless the entry has been removed since
+// the attempt began.
+func (w *Watchdog) deliverReplies(c *call, replies []script.Reply, sent time.Time) {
 	w.mu.Lock()
-	c.answered = true
+	c.replied = true
 	w.mu.Unlock()
-	for i, s := range c.copies {
+	for i, s := range c.attempts {
 		if lease := w.recipient(c, s); lease != nil {
-			lease.Renewed(answers[i], sent)
+			lease.Renewed(replies[i], sent)
 		}
 	}
 }
 
-// recipient tells who is to be told about a copy, nil if nobody.
-func (w *Watchdog) recipient(c *call, s sentCopy) Lease {
+// recipient returns the lease that receives the reply to an attempt, or nil if the reply
+// must be discarded.
+func (w *Watchdog) recipient(c *call, s attempt) Lease {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !s.there() {
+	if !s.isCurrent() {
 		return nil
 	}
 	if s.entry.call == c {
-		s.entry.call = nil // it would keep all of the call in memory
+		s.entry.call = nil // otherwise the entry keeps the whole call in memory
 	}
 	return s.entry.lease
 }

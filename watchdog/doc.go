@@ -1,60 +1,75 @@
-// Package watchdog keeps leases alive: one scheduler for all of a client, one
-// goroutine, one timer. It knows no lock kind.
+// Package watchdog is used internally by holdfast.Client; programs do not need it. It is
+// exported only for compatibility.
 //
-// # Two moments
+// A [Watchdog] renews the leases of one client and reports when their deadlines pass. It
+// uses one goroutine and one timer, and is independent of the lock type: each [Lease]
+// supplies its own operation and interprets the reply. Besides locks, the client uses it
+// to renew fair queue entries and to retry background operations such as rollbacks.
 //
-// Each lease has two moments that matter: when it is renewed next, and its deadline,
-// when it can be trusted no longer:
+// # Scheduling
+//
+// A [Schedule] has two times: when the lease is next renewed, and its deadline. For a
+// lock, the deadline is the end of the trust window:
 //
 //	sent      RenewAt                             Deadline     expires in Redis
 //	 |-----------|------|------|------|-- ... -------|-----------|
-//	      1/3 lease     retries, while no answer came    margin
+//	   1/3 lease    retries until one is confirmed       margin
 //
-// Both stand in one heap, ordered by whichever comes first, and the timer is set to
-// the earliest of all. So a deadline is noticed when it passes and not at the next
-// tick, and 100,000 leases cost one goroutine and one timer. A goroutine a lease would
-// send each renewal by itself, and cost a stack for a lease that sleeps all its life.
+// All entries are in one min-heap, ordered by the earlier of their two times, and the
+// timer is set for the first entry. A deadline is therefore detected when it passes
+// rather than at a periodic tick, and 100,000 leases need no more goroutines or timers
+// than one. A goroutine per lease would send every renewal separately, and would need a
+// stack although it is almost always asleep.
 //
-// # Three outcomes
+// # Retries
 //
-// A renewal is answered "renewed" or "gone", or not at all. What the first two mean
-// is the lease's business: it calls Put with a later deadline, or Remove. Without an
-// answer, or after an error, the watchdog sends another copy after a pause, and
-// another: renewing twice does no harm, and the deadline keeps running. A copy that
-// has not left its queue yet is not doubled. An answer belongs to one life of an
-// entry, from the Put that added it to its removal; later it is dropped.
+// The watchdog passes each reply to [Lease.Renewed]. That method calls [Watchdog.Put]
+// with a later deadline if the renewal succeeded, or [Watchdog.Remove] if the lease no
+// longer exists in Redis. Until it does either, for example after an error or while Redis
+// is unresponsive, the watchdog retries at the interval [Schedule.Retry]. Retries are
+// safe because renewals are idempotent, and they do not extend the deadline. A retry is
+// skipped while the previous attempt is still waiting to be sent.
 //
-// # Rounds
+// A reply belongs to one generation of an [Entry], which lasts from the Put that added
+// the entry until its removal. A later reply is discarded, even if the entry has been
+// added again.
 //
-// What is due together is sent together: grouped by server, at most 100 renewals a
-// call, the earliest deadline first. A renewal due within the next 5 ms (or 1 % of its
-// remaining time, if that is less) goes along with one that is due; alone it is never
-// early. Sending never waits, so a server that hangs, or a call that fails, delays no
-// other. A long round is worked off in parts, and after each part the deadlines
-// that passed meanwhile are told.
+// # Batching
 //
-// # After a stop
+// Renewals that are due together form a round. They are sent in deadline order, grouped
+// by server, with at most 100 in one call. A renewal may be sent early to join a round,
+// by at most 5 ms or 1% of the time from RenewAt to Deadline, whichever is less. It is
+// never sent early on its own.
 //
-// A process that was stopped for longer than a lease finds deadlines and renewals
-// due at once. Deadlines come first: what can be trusted no longer is not renewed.
+// [Send] never blocks, so an unresponsive server or a failed call does not delay other
+// renewals. A large round is processed in chunks, and deadlines that have passed are
+// reported after each chunk.
 //
-// # Idle clients
+// # Process pauses
 //
-// The goroutine starts with the first Put and stays until Close. While nothing is
-// kept it has no timer. The timer is only ever set earlier, so locks that are taken
-// and freed at once do not wake it each time.
+// If the process is paused for longer than a lease, the renewal and the deadline are both
+// due when it resumes. The deadline takes priority: a lease that can no longer be trusted
+// is not renewed.
+//
+// # Goroutine and timer
+//
+// The goroutine starts with the first Put and runs until [Watchdog.Close]. A pending
+// timer is only ever moved earlier, so repeatedly acquiring and releasing a lock does not
+// wake the goroutine each time. If the timer fires and there are no entries, it stays
+// stopped until the next Put.
 //
 // # Lock order
 //
-// The watchdog calls its leases, Send and queued with no mutex held: from its own
-// goroutine (Renewal, Lapsed, Send, queued) or from that of the answer (Renewed). So
-// leases may call Put, Remove and Len with their own mutex held; theirs comes first.
-// Close waits for the goroutine, and so for the lease that it is calling.
+// The watchdog never holds its mutex while it calls a Lease, Send, or the queued function
+// that Send returns. Renewed runs on the goroutine that delivers the replies, and all the
+// others run on the watchdog's goroutine. A lease may therefore call Put, Remove and Len
+// while it holds its own mutex, which comes first in the lock order. Close waits for the
+// goroutine, and so for any Lease method that the goroutine is running.
 //
 // # Files
 //
-//	watchdog.go   the contract; Put, Remove, Close
-//	round.go      the goroutine: what is due, in which order, when next
-//	call.go       a call and its answers
-//	entry.go      an entry, and the heap
+//	watchdog.go   the API: Lease, Put, Remove, Close
+//	round.go      the goroutine: collects due entries, batches them, sets the timer
+//	call.go       sends one batch and delivers its replies
+//	entry.go      Entry and the heap
 package watchdog

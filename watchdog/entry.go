@@ -5,56 +5,61 @@ import (
 	"time"
 )
 
-// A moment is a number of nanoseconds since the watchdog was made, on the monotonic
-// clock: a third of a time.Time, and one comparison.
-type moment int64
+// An instant is the number of nanoseconds since the Watchdog was created, on the
+// monotonic clock. It is a third the size of a time.Time and is compared as one integer.
+type instant int64
 
 const (
-	never moment = math.MaxInt64
-	// awaited is the next renewal of an entry whose turn in the present round has
-	// not come yet. Put and Remove call it off by overwriting it.
-	awaited = never - 1
+	never instant = math.MaxInt64
+	// collected is the renewAt value of an entry that has been collected for a round but
+	// not yet processed. Put and Remove cancel that renewal by overwriting the value.
+	collected = never - 1
 )
 
-// An Entry is a lease's place in the watchdog. The zero value is ready to use; it
-// is embedded in the lease, and must not be copied while it is there. Only the
-// watchdog touches it.
+// An Entry holds the watchdog's state for one lease, and is stored in that lease. The
+// zero value is ready to use. An Entry must not be copied while it is scheduled. Only the
+// watchdog accesses its fields.
 type Entry struct {
 	lease    Lease
-	call     *call // with the latest copy; nil: none, or it was answered
-	renewAt  moment
-	deadline moment
+	call     *call // the call with the latest attempt; nil if none or replied
+	renewAt  instant
+	deadline instant
 	retry    time.Duration
-	life     uint32 // counts Puts of an entry that was not there: answers to earlier lives are dropped
-	index    int32  // in the queue, from 1; 0: not there
+	// generation is incremented each time Put adds the entry. Replies to attempts of an
+	// earlier generation are discarded.
+	generation uint32
+	index      int32 // position in the heap, starting at 1; 0 if not scheduled
 }
 
-// slack is how much earlier than asked a renewal may be sent, to go with others.
-func (e *Entry) slack() moment { return max(0, min((e.deadline-e.renewAt)/100, moment(mostSlack))) }
+// slack returns how early the renewal may be sent in order to join a round.
+func (e *Entry) slack() instant { return max(0, min((e.deadline-e.renewAt)/100, instant(maxSlack))) }
 
-// A queue is a heap of entries by their next moment. It is written out because its
-// moments stand in the heap itself and each place has four children: a step looks
-// at one or two cache lines and not at four entries all over memory.
-type queue []place
+// An entryHeap is a min-heap of entries, ordered by the earlier of renewAt and deadline.
+//
+// It does not use container/heap, for the sake of cache locality. Each node stores its
+// sort key and has four children, so one step reads one or two cache lines rather than
+// four entries scattered in memory.
+type entryHeap []heapNode
 
-type place struct {
-	at    moment
+type heapNode struct {
+	at    instant
 	entry *Entry
 }
 
-const children = 4
+const heapArity = 4
 
-// settle adds an entry, or moves it to where it belongs by the moment that matters next, which it returns.
-func (q *queue) settle(e *Entry) (at moment) {
+// fix inserts e, or restores the heap order after its times have changed. It returns the
+// sort key of e.
+func (q *entryHeap) fix(e *Entry) (at instant) {
 	if e.index == 0 {
-		*q = append(*q, place{})
+		*q = append(*q, heapNode{})
 		e.index = int32(len(*q))
 	}
-	// There is a gap at i. Others move into it until it is where the entry belongs.
+	// Treat position i as a hole. Sift it up, then down, until e belongs there.
 	h, i := *q, int(e.index-1)
 	at = min(e.renewAt, e.deadline)
 	for i > 0 {
-		parent := (i - 1) / children
+		parent := (i - 1) / heapArity
 		if h[parent].at <= at {
 			break
 		}
@@ -62,9 +67,9 @@ func (q *queue) settle(e *Entry) (at moment) {
 		h[i].entry.index = int32(i + 1)
 		i = parent
 	}
-	for first := children*i + 1; first < len(h); first = children*i + 1 {
-		child := first // the least one
-		for c := first + 1; c < min(first+children, len(h)); c++ {
+	for first := heapArity*i + 1; first < len(h); first = heapArity*i + 1 {
+		child := first // the child with the earliest time
+		for c := first + 1; c < min(first+heapArity, len(h)); c++ {
 			if h[c].at < h[child].at {
 				child = c
 			}
@@ -76,21 +81,22 @@ func (q *queue) settle(e *Entry) (at moment) {
 		h[i].entry.index = int32(i + 1)
 		i = child
 	}
-	h[i] = place{at, e}
+	h[i] = heapNode{at, e}
 	e.index = int32(i + 1)
 	return at
 }
 
-// remove takes an entry out, and forgets it.
-func (q *queue) remove(e *Entry) {
+// remove deletes e from the heap and resets it.
+func (q *entryHeap) remove(e *Entry) {
 	last := len(*q) - 1
 	moved := (*q)[last].entry
-	(*q)[last] = place{}
+	(*q)[last] = heapNode{}
 	*q = (*q)[:last]
 	if moved != e {
 		moved.index = e.index
-		q.settle(moved)
+		q.fix(moved)
 	}
-	// Nothing is left that it would keep alive, or that a round under way would take for a renewal.
+	// Drop the references so that they can be garbage collected. Reset renewAt so that a
+	// round in progress does not renew the entry.
 	e.lease, e.call, e.renewAt, e.index = nil, nil, never, 0
 }

@@ -67,7 +67,7 @@ func (l *modelLease) put(s Schedule) {
 	}
 	l.schedule, l.by, l.from = s, s.RenewAt, s.RenewAt
 	if !s.RenewAt.IsZero() {
-		l.from = s.RenewAt.Add(-min(mostSlack, max(0, s.Deadline.Sub(s.RenewAt)/100)))
+		l.from = s.RenewAt.Add(-min(maxSlack, max(0, s.Deadline.Sub(s.RenewAt)/100)))
 	}
 	l.m.w.Put(&l.entry, l, s)
 }
@@ -88,7 +88,7 @@ func (l *modelLease) Renewal() script.Op {
 	m.object(!l.from.IsZero() && !now.Before(l.from), "renewed too early")
 	m.object(l.latest == nil || !l.latest.queued, "doubled though still queued")
 	l.by = now.Add(l.schedule.Retry)
-	l.from = l.by.Add(-mostSlack)
+	l.from = l.by.Add(-maxSlack)
 	return script.Op{Keys: []string{l.key}}
 }
 
@@ -122,7 +122,7 @@ func (m *model) send(ops []script.Op, answered func([]script.Reply, time.Time)) 
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	c := &modelCall{m: m, queued: true, answered: answered, sent: time.Now()}
-	m.object(len(ops) > 0 && len(ops) <= mostOps, "a call of another size than 1 to 100")
+	m.object(len(ops) > 0 && len(ops) <= maxCallCost, "a call of another size than 1 to 100")
 	for _, op := range ops {
 		i := slices.IndexFunc(m.leases, func(l *modelLease) bool { return l.key == op.Keys[0] })
 		l := m.leases[i]

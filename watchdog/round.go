@@ -9,13 +9,20 @@ import (
 )
 
 const (
-	mostOps   = 100                  // renewals in one call, or as many as take so long
-	mostSlack = 5 * time.Millisecond // how much earlier than asked a renewal may be sent
-	leastWait = time.Millisecond     // between two copies
-	part      = 1000                 // of a round: entries between two looks at the clock, or at once under the mutex
+	// maxCallCost is the cost at which a call is full. A typical renewal costs 1; see
+	// script.CostOf.
+	maxCallCost = 100
+	// maxSlack limits how early a renewal may be sent.
+	maxSlack = 5 * time.Millisecond
+	// minRetryInterval is the minimum time between two attempts for one entry.
+	minRetryInterval = time.Millisecond
+	// chunkSize is the maximum number of entries that are renewed between two checks for
+	// passed deadlines, or collected without releasing the mutex.
+	chunkSize = 1000
 )
 
-// run waits for the earliest moment and does what is due, until Close.
+// run is the watchdog's goroutine. It sleeps until the earliest entry is due and then
+// processes all due entries. It returns after Close.
 func (w *Watchdog) run() {
 	defer close(w.stopped)
 	timer := time.NewTimer(0)
@@ -23,33 +30,34 @@ func (w *Watchdog) run() {
 	for {
 		select {
 		case <-timer.C:
-		case <-w.wake: // something matters earlier than the timer knows
+		case <-w.wake: // an entry is due before the timer would fire
 		case <-w.stop:
 			return
 		}
 		for due := w.collect(nil); len(due) > 0; {
-			due = w.round(due)
+			due = w.runRound(due)
 		}
-		w.arm(timer)
+		w.resetTimer(timer)
 	}
 }
 
-// arm sets the timer to the earliest moment. It never puts it off: a lock that is
-// taken and freed again and again costs one wake-up in all that time, not one each
-// time it is taken.
+// resetTimer sets the timer for the earliest entry. It never postpones a wakeAt that is
+// still in the future. A lock that is acquired and released repeatedly therefore causes
+// one wake-up in that whole period, not one per acquisition.
 //
-// A Put may come between the mutex and the timer. It finds armed as it is here, so
-// if its moment is earlier it leaves a wake-up, and the timer is set again.
-func (w *Watchdog) arm(timer *time.Timer) {
+// A Put may run after the mutex is released and before the timer is reset. It sees the
+// new wakeAt, so if its entry is due earlier it signals the goroutine, which then resets
+// the timer again.
+func (w *Watchdog) resetTimer(timer *time.Timer) {
 	w.mu.Lock()
 	next := never
-	if len(w.queue) > 0 {
-		next = w.queue[0].at
+	if len(w.heap) > 0 {
+		next = w.heap[0].at
 	}
-	if w.armed > w.now() {
-		next = min(next, w.armed)
+	if w.wakeAt > w.now() {
+		next = min(next, w.wakeAt)
 	}
-	w.armed = next
+	w.wakeAt = next
 	w.mu.Unlock()
 	if next == never {
 		timer.Stop()
@@ -58,16 +66,18 @@ func (w *Watchdog) arm(timer *time.Timer) {
 	timer.Reset(time.Duration(next - w.now()))
 }
 
-// A renewal is an entry that awaits its turn in a round.
+// A renewal is an entry that has been collected for a round, with its deadline at that
+// time.
 type renewal struct {
 	entry    *Entry
-	deadline moment
+	deadline instant
 }
 
-// collect tells the leases that have lapsed, and adds to due what is to be renewed now.
+// collect calls Lapsed on every lease whose deadline has passed, and appends to due the
+// entries that must be renewed now.
 func (w *Watchdog) collect(due []renewal) []renewal {
 	for now := w.now(); ; {
-		more, lapsed := w.take(now, &due)
+		more, lapsed := w.takeDue(now, &due)
 		if lapsed != nil {
 			lapsed.Lapsed()
 		}
@@ -77,26 +87,29 @@ func (w *Watchdog) collect(due []renewal) []renewal {
 	}
 }
 
-// take takes what matters by now from the queue, up to the first lease that has
-// lapsed, and tells whether there may be more. A lease is lapsed rather than renewed
-// if both are due. Renewals are taken before their time only to go with others.
-func (w *Watchdog) take(now moment, due *[]renewal) (more bool, lapsed Lease) {
+// takeDue appends the entries that must be renewed by now to due. It stops after
+// chunkSize entries, or at the first lease whose deadline has passed, which it removes
+// and returns. The result more reports whether further entries may be due.
+//
+// If both times of an entry have passed, the deadline takes priority. A renewal is
+// collected early only if another one has already been collected.
+func (w *Watchdog) takeDue(now instant, due *[]renewal) (more bool, lapsed Lease) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for range part {
-		if len(w.queue) == 0 {
+	for range chunkSize {
+		if len(w.heap) == 0 {
 			return false, nil
 		}
-		e := w.queue[0].entry
+		e := w.heap[0].entry
 		switch {
 		case e.deadline <= now:
 			lapsed = e.lease
-			w.queue.remove(e)
+			w.heap.remove(e)
 			return true, lapsed
 		case e.renewAt <= now, len(*due) > 0 && e.renewAt-e.slack() <= now:
 			*due = append(*due, renewal{e, e.deadline})
-			e.renewAt = awaited
-			w.queue.settle(e)
+			e.renewAt = collected
+			w.heap.fix(e)
 		default:
 			return false, nil
 		}
@@ -104,24 +117,24 @@ func (w *Watchdog) take(now moment, due *[]renewal) (more bool, lapsed Lease) {
 	return true, nil
 }
 
-// round sends what is due, the earliest deadline first, and returns what became due
-// meanwhile. In between it looks at the clock: no deadline waits until a long round
-// is over.
-func (w *Watchdog) round(due []renewal) (later []renewal) {
+// runRound sends the due renewals in deadline order and returns those that became due in
+// the meantime. It calls collect after each chunk, so that a large round does not delay
+// the report of a passed deadline.
+func (w *Watchdog) runRound(due []renewal) (later []renewal) {
 	slices.SortFunc(due, func(a, b renewal) int { return cmp.Compare(a.deadline, b.deadline) })
-	for some := range slices.Chunk(due, part) {
-		w.renew(some)
+	for chunk := range slices.Chunk(due, chunkSize) {
+		w.renew(chunk)
 		later = w.collect(later)
 	}
 	return later
 }
 
-// renew sends renewals in calls by server.
+// renew groups the renewals into calls by server and sends them.
 func (w *Watchdog) renew(due []renewal) {
-	var calls []*call // in the order of their first deadline
+	var calls []*call // ordered by their earliest deadline
 	open := map[string]*call{}
 	for _, r := range due {
-		lease, life, ok := w.begin(r.entry)
+		lease, generation, ok := w.beginAttempt(r.entry)
 		if !ok {
 			continue
 		}
@@ -129,7 +142,7 @@ func (w *Watchdog) renew(due []renewal) {
 		if len(op.Keys) == 0 {
 			continue
 		}
-		server := w.server(op.Keys[0])
+		server := w.serverOf(op.Keys[0])
 		c := open[server]
 		if c == nil {
 			c = &call{}
@@ -137,32 +150,33 @@ func (w *Watchdog) renew(due []renewal) {
 			calls = append(calls, c)
 		}
 		c.ops = append(c.ops, op)
-		c.copies = append(c.copies, sentCopy{r.entry, life})
-		if c.load += script.CostOf(c.ops[len(c.ops)-1:]); c.load >= mostOps {
-			w.start(c)
+		c.attempts = append(c.attempts, attempt{r.entry, generation})
+		if c.cost += script.CostOf(c.ops[len(c.ops)-1:]); c.cost >= maxCallCost {
+			w.startCall(c)
 			delete(open, server)
 		}
 	}
 	for _, c := range calls {
 		if c.ops != nil {
-			w.start(c)
+			w.startCall(c)
 		}
 	}
 }
 
-// begin takes an entry's turn and sets the time of its next copy. It fails if the
-// entry was removed or rescheduled since it was collected, if its deadline has passed,
-// or if the latest copy still waits to be sent.
-func (w *Watchdog) begin(e *Entry) (lease Lease, life uint32, ok bool) {
+// beginAttempt schedules the next retry of a collected entry and reports whether to send
+// an attempt now. It returns false if the entry was removed or rescheduled after it was
+// collected, if its deadline has passed, or if the previous attempt is still waiting to
+// be sent.
+func (w *Watchdog) beginAttempt(e *Entry) (lease Lease, generation uint32, ok bool) {
 	w.mu.Lock()
-	now := w.now() // not the round's: the process may have been stopped since
-	if e.renewAt != awaited || e.deadline <= now {
+	now := w.now() // read again: the process may have been paused since collect
+	if e.renewAt != collected || e.deadline <= now {
 		w.mu.Unlock()
 		return nil, 0, false
 	}
-	e.renewAt = now + moment(max(e.retry, leastWait))
-	w.queue.settle(e)
-	lease, life, latest := e.lease, e.life, e.call
+	e.renewAt = now + instant(max(e.retry, minRetryInterval))
+	w.heap.fix(e)
+	lease, generation, latest := e.lease, e.generation, e.call
 	w.mu.Unlock()
-	return lease, life, latest == nil || !latest.queued()
+	return lease, generation, latest == nil || !latest.queued()
 }

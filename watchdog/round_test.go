@@ -70,11 +70,11 @@ func TestARenewalIsNotEarlyAlone(t *testing.T) {
 // puts its timer off only when it goes off.
 func TestTheTimerIsNotPutOff(t *testing.T) {
 	bubble(t, func(t *testing.T, s *server, w *Watchdog) {
-		armed := func() moment {
+		armed := func() instant {
 			synctest.Wait()
 			w.mu.Lock()
 			defer w.mu.Unlock()
-			return w.armed
+			return w.wakeAt
 		}
 		l := &funcLease{}
 		w.Put(&l.entry, l, hourly(time.Now()))
@@ -89,12 +89,12 @@ func TestTheTimerIsNotPutOff(t *testing.T) {
 		}
 		for range 10 {
 			w.Put(&l.entry, l, hourly(time.Now()))
-			if got := armed(); got > first+moment(time.Second) {
+			if got := armed(); got > first+instant(time.Second) {
 				t.Errorf("armed for %v", time.Duration(got))
 			}
 			before := armed()
 			w.Remove(&l.entry)
-			w.rouse()
+			w.signal()
 			if got := armed(); got != before {
 				t.Errorf("armed for %v after a removal, want still %v", time.Duration(got), time.Duration(before))
 			}

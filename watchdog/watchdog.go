@@ -7,66 +7,76 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// A Lease is what the watchdog keeps: one owner's hold of one lock in Redis.
+// A Lease is something that the watchdog renews until a deadline, typically one owner's
+// hold of one lock in Redis.
 type Lease interface {
-	// Renewal tells what to send now. Without a key it is nothing: nobody wants the lease any more. It may call Put and
+	// Renewal returns the operation to send now. If the operation has no keys, nothing is
+	// sent, which suits a lease that is no longer needed. Renewal may call Put and
 	// Remove.
 	Renewal() script.Op
-	// Renewed is told what became of one copy that was sent at that time. It may
-	// call Put and Remove.
-	Renewed(answer script.Reply, sent time.Time)
-	// Lapsed is called when the deadline has passed, once for each that was put and
-	// neither moved nor removed. The entry has been removed before.
+	// Renewed receives the outcome of one attempt, successful or not, and the time at
+	// which the attempt was sent. It may call Put and Remove.
+	Renewed(reply script.Reply, sent time.Time)
+	// Lapsed reports that the deadline has passed. It is called once for each deadline
+	// that was neither changed by Put nor canceled by Remove or Close. The entry has
+	// already been removed.
 	Lapsed()
 }
 
-// A Schedule is when to do what for a lease.
+// A Schedule specifies when a lease is renewed and when it expires.
 type Schedule struct {
-	RenewAt  time.Time     // zero: never renewed, only the deadline is watched
-	Retry    time.Duration // until another copy is sent while no answer came; at least 1 ms
-	Deadline time.Time     // when the lease lapses
+	// RenewAt is the time of the next renewal. If it is zero, the lease is not renewed
+	// and only its deadline is monitored.
+	RenewAt time.Time
+	// Retry is the interval between attempts until the lease calls Put or Remove. An
+	// interval below 1 ms is treated as 1 ms.
+	Retry time.Duration
+	// Deadline is the time at which the entry is removed and Lapsed is called.
+	Deadline time.Time
 }
 
-// Send sends operations to one server as one call, and never blocks. It calls
-// answered once they are answered, from another goroutine, with an answer for each;
-// maybe never. queued tells whether they still wait to be sent.
-type Send func(ops []script.Op, answered func(answers []script.Reply, sent time.Time)) (queued func() bool)
+// Send sends operations to one server as a single call. It must not block.
+//
+// When the call finishes, onReplies must be called with one reply per operation. That
+// usually happens on another goroutine, but it may happen before Send returns, or never.
+// The returned function reports whether the call is still waiting to be sent.
+type Send func(ops []script.Op, onReplies func(replies []script.Reply, sent time.Time)) (queued func() bool)
 
-// A Watchdog renews leases and watches their deadlines. All its methods may be
-// called at once.
+// A Watchdog renews leases and monitors their deadlines. It is safe for concurrent use.
 type Watchdog struct {
-	send   Send
-	server func(key string) string
-	epoch  time.Time // moments count from here
+	send     Send
+	serverOf func(key string) string
+	epoch    time.Time // the origin of every instant
 
 	mu      sync.Mutex
-	queue   queue
-	armed   moment // when the goroutine looks next
+	heap    entryHeap
+	wakeAt  instant // when the goroutine is next due to run
 	started bool
 	closed  bool
 
-	wake    chan struct{} // capacity 1: something matters before armed
+	wake    chan struct{} // capacity 1; signals that wakeAt has moved earlier
 	stop    chan struct{}
 	stopped chan struct{}
 }
 
-// New makes a watchdog; server tells on which server a key is, and never blocks. It
-// starts its goroutine with the first Put.
-func New(send Send, server func(key string) string) *Watchdog {
+// New returns a Watchdog that sends renewals with send. The serverOf function identifies
+// the server of a key and must not block. The Watchdog starts its goroutine with the
+// first Put.
+func New(send Send, serverOf func(key string) string) *Watchdog {
 	return &Watchdog{
-		send:    send,
-		server:  server,
-		epoch:   time.Now(),
-		wake:    make(chan struct{}, 1),
-		stop:    make(chan struct{}),
-		stopped: make(chan struct{}),
+		send:     send,
+		serverOf: serverOf,
+		epoch:    time.Now(),
+		wake:     make(chan struct{}, 1),
+		stop:     make(chan struct{}),
+		stopped:  make(chan struct{}),
 	}
 }
 
-func (w *Watchdog) now() moment { return moment(time.Since(w.epoch)) }
+func (w *Watchdog) now() instant { return instant(time.Since(w.epoch)) }
 
-// Put adds an entry, or reschedules it; l is the same as long as it is there. After
-// Close it does nothing.
+// Put adds an entry or replaces its schedule. The caller must pass the same l until the
+// entry is removed. After Close, Put does nothing.
 func (w *Watchdog) Put(e *Entry, l Lease, s Schedule) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -75,66 +85,69 @@ func (w *Watchdog) Put(e *Entry, l Lease, s Schedule) {
 	}
 	if e.index == 0 {
 		e.lease = l
-		e.life++
+		e.generation++
 	}
-	e.renewAt, e.deadline, e.retry = never, moment(s.Deadline.Sub(w.epoch)), s.Retry
+	e.renewAt, e.deadline, e.retry = never, instant(s.Deadline.Sub(w.epoch)), s.Retry
 	if !s.RenewAt.IsZero() {
-		e.renewAt = moment(s.RenewAt.Sub(w.epoch))
+		e.renewAt = instant(s.RenewAt.Sub(w.epoch))
 	}
-	at := w.queue.settle(e)
+	at := w.heap.fix(e)
 	switch {
 	case !w.started:
 		w.started = true
-		w.armed = at
-		go w.run() // ended by Close
-	case at < w.armed:
-		// Only then: a lock that is taken and freed at once must not cost a wake-up.
-		w.armed = at
-		w.rouse()
+		w.wakeAt = at
+		go w.run() // stopped by Close
+	case at < w.wakeAt:
+		// Wake the goroutine only if it would otherwise run too late, so that acquiring
+		// and immediately releasing a lock does not cost a wake-up.
+		w.wakeAt = at
+		w.signal()
 	}
 }
 
-// Remove takes an entry out. No renewal of it is started any more, Lapsed is not
-// called, and answers to earlier renewals are dropped; a call of the lease that is
-// under way at this moment goes on. Removing what is not there does nothing.
+// Remove removes an entry. Afterwards no renewal is started for it, Lapsed is not called,
+// and replies to earlier renewals are discarded. Remove does not interrupt or wait for a
+// call of a Lease method that is already in progress. Removing an entry that is not
+// scheduled does nothing.
 func (w *Watchdog) Remove(e *Entry) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if e.index > 0 {
-		w.queue.remove(e)
+		w.heap.remove(e)
 	}
 }
 
-// Len tells how many leases are kept.
+// Len returns the number of scheduled leases.
 func (w *Watchdog) Len() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return len(w.queue)
+	return len(w.heap)
 }
 
-// Leases are those that are kept.
+// Leases returns a snapshot of the scheduled leases.
 func (w *Watchdog) Leases() []Lease {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	leases := make([]Lease, len(w.queue))
-	for i, p := range w.queue {
+	leases := make([]Lease, len(w.heap))
+	for i, p := range w.heap {
 		leases[i] = p.entry.lease
 	}
 	return leases
 }
 
-// Close removes all entries, then stops the goroutine and waits for it: for as long
-// as the call of a lease that is under way lasts. So it must not be called from a
-// lease, nor with a mutex held that a lease takes. Answers that come later are
-// dropped.
+// Close removes all entries, stops the goroutine and waits for it to exit. Replies that
+// arrive later are discarded.
+//
+// Close blocks while the goroutine is running a Lease method. To avoid a deadlock, do not
+// call it from such a method or while holding a mutex that one acquires.
 func (w *Watchdog) Close() {
 	w.mu.Lock()
 	closed, started := w.closed, w.started
 	w.closed = true
-	for n := len(w.queue); n > 0; n-- {
-		w.queue.remove(w.queue[n-1].entry)
+	for n := len(w.heap); n > 0; n-- {
+		w.heap.remove(w.heap[n-1].entry)
 	}
-	w.queue = nil
+	w.heap = nil
 	w.mu.Unlock()
 	if !closed {
 		close(w.stop)
@@ -144,9 +157,9 @@ func (w *Watchdog) Close() {
 	}
 }
 
-func (w *Watchdog) rouse() {
+func (w *Watchdog) signal() {
 	select {
 	case w.wake <- struct{}{}:
-	default: // it is to wake already
+	default: // a wake-up is already pending
 	}
 }
