@@ -10,44 +10,47 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// A breaker spares whoever asks a cluster to wait for the same silent node again and again: several questions go to each, and go-redis
-// repeats them. After two without an answer it is not asked for some seconds.
+// A breaker is a circuit breaker for one cluster node. A command sends several requests
+// to each node and go-redis retries them, so an unresponsive node would cost many
+// timeouts. After breakerThreshold consecutive network errors, requests to the node fail
+// immediately for breakerCooldown.
 type breaker struct {
-	mu      sync.Mutex
-	silence error // the last one
-	times   int   // in a row
-	until   time.Time
+	mu        sync.Mutex
+	lastErr   error
+	failures  int // consecutive
+	openUntil time.Time
 }
 
 const (
-	silentTimes = 2
-	leftAlone   = 3 * time.Second
+	breakerThreshold = 2
+	breakerCooldown  = 3 * time.Second
 )
 
-// breakOn gives each node of a cluster its breaker.
+// AddCircuitBreakers gives each node of a cluster client a circuit breaker. It does
+// nothing for other clients.
 func AddCircuitBreakers(rdb redis.UniversalClient) {
 	if cluster, ok := rdb.(*redis.ClusterClient); ok {
 		cluster.OnNewNode(func(node *redis.Client) { node.AddHook(&breaker{}) })
 	}
 }
 
-// guard asks, unless the node is left alone.
-func (b *breaker) guard(question func() error) error {
+// guard calls send, or returns the last error if the breaker is open.
+func (b *breaker) guard(send func() error) error {
 	b.mu.Lock()
-	silence, isOpen := b.silence, b.times >= silentTimes && time.Now().Before(b.until)
+	lastErr, isOpen := b.lastErr, b.failures >= breakerThreshold && time.Now().Before(b.openUntil)
 	b.mu.Unlock()
 	if isOpen {
-		return silence
+		return lastErr
 	}
-	err := question()
+	err := send()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	var network net.Error
 	if errors.As(err, &network) {
-		b.silence, b.until = err, time.Now().Add(leftAlone)
-		b.times++
+		b.lastErr, b.openUntil = err, time.Now().Add(breakerCooldown)
+		b.failures++
 	} else {
-		b.times = 0
+		b.failures = 0
 	}
 	return err
 }

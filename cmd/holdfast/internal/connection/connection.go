@@ -31,10 +31,10 @@ type Server struct {
 func Probe(ctx context.Context, url string, cluster bool) (*Server, error) {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
-	return within(ctx, Redact(url), func() (*Server, error) { return findServer(ctx, url, cluster) })
+	return runUntilDone(ctx, Redact(url), func() (*Server, error) { return findServer(ctx, url, cluster) })
 }
 
-// findServer looks whether there is a server behind the URL, and of what kind.
+// findServer probes the URL. For a Sentinel URL it also tries other ways to log in.
 func findServer(ctx context.Context, url string, cluster bool) (*Server, error) {
 	s, err := probeServer(ctx, url, cluster)
 	if err != nil && isSentinel(url) {
@@ -43,7 +43,7 @@ func findServer(ctx context.Context, url string, cluster bool) (*Server, error) 
 	return s, err
 }
 
-// probeServer is one attempt of findServer.
+// probeServer makes one attempt to connect and to detect a cluster.
 func probeServer(ctx context.Context, url string, cluster bool) (*Server, error) {
 	s := &Server{URL: url, Cluster: cluster || isCluster(url), Label: Redact(url)}
 	rdb, err := Dial(s.URL, s.Cluster)
@@ -54,10 +54,10 @@ func probeServer(ctx context.Context, url string, cluster bool) (*Server, error)
 	if s.Cluster {
 		err = rdb.Ping(ctx).Err()
 	} else {
-		s.Cluster, err = askCluster(ctx, rdb)
+		s.Cluster, err = detectCluster(ctx, rdb)
 	}
 	if err != nil {
-		return nil, UnreachableError(s.Label, suspectTLS(s.URL, err))
+		return nil, UnreachableError(s.Label, addTLSHint(s.URL, err))
 	}
 	if s.Cluster {
 		s.Label += " (cluster)"
@@ -65,46 +65,48 @@ func probeServer(ctx context.Context, url string, cluster bool) (*Server, error)
 	return s, nil
 }
 
-// askCluster tells whether the server is part of a cluster. A user who may not ask is
-// taken to be on none; --cluster is for that case.
-func askCluster(ctx context.Context, rdb redis.UniversalClient) (bool, error) {
+// detectCluster reports whether the server is a cluster node. If Redis refuses INFO, it
+// assumes a single server; --cluster exists for that case.
+func detectCluster(ctx context.Context, rdb redis.UniversalClient) (bool, error) {
 	if err := rdb.Ping(ctx).Err(); err != nil {
 		return false, err
 	}
 	text, err := rdb.Info(ctx).Result()
-	var said redis.Error
-	if err != nil && !errors.As(err, &said) {
+	var refusal redis.Error
+	if err != nil && !errors.As(err, &refusal) {
 		return false, err
 	}
 	if strings.Contains(text, "sentinel_masters:") {
-		return false, errors.New("this is a Sentinel: add ?master_name= and the name of its master to the URL")
+		return false, errors.New("the server is a Sentinel; add ?master_name=NAME to the URL")
 	}
 	return strings.Contains(text, "cluster_enabled:1"), nil
 }
 
-// suspectTLS adds what a first question may have failed for if only one side speaks TLS. Redis
-// says nothing of it: it closes the connection, or waits for the rest of what it takes for
-// a command.
-func suspectTLS(url string, err error) error {
+// addTLSHint adds advice if err suggests that only one side uses TLS. Redis sends no
+// error in that case: it closes the connection, or it takes the handshake for the start
+// of a command and waits for the rest.
+func addTLSHint(url string, err error) error {
 	encrypted := strings.HasPrefix(withScheme(url), "rediss:")
 	var network net.Error
-	var inTheClear tls.RecordHeaderError
-	silent := errors.Is(err, context.DeadlineExceeded) || errors.As(err, &network) && network.Timeout()
+	var notTLS tls.RecordHeaderError
+	timedOut := errors.Is(err, context.DeadlineExceeded) || errors.As(err, &network) && network.Timeout()
 	switch {
-	case encrypted && (silent || errors.As(err, &inTheClear)):
+	case encrypted && (timedOut || errors.As(err, &notTLS)):
 		return fmt.Errorf("%w; maybe it does not speak TLS: then the URL begins with redis://", err)
 	case !encrypted && (errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)):
-		return fmt.Errorf("%w; maybe it wants TLS: then the URL begins with rediss://", err)
+		return fmt.Errorf("%w; if the server requires TLS, use rediss://", err)
 	}
 	return err
 }
 
+// UnreachableError reports that the server with this label cannot be used.
 func UnreachableError(label string, err error) error {
-	return fmt.Errorf("cannot use the Redis at %s: %w", label, err)
+	return fmt.Errorf("cannot use Redis at %s: %w", label, err)
 }
 
-// within runs a task that may not heed ctx, as go-redis does not while a socket hangs.
-func within[T any](ctx context.Context, label string, task func() (T, error)) (T, error) {
+// runUntilDone runs task, but returns as soon as ctx is done. The task may ignore ctx, as
+// go-redis does while a socket is blocked.
+func runUntilDone[T any](ctx context.Context, label string, task func() (T, error)) (T, error) {
 	type result struct {
 		value T
 		err   error
@@ -120,18 +122,20 @@ func within[T any](ctx context.Context, label string, task func() (T, error)) (T
 	case <-ctx.Done():
 		var none T
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			return none, UnreachableError(label, fmt.Errorf("no answer in %v", time.Since(start).Round(100*time.Millisecond)))
+			return none, UnreachableError(label, fmt.Errorf("no reply within %v", time.Since(start).Round(100*time.Millisecond)))
 		}
 		return none, ctx.Err()
 	}
 }
 
-// dial makes a client for the URL; it sends nothing yet.
+// Dial returns a client for a server, Sentinel or cluster URL. It does not connect. The
+// client is a cluster client if cluster is set or the URL has several hosts and no
+// master_name. Errors do not contain the password.
 func Dial(raw string, cluster bool) (redis.UniversalClient, error) {
 	cluster = cluster || isCluster(raw)
 	parsed, err := parseURL(raw)
 	if err != nil {
-		return nil, fmt.Errorf("%q is no Redis URL: %w", Redact(raw), err)
+		return nil, fmt.Errorf("invalid Redis URL %q: %w", Redact(raw), err)
 	}
 	if cluster {
 		if hasParameter(parsed, "db") { // go-redis's cluster client cannot select one
@@ -139,40 +143,41 @@ func Dial(raw string, cluster bool) (redis.UniversalClient, error) {
 		}
 		options, err := redis.ParseClusterURL(parsed)
 		if err != nil {
-			return nil, fmt.Errorf("%q is no Redis URL: %w", Redact(raw), err)
+			return nil, fmt.Errorf("invalid Redis URL %q: %w", Redact(raw), err)
 		}
-		options.DialTimeout, options.DialerRetries = orDefault(options.DialTimeout), 1
+		options.DialTimeout, options.DialerRetries = dialTimeoutOrDefault(options.DialTimeout), 1
 		return redis.NewClusterClient(options), nil
 	}
 	if isSentinel(parsed) {
 		options, err := redis.ParseFailoverURL(parsed)
 		if err != nil {
-			return nil, fmt.Errorf("%q is no Redis URL: %w", Redact(raw), err)
+			return nil, fmt.Errorf("invalid Redis URL %q: %w", Redact(raw), err)
 		}
 		if options.RouteByLatency || options.RouteRandomly { // NewFailoverClient would panic
-			return nil, fmt.Errorf("cannot use %s: route_by_latency and route_randomly send commands to replicas", Redact(raw))
+			return nil, fmt.Errorf("cannot use %s: route_by_latency and route_randomly send commands to replicas",
+				Redact(raw))
 		}
-		options.DialTimeout = orDefault(options.DialTimeout)
+		options.DialTimeout = dialTimeoutOrDefault(options.DialTimeout)
 		return redis.NewFailoverClient(options), nil
 	}
 	options, err := redis.ParseURL(parsed)
 	if err != nil {
-		return nil, fmt.Errorf("%q is no Redis URL: %w", Redact(raw), err)
+		return nil, fmt.Errorf("invalid Redis URL %q: %w", Redact(raw), err)
 	}
-	options.DialTimeout, options.DialerRetries = orDefault(options.DialTimeout), 1
+	options.DialTimeout, options.DialerRetries = dialTimeoutOrDefault(options.DialTimeout), 1
 	return redis.NewClient(options), nil
 }
 
-func orDefault(dialTimeout time.Duration) time.Duration {
+func dialTimeoutOrDefault(dialTimeout time.Duration) time.Duration {
 	if dialTimeout == 0 {
 		return 2 * time.Second
 	}
 	return dialTimeout
 }
 
-// silence keeps go-redis from writing to standard error, across the screen.
-func DisableRedisLog() { redis.SetLogger(quiet{}) }
+// DisableRedisLog stops go-redis from logging to stderr, which would corrupt the screen.
+func DisableRedisLog() { redis.SetLogger(discardLogger{}) }
 
-type quiet struct{}
+type discardLogger struct{}
 
-func (quiet) Printf(context.Context, string, ...any) {}
+func (discardLogger) Printf(context.Context, string, ...any) {}

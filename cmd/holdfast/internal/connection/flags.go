@@ -19,7 +19,7 @@ type Flags struct {
 // on the command.
 func (f *Flags) Register(set *pflag.FlagSet, urlUsage string) {
 	set.StringVar(&f.URL, "redis", "", urlUsage)
-	set.BoolVar(&f.Cluster, "cluster", false, "it is a cluster, whether or not it says so")
+	set.BoolVar(&f.Cluster, "cluster", false, "connect to a Redis Cluster without auto-detection")
 }
 
 // URLOrDefault returns --redis, $REDIS_URL or localhost. An empty variable is an error:

@@ -43,7 +43,7 @@ func parseURL(raw string) (string, error) {
 	first, others, _ := strings.Cut(hosts, ",")
 	u, err := url.Parse(scheme + "://" + before + first + after)
 	if err != nil {
-		return "", errors.New("host, port, user name or password are not as in redis://user:password@host:port/0")
+		return "", errors.New("expected the form redis://user:password@host:port/0")
 	}
 	query, err := url.ParseQuery(u.RawQuery)
 	if err != nil {
@@ -115,7 +115,7 @@ func hasParameter(raw, name string) bool {
 	return strings.Contains(raw, "?"+name+"=") || strings.Contains(raw, "&"+name+"=")
 }
 
-// lacksHost reports whether go-redis would assume localhost.
+// LacksHost reports whether the URL has no host, so that go-redis would use localhost.
 func LacksHost(raw string) bool {
 	scheme, rest, _ := strings.Cut(withScheme(raw), "://")
 	_, hosts, _ := splitHosts(rest)
@@ -133,18 +133,19 @@ func splitHosts(rest string) (before, hosts, after string) {
 	return before, hosts, after
 }
 
-// isCluster tells whether the URL is of a cluster, without asking: only that has several hosts.
-func isCluster(raw string) bool { return severalHosts(raw) && !isSentinel(raw) }
+// isCluster reports whether the URL alone implies a cluster: it has several hosts, and
+// they are not sentinels.
+func isCluster(raw string) bool { return hasSeveralHosts(raw) && !isSentinel(raw) }
 
-// severalHosts tells whether the URL names more than one.
-func severalHosts(raw string) bool {
+// hasSeveralHosts reports whether the URL has a host list or an addr parameter.
+func hasSeveralHosts(raw string) bool {
 	_, rest, _ := strings.Cut(withScheme(raw), "://")
 	_, hosts, after := splitHosts(rest)
 	return strings.Contains(hosts, ",") || hasParameter(after, "addr")
 }
 
-// redacted is the URL with everything left out that may be a secret: what stands before
-// the last "@", a port that is none, and the parameters.
+// Redact removes everything from a URL that could be a secret: the part before the last
+// "@", a port that is not a number, and the parameters. It accepts invalid URLs.
 func Redact(raw string) string {
 	scheme, rest, ok := strings.Cut(raw, "://")
 	if !ok {
@@ -168,16 +169,17 @@ func Redact(raw string) string {
 	return scheme + before + hosts + after
 }
 
-// isSentinel tells whether the URL is of sentinels: it names their master.
+// isSentinel reports whether the URL points to sentinels, which a master_name indicates.
 func isSentinel(raw string) bool { return hasParameter(raw, "master_name") }
 
-// twice is the first URL of a server that is among them already: a quorum lock would wait for itself there.
+// FirstDuplicate returns the first URL that has the same address and database as an
+// earlier one, or "". A quorum lock would wait for itself on that server.
 func FirstDuplicate(urls []string) string {
 	seen := map[string]bool{}
 	for _, url := range urls {
 		server := url
 		if parsed, err := parseURL(url); err == nil {
-			if options, err := redis.ParseURL(parsed); err == nil { // not of sentinels or a cluster
+			if options, err := redis.ParseURL(parsed); err == nil { // fails for Sentinel and cluster URLs
 				server = fmt.Sprint(options.Addr, "/", options.DB)
 			}
 		}

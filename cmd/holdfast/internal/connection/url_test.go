@@ -57,7 +57,7 @@ func TestURLsOfClusters(t *testing.T) {
 	for _, url := range []string{
 		"redis://me:pw,@a:7000,b:7001,c:7002", "redis://me:pw,@a:7000?addr=b:7001&addr=c:7002", "redis://me:pw,@a:7000,b:7001?addr=c:7002",
 	} {
-		if !severalHosts(url) {
+		if !hasSeveralHosts(url) {
 			t.Errorf("%q: got one host, want several", url)
 		}
 		rdb, err := Dial(url, true)
@@ -72,7 +72,7 @@ func TestURLsOfClusters(t *testing.T) {
 		}
 	}
 	for _, url := range []string{"redis://a:7000", "redis://me:p,w@a:7000", "redis://a:7000?client_name=x,y"} {
-		if severalHosts(url) {
+		if hasSeveralHosts(url) {
 			t.Errorf("%q: got several hosts, want one", url)
 		}
 	}
