@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -14,31 +13,31 @@ import (
 	"github.com/holdfast-go/holdfast/internal/inspect"
 )
 
-func checkCommand(o *operator) *cobra.Command {
+func checkCommand(o *options) *cobra.Command {
 	var kind string
 	cmd := &cobra.Command{
 		Use: "check", Short: "Check a Redis server's version, configuration and permissions",
 		Long: `Check a Redis server's version, role and eviction policy, and the ACL
-permissions of this user. Prints one problem per line.
+permissions that this user needs for a lock type. Prints one problem per line.
 
 Exits with 1 if there is a problem.`,
 		Example: "  holdfast check --kind fair",
 		Args:    cli.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return o.ask(cmd.Context(), func(ctx context.Context, d *desk) error {
-				client, err := d.client()
+			return o.withConnection(cmd.Context(), func(ctx context.Context, conn *redisConn) error {
+				client, err := conn.newClient()
 				if err != nil {
 					return err
 				}
 				defer client.Close()
-				if err := uses(client, kind); err != nil {
+				if err := registerKind(client, kind); err != nil {
 					return err
 				}
 				err = client.Check(ctx)
 				var findings holdfast.Findings
 				if !errors.As(err, &findings) {
 					if err == nil {
-						fmt.Fprintln(o.stderr, "no problems")
+						fmt.Fprintln(o.stderr, "no problems found")
 					}
 					return err
 				}
@@ -49,16 +48,18 @@ Exits with 1 if there is a problem.`,
 			})
 		},
 	}
-	o.flags(cmd, "give up after this long")
-	kindFlag(cmd, &kind, append(slices.Clone(lockKinds), otherKinds...))
+	o.addCommonFlags(cmd, "fail if the command takes longer than this")
+	addKindFlag(cmd, &kind, checkKinds)
 	return cmd
 }
 
-// otherKinds have rights of their own, which check looks for.
-var otherKinds = []string{rwKind, semaphoreKind, string(inspect.Permits), string(inspect.Latch)}
+// checkKinds are the lock types whose ACL permissions check can verify.
+var checkKinds = append(slices.Clone(lockKinds),
+	rwKind, semaphoreKind, string(inspect.Permits), string(inspect.Latch))
 
-// uses has Check look for the rights of a kind. It sends nothing.
-func uses(client *holdfast.Client, kind string) error {
+// registerKind creates a lock of this kind, because Client.Check verifies the ACL
+// permissions of the lock types that a client has created. It does not contact Redis.
+func registerKind(client *holdfast.Client, kind string) error {
 	const name = "holdfast-check"
 	switch kind {
 	case rwKind:
@@ -70,8 +71,8 @@ func uses(client *holdfast.Client, kind string) error {
 	case string(inspect.Latch):
 		client.CountDownLatch(name)
 	default:
-		if _, err := lockOf(client, kind, name); err != nil {
-			return cli.UsageError(fmt.Errorf("--kind is one of %s, got %q", strings.Join(append(slices.Clone(lockKinds), otherKinds...), ", "), kind))
+		if _, err := newLockOfKind(client, kind, name); err != nil {
+			return cli.UsageError(unknownKind(kind, checkKinds))
 		}
 	}
 	return nil

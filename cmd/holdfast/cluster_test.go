@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// on finds a name whose key is on that node of the cluster.
-func on(t *testing.T, rdb *redis.ClusterClient, node *redistest.Server, begins, ends string) string {
+// nameOnNode returns a name whose key is stored on the given node.
+func nameOnNode(t *testing.T, rdb *redis.ClusterClient, node *redistest.Server, begins, ends string) string {
 	t.Helper()
 	for i := range 1000 {
 		name := fmt.Sprint(begins, i)
@@ -27,26 +27,27 @@ func on(t *testing.T, rdb *redis.ClusterClient, node *redistest.Server, begins, 
 	return ""
 }
 
-// Where a part of a cluster is down or silent, the rest is told and freed, and what is missing is said.
+// While a node is down or unresponsive, the commands work on the other nodes and report
+// what is missing.
 func TestAPartOfAClusterIsDown(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
 	for how, end := range map[string]func(*redistest.Server){"down": (*redistest.Server).Kill, "silent": func(s *redistest.Server) { _ = s.Pause() }} {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
-			withoutAPart(t, end)
+			testNodeOutage(t, end)
 		})
 	}
 }
 
-func withoutAPart(t *testing.T, end func(*redistest.Server)) {
+func testNodeOutage(t *testing.T, end func(*redistest.Server)) {
 	c := redistest.StartCluster(t, 3, 0, "--cluster-require-full-coverage", "no")
 	rdb := c.Client(t)
 	dead := c.Nodes[2]
-	// The lock is on a living node, and what its client tells of itself is on the dead one.
-	name, lost := on(t, rdb, c.Nodes[0], "orders:", ""), on(t, rdb, dead, "orders:", "")
-	other := on(t, rdb, c.Nodes[1], "stock:", "")
-	id := strings.TrimPrefix(on(t, rdb, dead, "holdfast_client:billing-", ""), "holdfast_client:")
+	// The lock is on a live node, and its holder's client key is on the dead one.
+	name, lost := nameOnNode(t, rdb, c.Nodes[0], "orders:", ""), nameOnNode(t, rdb, dead, "orders:", "")
+	other := nameOnNode(t, rdb, c.Nodes[1], "stock:", "")
+	id := strings.TrimPrefix(nameOnNode(t, rdb, dead, "holdfast_client:billing-", ""), "holdfast_client:")
 	for _, name := range []string{name, lost, other} {
 		rdb.HSet(t.Context(), name, id+":17", 1)
 		rdb.PExpire(t.Context(), name, 10*time.Minute)
@@ -57,42 +58,42 @@ func withoutAPart(t *testing.T, end func(*redistest.Server)) {
 	})
 	url := "redis://" + c.Nodes[0].Addr()
 
-	status, out, said := asked(t, url, "show", name)
+	status, out, stderr := runCLI(t, url, "show", name)
 	want(t, "show", status, cli.ExitOK, out, name+"  held\n", id+":17")
-	want(t, "show", status, cli.ExitOK, said, "part of the cluster is unavailable")
-	status, _, said = asked(t, url, "wait", lost, "--timeout", "2s")
-	want(t, "wait for a lock on the dead node", status, cli.ExitUnavailable, said, "no answer")
-	status, _, said = asked(t, url, "unlock", name, "--owner", id+":17")
-	want(t, "unlock", status, cli.ExitOK, said, name+" was freed")
+	want(t, "show", status, cli.ExitOK, stderr, "part of the cluster is unavailable")
+	status, _, stderr = runCLI(t, url, "wait", lost, "--timeout", "2s")
+	want(t, "wait for a lock on the dead node", status, cli.ExitUnavailable, stderr, "no reply from Redis")
+	status, _, stderr = runCLI(t, url, "unlock", name, "--owner", id+":17")
+	want(t, "unlock", status, cli.ExitOK, stderr, name+" was released")
 	if dead.Running() {
-		return // each question takes seconds
+		return // each request to a paused node takes seconds
 	}
-	status, _, said = asked(t, url, "show", lost)
-	want(t, "show of a lock on the dead node", status, cli.ExitUnavailable, said, lost)
-	status, out, said = asked(t, url, "show", lost, other)
+	status, _, stderr = runCLI(t, url, "show", lost)
+	want(t, "show of a lock on the dead node", status, cli.ExitUnavailable, stderr, lost)
+	status, out, stderr = runCLI(t, url, "show", lost, other)
 	want(t, "show of two", status, cli.ExitUnavailable, out, other+"  held\n")
-	want(t, "show of two", status, cli.ExitUnavailable, said, lost)
-	status, out, said = asked(t, url, "ls")
+	want(t, "show of two", status, cli.ExitUnavailable, stderr, lost)
+	status, out, stderr = runCLI(t, url, "ls")
 	want(t, "ls", status, cli.ExitUnavailable, out, other)
-	want(t, "ls", status, cli.ExitUnavailable, said, "locks are missing: part of the cluster is unavailable")
-	status, _, said = asked(t, url, "unlock", lost, "--owner", id+":17")
-	want(t, "unlock of a lock on the dead node", status, cli.ExitUnavailable, said, lost)
-	status, _, said = asked(t, url, "show", name)
-	want(t, "show of the free lock", status, cli.ExitFree, said)
-	for range 5 { // whichever node is asked first
-		status, _, said = asked(t, "redis://"+strings.Join(c.Addrs(), ","), "show", other)
-		want(t, "show by way of all nodes", status, cli.ExitOK, said)
+	want(t, "ls", status, cli.ExitUnavailable, stderr, "the list is incomplete: part of the cluster is unavailable")
+	status, _, stderr = runCLI(t, url, "unlock", lost, "--owner", id+":17")
+	want(t, "unlock of a lock on the dead node", status, cli.ExitUnavailable, stderr, lost)
+	status, _, stderr = runCLI(t, url, "show", name)
+	want(t, "show of the free lock", status, cli.ExitFree, stderr)
+	for range 5 { // go-redis picks the first node at random
+		status, _, stderr = runCLI(t, "redis://"+strings.Join(c.Addrs(), ","), "show", other)
+		want(t, "show by way of all nodes", status, cli.ExitOK, stderr)
 	}
 }
 
-// Several hosts are those of a cluster.
+// A URL with several hosts selects a cluster client.
 func TestSeveralHostsAreACluster(t *testing.T) {
 	t.Parallel()
 	c := redistest.StartCluster(t, 2, 0)
 	lock(t, newClient(t, c.Client(t), "billing-7").RLock("orders"))
-	status, out, said := asked(t, "redis://"+strings.Join(c.Addrs(), ","), "ls")
-	want(t, "ls", status, cli.ExitOK, out+said, "orders")
+	status, out, stderr := runCLI(t, "redis://"+strings.Join(c.Addrs(), ","), "ls")
+	want(t, "ls", status, cli.ExitOK, out+stderr, "orders")
 	alone := redistest.Start(t).Addr()
-	status, out, said = asked(t, "redis://"+alone+","+alone, "ls")
-	want(t, "ls of a server that is no cluster", status, cli.ExitUnavailable, out+said, "cluster support disabled")
+	status, out, stderr = runCLI(t, "redis://"+alone+","+alone, "ls")
+	want(t, "ls of a server that is no cluster", status, cli.ExitUnavailable, out+stderr, "cluster support disabled")
 }

@@ -19,7 +19,7 @@ func TestDurationsAsPeopleTypeThem(t *testing.T) {
 		"1M": refused, "1mo": refused, "1:30": refused, "1e3": refused, "NaN": refused, "1.2.3": refused,
 		"999999d": refused, "99999d 99999d": refused, "99999999999": refused,
 	} {
-		flags := runCommand(&operator{}).Flags()
+		flags := runCommand(&options{}).Flags()
 		for _, name := range []string{"wait", "timeout", "lease", "grace", "at-least"} {
 			got := time.Duration(refused)
 			if flags.Set(name, text) == nil {
@@ -33,14 +33,14 @@ func TestDurationsAsPeopleTypeThem(t *testing.T) {
 	}
 }
 
-// A duration that is none is told with the flag and an example.
+// The error for an invalid duration names the flag and gives an example.
 func TestDurationsAreExplained(t *testing.T) {
 	for args, got := range map[string]string{
 		"wait a --timeout 1,5": `--timeout "1,5"`, "ls --timeout 1mo": `--timeout "1mo"`, "show a --timeout -1": `--timeout "-1"`, "show a --timeout -1s": `--timeout "-1s"`,
 		"run a --wait 1,5 -- true": `--wait "1,5"`, "run a --lease -1s -- true": `--lease "-1s"`, "run a --at-least 1mo -- true": `--at-least "1mo"`,
 	} {
 		flag, value, _ := strings.Cut(got, " ")
-		status, _, said := asked(t, "redis://127.0.0.1:1", strings.Fields(args)...)
-		want(t, args, status, cli.ExitUsage, said, flag+" is a duration such as 5s, 10m or 1h30m, and not negative: got "+value)
+		status, _, stderr := runCLI(t, "redis://127.0.0.1:1", strings.Fields(args)...)
+		want(t, args, status, cli.ExitUsage, stderr, flag+" must be a non-negative duration such as 5s, 10m or 1h30m, got "+value)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// The commands and flags that the help shows stay as they are, with their defaults: scripts have them.
+// Documented commands, flags and defaults never change, because scripts depend on them.
 func TestFlagsOnlyGrow(t *testing.T) {
 	const file = "api/command.txt"
 	text, err := os.ReadFile("../../" + file)
@@ -19,7 +19,7 @@ func TestFlagsOnlyGrow(t *testing.T) {
 	}
 	listed := strings.Split(strings.TrimSpace(string(text)), "\n")
 	var found []string
-	for _, cmd := range commands(os.Stdout, os.Stderr).Commands() {
+	for _, cmd := range rootCommand(os.Stdout, os.Stderr).Commands() {
 		found = append(found, flagsOf(cmd)...)
 	}
 	for _, line := range listed {

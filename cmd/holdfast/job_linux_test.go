@@ -69,7 +69,7 @@ func startJobFixture(t *testing.T, script string, o jobOptions) *jobFixture {
 // pid waits for the process ID that the job writes to a file.
 func (f *jobFixture) pid(file string) int {
 	f.t.Helper()
-	return begun(f.t, filepath.Join(f.Cmd.Dir, file))
+	return waitForPID(f.t, filepath.Join(f.Cmd.Dir, file))
 }
 
 func (f *jobFixture) finishWorker() { _ = os.Remove(filepath.Join(f.Cmd.Dir, "worker.sh")) }
@@ -140,7 +140,7 @@ func TestRunHoldsTheLockUntilTheWorkerEnds(t *testing.T) {
 			} else if c.signal != 0 {
 				f.Signal(c.signal)
 			}
-			redistest.Eventually(t, redistest.HangTimeout, "the shell exits", func() bool { return !runs(shell) })
+			redistest.Eventually(t, redistest.HangTimeout, "the shell exits", func() bool { return !isRunning(shell) })
 			f.wantRenewal()
 			if c.signal != 0 {
 				f.pid("signaled")
@@ -175,7 +175,7 @@ func TestRunKillsWorkersAfterTheGracePeriod(t *testing.T) {
 				f.Signal(syscall.SIGTERM)
 			}
 			f.wantExit(c.status)
-			if runs(worker) {
+			if isRunning(worker) {
 				t.Error("got a running worker, want it killed")
 			}
 		})
@@ -206,7 +206,7 @@ func TestRunDoesNotWaitForOtherProcesses(t *testing.T) {
 			f := startJobFixture(t, c.script, jobOptions{terminal: terminal, before: c.before})
 			worker := f.pid("worker")
 			f.wantExit(cli.ExitOK)
-			if !runs(worker) {
+			if !isRunning(worker) {
 				t.Fatal("got an ended process, want it left alone")
 			}
 			_ = syscall.Kill(worker, syscall.SIGKILL)
@@ -223,7 +223,7 @@ func TestRunStopsTheJobWhenStderrIsABrokenPipe(t *testing.T) {
 	worker := f.pid("worker")
 	f.server.Do(t.Context(), "DEL", "orders")
 	f.wantExit(cli.ExitLost)
-	if runs(worker) {
+	if isRunning(worker) {
 		t.Error("got a running worker, want it killed")
 	}
 }

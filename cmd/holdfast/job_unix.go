@@ -9,8 +9,8 @@ import (
 	"syscall"
 )
 
-// passedOn are the signals that are forwarded to the job.
-var passedOn = []os.Signal{
+// forwardedSignals are the signals that are forwarded to the job.
+var forwardedSignals = []os.Signal{
 	syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2,
 }
 
@@ -70,7 +70,7 @@ func (j *lockedJob) update() {
 // forward sends a signal that we received to the command, and to its group if it has
 // one. SIGINT and SIGQUIT in a terminal have already reached it.
 func (j *lockedJob) forward(s os.Signal) {
-	if asksToStop(s) {
+	if isStopSignal(s) {
 		j.tree.remember(j)
 	}
 	switch {

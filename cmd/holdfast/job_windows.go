@@ -10,8 +10,8 @@ const platformHelp = `On this system the job is only the command, and it gets no
 killed. If "holdfast run" is killed, the command keeps running and the lock
 expires after --lease.`
 
-// passedOn are the signals that are left to the job. The console sends Ctrl-C to it.
-var passedOn = []os.Signal{os.Interrupt}
+// forwardedSignals are left to the job to handle. The console sends Ctrl-C to it directly.
+var forwardedSignals = []os.Signal{os.Interrupt}
 
 // A lockedJob is a command that runs under a lock. See job_unix.go for the contract.
 type lockedJob struct {

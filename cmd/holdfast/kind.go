@@ -20,15 +20,18 @@ const (
 	semaphoreKind = "semaphore"
 )
 
+// lockKinds are the kinds that newLockOfKind supports.
 var lockKinds = []string{plainKind, fairKind, fencedKind}
 
-func kindFlag(cmd *cobra.Command, kind *string, kinds []string) {
-	cmd.Flags().StringVar(kind, "kind", plainKind, strings.Join(kinds, ", ")+": the `KIND` of lock")
-	_ = cmd.RegisterFlagCompletionFunc("kind", cobra.FixedCompletions(kinds, cobra.ShellCompDirectiveNoFileComp)) // the flag is there
+func addKindFlag(cmd *cobra.Command, kind *string, kinds []string) {
+	cmd.Flags().StringVar(kind, "kind", plainKind, "lock type; `KIND` is one of "+strings.Join(kinds, ", "))
+	complete := cobra.FixedCompletions(kinds, cobra.ShellCompDirectiveNoFileComp)
+	_ = cmd.RegisterFlagCompletionFunc("kind", complete) // the flag exists
 }
 
-// lockOf makes a lock of one of these kinds.
-func lockOf(client *holdfast.Client, kind, name string) (holdfast.Lock, error) {
+// newLockOfKind returns a lock of one of the lockKinds. It also accepts "plain", which is
+// how ls prints an RLock.
+func newLockOfKind(client *holdfast.Client, kind, name string) (holdfast.Lock, error) {
 	switch kind {
 	case plainKind, string(inspect.Plain):
 		return client.RLock(name), nil
@@ -37,5 +40,9 @@ func lockOf(client *holdfast.Client, kind, name string) (holdfast.Lock, error) {
 	case fencedKind:
 		return client.FencedLock(name), nil
 	}
-	return nil, cli.UsageError(fmt.Errorf("--kind is one of %s, got %q", strings.Join(lockKinds, ", "), kind))
+	return nil, cli.UsageError(unknownKind(kind, lockKinds))
+}
+
+func unknownKind(kind string, known []string) error {
+	return fmt.Errorf("--kind must be one of %s, got %q", strings.Join(known, ", "), kind)
 }

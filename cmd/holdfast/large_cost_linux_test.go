@@ -15,12 +15,12 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// A tally counts what a client sends of its own key, and all that it sends.
+// A tally counts the bytes that a client sends for its client key, and in total.
 type tally struct {
 	mu           sync.Mutex
 	reports      int
 	own, overall int   // bytes
-	last         []any // what it told last
+	last         []any // the most recent write of the client key
 }
 
 func (c *tally) DialHook(next redis.DialHook) redis.DialHook {
@@ -53,7 +53,7 @@ func (c *tally) add(cmds ...redis.Cmder) {
 	}
 }
 
-// scriptTime is how long Redis has run scripts.
+// scriptTime returns the time that Redis has spent running scripts.
 func scriptTime(t *testing.T, s *redistest.Server) time.Duration {
 	stats := s.Do(t.Context(), "INFO", "commandstats").String()
 	_, stats, _ = strings.Cut(stats, "cmdstat_evalsha:")
@@ -64,7 +64,8 @@ func scriptTime(t *testing.T, s *redistest.Server) time.Duration {
 	return time.Duration(used) * time.Microsecond
 }
 
-// What a client tells of itself costs little beside its renewals. It prints the shares; docs/internals/verification.md has them.
+// Client info costs little compared with renewals. The test prints the shares that
+// docs/internals/verification.md reports.
 func TestCostOfAClientsKey(t *testing.T) {
 	if !*large {
 		t.Skip("only with -large")
@@ -79,9 +80,9 @@ func TestCostOfAClientsKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = client.Close() })
-	var callers sync.WaitGroup
+	var localWaiters sync.WaitGroup
 	for caller := range 100 {
-		callers.Go(func() {
+		localWaiters.Go(func() {
 			for i := caller; i < locks; i += 100 {
 				if _, err := client.RLock(fmt.Sprint("orders:", i)).Lock(t.Context()); err != nil {
 					t.Errorf("lock %d: %v", i, err)
@@ -90,7 +91,7 @@ func TestCostOfAClientsKey(t *testing.T) {
 			}
 		})
 	}
-	callers.Wait()
+	localWaiters.Wait()
 	now := func() tally {
 		sent.mu.Lock()
 		defer sent.mu.Unlock()
@@ -104,7 +105,7 @@ func TestCostOfAClientsKey(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	// What one of these commands takes is seen best when there are no others.
+	// Time the command in isolation.
 	start = scriptTime(t, s)
 	for range again {
 		if err := s.Do(t.Context(), to.last...).Err(); err != nil {

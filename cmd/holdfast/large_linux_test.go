@@ -24,7 +24,7 @@ import (
 
 var large = flag.Bool("large", false, "run TestLargeServer, which takes minutes and 2 GB")
 
-// fill writes keys from ARGV[1] to ARGV[2]: what a server has that is not for locks alone.
+// fill writes application keys numbered from ARGV[1] to ARGV[2].
 const fill = `for i = ARGV[1], ARGV[2] do
   local kind = i % 10
   if kind < 5 then redis.call('SET', 'session:' .. i, i)
@@ -40,7 +40,7 @@ const widen = `for i = ARGV[1], ARGV[2] do
   redis.call('ZADD', 'huge:{' .. ARGV[3] .. '}:timeout', i, 'member ' .. i)
 end`
 
-// hold writes locks as clients hold them, 250 each, and what these clients tell of themselves.
+// hold writes held locks, 250 per client, and the client info of those clients.
 const hold = `for c = ARGV[1] / 250, (ARGV[2] + 1) / 250 - 1 do
   local holds = {}
   for i = c * 250, c * 250 + 249 do
@@ -53,8 +53,8 @@ const hold = `for c = ARGV[1] / 250, (ARGV[2] + 1) / 250 - 1 do
   redis.call('PEXPIRE', 'holdfast_client:client-' .. c, 3600000)
 end`
 
-// The commands are harmless on a large server, and quick enough to be of use. It prints what each has cost; docs/internals/verification.md
-// has the figures.
+// The commands do not stall a large server and finish in reasonable time. The test prints
+// the costs that docs/internals/verification.md reports.
 func TestLargeServer(t *testing.T) {
 	if !*large {
 		t.Skip("only with -large")
@@ -79,7 +79,7 @@ func TestLargeServer(t *testing.T) {
 		held = locks
 		t.Logf("%d keys, %d locks", rdb.DBSize(t.Context()).Val(), locks)
 		t.Logf("%-16s %8s %10s %10s %10s %10s  %s", "command", "took", "of Redis", "memory", "PING p99", "PING max", "slowest command on average, at worst")
-		measure(t, s, "(nothing)", func() int64 { time.Sleep(5 * time.Second); return 0 }) // what PING takes while no command runs
+		measure(t, s, "(nothing)", func() int64 { time.Sleep(5 * time.Second); return 0 }) // the baseline latency of PING
 		for _, args := range [][]string{{"ls"}, {"ls", "orders:99*"}, {"show", "orders:42"}} {
 			measure(t, s, strings.Join(args, " "), func() (memory int64) {
 				cmd := exec.Command(os.Args[0], append(args[:1:1], append([]string{"--redis", url}, args[1:]...)...)...)
@@ -94,18 +94,18 @@ func TestLargeServer(t *testing.T) {
 				return cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss * 1024
 			})
 		}
-		d := &desk{operator: &operator{stderr: io.Discard}, rdb: rdb, reader: inspect.New(rdb, "")}
+		d := &redisConn{options: &options{stderr: io.Discard}, rdb: rdb, reader: inspect.New(rdb, "")}
 		measure(t, s, "a look of top", func() int64 {
-			if g := newTop(d, "*").look(t.Context()); g.err != nil || len(g.sights) < locks {
-				t.Errorf("top: got %d locks, %v", len(g.sights), g.err)
+			if g := newTop(d, "*").readSnapshot(t.Context()); g.err != nil || len(g.statuses) < locks {
+				t.Errorf("top: got %d locks, %v", len(g.statuses), g.err)
 			}
 			return 0
 		})
 	}
 }
 
-// measure prints what a deed costs the server, and others who use it.
-func measure(t *testing.T, s *redistest.Server, name string, deed func() (memory int64)) {
+// measure prints what an action costs the server and its other clients.
+func measure(t *testing.T, s *redistest.Server, name string, action func() (memory int64)) {
 	rdb := s.Client(t)
 	rdb.Do(t.Context(), "SLOWLOG", "RESET")
 	rdb.Do(t.Context(), "CONFIG", "RESETSTAT")
@@ -119,11 +119,11 @@ func measure(t *testing.T, s *redistest.Server, name string, deed func() (memory
 			if rdb.Ping(ctx).Err() == nil {
 				pings = append(pings, time.Since(start))
 			}
-			time.Sleep(time.Millisecond) // so that the questions are no load of their own
+			time.Sleep(time.Millisecond) // keeps the load of the PINGs negligible
 		}
 	}()
 	before, start := processorTime(t, s), time.Now()
-	memory := deed()
+	memory := action()
 	took, used := time.Since(start), processorTime(t, s)-before
 	cancel()
 	<-done
@@ -135,7 +135,7 @@ func measure(t *testing.T, s *redistest.Server, name string, deed func() (memory
 			slowest, mean = found[1], used
 		}
 	}
-	var worst time.Duration // which on a busy machine is how long the server stood still
+	var worst time.Duration // on a busy machine, this includes scheduling delays
 	for _, entry := range rdb.SlowLogGet(t.Context(), -1).Val() {
 		if !strings.EqualFold(entry.Args[0], "slowlog") {
 			worst = max(worst, entry.Duration)
@@ -147,7 +147,7 @@ func measure(t *testing.T, s *redistest.Server, name string, deed func() (memory
 
 var meanTime = regexp.MustCompile(`cmdstat_([^:]+):.*usec_per_call=([\d.]+)`)
 
-// processorTime is what the server has used so far.
+// processorTime returns the CPU time that the server has used so far.
 func processorTime(t *testing.T, s *redistest.Server) time.Duration {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", s.PID()))
 	if err != nil {

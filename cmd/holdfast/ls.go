@@ -15,63 +15,65 @@ import (
 	"github.com/holdfast-go/holdfast/internal/inspect"
 )
 
-func lsCommand(o *operator) *cobra.Command {
+func lsCommand(o *options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "ls [PATTERN]", Aliases: []string{"list"},
-		Short: "List the locks that are held, the longest held first",
-		Long: `List the locks that are held, the longest held first. It also lists semaphores
-and latches in use, and free fair locks that are reserved for a waiter.
+		Short: "List held locks, longest held first",
+		Long: `List held locks, longest held first. The list includes semaphores and latches in
+use, and free fair locks that are reserved for a waiter.
 
 PATTERN is a Redis pattern, such as 'lock:*'. Keys are scanned incrementally.
 
-  KIND     ends with "?" if the key looks like a lock but has no lease
-  HELD     "-" during the first seconds, and for Redisson clients
+  KIND     lock type; ends with "?" if the key may not be a lock (no lease)
+  HELD     time held; "-" for the first 10 seconds or so, and for Redisson
   WAITERS  waiting clients; for a fair lock, the callers in its queue
   LEASE    time until the lock or reservation expires unless it is renewed`,
-		Example: "  holdfast ls\n  holdfast ls 'lock:orders:*' -o json | jq -r '.[].name'",
-		Args:    optionalPattern, ValidArgsFunction: o.names,
+		Example: `  holdfast ls
+  holdfast ls 'lock:orders:*' -o json | jq -r '.[].name'`,
+		Args: optionalPattern, ValidArgsFunction: o.completeNames,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			pattern := patternOf(args)
-			return o.ask(cmd.Context(), func(ctx context.Context, d *desk) error {
-				sights, gap := d.list(ctx, pattern)
-				err := inspect.IgnorePartial(gap)
+			return o.withConnection(cmd.Context(), func(ctx context.Context, conn *redisConn) error {
+				statuses, partial := conn.listLocks(ctx, pattern)
+				err := inspect.IgnorePartial(partial)
 				switch {
 				case err != nil:
-				case o.format == inJSON:
-					err = o.printJSON(withJSONNames(sights))
+				case o.format == jsonFormat:
+					err = o.printJSON(withJSONNames(statuses))
 				default:
-					err = table(o.stdout, sights)
+					err = writeTable(o.stdout, statuses)
 				}
-				return cmp.Or(err, gap)
+				return cmp.Or(err, partial)
 			})
 		},
 	}
-	o.flags(cmd, "give up after this long")
-	o.output(cmd)
+	o.addCommonFlags(cmd, "fail if the command takes longer than this")
+	o.addOutputFlags(cmd)
 	return cmd
 }
 
-// list finds the locks that are held and match a pattern, the longest held first. With an inspect.Gap some are missing.
-func (d *desk) list(ctx context.Context, pattern string) ([]sight, error) {
-	locks, gap := d.reader.List(ctx, pattern)
-	if err := inspect.IgnorePartial(gap); err != nil {
+// listLocks returns the locks in use that match a pattern, longest held first. With an
+// inspect.PartialError, the list is incomplete.
+func (conn *redisConn) listLocks(ctx context.Context, pattern string) ([]lockStatus, error) {
+	locks, partial := conn.reader.List(ctx, pattern)
+	if err := inspect.IgnorePartial(partial); err != nil {
 		return nil, err
 	}
-	if gap != nil {
-		gap = fmt.Errorf("locks are missing: %w", gap)
+	if partial != nil {
+		partial = fmt.Errorf("the list is incomplete: %w", partial)
 	}
-	sights, err := d.sights(ctx, locks, false)
-	slices.SortFunc(sights, byAge)
-	return sights, cmp.Or(err, gap)
+	statuses, err := conn.readStatuses(ctx, locks, false)
+	slices.SortFunc(statuses, byAge)
+	return statuses, cmp.Or(err, partial)
 }
 
-func table(out io.Writer, sights []sight) error {
-	whole := bufio.NewWriter(out) // a tabwriter writes each cell by itself
-	t := tabwriter.NewWriter(whole, 0, 8, 3, ' ', 0)
+func writeTable(out io.Writer, statuses []lockStatus) error {
+	buffered := bufio.NewWriter(out) // a tabwriter issues one write per cell
+	t := tabwriter.NewWriter(buffered, 0, 8, 3, ' ', 0)
 	fmt.Fprintln(t, strings.Join(columns, "\t"))
-	for _, s := range sights {
+	for _, s := range statuses {
 		fmt.Fprintln(t, strings.Join(s.row(), "\t"))
 	}
-	_ = t.Flush() // the buffer keeps its error
-	return whole.Flush()
+	_ = t.Flush() // the buffer's Flush returns any write error
+	return buffered.Flush()
 }

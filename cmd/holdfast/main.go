@@ -9,6 +9,7 @@
 //	status*.go           the state of a lock, as ls, show and top print it
 //	supervisor.go        signals and grace periods of run
 //	job_*.go             the processes that run starts, by operating system
+//	help.go              formatting of --help
 //	names.go, kind.go, duration.go, usage.go
 //	                     parsing and validation of arguments
 //	internal/cli         exit statuses and error reporting
@@ -31,26 +32,40 @@ import (
 
 func main() { os.Exit(run(os.Args[1:], os.Stdout, os.Stderr)) }
 
+// run executes a command line and returns the exit status.
 func run(args []string, stdout, stderr *os.File) int {
 	if isDemoWorker(args) {
 		return demo.RunWorker(os.Stdin, os.Stdout)
 	}
-	return cli.Execute(commands(stdout, stderr), twoDashes(args))
+	root := rootCommand(stdout, stderr)
+	addBuiltinCommands(root)
+	return cli.Execute(root, expandSingleDashFlags(args))
 }
 
-// commands are all that there are.
-func commands(stdout, stderr *os.File) *cobra.Command {
+// rootCommand returns "holdfast" with its subcommands.
+func rootCommand(stdout, stderr *os.File) *cobra.Command {
 	root := &cobra.Command{
 		Use: "holdfast", Short: "Distributed locks on Redis", Version: version(),
 		Long: `Inspect and release distributed locks on Redis, or run commands under them.
 
 Durations are written as 5 (seconds), 500ms, 10min, 1h30m or 1d.
 
-Exit statuses: 0 success, 1 failure, 2 usage error, 3 the lock is free,
-4 another owner holds it, 69 Redis is unreachable, 75 busy, 76 lost.`,
-		Example:                    "  holdfast demo\n  holdfast show lock:orders:42\n  holdfast run lock:report --no-wait -- ./report.sh",
+Exit statuses:
+  0    success
+  1    failure
+  2    usage error
+  3    the lock is free (show, unlock)
+  4    another owner holds the lock (unlock)
+  69   Redis is unreachable
+  75   the lock is busy (run, wait)
+  76   the lock was lost (run)
+  130  interrupted`,
+		Example: `  holdfast demo
+  holdfast show lock:orders:42
+  holdfast run lock:report --no-wait -- ./report.sh`,
 		SuggestionsMinimumDistance: 2,
-		Args:                       knownCommand, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+		Args:                       knownCommand,
+		RunE:                       func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	root.SetOut(stdout)
 	root.SetErr(stderr)
@@ -60,20 +75,21 @@ Exit statuses: 0 success, 1 failure, 2 usage error, 3 the lock is free,
 		}
 		var invalid *pflag.InvalidValueError
 		if errors.As(err, &invalid) && isDuration(invalid.GetFlag()) {
-			return noDuration(invalid.GetFlag(), invalid.GetValue())
+			return invalidDuration(invalid.GetFlag(), invalid.GetValue())
 		}
 		return cli.UsageError(err)
 	})
 	wrapFlagHelp(root)
-	root.PersistentPreRunE = meant
+	root.PersistentPreRunE = rejectEmptyValues
 	root.SetVersionTemplate("holdfast {{.Version}}\n")
 	root.AddCommand(versionCommand(stdout), demoCommand(stdout, stderr))
-	for _, command := range []func(*operator) *cobra.Command{
+	for _, command := range []func(*options) *cobra.Command{
 		lsCommand, showCommand, unlockCommand, runCommand, waitCommand, topCommand, checkCommand,
 	} {
-		root.AddCommand(command(&operator{stdout: stdout, stderr: stderr}))
+		root.AddCommand(command(&options{stdout: stdout, stderr: stderr}))
 	}
-	for _, cmd := range append(root.Commands(), root) { // cobra cannot tell a misuse of arguments from a failure
+	// Cobra does not distinguish invalid arguments from other errors.
+	for _, cmd := range append(root.Commands(), root) {
 		if args := cmd.Args; args != nil {
 			cmd.Args = func(cmd *cobra.Command, given []string) error {
 				if err := args(cmd, given); err != nil {

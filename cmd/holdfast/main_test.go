@@ -55,32 +55,33 @@ func TestCommandsAndMisuse(t *testing.T) {
 	}
 }
 
-// lasting is how long a client has a lock before it tells who it is, with the watchdog of these tests.
-const lasting = 3 * time.Second
+// clientInfoDelay is the watchdog timeout of the test clients, and how long they hold a
+// lock before they publish client info.
+const clientInfoDelay = 3 * time.Second
 
-// asked runs the command to its end.
-func asked(t *testing.T, url string, args ...string) (status int, stdout, stderr string) {
+// runCLI runs the command against url and waits for it to exit.
+func runCLI(t *testing.T, url string, args ...string) (status int, stdout, stderr string) {
 	t.Helper()
 	p := clitest.Start(t, append(args[:1:1], append([]string{"--redis", url}, args[1:]...)...)...)
 	status = p.Status(30 * time.Second)
 	return status, p.Output(), p.Stderr.String()
 }
 
-func want(t *testing.T, deed string, got, status int, text string, parts ...string) {
+func want(t *testing.T, action string, got, status int, text string, parts ...string) {
 	t.Helper()
 	if got != status {
-		t.Errorf("%s: got exit status %d, want %d; it said\n%s", deed, got, status, text)
+		t.Errorf("%s: got exit status %d, want %d; output:\n%s", action, got, status, text)
 	}
 	for _, part := range parts {
 		if !strings.Contains(text, part) {
-			t.Errorf("%s: got\n%s\nwant %q in it", deed, text, part)
+			t.Errorf("%s: got\n%s\nwant %q in it", action, text, part)
 		}
 	}
 }
 
 func newClient(t *testing.T, rdb redis.UniversalClient, id string, opts ...holdfast.Option) *holdfast.Client {
 	t.Helper()
-	c, err := holdfast.New(rdb, append(opts, holdfast.WithClientID(id), holdfast.WithWatchdogTimeout(lasting))...)
+	c, err := holdfast.New(rdb, append(opts, holdfast.WithClientID(id), holdfast.WithWatchdogTimeout(clientInfoDelay))...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -106,8 +107,8 @@ func plantLock(t *testing.T, s *redistest.Server, name string) {
 	}
 }
 
-// waiting has somebody wait until the test ends, or until he has the lock.
-func waiting(t *testing.T, l holdfast.Lock) <-chan holdfast.Hold {
+// startWaiter starts a caller that waits until it gets the lock or the test ends.
+func startWaiter(t *testing.T, l holdfast.Lock) <-chan holdfast.Hold {
 	got := make(chan holdfast.Hold, 1)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
@@ -121,7 +122,8 @@ func waiting(t *testing.T, l holdfast.Lock) <-chan holdfast.Hold {
 	return got
 }
 
-// Wherever Redis is: who holds it, since when, who waits, and free it from that one.
+// On each kind of deployment, the CLI shows the holder, its age and the waiters, and
+// releases the lock from that holder.
 func TestTheFourQuestions(t *testing.T) {
 	t.Parallel()
 	for name, connect := range map[string]func(*testing.T) (string, redis.UniversalClient){
@@ -143,36 +145,36 @@ func TestTheFourQuestions(t *testing.T) {
 			url, rdb := connect(t)
 			billing, shop := newClient(t, rdb, "billing-7", holdfast.WithClientInfo("billing, eu-1")), newClient(t, rdb, "shop-1")
 			hold, fair := lock(t, billing.RLock("orders:42")), lock(t, billing.FairLock("stock"))
-			next := waiting(t, shop.RLock("orders:42"))
-			waiting(t, shop.FairLock("stock"))
+			next := startWaiter(t, shop.RLock("orders:42"))
+			startWaiter(t, shop.FairLock("stock"))
 			redistest.Eventually(t, 20*time.Second, "both clients tell who they are", func() bool {
 				told := rdb.HGet(t.Context(), "holdfast_client:billing-7", "holds").Val() + rdb.HGet(t.Context(), "holdfast_client:shop-1", "waits").Val()
 				return strings.Count(told, `"lock"`) == 4
 			})
 
-			status, out, _ := asked(t, url, "ls", "orders:*")
+			status, out, _ := runCLI(t, url, "ls", "orders:*")
 			want(t, "ls", status, cli.ExitOK, out, "NAME ", "orders:42 ", "billing, eu-1 ")
 			if strings.Contains(out, "stock") {
 				t.Errorf("ls of a pattern: got\n%s", out)
 			}
-			status, out, _ = asked(t, url, "show", "orders:42", "stock")
-			want(t, "show", status, cli.ExitOK, out, "billing, eu-1 on ", hold.Owner(), fair.Owner(), "since ", "renewed ", "waiters  1", ", for ")
+			status, out, _ = runCLI(t, url, "show", "orders:42", "stock")
+			want(t, "show", status, cli.ExitOK, out, "billing, eu-1 on ", hold.Owner(), fair.Owner(), "since ", "renewed ", "waiters  1", ", waiting for ")
 
-			var sights []sight
-			status, out, _ = asked(t, url, "show", "-o", "json", "stock")
-			if err := json.Unmarshal([]byte(out), &sights); err != nil || status != cli.ExitOK {
+			var statuses []lockStatus
+			status, out, _ = runCLI(t, url, "show", "-o", "json", "stock")
+			if err := json.Unmarshal([]byte(out), &statuses); err != nil || status != cli.ExitOK {
 				t.Fatalf("json: got %d, %v:\n%s", status, err, out)
 			}
-			if s := sights[0]; s.Kind != "fair" || s.Holders[0].Client.Name != "billing, eu-1" || *s.Holders[0].HeldMS < 3000 || len(s.Waiting) != 1 || s.Waiting[0].Client.ID != "shop-1" || *s.Waiting[0].WaitsMS < 3000 {
+			if s := statuses[0]; s.Kind != "fair" || s.Holders[0].Client.Name != "billing, eu-1" || *s.Holders[0].HeldMS < 3000 || len(s.Waiting) != 1 || s.Waiting[0].Client.ID != "shop-1" || *s.Waiting[0].WaitsMS < 3000 {
 				t.Errorf("json: got %+v", s)
 			}
 
-			status, _, said := asked(t, url, "unlock", "orders:42", "--owner", "shop-1:1")
-			want(t, "unlock of another owner", status, cli.ExitOtherOwner, said, hold.Owner())
-			status, _, said = asked(t, url, "unlock", "orders:42")
-			want(t, "unlock where nobody can be asked", status, cli.ExitUsage, said, "--owner")
-			status, _, said = asked(t, url, "unlock", "orders:42", "--owner", hold.Owner())
-			want(t, "unlock", status, cli.ExitOK, said, "orders:42 was freed; billing, eu-1 ")
+			status, _, stderr := runCLI(t, url, "unlock", "orders:42", "--owner", "shop-1:1")
+			want(t, "unlock of another owner", status, cli.ExitOtherOwner, stderr, hold.Owner())
+			status, _, stderr = runCLI(t, url, "unlock", "orders:42")
+			want(t, "unlock where nobody can be asked", status, cli.ExitUsage, stderr, "--owner")
+			status, _, stderr = runCLI(t, url, "unlock", "orders:42", "--owner", hold.Owner())
+			want(t, "unlock", status, cli.ExitOK, stderr, "orders:42 was released (holder: billing, eu-1 ")
 			select {
 			case h := <-next:
 				defer h.Unlock(context.Background())
@@ -182,38 +184,38 @@ func TestTheFourQuestions(t *testing.T) {
 			if <-hold.Done(); !errors.Is(hold.Err(), holdfast.ErrLost) {
 				t.Errorf("the holder: got %v, want ErrLost", hold.Err())
 			}
-			status, _, said = asked(t, url, "unlock", "orders:42", "--owner", hold.Owner())
-			want(t, "unlock once more", status, cli.ExitOtherOwner, said, "shop-1:")
-			status, _, said = asked(t, url, "unlock", "nothing", "--yes")
-			want(t, "unlock of a free lock", status, cli.ExitFree, said, `"nothing" is free`)
-			status, out, _ = asked(t, url, "show", "nothing")
+			status, _, stderr = runCLI(t, url, "unlock", "orders:42", "--owner", hold.Owner())
+			want(t, "unlock once more", status, cli.ExitOtherOwner, stderr, "shop-1:")
+			status, _, stderr = runCLI(t, url, "unlock", "nothing", "--yes")
+			want(t, "unlock of a free lock", status, cli.ExitFree, stderr, `"nothing" is free`)
+			status, out, _ = runCLI(t, url, "show", "nothing")
 			want(t, "show of a free lock", status, cli.ExitFree, out, "nothing  free")
-			status, _, said = asked(t, url, "wait", "stock", "--timeout", "3s") // the way to the server is part of it
-			want(t, "wait", status, cli.ExitBusy, said, "still held after 3s")
-			status, _, said = asked(t, url, "wait", "nothing")
-			want(t, "wait for a free lock", status, cli.ExitOK, said)
-			status, _, said = asked(t, url, "check", "--kind", "fair")
-			want(t, "check", status, cli.ExitOK, said, "no problems")
-			status, _, said = asked(t, url, "run", "stock", "--kind", "fair", "--no-wait", "--", "true")
-			want(t, "run under a lock that another owner has", status, cli.ExitBusy, said)
-			status, out, said = asked(t, url, "run", "nothing", "--wait", "20s", "--", "echo", "it ran")
-			want(t, "run", status, cli.ExitOK, out+said, "it ran\n")
+			status, _, stderr = runCLI(t, url, "wait", "stock", "--timeout", "3s") // includes the time to connect
+			want(t, "wait", status, cli.ExitBusy, stderr, "still held after 3s")
+			status, _, stderr = runCLI(t, url, "wait", "nothing")
+			want(t, "wait for a free lock", status, cli.ExitOK, stderr)
+			status, _, stderr = runCLI(t, url, "check", "--kind", "fair")
+			want(t, "check", status, cli.ExitOK, stderr, "no problems")
+			status, _, stderr = runCLI(t, url, "run", "stock", "--kind", "fair", "--no-wait", "--", "true")
+			want(t, "run under a lock that another owner has", status, cli.ExitBusy, stderr)
+			status, out, stderr = runCLI(t, url, "run", "nothing", "--wait", "20s", "--", "echo", "it ran")
+			want(t, "run", status, cli.ExitOK, out+stderr, "it ran\n")
 
-			d, err := (&operator{Flags: connection.Flags{URL: url}, stderr: io.Discard}).connect(t.Context())
+			d, err := (&options{Flags: connection.Flags{URL: url}, stderr: io.Discard}).connect(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer d.rdb.Close()
 			top := newTop(d, "*")
-			top.see(top.look(t.Context()))
-			if s := top.sights[0]; top.err != nil || len(top.sights) != 2 || s.Name != "stock" || s.longestWait() < 3000 {
-				t.Errorf("top: got %+v, %v, want two locks, and first the one that somebody waits for", top.sights, top.err)
+			top.update(top.readSnapshot(t.Context()))
+			if s := top.statuses[0]; top.err != nil || len(top.statuses) != 2 || s.Name != "stock" || s.longestWait() < 3000 {
+				t.Errorf("top: got %+v, %v, want two locks, and first the one that somebody waits for", top.statuses, top.err)
 			}
 		})
 	}
 }
 
-// The rights that docs/security.md names are enough to look and to free.
+// The ACL rule in docs/security.md is sufficient to inspect and release locks.
 func TestRightsOfAnOperator(t *testing.T) {
 	t.Parallel()
 	text, err := os.ReadFile("../../docs/security.md")
@@ -232,16 +234,16 @@ func TestRightsOfAnOperator(t *testing.T) {
 	hold := lock(t, newClient(t, s.Client(t), "billing-7").RLock("orders:42"))
 	url := "redis://oncall:CHANGE-ME@" + s.Addr()
 	for _, args := range [][]string{{"ls"}, {"show", "orders:42"}, {"wait", "stock"}, {"unlock", "orders:42", "--owner", hold.Owner()}} {
-		status, out, said := asked(t, url, args...)
-		want(t, fmt.Sprint(args), status, cli.ExitOK, out+said)
+		status, out, stderr := runCLI(t, url, args...)
+		want(t, fmt.Sprint(args), status, cli.ExitOK, out+stderr)
 	}
 	prices := newClient(t, s.Client(t), "billing-8").ReadWriteLock("prices")
 	lock(t, prices.ReadLock())
 	writes := lock(t, newClient(t, s.Client(t), "billing-9").ReadWriteLock("stock").WriteLock())
 	reads := lock(t, prices.ReadLock())
 	for name, owner := range map[string]string{"prices": reads.Owner(), "stock": writes.Owner()} {
-		status, out, said := asked(t, url, "unlock", name, "--owner", owner)
-		want(t, "unlock "+name, status, cli.ExitOK, out+said)
+		status, out, stderr := runCLI(t, url, "unlock", name, "--owner", owner)
+		want(t, "unlock "+name, status, cli.ExitOK, out+stderr)
 	}
 	if log, err := s.Do(t.Context(), "ACL", "LOG").Slice(); err != nil || len(log) > 0 {
 		t.Errorf("ACL LOG: got %v, %v", log, err)

@@ -18,12 +18,12 @@ import (
 // show, wait and unlock use the one that exists. run must lock the same key every time,
 // so it takes names literally. --escaped removes the ambiguity for all of them.
 
-func (o *operator) escapedFlag(cmd *cobra.Command) {
+func (o *options) addEscapedFlag(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&o.escaped, "escaped", false, `decode \t, \xff, \\ and other Go escapes in names`)
 }
 
 // parseNames returns the names that the arguments spell, without contacting Redis.
-func (o *operator) parseNames(args []string) ([]string, error) {
+func (o *options) parseNames(args []string) ([]string, error) {
 	names := slices.Clone(args)
 	for i, arg := range args {
 		if !o.escaped {
@@ -38,14 +38,14 @@ func (o *operator) parseNames(args []string) ([]string, error) {
 }
 
 // warnOfSpace reports what is usually left over from a CRLF file or from pasting.
-func (o *operator) warnOfSpace(what, text string) {
+func (o *options) warnOfSpace(what, text string) {
 	if text != strings.TrimSpace(text) {
 		o.warn("%s %s begins or ends with white space, which is part of the key", what, inspect.Quoted(text))
 	}
 }
 
 // checkPrefix warns of a prefix that was probably not intended.
-func (o *operator) checkPrefix() {
+func (o *options) checkPrefix() {
 	o.warnOfSpace("--prefix", o.prefix)
 	if strings.HasPrefix(o.prefix, "-") { // as in: --prefix $UNSET --no-wait
 		o.warn("--prefix %s looks like a flag; is its value missing?", inspect.Quoted(o.prefix))
@@ -60,14 +60,14 @@ func printedAs(text string) (name string, ok bool) {
 
 // lookAlike returns another name that is in use and is printed as arg, or "". If there is
 // one, both reports whether arg itself is in use too.
-func (d *desk) lookAlike(ctx context.Context, arg string) (other string, both bool, err error) {
+func (conn *redisConn) lookAlike(ctx context.Context, arg string) (other string, both bool, err error) {
 	other, ok := printedAs(arg)
-	if d.escaped || !ok {
+	if conn.escaped || !ok {
 		return "", false, nil
 	}
-	locks, err := d.reader.Locks(ctx, arg, other)
+	locks, err := conn.reader.Locks(ctx, arg, other)
 	if err == nil {
-		err = d.reader.Count(ctx, locks)
+		err = conn.reader.Count(ctx, locks)
 	}
 	if err != nil || locks[1].Kind == inspect.Free {
 		return "", false, err
@@ -79,21 +79,23 @@ const lookAlikeWarning = "%s is taken literally, but another lock is printed the
 
 // resolveNames returns the locks that the arguments refer to. An argument that matches
 // two locks is an error if strict is set, and is taken literally otherwise.
-func (d *desk) resolveNames(ctx context.Context, args []string, strict bool) ([]string, error) {
-	names, err := d.parseNames(args)
+func (conn *redisConn) resolveNames(ctx context.Context, args []string, strict bool) ([]string, error) {
+	names, err := conn.parseNames(args)
 	if err != nil {
 		return nil, err
 	}
 	for i, name := range names {
-		switch other, both, err := d.lookAlike(ctx, name); {
+		switch other, both, err := conn.lookAlike(ctx, name); {
 		case err != nil:
 			return nil, err
 		case both && strict:
-			return nil, cli.UsageError(fmt.Errorf(`%s is ambiguous: two locks are printed that way; use --escaped, with \\ for a literal backslash`, inspect.Quoted(name)))
+			return nil, cli.UsageError(fmt.Errorf(
+				`%s is ambiguous: two locks are printed that way; use --escaped, with \\ for a literal backslash`,
+				inspect.Quoted(name)))
 		case both:
-			d.warn(lookAlikeWarning, inspect.Quoted(name))
+			conn.warn(lookAlikeWarning, inspect.Quoted(name))
 		case other != "":
-			d.warn("decoding the escapes in %s, because the literal name is not in use", inspect.Quoted(name))
+			conn.warn("decoding the escapes in %s, because the literal name is not in use", inspect.Quoted(name))
 			names[i] = other
 		}
 	}
@@ -101,10 +103,10 @@ func (d *desk) resolveNames(ctx context.Context, args []string, strict bool) ([]
 }
 
 // warnOfLookAlikes is best effort: the user of run need not be allowed to inspect locks.
-func (d *desk) warnOfLookAlikes(ctx context.Context, names []string) {
+func (conn *redisConn) warnOfLookAlikes(ctx context.Context, names []string) {
 	for _, name := range names {
-		if other, _, _ := d.lookAlike(ctx, name); other != "" {
-			d.warn(lookAlikeWarning, inspect.Quoted(name))
+		if other, _, _ := conn.lookAlike(ctx, name); other != "" {
+			conn.warn(lookAlikeWarning, inspect.Quoted(name))
 		}
 	}
 }
@@ -122,18 +124,18 @@ func patternOf(args []string) string {
 }
 
 // withJSONNames escapes the names that are not UTF-8, which JSON cannot represent.
-func withJSONNames(sights []sight) []sight {
-	sights = slices.Clone(sights)
-	for i, s := range sights {
+func withJSONNames(statuses []lockStatus) []lockStatus {
+	statuses = slices.Clone(statuses)
+	for i, s := range statuses {
 		if !utf8.ValidString(s.Name) {
-			sights[i].Name = inspect.Text(s.Name)
+			statuses[i].Name = inspect.Text(s.Name)
 		}
 	}
-	return sights
+	return statuses
 }
 
-// spelling returns the argument that makes cmd use a name, if there is one.
-func (o *operator) spelling(cmd *cobra.Command, name string) (arg string, ok bool) {
+// argumentFor returns the argument that makes cmd use a name, if there is one.
+func (o *options) argumentFor(cmd *cobra.Command, name string) (arg string, ok bool) {
 	arg = inspect.Text(name)
 	if arg == name && o.escaped {
 		return strings.ReplaceAll(name, `\`, `\\`), true

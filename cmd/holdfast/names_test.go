@@ -17,23 +17,23 @@ func TestPrintedNamesWorkAsInput(t *testing.T) {
 	url := "redis://" + s.Addr()
 	for name, printed := range map[string]string{"o:a\tb": `o:a\tb`, "\xff\x00\\\" ": `\xff\x00\\"\x20`} {
 		plantLock(t, s, name)
-		status, stdout, _ := asked(t, url, "ls", printed)
+		status, stdout, _ := runCLI(t, url, "ls", printed)
 		want(t, "ls", status, cli.ExitOK, stdout, printed)
-		_, stdout, _ = asked(t, url, "ls", "-o", "json")
-		var listed []sight
+		_, stdout, _ = runCLI(t, url, "ls", "-o", "json")
+		var listed []lockStatus
 		if err := json.Unmarshal([]byte(stdout), &listed); err != nil {
 			t.Fatal(err)
 		}
 		for _, input := range []string{printed, listed[0].Name} {
-			status, stdout, _ = asked(t, url, "show", input)
+			status, stdout, _ = runCLI(t, url, "show", input)
 			want(t, "show "+input, status, cli.ExitOK, stdout, printed+"  held")
 		}
-		status, _, stderr := asked(t, url, "run", printed, "--escaped", "-n", "--", "true")
+		status, _, stderr := runCLI(t, url, "run", printed, "--escaped", "-n", "--", "true")
 		want(t, "run --escaped", status, cli.ExitBusy, stderr)
-		status, _, stderr = asked(t, url, "run", printed, "-n", "--", "true")
+		status, _, stderr = runCLI(t, url, "run", printed, "-n", "--", "true")
 		want(t, "run locks the literal name", status, cli.ExitOK, stderr, "--escaped")
-		status, _, stderr = asked(t, url, "unlock", printed, "--yes")
-		want(t, "unlock", status, cli.ExitOK, stderr, "was freed")
+		status, _, stderr = runCLI(t, url, "unlock", printed, "--yes")
+		want(t, "unlock", status, cli.ExitOK, stderr, "was released")
 	}
 }
 
@@ -42,7 +42,7 @@ func TestWaitAcceptsAPrintedName(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	plantLock(t, s, "a\tb")
-	status, _, stderr := asked(t, "redis://"+s.Addr(), "wait", `a\tb`, "--timeout", "3s")
+	status, _, stderr := runCLI(t, "redis://"+s.Addr(), "wait", `a\tb`, "--timeout", "3s")
 	want(t, "wait", status, cli.ExitBusy, stderr)
 }
 
@@ -62,10 +62,10 @@ func TestTwoLocksThatPrintAlike(t *testing.T) {
 		{`unlock a\tb --yes`, cli.ExitUsage, "ambiguous", "1 1"},
 		{`unlock a\qb --yes --escaped`, cli.ExitUsage, "invalid escape", "1 1"},
 		{`show a\\tb --escaped -o json`, cli.ExitOK, `"a\\tb"`, "1 1"},
-		{`unlock a\tb --yes --escaped`, cli.ExitOK, "was freed", "1 0"},
-		{`unlock a\tb --yes`, cli.ExitOK, "was freed", "0 0"},
+		{`unlock a\tb --yes --escaped`, cli.ExitOK, "was released", "1 0"},
+		{`unlock a\tb --yes`, cli.ExitOK, "was released", "0 0"},
 	} {
-		status, stdout, stderr := asked(t, "redis://"+s.Addr(), strings.Fields(c.args)...)
+		status, stdout, stderr := runCLI(t, "redis://"+s.Addr(), strings.Fields(c.args)...)
 		want(t, c.args, status, c.status, stdout+stderr, c.output)
 		got := fmt.Sprint(s.Do(t.Context(), "EXISTS", literal).Val(), s.Do(t.Context(), "EXISTS", tab).Val())
 		if got != c.held {
@@ -82,9 +82,9 @@ func TestLikelyMistakesInNamesAreReported(t *testing.T) {
 		`"shop:\n" begins or ends with white space`:  {"ls", "--prefix", "shop:\n"},
 		`--prefix "-n" looks like a flag`:            {"run", "orders", "--prefix", "-n", "--", "true"},
 		`--prefix "-redis"`:                          {"ls", "--prefix", "-redis"},
-		"for a pattern":                              {"wait", "orders:*"},
+		"to match a pattern":                              {"wait", "orders:*"},
 	} {
-		status, _, stderr := asked(t, url, args...)
+		status, _, stderr := runCLI(t, url, args...)
 		want(t, fmt.Sprint(args), status, cli.ExitOK, stderr, warning)
 	}
 }
@@ -111,7 +111,7 @@ func TestCompletion(t *testing.T) {
 	}
 }
 
-// What others have written stays text, whatever it is.
+// Control characters from Redis never reach the terminal.
 func TestNamesStayText(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -123,26 +123,26 @@ func TestNamesStayText(t *testing.T) {
 	rdb.HSet(t.Context(), "holdfast_client:evil", "host", "\x1b]0;x\a", "program", "\x1b[31m", "name", "\x1b[1A")
 	url := "redis://" + s.Addr()
 	for _, args := range [][]string{{"ls"}, {"ls", "-o", "json"}, append([]string{"show"}, names...), append([]string{"show", "-o", "json"}, names...)} {
-		status, out, said := asked(t, url, args...)
-		if status != cli.ExitOK || strings.ContainsFunc(out+said, func(r rune) bool { return r < ' ' && r != '\n' || r >= 0x7f && r <= 0x9f || r == 0x202e }) {
-			t.Errorf("%q: got %d, and what a terminal obeys:\n%q\n%q", args, status, out, said)
+		status, out, stderr := runCLI(t, url, args...)
+		if status != cli.ExitOK || strings.ContainsFunc(out+stderr, func(r rune) bool { return r < ' ' && r != '\n' || r >= 0x7f && r <= 0x9f || r == 0x202e }) {
+			t.Errorf("%q: got %d, and what a terminal obeys:\n%q\n%q", args, status, out, stderr)
 		}
-		var sights []sight
-		if err := json.Unmarshal([]byte(out), &sights); args[len(args)-1] == "json" && (err != nil || len(sights) != len(names)) {
-			t.Errorf("%q: got %v, %d locks, want %d", args, err, len(sights), len(names))
+		var statuses []lockStatus
+		if err := json.Unmarshal([]byte(out), &statuses); args[len(args)-1] == "json" && (err != nil || len(statuses) != len(names)) {
+			t.Errorf("%q: got %v, %d locks, want %d", args, err, len(statuses), len(names))
 		}
 	}
 }
 
-// A name with a backslash is shown as it is typed in single quotes.
+// A name with a backslash is printed as it is typed in single quotes.
 func TestNamesCanBePasted(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	const name = `shop\orders`
 	url, hold := "redis://"+s.Addr(), lock(t, newClient(t, s.Client(t), "billing-7").RLock(name))
 	for _, args := range [][]string{{"ls"}, {"show", name}, {"unlock", name, "--owner", hold.Owner()}, {"unlock", name, "--yes"}} {
-		if _, out, said := asked(t, url, args...); !strings.Contains(out+said, name) {
-			t.Errorf("%q: got\n%s%s\nwant %s in it", args, out, said, name)
+		if _, out, stderr := runCLI(t, url, args...); !strings.Contains(out+stderr, name) {
+			t.Errorf("%q: got\n%s%s\nwant %s in it", args, out, stderr, name)
 		}
 	}
 }

@@ -22,8 +22,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// An operator is what the commands for people on call have in common: which Redis they ask, and how they answer.
-type operator struct {
+// options holds the flags and output streams of a command that connects to Redis.
+type options struct {
 	connection.Flags
 	stdout, stderr io.Writer
 	prefix         string
@@ -33,69 +33,74 @@ type operator struct {
 }
 
 const (
-	inText = "text"
-	inJSON = "json"
+	textFormat = "text"
+	jsonFormat = "json"
 )
 
-// flags gives a command the common flags; timeout says what ends then.
-func (o *operator) flags(cmd *cobra.Command, timeout string) {
+// addCommonFlags defines --redis, --cluster, --prefix and --timeout.
+func (o *options) addCommonFlags(cmd *cobra.Command, timeoutUsage string) {
 	f := cmd.Flags()
-	o.Register(f, "`URL` or host:port of a server, cluster or sentinel; defaults to $REDIS_URL, which keeps a password out of the process list, or localhost:6379")
-	f.StringVar(&o.prefix, "prefix", "", "what the programs' name mapper puts before each name")
-	durationFlag(f, &o.timeout, "timeout", 0, timeout)
+	o.Register(f, "`URL` or host:port of a server, cluster or Sentinel "+
+		"(default $REDIS_URL, which keeps a password out of the process list, or localhost:6379)")
+	f.StringVar(&o.prefix, "prefix", "", "key prefix that your application's name mapper adds to lock names")
+	durationFlag(f, &o.timeout, "timeout", 0, timeoutUsage)
 }
 
-// output gives a command the choice of its output.
-func (o *operator) output(cmd *cobra.Command) {
-	cmd.Flags().StringVarP(&o.format, "output", "o", inText, "text, or json for programs")
+// addOutputFlags defines --output and its shorthand --json.
+func (o *options) addOutputFlags(cmd *cobra.Command) {
+	cmd.Flags().StringVarP(&o.format, "output", "o", textFormat, "output `FORMAT`: text or json")
 	asJSON := cmd.Flags().Bool("json", false, "same as --output json")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if !*asJSON {
 			return nil
 		}
-		if cmd.Flags().Changed("output") && o.format != inJSON {
+		if cmd.Flags().Changed("output") && o.format != jsonFormat {
 			return cli.UsageError(fmt.Errorf("--json conflicts with --output %q", o.format))
 		}
-		o.format = inJSON
+		o.format = jsonFormat
 		return nil
 	}
-	_ = cmd.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{inText, inJSON}, cobra.ShellCompDirectiveNoFileComp)) // the flag is there
+	formats := cobra.FixedCompletions([]string{textFormat, jsonFormat}, cobra.ShellCompDirectiveNoFileComp)
+	_ = cmd.RegisterFlagCompletionFunc("output", formats) // the flag exists
 }
 
-// A desk is one Redis that an operator asks.
-type desk struct {
-	*operator
+// A redisConn is a command's connection to one Redis deployment.
+type redisConn struct {
+	*options
 	rdb    redis.UniversalClient
-	label  string // of the server, for people
+	label  string // the server's address without its password, for messages
 	reader *inspect.Reader
 }
 
-// ask connects, and has something asked until the timeout.
-func (o *operator) ask(ctx context.Context, question func(ctx context.Context, d *desk) error) error {
-	if o.format != "" && o.format != inText && o.format != inJSON { // "": it has no such flag
-		return cli.UsageError(fmt.Errorf("--output is text or json, got %q", o.format))
+// withConnection connects and calls fn with a context that --timeout bounds. If fn fails
+// because Redis is unavailable, the exit status is cli.ExitUnavailable.
+func (o *options) withConnection(ctx context.Context, fn func(ctx context.Context, conn *redisConn) error) error {
+	// The format is empty for commands without --output.
+	if o.format != "" && o.format != textFormat && o.format != jsonFormat {
+		return cli.UsageError(fmt.Errorf("--output must be text or json, got %q", o.format))
 	}
 	o.checkPrefix()
-	d, err := o.connect(ctx)
+	conn, err := o.connect(ctx)
 	if err != nil {
 		return err
 	}
-	defer d.rdb.Close()
-	connection.AddCircuitBreakers(d.rdb)
+	defer conn.rdb.Close()
+	connection.AddCircuitBreakers(conn.rdb)
 	if o.timeout > 0 {
 		limited, cancel := context.WithTimeout(ctx, o.timeout)
 		defer cancel()
 		ctx = limited
 	}
-	err = question(ctx, d)
-	if ctx.Err() == nil && isSilence(err) {
+	err = fn(ctx, conn)
+	if ctx.Err() == nil && isUnavailable(err) {
 		return cli.Exit(cli.ExitUnavailable, err)
 	}
 	return err
 }
 
-// isSilence tells whether an error is that Redis cannot be reached, or cannot serve for the time being.
-func isSilence(err error) bool {
+// isUnavailable reports whether err means that Redis is unreachable or temporarily cannot
+// serve requests. An error that already has an exit status keeps it.
+func isUnavailable(err error) bool {
 	if err == nil || cli.HasStatus(err) {
 		return false
 	}
@@ -103,12 +108,12 @@ func isSilence(err error) bool {
 }
 
 // warn reports something that does not stop the command.
-func (o *operator) warn(format string, args ...any) {
+func (o *options) warn(format string, args ...any) {
 	fmt.Fprintf(o.stderr, "holdfast: warning: %s\n", fmt.Sprintf(format, args...))
 }
 
-// connect reaches the server within 5 s, or says that it cannot.
-func (o *operator) connect(ctx context.Context) (*desk, error) {
+// connect connects to Redis, or fails after connection.Timeout or a shorter --timeout.
+func (o *options) connect(ctx context.Context) (*redisConn, error) {
 	url, err := o.URLOrDefault()
 	if err != nil {
 		return nil, cli.UsageError(err)
@@ -116,7 +121,7 @@ func (o *operator) connect(ctx context.Context) (*desk, error) {
 	if rdb, err := connection.Dial(url, o.Cluster); err != nil {
 		return nil, cli.UsageError(err)
 	} else {
-		_ = rdb.Close() // it has sent nothing
+		_ = rdb.Close() // Dial only validated the URL
 	}
 	if connection.LacksHost(url) {
 		o.warn("%s has no host; using localhost", connection.Redact(url))
@@ -138,20 +143,21 @@ func (o *operator) connect(ctx context.Context) (*desk, error) {
 	if err != nil {
 		return nil, cli.UsageError(err)
 	}
-	return &desk{operator: o, rdb: rdb, label: s.Label, reader: inspect.New(rdb, o.prefix)}, nil
+	return &redisConn{options: o, rdb: rdb, label: s.Label, reader: inspect.New(rdb, o.prefix)}, nil
 }
 
-// client makes a client of the library. What it logs goes to stderr.
-func (d *desk) client(options ...holdfast.Option) (*holdfast.Client, error) {
-	return holdfast.New(d.rdb, append([]holdfast.Option{
-		holdfast.WithNameMapper(func(name string) string { return d.prefix + name }),
-		holdfast.WithLogger(slog.New(withoutLostHolds{slog.NewTextHandler(d.stderr, nil)})),
-	}, options...)...)
+// newClient returns a holdfast client that applies --prefix and logs to stderr.
+func (conn *redisConn) newClient(opts ...holdfast.Option) (*holdfast.Client, error) {
+	return holdfast.New(conn.rdb, append([]holdfast.Option{
+		holdfast.WithNameMapper(func(name string) string { return conn.prefix + name }),
+		holdfast.WithLogger(slog.New(withoutLostHolds{slog.NewTextHandler(conn.stderr, nil)})),
+	}, opts...)...)
 }
 
-// printJSON writes an answer for programs. encoding/json escapes only some of what a terminal might obey, and a string in JSON may
-// have any rune as \u.
-func (o *operator) printJSON(v any) error {
+// printJSON prints v as JSON. Names are untrusted, and encoding/json leaves some
+// characters unescaped that a terminal would interpret, so all unprintable characters are
+// written as \u escapes.
+func (o *options) printJSON(v any) error {
 	text, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {
 		return err
@@ -172,16 +178,16 @@ func (o *operator) printJSON(v any) error {
 	return err
 }
 
-// names completes the names of locks that are held.
-func (o *operator) names(cmd *cobra.Command, _ []string, begun string) ([]string, cobra.ShellCompDirective) {
+// completeNames provides shell completion for the names of locks that are in use.
+func (o *options) completeNames(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), cmp.Or(o.timeout, time.Second))
 	defer cancel()
 	var names []string
-	err := o.ask(ctx, func(ctx context.Context, d *desk) error {
-		plain, _, _ := strings.Cut(begun, `\`)
-		locks, err := d.reader.List(ctx, inspect.EscapePattern(plain)+"*")
+	err := o.withConnection(ctx, func(ctx context.Context, conn *redisConn) error {
+		plain, _, _ := strings.Cut(typed, `\`)
+		locks, err := conn.reader.List(ctx, inspect.EscapePattern(plain)+"*")
 		for _, l := range locks {
-			if arg, ok := o.spelling(cmd, l.Name); ok && strings.HasPrefix(arg, begun) {
+			if arg, ok := o.argumentFor(cmd, l.Name); ok && strings.HasPrefix(arg, typed) {
 				names = append(names, arg)
 			}
 		}

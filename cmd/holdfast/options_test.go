@@ -47,20 +47,20 @@ func TestADatabaseOfADetectedClusterIsRefused(t *testing.T) {
 		{"show", "a"}, {"wait", "a", "--cluster"}, {"run", "a", "--", "true"},
 		{"run", "a", "--quorum", quorumFile(t, url+"/3"), "--", "true"},
 	} {
-		status, _, stderr := asked(t, url+"/3", args...)
+		status, _, stderr := runCLI(t, url+"/3", args...)
 		want(t, fmt.Sprint(args), status, cli.ExitUsage, stderr, "database 0")
 	}
-	status, _, stderr := asked(t, url+"/0?db=0", "wait", "a")
+	status, _, stderr := runCLI(t, url+"/0?db=0", "wait", "a")
 	want(t, "database 0", status, cli.ExitOK, stderr)
 }
 
 func TestAnAssumedOrIgnoredServerIsReported(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
-	status, _, stderr := asked(t, fmt.Sprint("redis://:", s.Port), "ls")
+	status, _, stderr := runCLI(t, fmt.Sprint("redis://:", s.Port), "ls")
 	want(t, "no host", status, cli.ExitOK, stderr, "using localhost")
 	file := quorumFile(t, fmt.Sprintf("\ufeff%s  # eu-1\r\n%s\r\n%s", s.Addr(), redistest.Start(t).Addr(), redistest.Start(t).Addr()))
-	status, _, stderr = asked(t, s.Addr()+"/3", "run", "a", "--quorum", file, "--", "true")
+	status, _, stderr = runCLI(t, s.Addr()+"/3", "run", "a", "--quorum", file, "--", "true")
 	want(t, "--quorum", status, cli.ExitOK, stderr, "--redis is ignored")
 }
 
@@ -89,7 +89,7 @@ func TestSentinelCredentials(t *testing.T) {
 			}
 			sentinel.Server().SetPreHook(mockSentinel(master, c.sentinel))
 			url := "redis://" + c.userinfo + "@" + sentinel.Addr() + "?master_name=m" + c.query
-			status, _, stderr := asked(t, url, "run", "a", "--", "true")
+			status, _, stderr := runCLI(t, url, "run", "a", "--", "true")
 			want(t, "run", status, c.status, stderr)
 			if strings.Contains(stderr, "s3cret") || status != cli.ExitOK && !strings.Contains(stderr, "&password=") {
 				t.Errorf("got %q, want advice and no password", stderr)
@@ -119,7 +119,7 @@ func mockSentinel(master *redistest.Server, credentials string) miniserver.Hook 
 	}
 }
 
-// The ways to say where Redis is, and what its programs put before each name.
+// The address may come from the environment or use TLS, and --prefix is applied.
 func TestWhereRedisIs(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -134,11 +134,11 @@ func TestWhereRedisIs(t *testing.T) {
 			t.Errorf("%s: got %v\n%s", name, err, out)
 		}
 	}
-	status, _, said := asked(t, "redis://"+s.Addr(), "unlock", "orders:42", "--prefix", "shop:", "--owner", hold.Owner())
-	want(t, "unlock", status, cli.ExitOK, said, "was freed")
+	status, _, stderr := runCLI(t, "redis://"+s.Addr(), "unlock", "orders:42", "--prefix", "shop:", "--owner", hold.Owner())
+	want(t, "unlock", status, cli.ExitOK, stderr, "was released")
 }
 
-// overTLS passes on to a server what comes over TLS.
+// overTLS starts a TLS proxy for a server and returns its URL.
 func overTLS(t *testing.T, addr string) (url string) {
 	web := httptest.NewTLSServer(nil) // has a certificate
 	t.Cleanup(web.Close)
@@ -166,14 +166,14 @@ func overTLS(t *testing.T, addr string) (url string) {
 	return "rediss://" + l.Addr().String() + "?skip_verify=true"
 }
 
-// Redis that cannot be reached is told within seconds, with a status of its own.
+// An unreachable Redis is reported within seconds, with its own exit status.
 func TestNobodyAnswers(t *testing.T) {
 	t.Parallel()
 	gone := redistest.Start(t)
 	gone.Kill()
 	for _, args := range [][]string{{"ls"}, {"show", "a"}, {"unlock", "a", "--yes"}, {"wait", "a"}, {"check"}, {"run", "a", "--", "true"}} {
-		status, _, said := asked(t, "redis://:s3cret@"+gone.Addr(), args...)
-		want(t, fmt.Sprint(args), status, cli.ExitUnavailable, said, "cannot use the Redis at redis://***@"+gone.Addr())
+		status, _, stderr := runCLI(t, "redis://:s3cret@"+gone.Addr(), args...)
+		want(t, fmt.Sprint(args), status, cli.ExitUnavailable, stderr, "cannot use Redis at redis://***@"+gone.Addr())
 	}
 }
 
@@ -188,7 +188,7 @@ func TestSpaceAroundAURL(t *testing.T) {
 	}
 }
 
-// A quorum of one server, named three times, would wait for itself.
+// A quorum that lists one server several times would wait for itself.
 func TestAQuorumHasDifferentServers(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -199,6 +199,6 @@ func TestAQuorumHasDifferentServers(t *testing.T) {
 			t.Fatal(err)
 		}
 		p := clitest.Start(t, "run", "orders", "--quorum", file, "--", "true")
-		want(t, text, p.Status(20*time.Second), cli.ExitUsage, p.Stderr.String(), "names one server twice", s.Addr())
+		want(t, text, p.Status(20*time.Second), cli.ExitUsage, p.Stderr.String(), "lists the same server twice", s.Addr())
 	}
 }

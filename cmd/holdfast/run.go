@@ -25,38 +25,38 @@ import (
 
 // A runner runs a command under a lock.
 type runner struct {
-	*operator
-	kind    string
-	quorum  string
-	wait    time.Duration
-	noWait  bool
-	lease   time.Duration
-	atLeast time.Duration
-	grace   time.Duration
-	busy    int
-	permits int
+	*options
+	kind       string
+	quorum     string
+	wait       time.Duration
+	noWait     bool
+	lease      time.Duration
+	atLeast    time.Duration
+	grace      time.Duration
+	busyStatus int
+	permits    int
 
-	waits  bool  // --wait was given
-	server *desk // a server that responded at the start
+	hasWait bool       // --wait was given
+	server  *redisConn // a server that responded at the start
 }
 
-func runCommand(o *operator) *cobra.Command {
-	r := &runner{operator: o}
+func runCommand(o *options) *cobra.Command {
+	r := &runner{options: o}
 	cmd := &cobra.Command{
-		Use: "run NAME... -- COMMAND [ARG...]", Short: "Run a command under a lock",
-		Long: `Run a command under a lock; with several names, under all of them or none.
-By default it waits for the lock. With --kind semaphore it holds one permit,
-which limits the number of concurrent jobs.
+		Use: "run NAME... -- COMMAND [ARG...]", Short: "Run a command while holding a lock",
+		Long: `Run a command while holding a lock. With several names, all locks are acquired
+or none. By default it waits for the lock. With --kind semaphore it holds one
+permit, which limits the number of concurrent jobs.
 
 The lock is held until the job has ended: the command and the processes that it
 started. Standard input and signals reach the command. If it exits after a stop
 signal, the remaining processes are killed after --grace.
 
-While Redis does not respond, the job gets SIGTERM --grace before the lock can
-expire (at most half of --lease), and then SIGKILL. If the lock is deleted or
-force-unlocked, the job gets SIGTERM a third of --lease later at most, and
-SIGKILL after --grace; until then it may overlap the next holder. So may a job
-whose "holdfast run" is suspended (SIGSTOP) for longer than --lease.
+If Redis stops responding, the job gets SIGKILL before the lock can expire, and
+SIGTERM earlier by --grace or half of --lease, whichever is shorter. If the lock
+is deleted or force-unlocked, the job gets SIGTERM within a third of --lease,
+and SIGKILL after --grace. Until then it may overlap the next holder. It may
+also overlap if "holdfast run" is suspended (SIGSTOP) for longer than --lease.
 
 ` + platformHelp + `
 
@@ -70,68 +70,74 @@ The exit status is the command's (128+N if signal N killed it), or:
   75        the lock is busy (see -E)
   76        the lock was lost, or the job was stopped before it could expire
   126, 127  the command cannot be executed, or was not found`,
-		Example: "  holdfast run lock:nightly-report --no-wait -- ./report.sh\n  holdfast run lock:tick --no-wait --at-least 50s -- ./every-minute.sh\n  holdfast run lock:orders lock:stock --wait 2s -- ./move.sh\n  holdfast run semaphore:gpu --kind semaphore --permits 4 -- ./encode.sh",
+		Example: `  holdfast run lock:nightly-report --no-wait -- ./report.sh
+  holdfast run lock:tick --no-wait --at-least 50s -- ./every-minute.sh
+  holdfast run lock:orders lock:stock --wait 2s -- ./move.sh
+  holdfast run semaphore:gpu --kind semaphore --permits 4 -- ./encode.sh`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if n := cmd.ArgsLenAtDash(); n < 1 || n == len(args) {
 				return errors.New(`run needs a name, "--" and a command, as in: holdfast run lock:orders -- ./job.sh`)
 			}
 			return nil
 		},
-		ValidArgsFunction: func(cmd *cobra.Command, args []string, begun string) ([]string, cobra.ShellCompDirective) {
+		ValidArgsFunction: func(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
 			// ArgsLenAtDash does not help: cobra appends a "--" while it completes.
 			if slices.Contains(os.Args, "--") {
 				return nil, cobra.ShellCompDirectiveDefault // the command, and its files
 			}
-			return o.names(cmd, args, begun)
+			return o.completeNames(cmd, args, typed)
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			n := cmd.ArgsLenAtDash()
 			if err := r.checkKind(n, cmd.Flags().Changed("permits")); err != nil {
 				return cli.UsageError(err)
 			}
-			r.waits = cmd.Flags().Changed("wait")
+			r.hasWait = cmd.Flags().Changed("wait")
 			return r.run(cmd.Context(), args[:n], args[n:])
 		},
 	}
-	o.flags(cmd, "the same as --wait")
-	_ = cmd.Flags().MarkHidden("timeout") // the flag is there
-	o.escapedFlag(cmd)
-	kindFlag(cmd, &r.kind, runKinds)
+	o.addCommonFlags(cmd, "same as --wait")
+	_ = cmd.Flags().MarkHidden("timeout") // the flag exists
+	o.addEscapedFlag(cmd)
+	addKindFlag(cmd, &r.kind, runKinds)
 	f := cmd.Flags()
 	f.IntVar(&r.permits, "permits", 0, "with --kind semaphore, create it with `N` permits if it does not exist")
 	f.StringVar(&r.quorum, "quorum", "", "lock on a majority of the servers in `FILE`, one URL per line")
-	durationFlag(f, &r.wait, "wait", 0, "wait no longer than this for the lock")
-	f.BoolVarP(&r.noWait, "no-wait", "n", false, "do not wait")
+	durationFlag(f, &r.wait, "wait", 0, "maximum time to wait for the lock (default: no limit)")
+	f.BoolVarP(&r.noWait, "no-wait", "n", false, "fail immediately if the lock is busy")
 	durationFlag(f, &r.lease, "lease", 30*time.Second, "lock TTL, renewed while the job runs")
-	durationFlag(f, &r.atLeast, "at-least", 0, "keep the lock this long even if the job ends sooner, so that only one machine runs a cron job")
-	durationFlag(f, &r.grace, "grace", 5*time.Second, "time until SIGKILL when the lock is lost, or when a stopped command leaves processes behind")
-	f.IntVarP(&r.busy, "busy-status", "E", cli.ExitBusy, "exit `STATUS` if the lock is busy; 0 also suppresses the message")
+	durationFlag(f, &r.atLeast, "at-least", 0,
+		"minimum time to hold the lock, even if the job ends sooner, so that a cron job runs on only one machine")
+	durationFlag(f, &r.grace, "grace", 5*time.Second,
+		"time until SIGKILL when the lock is lost, or when a stopped command leaves processes behind")
+	f.IntVarP(&r.busyStatus, "busy-status", "E", cli.ExitBusy,
+		"exit `STATUS` if the lock is busy; 0 also suppresses the message")
 	return cmd
 }
 
-// leastLease is what the library allows.
-const leastLease = 100 * time.Millisecond
+// minLease is the shortest watchdog timeout that the library accepts.
+const minLease = 100 * time.Millisecond
 
-// options are what the lock is asked for with.
-func (r *runner) options() (ask []holdfast.AcquireOption, err error) {
+// acquireOptions validates the flags and converts them to options for Lock.
+func (r *runner) acquireOptions() (opts []holdfast.AcquireOption, err error) {
 	switch {
-	case r.noWait && (r.waits || r.timeout > 0):
-		return nil, cli.UsageError(errors.New("--wait and --no-wait exclude each other"))
-	case r.busy < 0 || r.busy > 255:
-		return nil, cli.UsageError(fmt.Errorf("-E is an exit status, 0 to 255, got %d", r.busy))
-	case r.lease < leastLease:
-		return nil, cli.UsageError(fmt.Errorf("--lease is at least %v, got %v", leastLease, r.lease))
+	case r.noWait && (r.hasWait || r.timeout > 0):
+		return nil, cli.UsageError(errors.New("--wait and --no-wait are mutually exclusive"))
+	case r.busyStatus < 0 || r.busyStatus > 255:
+		return nil, cli.UsageError(fmt.Errorf("-E must be from 0 to 255, got %d", r.busyStatus))
+	case r.lease < minLease:
+		return nil, cli.UsageError(fmt.Errorf("--lease must be at least %v, got %v", minLease, r.lease))
 	case r.noWait:
-		ask = append(ask, holdfast.WithWait(0))
-	case r.waits:
-		ask = append(ask, holdfast.WithWait(r.wait))
+		opts = append(opts, holdfast.WithWait(0))
+	case r.hasWait:
+		opts = append(opts, holdfast.WithWait(r.wait))
 	case r.timeout > 0:
-		ask = append(ask, holdfast.WithWait(r.timeout))
+		opts = append(opts, holdfast.WithWait(r.timeout))
 	}
 	if r.atLeast != 0 {
-		ask = append(ask, holdfast.WithMinHold(r.atLeast))
+		opts = append(opts, holdfast.WithMinHold(r.atLeast))
 	}
-	return ask, nil
+	return opts, nil
 }
 
 func (r *runner) run(ctx context.Context, args, command []string) error {
@@ -140,35 +146,35 @@ func (r *runner) run(ctx context.Context, args, command []string) error {
 	if err != nil {
 		return err
 	}
-	ask, err := r.options()
+	opts, err := r.acquireOptions()
 	if err != nil {
 		return err
 	}
 	path, err := exec.LookPath(command[0])
-	if err != nil { // before anybody has to wait for it
+	if err != nil { // fail before waiting for the lock
 		return cannotStart(err)
 	}
-	clients, done, err := r.clients(ctx, filepath.Base(command[0]))
+	clients, closeAll, err := r.openClients(ctx, filepath.Base(command[0]))
 	if err != nil {
 		return err
 	}
-	defer done()
+	defer closeAll()
 	r.server.warnOfLookAlikes(ctx, names)
 	lock, err := r.lock(ctx, clients, names)
 	if err != nil {
 		return err
 	}
 	label := inspect.Quoted(strings.Join(names, " "))
-	patience := time.AfterFunc(time.Second, func() { r.progress("waiting for " + label) })
+	notice := time.AfterFunc(time.Second, func() { r.progress("waiting for " + label) })
 	stopReaping := reapOrphans()
-	hold, err := lock.Lock(ctx, ask...)
+	hold, err := lock.Lock(ctx, opts...)
 	stopReaping()
-	patience.Stop()
+	notice.Stop()
 	switch {
-	case errors.Is(err, holdfast.ErrNotAcquired) && r.busy == cli.ExitOK:
+	case errors.Is(err, holdfast.ErrNotAcquired) && r.busyStatus == cli.ExitOK:
 		return nil // not a failure, and cron would mail any output
 	case errors.Is(err, holdfast.ErrNotAcquired):
-		return cli.Exit(r.busy, err)
+		return cli.Exit(r.busyStatus, err)
 	case errors.Is(err, holdfast.ErrUnavailable):
 		return cli.Exit(cli.ExitUnavailable, err)
 	case errors.Is(err, holdfast.ErrInvalidName), errors.Is(err, holdfast.ErrInvalidDuration):
@@ -190,7 +196,7 @@ func (r *runner) run(ctx context.Context, args, command []string) error {
 		job.Env = append(job.Env, "HOLDFAST_TOKEN="+strings.Join(tokens, " "))
 	}
 	s := &supervisor{runner: r, name: label, hold: hold}
-	ended := s.supervise(ctx, job)
+	result := s.supervise(ctx, job)
 	switch err := hold.Unlock(context.Background()); {
 	case s.aborted: // already reported
 	case errors.Is(err, holdfast.ErrLost):
@@ -198,66 +204,69 @@ func (r *runner) run(ctx context.Context, args, command []string) error {
 	case err != nil:
 		fmt.Fprintln(r.stderr, "holdfast:", cli.ErrorText(err))
 	}
-	return ended
+	return result
 }
 
-// clients are those of all servers that the lock is on.
-func (r *runner) clients(ctx context.Context, name string) (clients []*holdfast.Client, done func(), err error) {
+// openClients returns a client for the server, or for each server in the --quorum file.
+// name identifies the command in client info.
+func (r *runner) openClients(ctx context.Context, name string) (clients []*holdfast.Client, closeAll func(), err error) {
 	urls := []string{r.URL}
 	if r.quorum != "" {
 		if r.URL != "" {
 			r.warn("--redis is ignored with --quorum")
 		}
-		if urls, err = lines(r.quorum); err == nil && len(urls) == 0 {
-			err = fmt.Errorf("%s names no server", r.quorum)
-		} else if again := connection.FirstDuplicate(urls); again != "" {
-			err = fmt.Errorf("%s names one server twice: %s", r.quorum, connection.Redact(again))
+		if urls, err = readServerList(r.quorum); err == nil && len(urls) == 0 {
+			err = fmt.Errorf("%s lists no servers", r.quorum)
+		} else if duplicate := connection.FirstDuplicate(urls); duplicate != "" {
+			err = fmt.Errorf("%s lists the same server twice: %s", r.quorum, connection.Redact(duplicate))
 		}
 		if err != nil {
 			return nil, nil, cli.UsageError(err)
 		}
 	}
 	var closers []func()
-	done = func() {
+	closeAll = func() {
 		for _, end := range closers {
 			end()
 		}
 	}
 	reached := 0
 	for _, url := range urls {
-		o := *r.operator
+		o := *r.options
 		o.URL = url
-		d, err := o.connect(ctx)
-		if err != nil && r.quorum != "" && ctx.Err() == nil && !cli.IsUsageError(err) { // a minority may be down
+		conn, err := o.connect(ctx)
+		// A minority of a quorum may be down.
+		if err != nil && r.quorum != "" && ctx.Err() == nil && !cli.IsUsageError(err) {
 			rdb, invalid := connection.Dial(url, r.Cluster)
 			if invalid != nil {
-				done()
+				closeAll()
 				return nil, nil, invalid
 			}
-			d = &desk{operator: &o, rdb: rdb}
+			conn = &redisConn{options: &o, rdb: rdb}
 		} else if err != nil {
-			done()
+			closeAll()
 			return nil, nil, err
 		} else {
-			r.server = d
+			r.server = conn
 			reached++
 		}
-		client, err := d.client(holdfast.WithWatchdogTimeout(r.lease), holdfast.WithClientInfo("holdfast run "+name))
+		client, err := conn.newClient(holdfast.WithWatchdogTimeout(r.lease), holdfast.WithClientInfo("holdfast run "+name))
 		if err != nil {
-			done()
+			closeAll()
 			return nil, nil, cli.UsageError(err)
 		}
 		clients = append(clients, client)
-		closers = append(closers, func() { _ = client.Close(); _ = d.rdb.Close() })
+		closers = append(closers, func() { _ = client.Close(); _ = conn.rdb.Close() })
 	}
 	if reached <= len(urls)/2 {
-		done()
-		return nil, nil, cli.Exit(cli.ExitUnavailable, fmt.Errorf("only %d of %d servers can be reached", reached, len(urls)))
+		closeAll()
+		return nil, nil, cli.Exit(cli.ExitUnavailable, fmt.Errorf("no quorum: only %d of %d servers are reachable", reached, len(urls)))
 	}
-	return clients, done, nil
+	return clients, closeAll, nil
 }
 
-// lock is the lock of these names, on all servers.
+// lock returns the lock to acquire: one lock per name, across all clients with --quorum,
+// and combined in a multi lock if there are several names.
 func (r *runner) lock(ctx context.Context, clients []*holdfast.Client, names []string) (locker, error) {
 	if r.kind == semaphoreKind {
 		return r.permit(ctx, clients[0], names[0])
@@ -266,7 +275,7 @@ func (r *runner) lock(ctx context.Context, clients []*holdfast.Client, names []s
 	for _, name := range names {
 		var members []holdfast.Lock
 		for _, c := range clients {
-			l, err := lockOf(c, r.kind, name)
+			l, err := newLockOfKind(c, r.kind, name)
 			if err != nil {
 				return nil, err
 			}
@@ -284,10 +293,10 @@ func (r *runner) lock(ctx context.Context, clients []*holdfast.Client, names []s
 	return clients[0].MultiLock(locks...), nil
 }
 
-var comment = regexp.MustCompile(`(^|\s)#.*`)
+var commentPattern = regexp.MustCompile(`(^|\s)#.*`)
 
-// lines are those of a file that are not empty, without comments.
-func lines(name string) (all []string, err error) {
+// readServerList returns the non-empty lines of a --quorum file, without comments.
+func readServerList(name string) (all []string, err error) {
 	f, err := os.Open(name)
 	if err != nil {
 		return nil, err
@@ -295,7 +304,7 @@ func lines(name string) (all []string, err error) {
 	defer f.Close()
 	scanner := bufio.NewScanner(f)
 	for scanner.Scan() {
-		line := comment.ReplaceAllString(strings.TrimPrefix(scanner.Text(), "\ufeff"), "")
+		line := commentPattern.ReplaceAllString(strings.TrimPrefix(scanner.Text(), "\ufeff"), "")
 		if strings.Contains(line, "\x00") {
 			return nil, fmt.Errorf("%s is not UTF-8 text", name)
 		}
@@ -306,19 +315,19 @@ func lines(name string) (all []string, err error) {
 	return all, scanner.Err()
 }
 
-// progress explains a wait to a person. It prints nothing unless stderr is a terminal.
+// progress explains a wait to the user. It prints nothing unless stderr is a terminal.
 func (r *runner) progress(message string) {
 	if terminal.IsTerminal(os.Stderr) {
 		fmt.Fprintln(r.stderr, "holdfast:", message)
 	}
 }
 
-// trustedUntil is when a hold ends unless it is renewed.
+// trustedUntil returns the end of the hold's trust window, which each renewal extends.
 func trustedUntil(hold holdfast.Hold) time.Time {
-	return hold.(interface{ TrustedUntil() time.Time }).TrustedUntil() // all holds of the library tell that
+	return hold.(interface{ TrustedUntil() time.Time }).TrustedUntil() // every library hold implements it
 }
 
-// cannotStart has the exit status of a shell.
+// cannotStart gives err the exit status that a shell would use.
 func cannotStart(err error) error {
 	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) {
 		return cli.Exit(127, err)

@@ -10,13 +10,13 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// The job dies with a runner that nobody could warn.
+// The command dies when "holdfast run" is killed with SIGKILL.
 func TestTheJobDiesWithItsRunner(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	file := filepath.Join(t.TempDir(), "pid")
-	p := under(t, s, fmt.Sprintf(`echo $$ >%s; while :; do sleep 0.1; done`, file))
-	pid := begun(t, file)
+	p := runScript(t, s, fmt.Sprintf(`echo $$ >%s; while :; do sleep 0.1; done`, file))
+	pid := waitForPID(t, file)
 	p.Signal(syscall.SIGKILL)
-	redistest.Eventually(t, 5*time.Second, "the job is dead", func() bool { return !runs(pid) })
+	redistest.Eventually(t, 5*time.Second, "the job is dead", func() bool { return !isRunning(pid) })
 }

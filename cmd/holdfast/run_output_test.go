@@ -16,13 +16,13 @@ func TestASkippedCronJobPrintsNothing(t *testing.T) {
 	s := redistest.Start(t)
 	plantLock(t, s, "orders")
 	for _, flags := range []string{"-n -E 0 --at-least 20s", "stock -n -E 0", "--kind fair --wait 0s -E 0"} {
-		p := under(t, s, "echo ran", strings.Fields(flags)...)
+		p := runScript(t, s, "echo ran", strings.Fields(flags)...)
 		if got := p.Status(redistest.HangTimeout); got != 0 || p.Output()+p.Stderr.String() != "" {
 			t.Errorf("%s: got %d, %q, %q, want 0 and no output", flags, got, p.Output(), &p.Stderr)
 		}
 	}
 	s.Kill()
-	p := under(t, s, "echo ran", "-n", "-E", "0")
+	p := runScript(t, s, "echo ran", "-n", "-E", "0")
 	want(t, "an outage", p.Status(redistest.HangTimeout), cli.ExitUnavailable, p.Stderr.String(), s.Addr())
 }
 
@@ -31,7 +31,7 @@ func TestErrorsHaveOnePrefix(t *testing.T) {
 	s := redistest.Start(t)
 	const name = "a: holdfast: b"
 	plantLock(t, s, name)
-	status, _, stderr := asked(t, "redis://"+s.Addr(), "run", name, "-n", "--", "true")
+	status, _, stderr := runCLI(t, "redis://"+s.Addr(), "run", name, "-n", "--", "true")
 	want(t, "run", status, cli.ExitBusy, stderr, `holdfast: acquire "`+name+`": not acquired`)
 }
 
@@ -41,8 +41,8 @@ func TestRunReportsALostLockOnce(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s, file := redistest.Start(t), filepath.Join(t.TempDir(), "pid")
-			p := under(t, s, "echo $$ >"+file+"; exec sleep 60", strings.Fields(flags)...)
-			begun(t, file)
+			p := runScript(t, s, "echo $$ >"+file+"; exec sleep 60", strings.Fields(flags)...)
+			waitForPID(t, file)
 			s.Do(t.Context(), "DEL", "orders")
 			want(t, "run", p.Status(redistest.HangTimeout), cli.ExitLost, p.Stderr.String(), "orders", "lost")
 			if got := p.Stderr.String(); strings.Count(got, "\n") != 1 || strings.Count(got, "holdfast:") != 1 {

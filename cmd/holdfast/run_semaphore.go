@@ -7,7 +7,6 @@ import (
 	"math"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/redis/go-redis/v9"
 
@@ -18,11 +17,11 @@ import (
 
 var runKinds = append(slices.Clone(lockKinds), semaphoreKind)
 
-// checkKind refuses an unknown --kind, and flags that the kind does not support.
+// checkKind rejects an unknown --kind, and flags that the kind does not support.
 func (r *runner) checkKind(names int, hasPermits bool) error {
 	switch {
 	case !slices.Contains(runKinds, r.kind) && r.kind != string(inspect.Plain):
-		return fmt.Errorf("--kind is one of %s, got %q", strings.Join(runKinds, ", "), r.kind)
+		return unknownKind(r.kind, runKinds)
 	case r.kind != semaphoreKind && hasPermits:
 		return errors.New("--permits needs --kind semaphore")
 	case r.kind != semaphoreKind:

@@ -18,18 +18,18 @@ func TestRunLimitsConcurrentJobs(t *testing.T) {
 	s := redistest.Start(t)
 	job := func(flags string) (*clitest.Program, string) {
 		file := filepath.Join(t.TempDir(), "pid")
-		return under(t, s, "echo $$ >"+file+"; exec sleep 60", strings.Fields("--kind semaphore "+flags)...), file
+		return runScript(t, s, "echo $$ >"+file+"; exec sleep 60", strings.Fields("--kind semaphore "+flags)...), file
 	}
 	first, file := job("--permits 2")
-	begun(t, file)
+	waitForPID(t, file)
 	_, file = job("") // uses the existing size
-	begun(t, file)
+	waitForPID(t, file)
 	busy, _ := job("--permits 3 -n")
 	want(t, "a third job", busy.Status(redistest.HangTimeout), cli.ExitBusy, busy.Stderr.String(), "has 2 permits")
 
 	waiter, file := job("--permits 2 --lease 3s")
 	first.Signal(syscall.SIGTERM)
-	begun(t, file)
+	waitForPID(t, file)
 	s.Do(t.Context(), "DEL", "orders")
 	want(t, "a lost permit", waiter.Status(redistest.HangTimeout), cli.ExitLost, waiter.Stderr.String())
 }
@@ -47,13 +47,13 @@ func TestRunRefusesInvalidSemaphores(t *testing.T) {
 		"--kind semaphore --permits 2 --at-least 1m": "--at-least",
 		"--kind spin":                                "fenced, semaphore",
 	} {
-		p := under(t, s, "true", strings.Fields(flags)...)
+		p := runScript(t, s, "true", strings.Fields(flags)...)
 		want(t, flags, p.Status(redistest.HangTimeout), cli.ExitUsage, p.Stderr.String(), message)
 	}
 	if got := s.Do(t.Context(), "DBSIZE").Val(); got != int64(0) {
 		t.Errorf("got %v keys, want none", got)
 	}
 	plantLock(t, s, "orders")
-	p := under(t, s, "true", "--kind", "semaphore", "--permits", "2")
+	p := runScript(t, s, "true", "--kind", "semaphore", "--permits", "2")
 	want(t, "the name of a lock", p.Status(redistest.HangTimeout), cli.ExitFailure, p.Stderr.String(), "not a semaphore")
 }

@@ -20,8 +20,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// under runs a shell script under a lock.
-func under(t *testing.T, s *redistest.Server, script string, flags ...string) *clitest.Program {
+// runScript runs a shell script under the lock "orders".
+func runScript(t *testing.T, s *redistest.Server, script string, flags ...string) *clitest.Program {
 	t.Helper()
 	args := append([]string{"run", "--redis", "redis://" + s.Addr(), "orders"}, flags...)
 	return clitest.Start(t, append(args, "--", "sh", "-c", script)...)
@@ -46,7 +46,7 @@ func TestRunHasTheStatusOfTheCommand(t *testing.T) {
 		{"exit 0", "--wait 1s --no-wait", cli.ExitUsage, ""},
 		{"exit 0", "--lease 1ms", cli.ExitUsage, ""},
 	} {
-		p := under(t, s, c.script, strings.Fields(c.flags)...)
+		p := runScript(t, s, c.script, strings.Fields(c.flags)...)
 		if got := p.Status(20 * time.Second); got != c.status {
 			t.Errorf("%s %s: got %d, want %d; %s", c.script, c.flags, got, c.status, &p.Stderr)
 		}
@@ -68,7 +68,7 @@ func TestRunIsBusy(t *testing.T) {
 	s := redistest.Start(t)
 	hold := lock(t, newClient(t, s.Client(t), "holder").RLock("orders"))
 	for flags, status := range map[string]int{"--no-wait": cli.ExitBusy, "-n -E 9": 9, "--wait 3s": cli.ExitBusy} {
-		if got := under(t, s, "exit 0", strings.Fields(flags)...).Status(20 * time.Second); got != status {
+		if got := runScript(t, s, "exit 0", strings.Fields(flags)...).Status(20 * time.Second); got != status {
 			t.Errorf("%s: got %d, want %d", flags, got, status)
 		}
 	}
@@ -76,7 +76,7 @@ func TestRunIsBusy(t *testing.T) {
 	if got := both.Status(20 * time.Second); got != cli.ExitBusy || s.Do(t.Context(), "EXISTS", "stock").Val() != int64(0) {
 		t.Errorf("two names, one of them busy: got %d, want %d, and the other one free", got, cli.ExitBusy)
 	}
-	p := under(t, s, "echo ran")
+	p := runScript(t, s, "echo ran")
 	wantWaiter(t, s)
 	if err := hold.Unlock(t.Context()); err != nil {
 		t.Fatal(err)
@@ -84,15 +84,15 @@ func TestRunIsBusy(t *testing.T) {
 	if got := p.Status(20 * time.Second); got != 0 || p.Output() != "ran\n" {
 		t.Errorf("after the wait: got %d, %q", got, p.Output())
 	}
-	if got := under(t, s, "exit 0", "--no-wait", "--at-least", "1m").Status(20 * time.Second); got != 0 {
+	if got := runScript(t, s, "exit 0", "--no-wait", "--at-least", "1m").Status(20 * time.Second); got != 0 {
 		t.Errorf("the first one of a tick: got %d, want 0", got)
 	}
-	if got := under(t, s, "exit 0", "--no-wait").Status(20 * time.Second); got != cli.ExitBusy {
+	if got := runScript(t, s, "exit 0", "--no-wait").Status(20 * time.Second); got != cli.ExitBusy {
 		t.Errorf("the second one of a tick: got %d, want %d", got, cli.ExitBusy)
 	}
 }
 
-// wantWaiter waits until somebody waits for the lock.
+// wantWaiter waits until a client is waiting for the lock.
 func wantWaiter(t *testing.T, s *redistest.Server) {
 	t.Helper()
 	redistest.Eventually(t, 20*time.Second, "it waits", func() bool {
@@ -101,25 +101,25 @@ func wantWaiter(t *testing.T, s *redistest.Server) {
 	})
 }
 
-// Who waits for the lock goes on while Redis is away for a moment.
+// run keeps waiting for the lock during a brief outage.
 func TestRunOutlivesRedis(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	s.Do(t.Context(), "HSET", "orders", "billing-7:1", 1)
 	s.Do(t.Context(), "PEXPIRE", "orders", 600_000)
-	p := under(t, s, "echo ran")
+	p := runScript(t, s, "echo ran")
 	wantWaiter(t, s)
 	s.Kill()
 	if err := s.Restart(); err != nil {
 		t.Fatal(err)
 	}
-	if got := p.Status(30 * time.Second); got != cli.ExitOK || p.Output() != "ran\n" { // the lock went with the server
+	if got := p.Status(30 * time.Second); got != cli.ExitOK || p.Output() != "ran\n" { // the restart deleted the lock
 		t.Errorf("got %d, %q, want 0; %s", got, p.Output(), &p.Stderr)
 	}
 }
 
-// begun waits until a job has written its process id.
-func begun(t *testing.T, file string) (pid int) {
+// waitForPID waits until a job has written its process ID to file.
+func waitForPID(t *testing.T, file string) (pid int) {
 	t.Helper()
 	redistest.Eventually(t, 20*time.Second, "the job runs", func() bool {
 		text, _ := os.ReadFile(file)
@@ -129,23 +129,24 @@ func begun(t *testing.T, file string) (pid int) {
 	return pid
 }
 
-// runs tells whether a process is there and not a zombie, which whoever has inherited it reaps when he likes.
-func runs(pid int) bool {
+// isRunning reports whether a process exists and is not a zombie, which its new parent
+// may reap at any time.
+func isRunning(pid int) bool {
 	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	return syscall.Kill(pid, 0) == nil && !strings.Contains(string(stat), ") Z ")
 }
 
-// Who ends the command says so, whatever that says of itself.
+// If run stops the command, it exits with 76 regardless of the command's own status.
 func TestRunSaysThatItEndedTheCommand(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	file := filepath.Join(t.TempDir(), "pid")
-	p := under(t, s, fmt.Sprintf(`trap 'exit 0' TERM; echo $$ >%s; while :; do sleep 0.05; done`, file), "--lease", "3s")
-	pid := begun(t, file)
+	p := runScript(t, s, fmt.Sprintf(`trap 'exit 0' TERM; echo $$ >%s; while :; do sleep 0.05; done`, file), "--lease", "3s")
+	pid := waitForPID(t, file)
 	if err := s.Pause(); err != nil {
 		t.Fatal(err)
 	}
-	redistest.Eventually(t, 20*time.Second, "it has ended", func() bool { return !runs(pid) })
+	redistest.Eventually(t, 20*time.Second, "it has ended", func() bool { return !isRunning(pid) })
 	if err := s.Resume(); err != nil {
 		t.Fatal(err)
 	}
@@ -154,17 +155,17 @@ func TestRunSaysThatItEndedTheCommand(t *testing.T) {
 	}
 }
 
-// A signal reaches the job, which decides what it means.
+// Signals are forwarded, and the job decides how to react.
 func TestRunPassesSignalsOn(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	for _, sig := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGUSR1} {
 		if signal.Ignored(sig) {
-			continue // by whoever runs the tests, and so by the command
+			continue // the command inherits this from the test process
 		}
 		file := filepath.Join(t.TempDir(), "pid")
-		p := under(t, s, fmt.Sprintf(`trap 'echo told; exit 7' INT TERM HUP USR1; echo $$ >%s; while :; do sleep 0.1; done`, file))
-		begun(t, file)
+		p := runScript(t, s, fmt.Sprintf(`trap 'echo told; exit 7' INT TERM HUP USR1; echo $$ >%s; while :; do sleep 0.1; done`, file))
+		waitForPID(t, file)
 		p.Signal(sig)
 		if got := p.Status(20 * time.Second); got != 7 || p.Output() != "told\n" {
 			t.Errorf("%v: got %d, %q, want 7", sig, got, p.Output())
@@ -172,35 +173,35 @@ func TestRunPassesSignalsOn(t *testing.T) {
 	}
 }
 
-// Once the lock is lost the job is told, and killed if it does not listen; so is all that it has started.
+// After the lock is lost, the job and its children get SIGTERM, and then SIGKILL.
 func TestRunEndsAJobThatHasLostItsLock(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	file := filepath.Join(t.TempDir(), "pid")
-	p := under(t, s, fmt.Sprintf(`trap '' TERM; sleep 60 & echo $! >%s; wait; wait; wait`, file), "--grace", "300ms", "--lease", "3s")
-	child := begun(t, file)
+	p := runScript(t, s, fmt.Sprintf(`trap '' TERM; sleep 60 & echo $! >%s; wait; wait; wait`, file), "--grace", "300ms", "--lease", "3s")
+	child := waitForPID(t, file)
 	if err := s.Do(t.Context(), "DEL", "orders").Err(); err != nil {
 		t.Fatal(err)
 	}
 	if got := p.Status(20 * time.Second); got != cli.ExitLost {
 		t.Errorf("got %d, want %d; %s", got, cli.ExitLost, &p.Stderr)
 	}
-	redistest.Eventually(t, 5*time.Second, "what it had started has ended", func() bool { return !runs(child) })
+	redistest.Eventually(t, 5*time.Second, "what it had started has ended", func() bool { return !isRunning(child) })
 }
 
-// While Redis does not answer, the job ends before the lock can be another's.
+// While Redis is unresponsive, the job ends before another owner can acquire the lock.
 func TestRunEndsAJobBeforeItsLeaseDoes(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	file := filepath.Join(t.TempDir(), "pid")
 	// The grace period outlasts the test, so only the end of the lease can kill the job.
 	const lease = 2 * redistest.ShortLease
-	p := under(t, s, fmt.Sprintf(`trap 'echo told' TERM; echo $$ >%s; while :; do sleep 0.05; done`, file), "--lease", lease.String(), "--grace", "1h")
-	pid := begun(t, file)
+	p := runScript(t, s, fmt.Sprintf(`trap 'echo told' TERM; echo $$ >%s; while :; do sleep 0.05; done`, file), "--lease", lease.String(), "--grace", "1h")
+	pid := waitForPID(t, file)
 	if err := s.Pause(); err != nil {
 		t.Fatal(err)
 	}
-	redistest.Eventually(t, 2*lease, "the job has ended", func() bool { return !runs(pid) })
+	redistest.Eventually(t, 2*lease, "the job has ended", func() bool { return !isRunning(pid) })
 	if err := s.Resume(); err != nil {
 		t.Fatal(err)
 	}
@@ -208,28 +209,29 @@ func TestRunEndsAJobBeforeItsLeaseDoes(t *testing.T) {
 		t.Errorf("got %d, want %d; %s", got, cli.ExitLost, &p.Stderr)
 	}
 	p.WantIn("stdout", p.Output(), "told")
-	p.WantIn("stderr", p.Stderr.String(), "Redis does not confirm the lock") // warned before the loss
+	p.WantIn("stderr", p.Stderr.String(), "Redis has not confirmed the renewal") // warned before the loss
 }
 
-// While the runner is stopped nobody ends its command, which may overlap the next holder. Once it goes on, it does.
+// While run is suspended, its command may overlap the next holder. run stops the command
+// as soon as it resumes.
 func TestRunThatWasStopped(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	file := filepath.Join(t.TempDir(), "pid")
-	p := under(t, s, fmt.Sprintf(`trap "" TERM; echo $$ >%s; while :; do sleep 0.05; done`, file), "--lease", "3s")
-	pid := begun(t, file)
+	p := runScript(t, s, fmt.Sprintf(`trap "" TERM; echo $$ >%s; while :; do sleep 0.05; done`, file), "--lease", "3s")
+	pid := waitForPID(t, file)
 	if err := redistest.Stop(p.Cmd.Process.Pid); err != nil {
 		t.Fatal(err)
 	}
 	next := lock(t, newClient(t, s.Client(t), "next").RLock("orders"))
-	if !runs(pid) {
+	if !isRunning(pid) {
 		t.Error("the command has ended: the help says that nobody ends it")
 	}
 	p.Signal(syscall.SIGCONT)
 	if got := p.Status(20 * time.Second); got != cli.ExitLost {
 		t.Errorf("got %d, want %d; %s", got, cli.ExitLost, &p.Stderr)
 	}
-	if runs(pid) {
+	if isRunning(pid) {
 		t.Error("the command goes on without its lock")
 	}
 	if err := next.Unlock(t.Context()); err != nil {
@@ -237,7 +239,7 @@ func TestRunThatWasStopped(t *testing.T) {
 	}
 }
 
-// On a quorum the lock is held while a minority is down.
+// A quorum lock works while a minority of the servers is down.
 func TestRunOnAQuorum(t *testing.T) {
 	t.Parallel()
 	var urls []string
@@ -261,7 +263,7 @@ func TestRunOnAQuorum(t *testing.T) {
 	}
 }
 
-// What was started has the terminal's input, and ours.
+// The command inherits standard input.
 func TestRunPassesInputOn(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -275,30 +277,30 @@ func TestRunPassesInputOn(t *testing.T) {
 	}
 }
 
-// A worker that tidies up slowly does not outlive the lock because its shell was quicker.
+// A slow worker does not outlive the lock, even if its shell exits first.
 func TestRunEndsWhatTheCommandHasLeft(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	file := filepath.Join(t.TempDir(), "pid")
-	p := under(t, s, fmt.Sprintf(`sh -c 'trap "" TERM; echo $$ >%s; while :; do sleep 0.1; done'; true`, file), "--grace", "300ms", "--lease", "3s")
-	worker := begun(t, file)
+	p := runScript(t, s, fmt.Sprintf(`sh -c 'trap "" TERM; echo $$ >%s; while :; do sleep 0.1; done'; true`, file), "--grace", "300ms", "--lease", "3s")
+	worker := waitForPID(t, file)
 	if err := s.Do(t.Context(), "DEL", "orders").Err(); err != nil {
 		t.Fatal(err)
 	}
 	if got := p.Status(20 * time.Second); got != cli.ExitLost {
 		t.Errorf("got %d, want %d; %s", got, cli.ExitLost, &p.Stderr)
 	}
-	redistest.Eventually(t, time.Second, "the worker has ended", func() bool { return !runs(worker) })
+	redistest.Eventually(t, time.Second, "the worker has ended", func() bool { return !isRunning(worker) })
 }
 
-// After a forced unlock the command has its time, also under several locks.
+// After a forced unlock the command gets its grace period, even with several locks.
 func TestRunLeavesTheGrace(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	file := filepath.Join(t.TempDir(), "pid")
 	p := clitest.Start(t, "run", "--redis", "redis://"+s.Addr(), "orders", "stock", "--grace", "20s", "--lease", "9s", "--",
 		"sh", "-c", fmt.Sprintf(`trap 'sleep 0.5; echo tidy; exit' TERM; echo $$ >%s; while :; do sleep 0.1; done`, file))
-	begun(t, file)
+	waitForPID(t, file)
 	if err := s.Do(t.Context(), "DEL", "stock").Err(); err != nil {
 		t.Fatal(err)
 	}
@@ -307,7 +309,7 @@ func TestRunLeavesTheGrace(t *testing.T) {
 	}
 }
 
-// Whoever wants a signal ignored, as nohup does, has it ignored by the command too.
+// A signal that the parent ignores, as nohup does, is ignored by the command too.
 func TestRunIgnoresWhatItIsToIgnore(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -317,21 +319,21 @@ func TestRunIgnoresWhatItIsToIgnore(t *testing.T) {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	begun(t, file)
+	waitForPID(t, file)
 	_ = cmd.Process.Signal(syscall.SIGHUP)
 	if err := cmd.Wait(); cmd.ProcessState.ExitCode() != 7 {
 		t.Errorf("got %v, want 7", err)
 	}
 }
 
-// What the help of run says of the environment is so.
+// The environment of the command is as the help describes it.
 func TestTheEnvironmentOfRun(t *testing.T) {
 	t.Parallel()
-	status, out, said := asked(t, "redis://"+redistest.Start(t).Addr(), "run", "orders", "stock", "--kind", "fenced", "--", "sh", "-c", `for v in "$HOLDFAST_LOCK" "$HOLDFAST_OWNER" "$HOLDFAST_TOKEN"; do echo $v | wc -w; done`)
-	want(t, "run under two locks", status, cli.ExitOK, out+said)
+	status, out, stderr := runCLI(t, "redis://"+redistest.Start(t).Addr(), "run", "orders", "stock", "--kind", "fenced", "--", "sh", "-c", `for v in "$HOLDFAST_LOCK" "$HOLDFAST_OWNER" "$HOLDFAST_TOKEN"; do echo $v | wc -w; done`)
+	want(t, "run under two locks", status, cli.ExitOK, out+stderr)
 	if got := strings.Join(strings.Fields(out), " "); got != "2 1 2" {
 		t.Errorf("names, owners and tokens: got %s, want 2 1 2", got)
 	}
-	status, out, said = asked(t, "redis://127.0.0.1:1", "run", "-h")
-	want(t, "run -h", status, cli.ExitOK, out+said, "HOLDFAST_OWNER  one owner, even with several names", "a third of --lease later at most")
+	status, out, stderr = runCLI(t, "redis://127.0.0.1:1", "run", "-h")
+	want(t, "run -h", status, cli.ExitOK, out+stderr, "HOLDFAST_OWNER  one owner, even with several names", "within a third of --lease")
 }

@@ -15,9 +15,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/inspect"
 )
 
-func showCommand(o *operator) *cobra.Command {
+func showCommand(o *options) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "show NAME...", Short: "Show who holds a lock, since when, and who waits",
+		Use: "show NAME...", Short: "Show a lock's holders, lease and waiters",
 		SuggestFor: []string{"status", "get", "info", "inspect", "describe"},
 		Long: `Show a lock's holders and waiters, a semaphore's free permits, or the count of
 a latch.
@@ -27,96 +27,54 @@ about 10 seconds. Until then only the client ID of a holder is known.
 
 Exits with 3 if one of the locks is free.`,
 		Example: "  holdfast show lock:orders:42",
-		Args:    atLeastOneName, ValidArgsFunction: o.names,
+		Args:    atLeastOneName, ValidArgsFunction: o.completeNames,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return o.ask(cmd.Context(), func(ctx context.Context, d *desk) error {
-				names, err := d.resolveNames(ctx, args, false)
+			return o.withConnection(cmd.Context(), func(ctx context.Context, conn *redisConn) error {
+				names, err := conn.resolveNames(ctx, args, false)
 				if err != nil {
 					return err
 				}
-				sights, gap := d.show(ctx, names...)
-				err = inspect.IgnorePartial(gap)
-				if err != nil || len(sights) == 0 {
-					return gap
+				statuses, partial := conn.readLocks(ctx, names...)
+				err = inspect.IgnorePartial(partial)
+				if err != nil || len(statuses) == 0 {
+					return partial
 				}
-				if o.format == inJSON {
-					err = o.printJSON(withJSONNames(sights))
+				if o.format == jsonFormat {
+					err = o.printJSON(withJSONNames(statuses))
 				} else {
-					for _, s := range sights {
+					for _, s := range statuses {
 						fmt.Fprint(o.stdout, s.detail())
 					}
 				}
-				if err = cmp.Or(err, gap); err == nil && slices.ContainsFunc(sights, func(s sight) bool { return s.Kind == string(inspect.Other) }) {
-					return cli.Exit(cli.ExitFailure, nil) // said already
+				isOther := func(s lockStatus) bool { return s.kind() == inspect.Other }
+				if err = cmp.Or(err, partial); err == nil && slices.ContainsFunc(statuses, isOther) {
+					return cli.Exit(cli.ExitFailure, nil) // the output already explains it
 				}
-				if i := slices.IndexFunc(sights, func(s sight) bool { return len(s.Holders) == 0 && !s.kind().Counter() }); i >= 0 && err == nil {
-					return cli.Exit(cli.ExitFree, sights[i].isNoPattern())
+				isFree := func(s lockStatus) bool { return len(s.Holders) == 0 && !s.kind().Counter() }
+				if i := slices.IndexFunc(statuses, isFree); i >= 0 && err == nil {
+					return cli.Exit(cli.ExitFree, statuses[i].patternHint())
 				}
 				return err
 			})
 		},
 	}
-	o.flags(cmd, "give up after this long")
-	o.output(cmd)
-	o.escapedFlag(cmd)
+	o.addCommonFlags(cmd, "fail if the command takes longer than this")
+	o.addOutputFlags(cmd)
+	o.addEscapedFlag(cmd)
 	return cmd
 }
 
-// isNoPattern tells people who are used to patterns that a name is none.
-func (s sight) isNoPattern() error {
-	if strings.ContainsAny(s.Name, "*?[") {
-		return fmt.Errorf(`%s was taken for a name; for a pattern use "holdfast ls"`, inspect.Quoted(s.Name))
-	}
-	return nil
-}
-
-// free says that nobody has the lock.
-func (s sight) free() error {
-	if err := s.isNoPattern(); err != nil {
-		return cli.Exit(cli.ExitFree, err)
-	}
-	if s.kept() != nil {
-		return cli.Exit(cli.ExitFree, fmt.Errorf("%s is free, but %s", inspect.Quoted(s.Name), keptFor))
-	}
-	return cli.Exit(cli.ExitFree, fmt.Errorf("%s is free", inspect.Quoted(s.Name)))
-}
-
-const keptFor = "kept for the first in its queue, who has not taken it"
-
-// kept is the waiter whom a fair lock is kept for that nobody has. Whose place is over is passed.
-func (s sight) kept() *waiter {
-	i := slices.IndexFunc(s.Waiting, func(w waiter) bool { return w.KeptMS != nil && *w.KeptMS > 0 })
-	if len(s.Holders) > 0 || i < 0 {
-		return nil
-	}
-	return &s.Waiting[i]
-}
-
-// show tells of locks by name. With an inspect.Gap some are missing.
-func (d *desk) show(ctx context.Context, names ...string) ([]sight, error) {
-	locks, gap := d.reader.Locks(ctx, names...)
-	err := inspect.IgnorePartial(gap)
-	if err == nil {
-		err = d.reader.Count(ctx, locks)
-	}
-	if err != nil || len(locks) == 0 {
-		return nil, cmp.Or(err, gap)
-	}
-	sights, err := d.sights(ctx, locks, true)
-	return sights, cmp.Or(err, gap)
-}
-
-// detail tells all of a lock, in lines.
-func (s sight) detail() string {
+// detail returns the lines that show prints for a lock.
+func (s lockStatus) detail() string {
 	var b strings.Builder
 	state := "held"
 	switch {
 	case s.kind() == inspect.Other:
-		state = "no lock: something else has this key"
+		state = "not a lock: the key holds something else"
 	case s.kind().Counter():
-		state = s.title()
-	case s.kept() != nil:
-		state = "free, but " + keptFor
+		state = s.counterTitle()
+	case s.reservedFor() != nil:
+		state = "free, but " + reservedText
 	case len(s.Holders) == 0:
 		state = "free"
 	case s.readers() > 1:
@@ -124,24 +82,24 @@ func (s sight) detail() string {
 	}
 	fmt.Fprintf(&b, "%s  %s\n", inspect.Text(s.Name), state)
 	t := tabwriter.NewWriter(&b, 0, 8, 2, ' ', 0)
-	s.counted(t)
+	s.writeCounter(t)
 	for _, h := range s.Holders {
-		h.detail(t, s.kind())
+		h.writeDetail(t, s.kind())
 	}
 	switch {
 	case s.kind().Counter():
-	case s.kept() != nil:
-		fmt.Fprintf(t, "  kept for\t%s, if he is dead\n", age(s.kept().KeptMS))
+	case s.reservedFor() != nil:
+		fmt.Fprintf(t, "  expires\tin %s unless the waiter renews its reservation\n", formatDuration(s.reservedFor().KeptMS))
 	case s.LeaseMS != nil:
-		fmt.Fprintf(t, "  free in\t%s, if the holder is dead\n", age(s.LeaseMS))
+		fmt.Fprintf(t, "  expires\tin %s unless renewed\n", formatDuration(s.LeaseMS))
 	case len(s.Holders) > 0:
-		fmt.Fprintf(t, "  lease\tnone: it stays until somebody frees it\n")
+		fmt.Fprintf(t, "  expires\tnever (the lock has no lease)\n")
 	}
-	if s.More > 0 {
-		fmt.Fprintf(t, "  …\t%d more\n", s.More)
+	if s.Omitted > 0 {
+		fmt.Fprintf(t, "  …\t%d more\n", s.Omitted)
 	}
 	if s.kind() != inspect.Other && s.kind() != inspect.Number {
-		fmt.Fprintf(t, "  waiters\t%s\n", s.waiters())
+		fmt.Fprintf(t, "  waiters\t%s\n", s.waiterCount())
 	}
 	for i, w := range s.Waiting {
 		fmt.Fprintf(t, "  %d.\t%s\n", i+1, w)
@@ -150,7 +108,7 @@ func (s sight) detail() string {
 		fmt.Fprint(t, "  note\thost unknown: a client reports it after about 10s of holding,\n",
 			"\tunless its options or ACL permissions prevent that\n")
 	}
-	_ = t.Flush() // to a buffer
+	_ = t.Flush() // writing to memory cannot fail
 	return b.String()
 }
 
@@ -159,52 +117,52 @@ func (h holder) hasNotReported() bool {
 	return h.Client.ID != "" && h.Client.Host == "" && !h.Client.Redisson
 }
 
-// detail tells all of a holder, in lines.
-func (h holder) detail(t io.Writer, kind inspect.Kind) {
+// writeDetail writes the lines for one holder to a tabwriter.
+func (h holder) writeDetail(t io.Writer, kind inspect.Kind) {
 	role := "holder"
 	if kind == inspect.ReadWrite && !h.Writes {
 		role = "reader"
 	}
 	if h.Client.ID != "" {
-		fmt.Fprintf(t, "  %s\t%s\n", role, h.Client.long(h.Owner))
+		fmt.Fprintf(t, "  %s\t%s\n", role, h.Client.describe(h.Owner))
 	}
 	if kind == inspect.Permits {
 		fmt.Fprintf(t, "  permit\t%s\n", h.Owner)
 	} else {
-		fmt.Fprintf(t, "  owner\t%s%s\n", inspect.Text(h.Owner), h.times(kind))
+		fmt.Fprintf(t, "  owner\t%s%s\n", inspect.Text(h.Owner), h.countSuffix(kind))
 	}
 	if h.HeldMS != nil {
-		fmt.Fprintf(t, "  since\t%s ago\n", age(h.HeldMS))
+		fmt.Fprintf(t, "  since\t%s ago\n", formatDuration(h.HeldMS))
 	}
 	if h.RenewedMS != nil {
-		fmt.Fprintf(t, "  renewed\t%s ago\n", age(h.RenewedMS))
+		fmt.Fprintf(t, "  renewed\t%s ago\n", formatDuration(h.RenewedMS))
 	}
 	if kind.Counter() {
-		fmt.Fprintf(t, "  free in\t%s\n", h.comesBack())
+		fmt.Fprintf(t, "  expires\t%s\n", h.permitExpiry())
 	}
 }
 
-// times says what else there is to know of an owner.
-func (h holder) times(kind inspect.Kind) string {
+// countSuffix returns the permit count or reentrant hold count that follows an owner.
+func (h holder) countSuffix(kind inspect.Kind) string {
 	switch {
 	case kind == inspect.Semaphore:
 		return ", " + cli.Plural(h.Count, "permit")
 	case h.Count > 1:
-		return fmt.Sprintf(", entered %d times", h.Count)
+		return fmt.Sprintf(", hold count %d", h.Count)
 	}
 	return ""
 }
 
 func (w waiter) String() string {
-	text := w.Client.long(w.Owner)
+	text := w.Client.describe(w.Owner)
 	if w.WaitsMS != nil {
-		text += ", for " + age(w.WaitsMS)
+		text += ", waiting for " + formatDuration(w.WaitsMS)
 	}
 	if w.Callers > 1 {
-		text += fmt.Sprintf(", %d calls", w.Callers)
+		text += fmt.Sprintf(", %d callers", w.Callers)
 	}
 	if w.KeptMS != nil && *w.KeptMS == 0 {
-		text += ", gone"
+		text += ", queue entry expired"
 	}
 	return text
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// Writers and readers of our own tell since when, and are told apart.
+// show distinguishes readers from writers, and reports the age of their holds.
 func TestReadersAndWriters(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -22,20 +22,20 @@ func TestReadersAndWriters(t *testing.T) {
 	lock(t, billing.ReadWriteLock("prices").WriteLock())
 	lock(t, billing.ReadWriteLock("stock").ReadLock())
 	lock(t, shop.ReadWriteLock("stock").ReadLock())
-	waiting(t, shop.ReadWriteLock("prices").ReadLock())
+	startWaiter(t, shop.ReadWriteLock("prices").ReadLock())
 	redistest.Eventually(t, 20*time.Second, "both clients tell who they are", func() bool {
 		return rdb.Exists(t.Context(), "holdfast_client:billing-7", "holdfast_client:shop-1").Val() == 2
 	})
-	status, out, said := asked(t, "redis://"+s.Addr(), "show", "prices")
-	want(t, "show of a writer's", status, cli.ExitOK, out+said, "prices  held", "holder   ", "since    ", "waiters  1\n", "1.       ", ", for ")
-	status, out, said = asked(t, "redis://"+s.Addr(), "show", "stock")
-	want(t, "show of readers'", status, cli.ExitOK, out+said, "reader   ", "owner    billing-7:", "owner    shop-1:", "waiters  0\n")
+	status, out, stderr := runCLI(t, "redis://"+s.Addr(), "show", "prices")
+	want(t, "show of a writer's", status, cli.ExitOK, out+stderr, "prices  held", "holder   ", "since    ", "waiters  1\n", "1.       ", ", waiting for ")
+	status, out, stderr = runCLI(t, "redis://"+s.Addr(), "show", "stock")
+	want(t, "show of readers'", status, cli.ExitOK, out+stderr, "reader   ", "owner    billing-7:", "owner    shop-1:", "waiters  0\n")
 	if strings.Count(out, "since    ") != 2 {
 		t.Errorf("got\n%s\nwant since when, twice", out)
 	}
 }
 
-// A client tells of its oldest holds alone, however many it has.
+// Client info lists only the oldest holds.
 func TestTheOldestHoldsAreTold(t *testing.T) {
 	t.Parallel()
 	rdb := redistest.Start(t).Client(t)
@@ -50,19 +50,20 @@ func TestTheOldestHoldsAreTold(t *testing.T) {
 	}
 }
 
-// Only who waits for a plain lock has to be looked for among all keys.
+// show scans all keys only if it must identify waiters.
 func TestShowLooksForWaitersOnly(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	hold := lock(t, newClient(t, s.Client(t), "billing-7").RLock("orders:42"))
-	status, out, said := asked(t, "redis://"+s.Addr(), "show", "orders:42", "nothing")
-	want(t, "show", status, cli.ExitFree, out+said, hold.Owner())
+	status, out, stderr := runCLI(t, "redis://"+s.Addr(), "show", "orders:42", "nothing")
+	want(t, "show", status, cli.ExitFree, out+stderr, hold.Owner())
 	if stats := s.Do(t.Context(), "INFO", "commandstats").String(); strings.Contains(stats, "cmdstat_scan") {
 		t.Errorf("it went through all keys:\n%s", stats)
 	}
 }
 
-// Of a client that tells nothing of itself, an older one or one of Redisson, all is shown that its owner says.
+// Without client info, as for Redisson or an older client, show prints what the owner
+// reveals.
 func TestClientsThatTellNothing(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -75,23 +76,24 @@ func TestClientsThatTellNothing(t *testing.T) {
 	rdb.RPush(ctx, "redisson_lock_queue:{stock}", java+":43")
 	rdb.ZAdd(ctx, "redisson_lock_timeout:{stock}", redis.Z{Score: float64(time.Now().Add(time.Minute).UnixMilli()), Member: java + ":43"})
 
-	status, out, said := asked(t, url, "show", "orders:42")
-	want(t, "show of Java's", status, cli.ExitOK, out+said, "holder   Redisson client "+java+", thread 42\n", "owner    "+java+":42, entered 2 times\n", "free in  2", "waiters  0")
-	status, out, said = asked(t, url, "show", "stock")
-	want(t, "show of an older client's", status, cli.ExitOK, out+said, "holder   billing-7\n", "owner    "+hold.Owner()+"\n", "waiters  1", "1.       Redisson client "+java+", thread 43\n")
+	status, out, stderr := runCLI(t, url, "show", "orders:42")
+	want(t, "show of Java's", status, cli.ExitOK, out+stderr, "holder   Redisson client "+java+", thread 42\n", "owner    "+java+":42, hold count 2\n", "expires  in 2", "waiters  0")
+	status, out, stderr = runCLI(t, url, "show", "stock")
+	want(t, "show of an older client's", status, cli.ExitOK, out+stderr, "holder   billing-7\n", "owner    "+hold.Owner()+"\n", "waiters  1", "1.       Redisson client "+java+", thread 43\n")
 	if strings.Contains(out, "since") {
 		t.Errorf("got\n%s\nwant no time: it is not known", out)
 	}
-	status, out, said = asked(t, url, "ls")
-	want(t, "ls", status, cli.ExitOK, out+said, "Redisson "+java, "billing-7 ")
-	status, _, said = asked(t, url, "unlock", "orders:42", "--owner", java+":42")
-	want(t, "unlock of Java's", status, cli.ExitOK, said, "A thread of Java has the same owner each time", "orders:42 was freed")
+	status, out, stderr = runCLI(t, url, "ls")
+	want(t, "ls", status, cli.ExitOK, out+stderr, "Redisson "+java, "billing-7 ")
+	status, _, stderr = runCLI(t, url, "unlock", "orders:42", "--owner", java+":42")
+	want(t, "unlock of Java's", status, cli.ExitOK, stderr, "a Java thread always uses the same owner", "orders:42 was released")
 	if err := hold.Unlock(ctx); err != nil {
 		t.Error(err)
 	}
 }
 
-// A fair lock that nobody has is kept for the first in its queue. If that one was killed nobody gets it for minutes, which is told.
+// A free fair lock is reserved for the first waiter in its queue. If that waiter was
+// killed, the lock is unavailable for minutes, and the commands explain why.
 func TestAFairLockThatIsKept(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -104,27 +106,27 @@ func TestAFairLockThatIsKept(t *testing.T) {
 	queue("{jobs}", gone, -time.Minute)
 	queue("{jobs}", dead, 5*time.Minute)
 	queue("shop:{7}", dead, 5*time.Minute)
-	queue("{over}", gone, -time.Minute) // who comes next gets it
+	queue("{over}", gone, -time.Minute) // expired, so the lock is not reserved
 	queue("{braces}", dead, 5*time.Minute)
-	rdb.HSet(ctx, "{braces}", "billing-7:1", 1) // has the same queue as a lock without them
+	rdb.HSet(ctx, "{braces}", "billing-7:1", 1) // shares its queue with the name "braces"
 	rdb.PExpire(ctx, "{braces}", 10*time.Minute)
-	waiting(t, newClient(t, rdb, "billing-7").FairLock("jobs"))
+	startWaiter(t, newClient(t, rdb, "billing-7").FairLock("jobs"))
 
-	status, out, said := asked(t, url, "show", "jobs")
-	want(t, "show", status, cli.ExitFree, out+said, "jobs  free, but kept for the first in its queue, who has not taken it\n", "kept for  4m", ", if he is dead\n", "thread 1\n")
-	status, out, said = asked(t, url, "ls")
-	want(t, "ls", status, cli.ExitOK, out+said, "jobs ", "nobody, kept for Redisson 7f3d30b7", "shop:{7} ", "{braces} ", "4m")
+	status, out, stderr := runCLI(t, url, "show", "jobs")
+	want(t, "show", status, cli.ExitFree, out+stderr, "jobs  free, but reserved for the first waiter in its queue\n", "expires  in 4m", " unless the waiter renews its reservation\n", "thread 1\n")
+	status, out, stderr = runCLI(t, url, "ls")
+	want(t, "ls", status, cli.ExitOK, out+stderr, "jobs ", "reserved for Redisson 7f3d30b7", "shop:{7} ", "{braces} ", "4m")
 	for _, name := range []string{"over", "\nbraces "} {
 		if want := "no " + name; len(out) == 0 || strings.Contains(out, name) {
 			t.Errorf("ls: got\n%s\nwant %s", out, want)
 		}
 	}
-	status, _, said = asked(t, url, "unlock", "jobs", "--yes")
-	want(t, "unlock", status, cli.ExitFree, said, `"jobs" is free, but kept for the first in its queue`)
-	status, out, said = asked(t, url, "show", "over")
-	want(t, "show of a queue that is over", status, cli.ExitFree, out+said, "over  free\n")
+	status, _, stderr = runCLI(t, url, "unlock", "jobs", "--yes")
+	want(t, "unlock", status, cli.ExitFree, stderr, `"jobs" is free, but reserved for the first waiter in its queue`)
+	status, out, stderr = runCLI(t, url, "show", "over")
+	want(t, "show of a queue that is over", status, cli.ExitFree, out+stderr, "over  free\n")
 
-	top := newTop(&desk{operator: &operator{}}, "*")
-	top.see(glance{sights: []sight{{Name: "jobs", Kind: "fair", Waiting: []waiter{{Owner: dead, KeptMS: new(int64)}}}}})
+	top := newTop(&redisConn{options: &options{}}, "*")
+	top.update(snapshot{statuses: []lockStatus{{Name: "jobs", Kind: "fair", Waiting: []waiter{{Owner: dead, KeptMS: new(int64)}}}}})
 	top.lines(80, 24)
 }

@@ -16,40 +16,42 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// A sight is a lock as people on call see it, also in JSON: docs/cli.md has the fields.
-type sight struct {
+// A lockStatus is the state of a lock, semaphore or latch as the commands print it. Its
+// JSON form is a stable interface, documented in docs/cli.md.
+type lockStatus struct {
 	Name    string   `json:"name"`
 	Kind    string   `json:"kind"`
 	Holders []holder `json:"holders"`
-	LeaseMS *int64   `json:"lease_ms"` // what is left; null: it has no end, or nobody has the lock
-	Waiters *int     `json:"waiters"`  // null: not known
+	LeaseMS *int64   `json:"lease_ms"` // remaining lease; nil if free or without a lease
+	Waiters *int     `json:"waiters"`  // nil if unknown
 	Waiting []waiter `json:"waiting,omitempty"`
 
-	Value *int64 `json:"value,omitempty"` // of a semaphore: free permits; of a latch: what is still to be counted down
-	More  int    `json:"more,omitempty"`  // holders that are left out
+	Value   *int64 `json:"value,omitempty"` // free permits, or the count of a latch
+	Omitted int    `json:"more,omitempty"`  // holders that are not listed
 }
 
 type holder struct {
 	Owner     string     `json:"owner"`
 	Count     int        `json:"count"`
 	Writes    bool       `json:"writes,omitempty"`
-	HeldMS    *int64     `json:"held_ms"`    // null: not known
-	RenewedMS *int64     `json:"renewed_ms"` // since the lease was last set; null: not known
+	HeldMS    *int64     `json:"held_ms"`    // nil if unknown
+	RenewedMS *int64     `json:"renewed_ms"` // time since the last renewal; nil if unknown
 	Client    clientInfo `json:"client"`
-	LeaseMS   *int64     `json:"lease_ms,omitempty"` // of permits: what is left; none: they have no end
+	LeaseMS   *int64     `json:"lease_ms,omitempty"` // remaining lease of permits; nil if they have none
 
-	callers int // of the same client that wait for the lock
+	localWaiters int // callers of the same client that wait for the lock
 }
 
 type waiter struct {
 	Owner   string     `json:"owner,omitempty"`
-	WaitsMS *int64     `json:"waits_ms"`          // null: not known
-	Callers int        `json:"callers,omitempty"` // so many calls of that client
-	KeptMS  *int64     `json:"kept_ms,omitempty"` // of a place in a fair lock's queue
+	WaitsMS *int64     `json:"waits_ms"`          // nil if unknown
+	Callers int        `json:"callers,omitempty"` // waiting callers in that client
+	KeptMS  *int64     `json:"kept_ms,omitempty"` // time until the queue entry expires
 	Client  clientInfo `json:"client"`
 }
 
-// A clientInfo is what is known of a client.
+// A clientInfo identifies a client. Only ID and Redisson are known for a client that has
+// not published its client info.
 type clientInfo struct {
 	ID       string `json:"id"`
 	Redisson bool   `json:"redisson,omitempty"`
@@ -60,12 +62,13 @@ type clientInfo struct {
 	Version  string `json:"version,omitempty"`
 }
 
-func infoOf(id string, c inspect.Client) clientInfo {
+// newClientInfo recognizes a Redisson client by its ID, which is a version-4 UUID.
+func newClientInfo(id string, c inspect.Client) clientInfo {
 	parsed, err := uuid.Parse(id)
 	return clientInfo{id, err == nil && parsed.Version() == 4, c.Name, c.Host, c.PID, c.Program, c.Version}
 }
 
-// String is short, and safe for a terminal.
+// String returns a short description that is safe to print in a terminal.
 func (c clientInfo) String() string {
 	switch {
 	case c.Host != "":
@@ -76,8 +79,8 @@ func (c clientInfo) String() string {
 	return inspect.Text(c.ID)
 }
 
-// long tells all that is known of an owner's client.
-func (c clientInfo) long(owner string) string {
+// describe returns a full description of the client that owner belongs to.
+func (c clientInfo) describe(owner string) string {
 	if _, thread, ok := strings.Cut(owner, ":"); c.Redisson && ok {
 		return fmt.Sprintf("Redisson client %s, thread %s", c.ID, inspect.Text(thread))
 	}
@@ -91,17 +94,20 @@ func (c clientInfo) long(owner string) string {
 	return inspect.Text(fmt.Sprintf("%s on %s, pid %d (%s)", cmp.Or(c.Name, c.Program), c.Host, c.PID, program))
 }
 
-// sights tells of locks, who has them, and how many wait; if asked, also who waits.
-func (d *desk) sights(ctx context.Context, locks []inspect.Lock, whoWaits bool) ([]sight, error) {
-	listeners, err := d.reader.Subscribers(ctx, locks...)
-	if err != nil && script.ClassOf(err) != script.Refused { // who may not ask sees the rest
+// readStatuses combines locks with their waiter counts and the client info of their
+// holders. If withWaiters is set, it also identifies the waiters, which may require a
+// scan of all keys.
+func (conn *redisConn) readStatuses(ctx context.Context, locks []inspect.Lock, withWaiters bool) ([]lockStatus, error) {
+	subscribers, err := conn.reader.Subscribers(ctx, locks...)
+	// If Redis refuses PUBSUB, the waiter counts stay unknown.
+	if err != nil && script.ClassOf(err) != script.Refused {
 		return nil, err
 	}
-	clients, gap := d.clients(ctx, locks, listeners, whoWaits)
-	if err := inspect.IgnorePartial(gap); err != nil {
+	clients, partial := conn.relatedClients(ctx, locks, subscribers, withWaiters)
+	if err := inspect.IgnorePartial(partial); err != nil {
 		return nil, err
-	} else if gap != nil {
-		fmt.Fprintln(d.stderr, "holdfast: what the holders and waiters tell of themselves may be missing:", gap)
+	} else if partial != nil {
+		fmt.Fprintln(conn.stderr, "holdfast: details of holders and waiters may be missing:", partial)
 	}
 	type hold struct {
 		inspect.Activity
@@ -111,19 +117,21 @@ func (d *desk) sights(ctx context.Context, locks []inspect.Lock, whoWaits bool) 
 	waits := map[string][]waiter{} // by lock
 	for id, c := range clients {
 		for _, h := range c.Holds {
-			for owner := range strings.SplitSeq(h.Owner, ",") { // ids of permits
+			for owner := range strings.SplitSeq(h.Owner, ",") { // a hold may list several permit IDs
 				held[h.Lock+"\x00"+owner] = hold{h, id}
 			}
 		}
 		for _, w := range c.Waits {
-			waits[w.Lock] = append(waits[w.Lock], waiter{Owner: w.Owner, WaitsMS: milliseconds(w.Age), Callers: w.Waiters, Client: infoOf(id, c)})
+			waits[w.Lock] = append(waits[w.Lock], waiter{
+				Owner: w.Owner, WaitsMS: milliseconds(w.Age), Callers: w.Waiters, Client: newClientInfo(id, c),
+			})
 		}
 	}
-	sights := make([]sight, len(locks))
+	statuses := make([]lockStatus, len(locks))
 	for i, l := range locks {
-		s := sight{Name: l.Name, Kind: string(l.Kind), Holders: []holder{}, Value: l.Value, More: l.Omitted}
-		if listeners != nil {
-			s.Waiters = &listeners[i]
+		s := lockStatus{Name: l.Name, Kind: string(l.Kind), Holders: []holder{}, Value: l.Value, Omitted: l.Omitted}
+		if subscribers != nil {
+			s.Waiters = &subscribers[i]
 		}
 		if len(l.Holders) > 0 && l.TTL != inspect.NoLease && !l.Kind.Counter() {
 			s.LeaseMS = milliseconds(l.TTL)
@@ -133,75 +141,78 @@ func (d *desk) sights(ctx context.Context, locks []inspect.Lock, whoWaits bool) 
 			if l.Kind.Counter() {
 				left = h.Left
 			}
-			owner := h.Owner // as its client tells it
+			owner := h.Owner // converted below to the form that client info uses
 			switch {
 			case h.Writes:
 				owner += ":write"
 			case l.Kind == inspect.Semaphore:
 				owner += "/" + strconv.Itoa(h.Count)
 			}
-			lasting, known := held[l.Name+"\x00"+owner]
-			id := lasting.client
+			activity, known := held[l.Name+"\x00"+owner]
+			id := activity.client
 			if l.Kind != inspect.Permits {
 				id = inspect.ClientOf(h.Owner)
 			}
-			told := holder{Owner: h.Owner, Count: h.Count, Writes: h.Writes, Client: infoOf(id, clients[id])}
+			info := holder{Owner: h.Owner, Count: h.Count, Writes: h.Writes, Client: newClientInfo(id, clients[id])}
 			if known {
-				told.HeldMS, told.callers = milliseconds(lasting.Age), lasting.Waiters
-				if lasting.Lease > 0 {
-					told.RenewedMS = milliseconds(max(0, lasting.Lease-left))
+				info.HeldMS, info.localWaiters = milliseconds(activity.Age), activity.Waiters
+				if activity.Lease > 0 {
+					info.RenewedMS = milliseconds(max(0, activity.Lease-left))
 				}
 			}
 			if l.Kind.Counter() && left != inspect.NoLease {
-				told.LeaseMS = milliseconds(left)
-				if s.LeaseMS == nil || *told.LeaseMS < *s.LeaseMS {
-					s.LeaseMS = told.LeaseMS // the first permit to come back
+				info.LeaseMS = milliseconds(left)
+				if s.LeaseMS == nil || *info.LeaseMS < *s.LeaseMS {
+					s.LeaseMS = info.LeaseMS // the permit that expires first
 				}
 			}
-			s.Holders = append(s.Holders, told)
+			s.Holders = append(s.Holders, info)
 		}
 		s.Waiting = waits[l.Name]
 		slices.SortFunc(s.Waiting, func(a, b waiter) int { return cmp.Compare(*b.WaitsMS, *a.WaitsMS) })
 		if len(l.Queue) > 0 {
 			n := len(l.Queue)
-			s.Waiters, s.Waiting = &n, queue(l.Queue, s.Waiting, clients)
+			s.Waiters, s.Waiting = &n, queueWaiters(l.Queue, s.Waiting, clients)
 		}
-		sights[i] = s
+		statuses[i] = s
 	}
-	return sights, nil
+	return statuses, nil
 }
 
-// clients are those that have to do with these locks. An owner names its client, and so does a place in a queue; any other waiter is
-// found only among all clients.
-func (d *desk) clients(ctx context.Context, locks []inspect.Lock, listeners []int, whoWaits bool) (map[string]inspect.Client, error) {
+// relatedClients returns the client info of the holders and waiters of these locks. An
+// owner or a queue entry contains its client's ID, so those clients are read directly.
+// Other waiters, and the holders of permits with IDs, can be found only by reading all
+// clients.
+func (conn *redisConn) relatedClients(ctx context.Context, locks []inspect.Lock, subscribers []int, withWaiters bool) (map[string]inspect.Client, error) {
 	var ids []string
 	for i, l := range locks {
-		if whoWaits && (len(l.Queue) == 0 && (listeners == nil || listeners[i] > 0) || l.Kind == inspect.Permits) {
-			return d.reader.AllClients(ctx)
+		if withWaiters && (len(l.Queue) == 0 && (subscribers == nil || subscribers[i] > 0) || l.Kind == inspect.Permits) {
+			return conn.reader.AllClients(ctx)
 		}
-		if l.Kind == inspect.Permits { // whose ids name nobody
+		if l.Kind == inspect.Permits { // a permit ID does not contain a client ID
 			continue
 		}
 		for _, h := range l.Holders {
 			ids = append(ids, inspect.ClientOf(h.Owner))
 		}
-		for _, place := range l.Queue {
-			ids = append(ids, inspect.ClientOf(place.Owner))
+		for _, entry := range l.Queue {
+			ids = append(ids, inspect.ClientOf(entry.Owner))
 		}
 	}
 	slices.Sort(ids)
-	return d.reader.Clients(ctx, slices.Compact(ids)...)
+	return conn.reader.Clients(ctx, slices.Compact(ids)...)
 }
 
-// queue is who waits for a fair lock, in the order of Redis.
-func queue(places []inspect.QueueEntry, told []waiter, clients map[string]inspect.Client) (all []waiter) {
-	for _, place := range places {
-		id := inspect.ClientOf(place.Owner)
-		w := waiter{Owner: place.Owner, Client: infoOf(id, clients[id])}
-		if i := slices.IndexFunc(told, func(w waiter) bool { return w.Owner == place.Owner }); i >= 0 {
-			w.WaitsMS = told[i].WaitsMS
+// queueWaiters returns the waiters for a fair lock in queue order, with the wait times
+// that their clients have reported.
+func queueWaiters(entries []inspect.QueueEntry, reported []waiter, clients map[string]inspect.Client) (all []waiter) {
+	for _, entry := range entries {
+		id := inspect.ClientOf(entry.Owner)
+		w := waiter{Owner: entry.Owner, Client: newClientInfo(id, clients[id])}
+		if i := slices.IndexFunc(reported, func(w waiter) bool { return w.Owner == entry.Owner }); i >= 0 {
+			w.WaitsMS = reported[i].WaitsMS
 		}
-		w.KeptMS = milliseconds(place.TTL)
+		w.KeptMS = milliseconds(entry.TTL)
 		all = append(all, w)
 	}
 	return all
@@ -212,8 +223,9 @@ func milliseconds(d time.Duration) *int64 {
 	return &ms
 }
 
-// age writes a time as kubectl does: 45s, 12m, 3h5m, 4d. nil is not known.
-func age(ms *int64) string {
+// formatDuration formats milliseconds compactly: 4.1s, 45s, 12m4s, 3h5m, 4d2h. It returns
+// "-" for nil.
+func formatDuration(ms *int64) string {
 	if ms == nil {
 		return "-"
 	}
@@ -231,8 +243,8 @@ func age(ms *int64) string {
 	return fmt.Sprintf("%dd%dh", int(d.Hours())/24, int(d.Hours())%24)
 }
 
-// heldFor is how long the lock has been held, by the holder that has had it longest.
-func (s sight) heldFor() *int64 {
+// heldFor returns the age of the oldest hold in milliseconds, or nil if it is unknown.
+func (s lockStatus) heldFor() *int64 {
 	var longest *int64
 	for _, h := range s.Holders {
 		if h.HeldMS != nil && (longest == nil || *h.HeldMS > *longest) {
@@ -242,68 +254,130 @@ func (s sight) heldFor() *int64 {
 	return longest
 }
 
-// kind is what it is.
-func (s sight) kind() inspect.Kind { return inspect.Kind(s.Kind) }
+func (s lockStatus) kind() inspect.Kind { return inspect.Kind(s.Kind) }
 
-// holder is who has the lock, in a few words.
-func (s sight) holder() string {
+// holderSummary returns the HOLDER column.
+func (s lockStatus) holderSummary() string {
 	if s.kind().Counter() {
-		return s.state()
+		return s.counterSummary()
 	}
 	switch len(s.Holders) {
 	case 0:
-		if w := s.kept(); w != nil {
-			return "nobody, kept for " + w.Client.String()
+		if w := s.reservedFor(); w != nil {
+			return "reserved for " + w.Client.String()
 		}
 		return "-"
 	case 1:
 		return s.Holders[0].Client.String()
 	}
 	if i := slices.IndexFunc(s.Holders, func(h holder) bool { return h.Writes }); i >= 0 {
-		return s.Holders[i].Client.String() // and it reads too
+		return s.Holders[i].Client.String() // the writer also holds the read lock
 	}
-	return fmt.Sprintf("%s, %s …", cli.Plural(len(s.Holders)+s.More, "reader"), s.Holders[0].Client)
+	return fmt.Sprintf("%s, %s …", cli.Plural(len(s.Holders)+s.Omitted, "reader"), s.Holders[0].Client)
 }
 
-// readers is how many have a read/write lock that nobody writes under.
-func (s sight) readers() int {
+// readers returns the number of readers of a read/write lock, or 0 if it has a writer.
+func (s lockStatus) readers() int {
 	if s.kind() != inspect.ReadWrite || slices.ContainsFunc(s.Holders, func(h holder) bool { return h.Writes }) {
 		return 0
 	}
-	return len(s.Holders) + s.More
+	return len(s.Holders) + s.Omitted
 }
 
-// columns are the table's, for people.
+// columns are the headings for lockStatus.row.
 var columns = []string{"NAME", "KIND", "HOLDER", "HELD", "WAITERS", "LEASE"}
 
-func (s sight) row() []string {
-	lease := age(s.LeaseMS)
+func (s lockStatus) row() []string {
+	lease := formatDuration(s.LeaseMS)
 	if s.LeaseMS == nil && len(s.Holders) > 0 {
 		lease = "none"
-	} else if w := s.kept(); w != nil {
-		lease = age(w.KeptMS)
+	} else if w := s.reservedFor(); w != nil {
+		lease = formatDuration(w.KeptMS)
 	}
 	kind := s.Kind
-	if s.isDoubtful() {
+	if s.isUnverified() {
 		kind += "?"
 	}
-	return []string{inspect.Text(s.Name), kind, s.holder(), age(s.heldFor()), s.waiters(), lease}
+	return []string{inspect.Text(s.Name), kind, s.holderSummary(), formatDuration(s.heldFor()), s.waiterCount(), lease}
 }
 
-func (s sight) waiters() string {
+func (s lockStatus) waiterCount() string {
 	if s.Waiters == nil {
 		return "-"
 	}
 	return strconv.Itoa(*s.Waiters)
 }
 
-// byAge has the longest held first, and behind them those of which that is not known.
-func byAge(a, b sight) int {
-	held := func(s sight) int64 {
+// byAge sorts the longest held first, and locks of unknown age last.
+func byAge(a, b lockStatus) int {
+	held := func(s lockStatus) int64 {
 		if ms := s.heldFor(); ms != nil {
 			return *ms
 		}
 		return -1
 	}
 	return cmp.Or(cmp.Compare(held(b), held(a)), strings.Compare(a.Name, b.Name))
+}
+
+// patternHint returns advice if the name looks like a pattern, and nil otherwise.
+func (s lockStatus) patternHint() error {
+	if strings.ContainsAny(s.Name, "*?[") {
+		return fmt.Errorf(`%s is treated as a name; to match a pattern, use "holdfast ls"`, inspect.Quoted(s.Name))
+	}
+	return nil
+}
+
+// freeError returns the error for a command that needs a held lock but found it free.
+func (s lockStatus) freeError() error {
+	if err := s.patternHint(); err != nil {
+		return cli.Exit(cli.ExitFree, err)
+	}
+	if s.reservedFor() != nil {
+		return cli.Exit(cli.ExitFree, fmt.Errorf("%s is free, but %s", inspect.Quoted(s.Name), reservedText))
+	}
+	return cli.Exit(cli.ExitFree, fmt.Errorf("%s is free", inspect.Quoted(s.Name)))
+}
+
+const reservedText = "reserved for the first waiter in its queue"
+
+// reservedFor returns the waiter for which a free fair lock is reserved, or nil. That is
+// the first one whose queue entry has not expired.
+func (s lockStatus) reservedFor() *waiter {
+	i := slices.IndexFunc(s.Waiting, func(w waiter) bool { return w.KeptMS != nil && *w.KeptMS > 0 })
+	if len(s.Holders) > 0 || i < 0 {
+		return nil
+	}
+	return &s.Waiting[i]
+}
+
+// readLocks returns the status of the named locks. With an inspect.PartialError, some are
+// missing.
+func (conn *redisConn) readLocks(ctx context.Context, names ...string) ([]lockStatus, error) {
+	locks, partial := conn.reader.Locks(ctx, names...)
+	err := inspect.IgnorePartial(partial)
+	if err == nil {
+		err = conn.reader.Count(ctx, locks)
+	}
+	if err != nil || len(locks) == 0 {
+		return nil, cmp.Or(err, partial)
+	}
+	statuses, err := conn.readStatuses(ctx, locks, true)
+	return statuses, cmp.Or(err, partial)
+}
+
+// isUnverified reports whether the key may be application data that merely looks like a
+// lock: it has no lease, and its owner is not a known client.
+func (s lockStatus) isUnverified() bool {
+	return !s.kind().Counter() && len(s.Holders) > 0 && s.LeaseMS == nil && !s.Holders[0].Client.Redisson && s.Holders[0].Client.Host == ""
+}
+
+// longestWait returns the longest known wait in milliseconds, or -1.
+func (s lockStatus) longestWait() int64 {
+	longest := int64(-1)
+	for _, w := range s.Waiting {
+		if w.WaitsMS != nil {
+			longest = max(longest, *w.WaitsMS)
+		}
+	}
+	return longest
 }

@@ -8,73 +8,74 @@ import (
 	"github.com/holdfast-go/holdfast/internal/inspect"
 )
 
-// title is what a counter is.
-func (s sight) title() string {
+// counterTitle returns what show prints after the name of a semaphore, latch or number.
+func (s lockStatus) counterTitle() string {
 	switch s.kind() {
 	case inspect.Latch:
 		return "latch"
 	case inspect.Number:
-		return fmt.Sprintf("%d: a semaphore or a latch, or any other number; nobody waits for it", *s.Value)
+		return fmt.Sprintf("integer %d: may be a semaphore or a latch without waiters", *s.Value)
 	}
 	return "semaphore"
 }
 
-// state is what a counter has come to, in a few words.
-func (s sight) state() string {
+// counterSummary returns the HOLDER column of a semaphore or a latch.
+func (s lockStatus) counterSummary() string {
 	switch {
 	case s.kind() == inspect.Latch && s.Value == nil:
 		return "open"
 	case s.kind() == inspect.Latch:
-		return fmt.Sprintf("%d to go", *s.Value)
+		return fmt.Sprintf("count %d", *s.Value)
 	case s.Value == nil:
 		return "not set"
 	case len(s.Holders) > 0:
-		return fmt.Sprintf("%d free, %s", *s.Value, cli.Plural(len(s.Holders)+s.More, "holder"))
+		return fmt.Sprintf("%d free, %s", *s.Value, cli.Plural(len(s.Holders)+s.Omitted, "holder"))
 	}
 	return fmt.Sprintf("%d free", *s.Value)
 }
 
-// counted tells in lines what a counter has come to.
-func (s sight) counted(t io.Writer) {
+// writeCounter writes the detail lines for the value of a semaphore or a latch.
+func (s lockStatus) writeCounter(t io.Writer) {
 	switch s.kind() {
 	case inspect.Latch:
 		if s.Value == nil {
-			fmt.Fprintf(t, "  to go\t0: it is open, or was deleted\n")
+			fmt.Fprintf(t, "  count\t0 (open or deleted)\n")
 		} else {
-			fmt.Fprintf(t, "  to go\t%d\n", *s.Value)
+			fmt.Fprintf(t, "  count\t%d\n", *s.Value)
 		}
 	case inspect.Semaphore, inspect.Permits:
 		if s.Value == nil {
-			fmt.Fprintf(t, "  free\t0: nobody has set how many permits there are\n")
+			fmt.Fprintf(t, "  free\t0 (the number of permits has not been set)\n")
 		} else {
 			fmt.Fprintf(t, "  free\t%d\n", *s.Value)
 		}
 		if len(s.Holders) == 0 {
-			fmt.Fprintf(t, "  holders\tnot known: Redisson names none in Redis\n")
+			fmt.Fprintf(t, "  holders\tunknown (Redisson does not record them)\n")
 		}
 	}
 }
 
-// comesBack tells when somebody's permits are free again.
-func (h holder) comesBack() string {
+// permitExpiry describes when the holder's permits expire.
+func (h holder) permitExpiry() string {
 	switch {
 	case h.LeaseMS == nil:
-		return "never, unless it is given back"
+		return "never"
 	case *h.LeaseMS == 0:
-		return "now: its lease is over"
+		return "now (the lease has expired)"
 	}
-	return age(h.LeaseMS) + ", if the holder is dead"
+	return "in " + formatDuration(h.LeaseMS) + " unless renewed"
 }
 
-// isNoLock says what it is instead, if so.
-func (s sight) isNoLock() error {
+// notALockError returns an error if the key holds something that unlock and wait do not
+// support, and nil otherwise.
+func (s lockStatus) notALockError() error {
 	switch s.kind() {
 	case inspect.Other, inspect.Number:
-		return fmt.Errorf("%s is no lock: something else has that key", inspect.Quoted(s.Name))
+		return fmt.Errorf("%s is not a lock: its key holds something else", inspect.Quoted(s.Name))
 	case inspect.Semaphore, inspect.Permits:
-		return fmt.Errorf("%s is a semaphore, and no lock: whoever has permits gives them back", inspect.Quoted(s.Name))
+		return fmt.Errorf("%s is a semaphore, not a lock; its permits return when they are released or expire", inspect.Quoted(s.Name))
 	case inspect.Latch:
-		return fmt.Errorf("%s is a latch, and no lock: it opens when it is counted down", inspect.Quoted(s.Name))
+		return fmt.Errorf("%s is a latch, not a lock; it opens when its count reaches zero", inspect.Quoted(s.Name))
 	}
 	return nil
 }

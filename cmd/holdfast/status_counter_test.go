@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// Semaphores and latches of Redisson and of holdfast are told with what is known of them, and cannot be unlocked.
+// Semaphores and latches of Redisson and holdfast are shown, and cannot be unlocked.
 func TestSemaphoresAndLatches(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -33,10 +33,10 @@ func TestSemaphoresAndLatches(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	status, out, said := asked(t, url, "ls")
-	want(t, "ls", status, cli.ExitOK, out+said)
+	status, out, stderr := runCLI(t, url, "ls")
+	want(t, "ls", status, cli.ExitOK, out+stderr)
 	for name, row := range map[string]string{
-		"gpus": "semaphore 2 free, 2 holders - 0 0.0s", "seats": "permits 0 free, 2 holders - 0 ", "import:7": "latch 4 to go - 1 -", "tables": "semaphore not set - 1 -",
+		"gpus": "semaphore 2 free, 2 holders - 0 0.0s", "seats": "permits 0 free, 2 holders - 0 ", "import:7": "latch count 4 - 1 -", "tables": "semaphore not set - 1 -",
 	} {
 		if !strings.Contains(strings.Join(strings.Fields(out), " "), name+" "+row) {
 			t.Errorf("ls: got\n%s\nwant %s %s", out, name, row)
@@ -46,35 +46,35 @@ func TestSemaphoresAndLatches(t *testing.T) {
 		t.Errorf("ls: got\n%s\nwant no counter of somebody", out)
 	}
 	for name, parts := range map[string][]string{
-		"gpus":     {"gpus  semaphore", "free     2", "billing, eu-1 on host-3, pid 4711 (billing)", "billing-7:17, 2 permits", "free in  59m", "free in  now: its lease is over", "waiters  0"},
-		"seats":    {"seats  semaphore", "free     0", "permit   30313233343536373839616263646566", "free in  59m", "free in  never, unless it is given back"},
-		"import:7": {"import:7  latch", "to go    4", "waiters  1"},
-		"tables":   {"tables  semaphore", "free     0: nobody has set how many permits there are", "waiters  1"},
-		"visits":   {"visits  17: a semaphore or a latch, or any other number"},
+		"gpus":     {"gpus  semaphore", "free     2", "billing, eu-1 on host-3, pid 4711 (billing)", "billing-7:17, 2 permits", "expires  in 59m", "expires  now (the lease has expired)", "waiters  0"},
+		"seats":    {"seats  semaphore", "free     0", "permit   30313233343536373839616263646566", "expires  in 59m", "expires  never\n"},
+		"import:7": {"import:7  latch", "count    4", "waiters  1"},
+		"tables":   {"tables  semaphore", "free     0 (the number of permits has not been set)", "waiters  1"},
+		"visits":   {"visits  integer 17: may be a semaphore or a latch"},
 	} {
-		status, out, said := asked(t, url, "show", name)
-		want(t, "show "+name, status, cli.ExitOK, out+said, parts...)
+		status, out, stderr := runCLI(t, url, "show", name)
+		want(t, "show "+name, status, cli.ExitOK, out+stderr, parts...)
 	}
-	for args, says := range map[string]string{
-		"unlock gpus --yes": "is a semaphore", "unlock seats --yes --whoever": "is a semaphore", "unlock import:7 --yes": "is a latch", "wait import:7": "is a latch", "unlock visits --yes": "is no lock",
+	for args, message := range map[string]string{
+		"unlock gpus --yes": "is a semaphore", "unlock seats --yes --whoever": "is a semaphore", "unlock import:7 --yes": "is a latch", "wait import:7": "is a latch", "unlock visits --yes": "is not a lock",
 	} {
-		status, _, said := asked(t, url, strings.Fields(args)...)
-		want(t, args, status, cli.ExitFailure, said, says)
+		status, _, stderr := runCLI(t, url, strings.Fields(args)...)
+		want(t, args, status, cli.ExitFailure, stderr, message)
 	}
-	var sights []sight
-	status, out, _ = asked(t, url, "show", "-o", "json", "gpus", "import:7", "tables")
-	if err := json.Unmarshal([]byte(out), &sights); err != nil || status != cli.ExitOK {
+	var statuses []lockStatus
+	status, out, _ = runCLI(t, url, "show", "-o", "json", "gpus", "import:7", "tables")
+	if err := json.Unmarshal([]byte(out), &statuses); err != nil || status != cli.ExitOK {
 		t.Fatalf("json: got %d, %v:\n%s", status, err, out)
 	}
-	if s := sights[0]; s.Kind != "semaphore" || *s.Value != 2 || s.Holders[1].Count != 2 || *s.Holders[1].LeaseMS < 50_000 || *s.Holders[0].LeaseMS != 0 {
+	if s := statuses[0]; s.Kind != "semaphore" || *s.Value != 2 || s.Holders[1].Count != 2 || *s.Holders[1].LeaseMS < 50_000 || *s.Holders[0].LeaseMS != 0 {
 		t.Errorf("json: got %+v", s)
 	}
-	if *sights[1].Value != 4 || sights[2].Value != nil {
-		t.Errorf("json: got %+v, want 4 and null", sights[1:])
+	if *statuses[1].Value != 4 || statuses[2].Value != nil {
+		t.Errorf("json: got %+v, want 4 and null", statuses[1:])
 	}
 }
 
-// Of our own semaphores and latches it is known who has permits, since when, and who waits.
+// For holdfast clients, show identifies the permit holders, their age and the waiters.
 func TestOwnSemaphoresAndLatches(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -103,22 +103,22 @@ func TestOwnSemaphoresAndLatches(t *testing.T) {
 		return strings.Count(rdb.HGet(t.Context(), "holdfast_client:billing-7", "holds").Val(), `"lock"`) == 2
 	})
 	for name, parts := range map[string][]string{
-		"gpus":     {"gpus  semaphore", "free     1\n", "holder   billing, eu-1 on ", "owner    " + strings.Split(hold.Owner(), "/")[0] + ", 2 permits\n", "since    ", "free in  "},
-		"seats":    {"seats  semaphore", "free     0\n", "free in  "},
-		"import:7": {"import:7  latch", "to go    4\n", "waiters  1\n"},
+		"gpus":     {"gpus  semaphore", "free     1\n", "holder   billing, eu-1 on ", "owner    " + strings.Split(hold.Owner(), "/")[0] + ", 2 permits\n", "since    ", "expires  in "},
+		"seats":    {"seats  semaphore", "free     0\n", "expires  in "},
+		"import:7": {"import:7  latch", "count    4\n", "waiters  1\n"},
 	} {
-		status, out, said := asked(t, url, "show", name)
-		want(t, "show "+name, status, cli.ExitOK, out+said, parts...)
+		status, out, stderr := runCLI(t, url, "show", name)
+		want(t, "show "+name, status, cli.ExitOK, out+stderr, parts...)
 	}
-	status, out, said := asked(t, url, "show", "seats")
+	status, out, stderr := runCLI(t, url, "show", "seats")
 	for id := range strings.SplitSeq(seats.Owner(), ",") {
-		want(t, "show seats", status, cli.ExitOK, out+said, "permit   "+id+"\n")
+		want(t, "show seats", status, cli.ExitOK, out+stderr, "permit   "+id+"\n")
 	}
 	for _, part := range []string{"holder   billing, eu-1 on ", "since    "} {
 		if n := strings.Count(out, part); n != 2 {
 			t.Errorf("show seats: got %q %d times, want it for each permit:\n%s", part, n, out)
 		}
 	}
-	status, out, said = asked(t, url, "ls")
-	want(t, "ls", status, cli.ExitOK, out+said, "gpus ", "seats ", "import:7 ")
+	status, out, stderr = runCLI(t, url, "ls")
+	want(t, "ls", status, cli.ExitOK, out+stderr, "gpus ", "seats ", "import:7 ")
 }

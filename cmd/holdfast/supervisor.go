@@ -36,7 +36,7 @@ type supervisor struct {
 // supervise runs the command and returns its exit status once the whole job has ended.
 func (s *supervisor) supervise(ctx context.Context, command *exec.Cmd) (err error) {
 	signals := make(chan os.Signal, 16)
-	signal.Notify(signals, cli.WithoutIgnored(passedOn)...)
+	signal.Notify(signals, cli.WithoutIgnored(forwardedSignals)...)
 	defer signal.Stop(signals)
 	if ctx.Err() != nil { // a signal that arrived earlier was meant for us
 		return ctx.Err()
@@ -77,8 +77,8 @@ func (s *supervisor) supervise(ctx context.Context, command *exec.Cmd) (err erro
 	return cli.Exit(s.job.status, nil)
 }
 
-// asksToStop distinguishes stop requests from signals that programs use for reloading.
-func asksToStop(s os.Signal) bool {
+// isStopSignal distinguishes stop requests from signals that programs use for reloading.
+func isStopSignal(s os.Signal) bool {
 	return s == syscall.SIGTERM || s == syscall.SIGINT || s == syscall.SIGQUIT
 }
 
@@ -87,7 +87,7 @@ func asksToStop(s os.Signal) bool {
 func (s *supervisor) forward(sig os.Signal) {
 	s.job.forward(sig)
 	s.forwarded[sig] = true
-	if asksToStop(sig) {
+	if isStopSignal(sig) {
 		s.stopSignal = sig
 	}
 	if s.job.exited {
@@ -98,7 +98,7 @@ func (s *supervisor) forward(sig os.Signal) {
 // watch acts on the state of a job that is still running.
 func (s *supervisor) watch() {
 	if time.Until(trustedUntil(s.hold)) <= min(s.grace, s.lease/2) {
-		s.abort("Redis does not confirm the lock " + s.name)
+		s.abort("Redis has not confirmed the renewal of " + s.name)
 	}
 	if s.job.exited {
 		s.watchRemaining()

@@ -20,73 +20,77 @@ import (
 	"github.com/holdfast-go/holdfast/internal/inspect"
 )
 
-func topCommand(o *operator) *cobra.Command {
+func topCommand(o *options) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "top [PATTERN]", Short: "Watch the locks that are held, the longest waits first",
-		Long: `Watch the locks that are held, the longest waits first. CHANGES counts the
-changes of owner seen since the start.
+		Use: "top [PATTERN]", Short: "Show a live table of held locks, longest wait first",
+		Long: `Show a live table of held locks, sorted by their longest wait (WAITS). CHANGES
+counts the changes of owner seen since top started.
 
 Up and Down select a lock, Enter shows its details, u releases it after
 confirmation, and q quits.`,
 		Example: "  holdfast top 'lock:orders:*'",
-		Args:    optionalPattern, ValidArgsFunction: o.names,
+		Args:    optionalPattern, ValidArgsFunction: o.completeNames,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			pattern := patternOf(args)
 			if _, _, ok := terminal.Size(os.Stdout); !ok {
-				return cli.UsageError(errors.New(`top needs a terminal; "holdfast ls" does not`))
+				return cli.UsageError(errors.New(`top needs a terminal; use "holdfast ls" instead`))
 			}
-			return o.ask(cmd.Context(), func(ctx context.Context, d *desk) error {
-				d.stderr = io.Discard // what is logged would spoil the screen
+			return o.withConnection(cmd.Context(), func(ctx context.Context, conn *redisConn) error {
+				conn.stderr = io.Discard // log output would corrupt the screen
 				screen, err := tcell.NewScreen()
 				if err != nil {
-					return cli.UsageError(fmt.Errorf(`this terminal is not known: %w; "holdfast ls" needs none`, err))
+					return cli.UsageError(fmt.Errorf(`unsupported terminal: %w; use "holdfast ls" instead`, err))
 				}
-				err = newTop(d, pattern).run(ctx, screen)
+				err = newTop(conn, pattern).run(ctx, screen)
 				if errors.Is(err, context.DeadlineExceeded) {
-					err = nil // by --timeout
+					err = nil // --timeout ends top normally
 				}
 				return err
 			})
 		},
 	}
-	o.flags(cmd, "end after this long")
+	o.addCommonFlags(cmd, "exit after this long")
 	return cmd
 }
 
-// A top is the live table. One goroutine has it.
+// A top is the state of the interactive table. Only the goroutine in run accesses it,
+// except for the connection and the pattern, which never change.
 type top struct {
-	*desk
+	*redisConn
 	pattern string
 
-	sights  []sight
-	owners  map[string]string // who had each lock the last time
-	changes map[string]int
-	err     error // of the last look
-	chosen  string
-	asked   sight // whose holder the question shows: another one may have the lock by the answer
-	mode    topMode
-	said    string // what came of the last deed
+	statuses []lockStatus
+	owners   map[string]string // the last seen owner, by lock name
+	changes  map[string]int    // the number of owner changes, by lock name
+	err      error             // from the last snapshot
+	selected string            // a lock name
+	mode     topMode
+	message  string // the result of the last action
+
+	// pending is the lock as the confirmation shows it. The release uses this owner,
+	// because another one may hold the lock by the time the user confirms.
+	pending lockStatus
 }
 
 type topMode uint8
 
 const (
-	listing topMode = iota
-	showing
-	asking
+	listMode topMode = iota
+	detailMode
+	confirmMode
 )
 
-// A glance is one look at all locks.
-type glance struct {
-	sights []sight
-	err    error
+// A snapshot is the result of reading all matching locks once.
+type snapshot struct {
+	statuses []lockStatus
+	err      error
 }
 
-func newTop(d *desk, pattern string) *top {
-	return &top{desk: d, pattern: pattern, owners: map[string]string{}, changes: map[string]int{}}
+func newTop(conn *redisConn, pattern string) *top {
+	return &top{redisConn: conn, pattern: pattern, owners: map[string]string{}, changes: map[string]int{}}
 }
 
-// run shows the table until somebody ends it, or ctx does.
+// run shows the table until the user quits or ctx is done.
 func (t *top) run(ctx context.Context, screen tcell.Screen) error {
 	if err := screen.Init(); err != nil {
 		return err
@@ -94,16 +98,16 @@ func (t *top) run(ctx context.Context, screen tcell.Screen) error {
 	defer screen.Fini()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	events, glances, freed := make(chan tcell.Event), make(chan glance), make(chan error)
+	events, snapshots, released := make(chan tcell.Event), make(chan snapshot), make(chan error)
 	go screen.ChannelEvents(events, ctx.Done()) // ends with the screen
-	go t.watch(ctx, glances)                    // ends with ctx
+	go t.poll(ctx, snapshots)                   // ends with ctx
 	for {
 		width, height := screen.Size()
 		screen.Clear()
 		for y, line := range t.lines(width, height) {
 			x := 0
 			for _, s := range line {
-				screen.PutStrStyled(x, y, s.Text, looks[s.Style])
+				screen.PutStrStyled(x, y, s.Text, screenStyles[s.Style])
 				x += runewidth.StringWidth(s.Text)
 			}
 		}
@@ -111,32 +115,32 @@ func (t *top) run(ctx context.Context, screen tcell.Screen) error {
 		select {
 		case event := <-events:
 			switch event := event.(type) {
-			case nil: // the terminal has gone
+			case nil: // the terminal was closed
 				return nil
 			case *tcell.EventResize:
 				screen.Sync()
 			case *tcell.EventKey:
-				end, free := t.key(event)
-				if end {
+				quit, release := t.handleKey(event)
+				if quit {
 					return nil
 				}
-				if free {
-					s := t.asked
+				if release {
+					s := t.pending
 					go func() { // ends with ctx, or with the Redis client's own timeouts
-						err := t.desk.free(ctx, s, false)
+						err := t.release(ctx, s, false)
 						select {
-						case freed <- err:
+						case released <- err:
 						case <-ctx.Done():
 						}
 					}()
 				}
 			}
-		case g := <-glances:
-			t.see(g)
-		case err := <-freed:
-			t.said = "freed"
+		case snap := <-snapshots:
+			t.update(snap)
+		case err := <-released:
+			t.message = "released"
 			if err != nil {
-				t.said = inspect.Text(err.Error())
+				t.message = inspect.Text(err.Error())
 			}
 		case <-ctx.Done():
 			return ctx.Err()
@@ -144,19 +148,21 @@ func (t *top) run(ctx context.Context, screen tcell.Screen) error {
 	}
 }
 
-// pauseAfter leaves a server with many keys alone for nine tenths of the time. A look may also have taken long because nobody answered.
+// pauseAfter returns the pause after a snapshot that took this long. It aims to leave a
+// server with many keys idle 90% of the time. The pause is capped, because a snapshot may
+// also have been slow because Redis was unresponsive.
 func pauseAfter(took time.Duration) time.Duration {
 	return min(max(time.Second, 9*took), 5*time.Second)
 }
 
-// watch looks again and again.
-func (t *top) watch(ctx context.Context, glances chan<- glance) {
+// poll sends snapshots until ctx is done.
+func (t *top) poll(ctx context.Context, snapshots chan<- snapshot) {
 	for {
 		start := time.Now()
-		g := t.look(ctx)
+		snap := t.readSnapshot(ctx)
 		took := time.Since(start)
 		select {
-		case glances <- g:
+		case snapshots <- snap:
 		case <-ctx.Done():
 			return
 		}
@@ -170,25 +176,28 @@ func (t *top) watch(ctx context.Context, glances chan<- glance) {
 	}
 }
 
-// look asks about all locks, and who waits for them.
-func (t *top) look(ctx context.Context) (g glance) {
-	locks, gap := t.reader.List(ctx, t.pattern)
-	if err := inspect.IgnorePartial(gap); err != nil {
-		return glance{err: err}
+// readSnapshot reads all matching locks and their waiters.
+func (t *top) readSnapshot(ctx context.Context) (snap snapshot) {
+	locks, partial := t.reader.List(ctx, t.pattern)
+	if err := inspect.IgnorePartial(partial); err != nil {
+		return snapshot{err: err}
 	}
-	g.sights, g.err = t.desk.sights(ctx, locks, true)
-	g.err = cmp.Or(g.err, gap)
-	return g
+	snap.statuses, snap.err = t.readStatuses(ctx, locks, true)
+	snap.err = cmp.Or(snap.err, partial)
+	return snap
 }
 
-func (t *top) see(g glance) {
-	if t.err = g.err; inspect.IgnorePartial(g.err) != nil {
+// update applies a snapshot. After an error, the previous data stays on the screen.
+func (t *top) update(snap snapshot) {
+	if t.err = snap.err; inspect.IgnorePartial(snap.err) != nil {
 		return
 	}
-	slices.SortFunc(g.sights, func(a, b sight) int { return cmp.Or(cmp.Compare(b.longestWait(), a.longestWait()), byAge(a, b)) })
-	t.sights = g.sights
-	for _, s := range t.sights {
-		if s.kind().Counter() || len(s.Holders) == 0 { // whose holders come and go side by side, or nobody has it
+	slices.SortFunc(snap.statuses, func(a, b lockStatus) int {
+		return cmp.Or(cmp.Compare(b.longestWait(), a.longestWait()), byAge(a, b))
+	})
+	t.statuses = snap.statuses
+	for _, s := range t.statuses {
+		if s.kind().Counter() || len(s.Holders) == 0 { // there is no single owner to compare
 			continue
 		}
 		owner := s.Holders[0].Owner
@@ -197,99 +206,93 @@ func (t *top) see(g glance) {
 		}
 		t.owners[s.Name] = owner
 	}
-	if t.mode == listing && t.at() < 0 && len(t.sights) > 0 {
-		t.chosen = t.sights[0].Name
+	if t.mode == listMode && t.selectedIndex() < 0 && len(t.statuses) > 0 {
+		t.selected = t.statuses[0].Name
 	}
 }
 
-// longestWait is -1 where nobody is known to wait.
-func (s sight) longestWait() int64 {
-	longest := int64(-1)
-	for _, w := range s.Waiting {
-		if w.WaitsMS != nil {
-			longest = max(longest, *w.WaitsMS)
-		}
-	}
-	return longest
+// selectedIndex returns the row of the selected lock, or -1 if it is no longer listed.
+func (t *top) selectedIndex() int {
+	return slices.IndexFunc(t.statuses, func(s lockStatus) bool { return s.Name == t.selected })
 }
 
-// at is where the chosen lock stands, or -1.
-func (t *top) at() int {
-	return slices.IndexFunc(t.sights, func(s sight) bool { return s.Name == t.chosen })
-}
-
-// key does what a key is for. end: somebody has seen enough; free: the lock that was asked about is to be freed.
-func (t *top) key(event *tcell.EventKey) (end, free bool) {
-	at, key := t.at(), event.Key()
+// handleKey applies a key press. It reports whether the user quit, and whether the user
+// confirmed the release of t.pending.
+func (t *top) handleKey(event *tcell.EventKey) (quit, release bool) {
+	index, key := t.selectedIndex(), event.Key()
 	letter := rune(0)
 	if key == tcell.KeyRune {
 		letter = event.Rune()
 	}
-	if t.mode == asking {
-		t.mode, t.said = listing, ""
+	if t.mode == confirmMode {
+		t.mode, t.message = listMode, ""
 		if letter != 'y' {
-			t.said = "nothing was freed"
+			t.message = "nothing was released"
 		}
 		return key == tcell.KeyCtrlC, letter == 'y'
 	}
-	t.said = ""
+	t.message = ""
 	switch {
 	case letter == 'q', key == tcell.KeyCtrlC:
 		return true, false
 	case key == tcell.KeyEscape:
-		t.mode = listing
-	case key == tcell.KeyEnter && at >= 0:
-		t.mode = showing
-	case letter == 'u' && at >= 0:
-		if err := t.sights[at].cannotBeFreed(false); err != nil {
-			t.said = inspect.Text(err.Error())
+		t.mode = listMode
+	case key == tcell.KeyEnter && index >= 0:
+		t.mode = detailMode
+	case letter == 'u' && index >= 0:
+		if err := t.statuses[index].checkReleasable(false); err != nil {
+			t.message = inspect.Text(err.Error())
 		} else {
-			t.mode, t.asked = asking, t.sights[at]
+			t.mode, t.pending = confirmMode, t.statuses[index]
 		}
 	case letter == 'k', key == tcell.KeyUp:
-		t.choose(at - 1)
+		t.selectRow(index - 1)
 	case letter == 'j', key == tcell.KeyDown:
-		t.choose(at + 1)
+		t.selectRow(index + 1)
 	}
 	return false, false
 }
 
-func (t *top) choose(at int) {
-	if len(t.sights) > 0 {
-		t.chosen = t.sights[min(max(at, 0), len(t.sights)-1)].Name
+func (t *top) selectRow(index int) {
+	if len(t.statuses) > 0 {
+		t.selected = t.statuses[min(max(index, 0), len(t.statuses)-1)].Name
 	}
 }
 
-// looks are the styles as the library of the screen has them.
-var looks = map[terminal.Style]tcell.Style{
-	terminal.Bold: tcell.StyleDefault.Bold(true), terminal.Dim: tcell.StyleDefault.Dim(true), terminal.Red: tcell.StyleDefault.Foreground(tcell.ColorMaroon),
-	terminal.Green: tcell.StyleDefault.Foreground(tcell.ColorGreen), terminal.Yellow: tcell.StyleDefault.Foreground(tcell.ColorOlive),
+// screenStyles maps styles to their tcell equivalents.
+var screenStyles = map[terminal.Style]tcell.Style{
+	terminal.Bold:   tcell.StyleDefault.Bold(true),
+	terminal.Dim:    tcell.StyleDefault.Dim(true),
+	terminal.Red:    tcell.StyleDefault.Foreground(tcell.ColorMaroon),
+	terminal.Green:  tcell.StyleDefault.Foreground(tcell.ColorGreen),
+	terminal.Yellow: tcell.StyleDefault.Foreground(tcell.ColorOlive),
 }
 
-// lines are the screen's.
+// lines returns the contents of the screen.
 func (t *top) lines(width, height int) [][]terminal.Span {
-	head := terminal.Dim.Span(fmt.Sprintf("%s: %s held", inspect.Text(t.label), cli.Plural(len(t.sights), "lock")))
+	head := terminal.Dim.Span(fmt.Sprintf("%s: %s held", inspect.Text(t.label), cli.Plural(len(t.statuses), "lock")))
 	if inspect.IgnorePartial(t.err) != nil {
-		head = terminal.Red.Span("no answer, this is old: " + inspect.Text(t.err.Error()))
+		head = terminal.Red.Span("showing stale data: " + inspect.Text(t.err.Error()))
 	} else if t.err != nil {
 		head = terminal.Red.Span(inspect.Text(t.err.Error()))
 	}
-	foot := terminal.Dim.Span("up/down choose, enter shows, u frees, q ends")
-	at := t.at()
+	foot := terminal.Dim.Span("up/down: select   enter: details   u: unlock   q: quit")
+	index := t.selectedIndex()
 	var body [][]terminal.Span
 	switch {
-	case t.mode == asking:
-		body = told(t.asked.Holders[0].cannotTell() + freeIt + "\n\n" + t.asked.detail()) // which may be long
-		foot = terminal.Bold.Span("y frees it, any other key does not")
-	case t.mode != listing && at < 0:
-		body, foot.Text = [][]terminal.Span{{terminal.Plain.Span(inspect.Text(t.chosen) + " is free")}}, "esc goes back"
-	case t.mode != listing:
-		body, foot.Text = told(t.sights[at].detail()), "esc goes back, u frees, q ends"
+	case t.mode == confirmMode:
+		// The question comes first, because long details are truncated.
+		body = plainLines(t.pending.Holders[0].sameOwnerWarning() + confirmQuestion + "\n\n" + t.pending.detail())
+		foot = terminal.Bold.Span("y: release   any other key: cancel")
+	case t.mode != listMode && index < 0:
+		body, foot.Text = [][]terminal.Span{{terminal.Plain.Span(inspect.Text(t.selected) + " is free")}}, "esc: back"
+	case t.mode != listMode:
+		body, foot.Text = plainLines(t.statuses[index].detail()), "esc: back   u: unlock   q: quit"
 	default:
-		body = t.table(at, width, height-3)
+		body = t.table(index, width, height-3)
 	}
-	if t.said != "" {
-		foot = terminal.Bold.Span(t.said)
+	if t.message != "" {
+		foot = terminal.Bold.Span(t.message)
 	}
 	room := max(height-3, 1)
 	if len(body) > room {
@@ -302,16 +305,16 @@ func (t *top) lines(width, height int) [][]terminal.Span {
 	return screen
 }
 
-// told is a text, in lines.
-func told(text string) (lines [][]terminal.Span) {
+// plainLines splits text into unstyled lines.
+func plainLines(text string) (lines [][]terminal.Span) {
 	for line := range strings.Lines(strings.TrimSpace(text)) {
 		lines = append(lines, []terminal.Span{terminal.Plain.Span(strings.TrimSuffix(line, "\n"))})
 	}
 	return lines
 }
 
-// table is what fits of the list, with the chosen lock in it.
-func (t *top) table(at, width, height int) [][]terminal.Span {
+// table returns as many rows as fit, scrolled so that the row at index is visible.
+func (t *top) table(index, width, height int) [][]terminal.Span {
 	var heads []terminal.Span
 	for i, column := range append(slices.Clone(columns), "WAITS", "CHANGES") {
 		if i == 0 {
@@ -320,22 +323,22 @@ func (t *top) table(at, width, height int) [][]terminal.Span {
 		heads = append(heads, terminal.Bold.Span(column))
 	}
 	rows := [][]terminal.Span{heads}
-	first := max(0, min(at-height/2, len(t.sights)-height+1))
-	for i, s := range t.sights[first:min(len(t.sights), first+max(height-1, 0))] {
-		mark, look := "  ", terminal.Plain
-		if first+i == at {
-			mark, look = "> ", terminal.Bold
+	first := max(0, min(index-height/2, len(t.statuses)-height+1))
+	for i, s := range t.statuses[first:min(len(t.statuses), first+max(height-1, 0))] {
+		mark, style := "  ", terminal.Plain
+		if first+i == index {
+			mark, style = "> ", terminal.Bold
 		}
 		var row []terminal.Span
 		for _, cell := range s.row() {
-			row = append(row, look.Span(mark+cell))
+			row = append(row, style.Span(mark+cell))
 			mark = ""
 		}
-		waits := look.Span("-")
+		waits := style.Span("-")
 		if ms := s.longestWait(); ms >= 0 {
-			waits = terminal.Yellow.Span(age(&ms))
+			waits = terminal.Yellow.Span(formatDuration(&ms))
 		}
-		rows = append(rows, append(row, waits, look.Span(fmt.Sprint(t.changes[s.Name]))))
+		rows = append(rows, append(row, waits, style.Span(fmt.Sprint(t.changes[s.Name]))))
 	}
 	return terminal.Fit(rows, width)
 }

@@ -21,21 +21,21 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// A mirror is a simulated screen that tells what it shows.
-type mirror struct {
+// A recordingScreen is a simulated screen that records what it shows.
+type recordingScreen struct {
 	tcell.SimulationScreen
 	width, height int
-	lines         []string // that are drawn
+	lines         []string // the frame in progress
 
 	mu    sync.Mutex
 	shown string
 }
 
-func (m *mirror) Size() (width, height int) { return m.width, m.height }
+func (m *recordingScreen) Size() (width, height int) { return m.width, m.height }
 
-func (m *mirror) Clear() { m.lines = nil }
+func (m *recordingScreen) Clear() { m.lines = nil }
 
-func (m *mirror) PutStrStyled(x, y int, text string, look tcell.Style) {
+func (m *recordingScreen) PutStrStyled(x, y int, text string, look tcell.Style) {
 	for len(m.lines) <= y {
 		m.lines = append(m.lines, "")
 	}
@@ -45,19 +45,20 @@ func (m *mirror) PutStrStyled(x, y int, text string, look tcell.Style) {
 	m.lines[y] += text
 }
 
-func (m *mirror) Show() {
+func (m *recordingScreen) Show() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.shown = strings.Join(m.lines, "\n")
 }
 
-func (m *mirror) text() string {
+func (m *recordingScreen) text() string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.shown
 }
 
-// The live table fits the terminal, whatever its size, and what is cut has a mark; a key frees the lock that is chosen.
+// The table fits the terminal and marks truncated text, and "u" releases the selected
+// lock.
 func TestTopFits(t *testing.T) {
 	t.Parallel()
 	for _, size := range []struct{ width, height int }{{80, 24}, {200, 50}} {
@@ -72,8 +73,8 @@ func TestTopFits(t *testing.T) {
 			for i := range 60 {
 				lock(t, client.RLock(fmt.Sprint("lock ", i)))
 			}
-			screen := &mirror{SimulationScreen: tcell.NewSimulationScreen("UTF-8"), width: size.width, height: size.height}
-			d := &desk{operator: &operator{stderr: io.Discard}, rdb: rdb, label: "redis://" + s.Addr(), reader: inspect.New(rdb, "")}
+			screen := &recordingScreen{SimulationScreen: tcell.NewSimulationScreen("UTF-8"), width: size.width, height: size.height}
+			d := &redisConn{options: &options{stderr: io.Discard}, rdb: rdb, label: "redis://" + s.Addr(), reader: inspect.New(rdb, "")}
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			ended := make(chan error, 1)
@@ -85,23 +86,23 @@ func TestTopFits(t *testing.T) {
 			see("61 locks held")
 			see("> lock 0 ")
 			see("…")
-			see("up/down choose")
+			see("up/down: select")
 			if lines := strings.Split(screen.text(), "\n"); len(lines) > size.height || slices.ContainsFunc(lines, func(l string) bool { return runewidth.StringWidth(l) > size.width }) {
 				t.Errorf("it does not fit %d x %d:\n%s", size.width, size.height, screen.text())
 			}
 			for _, key := range "jk" {
 				screen.InjectKey(tcell.KeyRune, key, tcell.ModNone)
 			}
-			see("  orders/orders") // once it is known who has been held for longest
+			see("  orders/orders") // appears once client info shows that it is the oldest
 			screen.InjectKey(tcell.KeyUp, 0, tcell.ModNone)
 			see("> orders/orders")
 			screen.InjectKey(tcell.KeyEnter, 0, tcell.ModNone)
-			see("if the holder is dead")
+			see("unless renewed")
 			screen.InjectKey(tcell.KeyRune, 'u', tcell.ModNone)
-			see("\nFree it? Its holder may still be at work.\n")
-			see("\ny frees it, any other key does not")
+			see("\nRelease the lock? Its holder may still be working.\n")
+			see("\ny: release   any other key: cancel")
 			screen.InjectKey(tcell.KeyRune, 'y', tcell.ModNone)
-			see("freed")
+			see("released")
 			select {
 			case <-hold.Done():
 			case <-time.After(20 * time.Second):
@@ -116,7 +117,7 @@ func TestTopFits(t *testing.T) {
 	}
 }
 
-// After a look that took long, because Redis was silent say, the next one comes within seconds.
+// Even after a slow snapshot, the next one starts within seconds.
 func TestTopLooksAgainSoon(t *testing.T) {
 	for took, want := range map[time.Duration]time.Duration{0: time.Second, 200 * time.Millisecond: 1800 * time.Millisecond, 5 * time.Second: 5 * time.Second, time.Hour: 5 * time.Second} {
 		if got := pauseAfter(took); got != want {
@@ -125,33 +126,33 @@ func TestTopLooksAgainSoon(t *testing.T) {
 	}
 }
 
-// What has changed hands since the last look is counted.
+// top counts changes of owner between snapshots.
 func TestTopCountsChanges(t *testing.T) {
-	top := newTop(&desk{operator: &operator{}}, "*")
+	top := newTop(&redisConn{options: &options{}}, "*")
 	for _, owner := range []string{"a:1", "a:1", "b:1", "a:2"} {
-		top.see(glance{sights: []sight{{Name: "orders", Kind: "plain", Holders: []holder{{Owner: owner}}}}})
+		top.update(snapshot{statuses: []lockStatus{{Name: "orders", Kind: "plain", Holders: []holder{{Owner: owner}}}}})
 	}
 	if line := terminal.Text(top.lines(80, 24)[3]); !strings.HasSuffix(line, " 2") {
 		t.Errorf("got %q, want 2 changes", line)
 	}
 }
 
-// A key frees no more than "holdfast unlock" does, and what has no holder is in the table too.
-// Nor does it free several readers, of whom one would have to be named.
+// top refuses the same releases as "holdfast unlock": semaphores, latches, unverified
+// keys, and locks with several readers.
 func TestTopFreesOnlyLocks(t *testing.T) {
-	for _, s := range []sight{
+	for _, s := range []lockStatus{
 		{Name: "prices", Kind: "rw", Holders: []holder{{Owner: "a:1"}, {Owner: "b:1"}}, LeaseMS: new(int64)}, {Name: "gpus", Kind: "semaphore"}, {Name: "import", Kind: "latch"},
 		{Name: "seen:1", Kind: "plain", Holders: []holder{{Owner: "user:17"}}},
 	} {
-		top := newTop(&desk{operator: &operator{}}, "*")
-		top.see(glance{sights: []sight{s}})
-		if top.key(tcell.NewEventKey(tcell.KeyRune, 'u', tcell.ModNone)); top.mode != listing || !strings.Contains(top.said, s.Name) {
-			t.Errorf("%s: got mode %d, %q, want it refused", s.Name, top.mode, top.said)
+		top := newTop(&redisConn{options: &options{}}, "*")
+		top.update(snapshot{statuses: []lockStatus{s}})
+		if top.handleKey(tcell.NewEventKey(tcell.KeyRune, 'u', tcell.ModNone)); top.mode != listMode || !strings.Contains(top.message, s.Name) {
+			t.Errorf("%s: got mode %d, %q, want it refused", s.Name, top.mode, top.message)
 		}
 	}
 }
 
-// On a real terminal it begins, ends by a key, and leaves the screen as it was.
+// On a real terminal, top starts, quits on "q" and restores the screen.
 func TestTopOnATerminal(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -178,7 +179,7 @@ func TestTopOnATerminal(t *testing.T) {
 	}
 }
 
-// On a terminal of either size the table is whole, or says what is left out, and tells the same everywhere.
+// On small and large terminals, rows are complete or marked as truncated.
 func TestTopOnTerminals(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -188,7 +189,7 @@ func TestTopOnTerminals(t *testing.T) {
 	for i := range 30 {
 		lock(t, client.RLock(fmt.Sprintf("lock %02d", i)))
 	}
-	waiting(t, newClient(t, s.Client(t), "shop-1").RLock("lock 07"))
+	startWaiter(t, newClient(t, s.Client(t), "shop-1").RLock("lock 07"))
 	for _, size := range []struct{ width, height, rows int }{{80, 24, 20}, {200, 50, 31}} {
 		p, master, written := onTerminal(t, uint16(size.width), uint16(size.height), "top", "--redis", "redis://"+s.Addr())
 		var lines []string
@@ -202,7 +203,7 @@ func TestTopOnTerminals(t *testing.T) {
 			redistest.Eventually(t, 30*time.Second, what, func() bool { lines = screenOf(written.Text(), size.width, size.height); return is() })
 		}
 		row := regexp.MustCompile(`^(> |  )(lock \d\d|orders/\S*…) +plain +\S.* (-|[\d.]+s) +[01] +[\d.]+s +(-|[\d.]+s) +0$`)
-		// A frame is written bit by bit, so one that is not whole yet says nothing.
+		// A frame arrives in pieces, so an incomplete one is not a failure.
 		see("whole rows, or marks where they are cut", func() bool {
 			rows := 0
 			for _, line := range lines[3 : len(lines)-1] {
@@ -214,12 +215,12 @@ func TestTopOnTerminals(t *testing.T) {
 			}
 			first := strings.Fields(lines[3])
 			return rows == size.rows && strings.Contains(lines[0], "31 locks held") && strings.Contains(lines[4], "orders/") && // the oldest
-				strings.Contains(lines[3], "lock 07 ") && first[len(first)-2] != "-" && first[len(first)-4] == "1" // somebody waits for it
+				strings.Contains(lines[3], "lock 07 ") && first[len(first)-2] != "-" && first[len(first)-4] == "1" // it has a waiter
 		})
 		_, _ = io.WriteString(master, strings.Repeat("k", 40)+"\r") // the first one
 		see("all of it, with its waiter", func() bool {
 			all := strings.Join(lines, "\n")
-			return strings.HasPrefix(lines[2], "lock 07  held") && strings.Contains(all, "  waiters  1\n  1.       ") && strings.Contains(all, ", for ")
+			return strings.HasPrefix(lines[2], "lock 07  held") && strings.Contains(all, "  waiters  1\n  1.       ") && strings.Contains(all, ", waiting for ")
 		})
 		_, _ = io.WriteString(master, "q")
 		if got := p.Status(20 * time.Second); got != cli.ExitOK {
@@ -230,7 +231,8 @@ func TestTopOnTerminals(t *testing.T) {
 
 var sequence = regexp.MustCompile(`^\x1b(\[[0-9;?]*[ -/]*[@-~]|[()][0-9A-Za-z]|\][^\a]*\a|[=>])`)
 
-// screenOf is what a terminal shows that was sent this text: as far as it matters here, moves of the cursor and letters.
+// screenOf emulates a terminal that receives text. It supports only cursor positioning,
+// clearing and printable characters.
 func screenOf(text string, width, height int) []string {
 	cells := make([][]rune, height)
 	clear := func() {
@@ -246,7 +248,7 @@ func screenOf(text string, width, height int) []string {
 			switch found[len(found)-1] {
 			case 'H':
 				x, y = 0, 0
-				_, _ = fmt.Sscanf(found, "\x1b[%d;%dH", &y, &x) // without numbers: the corner
+				_, _ = fmt.Sscanf(found, "\x1b[%d;%dH", &y, &x) // no parameters means the top left corner
 				x, y = max(x-1, 0), max(y-1, 0)
 			case 'J':
 				clear()

@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/inspect"
 )
 
-func unlockCommand(o *operator) *cobra.Command {
+func unlockCommand(o *options) *cobra.Command {
 	var owner string
 	var yes, whoever bool
 	cmd := &cobra.Command{
@@ -33,29 +33,31 @@ lock. A read/write lock with several readers needs --owner to release one reader
 or --whoever to release all.
 
 Exits with 3 if the lock is free, and with 4 if another owner holds it.`,
-		Example: "  holdfast unlock lock:orders:42\n  holdfast unlock lock:orders:42 --owner billing-7-4711:2128685551329806",
-		Args:    exactlyOneName, ValidArgsFunction: o.names,
+		Example: `  holdfast unlock lock:orders:42
+  holdfast unlock lock:orders:42 --owner billing-7-4711:2128685551329806`,
+		Args: exactlyOneName, ValidArgsFunction: o.completeNames,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if whoever && owner != "" {
-				return cli.UsageError(errors.New("--owner and --whoever exclude each other"))
+				return cli.UsageError(errors.New("--owner and --whoever are mutually exclusive"))
 			}
-			return o.ask(cmd.Context(), func(ctx context.Context, d *desk) error {
-				names, err := d.resolveNames(ctx, args, owner == "")
+			return o.withConnection(cmd.Context(), func(ctx context.Context, conn *redisConn) error {
+				names, err := conn.resolveNames(ctx, args, owner == "")
 				if err != nil {
 					return err
 				}
-				sights, err := d.show(ctx, names[0])
+				statuses, err := conn.readLocks(ctx, names[0])
 				if err != nil {
 					return err
 				}
-				seen := sights[0]
+				seen := statuses[0]
 				s := seen
 				if owner != "" && len(s.Holders) > 0 {
-					if s = seen.of(owner); len(s.Holders) == 0 {
-						return cli.Exit(cli.ExitOtherOwner, fmt.Errorf("%s is held by %s", inspect.Quoted(s.Name), inspect.Text(seen.Holders[0].Owner)))
+					if s = seen.heldBy(owner); len(s.Holders) == 0 {
+						return cli.Exit(cli.ExitOtherOwner, fmt.Errorf("%s is held by %s",
+							inspect.Quoted(s.Name), inspect.Text(seen.Holders[0].Owner)))
 					}
 				}
-				if err := s.cannotBeFreed(whoever); err != nil {
+				if err := s.checkReleasable(whoever); err != nil {
 					return err
 				}
 				if owner == "" && !yes {
@@ -63,86 +65,90 @@ Exits with 3 if the lock is free, and with 4 if another owner holds it.`,
 						return err
 					}
 				} else {
-					fmt.Fprint(o.stderr, s.Holders[0].cannotTell())
+					fmt.Fprint(o.stderr, s.Holders[0].sameOwnerWarning())
 				}
-				if err := d.free(ctx, s, whoever); err != nil {
+				if err := conn.release(ctx, s, whoever); err != nil {
 					return err
 				}
-				fmt.Fprintln(o.stderr, d.whatIsLeft(ctx, seen, s))
+				fmt.Fprintln(o.stderr, conn.releaseSummary(ctx, seen, s))
 				return nil
 			})
 		},
 	}
-	o.flags(cmd, "give up after this long")
-	o.escapedFlag(cmd)
+	o.addCommonFlags(cmd, "fail if the command takes longer than this")
+	o.addEscapedFlag(cmd)
 	f := cmd.Flags()
-	f.StringVar(&owner, "owner", "", "free it only if this `OWNER` still has it, as \"holdfast show\" tells it")
+	f.StringVar(&owner, "owner", "", "release the lock only if `OWNER` still holds it (see \"holdfast show\")")
 	f.BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	f.BoolVarP(&yes, "force", "f", false, "same as --yes")
-	f.BoolVar(&whoever, "whoever", false, "free it whoever has it")
+	f.BoolVar(&whoever, "whoever", false, "release the lock regardless of its owner")
 	return cmd
 }
 
-// of is the lock with the holds of one owner alone: who writes may read too. One reader of thousands may be none of those that were seen.
-func (s sight) of(owner string) sight {
+// heldBy returns the status with only one owner's holds; a writer may also have a read
+// hold. If some readers were omitted, an unlisted owner is assumed to be among them.
+func (s lockStatus) heldBy(owner string) lockStatus {
 	all := s.Holders
 	s.Holders = nil
-	if i := slices.IndexFunc(all, func(h holder) bool { return h.Owner == owner || h.owner() == owner }); i >= 0 {
+	if i := slices.IndexFunc(all, func(h holder) bool { return h.Owner == owner || h.hashField() == owner }); i >= 0 {
 		s.Holders = slices.DeleteFunc(slices.Clone(all), func(h holder) bool { return h.Owner != all[i].Owner })
-	} else if s.More > 0 {
-		s.Holders = []holder{{Owner: owner, Count: 1, Client: infoOf(inspect.ClientOf(owner), inspect.Client{})}}
+	} else if s.Omitted > 0 {
+		s.Holders = []holder{{Owner: owner, Count: 1, Client: newClientInfo(inspect.ClientOf(owner), inspect.Client{})}}
 	}
-	s.More = 0
+	s.Omitted = 0
 	return s
 }
 
-// whatIsLeft says what has come of it once the holds of one of the lock's owners, or all, were ended.
-func (d *desk) whatIsLeft(ctx context.Context, seen, ended sight) string {
-	name, h := inspect.Text(seen.Name), ended.Holders[0]
-	if len(seen.Holders)+seen.More > len(ended.Holders) {
-		locks, err := d.reader.Locks(ctx, seen.Name)
+// releaseSummary describes the result of a release. before is the lock as it was read,
+// and ended has the holds that were selected for release.
+func (conn *redisConn) releaseSummary(ctx context.Context, before, ended lockStatus) string {
+	name, h := inspect.Text(before.Name), ended.Holders[0]
+	if len(before.Holders)+before.Omitted > len(ended.Holders) {
+		locks, err := conn.reader.Locks(ctx, before.Name)
 		if err != nil {
-			return fmt.Sprintf("%s: %s's hold was ended", name, inspect.Text(h.Owner))
+			return fmt.Sprintf("%s: released the hold of %s", name, inspect.Text(h.Owner))
 		}
 		if others := len(locks[0].Holders) + locks[0].Omitted; others > 0 {
-			role, have := "other reader", "have"
+			role := "other reader"
 			if slices.ContainsFunc(locks[0].Holders, func(h inspect.Holder) bool { return h.Writes }) {
 				role = "other holder"
 			}
-			if others == 1 {
-				have = "has"
-			}
-			return fmt.Sprintf("%s: %s's hold was ended, %s still %s it", name, inspect.Text(h.Owner), cli.Plural(others, role), have)
+			return fmt.Sprintf("%s: released the hold of %s; still held by %s",
+				name, inspect.Text(h.Owner), cli.Plural(others, role))
 		}
 	}
-	return fmt.Sprintf("%s was freed; %s had it", name, h.Client)
+	return fmt.Sprintf("%s was released (holder: %s)", name, h.Client)
 }
 
-// cannotBeFreed says why, if so.
-func (s sight) cannotBeFreed(whoever bool) error {
+// checkReleasable returns the reason why unlock must not release the lock, or nil.
+func (s lockStatus) checkReleasable(whoever bool) error {
 	switch {
-	case s.isNoLock() != nil:
-		return s.isNoLock()
+	case s.notALockError() != nil:
+		return s.notALockError()
 	case len(s.Holders) == 0:
-		return s.free()
-	case len(s.of(s.Holders[0].Owner).Holders) < len(s.Holders)+s.More && !whoever:
-		return cli.UsageError(fmt.Errorf("%s has %d holders: name the --owner of one, as \"holdfast show\" tells it, or free them all with --whoever", inspect.Quoted(s.Name), len(s.Holders)+s.More))
-	case s.isDoubtful() && !whoever:
-		return fmt.Errorf("%s only looks like a lock: it has no lease, and no client that is known. If it is one, --whoever frees it", inspect.Quoted(s.Name))
+		return s.freeError()
+	case len(s.heldBy(s.Holders[0].Owner).Holders) < len(s.Holders)+s.Omitted && !whoever:
+		return cli.UsageError(fmt.Errorf(
+			`%s has %d holders; release one with --owner (see "holdfast show") or all with --whoever`,
+			inspect.Quoted(s.Name), len(s.Holders)+s.Omitted))
+	case s.isUnverified() && !whoever:
+		return fmt.Errorf(
+			"%s may not be a lock: it has no lease and its client is unknown; use --whoever to delete it anyway",
+			inspect.Quoted(s.Name))
 	}
 	return nil
 }
 
-const freeIt = "Free it? Its holder may still be at work."
+const confirmQuestion = "Release the lock? Its holder may still be working."
 
-// confirm shows who has the lock and asks a person.
-func confirm(ctx context.Context, out io.Writer, s sight) error {
+// confirm shows the holder and asks the user for confirmation.
+func confirm(ctx context.Context, out io.Writer, s lockStatus) error {
 	if !terminal.IsTerminal(os.Stdin) {
-		return cli.UsageError(errors.New("nobody can be asked here: name the --owner, or say --yes"))
+		return cli.UsageError(errors.New("cannot ask for confirmation: stdin is not a terminal; use --yes or --owner"))
 	}
-	fmt.Fprint(out, s.detail(), s.Holders[0].cannotTell(), freeIt+" [y/N] ")
+	fmt.Fprint(out, s.detail(), s.Holders[0].sameOwnerWarning(), confirmQuestion+" [y/N] ")
 	answers := make(chan string, 1)
-	go func() { // ends with the process at the latest
+	go func() { // a read from stdin cannot be canceled; it ends with the process
 		line, _ := bufio.NewReader(os.Stdin).ReadString('\n')
 		answers <- line
 	}()
@@ -151,47 +157,53 @@ func confirm(ctx context.Context, out io.Writer, s sight) error {
 		if answer = strings.ToLower(strings.TrimSpace(answer)); answer == "y" || answer == "yes" {
 			return nil
 		}
-		return errors.New("nothing was freed")
+		return errors.New("canceled; nothing was released")
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-// free takes a lock from the owner that was seen, or from whoever has it.
-func (d *desk) free(ctx context.Context, s sight, whoever bool) error {
-	client, err := d.client()
+// release force-unlocks the lock if the owner in s still holds it, or unconditionally if
+// whoever is set.
+func (conn *redisConn) release(ctx context.Context, s lockStatus, whoever bool) error {
+	client, err := conn.newClient()
 	if err != nil {
 		return err
 	}
 	defer client.Close()
-	freed := false
-	// Of an owner who reads and writes the read ends first, so that nobody else can read in between. Without an owner that would be refused.
+	released := false
+	// If an owner holds both sides of a read/write lock, its read hold is released first,
+	// so that no other reader can enter in between. With whoever, the write side goes
+	// first, because a forced release of the read side is refused while there is a
+	// writer.
 	for _, write := range []bool{whoever, !whoever} {
 		i := slices.IndexFunc(s.Holders, func(h holder) bool { return h.Writes == write })
 		if i < 0 {
 			continue
 		}
 		var ended bool
-		if lock := s.lock(client, write); whoever {
+		if lock := s.newLock(client, write); whoever {
 			ended, err = lock.ForceUnlock(ctx)
 		} else {
-			ended, err = holdfast.ForceUnlockOwner(ctx, lock, s.Holders[i].owner())
+			ended, err = holdfast.ForceUnlockOwner(ctx, lock, s.Holders[i].hashField())
 		}
-		if freed = freed || ended; err != nil {
+		if released = released || ended; err != nil {
 			return err
 		}
 	}
-	if freed {
+	if released {
 		return nil
 	}
-	if locks, err := d.reader.Locks(ctx, s.Name); err == nil && len(locks[0].Holders) == 0 {
-		return cli.Exit(cli.ExitFree, fmt.Errorf("%s is free by now", inspect.Quoted(s.Name)))
+	if locks, err := conn.reader.Locks(ctx, s.Name); err == nil && len(locks[0].Holders) == 0 {
+		return cli.Exit(cli.ExitFree, fmt.Errorf("%s is already free", inspect.Quoted(s.Name)))
 	}
-	return cli.Exit(cli.ExitOtherOwner, fmt.Errorf("%s does not have %s any more; nothing was freed", inspect.Text(s.Holders[0].Owner), inspect.Quoted(s.Name)))
+	return cli.Exit(cli.ExitOtherOwner, fmt.Errorf("%s no longer holds %s; nothing was released",
+		inspect.Text(s.Holders[0].Owner), inspect.Quoted(s.Name)))
 }
 
-// lock is the lock of its kind, or one side of it. Those who wait for another one would not be woken.
-func (s sight) lock(client *holdfast.Client, write bool) holdfast.Lock {
+// newLock returns a lock of the matching type, or one side of a read/write lock. The type
+// determines how waiters are notified, so the wrong one would not wake them.
+func (s lockStatus) newLock(client *holdfast.Client, write bool) holdfast.Lock {
 	switch {
 	case s.kind() == inspect.Fair:
 		return client.FairLock(s.Name)
@@ -203,26 +215,24 @@ func (s sight) lock(client *holdfast.Client, write bool) holdfast.Lock {
 	return client.RLock(s.Name)
 }
 
-// owner is what Redis calls it.
-func (h holder) owner() string {
+// hashField returns the owner as it is stored in the lock's hash.
+func (h holder) hashField() string {
 	if h.Writes {
 		return h.Owner + ":write"
 	}
 	return h.Owner
 }
 
-// cannotTell says what an owner's text does not tell apart, where that may matter.
-func (h holder) cannotTell() string {
+// sameOwnerWarning returns a warning if a later hold could have the same owner, in which
+// case the owner check cannot protect it.
+func (h holder) sameOwnerWarning() string {
 	switch {
 	case h.Client.Redisson:
-		return "A thread of Java has the same owner each time. If it lets go and locks again just now, it loses that lock.\n"
-	case h.callers > 0:
-		return "More calls of that process wait for this lock. If it is handed on to one of them just now, that one loses it.\n"
+		return "Warning: a Java thread always uses the same owner. If it has just unlocked and\n" +
+			"locked again, its new hold is released.\n"
+	case h.localWaiters > 0:
+		return "Warning: other callers in that process are waiting. If the lock has just been\n" +
+			"handed off to one of them, that caller loses it.\n"
 	}
 	return ""
-}
-
-// isDoubtful tells whether something only looks like a lock: who locks has a lease, unless another program wrote the key.
-func (s sight) isDoubtful() bool {
-	return !s.kind().Counter() && len(s.Holders) > 0 && s.LeaseMS == nil && !s.Holders[0].Client.Redisson && s.Holders[0].Client.Host == ""
 }

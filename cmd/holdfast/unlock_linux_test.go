@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// onTerminal starts a command on a pseudo terminal, and tells what it has written there so far.
+// onTerminal starts the command on a pseudo-terminal and records its output.
 func onTerminal(t *testing.T, width, height uint16, args ...string) (p *clitest.Program, master *os.File, written *clitest.Transcript) {
 	t.Helper()
 	master, slave := clitest.OpenTerminal(t, width, height)
@@ -28,20 +28,20 @@ func onTerminal(t *testing.T, width, height uint16, args ...string) (p *clitest.
 	return p, master, written
 }
 
-// Without --owner a person sees who has the lock, and is asked.
+// Without --owner, unlock shows the holder and asks for confirmation.
 func TestUnlockAsks(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	hold := lock(t, newClient(t, s.Client(t), "billing-7").RLock("orders:42"))
 	for _, c := range []struct {
-		answer string
-		status int
-		says   string
-	}{{"\r", cli.ExitFailure, "nothing was freed"}, {"no\r", cli.ExitFailure, "nothing was freed"}, {"y\r", cli.ExitOK, "orders:42 was freed; billing-7 had it"}} {
+		answer  string
+		status  int
+		message string
+	}{{"\r", cli.ExitFailure, "nothing was released"}, {"no\r", cli.ExitFailure, "nothing was released"}, {"y\r", cli.ExitOK, "orders:42 was released (holder: billing-7)"}} {
 		p, master, _ := onTerminal(t, 80, 24, "unlock", "orders:42", "--redis", "redis://"+s.Addr())
-		_, _ = io.WriteString(master, c.answer) // the terminal keeps it until it is asked for
+		_, _ = io.WriteString(master, c.answer) // buffered until the command reads it
 		got := p.Status(20 * time.Second)
-		want(t, fmt.Sprintf("%q", c.answer), got, c.status, p.Stderr.String(), hold.Owner(), "Free it?", c.says)
+		want(t, fmt.Sprintf("%q", c.answer), got, c.status, p.Stderr.String(), hold.Owner(), "Release the lock?", c.message)
 	}
 	if err := hold.Unlock(context.Background()); err == nil {
 		t.Error("the holder still has it")

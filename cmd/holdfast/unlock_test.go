@@ -16,42 +16,42 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// Of a read/write lock one reader is freed, or all, or the writer, and nobody else.
+// unlock releases exactly one reader, all readers, or the writer.
 func TestUnlockOfAReadWriteLock(t *testing.T) {
 	server := redistest.Start(t)
 	url := "redis://" + server.Addr()
 	prices := newClient(t, server.Client(t), "shop").ReadWriteLock("prices")
 	unlock := func(args ...string) (int, string) {
-		status, _, said := asked(t, url, append([]string{"unlock", "prices"}, args...)...)
-		return status, said
+		status, _, stderr := runCLI(t, url, append([]string{"unlock", "prices"}, args...)...)
+		return status, stderr
 	}
-	ends := func(deed string, h holdfast.Hold, want error) {
+	ends := func(action string, h holdfast.Hold, want error) {
 		t.Helper()
 		if err := h.Unlock(context.Background()); !errors.Is(err, want) {
-			t.Errorf("%s: Unlock: got %v, want %v", deed, err, want)
+			t.Errorf("%s: Unlock: got %v, want %v", action, err, want)
 		}
 	}
 
 	one, two := lock(t, prices.ReadLock()), lock(t, prices.ReadLock())
-	status, said := unlock("--yes")
-	want(t, "unlock of two readers", status, 2, said, "2 holders", "--owner", "--whoever")
-	status, said = unlock("--owner", one.Owner())
-	want(t, "unlock of one", status, 0, said, "prices: "+one.Owner()+"'s hold was ended, 1 other reader still has it\n")
+	status, stderr := unlock("--yes")
+	want(t, "unlock of two readers", status, 2, stderr, "2 holders", "--owner", "--whoever")
+	status, stderr = unlock("--owner", one.Owner())
+	want(t, "unlock of one", status, 0, stderr, "prices: released the hold of "+one.Owner()+"; still held by 1 other reader\n")
 	ends("the one", one, holdfast.ErrLost)
 	ends("the other one", two, nil)
 
 	one, two = lock(t, prices.ReadLock()), lock(t, prices.ReadLock())
-	status, said = unlock("--whoever", "--yes")
-	want(t, "unlock of all", status, 0, said, "was freed")
+	status, stderr = unlock("--whoever", "--yes")
+	want(t, "unlock of all", status, 0, stderr, "was released")
 	ends("one of all", one, holdfast.ErrLost)
 	ends("another one of all", two, holdfast.ErrLost)
 
 	for _, owner := range []func(h holdfast.Hold) string{holdfast.Hold.Owner, func(h holdfast.Hold) string { return h.Owner()[:len(h.Owner())-len(":write")] }} {
 		writes := lock(t, prices.WriteLock())
-		status, said = unlock("--owner", "shop:1")
-		want(t, "unlock of another one", status, 4, said, "is held by")
-		status, said = unlock("--owner", owner(writes))
-		want(t, "unlock of a writer", status, 0, said, "was freed")
+		status, stderr = unlock("--owner", "shop:1")
+		want(t, "unlock of another one", status, 4, stderr, "is held by")
+		status, stderr = unlock("--owner", owner(writes))
+		want(t, "unlock of a writer", status, 0, stderr, "was released")
 		ends("the writer", writes, holdfast.ErrLost)
 	}
 
@@ -60,13 +60,13 @@ func TestUnlockOfAReadWriteLock(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	status, said = unlock("--owner", writes.Owner())
-	want(t, "unlock of a writer beside his read", status, 0, said, "1 other reader still has it")
+	status, stderr = unlock("--owner", writes.Owner())
+	want(t, "unlock of a writer beside his read", status, 0, stderr, "still held by 1 other reader")
 	ends("the write", writes, holdfast.ErrLost)
 	ends("the read", reads, nil)
 }
 
-// A thread of Java that writes and reads has one owner for both, and loses both.
+// A Java thread that writes and reads has one owner for both holds, and loses both.
 func TestUnlockOfWhoWritesAndReads(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
@@ -76,15 +76,15 @@ func TestUnlockOfWhoWritesAndReads(t *testing.T) {
 		rdb.HSet(ctx, "prices", "mode", "write", java+":write", 1, java, 1)
 		rdb.PExpire(ctx, "prices", time.Minute)
 		rdb.Set(ctx, "{prices}:"+java+":rwlock_timeout:1", 1, time.Minute)
-		status, _, said := asked(t, url, append([]string{"unlock", "prices"}, args...)...)
-		want(t, fmt.Sprint("unlock ", args), status, cli.ExitOK, said, "prices was freed")
+		status, _, stderr := runCLI(t, url, append([]string{"unlock", "prices"}, args...)...)
+		want(t, fmt.Sprint("unlock ", args), status, cli.ExitOK, stderr, "prices was released")
 		if left := rdb.HGetAll(ctx, "prices").Val(); len(left) > 0 {
 			t.Errorf("unlock %v: %v is left", args, left)
 		}
 	}
 }
 
-// However many read, it is a lock: shown, listed, and freed from one reader or from all.
+// A lock with thousands of readers can be shown, listed and released.
 func TestThousandsOfReaders(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
@@ -98,32 +98,32 @@ func TestThousandsOfReaders(t *testing.T) {
 	rdb.HSet(ctx, "catalog", fields...)
 	rdb.PExpire(ctx, "catalog", time.Minute)
 
-	status, out, said := asked(t, url, "show", "catalog")
-	want(t, "show", status, cli.ExitOK, out+said, "catalog  held by 2500 readers\n", "  …  ", "1500 more\n")
-	status, out, said = asked(t, url, "ls")
-	want(t, "ls", status, cli.ExitOK, out+said, "catalog ", "2500 readers, shop-1 …")
+	status, out, stderr := runCLI(t, url, "show", "catalog")
+	want(t, "show", status, cli.ExitOK, out+stderr, "catalog  held by 2500 readers\n", "  …  ", "1500 more\n")
+	status, out, stderr = runCLI(t, url, "ls")
+	want(t, "ls", status, cli.ExitOK, out+stderr, "catalog ", "2500 readers, shop-1 …")
 	for i := range readers {
-		if owner := fmt.Sprint("shop-1:", i+1); !strings.Contains(out, owner+"\n") { // it is not among those that are shown
-			status, _, said = asked(t, url, "unlock", "catalog", "--owner", owner)
-			want(t, "unlock of one", status, cli.ExitOK, said)
+		if owner := fmt.Sprint("shop-1:", i+1); !strings.Contains(out, owner+"\n") { // an owner that is not listed
+			status, _, stderr = runCLI(t, url, "unlock", "catalog", "--owner", owner)
+			want(t, "unlock of one", status, cli.ExitOK, stderr)
 			if rdb.HExists(ctx, "catalog", owner).Val() {
 				t.Errorf("%s still reads", owner)
 			}
 			break
 		}
 	}
-	status, _, said = asked(t, url, "unlock", "catalog", "--owner", "shop-2:1")
-	want(t, "unlock of nobody", status, cli.ExitOtherOwner, said, "nothing was freed")
-	status, _, said = asked(t, url, "unlock", "catalog", "--yes")
-	want(t, "unlock of whom", status, cli.ExitUsage, said, "has 2499 holders")
-	status, _, said = asked(t, url, "unlock", "catalog", "--whoever", "--yes")
-	want(t, "unlock of all", status, cli.ExitOK, said, "was freed")
+	status, _, stderr = runCLI(t, url, "unlock", "catalog", "--owner", "shop-2:1")
+	want(t, "unlock of nobody", status, cli.ExitOtherOwner, stderr, "nothing was released")
+	status, _, stderr = runCLI(t, url, "unlock", "catalog", "--yes")
+	want(t, "unlock of whom", status, cli.ExitUsage, stderr, "has 2499 holders")
+	status, _, stderr = runCLI(t, url, "unlock", "catalog", "--whoever", "--yes")
+	want(t, "unlock of all", status, cli.ExitOK, stderr, "was released")
 	if rdb.Exists(ctx, "catalog").Val() != 0 {
 		t.Error("it is still held")
 	}
 }
 
-// The script that docs/cli.md has for people without the command frees locks of every kind, and leaves nothing behind.
+// The script in docs/cli.md releases locks of every type and deletes their keys.
 func TestTheScriptOfTheOnCallPage(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../../docs/cli.md")
@@ -144,7 +144,7 @@ func TestTheScriptOfTheOnCallPage(t *testing.T) {
 	writer, reader := prices.WriteLock(), prices.ReadLock()
 
 	one, two := lock(t, reader), lock(t, reader)
-	next := waiting(t, writer)
+	next := startWaiter(t, writer)
 	free("prices", "shop:1", 0)
 	free("prices", one.Owner(), 1)
 	if left := rdb.HGetAll(t.Context(), "prices").Val(); len(left) != 2 {
@@ -176,33 +176,33 @@ func TestTheScriptOfTheOnCallPage(t *testing.T) {
 	}
 }
 
-// What is no lock is not freed by mistake, and a name is not taken for a pattern.
+// unlock does not delete application data by mistake, or treat a name as a pattern.
 func TestWhatIsNoLock(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	rdb, url := s.Client(t), "redis://"+s.Addr()
 	rdb.HSet(t.Context(), "seen:1", "user:17", 3)
 	rdb.Set(t.Context(), "text", "a", 0)
-	status, out, _ := asked(t, url, "ls")
+	status, out, _ := runCLI(t, url, "ls")
 	want(t, "ls", status, cli.ExitOK, out, "plain?")
 	for _, c := range []struct {
-		args   string
-		status int
-		says   string
+		args    string
+		status  int
+		message string
 	}{
-		{"unlock seen:1 --yes", cli.ExitFailure, "only looks like a lock"},
-		{"unlock text --yes", cli.ExitFailure, "is no lock"},
+		{"unlock seen:1 --yes", cli.ExitFailure, "may not be a lock"},
+		{"unlock text --yes", cli.ExitFailure, "is not a lock"},
 		{"show text", cli.ExitFailure, ""},
-		{"wait text", cli.ExitFailure, "is no lock"},
-		{"show orders:*", cli.ExitFree, `for a pattern use "holdfast ls"`},
-		{"unlock orders:* --yes", cli.ExitFree, `for a pattern use "holdfast ls"`},
-		{"unlock seen:1 --yes --whoever", cli.ExitOK, "was freed"},
+		{"wait text", cli.ExitFailure, "is not a lock"},
+		{"show orders:*", cli.ExitFree, `to match a pattern, use "holdfast ls"`},
+		{"unlock orders:* --yes", cli.ExitFree, `to match a pattern, use "holdfast ls"`},
+		{"unlock seen:1 --yes --whoever", cli.ExitOK, "was released"},
 		{"ls -o xml", cli.ExitUsage, "text or json"},
-		{"run a --lease 10ms -- true", cli.ExitUsage, "--lease is at least 100ms"},
-		{"run a --wait -1s -- true", cli.ExitUsage, "not negative"},
+		{"run a --lease 10ms -- true", cli.ExitUsage, "--lease must be at least 100ms"},
+		{"run a --wait -1s -- true", cli.ExitUsage, "non-negative"},
 		{"run a true", cli.ExitUsage, `"--" and a command`},
 	} {
-		status, _, said := asked(t, url, strings.Fields(c.args)...)
-		want(t, c.args, status, c.status, said, c.says)
+		status, _, stderr := runCLI(t, url, strings.Fields(c.args)...)
+		want(t, c.args, status, c.status, stderr, c.message)
 	}
 }

@@ -12,15 +12,17 @@ import (
 
 func versionCommand(stdout io.Writer) *cobra.Command {
 	return &cobra.Command{
-		Use: "version", Short: "Print the version", Args: cli.NoArguments,
-		Run: func(*cobra.Command, []string) { fmt.Fprintln(stdout, "holdfast", version()) },
+		Use: "version", Short: "Print the version",
+		Example: "  holdfast version",
+		Args:    cli.NoArguments,
+		Run:     func(*cobra.Command, []string) { fmt.Fprintln(stdout, "holdfast", version()) },
 	}
 }
 
-// release is the version of a binary that was built for others to download, see scripts/dist.sh.
+// release is the version that scripts/dist.sh sets at link time.
 var release string
 
-// version is that, or the module's as the go command recorded it.
+// version returns release, or else the module version that the go command recorded.
 func version() string {
 	if release != "" {
 		return release

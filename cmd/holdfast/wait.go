@@ -14,22 +14,22 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-func waitCommand(o *operator) *cobra.Command {
+func waitCommand(o *options) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "wait NAME", Short: "Wait until a lock is free, without taking it",
+		Use: "wait NAME", Short: "Wait until a lock is free, without acquiring it",
 		Long: `Wait until a lock is free, without acquiring it. Another client may acquire it
 immediately afterwards; to work under the lock, use "holdfast run".
 
 Exits with 75 if --timeout expires.`,
-		Example: "  holdfast wait migration --timeout 10m",
-		Args:    exactlyOneName, ValidArgsFunction: o.names,
+		Example: "  holdfast wait lock:migration --timeout 10m",
+		Args:    exactlyOneName, ValidArgsFunction: o.completeNames,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return o.ask(cmd.Context(), func(ctx context.Context, d *desk) error {
-				names, err := d.resolveNames(ctx, args, false)
+			return o.withConnection(cmd.Context(), func(ctx context.Context, conn *redisConn) error {
+				names, err := conn.resolveNames(ctx, args, false)
 				if err != nil {
 					return err
 				}
-				err = d.awaitFree(ctx, names[0])
+				err = conn.awaitFree(ctx, names[0])
 				if errors.Is(err, context.DeadlineExceeded) && o.timeout > 0 {
 					return cli.Exit(cli.ExitBusy, fmt.Errorf("%s is still held after %v", inspect.Quoted(args[0]), o.timeout))
 				}
@@ -37,40 +37,40 @@ Exits with 75 if --timeout expires.`,
 			})
 		},
 	}
-	o.flags(cmd, "wait no longer than this")
-	o.escapedFlag(cmd)
+	o.addCommonFlags(cmd, "maximum time to wait (default: no limit)")
+	o.addEscapedFlag(cmd)
 	return cmd
 }
 
-// awaitFree looks again and again, also while Redis does not answer.
-func (d *desk) awaitFree(ctx context.Context, name string) error {
-	const soon, late = 50 * time.Millisecond, time.Second
-	var said error // the last time
-	answered := false
-	for pause := soon; ; pause = min(2*pause, late) {
-		locks, err := d.reader.Locks(ctx, name)
-		answered = answered || err == nil
+// awaitFree polls until the lock is free. It keeps polling while Redis is unavailable.
+func (conn *redisConn) awaitFree(ctx context.Context, name string) error {
+	const minPause, maxPause = 50 * time.Millisecond, time.Second
+	var lastErr error // from the previous poll
+	replied := false
+	for pause := minPause; ; pause = min(2*pause, maxPause) {
+		locks, err := conn.reader.Locks(ctx, name)
+		replied = replied || err == nil
 		switch {
-		case ctx.Err() != nil && (said != nil || !answered):
-			return cli.Exit(cli.ExitUnavailable, fmt.Errorf("no answer from Redis any more: %w", cmp.Or(said, err)))
+		case ctx.Err() != nil && (lastErr != nil || !replied):
+			return cli.Exit(cli.ExitUnavailable, fmt.Errorf("no reply from Redis: %w", cmp.Or(lastErr, err)))
 		case ctx.Err() != nil:
 			return ctx.Err()
-		case script.ClassOf(err) == script.Refused: // for good; any other error may pass
+		case script.ClassOf(err) == script.Refused: // permanent; any other error may be temporary
 			return err
 		case err == nil && locks[0].Kind == inspect.Other:
-			_ = d.reader.Count(ctx, locks) // otherwise it is something else
-			return sight{Name: name, Kind: string(locks[0].Kind)}.isNoLock()
+			_ = conn.reader.Count(ctx, locks) // only to name a semaphore or a latch in the error
+			return lockStatus{Name: name, Kind: string(locks[0].Kind)}.notALockError()
 		case err == nil && len(locks[0].Holders) == 0:
-			if mistake := (sight{Name: name}).isNoPattern(); mistake != nil && pause == soon {
-				d.warn("%v", mistake)
+			if hint := (lockStatus{Name: name}).patternHint(); hint != nil && pause == minPause {
+				conn.warn("%v", hint)
 			}
 			return nil
 		}
-		said = err
+		lastErr = err
 		timer := time.NewTimer(pause)
 		select {
 		case <-timer.C:
-		case <-ctx.Done(): // the next look says what is known
+		case <-ctx.Done(): // the next iteration chooses the error
 			timer.Stop()
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// Whoever waits goes on while Redis is away for a moment.
+// wait keeps polling during a brief outage.
 func TestWaitOutlivesRedis(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -25,7 +25,7 @@ func TestWaitOutlivesRedis(t *testing.T) {
 	if err := s.Restart(); err != nil {
 		t.Fatal(err)
 	}
-	if got := p.Status(20 * time.Second); got != cli.ExitOK { // the lock went with the server
+	if got := p.Status(20 * time.Second); got != cli.ExitOK { // the restart deleted the lock
 		t.Errorf("got %d, want 0; %s", got, &p.Stderr)
 	}
 }

@@ -22,12 +22,12 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// asCommand is the environment variable that makes the test binary the command itself,
-// so that it and its workers run with whatever the tests are built with. Its value
-// marks the processes of one test.
+// AsCommand is the environment variable that makes the test binary act as the command, so
+// that the command is built with the same flags as the tests. Its value identifies the
+// processes of one test.
 const AsCommand = "HOLDFAST_TEST_AS_COMMAND"
 
-// A program is one run of the command.
+// A Program is one run of the command. It is killed when the test ends.
 type Program struct {
 	Cmd    *exec.Cmd
 	Mark   string       // in the environment of the process and its children
@@ -38,11 +38,13 @@ type Program struct {
 	waited chan error
 }
 
+// Start starts the command with its standard output in a temporary file.
 func Start(t *testing.T, args ...string) *Program {
 	t.Helper()
 	return StartOn(t, OutputFile(t), args...)
 }
 
+// OutputFile creates a temporary file for standard output.
 func OutputFile(t *testing.T) *os.File {
 	t.Helper()
 	out, err := os.Create(filepath.Join(t.TempDir(), "stdout"))
@@ -53,13 +55,14 @@ func OutputFile(t *testing.T) *os.File {
 	return out
 }
 
-// startOn lets the program write to that file.
+// StartOn starts the command with out as its standard output. If out is a terminal, it is
+// also the standard input and the controlling terminal.
 func StartOn(t *testing.T, out *os.File, args ...string) *Program {
 	t.Helper()
 	return StartCommand(t, out, exec.Command(os.Args[0], args...))
 }
 
-// startCommand starts cmd, which runs the test binary directly or through a wrapper.
+// StartCommand starts cmd, which runs the test binary directly or through a wrapper.
 func StartCommand(t *testing.T, out *os.File, cmd *exec.Cmd) *Program {
 	t.Helper()
 	p := &Program{t: t, Cmd: cmd, Mark: t.TempDir(), out: out, waited: make(chan error, 1)}
@@ -68,7 +71,7 @@ func StartCommand(t *testing.T, out *os.File, cmd *exec.Cmd) *Program {
 	p.Cmd.Stdout, p.Cmd.Stderr = out, &p.Stderr
 	if terminal.IsTerminal(out) {
 		p.Cmd.Stdin = out
-		p.Cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true} // it is /dev/tty
+		p.Cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	}
 	if err := p.Cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -85,7 +88,7 @@ func StartCommand(t *testing.T, out *os.File, cmd *exec.Cmd) *Program {
 	return p
 }
 
-// status waits for the end of the program.
+// Status waits up to limit for the program to exit, and returns its exit status.
 func (p *Program) Status(limit time.Duration) int {
 	p.t.Helper()
 	select {
@@ -101,6 +104,7 @@ func (p *Program) Status(limit time.Duration) int {
 	}
 }
 
+// Output returns what the program has written to its output file so far.
 func (p *Program) Output() string {
 	text, err := os.ReadFile(p.out.Name())
 	if err != nil {
@@ -109,6 +113,7 @@ func (p *Program) Output() string {
 	return string(text)
 }
 
+// WantIn checks that text contains all parts.
 func (p *Program) WantIn(what, text string, parts ...string) {
 	p.t.Helper()
 	for _, part := range parts {

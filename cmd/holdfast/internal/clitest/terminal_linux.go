@@ -10,7 +10,7 @@ import (
 	"unsafe"
 )
 
-// openTerminal opens a pseudo-terminal of that size.
+// OpenTerminal opens a pseudo-terminal of the given size.
 func OpenTerminal(t *testing.T, width, height uint16) (master, slave *os.File) {
 	t.Helper()
 	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR|syscall.O_NOCTTY, 0)
@@ -38,7 +38,7 @@ func OpenTerminal(t *testing.T, width, height uint16) (master, slave *os.File) {
 	return master, slave
 }
 
-// A transcript is what was written to it so far.
+// A Transcript records what is written to it. It is safe for concurrent use.
 type Transcript struct {
 	mu    sync.Mutex
 	bytes bytes.Buffer
@@ -50,6 +50,7 @@ func (w *Transcript) Write(p []byte) (int, error) {
 	return w.bytes.Write(p)
 }
 
+// Text returns everything that has been written so far.
 func (w *Transcript) Text() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -7,7 +7,7 @@ import (
 	"github.com/mattn/go-runewidth"
 )
 
-// Rows are as wide as the terminal at most, also with letters that take two columns, and what is cut has a mark.
+// Rows fit the width, even with double-width characters, and truncation is marked.
 func TestFit(t *testing.T) {
 	rows := [][]Span{{Bold.Span("NAME"), Bold.Span("HOLDER")}, {Plain.Span(strings.Repeat("注文", 30)), Red.Span(strings.Repeat("b", 50))}, {Plain.Span("a"), Plain.Span("b")}, {Plain.Span("alone   ")}}
 	for _, width := range []int{200, 80, 40, 12, 3} {

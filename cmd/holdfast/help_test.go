@@ -1,0 +1,40 @@
+package main
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/mattn/go-runewidth"
+	"github.com/spf13/cobra"
+)
+
+// The help of every command, including those that cobra adds, fits in 80 columns and
+// has an example.
+func TestHelpFitsIn80Columns(t *testing.T) {
+	root := rootCommand(os.Stdout, os.Stderr)
+	addBuiltinCommands(root)
+	for queue := []*cobra.Command{root}; len(queue) > 0; queue = queue[1:] {
+		cmd := queue[0]
+		queue = append(queue, cmd.Commands()...)
+		var help strings.Builder
+		cmd.SetOut(&help)
+		cmd.InitDefaultHelpFlag()
+		cmd.InitDefaultVersionFlag()
+		if err := cmd.Help(); err != nil {
+			t.Fatal(err)
+		}
+		path := cmd.CommandPath()
+		if !strings.Contains(help.String(), "\nExamples:\n") {
+			t.Errorf("%s: got no example, want one", path)
+		}
+		if strings.Contains(strings.Join(strings.Fields(help.String()), " "), "default 0s") {
+			t.Errorf("%s: got a default of 0s, want none:\n%s", path, &help)
+		}
+		for line := range strings.SplitSeq(help.String(), "\n") {
+			if n := runewidth.StringWidth(strings.ReplaceAll(line, "\t", "        ")); n > 80 {
+				t.Errorf("%s: got %d columns, want at most 80: %s", path, n, line)
+			}
+		}
+	}
+}
