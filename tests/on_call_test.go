@@ -21,8 +21,8 @@ var (
 	shellWord = regexp.MustCompile(`"[^"]*"|'[^']*'|\S+`)
 )
 
-// What docs/cli.md tells to type does what it says: the holder that was seen loses the lock, and the next
-// waiter has it at once.
+// The redis-cli commands in docs/cli.md work as described: the observed holder loses the
+// lock, and the next waiter acquires it promptly.
 func TestCommandsOfTheOnCallPage(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -41,17 +41,17 @@ func TestCommandsOfTheOnCallPage(t *testing.T) {
 			for _, word := range shellWord.FindAllString(command[1], -1) {
 				args = append(args, strings.Trim(word, `"'`))
 			}
-			answer, err := z.server.Do(z.ctx(), args...).Result()
+			reply, err := z.server.Do(z.ctx(), args...).Result()
 			if err != nil {
 				t.Fatalf("%s: %v", command[1], err)
 			}
-			if ttl, ok := answer.(int64); ok && args[0] == "PTTL" {
-				answer = ttl > 0 && ttl <= 30_000
+			if ttl, ok := reply.(int64); ok && args[0] == "PTTL" {
+				reply = ttl > 0 && ttl <= 30_000
 			}
-			got = append(got, fmt.Sprint(args[0], " ", answer))
+			got = append(got, fmt.Sprint(args[0], " ", reply))
 		}
 		want := []string{
-			"HGETALL [" + hold.Owner() + " 1]", "HGETALL []", "PTTL true", // it is too young to tell of itself
+			"HGETALL [" + hold.Owner() + " 1]", "HGETALL []", "PTTL true", // no client info has been published yet
 			"PUBSUB [redisson_lock__channel:{orders} 1]", "LRANGE []", // a plain lock has no queue
 			"EVAL 1", "PUBLISH 1", "PUBLISH 0",
 		}
@@ -59,17 +59,18 @@ func TestCommandsOfTheOnCallPage(t *testing.T) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 		z.gets(time.Second, waiter)
-		z.want("Unlock of the one before", hold.Unlock(z.ctx()), holdfast.ErrLost)
+		z.want("Unlock by the previous holder", hold.Unlock(z.ctx()), holdfast.ErrLost)
 	})
 }
 
-// Somebody frees the lock again and again from the owner that he has just seen, while others pass it on between their processes. Who
-// loses it was named each time: no successor is ever freed.
+// ForceUnlockOwner is called repeatedly with the last observed owner while other clients
+// pass the lock around. Only an owner that was named may lose the lock, never its
+// successor.
 func TestForceUnlockOwnerNeverFreesASuccessor(t *testing.T) {
 	t.Parallel()
 	z := newHazard(t)
 	const attempts = 2_000                         // -count=5 makes ten thousand
-	ctx, cancel := context.WithCancel(t.Context()) // for as long as that takes
+	ctx, cancel := context.WithCancel(t.Context()) // canceled after the last attempt
 	defer cancel()
 	var mu sync.Mutex
 	named := map[string]bool{}
@@ -85,7 +86,7 @@ func TestForceUnlockOwnerNeverFreesASuccessor(t *testing.T) {
 				if err := h.Unlock(context.Background()); err != nil {
 					mu.Lock()
 					if !named[h.Owner()] {
-						t.Errorf("%s lost the lock, and nobody had named it: %v", h.Owner(), err)
+						t.Errorf("%s lost the lock, but was never named as the owner: %v", h.Owner(), err)
 					}
 					mu.Unlock()
 				}
@@ -115,6 +116,6 @@ func TestForceUnlockOwnerNeverFreesASuccessor(t *testing.T) {
 	holders.Wait()
 	t.Logf("%d of %d were freed", freed, attempts)
 	if freed == 0 {
-		t.Error("none was ever freed: that shows nothing")
+		t.Error("got no forced unlocks, want some")
 	}
 }
