@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-// ErrNotAcquired means that somebody else has it, and nothing else.
+// ErrNotAcquired means that another owner holds the lock.
 func Example_errNotAcquired() {
 	ctx := context.Background()
 	client, stop := start()
@@ -28,7 +28,8 @@ func Example_errNotAcquired() {
 	// Output: true
 }
 
-// A Redis that is down is ErrUnavailable, and never ErrNotAcquired. What go-redis said is behind it.
+// If Redis is down, the error is ErrUnavailable, not ErrNotAcquired. It wraps the
+// go-redis error.
 func Example_errUnavailable() {
 	ctx := context.Background()
 	server, _ := miniredis.Run()
@@ -46,7 +47,8 @@ func Example_errUnavailable() {
 	// true
 }
 
-// Where locks are nested, the error has the name of the one that it is of: here the order's work has begun.
+// With nested locks, LockError identifies the lock that failed. Here it is the inner one,
+// so the outer function has already started.
 func ExampleLockError() {
 	ctx := context.Background()
 	client, stop := start()
@@ -58,12 +60,12 @@ func ExampleLockError() {
 		_, err := client.RLock("lock:stock").TryLock(ctx, 0, 0)
 		return err
 	})
-	var of *holdfast.LockError
-	fmt.Println(errors.As(err, &of), of.Op, of.Name, errors.Is(err, holdfast.ErrNotAcquired))
+	var lockErr *holdfast.LockError
+	fmt.Println(errors.As(err, &lockErr), lockErr.Op, lockErr.Name, errors.Is(err, holdfast.ErrNotAcquired))
 	// Output: true acquire lock:stock true
 }
 
-// Re-entry after the outer hold was lost takes nothing.
+// Reentering with the context of a lost hold fails with ErrLost.
 func Example_errLost() {
 	ctx := context.Background()
 	client, stop := start()
@@ -71,14 +73,14 @@ func Example_errLost() {
 	orders := client.RLock("lock:orders")
 
 	hold, _ := orders.Lock(ctx)
-	mine := context.WithoutCancel(hold.Context(ctx)) // keeps the owner, but not the end
+	holdCtx := context.WithoutCancel(hold.Context(ctx)) // carries the owner but is never canceled
 	_, _ = orders.ForceUnlock(ctx)
-	_, err := orders.Lock(mine)
+	_, err := orders.Lock(holdCtx)
 	fmt.Println(errors.Is(err, holdfast.ErrLost), errors.Is(hold.Err(), holdfast.ErrLost))
 	// Output: true true
 }
 
-// What Check found, but for what this program can live with.
+// A program can ignore the kinds of findings that it tolerates.
 func ExampleFindings() {
 	client, stop := startWithoutRedis()
 	defer stop()
@@ -87,13 +89,15 @@ func ExampleFindings() {
 	accepted := []holdfast.FindingKind{holdfast.FindingUnavailable, holdfast.FindingEviction}
 	var findings holdfast.Findings
 	if errors.As(err, &findings) {
-		findings = slices.DeleteFunc(findings, func(f holdfast.Finding) bool { return slices.Contains(accepted, f.Kind) })
+		findings = slices.DeleteFunc(findings, func(f holdfast.Finding) bool {
+			return slices.Contains(accepted, f.Kind)
+		})
 	}
 	fmt.Println(err != nil, len(findings))
 	// Output: true 0
 }
 
-// What a program can do about each.
+// A program can react to each kind of finding differently.
 func ExampleFindingKind() {
 	client, stop := startWithoutRedis()
 	defer stop()
@@ -103,17 +107,17 @@ func ExampleFindingKind() {
 	for _, finding := range findings {
 		switch finding.Kind {
 		case holdfast.FindingUnavailable:
-			fmt.Println("locks wait until Redis is there")
+			fmt.Println("Redis is down; locks will wait for it")
 		case holdfast.FindingEviction:
 			fmt.Println("a held lock may be lost:", finding.Err)
 		case holdfast.FindingServer, holdfast.FindingRights, holdfast.FindingRefused:
-			fmt.Println("this has to be mended first:", finding.Err)
+			fmt.Println("cannot start:", finding.Err)
 		}
 	}
-	// Output: locks wait until Redis is there
+	// Output: Redis is down; locks will wait for it
 }
 
-// startWithoutRedis gives the examples a client whose server is down.
+// startWithoutRedis returns a client whose server is down.
 func startWithoutRedis() (client *holdfast.Client, stop func()) {
 	server, _ := miniredis.Run()
 	rdb := redis.NewClient(&redis.Options{Addr: server.Addr(), DialerRetries: 1})
@@ -140,9 +144,9 @@ func Example_errUnlocked() {
 	defer stop()
 
 	hold, _ := client.RLock("lock:orders").Lock(ctx)
-	work := hold.Context(ctx)
+	holdCtx := hold.Context(ctx)
 	_ = hold.Unlock(ctx)
-	fmt.Println(errors.Is(hold.Err(), holdfast.ErrUnlocked), context.Cause(work))
+	fmt.Println(errors.Is(hold.Err(), holdfast.ErrUnlocked), context.Cause(holdCtx))
 	// Output: true holdfast: hold unlocked
 }
 

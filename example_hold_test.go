@@ -10,22 +10,22 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-// A hold may be unlocked by somebody else than who acquired it.
+// A hold can be unlocked by a different goroutine than the one that acquired it.
 func ExampleHold() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
 	orders := client.RLock("lock:orders")
-	finished := make(chan holdfast.Hold)
+	acquired := make(chan holdfast.Hold)
 
-	go func() { // ends when the hold is taken from it
+	go func() {
 		hold, err := orders.Lock(ctx)
 		if err != nil {
 			log.Fatal(err)
 		}
-		finished <- hold
+		acquired <- hold
 	}()
-	hold := <-finished
+	hold := <-acquired
 	fmt.Println(hold.Unlock(ctx))
 	// Output: <nil>
 }
@@ -41,7 +41,7 @@ func ExampleHold_name() {
 	// Output: lock:orders
 }
 
-// Who asks Redis sees the owner, with the number of its holds.
+// In Redis, the owner is a hash field whose value is its number of holds.
 func ExampleHold_owner() {
 	ctx := context.Background()
 	rdb, stop := startRedis()
@@ -55,7 +55,7 @@ func ExampleHold_owner() {
 	// Output: 1
 }
 
-// Count tells which acquisition of its owner a hold was, whatever is unlocked later.
+// Count is fixed at acquisition and does not change when other holds are unlocked.
 func ExampleHold_count() {
 	ctx := context.Background()
 	client, stop := start()
@@ -73,7 +73,7 @@ func ExampleHold_count() {
 	// 2
 }
 
-// Work that has no use for a context looks at Err before each step that matters.
+// Work that does not use a context should check Err before each important step.
 func ExampleHold_err() {
 	ctx := context.Background()
 	client, stop := start()
@@ -82,14 +82,14 @@ func ExampleHold_err() {
 	defer hold.Unlock(ctx)
 
 	fmt.Println(hold.Err())
-	<-hold.Done() // the lease runs out
+	<-hold.Done() // wait for the lease to expire
 	fmt.Println(hold.Err())
 	// Output:
 	// <nil>
 	// holdfast: hold lost
 }
 
-// With a hold's context Lock re-enters. The lock is free after the last Unlock.
+// Locking with a hold's context reenters. The last Unlock releases the lock.
 func ExampleHold_context() {
 	ctx := context.Background()
 	client, stop := start()
@@ -100,7 +100,7 @@ func ExampleHold_context() {
 	inner, _ := orders.Lock(outer.Context(ctx))
 	fmt.Println(inner.Owner() == outer.Owner(), inner.Count())
 
-	_ = outer.Unlock(ctx) // in whatever order
+	_ = outer.Unlock(ctx) // holds can be unlocked in any order
 	fmt.Println(orders.IsLocked(ctx))
 	_ = inner.Unlock(ctx)
 	fmt.Println(orders.IsLocked(ctx))
@@ -119,15 +119,15 @@ func ExampleHold_extend() {
 	hold, _ := orders.TryLock(ctx, 0, 5*time.Second)
 	defer hold.Unlock(ctx)
 	fmt.Println(hold.Extend(ctx, time.Minute))
-	left, _ := orders.RemainingTTL(ctx)
-	fmt.Println(left > 50*time.Second)
+	ttl, _ := orders.RemainingTTL(ctx)
+	fmt.Println(ttl > 50*time.Second)
 	// Output:
 	// <nil>
 	// true
 }
 
-// Somebody deletes the key. The holder is told by its channel, its error and its
-// contexts.
+// If the key is deleted, Done is closed, Err returns ErrLost and the hold's contexts are
+// canceled.
 func ExampleHold_done() {
 	ctx := context.Background()
 	rdb, stop := startRedis()
@@ -136,13 +136,13 @@ func ExampleHold_done() {
 		holdfast.WithLogger(slog.New(slog.DiscardHandler)))
 	defer client.Close()
 	hold, _ := client.RLock("lock:orders").Lock(ctx)
-	work := hold.Context(ctx)
+	holdCtx := hold.Context(ctx)
 
 	rdb.Del(ctx, "lock:orders")
 	<-hold.Done()
 	fmt.Println(hold.Err())
-	<-work.Done()
-	fmt.Println(work.Err(), "because:", context.Cause(work))
+	<-holdCtx.Done()
+	fmt.Println(holdCtx.Err(), "because:", context.Cause(holdCtx))
 	fmt.Println(hold.Unlock(ctx))
 	// Output:
 	// holdfast: hold lost
@@ -150,7 +150,7 @@ func ExampleHold_done() {
 	// unlock "lock:orders": holdfast: hold lost
 }
 
-// Unlock frees the lock also with a context that has ended, and only once.
+// Unlock works with a canceled context and is idempotent.
 func ExampleHold_unlock() {
 	ctx, cancel := context.WithCancel(context.Background())
 	client, stop := start()

@@ -15,7 +15,7 @@ func ExampleLock_name() {
 	defer stop()
 	orders, stock := client.RLock("lock:orders"), client.RLock("lock:stock")
 
-	fmt.Println(orders.Name()) // not its key in Redis, shop:lock:orders
+	fmt.Println(orders.Name()) // the key in Redis is shop:lock:orders
 	fmt.Println(client.MultiLock(orders, stock).Name())
 	// Output:
 	// lock:orders
@@ -50,7 +50,7 @@ func ExampleLock_lock() {
 	// <nil> holdfast: hold unlocked
 }
 
-// Try for a while, with a lease that is not renewed.
+// TryLock waits for a limited time. A nonzero lease is fixed and is not renewed.
 func ExampleLock_tryLock() {
 	client, stop := start()
 	defer stop()
@@ -61,13 +61,13 @@ func ExampleLock_tryLock() {
 		hold, err := orders.TryLock(ctx, 3*time.Second, 10*time.Second) // wait at most 3 s, lease 10 s
 		switch {
 		case errors.Is(err, holdfast.ErrNotAcquired):
-			return nil // somebody else has it
+			return nil // another owner holds the lock
 		case err != nil:
-			return err // Redis did not answer or refused, or ctx ended
+			return err // Redis failed, or ctx was canceled
 		}
-		defer hold.Unlock(ctx) // works also when ctx has ended by then
+		defer hold.Unlock(ctx) // works even if ctx is canceled by then
 
-		return work(hold.Context(ctx)) // with this context, Lock on the same name re-enters
+		return work(hold.Context(ctx)) // canceled if the lock is lost
 	}
 	fmt.Println(charge(context.Background()))
 	// Output:
@@ -75,8 +75,8 @@ func ExampleLock_tryLock() {
 	// <nil>
 }
 
-// ForceUnlock is for people who know that the holder is gone for good. A holder that
-// is not hears of it, at its next renewal at the latest.
+// Use ForceUnlock only if the holder is known to be gone. A holder that is still running
+// detects the loss by its next renewal.
 func ExampleLock_forceUnlock() {
 	ctx := context.Background()
 	client, stop := start(holdfast.WithWatchdogTimeout(3 * time.Second))
@@ -109,7 +109,7 @@ func ExampleLock_isLocked() {
 	// false <nil>
 }
 
-// IsHeld asks about the owner that ctx carries, not about the goroutine that calls.
+// IsHeld checks the owner that ctx carries, not the calling goroutine.
 func ExampleLock_isHeld() {
 	ctx := context.Background()
 	client, stop := start()
@@ -132,11 +132,11 @@ func ExampleLock_holdCount() {
 	orders := client.RLock("lock:orders")
 
 	outer, _ := orders.Lock(ctx)
-	mine := outer.Context(ctx)
-	inner, _ := orders.Lock(mine)
-	fmt.Println(orders.HoldCount(mine))
+	holdCtx := outer.Context(ctx)
+	inner, _ := orders.Lock(holdCtx)
+	fmt.Println(orders.HoldCount(holdCtx))
 	_ = inner.Unlock(ctx)
-	fmt.Println(orders.HoldCount(mine))
+	fmt.Println(orders.HoldCount(holdCtx))
 	_ = outer.Unlock(ctx)
 	// Output:
 	// 2 <nil>
@@ -150,8 +150,8 @@ func ExampleLock_remainingTTL() {
 	orders := client.RLock("lock:orders")
 
 	hold, _ := orders.Lock(ctx)
-	left, _ := orders.RemainingTTL(ctx)
-	fmt.Println(left > 0, left <= 30*time.Second)
+	ttl, _ := orders.RemainingTTL(ctx)
+	fmt.Println(ttl > 0, ttl <= 30*time.Second)
 
 	_ = hold.Unlock(ctx)
 	_, err := orders.RemainingTTL(ctx)

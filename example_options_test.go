@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-// Options may be kept, as what a configuration asks for.
+// Options can be collected in a slice, for example from a configuration file.
 func ExampleOption() {
 	options := []holdfast.Option{holdfast.WithLogger(slog.New(slog.DiscardHandler))}
 	if timeout, err := time.ParseDuration("5s"); err == nil {
@@ -29,7 +29,7 @@ func ExampleOption() {
 	// Output: <nil>
 }
 
-// Options of a call apply to that call alone.
+// Acquire options apply only to the call that they are passed to.
 func ExampleAcquireOption() {
 	ctx := context.Background()
 	client, stop := start()
@@ -38,13 +38,13 @@ func ExampleAcquireOption() {
 	short := []holdfast.AcquireOption{holdfast.WithWait(time.Second), holdfast.WithLease(5 * time.Second)}
 
 	hold, _ := orders.Lock(ctx, short...)
-	left, _ := orders.RemainingTTL(ctx)
+	ttl, _ := orders.RemainingTTL(ctx)
 	_ = hold.Unlock(ctx)
-	fmt.Println(left <= 5*time.Second)
+	fmt.Println(ttl <= 5*time.Second)
 	// Output: true
 }
 
-// Three seconds after the last renewal this process's locks are free if it dies.
+// If this process dies, its locks expire three seconds after their last renewal.
 func ExampleWithWatchdogTimeout() {
 	ctx := context.Background()
 	client, stop := start(holdfast.WithWatchdogTimeout(3 * time.Second))
@@ -53,27 +53,27 @@ func ExampleWithWatchdogTimeout() {
 
 	hold, _ := orders.Lock(ctx)
 	defer hold.Unlock(ctx)
-	left, _ := orders.RemainingTTL(ctx)
-	fmt.Println(left <= 3*time.Second)
+	ttl, _ := orders.RemainingTTL(ctx)
+	fmt.Println(ttl <= 3*time.Second)
 	// Output: true
 }
 
-// A lock's spans are in the trace of whoever wants the lock.
+// A lock's spans belong to the caller's trace.
 func ExampleWithTracerProvider() {
 	client, stop := start(holdfast.WithTracerProvider(otel.GetTracerProvider()))
 	defer stop()
 
 	ctx, span := otel.Tracer("shop").Start(context.Background(), "pay")
 	defer span.End()
-	hold, err := client.RLock("lock:orders").Lock(ctx) // lock.acquire and lock.hold are children of pay
+	hold, err := client.RLock("lock:orders").Lock(ctx) // lock.acquire and lock.hold are children of "pay"
 	if err != nil {
 		log.Fatal(err)
 	}
-	fmt.Println(hold.Unlock(ctx)) // and so is lock.release
+	fmt.Println(hold.Unlock(ctx)) // so is lock.release
 	// Output: <nil>
 }
 
-// Each name has series of its own: here two names, however many orders there are.
+// Each lock name creates its own series, so this suits a small, fixed set of names.
 func ExampleWithMeterProvider() {
 	ctx := context.Background()
 	client, stop := start(holdfast.WithMeterProvider(otel.GetMeterProvider()))
@@ -87,7 +87,8 @@ func ExampleWithMeterProvider() {
 	// <nil>
 }
 
-// A lock for each order, and one name for all of them in the metrics. Spans and errors keep the whole name.
+// Each order has its own lock, but all of them share one name in metrics. Spans and
+// errors keep the full name.
 func ExampleWithMetricNames() {
 	rdb, stop := startRedis()
 	defer stop()
@@ -109,8 +110,8 @@ func ExampleWithMetricNames() {
 	// Output: <nil>
 }
 
-// Traces and metrics with the global providers, which do nothing unless the program
-// has set them.
+// This client uses the global OpenTelemetry providers, which do nothing until the program
+// sets them.
 func ExampleNew_telemetry() {
 	rdb, stop := startRedis()
 	defer stop()
@@ -119,7 +120,7 @@ func ExampleNew_telemetry() {
 	client, err := holdfast.New(rdb,
 		holdfast.WithTracerProvider(otel.GetTracerProvider()), // spans
 		holdfast.WithMeterProvider(otel.GetMeterProvider()),   // metrics
-		holdfast.WithLogger(logger),                           // log lines; slog.Default() without it
+		holdfast.WithLogger(logger),                           // logs; defaults to slog.Default()
 	)
 	fmt.Println(err)
 	_ = client.Close()
@@ -128,7 +129,7 @@ func ExampleNew_telemetry() {
 
 func ExampleWithLogger() {
 	ctx := context.Background()
-	text := slog.NewTextHandler(os.Stdout, &slog.HandlerOptions{
+	handler := slog.NewTextHandler(os.Stdout, &slog.HandlerOptions{
 		ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
 			if a.Key == slog.TimeKey {
 				return slog.Attr{}
@@ -136,7 +137,7 @@ func ExampleWithLogger() {
 			return a
 		},
 	})
-	client, stop := start(holdfast.WithLogger(slog.New(text)))
+	client, stop := start(holdfast.WithLogger(slog.New(handler)))
 	defer stop()
 
 	hold, _ := client.RLock("lock:orders").Lock(ctx)
@@ -145,7 +146,7 @@ func ExampleWithLogger() {
 	// Output: level=WARN msg="holdfast: client closed with open holds; their locks remain held until their leases expire" holds=1
 }
 
-// A client that does not send again what Redis refused for now.
+// This client does not retry after a temporary Redis error.
 func ExampleWithRetry() {
 	client, stop := start(holdfast.WithRetry(func() backoff.BackOff { return &backoff.StopBackOff{} }))
 	defer stop()
@@ -167,7 +168,7 @@ func ExampleWithNameMapper() {
 	// Output: lock:orders [shop:lock:orders]
 }
 
-// An id tells people which process holds a lock. It must be of one client alone.
+// A client ID shows which process holds a lock. It must be unique.
 func ExampleWithClientID() {
 	ctx := context.Background()
 	client, stop := start(holdfast.WithClientID("billing-7"))
@@ -179,7 +180,8 @@ func ExampleWithClientID() {
 	// Output: true
 }
 
-// When this lock has been held for 10 seconds, "holdfast show lock:orders" names its process so.
+// Once a lock has been held for 10 seconds, "holdfast show lock:orders" prints this name
+// with its holder.
 func ExampleWithClientInfo() {
 	client, stop := start(holdfast.WithClientInfo("billing, eu-1"))
 	defer stop()
@@ -188,7 +190,7 @@ func ExampleWithClientInfo() {
 	// Output: <nil>
 }
 
-// A hold with a lease is not renewed: it ends with its lease.
+// A fixed lease is not renewed, so the hold is lost when the lease expires.
 func ExampleWithLease() {
 	ctx := context.Background()
 	client, stop := start()
@@ -213,21 +215,21 @@ func ExampleWithWait() {
 	// Output: true
 }
 
-// Work that hangs must not hold the lock for ever.
+// WithMaxHold prevents work that hangs from holding the lock forever.
 func ExampleWithMaxHold() {
 	ctx := context.Background()
 	client, stop := start(holdfast.WithWatchdogTimeout(2 * time.Second))
 	defer stop()
 
 	err := client.RLock("lock:orders").Do(ctx, func(ctx context.Context) error {
-		<-ctx.Done() // hangs
+		<-ctx.Done() // simulate work that hangs
 		return nil
 	}, holdfast.WithMaxHold(time.Second))
 	fmt.Println(errors.Is(err, holdfast.ErrLost))
 	// Output: true
 }
 
-// Redisson's spin lock: wait by trying again, never subscribe.
+// Like Redisson's spin lock, this waiter polls instead of subscribing.
 func ExampleWithPolling() {
 	ctx := context.Background()
 	client, stop := start()
@@ -237,7 +239,7 @@ func ExampleWithPolling() {
 			backoff.WithInitialInterval(time.Millisecond),
 			backoff.WithMaxInterval(128*time.Millisecond),
 			backoff.WithMultiplier(2),
-			backoff.WithMaxElapsedTime(0), // until ctx or wait ends
+			backoff.WithMaxElapsedTime(0), // poll until ctx is done or the wait expires
 		)
 	}
 	first, _ := client.RLock("lock:orders").Lock(ctx)
@@ -249,17 +251,17 @@ func ExampleWithPolling() {
 	// Output: <nil>
 }
 
-// A policy of one's own: the same pause, for ever.
-type steady struct{ pause time.Duration }
+// constantBackOff is a custom policy that always returns the same interval.
+type constantBackOff struct{ interval time.Duration }
 
-func (s steady) NextBackOff() time.Duration { return s.pause }
-func (s steady) Reset()                     {}
+func (b constantBackOff) NextBackOff() time.Duration { return b.interval }
+func (b constantBackOff) Reset()                     {}
 
 func ExamplePolicyOf() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
-	policy := holdfast.PolicyOf(func() steady { return steady{10 * time.Millisecond} })
+	policy := holdfast.PolicyOf(func() constantBackOff { return constantBackOff{10 * time.Millisecond} })
 
 	hold, err := client.RLock("lock:orders", holdfast.WithPolling(policy)).Lock(ctx)
 	fmt.Println(err)
@@ -267,8 +269,8 @@ func ExamplePolicyOf() {
 	// Output: <nil>
 }
 
-// A waiter that dies keeps its place in the queue for a second, one that lives for as
-// long as it waits. Give all users of a lock the same.
+// A dead waiter's queue entry expires after one second, while a live waiter keeps its
+// position. Use the same value in all clients of the lock.
 func ExampleWithWaiterLease() {
 	ctx := context.Background()
 	client, stop := start()
@@ -285,13 +287,13 @@ func ExampleWithWaiterLease() {
 	// Output: <nil>
 }
 
-// An option that a kind of lock does not support is an error of its first call.
+// An option that the lock type does not support is reported when the lock is first used.
 func ExampleLockOption() {
 	client, stop := start()
 	defer stop()
 
-	patient := []holdfast.LockOption{holdfast.WithWaiterLease(time.Second)}
-	_, err := client.RLock("lock:orders", patient...).Lock(context.Background())
+	opts := []holdfast.LockOption{holdfast.WithWaiterLease(time.Second)}
+	_, err := client.RLock("lock:orders", opts...).Lock(context.Background())
 	fmt.Println(err)
 	// Output: acquire "lock:orders": holdfast: a plain lock does not support WithWaiterLease
 }
@@ -306,7 +308,7 @@ func ExampleWithoutBatching() {
 	// Output: <nil>
 }
 
-// The client never sends RESTORE, so busy locks never count as Redis errors.
+// This client never sends RESTORE, so busy locks never count as Redis errors.
 func ExampleWithoutRestore() {
 	client, stop := start(holdfast.WithoutRestore())
 	defer stop()

@@ -15,13 +15,13 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-// startRedis gives the examples a server inside their process.
+// startRedis starts an in-process Redis server for an example.
 func startRedis() (rdb redis.UniversalClient, stop func()) {
 	server, err := miniredis.Run()
 	if err != nil {
 		log.Fatal(err)
 	}
-	server.ClockTTL(true) // its keys expire as time passes
+	server.ClockTTL(true) // expire keys in real time
 	rdb = redis.NewUniversalClient(&redis.UniversalOptions{Addrs: []string{server.Addr()}})
 	return rdb, func() {
 		_ = rdb.Close()
@@ -29,7 +29,7 @@ func startRedis() (rdb redis.UniversalClient, stop func()) {
 	}
 }
 
-// start gives the examples a client of such a server.
+// start returns a client that is connected to a new in-process server.
 func start(opts ...holdfast.Option) (client *holdfast.Client, stop func()) {
 	rdb, stopRedis := startRedis()
 	quiet := holdfast.WithLogger(slog.New(slog.DiscardHandler))
@@ -43,7 +43,7 @@ func start(opts ...holdfast.Option) (client *holdfast.Client, stop func()) {
 	}
 }
 
-// The README's program.
+// Do acquires a lock, runs the critical section and releases the lock.
 func Example() {
 	ctx := context.Background()
 	rdb, stop := startRedis()
@@ -56,16 +56,16 @@ func Example() {
 
 	order := client.RLock("lock:orders:42")
 	err = order.Do(ctx, func(ctx context.Context) error {
-		fmt.Println("order 42 is ours alone") // give this ctx to the work: it ends if the lock is lost
+		fmt.Println("processing order 42") // ctx is canceled if the lock is lost
 		return ctx.Err()
 	})
 	if err != nil {
 		log.Print(err)
 	}
-	// Output: order 42 is ours alone
+	// Output: processing order 42
 }
 
-// A client stands on a Redis client of yours, and never closes it.
+// New wraps an existing Redis client and rejects invalid options.
 func ExampleNew() {
 	rdb, stop := startRedis()
 	defer stop()
@@ -81,7 +81,7 @@ func ExampleNew() {
 	// holdfast: invalid duration: WatchdogTimeout must be at least 100ms, got 5ms
 }
 
-// Check at the start of a program, before anybody relies on the locks.
+// Call Check at startup, before the program relies on its locks.
 func ExampleClient_Check() {
 	client, stop := start()
 	defer stop()
@@ -90,7 +90,8 @@ func ExampleClient_Check() {
 	// Output: <nil>
 }
 
-// Open holds end with the client, but their locks stay: the work may still be running.
+// Close ends open holds but leaves their locks in Redis, because the work may still be
+// running.
 func ExampleClient_Close() {
 	ctx := context.Background()
 	rdb, stop := startRedis()
@@ -102,7 +103,7 @@ func ExampleClient_Close() {
 	fmt.Println(hold.Err())
 	fmt.Println("keys:", rdb.Exists(ctx, "lock:orders").Val())
 
-	_ = hold.Unlock(ctx) // still possible
+	_ = hold.Unlock(ctx) // Unlock works after Close
 	fmt.Println("keys:", rdb.Exists(ctx, "lock:orders").Val())
 	// Output:
 	// holdfast: client closed
@@ -110,7 +111,7 @@ func ExampleClient_Close() {
 	// keys: 0
 }
 
-// Making a lock sends nothing. Two locks of one name are the same lock.
+// Two Lock values with the same name refer to the same lock.
 func ExampleClient_RLock() {
 	ctx := context.Background()
 	client, stop := start()
@@ -119,11 +120,11 @@ func ExampleClient_RLock() {
 	hold, _ := client.RLock("lock:orders").Lock(ctx)
 	defer hold.Unlock(ctx)
 	_, err := client.RLock("lock:orders").TryLock(ctx, 0, 0)
-	fmt.Println(errors.Is(err, holdfast.ErrNotAcquired)) // err also tells how long the other lease lasts
+	fmt.Println(errors.Is(err, holdfast.ErrNotAcquired)) // err includes the remaining lease
 	// Output: true
 }
 
-// Who asked first gets it first, in whichever process.
+// Waiters acquire a fair lock in FIFO order, across all processes.
 func ExampleClient_FairLock() {
 	ctx := context.Background()
 	rdb, stop := startRedis()
@@ -141,8 +142,9 @@ func ExampleClient_FairLock() {
 				return nil
 			})
 		})
-		for rdb.LLen(ctx, "redisson_lock_queue:{lock:orders}").Val() <= n { // until it is in the queue
-			time.Sleep(time.Millisecond) // Redis tells nobody when the queue grows
+		// Poll until this waiter is in the queue.
+		for rdb.LLen(ctx, "redisson_lock_queue:{lock:orders}").Val() <= n {
+			time.Sleep(time.Millisecond)
 		}
 	}
 	_ = hold.Unlock(ctx)
@@ -153,7 +155,7 @@ func ExampleClient_FairLock() {
 	// waiter 3
 }
 
-// All or nothing, whichever order the members are named in.
+// A multi lock acquires all of its members or none. Their order does not matter.
 func ExampleClient_MultiLock() {
 	ctx := context.Background()
 	client, stop := start()
@@ -180,13 +182,13 @@ func ExampleClient_MultiLock() {
 	// false <nil>
 }
 
-// The same lock on five independent servers, of which two may fail.
+// A quorum lock on five independent servers tolerates the failure of two.
 func ExampleClient_RedLock() {
 	ctx := context.Background()
 	var clients []*holdfast.Client
 	var members []holdfast.Lock
 	for range 5 {
-		client, stop := start() // one for each server
+		client, stop := start() // one client per server
 		defer stop()
 		clients = append(clients, client)
 		members = append(members, client.RLock("lock:orders"))
@@ -194,22 +196,22 @@ func ExampleClient_RedLock() {
 	orders := clients[0].RedLock(members...)
 
 	err := orders.Do(ctx, func(ctx context.Context) error {
-		fmt.Println("a majority is ours") // ctx ends when it is lost
+		fmt.Println("holding a majority") // ctx is canceled if the majority is lost
 		return ctx.Err()
 	})
 	fmt.Println(err)
 	// Output:
-	// a majority is ours
+	// holding a majority
 	// <nil>
 }
 
-// A lock on five servers, and one on the first of them alone, together.
+// A multi lock can combine a quorum lock with a lock on a single server.
 func ExampleClient_MultiLock_quorum() {
 	ctx := context.Background()
 	var clients []*holdfast.Client
 	var members []holdfast.Lock
 	for range 5 {
-		client, stop := start() // one for each server
+		client, stop := start() // one client per server
 		defer stop()
 		clients = append(clients, client)
 		members = append(members, client.RLock("lock:orders"))
@@ -217,11 +219,11 @@ func ExampleClient_MultiLock_quorum() {
 	both := clients[0].MultiLock(clients[0].RLock("lock:report"), clients[0].RedLock(members...))
 
 	err := both.Do(ctx, func(context.Context) error {
-		fmt.Println("the report is ours, and a majority of the orders")
+		fmt.Println("holding both locks")
 		return nil
 	})
 	fmt.Println(both.Name(), err)
 	// Output:
-	// the report is ours, and a majority of the orders
+	// holding both locks
 	// multi(lock:report, red(lock:orders, lock:orders, lock:orders, lock:orders, lock:orders)) <nil>
 }

@@ -11,7 +11,8 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-// The table accounts has a column for the largest token that it has seen, and refuses smaller ones:
+// Each hold has a larger token than the previous one. A database can store the largest
+// token that it has seen and reject smaller ones:
 //
 //	UPDATE accounts SET balance = $1, token = $2 WHERE id = $3 AND token <= $2
 func ExampleClient_FencedLock() {
@@ -34,7 +35,8 @@ func ExampleClient_FencedLock() {
 	// Output: true
 }
 
-// Many may read at once, and a writer is alone. From writing it goes over to reading: nobody else writes in between.
+// A writer downgrades by acquiring the read lock before it releases the write lock, so no
+// other writer can intervene. Other readers can then join.
 func ExampleClient_ReadWriteLock() {
 	ctx := context.Background()
 	client, stop := start()
@@ -46,28 +48,28 @@ func ExampleClient_ReadWriteLock() {
 		log.Fatal(err)
 	}
 	defer write.Unlock(ctx)
-	fmt.Println("the new prices are written")
+	fmt.Println("writing prices")
 
 	read, err := prices.ReadLock().Lock(write.Context(ctx))
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer read.Unlock(ctx)
-	if err := write.Unlock(ctx); err != nil { // others may read from here on
+	if err := write.Unlock(ctx); err != nil { // other readers can now acquire
 		log.Fatal(err)
 	}
 	err = prices.ReadLock().Do(ctx, func(context.Context) error {
-		fmt.Println("two read them")
+		fmt.Println("two readers hold the lock")
 		return nil
 	}, holdfast.WithWait(0))
 	fmt.Println(err)
 	// Output:
-	// the new prices are written
-	// two read them
+	// writing prices
+	// two readers hold the lock
 	// <nil>
 }
 
-// Three may render at once, in whichever processes they are.
+// At most three jobs run concurrently, across all processes.
 func ExampleClient_Semaphore() {
 	ctx := context.Background()
 	client, stop := start()
@@ -85,7 +87,7 @@ func ExampleClient_Semaphore() {
 	// <nil>
 }
 
-// One process takes a seat, and another one gives it back.
+// One process acquires a permit, and any process can release it by ID.
 func ExampleClient_PermitSemaphore() {
 	ctx := context.Background()
 	client, stop := start()
@@ -96,7 +98,7 @@ func ExampleClient_PermitSemaphore() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	id := seat.Owner() // to be sent to whoever gives it back, in Java say
+	id := seat.Owner() // send this to the Go or Java process that will release the permit
 	fmt.Println(seats.Release(ctx, id))
 	fmt.Println(errors.Is(seats.Release(ctx, id), holdfast.ErrNotHeld))
 	// Output:
@@ -104,7 +106,7 @@ func ExampleClient_PermitSemaphore() {
 	// true
 }
 
-// What is no lock for one at a time.
+// Read/write locks, semaphores and latches coordinate more than one caller at a time.
 func Example_readersPermitsAndLatches() {
 	ctx := context.Background()
 	client, stop := start()
@@ -112,32 +114,32 @@ func Example_readersPermitsAndLatches() {
 	work := func(what string) func(context.Context) error {
 		return func(context.Context) error { fmt.Println(what); return nil }
 	}
-	show, change, train := work("shows the prices"), work("changes them"), work("trains")
-	report := func(err error) {
+	show, change, train := work("reading prices"), work("updating prices"), work("training")
+	check := func(err error) {
 		if err != nil {
 			log.Fatal(err)
 		}
 	}
 
 	prices := client.ReadWriteLock("lock:prices")
-	report(prices.ReadLock().Do(ctx, show))    // any number at once
-	report(prices.WriteLock().Do(ctx, change)) // alone
+	check(prices.ReadLock().Do(ctx, show))    // shared with other readers
+	check(prices.WriteLock().Do(ctx, change)) // exclusive
 
 	gpus := client.Semaphore("semaphore:gpus", holdfast.WithInitialPermits(3))
-	report(gpus.Do(ctx, 1, train)) // at most 3 at once, in all processes
+	check(gpus.Do(ctx, 1, train)) // at most 3 concurrently, across all processes
 
 	parts := client.CountDownLatch("latch:import:7")
-	_, err := parts.TrySetCount(ctx, 1) // before anybody counts or waits: until then it is open
-	report(err)
-	report(parts.CountDownOnce(ctx, "part 1")) // by each worker when its part is done
-	report(parts.Wait(ctx))                    // until all parts are
+	_, err := parts.TrySetCount(ctx, 1) // set the count before any worker or waiter starts
+	check(err)
+	check(parts.CountDownOnce(ctx, "part 1")) // each worker calls this when it finishes
+	check(parts.Wait(ctx))                    // blocks until all parts are done
 	// Output:
-	// shows the prices
-	// changes them
-	// trains
+	// reading prices
+	// updating prices
+	// training
 }
 
-// Somebody waits for two workers, which may be anywhere.
+// The caller waits for two workers, which could run in other processes.
 func ExampleClient_CountDownLatch() {
 	ctx := context.Background()
 	client, stop := start()
@@ -148,7 +150,8 @@ func ExampleClient_CountDownLatch() {
 	}
 	for _, file := range []string{"users.csv", "orders.csv"} {
 		go func() {
-			if err := imports.CountDownOnce(ctx, file); err != nil { // once for each file, also if the worker is run again
+			// Each file counts once, even if its worker is retried.
+			if err := imports.CountDownOnce(ctx, file); err != nil {
 				log.Print(err)
 			}
 		}()
@@ -161,12 +164,14 @@ func ExampleWithInitialPermits() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
-	err := client.Semaphore("semaphore:uploads", holdfast.WithInitialPermits(2)).Do(ctx, 2, func(context.Context) error { return nil })
+	uploads := client.Semaphore("semaphore:uploads", holdfast.WithInitialPermits(2))
+
+	err := uploads.Do(ctx, 2, func(context.Context) error { return nil })
 	fmt.Println(err)
 	// Output: <nil>
 }
 
-// Code that writes needs neither the lock nor the hold.
+// The code that writes needs only the context, not the lock or the hold.
 func ExampleFencingToken() {
 	ctx := context.Background()
 	client, stop := start()
@@ -174,7 +179,7 @@ func ExampleFencingToken() {
 	save := func(ctx context.Context) error {
 		token, ok := holdfast.FencingToken(ctx)
 		if !ok {
-			return errors.New("save: there is no fencing token in ctx")
+			return errors.New("save: no fencing token in context")
 		}
 		fmt.Println("saved with a token:", token > 0)
 		return nil
@@ -183,12 +188,12 @@ func ExampleFencingToken() {
 	fmt.Println(save(ctx))
 	fmt.Println(client.FencedLock("lock:account:7").Do(ctx, save))
 	// Output:
-	// save: there is no fencing token in ctx
+	// save: no fencing token in context
 	// saved with a token: true
 	// <nil>
 }
 
-// Names that are never used again leave no token behind.
+// With a retention, a name that is never used again leaves no token key behind.
 func ExampleWithTokenRetention() {
 	ctx := context.Background()
 	client, stop := start()
@@ -199,28 +204,30 @@ func ExampleWithTokenRetention() {
 	// Output: <nil>
 }
 
-// Whoever comes second in a tick finds the lock taken, though the job is done.
+// The second scheduler finds the lock busy even though the job has finished, so the job
+// runs only once per interval.
 func ExampleWithMinHold() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
-	const tick = time.Minute
+	const interval = time.Minute
 	report := client.RLock("lock:report")
 
 	for range 2 { // two schedulers
 		err := report.Do(ctx, func(context.Context) error {
-			fmt.Println("the report is sent")
+			fmt.Println("sending the report")
 			return nil
-		}, holdfast.WithWait(0), holdfast.WithMinHold(tick/2))
+		}, holdfast.WithWait(0), holdfast.WithMinHold(interval/2))
 		fmt.Println(errors.Is(err, holdfast.ErrNotAcquired))
 	}
 	// Output:
-	// the report is sent
+	// sending the report
 	// false
 	// true
 }
 
-// A leader that dies is replaced after 5 seconds; the other locks of the client keep their 30.
+// A dead leader is replaced within 5 seconds. The client's other locks keep the default
+// lease of 30 seconds.
 func ExampleWithRenewedLease() {
 	ctx := context.Background()
 	client, stop := start()
@@ -237,7 +244,7 @@ func ExampleWithRenewedLease() {
 	// Output: true <nil>
 }
 
-// Goroutines under the lock get the hold's context, and cannot take the lock once more by mistake.
+// Code that receives the hold's context cannot reenter the lock by accident.
 func ExampleWithoutReentry() {
 	ctx := context.Background()
 	client, stop := start()
@@ -272,13 +279,13 @@ func ExampleOwnerOf() {
 	// inspect "lock:orders:42": holdfast: not held
 }
 
-// Free the lock of a holder that hangs, and not that of the next one, who may have it by now.
+// ForceUnlockOwner releases the lock of a stuck holder, but not that of a later owner.
 func ExampleForceUnlockOwner() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
 	order := client.RLock("lock:orders:42")
-	hangs, err := order.Lock(ctx)
+	stuck, err := order.Lock(ctx)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -289,14 +296,15 @@ func ExampleForceUnlockOwner() {
 
 	fmt.Println(holdfast.ForceUnlockOwner(ctx, order, owner))
 	fmt.Println(holdfast.ForceUnlockOwner(ctx, order, owner))
-	fmt.Println(hangs.Unlock(ctx))
+	fmt.Println(stuck.Unlock(ctx))
 	// Output:
 	// true <nil>
 	// false <nil>
 	// unlock "lock:orders:42": holdfast: hold lost
 }
 
-// A request locks an order, and a worker goes on and unlocks. Between the two the text is on its way, in a queue say.
+// A request handler locks an order, and a worker finishes the job and unlocks it. The
+// transfer token can travel between them in a message queue.
 func ExampleGiveAway() {
 	ctx := context.Background()
 	client, stop := start()
@@ -307,9 +315,9 @@ func ExampleGiveAway() {
 		log.Fatal(err)
 	}
 
-	text, err := holdfast.GiveAway(ctx, request, time.Minute)
+	token, err := holdfast.GiveAway(ctx, request, time.Minute)
 	fmt.Println(request.Err(), err)
-	worker, err := holdfast.TakeUp(ctx, order, text)
+	worker, err := holdfast.TakeUp(ctx, order, token)
 	fmt.Println(worker.Err(), err)
 	fmt.Println(worker.Unlock(ctx))
 	// Output:
@@ -318,7 +326,8 @@ func ExampleGiveAway() {
 	// <nil>
 }
 
-// A text counts once. Whoever gets a message again calls Lock, which waits for the other worker, or for its lease.
+// A transfer token can be used only once. After a redelivery, the worker calls Lock,
+// which waits until the first worker unlocks or its lease expires.
 func ExampleTakeUp() {
 	ctx := context.Background()
 	client, stop := start()
@@ -328,15 +337,15 @@ func ExampleTakeUp() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	text, err := holdfast.GiveAway(ctx, request, 0)
+	token, err := holdfast.GiveAway(ctx, request, 0)
 	if err != nil {
 		log.Fatal(err)
 	}
 
 	for range 2 {
-		hold, err := holdfast.TakeUp(ctx, order, text)
+		hold, err := holdfast.TakeUp(ctx, order, token)
 		if errors.Is(err, holdfast.ErrLost) {
-			fmt.Println("somebody has taken it up")
+			fmt.Println("token already used")
 			hold, err = order.Lock(ctx)
 		}
 		if err != nil {
@@ -344,7 +353,7 @@ func ExampleTakeUp() {
 		}
 		_ = hold.Unlock(ctx)
 	}
-	// Output: somebody has taken it up
+	// Output: token already used
 }
 
 func ExampleLead() {
@@ -353,14 +362,14 @@ func ExampleLead() {
 	defer stop()
 
 	err := holdfast.Lead(ctx, client.RLock("lock:leader"), func(ctx context.Context, hold holdfast.Hold) error {
-		fmt.Println("this process leads")
-		cancel() // as a signal does
+		fmt.Println("elected leader")
+		cancel() // simulate a shutdown signal
 		<-ctx.Done()
 		return nil
 	})
 	fmt.Println(err)
 	// Output:
-	// this process leads
+	// elected leader
 	// <nil>
 }
 
@@ -368,26 +377,27 @@ func ExampleClient_NamedLocks() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
-	renew := func(locker interface { // of a library
+	renew := func(locker interface { // defined by another library
 		Lock(ctx context.Context, name string) error
 		Unlock(ctx context.Context, name string) error
 	}) error {
 		if err := locker.Lock(ctx, "lock:example.com"); err != nil {
 			return err
 		}
-		fmt.Println("the certificate is renewed")
+		fmt.Println("renewing the certificate")
 		return locker.Unlock(ctx, "lock:example.com")
 	}
 
 	var locks *holdfast.NamedLocks = client.NamedLocks()
 	fmt.Println(renew(locks))
 	// Output:
-	// the certificate is renewed
+	// renewing the certificate
 	// <nil>
 }
 
 func ExampleNamedLocks_Lock() {
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second) // less than the library's own patience
+	// Time out before the calling library does.
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	client, stop := start()
 	defer stop()
@@ -423,19 +433,19 @@ func ExampleNamedLocks_Unlock() {
 	// Output: unlock "lock:example.com": holdfast: not held
 }
 
-// A locker is what the code under test needs of a holdfast.Lock.
+// A locker is the part of holdfast.Lock that the code under test uses.
 type locker interface {
 	Do(ctx context.Context, fn func(context.Context) error, opts ...holdfast.AcquireOption) error
 }
 
-// busy is a lock that somebody else has.
-type busy struct{}
+// A busyLock is a fake lock that another owner always holds.
+type busyLock struct{}
 
-func (busy) Do(context.Context, func(context.Context) error, ...holdfast.AcquireOption) error {
+func (busyLock) Do(context.Context, func(context.Context) error, ...holdfast.AcquireOption) error {
 	return holdfast.ErrNotAcquired
 }
 
-// Code that takes a small interface is tested without a Redis.
+// Code that depends on a small interface can be tested without Redis.
 func Example_fake() {
 	ship := func(ctx context.Context, order locker) string {
 		switch err := order.Do(ctx, func(context.Context) error { return nil }); {
@@ -452,7 +462,7 @@ func Example_fake() {
 	defer stop()
 
 	fmt.Println(ship(context.Background(), client.RLock("lock:orders:42")))
-	fmt.Println(ship(context.Background(), busy{}))
+	fmt.Println(ship(context.Background(), busyLock{}))
 	// Output:
 	// shipped
 	// try again later
