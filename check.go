@@ -138,13 +138,13 @@ type checkReport struct {
 	failures, warnings Findings
 }
 
-func (r *checkReport) fail(kind FindingKind, server string, err error) {
+func (r *checkReport) addFailure(kind FindingKind, server string, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.failures = append(r.failures, newFinding(kind, server, err))
 }
 
-func (r *checkReport) warn(kind FindingKind, server string, err error) {
+func (r *checkReport) addWarning(kind FindingKind, server string, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.warnings = append(r.warnings, newFinding(kind, server, err))
@@ -192,7 +192,7 @@ func (c *Client) checkLocks(ctx context.Context, report *checkReport) {
 		}
 		server := c.serverOf(ctx, key)
 		for _, problem := range problems {
-			report.fail(findingKindOf(problem), server, fmt.Errorf("%s%w", kind, problem))
+			report.addFailure(findingKindOf(problem), server, fmt.Errorf("%s%w", kind, problem))
 		}
 	}
 	plain := engine.Driver(rlock.Driver{})
@@ -274,7 +274,7 @@ func (c *Client) checkServers(ctx context.Context) *checkReport {
 	case <-ctx.Done():
 		report := new(checkReport)
 		err := fmt.Errorf("the server did not answer: %w", ctx.Err())
-		report.fail(FindingUnavailable, addressOf(c.rdb), c.addTLSHint(err))
+		report.addFailure(FindingUnavailable, addressOf(c.rdb), c.addTLSHint(err))
 		return report
 	}
 }
@@ -289,14 +289,14 @@ func (c *Client) checkMasters(ctx context.Context, report *checkReport) {
 		return
 	}
 	if err := cluster.PubSubShardNumSub(ctx).Err(); redis.HasErrorPrefix(err, "NOPERM") {
-		report.warn(FindingRights, "", fmt.Errorf("without the ACL permission pubsub|shardnumsub, releases are published with both PUBLISH and SPUBLISH, and a Redisson client without that permission receives only one of them: %w", err))
+		report.addWarning(FindingRights, "", fmt.Errorf("without the ACL permission pubsub|shardnumsub, releases are published with both PUBLISH and SPUBLISH, and a Redisson client without that permission receives only one of them: %w", err))
 	}
 	err := cluster.ForEachMaster(ctx, func(ctx context.Context, node *redis.Client) error {
 		c.checkServer(ctx, node, report)
 		return nil
 	})
 	if err != nil {
-		report.fail(findingKindOf(err), "", c.addTLSHint(err))
+		report.addFailure(findingKindOf(err), "", c.addTLSHint(err))
 	}
 }
 
@@ -304,9 +304,9 @@ func (c *Client) checkMasters(ctx context.Context, report *checkReport) {
 func (c *Client) checkProxy(report *checkReport) {
 	switch err := c.engine.Sender.FindProxy(c.mapper(checkName())); {
 	case errors.Is(err, script.ErrUnroutable):
-		report.fail(FindingServer, addressOf(c.rdb), err)
+		report.addFailure(FindingServer, addressOf(c.rdb), err)
 	case err != nil:
-		report.warn(FindingServer, addressOf(c.rdb), fmt.Errorf("%w: operations are not batched, and the proxy must never move keys to another server", err))
+		report.addWarning(FindingServer, addressOf(c.rdb), fmt.Errorf("%w: operations are not batched, and the proxy must never move keys to another server", err))
 	}
 }
 
@@ -321,28 +321,28 @@ func (c *Client) checkServer(ctx context.Context, rdb redis.UniversalClient, rep
 		return
 	}
 	if role := info["role"]; role != "" && role != "master" {
-		report.fail(FindingServer, server, fmt.Errorf("this server is a replica (role %s); connect to the master", role))
+		report.addFailure(FindingServer, server, fmt.Errorf("this server is a replica (role %s); connect to the master", role))
 		return
 	}
 	var reply redis.Error
 	switch {
 	case redis.IsAuthError(err):
-		report.fail(FindingRights, server, err)
+		report.addFailure(FindingRights, server, err)
 	case err == nil && info["maxmemory_policy"] != "":
 	case err == nil:
 		err = errors.New("INFO does not report maxmemory_policy")
 		fallthrough
 	case errors.As(err, &reply) && backend.ClassOf(err) == script.Refused:
 		// If the server rejects more than INFO, the lock tests will report it.
-		report.warn(FindingEviction, server, fmt.Errorf("cannot verify that maxmemory-policy is noeviction: %w", err))
+		report.addWarning(FindingEviction, server, fmt.Errorf("cannot verify that maxmemory-policy is noeviction: %w", err))
 	default:
-		report.fail(findingKindOf(err), server, c.addTLSHint(err))
+		report.addFailure(findingKindOf(err), server, c.addTLSHint(err))
 	}
 	if version := info["redis_version"]; versionBefore(version, 6, 2) {
-		report.fail(FindingServer, server, fmt.Errorf("version %s is too old; Redis 6.2 or later is required", version))
+		report.addFailure(FindingServer, server, fmt.Errorf("version %s is too old; Redis 6.2 or later is required", version))
 	}
 	if policy := info["maxmemory_policy"]; policy != "" && policy != "noeviction" && info["maxmemory"] != "0" {
-		report.fail(FindingEviction, server, fmt.Errorf("maxmemory-policy is %s, so Redis may evict held locks; set it to noeviction", policy))
+		report.addFailure(FindingEviction, server, fmt.Errorf("maxmemory-policy is %s, so Redis may evict held locks; set it to noeviction", policy))
 	}
 }
 
@@ -352,14 +352,14 @@ func (c *Client) checkClientMismatch(ctx context.Context, rdb redis.UniversalCli
 	_, plain := c.rdb.(*redis.Client)
 	switch server := addressOf(rdb); {
 	case mode == "sentinel":
-		report.fail(FindingServer, server, errors.New(backend.SentinelAdvice))
+		report.addFailure(FindingServer, server, errors.New(backend.SentinelAdvice))
 		return true
 	case mode == "cluster" && plain:
 		slots, err := rdb.ClusterSlots(ctx).Result()
 		if err != nil {
-			report.warn(FindingServer, server, fmt.Errorf("cannot determine whether the cluster has other nodes; if it does, %s: %w", backend.ClusterAdvice, err))
+			report.addWarning(FindingServer, server, fmt.Errorf("cannot determine whether the cluster has other nodes; if it does, %s: %w", backend.ClusterAdvice, err))
 		} else if slices.ContainsFunc(slots, func(s redis.ClusterSlot) bool { return s.Nodes[0].ID != slots[0].Nodes[0].ID }) {
-			report.fail(FindingServer, server, errors.New("a single-node Redis client is connected to a multi-node cluster: "+backend.ClusterAdvice))
+			report.addFailure(FindingServer, server, errors.New("a single-node Redis client is connected to a multi-node cluster: "+backend.ClusterAdvice))
 			return true
 		}
 	}
