@@ -17,16 +17,16 @@ var semaphoreHistories = historyKind{
 	name: "semaphore", verbs: semaphore.Verbs(), play: func(h *history) { playPermits(h, false) },
 	planted: []planted{
 		{"permits come back twice", "semaphore.release", "redis.call('ZREM', KEYS[2], ARGV[1]) == 0 or ", ""},
-		{"a second copy takes more", "semaphore.acquire", "till, holder) == 1", "till, holder) >= 0"},
-		{"the dead keep theirs", "semaphore.acquire", "if free then free = redis.call('INCRBY', KEYS[1], some) end", ""},
+		{"a second copy takes more", "semaphore.acquire", "expiry, holder) == 1", "expiry, holder) >= 0"},
+		{"the dead keep theirs", "semaphore.acquire", "if free then free = redis.call('INCRBY', KEYS[1], permits) end", ""},
 	},
 }
 
 var permitHistories = historyKind{
 	name: "permits with ids", verbs: semaphore.Verbs(), play: func(h *history) { playPermits(h, true) },
 	planted: []planted{
-		{"a second copy takes more", "permits.acquire", "'DECRBY', KEYS[1], new)", "'DECRBY', KEYS[1], n)"},
-		{"the dead keep theirs", "permits.acquire", "if free then free = redis.call('INCRBY', KEYS[1], #over) end", ""},
+		{"a second copy takes more", "permits.acquire", "'DECRBY', KEYS[1], added)", "'DECRBY', KEYS[1], n)"},
+		{"the dead keep theirs", "permits.acquire", "if free then free = redis.call('INCRBY', KEYS[1], #expired) end", ""},
 	},
 }
 

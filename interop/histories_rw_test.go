@@ -19,7 +19,7 @@ import (
 var readWriteHistories = historyKind{
 	name: "read and write", verbs: slices.Concat(rlock.Verbs(), rwlock.Verbs()), play: readAndWrite,
 	planted: []planted{
-		{"the end of a read cuts the write's lease", "rwlock.read_release", "seen[1] == 'read' and ", ""},
+		{"the end of a read cuts the write's lease", "rwlock.read_release", "values[1] == 'read' and ", ""},
 		{"a reader has no lease of its own", "rwlock.read", "redis.call('SET', KEYS[2], '1', 'PX', ARGV[1])", ""},
 	},
 }

@@ -27,7 +27,7 @@ func TestPlantedDifferencesAreFound(t *testing.T) {
 			"TestCases/SITE/RLock/names",
 		},
 		{
-			"a score without the waiter lease", "fairlock/acquire.lua", "local till = now + place + allowed", "local till = now + allowed",
+			"a score without the waiter lease", "fairlock/acquire.lua", "local expiry = now + waiterLease + allowance", "local expiry = now + allowance",
 			"TestFairQueue/SITE/FairLock/queue:_scores",
 		},
 	} {

@@ -38,7 +38,7 @@ mutate "lost wake-up" "$conformance" pubsub/replies.go \
 	"m.topics[f.Channel]; t != nil" "m.topics[f.Channel]; false"
 mutate "missing renewal" "$conformance" internal/holding/owner.go \
 	"s.RenewAt = at" "_ = at"
-mutate "missing undo" TestHazardTryLockIsNeverAnswered internal/holding/undo.go \
+mutate "missing undo" TestHazardTryLockIsNeverAnswered internal/holding/rollback.go \
 	"u.send(at)" "u.end()"
 mutate "batching without evidence" 'TestSharedPromises/sharding_proxy' internal/script/layout.go \
 	"case e.covers(key):" "case true:"

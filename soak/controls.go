@@ -62,17 +62,17 @@ if after > 0 then`},
 		caught: []string{checkOverlap, checkLoss}, // freed too early, whether somebody else came in or not
 	}, {
 		name:   "an owner used again after an unknown outcome",
-		edits:  []edit{{"internal/engine/request.go", `if err != nil || len(x.Stray) > 0 {`, `if err != nil && len(x.Stray) == 0 {`}},
+		edits:  []edit{{"internal/engine/request.go", `if err != nil || len(result.Unconfirmed) > 0 {`, `if err != nil && len(result.Unconfirmed) == 0 {`}},
 		round:  round{Load: map[string]int{"reenter": 3, "stay": 4, "victim": 3}, Rate: 60, Faults: []string{}, Duration: 14 * time.Second},
 		caught: []string{checkOverlap, checkLoss}, // its hold is freed under it, whether somebody else came in or not
 	}, {
 		name:   "no compensation",
-		edits:  []edit{{"internal/holding/undo.go", "	u.send(at)\n", "	u.end()\n"}},
+		edits:  []edit{{"internal/holding/rollback.go", "	u.send(at)\n", "	u.end()\n"}},
 		round:  round{Load: map[string]int{"cancel": 6}, Rate: 6, Faults: []string{}, Duration: 12 * time.Second},
 		caught: []string{checkStall},
 	}, {
 		name:   "a subscription that is renewed wakes nobody",
-		edits:  []edit{{"pubsub/replies.go", "	t.known = true\n	t.rouse()\n", "	t.known = true\n"}},
+		edits:  []edit{{"pubsub/replies.go", "	t.everConfirmed = true\n	t.wakeAll()\n", "	t.everConfirmed = true\n"}},
 		round:  round{Load: map[string]int{"hot": 4, "patient": 4}, Gentle: true, Faults: []string{"CLIENT KILL pubsub"}, Pace: 300 * time.Millisecond},
 		caught: []string{checkStall},
 	}, {
@@ -84,8 +84,8 @@ if after > 0 then`},
 	}, {
 		name: "the lease counted from the reply",
 		edits: []edit{
-			{"internal/holding/owner.go", `!now.Before(window(sent, lease))`, `!now.Before(window(time.Now(), lease))`},
-			{"internal/holding/owner.go", `until := window(sent, lease)`, `until := window(time.Now(), lease)`},
+			{"internal/holding/owner.go", `!now.Before(trustWindowEnd(sent, lease))`, `!now.Before(trustWindowEnd(time.Now(), lease))`},
+			{"internal/holding/owner.go", `until := trustWindowEnd(sent, lease)`, `until := trustWindowEnd(time.Now(), lease)`},
 		},
 		round:  round{Load: map[string]int{"hot": 2, "stay": 4}, Rate: 40, Faults: []string{}, Duration: 10 * time.Second},
 		caught: []string{checkWindow, checkOverlap},
@@ -111,7 +111,7 @@ if after > 0 then`},
 		caught: []string{checkOverlap},
 	}, {
 		name:   "Unlock frees a lock that is to be kept",
-		edits:  []edit{{"internal/holding/keep.go", `rest > 0 {`, `false && rest > 0 {`}},
+		edits:  []edit{{"internal/holding/minhold.go", `rest > 0 {`, `false && rest > 0 {`}},
 		round:  round{Load: map[string]int{"tick": 10}, Gentle: true, Faults: []string{}},
 		caught: []string{checkKept},
 	}, {
@@ -129,7 +129,7 @@ if after > 0 then`},
 		caught: []string{checkOverlap},
 	}, {
 		name:   "the end of a read frees the write beside it",
-		edits:  []edit{{"rwlock/read_release.lua", `seen[1] == 'read' and `, ``}},
+		edits:  []edit{{"rwlock/read_release.lua", `values[1] == 'read' and `, ``}},
 		round:  round{Load: map[string]int{"readers": 6}, Gentle: true, Faults: []string{}},
 		caught: []string{checkOverlap},
 	}, {
@@ -144,7 +144,7 @@ if after > 0 then`},
 		caught: []string{checkOverlap},
 	}, {
 		name:   "permits are renewed in name only",
-		edits:  []edit{{"semaphore/acquire.lua", `if held then redis.call('ZADD', KEYS[2], 'GT', till, holder) end`, ``}},
+		edits:  []edit{{"semaphore/acquire.lua", `if held then redis.call('ZADD', KEYS[2], 'GT', expiry, holder) end`, ``}},
 		round:  round{Load: map[string]int{"seats": 6}, Gentle: true, Faults: []string{}, Duration: 12 * time.Second},
 		caught: []string{checkOverlap},
 	}, {
@@ -159,7 +159,7 @@ if after > 0 then`},
 		caught: []string{checkOpened},
 	}, {
 		name:   "a latch opens and tells nobody",
-		edits:  []edit{{"latch/count_down.lua", `local told = redis.pcall(ARGV[1] == 'BOTH' and 'PUBLISH' or ARGV[1], ARGV[2], '0')`, `local told`}},
+		edits:  []edit{{"latch/count_down.lua", `local published = redis.pcall(ARGV[1] == 'BOTH' and 'PUBLISH' or ARGV[1], ARGV[2], '0')`, `local published`}},
 		round:  round{Load: map[string]int{"latches": 6}, Gentle: true, Faults: []string{}},
 		caught: []string{checkStall},
 	},

@@ -7,7 +7,10 @@ import (
 
 	"github.com/holdfast-go/holdfast/fairlock"
 	"github.com/holdfast-go/holdfast/fencedlock"
+	"github.com/holdfast-go/holdfast/latch"
 	"github.com/holdfast-go/holdfast/rlock"
+	"github.com/holdfast-go/holdfast/rwlock"
+	"github.com/holdfast-go/holdfast/semaphore"
 )
 
 // In the program a script's KEYS and ARGV are those of the whole call, and K and A tell where its own begin (NewProgram).
@@ -18,7 +21,7 @@ var (
 )
 
 func TestScriptsReadTheirOwnByIndex(t *testing.T) {
-	for _, v := range slices.Concat(rlock.Verbs(), fairlock.Verbs(), fencedlock.Verbs()) {
+	for _, v := range slices.Concat(rlock.Verbs(), fairlock.Verbs(), fencedlock.Verbs(), rwlock.Verbs(), semaphore.Verbs(), latch.Verbs()) {
 		if found := whole.FindString(comment.ReplaceAllString(v.Source, "")); found != "" {
 			t.Errorf("%s: %q: KEYS and ARGV are read by index alone, and K and A are taken", v.Name, found)
 		}

@@ -16,7 +16,7 @@ Assumptions:
 Actions and the code that they model:
   Stand, Look, Counted, Cut, Drop  fairlock/acquire.lua
   Released                         fairlock/release.lua
-  Enter, Try, Renew, Leave, Undo   internal/engine/queue.go, internal/holding/undo.go
+  Enter, Try, Renew, Leave, Undo   internal/engine/wait_fair.go, internal/holding/rollback.go
   Java...                          Redisson's scripts, as in fairlock/model_test.go
 *)
 EXTENDS Integers, Sequences, FiniteSets, TLC
@@ -96,7 +96,7 @@ Stand(x, renew) ==
 Did(a) == /\ key' = a.key /\ q' = a.q /\ z' = a.z
           /\ idle' = IF a.key.o = None /\ In(a.q, idle.who) THEN idle ELSE Nobody
 
-(* --------------------------- Go waiters: internal/engine/queue.go --------------------------- *)
+(* --------------------------- Go waiters: internal/engine/wait_fair.go --------------------------- *)
 Heard(x, a) == Set(x, CASE a.says = "got" -> [w[x] EXCEPT !.st = "held", !.due = 0, !.again = FALSE, !.mixed = TRUE]
                         [] a.says = "wait" -> [w[x] EXCEPT !.st = "wait", !.due = Every, !.again = FALSE, !.mixed = a.mixed]
                         [] OTHER -> [w[x] EXCEPT !.again = TRUE, !.due = Every])

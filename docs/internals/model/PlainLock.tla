@@ -29,13 +29,13 @@ Not modeled, besides what docs/internals/verification.md lists:
 Actions and the code that they model:
   Acquire, Release, Renewal  rlock/acquire.lua, release.lua and renew.lua; for several
                              locks acquire_all.lua, undo.lua and release_each.lua
-  Ask..., Depart             internal/engine/request.go; internal/script/lanes.go, call.go
-  Undo..., OldAnswered       internal/holding/undo.go
+  Ask..., Depart             internal/engine/request.go; internal/script/workers.go, call.go
+  Undo..., OldAnswered       internal/holding/rollback.go
   Renew..., Window           internal/holding/owner.go; for Leased owners, Extend in hold.go
   Lapse, LeaseOver           internal/holding/end.go
   Reenter...                 internal/engine/acquisition.go, request.go
   Unlock..., Drop...         internal/holding/unlock.go
-  HandOver                   internal/holding/handover.go
+  HandOver                   internal/holding/handoff.go
 
 A RESTORE (internal/script/restore.go) is an Acquire of a free lock. If Redis rejects it,
 it changes nothing, and the script that follows is the same command, delayed.
@@ -65,7 +65,7 @@ Min(a, b) == IF a > b THEN b ELSE a
 \* had: the owner has held the lock
 \* again: retries sent in the current call
 \* u: ticks until the rollback gives up, or 0 if there is none
-\* open, since, zeroed: the rollback's state, see internal/holding/undo.go
+\* open, since, zeroed: the rollback's state, see internal/holding/rollback.go
 \* asked: ticks left of a fixed lease, counted from the reply that confirmed it; 0 after
 \*   Unlock
 \* late: duplicates of the first acquire that may still arrive during the hold
@@ -167,7 +167,7 @@ AskGivenUp(o) == LET r == own[o]  queued == \E c \in Mine(o, "acq") : c.at = "qu
                       [] r.again = 0 \/ Bug = "one release for several copies" -> Undo(Over(r), 1 + r.again)
                       [] OTHER -> Several(r, 2))
 
-(* ------------------------------- rollback: internal/holding/undo.go ------------------------------- *)
+(* ------------------------------- rollback: internal/holding/rollback.go ------------------------------- *)
 UndoSends(o) == LET r == own[o] IN
   /\ r.u > 0 /\ UNCHANGED key
   /\ Send([Copy("undo", o, IF Bug = "undo of a re-entry to 0" \/ r.heir THEN 0 ELSE r.live) EXCEPT !.sure = r.since])
@@ -266,7 +266,7 @@ UnlockGivenUp(o) == LET r == own[o] IN
      \/ /\ net' = Turn(o, "rel", "stale")
         /\ Set(o, IF r.st = "rel" THEN Retire(r, Undo(Over(r), 0)) ELSE Undo([r EXCEPT !.st = "held", !.again = 0], 0))
 
-(* --------------------- local handoff: internal/holding/handover.go; drop: unlock.go --------------------- *)
+(* --------------------- local handoff: internal/holding/handoff.go; drop: unlock.go --------------------- *)
 \* The successor keeps the owner ID, the trust window and the count, so only the recipient
 \* of renewal replies changes.
 HandOver(o) == LET r == own[o] IN
