@@ -276,7 +276,7 @@ func ExampleOwnerOf() {
 	fmt.Println(err)
 	// Output:
 	// true <nil>
-	// inspect "lock:orders:42": holdfast: not held
+	// look at "lock:orders:42": holdfast: not held
 }
 
 // ForceUnlockOwner releases the lock of a stuck holder, but not that of a later owner.

@@ -19,7 +19,7 @@ import (
 // OwnerOf returns [ErrNotHeld] if the lock is free. It requires the ACL permission for
 // HKEYS, which the minimal ACL in docs/security.md does not grant.
 func OwnerOf(ctx context.Context, lock Lock) (owner string, err error) {
-	l, err := singleLock("inspect", lock)
+	l, err := singleLock("look at", lock)
 	if err != nil {
 		return "", err
 	}

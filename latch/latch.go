@@ -123,7 +123,7 @@ func (l *Latch) CountDownOnce(ctx context.Context, work string) error {
 
 // Count returns the current count. It is 0 for a latch that was never set or was deleted.
 func (l *Latch) Count(ctx context.Context) (int, error) {
-	v, err := engine.Query(ctx, l.orInvalid().lock, "inspect", inspectOp)
+	v, err := engine.Query(ctx, l.orInvalid().lock, "look at", inspectOp)
 	if err != nil {
 		return 0, err
 	}

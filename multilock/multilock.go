@@ -417,7 +417,7 @@ func (a *acquisition) holds(won []*group.Hold) []holding.MemberHold {
 // IsLocked reports whether every member is locked, not necessarily by the same holder. It
 // returns an error if any member cannot be queried.
 func (l *Multi) IsLocked(ctx context.Context) (bool, error) {
-	locked, err := queryAll(l.group, "inspect", func(m locking.Lock) (bool, error) { return m.IsLocked(ctx) })
+	locked, err := queryAll(l.group, "look at", func(m locking.Lock) (bool, error) { return m.IsLocked(ctx) })
 	return err == nil && !slices.Contains(locked, false), err
 }
 
@@ -442,7 +442,7 @@ func (l *Multi) HoldCount(ctx context.Context) (int, error) {
 // an error if any member cannot be queried, and one that wraps [locking.ErrNotHeld] if
 // any member is free.
 func (l *Multi) RemainingTTL(ctx context.Context) (time.Duration, error) {
-	ttls, err := queryAll(l.group, "inspect", func(m locking.Lock) (time.Duration, error) { return m.RemainingTTL(ctx) })
+	ttls, err := queryAll(l.group, "look at", func(m locking.Lock) (time.Duration, error) { return m.RemainingTTL(ctx) })
 	if err != nil {
 		return 0, err
 	}

@@ -142,7 +142,7 @@ func (l *Lock) ForceFrom(ctx context.Context, holders map[*engine.Lock][]engine.
 // IsLocked reports whether a majority of the members is locked, not necessarily by the
 // same holder. It returns an error unless a majority replies.
 func (l *Lock) IsLocked(ctx context.Context) (bool, error) {
-	locked, err := queryMajority(l, "inspect", func(m *engine.Lock) (bool, error) { return m.IsLocked(ctx) }, isTrue)
+	locked, err := queryMajority(l, "look at", func(m *engine.Lock) (bool, error) { return m.IsLocked(ctx) }, isTrue)
 	n := 0
 	for _, isLocked := range locked {
 		if isLocked {
@@ -173,7 +173,7 @@ func (l *Lock) HoldCount(ctx context.Context) (int, error) {
 // whoever holds them. It returns an error unless a majority replies, and one that wraps
 // [locking.ErrNotHeld] if no majority is known to be locked.
 func (l *Lock) RemainingTTL(ctx context.Context) (time.Duration, error) {
-	ttls, err := queryMajority(l, "inspect", func(m *engine.Lock) (time.Duration, error) {
+	ttls, err := queryMajority(l, "look at", func(m *engine.Lock) (time.Duration, error) {
 		ttl, err := m.RemainingTTL(ctx)
 		if errors.Is(err, locking.ErrNotHeld) {
 			return -1, nil
@@ -185,7 +185,7 @@ func (l *Lock) RemainingTTL(ctx context.Context) (time.Duration, error) {
 	}
 	ttls = slices.DeleteFunc(ttls, func(d time.Duration) bool { return d < 0 })
 	if len(ttls) < l.majority() {
-		return 0, &locking.LockError{Op: "inspect", Name: l.Name(), Err: locking.ErrNotHeld}
+		return 0, &locking.LockError{Op: "look at", Name: l.Name(), Err: locking.ErrNotHeld}
 	}
 	return group.NthLargest(ttls, l.majority()), nil
 }

@@ -383,7 +383,7 @@ func (p *pool) set(ctx context.Context, opName string, n, mode int) (done bool, 
 }
 
 func (p *pool) inspect(ctx context.Context, s *script.Script) (free, held int, err error) {
-	v, err := engine.Query(ctx, p.onePermit, "inspect", func(key string) script.Op {
+	v, err := engine.Query(ctx, p.onePermit, "look at", func(key string) script.Op {
 		return inspectOp(s, key, p.holdersKey(key))
 	})
 	if err != nil {

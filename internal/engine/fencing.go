@@ -17,7 +17,7 @@ func LastToken(ctx context.Context, l *Lock, op func(key string) script.Op) (int
 		token, err = parseToken(reply)
 	}
 	if err != nil {
-		return 0, &locking.LockError{Op: "inspect", Name: l.Name(), Err: err}
+		return 0, &locking.LockError{Op: "look at", Name: l.Name(), Err: err}
 	}
 	return token, nil
 }

@@ -112,7 +112,7 @@ func HolderOf(ctx context.Context, l *Lock) (owner string, err error) {
 		err = fmt.Errorf("%w; reading a lock's owner requires the ACL permission for HKEYS", err)
 	}
 	if err != nil {
-		return "", &locking.LockError{Op: "inspect", Name: l.Name(), Err: err}
+		return "", &locking.LockError{Op: "look at", Name: l.Name(), Err: err}
 	}
 	return owner, nil
 }
@@ -162,7 +162,7 @@ func (l *Lock) inspect(ctx context.Context, opName string) (inspection, error) {
 
 // IsLocked reports whether any owner holds the lock.
 func (l *Lock) IsLocked(ctx context.Context) (bool, error) {
-	i, err := l.inspect(ctx, "inspect")
+	i, err := l.inspect(ctx, "look at")
 	return i.held, err
 }
 
@@ -181,12 +181,12 @@ func (l *Lock) HoldCount(ctx context.Context) (int, error) {
 // RemainingTTL returns how long Redis keeps the lock unless it is renewed. It returns
 // ErrNotHeld if the lock is free, and 0 if the key has no TTL.
 func (l *Lock) RemainingTTL(ctx context.Context) (time.Duration, error) {
-	i, err := l.inspect(ctx, "inspect")
+	i, err := l.inspect(ctx, "look at")
 	if err != nil {
 		return 0, err
 	}
 	if !i.held {
-		return 0, &locking.LockError{Op: "inspect", Name: l.Name(), Err: locking.ErrNotHeld}
+		return 0, &locking.LockError{Op: "look at", Name: l.Name(), Err: locking.ErrNotHeld}
 	}
 	return max(i.ttl, 0), nil
 }
