@@ -54,7 +54,7 @@ func Lead(ctx context.Context, lock Lock, fn func(ctx context.Context, hold Hold
 			return err
 		}
 		if err != nil && (hold != nil || ctx.Err() == nil) {
-			group.Log(lock, "leader election or leader function failed", "lock", lock.Name(), "error", err)
+			group.Warn(lock, "leader election or leader function failed", "lock", lock.Name(), "error", err)
 		}
 		pause := time.NewTimer(reelectionDelay)
 		select {
@@ -79,7 +79,7 @@ func isOnlyContextError(ctx context.Context, err error) bool {
 // succeed.
 func isPermanent(lock Lock, err error) bool {
 	for _, permanent := range []error{
-		ErrClosed, ErrInvalidName, ErrInvalidDuration, ErrDeadlock, ErrLost, group.Impossible(lock),
+		ErrClosed, ErrInvalidName, ErrInvalidDuration, ErrDeadlock, ErrLost, group.ConfigError(lock),
 	} {
 		if permanent != nil && errors.Is(err, permanent) {
 			return true

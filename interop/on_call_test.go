@@ -136,7 +136,7 @@ func (c *caller) locks() {
 		if k.kind == "rw" {
 			c.must(holder, "unlock", lock)
 		} else {
-			c.says([]string{"unlock", name, "--owner", holder.owner()}, "was freed; Redisson "+c.java.id()+" had it")
+			c.says([]string{"unlock", name, "--owner", holder.owner()}, "was released (holder: Redisson "+c.java.id()+")")
 		}
 		<-got
 		c.must(waiter, "unlock", wanted)
@@ -158,9 +158,9 @@ func (c *caller) counters() {
 		kind, acquire, wait, release string
 		says                         []string
 	}{
-		{"semaphore", "acquire", "acquire", "release", []string{"  semaphore\n", "free     0\n", "holders  not known", "waiters  1\n"}},
-		{"permits", "acquire", "acquire", "", []string{"  semaphore\n", "free     0\n", "permit   ", "free in  ", "waiters  1\n"}},
-		{"latch", "", "await", "countDown", []string{"  latch\n", "to go    1\n", "waiters  1\n"}},
+		{"semaphore", "acquire", "acquire", "release", []string{"  semaphore\n", "free     0\n", "holders  unknown", "waiters  1\n"}},
+		{"permits", "acquire", "acquire", "", []string{"  semaphore\n", "free     0\n", "permit   ", "expires  ", "waiters  1\n"}},
+		{"latch", "", "await", "countDown", []string{"  latch\n", "count    1\n", "waiters  1\n"}},
 	} {
 		name := c.name(k.kind)
 		do := func(op string, lease time.Duration) {
@@ -173,7 +173,7 @@ func (c *caller) counters() {
 			}
 		}
 		do("set", 0)
-		c.says([]string{"show", name}, "1: a semaphore or a latch, or any other number")
+		c.says([]string{"show", name}, "integer 1: may be a semaphore or a latch")
 		if k.acquire != "" {
 			do(k.acquire, 10*time.Second) // a permit comes back then; a semaphore has no lease
 		}

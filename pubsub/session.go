@@ -128,7 +128,7 @@ func (s *session) checkHealth() time.Duration {
 		// unconfirmed forever.
 		s.end(fmt.Errorf("no reply to a command for %v", time.Since(s.lastReply).Round(time.Millisecond)))
 	case sinceLastFrame >= m.config.Silence:
-		s.end(fmt.Errorf("no answer from the server for %v", sinceLastFrame.Round(time.Millisecond)))
+		s.end(fmt.Errorf("no reply from the server for %v", sinceLastFrame.Round(time.Millisecond)))
 	case sinceLastFrame >= m.config.Silence/3 && !s.pinged:
 		s.pinged = true
 		s.enqueue(command{kind: ping})

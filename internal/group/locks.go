@@ -26,9 +26,9 @@ func Single(l locking.Lock) (*engine.Lock, error) {
 	return nil, fmt.Errorf(", a %T, is not supported: members must be locks created by holdfast", l)
 }
 
-// Impossible returns the configuration error that makes every call of l fail. It returns
+// ConfigError returns the configuration error that makes every call of l fail. It returns
 // nil if l is valid or was not created by holdfast.
-func Impossible(l locking.Lock) error {
+func ConfigError(l locking.Lock) error {
 	if g, _ := Of(l); g != nil {
 		return g.Err
 	}
@@ -38,9 +38,9 @@ func Impossible(l locking.Lock) error {
 	return nil
 }
 
-// Log logs a warning with the logger of l's client or, for a group, of its first member's
+// Warn logs a warning with the logger of l's client or, for a group, of its first member's
 // client. If there is no such client, it uses the default logger.
-func Log(l locking.Lock, message string, args ...any) {
+func Warn(l locking.Lock, message string, args ...any) {
 	single := engine.Single(l)
 	if g, _ := Of(l); g != nil && len(g.Parts) > 0 {
 		single = g.Parts[0].Members()[0]

@@ -92,7 +92,7 @@ func addTLSHint(url string, err error) error {
 	timedOut := errors.Is(err, context.DeadlineExceeded) || errors.As(err, &network) && network.Timeout()
 	switch {
 	case encrypted && (timedOut || errors.As(err, &notTLS)):
-		return fmt.Errorf("%w; maybe it does not speak TLS: then the URL begins with redis://", err)
+		return fmt.Errorf("%w; if the server does not support TLS, use redis://", err)
 	case !encrypted && (errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)):
 		return fmt.Errorf("%w; if the server requires TLS, use rediss://", err)
 	}

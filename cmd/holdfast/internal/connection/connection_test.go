@@ -20,8 +20,8 @@ func TestTLSOnOneSideIsSuspected(t *testing.T) {
 		{"redis://a", io.EOF, "use rediss://"},
 		{"redis://a", syscall.ECONNRESET, "use rediss://"},
 		{"redis://a", context.DeadlineExceeded, ""},
-		{"rediss://a", context.DeadlineExceeded, "begins with redis://"},
-		{"rediss://a", tls.RecordHeaderError{Msg: "not a handshake"}, "begins with redis://"},
+		{"rediss://a", context.DeadlineExceeded, "use redis://"},
+		{"rediss://a", tls.RecordHeaderError{Msg: "not a handshake"}, "use redis://"},
 		{"rediss://a", syscall.ECONNREFUSED, ""},
 		{"rediss://a", &tls.CertificateVerificationError{Err: errors.New("unknown authority")}, ""},
 	} {

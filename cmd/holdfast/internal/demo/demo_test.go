@@ -164,7 +164,7 @@ func TestAServerThatIsNotThere(t *testing.T) {
 		{"refuses", "redis://me:s3cret@" + closed + "/1", "redis://***@" + closed + "/1"},
 		{"refuses, cluster", "redis://me:s3cret@" + closed + "," + closed, "redis://***@" + closed + "," + closed},
 		{"hangs", "redis://:s3cret@" + silent.Addr().String(), "redis://***@" + silent.Addr().String()},
-		{"TLS to a server without", "rediss://:s3cret@" + inTheClear.Addr(), "maybe it does not speak TLS: then the URL begins with redis://"},
+		{"TLS to a server without", "rediss://:s3cret@" + inTheClear.Addr(), "if the server does not support TLS, use redis://"},
 		{"no URL", "redis://:s3cret@lo calhost", "redis://***@lo calhost"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
