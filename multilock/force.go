@@ -62,7 +62,7 @@ type forceStep struct {
 func forceAnyOwner(ctx context.Context, batch []*engine.Lock) forceStep {
 	targets := make([]engine.ForceTarget, len(batch))
 	for i, l := range batch {
-		targets[i] = engine.ForceTarget{Lock: l, Whoever: true}
+		targets[i] = engine.ForceTarget{Lock: l, AnyOwner: true}
 	}
 	return forceTargets(ctx, targets)
 }

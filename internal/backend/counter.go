@@ -14,35 +14,35 @@ type PendingCounter struct {
 }
 
 // Add registers an operation.
-func (t *PendingCounter) Add() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.n++
+func (c *PendingCounter) Add() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.n++
 }
 
 // Remove records that an operation has finished.
-func (t *PendingCounter) Remove() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.n--
-	if t.n == 0 && t.zero != nil {
-		close(t.zero)
-		t.zero = nil
+func (c *PendingCounter) Remove() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.n--
+	if c.n == 0 && c.zero != nil {
+		close(c.zero)
+		c.zero = nil
 	}
 }
 
 // wait reports whether the count reached zero within timeout.
-func (t *PendingCounter) wait(timeout time.Duration) bool {
-	t.mu.Lock()
-	if t.n == 0 {
-		t.mu.Unlock()
+func (c *PendingCounter) wait(timeout time.Duration) bool {
+	c.mu.Lock()
+	if c.n == 0 {
+		c.mu.Unlock()
 		return true
 	}
-	if t.zero == nil {
-		t.zero = make(chan struct{})
+	if c.zero == nil {
+		c.zero = make(chan struct{})
 	}
-	zero := t.zero
-	t.mu.Unlock()
+	zero := c.zero
+	c.mu.Unlock()
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	select {

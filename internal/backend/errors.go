@@ -32,8 +32,8 @@ func WithContextError(ctx context.Context, err error) error {
 	timedOut := errors.Is(ctx.Err(), context.DeadlineExceeded)
 	if errors.Is(err, locking.ErrNotAcquired) {
 		detail := ""
-		if t := (busyError{}); errors.As(err, &t) {
-			detail = ", " + t.String()
+		if e := (busyError{}); errors.As(err, &e) {
+			detail = ", " + e.String()
 		}
 		err = fmt.Errorf("%w while another owner has the lock%s", ContextError(ctx), detail)
 		if timedOut {
@@ -59,16 +59,16 @@ func BusyError(until time.Time) error {
 
 type busyError struct{ remaining time.Duration }
 
-func (t busyError) Error() string { return fmt.Sprintf("%v, %s", locking.ErrNotAcquired, t.String()) }
-func (t busyError) Unwrap() error { return locking.ErrNotAcquired }
+func (e busyError) Error() string { return fmt.Sprintf("%v, %s", locking.ErrNotAcquired, e.String()) }
+func (e busyError) Unwrap() error { return locking.ErrNotAcquired }
 
 // String describes the remaining lease, rounded for readability, as in 19.9s or 250ms.
-func (t busyError) String() string {
+func (e busyError) String() string {
 	unit := 100 * time.Millisecond
-	if t.remaining < time.Second {
+	if e.remaining < time.Second {
 		unit = time.Millisecond
 	}
-	return fmt.Sprintf("the holder's lease has %v left", max(t.remaining.Round(unit), unit))
+	return fmt.Sprintf("the holder's lease has %v left", max(e.remaining.Round(unit), unit))
 }
 
 // PublicError converts a Redis or network error to the error that callers see. Errors

@@ -40,16 +40,16 @@ type Result struct {
 
 // ForMember returns the result for the member at index of a script.Atomic operation with
 // n members. Only Unconfirmed changes: each attempt then refers to that member.
-func (x Result) ForMember(index, n int) Result {
-	if n == 1 || len(x.Unconfirmed) == 0 {
-		return x
+func (r Result) ForMember(index, n int) Result {
+	if n == 1 || len(r.Unconfirmed) == 0 {
+		return r
 	}
-	attempts := make([]Attempt, len(x.Unconfirmed))
-	for i, c := range x.Unconfirmed {
-		attempts[i] = Attempt{Call: c.Call, Index: index, Members: n}
+	attempts := make([]Attempt, len(r.Unconfirmed))
+	for i, a := range r.Unconfirmed {
+		attempts[i] = Attempt{Call: a.Call, Index: index, Members: n}
 	}
-	x.Unconfirmed = attempts
-	return x
+	r.Unconfirmed = attempts
+	return r
 }
 
 // An Attempt is one transmission of an operation. If Members is 0, Index is the position
@@ -62,18 +62,18 @@ type Attempt struct {
 }
 
 // Reply returns the reply to the attempt. It may be called only after Call is done.
-func (c Attempt) Reply() script.Reply {
-	replies := c.Call.Replies
-	if c.Members == 0 {
-		return replies[c.Index]
+func (a Attempt) Reply() script.Reply {
+	replies := a.Call.Replies
+	if a.Members == 0 {
+		return replies[a.Index]
 	}
-	return replies[0].Split(c.Members)[c.Index]
+	return replies[0].Split(a.Members)[a.Index]
 }
 
 // HasOutcome reports whether the attempt has finished and it is known whether Redis
 // executed it.
-func (c Attempt) HasOutcome() bool {
-	return IsDone(c.Call) && script.ClassOf(c.Reply().Err) != script.Unknown
+func (a Attempt) HasOutcome() bool {
+	return IsDone(a.Call) && script.ClassOf(a.Reply().Err) != script.Unknown
 }
 
 // Exec sends ops as one call and waits for the reply until ctx is done, stop is closed or
@@ -186,10 +186,10 @@ func (b *Backend) resend(hookCtx context.Context, ops []script.Op, done chan<- s
 
 // Collect returns the current result of calls, which are attempts of the same operations,
 // without waiting. It withdraws the attempts that have not been sent yet.
-func Collect(calls ...*script.Call) (x Result) {
+func Collect(calls ...*script.Call) (r Result) {
 	replied := indexOfReply(calls)
 	if replied >= 0 {
-		x.Replies, x.Sent = calls[replied].Replies, calls[replied].Sent
+		r.Replies, r.Sent = calls[replied].Replies, calls[replied].Sent
 	}
 	var notSentErr error // the error of an attempt that was not executed
 	for i, call := range calls {
@@ -202,28 +202,28 @@ func Collect(calls ...*script.Call) (x Result) {
 		case class == script.NotExecuted:
 			notSentErr = call.Replies[0].Err
 		case !call.Withdraw():
-			x.Unconfirmed = append(x.Unconfirmed, Attempt{Call: call})
+			r.Unconfirmed = append(r.Unconfirmed, Attempt{Call: call})
 		}
 	}
 	switch {
 	case replied >= 0:
-	case len(x.Unconfirmed) > 0:
-		x.Replies = []script.Reply{{Err: x.noReplyError()}}
+	case len(r.Unconfirmed) > 0:
+		r.Replies = []script.Reply{{Err: r.noReplyError()}}
 	default:
 		if notSentErr == nil {
 			notSentErr = ErrNoReply
 		}
-		x.Replies = []script.Reply{{Err: notSent{notSentErr}}}
+		r.Replies = []script.Reply{{Err: notSent{notSentErr}}}
 	}
-	return x
+	return r
 }
 
 // noReplyError returns the error for a result without a reply. That is the network error
 // of the latest attempt that failed, or ErrNoReply if all are still in flight.
-func (x Result) noReplyError() error {
-	for _, c := range slices.Backward(x.Unconfirmed) {
-		if IsDone(c.Call) {
-			return c.Call.Replies[0].Err
+func (r Result) noReplyError() error {
+	for _, a := range slices.Backward(r.Unconfirmed) {
+		if IsDone(a.Call) {
+			return a.Call.Replies[0].Err
 		}
 	}
 	return ErrNoReply

@@ -44,51 +44,51 @@ type logRecord struct {
 
 const logInterval = 5 * time.Second
 
-func (s *logThrottle) log(b *Backend, msg string, args ...any) {
-	s.mu.Lock()
+func (t *logThrottle) log(b *Backend, msg string, args ...any) {
+	t.mu.Lock()
 	now := time.Now()
-	if s.deferred == nil && !now.Before(s.next) {
-		s.next = now.Add(logInterval)
-		s.mu.Unlock()
+	if t.deferred == nil && !now.Before(t.next) {
+		t.next = now.Add(logInterval)
+		t.mu.Unlock()
 		b.Warn(msg, args...) // outside the mutex, because the logger may be slow
 		return
 	}
-	defer s.mu.Unlock()
+	defer t.mu.Unlock()
 	switch {
-	case s.deferred != nil:
-		s.deferred = &logRecord{msg, args, s.deferred.skipped + 1}
-	case !s.closed:
-		s.deferred = &logRecord{msg: msg, args: args}
-		s.writing.Add(1)
+	case t.deferred != nil:
+		t.deferred = &logRecord{msg, args, t.deferred.skipped + 1}
+	case !t.closed:
+		t.deferred = &logRecord{msg: msg, args: args}
+		t.writing.Add(1)
 		// close stops the timer.
-		s.timer = time.AfterFunc(s.next.Sub(now), func() { s.flush(b) })
+		t.timer = time.AfterFunc(t.next.Sub(now), func() { t.flush(b) })
 	}
 }
 
-func (s *logThrottle) flush(b *Backend) {
-	defer s.writing.Done()
-	s.mu.Lock()
-	l := s.deferred
-	s.deferred, s.next = nil, time.Now().Add(logInterval)
-	s.mu.Unlock()
-	if l.skipped > 0 {
-		l.args = append(l.args, "skipped", l.skipped)
+func (t *logThrottle) flush(b *Backend) {
+	defer t.writing.Done()
+	t.mu.Lock()
+	record := t.deferred
+	t.deferred, t.next = nil, time.Now().Add(logInterval)
+	t.mu.Unlock()
+	if record.skipped > 0 {
+		record.args = append(record.args, "skipped", record.skipped)
 	}
-	b.Warn(l.msg, l.args...)
+	b.Warn(record.msg, record.args...)
 }
 
 // close logs the deferred record if flush is set, and otherwise drops it. It also waits
 // for a record that the timer is already logging.
-func (s *logThrottle) close(b *Backend, flush bool) {
-	s.mu.Lock()
-	s.closed = true
-	pending := s.timer != nil && s.timer.Stop()
-	s.mu.Unlock()
+func (t *logThrottle) close(b *Backend, flush bool) {
+	t.mu.Lock()
+	t.closed = true
+	pending := t.timer != nil && t.timer.Stop()
+	t.mu.Unlock()
 	switch {
 	case pending && flush:
-		s.flush(b)
+		t.flush(b)
 	case pending:
-		s.writing.Done()
+		t.writing.Done()
 	}
-	s.writing.Wait()
+	t.writing.Wait()
 }

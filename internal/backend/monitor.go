@@ -41,62 +41,62 @@ func (b *Backend) ScheduleScan() {
 	}
 }
 
-func (a *scanScheduler) schedule(d time.Duration) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.closed || a.monitor == nil || !a.scheduled.CompareAndSwap(false, true) {
+func (s *scanScheduler) schedule(d time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed || s.monitor == nil || !s.scheduled.CompareAndSwap(false, true) {
 		return
 	}
-	a.resetTimer(d)
+	s.resetTimer(d)
 }
 
-// resetTimer sets the timer for the next scan. a.scheduled must be true, and a.mu must be
+// resetTimer sets the timer for the next scan. s.scheduled must be true, and s.mu must be
 // held.
-func (a *scanScheduler) resetTimer(d time.Duration) {
-	if a.timer == nil {
-		a.timer = time.AfterFunc(d, a.scan) // stopped by close
+func (s *scanScheduler) resetTimer(d time.Duration) {
+	if s.timer == nil {
+		s.timer = time.AfterFunc(d, s.scan) // stopped by close
 	} else {
-		a.timer.Reset(d)
+		s.timer.Reset(d)
 	}
 }
 
-func (a *scanScheduler) scan() {
-	a.mu.Lock()
-	if a.closed {
-		a.mu.Unlock()
+func (s *scanScheduler) scan() {
+	s.mu.Lock()
+	if s.closed {
+		s.mu.Unlock()
 		return
 	}
-	a.running.Add(1)
-	a.mu.Unlock()
-	defer a.running.Done()
-	next := a.monitor.Scan()
+	s.running.Add(1)
+	s.mu.Unlock()
+	defer s.running.Done()
+	next := s.monitor.Scan()
 	if next == 0 {
 		// A caller may have registered a hold after the scan above, seen that scheduled
 		// was still true, and scheduled nothing. So clear the flag and scan again. The
 		// second scan finds such a hold, and later callers schedule a scan themselves.
-		a.scheduled.Store(false)
-		if next = a.monitor.Scan(); next == 0 || !a.scheduled.CompareAndSwap(false, true) {
+		s.scheduled.Store(false)
+		if next = s.monitor.Scan(); next == 0 || !s.scheduled.CompareAndSwap(false, true) {
 			return
 		}
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if !a.closed {
-		a.resetTimer(next)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.closed {
+		s.resetTimer(next)
 	}
 }
 
 // close cancels future scans, waits for a running one, and stops the monitor.
-func (a *scanScheduler) close() {
-	a.mu.Lock()
-	closed := a.closed
-	a.closed = true
-	if a.timer != nil {
-		a.timer.Stop()
+func (s *scanScheduler) close() {
+	s.mu.Lock()
+	closed := s.closed
+	s.closed = true
+	if s.timer != nil {
+		s.timer.Stop()
 	}
-	a.mu.Unlock()
-	a.running.Wait()
-	if !closed && a.monitor != nil {
-		a.monitor.Stop()
+	s.mu.Unlock()
+	s.running.Wait()
+	if !closed && s.monitor != nil {
+		s.monitor.Stop()
 	}
 }

@@ -35,60 +35,60 @@ type RetryState struct {
 const logWaitFailureAfter = time.Second
 
 // RecordBusy records that another owner holds the lock, and resets the backoff.
-func (q *RetryState) RecordBusy() {
-	q.backOff = LazyBackOff{}
-	q.busyAt, q.lastErr = time.Now(), nil
+func (s *RetryState) RecordBusy() {
+	s.backOff = LazyBackOff{}
+	s.busyAt, s.lastErr = time.Now(), nil
 }
 
 // RecordError records the error of a try. interrupted means that the end of the wait cut
 // the try short. Such an error says less than an earlier error or a recent busy reply, so
 // it does not replace them. It does replace a stale busy reply, which can occur because a
 // caller makes no tries while it is behind others in the local wait queue.
-func (q *RetryState) RecordError(err error, interrupted bool) {
-	if interrupted && (IsRecent(q.busyAt) || q.lastErr != nil) {
+func (s *RetryState) RecordError(err error, interrupted bool) {
+	if interrupted && (IsRecent(s.busyAt) || s.lastErr != nil) {
 		return
 	}
-	q.busyAt = time.Time{}
-	if q.lastErr == nil {
-		q.failingSince = q.LastTry
+	s.busyAt = time.Time{}
+	if s.lastErr == nil {
+		s.failingSince = s.LastTry
 	}
-	if q.lastErr == nil || !errors.Is(err, ErrNoReply) {
-		q.lastErr = err
+	if s.lastErr == nil || !errors.Is(err, ErrNoReply) {
+		s.lastErr = err
 	}
 }
 
 // WaitToRetry records err and sleeps for the next backoff delay. It returns false if the
 // caller must not retry, because the policy has stopped, wait is done or Stop is closed.
-func (q *RetryState) WaitToRetry(wait context.Context, err error) bool {
+func (s *RetryState) WaitToRetry(wait context.Context, err error) bool {
 	waitEnded := wait.Err() != nil
-	q.RecordError(err, waitEnded)
-	pause := q.backOff.Next(q.Backend.Retry)
+	s.RecordError(err, waitEnded)
+	pause := s.backOff.Next(s.Backend.Retry)
 	if !waitEnded && pause != backoff.Stop {
-		q.LogIfProlonged(pause)
+		s.LogIfProlonged(pause)
 	}
-	stop := q.Stop
+	stop := s.Stop
 	if stop == nil {
-		stop = q.Backend.Closed
+		stop = s.Backend.Closed
 	}
-	return q.Backend.Sleep(wait, pause, stop)
+	return s.Backend.Sleep(wait, pause, stop)
 }
 
 // LogIfProlonged logs the latest error if the tries will have been failing for
 // logWaitFailureAfter by the end of pause.
-func (q *RetryState) LogIfProlonged(pause time.Duration) {
-	if q.lastErr != nil && time.Since(q.failingSince)+pause >= logWaitFailureAfter && q.Backend.Running.Err() == nil {
-		q.Backend.LogWaitFailure(q.Lock, q.lastErr)
+func (s *RetryState) LogIfProlonged(pause time.Duration) {
+	if s.lastErr != nil && time.Since(s.failingSince)+pause >= logWaitFailureAfter && s.Backend.Running.Err() == nil {
+		s.Backend.LogWaitFailure(s.Lock, s.lastErr)
 	}
 }
 
 // LastOutcome reports whether the latest recorded try found the lock busy, and otherwise
 // returns the recorded error, if any.
-func (q *RetryState) LastOutcome() (busy bool, err error) { return !q.busyAt.IsZero(), q.lastErr }
+func (s *RetryState) LastOutcome() (busy bool, err error) { return !s.busyAt.IsZero(), s.lastErr }
 
 // LastError returns the recorded error, or fallback if there is none.
-func (q *RetryState) LastError(fallback error) error {
-	if q.lastErr != nil {
-		return q.lastErr
+func (s *RetryState) LastError(fallback error) error {
+	if s.lastErr != nil {
+		return s.lastErr
 	}
 	return fallback
 }
@@ -96,7 +96,8 @@ func (q *RetryState) LastError(fallback error) error {
 // Limits on the time between two tries of a waiting caller.
 const (
 	// FallbackPollInterval is the longest time between tries, regardless of the holder's
-	// lease and of notifications.
+	// lease and of notifications. A fair lock's waiter renews its queue entry at least
+	// this often instead. It does not limit the policy of WithPolling.
 	FallbackPollInterval = 5 * time.Second
 	// MinPollInterval keeps a remaining lease of 0 ms from causing a busy loop.
 	MinPollInterval = 10 * time.Millisecond

@@ -85,32 +85,32 @@ const (
 
 // sendHello sends HELLO. It returns an error only if the server did not reply, is
 // temporarily unavailable or rejected the credentials.
-func sendHello(ctx context.Context, rdb redis.UniversalClient) (g helloReply, err error) {
+func sendHello(ctx context.Context, rdb redis.UniversalClient) (h helloReply, err error) {
 	reply, err := rdb.Do(ctx, "HELLO").Result()
 	switch reply := reply.(type) {
 	case map[any]any: // RESP3
 		for name, value := range reply {
-			g.setField(name, value)
+			h.setField(name, value)
 		}
 	case []any: // RESP2
 		for i := 0; i+1 < len(reply); i += 2 {
-			g.setField(reply[i], reply[i+1])
+			h.setField(reply[i], reply[i+1])
 		}
 	}
 	if script.ClassOf(err) == script.Refused &&
 		!redis.HasErrorPrefix(err, "NOAUTH") && !redis.HasErrorPrefix(err, "WRONGPASS") {
 		return helloReply{}, nil // the server does not support HELLO
 	}
-	return g, err
+	return h, err
 }
 
-func (g *helloReply) setField(name, value any) {
+func (h *helloReply) setField(name, value any) {
 	text, _ := value.(string)
 	switch name {
 	case "mode":
-		g.mode = text
+		h.mode = text
 	case "role":
-		g.role = text
+		h.role = text
 	}
 }
 

@@ -430,7 +430,7 @@ func ReleaseUnused(waitCtx context.Context, claims []*Claim) {
 	}
 	waitCtx, cancel := context.WithCancel(waitCtx)
 	defer cancel()
-	// Stop waiting if the client is closed. The caller's waitCtx covers that only when
+	// Stop waiting if the client is closed. The caller cancels waitCtx on Close only if
 	// the locks belong to several clients.
 	defer claims[0].Lock.OnClose(cancel)()
 	holding.ReleaseUnused(waitCtx, holds)

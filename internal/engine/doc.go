@@ -3,6 +3,10 @@
 // its pub/sub channel. Package holding takes over once a lock is acquired (renewal,
 // unlock, loss), and package backend has the state that all locks of a client share.
 //
+// In this package an attempt is one iteration of the wait loop, and a send is one
+// transmission of its command. Packages backend and holding call these a try and an
+// attempt (see [backend.Attempt]).
+//
 // # A Lock call
 //
 // [Lock.Lock] keeps the state of the call in an acquisition and runs these steps:
@@ -44,10 +48,12 @@
 //  2. If no reply granted the lock, initialAcquire.handleReply passes those sends to
 //     [holding.Owner.StartRollback] and drops the owner. The next attempt uses a new
 //     owner ID, so the rollback can never release a lock that a later attempt acquires.
-//  3. The watchdog sends the rollback's release in the background (rollback.Renewal in
-//     package holding). The release may overtake the acquire, so "not held" does not end
-//     the rollback while an acquire may still arrive (rollback.Renewed). The release is
-//     repeated until nothing can be left, and for one lease at most.
+//  3. The watchdog sends the rollback's release in the background. It schedules rollbacks
+//     like leases, so in package holding rollback.Renewal builds the release and
+//     rollback.Renewed handles its reply. The release may overtake the acquire, so "not
+//     held" does not end the rollback while an acquire may still arrive. The release is
+//     repeated until nothing can be left, and for one lease at most. An acquire that
+//     arrives even later blocks the lock for its lease, but no caller trusts it.
 //  4. If a duplicate did grant the lock, the call succeeds, but an unconfirmed send could
 //     take the lock again after Unlock. handleReply records these sends with
 //     [holding.Owner.TrackUnconfirmed]. They are rolled back when the owner ends, and
@@ -59,14 +65,15 @@
 //
 // # Local handoff
 //
-// An Unlock can pass a plain lock directly to a waiter of the same client, without a
-// round trip to Redis:
+// An Unlock can pass an RLock ([holding.ExclusiveHandoff]) directly to a waiter of the
+// same client, without a round trip to Redis:
 //
 //  1. joinLocalQueue registers the acquisition as a possible successor, unless the call
 //     has a fixed lease or a minimum hold time or acquires several locks.
 //  2. The head of the queue accepts a handoff only while it has no acquire in flight.
 //     localWaiter.sleep calls waitline.Queues.EnableHandoff and blocks on the waiter's
-//     Handoff channel.
+//     Handoff channel. If the lock is known to be busy, waitline.Queues.Leave enables
+//     the handoff for the next head even before that goroutine has woken up.
 //  3. [holding.Hold.Unlock] calls Hold.handOff. If the hold qualifies, which it does for
 //     at most [holding.HandoffWindow] after Redis granted the lock, handOff calls
 //     waitline.Queues.HandOff. That chooses the head and calls acquisition.AcceptHandoff,

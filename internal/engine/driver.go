@@ -122,7 +122,8 @@ type FairQueueDriver interface {
 	//	3  the owner's position in the queue (1 is the head, 0 is not queued)
 	//	4  the length of the queue
 	//	5  the value of QueueEntry.Mixed for the next call
-	//	6  1 if this call determined the owner's position in the order
+	//	6  1 if this call fixed the owner's place in the FIFO order, which elements 2
+	//	   and 3 then describe (see holding.Owner.AcquireData)
 	//
 	// The script's Rollback variant notifies the next waiter, because the owner itself
 	// may have been the head of the queue.

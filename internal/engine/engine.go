@@ -30,7 +30,7 @@ type Config struct {
 	Logger        *slog.Logger
 	Key           func(name string) string // maps a name to its Redis key
 	Name          string                   // client name for operators; may be empty
-	NoClientInfo  bool                     // disables package presence
+	NoClientInfo  bool                     // no client info or force-unlock listener
 }
 
 // An Engine creates the locks of one client, of all lock types. It is safe for concurrent

@@ -10,17 +10,17 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
-// A ForceTarget is a lock to force-unlock. If Whoever is true, the lock is released
+// A ForceTarget is a lock to force-unlock. If AnyOwner is true, the lock is released
 // regardless of its owner. Otherwise it is released only if Owner holds it.
 type ForceTarget struct {
-	Lock    *Lock
-	Owner   string
-	Whoever bool
+	Lock     *Lock
+	Owner    string
+	AnyOwner bool
 }
 
 // HoldersOf looks up the current owners of locks and returns targets that force-unlock
 // only those owners. The locks must be able to share a call (see [Lock.CanShareCall]).
-// Free locks are omitted. A target has Whoever set if the user lacks the ACL permission
+// Free locks are omitted. A target has AnyOwner set if the user lacks the ACL permission
 // to read the owner, or if it is a read lock, whose readers are all released together.
 //
 // Naming the owner matters for locks on several servers, which are force-unlocked one
@@ -68,7 +68,7 @@ func ForceUnlock(ctx context.Context, targets ...ForceTarget) (freed []bool, err
 		ops := make([]script.Op, len(targets))
 		for i, t := range targets {
 			d, key := t.Lock.lockDriver, t.Lock.resource.Key
-			if t.Whoever {
+			if t.AnyOwner {
 				ops[i] = d.Force(key, publish)
 			} else {
 				ops[i] = d.ForceOwner(key, t.Owner, publish)
@@ -104,7 +104,7 @@ func (l *Lock) parseForceReply(reply script.Reply) (bool, error) {
 
 // ForceUnlock releases the lock regardless of its owner and reports whether it was held.
 func (l *Lock) ForceUnlock(ctx context.Context) (bool, error) {
-	return ForceTarget{Lock: l, Whoever: true}.forceUnlock(ctx)
+	return ForceTarget{Lock: l, AnyOwner: true}.forceUnlock(ctx)
 }
 
 // ForceUnlockOwner releases the lock if owner holds it and reports whether it did.

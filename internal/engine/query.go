@@ -74,8 +74,8 @@ func (l *Lock) execBatch(
 }
 
 // isFinal reports whether a reply is a success or an error that a retry cannot fix.
-func isFinal(a script.Reply) bool {
-	class := backend.ClassOf(a.Err)
+func isFinal(reply script.Reply) bool {
+	class := backend.ClassOf(reply.Err)
 	return class == script.OK || class == script.Refused
 }
 

@@ -130,8 +130,8 @@ func (r *initialAcquire) handleReply(reply script.Reply, result backend.Result) 
 		}
 		return busyUntil, nil
 	}
-	// A malformed reply also counts as an unknown outcome. A writer rolls back after any
-	// error, because an earlier attempt may have left its marker.
+	// A malformed reply also counts as an unknown outcome. A waiting writer rolls back
+	// after any error, because an earlier attempt may have left its marker.
 	if len(result.Unconfirmed) > 0 || backend.ClassOf(err) == script.Unknown || err != nil && r.leavesMarker() {
 		unconfirmed := result.Unconfirmed
 		if r.leavesMarker() {
@@ -157,8 +157,8 @@ func (r *initialAcquire) handleReply(reply script.Reply, result backend.Result) 
 		} else {
 			r.a.keyHasNoTTL = v[1] == noTTL
 		}
-		// The time in the reply is the holder's lease only if the fair queue is empty and
-		// the reply is not about priority for a waiting writer.
+		// The time in the reply is the holder's TTL, unless the fair queue has waiters or
+		// the caller is a reader that must yield to a waiting writer.
 		isHolderTTL := len(reply.Values) == 2 || len(reply.Values) == queueReplyLen && reply.Values[4] == int64(0)
 		if v[1] > 0 && isHolderTTL && r.a.lock.resource.Sharing != holding.Counted {
 			r.a.holderExpiry = busyUntil

@@ -178,7 +178,7 @@ func (w *fairWaiter) recordState(v []int64, sent time.Time) {
 }
 
 // Activity describes the wait for the client info. Package presence calls it.
-func (w *fairWaiter) Activity() (l holding.Activity, ok bool) {
+func (w *fairWaiter) Activity() (activity holding.Activity, ok bool) {
 	return holding.Activity{Key: w.o.Key, Owner: w.o.ID, Since: w.began, Waits: true}, true
 }
 

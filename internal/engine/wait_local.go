@@ -85,10 +85,11 @@ func (w *localWaiter) waitUntilHead() {
 //go:noinline
 func (w *localWaiter) waitError() error { return w.a.waitError(w.lastOutcome()) }
 
-// handleReply also records the result in the queue, for the waiters behind this one. If
-// the lock is now held exclusively, the next head starts by sleeping instead of sending
-// an acquire. It cannot miss the release, because a wake-up that arrives after this reply
-// stays pending on the queue's subscription.
+// handleReply extends initialAcquire.handleReply by recording the result in the queue,
+// for the waiters behind this one. If the lock is now held exclusively, the next head
+// starts by sleeping instead of sending an acquire. It cannot miss the release: a wake-up
+// that arrives after this reply stays pending on the queue's subscription, and if the
+// queue has not subscribed yet, the confirmation causes an attempt.
 func (w *localWaiter) handleReply(reply script.Reply, result backend.Result) (busyUntil time.Time, err error) {
 	queue, queues, sharing := w.entry.Queue, &w.a.WaitQueues, w.a.lock.resource.Sharing
 	busyUntil, err = w.initialAcquire.handleReply(reply, result)
@@ -173,9 +174,9 @@ func (w *localWaiter) await() (*holding.Hold, error) {
 		return nil, err // leave releases a hold that was handed off too late
 	}
 	if w.entry.Queue.BusyUntil.IsZero() {
-		// A wake-up coincided with the handoff, and the next head has to follow it up
-		// with an attempt. Delay that attempt while further handoffs are possible,
-		// because a head cannot accept one during an attempt.
+		// A wake-up coincided with the handoff, so an attempt is due, and the next head
+		// will make it. Delay that attempt while further handoffs are possible, because a
+		// head cannot accept one during an attempt.
 		w.entry.Queue.BusyUntil = time.Now().Add(holding.HandoffWindow)
 	}
 	w.a.span.Event(tracing.EventHandOver)

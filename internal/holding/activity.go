@@ -21,20 +21,20 @@ type Activity struct {
 }
 
 // Activity describes the owner's hold. ok is false if it has none.
-func (o *Owner) Activity() (l Activity, ok bool) {
+func (o *Owner) Activity() (activity Activity, ok bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.endCause != nil || len(o.holds) == 0 {
 		return Activity{}, false
 	}
-	l = Activity{
+	activity = Activity{
 		Name: o.Name, Kind: o.Driver.Kind(), Key: o.Key, Owner: o.ID,
 		Since: epoch.Add(o.holds[0].sent), Lease: o.lease, Polling: o.Polling,
 	}
 	if o.wantsRenewal(time.Now()) {
-		l.Lease = o.renewalLease()
+		activity.Lease = o.renewalLease()
 	}
-	return l, true
+	return activity, true
 }
 
 // VerifyHeld checks in the background whether the owner still holds the lock. It is

@@ -7,6 +7,9 @@
 //	release    one Unlock in progress
 //	rollback   removes, in the background, what an owner may have left in Redis
 //
+// An attempt is one transmission of a command ([backend.Attempt]). A try is one iteration
+// of the caller's wait loop, and may consist of several duplicate attempts.
+//
 // # The trust window
 //
 //	trusted until = send time of the confirmed acquire or renewal + lease - margin
@@ -47,12 +50,13 @@
 // These invariants come from model checking (docs/internals/verification.md). Breaking
 // one either violates mutual exclusion or leaves a lock behind.
 //
-//  1. An owner has at most one acquire or release in flight (Owner.Reserve). A release
-//     carries the remaining hold count, and after the final release the owner ID is
-//     never used again. A successor inherits the ID only if no release has been or will
-//     be sent for it (canHandOff). There is one exception: an Unlock that stops waiting,
-//     because it timed out or a quorum is already released, unreserves the owner with
-//     its release in flight. A rollback follows it and sends the current count.
+//  1. An owner has at most one acquire or release in flight (Owner.Reserve). The
+//     exception is an Unlock that stops waiting, because it timed out or a quorum is
+//     already released. It unreserves the owner with its release in flight, and a
+//     rollback follows and sends the current count. A release carries the remaining hold
+//     count, and after the final release the owner ID is never used again. A successor
+//     inherits the ID only if no final release or rollback has been or will be sent for
+//     the previous owner (canHandOff).
 //
 //  2. All duplicate attempts of one acquire use the same owner; a different owner would
 //     find the lock taken by the first attempt. A reply to any attempt is the result.
@@ -66,14 +70,15 @@
 //
 //  3. An acquire that may have been executed is rolled back: an initial acquire to count
 //     0, a reentrant one to the current count. StatusNotHeld does not end the rollback
-//     while the acquire may still arrive. One lease does.
+//     while the acquire may still arrive. In that case it ends after one lease.
 //
 //  4. The trust window counts from the send time of the attempt that got the reply, and
 //     never shrinks. Replies about holds that have ended are ignored.
 //
 //  5. StatusNotHeld in reply to a non-final release is a loss. For the final release it
-//     is a loss if no earlier attempt can have run, or if Unlock was called after the
-//     trust window (release.notHeldMeansLost).
+//     is a loss if Unlock was called after the trust window, or if the reply came within
+//     the window and neither an earlier attempt nor a rollback can have removed the lock
+//     (release.notHeldMeansLost).
 //
 //  6. An expired hold is no longer renewed and is released in the background. If it has
 //     a fixed lease, others may rely on that, so the release waits for the end of the

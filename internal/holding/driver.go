@@ -26,7 +26,11 @@ type Driver interface {
 	// types.
 	Side() waitline.Side
 
+	// Renew makes the lock last for at least lease if owner holds it.
 	Renew(key, owner string, lease time.Duration) script.Op
+	// Release sets the owner's hold count to after, and removes the owner at 0. The count
+	// is absolute, which makes Release idempotent. publish is the command that notifies
+	// waiters; see backend.PublishMode.
 	Release(key, owner string, after int, publish string) script.Op
 }
 
@@ -35,10 +39,10 @@ type Driver interface {
 type TransferDriver interface {
 	Driver
 	// PassOn atomically moves the lock from owner to id, so the lock is never free in
-	// between. The resulting TTL is at most lease or, if least is set, at least lease.
+	// between. The resulting TTL is at most lease or, if atLeast is set, at least lease.
 	// PassOn is idempotent. It replies {StatusOK, PassedOn}, or {StatusNotHeld, 0} if
 	// neither owner nor id holds the lock.
-	PassOn(key, owner, id string, lease time.Duration, least bool, publish string) script.Op
+	PassOn(key, owner, id string, lease time.Duration, atLeast bool, publish string) script.Op
 }
 
 // An OwnerIDDriver is a Driver that decorates the owner IDs that it stores in Redis.

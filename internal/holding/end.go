@@ -40,9 +40,9 @@ var EndErrors = [...]error{
 	Closed:   locking.ErrClosed,
 }
 
-// End ends the hold without an Unlock. The owner's other holds continue. If this was the
-// last hold and it is released, the owner ends too, and an attempt to reenter it gets the
-// reason's error.
+// End ends the hold without an Unlock. The owner's other holds continue. Unlocked and
+// Lost release the hold in the background. If it was the last one, the owner then ends
+// too, and an attempt to reenter it gets the reason's error.
 func (h *Hold) End(reason EndReason) {
 	o := h.owner
 	if reason == Unlocked || reason == Lost {
@@ -96,8 +96,8 @@ func (o *Owner) end(reason EndReason, now time.Time) (ended []*Hold) {
 		return nil
 	}
 	o.endCause = EndErrors[reason]
-	inner := len(o.holds) > 0 // other holds remain besides o.releasing
-	var kept []*Hold          // holds whose fixed lease has not expired
+	hasOtherHolds := len(o.holds) > 0 // besides o.releasing
+	var unexpired []*Hold             // holds whose fixed lease has not expired
 	ended = o.holds[:0]
 	for _, h := range o.holds {
 		if h.minHoldUntil != 0 {
@@ -106,27 +106,28 @@ func (o *Owner) end(reason EndReason, now time.Time) (ended []*Hold) {
 		if reason == Expired {
 			h.expired = !h.leaseEnd.IsZero()
 			if now.Before(h.leaseEnd) {
-				kept = append(kept, h)
+				unexpired = append(unexpired, h)
 			}
 		}
 		if h.lifecycle.End(o.endCause) {
 			ended = append(ended, h)
 		}
 	}
-	if o.holds = kept; len(kept) > 0 {
+	if o.holds = unexpired; len(unexpired) > 0 {
 		o.schedule()
 	} else {
 		o.Watchdog.Remove(&o.entry)
 	}
-	if l := o.releasing; l != nil {
+	if h := o.releasing; h != nil {
 		cause := o.endCause
 		// The hold's own release may have removed the lock, so its Unlock decides whether
-		// this is a loss.
-		if cause == locking.ErrLost && (reason != Lost || !inner) {
+		// this is a loss. The exception is a lock that was found missing although the
+		// owner's other holds should have kept it.
+		if cause == locking.ErrLost && (reason != Lost || !hasOtherHolds) {
 			cause = locking.ErrUnlocked
 		}
-		if l.lifecycle.End(cause) {
-			ended = append(ended, l)
+		if h.lifecycle.End(cause) {
+			ended = append(ended, h)
 		}
 	}
 	return ended

@@ -8,6 +8,7 @@ import (
 
 // HandoffWindow limits how long the callers of one client may hand a lock off among
 // themselves. It counts from the reply to the acquire that obtained the lock from Redis.
+// AddHold shortens the window to four times that acquire's round trip if that is less.
 const HandoffWindow = time.Millisecond
 
 // handOff passes the lock to the first local waiter without contacting Redis, and reports
@@ -43,7 +44,8 @@ func (h *Hold) handOff() bool {
 func (o *Owner) canHandOff(h *Hold, now time.Time) bool {
 	onlyHold := len(o.holds) == 1 && o.holds[0] == h
 	// A fixed lease and a minimum hold time count from the holder's own acquire, so a
-	// successor cannot inherit them.
+	// successor cannot inherit them. That includes a longer lease from Extend or from a
+	// reentrant acquire, which raises o.lease above the lock's own o.Lease.
 	inheritable := h.renews && o.lease == o.Lease && h.minHoldUntil == 0 && o.minHold == nil
 	// An acquire or release that Redis may still execute would affect the successor.
 	idle := !o.reserved && !o.rollbackStarted && len(o.unconfirmed) == 0

@@ -23,7 +23,7 @@ type Hold struct {
 	lease        time.Duration // the lease that the watchdog renews
 	sent         time.Duration // when the successful acquire was sent
 	renewUntil   time.Duration // end of the maximum hold time; 0 if unlimited
-	leaseEnd     time.Time     // when its fixed lease expires; zero if it has none
+	leaseEnd     time.Time     // end of its fixed lease or Extend; zero if neither
 	minHoldUntil time.Duration // end of the minimum hold time; 0 if it has none
 	lifecycle    Lifecycle
 }

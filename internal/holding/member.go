@@ -20,7 +20,7 @@ type MemberHold interface {
 	// MemberError wraps err with the name and server of this member.
 	MemberError(err error) error
 	// OnEnd registers fn to be called when the hold ends.
-	OnEnd(told func(h MemberHold, cause error))
+	OnEnd(fn func(h MemberHold, cause error))
 	// End ends the hold without an Unlock.
 	End(reason EndReason)
 	// TrustedUntil returns when the hold is lost unless it is renewed first.

@@ -25,9 +25,10 @@ import (
 type Owner struct {
 	*Resource
 	ID string
-	// AcquireData holds the extra values of the acquire reply: either a single fencing
-	// token or the position in a fair lock's order. It is written before the first hold
-	// exists.
+	// AcquireData holds the extra values of the acquire reply. For a fenced lock, that is
+	// the token. For a fair lock, it is the server's time and the queue position that
+	// fixed the owner's place in the FIFO order, which tests use to verify fairness. It
+	// is written before the first hold exists.
 	AcquireData []int64
 
 	// WaiterLease is how long a fair queue entry can outlive the owner's last command, or
@@ -200,8 +201,8 @@ func (o *Owner) redisCount() int {
 	return len(o.holds)
 }
 
-// maxHolds limits the hold count of one owner to a value that Redis and Lua represent
-// exactly. It is a variable for tests.
+// maxHolds limits the hold count of one owner to far less than what Redis and Lua
+// represent exactly. It is a variable for tests.
 var maxHolds = 1<<31 - 1
 
 // CheckReentry returns the owner's hold count, or the reason why the owner cannot be

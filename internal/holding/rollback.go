@@ -14,8 +14,9 @@ import (
 // reply.
 //
 // It sends releases down to the owner's current hold count until a reply proves that
-// nothing is left (see Renewed), or until one lease has passed, by when anything left has
-// expired.
+// nothing is left (see Renewed), or until one lease has passed. By then, anything that
+// Redis had stored when the rollback started has expired. An acquire that runs later and
+// is not released expires by itself.
 //
 // A rollback implements watchdog.Lease. The watchdog sends its releases like renewals, in
 // batches and without a goroutine per rollback.
@@ -35,11 +36,12 @@ type rollback struct {
 
 	mu         sync.Mutex
 	pause      time.Duration
-	unresolved int // acquires whose outcome is unknown
+	unresolved int // acquires in flight, or that returned without a reply
 	// A release that was sent before validFrom proves nothing, because an acquire may
-	// have taken the lock after it.
+	// have taken the lock after it. It is zero until there is such a point in time, for
+	// example while the only attempt is unresolved.
 	validFrom time.Time
-	finished  bool
+	finished  bool // no more releases are sent
 
 	inFlight   int           // acquires whose calls have not returned
 	lastReturn time.Time     // when the last of them returned
@@ -104,8 +106,8 @@ func (o *Owner) rollBackUnconfirmed() {
 	}
 }
 
-// rollBackAttempts starts the rollback of an ended owner whose attempts may each still
-// take the lock or a queue entry.
+// rollBackAttempts starts the rollback of an ended or abandoned owner whose attempts may
+// each still take the lock or a queue entry.
 func (o *Owner) rollBackAttempts(unconfirmed []backend.Attempt, transferTarget *Owner) {
 	u := o.newRollback()
 	u.transferTarget = transferTarget
@@ -172,7 +174,7 @@ func (u *rollback) start(at time.Time, attempts []backend.Attempt) {
 }
 
 // send schedules a release for the given time. The watchdog resends it every u.pause
-// until there is a reply. u.mu must be held.
+// until send is called again or the rollback ends. u.mu must be held.
 func (u *rollback) send(at time.Time) {
 	if !u.finished {
 		u.owner.Watchdog.Put(&u.entry, u, watchdog.Schedule{RenewAt: at, Retry: u.pause, Deadline: u.deadline})
@@ -250,8 +252,7 @@ func (u *rollback) acquireReturned(reply script.Reply) {
 	}
 }
 
-// Lapsed implements watchdog.Lease. One lease has passed, so anything that the owner left
-// in Redis has expired.
+// Lapsed implements watchdog.Lease. It ends the rollback one lease after it started.
 func (u *rollback) Lapsed() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -272,9 +273,11 @@ func (u *rollback) end() {
 }
 
 // settle stops Close and AwaitRollback from waiting for the rollback. It is called when
-// Redis has replied to a release that was sent after all known acquires had returned. The
-// rollback keeps running while the client is open, in case an acquire still arrives. u.mu
-// must be held.
+// the rollback ends, or earlier if Redis has replied to a release that was sent after all
+// known acquires had returned. In that case the rollback keeps running, because an
+// acquire that lost its connection may still arrive. The rollback of a transfer settles
+// only when it ends, so that Close also waits for the placeholder's release. u.mu must be
+// held.
 func (u *rollback) settle() {
 	if !u.settled && (u.finished || u.transferTarget == nil) {
 		u.settled = true

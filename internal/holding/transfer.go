@@ -16,10 +16,10 @@ var errNotSingle = errors.New("holdfast: cannot transfer a reentered lock; unloc
 // a recipient claims it with TakeUp. The lock's TTL becomes at least lease; 0 means the
 // owner's lease. GiveAway returns the ID and the rest of the minimum hold time.
 //
-// Safety: the hold may trust the lock until it ends. No client may while the placeholder
-// has it. The recipient may from the reply to its TakeUp on. The ID is returned only
-// after the hold has ended. If Redis does not reply, the ID is never revealed and
-// rollBackTransfer frees the lock.
+// The holder and the recipient never trust the lock at the same time. The holder trusts
+// it until the hold ends, and the ID is returned only after that. The recipient trusts it
+// only once its TakeUp has a reply, and no client does in between. If Redis does not
+// reply to the transfer, the ID is never revealed and rollBackTransfer frees the lock.
 //
 // A delayed duplicate of PassOn normally finds no owner and changes nothing. But if an
 // unconfirmed acquire is outstanding, it could lock the key again for the owner, and the
@@ -27,7 +27,7 @@ var errNotSingle = errors.New("holdfast: cannot transfer a reentered lock; unloc
 // once; see transferOnce.
 func (h *Hold) GiveAway(ctx context.Context, lease time.Duration) (id string, minHold time.Duration, err error) {
 	o := h.owner
-	if _, passes := o.Driver.(TransferDriver); !passes {
+	if _, canTransfer := o.Driver.(TransferDriver); !canTransfer {
 		return "", 0, fmt.Errorf("holdfast: GiveAway does not support %s locks", o.Driver.Kind())
 	}
 	if lease == 0 {
@@ -119,10 +119,10 @@ const transferReplyTimeout = maxUnlockWait / 3
 // it does not, the PassOn may still arrive: the transfer fails and the ID is never
 // revealed.
 func (r *release) transferOnce(ctx context.Context) backend.Result {
-	o, seen := r.h.owner, backend.HookContext(ctx)
+	o, hookCtx := r.h.owner, backend.HookContext(ctx)
 	limited, cancel := context.WithTimeout(ctx, transferReplyTimeout)
 	defer cancel()
-	result := o.ExecOnce(limited, seen, nil, true, r.op())
+	result := o.ExecOnce(limited, hookCtx, nil, true, r.op())
 	if len(result.Unconfirmed) == 0 {
 		return result
 	}
@@ -133,7 +133,7 @@ func (r *release) transferOnce(ctx context.Context) backend.Result {
 		if backend.IsDone(transfer.Call) {
 			pending = nil
 		}
-		query := o.Exec(ctx, seen, pending, o.Driver.Renew(o.Key, r.transferTarget.ID, time.Millisecond))
+		query := o.Exec(ctx, hookCtx, pending, o.Driver.Renew(o.Key, r.transferTarget.ID, time.Millisecond))
 		v, err := parseRenewal(query.Replies[0])
 		if err == nil && v[0] == StatusOK {
 			return query

@@ -17,10 +17,11 @@ const optionalReleaseWait = 500 * time.Millisecond
 // UnlockAll releases the holds of several locks, with one call per server, and returns
 // one result per hold.
 //
-// It returns as soon as sufficient holds are released, all releases have finished, or
-// Unlock's deadline has passed. Once required holds are released, it waits for the others
-// only until optionalReleaseWait has passed. Unfinished releases continue in the
-// background. If all holds are required, failed releases are retried until the deadline.
+// required and sufficient are numbers of holds. UnlockAll returns as soon as the
+// sufficient number is released, all releases have finished, or Unlock's deadline has
+// passed. Once the required number is released, it waits for the others only until
+// optionalReleaseWait after its start. Unfinished releases continue in the background. If
+// all holds are required, failed releases are retried until the deadline.
 //
 // The releases are independent. Those whose owners are idle are sent immediately, the
 // others when their reentrant acquire has finished, and each is retried separately. An
@@ -123,16 +124,16 @@ func releaseAll(deadline unlockDeadline, holds []*Hold, required, sufficient int
 // others.
 func (a *multiRelease) start(holds []*Hold, unused bool) {
 	ready := make([]*member, 0, len(holds))
-	var needed time.Time // after this, all the locks have expired anyway
+	var usefulUntil time.Time // after this, all the locks have expired anyway
 	var busy map[*member]<-chan struct{}
 	for i, h := range holds {
 		m := &a.members[i]
 		m.h, m.unused = h, unused
 		unreserved, err := m.begin()
 		if m.inWindow {
-			needed = a.deadline.until
+			usefulUntil = a.deadline.until
 		} else {
-			needed = later(needed, m.leaseEnd)
+			usefulUntil = later(usefulUntil, m.leaseEnd)
 		}
 		switch {
 		case err != nil:
@@ -146,7 +147,7 @@ func (a *multiRelease) start(holds []*Hold, unused bool) {
 			ready = append(ready, m)
 		}
 	}
-	a.deadline.shortenTo(needed)
+	a.deadline.shortenTo(usefulUntil)
 	for m, unreserved := range busy {
 		ctx := a.workerContext()
 		// Stopped by the deadline or by end.
@@ -343,8 +344,8 @@ func (a *multiRelease) processResults() bool {
 }
 
 // handleReply handles the return of a member's first release. It resends the release
-// after a timeout, after any retryable error if all holds are required, and after
-// WRONGTYPE, which send must investigate.
+// after a timeout or a lost connection, after any retryable error if all holds are
+// required, and after WRONGTYPE, which release.send must investigate.
 func (a *multiRelease) handleReply(m *member) {
 	reply := m.call.Replies[m.opIndex]
 	class := script.ClassOf(reply.Err)

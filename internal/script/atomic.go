@@ -30,7 +30,7 @@ func Atomic(ops []Op) Op {
 
 // ErrRolledBack means that a member of an Atomic operation had no effect, because another
 // member failed. Its class is NotExecuted.
-var ErrRolledBack = errors.New("holdfast: taken back with the others")
+var ErrRolledBack = errors.New("holdfast: rolled back because another member failed")
 
 // ErrSplit means that an Atomic operation was not executed, because its keys may be on
 // different servers. The caller retries it in parts (see Sender.CanShareCall). Its class
@@ -61,18 +61,18 @@ func memberSlots(op *Op) map[int]bool {
 // Split splits the reply to an Atomic operation into the replies to its n members. If a
 // member failed, it gets its own reply, and the others get ErrRolledBack. If the
 // operation returned an error, every member gets that error.
-func (a Reply) Split(n int) []Reply {
+func (r Reply) Split(n int) []Reply {
 	members := make([]Reply, n)
-	if a.splitUniform(members) {
+	if r.splitUniform(members) {
 		return members
 	}
-	failed, err := a.Ints(1)
+	failed, err := r.Ints(1)
 	if err == nil {
-		err = a.splitList(int(failed[0]), members)
+		err = r.splitList(int(failed[0]), members)
 	}
 	for _, member := range members {
 		if member.Err != nil && !errors.Is(member.Err, ErrRolledBack) {
-			err = fmt.Errorf("%w: %v", errUnexpectedReply, a.Values)
+			err = fmt.Errorf("%w: %v", errUnexpectedReply, r.Values)
 		}
 	}
 	return failAllIf(err, members)
@@ -80,32 +80,32 @@ func (a Reply) Split(n int) []Reply {
 
 // splitBatch splits the reply of a Batch variant into the replies to its n operations,
 // which succeed or fail independently.
-func (a Reply) splitBatch(n int) []Reply {
+func (r Reply) splitBatch(n int) []Reply {
 	members := make([]Reply, n)
-	failed, err := a.Ints(1)
+	failed, err := r.Ints(1)
 	switch {
-	case a.splitUniform(members):
+	case r.splitUniform(members):
 		return members
 	case err != nil:
 	case failed[0] != 0:
-		err = fmt.Errorf("%w: %v", errUnexpectedReply, a.Values)
+		err = fmt.Errorf("%w: %v", errUnexpectedReply, r.Values)
 	default:
-		err = a.splitList(0, members)
+		err = r.splitList(0, members)
 	}
 	return failAllIf(err, members)
 }
 
 // splitUniform reports whether the reply is {1, n}, which applies to every member. If so,
 // it copies the reply to all members.
-func (a Reply) splitUniform(members []Reply) bool {
-	if len(a.Values) != 2 || a.Values[0] != int64(1) {
+func (r Reply) splitUniform(members []Reply) bool {
+	if len(r.Values) != 2 || r.Values[0] != int64(1) {
 		return false
 	}
-	if _, ok := a.Values[1].(int64); !ok {
+	if _, ok := r.Values[1].(int64); !ok {
 		return false
 	}
 	for i := range members {
-		members[i] = a
+		members[i] = r
 	}
 	return true
 }
@@ -122,14 +122,14 @@ func failAllIf(err error, members []Reply) []Reply {
 
 // splitList decodes {0, reply, reply, ...} or {failed, reply} into members. failed is the
 // 1-based index of the member that failed, or 0.
-func (a Reply) splitList(failed int, members []Reply) error {
-	given := a.Values[1:]
+func (r Reply) splitList(failed int, members []Reply) error {
+	given := r.Values[1:]
 	want := len(members)
 	if failed > 0 {
 		want = 1
 	}
 	if failed < 0 || failed > len(members) || len(given) != want {
-		return fmt.Errorf("%w: %v", errUnexpectedReply, a.Values)
+		return fmt.Errorf("%w: %v", errUnexpectedReply, r.Values)
 	}
 	for i := range members {
 		members[i].Err = ErrRolledBack
@@ -141,7 +141,7 @@ func (a Reply) splitList(failed int, members []Reply) error {
 		reply := parseReply(member)
 		// A member that failed cannot report success.
 		if failed > 0 && len(reply.Values) > 0 && reply.Values[0] == int64(1) {
-			return fmt.Errorf("%w: %v", errUnexpectedReply, a.Values)
+			return fmt.Errorf("%w: %v", errUnexpectedReply, r.Values)
 		}
 		members[i] = reply
 	}

@@ -114,11 +114,11 @@ const (
 	byRestore
 )
 
-func (v *Script) sendMethod(useRestore bool) sendMethod {
+func (s *Script) sendMethod(useRestore bool) sendMethod {
 	switch {
-	case v.Batch != nil:
+	case s.Batch != nil:
 		return byBatchScript
-	case v.Release != nil && useRestore:
+	case s.Release != nil && useRestore:
 		return byRestore
 	}
 	return byScript

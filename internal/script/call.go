@@ -66,54 +66,54 @@ type Reply struct {
 
 // parseReply decodes one operation's reply in the format of dispatch.lua.
 func parseReply(value any) Reply {
-	switch answer := value.(type) {
+	switch v := value.(type) {
 	case int64:
-		if 0 <= answer && answer < int64(len(commonReplies)) {
-			return Reply{Values: commonReplies[answer].reply}
+		if 0 <= v && v < int64(len(commonReplies)) {
+			return Reply{Values: commonReplies[v].reply}
 		}
-		return Reply{Values: []any{int64(1), answer}}
+		return Reply{Values: []any{int64(1), v}}
 	case []any:
-		return Reply{Values: answer}
+		return Reply{Values: v}
 	case string:
-		return Reply{Err: newReplyError(answer)}
+		return Reply{Err: newReplyError(v)}
 	default:
-		return Reply{Err: fmt.Errorf("%w: %v", errUnexpectedReply, answer)}
+		return Reply{Err: fmt.Errorf("%w: %v", errUnexpectedReply, v)}
 	}
 }
 
 // commonReplies preallocates the replies {1, 0} to {1, 3}, which cover nearly all
 // operations.
-var commonReplies = func() (made [4]struct {
+var commonReplies = func() (replies [4]struct {
 	reply   []any
 	numbers []int64
 }) {
-	for n := range made {
-		made[n].reply = []any{int64(1), int64(n)}
-		made[n].numbers = []int64{1, int64(n)}
+	for n := range replies {
+		replies[n].reply = []any{int64(1), int64(n)}
+		replies[n].numbers = []int64{1, int64(n)}
 	}
-	return made
+	return replies
 }()
 
 // Ints returns the first n values of the reply as integers. The result must not be
 // modified. A reply of any other form is an error, so that an incompatible server causes
 // neither a panic nor a wrong result.
-func (a Reply) Ints(n int) ([]int64, error) {
-	if a.Err != nil {
-		return nil, a.Err
+func (r Reply) Ints(n int) ([]int64, error) {
+	if r.Err != nil {
+		return nil, r.Err
 	}
-	if len(a.Values) < n {
-		return nil, fmt.Errorf("%w: %v", errUnexpectedReply, a.Values)
+	if len(r.Values) < n {
+		return nil, fmt.Errorf("%w: %v", errUnexpectedReply, r.Values)
 	}
 	for i := range commonReplies {
-		if n > 0 && &a.Values[0] == &commonReplies[i].reply[0] {
+		if n > 0 && &r.Values[0] == &commonReplies[i].reply[0] {
 			return commonReplies[i].numbers[:n], nil
 		}
 	}
 	out := make([]int64, n)
 	for i := range out {
-		v, ok := a.Values[i].(int64)
+		v, ok := r.Values[i].(int64)
 		if !ok {
-			return nil, fmt.Errorf("%w: %v", errUnexpectedReply, a.Values)
+			return nil, fmt.Errorf("%w: %v", errUnexpectedReply, r.Values)
 		}
 		out[i] = v
 	}

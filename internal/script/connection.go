@@ -56,12 +56,12 @@ func (s *Sender) findConnection(key string, wanted func() bool) checkedConn {
 		select {
 		case <-next.C:
 			due = true
-		case l := <-results:
+		case conn := <-results:
 			pending--
-			lost := l.err != nil && ClassOf(l.err) == Unknown
+			lost := conn.err != nil && ClassOf(conn.err) == Unknown
 			if !lost || left+pending == 0 {
 				go closeAll(results, pending)
-				return l
+				return conn
 			}
 			due = true
 		}
@@ -132,7 +132,7 @@ func (s *Sender) connectOnce(node *redis.Client) error {
 // closeAll waits for n outstanding results and closes their connections.
 func closeAll(results <-chan checkedConn, n int) {
 	for range n {
-		l := <-results
-		l.close()
+		conn := <-results
+		conn.close()
 	}
 }

@@ -46,16 +46,16 @@ func New(name, source string) *Script { return &Script{Name: name, Source: sourc
 
 // WithVariants returns a copy of the script with the given Rollback, Atomic and Batch
 // variants. Each may be nil.
-func (v Script) WithVariants(rollback, atomic, batch *Script) *Script {
-	v.Rollback, v.Atomic, v.Batch = rollback, atomic, batch
-	return &v
+func (s Script) WithVariants(rollback, atomic, batch *Script) *Script {
+	s.Rollback, s.Atomic, s.Batch = rollback, atomic, batch
+	return &s
 }
 
 // WithRestore returns a copy of the script that RESTORE can replace when the key does not
 // exist. See Script.Release.
-func (v Script) WithRestore(release *Script) *Script {
-	v.Release = release
-	return &v
+func (s Script) WithRestore(release *Script) *Script {
+	s.Release = release
+	return &s
 }
 
 // A Program combines all scripts into one Redis script.
@@ -73,9 +73,9 @@ var offsetIndexes = strings.NewReplacer("KEYS[", "KEYS[K + ", "ARGV[", "ARGV[A +
 func NewProgram(scripts ...*Script) *Program {
 	var b strings.Builder
 	b.WriteString("local function run(verb, KEYS, K, ARGV, A)\n")
-	for _, v := range scripts {
+	for _, s := range scripts {
 		// Use a single function, because Redis recreates each function on every call.
-		fmt.Fprintf(&b, "if verb == %q then\n%s\nend\n", v.Name, offsetIndexes.Replace(v.Source))
+		fmt.Fprintf(&b, "if verb == %q then\n%s\nend\n", s.Name, offsetIndexes.Replace(s.Source))
 	}
 	b.WriteString("end\n" + dispatch)
 	sum := sha1.Sum([]byte(b.String()))

@@ -96,33 +96,33 @@ func (s *Sender) StartContext(ctx context.Context, conn Connection, ops ...Op) *
 		c.ops, c.Replies = slices.Clone(ops), make([]Reply, len(ops))
 		c.cost = CostOf(ops)
 	}
-	l := s.singlePool
-	if l == nil {
-		l = s.poolFor(ops[0].Keys[0])
+	p := s.singlePool
+	if p == nil {
+		p = s.poolFor(ops[0].Keys[0])
 	}
-	c.pool = l
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.queue = append(l.queue, c)
-	l.wakeWorker()
+	c.pool = p
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.queue = append(p.queue, c)
+	p.wakeWorker()
 	return c
 }
 
 // RepliedRecently reports whether the server of key replied to a call that was sent
 // within the last second. Connections in such recent use are not dropped as idle.
 func (s *Sender) RepliedRecently(key string) bool {
-	l := s.poolFor(key)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return !l.lastReply.IsZero() && time.Since(l.lastReply) < time.Second
+	p := s.poolFor(key)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return !p.lastReply.IsZero() && time.Since(p.lastReply) < time.Second
 }
 
 // IsStalled reports whether a worker for the server of key is stalled.
 func (s *Sender) IsStalled(key string) bool {
-	l := s.poolFor(key)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.stalled > 0
+	p := s.poolFor(key)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.stalled > 0
 }
 
 // Close stops the idle workers. Operations can still be sent afterwards, and each worker
@@ -152,12 +152,12 @@ func (s *Sender) poolFor(key string) *workerPool {
 		return s.singlePool
 	}
 	server := s.ServerOf(key)
-	if l, ok := s.pools.Load(server); ok {
-		return l.(*workerPool)
+	if p, ok := s.pools.Load(server); ok {
+		return p.(*workerPool)
 	}
 	_, err := strconv.Atoi(server) // a slot number, until the slot map is known
-	l, _ := s.pools.LoadOrStore(server, s.newPool(err != nil))
-	return l.(*workerPool)
+	p, _ := s.pools.LoadOrStore(server, s.newPool(err != nil))
+	return p.(*workerPool)
 }
 
 // newPool returns an empty worker pool for one server.

@@ -43,41 +43,41 @@ type workerPool struct {
 }
 
 // wakeWorker wakes an idle worker or starts a new one to take the queue. It does nothing
-// if the queue is empty, a worker is already starting, or maxWorkers are active. l.mu
+// if the queue is empty, a worker is already starting, or maxWorkers are active. p.mu
 // must be held.
-func (l *workerPool) wakeWorker() {
-	if l.starting || l.active >= maxWorkers || len(l.queue) == 0 {
+func (p *workerPool) wakeWorker() {
+	if p.starting || p.active >= maxWorkers || len(p.queue) == 0 {
 		return
 	}
-	l.starting = true
-	l.active++
-	if l.idle > 0 {
-		l.idle--
-		l.wake <- struct{}{} // never blocks, because no other worker is starting
+	p.starting = true
+	p.active++
+	if p.idle > 0 {
+		p.idle--
+		p.wake <- struct{}{} // never blocks, because no other worker is starting
 		return
 	}
-	go l.runWorker() // exits on Close, or when enough workers are idle
+	go p.runWorker() // exits on Close, or when enough workers are idle
 }
 
 // runWorker is the main loop of a worker. It sends batches until the queue is empty, and
 // then waits for more work.
-func (l *workerPool) runWorker() {
-	s := l.sender
+func (p *workerPool) runWorker() {
+	s := p.sender
 	var t roundTrip
 	for {
-		for l.beginTrip(&t) {
+		for p.beginTrip(&t) {
 			// The trip includes the calls' OnDone callbacks, so checkStalled also
 			// replaces a worker that a slow callback delays.
 			if t.batch[0].verify {
-				l.sendVerified(&t)
+				p.sendVerified(&t)
 			} else {
 				t.replied = s.send(s.rdb, &t, t.start)
 			}
-			if !l.endTrip(&t) {
+			if !p.endTrip(&t) {
 				break
 			}
 		}
-		if !l.waitForWork() {
+		if !p.waitForWork() {
 			return
 		}
 	}
@@ -85,28 +85,28 @@ func (l *workerPool) runWorker() {
 
 // waitForWork blocks until the worker is woken. It returns false if the worker should
 // exit, because the pool needs no more idle workers or the Sender is closed.
-func (l *workerPool) waitForWork() bool {
-	l.mu.Lock()
-	if !l.keepIdle || l.idle >= maxWorkers {
-		l.mu.Unlock()
+func (p *workerPool) waitForWork() bool {
+	p.mu.Lock()
+	if !p.keepIdle || p.idle >= maxWorkers {
+		p.mu.Unlock()
 		return false
 	}
-	l.idle++
-	l.mu.Unlock()
+	p.idle++
+	p.mu.Unlock()
 	select {
-	case <-l.wake:
+	case <-p.wake:
 		return true
-	case <-l.sender.closed:
+	case <-p.sender.closed:
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	select {
-	case <-l.wake:
+	case <-p.wake:
 		// wakeWorker ran concurrently with Close and counts on an idle worker to take the
 		// queue, so this one must not exit yet.
 		return true
 	default:
-		l.idle--
+		p.idle--
 		return false
 	}
 }
@@ -128,11 +128,11 @@ type roundTrip struct {
 
 // sendVerified sends the batch on a connection that has just replied to a PING. If there
 // is none, the calls fail without having been sent.
-func (l *workerPool) sendVerified(t *roundTrip) {
-	s := l.sender
-	to := s.findConnection(t.key, func() bool { return l.hasQueuedCall(t) })
+func (p *workerPool) sendVerified(t *roundTrip) {
+	s := p.sender
+	to := s.findConnection(t.key, func() bool { return p.hasQueuedCall(t) })
 	defer to.close()
-	l.markSent(t)
+	p.markSent(t)
 	switch {
 	case len(t.batch) == 0:
 	case to.err == nil:
@@ -147,17 +147,17 @@ func (l *workerPool) sendVerified(t *roundTrip) {
 }
 
 // hasQueuedCall reports whether the unsent batch has a call that has not been withdrawn.
-func (l *workerPool) hasQueuedCall(t *roundTrip) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (p *workerPool) hasQueuedCall(t *roundTrip) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	return slices.ContainsFunc(t.batch, func(c *Call) bool { return c.state == callQueued })
 }
 
 // markSent removes the calls that were withdrawn during the search for a connection, and
 // marks the others as sent, so that they can no longer be withdrawn.
-func (l *workerPool) markSent(t *roundTrip) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (p *workerPool) markSent(t *roundTrip) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	t.batch = slices.DeleteFunc(t.batch, func(c *Call) bool { return c.state != callQueued })
 	for _, c := range t.batch {
 		c.state = callSent
@@ -166,96 +166,96 @@ func (l *workerPool) markSent(t *roundTrip) {
 
 // beginTrip moves queued calls into t. If there are none, it returns false, and the
 // worker is no longer active.
-func (l *workerPool) beginTrip(t *roundTrip) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.lastShared || len(l.inFlight) > 0 {
+func (p *workerPool) beginTrip(t *roundTrip) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.lastShared || len(p.inFlight) > 0 {
 		// Several callers are active, or were a moment ago. Those that just got their
 		// replies are about to run and queue more operations, so yield to let them join
 		// this batch. If the processors are busy, the worker waits for its turn. A lone
 		// caller gets here only if it queues a call before its previous worker has
 		// reached endTrip.
-		l.mu.Unlock()
+		p.mu.Unlock()
 		runtime.Gosched()
-		l.mu.Lock()
+		p.mu.Lock()
 	}
-	l.starting = false
-	t.batch = l.takeBatch(t.batch)
+	p.starting = false
+	t.batch = p.takeBatch(t.batch)
 	if len(t.batch) == 0 {
-		l.active--
+		p.active--
 		return false
 	}
 	t.key = t.batch[0].ops[0].Keys[0]
 	t.start, t.stalled, t.abandoned, t.replied = time.Now(), false, false, false
-	l.lastShared = len(t.batch) > 1
-	l.inFlight = append(l.inFlight, t)
-	if !l.checkScheduled {
-		l.checkScheduled = true
-		time.AfterFunc(stallAfter/2, l.checkStalled)
+	p.lastShared = len(t.batch) > 1
+	p.inFlight = append(p.inFlight, t)
+	if !p.checkScheduled {
+		p.checkScheduled = true
+		time.AfterFunc(stallAfter/2, p.checkStalled)
 	}
-	l.wakeWorker() // for the calls that did not fit
+	p.wakeWorker() // for the calls that did not fit
 	return true
 }
 
 // checkStalled marks workers that have waited for stallAfter as stalled, up to
 // maxStalled, so that other workers can replace them. One timer checks the whole pool,
 // because a timer for each trip would cost more than the rest of the trip.
-func (l *workerPool) checkStalled() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.checkScheduled = false
-	for _, t := range l.inFlight {
+func (p *workerPool) checkStalled() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.checkScheduled = false
+	for _, t := range p.inFlight {
 		elapsed := time.Since(t.start)
 		switch {
 		case t.stalled && !t.abandoned && elapsed >= abandonAfter:
 			t.abandoned = true
-			l.stalled--
-		case !t.stalled && l.stalled < maxStalled && elapsed >= stallAfter:
+			p.stalled--
+		case !t.stalled && p.stalled < maxStalled && elapsed >= stallAfter:
 			t.stalled = true
-			l.stalled++
-			l.active--
+			p.stalled++
+			p.active--
 		}
-		l.checkScheduled = l.checkScheduled || !t.abandoned
+		p.checkScheduled = p.checkScheduled || !t.abandoned
 	}
-	if l.checkScheduled {
-		time.AfterFunc(stallAfter/2, l.checkStalled)
+	if p.checkScheduled {
+		time.AfterFunc(stallAfter/2, p.checkStalled)
 	}
-	l.wakeWorker()
+	p.wakeWorker()
 }
 
 // endTrip finishes a trip and reports whether the worker should take the queue again. It
 // should not if another worker is starting, or if it was replaced while stalled and
 // maxWorkers are active.
-func (l *workerPool) endTrip(t *roundTrip) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (p *workerPool) endTrip(t *roundTrip) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	if t.replied {
-		l.lastReply = t.start
+		p.lastReply = t.start
 	}
-	i := slices.Index(l.inFlight, t)
-	l.inFlight = slices.Delete(l.inFlight, i, i+1)
+	i := slices.Index(p.inFlight, t)
+	p.inFlight = slices.Delete(p.inFlight, i, i+1)
 	clear(t.batch)
 	t.batch = t.batch[:0]
 	switch {
 	case !t.stalled:
-		l.active--
+		p.active--
 	case !t.abandoned:
-		l.stalled--
+		p.stalled--
 	}
-	if l.starting || l.active >= maxWorkers {
+	if p.starting || p.active >= maxWorkers {
 		return false
 	}
-	l.active++
-	l.starting = true
+	p.active++
+	p.starting = true
 	return true
 }
 
 // takeBatch moves calls from the head of the queue to batch. It stops before a call that
 // would exceed maxOps or needs a different kind of connection. The first call is always
 // taken, whatever its cost.
-func (l *workerPool) takeBatch(batch []*Call) []*Call {
+func (p *workerPool) takeBatch(batch []*Call) []*Call {
 	size, taken := 0, 0
-	for _, c := range l.queue {
+	for _, c := range p.queue {
 		if c.state == callQueued {
 			if size > 0 && (size+c.cost > maxOps || c.verify != batch[0].verify) {
 				break
@@ -268,11 +268,11 @@ func (l *workerPool) takeBatch(batch []*Call) []*Call {
 		}
 		taken++
 	}
-	clear(l.queue[:taken])
-	if taken == len(l.queue) {
-		l.queue = l.queue[:0]
+	clear(p.queue[:taken])
+	if taken == len(p.queue) {
+		p.queue = p.queue[:0]
 	} else {
-		l.queue = l.queue[taken:]
+		p.queue = p.queue[taken:]
 	}
 	return batch
 }

@@ -8,7 +8,8 @@
 // While the head sleeps, a holder in the same client may hand the lock off to it without
 // contacting Redis. The head calls EnableHandoff before it sleeps and DisableHandoff when
 // it wakes. If HandOff selects it in between, it receives exactly one value on
-// Waiter.Handoff, and must wait for that value even if it is giving up.
+// Waiter.Handoff, and must wait for that value even if it is giving up. If the lock is
+// known to be busy, Leave enables the handoff for the next head in advance.
 package waitline
 
 import (
@@ -68,10 +69,13 @@ type Queue[H comparable] struct {
 
 // A Waiter is one caller in a queue.
 type Waiter[H comparable] struct {
-	Queue      *Queue[H]
-	BecameHead chan struct{} // nil for a waiter that started as the head
-	Handoff    chan H        // capacity 1; made by the first enableHandoff
-	Dismissed  bool          // set by DismissFollowers before BecameHead closes
+	Queue *Queue[H]
+	// BecameHead is closed when the waiter becomes the head or is dismissed. It is nil
+	// for a waiter that started as the head, and the waiter may set it to nil once it has
+	// seen it closed.
+	BecameHead chan struct{}
+	Handoff    chan H // capacity 1; made by the first enableHandoff
+	Dismissed  bool   // set by DismissFollowers before BecameHead closes
 
 	successor  Successor[H] // nil if the waiter accepts no handoff
 	prev, next *Waiter[H]   // guarded by Queues.mu
@@ -88,9 +92,9 @@ const (
 	handoffPending                      // will receive exactly one value on Handoff
 )
 
-// Join appends a waiter to the named queue. If c is not nil, the waiter can receive a
-// handoff.
-func (qs *Queues[H]) Join(name Name, c Successor[H]) *Waiter[H] {
+// Join appends a waiter to the named queue. If successor is not nil, the waiter can
+// receive a handoff.
+func (qs *Queues[H]) Join(name Name, successor Successor[H]) *Waiter[H] {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
 	q := qs.queues[name]
@@ -99,15 +103,15 @@ func (qs *Queues[H]) Join(name Name, c Successor[H]) *Waiter[H] {
 			qs.queues = map[Name]*Queue[H]{}
 		}
 		first := &struct { // one allocation for the common case of a single waiter
-			l Queue[H]
+			q Queue[H]
 			w Waiter[H]
-		}{l: Queue[H]{name: name}}
-		q, first.w.Queue, first.w.successor = &first.l, &first.l, c
+		}{q: Queue[H]{name: name}}
+		q, first.w.Queue, first.w.successor = &first.q, &first.q, successor
 		q.head, q.tail = &first.w, &first.w
 		qs.queues[name] = q
 		return q.head
 	}
-	w := &Waiter[H]{Queue: q, prev: q.tail, successor: c}
+	w := &Waiter[H]{Queue: q, prev: q.tail, successor: successor}
 	q.tail = w
 	w.prev.next = w
 	w.BecameHead = make(chan struct{})
@@ -136,7 +140,8 @@ func (qs *Queues[H]) Leave(w *Waiter[H]) (handoffStarted bool) {
 		q.head = w.next
 		if w.next != nil {
 			if !q.BusyUntil.IsZero() {
-				w.next.enableHandoff() // it would only go back to sleep
+				// The next head would only wake up to enable the handoff and sleep again.
+				w.next.enableHandoff()
 			}
 			close(w.next.BecameHead)
 		}
