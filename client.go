@@ -350,7 +350,9 @@ func (c *Client) tracerOrNil() *tracing.Tracer {
 // until the leases expire. Unlock still releases such a lock, but it no longer retries in
 // the background if Redis does not reply.
 //
-// Close does not close the Redis client. Calling Close again does nothing.
+// Close does not close the Redis client, which must be closed last. Otherwise calls fail
+// and open holds are lost when their trust windows end. Calling Close again, or on a nil
+// Client, does nothing.
 func (c *Client) Close() error {
 	if c == nil || c.engine == nil {
 		return nil

@@ -27,18 +27,21 @@ var (
 	//   - a quorum lock that cannot reach a majority of its servers
 	//   - a reply that arrived after the lease had expired
 	//   - the replies LOADING, BUSY, READONLY, MASTERDOWN, CLUSTERDOWN, TRYAGAIN,
-	//     NOREPLICAS and "max number of clients"
+	//     NOREPLICAS and "max number of clients", and redirections during a slot
+	//     migration
 	//
 	// It is never returned for a canceled context, or for a permanent rejection such as
 	// NOPERM, WRONGTYPE or OOM.
 	ErrUnavailable = locking.ErrUnavailable
 
-	// ErrNotHeld is returned by RemainingTTL and OwnerOf if the lock is free, and by
-	// NamedLocks.Unlock and PermitSemaphore.Release if there is nothing to release.
+	// ErrNotHeld is returned by RemainingTTL and OwnerOf if the lock is free, by
+	// NamedLocks.Unlock if that set has no hold of the lock, and by
+	// PermitSemaphore.Release if any of the permits is not held.
 	ErrNotHeld = locking.ErrNotHeld
 
 	// ErrUnlocked means that the hold was ended by Unlock. Hold.Err returns it, and it is
-	// the cause with which the hold's contexts are canceled.
+	// the cause with which the hold's contexts are canceled. Extend, and Lock with such a
+	// context, fail with it.
 	ErrUnlocked = locking.ErrUnlocked
 
 	// ErrClosed means that the client is closed.

@@ -15,16 +15,19 @@ import (
 const reelectionDelay = time.Second
 
 // Lead implements leader election. Until ctx is done, it repeatedly acquires lock and
-// calls fn while holding it. Any [Lock] can be used. Of all processes that call Lead with
-// the same lock, one is the leader at a time. If the leader dies, another takes over when
-// the lease expires; use [WithRenewedLease] to shorten that delay.
+// calls fn while holding it. Any exclusive [Lock] can be used, but not a read lock. Of
+// all processes that call Lead with the same lock, one is the leader at a time. If the
+// leader dies, another takes over when the lease expires; use [WithRenewedLease] to
+// shorten that delay.
 //
 // When fn returns, with or without an error, Lead releases the lock and waits one second
 // before it competes again. To stop competing, cancel ctx.
 //
-// The context passed to fn is canceled when ctx is done or the lock is lost. Lead keeps
-// the lock until fn returns. To finish work during a graceful shutdown, use
-// hold.Context(context.WithoutCancel(ctx)), which is canceled only when the hold ends.
+// The context passed to fn is canceled when ctx is done or the lock is lost. After a
+// loss, fn must return promptly, because another process may already be the leader. If
+// only ctx is done, Lead keeps the lock until fn returns. To finish work during a
+// graceful shutdown, use hold.Context(context.WithoutCancel(ctx)), which is canceled only
+// when the hold ends.
 //
 // Lead returns nil once ctx is done and fn has returned. It returns immediately if
 // acquisition fails with a permanent error: [ErrClosed], [ErrInvalidName],

@@ -39,9 +39,10 @@ type options struct {
 // renews them every third of this duration. If the process dies, its locks expire within
 // this time.
 //
-// The default is 30 seconds and the minimum is 100 ms. The value need not match that of
-// other clients or Redisson's lockWatchdogTimeout. [WithRenewedLease] overrides it for
-// one lock.
+// The default is 30 seconds and the minimum is 100 ms. [WithRenewedLease] overrides it
+// for one lock. The value need not match that of other clients. However, if Java
+// processes share a read lock, it must not exceed their lockWatchdogTimeout, or a writer
+// could enter while a Go reader still trusts its hold.
 func WithWatchdogTimeout(lease time.Duration) Option {
 	return func(o *options) { o.watchdog = lease }
 }
@@ -220,7 +221,8 @@ func WithWaiterLease(lease time.Duration) LockOption { return locking.WithWaiter
 //
 // Combine it with WithWait(0), or the other machines will wait and then run the job
 // again. Choose a minimum that is longer than the clock skew but shorter than the job's
-// interval, or the next run will find the lock busy.
+// interval, or the next run will find the lock busy. The machines that skip a run get
+// [ErrNotAcquired].
 //
 // If the work takes longer than the minimum, the lock is renewed as usual. A shorter
 // lease is raised to the minimum. Between the last Unlock and the end of the minimum hold

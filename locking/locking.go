@@ -165,7 +165,8 @@ type Hold interface {
 	// background until the lease would have expired.
 	//
 	// Unlock returns ErrLost if the hold was lost. It still releases whatever Redis has
-	// kept of a hold with a fixed lease.
+	// kept of a hold with a fixed lease, but never a lock that another owner has acquired
+	// since.
 	//
 	// For a multi or quorum lock, Unlock tries every member and joins the errors. A
 	// quorum lock returns nil once a majority is released.
