@@ -33,7 +33,7 @@ test-deployments: redis-server cc nutcracker
 mutations: redis-server cc
 	scripts/mutations.sh
 
-# Go and a live Redisson on the same servers; needs a JDK and Maven.
+# Tests holdfast against a live Redisson on the same servers. Needs a JDK and Maven.
 interop: redis-server
 	scripts/interop.sh
 
@@ -41,39 +41,43 @@ interop: redis-server
 interop-core: redis-server
 	scripts/interop.sh core
 
-# What depends on the server on other servers, from conda-forge; SERVERS=valkey-9.1: on that one alone, and everything.
+# Runs selected tests on other server versions from conda-forge. With
+# SERVERS=valkey-9.1, runs every server-dependent test on that version.
 test-matrix: cc
 	scripts/matrix.sh $(SERVERS)
 
-# What users get who take the newest go-redis and OpenTelemetry; all else runs with the lowest that serve, which go.mod names.
+# Tests with the newest go-redis and OpenTelemetry, and builds with the oldest Go. All
+# other targets use the minimum versions in go.mod.
 test-newest: redis-server
 	scripts/newest.sh
 
-# The TLA+ models of docs/internals/model, and bugs planted in them; needs a JDK and Maven.
+# Checks the TLA+ models in docs/internals/model and their mutations. Needs a JDK and
+# Maven.
 model:
 	scripts/model.sh
 
 lint:
 	scripts/lint.sh
 
-# Adds new exported names to api/packages.txt; it never takes one out.
+# Adds new exported names to api/packages.txt. It never removes one.
 api:
 	$(GO) test -count=1 -run TestTheAPIOnlyGrows . -add-names
 
-# A seeded campaign of faults against real servers, with planted bugs that must be
-# caught: eight minutes.
+# Runs each round of the soak test once against real servers, plus the mutations that it
+# must catch. Takes about eight minutes.
 soak-short: redis-server
 	cd soak && $(GO) vet ./... && $(GO) test ./... && $(GO) run . -short -seed $(or $(SEED),1) $(SOAKFLAGS)
 
+# Runs a longer soak test, by default for ten minutes with a random seed. For example:
 # make soak DURATION=1h SEED=7
 soak: redis-server
 	cd soak && $(GO) run . -duration $(or $(DURATION),10m) -seed $(or $(SEED),0) $(SOAKFLAGS)
 
-# The dashboard and the alerts of docs/, on what Prometheus would scrape.
+# Evaluates the dashboard queries and alerts in docs/ against the exported metrics.
 dashboard:
 	$(GO) -C tests/dashboard test ./...
 
-# Locks for other libraries, with the real ones.
+# Tests the example adapters with the libraries that they adapt.
 adapters: redis-server
 	$(GO) -C examples/adapters test -timeout 300s ./...
 
@@ -88,7 +92,7 @@ readme:
 test-install:
 	scripts/test-install.sh
 
-# The command for Linux, macOS and Windows, with checksums.
+# Builds the CLI for Linux, macOS and Windows into dist/, with checksums.
 dist:
 	scripts/dist.sh
 

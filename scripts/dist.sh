@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Builds the command for the usual systems into dist/, with checksums. VERSION is what it calls itself; by default what git says. TARGETS are
-# all of them by default.
+# Builds the CLI into dist/, with checksums. VERSION is the version that it reports, by
+# default from git describe. TARGETS lists os/arch pairs, by default all supported ones.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 version=${VERSION:-$(git describe --tags --always --dirty 2>/dev/null || echo devel)} # a source archive has no history

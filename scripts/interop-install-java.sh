@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# Installs a JDK (17 or later) and Maven with apt where that is possible; otherwise says what to install.
+# Installs a JDK (17 or later) and Maven with apt if permitted. Otherwise it reports what
+# is missing.
 set -euo pipefail
 
-# major: prints the JDK's feature number, 0 without a compiler.
+# major prints the JDK's major version, or 0 if javac is missing.
 major() {
 	command -v javac >/dev/null || { echo 0; return; }
 	javac -version 2>&1 | sed -n 's/^javac \([0-9]*\).*/\1/p'

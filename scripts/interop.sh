@@ -4,14 +4,20 @@
 # Usage: interop.sh [core] [go test flags]
 #
 # "core" tests every lock type with one Redisson version and the installed Redis.
+#
+# The first run downloads from Maven Central and conda-forge for several minutes. Later
+# runs take up to five minutes.
+#
+# "interop.sh -run Histories -histories 10m" runs random histories of both libraries'
+# scripts for longer. A failure prints its seed, which -seed replays.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 agent=interop/agent
-other_versions="4.7.0 4.0.0 3.52.0" # of Redisson, beside the one that the agent's pom.xml names
+other_versions="4.7.0 4.0.0 3.52.0" # Redisson versions besides the one in pom.xml
 
 scripts/interop-install-java.sh
 
-# The agent, only when something of it has changed.
+# Rebuild the agent only if its sources have changed.
 if [ ! -f $agent/target/built ] || [ -n "$(find $agent/pom.xml $agent/src -newer $agent/target/built)" ]; then
 	rm -rf $agent/target
 	(cd $agent && mvn -q -B -Dstyle.color=never package dependency:copy-dependencies)
@@ -37,5 +43,5 @@ if [ ! -x $newest/bin/redis-server ]; then
 fi
 
 cd interop
-# Most cases wait for something, so there are many more of them at once than cores.
+# Most cases mainly wait, so far more of them run concurrently than there are cores.
 exec "${GO:-go}" test -count=1 -timeout 20m -parallel 48 "$@"

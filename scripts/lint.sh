@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# gofmt, go vet and staticcheck over every module of the tree, govulncheck over the library.
-# "lint.sh core" leaves out govulncheck and the vet for macOS, which take minutes to build.
+# Runs gofmt, go vet and staticcheck on every module, and govulncheck on the library.
+# "lint.sh core" skips govulncheck and go vet for macOS, which take minutes to build.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 unformatted=$(gofmt -l .)
@@ -20,7 +20,7 @@ done
 [ "${1:-}" != core ] || exit 0
 echo "vet for macOS"
 GOOS=darwin go vet ./... ./cmd/holdfast/... ./tests/...
-# It needs the vulnerability database; where that is out of reach, say so and go on.
+# govulncheck needs the vulnerability database. If that is unreachable, warn and continue.
 if ! go run golang.org/x/vuln/cmd/govulncheck@v1.9.0 ./... >govulncheck.out 2>&1; then
 	if grep -q 'Vulnerability #' govulncheck.out; then
 		cat govulncheck.out >&2

@@ -1,27 +1,32 @@
 #!/usr/bin/env bash
-# Runs the tests on other servers than Debian's, from conda-forge.
+# Runs tests on Redis and Valkey versions from conda-forge.
 #
-# matrix.sh              the scripts on all of them; on the oldest also the promises, and what is about rights and clusters. make interop has the newest Redis
-# matrix.sh valkey-9.1   everything on that one
+#   matrix.sh              the script tests on every version, plus the conformance, ACL
+#                          and cluster tests on the oldest ("make interop" covers the
+#                          newest Redis)
+#   matrix.sh valkey-9.1   every server-dependent test on that version
 #
-# tests/ is run, and each package whose own tests start a server, which they can do only through
-# internal/redistest; so a new lock kind is in by itself, and keys, locking, tracing and
-# watchdog, which know no server, stay out. Left out by name are cmd and examples, which
-# use the library as any program does: what a server does to them, it does to tests/
-# first. Put in by name is internal/redistest, which cannot import itself. Clusters,
-# slots on the move and sentinels are where versions differ most, and a harness that
-# misreads them makes the other packages fail or wait for nothing; internal/faultproxy
-# is in for the same reason, as it reads every reply. Subtests on miniredis, tests of the
-# documentation and the suite of multi locks with a quorum lock are left out.
+# The server-dependent tests are tests/ and every package whose tests import
+# internal/redistest, which is the only way to start a server. A new lock type is
+# therefore included automatically, and keys, locking, tracing and watchdog are not. cmd
+# and examples are excluded, because they use only the public API, which tests/ covers.
 #
-# Two packages run at once: tests/ on one core, and as long as it takes nearly all the others on the second.
+# internal/redistest is added explicitly, because it cannot import itself. Server versions
+# differ most in clusters, slot migration and Sentinel, and a harness that misreads those
+# makes other packages fail or hang. internal/faultproxy matters for the same reason,
+# because it parses every reply.
+#
+# Subtests on miniredis, documentation tests and the conformance suite for multi locks
+# with a quorum member are skipped.
+#
+# Two packages run concurrently: tests/ takes about as long as all the others together.
 set -euo pipefail
 shopt -s inherit_errexit
 cd "$(dirname "$0")/.."
 servers=$(mktemp -d)
 trap 'rm -rf "$servers"' EXIT
 
-# packages: prints what to test besides tests/.
+# packages prints the packages to test besides tests/.
 packages() {
 	go list -f '{{.ImportPath}} tests import {{.TestImports}} {{.XTestImports}}' ./... |
 		sed -n 's|^\([^ ]*\) tests import .*/internal/redistest[] ].*|\1|p' |
@@ -29,10 +34,10 @@ packages() {
 	echo ./internal/redistest
 }
 
-# Alternatives of one level come first: after one of several levels, go test finds no more of them.
+# Single-level patterns come first, because go test ignores them after a multi-level one.
 skipped='^Test(Replay|MultiLockWithAQuorumLockPromises|CodeOfThePagesCompiles|LinksOfThePages|ProgramOfTheReadmeRuns)$|.*/miniredis|.*/.*/miniredis'
 
-# on NAME: makes this server that of the tests.
+# on NAME installs that server and selects it for the tests.
 on() {
 	local server
 	case $1 in
@@ -43,13 +48,14 @@ on() {
 	echo "== $("$server" --version)"
 }
 
-# everything: runs all that depends on the server.
+# everything runs all server-dependent tests.
 everything() {
 	# shellcheck disable=SC2046 # words
 	go test -race -count=1 -p 2 -timeout 30m -skip "$skipped" ./tests ./tests/multilock $(packages)
 }
 
-# some: runs the scripts, the promises, and what is about rights and clusters. Races are looked for in make test-full.
+# some runs the script, conformance, ACL and cluster tests. It leaves race detection to
+# "make test-full".
 some() {
 	local failed=0
 	go test -count=1 -p 1 -timeout 30m -skip "$skipped" ./internal/script ./rlock ./fairlock ./fencedlock ./pubsub ./internal/redistest &

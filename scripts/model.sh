@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Checks the TLA+ models in docs/internals/model with TLC. Each model must satisfy its
 # properties, each mutation must violate the invariant named here, and each probe's state
-# must be reachable. Any other result is a failure.
+# must be reachable. Any other result is a failure. The script fetches TLC with Maven,
+# and installs a JDK and Maven with apt if permitted.
 #
 #   scripts/model.sh            run all checks
 #   scripts/model.sh REGEX      run the checks whose names match, such as "pair",
@@ -92,7 +93,8 @@ tlc() {
 		done
 	} >"$dir/check.cfg"
 	start=$SECONDS
-	# TLC unpacks its own modules into the temporary directory and deletes them when it ends, under fixed names.
+	# TLC unpacks its modules under fixed names in the temporary directory and deletes
+	# them on exit, so each run needs a separate one.
 	(cd "$dir" && java $java -Djava.io.tmpdir="$dir" -Xmx2g -cp "$jar" tlc2.TLC -workers "$many" -nowarning -config check.cfg "$module") >"$dir/log" 2>&1 || true
 	took=$((SECONDS - start))
 	saw=$(sed -n 's/^Error: Invariant \([A-Za-z]*\) is violated.*/\1/p; s/^Error: Action property \([A-Za-z]*\) is violated.*/\1/p

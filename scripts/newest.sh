@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# What users may have that make test has not: the lowest Go, and the newest of what go.mod names.
+# Tests versions that users may have but "make test" does not use: the oldest supported
+# Go, and the newest go-redis and OpenTelemetry. go.mod requires the lowest that work.
 #
-# Runs the suite of promises and the package that sends scripts with the newest go-redis and OpenTelemetry, which
-# users get before go.mod names them. go.mod names the lowest that serve, so everything else runs with these.
-# What is committed stays as it is: the run has a module file of its own.
+# The conformance suite and internal/script run with the newest dependencies. They use
+# temporary module files, so the working tree is not modified.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 go=${GO:-go}
@@ -11,7 +11,7 @@ export GOWORK=off # -modfile does not work in a workspace
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
 
-# newest NAME FOLDER ARGS...: go test with the newest there.
+# newest NAME FOLDER ARGS... runs go test in FOLDER with the newest dependencies.
 newest() {
 	local mod=$dir/$1/go.mod
 	shift
@@ -21,12 +21,12 @@ newest() {
 		"$go" -C "$1" test -modfile="$mod" -timeout 20m "${@:2}"
 }
 
-# The lowest Go that go.mod allows: everything compiles with it, and locks.
+# With the oldest Go that go.mod allows, the library must compile and pass its root tests.
 lowest=go$(sed -n 's/^go //p' go.mod)
 GOTOOLCHAIN=$lowest "$go" vet ./...
 GOTOOLCHAIN=$lowest "$go" test .
 
-# Subtests on miniredis are left out: it runs Lua slowly, and knows nothing that is new.
+# Skip miniredis, which runs Lua slowly and supports no new protocol features.
 newest promises tests -run 'Promises$|MasterComesBackEmpty$' -skip '.*/miniredis' . >"$dir/promises.log" 2>&1 &
 failed=0
 newest scripts . ./internal/script || failed=1
