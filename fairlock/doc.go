@@ -50,9 +50,10 @@
 //
 // The queue needs these ACL permissions in addition to those of a plain lock:
 //
-//   - TIME dates the entries. LLEN, LRANGE, LPOS and ZSCORE read the queue, so every
-//     acquire needs them.
-//   - RPUSH, ZADD and ZREVRANGE add an entry, and LINDEX adds one behind other waiters.
+//   - Every acquire needs TIME for the entries' expiry, and LLEN, LRANGE and ZSCORE to
+//     read the queue. An acquire that may wait also needs LPOS.
+//   - Joining the queue needs RPUSH, ZADD and ZREVRANGE. Joining behind other waiters
+//     also needs LINDEX.
 //   - LPOP and ZREM remove the entry of a waiter that acquires the lock.
 //   - LREM removes the entry of a waiter that gives up. Without it, the entry stays until
 //     a later script drops it.
@@ -131,8 +132,10 @@
 // A dead holdfast waiter delays the queue by its waiter lease, even if only Redisson
 // waiters remain. If it died behind a Redisson waiter with a quota longer than the waiter
 // lease, the delay grows by up to 5 minutes or that quota, whichever is longer, unless
-// another holdfast waiter caps the score. Behind lock() with the default
-// fairLockWaitTimeout, or behind a tryLock whose wait is below the waiter lease, the
-// delay is about 30 seconds. A dead Redisson waiter delays the queue for as long as it
-// does in Redisson.
+// another holdfast waiter caps the score. The cause is an overestimated quota, which
+// Redisson does not subtract in full. Behind lock() with the default fairLockWaitTimeout,
+// or behind a tryLock whose wait is below the waiter lease, the estimate is close and the
+// whole delay is about 30 seconds.
+//
+// A dead Redisson waiter delays the queue for as long as it does in Redisson.
 package fairlock

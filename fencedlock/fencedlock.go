@@ -95,8 +95,8 @@ func (l *Lock) Name() string { return l.inner().Name() }
 
 // Token returns the fencing token of this lock's hold in ctx. ctx must be derived from
 // Hold.Context or from the context that Do passes to its function. The context that was
-// passed to Lock carries no hold. If ok is false, there is no token and the caller must
-// not write to the resource.
+// passed to Lock does not carry the new hold. If ok is false, there is no token and the
+// caller must not write to the resource.
 //
 // Token does not contact Redis, and every Lock with the same client and name returns the
 // same result. It still returns the token after the hold has ended, so that the resource

@@ -37,7 +37,7 @@
 //		channel: "0" when the count reaches zero, "1" when it is set
 //	holdfast_opened:{run}
 //		string: the generation, a random number that changes whenever the count
-//		is set or reaches zero; expires after a day
+//		is set or reaches zero; expires a day after it was last changed or read
 //	holdfast_works:{run}
 //		set: the work names passed to CountDownOnce while the count is above
 //		zero; expires 30 days after the last such call

@@ -83,7 +83,7 @@
 // An attempt that does not wait acquires a fair member only if its queue is empty.
 //
 // If there is more than one batch, a fixed lease is restarted on all members once they
-// are all held. Otherwise the members acquired first would expire early. Without a fixed
+// are all held, so that the members acquired first do not expire early. Without a fixed
 // lease, the watchdog renews each member.
 //
 // # Quorum locks as members

@@ -19,9 +19,9 @@ import (
 //
 // Members in one batch are released atomically. If there are several batches or any
 // quorum locks, ForceUnlock first reads each member's owner and then releases the member
-// only from that owner. Otherwise a delayed command could take a member from the next
-// holder. Where the ACL does not permit reading the owner, and for a read lock, the
-// member is released whoever holds it.
+// only from that owner, so that a delayed command cannot take it from the next holder.
+// Where the ACL does not permit reading the owner, and for a read lock, the member is
+// released whoever holds it.
 func (l *Multi) ForceUnlock(ctx context.Context) (bool, error) {
 	if err := l.group.CheckConfig("force-unlock"); err != nil {
 		return false, err

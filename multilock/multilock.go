@@ -26,7 +26,7 @@ import (
 // Multi also has the methods Name, Lock, TryLock and Do, with the semantics and errors
 // that [locking.Lock] describes. Name lists the members, as in "multi(a, b)".
 // [locking.WithMinHold] applies to each member, and is an error if any member is a quorum
-// lock.
+// lock, a read lock or a write lock.
 type Multi struct {
 	base
 	group   *group.Group

@@ -84,7 +84,8 @@
 //
 // An unresponsive minority therefore does not delay an ordinary Lock. A reentry, a multi
 // lock that contains the quorum lock, a query such as IsLocked, ForceUnlock and Unlock
-// can take up to 500 ms longer, once. After that, queries do not wait for the minority.
+// can take up to 500 ms longer, once. After that, a query waits for the minority only if
+// the other replies show neither a locked nor a free majority.
 //
 // # Restoring missing members
 //

@@ -97,8 +97,8 @@ func (Driver) Side() waitline.Side { return "" }
 func (Driver) Channel(key, _ string) string { return keys.Channel(key) }
 
 // Acquire returns the operation that acquires a free lock, or adds a hold if owner
-// already has the lock. before is the owner's hold count before the call, which makes the
-// operation idempotent.
+// already has the lock. The owner's hold count before the call is passed as before. The
+// script raises the count to before+1, which makes the operation idempotent.
 func (Driver) Acquire(key, owner string, lease time.Duration, before int) script.Op {
 	s := acquire
 	if before == 0 {

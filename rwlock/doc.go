@@ -57,10 +57,12 @@
 // The lock needs these ACL permissions in addition to those of a plain lock:
 //
 //   - Readers need HMGET and SET.
-//   - Without HGETALL, Unlock fails while other readers remain, and the lock stays until
-//     the longest lease expires.
+//   - Without HGETALL, Unlock fails while other readers remain or when a writer
+//     downgrades, and the lock stays until the longest lease expires.
 //   - ForceUnlock of a writer needs HKEYS.
-//   - Without SADD and SREM, a writer that must wait gets NOPERM, and so does Unlock.
+//   - Without SADD, a writer that must wait for readers gets NOPERM.
+//   - Without SREM, a writer that gives up cannot remove its mark, and the release of a
+//     write lock that is no longer held gets NOPERM.
 //
 // # Differences from Redisson
 //

@@ -9,6 +9,6 @@ if ARGV[3] ~= '0' then
 end
 redis.call('HDEL', KEYS[1], ARGV[2])
 redis.call('DEL', KEYS[2])
--- only "mode" remains
+-- If only the "mode" field remains, the lock is free.
 if redis.call('HLEN', KEYS[1]) == 1 then redis.call('DEL', KEYS[1]) end
 return {1, 0}

@@ -109,7 +109,7 @@ func (s *Semaphore) TrySetPermits(ctx context.Context, n int) (bool, error) {
 // DrainPermits acquires all free permits. The hold's Count returns how many. It returns
 // ErrNotAcquired if none is free.
 //
-// It never waits for permits, so WithWait with a positive duration is an error. The other
+// It never waits for permits, so WithWait with 1 ms or more is an error. The other
 // options and errors are those of [Semaphore.Acquire].
 func (s *Semaphore) DrainPermits(ctx context.Context, opts ...locking.AcquireOption) (locking.Hold, error) {
 	options, err := locking.NewAcquire(opts...)

@@ -24,7 +24,7 @@ type attempt struct {
 
 // isCurrent reports whether the entry is still scheduled in the same generation.
 // Watchdog.mu must be held.
-func (s attempt) isCurrent() bool { return s.entry.index > 0 && s.entry.generation == s.generation }
+func (a attempt) isCurrent() bool { return a.entry.index > 0 && a.entry.generation == a.generation }
 
 // startCall sends c and records it in its entries, so that beginAttempt can check whether
 // it is still queued. The replies may arrive before startCall acquires the mutex. In that
@@ -38,9 +38,9 @@ func (w *Watchdog) startCall(c *call) {
 	if c.replied {
 		return
 	}
-	for _, s := range c.attempts {
-		if s.isCurrent() {
-			s.entry.call = c
+	for _, a := range c.attempts {
+		if a.isCurrent() {
+			a.entry.call = c
 		}
 	}
 }
@@ -51,8 +51,8 @@ func (w *Watchdog) deliverReplies(c *call, replies []script.Reply, sent time.Tim
 	w.mu.Lock()
 	c.replied = true
 	w.mu.Unlock()
-	for i, s := range c.attempts {
-		if lease := w.recipient(c, s); lease != nil {
+	for i, a := range c.attempts {
+		if lease := w.recipient(c, a); lease != nil {
 			lease.Renewed(replies[i], sent)
 		}
 	}
@@ -60,14 +60,14 @@ func (w *Watchdog) deliverReplies(c *call, replies []script.Reply, sent time.Tim
 
 // recipient returns the lease that receives the reply to an attempt, or nil if the reply
 // must be discarded.
-func (w *Watchdog) recipient(c *call, s attempt) Lease {
+func (w *Watchdog) recipient(c *call, a attempt) Lease {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !s.isCurrent() {
+	if !a.isCurrent() {
 		return nil
 	}
-	if s.entry.call == c {
-		s.entry.call = nil // otherwise the entry keeps the whole call in memory
+	if a.entry.call == c {
+		a.entry.call = nil // otherwise the entry keeps the whole call in memory
 	}
-	return s.entry.lease
+	return a.entry.lease
 }

@@ -27,8 +27,8 @@
 // with a later deadline if the renewal succeeded, or [Watchdog.Remove] if the lease no
 // longer exists in Redis. Until it does either, for example after an error or while Redis
 // is unresponsive, the watchdog retries at the interval [Schedule.Retry]. Retries are
-// safe because renewals are idempotent, and they do not extend the deadline. A retry is
-// skipped while the previous attempt is still waiting to be sent.
+// safe because renewals are idempotent. The deadline stays the same during the retries. A
+// retry is skipped while the previous attempt is still waiting to be sent.
 //
 // A reply belongs to one generation of an [Entry], which lasts from the Put that added
 // the entry until its removal. A later reply is discarded, even if the entry has been

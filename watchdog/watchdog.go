@@ -37,9 +37,10 @@ type Schedule struct {
 
 // Send sends operations to one server as a single call. It must not block.
 //
-// When the call finishes, onReplies must be called with one reply per operation. That
-// usually happens on another goroutine, but it may happen before Send returns, or never.
-// The returned function reports whether the call is still waiting to be sent.
+// If the call finishes, Send's implementation calls onReplies with one reply per
+// operation, usually on another goroutine and possibly before Send returns. The watchdog
+// tolerates a call that never finishes. The returned function reports whether the call is
+// still waiting to be sent.
 type Send func(ops []script.Op, onReplies func(replies []script.Reply, sent time.Time)) (queued func() bool)
 
 // A Watchdog renews leases and monitors their deadlines. It is safe for concurrent use.

@@ -14,4 +14,7 @@
 //     its owner, so that a reentry waits for the reply instead of competing with it.
 //   - An unconfirmed member may be locked in Redis although no reply has confirmed it.
 //     Unlock must not count it as free.
+//
+// A quorum hold may also have a keeper, a periodic task of package quorum that acquires
+// the members that the hold is missing.
 package group

@@ -55,7 +55,7 @@ func (b *Base) Name() string { return b.g.Title }
 // that were acquired are released, in the background if necessary.
 //
 // [locking.WithMinHold] applies to each member of a multi lock. It is an error for a
-// quorum lock and for a multi lock that contains one.
+// quorum lock, and for a multi lock that contains a quorum, read or write lock.
 func (b *Base) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking.Hold, error) {
 	h, err := b.g.Acquire(ctx, opts)
 	if err != nil {
@@ -93,7 +93,8 @@ func (g *Group) MemberError(err error) error {
 	return fmt.Errorf("member %q: %w", g.Title, err)
 }
 
-// A Call is the state of one Lock call in progress. It has a claim for each member.
+// A Call is the state of one Lock call in progress. It has an [engine.Claim] for each
+// member, which tracks that member's acquisition.
 type Call struct {
 	Options       locking.Acquire
 	Claims        []*engine.Claim
@@ -117,9 +118,9 @@ func (g *Group) NewCall(ctx context.Context, members []*engine.Lock, opts []lock
 	if ctx == nil {
 		return c, backend.ErrNilContext
 	}
-	wait, cancelTimeout := waitContext(ctx, c.Options, members)
+	wait, endWait := waitContext(ctx, c.Options, members)
 	if c.Claims, err = engine.NewClaims(ctx, wait, c.Options, members...); err != nil {
-		cancelTimeout()
+		endWait()
 		return c, err
 	}
 	claims := c.Claims
@@ -128,7 +129,7 @@ func (g *Group) NewCall(ctx context.Context, members []*engine.Lock, opts []lock
 		for _, claim := range slices.Backward(claims) {
 			claim.End()
 		}
-		cancelTimeout()
+		endWait()
 	}
 	return c, nil
 }

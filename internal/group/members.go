@@ -58,10 +58,10 @@ func (h *Hold) NeedsRelease() bool {
 }
 
 // unlockAll releases members concurrently and returns an error or nil for each. Single
-// locks go through holding.UnlockAll, which defines least and enough. Quorum holds are
-// unlocked separately. They occur only in a multi lock's hold, so if there are any, all
-// members must be released.
-func unlockAll(ctx context.Context, members []holding.MemberHold, least, enough int) []error {
+// locks go through [holding.UnlockAll], which defines required and sufficient. Quorum
+// holds are unlocked separately. They occur only in a multi lock's hold, so if there are
+// any, all members must be released.
+func unlockAll(ctx context.Context, members []holding.MemberHold, required, sufficient int) []error {
 	singles := make([]*holding.Hold, 0, len(members))
 	var groups map[int]chan error
 	for i, m := range members {
@@ -78,7 +78,7 @@ func unlockAll(ctx context.Context, members []holding.MemberHold, least, enough 
 		}
 	}
 	if groups == nil {
-		return holding.UnlockAll(ctx, singles, least, enough)
+		return holding.UnlockAll(ctx, singles, required, sufficient)
 	}
 	singleErrs := holding.UnlockAll(ctx, singles, len(singles), len(singles))
 	errs := make([]error, len(members))

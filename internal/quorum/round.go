@@ -328,7 +328,7 @@ func (r *round) finish() {
 	if len(r.won) >= need && validity > 0 {
 		r.hold = group.NewHold(g, r.wonHolds(), need, r.a.longestLease)
 		if r.outer != nil && r.outer.IsLive() {
-			// Report the outer hold's owner, whichever member was first in its round.
+			// Report the outer hold's owner, even if another member comes first now.
 			r.hold.SetOwner(r.outer.Owner())
 		}
 		r.trackUnconfirmed()
