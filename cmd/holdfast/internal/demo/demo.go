@@ -25,10 +25,12 @@ type demoFlags struct {
 	kind     string
 	hasRedis bool
 	plain    bool
-	unlocked bool // hidden: the workers go in without a lock, to see the register count it
+	// Hidden flag: the workers never lock, so that tests can check that violations are
+	// detected.
+	withoutLock bool
 }
 
-// Command returns "holdfast demo".
+// Command returns the "holdfast demo" command.
 func Command(stdout, stderr *os.File) *cobra.Command {
 	var f demoFlags
 	cmd := &cobra.Command{
@@ -42,10 +44,10 @@ granted in queue order.`,
 		Args:    cli.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			f.hasRedis = cmd.Flags().Changed("redis")
-			if err := f.check(); err != nil {
+			if err := f.validate(); err != nil {
 				return cli.UsageError(err)
 			}
-			return cli.Exit(demo(cmd.Context(), f, stdout, stderr), nil)
+			return cli.Exit(runDemo(cmd.Context(), f, stdout, stderr), nil)
 		},
 	}
 	set := cmd.Flags()
@@ -56,14 +58,14 @@ granted in queue order.`,
 		`a cluster is recognised, or has several hosts: redis://a:7000,b:7000; `+
 		`not with --kind red, which brings five servers of its own`)
 	set.BoolVar(&f.plain, "plain", false, "lines of text, not a screen; so by itself when the output is no terminal")
-	set.BoolVar(&f.unlocked, "without-lock", false, "")
-	_ = set.MarkHidden("without-lock") // the flag is there
+	set.BoolVar(&f.withoutLock, "without-lock", false, "")
+	_ = set.MarkHidden("without-lock") // fails only for an unknown flag
 	_ = cmd.RegisterFlagCompletionFunc("kind", cobra.FixedCompletions(kinds, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
 }
 
-// check refuses what does not go together.
-func (f demoFlags) check() error {
+// validate rejects an unknown lock type and conflicting flags.
+func (f demoFlags) validate() error {
 	switch {
 	case !slices.Contains(kinds, f.kind):
 		return fmt.Errorf("--kind is one of %s, got %q", strings.Join(kinds, ", "), f.kind)
@@ -75,15 +77,15 @@ func (f demoFlags) check() error {
 	return nil
 }
 
-// lease is short, so that renewals and a takeover can be watched. Tests lengthen it.
+// lease is short so that renewals and an expiry happen within seconds. Tests lengthen it.
 var lease = time.Second
 
-var names = []string{"worker-1", "worker-2", "worker-3", "worker-4", "worker-5"}
+var workerNames = []string{"worker-1", "worker-2", "worker-3", "worker-4", "worker-5"}
 
-// demo runs the show and returns the exit status.
-func demo(ctx context.Context, f demoFlags, stdout, stderr *os.File) int {
+// runDemo runs the demo, prints the summary or the error, and returns the exit status.
+func runDemo(ctx context.Context, f demoFlags, stdout, stderr *os.File) int {
 	var out output
-	sums, err := perform(ctx, f, func() output {
+	result, err := setUpAndRun(ctx, f, func() output {
 		out = newOutput(f, stdout)
 		return out
 	})
@@ -98,52 +100,54 @@ func demo(ctx context.Context, f demoFlags, stdout, stderr *os.File) int {
 		fmt.Fprintln(stderr, "holdfast:", cli.ErrorText(err))
 		return cli.ExitFailure
 	}
-	fmt.Fprintf(stdout, "%s%s\n", out.story(), sums)
-	if sums.overlaps > 0 || sums.inversions > 0 {
+	fmt.Fprintf(stdout, "%s%s\n", out.transcript(), result)
+	if result.violations > 0 || result.inversions > 0 {
 		return cli.ExitFailure
 	}
 	return cli.ExitOK
 }
 
-// perform sets the stage, plays, and clears the stage again. The output is opened once the
-// show can begin.
-func perform(ctx context.Context, f demoFlags, open func() output) (_ summary, err error) {
-	began := time.Now()
-	s, err := serverOf(ctx, f)
+// setUpAndRun starts the servers, clients and workers, runs the scenarios and cleans up.
+// It calls openOutput only after setup has succeeded, so a setup error leaves the
+// terminal untouched.
+func setUpAndRun(ctx context.Context, f demoFlags, openOutput func() output) (_ summary, err error) {
+	started := time.Now()
+	srv, err := openServer(ctx, f)
 	if err != nil {
 		return summary{}, err
 	}
-	defer s.stop()
-	b := brief{
-		URL: s.URL, Cluster: s.Cluster, Kind: f.kind, Members: s.members, Lease: lease, Unlocked: f.unlocked,
-		Prefix: "holdfast-demo:{" + uuid.NewString() + "}:", // one slot of a cluster
+	defer srv.stop()
+	cfg := workerConfig{
+		URL: srv.URL, Cluster: srv.Cluster, Kind: f.kind, Members: srv.members, Lease: lease, WithoutLock: f.withoutLock,
+		// The hash tag keeps all keys in one cluster slot.
+		Prefix: "holdfast-demo:{" + uuid.NewString() + "}:",
 	}
-	rdb, err := connection.Dial(s.URL, s.Cluster)
+	rdb, err := connection.Dial(srv.URL, srv.Cluster)
 	if err != nil {
 		return summary{}, err
 	}
 	defer rdb.Close()
-	l, err := checkedLocks(ctx, b, s, began)
+	clients, err := openCheckedClients(ctx, cfg, srv, started)
 	if err != nil {
 		return summary{}, err
 	}
-	defer l.close()
-	defer func() { err = errors.Join(err, clear(rdb, b.Prefix)) }()
+	defer clients.close()
+	defer func() { err = errors.Join(err, deleteKeys(rdb, cfg.Prefix)) }()
 
-	crew, err := startCrew(names, b)
-	defer crew.stop()
+	pool, err := startWorkers(workerNames, cfg)
+	defer pool.stop()
 	if err != nil {
 		return summary{}, err
 	}
-	return present(ctx, s, rdb, l, b, crew, began, open())
+	return coordinate(ctx, srv, rdb, clients, cfg, pool, started, openOutput())
 }
 
-func serverOf(ctx context.Context, f demoFlags) (*server, error) {
+func openServer(ctx context.Context, f demoFlags) (*server, error) {
 	if f.kind == redKind {
-		return ownQuorum()
+		return startEmbeddedQuorum()
 	}
 	if !f.hasRedis {
-		return ownServer()
+		return startEmbedded()
 	}
 	found, err := connection.Probe(ctx, f.URL, f.Cluster)
 	if err != nil {
@@ -152,17 +156,17 @@ func serverOf(ctx context.Context, f demoFlags) (*server, error) {
 	return &server{Server: *found, stop: func() {}}, nil
 }
 
-// checkedLocks makes the clients of this process and has them look whether a foreign server
-// suits.
-func checkedLocks(ctx context.Context, b brief, s *server, began time.Time) (*locks, error) {
-	l, err := openLocks(b)
-	if err != nil || s.own {
+// openCheckedClients creates the parent's lock clients. Unless the server is embedded, it
+// also verifies with Client.Check that the server is suitable for locks.
+func openCheckedClients(ctx context.Context, cfg workerConfig, s *server, started time.Time) (*lockClients, error) {
+	l, err := openLockClients(cfg)
+	if err != nil || s.embedded {
 		return l, err
 	}
-	limited, cancel := context.WithDeadline(ctx, began.Add(connection.Timeout))
+	checkCtx, cancel := context.WithDeadline(ctx, started.Add(connection.Timeout))
 	defer cancel()
 	for _, client := range l.clients {
-		if err := client.Check(limited); err != nil {
+		if err := client.Check(checkCtx); err != nil {
 			_ = l.close()
 			if ctx.Err() != nil {
 				return nil, ctx.Err()
@@ -173,55 +177,57 @@ func checkedLocks(ctx context.Context, b brief, s *server, began time.Time) (*lo
 	return l, nil
 }
 
-// clear removes the keys of the show; those of a quorum lock end with their servers.
-func clear(rdb redis.UniversalClient, prefix string) error {
+// deleteKeys deletes the demo's keys. The keys of a quorum lock need no cleanup, because
+// they disappear with their embedded servers.
+func deleteKeys(rdb redis.UniversalClient, prefix string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	all := []string{newRegister(rdb, prefix).key}
-	for _, name := range groupNames {
+	all := []string{newOccupancySet(rdb, prefix).key}
+	for _, name := range multiLockNames {
 		all = append(all, prefix+name)
 	}
-	for _, companion := range []func(string) string{keys.Queue, keys.Timeout, keys.WaitingWriters, keys.PermitHolders} {
-		all = append(all, companion(prefix+lockName))
+	for _, auxiliary := range []func(string) string{keys.Queue, keys.Timeout, keys.WaitingWriters, keys.PermitHolders} {
+		all = append(all, auxiliary(prefix+lockName))
 	}
 	return rdb.Del(ctx, all...).Err()
 }
 
-// present plays the show on a stage with a crew, and sums it up.
-func present(ctx context.Context, server *server, rdb redis.UniversalClient, l *locks, b brief,
-	crew *crew, began time.Time, out output) (summary, error) {
-	o := newLookout(b.Kind, b.Prefix, l.rdbs)
-	looks := make(chan look)
-	watching, cancel := context.WithCancel(ctx)
-	var threads sync.WaitGroup
-	threads.Go(func() { o.watch(watching, looks) }) // ends below
-	defer threads.Wait()
+// coordinate starts the monitor, runs the scenarios on the workers and returns the
+// results. It closes out before it returns.
+func coordinate(ctx context.Context, server *server, rdb redis.UniversalClient, clients *lockClients, cfg workerConfig,
+	pool *workerPool, started time.Time, out output) (summary, error) {
+	mon := newMonitor(cfg.Kind, cfg.Prefix, clients.rdbs)
+	snapshots := make(chan snapshot)
+	pollCtx, cancel := context.WithCancel(ctx)
+	var goroutines sync.WaitGroup
+	goroutines.Go(func() { mon.poll(pollCtx, snapshots) }) // stopped by the deferred cancel
+	defer goroutines.Wait()
 	defer cancel()
 	defer out.close()
 
-	s := &stage{
-		began: began, server: server, lease: b.Lease, out: out,
-		kind: b.Kind, lock: l.of(namesOf(b.Kind)), register: newRegister(rdb, b.Prefix),
-		look:   o.look,
-		events: crew.events, looks: looks,
-		acts: actsOf(b.Kind), book: bookOf(b.Kind), sums: summary{kind: b.Kind, lease: b.Lease, workers: len(crew.processes)},
+	c := &coordinator{
+		started: started, server: server, lease: cfg.Lease, out: out,
+		kind: cfg.Kind, lock: clients.newLocker(lockNamesFor(cfg.Kind)), occupancy: newOccupancySet(rdb, cfg.Prefix),
+		takeSnapshot: mon.takeSnapshot,
+		events:       pool.events, snapshots: snapshots,
+		scenarios: scenariosFor(cfg.Kind), history: historyFor(cfg.Kind), summary: summary{kind: cfg.Kind, lease: cfg.Lease, workers: len(pool.processes)},
 	}
-	for _, p := range crew.processes {
-		s.actors = append(s.actors, &actor{process: p})
+	for _, p := range pool.processes {
+		c.workers = append(c.workers, &workerState{process: p})
 	}
-	s.say("%s on %s, with a lease of %s", titleOf(b.Kind), server.Label, seconds(b.Lease))
-	if !server.own {
-		s.say("in Redis all of it begins with %s", b.Prefix)
+	c.logf("%s on %s, with a lease of %s", lockTitle(cfg.Kind), server.Label, seconds(cfg.Lease))
+	if !server.embedded {
+		c.logf("in Redis all of it begins with %s", cfg.Prefix)
 	}
-	if err := s.play(ctx); err != nil {
+	if err := c.runAll(ctx); err != nil {
 		return summary{}, err
 	}
-	s.sums.visits, s.sums.most = len(s.book.visits), s.book.most
-	if !shared(b.Kind) {
-		s.sums.handoffs = durations(s.book.handoffs())
+	c.summary.sections, c.summary.peakHolders = len(c.history.sections), c.history.peakHolders
+	if !isShared(cfg.Kind) {
+		c.summary.handoffs = durations(c.history.handoffs())
 	}
-	s.sums.overtaken = s.book.overtaken()
-	s.sums.overlaps = s.book.overlaps(true)
-	s.sums.neighbours, s.sums.inversions = s.book.order()
-	return s.sums, nil
+	c.summary.overtaken = c.history.overtaken()
+	c.summary.violations = c.history.violations(true)
+	c.summary.queuePairs, c.summary.inversions = c.history.checkQueueOrder()
+	return c.summary, nil
 }

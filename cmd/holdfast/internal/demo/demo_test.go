@@ -20,14 +20,14 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest/loopback"
 )
 
-// showLimit is how long a whole show may take where tests run beside it.
-const showLimit = 2 * time.Minute
+// demoTimeout limits a whole run, allowing for tests that run in parallel.
+const demoTimeout = 2 * time.Minute
 
-// The show as everybody sees it first.
-func TestShowOnARedisOfItsOwn(t *testing.T) {
+// The demo with no flags, as a new user runs it.
+func TestDemoOnEmbeddedServer(t *testing.T) {
 	t.Parallel()
 	p := start(t, "demo")
-	if got := p.Status(showLimit); got != cli.ExitOK {
+	if got := p.Status(demoTimeout); got != cli.ExitOK {
 		t.Errorf("exit status: got %d, want 0; stderr %s", got, &p.Stderr)
 	}
 	out := p.Output()
@@ -56,14 +56,14 @@ func TestShowOnARedisOfItsOwn(t *testing.T) {
 	p.wantGone()
 }
 
-func TestShowOnARealServerLeavesNoKey(t *testing.T) {
+func TestDemoOnRealServerLeavesNoKey(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t, "--requirepass", "s3cret")
 	rdb := s.Client(t, func(o *redis.Options) { o.Password = "s3cret" })
 	p := start(t, "demo", "--plain", "--redis", "redis://:s3cret@"+s.Addr()+"/0")
 	p.waitFor("act 2 of 5")
 	p.wantHidden("s3cret")
-	if got := p.Status(showLimit); got != cli.ExitOK {
+	if got := p.Status(demoTimeout); got != cli.ExitOK {
 		t.Errorf("exit status: got %d, want 0; stderr %s", got, &p.Stderr)
 	}
 	p.WantIn("stdout", p.Output(), "with the lock  never, in ", "redis://***@"+s.Addr())
@@ -74,12 +74,12 @@ func TestShowOnARealServerLeavesNoKey(t *testing.T) {
 	p.wantGone()
 }
 
-func TestShowOnAClusterLeavesNoKey(t *testing.T) {
+func TestDemoOnClusterLeavesNoKey(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
 	c := redistest.StartCluster(t, 3, 0)
 	p := start(t, "demo", "--plain", "--redis", "redis://"+c.Nodes[1].Addr())
-	if got := p.Status(showLimit); got != cli.ExitOK {
+	if got := p.Status(demoTimeout); got != cli.ExitOK {
 		t.Errorf("exit status: got %d, want 0; stderr %s", got, &p.Stderr)
 	}
 	p.WantIn("stdout", p.Output(), "(cluster)", "with the lock  never, in ")
@@ -97,11 +97,11 @@ func wantNoKeys(t *testing.T, rdb *redis.Client) {
 	}
 }
 
-// The register is worth something only if it sees a lock that lets two in.
-func TestWithoutALockTheRegisterCounts(t *testing.T) {
+// The occupancy check is useful only if it detects a lock that admits two workers.
+func TestViolationsAreDetectedWithoutLock(t *testing.T) {
 	t.Parallel()
 	p := start(t, "demo", "--without-lock")
-	if got := p.Status(showLimit); got != cli.ExitFailure {
+	if got := p.Status(demoTimeout); got != cli.ExitFailure {
 		t.Errorf("exit status: got %d, want 1", got)
 	}
 	if found := regexp.MustCompile(`with the lock  THE LOCK IS BROKEN: two relied on it at once [1-9]`).FindString(p.Output()); found == "" {
@@ -109,7 +109,7 @@ func TestWithoutALockTheRegisterCounts(t *testing.T) {
 	}
 }
 
-func TestInterruptEndsIt(t *testing.T) {
+func TestInterruptStopsDemo(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name   string
@@ -145,9 +145,9 @@ func TestWorkersDieWithTheirParent(t *testing.T) {
 	redistest.Eventually(t, 10*time.Second, "the workers are gone", func() bool { return len(p.processes()) == 0 })
 }
 
-func TestAServerThatIsNotThere(t *testing.T) {
+func TestUnreachableServer(t *testing.T) {
 	t.Parallel()
-	silent, err := net.Listen("tcp", "127.0.0.1:0") // takes connections and never answers
+	silent, err := net.Listen("tcp", "127.0.0.1:0") // accepts connections and never replies
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -181,26 +181,26 @@ func TestAServerThatIsNotThere(t *testing.T) {
 	}
 }
 
-// In this process, for goleak.
-func TestCrewLeavesNothingBehind(t *testing.T) {
-	s, err := ownServer()
+// The pool runs in the test process, so that goleak checks its goroutines.
+func TestWorkerPoolLeavesNothingBehind(t *testing.T) {
+	s, err := startEmbedded()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.stop()
-	c, err := startCrew(names[:2], brief{URL: s.URL, Prefix: "x:", Lease: time.Second})
+	c, err := startWorkers(workerNames[:2], workerConfig{URL: s.URL, Prefix: "x:", Lease: time.Second})
 	if err != nil {
 		t.Fatal(err)
 	}
 	seen := 0
 	for seen < 2 {
-		if e := <-c.events; e.Kind != ready {
+		if e := <-c.events; e.Kind != eventReady {
 			t.Fatalf("got %+v, want ready", e)
 		}
 		seen++
 	}
-	_ = tell(c.processes[0].stdin, job{Hold: forever, Times: 1})
-	for (<-c.events).Kind != holds { // waits, then holds
+	_ = writeLine(c.processes[0].stdin, job{Hold: holdIndefinitely, Times: 1})
+	for (<-c.events).Kind != eventEntered { // skip eventWaiting
 	}
 	c.stop()
 	rdb, err := connection.Dial(s.URL, false)
@@ -215,10 +215,11 @@ func TestCrewLeavesNothingBehind(t *testing.T) {
 
 func (p *program) waitFor(text string) {
 	p.t.Helper()
-	redistest.Eventually(p.t, showLimit, text, func() bool { return strings.Contains(p.Output(), text) })
+	redistest.Eventually(p.t, demoTimeout, text, func() bool { return strings.Contains(p.Output(), text) })
 }
 
-// processes are those of this program and its workers that live, by their environment.
+// processes returns the PIDs of the live demo and its workers, identified by a marker in
+// their environment.
 func (p *program) processes() (found []string) {
 	p.t.Helper()
 	if runtime.GOOS != "linux" {
@@ -229,7 +230,7 @@ func (p *program) processes() (found []string) {
 		p.t.Fatalf("/proc: got %v, %v", all, err)
 	}
 	for _, file := range all {
-		text, err := os.ReadFile(file) // that of a process which has just ended is empty
+		text, err := os.ReadFile(file) // empty if the process has just exited
 		if err == nil && strings.Contains(string(text), p.Mark) {
 			found = append(found, filepath.Base(filepath.Dir(file)))
 		}
@@ -244,8 +245,8 @@ func (p *program) wantGone() {
 	}
 }
 
-// wantHidden looks at the arguments of the workers, which everybody on the machine may
-// read; those of the parent are the user's own.
+// wantHidden checks that secret is in no worker's arguments, which every user on the
+// machine can read, or environment. The parent's arguments are the user's choice.
 func (p *program) wantHidden(secret string) {
 	p.t.Helper()
 	workers := 0

@@ -1,17 +1,36 @@
-// Package demo implements "holdfast demo". It starts five worker processes (the holdfast
-// binary itself, five times) and an embedded Redis.
+// Package demo implements "holdfast demo", which runs five worker processes through a
+// series of scenarios, first without a lock and then with one, and checks that the lock
+// provides mutual exclusion.
 //
-//	demo.go      the command               acts.go   the show, act by act
-//	stage.go     the conductor: sends jobs, takes in what happens, waits for it
-//	crew.go      the worker processes      worker.go what runs in each
-//	wire.go      the lines of JSON between them
-//	register.go  a set in Redis of who is inside, which the lock knows nothing of
-//	book.go      every visit, and whether two overlapped
-//	stats.go     hand-offs                 summary.go   what it has come to
-//	kinds.go     the kinds of lock         server.go    the Redis inside; five for a quorum lock
-//	watch.go     what Redis says of the lock meanwhile, by internal/inspect
-//	view.go      what a frame shows        render.go    its lines
-//	screen.go    a terminal, or lines of text
+// The parent process starts an embedded Redis server, unless --redis names one, and runs
+// its own executable once per worker. Its coordinator sends jobs to the workers and
+// receives their events as lines of JSON. For each job, a worker repeatedly acquires the
+// lock, works in the critical section and unlocks. Meanwhile a monitor polls the lock's
+// keys in Redis for the remaining lease and the fair queue.
 //
-// All times that the show compares were taken on this machine, so a clock that is set meanwhile may spoil it.
+// The check does not rely on the lock. A worker adds itself to an occupancy set in Redis
+// when it enters the critical section, and reports which other workers were in the set.
+// The history records these overlaps and decides which of them violate the lock's
+// guarantee. The demo compares wall-clock times from several processes on one machine,
+// so adjusting the system clock during a run can make the results wrong.
+//
+// The files are:
+//
+//	demo.go         flags, setup and cleanup
+//	scenarios.go    the scenarios, in order
+//	coordinator.go  the event loop that the scenarios run on
+//	pool.go         starting and stopping worker processes
+//	worker.go       the code that runs in a worker process
+//	protocol.go     messages between the parent and the workers
+//	locks.go        clients and locks for each --kind
+//	shared.go       rules for lock types that allow several holders
+//	server.go       embedded Redis servers
+//	monitor.go      polling the lock's state in Redis
+//	occupancy.go    the occupancy set
+//	history.go      critical sections, overlaps and violations
+//	stats.go        handoff statistics and number formatting
+//	view.go         the contents of one frame of the live screen
+//	render.go       layout and word wrapping
+//	output.go       the live screen and plain output
+//	summary.go      the final summary
 package demo

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// A recorder keeps what a screen would have shown.
+// A recorder is an output that records every frame.
 type recorder struct {
 	screen
 	views []view
@@ -26,20 +26,20 @@ func (r *recorder) draw(v view) {
 	r.views = append(r.views, v)
 }
 
-// record plays a whole show in this process, with workers of their own.
+// record runs the whole demo with the test process as the parent.
 func record(t *testing.T, f demoFlags) ([]view, summary) {
 	t.Helper()
 	out := &recorder{}
-	ctx, cancel := context.WithTimeout(t.Context(), showLimit)
+	ctx, cancel := context.WithTimeout(t.Context(), demoTimeout)
 	defer cancel()
-	sums, err := perform(ctx, f, func() output { return out })
-	if err != nil || sums.overlaps > 0 || sums.inversions > 0 {
+	sums, err := setUpAndRun(ctx, f, func() output { return out })
+	if err != nil || sums.violations > 0 || sums.inversions > 0 {
 		t.Fatalf("got %v, %v, want a show that ends well", sums, err)
 	}
 	return out.views, sums
 }
 
-func TestShowOfEachKind(t *testing.T) {
+func TestDemoOfEachLockType(t *testing.T) {
 	for _, c := range []struct{ kind, title, log, summary string }{
 		{plainKind, `lock "orders" on redis://`, "act 5 of 5", "who is next    "},
 		{fairKind, `fair lock "orders" on redis://`, "act 5 of 5", "always the first in the queue"},
@@ -69,18 +69,19 @@ func TestShowOfEachKind(t *testing.T) {
 	}
 }
 
-// wantFrames looks at all frames of a show: whatever the moment, each tells one thing, and
-// tells it whole on a small terminal.
+// wantFrames checks that every frame is self-consistent and fits an 80x24 terminal
+// without truncation.
 func wantFrames(t *testing.T, views []view, sums summary) {
 	t.Helper()
 	crowded := false
 	for _, v := range views {
 		frame := text(render(v, 80, 24))
-		if sums.surprises == 0 { // who lost its lock, on a machine that stood still, may be inside for a moment after
-			if shared(sums.kind) {
-				wantCompany(t, sums.kind, v, frame)
+		// After a stall, a worker that lost its lock may briefly still be inside.
+		if sums.unexpectedLosses == 0 {
+			if isShared(sums.kind) {
+				wantConsistentSharedFrame(t, sums.kind, v, frame)
 			} else {
-				wantOnePicture(t, v, frame)
+				wantConsistentFrame(t, v, frame)
 			}
 		}
 		crowded = crowded || strings.Contains(frame, "ARE INSIDE AT ONCE")
@@ -96,54 +97,55 @@ func wantFrames(t *testing.T, views []view, sums summary) {
 
 var isInside = regexp.MustCompile(`(?m)^  (worker-\d) +pid \d+ +INSIDE `)
 
-// Redis was asked before the lock changed hands, and the one before has not come back from its
-// Unlock: neither is to be seen.
-func TestAFrameWhileTheLockChangesHands(t *testing.T) {
-	s := &stage{kind: fairKind, lease: time.Second, server: &server{}, out: &recorder{}, book: newBook()}
-	for _, name := range names[:3] {
-		s.actors = append(s.actors, &actor{process: &process{name: name, cmd: &exec.Cmd{Process: &os.Process{Pid: 1}}}})
+// The snapshot predates the handoff, and the previous holder's Unlock has not returned.
+// Neither may show in the frame.
+func TestFrameDuringHandoff(t *testing.T) {
+	s := &coordinator{kind: fairKind, lease: time.Second, server: &server{}, out: &recorder{}, history: newHistory()}
+	for _, name := range workerNames[:3] {
+		s.workers = append(s.workers, &workerState{process: &process{name: name, cmd: &exec.Cmd{Process: &os.Process{Pid: 1}}}})
 	}
 	for i, e := range []event{
-		{Worker: "worker-1", Kind: waits}, {Worker: "worker-1", Kind: holds, Visit: "a", Owner: "worker-1-1:1"},
-		{Worker: "worker-3", Kind: waits}, {Worker: "worker-2", Kind: waits},
+		{Worker: "worker-1", Kind: eventWaiting}, {Worker: "worker-1", Kind: eventEntered, Section: "a", Owner: "worker-1-1:1"},
+		{Worker: "worker-3", Kind: eventWaiting}, {Worker: "worker-2", Kind: eventWaiting},
 	} {
 		e.At = at(i)
-		s.hear(e)
+		s.handleEvent(e)
 	}
-	s.see(look{sent: at(5), need: 1, queue: []string{"worker-2-1:1", "worker-3-1:1"}, leases: map[string][]time.Duration{"worker-1-1:1": {time.Second}}})
+	s.handleSnapshot(snapshot{sent: at(5), quorum: 1, queue: []string{"worker-2-1:1", "worker-3-1:1"}, leases: map[string][]time.Duration{"worker-1-1:1": {time.Second}}})
 	for i, c := range []struct {
 		event event
 		queue []string
 	}{
-		{event{Worker: "worker-1", Kind: leaves}, []string{"worker-2", "worker-3"}},
-		{event{Worker: "worker-2", Kind: holds, Visit: "b", Owner: "worker-2-1:1"}, []string{"worker-3"}},
-		{event{Worker: "worker-1", Kind: left}, []string{"worker-3"}},
-		{event{Worker: "worker-1", Kind: waits}, []string{"worker-3", "worker-1"}},
+		{event{Worker: "worker-1", Kind: eventUnlocking}, []string{"worker-2", "worker-3"}},
+		{event{Worker: "worker-2", Kind: eventEntered, Section: "b", Owner: "worker-2-1:1"}, []string{"worker-3"}},
+		{event{Worker: "worker-1", Kind: eventUnlocked}, []string{"worker-3"}},
+		{event{Worker: "worker-1", Kind: eventWaiting}, []string{"worker-3", "worker-1"}},
 	} {
 		c.event.At = at(6 + i)
-		s.hear(c.event)
+		s.handleEvent(c.event)
 		v := s.view(at(6 + i))
-		wantOnePicture(t, v, text(render(v, 80, 24)))
+		wantConsistentFrame(t, v, text(render(v, 80, 24)))
 		if !slices.Equal(v.queue, c.queue) {
 			t.Errorf("once %s %s: got the queue %q, want %q", c.event.Worker, c.event.Kind, v.queue, c.queue)
 		}
 	}
 }
 
-func wantOnePicture(t *testing.T, v view, frame string) {
+func wantConsistentFrame(t *testing.T, v view, frame string) {
 	t.Helper()
 	var inside []string
 	for _, match := range isInside.FindAllStringSubmatch(frame, -1) {
 		inside = append(inside, match[1])
 	}
-	want := "\n\n" // of the line that tells the state
+	want := "\n\n" // the blank line before the state line
 	switch {
 	case len(inside) > 1:
 		want += fmt.Sprintf("%d ARE INSIDE AT ONCE\n", len(inside))
 	case len(inside) == 1 && strings.HasPrefix(v.heading, "first"):
 		want += inside[0] + " is inside\n"
 	case len(inside) == 1:
-		want += "held by " + inside[0] // and for how long, unless Redis has not said so since the lease would be over
+		// The remaining lease follows, unless the estimate has reached zero.
+		want += "held by " + inside[0]
 	case strings.Contains(frame, "its lease goes on"):
 		want += "worker-3 is dead, its lease goes on "
 	default:

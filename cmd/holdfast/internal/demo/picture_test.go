@@ -15,18 +15,18 @@ import (
 
 var picture = flag.String("picture", "", "write a picture of a real show to this file (scripts/picture.sh)")
 
-// A cell of the picture, in pixels.
+// The size of a character cell and of the border, in pixels.
 const (
 	cellWidth, cellHeight = 8.4, 18.0
 	border                = 16.0
 )
 
-var colours = map[terminal.Style]string{
+var colors = map[terminal.Style]string{
 	terminal.Plain: "#e6edf3", terminal.Bold: "#e6edf3", terminal.Dim: "#9198a1", terminal.Red: "#ff7b72", terminal.Green: "#56d364", terminal.Yellow: "#e3b341",
 }
 
-// svg draws frames one below the other, each as a terminal of so many columns. It brings its
-// own background, so it can be read on a light page and on a dark one.
+// svg draws frames one below the other, as terminals of the given width. The image has
+// its own background, so it is readable on light and dark pages.
 func svg(title string, frames [][][]terminal.Span, columns int) string {
 	var b strings.Builder
 	width, top := 2*border+cellWidth*float64(columns), 0.0
@@ -48,7 +48,7 @@ func svg(title string, frames [][][]terminal.Span, columns int) string {
 		"\n<title>%s</title>\n%s</svg>\n", width, top, width, top, escaped(title), b.String())
 }
 
-// svgText puts a span where its cells are, however wide the reader's font is.
+// svgText stretches a span over its cells, whatever the width of the reader's font.
 func svgText(s terminal.Span, x, y float64) string {
 	text := strings.TrimLeft(s.Text, " ")
 	x += cellWidth * float64(len(s.Text)-len(text))
@@ -61,7 +61,7 @@ func svgText(s terminal.Span, x, y float64) string {
 		weight = ` font-weight="bold"`
 	}
 	return fmt.Sprintf(`<text x="%.1f" y="%.1f" fill="%s"%s textLength="%.1f" lengthAdjust="spacingAndGlyphs" xml:space="preserve">%s</text>`+"\n",
-		x, y, colours[s.Style], weight, cellWidth*float64(len([]rune(text))), escaped(text))
+		x, y, colors[s.Style], weight, cellWidth*float64(len([]rune(text))), escaped(text))
 }
 
 func escaped(text string) string {
@@ -82,20 +82,20 @@ func TestPictureHasTheWordsOfItsFrames(t *testing.T) {
 			t.Fatal(err)
 		}
 		if data, ok := token.(xml.CharData); ok {
-			got += together(string(data))
+			got += withoutSpaces(string(data))
 		}
 	}
-	if want := "ashow" + together(text(frame)+text(frame)); got != want {
+	if want := "ashow" + withoutSpaces(text(frame)+text(frame)); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
-// together is a text without its white space.
-func together(text string) string { return strings.Join(strings.Fields(text), "") }
+// withoutSpaces removes all white space from text.
+func withoutSpaces(text string) string { return strings.Join(strings.Fields(text), "") }
 
-// With -picture it draws two moments of a real show: without the lock, and with it. It also
-// prints them.
-func TestPictureOfAShow(t *testing.T) {
+// With -picture, this test draws and prints two frames of a real run: one without the
+// lock and one with it.
+func TestDrawPicture(t *testing.T) {
 	if *picture == "" {
 		t.Skip("there is no -picture")
 	}

@@ -8,33 +8,33 @@ import (
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/connection"
 )
 
-// A server is the Redis of the show.
+// A server is the Redis deployment that the demo runs against.
 type server struct {
 	connection.Server
-	own  bool // it is inside this process
-	stop func()
+	embedded bool // it runs inside this process
+	stop     func()
 
-	members []string  // URLs of the servers of a quorum lock; url is none of them
-	kill    func(int) // ends one of those
+	members []string  // URLs of a quorum lock's servers, which exclude URL
+	kill    func(int) // stops the member with this index
 }
 
-// ownServer starts a Redis inside this process, on a free port of the loopback.
-func ownServer() (*server, error) {
+// startEmbedded starts a miniredis server in this process, on a free loopback port.
+func startEmbedded() (*server, error) {
 	m, err := miniredis.Run()
 	if err != nil {
 		return nil, fmt.Errorf("start a Redis of my own: %w", err)
 	}
-	m.ClockTTL(true) // keys expire as time passes; by itself miniredis waits to be told
-	return &server{Server: connection.Server{URL: "redis://" + m.Addr(), Label: "a Redis inside this program"}, own: true, stop: m.Close}, nil
+	m.ClockTTL(true) // by default, miniredis does not expire keys in real time
+	return &server{Server: connection.Server{URL: "redis://" + m.Addr(), Label: "a Redis inside this program"}, embedded: true, stop: m.Close}, nil
 }
 
-// quorumServers is how many servers a quorum lock stands on.
+// quorumServers is the number of servers of the quorum lock.
 const quorumServers = 5
 
-// ownQuorum starts the servers of a quorum lock inside this process, and one more for
-// the register, which the lock knows nothing of.
-func ownQuorum() (*server, error) {
-	s, err := ownServer()
+// startEmbeddedQuorum starts the servers of a quorum lock in this process, plus a
+// separate one for the occupancy set.
+func startEmbeddedQuorum() (*server, error) {
+	s, err := startEmbedded()
 	if err != nil {
 		return nil, err
 	}
@@ -45,7 +45,7 @@ func ownQuorum() (*server, error) {
 		}
 	}
 	for range quorumServers {
-		member, err := ownServer()
+		member, err := startEmbedded()
 		if err != nil {
 			s.stop()
 			return nil, err

@@ -8,44 +8,46 @@ import (
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
 )
 
-// A handoff is one release that a waiter was woken by.
+// A handoff is a release followed by an acquisition by a worker that was already waiting.
+// It passes through Redis, unlike the library's local handoff.
 type handoff struct {
-	from, to *visit
-	took     time.Duration // from the beginning of Unlock to the return of Lock
+	from, to *section
+	took     time.Duration // from the call of Unlock to the return of Lock
 }
 
-// handoffs are all of them, in order. A visit that nobody waited behind hands nothing
-// off, nor does one that ended otherwise than by its own Unlock.
-func (b *book) handoffs() (all []handoff) {
-	for i, to := range b.visits {
+// handoffs returns all handoffs in order. There is none after a section that ended in a
+// loss or a kill, or if the next holder was not yet waiting.
+func (h *history) handoffs() (all []handoff) {
+	for i, to := range h.sections {
 		if i == 0 {
 			continue
 		}
-		if from := b.visits[i-1]; handsOff(from, to) {
+		if from := h.sections[i-1]; isHandoff(from, to) {
 			all = append(all, handoff{from, to, to.acquired.Sub(from.released)})
 		}
 	}
 	return all
 }
 
-func handsOff(from, to *visit) bool {
-	return !from.released.IsZero() && from.end != wasLost && to.since.Before(from.released) && to.acquired.After(from.released)
+func isHandoff(from, to *section) bool {
+	return !from.released.IsZero() && from.outcome != endedByLoss && to.requested.Before(from.released) && to.acquired.After(from.released)
 }
 
-// overtaken counts the visits that had the lock before somebody who waited for it, though
-// they asked after it was let go: who lets go is often the next to ask, while those who
-// waited are still being told. These are no hand-offs. A quorum lock has many of them,
-// since it is had only once a majority of the servers was asked.
-func (b *book) overtaken() (n int) {
-	for i, to := range b.visits {
+// overtaken counts the sections that requested the lock after its release and still
+// acquired it ahead of a waiting worker. This happens because the worker that unlocks
+// often requests the lock again while the waiters are still being notified. These are not
+// handoffs. They are frequent with a quorum lock, where an acquisition needs replies from
+// a majority of the servers.
+func (h *history) overtaken() (n int) {
+	for i, to := range h.sections {
 		if i == 0 {
 			continue
 		}
-		from := b.visits[i-1]
-		if from.released.IsZero() || from.end == wasLost || !to.since.After(from.released) {
+		from := h.sections[i-1]
+		if from.released.IsZero() || from.outcome == endedByLoss || !to.requested.After(from.released) {
 			continue
 		}
-		if slices.ContainsFunc(b.visits[i+1:], func(v *visit) bool { return v.since.Before(from.released) }) {
+		if slices.ContainsFunc(h.sections[i+1:], func(sec *section) bool { return sec.requested.Before(from.released) }) {
 			n++
 		}
 	}
@@ -60,8 +62,8 @@ func durations(handoffs []handoff) []time.Duration {
 	return all
 }
 
-// percentile is the smallest value that at least p percent of all are no greater than;
-// 0 of none.
+// percentile returns the p-th percentile of all by the nearest-rank method, or 0 if all
+// is empty.
 func percentile(all []time.Duration, p int) time.Duration {
 	if len(all) == 0 {
 		return 0
@@ -70,8 +72,8 @@ func percentile(all []time.Duration, p int) time.Duration {
 	return sorted[max(0, (len(sorted)*p+99)/100-1)]
 }
 
-// handedOn tells how often the lock went to one that waited, and how quickly.
-func handedOn(all []time.Duration) string {
+// describeHandoffs formats the number of handoffs and their median latency.
+func describeHandoffs(all []time.Duration) string {
 	text := "handed to one that waited: " + times(len(all))
 	if len(all) > 0 {
 		text += fmt.Sprintf(", half of them within %s", millis(percentile(all, 50)))

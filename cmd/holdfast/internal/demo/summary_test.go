@@ -15,11 +15,11 @@ import (
 
 func sampleSummary() summary {
 	return summary{
-		kind: plainKind, workers: 5, without: 166, visits: 421, handoffs: []time.Duration{800 * time.Microsecond, 2 * time.Millisecond},
+		kind: plainKind, workers: 5, baselineViolations: 166, sections: 421, handoffs: []time.Duration{800 * time.Microsecond, 2 * time.Millisecond},
 		overtaken: 7, longHold: 3 * time.Second, renewals: 1, lease: time.Second,
-		kill:   &takeover{from: "worker-3", to: "worker-5", took: 820 * time.Millisecond, leaseLeft: 810 * time.Millisecond},
-		force:  &takeover{from: "worker-4", to: "worker-5", took: 1300 * time.Microsecond},
-		latest: 150 * time.Millisecond, learned: 153 * time.Millisecond,
+		kill:          &takeover{from: "worker-3", to: "worker-5", took: 820 * time.Millisecond, leaseLeft: 810 * time.Millisecond},
+		force:         &takeover{from: "worker-4", to: "worker-5", took: 1300 * time.Microsecond},
+		forcedOverlap: 150 * time.Millisecond, lossDetected: 153 * time.Millisecond,
 	}
 }
 
@@ -41,7 +41,7 @@ const summaryOfSample = `What you saw
 Now in your program
 `
 
-func TestSummaryTellsWhatItMeans(t *testing.T) {
+func TestSummaryText(t *testing.T) {
 	if got := sampleSummary().String(); !strings.HasPrefix(got, summaryOfSample) {
 		t.Errorf("got\n%s\nwant at its beginning\n%s", got, summaryOfSample)
 	}
@@ -50,10 +50,10 @@ func TestSummaryTellsWhatItMeans(t *testing.T) {
 		change func(*summary)
 		want   map[string]bool
 	}{
-		{"broken", func(s *summary) { s.overlaps = 2 }, map[string]bool{"THE LOCK IS BROKEN": true, "  with the lock  never": false, "go mod edit": false}},
+		{"broken", func(s *summary) { s.violations = 2 }, map[string]bool{"THE LOCK IS BROKEN": true, "  with the lock  never": false, "go mod edit": false}},
 		{"nobody waited", func(s *summary) { s.handoffs = nil }, map[string]bool{"handing on": false}},
-		{"a lost lock", func(s *summary) { s.surprises = 1 }, map[string]bool{"locks lost     1 time, ": true}},
-		{"fair", func(s *summary) { s.kind, s.neighbours = fairKind, 12 }, map[string]bool{"always the first in the queue": true, "newcomer": false}},
+		{"a lost lock", func(s *summary) { s.unexpectedLosses = 1 }, map[string]bool{"locks lost     1 time, ": true}},
+		{"fair", func(s *summary) { s.kind, s.queuePairs = fairKind, 12 }, map[string]bool{"always the first in the queue": true, "newcomer": false}},
 		{"fair, broken", func(s *summary) { s.kind, s.inversions = fairKind, 1 }, map[string]bool{"THE QUEUE IS BROKEN": true, "go mod edit": false}},
 		{"a quorum", func(s *summary) { s.kind, s.outage = redKind, &outage{3, 70, 61} }, map[string]bool{"server 3 of 5 was killed, 61 in": true, "newcomer": false}},
 	} {
@@ -73,8 +73,8 @@ func TestSummaryTellsWhatItMeans(t *testing.T) {
 	}
 }
 
-// first is the program that the summary ends with, so it compiles.
-func first(ctx context.Context, work func(context.Context) error) error {
+// exampleProgram contains the summary's example code, to prove that it compiles.
+func exampleProgram(ctx context.Context, work func(context.Context) error) error {
 	rdb := redis.NewClient(&redis.Options{Addr: "localhost:6379"})
 	client, err := holdfast.New(rdb)
 	if err != nil {
@@ -97,14 +97,14 @@ func first(ctx context.Context, work func(context.Context) error) error {
 }
 
 func TestTheProgramCompiles(t *testing.T) {
-	_ = first // never run: it would dial
+	_ = exampleProgram // never called, because it would connect to Redis
 	source, err := os.ReadFile("summary_test.go")
 	if err != nil {
 		t.Fatal(err)
 	}
-	lines := strings.Split(strings.TrimSpace(beginning), "\n")
-	for kind := range lastLine {
-		lines = append(lines, ofKind(kind))
+	lines := strings.Split(strings.TrimSpace(exampleSetup), "\n")
+	for kind := range exampleCalls {
+		lines = append(lines, exampleCall(kind))
 	}
 	for _, line := range lines {
 		if !strings.Contains(string(source), "\n\t"+strings.TrimSpace(line)+"\n") {

@@ -9,163 +9,164 @@ import (
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/terminal"
 )
 
-// A view is all that one frame shows. Who holds is taken from what the workers have told, and
-// nothing else, so that no two lines of a frame can tell different things. Redis adds
-// how much is left of the lease, and the order of a queue.
+// A view is the content of one frame. Who holds the lock is derived only from the
+// workers' events, so the lines of a frame cannot contradict each other. Snapshots of
+// Redis supply only the remaining lease and the order of the fair queue.
 type view struct {
-	title   string // what is locked, and where
-	elapsed time.Duration
-	heading string // of the act
-	text    string
-	state   string // of the lock
-	look    terminal.Style
-	ttl     time.Duration // of whoever the state names; 0: it names nobody with a lease
-	lease   time.Duration
-	queue   []string // workers in a fair lock's queue, the next one first
-	rows    []row
-	numbers []string
-	log     []string
+	title       string // the lock and the server
+	elapsed     time.Duration
+	heading     string // of the current scenario
+	description string
+	state       string // of the lock
+	stateStyle  terminal.Style
+	ttl         time.Duration // remaining lease of the holder in state; 0 hides the bar
+	lease       time.Duration
+	queue       []string // workers in the fair queue, head first
+	rows        []workerRow
+	statistics  []string
+	log         []string
 }
 
-// A row is one worker.
-type row struct {
-	name     string
-	pid      int
-	doing    string
-	style    terminal.Style
-	acquired int
-	names    string // what it locks, where that is not always the same
+// A workerRow is one worker's line in a frame.
+type workerRow struct {
+	name    string
+	pid     int
+	status  string
+	style   terminal.Style
+	entries int
+	names   string // the lock names, for a multi lock only
 }
 
-// view looks at the stage as it is now.
-func (s *stage) view(now time.Time) view {
+// view builds a frame from the current state.
+func (c *coordinator) view(now time.Time) view {
 	v := view{
-		title: fmt.Sprintf("%s on %s", titleOf(s.kind), s.server.Label), elapsed: now.Sub(s.began),
-		heading: s.heading, text: s.text, lease: s.lease, numbers: s.numbers(),
+		title: fmt.Sprintf("%s on %s", lockTitle(c.kind), c.server.Label), elapsed: now.Sub(c.started),
+		heading: c.heading, description: c.description, lease: c.lease, statistics: c.statistics(),
 	}
-	v.state, v.look, v.ttl = s.state(now)
-	if s.kind == fairKind && !s.unlocked {
-		v.queue = s.line()
+	v.state, v.stateStyle, v.ttl = c.lockState(now)
+	if c.kind == fairKind && !c.withoutLock {
+		v.queue = c.waitersInOrder()
 	}
-	for _, a := range s.actors {
-		doing, look := a.describe(now)
-		if v.look == terminal.Red && a.doing == holds {
-			look = terminal.Red
+	for _, w := range c.workers {
+		status, stateStyle := w.statusText(now)
+		if v.stateStyle == terminal.Red && w.status == eventEntered {
+			stateStyle = terminal.Red
 		}
-		r := row{name: a.name, pid: a.cmd.Process.Pid, doing: doing, style: look, acquired: a.acquired}
-		if s.kind == multiKind && (a.doing == holds || a.doing == waits) {
-			r.names = strings.Join(slices.Sorted(slices.Values(a.names)), "+")
+		r := workerRow{name: w.name, pid: w.cmd.Process.Pid, status: status, style: stateStyle, entries: w.entries}
+		if c.kind == multiKind && (w.status == eventEntered || w.status == eventWaiting) {
+			r.names = strings.Join(slices.Sorted(slices.Values(w.names)), "+")
 		}
 		v.rows = append(v.rows, r)
 	}
 	return v
 }
 
-// state tells who has the lock, and how much is left of that one's lease.
-func (s *stage) state(now time.Time) (text string, look terminal.Style, ttl time.Duration) {
+// lockState describes who holds the lock, and returns that holder's remaining lease.
+func (c *coordinator) lockState(now time.Time) (text string, style terminal.Style, ttl time.Duration) {
 	var inside []string
-	var holder, dead *actor
-	for _, a := range s.actors {
+	var holder, dead *workerState
+	for _, w := range c.workers {
 		switch {
-		case a.doing == holds && !a.visit.forced:
-			holder, inside = a, append(inside, a.name)
-		case a.doing == died && a.visit != nil && now.Before(a.visit.leaseEnd):
-			dead = a
+		case w.status == eventEntered && !w.section.forced:
+			holder, inside = w, append(inside, w.name)
+		case w.status == eventExited && w.section != nil && now.Before(w.section.leaseEnd):
+			dead = w
 		}
 	}
 	switch {
-	case crowded(s.kind, inside):
+	case violatesLock(c.kind, inside):
 		return fmt.Sprintf("%d ARE INSIDE AT ONCE", len(inside)), terminal.Red, 0
-	case len(inside) > 1 && s.unlocked:
+	case len(inside) > 1 && c.withoutLock:
 		return strings.Join(inside, ", ") + " are inside", terminal.Plain, 0
-	case holder != nil && s.unlocked:
+	case holder != nil && c.withoutLock:
 		return holder.name + " is inside", terminal.Plain, 0
-	case holder != nil && shared(s.kind):
-		return company(s.kind, inside), terminal.Green, 0
+	case holder != nil && isShared(c.kind):
+		return describeHolders(c.kind, inside), terminal.Green, 0
 	case holder != nil:
-		return "held by " + holder.name, terminal.Green, s.leaseOf(holder.visit, now)
+		return "held by " + holder.name, terminal.Green, c.remainingLease(holder.section, now)
 	case dead != nil:
-		return dead.name + " is dead, its lease goes on", terminal.Red, dead.visit.leaseEnd.Sub(now)
+		return dead.name + " is dead, its lease goes on", terminal.Red, dead.section.leaseEnd.Sub(now)
 	}
 	return "free", terminal.Dim, 0
 }
 
-// leaseOf tells what is left of a lease: as Redis said last, or, if it was not asked since
-// the lock was had, as it was set then.
-func (s *stage) leaseOf(v *visit, now time.Time) time.Duration {
-	end := v.acquired.Add(s.lease)
-	if ttl, _ := s.now.left(v.owner); ttl > 0 {
-		end = s.now.sent.Add(ttl)
+// remainingLease estimates the remaining lease of sec from the latest snapshot. If the
+// snapshot does not include sec yet, it assumes a full lease from the acquisition.
+func (c *coordinator) remainingLease(sec *section, now time.Time) time.Duration {
+	end := sec.acquired.Add(c.lease)
+	if ttl, _ := c.latest.remaining(sec.owner); ttl > 0 {
+		end = c.latest.sent.Add(ttl)
 	}
 	return max(0, end.Sub(now))
 }
 
-// line is who waits, the next one first: in the order of the queue in Redis, and behind
-// them those who have come since Redis was asked.
-func (s *stage) line() (names []string) {
-	var waiting []*actor
-	for _, a := range s.actors {
-		if a.doing == waits {
-			waiting = append(waiting, a)
+// waitersInOrder returns the waiting workers in the order of the fair queue in the latest
+// snapshot, followed by those that began to wait after it.
+func (c *coordinator) waitersInOrder() (names []string) {
+	var waiting []*workerState
+	for _, w := range c.workers {
+		if w.status == eventWaiting {
+			waiting = append(waiting, w)
 		}
 	}
-	place := map[string]int{}
-	for i, owner := range s.now.queue {
-		place[workerOf(owner)] = i - len(s.now.queue)
+	position := map[string]int{}
+	for i, owner := range c.latest.queue {
+		position[workerOf(owner)] = i - len(c.latest.queue)
 	}
-	slices.SortStableFunc(waiting, func(a, b *actor) int {
-		if place[a.name] != place[b.name] {
-			return place[a.name] - place[b.name]
+	slices.SortStableFunc(waiting, func(w, b *workerState) int {
+		if position[w.name] != position[b.name] {
+			return position[w.name] - position[b.name]
 		}
-		return a.from.Compare(b.from)
+		return w.since.Compare(b.since)
 	})
-	for _, a := range waiting {
-		names = append(names, a.name)
+	for _, w := range waiting {
+		names = append(names, w.name)
 	}
 	return names
 }
 
-// numbers are what the show has come to so far.
-func (s *stage) numbers() []string {
-	_, crowd := crowdOf(s.kind)
-	if s.unlocked {
-		return []string{crowd + ": " + times(s.book.overlaps(false))}
+// statistics returns the lines with the results so far.
+func (c *coordinator) statistics() []string {
+	_, crowd := describeViolation(c.kind)
+	if c.withoutLock {
+		return []string{crowd + ": " + times(c.history.violations(false))}
 	}
 	ever := "never"
-	if s.sums.overlaps > 0 {
-		ever = times(s.sums.overlaps)
+	if c.summary.violations > 0 {
+		ever = times(c.summary.violations)
 	}
 	return []string{
-		fmt.Sprintf("%s: %s; without the lock it was %s in a second", crowd, ever, times(s.sums.without)),
-		s.flow(durations(s.book.handoffs())),
+		fmt.Sprintf("%s: %s; without the lock it was %s in a second", crowd, ever, times(c.summary.baselineViolations)),
+		c.describeFlow(durations(c.history.handoffs())),
 	}
 }
 
-// flow tells how the lock goes from one to the next, or how many have it at once.
-func (s *stage) flow(handoffs []time.Duration) string {
-	if shared(s.kind) {
-		return fmt.Sprintf("at most %d inside at once", s.book.most)
+// describeFlow describes the handoffs of an exclusive lock, or the peak number of holders
+// of a shared one.
+func (c *coordinator) describeFlow(handoffs []time.Duration) string {
+	if isShared(c.kind) {
+		return fmt.Sprintf("at most %d inside at once", c.history.peakHolders)
 	}
-	return handedOn(handoffs)
+	return describeHandoffs(handoffs)
 }
 
-// describe tells what a worker is doing, and how that looks.
-func (a *actor) describe(now time.Time) (string, terminal.Style) {
-	since := seconds(max(0, now.Sub(a.from)))
+// statusText returns the text and style of the worker's status column.
+func (w *workerState) statusText(now time.Time) (string, terminal.Style) {
+	since := seconds(max(0, now.Sub(w.since)))
 	switch {
-	case a.doing == holds && a.visit.forced:
+	case w.status == eventEntered && w.section.forced:
 		return "LOCK LOST, not told", terminal.Red
-	case a.doing == holds:
+	case w.status == eventEntered:
 		return "INSIDE  " + since, terminal.Green
-	case a.doing == waits:
+	case w.status == eventWaiting:
 		return "waits   " + since, terminal.Yellow
-	case a.doing == leaves:
+	case w.status == eventUnlocking:
 		return "unlocks", terminal.Dim
-	case a.doing == lost:
+	case w.status == eventLost:
 		return "lost its lock, stops", terminal.Red
-	case a.doing == died:
+	case w.status == eventExited:
 		return "killed  " + since + " ago", terminal.Red
-	case a.doing == "":
+	case w.status == "":
 		return "starts", terminal.Dim
 	}
 	return "rests", terminal.Dim

@@ -13,15 +13,15 @@ import (
 
 var sample = view{
 	title: `lock "orders" on a Redis inside this program`, elapsed: 4100 * time.Millisecond,
-	heading: "act 2 of 5: a long job", text: "It takes three times as long as its lease: the watchdog renews the lease.",
-	state: "held by worker-2", look: terminal.Green, ttl: 680 * time.Millisecond, lease: time.Second,
+	heading: "act 2 of 5: a long job", description: "It takes three times as long as its lease: the watchdog renews the lease.",
+	state: "held by worker-2", stateStyle: terminal.Green, ttl: 680 * time.Millisecond, lease: time.Second,
 	queue: []string{"worker-1", "worker-3"},
-	rows: []row{
+	rows: []workerRow{
 		{"worker-1", 4218, "waits   1.60 s", terminal.Yellow, 4, "orders+stock"},
 		{"worker-2", 4219, "INSIDE  1.60 s", terminal.Green, 1, ""},
 	},
-	numbers: []string{"two inside at once: never; without the lock it was 166 times in a second"},
-	log:     []string{"  1.787  worker-1 holds", "  2.494  worker-2 holds, 2.1 ms after worker-1 let go", "  2.862  the watchdog renews"},
+	statistics: []string{"two inside at once: never; without the lock it was 166 times in a second"},
+	log:        []string{"  1.787  worker-1 holds", "  2.494  worker-2 holds, 2.1 ms after worker-1 let go", "  2.862  the watchdog renews"},
 }
 
 const sampleScreen = `holdfast demo, 4.1 s: lock "orders" on a Redis inside this program
@@ -42,7 +42,7 @@ second
   2.862  the watchdog renews
 `
 
-// text is what is read of the lines, without their styles.
+// text returns the text of lines, without styles.
 func text(lines [][]terminal.Span) string {
 	var b strings.Builder
 	for _, line := range lines {
@@ -60,7 +60,7 @@ func TestViewIsRendered(t *testing.T) {
 	}
 }
 
-func TestViewKeepsToTheTerminal(t *testing.T) {
+func TestViewFitsTheTerminal(t *testing.T) {
 	for _, size := range []struct{ width, height int }{{1, 1}, {20, 5}, {33, 11}, {80, 24}, {300, 100}} {
 		lines := render(sample, size.width, size.height)
 		if len(lines) > size.height {
@@ -74,10 +74,10 @@ func TestViewKeepsToTheTerminal(t *testing.T) {
 	}
 }
 
-// The widest row that there can be fits 80 columns.
+// The widest possible row fits in 80 columns.
 func TestTheWidestRowIsWhole(t *testing.T) {
-	wide := view{rows: []row{{name: "worker-1", pid: 4194304, doing: "lost its lock, stops", acquired: 100, names: strings.Join(groupNames, "+")}}}
-	if got := text(render(wide, 80, 24)); !strings.Contains(got, strings.Join(groupNames, "+")) || strings.Contains(got, "…") {
+	wide := view{rows: []workerRow{{name: "worker-1", pid: 4194304, status: "lost its lock, stops", entries: 100, names: strings.Join(multiLockNames, "+")}}}
+	if got := text(render(wide, 80, 24)); !strings.Contains(got, strings.Join(multiLockNames, "+")) || strings.Contains(got, "…") {
 		t.Errorf("got\n%s", got)
 	}
 }
@@ -119,11 +119,11 @@ func TestScreenLeavesTheTerminalAsItWas(t *testing.T) {
 	var out bytes.Buffer
 	s := &screen{out: &out, size: func() (int, int) { return 80, 24 }}
 	s.open()
-	s.act("act 1 of 5: taking turns", "")
-	s.line(time.Second, "worker-1 holds")
+	s.beginScenario("act 1 of 5: taking turns", "")
+	s.logLine(time.Second, "worker-1 holds")
 	s.draw(sample)
 	s.close()
-	if got, want := s.story(), "act 1 of 5: taking turns\n  1.000  worker-1 holds\n\n"; got != want {
+	if got, want := s.transcript(), "act 1 of 5: taking turns\n  1.000  worker-1 holds\n\n"; got != want {
 		t.Errorf("the story: got %q, want %q", got, want)
 	}
 	got := out.String()

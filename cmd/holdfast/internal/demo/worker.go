@@ -16,174 +16,182 @@ import (
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/connection"
 )
 
-// lockName is the one lock of the show. In Redis it stands behind a prefix, so that a
-// show never touches a lock of that name which means something.
+// lockName is the name of the demo's lock. Its key in Redis has a unique prefix, so the
+// demo never touches a real lock with the same name.
 const lockName = "orders"
 
-// farewell is how long a worker may take to release and end once its parent is gone.
-const farewell = 500 * time.Millisecond
+// shutdownGrace is how long a worker has to release its lock and exit after its standard
+// input is closed.
+const shutdownGrace = 500 * time.Millisecond
 
-// A worker does the jobs that its parent sends and tells what happens.
+// A worker runs the jobs that the parent sends and reports events back.
 type worker struct {
-	brief    brief
-	locks    *locks
-	register *register
-	out      io.Writer
-	visits   int
+	config    workerConfig
+	clients   *lockClients
+	occupancy *occupancySet
+	out       io.Writer
+	sections  int
 }
 
-// A locker is what a worker needs of a holdfast.Lock.
+// A locker is the part of holdfast.Lock that a worker needs.
 type locker interface {
 	Lock(ctx context.Context, opts ...holdfast.AcquireOption) (holdfast.Hold, error)
 }
 
-// RunWorker is the worker's main. It ends with its standard input: the parent has
-// closed it, or is dead.
+// RunWorker is the main function of a worker process. It reads its configuration and jobs
+// from in, writes events to out and returns the exit status. The worker stops when in
+// reaches EOF, which means that the parent has closed it or died.
 func RunWorker(in io.Reader, out io.Writer) int {
-	// A Ctrl-C reaches the whole process group; the parent decides what it means.
+	// Ctrl-C signals the whole process group. Only the parent handles it.
 	signal.Ignore(os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	connection.DisableRedisLog()
 	lines := json.NewDecoder(in)
 	w := &worker{out: out}
-	if err := lines.Decode(&w.brief); err != nil {
+	if err := lines.Decode(&w.config); err != nil {
 		fmt.Fprintf(os.Stderr, "holdfast: %s is started by \"holdfast demo\" only\n", WorkerCommand)
 		return cli.ExitUsage
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	jobs := make(chan job)
-	go func() { // ends with standard input
+	go func() { // returns at the end of the input
 		defer cancel()
 		for {
 			var j job
 			if lines.Decode(&j) != nil {
 				return
 			}
-			jobs <- j // the parent sends no job before the last one is done
+			jobs <- j // the parent sends a job only after the previous one is finished
 		}
 	}()
-	context.AfterFunc(ctx, func() { time.AfterFunc(farewell, func() { os.Exit(cli.ExitFailure) }) })
+	context.AfterFunc(ctx, func() { time.AfterFunc(shutdownGrace, func() { os.Exit(cli.ExitFailure) }) })
 
 	if err := w.serve(ctx, jobs); err != nil && ctx.Err() == nil {
-		w.tell(event{Kind: failed, Text: err.Error()})
+		w.report(event{Kind: eventFailed, Text: err.Error()})
 		return cli.ExitFailure
 	}
 	return cli.ExitOK
 }
 
 func (w *worker) serve(ctx context.Context, jobs <-chan job) error {
-	rdb, err := connection.Dial(w.brief.URL, w.brief.Cluster)
+	rdb, err := connection.Dial(w.config.URL, w.config.Cluster)
 	if err != nil {
 		return err
 	}
 	defer rdb.Close()
-	l, err := openLocks(w.brief)
+	l, err := openLockClients(w.config)
 	if err != nil {
 		return err
 	}
 	defer l.close()
-	w.locks = l
-	w.register = newRegister(rdb, w.brief.Prefix)
+	w.clients = l
+	w.occupancy = newOccupancySet(rdb, w.config.Prefix)
 	if err := rdb.Ping(ctx).Err(); err != nil {
 		return err
 	}
-	w.tell(event{Kind: ready})
+	w.report(event{Kind: eventReady})
 	for {
 		select {
 		case j := <-jobs:
-			if err := w.do(ctx, j); err != nil {
+			if err := w.runJob(ctx, j); err != nil {
 				return err
 			}
-			w.tell(event{Kind: idle})
+			w.report(event{Kind: eventIdle})
 		case <-ctx.Done():
 			return nil
 		}
 	}
 }
 
-// do visits so many times, or until the job's time has passed.
-func (w *worker) do(ctx context.Context, j job) error {
+// runJob runs critical sections until the job's count and duration are both reached.
+func (w *worker) runJob(ctx context.Context, j job) error {
 	end := time.Now().Add(j.For)
 	for n := 0; n < j.Times || time.Now().Before(end); n++ {
-		if err := w.visit(ctx, j); err != nil {
+		if err := w.runSection(ctx, j); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// visit is what every user of a lock does: acquire, work, release.
-func (w *worker) visit(ctx context.Context, j job) error {
-	names := w.locks.some()
+// runSection acquires the lock, works in the critical section and unlocks, reporting each
+// step.
+func (w *worker) runSection(ctx context.Context, j job) error {
+	names := w.clients.pickNames()
 	var lock locker = noLock{}
-	if !j.Unlocked && !w.brief.Unlocked {
-		lock = w.locks.of(names)
+	if !j.WithoutLock && !w.config.WithoutLock {
+		lock = w.clients.newLocker(names)
 	}
-	w.tell(event{Kind: waits, Names: names})
+	w.report(event{Kind: eventWaiting, Names: names})
 	hold, err := lock.Lock(ctx)
 	if err != nil {
 		return err
 	}
 	acquired := time.Now()
-	w.visits++
-	name := fmt.Sprintf("%s/%d", w.brief.Worker, w.visits)
-	inside, err := w.register.enter(ctx, name)
+	w.sections++
+	name := fmt.Sprintf("%s/%d", w.config.Worker, w.sections)
+	inside, err := w.occupancy.enter(ctx, name)
 	if err != nil {
 		return errors.Join(err, hold.Unlock(ctx))
 	}
-	w.tell(event{Kind: holds, At: acquired, Visit: name, Owner: holderOf(w.brief.Kind, hold.Owner()), Inside: inside})
+	w.report(event{Kind: eventEntered, At: acquired, Section: name, Owner: holderOf(w.config.Kind, hold.Owner()), Inside: inside})
 
-	trusted := w.work(hold.Context(ctx), hold, j.Hold)
+	lastValid := w.work(hold.Context(ctx), hold, j.Hold)
 
-	if err := w.register.leave(ctx, name); err != nil {
+	if err := w.occupancy.leave(ctx, name); err != nil {
 		return errors.Join(err, hold.Unlock(ctx))
 	}
-	w.tell(event{Kind: leaves, Visit: name, Trusted: trusted})
+	w.report(event{Kind: eventUnlocking, Section: name, LastValid: lastValid})
 	err = hold.Unlock(ctx)
-	w.tell(event{Kind: left, Visit: name, Lost: errors.Is(err, holdfast.ErrLost)})
+	w.report(event{Kind: eventUnlocked, Section: name, Lost: errors.Is(err, holdfast.ErrLost)})
 	if errors.Is(err, holdfast.ErrLost) || errors.Is(err, holdfast.ErrUnavailable) {
-		return nil // the one is told, and for the parent to judge; after the other Unlock goes on by itself
+		// A lost hold was reported above, and the parent classifies it. After
+		// ErrUnavailable, the library keeps retrying the release in the background.
+		return nil
 	}
 	return err
 }
 
-// work works until its time is over or ctx ends, which it does when the hold is lost.
-// It returns the last moment at which the hold was found good: a worker may be stopped
-// between any two lines, but at that moment it did rely on the lock.
-func (w *worker) work(ctx context.Context, hold holdfast.Hold, length time.Duration) (trusted time.Time) {
-	trusted = time.Now()
+// work simulates work until length has elapsed or ctx is canceled, which happens when the
+// hold is lost. It returns the last time at which it saw that the hold was valid. The
+// process can be paused between any two statements, so the time is read before the check:
+// the worker certainly relied on the lock at that time.
+func (w *worker) work(ctx context.Context, hold holdfast.Hold, length time.Duration) (lastValid time.Time) {
+	lastValid = time.Now()
 	step := time.NewTicker(2 * time.Millisecond)
 	defer step.Stop()
 	done := time.NewTimer(length)
 	defer done.Stop()
 	for {
 		if now := time.Now(); hold.Err() == nil {
-			trusted = now
+			lastValid = now
 		}
 		select {
-		case <-step.C: // go on
+		case <-step.C: // check the hold again
 		case <-done.C:
-			return trusted
+			return lastValid
 		case <-ctx.Done():
 			if cause := context.Cause(ctx); errors.Is(cause, holdfast.ErrLost) {
-				w.tell(event{Kind: lost, Text: cause.Error()})
+				w.report(event{Kind: eventLost, Text: cause.Error()})
 			}
-			return trusted
+			return lastValid
 		}
 	}
 }
 
-// tell fills in who and when. An error means that the parent is gone, and so is its
-// standard input.
-func (w *worker) tell(e event) {
-	e.Worker = w.brief.Worker
+// report sends an event to the parent, filling in the worker's name and, if unset, the
+// time. It ignores write errors: they mean that the parent is gone, and the worker then
+// stops at the end of its input.
+func (w *worker) report(e event) {
+	e.Worker = w.config.Worker
 	if e.At.IsZero() {
 		e.At = time.Now()
 	}
-	_ = tell(w.out, e)
+	_ = writeLine(w.out, e)
 }
 
-// noLock lets everybody in: to show what a lock is for, and to see that the register notices.
+// noLock is a locker that excludes nobody. It is used for the baseline scenario and for
+// --without-lock.
 type noLock struct{}
 
 type noHold struct{ holdfast.Hold }

@@ -5,14 +5,14 @@ import (
 	"testing"
 )
 
-// wantCompany is wantOnePicture for a lock that lets several in.
-func wantCompany(t *testing.T, kind string, v view, frame string) {
+// wantConsistentSharedFrame is wantConsistentFrame for a lock with several holders.
+func wantConsistentSharedFrame(t *testing.T, kind string, v view, frame string) {
 	t.Helper()
 	var inside []string
 	for _, match := range isInside.FindAllStringSubmatch(frame, -1) {
 		inside = append(inside, match[1])
 	}
-	broken := crowded(kind, inside)
+	broken := violatesLock(kind, inside)
 	if said := strings.Contains(v.state, "ARE INSIDE AT ONCE"); said != broken || broken && !strings.HasPrefix(v.heading, "first") {
 		t.Errorf("got\n%s\nwant a crowd to be told, and only without the lock", frame)
 	}
@@ -27,7 +27,7 @@ func TestWhoMayBeInsideTogether(t *testing.T) {
 	for _, c := range []struct {
 		kind, worker string
 		inside       []string
-		want         int // meetings that should not have been
+		want         int // violations
 	}{
 		{plainKind, "worker-1", nil, 0},
 		{plainKind, "worker-1", []string{"worker-2"}, 1},
@@ -39,29 +39,29 @@ func TestWhoMayBeInsideTogether(t *testing.T) {
 		{semaphoreKind, "worker-1", []string{"worker-2"}, 0},
 		{semaphoreKind, "worker-1", []string{"worker-2", "worker-3"}, 1},
 	} {
-		b := bookOf(c.kind)
+		b := historyFor(c.kind)
 		var visits []string
 		for _, other := range c.inside {
 			visits = append(visits, other+"/1")
-			b.enter(&visit{id: other + "/1", end: unlocked}, nil)
+			b.record(&section{id: other + "/1", outcome: endedByUnlock}, nil)
 		}
-		b.enter(&visit{id: c.worker + "/1", end: unlocked}, met(c.kind, c.worker, visits))
-		if got := b.overlaps(true); got != c.want {
+		b.record(&section{id: c.worker + "/1", outcome: endedByUnlock}, conflicting(c.kind, c.worker, visits))
+		if got := b.violations(true); got != c.want {
 			t.Errorf("%s: %s comes to %v: got %d, want %d", c.kind, c.worker, c.inside, got, c.want)
 		}
-		if got := crowded(c.kind, append(c.inside, c.worker)); got != (c.want > 0) {
+		if got := violatesLock(c.kind, append(c.inside, c.worker)); got != (c.want > 0) {
 			t.Errorf("%s: %v: got a crowd %v", c.kind, append(c.inside, c.worker), got)
 		}
 	}
 }
 
-func TestWhoIsInsideIsTold(t *testing.T) {
+func TestDescribeHolders(t *testing.T) {
 	for want, got := range map[string]string{
-		"worker-1, worker-2 read":            company(rwKind, []string{"worker-1", "worker-2"}),
-		"worker-1 reads":                     company(rwKind, []string{"worker-1"}),
-		"worker-3 writes":                    company(rwKind, []string{"worker-3"}),
-		"1 of 2 permits: worker-3":           company(semaphoreKind, []string{"worker-3"}),
-		"2 of 2 permits: worker-3, worker-4": company(semaphoreKind, []string{"worker-3", "worker-4"}),
+		"worker-1, worker-2 read":            describeHolders(rwKind, []string{"worker-1", "worker-2"}),
+		"worker-1 reads":                     describeHolders(rwKind, []string{"worker-1"}),
+		"worker-3 writes":                    describeHolders(rwKind, []string{"worker-3"}),
+		"1 of 2 permits: worker-3":           describeHolders(semaphoreKind, []string{"worker-3"}),
+		"2 of 2 permits: worker-3, worker-4": describeHolders(semaphoreKind, []string{"worker-3", "worker-4"}),
 	} {
 		if got != want {
 			t.Errorf("got %q, want %q", got, want)

@@ -12,18 +12,18 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// On a terminal there is a screen, which a Ctrl-C leaves as it was.
-func TestShowOnATerminal(t *testing.T) {
+// On a terminal the demo uses the alternate screen, and restores the terminal on Ctrl-C.
+func TestDemoOnTerminal(t *testing.T) {
 	t.Parallel()
 	terminal, slave := clitest.OpenTerminal(t, 90, 20)
 	shown := &clitest.Transcript{}
 	read := make(chan struct{})
-	go func() { // ends when the program has, and this process has closed the slave
+	go func() { // returns once the demo has exited and the test has closed slave
 		defer close(read)
 		_, _ = io.Copy(shown, terminal)
 	}()
 	p := startOn(t, slave, "demo")
-	redistest.Eventually(t, showLimit, "act 2 on the screen", func() bool {
+	redistest.Eventually(t, demoTimeout, "act 2 on the screen", func() bool {
 		return strings.Contains(shown.Text(), "act 2 of 5") && strings.Contains(shown.Text(), "INSIDE")
 	})
 	p.Signal(syscall.SIGINT)
