@@ -18,7 +18,7 @@ while IFS= read -r command; do
 		exit 1
 	}
 done <<<"$commands"
-grep 'with the lock  never' "$scratch/output"
+grep 'with the lock   no violations' "$scratch/output"
 echo "$program" >main.go
 go mod tidy
 go build .

@@ -69,7 +69,7 @@ func (c *coordinator) waitUntil(ctx context.Context, limit time.Duration, what s
 		case <-frame.C: // keep drawing while Redis is slow to reply
 			c.out.draw(c.view(time.Now()))
 		case <-timer.C:
-			return errors.Join(fmt.Errorf("%s: after %v still not: %s", c.heading, limit, what), c.snapshotErr)
+			return errors.Join(fmt.Errorf("%s: timed out after %v waiting for %s", c.heading, limit, what), c.snapshotErr)
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -83,7 +83,7 @@ func (c *coordinator) waitUntil(ctx context.Context, limit time.Duration, what s
 // pause keeps handling events and drawing for d.
 func (c *coordinator) pause(ctx context.Context, d time.Duration) error {
 	end := time.Now().Add(d)
-	return c.waitUntil(ctx, d+time.Minute, "a pause is over", func() bool { return !time.Now().Before(end) })
+	return c.waitUntil(ctx, d+time.Minute, "a pause to end", func() bool { return !time.Now().Before(end) })
 }
 
 // sendJob sends a job to each of the workers, which must be idle.
@@ -102,14 +102,14 @@ const waitTimeout = 30 * time.Second
 
 // waitForStatus waits until each of the workers has the given status.
 func (c *coordinator) waitForStatus(ctx context.Context, status string, workers ...*workerState) error {
-	return c.waitUntil(ctx, waitTimeout, "all do: "+status, func() bool {
+	return c.waitUntil(ctx, waitTimeout, fmt.Sprintf("the workers to report %q", status), func() bool {
 		return !slices.ContainsFunc(workers, func(w *workerState) bool { return w.status != status })
 	})
 }
 
 // waitForJobs waits until every live worker has finished its job.
 func (c *coordinator) waitForJobs(ctx context.Context) error {
-	return c.waitUntil(ctx, waitTimeout, "all jobs are done", func() bool {
+	return c.waitUntil(ctx, waitTimeout, "the workers to finish their jobs", func() bool {
 		return !slices.ContainsFunc(c.workers, func(w *workerState) bool { return w.busy && !w.killed })
 	})
 }
@@ -134,7 +134,7 @@ func (c *coordinator) handleEvent(e event) {
 		return
 	case eventExited:
 		if !w.killed && c.failure == nil {
-			c.failure = fmt.Errorf("%s has ended: %s", w.name, e.Text)
+			c.failure = fmt.Errorf("%s exited unexpectedly: %s", w.name, e.Text)
 		}
 		return
 	}
@@ -171,17 +171,18 @@ func (c *coordinator) handleEntered(w *workerState, e event) {
 	}
 	if t := c.summary.kill; t != nil && t.to == "" && c.countOthersInside(w) >= othersAllowed(c.kind) {
 		t.to, t.took = w.name, sec.acquired.Sub(t.at)
-		c.logf("%s takes over %s after the kill, %s after the lease ended", w.name,
+		c.logf("%s got %s %s after the kill, %s after expiry", w.name, heldBy(c.kind, w.name),
 			seconds(t.took), millis(sec.acquired.Sub(t.section.leaseEnd)))
 		return
 	}
 	if t := c.summary.force; t != nil && t.to == "" {
 		t.to, t.took = w.name, sec.acquired.Sub(t.at)
-		c.logf("%s holds, %s after the force-unlock; %s has not been told yet", w.name, millis(t.took), t.from)
+		c.logf("%s got %s %s after ForceUnlock; %s is unaware",
+			w.name, heldBy(c.kind, w.name), millis(t.took), t.from)
 		return
 	}
 	if !c.quiet {
-		c.logf("%s holds, %s", w.name, c.describeAcquisition(before, sec))
+		c.logf("%s got %s %s", w.name, heldBy(c.kind, w.name), c.describeAcquisition(before, sec))
 	}
 }
 
@@ -200,32 +201,31 @@ func (c *coordinator) countOthersInside(w *workerState) (n int) {
 // previous section, or nil.
 func (c *coordinator) describeAcquisition(before, sec *section) string {
 	if isShared(c.kind) {
-		return "it waited for " + millis(sec.acquired.Sub(sec.requested))
+		return "after waiting " + millis(sec.acquired.Sub(sec.requested))
 	}
 	if before == nil {
-		return "it was free"
+		return "while it was free"
 	}
 	if isHandoff(before, sec) {
-		return fmt.Sprintf("%s after %s let go (it waited for %s)",
+		return fmt.Sprintf("%s after %s unlocked (waited %s)",
 			millis(sec.acquired.Sub(before.released)), before.worker, millis(sec.acquired.Sub(sec.requested)))
 	}
 	woken := func(w *workerState) bool {
 		return w.status == eventWaiting && w.section != sec && w.since.Before(before.released)
 	}
 	if slices.ContainsFunc(c.workers, woken) {
-		return "it came before those who were being woken"
+		return "ahead of the waiting workers"
 	}
-	return "it was free"
+	return "while it was free"
 }
 
 func (c *coordinator) handleLost(w *workerState, e event) {
 	if !w.section.forced {
-		c.logf("%s lost its hold: %s", w.name, e.Text)
+		c.logf("%s lost its lock unexpectedly: %s", w.name, e.Text)
 		return
 	}
 	c.summary.lossDetected = e.At.Sub(c.summary.force.at)
-	c.logf("%s is told %s after the force-unlock, its context ends with %q, and it stops", w.name,
-		millis(c.summary.lossDetected), e.Text)
+	c.logf("%s detected the loss after %s (%s)", w.name, millis(c.summary.lossDetected), e.Text)
 }
 
 func (c *coordinator) handleUnlocked(w *workerState, e event) {
@@ -238,7 +238,7 @@ func (c *coordinator) handleUnlocked(w *workerState, e event) {
 	}
 	if n := c.history.violations(false); !c.withoutLock && n > c.summary.violations {
 		c.summary.violations = n
-		c.logf("OVERLAP: %s was inside together with another worker", w.name)
+		c.logf("VIOLATION: %s overlapped with another worker", w.name)
 	}
 }
 
@@ -272,11 +272,11 @@ func (c *coordinator) trackLease(w *workerState, previous snapshot) {
 		if keys >= w.section.keys {
 			w.section.leaseEnd = later(w.section.leaseEnd, c.latest.sent.Add(ttl))
 		}
-	// A smaller increase can be measurement error, because a snapshot reads the keys one
-	// after another.
+	// An increase below a tenth of the lease can be measurement error, because a snapshot
+	// reads the keys one after another.
 	case c.logRenewals && w.status == eventEntered && ttl > before+c.lease/10:
 		c.summary.renewals++
-		c.logf("the watchdog renews %s's lease: %s were left, now %s", w.name, seconds(before), seconds(ttl))
+		c.logf("watchdog renewed %s's lease (TTL %s -> %s)", w.name, seconds(before), seconds(ttl))
 	}
 }
 

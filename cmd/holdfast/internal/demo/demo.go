@@ -34,12 +34,14 @@ type demoFlags struct {
 func Command(stdout, stderr *os.File) *cobra.Command {
 	var f demoFlags
 	cmd := &cobra.Command{
-		Use: "demo", Short: "Show five processes without a lock, then with one; needs nothing",
-		Long: `Show five processes without a lock, then with one. It takes 10 to 20 seconds and
-uses an embedded Redis server.
+		Use: "demo", Short: "Demonstrate locking with five processes; no Redis required",
+		Long: `Run five worker processes that compete for a critical section, first without a
+lock and then with one. The demo shows contention, lease renewal and recovery
+from a crash. It takes 10 to 20 seconds and uses an embedded Redis server
+unless --redis is given.
 
-Exits with 0 only if the lock kept the workers apart, and a fair lock was
-granted in queue order.`,
+The exit status is 0 only if the lock was never violated and, with --kind fair,
+was granted in FIFO order.`,
 		Example: "  holdfast demo --kind fair",
 		Args:    cli.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -51,13 +53,14 @@ granted in queue order.`,
 		},
 	}
 	set := cmd.Flags()
-	set.StringVar(&f.kind, "kind", plainKind, `rlock (the plain lock), fair (first come, first served), multi (several names `+
-		`as one), red (a quorum of five servers, one of them is killed), rw (readers beside `+
-		`each other, a writer alone) or semaphore (two permits for five workers)`)
-	f.Register(set, `use the server at this `+"`URL`"+` instead of one of its own: redis://, rediss:// or unix://; `+
-		`a cluster is recognised, or has several hosts: redis://a:7000,b:7000; `+
-		`not with --kind red, which brings five servers of its own`)
-	set.BoolVar(&f.plain, "plain", false, "lines of text, not a screen; so by itself when the output is no terminal")
+	set.StringVar(&f.kind, "kind", plainKind, "lock type: rlock (reentrant lock), fair (FIFO order), "+
+		"multi (several locks acquired together), red (quorum of five servers, one of which is killed), "+
+		"rw (concurrent readers or one writer) or semaphore (two permits for five workers)")
+	f.Register(set, "use the server at this `URL` (redis://, rediss:// or unix://) instead of the embedded one; "+
+		"a cluster is detected automatically, or list its hosts: redis://a:7000,b:7000; "+
+		"not supported with --kind red")
+	set.BoolVar(&f.plain, "plain", false,
+		"print log lines instead of a live screen (automatic if stdout is not a terminal)")
 	set.BoolVar(&f.withoutLock, "without-lock", false, "")
 	_ = set.MarkHidden("without-lock") // fails only for an unknown flag
 	_ = cmd.RegisterFlagCompletionFunc("kind", cobra.FixedCompletions(kinds, cobra.ShellCompDirectiveNoFileComp))
@@ -68,11 +71,11 @@ granted in queue order.`,
 func (f demoFlags) validate() error {
 	switch {
 	case !slices.Contains(kinds, f.kind):
-		return fmt.Errorf("--kind is one of %s, got %q", strings.Join(kinds, ", "), f.kind)
+		return fmt.Errorf("--kind must be one of %s, got %q", strings.Join(kinds, ", "), f.kind)
 	case f.kind == redKind && (f.hasRedis || f.Cluster):
-		return errors.New("--kind red brings five servers of its own, and takes no --redis and no --cluster")
+		return errors.New("--kind red uses embedded servers; remove --redis and --cluster")
 	case f.Cluster && !f.hasRedis:
-		return errors.New("--cluster needs --redis")
+		return errors.New("--cluster requires --redis")
 	}
 	return nil
 }
@@ -118,7 +121,8 @@ func setUpAndRun(ctx context.Context, f demoFlags, openOutput func() output) (_ 
 	}
 	defer srv.stop()
 	cfg := workerConfig{
-		URL: srv.URL, Cluster: srv.Cluster, Kind: f.kind, Members: srv.members, Lease: lease, WithoutLock: f.withoutLock,
+		URL: srv.URL, Cluster: srv.Cluster, Kind: f.kind, Members: srv.members,
+		Lease: lease, WithoutLock: f.withoutLock,
 		// The hash tag keeps all keys in one cluster slot.
 		Prefix: "holdfast-demo:{" + uuid.NewString() + "}:",
 	}
@@ -210,14 +214,15 @@ func coordinate(ctx context.Context, server *server, rdb redis.UniversalClient, 
 		kind: cfg.Kind, lock: clients.newLocker(lockNamesFor(cfg.Kind)), occupancy: newOccupancySet(rdb, cfg.Prefix),
 		takeSnapshot: mon.takeSnapshot,
 		events:       pool.events, snapshots: snapshots,
-		scenarios: scenariosFor(cfg.Kind), history: historyFor(cfg.Kind), summary: summary{kind: cfg.Kind, lease: cfg.Lease, workers: len(pool.processes)},
+		scenarios: scenariosFor(cfg.Kind), history: historyFor(cfg.Kind), heading: "starting",
+		summary: summary{kind: cfg.Kind, lease: cfg.Lease, workers: len(pool.processes)},
 	}
 	for _, p := range pool.processes {
 		c.workers = append(c.workers, &workerState{process: p})
 	}
-	c.logf("%s on %s, with a lease of %s", lockTitle(cfg.Kind), server.Label, seconds(cfg.Lease))
+	c.logf("using %s on %s; lease %s", lockTitle(cfg.Kind), server.Label, seconds(cfg.Lease))
 	if !server.embedded {
-		c.logf("in Redis all of it begins with %s", cfg.Prefix)
+		c.logf("key prefix: %s", cfg.Prefix)
 	}
 	if err := c.runAll(ctx); err != nil {
 		return summary{}, err

@@ -32,18 +32,19 @@ func TestDemoOnEmbeddedServer(t *testing.T) {
 	}
 	out := p.Output()
 	p.WantIn("stdout", out,
-		"\nfirst, without a lock\n", "\nact 1 of 5: taking turns\n", "act 5 of 5", "let go (it waited for", "the watchdog renews worker-2's lease",
-		"worker-3 (pid ", "is killed by SIGKILL", "after the kill",
-		"ForceUnlock takes the lock away from worker-4", `its context ends with "holdfast: hold lost"`)
-	_, summary, _ := strings.Cut(out, "\nWhat you saw\n")
+		"\nbaseline: without a lock\n", "\nscenario 1 of 5: contention\n", "scenario 5 of 5",
+		"unlocked (waited ", "watchdog renewed worker-2's lease",
+		"killed worker-3 (pid ", "with SIGKILL", "after the kill",
+		"calling ForceUnlock while worker-4 holds the lock", "worker-4 detected the loss after", "(holdfast: hold lost)")
+	_, summary, _ := strings.Cut(out, "\nSummary\n")
 	for _, line := range []string{
-		`without a lock two workers were inside at once [1-9]\d* times? in a second`,
-		`with the lock  never, in [1-9]\d+ visits of 5 processes`,
-		`handing on     [1-9]\d* times? a worker unlocked`,
-		`who is next    \d+ times? a newcomer`,
-		`a long job     \d+\.\d+ s of work on a lease of 3\.00 s, which was renewed [1-9]\d* time`,
-		`kill -9        worker-3 died with the lock; its lease ended`,
-		`force-unlock   worker-\d had the lock after .* worker-4 was`,
+		`without a lock  [1-9]\d* mutual exclusion violations? in one second`,
+		`with the lock   no violations in [1-9]\d+ acquisitions by 5 processes`,
+		`handoff         the lock passed to a waiting worker [1-9]\d* time`,
+		`fairness        a new request overtook a waiting worker \d+ time`,
+		`lease renewal   a \d+\.\d+ s job kept its 3\.00 s lease through [1-9]\d* renewal`,
+		`holder crash    worker-3 was killed with \d+\.\d+ s of its lease left`,
+		`force-unlock    worker-\d got the lock after .* worker-4 detected`,
 		`go mod edit -require github.com/holdfast-go/holdfast@v0.0.0`,
 	} {
 		if !regexp.MustCompile(`(?m)^  ` + line).MatchString(summary) {
@@ -61,12 +62,12 @@ func TestDemoOnRealServerLeavesNoKey(t *testing.T) {
 	s := redistest.Start(t, "--requirepass", "s3cret")
 	rdb := s.Client(t, func(o *redis.Options) { o.Password = "s3cret" })
 	p := start(t, "demo", "--plain", "--redis", "redis://:s3cret@"+s.Addr()+"/0")
-	p.waitFor("act 2 of 5")
+	p.waitFor("scenario 2 of 5")
 	p.wantHidden("s3cret")
 	if got := p.Status(demoTimeout); got != cli.ExitOK {
 		t.Errorf("exit status: got %d, want 0; stderr %s", got, &p.Stderr)
 	}
-	p.WantIn("stdout", p.Output(), "with the lock  never, in ", "redis://***@"+s.Addr())
+	p.WantIn("stdout", p.Output(), "with the lock   no violations in ", "redis://***@"+s.Addr())
 	if strings.Contains(p.Output()+p.Stderr.String(), "s3cret") {
 		t.Errorf("the password is in the output:\n%s", p.Output())
 	}
@@ -82,7 +83,7 @@ func TestDemoOnClusterLeavesNoKey(t *testing.T) {
 	if got := p.Status(demoTimeout); got != cli.ExitOK {
 		t.Errorf("exit status: got %d, want 0; stderr %s", got, &p.Stderr)
 	}
-	p.WantIn("stdout", p.Output(), "(cluster)", "with the lock  never, in ")
+	p.WantIn("stdout", p.Output(), "(cluster)", "with the lock   no violations in ")
 	for _, node := range c.Nodes {
 		wantNoKeys(t, node.Client(t))
 	}
@@ -104,7 +105,7 @@ func TestViolationsAreDetectedWithoutLock(t *testing.T) {
 	if got := p.Status(demoTimeout); got != cli.ExitFailure {
 		t.Errorf("exit status: got %d, want 1", got)
 	}
-	if found := regexp.MustCompile(`with the lock  THE LOCK IS BROKEN: two relied on it at once [1-9]`).FindString(p.Output()); found == "" {
+	if found := regexp.MustCompile(`with the lock   THE LOCK IS BROKEN: [1-9]\d* violation`).FindString(p.Output()); found == "" {
 		t.Errorf("got\n%s\nwant it counted", p.Output())
 	}
 }
@@ -119,7 +120,7 @@ func TestInterruptStopsDemo(t *testing.T) {
 			t.Parallel()
 			s := redistest.Start(t)
 			p := start(t, "demo", "--redis", "redis://"+s.Addr())
-			p.waitFor("act 2 of 5")
+			p.waitFor("scenario 2 of 5")
 			p.Signal(c.signal)
 			if got := p.Status(20 * time.Second); got != cli.ExitInterrupted {
 				t.Errorf("exit status: got %d, want 130", got)
@@ -136,7 +137,7 @@ func TestInterruptStopsDemo(t *testing.T) {
 func TestWorkersDieWithTheirParent(t *testing.T) {
 	t.Parallel()
 	p := start(t, "demo")
-	p.waitFor("act 2 of 5")
+	p.waitFor("scenario 2 of 5")
 	if len(p.processes()) < 2 {
 		t.Fatalf("processes: got %v, want a parent and its workers", p.processes())
 	}
@@ -209,7 +210,7 @@ func TestWorkerPoolLeavesNothingBehind(t *testing.T) {
 	}
 	defer rdb.Close()
 	if n := rdb.Exists(context.Background(), "x:"+lockName, "x:inside").Val(); n != 0 {
-		t.Errorf("keys after the crew went home: got %d, want 0", n)
+		t.Errorf("keys after the workers stopped: got %d, want 0", n)
 	}
 }
 
@@ -258,11 +259,11 @@ func (p *program) wantHidden(secret string) {
 		workers++
 		environ, _ := os.ReadFile("/proc/" + pid + "/environ")
 		if strings.Contains(string(args)+string(environ), secret) {
-			p.t.Errorf("the password is to be seen in worker %s: %q", pid, args)
+			p.t.Errorf("the password is visible in worker %s: %q", pid, args)
 		}
 	}
 	if workers == 0 {
-		p.t.Error("got no workers to look at, want some")
+		p.t.Error("got no workers to check, want some")
 	}
 }
 
@@ -272,10 +273,10 @@ func TestUsageErrors(t *testing.T) {
 		args   string
 		stderr string
 	}{
-		{"a kind that there is not", "demo --kind spin", `--kind is one of rlock, fair, multi, red, rw, semaphore, got "spin"`},
-		{"a quorum on one server", "demo --kind red --redis redis://localhost", "brings five servers of its own"},
-		{"a cluster without a URL", "demo --cluster", "--cluster needs --redis"},
-		{"a worker without a parent", WorkerCommand, `started by "holdfast demo" only`},
+		{"unknown lock type", "demo --kind spin", `--kind must be one of rlock, fair, multi, red, rw, semaphore, got "spin"`},
+		{"a quorum on one server", "demo --kind red --redis redis://localhost", "--kind red uses embedded servers"},
+		{"a cluster without a URL", "demo --cluster", "--cluster requires --redis"},
+		{"a worker without a parent", WorkerCommand, `is internal; run "holdfast demo" instead`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			p := start(t, strings.Fields(c.args)...)

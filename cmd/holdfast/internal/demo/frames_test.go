@@ -32,21 +32,21 @@ func record(t *testing.T, f demoFlags) ([]view, summary) {
 	out := &recorder{}
 	ctx, cancel := context.WithTimeout(t.Context(), demoTimeout)
 	defer cancel()
-	sums, err := setUpAndRun(ctx, f, func() output { return out })
-	if err != nil || sums.violations > 0 || sums.inversions > 0 {
-		t.Fatalf("got %v, %v, want a show that ends well", sums, err)
+	result, err := setUpAndRun(ctx, f, func() output { return out })
+	if err != nil || result.violations > 0 || result.inversions > 0 {
+		t.Fatalf("got %v, %v, want a run without violations", result, err)
 	}
-	return out.views, sums
+	return out.views, result
 }
 
 func TestDemoOfEachLockType(t *testing.T) {
 	for _, c := range []struct{ kind, title, log, summary string }{
-		{plainKind, `lock "orders" on redis://`, "act 5 of 5", "who is next    "},
-		{fairKind, `fair lock "orders" on redis://`, "act 5 of 5", "always the first in the queue"},
-		{multiKind, "multi lock of orders, stock, invoices on redis://", "act 5 of 5", "force-unlock   "},
-		{redKind, `quorum lock "orders" on 5 Redis servers inside this program`, "server 3 of 5 is killed", "a dead server  "},
-		{rwKind, `read/write lock "orders" on redis://`, "act 5 of 5", "together       up to 3 read at once"},
-		{semaphoreKind, `semaphore "orders" of 2 permits on redis://`, "act 4 of 4", "together       up to 2 had one of the 2 permits"},
+		{plainKind, `lock "orders" on redis://`, "scenario 5 of 5", "fairness        "},
+		{fairKind, `fair lock "orders" on redis://`, "scenario 5 of 5", "always granted in FIFO order"},
+		{multiKind, "multi lock orders+stock+invoices on redis://", "scenario 5 of 5", "force-unlock   "},
+		{redKind, `quorum lock "orders" on 5 embedded Redis servers`, "killing server 3 of 5", "server failure  "},
+		{rwKind, `read/write lock "orders" on redis://`, "scenario 5 of 5", "concurrency     up to 3 concurrent readers"},
+		{semaphoreKind, `semaphore "orders" (2 permits) on redis://`, "scenario 4 of 4", "concurrency     up to 2 of the 2 permits"},
 	} {
 		t.Run(c.kind, func(t *testing.T) {
 			t.Parallel()
@@ -57,10 +57,10 @@ func TestDemoOfEachLockType(t *testing.T) {
 				f.URL, f.hasRedis = "redis://"+s.Addr(), true
 				defer wantNoKeys(t, s.Client(t))
 			}
-			views, sums := record(t, f)
-			wantFrames(t, views, sums)
+			views, result := record(t, f)
+			wantFrames(t, views, result)
 			last := views[len(views)-1]
-			for got, want := range map[string]string{last.title: c.title, strings.Join(last.log, "\n"): c.log, sums.String(): c.summary} {
+			for got, want := range map[string]string{last.title: c.title, strings.Join(last.log, "\n"): c.log, result.String(): c.summary} {
 				if !strings.Contains(got, want) {
 					t.Errorf("got\n%s\nwant %q in it", got, want)
 				}
@@ -71,27 +71,27 @@ func TestDemoOfEachLockType(t *testing.T) {
 
 // wantFrames checks that every frame is self-consistent and fits an 80x24 terminal
 // without truncation.
-func wantFrames(t *testing.T, views []view, sums summary) {
+func wantFrames(t *testing.T, views []view, result summary) {
 	t.Helper()
 	crowded := false
 	for _, v := range views {
 		frame := text(render(v, 80, 24))
 		// After a stall, a worker that lost its lock may briefly still be inside.
-		if sums.unexpectedLosses == 0 {
-			if isShared(sums.kind) {
-				wantConsistentSharedFrame(t, sums.kind, v, frame)
+		if result.unexpectedLosses == 0 {
+			if isShared(result.kind) {
+				wantConsistentSharedFrame(t, result.kind, v, frame)
 			} else {
 				wantConsistentFrame(t, v, frame)
 			}
 		}
-		crowded = crowded || strings.Contains(frame, "ARE INSIDE AT ONCE")
+		crowded = crowded || strings.Contains(frame, "WORKERS IN THE CRITICAL SECTION")
 		v.log = nil
 		if got, want := strings.Fields(text(render(v, 80, 24))), strings.Fields(text(render(v, 1000, 100))); !slices.Equal(got, want) {
 			t.Errorf("on 80x24: got %q, want %q", got, want)
 		}
 	}
 	if !crowded {
-		t.Errorf("got %d frames without two inside at once, want the first act to show it", len(views))
+		t.Errorf("got %d frames without a violation, want the baseline to show one", len(views))
 	}
 }
 
@@ -140,21 +140,21 @@ func wantConsistentFrame(t *testing.T, v view, frame string) {
 	want := "\n\n" // the blank line before the state line
 	switch {
 	case len(inside) > 1:
-		want += fmt.Sprintf("%d ARE INSIDE AT ONCE\n", len(inside))
-	case len(inside) == 1 && strings.HasPrefix(v.heading, "first"):
-		want += inside[0] + " is inside\n"
+		want += fmt.Sprintf("%d WORKERS IN THE CRITICAL SECTION\n", len(inside))
+	case len(inside) == 1 && strings.HasPrefix(v.heading, "baseline"):
+		want += inside[0] + " is in the critical section\n"
 	case len(inside) == 1:
 		// The remaining lease follows, unless the estimate has reached zero.
-		want += "held by " + inside[0]
-	case strings.Contains(frame, "its lease goes on"):
-		want += "worker-3 is dead, its lease goes on "
+		want += "lock held by " + inside[0]
+	case strings.Contains(frame, "still held by"):
+		want += "still held by killed worker-3 "
 	default:
 		want += "free\n"
 	}
-	if !strings.Contains(frame, want) || len(inside) > 1 && !strings.HasPrefix(v.heading, "first") {
+	if !strings.Contains(frame, want) || len(inside) > 1 && !strings.HasPrefix(v.heading, "baseline") {
 		t.Errorf("got\n%s\nwant %q in it", frame, want)
 	}
 	if len(inside) == 1 && slices.Contains(v.queue, inside[0]) {
-		t.Errorf("got\n%s\nwant nobody in the queue who is inside", frame)
+		t.Errorf("got\n%s\nwant the holder to be absent from the queue", frame)
 	}
 }

@@ -20,15 +20,15 @@ func TestClassifyOverlap(t *testing.T) {
 		earlier *section // inside from 0 ms; the later section acquires at 100 ms
 		want    verdict
 	}{
-		{"both unlocked in good order", &section{outcome: endedByUnlock}, violation},
+		{"both unlocked normally", &section{outcome: endedByUnlock}, violation},
 		{"the earlier one has not ended", &section{outcome: inProgress}, undecided},
-		{"nobody knows the earlier one", nil, undecided},
-		{"lost, and known before", &section{outcome: endedByLoss, lastValid: at(99)}, harmless},
+		{"the earlier one is unknown", nil, undecided},
+		{"lost, and detected in time", &section{outcome: endedByLoss, lastValid: at(99)}, harmless},
 		{"lost, but relied on afterwards", &section{outcome: endedByLoss, lastValid: at(101)}, violation},
-		{"forced out, and not told yet", &section{outcome: endedByLoss, lastValid: at(300), forced: true}, lossUndetected},
-		{"forced out, and known before", &section{outcome: endedByLoss, lastValid: at(90), forced: true}, harmless},
-		{"killed, and its lease had ended", &section{outcome: endedByKill, leaseEnd: at(100)}, harmless},
-		{"killed, and its lease went on", &section{outcome: endedByKill, leaseEnd: at(150)}, violation},
+		{"force-unlocked, not yet detected", &section{outcome: endedByLoss, lastValid: at(300), forced: true}, lossUndetected},
+		{"force-unlocked, and detected in time", &section{outcome: endedByLoss, lastValid: at(90), forced: true}, harmless},
+		{"killed, and its lease had expired", &section{outcome: endedByKill, leaseEnd: at(100)}, harmless},
+		{"killed, and its lease had not expired", &section{outcome: endedByKill, leaseEnd: at(150)}, violation},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			b := newHistory()
@@ -59,7 +59,7 @@ func TestUndetectedOverlap(t *testing.T) {
 	b.record(&section{id: "b/1", acquired: at(100)}, []string{"a/1"})
 	b.record(&section{id: "c/1", acquired: at(250)}, []string{"a/1"})
 	if got, want := b.undetectedOverlap(v), 230*time.Millisecond; got != want {
-		t.Errorf("late for: got %v, want %v", got, want)
+		t.Errorf("undetectedOverlap: got %v, want %v", got, want)
 	}
 }
 
@@ -72,12 +72,12 @@ func TestOccupancySet(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			rdb := backend.Client(t)
-			r := newOccupancySet(rdb, "show:")
-			want := func(visit string, want ...string) {
+			r := newOccupancySet(rdb, "demo:")
+			want := func(id string, want ...string) {
 				t.Helper()
-				got, err := r.enter(ctx, visit)
+				got, err := r.enter(ctx, id)
 				if err != nil || !slices.Equal(got, want) {
-					t.Errorf("%s enters: got %q, %v, want %q", visit, got, err, want)
+					t.Errorf("%s enters: got %q, %v, want %q", id, got, err, want)
 				}
 			}
 			want("a/1")
@@ -88,17 +88,17 @@ func TestOccupancySet(t *testing.T) {
 			}
 			want("c/1", "b/1")
 			if ttl := rdb.PTTL(ctx, r.key).Val(); ttl <= 0 || ttl > occupancyTTL {
-				t.Errorf("TTL of the register: got %v, want up to %v", ttl, occupancyTTL)
+				t.Errorf("TTL of the set: got %v, want up to %v", ttl, occupancyTTL)
 			}
 			ended, cancel := context.WithCancel(ctx)
 			cancel()
-			for _, visit := range []string{"b/1", "c/1"} {
-				if err := r.leave(ended, visit); err != nil {
-					t.Errorf("leave with a ctx that has ended: %v", err)
+			for _, id := range []string{"b/1", "c/1"} {
+				if err := r.leave(ended, id); err != nil {
+					t.Errorf("leave with a canceled context: %v", err)
 				}
 			}
 			if n := rdb.Exists(ctx, r.key).Val(); n != 0 {
-				t.Errorf("the register of nobody: got %d keys, want none", n)
+				t.Errorf("empty set: got %d keys, want none", n)
 			}
 		})
 	}
@@ -122,7 +122,7 @@ func TestHandoffs(t *testing.T) {
 		b.record(v, nil)
 	}
 	if got, want := durations(b.handoffs()), []time.Duration{2 * time.Millisecond, 4 * time.Millisecond}; !slices.Equal(got, want) {
-		t.Errorf("hand-offs: got %v, want %v", got, want)
+		t.Errorf("handoffs: got %v, want %v", got, want)
 	}
 }
 
@@ -135,10 +135,10 @@ func TestOvertaken(t *testing.T) {
 		thirdSince                  int // acquires at 50 ms, unlocks at 60 ms
 		want                        int
 	}{
-		{"asked after it, before one that waited", endedByUnlock, 11, 12, 5, 1},
-		{"asked after it, nobody waited", endedByUnlock, 11, 12, 13, 0},
-		{"waited itself", endedByUnlock, 4, 12, 5, 0},
-		{"the one that waited had it", endedByUnlock, 11, 90, 5, 0},
+		{"requested after the release, ahead of a waiter", endedByUnlock, 11, 12, 5, 1},
+		{"requested after the release, no waiter", endedByUnlock, 11, 12, 13, 0},
+		{"was itself waiting", endedByUnlock, 4, 12, 5, 0},
+		{"the waiter acquired first", endedByUnlock, 11, 90, 5, 0},
 		{"the first one was lost", endedByLoss, 11, 12, 5, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -147,7 +147,7 @@ func TestOvertaken(t *testing.T) {
 			b.record(&section{requested: at(c.secondSince), acquired: at(c.secondAcquired)}, nil)
 			b.record(&section{requested: at(c.thirdSince), acquired: at(50), released: at(60), outcome: endedByUnlock}, nil)
 			if got := b.overtaken(); got != c.want {
-				t.Errorf("newcomers: got %d, want %d", got, c.want)
+				t.Errorf("overtaken: got %d, want %d", got, c.want)
 			}
 		})
 	}
@@ -160,7 +160,7 @@ func TestSectionsAreSortedByAcquisition(t *testing.T) {
 		b.record(&section{acquired: at(ms)}, nil)
 	}
 	if !slices.IsSortedFunc(b.sections, func(x, y *section) int { return x.acquired.Compare(y.acquired) }) {
-		t.Errorf("visits: got %v, want them sorted", b.sections)
+		t.Errorf("sections: got %v, want them sorted", b.sections)
 	}
 	if got := b.previous(b.sections[1]); got != b.sections[0] {
 		t.Errorf("before the second: got %v, want the first", got)
@@ -191,7 +191,7 @@ func TestInversionsAreCounted(t *testing.T) {
 	for _, c := range []struct {
 		name       string
 		granted    []string
-		neighbours int
+		pairs      int
 		inversions int
 	}{
 		{"in the order of the queue", []string{"a", "b", "c"}, 2, 0},
@@ -206,8 +206,8 @@ func TestInversionsAreCounted(t *testing.T) {
 			for i, owner := range c.granted {
 				b.record(&section{id: owner, owner: owner, acquired: at(i)}, nil)
 			}
-			if neighbours, inversions := b.checkQueueOrder(); neighbours != c.neighbours || inversions != c.inversions {
-				t.Errorf("got %d of %d, want %d of %d", inversions, neighbours, c.inversions, c.neighbours)
+			if pairs, inversions := b.checkQueueOrder(); pairs != c.pairs || inversions != c.inversions {
+				t.Errorf("got %d of %d, want %d of %d", inversions, pairs, c.inversions, c.pairs)
 			}
 		})
 	}

@@ -44,13 +44,13 @@ func lockTitle(kind string) string {
 	case fairKind:
 		return fmt.Sprintf("fair lock %q", lockName)
 	case multiKind:
-		return "multi lock of " + strings.Join(multiLockNames, ", ")
+		return "multi lock " + strings.Join(multiLockNames, "+")
 	case redKind:
 		return fmt.Sprintf("quorum lock %q", lockName)
 	case rwKind:
 		return fmt.Sprintf("read/write lock %q", lockName)
 	case semaphoreKind:
-		return fmt.Sprintf("semaphore %q of %d permits", lockName, permits)
+		return fmt.Sprintf("semaphore %q (%d permits)", lockName, permits)
 	}
 	return fmt.Sprintf("lock %q", lockName)
 }

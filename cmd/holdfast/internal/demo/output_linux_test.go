@@ -23,8 +23,8 @@ func TestDemoOnTerminal(t *testing.T) {
 		_, _ = io.Copy(shown, terminal)
 	}()
 	p := startOn(t, slave, "demo")
-	redistest.Eventually(t, demoTimeout, "act 2 on the screen", func() bool {
-		return strings.Contains(shown.Text(), "act 2 of 5") && strings.Contains(shown.Text(), "INSIDE")
+	redistest.Eventually(t, demoTimeout, "scenario 2 on the screen", func() bool {
+		return strings.Contains(shown.Text(), "scenario 2 of 5") && strings.Contains(shown.Text(), "INSIDE")
 	})
 	p.Signal(syscall.SIGINT)
 	if got := p.Status(20 * time.Second); got != cli.ExitInterrupted {

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/terminal"
 )
 
-var picture = flag.String("picture", "", "write a picture of a real show to this file (scripts/picture.sh)")
+var picture = flag.String("picture", "", "write a picture of a real run to this file (scripts/picture.sh)")
 
 // The size of a character cell and of the border, in pixels.
 const (
@@ -73,7 +73,7 @@ func escaped(text string) string {
 func TestPictureHasTheWordsOfItsFrames(t *testing.T) {
 	frame := render(sample, 80, 24)
 	got := ""
-	for d := xml.NewDecoder(strings.NewReader(svg("a show", [][][]terminal.Span{frame, frame}, 80))); ; {
+	for d := xml.NewDecoder(strings.NewReader(svg("a demo", [][][]terminal.Span{frame, frame}, 80))); ; {
 		token, err := d.Token()
 		if err == io.EOF {
 			break
@@ -85,7 +85,7 @@ func TestPictureHasTheWordsOfItsFrames(t *testing.T) {
 			got += withoutSpaces(string(data))
 		}
 	}
-	if want := "ashow" + withoutSpaces(text(frame)+text(frame)); got != want {
+	if want := "ademo" + withoutSpaces(text(frame)+text(frame)); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
@@ -97,7 +97,7 @@ func withoutSpaces(text string) string { return strings.Join(strings.Fields(text
 // lock and one with it.
 func TestDrawPicture(t *testing.T) {
 	if *picture == "" {
-		t.Skip("there is no -picture")
+		t.Skip("-picture is not set")
 	}
 	var without, with view
 	views, _ := record(t, demoFlags{kind: plainKind})
@@ -105,14 +105,14 @@ func TestDrawPicture(t *testing.T) {
 		switch {
 		case v.elapsed < 900*time.Millisecond:
 			without = v
-		case strings.HasPrefix(v.heading, "act 2") && strings.HasPrefix(v.state, "held") && len(v.log) > 0 && with.elapsed < v.elapsed-2*time.Second:
+		case strings.HasPrefix(v.heading, "scenario 2") && strings.HasPrefix(v.state, "lock held") && len(v.log) > 0 && with.elapsed < v.elapsed-2*time.Second:
 			with = v
 		}
 	}
 	without.log = nil
 	const columns, lines = 80, 18
 	frames := [][][]terminal.Span{render(without, columns, lines), render(with, columns, lines)}
-	if err := os.WriteFile(*picture, []byte(svg("holdfast demo: five processes without a lock, and with it", frames, columns)), 0o644); err != nil {
+	if err := os.WriteFile(*picture, []byte(svg("holdfast demo: five processes without a lock, then with one", frames, columns)), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	for _, frame := range frames {

@@ -84,7 +84,7 @@ func (pool *workerPool) readEvents(out *os.File) {
 	for lines := bufio.NewScanner(out); lines.Scan(); {
 		var e event
 		if err := json.Unmarshal(lines.Bytes(), &e); err != nil {
-			e = event{Kind: eventFailed, Text: "not a line of a worker: " + lines.Text()}
+			e = event{Kind: eventFailed, Text: "unexpected output from a worker: " + lines.Text()}
 		}
 		pool.deliver(e)
 	}

@@ -5,7 +5,6 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/terminal"
 )
 
@@ -17,14 +16,21 @@ func render(v view, width, height int) [][]terminal.Span {
 	lines = append(lines, paragraph(terminal.Plain, v.description, width)...)
 	lines = append(lines, nil, stateLine(v))
 	if len(v.queue) > 0 {
-		lines = append(lines, paragraph(terminal.Yellow, "next in line: "+strings.Join(v.queue, ", "), width)...)
+		lines = append(lines, paragraph(terminal.Yellow, "queue: "+strings.Join(v.queue, ", "), width)...)
 	}
 	lines = append(lines, nil)
 	var workers [][]terminal.Span
 	for _, r := range v.rows { // padded, so that the columns do not move between frames
+		entries := fmt.Sprintf("%d entries", r.entries)
+		if r.entries == 1 {
+			entries = "1 entry"
+		}
 		workers = append(workers, []terminal.Span{
-			terminal.Plain.Span("  " + r.name), terminal.Dim.Span(fmt.Sprintf("pid %-6d", r.pid)), r.style.Span(fmt.Sprintf("%-20s", r.status)),
-			terminal.Dim.Span(fmt.Sprintf("%-9s", cli.Plural(r.entries, "visit"))), r.style.Span(r.names),
+			terminal.Plain.Span("  " + r.name),
+			terminal.Dim.Span(fmt.Sprintf("pid %-6d", r.pid)),
+			r.style.Span(fmt.Sprintf("%-19s", r.status)),
+			terminal.Dim.Span(fmt.Sprintf("%-11s", entries)),
+			r.style.Span(r.names),
 		})
 	}
 	lines = append(lines, terminal.Fit(workers, width)...)
@@ -50,7 +56,8 @@ func stateLine(v view) []terminal.Span {
 	const length = 20
 	full := int(length * min(v.ttl, v.lease) / max(v.lease, 1))
 	return []terminal.Span{
-		v.stateStyle.Span(v.state), terminal.Plain.Span("   "), v.stateStyle.Span(strings.Repeat("=", full)), terminal.Dim.Span(strings.Repeat(".", length-full)),
+		v.stateStyle.Span(v.state), terminal.Plain.Span("   lease "),
+		v.stateStyle.Span(strings.Repeat("=", full)), terminal.Dim.Span(strings.Repeat(".", length-full)),
 		terminal.Plain.Span(" " + seconds(v.ttl) + " left"),
 	}
 }
@@ -78,7 +85,7 @@ func paragraph(style terminal.Style, text string, width int) (lines [][]terminal
 var unit = regexp.MustCompile(`^ m?s\b`)
 
 // wrap breaks text between words into lines of at most width columns. If the text has a
-// gap of two or more spaces, as in "  1.787  worker-1 acquired", continuation lines are
+// gap of two or more spaces, as in "  1.787  worker-1 got it", continuation lines are
 // indented to the end of the first gap.
 func wrap(text string, width int) (lines []string) {
 	indent := 0

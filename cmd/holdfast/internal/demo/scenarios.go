@@ -18,15 +18,39 @@ type scenario struct {
 
 // baseline shows what happens without a lock. Its history is discarded before the other
 // scenarios run.
-var baseline = scenario{"without a lock", "Five processes come and go, and nothing keeps them apart.", (*coordinator).runWithoutLock}
+var baseline = scenario{
+	"without a lock",
+	"Five processes share a critical section. Any overlap risks lost updates.",
+	(*coordinator).runWithoutLock,
+}
 
 // defaultScenarios are the scenarios for an RLock, in the order in which they run.
 var defaultScenarios = []scenario{
-	{"taking turns", "Now with a lock. An Unlock wakes those who wait, and whoever asks first gets it.", (*coordinator).runContention},
-	{"a long job", "It takes three times as long as its lease: the watchdog renews the lease.", (*coordinator).runLongJob},
-	{"kill -9", "A holder dies and cannot unlock. Its lease ends, and the next one takes over.", (*coordinator).runHolderCrash},
-	{"force-unlock", "An operator takes the lock away. The holder is told, and stops.", (*coordinator).runForceUnlock},
-	{"rush", "Visits of 3 ms, as fast as they come.", (*coordinator).runThroughput},
+	{
+		"contention",
+		"A lock provides mutual exclusion. Unlock wakes the waiters, which race for it.",
+		(*coordinator).runContention,
+	},
+	{
+		"lease renewal",
+		"A job outlasts its lease (the lock's TTL), so the watchdog keeps renewing it.",
+		(*coordinator).runLongJob,
+	},
+	{
+		"holder crash",
+		"The holder is killed. When its lease expires, another worker gets the lock.",
+		(*coordinator).runHolderCrash,
+	},
+	{
+		"force-unlock",
+		"An operator force-unlocks. The holder's context is canceled, and it stops.",
+		(*coordinator).runForceUnlock,
+	},
+	{
+		"throughput",
+		"The workers run 3 ms critical sections back to back.",
+		(*coordinator).runThroughput,
+	},
 }
 
 // scenariosFor adapts defaultScenarios to a lock type.
@@ -34,18 +58,22 @@ func scenariosFor(kind string) []scenario {
 	scenarios := slices.Clone(defaultScenarios)
 	switch kind {
 	case fairKind:
-		scenarios[0].description = "Now with a fair lock. All stand in one queue: who asked first gets it first."
+		scenarios[0].description = "A fair lock queues its waiters and is granted in FIFO order."
 	case multiKind:
-		scenarios[0].description = "Now each locks two or three of three names as one. Any two of them share a name."
+		scenarios[0].description = "Each worker takes two or three of three locks, so any two workers conflict."
 	case redKind:
-		scenarios[0].description = "Now with one lock on five servers that know nothing of each other. Three are enough."
-		outage := scenario{"a server dies", "One of the five is killed while the workers come and go. The work goes on.", (*coordinator).runServerFailure}
+		scenarios[0].description = "A quorum lock needs a majority (three) of five independent servers."
+		outage := scenario{
+			"server failure",
+			"One of the five servers is killed. The other four still form a quorum.",
+			(*coordinator).runServerFailure,
+		}
 		scenarios = slices.Insert(scenarios, 2, outage)
 	case rwKind:
-		scenarios[0].description = "Now with a read/write lock. Any number may read at once; who writes is alone."
+		scenarios[0].description = "A read/write lock admits any number of concurrent readers, or one writer."
 	case semaphoreKind:
-		scenarios[0].description = fmt.Sprintf("Now with a semaphore of %d permits: so many may be inside, and never one more.", permits)
-		scenarios[2].description = "A holder dies and cannot give its permit back. Its lease ends, and the permit is there again."
+		scenarios[0].description = fmt.Sprintf("A semaphore admits at most %d workers at a time.", permits)
+		scenarios[2].description = "A holder is killed. When its lease expires, its permit becomes available again."
 		scenarios = slices.Delete(scenarios, 3, 4) // a semaphore has no force-unlock
 	}
 	return scenarios
@@ -61,18 +89,19 @@ const holdIndefinitely = time.Minute
 // after a scenario in which the lock was violated.
 func (c *coordinator) runAll(ctx context.Context) error {
 	if err := c.waitForStatus(ctx, eventReady, c.workers...); err != nil {
-		return fmt.Errorf("the workers do not come up: %w", err)
+		return fmt.Errorf("start the workers: %w", err)
 	}
-	if err := c.runScenario(ctx, "first, "+baseline.title, baseline); err != nil {
+	if err := c.runScenario(ctx, "baseline: "+baseline.title, baseline); err != nil {
 		return err
 	}
 	c.resetHistory()
-	for i, w := range c.scenarios {
-		if err := c.runScenario(ctx, fmt.Sprintf("act %d of %d: %s", i+1, len(c.scenarios), w.title), w); err != nil {
+	for i, sc := range c.scenarios {
+		heading := fmt.Sprintf("scenario %d of %d: %s", i+1, len(c.scenarios), sc.title)
+		if err := c.runScenario(ctx, heading, sc); err != nil {
 			return err
 		}
 		if c.summary.violations > 0 {
-			c.logf("the lock is broken, the show ends here")
+			c.logf("stopping the demo because the lock was violated")
 			return nil
 		}
 	}
@@ -101,8 +130,8 @@ func (c *coordinator) runWithoutLock(ctx context.Context) error {
 		return err
 	}
 	c.summary.baselineViolations = c.history.violations(true)
-	crowd, _ := describeViolation(c.kind)
-	c.logf("without a lock, %s %s in a second", crowd, times(c.summary.baselineViolations))
+	violation, _ := describeViolation(c.kind)
+	c.logf("%s in one second", cli.Plural(c.summary.baselineViolations, violation))
 	return nil
 }
 
@@ -153,7 +182,8 @@ func (c *coordinator) runHolderCrash(ctx context.Context) error {
 	ttl, keys := snap.remaining(sec.owner) // both zero with --without-lock
 	sec.outcome, sec.leaseEnd, sec.keys = endedByKill, snap.sent.Add(ttl), keys
 	c.summary.kill = &takeover{from: holder.name, section: sec, at: holder.since, leaseLeft: ttl}
-	c.logf("%s (pid %d) is killed by SIGKILL; its lease has %s left", holder.name, holder.cmd.Process.Pid, seconds(ttl))
+	c.logf("killed %s (pid %d) with SIGKILL; its lease has %s left",
+		holder.name, holder.cmd.Process.Pid, seconds(ttl))
 	if err := c.waitForJobs(ctx); err != nil {
 		return err
 	}
@@ -178,7 +208,7 @@ func (c *coordinator) runForceUnlock(ctx context.Context) error {
 	if err := c.pause(ctx, c.lease/2); err != nil {
 		return err
 	}
-	c.logf("ForceUnlock takes the lock away from %s", holder.name)
+	c.logf("calling ForceUnlock while %s holds the lock", holder.name)
 	holder.section.forced = true
 	c.summary.force = &takeover{from: holder.name, at: time.Now()}
 	if _, err := c.lock.(holdfast.Lock).ForceUnlock(ctx); err != nil {
@@ -206,7 +236,7 @@ func (c *coordinator) holdWithWaiters(ctx context.Context, i int, long, short ti
 	if err := c.sendJob(job{Hold: short, Times: 1}, others...); err != nil {
 		return nil, err
 	}
-	return holder, c.waitUntil(ctx, waitTimeout, "the others wait", func() bool {
+	return holder, c.waitUntil(ctx, waitTimeout, "the other workers to request the lock", func() bool {
 		return !slices.ContainsFunc(others, func(w *workerState) bool { return !w.requested })
 	})
 }
@@ -225,7 +255,7 @@ func (c *coordinator) runServerFailure(ctx context.Context) error {
 		return err
 	}
 	middle := len(c.history.sections)
-	c.logf("server %d of %d is killed, after %s in this act", server, quorumServers, cli.Plural(middle-first, "visit"))
+	c.logf("killing server %d of %d after %s", server, quorumServers, acquisitions(middle-first))
 	c.server.kill(server - 1)
 	if err := c.waitForJobs(ctx); err != nil {
 		return err
@@ -233,9 +263,9 @@ func (c *coordinator) runServerFailure(ctx context.Context) error {
 	after := len(c.history.sections) - middle
 	c.summary.outage = &outage{server, middle - first, after}
 	if after == 0 {
-		return fmt.Errorf("nobody got the lock once a server of %d was dead", quorumServers)
+		return fmt.Errorf("no worker acquired the lock after one of the %d servers was killed", quorumServers)
 	}
-	c.logf("%s more without it", cli.Plural(after, "visit"))
+	c.logf("%s with the remaining %d servers", acquisitions(after), quorumServers-1)
 	return nil
 }
 
@@ -244,7 +274,8 @@ func (c *coordinator) runServerFailure(ctx context.Context) error {
 func (c *coordinator) runThroughput(ctx context.Context) error {
 	const intervals, interval = 4, 500 * time.Millisecond
 	c.quiet = true
-	if err := c.sendJob(job{Hold: 3 * time.Millisecond, For: intervals * interval}, c.liveWorkersExcept(nil)...); err != nil {
+	j := job{Hold: 3 * time.Millisecond, For: intervals * interval}
+	if err := c.sendJob(j, c.liveWorkersExcept(nil)...); err != nil {
 		return err
 	}
 	counted, reported := len(c.history.sections), len(c.history.handoffs())
@@ -253,7 +284,7 @@ func (c *coordinator) runThroughput(ctx context.Context) error {
 			return err
 		}
 		all := durations(c.history.handoffs())
-		c.logf("%s in half a second; %s", cli.Plural(len(c.history.sections)-counted, "visit"), c.describeFlow(all[reported:]))
+		c.logf("%s in 0.5 s; %s", acquisitions(len(c.history.sections)-counted), c.describeFlow(all[reported:]))
 		counted, reported = len(c.history.sections), len(all)
 	}
 	return c.waitForJobs(ctx)

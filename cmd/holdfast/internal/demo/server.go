@@ -22,10 +22,13 @@ type server struct {
 func startEmbedded() (*server, error) {
 	m, err := miniredis.Run()
 	if err != nil {
-		return nil, fmt.Errorf("start a Redis of my own: %w", err)
+		return nil, fmt.Errorf("start the embedded Redis server: %w", err)
 	}
 	m.ClockTTL(true) // by default, miniredis does not expire keys in real time
-	return &server{Server: connection.Server{URL: "redis://" + m.Addr(), Label: "a Redis inside this program"}, embedded: true, stop: m.Close}, nil
+	return &server{
+		Server:   connection.Server{URL: "redis://" + m.Addr(), Label: "embedded Redis"},
+		embedded: true, stop: m.Close,
+	}, nil
 }
 
 // quorumServers is the number of servers of the quorum lock.
@@ -52,7 +55,7 @@ func startEmbeddedQuorum() (*server, error) {
 		}
 		s.members, stops = append(s.members, member.URL), append(stops, member.stop)
 	}
-	s.Label = fmt.Sprintf("%d Redis servers inside this program", quorumServers)
+	s.Label = fmt.Sprintf("%d embedded Redis servers", quorumServers)
 	s.kill = func(i int) { stops[1+i]() }
 	return s, nil
 }

@@ -49,15 +49,15 @@ func conflicting(kind, worker string, inside []string) []string {
 	})
 }
 
-// describeViolation describes what a lock type must prevent, in a long and a short form.
-func describeViolation(kind string) (sentence, label string) {
+// describeViolation returns the name of what a lock type must prevent, and its meaning.
+func describeViolation(kind string) (name, meaning string) {
 	switch kind {
 	case rwKind:
-		return "a writer was not alone", "a writer not alone"
+		return "mutual exclusion violation", "a writer in the critical section with another worker"
 	case semaphoreKind:
-		return "three workers were inside at once", "three inside at once"
+		return "permit limit violation", "more than two workers in the critical section"
 	}
-	return "two workers were inside at once", "two inside at once"
+	return "mutual exclusion violation", "two workers in the critical section at the same time"
 }
 
 // violatesLock reports whether the lock type forbids these workers to be in the critical
@@ -76,13 +76,24 @@ func describeHolders(kind string, inside []string) string {
 	all := strings.Join(inside, ", ")
 	switch {
 	case kind == semaphoreKind:
-		return fmt.Sprintf("%d of %d permits: %s", len(inside), permits, all)
-	case len(inside) > 1:
-		return all + " read"
-	case isReader(kind, all):
-		return all + " reads"
+		return fmt.Sprintf("%d of %d permits held by %s", len(inside), permits, all)
+	case len(inside) > 1 || isReader(kind, all):
+		return "read lock held by " + all
 	}
-	return all + " writes"
+	return "write lock held by " + all
+}
+
+// heldBy names what worker acquires, for the log and the summary.
+func heldBy(kind, worker string) string {
+	switch {
+	case kind == semaphoreKind:
+		return "a permit"
+	case isReader(kind, worker):
+		return "a read lock"
+	case kind == rwKind:
+		return "the write lock"
+	}
+	return "the lock"
 }
 
 // A permitLocker adapts a semaphore to locker by acquiring one permit at a time.

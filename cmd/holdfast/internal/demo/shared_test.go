@@ -13,12 +13,12 @@ func wantConsistentSharedFrame(t *testing.T, kind string, v view, frame string) 
 		inside = append(inside, match[1])
 	}
 	broken := violatesLock(kind, inside)
-	if said := strings.Contains(v.state, "ARE INSIDE AT ONCE"); said != broken || broken && !strings.HasPrefix(v.heading, "first") {
-		t.Errorf("got\n%s\nwant a crowd to be told, and only without the lock", frame)
+	if shown := strings.Contains(v.state, "WORKERS IN THE CRITICAL SECTION"); shown != broken || broken && !strings.HasPrefix(v.heading, "baseline") {
+		t.Errorf("got\n%s\nwant a violation shown, and only without the lock", frame)
 	}
 	for _, worker := range inside {
 		if !broken && !strings.Contains(v.state, worker) {
-			t.Errorf("got\n%s\nwant %s in the line that tells who has the lock", frame, worker)
+			t.Errorf("got\n%s\nwant %s in the state line", frame, worker)
 		}
 	}
 }
@@ -40,28 +40,28 @@ func TestWhoMayBeInsideTogether(t *testing.T) {
 		{semaphoreKind, "worker-1", []string{"worker-2", "worker-3"}, 1},
 	} {
 		b := historyFor(c.kind)
-		var visits []string
+		var ids []string
 		for _, other := range c.inside {
-			visits = append(visits, other+"/1")
+			ids = append(ids, other+"/1")
 			b.record(&section{id: other + "/1", outcome: endedByUnlock}, nil)
 		}
-		b.record(&section{id: c.worker + "/1", outcome: endedByUnlock}, conflicting(c.kind, c.worker, visits))
+		b.record(&section{id: c.worker + "/1", outcome: endedByUnlock}, conflicting(c.kind, c.worker, ids))
 		if got := b.violations(true); got != c.want {
-			t.Errorf("%s: %s comes to %v: got %d, want %d", c.kind, c.worker, c.inside, got, c.want)
+			t.Errorf("%s: %s joins %v: got %d, want %d", c.kind, c.worker, c.inside, got, c.want)
 		}
 		if got := violatesLock(c.kind, append(c.inside, c.worker)); got != (c.want > 0) {
-			t.Errorf("%s: %v: got a crowd %v", c.kind, append(c.inside, c.worker), got)
+			t.Errorf("%s: %v: got violatesLock = %v", c.kind, append(c.inside, c.worker), got)
 		}
 	}
 }
 
 func TestDescribeHolders(t *testing.T) {
 	for want, got := range map[string]string{
-		"worker-1, worker-2 read":            describeHolders(rwKind, []string{"worker-1", "worker-2"}),
-		"worker-1 reads":                     describeHolders(rwKind, []string{"worker-1"}),
-		"worker-3 writes":                    describeHolders(rwKind, []string{"worker-3"}),
-		"1 of 2 permits: worker-3":           describeHolders(semaphoreKind, []string{"worker-3"}),
-		"2 of 2 permits: worker-3, worker-4": describeHolders(semaphoreKind, []string{"worker-3", "worker-4"}),
+		"read lock held by worker-1, worker-2":      describeHolders(rwKind, []string{"worker-1", "worker-2"}),
+		"read lock held by worker-1":                describeHolders(rwKind, []string{"worker-1"}),
+		"write lock held by worker-3":               describeHolders(rwKind, []string{"worker-3"}),
+		"1 of 2 permits held by worker-3":           describeHolders(semaphoreKind, []string{"worker-3"}),
+		"2 of 2 permits held by worker-3, worker-4": describeHolders(semaphoreKind, []string{"worker-3", "worker-4"}),
 	} {
 		if got != want {
 			t.Errorf("got %q, want %q", got, want)

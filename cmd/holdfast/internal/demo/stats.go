@@ -30,7 +30,8 @@ func (h *history) handoffs() (all []handoff) {
 }
 
 func isHandoff(from, to *section) bool {
-	return !from.released.IsZero() && from.outcome != endedByLoss && to.requested.Before(from.released) && to.acquired.After(from.released)
+	return !from.released.IsZero() && from.outcome != endedByLoss &&
+		to.requested.Before(from.released) && to.acquired.After(from.released)
 }
 
 // overtaken counts the sections that requested the lock after its release and still
@@ -47,7 +48,8 @@ func (h *history) overtaken() (n int) {
 		if from.released.IsZero() || from.outcome == endedByLoss || !to.requested.After(from.released) {
 			continue
 		}
-		if slices.ContainsFunc(h.sections[i+1:], func(sec *section) bool { return sec.requested.Before(from.released) }) {
+		waited := func(sec *section) bool { return sec.requested.Before(from.released) }
+		if slices.ContainsFunc(h.sections[i+1:], waited) {
 			n++
 		}
 	}
@@ -74,14 +76,16 @@ func percentile(all []time.Duration, p int) time.Duration {
 
 // describeHandoffs formats the number of handoffs and their median latency.
 func describeHandoffs(all []time.Duration) string {
-	text := "handed to one that waited: " + times(len(all))
+	text := cli.Plural(len(all), "handoff") + " to a waiter"
 	if len(all) > 0 {
-		text += fmt.Sprintf(", half of them within %s", millis(percentile(all, 50)))
+		text += fmt.Sprintf(", median %s", millis(percentile(all, 50)))
 	}
 	return text
 }
 
 func times(n int) string { return cli.Plural(n, "time") }
+
+func acquisitions(n int) string { return cli.Plural(n, "acquisition") }
 
 func millis(d time.Duration) string {
 	if d < 10*time.Millisecond {

@@ -52,14 +52,10 @@ const summaryWidth = 80
 
 // String formats the summary for a reader who is new to holdfast.
 func (s summary) String() string {
-	lines := []string{"What you saw", ""}
-	add := func(text string) { lines = append(lines, wrap(text, summaryWidth)...) }
-	crowd, _ := describeViolation(s.kind)
-	add(fmt.Sprintf("  %-14s %s %s in a second", "without a lock", crowd, times(s.baselineViolations)))
-	add(fmt.Sprintf("  %-14s %s, in %s of %d processes", "with the lock", s.verdict(), cli.Plural(s.sections, "visit"), s.workers))
+	lines := []string{"Summary", ""}
 	for _, r := range s.rows() {
 		if r.text != "" {
-			add(fmt.Sprintf("  %-14s %s", r.name, r.text))
+			lines = append(lines, wrap(fmt.Sprintf("  %-14s  %s", r.name, r.text), summaryWidth)...)
 		}
 	}
 	if s.violations == 0 && s.inversions == 0 {
@@ -68,11 +64,17 @@ func (s summary) String() string {
 	return strings.Join(lines, "\n")
 }
 
-func (s summary) verdict() string {
+func (s summary) withoutLock() string {
+	violation, meaning := describeViolation(s.kind)
+	return fmt.Sprintf("%s in one second (%s)", cli.Plural(s.baselineViolations, violation), meaning)
+}
+
+func (s summary) withLock() string {
+	result := "no violations"
 	if s.violations > 0 {
-		return "THE LOCK IS BROKEN: two relied on it at once " + times(s.violations)
+		result = "THE LOCK IS BROKEN: " + cli.Plural(s.violations, "violation")
 	}
-	return "never"
+	return fmt.Sprintf("%s in %s by %d processes", result, acquisitions(s.sections), s.workers)
 }
 
 // A summaryRow is one labeled result. A row with empty text is omitted.
@@ -80,14 +82,16 @@ type summaryRow struct{ name, text string }
 
 func (s summary) rows() []summaryRow {
 	return []summaryRow{
-		{"handing on", s.handoffLatency()},
-		{"who is next", s.grantOrder()},
-		{"together", s.concurrency()},
-		{"a long job", s.longJob()},
-		{"a dead server", s.serverFailure()},
-		{"kill -9", s.holderCrash()},
+		{"without a lock", s.withoutLock()},
+		{"with the lock", s.withLock()},
+		{"handoff", s.handoffLatency()},
+		{"fairness", s.grantOrder()},
+		{"concurrency", s.concurrency()},
+		{"lease renewal", s.longJob()},
+		{"server failure", s.serverFailure()},
+		{"holder crash", s.holderCrash()},
 		{"force-unlock", s.forceUnlock()},
-		{"locks lost", s.lostLocks()},
+		{"lost locks", s.lostLocks()},
 	}
 }
 
@@ -95,7 +99,7 @@ func (s summary) handoffLatency() string {
 	if len(s.handoffs) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%s a worker unlocked and one that waited got the lock: half of them within %s, 99 of 100 within %s",
+	return fmt.Sprintf("the lock passed to a waiting worker %s; handoff latency: median %s, 99th percentile %s",
 		times(len(s.handoffs)), millis(percentile(s.handoffs, 50)), millis(percentile(s.handoffs, 99)))
 }
 
@@ -104,12 +108,14 @@ func (s summary) handoffLatency() string {
 func (s summary) grantOrder() string {
 	switch {
 	case s.kind == fairKind && s.inversions > 0:
-		return fmt.Sprintf("THE QUEUE IS BROKEN: %s two neighbours in it got the lock the other way round", times(s.inversions))
+		return fmt.Sprintf("THE QUEUE IS BROKEN: %s of adjacent waiters got the lock out of order",
+			cli.Plural(s.inversions, "pair"))
 	case s.kind == fairKind:
-		return fmt.Sprintf("always the first in the queue (%s of neighbours were watched)", cli.Plural(s.queuePairs, "pair"))
+		return fmt.Sprintf("always granted in FIFO order (%s of adjacent waiters checked)",
+			cli.Plural(s.queuePairs, "pair"))
 	case s.kind == plainKind:
-		return fmt.Sprintf("%s a newcomer got the lock before those who waited. A plain lock allows that, and is faster for it. "+
-			"Where nobody may be passed, take a fair lock: see it with --kind fair", times(s.overtaken))
+		return fmt.Sprintf("a new request overtook a waiting worker %s. An RLock allows this for higher throughput. "+
+			"For FIFO order, use a fair lock (--kind fair).", times(s.overtaken))
 	}
 	return ""
 }
@@ -117,9 +123,10 @@ func (s summary) grantOrder() string {
 func (s summary) concurrency() string {
 	switch s.kind {
 	case rwKind:
-		return fmt.Sprintf("up to %d read at once. A reader that comes while a writer waits lets it go first", s.peakHolders)
+		return fmt.Sprintf("up to %d concurrent readers; a waiting writer has priority over new readers",
+			s.peakHolders)
 	case semaphoreKind:
-		return fmt.Sprintf("up to %d had one of the %d permits at once", s.peakHolders, permits)
+		return fmt.Sprintf("up to %d of the %d permits were held at the same time", s.peakHolders, permits)
 	}
 	return ""
 }
@@ -128,7 +135,8 @@ func (s summary) longJob() string {
 	if s.longHold == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%s of work on a lease of %s, which was renewed %s", seconds(s.longHold), seconds(s.lease), times(s.renewals))
+	return fmt.Sprintf("a %s job kept its %s lease through %s",
+		seconds(s.longHold), seconds(s.lease), cli.Plural(s.renewals, "renewal"))
 }
 
 func (s summary) serverFailure() string {
@@ -136,8 +144,8 @@ func (s summary) serverFailure() string {
 	if o == nil {
 		return ""
 	}
-	return fmt.Sprintf("%s in the second before server %d of %d was killed, %d in the second after",
-		cli.Plural(o.before, "visit"), o.server, quorumServers, o.after)
+	return fmt.Sprintf("%s in the second before server %d of %d was killed, and %d in the second after",
+		acquisitions(o.before), o.server, quorumServers, o.after)
 }
 
 func (s summary) holderCrash() string {
@@ -145,8 +153,8 @@ func (s summary) holderCrash() string {
 	if k == nil {
 		return ""
 	}
-	return fmt.Sprintf("%s died with the lock; its lease ended %s later, and %s had the lock after %s",
-		k.from, seconds(k.leaseLeft), k.to, seconds(k.took))
+	return fmt.Sprintf("%s was killed with %s of its lease left; %s got %s %s after the kill",
+		k.from, seconds(k.leaseLeft), k.to, heldBy(s.kind, k.to), seconds(k.took))
 }
 
 func (s summary) forceUnlock() string {
@@ -154,19 +162,21 @@ func (s summary) forceUnlock() string {
 	if f == nil {
 		return ""
 	}
-	return fmt.Sprintf("%s had the lock after %s. %s was told after %s; both were at work for %s",
-		f.to, millis(f.took), f.from, millis(s.lossDetected), millis(s.forcedOverlap))
+	return fmt.Sprintf("%s got %s after %s, and %s detected the loss after %s. "+
+		"They overlapped for %s, which is the risk of a force-unlock.",
+		f.to, heldBy(s.kind, f.to), millis(f.took), f.from, millis(s.lossDetected), millis(s.forcedOverlap))
 }
 
 func (s summary) lostLocks() string {
 	if s.unexpectedLosses == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%s, though nobody forced it: this machine or Redis stood still for longer than a lease", times(s.unexpectedLosses))
+	return fmt.Sprintf("%s lost without a force-unlock, because this machine or Redis stalled for longer than the lease",
+		cli.Plural(s.unexpectedLosses, "lock"))
 }
 
 // nextSteps tells the user how to use the library. Its argument is the example code.
-const nextSteps = `Now in your program
+const nextSteps = `To use holdfast in your program
 
   go mod edit -replace github.com/holdfast-go/holdfast=<path of your clone>
   go mod edit -require github.com/holdfast-go/holdfast@v0.0.0
@@ -182,10 +192,12 @@ const exampleSetup = `  rdb := redis.NewClient(&redis.Options{Addr: "localhost:6
 `
 
 var exampleCalls = map[string]string{
-	plainKind:     `client.RLock("lock:orders").Do(ctx, work) // one process at a time`,
-	fairKind:      `client.FairLock("lock:orders").Do(ctx, work) // one after the other`,
-	rwKind:        `client.ReadWriteLock("lock:orders").ReadLock().Do(ctx, work) // or WriteLock()`,
-	semaphoreKind: `client.Semaphore("semaphore:orders", holdfast.WithInitialPermits(2)).Do(ctx, 1, work)`,
+	plainKind: `err = client.RLock("lock:orders").Do(ctx, work) // one process at a time`,
+	fairKind:  `err = client.FairLock("lock:orders").Do(ctx, work) // in FIFO order`,
+	rwKind: `rw := client.ReadWriteLock("lock:orders")
+  err = rw.ReadLock().Do(ctx, work) // or WriteLock()`,
+	semaphoreKind: `sem := client.Semaphore("semaphore:orders", holdfast.WithInitialPermits(2))
+  err = sem.Do(ctx, 1, work)`,
 }
 
 func exampleCall(kind string) string {
@@ -193,5 +205,5 @@ func exampleCall(kind string) string {
 	if !ok {
 		line = exampleCalls[plainKind]
 	}
-	return "  err = " + line
+	return "  " + line
 }

@@ -23,22 +23,24 @@ func sampleSummary() summary {
 	}
 }
 
-const summaryOfSample = `What you saw
+const summaryOfSample = `Summary
 
-  without a lock two workers were inside at once 166 times in a second
-  with the lock  never, in 421 visits of 5 processes
-  handing on     2 times a worker unlocked and one that waited got the lock:
-                 half of them within 0.8 ms, 99 of 100 within 2.0 ms
-  who is next    7 times a newcomer got the lock before those who waited. A
-                 plain lock allows that, and is faster for it. Where nobody may
-                 be passed, take a fair lock: see it with --kind fair
-  a long job     3.00 s of work on a lease of 1.00 s, which was renewed 1 time
-  kill -9        worker-3 died with the lock; its lease ended 0.81 s later, and
-                 worker-5 had the lock after 0.82 s
-  force-unlock   worker-5 had the lock after 1.3 ms. worker-4 was told after
-                 153 ms; both were at work for 150 ms
+  without a lock  166 mutual exclusion violations in one second (two workers in
+                  the critical section at the same time)
+  with the lock   no violations in 421 acquisitions by 5 processes
+  handoff         the lock passed to a waiting worker 2 times; handoff latency:
+                  median 0.8 ms, 99th percentile 2.0 ms
+  fairness        a new request overtook a waiting worker 7 times. An RLock
+                  allows this for higher throughput. For FIFO order, use a fair
+                  lock (--kind fair).
+  lease renewal   a 3.00 s job kept its 1.00 s lease through 1 renewal
+  holder crash    worker-3 was killed with 0.81 s of its lease left; worker-5
+                  got the lock 0.82 s after the kill
+  force-unlock    worker-5 got the lock after 1.3 ms, and worker-4 detected the
+                  loss after 153 ms. They overlapped for 150 ms, which is the
+                  risk of a force-unlock.
 
-Now in your program
+To use holdfast in your program
 `
 
 func TestSummaryText(t *testing.T) {
@@ -50,12 +52,14 @@ func TestSummaryText(t *testing.T) {
 		change func(*summary)
 		want   map[string]bool
 	}{
-		{"broken", func(s *summary) { s.violations = 2 }, map[string]bool{"THE LOCK IS BROKEN": true, "  with the lock  never": false, "go mod edit": false}},
-		{"nobody waited", func(s *summary) { s.handoffs = nil }, map[string]bool{"handing on": false}},
-		{"a lost lock", func(s *summary) { s.unexpectedLosses = 1 }, map[string]bool{"locks lost     1 time, ": true}},
-		{"fair", func(s *summary) { s.kind, s.queuePairs = fairKind, 12 }, map[string]bool{"always the first in the queue": true, "newcomer": false}},
+		{"broken", func(s *summary) { s.violations = 2 }, map[string]bool{"THE LOCK IS BROKEN": true, "no violations": false, "go mod edit": false}},
+		{"nobody waited", func(s *summary) { s.handoffs = nil }, map[string]bool{"handoff": false}},
+		{"a lost lock", func(s *summary) { s.unexpectedLosses = 1 }, map[string]bool{"lost locks      1 lock lost ": true}},
+		{"fair", func(s *summary) { s.kind, s.queuePairs = fairKind, 12 }, map[string]bool{"always granted in FIFO order": true, "overtook": false}},
 		{"fair, broken", func(s *summary) { s.kind, s.inversions = fairKind, 1 }, map[string]bool{"THE QUEUE IS BROKEN": true, "go mod edit": false}},
-		{"a quorum", func(s *summary) { s.kind, s.outage = redKind, &outage{3, 70, 61} }, map[string]bool{"server 3 of 5 was killed, 61 in": true, "newcomer": false}},
+		{"read/write", func(s *summary) { s.kind, s.peakHolders = rwKind, 3 }, map[string]bool{"up to 3 concurrent readers": true}},
+		{"semaphore", func(s *summary) { s.kind, s.peakHolders = semaphoreKind, 2 }, map[string]bool{"up to 2 of the 2 permits": true}},
+		{"a quorum", func(s *summary) { s.kind, s.outage = redKind, &outage{3, 70, 61} }, map[string]bool{"70 acquisitions in the second before server 3 of 5 was killed,": true, "and 61 in": true, "overtook": false}},
 	} {
 		s := sampleSummary()
 		c.change(&s)
@@ -84,15 +88,17 @@ func exampleProgram(ctx context.Context, work func(context.Context) error) error
 	if err != nil {
 		return err
 	}
-	err = client.FairLock("lock:orders").Do(ctx, work) // one after the other
+	err = client.FairLock("lock:orders").Do(ctx, work) // in FIFO order
 	if err != nil {
 		return err
 	}
-	err = client.ReadWriteLock("lock:orders").ReadLock().Do(ctx, work) // or WriteLock()
+	rw := client.ReadWriteLock("lock:orders")
+	err = rw.ReadLock().Do(ctx, work) // or WriteLock()
 	if err != nil {
 		return err
 	}
-	err = client.Semaphore("semaphore:orders", holdfast.WithInitialPermits(2)).Do(ctx, 1, work)
+	sem := client.Semaphore("semaphore:orders", holdfast.WithInitialPermits(2))
+	err = sem.Do(ctx, 1, work)
 	return err
 }
 
@@ -104,7 +110,7 @@ func TestTheProgramCompiles(t *testing.T) {
 	}
 	lines := strings.Split(strings.TrimSpace(exampleSetup), "\n")
 	for kind := range exampleCalls {
-		lines = append(lines, exampleCall(kind))
+		lines = append(lines, strings.Split(exampleCall(kind), "\n")...)
 	}
 	for _, line := range lines {
 		if !strings.Contains(string(source), "\n\t"+strings.TrimSpace(line)+"\n") {

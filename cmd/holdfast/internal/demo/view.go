@@ -75,17 +75,17 @@ func (c *coordinator) lockState(now time.Time) (text string, style terminal.Styl
 	}
 	switch {
 	case violatesLock(c.kind, inside):
-		return fmt.Sprintf("%d ARE INSIDE AT ONCE", len(inside)), terminal.Red, 0
+		return fmt.Sprintf("%d WORKERS IN THE CRITICAL SECTION", len(inside)), terminal.Red, 0
 	case len(inside) > 1 && c.withoutLock:
-		return strings.Join(inside, ", ") + " are inside", terminal.Plain, 0
+		return strings.Join(inside, ", ") + " are in the critical section", terminal.Plain, 0
 	case holder != nil && c.withoutLock:
-		return holder.name + " is inside", terminal.Plain, 0
+		return holder.name + " is in the critical section", terminal.Plain, 0
 	case holder != nil && isShared(c.kind):
 		return describeHolders(c.kind, inside), terminal.Green, 0
 	case holder != nil:
-		return "held by " + holder.name, terminal.Green, c.remainingLease(holder.section, now)
+		return "lock held by " + holder.name, terminal.Green, c.remainingLease(holder.section, now)
 	case dead != nil:
-		return dead.name + " is dead, its lease goes on", terminal.Red, dead.section.leaseEnd.Sub(now)
+		return "still held by killed " + dead.name, terminal.Red, dead.section.leaseEnd.Sub(now)
 	}
 	return "free", terminal.Dim, 0
 }
@@ -113,11 +113,11 @@ func (c *coordinator) waitersInOrder() (names []string) {
 	for i, owner := range c.latest.queue {
 		position[workerOf(owner)] = i - len(c.latest.queue)
 	}
-	slices.SortStableFunc(waiting, func(w, b *workerState) int {
-		if position[w.name] != position[b.name] {
-			return position[w.name] - position[b.name]
+	slices.SortStableFunc(waiting, func(a, b *workerState) int {
+		if position[a.name] != position[b.name] {
+			return position[a.name] - position[b.name]
 		}
-		return w.since.Compare(b.since)
+		return a.since.Compare(b.since)
 	})
 	for _, w := range waiting {
 		names = append(names, w.name)
@@ -127,16 +127,13 @@ func (c *coordinator) waitersInOrder() (names []string) {
 
 // statistics returns the lines with the results so far.
 func (c *coordinator) statistics() []string {
-	_, crowd := describeViolation(c.kind)
+	violation, _ := describeViolation(c.kind)
 	if c.withoutLock {
-		return []string{crowd + ": " + times(c.history.violations(false))}
-	}
-	ever := "never"
-	if c.summary.violations > 0 {
-		ever = times(c.summary.violations)
+		return []string{fmt.Sprintf("%ss: %d", violation, c.history.violations(false))}
 	}
 	return []string{
-		fmt.Sprintf("%s: %s; without the lock it was %s in a second", crowd, ever, times(c.summary.baselineViolations)),
+		fmt.Sprintf("%ss: %d (without a lock: %d in one second)",
+			violation, c.summary.violations, c.summary.baselineViolations),
 		c.describeFlow(durations(c.history.handoffs())),
 	}
 }
@@ -145,7 +142,7 @@ func (c *coordinator) statistics() []string {
 // of a shared one.
 func (c *coordinator) describeFlow(handoffs []time.Duration) string {
 	if isShared(c.kind) {
-		return fmt.Sprintf("at most %d inside at once", c.history.peakHolders)
+		return fmt.Sprintf("peak concurrent holders: %d", c.history.peakHolders)
 	}
 	return describeHandoffs(handoffs)
 }
@@ -155,19 +152,19 @@ func (w *workerState) statusText(now time.Time) (string, terminal.Style) {
 	since := seconds(max(0, now.Sub(w.since)))
 	switch {
 	case w.status == eventEntered && w.section.forced:
-		return "LOCK LOST, not told", terminal.Red
+		return "LOCK LOST, unaware", terminal.Red
 	case w.status == eventEntered:
 		return "INSIDE  " + since, terminal.Green
 	case w.status == eventWaiting:
-		return "waits   " + since, terminal.Yellow
+		return "waiting " + since, terminal.Yellow
 	case w.status == eventUnlocking:
-		return "unlocks", terminal.Dim
+		return "unlocking", terminal.Dim
 	case w.status == eventLost:
-		return "lost its lock, stops", terminal.Red
+		return "lock lost, stopping", terminal.Red
 	case w.status == eventExited:
 		return "killed  " + since + " ago", terminal.Red
 	case w.status == "":
-		return "starts", terminal.Dim
+		return "starting", terminal.Dim
 	}
-	return "rests", terminal.Dim
+	return "idle", terminal.Dim
 }

@@ -12,34 +12,33 @@ import (
 )
 
 var sample = view{
-	title: `lock "orders" on a Redis inside this program`, elapsed: 4100 * time.Millisecond,
-	heading: "act 2 of 5: a long job", description: "It takes three times as long as its lease: the watchdog renews the lease.",
-	state: "held by worker-2", stateStyle: terminal.Green, ttl: 680 * time.Millisecond, lease: time.Second,
+	title: `lock "orders" on embedded Redis`, elapsed: 4100 * time.Millisecond,
+	heading: "scenario 2 of 5: lease renewal", description: "A job outlasts its lease (the lock's TTL), so the watchdog keeps renewing it.",
+	state: "lock held by worker-2", stateStyle: terminal.Green, ttl: 680 * time.Millisecond, lease: time.Second,
 	queue: []string{"worker-1", "worker-3"},
 	rows: []workerRow{
-		{"worker-1", 4218, "waits   1.60 s", terminal.Yellow, 4, "orders+stock"},
+		{"worker-1", 4218, "waiting 1.60 s", terminal.Yellow, 4, "orders+stock"},
 		{"worker-2", 4219, "INSIDE  1.60 s", terminal.Green, 1, ""},
 	},
-	statistics: []string{"two inside at once: never; without the lock it was 166 times in a second"},
-	log:        []string{"  1.787  worker-1 holds", "  2.494  worker-2 holds, 2.1 ms after worker-1 let go", "  2.862  the watchdog renews"},
+	statistics: []string{"mutual exclusion violations: 0 (without a lock: 166 in one second)"},
+	log:        []string{"  1.787  worker-1 got the lock", "  2.494  worker-2 got the lock 2.1 ms after worker-1 unlocked", "  2.862  watchdog renewed worker-2's lease"},
 }
 
-const sampleScreen = `holdfast demo, 4.1 s: lock "orders" on a Redis inside this program
-act 2 of 5: a long job
-It takes three times as long as its lease: the watchdog renews the
-lease.
+const sampleScreen = `holdfast demo, 4.1 s: lock "orders" on embedded Redis
+scenario 2 of 5: lease renewal
+A job outlasts its lease (the lock's TTL), so the watchdog keeps
+renewing it.
 
-held by worker-2   =============....... 0.68 s left
-next in line: worker-1, worker-3
+lock held by worker-2   lease =============....... 0.68 s left
+queue: worker-1, worker-3
 
-  worker-1  pid 4218    waits   1.60 s        4 visits   orders+stock
-  worker-2  pid 4219    INSIDE  1.60 s        1 visit
+  worker-1  pid 4218    waiting 1.60 s       4 entries    orders+stock
+  worker-2  pid 4219    INSIDE  1.60 s       1 entry
 
-two inside at once: never; without the lock it was 166 times in a
-second
+mutual exclusion violations: 0 (without a lock: 166 in one second)
 
-  2.494  worker-2 holds, 2.1 ms after worker-1 let go
-  2.862  the watchdog renews
+  2.494  worker-2 got the lock 2.1 ms after worker-1 unlocked
+  2.862  watchdog renewed worker-2's lease
 `
 
 // text returns the text of lines, without styles.
@@ -55,7 +54,7 @@ func text(lines [][]terminal.Span) string {
 }
 
 func TestViewIsRendered(t *testing.T) {
-	if got := text(render(sample, 71, 16)); got != sampleScreen {
+	if got := text(render(sample, 71, 15)); got != sampleScreen {
 		t.Errorf("got\n%s\nwant\n%s", got, sampleScreen)
 	}
 }
@@ -76,7 +75,7 @@ func TestViewFitsTheTerminal(t *testing.T) {
 
 // The widest possible row fits in 80 columns.
 func TestTheWidestRowIsWhole(t *testing.T) {
-	wide := view{rows: []workerRow{{name: "worker-1", pid: 4194304, status: "lost its lock, stops", entries: 100, names: strings.Join(multiLockNames, "+")}}}
+	wide := view{rows: []workerRow{{name: "worker-1", pid: 4194304, status: "lock lost, stopping", entries: 100, names: strings.Join(multiLockNames, "+")}}}
 	if got := text(render(wide, 80, 24)); !strings.Contains(got, strings.Join(multiLockNames, "+")) || strings.Contains(got, "…") {
 		t.Errorf("got\n%s", got)
 	}
@@ -105,12 +104,12 @@ func TestTextIsBrokenBetweenWords(t *testing.T) {
 
 func TestFrameIsPainted(t *testing.T) {
 	lines := [][]terminal.Span{{terminal.Green.Span("held"), terminal.Plain.Span(" by")}, nil}
-	for colour, want := range map[bool]string{
+	for color, want := range map[bool]string{
 		true:  "\x1b[?2026h\x1b[H\x1b[32mheld\x1b[0m by\x1b[K\r\n\x1b[K\x1b[J\x1b[?2026l",
 		false: "\x1b[?2026h\x1b[Hheld by\x1b[K\r\n\x1b[K\x1b[J\x1b[?2026l",
 	} {
-		if got := frame(lines, colour); got != want {
-			t.Errorf("colour %v: got %q, want %q", colour, got, want)
+		if got := frame(lines, color); got != want {
+			t.Errorf("color %v: got %q, want %q", color, got, want)
 		}
 	}
 }
@@ -119,18 +118,18 @@ func TestScreenLeavesTheTerminalAsItWas(t *testing.T) {
 	var out bytes.Buffer
 	s := &screen{out: &out, size: func() (int, int) { return 80, 24 }}
 	s.open()
-	s.beginScenario("act 1 of 5: taking turns", "")
-	s.logLine(time.Second, "worker-1 holds")
+	s.beginScenario("scenario 1 of 5: contention", "")
+	s.logLine(time.Second, "worker-1 got the lock")
 	s.draw(sample)
 	s.close()
-	if got, want := s.transcript(), "act 1 of 5: taking turns\n  1.000  worker-1 holds\n\n"; got != want {
-		t.Errorf("the story: got %q, want %q", got, want)
+	if got, want := s.transcript(), "scenario 1 of 5: contention\n  1.000  worker-1 got the lock\n\n"; got != want {
+		t.Errorf("transcript: got %q, want %q", got, want)
 	}
 	got := out.String()
 	if !strings.HasPrefix(got, "\x1b[?1049h\x1b[?25l") || !strings.HasSuffix(got, "\x1b[?25h\x1b[?1049l") {
 		t.Errorf("got %q, want the alternate screen entered and left, the cursor hidden and shown", got)
 	}
-	for _, part := range []string{"act 1 of 5: taking turns", "  1.000  worker-1 holds"} {
+	for _, part := range []string{"scenario 1 of 5: contention", "  1.000  worker-1 got the lock"} {
 		if !strings.Contains(got, part) {
 			t.Errorf("got %q, want %q in it", got, part)
 		}

@@ -48,7 +48,7 @@ func RunWorker(in io.Reader, out io.Writer) int {
 	lines := json.NewDecoder(in)
 	w := &worker{out: out}
 	if err := lines.Decode(&w.config); err != nil {
-		fmt.Fprintf(os.Stderr, "holdfast: %s is started by \"holdfast demo\" only\n", WorkerCommand)
+		fmt.Fprintf(os.Stderr, "holdfast: %s is internal; run \"holdfast demo\" instead\n", WorkerCommand)
 		return cli.ExitUsage
 	}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -134,7 +134,10 @@ func (w *worker) runSection(ctx context.Context, j job) error {
 	if err != nil {
 		return errors.Join(err, hold.Unlock(ctx))
 	}
-	w.report(event{Kind: eventEntered, At: acquired, Section: name, Owner: holderOf(w.config.Kind, hold.Owner()), Inside: inside})
+	w.report(event{
+		Kind: eventEntered, At: acquired, Section: name,
+		Owner: holderOf(w.config.Kind, hold.Owner()), Inside: inside,
+	})
 
 	lastValid := w.work(hold.Context(ctx), hold, j.Hold)
 
