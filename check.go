@@ -273,7 +273,7 @@ func (c *Client) checkServers(ctx context.Context) *checkReport {
 		return report
 	case <-ctx.Done():
 		report := new(checkReport)
-		err := fmt.Errorf("the server did not answer: %w", ctx.Err())
+		err := fmt.Errorf("the server did not reply: %w", ctx.Err())
 		report.addFailure(FindingUnavailable, addressOf(c.rdb), c.addTLSHint(err))
 		return report
 	}

@@ -83,9 +83,10 @@
 // A Redisson renewal, however, sets the TTL to that process's own lease. If the process
 // then died, the hash would expire before the longer leases of other readers. holdfast
 // readers therefore confirm their leases at the watchdog's interval, even fixed leases.
-// That is sufficient if Redisson's lockWatchdogTimeout is at least a third of holdfast's
-// watchdog timeout. One case cannot be fixed from Go: a Java reader that unlocks while a
-// cluster migrates the slot may treat the other readers as expired.
+// A read hold is trusted for at most the watchdog timeout after each confirmation, so
+// this is safe if Redisson's lockWatchdogTimeout is at least holdfast's watchdog timeout.
+// One case cannot be fixed from Go: a Java reader that unlocks while a cluster migrates
+// the slot may treat the other readers as expired.
 //
 // A writer relies on the TTL of the hash, which is never shortened while it holds the
 // lock. Either Extend or a read within the write may have raised the TTL, and Redis does

@@ -174,7 +174,7 @@ func TestHazardTLSIsRefused(t *testing.T) {
 	}, {
 		name: "TLS to a port in the clear", addr: server.Addr(), tls: &tls.Config{RootCAs: a.pool},
 		once: "Redis did not answer in time", waits: true,
-		checks: "the server did not answer: context deadline exceeded; this client uses TLS, but the server may not",
+		checks: "the server did not reply: context deadline exceeded; this client uses TLS, but the server may not",
 		limit:  time.Second,
 	}} {
 		t.Run(row.name, func(t *testing.T) {

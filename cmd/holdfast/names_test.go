@@ -82,7 +82,7 @@ func TestLikelyMistakesInNamesAreReported(t *testing.T) {
 		`"shop:\n" begins or ends with white space`:  {"ls", "--prefix", "shop:\n"},
 		`--prefix "-n" looks like a flag`:            {"run", "orders", "--prefix", "-n", "--", "true"},
 		`--prefix "-redis"`:                          {"ls", "--prefix", "-redis"},
-		"to match a pattern":                              {"wait", "orders:*"},
+		"to match a pattern":                         {"wait", "orders:*"},
 	} {
 		status, _, stderr := runCLI(t, url, args...)
 		want(t, fmt.Sprint(args), status, cli.ExitOK, stderr, warning)

@@ -42,7 +42,7 @@ type acquisition struct {
 
 // ErrReplyAfterExpiry reports that Redis granted the lock, but the reply arrived too late
 // to be trusted: the lease may already have expired.
-var ErrReplyAfterExpiry = errors.New("holdfast: Redis answered after the lease had run out")
+var ErrReplyAfterExpiry = errors.New("holdfast: Redis replied after the lease had expired")
 
 // begin validates the call and registers it with the client, so that Close waits for it.
 // If begin succeeds, the caller must call end. If opts is not empty, it replaces
