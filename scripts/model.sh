@@ -14,8 +14,8 @@
 # take a second or two each.
 #
 #   name     states     s      commit   contents
-#   pair       584,094   21    7ec5ee5  two plain lock owners; one renews and hands off
-#   alone    1,546,191   40    7ec5ee5  one owner that renews, re-enters, hands off and
+#   pair       717,406   29    f6e24a1  two plain lock owners; one renews and hands off
+#   alone    1,965,243   66    f6e24a1  one owner that renews, re-enters, hands off and
 #                                       drops a hold
 #   leased     428,343  142*   feaa19e  two owners; one has a fixed lease and extends it
 #   twice       19,149   27**  6e5c221  one owner that retries its acquire, renews and
