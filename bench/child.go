@@ -20,6 +20,7 @@ const childVariable = "HOLDFAST_BENCH_CHILD"
 type Child struct {
 	addr   string
 	locker locker
+	fleet  fleet
 
 	mu    sync.Mutex
 	locks map[string]mutex
@@ -86,8 +87,21 @@ type child struct {
 	cancel context.CancelFunc
 }
 
-// startChild runs this program once more. The child ends with stop, or with ctx.
+// startChild spawns a child and opens its client.
 func startChild(ctx context.Context, open OpenArgs) (*child, error) {
+	c, err := spawn(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.call("Open", open, &struct{}{}); err != nil {
+		c.stop()
+		return nil, err
+	}
+	return c, nil
+}
+
+// spawn runs this program once more. The child ends with stop, or with ctx.
+func spawn(ctx context.Context) (*child, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
@@ -109,12 +123,7 @@ func startChild(ctx context.Context, open OpenArgs) (*child, error) {
 		cancel()
 		return nil, errors.Join(err, in.Close())
 	}
-	c := &child{ctx: ctx, rpc: rpc.NewClient(pipes{out, in}), cmd: cmd, cancel: cancel}
-	if err := c.call("Open", open, &struct{}{}); err != nil {
-		c.stop()
-		return nil, err
-	}
-	return c, nil
+	return &child{ctx: ctx, rpc: rpc.NewClient(pipes{out, in}), cmd: cmd, cancel: cancel}, nil
 }
 
 // call asks the child; it comes back with ctx's end at the latest, because that ends

@@ -9,6 +9,18 @@ import (
 	"time"
 )
 
+// startRelay starts a child that delays the traffic to addr, and returns its address.
+func startRelay(ctx context.Context, addr string) (relay *child, far string, err error) {
+	if relay, err = spawn(ctx); err != nil {
+		return nil, "", err
+	}
+	if err := relay.call("Far", addr, &far); err != nil {
+		relay.stop()
+		return nil, "", err
+	}
+	return relay, far, nil
+}
+
 // Far gives Redis an address that is a trip away.
 func (c *Child) Far(addr string, far *string) error {
 	runtime.GOMAXPROCS(64) // each nap takes one

@@ -44,14 +44,12 @@ func latencies() (all []measurement) {
 func latency(ctx context.Context, b *bench, p peer, at place, callers int) (readings []reading, err error) {
 	addr := b.redis.addr
 	if at == away {
-		between, err := startChild(ctx, OpenArgs{Peer: subject, Addr: addr, Lease: lease})
+		relay, far, err := startRelay(ctx, addr)
 		if err != nil {
 			return nil, err
 		}
-		defer between.stop()
-		if err := between.call("Far", addr, &addr); err != nil {
-			return nil, err
-		}
+		defer relay.stop()
+		addr = far
 		if callers == 1 {
 			asked, err := ping(ctx, addr)
 			if err != nil {

@@ -96,6 +96,36 @@
 // with the callers. It compares RedLock, with one client per server, and redsync, with
 // five pools, both with their defaults. RedLock runs a script on each server and returns
 // once a majority has replied. redsync sends SET and waits for all servers.
+//
+// # Contention among clients
+//
+// In the contend workloads, clients with their own connections compete for a lock. Each
+// caller acquires it, sleeps for 1 ms, releases it and immediately tries again. redislock
+// polls every 20 ms here. With 64 clients or more, the measured time is doubled.
+//
+// Callers record when they request, acquire and release, by the machine's clock. The
+// measurement fails if more critical sections overlap than the lock admits. It reports:
+//
+//   - Throughput: acquisitions per second.
+//   - The p99 wait. A caller that is still waiting at the end counts with its wait so
+//     far. A value near the measured time plus the warm-up is therefore a lower bound,
+//     and means that callers starved.
+//   - The acquisitions of the unluckiest caller, as a fraction of an even share.
+//   - Requests per acquisition, including the release: the scripts, RESTOREs, subscribes,
+//     unsubscribes and (for redsync) SETs in the server's statistics.
+//
+// The variants are:
+//
+//   - contend/lock: 16, 64 or 256 clients in one process, one caller each, one name.
+//   - contend/fair, fenced, write, mixed, semaphore and permits: the same for holdfast's
+//     other types, without peers. In mixed, every fourth caller always writes and the
+//     others always read. The semaphores have three permits, and a caller takes one.
+//   - contend/shared: four clients with eight callers each.
+//   - contend/processes: each client in its own process.
+//   - contend/far: through the relay of the far workload.
+//   - contend/zipf: eight clients with eight callers each. Every turn draws one of 1,000
+//     names from a Zipf distribution with exponent 1.1, so the most popular name gets
+//     18% of the turns.
 package main
 
 import (

@@ -92,7 +92,7 @@ var measurements = append([]measurement{
 	pairs(pairsCallers[0]), pairs(pairsCallers[1]), pairs(pairsCallers[2]), pairs(pairsCallers[3]), hotLock, handOff, heldLocks, manyWaiters,
 	hotFair, multiPairs(1), multiPairs(16), quorumPairs(1), quorumPairs(16), quorumPairs(128),
 	manyReaders,
-}, slices.Concat(synchronizerPairs(), latencies())...)
+}, slices.Concat(synchronizerPairs(), latencies(), contentions())...)
 
 // A bench is one run.
 type bench struct {

@@ -22,6 +22,9 @@ type peer struct {
 	// open makes a client whose locks have that lease.
 	open func(addr string, lease time.Duration) (locker, error)
 
+	// openContended replaces open in the contention workloads, unless it is nil.
+	openContended func(addr string, lease time.Duration) (locker, error)
+
 	// pairs measures a peer that is no library for Go, and takes part in pairs alone; nil: open is there.
 	pairs func(ctx context.Context, b *bench, callers int) (perSecond float64, err error)
 	limit bool // it is none that anybody could use

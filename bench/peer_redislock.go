@@ -9,23 +9,29 @@ import (
 )
 
 // A waiter polls every 100 ms: by default redislock does not wait at all, and that
-// is what its own example of waiting does.
+// is what its own example of waiting does. Among contending clients it polls every
+// 20 ms, which makes it a stronger competitor.
 var redislockPeer = peer{
 	name:     "redislock",
 	module:   "github.com/bsm/redislock",
 	requests: []string{"evalsha"},
-	open:     openRedislock,
+	open:     redislockPolling(100 * time.Millisecond),
+
+	openContended: redislockPolling(20 * time.Millisecond),
 }
 
 type redislockLocker struct {
 	redis  *redis.Client
 	client *redislock.Client
 	lease  time.Duration
+	poll   time.Duration
 }
 
-func openRedislock(addr string, lease time.Duration) (locker, error) {
-	rdb := newRedis(addr)
-	return &redislockLocker{redis: rdb, client: redislock.New(rdb), lease: lease}, nil
+func redislockPolling(every time.Duration) func(addr string, lease time.Duration) (locker, error) {
+	return func(addr string, lease time.Duration) (locker, error) {
+		rdb := newRedis(addr)
+		return &redislockLocker{redis: rdb, client: redislock.New(rdb), lease: lease, poll: every}, nil
+	}
 }
 
 func (l *redislockLocker) Named(name string) mutex {
@@ -43,7 +49,7 @@ type redislockMutex struct {
 
 func (m *redislockMutex) Lock(ctx context.Context) (err error) {
 	m.lock, err = m.locker.client.Obtain(ctx, m.name, m.locker.lease, &redislock.Options{
-		RetryStrategy: redislock.LinearBackoff(100 * time.Millisecond),
+		RetryStrategy: redislock.LinearBackoff(m.locker.poll),
 	})
 	m.until = time.Now().Add(m.locker.lease)
 	return err
