@@ -5,6 +5,7 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -50,6 +51,7 @@ type Manager struct {
 	noDialCtx  context.Context // already canceled: go-redis can do I/O but not dial
 	routerWake chan struct{}   // capacity 1; signals that the router has work
 	wg         sync.WaitGroup  // the router and all session goroutines
+	events     atomic.Uint64   // see Events; incremented under mu
 
 	// mu guards the fields below and all topics and sessions. Code that may queue a
 	// callback must release it with unlock.
@@ -145,6 +147,7 @@ type topic struct {
 	subs          map[*Subscription]struct{}
 	session       *session // where it is requested or confirmed; nil if unassigned
 	confirmed     bool
+	lastEvent     uint64 // Manager.events at the latest wake-up of this topic
 	// unbatched makes the topic use a separate command, because a command that included
 	// it was refused.
 	unbatched    bool
@@ -165,6 +168,7 @@ type Subscription struct {
 	manager *Manager
 	topic   *topic
 	wake    chan struct{}
+	payload string // of the latest wake-up; guarded by Manager.mu
 }
 
 // Subscribe subscribes to a channel in the background. It neither blocks nor fails. The
@@ -198,6 +202,20 @@ func (m *Manager) Follow(channel string, onMessage func(payload string), onResub
 // Join is like [Manager.Subscribe], but sends the wake-ups to wake, which must have a
 // capacity of one. Several Subscriptions, even of different Managers, may share wake.
 func (m *Manager) Join(channel string, wake chan struct{}) *Subscription {
+	return m.join(channel, wake, 0)
+}
+
+// Events returns the number of messages and confirmations received so far.
+func (m *Manager) Events() uint64 { return m.events.Load() }
+
+// SubscribeSince is like [Manager.Subscribe], for a caller that has checked its condition
+// after [Manager.Events] returned events. If the channel was already subscribed then, and
+// no message has arrived since, nothing was missed and there is no initial wake-up.
+func (m *Manager) SubscribeSince(channel string, events uint64) *Subscription {
+	return m.join(channel, make(chan struct{}, 1), events)
+}
+
+func (m *Manager) join(channel string, wake chan struct{}, since uint64) *Subscription {
 	m.mu.Lock()
 	defer m.unlock()
 	t := m.topics[channel]
@@ -214,7 +232,9 @@ func (m *Manager) Join(channel string, wake chan struct{}) *Subscription {
 		m.idle.Remove(t.idle)
 		t.idle = nil
 	}
-	if t.confirmed || t.twin != nil && t.twin.confirmed || t.subscribeError() != nil || m.closed {
+	confirmed := t.confirmed || t.twin != nil && t.twin.confirmed
+	missed := t.lastEvent > since || t.twin != nil && t.twin.lastEvent > since
+	if confirmed && missed || t.subscribeError() != nil || m.closed {
 		// The confirmation, refusal or Close has already happened, so it will not wake
 		// this Subscription. A message may also have arrived between the caller's last
 		// check and this call.
@@ -263,6 +283,14 @@ func (m *Manager) wakeRouter() {
 // and when the Manager is closed. At most one wake-up is pending at a time.
 func (s *Subscription) Wake() <-chan struct{} { return s.wake }
 
+// Payload returns the message that caused the latest wake-up, or "" if that had another
+// cause.
+func (s *Subscription) Payload() string {
+	s.manager.mu.Lock()
+	defer s.manager.mu.Unlock()
+	return s.payload
+}
+
 func (s *Subscription) signal() {
 	select {
 	case s.wake <- struct{}{}:
@@ -303,7 +331,13 @@ func (t *topic) subscribeError() error {
 
 // Close ends the Subscription. It is idempotent. When a channel has had no Subscription
 // for [Config.Linger], the Manager unsubscribes from it.
-func (s *Subscription) Close() {
+func (s *Subscription) Close() { s.close(true) }
+
+// CloseNow is like [Subscription.Close], but does not keep the channel subscribed for
+// [Config.Linger]. It is for busy channels that the caller will not need again soon.
+func (s *Subscription) CloseNow() { s.close(false) }
+
+func (s *Subscription) close(linger bool) {
 	m, t := s.manager, s.topic
 	m.mu.Lock()
 	defer m.unlock()
@@ -311,7 +345,12 @@ func (s *Subscription) Close() {
 		return
 	}
 	delete(t.subs, s)
-	if len(t.subs) == 0 && !m.closed {
+	switch {
+	case len(t.subs) > 0 || m.closed:
+	case !linger:
+		t.idleSince, t.idle = time.Time{}, m.idle.PushFront(t)
+		m.wakeRouter()
+	default:
 		t.idleSince = time.Now()
 		t.idle = m.idle.PushBack(t)
 		if m.idle.Len() == 1 {
@@ -320,9 +359,12 @@ func (s *Subscription) Close() {
 	}
 }
 
-// wakeAll wakes every Subscription of t. Manager.mu must be held.
-func (t *topic) wakeAll() {
+// wakeAll wakes every Subscription of t. payload is the message, or "" for another event.
+// m.mu must be held.
+func (m *Manager) wakeAll(t *topic, payload string) {
+	t.lastEvent = m.events.Add(1)
 	for s := range t.subs {
+		s.payload = payload
 		s.signal()
 	}
 }
@@ -360,7 +402,7 @@ func (m *Manager) Close() {
 		s.end(nil)
 	}
 	for _, t := range m.topics {
-		t.wakeAll()
+		m.wakeAll(t, "")
 	}
 	clear(m.topics)
 	m.pending, m.delayed = nil, nil

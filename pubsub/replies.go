@@ -24,7 +24,7 @@ func (s *session) handleFrame(frame any, err error) error {
 		return s.handleErrorReply(err)
 	case *redis.Message:
 		if t := m.topics[f.Channel]; t != nil {
-			t.wakeAll()
+			m.wakeAll(t, f.Payload)
 			if t.onMessage != nil {
 				m.deliveries = append(m.deliveries, delivery{f.Payload, t.onMessage})
 			}
@@ -63,7 +63,7 @@ func (s *session) handleSubscribed(channel string) error {
 		s.manager.deliveries = append(s.manager.deliveries, delivery{handler: func(string) { t.onResubscribe() }})
 	}
 	t.everConfirmed = true
-	t.wakeAll()
+	s.manager.wakeAll(t, "")
 	return nil
 }
 
@@ -161,7 +161,7 @@ func (s *session) markRefused(t *topic, err error) {
 		err = fmt.Errorf("%w; a proxy without pub/sub requires WithPolling", err)
 	}
 	t.err, t.unbatched = err, true // a batched retry would make other channels fail too
-	t.wakeAll()
+	s.manager.wakeAll(t, "")
 	s.detach(t, time.Now().Add(refusedRetryInterval))
 }
 

@@ -157,7 +157,7 @@ func (s *session) end(reason error) {
 		t.session = nil
 		if isPermanentRefusal(reason) {
 			t.err = reason
-			t.wakeAll()
+			m.wakeAll(t, "")
 		}
 		m.routeNow(t)
 	}

@@ -94,3 +94,36 @@ func TestManyRefusedChannels(t *testing.T) {
 		}
 	})
 }
+
+func TestSubscribeSinceWakesOnlyIfAMessageWasMissed(t *testing.T) {
+	inBubble(t, func(t *testing.T, f *fakes, m *Manager) {
+		settle := func() { time.Sleep(10 * time.Millisecond) }
+		first := m.SubscribeSince("a", m.Events())
+		if settle(); !taken(first) {
+			t.Error("got no wake-up, want one for the confirmation")
+		}
+		first.Close()
+
+		events := m.Events()
+		if taken(m.SubscribeSince("a", events)) {
+			t.Error("got a wake-up, want none: the channel was subscribed and quiet")
+		}
+		f.publish("a")
+		if settle(); !taken(m.SubscribeSince("a", events)) {
+			t.Error("got no wake-up, want one for the earlier message")
+		}
+	})
+}
+
+func TestCloseNowUnsubscribesWithoutLingering(t *testing.T) {
+	inBubble(t, func(t *testing.T, f *fakes, m *Manager) {
+		lingering, dropped := m.Subscribe("a"), m.Subscribe("b")
+		time.Sleep(10 * time.Millisecond)
+		lingering.Close()
+		dropped.CloseNow()
+		time.Sleep(10 * time.Millisecond)
+		if a, b := lingering.Confirmed(), m.Subscribe("b").Confirmed(); !a || b {
+			t.Errorf("got subscribed %v and %v, want true and false", a, b)
+		}
+	})
+}
