@@ -21,9 +21,10 @@ func TestMain(m *testing.M) {
 
 // How fast anything is, is no test's business: on a busy machine any figure is right.
 func TestAQuickRunFillsTheTable(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "bench.json")
+	dir := t.TempDir()
+	file := filepath.Join(dir, "bench.json")
 	var table bytes.Buffer
-	if err := run(t.Context(), []string{"-quick", "-json", file}, &table, t.Output()); err != nil {
+	if err := run(t.Context(), []string{"-quick", "-json", file, "-plot", dir}, &table, t.Output()); err != nil {
 		t.Fatalf("run: %v\n%s", err, table.String())
 	}
 	text, err := os.ReadFile(file)
@@ -42,6 +43,16 @@ func TestAQuickRunFillsTheTable(t *testing.T) {
 		waitersMemory, waitersConns, waitersAsk, waitersRate,
 		fairHot.kind, fairHot.plain, fairHot.ratio, multiFigures(16).ratio, quorumFigure(1), quorumFigure(16), near, nearTail, far, farTail,
 		synchronizers[0].figures(128).ratio, synchronizers[3].figures(1).ratio, readersIn, readersLeave,
+		doOnServer, doOnCluster, doTelemetry.ratio,
+	}
+	for _, of := range lockTypes {
+		c := oneName(of, 16)
+		wanted = append(wanted, c.throughput(), c.tailWait(), c.leastShare())
+	}
+	for _, c := range charts {
+		if _, err := os.Stat(filepath.Join(dir, c.file)); err != nil {
+			t.Error(err)
+		}
 	}
 	for _, f := range wanted {
 		if !slices.ContainsFunc(r.Figures, func(of *readings) bool { return of.figure == f && has(of.Medians, subject) }) {
@@ -71,6 +82,16 @@ func TestRatioIsTheMedianOfTheRoundsRatios(t *testing.T) {
 	of.Better = lower
 	if got := of.ratio(of.best); got == nil || *got != 4 {
 		t.Errorf("lower is better: got ratio %v, want 4", got)
+	}
+}
+
+func TestAChartWithoutReadingsIsNotWritten(t *testing.T) {
+	dir := t.TempDir()
+	if err := new(report).draw(dir); err != nil {
+		t.Fatal(err)
+	}
+	if files, err := os.ReadDir(dir); err != nil || len(files) > 0 {
+		t.Errorf("got files %v and error %v, want neither", files, err)
 	}
 }
 

@@ -74,10 +74,14 @@ func (c contention) measurement() measurement {
 }
 
 func (c contention) fits(p peer) bool {
-	if c.of.name != plainLock.name {
+	switch {
+	case c.of.name != plainLock.name:
 		return isSubject(p)
+	case c.processes:
+		return anyPeer(p) // one JVM per client would need gigabytes and a long warm-up
+	default:
+		return anyLibrary(p)
 	}
-	return anyPeer(p)
 }
 
 // window is the measured time. Many clients need longer for several turns each.
@@ -99,7 +103,10 @@ func (c contention) run(ctx context.Context, b *bench, p peer) ([]reading, error
 		args.Addr = addr
 	}
 	open := openLocalFleet
-	if c.processes {
+	switch {
+	case isRedisson(p):
+		open = b.openJVMFleet
+	case c.processes:
 		open = openProcessFleet
 	}
 	callers, err := open(ctx, args)

@@ -52,14 +52,10 @@ func openLocalFleet(ctx context.Context, args FleetArgs) (fleet, error) {
 	if !ok {
 		return nil, fmt.Errorf("no peer is called %q", args.Peer)
 	}
-	open := p.open
-	if p.openContended != nil {
-		open = p.openContended
-	}
 	c := &localFleet{args: args}
 	c.ctx, c.cancel = context.WithCancel(ctx)
 	for i := range args.Clients {
-		l, err := open(args.Addr, lease)
+		l, err := p.tuned(args.Addr)
 		if err == nil {
 			c.clients = append(c.clients, l)
 			err = connect(ctx, l, args.FirstCaller+i)

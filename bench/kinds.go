@@ -55,19 +55,26 @@ func multiPairs(callers int) measurement {
 		})
 }
 
-// beside measures a kind and the plain lock one after the other, each round starting
-// with the other one.
+// beside compares the work of a kind with that of the plain lock.
 func beside(name string, f kind, ofKind, ofPlain func(*holdfastLocker) []func(context.Context) error) measurement {
+	return alternate(name, f,
+		func(ctx context.Context, b *bench) (float64, error) { return b.rate(ctx, ofKind) },
+		func(ctx context.Context, b *bench) (float64, error) { return b.rate(ctx, ofPlain) })
+}
+
+// alternate measures two rates one after the other, each round starting with the other
+// one.
+func alternate(name string, f kind, ofKind, ofPlain func(context.Context, *bench) (float64, error)) measurement {
 	var runs atomic.Int64
 	run := func(ctx context.Context, b *bench, _ peer) ([]reading, error) {
 		var kind, plain float64
 		var first, second error
 		if runs.Add(1)%2 == 1 {
-			plain, first = b.rate(ctx, ofPlain)
-			kind, second = b.rate(ctx, ofKind)
+			plain, first = ofPlain(ctx, b)
+			kind, second = ofKind(ctx, b)
 		} else {
-			kind, first = b.rate(ctx, ofKind)
-			plain, second = b.rate(ctx, ofPlain)
+			kind, first = ofKind(ctx, b)
+			plain, second = ofPlain(ctx, b)
 		}
 		values := []reading{{f.kind, kind}, {f.plain, plain}}
 		if plain > 0 {

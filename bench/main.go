@@ -7,7 +7,8 @@
 // Every lease is 30 seconds, except in the held workload. The libraries that use
 // go-redis share one version of it and its default pool of ten connections per CPU.
 //
-//   - holdfast uses RLock(name).Lock with the watchdog. Tracing and metrics are off.
+//   - holdfast uses RLock(name).Lock with the watchdog. Tracing and metrics are off,
+//     except in do/telemetry.
 //   - redislock uses Obtain with LinearBackoff(100ms), as in its example of waiting. By
 //     default it does not wait.
 //   - redsync uses NewMutex(name).Lock with the go-redis v9 adapter, its default random
@@ -15,7 +16,7 @@
 //   - rueidislock uses WithContext, KeyMajority 1 and NoLoopTracking, as its README
 //     recommends for one server. Its client sends everything over one connection.
 //   - Redisson 4.8.0 runs in a separate JVM with its defaults and one thread per caller.
-//     It takes part only in workloads that count pairs.
+//     It takes part only in workloads that count pairs, in contend and in do.
 //   - "the wire" is a baseline without a library. It sends two "return 1" scripts per
 //     pair over one plain TCP connection that all callers share. It never counts as the
 //     best peer.
@@ -35,6 +36,7 @@
 // TryNextAfter (20 ms by default): it abandons a slower attempt and then waits for a
 // notification. Under load with 128 callers, 2 of 6 rounds got stuck with 20 ms and none
 // of 6 with 5 s. In the hot workload it got stuck with both values, for unknown reasons.
+// The contend and do workloads use 5 s.
 //
 // # Workloads
 //
@@ -102,6 +104,9 @@
 // In the contend workloads, clients with their own connections compete for a lock. Each
 // caller acquires it, sleeps for 1 ms, releases it and immediately tries again. redislock
 // polls every 20 ms here. With 64 clients or more, the measured time is doubled.
+// Redisson's clients share their event loops and listener threads, and keep one idle
+// connection per caller instead of 24. Before its first measurement, the JVM runs
+// contending clients for ten times the measured time to compile that code.
 //
 // Callers record when they request, acquire and release, by the machine's clock. The
 // measurement fails if more critical sections overlap than the lock admits. It reports:
@@ -109,7 +114,8 @@
 //   - Throughput: acquisitions per second.
 //   - The p99 wait. A caller that is still waiting at the end counts with its wait so
 //     far. A value near the measured time plus the warm-up is therefore a lower bound,
-//     and means that callers starved.
+//     and means that callers starved. A starved caller is only one sample, so p99 misses
+//     it if the others acquire a hundred times as often. The next figure does not.
 //   - The acquisitions of the unluckiest caller, as a fraction of an even share.
 //   - Requests per acquisition, including the release: the scripts, RESTOREs, subscribes,
 //     unsubscribes and (for redsync) SETs in the server's statistics.
@@ -121,11 +127,25 @@
 //     other types, without peers. In mixed, every fourth caller always writes and the
 //     others always read. The semaphores have three permits, and a caller takes one.
 //   - contend/shared: four clients with eight callers each.
-//   - contend/processes: each client in its own process.
+//   - contend/processes: each client in its own process. Redisson does not take part.
 //   - contend/far: through the relay of the far workload.
 //   - contend/zipf: eight clients with eight callers each. Every turn draws one of 1,000
 //     names from a Zipf distribution with exponent 1.1, so the most popular name gets
 //     18% of the turns.
+//
+// # The README's call
+//
+// In the do workloads, 128 callers of one client run an empty critical section. Every
+// call has a new cancellable context and a new name. holdfast uses RLock(name).Do with
+// WithWait(5s). The other Go libraries lock and unlock with that context, and Redisson
+// uses tryLock with the same wait.
+//
+//   - do/server uses one server.
+//   - do/cluster uses three primaries, which share the CPUs with the callers. It needs
+//     Redis 7.
+//   - do/telemetry alternates holdfast with and without the OpenTelemetry SDK. All metrics
+//     are recorded, under one name set by WithMetricNames. 1% of the traces are sampled
+//     and batched. Nothing is exported.
 package main
 
 import (
@@ -181,7 +201,7 @@ func parseFlags(args []string, errs io.Writer) (flags, error) {
 	set.StringVar(&f.peers, "peers", "", "only the libraries that match this `regexp`")
 	set.BoolVar(&f.quick, "quick", false, "small sizes and one round: shows that everything works, its figures say nothing")
 	set.StringVar(&f.json, "json", "", "write all values of all rounds to this `file`")
-	set.StringVar(&f.plot, "plot", "", "draw the pairs against the callers into this `file`, an SVG")
+	set.StringVar(&f.plot, "plot", "", "write SVG plots of the pairs and contend/lock workloads into this `directory`")
 	set.StringVar(&f.cpuProfile, "cpuprofile", "", "write a CPU profile of this process to this `file`")
 	set.StringVar(&f.memProfile, "memprofile", "", "write a profile of all its allocations to this `file`")
 	if err := set.Parse(args); err != nil {

@@ -85,6 +85,9 @@ func everyRound(s settings) int { return s.Rounds }
 
 func anyPeer(p peer) bool { return p.open != nil }
 
+// anyLibrary also admits Redisson, if it is available.
+func anyLibrary(p peer) bool { return anyPeer(p) || isRedisson(p) && hasRedisson() }
+
 // pairsCallers are how many callers lock and unlock at once.
 var pairsCallers = [...]int{1, 16, 128, 512}
 
@@ -92,7 +95,7 @@ var measurements = append([]measurement{
 	pairs(pairsCallers[0]), pairs(pairsCallers[1]), pairs(pairsCallers[2]), pairs(pairsCallers[3]), hotLock, handOff, heldLocks, manyWaiters,
 	hotFair, multiPairs(1), multiPairs(16), quorumPairs(1), quorumPairs(16), quorumPairs(128),
 	manyReaders,
-}, slices.Concat(synchronizerPairs(), latencies(), contentions())...)
+}, slices.Concat(synchronizerPairs(), latencies(), contentions(), doCalls())...)
 
 // A bench is one run.
 type bench struct {
@@ -100,6 +103,7 @@ type bench struct {
 	redis    *server
 	jvm      *jvm      // of Redisson, from its first measurement on
 	servers  []*server // of quorum locks
+	nodes    []*server // of the cluster
 	progress io.Writer
 }
 

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"regexp"
+	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -19,11 +20,13 @@ type peer struct {
 	// called by a script of the library.
 	requests []string
 
-	// open makes a client whose locks have that lease.
+	// open makes a client whose locks have that lease. Several addresses, separated by
+	// commas, are the nodes of a cluster.
 	open func(addr string, lease time.Duration) (locker, error)
 
-	// openContended replaces open in the contention workloads, unless it is nil.
-	openContended func(addr string, lease time.Duration) (locker, error)
+	// openTuned has settings that favor the library in the contend and do workloads. It
+	// is nil if open needs none.
+	openTuned func(addr string, lease time.Duration) (locker, error)
 
 	// pairs measures a peer that is no library for Go, and takes part in pairs alone; nil: open is there.
 	pairs func(ctx context.Context, b *bench, callers int) (perSecond float64, err error)
@@ -31,6 +34,14 @@ type peer struct {
 
 	// openQuorum makes one for several independent servers; nil: not measured there.
 	openQuorum func(addrs []string, lease time.Duration) (locker, error)
+}
+
+// tuned opens a client for the contend and do workloads.
+func (p peer) tuned(addr string) (locker, error) {
+	if p.openTuned != nil {
+		return p.openTuned(addr, lease)
+	}
+	return p.open(addr, lease)
 }
 
 // A locker is one client of a library, with its connections and whatever it runs in
@@ -73,6 +84,6 @@ func peerNamed(name string) (peer, bool) {
 
 // newRedis is the client of every library that stands on go-redis: its defaults, so
 // the same pool for all (ten connections a CPU).
-func newRedis(addr string) *redis.Client {
-	return redis.NewClient(&redis.Options{Addr: addr})
+func newRedis(addr string) redis.UniversalClient {
+	return redis.NewUniversalClient(&redis.UniversalOptions{Addrs: strings.Split(addr, ",")})
 }

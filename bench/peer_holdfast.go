@@ -22,13 +22,18 @@ var holdfastPeer = peer{
 }
 
 type holdfastLocker struct {
-	redis  *redis.Client
+	redis  redis.UniversalClient
 	client *holdfast.Client
 }
 
 func openHoldfast(addr string, lease time.Duration) (locker, error) {
+	return openHoldfastWith(addr, lease)
+}
+
+func openHoldfastWith(addr string, lease time.Duration, opts ...holdfast.Option) (locker, error) {
 	rdb := newRedis(addr)
-	client, err := holdfast.New(rdb, holdfast.WithWatchdogTimeout(lease), holdfast.WithLogger(slog.New(slog.DiscardHandler)))
+	opts = append(opts, holdfast.WithWatchdogTimeout(lease), holdfast.WithLogger(slog.New(slog.DiscardHandler)))
+	client, err := holdfast.New(rdb, opts...)
 	if err != nil {
 		return nil, errors.Join(err, rdb.Close())
 	}

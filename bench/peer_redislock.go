@@ -17,11 +17,11 @@ var redislockPeer = peer{
 	requests: []string{"evalsha"},
 	open:     redislockPolling(100 * time.Millisecond),
 
-	openContended: redislockPolling(20 * time.Millisecond),
+	openTuned: redislockPolling(20 * time.Millisecond),
 }
 
 type redislockLocker struct {
-	redis  *redis.Client
+	redis  redis.UniversalClient
 	client *redislock.Client
 	lease  time.Duration
 	poll   time.Duration

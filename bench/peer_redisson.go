@@ -10,13 +10,21 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"time"
 )
 
-// redissonPeer is Redisson in a JVM of its own, driven by the agent that `make interop` builds. It takes part only where that is.
-var redissonPeer = peer{name: "redisson", pairs: func(ctx context.Context, b *bench, callers int) (float64, error) {
-	return b.redisson("lock", callers)
-}}
+// redissonPeer is Redisson in a separate JVM, driven by the agent that `make interop`
+// builds. It takes part only if that exists.
+var redissonPeer = peer{
+	name:     "redisson",
+	requests: []string{"evalsha"},
+	pairs: func(ctx context.Context, b *bench, callers int) (float64, error) {
+		return b.redisson("lock", callers)
+	},
+}
+
+func isRedisson(p peer) bool { return p.name == redissonPeer.name }
 
 const redissonVersion = "4.8.0"
 
@@ -33,25 +41,101 @@ type jvm struct {
 	cmd     *exec.Cmd
 	in      io.WriteCloser
 	replies *bufio.Scanner
+
+	contended bool // warmUpWaiting has run
 }
 
 // redisson measures pairs of that kind.
 func (b *bench) redisson(kind string, callers int) (float64, error) {
-	if b.jvm == nil {
-		if err := b.startJVM(); err != nil {
-			return 0, err
-		}
-	}
-	if _, err := b.jvm.pairs(kind, callers, b.settings.Window/4); err != nil {
+	if err := b.startJVM(); err != nil {
 		return 0, err
 	}
-	n, err := b.jvm.pairs(kind, callers, b.settings.Window)
-	return n / b.settings.Window.Seconds(), err
+	return b.jvm.rate("bench", kind, callers, b.settings.Window)
 }
 
-// startJVM also has it compile what it runs often.
+// redissonDo measures the equivalent of Do on the run's server or on the cluster.
+func (b *bench) redissonDo(addr string) (float64, error) {
+	if addr == b.redis.addr {
+		return b.redisson("do", doCallers)
+	}
+	if err := b.startJVM(); err != nil {
+		return 0, err
+	}
+	if _, err := b.jvm.ask(map[string]any{"op": "open", "client": "cluster", "defaults": true, "cluster": true, "addresses": redisURLs(addr)}); err != nil {
+		return 0, err
+	}
+	rate, err := b.jvm.rate("cluster", "do", doCallers, b.settings.Window)
+	_, closeErr := b.jvm.ask(map[string]any{"op": "close", "client": "cluster"})
+	return rate, errors.Join(err, closeErr)
+}
+
+func redisURLs(addr string) (urls []string) {
+	for node := range strings.SplitSeq(addr, ",") {
+		urls = append(urls, "redis://"+node)
+	}
+	return urls
+}
+
+// A jvmFleet runs in the JVM.
+type jvmFleet struct{ jvm *jvm }
+
+func (b *bench) openJVMFleet(ctx context.Context, args FleetArgs) (fleet, error) {
+	if err := b.startJVM(); err != nil {
+		return nil, err
+	}
+	if !b.jvm.contended {
+		b.jvm.contended = true
+		if err := b.warmUpWaiting(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return b.jvm.openFleet(args)
+}
+
+// warmUpWaiting has the JVM compile Redisson's code for waiting, which pairs never run.
+func (b *bench) warmUpWaiting(ctx context.Context) error {
+	f, err := b.jvm.openFleet(FleetArgs{Addr: b.redis.addr, Clients: 8, CallersEach: 2, Names: 4})
+	if err != nil {
+		return err
+	}
+	started := f.start()
+	time.Sleep(10 * b.settings.Window)
+	_, stopped := f.stop()
+	return errors.Join(started, stopped, flush(ctx, b.redis.addr))
+}
+
+func (j *jvm) openFleet(args FleetArgs) (fleet, error) {
+	names := make([]string, args.Names)
+	for i := range names {
+		names[i] = contendedName(i)
+	}
+	_, err := j.ask(map[string]any{
+		"op": "openFleet", "addresses": redisURLs(args.Addr), "fleetSize": args.Clients, "permits": args.CallersEach,
+		"names": names, "zipfExponent": zipfExponent, "millis": criticalSection.Milliseconds(),
+	})
+	return jvmFleet{j}, err
+}
+
+func (f jvmFleet) start() error {
+	_, err := f.jvm.ask(map[string]any{"op": "startFleet"})
+	return err
+}
+
+func (f jvmFleet) stop() (turns []Turn, _ error) {
+	value, err := f.jvm.ask(map[string]any{"op": "stopFleet"})
+	if err == nil {
+		err = json.Unmarshal(value, &turns)
+	}
+	return turns, err
+}
+
+// startJVM starts the JVM unless it is running, and warms up its compiler.
 func (b *bench) startJVM() (err error) {
+	if b.jvm != nil {
+		return nil
+	}
 	j := &jvm{cmd: exec.Command("java", "-Xmx512m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
+		"-Dorg.slf4j.simpleLogger.log.io.netty.util.HashedWheelTimer=off", // it warns about many clients
 		"-cp", filepath.Join(agent, "agent.jar")+":"+filepath.Join(agent, "lib-"+redissonVersion, "*"), "holdfast.interop.Agent")}
 	j.cmd.Stderr = b.progress
 	out, err := j.cmd.StdoutPipe()
@@ -65,16 +149,29 @@ func (b *bench) startJVM() (err error) {
 		return err
 	}
 	j.replies = bufio.NewScanner(out)
+	j.replies.Buffer(nil, 1<<30) // a fleet's turns are one line
 	b.jvm = j
-	if _, err := j.ask(map[string]any{"op": "open", "client": "bench", "defaults": true, "addresses": []string{"redis://" + b.redis.addr}}); err != nil {
+	if _, err := j.ask(map[string]any{"op": "open", "client": "bench", "defaults": true, "addresses": redisURLs(b.redis.addr)}); err != nil {
 		return err
 	}
-	_, err = j.pairs("lock", 16, 5*b.settings.Window)
+	_, err = j.pairs("bench", "lock", 16, 5*b.settings.Window)
 	return err
 }
 
-func (j *jvm) pairs(kind string, callers int, d time.Duration) (n float64, err error) {
-	value, err := j.ask(map[string]any{"op": "pairs", "client": "bench", "kind": kind, "names": []string{"pairs"}, "permits": callers, "millis": d.Milliseconds()})
+// rate measures pairs per second, after a warm-up.
+func (j *jvm) rate(client, kind string, callers int, window time.Duration) (float64, error) {
+	if _, err := j.pairs(client, kind, callers, window/4); err != nil {
+		return 0, err
+	}
+	n, err := j.pairs(client, kind, callers, window)
+	return n / window.Seconds(), err
+}
+
+func (j *jvm) pairs(client, kind string, callers int, d time.Duration) (n float64, err error) {
+	value, err := j.ask(map[string]any{
+		"op": "pairs", "client": client, "kind": kind, "names": []string{"pairs"}, "permits": callers,
+		"millis": d.Milliseconds(), "waitMillis": doWait.Milliseconds(),
+	})
 	if err == nil {
 		err = json.Unmarshal(value, &n)
 	}

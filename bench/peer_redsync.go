@@ -24,7 +24,7 @@ var redsyncPeer = peer{
 }
 
 type redsyncLocker struct {
-	redis []*redis.Client
+	redis []redis.UniversalClient
 	sync  *redsync.Redsync
 	lease time.Duration
 }

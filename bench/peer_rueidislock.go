@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/redis/rueidis"
@@ -15,15 +16,21 @@ var rueidislockPeer = peer{
 	module:   "github.com/redis/rueidis",
 	renews:   true,
 	requests: []string{"evalsha"},
-	open:     openRueidislock,
+	open:     func(addr string, lease time.Duration) (locker, error) { return openRueidislock(addr, lease, 0) },
+
+	// With the default timeout of 20 ms per attempt, callers get stuck on a busy machine.
+	openTuned: func(addr string, lease time.Duration) (locker, error) {
+		return openRueidislock(addr, lease, 5*time.Second)
+	},
 }
 
 type rueidislockLocker struct{ locker rueidislock.Locker }
 
-func openRueidislock(addr string, lease time.Duration) (locker, error) {
+func openRueidislock(addr string, lease, tryNextAfter time.Duration) (locker, error) {
 	l, err := rueidislock.NewLocker(rueidislock.LockerOption{
-		ClientOption:   rueidis.ClientOption{InitAddress: []string{addr}},
+		ClientOption:   rueidis.ClientOption{InitAddress: strings.Split(addr, ",")},
 		KeyValidity:    lease,
+		TryNextAfter:   tryNextAfter,
 		KeyMajority:    1,
 		NoLoopTracking: true,
 	})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 )
 
 // quorumServers is how many independent servers a quorum lock stands on.
@@ -57,7 +58,7 @@ func (b *bench) stop() {
 	if b.jvm != nil {
 		b.jvm.stop()
 	}
-	for _, s := range b.servers {
+	for _, s := range slices.Concat(b.servers, b.nodes) {
 		s.stop()
 	}
 }

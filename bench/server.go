@@ -22,22 +22,22 @@ type server struct {
 }
 
 // startServer runs the redis-server that HOLDFAST_REDIS_SERVER names, or the one on
-// the path.
-func startServer(ctx context.Context) (*server, error) {
+// the path, with any further arguments.
+func startServer(ctx context.Context, args ...string) (*server, error) {
 	binary, err := exec.LookPath(cmp.Or(os.Getenv("HOLDFAST_REDIS_SERVER"), "redis-server"))
 	if err != nil {
 		return nil, fmt.Errorf("no redis-server: install it, or name one in HOLDFAST_REDIS_SERVER: %w", err)
 	}
 	for range 5 { // somebody else may take the free port first
 		var s *server
-		if s, err = startServerOnce(ctx, binary); err == nil {
+		if s, err = startServerOnce(ctx, binary, args); err == nil {
 			return s, nil
 		}
 	}
 	return nil, err
 }
 
-func startServerOnce(ctx context.Context, binary string) (*server, error) {
+func startServerOnce(ctx context.Context, binary string, args []string) (*server, error) {
 	port, err := freePort()
 	if err != nil {
 		return nil, err
@@ -46,9 +46,10 @@ func startServerOnce(ctx context.Context, binary string) (*server, error) {
 	if err != nil {
 		return nil, err
 	}
+	args = append([]string{"--port", port, "--bind", "127.0.0.1", "--save", "", "--appendonly", "no", "--dir", dir}, args...)
 	s := &server{
 		addr: net.JoinHostPort("127.0.0.1", port),
-		cmd:  exec.Command(binary, "--port", port, "--bind", "127.0.0.1", "--save", "", "--appendonly", "no", "--dir", dir),
+		cmd:  exec.Command(binary, args...),
 		dir:  dir,
 		gone: make(chan struct{}),
 	}

@@ -96,22 +96,24 @@ func infoFields(text string) map[string]string {
 	return fields
 }
 
+// command sends one command over a new connection, and returns its reply as text.
+func command(ctx context.Context, addr string, args ...any) (string, error) {
+	s, err := openStats(addr)
+	defer s.close()
+	if err != nil {
+		return "", err
+	}
+	return s.redis.Do(ctx, args...).Text()
+}
+
 // flush empties Redis.
 func flush(ctx context.Context, addr string) error {
-	s, err := openStats(addr)
-	if err != nil {
-		return err
-	}
-	defer s.close()
-	return s.redis.FlushAll(ctx).Err()
+	_, err := command(ctx, addr, "FLUSHALL")
+	return err
 }
 
 // allow changes what the clients' user may do.
 func allow(ctx context.Context, addr, right string) error {
-	s, err := openStats(addr)
-	if err != nil {
-		return err
-	}
-	defer s.close()
-	return s.redis.Do(ctx, "ACL", "SETUSER", "default", right).Err()
+	_, err := command(ctx, addr, "ACL", "SETUSER", "default", right)
+	return err
 }

@@ -67,7 +67,7 @@ func (s synchronizer) pairs(callers int) measurement {
 		work(func(l *holdfastLocker) locker { return ofKind{l, s} }),
 		work(func(l *holdfastLocker) locker { return l }))
 	ours := m.run
-	m.fits = func(p peer) bool { return isSubject(p) || p.name == redissonPeer.name && hasRedisson() }
+	m.fits = func(p peer) bool { return isSubject(p) || isRedisson(p) && hasRedisson() }
 	m.pinned = callers == 1
 	m.run = func(ctx context.Context, b *bench, p peer) ([]reading, error) {
 		if isSubject(p) {

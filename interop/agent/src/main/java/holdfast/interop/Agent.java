@@ -27,6 +27,7 @@ public final class Agent {
   private final Clients clients = new Clients();
   private final Map<String, Worker> workers = new ConcurrentHashMap<>();
   private final ExecutorService others = Executors.newCachedThreadPool();
+  private volatile Fleet fleet;
 
   private Agent(PrintStream out) {
     this.out = out;
@@ -74,6 +75,14 @@ public final class Agent {
         return clients.open(request);
       case "pairs":
         return new Pairs(clients, request).run();
+      case "openFleet":
+        fleet = new Fleet(request);
+        return true;
+      case "startFleet":
+        fleet.start();
+        return true;
+      case "stopFleet":
+        return fleet.stop();
       case "close":
         clients.close(request.client);
         return true;

@@ -7,6 +7,7 @@ import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicLong;
 import org.redisson.api.RLock;
 import org.redisson.api.RPermitExpirableSemaphore;
 import org.redisson.api.RSemaphore;
@@ -75,6 +76,15 @@ final class Pairs {
         RPermitExpirableSemaphore permits = redisson.getPermitExpirableSemaphore(name);
         permits.trySetPermits(1);
         return () -> permits.release(permits.acquire());
+      case "do": // a new name each time
+        AtomicLong calls = new AtomicLong();
+        return () -> {
+          RLock fresh = redisson.getLock(name + ":" + calls.incrementAndGet());
+          if (!fresh.tryLock(request.waitMillis, TimeUnit.MILLISECONDS)) {
+            throw new IllegalStateException("busy: " + fresh.getName());
+          }
+          fresh.unlock();
+        };
       default:
         RLock lock = Locks.of(clients, request.client, null, request.kind, List.of(name));
         return () -> {

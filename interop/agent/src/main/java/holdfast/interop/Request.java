@@ -26,7 +26,7 @@ final class Request {
 
   long leaseMillis;
 
-  /** Of a semaphore: how many. Of a latch: its count. Of pairs: how many threads. */
+  /** Of a semaphore: how many. Of a latch: its count. Of pairs, and of a fleet's client: how many threads. */
   int permits;
 
   /** Of a permit semaphore. */
@@ -47,7 +47,12 @@ final class Request {
 
   String prefix;
 
-  /** Of stress and pairs. */
+  /** Of openFleet: the number of clients, and the skew of the access to the names. */
+  int fleetSize;
+
+  double zipfExponent;
+
+  /** Of stress and pairs: how long they run. Of openFleet: how long a critical section takes. */
   long millis;
 
   long seed;
