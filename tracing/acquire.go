@@ -47,7 +47,7 @@ func (t *Tracer) AcquireGroup(ctx context.Context, kind, name string, members fu
 }
 
 func (t *Tracer) acquire(ctx context.Context, kind, name, metricLabel string) Acquire {
-	span := t.start(ctx, SpanAcquire, kind, name, "")
+	span := t.start(ctx, SpanAcquire, kind, name, "", trace.SpanContext{})
 	return Acquire{&acquireSpan{
 		tracer: t, parent: ctx, span: span,
 		kind: kind, name: name, metricLabel: metricLabel, start: time.Now(),
@@ -129,7 +129,7 @@ func (a Acquire) End(outcome Outcome, owner string, reentrant bool, lease time.D
 		if isError {
 			errType = errorType(err)
 		}
-		m.acquireDuration.Record(s.context(), elapsed.Seconds(), m.outcomeAttrs(s.kind, s.metricLabel, string(outcome), errType))
+		m.acquireDuration.Record(s.context(), elapsed.Seconds(), m.outcomeAttrs(s.kind, s.metricLabel, string(outcome), errType)...)
 	}
 	if a.recording() {
 		s.span.SetAttributes(
@@ -148,7 +148,7 @@ func (a Acquire) End(outcome Outcome, owner string, reentrant bool, lease time.D
 
 func (s *acquireSpan) addWaiters(delta int64) {
 	if m := s.tracer.metrics; m != nil {
-		m.waiting.Add(s.context(), delta, m.lockAttrs(s.kind, s.metricLabel))
+		m.waiting.Add(s.context(), delta, m.lockAttrs(s.kind, s.metricLabel)...)
 	}
 }
 

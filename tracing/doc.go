@@ -33,8 +33,8 @@
 // them with WithMetricNames. Spans keep the full name, because their cost does not depend
 // on cardinality.
 //
-// Attribute sets without a lock name are few and are cached. Sets with a name are built
-// on each use, because a cache of them would need eviction or grow without bound.
+// Attribute sets are kept in a cache of fixed size, so a program with few distinct names
+// rarely builds one, and a program with many does not accumulate them.
 //
 // The gauges are up-down counters, so a dropped decrement would skew them until the
 // process exits. A provider may drop measurements whose context is done, as that of a

@@ -42,7 +42,7 @@ func (t *Tracer) Hold(ctx context.Context, a *Acquire, kind, name, owner string)
 	if t == nil {
 		return Hold{}
 	}
-	var linked []trace.SpanStartOption
+	var link trace.SpanContext
 	s := &holdSpan{tracer: t, kind: kind, start: time.Now()}
 	if a == nil || a.s == nil {
 		s.metricLabel = t.metricLabel(name)
@@ -51,19 +51,17 @@ func (t *Tracer) Hold(ctx context.Context, a *Acquire, kind, name, owner string)
 		// Reuse the label, so that the application's function runs only once, before the
 		// lock is held.
 		s.metricLabel = a.s.metricLabel
-		if acquired := a.s.span.SpanContext(); acquired.IsValid() {
-			linked = append(linked, trace.WithLinks(trace.Link{SpanContext: acquired}))
-		}
+		link = a.s.span.SpanContext()
 	}
-	s.span = t.start(ctx, SpanHold, kind, name, owner, linked...)
+	s.span = t.start(ctx, SpanHold, kind, name, owner, link)
 	if m := t.metrics; m != nil {
 		lock := m.lockAttrs(kind, s.metricLabel)
-		m.held.Add(s.context(), 1, lock)
+		m.held.Add(s.context(), 1, lock...)
 		if s.permits > 0 {
-			m.permits.Add(s.context(), int64(s.permits), lock)
+			m.permits.Add(s.context(), int64(s.permits), lock...)
 		}
 		// Initialize the series. Prometheus sees no increase in one that starts at 1.
-		m.lost.Add(context.Background(), 0, lock)
+		m.lost.Add(context.Background(), 0, lock...)
 	}
 	if s.permits > 0 && s.span.IsRecording() {
 		s.span.SetAttributes(AttrPermits.Int(s.permits))
@@ -86,7 +84,9 @@ func (h Hold) End(outcome string) {
 		return
 	}
 	s.recordEnd(outcome, time.Since(s.start))
-	s.span.SetAttributes(AttrOutcome.String(outcome))
+	if s.span.IsRecording() {
+		s.span.SetAttributes(AttrOutcome.String(outcome))
+	}
 	if outcome == Lost {
 		s.span.SetAttributes(AttrErrorType.String(errorLost))
 		s.span.SetStatus(codes.Error, "hold lost")
@@ -102,19 +102,19 @@ func (s *holdSpan) recordEnd(outcome string, held time.Duration) {
 	ctx, errType := s.context(), ""
 	if outcome == Lost {
 		errType = errorLost
-		m.lost.Add(ctx, 1, m.lockAttrs(s.kind, s.metricLabel))
+		m.lost.Add(ctx, 1, m.lockAttrs(s.kind, s.metricLabel)...)
 	}
-	m.held.Add(ctx, -1, m.lockAttrs(s.kind, s.metricLabel))
+	m.held.Add(ctx, -1, m.lockAttrs(s.kind, s.metricLabel)...)
 	if s.permits > 0 {
-		m.permits.Add(ctx, -int64(s.permits), m.lockAttrs(s.kind, s.metricLabel))
+		m.permits.Add(ctx, -int64(s.permits), m.lockAttrs(s.kind, s.metricLabel)...)
 	}
-	m.holdDuration.Record(ctx, held.Seconds(), m.outcomeAttrs(s.kind, s.metricLabel, outcome, errType))
+	m.holdDuration.Record(ctx, held.Seconds(), m.outcomeAttrs(s.kind, s.metricLabel, outcome, errType)...)
 }
 
-// context returns the context for measurements. It carries the span, for exemplars, but
-// none of the caller's values, which the hold would otherwise keep in memory.
+// context returns the context for measurements. It carries a sampled span, for exemplars,
+// but none of the caller's values, which the hold would otherwise keep in memory.
 func (s *holdSpan) context() context.Context {
-	if s.tracer.spans == nil {
+	if !s.span.SpanContext().IsSampled() {
 		return context.Background()
 	}
 	return trace.ContextWithSpan(context.Background(), s.span)

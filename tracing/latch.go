@@ -5,6 +5,8 @@ import (
 	"errors"
 	"time"
 
+	"go.opentelemetry.io/otel/trace"
+
 	"github.com/holdfast-go/holdfast/locking"
 )
 
@@ -18,7 +20,7 @@ func (t *Tracer) LatchWait(ctx context.Context, kind, name string) LatchWait {
 	if t == nil {
 		return LatchWait{}
 	}
-	span := t.start(ctx, SpanLatchWait, kind, name, "")
+	span := t.start(ctx, SpanLatchWait, kind, name, "", trace.SpanContext{})
 	return LatchWait{&acquireSpan{
 		tracer: t, parent: ctx, span: span,
 		kind: kind, name: name, metricLabel: t.metricLabel(name), start: time.Now(),
@@ -53,7 +55,7 @@ func (w LatchWait) End(err error) {
 		outcome = string(Cancelled)
 	}
 	if m := s.tracer.metrics; m != nil {
-		m.latchWait.Record(s.context(), time.Since(s.start).Seconds(), m.outcomeAttrs("", s.metricLabel, outcome, errType))
+		m.latchWait.Record(s.context(), time.Since(s.start).Seconds(), m.outcomeAttrs("", s.metricLabel, outcome, errType)...)
 	}
 	s.span.SetAttributes(AttrOutcome.String(outcome))
 	s.span.End()

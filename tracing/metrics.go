@@ -4,9 +4,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
-	"sync"
 
-	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/metric"
 )
 
@@ -27,8 +25,7 @@ type instruments struct {
 	permits         metric.Int64UpDownCounter
 	latchWait       metric.Float64Histogram
 
-	// attrCache maps an attrKey without a lock name to its metric.MeasurementOption.
-	attrCache sync.Map
+	attrs attrCache
 }
 
 func newInstruments(m metric.Meter) (*instruments, error) {
@@ -85,55 +82,4 @@ func (t *Tracer) groupMetricLabel(kind, name string, members func() []string) st
 	}
 	slices.Sort(names)
 	return kind + "(" + strings.Join(slices.Compact(names), ", ") + ")"
-}
-
-// An attrKey identifies the attribute set of a series. Empty fields are omitted.
-type attrKey struct{ kind, name, outcome, errType string }
-
-// lockAttrs returns the attributes of a per-lock metric.
-func (i *instruments) lockAttrs(kind, name string) metric.MeasurementOption {
-	return i.attrs(attrKey{kind: kind, name: name})
-}
-
-// outcomeAttrs returns the attributes of a per-lock metric that also has an outcome and,
-// for failures, an error type.
-func (i *instruments) outcomeAttrs(kind, name, outcome, errType string) metric.MeasurementOption {
-	return i.attrs(attrKey{kind, name, outcome, errType})
-}
-
-// renewalAttrs returns the attributes of holdfast.renewals. They include no lock name,
-// because one batch renews many locks.
-func (i *instruments) renewalAttrs(outcome string) metric.MeasurementOption {
-	return i.attrs(attrKey{outcome: outcome})
-}
-
-// attrs returns the attribute set for l. Sets without a lock name are cached, since there
-// is at most one per lock type, outcome and error type. Sets with a name are not, because
-// the number of names is unbounded.
-func (i *instruments) attrs(l attrKey) metric.MeasurementOption {
-	if l.name != "" {
-		return l.option()
-	}
-	if cached, ok := i.attrCache.Load(l); ok {
-		return cached.(metric.MeasurementOption)
-	}
-	cached, _ := i.attrCache.LoadOrStore(l, l.option())
-	return cached.(metric.MeasurementOption)
-}
-
-func (l attrKey) option() metric.MeasurementOption {
-	all := make([]attribute.KeyValue, 0, 3) // only failures need a fourth
-	if l.kind != "" {
-		all = append(all, AttrKind.String(l.kind))
-	}
-	if l.name != "" {
-		all = append(all, attrName(l.name))
-	}
-	if l.outcome != "" {
-		all = append(all, AttrOutcome.String(l.outcome))
-	}
-	if l.errType != "" {
-		all = append(all, AttrErrorType.String(l.errType))
-	}
-	return metric.WithAttributeSet(attribute.NewSet(all...))
 }

@@ -17,7 +17,7 @@ func (t *Tracer) Release(ctx context.Context, kind, name, owner string) Release 
 	if t == nil || t.spans == nil {
 		return Release{}
 	}
-	return Release{t.start(ctx, SpanRelease, kind, name, owner)}
+	return Release{t.start(ctx, SpanRelease, kind, name, owner, trace.SpanContext{})}
 }
 
 // Permits records the number of permits released.

@@ -74,7 +74,7 @@ func (t *Tracer) Renewal(outcome string) { t.Renewals(outcome, 1) }
 // Renewals counts n renewals with the same outcome.
 func (t *Tracer) Renewals(outcome string, n int64) {
 	if t != nil && t.metrics != nil {
-		t.metrics.renewals.Add(context.Background(), n, t.metrics.renewalAttrs(outcome))
+		t.metrics.renewals.Add(context.Background(), n, t.metrics.renewalAttrs(outcome)...)
 	}
 }
 
@@ -92,15 +92,26 @@ func attrName(name string) attribute.KeyValue {
 }
 
 // start starts a span, or returns a no-op span if spans are disabled. It builds the
-// attributes itself, so that callers pay nothing for them in that case.
-func (t *Tracer) start(ctx context.Context, span, kind, name, owner string, opts ...trace.SpanStartOption) trace.Span {
+// attributes itself, so that callers pay nothing for them in that case. The span links to
+// link if that is valid.
+//
+// A sampler may use the attributes and the link, so even a span that it drops needs them.
+func (t *Tracer) start(ctx context.Context, span, kind, name, owner string, link trace.SpanContext) trace.Span {
 	if t.spans == nil {
 		return trace.SpanFromContext(context.Background())
 	}
-	attributes := []attribute.KeyValue{AttrKind.String(kind), attrName(name)}
+	storage := new(struct { // one allocation for both slices
+		attributes [3]attribute.KeyValue
+		options    [2]trace.SpanStartOption
+	})
+	attributes := append(storage.attributes[:0], AttrKind.String(kind), attrName(name))
 	if owner != "" {
 		attributes = append(attributes, AttrOwner.String(owner))
 	}
-	_, s := t.spans.Start(ctx, span, append(opts, trace.WithAttributes(attributes...))...)
+	options := append(storage.options[:0], trace.WithAttributes(attributes...))
+	if link.IsValid() {
+		options = append(options, trace.WithLinks(trace.Link{SpanContext: link}))
+	}
+	_, s := t.spans.Start(ctx, span, options...)
 	return s
 }

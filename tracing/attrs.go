@@ -1,0 +1,73 @@
+package tracing
+
+import (
+	"hash/maphash"
+	"sync/atomic"
+
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/metric"
+)
+
+// An attrKey identifies the attribute set of a series. Empty fields are omitted.
+type attrKey struct{ kind, name, outcome, errType string }
+
+// lockAttrs returns the attributes of a per-lock counter.
+func (i *instruments) lockAttrs(kind, name string) []metric.AddOption {
+	return i.attrs.get(attrKey{kind: kind, name: name}).add[:]
+}
+
+// outcomeAttrs returns the attributes of a per-lock histogram, which also has an outcome
+// and, for failures, an error type.
+func (i *instruments) outcomeAttrs(kind, name, outcome, errType string) []metric.RecordOption {
+	return i.attrs.get(attrKey{kind, name, outcome, errType}).record[:]
+}
+
+// renewalAttrs returns the attributes of holdfast.renewals. They include no lock name,
+// because one batch renews many locks.
+func (i *instruments) renewalAttrs(outcome string) []metric.AddOption {
+	return i.attrs.get(attrKey{outcome: outcome}).add[:]
+}
+
+// An attrSet is an immutable attribute set. It is stored as the variadic arguments of Add
+// and Record, which would otherwise be allocated for each measurement.
+type attrSet struct {
+	key    attrKey
+	add    [1]metric.AddOption
+	record [1]metric.RecordOption
+}
+
+// An attrCache keeps recently used attribute sets, because building a set costs more than
+// the measurement. The number of lock names is unbounded, so the cache has a fixed size:
+// a key's hash selects one entry, and a new set replaces the one that is there.
+type attrCache [1024]atomic.Pointer[attrSet]
+
+var attrSeed = maphash.MakeSeed()
+
+// get returns the attribute set for key. It is safe for concurrent use.
+func (c *attrCache) get(key attrKey) *attrSet {
+	entry := &c[maphash.Comparable(attrSeed, key)%uint64(len(c))]
+	set := entry.Load()
+	if set == nil || set.key != key {
+		option := key.option()
+		set = &attrSet{key, [1]metric.AddOption{option}, [1]metric.RecordOption{option}}
+		entry.Store(set)
+	}
+	return set
+}
+
+func (k attrKey) option() metric.MeasurementOption {
+	all := make([]attribute.KeyValue, 0, 3) // only failures need a fourth
+	if k.kind != "" {
+		all = append(all, AttrKind.String(k.kind))
+	}
+	if k.name != "" {
+		all = append(all, attrName(k.name))
+	}
+	if k.outcome != "" {
+		all = append(all, AttrOutcome.String(k.outcome))
+	}
+	if k.errType != "" {
+		all = append(all, AttrErrorType.String(k.errType))
+	}
+	return metric.WithAttributeSet(attribute.NewSet(all...))
+}
