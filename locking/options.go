@@ -198,6 +198,9 @@ func (o *LockOptions) fail(err error) {
 // supported. kind describes the type in error messages, as in "a fair lock". The first
 // invalid or unsupported option is reported in the Err field of the result.
 func NewLockOptions(kind string, supported []string, opts ...LockOption) LockOptions {
+	if len(opts) == 0 {
+		return LockOptions{} // o escapes to the heap
+	}
 	var o LockOptions
 	for i, opt := range opts {
 		if opt == nil {

@@ -21,11 +21,15 @@ import (
 type Lifecycle struct {
 	Err error // nil until the hold ends; guarded by the mutex
 
-	span        tracing.Hold
-	onEnd       func(h MemberHold, cause error)
-	done        chan struct{} // lazy; closedChan once all contexts are canceled
-	contexts    map[*holdContext]struct{}
-	hadContexts bool // End found contexts; not written afterwards
+	span  tracing.Hold
+	onEnd func(h MemberHold, cause error)
+	done  chan struct{} // lazy; closedChan once all contexts are canceled
+
+	// Most holds have one context, that of Do. It stays registered even if its parent is
+	// done first, because watching the parent costs more than the context itself.
+	cancelFirst context.CancelCauseFunc
+	contexts    map[*holdContext]struct{} // the others
+	hadContexts bool                      // End found contexts; not written afterwards
 
 	unlockState atomic.Int32  // progress of the first Unlock
 	unlockDone  chan struct{} // lazy; closed when the first Unlock finishes
@@ -46,7 +50,7 @@ func (l *Lifecycle) End(cause error) bool {
 		return false
 	}
 	l.Err = cause
-	if l.hadContexts = len(l.contexts) > 0; !l.hadContexts {
+	if l.hadContexts = l.cancelFirst != nil; !l.hadContexts {
 		l.close()
 	}
 	return true
@@ -57,7 +61,7 @@ func (l *Lifecycle) close() {
 	if l.done != nil && l.done != closedChan {
 		close(l.done)
 	}
-	l.done, l.contexts = closedChan, nil
+	l.done, l.cancelFirst, l.contexts = closedChan, nil, nil
 }
 
 // NotifyEnded cancels the contexts, ends the span and calls the OnEnd function. Call it
@@ -78,11 +82,12 @@ func (l *Lifecycle) NotifyEnded(mu *sync.Mutex, h MemberHold) {
 // the hold have been canceled.
 func (l *Lifecycle) Cause(mu *sync.Mutex) error {
 	mu.Lock()
-	cause, contexts, notified := l.Err, l.contexts, l.done == closedChan
+	cause, cancelFirst, contexts, notified := l.Err, l.cancelFirst, l.contexts, l.done == closedChan
 	mu.Unlock()
 	if cause == nil || notified {
 		return cause
 	}
+	cancelFirst(cause)
 	for c := range contexts { // the map is read-only after End
 		c.end(cause)
 	}
@@ -116,19 +121,24 @@ func (l *Lifecycle) Done(mu *sync.Mutex) <-chan struct{} {
 // parent with added values.
 func (l *Lifecycle) Context(mu *sync.Mutex, parent, ctx context.Context) context.Context {
 	ctx, cancel := context.WithCancelCause(ctx)
-	c := &holdContext{cancel: cancel}
+	var c *holdContext
 	mu.Lock()
 	cause := l.Err
-	if cause == nil {
+	switch {
+	case cause != nil:
+	case l.cancelFirst == nil:
+		l.cancelFirst = cancel
+	default:
 		if l.contexts == nil {
 			l.contexts = map[*holdContext]struct{}{}
 		}
+		c = &holdContext{cancel: cancel}
 		l.contexts[c] = struct{}{}
 	}
 	mu.Unlock()
 	if cause != nil {
 		cancel(cause)
-	} else if parent.Done() != nil {
+	} else if c != nil && parent.Done() != nil {
 		l.forgetOnParentDone(mu, parent, c)
 	}
 	return ctx
