@@ -193,7 +193,7 @@ func (s *Sender) deliver(commands []*command, sent time.Time) (resend []*command
 				*c.items[0].reply = parseReply(c.Val())
 			}
 			s.restorer.recordReplies(s, c.items)
-		case c.isRestore && isReply(err):
+		case c.isRestore && isReply(err) && !errors.Is(err, errRedirected):
 			// Fall back to the script, which reports the holder's lease or the error.
 			s.restorer.recordRefusal(err)
 			if lease, _ := c.items[0].op.Args[0].(int64); time.Since(sent) >= time.Duration(lease)*time.Millisecond {
@@ -218,9 +218,6 @@ func (s *Sender) deliver(commands []*command, sent time.Time) (resend []*command
 			redis.HasErrorPrefix(err, "NOPERM") && several: // perhaps only one key is forbidden
 			resend = append(resend, c.splitByOp()...)
 		default:
-			if s.cluster != nil && (redis.HasErrorPrefix(err, "MOVED") || redis.HasErrorPrefix(err, "ASK")) {
-				err = fmt.Errorf("%w: %w", errRedirected, err)
-			}
 			s.reloadSlots(err)
 			run(c.items).fail(explainUnauthenticated(err))
 		}
@@ -229,7 +226,8 @@ func (s *Sender) deliver(commands []*command, sent time.Time) (resend []*command
 }
 
 // errorOf returns a command's error. If the connection was lost before the command was
-// written, the error is marked as unwritten, which means that nothing was executed.
+// written, the error is marked as unwritten, which means that nothing was executed. A
+// redirect is marked with errRedirected.
 //
 // A hook of the Redis client may send its own command in place of this one, which then
 // looks unwritten although it was executed. So errorOf trusts the writeTracker only after
@@ -248,6 +246,8 @@ func (s *Sender) errorOf(c *command) error {
 		s.trackingBypassed.Store(true)
 	case !written && s.trackingWorks.Load() && !s.trackingBypassed.Load() && ConnectionLost(err):
 		return unwritten{unsent{err}}
+	case s.cluster != nil && (redis.HasErrorPrefix(err, "MOVED") || redis.HasErrorPrefix(err, "ASK")):
+		return fmt.Errorf("%w: %w", errRedirected, err)
 	}
 	return err
 }

@@ -15,9 +15,8 @@ import (
 // a script.
 //
 // RESTORE creates a key with a TTL unless the key exists, like SET NX PX for a hash. It
-// stores the same data as the acquire script in a sixth of the time. After any error
-// reply the script runs instead, and reports the state of a busy lock or why Redis
-// refuses.
+// stores the same data as the acquire script in a sixth of the time. If Redis refuses
+// it, the script runs instead, and reports the state of a busy lock or the reason.
 //
 // This is safe because RESTORE is atomic, like the script, and has the same effect on a
 // free lock:
@@ -27,6 +26,8 @@ import (
 //     same rollback releases it.
 //   - If a duplicate of either kind finds the lock held by its own owner, the script
 //     reports that it is acquired.
+//   - A redirect that a cluster client returns is not a refusal, because the other node
+//     may have executed the command (see errRedirected). No script follows it.
 //
 // RESTORE does not work everywhere. An ACL may forbid it, because it can write arbitrary
 // data. A server may not decode the payload as a hash, and a hook of the Redis client may
@@ -60,11 +61,18 @@ const (
 	trialKeys = 32
 )
 
-// useRestore reports whether RESTORE may be sent. It is not used on a cluster, where
-// locks of several servers would share a pipeline, or behind a known proxy.
+// useRestore reports whether RESTORE may be sent.
 func (s *Sender) useRestore() bool {
 	r := &s.restorer
-	return r.state.Load() == restoreUsable && r.streak.Load() >= r.required.Load() && s.layout.mayBeOneServer()
+	return r.state.Load() == restoreUsable && r.streak.Load() >= r.required.Load() && s.layout.allowsRestore()
+}
+
+// allowsRestore reports whether RESTORE can be expected to reach the same server as the
+// lock's scripts. That is not so behind a known proxy. The nodes of a cluster redirect
+// both alike, also while a slot is migrating, but the servers of a client with its own
+// slot map check nothing.
+func (l *layout) allowsRestore() bool {
+	return l.mayBeOneServer() || l.cluster && !l.byTag && !l.separate.Load()
 }
 
 // recordReplies updates the streak from the replies to acquires, and starts the trial
@@ -85,17 +93,25 @@ func (r *restorer) recordReplies(s *Sender, items []item) {
 			!r.state.CompareAndSwap(restoreUntested, restoreTesting) {
 			continue
 		}
-		// Only a plain client without a Limiter uses RESTORE. A Limiter counts error
-		// replies and may then block the application's other commands. For other client
-		// types, it is unknown which servers they reach.
-		if client, plain := s.rdb.(*redis.Client); plain &&
-			client.Options().Limiter == nil && s.layout.mayBeOneServer() {
+		if s.layout.allowsRestore() && s.clientAllowsRestore(it.key()) {
 			// The Redis client's timeouts bound this goroutine.
 			go func() { r.state.Store(s.testRestore(it.op, keySpace{like: it.key()})) }()
 		} else {
 			r.state.Store(restoreUnusable)
 		}
 	}
+}
+
+// clientAllowsRestore reports whether the Redis client is a plain or cluster client
+// without a Limiter. A Limiter counts error replies and may then block the application's
+// other commands. For other client types, it is unknown which servers they reach.
+func (s *Sender) clientAllowsRestore(key string) bool {
+	node, _ := s.rdb.(*redis.Client)
+	if s.cluster != nil {
+		// A command has just succeeded, so the slot map is in memory.
+		node, _ = s.cluster.MasterForKey(s.BackgroundContext, key)
+	}
+	return node != nil && node.Options().Limiter == nil
 }
 
 // testRestore creates locks with RESTORE, releases them by script, and returns the
@@ -123,7 +139,7 @@ func (s *Sender) testRestore(acquire *Op, space keySpace) (state int32) {
 	for step, commands := range [][]*command{
 		restores[:1], slices.Concat(releases[:1], restores[1:]), releases[1:2], releases[2:],
 	} {
-		process(s.BackgroundContext, s.rdb, commands...)
+		s.processTrial(commands)
 		for _, c := range commands {
 			switch err := c.Err(); {
 			// Success. dispatch.lua encodes the release's reply {1, 0} as 0.
@@ -144,6 +160,24 @@ func (s *Sender) testRestore(acquire *Op, space keySpace) (state int32) {
 		}
 	}
 	return restoreUsable
+}
+
+// processTrial sends commands, and resends with the program's source those that got
+// NOSCRIPT. On a cluster, the random keys also reach nodes that have none of the
+// application's locks and would never load the program.
+func (s *Sender) processTrial(commands []*command) {
+	process(s.BackgroundContext, s.rdb, commands...)
+	var resend []*command
+	for _, c := range commands {
+		if redis.HasErrorPrefix(c.Err(), "NOSCRIPT") {
+			c.withSource = true
+			c.build(s.BackgroundContext, s.program)
+			resend = append(resend, c)
+		}
+	}
+	if len(resend) > 0 {
+		process(s.BackgroundContext, s.rdb, resend...)
+	}
 }
 
 // deleteEach deletes the keys of a failed trial. miniredis restores them as strings, and
