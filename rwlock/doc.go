@@ -42,12 +42,14 @@
 //		string whose TTL is the reader's lease
 //	{prices}:holdfast_writer:rwlock_timeout:1
 //		set of waiting writers (the marks); 2-second TTL, refreshed every second
+//	{prices}:holdfast_scan:rwlock_timeout:1
+//		string that exists briefly, and only with over 100 readers; see "Many readers"
 //	redisson_rwlock:{prices}
 //		channel: "0" when the last reader leaves, "1" when a writer leaves
 //
-// Redisson uses all of these except the set of waiting writers. The TTL of the hash is
-// the longest lease of its holders. A hash without a mode is a plain lock, and both sides
-// wait for it.
+// Redisson uses all of these except the two with "holdfast" in their names. The TTL of
+// the hash is the longest lease of its holders. A hash without a mode is a plain lock,
+// and both sides wait for it.
 //
 // Only Redis knows the current readers, so a release cannot declare their lease keys. It
 // derives them from a declared key. A go-redis hook or a proxy may therefore add a fixed
@@ -75,10 +77,22 @@
 //   - Reads never shorten the write lease. If a Redisson writer acquires the read lock
 //     twice and unlocks it once, its write lease is cut to that of the remaining read.
 //
+// # Many readers
+//
+// To lower the TTL to the longest remaining lease, a release must scan all readers. The
+// scan also removes expired readers. While more than 100 readers remain, releases scan at
+// most once in as many milliseconds as there are readers, and otherwise keep the TTL. The
+// marker key "holdfast_scan" times that pause. It is advisory: if an ACL denies it, the
+// release of the longest lease always scans.
+//
+// The TTL can therefore be the lease of a reader that has already unlocked. The next scan
+// corrects it. Only if more than 100 readers remain and all of them die does a writer
+// also wait for that lease.
+//
 // # Why leases are safe
 //
 // A reader relies on its own lease. The hash lives at least that long, because a release,
-// in Go or in Java, sets its TTL to the longest remaining lease.
+// in Go or in Java, either keeps its TTL or sets it to the longest remaining lease.
 //
 // A Redisson renewal, however, sets the TTL to that process's own lease. If the process
 // then died, the hash would expire before the longer leases of other readers. holdfast

@@ -3,7 +3,9 @@
 -- ARGV[1]  "read" or "write"
 -- Reply    {1, owner}, or {0, 0} if that side is not held
 redis.call('HDEL', KEYS[1], '') -- no-op write: fails on a replica
-if redis.call('HGET', KEYS[1], 'mode') then
+local mode = redis.call('HGET', KEYS[1], 'mode')
+-- There is no writer in read mode, so do not search the readers for one.
+if mode and not (mode == 'read' and ARGV[1] == 'write') then
   for _, field in ipairs(redis.call('HKEYS', KEYS[1])) do
     if field ~= 'mode' and (string.sub(field, -6) == ':write') == (ARGV[1] == 'write') then return {1, field} end
   end
