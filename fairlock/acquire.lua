@@ -15,7 +15,8 @@
 --          code 1    acquired; value is the hold count
 --          code 0    not acquired; unless notified, try again after value ms
 --          code -1   there is no entry to renew
---          position  1 for the head, 0 if the owner is not queued
+--          position  1 for the head, 0 if the owner is not queued; beyond the window it
+--                    is a lower bound, unless this call added the entry
 --          mixed     the eighth argument for the next call
 --          entered   1 if this call determined the owner's place in the order
 -- Idempotent: a duplicate finds the owner's hold or entry and only renews it.
@@ -47,8 +48,18 @@ local count = held and redis.call('HGET', name, owner)
 if count and not tonumber(count) then return redis.error_reply('ERR hash value is not an integer') end
 local ttl = held and redis.call('PTTL', name) or 0
 local length = redis.call('LLEN', queue)
-local position = waiterLease > 0 and redis.call('LPOS', queue, owner)
 local oldScore = score(owner)
+
+-- Search only a window at the front of the queue; see "Long queues" in doc.go. Beyond it,
+-- the owner is queued if it has a score, because every script changes both keys together.
+-- If their sizes differ, one of them was deleted or evicted, and only the list counts.
+-- The right to acquire depends on the head of the list alone, never on this position.
+local window = 128
+local position = waiterLease > 0 and redis.call('LPOS', queue, owner, 'MAXLEN', window)
+if waiterLease > 0 and not position and length > window then
+  local sameSize = #redis.call('ZREVRANGE', expiries, length - 1, length) == 1
+  if sameSize then position = oldScore and window else position = redis.call('LPOS', queue, owner) end
+end
 
 -- Find the expired entries at the front, at most 32 to bound the work. The caller is
 -- evidently alive, so its own entry never counts.
@@ -121,6 +132,7 @@ if not position then
   end
   position, length, entered, oldScore = length, length + 1, 1, nil
 end
+local deep = position >= window
 dropDead()
 position = position - #dead + 1
 
@@ -131,9 +143,33 @@ position = position - #dead + 1
 -- doubled. An earlier holdfast waiter may have seen more of the quota, so its allowance
 -- is a lower bound. See "Sharing a queue with Redisson" in doc.go.
 local mixed, allowance = 0, 0
-if ARGV[8] == '1' or entered == 1 then
+local function allowanceOf(entry) return math.max((score(entry) or now) - now - waiterLease, 0) end
+if deep and entered == 0 then
+  -- Keep the allowance until the entry reaches the window, where it is estimated again.
+  if ARGV[8] == '1' then
+    allowance = allowanceOf(owner)
+    if allowance > 0 or ARGV[6] ~= '0' then mixed = 1 end
+  end
+elseif ARGV[8] == '1' or entered == 1 then
+  local from = 0
+  if deep then
+    -- Start at the last holdfast waiter, because allowances cover all quotas before it.
+    -- They shrink between renewals, so take the largest, which is the most recent.
+    from = position - 2
+    while from > 0 and isRedisson(redis.call('LINDEX', queue, from)) do from = from - 1 end
+    if from > 0 then
+      allowance = allowanceOf(redis.call('LINDEX', queue, from))
+      for _, entry in ipairs(redis.call('ZREVRANGE', expiries, 0, 15)) do
+        if not isRedisson(entry) then
+          allowance = math.max(allowance, allowanceOf(entry))
+          break
+        end
+      end
+      if allowance > 0 then mixed = 1 end
+    end
+  end
   local previous, afterRedisson = now + math.max(ttl, 0), false
-  local entries = position > 1 and redis.call('LRANGE', queue, 0, position - 2) or {}
+  local entries = position > 1 and redis.call('LRANGE', queue, from, position - 2) or {}
   for i, entry in ipairs(entries) do
     if isRedisson(entry) then
       mixed = 1
@@ -145,7 +181,7 @@ if ARGV[8] == '1' or entered == 1 then
       end
       allowance = allowance + math.max(quota, 0)
     elseif mixed == 1 then
-      allowance = math.max(allowance, (score(entry) or now) - now - waiterLease)
+      allowance = math.max(allowance, allowanceOf(entry))
     end
   end
 end
@@ -158,19 +194,31 @@ setScore(owner, expiry)
 
 -- Cap the scores of holdfast entries with no Redisson waiter ahead, so that a dead waiter
 -- does not block the queue with an allowance that it no longer needs.
+-- An owner beyond the window does this only if the head needs it. The loop continues past
+-- a window only after removing an allowance there, which happens once per entry. Smaller
+-- excesses do not count, because the first renewal after a cap may add up to 5 s.
 if ARGV[8] == '1' or entered == 1 then
   local maxScore = now + math.max(waiterLease, 15000)
-  local highest = redis.call('ZREVRANGE', expiries, 0, 0)[1]
-  if score(highest) > maxScore then
-    for _, entry in ipairs(redis.call('LRANGE', queue, 0, 127)) do
-      if isRedisson(entry) then break end
-      if (score(entry) or 0) > maxScore then setScore(entry, maxScore) end
+  local highest = deep and head or redis.call('ZREVRANGE', expiries, 0, 0)[1]
+  local from, more = 0, (score(highest) or 0) > maxScore
+  while more do
+    more = false
+    for _, entry in ipairs(redis.call('LRANGE', queue, from, from + window - 1)) do
+      if isRedisson(entry) then
+        more = false
+        break
+      end
+      local excess = (score(entry) or 0) - maxScore
+      if excess > 0 then setScore(entry, maxScore) end
+      more = more or excess > 5000
     end
+    from = from + window
   end
 end
 
 -- The head waits for the lock to expire. Other waiters wait until all waiters ahead could
--- be dead: until the entries of the head and of their predecessor have expired.
+-- be dead: until the entries of the head and of their predecessor have expired. Where the
+-- position is a lower bound, the last entry of the window stands in for the predecessor.
 local wait = ttl
 if position > 1 then
   local previous = redis.call('LINDEX', queue, position - 2)

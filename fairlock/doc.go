@@ -76,6 +76,10 @@
 // is notified or its timer fires. Meanwhile the watchdog renews its entry, batched with
 // those of other waiters.
 //
+// A client that waits for the same lock repeatedly subscribes in advance to the channels
+// of its next few owners. Such a waiter sends only three requests: one to join the queue,
+// one to acquire the lock and one to release it.
+//
 // The reply to a renewal has the same information as the reply to a failed attempt. A
 // waiter therefore needs no polling of its own, and one that missed its notification
 // learns from the next renewal that it is its turn.
@@ -94,6 +98,15 @@
 // attempt that got no reply may have acquired the lock, or may still be executed. A
 // waiter that gives up therefore runs one script that both releases the lock and leaves
 // the queue, and repeats it until no attempt can still arrive.
+//
+// # Long queues
+//
+// Scripts search only a window of the first 128 entries, so joining, renewing and
+// acquiring cost the same in a queue of any length. A waiter beyond the window is found
+// by its score, and sets its timer by the window's last entry instead of its predecessor.
+//
+// Leaving is the exception, because Redis must search a list to remove an element. It is
+// cheap near either end. In the middle of 10,000 entries it takes about 0.2 ms.
 //
 // # Sharing a queue with Redisson
 //
@@ -119,6 +132,10 @@
 // Any holdfast waiter that joins the queue, or that had joined behind a Redisson waiter,
 // lowers the score to now plus its own waiter lease or 15 seconds, whichever is longer.
 //
+// A waiter that joins beyond the window inherits the largest allowance in the queue, and
+// adds the quotas of the Redisson waiters directly ahead of it. It keeps that allowance
+// until it reaches the window, and then estimates all quotas ahead as described above.
+//
 // As a result, a live holdfast waiter keeps its entry behind Redisson waiters with long
 // or short quotas, except in these cases:
 //
@@ -126,6 +143,8 @@
 //     longer than the waiter lease, or half of a quota longer than 5 minutes.
 //   - A holdfast waiter between two Redisson waiters ahead has left, and both of those
 //     leave before its next renewal.
+//   - It joined beyond the window, when the holdfast waiters between it and a Redisson
+//     waiter were all dead. It then inherits only what was left of their allowances.
 //   - A Java process has a fast clock. Redisson expires entries by the client's clock, so
 //     that process drops entries early, both holdfast's and Redisson's.
 //

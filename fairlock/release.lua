@@ -51,8 +51,18 @@ if shouldWake and held and not releasing then
 end
 
 if queued then
+  -- An owner has at most one entry, so LREM may stop at the first match. Redis must search
+  -- for it, so in a long queue start from the back if the entry is close to that end.
+  local length, direction, limit = redis.call('LLEN', queue), 1, 32
+  while limit < length / 8 and not redis.call('LPOS', queue, owner, 'MAXLEN', limit) do
+    if redis.call('LPOS', queue, owner, 'RANK', -1, 'MAXLEN', limit) then
+      direction = -1
+      break
+    end
+    limit = 4 * limit
+  end
   redis.call('ZREM', expiries, owner)
-  redis.call('LREM', queue, 0, owner)
+  redis.call('LREM', queue, direction, owner)
 end
 for _, entry in ipairs(dead) do
   redis.call('LPOP', queue)

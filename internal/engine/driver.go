@@ -119,7 +119,8 @@ type FairQueueDriver interface {
 	//	0  1: acquired; 0: wait; -1: there is no entry to renew
 	//	1  the hold count, or the longest time to wait for a notification in ms
 	//	2  the server's time in microseconds
-	//	3  the owner's position in the queue (1 is the head, 0 is not queued)
+	//	3  the owner's position in the queue (1 is the head, 0 is not queued); far from
+	//	   the head it is a lower bound, unless element 6 is 1
 	//	4  the length of the queue
 	//	5  the value of QueueEntry.Mixed for the next call
 	//	6  1 if this call fixed the owner's place in the FIFO order, which elements 2
