@@ -9,7 +9,8 @@ import (
 // topics. It is the only goroutine that may block on a lookup of the cluster topology.
 type router struct {
 	*Manager
-	lookupBackoff backoff // consecutive failures of findServer
+	lookupBackoff backoff   // consecutive failures of findServer
+	nextDropAt    time.Time // lingering topics are not dropped before this time
 }
 
 // run is the router's main loop. It returns after Close.
@@ -32,15 +33,23 @@ func (r *router) run() {
 
 // takeDue drops the topics that have been idle for Config.Linger. It returns the topics
 // that must be routed now, and how long the router may sleep.
+//
+// It drops lingering topics at most once per Config.Linger, so that one UNSUBSCRIBE
+// covers many short-lived channels, such as those of fair lock waiters. A topic with a
+// zero idleSince does not linger, and is dropped immediately.
 func (r *router) takeDue(now time.Time) (due []*topic, wait time.Duration) {
 	r.mu.Lock()
 	defer r.unlock()
 	wait = time.Hour // any earlier event calls wakeRouter
+	untilNextDrop := r.nextDropAt.Sub(now)
 	for e := r.idle.Front(); e != nil; e = r.idle.Front() {
 		t := e.Value.(*topic)
-		if left := r.config.Linger - now.Sub(t.idleSince); left > 0 {
-			wait = left
-			break
+		if !t.idleSince.IsZero() {
+			if left := max(r.config.Linger-now.Sub(t.idleSince), untilNextDrop); left > 0 {
+				wait = left
+				break
+			}
+			r.nextDropAt = now.Add(r.config.Linger)
 		}
 		r.idle.Remove(e)
 		delete(r.topics, t.channel)
