@@ -60,10 +60,11 @@ func (z *fair) listeners() int {
 // queues starts a waiter, and returns once it stands in the queue and is subscribed.
 func (z *fair) queues(ctx context.Context, l holdfast.Lock, opts ...holdfast.AcquireOption) *waiter {
 	z.Helper()
-	length, listeners := len(z.queue()), z.listeners()
+	length := len(z.queue())
 	w := wait(ctx, l, opts...)
 	redistest.Eventually(z, patience, "it waits", func() bool {
-		return len(z.queue()) > length && z.listeners() > listeners
+		queue := z.queue()
+		return len(queue) > length && len(z.members("PUBSUB", "CHANNELS", "*:"+queue[len(queue)-1])) > 0
 	})
 	return w
 }

@@ -27,8 +27,9 @@ const defaultWaiterLease = 15 * time.Second
 //
 // A waiter cannot miss its turn. A release notifies only the head of the queue, and only
 // once, so the waiter must make an attempt after it has subscribed. It does, because the
-// subscription's confirmation wakes it. If a later notification is lost, the reply to the
-// next renewal shows that it is the waiter's turn.
+// subscription's confirmation wakes it. A spare owner is usually subscribed before its
+// first attempt, which then is that attempt (see sparePool). If a later notification is
+// lost, the reply to the next renewal shows that it is the waiter's turn.
 //
 // Whenever the call ends without the lock, leave starts a rollback. Its single release
 // both removes the queue entry and frees a lock that an unconfirmed attempt may have
@@ -40,6 +41,8 @@ type fairWaiter struct {
 	waiterLease  time.Duration
 	entry        watchdog.Entry
 	sub          *pubsub.Subscription // the owner's own channel; nil until the first wait
+	events       uint64               // PubSub.Events before the first attempt
+	spares       *sparePool           // the pool that this waiter keeps alive, or nil
 	stateChanged chan struct{}        // capacity 1; signals a change to state or retryNow
 
 	unconfirmed []backend.Attempt // sends that may still execute
@@ -67,9 +70,12 @@ func (a *acquisition) newFairWaiter(q FairQueueDriver) *fairWaiter {
 	}
 	o := a.lock.resource.NewOwner(a.lease)
 	o.WaiterLease = lease
-	return &fairWaiter{
+	w := &fairWaiter{
 		a: a, driver: q, o: o, waiterLease: lease, stateChanged: make(chan struct{}, 1), began: time.Now(),
+		events: a.PubSub.Events(),
 	}
+	w.takeSpare()
+	return w
 }
 
 func (w *fairWaiter) op() (*holding.Owner, script.Op) {
@@ -125,7 +131,8 @@ func (w *fairWaiter) await() (*holding.Hold, error) {
 	}
 	if w.sub == nil {
 		w.a.ScheduleScan()
-		w.sub = w.a.PubSub.Subscribe(w.driver.Channel(w.o.Key, w.o.ID))
+		w.sub = w.a.PubSub.SubscribeSince(w.driver.Channel(w.o.Key, w.o.ID), w.events)
+		w.refillSpares()
 		w.a.span.Event(tracing.EventSubscribe)
 	}
 	for {
@@ -260,6 +267,7 @@ func (w *fairWaiter) leave(h *holding.Hold) {
 	w.mu.Unlock()
 	if w.sub != nil {
 		w.sub.Close()
+		w.releaseSpares()
 	}
 	if len(w.unconfirmed) > 0 {
 		w.o.TrackUnconfirmed(w.unconfirmed...)
@@ -272,3 +280,98 @@ func (w *fairWaiter) leave(h *holding.Hold) {
 }
 
 var _ watchdog.Lease = (*fairWaiter)(nil)
+
+// A sparePool holds unused owner IDs whose channels are already subscribed, for a lock
+// that a client waits for repeatedly. A waiter with such an ID needs neither a SUBSCRIBE
+// of its own nor an attempt after the confirmation.
+//
+// The first wait creates an empty pool when it ends, so an isolated wait subscribes to
+// nothing extra. Later waiters fill it. It is discarded after sparePoolTTL without one.
+type sparePool struct {
+	owners  []spareOwner
+	waiters int
+	expiry  *time.Timer
+}
+
+type spareOwner struct {
+	id  string
+	sub *pubsub.Subscription
+}
+
+type sparePoolKey struct {
+	engine *Engine
+	key    string
+}
+
+const (
+	sparePoolSize = 4
+	sparePoolTTL  = 500 * time.Millisecond
+)
+
+var (
+	sparePoolsMu sync.Mutex // guards sparePools and its pools
+	sparePools   = map[sparePoolKey]*sparePool{}
+)
+
+func (w *fairWaiter) sparePoolKey() sparePoolKey { return sparePoolKey{w.a.Engine, w.o.Key} }
+
+// takeSpare gives the waiter's new owner a spare ID, if there is one. The channel lingers
+// until await subscribes to it. If it has been dropped or interrupted by then, the new
+// confirmation wakes the waiter as usual.
+func (w *fairWaiter) takeSpare() {
+	sparePoolsMu.Lock()
+	defer sparePoolsMu.Unlock()
+	if p := sparePools[w.sparePoolKey()]; p != nil && len(p.owners) > 0 {
+		w.o.ID = p.owners[0].id
+		p.owners[0].sub.Close()
+		p.owners = p.owners[1:]
+	}
+}
+
+// refillSpares fills the lock's pool if it exists and is empty, and keeps it alive until
+// releaseSpares.
+func (w *fairWaiter) refillSpares() {
+	sparePoolsMu.Lock()
+	defer sparePoolsMu.Unlock()
+	p := sparePools[w.sparePoolKey()]
+	if p == nil {
+		return
+	}
+	w.spares = p
+	p.waiters++
+	if len(p.owners) == 0 {
+		for range sparePoolSize {
+			id := w.o.NewOwner(w.a.lease).ID
+			p.owners = append(p.owners, spareOwner{id, w.a.PubSub.Subscribe(w.driver.Channel(w.o.Key, id))})
+		}
+	}
+}
+
+// releaseSpares ends a wait. It creates the lock's pool, or postpones its expiry.
+func (w *fairWaiter) releaseSpares() {
+	sparePoolsMu.Lock()
+	defer sparePoolsMu.Unlock()
+	if w.spares != nil {
+		w.spares.waiters--
+		w.spares = nil
+	}
+	key := w.sparePoolKey()
+	if p := sparePools[key]; p != nil {
+		p.expiry.Reset(sparePoolTTL)
+		return
+	}
+	sparePools[key] = &sparePool{expiry: time.AfterFunc(sparePoolTTL, func() { discardSparePool(key) })}
+}
+
+// discardSparePool unsubscribes and deletes a pool. If the pool has waiters, it stays,
+// and their releaseSpares restarts the timer.
+func discardSparePool(key sparePoolKey) {
+	sparePoolsMu.Lock()
+	defer sparePoolsMu.Unlock()
+	if p := sparePools[key]; p != nil && p.waiters == 0 {
+		for _, o := range p.owners {
+			o.sub.Close()
+		}
+		delete(sparePools, key)
+	}
+}
