@@ -3,6 +3,7 @@ package tracing
 import (
 	"context"
 	"strings"
+	"sync"
 
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/metric"
@@ -100,18 +101,27 @@ func (t *Tracer) start(ctx context.Context, span, kind, name, owner string, link
 	if t.spans == nil {
 		return trace.SpanFromContext(context.Background())
 	}
-	storage := new(struct { // one allocation for both slices
-		attributes [3]attribute.KeyValue
-		options    [2]trace.SpanStartOption
-	})
+	storage := startStoragePool.Get().(*startStorage)
+	defer startStoragePool.Put(storage)
 	attributes := append(storage.attributes[:0], AttrKind.String(kind), attrName(name))
 	if owner != "" {
 		attributes = append(attributes, AttrOwner.String(owner))
 	}
 	options := append(storage.options[:0], trace.WithAttributes(attributes...))
 	if link.IsValid() {
-		options = append(options, trace.WithLinks(trace.Link{SpanContext: link}))
+		storage.links[0] = trace.Link{SpanContext: link}
+		options = append(options, trace.WithLinks(storage.links[:]...))
 	}
 	_, s := t.spans.Start(ctx, span, options...)
 	return s
 }
+
+// A startStorage backs the arguments of one call to trace.Tracer.Start. It can be reused
+// afterwards, because trace.NewSpanStartConfig copies the attributes and links.
+type startStorage struct {
+	attributes [3]attribute.KeyValue
+	links      [1]trace.Link
+	options    [2]trace.SpanStartOption
+}
+
+var startStoragePool = sync.Pool{New: func() any { return new(startStorage) }}
