@@ -103,7 +103,7 @@ func (b *Backend) Exec(ctx, hookCtx context.Context, stop <-chan struct{}, ops .
 			return Result{Replies: call.Replies, Sent: call.Sent}
 		}
 	case <-b.clock.nextTick(ctx):
-	case <-ctx.Done():
+	case <-doneUntilTick(ctx):
 		return Collect(call)
 	case <-stop:
 		return Collect(call)

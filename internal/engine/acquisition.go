@@ -141,7 +141,7 @@ func (a *acquisition) end() {
 // publish mode is known.
 func (a *acquisition) prepare() error {
 	if a.options.Bounded && !a.singleAttempt {
-		a.waitCtx, a.cancelWait = context.WithTimeout(a.ctx, a.options.Wait)
+		a.waitCtx, a.cancelWait = backend.WithTimeout(a.ctx, a.options.Wait)
 	}
 	hookCtx := a.ctx
 	if a.Tracer != nil {

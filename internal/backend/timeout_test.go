@@ -1,0 +1,80 @@
+package backend
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestWithTimeoutBehavesLikeTheStandardOne(t *testing.T) {
+	type key struct{}
+	errParent := errors.New("the parent's cause")
+	observers := map[string]func(context.Context) any{
+		"Err":   func(ctx context.Context) any { return ctx.Err() },
+		"Cause": func(ctx context.Context) any { return context.Cause(ctx) },
+		"Value": func(ctx context.Context) any { return ctx.Value(key{}) },
+		"Deadline": func(ctx context.Context) any {
+			deadline, _ := ctx.Deadline()
+			return deadline
+		},
+		"Done": func(ctx context.Context) any {
+			select {
+			case <-ctx.Done():
+				return true
+			default:
+				return false
+			}
+		},
+	}
+	for _, end := range []string{"timeout", "parent's deadline", "parent canceled", "canceled"} {
+		for first := range observers {
+			for second, observe := range observers {
+				synctest.Test(t, func(t *testing.T) {
+					parentTimeout := time.Hour
+					if end == "parent's deadline" {
+						parentTimeout = time.Second
+					}
+					parent, stop := context.WithTimeout(context.WithValue(t.Context(), key{}, 1), parentTimeout)
+					defer stop()
+					parent, cancelParent := context.WithCancelCause(parent)
+					defer cancelParent(nil)
+					lazy, cancelLazy := WithTimeout(parent, time.Minute)
+					defer cancelLazy()
+					standard, cancel := context.WithTimeout(parent, time.Minute)
+					defer cancel()
+					if got, want := observers[first](lazy), observers[first](standard); got != want {
+						t.Errorf("%s before the end: got %v, want %v", first, got, want)
+					}
+					switch end {
+					case "parent canceled":
+						cancelParent(errParent)
+					case "canceled":
+						cancelLazy()
+						cancel()
+					}
+					<-standard.Done()
+					synctest.Wait()
+					if got, want := observe(lazy), observe(standard); got != want {
+						t.Errorf("%s, %s, %s: got %v, want %v", first, end, second, got, want)
+					}
+				})
+			}
+		}
+	}
+}
+
+func TestATimeoutStartsOnlyIfItPrecedesTheNextTick(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := WithTimeout(t.Context(), 2*tickInterval)
+		defer cancel()
+		if doneUntilTick(ctx) != t.Context().Done() || ctx.Err() != nil || ctx.(*lazyTimeout).timed != nil {
+			t.Error("got a timer two ticks before the deadline, want only the parent's channel")
+		}
+		time.Sleep(tickInterval)
+		if doneUntilTick(ctx) != ctx.Done() {
+			t.Error("got the parent's channel one tick before the deadline, want the timer's")
+		}
+	})
+}
