@@ -23,7 +23,7 @@ var layers = map[string]int{}
 func init() {
 	for layer, packages := range [][]string{
 		{"locking", "internal/script", "internal/keys", "internal/waitline", "tracing"},
-		{"pubsub", "watchdog"},
+		{"pubsub", "watchdog", "internal/advisory"},
 		{"internal/backend"},  // what the locks of one client share
 		{"internal/holding"},  // who has a lock, and how it ends
 		{"internal/presence"}, // what people on call see of a client

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/fairlock"
 	"github.com/holdfast-go/holdfast/fencedlock"
+	"github.com/holdfast-go/holdfast/internal/advisory"
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -121,7 +122,7 @@ func New(rdb redis.UniversalClient, opts ...Option) (*Client, error) {
 var program = sync.OnceValue(func() *script.Program {
 	return script.NewProgram(slices.Concat(
 		rlock.Verbs(), fairlock.Verbs(), fencedlock.Verbs(),
-		rwlock.Verbs(), semaphore.Verbs(), latch.Verbs(),
+		rwlock.Verbs(), semaphore.Verbs(), latch.Verbs(), advisory.Scripts(),
 	)...)
 })
 

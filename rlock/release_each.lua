@@ -3,8 +3,8 @@
 -- ARGV[1]  number of locks, followed for each lock by the arguments of release.lua:
 --          owner, 0, publish command (not empty), channel
 -- Reply    {1, 0}           all freed
---          {0, reply, ...}  for each lock: 0 (short for {1, 0}), {-1, 0}, {2, error},
---                           or an error text
+--          {0, reply, ...}  for each lock: 0 (short for {1, 0}), {1, 0, 1}, {-1, 0},
+--                           {2, error}, or an error text
 -- Idempotent: it deletes only the given owners' fields.
 local replies, allFreed = {0}, true
 for i = 1, tonumber(ARGV[1]) do
@@ -16,9 +16,13 @@ for i = 1, tonumber(ARGV[1]) do
     if string.find(freed.err, 'READONLY ', 1, true) then return freed end
     reply = freed.err
   else
-    if ARGV[4 * i] == 'BOTH' then redis.pcall('SPUBLISH', ARGV[4 * i + 1], '0') end
+    local subscribers = ARGV[4 * i] == 'BOTH' and tonumber(redis.pcall('SPUBLISH', ARGV[4 * i + 1], '0')) or 0
     local published = redis.pcall(ARGV[4 * i] == 'BOTH' and 'PUBLISH' or ARGV[4 * i], ARGV[4 * i + 1], '0')
-    if type(published) == 'table' and published.err then reply = {2, published.err} end
+    if type(published) == 'table' then
+      reply = {2, published.err}
+    elseif subscribers + published > 0 then
+      reply = {1, 0, 1}
+    end
   end
   replies[i + 1] = reply
   allFreed = allFreed and reply == 0

@@ -68,11 +68,15 @@ const (
 	// maxReaderYield is how long a waiting reader yields to waiting writers. It is longer
 	// than the pause between a writer's attempts, so that readers do not overtake the
 	// writer by chance. It is short because of a possible cycle: a new reader waits for a
-	// writer, which waits for an existing reader, which depends on the new reader.
+	// writer, which waits for an existing reader, which depends on the new reader. A
+	// writer in the advisory queue can keep readers out for longer; see package advisory.
 	maxReaderYield = 5 * time.Second
 	// writerMarkTTL is the TTL of the set of waiting writers. A waiting writer tries
 	// again after half of it, which refreshes the TTL.
 	writerMarkTTL = 2 * time.Second
+	// queuedWriterMarkTTL replaces writerMarkTTL for a writer in the advisory queue, so
+	// that a dead writer's mark lasts no longer than its queue entry.
+	queuedWriterMarkTTL = time.Second
 )
 
 // side implements the driver methods that the read and write sides share.
@@ -184,7 +188,10 @@ func (w writeDriver) Acquire(key, owner string, lease time.Duration, before int)
 
 func (w writeDriver) AcquireInitial(key, owner string, lease time.Duration, c engine.CallInfo) script.Op {
 	markTTL := time.Duration(0)
-	if c.Waits {
+	switch {
+	case c.Queued:
+		markTTL = queuedWriterMarkTTL
+	case c.Waits:
 		markTTL = writerMarkTTL
 	}
 	return w.acquire(key, owner, lease, 0, markTTL)

@@ -10,6 +10,7 @@
 -- Reply    {1, n}   acquired
 --          {1, ms}  renewed for at least ms
 --          {0, ms}  too few are free; try again after ms (-1: no lease will expire)
+--          {0, ms, 2}  likewise, and the semaphore has fewer permits in total
 --          {0, -2}  the semaphore does not exist
 --          {-1, 0}  the hold to renew is gone
 -- Idempotent: permits are deducted only when the holder's entry is added.
@@ -73,6 +74,14 @@ else
   else
     local nextExpiry = redis.call('ZRANGE', KEYS[2], 0, 0, 'WITHSCORES')[2]
     reply = {0, not free and -2 or nextExpiry and math.max(tonumber(nextExpiry) - now, 0) or -1}
+    if free and n > 1 then
+      -- Every holder has at least one permit, so n - free holders show that n can fit.
+      -- Beyond 500 holders the total is extrapolated, which only affects the order.
+      local sample, permits = redis.call('ZRANGE', KEYS[2], 0, math.min(n - free, 500) - 1), 0
+      for _, entry in ipairs(sample) do permits = permits + tonumber(string.match(entry, '/(%d+)$')) end
+      if #sample == 500 then permits = permits * redis.call('ZCARD', KEYS[2]) / 500 end
+      if free + permits < n then reply[3] = 2 end
+    end
     redis.call('ZREM', KEYS[2], holder) -- no-op write: fails on a replica
   end
 end

@@ -11,6 +11,7 @@
 -- Reply    {1, n}   acquired
 --          {1, ms}  renewed for at least ms
 --          {0, ms}  too few are free; try again after ms (-1: no lease will expire)
+--          {0, ms, 2}  likewise, and the semaphore has fewer permits in total
 --          {0, -2}  the semaphore does not exist
 --          {-1, 0}  at least one of the permits to renew is gone
 -- Idempotent: only IDs that are newly added are deducted from the free permits.
@@ -77,6 +78,7 @@ else
   wait = wait and tonumber(wait) - now or -1
   -- Redisson gives a permit without a lease an expiry in the year 31197.
   reply = {0, not free and -2 or wait < 1e14 and wait or -1}
+  if free and n > 1 and free + redis.call('ZCARD', KEYS[2]) < n then reply[3] = 2 end
   redis.call('ZREM', KEYS[2], '') -- no-op write: fails on a replica
 end
 if reclaimed > 0 and free and free > 0 then

@@ -15,6 +15,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 	"go.opentelemetry.io/otel/trace/noop"
 
+	"github.com/holdfast-go/holdfast/internal/advisory"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -72,7 +73,7 @@ func TestAWakeUpThatIsTakenAlongReachesTheNext(t *testing.T) {
 		open := func(id string, tracer *tracing.Tracer) *rlock.Lock {
 			rdb := redistest.NewClient(&redis.Options{Addr: server.Addr()})
 			e := engine.New(engine.Config{
-				Redis: rdb, Program: script.NewProgram(rlock.Verbs()...), ID: id, FirstOwner: 1, Watchdog: 30 * time.Second,
+				Redis: rdb, Program: script.NewProgram(append(rlock.Verbs(), advisory.Scripts()...)...), ID: id, FirstOwner: 1, Watchdog: 30 * time.Second,
 				Retry:  func() backoff.BackOff { return backoff.NewConstantBackOff(10 * time.Millisecond) },
 				Logger: slog.New(slog.DiscardHandler), Tracer: tracer,
 			})

@@ -230,7 +230,7 @@ func TestHazardWriteAmongReaders(t *testing.T) {
 	})
 }
 
-// A writer that dies while it waits holds readers up for two seconds.
+// A writer that dies while it waits holds readers up for about a second.
 func TestHazardWriteWaiterIsKilled(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -241,7 +241,7 @@ func TestHazardWriteWaiterIsKilled(t *testing.T) {
 		z.proxy.BlackHole(true) // neither its leaving nor another question arrives
 		start := time.Now()
 		z.mustUnlock(z.mustLock(z.otherRead))
-		z.wantWithin(4*time.Second, "another read", start) // which would wait for 5 at most
+		z.wantWithin(1100*time.Millisecond, "another read", start)
 		z.mustUnlock(reads)
 		z.proxy.BlackHole(false)
 		z.gets(patience, w)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
+	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/locking"
 )
@@ -257,6 +258,9 @@ func TestHazardNoTimeOfDayIsSent(t *testing.T) {
 		z.gets(time.Second, w)
 		number := regexp.MustCompile(`"(\d{10,19})"`)
 		for _, line := range monitor() {
+			if strings.HasPrefix(line, "lua ") && (strings.Contains(line, keys.AdvisoryQueue("orders")) || line == `lua "TIME"`) {
+				continue // the advisory queue uses the server's clock, but only for the order
+			}
 			for _, match := range number.FindAllStringSubmatch(line, -1) {
 				if n, err := strconv.ParseInt(match[1], 10, 64); err == nil && n > time.Hour.Milliseconds() {
 					z.Errorf("sent %d, which looks like a time: %s", n, line)

@@ -111,7 +111,7 @@ func TestPollingNeverSubscribes(t *testing.T) {
 			t.Error(err)
 		}
 		for _, line := range lines() {
-			if strings.Contains(strings.ToLower(line), "subscribe") {
+			if strings.Contains(strings.ToLower(line), `subscribe"`) {
 				t.Errorf("got %s, want no subscription", line)
 			}
 		}

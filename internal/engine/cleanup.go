@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/holding"
+	"github.com/holdfast-go/holdfast/internal/script"
 )
 
 // cleanupTimeout is how long a failed call waits for Redis to confirm a cleanup. It
@@ -13,30 +14,44 @@ import (
 // add up.
 const cleanupTimeout = 100 * time.Millisecond
 
-// A cleanup is the background removal of something that blocks other callers: a fair
-// queue entry, a waiting writer's marker, or a member of an incomplete multi lock.
+// A cleanup is the background removal of something that blocks other callers: a queue
+// entry, a waiting writer's marker, or a member of an incomplete multi lock.
 //
 // A failed call waits for its cleanups, even if it was canceled, because the process may
 // exit or be frozen as soon as the call returns. Mutual exclusion does not depend on the
 // wait. If the wait times out, the rollback continues. If the process dies, the state
 // expires.
 type cleanup struct {
-	owner    *holding.Owner
+	owner    *holding.Owner // whose rollback is awaited; nil if call is set
+	call     *script.Call
 	deadline time.Time
 }
 
 // trackCleanup makes awaitCleanups wait for the rollback that is being started for o, if
 // any.
-func (a *acquisition) trackCleanup(o *holding.Owner) {
+func (a *acquisition) trackCleanup(o *holding.Owner) { a.track(cleanup{owner: o}) }
+
+// trackCleanupCall makes awaitCleanups wait for call.
+func (a *acquisition) trackCleanupCall(call *script.Call) { a.track(cleanup{call: call}) }
+
+func (a *acquisition) track(next cleanup) {
 	now := time.Now()
+	next.deadline = now.Add(cleanupTimeout)
 	a.cleanups = slices.DeleteFunc(a.cleanups, func(c cleanup) bool { return now.After(c.deadline) })
-	a.cleanups = append(a.cleanups, cleanup{o, now.Add(cleanupTimeout)})
+	a.cleanups = append(a.cleanups, next)
 }
 
 // awaitCleanups waits for the tracked cleanups, for at most cleanupTimeout in total.
 func (a *acquisition) awaitCleanups() {
 	for _, c := range a.cleanups {
-		c.owner.AwaitRollback(c.deadline)
+		if c.owner != nil {
+			c.owner.AwaitRollback(c.deadline)
+			continue
+		}
+		select {
+		case <-c.call.Done:
+		case <-time.After(time.Until(c.deadline)):
+		}
 	}
 }
 

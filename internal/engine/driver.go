@@ -92,6 +92,8 @@ type CallInfo struct {
 	// Waited is how long the call has waited so far. The head of a local wait queue
 	// reports the longest wait in the queue.
 	Waited time.Duration
+	// Queued is true if the attempt goes through the advisory queue.
+	Queued bool
 }
 
 // A PersistentDriver is a LockDriver that keeps data in Redis while the lock is free,

@@ -38,6 +38,7 @@ func (a *acquisition) callInfo() CallInfo {
 		}
 	}
 	c := CallInfo{Waits: !a.singleAttempt, Waited: time.Since(began)}
+	c.Queued = a.waiter != nil && a.waiter.ticket != nil
 	if o := a.oppositeOwner(); o != nil {
 		c.OppositeOwner = o.ID
 	}

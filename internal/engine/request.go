@@ -5,6 +5,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/holdfast-go/holdfast/internal/advisory"
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -146,7 +147,7 @@ func (r *initialAcquire) handleReply(reply script.Reply, result backend.Result) 
 		r.o = nil
 	}
 	if err == nil {
-		if len(reply.Values) == 3 && reply.Values[2] == int64(1) {
+		if advisory.Flag(reply) == advisory.FlagYielding {
 			r.a.span.Event(tracing.EventGiveWay)
 		}
 		busyUntil, r.a.holderExpiry = retryTime(v[1]), time.Time{}
@@ -158,7 +159,7 @@ func (r *initialAcquire) handleReply(reply script.Reply, result backend.Result) 
 			r.a.keyHasNoTTL = v[1] == noTTL
 		}
 		// The time in the reply is the holder's TTL, unless the fair queue has waiters or
-		// the caller is a reader that must yield to a waiting writer.
+		// the caller must yield to another waiter.
 		isHolderTTL := len(reply.Values) == 2 || len(reply.Values) == queueReplyLen && reply.Values[4] == int64(0)
 		if v[1] > 0 && isHolderTTL && r.a.lock.resource.Sharing != holding.Counted {
 			r.a.holderExpiry = busyUntil

@@ -11,6 +11,7 @@ import (
 
 	"github.com/cenkalti/backoff/v4"
 
+	"github.com/holdfast-go/holdfast/internal/advisory"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/redistest"
@@ -51,7 +52,7 @@ func TestNobodySleepsBeforeALockThatSeveralMayHave(t *testing.T) {
 		redistest.RunVirtual(t, map[holding.Sharing]string{holding.Counted: "counted", holding.Shared: "shared"}[c.sharing], func(t *testing.T) {
 			server := redistest.Start(t)
 			e := engine.New(engine.Config{
-				Redis: server.Client(t), Program: script.NewProgram(append(rlock.Verbs(), enterSeveral)...), ID: "client", FirstOwner: 1,
+				Redis: server.Client(t), Program: script.NewProgram(slices.Concat(rlock.Verbs(), advisory.Scripts(), []*script.Script{enterSeveral})...), ID: "client", FirstOwner: 1,
 				Watchdog: time.Minute, Logger: slog.New(slog.DiscardHandler), Retry: func() backoff.BackOff { return backoff.NewConstantBackOff(time.Second) },
 			})
 			defer e.Close()

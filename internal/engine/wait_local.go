@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/advisory"
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -16,12 +17,14 @@ import (
 
 // A localWaiter is a caller in the client's local wait queue for a lock that is not fair.
 // Only the head of the queue sends acquires to Redis. The others sleep until they become
-// the head.
+// the head. Under contention, the head also waits in the advisory queue; see
+// wait_advisory.go.
 type localWaiter struct {
 	initialAcquire
 	entry     *waitline.Waiter[*holding.Hold]
 	successor waitline.Successor[*holding.Hold] // nil if it cannot accept a local handoff
 	waitErr   error                             // why it stopped before becoming the head
+	ticket    *ticket                           // nil unless it uses the advisory queue
 	left      bool                              // leave was called
 	handedOff *holding.Hold                     // received by handoff, not yet returned
 }
@@ -86,60 +89,96 @@ func (w *localWaiter) waitUntilHead() {
 func (w *localWaiter) waitError() error { return w.a.waitError(w.lastOutcome()) }
 
 // handleReply extends initialAcquire.handleReply by recording the result in the queue,
-// for the waiters behind this one. If the lock is now held exclusively, the next head
-// starts by sleeping instead of sending an acquire. It cannot miss the release: a wake-up
-// that arrives after this reply stays pending on the queue's subscription, and if the
-// queue has not subscribed yet, the confirmation causes an attempt.
+// for the waiters behind this one.
 func (w *localWaiter) handleReply(reply script.Reply, result backend.Result) (busyUntil time.Time, err error) {
-	queue, queues, sharing := w.entry.Queue, &w.a.WaitQueues, w.a.lock.resource.Sharing
+	reply, status := w.splitReply(reply, result)
 	busyUntil, err = w.initialAcquire.handleReply(reply, result)
 	switch {
 	case w.entry.Dismissed:
 		if !busyUntil.IsZero() {
-			w.rejoin(busyUntil)
+			w.rejoin(w.a.queueName(), w.a.began, busyUntil)
 		}
-		return busyUntil, err
 	case err != nil:
-		// An attempt that was cut short by the end of this caller's wait says nothing
-		// about Redis, so its error is not recorded for the other waiters.
-		ignore := w.a.waitCtx.Err() != nil
-		if busy, _ := w.lastOutcome(); busy && backend.IsNoReply(err) {
-			// Nor does a missing reply replace a recent "busy".
-			ignore = true
-		}
-		if !ignore && backend.ClassOf(err) != script.Refused &&
-			!errors.Is(err, script.ErrRolledBack) && !errors.Is(err, script.ErrSplit) {
-			queues.RecordOutcome(queue, false, time.Time{}, err)
-		}
-		return busyUntil, err
+		w.recordError(err)
 	case !busyUntil.IsZero():
-		queue.BusyUntil = busyUntil
-	case sharing == holding.ExclusiveHandoff, sharing == holding.Exclusive:
-		queue.BusyUntil = time.Now().Add(w.a.lease)
-		w.a.holderExpiry = queue.BusyUntil
+		w.recordBusy(busyUntil, advisory.Flag(reply), status)
 	default:
-		queue.BusyUntil = time.Time{} // the lock has room for more, so the next head tries
-		if sharing == holding.Shared {
-			queues.DismissFollowers(w.entry) // all queued readers try concurrently
-		}
-		// A waiter that gives up now was waiting for other owners, and Redis is
-		// reachable, so it should report "busy".
-		queues.RecordOutcome(queue, true, time.Time{}, nil)
-		return busyUntil, nil
+		w.recordAcquired(status)
 	}
-	queues.RecordOutcome(queue, true, w.a.holderExpiry, nil)
-	return busyUntil, nil
+	return busyUntil, err
 }
 
-// rejoin puts a dismissed waiter back in a queue after it found the lock busy.
-func (w *localWaiter) rejoin(busyUntil time.Time) {
+// recordError records a failed attempt.
+func (w *localWaiter) recordError(err error) {
+	// An attempt that was cut short by the end of this caller's wait says nothing about
+	// Redis, so its error is not recorded for the other waiters.
+	ignore := w.a.waitCtx.Err() != nil
+	if busy, _ := w.lastOutcome(); busy && backend.IsNoReply(err) {
+		// Nor does a missing reply replace a recent "busy".
+		ignore = true
+	}
+	if !ignore && backend.ClassOf(err) != script.Refused &&
+		!errors.Is(err, script.ErrRolledBack) && !errors.Is(err, script.ErrSplit) {
+		w.a.WaitQueues.RecordOutcome(w.entry.Queue, false, time.Time{}, err)
+	}
+}
+
+// recordBusy decides when the head tries again, and on which channel it listens.
+func (w *localWaiter) recordBusy(busyUntil time.Time, flag int64, status advisory.Status) {
+	queue := w.entry.Queue
+	w.a.WaitQueues.RecordOutcome(queue, true, w.a.holderExpiry, nil)
+	w.selectChannel(status.Position > 1, status.Length)
+	queue.BusyUntil = busyUntil
+	switch {
+	case status.Position > 1:
+		queue.BusyUntil = time.Now().Add(status.Retry) // the holder's lease concerns the head
+	case status.Position == 1:
+		queue.BusyUntil = time.Now().Add(min(status.Retry, time.Until(busyUntil)))
+	case flag == advisory.FlagQueued:
+		w.ticket, queue.BusyUntil = w.newTicket(), time.Time{}
+	case flag == advisory.FlagOversized:
+		w.stepAside(busyUntil)
+	}
+}
+
+// recordAcquired decides how the next head starts.
+func (w *localWaiter) recordAcquired(status advisory.Status) {
+	queue, queues, sharing := w.entry.Queue, &w.a.WaitQueues, w.a.lock.resource.Sharing
+	othersWait := status.Length > 0
+	w.selectChannel(othersWait, status.Length)
+	queue.BusyUntil = time.Time{} // the next head tries at once
+	var leaseEnd time.Time
+	switch sharing {
+	case holding.Shared:
+		queues.DismissFollowers(w.entry) // all queued readers try concurrently
+	case holding.ExclusiveHandoff, holding.Exclusive:
+		leaseEnd = time.Now().Add(w.a.lease)
+		w.a.holderExpiry = leaseEnd
+		if !othersWait {
+			// The next head sleeps first. It cannot miss the release: a wake-up after this
+			// reply stays pending on the queue's subscription, and a new subscription
+			// causes an attempt unless it has missed nothing.
+			queue.BusyUntil = leaseEnd
+		} else if sharing == holding.ExclusiveHandoff {
+			// It joins the advisory queue when local handoffs are over, because it cannot
+			// accept one during an attempt.
+			queue.BusyUntil = time.Now().Add(holding.HandoffWindow)
+		}
+	}
+	// A waiter that gives up now was waiting for other owners, and Redis is reachable, so
+	// it should report "busy".
+	queues.RecordOutcome(queue, true, leaseEnd, nil)
+}
+
+// rejoin puts a waiter that has left its queue in the named one, after it found the lock
+// busy. since is when it began to wait.
+func (w *localWaiter) rejoin(name waitline.Name, since, busyUntil time.Time) {
 	queues := &w.a.WaitQueues
-	if w.entry = queues.Join(w.a.queueName(), w.successor); w.entry.BecameHead == nil {
-		w.entry.Queue.BusyUntil = busyUntil
+	w.entry = queues.Join(name, w.successor)
+	if w.entry.BecameHead == nil && !(w.a.Advisory.Contended(name.Key) && w.mayUseAdvisory()) {
+		w.entry.Queue.BusyUntil = busyUntil // otherwise it joins the advisory queue now
 	}
-	if w.a.lock.rwDriver != nil {
-		queues.MarkWaitingSince(w.entry, w.a.began)
-	}
+	queues.MarkWaitingSince(w.entry, since)
 	queues.RecordOutcome(w.entry.Queue, true, w.a.holderExpiry, nil)
 }
 
@@ -191,38 +230,88 @@ func (w *localWaiter) sleep() error {
 	a, queue := w.a, w.entry.Queue
 	a.WaitQueues.MarkWaiting(w.entry)
 	a.ScheduleScan()
-	if queue.Sub == nil {
-		queue.Sub = a.PubSub.Subscribe(a.lock.driver.Channel(a.lock.resource.Key, ""))
-		a.span.Event(tracing.EventSubscribe)
+	var wake <-chan struct{}
+	pause := time.Until(queue.BusyUntil)
+	// A head that has yet to join the advisory queue only waits out the handoff window.
+	if !queue.OwnChannel || w.ticket != nil {
+		// Check for a refusal before sleeping, because the previous head may have
+		// consumed the wake-up that reported it.
+		if w.subscribe(); queue.Sub.Err() != nil {
+			return w.subscriptionRefused()
+		}
+		wake = queue.Sub.Wake()
+		maxSleep := backend.FallbackPollInterval - rand.N(backend.FallbackPollInterval/10)
+		pause = min(max(pause+rand.N(backend.MinPollInterval), backend.MinPollInterval), maxSleep)
 	}
-	// Check before sleeping, because the previous head may have consumed the wake-up that
-	// reported the failure.
-	if err := queue.Sub.Err(); err != nil {
-		return fmt.Errorf("subscribe to the pub/sub channel: %w", err)
-	}
-	maxSleep := backend.FallbackPollInterval - rand.N(backend.FallbackPollInterval/10)
-	timer := time.NewTimer(min(
-		max(time.Until(queue.BusyUntil)+rand.N(backend.MinPollInterval), backend.MinPollInterval),
-		maxSleep,
-	))
+	timer := time.NewTimer(pause)
 	defer timer.Stop()
 	a.WaitQueues.EnableHandoff(w.entry)
-	select {
-	case w.handedOff = <-w.entry.Handoff: // nil if the handoff failed; then try Redis
-		a.WaitQueues.DisableHandoff(w.entry)
-		return nil
-	case <-queue.Sub.Wake():
-		a.span.Event(tracing.EventWakeUp)
-		if err := queue.Sub.Err(); err != nil {
-			return fmt.Errorf("subscribe to the pub/sub channel: %w", err)
+	var becomeHead <-chan time.Time
+	for due := false; !due; {
+		select {
+		case w.handedOff = <-w.entry.Handoff: // nil if the handoff failed; then try Redis
+			a.WaitQueues.DisableHandoff(w.entry)
+			return nil
+		case <-wake:
+			if due = !queue.OwnChannel || queue.Sub.Payload() != advisory.MessageNext; !due {
+				if becomeHead == nil {
+					becomeHead = time.After(advisory.HeadDelay)
+				}
+				break
+			}
+			a.span.Event(tracing.EventWakeUp)
+			if queue.Sub.Err() != nil {
+				return w.subscriptionRefused()
+			}
+		case <-becomeHead:
+			// The queue is slow. The confirmation of the shared channel causes an
+			// attempt, whose reply has the holder's lease.
+			w.selectChannel(false, 0)
+			queue.Events = 0
+			w.subscribe()
+			wake = queue.Sub.Wake()
+		case <-timer.C:
+			due = true
+		case <-a.waitCtx.Done():
+			return a.waitError(w.lastOutcome())
+		case <-a.Closed:
+			return locking.ErrClosed
 		}
-	case <-timer.C:
-	case <-a.waitCtx.Done():
-		return a.waitError(w.lastOutcome())
-	case <-a.Closed:
-		return locking.ErrClosed
 	}
 	queue.BusyUntil = time.Time{} // an attempt is due, even if the head changes first
+	return nil
+}
+
+// subscribe subscribes the queue to the selected channel, unless it has a subscription.
+func (w *localWaiter) subscribe() {
+	queue := w.entry.Queue
+	if queue.Sub != nil {
+		return
+	}
+	channel := w.sharedChannel()
+	if queue.OwnChannel {
+		channel = w.ownChannel()
+	}
+	queue.Sub = w.a.PubSub.SubscribeSince(channel, queue.Events)
+	w.a.span.Event(tracing.EventSubscribe)
+}
+
+// subscriptionRefused returns the error for a subscription that Redis has refused. If
+// that was the client's own channel, it instead makes the waiter continue without the
+// advisory queue.
+func (w *localWaiter) subscriptionRefused() error {
+	queue := w.entry.Queue
+	err := queue.Sub.Err()
+	switch {
+	case err == nil: // accepted in the meantime
+	case queue.OwnChannel:
+		w.a.suspendAdvisory(err)
+		w.returnTicket()
+		w.selectChannel(false, 0)
+	default:
+		return fmt.Errorf("subscribe to the pub/sub channel: %w", err)
+	}
+	queue.BusyUntil = time.Time{}
 	return nil
 }
 
@@ -234,6 +323,14 @@ func (w *localWaiter) leave(h *holding.Hold) {
 		return
 	}
 	w.left = true
+	if w.ticket != nil && w.ticket.stored {
+		// The next head has no entry yet. After a handoff it can wait for the next one.
+		w.entry.Queue.BusyUntil = time.Time{}
+		if h != nil {
+			w.entry.Queue.BusyUntil = time.Now().Add(holding.HandoffWindow)
+		}
+	}
+	w.returnTicket()
 	if h == nil {
 		w.removeMarker()
 		if w.entry.BecameHead == nil && !w.entry.Dismissed && w.a.lock.resource.Sharing == holding.Counted {

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/advisory"
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/waitline"
@@ -15,7 +16,8 @@ import (
 //
 // All lock types use the same reply format. Renew replies {StatusOK, ttl} or
 // {StatusNotHeld, 0}. Release replies {StatusOK, remaining holds}, {StatusNotHeld, 0} or
-// {StatusPublishFailed, error text}.
+// {StatusPublishFailed, error text}. The release of an exclusive lock adds a third number
+// to {StatusOK, 0} if its notification had subscribers.
 type Driver interface {
 	// Kind returns the name of the lock type for errors, spans and metrics.
 	Kind() string
@@ -105,6 +107,7 @@ type Resource struct {
 type Client struct {
 	*backend.Backend
 	WaitQueues waitline.Queues[*Hold]
+	Advisory   advisory.Tracker
 
 	id     string // the prefix of every owner ID
 	number atomic.Uint64
@@ -116,6 +119,9 @@ func NewClient(b *backend.Backend, id string, first uint64) *Client {
 	c.number.Store(first - 1)
 	return c
 }
+
+// ID returns the client's ID.
+func (c *Client) ID() string { return c.id }
 
 // NewOwner returns an owner with a new ID that does not hold the lock yet. lease is the
 // longest time that its first acquire can leave state in Redis.

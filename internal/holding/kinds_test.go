@@ -11,6 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/fairlock"
+	"github.com/holdfast-go/holdfast/internal/advisory"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/holding"
@@ -62,7 +63,7 @@ func onEachKind(t *testing.T, test func(b *bench)) {
 func (b *bench) lock(kind, id string, servers []*redis.Client) (_ locking.Lock, members []*engine.Lock, engines []*engine.Engine) {
 	for _, rdb := range servers {
 		e := engine.New(engine.Config{
-			Redis: rdb, Program: script.NewProgram(slices.Concat(rlock.Verbs(), fairlock.Verbs())...), ID: id, FirstOwner: 1,
+			Redis: rdb, Program: script.NewProgram(slices.Concat(rlock.Verbs(), fairlock.Verbs(), advisory.Scripts())...), ID: id, FirstOwner: 1,
 			Watchdog: time.Minute, Logger: slog.New(slog.DiscardHandler),
 			Retry: func() backoff.BackOff { return backoff.NewConstantBackOff(10 * time.Millisecond) },
 		})

@@ -16,6 +16,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"go.uber.org/goleak"
 
+	"github.com/holdfast-go/holdfast/internal/advisory"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/holding"
@@ -73,7 +74,7 @@ func newWorld(t *testing.T, watchdog time.Duration) *world {
 
 func (w *world) lock(rdb *redis.Client, id string, watchdog time.Duration) *rlock.Lock {
 	e := engine.New(engine.Config{
-		Redis: rdb, Program: script.NewProgram(rlock.Verbs()...), ID: id, FirstOwner: 1, Watchdog: watchdog,
+		Redis: rdb, Program: script.NewProgram(append(rlock.Verbs(), advisory.Scripts()...)...), ID: id, FirstOwner: 1, Watchdog: watchdog,
 		Retry:  func() backoff.BackOff { return backoff.NewConstantBackOff(10 * time.Millisecond) },
 		Logger: slog.New(slog.DiscardHandler),
 	})

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/advisory"
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
@@ -215,7 +216,12 @@ func (r *release) op() script.Op {
 	case r.hasMinHold && r.remaining == 0:
 		return o.finalOp(o.PublishMode.ReleaseCommand())
 	}
-	return o.Driver.Release(o.Key, o.ID, r.remaining, o.PublishMode.ReleaseCommand())
+	publish := o.PublishMode.ReleaseCommand()
+	op := o.Driver.Release(o.Key, o.ID, r.remaining, publish)
+	if r.remaining == 0 && o.Advisory.Contended(o.Key) {
+		return advisory.Release(op, o.Sharing == Counted, publish)
+	}
+	return op
 }
 
 // send sends the release, which is idempotent, until Redis replies or the deadline
@@ -312,6 +318,10 @@ func (r *release) interpret(reply script.Reply, earlierMayHaveRun func() bool) e
 		return err
 	case v[0] == StatusNotHeld && r.notHeldMeansLost(earlierMayHaveRun):
 		return locking.ErrLost
+	}
+	if len(reply.Values) > 2 {
+		// Other callers are waiting. The client's next acquire must not overtake them.
+		o.Advisory.MarkContended(o.Key)
 	}
 	if r.hasMinHold {
 		o.recordFinalReply(v)

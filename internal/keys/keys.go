@@ -50,6 +50,21 @@ func ReaderLease(name, reader string) string {
 // that permits the keys of a read/write lock also permits this one.
 func WaitingWriters(name string) string { return ReaderLease(name, "holdfast_writer") }
 
+// AdvisoryQueue returns the key of the sorted set that orders the clients waiting for a
+// lock or semaphore. Redisson does not have this key. It starts with the lock's name, so
+// that an ACL that permits a prefix permits it too. The scripts of package advisory derive
+// the same name.
+func AdvisoryQueue(name string) string {
+	if !strings.Contains(name, "{") {
+		name += ":{" + name + "}"
+	}
+	return name + ":holdfast_queue"
+}
+
+// AdvisoryTimeouts returns the key of the sorted set that stores when each entry of
+// AdvisoryQueue expires.
+func AdvisoryTimeouts(name string) string { return AdvisoryQueue(name) + "_timeout" }
+
 // SemaphoreChannel returns the pub/sub channel on which a semaphore's waiters are
 // notified of available permits.
 func SemaphoreChannel(name string) string { return auxiliary("redisson_sc", name) }

@@ -20,8 +20,10 @@ import (
 // A Subscription wakes the head of a queue when the lock may be free.
 type Subscription interface {
 	Wake() <-chan struct{}
+	Payload() string
 	Err() error
 	Close()
+	CloseNow()
 }
 
 // A Successor is a waiter that can receive a local handoff. H is the type of a hold.
@@ -56,9 +58,11 @@ type Queue[H comparable] struct {
 	name       Name
 	head, tail *Waiter[H] // guarded by Queues.mu
 
-	// Only the head accesses Sub and BusyUntil. The next head inherits them.
-	Sub       Subscription // nil until the lock is found busy
-	BusyUntil time.Time    // when to retry without a notification; zero: now
+	// Only the head accesses these four fields. The next head inherits them.
+	Sub        Subscription // nil until the lock is found busy
+	OwnChannel bool         // listen on the client's own channel, not the shared one
+	Events     uint64       // the client's pub/sub events before the last try
+	BusyUntil  time.Time    // when to retry without a notification; zero: now
 
 	// The outcome of the head's last try, guarded by Queues.mu. busyAt is when Redis
 	// replied that the lock was busy, and zero after any other outcome.
@@ -66,6 +70,9 @@ type Queue[H comparable] struct {
 	leaseEnd time.Time // when the holder's lease ends; zero if unknown
 	lastErr  error     // the error, if the last try failed
 }
+
+// Side returns the side in the queue's name.
+func (q *Queue[H]) Side() Side { return q.name.Side }
 
 // A Waiter is one caller in a queue.
 type Waiter[H comparable] struct {
@@ -182,6 +189,16 @@ func (qs *Queues[H]) MarkWaitingSince(w *Waiter[H], since time.Time) {
 	if w.since.IsZero() {
 		w.since = since
 	}
+}
+
+// Waited returns how long ago the caller started to wait, or 0 if it has not.
+func (qs *Queues[H]) Waited(w *Waiter[H]) time.Duration {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	if w.since.IsZero() {
+		return 0
+	}
+	return time.Since(w.since)
 }
 
 // OldestWait returns the earliest time at which a caller in the queue started to wait, or

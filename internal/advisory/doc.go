@@ -1,0 +1,73 @@
+// Package advisory implements the advisory queue, which orders the clients that wait for
+// a plain, fenced or read/write lock or a semaphore. With it, a release causes one
+// attempt instead of one per waiting client, and no waiter starves.
+//
+// # Two modes
+//
+// Like sync.Mutex, a lock has two modes. Without contention, a client sends the lock
+// type's own scripts, and the queue does not exist. A client that has found the lock
+// busy, or whose release had subscribers, remembers for two seconds that the lock is
+// contended (see [Tracker]). It then wraps its acquires and releases in queue.lua:
+//
+//   - An acquire that fails adds an [Entry], ordered by when its call began to wait.
+//   - An acquire yields if it would take capacity that earlier entries need.
+//   - Every operation offers a turn to the first entries for which there is capacity.
+//
+// Only the head of a client's local wait queue has an entry. A turn costs three requests:
+// join, acquire and release.
+//
+// A client that does not know of the queue can take a lock only in the short interval
+// between a release and the head's attempt, and its release then finds the head's
+// subscription. New readers are stopped by the waiting writer's mark. A semaphore has
+// free permits for as long as a large request waits, so every waiting acquire of a
+// semaphore checks for a queue (see [Guard]).
+//
+// # Notifications
+//
+// Every release still publishes on the lock's shared channel, for Redisson and older
+// clients. The head of the queue listens there too, so it learns of releases by any
+// client, and it knows when the holder's lease ends. The other waiters listen on their
+// client's own channel, so a release does not send them a message. They receive "turn"
+// for an offer, and [MessageNext] when they become the head. A new head stays on its own
+// channel for [HeadDelay], because in a fast queue its turn comes sooner than that.
+//
+// # Dead waiters
+//
+// A waiter tries every 600 ms, which renews its entry for 1 s. The head of a fully held
+// lock needs no such polling, and its entry lasts 6 s. An offer cuts any entry's lease to
+// 400 ms, and a reservation (see below) cuts the head's to 1 s. Every operation removes
+// expired entries, so any number of dead or frozen waiters delay the others by about a
+// second in total. A waiter that was removed although it is alive rejoins at its former
+// place. Both keys expire 6 s after their last use.
+//
+// # Reservations
+//
+// While the head is a writer that waits for readers, or a request for more permits than
+// are free, the remaining capacity is reserved for it. That could deadlock: a holder may
+// depend on a read or a permit that is queued behind the head. It cannot be told from a
+// holder that is merely slow, so reservations alternate with pauses in which any request
+// that fits is admitted. The first reservation ends after the head has waited 5 s, each
+// pause lasts a quarter as long as the reservation before it, and each reservation twice
+// as long as the last. The head is served once a reservation outlasts the holds.
+//
+// # Why exclusion does not depend on the queue
+//
+// The queue never grants anything and never writes to a lock's own keys. It only decides
+// whether the lock type's unchanged script runs, and whom to wake. Therefore:
+//
+//   - If the queue is lost, corrupt or forbidden, or a client ignores it, only the order
+//     changes.
+//   - The duplicate of a successful acquire may yield, and reply "busy" to an owner that
+//     holds the lock. The first send is then unconfirmed, so the engine rolls that owner
+//     back, and no caller ever trusts it (invariant 2 in package holding).
+//   - A delayed duplicate may recreate an entry, which then counts as a dead waiter.
+//
+// # Keys and fallback
+//
+// The scripts derive the queue's keys from the lock's key (see keys.AdvisoryQueue) and do
+// not declare them. A proxy therefore routes the operation exactly as it would without
+// the queue, and an ACL or a server that forbids the keys or commands causes an error
+// inside the script. The script catches it, runs the lock type's script alone and reports
+// the failure. The client then waits on the shared channel, and suspends its use of the
+// queue (see [Tracker.Suspend]).
+package advisory
