@@ -228,7 +228,12 @@ func appendDump(b []byte, owner string) []byte {
 	}
 	b = append(b, owner...)
 	b = append(b, 0xC0, 1, 10, 0) // the value 1 as an 8-bit integer; format version 10
-	sum := ^crc64.Update(^uint64(0), crcJones, b)
+	// crc64.Update has a stack frame of 16 KB. A cluster client writes each pipeline on a
+	// new goroutine, which would have to grow its stack for that.
+	var sum uint64
+	for _, c := range b {
+		sum = crcJones[byte(sum)^c] ^ sum>>8
+	}
 	for i := range 8 {
 		b = append(b, byte(sum>>(8*i)))
 	}
