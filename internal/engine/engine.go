@@ -40,6 +40,7 @@ type Engine struct {
 	presence    *presence.Presence
 	created     time.Time // origin of the time grid in alignRenewal
 	usedDrivers atomic.Pointer[[]Driver]
+	sparePools  sparePools
 }
 
 // New returns an Engine. It does not contact Redis.
@@ -53,7 +54,10 @@ func New(c Config) *Engine {
 	if !c.NoClientInfo {
 		b.SetMonitor(p)
 	}
-	return &Engine{Client: client, presence: p, created: time.Now()}
+	return &Engine{
+		Client: client, presence: p, created: time.Now(),
+		sparePools: sparePools{byKey: map[string]*sparePool{}},
+	}
 }
 
 // recordDriver adds d to UsedDrivers unless its lock type is already listed.
