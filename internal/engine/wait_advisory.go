@@ -2,12 +2,12 @@ package engine
 
 import (
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/advisory"
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/holding"
+	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/waitline"
 )
@@ -77,11 +77,7 @@ func (w *localWaiter) sharedChannel() string {
 // ownChannel returns the channel on which the advisory queue notifies this local wait
 // queue.
 func (w *localWaiter) ownChannel() string {
-	channel := w.sharedChannel() + ":" + w.a.ID() + ":turn"
-	if side := w.entry.Queue.Side(); side != "" {
-		channel += "-" + strings.ReplaceAll(string(side), " ", "-")
-	}
-	return channel
+	return keys.TurnChannel(w.a.lock.resource.Key, w.a.ID(), string(w.entry.Queue.Side()))
 }
 
 // splitReply separates the state of the advisory queue from the lock type's reply, and

@@ -47,6 +47,8 @@ type Lock struct {
 	Value *int64
 	// Omitted is the number of holders beyond the first 1,000, which are not read.
 	Omitted int
+	// Queued is the number of entries in the advisory queue.
+	Queued int
 }
 
 // NoLease is the TTL of a lock or permit that never expires.
@@ -169,13 +171,14 @@ func parseLock(name string, reply *redis.Cmd) (Lock, error) {
 	if err != nil {
 		return Lock{}, err
 	}
-	if len(parts) != 7 {
+	if len(parts) != 8 {
 		return Lock{}, fmt.Errorf("unexpected script reply %v", parts)
 	}
 	kind, _ := parts[0].(string)
 	ttl, _ := parts[1].(int64)
 	now, _ := parts[5].(int64)
-	l := Lock{Name: name, Queue: parseQueue(toStrings(parts[3]), toStrings(parts[4]), now)}
+	queued, _ := parts[7].(int64)
+	l := Lock{Name: name, Queued: int(queued), Queue: parseQueue(toStrings(parts[3]), toStrings(parts[4]), now)}
 	holders, ok := parseHolders(toStrings(parts[2]))
 	switch {
 	case kind != "none" && !ok:

@@ -81,6 +81,11 @@ func TestLocksOfEveryKind(t *testing.T) {
 			wantHeld(t, one(t, r, "plain"), inspect.Plain, plain, 2)
 			wait(t, c.RLock("plain"))
 			wantListeners(t, r, "plain", 1)
+			for range 2 {
+				wait(t, user(t, rdb).RLock("plain"))
+			}
+			redistest.Eventually(t, 10*time.Second, "three clients are queued", func() bool { return one(t, r, "plain").Queued == 3 })
+			wantListeners(t, r, "plain", 3)
 
 			multi := c.MultiLock(c.RLock("a"), c.RLock("b"))
 			hold(t, t.Context(), multi)

@@ -6,8 +6,8 @@
 -- KEYS[3]  the queue's deadlines: sorted set of owner -> Unix time in ms
 --
 -- Returns {type of KEYS[1], TTL in ms, {owner, count, ...}, {waiter, ...},
--- {waiter, deadline, ...}, now in ms, number of omitted owners}. The deadlines and now
--- are read only if the queue is not empty.
+-- {waiter, deadline, ...}, now in ms, number of omitted owners, length of the advisory
+-- queue}. The deadlines and now are read only if the fair queue is not empty.
 --
 -- At most 1000 readers of a read/write lock are returned. Any other hash with that many
 -- fields, or with a value too long to be a count, is not a lock and has no owners.
@@ -43,4 +43,7 @@ if #queue > 0 then
   local time = redis.call('TIME')
   now = time[1] * 1000 + math.floor(time[2] / 1000)
 end
-return {kind, redis.call('PTTL', KEYS[1]), owners, queue, deadlines, now, omitted}
+-- The key is derived as in advisory/queue.lua. If it cannot be read, the length is 0.
+local tag = string.find(KEYS[1], '{', 1, true) and '' or ':{' .. KEYS[1] .. '}'
+local queued = tonumber(redis.pcall('ZCARD', KEYS[1] .. tag .. ':holdfast_queue')) or 0
+return {kind, redis.call('PTTL', KEYS[1]), owners, queue, deadlines, now, omitted, queued}

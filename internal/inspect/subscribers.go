@@ -13,7 +13,8 @@ import (
 
 // Subscribers returns the number of subscribers to each lock's release notifications. A
 // client is subscribed while it waits for the lock, and for a few seconds afterward. For
-// a fair lock, each live waiter in the queue also counts.
+// a fair lock, each live waiter in the queue also counts. In an advisory queue only the
+// head is subscribed, so the result is at least the length of that queue.
 func (r *Reader) Subscribers(ctx context.Context, locks ...Lock) ([]int, error) {
 	var channels []string
 	for _, l := range locks {
@@ -35,6 +36,7 @@ func (r *Reader) Subscribers(ctx context.Context, locks ...Lock) ([]int, error) 
 			totals[i] += int(counts[channels[0]])
 			channels = channels[1:]
 		}
+		totals[i] = max(totals[i], l.Queued)
 	}
 	return totals, nil
 }

@@ -65,6 +65,17 @@ func AdvisoryQueue(name string) string {
 // AdvisoryQueue expires.
 func AdvisoryTimeouts(name string) string { return AdvisoryQueue(name) + "_timeout" }
 
+// TurnChannel returns the pub/sub channel on which the advisory queue notifies one
+// client's waiters for one side of a lock. Semaphores use it too: with their own prefix,
+// the CLI would list it as another semaphore.
+func TurnChannel(name, client, side string) string {
+	channel := Channel(name) + ":" + client + ":turn"
+	if side != "" {
+		channel += "-" + strings.ReplaceAll(side, " ", "-")
+	}
+	return channel
+}
+
 // SemaphoreChannel returns the pub/sub channel on which a semaphore's waiters are
 // notified of available permits.
 func SemaphoreChannel(name string) string { return auxiliary("redisson_sc", name) }

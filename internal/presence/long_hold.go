@@ -64,13 +64,16 @@ func (l *longHoldLogger) warnIfContended(h holding.Activity) {
 	}
 }
 
-// queueLength is a script so that a proxy routes it by the lock's key, like the scripts
-// that write the queue.
-var queueLength = redis.NewScript(`return redis.call('LLEN', KEYS[2])`)
+// These are scripts so that a proxy routes them by the lock's key, like the scripts that
+// write the queues.
+var (
+	queueLength    = redis.NewScript(`return redis.call('LLEN', KEYS[2])`)
+	advisoryLength = redis.NewScript(`return redis.call('ZCARD', KEYS[2])`)
+)
 
 // countWaiters estimates the number of waiters. For a fair lock it is the length of the
-// queue. For other locks it is the number of local waiters or of clients subscribed to
-// the lock's channel, whichever is larger.
+// queue. For other locks it is the number of local waiters, of clients subscribed to the
+// lock's channel, or of entries in the advisory queue, whichever is largest.
 func (l *longHoldLogger) countWaiters(h holding.Activity) (n int64, err error) {
 	defer func() {
 		if panicked := recover(); panicked != nil { // a go-redis hook is user code
@@ -97,5 +100,9 @@ func (l *longHoldLogger) countWaiters(h holding.Activity) (n int64, err error) {
 	} else {
 		subscribers, err = l.Redis.PubSubNumSub(ctx, channel).Result()
 	}
-	return max(int64(h.Waiters), subscribers[channel]), err
+	var queued int64
+	if subscribers[channel] > 0 { // the head of a queue is subscribed
+		queued, _ = advisoryLength.Run(ctx, l.Redis, []string{h.Key, keys.AdvisoryQueue(h.Key)}).Int64()
+	}
+	return max(int64(h.Waiters), subscribers[channel], queued), err
 }
