@@ -26,7 +26,8 @@ type Config struct {
 	// counts toward it. The default is 3 seconds.
 	Silence time.Duration
 	// Linger is how long a channel stays subscribed after its last Subscription is
-	// closed. The default is 1 second.
+	// closed. Idle channels are unsubscribed in batches, so it may take twice as long. The
+	// default is 1 second.
 	Linger time.Duration
 	// Logger receives warnings about lost connections and failed server lookups. Of
 	// consecutive failures, only the 1st, 2nd, 4th, 8th and so on are logged. By default,

@@ -19,9 +19,9 @@
 //   - Cleanup. If a process dies or a reply is lost, the lock stays held for at most one
 //     lease.
 //
-// The lock is not fair: the first acquire to reach Redis after a release succeeds. Within
-// one client, waiters try in FIFO order, and they hand the lock off to each other for up
-// to a millisecond.
+// Waiters take turns in approximately FIFO order. Single attempts, polling waiters and
+// Redisson can overtake them, and the callers of one client hand the lock off to each
+// other for up to a millisecond. docs/guarantees.md has the exact bound.
 //
 // Mutual exclusion is not guaranteed if a failover loses the acquisition, if the key is
 // deleted or evicted, or if the server's clock jumps forward. The hold detects such a

@@ -22,15 +22,21 @@
 //
 // # Writer priority
 //
-// A writer that waits for readers leaves a mark in Redis. While any mark exists, each new
-// reader yields for at most 5 seconds. A read that an existing reader depends on is
-// therefore delayed, but never deadlocked. Single attempts, reentrant reads and
-// Redisson's readers ignore the marks.
+// Readers and writers take turns in approximately FIFO order, so new readers wait behind
+// a waiting writer. If the writer is still waiting after 5 seconds, readers are admitted
+// for a short time, and again at doubling intervals. A read that an existing reader
+// depends on is therefore delayed but never deadlocked, and the writer gets the lock
+// however long the reads are. docs/guarantees.md has the bounds.
 //
-// A writer that acquires the lock removes all marks, so readers and writers compete
-// equally after its hold. A writer that gives up removes only its own mark, and notifies
-// the readers if that was the last one. With one shared mark, writers that give up could
-// repeatedly let readers overtake a writer that is still waiting.
+// A writer that waits for readers also leaves a mark in Redis, which sends new readers to
+// the advisory queue. If either of them does not use that queue, the reader yields to the
+// mark for at most 5 seconds. Single attempts, reentrant reads and Redisson's readers
+// ignore both.
+//
+// A writer that acquires the lock removes all marks. A writer that gives up removes only
+// its own mark, and notifies the readers if that was the last one. With one shared mark,
+// writers that give up could repeatedly let readers overtake a writer that is still
+// waiting.
 //
 // # Redis keys
 //
@@ -41,7 +47,7 @@
 //	{prices}:<reader>:rwlock_timeout:1
 //		string whose TTL is the reader's lease
 //	{prices}:holdfast_writer:rwlock_timeout:1
-//		set of waiting writers (the marks); 2-second TTL, refreshed every second
+//		set of waiting writers (the marks); TTL of 1 or 2 seconds, refreshed by them
 //	{prices}:holdfast_scan:rwlock_timeout:1
 //		string that exists briefly, and only with over 100 readers; see "Many readers"
 //	redisson_rwlock:{prices}

@@ -52,8 +52,8 @@ func (l *Lock) Name() string { return l.orInvalid().name }
 // from them. Continue with the read hold's Context, and pass it the ctx from before the
 // write.
 //
-// A call that may wait yields to waiting holdfast writers for at most 5 seconds. A single
-// attempt (a wait of 0) and a reentrant acquire do not yield.
+// A call that may wait yields to waiting holdfast writers; see the package documentation.
+// A single attempt (a wait of 0) and a reentrant acquire do not yield.
 func (l *Lock) ReadLock() locking.Lock { return l.orInvalid().read }
 
 // WriteLock returns the exclusive side of the lock, without contacting Redis. See

@@ -26,7 +26,7 @@
 //
 // Semaphores are not reentrant. Do not wait for permits while holding some, unless there
 // are enough for all callers. The caller may wait for its own permits, and it also waits
-// behind the other callers of its client.
+// behind earlier callers.
 //
 // holdfast measures leases only by the server's clock. Redisson uses the client's clock,
 // so a Java process with a fast clock reclaims permits of a PermitSemaphore too early.

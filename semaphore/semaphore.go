@@ -44,9 +44,9 @@ func (s *Semaphore) Name() string { return s.inner().name }
 // semaphore's size, Acquire waits, because permits may be added.
 //
 // By default, Acquire waits without a time limit and the watchdog renews the hold until
-// Unlock. It supports WithWait, WithLease and WithMaxHold. The callers in one client's
-// wait queue are served in FIFO order, so smaller requests of that client cannot starve a
-// large one.
+// Unlock. It supports WithWait, WithLease and WithMaxHold. Waiters are served in
+// approximately FIFO order, so smaller requests cannot starve a large one. A request that
+// exceeds the semaphore's size blocks nobody.
 //
 // After an error, the caller holds no permits. The errors are:
 //

@@ -2,6 +2,7 @@ package tests
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -26,7 +27,7 @@ func TestNothingFillsTheACLLog(t *testing.T) {
 			if major, minor := server.Version(); major < 7 || major == 7 && minor < 2 {
 				t.Skip("CLIENT SETINFO came with Redis 7.2")
 			}
-			setUser(t, []*redistest.Server{server}, append(documentedACL(t, 1), strings.Fields(test.right)...))
+			setUser(t, []*redistest.Server{server}, slices.Concat(documentedACL(t, 1), documentedACL(t, 9), strings.Fields(test.right)))
 			err := lifeUnderACL(t.Context(), func() redis.UniversalClient {
 				return redistest.NewClient(&redis.Options{Addr: server.Addr(), Username: "locker", Password: "CHANGE-ME", DisableIdentity: test.quiet})
 			})

@@ -1,8 +1,10 @@
 package tests
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"log/slog"
 	"regexp"
 	"slices"
 	"strconv"
@@ -10,6 +12,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
@@ -529,4 +533,46 @@ func TestAnOversizedRequestBlocksNobody(t *testing.T) {
 			})
 		}
 	}
+}
+
+// The documented commands are sufficient for the queue, and each is necessary. Without
+// one, waiters still acquire, and the client eventually logs why they are unordered.
+func TestTheDocumentedACLOfTheAdvisoryQueue(t *testing.T) {
+	t.Parallel()
+	commands := documentedACL(t, 9)
+	for _, missing := range append([]string{"nothing"}, commands...) {
+		redistest.RunVirtual(t, missing, func(t *testing.T) {
+			z := &hazard{T: t, server: redistest.Start(t)}
+			granted := slices.DeleteFunc(slices.Clone(commands), func(c string) bool { return c == missing })
+			setUser(t, []*redistest.Server{z.server}, slices.Concat(documentedACL(t, 1), granted))
+			var warnings queueWarnings
+			open := func() holdfast.Lock {
+				rdb := z.dial(z.server.Addr(), func(o *redis.Options) { o.Username, o.Password = "locker", "CHANGE-ME" })
+				return z.newClient(rdb, holdfast.WithLogger(slog.New(slog.NewTextHandler(&warnings, nil)))).RLock("shop:orders")
+			}
+			holder, waiting := open(), open()
+			for range 5 {
+				h := z.mustLock(holder)
+				w := wait(z.ctx(), waiting)
+				time.Sleep(10 * time.Millisecond)
+				start := time.Now()
+				z.mustUnlock(h)
+				z.acquiresWithin(5*time.Millisecond, start, w)
+				time.Sleep(9 * time.Second)
+			}
+			if got, want := warnings.Load() == 1, missing != "nothing"; got != want {
+				t.Errorf("got %d warnings, want one: %v", warnings.Load(), want)
+			}
+		})
+	}
+}
+
+// queueWarnings counts the log lines about the advisory queue.
+type queueWarnings struct{ atomic.Int64 }
+
+func (w *queueWarnings) Write(line []byte) (int, error) {
+	if bytes.Contains(line, []byte("cannot use the advisory queue")) {
+		w.Add(1)
+	}
+	return len(line), nil
 }

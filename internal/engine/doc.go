@@ -19,7 +19,8 @@
 //     localWaiter. The remaining steps describe the last one, which is the default.
 //  4. acquisition.joinLocalQueue appends the caller to the client's local wait queue for
 //     the lock, and localWaiter.waitUntilHead blocks until it is first. Only the head
-//     contacts Redis, so a release costs one attempt per client, not one per goroutine.
+//     contacts Redis. Under contention, the heads of all clients take turns through the
+//     advisory queue (package advisory), so a release causes only one attempt.
 //  5. acquisition.wait alternates between localWaiter.await and acquisition.try. If the
 //     lock is known to be busy, await sleeps until a local handoff, a pub/sub
 //     notification, the expiry of the holder's lease, or backend.FallbackPollInterval.
@@ -93,7 +94,9 @@
 //	acquisition.go     the strategies and the wait loop
 //	request.go         one attempt
 //	wait_local.go      waiting in the local wait queue; local handoff
+//	wait_advisory.go   waiting in the advisory queue in Redis
 //	wait_fair.go       waiting in the fair queue in Redis
+//	spare_owners.go    subscribing in advance for repeated fair lock waits
 //	wait_condition.go  waiting for a latch
 //	cleanup.go         what a failed call waits for before it returns
 //	readwrite.go       the two sides of a read/write lock

@@ -137,6 +137,12 @@ func (w *world) sent(verb string) (ops []string) {
 			ops = append(ops, strings.Join([]string{words[2], anOwner.FindString(line), "0"}, " "))
 			continue
 		}
+		if words[len(words)-1] == "advisory.queue" { // the wrapped operation comes last
+			if i := slices.Index(words, verb); i >= 0 {
+				ops = append(ops, strings.Join(words[i+2:len(words)-1], " "))
+			}
+			continue
+		}
 		if words[len(words)-1] == verb {
 			ops = append(ops, strings.Join(words[4:len(words)-1], " "))
 			continue

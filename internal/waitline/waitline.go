@@ -2,8 +2,8 @@
 // the same lock. It has no knowledge of Redis or of holds.
 //
 // Only the caller at the head of a queue contacts Redis; the others sleep until they
-// become the head. A release therefore costs each client one request, however many of its
-// callers are waiting.
+// become the head. A release therefore costs each client at most one request, however
+// many of its callers are waiting.
 //
 // While the head sleeps, a holder in the same client may hand the lock off to it without
 // contacting Redis. The head calls EnableHandoff before it sleeps and DisableHandoff when
