@@ -246,6 +246,10 @@ func (s *Sender) errorOf(c *command) error {
 		s.trackingBypassed.Store(true)
 	case !written && s.trackingWorks.Load() && !s.trackingBypassed.Load() && ConnectionLost(err):
 		return unwritten{unsent{err}}
+	case written && c.errIsEarly:
+		// A cluster client retries a pipeline for which it got no connection, and keeps
+		// that error if the reply to the retry is lost.
+		return errReplyLost
 	case s.cluster != nil && (redis.HasErrorPrefix(err, "MOVED") || redis.HasErrorPrefix(err, "ASK")):
 		return fmt.Errorf("%w: %w", errRedirected, err)
 	}

@@ -18,6 +18,7 @@ type command struct {
 	withSource bool // sent as EVAL, because Redis has not cached the program
 	retried    bool // resent after NOSCRIPT
 	isRestore  bool // acquires one lock with RESTORE; see restorer
+	errIsEarly bool // the error was set before the command was written
 	last       writeTracker
 }
 
@@ -91,6 +92,12 @@ func (w *writeTracker) MarshalBinary() ([]byte, error) {
 
 // String returns the argument for hooks that print commands.
 func (w *writeTracker) String() string { return w.value }
+
+// SetErr sets the command's error, and records whether it precedes the write.
+func (c *command) SetErr(err error) {
+	c.errIsEarly = err != nil && !c.last.written.Load()
+	c.Cmd.SetErr(err)
+}
 
 // NoRetry prevents go-redis from resending the command.
 func (*command) NoRetry() bool { return true }

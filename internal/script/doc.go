@@ -39,10 +39,10 @@
 // that one hanging connection does not block other calls.
 //
 // On a cluster, each node has its own pool, and a batch is a pipeline with one EVALSHA
-// per slot, plus the RESTOREs. Any other endpoint may be a sharding proxy, so a batch is a
-// pipeline with one EVALSHA per lock until a probe has found a single server (see layout).
-// An [Atomic] operation whose members may not share a script call fails with [ErrSplit],
-// and the caller retries it in parts.
+// per slot, plus the RESTOREs. Any other endpoint may be a sharding proxy, so a batch is
+// a pipeline with one EVALSHA per lock until a probe has found a single server (see
+// layout). An [Atomic] operation whose members may not share a script call fails with
+// [ErrSplit], and the caller retries it in parts.
 //
 // # Dead connections
 //

@@ -3,6 +3,7 @@ package script
 import (
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"regexp"
@@ -150,6 +151,9 @@ func ConnectionLost(err error) bool {
 // node's reply is lost, so the command may have been executed. It also returns the
 // redirect when it has reached its limit of redirects.
 var errRedirected = errors.New("redirected to another node, with no further reply")
+
+// errReplyLost replaces an error that predates the sending of its command.
+var errReplyLost = fmt.Errorf("the connection was lost before Redis replied: %w", io.ErrUnexpectedEOF)
 
 // containsAny reports whether err's message contains one of texts.
 func containsAny(err error, texts []string) bool {

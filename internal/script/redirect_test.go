@@ -3,13 +3,17 @@ package script
 import (
 	"context"
 	"net"
+	"sync/atomic"
+	"syscall"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/internal/redistest/simnet"
 )
 
 // go-redis follows a redirect, and when the other node's answer is lost then, it may leave the
@@ -61,4 +65,42 @@ func on(cluster *redistest.Cluster, node *redistest.Server, first string) (found
 		}
 	}
 	return found
+}
+
+// go-redis retries a cluster pipeline for which it got no connection. If the replies are
+// then lost, it keeps the first error on all commands but one.
+func TestAFailedDialBeforeALostReplyIsUnknown(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		node := redistest.StartClusterNode(t)
+		link := faultproxy.New(t, node.Addr(), 1)
+		var failedDials atomic.Int32 // the number of dials that are still to fail
+		rdb := redistest.NewClusterClient(&redis.ClusterOptions{
+			Addrs: []string{node.Addr()}, DialerRetries: 1, ReadTimeout: time.Second, ConnMaxIdleTime: time.Second,
+			Dialer: func(ctx context.Context, network, _ string) (net.Conn, error) {
+				if failedDials.Add(-1) >= 0 {
+					return nil, &net.OpError{Op: "dial", Net: network, Err: syscall.ECONNREFUSED}
+				}
+				return simnet.Dial(ctx, network, link.Addr())
+			},
+		})
+		defer rdb.Close()
+		s := newSender(t, rdb)
+		answers(t, s.Start(op(add, "a", ""), op(add, "b", "")))
+
+		time.Sleep(2 * time.Second) // the connections expire
+		failedDials.Store(1)
+		open := make(chan struct{})
+		defer close(open)
+		link.OnNext("EVALSHA", faultproxy.Gate(open))
+		got := answers(t, s.Start(op(add, "a", ""), op(add, "b", "")))
+		for i, key := range []string{"a", "b"} {
+			if n, err := node.Do(t.Context(), "GET", key).Int(); n != 2 {
+				t.Fatalf("%s: got %d, %v, want it to have been executed", key, n, err)
+			}
+			if class := ClassOf(got[i].Err); class != Unknown {
+				t.Errorf("%s: got class %d of %v, want Unknown", key, class, got[i].Err)
+			}
+		}
+	})
 }
