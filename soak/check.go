@@ -87,6 +87,7 @@ func analyse(r round, events []event) *analysis {
 	}
 	a.order()
 	a.handOffs()
+	a.queuedVictims()
 	a.figures.Violations = len(a.found)
 	return a
 }
@@ -122,7 +123,7 @@ func (a *analysis) read() {
 				a.figures.fault(e)
 			}
 		case kindNoise:
-			noise = append(noise, span{e.Call, e.Time + 30*ms})
+			noise = append(noise, noiseOf(e))
 		case kindDeath:
 			a.deaths[e.Worker] = append(a.deaths[e.Worker], e.Time)
 		case kindStop:
@@ -143,6 +144,9 @@ func (a *analysis) read() {
 	a.noise = merged(noise)
 	a.bury()
 }
+
+// noiseOf returns the time that a line of kindNoise excuses.
+func noiseOf(e event) span { return span{e.Call, e.Time + 30*ms} }
 
 func sentKey(e event) string { return fmt.Sprint(e.Worker, e.Verb, e.Owner, e.Count, e.Call) }
 

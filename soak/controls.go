@@ -72,7 +72,7 @@ if after > 0 then`},
 		caught: []string{checkStall},
 	}, {
 		name:   "a subscription that is renewed wakes nobody",
-		edits:  []edit{{"pubsub/replies.go", "	t.everConfirmed = true\n	t.wakeAll()\n", "	t.everConfirmed = true\n"}},
+		edits:  []edit{{"pubsub/replies.go", "	t.everConfirmed = true\n	s.manager.wakeAll(t, \"\")\n", "	t.everConfirmed = true\n"}},
 		round:  round{Load: map[string]int{"hot": 4, "patient": 4}, Gentle: true, Faults: []string{"CLIENT KILL pubsub"}, Pace: 300 * time.Millisecond},
 		caught: []string{checkStall},
 	}, {
@@ -161,6 +161,16 @@ if after > 0 then`},
 		name:   "a latch opens and tells nobody",
 		edits:  []edit{{"latch/count_down.lua", `local published = redis.pcall(ARGV[1] == 'BOTH' and 'PUBLISH' or ARGV[1], ARGV[2], '0')`, `local published`}},
 		round:  round{Load: map[string]int{"latches": 6}, Gentle: true, Faults: []string{}},
+		caught: []string{checkStall},
+	}, {
+		name:   "expired entries stay in the advisory queue",
+		edits:  []edit{{"internal/advisory/queue.lua", `if #expired > 0 then`, `if false then`}},
+		round:  round{Workers: 2, Mortals: 3, Load: queued, Gentle: true, Faults: []string{waitersStopped}, Pace: time.Second, Duration: 12 * time.Second},
+		caught: []string{checkStall},
+	}, {
+		name:   "the advisory queue notifies no waiter",
+		edits:  []edit{{"internal/advisory/queue.lua", `redis.call(publish == 'BOTH' and 'PUBLISH' or publish, channel, message)`, ``}},
+		round:  round{Workers: 4, Load: queued, Gentle: true, Faults: []string{}},
 		caught: []string{checkStall},
 	},
 }

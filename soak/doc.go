@@ -15,15 +15,15 @@
 // The exit status is 0 only if there was no violation and the run did enough work. A
 // short run needs 15,000 acquires and 300 faults, and must catch every mutation. A long
 // run needs 20,000 acquires per minute. Both need every type of fault three times, two
-// failovers, ten slot migrations and ten histories that Porcupine decided. -only turns
-// these minimums off.
+// failovers, ten slot migrations, ten histories that Porcupine decided, and a killed and
+// a stopped waiter of every type in an advisory queue. -only turns these minimums off.
 //
 // # Parts
 //
 //	controller   runs servers and proxies, injects faults, checks and reports
 //	worker       a child process with one client, which records what its goroutines see
 //	link         a worker's connections to one server, through a dedicated proxy
-//	round        new servers, links and up to four workers, with one history
+//	round        new servers, links and up to six workers, with one history
 //	history      JSON lines from all processes, timed by one monotonic clock
 //
 // A round uses a single server, a Sentinel deployment, a six-node cluster or five servers
@@ -53,7 +53,8 @@
 //     round "held").
 //
 // The round "uses" concentrates on scheduled jobs, leaders and transfers, and its only
-// fault is killing workers.
+// fault is killing workers. In the round "queue", six workers contend for one lock of
+// each type that uses the advisory queue, and up to three are killed or stopped at once.
 //
 // # Faults
 //
@@ -119,7 +120,8 @@
 // It first searches for an order in which acquires without a reply were not executed, and
 // then for one in which they were. Among readers, it omits those acquires and the
 // rejections that they explain. It skips fair locks, which order covers, and fenced
-// locks, transfers and minimum hold times, which token, overlap and kept cover.
+// locks, transfers and minimum hold times, which token, overlap and kept cover. It also
+// omits acquires that yielded to another waiter in the advisory queue.
 //
 // For the stall check, a semaphore is free when no permit is held, and a latch when its
 // last task is counted. A reader may wait for both active and waiting writers. In the
@@ -134,6 +136,11 @@
 //	partitioned client that may have acquired a lock   one lease
 //
 // If the subscriber's process was stopped, the 3.7 s count from when it resumes.
+//
+// A dead, stopped or partitioned waiter explains 1.25 s of a stall, but only if the
+// recorded operations show that it may have been in that lock's advisory queue. So does
+// one whose removal from the queue failed. Outside the round "queue", a stopped worker
+// counts as a machine freeze.
 //
 // # Mutations
 //

@@ -120,11 +120,14 @@ func (f *fate) gate(decision func(<-chan struct{}) faultproxy.Decision) (scope, 
 	return scope{worker: worker}, nil
 }
 
-const killed = "worker killed"
+const (
+	stopped = "worker stopped"
+	killed  = "worker killed"
+)
 
 // workerFaults hit a worker's process.
 var workerFaults = []fault{
-	{"worker stopped", tailShort, func(f *fate) (scope, error) {
+	{stopped, tailShort, func(f *fate) (scope, error) {
 		m := f.team.mortal(f.rng)
 		if m == nil {
 			return scope{}, errNobody

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"sync"
 )
 
@@ -61,6 +62,9 @@ type event struct {
 	Answer  []int64 `json:"a,omitempty"`
 	Unknown bool    `json:"u,omitempty"` // it may have been executed, or may still be
 
+	Entry    string `json:"entry,omitempty"` // of an operation on the advisory queue: the waiter's
+	Position int64  `json:"pos,omitempty"`   // of that entry afterwards; 0: not queued; -1: the queue failed
+
 	What  string `json:"what,omitempty"`  // of a fault, ghost, figure
 	Tail  int64  `json:"tail,omitempty"`  // how long after its end a fault still explains a stall
 	Round *round `json:"round,omitempty"` // of the first line
@@ -68,6 +72,11 @@ type event struct {
 
 	nth   int // of an operation: which answer of its command is its own
 	share int // and which part of that, from 1; 0: all of it
+}
+
+// mayHaveAcquired reports whether an operation is an acquire that Redis has not rejected.
+func (e event) mayHaveAcquired() bool {
+	return strings.HasSuffix(e.Verb, ".acquire") && (len(e.Answer) == 0 || e.Answer[0] == 1)
 }
 
 // A recorder appends lines to a history. Each line is one write, so that several

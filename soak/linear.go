@@ -158,9 +158,11 @@ func (a *analysis) linear() {
 	}
 }
 
+// modelled reports whether the model has an operation. An acquire that yielded has no
+// effect, and may reply "busy" in any state.
 func modelled(e event) bool {
 	kind, _, _ := strings.Cut(e.Verb, ".")
-	return (kind == "rlock" || kind == "rwlock") && (e.Unknown || len(e.Answer) > 0 || e.Verb == "rlock.force")
+	return (kind == "rlock" || kind == "rwlock") && !e.yielded() && (e.Unknown || len(e.Answer) > 0 || e.Verb == "rlock.force")
 }
 
 // withoutEmpty leaves out the last releases that found nothing. Undos send many of them,

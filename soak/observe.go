@@ -82,6 +82,8 @@ func (o *observer) answered(ops []event, cmd redis.Cmder, err error) {
 			op.Unknown, op.Err = true, fmt.Sprintf("only %d answers", len(answers))
 		case op.share > 0:
 			op.Answer, op.Err = shareOf(answers[i], op.share)
+		case op.Entry != "" && op.Verb != verbLeave:
+			op.Answer, op.Position, op.Err = queuedAnswer(answers[i])
 		default:
 			op.Answer, op.Err = answer(answers[i])
 		}
@@ -116,6 +118,17 @@ func answer(reply any) (numbers []int64, text string) {
 		}
 	}
 	return numbers, ""
+}
+
+// queuedAnswer reads the reply to an acquire that went through the advisory queue: that
+// of the lock type's script, followed by the position, the length and a retry time.
+func queuedAnswer(reply any) (numbers []int64, position int64, text string) {
+	if list, ok := reply.([]any); ok && len(list) > 3 {
+		position, _ = list[len(list)-3].(int64)
+		reply = list[:len(list)-3]
+	}
+	numbers, text = answer(reply)
+	return numbers, position, text
 }
 
 // shareOf reads one operation's part of the answer to several that are done in one:
@@ -230,10 +243,22 @@ func expand(nth int, verb string, keys, args []string) (ops []event) {
 	return ops
 }
 
+// verbLeave is the verb of an operation that removes an entry from the advisory queue.
+const verbLeave = "advisory.leave"
+
+// operation decodes one operation. One that the advisory queue wraps is recorded under
+// the verb of the inner script.
 func operation(verb string, keys, args []string) event {
 	number := func(i int) int64 { n, _ := strconv.ParseInt(args[i], 10, 64); return n }
 	e := event{Verb: verb}
 	switch {
+	case verb == "advisory.guard" && len(args) > 1:
+		e = operation(args[0], keys, args[1:])
+	case verb == "advisory.queue" && len(args) == 7 && args[0] == "leave":
+		e.Verb, e.Lock, e.Owner, e.Entry = verbLeave, keys[0], args[3], args[3]
+	case verb == "advisory.queue" && len(args) > 7:
+		e = operation(args[5], keys, args[7:])
+		e.Entry = args[3]
 	case verb == "rlock.acquire" && len(args) == 3:
 		e.Lock, e.Lease, e.Owner, e.Count = keys[0], number(0)*ms, args[1], int(number(2))
 	case verb == "rlock.renew" && len(args) == 2:

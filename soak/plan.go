@@ -13,6 +13,7 @@ var (
 	uses   = map[string]int{"tick": 30, "lead": 30, "gift": 2, "fenced": 2, "fan": 1}
 	lossy  = map[string]int{"hot": 4, "cold": 1, "victim": 3, "keep": 2, "fenced": 1, "readers": 3}
 	quorum = map[string]int{"red": 4, "both": 2}
+	queued = map[string]int{"queue": len(queuedLocks)}
 )
 
 // plan is one cycle of rounds: each topology with each class of faults. The longest
@@ -23,6 +24,8 @@ func plan(s settings, cycle int) []round {
 		{Name: "standalone", Topology: "standalone", Workers: 3, Mortals: 1, Load: mixed, Duration: 30 * time.Second, Pace: 350 * time.Millisecond},
 		{Name: "sentinel", Topology: "sentinel", Workers: 3, Mortals: 1, Load: mixed, Duration: 28 * time.Second, Pace: 300 * time.Millisecond},
 		{Name: "cluster", Topology: "cluster", Workers: 3, Mortals: 1, Load: mixed, Duration: 24 * time.Second, Pace: 450 * time.Millisecond},
+		{Name: "queue", Topology: []string{"standalone", "cluster"}[cycle%2], Gentle: true, Workers: 2, Mortals: 4, Load: queued,
+			Duration: 24 * time.Second, Pace: 1800 * time.Millisecond},
 		{Name: "quorum", Topology: "quorum", Workers: 3, Mortals: 1, Load: quorum, Duration: 24 * time.Second, Pace: 400 * time.Millisecond},
 		{Name: "uses", Topology: "standalone", Gentle: true, Workers: 2, Mortals: 2, Load: uses, Faults: []string{killed}, Duration: 16 * time.Second, Pace: 400 * time.Millisecond},
 		{Name: "lossy-sentinel", Topology: "sentinel", Lossy: true, Gentle: true, Workers: 3, Load: lossy, Duration: 16 * time.Second, Pace: 700 * time.Millisecond},
@@ -69,6 +72,12 @@ func (r *report) floors(s settings) {
 		floor("faults of the kind "+what, f.Faults[what], leastOften)
 	}
 	floor("failovers", f.Faults["Sentinel failover"]+f.Faults["cluster failover"]+f.Faults["master killed"]+f.Faults["cluster master killed"], 2)
+	for _, verb := range sortedKeys(waiterTypes) {
+		what := waiterTypes[verb]
+		floor("killed waiters in a queue of the type "+what, f.QueuedKilled[what], 1)
+		floor("stopped waiters in a queue of the type "+what, f.QueuedStopped[what], 1)
+	}
+	floor("waiters of one queue killed or stopped together", f.QueuedTogether, 2)
 	floor("slot moves", f.Faults["slot move"], 10)
 	floor("histories that porcupine decided", f.Histories-f.Undecided, 10)
 }
@@ -76,7 +85,7 @@ func (r *report) floors(s settings) {
 // everyKind are the names of all faults.
 func everyKind() (kinds []string) {
 	for _, deck := range [][]fault{
-		linkFaults, workerFaults, serverFaults, sentinelFaults, clusterFaults, quorumFaults, lossyServerFaults, lossySentinelFaults, lossyClusterFaults,
+		linkFaults, workerFaults, waiterFaults, serverFaults, sentinelFaults, clusterFaults, quorumFaults, lossyServerFaults, lossySentinelFaults, lossyClusterFaults,
 	} {
 		for _, f := range deck {
 			kinds = append(kinds, f.name)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -44,19 +45,29 @@ type figures struct {
 	SlowestScript    time.Duration  `json:"slowest_script"`
 	HeapMax          int64          `json:"heap_max"`
 	Held             int64          `json:"held_at_once"`
-	Acquire          sample         `json:"acquire"`    // from the call of Lock to its return
-	HandOff          sample         `json:"hand_off"`   // from Unlock to the return of the next Lock
-	HandOvers        int            `json:"hand_overs"` // of the hot locks, within a client
-	Ticks            int            `json:"ticks"`      // in which a job was run
-	Leaders          int            `json:"leaders"`    // one after the other
-	Together         int            `json:"together"`   // read at once, at most
-	Write            sample         `json:"write"`      // as Acquire, of those who write among readers
-	Seats            int            `json:"seats"`      // permits of a semaphore at once, at most
-	Latches          int            `json:"latches"`    // that were opened
+	Acquire          sample         `json:"acquire"`         // from the call of Lock to its return
+	HandOff          sample         `json:"hand_off"`        // from Unlock to the return of the next Lock
+	HandOvers        int            `json:"hand_overs"`      // of the hot locks, within a client
+	Ticks            int            `json:"ticks"`           // in which a job was run
+	Leaders          int            `json:"leaders"`         // one after the other
+	Together         int            `json:"together"`        // read at once, at most
+	Write            sample         `json:"write"`           // as Acquire, of those who write among readers
+	Seats            int            `json:"seats"`           // permits of a semaphore at once, at most
+	Latches          int            `json:"latches"`         // that were opened
+	Yields           int            `json:"yields"`          // acquires that may have yielded to a queued waiter
+	QueuedKilled     map[string]int `json:"queued_killed"`   // waiters in an advisory queue, by type
+	QueuedStopped    map[string]int `json:"queued_stopped"`  // likewise
+	QueuedTogether   int            `json:"queued_together"` // the most that one fault hit in one queue
+}
+
+func noFigures() figures {
+	return figures{Faults: map[string]int{}, QueuedKilled: map[string]int{}, QueuedStopped: map[string]int{}}
 }
 
 func newFigures(r round) figures {
-	return figures{Rounds: 1, Seconds: r.Duration.Seconds(), Faults: map[string]int{}}
+	f := noFigures()
+	f.Rounds, f.Seconds = 1, r.Duration.Seconds()
+	return f
 }
 
 func (f *figures) got(e event) {
@@ -119,9 +130,7 @@ func (f *figures) plus(o figures) {
 	f.Failed += o.Failed
 	f.Forced += o.Forced
 	f.AllFaults += o.AllFaults
-	for what, n := range o.Faults {
-		f.Faults[what] += n
-	}
+	addCounts(f.Faults, o.Faults)
 	f.Violations += o.Violations
 	f.Lost += o.Lost
 	f.SignalMax = max(f.SignalMax, o.SignalMax)
@@ -152,6 +161,25 @@ func (f *figures) plus(o figures) {
 	f.Write.plus(o.Write)
 	f.Seats = max(f.Seats, o.Seats)
 	f.Latches += o.Latches
+	f.Yields += o.Yields
+	addCounts(f.QueuedKilled, o.QueuedKilled)
+	addCounts(f.QueuedStopped, o.QueuedStopped)
+	f.QueuedTogether = max(f.QueuedTogether, o.QueuedTogether)
+}
+
+func addCounts(sum, counts map[string]int) {
+	for what, n := range counts {
+		sum[what] += n
+	}
+}
+
+// listCounts formats counts as "3 plain, 1 read".
+func listCounts(counts map[string]int) string {
+	var items []string
+	for _, what := range sortedKeys(counts) {
+		items = append(items, fmt.Sprint(counts[what], " ", what))
+	}
+	return cmp.Or(strings.Join(items, ", "), "0")
 }
 
 // A sample counts durations in classes that grow by a tenth.
@@ -238,8 +266,7 @@ type report struct {
 }
 
 func newReport(seed uint64) *report {
-	empty := func() figures { return figures{Faults: map[string]int{}} }
-	return &report{Seed: seed, Commit: commit(), Redis: redisVersion(), Started: time.Now(), Total: empty(), Safe: empty(), Lossy: empty()}
+	return &report{Seed: seed, Commit: commit(), Redis: redisVersion(), Started: time.Now(), Total: noFigures(), Safe: noFigures(), Lossy: noFigures()}
 }
 
 func (r *report) add(a *analysis) {
@@ -279,6 +306,10 @@ func (r *report) table(w io.Writer) {
 	row("at once among readers, at most", "%d", f.Together)
 	row("a writer among readers waited", "%v", f.Write)
 	row("permits at once, latches opened", "%d of %d, %d", f.Seats, seatsOfEach, f.Latches)
+	row("acquires that yielded", "%d", f.Yields)
+	row("queued waiters killed", "%s", listCounts(f.QueuedKilled))
+	row("queued waiters stopped", "%s", listCounts(f.QueuedStopped))
+	row("in one queue at once, at most", "%d", f.QueuedTogether)
 	row("longest stall, explained", "%v", short(r.Safe.StallMax))
 	row("fair lock: inversions", "%d", f.Inversions)
 	row("ghosts", "%d", f.Ghosts)

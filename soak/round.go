@@ -217,6 +217,9 @@ func (r *runner) schedules() map[string][]fault {
 	if r.Topology == "sentinel" && !r.Lossy { // a failover takes long, the others need not wait for it
 		decks["failover"], decks["server"] = sentinelFaults[:1], sentinelFaults[1:]
 	}
+	if r.Load["queue"] > 0 {
+		decks = map[string][]fault{"waiters": waiterFaults}
+	}
 	if r.Mortals == 0 {
 		decks["worker"] = nil
 	}

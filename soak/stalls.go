@@ -13,18 +13,20 @@ const tolerated = 200 * ms
 
 // stalls finds moments in which a lock was free, somebody waited for it by messages,
 // and nothing that was inflicted on the lock, on the waiter's link or on everybody
-// explains why the waiter did not have it.
+// explains why the waiter did not have it. An unresponsive waiter in the lock's advisory
+// queue explains a bounded delay.
 func (a *analysis) stalls() {
 	everybody, ofLock, ofWorker := a.explanations()
-	waits := a.waits()
+	waits, noise := a.waits(), a.machineNoise()
 	for _, s := range slices.SortedFunc(maps.Keys(waits), func(x, y side) int { return cmp.Compare(x.lock, y.lock) }) {
 		lock, taken := s.lock, merged(a.taken(s, waits))
+		absent := a.absences(lock, ofWorker)
 		for worker, calls := range waits[s] {
 			excuses := merged(slices.Concat(everybody, ofLock[lock], ofWorker[worker]))
 			for _, call := range calls {
 				for _, free := range minus(call, taken) {
 					a.figures.stall(time.Duration(free.to - free.from))
-					for _, bad := range minus(free, excuses) {
+					for _, bad := range unexplained(free, excuses, absent, noise) {
 						if bad.to-bad.from > tolerated {
 							a.blame(checkStall, lock, bad.from, "free for %v with %s waiting, %v of it unexplained",
 								time.Duration(free.to-free.from), worker, time.Duration(bad.to-bad.from))
@@ -36,11 +38,21 @@ func (a *analysis) stalls() {
 	}
 }
 
+// unexplained returns what is left of a stall without the faults' excuses, the delays
+// that absent waiters cause, and the machine's noise.
+func unexplained(free span, excuses, absent, noise []span) (left []span) {
+	for _, stall := range minus(free, excuses) {
+		for _, rest := range minus(stall, delays(stall, absent, noise)) {
+			left = append(left, minus(rest, noise)...)
+		}
+	}
+	return left
+}
+
 // explanations are the times in which a fault excuses a stall: of everybody, of one
 // lock, of one worker's links.
 func (a *analysis) explanations() (everybody []span, ofLock, ofWorker map[string][]span) {
 	ofLock, ofWorker = map[string][]span{}, map[string][]span{}
-	everybody = append(everybody, a.noise...)
 	for _, f := range a.faults {
 		s := span{f.Call, f.Time + f.Tail}
 		switch {
@@ -58,7 +70,7 @@ func (a *analysis) explanations() (everybody []span, ofLock, ofWorker map[string
 		}
 	}
 	for _, stop := range a.faults { // what lies in a process's buffers is news to it when it goes on, and silence begins then
-		if stop.What != "worker stopped" {
+		if stop.What != stopped {
 			continue
 		}
 		for _, f := range a.faults {
@@ -142,13 +154,14 @@ func (a *analysis) taken(s side, waits map[side]map[string][]span) (taken []span
 		for _, calls := range waits[side{lock: s.lock}] {
 			taken = append(taken, calls...)
 		}
+		taken = append(taken, a.queuedWriters(s.lock)...)
 		for _, deaths := range a.deaths {
 			for _, death := range deaths {
 				taken = append(taken, span{death, death + int64(writerMark) + 50*ms})
 			}
 		}
 	}
-	return append(taken, a.orphans(s)...)
+	return slices.Concat(taken, a.orphans(s), a.frozenGrants(s))
 }
 
 // expiry is when a lease that may still run is over for certain.
@@ -173,7 +186,7 @@ func (a *analysis) orphans(s side) (taken []span) {
 		known[t.Owner] = true
 	}
 	for _, op := range a.ops[s.lock] {
-		if !strings.HasSuffix(op.Verb, ".acquire") || s.reads && op.Reads || known[op.Owner] || len(op.Answer) > 0 && op.Answer[0] != 1 {
+		if !op.mayHaveAcquired() || s.reads && op.Reads || known[op.Owner] {
 			continue
 		}
 		for _, death := range a.deaths[op.Worker] {

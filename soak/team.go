@@ -175,9 +175,14 @@ func (t *team) any(rng *rand.Rand) string {
 	return living[rng.IntN(len(living))].name
 }
 
+// mortals returns the living workers that may be killed.
+func (t *team) mortals() []*member {
+	return slices.DeleteFunc(t.living(), func(m *member) bool { return !m.config.Mortal })
+}
+
 // mortal draws a worker that may be killed; nil if there is none.
 func (t *team) mortal(rng *rand.Rand) *member {
-	mortals := slices.DeleteFunc(t.living(), func(m *member) bool { return !m.config.Mortal })
+	mortals := t.mortals()
 	if len(mortals) == 0 {
 		return nil
 	}

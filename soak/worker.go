@@ -248,7 +248,7 @@ func (w *worker) sweep() {
 			_ = hold.Unlock(context.Background())
 		}
 	}
-	if w.config.Load["seats"] > 0 {
+	if w.config.Load["seats"] > 0 || w.config.Load["queue"] > 0 {
 		w.sweepSeats()
 	}
 }

@@ -42,6 +42,7 @@ var workloads = []workload{
 	{"seats", seats},
 	{"latches", latches},
 	{"free", free},
+	{"queue", queue},
 }
 
 // ownLease is the lease of holds that have one of their own.

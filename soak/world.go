@@ -245,9 +245,9 @@ func (w *world) left() (left []string, err error) {
 }
 
 // stays tells whether a key may: a semaphore's number of permits, a latch that was set by a call without an answer, and what later copies
-// of a call find.
+// of a call find. A semaphore's advisory queue may not.
 func stays(key string) bool {
-	return slices.ContainsFunc([]string{"seats:", "latch:", "holdfast_works:", "holdfast_opened:", "holdfast_done:"}, func(prefix string) bool {
+	return !strings.Contains(key, ":holdfast_queue") && slices.ContainsFunc([]string{"seats:", "latch:", "holdfast_works:", "holdfast_opened:", "holdfast_done:"}, func(prefix string) bool {
 		return strings.HasPrefix(key, prefix)
 	})
 }
