@@ -169,7 +169,10 @@ type Subscription struct {
 	manager *Manager
 	topic   *topic
 	wake    chan struct{}
-	payload string // of the latest wake-up; guarded by Manager.mu
+
+	// Guarded by Manager.mu; see Payload.
+	payload string
+	unread  bool
 }
 
 // Subscribe subscribes to a channel in the background. It neither blocks nor fails. The
@@ -239,7 +242,7 @@ func (m *Manager) join(channel string, wake chan struct{}, since uint64) *Subscr
 		// The confirmation, refusal or Close has already happened, so it will not wake
 		// this Subscription. A message may also have arrived between the caller's last
 		// check and this call.
-		s.signal()
+		s.signal("")
 	}
 	return s
 }
@@ -284,15 +287,21 @@ func (m *Manager) wakeRouter() {
 // and when the Manager is closed. At most one wake-up is pending at a time.
 func (s *Subscription) Wake() <-chan struct{} { return s.wake }
 
-// Payload returns the message that caused the latest wake-up, or "" if that had another
-// cause.
+// Payload returns the message that caused the wake-ups since the previous call. It
+// returns "" if any of them had another cause or another message.
 func (s *Subscription) Payload() string {
 	s.manager.mu.Lock()
 	defer s.manager.mu.Unlock()
+	s.unread = false
 	return s.payload
 }
 
-func (s *Subscription) signal() {
+// signal wakes the Subscription. Manager.mu must be held.
+func (s *Subscription) signal(payload string) {
+	if s.unread && payload != s.payload {
+		payload = ""
+	}
+	s.payload, s.unread = payload, true
 	select {
 	case s.wake <- struct{}{}:
 	default: // a wake-up is already pending, and one check covers both
@@ -365,8 +374,7 @@ func (s *Subscription) close(linger bool) {
 func (m *Manager) wakeAll(t *topic, payload string) {
 	t.lastEvent = m.events.Add(1)
 	for s := range t.subs {
-		s.payload = payload
-		s.signal()
+		s.signal(payload)
 	}
 }
 

@@ -89,7 +89,7 @@ func (f *fakes) publish(channel string) {
 	for _, n := range f.nodes {
 		for w := range n.wires {
 			if w.channels[channel] {
-				w.reply(&redis.Message{Channel: channel})
+				w.reply(&redis.Message{Channel: channel, Payload: "0"})
 			}
 		}
 	}

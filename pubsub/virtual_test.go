@@ -115,6 +115,20 @@ func TestSubscribeSinceWakesOnlyIfAMessageWasMissed(t *testing.T) {
 	})
 }
 
+func TestPayloadDoesNotHideAnEarlierEvent(t *testing.T) {
+	inBubble(t, func(t *testing.T, f *fakes, m *Manager) {
+		s := m.Subscribe("a")
+		for _, want := range []bool{false, true} { // first with the confirmation, then alone
+			time.Sleep(10 * time.Millisecond)
+			f.publish("a")
+			time.Sleep(10 * time.Millisecond)
+			if got := s.Payload(); (got != "") != want {
+				t.Errorf("got payload %q, want one: %v", got, want)
+			}
+		}
+	})
+}
+
 func TestCloseNowUnsubscribesWithoutLingering(t *testing.T) {
 	inBubble(t, func(t *testing.T, f *fakes, m *Manager) {
 		lingering, dropped := m.Subscribe("a"), m.Subscribe("b")

@@ -193,6 +193,32 @@ func TestContentionCostsFewRequestsAndGivesEvenShares(t *testing.T) {
 	})
 }
 
+// A client's next caller often takes the turn that was just offered to another client,
+// which is then told that it is next. It must still act on the offer, because it gets no
+// second one.
+func TestABusyLockWithSeveralCallersPerClientIsNeverIdle(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		var counters []*atomic.Int64
+		for range 4 {
+			l := z.direct().RLock("orders")
+			for range 8 {
+				turns, _ := z.loop(l.Lock, time.Millisecond)
+				counters = append(counters, turns)
+			}
+		}
+		time.Sleep(150 * time.Millisecond)
+		var total int64
+		for _, turns := range counters {
+			total += turns.Load()
+		}
+		if total < 90 { // a turn takes 1 ms and two round trips
+			t.Errorf("got %d turns in 150 ms, want at least 90", total)
+		}
+	})
+}
+
 // Clients with different numbers of callers: the order is that of the calls.
 func TestContendingCallersOfOneClientAreNotTreatedAsOne(t *testing.T) {
 	t.Parallel()
