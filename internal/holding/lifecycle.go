@@ -121,27 +121,32 @@ func (l *Lifecycle) Done(mu *sync.Mutex) <-chan struct{} {
 // parent with added values.
 func (l *Lifecycle) Context(mu *sync.Mutex, parent, ctx context.Context) context.Context {
 	ctx, cancel := context.WithCancelCause(ctx)
-	var c *holdContext
-	mu.Lock()
-	cause := l.Err
-	switch {
-	case cause != nil:
-	case l.cancelFirst == nil:
-		l.cancelFirst = cancel
-	default:
-		if l.contexts == nil {
-			l.contexts = map[*holdContext]struct{}{}
-		}
-		c = &holdContext{cancel: cancel}
-		l.contexts[c] = struct{}{}
-	}
-	mu.Unlock()
+	c, cause := l.register(mu, cancel)
 	if cause != nil {
 		cancel(cause)
 	} else if c != nil && parent.Done() != nil {
 		l.forgetOnParentDone(mu, parent, c)
 	}
 	return ctx
+}
+
+// register arranges for cancel to be called when the hold ends, or returns why it has
+// already ended. c is the new entry in l.contexts, if one was needed.
+func (l *Lifecycle) register(mu *sync.Mutex, cancel context.CancelCauseFunc) (c *holdContext, cause error) {
+	mu.Lock()
+	defer mu.Unlock()
+	switch {
+	case l.Err != nil:
+		return nil, l.Err
+	case l.cancelFirst == nil:
+		l.cancelFirst = cancel
+		return nil, nil
+	case l.contexts == nil:
+		l.contexts = map[*holdContext]struct{}{}
+	}
+	c = &holdContext{cancel: cancel}
+	l.contexts[c] = struct{}{}
+	return c, nil
 }
 
 // forgetOnParentDone unregisters c when its parent is done. Otherwise a long hold would
