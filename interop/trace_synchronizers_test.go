@@ -56,7 +56,10 @@ func tracePermits(tr *trace, do deeds) {
 	tr.deed("acquire 2", func() { back = do("acquire", 2) })
 	tr.deed("single try for 2, taken", func() { do("tryAcquire", 2) })
 	var came <-chan func()
-	tr.deed("wait for 2", func() { came = tr.waits(companion("redisson_sc", tr.name), func() func() { return do("acquire", 2) }) })
+	tr.deed("wait for 2", func() {
+		came = tr.waits(companion("redisson_sc", tr.name), func() func() { return do("acquire", 2) })
+		tr.awaitEntry()
+	})
 	tr.deed("give 2 back, granted", func() { back(); back = <-came })
 	tr.deed("give 2 back", func() { back() })
 	tr.deed("add 1", func() { do("add", 1) })

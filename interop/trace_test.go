@@ -91,7 +91,7 @@ func (tr *trace) exclusive() {
 	tr.deed("release, still held", func() { one.unlock() })
 	tr.deed("single try, taken", func() { two.wantTry(false) })
 	var came <-chan answer
-	tr.deed("wait", func() { came = three.begin("lock", 0, 0); tr.awaitWaiter(tr.spec) })
+	tr.deed("wait", func() { came = three.begin("lock", 0, 0); tr.awaitWaiter(tr.spec); tr.awaitEntry() })
 	tr.deed("release, granted to the waiter", func() {
 		one.unlock()
 		if got := tr.soon(came, 20*time.Second); got.err != nil {
@@ -116,7 +116,7 @@ func (tr *trace) readAndWrite() {
 	tr.deed("end a read, still held", func() { one.unlock() })
 	tr.deed("end it, another one reads", func() { one.unlock() })
 	var came <-chan answer
-	tr.deed("wait to write", func() { came = writer.begin("lock", 0, 0); tr.awaitWaiter(tr.spec) })
+	tr.deed("wait to write", func() { came = writer.begin("lock", 0, 0); tr.awaitWaiter(tr.spec); tr.awaitEntry() })
 	tr.deed("end the last read, granted", func() {
 		two.unlock()
 		if got := tr.soon(came, 20*time.Second); got.err != nil {
@@ -133,6 +133,14 @@ func (tr *trace) readAndWrite() {
 	tr.deed("force the write lock", func() { writer.force() })
 	tr.renewal("renewal of a read, 1500 ms", "read", 2)
 	tr.renewal("renewal of a write, 1500 ms", "write", 1)
+}
+
+// awaitEntry returns once a waiter that uses the advisory queue has joined it.
+func (tr *trace) awaitEntry() {
+	tr.Helper()
+	if tr.side == "Go" && tr.kind.java != "fair" {
+		tr.site.awaitQueued(tr, tr.name, 1)
+	}
 }
 
 // client is a new one: Redisson's watchdog goes round every ten seconds, from its first
@@ -198,6 +206,7 @@ var (
 	quoted    = regexp.MustCompile(`"((?:[^"\\]|\\.)*)"`)
 	ownerText = regexp.MustCompile(`[0-9a-f]{8}-[0-9a-f-]{27}:[0-9]+|\b[0-9a-f]{32}\b`)
 	latchText = regexp.MustCompile(`(redisson_unlock_latch:\S*:)[0-9a-f]{32}`)
+	entryText = regexp.MustCompile(`[0-9a-f]{8}-[0-9a-f-]{27}:turn`)
 	momentTxt = regexp.MustCompile(`\b[0-9]{13}\b`)
 	roundText = regexp.MustCompile(`(SET holdfast_opened:\S+) [0-9]+`)
 	leaseText = regexp.MustCompile(`(PEXPIRE \S+) ([0-9]+)$`)
@@ -225,8 +234,9 @@ func (tr *trace) asks(effect string) bool {
 	return words[0] == "PEXPIRE" && strings.HasPrefix(words[1], "holdfast_done:")
 }
 
-// traceLeases are those that a scene asks for, in ms. Any other is what is left of one.
-var traceLeases = strings.Fields("1500 2000 30000 40000")
+// traceLeases are those that a scene asks for and those of the advisory queue, in ms. Any
+// other is what is left of one.
+var traceLeases = strings.Fields("1000 1500 2000 6000 30000 40000")
 
 // effects are the commands since the last time that change or tell something.
 func (tr *trace) effects() []string {
@@ -263,6 +273,9 @@ func (tr *trace) effect(line string) string {
 	if words[0] == "SET" && len(words) > 3 {
 		words[3] = strings.ToUpper(words[3])
 	}
+	if words[0] == "ZADD" && strings.HasSuffix(words[1], ":holdfast_queue") {
+		words[2] = "<arrival>"
+	}
 	for i, word := range words {
 		if id, err := strconv.Unquote(`"` + word + `"`); err == nil && len(id) == 16 && strings.HasPrefix(words[0], "Z") && i > 1 {
 			words[i] = hex.EncodeToString([]byte(id)) // of a permit
@@ -270,6 +283,7 @@ func (tr *trace) effect(line string) string {
 	}
 	text := strings.ReplaceAll(strings.ReplaceAll(strings.Join(words, " "), tr.other, "orders"), tr.name, "orders")
 	text = latchText.ReplaceAllString(text, "${1}<request>")
+	text = entryText.ReplaceAllString(text, "<client>:turn")
 	text = ownerText.ReplaceAllStringFunc(text, func(owner string) string {
 		if !slices.Contains(tr.names, owner) {
 			tr.names = append(tr.names, owner)
