@@ -40,6 +40,7 @@ var format1 = []scenario{
 	{"several locks", severalLocks},
 	{"force-unlock", forceUnlock},
 	{"a killed holder", killedHolder},
+	{"contention", func(s *scene) { contention(s, "plain", 1) }},
 }
 
 // format2 covers the types that were added later.
@@ -50,6 +51,8 @@ var format2 = []scenario{
 	{"a semaphore", func(s *scene) { permits(s, "semaphore") }},
 	{"permits with ids", func(s *scene) { permits(s, "permits") }},
 	{"a latch", countDown},
+	{"contending writers", func(s *scene) { contention(s, "write", 1) }},
+	{"contention for permits", func(s *scene) { contention(s, "semaphore", 2) }},
 }
 
 func TestMain(m *testing.M) {
@@ -207,6 +210,39 @@ func countDown(s *scene) {
 	s.b.does("3 lock countdown "+s.name, "done")
 	s.a.does("4 lock countdown "+s.name, "done")
 	s.b.hears("2", "done")
+}
+
+// contention has one client of a's version contend with three of b's, until each has had
+// enough turns. Only the current version uses the advisory queue.
+func contention(s *scene, kind string, maxHolders int) {
+	const enough = 20
+	workers := []*worker{s.a, s.b, start(s.T, s.b.process.Path, s.server.Addr()), start(s.T, s.b.process.Path, s.server.Addr())}
+	for i, w := range workers {
+		w.tell(fmt.Sprintf("%d contend %s %s", i, kind, s.name))
+	}
+	turns := make([]int, len(workers))
+	allHave := func(n int) func() bool {
+		return func() bool {
+			for i, w := range workers {
+				if w.said(fmt.Sprint(i), "failed") {
+					s.Fatalf("worker %d: got an error, want none", i)
+				}
+				turns[i], _ = s.server.Do(s.Context(), "HGET", s.name+":turns", i).Int()
+			}
+			return slices.Min(turns) >= n
+		}
+	}
+	// Turns that a worker takes before the others have started do not count.
+	redistest.Eventually(s.T, redistest.HangTimeout, "every worker has had a turn", allHave(1))
+	if err := s.server.Do(s.Context(), "DEL", s.name+":turns").Err(); err != nil {
+		s.Fatal(err)
+	}
+	defer func() { s.Logf("turns of a and of each b: %v", turns) }()
+	redistest.Eventually(s.T, redistest.HangTimeout, "every worker has had its turns", allHave(enough))
+	together, err := s.server.Do(s.Context(), "SMEMBERS", s.name+":together").Int64Slice()
+	if err != nil || slices.Max(together) > int64(maxHolders) {
+		s.Errorf("concurrent holders: got %v, %v, want at most %d", together, err, maxHolders)
+	}
 }
 
 // eventually waits until a question has an answer that is not nothing.

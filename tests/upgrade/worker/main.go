@@ -6,6 +6,7 @@
 //	<id> lock|try <kind> <name>...    held, or the error; later "ended", when the hold has. done, where there is nothing to hold
 //	<id> unlock                       unlocked, or the error
 //	<id> force <kind> <name>...       freed, or free
+//	<id> contend <kind> <name>        failed, after an error; see contend
 //
 // Acquiring a fenced lock also prints "token <fencing token>".
 package main
@@ -13,6 +14,7 @@ package main
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -25,12 +27,13 @@ import (
 )
 
 func main() {
-	client, err := holdfast.New(redis.NewClient(&redis.Options{Addr: os.Args[1]}), holdfast.WithWatchdogTimeout(3*time.Second))
+	rdb := redis.NewClient(&redis.Options{Addr: os.Args[1]})
+	client, err := holdfast.New(rdb, holdfast.WithWatchdogTimeout(3*time.Second))
 	if err != nil {
 		fmt.Println("0", err)
 		os.Exit(1)
 	}
-	w := &worker{client: client, holds: map[string]holdfast.Hold{}}
+	w := &worker{rdb: rdb, client: client, holds: map[string]holdfast.Hold{}}
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		words := strings.Fields(lines.Text())
 		go w.do(words[0], words[1], words[2:]) // ends with the process at the latest
@@ -38,6 +41,7 @@ func main() {
 }
 
 type worker struct {
+	rdb    *redis.Client
 	client *holdfast.Client
 	mu     sync.Mutex
 	holds  map[string]holdfast.Hold
@@ -67,6 +71,31 @@ func (w *worker) acquire(ctx context.Context, kind string, names []string, opts 
 	return w.lock(kind, names).Lock(ctx, opts...)
 }
 
+// contend acquires a lock repeatedly, until an error occurs. It counts its turns under id
+// in the hash "<name>:turns". The set "<name>:together" collects how many holders were
+// inside at the same time.
+func (w *worker) contend(ctx context.Context, id, kind, name string) error {
+	for {
+		h, err := w.acquire(ctx, kind, []string{name}, nil)
+		if err != nil {
+			return err
+		}
+		inside, err := w.rdb.Incr(ctx, name+":inside").Result()
+		if err != nil {
+			return err
+		}
+		time.Sleep(time.Millisecond)
+		_, err = w.rdb.Pipelined(ctx, func(p redis.Pipeliner) error {
+			p.SAdd(ctx, name+":together", inside)
+			p.HIncrBy(ctx, name+":turns", id, 1)
+			return p.Decr(ctx, name+":inside").Err()
+		})
+		if err := errors.Join(err, h.Unlock(ctx)); err != nil {
+			return err
+		}
+	}
+}
+
 func (w *worker) do(id, verb string, args []string) {
 	ctx := context.Background()
 	switch verb {
@@ -82,6 +111,9 @@ func (w *worker) do(id, verb string, args []string) {
 	case "force":
 		freed, err := w.lock(args[0], args[1:]).ForceUnlock(ctx)
 		fmt.Println(id, map[bool]string{true: "freed", false: "free"}[freed], err)
+	case "contend":
+		fmt.Fprintln(os.Stderr, id, w.contend(ctx, id, args[0], args[1]))
+		fmt.Println(id, "failed")
 	default:
 		var opts []holdfast.AcquireOption
 		if verb == "try" {
