@@ -188,9 +188,9 @@ func TestRestoreOnACluster(t *testing.T) {
 			}
 		},
 		"its own slot map": func(o *redis.ClusterOptions) {
-			admin := cluster.Client(t)
-			o.ClusterSlots = func(ctx context.Context) ([]redis.ClusterSlot, error) {
-				return admin.ClusterSlots(ctx).Result()
+			nodes := []redis.ClusterNode{{Addr: cluster.MasterOf("excluded").Addr()}}
+			o.ClusterSlots = func(context.Context) ([]redis.ClusterSlot, error) {
+				return []redis.ClusterSlot{{End: keys.Slots - 1, Nodes: nodes}}, nil
 			}
 		},
 	} {
