@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/keys"
 )
 
 // told counts the holds that the log tells of: one a line, and those that it left out.
@@ -202,8 +203,11 @@ func TestTheLogTellsOfLocksThatAreHeldForLong(t *testing.T) {
 		}
 		var callers sync.WaitGroup
 		callers.Go(func() { _, _ = l.client.RLock("orders").Lock(ctx) })
+		for _, entry := range []string{"a", "b"} { // clients behind the head are not subscribed
+			_, _ = v.server.ZAdd(keys.AdvisoryQueue("orders"), 1e17, entry)
+		}
 		for hour, want := range []int{0, 1, 2} {
-			if lines := log.lines(v, message); len(lines) != want || want > 0 && lines[0]["lock"] != "orders" {
+			if lines := log.lines(v, message); len(lines) != want || want > 0 && (lines[0]["lock"] != "orders" || fmt.Sprint(lines[0]["waiters"]) != "3") {
 				v.Errorf("after %d hours: got %v, want %d lines", hour, lines, want)
 			}
 			time.Sleep(time.Hour + time.Minute)
