@@ -131,11 +131,30 @@ func (z *hazard) loop(acquire acquireFunc, work time.Duration) (turns *atomic.In
 	return turns, stop
 }
 
-// far returns a client whose replies take d longer.
+// far returns a client whose commands reach Redis d later.
 func (z *hazard) far(d time.Duration) *holdfast.Client {
-	proxy := faultproxy.New(z, z.server.Addr(), 1)
-	proxy.Decide(func(faultproxy.Command) faultproxy.Decision { return faultproxy.DelayReply(d) })
-	return z.newClient(z.dial(proxy.Addr()))
+	rdb := z.dial(z.server.Addr())
+	rdb.AddHook(delayHook(d))
+	return z.newClient(rdb)
+}
+
+// A delayHook delays every command and pipeline before it is sent.
+type delayHook time.Duration
+
+func (delayHook) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (d delayHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		time.Sleep(time.Duration(d))
+		return next(ctx, cmd)
+	}
+}
+
+func (d delayHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return func(ctx context.Context, cmds []redis.Cmder) error {
+		time.Sleep(time.Duration(d))
+		return next(ctx, cmds)
+	}
 }
 
 // freezable returns a client and a function after which it neither sends nor receives,
@@ -291,6 +310,106 @@ func TestALoneLoopingCallerYieldsToAFarClient(t *testing.T) {
 		if got := turns.Load(); got > 2 {
 			z.Errorf("the near caller had %d turns, want at most 2", got)
 		}
+	})
+}
+
+// A classic PUBLISH counts only the subscribers of one node, so a release cannot tell that
+// another client is waiting.
+func TestAClusterWithoutShardedChannelsRespectsTheQueue(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := &hazard{T: t, server: redistest.StartClusterNode(t)}
+		if major, _ := z.server.Version(); major >= 7 {
+			z.redis("ACL", "SETUSER", "default", "-pubsub|shardnumsub", "-spublish", "-ssubscribe")
+		}
+		rdb := redistest.NewClusterClient(&redis.ClusterOptions{Addrs: []string{z.server.Addr()}})
+		t.Cleanup(func() { _ = rdb.Close() })
+		l := z.newClient(rdb).RLock("orders")
+		z.mustUnlock(z.mustLock(l))
+		// This waiter is subscribed on another node.
+		z.redis("ZADD", keys.AdvisoryQueue("orders"), 1, "4294967296/1/"+keys.TurnChannel("orders", "other", ""))
+		z.redis("ZADD", keys.AdvisoryTimeouts("orders"), time.Now().Add(time.Second).UnixMilli(), "4294967296/1/"+keys.TurnChannel("orders", "other", ""))
+		_, err := l.TryLock(z.ctx(), 100*time.Millisecond, 0)
+		z.want("a later call", err, holdfast.ErrNotAcquired)
+	})
+}
+
+func TestAWaiterDoesNotStarveBehindAMultiLockOfItsClient(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		for range 3 {
+			z.loop(z.direct().RLock("orders").Lock, 20*time.Millisecond)
+		}
+		c := z.far(5 * time.Millisecond)
+		z.loop(c.MultiLock(c.RLock("orders"), c.RLock("stock")).Lock, time.Millisecond)
+		time.Sleep(200 * time.Millisecond)
+		z.mustUnlock(z.mustLock(c.RLock("orders"), holdfast.WithWait(200*time.Millisecond)))
+	})
+}
+
+// More waiters fit than are offered a turn at once. If newcomers had to queue behind
+// them, a busy queue would never drain.
+func TestALongQueueDoesNotHoldUpRequestsThatFit(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		for i := range 20 {
+			entry := fmt.Sprintf("1/%d/slow", i)
+			z.redis("ZADD", keys.AdvisoryQueue("orders"), i, entry)
+			z.redis("ZADD", keys.AdvisoryTimeouts("orders"), time.Now().Add(time.Second).UnixMilli(), entry)
+		}
+		s := z.client.Semaphore("orders")
+		if _, err := s.TrySetPermits(z.ctx(), 100); err != nil {
+			t.Fatal(err)
+		}
+		z.mustUnlock(z.mustAcquire(permitsOf(s.Acquire, 1), holdfast.WithWait(20*time.Millisecond)))
+	})
+}
+
+// A head has a long lease, and keeps it if an older waiter displaces it.
+func TestDeadFormerHeadsExpireTogether(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		h := z.mustLock(z.other)
+		for i := range 8 {
+			entry := fmt.Sprintf("4294967296/%d/dead", i)
+			z.redis("ZADD", keys.AdvisoryQueue("orders"), i, entry)
+			z.redis("ZADD", keys.AdvisoryTimeouts("orders"), time.Now().Add(6*time.Second).UnixMilli(), entry)
+		}
+		live := z.enqueue(z.ctx(), z.lock.Lock)
+		start := time.Now()
+		z.mustUnlock(h)
+		z.acquiresWithin(1300*time.Millisecond, start, live)
+	})
+}
+
+func TestAllReadersOfAClientEnterWhenAReservationPauses(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		const readers = 50
+		z := newRW(t)
+		outer := z.mustLock(z.otherRead)
+		writer := z.enqueue(z.ctx(), z.direct().ReadWriteLock("orders").WriteLock().Lock)
+		time.Sleep(4 * time.Second)
+		var waiters []*waiter
+		for range readers {
+			waiters = append(waiters, wait(z.ctx(), z.read))
+		}
+		time.Sleep(900 * time.Millisecond)
+		before := z.requestCount()
+		for _, w := range waiters {
+			<-w.done
+		}
+		if got := z.requestCount() - before; got > readers+5 {
+			t.Errorf("got %d requests, want at most one for each of %d readers", got, readers)
+		}
+		for _, w := range waiters {
+			z.gets(0, w)
+		}
+		z.mustUnlock(outer)
+		z.gets(time.Second, writer)
 	})
 }
 

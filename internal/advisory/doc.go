@@ -20,7 +20,8 @@
 // between a release and the head's attempt, and its release then finds the head's
 // subscription. New readers are stopped by the waiting writer's mark. A semaphore has
 // free permits for as long as a large request waits, so every waiting acquire of a
-// semaphore checks for a queue (see [Guard]).
+// semaphore checks for a queue (see [Guard]). So does every waiting acquire on a cluster
+// without sharded channels, where a release sees only its own node's subscribers.
 //
 // # Notifications
 //
@@ -35,7 +36,7 @@
 //
 // A waiter tries every 600 ms, which renews its entry for 1 s. The head of a fully held
 // lock needs no such polling, and its entry lasts 6 s. An offer cuts any entry's lease to
-// 400 ms, and a reservation (see below) cuts the head's to 1 s. Every operation removes
+// 400 ms, and so does free capacity for a head's long lease. Every operation removes
 // expired entries, so any number of dead or frozen waiters delay the others by about a
 // second in total. A waiter that was removed although it is alive rejoins at its former
 // place. Both keys expire 6 s after their last use.

@@ -1,4 +1,4 @@
--- Runs a semaphore's acquire, unless the semaphore has an advisory queue.
+-- Runs an acquire, unless the lock has an advisory queue.
 -- KEYS     those of the inner script; the queue's key is derived as in queue.lua
 -- ARGV[1]  name of the inner script, whose arguments follow
 -- Reply    the inner reply

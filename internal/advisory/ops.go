@@ -75,7 +75,7 @@ func Release(release script.Op, counted bool, publish string) script.Op {
 	return wrap(release, "release", publish, counted, "", 0)
 }
 
-// Guard wraps a semaphore's acquire, so that it replies with FlagQueued instead of
+// Guard wraps an acquire, so that it replies with FlagQueued instead of
 // overtaking a queue.
 func Guard(acquire script.Op) script.Op {
 	return withScript(acquire, guard, acquire.Script.Name)

@@ -94,16 +94,21 @@ end
 -- A new head that must keep waiting is told that it is next.
 local function advance()
   local front = redis.call('ZRANGE', order, 0, maxOffers - 1)
-  local free = front[1] and capacity()
+  local free = front[1] and capacity() or 0
+  local hasRoom = free > 0
   for i, waiter in ipairs(front) do
     if demand(waiter) > free then
       if i == 1 and removed and waiter ~= entry then notify(waiter, 'next') end
-      if i == 1 and free > 0 then shorten(waiter, entryLease) end -- it reserves the rest
       break
     end
     free = free - demand(waiter)
     if shorten(waiter, offerLease) then notify(waiter, 'turn') end
   end
+  if not hasRoom then return end
+  -- A head, or one that an older waiter has displaced, now delays others if it is dead.
+  -- It listens on the shared channel, so if it is alive it is about to renew its entry.
+  local idle = redis.call('ZRANGEBYSCORE', expiries, text(now + entryLease + 1), '+inf', 'LIMIT', '0', maxPurge)
+  for _, waiter in ipairs(idle) do shorten(waiter, offerLease) end
 end
 
 if action ~= 'acquire' then
@@ -130,7 +135,7 @@ local function reservationLeft(head)
   return math.ceil(length - waited)
 end
 
-local retry, writerQueued = pollInterval, false
+local retry, joined, writerQueued = pollInterval, false, false
 
 -- Reports whether the caller could acquire the lock, but only at the expense of a waiter
 -- ahead of it.
@@ -138,6 +143,7 @@ local function mustYield()
   if not exists() then return false end
   open()
   join()
+  joined = true
   local free = capacity()
   if demand(entry) > free then return false end
   local front, left, fits = redis.call('ZRANGE', order, 0, maxOffers - 1), free, false
@@ -146,6 +152,8 @@ local function mustYield()
     fits = fits or waiter == entry and left >= 0
     writerQueued = writerQueued or demand(waiter) == exclusive
   end
+  -- If there is room beyond all offers, queueing would only keep the queue from draining.
+  fits = fits or #front == maxOffers and left >= demand(entry)
   if fits or demand(front[1]) <= free then return not fits end
   local reserved = reservationLeft(front[1])
   if reserved > 0 then retry = math.min(retry, reserved) end
@@ -154,7 +162,7 @@ end
 
 -- Updates the queue after the attempt. Returns the caller's position and the length.
 local function record(stays)
-  if not now then -- there was no queue
+  if not joined then -- there was no queue
     if not stays then return 0, 0 end
     open()
     join()

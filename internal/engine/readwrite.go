@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/holding"
-	"github.com/holdfast-go/holdfast/internal/waitline"
 )
 
 // This file supports read/write locks. Their two sides share one key but have separate
@@ -38,22 +37,14 @@ func (a *acquisition) callInfo() CallInfo {
 		}
 	}
 	c := CallInfo{Waits: !a.singleAttempt, Waited: time.Since(began)}
-	c.Queued = a.waiter != nil && a.waiter.ticket != nil
+	if w := a.waiter; w != nil {
+		c.Queued = w.ticket != nil
+		// A dismissed reader enters together with the head of its local queue. If it
+		// yielded instead, each new head would dismiss all the others again.
+		c.Waits = !w.entry.Dismissed
+	}
 	if o := a.oppositeOwner(); o != nil {
 		c.OppositeOwner = o.ID
 	}
 	return c
-}
-
-// queueName returns the local wait queue to join. A caller that holds the opposite side
-// gets a private queue. In the shared queue it would wait behind callers that are waiting
-// for its own hold, and deadlock.
-func (a *acquisition) queueName() waitline.Name {
-	name := a.lock.resource.QueueName
-	if a.lock.rwDriver != nil {
-		if o := a.oppositeOwner(); o != nil {
-			name.Side += waitline.Side(" beside " + o.ID)
-		}
-	}
-	return name
 }

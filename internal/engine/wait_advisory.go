@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"slices"
 	"strconv"
 	"time"
 
@@ -20,7 +21,7 @@ import (
 type ticket struct {
 	advisory.Entry
 	stored      bool              // Redis may have the entry
-	unconfirmed []backend.Attempt // sends that may still create the entry
+	unconfirmed []backend.Attempt // sends in flight, which may create the entry
 }
 
 // longQueue is the length from which a waiter unsubscribes from the shared channel as
@@ -43,10 +44,17 @@ func (w *localWaiter) op() (*holding.Owner, script.Op) {
 	switch {
 	case w.ticket != nil:
 		op = w.ticket.Acquire(op, a.WaitQueues.Waited(w.entry), a.PublishMode.Command())
-	case o.Sharing == holding.Counted && w.mayUseAdvisory():
+	case w.needsGuard() && w.mayUseAdvisory():
 		op = advisory.Guard(op)
 	}
 	return o, op
+}
+
+// needsGuard reports whether an attempt must check for an advisory queue, because the
+// client would not otherwise learn of it. See "Two modes" in package advisory.
+func (w *localWaiter) needsGuard() bool {
+	mode := w.a.PublishMode
+	return w.a.lock.resource.Sharing == holding.Counted || mode.IsCluster() && mode.Command() == "PUBLISH"
 }
 
 // mayUseAdvisory reports whether the call may join the advisory queue. A member of a
@@ -88,7 +96,8 @@ func (w *localWaiter) splitReply(reply script.Reply, result backend.Result) (scr
 		return reply, advisory.Status{}
 	}
 	reply, status := advisory.SplitReply(reply)
-	t.unconfirmed = append(t.unconfirmed, result.Unconfirmed...)
+	t.unconfirmed = slices.DeleteFunc(append(t.unconfirmed, result.Unconfirmed...),
+		func(send backend.Attempt) bool { return backend.IsDone(send.Call) })
 	switch {
 	case status.Err != nil:
 		w.ticket = nil // removing the entry would fail too, so it is left to expire

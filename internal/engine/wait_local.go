@@ -38,14 +38,27 @@ func (a *acquisition) joinLocalQueue() *localWaiter {
 		a.lock.resource.Sharing == holding.ExclusiveHandoff {
 		successor = a
 	}
-	name := a.lock.resource.QueueName
-	if a.lock.rwDriver != nil {
-		name = a.queueName()
-	}
 	a.waiterStorage = localWaiter{
-		initialAcquire: initialAcquire{a: a}, entry: a.WaitQueues.Join(name, successor), successor: successor,
+		initialAcquire: initialAcquire{a: a}, entry: a.WaitQueues.Join(a.queueName(), successor), successor: successor,
 	}
 	return &a.waiterStorage
+}
+
+// queueName returns the local wait queue to join. A caller that holds the opposite side
+// gets a private queue. In the shared queue it would wait behind callers that are waiting
+// for its own hold, and deadlock. Members of multi locks have a separate queue, because
+// they would keep the callers behind them out of the advisory queue.
+func (a *acquisition) queueName() waitline.Name {
+	name := a.lock.resource.QueueName
+	if !a.standalone {
+		name.Side += " member"
+	}
+	if a.lock.rwDriver != nil {
+		if o := a.oppositeOwner(); o != nil {
+			name.Side += waitline.Side(" beside " + o.ID)
+		}
+	}
+	return name
 }
 
 // AcceptHandoff creates this caller's hold from the hold that is being unlocked. It
@@ -253,12 +266,13 @@ func (w *localWaiter) sleep() error {
 			a.WaitQueues.DisableHandoff(w.entry)
 			return nil
 		case <-wake:
-			if due = !queue.OwnChannel || queue.Sub.Payload() != advisory.MessageNext; !due {
+			if queue.OwnChannel && queue.Sub.Payload() == advisory.MessageNext {
 				if becomeHead == nil {
 					becomeHead = time.After(advisory.HeadDelay)
 				}
-				break
+				continue
 			}
+			due = true
 			a.span.Event(tracing.EventWakeUp)
 			if queue.Sub.Err() != nil {
 				return w.subscriptionRefused()
