@@ -245,7 +245,7 @@ func (z *hazard) calls(command string) (n int) {
 	return n
 }
 
-// A release costs each client one try or two, however many wait.
+// A turn costs a few scripts, however many callers wait.
 func TestHazardManyWaiters(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -275,11 +275,10 @@ func TestHazardManyWaiters(t *testing.T) {
 				})
 			}
 		}
-		redistest.Eventually(z, patience, "all clients are subscribed", func() bool { return z.subscribers() == clients })
+		redistest.Eventually(z, patience, "all clients are queued", func() bool { return z.queueLength() == clients })
 		z.listens(clients + 1)
 		z.idles()
-		// Each try that finds the lock taken looks at the hash once.
-		before := z.calls("hget")
+		before := z.calls("evalsha")
 		z.mustUnlock(held)
 		all.Wait()
 		cancel()
@@ -288,12 +287,12 @@ func TestHazardManyWaiters(t *testing.T) {
 			z.Errorf("Unlock: %v", err)
 		}
 		grants := int(inside.turns.Load())
-		tries := z.calls("hget") - before
+		tries := z.calls("evalsha") - before
 		if grants < turns || inside.overlaps.Load() > 0 {
 			z.Errorf("%d grants, %d overlaps, want at least %d and none", grants, inside.overlaps.Load(), turns)
 		}
-		if most := 2 * clients * (grants + 1); tries > most {
-			z.Errorf("%d tries for %d releases to %d clients, want at most %d", tries, grants+1, clients, most)
+		if most := 5 * (grants + 1); tries > most {
+			z.Errorf("%d scripts for %d releases to %d clients, want at most %d", tries, grants+1, clients, most)
 		}
 		z.freeWithin(time.Second)
 	})
@@ -306,8 +305,9 @@ func (z *hazard) idles() {
 	scripts, pings, subscribes := z.calls("evalsha"), z.calls("ping"), z.calls("subscribe")
 	time.Sleep(watched) // idleness is seen by waiting
 	scripts, pings, subscribes = z.calls("evalsha")-scripts, z.calls("ping")-pings, z.calls("subscribe")-subscribes
-	// A client asks each 4.5 s at most, and a PING goes out each second of silence.
-	if scripts > 8 || pings > 12 || subscribes > 0 {
+	// The first client tries at most every 4.5 s and the other three every 600 ms. Each
+	// sends a PING after a second of silence.
+	if scripts > 1+3*4 || pings > 12 || subscribes > 0 {
 		z.Errorf("in %v, 2000 waiters sent %d scripts, %d PINGs, %d SUBSCRIBEs", watched, scripts, pings, subscribes)
 	}
 }
