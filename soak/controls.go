@@ -43,7 +43,8 @@ var controls = []control{
 			{"internal/script/command.go", `op.Args[0], &c.last)`, `op.Args[0], &c.last, "REPLACE")`},
 			{"internal/script/restore.go", "r.streak.Store(0)\n\t\t\tcontinue", "continue"}, // contention would keep RESTORE off
 		},
-		round:  round{Load: map[string]int{"hot": 4, "stay": 4}, Gentle: true, Faults: []string{}, Duration: 10 * time.Second},
+		// Acquires of a contended lock go through the advisory queue and never use RESTORE.
+		round:  round{Load: map[string]int{"cold": 12}, Gentle: true, Faults: []string{}, Duration: 10 * time.Second},
 		caught: []string{checkOverlap},
 	}, {
 		name:   "renew without an owner check",
