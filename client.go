@@ -121,8 +121,8 @@ func New(rdb redis.UniversalClient, opts ...Option) (*Client, error) {
 // clients share it.
 var program = sync.OnceValue(func() *script.Program {
 	return script.NewProgram(slices.Concat(
-		rlock.Verbs(), fairlock.Verbs(), fencedlock.Verbs(),
-		rwlock.Verbs(), semaphore.Verbs(), latch.Verbs(), advisory.Scripts(),
+		rlock.Verbs(), advisory.Scripts(), fairlock.Verbs(), fencedlock.Verbs(),
+		rwlock.Verbs(), semaphore.Verbs(), latch.Verbs(),
 	)...)
 })
 
