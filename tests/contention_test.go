@@ -385,6 +385,27 @@ func TestDeadFormerHeadsExpireTogether(t *testing.T) {
 	})
 }
 
+// After the server's clock steps back, an ordinary lease looks like a former head's.
+func TestAWaiterWhoseLeaseIsShortenedIsNotified(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		h := z.mustLock(z.other)
+		var waiters []*waiter
+		for range 3 {
+			waiters = append(waiters, z.enqueue(z.ctx(), z.direct().RLock("orders").Lock))
+		}
+		time.Sleep(10 * time.Millisecond)
+		last := z.server.Do(z.ctx(), "ZRANGE", keys.AdvisoryQueue("orders"), 2, 2).Val().([]any)[0]
+		z.redis("ZINCRBY", keys.AdvisoryTimeouts("orders"), 500, last)
+		start := time.Now()
+		z.mustUnlock(h)
+		for _, w := range waiters {
+			z.acquiresWithin(10*time.Millisecond, start, w)
+		}
+	})
+}
+
 func TestAllReadersOfAClientEnterWhenAReservationPauses(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -106,9 +106,11 @@ local function advance()
   end
   if not hasRoom then return end
   -- A head, or one that an older waiter has displaced, now delays others if it is dead.
-  -- It listens on the shared channel, so if it is alive it is about to renew its entry.
-  local idle = redis.call('ZRANGEBYSCORE', expiries, text(now + entryLease + 1), '+inf', 'LIMIT', '0', maxPurge)
-  for _, waiter in ipairs(idle) do shorten(waiter, offerLease) end
+  -- It must be notified, because with the shorter lease it gets no later offer.
+  local idle = redis.call('ZRANGEBYSCORE', expiries, text(now + entryLease + 100), '+inf', 'LIMIT', '0', maxPurge)
+  for _, waiter in ipairs(idle) do
+    if shorten(waiter, offerLease) then notify(waiter, 'turn') end
+  end
 end
 
 if action ~= 'acquire' then
