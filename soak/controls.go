@@ -74,7 +74,7 @@ if after > 0 then`},
 	}, {
 		name:   "a subscription that is renewed wakes nobody",
 		edits:  []edit{{"pubsub/replies.go", "	t.everConfirmed = true\n	s.manager.wakeAll(t, \"\")\n", "	t.everConfirmed = true\n"}},
-		round:  round{Load: map[string]int{"hot": 4, "patient": 4}, Gentle: true, Faults: []string{"CLIENT KILL pubsub"}, Pace: 300 * time.Millisecond},
+		round:  round{Workers: 2, Load: map[string]int{"hot": 4, "patient": 4}, Gentle: true, Faults: []string{"CLIENT KILL pubsub"}, Pace: 300 * time.Millisecond},
 		caught: []string{checkStall},
 	}, {
 		name:  "a half-open subscription goes unnoticed",
