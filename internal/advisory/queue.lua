@@ -91,7 +91,7 @@ local function shorten(waiter, lease)
 end
 
 -- Offers a turn to the first waiters, as many as the lock has room for, and once to each.
--- A new head that must keep waiting is told that it is next.
+-- If a new head must keep waiting, it is sent the "next" message.
 local function advance()
   local front = redis.call('ZRANGE', order, 0, maxOffers - 1)
   local free = front[1] and capacity() or 0
