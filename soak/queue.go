@@ -17,7 +17,7 @@ import (
 // The library's timing of the advisory queue.
 const (
 	queuePoll  = 600 * ms   // how often a waiter behind the head tries
-	entryLease = second     // of a waiter behind the head
+	entryLease = 1020 * ms  // of a waiter behind the head
 	headLease  = 6 * second // of the head
 	// absentDelay is how long unresponsive waiters may keep a free lock from the others:
 	// one poll makes the offer, and the next one finds it expired.

@@ -281,6 +281,26 @@ func TestQueuedWaitersAcquireInOrderAndLeaveNothing(t *testing.T) {
 	})
 }
 
+// A waiter polls 600 to 610 ms after its last attempt. A turn that comes during that
+// jitter must be offered like any other.
+func TestATurnIsOfferedJustBeforeAWaiterPolls(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		first, second := z.direct().RLock("orders"), z.direct().RLock("orders")
+		for delay := 585 * time.Millisecond; delay < 625*time.Millisecond; delay += time.Millisecond {
+			h := z.mustLock(z.other)
+			waiters := []*waiter{z.enqueue(z.ctx(), first.Lock), z.enqueue(z.ctx(), second.Lock)}
+			time.Sleep(delay)
+			start := time.Now()
+			z.mustUnlock(h)
+			for _, w := range waiters {
+				z.acquiresWithin(10*redistest.RoundTrip, start, w)
+			}
+		}
+	})
+}
+
 // A client that never loses a race must still learn that another one is waiting.
 func TestAFarClientIsNotStarved(t *testing.T) {
 	forContendedKinds(t, func(z *hazard, kind contendedKind) {

@@ -34,12 +34,12 @@
 //
 // # Dead waiters
 //
-// A waiter tries every 600 ms, which renews its entry for 1 s. The head of a fully held
-// lock needs no such polling, and its entry lasts 6 s. An offer cuts any entry's lease to
-// 400 ms, and so does free capacity for a head's long lease. Every operation removes
-// expired entries, so any number of dead or frozen waiters delay the others by about a
-// second in total. A waiter that was removed although it is alive rejoins at its former
-// place. Both keys expire 6 s after their last use.
+// A waiter tries every 600 ms, which renews its entry for about 1 s. The head of a fully
+// held lock needs no such polling, and its entry lasts 6 s. An offer cuts any entry's
+// lease to 400 ms, and so does free capacity for a head's long lease. Every operation
+// removes expired entries, so any number of dead or frozen waiters delay the others by
+// about a second in total. A waiter that was removed although it is alive rejoins at its
+// former place. Both keys expire 6 s after their last use.
 //
 // # Reservations
 //

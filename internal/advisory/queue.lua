@@ -24,7 +24,10 @@ local expiries = order .. '_timeout'
 local exclusive = 4294967296 -- the demand of a writer or a plain lock's waiter
 local maxOffers = 16 -- waiters that may be notified at the same time
 local maxPurge = 500 -- expired entries that one call removes
-local pollInterval, entryLease, headLease, offerLease = 600, 1000, 6000, 400 -- ms
+local pollInterval, headLease, offerLease = 600, 6000, 400 -- ms
+-- A waiter with less than offerLease left is sent no offer, so by then its poll must be
+-- due. Clients add up to 10 ms of jitter to pollInterval.
+local entryLease = pollInterval + 20 + offerLease
 local lateBelow = 350 -- ms left of the lease of a waiter that should have tried by now
 local firstReservation = 5000 -- ms
 
