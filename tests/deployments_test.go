@@ -7,7 +7,6 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -119,8 +118,7 @@ var restoring = locktest.Backend{
 			return nil
 		}))
 		z, name := &hazard{T: t}, rand.Text()
-		z.unlockAll(z.lockAll(c, numbered(name+":%d", 100)))
-		time.Sleep(20 * redistest.RoundTrip) // for the trial
+		z.startRestoring(c, name)
 		restored.Store(false)
 		z.mustUnlock(z.mustLock(c.RLock(name)))
 		if !restored.Load() {

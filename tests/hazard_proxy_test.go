@@ -372,9 +372,8 @@ func TestAnACLWithAHashTagKeepsBatchingAndRestore(t *testing.T) {
 			return
 		}
 		c, restores := z.countRestores(func(key string) bool { return key == "{shop}:0" })
-		for range 5 {
-			z.tryAll(c, numbered("{shop}:%d", 50))
-		}
+		z.startRestoring(c, "{shop}:first")
+		z.tryAll(c, []string{"{shop}:0"})
 		if restores.Load() == 0 {
 			t.Error("got no RESTORE")
 		}

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -41,6 +42,13 @@ func (z *hazard) tryAll(c *holdfast.Client, names []string) {
 	all.Wait()
 }
 
+// startRestoring has a new client acquire enough free locks to test RESTORE, and waits in
+// virtual time for that test, which runs in the background.
+func (z *hazard) startRestoring(c *holdfast.Client, prefix string) {
+	z.unlockAll(z.lockAll(c, numbered(prefix+":%d", 100)))
+	time.Sleep(50 * redistest.RoundTrip)
+}
+
 func TestBusyLocksRarelyCauseBusyKeyErrors(t *testing.T) {
 	t.Parallel()
 	redistest.NeedRedis(t, 7, 0, "locks are taken by script there")
@@ -59,9 +67,7 @@ func TestBusyLocksRarelyCauseBusyKeyErrors(t *testing.T) {
 			z := newHazard(t)
 			z.lockAll(z.direct(), busy)
 			c, errors := z.countRestores(func(key string) bool { return key[0] == 'b' })
-			for range 10 {
-				z.tryAll(c, free)
-			}
+			z.startRestoring(c, "first")
 			z.tryAll(c, busy)
 			if errors.Swap(0) == 0 {
 				t.Fatal("got no RESTORE of a busy lock after a streak, want the client on that path")
@@ -89,7 +95,8 @@ func TestRestoreResumesAfterContention(t *testing.T) {
 		z.mustLock(z.other)
 		c, restores := z.countRestores(func(key string) bool { return key == "free:0" })
 		free := numbered("free:%d", 100)
-		for _, rounds := range []int{5, 12} {
+		z.startRestoring(c, "first")
+		for _, rounds := range []int{1, 12} {
 			for range rounds {
 				z.tryAll(c, free)
 			}
@@ -106,9 +113,8 @@ func TestWithoutRestore(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		z := newHazard(t)
 		c, restores := z.countRestores(func(string) bool { return true }, holdfast.WithoutRestore())
-		for range 10 {
-			z.tryAll(c, numbered("free:%d", 100))
-		}
+		z.startRestoring(c, "first")
+		z.tryAll(c, numbered("free:%d", 100))
 		if got := restores.Load(); got != 0 {
 			t.Errorf("got %d RESTORE commands, want none", got)
 		}
