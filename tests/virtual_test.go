@@ -30,8 +30,10 @@ func inBubble(t *testing.T, test func(v *virtual)) {
 	synctest.Test(t, func(t *testing.T) {
 		server := miniredis.NewMiniRedis()
 		server.ClockTTL(true)
+		// The clients are closed first. Close would wait forever for a connection that one
+		// of them dials meanwhile.
+		t.Cleanup(server.Close)
 		test(&virtual{t, server})
-		server.Close()
 	})
 }
 
