@@ -218,9 +218,11 @@ func TestTopOnTerminals(t *testing.T) {
 				strings.Contains(lines[3], "lock 07 ") && first[len(first)-2] != "-" && first[len(first)-4] == "1" // it has a waiter
 		})
 		_, _ = io.WriteString(master, strings.Repeat("k", 40)+"\r") // the first one
+		// Whether the line is cut at 80 columns depends on the name of this machine.
+		waiter := regexp.MustCompile(`  waiters  1\n  1\.       (.*, waiting for |.{60,68}…)`)
 		see("all of it, with its waiter", func() bool {
 			all := strings.Join(lines, "\n")
-			return strings.HasPrefix(lines[2], "lock 07  held") && strings.Contains(all, "  waiters  1\n  1.       ") && strings.Contains(all, ", waiting for ")
+			return strings.HasPrefix(lines[2], "lock 07  held") && waiter.MatchString(all)
 		})
 		_, _ = io.WriteString(master, "q")
 		if got := p.Status(20 * time.Second); got != cli.ExitOK {
