@@ -129,8 +129,6 @@ func TestRunHoldsTheLockUntilTheWorkerEnds(t *testing.T) {
 			o := jobOptions{terminal: terminal}
 			if c.signal == 0 {
 				o.grace = "1ms" // must not apply: the job is not being stopped
-			} else if len(cli.WithoutIgnored([]os.Signal{c.signal})) == 0 {
-				t.Skipf("the tests were started with %v ignored", c.signal)
 			}
 			f := startJobFixture(t, c.script, o)
 			shell := f.pid("shell")

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"os/signal"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -160,9 +159,6 @@ func TestRunPassesSignalsOn(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	for _, sig := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGUSR1} {
-		if signal.Ignored(sig) {
-			continue // the command inherits this from the test process
-		}
 		file := filepath.Join(t.TempDir(), "pid")
 		p := runScript(t, s, fmt.Sprintf(`trap 'echo told; exit 7' INT TERM HUP USR1; echo $$ >%s; while :; do sleep 0.1; done`, file))
 		waitForPID(t, file)

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -133,6 +134,13 @@ func Main(m *testing.M, run func(args []string) int) {
 	_ = os.Setenv(AsCommand, "child") // for demo workers that a test starts in this process
 	connection.DisableRedisLog()
 	redistest.AtOnce(8)
+	// Under nohup or as a script's background job, the command would inherit ignored
+	// signals. A signal that has a handler is reset to its default action instead.
+	for _, sig := range []os.Signal{syscall.SIGINT, syscall.SIGHUP} {
+		if signal.Ignored(sig) {
+			signal.Notify(make(chan os.Signal, 1), sig)
+		}
+	}
 	// go-redis redials a dead server once a second until its client is closed.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/redis/go-redis/v9/internal/pool.(*ConnPool).tryDial"))
 }
