@@ -66,8 +66,9 @@ func (o *observer) sent(cmd redis.Cmder) []event {
 func (o *observer) answered(ops []event, cmd redis.Cmder, err error) {
 	at := now()
 	var answers []any
-	if value, ok := cmd.(interface{ Val() any }); ok && err == nil {
+	if value, ok := cmd.(interface{ Val() any }); ok && (err == nil || wasRead(value.Val())) {
 		args := cmd.Args()
+		err = nil // a later reply of the same pipeline may have been lost
 		answers = answersOf(value.Val(), len(args) > 0 && fmt.Sprint(args[len(args)-1]) == "")
 	}
 	for _, op := range ops {
@@ -89,6 +90,15 @@ func (o *observer) answered(ops []event, cmd redis.Cmder, err error) {
 		}
 		o.record.note(op)
 	}
+}
+
+// wasRead reports whether go-redis has read a complete reply. Otherwise it leaves nil or
+// an empty value.
+func wasRead(reply any) bool {
+	if list, ok := reply.([]any); ok {
+		return list != nil
+	}
+	return reply != nil && reply != ""
 }
 
 // answersOf are the answers in a reply, which is one operation's own unless it is that to a list.

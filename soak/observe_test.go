@@ -1,9 +1,16 @@
 package main
 
 import (
+	"bytes"
+	"encoding/json"
 	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/redis/go-redis/v9"
 )
 
 // Replies as the dispatcher makes them: of one operation, of its error, of an all-or-nothing one, of a list.
@@ -98,5 +105,39 @@ func TestShares(t *testing.T) {
 		if got := fmt.Sprint(one, " ", why, ", ", two, " ", whyTwo); got != c.want {
 			t.Errorf("%v: got %q, want %q", c.reply, got, c.want)
 		}
+	}
+}
+
+// When a pipeline times out, go-redis also sets the error on the commands whose replies
+// it has read. The library uses those replies, so the history must have them.
+func TestAReplyBeforeAPipelineFailedIsRecorded(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "history")
+	history, err := record(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	o := &observer{record: history}
+	for _, reply := range []any{int64(1), "OK", []any{int64(1), int64(1)}, nil, "", []any(nil)} {
+		cmd := redis.NewCmd(t.Context(), "evalsha")
+		cmd.SetVal(reply)
+		o.answered([]event{{Lock: "a"}}, cmd, os.ErrDeadlineExceeded)
+	}
+	if err := history.close(); err != nil {
+		t.Fatal(err)
+	}
+	lines, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var unknown []bool
+	for line := range bytes.Lines(lines) {
+		var e event
+		if err := json.Unmarshal(line, &e); err != nil {
+			t.Fatal(err)
+		}
+		unknown = append(unknown, e.Unknown)
+	}
+	if want := []bool{false, false, false, true, true, true}; !slices.Equal(unknown, want) {
+		t.Errorf("got unknown outcomes %v, want %v", unknown, want)
 	}
 }
