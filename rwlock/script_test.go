@@ -321,8 +321,9 @@ func state(t *testing.T, rdb *redis.Client) string {
 	return text
 }
 
-// seconds is a lease as it was given: in tens, of which some seconds may be over.
-func seconds(left time.Duration) string { return fmt.Sprint(5 * math.Ceil(left.Seconds()/5)) }
+// seconds rounds a remaining lease to a multiple of 5 s. It can exceed the lease slightly,
+// because Valkey caches its clock.
+func seconds(left time.Duration) string { return fmt.Sprint(5 * math.Round(left.Seconds()/5)) }
 
 // Whoever waits hears of each release that may let him in, and of no other.
 func TestMessages(t *testing.T) {

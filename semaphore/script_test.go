@@ -209,7 +209,7 @@ func state(t *testing.T, rdb *redis.Client) string {
 			if set == keys.PermitTimeouts(key) {
 				name = string(hex.EncodeToString([]byte(name))[0])
 			}
-			left := fmt.Sprint(max(0, 5*math.Ceil(time.Until(time.UnixMilli(int64(z.Score))).Seconds()/5))) // in tens, of which some seconds may be over
+			left := fmt.Sprint(max(0, 5*math.Ceil((time.Until(time.UnixMilli(int64(z.Score))).Seconds()-0.05)/5))) // in tens, of which some seconds may be over
 			if z.Score > 1e14 {
 				left = "for ever"
 			}
