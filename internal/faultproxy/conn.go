@@ -25,6 +25,7 @@ type conn struct {
 	mute       bool    // a request was lost: no later one reaches the server
 	deaf       bool    // a reply was lost: no later one reaches the client
 	subscribed bool    // it has asked for messages
+	replica    bool    // it has asked for the replication stream
 	raw        bool    // replies are no longer understood
 	waiting    []reply // replies that are due, in order
 }
@@ -39,7 +40,10 @@ type reply struct {
 
 // serve forwards one connection until it ends.
 func (p *Proxy) serve(client simnet.Conn) {
-	upstream, err := simnet.Dial(context.Background(), "tcp", p.upstream)
+	p.mu.Lock()
+	addr := p.upstream
+	p.mu.Unlock()
+	upstream, err := simnet.Dial(context.Background(), "tcp", addr)
 	if err != nil {
 		_ = client.SetLinger(0)
 		_ = client.Close()
@@ -54,9 +58,9 @@ func (p *Proxy) serve(client simnet.Conn) {
 	c.number = p.accepted
 	c.swallowLocked()
 	p.conns[c.number] = c
-	closed := p.closed
+	stale := p.closed || p.upstream != addr
 	p.mu.Unlock()
-	if closed { // Close has not seen this one
+	if stale { // Close or Redirect has not seen this one
 		c.reset()
 	}
 	p.tasks.Go(c.replies) // ends when either side does; reset ends both
@@ -138,6 +142,8 @@ func (c *conn) note(words []string) (command Command, d Decision, ok bool) {
 	switch name {
 	case "SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE":
 		c.subscribed = true
+	case "SYNC", "PSYNC":
+		c.replica = true
 	}
 	if c.swallowLocked(); c.mute {
 		return command, d, false
@@ -169,7 +175,7 @@ func (c *conn) expect(command Command, d Decision) bool {
 // swallowLocked is called when bytes pass, or would. In a black hole they are
 // lost, and with them the connection, for good and in both directions.
 func (c *conn) swallowLocked() {
-	if p := c.proxy; p.black || (p.blackPubSub && c.subscribed) {
+	if p := c.proxy; p.black || (p.blackPubSub && c.subscribed) || (p.blackReplication && c.replica) {
 		c.mute, c.deaf = true, true
 	}
 }

@@ -17,21 +17,22 @@ import (
 // A Proxy forwards connections to one server. Its methods may be called from
 // any goroutine.
 type Proxy struct {
-	upstream string
-	port     *loopback.Port
-	tasks    sync.WaitGroup // accept loops and both loops of each connection
+	port  *loopback.Port
+	tasks sync.WaitGroup // accept loops and both loops of each connection
 
-	mu          sync.Mutex
-	listener    net.Listener // nil while it refuses
-	closed      bool
-	conns       map[int]*conn
-	accepted    int
-	rules       rules
-	seen        map[string]int
-	recent      recent
-	log         []Event
-	black       bool
-	blackPubSub bool
+	mu               sync.Mutex
+	upstream         string
+	listener         net.Listener // nil while it refuses
+	closed           bool
+	conns            map[int]*conn
+	accepted         int
+	rules            rules
+	seen             map[string]int
+	recent           recent
+	log              []Event
+	black            bool
+	blackPubSub      bool
+	blackReplication bool
 }
 
 // closeLimit is far above what Close takes: at most the five seconds of a dial
@@ -145,6 +146,18 @@ func (p *Proxy) KillAll() {
 	}
 }
 
+// Redirect forwards new connections to another server and resets the existing ones, as
+// the endpoint of a managed service does in a failover.
+func (p *Proxy) Redirect(upstream string) {
+	p.mu.Lock()
+	p.upstream = upstream
+	old := slices.Collect(maps.Values(p.conns))
+	p.mu.Unlock()
+	for _, c := range old {
+		c.reset()
+	}
+}
+
 // BlackHole makes every connection half-open: they stay established, new ones
 // are accepted, and nothing passes in either direction, nor does the end of the
 // server's side. When it is switched off, connections that lost bytes or were
@@ -161,6 +174,14 @@ func (p *Proxy) BlackHolePubSub(on bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.blackPubSub = on
+}
+
+// BlackHoleReplication is BlackHole for the connections of replicas, which have sent a
+// SYNC or PSYNC, or send one meanwhile.
+func (p *Proxy) BlackHoleReplication(on bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.blackReplication = on
 }
 
 // BlackHoleOne makes one connection half-open for good. A Command and an Event

@@ -375,3 +375,20 @@ func TestClusterBehindProxies(t *testing.T) {
 		t.Errorf("commands through the master's proxy: got %d, want 2", got)
 	}
 }
+
+func TestRedirectMovesClientsToAnotherServer(t *testing.T) {
+	from, to := redistest.Start(t), redistest.Start(t)
+	p := New(t, from.Addr(), 1)
+	c := dial(t, p, 3)
+	if err := c.Incr(t.Context(), "n").Err(); err != nil {
+		t.Fatal(err)
+	}
+	p.Redirect(to.Addr())
+	_ = c.Ping(t.Context()) // may fail on the connection that was reset
+	if err := c.Incr(t.Context(), "n").Err(); err != nil {
+		t.Fatal(err)
+	}
+	if got := [2]int{count(t, from), count(t, to)}; got != [2]int{1, 1} {
+		t.Errorf("commands on the old and new server: got %v, want one each", got)
+	}
+}

@@ -195,3 +195,22 @@ func TestReplicaFollowsThroughTheProxy(t *testing.T) {
 		return err == nil && got == "v"
 	})
 }
+
+func TestBlackHoleReplicationSparesOtherClients(t *testing.T) {
+	master := redistest.Start(t)
+	p := New(t, master.Addr(), 1)
+	_, port, _ := net.SplitHostPort(p.Addr())
+	redistest.Start(t, "--replicaof", "127.0.0.1", port)
+	c := dial(t, p, 3)
+	acknowledged := func() bool {
+		if err := c.Incr(t.Context(), "n").Err(); err != nil {
+			t.Fatal(err)
+		}
+		return c.Wait(t.Context(), 1, brief).Val() == 1
+	}
+	redistest.Eventually(t, limit, "the replica acknowledges", acknowledged)
+	p.BlackHoleReplication(true)
+	if acknowledged() {
+		t.Error("got an acknowledgement through the black hole, want none")
+	}
+}
