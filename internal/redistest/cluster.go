@@ -37,6 +37,7 @@ type Cluster struct {
 	Nodes []*Server
 
 	ids       map[string]*Server // by node id
+	bus       *bus               // nil unless started by StartClusterVia
 	mu        sync.Mutex
 	announced map[*Server]string // see Announce
 }
@@ -81,6 +82,10 @@ func StartClusterNode(t testing.TB) *Server {
 
 // LaunchCluster is StartCluster without a test: the caller must Close the cluster.
 func LaunchCluster(masters, replicas int, args ...string) (*Cluster, error) {
+	return launchCluster(nil, masters, replicas, args)
+}
+
+func launchCluster(via func(*Server) string, masters, replicas int, args []string) (*Cluster, error) {
 	c := &Cluster{
 		Nodes:     make([]*Server, masters*(1+replicas)),
 		ids:       map[string]*Server{},
@@ -95,6 +100,9 @@ func LaunchCluster(masters, replicas int, args ...string) (*Cluster, error) {
 		c.Nodes[i], err = launch(loopback.HoldWithBus, nil, args)
 		return err
 	})
+	if err == nil && via != nil {
+		err = c.reroute(via)
+	}
 	if err == nil {
 		err = c.form(masters, replicas)
 	}
@@ -106,7 +114,12 @@ func LaunchCluster(masters, replicas int, args ...string) (*Cluster, error) {
 }
 
 // Close closes every node.
-func (c *Cluster) Close() { closeAll(c.Nodes) }
+func (c *Cluster) Close() {
+	closeAll(c.Nodes)
+	if c.bus != nil {
+		c.bus.close()
+	}
+}
 
 // form makes a cluster of nodes that do not know each other.
 func (c *Cluster) form(masters, replicas int) error {
@@ -173,7 +186,11 @@ func (c *Cluster) meet(ctx context.Context) error {
 func (c *Cluster) introduce(ctx context.Context) error {
 	for i, node := range c.Nodes {
 		for _, other := range c.Nodes[i+1:] {
-			if err := node.Do(ctx, "CLUSTER", "MEET", "127.0.0.1", other.Port).Err(); err != nil {
+			meet := []any{"CLUSTER", "MEET", "127.0.0.1", other.Port}
+			if c.bus != nil {
+				meet = append(meet, c.bus.ports[other])
+			}
+			if err := node.Do(ctx, meet...).Err(); err != nil {
 				return node.failed("introduce", err)
 			}
 		}
@@ -357,7 +374,7 @@ func (s *Server) view(ctx context.Context) ([]nodeLine, error) {
 			return nil, fmt.Errorf("redistest: CLUSTER NODES of %s: %q", s.Addr(), line)
 		}
 		lines = append(lines, nodeLine{
-			id: fields[0], port: addr[strings.LastIndexByte(addr, ':')+1:], master: fields[3],
+			id: fields[0], port: portOf(addr), master: fields[3],
 			flags: strings.Split(fields[2], ","), epoch: epoch, slots: fields[8:],
 		})
 	}

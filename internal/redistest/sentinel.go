@@ -49,6 +49,8 @@ type Sentinel struct {
 	Nodes []*Server
 	// Sentinels are the three watchers.
 	Sentinels []*Server
+
+	firstAddr string // the address under which the others know Nodes[0]
 }
 
 // StartSentinel runs a master with so many replicas and three sentinels. Args
@@ -57,8 +59,16 @@ type Sentinel struct {
 // begin at once. All are gone when the test is.
 func StartSentinel(t testing.TB, replicas int, args ...string) *Sentinel {
 	t.Helper()
+	return StartSentinelVia(t, (*Server).Addr, replicas, args...)
+}
+
+// StartSentinelVia is like StartSentinel, but the replicas, the sentinels and their
+// clients know the first master under the address that via returns for it: that of a
+// proxy on 127.0.0.1, with which a test can partition it.
+func StartSentinelVia(t testing.TB, via func(*Server) string, replicas int, args ...string) *Sentinel {
+	t.Helper()
 	NeedServer(t)
-	s, err := LaunchSentinel(replicas, args...)
+	s, err := launchSentinelVia(via, replicas, args)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,22 +78,27 @@ func StartSentinel(t testing.TB, replicas int, args ...string) *Sentinel {
 
 // LaunchSentinel is StartSentinel without a test: the caller must Close it.
 func LaunchSentinel(replicas int, args ...string) (*Sentinel, error) {
+	return launchSentinelVia((*Server).Addr, replicas, args)
+}
+
+func launchSentinelVia(via func(*Server) string, replicas int, args []string) (*Sentinel, error) {
 	s := &Sentinel{Name: "holdfast", Nodes: make([]*Server, 1+replicas), Sentinels: make([]*Server, 3)}
-	if err := s.launch(args); err != nil {
+	if err := s.launch(via, args); err != nil {
 		s.Close()
 		return nil, err
 	}
 	return s, nil
 }
 
-func (s *Sentinel) launch(args []string) (err error) {
+func (s *Sentinel) launch(via func(*Server) string, args []string) (err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), clusterLimit)
 	defer cancel()
 	if s.Nodes[0], err = Launch(args...); err != nil {
 		return err
 	}
+	s.firstAddr = via(s.Nodes[0])
 	err = together(len(s.Nodes)-1, func(i int) (err error) {
-		replica := append([]string{"--replicaof", "127.0.0.1", strconv.Itoa(s.Nodes[0].Port)}, args...)
+		replica := append([]string{"--replicaof", "127.0.0.1", portOf(s.firstAddr)}, args...)
 		s.Nodes[1+i], err = Launch(replica...)
 		return err
 	})
@@ -111,10 +126,10 @@ func (s *Sentinel) launchSentinel(i int) error {
 	config := fmt.Sprintf(`port %d
 bind 127.0.0.1
 dir %s
-sentinel monitor %s 127.0.0.1 %d 2
+sentinel monitor %s 127.0.0.1 %s 2
 sentinel down-after-milliseconds %[3]s 1000
 sentinel failover-timeout %[3]s 3000
-`, watcher.Port, watcher.dir, s.Name, s.Nodes[0].Port)
+`, watcher.Port, watcher.dir, s.Name, portOf(s.firstAddr))
 	file := filepath.Join(watcher.dir, "sentinel.conf")
 	if err := watcher.launched(os.WriteFile(file, []byte(config), 0o600)); err != nil {
 		return err
@@ -270,6 +285,9 @@ func (s *Sentinel) Master() *Server {
 		} else {
 			return nil
 		}
+	}
+	if named == s.firstAddr {
+		named = s.Nodes[0].Addr()
 	}
 	for _, node := range s.Nodes {
 		if node.Addr() == named && node.isMaster(ctx) {

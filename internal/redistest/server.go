@@ -127,6 +127,9 @@ func (s *Server) Close() {
 // Addr is its host and port.
 func (s *Server) Addr() string { return s.held.Addr() }
 
+// portOf returns the port of a host:port address.
+func portOf(addr string) string { return addr[strings.LastIndexByte(addr, ':')+1:] }
+
 // Dir is its working directory: redis.log, and whatever it is told to save.
 func (s *Server) Dir() string { return s.dir }
 

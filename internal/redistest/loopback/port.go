@@ -23,8 +23,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest/simnet"
 )
 
-// busOffset is the distance from a Redis node's port to its cluster bus.
-const busOffset = 10000
+// BusOffset is the distance from a Redis node's port to its cluster bus.
+const BusOffset = 10000
 
 // A Port is held from Hold until Close.
 type Port struct {
@@ -61,10 +61,10 @@ func HoldWithBus() (*Port, error) {
 }
 
 func (p *Port) holdBus() error {
-	if p.Number+busOffset > 65535 {
+	if p.Number+BusOffset > 65535 {
 		return fmt.Errorf("no bus port above %d", p.Number)
 	}
-	fd, _, err := bind(p.Number+busOffset, false)
+	fd, _, err := bind(p.Number+BusOffset, false)
 	if err != nil {
 		return err
 	}

@@ -47,7 +47,7 @@ func TestPort(t *testing.T) {
 		taken := map[int]bool{}
 		for range 200 {
 			port := hold(t)
-			for _, number := range []int{port.Number, port.Number + busOffset} {
+			for _, number := range []int{port.Number, port.Number + BusOffset} {
 				if taken[number] {
 					t.Fatalf("port %d was given twice", number)
 				}
@@ -58,7 +58,7 @@ func TestPort(t *testing.T) {
 
 	t.Run("two cannot hold one bus port", func(t *testing.T) {
 		first := hold(t)
-		if fd, _, err := bind(first.Number+busOffset, false); !errors.Is(err, syscall.EADDRINUSE) {
+		if fd, _, err := bind(first.Number+BusOffset, false); !errors.Is(err, syscall.EADDRINUSE) {
 			t.Fatalf("second bind: got fd %d, %v, want %v", fd, err, syscall.EADDRINUSE)
 		}
 	})
