@@ -101,6 +101,10 @@ const checkTimeout = 10 * time.Second
 // tests the plain lock and every other lock, semaphore or latch type that this client has
 // created, so create one of each type that you use before calling it.
 //
+// With [WithRecoveryDelay] or [WithReplicaAcks], Check also verifies their prerequisites
+// on each master, and that enough replicas acknowledge a write. It starts the recovery
+// delay if that is due, and logs a warning while the delay lasts.
+//
 // The returned error wraps [Findings], which lists every problem. If no lock can work at
 // all, for example on a replica or with a wrong password, Check reports that and skips
 // the lock tests. Check only logs a warning (see [WithLogger]) for a missing optional
@@ -286,6 +290,9 @@ func (c *Client) checkMasters(ctx context.Context, report *checkReport) {
 		if !report.hasOther(FindingEviction) {
 			c.checkProxy(report)
 		}
+		if !report.hasOther(FindingEviction) {
+			c.checkConfirmation(ctx, nil, report)
+		}
 		return
 	}
 	if err := cluster.PubSubShardNumSub(ctx).Err(); redis.HasErrorPrefix(err, "NOPERM") {
@@ -297,6 +304,39 @@ func (c *Client) checkMasters(ctx context.Context, report *checkReport) {
 	})
 	if err != nil {
 		report.addFailure(findingKindOf(err), "", c.addTLSHint(err))
+	}
+	if c.engine.SenderOptions.Confirmation.Enabled() && !report.hasOther(FindingEviction) {
+		_ = cluster.ForEachMaster(ctx, func(ctx context.Context, node *redis.Client) error {
+			c.checkConfirmation(ctx, node, report)
+			return nil
+		})
+	}
+}
+
+// checkConfirmation verifies that a master supports the client's WithRecoveryDelay and
+// WithReplicaAcks, if any, and starts its marker. node is nil except on a cluster.
+func (c *Client) checkConfirmation(ctx context.Context, node *redis.Client, report *checkReport) {
+	confirmation, rdb := c.engine.SenderOptions.Confirmation, c.rdb
+	if !confirmation.Enabled() {
+		return
+	}
+	if node != nil {
+		rdb = node
+	}
+	server := addressOf(rdb)
+	switch recovering, err := c.engine.Sender.CheckConfirmation(node); {
+	case findingKindOf(err) == FindingRefused:
+		report.addFailure(FindingServer, server, err)
+	case err != nil:
+		report.addFailure(findingKindOf(err), server, err)
+	case recovering != nil:
+		report.addWarning(FindingUnavailable, server, recovering)
+	}
+	if n := confirmation.Acks; n > 0 {
+		replicas, _ := strconv.Atoi(parseInfo(rdb.Info(ctx, "replication").Val())["connected_slaves"])
+		if n < (replicas+1)/2 {
+			report.addWarning(FindingServer, server, fmt.Errorf("with %d replicas, WithReplicaAcks must be at least %d, or two primaries can both get %d acknowledgements", replicas, (replicas+1)/2, n))
+		}
 	}
 }
 

@@ -60,6 +60,7 @@ var (
 
 	// ErrInvalidDuration means that a lease or limit is negative or shorter than 1 ms
 	// (100 ms for a renewed lease), or that a lease, limit or wait exceeds ten years.
+	// With [WithRecoveryDelay], it also means that a lease exceeds the delay.
 	ErrInvalidDuration = locking.ErrInvalidDuration
 )
 

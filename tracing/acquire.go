@@ -3,6 +3,7 @@ package tracing
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
@@ -26,6 +27,10 @@ type acquireSpan struct {
 	attempts    int
 	waiting     bool
 	permits     int
+
+	// In nanoseconds. They are atomic, because the members of a quorum lock reply
+	// concurrently. The recovery delay is relative to start.
+	replicaWait, recoveryFrom, recoveryUntil atomic.Int64
 }
 
 // Acquire starts a lock.acquire span as a child of the span in ctx. The caller must call
@@ -104,6 +109,24 @@ func (a Acquire) Permits(n int) {
 	}
 }
 
+// ReplicaWait adds the time that one request waited for replicas. It is safe for
+// concurrent use.
+func (a Acquire) ReplicaWait(waited time.Duration) {
+	if a.s != nil && waited > 0 {
+		a.s.replicaWait.Add(int64(waited))
+	}
+}
+
+// RecoveryDelay records a period in which the lock's server grants no new locks. End
+// reports the part of the acquisition that fell within the period that ends last. It is
+// safe for concurrent use.
+func (a Acquire) RecoveryDelay(from, until time.Time) {
+	if s := a.s; s != nil && int64(until.Sub(s.start)) > s.recoveryUntil.Load() {
+		s.recoveryFrom.Store(max(0, int64(from.Sub(s.start))))
+		s.recoveryUntil.Store(int64(until.Sub(s.start)))
+	}
+}
+
 // recording reports whether the span records attributes. Callers check it first, because
 // building the attribute list has a cost even if the span discards it.
 func (a Acquire) recording() bool { return a.s != nil && a.s.span.IsRecording() }
@@ -131,7 +154,13 @@ func (a Acquire) End(outcome Outcome, owner string, reentrant bool, lease time.D
 		}
 		m.acquireDuration.Record(s.context(), elapsed.Seconds(), m.outcomeAttrs(s.kind, s.metricLabel, string(outcome), errType)...)
 	}
+	if !reentrant {
+		s.recordRecoveryWait(outcome, elapsed)
+	}
 	if a.recording() {
+		if waited := s.replicaWait.Load(); waited > 0 {
+			s.span.SetAttributes(AttrReplicaWait.Float64(float64(waited) / float64(time.Millisecond)))
+		}
 		s.span.SetAttributes(
 			AttrOutcome.String(string(outcome)), AttrAttempts.Int(s.attempts), AttrReentrant.Bool(reentrant),
 			AttrWait.Int64(elapsed.Milliseconds()), AttrLease.Int64(lease.Milliseconds()),
@@ -144,6 +173,18 @@ func (a Acquire) End(outcome Outcome, owner string, reentrant bool, lease time.D
 		recordError(s.span, err)
 	}
 	s.span.End()
+}
+
+// recordRecoveryWait records how much of elapsed fell within a recovery delay, if any.
+func (s *acquireSpan) recordRecoveryWait(outcome Outcome, elapsed time.Duration) {
+	waited := min(elapsed, time.Duration(s.recoveryUntil.Load())) - time.Duration(s.recoveryFrom.Load())
+	if waited <= 0 {
+		return
+	}
+	s.span.SetAttributes(AttrRecoveryWait.Float64(float64(waited) / float64(time.Millisecond)))
+	if m := s.tracer.metrics; m != nil {
+		m.recoveryWait.Record(s.context(), waited.Seconds(), m.outcomeAttrs(s.kind, s.metricLabel, string(outcome), "")...)
+	}
 }
 
 func (s *acquireSpan) addWaiters(delta int64) {

@@ -24,13 +24,15 @@ type instruments struct {
 	subscriptions   metric.Int64UpDownCounter
 	permits         metric.Int64UpDownCounter
 	latchWait       metric.Float64Histogram
+	replicaWait     metric.Float64Histogram
+	recoveryWait    metric.Float64Histogram
 
 	attrs attrCache
 }
 
 func newInstruments(m metric.Meter) (*instruments, error) {
 	i := &instruments{}
-	var errs [9]error
+	var errs [11]error
 	i.acquireDuration, errs[0] = m.Float64Histogram(MetricAcquireDuration, metric.WithUnit("s"),
 		metric.WithExplicitBucketBoundaries(buckets...),
 		metric.WithDescription("Time taken to acquire a lock, including waiting, by outcome."))
@@ -52,6 +54,12 @@ func newInstruments(m metric.Meter) (*instruments, error) {
 	i.latchWait, errs[8] = m.Float64Histogram(MetricLatchWait, metric.WithUnit("s"),
 		metric.WithExplicitBucketBoundaries(buckets...),
 		metric.WithDescription("Time spent waiting for a latch, by outcome."))
+	i.replicaWait, errs[9] = m.Float64Histogram(MetricReplicaWait, metric.WithUnit("s"),
+		metric.WithExplicitBucketBoundaries(buckets...),
+		metric.WithDescription("Time that a batch of acquires or renewals waited for replicas, by outcome."))
+	i.recoveryWait, errs[10] = m.Float64Histogram(MetricRecoveryWait, metric.WithUnit("s"),
+		metric.WithExplicitBucketBoundaries(buckets...),
+		metric.WithDescription("Time that an acquire call spent within a recovery delay, by outcome."))
 	return i, errors.Join(errs[:]...)
 }
 

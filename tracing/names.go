@@ -37,6 +37,12 @@ const (
 	// writes.
 	AttrFencingToken = attribute.Key("lock.fencing_token")
 
+	// AttrReplicaWait is the time that an acquisition's requests waited for replicas.
+	// AttrRecoveryWait is the part of its duration that fell within a recovery delay. Both
+	// are omitted if they are zero.
+	AttrReplicaWait  = attribute.Key("lock.replica_wait_ms")
+	AttrRecoveryWait = attribute.Key("lock.recovery_wait_ms")
+
 	// AttrErrorType is OpenTelemetry's standard attribute for the class of an error.
 	AttrErrorType = attribute.Key("error.type")
 )
@@ -86,6 +92,12 @@ const (
 	Unknown = "unknown" // the renewal failed or timed out
 )
 
+// Outcomes of a wait for replicas.
+const (
+	Acknowledged   = "acknowledged"   // enough replicas acknowledged in time
+	Unacknowledged = "unacknowledged" // too few did
+)
+
 // Metric names.
 const (
 	MetricAcquireDuration = "holdfast.acquire.duration"
@@ -97,4 +109,6 @@ const (
 	MetricSubscriptions   = "holdfast.subscriptions"
 	MetricPermits         = "holdfast.permits"
 	MetricLatchWait       = "holdfast.latch.wait.duration"
+	MetricReplicaWait     = "holdfast.replica.wait.duration"
+	MetricRecoveryWait    = "holdfast.recovery.wait.duration"
 )

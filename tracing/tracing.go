@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 	"sync"
+	"time"
 
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/metric"
@@ -77,6 +78,18 @@ func (t *Tracer) Renewals(outcome string, n int64) {
 	if t != nil && t.metrics != nil {
 		t.metrics.renewals.Add(context.Background(), n, t.metrics.renewalAttrs(outcome)...)
 	}
+}
+
+// ReplicaWait records how long a batch waited for replicas.
+func (t *Tracer) ReplicaWait(waited time.Duration, acknowledged bool) {
+	if t == nil || t.metrics == nil {
+		return
+	}
+	outcome := Unacknowledged
+	if acknowledged {
+		outcome = Acknowledged
+	}
+	t.metrics.replicaWait.Record(context.Background(), waited.Seconds(), t.metrics.outcomeAttrs("", "", outcome, "")...)
 }
 
 // Subscriptions adds delta, which may be negative, to the number of subscribed channels.

@@ -129,10 +129,15 @@ func (w *Watchdog) runRound(due []renewal) (later []renewal) {
 	return later
 }
 
-// renew groups the renewals into calls by server and sends them.
+// renew groups the renewals into calls by server and sends them. Those that wait for
+// replicas get their own calls, so that they do not delay rollbacks and fair queue entries.
 func (w *Watchdog) renew(due []renewal) {
 	var calls []*call // ordered by their earliest deadline
-	open := map[string]*call{}
+	type group struct {
+		server    string
+		confirmed bool
+	}
+	open := map[group]*call{}
 	for _, r := range due {
 		lease, generation, ok := w.beginAttempt(r.entry)
 		if !ok {
@@ -142,18 +147,18 @@ func (w *Watchdog) renew(due []renewal) {
 		if len(op.Keys) == 0 {
 			continue
 		}
-		server := w.serverOf(op.Keys[0])
-		c := open[server]
+		g := group{w.serverOf(op.Keys[0]), op.NeedsConfirmation()}
+		c := open[g]
 		if c == nil {
 			c = &call{}
-			open[server] = c
+			open[g] = c
 			calls = append(calls, c)
 		}
 		c.ops = append(c.ops, op)
 		c.attempts = append(c.attempts, attempt{r.entry, generation})
 		if c.cost += script.CostOf(c.ops[len(c.ops)-1:]); c.cost >= maxCallCost {
 			w.startCall(c)
-			delete(open, server)
+			delete(open, g)
 		}
 	}
 	for _, c := range calls {

@@ -2,6 +2,7 @@ package backend
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"sync"
@@ -101,6 +102,15 @@ func (b *Backend) BeginCall() error {
 		return locking.ErrClosed
 	}
 	b.Calls.Add(1)
+	return nil
+}
+
+// CheckLease returns an error if a holder could trust lease beyond the recovery delay.
+func (b *Backend) CheckLease(lease time.Duration) error {
+	if delay := b.SenderOptions.Confirmation.RecoveryDelay; delay > 0 && lease > delay {
+		return fmt.Errorf("%w: a lease or minimum hold time must not exceed the recovery delay of %v, got %v",
+			locking.ErrInvalidDuration, delay, lease)
+	}
 	return nil
 }
 

@@ -30,6 +30,8 @@ type Result struct {
 	// Sent is when the attempt that produced Replies was sent. It is zero if no attempt
 	// got a reply.
 	Sent time.Time
+	// ReplicaWait is script.Call.ReplicaWait of that attempt.
+	ReplicaWait time.Duration
 
 	// Unconfirmed lists the attempts that Redis may have executed, or may still execute,
 	// and whose outcome Replies does not report. It can be non-empty even after a
@@ -100,7 +102,7 @@ func (b *Backend) Exec(ctx, hookCtx context.Context, stop <-chan struct{}, ops .
 	select {
 	case <-call.Done:
 		if call.Replies[0].Err == nil { // the common case
-			return Result{Replies: call.Replies, Sent: call.Sent}
+			return Result{Replies: call.Replies, Sent: call.Sent, ReplicaWait: call.ReplicaWait}
 		}
 	case <-b.clock.nextTick(ctx):
 	case <-doneUntilTick(ctx):
@@ -189,7 +191,8 @@ func (b *Backend) resend(hookCtx context.Context, ops []script.Op, done chan<- s
 func Collect(calls ...*script.Call) (r Result) {
 	replied := indexOfReply(calls)
 	if replied >= 0 {
-		r.Replies, r.Sent = calls[replied].Replies, calls[replied].Sent
+		call := calls[replied]
+		r.Replies, r.Sent, r.ReplicaWait = call.Replies, call.Sent, call.ReplicaWait
 	}
 	var notSentErr error // the error of an attempt that was not executed
 	for i, call := range calls {

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/cenkalti/backoff/v4"
+
+	"github.com/holdfast-go/holdfast/internal/script"
 )
 
 // A RetryState tracks the tries of one call that waits for a lock: the latest outcome,
@@ -62,7 +64,7 @@ func (s *RetryState) RecordError(err error, interrupted bool) {
 func (s *RetryState) WaitToRetry(wait context.Context, err error) bool {
 	waitEnded := wait.Err() != nil
 	s.RecordError(err, waitEnded)
-	pause := s.backOff.Next(s.Backend.Retry)
+	pause := s.nextPause(err)
 	if !waitEnded && pause != backoff.Stop {
 		s.LogIfProlonged(pause)
 	}
@@ -71,6 +73,17 @@ func (s *RetryState) WaitToRetry(wait context.Context, err error) bool {
 		stop = s.Backend.Closed
 	}
 	return s.Backend.Sleep(wait, pause, stop)
+}
+
+// nextPause returns the time until the next try. A recovery delay has a known end, so it
+// does not count against the policy. Tries during the delay send nothing, but keep the
+// error and the log current.
+func (s *RetryState) nextPause(err error) time.Duration {
+	var recovery *script.RecoveryError
+	if errors.As(err, &recovery) {
+		return min(max(time.Until(recovery.Until), 0), time.Second)
+	}
+	return s.backOff.Next(s.Backend.Retry)
 }
 
 // LogIfProlonged logs the latest error if the tries will have been failing for

@@ -65,6 +65,17 @@ func RebalancingClient(rdb redis.UniversalClient) (name string) {
 	return name
 }
 
+// KeepsPipelinesTogether reports whether holdfast can send a pipeline through rdb on one
+// connection to a chosen server. That requires a cluster client itself, whose nodes are
+// accessible, or a single-node client, which may be wrapped.
+func KeepsPipelinesTogether(rdb redis.UniversalClient) bool {
+	if _, ok := rdb.(*redis.ClusterClient); ok {
+		return true
+	}
+	clients := unwrapClients(rdb)
+	return len(clients) == 1 && clients[0].Type() == reflect.TypeFor[*redis.Client]()
+}
+
 // isRebalancing compares type names, because the oldest supported go-redis version does
 // not have all of these types.
 func isRebalancing(typeName string) bool { return typeName == "Ring" || typeName == "MultiDBClient" }

@@ -66,6 +66,10 @@ func (a *acquisition) begin(
 		a.lease = max(l.resource.Lease, a.options.MinHold)
 	}
 	a.hookCtx = context.Background()
+	if err := a.CheckLease(a.lease); err != nil {
+		a.Calls.Done()
+		return nil, err
+	}
 	if _, canTransfer := l.driver.(TransferDriver); a.options.MinHold != 0 && !canTransfer {
 		a.Calls.Done()
 		return nil, errors.New("holdfast: WithMinHold requires an RLock, a FairLock or a FencedLock")
@@ -105,6 +109,7 @@ func (l *Lock) beginCall(ctx context.Context) error {
 
 // traceResult ends the acquire span and, on success, starts the hold's span.
 func (a *acquisition) traceResult(h *holding.Hold, err error) {
+	a.traceRecovery()
 	if err != nil {
 		a.span.End(Outcome(a.ctx, err), "", false, a.lease, err)
 		return
@@ -124,6 +129,14 @@ func (a *acquisition) traceResult(h *holding.Hold, err error) {
 	}
 	h.Trace(span)
 	traced = true
+}
+
+// traceRecovery tells the span about the latest recovery delay of the lock's server. A
+// caller behind others in the local wait queue spends that time without any attempt.
+func (a *acquisition) traceRecovery() {
+	if recovery := a.Sender.LatestRecovery(a.lock.resource.Key); recovery != nil {
+		a.span.RecoveryDelay(recovery.Since, recovery.Until)
+	}
 }
 
 // end releases the call's resources and unregisters it from the client.
@@ -204,9 +217,19 @@ func (a *acquisition) reenter(o *holding.Owner) (*holding.Hold, error) {
 	if err := o.Reserve(reserveCtx, a.Closed); err != nil {
 		return nil, a.waitError(false, nil)
 	}
-	defer r.end()
+	reserved := true
+	defer func() {
+		if reserved {
+			r.end()
+		}
+	}()
 	retry := backend.RetryState{Backend: a.Backend, Lock: a.lock.resource.Name}
 	for {
+		if !reserved {
+			if reserved = o.Reserve(reserveCtx, a.Closed) == nil; !reserved {
+				return nil, a.waitError(retry.LastOutcome())
+			}
+		}
 		if err := r.begin(); errors.Is(err, locking.ErrUnlocked) {
 			if a.wouldSelfDeadlock() {
 				return nil, locking.ErrDeadlock
@@ -222,7 +245,12 @@ func (a *acquisition) reenter(o *holding.Owner) (*holding.Hold, error) {
 			return h, nil
 		case errors.Is(err, locking.ErrLost), backend.ClassOf(err) == script.Refused:
 			return nil, err
-		case a.singleAttempt || !retry.WaitToRetry(a.waitCtx, err):
+		case a.Sender.WaitsForReplicas():
+			// Releases work while a replica is stalled, so let the owner's Unlocks through.
+			r.end()
+			reserved = false
+		}
+		if a.singleAttempt || !retry.WaitToRetry(a.waitCtx, err) {
 			return nil, a.waitError(false, retry.LastError(err))
 		}
 		a.span.Event(tracing.EventRetry)
@@ -330,6 +358,10 @@ func (a *acquisition) wait(w waiter) (h *holding.Hold, err error) {
 		if backend.ClassOf(err) == script.Refused {
 			return nil, err
 		}
+		if _, isFair := w.(*fairWaiter); isFair && script.IsUnconfirmed(err) {
+			w.leave(nil) // a fair waiter rolls back only when it leaves
+			w = a.newWaiter()
+		}
 		if !retry.WaitToRetry(a.waitCtx, err) {
 			return nil, waitError()
 		}
@@ -366,6 +398,9 @@ func (a *acquisition) waitErrorFor(waitCtx context.Context, holderExpiry time.Ti
 		return backend.WithContextError(a.ctx, a.busyError(holderExpiry))
 	case lastErr == nil:
 		lastErr = backend.ErrNoReply
+	}
+	if a.Sender.WaitsForReplicas() && errors.Is(lastErr, backend.ErrNoReply) {
+		lastErr = fmt.Errorf("%w; it may be waiting until enough replicas have acknowledged", lastErr)
 	}
 	return backend.WithContextError(a.ctx, backend.PublicError(lastErr))
 }

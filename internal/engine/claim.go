@@ -209,6 +209,7 @@ func TryAcquireAll(claims []*Claim) (busy *Claim, err error) {
 		result = a.ExecOnce(a.waitCtx, a.hookCtx, a.Closed, a.singleAttempt, op)
 		result.Replies = result.Replies[0].Split(len(claims))
 	}
+	a.span.ReplicaWait(result.ReplicaWait)
 	for i, c := range claims {
 		isBusy, claimErr := c.handleReply(result.Replies[i], result.ForMember(i, len(claims)))
 		if isBusy {
@@ -232,7 +233,7 @@ func TryAcquireAll(claims []*Claim) (busy *Claim, err error) {
 
 // op returns the operation for the next attempt and records its owner.
 func (c *Claim) op() (op script.Op) {
-	c.owner, op = c.request.op()
+	c.owner, op = c.a.opOf(c.request)
 	return op
 }
 
@@ -288,12 +289,13 @@ func unreserveAll(claims []*Claim) {
 func (c *Claim) handleReply(reply script.Reply, result backend.Result) (busy bool, err error) {
 	c.unconfirmed = len(result.Unconfirmed) > 0
 	busyUntil, err := c.request.handleReply(reply, result)
+	c.a.traceRecovery()
 	if _, isFair := c.request.(*fairWaiter); isFair && len(result.Unconfirmed) > 0 &&
-		result.Unconfirmed[0].Members > 0 {
+		(result.Unconfirmed[0].Members > 0 || script.IsUnconfirmed(err)) {
 		// A fairWaiter keeps its owner across attempts, so it has to be replaced. If the
 		// next attempt acquired the lock for the same owner, this unconfirmed atomic
 		// acquire could still arrive, find another member busy, and roll back a lock that
-		// is a hold by then.
+		// is a hold by then. A lock that was not confirmed is also rolled back this way.
 		c.StopWaiting()
 	}
 	if err == nil && !busyUntil.IsZero() {
@@ -372,6 +374,7 @@ func (c *Claim) Resume(call *script.Call) (busy bool, err error) {
 func (c *Claim) handleResult(result backend.Result) (busy bool, err error) {
 	o := c.owner
 	defer o.Unreserve()
+	c.a.span.ReplicaWait(result.ReplicaWait)
 	busy, err = c.handleReply(result.Replies[0], result)
 	if err == nil && !busy {
 		c.hold, err = c.a.createHold(c.request, o, result.Sent)

@@ -29,8 +29,9 @@ type request interface {
 // try makes one attempt to acquire the lock. It returns nil, nil if the lock is busy.
 func (a *acquisition) try(r request) (*holding.Hold, error) {
 	a.span.Attempt()
-	o, op := r.op()
+	o, op := a.opOf(r)
 	result := a.Exec(a.waitCtx, a.hookCtx, a.Closed, op)
+	a.span.ReplicaWait(result.ReplicaWait)
 	busyUntil, err := r.handleReply(result.Replies[0], result)
 	switch {
 	case err != nil:
@@ -39,6 +40,16 @@ func (a *acquisition) try(r request) (*holding.Hold, error) {
 		return nil, a.checkKeyIsLock()
 	}
 	return a.createHold(r, o, result.Sent)
+}
+
+// opOf returns the operation for r's next attempt, marked so that its success is confirmed
+// as the client's options require. Every acquire that can become a hold is built here.
+func (a *acquisition) opOf(r request) (*holding.Owner, script.Op) {
+	o, op := r.op()
+	if _, reenters := r.(*reentrantAcquire); reenters {
+		return o, a.Sender.Renewal(op)
+	}
+	return o, a.Sender.Grant(op)
 }
 
 // checkKeyIsLock verifies that a busy key without a TTL really stores a lock. Locks have

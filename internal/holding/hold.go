@@ -133,6 +133,9 @@ func (h *Hold) extend(ctx context.Context, lease time.Duration) error {
 		return err
 	}
 	o := h.owner
+	if err := o.CheckLease(lease); err != nil {
+		return err
+	}
 	retry := backend.RetryState{Backend: o.Backend, Lock: o.Name}
 	for {
 		if err := h.Err(); err != nil {
@@ -145,7 +148,7 @@ func (h *Hold) extend(ctx context.Context, lease time.Duration) error {
 			return h.Err() // a successor may be using the ID now; see handOff
 		}
 		retry.LastTry = time.Now()
-		result := o.Exec(ctx, backend.HookContext(ctx), nil, o.Driver.Renew(o.Key, o.ID, lease))
+		result := o.Exec(ctx, backend.HookContext(ctx), nil, o.Sender.Renewal(o.Driver.Renew(o.Key, o.ID, lease)))
 		v, err := parseRenewal(result.Replies[0])
 		switch {
 		case err == nil && v[0] == StatusNotHeld:

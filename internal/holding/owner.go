@@ -268,9 +268,12 @@ func (o *Owner) AddHold(h *Hold, sent time.Time, requested time.Duration) bool {
 // A confirmation that arrives after the window normally still proves that no other owner
 // held the lock in between, so a paused process can continue. That does not hold while an
 // unconfirmed acquire is outstanding: it may have locked the key again after another
-// owner had it. Such a confirmation is ignored.
+// owner had it. Nor does it hold across a failover, since a replica whose clock is behind
+// keeps a lock that has expired on the primary. Such a confirmation is ignored, in the
+// second case only by a client that promises to survive failovers.
 func (o *Owner) confirm(sent time.Time, lease, ttl time.Duration) {
-	if len(o.unconfirmed) > 0 && !o.renewedAt.IsZero() && !time.Now().Before(o.trustedUntil) {
+	mayHaveChanged := len(o.unconfirmed) > 0 || o.SenderOptions.Confirmation.Enabled()
+	if mayHaveChanged && !o.renewedAt.IsZero() && !time.Now().Before(o.trustedUntil) {
 		return
 	}
 	until := trustWindowEnd(sent, lease)
@@ -349,7 +352,7 @@ func (o *Owner) Renewal() script.Op {
 		// reliableTTL.
 		lease = time.Millisecond
 	}
-	return o.Driver.Renew(o.Key, o.ID, lease)
+	return o.Sender.Renewal(o.Driver.Renew(o.Key, o.ID, lease))
 }
 
 // renewalLease returns the longest lease of the holds that the watchdog renews, and at

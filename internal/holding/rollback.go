@@ -238,13 +238,14 @@ func (u *rollback) acquireReturned(reply script.Reply) {
 	defer u.mu.Unlock()
 	u.inFlight--
 	u.lastReturn = time.Now()
-	if script.ClassOf(err) == script.Unknown {
+	executed := script.IsUnconfirmed(err)
+	if script.ClassOf(err) == script.Unknown && !executed {
 		u.send(u.lastReturn)
 		return
 	}
 	u.unresolved--
 	switch {
-	case u.mayReacquire, err == nil && v[0] == StatusOK:
+	case u.mayReacquire, executed, err == nil && v[0] == StatusOK:
 		u.validFrom = time.Now()
 		u.send(u.validFrom)
 	case u.unresolved == 0 && u.validFrom.IsZero():

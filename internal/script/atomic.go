@@ -20,7 +20,7 @@ var atomicScript = New("all", "")
 func Atomic(ops []Op) Op {
 	op := Op{Script: ops[0].Script.Atomic, Keys: make([]string, 0, len(ops)), members: ops}
 	for i := range ops {
-		op.Keys = append(op.Keys, ops[i].Keys...)
+		op.Keys, op.trust = append(op.Keys, ops[i].Keys...), max(op.trust, ops[i].trust)
 		if op.Script == nil || ops[i].Script != ops[0].Script {
 			op.Script = atomicScript
 		}

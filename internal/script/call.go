@@ -27,7 +27,8 @@ type Op struct {
 	// earlier attempt may have been executed.
 	Expired func() bool
 
-	members []Op // set by Atomic, instead of Args
+	members []Op  // set by Atomic, instead of Args
+	trust   trust // set by Sender.Grant and Sender.Renewal
 }
 
 // CostOf returns the execution time of ops in units of a typical operation. It is used to
@@ -128,6 +129,9 @@ type Call struct {
 	// Sent is when the call was sent, which is where a trust window starts. It is valid
 	// once Done is closed.
 	Sent time.Time
+	// ReplicaWait is how long the call waited for replicas, if Confirmation.OnWait is set.
+	// It is valid once Done is closed.
+	ReplicaWait time.Duration
 
 	ops         []Op
 	cost        int

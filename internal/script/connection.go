@@ -106,7 +106,7 @@ func (s *Sender) checkConnection(key string) checkedConn {
 
 // ping returns nil if the server sent any reply, including an error reply.
 func ping(ctx context.Context, to processor) error {
-	cmd := &command{Cmd: redis.NewCmd(ctx, "ping")}
+	cmd := newCommand(ctx, "ping")
 	process(ctx, to, cmd)
 	if err := cmd.Err(); err != nil && !isReply(err) {
 		return err

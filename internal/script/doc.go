@@ -56,6 +56,12 @@
 // written. The command's last argument records whether it was written (see writeTracker).
 // If it was not, nothing was executed.
 //
+// # Confirmation
+//
+// With a recovery delay or replica acknowledgements, each server has a second pool for the
+// operations whose success a holder will trust. Its batches end with a witness script and
+// WAIT. [Confirmation] describes the protocol.
+//
 // # Hooks
 //
 // Hooks of the Redis client receive commands that are pointers, like those of go-redis. A

@@ -87,6 +87,8 @@ func ClassOf(err error) Class {
 		u           unsent
 	)
 	switch {
+	case IsUnconfirmed(err):
+		return Unknown
 	case errors.As(err, &u):
 		if ClassOf(u.error) == Refused {
 			return Refused
@@ -125,6 +127,26 @@ func ClassOf(err error) Class {
 type unsent struct{ error }
 
 func (u unsent) Unwrap() error { return u.error }
+
+// unconfirmed is the error of an operation that succeeded, but must not be trusted; see
+// Confirmation. It does not wrap its reason, which may be an error reply and would make
+// the operation seem unexecuted.
+type unconfirmed struct{ reason error }
+
+func (u unconfirmed) Error() string { return u.reason.Error() }
+
+// As exposes a RecoveryError.
+func (u unconfirmed) As(target any) bool {
+	recovery, ok := target.(**RecoveryError)
+	return ok && errors.As(u.reason, recovery)
+}
+
+// IsUnconfirmed reports whether err means that Redis executed the operation successfully,
+// but the result must not be trusted. The class of such an error is Unknown.
+func IsUnconfirmed(err error) bool {
+	var u unconfirmed
+	return errors.As(err, &u)
+}
 
 // unwritten marks an unsent error whose connection was lost before the command was
 // written. Another connection may work.

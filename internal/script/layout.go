@@ -36,6 +36,7 @@ type layout struct {
 	cluster  bool        // the client is a cluster client
 	byTag    bool        // it has its own slot map
 	separate atomic.Bool // by option, or because a probe found a proxy
+	proxied  atomic.Bool // a probe found a proxy
 	bySlot   atomic.Bool
 	unsafe   atomic.Bool // see ErrUnroutable
 	evidence atomic.Pointer[evidence]
@@ -287,8 +288,9 @@ func (l *layout) learn(err error) {
 	switch {
 	case errors.Is(err, ErrUnroutable):
 		l.unsafe.Store(true)
-		l.separate.Store(true)
+		fallthrough
 	case errors.Is(err, ErrSharded), errors.Is(err, ErrNoHello):
+		l.proxied.Store(true)
 		l.separate.Store(true)
 	case redis.HasErrorPrefix(err, "CROSSSLOT"):
 		l.bySlot.Store(true)

@@ -25,8 +25,7 @@ func (s *Sender) checkPipelines(to processor, key string) error {
 	}
 	var echoes [3]*command
 	for i := range echoes {
-		echoes[i] = &command{Cmd: redis.NewCmd(s.BackgroundContext, "eval", "return KEYS[1]", 1, key)}
-		echoes[i].SetFirstKeyPos(3)
+		echoes[i] = s.echoCommand(key)
 	}
 	for _, commands := range [][]*command{echoes[:1], echoes[1:]} {
 		if process(s.BackgroundContext, to, commands...); commands[0].Err() != nil {
@@ -40,6 +39,13 @@ func (s *Sender) checkPipelines(to processor, key string) error {
 		s.pipelines.Store(pipelinesUnsafe)
 	}
 	return nil
+}
+
+// echoCommand returns a command whose reply is key, as Redis received it.
+func (s *Sender) echoCommand(key string) *command {
+	c := newCommand(s.BackgroundContext, "eval", "return KEYS[1]", 1, key)
+	c.SetFirstKeyPos(3)
+	return c
 }
 
 // processAll sends commands as a pipeline if that is safe, and otherwise one by one. It

@@ -1,6 +1,7 @@
 package script
 
 import (
+	"cmp"
 	"crypto/rand"
 	_ "embed"
 	"errors"
@@ -65,7 +66,7 @@ func (s *Sender) probe(space keySpace, keys []string) (permitted []string, err e
 
 	// A known proxy is never trusted, whatever its routing rules or number of servers.
 	// miniredis knows HELLO, but requires an argument.
-	hello := &command{Cmd: redis.NewCmd(s.BackgroundContext, "hello")}
+	hello := newCommand(s.BackgroundContext, "hello")
 	process(s.BackgroundContext, s.rdb, hello)
 	switch err := hello.Err(); {
 	case err == nil, redis.HasErrorPrefix(err, "wrong number of arguments"):
@@ -101,6 +102,9 @@ func (s *Sender) findMarker(marker string, space keySpace, keys []string) (permi
 	s.processAll(s.BackgroundContext, s.rdb, slices.Concat([]*command{first}, given, random, tagged, []*command{last}))
 
 	missed := func(c *command) bool { return c.Val() != int64(1) }
+	if err := cmp.Or(first.Err(), last.Err()); err != nil {
+		return nil, err
+	}
 	if missed(first) || missed(last) {
 		return nil, errMarkerLost
 	}
@@ -129,8 +133,7 @@ func (s *Sender) findMarker(marker string, space keySpace, keys []string) (permi
 // probeCommand returns a call of probe.lua. The marker is the middle key, so that a
 // proxy that routes by the first or by the last key does not route by the marker.
 func (s *Sender) probeCommand(action, first, marker, last string) *command {
-	c := &command{Cmd: redis.NewCmd(s.BackgroundContext, "eval", probeSource,
-		3, first, marker, last, action, Milliseconds(markerTTL))}
+	c := newCommand(s.BackgroundContext, "eval", probeSource, 3, first, marker, last, action, Milliseconds(markerTTL))
 	c.SetFirstKeyPos(3)
 	return c
 }

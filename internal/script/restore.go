@@ -120,7 +120,7 @@ func (s *Sender) clientAllowsRestore(key string) bool {
 // after a second.
 func (s *Sender) testRestore(acquire *Op, space keySpace) (state int32) {
 	owner, began := acquire.Args[1], time.Now()
-	newCommand := func(script *Script, key string, args ...any) *command {
+	trialCommand := func(script *Script, key string, args ...any) *command {
 		c := &command{
 			items:     []item{{op: &Op{Script: script, Keys: []string{key}, Args: args}}},
 			isRestore: script == acquire.Script,
@@ -133,8 +133,8 @@ func (s *Sender) testRestore(acquire *Op, space keySpace) (state int32) {
 	for range trialKeys {
 		name := space.randomKey()
 		names = append(names, name)
-		restores = append(restores, newCommand(acquire.Script, name, Milliseconds(time.Second), owner, 0))
-		releases = append(releases, newCommand(acquire.Script.Release, name, owner, 0, "", ""))
+		restores = append(restores, trialCommand(acquire.Script, name, Milliseconds(time.Second), owner, 0))
+		releases = append(releases, trialCommand(acquire.Script.Release, name, owner, 0, "", ""))
 	}
 	for step, commands := range [][]*command{
 		restores[:1], slices.Concat(releases[:1], restores[1:]), releases[1:2], releases[2:],
@@ -185,7 +185,7 @@ func (s *Sender) processTrial(commands []*command) {
 func (s *Sender) deleteEach(keys []string) {
 	commands := make([]*command, len(keys))
 	for i, key := range keys {
-		commands[i] = &command{Cmd: redis.NewCmd(s.BackgroundContext, "del", key)}
+		commands[i] = newCommand(s.BackgroundContext, "del", key)
 	}
 	process(s.BackgroundContext, s.rdb, commands...)
 }

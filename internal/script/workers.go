@@ -19,6 +19,8 @@ const (
 	// abandonAfter is when a stalled worker stops counting toward maxStalled. Without a
 	// ReadTimeout it stays blocked for as long as TCP keeps retransmitting.
 	abandonAfter = 20 * time.Second
+	// maxWaitingWorkers limits the active and stalled workers that wait for replicas.
+	maxWaitingWorkers = 4
 )
 
 // A workerPool is the queue of calls for one server and the batch workers that send them.
@@ -29,6 +31,12 @@ type workerPool struct {
 	// keepIdle makes workers wait for more work instead of exiting. It is false for the
 	// temporary per-slot pools that are used until the cluster's slot map is known.
 	keepIdle bool
+
+	maxActive, maxStalled int // by default maxWorkers and maxStalled
+	// scarce means that the pool has so few workers that a few dead connections could
+	// block them all. It then uses verified connections while a worker is stalled.
+	scarce     bool
+	confirming func() *workerPool // the same server's pool for confirmed operations
 
 	mu             sync.Mutex
 	queue          []*Call      // FIFO; withdrawn calls are skipped
@@ -46,7 +54,7 @@ type workerPool struct {
 // if the queue is empty, a worker is already starting, or maxWorkers are active. p.mu
 // must be held.
 func (p *workerPool) wakeWorker() {
-	if p.starting || p.active >= maxWorkers || len(p.queue) == 0 {
+	if p.starting || p.active >= p.maxActive || len(p.queue) == 0 {
 		return
 	}
 	p.starting = true
@@ -87,7 +95,7 @@ func (p *workerPool) runWorker() {
 // exit, because the pool needs no more idle workers or the Sender is closed.
 func (p *workerPool) waitForWork() bool {
 	p.mu.Lock()
-	if !p.keepIdle || p.idle >= maxWorkers {
+	if !p.keepIdle || p.idle >= p.maxActive {
 		p.mu.Unlock()
 		return false
 	}
@@ -210,7 +218,7 @@ func (p *workerPool) checkStalled() {
 		case t.stalled && !t.abandoned && elapsed >= abandonAfter:
 			t.abandoned = true
 			p.stalled--
-		case !t.stalled && p.stalled < maxStalled && elapsed >= stallAfter:
+		case !t.stalled && p.stalled < p.maxStalled && elapsed >= stallAfter:
 			t.stalled = true
 			p.stalled++
 			p.active--
@@ -242,7 +250,7 @@ func (p *workerPool) endTrip(t *roundTrip) bool {
 	case !t.abandoned:
 		p.stalled--
 	}
-	if p.starting || p.active >= maxWorkers {
+	if p.starting || p.active >= p.maxActive {
 		return false
 	}
 	p.active++
@@ -257,6 +265,7 @@ func (p *workerPool) takeBatch(batch []*Call) []*Call {
 	size, taken := 0, 0
 	for _, c := range p.queue {
 		if c.state == callQueued {
+			c.verify = c.verify || p.scarce && p.stalled > 0
 			if size > 0 && (size+c.cost > maxOps || c.verify != batch[0].verify) {
 				break
 			}

@@ -121,10 +121,11 @@ func TestThePageListsEveryName(t *testing.T) {
 		compared++
 	}
 	for row, want := range map[string][]string{
-		tracing.SpanAcquire:    block(string(tracing.Acquired)),
-		tracing.SpanHold:       block(tracing.Unlocked),
-		tracing.MetricRenewals: append(block(tracing.Renewed), tracing.Lost),
-		tracing.SpanLatchWait:  append(block(tracing.Open), string(tracing.Cancelled), tracing.Closed, string(tracing.Error)),
+		tracing.SpanAcquire:       block(string(tracing.Acquired)),
+		tracing.SpanHold:          block(tracing.Unlocked),
+		tracing.MetricRenewals:    append(block(tracing.Renewed), tracing.Lost),
+		tracing.MetricReplicaWait: block(tracing.Acknowledged),
+		tracing.SpanLatchWait:     append(block(tracing.Open), string(tracing.Cancelled), tracing.Closed, string(tracing.Error)),
 	} {
 		slices.Sort(want)
 		var listed []string
@@ -166,6 +167,12 @@ func TestThePageTellsWhatIsEmitted(t *testing.T) {
 	wait.Waiting()
 	wait.End(nil)
 	c.tracer.LatchWait(t.Context(), "latch", "run").End(locking.ErrUnavailable)
+	confirmed := c.tracer.Acquire(t.Context(), "rlock", "orders")
+	confirmed.ReplicaWait(time.Millisecond)
+	confirmed.RecoveryDelay(time.Time{}, time.Now().Add(time.Minute))
+	time.Sleep(time.Millisecond) // within the delay
+	confirmed.End(tracing.Acquired, "id:4", false, time.Second, nil)
+	c.tracer.ReplicaWait(time.Millisecond, true)
 
 	emitted := c.instruments()
 	for _, row := range table(t, "Metrics") {
@@ -219,7 +226,7 @@ func kindOf(c *collector, key string) string {
 	for _, s := range c.spans.GetSpans() {
 		for _, kv := range s.Attributes {
 			if string(kv.Key) == key {
-				return map[attribute.Type]string{attribute.STRING: "string", attribute.BOOL: "bool", attribute.INT64: "int"}[kv.Value.Type()]
+				return map[attribute.Type]string{attribute.STRING: "string", attribute.BOOL: "bool", attribute.INT64: "int", attribute.FLOAT64: "float"}[kv.Value.Type()]
 			}
 		}
 	}

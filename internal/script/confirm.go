@@ -1,0 +1,278 @@
+package script
+
+import (
+	"context"
+	_ "embed"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// Confirmation configures what a successful acquire or renewal needs before a holder may
+// trust it. With either setting, such a batch is one pipeline on one connection:
+//
+//	the batch; witness.lua; WAIT Acks timeout
+//
+// A success that is not confirmed becomes an error of class Unknown, so the caller rolls
+// an acquire back, and a renewal moves no trust window. Refusals such as "busy" need no
+// confirmation, and releases are sent by other workers.
+//
+// Who may trust a lock after the server has lost it:
+//
+//   - An earlier holder, until its trust window ends. The window began before the loss
+//     and is shorter than RecoveryDelay. Only a replaced primary could extend it, and that
+//     gets no acknowledgements once Acks replicas follow its successor.
+//   - A new holder, once its witness has found a marker that is older than RecoveryDelay.
+//     A restart, promotion or flush invalidates the marker, and it starts again only when
+//     Acks replicas are online. The witness need not be atomic with the acquire: it runs
+//     later, so it detects a loss between the two, and trust begins after it.
+//   - Nobody, if the reply to the witness or to WAIT is lost, or if the client is killed.
+//     Each duplicate has its own witness and WAIT.
+//   - Redisson and older clients ignore the marker. Only a lock that the promoted replica
+//     had acknowledged excludes them.
+//
+// docs/failover.md lists the conditions, and docs/internals/model/Failover.tla checks them.
+type Confirmation struct {
+	Acks          int           // replicas that must acknowledge; 0 is off
+	RecoveryDelay time.Duration // minimum age of the marker for a new owner; 0 is off
+
+	// Key maps the name of a marker to its key.
+	Key func(name string) string
+	// OnWait, if not nil, receives the duration of each WAIT.
+	OnWait func(waited time.Duration, acknowledged bool)
+}
+
+// Enabled reports whether either setting is on.
+func (c *Confirmation) Enabled() bool { return c.Acks > 0 || c.RecoveryDelay > 0 }
+
+// A trust is what a successful operation lets the caller trust.
+type trust uint8
+
+const (
+	trustNothing trust = iota // or the client's settings require no confirmation
+	trustRenewal              // a lock that the owner already holds
+	trustGrant                // a lock for a new owner
+)
+
+// Grant marks op as the acquire of a new owner, and returns it.
+func (s *Sender) Grant(op Op) Op {
+	if s.confirmation.Enabled() {
+		op.trust = trustGrant
+	}
+	return op
+}
+
+// Renewal marks op as a renewal, extension or reentry, and returns it. These succeed only
+// if the lock has survived, so the recovery delay does not apply.
+func (s *Sender) Renewal(op Op) Op {
+	if s.WaitsForReplicas() {
+		op.trust = trustRenewal
+	}
+	return op
+}
+
+// WaitsForReplicas reports whether acquires and renewals need acknowledgements.
+func (s *Sender) WaitsForReplicas() bool { return s.confirmation.Acks > 0 }
+
+// NeedsConfirmation reports whether op is sent with a witness. Such operations must not
+// share a call with others.
+func (op *Op) NeedsConfirmation() bool { return op.trust != trustNothing }
+
+// maxReplicaWait is the timeout of WAIT. Redisson's default is the same.
+const maxReplicaWait = time.Second
+
+// replicaWait returns the timeout of WAIT. go-redis applies its ReadTimeout to a pipeline
+// whatever the commands in it.
+func (s *Sender) replicaWait() time.Duration {
+	if readTimeout, _ := s.clientLimits(); readTimeout > 0 {
+		return min(maxReplicaWait, readTimeout/2)
+	}
+	return maxReplicaWait
+}
+
+// clientLimits returns two options of the Redis client, or zeros if a wrapper hides them.
+func (s *Sender) clientLimits() (readTimeout time.Duration, poolSize int) {
+	if s.cluster != nil {
+		return s.cluster.Options().ReadTimeout, s.cluster.Options().PoolSize
+	}
+	if client, ok := s.rdb.(interface{ Options() *redis.Options }); ok {
+		return client.Options().ReadTimeout, client.Options().PoolSize
+	}
+	return 0, 0
+}
+
+//go:embed witness.lua
+var witnessFile string
+
+// witnessSource is sent with EVAL every time, so it has no comments. With EVALSHA, a
+// NOSCRIPT would leave a whole batch executed but unconfirmed.
+var witnessSource any = regexp.MustCompile(`(?m)^--.*\n+`).ReplaceAllString(witnessFile, "")
+
+func (s *Sender) witnessCommand(ctx context.Context, p *primary) *command {
+	f := &s.confirmation
+	c := newCommand(ctx, "eval", witnessSource, 1, p.marker, f.Acks, f.RecoveryDelay > 0)
+	c.SetFirstKeyPos(3)
+	return c
+}
+
+// A verdict is what the witness and WAIT of one pipeline showed.
+type verdict struct {
+	err        error         // why nothing is confirmed
+	recovering error         // why no new owner is confirmed
+	waited     time.Duration // in WAIT; 0 unless OnWait is set
+}
+
+// processWitnessed sends commands to one primary, followed by the witness and WAIT. It
+// stores the verdict in each command, and returns it.
+func (s *Sender) processWitnessed(ctx context.Context, p *primary, commands []*command) *verdict {
+	f := &s.confirmation
+	pipeline := make([]*command, 0, len(commands)+3)
+	for _, c := range commands {
+		if c.asking {
+			pipeline = append(pipeline, newCommand(ctx, "asking"))
+		}
+		pipeline = append(pipeline, c)
+	}
+	witness := s.witnessCommand(ctx, p)
+	pipeline = append(pipeline, witness)
+	var wait, clock *command
+	if f.Acks > 0 {
+		wait = newCommand(ctx, "wait", f.Acks, Milliseconds(s.replicaWait()))
+		pipeline = append(pipeline, wait)
+		if f.OnWait != nil { // go-redis returns all replies together
+			clock = newCommand(ctx, "time")
+			pipeline = append(pipeline, clock)
+		}
+	}
+	process(ctx, p.to, pipeline...)
+
+	v := new(verdict)
+	var witnessedAt time.Time
+	witnessedAt, v.recovering, v.err = s.readWitness(p, witness)
+	if v.err == nil && wait != nil {
+		v.err = s.readWait(p, wait)
+		if now, ok := serverTime(clock); ok {
+			v.waited = max(0, now.Sub(witnessedAt))
+			f.OnWait(v.waited, v.err == nil)
+		}
+	}
+	for _, c := range commands {
+		c.verdict = v
+	}
+	return v
+}
+
+// readWitness interprets the reply to a witness, and records what it shows about p.
+func (s *Sender) readWitness(p *primary, witness *command) (at time.Time, recovering, err error) {
+	values, _ := witness.Val().([]any)
+	v, err := Reply{Values: values, Err: unwrapTransient(witness.Err())}.Ints(2)
+	if err != nil {
+		p.ready.Store(false)
+		s.reloadSlots(err)
+		if redis.HasErrorPrefix(err, "ASK") {
+			p.skipMarker()
+		}
+		return at, nil, explainRefusal(fmt.Sprintf("update the marker key %q", p.marker), err)
+	}
+	at, f := time.UnixMicro(v[0]), &s.confirmation
+	switch age := time.Duration(v[1]) * time.Millisecond; {
+	case f.RecoveryDelay == 0:
+	case age < 0:
+		p.ready.Store(false) // ask again before taking a lock
+		recovering = fmt.Errorf("holdfast: the server may have lost locks, and its recovery delay "+
+			"cannot start, because fewer than %d replicas are online", f.Acks)
+	case age <= f.RecoveryDelay: // the age is rounded by up to 1 ms
+		recovering = p.beginRecovery(f.RecoveryDelay - age + time.Millisecond)
+	}
+	return at, recovering, nil
+}
+
+// readWait returns an error unless enough replicas have acknowledged.
+func (s *Sender) readWait(p *primary, wait *command) error {
+	acks, err := wait.Int()
+	switch want := s.confirmation.Acks; {
+	case err != nil:
+		p.ready.Store(false)
+		return explainWaitError(err)
+	case acks < want:
+		return fmt.Errorf("holdfast: %d of %d replicas acknowledged within %v", acks, want, s.replicaWait())
+	}
+	return nil
+}
+
+// explainWaitError converts an error reply to WAIT. A demotion is temporary, although
+// Redis reports it like a refusal.
+func explainWaitError(err error) error {
+	if redis.HasErrorPrefix(err, "UNBLOCKED") || redis.HasErrorPrefix(err, "WAIT cannot be used with replica") {
+		return replyError("READONLY The primary was demoted before its replicas acknowledged.")
+	}
+	return explainRefusal("run WAIT", err)
+}
+
+// serverTime parses the reply to TIME. clock may be nil.
+func serverTime(clock *command) (_ time.Time, ok bool) {
+	if clock == nil {
+		return time.Time{}, false
+	}
+	v, err := clock.Int64Slice()
+	if err != nil || len(v) != 2 {
+		return time.Time{}, false
+	}
+	return time.Unix(v[0], v[1]*1000), true
+}
+
+// apply replaces each success that the verdict does not confirm with an error.
+func (v *verdict) apply(items []item) {
+	for _, it := range items {
+		it.call.ReplicaWait = v.waited
+		reason := v.err
+		if reason == nil && it.op.trust == trustGrant {
+			reason = v.recovering
+		}
+		switch {
+		case reason == nil, isNegative(it):
+		case ConnectionLost(reason):
+			*it.reply = Reply{Err: errReplyLost} // the caller may send a duplicate
+		default:
+			*it.reply = Reply{Err: unconfirmed{reason}}
+		}
+	}
+}
+
+// isNegative reports whether an operation failed, or replied "busy" or "not held".
+func isNegative(it item) bool {
+	replies := []Reply{*it.reply}
+	if it.op.members != nil {
+		replies = it.reply.Split(len(it.op.members))
+	}
+	return slices.ContainsFunc(replies, func(r Reply) bool {
+		status, err := r.Ints(1)
+		return r.Err != nil || err == nil && status[0] <= 0
+	})
+}
+
+// explainRefusal adds what the client was trying to do to a permanent refusal.
+func explainRefusal(action string, err error) error {
+	if ClassOf(err) != Refused || !isReply(err) {
+		return err
+	}
+	return fmt.Errorf("holdfast: cannot %s, which WithRecoveryDelay or WithReplicaAcks requires: %w", action, err)
+}
+
+// unwrapTransient extracts a temporary error from the message with which Redis 6.2
+// reports a failed script. That message would count as a permanent refusal.
+func unwrapTransient(err error) error {
+	if err == nil || !isReply(err) {
+		return err
+	}
+	for _, prefix := range transientReplies {
+		if _, rest, found := strings.Cut(err.Error(), " -"+prefix+" "); found {
+			return replyError(prefix + " " + rest)
+		}
+	}
+	return err
+}

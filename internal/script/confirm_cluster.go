@@ -1,0 +1,97 @@
+package script
+
+import (
+	"context"
+	"strings"
+	"sync/atomic"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// maxRedirects is how many MOVED and ASK replies a command follows, as in go-redis.
+const maxRedirects = 3
+
+// processConfirmed is processAll for commands that need confirmation.
+//
+// A cluster client sends WAIT, which has no key, to any node, whose replicas would then
+// acknowledge nothing of interest. It also follows redirects without the witness. So each
+// node's commands go to that node's own client, and redirects are followed here.
+func (s *Sender) processConfirmed(ctx context.Context, to processor, commands []*command) {
+	if s.cluster == nil {
+		p, _ := s.primaryFor(to, "")
+		s.processWitnessed(ctx, p, commands)
+		s.explainHangUp(commands)
+		return
+	}
+	byNode := map[*redis.Client][]*command{}
+	for _, c := range commands {
+		if node, err := s.cluster.MasterForKey(ctx, c.items[0].key()); err != nil {
+			c.SetErr(unsent{err})
+		} else {
+			byNode[node] = append(byNode[node], c)
+		}
+	}
+	for hop := 0; len(byNode) > 0; hop++ {
+		for node, commands := range byNode {
+			s.processOnNode(ctx, node, commands)
+		}
+		if hop == maxRedirects {
+			return
+		}
+		byNode = s.followRedirects(ctx, byNode)
+	}
+}
+
+func (s *Sender) processOnNode(ctx context.Context, node *redis.Client, commands []*command) {
+	p, err := s.primaryOn(node)
+	if err == nil {
+		s.processWitnessed(ctx, p, commands)
+		return
+	}
+	for _, c := range commands {
+		c.SetErr(unsent{replyError("TRYAGAIN No marker key is on the lock's node: " + err.Error())})
+	}
+}
+
+// followRedirects rebuilds the commands that were redirected, which proves that they were
+// not executed, and returns them by their next node. A command keeps the redirect as its
+// error if that node is not yet known as a primary with slots, and so has no marker.
+func (s *Sender) followRedirects(ctx context.Context, sent map[*redis.Client][]*command) map[*redis.Client][]*command {
+	byAddress := map[string][]*command{}
+	for _, commands := range sent {
+		for _, c := range commands {
+			err := c.Err()
+			if redis.HasErrorPrefix(err, "MOVED ") || redis.HasErrorPrefix(err, "ASK ") {
+				address := err.Error()[strings.LastIndexByte(err.Error(), ' ')+1:]
+				byAddress[address] = append(byAddress[address], c)
+			}
+		}
+	}
+	if len(byAddress) == 0 {
+		return nil
+	}
+	nodes := map[string]*atomic.Pointer[redis.Client]{}
+	for address := range byAddress {
+		nodes[address] = new(atomic.Pointer[redis.Client])
+	}
+	// ForEachMaster reloads the slot map first, and calls the function concurrently.
+	_ = s.cluster.ForEachMaster(ctx, func(_ context.Context, node *redis.Client) error {
+		if found := nodes[node.Options().Addr]; found != nil {
+			found.Store(node)
+		}
+		return nil
+	})
+	next := map[*redis.Client][]*command{}
+	for address, commands := range byAddress {
+		node := nodes[address].Load()
+		if node == nil {
+			continue
+		}
+		for _, c := range commands {
+			c.asking = redis.HasErrorPrefix(c.Err(), "ASK ")
+			c.build(ctx, s.program)
+		}
+		next[node] = commands
+	}
+	return next
+}
