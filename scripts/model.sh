@@ -56,6 +56,18 @@ between='Go={a,b} Java={j} Lease=1 Place=2 Every=1 Quota=3 Five=3 Silent=FALSE L
 sides='Readers={r,s} Writers={w,x} Lease=2 MaxNet=2 Prompt=FALSE Read=1 Patience=1 Mark=1 Quits={}'
 seats='Ones={a,b} Twos={c} N=2 Lease=2 MaxNet=2 Deletes=1'
 turns='Readers={r,s} Writers={w,x} Lease=1 MaxNet=0 Prompt=TRUE Read=1 Patience=3 Mark=2 Quits={x}'
+failover='Owners={a,b} NoAcks={} NoDelay={} Lease=2'
+both="$failover Nodes={x,y,z} Acks=1 Delay=2"
+delay="$failover Nodes={x,y,z} Acks=0 Delay=2"
+acks="$failover Nodes={x,y,z} Acks=2 Delay=0"
+ack="$failover Nodes={x,y} Acks=1 Delay=0"
+
+# faults NAME... prints the constant Faults of Failover.tla.
+faults() {
+	local list
+	printf -v list '"%s",' "$@"
+	echo "Faults={${list%,}}"
+}
 
 # check EXPECTED NAME MODULE SIZE BUG CHECKED... runs TLC. EXPECTED is "holds", or the
 # invariant that must be violated. CHECKED lists invariants and, after "then", temporal
@@ -85,7 +97,7 @@ tlc() {
 		echo "SPECIFICATION Spec"
 		echo "CHECK_DEADLOCK FALSE"
 		[ "$module" != FairQueue ] || echo "CONSTRAINT Small"
-		[[ $module != ReadWrite && $module != Permits || " $* " == *" then "* ]] || echo "SYMMETRY Sym" # unsound with temporal properties
+		[[ $module == PlainLock || $module == FairQueue || " $* " == *" then "* ]] || echo "SYMMETRY Sym" # unsound with temporal properties
 		printf 'CONSTANTS None=None Bug="%s"\n' "$bug"
 		printf '%s\n' $size # words
 		for what; do
@@ -128,6 +140,10 @@ fair='InStep PlaceKept NothingLeft DeadCostOneLease then Order'
 	check holds 'sides' ReadWrite "$sides" none $rw
 	check holds 'seats' Permits "$seats" none $permits
 	check holds 'turns' ReadWrite "$turns" none Modes then Served
+	check holds 'both' Failover "$both $(faults split overlap restart flush skew)" none Exclusion
+	check holds 'delay' Failover "$delay $(faults overlap restart flush skew bounce)" none Exclusion
+	check holds 'acks' Failover "$acks $(faults split return)" none Exclusion
+	check holds 'ack' Failover "$ack $(faults split return overlap)" none Exclusion
 
 	# Each mutation is a value of the constant Bug. Its comment gives the equivalent bug in
 	# the code.
@@ -222,6 +238,36 @@ fair='InStep PlaceKept NothingLeft DeadCostOneLease then Order'
 	check Served 'bug: no mark' ReadWrite "$turns" 'no mark' then Served
 	# A writer that gives up removes the marker of another waiting writer.
 	check Served 'bug: one mark for all' ReadWrite "$turns" 'one mark for all' then Served
+	# The witness writes nothing, so WAIT confirms a renewal that wrote nothing either.
+	bug Exclusion 'witness without a write' Failover "$both $(faults split)"
+	# Only acquires wait for replicas.
+	bug Exclusion 'renewal without WAIT' Failover "$both $(faults split)"
+	# The marker has the run ID, which stays the same when a process is promoted again.
+	bug Exclusion 'run ID' Failover "$both $(faults split overlap)"
+	# The marker starts while the replicas still acknowledge for the old primary.
+	bug Exclusion 'marker before the replicas' Failover "$both $(faults split)"
+
+	# Each check removes one option or one condition of Failover.tla from a configuration
+	# that holds, and must find two holders. Omitting other faults shortens the search.
+	needs() { check Exclusion "needs: $1" Failover "$2 $(faults "${@:3}")" none Exclusion; }
+	needs 'the acknowledgements' "${both/Acks=1/Acks=0}" split
+	needs 'the delay' "${both/Delay=2/Delay=0}" split
+	needs 'acknowledgements for all' "${both/NoAcks=\{\}/NoAcks=\{b\}}" split
+	needs 'the delay for all' "${both/NoDelay=\{\}/NoDelay=\{b\}}" split
+	needs 'no lease above the delay' "${both/Delay=2/Delay=1}" split
+	needs 'a majority' "${both/x,y,z/w,x,y,z}" split
+	needs 'no return to an old primary' "$both" split return
+	needs 'no stray primary' "$both" stray
+	needs 'no deleted lock' "$both" delete
+	needs 'no early migration' "$both" flush migrate
+	needs 'no role changes in a pipeline' "$both" split bounce
+	needs 'delay alone, no split' "$delay" split overlap
+	needs 'acks alone, all replicas' "${acks/Acks=2/Acks=1}" split
+	needs 'acks alone, no restart' "$ack" split overlap restart
+	needs 'acks alone, no flush' "$ack" flush
+	needs 'acks alone, equal clocks' "$ack" split skew
+	needs 'acks alone, no role changes' "$ack" split bounce
+	needs 'acks alone, one failover at a time' "$acks" split overlap
 
 	# A probe claims that a state never occurs. TLC must refute it, which shows that the
 	# model reaches the state in its comment.
@@ -244,6 +290,13 @@ fair='InStep PlaceKept NothingLeft DeadCostOneLease then Order'
 	probe NeverAll Permits "$seats"              # all permits trusted
 	probe NeverReaped Permits "$seats"           # expired permits of a dead owner
 	probe NeverAnew Permits "$seats"             # permits held in a recreated semaphore
+	probe NeverSplit Failover "$both $(faults split)" # a second owner that only WAIT stops
+	# The same for steps: a new lock on a promoted node, and a renewal during its delay.
+	step() { check "$1" "probe: $1, $2" Failover "${!2} $(faults "${@:3}")" none then "$1"; }
+	step NeverGrantedAgain both split
+	step NeverGrantedAgain delay overlap
+	step NeverGrantedAgain acks split
+	step NeverSurvives both split
 	# Known limits, which docs/internals/verification.md describes. TLC must confirm each.
 	check Count 'limit: a late copy raises the count' PlainLock "$alone" none Count
 	check PlaceKept 'limit: most of a quota was waited for' FairQueue "${mixed/Limit=TRUE/Limit=FALSE}" none PlaceKept
