@@ -10,8 +10,8 @@
 #
 # The table lists each configuration's distinct states and run time in seconds (two
 # workers on two cores), as measured at the given commit. An asterisk marks a heavily
-# loaded machine, and two asterisks a single worker on it. Mutations, probes and limits
-# take a second or two each.
+# loaded machine, and two asterisks a single worker on it. The other checks take a
+# few seconds each.
 #
 #   name     states     s      commit   contents
 #   pair       717,406   29    f6e24a1  two plain lock owners; one renews and hands off
@@ -28,6 +28,10 @@
 #   sides      519,086   30*   c6003da  two readers and two writers
 #   turns        1,651   24**  6e5c221  the same without delays; no writer may starve
 #   seats      167,913   10    e507965  two permits; two owners want one, a third both
+#   both       102,102   80**  0360a41  three nodes, one acknowledgement and the delay
+#   delay       48,760   58**  0360a41  three nodes, the delay alone
+#   acks           430    6**  0360a41  three nodes, two acknowledgements alone
+#   ack            128    7**  0360a41  two nodes, one acknowledgement alone
 set -euo pipefail
 cd "$(dirname "$0")/../docs/internals/model"
 only=${1:-.}
