@@ -144,7 +144,8 @@
 //
 // Mutual exclusion holds as long as the Redis master loses no data. After a failover, two
 // owners may hold a lock concurrently, usually for at most 10 seconds. [Guarantees] gives
-// the exact bounds.
+// the exact bounds. [WithRecoveryDelay] and [WithReplicaAcks] prevent that, at a cost in
+// availability.
 //
 // # Errors
 //

@@ -26,6 +26,8 @@ var (
 	//   - a timeout, a refused or lost connection, or an exhausted connection pool
 	//   - a quorum lock that cannot reach a majority of its servers
 	//   - a reply that arrived after the lease had expired
+	//   - a recovery delay ([WithRecoveryDelay]), or too few acknowledgements
+	//     ([WithReplicaAcks])
 	//   - the replies LOADING, BUSY, READONLY, MASTERDOWN, CLUSTERDOWN, TRYAGAIN,
 	//     NOREPLICAS and "max number of clients", and redirections during a slot
 	//     migration

@@ -316,3 +316,29 @@ func ExampleWithoutRestore() {
 	fmt.Println(client.RLock("lock:orders").Do(context.Background(), func(context.Context) error { return nil }))
 	// Output: <nil>
 }
+
+// A holder must not trust its lock for longer than the delay, so longer leases are invalid.
+func ExampleWithRecoveryDelay() {
+	client, stop := start(holdfast.WithRecoveryDelay(30 * time.Second))
+	defer stop()
+
+	_, err := client.RLock("lock:orders").Lock(context.Background(), holdfast.WithLease(time.Minute))
+	fmt.Println(errors.Is(err, holdfast.ErrInvalidDuration))
+	// Output: true
+}
+
+// With two replicas, these settings survive the loss of any one node.
+func ExampleWithReplicaAcks() {
+	rdb, stop := startRedis()
+	defer stop()
+
+	client, err := holdfast.New(rdb,
+		holdfast.WithRecoveryDelay(30*time.Second), // at least the longest lease
+		holdfast.WithReplicaAcks(1),
+	)
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(client.Close())
+	// Output: <nil>
+}

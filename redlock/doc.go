@@ -33,9 +33,9 @@
 //
 //   - Data loss on a server, such as a restart without persistence. The server forgets
 //     that it granted the lock and can grant it again while the first grant still counts.
-//     The library cannot detect this. Either keep a server down for at least the longest
-//     lease in use before restarting it, or use the append-only file with "appendfsync
-//     always".
+//     Give each member's client the option WithRecoveryDelay, which implements the
+//     algorithm's delayed restart. Otherwise keep such a server down for the longest
+//     lease in use, or use the append-only file with "appendfsync always".
 //   - Clock drift beyond the drift allowance and the members' safety margins. A server
 //     whose clock jumps forward expires the lock early and can grant it twice.
 //   - Work that continues after the hold is lost. A paused process detects the loss when

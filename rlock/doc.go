@@ -25,7 +25,8 @@
 //
 // Mutual exclusion is not guaranteed if a failover loses the acquisition, if the key is
 // deleted or evicted, or if the server's clock jumps forward. The hold detects such a
-// loss at its next renewal. See docs/guarantees.md for the details and a glossary.
+// loss at its next renewal. See docs/guarantees.md for the details and a glossary, and
+// docs/failover.md for the options that make failovers safe.
 //
 // # Redis keys
 //

@@ -1,16 +1,16 @@
 #!/usr/bin/env bash
-# Injects one bug at a time with a build overlay, and checks that the given tests of
-# the quick tier fail. The working tree is not modified.
+# Injects one bug at a time with a build overlay, and checks that the given tests fail.
+# Most of them belong to the quick tier. The working tree is not modified.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
-status=0
+status=0 short=true
 
 # Usage: mutate NAME TESTS FILE OLD NEW
 mutate() {
 	local name=$1 tests=$2 file=$3 old=$4 new=$5 source
-	local test=("${GO:-go}" test -short -vet=off -count=1 -timeout 2m -run "$tests")
+	local test=("${GO:-go}" test -short="$short" -vet=off -count=1 -timeout 2m -run "$tests")
 	source=$(<"$file")
 	if [[ $source != *"$old"* ]]; then
 		echo "$name: $file no longer contains: $old" >&2
@@ -48,4 +48,27 @@ mutate "expired entries stay in the advisory queue" TestFrozenWaitersDelayOthers
 	internal/advisory/queue.lua "if #expired > 0 then" "if false then"
 mutate "the advisory queue offers no turns" TestContentionCostsFewRequests \
 	internal/advisory/queue.lua "notify(waiter, 'turn')" ""
+
+# WithRecoveryDelay and WithReplicaAcks.
+mutate "no witness for a new owner" TestFirstUseWaitsForTheRecoveryDelay internal/engine/request.go \
+	"a.Sender.Grant(op)" "a.Sender.Renewal(op)"
+mutate "renewals without WAIT" TestUnacknowledgedRenewalsDoNotKeepAHold internal/holding/owner.go \
+	"o.Sender.Renewal(o.Driver.Renew(o.Key, o.ID, lease))" "o.Driver.Renew(o.Key, o.ID, lease)"
+mutate "an error reply to WAIT is a refusal" TestALockIsRolledBackIfWaitEndsWithAnError \
+	internal/script/confirm.go "unconfirmed{reason}" "reason"
+mutate "too many workers in WAIT" TestAStalledReplicaLeavesConnections internal/script/sender.go \
+	"if s.WaitsForReplicas() {" "if false {"
+mutate "the run ID identifies a primary" TestAServerThatIsPromotedAgainHasANewDelay internal/script/witness.lua \
+	"string.sub(info, at + 1, at + 40)" "string.match(redis.call('INFO', 'server'), 'run_id:(%x+)')"
+mutate "the delay starts without replicas" TestTheDelayStartsOnlyOnceReplicasAreOnline \
+	internal/script/witness.lua "online < tonumber(ARGV[1])" "false"
+mutate "the witness fails at maxmemory" TestAHoldIsRenewedAtMaxmemory internal/script/witness.lua \
+	"redis.call('HDEL', KEYS[1], '')" ""
+short=false
+mutate "WAIT goes to any cluster node" TestWaitGoesToTheLocksClusterNode internal/script/primary.go \
+	"{to: node," "{to: s.cluster,"
+# Redis before 7.2 is not affected.
+HOLDFAST_REDIS_SERVER=$(scripts/server.sh valkey-server 9.1 "$scratch/valkey") \
+	mutate "the witness writes nothing" TestAnExtendThatWritesNothing internal/script/witness.lua \
+	"redis.call('HSET', KEYS[1], 'write', '1')" ""
 exit $status

@@ -89,7 +89,6 @@ func (h countingHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.
 	}
 }
 
-// Trap 5.
 func TestAStalledReplicaLeavesConnectionsForUnlockAndTheApplication(t *testing.T) {
 	t.Parallel()
 	z := newReplicated(t)
@@ -161,7 +160,7 @@ func TestOneWaitServesABatch(t *testing.T) {
 	}
 }
 
-// Trap 3: go-redis applies its ReadTimeout to WAIT, and retries what times out.
+// go-redis applies its ReadTimeout to WAIT, and retries what times out.
 func TestWaitFitsIntoTheReadTimeout(t *testing.T) {
 	t.Parallel()
 	z := newReplicated(t)
@@ -179,7 +178,7 @@ func TestWaitFitsIntoTheReadTimeout(t *testing.T) {
 	}
 }
 
-// Trap 1: the second Extend finds the TTL of the first, and so writes nothing itself.
+// The second Extend finds the TTL of the first, and so writes nothing itself.
 func TestAnExtendThatWritesNothingStillWaitsForReplicas(t *testing.T) {
 	t.Parallel()
 	z := newReplicated(t)
@@ -192,7 +191,7 @@ func TestAnExtendThatWritesNothingStillWaitsForReplicas(t *testing.T) {
 	z.want("Extend", h.Extend(ctx, time.Minute), holdfast.ErrUnavailable)
 }
 
-// Trap 2: only the node with the lock can say whether its replica has acknowledged.
+// Only the node with the lock can say whether its replica has acknowledged.
 func TestWaitGoesToTheLocksClusterNode(t *testing.T) {
 	t.Parallel()
 	redistest.Long(t)
@@ -200,10 +199,17 @@ func TestWaitGoesToTheLocksClusterNode(t *testing.T) {
 	primary := z.cluster.MasterOf("{orders}")
 	z.settle(func() *holdfast.Client { return z.connect(withAck) })
 	elsewhere := slices.DeleteFunc(numbered("users:%d", 12), func(name string) bool { return z.cluster.MasterOf(name) == primary })
+	// Each client has its own batches. They load the slot map before a node is stopped.
+	var locks []holdfast.Lock
+	for range 12 {
+		z.client = z.connect(withAck)
+		z.mustUnlock(z.mustLock(z.client.RLock("{orders}:0")))
+		z.mustUnlock(z.mustLock(z.client.RLock(elsewhere[0])))
+		locks = append(locks, z.client.RLock(fmt.Sprint("{orders}:", len(locks))))
+	}
 	z.stall(z.cluster.ReplicasOf(primary)[0])
 	var all sync.WaitGroup
-	for _, name := range numbered("{orders}:%d", 12) {
-		l := z.connect(withAck).RLock(name)
+	for _, l := range locks {
 		all.Go(func() {
 			_, err := l.Lock(z.ctx(), singleAttempt)
 			z.want("Lock", err, holdfast.ErrUnavailable)
@@ -211,7 +217,7 @@ func TestWaitGoesToTheLocksClusterNode(t *testing.T) {
 	}
 	all.Wait()
 	for _, name := range elsewhere {
-		z.mustUnlock(z.mustLock(z.connect(withAck).RLock(name)))
+		z.mustUnlock(z.mustLock(z.client.RLock(name)))
 	}
 }
 
@@ -256,7 +262,7 @@ func TestConfirmedHoldsSurviveSlotMigration(t *testing.T) {
 	z.mustUnlock(h)
 }
 
-// Trap 4: Redis ends WAIT with an error reply, although the acquire has been executed.
+// Redis ends WAIT with an error reply, although the acquire has been executed.
 func TestALockIsRolledBackIfWaitEndsWithAnError(t *testing.T) {
 	t.Parallel()
 	z := newReplicated(t)
@@ -291,7 +297,7 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
-// Trap 6: the process keeps its run ID and its marker, but has lost a lock meanwhile.
+// The process keeps its run ID and its marker, but has lost a lock meanwhile.
 func TestAServerThatIsPromotedAgainHasANewDelay(t *testing.T) {
 	t.Parallel()
 	z := newReplicated(t)
@@ -312,7 +318,7 @@ func TestAServerThatIsPromotedAgainHasANewDelay(t *testing.T) {
 	z.wantUnavailable("after the second promotion", err, "recovery delay")
 }
 
-// Trap 7: until the replica follows the new primary, it may acknowledge for the old one.
+// Until the replica follows the new primary, it may acknowledge for the old one.
 func TestTheDelayStartsOnlyOnceReplicasAreOnline(t *testing.T) {
 	t.Parallel()
 	z := &hazard{T: t, server: startPrimary(t)}
@@ -334,7 +340,6 @@ func TestTheDelayStartsOnlyOnceReplicasAreOnline(t *testing.T) {
 	z.wantUnavailable("with a replica", err, "recovery delay has")
 }
 
-// Trap 8.
 func TestAHoldIsRenewedAtMaxmemory(t *testing.T) {
 	t.Parallel()
 	z := newReplicated(t)

@@ -92,7 +92,6 @@ func TestConfirmationWorksWithAHookAndAWrapperOnOneServer(t *testing.T) {
 	})
 }
 
-// Trap 9.
 func TestDocumentedACLForConfirmation(t *testing.T) {
 	t.Parallel()
 	z := newReplicated(t)
