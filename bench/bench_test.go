@@ -49,6 +49,12 @@ func TestAQuickRunFillsTheTable(t *testing.T) {
 		c := oneName(of, 16)
 		wanted = append(wanted, c.throughput(), c.tailWait(), c.leastShare())
 	}
+	for _, s := range safeguards[1:] {
+		wanted = append(wanted, s.rate(1), s.rate(128))
+		if s.acks {
+			wanted = append(wanted, s.perWait(1), s.perWait(128))
+		}
+	}
 	for _, c := range charts {
 		if _, err := os.Stat(filepath.Join(dir, c.file)); err != nil {
 			t.Error(err)

@@ -12,6 +12,7 @@ import (
 type tally struct {
 	counted []int64 // of each caller, within the counted time
 	window  time.Duration
+	total   int64 // of all callers, including the warm-up and the end
 	failed  int64 // attempts that ended with an error
 	stuck   int   // callers that did not come back
 	err     error // the first error
@@ -87,6 +88,7 @@ func drive(ctx context.Context, warmUp, window time.Duration, callers []func(con
 	t := tally{window: end.Sub(start), failed: failed.Load(), stuck: int(stuck.Load()), err: first}
 	for i := range counts {
 		t.counted = append(t.counted, after[i]-before[i])
+		t.total += counts[i].n.Load()
 	}
 	return t
 }

@@ -99,6 +99,16 @@
 // five pools, both with their defaults. RedLock runs a script on each server and returns
 // once a majority has replied. redsync sends SET and waits for all servers.
 //
+// The replica workloads count uncontended pairs on a primary with one replica, which
+// shares the CPUs with the callers. holdfast runs without options, with
+// WithReplicaAcks(1), with WithRecoveryDelay, and with both, and each round starts with a
+// different one. The replica is always attached, and the recovery delay of one lease
+// passes once, before the first measurement that uses it. Redisson runs in master/replica
+// mode, because in single-server mode it does not wait for replicas. It appears in both
+// rows in which holdfast waits. Acquires per WAIT come from the primary's statistics, and
+// the measurement fails if a library that should wait sent none. With one caller, the
+// replica is pinned to the same processor as the client and the primary.
+//
 // # Contention among clients
 //
 // In the contend workloads, clients with their own connections compete for a lock. Each

@@ -23,6 +23,8 @@ type settings struct {
 	Waiters     int           // on one lock in one client
 	Releases    int           // to watch while they wait
 	WaitersCome time.Duration // until all of them wait
+
+	RecoveryDelay time.Duration // and the lease, in the replica workloads
 }
 
 func fullSettings(rounds int, window time.Duration) settings {
@@ -35,6 +37,8 @@ func fullSettings(rounds int, window time.Duration) settings {
 		Waiters:     10_000,
 		Releases:    1_000,
 		WaitersCome: 3 * time.Second,
+
+		RecoveryDelay: lease,
 	}
 }
 
@@ -49,6 +53,8 @@ func quickSettings() settings {
 		Waiters:     100,
 		Releases:    20,
 		WaitersCome: 300 * time.Millisecond,
+
+		RecoveryDelay: 3 * time.Second,
 	}
 }
 
@@ -94,17 +100,18 @@ var pairsCallers = [...]int{1, 16, 128, 512}
 var measurements = append([]measurement{
 	pairs(pairsCallers[0]), pairs(pairsCallers[1]), pairs(pairsCallers[2]), pairs(pairsCallers[3]), hotLock, handOff, heldLocks, manyWaiters,
 	hotFair, multiPairs(1), multiPairs(16), quorumPairs(1), quorumPairs(16), quorumPairs(128),
-	manyReaders,
+	manyReaders, replicaPairs(1), replicaPairs(128),
 }, slices.Concat(synchronizerPairs(), latencies(), contentions(), doCalls())...)
 
 // A bench is one run.
 type bench struct {
-	settings settings
-	redis    *server
-	jvm      *jvm      // of Redisson, from its first measurement on
-	servers  []*server // of quorum locks
-	nodes    []*server // of the cluster
-	progress io.Writer
+	settings    settings
+	redis       *server
+	jvm         *jvm      // of Redisson, from its first measurement on
+	servers     []*server // of quorum locks
+	nodes       []*server // of the cluster
+	replication []*server // a primary and its replica
+	progress    io.Writer
 }
 
 // measure runs each measurement in rounds, the peers taking turns within a round and

@@ -42,7 +42,8 @@ type jvm struct {
 	in      io.WriteCloser
 	replies *bufio.Scanner
 
-	contended bool // warmUpWaiting has run
+	contended  bool // warmUpWaiting has run
+	replicated bool // replicaClient is open
 }
 
 // redisson measures pairs of that kind.
@@ -67,6 +68,27 @@ func (b *bench) redissonDo(addr string) (float64, error) {
 	rate, err := b.jvm.rate("cluster", "do", doCallers, b.settings.Window)
 	_, closeErr := b.jvm.ask(map[string]any{"op": "close", "client": "cluster"})
 	return rate, errors.Join(err, closeErr)
+}
+
+// replicaClient names the JVM's client in master/replica mode. In single-server mode,
+// Redisson does not wait for replicas.
+const replicaClient = "replica"
+
+// openRedissonWithReplica opens replicaClient unless it is open, and warms up its code.
+func (b *bench) openRedissonWithReplica() error {
+	if err := b.startJVM(); err != nil || b.jvm.replicated {
+		return err
+	}
+	_, err := b.jvm.ask(map[string]any{
+		"op": "open", "client": replicaClient, "defaults": true,
+		"addresses": redisURLs(b.primary().addr), "replicas": redisURLs(b.replica().addr),
+	})
+	if err != nil {
+		return err
+	}
+	b.jvm.replicated = true
+	_, err = b.jvm.pairs(replicaClient, "lock", 16, 10*b.settings.Window)
+	return err
 }
 
 func redisURLs(addr string) (urls []string) {

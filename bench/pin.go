@@ -16,6 +16,9 @@ func (b *bench) pin() (free func() error, err error) {
 	if b.jvm != nil {
 		processes = append(processes, b.jvm.cmd.Process.Pid)
 	}
+	for _, s := range b.replication {
+		processes = append(processes, s.cmd.Process.Pid)
+	}
 	before, err := exec.Command("taskset", "-cp", strconv.Itoa(os.Getpid())).Output()
 	if err != nil {
 		return func() error { return nil }, fmt.Errorf("taskset, which puts client and server on one processor: %w", err)

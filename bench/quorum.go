@@ -58,7 +58,7 @@ func (b *bench) stop() {
 	if b.jvm != nil {
 		b.jvm.stop()
 	}
-	for _, s := range slices.Concat(b.servers, b.nodes) {
+	for _, s := range slices.Concat(b.servers, b.nodes, b.replication) {
 		s.stop()
 	}
 }

@@ -46,6 +46,12 @@ final class Clients {
           .setMasterConnectionMinimumIdleSize(2)
           .setSlaveConnectionMinimumIdleSize(1);
     }
+    if (request.replicas != null) {
+      return config
+          .useMasterSlaveServers()
+          .setMasterAddress(request.addresses.get(0))
+          .addSlaveAddress(request.replicas.toArray(new String[0]));
+    }
     SingleServerConfig server = config.useSingleServer().setAddress(request.addresses.get(0));
     return request.defaults ? server : server.setConnectionMinimumIdleSize(2);
   }

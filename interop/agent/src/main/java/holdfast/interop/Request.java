@@ -39,6 +39,10 @@ final class Request {
   boolean cluster;
 
   List<String> addresses;
+
+  /** The replicas of the one address. They select master/replica mode. */
+  List<String> replicas;
+
   long watchdogMillis;
   long fairWaitMillis;
 
