@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,30 +16,43 @@ import (
 
 func checkCommand(o *options) *cobra.Command {
 	var kind string
+	var failover failoverFlags
 	cmd := &cobra.Command{
 		Use: "check", Short: "Check a Redis server's version, configuration and permissions",
 		Long: `Check a Redis server's version, role and eviction policy, and the ACL
 permissions that this user needs for a lock type. Prints one problem per line.
 
+With --recovery-delay or --replica-acks, it also verifies what they require, and
+starts the delay that follows first use. Pass the same values and --prefix as
+your clients. Without them, it recommends values for the replicas that it finds.
+
 Exits with 1 if there is a problem.`,
-		Example: "  holdfast check --kind fair",
-		Args:    cli.NoArguments,
+		Example: `  holdfast check --kind fair
+  holdfast check --recovery-delay 30s --replica-acks 1`,
+		Args: cli.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := failover.validate(); err != nil {
+				return cli.UsageError(err)
+			}
+			lease := min(defaultLease, cmp.Or(failover.recoveryDelay, defaultLease))
 			return o.withConnection(cmd.Context(), func(ctx context.Context, conn *redisConn) error {
-				client, err := conn.newClient()
+				client, err := conn.newClient(failover.clientOptions(lease)...)
 				if err != nil {
-					return err
+					return cli.UsageError(err)
 				}
 				defer client.Close()
 				if err := registerKind(client, kind); err != nil {
 					return err
 				}
 				err = client.Check(ctx)
+				if err == nil {
+					fmt.Fprintln(o.stderr, "no problems found")
+					if failover == (failoverFlags{}) {
+						fmt.Fprint(o.stderr, "\n", readTopology(ctx, conn.rdb).advice())
+					}
+				}
 				var findings holdfast.Findings
 				if !errors.As(err, &findings) {
-					if err == nil {
-						fmt.Fprintln(o.stderr, "no problems found")
-					}
 					return err
 				}
 				for _, f := range findings {
@@ -50,6 +64,9 @@ Exits with 1 if there is a problem.`,
 	}
 	o.addCommonFlags(cmd, "fail if the command takes longer than this")
 	addKindFlag(cmd, &kind, checkKinds)
+	failover.register(cmd,
+		"verify that clients can use this recovery delay, and start it",
+		"verify that `N` replicas of every master acknowledge writes")
 	return cmd
 }
 

@@ -7,6 +7,8 @@
 //
 //	options.go           flags and setup shared by the commands that connect to Redis
 //	status*.go           the state of a lock, as ls, show and top print it
+//	failover.go          --recovery-delay and --replica-acks of run and check
+//	check_topology.go    the settings that check recommends
 //	supervisor.go        signals and grace periods of run
 //	job_*.go             the processes that run starts, by operating system
 //	help.go              formatting of --help
@@ -56,7 +58,7 @@ Exit statuses:
   2    usage error
   3    the lock is free (show, unlock)
   4    another owner holds the lock (unlock)
-  69   Redis is unreachable
+  69   Redis is unreachable, or cannot grant a lock safely (run)
   75   the lock is busy (run, wait)
   76   the lock was lost (run)
   130  interrupted`,
@@ -76,6 +78,9 @@ Exit statuses:
 		var invalid *pflag.InvalidValueError
 		if errors.As(err, &invalid) && isDuration(invalid.GetFlag()) {
 			return invalidDuration(invalid.GetFlag(), invalid.GetValue())
+		}
+		if invalid != nil && invalid.GetFlag().Value.Type() == "int" {
+			return invalidInteger(invalid)
 		}
 		return cli.UsageError(err)
 	})

@@ -126,6 +126,7 @@ func startWaiter(t *testing.T, l holdfast.Lock) <-chan holdfast.Hold {
 // releases the lock from that holder.
 func TestTheFourQuestions(t *testing.T) {
 	t.Parallel()
+	topologies := map[string]string{"single": "a master with no replicas", "sentinel": "a master with 1 replica", "cluster": "3 shards with no replicas"}
 	for name, connect := range map[string]func(*testing.T) (string, redis.UniversalClient){
 		"single": func(t *testing.T) (string, redis.UniversalClient) {
 			s := redistest.Start(t)
@@ -195,7 +196,7 @@ func TestTheFourQuestions(t *testing.T) {
 			status, _, stderr = runCLI(t, url, "wait", "nothing")
 			want(t, "wait for a free lock", status, cli.ExitOK, stderr)
 			status, _, stderr = runCLI(t, url, "check", "--kind", "fair")
-			want(t, "check", status, cli.ExitOK, stderr, "no problems")
+			want(t, "check", status, cli.ExitOK, stderr, "no problems", topologies[name])
 			status, _, stderr = runCLI(t, url, "run", "stock", "--kind", "fair", "--no-wait", "--", "true")
 			want(t, "run under a lock that another owner has", status, cli.ExitBusy, stderr)
 			status, out, stderr = runCLI(t, url, "run", "nothing", "--wait", "20s", "--", "echo", "it ran")

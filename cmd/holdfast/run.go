@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,6 +36,7 @@ type runner struct {
 	grace      time.Duration
 	busyStatus int
 	permits    int
+	failover   failoverFlags
 
 	hasWait bool       // --wait was given
 	server  *redisConn // a server that responded at the start
@@ -58,6 +60,10 @@ is deleted or force-unlocked, the job gets SIGTERM within a third of --lease,
 and SIGKILL after --grace. Until then it may overlap the next holder. It may
 also overlap if "holdfast run" is suspended (SIGSTOP) for longer than --lease.
 
+A restart or failover of Redis can lose the lock and admit a second holder.
+--recovery-delay and --replica-acks prevent that, at a cost in availability.
+"holdfast check" recommends values, and docs/failover.md has the conditions.
+
 ` + platformHelp + `
 
 Environment of the command:
@@ -66,7 +72,8 @@ Environment of the command:
   HOLDFAST_TOKEN  with --kind fenced, one fencing token per name
 
 The exit status is the command's (128+N if signal N killed it), or:
-  69        Redis is unreachable at the start, or until --wait expires
+  69        Redis is unreachable at the start, or until --wait expires; or the
+            wait ends during the recovery delay or with too few replicas
   75        the lock is busy (see -E)
   76        the lock was lost, or the job was stopped before it could expire
   126, 127  the command cannot be executed, or was not found`,
@@ -105,18 +112,24 @@ The exit status is the command's (128+N if signal N killed it), or:
 	f.StringVar(&r.quorum, "quorum", "", "lock on a majority of the servers in `FILE`, one URL per line")
 	durationFlag(f, &r.wait, "wait", 0, "maximum time to wait for the lock (default: no limit)")
 	f.BoolVarP(&r.noWait, "no-wait", "n", false, "fail immediately if the lock is busy")
-	durationFlag(f, &r.lease, "lease", 30*time.Second, "lock TTL, renewed while the job runs")
+	durationFlag(f, &r.lease, "lease", defaultLease, "lock TTL, renewed while the job runs")
 	durationFlag(f, &r.atLeast, "at-least", 0,
 		"minimum time to hold the lock, even if the job ends sooner, so that a cron job runs on only one machine")
 	durationFlag(f, &r.grace, "grace", 5*time.Second,
 		"time until SIGKILL when the lock is lost, or when a stopped command leaves processes behind")
 	f.IntVarP(&r.busyStatus, "busy-status", "E", cli.ExitBusy,
 		"exit `STATUS` if the lock is busy; 0 also suppresses the message")
+	r.failover.register(cmd,
+		"acquire no lock for this long after Redis may have lost data, or is first used; at least --lease and --at-least",
+		"rely on the lock and each renewal only after `N` replicas acknowledged it")
 	return cmd
 }
 
-// minLease is the shortest watchdog timeout that the library accepts.
-const minLease = 100 * time.Millisecond
+// The library's shortest and default watchdog timeouts.
+const (
+	minLease     = 100 * time.Millisecond
+	defaultLease = 30 * time.Second
+)
 
 // acquireOptions validates the flags and converts them to options for Lock.
 func (r *runner) acquireOptions() (opts []holdfast.AcquireOption, err error) {
@@ -133,6 +146,10 @@ func (r *runner) acquireOptions() (opts []holdfast.AcquireOption, err error) {
 		opts = append(opts, holdfast.WithWait(r.wait))
 	case r.timeout > 0:
 		opts = append(opts, holdfast.WithWait(r.timeout))
+	}
+	f := r.failover
+	if err := cmp.Or(f.validate(), f.checkCovers("--lease", r.lease), f.checkCovers("--at-least", r.atLeast)); err != nil {
+		return nil, cli.UsageError(err)
 	}
 	if r.atLeast != 0 {
 		opts = append(opts, holdfast.WithMinHold(r.atLeast))
@@ -250,7 +267,7 @@ func (r *runner) openClients(ctx context.Context, name string) (clients []*holdf
 			r.server = conn
 			reached++
 		}
-		client, err := conn.newClient(holdfast.WithWatchdogTimeout(r.lease), holdfast.WithClientInfo("holdfast run "+name))
+		client, err := conn.newClient(append(r.failover.clientOptions(r.lease), holdfast.WithClientInfo("holdfast run "+name))...)
 		if err != nil {
 			closeAll()
 			return nil, nil, cli.UsageError(err)

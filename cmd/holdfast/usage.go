@@ -1,9 +1,11 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -68,6 +70,13 @@ func isDuration(f *pflag.Flag) bool { return f.Value.Type() == "duration" }
 
 func invalidDuration(f *pflag.Flag, value string) error {
 	return cli.UsageError(fmt.Errorf("--%s must be a non-negative duration such as 5s, 10m or 1h30m, got %q", f.Name, value))
+}
+
+func invalidInteger(e *pflag.InvalidValueError) error {
+	if errors.Is(e, strconv.ErrRange) {
+		return cli.UsageError(fmt.Errorf("--%s is out of range, got %s", e.GetFlag().Name, e.GetValue()))
+	}
+	return cli.UsageError(fmt.Errorf("--%s must be a whole number, got %q", e.GetFlag().Name, e.GetValue()))
 }
 
 // singleDashFlag matches the long flags that also work with one dash, for compatibility
