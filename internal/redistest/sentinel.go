@@ -50,7 +50,8 @@ type Sentinel struct {
 	// Sentinels are the three watchers.
 	Sentinels []*Server
 
-	firstAddr string // the address under which the others know Nodes[0]
+	firstAddr string        // the address under which the others know Nodes[0]
+	downAfter time.Duration // at the start
 }
 
 // StartSentinel runs a master with so many replicas and three sentinels. Args
@@ -59,16 +60,24 @@ type Sentinel struct {
 // begin at once. All are gone when the test is.
 func StartSentinel(t testing.TB, replicas int, args ...string) *Sentinel {
 	t.Helper()
-	return StartSentinelVia(t, (*Server).Addr, replicas, args...)
+	return startSentinel(t, (*Server).Addr, time.Second, replicas, args)
 }
 
 // StartSentinelVia is like StartSentinel, but the replicas, the sentinels and their
 // clients know the first master under the address that via returns for it: that of a
 // proxy on 127.0.0.1, with which a test can partition it.
-func StartSentinelVia(t testing.TB, via func(*Server) string, replicas int, args ...string) *Sentinel {
+//
+// A server counts as down only after downAfter, because a slow proxy would cause a
+// failover. Lower down-after-milliseconds with SENTINEL SET when one is wanted.
+func StartSentinelVia(t testing.TB, via func(*Server) string, downAfter time.Duration, replicas int, args ...string) *Sentinel {
+	t.Helper()
+	return startSentinel(t, via, downAfter, replicas, args)
+}
+
+func startSentinel(t testing.TB, via func(*Server) string, downAfter time.Duration, replicas int, args []string) *Sentinel {
 	t.Helper()
 	NeedServer(t)
-	s, err := launchSentinelVia(via, replicas, args)
+	s, err := launchSentinelVia(via, downAfter, replicas, args)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -78,11 +87,11 @@ func StartSentinelVia(t testing.TB, via func(*Server) string, replicas int, args
 
 // LaunchSentinel is StartSentinel without a test: the caller must Close it.
 func LaunchSentinel(replicas int, args ...string) (*Sentinel, error) {
-	return launchSentinelVia((*Server).Addr, replicas, args)
+	return launchSentinelVia((*Server).Addr, time.Second, replicas, args)
 }
 
-func launchSentinelVia(via func(*Server) string, replicas int, args []string) (*Sentinel, error) {
-	s := &Sentinel{Name: "holdfast", Nodes: make([]*Server, 1+replicas), Sentinels: make([]*Server, 3)}
+func launchSentinelVia(via func(*Server) string, downAfter time.Duration, replicas int, args []string) (*Sentinel, error) {
+	s := &Sentinel{Name: "holdfast", Nodes: make([]*Server, 1+replicas), Sentinels: make([]*Server, 3), downAfter: downAfter}
 	if err := s.launch(via, args); err != nil {
 		s.Close()
 		return nil, err
@@ -127,9 +136,9 @@ func (s *Sentinel) launchSentinel(i int) error {
 bind 127.0.0.1
 dir %s
 sentinel monitor %s 127.0.0.1 %s 2
-sentinel down-after-milliseconds %[3]s 1000
+sentinel down-after-milliseconds %[3]s %[5]d
 sentinel failover-timeout %[3]s 3000
-`, watcher.Port, watcher.dir, s.Name, portOf(s.firstAddr))
+`, watcher.Port, watcher.dir, s.Name, portOf(s.firstAddr), s.downAfter.Milliseconds())
 	file := filepath.Join(watcher.dir, "sentinel.conf")
 	if err := watcher.launched(os.WriteFile(file, []byte(config), 0o600)); err != nil {
 		return err
