@@ -7,7 +7,7 @@ export GO
 # miniredis's Lua interpreter is very slow when instrumented, and is not under test.
 RACE = -race -gcflags=github.com/yuin/gopher-lua/...=-race=false
 
-.PHONY: test test-full test-race test-deployments test-install mutations interop interop-core test-matrix test-newest model lint api soak soak-short dashboard adapters bench cover readme dist redis-server cc nutcracker
+.PHONY: test test-full test-race test-deployments test-failover test-install mutations interop interop-core test-matrix test-newest model lint api soak soak-short dashboard adapters bench cover readme dist redis-server cc nutcracker
 
 # Every feature and lock type. Reports what it skips if a prerequisite is missing.
 test:
@@ -28,6 +28,11 @@ test-race: redis-server cc nutcracker
 # ACL, RESP2, another database and RESTORE.
 test-deployments: redis-server cc nutcracker
 	@HOLDFAST_DEPLOYMENTS=1 PACKAGES=./tests scripts/test.sh -run '^TestDeployments$$|^TestHazardProxy'
+
+# Failovers, partitions and data loss, with and without WithReplicaAcks and
+# WithRecoveryDelay.
+test-failover: redis-server
+	@PACKAGES=./tests/failover scripts/test.sh $(RACE)
 
 # Injects bugs into the library and checks that tests of "make test" fail.
 mutations: redis-server cc

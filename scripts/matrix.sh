@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Runs tests on Redis and Valkey versions from conda-forge.
 #
-#   matrix.sh              the script tests on every version, plus the conformance, ACL
-#                          and cluster tests on the oldest ("make interop" covers the
-#                          newest Redis)
+#   matrix.sh              the script and failover tests on every version, plus the
+#                          conformance, ACL and cluster tests on the oldest ("make
+#                          interop" covers the newest Redis)
 #   matrix.sh valkey-9.1   every server-dependent test on that version
 #
 # The server-dependent tests are tests/ and every package whose tests import
@@ -51,7 +51,7 @@ on() {
 # everything runs all server-dependent tests.
 everything() {
 	# shellcheck disable=SC2046 # words
-	go test -race -count=1 -p 2 -timeout 30m -skip "$skipped" ./tests ./tests/multilock $(packages)
+	go test -race -count=1 -p 2 -timeout 30m -skip "$skipped" ./tests ./tests/multilock ./tests/failover $(packages)
 }
 
 # some runs the script, conformance, ACL and cluster tests. It leaves race detection to
@@ -64,13 +64,20 @@ some() {
 	return $failed
 }
 
+# failover runs on every version, because WAIT changed in Redis 7.2.
+failover() {
+	go test -count=1 -timeout 30m ./tests/failover
+}
+
 if [ $# -gt 0 ]; then
 	for name in "$@"; do on "$name"; everything; done
 	exit
 fi
 on redis-6.2
 some
+failover
 for name in redis-8.8 valkey-9.1; do
 	on "$name"
 	go test -count=1 -timeout 30m -skip "$skipped" ./rlock ./fairlock ./fencedlock ./rwlock ./semaphore ./latch
+	failover
 done

@@ -35,7 +35,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test-full, interop, test-matrix, test-newest, model, soak-short, mutations, adapters, dashboard, dist]
+        target: [test-full, test-failover, interop, test-matrix, test-newest, model, soak-short, mutations, adapters, dashboard, dist]
     steps:
       - uses: actions/checkout@v4
         with:

@@ -1,0 +1,118 @@
+package failover
+
+import (
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+)
+
+func TestContendedLock(t *testing.T) {
+	t.Parallel()
+	redistest.Long(t)
+	flushed.run(t, newCrowd, neither, both)
+	partitioned.run(t, func(tr *trial) workload {
+		tr.lease = normalLease // the replica may have the key of an earlier hold, which must expire
+		return newCrowd(tr)
+	}, neither, both)
+}
+
+const contendedLock = tag + "contended"
+
+// A crowd is the workload in which the callers of two processes on each side take turns
+// on one lock, through the advisory queue and local handoffs. When the fault occurs, one
+// caller keeps a hold that was handed off to it, and the others are queued.
+type crowd struct {
+	*trial
+	observer process
+
+	owners    sync.Map    // a handoff passes on the owner
+	handedOff atomic.Bool // a handoff has occurred
+	keepNext  atomic.Bool // asks a caller on the holder's side to keep its hold
+	keeping   atomic.Bool
+	refusing  atomic.Bool // the holder's side must grant nothing
+	faulted   atomic.Bool
+	served    [2]atomic.Bool // the contender has acquired the lock after the fault
+}
+
+func newCrowd(tr *trial) workload { return &crowd{trial: tr} }
+
+func (w *crowd) before(holder, contender side) {
+	w.observer = w.newProcess(holder)
+	for i := range w.served {
+		onHolderSide, onContenderSide := w.newProcess(holder), w.newProcess(contender)
+		for range 4 {
+			w.tasks.Go(func() { w.takeTurns(onHolderSide, nil) })
+			w.tasks.Go(func() { w.takeTurns(onContenderSide, &w.served[i]) })
+		}
+	}
+	w.eventually("the lock is handed off", w.handedOff.Load)
+	w.awaitQueue()
+}
+
+func (w *crowd) awaitQueue() {
+	w.eventually("waiters are in the advisory queue", func() bool {
+		return w.observer.rdb.Exists(w.ctx, keys.AdvisoryQueue(contendedLock)).Val() == 1
+	})
+}
+
+// takeTurns acquires and releases the lock until the trial ends. served is nil on the
+// holder's side.
+func (w *crowd) takeTurns(p process, served *atomic.Bool) {
+	l := p.clients[0].RLock(contendedLock)
+	for w.ctx.Err() == nil {
+		// A call that began earlier may return a hold that was acknowledged earlier.
+		refuse := served == nil && w.refusing.Load()
+		hold, err := l.Lock(w.ctx)
+		if err != nil {
+			if w.ctx.Err() == nil {
+				w.Errorf("caller: %v", err)
+			}
+			return
+		}
+		w.granted(contendedLock, hold, true)
+		_, handedOff := w.owners.LoadOrStore(hold.Owner(), true)
+		if handedOff {
+			w.handedOff.Store(true)
+		}
+		switch {
+		case refuse && !handedOff:
+			w.Errorf("got the lock for %s, want a wait because no replica acknowledged it", hold.Owner())
+			return
+		case served != nil && w.faulted.Load():
+			served.Store(true)
+		case served == nil && handedOff && w.keepNext.CompareAndSwap(true, false):
+			w.keep(hold)
+		}
+		_ = hold.Unlock(w.ctx)
+	}
+}
+
+func (w *crowd) keep(hold holdfast.Hold) {
+	w.keeping.Store(true)
+	select {
+	case <-hold.Done():
+	case <-w.ctx.Done():
+	}
+}
+
+func (w *crowd) during(refuse bool) {
+	if refuse {
+		w.refusing.Store(true)
+		time.Sleep(3 * unacknowledgedWait) // enough for several turns
+		return
+	}
+	w.keepNext.Store(true)
+	w.eventually("a caller keeps a hold that was handed off", w.keeping.Load)
+	w.awaitQueue()
+}
+
+func (w *crowd) after() { w.faulted.Store(true) }
+
+func (w *crowd) awaitGrants() {
+	w.eventually("both contenders acquire the lock again", func() bool { return w.served[0].Load() && w.served[1].Load() })
+}

@@ -1,0 +1,64 @@
+package failover
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+)
+
+func TestLocksAcquiredWithRestore(t *testing.T) {
+	t.Parallel()
+	redistest.Long(t)
+	redistest.NeedRedis(t, 7, 0, "locks are acquired by script there")
+	runRepresentativeFaults(t, kind{hold: plainLock.hold, prepare: startRestoring}.workload)
+}
+
+// startRestoring acquires a free lock until the client uses RESTORE for it.
+func startRestoring(tr *trial, p process) {
+	hook := &restoreHook{key: tag + "streak"}
+	p.rdb.AddHook(hook)
+	l := p.clients[0].RLock(hook.key)
+	tr.eventually("the client uses RESTORE", func() bool {
+		for range 50 {
+			hold, err := l.Lock(tr.ctx, holdfast.WithWait(stepTimeout))
+			tr.must(err)
+			_ = hold.Unlock(tr.ctx)
+		}
+		return hook.seen.Load()
+	})
+}
+
+// A restoreHook records whether a RESTORE of the key was sent.
+type restoreHook struct {
+	key  string
+	seen atomic.Bool
+}
+
+func (h *restoreHook) record(cmds ...redis.Cmder) {
+	for _, cmd := range cmds {
+		if cmd.Name() == "restore" && cmd.Args()[1] == h.key {
+			h.seen.Store(true)
+		}
+	}
+}
+
+func (h *restoreHook) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (h *restoreHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		h.record(cmd)
+		return next(ctx, cmd)
+	}
+}
+
+func (h *restoreHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return func(ctx context.Context, cmds []redis.Cmder) error {
+		h.record(cmds...)
+		return next(ctx, cmds)
+	}
+}
