@@ -57,8 +57,9 @@ func GiveAway(ctx context.Context, hold Hold, lease time.Duration) (token string
 // crashed worker's lease expires.
 //
 // If Redis rejects the command or does not reply, the caller may retry with the same
-// token. A string that did not come from GiveAway, such as an owner, causes a different
-// error and does not affect the lock.
+// token. The retry returns ErrLost if the first call was executed but not confirmed,
+// because its rollback frees the lock. A string that did not come from GiveAway, such as
+// an owner, causes a different error and does not affect the lock.
 func TakeUp(ctx context.Context, lock Lock, token string, opts ...AcquireOption) (Hold, error) {
 	l, err := singleLock("take up", lock)
 	if err != nil {

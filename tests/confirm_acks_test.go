@@ -15,6 +15,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
@@ -128,6 +129,18 @@ func TestAStalledReplicaLeavesConnectionsForUnlockAndTheApplication(t *testing.T
 	}
 }
 
+func TestADeadConnectionDoesNotBlockTheOnlyConfirmingWorker(t *testing.T) {
+	t.Parallel()
+	z := newReplicated(t)
+	proxy := faultproxy.New(t, z.server.Addr(), 1)
+	rdb := z.dial(proxy.Addr(), func(o *redis.Options) { o.PoolSize, o.ReadTimeout = 3, -1 })
+	lock := z.newClient(rdb, withAck).RLock("orders")
+	z.mustUnlock(z.mustLock(lock))
+	proxy.OnNext("EVALSHA", faultproxy.DropRequest)
+	z.mustUnlock(z.mustLock(lock))
+	proxy.KillAll()
+}
+
 func TestOneWaitServesABatch(t *testing.T) {
 	t.Parallel()
 	z := newReplicated(t)
@@ -160,6 +173,11 @@ func TestOneWaitServesABatch(t *testing.T) {
 	}
 }
 
+// A hiddenClient is a wrapper that does not expose the options of its client.
+type hiddenClient struct{ universalClient }
+
+type universalClient = redis.UniversalClient
+
 // go-redis applies its ReadTimeout to WAIT, and retries what times out.
 func TestWaitFitsIntoTheReadTimeout(t *testing.T) {
 	t.Parallel()
@@ -172,7 +190,7 @@ func TestWaitFitsIntoTheReadTimeout(t *testing.T) {
 		}
 		return nil
 	}))
-	z.mustLock(z.newClient(rdb, withAck).RLock("orders"))
+	z.mustLock(z.newClient(hiddenClient{rdb}, withAck).RLock("orders"))
 	if got := timeout.Load(); got != "450" {
 		t.Errorf("got a WAIT without retries for %v ms, want 450", got)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/cenkalti/backoff/v4"
+	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
@@ -155,6 +156,9 @@ func TestALeaseLongerThanTheRecoveryDelayIsInvalid(t *testing.T) {
 		z := newHazard(t, withDelay)
 		_, err := z.client.RLock("orders", holdfast.WithRenewedLease(long)).Lock(z.ctx())
 		z.want("WithRenewedLease", err, holdfast.ErrInvalidDuration)
+		// A reentry through another Lock value would renew this hold with the long lease.
+		_, err = z.client.RLock("orders", holdfast.WithRenewedLease(long)).Lock(z.ctx(), holdfast.WithLease(time.Second))
+		z.want("WithRenewedLease and WithLease", err, holdfast.ErrInvalidDuration)
 		_, err = z.lock.Lock(z.ctx(), holdfast.WithMinHold(long))
 		z.want("WithMinHold", err, holdfast.ErrInvalidDuration)
 	})
@@ -204,6 +208,29 @@ func TestAMarkerFromTheFutureCostsOneDelay(t *testing.T) {
 		value, _ := z.server.Do(z.ctx(), "HGET", markerKey, "0").Text()
 		z.redis("HSET", markerKey, "0", value+"0") // as if the clock had been set back
 		z.gets(recoveryDelay+time.Second, wait(context.Background(), z.lock))
+	})
+}
+
+// A multi lock is sent on a dedicated connection, so its preflight must use that one.
+func TestThePreflightNeedsNoSecondConnection(t *testing.T) {
+	t.Parallel()
+	z := newHazard(t)
+	z.settle(func() *holdfast.Client { return z.connectTo(z.server, withDelay) }, z.server)
+	c := z.newClient(z.server.Client(t, func(o *redis.Options) { o.PoolSize = 1 }), withDelay)
+	z.mustUnlock(z.mustAcquire(acquirers["multi"](c)))
+}
+
+func TestAQuorumLockReportsItsMembersDelays(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		var members []holdfast.Lock
+		for range 3 {
+			members = append(members, z.connectTo(redistest.Start(t), withDelay).RLock("orders"))
+		}
+		red := z.client.RedLock(members...)
+		_, err := red.Lock(z.ctx(), holdfast.WithWait(time.Second))
+		z.wantUnavailable("Lock", err, "3 of 3 servers replied", "recovery delay has 29")
 	})
 }
 

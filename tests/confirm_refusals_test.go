@@ -58,6 +58,14 @@ func TestConfirmationFailsClosedOnAnUnsafeRoute(t *testing.T) {
 		z := &hazard{T: t, server: redistest.StartClusterNode(t)}
 		z.wantFailsClosed(func() *holdfast.Client { return z.direct(withDelay) }, "cluster client")
 	})
+	t.Run("a single-node client on a larger cluster", func(t *testing.T) {
+		redistest.Long(t)
+		t.Parallel()
+		z := newClustered(t, 2, 0)
+		for _, node := range z.cluster.Nodes {
+			z.wantRefused(z.connectTo(node, withDelay).RLock("orders").Lock, "cluster client")
+		}
+	})
 	redistest.RunVirtual(t, "a hook that skips pipelines", func(t *testing.T) {
 		z := newHazard(t)
 		z.wantFailsClosed(func() *holdfast.Client {

@@ -81,6 +81,15 @@ func PublicError(err error) error {
 	return MarkUnavailable(err)
 }
 
+// ExplainNoReply adds a hint to the error of an acquire or renewal that ended before WAIT
+// could time out.
+func (b *Backend) ExplainNoReply(err error) error {
+	if b.Sender.WaitsForReplicas() && errors.Is(err, ErrNoReply) {
+		return fmt.Errorf("%w; it may be waiting until enough replicas have acknowledged", err)
+	}
+	return err
+}
+
 // MarkUnavailable returns an error with err's message that also matches ErrUnavailable.
 func MarkUnavailable(err error) error { return markedError{err, locking.ErrUnavailable} }
 

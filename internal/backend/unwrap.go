@@ -2,6 +2,7 @@ package backend
 
 import (
 	"reflect"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 )
@@ -65,15 +66,21 @@ func RebalancingClient(rdb redis.UniversalClient) (name string) {
 	return name
 }
 
-// KeepsPipelinesTogether reports whether holdfast can send a pipeline through rdb on one
-// connection to a chosen server. That requires a cluster client itself, whose nodes are
-// accessible, or a single-node client, which may be wrapped.
-func KeepsPipelinesTogether(rdb redis.UniversalClient) bool {
-	if _, ok := rdb.(*redis.ClusterClient); ok {
-		return true
+// PipelineLimits returns the read timeout and pool size of the connections behind rdb. ok
+// is false unless holdfast can send a pipeline on one connection to a chosen server. That
+// requires a cluster client itself, whose nodes are accessible, or a single-node client,
+// which may be wrapped.
+func PipelineLimits(rdb redis.UniversalClient) (readTimeout time.Duration, poolSize int, ok bool) {
+	if cluster, ok := rdb.(*redis.ClusterClient); ok {
+		return cluster.Options().ReadTimeout, cluster.Options().PoolSize, true
 	}
 	clients := unwrapClients(rdb)
-	return len(clients) == 1 && clients[0].Type() == reflect.TypeFor[*redis.Client]()
+	if len(clients) != 1 || clients[0].Type() != reflect.TypeFor[*redis.Client]() {
+		return 0, 0, false
+	}
+	// Value.Interface would panic if the wrapper's field is not exported.
+	options := (*redis.Client)(clients[0].UnsafePointer()).Options()
+	return options.ReadTimeout, options.PoolSize, true
 }
 
 // isRebalancing compares type names, because the oldest supported go-redis version does

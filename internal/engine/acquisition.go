@@ -66,7 +66,8 @@ func (a *acquisition) begin(
 		a.lease = max(l.resource.Lease, a.options.MinHold)
 	}
 	a.hookCtx = context.Background()
-	if err := a.CheckLease(a.lease); err != nil {
+	// The lock's own lease counts even with a fixed lease, because a reentry renews with it.
+	if err := a.CheckLease(max(a.lease, l.resource.Lease)); err != nil {
 		a.Calls.Done()
 		return nil, err
 	}
@@ -399,10 +400,7 @@ func (a *acquisition) waitErrorFor(waitCtx context.Context, holderExpiry time.Ti
 	case lastErr == nil:
 		lastErr = backend.ErrNoReply
 	}
-	if a.Sender.WaitsForReplicas() && errors.Is(lastErr, backend.ErrNoReply) {
-		lastErr = fmt.Errorf("%w; it may be waiting until enough replicas have acknowledged", lastErr)
-	}
-	return backend.WithContextError(a.ctx, backend.PublicError(lastErr))
+	return backend.WithContextError(a.ctx, backend.PublicError(a.ExplainNoReply(lastErr)))
 }
 
 // Outcome maps the result of an acquisition to the outcome that its span records.

@@ -172,6 +172,6 @@ func (h *Hold) extend(ctx context.Context, lease time.Duration) error {
 		if err := h.Err(); err != nil && ctx.Err() == nil {
 			return err
 		}
-		return backend.WithContextError(ctx, backend.PublicError(retry.LastError(err)))
+		return backend.WithContextError(ctx, backend.PublicError(o.ExplainNoReply(retry.LastError(err))))
 	}
 }

@@ -407,9 +407,11 @@ func (res Result) err(n int) error {
 		replied, n, res.won, errors.Join(res.errs...))
 }
 
-// isReply reports whether err shows that the server replied, either with an error or too
-// late.
+// isReply reports whether err shows that the server replied, with an error, too late, or
+// without the confirmation that the client requires.
 func isReply(err error) bool {
 	var reply redis.Error
-	return errors.As(err, &reply) || errors.Is(err, engine.ErrReplyAfterExpiry)
+	var recovery *script.RecoveryError
+	return errors.As(err, &reply) || errors.Is(err, engine.ErrReplyAfterExpiry) ||
+		errors.As(err, &recovery) || script.IsUnconfirmed(err)
 }

@@ -40,6 +40,9 @@ type Confirmation struct {
 	Acks          int           // replicas that must acknowledge; 0 is off
 	RecoveryDelay time.Duration // minimum age of the marker for a new owner; 0 is off
 
+	ReadTimeout time.Duration // of the Redis client; 0 or less is none
+	PoolSize    int           // of the Redis client
+
 	// Key maps the name of a marker to its key.
 	Key func(name string) string
 	// OnWait, if not nil, receives the duration of each WAIT.
@@ -88,21 +91,10 @@ const maxReplicaWait = time.Second
 // replicaWait returns the timeout of WAIT. go-redis applies its ReadTimeout to a pipeline
 // whatever the commands in it.
 func (s *Sender) replicaWait() time.Duration {
-	if readTimeout, _ := s.clientLimits(); readTimeout > 0 {
+	if readTimeout := s.confirmation.ReadTimeout; readTimeout > 0 {
 		return min(maxReplicaWait, readTimeout/2)
 	}
 	return maxReplicaWait
-}
-
-// clientLimits returns two options of the Redis client, or zeros if a wrapper hides them.
-func (s *Sender) clientLimits() (readTimeout time.Duration, poolSize int) {
-	if s.cluster != nil {
-		return s.cluster.Options().ReadTimeout, s.cluster.Options().PoolSize
-	}
-	if client, ok := s.rdb.(interface{ Options() *redis.Options }); ok {
-		return client.Options().ReadTimeout, client.Options().PoolSize
-	}
-	return 0, 0
 }
 
 //go:embed witness.lua
@@ -173,10 +165,14 @@ func (s *Sender) readWitness(p *primary, witness *command) (at time.Time, recove
 	if err != nil {
 		p.ready.Store(false)
 		s.reloadSlots(err)
-		if redis.HasErrorPrefix(err, "ASK") {
+		switch {
+		case s.cluster == nil && redis.HasErrorPrefix(err, "MOVED"):
+			return at, nil, errClusterNode
+		case redis.HasErrorPrefix(err, "ASK"):
 			p.skipMarker()
+			err = replyError("TRYAGAIN The slot of the recovery marker is migrating.")
 		}
-		return at, nil, explainRefusal(fmt.Sprintf("update the marker key %q", p.marker), err)
+		return at, nil, explainRefusal(fmt.Sprintf("run a script with INFO, TIME and the key %q", p.marker), err)
 	}
 	at, f := time.UnixMicro(v[0]), &s.confirmation
 	switch age := time.Duration(v[1]) * time.Millisecond; {
@@ -257,7 +253,7 @@ func isNegative(it item) bool {
 
 // explainRefusal adds what the client was trying to do to a permanent refusal.
 func explainRefusal(action string, err error) error {
-	if ClassOf(err) != Refused || !isReply(err) {
+	if ClassOf(err) != Refused || !isReply(err) || redis.IsAuthError(err) || isUnauthenticated(err) {
 		return err
 	}
 	return fmt.Errorf("holdfast: cannot %s, which WithRecoveryDelay or WithReplicaAcks requires: %w", action, err)

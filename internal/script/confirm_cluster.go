@@ -2,6 +2,7 @@ package script
 
 import (
 	"context"
+	"net"
 	"strings"
 	"sync/atomic"
 
@@ -49,7 +50,7 @@ func (s *Sender) processOnNode(ctx context.Context, node *redis.Client, commands
 		return
 	}
 	for _, c := range commands {
-		c.SetErr(unsent{replyError("TRYAGAIN No marker key is on the lock's node: " + err.Error())})
+		c.SetErr(unsent{replyError("TRYAGAIN The lock's slot is migrating to a node without a recovery marker.")})
 	}
 }
 
@@ -62,7 +63,7 @@ func (s *Sender) followRedirects(ctx context.Context, sent map[*redis.Client][]*
 		for _, c := range commands {
 			err := c.Err()
 			if redis.HasErrorPrefix(err, "MOVED ") || redis.HasErrorPrefix(err, "ASK ") {
-				address := err.Error()[strings.LastIndexByte(err.Error(), ' ')+1:]
+				address := redirectAddress(err.Error())
 				byAddress[address] = append(byAddress[address], c)
 			}
 		}
@@ -94,4 +95,15 @@ func (s *Sender) followRedirects(ctx context.Context, sent map[*redis.Client][]*
 		next[node] = commands
 	}
 	return next
+}
+
+// redirectAddress returns the address in a redirect, as go-redis names its nodes. Redis
+// writes an IPv6 host without brackets.
+func redirectAddress(redirect string) string {
+	address := redirect[strings.LastIndexByte(redirect, ' ')+1:]
+	colon := strings.LastIndexByte(address, ':')
+	if colon < 0 {
+		return address
+	}
+	return net.JoinHostPort(strings.Trim(address[:colon], "[]"), address[colon+1:])
 }

@@ -262,9 +262,9 @@ func (s *Sender) collectEvidence(keys []string) (pause time.Duration) {
 	slices.Sort(probed)
 	probed = slices.Compact(probed)
 
-	permitted, err := s.probe(next.space, probed)
+	permitted, err := s.probe(s.rdb, next.space, probed)
 	if next.space.narrow(err) {
-		permitted, err = s.probe(next.space, probed)
+		permitted, err = s.probe(s.rdb, next.space, probed)
 	}
 	s.layout.learn(err)
 	switch {
@@ -304,7 +304,7 @@ func (s *Sender) FindProxy(key string) error {
 	if s.cluster != nil {
 		return nil
 	}
-	_, err := s.probe(keySpace{like: key}, nil)
+	_, err := s.probe(s.rdb, keySpace{like: key}, nil)
 	s.layout.learn(err)
 	if errors.Is(err, ErrSharded) || errors.Is(err, ErrNoHello) || errors.Is(err, ErrUnroutable) {
 		return err

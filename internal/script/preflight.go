@@ -141,8 +141,8 @@ func (s *Sender) verifySingleServer(p *primary, keys []string) (verified []strin
 	space, keys := keySpace{like: p.marker}, append(slices.Clip(keys), p.marker)
 	// If everything but HELLO works several times in a row, that is not an outage.
 	for range 3 {
-		if verified, err = s.probe(space, keys); space.narrow(err) {
-			verified, err = s.probe(space, keys)
+		if verified, err = s.probe(p.to, space, keys); space.narrow(err) {
+			verified, err = s.probe(p.to, space, keys)
 		}
 		s.layout.learn(err)
 		if !errors.Is(err, errHelloFailed) || !ConnectionLost(err) {

@@ -108,7 +108,7 @@ var errNoMarker error = replyError("the name mapper puts no marker key on the lo
 	"which WithRecoveryDelay or WithReplicaAcks requires")
 
 // primaryOn returns a cluster node as a primary. Its marker is the first of a series of
-// names that is on the node, so that all clients use the same one.
+// names that is on the node, so clients usually share it. Any marker on the node is valid.
 func (s *Sender) primaryOn(node *redis.Client) (*primary, error) {
 	p := &primary{to: node, primaryState: s.stateOf(node.Options().Addr)}
 	isOnNode := func(number int64) (bool, error) {
@@ -120,8 +120,11 @@ func (s *Sender) primaryOn(node *redis.Client) (*primary, error) {
 	if found, err := isOnNode(max(first, current)); found || err != nil {
 		return p, err
 	}
-	// A node with a single slot is missed with a probability of e^-16.
-	for number := first; number < first+16*keys.Slots; number++ {
+	names := int64(16 * keys.Slots) // a node with one slot is missed with a probability of e^-16
+	if key := s.confirmation.Key; tagOrKey(key(markerName+":0")) == tagOrKey(key(markerName+":1")) {
+		names = 1 // the name mapper adds a fixed hash tag
+	}
+	for number := first; number < first+names; number++ {
 		if found, err := isOnNode(number); found || err != nil {
 			p.markerNumber.Store(number)
 			return p, err

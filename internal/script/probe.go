@@ -51,15 +51,15 @@ var errMarkerLost = errors.New("the proxy probe's marker key expired or was lost
 // servers. So the probe writes a marker, and looks for it with scripts that are routed
 // by other keys: the given ones, which expose routing by prefix, and random ones, which
 // expose routing by hash.
-func (s *Sender) probe(space keySpace, keys []string) (permitted []string, err error) {
+func (s *Sender) probe(to processor, space keySpace, keys []string) (permitted []string, err error) {
 	marker := space.randomKey()
-	if err := s.probeAlone("write", marker).Err(); err != nil {
+	if err := s.probeAlone(to, "write", marker).Err(); err != nil {
 		return nil, err
 	}
-	if err = s.checkPipelines(s.rdb, marker); err == nil {
-		permitted, err = s.findMarker(marker, space, keys)
+	if err = s.checkPipelines(to, marker); err == nil {
+		permitted, err = s.findMarker(to, marker, space, keys)
 	}
-	s.probeAlone("delete", marker) // otherwise it expires
+	s.probeAlone(to, "delete", marker) // otherwise it expires
 	if err != nil {
 		return nil, err
 	}
@@ -67,7 +67,7 @@ func (s *Sender) probe(space keySpace, keys []string) (permitted []string, err e
 	// A known proxy is never trusted, whatever its routing rules or number of servers.
 	// miniredis knows HELLO, but requires an argument.
 	hello := newCommand(s.BackgroundContext, "hello")
-	process(s.BackgroundContext, s.rdb, hello)
+	process(s.BackgroundContext, to, hello)
 	switch err := hello.Err(); {
 	case err == nil, redis.HasErrorPrefix(err, "wrong number of arguments"):
 		return permitted, nil
@@ -82,7 +82,7 @@ func (s *Sender) probe(space keySpace, keys []string) (permitted []string, err e
 var errHelloFailed = errors.New("HELLO failed")
 
 // findMarker looks for the marker through many keys, in one pipeline.
-func (s *Sender) findMarker(marker string, space keySpace, keys []string) (permitted []string, err error) {
+func (s *Sender) findMarker(to processor, marker string, space keySpace, keys []string) (permitted []string, err error) {
 	var given, random, tagged []*command
 	for _, key := range keys {
 		given = append(given, s.probeCommand("read", key, marker, key))
@@ -99,7 +99,7 @@ func (s *Sender) findMarker(marker string, space keySpace, keys []string) (permi
 	// If the marker exists before and after the other reads, a miss is caused by
 	// routing, and not by an expiry, a flush or a failover.
 	first, last := s.probeCommand("read", marker, marker, marker), s.probeCommand("read", marker, marker, marker)
-	s.processAll(s.BackgroundContext, s.rdb, slices.Concat([]*command{first}, given, random, tagged, []*command{last}))
+	s.processAll(s.BackgroundContext, to, slices.Concat([]*command{first}, given, random, tagged, []*command{last}))
 
 	missed := func(c *command) bool { return c.Val() != int64(1) }
 	if err := cmp.Or(first.Err(), last.Err()); err != nil {
@@ -138,9 +138,9 @@ func (s *Sender) probeCommand(action, first, marker, last string) *command {
 	return c
 }
 
-func (s *Sender) probeAlone(action, marker string) *command {
+func (s *Sender) probeAlone(to processor, action, marker string) *command {
 	c := s.probeCommand(action, marker, marker, marker)
-	process(s.BackgroundContext, s.rdb, c)
+	process(s.BackgroundContext, to, c)
 	return c
 }
 

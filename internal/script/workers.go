@@ -19,8 +19,9 @@ const (
 	// abandonAfter is when a stalled worker stops counting toward maxStalled. Without a
 	// ReadTimeout it stays blocked for as long as TCP keeps retransmitting.
 	abandonAfter = 20 * time.Second
-	// maxWaitingWorkers limits the active and stalled workers that wait for replicas.
-	maxWaitingWorkers = 4
+	// The limits on the active and stalled workers that wait for replicas. The second one
+	// replaces a worker whose connection is dead.
+	minWaitingWorkers, maxWaitingWorkers = 2, 4
 )
 
 // A workerPool is the queue of calls for one server and the batch workers that send them.
