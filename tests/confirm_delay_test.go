@@ -34,7 +34,9 @@ func TestFirstUseWaitsForTheRecoveryDelay(t *testing.T) {
 	forAcquirers(t, func(z *hazard, open acquirer) {
 		start := time.Now()
 		_, err := open(z.client)(z.ctx(), singleAttempt)
-		z.wantUnavailable("a single attempt", err, "first use", "recovery delay has 30", "s left")
+		if z.wantUnavailable("a single attempt", err, "first use", "recovery delay has 30", "s left"); err == nil {
+			return
+		}
 		var acquires atomic.Int64
 		z.proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
 			if slices.Contains(c.Args, "30000") { // the lease

@@ -3,6 +3,7 @@ package holding_test
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
 )
 
@@ -179,4 +181,20 @@ func TestALateCopyRevivesNoHold(t *testing.T) {
 			}
 		})
 	}
+}
+
+// After a failover, a replica whose clock is behind can renew a lock that had expired on
+// the primary, where another owner then held it.
+func TestALateRenewalRevivesNoHoldWithARecoveryDelay(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		w := newWorld(t, 30*time.Second)
+		w.options.Confirmation = script.Confirmation{RecoveryDelay: 30 * time.Second, Key: strings.Clone}
+		h := w.must(w.lock(redistest.NewClient(&redis.Options{Addr: w.server.Addr()}), "safe", 30*time.Second).Lock(t.Context()))
+		holding.StandStill(h)
+		holding.Renewed(h, time.Now())
+		if err := h.Err(); !errors.Is(err, locking.ErrLost) {
+			t.Errorf("got %v, want ErrLost", err)
+		}
+	})
 }

@@ -39,6 +39,7 @@ type world struct {
 	theirs      *rlock.Lock
 	monitor     func() []string
 	proxyClient *redis.Client
+	options     script.Options // of the next lock
 }
 
 const name = "orders"
@@ -76,7 +77,7 @@ func (w *world) lock(rdb *redis.Client, id string, watchdog time.Duration) *rloc
 	e := engine.New(engine.Config{
 		Redis: rdb, Program: script.NewProgram(append(rlock.Verbs(), advisory.Scripts()...)...), ID: id, FirstOwner: 1, Watchdog: watchdog,
 		Retry:  func() backoff.BackOff { return backoff.NewConstantBackOff(10 * time.Millisecond) },
-		Logger: slog.New(slog.DiscardHandler),
+		Logger: slog.New(slog.DiscardHandler), SenderOptions: w.options,
 	})
 	w.Cleanup(func() {
 		w.proxy.Decide(nil)
