@@ -5,7 +5,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/faultproxy"
+	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
 // A quorum lock that is re-entered inside of a multi lock's hold has the same owners, and both are kept together: a server that
@@ -35,5 +39,18 @@ func TestAQuorumLockInsideOfAMultiLockIsKeptTogether(t *testing.T) {
 		}
 		s.unlock(inner)
 		s.unlock(outer)
+	})
+}
+
+// An atomic acquire waits for a PING, and must not be replaced faster than that returns.
+func TestAMultiLockIsAcquiredOverASlowNetwork(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		c := z.newClient(z.dial(z.proxy.Addr(), func(o *redis.Options) { o.ReadTimeout = 5 * time.Second }))
+		multi := c.MultiLock(c.RLock("orders"), c.RLock("users"))
+		z.mustUnlock(z.mustLock(multi))
+		z.proxy.Random("PING", faultproxy.Chance{P: 1, Decision: faultproxy.DelayReply(600 * time.Millisecond)})
+		z.mustUnlock(z.mustLock(multi, holdfast.WithWait(0)))
 	})
 }

@@ -146,9 +146,12 @@ func (b *Backend) await(
 	calls := append(make([]*script.Call, 0, 4), first) // usually the only attempt
 	done := first.Done
 	var resendDone chan struct{} // signaled when a duplicate finishes
-	for giveUp := false; ; {
-		if time.Since(lastStart) >= ResendDelay && (!once || calls[len(calls)-1].Withdraw()) {
+	for giveUp, delay := false, ResendDelay; ; {
+		if time.Since(lastStart) >= delay && (!once || calls[len(calls)-1].Withdraw()) {
 			lastStart = time.Now()
+			if once {
+				delay *= 2 // on a slow network, each attempt would be withdrawn during its PING
+			}
 			if resendDone == nil {
 				resendDone = make(chan struct{}, 1)
 			}
