@@ -34,7 +34,7 @@ test-deployments: redis-server cc nutcracker
 test-failover: redis-server
 	@PACKAGES=./tests/failover scripts/test.sh $(RACE)
 
-# Injects bugs into the library and checks that tests of "make test" fail.
+# Injects bugs into the library and checks that tests fail.
 mutations: redis-server cc
 	scripts/mutations.sh
 

@@ -67,6 +67,7 @@ some() {
 # failover runs on every version, because WAIT changed in Redis 7.2.
 failover() {
 	go test -count=1 -timeout 30m ./tests/failover
+	go test -count=1 -timeout 30m -run "^($(sed -n 's/^func \(Test[A-Za-z]*\).*/\1/p' tests/confirm*_test.go | paste -sd'|' -))\$" ./tests
 }
 
 if [ $# -gt 0 ]; then

@@ -42,5 +42,5 @@ jobs:
           fetch-depth: 0
       - uses: ./.github/actions/setup
       - uses: mamba-org/setup-micromamba@v2
-        if: matrix.target == 'interop' || matrix.target == 'test-matrix'
+        if: matrix.target == 'interop' || matrix.target == 'test-matrix' || matrix.target == 'mutations'
       - run: make ${{ matrix.target }}
