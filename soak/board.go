@@ -90,7 +90,7 @@ func (b *board) round(ctx context.Context, run *runner, s settings) {
 	}
 	b.report.add(a)
 	fmt.Printf("\r%-*s\r%-20s %6d acquired %5d faults %d violations\n", b.width, "", run.Name, a.figures.Acquired, a.figures.AllFaults, len(a.found))
-	if len(a.found) > 0 {
+	if len(a.found) > 0 || a.Stuck != "" {
 		b.report.Kept = append(b.report.Kept, run.history)
 	} else if !s.keep {
 		_ = os.Remove(run.history)

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -24,7 +25,7 @@ const usage = `soak: lock clients against real servers that are spoiled by a see
 
   soak run [flags]          rounds over all topologies; without a command, too
   soak check HISTORY...     the checks of saved histories again, without servers
-  soak controls [flags]     planted bugs, each must be caught by name; heeds -dir, -only and -seed
+  soak controls [flags]     planted bugs, each must be caught by name; heeds -dir, -failover, -only and -seed
 
 flags:
 `
@@ -74,6 +75,7 @@ type settings struct {
 	short    bool
 	only     string
 	controls bool
+	failover bool
 	atOnce   int
 }
 
@@ -85,7 +87,8 @@ func newFlags(s *settings) *flag.FlagSet {
 	flags.StringVar(&s.dir, "dir", "", "where histories and report.json go; empty: a temporary folder")
 	flags.BoolVar(&s.keep, "keep", false, "keep the histories of rounds without violations, too")
 	flags.BoolVar(&s.short, "short", false, "one short round of each kind, with its floors, and the negative controls")
-	flags.IntVar(&s.atOnce, "at-once", 2, "rounds that run side by side")
+	flags.IntVar(&s.atOnce, "at-once", 0, "rounds that run side by side; 0: two, or three with -failover")
+	flags.BoolVar(&s.failover, "failover", false, "only the rounds with WithRecoveryDelay and WithReplicaAcks, and their mutations")
 	flags.StringVar(&s.only, "only", "", "only rounds whose names contain this; no floors")
 	flags.BoolVar(&s.controls, "controls", true, "with -short: run the negative controls")
 	return flags
@@ -97,6 +100,12 @@ func parse(args []string) (s settings, err error) {
 	}
 	if s.duration <= 0 {
 		return s, fmt.Errorf("-duration %v: it must be positive", s.duration)
+	}
+	if s.atOnce == 0 {
+		s.atOnce = 2
+		if s.failover {
+			s.atOnce = 3 // they spend much time in pauses
+		}
 	}
 	if s.atOnce < 1 {
 		return s, fmt.Errorf("-at-once %d: at least one round must run", s.atOnce)
@@ -128,21 +137,28 @@ func campaign(ctx context.Context, args []string) error {
 	rep := newReport(s.seed)
 	fmt.Printf("seed %d, histories in %s\n", s.seed, s.dir)
 	b := startBoard(rep)
-	under := time.Duration(0)
+	var under atomic.Int64 // time under load, planned or spent
+	enough := func() bool { return !s.short && time.Duration(under.Load()) >= s.duration }
 	places := make(chan struct{}, s.atOnce)
 	var group sync.WaitGroup
-	for cycle := 0; ctx.Err() == nil && (cycle == 0 || !s.short && under < s.duration); cycle++ {
+	for cycle := 0; ctx.Err() == nil && (cycle == 0 || !s.short && !enough()); cycle++ {
 		for _, r := range plan(s, cycle) {
-			if !strings.Contains(r.Name, s.only) || !s.short && under >= s.duration && s.only == "" {
+			if !strings.Contains(r.Name, s.only) || enough() && s.only == "" {
 				continue
 			}
 			places <- struct{}{}
 			if ctx.Err() != nil {
 				break
 			}
-			under += r.Duration
+			if !r.Failover || r.Acks > 0 || s.only != "" { // the duration is that with both options
+				under.Add(int64(r.Duration))
+			}
 			group.Go(func() {
-				b.round(ctx, &runner{round: r, binary: self}, s)
+				run := &runner{round: r, binary: self}
+				b.round(ctx, run, s)
+				if run.Stuck != "" { // another round makes up for it
+					under.Add(int64(min(0, run.Duration-r.Duration)))
+				}
 				<-places
 			})
 		}

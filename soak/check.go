@@ -76,8 +76,10 @@ func analyse(r round, events []event) *analysis {
 	if !a.Lossy {
 		a.windows()
 		a.losses()
-		a.linear()
 		a.stalls()
+	}
+	if !a.Lossy && !a.Failover {
+		a.linear()
 		a.kept()
 		a.followed()
 	}
@@ -85,7 +87,12 @@ func analyse(r round, events []event) *analysis {
 	if !a.Aborted {
 		a.ghosts()
 	}
-	a.order()
+	if a.Failover {
+		a.unconfirmed()
+		a.recoveries()
+	} else {
+		a.order()
+	}
 	a.handOffs()
 	a.queuedVictims()
 	a.figures.Violations = len(a.found)
@@ -155,6 +162,9 @@ func (a *analysis) operation(e event) {
 	a.byOwner[e.Owner] = append(a.byOwner[e.Owner], e)
 	if strings.HasSuffix(e.Verb, ".renew") {
 		a.figures.renewal(e)
+	}
+	if e.Doubt != "" {
+		a.figures.Unconfirmed++
 	}
 }
 
@@ -285,8 +295,7 @@ func margin(lease int64) int64 { return min(max(lease/100, 10*ms), lease/4) }
 // so it errs on the library's side.
 func (a *analysis) windowOf(owner string, before int64) (until int64, known bool) {
 	for _, op := range a.byOwner[owner] {
-		arms := strings.HasSuffix(op.Verb, ".acquire") || strings.HasSuffix(op.Verb, ".renew") || op.Verb == "rlock.take_up"
-		if arms && !op.Unknown && len(op.Answer) > 0 && op.Answer[0] == 1 && op.Time <= before {
+		if op.arms() && op.Doubt == "" && !op.Unknown && len(op.Answer) > 0 && op.Answer[0] == 1 && op.Time <= before {
 			until, known = max(until, op.Call+op.Lease-margin(op.Lease)), true
 		}
 	}
@@ -303,7 +312,10 @@ func (a *analysis) earliest(owner string, before, slack int64) (until int64, kno
 	for _, op := range a.byOwner[owner] {
 		acquires := strings.HasSuffix(op.Verb, ".acquire")
 		switch {
-		case strings.HasSuffix(op.Verb, ".release"), op.Verb == "rlock.pass_on":
+		case strings.HasSuffix(op.Verb, ".release"), op.Verb == "rlock.pass_on", op.Doubt != "":
+		case strings.HasPrefix(op.Lock, "extend:") && !acquires: // Extend may have given up before the reply
+		case a.Failover && isRedirect(op.Err): // the observer sees each node's reply
+			again = cmp.Or(again, op.Call)
 		case acquires && op.Call < acquired[op.Count]: // such a copy
 		case !op.Unknown && len(op.Answer) == 0:
 			if again == 0 && goesOutAgain(op.Err) {
@@ -317,12 +329,20 @@ func (a *analysis) earliest(owner string, before, slack int64) (until int64, kno
 			if acquires && op.Answer[0] == 1 {
 				acquired[op.Count] = op.Time
 			}
-			if op.Answer[0] == 1 && (!known || op.Time < until+slack) {
+			late := int64(0)
+			if a.Failover { // confirmations often resume just before a window ends
+				late = int64(a.noiseIn(span{op.Time, max(until, op.Time)}))
+			}
+			if op.Answer[0] == 1 && (!known || op.Time+late < until+slack) {
 				until, known = max(until, call+op.Lease-margin(op.Lease)), true
 			}
 		}
 	}
 	return until, known
+}
+
+func isRedirect(err string) bool {
+	return strings.HasPrefix(err, "MOVED") || strings.HasPrefix(err, "ASK")
 }
 
 // goesOutAgain tells whether an error is one upon which the library sends the same call in another form.
@@ -353,12 +373,19 @@ func (a *analysis) losses() {
 		a.figures.Lost++
 		until, known := a.earliest(t.Owner, t.lost, -unnoticed)
 		latest, _ := a.earliest(t.Owner, t.lost, unnoticed)
+		if a.Failover {
+			latest, _ = a.windowOf(t.Owner, t.lost)
+		}
 		switch {
 		case strings.HasPrefix(t.Lock, "held:") && a.noiseIn(span{t.lost - int64(a.Watchdog), t.lost}) > a.Watchdog/10:
 			a.figures.Starved++ // the machine stood still for what was left of the time for a renewal
 		case strings.HasPrefix(t.Lock, "held:"):
 			a.blame(checkLoss, t.Lock, t.lost, "%s was lost, though the watchdog had ten seconds for each renewal", t.Hold)
 		case !known:
+		case t.lost < until-unnoticed && a.forgotten(t):
+			a.figures.Forgotten++
+		case a.Failover && a.Topology == "cluster" && t.lost < until && time.Duration(until-t.lost) < failoverTimeout:
+			// The library reads the clock once for a batch, which may go to several nodes in turn.
 		case time.Duration(until-t.lost) > time.Duration(unnoticed)+a.noiseIn(span{until - t.Lease - second, until - t.Lease + margin(t.Lease)}):
 			// The library reads the clock before the hook does; if the machine stood still in between, earlier than it seems.
 			a.blame(checkLoss, t.Lock, t.lost, "%s was lost %v before the end of its window", t.Hold, time.Duration(until-t.lost))

@@ -27,8 +27,13 @@ func (s *script) hold(owner string, call, got, trust, unlock int64) {
 // want fails the test unless exactly these checks find something.
 func (s *script) want(t *testing.T, checks ...string) {
 	t.Helper()
+	s.wantIn(t, round{Name: "test", Watchdog: 3 * time.Second}, checks...)
+}
+
+func (s *script) wantIn(t *testing.T, r round, checks ...string) {
+	t.Helper()
 	var got []string
-	for _, v := range analyse(round{Name: "test", Watchdog: 3 * time.Second}, s.events).found {
+	for _, v := range analyse(r, s.events).found {
 		if !slices.Contains(got, v.Check) {
 			got = append(got, v.Check)
 		}

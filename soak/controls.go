@@ -23,12 +23,15 @@ type control struct {
 	edits  []edit
 	round  round
 	caught []string // by any of these checks
+	since  string   // the oldest Redis version on which it is a bug, if any
 }
 
 // An edit replaces a text that is in a file exactly once.
 type edit struct{ file, old, new string }
 
-var controls = []control{
+var controls = append(libraryControls, failoverControls...)
+
+var libraryControls = []control{
 	{
 		name: "release without an owner check",
 		edits: []edit{
@@ -211,10 +214,20 @@ func runControls(ctx context.Context, s settings) ([]outcome, error) {
 	places := make(chan struct{}, atOnce)
 	var group sync.WaitGroup
 	for i, c := range controls {
-		if !strings.Contains(c.name, s.only) {
+		if !strings.Contains(c.name, s.only) || s.failover && !c.round.Failover {
 			continue
 		}
-		places <- struct{}{}
+		if c.since != "" && olderThan(redisVersion(), c.since) {
+			fmt.Printf("%-56s skipped: it needs Redis %s or Valkey\n", c.name, c.since)
+			continue
+		}
+		need := 1
+		if c.round.Failover { // it has many more servers
+			need = 2
+		}
+		for range need {
+			places <- struct{}{}
+		}
 		if ctx.Err() != nil {
 			break
 		}
@@ -223,7 +236,11 @@ func runControls(ctx context.Context, s settings) ([]outcome, error) {
 			return nil, err
 		}
 		group.Go(func() {
-			defer func() { <-places }()
+			defer func() {
+				for range need {
+					<-places
+				}
+			}()
 			rounds := 0
 			for n := range controlRounds {
 				rounds++
@@ -241,6 +258,14 @@ func runControls(ctx context.Context, s settings) ([]outcome, error) {
 	group.Wait()
 	outcomes = slices.DeleteFunc(outcomes, func(o outcome) bool { return o.Name == "" })
 	return outcomes, errors.Join(failures...)
+}
+
+// olderThan compares the major and minor numbers of two versions.
+func olderThan(version, other string) bool {
+	var x, y [2]int
+	_, _ = fmt.Sscanf(version, "%d.%d", &x[0], &x[1])
+	_, _ = fmt.Sscanf(other, "%d.%d", &y[0], &y[1])
+	return slices.Compare(x[:], y[:]) < 0
 }
 
 // build makes the workers' program with the planted bug. An edit that does not fit

@@ -5,6 +5,7 @@
 //
 //	go run . -duration 2m -seed 7                  rounds on all topologies
 //	go run . -only cluster -short -dir out -keep   matching rounds, keeping histories
+//	go run . -failover -duration 1h                only the failover rounds
 //	go run . check out/00-cluster.jsonl            recheck a history without servers
 //	go run . controls                              only the mutations
 //
@@ -77,6 +78,44 @@
 // last a third of the lease plus one second to reach the new master with the watchdog,
 // and one lease without it.
 //
+// # Failover rounds
+//
+// A failover round loses data too, but excuses no overlap. Its clients use
+// WithReplicaAcks(1) and a WithRecoveryDelay of 2 s, which is also their longest lease. It
+// runs on Sentinel or on a cluster of three shards, with two replicas for each primary and
+// no persistence. The round "failover-quorum" uses only the delay, and does not count
+// toward -duration. A short run has one round of each kind, and -failover runs no others,
+// three at a time. They need about one processor core.
+//
+// The workloads cover every lock type and both semaphores, and add fixed leases that are
+// extended. They omit latches, which a data loss opens. Besides the faults of commands,
+// connections and workers, there are these:
+//
+//   - The primary is killed while replication is cut or stalled, or a lagging replica is
+//     promoted.
+//   - The primary is replaced while it is frozen, or while it is serving.
+//   - The primary is partitioned with half of the workers. In a variant, one replica stays
+//     with it and changes sides after the recovery delay.
+//   - A former primary is promoted again before it has synchronized.
+//   - The primary restarts empty or from an old snapshot, or is flushed. In a quorum, two
+//     to five servers restart empty or are flushed.
+//   - Without a data loss: stalled, disconnected or killed replicas, a revoked permission
+//     for WAIT, slot migration, SIGSTOP, OOM, SCRIPT FLUSH and CLIENT KILL.
+//
+// The faults keep the conditions in docs/failover.md. Automatic failover is therefore
+// enabled only during a fault, and the controller demotes a replaced primary. If the
+// servers do not recover within a minute, the round ends early and is checked without the
+// ghost check. That may happen to a tenth of the rounds.
+//
+// The hook also reads the witness and WAIT, on a cluster in the client of each node. A yes
+// that they do not confirm starts and moves no trust window. Such a reply, or an operation
+// that failed, explains a stall for 2.2 s after the remaining recovery delay. A data loss
+// explains holds that end early. The checks linear, order and kept do not run, and the
+// marker is no ghost.
+//
+// Each minute of these rounds needs 500 acquires and one data loss after which locks are
+// granted again. Ten minutes need every type of server fault.
+//
 // # Observations
 //
 // A worker records when Lock was called and returned, the moment before the last call of
@@ -99,6 +138,7 @@
 //   - opened: a latch opened before all of its tasks had started.
 //   - window: a hold was trusted for longer than its lease minus the margin, counted from
 //     when the confirmed command was sent, or reported its loss over 0.3 s after that.
+//     In a failover round, also a hold whose acquire was not confirmed.
 //   - loss: a hold was lost before its trust window ended, although no data was lost. In
 //     the round "held", any loss counts unless the machine froze for a tenth of the
 //     lease.
@@ -147,6 +187,12 @@
 // controls.go lists the mutations, each with the checks that must catch it. A mutation
 // gets up to three rounds, because some show only if a notification arrives within a few
 // milliseconds. A mutation that no longer applies to the library's source is an error.
+//
+// controls_failover.go runs the failover rounds without the options, where they must show
+// overlaps, and with five mutations of the options. One of these is a bug only from Redis
+// 7.2, and is skipped on older servers:
+//
+//	HOLDFAST_REDIS_SERVER=valkey-server go run . controls -failover
 //
 // # Seeds
 //

@@ -33,6 +33,9 @@ type fate struct {
 	team   *team
 	rng    *rand.Rand
 	record *recorder
+
+	watchdog time.Duration // the workers' longest lease in a failover round
+	lostAt   time.Time     // when the last data loss of this schedule ended
 }
 
 // Tails. A client that got no answer waits readTimeout; one that got a refusal pauses
@@ -54,6 +57,8 @@ var (
 func (f *fate) between(least, most time.Duration) time.Duration {
 	return least + time.Duration(f.rng.Int64N(int64(most-least)+1))
 }
+
+func (f *fate) chance(p float64) bool { return f.rng.Float64() < p }
 
 // last lets a fault last for that long.
 func (f *fate) last(least, most time.Duration) {

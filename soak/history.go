@@ -35,6 +35,7 @@ const (
 	kindStop    kind = "stop"    // the workers were told to stop
 	kindOpened  kind = "opened"  // a Wait for a latch returned
 	kindCounted kind = "counted" // a work was counted down
+	kindPause   kind = "pause"   // a witness or a WAIT did not confirm, or a recovery delay was running
 )
 
 // An event is one line of a history. Times are nanoseconds of now().
@@ -60,7 +61,8 @@ type event struct {
 	Verb    string  `json:"v,omitempty"` // of an operation
 	Count   int     `json:"n,omitempty"` // before an acquire, after a release
 	Answer  []int64 `json:"a,omitempty"`
-	Unknown bool    `json:"u,omitempty"` // it may have been executed, or may still be
+	Unknown bool    `json:"u,omitempty"`     // it may have been executed, or may still be
+	Doubt   string  `json:"doubt,omitempty"` // why the client must not trust a yes
 
 	Entry    string `json:"entry,omitempty"` // of an operation on the advisory queue: the waiter's
 	Position int64  `json:"pos,omitempty"`   // of that entry afterwards; 0: not queued; -1: the queue failed

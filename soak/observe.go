@@ -7,6 +7,7 @@ import (
 	"net"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 )
@@ -17,6 +18,8 @@ type observer struct {
 	record *recorder
 	worker string
 	mortal bool // the process may be killed: note operations before they are sent, too
+	acks   int
+	delay  time.Duration
 }
 
 var _ redis.Hook = (*observer)(nil)
@@ -26,8 +29,10 @@ func (o *observer) DialHook(next redis.DialHook) redis.DialHook { return next }
 func (o *observer) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	return func(ctx context.Context, cmd redis.Cmder) error {
 		ops := o.sent(cmd)
+		call := now()
 		err := next(ctx, cmd)
-		o.answered(ops, cmd, err)
+		o.notePause(o.verdictOf(err, cmd), call)
+		o.answered(ops, cmd, err, verdict{})
 		return err
 	}
 }
@@ -38,9 +43,12 @@ func (o *observer) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.Pro
 		for i, cmd := range cmds {
 			ops[i] = o.sent(cmd)
 		}
+		call := now()
 		err := next(ctx, cmds)
+		v := o.verdictOf(err, cmds...)
+		o.notePause(v, call)
 		for i, cmd := range cmds {
-			o.answered(ops[i], cmd, cmd.Err())
+			o.answered(ops[i], cmd, cmd.Err(), v)
 		}
 		return err
 	}
@@ -63,7 +71,7 @@ func (o *observer) sent(cmd redis.Cmder) []event {
 
 // answered notes what became of the operations. What was certainly not executed
 // is left out, as if it had never been.
-func (o *observer) answered(ops []event, cmd redis.Cmder, err error) {
+func (o *observer) answered(ops []event, cmd redis.Cmder, err error, v verdict) {
 	at := now()
 	var answers []any
 	if value, ok := cmd.(interface{ Val() any }); ok && (err == nil || wasRead(value.Val())) {
@@ -88,6 +96,7 @@ func (o *observer) answered(ops []event, cmd redis.Cmder, err error) {
 		default:
 			op.Answer, op.Err = answer(answers[i])
 		}
+		o.judge(&op, v)
 		o.record.note(op)
 	}
 }

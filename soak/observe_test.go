@@ -120,7 +120,7 @@ func TestAReplyBeforeAPipelineFailedIsRecorded(t *testing.T) {
 	for _, reply := range []any{int64(1), "OK", []any{int64(1), int64(1)}, nil, "", []any(nil)} {
 		cmd := redis.NewCmd(t.Context(), "evalsha")
 		cmd.SetVal(reply)
-		o.answered([]event{{Lock: "a"}}, cmd, os.ErrDeadlineExceeded)
+		o.answered([]event{{Lock: "a"}}, cmd, os.ErrDeadlineExceeded, verdict{})
 	}
 	if err := history.close(); err != nil {
 		t.Fatal(err)

@@ -14,7 +14,36 @@ var (
 	lossy  = map[string]int{"hot": 4, "cold": 1, "victim": 3, "keep": 2, "fenced": 1, "readers": 3}
 	quorum = map[string]int{"red": 4, "both": 2}
 	queued = map[string]int{"queue": len(queuedLocks)}
+	// guardedLoad omits latches, which a data loss opens, and leases beyond the recovery delay.
+	guardedLoad = map[string]int{"hot": 3, "cold": 2, "reenter": 1, "cancel": 1, "stay": 1, "keep": 3, "extend": 3, "fair": 2, "multi": 1,
+		"fenced": 1, "gift": 2, "tick": 1, "lead": 1, "readers": 3, "seats": 2, "permits": 1}
 )
+
+// recoveryDelay is also the longest lease in a failover round, so there is no slack.
+const recoveryDelay = 2 * time.Second
+
+// failoverRound returns a round with both options. One acknowledgement and the primary are
+// a majority of a shard's three nodes.
+func failoverRound(topology string, d time.Duration) round {
+	return round{Name: "failover-" + topology, Topology: topology, Failover: true, Replicas: 2, Acks: 1, Delay: recoveryDelay, Watchdog: recoveryDelay,
+		Workers: 3, Mortals: 1, Load: guardedLoad, Duration: d, Pace: time.Second}
+}
+
+// failoverPlan is one cycle of failover rounds. The servers of a quorum have no replicas, so
+// its clients use only the delay.
+func failoverPlan(s settings, cycle int) []round {
+	d := 2 * time.Minute
+	if s.short {
+		d = 40 * time.Second
+	}
+	rounds := []round{failoverRound("sentinel", d), failoverRound("cluster", d)}
+	if cycle%2 == 0 {
+		r := failoverRound("quorum", d/2)
+		r.Replicas, r.Acks, r.Workers, r.Load = 0, 0, 2, map[string]int{"red": 3, "both": 1, "redstay": 3}
+		rounds = append(rounds, r)
+	}
+	return rounds
+}
 
 // plan is one cycle of rounds: each topology with each class of faults. The longest
 // comes first, as several run side by side. A long run has each twice as long, and now
@@ -39,14 +68,21 @@ func plan(s settings, cycle int) []round {
 			Watchdog: 30 * time.Second, Faults: []string{"CLIENT KILL normal", "SCRIPT FLUSH", "SIGSTOP"}, Duration: 40 * time.Second, Pace: 2 * time.Second})
 	}
 	for i := range rounds {
-		r := &rounds[i]
-		r.Name = fmt.Sprintf("%02d-%s", cycle, r.Name)
-		r.Seed = s.seed + uint64(cycle)
 		if s.short {
-			r.Least = leastOften
+			rounds[i].Least = leastOften
 		} else {
-			r.Duration *= 2
+			rounds[i].Duration *= 2
 		}
+	}
+	if s.failover {
+		rounds = nil
+	}
+	if s.failover || s.short {
+		rounds = append(failoverPlan(s, cycle), rounds...)
+	}
+	for i := range rounds {
+		rounds[i].Name = fmt.Sprintf("%02d-%s", cycle, rounds[i].Name)
+		rounds[i].Seed = s.seed + uint64(cycle)
 	}
 	return rounds
 }
@@ -60,6 +96,12 @@ func (r *report) floors(s settings) {
 		if got < least {
 			r.Invalid = append(r.Invalid, fmt.Sprintf("%d %s, at least %d are needed", got, what, least))
 		}
+	}
+	if s.failover || s.short {
+		r.failoverFloors(s, floor)
+	}
+	if s.failover {
+		return
 	}
 	f := r.Total
 	if s.short {
@@ -80,6 +122,23 @@ func (r *report) floors(s settings) {
 	floor("waiters of one queue killed or stopped together", f.QueuedTogether, 2)
 	floor("slot moves", f.Faults["slot move"], 10)
 	floor("histories that porcupine decided", f.Histories-f.Undecided, 10)
+}
+
+// failoverFloors are the floors of the rounds with both options.
+func (r *report) failoverFloors(s settings, floor func(what string, got, least int)) {
+	f := r.Failover
+	minutes := f.Seconds / 60
+	floor("acquisitions with both options", f.Acquired, int(500*minutes))
+	floor("data losses after which grants resumed", f.Resumed, max(1, int(minutes)))
+	floor("replies that were not confirmed", f.Unconfirmed, 1)
+	floor("rounds that did not end early", r.Total.Rounds-len(r.Stuck), r.Total.Rounds*9/10)
+	if s.short {
+		return
+	}
+	floor("holds that a data loss ended early", f.Forgotten, 1)
+	for _, fault := range failoverDeck("cluster") {
+		floor("faults of the kind "+fault.name, f.Faults[fault.name], int(minutes/10))
+	}
 }
 
 // everyKind are the names of all faults.

@@ -58,6 +58,10 @@ type figures struct {
 	QueuedKilled     map[string]int `json:"queued_killed"`   // waiters in an advisory queue, by type
 	QueuedStopped    map[string]int `json:"queued_stopped"`  // likewise
 	QueuedTogether   int            `json:"queued_together"` // the most that one fault hit in one queue
+	DataLosses       int            `json:"data_losses"`     // faults of a failover round that may lose data
+	Resumed          int            `json:"resumed"`         // those after which a lock was granted before the next
+	Forgotten        int            `json:"forgotten"`       // holds that such a fault ended early
+	Unconfirmed      int            `json:"unconfirmed"`     // acquires and renewals that succeeded, but must not be trusted
 }
 
 func noFigures() figures {
@@ -165,6 +169,10 @@ func (f *figures) plus(o figures) {
 	addCounts(f.QueuedKilled, o.QueuedKilled)
 	addCounts(f.QueuedStopped, o.QueuedStopped)
 	f.QueuedTogether = max(f.QueuedTogether, o.QueuedTogether)
+	f.DataLosses += o.DataLosses
+	f.Resumed += o.Resumed
+	f.Forgotten += o.Forgotten
+	f.Unconfirmed += o.Unconfirmed
 }
 
 func addCounts(sum, counts map[string]int) {
@@ -260,13 +268,16 @@ type report struct {
 	Total      figures     `json:"total"`
 	Safe       figures     `json:"safe"`
 	Lossy      figures     `json:"lossy"`
+	Failover   figures     `json:"failover"`        // rounds with both options
+	Stuck      []string    `json:"stuck,omitempty"` // failover rounds that ended early
 	Violations []violation `json:"violations"`
 	Controls   []outcome   `json:"controls,omitempty"`
 	Kept       []string    `json:"kept,omitempty"` // histories of rounds with violations
 }
 
 func newReport(seed uint64) *report {
-	return &report{Seed: seed, Commit: commit(), Redis: redisVersion(), Started: time.Now(), Total: noFigures(), Safe: noFigures(), Lossy: noFigures()}
+	return &report{Seed: seed, Commit: commit(), Redis: redisVersion(), Started: time.Now(), Total: noFigures(), Safe: noFigures(), Lossy: noFigures(),
+		Failover: noFigures()}
 }
 
 func (r *report) add(a *analysis) {
@@ -275,6 +286,12 @@ func (r *report) add(a *analysis) {
 		r.Lossy.plus(a.figures)
 	} else {
 		r.Safe.plus(a.figures)
+	}
+	if a.Acks > 0 && a.Delay > 0 {
+		r.Failover.plus(a.figures)
+	}
+	if a.Stuck != "" {
+		r.Stuck = append(r.Stuck, a.Name+": "+a.Stuck)
 	}
 	r.Violations = append(r.Violations, a.found...)
 }
@@ -297,6 +314,12 @@ func (r *report) table(w io.Writer) {
 	}
 	row("late in the register", "%d holders, %d entries", f.LateHolders, f.LateEntries)
 	row("overlaps where data was lost", "%d, at most %v", f.Overlaps, short(f.OverlapMax))
+	if o := r.Failover; o.Rounds > 0 {
+		row("with both options", "%d rounds, %v, %d acquired", o.Rounds, time.Duration(o.Seconds)*time.Second, o.Acquired)
+		row("  data losses, grants resumed", "%d, %d", o.DataLosses, o.Resumed)
+		row("  holds ended early by them", "%d", o.Forgotten)
+		row("  replies not confirmed", "%d", o.Unconfirmed)
+	}
 	row("porcupine", "%d histories, %d operations, %d illegal, %d undecided", f.Histories, f.Operations, f.Illegal, f.Undecided)
 	row("renewals, not answered", "%d, %d", f.Renewals, f.RenewalsLate)
 	row("acquire", "%v", f.Acquire)
@@ -331,6 +354,9 @@ func (r *report) table(w io.Writer) {
 			break
 		}
 		fmt.Fprintf(w, "VIOLATION %s, %s %s: %s\n", v.Check, v.Round, v.Lock, v.Text)
+	}
+	for _, why := range r.Stuck {
+		fmt.Fprintln(w, "ended early:", why)
 	}
 	for _, why := range r.Invalid {
 		fmt.Fprintln(w, "INVALID:", strings.TrimSpace(why))

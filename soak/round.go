@@ -36,7 +36,13 @@ type round struct {
 	Once      bool           `json:"once,omitempty"`     // each fault once and no more
 	Pace      time.Duration  `json:"pace"`               // between two faults of one schedule
 	Least     int            `json:"least,omitempty"`    // it lasts until each fault has happened so often, but twice its time at most
-	Aborted   bool           `json:"aborted,omitempty"`  // Ctrl-C; how it ends says nothing
+	Aborted   bool           `json:"aborted,omitempty"`  // Ctrl-C or Stuck; how it ends says nothing
+
+	Failover bool          `json:"failover,omitempty"` // faults lose data, but excuse no overlap
+	Replicas int           `json:"replicas,omitempty"` // of each primary; 0: one
+	Acks     int           `json:"acks,omitempty"`     // for WithReplicaAcks
+	Delay    time.Duration `json:"delay,omitempty"`    // for WithRecoveryDelay
+	Stuck    string        `json:"stuck,omitempty"`    // why the servers did not recover from a fault
 }
 
 // A runner runs one round.
@@ -52,6 +58,7 @@ type runner struct {
 
 	mu        sync.Mutex
 	inflicted map[string]int
+	stuck     error
 	trouble   []error // of the harness itself: the round is invalid
 }
 
@@ -65,7 +72,7 @@ func (r *runner) run(ctx context.Context, dir string) (err error) {
 	}
 	defer func() { err = errors.Join(err, r.record.close()) }()
 	r.record.note(event{Kind: kindRound, Round: &r.round})
-	if r.world, err = openWorld(r.Topology, r.fsync(), r.Lossy); err != nil {
+	if r.world, err = openWorld(r.round); err != nil {
 		return err
 	}
 	defer r.world.close()
@@ -78,7 +85,10 @@ func (r *runner) run(ctx context.Context, dir string) (err error) {
 		return err
 	}
 	r.suffer(ctx)
-	r.Aborted = ctx.Err() != nil
+	if err := r.stuckBy(); err != nil && ctx.Err() == nil {
+		r.Stuck = err.Error()
+	}
+	r.Aborted = ctx.Err() != nil || r.Stuck != ""
 	r.record.note(event{Kind: kindRound, Round: &r.round}) // once more, with what has come of it
 	r.finish()
 	return errors.Join(append(r.trouble, r.team.failed())...)
@@ -98,9 +108,9 @@ func (r *runner) acquired() int64 {
 // fsync is how the servers keep their append-only files, "" for not at all. A hundred thousand
 // locks are more than a disk that others use takes in if each answer waits for it; a
 // killed process loses nothing of what it has written.
-func (r *runner) fsync() string {
+func (r round) fsync() string {
 	switch {
-	case r.Forgetful:
+	case r.Forgetful, r.Failover:
 		return ""
 	case r.Load["held"] > 0:
 		return "everysec"
@@ -127,6 +137,7 @@ func (r *runner) hire() error {
 		if _, err := r.team.start(workerConfig{
 			Name: name, Seed: r.Seed, History: r.history, Topology: r.Topology, Addrs: r.world.addrs(), Links: links,
 			Register: r.world.register.Addr(), Watchdog: r.Watchdog, Mortal: mortal, Load: load,
+			Failover: r.Failover, Acks: r.Acks, Delay: r.Delay,
 		}); err != nil {
 			return err
 		}
@@ -166,7 +177,7 @@ func (r *runner) suffer(ctx context.Context) {
 	}
 	over := func(now time.Time) bool {
 		passed := now.Sub(began)
-		return passed > r.Duration-calm && (r.often(decks) || passed > 2*r.Duration) || r.team.failed() != nil
+		return passed > r.Duration-calm && (r.often(decks) || passed > 2*r.Duration) || r.team.failed() != nil || r.stuckBy() != nil
 	}
 	for tick := time.Tick(100 * time.Millisecond); rough.Err() == nil; {
 		select {
@@ -203,6 +214,8 @@ func (r *runner) often(decks map[string][]fault) bool {
 func (r *runner) schedules() map[string][]fault {
 	decks := map[string][]fault{"link": linkFaults, "worker": workerFaults}
 	switch {
+	case r.Failover:
+		decks["server"] = failoverDeck(r.Topology)
 	case r.Lossy:
 		decks["link"] = nil // the bounds count on links that work
 		decks["worker"] = nil
@@ -214,7 +227,7 @@ func (r *runner) schedules() map[string][]fault {
 			"standalone": serverFaults, "sentinel": sentinelFaults, "cluster": clusterFaults, "quorum": quorumFaults,
 		}[r.Topology]
 	}
-	if r.Topology == "sentinel" && !r.Lossy { // a failover takes long, the others need not wait for it
+	if r.Topology == "sentinel" && !r.Lossy && !r.Failover { // a failover takes long, the others need not wait for it
 		decks["failover"], decks["server"] = sentinelFaults[:1], sentinelFaults[1:]
 	}
 	if r.Load["queue"] > 0 {
@@ -235,14 +248,18 @@ func (r *runner) schedules() map[string][]fault {
 // comes equally often.
 func (r *runner) schedule(ctx, abort context.Context, name string, deck []fault, pace time.Duration) {
 	rng := stream(r.Seed, r.Name+"/"+name)
-	f := &fate{ctx: ctx, abort: abort, world: r.world, team: r.team, rng: rng, record: r.record}
+	f := &fate{ctx: ctx, abort: abort, world: r.world, team: r.team, rng: rng, record: r.record, watchdog: r.Watchdog}
 	for {
 		for _, i := range rng.Perm(len(deck)) {
 			f.last(pace/2, 3*pace/2)
-			if ctx.Err() != nil {
+			if ctx.Err() != nil || r.stuckBy() != nil {
 				return
 			}
 			r.inflict(f, deck[i])
+			if losesData(deck[i].name) { // the next fault sometimes falls within the recovery delay
+				f.lostAt = time.Now()
+				f.last(recoveryDelay/2, 3*recoveryDelay)
+			}
 		}
 		if r.Once {
 			return
@@ -261,7 +278,7 @@ func (r *runner) inflict(f *fate, fault fault) {
 	e := event{Kind: kindFault, Call: start, Worker: hit.worker, Lock: hit.lock, What: fault.name, Tail: int64(fault.tail)}
 	if err != nil {
 		e.Err = err.Error()
-		if f.abort.Err() == nil {
+		if f.abort.Err() == nil && !errors.Is(err, errStuck) {
 			r.troubled(fmt.Errorf("%s: %w", fault.name, err))
 		}
 	}
@@ -273,6 +290,16 @@ func (r *runner) inflict(f *fate, fault fault) {
 		r.inflicted = map[string]int{}
 	}
 	r.inflicted[fault.name]++
+	if errors.Is(err, errStuck) {
+		r.stuck = fmt.Errorf("%s: %w", fault.name, err)
+	}
+}
+
+// stuckBy returns the error of a fault from which the servers did not recover.
+func (r *runner) stuckBy() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.stuck
 }
 
 func (r *runner) troubled(err error) {
@@ -284,6 +311,10 @@ func (r *runner) troubled(err error) {
 // ask pings the masters past the links and notes when one answers late: without a
 // fault, that is the machine's doing.
 func (r *runner) ask(ctx context.Context) {
+	every := 15 * time.Millisecond
+	if r.Failover {
+		every *= 4 // they have up to nine servers
+	}
 	var group sync.WaitGroup
 	for _, node := range r.world.nodes() {
 		group.Go(func() {
@@ -296,7 +327,7 @@ func (r *runner) ask(ctx context.Context) {
 					r.record.note(event{Kind: kindNoise, Call: start, Time: end, What: "server late"})
 				}
 				select {
-				case <-time.After(15 * time.Millisecond):
+				case <-time.After(every):
 				case <-ctx.Done():
 				}
 			}

@@ -53,8 +53,14 @@ func unexplained(free span, excuses, absent, noise []span) (left []span) {
 // lock, of one worker's links.
 func (a *analysis) explanations() (everybody []span, ofLock, ofWorker map[string][]span) {
 	ofLock, ofWorker = map[string][]span{}, map[string][]span{}
+	if a.Failover {
+		everybody, ofLock = a.pauses()
+	}
 	for _, f := range a.faults {
 		s := span{f.Call, f.Time + f.Tail}
+		if a.Failover {
+			s.to += int64(failoverTimeout)
+		}
 		switch {
 		case f.Lock != "":
 			ofLock[f.Lock] = append(ofLock[f.Lock], s)

@@ -61,6 +61,9 @@ func (t *team) start(config workerConfig) (*member, error) {
 		quiet: make(chan struct{}), swept: make(chan struct{}), shut: make(chan struct{}), gone: make(chan struct{}),
 	}
 	m.cmd.Env = append(os.Environ(), workerVariable+"="+string(text))
+	if config.Failover {
+		m.cmd.Env = append(m.cmd.Env, "GOMAXPROCS=1")
+	}
 	m.cmd.Stderr = os.Stderr
 	// Its own group, so that a terminal's Ctrl-C is the controller's alone.
 	m.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
@@ -75,6 +78,9 @@ func (t *team) start(config workerConfig) (*member, error) {
 	go m.run(out, started) // ends with the process
 	if err := <-started; err != nil {
 		return nil, err
+	}
+	if config.Failover { // many workers that redial would starve the proxies in this process
+		_ = syscall.Setpriority(syscall.PRIO_PGRP, m.cmd.Process.Pid, 8)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()

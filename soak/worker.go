@@ -38,6 +38,9 @@ type workerConfig struct {
 	Links    map[string]string // a server's address -> that of the proxy in front of it
 	Register string
 	Watchdog time.Duration
+	Failover bool           // the round is a failover round
+	Acks     int            // for WithReplicaAcks
+	Delay    time.Duration  // for WithRecoveryDelay
 	Mortal   bool           // it may be killed
 	Load     map[string]int // goroutines by workload
 }
@@ -123,8 +126,9 @@ func (w *worker) open() error {
 	w.register = register{redis.NewClient(&redis.Options{Addr: w.config.Register, ReadTimeout: 30 * time.Second})}
 	w.rdbs = w.connections()
 	for _, rdb := range w.rdbs {
-		rdb.(interface{ AddHook(redis.Hook) }).AddHook(&observer{w.record, w.config.Name, w.config.Mortal})
-		client, err := holdfast.New(rdb, holdfast.WithWatchdogTimeout(w.config.Watchdog), holdfast.WithLogger(slog.New(slog.DiscardHandler)))
+		w.observe(rdb)
+		client, err := holdfast.New(rdb, holdfast.WithWatchdogTimeout(w.config.Watchdog), holdfast.WithLogger(slog.New(slog.DiscardHandler)),
+			holdfast.WithReplicaAcks(w.config.Acks), holdfast.WithRecoveryDelay(w.config.Delay))
 		if err != nil {
 			return err
 		}
@@ -134,6 +138,17 @@ func (w *worker) open() error {
 	w.connect()
 	w.heap = heap()
 	return nil
+}
+
+// observe adds the observer to a client. With either option, the library bypasses the
+// hooks of a cluster client, but all commands pass those of its nodes.
+func (w *worker) observe(rdb redis.UniversalClient) {
+	o := &observer{record: w.record, worker: w.config.Name, mortal: w.config.Mortal, acks: w.config.Acks, delay: w.config.Delay}
+	if cluster, ok := rdb.(*redis.ClusterClient); ok && (o.acks > 0 || o.delay > 0) {
+		cluster.OnNewNode(func(node *redis.Client) { node.AddHook(o) })
+		return
+	}
+	rdb.AddHook(o)
 }
 
 // connect waits for the first connection of each client, but not for long: faults may be going on. The first caller on a busy machine
@@ -153,27 +168,32 @@ func (w *worker) connect() {
 
 // connections are the Redis clients that the topology asks for.
 func (w *worker) connections() []redis.UniversalClient {
+	timeout := readTimeout
+	if w.config.Failover {
+		timeout = failoverTimeout
+	}
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
 		if link := w.config.Links[addr]; link != "" {
 			addr = link
 		}
-		dialer := net.Dialer{Timeout: readTimeout}
+		dialer := net.Dialer{Timeout: timeout}
 		return dialer.DialContext(ctx, network, addr)
 	}
 	switch w.config.Topology {
 	case "cluster":
 		return []redis.UniversalClient{redis.NewClusterClient(&redis.ClusterOptions{
-			Addrs: w.config.Addrs, Dialer: dial, ReadTimeout: readTimeout, PoolSize: 20,
+			Addrs: w.config.Addrs, Username: user, Password: secret, Dialer: dial, ReadTimeout: timeout, PoolSize: 20,
 		})}
 	case "sentinel":
 		return []redis.UniversalClient{redis.NewFailoverClient(&redis.FailoverOptions{
-			MasterName: masterName, SentinelAddrs: w.config.Addrs, Dialer: dial, ReadTimeout: readTimeout, PoolSize: 20,
+			MasterName: masterName, SentinelAddrs: w.config.Addrs, Username: user, Password: secret,
+			Dialer: dial, ReadTimeout: timeout, PoolSize: 20,
 		})}
 	}
 	var rdbs []redis.UniversalClient // standalone: one server; quorum: five
 	for _, addr := range w.config.Addrs {
 		rdbs = append(rdbs, redis.NewClient(&redis.Options{
-			Addr: addr, Username: user, Password: secret, Dialer: dial, ReadTimeout: readTimeout, PoolSize: 20,
+			Addr: addr, Username: user, Password: secret, Dialer: dial, ReadTimeout: timeout, PoolSize: 20,
 		}))
 	}
 	return rdbs

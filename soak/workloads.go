@@ -43,6 +43,9 @@ var workloads = []workload{
 	{"latches", latches},
 	{"free", free},
 	{"queue", queue},
+	{"extend", extend},
+	{"redstay", redStay},
+	{"permits", permits},
 }
 
 // ownLease is the lease of holds that have one of their own.

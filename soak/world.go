@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +22,9 @@ type world struct {
 	cluster  *redistest.Cluster
 	members  []*redistest.Server // of a quorum
 	register *redistest.Server
+	replicas int // of each primary
+	failover bool
+	bus      bus // of a cluster in a failover round
 
 	mu    sync.Mutex
 	links map[string]map[string]*faultproxy.Proxy // worker -> server's address -> proxy
@@ -46,31 +50,37 @@ var account = []string{"--user", user, "on", ">" + secret, "~*", "&*", "+@all"}
 // openWorld starts the servers. Unless the round is lossy, no sentinel and no replica
 // replaces a master on its own: a busy machine alone would make them do it, and what the
 // replica lacks would be lost. The faults do it in order.
-func openWorld(topology, fsync string, lossy bool) (w *world, err error) {
-	w = &world{topology: topology, links: map[string]map[string]*faultproxy.Proxy{}}
-	args := serverArgs(fsync)
-	switch topology {
+func openWorld(r round) (w *world, err error) {
+	w = &world{topology: r.Topology, replicas: cmp.Or(r.Replicas, 1), failover: r.Failover, links: map[string]map[string]*faultproxy.Proxy{}}
+	args := slices.Concat(serverArgs(r.fsync()), account)
+	switch r.Topology {
 	case "standalone":
-		w.single, err = redistest.Launch(append(args, account...)...)
+		w.single, err = redistest.Launch(args...)
 	case "quorum":
 		for range quorumServers {
 			var server *redistest.Server
-			if server, err = redistest.Launch(append(args, account...)...); err != nil {
+			if server, err = redistest.Launch(args...); err != nil {
 				break
 			}
 			w.members = append(w.members, server)
 		}
 	case "sentinel":
-		if w.sentinel, err = redistest.LaunchSentinel(1, args...); err == nil && !lossy {
+		if w.sentinel, err = redistest.LaunchSentinel(w.replicas, append(args, sentinelAccount...)...); err == nil && !r.Lossy {
 			err = w.calm()
 		}
 	case "cluster":
-		if !lossy {
+		if !r.Lossy {
 			args = append(args, "--cluster-replica-no-failover", "yes")
 		}
-		w.cluster, err = redistest.LaunchCluster(3, 1, args...)
+		if r.Failover { // the other shards keep serving, and their replicas
+			args = append(args, "--cluster-require-full-coverage", "no", "--cluster-allow-replica-migration", "no")
+		}
+		w.cluster, err = redistest.LaunchCluster(3, w.replicas, args...)
 	default:
-		err = fmt.Errorf("no topology is called %q", topology)
+		err = fmt.Errorf("no topology is called %q", r.Topology)
+	}
+	if err == nil && r.Failover {
+		err = w.prepareFailovers()
 	}
 	if err == nil {
 		w.register, err = redistest.Launch()
@@ -107,6 +117,7 @@ func (w *world) close() {
 		w.sentinel.Close()
 	case w.cluster != nil:
 		w.cluster.Close()
+		w.bus.close()
 	}
 	for _, server := range w.members {
 		server.Close()
@@ -161,6 +172,15 @@ func (w *world) link(worker string, seed uint64, chances map[string][]faultproxy
 			w.links[worker][node.Addr()] = link
 			for name, list := range chances {
 				link.Random(name, list...)
+			}
+		}
+		if w.failover && w.sentinel != nil { // only partitions affect these
+			for _, addr := range w.sentinel.Addrs() {
+				link, err := faultproxy.Listen(addr, seed)
+				if err != nil {
+					return nil, err
+				}
+				w.links[worker][addr] = link
 			}
 		}
 	}
@@ -234,7 +254,7 @@ func (w *world) left() (left []string, err error) {
 				err = errors.Join(err, e)
 			}
 			for _, name := range names {
-				if name != ballast && !stays(name) {
+				if name != ballast && !stays(name) && !(w.failover && strings.HasPrefix(name, marker)) {
 					left = append(left, name)
 				}
 			}

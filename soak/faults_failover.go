@@ -1,0 +1,266 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/redistest"
+)
+
+// Names of faults that the mutations use.
+const (
+	killedWhileCut     = "primary killed, replication cut"
+	killedWhileStalled = "primary killed, replication stalled"
+	partitioned        = "primary partitioned"
+	sidesChanged       = "partition, replica changes sides"
+	promotedAgain      = "stale primary promoted again"
+	restartedEmpty     = "primary restarted empty"
+	quorumFlushed      = "servers of five flushed"
+	flushed            = "primary flushed"
+	quorumEmptied      = "servers of five restarted empty"
+	waitForbidden      = "WAIT forbidden"
+)
+
+// shardLosses may lose data that a primary has acknowledged. They keep the conditions of
+// WithReplicaAcks and WithRecoveryDelay, so they excuse no overlap.
+var shardLosses = []fault{
+	onShard(killedWhileCut, func(o *outage) { o.killWithout(cut, o.replicas...) }),
+	onShard(killedWhileStalled, func(o *outage) { o.killWithout(stall, o.replicas...) }),
+	onShard("primary killed, laggard promoted", func(o *outage) { o.killWithout(cut, o.successor()) }),
+	onShard("primary frozen and replaced", (*outage).freeze),
+	onShard("live primary replaced", (*outage).depose),
+	onShard(partitioned, func(o *outage) { o.partition(o.primary) }),
+	onShard(sidesChanged, func(o *outage) { o.partition(append(slices.Clone(o.replicas[1:]), o.primary)...) }),
+	onShard(promotedAgain, (*outage).failBack),
+	onShard(restartedEmpty, func(o *outage) { o.step(func() error { return o.world.restartEmpty(o.primary, o.primary) }) }),
+	onShard("primary restarted stale", func(o *outage) {
+		o.send(o.primary, "SAVE")
+		o.last(200*time.Millisecond, 1500*time.Millisecond)
+		o.step(func() error { return o.world.restart(o.primary, o.primary) })
+	}),
+	onShard(flushed, func(o *outage) { o.send(o.primary, "FLUSHALL") }),
+}
+
+// shardFaults lose nothing, but most of them keep a primary from confirming.
+var shardFaults = []fault{
+	onShard("one replica stalled", func(o *outage) { o.interrupt(stall, o.successor()) }),
+	onShard("all replicas stalled", func(o *outage) { o.interrupt(stall, o.replicas...) }),
+	onShard("all replicas cut off", func(o *outage) { o.interrupt(cut, o.replicas...) }),
+	onShard("replica killed", func(o *outage) { o.step(func() error { return o.world.restartEmpty(o.successor(), o.primary) }) }),
+	onShard("SIGSTOP", func(o *outage) {
+		o.step(func() error { return o.stopped(o.primary, o.between(50*time.Millisecond, 500*time.Millisecond)) })
+	}),
+	{waitForbidden, tailPause, func(f *fate) (scope, error) {
+		return scope{}, f.meanwhile([]any{"ACL", "SETUSER", user, "+wait"}, []any{"ACL", "SETUSER", user, "-wait"})
+	}},
+	named(serverFaults, "OOM"),
+	named(serverFaults, "SCRIPT FLUSH"),
+	named(serverFaults, "CLIENT KILL pubsub"),
+}
+
+// safeSlotMove waits for the recovery delay first: a slot that leaves a node sooner after
+// a loss escapes the delay.
+var safeSlotMove = fault{"slot move", tailPause, func(f *fate) (scope, error) {
+	time.Sleep(time.Until(f.lostAt.Add(f.watchdog)))
+	return f.moveSlot()
+}}
+
+// quorumLosses make up to all servers of a quorum forget their locks.
+var quorumLosses = []fault{
+	{quorumEmptied, tailSilent, func(f *fate) (scope, error) { return scope{}, f.restart(2 + f.rng.IntN(quorumServers-1)) }},
+	{quorumFlushed, tailSilent, func(f *fate) (scope, error) {
+		ctx, cancel := limited()
+		defer cancel()
+		return scope{}, onEach(ctx, f.some(2+f.rng.IntN(quorumServers-1)), "FLUSHALL")
+	}},
+}
+
+// failoverDeck returns the faults of the servers in a failover round.
+func failoverDeck(topology string) []fault {
+	switch topology {
+	case "quorum":
+		return slices.Concat(quorumLosses, quorumFaults[2:]) // the first two are restarts, too
+	case "cluster":
+		return slices.Concat(shardLosses, shardFaults, []fault{safeSlotMove, safeSlotMove})
+	}
+	return slices.Concat(shardLosses, shardFaults)
+}
+
+// losesData reports whether a fault of a failover round may lose data.
+func losesData(name string) bool {
+	return named(shardLosses, name).name != "" || named(quorumLosses, name).name != ""
+}
+
+// named returns the fault of that name, or the zero fault.
+func named(deck []fault, name string) fault {
+	if i := slices.IndexFunc(deck, func(f fault) bool { return f.name == name }); i >= 0 {
+		return deck[i]
+	}
+	return fault{}
+}
+
+// recoveryLimit is how long a fault of a shard may take, including the recovery.
+const recoveryLimit = time.Minute
+
+// errStuck means that the servers did not fail over or recover. The round ends early.
+var errStuck = errors.New("the servers did not recover")
+
+// An outage is a fault of one shard that is being inflicted. After a step has failed, the
+// remaining ones are skipped.
+type outage struct {
+	*fate
+	shard
+	limit context.Context
+	err   error
+}
+
+// onShard makes a fault that hits a random shard, and lasts until all shards are intact.
+func onShard(name string, inflict func(*outage)) fault {
+	return fault{name, tailSilent, func(f *fate) (scope, error) {
+		ctx, cancel := f.limited(recoveryLimit)
+		defer cancel()
+		shards, err := f.world.settled(ctx)
+		if err == nil {
+			o := &outage{fate: f, shard: shards[f.rng.IntN(len(shards))], limit: ctx}
+			f.rng.Shuffle(len(o.replicas), func(i, j int) { o.replicas[i], o.replicas[j] = o.replicas[j], o.replicas[i] })
+			inflict(o)
+			o.step(func() error { _, err := f.world.settled(ctx); return err })
+			err = o.err
+		}
+		if err != nil {
+			err = fmt.Errorf("%w: %w", errStuck, err)
+		}
+		return scope{}, err
+	}}
+}
+
+func (o *outage) step(do func() error) {
+	if o.err == nil {
+		o.err = do()
+	}
+}
+
+func (o *outage) send(node *redistest.Server, command ...any) {
+	o.step(func() error { return do(o.limit, node, command...).Err() })
+}
+
+// A change is something that is done to servers, such as cut, stall or mend.
+type change func(context.Context, ...*redistest.Server) error
+
+func (o *outage) apply(c change, nodes ...*redistest.Server) {
+	o.step(func() error { return c(o.limit, nodes...) })
+}
+
+// successor is the replica that a failover promotes.
+func (o *outage) successor() *redistest.Server { return o.replicas[0] }
+
+// prepare lets the sentinels learn the successor while they can still reach all nodes.
+func (o *outage) prepare() {
+	o.step(func() error { return o.world.prefer(o.limit, o.shard, o.successor()) })
+}
+
+func (o *outage) failOver(how promotion) {
+	o.step(func() error { return o.world.promote(o.limit, o.shard, o.successor(), how) })
+}
+
+// rejoin makes nodes replicas of the successor.
+func (o *outage) rejoin(nodes ...*redistest.Server) {
+	o.step(func() error { return o.world.demote(o.limit, o.successor(), nodes...) })
+}
+
+// outlast waits until the recovery delay would have passed, had it begun now.
+func (o *outage) outlast() { o.last(o.watchdog+500*time.Millisecond, o.watchdog+1500*time.Millisecond) }
+
+// interrupt keeps replicas from acknowledging for up to a little more than a lease.
+func (o *outage) interrupt(c change, replicas ...*redistest.Server) {
+	o.apply(c, replicas...)
+	o.last(100*time.Millisecond, o.watchdog+300*time.Millisecond)
+	o.apply(mend, replicas...)
+}
+
+// killWithout kills the primary after these replicas have missed its last writes.
+func (o *outage) killWithout(c change, replicas ...*redistest.Server) {
+	o.prepare()
+	o.apply(c, replicas...)
+	o.last(200*time.Millisecond, 1500*time.Millisecond)
+	o.primary.Kill()
+	o.apply(cut, replicas...) // discards what a stalled replica has buffered
+	o.apply(mend, replicas...)
+	o.failOver(promotion(o.chance(0.5)))
+	o.rejoin(o.replicas[1:]...)
+	o.step(func() error { return o.world.restartEmpty(o.primary, o.successor()) })
+}
+
+// freeze stops the primary until it has been replaced. It then executes the commands
+// that it has buffered, and is demoted.
+func (o *outage) freeze() {
+	o.prepare()
+	o.step(o.primary.Pause)
+	o.failOver(elected)
+	o.rejoin(o.replicas[1:]...)
+	o.last(0, 2*o.watchdog)
+	o.step(o.primary.Resume)
+	o.last(0, 300*time.Millisecond)
+	o.rejoin(o.primary)
+}
+
+// depose promotes a replica while the primary is serving and its replicas are cut off.
+// The demotion interrupts WAIT.
+func (o *outage) depose() {
+	o.prepare()
+	o.apply(cut, o.replicas...)
+	o.last(0, 700*time.Millisecond)
+	o.failOver(forced)
+	o.rejoin(append(slices.Clone(o.replicas[1:]), o.primary)...)
+	o.apply(mend, o.replicas...)
+}
+
+// partition separates a minority, which includes the primary, and every other worker from
+// the rest for longer than a failover and the recovery delay. Replicas in the minority
+// keep acknowledging for the old primary, and then change sides before it does.
+func (o *outage) partition(minority ...*redistest.Server) {
+	inside := func(node *redistest.Server) bool { return slices.Contains(minority, node) }
+	majority := slices.DeleteFunc(slices.Clone(o.replicas), inside)
+	var stranded []string
+	for i, m := range o.team.living() {
+		if i%2 == 0 {
+			stranded = append(stranded, m.name)
+		}
+	}
+	o.prepare()
+	o.apply(o.world.isolate, minority...)
+	o.apply(cut, majority...)
+	defer o.world.strand(stranded, minority)()
+	o.failOver(elected)
+	o.rejoin(majority[1:]...)
+	o.apply(mend, majority...)
+	o.outlast()
+	if late := minority[:len(minority)-1]; len(late) > 0 {
+		o.apply(o.world.isolate, o.primary)
+		o.rejoin(late...)
+		o.outlast()
+	}
+	o.apply(o.world.isolate)
+	o.rejoin(o.primary)
+}
+
+// failBack replaces the primary, keeps it from synchronizing until its successor has
+// granted locks, and promotes it again. It then has its own marker from before.
+func (o *outage) failBack() {
+	first, second, others := o.primary, o.successor(), o.replicas[1:]
+	o.prepare()
+	o.apply(cut, first)
+	o.failOver(forced)
+	o.rejoin(append(slices.Clone(others), first)...)
+	o.step(func() error {
+		return eventually(o.limit, func() error { return reports(o.limit, second, "connected_slaves", fmt.Sprint(len(others))) })
+	})
+	o.outlast()
+	o.shard = shard{second, append([]*redistest.Server{first}, others...)}
+	o.failOver(forced)
+	o.rejoin(append(slices.Clone(others), second)...)
+	o.apply(mend, first)
+}
