@@ -39,7 +39,10 @@ func startCluster(tr *trial) *cluster {
 		func() []redis.UniversalClient {
 			return []redis.UniversalClient{d.servers.Client(tr, func(o *redis.ClusterOptions) { o.Dialer = d.dialAsHolder })}
 		},
-		func() []redis.UniversalClient { return []redis.UniversalClient{d.servers.Client(tr)} },
+		func() []redis.UniversalClient {
+			// A timeout on the partitioned node would delay a new contender's first attempt.
+			return []redis.UniversalClient{d.servers.Client(tr, func(o *redis.ClusterOptions) { o.Addrs = o.Addrs[1:] })}
+		},
 	)
 	return d
 }
@@ -47,9 +50,9 @@ func startCluster(tr *trial) *cluster {
 // awaitFailover shortens failure detection until a replica is promoted. At other times,
 // a slow machine must not cause a failover.
 func (d *cluster) awaitFailover() {
-	replicas := d.servers.Nodes[3:5]
+	d.recoveryStarts()
 	d.setNodeTimeout(2 * time.Second)
-	d.awaitPromotion(replicas)
+	d.awaitPromotion(d.servers.Nodes[3:5]) // the replicas of the first primary
 	d.setNodeTimeout(time.Minute)
 }
 

@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
+// This test is not parallel, because its busy callers would slow down the other trials.
 func TestContendedLock(t *testing.T) {
-	t.Parallel()
 	redistest.Long(t)
 	flushed.run(t, newCrowd, neither, both)
 	partitioned.run(t, func(tr *trial) workload {
@@ -30,11 +30,11 @@ type crowd struct {
 	*trial
 	observer process
 
-	owners    sync.Map    // a handoff passes on the owner
-	handedOff atomic.Bool // a handoff has occurred
-	keepNext  atomic.Bool // asks a caller on the holder's side to keep its hold
+	owners    sync.Map     // a handoff passes on the owner
+	handedOff atomic.Bool  // a handoff has occurred
+	grants    atomic.Int64 // holds that were not handed off
+	keepNext  atomic.Bool  // asks a caller on the holder's side to keep its hold
 	keeping   atomic.Bool
-	refusing  atomic.Bool // the holder's side must grant nothing
 	faulted   atomic.Bool
 	served    [2]atomic.Bool // the contender has acquired the lock after the fault
 }
@@ -65,8 +65,6 @@ func (w *crowd) awaitQueue() {
 func (w *crowd) takeTurns(p process, served *atomic.Bool) {
 	l := p.clients[0].RLock(contendedLock)
 	for w.ctx.Err() == nil {
-		// A call that began earlier may return a hold that was acknowledged earlier.
-		refuse := served == nil && w.refusing.Load()
 		hold, err := l.Lock(w.ctx)
 		if err != nil {
 			if w.ctx.Err() == nil {
@@ -78,11 +76,10 @@ func (w *crowd) takeTurns(p process, served *atomic.Bool) {
 		_, handedOff := w.owners.LoadOrStore(hold.Owner(), true)
 		if handedOff {
 			w.handedOff.Store(true)
+		} else {
+			w.grants.Add(1)
 		}
 		switch {
-		case refuse && !handedOff:
-			w.Errorf("got the lock for %s, want a wait because no replica acknowledged it", hold.Owner())
-			return
 		case served != nil && w.faulted.Load():
 			served.Store(true)
 		case served == nil && handedOff && w.keepNext.CompareAndSwap(true, false):
@@ -102,8 +99,12 @@ func (w *crowd) keep(hold holdfast.Hold) {
 
 func (w *crowd) during(refuse bool) {
 	if refuse {
-		w.refusing.Store(true)
+		start := w.grants.Load()
 		time.Sleep(3 * unacknowledgedWait) // enough for several turns
+		// One call may still return a hold that was acknowledged earlier.
+		if got := w.grants.Load() - start; got > 1 {
+			w.Errorf("got %d grants that no replica acknowledged, want none", got)
+		}
 		return
 	}
 	w.keepNext.Store(true)

@@ -112,8 +112,8 @@ func (tr *trial) infoHas(server *redistest.Server, text string) bool {
 }
 
 // awaitPromotion waits until Sentinel or the cluster has promoted one of the replicas.
+// The recovery delay starts after the last time that none was.
 func (tr *trial) awaitPromotion(replicas []*redistest.Server) {
-	tr.recoveryStarts()
 	tr.eventually("a replica is promoted", func() bool {
 		checked, remaining := time.Now(), 0
 		for _, server := range replicas {

@@ -146,10 +146,10 @@ var plannedFailover = scenario{
 		successor := d.replicas[0].Server
 		tr.must(successor.Pause())
 		tr.during(unacknowledged)
-		tr.recoveryStarts()
 		tr.do(d.primary, "FAILOVER")
 		tr.must(successor.Resume())
 		tr.eventually("the replica is promoted", func() bool { return tr.infoHas(successor, "role:master") })
+		tr.recoveryStarts() // no client has reached the successor yet
 		d.moveEndpoints(successor)
 		tr.after()
 	},

@@ -61,6 +61,7 @@ func startSentinel(tr *trial) *sentinel {
 // awaitFailover shortens failure detection until a replica is promoted. At other times,
 // a slow machine must not cause a failover.
 func (d *sentinel) awaitFailover() {
+	d.recoveryStarts()
 	d.setDownAfter(time.Second)
 	d.awaitPromotion(d.servers.Nodes[1:])
 	d.servers.WaitNewMaster(d, d.primary)
