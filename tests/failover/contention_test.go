@@ -85,7 +85,7 @@ func (w *crowd) takeTurns(p process, served *atomic.Bool) {
 		case served == nil && handedOff && w.keepNext.CompareAndSwap(true, false):
 			w.keep(hold)
 		}
-		_ = hold.Unlock(w.ctx)
+		w.unlock(hold)
 	}
 }
 

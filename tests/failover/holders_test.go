@@ -145,7 +145,7 @@ func (w *holders) awaitGrants() {
 	deadline := time.Now().Add(w.lease + time.Second)
 	w.eventually("a lease has passed", func() bool { return w.waiting.Load() == 0 || time.Now().After(deadline) })
 	for _, hold := range w.kept {
-		w.tasks.Go(func() { _ = hold.Unlock(w.ctx) })
+		w.tasks.Go(func() { w.unlock(hold) })
 	}
 	w.eventually("every lock is granted again", func() bool { return w.waiting.Load() == 0 })
 }

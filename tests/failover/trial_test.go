@@ -145,7 +145,7 @@ func (tr *trial) recoveryStartsAfter(t time.Time) {
 func (tr *trial) after() { tr.workload.after() }
 
 // granted checks a new hold against the recovery delay and the remembered holds of its
-// lock. If remember is set, it is one of them until it ends.
+// lock. If remember is set, it is one of them until it ends or is passed to unlock.
 func (tr *trial) granted(name string, hold holdfast.Hold, remember bool) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
@@ -163,6 +163,17 @@ func (tr *trial) granted(name string, hold holdfast.Hold, remember bool) {
 		trusted = append(trusted, hold)
 	}
 	tr.holds[name] = trusted
+}
+
+// unlock releases a remembered hold. Trust ends when Unlock is called, but Err is nil
+// until Redis replies, and the next holder's reply may be processed first.
+func (tr *trial) unlock(hold holdfast.Hold) {
+	tr.mu.Lock()
+	for name, holds := range tr.holds {
+		tr.holds[name] = slices.DeleteFunc(holds, func(h holdfast.Hold) bool { return h == hold })
+	}
+	tr.mu.Unlock()
+	_ = hold.Unlock(tr.ctx) // fails if the fault has lost the lock
 }
 
 func (tr *trial) firstOverlap() string {
