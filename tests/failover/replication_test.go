@@ -105,9 +105,9 @@ func (d *replicated) failOver() *redistest.Server {
 	return successor
 }
 
-// infoHas reports whether the server's INFO replication contains text.
+// infoHas reports whether the server's INFO contains text.
 func (tr *trial) infoHas(server *redistest.Server, text string) bool {
-	info, _ := server.Do(tr.ctx, "INFO", "replication").Text()
+	info, _ := server.Do(tr.ctx, "INFO").Text()
 	return strings.Contains(info, text)
 }
 

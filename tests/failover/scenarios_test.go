@@ -118,6 +118,7 @@ var restartedStale = scenario{
 	twoHolders: []setting{neither, acksOnly},
 	play: func(tr *trial) {
 		d := startReplicated(tr, 1)
+		tr.eventually("the replica's snapshot is finished", func() bool { return tr.infoHas(d.primary, "rdb_bgsave_in_progress:0") })
 		tr.do(d.primary, "SAVE")
 		tr.during(acknowledged)
 		tr.recoveryStarts()
