@@ -153,7 +153,7 @@
 //   - kept: a lock was acquired again before its minimum hold time had passed.
 //   - ghost: at the end, permits were missing or in excess; keys, queue entries,
 //     channels, connections, goroutines or calls were left; or the heap had grown by
-//     over 32 MiB.
+//     over 32 MiB (96 MiB in the round "failover-cluster").
 //   - bound: an overlap after data loss lasted longer than allowed.
 //
 // The linear check omits final releases that found no lock, which the loss check covers.

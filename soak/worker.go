@@ -288,7 +288,11 @@ func heap() int64 {
 func (w *worker) close(baseline int) error {
 	grown := heap() - w.heap
 	w.record.note(event{Kind: kindFigure, Worker: w.config.Name, What: "heap", Value: grown})
-	if grown > heapAllowed {
+	allowed := int64(heapAllowed)
+	if w.config.Failover && w.config.Topology == "cluster" {
+		allowed *= 3 // go-redis keeps connections to each of nine nodes that was a primary
+	}
+	if grown > allowed {
 		w.record.note(event{Kind: kindGhost, Worker: w.config.Name, What: "bytes of memory", Value: grown})
 	}
 	var err error
