@@ -79,14 +79,25 @@ var quorumLosses = []fault{
 }
 
 // failoverDeck returns the faults of the servers in a failover round.
+// If one of them fails, the state of the servers is unknown, and it returns errStuck.
 func failoverDeck(topology string) []fault {
+	deck := slices.Concat(shardLosses, shardFaults)
 	switch topology {
 	case "quorum":
-		return slices.Concat(quorumLosses, quorumFaults[2:]) // the first two are restarts, too
+		deck = slices.Concat(quorumLosses, quorumFaults[2:]) // the first two are restarts, too
 	case "cluster":
-		return slices.Concat(shardLosses, shardFaults, []fault{safeSlotMove, safeSlotMove})
+		deck = append(deck, safeSlotMove, safeSlotMove)
 	}
-	return slices.Concat(shardLosses, shardFaults)
+	for i, plain := range deck {
+		deck[i].inflict = func(f *fate) (scope, error) {
+			hit, err := plain.inflict(f)
+			if err != nil {
+				err = fmt.Errorf("%w: %w", errStuck, err)
+			}
+			return hit, err
+		}
+	}
+	return deck
 }
 
 // losesData reports whether a fault of a failover round may lose data.
@@ -123,17 +134,14 @@ func onShard(name string, inflict func(*outage)) fault {
 		ctx, cancel := f.limited(recoveryLimit)
 		defer cancel()
 		shards, err := f.world.settled(ctx)
-		if err == nil {
-			o := &outage{fate: f, shard: shards[f.rng.IntN(len(shards))], limit: ctx}
-			f.rng.Shuffle(len(o.replicas), func(i, j int) { o.replicas[i], o.replicas[j] = o.replicas[j], o.replicas[i] })
-			inflict(o)
-			o.step(func() error { _, err := f.world.settled(ctx); return err })
-			err = o.err
-		}
 		if err != nil {
-			err = fmt.Errorf("%w: %w", errStuck, err)
+			return scope{}, err
 		}
-		return scope{}, err
+		o := &outage{fate: f, shard: shards[f.rng.IntN(len(shards))], limit: ctx}
+		f.rng.Shuffle(len(o.replicas), func(i, j int) { o.replicas[i], o.replicas[j] = o.replicas[j], o.replicas[i] })
+		inflict(o)
+		o.step(func() error { _, err := f.world.settled(ctx); return err })
+		return scope{}, o.err
 	}}
 }
 

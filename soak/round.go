@@ -72,7 +72,11 @@ func (r *runner) run(ctx context.Context, dir string) (err error) {
 	}
 	defer func() { err = errors.Join(err, r.record.close()) }()
 	r.record.note(event{Kind: kindRound, Round: &r.round})
-	if r.world, err = openWorld(r.round); err != nil {
+	r.world, err = openWorld(r.round)
+	if err != nil && r.Failover { // nine nodes may not find each other in time on a busy machine
+		r.world, err = openWorld(r.round)
+	}
+	if err != nil {
 		return err
 	}
 	defer r.world.close()

@@ -64,6 +64,9 @@ func seats(g *goroutine) {
 // sweepSeats acquires all permits of each semaphore. Those of the dead have come back by then, and there are no more than there were.
 func (w *worker) sweepSeats() {
 	for name, s := range w.semaphores() {
+		if w.config.Failover { // the last fault may have removed it
+			_, _ = s.TrySetPermits(context.Background(), seatsOfEach)
+		}
 		hold, err := s.TryAcquire(context.Background(), seatsOfEach, 10*time.Second, 0)
 		free, held := 0, 0
 		if err == nil {
