@@ -386,6 +386,8 @@ func (a *analysis) losses() {
 			a.figures.Forgotten++
 		case a.Failover && a.Topology == "cluster" && t.lost < until && time.Duration(until-t.lost) < failoverTimeout:
 			// The library reads the clock once for a batch, which may go to several nodes in turn.
+		case t.lost < until && time.Duration(until-t.lost) < readTimeout && a.diedIn(t.Worker, span{t.Time - 3*second, t.Time}):
+			// Likewise in a new process, which sends a batch command by command until it has checked pipelines.
 		case time.Duration(until-t.lost) > time.Duration(unnoticed)+a.noiseIn(span{until - t.Lease - second, until - t.Lease + margin(t.Lease)}):
 			// The library reads the clock before the hook does; if the machine stood still in between, earlier than it seems.
 			a.blame(checkLoss, t.Lock, t.lost, "%s was lost %v before the end of its window", t.Hold, time.Duration(until-t.lost))

@@ -103,9 +103,9 @@
 //     for WAIT, slot migration, SIGSTOP, OOM, SCRIPT FLUSH and CLIENT KILL.
 //
 // The faults keep the conditions in docs/failover.md. Automatic failover is therefore
-// enabled only during a fault, and the controller demotes a replaced primary. If the
-// servers do not recover within a minute, the round ends early and is checked without the
-// ghost check. That may happen to a tenth of the rounds.
+// enabled only during a fault, and the controller demotes a replaced primary. If a
+// fault fails, or the servers need over a minute to recover, the round ends early and skips
+// the ghost check. That may happen to a tenth of the rounds.
 //
 // The hook also reads the witness and WAIT, on a cluster in the client of each node. A yes
 // that they do not confirm starts and moves no trust window. Such a reply, or an operation

@@ -78,8 +78,8 @@ var quorumLosses = []fault{
 	}},
 }
 
-// failoverDeck returns the faults of the servers in a failover round.
-// If one of them fails, the state of the servers is unknown, and it returns errStuck.
+// failoverDeck returns the faults of the servers in a failover round. One that fails
+// leaves the servers in an unknown state, and returns errStuck.
 func failoverDeck(topology string) []fault {
 	deck := slices.Concat(shardLosses, shardFaults)
 	switch topology {
