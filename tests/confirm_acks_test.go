@@ -113,7 +113,6 @@ func TestAStalledReplicaLeavesConnectionsForUnlockAndTheApplication(t *testing.T
 	for i := range 200 {
 		waiters = append(waiters, wait(ctx, c.RLock(fmt.Sprint("orders:", i))))
 	}
-	waiters = append(waiters, wait(holds[0].Context(ctx), c.RLock("held:0"))) // a reentry
 	before := started.Load()
 	redistest.Eventually(t, patience, "a WAIT has timed out", func() bool { return started.Load() > before+poolSize/2 })
 	z.unlockAll(holds)
@@ -126,6 +125,39 @@ func TestAStalledReplicaLeavesConnectionsForUnlockAndTheApplication(t *testing.T
 	}
 	if n := excess.Load(); n > 0 {
 		t.Errorf("got more than %d concurrent WAITs %d times, want never", poolSize/2, n)
+	}
+}
+
+// The reentries never return by themselves, because their WAIT is never answered.
+func TestUnlockInterruptsAReentryThatWaitsForReplicas(t *testing.T) {
+	t.Parallel()
+	z := newReplicated(t)
+	for name, open := range map[string]func(*holdfast.Client) holdfast.Lock{
+		"plain": func(c *holdfast.Client) holdfast.Lock { return c.RLock("orders") },
+		"multi": func(c *holdfast.Client) holdfast.Lock { return c.MultiLock(c.RLock("orders"), c.FairLock("users")) },
+	} {
+		proxy := faultproxy.New(t, z.server.Addr(), 1)
+		lock := open(z.newClient(z.dial(proxy.Addr(), func(o *redis.Options) { o.ReadTimeout = -1 }), withAck, withPrefix(name)))
+		h := z.mustLock(lock)
+		proxy.Random("WAIT", faultproxy.Chance{P: 1, Decision: faultproxy.DropReply})
+		var reentries []*waiter
+		for range 4 {
+			reentries = append(reentries, wait(context.WithoutCancel(h.Context(z.ctx())), lock, holdfast.WithWait(patience)))
+		}
+		redistest.Eventually(t, patience, "a reentry waits", func() bool { return len(proxy.Log()) > 0 })
+		z.want(name+": Unlock", h.Unlock(z.ctx()), nil)
+		proxy.Random("WAIT")
+		proxy.KillAll()
+		var all sync.WaitGroup
+		for _, w := range reentries { // they continue as new owners, one at a time
+			all.Go(func() {
+				if <-w.done; w.err == nil {
+					_ = w.hold.Unlock(z.ctx())
+				}
+				z.want(name+": the former reentry", w.err, nil)
+			})
+		}
+		all.Wait()
 	}
 }
 

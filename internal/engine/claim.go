@@ -200,13 +200,23 @@ func TryAcquireAll(claims []*Claim) (busy *Claim, err error) {
 		}
 		op = script.Atomic(ops)
 	}
+	stop := a.Closed
+	if a.Sender.WaitsForReplicas() {
+		requests := make([]request, len(claims))
+		for i, c := range claims {
+			requests[i] = c.request
+		}
+		var end func()
+		stop, end = a.interruptible(requests...)
+		defer end()
+	}
 	var result backend.Result
 	if len(claims) == 1 {
-		result = a.Exec(a.waitCtx, a.hookCtx, a.Closed, op)
+		result = a.Exec(a.waitCtx, a.hookCtx, stop, op)
 	} else {
 		// The atomic acquire must not be resent. A delayed duplicate could find one of
 		// the locks busy and roll back others that have become holds by then.
-		result = a.ExecOnce(a.waitCtx, a.hookCtx, a.Closed, a.singleAttempt, op)
+		result = a.ExecOnce(a.waitCtx, a.hookCtx, stop, a.singleAttempt, op)
 		result.Replies = result.Replies[0].Split(len(claims))
 	}
 	a.span.ReplicaWait(result.ReplicaWait)

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"context"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -30,7 +31,13 @@ type request interface {
 func (a *acquisition) try(r request) (*holding.Hold, error) {
 	a.span.Attempt()
 	o, op := a.opOf(r)
-	result := a.Exec(a.waitCtx, a.hookCtx, a.Closed, op)
+	stop := a.Closed
+	if _, reenters := r.(*reentrantAcquire); reenters && a.Sender.WaitsForReplicas() {
+		var end func()
+		stop, end = a.interruptible(r)
+		defer end()
+	}
+	result := a.Exec(a.waitCtx, a.hookCtx, stop, op)
 	a.span.ReplicaWait(result.ReplicaWait)
 	busyUntil, err := r.handleReply(result.Replies[0], result)
 	switch {
@@ -50,6 +57,18 @@ func (a *acquisition) opOf(r request) (*holding.Owner, script.Op) {
 		return o, a.Sender.Renewal(op)
 	}
 	return o, a.Sender.Grant(op)
+}
+
+// interruptible returns a channel that ends an attempt when the client is closed, or when
+// the attempt is a reentry that delays an Unlock. Call end after the attempt.
+func (a *acquisition) interruptible(requests ...request) (stop <-chan struct{}, end func()) {
+	ctx, cancel := context.WithCancel(a.Running)
+	for _, r := range requests {
+		if reentry, ok := r.(*reentrantAcquire); ok {
+			reentry.o.Interruptible(cancel)
+		}
+	}
+	return ctx.Done(), cancel
 }
 
 // checkKeyIsLock verifies that a busy key without a TTL really stores a lock. Locks have

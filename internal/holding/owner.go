@@ -64,6 +64,7 @@ type Owner struct {
 	minHold      *minHold          // nil if no minimum hold time applies
 	handoffUntil time.Time         // local handoffs are allowed until then
 	unreserved   chan struct{}     // closed by Unreserve; nil without waiters
+	interrupt    func()            // ends the attempt that has the reservation; see Interruptible
 }
 
 // Token returns the fencing token of a fenced lock's owner, and 0 for other lock types.
@@ -156,7 +157,7 @@ func (o *Owner) Unreserve() {
 
 // unreserve implements Unreserve. o.mu must be held.
 func (o *Owner) unreserve() {
-	o.reserved = false
+	o.reserved, o.interrupt = false, nil
 	if o.unreserved != nil {
 		close(o.unreserved)
 		o.unreserved = nil

@@ -72,7 +72,7 @@ func (h *Hold) unlock(deadline *unlockDeadline) error {
 		if unreserved == nil {
 			return r.end(r.send(deadline))
 		}
-		if !deadline.wait(unreserved) {
+		if !deadline.wait(&r, unreserved) {
 			// Another command of this owner is stuck. If it is a reentrant acquire, it
 			// will find that the owner has ended and be rolled back too.
 			return r.inBackground(Unlocked)
@@ -113,17 +113,12 @@ func (d *unlockDeadline) withDeadline() (context.Context, context.CancelFunc) {
 	return context.WithDeadline(d.ctx, d.until)
 }
 
-// wait reports whether the channel was closed before the deadline.
-func (d *unlockDeadline) wait(unreserved <-chan struct{}) bool {
+// wait reports whether r's owner was unreserved before the deadline.
+func (d *unlockDeadline) wait(r *release, unreserved <-chan struct{}) bool {
 	d.needsTimeout = true
 	ctx, cancel := d.withDeadline()
 	defer cancel()
-	select {
-	case <-unreserved:
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return r.awaitUnreserved(ctx, unreserved)
 }
 
 // A release is the state of one hold being unlocked. Its steps are begin, send and end.
@@ -139,6 +134,7 @@ type release struct {
 	sendOnce       bool      // must not be duplicated; see transferOnce
 	hasMinHold     bool      // see Owner.finalOp
 	wasLost        bool      // Unlock returns ErrLost whatever Redis replies
+	interrupting   bool      // it has waited long for the reservation; see awaitUnreserved
 
 	call    *script.Call // the batch of an UnlockAll, or nil
 	opIndex int

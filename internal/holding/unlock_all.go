@@ -168,12 +168,10 @@ func (a *multiRelease) workerContext() context.Context {
 // beginWhenUnreserved calls begin as soon as the owner is idle.
 func (m *member) beginWhenUnreserved(ctx context.Context, unreserved <-chan struct{}) (err error) {
 	for err == nil && unreserved != nil {
-		select {
-		case <-unreserved:
-			unreserved, err = m.begin()
-		case <-ctx.Done():
+		if !m.awaitUnreserved(ctx, unreserved) {
 			return backend.ErrNoReply
 		}
+		unreserved, err = m.begin()
 	}
 	return err
 }
