@@ -182,7 +182,7 @@ func (s *Sender) readWitness(p *primary, witness *command) (at time.Time, recove
 		recovering = fmt.Errorf("holdfast: the server may have lost locks, and its recovery delay "+
 			"cannot start, because fewer than %d replicas are online", f.Acks)
 	case age <= f.RecoveryDelay: // the age is rounded by up to 1 ms
-		recovering = p.beginRecovery(f.RecoveryDelay - age + time.Millisecond)
+		recovering = p.beginRecovery(age, f.RecoveryDelay-age+time.Millisecond)
 	}
 	return at, recovering, nil
 }

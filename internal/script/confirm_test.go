@@ -1,6 +1,9 @@
 package script
 
-import "testing"
+import (
+	"testing"
+	"time"
+)
 
 func TestRedirectAddressesMatchThoseOfGoRedis(t *testing.T) {
 	for redirect, want := range map[string]string{
@@ -12,6 +15,19 @@ func TestRedirectAddressesMatchThoseOfGoRedis(t *testing.T) {
 	} {
 		if got := redirectAddress(redirect); got != want {
 			t.Errorf("%s: got %s, want %s", redirect, got, want)
+		}
+	}
+}
+
+// The client may try a moment too early, and then learns of the same delay again.
+func TestARecoveryDelayKeepsItsStart(t *testing.T) {
+	since := time.Now().Add(-time.Hour)
+	for age, continues := range map[time.Duration]bool{time.Hour: true, 0: false} {
+		var p primaryState
+		p.recovery.Store(&RecoveryError{Since: since, Until: time.Now()})
+		_ = p.beginRecovery(age, time.Millisecond)
+		if got := p.recovery.Load().Since.Equal(since); got != continues {
+			t.Errorf("a marker of age %v continues the delay: got %v, want %v", age, got, continues)
 		}
 	}
 }

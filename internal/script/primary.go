@@ -45,11 +45,12 @@ func (e *RecoveryError) Error() string {
 		"and its recovery delay has %v left", left.Truncate(100*time.Millisecond))
 }
 
-// beginRecovery records that the server's delay ends after left.
-func (p *primaryState) beginRecovery(left time.Duration) error {
+// beginRecovery records that the server's delay has run for age, and ends after left. If
+// it began before the previous one ended, it continues that one.
+func (p *primaryState) beginRecovery(age, left time.Duration) error {
 	now := time.Now()
 	e := &RecoveryError{Since: now, Until: now.Add(left)}
-	if previous := p.recovery.Load(); previous != nil && now.Before(previous.Until) {
+	if previous := p.recovery.Load(); previous != nil && now.Add(-age).Before(previous.Until) {
 		e.Since = previous.Since
 	}
 	p.recovery.Store(e)
