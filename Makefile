@@ -69,7 +69,7 @@ api:
 	$(GO) test -count=1 -run TestTheAPIOnlyGrows . -add-names
 
 # Runs each round of the soak test once against real servers, plus the mutations that it
-# must catch. Takes about eight minutes.
+# must catch.
 soak-short: redis-server
 	cd soak && $(GO) vet ./... && $(GO) test ./... && $(GO) run . -short -seed $(or $(SEED),1) $(SOAKFLAGS)
 
