@@ -108,6 +108,7 @@ type LockOptions struct {
 
 	InitialPermits int           // a semaphore's initial permits; 0 means none
 	TokenRetention time.Duration // TTL of the last fencing token; 0 means forever
+	IdleExpiry     time.Duration // TTL of an idle semaphore or latch; 0 means forever
 	Given          []string      // names of the options that were given
 	Err            error         // error of the first invalid or unsupported option
 }
@@ -164,6 +165,18 @@ func WithTokenRetention(retention time.Duration) LockOption {
 			o.fail(err)
 		}
 		o.TokenRetention = retention
+	}
+}
+
+// WithIdleExpiry makes Redis remove a semaphore or latch that is no longer used. See
+// [github.com/holdfast-go/holdfast.WithIdleExpiry] for details.
+func WithIdleExpiry(idle time.Duration) LockOption {
+	return func(o *LockOptions) {
+		o.Given = append(o.Given, "WithIdleExpiry")
+		if err := CheckDuration("idle expiry", idle); err != nil {
+			o.fail(err)
+		}
+		o.IdleExpiry = idle
 	}
 }
 
