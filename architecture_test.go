@@ -22,7 +22,7 @@ var layers = map[string]int{}
 
 func init() {
 	for layer, packages := range [][]string{
-		{"locking", "internal/script", "internal/keys", "internal/waitline", "tracing"},
+		{"locking", "internal/script", "internal/keys", "internal/waitline", "internal/callsite", "internal/waitgraph", "tracing"},
 		{"pubsub", "watchdog", "internal/advisory"},
 		{"internal/backend"},  // what the locks of one client share
 		{"internal/holding"},  // who has a lock, and how it ends

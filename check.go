@@ -99,7 +99,8 @@ const checkTimeout = 10 * time.Second
 // "holdfast-check-<uuid>", passed through the name mapper. The user's ACL must allow that
 // key and its channel. Any keys that Check leaves behind expire within 3 seconds. Check
 // tests the plain lock and every other lock, semaphore or latch type that this client has
-// created, so create one of each type that you use before calling it.
+// created, so create one of each type that you use before calling it. It also tests the
+// permissions of [WithDeadlockDetection].
 //
 // With [WithRecoveryDelay] or [WithReplicaAcks], Check also verifies their prerequisites
 // on each master, and that enough replicas acknowledge a write. It starts the recovery
@@ -214,6 +215,13 @@ func (c *Client) checkLocks(ctx context.Context, report *checkReport) {
 			}
 			check(kind+": ", d)
 		}
+	}
+	if report.has(FindingUnavailable) {
+		return
+	}
+	key := c.mapper(checkName())
+	if err := c.engine.CheckDeadlockDetection(ctx, key); err != nil {
+		report.addFailure(findingKindOf(err), c.serverOf(ctx, key), fmt.Errorf("deadlock detection: %w", err))
 	}
 }
 

@@ -51,8 +51,9 @@ var (
 
 	// ErrDeadlock means that the call would wait for a hold that its own context carries.
 	// This happens when a caller reenters a lock created with WithoutReentry, or when a
-	// reader requests the write lock. The error is returned immediately and never matches
-	// ErrNotAcquired.
+	// reader requests the write lock, and the error is then returned immediately. With
+	// [WithDeadlockDetection], it also means that the call was the victim of a deadlock,
+	// which the message describes. It never matches ErrNotAcquired.
 	ErrDeadlock = locking.ErrDeadlock
 
 	// ErrInvalidName means that the name is empty or longer than 512 bytes. On a Redis

@@ -18,7 +18,7 @@ const reelectionDelay = time.Second
 // calls fn while holding it. Any exclusive [Lock] can be used, but not a read lock. Of
 // all processes that call Lead with the same lock, one is the leader at a time. If the
 // leader dies, another takes over when the lease expires; use [WithRenewedLease] to
-// shorten that delay.
+// shorten that delay. [WithDefaultMaxHold] does not apply to the leader's hold.
 //
 // When fn returns, with or without an error, Lead releases the lock and waits one second
 // before it competes again. To stop competing, cancel ctx.
@@ -44,7 +44,7 @@ func Lead(ctx context.Context, lock Lock, fn func(ctx context.Context, hold Hold
 		return engine.NilFuncError(lock.Name())
 	}
 	for ctx.Err() == nil {
-		hold, err := lock.Lock(ctx)
+		hold, err := lock.Lock(ctx, WithMaxHold(0))
 		if err == nil {
 			err = engine.RunAndUnlock(ctx, hold, func(held context.Context) error {
 				err := fn(held, hold)

@@ -30,7 +30,8 @@ var (
 	// ErrClosed means that the client is closed.
 	ErrClosed = errors.New("holdfast: client closed")
 
-	// ErrDeadlock means that the call would wait for a hold that its own context carries.
+	// ErrDeadlock means that the call would wait for a hold that its own context carries,
+	// either directly or through a cycle of waiting calls.
 	ErrDeadlock = errors.New("holdfast: it would wait for itself")
 
 	// ErrInvalidName means that the name is empty or too long, or that the lock's keys

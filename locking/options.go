@@ -21,6 +21,8 @@ type Acquire struct {
 	Lease   time.Duration // fixed lease; 0 means that the watchdog renews the lock
 	MaxHold time.Duration // time after which renewal stops; 0 means no limit
 	MinHold time.Duration // minimum hold time; 0 means none
+
+	MaxHoldGiven bool // whether WithMaxHold was given, which overrides the client's default
 }
 
 // WithLease sets a fixed lease, which is not renewed. See
@@ -38,7 +40,7 @@ func WithWait(wait time.Duration) AcquireOption {
 // WithMaxHold stops renewing the lock once limit has passed since the acquisition. See
 // [github.com/holdfast-go/holdfast.WithMaxHold] for details.
 func WithMaxHold(limit time.Duration) AcquireOption {
-	return func(a *Acquire) { a.MaxHold = limit }
+	return func(a *Acquire) { a.MaxHold, a.MaxHoldGiven = limit, true }
 }
 
 // WithMinHold keeps the lock for a minimum time, even after Unlock or a crash. See

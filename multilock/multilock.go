@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/backend"
+	"github.com/holdfast-go/holdfast/internal/callsite"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/group"
 	"github.com/holdfast-go/holdfast/internal/holding"
@@ -75,12 +76,12 @@ func (l *Multi) Group() *group.Group {
 	return l.group
 }
 
-func (l *Multi) acquire(ctx context.Context, opts []locking.AcquireOption) (*group.Hold, error) {
+func (l *Multi) acquire(ctx context.Context, site callsite.Site, opts []locking.AcquireOption) (*group.Hold, error) {
 	members := slices.Clip(l.order())
 	for _, q := range l.quorums {
 		members = append(members, q.Members()...)
 	}
-	call, err := l.group.NewCall(ctx, members, opts)
+	call, err := l.group.NewCall(ctx, site, members, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -90,7 +91,11 @@ func (l *Multi) acquire(ctx context.Context, opts []locking.AcquireOption) (*gro
 	defer a.finish() // even if a tracer panics
 	span, end := l.group.Trace(ctx)
 	a.trace(span)
+	var watch *engine.Watch
+	watch, a.Wait = engine.WatchClaims(a.Wait, a.claims)
+	defer watch.End()
 	h, err := a.run(ctx)
+	err = watch.Explain(err)
 	end(h, call.Claims[0].Lease(), err)
 	return h, err
 }

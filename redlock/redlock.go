@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/backend"
+	"github.com/holdfast-go/holdfast/internal/callsite"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/group"
 	"github.com/holdfast-go/holdfast/internal/quorum"
@@ -61,8 +62,8 @@ func (l *Lock) Group() *group.Group {
 // meant for applications. The caller must not modify the slice.
 func (l *Lock) Members() []*engine.Lock { return l.group.Locks }
 
-func (l *Lock) acquire(ctx context.Context, opts []locking.AcquireOption) (*group.Hold, error) {
-	call, err := l.group.NewCall(ctx, l.group.Locks, opts)
+func (l *Lock) acquire(ctx context.Context, site callsite.Site, opts []locking.AcquireOption) (*group.Hold, error) {
+	call, err := l.group.NewCall(ctx, site, l.group.Locks, opts)
 	if err != nil {
 		return nil, err
 	}

@@ -3,9 +3,11 @@ package tracing
 import (
 	"context"
 	"errors"
+	"strconv"
 	"sync/atomic"
 	"time"
 
+	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/holdfast-go/holdfast/locking"
@@ -93,7 +95,7 @@ func (a Acquire) Waiting() {
 // Queued records the caller's position on joining a fair queue, starting at 1, and the
 // length of the queue at that time.
 func (a Acquire) Queued(position, length int64) {
-	if a.recording() {
+	if a.Recording() {
 		a.s.span.SetAttributes(AttrQueuePosition.Int64(position), AttrQueueLength.Int64(length))
 	}
 }
@@ -104,7 +106,7 @@ func (a Acquire) Permits(n int) {
 		return
 	}
 	a.s.permits = n
-	if a.recording() {
+	if a.Recording() {
 		a.s.span.SetAttributes(AttrPermits.Int(n))
 	}
 }
@@ -127,9 +129,30 @@ func (a Acquire) RecoveryDelay(from, until time.Time) {
 	}
 }
 
-// recording reports whether the span records attributes. Callers check it first, because
+// BlockedBy records an owner that the acquisition waits for, and links to its span if
+// holder is valid. process may be empty. It is safe for concurrent use, also after End.
+func (a Acquire) BlockedBy(owner, process string, holder trace.SpanContext) {
+	if !a.Recording() {
+		return
+	}
+	attributes := []attribute.KeyValue{
+		AttrHolderOwner.String(printable(owner)), AttrHolderProcess.String(printable(process)),
+	}
+	a.s.span.SetAttributes(attributes...)
+	if holder.IsValid() {
+		a.s.span.AddLink(trace.Link{SpanContext: holder, Attributes: attributes})
+	}
+}
+
+// printable escapes text from Redis as in a Go string.
+func printable(text string) string {
+	quoted := strconv.Quote(text)
+	return quoted[1 : len(quoted)-1]
+}
+
+// Recording reports whether the span records attributes. Callers check it first, because
 // building the attribute list has a cost even if the span discards it.
-func (a Acquire) recording() bool { return a.s != nil && a.s.span.IsRecording() }
+func (a Acquire) Recording() bool { return a.s != nil && a.s.span.IsRecording() }
 
 // End ends the span and records its duration. owner is empty unless the lock was
 // acquired.
@@ -157,7 +180,7 @@ func (a Acquire) End(outcome Outcome, owner string, reentrant bool, lease time.D
 	if !reentrant {
 		s.recordRecoveryWait(outcome, elapsed)
 	}
-	if a.recording() {
+	if a.Recording() {
 		if waited := s.replicaWait.Load(); waited > 0 {
 			s.span.SetAttributes(AttrReplicaWait.Float64(float64(waited) / float64(time.Millisecond)))
 		}

@@ -31,6 +31,8 @@ func errorType(err error) string {
 	switch {
 	case errors.Is(err, locking.ErrLost):
 		return errorLost
+	case errors.Is(err, locking.ErrDeadlock):
+		return errorDeadlock
 	case errors.As(err, &reply):
 		code, _, _ := strings.Cut(reply.Error(), " ")
 		if code != "" && strings.Trim(code, "ABCDEFGHIJKLMNOPQRSTUVWXYZ") == "" {

@@ -76,6 +76,14 @@ func (h Hold) Token(token int64) {
 	}
 }
 
+// SpanContext identifies the span. It is invalid if spans are disabled.
+func (h Hold) SpanContext() trace.SpanContext {
+	if h.s == nil {
+		return trace.SpanContext{}
+	}
+	return h.s.span.SpanContext()
+}
+
 // End ends the span and records its duration. outcome is [Unlocked], [Lost] or [Closed].
 // End is safe for concurrent use, and only the first call has an effect.
 func (h Hold) End(outcome string) {

@@ -43,6 +43,11 @@ const (
 	AttrReplicaWait  = attribute.Key("lock.replica_wait_ms")
 	AttrRecoveryWait = attribute.Key("lock.recovery_wait_ms")
 
+	// AttrHolderOwner and AttrHolderProcess identify the holder that an acquisition has
+	// waited for. The process is empty if the holder publishes no client info.
+	AttrHolderOwner   = attribute.Key("lock.holder.owner")
+	AttrHolderProcess = attribute.Key("lock.holder.process")
+
 	// AttrErrorType is OpenTelemetry's standard attribute for the class of an error.
 	AttrErrorType = attribute.Key("error.type")
 )
@@ -51,6 +56,7 @@ const (
 const (
 	errorLost        = "lost"        // the hold could no longer be trusted
 	errorUnavailable = "unavailable" // Redis did not reply
+	errorDeadlock    = "deadlock"    // the call would never have acquired the lock
 	errorOther       = "_OTHER"      // OpenTelemetry's fallback value
 )
 

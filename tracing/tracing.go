@@ -70,6 +70,9 @@ func (t *Tracer) WithMetricNames(metricName func(name string) string) *Tracer {
 // attributes.
 func (t *Tracer) Enabled() bool { return t != nil }
 
+// HasSpans reports whether t emits spans.
+func (t *Tracer) HasSpans() bool { return t != nil && t.spans != nil }
+
 // Renewal counts one renewal. outcome is [Renewed], [Lost] or [Unknown].
 func (t *Tracer) Renewal(outcome string) { t.Renewals(outcome, 1) }
 

@@ -13,9 +13,9 @@ func (b *Backend) LogRenewalFailure(lock string, err error) {
 	b.throttles.renewalFailed.log(b, "lease renewal failed", "lock", lock, "error", err)
 }
 
-// LogLost logs that a hold was lost. It is rate-limited.
-func (b *Backend) LogLost(lock, owner string) {
-	b.throttles.lost.log(b, "hold lost", "lock", lock, "owner", owner)
+// LogLost logs that a hold that was acquired at site is lost. It is rate-limited.
+func (b *Backend) LogLost(lock, owner, site string) {
+	b.throttles.lost.log(b, "hold lost", "lock", lock, "owner", owner, "site", site)
 }
 
 // LogWaitFailure logs that the tries of a waiting call are failing. It is rate-limited.

@@ -9,6 +9,7 @@ import (
 	"github.com/cenkalti/backoff/v4"
 
 	"github.com/holdfast-go/holdfast/internal/backend"
+	"github.com/holdfast-go/holdfast/internal/callsite"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
@@ -21,6 +22,7 @@ type acquisition struct {
 	lock          *Lock
 	options       locking.Acquire
 	lease         time.Duration
+	site          callsite.Site
 	singleAttempt bool // the caller does not want to wait
 	standalone    bool // the call acquires no other lock, so it is not a Claim
 	forceNewOwner bool // use a new owner even if ctx carries one
@@ -29,6 +31,7 @@ type acquisition struct {
 	waitCtx       context.Context // done when ctx is done or the wait times out
 	cancelWait    func()          // cancels waitCtx; nil unless prepare derived it
 	span          tracing.Acquire
+	watch         *Watch          // set by prepare
 	hookCtx       context.Context // passed to go-redis hooks; see backend.HookContext
 	waiter        *localWaiter    // set by Lock when it joins the local wait queue
 	waiterStorage localWaiter     // backs the localWaiter, to save an allocation
@@ -64,6 +67,9 @@ func (a *acquisition) begin(
 		l.engine, l, ctx, waitCtx, a.options.Lease, a.options.Bounded && a.options.Wait == 0
 	if a.lease == 0 {
 		a.lease = max(l.resource.Lease, a.options.MinHold)
+	}
+	if !a.options.MaxHoldGiven && a.options.MaxHold == 0 {
+		a.options.MaxHold = a.defaultMaxHold
 	}
 	a.hookCtx = context.Background()
 	// The lock's own lease counts even with a fixed lease, because a reentry renews with it.
@@ -145,14 +151,15 @@ func (a *acquisition) end() {
 	if a.waiter != nil {
 		a.waiter.leave(nil) // a no-op if wait has already left the queue
 	}
+	a.watch.End()
 	if a.cancelWait != nil {
 		a.cancelWait()
 	}
 	a.Calls.Done()
 }
 
-// prepare starts the wait timeout and the acquire span, and then makes sure that the
-// publish mode is known.
+// prepare starts the wait timeout, the acquire span and the watch, and then makes sure
+// that the publish mode is known.
 func (a *acquisition) prepare() error {
 	if a.options.Bounded && !a.singleAttempt {
 		a.waitCtx, a.cancelWait = backend.WithTimeout(a.ctx, a.options.Wait)
@@ -166,6 +173,7 @@ func (a *acquisition) prepare() error {
 		hookCtx = a.span.Context(a.ctx)
 	}
 	a.hookCtx = backend.HookContext(hookCtx)
+	a.watch = newWatch(a)
 	if a.PublishMode.Resolved.Load() {
 		return nil
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/backend"
+	"github.com/holdfast-go/holdfast/internal/callsite"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
@@ -66,6 +67,12 @@ func NewClaims(ctx, waitCtx context.Context, options locking.Acquire, locks ...*
 	}
 	return claims, nil
 }
+
+// SetSite records where the application made the call.
+func (c *Claim) SetSite(site callsite.Site) { c.a.site = site }
+
+// HasMaxHold reports whether the call or the lock's client limits the hold time.
+func (c *Claim) HasMaxHold() bool { return c.a.options.MaxHold != 0 }
 
 // Trace makes the claim record its events on span.
 func (c *Claim) Trace(span tracing.Acquire) {

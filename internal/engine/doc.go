@@ -13,8 +13,8 @@
 //
 //  1. acquisition.begin validates the call, registers it so that Close waits for it, and
 //     looks in ctx for an owner to reenter.
-//  2. acquisition.prepare starts the wait timeout and the span, and makes sure that the
-//     client knows how to publish a release.
+//  2. acquisition.prepare starts the wait timeout, the span and, for a nested or traced
+//     call, a [Watch]. It also makes sure that the client knows how to publish a release.
 //  3. Lock chooses a strategy: reenter, tryOnce, poll, or wait with a fairWaiter or a
 //     localWaiter. The remaining steps describe the last one, which is the default.
 //  4. acquisition.joinLocalQueue appends the caller to the client's local wait queue for
@@ -98,6 +98,7 @@
 //	wait_fair.go       waiting in the fair queue in Redis
 //	spare_owners.go    subscribing in advance for repeated fair lock waits
 //	wait_condition.go  waiting for a latch
+//	watch.go           exposing a call to deadlock detection and span links
 //	cleanup.go         what a failed call waits for before it returns
 //	readwrite.go       the two sides of a read/write lock
 //	transfer.go        GiveAway and TakeUp

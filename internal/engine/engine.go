@@ -31,6 +31,9 @@ type Config struct {
 	Key           func(name string) string // maps a name to its Redis key
 	Name          string                   // client name for operators; may be empty
 	NoClientInfo  bool                     // no client info or force-unlock listener
+
+	DefaultMaxHold  time.Duration // for calls without WithMaxHold; 0 means no limit
+	DetectDeadlocks bool
 }
 
 // An Engine creates the locks of one client, of all lock types. It is safe for concurrent
@@ -41,6 +44,9 @@ type Engine struct {
 	created     time.Time // origin of the time grid in alignRenewal
 	usedDrivers atomic.Pointer[[]Driver]
 	sparePools  sparePools
+
+	defaultMaxHold   time.Duration
+	detectsDeadlocks bool
 }
 
 // New returns an Engine. It does not contact Redis.
@@ -56,6 +62,7 @@ func New(c Config) *Engine {
 	}
 	return &Engine{
 		Client: client, presence: p, created: time.Now(),
+		defaultMaxHold: c.DefaultMaxHold, detectsDeadlocks: c.DetectDeadlocks,
 		sparePools: sparePools{byKey: map[string]*sparePool{}},
 	}
 }

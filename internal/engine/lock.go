@@ -8,6 +8,7 @@ import (
 
 	"github.com/cenkalti/backoff/v4"
 
+	"github.com/holdfast-go/holdfast/internal/callsite"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/waitline"
@@ -94,7 +95,7 @@ func (l *Lock) Name() string { return l.resource.Name }
 //  4. If the lock is fair, Lock waits in the fair queue in Redis.
 //  5. Otherwise Lock waits in the client's local wait queue.
 func (l *Lock) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking.Hold, error) {
-	a := &acquisition{standalone: true}
+	a := &acquisition{standalone: true, site: callsite.Capture()}
 	outer, err := a.begin(l, ctx, ctx, opts...)
 	if err != nil {
 		return nil, &locking.LockError{Op: "acquire", Name: l.resource.Name, Err: err}
@@ -125,6 +126,7 @@ func (l *Lock) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking
 			h, err = a.wait(a.waiter)
 		}
 	}
+	err = a.watch.Explain(err)
 	if a.Tracer != nil {
 		a.traceResult(h, err)
 	}

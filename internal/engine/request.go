@@ -97,7 +97,7 @@ func (a *acquisition) createHold(r request, o *holding.Owner, sent time.Time) (*
 	if !a.PublishMode.Resolved.Load() {
 		a.PublishMode.ResolveAsync()
 	}
-	h := o.NewHold(&a.lock.resource, a.options)
+	h := o.NewHold(&a.lock.resource, a.options, a.site)
 	if !o.AddHold(h, sent, a.lease) {
 		r.discard()
 		return nil, ErrReplyAfterExpiry

@@ -68,7 +68,7 @@ func (a *acquisition) AcceptHandoff(previous *holding.Hold) *holding.Hold {
 	if a.hasGivenUp() {
 		return nil
 	}
-	return previous.NewSuccessor(&a.lock.resource, a.options)
+	return previous.NewSuccessor(&a.lock.resource, a.options, a.site)
 }
 
 // hasGivenUp reports whether the caller has stopped waiting. It runs on the goroutine

@@ -41,10 +41,31 @@ func (c holdContext) Value(key any) any {
 	if key == (holding.FencedKey{}) {
 		return c.hold.appendFenced(holding.FencedOwners(c.Context))
 	}
+	if key == (holding.CarrierKey{}) {
+		return c
+	}
 	if v := c.hold.Value(key); v != nil {
 		return v
 	}
 	return c.Context.Value(key)
+}
+
+// Carried implements holding.Carrier.
+func (c holdContext) Carried(owners []*holding.Owner) ([]*holding.Owner, context.Context) {
+	return c.hold.appendOwners(owners), c.Context
+}
+
+// appendOwners appends the owners of all live members, including those of quorum holds.
+func (h *Hold) appendOwners(owners []*holding.Owner) []*holding.Owner {
+	for _, m := range h.LiveMembers() {
+		switch m := m.(type) {
+		case *holding.Hold:
+			owners = m.AppendOwner(owners)
+		case *Hold:
+			owners = m.appendOwners(owners)
+		}
+	}
+	return owners
 }
 
 // appendGroups appends h and those of its members that are group holds themselves.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/backend"
+	"github.com/holdfast-go/holdfast/internal/callsite"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/locking"
@@ -25,7 +26,7 @@ type Group struct {
 	Tracer *tracing.Tracer
 
 	// Acquire runs the lock type's acquisition algorithm.
-	Acquire func(ctx context.Context, opts []locking.AcquireOption) (*Hold, error)
+	Acquire func(ctx context.Context, site callsite.Site, opts []locking.AcquireOption) (*Hold, error)
 }
 
 // A Part is a direct member of a group: a single lock or a quorum lock.
@@ -57,7 +58,7 @@ func (b *Base) Name() string { return b.g.Title }
 // [locking.WithMinHold] applies to each member of a multi lock. It is an error for a
 // quorum lock, and for a multi lock that contains a quorum, read or write lock.
 func (b *Base) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking.Hold, error) {
-	h, err := b.g.Acquire(ctx, opts)
+	h, err := b.g.Acquire(ctx, callsite.Capture(), opts)
 	if err != nil {
 		return nil, &locking.LockError{Op: "acquire", Name: b.g.Title, Err: err}
 	}
@@ -105,7 +106,9 @@ type Call struct {
 
 // NewCall validates the arguments of a Lock call and creates a claim for each of members.
 // If it succeeds, the caller must call End.
-func (g *Group) NewCall(ctx context.Context, members []*engine.Lock, opts []locking.AcquireOption) (c Call, err error) {
+func (g *Group) NewCall(
+	ctx context.Context, site callsite.Site, members []*engine.Lock, opts []locking.AcquireOption,
+) (c Call, err error) {
 	if g.Err != nil {
 		return c, g.Err
 	}
@@ -124,6 +127,9 @@ func (g *Group) NewCall(ctx context.Context, members []*engine.Lock, opts []lock
 		return c, err
 	}
 	claims := c.Claims
+	for _, claim := range claims {
+		claim.SetSite(site)
+	}
 	c.Wait, c.SingleAttempt = wait, c.Options.Bounded && c.Options.Wait == 0
 	c.End = func() {
 		for _, claim := range slices.Backward(claims) {
@@ -182,7 +188,13 @@ func (g *Group) Trace(ctx context.Context) (tracing.Acquire, func(h *Hold, lease
 			}
 		}()
 		span.End(tracing.Acquired, h.Owner(), h.Count() > 1, lease, nil)
-		h.life.Trace(&h.mu, span.Hold(h.Owner()))
+		holdSpan := span.Hold(h.Owner())
+		h.life.Trace(&h.mu, holdSpan)
+		if g.Tracer.HasSpans() {
+			for _, o := range h.appendOwners(nil) {
+				o.SetGroupSpan(holdSpan)
+			}
+		}
 		traced = true
 	}
 }

@@ -1,9 +1,12 @@
 package holding
 
 import (
+	"cmp"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/callsite"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/tracing"
 )
 
 // An Activity describes a current hold or wait, for package presence.
@@ -15,6 +18,8 @@ type Activity struct {
 	Since time.Time
 	Lease time.Duration // the renewed or fixed lease; 0 for a wait
 	Waits bool
+	Site  callsite.Site // where the oldest hold was acquired
+	Span  tracing.Hold  // the span of that hold
 
 	Polling bool // see Resource.Polling
 	Waiters int  // callers in the local wait queue
@@ -30,11 +35,20 @@ func (o *Owner) Activity() (activity Activity, ok bool) {
 	activity = Activity{
 		Name: o.Name, Kind: o.Driver.Kind(), Key: o.Key, Owner: o.ID,
 		Since: epoch.Add(o.holds[0].sent), Lease: o.lease, Polling: o.Polling,
+		Site: o.holds[0].site, Span: cmp.Or(o.holds[0].lifecycle.span, o.groupSpan),
 	}
 	if o.wantsRenewal(time.Now()) {
 		activity.Lease = o.renewalLease()
 	}
 	return activity, true
+}
+
+// SetGroupSpan records the span of the multi or quorum hold that has just acquired the
+// lock, because its members have no spans of their own. A reentry changes nothing.
+func (o *Owner) SetGroupSpan(span tracing.Hold) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.groupSpan = cmp.Or(o.groupSpan, span)
 }
 
 // VerifyHeld checks in the background whether the owner still holds the lock. It is

@@ -135,8 +135,8 @@ func (o *Owner) end(reason EndReason, now time.Time) (ended []*Hold) {
 
 // notifyEnded logs a loss and notifies the holds' observers. No mutex may be held.
 func (o *Owner) notifyEnded(ended []*Hold) {
-	if slices.ContainsFunc(ended, func(h *Hold) bool { return h.lifecycle.Err == locking.ErrLost }) {
-		o.LogLost(o.Name, o.ID)
+	if i := slices.IndexFunc(ended, func(h *Hold) bool { return h.lifecycle.Err == locking.ErrLost }); i >= 0 {
+		o.LogLost(o.Name, o.ID, ended[i].site.String())
 	}
 	for _, h := range ended {
 		h.lifecycle.NotifyEnded(&o.mu, h)

@@ -3,6 +3,7 @@ package holding
 import (
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/callsite"
 	"github.com/holdfast-go/holdfast/locking"
 )
 
@@ -56,13 +57,13 @@ func (o *Owner) canHandOff(h *Hold, now time.Time) bool {
 // NewSuccessor ends h and returns a hold for the next local waiter, under a new Owner
 // with the same ID. It returns nil if a handoff is no longer possible, or if the waiter's
 // lock renews a different lease.
-func (h *Hold) NewSuccessor(r *Resource, opts locking.Acquire) *Hold {
+func (h *Hold) NewSuccessor(r *Resource, opts locking.Acquire, site callsite.Site) *Hold {
 	o := h.owner
 	if r.Lease != o.Lease {
 		return nil
 	}
 	successor := &Owner{Resource: r, ID: o.ID}
-	next := successor.NewHold(r, opts)
+	next := successor.NewHold(r, opts, site)
 	successor.holdStorage[0] = next
 	successor.holds = successor.holdStorage[:1]
 	now := time.Now()

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/backend"
+	"github.com/holdfast-go/holdfast/internal/callsite"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
 	"github.com/holdfast-go/holdfast/tracing"
@@ -25,6 +26,7 @@ type Hold struct {
 	renewUntil   time.Duration // end of the maximum hold time; 0 if unlimited
 	leaseEnd     time.Time     // end of its fixed lease or Extend; zero if neither
 	minHoldUntil time.Duration // end of the minimum hold time; 0 if it has none
+	site         callsite.Site // where the application acquired it
 	lifecycle    Lifecycle
 }
 
@@ -40,12 +42,12 @@ func AcquiredBefore(a, b locking.Hold) bool { return a.(*Hold).sent < b.(*Hold).
 // NewHold returns the hold for a confirmed acquire. It becomes valid only when AddHold
 // accepts it. For a reentrant acquire, r may have a different lease than the owner's
 // Resource. The owner must be reserved or not yet shared with another goroutine.
-func (o *Owner) NewHold(r *Resource, opts locking.Acquire) *Hold {
+func (o *Owner) NewHold(r *Resource, opts locking.Acquire, site callsite.Site) *Hold {
 	h := &o.firstHold
 	if h.owner != nil {
 		h = new(Hold)
 	}
-	*h = Hold{renews: opts.Lease == 0, lease: r.Lease}
+	*h = Hold{renews: opts.Lease == 0, lease: r.Lease, site: site}
 	if opts.MaxHold > 0 {
 		h.renewUntil = time.Since(epoch) + opts.MaxHold
 	}
@@ -109,7 +111,7 @@ func (h *Hold) AttachOwner(ctx context.Context) context.Context {
 	if h.owner.Token() != 0 {
 		ctx = context.WithValue(ctx, FencedKey{}, h.AppendFenced(FencedOwners(ctx)))
 	}
-	return context.WithValue(ctx, h.owner.ContextKey, h.owner)
+	return &ownerContext{ctx, h.owner}
 }
 
 // OnEnd registers fn to be called when the hold ends, or calls it immediately if it has

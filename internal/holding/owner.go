@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
+	"github.com/holdfast-go/holdfast/tracing"
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
@@ -65,6 +66,7 @@ type Owner struct {
 	handoffUntil time.Time         // local handoffs are allowed until then
 	unreserved   chan struct{}     // closed by Unreserve; nil without waiters
 	interrupt    func()            // ends the attempt that has the reservation; see Interruptible
+	groupSpan    tracing.Hold      // the span of the multi or quorum hold that it belongs to
 }
 
 // Token returns the fencing token of a fenced lock's owner, and 0 for other lock types.

@@ -14,6 +14,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/presence"
 )
 
 // A Kind is the type of a lock, as far as its keys reveal it. The values appear in the
@@ -122,29 +123,9 @@ func (r *Reader) Locks(ctx context.Context, names ...string) ([]Lock, error) {
 // firstFew shortens a list of names for an error message.
 func firstFew(names []string) []string { return names[:min(len(names), 3)] }
 
-// runScript runs a script once for each set of keys. It sends the source only if the
-// server has not cached it.
+// runScript runs a script once for each set of keys.
 func (r *Reader) runScript(ctx context.Context, script *redis.Script, keySets [][]string) []*redis.Cmd {
-	replies := make([]*redis.Cmd, len(keySets))
-	_, _ = r.rdb.Pipelined(ctx, func(p redis.Pipeliner) error { // each command records its own error
-		for i, keys := range keySets {
-			replies[i] = script.EvalSha(ctx, p, keys)
-		}
-		return nil
-	})
-	notCached := func(reply *redis.Cmd) bool { return redis.HasErrorPrefix(reply.Err(), "NOSCRIPT") }
-	if !slices.ContainsFunc(replies, notCached) {
-		return replies
-	}
-	_, _ = r.rdb.Pipelined(ctx, func(p redis.Pipeliner) error {
-		for i, keys := range keySets {
-			if notCached(replies[i]) {
-				replies[i] = script.Eval(ctx, p, keys)
-			}
-		}
-		return nil
-	})
-	return replies
+	return presence.RunEach(ctx, r.rdb, script, keySets)
 }
 
 // hasAuxiliaryKeys reports whether key can have auxiliary keys. On a cluster it cannot if

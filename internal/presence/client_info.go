@@ -1,8 +1,8 @@
 package presence
 
 import (
+	_ "embed"
 	"encoding/json"
-	"fmt"
 	"os"
 	"path/filepath"
 	"runtime/debug"
@@ -13,13 +13,11 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"go.opentelemetry.io/otel/trace"
 
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/holding"
 )
-
-// KeyPrefix is the prefix of the client key's name. The client ID follows it.
-const KeyPrefix = "holdfast_client:"
 
 // A clientInfo maintains the client key, a hash that identifies the client and lists its
 // long-running holds and waits. docs/internals/wire-format.md describes the fields.
@@ -34,14 +32,19 @@ type clientInfo struct {
 	// last before the key is created.
 	interval time.Duration
 
-	// The last write. Only update uses these fields, and scans never overlap.
-	lastWrite            time.Time
-	lastHolds, lastWaits []Entry
+	// Only scans use these fields, and they never overlap.
+	holds, waits []Entry
+	worthWriting bool      // they justify creating the key
+	changed      bool      // since listsWritten
+	listsWritten time.Time // when holds and waits were last sent
+	hadCalls     bool      // the last write listed calls
 
 	mu       sync.Mutex
 	disabled bool          // the user lacks the ACL permission
 	written  bool          // the key may exist
 	inFlight chan struct{} // closed when the running command returns; nil if none
+
+	acknowledged int64 // the sequence number of the last write that Redis confirmed
 }
 
 func (r *clientInfo) init(c Config) {
@@ -53,62 +56,79 @@ func (r *clientInfo) init(c Config) {
 		version = info.Main.Version
 	}
 	r.staticFields = []any{
-		"name", c.Name, "host", host, "pid", strconv.Itoa(os.Getpid()),
+		"started", formatTime(time.Now()), // first, for write_client.lua
+		"name", c.Name[:min(len(c.Name), maxTextSize)], "host", host, "pid", strconv.Itoa(os.Getpid()),
 		"program", filepath.Base(os.Args[0]), "version", version,
-		"started", formatTime(time.Now()),
 	}
 }
 
 // formatTime formats t in UTC with millisecond precision.
 func formatTime(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.000Z") }
 
-// An Entry is a hold or a wait as it is stored in the client key.
-type Entry struct {
-	// Lock is the lock's Redis key.
-	Lock string `json:"lock"`
-	// Owner is empty for callers in a local wait queue.
-	Owner string `json:"owner,omitempty"`
-	// Since is by the client's clock, like the hash field "at".
-	Since time.Time `json:"since"`
-	// Lease is a hold's lease in milliseconds, as sent with each renewal.
-	Lease   int64 `json:"lease,omitempty"`
-	Waiters int   `json:"waiters,omitempty"`
+// setActivity records the holds and waits for the following updates.
+func (r *clientInfo) setActivity(holds, waits []holding.Activity) {
+	isOld := func(a holding.Activity) bool { return time.Since(a.Since) >= r.interval }
+	held, waited := toEntries(holds), toEntries(waits)
+	// A waiter in another process may soon look for a sampled span.
+	r.worthWriting = slices.ContainsFunc(holds, isOld) || slices.ContainsFunc(waits, isOld) ||
+		slices.ContainsFunc(held, func(e Entry) bool { return e.Span != "" })
+	r.changed = r.changed || !slices.EqualFunc(held, r.holds, sameEntry) || !slices.EqualFunc(waited, r.waits, sameEntry)
+	r.holds, r.waits = held, waited
 }
 
-// update brings the client key up to date. It creates the key once a hold or wait has
-// lasted for an interval, and deletes it when none is left. In between it rewrites the
-// key when the entries have changed or the TTL is due for a refresh.
-func (r *clientInfo) update(holds, waits []holding.Activity) {
+// nextSeq returns the sequence number for a report whose calls are collected from now on.
+func (r *clientInfo) nextSeq() int64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.acknowledged + 1
+}
+
+// update brings the client key up to date. It creates the key once the activity is worth
+// writing or there are calls, and deletes it when nothing is left. In between it rewrites
+// the lists when they have changed or the TTL is due for a refresh. It writes calls every
+// time, which proves to other clients that they are still waiting.
+func (r *clientInfo) update(seq int64, calls string) {
 	now := time.Now()
-	isOld := func(a holding.Activity) bool { return now.Sub(a.Since) >= r.interval }
-	active := len(holds)+len(waits) > 0
-	if active && !r.mayExist() && !slices.ContainsFunc(holds, isOld) && !slices.ContainsFunc(waits, isOld) {
-		return
-	}
-	if !active {
+	if len(r.holds)+len(r.waits) == 0 && calls == "" {
 		r.remove()
-		r.lastWrite = time.Time{}
+		r.listsWritten, r.hadCalls = time.Time{}, false
 		return
 	}
-	held, waited := toEntries(holds), toEntries(waits)
-	if now.Sub(r.lastWrite) < r.interval &&
-		slices.EqualFunc(held, r.lastHolds, sameEntry) && slices.EqualFunc(waited, r.lastWaits, sameEntry) {
+	if !r.worthWriting && calls == "" && !r.mayExist() {
 		return
 	}
-	fields := append(r.staticFields[:len(r.staticFields):len(r.staticFields)], "at", formatTime(now), "ttl", r.ttl(),
-		"holds", marshalEntries(held), "waits", marshalEntries(waited))
-	if r.send(writeInfo, fields) {
-		r.lastWrite, r.lastHolds, r.lastWaits = now, held, waited
+	listsDue := r.changed || now.Sub(r.listsWritten) >= r.interval
+	if !listsDue && calls == "" && !r.hadCalls {
+		return
+	}
+	fields := slices.Concat([]any{"seq", seq}, r.staticFields, []any{"at", formatTime(now), "ttl", r.ttl(), "calls", calls})
+	if listsDue {
+		fields = append(fields, "holds", marshalEntries(r.holds), "waits", marshalEntries(r.waits))
+	}
+	if !r.send(writeInfo, seq, fields) {
+		return
+	}
+	if r.hadCalls = calls != ""; listsDue {
+		r.listsWritten, r.changed = now, false
 	}
 }
 
 func toEntries(activities []holding.Activity) []Entry {
 	entries := make([]Entry, len(activities))
 	for i, a := range activities {
-		entries[i] = Entry{
-			a.Key, truncateOwnerIDs(a.Owner), a.Since.UTC().Truncate(time.Millisecond),
-			a.Lease.Milliseconds(), a.Waiters,
+		e := Entry{
+			Lock: a.Key, Owner: truncateOwnerIDs(a.Owner), Since: a.Since.UTC().Truncate(time.Millisecond),
+			Lease: a.Lease.Milliseconds(), Waiters: a.Waiters, Site: a.Site.String(),
 		}
+		var span trace.SpanContext
+		_ = recovered(func() error { span = a.Span.SpanContext(); return nil })
+		if span.IsValid() {
+			e.Trace = span.TraceID().String()
+			if span.IsSampled() {
+				e.Span = span.SpanID().String()
+			}
+		}
+		entries[i] = e
 	}
 	return entries
 }
@@ -125,7 +145,7 @@ func truncateOwnerIDs(owner string) string {
 // sameEntry reports whether two entries are equal for the purpose of skipping a write. It
 // ignores the number of waiters, which may change constantly.
 func sameEntry(a, b Entry) bool {
-	return a.Lock == b.Lock && a.Owner == b.Owner && a.Since.Equal(b.Since)
+	return a.Lock == b.Lock && a.Owner == b.Owner && a.Since.Equal(b.Since) && a.Span == b.Span
 }
 
 func (r *clientInfo) ttl() int64 { return 3 * r.interval.Milliseconds() }
@@ -137,14 +157,17 @@ func marshalEntries(entries []Entry) string {
 
 // The scripts that write and delete the client key.
 var (
-	writeInfo  = redis.NewScript(`redis.call('HSET', KEYS[1], unpack(ARGV, 2)) return redis.call('PEXPIRE', KEYS[1], ARGV[1])`)
+	//go:embed write_client.lua
+	writeInfoSource string
+
+	writeInfo  = redis.NewScript(writeInfoSource)
 	deleteInfo = redis.NewScript(`return redis.call('DEL', KEYS[1])`)
 )
 
 // remove deletes the client key if it may exist.
 func (r *clientInfo) remove() {
 	if r.mayExist() {
-		r.send(deleteInfo, nil)
+		r.send(deleteInfo, 0, nil)
 	}
 }
 
@@ -159,7 +182,7 @@ func (r *clientInfo) mayExist() bool {
 // send runs script on a new goroutine, because the Redis client may block for a long
 // time. It sends nothing and returns false if the previous command is still running or
 // client info is disabled. The next scan makes up for a skipped write.
-func (r *clientInfo) send(script *redis.Script, fields []any) bool {
+func (r *clientInfo) send(script *redis.Script, seq int64, fields []any) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.disabled || r.inFlight != nil {
@@ -171,8 +194,12 @@ func (r *clientInfo) send(script *redis.Script, fields []any) bool {
 		r.written = true
 	}
 	go func() { // bounded by the Redis client's own timeouts
-		err := r.run(script, append([]any{r.ttl()}, fields...))
+		args := append([]any{r.ttl()}, fields...)
+		err := recovered(func() error { return script.Run(r.Sender.BackgroundContext, r.Redis, []string{r.key}, args...).Err() })
 		r.mu.Lock()
+		if err == nil {
+			r.acknowledged = max(r.acknowledged, seq)
+		}
 		first := !r.disabled
 		if r.disabled = r.disabled || backend.IsPermissionDenied(err); err == nil && script == deleteInfo {
 			r.written = false
@@ -185,17 +212,6 @@ func (r *clientInfo) send(script *redis.Script, fields []any) bool {
 		close(done)
 	}()
 	return true
-}
-
-// run runs script and turns a panic into an error. A go-redis hook is user code, and the
-// user cannot recover from a panic on this goroutine.
-func (r *clientInfo) run(script *redis.Script, args []any) (err error) {
-	defer func() {
-		if panicked := recover(); panicked != nil {
-			err = fmt.Errorf("holdfast: a hook of the Redis client panicked: %v", panicked)
-		}
-	}()
-	return script.Run(r.Sender.BackgroundContext, r.Redis, []string{r.key}, args...).Err()
 }
 
 // stopTimeout is how long Close waits for each command on the client key. If the deletion

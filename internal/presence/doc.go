@@ -1,9 +1,15 @@
-// Package presence makes a client visible to operators and lets it react to their
-// force-unlocks. It periodically scans the locks that have been held or waited for longer
-// than a second, so shorter holds and waits cause no extra commands.
+// Package presence makes a client visible to operators and to other clients. It
+// periodically scans the locks that have been held or waited for longer than a second, so
+// shorter holds and waits cause no extra commands.
 //
 //	presence.go      the periodic scan
-//	client_info.go   the client key, which lists the client's identity, holds and waits
+//	client_info.go   writing the client key: the client's identity, holds and waits
+//	report.go        the format of the client key
+//	reader.go        reading client keys and the owners of locks
+//	wait.go          the calls in progress that are nested or traced
+//	deadlock.go      aborting the victim of a deadlock
+//	span_link.go     linking a waiting call's span to the holder's
 //	long_hold.go     the warning about a lock held for an hour while others wait
 //	force_unlock.go  force-unlock notifications, which make a holder check its lock
+//	task.go          background work of a scan
 package presence

@@ -2,7 +2,6 @@ package presence
 
 import (
 	"context"
-	"fmt"
 	"sync"
 	"time"
 
@@ -51,7 +50,8 @@ func (l *longHoldLogger) scan(holds []holding.Activity) {
 
 // warnIfContended logs the warning if the lock has waiters.
 func (l *longHoldLogger) warnIfContended(h holding.Activity) {
-	waiters, err := l.countWaiters(h)
+	var waiters int64
+	err := recovered(func() (err error) { waiters, err = l.countWaiters(h); return err })
 	l.mu.Lock()
 	l.disabled = l.disabled || backend.IsPermissionDenied(err)
 	if waiters > 0 && l.nextCheck != nil {
@@ -60,7 +60,8 @@ func (l *longHoldLogger) warnIfContended(h holding.Activity) {
 	l.mu.Unlock()
 	if waiters > 0 && l.Running.Err() == nil {
 		l.Warn("lock held for a long time while others are waiting",
-			"lock", h.Name, "owner", h.Owner, "held", time.Since(h.Since).Round(time.Second), "waiters", waiters)
+			"lock", h.Name, "owner", h.Owner, "site", h.Site.String(),
+			"held", time.Since(h.Since).Round(time.Second), "waiters", waiters)
 	}
 }
 
@@ -75,11 +76,6 @@ var (
 // queue. For other locks it is the number of local waiters, of clients subscribed to the
 // lock's channel, or of entries in the advisory queue, whichever is largest.
 func (l *longHoldLogger) countWaiters(h holding.Activity) (n int64, err error) {
-	defer func() {
-		if panicked := recover(); panicked != nil { // a go-redis hook is user code
-			err = fmt.Errorf("holdfast: a hook of the Redis client panicked: %v", panicked)
-		}
-	}()
 	ctx := context.Background()
 	if h.Kind == "fair" {
 		return queueLength.Run(ctx, l.Redis, []string{h.Key, keys.Queue(h.Key)}).Int64()

@@ -15,14 +15,18 @@ type Config struct {
 	Name   string                   // client name for operators; may be empty
 }
 
-// A Presence publishes a client's long-running holds and waits and listens for
-// force-unlocks. It implements backend.Monitor, and the backend never runs two scans
-// concurrently.
+// A Presence publishes a client's long-running holds and waits, finds out what blocks those
+// waits, and listens for force-unlocks. It implements backend.Monitor, and the backend
+// never runs two scans concurrently.
 type Presence struct {
 	*holding.Client
 	info         clientInfo
 	forceUnlocks forceUnlockListener
 	longHolds    longHoldLogger
+	watched      waitList
+	deadlocks    deadlockDetector
+	links        spanLinker
+	activityDue  time.Time // when scanActivity runs next
 }
 
 // New returns a Presence. It does nothing until the first Scan.
@@ -33,7 +37,10 @@ func New(c Config) *Presence {
 	p := &Presence{Client: c.Client}
 	p.info.init(c)
 	p.forceUnlocks.init(c)
+	reader := Reader{Redis: c.Client.Redis, Key: c.Key}
 	p.longHolds.Client = c.Client
+	p.deadlocks.Client, p.deadlocks.reader = c.Client, reader
+	p.links.Client, p.links.reader = c.Client, reader
 	return p
 }
 
@@ -42,21 +49,43 @@ func New(c Config) *Presence {
 const minAge = time.Second
 
 // Scan examines the client's holds and waits and returns the delay until the next scan,
-// or 0 if there is nothing left to monitor. The delay is one second until something has
-// lasted for minAge, and then a quarter of the client info interval, but at least a
-// second. It grows with every 5,000 holds and waits, up to the full interval.
+// or 0 if there is nothing left to monitor. The delay is at most a second, because a
+// watched call can begin at any time.
 func (p *Presence) Scan() (next time.Duration) {
+	now := time.Now()
+	if !now.Before(p.activityDue) {
+		p.activityDue = now.Add(p.scanActivity())
+	}
+	seq := p.info.nextSeq() // before the calls are collected; see package waitgraph
+	waits, watching := p.watched.before(now.Add(-minAge))
+	calls, published := encodeCalls(waits)
+	p.info.update(seq, calls)
+	p.deadlocks.scan(published)
+	p.links.scan(waits)
+	switch {
+	case p.activityDue.After(now):
+		return min(p.activityDue.Sub(now), minAge)
+	case watching || p.info.mayExist():
+		return minAge
+	}
+	return 0
+}
+
+// scanActivity visits all holds and waits, and returns when to do so again, or 0 if there
+// are none. The delay is one second with tracing, or until something has lasted for minAge.
+// Otherwise it is a quarter of the client info interval, but at least a second. It grows
+// with every 5,000 holds and waits, up to the full interval.
+func (p *Presence) scanActivity() (next time.Duration) {
 	holds, waits, n, subscribe := p.collectActivity(time.Now().Add(-minAge))
-	active := len(holds)+len(waits) > 0
 	// A long wait counts too, because the waiter may soon hold the lock.
 	p.forceUnlocks.setSubscribed(subscribe)
 	p.longHolds.scan(holds)
-	p.info.update(holds, waits)
-	if n == 0 && !p.info.mayExist() {
+	p.info.setActivity(holds, waits)
+	if n == 0 {
 		return 0
 	}
 	next = minAge
-	if active {
+	if len(holds)+len(waits) > 0 && !p.Tracer.HasSpans() {
 		next = max(next, p.info.interval/4)
 	}
 	return min(next*time.Duration(1+n/5000), p.info.interval)
@@ -102,9 +131,6 @@ func (p *Presence) collectActivity(cutoff time.Time) (holds, waits []holding.Act
 	// Waits that poll are not listed, so any wait justifies the subscription.
 	return holds, waits, n + len(queues), subscribe || len(waits) > 0
 }
-
-// maxEntries is the maximum number of holds, and of waits, in the client key.
-const maxEntries = 250
 
 // oldestActivities selects the maxEntries oldest activities without sorting all of them
 // at once.

@@ -26,9 +26,9 @@ type keeper struct {
 }
 
 // StartKeeper starts a keeper that runs until h ends. Only a hold that is renewed
-// indefinitely gets one, so it does nothing with a fixed lease or WithMaxHold.
+// indefinitely gets one, so it does nothing with a fixed lease or a maximum hold time.
 func (a *Acquisition) StartKeeper(h *group.Hold) {
-	if a.options.Lease != 0 || a.options.MaxHold != 0 {
+	if a.options.Lease != 0 || slices.ContainsFunc(a.Members, func(m *Member) bool { return m.Claim.HasMaxHold() }) {
 		return
 	}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -102,7 +102,7 @@ func (k *keeper) acquire(h *group.Hold, m *engine.Lock) {
 			}
 		}
 	}
-	claims, err := engine.NewClaims(owners, wait, locking.Acquire{}, m)
+	claims, err := engine.NewClaims(owners, wait, locking.Acquire{MaxHoldGiven: true}, m)
 	if err != nil {
 		return // the member's client is closed
 	}

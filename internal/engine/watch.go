@@ -1,0 +1,126 @@
+package engine
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+
+	"github.com/holdfast-go/holdfast/internal/holding"
+	"github.com/holdfast-go/holdfast/internal/presence"
+	"github.com/holdfast-go/holdfast/locking"
+)
+
+// A Watch makes a call that may wait visible to package presence, which looks for deadlocks
+// and for the holders that block a traced call. A nil *Watch is valid and does nothing.
+type Watch struct {
+	waits []clientWait // one for each client whose locks the call acquires
+
+	cancelWait func()                // nil unless the call can be the victim of a deadlock
+	deadlock   atomic.Pointer[error] // set before cancelWait is called for that reason
+}
+
+type clientWait struct {
+	presence.Wait
+	engine *Engine
+}
+
+// newWatch registers the acquisitions of one call, which needs all of them. It returns nil
+// if there is nothing to observe, which is the case for most calls. If the call can become
+// the victim of a deadlock, newWatch replaces the wait context of each acquisition.
+func newWatch(call ...*acquisition) *Watch {
+	first := call[0]
+	if first.singleAttempt || first.lock.resource.Sharing == holding.Counted {
+		return nil
+	}
+	carried := holding.CarriedOwners(first.ctx)
+	if len(carried) == 0 && !first.span.Recording() {
+		return nil
+	}
+	w := &Watch{}
+	for _, a := range call {
+		w.add(a, carried)
+	}
+	if slices.ContainsFunc(w.waits, func(wait clientWait) bool { return wait.Abort != nil }) {
+		waitCtx, cancel := context.WithCancel(first.waitCtx)
+		w.cancelWait = cancel
+		for _, a := range call {
+			a.waitCtx = waitCtx
+		}
+	}
+	for i := range w.waits {
+		w.waits[i].engine.presence.Watch(&w.waits[i].Wait)
+	}
+	return w
+}
+
+// abort ends the wait as a timeout would, so the call leaves its queues and rolls back an
+// attempt in flight by the usual means. The holds in its context are not affected.
+func (w *Watch) abort(err error) {
+	w.deadlock.Store(&err)
+	w.cancelWait()
+}
+
+// add adds a's lock to the Wait of its client. Holds of other clients are left out, because
+// they may be on another server, where the same key is another lock.
+func (w *Watch) add(a *acquisition, carried []*holding.Owner) {
+	i := slices.IndexFunc(w.waits, func(wait clientWait) bool { return wait.engine == a.Engine })
+	if i < 0 {
+		wait := clientWait{presence.Wait{Site: a.site, Span: a.span}, a.Engine}
+		for _, o := range carried {
+			if o.Client == a.Client && o.Sharing != holding.Counted {
+				wait.Holds = append(wait.Holds, o)
+			}
+		}
+		if a.detectsDeadlocks && len(wait.Holds) > 0 {
+			wait.Abort = w.abort
+		}
+		i, w.waits = len(w.waits), append(w.waits, wait)
+	}
+	w.waits[i].Locks = append(w.waits[i].Locks, &a.lock.resource)
+}
+
+// WatchClaims is newWatch for the members of a multi lock, which must not be members of a
+// quorum. It also returns the context that bounds the call's wait from now on.
+func WatchClaims(waitCtx context.Context, claims []*Claim) (*Watch, context.Context) {
+	if len(claims) == 0 {
+		return nil, waitCtx
+	}
+	var storage [8]*acquisition
+	call := storage[:0]
+	for _, c := range claims {
+		call = append(call, c.a)
+	}
+	return newWatch(call...), claims[0].a.waitCtx
+}
+
+// Explain replaces the error of a call whose wait was aborted because of a deadlock. A call
+// that acquired its locks at the same moment keeps them.
+func (w *Watch) Explain(err error) error {
+	if w == nil || err == nil || w.deadlock.Load() == nil || errors.Is(err, locking.ErrLost) {
+		return err
+	}
+	return *w.deadlock.Load()
+}
+
+// End unregisters the call.
+func (w *Watch) End() {
+	if w == nil {
+		return
+	}
+	for i := range w.waits {
+		w.waits[i].engine.presence.Unwatch(&w.waits[i].Wait)
+	}
+	if w.cancelWait != nil {
+		w.cancelWait()
+	}
+}
+
+// CheckDeadlockDetection verifies the permissions for deadlock detection, if it is enabled.
+// key is that of a lock that is not in use.
+func (e *Engine) CheckDeadlockDetection(ctx context.Context, key string) error {
+	if !e.detectsDeadlocks {
+		return nil
+	}
+	return e.presence.CheckDeadlockDetection(ctx, key)
+}

@@ -1,0 +1,68 @@
+package presence
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/holdfast-go/holdfast/internal/backend"
+	"github.com/holdfast-go/holdfast/internal/holding"
+	"github.com/holdfast-go/holdfast/internal/waitgraph"
+	"github.com/holdfast-go/holdfast/locking"
+)
+
+// A deadlockDetector aborts this client's calls that package waitgraph selects as victims.
+// An aborted call ends like one whose wait has expired, so detection adds no way to
+// acquire or release a lock.
+type deadlockDetector struct {
+	*holding.Client
+	reader Reader
+	task   task
+
+	// Only the task uses these fields.
+	confirmer waitgraph.Confirmer
+	warned    bool
+}
+
+// scan starts a walk if any of the published calls can be a victim.
+func (d *deadlockDetector) scan(published []*Wait) {
+	if slices.ContainsFunc(published, func(w *Wait) bool { return w.Abort != nil }) {
+		d.task.start(d.Client, func(ctx context.Context) { d.abortVictims(ctx, published) })
+	}
+}
+
+func (d *deadlockDetector) abortVictims(ctx context.Context, published []*Wait) {
+	graph, walkErr := waitgraph.Walk(ctx, d.reader, []string{d.ID()}, nil)
+	cycles, err := d.confirmer.Confirm(ctx, graph, graph.Victims(d.ID()))
+	if err = cmp.Or(walkErr, err); backend.IsPermissionDenied(err) && !d.warned {
+		d.warned = true
+		d.Warn("deadlock detection has no ACL permission to read a lock or a client key", "error", err)
+	}
+	for _, cycle := range cycles {
+		for _, w := range published {
+			if w.id == cycle[0].Call && w.Abort != nil {
+				w.Abort(fmt.Errorf("%w: deadlock: %v", locking.ErrDeadlock, cycle))
+			}
+		}
+	}
+}
+
+// CheckDeadlockDetection runs the reads of deadlock detection. key is a lock that is not in
+// use.
+func (p *Presence) CheckDeadlockDetection(ctx context.Context, key string) error {
+	result := make(chan error, 1)
+	go func() { // go-redis ignores ctx while a socket is blocked
+		result <- recovered(func() error {
+			_, lockErr := p.deadlocks.reader.Fields(ctx, []string{key})
+			_, clientErr := p.deadlocks.reader.Reports(ctx, []string{p.ID()})
+			return cmp.Or(lockErr, clientErr)
+		})
+	}()
+	select {
+	case err := <-result:
+		return err
+	case <-ctx.Done():
+		return backend.ContextError(ctx)
+	}
+}

@@ -1,0 +1,118 @@
+package presence
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/holdfast-go/holdfast/internal/backend"
+	"github.com/holdfast-go/holdfast/internal/holding"
+	"github.com/holdfast-go/holdfast/internal/waitgraph"
+)
+
+const (
+	maxLinks        = 10               // holders that are recorded for one call
+	maxLinkInterval = 30 * time.Second // between two lookups for one call
+)
+
+// A spanLinker records who blocks a traced call. It reads the owners of the call's locks,
+// and finds their processes and spans in their client keys.
+type spanLinker struct {
+	*holding.Client
+	reader Reader
+	task   task
+
+	disabled bool // the user lacks an ACL permission; only the task uses it
+}
+
+// A linkState is what the spanLinker remembers about a Wait. Only its task uses it.
+type linkState struct {
+	due    time.Time // of the next lookup
+	owners []string  // the holders that were found in client keys
+}
+
+// scan starts a lookup if any of waits is traced.
+func (l *spanLinker) scan(waits []*Wait) {
+	if slices.ContainsFunc(waits, func(w *Wait) bool { return w.Span.Recording() }) {
+		l.task.start(l.Client, func(ctx context.Context) { l.link(ctx, waits) })
+	}
+}
+
+// link looks up the holders for the waits that are due. It reads each lock and each client
+// key once, however many calls wait.
+func (l *spanLinker) link(ctx context.Context, waits []*Wait) {
+	if l.disabled {
+		return
+	}
+	needs, keys := dueWaits(waits)
+	fields, lockErr := l.reader.Fields(ctx, keys)
+	blockers, clients := map[*Wait][]string{}, map[string]bool{}
+	for w := range needs {
+		blockers[w] = w.newBlockers(needs[w], fields)
+		for _, owner := range blockers[w] {
+			clients[waitgraph.ClientOf(owner)] = true
+		}
+	}
+	reports, clientErr := l.reader.Read(ctx, slices.Collect(maps.Keys(clients)), "holds")
+	// Tracing needed neither permission before it had links, so this is not worth a warning.
+	l.disabled = backend.IsPermissionDenied(cmp.Or(lockErr, clientErr))
+	for w, owners := range blockers {
+		for _, owner := range owners {
+			report := reports[waitgraph.ClientOf(owner)]
+			var span trace.SpanContext
+			if i := slices.IndexFunc(report.Holds, func(e Entry) bool { return e.Owner == owner }); i >= 0 {
+				span, w.links.owners = report.Holds[i].spanContext(), append(w.links.owners, owner)
+			}
+			w.Span.BlockedBy(owner, report.Process, span)
+		}
+	}
+}
+
+// dueWaits returns the needs of the traced waits that are due for a lookup, and their
+// distinct keys. The interval grows with the wait, so that a standby which waits for days
+// costs little.
+func dueWaits(waits []*Wait) (needs map[*Wait][]waitgraph.Need, keys []string) {
+	now, distinct := time.Now(), map[string]bool{}
+	needs = map[*Wait][]waitgraph.Need{}
+	for _, w := range waits {
+		if len(distinct) >= maxNeeds {
+			break // the others are still due at the next scan
+		}
+		if w.Span.Recording() && !now.Before(w.links.due) && len(w.links.owners) < maxLinks {
+			w.links.due = now.Add(min(now.Sub(w.since)/4, maxLinkInterval))
+			needs[w], _ = w.state()
+			for _, need := range needs[w] {
+				distinct[string(need.Key)] = true
+			}
+		}
+	}
+	return needs, slices.Collect(maps.Keys(distinct))
+}
+
+// newBlockers returns the owners that block w and are not recorded yet, within maxLinks.
+func (w *Wait) newBlockers(needs []waitgraph.Need, fields map[string][]string) (owners []string) {
+	for _, need := range needs {
+		for _, owner := range need.Blockers(fields[string(need.Key)]) {
+			if len(w.links.owners)+len(owners) == maxLinks {
+				return owners
+			}
+			if !slices.Contains(w.links.owners, owner) {
+				owners = append(owners, owner)
+			}
+		}
+	}
+	return owners
+}
+
+// spanContext returns the hold's span, which is invalid unless it is sampled.
+func (e Entry) spanContext() trace.SpanContext {
+	traceID, _ := trace.TraceIDFromHex(e.Trace)
+	spanID, _ := trace.SpanIDFromHex(e.Span)
+	return trace.NewSpanContext(trace.SpanContextConfig{
+		TraceID: traceID, SpanID: spanID, TraceFlags: trace.FlagsSampled, Remote: true,
+	})
+}

@@ -1,0 +1,40 @@
+package presence
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+
+	"github.com/holdfast-go/holdfast/internal/holding"
+)
+
+// A task is work that a scan repeats in the background, because the Redis client may block
+// for a long time. Its runs never overlap.
+type task struct{ running atomic.Bool }
+
+// start runs fn on a new goroutine, unless the previous run is still in progress. fn's
+// context is canceled when the client is closed.
+func (t *task) start(c *holding.Client, fn func(context.Context)) {
+	if !t.running.CompareAndSwap(false, true) {
+		return
+	}
+	go func() { // bounded by the Redis client's own timeouts
+		defer t.running.Store(false)
+		ctx, cancel := context.WithCancel(c.Sender.BackgroundContext)
+		defer cancel()
+		defer context.AfterFunc(c.Running, cancel)()
+		_ = recovered(func() error { fn(ctx); return nil })
+	}()
+}
+
+// recovered runs fn and turns a panic into an error. A go-redis hook, a name mapper or a
+// tracer is user code, and the user cannot recover from a panic on this package's
+// goroutines.
+func recovered(fn func() error) (err error) {
+	defer func() {
+		if panicked := recover(); panicked != nil {
+			err = fmt.Errorf("holdfast: a hook of the Redis client panicked: %v", panicked)
+		}
+	}()
+	return fn()
+}

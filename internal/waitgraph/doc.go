@@ -1,0 +1,42 @@
+// Package waitgraph finds deadlocks among the calls of any number of clients. It reads
+// through a [Source] and changes nothing.
+//
+// # The graph
+//
+// A [Call] is a call that has waited for a second with a context that carries holds. Its
+// client lists it in a [Report], which it rewrites every second. There is an edge from
+// call a to call b if a needs a lock that, according to Redis, an owner in b's context
+// holds. A call needs all of its locks, and a writer needs all readers to leave, so every
+// cycle is a deadlock. A semaphore or a quorum lock can be satisfied in several ways, so
+// it has no edges.
+//
+// [Walk] follows the edges from a few starting points, up to [MaxDepth] calls. It reads
+// each lock and each report once, and never scans keys.
+//
+// # Confirmation
+//
+// Reports are up to a second old, are read at different times, and outlive a process
+// that is killed or paused. A cycle in a graph may therefore never have existed. A
+// [Confirmer] accepts a cycle only if all of its calls were waiting at the same instant:
+//
+//  1. A walk finds the cycle, so each call and each hold began before the walk ended, at
+//     time T.
+//  2. After T, the Confirmer reads the sequence number s of each client's report.
+//  3. A later walk finds the same calls and owners, in reports numbered s+2 or higher.
+//
+// A client numbers a report n+1 only if Redis acknowledged report n before the client
+// began to collect the calls, and Redis never replaces a report by an older one. Report
+// s+1 was stored after T, so report s+2 describes a time after T. Calls and owners are
+// never reused, so all of them existed at T. No clock is involved.
+//
+// # Victims
+//
+// Each client aborts only its own calls, and all clients apply the same rule to the same
+// published data. [Graph.Victims] visits the calls in a fixed order, and selects a call if
+// it closes a cycle with earlier calls that were not selected. A single cycle thus has one
+// victim. If cycles overlap, all are broken, and every victim has a cycle that contains no
+// other victim.
+//
+// Mutual exclusion does not depend on this package. At worst, forged data makes a waiting
+// call fail or keep waiting.
+package waitgraph
