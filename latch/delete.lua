@@ -4,6 +4,7 @@
 -- ARGV[2]  channel
 -- ARGV[3]  unused
 -- ARGV[4]  next generation, 13 digits
+-- ARGV[5]  TTL of the generation, ms
 -- Reply    {1, 1}      deleted
 --          {1, 0}      the latch did not exist
 --          {2, error}  deleted, but publishing failed
@@ -15,7 +16,7 @@ if stored and not string.match(stored, '^%-?%d+$') then return redis.error_reply
 redis.call('SET', KEYS[2], stored and 1 or 0, 'PX', 60000)
 redis.call('DEL', KEYS[1], KEYS[4])
 if not stored then return {1, 0} end
-redis.call('SET', KEYS[3], ARGV[4], 'PX', 86400000)
+redis.call('SET', KEYS[3], ARGV[4], 'PX', ARGV[5])
 -- Publish 0. Redisson publishes 1 here, which leaves its waiters waiting.
 if ARGV[1] == 'BOTH' then redis.pcall('SPUBLISH', ARGV[2], '0') end
 local published = redis.pcall(ARGV[1] == 'BOTH' and 'PUBLISH' or ARGV[1], ARGV[2], '0')

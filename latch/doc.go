@@ -6,7 +6,8 @@
 //	parts := client.CountDownLatch("latch:import:7")
 //
 // A latch that was never set has a count of zero, so call [Latch.TrySetCount] before any
-// process waits or counts down. The only supported lock option is WithPolling.
+// process waits or counts down. It supports the lock options WithIdleExpiry and
+// WithPolling.
 //
 // # Guarantees
 //
@@ -19,6 +20,21 @@
 // at least every 5 seconds (with WithPolling, as the policy specifies). It also returns
 // if the latch is deleted, if Redis loses it, or if the count reached zero and was set
 // again before the waiter's next read.
+//
+// # Idle expiry
+//
+// If TrySetCount is called with WithIdleExpiry, the latch expires once the idle time has
+// passed since the last TrySetCount, CountDown, CountDownOnce or Wait with that option.
+// Receipts last up to a minute longer. A latch that was set without the option never
+// expires. An expired latch counts as open for calls that begin afterwards.
+//
+// A waiter extends the TTL of a latch at least every 5 seconds, even with WithPolling.
+// Without the option, it extends it to a minute. If an outage or a process pause outlasts
+// the TTL, Wait returns ErrLost unless Redis shows that the count reached zero.
+//
+// Java processes and older versions of holdfast extend no TTL. When the latch expires,
+// Redisson's waiters keep waiting, and those of older versions return as if it had
+// opened.
 //
 // # Errors
 //
@@ -44,7 +60,8 @@
 //	holdfast_done:{run}:…
 //		string: the receipt of one call; expires after a minute
 //
-// Redisson does not use or need the keys that start with holdfast_.
+// With WithIdleExpiry, the generation and the work names expire with the count. Redisson
+// does not use or need the keys that start with holdfast_.
 //
 // Redisson puts braces around every name to form the channel. On a cluster, a name with
 // braces of its own would then have its channel in another slot, where a script cannot

@@ -1,12 +1,14 @@
 package latch
 
 import (
+	"cmp"
 	"context"
 	_ "embed"
 	"fmt"
 	"math"
 	"math/rand/v2"
 	"strings"
+	"time"
 
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/holding"
@@ -50,8 +52,8 @@ type Latch struct {
 // holdfast's own use. Applications call
 // [github.com/holdfast-go/holdfast.Client.CountDownLatch].
 func New(e *engine.Engine, name, key string, opts ...locking.LockOption) *Latch {
-	options := locking.NewLockOptions("a latch", []string{"WithPolling"}, opts...)
-	d := driver{engine: e}
+	options := locking.NewLockOptions("a latch", []string{"WithIdleExpiry", "WithPolling"}, opts...)
+	d := driver{engine: e, idle: options.IdleExpiry}
 	return &Latch{e.NewLock(d, name, key, options), d}
 }
 
@@ -104,7 +106,7 @@ func (l *Latch) CountDown(ctx context.Context) error {
 // CountDownOnce is an idempotent [Latch.CountDown] for work that may run more than once.
 // While the count is above zero, each work name counts once, however many calls or
 // processes report it. work is chosen by the caller and must be 1 to 512 bytes long.
-// Redis forgets the names 30 days after the last call.
+// Redis forgets the names 30 days after the last call, or when the latch expires.
 //
 // Timeouts and errors are those of CountDown, but it is safe to call again after an
 // error.
@@ -121,9 +123,11 @@ func (l *Latch) CountDownOnce(ctx context.Context, work string) error {
 	return err
 }
 
-// Count returns the current count. It is 0 for a latch that was never set or was deleted.
+// Count returns the current count. It is 0 for a latch that was never set, was deleted or
+// has expired.
 func (l *Latch) Count(ctx context.Context) (int, error) {
-	v, err := engine.Query(ctx, l.orInvalid().lock, "look at", inspectOp)
+	l = l.orInvalid()
+	v, err := engine.Query(ctx, l.lock, "look at", func(key string) script.Op { return l.driver.inspectOp(key, 0) })
 	if err != nil {
 		return 0, err
 	}
@@ -140,19 +144,13 @@ func (l *Latch) Count(ctx context.Context) (int, error) {
 //
 //   - ctx's error if ctx is done, together with ErrUnavailable if Redis was not replying.
 //   - ErrNotAcquired if the policy of WithPolling stops.
+//   - ErrLost if the latch has a TTL (see WithIdleExpiry) and may have expired instead of
+//     reaching zero, because of an outage or a process pause.
 //   - ErrClosed if the client is closed.
 //   - Redis's own error if it rejects the command.
 func (l *Latch) Wait(ctx context.Context) error {
-	first := int64(-1) // the generation in the first reply
-	err := engine.AwaitCondition(ctx, l.orInvalid().lock, inspectOp, func(v []int64) bool {
-		count, generation := v[0], v[1]
-		if first < 0 {
-			first = generation
-		}
-		// A generation of 0 means that its key is missing, not that the latch has
-		// changed.
-		return count <= 0 || generation != 0 && generation != first
-	})
+	l = l.orInvalid()
+	err := engine.AwaitCondition(ctx, l.lock, &waiter{driver: l.driver, keep: l.driver.idle})
 	if err != nil {
 		return &locking.LockError{Op: "wait for", Name: l.Name(), Err: err}
 	}
@@ -182,10 +180,6 @@ func (l *Latch) exec(
 	return v[1], nil
 }
 
-func inspectOp(key string) script.Op {
-	return script.Op{Script: inspect, Keys: []string{key, keys.LatchGeneration(key)}}
-}
-
 func withoutCancel(ctx context.Context) context.Context {
 	if ctx == nil {
 		return nil // the engine reports a nil context as an error
@@ -199,6 +193,7 @@ func withoutCancel(ctx context.Context) context.Context {
 type driver struct {
 	engine.Driver
 	engine *engine.Engine
+	idle   time.Duration // value of WithIdleExpiry; 0 if it was not given
 }
 
 var _ engine.CheckDriver = driver{}
@@ -222,7 +217,7 @@ func (d driver) CheckOps(key, _, publish string) []script.Op {
 	op := func(s *script.Script, id string, arg any) script.Op {
 		return d.op(s, key, publish, keys.Receipt(key, id), arg)
 	}
-	return []script.Op{op(set, "1", 1), inspectOp(key), op(countDown, "2", "work"), op(remove, "3", "")}
+	return []script.Op{op(set, "1", 1), d.inspectOp(key, 0), op(countDown, "2", "work"), op(remove, "3", "")}
 }
 
 // newGeneration returns a random 13-digit number. Unlike a counter, it is very unlikely
@@ -233,6 +228,21 @@ func newGeneration() int64 { return 1e12 + rand.Int64N(9e12) }
 func (d driver) op(s *script.Script, key, publish, receipt string, arg any) script.Op {
 	return script.Op{
 		Script: s, Keys: []string{key, receipt, keys.LatchGeneration(key), keys.LatchWorkIDs(key)},
-		Args: []any{publish, d.Channel(key, ""), arg, newGeneration()},
+		Args: []any{publish, d.Channel(key, ""), arg, newGeneration(), d.generationTTL(), script.Milliseconds(d.idle)},
 	}
 }
+
+// inspectOp reads the latch. If the latch has a TTL, it extends that to at least keep.
+func (d driver) inspectOp(key string, keep time.Duration) script.Op {
+	op := script.Op{
+		Script: inspect, Keys: []string{key, keys.LatchGeneration(key)},
+		Args: []any{script.Milliseconds(keep), d.generationTTL()},
+	}
+	if keep != 0 {
+		op.Keys = append(op.Keys, keys.LatchWorkIDs(key))
+	}
+	return op
+}
+
+// generationTTL returns how many ms the generation is kept after its last use.
+func (d driver) generationTTL() int64 { return script.Milliseconds(cmp.Or(d.idle, 24*time.Hour)) }

@@ -88,7 +88,7 @@ func TestScripts(t *testing.T) {
 						}
 						told += m.Payload
 					}
-					if counts := scripts.Run(sender, inspectOp(key)); answer != s.answer || told != s.told || counts != s.counts {
+					if counts := scripts.Run(sender, driver{}.inspectOp(key, 0)); answer != s.answer || told != s.told || counts != s.counts+" -1" {
 						t.Errorf("step %d: got %q, told %q, count and round %q; want %q, %q, %q", i+1, answer, told, counts, s.answer, s.told, s.counts)
 					}
 				}

@@ -175,7 +175,12 @@ func WithTokenRetention(retention time.Duration) LockOption {
 func WithIdleExpiry(idle time.Duration) LockOption {
 	return func(o *LockOptions) {
 		o.Given = append(o.Given, "WithIdleExpiry")
-		if err := CheckDuration("idle expiry", idle); err != nil {
+		const least = 10 * time.Second // waiters extend the TTL at least every 5 s
+		err := CheckDuration("idle expiry", idle)
+		if idle < least {
+			err = fmt.Errorf("%w: idle expiry must be at least %v, got %v", ErrInvalidDuration, least, idle)
+		}
+		if err != nil {
 			o.fail(err)
 		}
 		o.IdleExpiry = idle

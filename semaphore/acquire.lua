@@ -85,6 +85,17 @@ else
     redis.call('ZREM', KEYS[2], holder) -- no-op write: fails on a replica
   end
 end
+-- WithIdleExpiry gives the holders a TTL that ends a minute after the counter's. That
+-- covers a short first lease. Otherwise extend it, in case this client lacks the option.
+-- If the counter has no TTL any more, extend it to ten years.
+if renewOnly or reclaimed > 0 or not stored or expiry - now > 60000 then
+  local ttl = tonumber(redis.pcall('PTTL', KEYS[2])) or -1 -- PTTL may be forbidden
+  if ttl >= 0 then
+    local counter = redis.call('PTTL', KEYS[1])
+    local needed = counter == -1 and 315360000000 or math.max(counter, reply[1] == 1 and expiry - now or 0) + 60000
+    if counter ~= -2 and ttl < needed then redis.call('PEXPIRE', KEYS[2], needed) end
+  end
+end
 if reclaimed > 0 and free and free > 0 then
   if ARGV[5] == 'BOTH' then redis.pcall('SPUBLISH', ARGV[6], free) end
   redis.pcall(ARGV[5] == 'BOTH' and 'PUBLISH' or ARGV[5], ARGV[6], free)

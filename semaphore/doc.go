@@ -8,7 +8,7 @@
 //
 // [Semaphore] is compatible with Redisson's RSemaphore. [PermitSemaphore], whose permits
 // have IDs, is compatible with RPermitExpirableSemaphore. Both support the lock options
-// WithInitialPermits, WithPolling and WithRenewedLease.
+// WithIdleExpiry, WithInitialPermits, WithPolling and WithRenewedLease.
 //
 // # Guarantees
 //
@@ -30,6 +30,25 @@
 //
 // holdfast measures leases only by the server's clock. Redisson uses the client's clock,
 // so a Java process with a fast clock reclaims permits of a PermitSemaphore too early.
+//
+// # Idle expiry
+//
+// With WithIdleExpiry, a semaphore expires once the idle time has passed since the last
+// lease ended and the last caller stopped waiting. If it has no TTL, it gets one. A TTL
+// that is longer than needed, such as one from Redisson's trySetPermits(permits, ttl), is
+// kept. Receipts, and the entry of a killed holder of a Semaphore, last up to a minute
+// longer. If the semaphore expires during an outage, waiters without WithInitialPermits
+// continue to wait until it is set again.
+//
+// Waiters without the option do not keep a semaphore from expiring. For holders:
+//
+//   - Without the option, the holder of a PermitSemaphore extends a TTL to the end of its
+//     lease. The holder of a Semaphore leaves the TTL alone, and an expiry is a deletion
+//     as described above.
+//   - Java processes and older versions of holdfast extend no TTL. The semaphore can
+//     expire under them once it has been idle for the clients with the option, and a new
+//     one may then exceed the limit or lack their permits. Redisson's trySetPermits also
+//     ignores the permits that are still recorded.
 //
 // # Errors
 //

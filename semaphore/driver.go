@@ -49,7 +49,9 @@ var (
 // Applications call [github.com/holdfast-go/holdfast.Client.Semaphore] or
 // [github.com/holdfast-go/holdfast.Client.PermitSemaphore].
 func Verbs() []*script.Script {
-	return []*script.Script{acquire, release, inspect, permitsAcquire, permitsRelease, permitsInspect, set, size}
+	return []*script.Script{
+		acquire, release, inspect, permitsAcquire, permitsRelease, permitsInspect, set, size, expireIdle,
+	}
 }
 
 // permits is the part that both drivers share. A driver stands for a fixed number of
@@ -57,6 +59,7 @@ func Verbs() []*script.Script {
 type permits struct {
 	n       int // permits to acquire
 	initial int // value of WithInitialPermits; 0 if it was not given
+	expiry  idleExpiry
 	// publishMode supplies the publish command. Acquires and renewals need it too,
 	// because they notify the waiters when they reclaim expired permits.
 	publishMode interface{ Command() string }
@@ -106,17 +109,17 @@ func (c countDriver) Renew(key, owner string, lease time.Duration) script.Op {
 }
 
 func (c countDriver) op(key, owner string, lease time.Duration, renewOnly int, publish string) script.Op {
-	return script.Op{
+	return c.expiry.wrap(script.Op{
 		Script: acquire, Keys: []string{key, keys.PermitHolders(key)},
 		Args: []any{script.Milliseconds(lease), owner, c.initial, renewOnly, publish, keys.SemaphoreChannel(key)},
-	}
+	})
 }
 
-func (countDriver) Release(key, owner string, _ int, publish string) script.Op {
-	return script.Op{
+func (c countDriver) Release(key, owner string, _ int, publish string) script.Op {
+	return c.expiry.wrap(script.Op{
 		Script: release, Keys: []string{key, keys.PermitHolders(key)},
 		Args: []any{owner, publish, keys.SemaphoreChannel(key)},
-	}
+	})
 }
 
 // CheckOps returns the operations with which Client.Check tests ACL permissions: set,
@@ -124,12 +127,12 @@ func (countDriver) Release(key, owner string, _ int, publish string) script.Op {
 func (c countDriver) CheckOps(key, owner, publish string) []script.Op {
 	c.n = 1
 	return []script.Op{
-		setOp(key, keys.PermitHolders(key), 1, 1, setIfAbsent, publish, keys.Receipt(key, "1")),
+		setOp(key, keys.PermitHolders(key), 1, 0, 1, setIfAbsent, publish, keys.Receipt(key, "1")),
 		c.Acquire(key, owner, second, 0),
 		c.Renew(key, owner, second),
 		inspectOp(inspect, key, keys.PermitHolders(key)),
 		c.Release(key, owner, 0, publish),
-		setOp(key, keys.PermitHolders(key), 1, 1, addToExisting, publish, keys.Receipt(key, "2")),
+		setOp(key, keys.PermitHolders(key), 1, 0, 1, addToExisting, publish, keys.Receipt(key, "2")),
 	}
 }
 
@@ -166,20 +169,20 @@ func (n idDriver) Renew(key, owner string, lease time.Duration) script.Op {
 
 func (n idDriver) op(key, owner string, lease time.Duration, renewOnly int, publish string) script.Op {
 	ids, _ := decodeIDs(owner)
-	return script.Op{
+	return n.expiry.wrap(script.Op{
 		Script: permitsAcquire, Keys: []string{key, keys.PermitTimeouts(key)},
 		Args: []any{script.Milliseconds(lease), ids, n.initial, renewOnly, publish, keys.SemaphoreChannel(key)},
 		Cost: len(ids) / idLength / idsPerCostUnit,
-	}
+	})
 }
 
-func (idDriver) Release(key, owner string, _ int, publish string) script.Op {
+func (n idDriver) Release(key, owner string, _ int, publish string) script.Op {
 	ids, _ := decodeIDs(owner)
-	return script.Op{
+	return n.expiry.wrap(script.Op{
 		Script: permitsRelease, Keys: []string{key, keys.PermitTimeouts(key)},
 		Args: []any{ids, publish, keys.SemaphoreChannel(key), 0},
 		Cost: len(ids) / idLength / idsPerCostUnit,
-	}
+	})
 }
 
 // CheckOps is like countDriver.CheckOps, and also resizes the semaphore.
@@ -187,12 +190,12 @@ func (n idDriver) CheckOps(key, _, publish string) []script.Op {
 	n.n = 1
 	owner := n.OwnerID("")
 	return []script.Op{
-		setOp(key, keys.PermitTimeouts(key), 1, 0, setIfAbsent, publish, keys.Receipt(key, "1")),
+		setOp(key, keys.PermitTimeouts(key), 1, 0, 0, setIfAbsent, publish, keys.Receipt(key, "1")),
 		n.Acquire(key, owner, second, 0),
 		n.Renew(key, owner, second),
 		inspectOp(permitsInspect, key, keys.PermitTimeouts(key)),
 		n.Release(key, owner, 0, publish),
-		setOp(key, keys.PermitTimeouts(key), 1, 0, addToExisting, publish, keys.Receipt(key, "2")),
+		setOp(key, keys.PermitTimeouts(key), 1, 0, 0, addToExisting, publish, keys.Receipt(key, "2")),
 		sizeOp(key, 1, publish, keys.Receipt(key, "3")),
 	}
 }
@@ -206,10 +209,11 @@ const (
 	addToExisting = 1 // add the permits to it
 )
 
-func setOp(key, holders string, n, weighted, mode int, publish, receipt string) script.Op {
+// setOp sets or adds n permits. A semaphore that it creates gets base+n.
+func setOp(key, holders string, n, base, weighted, mode int, publish, receipt string) script.Op {
 	return script.Op{
 		Script: set, Keys: []string{key, holders, receipt},
-		Args: []any{n, weighted, publish, keys.SemaphoreChannel(key), mode},
+		Args: []any{n, weighted, publish, keys.SemaphoreChannel(key), mode, base},
 	}
 }
 

@@ -38,9 +38,15 @@ end
 if renewOnly and existing < n then return {-1, 0} end
 if existing > 0 then
   for i = 1, #ARGV[2], 16 do redis.call('ZADD', KEYS[2], 'XX', 'GT', expiry, string.sub(ARGV[2], i, i + 15)) end
-  -- Redisson can remove the counter's TTL and leave that of the holders. Extend the
-  -- latter to ten years.
-  if redis.call('PTTL', KEYS[2]) > 0 and redis.call('PTTL', KEYS[1]) == -1 then redis.call('PEXPIRE', KEYS[2], 315360000000) end
+  local ttl = redis.call('PTTL', KEYS[2])
+  if ttl >= 0 and redis.call('PTTL', KEYS[1]) == -1 then
+    -- Redisson can remove the counter's TTL and leave that of the holders. Extend the
+    -- latter to ten years.
+    redis.call('PEXPIRE', KEYS[2], 315360000000)
+  elseif ttl >= 0 and ttl < expiry - now then -- as for an acquire, below
+    redis.call('PEXPIRE', KEYS[2], ARGV[1])
+    if redis.call('PTTL', KEYS[1]) < expiry - now then redis.call('PEXPIRE', KEYS[1], ARGV[1]) end
+  end
   return {1, renewOnly and tonumber(ARGV[1]) or n}
 end
 
@@ -70,8 +76,13 @@ if free and free >= n then
     for i = 1, #ARGV[2], 16 do redis.call('ZREM', KEYS[2], string.sub(ARGV[2], i, i + 15)) end
     return free
   end
+  -- As in Redisson, the holders expire with the counter. That must not happen during the
+  -- lease, or a new semaphore would not count these permits.
   local ttl = redis.call('PTTL', KEYS[1])
-  if ttl > 0 then redis.call('PEXPIRE', KEYS[2], ttl) end -- as Redisson does
+  if ttl >= 0 then
+    redis.call('PEXPIRE', KEYS[2], math.max(ttl, expiry - now))
+    if ttl < expiry - now then redis.call('PEXPIRE', KEYS[1], ARGV[1]) end
+  end
   reply = {1, n}
 else
   local wait = free and redis.call('ZRANGE', KEYS[2], 0, 0, 'WITHSCORES')[2]

@@ -54,15 +54,15 @@ type step struct {
 }
 
 func sets(n int, receipt string) script.Op {
-	return setOp(key, keys.PermitHolders(key), n, 1, setIfAbsent, "PUBLISH", keys.Receipt(key, receipt))
+	return setOp(key, keys.PermitHolders(key), n, 0, 1, setIfAbsent, "PUBLISH", keys.Receipt(key, receipt))
 }
 
 func setsIDs(n int, receipt string) script.Op {
-	return setOp(key, keys.PermitTimeouts(key), n, 0, setIfAbsent, "PUBLISH", keys.Receipt(key, receipt))
+	return setOp(key, keys.PermitTimeouts(key), n, 0, 0, setIfAbsent, "PUBLISH", keys.Receipt(key, receipt))
 }
 
 func adds(n int, receipt string) script.Op {
-	return setOp(key, keys.PermitHolders(key), n, 1, addToExisting, "PUBLISH", keys.Receipt(key, receipt))
+	return setOp(key, keys.PermitHolders(key), n, 0, 1, addToExisting, "PUBLISH", keys.Receipt(key, receipt))
 }
 
 func ends(owner string) script.Op    { return of(0).Release(key, owner, 0, "PUBLISH") }

@@ -33,6 +33,7 @@ func New(e *engine.Engine, name, key string, opts ...locking.LockOption) *Semaph
 		driver:     func(p permits) engine.Driver { return countDriver{p} },
 		holdersKey: keys.PermitHolders,
 		weighted:   1,
+		expiry:     idleExpiry{grace: holdersGrace},
 	}, opts)}
 }
 
@@ -78,7 +79,8 @@ func (s *Semaphore) Do(
 
 // AddPermits adds n to the number of free permits, and creates the semaphore if it does
 // not exist. n may be negative, and so may the result. Its magnitude must be at most
-// 2147483647.
+// 2147483647. With both WithIdleExpiry and WithInitialPermits, a new semaphore gets the
+// initial permits plus n.
 //
 // AddPermits(n) is the equivalent of Redisson's release(n), so it can return permits that
 // a Java process acquired. Do not use it for the permits of a Hold: Unlock returns those,
@@ -91,7 +93,7 @@ func (s *Semaphore) AddPermits(ctx context.Context, n int) error { return s.inne
 // Permits returns the number of free permits and the number that holdfast clients hold.
 // Expired permits count as free. free is negative if AddPermits removed more permits than
 // were free. held excludes Java processes, because Redisson does not record holders. Both
-// are 0 for a semaphore that was never set.
+// are 0 for a semaphore that was never set or has expired.
 func (s *Semaphore) Permits(ctx context.Context) (free, held int, err error) {
 	return s.inner().inspect(ctx, inspect)
 }
@@ -115,6 +117,11 @@ func (s *Semaphore) DrainPermits(ctx context.Context, opts ...locking.AcquireOpt
 	options, err := locking.NewAcquire(opts...)
 	if err == nil && options.Bounded && options.Wait != 0 {
 		err = errors.New("holdfast: DrainPermits does not support waiting; remove WithWait")
+	}
+	if p := s.inner(); err == nil && p.sizeAfterExpiry() > 0 {
+		if _, err := p.set(ctx, "drain", p.sizeAfterExpiry(), 0, setIfAbsent); err != nil {
+			return nil, err
+		}
 	}
 	for err == nil {
 		free, _, callErr := s.Permits(ctx)
@@ -197,7 +204,8 @@ func (s *PermitSemaphore) Do(
 }
 
 // AddPermits adds n to the semaphore's size, and creates the semaphore if it does not
-// exist. n may be negative. Its magnitude must be at most 2147483647.
+// exist. n may be negative. Its magnitude must be at most 2147483647. With both
+// WithIdleExpiry and WithInitialPermits, a new semaphore gets the initial permits plus n.
 //
 // After ErrUnavailable, the change may have been applied, or may still be applied. Check
 // [PermitSemaphore.Permits] before retrying.
@@ -232,7 +240,7 @@ func (s *PermitSemaphore) SetPermits(ctx context.Context, n int) error {
 		return err
 	}
 	_, err := engine.ExecIdempotent(ctx, p.onePermit, "set permits of", false, func(key, publish, receipt string) script.Op {
-		return sizeOp(key, n, publish, receipt)
+		return p.expiry.wrap(sizeOp(key, n, publish, receipt))
 	})
 	return err
 }
@@ -269,11 +277,11 @@ func (s *PermitSemaphore) Release(ctx context.Context, ids ...string) error {
 		ctx = context.WithoutCancel(ctx)
 	}
 	v, err := engine.ExecIdempotent(ctx, p.onePermit, "release permits of", true, func(key, publish, receipt string) script.Op {
-		return script.Op{
+		return p.expiry.wrap(script.Op{
 			Script: permitsRelease, Keys: []string{key, keys.PermitTimeouts(key), receipt},
 			Args: []any{all.String(), publish, keys.SemaphoreChannel(key), 1},
 			Cost: n / idsPerCostUnit,
-		}
+		})
 	})
 	// v is nil if the permits were released but publishing failed, which is logged.
 	if err == nil && v != nil && v[0] == -1 {
@@ -308,20 +316,22 @@ type pool struct {
 	// weighted is 1 if an entry of the sorted set is "owner/permits", and 0 if each entry
 	// is one permit. It is passed to set.lua.
 	weighted int
+	expiry   idleExpiry
 }
 
 func newPool(e *engine.Engine, name, key string, config pool, opts []locking.LockOption) *pool {
 	p := &config
 	p.engine, p.name, p.key = e, name, key
 	p.options = locking.NewLockOptions("a semaphore",
-		[]string{"WithInitialPermits", "WithPolling", "WithRenewedLease"}, opts...)
+		[]string{"WithIdleExpiry", "WithInitialPermits", "WithPolling", "WithRenewedLease"}, opts...)
+	p.expiry.idle = p.options.IdleExpiry
 	p.onePermit = p.lock(1)
 	return p
 }
 
 // lock returns an engine lock that stands for n permits.
 func (p *pool) lock(n int) *engine.Lock {
-	base := permits{n: n, initial: p.options.InitialPermits}
+	base := permits{n: n, initial: p.options.InitialPermits, expiry: p.expiry}
 	if p.engine != nil {
 		base.publishMode = p.engine.PublishMode
 	}
@@ -345,6 +355,10 @@ func (p *pool) acquire(ctx context.Context, n int, opts []locking.AcquireOption)
 	if n > 1 {
 		l = p.lock(n)
 	}
+	if p.expiry.idle != 0 {
+		stop := engine.KeepAlive(l, p.expiry.keepAliveOp(p.key, p.holdersKey(p.key)))
+		defer stop()
+	}
 	return l.Lock(ctx, opts...)
 }
 
@@ -364,20 +378,30 @@ func (p *pool) add(ctx context.Context, n int) error {
 		return fmt.Errorf("add permits to %q: holdfast: at most %d permits can be added or removed, got %d",
 			p.name, math.MaxInt32, n)
 	}
-	_, err := p.set(ctx, "add permits to", n, addToExisting)
+	_, err := p.set(ctx, "add permits to", n, p.sizeAfterExpiry(), addToExisting)
 	return err
+}
+
+// sizeAfterExpiry returns the number of permits that a missing semaphore stands for.
+// Without it, the result of AddPermits and DrainPermits would depend on whether the
+// semaphore happened to expire before the call.
+func (p *pool) sizeAfterExpiry() int {
+	if p.expiry.idle == 0 {
+		return 0
+	}
+	return p.options.InitialPermits
 }
 
 func (p *pool) trySet(ctx context.Context, n int) (bool, error) {
 	if err := p.checkCount("set permits of", n, math.MaxInt32); err != nil {
 		return false, err
 	}
-	return p.set(ctx, "set permits of", n, setIfAbsent)
+	return p.set(ctx, "set permits of", n, 0, setIfAbsent)
 }
 
-func (p *pool) set(ctx context.Context, opName string, n, mode int) (done bool, err error) {
+func (p *pool) set(ctx context.Context, opName string, n, base, mode int) (done bool, err error) {
 	v, err := engine.ExecIdempotent(ctx, p.onePermit, opName, false, func(key, publish, receipt string) script.Op {
-		return setOp(key, p.holdersKey(key), n, p.weighted, mode, publish, receipt)
+		return p.expiry.wrap(setOp(key, p.holdersKey(key), n, base, p.weighted, mode, publish, receipt))
 	})
 	return err == nil && v[1] == 1, err
 }

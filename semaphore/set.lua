@@ -8,6 +8,7 @@
 -- ARGV[3]  PUBLISH, SPUBLISH or BOTH
 -- ARGV[4]  channel
 -- ARGV[5]  if the semaphore exists, 1: add the permits; 0: change nothing
+-- ARGV[6]  permits that a new semaphore gets in addition
 -- Reply    {1, 1}  created or added
 --          {1, 0}  the semaphore already exists
 -- Idempotent: a duplicate within a minute returns the result in the receipt.
@@ -25,6 +26,7 @@ if exists then
     return free
   end
 else
+  free = free + ARGV[6]
   local time = redis.call('TIME')
   redis.call('ZREMRANGEBYSCORE', KEYS[2], 0, time[1] * 1000 + math.floor(time[2] / 1000))
   if ARGV[2] == '1' then
@@ -34,6 +36,8 @@ else
   end
   redis.call('SET', KEYS[3], 1, 'PX', 60000)
   redis.call('SET', KEYS[1], free)
+  -- If the holders expired before the counter, their permits would never return.
+  if (tonumber(redis.pcall('PTTL', KEYS[2])) or -1) >= 0 then redis.call('PEXPIRE', KEYS[2], 315360000000) end
 end
 if free > 0 then
   if ARGV[3] == 'BOTH' then redis.pcall('SPUBLISH', ARGV[4], free) end

@@ -15,14 +15,21 @@ import (
 	"github.com/holdfast-go/holdfast/pubsub"
 )
 
-// AwaitCondition runs op until satisfied returns true for the two integers of its reply.
-// Latches use it to wait for zero. It runs op immediately, after every notification on
-// the lock's channel, and at least every backend.FallbackPollInterval, so a lost
-// notification delays it by a few seconds at most. With WithPolling it follows the
-// polling policy instead.
-func AwaitCondition(
-	ctx context.Context, l *Lock, op func(key string) script.Op, satisfied func(v []int64) bool,
-) (err error) {
+// A Condition is what one call to AwaitCondition waits for.
+type Condition interface {
+	// Op returns the next query.
+	Op(key string) script.Op
+	// Evaluate receives the three integers of the reply to a query that was sent at sent or
+	// later. If done is true, the wait ends with err. Otherwise the next query is sent no
+	// later than next, unless that is zero.
+	Evaluate(v []int64, sent time.Time) (done bool, next time.Time, err error)
+}
+
+// AwaitCondition queries Redis until c is done. Latches use it to wait for zero. It
+// queries immediately, after every notification on the lock's channel, and at least every
+// backend.FallbackPollInterval, so a lost notification delays it by a few seconds at
+// most. With WithPolling it follows the polling policy instead.
+func AwaitCondition(ctx context.Context, l *Lock, c Condition) (err error) {
 	if err := l.beginCall(ctx); err != nil {
 		return err
 	}
@@ -44,15 +51,17 @@ func AwaitCondition(
 	for {
 		w.retry.LastTry = time.Now()
 		v, err := l.engine.Exec(ctx, backend.HookContext(span.Context(ctx)), l.engine.Closed,
-			op(l.resource.Key)).Replies[0].Ints(2)
+			c.Op(l.resource.Key)).Replies[0].Ints(3)
 		keepWaiting := false
 		switch {
-		case err == nil && satisfied(v):
-			return nil
 		case err == nil:
+			done, next, err := c.Evaluate(v, w.retry.LastTry)
+			if done {
+				return err
+			}
 			w.retry.RecordBusy()
 			span.Waiting()
-			if keepWaiting, err = w.sleep(ctx); err != nil {
+			if keepWaiting, err = w.sleep(ctx, next); err != nil {
 				return err
 			}
 		case backend.ClassOf(err) == script.Refused:
@@ -72,18 +81,36 @@ type conditionWaiter struct {
 	retry  backend.RetryState
 	sub    *pubsub.Subscription // nil until the first sleep
 	policy backoff.BackOff      // from WithPolling, or nil
+	pollAt time.Time            // when the policy's current interval ends, if a query interrupted it
 }
 
-// sleep blocks until the next query is due. It returns false if the wait has ended.
-func (w *conditionWaiter) sleep(ctx context.Context) (keepWaiting bool, err error) {
+// sleep blocks until the next query is due, which is at next at the latest unless that is
+// zero. It returns false if the wait has ended.
+func (w *conditionWaiter) sleep(ctx context.Context, next time.Time) (keepWaiting bool, err error) {
 	e := w.lock.engine
+	limit := func(pause time.Duration) time.Duration {
+		if next.IsZero() {
+			return pause
+		}
+		return min(pause, max(time.Until(next), 0))
+	}
 	if w.policy != nil {
-		return e.Sleep(ctx, w.policy.NextBackOff(), e.Closed), nil
+		// The condition's own queries do not use up the policy's retries.
+		pause := max(time.Until(w.pollAt), 0)
+		if w.pollAt.IsZero() {
+			pause = w.policy.NextBackOff()
+		}
+		limited := limit(pause)
+		w.pollAt = time.Time{}
+		if limited < pause {
+			w.pollAt = time.Now().Add(pause)
+		}
+		return e.Sleep(ctx, limited, e.Closed), nil
 	}
 	if w.sub == nil {
 		w.sub = e.PubSub.Subscribe(w.lock.driver.Channel(w.lock.resource.Key, ""))
 	}
-	timer := time.NewTimer(backend.FallbackPollInterval - rand.N(backend.FallbackPollInterval/10))
+	timer := time.NewTimer(limit(backend.FallbackPollInterval - rand.N(backend.FallbackPollInterval/10)))
 	defer timer.Stop()
 	select {
 	case <-w.sub.Wake(): // the subscription's confirmation also wakes it

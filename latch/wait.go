@@ -1,0 +1,83 @@
+package latch
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/backend"
+	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/locking"
+)
+
+// defaultKeep is the TTL that a waiter without WithIdleExpiry maintains on a latch that
+// has one.
+const defaultKeep = time.Minute
+
+var errMayHaveExpired = fmt.Errorf("%w: the latch may have expired before it reached zero", locking.ErrLost)
+
+// A waiter is the state of one call to Wait. It implements engine.Condition.
+//
+// A missing latch counts as open, so a latch must not expire while a caller waits. Only
+// the call that sets the count gives it a TTL, and nothing shortens that. A waiter thus
+// learns from its first read whether the latch can expire. If so, it reads at least every
+// 5 seconds, whatever its polling policy, and each read extends the TTL.
+//
+// An outage or a process pause can still outlast the TTL. The waiter then succeeds only
+// if Redis shows that the count reached zero.
+type waiter struct {
+	driver driver
+	keep   time.Duration // the TTL that the next read leaves at least; 0: it extends none
+
+	first int64   // the generation in the first reply
+	last  reading // the latest reply, in which the latch was closed
+}
+
+// A reading is a reply of inspect.lua.
+type reading struct {
+	count, generation int64
+	ttl               time.Duration // negative if the latch does not expire
+	sent              time.Time
+}
+
+func (w *waiter) Op(key string) script.Op { return w.driver.inspectOp(key, w.keep) }
+
+func (w *waiter) Evaluate(v []int64, sent time.Time) (done bool, next time.Time, err error) {
+	r := reading{count: v[0], generation: v[1], ttl: time.Duration(v[2]) * time.Millisecond, sent: sent}
+	if w.last.sent.IsZero() {
+		w.first, w.last.ttl = r.generation, -1
+	}
+	// A generation of 0 means that its key is missing, not that the latch has changed.
+	changed := r.generation != 0 && r.generation != w.first
+	switch {
+	case r.count <= 0 && changed: // holdfast has opened it
+		return true, next, nil
+	case r.count <= 0 || changed: // opened by Redisson, set again, lost or expired
+		if w.last.mayHaveExpired(r, time.Now()) {
+			err = errMayHaveExpired
+		}
+		return true, next, err
+	}
+	w.last = r
+	switch {
+	case r.ttl < 0:
+	case w.keep == 0:
+		// Without the option, the first read does not name the key of the work names,
+		// which the ACL of a user who only waits need not permit.
+		w.keep, next = defaultKeep, sent
+	default:
+		next = sent.Add(backend.FallbackPollInterval)
+	}
+	return false, next, nil
+}
+
+// mayHaveExpired reports whether the latch can have expired between r and the later
+// reading, whose reply arrived at now.
+func (r reading) mayHaveExpired(later reading, now time.Time) bool {
+	if r.ttl < 0 {
+		return false
+	}
+	// The monotonic clock may stop while the machine is suspended. If it is the server's
+	// clock that jumped, the generation has expired too, which no opening causes.
+	elapsed := max(now.Sub(r.sent), now.Round(0).Sub(r.sent))
+	return elapsed >= r.ttl-r.ttl/100 || r.generation != 0 && later.generation == 0
+}
