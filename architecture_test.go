@@ -32,6 +32,7 @@ func init() {
 		{"internal/quorum"},
 		{"rlock", "fairlock", "fencedlock", "rwlock", "semaphore", "latch", "redlock", "multilock"},
 		{""}, // package holdfast
+		{"holdfasttest"},
 	} {
 		for _, pkg := range packages {
 			layers[pkg] = layer
@@ -58,9 +59,11 @@ var libraries = []string{
 	"github.com/redis/go-redis/v9", "github.com/google/uuid", "github.com/cenkalti/backoff/v4", "go.opentelemetry.io/otel",
 }
 
-// forTests are the modules that only tests, examples and the demo stand on. Programs that import the library
-// do not build them, but find them in their module graph.
-var forTests = []string{"github.com/alicebob/miniredis/v2", "go.uber.org/goleak", "pgregory.net/rapid"}
+// forTests are the modules that only tests, examples, holdfasttest and the demo stand on. Programs that import the
+// library do not build them, but find them in their module graph.
+var forTests = []string{miniredisModule, "go.uber.org/goleak", "pgregory.net/rapid"}
+
+const miniredisModule = "github.com/alicebob/miniredis/v2"
 
 // Whoever imports the library gets all that its go.mod names, at least in these versions.
 func TestRequiredModules(t *testing.T) {
@@ -130,6 +133,29 @@ func TestImportsOnlyGoDown(t *testing.T) {
 	}
 }
 
+// Only a program that imports holdfasttest links it, miniredis or package testing.
+func TestLibraryLinksNoTestCode(t *testing.T) {
+	args := []string{"list", "-deps", module + "/internal/inspect"} // the CLI imports that too
+	for pkg := range layers {
+		if pkg != "holdfasttest" {
+			args = append(args, path.Join(module, pkg))
+		}
+	}
+	out, err := exec.Command("go", args...).Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	linked := strings.Fields(string(out))
+	if !slices.Contains(linked, module) {
+		t.Fatalf("got %q, want the library and its dependencies", linked)
+	}
+	for _, unwanted := range []string{"testing", miniredisModule, module + "/holdfasttest"} {
+		if slices.Contains(linked, unwanted) {
+			t.Errorf("got a dependency on %s, want none", unwanted)
+		}
+	}
+}
+
 func outside(pkg string) bool {
 	for _, folder := range users {
 		if pkg == folder || strings.HasPrefix(pkg, folder+"/") {
@@ -143,6 +169,9 @@ func checkImport(t *testing.T, file, pkg string, layer int, imported string) {
 	t.Helper()
 	inner, ours := strings.CutPrefix(imported, module)
 	if !ours {
+		if pkg == "holdfasttest" && imported == miniredisModule {
+			return
+		}
 		if strings.Contains(strings.Split(imported, "/")[0], ".") && !fromLibrary(imported) {
 			t.Errorf("%s imports %s, which is none of the library's dependencies", file, imported)
 		}

@@ -4,17 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"os/signal"
 	"syscall"
 	"testing"
 	"time"
 
-	"github.com/alicebob/miniredis/v2"
-	"github.com/redis/go-redis/v9"
-
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/holdfasttest"
 )
 
 // This file contains the code quoted in docs/getting-started.md, docs/choosing-a-lock.md
@@ -28,6 +25,19 @@ func charge(ctx context.Context, order holdfast.Lock) (err error) {
 	defer func() { err = errors.Join(err, hold.Unlock(ctx)) }()
 
 	return work(hold.Context(ctx)) // canceled if the lock is lost
+}
+
+func TestChargeWhileBusy(t *testing.T) {
+	order := holdfasttest.NewClient(t).RLock("lock:orders:42")
+
+	free := holdfasttest.Busy(t, order)
+	if err := charge(t.Context(), order); !errors.Is(err, holdfast.ErrNotAcquired) {
+		t.Errorf("got %v, want ErrNotAcquired", err)
+	}
+	free()
+	if err := charge(t.Context(), order); err != nil {
+		t.Errorf("got %v, want nil", err)
+	}
 }
 
 func nightly(report holdfast.Lock) (err error) {
@@ -96,67 +106,41 @@ func TestReadLockAndSemaphore(t *testing.T) {
 	}
 }
 
-// newOrderLock starts a miniredis server and returns it with a lock on it.
-func newOrderLock(t *testing.T, opts ...holdfast.Option) (*miniredis.Miniredis, holdfast.Lock) {
-	t.Helper()
-	server := miniredis.RunT(t)
-	rdb := redis.NewClient(&redis.Options{Addr: server.Addr()})
-	t.Cleanup(func() { _ = rdb.Close() })
-	quiet := holdfast.WithLogger(slog.New(slog.DiscardHandler))
-	client, err := holdfast.New(rdb, append(opts, quiet)...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = client.Close() })
-	return server, client.RLock("lock:orders:42")
+// pay is the code under test in docs/testing.md.
+func pay(ctx context.Context, order holdfast.Lock, debit func(context.Context) error) error {
+	return order.Do(ctx, debit, holdfast.WithWait(0))
 }
 
-func TestChargeWhileBusy(t *testing.T) {
-	_, order := newOrderLock(t)
+func succeed(context.Context) error { return nil }
 
-	if _, err := order.TryLock(t.Context(), 0, time.Minute); err != nil {
-		t.Fatal(err)
-	}
-	err := charge(t.Context(), order) // ErrNotAcquired
-	if !errors.Is(err, holdfast.ErrNotAcquired) {
+func TestPayWhileBusy(t *testing.T) {
+	client := holdfasttest.NewClient(t)
+	order := client.RLock("lock:orders:42")
+
+	holdfasttest.Busy(t, order)
+	if err := pay(t.Context(), order, succeed); !errors.Is(err, holdfast.ErrNotAcquired) {
 		t.Errorf("got %v, want ErrNotAcquired", err)
 	}
 }
 
-func TestChargeAfterHolderCrashed(t *testing.T) {
-	server, order := newOrderLock(t)
+func TestPayLosesItsLock(t *testing.T) {
+	order := holdfasttest.NewClient(t).RLock("lock:orders:42")
 
-	server.HSet("lock:orders:42", "another process:1", "1")
-	server.SetTTL("lock:orders:42", 30*time.Second)
-	if err := charge(t.Context(), order); !errors.Is(err, holdfast.ErrNotAcquired) {
-		t.Errorf("got %v, want ErrNotAcquired", err)
-	}
-
-	server.FastForward(31 * time.Second) // the other process's lease expires
-	if err := charge(t.Context(), order); err != nil {
-		t.Errorf("got %v, want nil", err)
-	}
-}
-
-func TestWorkLosesItsLock(t *testing.T) {
-	server, order := newOrderLock(t, holdfast.WithWatchdogTimeout(600*time.Millisecond))
-
-	err := order.Do(t.Context(), func(ctx context.Context) error {
-		server.Del("lock:orders:42")
-		<-ctx.Done()
-		return ctx.Err()
-	}) // ErrLost
+	err := pay(t.Context(), order, func(ctx context.Context) error {
+		holdfasttest.Lose(t, order)
+		return ctx.Err() // already canceled
+	})
 	if !errors.Is(err, holdfast.ErrLost) {
 		t.Errorf("got %v, want ErrLost", err)
 	}
 }
 
-func TestChargeWhileUnavailable(t *testing.T) {
-	server, order := newOrderLock(t)
+func TestPayWhileUnavailable(t *testing.T) {
+	client := holdfasttest.NewClient(t)
+	order := client.RLock("lock:orders:42")
 
-	server.SetError("LOADING")
-	err := charge(t.Context(), order) // ErrUnavailable
-	if !errors.Is(err, holdfast.ErrUnavailable) {
+	holdfasttest.Down(t, client)
+	if err := pay(t.Context(), order, succeed); !errors.Is(err, holdfast.ErrUnavailable) {
 		t.Errorf("got %v, want ErrUnavailable", err)
 	}
 }

@@ -1,0 +1,115 @@
+package holdfasttest
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/engine"
+	"github.com/holdfast-go/holdfast/internal/holding"
+	"github.com/holdfast-go/holdfast/rwlock"
+	"github.com/holdfast-go/holdfast/semaphore"
+)
+
+// Busy makes another process hold lock until free is called. Meanwhile, calls that acquire
+// it wait or fail with ErrNotAcquired. Calling free wakes them. It is optional, and a
+// second call does nothing.
+//
+// Busy takes all members of a multi or quorum lock, the write side for either side of a
+// read/write lock, and all free permits of a semaphore. For anything less, acquire it
+// with a client from [NewPeer].
+//
+// The test fails if the lock stays held, or no permit is free, for about a second.
+func Busy(t testing.TB, lock Target) (free func()) {
+	t.Helper()
+	parts, err := partsOf(lock)
+	if err != nil {
+		t.Fatalf("holdfasttest.Busy: %v", err)
+	}
+	var taken []foreignHold
+	free = sync.OnceFunc(func() {
+		for _, h := range taken {
+			if err := h.release(); err != nil {
+				t.Errorf("holdfasttest.Busy: free %q: %v", h.Name, err)
+			}
+		}
+	})
+	for _, m := range slices.Concat(parts...) {
+		var holds []foreignHold
+		// A release may still be in flight, such as that of a quorum lock's last member.
+		eventually(func() bool {
+			holds, err = occupy(m, lock)
+			return len(holds) > 0 || err != nil
+		})
+		taken = append(taken, holds...)
+		switch {
+		case err != nil:
+			t.Fatalf("holdfasttest.Busy: acquire %q: %v", m.Name, err)
+		case len(holds) > 0:
+		case m.Sharing == holding.Counted:
+			t.Fatalf("holdfasttest.Busy: %q has no free permits; they are all held, or were never set", m.Name)
+		default:
+			t.Fatalf("holdfasttest.Busy: %q is already held", m.Name)
+		}
+	}
+	return free
+}
+
+// A foreignHold exists only in Redis. No client knows it, so it is not renewed, traced or
+// reported as a leak.
+type foreignHold struct {
+	member
+	driver engine.Driver
+	id     string
+}
+
+// foreignLease outlasts any test, even in virtual time.
+const foreignLease = 365 * 24 * time.Hour
+
+var foreignCount atomic.Uint64
+
+// occupy acquires whatever is free of m, which is a member of lock.
+func occupy(m member, lock Target) (holds []foreignHold, err error) {
+	m.server.lock()
+	defer m.server.unlock()
+	driver := m.Driver
+	if m.Sharing == holding.Shared { // only a writer keeps readers out
+		driver = engine.ResourceOf(engine.Single(rwlock.New(nil, "", "").WriteLock())).Driver
+	}
+	for {
+		h := foreignHold{m, driver.(engine.Driver), fmt.Sprintf("holdfasttest:%d", foreignCount.Add(1))}
+		if ids, ok := driver.(holding.OwnerIDDriver); ok {
+			h.id = ids.OwnerID(h.id)
+		}
+		status, err := m.server.run(h.driver.Acquire(m.Key, h.id, foreignLease, 0))
+		if status != holding.StatusOK {
+			return holds, err
+		}
+		holds = append(holds, h)
+		if m.Sharing != holding.Counted {
+			return holds, nil
+		}
+		// The first permit has applied WithInitialPermits, so the key now has the number
+		// of free ones.
+		text, _ := m.server.mini.Get(m.Key)
+		free, _ := strconv.Atoi(text)
+		driver = engine.ResourceOf(semaphore.EngineLock(lock, max(free, 1))).Driver
+	}
+}
+
+func (h foreignHold) release() error {
+	h.server.lock()
+	defer h.server.unlock()
+	if h.server.closed {
+		return nil
+	}
+	_, err := h.server.run(h.driver.Release(h.Key, h.id, 0, publish))
+	return err
+}
+
+// publish is the command with which a release notifies waiters on a single server.
+const publish = "PUBLISH"

@@ -1,0 +1,32 @@
+// Package holdfasttest tests code that uses holdfast. It provides a real client on an
+// in-memory Redis server (miniredis), and one call for each failure that the code must
+// handle:
+//
+//	client := holdfasttest.NewClient(t)
+//	order := client.RLock("lock:orders:42")
+//
+//	free := holdfasttest.Busy(t, order) // acquiring fails with ErrNotAcquired, or waits
+//	holdfasttest.Lose(t, order)         // the hold ends with ErrLost
+//	holdfasttest.Down(t, client)        // calls fail with ErrUnavailable, or wait
+//	holdfasttest.Up(t, client)
+//
+// All functions are safe for concurrent use, and report misuse with t.Fatal.
+//
+// # Leaked holds
+//
+// A test fails if a hold is still open when it ends. The message names the lock.
+// Goroutines that stop when t.Context is canceled get about a second to unlock.
+//
+//   - A hold that was lost or given away is not a leak, nor is a lock that [Busy] or a
+//     minimum hold time keeps locked.
+//   - A hold with a fixed lease is a leak until the lease expires. If the code never
+//     unlocks it on purpose, call [Lose] at the end of the test.
+//   - Closing the client hides nothing. Holds that Close ended must still be unlocked.
+//
+// # Time
+//
+// Leases and permits expire, and are renewed, as on Redis. In a [testing/synctest] bubble
+// they follow the bubble's clock, so sleeping past a lease takes no real time. Create the
+// client inside the bubble. Commands take no virtual time there, so after synctest.Wait
+// every call has returned or is waiting.
+package holdfasttest

@@ -1,0 +1,279 @@
+package holdfasttest_test
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cenkalti/backoff/v4"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/holdfasttest"
+)
+
+// A subject is a lock or semaphore under test.
+type subject struct {
+	target  holdfasttest.Target
+	acquire func(context.Context, ...holdfast.AcquireOption) (holdfast.Hold, error)
+}
+
+func lockSubject(l holdfast.Lock) subject { return subject{l, l.Lock} }
+
+func semaphoreSubject(s interface {
+	holdfasttest.Target
+	Acquire(context.Context, int, ...holdfast.AcquireOption) (holdfast.Hold, error)
+}) subject {
+	return subject{s, func(ctx context.Context, opts ...holdfast.AcquireOption) (holdfast.Hold, error) {
+		return s.Acquire(ctx, 2, opts...)
+	}}
+}
+
+type (
+	clients     = []*holdfast.Client
+	lockOptions = []holdfast.LockOption
+)
+
+func quorum(c clients, o lockOptions) holdfast.Lock {
+	return c[0].RedLock(c[0].RLock("a", o...), c[1].RLock("a", o...), c[2].RLock("a", o...))
+}
+
+// A kind creates a subject from one client for each of its servers.
+type kind struct {
+	name    string
+	servers int
+	new     func(clients, lockOptions) subject
+}
+
+var kinds = []kind{
+	{"plain", 1, func(c clients, o lockOptions) subject { return lockSubject(c[0].RLock("a", o...)) }},
+	{"fair", 1, func(c clients, _ lockOptions) subject { return lockSubject(c[0].FairLock("a")) }},
+	{"fenced", 1, func(c clients, o lockOptions) subject { return lockSubject(c[0].FencedLock("a", o...)) }},
+	{"read", 1, func(c clients, o lockOptions) subject { return lockSubject(c[0].ReadWriteLock("a", o...).ReadLock()) }},
+	{"write", 1, func(c clients, o lockOptions) subject { return lockSubject(c[0].ReadWriteLock("a", o...).WriteLock()) }},
+	{"multi", 1, func(c clients, o lockOptions) subject {
+		return lockSubject(c[0].MultiLock(c[0].RLock("a", o...), c[0].FairLock("b"), c[0].ReadWriteLock("c").ReadLock()))
+	}},
+	{"quorum", 3, func(c clients, o lockOptions) subject { return lockSubject(quorum(c, o)) }},
+	{"multi with quorum", 3, func(c clients, o lockOptions) subject {
+		return lockSubject(c[0].MultiLock(c[1].RLock("b"), quorum(c, o)))
+	}},
+	{"semaphore", 1, func(c clients, o lockOptions) subject {
+		return semaphoreSubject(c[0].Semaphore("a", append(o, holdfast.WithInitialPermits(3))...))
+	}},
+	{"permits", 1, func(c clients, o lockOptions) subject {
+		return semaphoreSubject(c[0].PermitSemaphore("a", append(o, holdfast.WithInitialPermits(3))...))
+	}},
+}
+
+const pollInterval = 5 * time.Millisecond
+
+// A setup is a set of options.
+type setup struct {
+	name    string
+	client  []holdfast.Option
+	lock    lockOptions
+	acquire []holdfast.AcquireOption
+}
+
+var setups = []setup{
+	{name: "defaults"},
+	{
+		name: "options",
+		client: []holdfast.Option{
+			holdfast.WithClientInfo(""),
+			holdfast.WithNameMapper(func(name string) string { return "test:" + name }),
+		},
+		lock:    lockOptions{holdfast.WithPolling(func() backoff.BackOff { return backoff.NewConstantBackOff(pollInterval) })},
+		acquire: []holdfast.AcquireOption{holdfast.WithLease(time.Hour)},
+	},
+}
+
+// A fixture is the same subject in two processes.
+type fixture struct {
+	clients      clients
+	ours, theirs subject
+}
+
+func newFixture(t testing.TB, k kind, s setup) (f fixture) {
+	var peers clients
+	for range k.servers {
+		client := holdfasttest.NewClient(t, s.client...)
+		f.clients, peers = append(f.clients, client), append(peers, holdfasttest.NewPeer(t, client, s.client...))
+	}
+	f.ours, f.theirs = k.new(f.clients, s.lock), k.new(peers, s.lock)
+	acquire := f.ours.acquire
+	f.ours.acquire = func(ctx context.Context, opts ...holdfast.AcquireOption) (holdfast.Hold, error) {
+		return acquire(ctx, slices.Concat(s.acquire, opts)...)
+	}
+	if k.name == "read" { // only a writer conflicts
+		f.theirs = lockSubject(peers[0].ReadWriteLock("a").WriteLock())
+	}
+	return f
+}
+
+// forEachKind runs test for every kind: with each setup in virtual time, and with the
+// defaults in real time.
+func forEachKind(t *testing.T, test func(t *testing.T, f fixture)) {
+	t.Parallel()
+	for _, k := range kinds {
+		for _, s := range setups {
+			virtual(t, k.name+"/"+s.name, func(t *testing.T) { test(t, newFixture(t, k, s)) })
+		}
+		if k.servers > 1 {
+			continue // a single attempt can time out on a slow machine; see TestQuorumInRealTime
+		}
+		t.Run(k.name+"/real time", func(t *testing.T) {
+			t.Parallel()
+			test(t, newFixture(t, k, setups[0]))
+		})
+	}
+}
+
+// tryOnce makes a single attempt, and unlocks if it succeeds.
+func (s subject) tryOnce(ctx context.Context) error { return s.pass(ctx, holdfast.WithWait(0)) }
+
+// pass acquires and unlocks.
+func (s subject) pass(ctx context.Context, opts ...holdfast.AcquireOption) error {
+	hold, err := s.acquire(ctx, opts...)
+	if err != nil {
+		return err
+	}
+	return hold.Unlock(ctx)
+}
+
+// startWaiter runs pass in the background. In virtual time, it checks that the call is
+// still waiting after d.
+func (s subject) startWaiter(t *testing.T, d time.Duration) <-chan error {
+	t.Helper()
+	result := make(chan error, 1)
+	go func() { result <- s.pass(t.Context()) }()
+	if inBubble() {
+		time.Sleep(d)
+		synctest.Wait()
+		if len(result) > 0 {
+			t.Fatalf("got %v, want the call to wait", <-result)
+		}
+	}
+	return result
+}
+
+func TestBusyBlocksUntilFreed(t *testing.T) {
+	forEachKind(t, func(t *testing.T, f fixture) {
+		start := time.Now()
+		free := holdfasttest.Busy(t, f.ours.target)
+		wantError(t, "single attempt", f.ours.tryOnce(t.Context()), holdfast.ErrNotAcquired)
+		wantWithin(t, "Busy and a single attempt", start, 0)
+		if inBubble() {
+			time.Sleep(24 * time.Hour)
+		}
+		waiter := f.ours.startWaiter(t, 4*pollInterval)
+
+		start = time.Now()
+		free()
+		free()
+		wantError(t, "waiter", <-waiter, nil)
+		wantWithin(t, "waking the waiter", start, 20*time.Millisecond)
+		holdfasttest.Busy(t, f.ours.target) // never freed, and not a leak
+	})
+}
+
+func TestLoseEndsTheHoldAndFreesTheLock(t *testing.T) {
+	forEachKind(t, func(t *testing.T, f fixture) {
+		for _, by := range []string{"lock", "hold"} {
+			hold := must(f.ours.acquire(t.Context()))
+			ctx, done := hold.Context(t.Context()), hold.Done()
+			target := f.ours.target
+			if by == "hold" {
+				target = hold
+			}
+			start := time.Now()
+			holdfasttest.Lose(t, target)
+			wantWithin(t, "Lose", start, 0)
+
+			wantError(t, "the context's cause", context.Cause(ctx), holdfast.ErrLost)
+			select {
+			case <-done:
+			default:
+				t.Fatal("got an open Done channel, want it closed")
+			}
+			wantError(t, "the other process", f.theirs.tryOnce(t.Context()), nil)
+			wantError(t, "Unlock", hold.Unlock(t.Context()), holdfast.ErrLost)
+		}
+	})
+}
+
+func TestLoseWakesWaiters(t *testing.T) {
+	forEachKind(t, func(t *testing.T, f fixture) {
+		must(f.ours.acquire(t.Context()))
+		waiter := f.theirs.startWaiter(t, 4*pollInterval)
+		start := time.Now()
+		holdfasttest.Lose(t, f.ours.target)
+		wantError(t, "waiter", <-waiter, nil)
+		wantWithin(t, "waking the waiter", start, 20*time.Millisecond)
+	})
+}
+
+func TestDownFailsCallsUntilUp(t *testing.T) {
+	forEachKind(t, func(t *testing.T, f fixture) {
+		all := func(change func(testing.TB, *holdfast.Client)) {
+			for _, client := range f.clients {
+				change(t, client)
+			}
+		}
+		hold := must(f.ours.acquire(t.Context()))
+		start := time.Now()
+		all(holdfasttest.Down)
+		wantError(t, "a peer's single attempt", f.theirs.tryOnce(t.Context()), holdfast.ErrUnavailable)
+		all(holdfasttest.Up)
+		wantError(t, "after Up", f.theirs.tryOnce(t.Context()), holdfast.ErrNotAcquired)
+		wantError(t, "Unlock", hold.Unlock(t.Context()), nil)
+		wantWithin(t, "Down, Up and three calls", start, 0)
+
+		all(holdfasttest.Down)
+		wantError(t, "single attempt", f.ours.tryOnce(t.Context()), holdfast.ErrUnavailable)
+		wantError(t, "bounded wait", f.ours.pass(t.Context(), holdfast.WithWait(20*time.Millisecond)), holdfast.ErrUnavailable)
+		waiter := f.ours.startWaiter(t, 2*time.Second)
+		start = time.Now()
+		all(holdfasttest.Up)
+		wantError(t, "waiter", <-waiter, nil)
+		wantWithin(t, "resuming the waiter", start, 50*time.Millisecond)
+	})
+}
+
+func TestLeasesFollowTheClock(t *testing.T) {
+	t.Parallel()
+	for _, k := range kinds {
+		virtual(t, k.name, func(t *testing.T) {
+			f := newFixture(t, k, setups[0])
+			renewed := must(f.ours.acquire(t.Context()))
+			time.Sleep(45 * time.Second)
+			wantError(t, "after renewals", f.theirs.tryOnce(t.Context()), holdfast.ErrNotAcquired)
+			wantError(t, "Unlock", renewed.Unlock(t.Context()), nil)
+			synctest.Wait()
+
+			fixed := must(f.ours.acquire(t.Context(), holdfast.WithLease(5*time.Second)))
+			time.Sleep(5*time.Second - time.Millisecond)
+			wantError(t, "before the expiry", f.theirs.tryOnce(t.Context()), holdfast.ErrNotAcquired)
+			holdfasttest.Down(t, f.clients[0]) // so that the holder cannot release it
+			time.Sleep(3 * time.Millisecond)
+			holdfasttest.Up(t, f.clients[0])
+			wantError(t, "after the expiry", f.theirs.tryOnce(t.Context()), nil)
+			wantError(t, "the expired hold", fixed.Err(), holdfast.ErrLost)
+		})
+	}
+}
+
+func TestLeakedHoldFailsTheTest(t *testing.T) {
+	t.Parallel()
+	for _, k := range kinds {
+		virtual(t, k.name, func(t *testing.T) {
+			r := record(func(tb testing.TB) { must(newFixture(tb, k, setups[1]).ours.acquire(t.Context())) })
+			if !slices.ContainsFunc(r.failures, func(text string) bool { return strings.Contains(text, `leaked a hold of "a"`) }) {
+				t.Errorf("got failures %q, want a leak of a", r.failures)
+			}
+		})
+	}
+}

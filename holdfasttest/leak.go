@@ -1,0 +1,64 @@
+package holdfasttest
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/holding"
+)
+
+// watchClose records the open holds when the client is closed, because Close forgets
+// them. Close waits for calls in progress before it ends any hold, so the watcher
+// registers as a call.
+func (c *testClient) watchClose() {
+	_ = c.backend.BeginCall() // the client is new, so it is not closed
+	context.AfterFunc(c.backend.Running, func() {
+		defer c.backend.Calls.Done()
+		owners, _ := c.owners()
+		c.openAtClose.Store(&owners)
+	})
+}
+
+// reportLeaks fails the test for each hold that is open now and is not unlocked soon.
+func (c *testClient) reportLeaks(t testing.TB) {
+	t.Helper()
+	owners, closed := c.owners()
+	open := map[*holding.Owner]holding.Activity{}
+	for _, o := range owners {
+		if activity, held := o.Activity(); held {
+			open[o] = activity
+		}
+	}
+	// Only Unlock counts, so that a short lease cannot hide a leak by expiring meanwhile.
+	unlocked := func(o *holding.Owner) bool {
+		if closed {
+			return o.Count() == 0 // EndCause would end a hold whose lease has expired
+		}
+		return o.EndCause() == holdfast.ErrUnlocked
+	}
+	eventually(func() bool {
+		owners = slices.DeleteFunc(owners, unlocked)
+		return len(owners) == 0
+	})
+	var leaks []string
+	for _, o := range owners {
+		if activity, held := open[o]; held {
+			leaks = append(leaks, describeLeak(activity, closed))
+		}
+	}
+	slices.Sort(leaks)
+	for _, leak := range slices.Compact(leaks) {
+		t.Errorf("holdfasttest: %s", leak)
+	}
+}
+
+func describeLeak(hold holding.Activity, closed bool) string {
+	text := fmt.Sprintf("leaked a hold of %q", hold.Name)
+	if closed {
+		return text + ": Client.Close does not unlock it"
+	}
+	return text + ": unlock it, or call Lose if it is meant to stay locked"
+}

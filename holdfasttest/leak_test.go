@@ -1,0 +1,118 @@
+package holdfasttest_test
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/holdfasttest"
+)
+
+func TestWhatCountsAsALeak(t *testing.T) {
+	t.Parallel()
+	ctx := context.Background()
+	const leak, leakAtClose = `leaked a hold of "a"`, "Client.Close does not unlock it"
+	for _, c := range []struct {
+		name string
+		test func(t testing.TB, client *holdfast.Client, a holdfast.Lock)
+		want []string
+	}{
+		{"renewed", func(_ testing.TB, _ *holdfast.Client, a holdfast.Lock) {
+			must(a.Lock(ctx))
+			time.Sleep(time.Minute)
+		}, []string{leak}},
+		{"the outer of two reentrant holds", func(_ testing.TB, _ *holdfast.Client, a holdfast.Lock) {
+			_ = must(a.Lock(must(a.Lock(ctx)).Context(ctx))).Unlock(ctx)
+		}, []string{leak}},
+		{"in a peer", func(t testing.TB, client *holdfast.Client, _ holdfast.Lock) {
+			must(holdfasttest.NewPeer(t, client).RLock("a").Lock(ctx))
+		}, []string{leak}},
+		{"members of a multi lock", func(_ testing.TB, client *holdfast.Client, a holdfast.Lock) {
+			must(client.MultiLock(client.RLock("b"), a).Lock(ctx))
+		}, []string{leak, `leaked a hold of "b"`}},
+		{"during an outage", func(t testing.TB, client *holdfast.Client, a holdfast.Lock) {
+			must(a.Lock(ctx))
+			holdfasttest.Down(t, client)
+		}, []string{leak}},
+		{"a goroutine that only Close would stop", func(_ testing.TB, _ *holdfast.Client, a holdfast.Lock) {
+			go a.Do(ctx, func(ctx context.Context) error { <-ctx.Done(); return nil })
+			synctest.Wait()
+		}, []string{leak}},
+		{"a goroutine that unlocks soon", func(_ testing.TB, _ *holdfast.Client, a holdfast.Lock) {
+			go a.Do(ctx, func(context.Context) error { time.Sleep(900 * time.Millisecond); return nil })
+			synctest.Wait()
+		}, nil},
+		{"a fixed lease that is about to expire", func(_ testing.TB, _ *holdfast.Client, a holdfast.Lock) {
+			must(a.TryLock(ctx, 0, 100*time.Millisecond))
+		}, []string{leak}},
+		{"a fixed lease that has expired", func(_ testing.TB, _ *holdfast.Client, a holdfast.Lock) {
+			must(a.TryLock(ctx, 0, time.Minute))
+			time.Sleep(time.Minute)
+		}, nil},
+		{"lost", func(t testing.TB, _ *holdfast.Client, a holdfast.Lock) {
+			must(a.TryLock(ctx, 0, time.Minute))
+			holdfasttest.Lose(t, a)
+		}, nil},
+		{"given away", func(t testing.TB, _ *holdfast.Client, a holdfast.Lock) {
+			if _, err := holdfast.GiveAway(ctx, must(a.Lock(ctx)), time.Minute); err != nil {
+				t.Fatalf("GiveAway: %v", err)
+			}
+		}, nil},
+		{"a minimum hold time", func(_ testing.TB, _ *holdfast.Client, a holdfast.Lock) {
+			_ = must(a.Lock(ctx, holdfast.WithMinHold(time.Minute))).Unlock(ctx)
+		}, nil},
+		{"an Unlock that failed", func(t testing.TB, client *holdfast.Client, a holdfast.Lock) {
+			hold := must(a.Lock(ctx))
+			holdfasttest.Down(t, client)
+			if err := hold.Unlock(ctx); !errors.Is(err, holdfast.ErrUnavailable) {
+				t.Errorf("got %v, want ErrUnavailable", err)
+			}
+		}, nil},
+		{"closed", func(_ testing.TB, client *holdfast.Client, a holdfast.Lock) {
+			must(a.Lock(ctx))
+			_ = client.Close()
+		}, []string{leakAtClose}},
+		{"closed long ago", func(t testing.TB, client *holdfast.Client, a holdfast.Lock) {
+			must(a.Lock(ctx))
+			_ = client.Close()
+			time.Sleep(time.Minute)
+			holdfasttest.Lose(t, must(holdfasttest.NewPeer(t, client).RLock("b").Lock(ctx)))
+		}, []string{leakAtClose}},
+		{"closed, then unlocked", func(_ testing.TB, client *holdfast.Client, a holdfast.Lock) {
+			hold := must(a.Lock(ctx))
+			_ = client.Close()
+			_ = hold.Unlock(ctx)
+		}, nil},
+		{"closed, then lost", func(t testing.TB, client *holdfast.Client, a holdfast.Lock) {
+			must(a.TryLock(ctx, 0, time.Minute))
+			_ = client.Close()
+			holdfasttest.Lose(t, a)
+		}, nil},
+	} {
+		virtual(t, c.name, func(t *testing.T) {
+			wantFailures(t, record(func(t testing.TB) {
+				client := holdfasttest.NewClient(t)
+				c.test(t, client, client.RLock("a"))
+			}), c.want...)
+		})
+	}
+}
+
+func TestLogIsPrintedOnlyAfterAFailure(t *testing.T) {
+	t.Parallel()
+	for _, fail := range []bool{false, true} {
+		r := record(func(tb testing.TB) {
+			holdfasttest.Lose(tb, must(holdfasttest.NewClient(tb).RLock("a").Lock(t.Context())))
+			if fail {
+				tb.Errorf("failed")
+			}
+		})
+		if got := strings.Contains(strings.Join(r.logs, ""), "hold lost"); got != fail {
+			t.Errorf("failed: %v, got the log %q", fail, r.logs)
+		}
+	}
+}

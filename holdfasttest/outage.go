@@ -1,0 +1,86 @@
+package holdfasttest
+
+import (
+	"context"
+	"net"
+	"syscall"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast"
+)
+
+// Down makes the server of client refuse all commands, also those of its peers, until
+// [Up]. It does nothing if the server is already down.
+//
+// Calls behave as in a real outage. A single attempt to acquire fails immediately with
+// [holdfast.ErrUnavailable], and a waiting call retries until its wait ends. Unlock and
+// queries retry for 3 seconds or until their context's deadline. Holds are lost when their
+// trust windows end. The server keeps its data, and leases continue to expire. [Busy] and
+// [Lose] still work.
+func Down(t testing.TB, client *holdfast.Client) {
+	t.Helper()
+	serverOf(t, "Down", client).setDown(true)
+}
+
+// Up ends the outage that [Down] began. New calls succeed immediately, and waiting calls
+// resume with their next retry. It does nothing if the server is not down.
+func Up(t testing.TB, client *holdfast.Client) {
+	t.Helper()
+	serverOf(t, "Up", client).setDown(false)
+}
+
+func (s *server) setDown(down bool) {
+	s.lock()
+	defer s.unlock()
+	s.down = down
+}
+
+// An outageHook gives each command of a client its turn, and fails it while the server is
+// down. Failing in the dialer instead would make go-redis retry, and log to stderr.
+//
+// Subscriptions bypass hooks and stay connected, so that waiters need not sit out a
+// reconnect delay after Up.
+type outageHook struct{ client *testClient }
+
+func (outageHook) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (h outageHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		switch {
+		case cmd.Name() != "hello":
+			return h.send(func() error { return next(ctx, cmd) }, cmd)
+		case len(cmd.Args()) > 1: // the handshake of a command that already has the turn
+			return next(ctx, cmd)
+		}
+		// The library asks whether the server is a cluster, and an empty reply means no.
+		// It must not need the turn, because Lose starts releases that wait for it.
+		return nil
+	}
+}
+
+func (h outageHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return func(ctx context.Context, cmds []redis.Cmder) error {
+		return h.send(func() error { return next(ctx, cmds) }, cmds...)
+	}
+}
+
+func (h outageHook) send(next func() error, cmds ...redis.Cmder) error {
+	s := h.client.server
+	s.lock()
+	defer s.unlock()
+	var err error
+	switch {
+	case s.closed:
+		err = redis.ErrClosed
+	case s.down && !h.client.testEnded.Load():
+		err = &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED}
+	default:
+		return next()
+	}
+	for _, cmd := range cmds {
+		cmd.SetErr(err)
+	}
+	return err
+}
