@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/cenkalti/backoff/v4"
@@ -227,6 +228,46 @@ func ExampleWithMaxHold() {
 	}, holdfast.WithMaxHold(time.Second))
 	fmt.Println(errors.Is(err, holdfast.ErrLost))
 	// Output: true
+}
+
+// A hold that is never unlocked ends by itself, unless its call asks for no limit.
+func ExampleWithDefaultMaxHold() {
+	ctx := context.Background()
+	client, stop := start(holdfast.WithDefaultMaxHold(time.Millisecond), holdfast.WithWatchdogTimeout(time.Second))
+	defer stop()
+
+	forgotten, err := client.RLock("lock:orders").Lock(ctx)
+	if err != nil {
+		log.Fatal(err)
+	}
+	<-forgotten.Done()
+	fmt.Println(forgotten.Err())
+	// Output: holdfast: hold lost
+}
+
+// Two transfers lock the same accounts in opposite order. After a few seconds one of them
+// fails and unlocks its first account, and the other completes.
+func ExampleWithDeadlockDetection() {
+	client, stop := start(holdfast.WithDeadlockDetection())
+	defer stop()
+
+	var bothHoldOne, transfers sync.WaitGroup
+	bothHoldOne.Add(2)
+	transfer := func(from, to string) {
+		err := client.RLock(from).Do(context.Background(), func(ctx context.Context) error {
+			bothHoldOne.Done()
+			bothHoldOne.Wait()
+			// Passing ctx on tells the detector what this call holds.
+			return client.RLock(to).Do(ctx, func(context.Context) error { return nil })
+		})
+		if errors.Is(err, holdfast.ErrDeadlock) {
+			fmt.Println("one transfer must be retried")
+		}
+	}
+	transfers.Go(func() { transfer("lock:account:1", "lock:account:2") })
+	transfers.Go(func() { transfer("lock:account:2", "lock:account:1") })
+	transfers.Wait()
+	// Output: one transfer must be retried
 }
 
 // Like Redisson's spin lock, this waiter polls instead of subscribing.

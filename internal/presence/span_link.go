@@ -33,6 +33,7 @@ type spanLinker struct {
 type linkState struct {
 	due    time.Time // of the next lookup
 	owners []string  // the holders that were found in client keys
+	spans  []trace.SpanID
 }
 
 // scan starts a lookup if any of waits is traced.
@@ -66,6 +67,12 @@ func (l *spanLinker) link(ctx context.Context, waits []*Wait) {
 			var span trace.SpanContext
 			if i := slices.IndexFunc(report.Holds, func(e Entry) bool { return e.Owner == owner }); i >= 0 {
 				span, w.links.owners = report.Holds[i].spanContext(), append(w.links.owners, owner)
+			}
+			if span.IsValid() {
+				if slices.Contains(w.links.spans, span.SpanID()) {
+					continue // another member of the same multi lock
+				}
+				w.links.spans = append(w.links.spans, span.SpanID())
 			}
 			w.Span.BlockedBy(owner, report.Process, span)
 		}

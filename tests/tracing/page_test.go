@@ -168,6 +168,7 @@ func TestThePageTellsWhatIsEmitted(t *testing.T) {
 	wait.End(nil)
 	c.tracer.LatchWait(t.Context(), "latch", "run").End(locking.ErrUnavailable)
 	confirmed := c.tracer.Acquire(t.Context(), "rlock", "orders")
+	confirmed.BlockedBy("other:1", "billing (pid 7 on web-1)", fenced.SpanContext())
 	confirmed.ReplicaWait(time.Millisecond)
 	confirmed.RecoveryDelay(time.Time{}, time.Now().Add(time.Minute))
 	time.Sleep(time.Millisecond) // within the delay

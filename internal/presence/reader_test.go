@@ -1,0 +1,64 @@
+package presence
+
+import (
+	"fmt"
+	"reflect"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/internal/waitgraph"
+)
+
+func newReader(t *testing.T) Reader {
+	t.Parallel()
+	return Reader{Redis: redistest.Start(t).Client(t), Key: func(name string) string { return name }}
+}
+
+func TestMalformedAndOversizedFieldsAreIgnored(t *testing.T) {
+	r, ctx := newReader(t), t.Context()
+	r.Redis.Set(ctx, KeyPrefix+"string", "x", 0)
+	r.Redis.HSet(ctx, KeyPrefix+"malformed", "pid", "-1", "seq", "1e99", "at", "noon", "ttl", strings.Repeat("9", 18),
+		"holds", `[{"lock":"a"},{"lock":7}]`, "waits", "[", "calls", `[{"needs":[{"lock":"\\"}]}]`)
+	r.Redis.HSet(ctx, KeyPrefix+"oversized", "name", strings.Repeat("x", maxTextSize+1),
+		"holds", "[{}"+strings.Repeat(" ", maxListSize)+"]", "waits", "[{}"+strings.Repeat(",{}", maxEntries)+"]",
+		"calls", "[{}"+strings.Repeat(" ", maxCallsSize)+"]")
+	reports, err := r.Read(ctx, []string{"missing", "string", "malformed", "oversized"}, "holds", "waits", "calls")
+	if err != nil || len(reports) != 2 {
+		t.Fatalf("got %d reports and %v, want 2 and no error", len(reports), err)
+	}
+	for id, got := range reports {
+		if want := (Report{Report: waitgraph.Report{Process: id, Age: got.Age}}); !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: got %.500s, want an empty report", id, fmt.Sprint(got))
+		}
+	}
+}
+
+func TestOnlyPlausibleLocksHaveFields(t *testing.T) {
+	r, ctx := newReader(t), t.Context()
+	r.Redis.Set(ctx, "string", "x", 0)
+	r.Redis.HSet(ctx, "lock", "a:1", 1, strings.Repeat("x", 1000), 1)
+	var crowd []any
+	for i := range 1002 {
+		crowd = append(crowd, i, 1)
+	}
+	r.Redis.HSet(ctx, "crowd", crowd...)
+	fields, err := r.Fields(ctx, []string{"missing", "string", "crowd", "lock"})
+	if got, want := fmt.Sprint(fields), "map[crowd:[] lock:[a:1] missing:[]]"; err != nil || got != want {
+		t.Errorf("got %.500s and %v, want %s", got, err, want)
+	}
+}
+
+func TestADelayedWriteDoesNotReplaceANewerReport(t *testing.T) {
+	r, ctx := newReader(t), t.Context()
+	for _, write := range []struct {
+		started   string
+		seq, want int64
+	}{{"monday", 7, 7}, {"monday", 6, 7}, {"monday", 8, 8}, {"tuesday", 1, 1}} {
+		err := writeInfo.Run(ctx, r.Redis, []string{KeyPrefix + "c"}, 600_000, "seq", write.seq, "started", write.started).Err()
+		reports, _ := r.Reports(ctx, []string{"c"})
+		if got := reports["c"].Seq; err != nil || got != write.want {
+			t.Errorf("after %+v: got %d and %v, want %d", write, got, err, write.want)
+		}
+	}
+}

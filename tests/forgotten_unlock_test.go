@@ -1,0 +1,169 @@
+package tests
+
+import (
+	"context"
+	"fmt"
+	"runtime"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+)
+
+const defaultMaxHold = 4 * time.Second
+
+// limited are the options of a client whose holds end within maxHoldEnd.
+var limited = []holdfast.Option{holdfast.WithDefaultMaxHold(defaultMaxHold), holdfast.WithWatchdogTimeout(3 * time.Second)}
+
+const maxHoldEnd = defaultMaxHold + 3*time.Second
+
+func TestTheDefaultMaxHoldEndsAForgottenHold(t *testing.T) {
+	forAcquirers(t, func(z *hazard, open acquirer) {
+		hold, err := open(z.direct(limited...))(z.ctx())
+		z.want("acquire", err, nil)
+		time.Sleep(defaultMaxHold)
+		z.want("at the limit", hold.Err(), nil)
+		time.Sleep(maxHoldEnd - defaultMaxHold)
+		z.want("a lease later", hold.Err(), holdfast.ErrLost)
+	})
+}
+
+func TestACallOverridesTheDefaultMaxHold(t *testing.T) {
+	virtually(t, func(z *hazard) {
+		c := z.direct(limited...)
+		unlimited := z.mustLock(c.RLock("a"), holdfast.WithMaxHold(0))
+		longer := z.mustLock(c.MultiLock(c.RLock("b"), c.RLock("c")), holdfast.WithMaxHold(2*maxHoldEnd))
+		fixed := z.mustLock(c.RLock("d"), holdfast.WithLease(time.Minute))
+		time.Sleep(2 * maxHoldEnd)
+		z.want("with a longer limit", longer.Err(), nil)
+		time.Sleep(maxHoldEnd)
+		z.want("after the longer limit", longer.Err(), holdfast.ErrLost)
+		z.want("without a limit", unlimited.Err(), nil)
+		z.want("with a fixed lease", fixed.Err(), nil)
+	})
+}
+
+// The keeper of a quorum hold must not reacquire the members that have reached the limit.
+func TestTheDefaultMaxHoldEndsAQuorumHold(t *testing.T) {
+	virtually(t, func(z *hazard) {
+		quorum := func(name string) holdfast.Lock {
+			var members []holdfast.Lock
+			for i := range 3 {
+				members = append(members, z.direct(limited...).RLock(fmt.Sprint(name, i)))
+			}
+			return z.client.RedLock(members...)
+		}
+		forgotten, unlimited := z.mustLock(quorum("a")), z.mustLock(quorum("b"), holdfast.WithMaxHold(0))
+		for _, member := range []string{"a0", "a1", "b0", "b1"} { // a keeper would restore each
+			z.redis("DEL", member)
+			time.Sleep(2500 * time.Millisecond)
+		}
+		z.want("with the default", forgotten.Err(), holdfast.ErrLost)
+		time.Sleep(2 * maxHoldEnd)
+		z.want("without a limit", unlimited.Err(), nil)
+	})
+}
+
+func TestTheDefaultMaxHoldDoesNotEndLead(t *testing.T) {
+	virtually(t, func(z *hazard) {
+		c := z.direct(limited...)
+		ctx, cancel := context.WithCancel(z.Context())
+		z.want("Lead", holdfast.Lead(ctx, c.RLock("leader"), func(ctx context.Context, leader holdfast.Hold) error {
+			defer cancel()
+			forgotten, err := c.RLock("orders").Lock(ctx)
+			z.want("Lock", err, nil)
+			time.Sleep(3 * maxHoldEnd)
+			z.want("the leader's hold", leader.Err(), nil)
+			z.want("a hold that the leader forgot", forgotten.Err(), holdfast.ErrLost)
+			return nil
+		}), nil)
+	})
+}
+
+func TestTheDefaultMaxHoldIsValidated(t *testing.T) {
+	virtually(t, func(z *hazard) {
+		for _, limit := range []time.Duration{-time.Second, time.Microsecond, 1<<63 - 1} {
+			_, err := holdfast.New(z.rdb, holdfast.WithDefaultMaxHold(limit))
+			z.want(fmt.Sprint("a limit of ", limit), err, holdfast.ErrInvalidDuration)
+		}
+	})
+}
+
+// here returns the site of its caller, as the library writes it.
+func here() string {
+	_, _, line, _ := runtime.Caller(1)
+	return fmt.Sprint("tests/forgotten_unlock_test.go:", line)
+}
+
+func TestEveryWayToAcquireRecordsTheCallSite(t *testing.T) {
+	virtually(t, func(z *hazard) {
+		c := z.direct(holdfast.WithClientID("billing"), holdfast.WithWatchdogTimeout(3*time.Second))
+		ctx, cancel := context.WithCancel(z.Context())
+		var calls sync.WaitGroup
+		var sites sync.Map
+		at := func(site, name string) string { sites.Store(name, site); return name }
+		work := func(ctx context.Context) error { <-ctx.Done(); return nil }
+		one := holdfast.WithInitialPermits(1)
+		token, _ := holdfast.GiveAway(ctx, z.mustLock(z.direct().RLock("taken up")), 0)
+		others := z.clients(2)
+		first := z.mustLock(c.RLock("handed off"))
+		for _, acquire := range []func(){
+			func() { _, _ = c.RLock(at(here(), "Lock")).Lock(ctx) },
+			func() { _, _ = c.FairLock(at(here(), "TryLock")).TryLock(ctx, 0, time.Hour) },
+			func() { _ = c.RLock(at(here(), "Do")).Do(ctx, work) },
+			func() { _ = c.FencedLock(at(here(), "fenced")).Do(ctx, work) },
+			func() { _ = c.ReadWriteLock(at(here(), "read")).ReadLock().Do(ctx, work) },
+			func() { _ = c.Semaphore(at(here(), "semaphore"), one).Do(ctx, 1, work) },
+			func() { _, _ = c.PermitSemaphore(at(here(), "permits"), one).TryAcquire(ctx, 1, 0, 0) },
+			func() {
+				_ = c.MultiLock(c.RLock(at(here(), "multi a")), c.FairLock(at(here(), "multi b"))).Do(ctx, work)
+			},
+			func() {
+				_, _ = c.RedLock(c.RLock(at(here(), "quorum")), others[0].RLock("q1"), others[1].RLock("q2")).Lock(ctx)
+			},
+			func() { _, _ = c.NamedLocks().TryLock(ctx, at(here(), "named")) },
+			func() { _, _ = holdfast.TakeUp(ctx, c.RLock(at(here(), "taken up")), token) },
+			func() { _, _ = c.RLock(at(here(), "handed off")).Lock(ctx) },
+			func() {
+				_ = holdfast.Lead(ctx, c.FencedLock(at(here(), "Lead")), func(ctx context.Context, _ holdfast.Hold) error { return work(ctx) })
+			},
+		} {
+			calls.Go(acquire)
+		}
+		time.Sleep(2 * redistest.RoundTrip)
+		z.mustUnlock(first)
+		time.Sleep(6 * time.Second)
+		holds := z.rdb.HGet(z.ctx(), "holdfast_client:billing", "holds").Val()
+		for name, site := range sites.Range {
+			_, entry, _ := strings.Cut(holds, fmt.Sprintf(`"lock":%q`, name))
+			if entry, _, _ = strings.Cut(entry, "}"); !strings.Contains(entry, fmt.Sprintf(`"site":%q`, site)) {
+				z.Errorf("%s: got %q, want the site %s", name, entry, site)
+			}
+		}
+		cancel()
+		calls.Wait()
+	})
+}
+
+func TestWarningsNameTheCallSite(t *testing.T) {
+	inBubble(t, func(v *virtual) {
+		var log journal
+		c := v.client(holdfast.WithLogger(log.logger()), holdfast.WithClientInfo("billing"), holdfast.WithDefaultMaxHold(61*time.Minute)).client
+		var site string
+		at := func(s string) string { site = s; return "orders" }
+		if _, err := c.RLock(at(here())).Lock(v.Context()); err != nil {
+			v.Fatal(err)
+		}
+		if err := c.RLock("orders").Do(context.Background(), func(context.Context) error { return nil }); err != nil {
+			v.Fatal(err)
+		}
+		for _, message := range []string{"holdfast: lock held for a long time while others are waiting", "holdfast: hold lost"} {
+			if lines := log.lines(v, message); len(lines) != 1 || lines[0]["site"] != site {
+				v.Errorf("%s: got %v, want one line with the site %s", message, lines, site)
+			}
+		}
+	})
+}
