@@ -52,6 +52,9 @@ func testNodeOutage(t *testing.T, end func(*redistest.Server)) {
 		rdb.HSet(t.Context(), name, id+":17", 1)
 		rdb.PExpire(t.Context(), name, 10*time.Minute)
 	}
+	// This cycle needs only the live nodes.
+	stuck := nameOnNode(t, rdb, c.Nodes[1], "stuck:", "")
+	plantCycle(t, rdb, strings.TrimPrefix(nameOnNode(t, rdb, c.Nodes[0], "holdfast_client:shop-", ""), "holdfast_client:"), stuck, "")
 	end(dead)
 	redistest.Eventually(t, 20*time.Second, "the others notice it", func() bool {
 		return strings.Contains(c.Nodes[0].Do(t.Context(), "CLUSTER", "NODES").String(), "fail ") && strings.Contains(c.Nodes[1].Do(t.Context(), "CLUSTER", "NODES").String(), "fail ")
@@ -76,6 +79,13 @@ func testNodeOutage(t *testing.T, end func(*redistest.Server)) {
 	status, out, stderr = runCLI(t, url, "ls")
 	want(t, "ls", status, cli.ExitUnavailable, out, other)
 	want(t, "ls", status, cli.ExitUnavailable, stderr, "the list is incomplete: part of the cluster is unavailable")
+	status, out, stderr = runCLI(t, url, "deadlocks")
+	want(t, "deadlocks", status, cli.ExitUnavailable, out, "holds  "+stuck)
+	want(t, "deadlocks", status, cli.ExitUnavailable, stderr, "deadlocks may be missing: part of the cluster is unavailable")
+	status, out, _ = runCLI(t, url, "deadlocks", stuck)
+	want(t, "deadlocks on live nodes", status, cli.ExitDeadlock, out, "holds  "+stuck)
+	status, out, _ = runCLI(t, url, "deadlocks", lost, "--json")
+	want(t, "deadlocks of a lock on the dead node", status, cli.ExitUnavailable, out, "[]")
 	status, _, stderr = runCLI(t, url, "unlock", lost, "--owner", id+":17")
 	want(t, "unlock of a lock on the dead node", status, cli.ExitUnavailable, stderr, lost)
 	status, _, stderr = runCLI(t, url, "show", name)

@@ -25,7 +25,7 @@ use, and free fair locks that are reserved for a waiter.
 PATTERN is a Redis pattern, such as 'lock:*'. Keys are scanned incrementally.
 
   KIND     lock type; ends with "?" if the key may not be a lock (no lease)
-  HELD     time held; "-" for the first 10 seconds or so, and for Redisson
+  HELD     time held; "-" for up to 10 seconds or so, and for Redisson
   WAITERS  waiting clients; for a fair lock, the callers in its queue
   LEASE    time until the lock or reservation expires unless it is renewed`,
 		Example: `  holdfast ls

@@ -6,7 +6,7 @@
 // Each command is in the file named after it. The other files and packages are:
 //
 //	options.go           flags and setup shared by the commands that connect to Redis
-//	status*.go           the state of a lock, as ls, show and top print it
+//	status*.go           the state of a lock, as ls, show, top and deadlocks print it
 //	failover.go          --recovery-delay and --replica-acks of run and check
 //	check_topology.go    the settings that check recommends
 //	supervisor.go        signals and grace periods of run
@@ -58,6 +58,7 @@ Exit statuses:
   2    usage error
   3    the lock is free (show, unlock)
   4    another owner holds the lock (unlock)
+  5    there is a deadlock (deadlocks)
   69   Redis is unreachable, or cannot grant a lock safely (run)
   75   the lock is busy (run, wait)
   76   the lock was lost (run)
@@ -89,7 +90,7 @@ Exit statuses:
 	root.SetVersionTemplate("holdfast {{.Version}}\n")
 	root.AddCommand(versionCommand(stdout), demoCommand(stdout, stderr))
 	for _, command := range []func(*options) *cobra.Command{
-		lsCommand, showCommand, unlockCommand, runCommand, waitCommand, topCommand, checkCommand,
+		lsCommand, showCommand, unlockCommand, runCommand, waitCommand, topCommand, deadlocksCommand, checkCommand,
 	} {
 		root.AddCommand(command(&options{stdout: stdout, stderr: stderr}))
 	}

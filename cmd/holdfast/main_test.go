@@ -122,25 +122,28 @@ func startWaiter(t *testing.T, l holdfast.Lock) <-chan holdfast.Hold {
 	return got
 }
 
+// deployments start servers, and return their URL and a client.
+var deployments = map[string]func(*testing.T) (string, redis.UniversalClient){
+	"single": func(t *testing.T) (string, redis.UniversalClient) {
+		s := redistest.Start(t)
+		return "redis://" + s.Addr(), s.Client(t)
+	},
+	"sentinel": func(t *testing.T) (string, redis.UniversalClient) {
+		s := redistest.StartSentinel(t, 1)
+		return "redis://" + s.Addrs()[0] + "?master_name=" + s.Name, s.Client(t)
+	},
+	"cluster": func(t *testing.T) (string, redis.UniversalClient) {
+		c := redistest.StartCluster(t, 3, 0)
+		return "redis://" + c.Nodes[1].Addr(), c.Client(t)
+	},
+}
+
 // On each kind of deployment, the CLI shows the holder, its age and the waiters, and
 // releases the lock from that holder.
 func TestTheFourQuestions(t *testing.T) {
 	t.Parallel()
 	topologies := map[string]string{"single": "a master with no replicas", "sentinel": "a master with 1 replica", "cluster": "3 shards with no replicas"}
-	for name, connect := range map[string]func(*testing.T) (string, redis.UniversalClient){
-		"single": func(t *testing.T) (string, redis.UniversalClient) {
-			s := redistest.Start(t)
-			return "redis://" + s.Addr(), s.Client(t)
-		},
-		"sentinel": func(t *testing.T) (string, redis.UniversalClient) {
-			s := redistest.StartSentinel(t, 1)
-			return "redis://" + s.Addrs()[0] + "?master_name=" + s.Name, s.Client(t)
-		},
-		"cluster": func(t *testing.T) (string, redis.UniversalClient) {
-			c := redistest.StartCluster(t, 3, 0)
-			return "redis://" + c.Nodes[1].Addr(), c.Client(t)
-		},
-	} {
+	for name, connect := range deployments {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			url, rdb := connect(t)
@@ -234,7 +237,7 @@ func TestRightsOfAnOperator(t *testing.T) {
 	}
 	hold := lock(t, newClient(t, s.Client(t), "billing-7").RLock("orders:42"))
 	url := "redis://oncall:CHANGE-ME@" + s.Addr()
-	for _, args := range [][]string{{"ls"}, {"show", "orders:42"}, {"wait", "stock"}, {"unlock", "orders:42", "--owner", hold.Owner()}} {
+	for _, args := range [][]string{{"ls"}, {"show", "orders:42"}, {"deadlocks"}, {"deadlocks", "orders:42"}, {"wait", "stock"}, {"unlock", "orders:42", "--owner", hold.Owner()}} {
 		status, out, stderr := runCLI(t, url, args...)
 		want(t, fmt.Sprint(args), status, cli.ExitOK, out+stderr)
 	}

@@ -22,8 +22,11 @@ func showCommand(o *options) *cobra.Command {
 		Long: `Show a lock's holders and waiters, a semaphore's free permits, or the count of
 a latch.
 
-A client reports its host and process after it has held or waited for a lock for
-about 10 seconds. Until then only the client ID of a holder is known.
+A client reports its host, process, call site and trace ID within about 10
+seconds of holding or waiting. Until then only a holder's client ID is known.
+
+If a lock appears to be in a deadlock or stuck behind one, show takes about 2
+seconds to confirm the cycle, and prints it.
 
 Exits with 3 if one of the locks is free.`,
 		Example: "  holdfast show lock:orders:42",
@@ -39,11 +42,14 @@ Exits with 3 if one of the locks is free.`,
 				if err != nil || len(statuses) == 0 {
 					return partial
 				}
+				if err := conn.awaitDeadlocks(ctx, statuses); err != nil {
+					return err
+				}
 				if o.format == jsonFormat {
 					err = o.printJSON(withJSONNames(statuses))
 				} else {
 					for _, s := range statuses {
-						fmt.Fprint(o.stdout, s.detail())
+						fmt.Fprint(o.stdout, s.detail(), describeDeadlocks(s.Deadlocks, fewCycles))
 					}
 				}
 				isOther := func(s lockStatus) bool { return s.kind() == inspect.Other }
@@ -79,6 +85,11 @@ func (s lockStatus) detail() string {
 		state = "free"
 	case s.readers() > 1:
 		state += " by " + cli.Plural(s.readers(), "reader")
+	}
+	if s.Deadlocked {
+		state += ", in a deadlock"
+	} else if len(s.Deadlocks) > 0 {
+		state += ", stuck behind a deadlock"
 	}
 	fmt.Fprintf(&b, "%s  %s\n", inspect.Text(s.Name), state)
 	t := tabwriter.NewWriter(&b, 0, 8, 2, ' ', 0)
@@ -130,6 +141,14 @@ func (h holder) writeDetail(t io.Writer, kind inspect.Kind) {
 		fmt.Fprintf(t, "  permit\t%s\n", h.Owner)
 	} else {
 		fmt.Fprintf(t, "  owner\t%s%s\n", inspect.Text(h.Owner), h.countSuffix(kind))
+	}
+	if h.Site != "" {
+		fmt.Fprintf(t, "  site\t%s\n", inspect.Brief(h.Site))
+	}
+	if h.TraceID != "" && h.SpanID == "" {
+		fmt.Fprintf(t, "  trace\t%s (not sampled)\n", h.TraceID)
+	} else if h.TraceID != "" {
+		fmt.Fprintf(t, "  trace\t%s, span %s\n", h.TraceID, h.SpanID)
 	}
 	if h.HeldMS != nil {
 		fmt.Fprintf(t, "  since\t%s ago\n", formatDuration(h.HeldMS))

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-go/holdfast/internal/inspect"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/waitgraph"
 )
 
 // A lockStatus is the state of a lock, semaphore or latch as the commands print it. Its
@@ -28,6 +29,10 @@ type lockStatus struct {
 
 	Value   *int64 `json:"value,omitempty"` // free permits, or the count of a latch
 	Omitted int    `json:"more,omitempty"`  // holders that are not listed
+
+	// Only show and top look for deadlocks.
+	Deadlocked bool       `json:"deadlocked,omitempty"` // it is part of a cycle
+	Deadlocks  []deadlock `json:"deadlocks,omitempty"`  // that it is part of or stuck behind
 }
 
 type holder struct {
@@ -38,8 +43,12 @@ type holder struct {
 	RenewedMS *int64     `json:"renewed_ms"` // time since the last renewal; nil if unknown
 	Client    clientInfo `json:"client"`
 	LeaseMS   *int64     `json:"lease_ms,omitempty"` // remaining lease of permits; nil if they have none
+	Site      string     `json:"site,omitempty"`     // the file and line that acquired it
+	TraceID   string     `json:"trace_id,omitempty"`
+	SpanID    string     `json:"span_id,omitempty"` // only if the span is sampled
 
-	localWaiters int // callers of the same client that wait for the lock
+	localWaiters int  // callers of the same client that wait for the lock
+	blocked      bool // it waits for another lock
 }
 
 type waiter struct {
@@ -72,17 +81,17 @@ func newClientInfo(id string, c inspect.Client) clientInfo {
 func (c clientInfo) String() string {
 	switch {
 	case c.Host != "":
-		return inspect.Text(fmt.Sprintf("%s %s/%d", cmp.Or(c.Name, c.Program), c.Host, c.PID))
+		return fmt.Sprintf("%s %s/%d", inspect.Brief(cmp.Or(c.Name, c.Program)), inspect.Brief(c.Host), c.PID)
 	case c.Redisson:
-		return "Redisson " + c.ID
+		return "Redisson " + inspect.Brief(c.ID)
 	}
-	return inspect.Text(c.ID)
+	return inspect.Brief(c.ID)
 }
 
 // describe returns a full description of the client that owner belongs to.
 func (c clientInfo) describe(owner string) string {
 	if _, thread, ok := strings.Cut(owner, ":"); c.Redisson && ok {
-		return fmt.Sprintf("Redisson client %s, thread %s", c.ID, inspect.Text(thread))
+		return fmt.Sprintf("Redisson client %s, thread %s", inspect.Brief(c.ID), inspect.Brief(thread))
 	}
 	if c.Host == "" {
 		return c.String()
@@ -91,7 +100,8 @@ func (c clientInfo) describe(owner string) string {
 	if c.Version != "" && c.Version != "(devel)" {
 		program += " " + c.Version
 	}
-	return inspect.Text(fmt.Sprintf("%s on %s, pid %d (%s)", cmp.Or(c.Name, c.Program), c.Host, c.PID, program))
+	return fmt.Sprintf("%s on %s, pid %d (%s)",
+		inspect.Brief(cmp.Or(c.Name, c.Program)), inspect.Brief(c.Host), c.PID, inspect.Brief(program))
 }
 
 // readStatuses combines locks with their waiter counts and the client info of their
@@ -104,7 +114,8 @@ func (conn *redisConn) readStatuses(ctx context.Context, locks []inspect.Lock, w
 		return nil, err
 	}
 	clients, partial := conn.relatedClients(ctx, locks, subscribers, withWaiters)
-	if err := inspect.IgnorePartial(partial); err != nil {
+	// ls and top need no script except for client info, so Redis may refuse only that.
+	if err := inspect.IgnorePartial(partial); err != nil && script.ClassOf(err) != script.Refused {
 		return nil, err
 	} else if partial != nil {
 		fmt.Fprintln(conn.stderr, "holdfast: details of holders and waiters may be missing:", partial)
@@ -151,11 +162,13 @@ func (conn *redisConn) readStatuses(ctx context.Context, locks []inspect.Lock, w
 			activity, known := held[l.Name+"\x00"+owner]
 			id := activity.client
 			if l.Kind != inspect.Permits {
-				id = inspect.ClientOf(h.Owner)
+				id = waitgraph.ClientOf(h.Owner)
 			}
 			info := holder{Owner: h.Owner, Count: h.Count, Writes: h.Writes, Client: newClientInfo(id, clients[id])}
+			info.blocked = clients[id].Blocked(owner)
 			if known {
 				info.HeldMS, info.localWaiters = milliseconds(activity.Age), activity.Waiters
+				info.Site, info.TraceID, info.SpanID = activity.Site, activity.Trace, activity.Span
 				if activity.Lease > 0 {
 					info.RenewedMS = milliseconds(max(0, activity.Lease-left))
 				}
@@ -193,10 +206,10 @@ func (conn *redisConn) relatedClients(ctx context.Context, locks []inspect.Lock,
 			continue
 		}
 		for _, h := range l.Holders {
-			ids = append(ids, inspect.ClientOf(h.Owner))
+			ids = append(ids, waitgraph.ClientOf(h.Owner))
 		}
 		for _, entry := range l.Queue {
-			ids = append(ids, inspect.ClientOf(entry.Owner))
+			ids = append(ids, waitgraph.ClientOf(entry.Owner))
 		}
 	}
 	slices.Sort(ids)
@@ -207,7 +220,7 @@ func (conn *redisConn) relatedClients(ctx context.Context, locks []inspect.Lock,
 // that their clients have reported.
 func queueWaiters(entries []inspect.QueueEntry, reported []waiter, clients map[string]inspect.Client) (all []waiter) {
 	for _, entry := range entries {
-		id := inspect.ClientOf(entry.Owner)
+		id := waitgraph.ClientOf(entry.Owner)
 		w := waiter{Owner: entry.Owner, Client: newClientInfo(id, clients[id])}
 		if i := slices.IndexFunc(reported, func(w waiter) bool { return w.Owner == entry.Owner }); i >= 0 {
 			w.WaitsMS = reported[i].WaitsMS

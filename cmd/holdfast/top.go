@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"slices"
 	"strings"
@@ -24,7 +25,8 @@ func topCommand(o *options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "top [PATTERN]", Short: "Show a live table of held locks, longest wait first",
 		Long: `Show a live table of held locks, sorted by their longest wait (WAITS). CHANGES
-counts the changes of owner seen since top started.
+counts the changes of owner seen since top started. Locks in a deadlock come
+first, and are marked a few seconds after it is first seen.
 
 Up and Down select a lock, Enter shows its details, u releases it after
 confirmation, and q quits.`,
@@ -54,15 +56,17 @@ confirmation, and q quits.`,
 }
 
 // A top is the state of the interactive table. Only the goroutine in run accesses it,
-// except for the connection and the pattern, which never change.
+// except for the connection and the pattern, which never change, and the watcher.
 type top struct {
 	*redisConn
 	pattern string
+	watcher *inspect.DeadlockWatcher // only for readSnapshot
 
 	statuses []lockStatus
 	owners   map[string]string // the last seen owner, by lock name
 	changes  map[string]int    // the number of owner changes, by lock name
 	err      error             // from the last snapshot
+	notice   string            // about the deadlocks in the last snapshot
 	selected string            // a lock name
 	mode     topMode
 	message  string // the result of the last action
@@ -82,12 +86,16 @@ const (
 
 // A snapshot is the result of reading all matching locks once.
 type snapshot struct {
-	statuses []lockStatus
-	err      error
+	statuses    []lockStatus
+	err         error
+	deadlockErr error // deadlocks may be missing, but the statuses are current
 }
 
 func newTop(conn *redisConn, pattern string) *top {
-	return &top{redisConn: conn, pattern: pattern, owners: map[string]string{}, changes: map[string]int{}}
+	return &top{
+		redisConn: conn, pattern: pattern, watcher: conn.reader.WatchDeadlocks(),
+		owners: map[string]string{}, changes: map[string]int{},
+	}
 }
 
 // run shows the table until the user quits or ctx is done.
@@ -176,7 +184,7 @@ func (t *top) poll(ctx context.Context, snapshots chan<- snapshot) {
 	}
 }
 
-// readSnapshot reads all matching locks and their waiters.
+// readSnapshot reads all matching locks, their waiters and their deadlocks.
 func (t *top) readSnapshot(ctx context.Context) (snap snapshot) {
 	locks, partial := t.reader.List(ctx, t.pattern)
 	if err := inspect.IgnorePartial(partial); err != nil {
@@ -184,6 +192,9 @@ func (t *top) readSnapshot(ctx context.Context) (snap snapshot) {
 	}
 	snap.statuses, snap.err = t.readStatuses(ctx, locks, true)
 	snap.err = cmp.Or(snap.err, partial)
+	deadlocks, err := t.watcher.Confirmed(ctx, deadlockSuspects(snap.statuses)...)
+	markDeadlocks(snap.statuses, deadlocks)
+	snap.deadlockErr = err
 	return snap
 }
 
@@ -193,9 +204,9 @@ func (t *top) update(snap snapshot) {
 		return
 	}
 	slices.SortFunc(snap.statuses, func(a, b lockStatus) int {
-		return cmp.Or(cmp.Compare(b.longestWait(), a.longestWait()), byAge(a, b))
+		return cmp.Or(cmp.Compare(b.urgency(), a.urgency()), byAge(a, b))
 	})
-	t.statuses = snap.statuses
+	t.statuses, t.notice = snap.statuses, snap.deadlockNotice()
 	for _, s := range t.statuses {
 		if s.kind().Counter() || len(s.Holders) == 0 { // there is no single owner to compare
 			continue
@@ -209,6 +220,31 @@ func (t *top) update(snap snapshot) {
 	if t.mode == listMode && t.selectedIndex() < 0 && len(t.statuses) > 0 {
 		t.selected = t.statuses[0].Name
 	}
+}
+
+// urgency orders the rows: deadlocks first, and then by the longest wait.
+func (s lockStatus) urgency() int64 {
+	if s.Deadlocked {
+		return math.MaxInt64
+	}
+	return s.longestWait()
+}
+
+// deadlockNotice returns the line below the heading, which is usually empty.
+func (snap snapshot) deadlockNotice() string {
+	n := 0
+	for _, s := range snap.statuses {
+		if s.Deadlocked {
+			n++
+		}
+	}
+	switch {
+	case n > 0:
+		return cli.Plural(n, "lock") + " in a deadlock"
+	case snap.deadlockErr != nil:
+		return "deadlocks may be missing: " + inspect.Text(snap.deadlockErr.Error())
+	}
+	return ""
 }
 
 // selectedIndex returns the row of the selected lock, or -1 if it is no longer listed.
@@ -287,7 +323,10 @@ func (t *top) lines(width, height int) [][]terminal.Span {
 	case t.mode != listMode && index < 0:
 		body, foot.Text = [][]terminal.Span{{terminal.Plain.Span(inspect.Text(t.selected) + " is free")}}, "esc: back"
 	case t.mode != listMode:
-		body, foot.Text = plainLines(t.statuses[index].detail()), "esc: back   u: unlock   q: quit"
+		// The cycle follows the title, because long details are truncated.
+		title, rest, _ := strings.Cut(t.statuses[index].detail(), "\n")
+		cycle := describeDeadlocks(t.statuses[index].Deadlocks, 1)
+		body, foot.Text = plainLines(title+"\n"+cycle+rest), "esc: back   u: unlock   q: quit"
 	default:
 		body = t.table(index, width, height-3)
 	}
@@ -298,7 +337,7 @@ func (t *top) lines(width, height int) [][]terminal.Span {
 	if len(body) > room {
 		body = append(body[:room-1:room-1], []terminal.Span{terminal.Dim.Span(fmt.Sprintf("… %d more", len(body)-room+1))})
 	}
-	screen := slices.Concat([][]terminal.Span{{head}, nil}, body, make([][]terminal.Span, max(0, room-len(body))), [][]terminal.Span{{foot}})
+	screen := slices.Concat([][]terminal.Span{{head}, {terminal.Red.Span(t.notice)}}, body, make([][]terminal.Span, max(0, room-len(body))), [][]terminal.Span{{foot}})
 	for i, line := range screen {
 		screen[i] = terminal.Clip(line, width)
 	}
@@ -335,7 +374,9 @@ func (t *top) table(index, width, height int) [][]terminal.Span {
 			mark = ""
 		}
 		waits := style.Span("-")
-		if ms := s.longestWait(); ms >= 0 {
+		if s.Deadlocked {
+			waits = terminal.Red.Span("deadlock")
+		} else if ms := s.longestWait(); ms >= 0 {
 			waits = terminal.Yellow.Span(formatDuration(&ms))
 		}
 		rows = append(rows, append(row, waits, style.Span(fmt.Sprint(t.changes[s.Name]))))

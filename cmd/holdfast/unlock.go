@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/terminal"
 	"github.com/holdfast-go/holdfast/internal/inspect"
+	"github.com/holdfast-go/holdfast/internal/waitgraph"
 )
 
 func unlockCommand(o *options) *cobra.Command {
@@ -93,7 +94,7 @@ func (s lockStatus) heldBy(owner string) lockStatus {
 	if i := slices.IndexFunc(all, func(h holder) bool { return h.Owner == owner || h.hashField() == owner }); i >= 0 {
 		s.Holders = slices.DeleteFunc(slices.Clone(all), func(h holder) bool { return h.Owner != all[i].Owner })
 	} else if s.Omitted > 0 {
-		s.Holders = []holder{{Owner: owner, Count: 1, Client: newClientInfo(inspect.ClientOf(owner), inspect.Client{})}}
+		s.Holders = []holder{{Owner: owner, Count: 1, Client: newClientInfo(waitgraph.ClientOf(owner), inspect.Client{})}}
 	}
 	s.Omitted = 0
 	return s

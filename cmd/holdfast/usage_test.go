@@ -26,6 +26,11 @@ func TestAliasesAndUsageErrors(t *testing.T) {
 		{"show a --json", cli.ExitOK, `"name": "a"`},
 		{"ls --json -o text", cli.ExitUsage, "--json conflicts"},
 		{"show a", cli.ExitOK, "after about 10s"},
+		{"deadlock", cli.ExitOK, "no deadlocks found"},
+		{"deadlocks a data nothing --json", cli.ExitOK, "[]\n"},
+		{"deadlocks lock:*", cli.ExitOK, "is treated as a name"},
+		{"deadlocks -o yaml", cli.ExitUsage, "must be text or json"},
+		{"dedlocks", cli.ExitUsage, `did you mean "deadlocks"?`},
 		{"unlock -y a", cli.ExitOK, "was released"},
 		{"unlock --force b", cli.ExitOK, "was released"},
 		{"unlock --force data", cli.ExitFailure, "may not be a lock"},
@@ -62,7 +67,7 @@ func TestEmptyValuesAreRefused(t *testing.T) {
 	lock(t, newClient(t, s.Client(t), "billing-7").RLock("orders"))
 	for _, args := range [][]string{
 		{"unlock", "orders", "--yes", "--owner", ""}, {"unlock", "orders", "--whoever", "--owner="}, {"unlock", "", "--whoever"}, {"unlock", "--whoever", "--", ""},
-		{"wait", ""}, {"show", "stock", ""}, {"ls", ""}, {"ls", "-o", ""}, {"ls", "--redis", ""}, {"check", "--kind", ""}, {"demo", "--redis", ""},
+		{"wait", ""}, {"deadlocks", ""}, {"show", "stock", ""}, {"ls", ""}, {"ls", "-o", ""}, {"ls", "--redis", ""}, {"check", "--kind", ""}, {"demo", "--redis", ""},
 		{"run", "stock", "--quorum", "", "--", "true"}, {"run", "stock", "", "--", "true"}, {"run", "", "--prefix", "shop:", "--", "true"},
 	} {
 		status, _, stderr := runCLI(t, url, args...)

@@ -2,10 +2,9 @@ package inspect
 
 import (
 	"context"
-	"encoding/json"
 	"maps"
+	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -13,11 +12,12 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/presence"
+	"github.com/holdfast-go/holdfast/internal/waitgraph"
 )
 
 // A Client is the client info that a holdfast client publishes after it has held or
-// waited for a lock for several seconds. Redisson clients publish none, nor do clients
-// that have it disabled.
+// waited for a lock for some seconds. Redisson clients publish none, nor do clients that
+// have it disabled. Its strings may contain anything; see [Brief].
 type Client struct {
 	ID      string
 	Name    string // from WithClientInfo
@@ -27,100 +27,125 @@ type Client struct {
 	Version string
 	Holds   []Activity // only the oldest are published
 	Waits   []Activity // only the oldest are published
+
+	blocked map[string]bool // the owners that its waiting calls carry
 }
+
+// Blocked reports whether the client waits for a lock while it holds one as owner. Only
+// the lock of such an owner can be part of a deadlock, or stuck behind one.
+func (c Client) Blocked(owner string) bool { return c.blocked[owner] }
 
 // An Activity is a hold or a wait that is listed in client info.
 type Activity struct {
 	Lock    string
 	Owner   string        // empty for callers in a local wait queue
 	Age     time.Duration // how long it has lasted until now
-	Lease   time.Duration // the lease that each renewal of a hold sets
+	Lease   time.Duration // the lease that each renewal of a hold sets; 0 if unknown
 	Waiters int           // callers of the same client that wait for the lock
+
+	Site        string // the file and line that acquired a hold
+	Trace, Span string // the IDs of its span; Span only if that is sampled
 }
+
+// allLists are the lists of a client key.
+var allLists = []string{"holds", "waits", "calls"}
 
 // Clients returns the client info for these IDs, omitting clients that publish none. With
 // a PartialError, more may be missing.
 func (r *Reader) Clients(ctx context.Context, ids ...string) (map[string]Client, error) {
-	found := map[string]Client{}
-	var unavailable error
-	for batch := range slices.Chunk(ids, batchSize) {
-		keys := make([]string, len(batch))
-		for i, id := range batch {
-			keys[i] = r.prefix + presence.KeyPrefix + id
-		}
-		clients, err := r.readClients(ctx, r.rdb, keys)
-		if err = r.asPartial(ctx, err); IgnorePartial(err) != nil {
-			return nil, err
-		} else if err != nil {
-			unavailable = err
-		}
-		maps.Copy(found, clients)
-	}
-	return found, unavailable
+	clients, err := r.readClients(ctx, r.rdb, ids, allLists)
+	return clients, r.asPartial(ctx, err)
 }
 
 // AllClients returns all client info, by client ID. Like List, it scans all keys.
 func (r *Reader) AllClients(ctx context.Context) (map[string]Client, error) {
+	return r.scanClients(ctx, allLists)
+}
+
+func (r *Reader) scanClients(ctx context.Context, lists []string) (map[string]Client, error) {
 	var mu sync.Mutex
 	found := map[string]Client{}
+	prefix := r.prefix + presence.KeyPrefix
 	err := r.forEachMaster(ctx, func(ctx context.Context, node redis.UniversalClient) error {
-		return scanKeys(ctx, node, "hash", EscapePattern(r.prefix+presence.KeyPrefix)+"*", func(keys []string) error {
-			batch, err := r.readClients(ctx, node, keys)
+		return scanKeys(ctx, node, "hash", EscapePattern(prefix)+"*", func(keys []string) error {
+			ids := make([]string, len(keys))
+			for i, key := range keys {
+				ids[i] = strings.TrimPrefix(key, prefix)
+			}
+			batch, err := r.readClients(ctx, node, ids, lists)
 			mu.Lock()
 			defer mu.Unlock()
-			for id, c := range batch {
-				found[id] = c
-			}
+			maps.Copy(found, batch)
 			return err
 		})
 	})
 	return found, err
 }
 
-func (r *Reader) readClients(ctx context.Context, node redis.UniversalClient, keys []string) (map[string]Client, error) {
-	ttls, err := pipeline(ctx, node, keys, func(p redis.Pipeliner, key string) *redis.DurationCmd {
-		return p.PTTL(ctx, key)
-	})
-	if IgnorePartial(r.asPartial(ctx, err)) != nil {
-		return nil, err
+// readClients returns the clients that it could read, and the first error.
+func (r *Reader) readClients(ctx context.Context, node redis.UniversalClient, ids, lists []string) (map[string]Client, error) {
+	reports, err := r.readReports(ctx, node, ids, lists)
+	clients := make(map[string]Client, len(reports))
+	for id, report := range reports {
+		clients[id] = r.newClient(id, report)
 	}
-	hashes, err := pipeline(ctx, node, keys, func(p redis.Pipeliner, key string) *redis.MapStringStringCmd {
-		return p.HGetAll(ctx, key)
-	})
-	if IgnorePartial(r.asPartial(ctx, err)) != nil {
-		return nil, err
-	}
-	found := map[string]Client{}
-	for i, hash := range hashes {
-		if id := strings.TrimPrefix(keys[i], r.prefix+presence.KeyPrefix); len(hash.Val()) > 0 {
-			found[id] = r.parseClient(id, hash.Val(), ttls[i].Val())
-		}
-	}
-	return found, err
+	return clients, err
 }
 
-// parseClient decodes a client key whose remaining TTL is left.
-//
-// The timestamps come from the client's clock, so they are compared only with each other,
-// which avoids clock skew. The time since the key was written is derived from how much of
-// its TTL has elapsed.
-func (r *Reader) parseClient(id string, fields map[string]string, left time.Duration) Client {
-	c := Client{ID: id, Name: fields["name"], Host: fields["host"], Program: fields["program"], Version: fields["version"]}
-	c.PID, _ = strconv.Atoi(fields["pid"])
-	at, _ := time.Parse(time.RFC3339, fields["at"])
-	ttl, _ := strconv.Atoi(fields["ttl"])
-	sinceWrite := max(0, time.Duration(ttl)*time.Millisecond-left)
-	parse := func(field string) (activities []Activity) {
-		var entries []presence.Entry
-		_ = json.Unmarshal([]byte(fields[field]), &entries) // an invalid list is treated as empty
-		for _, e := range entries {
-			activities = append(activities, Activity{
-				Lock: strings.TrimPrefix(e.Lock, r.prefix), Owner: e.Owner, Waiters: e.Waiters,
-				Age: max(0, at.Sub(e.Since)+sinceWrite), Lease: time.Duration(e.Lease) * time.Millisecond,
-			})
-		}
-		return activities
+var clientIDPattern = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,64}$`)
+
+// readReports reads the given lists of client keys. It skips IDs that no client can have.
+func (r *Reader) readReports(ctx context.Context, node redis.UniversalClient, ids, lists []string) (map[string]presence.Report, error) {
+	ids = slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return !clientIDPattern.MatchString(id) })
+	reader := presence.Reader{Redis: node, Key: func(name string) string { return r.prefix + name }}
+	return reader.Read(ctx, ids, lists...)
+}
+
+func (r *Reader) newClient(id string, report presence.Report) Client {
+	c := Client{
+		ID: id, Name: report.Name, Host: report.Host, PID: report.PID, Program: report.Program, Version: report.Version,
+		Holds: r.activities(report.Report, report.Holds), Waits: r.activities(report.Report, report.Waits),
+		blocked: map[string]bool{},
 	}
-	c.Holds, c.Waits = parse("holds"), parse("waits")
+	for _, call := range report.Calls {
+		for _, owner := range call.Holds {
+			c.blocked[owner] = true
+		}
+	}
 	return c
+}
+
+// Values beyond these limits cannot come from a client.
+const (
+	maxDuration  = 20 * 365 * 24 * time.Hour
+	maxOwnerSize = 1 << 10 // fits the permit IDs that a hold lists
+)
+
+// activities converts the entries of a report, omitting malformed ones.
+func (r *Reader) activities(report waitgraph.Report, entries []presence.Entry) (activities []Activity) {
+	for _, e := range entries {
+		age, known := ageOf(e.Since, report)
+		if !known || len(e.Owner) > maxOwnerSize {
+			continue
+		}
+		a := Activity{
+			Lock: strings.TrimPrefix(e.Lock, r.prefix), Owner: e.Owner, Age: age, Waiters: max(0, e.Waiters),
+			Site: e.Site, Trace: e.Trace, Span: e.Span,
+		}
+		if e.Lease > 0 && e.Lease <= maxDuration.Milliseconds() {
+			a.Lease = time.Duration(e.Lease) * time.Millisecond
+		}
+		activities = append(activities, a)
+	}
+	return activities
+}
+
+// ageOf returns how long ago a time in a report was, and whether that is plausible. Both
+// timestamps come from the client's clock, which avoids clock skew.
+func ageOf(since time.Time, report waitgraph.Report) (age time.Duration, known bool) {
+	age = report.At.Sub(since)
+	if since.IsZero() || age.Abs() > maxDuration || report.Age > maxDuration {
+		return 0, false
+	}
+	return max(0, age+report.Age), true
 }

@@ -7,6 +7,7 @@
 //   - [Reader.List] finds everything in use whose name matches a pattern.
 //   - [Reader.Subscribers] counts the clients that wait for a release.
 //   - [Reader.Clients] reads the client info that holders and waiters publish.
+//   - [Reader.Deadlocks] and [DeadlockWatcher] find cycles in that client info.
 //   - [Text] makes a name or an owner safe to print in a terminal.
 //
 // # Limits

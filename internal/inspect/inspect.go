@@ -66,12 +66,6 @@ type Holder struct {
 	Left time.Duration
 }
 
-// ClientOf returns the client ID in an owner.
-func ClientOf(owner string) string {
-	client, _, _ := strings.Cut(owner, ":")
-	return client
-}
-
 // A QueueEntry is a waiter in the queue of a fair lock.
 type QueueEntry struct {
 	Owner string

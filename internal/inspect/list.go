@@ -88,7 +88,7 @@ func (r *Reader) scanHashes(ctx context.Context, node redis.UniversalClient, pat
 	})
 }
 
-// batchSize is the COUNT of a SCAN, and the number of client keys in one pipeline.
+// batchSize is the COUNT of a SCAN.
 const batchSize = 500
 
 // scanKeys scans one server for the keys of a Redis type that match a pattern, and calls

@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"fmt"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -23,6 +24,18 @@ func Text(s string) string {
 		text = rest + `\x20`
 	}
 	return text
+}
+
+// Brief is Text for a description that a client has published, such as its host. It
+// truncates a long one, which could otherwise fill the screen.
+func Brief(s string) string { return Truncate(Text(s), 80) }
+
+// Truncate limits text to n characters, of which the last marks a cut.
+func Truncate(text string, n int) string {
+	if utf8.RuneCountInString(text) <= n {
+		return text
+	}
+	return fmt.Sprintf("%.*s…", n-1, text)
 }
 
 // Quoted returns Text(s) in double quotes.

@@ -1,0 +1,86 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-go/holdfast/internal/inspect"
+)
+
+func deadlocksCommand(o *options) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "deadlocks [NAME...]", Aliases: []string{"deadlock"},
+		Short:      "Find calls that wait for each other's locks",
+		SuggestFor: []string{"cycles", "stuck"},
+		Long: `Find deadlocks: cycles of calls that each hold a lock and wait for the next.
+
+With names, it prints only the cycles that these locks are part of or stuck
+behind. Without names, it scans all keys for client info. A cycle is printed
+after each of its processes has confirmed it, which takes about 2 seconds.
+
+It sees only holdfast clients that wait with the context of their hold. They do
+not need WithDeadlockDetection.
+
+Exits with 5 if there is a confirmed deadlock.`,
+		Example: `  holdfast deadlocks
+  holdfast deadlocks lock:orders:42 --json`,
+		Args: cobra.ArbitraryArgs, ValidArgsFunction: o.completeNames,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return o.withConnection(cmd.Context(), func(ctx context.Context, conn *redisConn) error {
+				names, err := conn.resolveNames(ctx, args, false)
+				if err != nil {
+					return err
+				}
+				found, err := conn.reader.Deadlocks(ctx, names...)
+				if ctx.Err() == nil { // otherwise there was no time to confirm them
+					conn.warnOfUnconfirmed(found.Unconfirmed)
+				}
+				if inspect.IgnorePartial(err) != nil && len(found.Confirmed) == 0 {
+					return err
+				} else if err != nil {
+					err = fmt.Errorf("deadlocks may be missing: %w", err)
+				}
+				if err = cmp.Or(conn.printDeadlocks(found.Confirmed), err); err != nil {
+					return err
+				}
+				if len(found.Confirmed) > 0 {
+					return cli.Exit(cli.ExitDeadlock, nil)
+				}
+				conn.explainNoDeadlocks(names, found)
+				return nil
+			})
+		},
+	}
+	o.addCommonFlags(cmd, "fail if the command takes longer than this")
+	o.addOutputFlags(cmd)
+	o.addEscapedFlag(cmd)
+	return cmd
+}
+
+func (o *options) printDeadlocks(found []inspect.Deadlock) error {
+	deadlocks := make([]deadlock, len(found))
+	for i, d := range found {
+		deadlocks[i] = newDeadlock(d)
+	}
+	if o.format == jsonFormat {
+		return o.printJSON(deadlocks)
+	}
+	_, err := fmt.Fprint(o.stdout, describeDeadlocks(deadlocks, len(deadlocks)))
+	return err
+}
+
+// explainNoDeadlocks comments on an empty result.
+func (o *options) explainNoDeadlocks(names []string, found inspect.Findings) {
+	for _, name := range names {
+		if hint := (lockStatus{Name: name}).patternHint(); hint != nil {
+			o.warn("%v", hint)
+		}
+	}
+	if o.format == textFormat && len(found.Unconfirmed) == 0 {
+		fmt.Fprintln(o.stderr, "no deadlocks found")
+	}
+}

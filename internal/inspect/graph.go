@@ -1,0 +1,96 @@
+package inspect
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/presence"
+	"github.com/holdfast-go/holdfast/internal/waitgraph"
+)
+
+// silentAfter is the age at which a report shows that its client has stopped: one with
+// waiting calls rewrites it every second. It is the age from which waitgraph ignores one.
+const silentAfter = 5 * time.Second
+
+// A graph is the result of one walk. It is also that walk's waitgraph.Source, and records
+// what the walk reads. It is no cache: confirmation relies on every read being new.
+type graph struct {
+	*waitgraph.Graph
+	reader     *Reader
+	withSilent bool // it includes the calls of clients that have stopped reporting
+
+	fields  map[string][]string         // by lock key
+	reports map[string]waitgraph.Report // by client ID
+}
+
+// walk reads what can be reached from these clients and the holders of the named locks.
+// With an error, it returns what it could read.
+func (r *Reader) walk(ctx context.Context, clients, names []string, withSilent bool) (g *graph, err error) {
+	g = &graph{reader: r, withSilent: withSilent, fields: map[string][]string{}, reports: map[string]waitgraph.Report{}}
+	keys := make([]string, len(names))
+	for i, name := range names {
+		keys[i] = r.prefix + name
+	}
+	g.Graph, err = waitgraph.Walk(ctx, g, clients, keys)
+	return g, err
+}
+
+// Fields implements waitgraph.Source.
+func (g *graph) Fields(ctx context.Context, keys []string) (map[string][]string, error) {
+	fields, err := presence.Reader{Redis: g.reader.rdb}.Fields(ctx, keys)
+	maps.Copy(g.fields, fields)
+	return fields, err
+}
+
+// Reports implements waitgraph.Source.
+func (g *graph) Reports(ctx context.Context, clients []string) (map[string]waitgraph.Report, error) {
+	full, err := g.reader.readReports(ctx, g.reader.rdb, clients, []string{"calls"})
+	reports := make(map[string]waitgraph.Report, len(full))
+	for id, report := range full {
+		if _, known := g.reports[id]; !known { // confirmation reads some again
+			g.reports[id] = report.Report
+		}
+		if g.withSilent {
+			report.Age = 0
+		}
+		reports[id] = report.Report
+	}
+	return reports, err
+}
+
+// isSilent reports whether a client had waiting calls when it stopped reporting.
+func (g *graph) isSilent(client string) bool {
+	return len(g.reports[client].Calls) > 0 && g.reports[client].Age > silentAfter
+}
+
+// A callID identifies a call among those of all clients.
+type callID struct {
+	client string
+	id     uint64
+}
+
+// callsAhead returns the calls that keep a lock held, directly or through other locks. A
+// walk reads more than these, because a report lists all the calls of a client.
+func (g *graph) callsAhead(key string) map[callID]bool {
+	ahead, followed := map[callID]bool{}, map[waitgraph.Need]bool{}
+	for needs := []waitgraph.Need{{Key: waitgraph.Key(key)}}; len(needs) > 0; needs = needs[1:] {
+		if followed[needs[0]] {
+			continue
+		}
+		followed[needs[0]] = true
+		for _, owner := range needs[0].Blockers(g.fields[string(needs[0].Key)]) {
+			client := waitgraph.ClientOf(owner)
+			if g.isSilent(client) && !g.withSilent {
+				continue
+			}
+			for _, call := range g.reports[client].Calls {
+				if id := (callID{client, call.ID}); !ahead[id] && slices.Contains(call.Holds, owner) {
+					ahead[id], needs = true, append(needs, call.Needs...)
+				}
+			}
+		}
+	}
+	return ahead
+}
