@@ -44,7 +44,8 @@ func TestTheOldestHoldsAreTold(t *testing.T) {
 		lock(t, client.RLock(fmt.Sprint("orders:", i)))
 	}
 	told := func() string { return rdb.HGet(t.Context(), "holdfast_client:billing-7", "holds").Val() }
-	redistest.Eventually(t, 20*time.Second, "it tells", func() bool { return told() != "" })
+	// On a slow machine, the first report precedes the last acquisitions.
+	redistest.Eventually(t, 20*time.Second, "it tells", func() bool { return strings.Count(told(), `"lock"`) >= 250 })
 	if got := told(); strings.Count(got, `"lock"`) != 250 || !strings.Contains(got, `"orders:249"`) || strings.Contains(got, `"orders:250"`) {
 		t.Errorf("got %d holds, want the 250 oldest:\n%s", strings.Count(got, `"lock"`), got)
 	}
