@@ -41,7 +41,7 @@ func Busy(t testing.TB, lock Target) (free func()) {
 	for _, m := range slices.Concat(parts...) {
 		var holds []foreignHold
 		// A release may still be in flight, such as that of a quorum lock's last member.
-		eventually(func() bool {
+		eventually(5*time.Millisecond, func() bool {
 			holds, err = occupy(m, lock)
 			return len(holds) > 0 || err != nil
 		})
@@ -85,7 +85,7 @@ func occupy(m member, lock Target) (holds []foreignHold, err error) {
 		if ids, ok := driver.(holding.OwnerIDDriver); ok {
 			h.id = ids.OwnerID(h.id)
 		}
-		status, err := m.server.run(h.driver.Acquire(m.Key, h.id, foreignLease, 0))
+		status, err := m.run(h.driver.Acquire(m.Key, h.id, foreignLease, 0))
 		if status != holding.StatusOK {
 			return holds, err
 		}
@@ -107,7 +107,7 @@ func (h foreignHold) release() error {
 	if h.server.closed {
 		return nil
 	}
-	_, err := h.server.run(h.driver.Release(h.Key, h.id, 0, publish))
+	_, err := h.run(h.driver.Release(h.Key, h.id, 0, publish))
 	return err
 }
 

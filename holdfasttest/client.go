@@ -124,12 +124,12 @@ func (c *testClient) owners() (owners []*holding.Owner, closed bool) {
 
 // eventually reports whether done returns true within about a second. It counts attempts
 // instead of time, so a slow machine gets longer.
-func eventually(done func() bool) bool {
-	for range 1000 {
+func eventually(interval time.Duration, done func() bool) bool {
+	for range time.Second / interval {
 		if done() {
 			return true
 		}
-		time.Sleep(time.Millisecond)
+		time.Sleep(interval)
 	}
 	return done()
 }

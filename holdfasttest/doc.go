@@ -14,8 +14,9 @@
 //
 // # Leaked holds
 //
-// A test fails if a hold is still open when it ends. The message names the lock.
-// Goroutines that stop when t.Context is canceled get about a second to unlock.
+// A test fails if a hold is still open when it ends. The message names the lock and the
+// line that acquired it. Goroutines that stop when t.Context is canceled get about a
+// second to unlock.
 //
 //   - A hold that was lost or given away is not a leak, nor is a lock that [Busy] or a
 //     minimum hold time keeps locked.

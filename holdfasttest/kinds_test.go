@@ -2,8 +2,8 @@ package holdfasttest_test
 
 import (
 	"context"
+	"regexp"
 	"slices"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -271,8 +271,9 @@ func TestLeakedHoldFailsTheTest(t *testing.T) {
 	for _, k := range kinds {
 		virtual(t, k.name, func(t *testing.T) {
 			r := record(func(tb testing.TB) { must(newFixture(tb, k, setups[1]).ours.acquire(t.Context())) })
-			if !slices.ContainsFunc(r.failures, func(text string) bool { return strings.Contains(text, `leaked a hold of "a"`) }) {
-				t.Errorf("got failures %q, want a leak of a", r.failures)
+			want := regexp.MustCompile(`leaked a hold of "a", acquired at holdfasttest/kinds_test\.go:\d+: `)
+			if !slices.ContainsFunc(r.failures, want.MatchString) {
+				t.Errorf("got failures %q, want %q", r.failures, want)
 			}
 		})
 	}

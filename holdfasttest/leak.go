@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/holding"
@@ -39,7 +40,7 @@ func (c *testClient) reportLeaks(t testing.TB) {
 		}
 		return o.EndCause() == holdfast.ErrUnlocked
 	}
-	eventually(func() bool {
+	eventually(time.Millisecond, func() bool {
 		owners = slices.DeleteFunc(owners, unlocked)
 		return len(owners) == 0
 	})
@@ -57,6 +58,9 @@ func (c *testClient) reportLeaks(t testing.TB) {
 
 func describeLeak(hold holding.Activity, closed bool) string {
 	text := fmt.Sprintf("leaked a hold of %q", hold.Name)
+	if site := hold.Site.String(); site != "" {
+		text += ", acquired at " + site
+	}
 	if closed {
 		return text + ": Client.Close does not unlock it"
 	}

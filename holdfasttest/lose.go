@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/holding"
@@ -33,7 +34,7 @@ func Lose(t testing.TB, lock Target) {
 	}
 	_, bothSides := lock.(*holdfast.ReadWriteLock)
 	// During a local handoff, the lock briefly has no visible owner.
-	lost := err == nil && eventually(func() (lost bool) {
+	lost := err == nil && eventually(time.Millisecond, func() (lost bool) {
 		lost, err = lose(parts, bothSides)
 		return lost || err != nil
 	})
@@ -88,7 +89,7 @@ func lose(parts [][]member, bothSides bool) (lost bool, err error) {
 	for s, owners := range owners {
 		for _, o := range owners {
 			if o.Count() == 0 && o.EndCause() == holdfast.ErrLost {
-				_, releaseErr := s.run(o.Driver.Release(o.Key, o.ID, 0, publish))
+				_, releaseErr := member{o.Resource, s, o}.run(o.Driver.Release(o.Key, o.ID, 0, publish))
 				lost, err = lost || slices.Contains(losers, o), errors.Join(err, releaseErr)
 			}
 		}

@@ -187,6 +187,7 @@ func TestLoseSelectsHolds(t *testing.T) {
 	hold := must(multi.Lock(ctx, holdfast.WithMinHold(time.Hour)))
 	holdfasttest.Lose(t, client.RLock("a"))
 	wantLost("a member", []bool{true}, hold)
+	wantError(t, "the other member", lockSubject(peer.RLock("b")).tryOnce(ctx), nil)
 }
 
 func TestBusyTakesAllFreePermits(t *testing.T) {
@@ -211,6 +212,36 @@ func TestBusyTakesAllFreePermits(t *testing.T) {
 			t.Errorf("got %d free permits (%v), want %d", got, err, c.size)
 		}
 	}
+}
+
+func TestBusyOutlastsClientLimits(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		client := holdfasttest.NewClient(t, holdfast.WithDefaultMaxHold(time.Second))
+		gpus := client.Semaphore("a", holdfast.WithInitialPermits(3), holdfast.WithIdleExpiry(time.Minute))
+		free := holdfasttest.Busy(t, gpus)
+		time.Sleep(time.Hour)
+		wantError(t, "while busy", semaphoreSubject(gpus).tryOnce(t.Context()), holdfast.ErrNotAcquired)
+		free()
+		wantError(t, "when free", semaphoreSubject(gpus).tryOnce(t.Context()), nil)
+	})
+}
+
+func TestDeadlockBetweenPeersIsDetected(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		client := holdfasttest.NewClient(t, holdfast.WithDeadlockDetection())
+		results := make(chan error)
+		nest := func(c *holdfast.Client, outer, inner string) {
+			results <- c.RLock(outer).Do(t.Context(), func(ctx context.Context) error {
+				time.Sleep(time.Millisecond)
+				return lockSubject(c.RLock(inner)).pass(ctx, holdfast.WithWait(time.Minute))
+			})
+		}
+		go nest(client, "a", "b")
+		go nest(holdfasttest.NewPeer(t, client), "b", "a")
+		wantError(t, "the two calls", errors.Join(<-results, <-results), holdfast.ErrDeadlock)
+	})
 }
 
 func TestFreeAfterTheTestDoesNothing(t *testing.T) {

@@ -12,8 +12,6 @@ import (
 	"github.com/alicebob/miniredis/v2"
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/maintnotifications"
-
-	"github.com/holdfast-go/holdfast/internal/script"
 )
 
 // A server is a miniredis without a socket.
@@ -49,15 +47,6 @@ func (s *server) lock() {
 }
 
 func (s *server) unlock() { <-s.turn }
-
-// run runs op and returns the status in its reply. The caller must have the turn.
-func (s *server) run(op script.Op) (status int64, err error) {
-	reply, err := s.admin.Eval(context.Background(), op.Script.Source, op.Keys, op.Args...).Slice()
-	if err != nil {
-		return 0, err
-	}
-	return reply[0].(int64), nil
-}
 
 // newRedisClient returns a client for s, which need not be closed: it has no goroutines,
 // and the server closes its connections. Closing it while the library still sends a

@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/group"
 	"github.com/holdfast-go/holdfast/internal/holding"
+	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/semaphore"
 )
 
@@ -32,6 +33,20 @@ func newMember(r *holding.Resource, owner *holding.Owner) (member, error) {
 		return member{}, fmt.Errorf("the client of %q %s", r.Name, notOurs)
 	}
 	return member{r, c.(*testClient).server, owner}, nil
+}
+
+// run runs op on the server of m and returns the status in its reply. The caller must have
+// the server's turn.
+func (m member) run(op script.Op) (status int64, err error) {
+	sender := script.NewSender(m.server.admin, m.Program)
+	defer sender.Close()
+	call := sender.Start(op)
+	<-call.Done
+	reply, err := call.Replies[0].Ints(1)
+	if err != nil {
+		return 0, err
+	}
+	return reply[0], nil
 }
 
 // partsOf returns the members of a lock or semaphore. It is held when a majority of each
