@@ -116,3 +116,18 @@ func TestLogIsPrintedOnlyAfterAFailure(t *testing.T) {
 		}
 	}
 }
+
+func TestCleanupDoesNotWaitForAnOutage(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now()
+		wantFailures(t, record(func(tb testing.TB) {
+			client := holdfasttest.NewClient(tb)
+			hold := must(client.RLock("a").Lock(t.Context()))
+			holdfasttest.Down(tb, client)
+			go hold.Unlock(t.Context())
+			synctest.Wait()
+		}))
+		wantWithin(t, "the cleanup", start, 20*time.Millisecond)
+	})
+}
