@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/holdfasttest"
+	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
 // A subject is a lock or semaphore under test.
@@ -126,6 +127,9 @@ func forEachKind(t *testing.T, test func(t *testing.T, f fixture)) {
 			continue // a single attempt can time out on a slow machine; see TestQuorumInRealTime
 		}
 		t.Run(k.name+"/real time", func(t *testing.T) {
+			if k.name != "plain" {
+				redistest.Long(t)
+			}
 			t.Parallel()
 			test(t, newFixture(t, k, setups[0]))
 		})
