@@ -100,6 +100,13 @@ func TestIdleScript(t *testing.T) {
 			{"DEL " + key, "", missing, 16},
 			{sets(3, "1"), "1 1", forever, tenYears},
 		},
+		"holders do not expire before a counter that has lost its TTL": {
+			{counted.Acquire(key, a1, 5*m, 0), "1 1", 15, 16},
+			{counted.Acquire(key, b1, 5*m, 0), "1 1", 15, 16},
+			{"SET " + key + " 1", "", forever, 16},
+			{dead(a1), "", forever, 16},
+			{of(3).Acquire(key, a2, m, 0), "1 2", forever, tenYears},
+		},
 		"Redisson's TTL stays as it is without the option": {
 			{"SET " + key + " 3 EX 120", "", 2, missing},
 			{of(0).Acquire(key, a1, 60*m, 0), "1 1", 2, forever},

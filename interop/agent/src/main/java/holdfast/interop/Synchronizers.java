@@ -1,5 +1,6 @@
 package holdfast.interop;
 
+import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.TimeUnit;
 import org.redisson.api.RCountDownLatch;
@@ -38,6 +39,8 @@ final class Synchronizers {
     switch (request.op) {
       case "set":
         return semaphore.trySetPermits(request.permits);
+      case "setWithTTL":
+        return semaphore.trySetPermits(request.permits, Duration.ofMillis(request.millis));
       case "add":
         semaphore.addPermits(request.permits);
         return true;
