@@ -1,12 +1,14 @@
 package semaphore
 
 import (
+	"errors"
 	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/advisory"
+	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/internal/redistest/scripts"
@@ -153,8 +155,9 @@ func TestAFailedAcquireLeavesNoPermanentKey(t *testing.T) {
 	}
 	d := of(3)
 	d.expiry.idle = time.Hour
-	if got := scripts.Run(scripts.Open(t, rdb, Verbs()...), d.Acquire(key, a1, time.Minute, 0)); !scripts.Same(got, "ERR") {
-		t.Errorf("got reply %q, want an error", got)
+	got := scripts.Run(scripts.Open(t, rdb, Verbs()...), d.Acquire(key, a1, time.Minute, 0))
+	if !backend.IsPermissionDenied(errors.New(got)) {
+		t.Errorf("got reply %q, want an ACL error", got)
 	}
 	if got := rdb.PTTL(t.Context(), key).Val(); got <= 0 {
 		t.Errorf("got a TTL of %v, want a positive one", got)
