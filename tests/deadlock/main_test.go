@@ -1,0 +1,56 @@
+// Package deadlock tests deadlock detection with real processes, in real time. The
+// promised time to a victim is asserted in virtual time, by ../deadlock_test.go.
+//
+// The test binary also serves as the worker, which acquires and releases locks on request.
+// Two tests are seeded. The seed determines their choices, but not the timing:
+//
+//	go test ./tests/deadlock -run NoVictim -v -seed 7 -duration 5m
+package deadlock
+
+import (
+	"flag"
+	"math/rand/v2"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9/logging"
+	"go.uber.org/goleak"
+
+	"github.com/holdfast-go/holdfast/internal/redistest"
+)
+
+var (
+	seed     = flag.Uint64("seed", 1, "the seed of the random workloads and faults")
+	duration = flag.Duration("duration", 0, "the minimum duration of a seeded test (default 30s without -short)")
+)
+
+func TestMain(m *testing.M) {
+	logging.Disable() // go-redis logs every failed dial
+	if config := os.Getenv(workerVariable); config != "" {
+		runWorker(config)
+		return
+	}
+	redistest.AtOnce(16) // the tests mostly wait for the detector
+	if *duration == 0 && !testing.Short() {
+		*duration = 30 * time.Second
+	}
+	// A pool that could not dial tries again every second, even just after it was closed.
+	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/redis/go-redis/v9/internal/pool.(*ConnPool).tryDial"))
+}
+
+// A random is one of the seed's independent streams of choices.
+type random struct{ *rand.Rand }
+
+func newRandom(stream int) random { return random{rand.New(rand.NewPCG(*seed, uint64(stream)))} }
+
+func (r random) oneIn(n int) bool { return r.IntN(n) == 0 }
+
+// seconds returns a duration between low and high seconds.
+func (r random) seconds(low, high float64) time.Duration {
+	return time.Duration((low + r.Float64()*(high-low)) * float64(time.Second))
+}
+
+// coverageTimeout is how long a seeded test continues beyond -duration if it has not yet
+// exercised the detector. After that it fails.
+const coverageTimeout = 2 * time.Minute

@@ -1,0 +1,151 @@
+package deadlock
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/presence"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/internal/waitgraph"
+)
+
+// A staleness leaves a call in a client key although its process no longer waits, or cannot
+// prove that it does.
+type staleness struct {
+	name      string
+	reportLag time.Duration
+	// replaced means that the report is overwritten, so only a detector that confuses the
+	// owners of one client ID can see a cycle.
+	replaced bool
+	// cause makes s wait and then makes that stale. It may return a function that checks s
+	// once the others have finished.
+	cause func(r *round, s *seat) (finally func())
+}
+
+var stalenesses = []staleness{
+	{name: "gives up and is paused", cause: func(r *round, s *seat) func() {
+		s.wait(r.seconds(3, 3.5))
+		s.inner.want(gaveUp)
+		s.pause()
+		return func() {
+			s.resume()
+			s.outer.nest(s.needs(), 0).want(succeeded)
+		}
+	}},
+	{name: "is paused while it waits", cause: func(r *round, s *seat) func() {
+		s.wait(0)
+		r.awaitPublished(s)
+		s.pause()
+		return func() {
+			s.resume()
+			s.inner.want(succeeded)
+		}
+	}},
+	{name: "is killed", cause: func(r *round, s *seat) func() {
+		s.wait(0)
+		r.awaitPublished(s)
+		s.kill()
+		return nil
+	}},
+	{name: "is restarted with the same ID", replaced: true, cause: func(r *round, s *seat) func() {
+		s.wait(0)
+		r.awaitPublished(s)
+		s.kill()
+		s.process = start(r.T, s.config)
+		s.outer = s.hold(lock{{"plain", unique("other")}})
+		s.wait(0) // with the same call ID as before
+		return func() { s.inner.want(succeeded) }
+	}},
+	// The second report is collected just before the call gives up, and arrives after the
+	// others have begun to confirm the cycle.
+	{name: "gives up while its reports are delayed", reportLag: 3800 * time.Millisecond, cause: func(r *round, s *seat) func() {
+		s.wait(r.seconds(6.1, 6.5))
+		s.inner.want(gaveUp)
+		return nil
+	}},
+}
+
+// The processes of a ring acquire locks in conflicting order, but the last one starts to
+// wait only after the first has stopped. Redis then shows a cycle, and any victim is false.
+func TestStaleCyclesHaveNoVictim(t *testing.T) {
+	t.Parallel()
+	d := startServer(t)
+	d.Lease = time.Hour // no expiry ends a wait
+	reader := newReader(t, d.config)
+	for i, stale := range stalenesses {
+		t.Run("a process "+stale.name, func(t *testing.T) {
+			if stale.reportLag > 0 {
+				redistest.Long(t)
+			}
+			t.Parallel()
+			random, end := newRandom(i), time.Now().Add(*duration)
+			rounds, exposed := 0, 0
+			for ; exposed == 0 || time.Now().Before(end); rounds++ {
+				if time.Since(end) > coverageTimeout {
+					t.Fatalf("in %d rounds, the detector never met the stale data", rounds)
+				}
+				if playRound(t, d, reader, random, stale) {
+					exposed++
+				}
+			}
+			t.Logf("seed %d: %d rounds, %d of which exposed the detector to stale data", *seed, rounds, exposed)
+		})
+	}
+}
+
+type round struct {
+	*ring
+	random
+	reader presence.Reader
+}
+
+// playRound reports whether the detector met the stale data. That depends on timing.
+func playRound(t *testing.T, d deployment, reader presence.Reader, random random, stale staleness) (exposed bool) {
+	chosen := make([]link, 2+random.IntN(3))
+	for i := range chosen {
+		chosen[i] = links[random.IntN(len(links))]
+	}
+	// If the first process waited as a writer or a multi lock, the others would expect it to
+	// be the victim. In a fair lock's queue, its entry would outlast a kill.
+	chosen[1] = []link{{"plain", "plain"}, {"fenced", "fenced"}, {"write", "read"}}[random.IntN(3)]
+	d.ReportLag = stale.reportLag
+	r := &round{newRing(t, d, chosen), random, reader}
+	first, middle, last := r.seats[0], r.seats[1:len(chosen)-1], r.seats[len(chosen)-1]
+	for _, s := range middle {
+		s.wait(0)
+	}
+	finally := stale.cause(r, first)
+	last.wait(r.seconds(5, 6))
+
+	seen := stale.replaced
+	redistest.Eventually(t, redistest.HangTimeout, "the last call returns", func() bool {
+		seen = seen || r.hasCandidate(r.seats[1:])
+		return last.inner.returned()
+	})
+	last.inner.want(gaveUp)
+	last.outer.unlock().want(succeeded)
+	unwind(middle)
+	if finally != nil {
+		finally()
+	}
+	for _, s := range r.seats {
+		s.kill()
+	}
+	return seen && last.walks(first.ID) > 0
+}
+
+// hasCandidate reports whether one of seats would be a victim without confirmation.
+func (r *round) hasCandidate(seats []*seat) bool {
+	graph, _ := waitgraph.Walk(r.Context(), r.reader, []string{seats[0].ID}, nil)
+	return slices.ContainsFunc(seats, func(s *seat) bool { return len(graph.Victims(s.ID)) > 0 })
+}
+
+// awaitPublished waits until s's client key lists its call.
+func (r *round) awaitPublished(s *seat) {
+	r.Helper()
+	redistest.Eventually(r, redistest.HangTimeout, s.ID+" publishes its call", func() bool {
+		reports, _ := r.reader.Reports(r.Context(), []string{s.ID})
+		return len(reports[s.ID].Calls) > 0
+	})
+}
