@@ -47,6 +47,7 @@ type Lock interface {
 	//   - ctx's error if ctx is done, alone or with one of the above
 	//   - ErrLost if ctx carries a lost hold of this lock
 	//   - ErrDeadlock if the call would wait for a hold in ctx, as with WithoutReentry
+	//     or in a cycle found by WithDeadlockDetection
 	//   - ErrClosed, ErrInvalidName or ErrInvalidDuration
 	//   - the error reply if Redis rejected the command
 	Lock(ctx context.Context, opts ...AcquireOption) (Hold, error)
