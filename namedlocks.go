@@ -16,7 +16,8 @@ import (
 //
 // Each successful Lock or TryLock must be matched by exactly one Unlock on the same
 // NamedLocks. An extra Unlock releases the lock of the next caller in this process. A
-// missing Unlock keeps the lock held for as long as the process runs.
+// missing Unlock keeps the lock held for as long as the process runs, or until the limit
+// of [WithDefaultMaxHold]. The caller is not notified when that limit ends its hold.
 type NamedLocks struct {
 	client *Client
 	opts   []LockOption

@@ -94,7 +94,7 @@
 // restarted without the lock. This is safe. While the hold has a majority, no other
 // caller can get one, so a free member is useful only to callers that are about to fail.
 // A member that another owner holds is left alone. Members are not restored for a hold
-// with a fixed lease or a maximum hold time.
+// with a fixed lease or WithMaxHold.
 //
 // After losing a member, the client first waits a third of a lease, during which every
 // renewal is due. If the lock was released on all servers, for example by ForceUnlock,

@@ -46,24 +46,27 @@ func TestACallOverridesTheDefaultMaxHold(t *testing.T) {
 	})
 }
 
-// The keeper of a quorum hold must not reacquire the members that have reached the limit.
-func TestTheDefaultMaxHoldEndsAQuorumHold(t *testing.T) {
+func TestAQuorumHoldRestoresItsMembersOnlyWithinTheDefaultMaxHold(t *testing.T) {
 	virtually(t, func(z *hazard) {
+		const limit, lease = 9 * time.Second, 3 * time.Second
+		clients := z.clients(3, holdfast.WithDefaultMaxHold(limit), holdfast.WithWatchdogTimeout(lease))
 		quorum := func(name string) holdfast.Lock {
-			var members []holdfast.Lock
-			for i := range 3 {
-				members = append(members, z.direct(limited...).RLock(fmt.Sprint(name, i)))
-			}
-			return z.client.RedLock(members...)
+			return z.client.RedLock(clients[0].RLock(name+"0"), clients[1].RLock(name+"1"), clients[2].RLock(name+"2"))
 		}
+		start := time.Now()
 		forgotten, unlimited := z.mustLock(quorum("a")), z.mustLock(quorum("b"), holdfast.WithMaxHold(0))
-		for _, member := range []string{"a0", "a1", "b0", "b1"} { // a keeper would restore each
-			z.redis("DEL", member)
-			time.Sleep(2500 * time.Millisecond)
+		for _, member := range []string{"0", "1"} {
+			z.redis("DEL", "a"+member, "b"+member)
+			time.Sleep(4 * time.Second)
 		}
-		z.want("with the default", forgotten.Err(), holdfast.ErrLost)
-		time.Sleep(2 * maxHoldEnd)
-		z.want("without a limit", unlimited.Err(), nil)
+		z.want("within the limit", forgotten.Err(), nil)
+		restored, _ := holdfast.OwnerOf(z.ctx(), z.client.RLock("b0"))
+		time.Sleep(time.Until(start.Add(limit + lease + slack)))
+		z.want("a lease after the limit", forgotten.Err(), holdfast.ErrLost)
+		time.Sleep(limit)
+		if owner, _ := holdfast.OwnerOf(z.ctx(), z.client.RLock("b0")); unlimited.Err() != nil || owner != restored || owner == "" {
+			z.Errorf("without a limit: got %v and the owner %q, want %q to keep its member", unlimited.Err(), owner, restored)
+		}
 	})
 }
 

@@ -13,6 +13,8 @@ import (
 	"github.com/redis/go-redis/v9"
 	"go.opentelemetry.io/otel/attribute"
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
+	"go.opentelemetry.io/otel/trace"
+	"go.opentelemetry.io/otel/trace/noop"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
@@ -97,6 +99,33 @@ func TestAWritersSpanLinksToAtMostTenReaders(t *testing.T) {
 		}
 		if got := len(z.blockedSpan(r, rw.WriteLock(), 2*linkDelay).Links()); got != 10 {
 			z.Errorf("got %d links, want 10", got)
+		}
+	})
+}
+
+func TestAnUnknownHolderDoesNotReplaceAKnownOne(t *testing.T) {
+	virtually(t, func(z *hazard) {
+		r := newRecorder()
+		rw := z.direct(r.options(holdfast.WithClientInfo("billing"))...).ReadWriteLock("orders")
+		z.mustLock(rw.ReadLock())
+		z.mustLock(z.direct(holdfast.WithClientInfo("")).ReadWriteLock("orders").ReadLock())
+		blocked := z.blockedSpan(r, rw.WriteLock(), 2*linkDelay)
+		if got := attributeOf(blocked.Attributes(), tracing.AttrHolderProcess); !strings.HasPrefix(got, "billing") {
+			z.Errorf("got process %q, want billing", got)
+		}
+	})
+}
+
+// A no-op provider returns the parent's span context, which is not a lock.hold span.
+func TestASpanThatIsNotRecordedIsNotPublished(t *testing.T) {
+	virtually(t, func(z *hazard) {
+		commands := z.countPresenceCommands()
+		ctx := trace.ContextWithRemoteSpanContext(z.Context(), trace.NewSpanContext(trace.SpanContextConfig{
+			TraceID: trace.TraceID{1}, SpanID: trace.SpanID{1}, TraceFlags: trace.FlagsSampled,
+		}))
+		_, err := z.newClient(z.rdb, holdfast.WithTracerProvider(noop.NewTracerProvider())).RLock("orders").Lock(ctx)
+		if time.Sleep(linkDelay); err != nil || commands.Load() > 0 {
+			z.Errorf("got %v and %d extra commands, want neither", err, commands.Load())
 		}
 	})
 }

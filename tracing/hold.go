@@ -76,12 +76,14 @@ func (h Hold) Token(token int64) {
 	}
 }
 
-// SpanContext identifies the span. It is invalid if spans are disabled.
+// SpanContext identifies the span. It is invalid if spans are disabled, and marked as
+// sampled only while the span is recorded: a no-op provider passes on its parent's.
 func (h Hold) SpanContext() trace.SpanContext {
 	if h.s == nil {
 		return trace.SpanContext{}
 	}
-	return h.s.span.SpanContext()
+	span := h.s.span.SpanContext()
+	return span.WithTraceFlags(span.TraceFlags().WithSampled(span.IsSampled() && h.s.span.IsRecording()))
 }
 
 // End ends the span and records its duration. outcome is [Unlocked], [Lost] or [Closed].

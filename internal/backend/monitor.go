@@ -24,6 +24,8 @@ type scanScheduler struct {
 	monitor   Monitor
 	scheduled atomic.Bool // a scan is scheduled or running
 
+	scanning sync.Mutex // held during scan, whose second Scan may outlast the next timer
+
 	mu      sync.Mutex
 	timer   *time.Timer
 	closed  bool
@@ -69,6 +71,8 @@ func (s *scanScheduler) scan() {
 	s.running.Add(1)
 	s.mu.Unlock()
 	defer s.running.Done()
+	s.scanning.Lock()
+	defer s.scanning.Unlock()
 	next := s.monitor.Scan()
 	if next == 0 {
 		// A caller may have registered a hold after the scan above, seen that scheduled

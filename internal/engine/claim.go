@@ -71,8 +71,8 @@ func NewClaims(ctx, waitCtx context.Context, options locking.Acquire, locks ...*
 // SetSite records where the application made the call.
 func (c *Claim) SetSite(site callsite.Site) { c.a.site = site }
 
-// HasMaxHold reports whether the call or the lock's client limits the hold time.
-func (c *Claim) HasMaxHold() bool { return c.a.options.MaxHold != 0 }
+// MaxHold returns the maximum hold time of the call or of the lock's client, or 0.
+func (c *Claim) MaxHold() time.Duration { return c.a.options.MaxHold }
 
 // Trace makes the claim record its events on span.
 func (c *Claim) Trace(span tracing.Acquire) {

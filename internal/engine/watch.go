@@ -33,13 +33,13 @@ func newWatch(call ...*acquisition) *Watch {
 	if first.singleAttempt || first.lock.resource.Sharing == holding.Counted {
 		return nil
 	}
-	carried := holding.CarriedOwners(first.ctx)
-	if len(carried) == 0 && !first.span.Recording() {
+	carried, traced := holding.CarriedOwners(first.ctx), first.span.Recording()
+	if len(carried) == 0 && !traced {
 		return nil
 	}
 	w := &Watch{}
 	for _, a := range call {
-		w.add(a, carried)
+		w.add(a, carried, traced)
 	}
 	if slices.ContainsFunc(w.waits, func(wait clientWait) bool { return wait.Abort != nil }) {
 		waitCtx, cancel := context.WithCancel(first.waitCtx)
@@ -63,10 +63,13 @@ func (w *Watch) abort(err error) {
 
 // add adds a's lock to the Wait of its client. Holds of other clients are left out, because
 // they may be on another server, where the same key is another lock.
-func (w *Watch) add(a *acquisition, carried []*holding.Owner) {
+func (w *Watch) add(a *acquisition, carried []*holding.Owner, traced bool) {
 	i := slices.IndexFunc(w.waits, func(wait clientWait) bool { return wait.engine == a.Engine })
 	if i < 0 {
-		wait := clientWait{presence.Wait{Site: a.site, Span: a.span}, a.Engine}
+		wait := clientWait{presence.Wait{Site: a.site}, a.Engine}
+		if traced {
+			wait.Span = a.span
+		}
 		for _, o := range carried {
 			if o.Client == a.Client && o.Sharing != holding.Counted {
 				wait.Holds = append(wait.Holds, o)

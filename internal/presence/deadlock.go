@@ -34,7 +34,7 @@ func (d *deadlockDetector) scan(published []*Wait) {
 
 func (d *deadlockDetector) abortVictims(ctx context.Context, published []*Wait) {
 	graph, walkErr := waitgraph.Walk(ctx, d.reader, []string{d.ID()}, nil)
-	cycles, err := d.confirmer.Confirm(ctx, graph, graph.Victims(d.ID()))
+	cycles, err := d.confirmer.Confirm(ctx, graph, func(g *waitgraph.Graph) []waitgraph.Cycle { return g.Victims(d.ID()) })
 	if err = cmp.Or(walkErr, err); backend.IsPermissionDenied(err) && !d.warned {
 		d.warned = true
 		d.Warn("deadlock detection has no ACL permission to read a lock or a client key", "error", err)

@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/waitgraph"
 )
 
@@ -20,6 +22,7 @@ const (
 	maxListSize  = 2 << 20   // fits maxEntries keys that consist of escaped bytes
 	maxCallsSize = 256 << 10 // smaller, because it is written and read every second
 	maxEntries   = 250       // in each list
+	maxNeeds     = 1000      // members of a multi lock in one call
 )
 
 // A Report is the decoded content of a client key. Anyone who can write to Redis can forge
@@ -63,7 +66,7 @@ func parseReport(id string, fields map[string]string, left time.Duration) Report
 	r.Age = max(0, time.Duration(parseCount(fields["ttl"], 43))*time.Millisecond-left)
 	r.Process = r.describe(id)
 	r.Holds, r.Waits = parseList[Entry](fields["holds"]), parseList[Entry](fields["waits"])
-	r.Calls = parseList[waitgraph.Call](fields["calls"])
+	r.Calls = slices.DeleteFunc(parseList[waitgraph.Call](fields["calls"]), isOversized)
 	for i := range r.Holds {
 		h := &r.Holds[i]
 		h.Site, h.Trace, h.Span = withinLimit(h.Site), hexOfLength(h.Trace, 32), hexOfLength(h.Span, 16)
@@ -91,11 +94,29 @@ func parseCount(text string, bits int) int64 {
 	return max(0, n)
 }
 
+// parseList decodes one entry at a time, because a list of tiny entries would otherwise
+// take a hundred times its size in memory before it is rejected.
 func parseList[T any](text string) (list []T) {
-	if json.Unmarshal([]byte(text), &list) != nil || len(list) > maxEntries {
+	decoder := json.NewDecoder(strings.NewReader(text))
+	if token, _ := decoder.Token(); token != json.Delim('[') {
+		return nil
+	}
+	for decoder.More() {
+		var entry T
+		if len(list) == maxEntries || decoder.Decode(&entry) != nil {
+			return nil
+		}
+		list = append(list, entry)
+	}
+	if token, _ := decoder.Token(); token != json.Delim(']') {
 		return nil
 	}
 	return list
+}
+
+func isOversized(c waitgraph.Call) bool {
+	return len(c.Needs) > maxNeeds ||
+		slices.ContainsFunc(c.Needs, func(need waitgraph.Need) bool { return len(need.Key) > keys.MaxName })
 }
 
 func withinLimit(text string) string {

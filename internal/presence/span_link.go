@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/waitgraph"
+	"github.com/holdfast-go/holdfast/tracing"
 )
 
 const (
@@ -36,9 +37,11 @@ type linkState struct {
 	spans  []trace.SpanID
 }
 
+func (w *Wait) isTraced() bool { return w.Span != tracing.Acquire{} }
+
 // scan starts a lookup if any of waits is traced.
 func (l *spanLinker) scan(waits []*Wait) {
-	if slices.ContainsFunc(waits, func(w *Wait) bool { return w.Span.Recording() }) {
+	if slices.ContainsFunc(waits, (*Wait).isTraced) {
 		l.task.start(l.Client, func(ctx context.Context) { l.link(ctx, waits) })
 	}
 }
@@ -67,6 +70,8 @@ func (l *spanLinker) link(ctx context.Context, waits []*Wait) {
 			var span trace.SpanContext
 			if i := slices.IndexFunc(report.Holds, func(e Entry) bool { return e.Owner == owner }); i >= 0 {
 				span, w.links.owners = report.Holds[i].spanContext(), append(w.links.owners, owner)
+			} else if len(w.links.owners) > 0 {
+				continue // keep the attributes of a holder that is known to be slow
 			}
 			if span.IsValid() {
 				if slices.Contains(w.links.spans, span.SpanID()) {
@@ -89,7 +94,7 @@ func dueWaits(waits []*Wait) (needs map[*Wait][]waitgraph.Need, keys []string) {
 		if len(distinct) >= maxNeeds {
 			break // the others are still due at the next scan
 		}
-		if w.Span.Recording() && !now.Before(w.links.due) && len(w.links.owners) < maxLinks {
+		if w.isTraced() && !now.Before(w.links.due) && len(w.links.owners) < maxLinks {
 			w.links.due = now.Add(min(now.Sub(w.since)/4, maxLinkInterval))
 			needs[w], _ = w.state()
 			for _, need := range needs[w] {

@@ -18,7 +18,7 @@ type Wait struct {
 	Locks []*holding.Resource // the call needs all of them
 	Holds []*holding.Owner    // the owners of the same client that its context carries
 	Site  callsite.Site
-	Span  tracing.Acquire
+	Span  tracing.Acquire // zero unless it is recorded
 	// Abort makes the call fail with err. It is nil without deadlock detection. It may be
 	// called after the call has returned.
 	Abort func(err error)
@@ -79,9 +79,6 @@ func (l *waitList) before(cutoff time.Time) (waits []*Wait, watching bool) {
 	}
 	return waits, l.head != nil
 }
-
-// maxNeeds limits how many members of a multi lock are published and followed.
-const maxNeeds = 1000
 
 // state returns the locks that the call needs, and the owners in its context that still
 // hold theirs. It omits a lock that the call reenters, or reads within its own write,

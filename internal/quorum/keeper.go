@@ -18,6 +18,7 @@ type keeper struct {
 	group    *group.Group
 	interval time.Duration
 	outer    []*group.Hold // the group holds that the caller's context carried
+	limits   []memberLimit
 
 	ctx    context.Context // canceled when the hold ends
 	cancel context.CancelFunc
@@ -25,14 +26,26 @@ type keeper struct {
 	timer  *time.Timer
 }
 
-// StartKeeper starts a keeper that runs until h ends. Only a hold that is renewed
-// indefinitely gets one, so it does nothing with a fixed lease or a maximum hold time.
+// A memberLimit is the end of a member's maximum hold time.
+type memberLimit struct {
+	lock  *engine.Lock
+	until time.Time
+}
+
+// StartKeeper starts a keeper that runs until h ends. It does nothing with a fixed lease or
+// WithMaxHold. A client's default maximum hold time also applies to long holds that need a
+// keeper, so a restored member gets what is left of it.
 func (a *Acquisition) StartKeeper(h *group.Hold) {
-	if a.options.Lease != 0 || slices.ContainsFunc(a.Members, func(m *Member) bool { return m.Claim.HasMaxHold() }) {
+	if a.options.Lease != 0 || a.options.MaxHold != 0 {
 		return
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	k := &keeper{group: a.Group, interval: a.Lease / 3, outer: group.HoldsFromContext(a.ctx), ctx: ctx, cancel: cancel}
+	for _, m := range a.Members {
+		if limit := m.Claim.MaxHold(); limit != 0 {
+			k.limits = append(k.limits, memberLimit{m.Claim.Lock, time.Now().Add(limit)})
+		}
+	}
 	live := h.SetKeeper(k.stop)
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -92,6 +105,12 @@ func (k *keeper) outerWillAcquire(m *engine.Lock) bool {
 }
 
 func (k *keeper) acquire(h *group.Hold, m *engine.Lock) {
+	options := locking.Acquire{MaxHoldGiven: true}
+	if i := slices.IndexFunc(k.limits, func(l memberLimit) bool { return l.lock.Same(m) }); i >= 0 {
+		if options.MaxHold = time.Until(k.limits[i].until); options.MaxHold <= 0 {
+			return
+		}
+	}
 	wait, cancel := context.WithTimeout(k.ctx, roundTimeout(3*k.interval))
 	defer cancel()
 	owners := context.Background() // gets the owner of the innermost outer hold that has m
@@ -102,7 +121,7 @@ func (k *keeper) acquire(h *group.Hold, m *engine.Lock) {
 			}
 		}
 	}
-	claims, err := engine.NewClaims(owners, wait, locking.Acquire{MaxHoldGiven: true}, m)
+	claims, err := engine.NewClaims(owners, wait, options, m)
 	if err != nil {
 		return // the member's client is closed
 	}

@@ -19,10 +19,10 @@
 // that is killed or paused. A cycle in a graph may therefore never have existed. A
 // [Confirmer] accepts a cycle only if all of its calls were waiting at the same instant:
 //
-//  1. A walk finds the cycle, so each call and each hold began before the walk ended, at
-//     time T.
+//  1. A walk reaches the calls, so they and the holds in their contexts began before the
+//     walk ended, at time T.
 //  2. After T, the Confirmer reads the sequence number s of each client's report.
-//  3. A later walk finds the same calls and owners, in reports numbered s+2 or higher.
+//  3. A later walk finds a cycle of those calls, in reports numbered s+2 or higher.
 //
 // A client numbers a report n+1 only if Redis acknowledged report n before the client
 // began to collect the calls, and Redis never replaces a report by an older one. Report

@@ -85,7 +85,7 @@ func (w *world) victims() map[string]Cycle {
 
 func (w *world) confirm(c *Confirmer) int {
 	g := w.walk("c0")
-	confirmed, _ := c.Confirm(context.Background(), g, g.Cycles())
+	confirmed, _ := c.Confirm(context.Background(), g, (*Graph).Cycles)
 	return len(confirmed)
 }
 
@@ -196,7 +196,7 @@ func TestReportsWrittenDuringTheFirstWalkConfirmNothing(t *testing.T) {
 	w, c := ring(2), &Confirmer{}
 	g := w.walk("c0")
 	w.tick("c0", "c1", "c0", "c1")
-	if _, _ = c.Confirm(t.Context(), g, g.Cycles()); w.confirm(c) > 0 {
+	if _, _ = c.Confirm(t.Context(), g, (*Graph).Cycles); w.confirm(c) > 0 {
 		t.Error("got a confirmed cycle, want none")
 	}
 }
@@ -219,6 +219,36 @@ func TestConfirmationStartsOver(t *testing.T) {
 		if w.tick("c0", "c1", "c0", "c1"); w.confirm(c) != 1 {
 			t.Errorf("%s: got no confirmed cycle, want one", name)
 		}
+	}
+}
+
+// The writer c9 is in a lasting cycle with c5. Other readers give up and try again.
+func TestShortLivedCallsDoNotHideALastingCycle(t *testing.T) {
+	for _, detects := range []bool{false, true} {
+		w, c := newWorld(), &Confirmer{}
+		w.add(9, true, 100, 101)
+		w.add(5, true, 9)
+		w.add(0, detects, 9)
+		w.fields["lock100"] = []string{"c0:1", "c5:1", "mode"}
+		var victims []Cycle
+		for range 3 {
+			victims, _ = c.Confirm(t.Context(), w.walk("c9"), func(g *Graph) []Cycle { return g.Victims("c9") })
+			w.tick("c0", "c5", "c9")
+			w.change("c0", func(r *Report) { r.Calls[0].ID++ })
+		}
+		if len(victims) != 1 || victims[0][1].Client != "c5" {
+			t.Errorf("got %v, want the cycle with c5", victims)
+		}
+	}
+}
+
+func TestAWalkIgnoresTheOtherCallsOfAHoldersClient(t *testing.T) {
+	w := newWorld()
+	w.add(0, true, 1)
+	w.add(1, true, 2)
+	w.change("c1", func(r *Report) { r.Calls[0].Holds = []string{"c1:2"} })
+	if w.walk("c0"); w.reads != 3 {
+		t.Errorf("got %d reads, want 3: both reports and one lock", w.reads)
 	}
 }
 

@@ -1,0 +1,91 @@
+package waitgraph
+
+import (
+	"context"
+	"maps"
+	"slices"
+)
+
+// A Confirmer follows cycles through successive walks; see "Confirmation" in the package
+// comment. The zero value is ready to use. It is not safe for concurrent use.
+type Confirmer struct {
+	snapshots []snapshot // oldest first
+}
+
+// maxSnapshots leaves time for two reports of every client, even at several walks a second.
+const maxSnapshots = 20
+
+// A snapshot is what a Confirmer knows about the instant T at which a walk ended.
+type snapshot struct {
+	calls map[callID]bool  // began before T
+	seqs  map[string]int64 // by client; read after T
+}
+
+// A callID identifies a call across walks. The first owner tells it from a call of an
+// earlier process with the same client ID. A call gains a need if the hold that it would
+// have reentered ends, and then counts as a new one.
+type callID struct {
+	client, owner string
+	id            uint64
+	needs         int
+}
+
+func (n *node) callID() callID {
+	id := callID{client: n.client, id: n.ID, needs: len(n.Needs)}
+	if len(n.Holds) > 0 {
+		id.owner = n.Holds[0]
+	}
+	return id
+}
+
+// Confirm returns the cycles of g that find selects and that are proven to be deadlocks.
+// Pass a new walk about every second: a deadlock is then confirmed within about three
+// seconds.
+//
+// find sees only the calls that an earlier walk also reached, so that calls which come and
+// go cannot hide a lasting cycle.
+func (c *Confirmer) Confirm(ctx context.Context, g *Graph, find func(*Graph) []Cycle) (confirmed []Cycle, err error) {
+	if len(g.Cycles()) == 0 {
+		c.snapshots = nil
+		return nil, nil
+	}
+	listed := map[*node]bool{}
+	for _, s := range slices.Backward(c.snapshots) {
+		lasting := *g
+		lasting.nodes = slices.DeleteFunc(slices.Clone(g.nodes), func(n *node) bool { return !s.calls[n.callID()] })
+		for _, cycle := range find(&lasting) {
+			if !listed[cycle[0].node] && s.proves(cycle) {
+				confirmed = append(confirmed, cycle)
+				for _, step := range cycle {
+					listed[step.node] = true
+				}
+			}
+		}
+	}
+	return confirmed, c.takeSnapshot(ctx, g)
+}
+
+// takeSnapshot adds a snapshot of g, unless the latest one has all of its calls.
+func (c *Confirmer) takeSnapshot(ctx context.Context, g *Graph) error {
+	isNew := func(n *node) bool { return len(c.snapshots) == 0 || !c.snapshots[len(c.snapshots)-1].calls[n.callID()] }
+	if !slices.ContainsFunc(g.nodes, isNew) {
+		return nil
+	}
+	s := snapshot{calls: map[callID]bool{}, seqs: map[string]int64{}}
+	for _, n := range g.nodes {
+		s.seqs[n.client] = 0
+	}
+	reports, err := g.source.Reports(ctx, slices.Collect(maps.Keys(s.seqs)))
+	for _, n := range g.nodes {
+		if report, found := reports[n.client]; found {
+			s.calls[n.callID()], s.seqs[n.client] = true, report.Seq
+		}
+	}
+	c.snapshots = append(c.snapshots[max(0, len(c.snapshots)+1-maxSnapshots):], s)
+	return err
+}
+
+// proves reports whether all of the cycle's reports were collected after the snapshot.
+func (s snapshot) proves(cycle Cycle) bool {
+	return !slices.ContainsFunc(cycle, func(step Step) bool { return step.node.report.Seq-2 < s.seqs[step.Client] })
+}
