@@ -67,7 +67,7 @@ func (w *DeadlockWatcher) Confirmed(ctx context.Context, names ...string) ([]Dea
 func (w *DeadlockWatcher) look(ctx context.Context, clients, names []string) (found Findings, g *graph, err error) {
 	g, walkErr := w.reader.walk(ctx, clients, names, false)
 	cycles, deadlocks := g.deadlocks(g.Cycles(), names)
-	confirmed, err := w.confirmer.Confirm(ctx, g.Graph, cycles)
+	confirmed, err := w.confirmer.Confirm(ctx, g.Graph, (*waitgraph.Graph).Cycles)
 	_, found.Confirmed = g.deadlocks(confirmed, names)
 	proven := map[callID]bool{}
 	for _, step := range slices.Concat(confirmed...) {
