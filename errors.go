@@ -10,7 +10,7 @@ import "github.com/holdfast-go/holdfast/locking"
 var (
 	// ErrLost means that the hold can no longer be trusted. Its lease expired without a
 	// confirmed renewal, or its key was deleted, force-unlocked or taken by another
-	// owner.
+	// owner. A latch's Wait returns it if the latch may have expired (see WithIdleExpiry).
 	ErrLost = locking.ErrLost
 
 	// ErrNotAcquired means that another owner still held the lock when the wait or the

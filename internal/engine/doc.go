@@ -98,6 +98,7 @@
 //	wait_fair.go       waiting in the fair queue in Redis
 //	spare_owners.go    subscribing in advance for repeated fair lock waits
 //	wait_condition.go  waiting for a latch
+//	keepalive.go       keeping a semaphore from expiring while a call waits
 //	watch.go           exposing a call to deadlock detection and span links
 //	cleanup.go         what a failed call waits for before it returns
 //	readwrite.go       the two sides of a read/write lock
