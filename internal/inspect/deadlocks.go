@@ -64,21 +64,17 @@ func (w *DeadlockWatcher) Confirmed(ctx context.Context, names ...string) ([]Dea
 }
 
 // look walks the graph once. It leaves the client info of its findings incomplete.
-func (w *DeadlockWatcher) look(ctx context.Context, clients, names []string) (found Findings, g *graph, err error) {
+func (w *DeadlockWatcher) look(ctx context.Context, clients, names []string) (Findings, *graph, error) {
 	g, walkErr := w.reader.walk(ctx, clients, names, false)
-	cycles, deadlocks := g.deadlocks(g.Cycles(), names)
 	confirmed, err := w.confirmer.Confirm(ctx, g.Graph, (*waitgraph.Graph).Cycles)
-	_, found.Confirmed = g.deadlocks(confirmed, names)
 	proven := map[callID]bool{}
 	for _, step := range slices.Concat(confirmed...) {
 		proven[callID{step.Client, step.Call}] = true
 	}
-	for i, cycle := range cycles {
-		if slices.ContainsFunc(cycle, func(s waitgraph.Step) bool { return !proven[callID{s.Client, s.Call}] }) {
-			found.Unconfirmed = append(found.Unconfirmed, deadlocks[i])
-		}
-	}
-	return found, g, cmp.Or(walkErr, err)
+	unconfirmed := slices.DeleteFunc(g.Cycles(), func(cycle waitgraph.Cycle) bool {
+		return !slices.ContainsFunc(cycle, func(s waitgraph.Step) bool { return !proven[callID{s.Client, s.Call}] })
+	})
+	return Findings{g.describe(confirmed, names), g.describe(unconfirmed, names)}, g, cmp.Or(walkErr, err)
 }
 
 const (
@@ -134,17 +130,15 @@ func (r *Reader) silentCycles(ctx context.Context, g *graph, clients, names []st
 		return nil, nil
 	}
 	g, err := r.walk(ctx, clients, names, true)
-	_, deadlocks := g.deadlocks(g.Cycles(), names)
-	return slices.DeleteFunc(deadlocks, func(d Deadlock) bool {
+	return slices.DeleteFunc(g.describe(g.Cycles(), names), func(d Deadlock) bool {
 		return !slices.ContainsFunc(d.Calls, func(c Call) bool { return g.isSilent(c.Client.ID) })
 	}), err
 }
 
-// deadlocks returns cycles of g together with their descriptions. With names, it returns only
-// those that keep one of these locks held.
-func (g *graph) deadlocks(all []waitgraph.Cycle, names []string) (cycles []waitgraph.Cycle, deadlocks []Deadlock) {
-	if len(all) == 0 {
-		return nil, nil
+// describe converts cycles of g, and finds the named locks that are stuck behind each.
+func (g *graph) describe(cycles []waitgraph.Cycle, names []string) (deadlocks []Deadlock) {
+	if len(cycles) == 0 {
+		return nil
 	}
 	blocks := map[callID][]string{} // the names that each call keeps held
 	for _, name := range names {
@@ -152,20 +146,17 @@ func (g *graph) deadlocks(all []waitgraph.Cycle, names []string) (cycles []waitg
 			blocks[call] = append(blocks[call], name)
 		}
 	}
-	for _, cycle := range all {
+	for _, cycle := range cycles {
 		// Whatever waits for one call of a cycle waits for all of them.
 		blocked := blocks[callID{cycle[0].Client, cycle[0].Call}]
-		if len(names) > 0 && len(blocked) == 0 {
-			continue
-		}
 		var d Deadlock
 		for _, step := range cycle {
 			d.Calls = append(d.Calls, g.newCall(step))
 		}
 		d.Behind = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(blocked))), d.Includes)
-		cycles, deadlocks = append(cycles, cycle), append(deadlocks, d)
+		deadlocks = append(deadlocks, d)
 	}
-	return cycles, deadlocks
+	return deadlocks
 }
 
 func (g *graph) newCall(step waitgraph.Step) Call {

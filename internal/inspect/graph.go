@@ -71,8 +71,7 @@ type callID struct {
 	id     uint64
 }
 
-// callsAhead returns the calls that keep a lock held, directly or through other locks. A
-// walk reads more than these, because a report lists all the calls of a client.
+// callsAhead returns the calls that keep a lock held, directly or through other locks.
 func (g *graph) callsAhead(key string) map[callID]bool {
 	ahead, followed := map[callID]bool{}, map[waitgraph.Need]bool{}
 	for needs := []waitgraph.Need{{Key: waitgraph.Key(key)}}; len(needs) > 0; needs = needs[1:] {
