@@ -251,12 +251,12 @@ func TestAUserWithoutScripts(t *testing.T) {
 	url := "redis://viewer:secret@" + s.Addr()
 
 	status, out, stderr := runCLI(t, url, "ls")
-	want(t, "ls", status, cli.ExitOK, out+stderr, "orders ", "may be missing")
+	want(t, "ls", status, cli.ExitOK, out+stderr, "orders ", " billing host-3/4711 ")
 	top := newTestTop(s.Client(t, func(o *redis.Options) { o.Username, o.Password = "viewer", "secret" }), "")
 	if top.update(top.readSnapshot(t.Context())); top.err != nil {
 		t.Errorf("top: got %v, want no error", top.err)
 	}
-	wantMatch(t, "top", screenText(top), `> orders `)
+	wantMatch(t, "top", screenText(top), `\ndeadlocks may be missing: NOPERM`, `> orders .* billing host-3/4711 `)
 	status, out, stderr = runCLI(t, url, "deadlocks")
 	want(t, "deadlocks", status, cli.ExitFailure, out+stderr, "NOPERM")
 }

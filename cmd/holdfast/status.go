@@ -114,8 +114,7 @@ func (conn *redisConn) readStatuses(ctx context.Context, locks []inspect.Lock, w
 		return nil, err
 	}
 	clients, partial := conn.relatedClients(ctx, locks, subscribers, withWaiters)
-	// ls and top need no script except for client info, so Redis may refuse only that.
-	if err := inspect.IgnorePartial(partial); err != nil && script.ClassOf(err) != script.Refused {
+	if err := inspect.IgnorePartial(partial); err != nil {
 		return nil, err
 	} else if partial != nil {
 		fmt.Fprintln(conn.stderr, "holdfast: details of holders and waiters may be missing:", partial)

@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"regexp"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/presence"
 	"github.com/holdfast-go/holdfast/internal/waitgraph"
 )
@@ -98,7 +100,30 @@ var clientIDPattern = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,64}$`)
 func (r *Reader) readReports(ctx context.Context, node redis.UniversalClient, ids, lists []string) (map[string]presence.Report, error) {
 	ids = slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return !clientIDPattern.MatchString(id) })
 	reader := presence.Reader{Redis: node, Key: func(name string) string { return r.prefix + name }}
-	return reader.Read(ctx, ids, lists...)
+	reports, err := reader.Read(ctx, ids, lists...)
+	if backend.IsPermissionDenied(err) {
+		return r.readReportsWithoutScript(ctx, node, ids)
+	}
+	return reports, err
+}
+
+// readReportsWithoutScript serves read-only users, who can list plain locks. It transfers
+// even oversized fields.
+func (r *Reader) readReportsWithoutScript(ctx context.Context, node redis.UniversalClient, ids []string) (map[string]presence.Report, error) {
+	prefix := r.prefix + presence.KeyPrefix
+	ttls, ttlErr := pipeline(ctx, node, ids, func(p redis.Pipeliner, id string) *redis.DurationCmd {
+		return p.PTTL(ctx, prefix+id)
+	})
+	hashes, err := pipeline(ctx, node, ids, func(p redis.Pipeliner, id string) *redis.MapStringStringCmd {
+		return p.HGetAll(ctx, prefix+id)
+	})
+	reports := map[string]presence.Report{}
+	for i, id := range ids {
+		if len(hashes[i].Val()) > 0 {
+			reports[id] = presence.ParseReport(id, hashes[i].Val(), ttls[i].Val())
+		}
+	}
+	return reports, cmp.Or(ttlErr, err)
 }
 
 func (r *Reader) newClient(id string, report presence.Report) Client {

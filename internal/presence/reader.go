@@ -5,6 +5,7 @@ import (
 	"context"
 	_ "embed"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -36,7 +37,7 @@ func (r Reader) Fields(ctx context.Context, keys []string) (fields map[string][]
 	fields = map[string][]string{}
 	for i, reply := range r.runEach(ctx, readFields, keys) {
 		list, replyErr := reply.StringSlice()
-		if !redis.HasErrorPrefix(replyErr, "WRONGTYPE") { // not a lock
+		if replyErr == nil || !strings.Contains(replyErr.Error(), "WRONGTYPE") { // Redis 6.2 adds a prefix
 			fields[keys[i]], err = list, cmp.Or(err, replyErr)
 		}
 	}
@@ -76,7 +77,7 @@ func (r Reader) Read(ctx context.Context, clients []string, lists ...string) (re
 			fields[name], _ = values[1+j].(string)
 		}
 		left, _ := values[0].(int64)
-		reports[clients[i]] = parseReport(clients[i], fields, time.Duration(left)*time.Millisecond)
+		reports[clients[i]] = ParseReport(clients[i], fields, time.Duration(left)*time.Millisecond)
 	}
 	return reports, err
 }

@@ -36,7 +36,7 @@ func TestMalformedAndOversizedFieldsAreIgnored(t *testing.T) {
 
 func TestACallWithAnOversizedKeyIsIgnored(t *testing.T) {
 	calls := fmt.Sprintf(`[{"id":1,"needs":[{"lock":%q}]},{"id":2,"needs":[{"lock":"a"}]}]`, strings.Repeat("x", 513))
-	if got := parseReport("c", map[string]string{"calls": calls}, 0).Calls; len(got) != 1 || got[0].ID != 2 {
+	if got := ParseReport("c", map[string]string{"calls": calls}, 0).Calls; len(got) != 1 || got[0].ID != 2 {
 		t.Errorf("got %v, want only call 2", got)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -53,12 +54,13 @@ type Entry struct {
 	Span  string `json:"span,omitempty"`
 }
 
-// parseReport decodes the fields of a client key whose remaining TTL is left. A field that
+// ParseReport decodes the fields of a client key whose remaining TTL is left. A field that
 // is missing or invalid has its zero value.
 //
 // The timestamps come from the client's clock, so they may be compared only with each
 // other. The age of the report is derived from how much of its TTL has elapsed.
-func parseReport(id string, fields map[string]string, left time.Duration) Report {
+func ParseReport(id string, fields map[string]string, left time.Duration) Report {
+	maps.DeleteFunc(fields, func(name, value string) bool { return len(value) > maxSize(name) })
 	r := Report{Name: fields["name"], Host: fields["host"], Program: fields["program"], Version: fields["version"]}
 	r.PID = int(parseCount(fields["pid"], 32))
 	r.Seq = parseCount(fields["seq"], 53)
