@@ -225,10 +225,11 @@ func Collect(calls ...*script.Call) (r Result) {
 }
 
 // noReplyError returns the error for a result without a reply. That is the network error
-// of the latest attempt that failed, or ErrNoReply if all are still in flight.
+// of the latest attempt that failed, or else ErrNoReply. It is never nil, even if an
+// attempt has succeeded since the caller looked for a reply.
 func (r Result) noReplyError() error {
 	for _, a := range slices.Backward(r.Unconfirmed) {
-		if IsDone(a.Call) {
+		if IsDone(a.Call) && a.Call.Replies[0].Err != nil {
 			return a.Call.Replies[0].Err
 		}
 	}

@@ -1,0 +1,17 @@
+package backend
+
+import (
+	"testing"
+
+	"github.com/holdfast-go/holdfast/internal/script"
+)
+
+// Collect may find no reply just before the attempt succeeds.
+func TestAnAttemptThatSucceedsDuringCollectIsStillUnconfirmed(t *testing.T) {
+	done := make(chan struct{})
+	close(done)
+	call := &script.Call{Done: done, Replies: []script.Reply{{Values: []any{int64(1), int64(1)}}}}
+	if got := (Result{Unconfirmed: []Attempt{{Call: call}}}).noReplyError(); got != ErrNoReply {
+		t.Errorf("got %v, want ErrNoReply", got)
+	}
+}
