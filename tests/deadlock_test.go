@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/cenkalti/backoff/v4"
+	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
@@ -244,6 +246,100 @@ func TestAMultiLockWaitsForAllOfItsMembers(t *testing.T) {
 	})
 }
 
+func TestTheMembersOfAQuorumInAMultiHoldAreCarried(t *testing.T) {
+	virtually(t, func(z *hazard) {
+		c := z.clients(4, detects)
+		multi := z.holdOuter(c[0].MultiLock(c[0].RLock("a"), c[0].RedLock(c[0].RLock("q0"), c[1].RLock("q1"), c[2].RLock("q2"))))
+		other := z.holdOuter(c[3].RLock("b"))
+		time.Sleep(time.Second) // the last member may still be on its way
+		z.oneVictim(multi.waitFor(z.Context(), c[0].RLock("b")), other.waitFor(z.Context(), c[3].RLock("q0")))
+	})
+}
+
+// clientField reads a field of the client key of "billing".
+func (z *hazard) clientField(name string) string {
+	text, _ := z.server.Do(z.ctx(), "HGET", "holdfast_client:billing", name).Text()
+	return text
+}
+
+func TestOnlyLiveHoldsOfLocksArePublishedAsEdges(t *testing.T) {
+	virtually(t, func(z *hazard) {
+		c := z.direct(holdfast.WithClientID("billing"))
+		z.mustLock(z.other)
+		unlocked, live := z.mustLock(c.RLock("a")), z.mustLock(c.RLock("b"))
+		permit, _ := c.Semaphore("s", holdfast.WithInitialPermits(1)).Acquire(z.ctx(), 1)
+		ctx := context.WithoutCancel(permit.Context(live.Context(unlocked.Context(z.ctx()))))
+		wait(ctx, c.RLock("orders"))
+		z.mustUnlock(unlocked)
+		time.Sleep(2500 * time.Millisecond)
+		if got, want := z.clientField("calls"), fmt.Sprintf(`"holds":[%q]`, live.Owner()); !strings.Contains(got, want) {
+			z.Errorf("got %s, want %s", got, want)
+		}
+	})
+}
+
+func TestThePublishedCallsStayWithinTheirLimits(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"short", strings.Repeat("\x00", 500)} {
+		redistest.RunVirtual(t, fmt.Sprint(len(name), " bytes"), func(t *testing.T) {
+			z := newHazard(t)
+			c := z.direct(holdfast.WithClientID("billing"))
+			z.mustLock(z.direct().RLock(name))
+			ctx := z.mustLock(c.RLock("outer")).Context(z.Context())
+			for range 300 {
+				wait(ctx, c.RLock(name))
+			}
+			time.Sleep(2500 * time.Millisecond)
+			calls := z.clientField("calls")
+			if n := strings.Count(calls, `"id"`); n == 0 || n > 250 || len(calls) > 256<<10 {
+				t.Errorf("got %d calls in %d bytes, want 1 to 250 in at most 256 kB", n, len(calls))
+			}
+		})
+	}
+}
+
+// The confirmation of a cycle relies on this; see package waitgraph.
+func TestTheSequenceNumberAdvancesOnlyAfterAnAcknowledgedWrite(t *testing.T) {
+	virtually(t, func(z *hazard) {
+		c := z.newClient(z.dial(z.proxy.Addr(), func(o *redis.Options) { o.MaxRetries = -1 }), holdfast.WithClientID("billing"))
+		z.mustLock(z.other)
+		z.holdOuter(c.RLock("outer")).waitFor(z.Context(), c.RLock("orders"))
+		time.Sleep(3500 * time.Millisecond)
+		z.onClientKey(faultproxy.DropReply)
+		time.Sleep(2 * time.Second)
+		seq, at := z.clientField("seq"), z.clientField("at")
+		time.Sleep(4 * time.Second)
+		if later := z.clientField("seq"); seq == "1" || later != seq || z.clientField("at") == at {
+			z.Errorf("got %s and then %s, want a number above 1 that later writes repeat", seq, later)
+		}
+	})
+}
+
+// onClientKey applies d to all commands through the proxy that name a client key.
+func (z *hazard) onClientKey(d faultproxy.Decision) {
+	z.proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
+		if strings.Contains(fmt.Sprint(c.Args), "holdfast_client:") {
+			return d
+		}
+		return faultproxy.Pass
+	})
+}
+
+func TestDetectionSurvivesAPanicInTheNameMapper(t *testing.T) {
+	virtually(t, func(z *hazard) {
+		var panicked atomic.Bool
+		c := z.direct(detects, holdfast.WithNameMapper(func(name string) string {
+			if name == "holdfast_client:other" && !panicked.Swap(true) {
+				panic("an unknown name")
+			}
+			return name
+		}))
+		if z.oneVictim(z.ring(openPlain, c, z.direct(holdfast.WithClientID("other")))...); !panicked.Load() {
+			z.Error("got no panic, want one")
+		}
+	})
+}
+
 func TestWaitsWithoutACycleHaveNoVictim(t *testing.T) {
 	t.Parallel()
 	for name, start := range map[string]func(z *hazard, a, b *holdfast.Client) []*nestedCall{
@@ -298,14 +394,7 @@ func TestAStaleReportYieldsNoVictim(t *testing.T) {
 		a, b := z.mustLock(stale.RLock("a")), z.holdOuter(c.RLock("b"))
 		gaveUp := wait(a.Context(z.Context()), stale.RLock("b"), holdfast.WithWait(3500*time.Millisecond))
 		time.Sleep(1500 * time.Millisecond)
-		time.AfterFunc(1900*time.Millisecond, func() {
-			z.proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
-				if strings.Contains(fmt.Sprint(c.Args), "holdfast_client:") {
-					return faultproxy.DropRequest
-				}
-				return faultproxy.Pass
-			})
-		})
+		time.AfterFunc(1900*time.Millisecond, func() { z.onClientKey(faultproxy.DropRequest) })
 		<-gaveUp.done
 		z.stillWaiting(detectionLimit, b.waitFor(z.Context(), c.RLock("a")))
 	})

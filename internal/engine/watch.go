@@ -33,13 +33,13 @@ func newWatch(call ...*acquisition) *Watch {
 	if first.singleAttempt || first.lock.resource.Sharing == holding.Counted {
 		return nil
 	}
-	carried, traced := holding.CarriedOwners(first.ctx), first.span.Recording()
-	if len(carried) == 0 && !traced {
+	carrier, traced := holding.CarrierOf(first.ctx), first.span.Recording()
+	if carrier == nil && !traced {
 		return nil
 	}
 	w := &Watch{}
 	for _, a := range call {
-		w.add(a, carried, traced)
+		w.add(a, carrier, traced)
 	}
 	if slices.ContainsFunc(w.waits, func(wait clientWait) bool { return wait.Abort != nil }) {
 		waitCtx, cancel := context.WithCancel(first.waitCtx)
@@ -61,21 +61,15 @@ func (w *Watch) abort(err error) {
 	w.cancelWait()
 }
 
-// add adds a's lock to the Wait of its client. Holds of other clients are left out, because
-// they may be on another server, where the same key is another lock.
-func (w *Watch) add(a *acquisition, carried []*holding.Owner, traced bool) {
+// add adds a's lock to the Wait of its client.
+func (w *Watch) add(a *acquisition, carrier holding.Carrier, traced bool) {
 	i := slices.IndexFunc(w.waits, func(wait clientWait) bool { return wait.engine == a.Engine })
 	if i < 0 {
-		wait := clientWait{presence.Wait{Site: a.site}, a.Engine}
+		wait := clientWait{presence.Wait{Holds: carrier, Site: a.site}, a.Engine}
 		if traced {
 			wait.Span = a.span
 		}
-		for _, o := range carried {
-			if o.Client == a.Client && o.Sharing != holding.Counted {
-				wait.Holds = append(wait.Holds, o)
-			}
-		}
-		if a.detectsDeadlocks && len(wait.Holds) > 0 {
+		if a.detectsDeadlocks && carrier != nil {
 			wait.Abort = w.abort
 		}
 		i, w.waits = len(w.waits), append(w.waits, wait)

@@ -13,11 +13,14 @@ import (
 // join and leave a quorum hold, and some are still pending when the hold begins.
 type holdContext struct {
 	context.Context
-	hold *Hold
+	hold  *Hold
+	outer holding.Carrier
 }
 
 // AttachOwner returns a copy of ctx that carries the hold and each member's owner.
-func (h *Hold) AttachOwner(ctx context.Context) context.Context { return holdContext{ctx, h} }
+func (h *Hold) AttachOwner(ctx context.Context) context.Context {
+	return &holdContext{ctx, h, holding.CarrierOf(ctx)}
+}
 
 // groupKey is the context key for the group holds that a context carries. The innermost
 // hold comes last, and a multi lock's hold precedes those of its quorum locks.
@@ -34,7 +37,7 @@ func HoldsFromContext(ctx context.Context) []*Hold {
 
 // Value returns the hold's value for key, or the parent's if the hold has none. For the
 // lists of group holds and fenced owners, it appends to the parent's list.
-func (c holdContext) Value(key any) any {
+func (c *holdContext) Value(key any) any {
 	if key == (groupKey{}) {
 		return c.hold.appendGroups(slices.Clip(HoldsFromContext(c.Context)))
 	}
@@ -51,8 +54,8 @@ func (c holdContext) Value(key any) any {
 }
 
 // Carried implements holding.Carrier.
-func (c holdContext) Carried(owners []*holding.Owner) ([]*holding.Owner, context.Context) {
-	return c.hold.appendOwners(owners), c.Context
+func (c *holdContext) Carried(owners []*holding.Owner) ([]*holding.Owner, holding.Carrier) {
+	return c.hold.appendOwners(owners), c.outer
 }
 
 // appendOwners appends the owners of all live members, including those of quorum holds.
@@ -60,7 +63,7 @@ func (h *Hold) appendOwners(owners []*holding.Owner) []*holding.Owner {
 	for _, m := range h.LiveMembers() {
 		switch m := m.(type) {
 		case *holding.Hold:
-			owners = m.AppendOwner(owners)
+			owners = append(owners, holding.OwnerOf(m))
 		case *Hold:
 			owners = m.appendOwners(owners)
 		}

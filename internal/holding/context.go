@@ -2,10 +2,27 @@ package holding
 
 import "context"
 
-// An ownerContext is a context that carries an owner.
+// A Carrier is a context that adds owners to its parent. The carriers of a context form a
+// list, which can be read later without calling the application's contexts.
+type Carrier interface {
+	// Carried appends those owners, and also returns the next carrier or nil.
+	Carried(owners []*Owner) (all []*Owner, outer Carrier)
+}
+
+// CarrierKey is the key for which a Carrier returns itself.
+type CarrierKey struct{}
+
+// CarrierOf returns the innermost Carrier of ctx, or nil.
+func CarrierOf(ctx context.Context) Carrier {
+	carrier, _ := ctx.Value(CarrierKey{}).(Carrier)
+	return carrier
+}
+
+// An ownerContext is a context that carries one owner.
 type ownerContext struct {
 	context.Context
 	owner *Owner
+	outer Carrier
 }
 
 func (c *ownerContext) Value(key any) any {
@@ -19,30 +36,6 @@ func (c *ownerContext) Value(key any) any {
 }
 
 // Carried implements Carrier.
-func (c *ownerContext) Carried(owners []*Owner) ([]*Owner, context.Context) {
-	return append(owners, c.owner), c.Context
+func (c *ownerContext) Carried(owners []*Owner) ([]*Owner, Carrier) {
+	return append(owners, c.owner), c.outer
 }
-
-// A Carrier is a context that adds owners to its parent. It returns itself as the value of
-// CarrierKey.
-type Carrier interface {
-	// Carried appends those owners, and also returns the parent.
-	Carried(owners []*Owner) (all []*Owner, parent context.Context)
-}
-
-// CarrierKey is the key of the innermost Carrier of a context.
-type CarrierKey struct{}
-
-// CarriedOwners returns all owners that ctx carries, including those that have ended.
-func CarriedOwners(ctx context.Context) (owners []*Owner) {
-	for {
-		carrier, found := ctx.Value(CarrierKey{}).(Carrier)
-		if !found {
-			return owners
-		}
-		owners, ctx = carrier.Carried(owners)
-	}
-}
-
-// AppendOwner appends the hold's owner.
-func (h *Hold) AppendOwner(owners []*Owner) []*Owner { return append(owners, h.owner) }

@@ -111,7 +111,7 @@ func (h *Hold) AttachOwner(ctx context.Context) context.Context {
 	if h.owner.Token() != 0 {
 		ctx = context.WithValue(ctx, FencedKey{}, h.AppendFenced(FencedOwners(ctx)))
 	}
-	return &ownerContext{ctx, h.owner}
+	return &ownerContext{ctx, h.owner, CarrierOf(ctx)}
 }
 
 // OnEnd registers fn to be called when the hold ends, or calls it immediately if it has

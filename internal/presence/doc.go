@@ -7,6 +7,7 @@
 //	report.go        the format of the client key
 //	reader.go        reading client keys and the owners of locks
 //	wait.go          the calls in progress that are nested or traced
+//	calls.go         turning them into edges of the wait-for graph
 //	deadlock.go      aborting the victim of a deadlock
 //	span_link.go     linking a waiting call's span to the holder's
 //	long_hold.go     the warning about a lock held for an hour while others wait

@@ -54,9 +54,14 @@ func (l *spanLinker) link(ctx context.Context, waits []*Wait) {
 	}
 	needs, keys := dueWaits(waits)
 	fields, lockErr := l.reader.Fields(ctx, keys)
-	blockers, clients := map[*Wait][]string{}, map[string]bool{}
+	holders, blockers, clients := map[waitgraph.Need][]string{}, map[*Wait][]string{}, map[string]bool{}
 	for w := range needs {
-		blockers[w] = w.newBlockers(needs[w], fields)
+		for _, need := range needs[w] {
+			if _, known := holders[need]; !known {
+				holders[need] = need.Blockers(fields[string(need.Key)])
+			}
+		}
+		blockers[w] = w.newBlockers(needs[w], holders)
 		for _, owner := range blockers[w] {
 			clients[waitgraph.ClientOf(owner)] = true
 		}
@@ -88,7 +93,7 @@ func (l *spanLinker) link(ctx context.Context, waits []*Wait) {
 // distinct keys. The interval grows with the wait, so that a standby which waits for days
 // costs little.
 func dueWaits(waits []*Wait) (needs map[*Wait][]waitgraph.Need, keys []string) {
-	now, distinct := time.Now(), map[string]bool{}
+	now, distinct, held := time.Now(), map[string]bool{}, heldCache{}
 	needs = map[*Wait][]waitgraph.Need{}
 	for _, w := range waits {
 		if len(distinct) >= maxNeeds {
@@ -96,7 +101,7 @@ func dueWaits(waits []*Wait) (needs map[*Wait][]waitgraph.Need, keys []string) {
 		}
 		if w.isTraced() && !now.Before(w.links.due) && len(w.links.owners) < maxLinks {
 			w.links.due = now.Add(min(now.Sub(w.since)/4, maxLinkInterval))
-			needs[w], _ = w.state()
+			needs[w] = w.needs(held.of(w))
 			for _, need := range needs[w] {
 				distinct[string(need.Key)] = true
 			}
@@ -106,9 +111,9 @@ func dueWaits(waits []*Wait) (needs map[*Wait][]waitgraph.Need, keys []string) {
 }
 
 // newBlockers returns the owners that block w and are not recorded yet, within maxLinks.
-func (w *Wait) newBlockers(needs []waitgraph.Need, fields map[string][]string) (owners []string) {
+func (w *Wait) newBlockers(needs []waitgraph.Need, holders map[waitgraph.Need][]string) (owners []string) {
 	for _, need := range needs {
-		for _, owner := range need.Blockers(fields[string(need.Key)]) {
+		for _, owner := range holders[need] {
 			if len(w.links.owners)+len(owners) == maxLinks {
 				return owners
 			}

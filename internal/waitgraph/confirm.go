@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 )
 
 // A Confirmer follows cycles through successive walks; see "Confirmation" in the package
@@ -21,21 +22,16 @@ type snapshot struct {
 	seqs  map[string]int64 // by client; read after T
 }
 
-// A callID identifies a call across walks. The first owner tells it from a call of an
-// earlier process with the same client ID. A call gains a need if the hold that it would
-// have reentered ends, and then counts as a new one.
+// A callID identifies a call across walks. A call counts as a new one if its edges change,
+// because a hold in its context has ended or a quorum hold has regained a member.
 type callID struct {
-	client, owner string
+	client, holds string
 	id            uint64
 	needs         int
 }
 
-func (n *node) callID() callID {
-	id := callID{client: n.client, id: n.ID, needs: len(n.Needs)}
-	if len(n.Holds) > 0 {
-		id.owner = n.Holds[0]
-	}
-	return id
+func newCallID(client string, c Call) callID {
+	return callID{client: client, holds: strings.Join(c.Holds, " "), id: c.ID, needs: len(c.Needs)}
 }
 
 // Confirm returns the cycles of g that find selects and that are proven to be deadlocks.
@@ -52,7 +48,7 @@ func (c *Confirmer) Confirm(ctx context.Context, g *Graph, find func(*Graph) []C
 	listed := map[*node]bool{}
 	for _, s := range slices.Backward(c.snapshots) {
 		lasting := *g
-		lasting.nodes = slices.DeleteFunc(slices.Clone(g.nodes), func(n *node) bool { return !s.calls[n.callID()] })
+		lasting.nodes = slices.DeleteFunc(slices.Clone(g.nodes), func(n *node) bool { return !s.calls[n.callID] })
 		for _, cycle := range find(&lasting) {
 			if !listed[cycle[0].node] && s.proves(cycle) {
 				confirmed = append(confirmed, cycle)
@@ -67,7 +63,7 @@ func (c *Confirmer) Confirm(ctx context.Context, g *Graph, find func(*Graph) []C
 
 // takeSnapshot adds a snapshot of g, unless the latest one has all of its calls.
 func (c *Confirmer) takeSnapshot(ctx context.Context, g *Graph) error {
-	isNew := func(n *node) bool { return len(c.snapshots) == 0 || !c.snapshots[len(c.snapshots)-1].calls[n.callID()] }
+	isNew := func(n *node) bool { return len(c.snapshots) == 0 || !c.snapshots[len(c.snapshots)-1].calls[n.callID] }
 	if !slices.ContainsFunc(g.nodes, isNew) {
 		return nil
 	}
@@ -78,7 +74,7 @@ func (c *Confirmer) takeSnapshot(ctx context.Context, g *Graph) error {
 	reports, err := g.source.Reports(ctx, slices.Collect(maps.Keys(s.seqs)))
 	for _, n := range g.nodes {
 		if report, found := reports[n.client]; found {
-			s.calls[n.callID()], s.seqs[n.client] = true, report.Seq
+			s.calls[n.callID], s.seqs[n.client] = true, report.Seq
 		}
 	}
 	c.snapshots = append(c.snapshots[max(0, len(c.snapshots)+1-maxSnapshots):], s)

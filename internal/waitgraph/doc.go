@@ -25,9 +25,10 @@
 //  3. A later walk finds a cycle of those calls, in reports numbered s+2 or higher.
 //
 // A client numbers a report n+1 only if Redis acknowledged report n before the client
-// began to collect the calls, and Redis never replaces a report by an older one. Report
-// s+1 was stored after T, so report s+2 describes a time after T. Calls and owners are
-// never reused, so all of them existed at T. No clock is involved.
+// began to collect the calls, and a write never replaces a newer report. Report s+1 was
+// stored after T, so report s+2 describes a time after T. A call that lists the same holds
+// before and after T was waiting with them at T. No clock is involved. If a failover
+// discards reports, "after T" can be off by the duration of one write.
 //
 // # Victims
 //

@@ -21,6 +21,7 @@ type node struct {
 	Call
 	client string
 	report *Report
+	callID callID
 }
 
 // compareNodes is the order in which Victims visits calls, so the last call of a cycle is

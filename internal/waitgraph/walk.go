@@ -104,7 +104,7 @@ func (w *walk) readReports(ctx context.Context, clients []string) {
 			continue
 		}
 		for _, call := range report.Calls {
-			n := &node{call, client, &report}
+			n := &node{call, client, &report, newCallID(client, call)}
 			w.calls[client] = append(w.calls[client], n)
 			for _, owner := range call.Holds {
 				if ClientOf(owner) == client {
