@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -18,9 +19,10 @@ import (
 // A process is a running worker. Its methods that send requests are safe for concurrent use.
 type process struct {
 	config
-	t     *testing.T
-	cmd   *exec.Cmd
-	ended chan struct{}
+	t      *testing.T
+	cmd    *exec.Cmd
+	ended  chan struct{}
+	killed atomic.Bool // by the test
 
 	mu      sync.Mutex
 	in      *json.Encoder
@@ -95,7 +97,7 @@ func (p *process) readReplies(out io.Reader) {
 		}
 		p.mu.Unlock()
 	}
-	if err := p.cmd.Wait(); p.cmd.ProcessState.Exited() {
+	if err := p.cmd.Wait(); p.cmd.ProcessState.Exited() || !p.killed.Load() {
 		p.t.Errorf("%s: got %v, want it to run until it is killed", p.ID, err)
 	}
 	p.mu.Lock()
@@ -107,6 +109,7 @@ func (p *process) readReplies(out io.Reader) {
 }
 
 func (p *process) kill() {
+	p.killed.Store(true)
 	_ = p.cmd.Process.Kill() // fails only if it has ended
 	<-p.ended
 }

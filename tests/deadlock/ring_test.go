@@ -127,7 +127,6 @@ func (r *ring) wantOneVictim(closed time.Time) {
 // unwind lets a chain of waiting processes finish, once the lock at its end is free.
 func unwind(chain []*seat) {
 	for _, s := range slices.Backward(chain) {
-		s.t.Helper()
 		s.inner.want(succeeded).unlock().want(succeeded)
 		s.outer.unlock().want(succeeded)
 	}
