@@ -71,4 +71,12 @@ mutate "WAIT goes to any cluster node" TestWaitGoesToTheLocksClusterNode interna
 HOLDFAST_REDIS_SERVER=$(scripts/server.sh valkey-server 9.1 "$scratch/valkey") \
 	mutate "the witness writes nothing" TestAnExtendThatWritesNothing internal/script/witness.lua \
 	"redis.call('HSET', KEYS[1], 'write', '1')" ""
+
+# Deadlock detection.
+mutate "a cycle is not confirmed" TestAStaleReportYieldsNoVictim internal/waitgraph/confirm.go \
+	"&& s.proves(cycle)" ""
+mutate "every call in a cycle is a victim" TestADeadlockHasOneVictim internal/waitgraph/graph.go \
+	"spared := map[*node]bool{}" "spared := map[*node]bool{}; for _, n := range g.nodes { spared[n] = true }"
+mutate "a call waits for a lock that it reenters" TestWaitsWithoutACycleHaveNoVictim internal/presence/wait.go \
+	"if !enters &&" "if (enters || true) &&"
 exit $status
