@@ -15,9 +15,9 @@ import (
 	"github.com/holdfast-go/holdfast/semaphore"
 )
 
-// Busy makes another process hold lock until free is called. Meanwhile, calls that acquire
-// it wait or fail with ErrNotAcquired. Calling free wakes them. It is optional, and a
-// second call does nothing.
+// Busy makes another process hold lock until free is called or t ends. Meanwhile, calls
+// that acquire it wait or fail with ErrNotAcquired. Calling free wakes them. A second call
+// does nothing.
 //
 // Busy takes all members of a multi or quorum lock, the write side for either side of a
 // read/write lock, and all free permits of a semaphore. For anything less, acquire it
@@ -38,6 +38,7 @@ func Busy(t testing.TB, lock Target) (free func()) {
 			}
 		}
 	})
+	parts[0][0].server.undoAfterSubtest(t, free)
 	for _, m := range slices.Concat(parts...) {
 		var holds []foreignHold
 		// A release may still be in flight, such as that of a quorum lock's last member.

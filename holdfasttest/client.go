@@ -27,7 +27,7 @@ import (
 // Redis, and fail the test.
 func NewClient(t testing.TB, opts ...holdfast.Option) *holdfast.Client {
 	t.Helper()
-	s := newServer()
+	s := newServer(t)
 	t.Cleanup(s.close)
 	return connect(t, s, opts)
 }

@@ -33,6 +33,9 @@ func (c *testClient) reportLeaks(t testing.TB) {
 			open[o] = activity
 		}
 	}
+	if !closed {
+		owners = slices.DeleteFunc(owners, func(o *holding.Owner) bool { return o.Count() > 0 && !c.isInRedis(o) })
+	}
 	// Only Unlock counts, so that a short lease cannot hide a leak by expiring meanwhile.
 	unlocked := func(o *holding.Owner) bool {
 		if closed {
@@ -54,6 +57,18 @@ func (c *testClient) reportLeaks(t testing.TB) {
 	for _, leak := range slices.Compact(leaks) {
 		t.Errorf("holdfasttest: %s", leak)
 	}
+}
+
+// isInRedis reports whether Redis still records o. The client has not noticed yet if o was
+// force-unlocked or its permits were released by ID.
+func (c *testClient) isInRedis(o *holding.Owner) bool {
+	c.server.lock()
+	defer c.server.unlock()
+	if c.server.closed {
+		return true
+	}
+	status, _ := member{o.Resource, c.server, o}.run(o.Driver.Renew(o.Key, o.ID, time.Millisecond))
+	return status != holding.StatusNotHeld
 }
 
 func describeLeak(hold holding.Activity, closed bool) string {

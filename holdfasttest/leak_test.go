@@ -12,6 +12,12 @@ import (
 	"github.com/holdfast-go/holdfast/holdfasttest"
 )
 
+const forgetLine = "18"
+
+func forget(l holdfast.Lock) func(context.Context) error {
+	return func(ctx context.Context) error { _, err := l.Lock(ctx); return err }
+}
+
 func TestWhatCountsAsALeak(t *testing.T) {
 	t.Parallel()
 	ctx := context.Background()
@@ -28,6 +34,9 @@ func TestWhatCountsAsALeak(t *testing.T) {
 		{"the outer of two reentrant holds", func(_ testing.TB, _ *holdfast.Client, a holdfast.Lock) {
 			_ = must(a.Lock(must(a.Lock(ctx)).Context(ctx))).Unlock(ctx)
 		}, []string{leak}},
+		{"the inner of two reentrant holds", func(_ testing.TB, _ *holdfast.Client, a holdfast.Lock) {
+			_ = a.Do(ctx, forget(a))
+		}, []string{"acquired at holdfasttest/leak_test.go:" + forgetLine}},
 		{"in a peer", func(t testing.TB, client *holdfast.Client, _ holdfast.Lock) {
 			must(holdfasttest.NewPeer(t, client).RLock("a").Lock(ctx))
 		}, []string{leak}},
@@ -56,6 +65,14 @@ func TestWhatCountsAsALeak(t *testing.T) {
 		{"lost", func(t testing.TB, _ *holdfast.Client, a holdfast.Lock) {
 			must(a.TryLock(ctx, 0, time.Minute))
 			holdfasttest.Lose(t, a)
+		}, nil},
+		{"force-unlocked", func(_ testing.TB, _ *holdfast.Client, a holdfast.Lock) {
+			must(a.Lock(ctx))
+			_, _ = a.ForceUnlock(ctx)
+		}, nil},
+		{"a permit that was released by its ID", func(_ testing.TB, client *holdfast.Client, _ holdfast.Lock) {
+			permits := client.PermitSemaphore("p", holdfast.WithInitialPermits(1))
+			_ = permits.Release(ctx, must(permits.Acquire(ctx, 1, holdfast.WithLease(time.Minute))).Owner())
 		}, nil},
 		{"given away", func(t testing.TB, _ *holdfast.Client, a holdfast.Lock) {
 			if _, err := holdfast.GiveAway(ctx, must(a.Lock(ctx)), time.Minute); err != nil {

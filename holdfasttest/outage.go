@@ -12,7 +12,7 @@ import (
 )
 
 // Down makes the server of client refuse all commands, also those of its peers, until
-// [Up]. It does nothing if the server is already down.
+// [Up] or the end of t. It does nothing if the server is already down.
 //
 // Calls behave as in a real outage. A single attempt to acquire fails immediately with
 // [holdfast.ErrUnavailable], and a waiting call retries until its wait ends. Unlock and
@@ -21,7 +21,9 @@ import (
 // [Lose] still work.
 func Down(t testing.TB, client *holdfast.Client) {
 	t.Helper()
-	serverOf(t, "Down", client).setDown(true)
+	if s := serverOf(t, "Down", client); s.setDown(true) {
+		s.undoAfterSubtest(t, func() { s.setDown(false) })
+	}
 }
 
 // Up ends the outage that [Down] began. New calls succeed immediately, and waiting calls
@@ -31,10 +33,11 @@ func Up(t testing.TB, client *holdfast.Client) {
 	serverOf(t, "Up", client).setDown(false)
 }
 
-func (s *server) setDown(down bool) {
+func (s *server) setDown(down bool) (changed bool) {
 	s.lock()
 	defer s.unlock()
-	s.down = down
+	changed, s.down = s.down != down, down
+	return changed
 }
 
 // An outageHook gives each command of a client its turn, and fails it while the server is

@@ -319,3 +319,12 @@ func TestLargePipelineDoesNotBlock(t *testing.T) {
 		wantError(t, "the pipeline", err, nil)
 	})
 }
+
+func TestBusyAndDownEndWithTheirSubtest(t *testing.T) {
+	t.Parallel()
+	client := holdfasttest.NewClient(t)
+	order := client.RLock("a")
+	t.Run("busy", func(t *testing.T) { holdfasttest.Busy(t, order) })
+	t.Run("down", func(t *testing.T) { holdfasttest.Down(t, client) })
+	wantError(t, "Do", order.Do(t.Context(), func(context.Context) error { return nil }, holdfast.WithWait(0)), nil)
+}

@@ -7,6 +7,7 @@ import (
 	"net"
 	"sync"
 	"sync/atomic"
+	"testing"
 	"time"
 
 	"github.com/alicebob/miniredis/v2"
@@ -16,7 +17,8 @@ import (
 
 // A server is a miniredis without a socket.
 type server struct {
-	number uint64 // unique in this process
+	number uint64     // unique in this process
+	test   testing.TB // that called NewClient
 	mini   *miniredis.Miniredis
 	admin  *redis.Client // for this package's own scripts; not affected by an outage
 
@@ -31,12 +33,20 @@ type server struct {
 
 var serverCount atomic.Uint64
 
-func newServer() *server {
-	s := &server{number: serverCount.Add(1), mini: miniredis.NewMiniRedis(), turn: make(chan struct{}, 1)}
+func newServer(t testing.TB) *server {
+	s := &server{number: serverCount.Add(1), test: t, mini: miniredis.NewMiniRedis(), turn: make(chan struct{}, 1)}
 	s.mini.SetTime(time.Now())
 	s.mini.ClockTTL(true)
 	s.admin = s.newRedisClient()
 	return s
+}
+
+// undoAfterSubtest calls undo when t ends, unless the server ends with t. In that case,
+// undoing a failure would only wake goroutines that the test has left waiting.
+func (s *server) undoAfterSubtest(t testing.TB, undo func()) {
+	if t != s.test {
+		t.Cleanup(undo)
+	}
 }
 
 // lock waits for the turn and advances the server's clock. The clock stands still during

@@ -16,8 +16,9 @@ import (
 // [holdfast.ReadWriteLock], a [holdfast.Semaphore] or a [holdfast.PermitSemaphore]. Lose
 // also accepts a [holdfast.Hold].
 //
-// It need not be the value that the code under test uses, only have the same name and
-// server. For a lock of [holdfast.NamedLocks], pass client.RLock(name).
+// It need not be the value that the code under test uses, only have the same name, type
+// and server. A semaphore that is not set yet also needs WithInitialPermits. For a lock of
+// [holdfast.NamedLocks], pass client.RLock(name).
 type Target interface{ Name() string }
 
 // A member is one key of a target on one server.

@@ -150,7 +150,7 @@ func (l *Latch) Count(ctx context.Context) (int, error) {
 //   - Redis's own error if it rejects the command.
 func (l *Latch) Wait(ctx context.Context) error {
 	l = l.orInvalid()
-	err := engine.AwaitCondition(ctx, l.lock, &waiter{driver: l.driver, keep: l.driver.idle})
+	err := engine.AwaitCondition(ctx, l.lock, &waiter{driver: l.driver, keep: l.driver.idle, began: time.Now()})
 	if err != nil {
 		return &locking.LockError{Op: "wait for", Name: l.Name(), Err: err}
 	}

@@ -13,6 +13,10 @@ import (
 // has one.
 const defaultKeep = time.Minute
 
+// maxFirstReadDelay is how long after the start of Wait a missing latch still counts as one
+// that was missing before the call.
+const maxFirstReadDelay = time.Second
+
 var errMayHaveExpired = fmt.Errorf("%w: the latch may have expired before it reached zero", locking.ErrLost)
 
 // A waiter is the state of one call to Wait. It implements engine.Condition.
@@ -23,11 +27,13 @@ var errMayHaveExpired = fmt.Errorf("%w: the latch may have expired before it rea
 // 5 seconds, whatever its polling policy, and each read extends the TTL.
 //
 // An outage or a process pause can still outlast the TTL. The waiter then succeeds only
-// if Redis shows that the count reached zero.
+// if Redis shows that the count reached zero. With the option, that also applies if its
+// first read was delayed.
 type waiter struct {
 	driver driver
 	keep   time.Duration // the TTL that the next read leaves at least; 0: it extends none
 
+	began time.Time
 	first int64   // the generation in the first reply
 	last  reading // the latest reply, in which the latch was closed
 }
@@ -44,6 +50,9 @@ func (w *waiter) Op(key string) script.Op { return w.driver.inspectOp(key, w.kee
 func (w *waiter) Evaluate(v []int64, sent time.Time) (done bool, next time.Time, err error) {
 	r := reading{count: v[0], generation: v[1], ttl: time.Duration(v[2]) * time.Millisecond, sent: sent}
 	if w.last.sent.IsZero() {
+		if w.driver.idle != 0 && r.count <= 0 && r.generation == 0 && time.Since(w.began) > maxFirstReadDelay {
+			return true, next, errMayHaveExpired
+		}
 		w.first, w.last.ttl = r.generation, -1
 	}
 	// A generation of 0 means that its key is missing, not that the latch has changed.

@@ -36,9 +36,9 @@
 // With WithIdleExpiry, a semaphore expires once the idle time has passed since the last
 // lease ended and the last caller stopped waiting. If it has no TTL, it gets one. A TTL
 // that is longer than needed, such as one from Redisson's trySetPermits(permits, ttl), is
-// kept. Receipts, and the entry of a killed holder of a Semaphore, last up to a minute
-// longer. If the semaphore expires during an outage, waiters without WithInitialPermits
-// continue to wait until it is set again.
+// kept until a lease outlasts it. Receipts, and the entry of a killed holder of a
+// Semaphore, last up to a minute longer. If the semaphore expires during an outage,
+// waiters without WithInitialPermits continue to wait until it is set again.
 //
 // Waiters without the option do not keep a semaphore from expiring. For holders:
 //
@@ -48,7 +48,8 @@
 //   - Java processes and older versions of holdfast extend no TTL. The semaphore can
 //     expire under them once it has been idle for the clients with the option, and a new
 //     one may then exceed the limit or lack their permits. Redisson's trySetPermits also
-//     ignores the permits that are still recorded.
+//     ignores the permits that are still recorded. Its addPermits removes the TTL until the
+//     next use from Go, and a Go holder that is killed meanwhile may lose its permits.
 //
 // # Errors
 //

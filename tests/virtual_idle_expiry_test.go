@@ -308,6 +308,14 @@ func TestALatchThatExpiresDuringAnOutageDoesNotOpen(t *testing.T) {
 			z.want("Wait", <-result, c.want)
 		})
 	}
+	onExpiringLatch(t, "the wait begins during the outage", func(z *latched) {
+		z.spoilAll("latch.look", faultproxy.DropRequest)
+		result := make(chan error)
+		go func() { result <- z.client.CountDownLatch("orders", expiring).Wait(z.Context()) }()
+		time.Sleep(2 * idleTime)
+		z.proxy.Decide(nil)
+		z.want("Wait", <-result, holdfast.ErrLost)
+	})
 }
 
 func TestIdleExpiryInDeployments(t *testing.T) {

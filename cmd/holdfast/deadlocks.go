@@ -36,8 +36,10 @@ Exits with 5 if there is a confirmed deadlock.`,
 					return err
 				}
 				found, err := conn.reader.Deadlocks(ctx, names...)
-				if ctx.Err() == nil { // otherwise there was no time to confirm them
+				if ctx.Err() == nil {
 					conn.warnOfUnconfirmed(found.Unconfirmed)
+				} else if err != nil && len(found.Unconfirmed) > 0 {
+					err = fmt.Errorf("found a possible deadlock, but confirming it takes about 2 seconds: %w", err)
 				}
 				if inspect.IgnorePartial(err) != nil && len(found.Confirmed) == 0 {
 					return err
@@ -80,7 +82,10 @@ func (o *options) explainNoDeadlocks(names []string, found inspect.Findings) {
 			o.warn("%v", hint)
 		}
 	}
-	if o.format == textFormat && len(found.Unconfirmed) == 0 {
+	switch {
+	case found.NoClientInfo:
+		fmt.Fprintln(o.stderr, "no deadlocks found, but no client info either: if locks have been held for long, check the names and --prefix")
+	case o.format == textFormat && len(found.Unconfirmed) == 0:
 		fmt.Fprintln(o.stderr, "no deadlocks found")
 	}
 }

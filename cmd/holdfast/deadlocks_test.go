@@ -260,3 +260,16 @@ func TestAUserWithoutScripts(t *testing.T) {
 	status, out, stderr = runCLI(t, url, "deadlocks")
 	want(t, "deadlocks", status, cli.ExitFailure, out+stderr, "NOPERM")
 }
+
+func TestAWrongPrefixIsNoAllClear(t *testing.T) {
+	t.Parallel()
+	url, rdb := deployments["single"](t)
+	rdb.HSet(t.Context(), "orders", "c:1", 1)
+	rdb.HSet(t.Context(), "holdfast_client:c", "name", "billing")
+	for args, wantHint := range map[string]bool{"": false, "orders": false, "--prefix shop:": true, "ordres": true} {
+		status, _, stderr := runCLI(t, url, append([]string{"deadlocks"}, strings.Fields(args)...)...)
+		if got := strings.Contains(stderr, "check the names and --prefix"); status != cli.ExitOK || got != wantHint {
+			t.Errorf("deadlocks %s: got %d and %q, want 0 and a hint: %v", args, status, stderr, wantHint)
+		}
+	}
+}

@@ -43,6 +43,8 @@ type Findings struct {
 	Confirmed []Deadlock
 	// Unconfirmed cycles appear in the published data, but may never have existed.
 	Unconfirmed []Deadlock
+	// NoClientInfo means that the search had nothing to go on, as with a wrong prefix.
+	NoClientInfo bool
 }
 
 // A DeadlockWatcher confirms deadlocks over successive calls. It is not safe for
@@ -74,7 +76,7 @@ func (w *DeadlockWatcher) look(ctx context.Context, clients, names []string) (Fi
 	unconfirmed := slices.DeleteFunc(g.Cycles(), func(cycle waitgraph.Cycle) bool {
 		return !slices.ContainsFunc(cycle, func(s waitgraph.Step) bool { return !proven[callID{s.Client, s.Call}] })
 	})
-	return Findings{g.describe(confirmed, names), g.describe(unconfirmed, names)}, g, cmp.Or(walkErr, err)
+	return Findings{Confirmed: g.describe(confirmed, names), Unconfirmed: g.describe(unconfirmed, names)}, g, cmp.Or(walkErr, err)
 }
 
 const (
@@ -86,13 +88,14 @@ const (
 // for client keys and returns all cycles. It waits until each is confirmed or gone, for up
 // to confirmTimeout. With an error, some may be missing.
 func (r *Reader) Deadlocks(ctx context.Context, names ...string) (Findings, error) {
-	var clients []string
+	var scanned map[string]Client
 	var scanErr error
 	if len(names) == 0 {
-		if clients, scanErr = r.blockedClients(ctx); IgnorePartial(scanErr) != nil {
+		if scanned, scanErr = r.scanClients(ctx, []string{"calls"}); IgnorePartial(scanErr) != nil {
 			return Findings{}, scanErr
 		}
 	}
+	clients := slices.DeleteFunc(slices.Collect(maps.Keys(scanned)), func(id string) bool { return len(scanned[id].blocked) == 0 })
 	watcher, deadline := r.WatchDeadlocks(), time.Now().Add(confirmTimeout)
 	var found Findings
 	for {
@@ -103,6 +106,7 @@ func (r *Reader) Deadlocks(ctx context.Context, names ...string) (Findings, erro
 		if found = latest; len(found.Unconfirmed) == 0 || time.Now().After(deadline) {
 			silent, silentErr := r.silentCycles(ctx, g, clients, names)
 			found.Unconfirmed = append(found.Unconfirmed, silent...)
+			found.NoClientInfo = len(scanned)+len(g.reports) == 0
 			infoErr := r.addClientInfo(ctx, found.Confirmed)
 			return found, r.asPartial(ctx, cmp.Or(err, silentErr, infoErr, scanErr))
 		}
@@ -114,13 +118,6 @@ func (r *Reader) Deadlocks(ctx context.Context, names ...string) (Findings, erro
 			return found, ctx.Err()
 		}
 	}
-}
-
-// blockedClients scans for the clients that wait for a lock while they hold another.
-func (r *Reader) blockedClients(ctx context.Context) ([]string, error) {
-	clients, err := r.scanClients(ctx, []string{"calls"})
-	maps.DeleteFunc(clients, func(_ string, c Client) bool { return len(c.blocked) == 0 })
-	return slices.Collect(maps.Keys(clients)), err
 }
 
 // silentCycles returns the cycles that are missing from g because one of their clients

@@ -196,6 +196,7 @@ func (r *clientInfo) send(script *redis.Script, seq int64, fields []any) bool {
 	go func() { // bounded by the Redis client's own timeouts
 		args := append([]any{r.ttl()}, fields...)
 		err := recovered(func() error { return script.Run(r.Sender.BackgroundContext, r.Redis, []string{r.key}, args...).Err() })
+		reloadSlots(r.Redis, err)
 		r.mu.Lock()
 		if err == nil {
 			r.acknowledged = max(r.acknowledged, seq)

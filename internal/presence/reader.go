@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	_ "embed"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -112,6 +113,7 @@ func RunEach(ctx context.Context, rdb redis.UniversalClient, script *redis.Scrip
 		}
 		_, _ = pipe.Exec(ctx) // each command records its own error
 		for i, keys := range batch {
+			reloadSlots(rdb, replies[first+i].Err())
 			if redis.HasErrorPrefix(replies[first+i].Err(), "NOSCRIPT") {
 				replies[first+i] = script.Eval(ctx, pipe, keys, args...)
 			}
@@ -121,4 +123,13 @@ func RunEach(ctx context.Context, rdb redis.UniversalClient, script *redis.Scrip
 		}
 	}
 	return replies
+}
+
+// reloadSlots makes a cluster client reload its slot map if err is not a reply. Otherwise
+// it would keep dialing a failed node for up to a minute.
+func reloadSlots(rdb redis.UniversalClient, err error) {
+	var reply redis.Error
+	if cluster, ok := rdb.(*redis.ClusterClient); ok && err != nil && !errors.As(err, &reply) {
+		cluster.ReloadState(context.Background())
+	}
 }

@@ -22,6 +22,9 @@ var (
 
 func TestScriptsReadTheirOwnByIndex(t *testing.T) {
 	for _, v := range slices.Concat(rlock.Verbs(), fairlock.Verbs(), fencedlock.Verbs(), rwlock.Verbs(), semaphore.Verbs(), latch.Verbs()) {
+		if v.Name == "semaphore.idle" {
+			continue // it wraps another script, like those of package advisory
+		}
 		if found := whole.FindString(comment.ReplaceAllString(v.Source, "")); found != "" {
 			t.Errorf("%s: %q: KEYS and ARGV are read by index alone, and K and A are taken", v.Name, found)
 		}
