@@ -51,3 +51,23 @@ func TestACycleHasOneVictimWhileItsSlotsMigrate(t *testing.T) {
 	}
 	r.wantOneVictim(r.deadlock())
 }
+
+// The failed node has neither a lock nor a subscription, so only the commands on client
+// keys can notice that the slot map is stale. go-redis would reload it after a minute.
+func TestACycleHasOneVictimAfterAClientKeyFailsOver(t *testing.T) {
+	redistest.Long(t)
+	t.Parallel()
+	cluster := redistest.StartCluster(t, 3, 1, "--cluster-node-timeout", "3000")
+	d := deployment{config{Addrs: cluster.Addrs(), Lease: time.Hour}, cluster}
+	var r *ring
+	var key string
+	for r == nil || d.sameNode(key, keys.Channel("holdfast_freed")) {
+		r = newRing(t, d, []link{{"plain", "plain"}, {"plain", "plain"}})
+		key = presence.KeyPrefix + r.seats[0].ID
+	}
+	cluster.MasterOf(key).Kill()
+	redistest.Eventually(t, time.Minute, "a replica takes over", func() bool {
+		return cluster.MasterOf(key) != nil && cluster.Healthy() == nil
+	})
+	r.wantOneVictim(r.deadlock())
+}
