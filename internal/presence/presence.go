@@ -60,7 +60,9 @@ func (p *Presence) Scan() (next time.Duration) {
 	waits, watching := p.watched.before(now.Add(-minAge))
 	calls, published := encodeCalls(waits)
 	p.info.update(seq, calls)
-	p.deadlocks.scan(published)
+	if p.info.mayExist() { // a walk starts from this key
+		p.deadlocks.scan(published)
+	}
 	p.links.scan(waits)
 	switch {
 	case p.activityDue.After(now):
