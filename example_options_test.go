@@ -230,6 +230,15 @@ func ExampleWithMaxHold() {
 	// Output: true
 }
 
+// However busy the client is, a warning about a hold names the line that acquired it.
+func ExampleWithAllCallSites() {
+	client, stop := start(holdfast.WithAllCallSites())
+	defer stop()
+
+	fmt.Println(client.RLock("lock:orders").Do(context.Background(), func(context.Context) error { return nil }))
+	// Output: <nil>
+}
+
 // A hold that is never unlocked ends by itself, unless its call asks for no limit.
 func ExampleWithDefaultMaxHold() {
 	ctx := context.Background()

@@ -63,6 +63,7 @@ func connect(t testing.TB, s *server, opts []holdfast.Option) *holdfast.Client {
 	rdb.AddHook(outageHook{c})
 	client, err := holdfast.New(rdb, append([]holdfast.Option{
 		holdfast.WithLogger(slog.New(slog.NewTextHandler(log, nil))),
+		holdfast.WithAllCallSites(),
 		holdfast.WithRetry(func() backoff.BackOff { return backoff.NewConstantBackOff(retryInterval) }),
 	}, opts...)...)
 	if err != nil {

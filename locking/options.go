@@ -16,13 +16,12 @@ type AcquireOption func(*Acquire)
 
 // Acquire holds the settings of one acquisition after its options are applied.
 type Acquire struct {
-	Wait    time.Duration // maximum wait if Bounded is set; 0 means a single attempt
-	Bounded bool          // whether WithWait was given
-	Lease   time.Duration // fixed lease; 0 means that the watchdog renews the lock
-	MaxHold time.Duration // time after which renewal stops; 0 means no limit
-	MinHold time.Duration // minimum hold time; 0 means none
-
-	MaxHoldGiven bool // whether WithMaxHold was given, which overrides the client's default
+	Wait         time.Duration // maximum wait if Bounded is set; 0 means a single attempt
+	Bounded      bool          // whether WithWait was given
+	MaxHoldGiven bool          // whether WithMaxHold was given, which overrides the client's default
+	Lease        time.Duration // fixed lease; 0 means that the watchdog renews the lock
+	MaxHold      time.Duration // time after which renewal stops; 0 means no limit
+	MinHold      time.Duration // minimum hold time; 0 means none
 }
 
 // WithLease sets a fixed lease, which is not renewed. See

@@ -4,12 +4,15 @@ import (
 	"context"
 	"fmt"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/callsite"
+	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
@@ -148,6 +151,32 @@ func TestEveryWayToAcquireRecordsTheCallSite(t *testing.T) {
 		}
 		cancel()
 		calls.Wait()
+	})
+}
+
+func TestCallSitesAreRateLimitedByDefault(t *testing.T) {
+	virtually(t, func(z *hazard) {
+		for _, all := range []bool{false, true} {
+			opts := []holdfast.Option{}
+			if all {
+				opts = append(opts, holdfast.WithAllCallSites())
+			}
+			c := z.direct(opts...)
+			hasSite := func(name string) bool {
+				hold := z.mustLock(c.RLock(name))
+				defer z.mustUnlock(hold)
+				activity, _ := holding.OwnerOf(hold.(*holding.Hold)).Activity()
+				return activity.Site != 0
+			}
+			for range callsite.PerSecond - 1 {
+				_, _ = c.RLock("").Lock(z.ctx()) // fails without a round trip
+			}
+			got := []bool{hasSite("last"), hasSite("beyond")}
+			time.Sleep(time.Second)
+			if got, want := append(got, hasSite("later")), []bool{true, all, true}; !slices.Equal(got, want) {
+				z.Errorf("with all call sites %v: got %v, want %v", all, got, want)
+			}
+		}
 	})
 }
 

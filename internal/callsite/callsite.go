@@ -10,27 +10,46 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
-// A Site is a place in the application's source. The zero value means unknown. It is a
-// single pointer, because a program may have a hundred thousand holds.
-type Site struct{ text *string }
+// A Site is a place in the application's source, or 0 if that is unknown. It is a small
+// index, so that it fits into the padding of a hold.
+type Site uint32
 
 // String returns the directory, file and line, as in "orders/charge.go:42", or "".
-func (s Site) String() string {
-	if s.text == nil {
-		return ""
+func (s Site) String() string { return known.Load().texts[s] }
+
+// A Recorder captures the sites of one client. Unwinding the stack for every acquisition
+// costs a saturated client about 4% of its throughput, so by default it captures at most
+// PerSecond sites a second. The zero value is ready to use, and a nil *Recorder captures
+// nothing.
+type Recorder struct {
+	Unlimited bool
+	used      atomic.Int32 // in the current second
+}
+
+// PerSecond is the default limit of a Recorder.
+const PerSecond = 1000
+
+func (r *Recorder) allow() bool {
+	switch {
+	case r == nil || r.used.Load() >= PerSecond:
+		return false
+	case !r.Unlimited && r.used.Add(1) == 1:
+		time.AfterFunc(time.Second, func() { r.used.Store(0) })
 	}
-	return *s.text
+	return true
 }
 
 // Capture returns the innermost frame outside the library, above the caller of Capture.
-//
-// It runs in every acquisition, and its cost grows with each frame that it unwinds. Two
-// frames suffice for Lock, TryLock and Do.
-func Capture() Site {
+// Its cost grows with each frame that it unwinds, and two suffice for Lock, TryLock and Do.
+func (r *Recorder) Capture() Site {
+	if !r.allow() {
+		return 0
+	}
 	var pcs [2]uintptr
-	if site := firstSite(pcs[:runtime.Callers(3, pcs[:])]); site.text != nil {
+	if site := firstSite(pcs[:runtime.Callers(3, pcs[:])]); site != 0 {
 		return site
 	}
 	return captureDeep()
@@ -44,39 +63,46 @@ func captureDeep() Site {
 	return firstSite(pcs[:runtime.Callers(6, pcs[:])])
 }
 
-// sites maps each program counter seen so far to its Site, which is zero for the library's
-// own frames. The map is replaced rather than modified, so that readers need no lock.
+// A table has the program counters seen so far. It is replaced rather than modified, so
+// that readers need no lock.
+type table struct {
+	sites map[uintptr]Site // 0 for the library's own frames
+	texts []string         // by Site
+}
+
 var (
-	sites   atomic.Pointer[map[uintptr]Site]
-	sitesMu sync.Mutex // orders replacements
+	known   atomic.Pointer[table]
+	knownMu sync.Mutex // orders replacements
 )
 
-func init() { sites.Store(&map[uintptr]Site{}) }
+func init() { known.Store(&table{sites: map[uintptr]Site{}, texts: []string{""}}) }
 
 func firstSite(pcs []uintptr) Site {
 	for _, pc := range pcs {
-		site, known := (*sites.Load())[pc]
-		if !known {
+		site, found := known.Load().sites[pc]
+		if !found {
 			site = resolve(pc)
 		}
-		if site.text != nil {
+		if site != 0 {
 			return site
 		}
 	}
-	return Site{}
+	return 0
 }
 
-// resolve returns the Site of pc and adds it to sites.
+// resolve adds pc to the table and returns its Site.
 func resolve(pc uintptr) (site Site) {
-	if frame, _ := runtime.CallersFrames([]uintptr{pc}).Next(); isApplication(frame) {
-		text := path.Join(path.Base(path.Dir(frame.File)), path.Base(frame.File)) + ":" + strconv.Itoa(frame.Line)
-		site.text = &text
+	frame, _ := runtime.CallersFrames([]uintptr{pc}).Next()
+	knownMu.Lock()
+	defer knownMu.Unlock()
+	t := *known.Load()
+	if isApplication(frame) {
+		file := path.Join(path.Base(path.Dir(frame.File)), path.Base(frame.File))
+		site, t.texts = Site(len(t.texts)), append(t.texts, file+":"+strconv.Itoa(frame.Line))
 	}
-	sitesMu.Lock()
-	defer sitesMu.Unlock()
-	all := maps.Clone(*sites.Load())
-	all[pc] = site
-	sites.Store(&all)
+	t.sites = maps.Clone(t.sites)
+	t.sites[pc] = site
+	known.Store(&t)
 	return site
 }
 

@@ -22,10 +22,10 @@ type acquisition struct {
 	lock          *Lock
 	options       locking.Acquire
 	lease         time.Duration
-	site          callsite.Site
 	singleAttempt bool // the caller does not want to wait
 	standalone    bool // the call acquires no other lock, so it is not a Claim
 	forceNewOwner bool // use a new owner even if ctx carries one
+	site          callsite.Site
 
 	ctx           context.Context // the caller's context
 	waitCtx       context.Context // done when ctx is done or the wait times out

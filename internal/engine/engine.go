@@ -10,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/backend"
+	"github.com/holdfast-go/holdfast/internal/callsite"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/presence"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -34,6 +35,7 @@ type Config struct {
 
 	DefaultMaxHold  time.Duration // for calls without WithMaxHold; 0 means no limit
 	DetectDeadlocks bool
+	AllCallSites    bool
 }
 
 // An Engine creates the locks of one client, of all lock types. It is safe for concurrent
@@ -47,6 +49,7 @@ type Engine struct {
 
 	defaultMaxHold   time.Duration
 	detectsDeadlocks bool
+	callSites        callsite.Recorder
 }
 
 // New returns an Engine. It does not contact Redis.
@@ -63,6 +66,7 @@ func New(c Config) *Engine {
 	return &Engine{
 		Client: client, presence: p, created: time.Now(),
 		defaultMaxHold: c.DefaultMaxHold, detectsDeadlocks: c.DetectDeadlocks,
+		callSites:  callsite.Recorder{Unlimited: c.AllCallSites},
 		sparePools: sparePools{byKey: map[string]*sparePool{}},
 	}
 }

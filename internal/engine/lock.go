@@ -84,6 +84,14 @@ func (e *Engine) checkKey(key string) error {
 // Warn logs a warning with the logger of the lock's client.
 func (l *Lock) Warn(message string, args ...any) { l.engine.Warn(message, args...) }
 
+// CallSites returns the Recorder of the lock's client, or nil if the client is nil.
+func (l *Lock) CallSites() *callsite.Recorder {
+	if l.engine == nil {
+		return nil
+	}
+	return &l.engine.callSites
+}
+
 // Name returns the name that the caller gave the lock.
 func (l *Lock) Name() string { return l.resource.Name }
 
@@ -95,7 +103,7 @@ func (l *Lock) Name() string { return l.resource.Name }
 //  4. If the lock is fair, Lock waits in the fair queue in Redis.
 //  5. Otherwise Lock waits in the client's local wait queue.
 func (l *Lock) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking.Hold, error) {
-	a := &acquisition{standalone: true, site: callsite.Capture()}
+	a := &acquisition{standalone: true, site: l.CallSites().Capture()}
 	outer, err := a.begin(l, ctx, ctx, opts...)
 	if err != nil {
 		return nil, &locking.LockError{Op: "acquire", Name: l.resource.Name, Err: err}

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/backend"
-	"github.com/holdfast-go/holdfast/internal/callsite"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
@@ -120,7 +119,7 @@ func (l *Lock) takeUp(ctx context.Context, text string, opts []locking.AcquireOp
 	if options.Lease != 0 {
 		options.Lease = max(options.Lease, token.minHold)
 	}
-	a := &acquisition{options: options, standalone: true, forceNewOwner: true, site: callsite.Capture()}
+	a := &acquisition{options: options, standalone: true, forceNewOwner: true, site: l.CallSites().Capture()}
 	if _, err := a.begin(l, ctx, ctx); err != nil {
 		return nil, err
 	}

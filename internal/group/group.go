@@ -58,7 +58,11 @@ func (b *Base) Name() string { return b.g.Title }
 // [locking.WithMinHold] applies to each member of a multi lock. It is an error for a
 // quorum lock, and for a multi lock that contains a quorum, read or write lock.
 func (b *Base) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking.Hold, error) {
-	h, err := b.g.Acquire(ctx, callsite.Capture(), opts)
+	var site callsite.Site
+	if b.g.Err == nil {
+		site = b.g.Parts[0].Members()[0].CallSites().Capture()
+	}
+	h, err := b.g.Acquire(ctx, site, opts)
 	if err != nil {
 		return nil, &locking.LockError{Op: "acquire", Name: b.g.Title, Err: err}
 	}

@@ -21,12 +21,12 @@ type Hold struct {
 	count        int
 	renews       bool          // the watchdog renews it
 	expired      bool          // lost by expiry; its fixed lease runs on in Redis
+	site         callsite.Site // where the application acquired it
 	lease        time.Duration // the lease that the watchdog renews
 	sent         time.Duration // when the successful acquire was sent
 	renewUntil   time.Duration // end of the maximum hold time; 0 if unlimited
 	leaseEnd     time.Time     // end of its fixed lease or Extend; zero if neither
 	minHoldUntil time.Duration // end of the minimum hold time; 0 if it has none
-	site         callsite.Site // where the application acquired it
 	lifecycle    Lifecycle
 }
 
