@@ -21,10 +21,11 @@ import (
 // ends, it reports leaked holds and closes both. For a quorum lock, call NewClient once
 // for each server.
 //
-// Two defaults differ from those of [holdfast.New], and opts can override them. The
-// client's log is printed only if the test fails, and calls retry every 10 ms while the
-// server is down. [holdfast.WithRecoveryDelay] and [holdfast.WithReplicaAcks] need a real
-// Redis, and fail the test.
+// The client records all call sites. Two other defaults differ from those of
+// [holdfast.New], and opts can override them: the client's log is printed only if the test
+// fails, and calls retry every 10 ms while the server is down.
+// [holdfast.WithRecoveryDelay] and [holdfast.WithReplicaAcks] need a real Redis, and fail
+// the test.
 func NewClient(t testing.TB, opts ...holdfast.Option) *holdfast.Client {
 	t.Helper()
 	s := newServer(t)
