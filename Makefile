@@ -18,11 +18,14 @@ test:
 test-full: redis-server cc nutcracker
 	@scripts/test.sh $(RACE)
 
+# The packages that a program which uses holdfast links.
+LIBRARY = $(shell $(GO) list -deps -f '{{with .Module}}{{if .Main}}{{$$.ImportPath}}{{end}}{{end}}' .)
+
 # The part of test-full that CI runs: the library's packages, and all hazard and
 # upgrade tests except the slowest proxy tests, which test-deployments runs.
 test-race: redis-server cc nutcracker
-	@PACKAGES=./... scripts/test.sh $(RACE) -short -skip '^Example|^TestExamples$$'
-	@PACKAGES=./tests/... scripts/test.sh $(RACE) -run 'Hazard|Upgrade|Quorum[A-Z].*Overlap|MakeProgress' -skip '^TestHazardProxy(Batching|RoutesRestore)'
+	@PACKAGES="$(LIBRARY)" scripts/test.sh $(RACE) -short -skip '^Example|^TestExamples$$'
+	@PACKAGES="./tests ./tests/multilock ./tests/upgrade" scripts/test.sh $(RACE) -run 'Hazard|Upgrade|Quorum[A-Z].*Overlap|MakeProgress' -skip '^TestHazardProxy(Batching|RoutesRestore)'
 
 # The conformance suite for every lock type behind hooks and proxies, with the minimal
 # ACL, RESP2, another database and RESTORE.
