@@ -64,9 +64,10 @@ func chain(s *scene) {
 	process := fmt.Sprintf("worker (pid %d on ", s.a.process.Process.Pid)
 	redistest.Eventually(s.T, redistest.HangTimeout, "the waiting call's span names the worker", func() bool {
 		return slices.ContainsFunc(c.spans.Started(), func(span sdktrace.ReadWriteSpan) bool {
-			attributes := attribute.NewSet(span.Attributes()...)
-			value, _ := attributes.Value(tracing.AttrHolderProcess)
-			return strings.HasPrefix(value.AsString(), process)
+			// The span still uses this slice, so attribute.NewSet must not sort it.
+			return slices.ContainsFunc(span.Attributes(), func(kv attribute.KeyValue) bool {
+				return kv.Key == tracing.AttrHolderProcess && strings.HasPrefix(kv.Value.AsString(), process)
+			})
 		})
 	})
 	redistest.Eventually(s.T, redistest.HangTimeout, "the detector has had time to confirm a cycle", func() bool {
