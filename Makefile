@@ -12,6 +12,7 @@ RACE = -race -gcflags=github.com/yuin/gopher-lua/...=-race=false
 # Every feature and lock type. Reports what it skips if a prerequisite is missing.
 test:
 	@scripts/require.sh redis-server cc nutcracker || true
+	@scripts/mutations.sh --check
 	@scripts/test.sh -short
 
 # All tests, with the race detector.
@@ -21,11 +22,11 @@ test-full: redis-server cc nutcracker
 # The packages that a program which uses holdfast links.
 LIBRARY = $(shell $(GO) list -deps -f '{{with .Module}}{{if .Main}}{{$$.ImportPath}}{{end}}{{end}}' .)
 
-# The part of test-full that CI runs: the library's packages, and all hazard and
-# upgrade tests except the slowest proxy tests, which test-deployments runs.
+# The part of test-full that CI runs: the library's packages and the integration tests.
+# It leaves the slowest proxy tests to test-deployments.
 test-race: redis-server cc nutcracker
 	@PACKAGES="$(LIBRARY)" scripts/test.sh $(RACE) -short -skip '^Example|^TestExamples$$'
-	@PACKAGES="./tests ./tests/multilock ./tests/upgrade" scripts/test.sh $(RACE) -run 'Hazard|Upgrade|Quorum[A-Z].*Overlap|MakeProgress' -skip '^TestHazardProxy(Batching|RoutesRestore)'
+	@PACKAGES="./tests ./tests/multilock ./tests/upgrade ./tests/deadlock" scripts/test.sh $(RACE) -skip '^TestHazardProxy(Batching|RoutesRestore)'
 
 # The conformance suite for every lock type behind hooks and proxies, with the minimal
 # ACL, RESP2, another database and RESTORE.

@@ -24,6 +24,9 @@ func TestMain(m *testing.M) {
 		return
 	}
 	flag.Parse()
+	if flag.Lookup("test.run").Value.String() == "^TestMutationsApply$" {
+		os.Exit(m.Run()) // it only reads source files
+	}
 	os.Exit(run(m))
 }
 

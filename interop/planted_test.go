@@ -10,6 +10,33 @@ import (
 	"testing"
 )
 
+var mutations = []struct {
+	name, file, old, new string
+	test                 string // of which all must fail
+}{
+	{
+		"another channel", "internal/keys/keys.go", `"redisson_lock__channel"`, `"redisson_lock_channel"`,
+		"TestCases/SITE/RLock/names",
+	},
+	{
+		"a score without the waiter lease", "fairlock/acquire.lua", "local expiry = now + waiterLease + allowance", "local expiry = now + allowance",
+		"TestFairQueue/SITE/FairLock/queue:_scores",
+	},
+}
+
+// "make test" runs this test, without Java or Redis, so that a change to the library
+// cannot silently invalidate a mutation.
+func TestMutationsApply(t *testing.T) {
+	for _, m := range mutations {
+		plant(t, m.file, m.old, m.new)
+	}
+	for _, kind := range historyKinds {
+		for _, m := range kind.planted {
+			m.in(kind.verbs) // panics if it does not apply
+		}
+	}
+}
+
 // A case that cannot fail proves nothing: with one small difference from Redisson
 // planted in the library, these tests must fail. The changed file lies beside the
 // source and is only overlaid when the tests are built once more.
@@ -18,19 +45,7 @@ func TestPlantedDifferencesAreFound(t *testing.T) {
 		return
 	}
 	t.Parallel()
-	for _, planted := range []struct {
-		name, file, old, new string
-		test                 string // of which all must fail
-	}{
-		{
-			"another channel", "internal/keys/keys.go", `"redisson_lock__channel"`, `"redisson_lock_channel"`,
-			"TestCases/SITE/RLock/names",
-		},
-		{
-			"a score without the waiter lease", "fairlock/acquire.lua", "local expiry = now + waiterLease + allowance", "local expiry = now + allowance",
-			"TestFairQueue/SITE/FairLock/queue:_scores",
-		},
-	} {
+	for _, planted := range mutations {
 		t.Run(planted.name, func(t *testing.T) {
 			t.Parallel()
 			overlay := plant(t, planted.file, planted.old, planted.new)

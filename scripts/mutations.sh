@@ -1,11 +1,17 @@
 #!/usr/bin/env bash
 # Injects one bug at a time with a build overlay, and checks that the given tests fail.
 # Most of them belong to the quick tier. The working tree is not modified.
+#
+#   scripts/mutations.sh           run all mutations
+#   scripts/mutations.sh REGEX     run those whose names match
+#   scripts/mutations.sh --check   only verify that each mutation still applies and that
+#                                  its tests exist; also covers the soak and interop tests
 set -euo pipefail
 cd "$(dirname "$0")/.."
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
-status=0 short=true
+only=${1:-.} status=0
+short=true package=./tests valkey=false # settings for the mutations that follow them
 
 # Usage: mutate NAME TESTS FILE OLD NEW
 mutate() {
@@ -13,13 +19,23 @@ mutate() {
 	local test=("${GO:-go}" test -short="$short" -vet=off -count=1 -timeout 2m -run "$tests")
 	source=$(<"$file")
 	if [[ $source != *"$old"* ]]; then
-		echo "$name: $file no longer contains: $old" >&2
-		exit 1
+		echo "mutation \"$name\": $file no longer contains: $old" >&2
+		status=1
+		return
 	fi
-	"${test[@]}" ./tests # they pass without the bug
+	if ! grep -Eqs "^func ${tests%%/*}" "$package"/*_test.go; then
+		echo "mutation \"$name\": $package has no test $tests" >&2
+		status=1
+		return
+	fi
+	[[ $only != --check && $name =~ $only ]] || return 0
+	if $valkey; then
+		test=(env "HOLDFAST_REDIS_SERVER=$(scripts/server.sh valkey-server 9.1 "$scratch/valkey")" "${test[@]}")
+	fi
+	"${test[@]}" "$package" # they pass without the bug
 	printf '%s\n' "${source%%"$old"*}$new${source#*"$old"}" >"$scratch/mutant"
 	printf '{"Replace": {"%s": "%s"}}' "$file" "$scratch/mutant" >"$scratch/overlay.json"
-	"${test[@]}" -overlay "$scratch/overlay.json" ./tests >"$scratch/output" 2>&1 || true
+	"${test[@]}" -overlay "$scratch/overlay.json" "$package" >"$scratch/output" 2>&1 || true
 	if grep -m 2 -e '--- FAIL' "$scratch/output"; then
 		echo "caught: $name"
 	else
@@ -68,8 +84,7 @@ short=false
 mutate "WAIT goes to any cluster node" TestWaitGoesToTheLocksClusterNode internal/script/primary.go \
 	"{to: node," "{to: s.cluster,"
 # Redis before 7.2 is not affected.
-HOLDFAST_REDIS_SERVER=$(scripts/server.sh valkey-server 9.1 "$scratch/valkey") \
-	mutate "the witness writes nothing" TestAnExtendThatWritesNothing internal/script/witness.lua \
+valkey=true mutate "the witness writes nothing" TestAnExtendThatWritesNothing internal/script/witness.lua \
 	"redis.call('HSET', KEYS[1], 'write', '1')" ""
 
 # Deadlock detection.
@@ -77,6 +92,12 @@ mutate "a cycle is not confirmed" TestAStaleReportYieldsNoVictim internal/waitgr
 	"&& s.proves(cycle)" ""
 mutate "every call in a cycle is a victim" TestADeadlockHasOneVictim internal/waitgraph/graph.go \
 	"spared := map[*node]bool{}" "spared := map[*node]bool{}; for _, n := range g.nodes { spared[n] = true }"
-mutate "a call waits for a lock that it reenters" TestWaitsWithoutACycleHaveNoVictim internal/presence/wait.go \
-	"if !enters &&" "if (enters || true) &&"
+mutate "a call waits for a lock that it reenters" TestWaitsWithoutACycleHaveNoVictim internal/presence/calls.go \
+	"if !held.sides[need] && " "if "
+
+if [ "$only" = --check ]; then
+	for module in soak interop; do
+		"${GO:-go}" -C $module test -count=1 -vet=off -run '^TestMutationsApply$' . || status=1
+	done
+fi
 exit $status

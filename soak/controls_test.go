@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// A planted bug whose text is not in the library any more would only be noticed when the
-// controls are built.
-func TestPlantedBugsFitTheLibrary(t *testing.T) {
+// "make test" runs this test, so that a change to the library cannot silently invalidate
+// a mutation.
+func TestMutationsApply(t *testing.T) {
 	root, err := libraryRoot(t.Context())
 	if err != nil {
 		t.Fatal(err)
