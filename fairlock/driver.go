@@ -52,6 +52,25 @@ func (driver) AcquireOrEnqueue(
 		flag(entry.Renew), flag(entry.Mixed))
 }
 
+// DecodeQueueReply decodes the reply of acquire.lua.
+func (driver) DecodeQueueReply(raw script.Reply) (engine.AcquireReply, error) {
+	v, err := raw.Ints(7)
+	if err != nil {
+		return engine.AcquireReply{}, err
+	}
+	reply, err := engine.DecodeAcquire(raw)
+	reply.Fair = engine.FairPlace{
+		FairOrder: holding.FairOrder{ServerTime: v[2], Position: v[3]},
+		Length:    v[4], Mixed: v[5] == 1, Entered: v[6] == 1,
+	}
+	if reply.Reason == engine.Held && reply.Fair.Length > 0 && reply.Fair.Position != 1 {
+		// Only the head is sent the holder's TTL. The others are sent an estimate of when
+		// their turn may come.
+		reply.Reason = engine.Taken
+	}
+	return reply, err
+}
+
 // Release lowers the owner's hold count. At 0, it frees the lock or removes the owner
 // from the queue, and notifies the next waiter.
 func (d driver) Release(key, owner string, after int, publish string) script.Op {

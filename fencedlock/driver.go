@@ -52,6 +52,16 @@ func (d driver) Acquire(key, owner string, lease time.Duration, before int) scri
 	return d.acquire(key, owner, lease, before, "", "")
 }
 
+// DecodeAcquire also decodes the token. A grant without a valid token is an error, so it
+// is rolled back.
+func (driver) DecodeAcquire(raw script.Reply) (engine.AcquireReply, error) {
+	reply, err := engine.DecodeAcquire(raw)
+	if err == nil && reply.Acquired() {
+		reply.Token, err = engine.ParseToken(raw)
+	}
+	return reply, err
+}
+
 // TakeUp completes a transfer. It uses the acquire script, because the new owner needs a
 // new token.
 func (d driver) TakeUp(key, id, owner string, lease time.Duration, publish string) script.Op {

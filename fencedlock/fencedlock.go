@@ -104,7 +104,7 @@ func (l *Lock) Name() string { return l.inner().Name() }
 // is the hold of an RLock or FairLock with the same name, there is no token.
 func (l *Lock) Token(ctx context.Context) (token int64, ok bool) {
 	if o := engine.OwnerFromContext(ctx, l.inner()); o != nil {
-		token = o.Token()
+		token = o.FencingToken
 	}
 	return token, token != 0
 }
@@ -127,5 +127,5 @@ func Token(ctx context.Context) (token int64, ok bool) {
 	if len(owners) != 1 {
 		return 0, false
 	}
-	return owners[0].Token(), true
+	return owners[0].FencingToken, true
 }

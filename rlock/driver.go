@@ -107,6 +107,11 @@ func (Driver) Acquire(key, owner string, lease time.Duration, before int) script
 	return op(s, key, script.Milliseconds(lease), owner, before)
 }
 
+// DecodeAcquire decodes the reply to Acquire or TakeUp.
+func (Driver) DecodeAcquire(reply script.Reply) (engine.AcquireReply, error) {
+	return engine.DecodeAcquire(reply)
+}
+
 // Renew returns the operation that extends the TTL to at least lease, if owner still
 // holds the lock.
 func (Driver) Renew(key, owner string, lease time.Duration) script.Op {

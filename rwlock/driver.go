@@ -92,6 +92,10 @@ func (s side) Side() waitline.Side { return s.name }
 // Channel returns the same channel for both sides.
 func (side) Channel(key, _ string) string { return keys.ReadWriteChannel(key) }
 
+func (side) DecodeAcquire(reply script.Reply) (engine.AcquireReply, error) {
+	return engine.DecodeAcquire(reply)
+}
+
 func (s side) Force(key, publish string) script.Op {
 	return script.Op{
 		Script: force, Keys: []string{key, keys.WaitingWriters(key)},

@@ -7,7 +7,7 @@
 -- ARGV[4]  1: only renew
 -- ARGV[5]  PUBLISH, SPUBLISH or BOTH
 -- ARGV[6]  channel
--- Reply    {1, n}   acquired
+-- Reply    {1, n}   acquired; n permits are left
 --          {1, ms}  renewed for at least ms
 --          {0, ms}  too few are free; try again after ms (-1: no lease will expire)
 --          {0, ms, 2}  likewise, and the semaphore has fewer permits in total
@@ -53,7 +53,7 @@ until #expired < 100 or held or renewOnly or free and free >= n or not free and 
 
 local reply
 if held then
-  reply = {1, renewOnly and tonumber(ARGV[1]) or n}
+  reply = {1, renewOnly and tonumber(ARGV[1]) or math.max(free or 0, 0)}
 elseif renewOnly then
   reply = {-1, 0}
 else
@@ -70,7 +70,7 @@ else
         return free
       end
     end
-    reply = {1, n}
+    reply = {1, free}
   else
     local nextExpiry = redis.call('ZRANGE', KEYS[2], 0, 0, 'WITHSCORES')[2]
     reply = {0, not free and -2 or nextExpiry and math.max(tonumber(nextExpiry) - now, 0) or -1}
@@ -96,7 +96,8 @@ if renewOnly or reclaimed > 0 or not stored or expiry - now > 60000 then
     if counter ~= -2 and ttl < needed then redis.call('PEXPIRE', KEYS[2], needed) end
   end
 end
-if reclaimed > 0 and free and free > 0 then
+-- Waiters are notified of reclaimed permits, and of a semaphore that this call created.
+if (reclaimed > 0 or not stored) and free and free > 0 then
   if ARGV[5] == 'BOTH' then redis.pcall('SPUBLISH', ARGV[6], free) end
   redis.pcall(ARGV[5] == 'BOTH' and 'PUBLISH' or ARGV[5], ARGV[6], free)
 end

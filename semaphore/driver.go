@@ -84,6 +84,24 @@ func (permits) Channel(key, _ string) string { return keys.SemaphoreChannel(key)
 // Weight returns the number of permits, which Hold.Count reports.
 func (p permits) Weight() int { return p.n }
 
+// DecodeAcquire decodes the reply of acquire.lua or permits_acquire.lua.
+func (permits) DecodeAcquire(raw script.Reply) (engine.AcquireReply, error) {
+	const unset = -2
+	reply, err := engine.DecodeAcquire(raw)
+	if err != nil {
+		return reply, err
+	}
+	switch n, _ := raw.Values[1].(int64); {
+	case reply.Acquired():
+		reply.Free = n
+	case n == unset:
+		reply.Reason = engine.PermitsUnset
+	case reply.Reason == engine.Held, reply.Reason == engine.HeldWithoutTTL:
+		reply.Reason = engine.Taken // the first lease that ends may not free enough
+	}
+	return reply, nil
+}
+
 // countDriver is the driver of a Semaphore. Redis stores each hold as one entry,
 // "owner/permits".
 type countDriver struct{ permits }

@@ -34,14 +34,14 @@ func TestIdleScript(t *testing.T) {
 	}
 	for name, steps := range map[string][]step{
 		"the TTL follows the last lease": {
-			{counted.Acquire(key, a1, 5*m, 0), "1 1", 15, 16},
+			{counted.Acquire(key, a1, 5*m, 0), "1 2", 15, 16},
 			{counted.Acquire(key, b1, 60*m, 0), "1 1", 70, 71},
 			{counted.Renew(key, a1, 20*m), "1 1200000", 70, 71},
 			{counted.Release(key, b1, 0, "PUBLISH"), "1 0", 30, 31},
 			{counted.Release(key, a1, 0, "PUBLISH"), "1 0", 10, missing},
 		},
 		"the TTL follows the last lease of permits with IDs": {
-			{ids.Acquire(key, a, 60*m, 0), "1 1", 70, 70},
+			{ids.Acquire(key, a, 60*m, 0), "1 2", 70, 70},
 			{ids.Acquire(key, b, 5*m, 0), "1 1", 70, 70},
 			{ids.Renew(key, b, 90*m), "1 5400000", 100, 100},
 			{ids.Release(key, b, 0, "PUBLISH"), "1 0", 70, 70},
@@ -53,17 +53,17 @@ func TestIdleScript(t *testing.T) {
 			{counted.expiry.keepAliveOp(key, holders), "1 0", missing, missing},
 		},
 		"an existing semaphore gets a TTL that covers its holders": {
-			{of(3).Acquire(key, a1, 60*m, 0), "1 1", forever, forever},
+			{of(3).Acquire(key, a1, 60*m, 0), "1 2", forever, forever},
 			{counted.expiry.wrap(sets(5, "1")), "1 0", 70, 71},
 		},
 		"the holders of a deleted semaphore expire too": {
-			{of(3).Acquire(key, a1, 5*m, 0), "1 1", forever, forever},
+			{of(3).Acquire(key, a1, 5*m, 0), "1 2", forever, forever},
 			{"DEL " + key, "", missing, forever},
 			{counted.expiry.keepAliveOp(key, holders), "1 0", missing, 16},
 		},
 		"a longer TTL is kept": {
 			{"SET " + key + " 3 EX 6000", "", 100, missing},
-			{counted.Acquire(key, a1, 5*m, 0), "1 1", 100, 101},
+			{counted.Acquire(key, a1, 5*m, 0), "1 2", 100, 101},
 			{counted.Release(key, a1, 0, "PUBLISH"), "1 0", 100, missing},
 		},
 		"a Redisson permit without a lease suspends the expiry": {
@@ -79,46 +79,46 @@ func TestIdleScript(t *testing.T) {
 			{counted.Acquire(key, a1, m, 0), "ERR value", forever, missing},
 		},
 		"the advisory queue can wrap it": {
-			{advisory.Guard(counted.Acquire(key, a1, 5*m, 0)), "1 1", 15, 16},
+			{advisory.Guard(counted.Acquire(key, a1, 5*m, 0)), "1 2", 15, 16},
 			{advisory.Release(counted.Release(key, a1, 0, "PUBLISH"), true, "PUBLISH"), "1 0", 10, missing},
 		},
 		"an invalid idle time is rejected before the first write": {
 			{idleExpiry{idle: -m}.wrap(sets(3, "1")), "ERR idle", missing, missing},
 		},
 		"a holder without the option keeps its entry, but not the counter": {
-			{counted.Acquire(key, a1, 5*m, 0), "1 1", 15, 16},
+			{counted.Acquire(key, a1, 5*m, 0), "1 2", 15, 16},
 			{of(3).Acquire(key, b1, 60*m, 0), "1 1", 15, 61},
 			{of(3).Renew(key, b1, 90*m), "1 5400000", 15, 91},
 			{"SET " + key + " 1", "", forever, 91}, // Redisson's addPermits
 			{of(3).Renew(key, b1, m), "1 60000", forever, tenYears},
 		},
 		"holders do not expire before a counter that an acquire creates": {
-			{counted.Acquire(key, a1, 5*m, 0), "1 1", 15, 16},
+			{counted.Acquire(key, a1, 5*m, 0), "1 2", 15, 16},
 			{"DEL " + key, "", missing, 16},
 			{of(3).Acquire(key, b1, m, 0), "1 1", forever, tenYears},
 		},
 		"holders do not expire before a counter that is set": {
-			{counted.Acquire(key, a1, 5*m, 0), "1 1", 15, 16},
+			{counted.Acquire(key, a1, 5*m, 0), "1 2", 15, 16},
 			{"DEL " + key, "", missing, 16},
 			{sets(3, "1"), "1 1", forever, tenYears},
 		},
 		"holders do not expire before a counter that has lost its TTL": {
-			{counted.Acquire(key, a1, 5*m, 0), "1 1", 15, 16},
+			{counted.Acquire(key, a1, 5*m, 0), "1 2", 15, 16},
 			{counted.Acquire(key, b1, 5*m, 0), "1 1", 15, 16},
 			{"SET " + key + " 1", "", forever, 16},
 			{dead(a1), "", forever, 16},
-			{of(3).Acquire(key, a2, m, 0), "1 2", forever, tenYears},
+			{of(3).Acquire(key, a2, m, 0), "1 0", forever, tenYears},
 		},
 		"Redisson's TTL stays as it is without the option": {
 			{"SET " + key + " 3 EX 120", "", 2, missing},
-			{of(0).Acquire(key, a1, 60*m, 0), "1 1", 2, forever},
+			{of(0).Acquire(key, a1, 60*m, 0), "1 2", 2, forever},
 			{of(0).Renew(key, a1, 90*m), "1 5400000", 2, forever},
 			{adds(1, "1"), "1 1", 2, forever},
 			{ends(a1), "1 0", 2, missing},
 		},
 		"a holder of IDs without the option extends a TTL to its lease": {
 			{ids.expiry.wrap(setsIDs(3, "1")), "1 1", 10, missing},
-			{withIDs(0).Acquire(key, a, 5*m, 0), "1 1", 10, 10},
+			{withIDs(0).Acquire(key, a, 5*m, 0), "1 2", 10, 10},
 			{withIDs(0).Acquire(key, b, 60*m, 0), "1 1", 60, 60},
 			{withIDs(0).Renew(key, a, 90*m), "1 5400000", 90, 90},
 		},

@@ -8,7 +8,7 @@
 -- ARGV[4]  1: only renew
 -- ARGV[5]  PUBLISH, SPUBLISH or BOTH
 -- ARGV[6]  channel
--- Reply    {1, n}   acquired
+-- Reply    {1, n}   acquired; n permits are left
 --          {1, ms}  renewed for at least ms
 --          {0, ms}  too few are free; try again after ms (-1: no lease will expire)
 --          {0, ms, 2}  likewise, and the semaphore has fewer permits in total
@@ -47,7 +47,7 @@ if existing > 0 then
     redis.call('PEXPIRE', KEYS[2], ARGV[1])
     if redis.call('PTTL', KEYS[1]) < expiry - now then redis.call('PEXPIRE', KEYS[1], ARGV[1]) end
   end
-  return {1, renewOnly and tonumber(ARGV[1]) or n}
+  return {1, renewOnly and tonumber(ARGV[1]) or math.max(free or 0, 0)}
 end
 
 -- Reclaim expired permits: one batch of 100, or as many batches as the caller needs.
@@ -83,7 +83,7 @@ if free and free >= n then
     redis.call('PEXPIRE', KEYS[2], math.max(ttl, expiry - now))
     if ttl < expiry - now then redis.call('PEXPIRE', KEYS[1], ARGV[1]) end
   end
-  reply = {1, n}
+  reply = {1, free}
 else
   local wait = free and redis.call('ZRANGE', KEYS[2], 0, 0, 'WITHSCORES')[2]
   wait = wait and tonumber(wait) - now or -1
@@ -92,7 +92,8 @@ else
   if free and n > 1 and free + redis.call('ZCARD', KEYS[2]) < n then reply[3] = 2 end
   redis.call('ZREM', KEYS[2], '') -- no-op write: fails on a replica
 end
-if reclaimed > 0 and free and free > 0 then
+-- Waiters are notified of reclaimed permits, and of a semaphore that this call created.
+if (reclaimed > 0 or not stored) and free and free > 0 then
   if ARGV[5] == 'BOTH' then redis.pcall('SPUBLISH', ARGV[6], free) end
   redis.pcall(ARGV[5] == 'BOTH' and 'PUBLISH' or ARGV[5], ARGV[6], free)
 end

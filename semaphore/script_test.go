@@ -81,10 +81,10 @@ func TestScripts(t *testing.T) {
 			{sets(3, "1"), "1 1", "3"},
 			{sets(3, "1"), "1 1", "3"},
 			{sets(5, "2"), "1 0", "3"},
-			{of(0).Acquire(key, a2, 30*second, 0), "1 2", "1 a:1/2=30"},
-			{of(0).Acquire(key, a2, 30*second, 0), "1 2", "1 a:1/2=30"},
+			{of(0).Acquire(key, a2, 30*second, 0), "1 1", "1 a:1/2=30"},
+			{of(0).Acquire(key, a2, 30*second, 0), "1 1", "1 a:1/2=30"},
 			{of(0).Acquire(key, b2, 30*second, 0), "0 30000", "1 a:1/2=30"},
-			{of(0).Acquire(key, b1, 50*second, 0), "1 1", "0 a:1/2=30 b/5:1/1=50"},
+			{of(0).Acquire(key, b1, 50*second, 0), "1 0", "0 a:1/2=30 b/5:1/1=50"},
 			{ends(a2), "1 0", "2 b/5:1/1=50"},
 			{ends(a2), "-1 0", "2 b/5:1/1=50"},
 			{ends(b1), "1 0", "3"},
@@ -96,37 +96,37 @@ func TestScripts(t *testing.T) {
 			{of(2).Renew(key, b1, 30*second), "-1 0", "1 a:1/1=50"},
 		},
 		"the dead give back what they had": {
-			{of(3).Acquire(key, a2, 30*second, 0), "1 2", "1 a:1/2=30"},
+			{of(3).Acquire(key, a2, 30*second, 0), "1 1", "1 a:1/2=30"},
 			{dead(a2), "", "1 a:1/2=0"},
 			{inspectOp(inspect, key, keys.PermitHolders(key)), "3 0", "1 a:1/2=0"},
-			{of(3).Acquire(key, b2, 30*second, 0), "1 2", "1 b/5:1/2=30"},
+			{of(3).Acquire(key, b2, 30*second, 0), "1 1", "1 b/5:1/2=30"},
 			{of(3).Renew(key, a2, 30*second), "-1 0", "1 b/5:1/2=30"},
 			{ends(a2), "-1 0", "1 b/5:1/2=30"},
 		},
 		"who renews looks after the dead too": {
-			{of(3).Acquire(key, a2, 30*second, 0), "1 2", "1 a:1/2=30"},
-			{of(3).Acquire(key, b1, 30*second, 0), "1 1", "0 a:1/2=30 b/5:1/1=30"},
+			{of(3).Acquire(key, a2, 30*second, 0), "1 1", "1 a:1/2=30"},
+			{of(3).Acquire(key, b1, 30*second, 0), "1 0", "0 a:1/2=30 b/5:1/1=30"},
 			{dead(a2), "", "0 a:1/2=0 b/5:1/1=30"},
 			{of(3).Renew(key, b1, 30*second), "1 30000", "2 b/5:1/1=30"},
 		},
 		"a hold that was lost and is set anew counts": {
-			{of(3).Acquire(key, a2, 30*second, 0), "1 2", "1 a:1/2=30"},
+			{of(3).Acquire(key, a2, 30*second, 0), "1 1", "1 a:1/2=30"},
 			{"DEL " + key, "", "- a:1/2=30"},
 			{of(3).Acquire(key, b2, 30*second, 0), "0 30000", "1 a:1/2=30"},
 			{ends(a2), "1 0", "3"},
 		},
 		"of a deleted semaphore nothing is given back, nor renewed": {
-			{of(3).Acquire(key, a1, 30*second, 0), "1 1", "2 a:1/1=30"},
+			{of(3).Acquire(key, a1, 30*second, 0), "1 2", "2 a:1/1=30"},
 			{of(3).Acquire(key, b1, 30*second, 0), "1 1", "1 a:1/1=30 b/5:1/1=30"},
 			{"DEL " + key, "", "- a:1/1=30 b/5:1/1=30"},
 			{ends(a1), "-1 0", "- b/5:1/1=30"},
 			{of(3).Renew(key, b1, 30*second), "-1 0", "- b/5:1/1=30"},
 		},
 		"who was told that the semaphore is deleted counts until it gives back": {
-			{of(3).Acquire(key, a1, 30*second, 0), "1 1", "2 a:1/1=30"},
+			{of(3).Acquire(key, a1, 30*second, 0), "1 2", "2 a:1/1=30"},
 			{"DEL " + key, "", "- a:1/1=30"},
 			{of(3).Renew(key, a1, 30*second), "-1 0", "- a:1/1=30"}, // the answer is on its way
-			{of(3).Acquire(key, b2, 30*second, 0), "1 2", "0 a:1/1=30 b/5:1/2=30"},
+			{of(3).Acquire(key, b2, 30*second, 0), "1 0", "0 a:1/1=30 b/5:1/2=30"},
 			{ends(a1), "1 0", "1 b/5:1/2=30"},
 		},
 		"permits are added and taken away, once a call": {
@@ -135,11 +135,11 @@ func TestScripts(t *testing.T) {
 			{adds(-5, "2"), "1 1", "-3"},
 			{of(9).Acquire(key, a1, 30*second, 0), "0 -1", "-3"},
 			{adds(4, "3"), "1 1", "1"},
-			{of(9).Acquire(key, a1, 30*second, 0), "1 1", "0 a:1/1=30"},
+			{of(9).Acquire(key, a1, 30*second, 0), "1 0", "0 a:1/1=30"},
 		},
 		"permits that are added to a deleted semaphore do not come on top of those that are held": {
-			{of(3).Acquire(key, a2, 30*second, 0), "1 2", "1 a:1/2=30"},
-			{of(3).Acquire(key, b1, 30*second, 0), "1 1", "0 a:1/2=30 b/5:1/1=30"},
+			{of(3).Acquire(key, a2, 30*second, 0), "1 1", "1 a:1/2=30"},
+			{of(3).Acquire(key, b1, 30*second, 0), "1 0", "0 a:1/2=30 b/5:1/1=30"},
 			{"DEL " + key, "", "- a:1/2=30 b/5:1/1=30"},
 			{dead(b1), "", "- a:1/2=30 b/5:1/1=0"},
 			{adds(3, "1"), "1 1", "1 a:1/2=30"},
@@ -148,21 +148,21 @@ func TestScripts(t *testing.T) {
 		"permits with ids are taken and given back, once each": {
 			{withIDs(0).Acquire(key, a, 30*second, 0), "0 -2", "-"},
 			{setsIDs(3, "1"), "1 1", "3"},
-			{withIDs(0).Acquire(key, a+","+b, 30*second, 0), "1 2", "1 a=30 b=30"},
-			{withIDs(0).Acquire(key, a+","+b, 30*second, 0), "1 2", "1 a=30 b=30"},
+			{withIDs(0).Acquire(key, a+","+b, 30*second, 0), "1 1", "1 a=30 b=30"},
+			{withIDs(0).Acquire(key, a+","+b, 30*second, 0), "1 1", "1 a=30 b=30"},
 			{withIDs(0).Renew(key, a+","+b, 50*second), "1 50000", "1 a=50 b=50"},
 			{endsIDs(a), "1 0", "2 b=50"},
 			{withIDs(0).Renew(key, a+","+b, 50*second), "-1 0", "2 b=50"},
 			{endsIDs(a + "," + b), "-1 1", "3"},
 		},
 		"the dead give back their ids": {
-			{withIDs(3).Acquire(key, a+","+b, 30*second, 0), "1 2", "1 a=30 b=30"},
+			{withIDs(3).Acquire(key, a+","+b, 30*second, 0), "1 1", "1 a=30 b=30"},
 			{deadID(a), "", "1 a=0 b=30"},
 			{inspectOp(permitsInspect, key, keys.PermitTimeouts(key)), "2 1", "1 a=0 b=30"},
 			{withIDs(3).Acquire(key, c, 30*second, 0), "1 1", "1 b=30 c=30"},
 		},
 		"a size counts those that are held": {
-			{withIDs(3).Acquire(key, a+","+b, 30*second, 0), "1 2", "1 a=30 b=30"},
+			{withIDs(3).Acquire(key, a+","+b, 30*second, 0), "1 1", "1 a=30 b=30"},
 			{sizeOp(key, 10, "PUBLISH", keys.Receipt(key, "size 10")), "1 0", "8 a=30 b=30"},
 			{sizeOp(key, 1, "PUBLISH", keys.Receipt(key, "size 1")), "1 0", "-1 a=30 b=30"},
 			{withIDs(3).Acquire(key, c, 30*second, 0), "0 30000", "-1 a=30 b=30"},
@@ -230,7 +230,7 @@ func TestMessages(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i, s := range []struct {
-		op   script.Op
+		op   any // as in step
 		told string
 	}{
 		{sets(3, "1"), "3 "},
@@ -241,8 +241,12 @@ func TestMessages(t *testing.T) {
 		{adds(1, "3"), ""},
 		{adds(2, "4"), "1 "},
 		{sizeOp(key, 7, "PUBLISH", keys.Receipt(key, "size 7")), "7 "},
+		{"DEL " + key, ""},
+		{of(3).Acquire(key, a1, 30*second, 0), "2 "}, // creates the semaphore
+		{"DEL " + key + " " + keys.PermitHolders(key), ""},
+		{withIDs(3).Acquire(key, a, 30*second, 0), "2 "},
 	} {
-		scripts.Run(sender, s.op)
+		scripts.Step(t, rdb, sender, s.op)
 		if err := rdb.Publish(t.Context(), "redisson_sc:{gpus}", "end").Err(); err != nil {
 			t.Fatal(err)
 		}

@@ -20,8 +20,8 @@ import (
 type turn struct{ time, position int64 }
 
 func turnOf(h holdfast.Hold) turn {
-	answer := h.(*holding.Hold).AcquireData()
-	return turn{answer[0], answer[1]}
+	order := h.(*holding.Hold).FairOrder()
+	return turn{order.ServerTime, order.Position}
 }
 
 // takeTurn acquires once, and writes down on the server when it came and in which order it

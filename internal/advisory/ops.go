@@ -31,22 +31,6 @@ const (
 	HeadDelay = 50 * time.Millisecond
 )
 
-// Flags in a "busy" reply {0, ms, flag}.
-const (
-	FlagYielding  = 1 // a reader yields to a waiting writer
-	FlagOversized = 2 // the request exceeds the size of the semaphore
-	FlagQueued    = 3 // Guard found a queue and made no attempt
-)
-
-// Flag returns the flag of a "busy" reply, or 0.
-func Flag(reply script.Reply) int64 {
-	if len(reply.Values) != 3 || reply.Values[0] != int64(0) {
-		return 0
-	}
-	flag, _ := reply.Values[2].(int64)
-	return flag
-}
-
 // Exclusive is the demand of a waiter that needs the whole lock. A reader's demand is 1,
 // and a semaphore waiter's is its number of permits.
 const Exclusive = 1 << 32
@@ -75,8 +59,7 @@ func Release(release script.Op, counted bool, publish string) script.Op {
 	return wrap(release, "release", publish, counted, "", 0)
 }
 
-// Guard wraps an acquire, so that it replies with FlagQueued instead of
-// overtaking a queue.
+// Guard wraps an acquire, so that it replies {0, 0, 3} instead of overtaking a queue.
 func Guard(acquire script.Op) script.Op {
 	return withScript(acquire, guard, acquire.Script.Name)
 }

@@ -305,7 +305,7 @@ func unreserveAll(claims []*Claim) {
 // the lock.
 func (c *Claim) handleReply(reply script.Reply, result backend.Result) (busy bool, err error) {
 	c.unconfirmed = len(result.Unconfirmed) > 0
-	busyUntil, err := c.request.handleReply(reply, result)
+	decoded, err := c.request.handleReply(reply, result)
 	c.a.traceRecovery()
 	if _, isFair := c.request.(*fairWaiter); isFair && len(result.Unconfirmed) > 0 &&
 		(result.Unconfirmed[0].Members > 0 || script.IsUnconfirmed(err)) {
@@ -315,8 +315,8 @@ func (c *Claim) handleReply(reply script.Reply, result backend.Result) (busy boo
 		// is a hold by then. A lock that was not confirmed is also rolled back this way.
 		c.StopWaiting()
 	}
-	if err == nil && !busyUntil.IsZero() {
-		c.busyUntil = busyUntil
+	if err == nil && !decoded.Acquired() {
+		c.busyUntil = time.Now().Add(decoded.RetryAfter)
 		return true, nil
 	}
 	return false, c.a.ExplainClientMismatch(err)

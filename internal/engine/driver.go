@@ -20,12 +20,15 @@ type Driver interface {
 	Channel(key, owner string) string
 
 	// Acquire takes the lock or reenters it. before is the owner's current hold count.
-	// The reply is {1, count} on success, {0, TTL in ms} if another owner holds the lock,
-	// and {-1, 0} if the hold to reenter is gone.
+	// The function [DecodeAcquire] lists the forms of the reply.
 	//
 	// If the lock can be part of an atomic acquire of several locks, the script must have
 	// a Rollback variant that notifies no waiters.
 	Acquire(key, owner string, lease time.Duration, before int) script.Op
+
+	// DecodeAcquire decodes the reply to Acquire, AcquireInitial or TakeUp for an owner
+	// that did not hold the lock. It returns the reply's error, if any.
+	DecodeAcquire(reply script.Reply) (AcquireReply, error)
 }
 
 // A LockDriver is a Driver that supports every method of [locking.Lock].
@@ -116,21 +119,14 @@ type CheckDriver interface {
 type FairQueueDriver interface {
 	LockDriver
 	// AcquireOrEnqueue acquires the lock for an owner that does not hold it yet, or
-	// creates or renews the owner's queue entry. The reply has seven integers:
-	//
-	//	0  1: acquired; 0: wait; -1: there is no entry to renew
-	//	1  the hold count, or the longest time to wait for a notification in ms
-	//	2  the server's time in microseconds
-	//	3  the owner's position in the queue (1 is the head, 0 is not queued); far from
-	//	   the head it is a lower bound, unless element 6 is 1
-	//	4  the length of the queue
-	//	5  the value of QueueEntry.Mixed for the next call
-	//	6  1 if this call fixed the owner's place in the FIFO order, which elements 2
-	//	   and 3 then describe (see holding.Owner.AcquireData)
+	// creates or renews the owner's queue entry.
 	//
 	// The script's Rollback variant notifies the next waiter, because the owner itself
 	// may have been the head of the queue.
 	AcquireOrEnqueue(key, owner string, lease time.Duration, p QueueEntry, publish string) script.Op
+	// DecodeQueueReply decodes the reply to AcquireOrEnqueue. Its status is StatusNotHeld
+	// if there was no entry to renew.
+	DecodeQueueReply(reply script.Reply) (AcquireReply, error)
 	// PermissionProbes returns one command for each Redis command that the queue's
 	// scripts use and a plain lock's scripts do not. Redis names a forbidden command when
 	// it is sent directly, but not necessarily when a script calls it. The probes may

@@ -14,7 +14,7 @@ func LastToken(ctx context.Context, l *Lock, op func(key string) script.Op) (int
 	reply, err := l.execOne(ctx, func(string) script.Op { return op(l.resource.Key) })
 	var token int64
 	if err == nil {
-		token, err = parseToken(reply)
+		token, err = ParseToken(reply)
 	}
 	if err != nil {
 		return 0, &locking.LockError{Op: "look at", Name: l.Name(), Err: err}
@@ -22,9 +22,9 @@ func LastToken(ctx context.Context, l *Lock, op func(key string) script.Op) (int
 	return token, nil
 }
 
-// parseToken returns the fencing token at the end of a reply. It is sent as text because
+// ParseToken returns the fencing token at the end of a reply. It is sent as text because
 // Lua numbers are exact only up to 2^53. As in Redis, "+7" and "007" are not integers.
-func parseToken(reply script.Reply) (int64, error) {
+func ParseToken(reply script.Reply) (int64, error) {
 	var text string
 	if n := len(reply.Values); n > 0 {
 		text, _ = reply.Values[n-1].(string)

@@ -6,7 +6,6 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/holdfast-go/holdfast/internal/advisory"
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -19,10 +18,8 @@ import (
 type request interface {
 	// op returns the operation for the next attempt and the owner that it acquires for.
 	op() (*holding.Owner, script.Op)
-	// handleReply processes the result of an attempt. A zero busyUntil and a nil error
-	// mean that Redis granted the lock. A nonzero busyUntil means that the lock is busy,
-	// and is when to retry unless a notification arrives earlier.
-	handleReply(reply script.Reply, result backend.Result) (busyUntil time.Time, err error)
+	// handleReply decodes and processes the result of an attempt.
+	handleReply(reply script.Reply, result backend.Result) (AcquireReply, error)
 	// discard is called if Redis granted the lock but no hold could be created.
 	discard()
 }
@@ -39,11 +36,11 @@ func (a *acquisition) try(r request) (*holding.Hold, error) {
 	}
 	result := a.Exec(a.waitCtx, a.hookCtx, stop, op)
 	a.span.ReplicaWait(result.ReplicaWait)
-	busyUntil, err := r.handleReply(result.Replies[0], result)
+	reply, err := r.handleReply(result.Replies[0], result)
 	switch {
 	case err != nil:
 		return nil, a.ExplainClientMismatch(err)
-	case !busyUntil.IsZero():
+	case !reply.Acquired():
 		return nil, a.checkKeyIsLock()
 	}
 	return a.createHold(r, o, result.Sent)
@@ -105,19 +102,23 @@ func (a *acquisition) createHold(r request, o *holding.Owner, sent time.Time) (*
 	return h, nil
 }
 
-// retryTime returns when to retry after the reply {0, ms}.
-func retryTime(ms int64) time.Time {
-	if ms < 0 {
-		return time.Now().Add(backend.FallbackPollInterval)
+// recordBusy keeps what a "busy" reply says about the lock, for the call's span and its
+// error.
+func (a *acquisition) recordBusy(reply AcquireReply) {
+	a.holderExpiry = time.Time{}
+	if reply.Reason == Held && reply.RetryAfter > 0 {
+		a.holderExpiry = time.Now().Add(reply.RetryAfter)
 	}
-	return time.Now().Add(time.Duration(ms) * time.Millisecond)
+	if reply.Reason == WriterWaits {
+		a.span.Event(tracing.EventGiveWay)
+	}
+	a.keyHasNoTTL = reply.Reason == HeldWithoutTTL
+	if a.lock.resource.Sharing == holding.Counted {
+		// Only semaphores may write permitsUnset. They are never members of a group,
+		// where another goroutine may read the field concurrently.
+		a.permitsUnset = reply.Reason == PermitsUnset
+	}
 }
-
-// Special values of ms in a "busy" reply {0, ms}.
-const (
-	noTTL         = -1
-	permitsNotSet = -2 // semaphores only
-)
 
 // An initialAcquire is the request for an owner that does not hold the lock yet. It never
 // joins a fair queue. After an attempt with an unknown outcome it switches to a new
@@ -141,25 +142,30 @@ func (r *initialAcquire) op() (*holding.Owner, script.Op) {
 	return r.o, l.driver.Acquire(l.resource.Key, r.o.ID, r.a.lease, 0)
 }
 
-// handleReply decides what becomes of the owner (invariants 2 and 3 in package holding).
+func (r *initialAcquire) handleReply(raw script.Reply, result backend.Result) (reply AcquireReply, err error) {
+	if q, ok := r.a.lock.driver.(FairQueueDriver); ok {
+		reply, err = q.DecodeQueueReply(raw)
+	} else {
+		reply, err = r.a.lock.driver.DecodeAcquire(raw)
+	}
+	r.settle(reply, err, result)
+	return reply, err
+}
+
+// settle decides what becomes of the owner (invariants 2 and 3 in package holding).
 //
 // If the lock was acquired, unconfirmed duplicates are attached to the owner and rolled
 // back when it ends. Otherwise anything that may have executed is rolled back now, and
 // the next attempt uses a new owner, so that the rollback cannot release what that
 // attempt acquires. The owner is reused only after a "busy" reply with no unconfirmed
 // duplicates.
-func (r *initialAcquire) handleReply(reply script.Reply, result backend.Result) (busyUntil time.Time, err error) {
-	v, err := reply.Ints(2)
-	if err == nil && v[0] == holding.StatusOK {
+func (r *initialAcquire) settle(reply AcquireReply, err error, result backend.Result) {
+	if err == nil && reply.Acquired() {
 		if len(result.Unconfirmed) > 0 {
 			r.o.TrackUnconfirmed(result.Unconfirmed...)
 		}
-		if len(reply.Values) == 3 {
-			if token, err := parseToken(reply); err == nil {
-				r.o.AcquireData = []int64{token}
-			}
-		}
-		return busyUntil, nil
+		r.o.FencingToken = reply.Token
+		return
 	}
 	// A malformed reply also counts as an unknown outcome. A waiting writer rolls back
 	// after any error, because an earlier attempt may have left its marker.
@@ -177,25 +183,8 @@ func (r *initialAcquire) handleReply(reply script.Reply, result backend.Result) 
 		r.o = nil
 	}
 	if err == nil {
-		if advisory.Flag(reply) == advisory.FlagYielding {
-			r.a.span.Event(tracing.EventGiveWay)
-		}
-		busyUntil, r.a.holderExpiry = retryTime(v[1]), time.Time{}
-		if r.a.lock.resource.Sharing == holding.Counted {
-			// Only semaphores may write permitsUnset. They are never members of a group,
-			// where another goroutine may read the field concurrently.
-			r.a.permitsUnset = v[1] == permitsNotSet
-		} else {
-			r.a.keyHasNoTTL = v[1] == noTTL
-		}
-		// The time in the reply is the holder's TTL, unless the fair queue has waiters or
-		// the caller must yield to another waiter.
-		isHolderTTL := len(reply.Values) == 2 || len(reply.Values) == queueReplyLen && reply.Values[4] == int64(0)
-		if v[1] > 0 && isHolderTTL && r.a.lock.resource.Sharing != holding.Counted {
-			r.a.holderExpiry = busyUntil
-		}
+		r.a.recordBusy(reply)
 	}
-	return busyUntil, err
 }
 
 func (r *initialAcquire) discard() {
@@ -247,18 +236,18 @@ func (r *reentrantAcquire) op() (*holding.Owner, script.Op) {
 	return r.o, r.a.lock.driver.Acquire(r.a.lock.resource.Key, r.o.ID, r.a.lease, r.holdsBefore)
 }
 
-func (r *reentrantAcquire) handleReply(reply script.Reply, result backend.Result) (busyUntil time.Time, err error) {
+func (r *reentrantAcquire) handleReply(reply script.Reply, result backend.Result) (AcquireReply, error) {
 	r.unconfirmed = append(r.unconfirmed, result.Unconfirmed...)
 	v, err := reply.Ints(2)
 	switch {
 	case err != nil:
+		return AcquireReply{}, err
 	case v[0] != holding.StatusOK:
 		r.o.End(holding.Lost) // the lock is gone, and no renewal has noticed yet
-		err = locking.ErrLost
-	default:
-		r.unconfirmed = nil // duplicates set the same count, so they are harmless
+		return AcquireReply{}, locking.ErrLost
 	}
-	return busyUntil, err
+	r.unconfirmed = nil // duplicates set the same count, so they are harmless
+	return AcquireReply{Status: holding.StatusOK}, nil
 }
 
 // discard does nothing, because the owner's next command sets the correct hold count.

@@ -156,10 +156,11 @@ func (r *takeUpRequest) op() (*holding.Owner, script.Op) {
 	return r.o, r.driver.TakeUp(l.resource.Key, r.transferID, r.o.ID, r.a.lease, r.a.PublishMode.ReleaseCommand())
 }
 
-func (r *takeUpRequest) handleReply(reply script.Reply, result backend.Result) (time.Time, error) {
-	busyUntil, err := r.initialAcquire.handleReply(reply, result)
-	if err == nil && !busyUntil.IsZero() {
+func (r *takeUpRequest) handleReply(raw script.Reply, result backend.Result) (AcquireReply, error) {
+	reply, err := r.a.lock.driver.DecodeAcquire(raw)
+	r.settle(reply, err, result)
+	if err == nil && !reply.Acquired() {
 		err = locking.ErrLost // the transfer ID does not hold the lock
 	}
-	return time.Time{}, err
+	return reply, err
 }

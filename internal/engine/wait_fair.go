@@ -88,33 +88,26 @@ func (w *fairWaiter) op() (*holding.Owner, script.Op) {
 }
 
 // handleReply records the result of an attempt. If the caller has to wait, the watchdog
-// renews the queue entry from now on. See FairQueueDriver.AcquireOrEnqueue for the
-// elements of the reply.
-func (w *fairWaiter) handleReply(reply script.Reply, result backend.Result) (busyUntil time.Time, err error) {
-	v, err := reply.Ints(queueReplyLen)
+// renews the queue entry from now on.
+func (w *fairWaiter) handleReply(raw script.Reply, result backend.Result) (AcquireReply, error) {
+	reply, err := w.driver.DecodeQueueReply(raw)
 	w.mayBeQueued = w.mayBeQueued || err == nil || len(result.Unconfirmed) > 0 || backend.ClassOf(err) == script.Unknown
 	w.unconfirmed = append(w.unconfirmed, result.Unconfirmed...)
-	if err == nil && v[6] == 1 {
-		w.o.AcquireData = v[2:4]
-		if v[0] != holding.StatusOK {
-			w.a.span.Queued(v[3], v[4]) // outside w.mu, because a tracer may block
-		}
+	if reply.Fair.Entered {
+		w.o.FairOrder = reply.Fair.FairOrder
+	}
+	busy := err == nil && !reply.Acquired()
+	if busy && reply.Fair.Entered {
+		w.a.span.Queued(reply.Fair.Position, reply.Fair.Length) // outside w.mu, because a tracer may block
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	switch {
-	case err != nil:
-		w.retryNow = true
-	case v[0] != holding.StatusOK:
-		busyUntil, w.a.keyHasNoTTL = retryTime(v[1]), v[1] == noTTL
-		if v[3] == 1 && v[1] > 0 {
-			// Only the head is sent the holder's TTL. The others are sent an estimate of
-			// when their turn may come.
-			w.a.holderExpiry = busyUntil
-		}
-		w.recordState(v, result.Sent)
+	w.retryNow = w.retryNow || err != nil
+	if busy {
+		w.a.recordBusy(reply)
+		w.recordState(reply, result.Sent)
 	}
-	return busyUntil, err
+	return reply, err
 }
 
 // discard does nothing, because the rollback in leave also releases the lock.
@@ -149,9 +142,6 @@ func (w *fairWaiter) await() (*holding.Hold, error) {
 	}
 }
 
-// queueReplyLen is the number of integers in a reply to AcquireOrEnqueue.
-const queueReplyLen = 7
-
 // queueOp returns the operation for an attempt or, if renew is true, for a renewal of the
 // queue entry.
 func (w *fairWaiter) queueOp(renew bool) script.Op {
@@ -165,17 +155,17 @@ func (w *fairWaiter) queueOp(renew bool) script.Op {
 
 // recordState stores a "wait" reply and schedules the next renewal of the queue entry.
 // The caller must hold w.mu.
-func (w *fairWaiter) recordState(v []int64, sent time.Time) {
+func (w *fairWaiter) recordState(reply AcquireReply, sent time.Time) {
 	if w.left {
 		return
 	}
-	retryAt := retryTime(v[1])
+	retryAt := time.Now().Add(reply.RetryAfter)
 	if sent.Before(w.state.receivedAt) && w.state.retryAt.Before(retryAt) {
 		// A renewal and an attempt overlapped, so this reply may be the older one. It
 		// must not replace the TTL that the waiter has since learned as the head.
 		retryAt = w.state.retryAt
 	}
-	w.state = queueState{receivedAt: time.Now(), retryAt: retryAt, serverTime: v[2], mixed: v[5] == 1}
+	w.state = queueState{receivedAt: time.Now(), retryAt: retryAt, serverTime: reply.Fair.ServerTime, mixed: reply.Fair.Mixed}
 	interval := min(w.waiterLease/3, backend.FallbackPollInterval)
 	w.a.Watchdog.Put(&w.entry, w, watchdog.Schedule{
 		RenewAt:  w.a.alignRenewal(sent.Add(interval), interval/2),
@@ -194,8 +184,8 @@ func (w *fairWaiter) Renewal() script.Op { return w.queueOp(true) }
 
 // Renewed handles the reply to a renewal. The reply has the same information as that of
 // an unsuccessful attempt, so a waiter makes no attempts just to follow the queue.
-func (w *fairWaiter) Renewed(reply script.Reply, sent time.Time) {
-	v, err := reply.Ints(queueReplyLen)
+func (w *fairWaiter) Renewed(raw script.Reply, sent time.Time) {
+	reply, err := w.driver.DecodeQueueReply(raw)
 	if err != nil && script.ClassOf(err) != script.Refused && !redis.HasErrorPrefix(err, "MOVED") {
 		w.a.LogWaitFailure(w.o.Name, err)
 		return // the watchdog retries
@@ -203,10 +193,10 @@ func (w *fairWaiter) Renewed(reply script.Reply, sent time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch {
-	case err != nil, v[0] == holding.StatusNotHeld, v[1] == 0:
+	case err != nil, reply.Status == holding.StatusNotHeld, reply.RetryAfter == 0:
 		w.retryNow = true
 	default:
-		w.recordState(v, sent)
+		w.recordState(reply, sent)
 	}
 	w.signalStateChanged()
 }

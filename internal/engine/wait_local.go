@@ -103,9 +103,13 @@ func (w *localWaiter) waitError() error { return w.a.waitError(w.lastOutcome()) 
 
 // handleReply extends initialAcquire.handleReply by recording the result in the queue,
 // for the waiters behind this one.
-func (w *localWaiter) handleReply(reply script.Reply, result backend.Result) (busyUntil time.Time, err error) {
-	reply, status := w.splitReply(reply, result)
-	busyUntil, err = w.initialAcquire.handleReply(reply, result)
+func (w *localWaiter) handleReply(raw script.Reply, result backend.Result) (AcquireReply, error) {
+	raw, status := w.splitReply(raw, result)
+	reply, err := w.initialAcquire.handleReply(raw, result)
+	var busyUntil time.Time
+	if err == nil && !reply.Acquired() {
+		busyUntil = time.Now().Add(reply.RetryAfter)
+	}
 	switch {
 	case w.entry.Dismissed:
 		if !busyUntil.IsZero() {
@@ -114,11 +118,11 @@ func (w *localWaiter) handleReply(reply script.Reply, result backend.Result) (bu
 	case err != nil:
 		w.recordError(err)
 	case !busyUntil.IsZero():
-		w.recordBusy(busyUntil, advisory.Flag(reply), status)
+		w.recordBusy(busyUntil, reply.Reason, status)
 	default:
 		w.recordAcquired(status)
 	}
-	return busyUntil, err
+	return reply, err
 }
 
 // recordError records a failed attempt.
@@ -137,7 +141,7 @@ func (w *localWaiter) recordError(err error) {
 }
 
 // recordBusy decides when the head tries again, and on which channel it listens.
-func (w *localWaiter) recordBusy(busyUntil time.Time, flag int64, status advisory.Status) {
+func (w *localWaiter) recordBusy(busyUntil time.Time, reason BusyReason, status advisory.Status) {
 	queue := w.entry.Queue
 	w.a.WaitQueues.RecordOutcome(queue, true, w.a.holderExpiry, nil)
 	w.selectChannel(status.Position > 1, status.Length)
@@ -147,9 +151,9 @@ func (w *localWaiter) recordBusy(busyUntil time.Time, flag int64, status advisor
 		queue.BusyUntil = time.Now().Add(status.Retry) // the holder's lease concerns the head
 	case status.Position == 1:
 		queue.BusyUntil = time.Now().Add(min(status.Retry, time.Until(busyUntil)))
-	case flag == advisory.FlagQueued:
+	case reason == QueueExists:
 		w.ticket, queue.BusyUntil = w.newTicket(), time.Time{}
-	case flag == advisory.FlagOversized:
+	case reason == Oversized:
 		w.stepAside(busyUntil)
 	}
 }

@@ -67,10 +67,10 @@ func (h *Hold) Owner() string { return h.owner.ID }
 func (h *Hold) Count() int { return h.count }
 
 // Token returns the fencing token of a fenced lock's hold, and 0 for other lock types.
-func (h *Hold) Token() int64 { return h.owner.Token() }
+func (h *Hold) Token() int64 { return h.owner.FencingToken }
 
-// AcquireData returns Owner.AcquireData.
-func (h *Hold) AcquireData() []int64 { return h.owner.AcquireData }
+// FairOrder returns the place that the hold's owner had in a fair lock's order.
+func (h *Hold) FairOrder() FairOrder { return h.owner.FairOrder }
 
 // Trace sets the span that ends with the hold.
 func (h *Hold) Trace(span tracing.Hold) { h.lifecycle.Trace(&h.owner.mu, span) }
@@ -108,7 +108,7 @@ func (h *Hold) Context(parent context.Context) context.Context {
 // AttachOwner returns a copy of ctx that carries the owner, so that acquiring the same
 // lock with it reenters.
 func (h *Hold) AttachOwner(ctx context.Context) context.Context {
-	if h.owner.Token() != 0 {
+	if h.owner.FencingToken != 0 {
 		ctx = context.WithValue(ctx, FencedKey{}, h.AppendFenced(FencedOwners(ctx)))
 	}
 	return &ownerContext{ctx, h.owner, CarrierOf(ctx)}

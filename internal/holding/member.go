@@ -62,7 +62,7 @@ func FencedOwners(ctx context.Context) []*Owner {
 // AppendFenced returns a copy of owners with the hold's owner added, replacing an earlier
 // owner of the same lock. It returns owners unchanged if the hold has no token.
 func (h *Hold) AppendFenced(owners []*Owner) []*Owner {
-	if h.owner.Token() == 0 {
+	if h.owner.FencingToken == 0 {
 		return owners
 	}
 	others := slices.DeleteFunc(slices.Clone(owners), func(o *Owner) bool { return o.ContextKey == h.owner.ContextKey })

@@ -26,11 +26,9 @@ import (
 type Owner struct {
 	*Resource
 	ID string
-	// AcquireData holds the extra values of the acquire reply. For a fenced lock, that is
-	// the token. For a fair lock, it is the server's time and the queue position that
-	// fixed the owner's place in the FIFO order, which tests use to verify fairness. It
-	// is written before the first hold exists.
-	AcquireData []int64
+	// These are set from the acquire's reply, before the first hold exists.
+	FencingToken int64     // 0 unless the lock is fenced
+	FairOrder    FairOrder // zero unless the lock is fair
 
 	// WaiterLease is how long a fair queue entry can outlive the owner's last command, or
 	// 0. It is set before the owner is used.
@@ -69,12 +67,11 @@ type Owner struct {
 	groupSpan    tracing.Hold      // the span of the multi or quorum hold that it belongs to
 }
 
-// Token returns the fencing token of a fenced lock's owner, and 0 for other lock types.
-func (o *Owner) Token() int64 {
-	if len(o.AcquireData) == 1 {
-		return o.AcquireData[0]
-	}
-	return 0
+// A FairOrder is an owner's place in the FIFO order of a fair lock. Tests use it to verify
+// fairness.
+type FairOrder struct {
+	ServerTime int64 // in microseconds
+	Position   int64 // 1 is the head of the queue, and 0 is not queued
 }
 
 // trustWindowEnd returns when the client stops trusting a confirmed lease. The window
