@@ -39,7 +39,8 @@
 // Renewals that are due together form a round. They are sent in deadline order, grouped
 // by server, with at most 100 in one call. A renewal may be sent early to join a round,
 // by at most 5 ms or 1% of the time from RenewAt to Deadline, whichever is less. It is
-// never sent early on its own.
+// never sent early on its own. Upkeep on behalf of waiters never shares a call with other
+// operations, because it is sent with a lower priority.
 //
 // [Send] never blocks, so an unresponsive server or a failed call does not delay other
 // renewals. A large round is processed in chunks, and deadlines that have passed are

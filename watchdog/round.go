@@ -130,12 +130,13 @@ func (w *Watchdog) runRound(due []renewal) (later []renewal) {
 }
 
 // renew groups the renewals into calls by server and sends them. Those that wait for
-// replicas get their own calls, so that they do not delay rollbacks and fair queue entries.
+// replicas get their own calls, and so does upkeep, so that neither delays the others.
 func (w *Watchdog) renew(due []renewal) {
 	var calls []*call // ordered by their earliest deadline
 	type group struct {
 		server    string
 		confirmed bool
+		upkeep    bool
 	}
 	open := map[group]*call{}
 	for _, r := range due {
@@ -147,7 +148,7 @@ func (w *Watchdog) renew(due []renewal) {
 		if len(op.Keys) == 0 {
 			continue
 		}
-		g := group{w.serverOf(op.Keys[0]), op.NeedsConfirmation()}
+		g := group{w.serverOf(op.Keys[0]), op.NeedsConfirmation(), op.Upkeep}
 		c := open[g]
 		if c == nil {
 			c = &call{}

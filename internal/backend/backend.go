@@ -79,13 +79,13 @@ func New(config Config) *Backend {
 	return b
 }
 
-// sendRenewals sends the watchdog's operations through the same batch workers as all
-// other operations. If a worker is stalled, its connection may be dead, and so may the
-// next connections in the Redis client's pool. The renewals then use a verified
-// connection.
+// sendRenewals sends the watchdog's operations. If a worker is stalled, its connection
+// may be dead, and so may the next connections in the Redis client's pool. The renewals
+// then use a verified connection. Upkeep may be queued for a long time, so its pool makes
+// that choice later.
 func (b *Backend) sendRenewals(ops []script.Op, onReplies func([]script.Reply, time.Time)) (queued func() bool) {
 	conn := script.AnyConnection
-	if b.Sender.IsStalled(ops[0].Keys[0]) {
+	if !ops[0].Upkeep && b.Sender.IsStalled(ops[0].Keys[0]) {
 		conn = script.VerifiedConnection
 	}
 	call := b.Sender.StartContext(b.Sender.BackgroundContext, conn, ops...)

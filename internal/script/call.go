@@ -21,6 +21,10 @@ type Op struct {
 	Args []any // strings and integers
 	Cost int   // execution time in units of a typical operation; 0 means 1
 
+	// Upkeep marks periodic work on behalf of waiters, such as renewing a queue entry. It
+	// grants nothing, and must not delay other operations.
+	Upkeep bool
+
 	// Expired, if not nil, reports whether it is too late to send the operation. It is
 	// called just before sending, because the process may be paused for a long time after
 	// any earlier check. An expired operation gets an error of class Unknown, since an

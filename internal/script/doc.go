@@ -62,6 +62,12 @@
 // operations whose success a holder will trust. Its batches end with a witness script and
 // WAIT. [Confirmation] describes the protocol.
 //
+// # Upkeep
+//
+// Each server has a separate pool for operations that are marked [Op.Upkeep], so no other
+// call queues behind them. That pool has one batch in flight, or two while a worker is
+// stalled. A backlog of upkeep thus stays in the client, and cannot be starved either.
+//
 // # Hooks
 //
 // Hooks of the Redis client receive commands that are pointers, like those of go-redis. A

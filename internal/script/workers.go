@@ -13,6 +13,9 @@ const (
 	// stallAfter is how long a round trip may take before its worker is considered
 	// stalled and no longer counts toward maxWorkers.
 	stallAfter = 50 * time.Millisecond
+	// upkeepStallAfter replaces stallAfter for upkeep, which is not urgent, so that a slow
+	// server is rarely sent a second batch of it.
+	upkeepStallAfter = 500 * time.Millisecond
 	// maxStalled limits the number of stalled workers, each of which occupies a
 	// connection.
 	maxStalled = 10
@@ -33,11 +36,13 @@ type workerPool struct {
 	// temporary per-slot pools that are used until the cluster's slot map is known.
 	keepIdle bool
 
-	maxActive, maxStalled int // by default maxWorkers and maxStalled
+	maxActive, maxStalled int           // by default maxWorkers and maxStalled
+	stallAfter            time.Duration // by default the constant of that name
 	// scarce means that the pool has so few workers that a few dead connections could
 	// block them all. It then uses verified connections while a worker is stalled.
 	scarce     bool
 	confirming func() *workerPool // the same server's pool for confirmed operations
+	upkeep     func() *workerPool // the same server's pool for upkeep
 
 	mu             sync.Mutex
 	queue          []*Call      // FIFO; withdrawn calls are skipped
@@ -200,7 +205,7 @@ func (p *workerPool) beginTrip(t *roundTrip) bool {
 	p.inFlight = append(p.inFlight, t)
 	if !p.checkScheduled {
 		p.checkScheduled = true
-		time.AfterFunc(stallAfter/2, p.checkStalled)
+		time.AfterFunc(p.stallAfter/2, p.checkStalled)
 	}
 	p.wakeWorker() // for the calls that did not fit
 	return true
@@ -219,7 +224,7 @@ func (p *workerPool) checkStalled() {
 		case t.stalled && !t.abandoned && elapsed >= abandonAfter:
 			t.abandoned = true
 			p.stalled--
-		case !t.stalled && p.stalled < p.maxStalled && elapsed >= stallAfter:
+		case !t.stalled && p.stalled < p.maxStalled && elapsed >= p.stallAfter:
 			t.stalled = true
 			p.stalled++
 			p.active--
@@ -227,7 +232,7 @@ func (p *workerPool) checkStalled() {
 		p.checkScheduled = p.checkScheduled || !t.abandoned
 	}
 	if p.checkScheduled {
-		time.AfterFunc(stallAfter/2, p.checkStalled)
+		time.AfterFunc(p.stallAfter/2, p.checkStalled)
 	}
 	p.wakeWorker()
 }
