@@ -97,10 +97,10 @@ const checkTimeout = 10 * time.Second
 //
 // To test permissions, Check runs a lock through its life cycle under the name
 // "holdfast-check-<uuid>", passed through the name mapper. The user's ACL must allow that
-// key and its channel. Any keys that Check leaves behind expire within 3 seconds. Check
+// key and its channel. Any keys that Check leaves behind expire within 21 seconds. Check
 // tests the plain lock and every other lock, semaphore or latch type that this client has
 // created, so create one of each type that you use before calling it. It also tests the
-// permissions of [WithDeadlockDetection].
+// advisory queue that orders waiters, and the permissions of [WithDeadlockDetection].
 //
 // With [WithRecoveryDelay] or [WithReplicaAcks], Check also verifies their prerequisites
 // on each master, and that enough replicas acknowledge a write. It starts the recovery
@@ -219,10 +219,31 @@ func (c *Client) checkLocks(ctx context.Context, report *checkReport) {
 	if report.has(FindingUnavailable) {
 		return
 	}
+	if !report.hasOther(FindingEviction) {
+		c.checkAdvisoryQueue(ctx, report)
+	}
 	key := c.mapper(checkName())
 	if err := c.engine.CheckDeadlockDetection(ctx, key); err != nil {
 		report.addFailure(findingKindOf(err), c.serverOf(ctx, key), fmt.Errorf("deadlock detection: %w", err))
 	}
+}
+
+// checkAdvisoryQueue warns if waiters cannot use the advisory queue. Locks work without it.
+func (c *Client) checkAdvisoryQueue(ctx context.Context, report *checkReport) {
+	name := checkName()
+	key := c.mapper(name)
+	err := c.engine.NewLock(rlock.Driver{}, name, key, locking.LockOptions{}).CheckAdvisoryQueue(ctx)
+	if err == nil {
+		return
+	}
+	kind := FindingServer
+	if backend.IsPermissionDenied(err) {
+		kind = FindingRights
+		err = fmt.Errorf("%w; it needs the commands TIME, ZADD, ZREM, ZRANGE, ZRANGEBYSCORE, ZSCORE and ZCARD, "+
+			"and keys and channels that start like the lock's", err)
+	}
+	report.addWarning(kind, c.serverOf(ctx, key),
+		fmt.Errorf("the advisory queue is unusable, so waiters are served in no particular order: %w", err))
 }
 
 // serverOf returns the address of the server that stores key, or "" if it is unknown.

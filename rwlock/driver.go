@@ -4,6 +4,7 @@ import (
 	_ "embed"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/advisory"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/keys"
@@ -74,9 +75,6 @@ const (
 	// writerMarkTTL is the TTL of the set of waiting writers. A waiting writer tries
 	// again after half of it, which refreshes the TTL.
 	writerMarkTTL = 2 * time.Second
-	// queuedWriterMarkTTL replaces writerMarkTTL for a writer in the advisory queue, so
-	// that a dead writer's mark lasts no longer than its queue entry.
-	queuedWriterMarkTTL = time.Second
 )
 
 // side implements the driver methods that the read and write sides share.
@@ -194,7 +192,7 @@ func (w writeDriver) AcquireInitial(key, owner string, lease time.Duration, c en
 	markTTL := time.Duration(0)
 	switch {
 	case c.Queued:
-		markTTL = queuedWriterMarkTTL
+		markTTL = advisory.MarkLease // the queue removes the mark if the writer dies
 	case c.Waits:
 		markTTL = writerMarkTTL
 	}

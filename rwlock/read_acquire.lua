@@ -8,7 +8,7 @@
 -- ARGV[3]  hold count before this call
 -- ARGV[4]  the caller's own write owner, or empty
 -- ARGV[5]  how long to yield to waiting writers at most, ms; 0: do not yield.
---          It must be the last argument, which advisory/queue.lua may set to 0.
+--          advisory/queue.lua may set it to 0.
 -- Reply    {1, count}   acquired
 --          {0, ttl ms}  held by a writer or a plain lock (-1: no TTL)
 --          {0, ms, 1}   yielding to a waiting writer; try again after ms

@@ -61,9 +61,9 @@ mutate "batching without evidence" 'TestSharedPromises/sharding_proxy' internal/
 mutate "a probe within one hash tag" 'TestHazardProxyBatching.*/one_hash_tag' internal/script/probe.go \
 	"!tagged || k.sameTag {" "!tagged || true {"
 mutate "expired entries stay in the advisory queue" TestFrozenWaitersDelayOthers \
-	internal/advisory/queue.lua "if #expired > 0 then" "if false then"
+	internal/advisory/queue.lua "if #expired == 0 then" "if true then"
 mutate "the advisory queue offers no turns" TestContentionCostsFewRequests \
-	internal/advisory/queue.lua "notify(waiter, 'turn')" ""
+	internal/advisory/queue.lua "notify(waiter, 'turn')" "true"
 
 # WithRecoveryDelay and WithReplicaAcks.
 mutate "no witness for a new owner" TestFirstUseWaitsForTheRecoveryDelay internal/engine/request.go \

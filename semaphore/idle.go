@@ -22,8 +22,8 @@ import (
 //
 // Waiters. A waiter's attempts do not suffice: it may poll rarely, sleep behind the head
 // of the local wait queue, or yield in the advisory queue without running its script.
-// Each waiting call therefore has an engine.KeepAlive, whose interval is less than a
-// third of the minimum idle time. If no request gets through for idle, the semaphore
+// The waiting calls of a client therefore share an engine.KeepAlive, whose interval is
+// half of the minimum idle time. If no request gets through for idle, the semaphore
 // expires with no lease left, so creating it again cannot exceed the limit.
 //
 // Clients of this version without the option. Their waiters keep nothing alive. The
@@ -65,7 +65,7 @@ func (e idleExpiry) wrap(op script.Op) script.Op {
 
 // keepAliveOp returns the operation that only sets the TTLs.
 func (e idleExpiry) keepAliveOp(key, holders string) script.Op {
-	return script.Op{Script: expireIdle, Keys: []string{key, holders}, Args: e.args("")}
+	return script.Op{Script: expireIdle, Keys: []string{key, holders}, Args: e.args(""), Upkeep: true}
 }
 
 func (e idleExpiry) args(inner string) []any {

@@ -80,7 +80,7 @@ func TestIdleScript(t *testing.T) {
 		},
 		"the advisory queue can wrap it": {
 			{advisory.Guard(counted.Acquire(key, a1, 5*m, 0)), "1 2", 15, 16},
-			{advisory.Release(counted.Release(key, a1, 0, "PUBLISH"), true, "PUBLISH"), "1 0", 10, missing},
+			{advisory.Queue{Key: key, Counted: true, Publish: "PUBLISH"}.Release(counted.Release(key, a1, 0, "PUBLISH")), "1 0", 10, missing},
 		},
 		"an invalid idle time is rejected before the first write": {
 			{idleExpiry{idle: -m}.wrap(sets(3, "1")), "ERR idle", missing, missing},

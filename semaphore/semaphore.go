@@ -356,7 +356,7 @@ func (p *pool) acquire(ctx context.Context, n int, opts []locking.AcquireOption)
 		l = p.lock(n)
 	}
 	if p.expiry.idle != 0 {
-		stop := engine.KeepAlive(l, p.expiry.keepAliveOp(p.key, p.holdersKey(p.key)))
+		stop := engine.KeepAlive(l, p.expiry.idle, p.expiry.keepAliveOp(p.key, p.holdersKey(p.key)))
 		defer stop()
 	}
 	return l.Lock(ctx, opts...)

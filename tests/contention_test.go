@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -16,6 +17,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/advisory"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
@@ -493,7 +495,7 @@ func TestTheQueueOfDeadWaitersExpires(t *testing.T) {
 		}
 		z.mustUnlock(h)
 		z.mustUnlock(z.mustLock(z.lock, holdfast.WithWait(0))) // a single attempt ignores the queue
-		time.Sleep(6100 * time.Millisecond)
+		time.Sleep(advisory.RestLease + 100*time.Millisecond)
 		if left := z.server.Do(z.ctx(), "KEYS", "*orders*").Val(); len(left.([]any)) > 0 {
 			t.Errorf("got keys %v, want none", left)
 		}
@@ -696,10 +698,12 @@ func TestAnOversizedRequestBlocksNobody(t *testing.T) {
 		"semaphore":        func(c *holdfast.Client) semaphore { return c.Semaphore("orders", initial) },
 		"permit semaphore": func(c *holdfast.Client) semaphore { return c.PermitSemaphore("orders", initial) },
 	} {
-		for _, queue := range []string{"+zrank", "-zrank"} {
+		for _, queue := range []string{"with a queue", "without a queue"} {
 			redistest.RunVirtual(t, fmt.Sprint(name, " ", queue), func(t *testing.T) {
 				z := newHazard(t)
-				z.redis("ACL", "SETUSER", "default", queue)
+				if queue == "without a queue" {
+					z.redis("SET", keys.AdvisoryQueue("orders"), "another type")
+				}
 				s := open(z.client)
 				held := z.mustAcquire(permitsOf(s.Acquire, 2))
 				oversized := &waiter{done: make(chan struct{})}
@@ -722,7 +726,8 @@ func TestAnOversizedRequestBlocksNobody(t *testing.T) {
 }
 
 // The documented commands are sufficient for the queue, and each is necessary. Without
-// one, waiters still acquire, and the client eventually logs why they are unordered.
+// one, Check warns, waiters still acquire, and the client eventually logs why they are
+// unordered.
 func TestTheDocumentedACLOfTheAdvisoryQueue(t *testing.T) {
 	t.Parallel()
 	commands := documentedACL(t, 9)
@@ -732,11 +737,21 @@ func TestTheDocumentedACLOfTheAdvisoryQueue(t *testing.T) {
 			granted := slices.DeleteFunc(slices.Clone(commands), func(c string) bool { return c == missing })
 			setUser(t, []*redistest.Server{z.server}, slices.Concat(documentedACL(t, 1), granted))
 			var warnings queueWarnings
+			dial := func() *redis.Client {
+				return z.dial(z.server.Addr(), func(o *redis.Options) { o.Username, o.Password = "locker", "CHANGE-ME" })
+			}
 			open := func() holdfast.Lock {
-				rdb := z.dial(z.server.Addr(), func(o *redis.Options) { o.Username, o.Password = "locker", "CHANGE-ME" })
-				return z.newClient(rdb, holdfast.WithLogger(slog.New(slog.NewTextHandler(&warnings, nil)))).RLock("shop:orders")
+				return z.newClient(dial(), holdfast.WithLogger(slog.New(slog.NewTextHandler(&warnings, nil)))).RLock("shop:orders")
 			}
 			holder, waiting := open(), open()
+			var log bytes.Buffer
+			checker := z.newClient(dial(), holdfast.WithLogger(slog.New(slog.NewTextHandler(&log, nil))),
+				holdfast.WithNameMapper(func(name string) string { return "shop:" + name }))
+			z.want("Check", checker.Check(z.ctx()), nil)
+			if got, want := strings.Contains(log.String(), "kind=rights") && strings.Contains(log.String(), "advisory queue"), missing != "nothing"; got != want {
+				t.Errorf("Check logged %q, want a warning about the queue: %v", log.String(), want)
+			}
+			z.wantNoKeys("*holdfast-check*")
 			for range 5 {
 				h := z.mustLock(holder)
 				w := wait(z.ctx(), waiting)

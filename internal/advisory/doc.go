@@ -9,12 +9,14 @@
 // busy, or whose release had subscribers, remembers for two seconds that the lock is
 // contended (see [Tracker]). It then wraps its acquires and releases in queue.lua:
 //
-//   - An acquire that fails adds an [Entry], ordered by when its call began to wait.
+//   - An acquire that fails adds an entry, ordered by when its call began to wait.
 //   - An acquire yields if it would take capacity that earlier entries need.
 //   - Every operation offers a turn to the first entries for which there is capacity.
 //
-// Only the head of a client's local wait queue has an entry. A turn costs three requests:
-// join, acquire and release.
+// Only the heads of a client's local wait queues have entries. A turn costs three
+// requests: join, acquire and release. After a semaphore was acquired, the [Status] says
+// how many of the free permits the queue needs, and the client admits further callers to
+// the rest (see package waitline).
 //
 // A client that does not know of the queue can take a lock only in the short interval
 // between a release and the head's attempt, and its release then finds the head's
@@ -23,23 +25,38 @@
 // semaphore checks for a queue (see [Guard]). So does every waiting acquire on a cluster
 // without sharded channels, where a release sees only its own node's subscribers.
 //
-// # Notifications
+// # Following and resting
 //
 // Every release still publishes on the lock's shared channel, for Redisson and older
-// clients. The head of the queue listens there too, so it learns of releases by any
-// client, and it knows when the holder's lease ends. The other waiters listen on their
-// client's own channel, so a release does not send them a message. They receive "turn"
-// for an offer, and [MessageNext] when they become the head. A new head stays on its own
-// channel for [HeadDelay], because in a fast queue its turn comes sooner than that.
+// clients. Each waiter also has its client's own channel, on which it receives "turn" for
+// an offer, and [MessageNext] when it becomes the head. Between attempts, a waiter checks
+// its entry (see [Queue.Check]), which renews it.
+//
+// While the lock changes hands, the waiters behind the head follow: they listen only on
+// their own channels, so a release does not send them a message. They check every 600 ms,
+// and their entries last about 1 s. The head listens on the shared channel too, so it
+// learns of releases by any client, and it knows when the holder's lease ends. A new head
+// first waits for [HeadDelay], because in a fast queue its turn comes sooner than that.
+//
+// While no waiter fits into the free capacity, a dead one delays nobody. Waiters then
+// rest: the head immediately, and any other one unless it has seen the lock change hands
+// since its last request (see [RestCondition]). A resting waiter checks every 5 s, and
+// only every third check writes. It listens on both channels and knows when the holder's
+// lease ends, because the head may be dead by then.
 //
 // # Dead waiters
 //
-// A waiter tries every 600 ms, which renews its entry for about 1 s. The head of a fully
-// held lock needs no such polling, and its entry lasts 6 s. An offer cuts any entry's
-// lease to 400 ms, and so does free capacity for a head's long lease. Every operation
-// removes expired entries, so any number of dead or frozen waiters delay the others by
-// about a second in total. A waiter that was removed although it is alive rejoins at its
-// former place. Both keys expire 6 s after their last use.
+// As soon as a waiter fits, the script calls the roll: it offers a turn to all resting
+// waiters. An offer cuts an entry's lease to 400 ms, and every operation removes expired
+// entries. Any number of frozen waiters therefore delay the others by about a second in
+// total.
+//
+// An offer that has no receiver cuts the lease to 100 ms, and goes on to the next waiter.
+// The entry is not removed at once, because its waiter may still be subscribing, or may be
+// the head of an older client, which listens only on the shared channel.
+//
+// A waiter that was removed although it is alive rejoins at its former place. Both keys
+// expire 21 s after their last write.
 //
 // # Reservations
 //
@@ -51,10 +68,14 @@
 // pause lasts a quarter as long as the reservation before it, and each reservation twice
 // as long as the last. The head is served once a reservation outlasts the holds.
 //
+// This rule also decides among the callers of one client, because a smaller request never
+// waits behind a larger one in a local queue.
+//
 // # Why exclusion does not depend on the queue
 //
-// The queue never grants anything and never writes to a lock's own keys. It only decides
-// whether the lock type's unchanged script runs, and whom to wake. Therefore:
+// The queue never grants anything, and never writes to a key that records a hold. It only
+// decides whether the lock type's unchanged script runs and whom to wake, and it renews
+// and removes the marks of waiting writers. Therefore:
 //
 //   - If the queue is lost, corrupt or forbidden, or a client ignores it, only the order
 //     changes.
@@ -69,6 +90,6 @@
 // not declare them. A proxy therefore routes the operation exactly as it would without
 // the queue, and an ACL or a server that forbids the keys or commands causes an error
 // inside the script. The script catches it, runs the lock type's script alone and reports
-// the failure. The client then waits on the shared channel, and suspends its use of the
-// queue (see [Tracker.Suspend]).
+// the failure. The client then waits on the shared channel, and suspends its use of
+// that lock's queue (see [Tracker.Suspend]).
 package advisory

@@ -22,51 +22,93 @@ var (
 // they run only as part of a [script.Program].
 func Scripts() []*script.Script { return []*script.Script{queue, guard} }
 
+// MessageNext tells a waiter that it has become the head, but cannot acquire yet.
+const MessageNext = "next"
+
+// The timing of waiters. The leases in queue.lua depend on it.
 const (
-	// MessageNext tells a waiter that it has become the head, but cannot acquire yet.
-	MessageNext = "next"
 	// HeadDelay is how long a new head waits for its turn before it subscribes to the
 	// shared channel. A release that does not know of the queue goes unnoticed for that
 	// long.
 	HeadDelay = 50 * time.Millisecond
+	// CheckInterval is how often a waiter checks its entry, unless it rests.
+	CheckInterval = 600 * time.Millisecond
+	// RestInterval is how often a resting waiter checks its entry.
+	RestInterval = 5 * time.Second
+	// RestLease is the lease of a resting entry, and the TTL of the queue's keys.
+	RestLease = 21 * time.Second
+	// MarkLease is the TTL of a queued writer's mark, which each check renews.
+	MarkLease = 6 * time.Second
 )
 
 // Exclusive is the demand of a waiter that needs the whole lock. A reader's demand is 1,
 // and a semaphore waiter's is its number of permits.
 const Exclusive = 1 << 32
 
-// An Entry identifies one waiting call in the queue of a lock.
-type Entry struct {
-	key     string
-	counted bool
-	member  string // as stored in Redis
+// A Queue builds the operations on the advisory queue of one lock.
+type Queue struct {
+	Key       string
+	Counted   bool // the lock is a semaphore
+	ReadWrite bool
+	Publish   string // PUBLISH, SPUBLISH or BOTH
+	// CountsReceivers means that the reply to Publish counts every subscriber. If that is
+	// wrong, waiters get less time to respond, and releases wake more of them.
+	CountsReceivers bool
 }
 
-// Acquire wraps the first acquire of an owner. waited is how long the call has waited so
-// far. Use [SplitReply] to decode the reply.
-func (e Entry) Acquire(acquire script.Op, waited time.Duration, publish string) script.Op {
-	return wrap(acquire, "acquire", publish, e.counted, e.member, waited)
+// A Waiter describes the caller of an operation.
+type Waiter struct {
+	Entry  string        // from Tracker.NewEntry
+	Waited time.Duration // which determines the place of a new entry
+	Move   bool          // the entry's place is that of an earlier caller
+	RestIf RestCondition
 }
 
-// Leave returns the operation that removes the entry and passes its turn on.
-func (e Entry) Leave(publish string) script.Op {
-	return script.Op{Script: queue, Keys: []string{e.key}, Args: []any{"leave", publish, flag(e.counted), e.member, 0, "", 0}}
+// A RestCondition is when a waiter behind the head may rest. [Status.Unchanged] returns
+// the usual one.
+type RestCondition int64
+
+const (
+	NeverRest  RestCondition = 0  // the lock has just changed hands
+	AlwaysRest RestCondition = -1 // the waiter has not seen the lock change hands
+)
+
+// Acquire wraps the first acquire of an owner. Use [SplitReply] to decode the reply.
+func (q Queue) Acquire(acquire script.Op, w Waiter) script.Op { return q.wrap(acquire, "acquire", w) }
+
+// Check returns the operation that renews an entry and reports its status, but acquires
+// nothing. For a semaphore, holders is the key of its holders. Use [SplitReply] to decode
+// the reply.
+func (q Queue) Check(w Waiter, holders string) script.Op {
+	op := script.Op{Keys: []string{q.Key}, Upkeep: true}
+	if q.Counted {
+		op.Keys = append(op.Keys, holders)
+	}
+	return q.wrap(op, "check", w)
+}
+
+// Leave returns the operation that removes an entry and passes its turn on.
+func (q Queue) Leave(entry string) script.Op {
+	return q.wrap(script.Op{Keys: []string{q.Key}}, "leave", Waiter{Entry: entry})
 }
 
 // Release wraps the last release of an owner, so that it offers the next turns. The reply
-// is that of release. counted is true for a semaphore.
-func Release(release script.Op, counted bool, publish string) script.Op {
-	return wrap(release, "release", publish, counted, "", 0)
-}
+// is that of release.
+func (q Queue) Release(release script.Op) script.Op { return q.wrap(release, "release", Waiter{}) }
 
 // Guard wraps an acquire, so that it replies {0, 0, 3} instead of overtaking a queue.
-func Guard(acquire script.Op) script.Op {
-	return withScript(acquire, guard, acquire.Script.Name)
-}
+func Guard(acquire script.Op) script.Op { return withScript(acquire, guard, acquire.Script.Name) }
 
-func wrap(op script.Op, action, publish string, counted bool, member string, waited time.Duration) script.Op {
-	return withScript(op, queue,
-		action, publish, flag(counted), member, waited.Microseconds(), op.Script.Name, len(op.Args))
+func (q Queue) wrap(op script.Op, action string, w Waiter) script.Op {
+	var inner, readWriteKey string
+	if op.Script != nil {
+		inner = op.Script.Name
+	}
+	if q.ReadWrite {
+		readWriteKey = q.Key
+	}
+	return withScript(op, queue, action, q.Publish, flag(q.CountsReceivers), flag(q.Counted), readWriteKey,
+		w.Entry, w.Waited.Microseconds(), flag(w.Move), int64(w.RestIf), inner)
 }
 
 // withScript returns op for the script s, with prefix inserted before its arguments.
@@ -83,18 +125,40 @@ func flag(b bool) string {
 	return "0"
 }
 
-// A Status is the state of the queue after an attempt.
+// A Position is where a waiter is in the queue.
+type Position int
+
+const (
+	NotQueued Position = iota
+	First
+	Behind
+)
+
+// A Status is the state of the queue after an acquire or a check.
 type Status struct {
-	Position int           // of the caller's entry: 1 is the head, 0 is not queued
+	Position Position
 	Length   int           // number of entries
-	Retry    time.Duration // when a queued waiter must try again
-	Err      error         // why the queue failed; the other fields are then zero
+	Resting  bool          // the entry needs a check only every RestInterval
+	Due      time.Duration // when a queued waiter must make an attempt at the latest
+
+	// After a semaphore was acquired, the queue needs Reserved of the free permits. They
+	// are reserved against calls that have waited for less than HeadWaited.
+	Reserved   int64
+	HeadWaited time.Duration
+
+	Err error // why the queue failed; the other fields are then zero
+
+	headArrival int64
 }
 
-// SplitReply splits the reply to [Entry.Acquire] into the reply of the lock type's script
-// and the state of the queue.
+// Unchanged returns the condition that the queue still has the same head.
+func (s Status) Unchanged() RestCondition { return RestCondition(s.headArrival) }
+
+// SplitReply splits the reply to [Queue.Acquire] or [Queue.Check] into the reply of the
+// lock type's script and the state of the queue.
 func SplitReply(reply script.Reply) (inner script.Reply, status Status) {
-	n := len(reply.Values) - 3
+	const statusLen = 7
+	n := len(reply.Values) - statusLen
 	if reply.Err != nil {
 		return reply, status
 	}
@@ -102,9 +166,12 @@ func SplitReply(reply script.Reply) (inner script.Reply, status Status) {
 		return script.Reply{}, status // an empty reply counts as malformed
 	}
 	inner = script.Reply{Values: reply.Values[:n]}
-	v, err := script.Reply{Values: reply.Values[n:]}.Ints(3)
+	v, err := script.Reply{Values: reply.Values[n:]}.Ints(statusLen)
 	if err != nil {
 		return inner, Status{Err: fmt.Errorf("%v", reply.Values[n+1])}
 	}
-	return inner, Status{Position: int(v[0]), Length: int(v[1]), Retry: time.Duration(v[2]) * time.Millisecond}
+	return inner, Status{
+		Position: Position(v[0]), Length: int(v[1]), Resting: v[2] == 1, Due: time.Duration(v[3]) * time.Millisecond,
+		headArrival: v[4], HeadWaited: time.Duration(v[5]) * time.Microsecond, Reserved: v[6],
+	}
 }

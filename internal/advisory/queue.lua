@@ -1,56 +1,90 @@
--- Runs an acquire or a release of any lock type and maintains the lock's advisory queue
--- around it, or removes a waiter from that queue. doc.go explains the protocol.
--- KEYS     those of the inner script; the queue's keys are derived from KEYS[1]
--- ARGV[1]  "acquire", "release" or "leave"
+-- Maintains a lock's advisory queue, usually around an acquire or a release of any lock
+-- type. doc.go explains the protocol.
+-- KEYS     those of the inner script; the queue's keys are derived from KEYS[1].
+--          To acquire or check a semaphore, KEYS[2] must be its holders.
+-- ARGV[1]  "acquire", "release", "check" or "leave"
 -- ARGV[2]  PUBLISH, SPUBLISH or BOTH
--- ARGV[3]  1: KEYS[1] is a semaphore; 0: it is a lock
--- ARGV[4]  the waiter's entry, "demand/number/channel"; empty for a release
--- ARGV[5]  how long the waiter has waited, microseconds
--- ARGV[6]  name of the inner script; empty for "leave"
--- ARGV[7]  number of the inner script's arguments, which follow
+-- ARGV[3]  1: a message without receivers shows that the waiter is disconnected
+-- ARGV[4]  1: KEYS[1] is a semaphore; 0: it is a lock
+-- ARGV[5]  a read/write lock's key without a hook's prefix; empty for other types
+-- ARGV[6]  the waiter's entry, "demand/number/channel"; empty for a release
+-- ARGV[7]  how long the waiter has waited, microseconds
+-- ARGV[8]  1: move an existing entry to the place that this wait gives it
+-- ARGV[9]  a waiter behind the head may rest if this is -1 or the head's arrival
+-- ARGV[10] name of the inner script, whose arguments follow; empty if there is none
 -- Reply    release: the inner reply
 --          leave:   {1, 0}
---          acquire: the inner reply, or {0, ms, flag} if it is another waiter's turn,
---                   followed by three values:
---                   position  1 for the head, 0 if not queued, -1 if the queue failed
---                   length    number of entries, or the error if the queue failed
---                   retry     ms after which a queued waiter must try again
+--          check:   {0, ms left of a lock's lease}, followed by the status
+--          acquire: the inner reply, or {0, 0, flag} if it is another waiter's turn,
+--                   followed by the status
+-- Status   position  0: not queued; 1: the head; 2: behind it; -1: the queue failed
+--          length    number of entries, or the error if the queue failed
+--          resting   1 if the entry has the long lease
+--          due       ms after which the waiter must make an attempt
+--          arrival   of the head, server microseconds
+--          waited    how long the head has waited, microseconds
+--          reserved  free permits that the queue needs, after a semaphore was acquired
 -- Idempotent if the inner script is: a duplicate at most renews or recreates the entry.
-local action, publish, counted, entry = ARGV[1], ARGV[2], ARGV[3] == '1', ARGV[4]
+local action, publish, counted, entry = ARGV[1], ARGV[2], ARGV[4] == '1', ARGV[6]
 local lock = KEYS[1]
 local order = lock .. (string.find(lock, '{', 1, true) and '' or ':{' .. lock .. '}') .. ':holdfast_queue'
 local expiries = order .. '_timeout'
 
 local exclusive = 4294967296 -- the demand of a writer or a plain lock's waiter
-local maxOffers = 16 -- waiters that may be notified at the same time
-local maxPurge = 500 -- expired entries that one call removes
-local pollInterval, headLease, offerLease = 600, 6000, 400 -- ms
--- A waiter with less than offerLease left is sent no offer, so by then its poll must be
--- due. Clients add up to 10 ms of jitter to pollInterval.
-local entryLease = pollInterval + 20 + offerLease
-local lateBelow = 350 -- ms left of the lease of a waiter that should have tried by now
-local firstReservation = 5000 -- ms
+local maxOffers = 16 -- waiters that may be offered a turn at the same time
+local maxScan = 500 -- entries that one step of a call visits
+-- Durations in ms. ops.go has the intervals at which waiters check their entries.
+local offerLease, graceLease = 400, 100 -- to respond to an offer; if it reached nobody
+-- A waiter with less than offerLease left may get no offer, so its check is due by then.
+local shortLease = 600 + 20 + offerLease
+local restLease, renewBelow = 21000, 7000 -- every third check of a resting entry writes
+local lateBelow = 350 -- left of the lease of a waiter that should have responded by now
+local markLease, headDelay, firstReservation = 6000, 50, 5000
 
 local now, nowMicros
-local removed = false -- this call removed an entry, so the head may be new
+local free, lockTTL -- set by readCapacity
+local front -- the first entries; see waiterAt
+local due = restLease
+local headChanged = false
+local waits = action == 'acquire' or action == 'check' -- the caller is a waiter
 
-local function inner() return run(ARGV[6], KEYS, K, ARGV, A + 7) end
+local function inner() return run(ARGV[10], KEYS, K, ARGV, A + 10) end
 local function text(number) return string.format('%.0f', number) end
 local function demand(waiter) return tonumber(string.match(waiter, '^%d+')) or exclusive end
+local function dueIn(ms) due = math.min(due, math.max(ms, 0)) end
 
 -- The command has two keys so that it fails while their slot migrates, unless this node
 -- has both. Otherwise a key could be created on both nodes, which aborts the migration.
 local function exists() return redis.call('EXISTS', order, expiries) > 0 end
 
--- Returns how much demand the lock can satisfy now.
-local function capacity()
-  if counted then return tonumber(redis.call('GET', lock) or 0) or 0 end
-  if redis.call('EXISTS', lock) == 0 then return exclusive end
-  return redis.call('HGET', lock, 'mode') == 'read' and exclusive - 1 or 0
+-- Returns the key of a read/write lock's waiting writers; see keys.WaitingWriters.
+local function marks()
+  local name = ARGV[5]
+  local tag = string.find(name, '{', 1, true) and name or '{' .. name .. '}'
+  return string.sub(lock, 1, -#name - 1) .. tag .. ':holdfast_writer:rwlock_timeout:1'
+end
+
+-- Sets free to the demand that the lock can satisfy now. lockTTL is -2 without the key.
+local function readCapacity()
+  if counted then
+    local stored = redis.call('GET', lock)
+    free, lockTTL = tonumber(stored or 0) or 0, stored and -1 or -2
+  else
+    lockTTL = redis.call('PTTL', lock)
+    free = lockTTL == -2 and exclusive or redis.call('HGET', lock, 'mode') == 'read' and exclusive - 1 or 0
+  end
+end
+
+-- Returns the i-th entry, for i = 1, 2, 3 and so on. Few calls need more than the first.
+local function waiterAt(i)
+  if not front or i > #front and #front == maxOffers then
+    front = redis.call('ZRANGE', order, 0, (front and maxScan or maxOffers) - 1)
+  end
+  return front[i]
 end
 
 local function remove(...)
-  if redis.call('ZREM', order, ...) > 0 then removed = true end
+  if redis.call('ZREM', order, ...) > 0 then headChanged, front = true, nil end
   redis.call('ZREM', expiries, ...)
 end
 
@@ -59,164 +93,226 @@ local function open()
   local time = redis.call('TIME')
   nowMicros = time[1] * 1000000 + time[2]
   now = math.floor(nowMicros / 1000)
-  local expired = redis.call('ZRANGEBYSCORE', expiries, '-inf', text(now), 'LIMIT', '0', maxPurge)
-  if #expired > 0 then remove(unpack(expired)) end
+  local expired = redis.call('ZRANGEBYSCORE', expiries, '-inf', text(now), 'LIMIT', '0', maxScan)
+  if #expired == 0 then return end
+  remove(unpack(expired))
+  for _, waiter in ipairs(expired) do
+    -- A dead writer's mark would still stop readers. Live writers restore theirs.
+    if ARGV[5] ~= '' and demand(waiter) == exclusive then return redis.call('DEL', marks()) end
+  end
 end
 
-local function renew(lease)
-  redis.call('ZADD', expiries, text(now + lease), entry)
-  redis.call('PEXPIRE', expiries, headLease)
-  redis.call('PEXPIRE', order, headLease)
-end
-
--- Adds the entry at the time when its call began to wait. An existing entry keeps its
--- place, unless the server's clock has since jumped back.
-local function join()
-  local arrival = nowMicros - ARGV[5]
-  local stored = redis.call('ZSCORE', order, entry)
-  if stored and tonumber(stored) < arrival + 1000000 then return end
-  redis.call('ZADD', order, text(arrival), entry)
-  renew(entryLease)
-end
-
+-- Publishes to a waiter, and reports whether the message may have reached it.
 local function notify(waiter, message)
   local channel = string.match(waiter, '^%d+/%d+/(.*)$') or ''
-  if publish == 'BOTH' then redis.pcall('SPUBLISH', channel, message) end
-  redis.call(publish == 'BOTH' and 'PUBLISH' or publish, channel, message)
+  local receivers = publish == 'BOTH' and tonumber(redis.pcall('SPUBLISH', channel, message)) or 0
+  receivers = receivers + redis.call(publish == 'BOTH' and 'PUBLISH' or publish, channel, message)
+  return receivers > 0 or ARGV[3] ~= '1'
 end
 
--- Shortens another waiter's lease, because it delays others if it is dead. Returns false
--- if the lease was already as short.
+-- Shortens a waiter's lease. Returns false if it was already as short.
 local function shorten(waiter, lease)
-  if waiter == entry or redis.call('ZADD', expiries, 'LT', 'CH', text(now + lease), waiter) == 0 then return false end
-  redis.call('PEXPIRE', expiries, headLease)
+  if redis.call('ZADD', expiries, 'LT', 'CH', text(now + lease), waiter) == 0 then return false end
+  redis.call('PEXPIRE', expiries, restLease)
   return true
 end
 
--- Offers a turn to the first waiters, as many as the lock has room for, and once to each.
--- If a new head must keep waiting, it is sent the "next" message.
-local function advance()
-  local front = redis.call('ZRANGE', order, 0, maxOffers - 1)
-  local free = front[1] and capacity() or 0
-  local hasRoom = free > 0
-  for i, waiter in ipairs(front) do
-    if demand(waiter) > free then
-      if i == 1 and removed and waiter ~= entry then notify(waiter, 'next') end
-      break
-    end
-    free = free - demand(waiter)
-    if shorten(waiter, offerLease) then notify(waiter, 'turn') end
-  end
-  if not hasRoom then return end
-  -- A head, or one that an older waiter has displaced, now delays others if it is dead.
-  -- It must be notified, because with the shorter lease it gets no later offer.
-  local idle = redis.call('ZRANGEBYSCORE', expiries, text(now + entryLease + 100), '+inf', 'LIMIT', '0', maxPurge)
-  for _, waiter in ipairs(idle) do
-    if shorten(waiter, offerLease) then notify(waiter, 'turn') end
-  end
+-- Asks a waiter to make an attempt, and gives it a deadline, because it delays others if
+-- it is dead. A waiter with an earlier deadline is asked only if again is set. Returns
+-- false if the waiter seems to be disconnected, so that the next one should be asked too.
+local function offer(waiter, again)
+  if waiter == entry or not (shorten(waiter, offerLease) or again) or notify(waiter, 'turn') then return true end
+  dueIn(graceLease)
+  -- A waiter passes the offer on only once. Those that it reaches must still yield until
+  -- the entry expires, and would otherwise keep waking each other.
+  return not shorten(waiter, graceLease) and waits
 end
 
-if action ~= 'acquire' then
+-- Offers a turn to the first waiters, as many as fit. Returns whether any waiter fits.
+local function advance()
+  local i = 1
+  while free > 0 and waiterAt(i) and demand(waiterAt(i)) > free do i = i + 1 end
+  local anyFits = free > 0 and waiterAt(i) ~= nil
+  if headChanged and (i > 1 or not anyFits) and waiterAt(1) and waiterAt(1) ~= entry then notify(waiterAt(1), 'next') end
+  if not anyFits then return false end
+
+  local late = false
+  if waits then
+    -- A waiter that is late is probably dead, and no other call may come to remove it.
+    local soonest = redis.call('ZRANGE', expiries, 0, 1, 'WITHSCORES')
+    local left = (soonest[soonest[1] == entry and 4 or 2] or now + restLease) - now
+    late = left < lateBelow
+    if late then dueIn(left <= 0 and 0 or math.max(left, headDelay)) end
+  end
+  local left, offers = free, 0
+  i = 1
+  while offers < maxOffers and waiterAt(i) and demand(waiterAt(i)) <= left do
+    if waiterAt(i) == entry and offers == i - 1 then dueIn(0) end
+    if offer(waiterAt(i), late or not waits) then left, offers = left - demand(waiterAt(i)), offers + 1 end
+    i = i + 1
+  end
+  -- The roll call: all resting waiters get the same deadline, so the dead expire together.
+  for _, waiter in ipairs(redis.call('ZRANGEBYSCORE', expiries, text(now + shortLease + 100), '+inf', 'LIMIT', '0', maxScan)) do
+    offer(waiter, false)
+  end
+  return true
+end
+
+if not waits then
   local reply = action == 'leave' and {1, 0} or inner()
-  -- After an error here, the waiters find the lock free when they poll.
+  -- After an error here, the waiters find the lock free when they check their entries.
   pcall(function()
     if not exists() then return end
     open()
     if action == 'leave' then remove(entry) end
+    readCapacity()
     advance()
   end)
   return reply
 end
 
--- Returns how many more ms the head may reserve a partly free lock. Each reservation is
--- followed by a pause of a quarter of its length, and the next one is twice as long.
-local function reservationLeft(head)
-  local waited = (nowMicros - redis.call('ZSCORE', order, head)) / 1000
-  local length = firstReservation
+-- The admission rule. Returns how much of the free capacity a request may take that began
+-- to wait at arrival: what the waiters ahead of it do not need. If the first of them needs
+-- more than is free, it reserves everything. Each reservation is followed by a pause of a
+-- quarter of its length, and the next one is twice as long.
+local function room(arrival)
+  -- Later entries are ignored, or a long queue of requests that fit would never drain.
+  local ahead = redis.call('ZRANGEBYSCORE', order, '-inf', arrival, 'LIMIT', '0', maxOffers)
+  local left = free
+  for _, waiter in ipairs(ahead) do
+    if waiter == entry then break end
+    left = left - demand(waiter)
+  end
+  if left == free or demand(ahead[1]) <= free then return left end
+  local waited, length = (nowMicros - redis.call('ZSCORE', order, ahead[1])) / 1000, firstReservation
   for _ = 1, 32 do
     if waited < 1.25 * length then break end
     waited, length = waited - 1.25 * length, 2 * length
   end
-  return math.ceil(length - waited)
+  if waited >= length then return free end
+  dueIn(math.ceil(length - waited))
+  return 0
 end
 
-local retry, joined, writerQueued = pollInterval, false, false
+local arrival, queued -- the caller's place, and whether it has an entry there
+
+-- Finds the caller's place: when its call began to wait. An existing entry keeps its
+-- place, unless the server's clock has since jumped back.
+local function locate()
+  open()
+  arrival, queued = text(nowMicros - ARGV[7]), false
+  local stored = redis.call('ZSCORE', order, entry)
+  if stored and ARGV[8] ~= '1' and (action == 'check' or tonumber(stored) < arrival + 1000000) then
+    arrival, queued = stored, true
+  elseif stored then
+    remove(entry)
+  end
+  readCapacity()
+end
+
+-- Makes the caller try again when a holder's lease ends, which nobody publishes.
+local function watchLease(delay)
+  if counted and lockTTL == -2 then -- only an attempt can create the semaphore
+    dueIn(action == 'check' and 0 or 5000)
+  elseif counted then
+    local expiry = redis.call('ZRANGE', KEYS[2], 0, 0, 'WITHSCORES')[2]
+    if expiry then dueIn(expiry - now + delay) end
+  elseif lockTTL >= 0 then
+    dueIn(lockTTL + delay)
+  end
+end
+
+-- Adds, renews or removes the caller's entry, offers turns, and returns the status.
+local function record(stays)
+  if stays and not queued then
+    redis.call('ZADD', order, arrival, entry)
+    redis.call('PEXPIRE', order, restLease)
+    front = nil
+  elseif queued and not stays then
+    remove(entry)
+  end
+  local anyFits, head = advance(), waiterAt(1)
+  if not head then return {0, 0, 0, 0, 0, 0, 0} end
+  local length = redis.call('ZCARD', order)
+  local headArrival = (stays or counted) and tonumber(redis.call('ZSCORE', order, head)) or nowMicros
+  headArrival = math.min(math.max(headArrival, 1), nowMicros)
+  if not stays then
+    return {0, length, 0, 0, headArrival, nowMicros - headArrival, counted and free > 0 and free - room('+inf') or 0}
+  end
+  -- While no waiter fits, a dead one delays nobody, so none has to show that it is alive.
+  local resting = not anyFits and (head == entry or ARGV[9] == '-1' or tonumber(ARGV[9]) == headArrival)
+  if not resting or not queued or (redis.call('ZSCORE', expiries, entry) or 0) - now < renewBelow then
+    redis.call('ZADD', expiries, text(now + (resting and restLease or shortLease)), entry)
+    redis.call('PEXPIRE', expiries, restLease)
+    if queued then redis.call('PEXPIRE', order, restLease) end
+  end
+  -- The head goes first, because an attempt that reclaims expired permits takes them.
+  if head == entry or resting then watchLease(head == entry and 0 or headDelay) end
+  return {head == entry and 1 or 2, length, resting and 1 or 0, due, headArrival, nowMicros - headArrival, 0}
+end
+
+-- Renews an existing entry without an attempt. It never creates one, because the waiter
+-- may have acquired the lock or given up while the check was in flight.
+local function check()
+  local found = exists()
+  redis.call('ZREM', order, '') -- no-op write: fails on a replica
+  if found then locate() end
+  if not queued then return {0, 0, 0, 0, 0, 0, 0} end
+  local wanted = demand(entry)
+  if wanted <= free and wanted <= room(arrival) then dueIn(0) end
+  local waitsForReaders = ARGV[5] ~= '' and wanted == exclusive and free == exclusive - 1
+  if waitsForReaders and redis.call('PEXPIRE', marks(), markLease) == 0 then dueIn(0) end
+  return record(true)
+end
 
 -- Reports whether the caller could acquire the lock, but only at the expense of a waiter
 -- ahead of it.
 local function mustYield()
   if not exists() then return false end
-  open()
-  join()
-  joined = true
-  local free = capacity()
-  if demand(entry) > free then return false end
-  local front, left, fits = redis.call('ZRANGE', order, 0, maxOffers - 1), free, false
-  for _, waiter in ipairs(front) do
-    left = left - demand(waiter)
-    fits = fits or waiter == entry and left >= 0
-    writerQueued = writerQueued or demand(waiter) == exclusive
-  end
-  -- If there is room beyond all offers, queueing would only keep the queue from draining.
-  fits = fits or #front == maxOffers and left >= demand(entry)
-  if fits or demand(front[1]) <= free then return not fits end
-  local reserved = reservationLeft(front[1])
-  if reserved > 0 then retry = math.min(retry, reserved) end
-  return reserved > 0
+  locate()
+  return demand(entry) <= free and demand(entry) > room(arrival)
 end
 
--- Updates the queue after the attempt. Returns the caller's position and the length.
-local function record(stays)
-  if not joined then -- there was no queue
-    if not stays then return 0, 0 end
-    open()
-    join()
-  end
-  local position = 0
-  if stays then
-    position = redis.call('ZRANK', order, entry) + 1
-    -- A head that reserves nothing delays nobody, so it need not show that it is alive.
-    local idle = position == 1 and capacity() <= 0
-    renew(idle and headLease or entryLease)
-    if idle then retry = headLease end
-  else
-    remove(entry)
-  end
-  advance()
-  if position > 1 then
-    -- A waiter that is late is probably dead, and no other call may come to remove it.
-    local left = redis.call('ZRANGE', expiries, 0, 0, 'WITHSCORES')[2] - now
-    if left < lateBelow then retry = math.min(retry, left <= 0 and 0 or math.max(left, 100)) end
-  end
-  return position, redis.call('ZCARD', order)
+local function hasWriter()
+  local i = 1
+  while waiterAt(i) and demand(waiterAt(i)) < exclusive do i = i + 1 end
+  return waiterAt(i) ~= nil
 end
 
--- Only the inner script grants the lock. If the queue fails, that script decides alone.
-local ok, yields = pcall(mustYield)
-local failure = not ok and yields
-local reply
-if ok and yields then
-  local isReader = not counted and demand(entry) == 1
-  reply = {0, retry, isReader and 1 or 0}
+local reply, ok, status = {0, 0}, nil, nil
+if action == 'check' then
+  ok, status = pcall(check)
+  reply[2] = math.max(lockTTL or 0, 0)
 else
-  reply = inner()
-  if writerQueued and reply[1] == 0 and reply[3] == 1 then
-    -- A reader yielded to a writer's mark, although the queue has admitted it. Its last
-    -- argument is how long it yields.
-    ARGV[7 + ARGV[7]] = '0'
+  -- Only the inner script grants the lock. If the queue fails, that script decides alone.
+  local yields
+  ok, yields = pcall(mustYield)
+  if not ok then status, yields = yields, false end
+  local isReader = not counted and demand(entry) == 1
+  reply = yields and {0, 0, isReader and 1 or 0} or inner()
+  if ok and arrival and not yields and isReader and reply[3] == 1 and select(2, pcall(hasWriter)) == true then
+    -- The reader yielded to a writer's mark, although the queue has admitted it.
+    ARGV[10 + 5] = '0'
     reply = inner()
   end
-end
-local position, length
-if ok then
   -- A caller that the inner script flags could not use a turn: it is a reader that yields
   -- to a writer outside the queue, or it wants more permits than the semaphore has.
-  ok, position, length = pcall(record, yields or reply[1] == 0 and (reply[3] or 0) == 0)
-  failure = not ok and position
-  if failure and yields then reply = inner() end
+  local stays = yields or reply[1] == 0 and (reply[3] or 0) == 0
+  if ok then
+    ok, status = pcall(function()
+      if not arrival then -- there was no queue
+        if not stays then return {0, 0, 0, 0, 0, 0, 0} end
+        redis.call('ZREM', order, '') -- no-op write: add no entry that cannot be removed
+        locate()
+      elseif not yields and (counted or not stays) then
+        readCapacity()
+      end
+      return record(stays)
+    end)
+    if not ok and yields then reply = inner() end
+  end
+  if reply.err then return reply end
 end
-if reply.err then return reply end
-if failure then position, length = -1, type(failure) == 'table' and failure.err or tostring(failure) end
-local n = #reply
-reply[n + 1], reply[n + 2], reply[n + 3] = position, length, retry
+if not ok then status = {-1, type(status) == 'table' and status.err or tostring(status), 0, 0, 0, 0, 0} end
+for i = 1, 7 do reply[#reply + 1] = status[i] end
 return reply

@@ -12,103 +12,131 @@ const (
 	// contendedFor is how long a client remembers that a lock is contended.
 	contendedFor = 2 * time.Second
 
-	// A failure suspends the queue for firstSuspension, because the cause may be brief,
-	// such as a slot migration. Further failures double that, up to maxSuspension, unless
-	// they are forgetFailuresAfter apart.
-	firstSuspension     = time.Second
-	maxSuspension       = time.Minute
-	forgetFailuresAfter = 10 * time.Minute
+	// A failure suspends a lock's queue for firstSuspension, because the cause may be
+	// brief, such as a slot migration. Further failures double that, up to maxSuspension.
+	// A failure is forgotten forgetFailureAfter after its suspension has ended.
+	firstSuspension    = time.Second
+	maxSuspension      = time.Minute
+	forgetFailureAfter = time.Minute
+
+	// A failure is reported as lasting if it follows at least lastingAfter after the first
+	// of a series. A series ends after seriesGap without a failure.
+	lastingAfter = 7 * time.Second
+	seriesGap    = 10 * time.Minute
 )
 
 // A Tracker decides when a client uses the advisory queue. It remembers which locks were
-// recently contended, and whether the queue has recently failed. The zero value is ready
-// to use, and its methods are safe for concurrent use.
+// recently contended, and whose queues have recently failed. The zero value is ready to
+// use, and its methods are safe for concurrent use.
 type Tracker struct {
-	// These flags spare an uncontended client the mutex and the clock.
-	anyContended, anyFailure atomic.Bool
-	entries                  atomic.Uint64 // number of entries created
+	anyLock atomic.Bool   // locks is not empty; spares other clients the mutex and the clock
+	entries atomic.Uint64 // number of entries created
 
-	mu         sync.Mutex
-	contended  map[string]time.Time // lock key -> when to forget it
-	nextSweep  time.Time
-	failedAt   time.Time
-	suspension time.Duration // counts from failedAt
+	mu        sync.Mutex
+	locks     map[string]lockState // by key
+	nextSweep time.Time
+	failures  failureSeries // of all locks
 }
 
-// NewEntry returns a new entry for the queue of the lock with the given key. counted is
-// true for a semaphore. The waiter is notified on channel.
-func (t *Tracker) NewEntry(key string, counted bool, demand int64, channel string) Entry {
-	member := strconv.FormatInt(demand, 10) + "/" + strconv.FormatUint(t.entries.Add(1), 10) + "/" + channel
-	return Entry{key: key, counted: counted, member: member}
+// A lockState is what a Tracker remembers of one lock.
+type lockState struct {
+	contendedUntil time.Time
+	suspendedUntil time.Time
+	suspension     time.Duration // the length of the latest one
+}
+
+// A failureSeries decides when failures are logged. It spans all locks, because a missing
+// permission affects them all.
+type failureSeries struct {
+	first, last time.Time
+	reported    bool
+}
+
+// NewEntry returns a new entry for a waiter with the given demand, which is notified on
+// channel.
+func (t *Tracker) NewEntry(demand int64, channel string) string {
+	return strconv.FormatInt(demand, 10) + "/" + strconv.FormatUint(t.entries.Add(1), 10) + "/" + channel
 }
 
 // MarkContended records that other callers wait for the lock.
 func (t *Tracker) MarkContended(key string) {
-	now := time.Now()
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.sweep(now)
-	if t.contended == nil {
-		t.contended = map[string]time.Time{}
-	}
-	t.contended[key] = now.Add(contendedFor)
-	t.anyContended.Store(true)
+	t.update(key, func(s *lockState, now time.Time) { s.contendedUntil = now.Add(contendedFor) })
 }
 
-// Contended reports whether the lock was recently contended and the queue is usable.
+// Contended reports whether the lock was recently contended and its queue is usable.
 func (t *Tracker) Contended(key string) bool {
-	if !t.anyContended.Load() {
-		return false
+	s, now := t.lookUp(key)
+	return now.Before(s.contendedUntil) && !now.Before(s.suspendedUntil)
+}
+
+// Usable reports whether the lock's queue is not suspended.
+func (t *Tracker) Usable(key string) bool {
+	s, now := t.lookUp(key)
+	return !now.Before(s.suspendedUntil)
+}
+
+// Suspend records that a lock's queue has failed, and stops the client from using that
+// queue for a while. It returns true once in a series of failures, when the cause has
+// proved to be lasting.
+func (t *Tracker) Suspend(key string) (lasting bool) {
+	t.update(key, func(s *lockState, now time.Time) {
+		if now.Before(s.suspendedUntil) {
+			return // the operation was sent before the suspension began
+		}
+		s.suspension = min(max(2*s.suspension, firstSuspension), maxSuspension)
+		s.suspendedUntil = now.Add(s.suspension)
+
+		series := &t.failures
+		if now.Sub(series.last) > seriesGap {
+			*series = failureSeries{first: now}
+		}
+		series.last = now
+		lasting = !series.reported && now.Sub(series.first) >= lastingAfter
+		series.reported = series.reported || lasting
+	})
+	return lasting
+}
+
+// lookUp returns the state of a lock and the current time. Both may be zero for a lock
+// that the Tracker does not know.
+func (t *Tracker) lookUp(key string) (s lockState, now time.Time) {
+	if !t.anyLock.Load() {
+		return s, now
 	}
+	now = time.Now()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.sweep(now)
+	return t.locks[key], now
+}
+
+// update calls change under the mutex, and stores the result.
+func (t *Tracker) update(key string, change func(s *lockState, now time.Time)) {
 	now := time.Now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.sweep(now)
-	return now.Before(t.contended[key]) && !now.Before(t.failedAt.Add(t.suspension))
+	s := t.locks[key]
+	change(&s, now)
+	if t.locks == nil {
+		t.locks = map[string]lockState{}
+	}
+	t.locks[key] = s
+	t.anyLock.Store(true)
 }
 
-// sweep periodically forgets locks that are no longer contended. t.mu must be held.
+// sweep periodically forgets locks that are neither contended nor have recently failed.
+// t.mu must be held.
 func (t *Tracker) sweep(now time.Time) {
 	if now.Before(t.nextSweep) {
 		return
 	}
 	t.nextSweep = now.Add(contendedFor)
-	maps.DeleteFunc(t.contended, func(_ string, until time.Time) bool { return !now.Before(until) })
-	if len(t.contended) == 0 {
-		t.contended = nil
-		t.anyContended.Store(false)
+	maps.DeleteFunc(t.locks, func(_ string, s lockState) bool {
+		return !now.Before(s.contendedUntil) && now.Sub(s.suspendedUntil) > forgetFailureAfter
+	})
+	if len(t.locks) == 0 {
+		t.locks = nil
+		t.anyLock.Store(false)
 	}
-}
-
-// Usable reports whether the queue is not suspended.
-func (t *Tracker) Usable() bool {
-	if !t.anyFailure.Load() {
-		return true
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if time.Since(t.failedAt) < t.suspension {
-		return false
-	}
-	t.anyFailure.Store(false)
-	return true
-}
-
-// Suspend records that the queue has failed, and stops the client from using it for a
-// while. It returns true once in a series of failures, when the cause has proved to be
-// lasting.
-func (t *Tracker) Suspend() (lasting bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	switch since := time.Since(t.failedAt); {
-	case since < t.suspension:
-		return false // the operation was sent before the suspension began
-	case since > forgetFailuresAfter:
-		t.suspension = firstSuspension
-	default:
-		t.suspension = min(2*t.suspension, maxSuspension)
-	}
-	t.failedAt = time.Now()
-	t.anyFailure.Store(true)
-	return t.suspension == 8*firstSuspension
 }

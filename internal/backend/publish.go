@@ -331,3 +331,9 @@ func (p *PublishMode) serverInfo() (server helloReply, known bool) {
 // IsCluster reports whether the Redis client is a *redis.ClusterClient without its own
 // slot map, which means that the servers enforce hash slots.
 func (p *PublishMode) IsCluster() bool { return p.cluster != nil }
+
+// CountsReceivers reports whether the reply to the publish command is known to count all
+// subscribers. On a cluster, the reply to PUBLISH counts only those of one node.
+func (p *PublishMode) CountsReceivers() bool {
+	return p.Resolved.Load() && (p.command != publishClassic || p.cluster == nil && p.hello.mode != modeCluster)
+}

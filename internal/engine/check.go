@@ -62,7 +62,7 @@ func (l *Lock) Check(ctx context.Context) error {
 		others,
 		step("renew", func(string) script.Op { return d.Renew(key, o.ID, lease) }),
 		step("inspect", func(string) script.Op { return d.Inspect(key, o.ID) }),
-		l.checkChannel(ctx, o),
+		l.checkChannel(ctx, d.Channel(key, o.ID)),
 		step("release and publish", release),
 		step("force-unlock", func(p string) script.Op { return d.Force(key, p) }),
 	)
@@ -106,7 +106,7 @@ func (l *Lock) checkOps(ctx context.Context, d CheckDriver) error {
 			problems = append(problems, err)
 		}
 	}
-	if err := l.checkChannel(ctx, owner); err != nil {
+	if err := l.checkChannel(ctx, d.Channel(l.resource.Key, owner.ID)); err != nil {
 		problems = append(problems, err)
 	}
 	_ = l.engine.probeAndDelete(ctx, nil, nil, usedKeys)
@@ -152,7 +152,7 @@ func (l *Lock) checkFairQueue(ctx context.Context, q FairQueueDriver) error {
 			break // the remaining steps depend on this one
 		}
 	}
-	if err := l.checkChannel(ctx, next); err != nil {
+	if err := l.checkChannel(ctx, q.Channel(key, next.ID)); err != nil {
 		problems = append(problems, err)
 	}
 	if len(problems) == 0 {
@@ -221,9 +221,9 @@ func withoutStep(err error) string {
 	return err.Error()
 }
 
-// checkChannel subscribes to the lock's channel and waits for the confirmation.
-func (l *Lock) checkChannel(ctx context.Context, o *holding.Owner) error {
-	sub := l.engine.PubSub.Subscribe(l.driver.Channel(l.resource.Key, o.ID))
+// checkChannel subscribes to a channel and waits for the confirmation.
+func (l *Lock) checkChannel(ctx context.Context, channel string) error {
+	sub := l.engine.PubSub.Subscribe(channel)
 	defer sub.Close()
 	limit := time.NewTimer(backend.ReplyTimeout)
 	defer limit.Stop()

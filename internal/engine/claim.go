@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/callsite"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/waitline"
 	"github.com/holdfast-go/holdfast/locking"
 	"github.com/holdfast-go/holdfast/pubsub"
 	"github.com/holdfast-go/holdfast/tracing"
@@ -126,8 +127,9 @@ func (c *Claim) StartWaiting() {
 		// Keep the owner, because a waiting writer's marker is stored under its ID.
 		c.waiter.(*localWaiter).o, r.o = r.o, nil
 	}
-	if w, ok := c.waiter.(*localWaiter); ok && w.entry.BecameHead == nil && w.entry.Queue.BusyUntil.IsZero() {
-		w.entry.Queue.BusyUntil = c.busyUntil
+	if w, ok := c.waiter.(*localWaiter); ok && w.role == waitline.Head && !w.head().Sleeps() {
+		w.enter(watching, time.Until(c.busyUntil))
+		w.waited = true
 		c.a.WaitQueues.RecordOutcome(w.entry.Queue, true, c.a.holderExpiry, nil)
 	}
 	c.request = c.waiter

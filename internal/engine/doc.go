@@ -18,14 +18,15 @@
 //  3. Lock chooses a strategy: reenter, tryOnce, poll, or wait with a fairWaiter or a
 //     localWaiter. The remaining steps describe the last one, which is the default.
 //  4. acquisition.joinLocalQueue appends the caller to the client's local wait queue for
-//     the lock, and localWaiter.waitUntilHead blocks until it is first. Only the head
-//     contacts Redis. Under contention, the heads of all clients take turns through the
-//     advisory queue (package advisory), so a release causes only one attempt.
+//     the lock, and localWaiter.follow blocks until it is first. Only the head contacts
+//     Redis, except that readers and callers for whom there are permits are admitted
+//     together (package waitline). Under contention, the heads of all clients take turns
+//     through the advisory queue (package advisory), so a release causes one attempt.
 //  5. acquisition.wait alternates between localWaiter.await and acquisition.try. If the
 //     lock is known to be busy, await sleeps until a local handoff, a pub/sub
-//     notification, the expiry of the holder's lease, or backend.FallbackPollInterval.
+//     notification, or the expiry of the holder's lease. headState lists the details.
 //  6. acquisition.try makes one attempt. It builds the operation (request.op), sends it
-//     (backend.Backend.Exec) and interprets the reply (request.handleReply).
+//     (backend.Backend.Exec) and decodes the reply (request.handleReply, [AcquireReply]).
 //  7. If Redis granted the lock, acquisition.createHold calls [holding.Owner.AddHold],
 //     which starts the trust window and schedules the renewal. If the reply came too late
 //     to be trusted, the acquire is rolled back and the loop tries again.
@@ -46,7 +47,7 @@
 //  1. Backend.Exec resends the acquire for the same owner if the connection is lost or
 //     stays unresponsive. The script is idempotent, so a reply to any duplicate is
 //     the result. Exec lists the sends that got no reply in Result.Unconfirmed.
-//  2. If no reply granted the lock, initialAcquire.handleReply passes those sends to
+//  2. If no reply granted the lock, initialAcquire.settle passes those sends to
 //     [holding.Owner.StartRollback] and drops the owner. The next attempt uses a new
 //     owner ID, so the rollback can never release a lock that a later attempt acquires.
 //  3. The watchdog sends the rollback's release in the background. It schedules rollbacks
@@ -56,7 +57,7 @@
 //     repeated until nothing can be left, and for one lease at most. An acquire that
 //     arrives even later blocks the lock for its lease, but no caller trusts it.
 //  4. If a duplicate did grant the lock, the call succeeds, but an unconfirmed send could
-//     take the lock again after Unlock. handleReply records these sends with
+//     take the lock again after Unlock. settle records these sends with
 //     [holding.Owner.TrackUnconfirmed]. They are rolled back when the owner ends, and
 //     they rule out a local handoff.
 //
@@ -93,7 +94,9 @@
 //	lock.go            Lock, and the choice of strategy
 //	acquisition.go     the strategies and the wait loop
 //	request.go         one attempt
-//	wait_local.go      waiting in the local wait queue; local handoff
+//	reply.go           the decoded reply to an attempt
+//	wait_local.go      waiting in the local wait queue; admission; local handoff
+//	wait_head.go       the states in which the head of that queue sleeps
 //	wait_advisory.go   waiting in the advisory queue in Redis
 //	wait_fair.go       waiting in the fair queue in Redis
 //	spare_owners.go    subscribing in advance for repeated fair lock waits
@@ -110,15 +113,17 @@
 //	query.go           IsLocked and other queries
 //	force.go           ForceUnlock
 //	check.go           Client.Check
+//	check_advisory.go  its test of the advisory queue
 //	driver.go          the interfaces that lock types implement
 //	engine.go          the per-client Engine
 //
 // # Goroutines
 //
 // A Lock call runs on the caller's goroutine. The watchdog renews fair queue entries
-// (fairWaiter) and resends operations that a call has left to the background
-// (backgroundOp). It calls their methods from its own goroutine and from the batch
-// workers that deliver replies. AcceptHandoff runs on the goroutine that calls Unlock.
+// (fairWaiter), checks advisory entries (entryCheck), sends keep-alives, and resends
+// operations that a call has left to the background (backgroundOp). It calls their
+// methods from its own goroutine and from the batch workers that deliver replies.
+// AcceptHandoff runs on the goroutine that calls Unlock.
 //
 // # Mutex order
 //
@@ -132,11 +137,12 @@
 //	holding rollback.mu   Guards a rollback. It is locked before Owner.mu.
 //	holding.Owner.mu      Guards an owner and its holds.
 //	fairWaiter.mu         Guards the last known state of a fair queue entry.
+//	keepAlives.mu         Guards the keep-alives.
 //	waitline.Queues.mu    Guards the local wait queues.
 //	backend.Backend.mu    Guards whether the client is closed.
 //	watchdog, script      Have their own mutexes, and make no outside calls under them.
 //
-// Code that holds rollback.mu, Owner.mu or fairWaiter.mu may call the watchdog and
-// Backend.ScheduleScan, but no other component. No code waits for Redis or runs user code
-// while it holds any of these mutexes, except for quorum.Member.
+// Code that holds rollback.mu, Owner.mu, fairWaiter.mu or keepAlives.mu may call the
+// watchdog and Backend.ScheduleScan, but no other component. No code waits for Redis or
+// runs user code while it holds any of these mutexes, except for quorum.Member.
 package engine

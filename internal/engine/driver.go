@@ -92,8 +92,7 @@ type CallInfo struct {
 	OppositeOwner string
 	// Waits is true if the caller waits when the lock is busy.
 	Waits bool
-	// Waited is how long the call has waited so far. The head of a local wait queue
-	// reports the longest wait in the queue.
+	// Waited is how long the call has waited so far.
 	Waited time.Duration
 	// Queued is true if the attempt goes through the advisory queue.
 	Queued bool

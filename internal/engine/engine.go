@@ -9,6 +9,7 @@ import (
 	"github.com/cenkalti/backoff/v4"
 	"github.com/redis/go-redis/v9"
 
+	"github.com/holdfast-go/holdfast/internal/advisory"
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/callsite"
 	"github.com/holdfast-go/holdfast/internal/holding"
@@ -46,6 +47,7 @@ type Engine struct {
 	created     time.Time // origin of the time grid in alignRenewal
 	usedDrivers atomic.Pointer[[]Driver]
 	sparePools  sparePools
+	keepAlives  keepAlives
 
 	defaultMaxHold   time.Duration
 	detectsDeadlocks bool
@@ -68,6 +70,7 @@ func New(c Config) *Engine {
 		defaultMaxHold: c.DefaultMaxHold, detectsDeadlocks: c.DetectDeadlocks,
 		callSites:  callsite.Recorder{Unlimited: c.AllCallSites},
 		sparePools: sparePools{byKey: map[string]*sparePool{}},
+		keepAlives: keepAlives{byID: map[keepAliveID]*keepAlive{}},
 	}
 }
 
@@ -102,4 +105,12 @@ func (e *Engine) UsedDrivers() []Driver {
 // matter when each waiter arrived.
 func (e *Engine) alignRenewal(at time.Time, interval time.Duration) time.Time {
 	return at.Add(-(at.Sub(e.created) % interval))
+}
+
+// nextIdleUpkeep returns when the client next sends the checks of its resting waiters and
+// its keep-alives. They share one time, and therefore one request for each name.
+func (e *Engine) nextIdleUpkeep() time.Time {
+	// The watchdog may send a little early, so the reply can precede the current time slot.
+	const early = 10 * time.Millisecond
+	return e.alignRenewal(time.Now().Add(advisory.RestInterval+early), advisory.RestInterval)
 }

@@ -41,7 +41,7 @@ func (e *Engine) NewLock(d Driver, name, key string, options locking.LockOptions
 	}
 	l.resource.Polling = options.Polling != nil
 	l.lockDriver, _ = d.(LockDriver)
-	l.rwDriver, _ = d.(ReadWriteDriver)
+	l.rwDriver, l.resource.ReadWrite = d.(ReadWriteDriver)
 	if w, ok := d.(holding.WeightedDriver); ok {
 		l.resource.Weight = w.Weight()
 	}
@@ -124,12 +124,12 @@ func (l *Lock) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking
 		case isFair:
 			h, err = a.wait(a.newFairWaiter(queue))
 		default:
-			// Under contention, most goroutines block in waitUntilHead. It is called here
+			// Under contention, most goroutines block in follow. It is called here
 			// rather than deeper in the call chain, so that a goroutine that does little
 			// else fits in the minimum stack of 2 KB. The runtime keeps half of that
 			// free, and select uses a third of the rest.
-			if a.waiter = a.joinLocalQueue(); a.waiter.entry.BecameHead != nil {
-				a.waiter.waitUntilHead()
+			if a.waiter = a.joinLocalQueue(); a.waiter.role == waitline.Follower {
+				a.waiter.follow()
 			}
 			h, err = a.wait(a.waiter)
 		}

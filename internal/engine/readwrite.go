@@ -28,20 +28,12 @@ func (a *acquisition) wouldSelfDeadlock() bool {
 
 // callInfo describes this call to the driver.
 func (a *acquisition) callInfo() CallInfo {
-	began := a.began
-	if a.waiter != nil && !a.waiter.entry.Dismissed {
-		// The head makes its attempts on behalf of the whole queue, so it reports the
-		// longest wait.
-		if oldest := a.WaitQueues.OldestWait(a.waiter.entry.Queue); !oldest.IsZero() && oldest.Before(began) {
-			began = oldest
-		}
-	}
-	c := CallInfo{Waits: !a.singleAttempt, Waited: time.Since(began)}
+	c := CallInfo{Waits: !a.singleAttempt, Waited: time.Since(a.began)}
 	if w := a.waiter; w != nil {
-		c.Queued = w.ticket != nil
-		// A dismissed reader enters together with the head of its local queue. If it
-		// yielded instead, each new head would dismiss all the others again.
-		c.Waits = !w.entry.Dismissed
+		c.Queued = w.ticket() != nil
+		// A reader that has waited enters together with the head that admitted it. If it
+		// yielded instead, each new head would admit all the others again.
+		c.Waits = !w.isAdmittedByHead()
 	}
 	if o := a.oppositeOwner(); o != nil {
 		c.OppositeOwner = o.ID

@@ -11,139 +11,72 @@ import (
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/waitline"
+	"github.com/holdfast-go/holdfast/watchdog"
 )
 
 // This file connects the head of a local wait queue to the lock's advisory queue in
 // Redis. Package advisory explains the protocol.
 
-// A ticket is a localWaiter's entry in the advisory queue. While a waiter has one, all
-// its attempts go through the queue.
+// A ticket is a head's entry in the advisory queue. While the head has one, all its
+// attempts go through the queue.
 type ticket struct {
-	advisory.Entry
+	entry       string
+	demand      int64
+	holder      *localWaiter      // whose wait determines the entry's place; nil if inherited
+	holdersKey  string            // of a semaphore
 	stored      bool              // Redis may have the entry
+	hasMarker   bool              // Redis may also have a waiting writer's marker
 	unconfirmed []backend.Attempt // sends in flight, which may create the entry
 }
 
-// longQueue is the length from which a waiter unsubscribes from the shared channel as
-// soon as it no longer needs it. Otherwise every recent head would still be sent every
-// release.
-const longQueue = 8
+// isStored reports whether t is not nil and Redis may have its entry.
+func (t *ticket) isStored() bool { return t != nil && t.stored }
 
-// op returns the operation for the next attempt. It goes through the advisory queue if
-// the lock is contended.
-func (w *localWaiter) op() (*holding.Owner, script.Op) {
-	a, queue := w.a, w.entry.Queue
-	if w.entry.Dismissed {
-		return w.initialAcquire.op() // a reader that enters together with the head of its local queue
+// ticket returns the ticket if w is the head and has one, and otherwise nil.
+func (w *localWaiter) ticket() *ticket {
+	if w.role != waitline.Head || w.entry.Queue.State == nil {
+		return nil
 	}
-	queue.Events = a.PubSub.Events()
-	if w.ticket == nil && (queue.Sub != nil || a.Advisory.Contended(a.lock.resource.Key)) && w.mayUseAdvisory() {
-		w.ticket = w.newTicket()
+	return w.head().ticket
+}
+
+// takeTicket gives the head a ticket, unless it has one or may not use the queue.
+func (w *localWaiter) takeTicket() {
+	if w.ticket() == nil && w.mayUseAdvisory() {
+		demand := w.demand()
+		w.head().ticket = &ticket{entry: w.a.Advisory.NewEntry(demand, w.ownChannel()), demand: demand, holder: w}
 	}
-	o, op := w.initialAcquire.op()
-	switch {
-	case w.ticket != nil:
-		op = w.ticket.Acquire(op, a.WaitQueues.Waited(w.entry), a.PublishMode.Command())
-	case w.needsGuard() && w.mayUseAdvisory():
-		op = advisory.Guard(op)
-	}
-	return o, op
 }
 
-// needsGuard reports whether an attempt must check for an advisory queue, because the
-// client would not otherwise learn of it. See "Two modes" in package advisory.
-func (w *localWaiter) needsGuard() bool {
-	mode := w.a.PublishMode
-	return w.a.lock.resource.Sharing == holding.Counted || mode.IsCluster() && mode.Command() == "PUBLISH"
-}
-
-// mayUseAdvisory reports whether the call may join the advisory queue. A member of a
-// multi lock does not, because it may be unable to use its turn. Nor does a writer that
-// wants to read, because the waiters ahead of it would be waiting for its own hold.
-func (w *localWaiter) mayUseAdvisory() bool {
-	a := w.a
-	return a.standalone && a.Advisory.Usable() && (a.lock.rwDriver == nil || a.oppositeOwner() == nil)
-}
-
-func (w *localWaiter) newTicket() *ticket {
-	r := &w.a.lock.resource
-	demand := int64(advisory.Exclusive)
-	switch r.Sharing {
-	case holding.Counted:
-		demand = int64(r.Weight)
-	case holding.Shared:
-		demand = 1
-	}
-	return &ticket{Entry: w.a.Advisory.NewEntry(r.Key, r.Sharing == holding.Counted, demand, w.ownChannel())}
-}
-
-// sharedChannel returns the channel on which every release of the lock is published.
-func (w *localWaiter) sharedChannel() string {
-	return w.a.lock.driver.Channel(w.a.lock.resource.Key, "")
-}
-
-// ownChannel returns the channel on which the advisory queue notifies this local wait
-// queue.
-func (w *localWaiter) ownChannel() string {
-	return keys.TurnChannel(w.a.lock.resource.Key, w.a.ID(), string(w.entry.Queue.Side()))
-}
-
-// splitReply separates the state of the advisory queue from the lock type's reply, and
-// records it. The status is zero if the attempt did not go through the queue.
-func (w *localWaiter) splitReply(reply script.Reply, result backend.Result) (script.Reply, advisory.Status) {
-	t, a := w.ticket, w.a
-	if t == nil {
-		return reply, advisory.Status{}
-	}
-	reply, status := advisory.SplitReply(reply)
-	t.unconfirmed = slices.DeleteFunc(append(t.unconfirmed, result.Unconfirmed...),
-		func(send backend.Attempt) bool { return backend.IsDone(send.Call) })
-	switch {
-	case status.Err != nil:
-		w.ticket = nil // removing the entry would fail too, so it is left to expire
-		a.suspendAdvisory(status.Err)
-	case reply.Err != nil:
-		t.stored = t.stored || len(result.Unconfirmed) > 0
+// adoptTicket takes over the ticket of a head that has given up, if its demand is the
+// same. The entry keeps the earlier place until the next attempt moves it.
+func (w *localWaiter) adoptTicket() {
+	switch t := w.ticket(); {
+	case t == nil || t.holder == w:
+	case t.demand == w.demand():
+		t.holder = nil
 	default:
-		if t.stored = status.Position > 0; status.Length > 0 {
-			a.Advisory.MarkContended(a.lock.resource.Key)
-		}
-	}
-	return reply, status
-}
-
-func (a *acquisition) suspendAdvisory(err error) {
-	if a.Advisory.Suspend() {
-		a.Warn("cannot use the advisory queue; waiters are served in no particular order",
-			"lock", a.lock.resource.Name, "error", err)
+		w.returnTicket()
 	}
 }
 
-// selectChannel records which channel the head of the local queue must listen on, and
-// closes the subscription to the other one. sleep subscribes when it needs to.
-func (w *localWaiter) selectChannel(own bool, queueLength int) {
-	q := w.entry.Queue
-	if q.Sub != nil && own != q.OwnChannel {
-		if own && queueLength >= longQueue {
-			q.Sub.CloseNow()
-		} else {
-			q.Sub.Close()
-		}
-		q.Sub = nil
-	}
-	q.OwnChannel = own
-}
-
-// returnTicket removes the waiter's entry from the advisory queue, if Redis may have it,
-// so that the next waiter does not have to wait for it to expire. The removal is not
-// retried: a leftover entry is a dead waiter, and delays the others only briefly.
+// returnTicket removes the head's entry from the advisory queue, if Redis may have it, so
+// that the next waiter does not have to wait for it to expire. The removal is not retried:
+// a leftover entry is a dead waiter, and delays the others only briefly.
 func (w *localWaiter) returnTicket() {
-	t, a := w.ticket, w.a
+	a, h := w.a, w.head()
+	t := h.ticket
 	if t == nil {
 		return
 	}
-	w.ticket = nil
-	leave := t.Leave(a.PublishMode.Command())
+	h.ticket, h.restIf = nil, advisory.NeverRest
+	if h.state != watching && h.state != awaitingHandoff { // the states without an entry
+		w.enter(ready, 0)
+	}
+	if !t.stored && len(t.unconfirmed) == 0 {
+		return
+	}
+	leave := w.queue().Leave(t.entry)
 	for _, attempt := range t.unconfirmed {
 		attempt.Call.OnDone(func(*script.Call) { a.Sender.Start(leave) })
 	}
@@ -152,18 +85,169 @@ func (w *localWaiter) returnTicket() {
 	}
 }
 
-// stepAside moves a request for more permits than the semaphore has to a local queue for
-// requests of that size, so that it does not block those that fit. It stays there even if
-// the semaphore grows, because the advisory queue then orders it among the others.
-func (w *localWaiter) stepAside(busyUntil time.Time) {
-	r, queues := &w.a.lock.resource, &w.a.WaitQueues
-	name := waitline.Name{Key: r.Key, Side: r.QueueName.Side + waitline.Side(" "+strconv.Itoa(r.Weight))}
-	if w.entry.Queue.Side() == name.Side {
+// mayUseAdvisory reports whether the call may join the advisory queue. A member of a
+// multi lock does not, because it may be unable to use its turn. Nor does a writer that
+// wants to read, because the waiters ahead of it would be waiting for its own hold.
+func (w *localWaiter) mayUseAdvisory() bool {
+	a := w.a
+	return a.standalone && a.Advisory.Usable(a.lock.resource.Key) && (a.lock.rwDriver == nil || a.oppositeOwner() == nil)
+}
+
+// needsGuard reports whether an attempt without a ticket must check for an advisory queue,
+// because it would otherwise overtake it. See "Two modes" in package advisory.
+func (w *localWaiter) needsGuard() bool {
+	a, mode := w.a, w.a.PublishMode
+	return (a.lock.resource.Sharing == holding.Counted || mode.IsCluster() && mode.Command() == "PUBLISH" ||
+		w.role == waitline.Admitted && a.Advisory.Contended(a.lock.resource.Key)) && w.mayUseAdvisory()
+}
+
+func (w *localWaiter) queue() advisory.Queue {
+	return w.a.lock.resource.AdvisoryQueue(w.a.PublishMode.Command())
+}
+
+// demand returns how much of the lock the caller needs.
+func (w *localWaiter) demand() int64 {
+	switch r := &w.a.lock.resource; r.Sharing {
+	case holding.Counted:
+		return int64(r.Weight)
+	case holding.Shared:
+		return 1
+	}
+	return advisory.Exclusive
+}
+
+// ownChannel returns the channel on which the advisory queue notifies this local wait
+// queue.
+func (w *localWaiter) ownChannel() string {
+	name := w.entry.Queue.Name()
+	side := string(name.Side)
+	if name.Lane > 0 {
+		side += " " + strconv.Itoa(name.Lane)
+	}
+	return keys.TurnChannel(name.Key, w.a.ID(), side)
+}
+
+// throughQueue wraps the acquire of a head that has a ticket.
+func (w *localWaiter) throughQueue(acquire script.Op) script.Op {
+	h, queue := w.head(), w.queue()
+	if queue.Counted {
+		h.ticket.holdersKey = acquire.Keys[len(acquire.Keys)-1]
+	}
+	return queue.Acquire(acquire, advisory.Waiter{
+		Entry: h.ticket.entry, Waited: w.a.WaitQueues.Waited(w.entry), Move: h.ticket.holder != w, RestIf: h.restIf,
+	})
+}
+
+// splitReply separates the state of the advisory queue from the lock type's reply to an
+// attempt, and records it. The status is zero if the attempt did not go through the queue.
+func (w *localWaiter) splitReply(reply script.Reply, result backend.Result) (script.Reply, advisory.Status) {
+	t := w.ticket()
+	if t == nil {
+		return reply, advisory.Status{}
+	}
+	reply, status := advisory.SplitReply(reply)
+	t.unconfirmed = slices.DeleteFunc(append(t.unconfirmed, result.Unconfirmed...),
+		func(send backend.Attempt) bool { return backend.IsDone(send.Call) })
+	switch {
+	case status.Err != nil:
+		w.head().ticket = nil // removing the entry would fail too, so it is left to expire
+		w.suspendAdvisory(status.Err)
+	case reply.Err != nil:
+		t.stored = t.stored || len(result.Unconfirmed) > 0
+	default:
+		t.holder = w
+		if t.stored = status.Position != advisory.NotQueued; status.Length > 0 {
+			w.a.Advisory.MarkContended(w.a.lock.resource.Key)
+		}
+	}
+	return reply, status
+}
+
+// enterQueued makes the head wait as the status of its entry requires.
+func (w *localWaiter) enterQueued(status advisory.Status) {
+	h := w.head()
+	h.restIf = status.Unchanged()
+	switch {
+	case status.Resting:
+		h.restIf = advisory.AlwaysRest // even if waiters ahead of it give up
+		w.enter(resting, status.Due)
+	case status.Position == advisory.First:
+		w.enter(first, status.Due)
+	default:
+		w.closeShared(status.Length)
+		w.enter(following, status.Due)
+	}
+}
+
+// suspendAdvisory stops the client from using this lock's queue for a while.
+func (w *localWaiter) suspendAdvisory(err error) {
+	a := w.a
+	w.head().closeOwn()
+	if a.Advisory.Suspend(a.lock.resource.Key) {
+		a.Warn("cannot use the advisory queue; waiters are served in no particular order",
+			"lock", a.lock.resource.Name, "error", err)
+	}
+}
+
+// An entryCheck is one check of a head's entry. The watchdog sends it, together with the
+// other checks that are due, and resends it while there is no reply. It implements
+// [watchdog.Lease].
+//
+// A check acquires nothing and creates no entry, so nothing has to be rolled back if its
+// reply is lost, or if it is executed after the waiter has left.
+type entryCheck struct {
+	queue      advisory.Queue
+	waiter     advisory.Waiter
+	holdersKey string
+	entry      watchdog.Entry
+	reply      chan script.Reply // capacity 1
+	overdue    time.Time         // when the head logs that there is no reply
+}
+
+func (c *entryCheck) Renewal() script.Op { return c.queue.Check(c.waiter, c.holdersKey) }
+
+func (c *entryCheck) Renewed(reply script.Reply, _ time.Time) {
+	select {
+	case c.reply <- reply:
+	default:
+	}
+}
+
+// Lapsed does nothing, because the time limit of the head's state has passed before.
+func (*entryCheck) Lapsed() {}
+
+// scheduleCheck schedules a check of the head's entry.
+func (w *localWaiter) scheduleCheck(at time.Time) {
+	h := w.head()
+	h.check = &entryCheck{
+		queue: w.queue(), waiter: advisory.Waiter{Entry: h.ticket.entry, RestIf: h.restIf},
+		holdersKey: h.ticket.holdersKey, reply: make(chan script.Reply, 1), overdue: at.Add(backend.ReplyTimeout),
+	}
+	w.a.Watchdog.Put(&h.check.entry, h.check, watchdog.Schedule{
+		RenewAt: at, Retry: time.Second, Deadline: at.Add(advisory.RestLease),
+	})
+}
+
+func (w *localWaiter) cancelCheck() {
+	if h := w.head(); h.check != nil {
+		w.a.Watchdog.Remove(&h.check.entry)
+		h.check = nil
+	}
+}
+
+// handleCheck handles the reply to a check. After any failure the head makes an attempt,
+// which reports or retries the error and recreates the entry.
+func (w *localWaiter) handleCheck(reply script.Reply) {
+	reply, status := advisory.SplitReply(reply)
+	lock, err := DecodeAcquire(reply)
+	if err != nil || status.Position == advisory.NotQueued || status.Due == 0 {
+		w.enter(ready, 0)
 		return
 	}
-	w.returnTicket() // it names the channel of the old queue
-	since := time.Now().Add(-queues.Waited(w.entry))
-	w.entry.Queue.BusyUntil = time.Time{}
-	queues.Leave(w.entry)
-	w.rejoin(name, since, busyUntil)
+	var leaseEnd time.Time
+	if lock.RetryAfter > 0 {
+		leaseEnd = time.Now().Add(lock.RetryAfter)
+	}
+	w.a.WaitQueues.RecordOutcome(w.entry.Queue, true, leaseEnd, nil)
+	w.enterQueued(status)
 }

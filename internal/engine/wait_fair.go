@@ -180,7 +180,11 @@ func (w *fairWaiter) Activity() (activity holding.Activity, ok bool) {
 }
 
 // Renewal returns the operation with which the watchdog renews the queue entry.
-func (w *fairWaiter) Renewal() script.Op { return w.queueOp(true) }
+func (w *fairWaiter) Renewal() script.Op {
+	op := w.queueOp(true)
+	op.Upkeep = true
+	return op
+}
 
 // Renewed handles the reply to a renewal. The reply has the same information as that of
 // an unsuccessful attempt, so a waiter makes no attempts just to follow the queue.

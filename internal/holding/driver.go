@@ -70,7 +70,7 @@ const (
 	// Exclusive locks have one owner, and every acquisition must go through Redis, which
 	// enforces an order or issues a fencing token.
 	Exclusive
-	// Counted locks have several owners. When one caller succeeds, the next one tries.
+	// Counted locks have several owners. When one caller succeeds, those that fit try.
 	Counted
 	// Shared locks have any number of owners. When one caller succeeds, all others try.
 	Shared
@@ -97,6 +97,7 @@ type Resource struct {
 	Sharing    Sharing       // cached Driver.Sharing()
 	OwnerIDs   OwnerIDDriver // Driver, if it implements OwnerIDDriver
 	Weight     int           // permits per hold; 0 for locks
+	ReadWrite  bool          // it is one side of a read/write lock
 	Lease      time.Duration // the lease of watchdog-renewed holds
 	NoReentry  bool          // reentering a hold is an error
 	Polling    bool          // created with WithPolling: must not subscribe
@@ -134,6 +135,14 @@ func (r *Resource) NewOwner(lease time.Duration) *Owner {
 	}
 	o.holds = o.holdStorage[:0]
 	return o
+}
+
+// AdvisoryQueue returns the lock's advisory queue, which notifies waiters with publish.
+func (r *Resource) AdvisoryQueue(publish string) advisory.Queue {
+	return advisory.Queue{
+		Key: r.Key, Counted: r.Sharing == Counted, ReadWrite: r.ReadWrite, Publish: publish,
+		CountsReceivers: r.PublishMode.CountsReceivers() && !r.Sender.IsProxied(),
+	}
 }
 
 // LogIfPublishFailed reports whether a release or ForceUnlock freed the lock but could

@@ -140,7 +140,7 @@ func (w *world) sent(verb string) (ops []string) {
 		}
 		if words[len(words)-1] == "advisory.queue" { // the wrapped operation comes last
 			if i := slices.Index(words, verb); i >= 0 {
-				ops = append(ops, strings.Join(words[i+2:len(words)-1], " "))
+				ops = append(ops, strings.Join(words[i+1:len(words)-1], " "))
 			}
 			continue
 		}

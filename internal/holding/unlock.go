@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/advisory"
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
@@ -215,7 +214,7 @@ func (r *release) op() script.Op {
 	publish := o.PublishMode.ReleaseCommand()
 	op := o.Driver.Release(o.Key, o.ID, r.remaining, publish)
 	if r.remaining == 0 && o.Advisory.Contended(o.Key) {
-		return advisory.Release(op, o.Sharing == Counted, publish)
+		return o.AdvisoryQueue(publish).Release(op)
 	}
 	return op
 }

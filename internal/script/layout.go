@@ -177,6 +177,9 @@ func (s *Sender) CanShareCall(key, other string) bool {
 // IsCluster reports whether the endpoint is known to be a cluster.
 func (s *Sender) IsCluster() bool { return s.layout.bySlot.Load() }
 
+// IsProxied reports whether the endpoint is known to be a proxy.
+func (s *Sender) IsProxied() bool { return s.layout.proxied.Load() }
+
 // mayBeOneServer reports whether the endpoint is not known to be a cluster or a proxy.
 func (l *layout) mayBeOneServer() bool { return !l.separate.Load() && !l.bySlot.Load() }
 

@@ -1,9 +1,20 @@
 // Package waitline implements local wait queues: the callers of one client that wait for
 // the same lock. It has no knowledge of Redis or of holds.
 //
-// Only the caller at the head of a queue contacts Redis; the others sleep until they
-// become the head. A release therefore costs each client at most one request, however
-// many of its callers are waiting.
+// Usually only the caller at the head of a queue contacts Redis, and the followers sleep
+// until they become the head. A release therefore costs each client at most one request,
+// however many of its callers are waiting.
+//
+// A lock that has several holders is different in two ways:
+//
+//   - Followers can be admitted: they make one attempt each, concurrently, and keep their
+//     places in case it fails. The head admits those for which Redis had room. While a
+//     queue is open, which means that no attempt has failed, callers are admitted as
+//     they join.
+//   - A caller only ever waits behind callers whose demand is no larger than its own. It
+//     otherwise gets another lane, which is a queue with its own head. A request that
+//     would fit is thus never hidden behind one that does not, and the advisory queue in
+//     Redis alone decides whether it may go first.
 //
 // While the head sleeps, a holder in the same client may hand the lock off to it without
 // contacting Redis. The head calls EnableHandoff before it sleeps and DisableHandoff when
@@ -16,15 +27,6 @@ import (
 	"sync"
 	"time"
 )
-
-// A Subscription wakes the head of a queue when the lock may be free.
-type Subscription interface {
-	Wake() <-chan struct{}
-	Payload() string
-	Err() error
-	Close()
-	CloseNow()
-}
 
 // A Successor is a waiter that can receive a local handoff. H is the type of a hold.
 type Successor[H any] interface {
@@ -42,10 +44,11 @@ type Queues[H comparable] struct {
 }
 
 // A Name identifies a queue by the lock's key and side, so that readers do not wait
-// behind writers.
+// behind writers. Join chooses the lane.
 type Name struct {
 	Key  string
 	Side Side
+	Lane int
 }
 
 // A Side is one of several ways to hold a lock, such as reading or writing. It is "" for
@@ -57,12 +60,12 @@ type Side string
 type Queue[H comparable] struct {
 	name       Name
 	head, tail *Waiter[H] // guarded by Queues.mu
+	length     int        // guarded by Queues.mu
+	open       bool       // callers are admitted as they join; guarded by Queues.mu
 
-	// Only the head accesses these four fields. The next head inherits them.
-	Sub        Subscription // nil until the lock is found busy
-	OwnChannel bool         // listen on the client's own channel, not the shared one
-	Events     uint64       // the client's pub/sub events before the last try
-	BusyUntil  time.Time    // when to retry without a notification; zero: now
+	// State is accessed only by the waiter whose role is Head, and by the last waiter to
+	// leave. Each head inherits it from the previous one. It is nil until it is needed.
+	State HeadState
 
 	// The outcome of the head's last try, guarded by Queues.mu. busyAt is when Redis
 	// replied that the lock was busy, and zero after any other outcome.
@@ -71,23 +74,47 @@ type Queue[H comparable] struct {
 	lastErr  error     // the error, if the last try failed
 }
 
-// Side returns the side in the queue's name.
-func (q *Queue[H]) Side() Side { return q.name.Side }
+// A HeadState is how the head of a queue waits for its next attempt.
+type HeadState interface {
+	// Sleeps reports whether the next head will sleep before it makes an attempt.
+	Sleeps() bool
+}
+
+// Name returns the name of the queue, including its lane.
+func (q *Queue[H]) Name() Name { return q.name }
+
+// A Role is what a waiter may do.
+type Role uint8
+
+const (
+	Follower Role = iota // sleeps until it is promoted
+	Admitted             // makes one attempt, and then calls Leave or Demote
+	Head                 // makes attempts on behalf of the queue
+)
+
+// A Request describes a caller that joins a queue.
+type Request[H any] struct {
+	Demand    int          // the number of permits, or 0 for a lock
+	Opens     bool         // a queue that this caller creates is open
+	Successor Successor[H] // nil if the caller accepts no handoff
+}
 
 // A Waiter is one caller in a queue.
 type Waiter[H comparable] struct {
 	Queue *Queue[H]
-	// BecameHead is closed when the waiter becomes the head or is dismissed. It is nil
-	// for a waiter that started as the head, and the waiter may set it to nil once it has
-	// seen it closed.
-	BecameHead chan struct{}
-	Handoff    chan H // capacity 1; made by the first enableHandoff
-	Dismissed  bool   // set by DismissFollowers before BecameHead closes
+	// Promoted is signaled when the role of a Follower may have changed. It has capacity
+	// 1, and is nil until the waiter first is a Follower.
+	Promoted chan struct{}
+	Handoff  chan H // capacity 1; made by the first enableHandoff
 
-	successor  Successor[H] // nil if the waiter accepts no handoff
-	prev, next *Waiter[H]   // guarded by Queues.mu
-	handoff    handoffState // guarded by Queues.mu
-	since      time.Time    // zero until MarkWaiting; guarded by Queues.mu
+	demand    int
+	successor Successor[H]
+
+	// Guarded by Queues.mu.
+	prev, next *Waiter[H]
+	admitted   bool
+	handoff    handoffState
+	since      time.Time // when it began to wait; zero during its first attempt
 }
 
 // A handoffState is whether a waiter can receive a handoff.
@@ -99,12 +126,16 @@ const (
 	handoffPending                      // will receive exactly one value on Handoff
 )
 
-// Join appends a waiter to the named queue. If successor is not nil, the waiter can
-// receive a handoff.
-func (qs *Queues[H]) Join(name Name, successor Successor[H]) *Waiter[H] {
+// Join appends a waiter to the first lane of the named queue in which no waiter has a
+// larger demand, and returns its role there.
+func (qs *Queues[H]) Join(name Name, r Request[H]) (*Waiter[H], Role) {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
 	q := qs.queues[name]
+	for q != nil && q.tail.demand > r.Demand {
+		name.Lane++
+		q = qs.queues[name]
+	}
 	if q == nil {
 		if qs.queues == nil {
 			qs.queues = map[Name]*Queue[H]{}
@@ -112,30 +143,58 @@ func (qs *Queues[H]) Join(name Name, successor Successor[H]) *Waiter[H] {
 		first := &struct { // one allocation for the common case of a single waiter
 			q Queue[H]
 			w Waiter[H]
-		}{q: Queue[H]{name: name}}
-		q, first.w.Queue, first.w.successor = &first.q, &first.q, successor
+		}{q: Queue[H]{name: name, length: 1, open: r.Opens}}
+		q = &first.q
+		first.w.Queue, first.w.demand, first.w.successor = q, r.Demand, r.Successor
 		q.head, q.tail = &first.w, &first.w
 		qs.queues[name] = q
-		return q.head
+		return q.head, Head
 	}
-	w := &Waiter[H]{Queue: q, prev: q.tail, successor: successor}
-	q.tail = w
-	w.prev.next = w
-	w.BecameHead = make(chan struct{})
-	return w
+	w := &Waiter[H]{Queue: q, prev: q.tail, demand: r.Demand, successor: r.Successor, admitted: q.open}
+	q.tail, w.prev.next = w, w
+	q.length++
+	return w, w.role()
 }
 
-// Leave removes a waiter from its queue. If it was the head, the next waiter becomes the
-// head, even if w had not noticed its own promotion, so no wake-up is lost. If
-// handoffStarted is true, the caller must still receive from w.Handoff.
-func (qs *Queues[H]) Leave(w *Waiter[H]) (handoffStarted bool) {
+// RoleOf returns the current role of a waiter.
+func (qs *Queues[H]) RoleOf(w *Waiter[H]) Role {
 	qs.mu.Lock()
-	if w.Dismissed {
-		qs.mu.Unlock()
-		return false
+	defer qs.mu.Unlock()
+	return w.role()
+}
+
+// role returns the waiter's role, and prepares a Follower for its promotion. An admitted
+// waiter is not the Head even if it is first, so a queue has no Head until the attempts
+// at its front have ended. Queues.mu must be held.
+func (w *Waiter[H]) role() Role {
+	switch {
+	case w.admitted:
+		return Admitted
+	case w == w.Queue.head:
+		return Head
+	case w.Promoted == nil:
+		w.Promoted = make(chan struct{}, 1)
 	}
-	q, state := w.Queue, w.handoff
-	w.handoff = handoffDisabled
+	return Follower
+}
+
+// promote wakes the waiter if it sleeps as a Follower. Queues.mu must be held.
+func (w *Waiter[H]) promote() {
+	select {
+	case w.Promoted <- struct{}{}:
+	default:
+	}
+}
+
+// Leave removes a waiter from its queue. If it was first, the next waiter takes its place,
+// even if w had not noticed its own promotion, so no wake-up is lost. If handoffStarted is
+// true, the caller must still receive from w.Handoff. If last is true, the queue no longer
+// exists, and the caller must release its State.
+func (qs *Queues[H]) Leave(w *Waiter[H]) (handoffStarted, last bool) {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	q := w.Queue
+	handoffStarted, w.handoff = w.handoff == handoffPending, handoffDisabled
 	if w.next != nil {
 		w.next.prev = w.prev
 	} else {
@@ -143,51 +202,59 @@ func (qs *Queues[H]) Leave(w *Waiter[H]) (handoffStarted bool) {
 	}
 	if w.prev != nil {
 		w.prev.next = w.next
-	} else {
-		q.head = w.next
-		if w.next != nil {
-			if !q.BusyUntil.IsZero() {
-				// The next head would only wake up to enable the handoff and sleep again.
-				w.next.enableHandoff()
-			}
-			close(w.next.BecameHead)
+	} else if q.head = w.next; q.head != nil {
+		if q.State != nil && q.State.Sleeps() {
+			// The next head would only wake up to enable the handoff and sleep again.
+			q.head.enableHandoff()
 		}
+		q.head.promote()
 	}
 	w.prev, w.next = nil, nil // do not retain former waiters
-	var unused Subscription
-	if q.head == nil {
+	if q.length--; q.length == 0 {
 		delete(qs.queues, q.name)
-		unused = q.Sub
 	}
-	qs.mu.Unlock()
-	if unused != nil {
-		unused.Close()
-	}
-	return state == handoffPending
+	return handoffStarted, q.length == 0
 }
 
-// DismissFollowers removes all waiters behind the head and wakes them, so that each
-// contacts Redis itself. Any that find the lock busy must join a queue again.
-func (qs *Queues[H]) DismissFollowers(head *Waiter[H]) {
+// Admit admits the waiters behind the head in order, for as long as fits returns true. fits
+// is also called for those that are already admitted, and must not use qs. since is when
+// the waiter began to wait. Admit reports whether it admitted them all. If so, and if open
+// is true, it opens the queue.
+func (qs *Queues[H]) Admit(head *Waiter[H], open bool, fits func(demand int, since time.Time) bool) (all bool) {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
-	q := head.Queue
-	for w := head.next; w != nil; w = w.next {
-		w.Dismissed = true
-		close(w.BecameHead)
+	w := head.next
+	for ; w != nil && fits(w.demand, w.since); w = w.next {
+		w.admitted = true
+		w.promote()
 	}
-	head.next, q.tail = nil, head
+	head.Queue.open = open && w == nil
+	return w == nil
+}
+
+// Demote closes the queue after an attempt of w has failed. It ends the waiter's admission,
+// if any, and returns its role.
+func (qs *Queues[H]) Demote(w *Waiter[H]) Role {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	w.admitted, w.Queue.open = false, false
+	return w.role()
+}
+
+// HasFollowers reports whether other waiters are behind w.
+func (qs *Queues[H]) HasFollowers(w *Waiter[H]) bool {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	return w.next != nil
 }
 
 // MarkWaiting records that the caller has started to wait.
-func (qs *Queues[H]) MarkWaiting(w *Waiter[H]) { qs.MarkWaitingSince(w, time.Now()) }
-
-// MarkWaitingSince is like MarkWaiting for a caller that already waited in another queue.
-func (qs *Queues[H]) MarkWaitingSince(w *Waiter[H], since time.Time) {
+func (qs *Queues[H]) MarkWaiting(w *Waiter[H]) {
+	now := time.Now()
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
 	if w.since.IsZero() {
-		w.since = since
+		w.since = now
 	}
 }
 
@@ -199,19 +266,6 @@ func (qs *Queues[H]) Waited(w *Waiter[H]) time.Duration {
 		return 0
 	}
 	return time.Since(w.since)
-}
-
-// OldestWait returns the earliest time at which a caller in the queue started to wait, or
-// the zero time if none has.
-func (qs *Queues[H]) OldestWait(q *Queue[H]) (since time.Time) {
-	qs.mu.Lock()
-	defer qs.mu.Unlock()
-	for w := q.head; w != nil; w = w.next {
-		if since.IsZero() || !w.since.IsZero() && w.since.Before(since) {
-			since = w.since
-		}
-	}
-	return since
 }
 
 // A WaitInfo summarizes the waiters for one lock.
@@ -230,13 +284,11 @@ func (qs *Queues[H]) Snapshot() map[string]WaitInfo {
 		if q.head.since.IsZero() {
 			continue // still on its first try, which usually succeeds
 		}
-		wait, found := waits[name.Key] // the other side may have a queue too
+		wait, found := waits[name.Key] // other sides and lanes may have queues too
 		if !found || q.head.since.Before(wait.Since) {
 			wait.Key, wait.Since = name.Key, q.head.since
 		}
-		for w := q.head; w != nil; w = w.next {
-			wait.Callers++
-		}
+		wait.Callers += q.length
 		waits[name.Key] = wait
 	}
 	return waits

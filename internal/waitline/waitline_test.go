@@ -10,142 +10,185 @@ import (
 	"pgregory.net/rapid"
 )
 
-// A plain caller is handed locks.
-type plain struct{}
+var orders = Name{Key: "orders"}
 
-func (plain) AcceptHandoff(before int) int { return before }
+// acceptor accepts every handoff.
+type acceptor struct{}
 
-// However waiters come and go, and are handed the lock: the one that came first is the head, exactly one is,
-// and it has been told; only the head is handed anything, and learns of it once, also when it leaves;
-// nobody is forgotten, and an empty line is gone.
-func TestLinesNeverForgetAWaiter(t *testing.T) {
+func (acceptor) AcceptHandoff(previous int) int { return previous }
+
+// sleeping is the state of a head that has found the lock busy.
+type sleeping struct{}
+
+func (sleeping) Sleeps() bool { return true }
+
+// A caller is a waiter together with what its goroutine would know.
+type caller struct {
+	*Waiter[int]
+	role      Role
+	handedOff bool
+}
+
+// refresh updates the role as a Follower does: only after a signal.
+func (c *caller) refresh(qs *Queues[int]) {
+	if c.role != Follower {
+		return
+	}
+	select {
+	case <-c.Promoted:
+		c.role = qs.RoleOf(c.Waiter)
+	default:
+	}
+}
+
+// receiveHandoff checks that the caller learns of a handoff exactly once.
+func (c *caller) receiveHandoff(t *rapid.T, started bool) {
+	if started != c.handedOff {
+		t.Fatalf("got a started handoff: %v, want %v", started, c.handedOff)
+	}
+	if started {
+		<-c.Handoff
+	}
+	if c.handedOff = false; len(c.Handoff) > 0 {
+		t.Fatal("got a second hold, want one")
+	}
+}
+
+// Whatever the order of operations, each lane is in FIFO order with demands that never
+// decrease, its first waiter is awake, and only the head receives handoffs.
+func TestQueuesNeverForgetAWaiter(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		var ls Queues[int]
-		sides := []Name{{"orders", "read"}, {"orders", "write"}}
-		var out []*Waiter[int]
-		inLine := map[Name][]*Waiter[int]{}
-		given := map[*Waiter[int]]bool{}
-		names := rapid.SampledFrom(sides)
-		head := func(t *rapid.T) *Waiter[int] {
-			name := names.Draw(t, "line")
-			if len(inLine[name]) == 0 {
-				t.Skip("nobody waits")
+		var qs Queues[int]
+		var callers []*caller // in the order of joining
+		pick := func(t *rapid.T, roles ...Role) *caller {
+			matching := slices.DeleteFunc(slices.Clone(callers), func(c *caller) bool { return !slices.Contains(roles, c.role) })
+			if len(matching) == 0 {
+				t.Skip("no caller has the role")
 			}
-			return inLine[name][0]
-		}
-		learns := func(t *rapid.T, w *Waiter[int], chosen bool) {
-			if chosen != given[w] {
-				t.Fatalf("chosen: got %v, want %v", chosen, given[w])
-			}
-			if chosen {
-				<-w.Handoff
-			}
-			if given[w] = false; len(w.Handoff) > 0 {
-				t.Fatal("it is given more than one hold")
-			}
+			return matching[rapid.IntRange(0, len(matching)-1).Draw(t, "caller")]
 		}
 		t.Repeat(map[string]func(*rapid.T){
 			"join": func(t *rapid.T) {
-				name := names.Draw(t, "line")
-				inLine[name] = append(inLine[name], ls.Join(name, plain{}))
+				name := Name{Key: "orders", Side: rapid.SampledFrom([]Side{"read", "write"}).Draw(t, "side")}
+				c := new(caller)
+				c.Waiter, c.role = qs.Join(name, Request[int]{
+					Demand: rapid.IntRange(1, 3).Draw(t, "demand"), Opens: rapid.Bool().Draw(t, "opens"), Successor: acceptor{},
+				})
+				callers = append(callers, c)
 			},
-			"open": func(t *rapid.T) {
-				w := head(t)
-				ls.EnableHandoff(w)
-				w.Queue.BusyUntil = time.Now() // the next one becomes the head open
+			"sleep": func(t *rapid.T) {
+				c := pick(t, Head)
+				qs.EnableHandoff(c.Waiter)
+				c.Queue.State = sleeping{}
 			},
-			"hand over": func(t *rapid.T) {
-				w := head(t)
-				open := ls.AcceptsHandoff(w.Queue.name)
-				if handed := ls.HandOff(w.Queue.name, 1); handed != open || handed && given[w] {
-					t.Fatalf("handed over: %v, to one that was open: %v, and had been given one: %v", handed, open, given[w])
-				} else if handed {
-					given[w] = true
+			"hand off": func(t *rapid.T) {
+				c, hold := pick(t, Head), rapid.IntRange(0, 1).Draw(t, "hold")
+				enabled := qs.AcceptsHandoff(c.Queue.name)
+				if accepted := qs.HandOff(c.Queue.name, hold); accepted != (enabled && hold != 0) || enabled && c.handedOff {
+					t.Fatalf("got accepted %v with enabled %v, hold %d and an earlier handoff %v", accepted, enabled, hold, c.handedOff)
+				}
+				c.handedOff = c.handedOff || enabled // a failed handoff wakes the head too
+			},
+			"wake": func(t *rapid.T) {
+				c := pick(t, Head)
+				c.receiveHandoff(t, qs.DisableHandoff(c.Waiter))
+				if qs.HandOff(c.Queue.name, 1) {
+					t.Fatal("got a handoff after DisableHandoff, want none")
 				}
 			},
-			"hand over nothing": func(t *rapid.T) {
-				w := head(t)
-				open := ls.AcceptsHandoff(w.Queue.name)
-				if ls.HandOff(w.Queue.name, 0) {
-					t.Fatal("nothing was a hold")
-				}
-				given[w] = given[w] || open // it is woken all the same
+			"admit": func(t *rapid.T) {
+				room := rapid.IntRange(0, 6).Draw(t, "room")
+				qs.Admit(pick(t, Head).Waiter, rapid.Bool().Draw(t, "open"), func(demand int, _ time.Time) bool {
+					room -= demand
+					return room >= 0
+				})
 			},
-			"close": func(t *rapid.T) {
-				w := head(t)
-				learns(t, w, ls.DisableHandoff(w))
-				if ls.HandOff(w.Queue.name, 1) {
-					t.Fatal("it was handed the lock though it was closed")
-				}
+			"fail": func(t *rapid.T) {
+				c := pick(t, Head, Admitted)
+				c.role = qs.Demote(c.Waiter)
 			},
 			"leave": func(t *rapid.T) {
-				name := names.Draw(t, "line")
-				if len(inLine[name]) == 0 {
-					t.Skip("nobody waits")
+				c := pick(t, Follower, Admitted, Head)
+				callers = slices.DeleteFunc(callers, func(other *caller) bool { return other == c })
+				started, last := qs.Leave(c.Waiter)
+				c.receiveHandoff(t, started)
+				if want := !slices.ContainsFunc(callers, func(other *caller) bool { return other.Queue == c.Queue }); last != want {
+					t.Fatalf("got last %v, want %v", last, want)
 				}
-				i := rapid.IntRange(0, len(inLine[name])-1).Draw(t, "position")
-				learns(t, inLine[name][i], ls.Leave(inLine[name][i]))
-				inLine[name] = slices.Delete(inLine[name], i, i+1)
-			},
-			"let out": func(t *rapid.T) {
-				w := head(t)
-				ls.DismissFollowers(w)
-				all := inLine[w.Queue.name]
-				out, inLine[w.Queue.name] = append(out, all[1:]...), all[:1]
-			},
-			"leave from outside": func(t *rapid.T) {
-				if len(out) == 0 {
-					t.Skip("nobody was let out")
-				}
-				learns(t, out[0], ls.Leave(out[0]))
-				out = out[1:]
 			},
 			"": func(t *rapid.T) {
-				for _, w := range out {
-					if !w.Dismissed || !isHead(w) {
-						t.Fatal("who was let out does not know it")
+				previous := map[*Queue[int]]*caller{}
+				for _, c := range callers {
+					c.refresh(&qs)
+					switch ahead := previous[c.Queue]; {
+					case ahead == nil && c.role == Follower:
+						t.Fatal("got a sleeping first waiter, want it promoted")
+					case ahead != nil && c.role == Head:
+						t.Fatal("got a head behind another waiter")
+					case ahead != nil && ahead.demand > c.demand:
+						t.Fatalf("got a demand of %d behind one of %d", c.demand, ahead.demand)
 					}
+					previous[c.Queue] = c
 				}
-				for _, name := range sides {
-					if _, there := ls.queues[name]; there != (len(inLine[name]) > 0) {
-						t.Fatalf("line %v: there is one: %v, with %d waiters", name, there, len(inLine[name]))
-					}
-					for i, w := range inLine[name] {
-						if isHead(w) != (i == 0) {
-							t.Fatalf("line %v: waiter %d of %d is the head: %v", name, i, len(inLine[name]), isHead(w))
-						}
-					}
+				if len(qs.queues) != len(previous) {
+					t.Fatalf("got %d queues, want %d", len(qs.queues), len(previous))
 				}
 			},
 		})
 	})
 }
 
-// isHead tells whether a waiter knows that it is the head.
-func isHead(w *Waiter[int]) bool {
-	if w.BecameHead == nil {
-		return true
+func TestAnOpenQueueAdmitsCallersUntilAnAttemptFails(t *testing.T) {
+	var qs Queues[int]
+	join := func(want Role) *Waiter[int] {
+		t.Helper()
+		w, role := qs.Join(orders, Request[int]{Demand: 1, Opens: true})
+		if role != want {
+			t.Fatalf("got role %d, want %d", role, want)
+		}
+		return w
 	}
-	select {
-	case <-w.BecameHead:
-		return true
-	default:
-		return false
+	head, second := join(Head), join(Admitted)
+	qs.Demote(second)
+	third := join(Follower)
+
+	room := 1
+	fits := func(demand int, _ time.Time) bool { room -= demand; return room >= 0 }
+	if qs.Admit(head, true, fits) || qs.RoleOf(second) != Admitted || qs.RoleOf(third) != Follower {
+		t.Errorf("got roles %d and %d with room for one, want only the first admitted", qs.RoleOf(second), qs.RoleOf(third))
+	}
+	join(Follower)
+	if room = 3; !qs.Admit(head, true, fits) {
+		t.Error("got followers left with room for three, want none")
+	}
+	join(Admitted)
+}
+
+func TestCallersOfEqualDemandShareALane(t *testing.T) {
+	var qs Queues[int]
+	for i := range 300 {
+		w, _ := qs.Join(orders, Request[int]{Demand: 3 - i%3})
+		qs.MarkWaiting(w)
+	}
+	if got := qs.Snapshot()["orders"].Callers; got != 300 || len(qs.queues) != 3 {
+		t.Errorf("got %d callers in %d lanes, want 300 in 3", got, len(qs.queues))
 	}
 }
 
-// A line that is never empty does not keep those who have left it: each has its caller, and the caller's ctx.
-func TestALineKeepsNobodyWhoHasLeft(t *testing.T) {
-	var ls Queues[int]
-	first, second := ls.Join(Name{Key: "orders"}, plain{}), ls.Join(Name{Key: "orders"}, plain{})
+// Each waiter refers to its caller's context, so a queue that never drains must not retain
+// former waiters.
+func TestAQueueRetainsNoFormerWaiter(t *testing.T) {
+	var qs Queues[int]
+	first, _ := qs.Join(orders, Request[int]{})
+	second, _ := qs.Join(orders, Request[int]{})
 	gone := weak.Make(second)
-	last := ls.Join(Name{Key: "orders"}, plain{})
-	ls.Leave(first)
-	ls.Leave(second)
+	last, _ := qs.Join(orders, Request[int]{})
+	qs.Leave(first)
+	qs.Leave(second)
 	first, second = nil, nil
 	runtime.GC()
 	if gone.Value() != nil {
-		t.Error("who has left is still there")
+		t.Error("got a reachable former waiter, want it collected")
 	}
-	ls.Leave(last)
+	qs.Leave(last)
 }

@@ -1,0 +1,295 @@
+package engine
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/advisory"
+	"github.com/holdfast-go/holdfast/internal/backend"
+	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/locking"
+	"github.com/holdfast-go/holdfast/pubsub"
+	"github.com/holdfast-go/holdfast/tracing"
+)
+
+// A headState is how the head of a local wait queue waits for its next attempt:
+//
+//	state            advisory entry  listens on   checks the entry
+//	ready            either          (an attempt is due or in flight)
+//	awaitingHandoff  no              nothing new
+//	watching         no              shared
+//	following        behind others   own          every 600 ms
+//	promoted         first           own          no; it lasts advisory.HeadDelay
+//	first            first           shared, own  every 600 ms
+//	resting          anywhere        shared, own  every 5 s
+//
+// Each attempt ends in a state that its reply determines, and so does each check. A
+// notification or the state's time limit leads to ready, except that following leads
+// through promoted to first. Only localWaiter.enter changes the state.
+type headState uint8
+
+const (
+	ready headState = iota
+	// awaitingHandoff delays the attempt while a local handoff is possible, because a head
+	// cannot accept one during an attempt.
+	awaitingHandoff
+	watching
+	following
+	promoted
+	first
+	resting
+)
+
+// A head is the state that the heads of a local wait queue pass on to each other. It
+// implements [waitline.HeadState].
+type head struct {
+	state headState
+	until time.Time // the state's time limit
+
+	shared *pubsub.Subscription // to the channel on which every release is published
+	own    *pubsub.Subscription // to the channel on which the advisory queue notifies it
+	events uint64               // PubSub.Events before the last attempt
+
+	ticket *ticket                // nil unless its attempts go through the advisory queue
+	check  *entryCheck            // nil unless one is scheduled
+	restIf advisory.RestCondition // for its next attempt or check
+}
+
+// Sleeps reports whether the head waits before its next attempt.
+func (h *head) Sleeps() bool { return h.state != ready }
+
+// head returns the state of the local queue's head, which w must be. Without contention it
+// is never needed, so it is created on first use.
+func (w *localWaiter) head() *head {
+	queue := w.entry.Queue
+	if queue.State == nil {
+		queue.State = new(head)
+	}
+	return queue.State.(*head)
+}
+
+// enter makes the head wait in a state for at most limit. It cancels the previous state's
+// check, and schedules one unless an attempt comes first.
+func (w *localWaiter) enter(state headState, limit time.Duration) {
+	h, now := w.head(), time.Now()
+	w.cancelCheck()
+	switch state {
+	case watching, following, first, resting:
+		// The jitter separates the clients that wait for the end of the same lease.
+		limit = max(limit+rand.N(backend.MinPollInterval), backend.MinPollInterval)
+	}
+	switch {
+	case state == watching:
+		limit = min(limit, backend.FallbackPollInterval)
+	case state == resting && limit > advisory.RestInterval+backend.MinPollInterval:
+		w.scheduleCheck(w.a.nextIdleUpkeep())
+	case (state == following || state == first) && limit > advisory.CheckInterval:
+		w.scheduleCheck(now.Add(advisory.CheckInterval))
+	}
+	h.state, h.until = state, now.Add(limit)
+}
+
+// beginAttempt prepares the head for an attempt, which covers all earlier wake-ups.
+func (w *localWaiter) beginAttempt() {
+	a := w.a
+	w.events = a.PubSub.Events()
+	if a.Advisory.Contended(a.lock.resource.Key) {
+		w.takeTicket()
+	}
+	if w.entry.Queue.State == nil {
+		return
+	}
+	h := w.head()
+	w.enter(ready, 0)
+	if h.shared != nil || h.own != nil {
+		w.takeTicket()
+	}
+	for _, sub := range [...]*pubsub.Subscription{h.shared, h.own} {
+		select {
+		case <-wakeOf(sub):
+			h.noteMessage(sub.Payload())
+		default:
+		}
+	}
+}
+
+// noteMessage records that a message, as opposed to a confirmation, has woken the head.
+// The lock is then changing hands, so further messages are likely. A waiter that rested
+// now would make an attempt for each of them.
+func (h *head) noteMessage(payload string) {
+	if payload != "" {
+		h.restIf = advisory.NeverRest
+	}
+}
+
+// sleep blocks the head until it receives a local handoff or an attempt is due.
+func (w *localWaiter) sleep() error {
+	a, h := w.a, w.head()
+	a.WaitQueues.MarkWaiting(w.entry)
+	a.ScheduleScan()
+	timer := time.NewTimer(time.Until(h.wakeAt()))
+	defer timer.Stop()
+	a.WaitQueues.EnableHandoff(w.entry)
+	for h.Sleeps() {
+		if err := w.subscribe(); err != nil || !h.Sleeps() {
+			return err
+		}
+		var checked <-chan script.Reply
+		if h.check != nil {
+			checked = h.check.reply
+		}
+		select {
+		case w.handedOff = <-w.entry.Handoff: // nil if the handoff failed; then try Redis
+			a.WaitQueues.DisableHandoff(w.entry)
+			return nil
+		case <-wakeOf(h.shared):
+			if err := w.handleWakeUp(h.shared, h.own); err != nil {
+				return err
+			}
+		case <-wakeOf(h.own):
+			if err := w.handleWakeUp(h.own, h.shared); err != nil {
+				return err
+			}
+		case reply := <-checked:
+			w.handleCheck(reply)
+		case <-timer.C:
+			w.handleTimer()
+		case <-a.waitCtx.Done():
+			return w.waitError()
+		case <-a.Closed:
+			return locking.ErrClosed
+		}
+		timer.Reset(time.Until(h.wakeAt()))
+	}
+	return nil
+}
+
+// handleWakeUp handles a message, confirmation or refusal on sub. other is the head's
+// other subscription, or nil.
+func (w *localWaiter) handleWakeUp(sub, other *pubsub.Subscription) error {
+	h, payload := w.head(), sub.Payload()
+	switch {
+	case sub == h.own && payload != "" && !h.ticket.isStored():
+		return nil // for an earlier head, which the shared channel had already woken
+	case sub == h.own && payload == advisory.MessageNext:
+		if h.state == following { // any other state has the shared channel or a time limit
+			w.enter(promoted, advisory.HeadDelay)
+		}
+		return nil
+	case payload == "" && sub.Err() == nil && other != nil && !other.Confirmed() && other.Err() == nil:
+		return nil // one attempt after the other confirmation covers both
+	}
+	w.a.span.Event(tracing.EventWakeUp)
+	h.noteMessage(payload)
+	w.enter(ready, 0)
+	return w.handleRefusals()
+}
+
+// wakeAt returns when the head's timer fires.
+func (h *head) wakeAt() time.Time {
+	if h.check != nil && h.check.overdue.Before(h.until) {
+		return h.check.overdue
+	}
+	return h.until
+}
+
+// handleTimer handles an overdue check, or ends a state whose time limit has passed.
+func (w *localWaiter) handleTimer() {
+	switch h := w.head(); {
+	case h.wakeAt().Before(h.until):
+		// An attempt would add to the load if Redis is merely slow.
+		w.a.LogWaitFailure(w.a.lock.resource.Name, backend.ErrNoReply)
+		h.check.overdue = time.Now().Add(backend.ReplyTimeout)
+	case h.state == promoted:
+		// The queue is slow. The confirmation of the shared channel causes an attempt,
+		// whose reply has the holder's lease.
+		h.events = 0
+		w.enter(first, advisory.CheckInterval)
+	default:
+		w.enter(ready, 0)
+	}
+}
+
+// subscribe adds the subscriptions that the head's state needs. A head that is about to
+// join the advisory queue subscribes to its own channel in advance.
+func (w *localWaiter) subscribe() error {
+	a, h := w.a, w.head()
+	if h.state == awaitingHandoff {
+		return nil
+	}
+	needsShared := h.shared == nil && h.state != following && h.state != promoted
+	needsOwn := h.own == nil && h.ticket != nil
+	if needsShared {
+		h.shared = a.PubSub.SubscribeSince(a.lock.driver.Channel(a.lock.resource.Key, ""), h.events)
+	}
+	if needsOwn {
+		h.own = a.PubSub.SubscribeSince(w.ownChannel(), h.events)
+	}
+	if needsShared || needsOwn {
+		a.span.Event(tracing.EventSubscribe)
+	}
+	// The previous head may have consumed the wake-up that reported a refusal.
+	return w.handleRefusals()
+}
+
+// handleRefusals returns an error if Redis has refused the shared channel. If it has
+// refused the head's own channel, the head continues without the advisory queue.
+func (w *localWaiter) handleRefusals() error {
+	h := w.head()
+	if h.shared != nil {
+		if err := h.shared.Err(); err != nil {
+			return fmt.Errorf("subscribe to the pub/sub channel: %w", err)
+		}
+	}
+	if h.own != nil {
+		if err := h.own.Err(); err != nil {
+			w.returnTicket()
+			w.suspendAdvisory(err)
+			w.enter(ready, 0)
+		}
+	}
+	return nil
+}
+
+// longQueue is the length from which a waiter unsubscribes from the shared channel as
+// soon as it no longer needs it. Otherwise every recent head would still be sent every
+// release.
+const longQueue = 8
+
+// closeShared ends the subscription to the shared channel, if any. queueLength is that of
+// the advisory queue.
+func (w *localWaiter) closeShared(queueLength int) {
+	h := w.head()
+	switch {
+	case h.shared == nil:
+	case queueLength >= longQueue:
+		h.shared.CloseNow()
+	default:
+		h.shared.Close()
+	}
+	h.shared = nil
+}
+
+// closeOwn ends the subscription to the head's own channel, if any.
+func (h *head) closeOwn() {
+	if h.own != nil {
+		h.own.Close()
+		h.own = nil
+	}
+}
+
+// closeHead releases the state of a local queue that w was the last to leave.
+func (w *localWaiter) closeHead() {
+	w.returnTicket()
+	w.closeShared(0)
+	w.head().closeOwn()
+}
+
+// wakeOf returns the wake-ups of sub, or nil if sub is nil.
+func wakeOf(sub *pubsub.Subscription) <-chan struct{} {
+	if sub == nil {
+		return nil
+	}
+	return sub.Wake()
+}
