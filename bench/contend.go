@@ -95,7 +95,7 @@ func (c contention) window(s settings) time.Duration {
 func (c contention) run(ctx context.Context, b *bench, p peer) ([]reading, error) {
 	args := FleetArgs{Peer: p.name, Addr: b.redis.addr, Type: c.of.name, Clients: c.clients, CallersEach: c.callersEach, Names: c.names}
 	if c.far {
-		relay, addr, err := startRelay(ctx, args.Addr)
+		relay, addr, err := startRelay(ctx, args.Addr, trip)
 		if err != nil {
 			return nil, err
 		}

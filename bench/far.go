@@ -9,20 +9,27 @@ import (
 	"time"
 )
 
-// startRelay starts a child that delays the traffic to addr, and returns its address.
-func startRelay(ctx context.Context, addr string) (relay *child, far string, err error) {
+// startRelay starts a child that adds roundTrip to every request to addr, and returns
+// its address.
+func startRelay(ctx context.Context, addr string, roundTrip time.Duration) (relay *child, far string, err error) {
 	if relay, err = spawn(ctx); err != nil {
 		return nil, "", err
 	}
-	if err := relay.call("Far", addr, &far); err != nil {
+	if err := relay.call("Far", FarArgs{Addr: addr, RoundTrip: roundTrip}, &far); err != nil {
 		relay.stop()
 		return nil, "", err
 	}
 	return relay, far, nil
 }
 
-// Far gives Redis an address that is a trip away.
-func (c *Child) Far(addr string, far *string) error {
+// FarArgs specify a server and the delay that the relay adds.
+type FarArgs struct {
+	Addr      string
+	RoundTrip time.Duration
+}
+
+// Far starts the relay and returns its address.
+func (c *Child) Far(args FarArgs, far *string) error {
 	runtime.GOMAXPROCS(64) // each nap takes one
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -36,20 +43,20 @@ func (c *Child) Far(addr string, far *string) error {
 				return
 			}
 			var d net.Dialer
-			server, err := d.DialContext(context.Background(), "tcp", addr)
+			server, err := d.DialContext(context.Background(), "tcp", args.Addr)
 			if err != nil {
 				_ = client.Close()
 				continue
 			}
-			go carry(server, client)
-			go carry(client, server)
+			go carry(server, client, args.RoundTrip/2)
+			go carry(client, server, args.RoundTrip/2)
 		}
 	}()
 	return nil
 }
 
-// carry hands on what it reads, half a trip later.
-func carry(to, from net.Conn) {
+// carry forwards what it reads after a delay.
+func carry(to, from net.Conn, delay time.Duration) {
 	type parcel struct {
 		text []byte
 		due  time.Time
@@ -70,7 +77,7 @@ func carry(to, from net.Conn) {
 	for room := make([]byte, 64<<10); ; {
 		n, err := from.Read(room)
 		if n > 0 {
-			parcels <- parcel{bytes.Clone(room[:n]), time.Now().Add(trip / 2)}
+			parcels <- parcel{bytes.Clone(room[:n]), time.Now().Add(delay)}
 		}
 		if err != nil {
 			if err != io.EOF {

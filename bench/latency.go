@@ -44,7 +44,7 @@ func latencies() (all []measurement) {
 func latency(ctx context.Context, b *bench, p peer, at place, callers int) (readings []reading, err error) {
 	addr := b.redis.addr
 	if at == away {
-		relay, far, err := startRelay(ctx, addr)
+		relay, far, err := startRelay(ctx, addr, trip)
 		if err != nil {
 			return nil, err
 		}
