@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"encoding/json"
 	"errors"
@@ -11,6 +10,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -36,11 +37,14 @@ func hasRedisson() bool {
 	return built == nil && err == nil
 }
 
-// A jvm is the process. It does one thing at a time.
+// A jvm is the agent's process.
 type jvm struct {
 	cmd     *exec.Cmd
 	in      io.WriteCloser
-	replies *bufio.Scanner
+	lastID  atomic.Int64
+	pending sync.Map      // request ID to chan jvmReply
+	ended   chan struct{} // closed when no more replies can arrive
+	readErr error         // set before ended is closed
 
 	contended  bool // warmUpWaiting has run
 	replicated bool // replicaClient is open
@@ -170,8 +174,8 @@ func (b *bench) startJVM() (err error) {
 	if err := j.cmd.Start(); err != nil {
 		return err
 	}
-	j.replies = bufio.NewScanner(out)
-	j.replies.Buffer(nil, 1<<30) // a fleet's turns are one line
+	j.ended = make(chan struct{})
+	go j.readReplies(out)
 	b.jvm = j
 	if _, err := j.ask(map[string]any{"op": "open", "client": "bench", "defaults": true, "addresses": redisURLs(b.redis.addr)}); err != nil {
 		return err
@@ -200,23 +204,40 @@ func (j *jvm) pairs(client, kind string, callers int, d time.Duration) (n float6
 	return n, err
 }
 
+type jvmReply struct {
+	ID             int64
+	Value          json.RawMessage
+	Error, Message string
+}
+
+// readReplies passes each reply to its caller, until the JVM exits.
+func (j *jvm) readReplies(out io.Reader) {
+	defer close(j.ended)
+	for replies := json.NewDecoder(out); ; {
+		var reply jvmReply
+		if j.readErr = replies.Decode(&reply); j.readErr != nil {
+			return
+		}
+		if caller, ok := j.pending.LoadAndDelete(reply.ID); ok {
+			caller.(chan jvmReply) <- reply
+		}
+	}
+}
+
+// ask sends a request and waits for its reply. It is safe for concurrent use.
 func (j *jvm) ask(request map[string]any) (json.RawMessage, error) {
-	line, err := json.Marshal(request)
-	if err != nil {
+	id, replied := j.lastID.Add(1), make(chan jvmReply, 1)
+	j.pending.Store(id, replied)
+	request["id"] = id
+	// Encode makes one Write, and a file does not interleave concurrent writes.
+	if err := json.NewEncoder(j.in).Encode(request); err != nil {
 		return nil, err
 	}
-	if _, err := j.in.Write(append(line, '\n')); err != nil {
-		return nil, err
-	}
-	if !j.replies.Scan() {
-		return nil, errors.Join(errors.New("the JVM has ended"), j.replies.Err())
-	}
-	var reply struct {
-		Value          json.RawMessage
-		Error, Message string
-	}
-	if err := json.Unmarshal(j.replies.Bytes(), &reply); err != nil {
-		return nil, err
+	var reply jvmReply
+	select {
+	case reply = <-replied:
+	case <-j.ended:
+		return nil, fmt.Errorf("the JVM has ended: %w", j.readErr)
 	}
 	if reply.Error != "" {
 		return nil, fmt.Errorf("%s: %s", reply.Error, reply.Message)
@@ -228,4 +249,5 @@ func (j *jvm) ask(request map[string]any) (json.RawMessage, error) {
 func (j *jvm) stop() {
 	_ = j.in.Close()
 	_ = j.cmd.Wait()
+	<-j.ended
 }
