@@ -49,6 +49,7 @@ func TestAQuickRunFillsTheTable(t *testing.T) {
 		c := oneName(of, 16)
 		wanted = append(wanted, c.throughput(), c.tailWait(), c.leastShare())
 	}
+	wanted = append(wanted, standbyFigure(10, "AOF growth", "bytes/s"), standbyFigure(100, "free lock, p99", "ms"))
 	for _, s := range safeguards[1:] {
 		wanted = append(wanted, s.rate(1), s.rate(128))
 		if s.acks {
@@ -67,6 +68,10 @@ func TestAQuickRunFillsTheTable(t *testing.T) {
 		if !strings.Contains(table.String(), f.Name) {
 			t.Errorf("the table has no line %q", f.Name)
 		}
+	}
+	skipped := strings.Contains(table.String(), errNoCommit.Error())
+	if !skipped && !slices.ContainsFunc(r.columns(), isBaseline) {
+		t.Errorf("got no column %s, want one", baselinePeer.name)
 	}
 	t.Log(table.String())
 }
@@ -88,6 +93,29 @@ func TestRatioIsTheMedianOfTheRoundsRatios(t *testing.T) {
 	of.Better = lower
 	if got := of.ratio(of.best); got == nil || *got != 4 {
 		t.Errorf("lower is better: got ratio %v, want 4", got)
+	}
+}
+
+func TestReferencesHaveTheirOwnRatio(t *testing.T) {
+	of := &readings{figure: figure{Better: lower}, Rounds: []map[string]float64{
+		{subject: 12, fairPeer.name: 8, baselinePeer.name: 4, "redsync": 24},
+	}}
+	if got := of.ratio(of.worseReference); got == nil || *got != 1.5 {
+		t.Errorf("got %q by the worse reference, want 1.5", ratioCell(got))
+	}
+	if got := of.ratio(of.best); got == nil || *got != 0.5 {
+		t.Errorf("got %q by the best peer, want 0.5", ratioCell(got))
+	}
+}
+
+func TestAMissingBaselineIsSkipped(t *testing.T) {
+	var table bytes.Buffer
+	args := []string{"-quick", "-only", "^standby/1000$", "-peers", "^holdfast(-baseline)?$", "-baseline", "no-such-commit"}
+	if err := run(t.Context(), args, &table, t.Output()); err != nil {
+		t.Fatal(err)
+	}
+	if got := table.String(); !strings.Contains(got, errNoCommit.Error()) || strings.Contains(got, "| "+baselinePeer.name) {
+		t.Errorf("got\n%s\nwant a message instead of the column %s", got, baselinePeer.name)
 	}
 }
 

@@ -10,6 +10,8 @@ import (
 	"os/exec"
 	"sync"
 	"time"
+
+	"github.com/holdfast-go/holdfast/bench/internal/worker"
 )
 
 // childVariable makes this program a child: a second process with one client of one
@@ -18,6 +20,8 @@ const childVariable = "HOLDFAST_BENCH_CHILD"
 
 // A Child is what the child offers, by net/rpc.
 type Child struct {
+	worker.Worker
+
 	addr   string
 	locker locker
 	fleet  fleet
@@ -106,8 +110,13 @@ func spawn(ctx context.Context) (*child, error) {
 	if err != nil {
 		return nil, err
 	}
+	return spawnProgram(ctx, self)
+}
+
+// spawnProgram is like spawn, for any program that serves methods of Child.
+func spawnProgram(ctx context.Context, program string) (*child, error) {
 	ctx, cancel := context.WithCancel(ctx)
-	cmd := exec.CommandContext(ctx, self)
+	cmd := exec.CommandContext(ctx, program)
 	cmd.Env = append(os.Environ(), childVariable+"=1")
 	cmd.Stderr = os.Stderr
 	in, err := cmd.StdinPipe()

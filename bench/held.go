@@ -5,8 +5,9 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
+
+	"github.com/holdfast-go/holdfast/bench/internal/worker"
 )
 
 var (
@@ -111,9 +112,9 @@ func (c *Child) Hold(args HeldArgs, r *HeldResult) error {
 	if err != nil {
 		return err
 	}
-	began, used := time.Now(), cpuTime()
+	began, used := time.Now(), worker.CPUTime()
 	time.Sleep(args.Window)
-	r.CPU = cpuTime() - used
+	r.CPU = worker.CPUTime() - used
 	r.Window = time.Since(began)
 	to, err := watched.read()
 	if err != nil {
@@ -168,13 +169,4 @@ func countLost(locks []mutex, watched *stats) (int, error) {
 		}
 	}
 	return max(lost, len(locks)-keys), nil
-}
-
-// cpuTime is what this process has used, in user and system time.
-func cpuTime() time.Duration {
-	var u syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
-		panic(err) // the one call that cannot fail with these arguments
-	}
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }

@@ -156,6 +156,43 @@
 //   - do/telemetry alternates holdfast with and without the OpenTelemetry SDK. All metrics
 //     are recorded, under one name set by WithMetricNames. 1% of the traces are sampled
 //     and batched. Nothing is exported.
+//
+// # References
+//
+// Two more columns compare holdfast with itself: holdfast-fair uses FairLock, and
+// holdfast-baseline is the commit that -baseline names. The run extracts that commit with
+// git archive and compiles internal/worker against it, with the current dependencies. The
+// holdfast column runs the same source. If the commit is not in the git history, the
+// column is skipped with a message. A reference never counts as the best peer. The column
+// "by the worse reference" divides holdfast's value by that of the worse one measured.
+//
+// # Idle standbys
+//
+// In standby, five processes each compete for the leadership of the same 1,000 or 10,000
+// names, and nothing is released. It runs at most two rounds. Each measurement has its
+// own server, with an append-only file (AOF) that is never rewritten.
+//
+// holdfast uses Lead with RLock. The other Go libraries have no leader election, so each
+// candidate blocks in the acquire call described above. A leader calls Refresh
+// (redislock) or Extend (redsync) every third of the lease. The load of these two follows
+// from their polling intervals, which an application could lengthen at the cost of slower
+// failover. rueidislock renews automatically, and has a TryNextAfter of 5 s. Redisson
+// does not take part, because it would need five JVMs with a thread per name.
+//
+// The window starts 12 s after every name has a leader. It lasts 30 s, which covers whole
+// periods of work that repeats every 5, 10 or 15 s. It yields the user and system CPU time
+// of Redis and of the five processes together, the commands (including those that scripts
+// call) and the growth of the AOF. The target for holdfast's Redis CPU and AOF growth is
+// at most 1.5 in the column "by the worse reference".
+//
+// For another 15 s, each process then acquires and releases a new, free lock every 100 ms.
+// An attempt fails on an error or after 1 s, and counts in the latency with the time that
+// it took. These failures are a measured value.
+//
+// A library is listed below the table if a name has no leader, if a leadership is lost, or
+// if it saturates the machine: Redis uses over 85% of a core, or Redis and the clients
+// over 85% of all cores. Its figures may then understate its load. Elections may take
+// 30 s, after which the measurement proceeds. A timeout kills processes that are stuck.
 package main
 
 import (
@@ -194,6 +231,7 @@ type flags struct {
 	seconds    float64
 	only       string
 	peers      string
+	baseline   string
 	quick      bool
 	json       string
 	plot       string
@@ -209,6 +247,7 @@ func parseFlags(args []string, errs io.Writer) (flags, error) {
 	set.Float64Var(&f.seconds, "seconds", 1, "seconds that one measurement counts")
 	set.StringVar(&f.only, "only", "", "only the measurements that match this `regexp`: "+measurementNames())
 	set.StringVar(&f.peers, "peers", "", "only the libraries that match this `regexp`")
+	set.StringVar(&f.baseline, "baseline", "03cc1ee", "the `commit` of holdfast that the holdfast-baseline column measures")
 	set.BoolVar(&f.quick, "quick", false, "small sizes and one round: shows that everything works, its figures say nothing")
 	set.StringVar(&f.json, "json", "", "write all values of all rounds to this `file`")
 	set.StringVar(&f.plot, "plot", "", "write SVG plots of the pairs and contend/lock workloads into this `directory`")
@@ -284,10 +323,12 @@ func run(ctx context.Context, args []string, out, errs io.Writer) (err error) {
 }
 
 func (f flags) settings() settings {
+	s := fullSettings(f.rounds, time.Duration(f.seconds*float64(time.Second)))
 	if f.quick {
-		return quickSettings()
+		s = quickSettings()
 	}
-	return fullSettings(f.rounds, time.Duration(f.seconds*float64(time.Second)))
+	s.Baseline = f.baseline
+	return s
 }
 
 // choose finds what -only and -peers name.

@@ -15,7 +15,7 @@ const lease = 30 * time.Second
 
 // settings are the sizes of a run.
 type settings struct {
-	Rounds      int           // of every measurement but the held locks
+	Rounds      int           // of every measurement but held and standby
 	HeldRounds  int           // those take long
 	Window      time.Duration // counted time of one measurement
 	Held        int           // locks held at once
@@ -25,6 +25,11 @@ type settings struct {
 	WaitersCome time.Duration // until all of them wait
 
 	RecoveryDelay time.Duration // and the lease, in the replica workloads
+
+	Shrink        int           // divides the number of names in standby
+	StandbySettle time.Duration // from the last election to the window
+	StandbyWindow time.Duration
+	Baseline      string // the commit of baselinePeer
 }
 
 func fullSettings(rounds int, window time.Duration) settings {
@@ -39,6 +44,10 @@ func fullSettings(rounds int, window time.Duration) settings {
 		WaitersCome: 3 * time.Second,
 
 		RecoveryDelay: lease,
+
+		Shrink:        1,
+		StandbySettle: 12 * time.Second,
+		StandbyWindow: 30 * time.Second,
 	}
 }
 
@@ -55,6 +64,10 @@ func quickSettings() settings {
 		WaitersCome: 300 * time.Millisecond,
 
 		RecoveryDelay: 3 * time.Second,
+
+		Shrink:        100,
+		StandbySettle: 100 * time.Millisecond,
+		StandbyWindow: 200 * time.Millisecond,
 	}
 }
 
@@ -100,7 +113,7 @@ var pairsCallers = [...]int{1, 16, 128, 512}
 var measurements = append([]measurement{
 	pairs(pairsCallers[0]), pairs(pairsCallers[1]), pairs(pairsCallers[2]), pairs(pairsCallers[3]), hotLock, handOff, heldLocks, manyWaiters,
 	hotFair, multiPairs(1), multiPairs(16), quorumPairs(1), quorumPairs(16), quorumPairs(128),
-	manyReaders, replicaPairs(1), replicaPairs(128),
+	manyReaders, replicaPairs(1), replicaPairs(128), standby(1_000), standby(10_000),
 }, slices.Concat(synchronizerPairs(), latencies(), contentions(), doCalls())...)
 
 // A bench is one run.
@@ -111,6 +124,7 @@ type bench struct {
 	servers     []*server // of quorum locks
 	nodes       []*server // of the cluster
 	replication []*server // a primary and its replica
+	baselineDir string    // contains the program of baselinePeer
 	progress    io.Writer
 }
 
@@ -119,6 +133,10 @@ type bench struct {
 // meets all of them alike.
 func (b *bench) measure(ctx context.Context, chosen []measurement, peers []peer) (*report, error) {
 	r := &report{Settings: b.settings}
+	peers, err := b.prepareBaseline(ctx, r, chosen, peers)
+	if err != nil {
+		return r, err
+	}
 	for _, m := range chosen {
 		for round := range m.rounds(b.settings) {
 			for i := range peers {

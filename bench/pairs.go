@@ -31,7 +31,7 @@ func pairs(callers int) measurement {
 		t := drive(ctx, b.settings.Window/4, b.settings.Window, work)
 		return []reading{{f, t.perSecond()}}, t.problem()
 	}
-	fits := func(p peer) bool { return !isRedisson(p) || hasRedisson() }
+	fits := func(p peer) bool { return anyLibrary(p) || p.limit }
 	return measurement{name: fmt.Sprintf("pairs/%d", callers), rounds: everyRound, pinned: callers == 1, fits: fits, run: run}
 }
 

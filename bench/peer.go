@@ -32,6 +32,10 @@ type peer struct {
 	pairs func(ctx context.Context, b *bench, callers int) (perSecond float64, err error)
 	limit bool // it is none that anybody could use
 
+	// reference marks a variant of holdfast. It never counts as the best peer, and has a
+	// column only if it was measured.
+	reference bool
+
 	// openQuorum makes one for several independent servers; nil: not measured there.
 	openQuorum func(addrs []string, lease time.Duration) (locker, error)
 }
@@ -61,7 +65,7 @@ type mutex interface {
 // subject is what the ratios compare with the best of the others.
 const subject = "holdfast"
 
-var peers = []peer{holdfastPeer, redislockPeer, redsyncPeer, rueidislockPeer, redissonPeer, wirePeer}
+var peers = []peer{holdfastPeer, fairPeer, baselinePeer, redislockPeer, redsyncPeer, rueidislockPeer, redissonPeer, wirePeer}
 
 func peersMatching(pattern *regexp.Regexp) []peer {
 	var chosen []peer

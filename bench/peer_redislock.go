@@ -57,4 +57,13 @@ func (m *redislockMutex) Lock(ctx context.Context) (err error) {
 
 func (m *redislockMutex) Unlock(ctx context.Context) error { return m.lock.Release(ctx) }
 
+func (m *redislockMutex) Renew(ctx context.Context) error {
+	until := time.Now().Add(m.locker.lease)
+	if err := m.lock.Refresh(ctx, m.locker.lease, nil); err != nil {
+		return err
+	}
+	m.until = until
+	return nil
+}
+
 func (m *redislockMutex) Held() bool { return m.lock != nil && time.Now().Before(m.until) }

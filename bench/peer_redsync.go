@@ -63,4 +63,9 @@ func (m *redsyncMutex) Unlock(ctx context.Context) error {
 	return err
 }
 
+func (m *redsyncMutex) Renew(ctx context.Context) error {
+	_, err := m.ExtendContext(ctx)
+	return err
+}
+
 func (m *redsyncMutex) Held() bool { return time.Now().Before(m.Until()) }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 )
 
@@ -61,4 +62,5 @@ func (b *bench) stop() {
 	for _, s := range slices.Concat(b.servers, b.nodes, b.replication) {
 		s.stop()
 	}
+	_ = os.RemoveAll(b.baselineDir) // does nothing for an empty path
 }

@@ -28,6 +28,9 @@ type readings struct {
 	Medians map[string]float64   `json:"medians,omitempty"` // by peer
 	Ratio   *float64             `json:"ratio,omitempty"`   // median of subject / best peer of the round
 	Ratios  map[string]float64   `json:"ratios,omitempty"`  // median of subject / that peer
+
+	// ReferenceRatio is the median of subject / worse reference of the round.
+	ReferenceRatio *float64 `json:"referenceRatio,omitempty"`
 }
 
 func (r *report) problem(p peer, text string) {
@@ -66,6 +69,7 @@ func (r *report) conclude() {
 			}
 		}
 		of.Ratio = of.ratio(of.best)
+		of.ReferenceRatio = of.ratio(of.worseReference)
 		of.Ratios = map[string]float64{}
 		for _, p := range peers {
 			if ratio := of.ratio(func(round map[string]float64) float64 { return round[p.name] }); ratio != nil && p.name != subject {
@@ -109,7 +113,7 @@ func (of *readings) ratio(other func(round map[string]float64) float64) *float64
 func (of *readings) best(round map[string]float64) float64 {
 	var others []float64
 	for name, v := range round {
-		if p, _ := peerNamed(name); name != subject && !p.limit {
+		if p, _ := peerNamed(name); name != subject && !p.limit && !p.reference {
 			others = append(others, v)
 		}
 	}
@@ -121,6 +125,24 @@ func (of *readings) best(round map[string]float64) float64 {
 	default:
 		return slices.Min(others)
 	}
+}
+
+// worseReference is the worse value of the references in a round, 0 if there is none.
+func (of *readings) worseReference(round map[string]float64) float64 {
+	fair, hasFair := round[fairPeer.name]
+	baseline, hasBaseline := round[baselinePeer.name]
+	if of.Better == higher && hasFair && hasBaseline {
+		return min(fair, baseline)
+	}
+	return max(fair, baseline)
+}
+
+// columns are the peers without the references that were not measured.
+func (r *report) columns() []peer {
+	return slices.DeleteFunc(slices.Clone(peers), func(p peer) bool {
+		measured := func(of *readings) bool { return len(of.values(p.name)) > 0 }
+		return p.reference && !slices.ContainsFunc(r.Figures, measured)
+	})
 }
 
 func median(values []float64) float64 {
@@ -135,26 +157,33 @@ func median(values []float64) float64 {
 // markdown prints the table, and above it where it comes from.
 func (r *report) markdown(w io.Writer) {
 	fmt.Fprintf(w, "%s\n\n", r.Machine)
-	fmt.Fprintf(w, "Medians of %s (held locks: %d) of %v each; %d held locks; %d waiters.\n\n",
+	fmt.Fprintf(w, "Medians of %s (held locks and standby: %d) of %v each; %d held locks; %d waiters.\n\n",
 		count(r.Settings.Rounds, "round"), r.Settings.HeldRounds, r.Settings.Window, r.Settings.Held, r.Settings.Waiters)
+	columns := r.columns()
+	hasReference := slices.ContainsFunc(columns, func(p peer) bool { return p.reference })
+	if slices.ContainsFunc(columns, isBaseline) {
+		fmt.Fprintf(w, "%s is commit %s.\n\n", baselinePeer.name, r.Settings.Baseline)
+	}
 	header := []string{"", "unit", "better"}
-	for _, p := range peers {
+	for _, p := range columns {
 		header = append(header, p.name)
+	}
+	if hasReference {
+		header = append(header, "by the worse reference")
 	}
 	header = append(header, "by the best peer", "by redisson", "by the wire")
 	row(w, header)
 	fmt.Fprintln(w, "|---|---|---|"+strings.Repeat("---:|", len(header)-3))
 	for _, of := range r.Figures {
 		cells := []string{of.Name, of.Unit, string(of.Better)}
-		for _, p := range peers {
+		for _, p := range columns {
 			v, ok := of.Medians[p.name]
 			cells = append(cells, cell(v, ok))
 		}
-		if of.Ratio == nil {
-			cells = append(cells, "")
-		} else {
-			cells = append(cells, cell(*of.Ratio, true))
+		if hasReference {
+			cells = append(cells, ratioCell(of.ReferenceRatio))
 		}
+		cells = append(cells, ratioCell(of.Ratio))
 		for _, p := range []peer{redissonPeer, wirePeer} {
 			if ratio, ok := of.Ratios[p.name]; ok {
 				cells = append(cells, cell(ratio, true))
@@ -174,6 +203,13 @@ func (r *report) markdown(w io.Writer) {
 
 func row(w io.Writer, cells []string) {
 	fmt.Fprintf(w, "| %s |\n", strings.Join(cells, " | "))
+}
+
+func ratioCell(ratio *float64) string {
+	if ratio == nil {
+		return ""
+	}
+	return cell(*ratio, true)
 }
 
 // cell shows three digits, more only before the point.

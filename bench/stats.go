@@ -24,6 +24,7 @@ type redisCounters struct {
 	commands map[string]float64 // calls of each
 	cpu      float64            // seconds, user and system
 	scripts  float64            // microseconds within EVALSHA
+	aofSize  float64            // bytes; 0 without an append-only file
 }
 
 // calls adds up the calls of some commands, those by scripts included.
@@ -36,7 +37,7 @@ func (c redisCounters) calls(names ...string) (sum float64) {
 
 func (s *stats) read() (redisCounters, error) {
 	c := redisCounters{commands: map[string]float64{}}
-	for _, section := range []string{"commandstats", "cpu"} {
+	for _, section := range []string{"commandstats", "cpu", "persistence"} {
 		text, err := s.redis.Info(context.Background(), section).Result()
 		if err != nil {
 			return c, err
@@ -63,6 +64,10 @@ func (s *stats) read() (redisCounters, error) {
 					return c, err
 				}
 				c.cpu += n
+			case name == "aof_current_size":
+				if c.aofSize, err = strconv.ParseFloat(value, 64); err != nil {
+					return c, err
+				}
 			}
 		}
 	}
