@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-go/holdfast/bench/internal/worker"
 )
 
 // TestMain makes the test binary the child that a measurement starts.
@@ -50,6 +52,11 @@ func TestAQuickRunFillsTheTable(t *testing.T) {
 		wanted = append(wanted, c.throughput(), c.tailWait(), c.leastShare())
 	}
 	wanted = append(wanted, standbyFigure(10, "AOF growth", "bytes/s"), standbyFigure(100, "free lock, p99", "ms"))
+	for _, permits := range []int{20, 2} {
+		for _, r := range admissionReadings(worker.Burst{Calls: 10, Permits: permits}, worker.BurstResult{}) {
+			wanted = append(wanted, r.figure)
+		}
+	}
 	for _, s := range safeguards[1:] {
 		wanted = append(wanted, s.rate(1), s.rate(128))
 		if s.acks {

@@ -16,7 +16,8 @@
 //   - rueidislock uses WithContext, KeyMajority 1 and NoLoopTracking, as its README
 //     recommends for one server. Its client sends everything over one connection.
 //   - Redisson 4.8.0 runs in a separate JVM with its defaults and one thread per caller.
-//     It takes part only in workloads that count pairs, in contend and in do.
+//     It takes part only in workloads that count pairs, in contend, in do and in
+//     admission.
 //   - "the wire" is a baseline without a library. It sends two "return 1" scripts per
 //     pair over one plain TCP connection that all callers share. It never counts as the
 //     best peer.
@@ -36,7 +37,7 @@
 // TryNextAfter (20 ms by default): it abandons a slower attempt and then waits for a
 // notification. Under load with 128 callers, 2 of 6 rounds got stuck with 20 ms and none
 // of 6 with 5 s. In the hot workload it got stuck with both values, for unknown reasons.
-// The contend and do workloads use 5 s.
+// The contend, do and standby workloads use 5 s.
 //
 // # Workloads
 //
@@ -193,6 +194,26 @@
 // if it saturates the machine: Redis uses over 85% of a core, or Redis and the clients
 // over 85% of all cores. Its figures may then understate its load. Elections may take
 // 30 s, after which the measurement proceeds. A timeout kills processes that are stuck.
+//
+// # Semaphore admission
+//
+// In admission, one client starts 1,000 concurrent calls on a semaphore, through a relay
+// that adds 10 ms to each round trip. A call waits up to 1 s for one permit, keeps it for
+// 50 ms and releases it.
+//
+//   - admission/burst has 2,000 permits, so no call needs to wait or be rejected.
+//   - admission/middleware has 200, like an HTTP middleware that limits concurrency. The
+//     calls fit into five batches, which need less than the wait.
+//
+// Both report the rejected calls, the time until every call is admitted or rejected, and
+// the admitted calls divided by the time until the last call returns. A rejection is a
+// measured value, and any other error is a failure. An identical burst on another
+// semaphore runs first as a warm-up, five times for Redisson.
+//
+// holdfast and holdfast-baseline use Semaphore.Do with WithWait. Redisson uses
+// RSemaphore.tryAcquire and release, with one thread per call. This program sends each of
+// those operations to the JVM over a pipe, and Redisson's times include that overhead. The
+// other Go libraries have no semaphore.
 package main
 
 import (

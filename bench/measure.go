@@ -26,7 +26,7 @@ type settings struct {
 
 	RecoveryDelay time.Duration // and the lease, in the replica workloads
 
-	Shrink        int           // divides the number of names in standby
+	Shrink        int           // divides the number of names, calls and permits in standby and admission
 	StandbySettle time.Duration // from the last election to the window
 	StandbyWindow time.Duration
 	Baseline      string // the commit of baselinePeer
@@ -114,6 +114,7 @@ var measurements = append([]measurement{
 	pairs(pairsCallers[0]), pairs(pairsCallers[1]), pairs(pairsCallers[2]), pairs(pairsCallers[3]), hotLock, handOff, heldLocks, manyWaiters,
 	hotFair, multiPairs(1), multiPairs(16), quorumPairs(1), quorumPairs(16), quorumPairs(128),
 	manyReaders, replicaPairs(1), replicaPairs(128), standby(1_000), standby(10_000),
+	admission("burst", 2_000), admission("middleware", 200),
 }, slices.Concat(synchronizerPairs(), latencies(), contentions(), doCalls())...)
 
 // A bench is one run.
