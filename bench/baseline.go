@@ -50,28 +50,55 @@ func (b *bench) prepareBaseline(ctx context.Context, r *report, chosen []measure
 // buildBaseline compiles internal/baseline against a commit of the library, and writes
 // it to dir/baseline. It uses this module's dependencies, so that only holdfast differs.
 func buildBaseline(ctx context.Context, commit, dir string) error {
-	execute := func(args ...string) error {
+	library, err := extract(ctx, commit)
+	if err != nil {
+		return err
+	}
+	modfile := "-modfile=" + filepath.Join(dir, "go.mod")
+	return execute(ctx,
+		[]string{"cp", "go.mod", "go.sum", dir},
+		[]string{"go", "mod", "edit", modfile, "-replace", holdfastPeer.module + "=" + library},
+		[]string{"go", "build", modfile, "-mod=mod", "-o", dir, "./internal/baseline"})
+}
+
+// extract returns a directory with the files of a commit. It stays in the user's cache,
+// because Go would compile the library again for every new path.
+func extract(ctx context.Context, commit string) (string, error) {
+	out, err := exec.CommandContext(ctx, "git", "rev-parse", "--verify", "--end-of-options", commit+"^{commit}").Output()
+	if err != nil {
+		return "", errNoCommit
+	}
+	hash := string(bytes.TrimSpace(out))
+	cache, err := os.UserCacheDir()
+	if err != nil {
+		return "", err
+	}
+	library := filepath.Join(cache, "holdfast-bench", hash)
+	if _, err := os.Stat(library); err == nil {
+		return library, nil
+	}
+	// The rename keeps an interrupted run from leaving an incomplete library.
+	partial := fmt.Sprint(library, ".", os.Getpid())
+	if err := os.MkdirAll(partial, 0o755); err != nil {
+		return "", err
+	}
+	defer os.RemoveAll(partial)
+	archive := filepath.Join(partial, "library.tar")
+	if err := execute(ctx,
+		[]string{"git", "-C", "..", "archive", "--prefix=library/", "-o", archive, hash},
+		[]string{"tar", "-xf", archive, "-C", partial}); err != nil {
+		return "", err
+	}
+	return library, os.Rename(filepath.Join(partial, "library"), library)
+}
+
+// execute runs commands in order, until one fails.
+func execute(ctx context.Context, commands ...[]string) error {
+	for _, args := range commands {
 		cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 		cmd.Env = append(os.Environ(), "GOWORK=off") // a workspace excludes -modfile
 		if out, err := cmd.CombinedOutput(); err != nil {
 			return fmt.Errorf("%v: %w: %s", cmd, err, bytes.TrimSpace(out))
-		}
-		return nil
-	}
-	if execute("git", "cat-file", "-e", "--end-of-options", commit+"^{commit}") != nil {
-		return errNoCommit
-	}
-	archive, library := filepath.Join(dir, "library.tar"), filepath.Join(dir, "library")
-	modfile := "-modfile=" + filepath.Join(dir, "go.mod")
-	for _, step := range [][]string{
-		{"git", "-C", "..", "archive", "--prefix=library/", "-o", archive, commit},
-		{"tar", "-xf", archive, "-C", dir},
-		{"cp", "go.mod", "go.sum", dir},
-		{"go", "mod", "edit", modfile, "-replace", holdfastPeer.module + "=" + library},
-		{"go", "build", modfile, "-mod=mod", "-o", dir, "./internal/baseline"},
-	} {
-		if err := execute(step...); err != nil {
-			return err
 		}
 	}
 	return nil

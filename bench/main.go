@@ -162,10 +162,11 @@
 //
 // Two more columns compare holdfast with itself: holdfast-fair uses FairLock, and
 // holdfast-baseline is the commit that -baseline names. The run extracts that commit with
-// git archive and compiles internal/worker against it, with the current dependencies. The
-// holdfast column runs the same source. If the commit is not in the git history, the
-// column is skipped with a message. A reference never counts as the best peer. The column
-// "by the worse reference" divides holdfast's value by that of the worse one measured.
+// git archive, into holdfast-bench in the user's cache directory, and compiles
+// internal/worker against it with the current dependencies. The holdfast column runs the
+// same source. If the commit is not in the git history, the column is skipped with a
+// message. A reference never counts as the best peer. The column "by the worse reference"
+// divides holdfast's value by that of the worse one measured.
 //
 // # Idle standbys
 //
