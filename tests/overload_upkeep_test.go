@@ -78,6 +78,7 @@ func TestOverloadOtherOperationsOvertakeUpkeep(t *testing.T) {
 		s := newSlowServer(t)
 		b := s.newBacklog()
 		s.setOpTime(time.Millisecond)
+		scripts := s.proxy.Seen()["EVALSHA"]
 		b.scheduleUpkeep(upkeep, time.Minute)
 		renewal := b.schedule(jobOp(0), time.Hour) // the last of its round
 		time.Sleep(time.Second)
@@ -101,7 +102,10 @@ func TestOverloadOtherOperationsOvertakeUpkeep(t *testing.T) {
 		if got := b.replies.Load(); got != upkeep+1 {
 			t.Errorf("got %d replies, want %d", got, upkeep+1)
 		}
-		s.wantAtMost(upkeep*12/10, 5)
+		if got := s.proxy.Seen()["EVALSHA"] - scripts; got > upkeep/batch+4 {
+			t.Errorf("got %d commands, want at most %d", got, upkeep/batch+4)
+		}
+		s.wantAtMost(upkeep+4, 5)
 	})
 }
 

@@ -20,11 +20,44 @@ type call struct {
 type attempt struct {
 	entry      *Entry
 	generation uint32
+	puts       uint32 // Entry.puts when the attempt began
+	isRetry    bool   // it is not the first attempt since the latest Put
 }
 
 // isCurrent reports whether the entry is still scheduled in the same generation.
 // Watchdog.mu must be held.
 func (a attempt) isCurrent() bool { return a.entry.index > 0 && a.entry.generation == a.generation }
+
+// isSuperseded reports whether the attempt is a retry, and its lease has called Put since,
+// usually because an earlier attempt got a reply. Watchdog.mu must be held.
+func (a attempt) isSuperseded() bool { return a.isRetry && a.entry.puts != a.puts }
+
+// newAttempt returns the attempt for op, which the lease of e has just returned.
+//
+// A retry or upkeep may wait long to be sent, so newAttempt makes op expire once the lease
+// no longer needs it. Otherwise a slow server would have to execute all the retries that
+// began while it was working on the first attempt.
+func (w *Watchdog) newAttempt(e *Entry, generation uint32, op *script.Op) attempt {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	a := attempt{entry: e, generation: generation, puts: e.puts, isRetry: e.attempted}
+	if !a.isCurrent() { // Renewal has removed the entry, so op is its last operation
+		return a
+	}
+	e.attempted = true
+	if a.isRetry || op.Upkeep {
+		expired := op.Expired
+		op.Expired = func() bool { return w.isObsolete(a) || expired != nil && expired() }
+	}
+	return a
+}
+
+// isObsolete reports whether the attempt need not be sent.
+func (w *Watchdog) isObsolete(a attempt) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return !a.isCurrent() || a.isSuperseded()
+}
 
 // startCall sends c and records it in its entries, so that beginAttempt can check whether
 // it is still queued. The replies may arrive before startCall acquires the mutex. In that
@@ -46,13 +79,13 @@ func (w *Watchdog) startCall(c *call) {
 }
 
 // deliverReplies passes each reply to its lease, unless the entry has been removed since
-// the attempt began.
+// the attempt began, or the reply is the error of a superseded retry.
 func (w *Watchdog) deliverReplies(c *call, replies []script.Reply, sent time.Time) {
 	w.mu.Lock()
 	c.replied = true
 	w.mu.Unlock()
 	for i, a := range c.attempts {
-		if lease := w.recipient(c, a); lease != nil {
+		if lease := w.recipient(c, a, replies[i].Err); lease != nil {
 			lease.Renewed(replies[i], sent)
 		}
 	}
@@ -60,7 +93,7 @@ func (w *Watchdog) deliverReplies(c *call, replies []script.Reply, sent time.Tim
 
 // recipient returns the lease that receives the reply to an attempt, or nil if the reply
 // must be discarded.
-func (w *Watchdog) recipient(c *call, a attempt) Lease {
+func (w *Watchdog) recipient(c *call, a attempt, err error) Lease {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !a.isCurrent() {
@@ -68,6 +101,9 @@ func (w *Watchdog) recipient(c *call, a attempt) Lease {
 	}
 	if a.entry.call == c {
 		a.entry.call = nil // otherwise the entry keeps the whole call in memory
+	}
+	if err != nil && a.isSuperseded() {
+		return nil
 	}
 	return a.entry.lease
 }

@@ -28,7 +28,9 @@
 // longer exists in Redis. Until it does either, for example after an error or while Redis
 // is unresponsive, the watchdog retries at the interval [Schedule.Retry]. Retries are
 // safe because renewals are idempotent. The deadline stays the same during the retries. A
-// retry is skipped while the previous attempt is still waiting to be sent.
+// retry is skipped while the previous attempt is still waiting to be sent. A retry that has
+// not been sent when the lease calls Put or Remove is dropped, and so is unsent upkeep
+// after Remove or the deadline.
 //
 // A reply belongs to one generation of an [Entry], which lasts from the Put that added
 // the entry until its removal. A later reply is discarded, even if the entry has been

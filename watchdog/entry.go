@@ -28,7 +28,9 @@ type Entry struct {
 	// generation is incremented each time Put adds the entry. Replies to attempts of an
 	// earlier generation are discarded.
 	generation uint32
-	index      int32 // position in the heap, starting at 1; 0 if not scheduled
+	index      int32  // position in the heap, starting at 1; 0 if not scheduled
+	puts       uint32 // incremented by every Put
+	attempted  bool   // an attempt has begun since the latest Put
 }
 
 // slack returns how early the renewal may be sent in order to join a round.

@@ -155,8 +155,8 @@ func (w *Watchdog) renew(due []renewal) {
 			open[g] = c
 			calls = append(calls, c)
 		}
+		c.attempts = append(c.attempts, w.newAttempt(r.entry, generation, &op))
 		c.ops = append(c.ops, op)
-		c.attempts = append(c.attempts, attempt{r.entry, generation})
 		if c.cost += script.CostOf(c.ops[len(c.ops)-1:]); c.cost >= maxCallCost {
 			w.startCall(c)
 			delete(open, g)

@@ -88,6 +88,8 @@ func (w *Watchdog) Put(e *Entry, l Lease, s Schedule) {
 		e.lease = l
 		e.generation++
 	}
+	e.puts++
+	e.attempted = false
 	e.renewAt, e.deadline, e.retry = never, instant(s.Deadline.Sub(w.epoch)), s.Retry
 	if !s.RenewAt.IsZero() {
 		e.renewAt = instant(s.RenewAt.Sub(w.epoch))

@@ -17,8 +17,21 @@ type processor interface {
 // A checkedConn is the result of testing a connection with PING.
 type checkedConn struct {
 	processor
-	close func() // does nothing if err is set
-	err   error  // why the connection is unusable
+	close func()        // does nothing if err is set
+	err   error         // why the connection is unusable
+	took  time.Duration // how long the test took
+}
+
+// replySpread is the time that is allowed for processing replies that Redis wrote together.
+const replySpread = 20 * time.Millisecond
+
+// awaitEarlierReplies pauses briefly if the PING was slow. A busy Redis writes the replies
+// of one event loop iteration together, in no particular order. The reply to an earlier
+// attempt may thus arrive just after the PING's, and make a duplicate unnecessary.
+func (c checkedConn) awaitEarlierReplies() {
+	if c.err == nil && c.took >= stallAfter {
+		time.Sleep(replySpread)
+	}
 }
 
 func failedConn(err error) checkedConn { return checkedConn{close: func() {}, err: err} }
@@ -47,8 +60,12 @@ func (s *Sender) findConnection(key string, wanted func() bool) checkedConn {
 			if left > 0 {
 				left--
 				pending++
-				// The Redis client's timeouts bound this goroutine.
-				go func() { results <- s.checkConnection(key) }()
+				go func() { // the Redis client's timeouts bound this goroutine
+					start := time.Now()
+					conn := s.checkConnection(key)
+					conn.took = time.Since(start)
+					results <- conn
+				}()
 			}
 			next.Reset(pingStagger)
 			due = false

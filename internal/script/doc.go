@@ -50,7 +50,9 @@
 // see that the peer has closed it, and a firewall drops connections without notice. With
 // [VerifiedConnection], a call is sent on a connection on which the server has just
 // replied to a PING. Connections are tested at short intervals until one replies or a new
-// one has been dialed. The call can be withdrawn during that search.
+// one has been dialed. The call can be withdrawn during that search. A server that is
+// merely slow replies to earlier commands no later than to the PING, so a duplicate of
+// such a command is normally withdrawn in time.
 //
 // A new connection may also break during the go-redis handshake, before the command is
 // written. The command's last argument records whether it was written (see writeTracker).

@@ -146,6 +146,7 @@ func (p *workerPool) sendVerified(t *roundTrip) {
 	s := p.sender
 	to := s.findConnection(t.key, func() bool { return p.hasQueuedCall(t) })
 	defer to.close()
+	to.awaitEarlierReplies()
 	p.markSent(t)
 	switch {
 	case len(t.batch) == 0:
