@@ -60,7 +60,7 @@ mutate "batching without evidence" 'TestSharedPromises/sharding_proxy' internal/
 	"case e.covers(key):" "case true:"
 mutate "a probe within one hash tag" 'TestHazardProxyBatching.*/one_hash_tag' internal/script/probe.go \
 	"!tagged || k.sameTag {" "!tagged || true {"
-mutate "expired entries stay in the advisory queue" TestFrozenWaitersDelayOthers \
+mutate "expired entries stay in the advisory queue" TestDeadWaitersDelayOthersBriefly/frozen/plain \
 	internal/advisory/queue.lua "if #expired == 0 then" "if true then"
 mutate "the advisory queue offers no turns" TestContentionCostsFewRequests \
 	internal/advisory/queue.lua "notify(waiter, 'turn')" "true"

@@ -283,19 +283,19 @@ func TestQueuedWaitersAcquireInOrderAndLeaveNothing(t *testing.T) {
 	})
 }
 
-// A waiter polls 600 to 610 ms after its last attempt. A turn that comes during that
-// jitter must be offered like any other.
-func TestATurnIsOfferedJustBeforeAWaiterPolls(t *testing.T) {
+// A following waiter checks its entry 600 ms after its last attempt. A turn that comes at
+// about that time must be offered like any other.
+func TestATurnIsOfferedJustBeforeAWaiterChecksItsEntry(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := newHazard(t)
 		first, second := z.direct().RLock("orders"), z.direct().RLock("orders")
 		for delay := 585 * time.Millisecond; delay < 625*time.Millisecond; delay += time.Millisecond {
 			h := z.mustLock(z.other)
-			waiters := []*waiter{z.enqueue(z.ctx(), first.Lock), z.enqueue(z.ctx(), second.Lock)}
+			waiters := []*waiter{z.enqueue(z.ctx(), z.lock.Lock), z.enqueue(z.ctx(), first.Lock), z.enqueue(z.ctx(), second.Lock)}
+			z.mustUnlock(h) // the others see the lock change hands, and stop resting
 			time.Sleep(delay)
 			start := time.Now()
-			z.mustUnlock(h)
 			for _, w := range waiters {
 				z.acquiresWithin(10*redistest.RoundTrip, start, w)
 			}
@@ -453,33 +453,6 @@ func TestAllReadersOfAClientEnterWhenAReservationPauses(t *testing.T) {
 		}
 		z.mustUnlock(outer)
 		z.gets(time.Second, writer)
-	})
-}
-
-func TestFrozenWaitersDelayOthersByAboutASecond(t *testing.T) {
-	forContendedKinds(t, func(z *hazard, kind contendedKind) {
-		h := z.mustAcquire(kind.open(z.direct(), 0))
-		// The frozen waiters' context outlives the test's other calls.
-		frozenCtx, cancel := context.WithCancel(context.Background())
-		defer cancel()
-		var freezers []func(bool)
-		var live []*waiter
-		for range 2 {
-			for i := range 3 {
-				c, freeze := z.freezable()
-				z.enqueue(frozenCtx, kind.open(c, i))
-				freezers = append(freezers, freeze)
-			}
-			live = append(live, z.enqueue(z.ctx(), kind.open(z.direct(), 0)))
-		}
-		for _, freeze := range freezers {
-			freeze(true)
-		}
-		start := time.Now()
-		z.mustUnlock(h) // by a client that does not know of the queue
-		for _, w := range live {
-			z.acquiresWithin(1300*time.Millisecond, start, w)
-		}
 	})
 }
 
@@ -655,19 +628,27 @@ func TestAWriterIsNotStarvedByLongReads(t *testing.T) {
 func TestAReservationDoesNotDeadlockADependentRequest(t *testing.T) {
 	t.Parallel()
 	for _, kind := range contendedKinds[3:] {
-		redistest.RunVirtual(t, kind.name, func(t *testing.T) {
-			z := newHazard(t)
-			outer := z.mustAcquire(kind.open(z.direct(), 2))
-			start := time.Now()
-			large := z.enqueue(z.ctx(), kind.open(z.direct(), 0))
-			inner := z.enqueue(z.ctx(), kind.open(z.direct(), 2))
-			z.acquiresWithin(5100*time.Millisecond, start, inner)
-			if got := inner.at.Sub(start); got < 4900*time.Millisecond {
-				t.Errorf("overtook after %v, want a reservation of 5 s", got)
-			}
-			z.mustUnlock(outer)
-			z.gets(time.Second, large)
-		})
+		for _, clients := range []string{"one client", "three clients"} {
+			redistest.RunVirtual(t, kind.name+"/"+clients, func(t *testing.T) {
+				z := newHazard(t)
+				client := func() *holdfast.Client {
+					if clients == "one client" {
+						return z.client
+					}
+					return z.direct()
+				}
+				outer := z.mustAcquire(kind.open(client(), 2))
+				start := time.Now()
+				large := z.enqueue(z.ctx(), kind.open(client(), 0))
+				inner := z.start(kind.open(client(), 2))
+				z.acquiresWithin(5100*time.Millisecond, start, inner)
+				if got := inner.at.Sub(start); got < 4900*time.Millisecond {
+					t.Errorf("overtook after %v, want a reservation of 5 s", got)
+				}
+				z.mustUnlock(outer)
+				z.gets(time.Second, large)
+			})
+		}
 	}
 }
 

@@ -332,8 +332,8 @@ func (p *PublishMode) serverInfo() (server helloReply, known bool) {
 // slot map, which means that the servers enforce hash slots.
 func (p *PublishMode) IsCluster() bool { return p.cluster != nil }
 
-// CountsReceivers reports whether the reply to the publish command is known to count all
-// subscribers. On a cluster, the reply to PUBLISH counts only those of one node.
+// CountsReceivers reports whether the reply to the publish command counts all subscribers,
+// as far as is known. On a cluster, the reply to PUBLISH counts only those of one node.
 func (p *PublishMode) CountsReceivers() bool {
-	return p.Resolved.Load() && (p.command != publishClassic || p.cluster == nil && p.hello.mode != modeCluster)
+	return !p.Resolved.Load() || p.command != publishClassic || p.cluster == nil && p.hello.mode != modeCluster
 }

@@ -206,7 +206,12 @@ type entryCheck struct {
 
 func (c *entryCheck) Renewal() script.Op { return c.queue.Check(c.waiter, c.holdersKey) }
 
+// Renewed passes the reply to the head. A timeout is left to the watchdog's retries,
+// because the attempts of all heads in the batch would add to an overload.
 func (c *entryCheck) Renewed(reply script.Reply, _ time.Time) {
+	if reply.Err != nil && backend.IsNoReply(reply.Err) {
+		return
+	}
 	select {
 	case c.reply <- reply:
 	default:
@@ -224,7 +229,7 @@ func (w *localWaiter) scheduleCheck(at time.Time) {
 		holdersKey: h.ticket.holdersKey, reply: make(chan script.Reply, 1), overdue: at.Add(backend.ReplyTimeout),
 	}
 	w.a.Watchdog.Put(&h.check.entry, h.check, watchdog.Schedule{
-		RenewAt: at, Retry: time.Second, Deadline: at.Add(advisory.RestLease),
+		RenewAt: at, Retry: 500 * time.Millisecond, Deadline: at.Add(advisory.RestLease),
 	})
 }
 
@@ -235,7 +240,7 @@ func (w *localWaiter) cancelCheck() {
 	}
 }
 
-// handleCheck handles the reply to a check. After any failure the head makes an attempt,
+// handleCheck handles the reply to a check. After a failure the head makes an attempt,
 // which reports or retries the error and recreates the entry.
 func (w *localWaiter) handleCheck(reply script.Reply) {
 	reply, status := advisory.SplitReply(reply)
