@@ -47,7 +47,7 @@
 //	{prices}:<reader>:rwlock_timeout:1
 //		string whose TTL is the reader's lease
 //	{prices}:holdfast_writer:rwlock_timeout:1
-//		set of waiting writers (the marks); TTL of 1 or 2 seconds, refreshed by them
+//		set of waiting writers (the marks); TTL of 2 or 6 seconds, refreshed by them
 //	{prices}:holdfast_scan:rwlock_timeout:1
 //		string that exists briefly, and only with over 100 readers; see "Many readers"
 //	redisson_rwlock:{prices}

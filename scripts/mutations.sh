@@ -65,6 +65,28 @@ mutate "expired entries stay in the advisory queue" TestDeadWaitersDelayOthersBr
 mutate "the advisory queue offers no turns" TestContentionCostsFewRequests \
 	internal/advisory/queue.lua "notify(waiter, 'turn')" "true"
 
+# Resting waiters and admission.
+queue=internal/advisory/queue.lua
+mutate "only the head rests" 'TestALongWaitCostsOneRequestInFiveSeconds/plain' $queue \
+	"local resting = not anyFits and" "local resting = head == entry and not anyFits and"
+mutate "every check writes" TestIdleStandbysShareRequestsAndRarelyWrite $queue "- now < renewBelow" "- now < math.huge"
+mutate "no roll call" 'TestDeadWaitersDelayOthersBriefly/frozen/plain' $queue "offer(waiter, false)" ""
+mutate "every offer has a receiver" TestDeadWaitersInAMovingQueue $queue "receivers > 0 or" "true or"
+mutate "a dead writer's mark stays" 'TestADeadWaitersReservationEndsQuickly/killed/read' $queue \
+	"redis.call('DEL', marks())" ""
+mutate "only the head watches the lease" TestARestingWaiterNoticesWhatAFrozenHeadMisses $queue \
+	"if head == entry or resting then" "if head == entry then"
+mutate "an inherited entry keeps its place" TestAnInheritedEntryMovesToItsCallersPlace \
+	internal/engine/wait_advisory.go "Move: h.ticket.holder != w" "Move: false"
+mutate "admission ignores the free permits" TestOnlyTheCallersThatFitAreAdmitted \
+	internal/engine/wait_local.go "free -= int64(demand)" "free -= 0"
+mutate "admission ignores the advisory queue" TestAdmissionLeavesThePermitsOfEarlierWaiters \
+	internal/engine/wait_local.go "free >= status.Reserved" "free >= 0"
+mutate "all requests of a client share one lane" TestAReservationDoesNotDeadlockADependentRequest \
+	internal/waitline/waitline.go "q.tail.demand > r.Demand" "false"
+mutate "an admitted caller's lost acquire stays" TestHazardRepliesToAdmittedCallersAreLost \
+	internal/engine/request.go "r.o.StartRollback(unconfirmed...)" "_ = unconfirmed"
+
 # WithRecoveryDelay and WithReplicaAcks.
 mutate "no witness for a new owner" TestFirstUseWaitsForTheRecoveryDelay internal/engine/request.go \
 	"a.Sender.Grant(op)" "a.Sender.Renewal(op)"

@@ -254,5 +254,6 @@ func (w *localWaiter) handleCheck(reply script.Reply) {
 		leaseEnd = time.Now().Add(lock.RetryAfter)
 	}
 	w.a.WaitQueues.RecordOutcome(w.entry.Queue, true, leaseEnd, nil)
+	w.head().slow = status.Resting
 	w.enterQueued(status)
 }

@@ -50,6 +50,7 @@ type head struct {
 	shared *pubsub.Subscription // to the channel on which every release is published
 	own    *pubsub.Subscription // to the channel on which the advisory queue notifies it
 	events uint64               // PubSub.Events before the last attempt
+	slow   bool                 // a check has found the queue standing still
 
 	ticket *ticket                // nil unless its attempts go through the advisory queue
 	check  *entryCheck            // nil unless one is scheduled
@@ -177,7 +178,7 @@ func (w *localWaiter) handleWakeUp(sub, other *pubsub.Subscription) error {
 			w.enter(promoted, advisory.HeadDelay)
 		}
 		return nil
-	case payload == "" && sub.Err() == nil && other != nil && !other.Confirmed() && other.Err() == nil:
+	case payload == "" && sub.Confirmed() && other != nil && !other.Confirmed() && other.Err() == nil:
 		return nil // one attempt after the other confirmation covers both
 	}
 	w.a.span.Event(tracing.EventWakeUp)
@@ -254,7 +255,7 @@ func (w *localWaiter) handleRefusals() error {
 
 // longQueue is the length from which a waiter unsubscribes from the shared channel as
 // soon as it no longer needs it. Otherwise every recent head would still be sent every
-// release.
+// release. In a slow queue that costs less than subscribing again after each turn.
 const longQueue = 8
 
 // closeShared ends the subscription to the shared channel, if any. queueLength is that of
@@ -263,12 +264,12 @@ func (w *localWaiter) closeShared(queueLength int) {
 	h := w.head()
 	switch {
 	case h.shared == nil:
-	case queueLength >= longQueue:
+	case queueLength >= longQueue && !h.slow:
 		h.shared.CloseNow()
 	default:
 		h.shared.Close()
 	}
-	h.shared = nil
+	h.shared, h.slow = nil, false
 }
 
 // closeOwn ends the subscription to the head's own channel, if any.
