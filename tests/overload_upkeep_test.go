@@ -74,7 +74,7 @@ func (l *scheduledOp) Renewed(reply script.Reply, _ time.Time) {
 func TestOverloadOtherOperationsOvertakeUpkeep(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
-		const upkeep, batch = 3000, 100
+		const upkeep, batch = 2950, 100
 		s := newSlowServer(t)
 		b := s.newBacklog()
 		s.setOpTime(time.Millisecond)

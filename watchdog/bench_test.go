@@ -32,13 +32,13 @@ func fill(w *Watchdog, leases []benchLease) {
 }
 
 // answerAll is a Send whose calls are answered at once.
-func answerAll(ops []script.Op, answered func([]script.Reply, time.Time)) func() bool {
+func answerAll(ops []script.Op, answered func([]script.Reply, time.Time)) func(time.Duration) bool {
 	answers := make([]script.Reply, len(ops))
 	for i := range answers {
 		answers[i] = renewed
 	}
 	go answered(answers, time.Now())
-	return func() bool { return false }
+	return func(time.Duration) bool { return false }
 }
 
 // An unlock and a lock beside 100,000 others.

@@ -1,6 +1,7 @@
 package watchdog
 
 import (
+	"errors"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -8,11 +9,11 @@ import (
 
 // A call is a batch of renewals for one server.
 type call struct {
-	ops      []script.Op // nil once the call has started
-	cost     int
-	attempts []attempt
-	queued   func() bool // set before any entry refers to the call
-	replied  bool        // guarded by Watchdog.mu
+	ops        []script.Op // nil once the call has started
+	cost       int
+	attempts   []attempt
+	onSchedule func(left time.Duration) bool // set before any entry refers to the call
+	replied    bool                          // guarded by Watchdog.mu
 }
 
 // An attempt identifies the entry, and the generation of that entry, for which an
@@ -28,15 +29,15 @@ type attempt struct {
 // Watchdog.mu must be held.
 func (a attempt) isCurrent() bool { return a.entry.index > 0 && a.entry.generation == a.generation }
 
-// isSuperseded reports whether the attempt is a retry, and its lease has called Put since,
-// usually because an earlier attempt got a reply. Watchdog.mu must be held.
+// isSuperseded reports whether the attempt is a retry, and its lease has called Put
+// since, usually because an earlier attempt got a reply. Watchdog.mu must be held.
 func (a attempt) isSuperseded() bool { return a.isRetry && a.entry.puts != a.puts }
 
 // newAttempt returns the attempt for op, which the lease of e has just returned.
 //
-// A retry or upkeep may wait long to be sent, so newAttempt makes op expire once the lease
-// no longer needs it. Otherwise a slow server would have to execute all the retries that
-// began while it was working on the first attempt.
+// A retry or upkeep may wait long to be sent, so newAttempt makes op expire once the
+// lease no longer needs it. Otherwise a slow server would have to execute all the retries
+// that began while it was working on the first attempt.
 func (w *Watchdog) newAttempt(e *Entry, generation uint32, op *script.Op) attempt {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -45,6 +46,7 @@ func (w *Watchdog) newAttempt(e *Entry, generation uint32, op *script.Op) attemp
 		return a
 	}
 	e.attempted = true
+	op.Duplicate = a.isRetry && e.call != nil
 	if a.isRetry || op.Upkeep {
 		expired := op.Expired
 		op.Expired = func() bool { return w.isObsolete(a) || expired != nil && expired() }
@@ -60,12 +62,12 @@ func (w *Watchdog) isObsolete(a attempt) bool {
 }
 
 // startCall sends c and records it in its entries, so that beginAttempt can check whether
-// it is still queued. The replies may arrive before startCall acquires the mutex. In that
+// it is on schedule. The replies may arrive before startCall acquires the mutex. In that
 // case it records nothing, because deliverReplies would not clear the references.
 func (w *Watchdog) startCall(c *call) {
 	ops := c.ops
 	c.ops = nil
-	c.queued = w.send(ops, func(replies []script.Reply, sent time.Time) { w.deliverReplies(c, replies, sent) })
+	c.onSchedule = w.send(ops, func(replies []script.Reply, sent time.Time) { w.deliverReplies(c, replies, sent) })
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if c.replied {
@@ -79,7 +81,7 @@ func (w *Watchdog) startCall(c *call) {
 }
 
 // deliverReplies passes each reply to its lease, unless the entry has been removed since
-// the attempt began, or the reply is the error of a superseded retry.
+// the attempt began, or the attempt is a superseded retry that was not sent.
 func (w *Watchdog) deliverReplies(c *call, replies []script.Reply, sent time.Time) {
 	w.mu.Lock()
 	c.replied = true
@@ -102,7 +104,7 @@ func (w *Watchdog) recipient(c *call, a attempt, err error) Lease {
 	if a.entry.call == c {
 		a.entry.call = nil // otherwise the entry keeps the whole call in memory
 	}
-	if err != nil && a.isSuperseded() {
+	if a.isSuperseded() && errors.Is(err, script.ErrExpired) {
 		return nil
 	}
 	return a.entry.lease

@@ -28,9 +28,12 @@
 // longer exists in Redis. Until it does either, for example after an error or while Redis
 // is unresponsive, the watchdog retries at the interval [Schedule.Retry]. Retries are
 // safe because renewals are idempotent. The deadline stays the same during the retries. A
-// retry is skipped while the previous attempt is still waiting to be sent. A retry that has
-// not been sent when the lease calls Put or Remove is dropped, and so is unsent upkeep
-// after Remove or the deadline.
+// retry is skipped while the previous attempt is still waiting to be sent, or while a
+// slow server can be expected to reply to it (see [Send]).
+//
+// A retry that has not been sent when the lease calls Put or Remove is dropped, and so is
+// unsent upkeep after Remove or the deadline. Retries are not charged to any budget, so
+// other operations cannot deny a lease its retries.
 //
 // A reply belongs to one generation of an [Entry], which lasts from the Put that added
 // the entry until its removal. A later reply is discarded, even if the entry has been
@@ -63,8 +66,8 @@
 //
 // # Lock order
 //
-// The watchdog never holds its mutex while it calls a Lease, Send, or the queued function
-// that Send returns. Renewed runs on the goroutine that delivers the replies, and all the
+// The watchdog never holds its mutex while it calls a Lease, Send, or the function that
+// Send returns. Renewed runs on the goroutine that delivers the replies, and all the
 // others run on the watchdog's goroutine. A lease may therefore call Put, Remove and Len
 // while it holds its own mutex, which comes first in the lock order. Close waits for the
 // goroutine, and so for any Lease method that the goroutine is running.

@@ -118,7 +118,7 @@ func (l *modelLease) Lapsed() {
 	l.there = false
 }
 
-func (m *model) send(ops []script.Op, answered func([]script.Reply, time.Time)) func() bool {
+func (m *model) send(ops []script.Op, answered func([]script.Reply, time.Time)) func(time.Duration) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	c := &modelCall{m: m, queued: true, answered: answered, sent: time.Now()}
@@ -131,7 +131,7 @@ func (m *model) send(ops []script.Op, answered func([]script.Reply, time.Time)) 
 		l.latest = c
 	}
 	m.calls = append(m.calls, c)
-	return func() bool {
+	return func(time.Duration) bool {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		return c.queued

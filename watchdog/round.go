@@ -130,13 +130,15 @@ func (w *Watchdog) runRound(due []renewal) (later []renewal) {
 }
 
 // renew groups the renewals into calls by server and sends them. Those that wait for
-// replicas get their own calls, and so does upkeep, so that neither delays the others.
+// replicas get their own calls, as do upkeep and duplicates, so that none of them delays
+// the others.
 func (w *Watchdog) renew(due []renewal) {
 	var calls []*call // ordered by their earliest deadline
 	type group struct {
 		server    string
 		confirmed bool
 		upkeep    bool
+		duplicate bool
 	}
 	open := map[group]*call{}
 	for _, r := range due {
@@ -148,15 +150,16 @@ func (w *Watchdog) renew(due []renewal) {
 		if len(op.Keys) == 0 {
 			continue
 		}
-		g := group{w.serverOf(op.Keys[0]), op.NeedsConfirmation(), op.Upkeep}
+		a := w.newAttempt(r.entry, generation, &op)
+		g := group{w.serverOf(op.Keys[0]), op.NeedsConfirmation(), op.Upkeep, op.Duplicate}
 		c := open[g]
 		if c == nil {
 			c = &call{}
 			open[g] = c
 			calls = append(calls, c)
 		}
-		c.attempts = append(c.attempts, w.newAttempt(r.entry, generation, &op))
 		c.ops = append(c.ops, op)
+		c.attempts = append(c.attempts, a)
 		if c.cost += script.CostOf(c.ops[len(c.ops)-1:]); c.cost >= maxCallCost {
 			w.startCall(c)
 			delete(open, g)
@@ -171,8 +174,7 @@ func (w *Watchdog) renew(due []renewal) {
 
 // beginAttempt schedules the next retry of a collected entry and reports whether to send
 // an attempt now. It returns false if the entry was removed or rescheduled after it was
-// collected, if its deadline has passed, or if the previous attempt is still waiting to
-// be sent.
+// collected, if its deadline has passed, or if the previous attempt is on schedule.
 func (w *Watchdog) beginAttempt(e *Entry) (lease Lease, generation uint32, ok bool) {
 	w.mu.Lock()
 	now := w.now() // read again: the process may have been paused since collect
@@ -182,7 +184,7 @@ func (w *Watchdog) beginAttempt(e *Entry) (lease Lease, generation uint32, ok bo
 	}
 	e.renewAt = now + instant(max(e.retry, minRetryInterval))
 	w.heap.fix(e)
-	lease, generation, latest := e.lease, e.generation, e.call
+	lease, generation, latest, left := e.lease, e.generation, e.call, time.Duration(e.deadline-now)
 	w.mu.Unlock()
-	return lease, generation, latest == nil || !latest.queued()
+	return lease, generation, latest == nil || !latest.onSchedule(left)
 }

@@ -108,13 +108,13 @@ func TestAnAnsweredCallIsForgotten(t *testing.T) {
 	for _, delay := range []time.Duration{0, time.Second} {
 		t.Run(fmt.Sprint(delay), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := New(func(ops []script.Op, answered func([]script.Reply, time.Time)) func() bool {
+				w := New(func(ops []script.Op, answered func([]script.Reply, time.Time)) func(time.Duration) bool {
 					go func() {
 						time.Sleep(delay)
 						answered([]script.Reply{renewed}, time.Now())
 					}()
 					time.Sleep(time.Millisecond) // nothing that a Send should do, but the answer may be that quick
-					return func() bool { return false }
+					return func(time.Duration) bool { return false }
 				}, shard)
 				defer w.Close()
 				l := &funcLease{}
@@ -136,9 +136,9 @@ func TestQueuedIsAskedWithNoMutexHeld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		asked := 0
 		var w *Watchdog
-		w = New(func([]script.Op, func([]script.Reply, time.Time)) func() bool {
+		w = New(func([]script.Op, func([]script.Reply, time.Time)) func(time.Duration) bool {
 			w.Len()
-			return func() bool {
+			return func(time.Duration) bool {
 				asked++
 				if !w.mu.TryLock() {
 					t.Error("queued was asked under the watchdog's mutex")

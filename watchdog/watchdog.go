@@ -39,9 +39,11 @@ type Schedule struct {
 //
 // If the call finishes, Send's implementation calls onReplies with one reply per
 // operation, usually on another goroutine and possibly before Send returns. The watchdog
-// tolerates a call that never finishes. The returned function reports whether the call is
-// still waiting to be sent.
-type Send func(ops []script.Op, onReplies func(replies []script.Reply, sent time.Time)) (queued func() bool)
+// tolerates a call that never finishes. The returned function reports whether it is too
+// early to retry the call, given the time that is left until the lease's deadline.
+type Send func(
+	ops []script.Op, onReplies func(replies []script.Reply, sent time.Time),
+) (onSchedule func(left time.Duration) bool)
 
 // A Watchdog renews leases and monitors their deadlines. It is safe for concurrent use.
 type Watchdog struct {

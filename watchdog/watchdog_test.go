@@ -82,7 +82,7 @@ type server struct {
 
 var renewed = script.Reply{Values: []any{"renewed"}}
 
-func (s *server) send(ops []script.Op, answered func([]script.Reply, time.Time)) func() bool {
+func (s *server) send(ops []script.Op, answered func([]script.Reply, time.Time)) func(time.Duration) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var keys []string
@@ -102,7 +102,7 @@ func (s *server) send(ops []script.Op, answered func([]script.Reply, time.Time))
 		sent := time.Now()
 		time.AfterFunc(s.delay, func() { answered(answers, sent) })
 	}
-	return func() bool {
+	return func(time.Duration) bool {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		return s.queued

@@ -81,16 +81,18 @@ func New(config Config) *Backend {
 
 // sendRenewals sends the watchdog's operations. If a worker is stalled, its connection
 // may be dead, and so may the next connections in the Redis client's pool. The renewals
-// then use a verified connection. Upkeep may be queued for a long time, so its pool makes
-// that choice later.
-func (b *Backend) sendRenewals(ops []script.Op, onReplies func([]script.Reply, time.Time)) (queued func() bool) {
+// then use a verified connection, as duplicates always do. Upkeep may be queued for a
+// long time, so its pool makes that choice later.
+func (b *Backend) sendRenewals(
+	ops []script.Op, onReplies func([]script.Reply, time.Time),
+) (onSchedule func(left time.Duration) bool) {
 	conn := script.AnyConnection
-	if !ops[0].Upkeep && b.Sender.IsStalled(ops[0].Keys[0]) {
+	if op := &ops[0]; !op.Upkeep && (op.Duplicate || b.Sender.IsStalled(op.Keys[0])) {
 		conn = script.VerifiedConnection
 	}
 	call := b.Sender.StartContext(b.Sender.BackgroundContext, conn, ops...)
 	call.OnDone(func(c *script.Call) { onReplies(c.Replies, c.Sent) })
-	return call.Queued
+	return call.OnSchedule
 }
 
 // BeginCall registers a call that Close must wait for, or returns ErrClosed if the client

@@ -24,6 +24,8 @@ type Op struct {
 	// Upkeep marks periodic work on behalf of waiters, such as renewing a queue entry. It
 	// grants nothing, and must not delay other operations.
 	Upkeep bool
+	// Duplicate is set by the watchdog if an earlier attempt is still in flight.
+	Duplicate bool
 
 	// Expired, if not nil, reports whether it is too late to send the operation. It is
 	// called just before sending, because the process may be paused for a long time after
@@ -33,6 +35,7 @@ type Op struct {
 
 	members []Op  // set by Atomic, instead of Args
 	trust   trust // set by Sender.Grant and Sender.Renewal
+	renews  bool  // set by Sender.Renewal
 }
 
 // CostOf returns the execution time of ops in units of a typical operation. It is used to
@@ -146,10 +149,11 @@ type Call struct {
 	verify  bool            // needs a VerifiedConnection
 	hookCtx context.Context // the context that hooks of the Redis client see
 
-	state     callState     // guarded by pool.mu
-	hasWorker bool          // guarded by pool.mu
-	resend    bool          // an operation must be resent; used only by the worker
-	callbacks []func(*Call) // guarded by pool.mu
+	state        callState     // guarded by pool.mu
+	hasWorker    bool          // guarded by pool.mu
+	waitingSince time.Time     // see OnSchedule; guarded by pool.mu
+	resend       bool          // an operation must be resent; used only by the worker
+	callbacks    []func(*Call) // guarded by pool.mu
 }
 
 type callState uint8
@@ -174,15 +178,6 @@ func (c *Call) Withdraw() bool {
 	// The call stays in the queue until a worker skips it, so drop its references.
 	c.ops, c.singleOp, c.Replies, c.callbacks = nil, [1]Op{}, nil, nil
 	return true
-}
-
-// Queued reports whether the call is still waiting for a worker. It returns false once a
-// worker is searching for a verified connection, because that search may take long and
-// another call may find a connection sooner.
-func (c *Call) Queued() bool {
-	c.pool.mu.Lock()
-	defer c.pool.mu.Unlock()
-	return c.state == callQueued && !c.hasWorker
 }
 
 // OnDone arranges for fn to be called when the call finishes. If it has already finished,

@@ -72,11 +72,15 @@ func (s *Sender) Grant(op Op) Op {
 // Renewal marks op as a renewal, extension or reentry, and returns it. These succeed only
 // if the lock has survived, so the recovery delay does not apply.
 func (s *Sender) Renewal(op Op) Op {
+	op.renews = true
 	if s.WaitsForReplicas() {
 		op.trust = trustRenewal
 	}
 	return op
 }
+
+// IsRenewal reports whether op was marked by Sender.Renewal.
+func (op *Op) IsRenewal() bool { return op.renews }
 
 // WaitsForReplicas reports whether acquires and renewals need acknowledgements.
 func (s *Sender) WaitsForReplicas() bool { return s.confirmation.Acks > 0 }

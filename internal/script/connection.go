@@ -22,12 +22,14 @@ type checkedConn struct {
 	took  time.Duration // how long the test took
 }
 
-// replySpread is the time that is allowed for processing replies that Redis wrote together.
+// replySpread is the time that is allowed for processing replies that Redis wrote
+// together.
 const replySpread = 20 * time.Millisecond
 
-// awaitEarlierReplies pauses briefly if the PING was slow. A busy Redis writes the replies
-// of one event loop iteration together, in no particular order. The reply to an earlier
-// attempt may thus arrive just after the PING's, and make a duplicate unnecessary.
+// awaitEarlierReplies pauses briefly if the PING was slow. A busy Redis writes the
+// replies of one event loop iteration together, in no particular order. The reply to an
+// earlier attempt may thus arrive just after the PING's, and make a duplicate
+// unnecessary.
 func (c checkedConn) awaitEarlierReplies() {
 	if c.err == nil && c.took >= stallAfter {
 		time.Sleep(replySpread)

@@ -163,7 +163,7 @@ func ConnectionLost(err error) bool {
 		u       unwritten
 		network net.Error
 	)
-	return errors.As(err, &u) || errors.Is(err, errExpired) ||
+	return errors.As(err, &u) || errors.Is(err, ErrExpired) ||
 		ClassOf(err) == Unknown &&
 			(errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.As(err, &network))
 }
@@ -183,8 +183,8 @@ func containsAny(err error, texts []string) bool {
 	return slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(message, text) })
 }
 
-// errExpired means that it was too late to send the operation. See Op.Expired.
-var errExpired = errors.New("holdfast: the deadline for retrying the command has passed")
+// ErrExpired means that it was too late to send the operation. See Op.Expired.
+var ErrExpired = errors.New("holdfast: the deadline for retrying the command has passed")
 
 func isReply(err error) bool {
 	var reply redis.Error

@@ -256,7 +256,7 @@ func TestWithdraw(t *testing.T) {
 		l.active = maxWorkers
 		l.mu.Unlock()
 		c := s.Start(op(add, "k", "withdrawn"))
-		if !c.Queued() {
+		if !c.OnSchedule(0) {
 			t.Fatal("the call is not queued")
 		}
 		c.OnDone(func(*Call) { t.Error("a withdrawn call is answered") })

@@ -13,8 +13,8 @@ const (
 	// stallAfter is how long a round trip may take before its worker is considered
 	// stalled and no longer counts toward maxWorkers.
 	stallAfter = 50 * time.Millisecond
-	// upkeepStallAfter replaces stallAfter for upkeep, which is not urgent, so that a slow
-	// server is rarely sent a second batch of it.
+	// upkeepStallAfter replaces stallAfter for upkeep, which is not urgent, so that a
+	// slow server is rarely sent a second batch of it.
 	upkeepStallAfter = 500 * time.Millisecond
 	// maxStalled limits the number of stalled workers, each of which occupies a
 	// connection.
@@ -54,6 +54,7 @@ type workerPool struct {
 	inFlight       []*roundTrip // including stalled and abandoned ones
 	checkScheduled bool         // a timer will run checkStalled
 	lastReply      time.Time    // the start of the latest trip that got a reply
+	latency        latency
 }
 
 // wakeWorker wakes an idle worker or starts a new one to take the queue. It does nothing
@@ -132,8 +133,9 @@ type roundTrip struct {
 	batch     []*Call // either all calls need a verified connection, or none
 	key       string  // the first key of the first call
 	start     time.Time
-	stalled   bool // no longer counts toward maxWorkers
-	abandoned bool // no longer counts toward maxStalled
+	sent      time.Time // later than start if a connection had to be verified
+	stalled   bool      // no longer counts toward maxWorkers
+	abandoned bool      // no longer counts toward maxStalled
 
 	replied bool // the server replied
 
@@ -151,7 +153,7 @@ func (p *workerPool) sendVerified(t *roundTrip) {
 	switch {
 	case len(t.batch) == 0:
 	case to.err == nil:
-		t.replied = s.send(to, t, time.Now())
+		t.replied = s.send(to, t, t.sent)
 	default:
 		s.reloadSlots(to.err)
 		for _, c := range t.batch {
@@ -174,8 +176,9 @@ func (p *workerPool) markSent(t *roundTrip) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	t.batch = slices.DeleteFunc(t.batch, func(c *Call) bool { return c.state != callQueued })
+	t.sent = time.Now()
 	for _, c := range t.batch {
-		c.state = callSent
+		c.state, c.waitingSince = callSent, t.sent
 	}
 }
 
@@ -202,6 +205,10 @@ func (p *workerPool) beginTrip(t *roundTrip) bool {
 	}
 	t.key = t.batch[0].ops[0].Keys[0]
 	t.start, t.stalled, t.abandoned, t.replied = time.Now(), false, false, false
+	t.sent = t.start
+	for _, c := range t.batch {
+		c.waitingSince = t.start
+	}
 	p.lastShared = len(t.batch) > 1
 	p.inFlight = append(p.inFlight, t)
 	if !p.checkScheduled {
@@ -246,6 +253,7 @@ func (p *workerPool) endTrip(t *roundTrip) bool {
 	defer p.mu.Unlock()
 	if t.replied {
 		p.lastReply = t.start
+		p.latency.record(time.Since(t.sent))
 	}
 	i := slices.Index(p.inFlight, t)
 	p.inFlight = slices.Delete(p.inFlight, i, i+1)
