@@ -19,7 +19,8 @@ import (
 //
 // It imitates the event loop of Redis. One iteration executes the commands that have
 // arrived, one after another, and only then writes their replies, the last one first. A
-// PING thus waits for the commands before it, but its reply may arrive just before theirs.
+// PING thus waits for the commands before it, but its reply may arrive just before
+// theirs.
 type slowServer struct {
 	*hazard
 	// proxied makes the server reply immediately to PING and to the handshake, as a proxy
@@ -55,6 +56,9 @@ func newSlowServer(t *testing.T, opts ...holdfast.Option) *slowServer {
 		s.forEachJob(20, func(i int) { _, _ = z.client.RLock(job(i)).IsLocked(z.ctx()) })
 		time.Sleep(time.Second)
 	}
+	// The first search for a verified connection takes one more PING than later ones.
+	_, err := z.client.RLock("warm-up").ForceUnlock(z.ctx())
+	z.want("ForceUnlock", err, nil)
 	z.proxy.Decide(s.receive)
 	t.Cleanup(func() { s.setOpTime(0) }) // before the client closes
 	return s
@@ -90,6 +94,14 @@ func (s *slowServer) wantAtMost(ops, pings int) {
 	if got.ops > ops || got.pings > pings {
 		s.Errorf("got %d operations and %d PINGs, want at most %d and %d", got.ops, got.pings, ops, pings)
 	}
+}
+
+// runLongCommand occupies the server for d, with a command that holdfast did not send.
+func (s *slowServer) runLongCommand(d time.Duration) {
+	s.mu.Lock()
+	s.work += d
+	s.mu.Unlock()
+	s.want("ECHO", s.rdb.Echo(s.ctx(), "").Err(), nil)
 }
 
 // killConnections makes all existing connections unresponsive without closing them.

@@ -48,8 +48,9 @@ type Backend struct {
 	RenewalJitter time.Duration
 	Closed        <-chan struct{} // Running.Done(); waiting calls select on it
 
-	clock clock
-	scans scanScheduler
+	clock   clock
+	budgets budgets
+	scans   scanScheduler
 	// throttles rate-limit the warnings that many locks can trigger at the same time.
 	throttles struct{ renewalFailed, lost, waitFailed logThrottle }
 

@@ -4,6 +4,7 @@
 //
 //	backend.go  Backend, its construction and Close
 //	exec.go     Exec, which sends operations and handles lost replies
+//	budget.go   the limit on duplicates
 //	retry.go    backoff and the latest outcome of a call that waits for a lock
 //	errors.go   conversion of errors to those that callers see
 //	publish.go  the choice between PUBLISH, SPUBLISH and both
@@ -26,6 +27,19 @@
 // go-redis hides the server's message, and a call that does not wait for the lock fails
 // after 0.1 to 0.2 s. An invalid TLS certificate is a refusal instead, which is reported
 // within about 0.5 s.
+//
+// # Overload
+//
+// A duplicate helps if a connection is dead, and does harm if the server is saturated.
+// Three rules keep overload from feeding itself:
+//
+//   - Nothing is sent again while an attempt is queued in the client, or is no later than
+//     the server's recent replies (see script.Call.OnSchedule).
+//   - A duplicate waits for the reply to a PING, and is dropped if an earlier attempt has
+//     been answered by then.
+//   - The duplicates of Exec are charged to the server's budget. A retry is free if all
+//     earlier attempts have failed. Renewals are free too, so that no hold is lost
+//     because other operations have used up the budget.
 //
 // # Goroutines
 //

@@ -83,9 +83,9 @@ func (a Attempt) HasOutcome() bool {
 //
 // Exec may send the operations more than once. An idle connection can be dead without the
 // client knowing, so Exec sends a duplicate immediately if the connection breaks, and
-// further duplicates, at least ResendDelay apart, while no reply arrives. Each duplicate
-// waits for a connection that has just replied to a PING, so a server that is merely slow
-// gets little extra load. The first reply to any attempt is the result.
+// further duplicates, at least ResendDelay apart, while no reply arrives. The package
+// comment explains why a server that is merely slow gets little extra load. The first
+// reply to any attempt is the result.
 //
 // The other attempts may be executed too, even after Exec has returned. Therefore:
 //
@@ -146,19 +146,33 @@ func (b *Backend) await(
 	calls := append(make([]*script.Call, 0, 4), first) // usually the only attempt
 	done := first.Done
 	var resendDone chan struct{} // signaled when a duplicate finishes
+	resend := func() {
+		if resendDone == nil {
+			resendDone = make(chan struct{}, 1)
+		}
+		lastStart, calls = time.Now(), append(calls, b.resend(hookCtx, ops, resendDone))
+	}
+	var charged *budget // nil until a duplicate has been paid for
 	for giveUp, delay := false, ResendDelay; ; {
-		if time.Since(lastStart) >= delay && (!once || calls[len(calls)-1].Withdraw()) {
-			lastStart = time.Now()
-			if once {
+		var available *budget // nil unless a duplicate is waiting for a token
+		switch {
+		case time.Since(lastStart) < delay:
+		case once:
+			if calls[len(calls)-1].Withdraw() {
 				delay *= 2 // on a slow network, each attempt would be withdrawn during its PING
+				resend()
 			}
-			if resendDone == nil {
-				resendDone = make(chan struct{}, 1)
-			}
-			calls = append(calls, b.resend(hookCtx, ops, resendDone))
+		case isOnSchedule(ctx, calls, deadline):
+		case ops[0].IsRenewal(), !slices.ContainsFunc(calls, isInFlight):
+			resend() // free of charge; see the package comment
+		default:
+			available = b.budgets.of(b.Sender.ServerOf(ops[0].Keys[0]))
 		}
 		wake, stopTimer := b.TickUntil(deadline)
 		select {
+		case <-available.token():
+			charged = available
+			resend()
 		case <-done:
 			// If the connection was lost, the next iteration resends immediately.
 			done, lastStart = nil, time.Time{}
@@ -171,11 +185,28 @@ func (b *Backend) await(
 			giveUp = true
 		}
 		stopTimer()
-		if giveUp || indexOfReply(calls) >= 0 || once && slices.ContainsFunc(calls, IsDone) {
+		replied := indexOfReply(calls)
+		if charged != nil && replied > 0 && calls[replied].Replies[0].Err == nil {
+			charged.reward()
+		}
+		if giveUp || replied >= 0 || once && slices.ContainsFunc(calls, IsDone) {
 			return Collect(calls...)
 		}
 	}
 }
+
+// isOnSchedule reports whether a reply to one of calls can still be expected in the
+// normal course, for a caller that waits until deadline or the end of ctx.
+func isOnSchedule(ctx context.Context, calls []*script.Call, deadline time.Time) bool {
+	if end, has := ctx.Deadline(); has && end.Before(deadline) {
+		deadline = end
+	}
+	return slices.ContainsFunc(calls, func(c *script.Call) bool {
+		return isInFlight(c) && c.OnSchedule(time.Until(deadline))
+	})
+}
+
+func isInFlight(call *script.Call) bool { return !IsDone(call) }
 
 // resend starts a duplicate on a verified connection, and signals done when it finishes.
 func (b *Backend) resend(hookCtx context.Context, ops []script.Op, done chan<- struct{}) *script.Call {

@@ -1,0 +1,78 @@
+package backend
+
+import (
+	"log/slog"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/faultproxy"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/internal/script"
+)
+
+// drain takes all tokens of b and returns their number.
+func drain(b *budget) (n int) {
+	for ; len(b.token()) > 0; n++ {
+		<-b.token()
+	}
+	return n
+}
+
+func TestEachServerHasABudgetThatRefillsUpToItsSize(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var all budgets
+		for _, step := range []struct {
+			after  time.Duration
+			server string
+			want   int
+		}{
+			{0, "a", budgetSize},
+			{0, "b", budgetSize},
+			{refillInterval / 2, "a", 0},
+			{refillInterval / 2, "a", 1},
+			{time.Hour, "a", budgetSize},
+		} {
+			time.Sleep(step.after)
+			if got := drain(all.of(step.server)); got != step.want {
+				t.Errorf("server %s after another %v: got %d tokens, want %d", step.server, step.after, got, step.want)
+			}
+		}
+	})
+}
+
+func TestRetriesAndRenewalsNeedNoBudget(t *testing.T) {
+	t.Parallel()
+	noOp := script.New("test.noop", "return {1, 0}")
+	for _, test := range []struct {
+		name      string
+		fault     faultproxy.Decision
+		isRenewal bool
+		wantReply bool
+	}{
+		{name: "a duplicate", fault: faultproxy.DropRequest},
+		{name: "a duplicate of a renewal", fault: faultproxy.DropRequest, isRenewal: true, wantReply: true},
+		{name: "a retry after a reset", fault: faultproxy.ResetBefore, wantReply: true},
+	} {
+		redistest.RunVirtual(t, test.name, func(t *testing.T) {
+			proxy := faultproxy.New(t, redistest.Start(t).Addr(), 1)
+			rdb := redistest.NewClient(&redis.Options{Addr: proxy.Addr()})
+			defer rdb.Close()
+			b := New(Config{Redis: rdb, Program: script.NewProgram(noOp), Logger: slog.New(slog.DiscardHandler)})
+			defer b.Close()
+			b.budgets.of("").tokens = nil // never yields a token
+
+			op := script.Op{Script: noOp, Keys: []string{"orders"}}
+			if test.isRenewal {
+				op = b.Sender.Renewal(op)
+			}
+			proxy.OnNext("EVALSHA", test.fault)
+			err := b.Exec(t.Context(), t.Context(), nil, op).Replies[0].Err
+			if got := err == nil; got != test.wantReply {
+				t.Errorf("got the error %v, want a reply: %v", err, test.wantReply)
+			}
+		})
+	}
+}
