@@ -87,6 +87,14 @@ mutate "all requests of a client share one lane" TestAReservationDoesNotDeadlock
 mutate "an admitted caller's lost acquire stays" TestHazardRepliesToAdmittedCallersAreLost \
 	internal/engine/request.go "r.o.StartRollback(unconfirmed...)" "_ = unconfirmed"
 
+# Overload.
+mutate "upkeep shares the main queue" TestOverloadOtherOperationsOvertakeUpkeep \
+	internal/script/sender.go "p = p.upkeep()" "_ = p.upkeep()"
+mutate "duplicates are free" TestOverloadCallersAddLittleLoad \
+	internal/backend/exec.go "case ops[0].IsRenewal()," "case true,"
+mutate "a check that times out causes an attempt" TestIdleWaitersSendASlowServerNoMoreThanAFastOne \
+	internal/engine/wait_advisory.go "reply.Err != nil && backend.IsNoReply(reply.Err)" "false"
+
 # WithRecoveryDelay and WithReplicaAcks.
 mutate "no witness for a new owner" TestFirstUseWaitsForTheRecoveryDelay internal/engine/request.go \
 	"a.Sender.Grant(op)" "a.Sender.Renewal(op)"
