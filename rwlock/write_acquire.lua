@@ -21,7 +21,8 @@ if not count and (before > 0 or ttl ~= -2) then
   if before > 0 then return {-1, 0} end
   if ARGV[4] ~= '0' and redis.call('HGET', KEYS[1], 'mode') == 'read' then
     redis.call('SADD', KEYS[2], writer)
-    redis.call('PEXPIRE', KEYS[2], ARGV[4])
+    -- The TTL is shared with other writers, which may renew their marks less often.
+    if redis.call('PTTL', KEYS[2]) < tonumber(ARGV[4]) then redis.call('PEXPIRE', KEYS[2], ARGV[4]) end
     -- The writer must try again before its mark expires.
     return {0, math.min(ttl < 0 and 1e9 or ttl, ARGV[4] / 2), 0}
   end

@@ -88,11 +88,15 @@ mutate "an admitted caller's lost acquire stays" TestHazardRepliesToAdmittedCall
 	internal/engine/request.go "r.o.StartRollback(unconfirmed...)" "_ = unconfirmed"
 
 # Overload.
+mutate "a head attempts although its wait is about to end" TestAStreamOfLimitedWaitsRecovers \
+	internal/engine/wait_local.go "if w.isOutOfTime() {" "if false {"
+mutate "idle checks delay the others" TestIdleChecksDoNotDelayThoseOfAMovingQueue \
+	internal/script/sender.go "p = p.idleUpkeep()" "p = p.upkeep()"
 mutate "upkeep shares the main queue" TestOverloadOtherOperationsOvertakeUpkeep \
 	internal/script/sender.go "p = p.upkeep()" "_ = p.upkeep()"
 mutate "duplicates are free" TestOverloadCallersAddLittleLoad \
 	internal/backend/exec.go "case ops[0].IsRenewal()," "case true,"
-mutate "a check that times out causes an attempt" TestIdleWaitersSendASlowServerNoMoreThanAFastOne \
+mutate "a check that times out causes an attempt" TestACheckThatTimesOutCausesNoAttempt \
 	internal/engine/wait_advisory.go "reply.Err != nil && backend.IsNoReply(reply.Err)" "false"
 
 # WithRecoveryDelay and WithReplicaAcks.

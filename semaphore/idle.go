@@ -65,7 +65,7 @@ func (e idleExpiry) wrap(op script.Op) script.Op {
 
 // keepAliveOp returns the operation that only sets the TTLs.
 func (e idleExpiry) keepAliveOp(key, holders string) script.Op {
-	return script.Op{Script: expireIdle, Keys: []string{key, holders}, Args: e.args(""), Upkeep: true}
+	return script.Op{Script: expireIdle, Keys: []string{key, holders}, Args: e.args(""), Priority: script.IdleUpkeep}
 }
 
 func (e idleExpiry) args(inner string) []any {

@@ -204,6 +204,64 @@ func TestACallIsNotBusyWhilePermitsAreFree(t *testing.T) {
 	})
 }
 
+// stream starts a call every 4 ms for d, which unlocks as soon as it has acquired. It waits
+// for the calls and returns the fraction that succeeded.
+func (z *hazard) stream(acquire acquireFunc, wait, d time.Duration) (succeeded float64) {
+	var calls sync.WaitGroup
+	var acquired, all atomic.Int64
+	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(4 * time.Millisecond) {
+		calls.Go(func() {
+			all.Add(1)
+			if h, err := acquire(z.Context(), holdfast.WithWait(wait)); err == nil {
+				acquired.Add(1)
+				z.want("Unlock", h.Unlock(z.Context()), nil)
+			}
+		})
+	}
+	calls.Wait()
+	return float64(acquired.Load()) / float64(all.Load())
+}
+
+// During the hold, a backlog forms whose first caller is always about to give up.
+func TestAStreamOfLimitedWaitsRecoversFromALongHold(t *testing.T) {
+	t.Parallel()
+	permits := holdfast.WithInitialPermits(200)
+	for name, open := range map[string]func(c *holdfast.Client) (all, one acquireFunc){
+		"semaphore": func(c *holdfast.Client) (_, _ acquireFunc) {
+			s := c.Semaphore("orders", permits)
+			return permitsOf(s.Acquire, 200), permitsOf(s.Acquire, 1)
+		},
+		"read lock": func(c *holdfast.Client) (_, _ acquireFunc) {
+			return c.ReadWriteLock("orders").WriteLock().Lock, c.ReadWriteLock("orders").ReadLock().Lock
+		},
+		"plain lock": func(c *holdfast.Client) (_, _ acquireFunc) { return c.RLock("orders").Lock, c.RLock("orders").Lock },
+	} {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
+			z := newHazard(t)
+			all, _ := open(z.client)
+			_, one := open(z.far(farTrip))
+			h := z.mustAcquire(all)
+			time.AfterFunc(500*time.Millisecond, func() { z.want("Unlock", h.Unlock(z.Context()), nil) })
+			// A fifth of the calls give up before the release.
+			if got := z.stream(one, 200*time.Millisecond, 1500*time.Millisecond); got < 0.7 {
+				t.Errorf("got %.0f%% of the calls through, want at least 70%%", 100*got)
+			}
+		})
+	}
+}
+
+func TestACallerThatGivesUpDoesNotMakeOthersWait(t *testing.T) {
+	onEachSemaphore(t, 0, func(z *sem) {
+		z.setPermits(200)
+		acquire := permitsOf(z.farPool().Acquire, 1)
+		z.stream(acquire, time.Second, 200*time.Millisecond) // opens connections
+		time.AfterFunc(50*time.Millisecond, func() { z.start(acquire, holdfast.WithWait(time.Millisecond)) })
+		if got := z.stream(acquire, farTrip*19/10, 200*time.Millisecond); got < 0.9 {
+			z.Errorf("got %.0f%% of the calls through, want at least 90%%", 100*got)
+		}
+	})
+}
+
 // The replies to the admitted callers are lost, so each may hold a permit without knowing it.
 func TestHazardRepliesToAdmittedCallersAreLost(t *testing.T) {
 	onEachSemaphore(t, 0, func(z *sem) {

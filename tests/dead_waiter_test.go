@@ -107,22 +107,26 @@ func TestDeadWaitersInAMovingQueueDelayOthersBriefly(t *testing.T) {
 
 func TestThousandsOfDeadWaitersExpireTogether(t *testing.T) {
 	t.Parallel()
-	redistest.Virtual(t, func(t *testing.T) {
-		z := newHazard(t)
-		h := z.mustLock(z.other)
-		order, timeouts := []any{"ZADD", keys.AdvisoryQueue("orders")}, []any{"ZADD", keys.AdvisoryTimeouts("orders")}
-		for i := range 3000 {
-			entry := fmt.Sprintf("%d/%d/dead", advisory.Exclusive, i)
-			order = append(order, i+1, entry)
-			timeouts = append(timeouts, time.Now().Add(advisory.RestLease).UnixMilli(), entry)
-		}
-		z.redis(order...)
-		z.redis(timeouts...)
-		live := z.enqueue(z.ctx(), z.lock.Lock)
-		start := time.Now()
-		z.mustUnlock(h)
-		z.acquiresWithin(time.Second, start, live)
-	})
+	for channel, delay := range map[string]time.Duration{"killed": 400 * time.Millisecond, "frozen": deaths[1].delay} {
+		redistest.RunVirtual(t, channel, func(t *testing.T) {
+			z := newHazard(t)
+			sub := z.dial(z.server.Addr()).Subscribe(z.ctx(), "frozen")
+			defer sub.Close()
+			h := z.mustLock(z.other)
+			order, timeouts := []any{"ZADD", keys.AdvisoryQueue("orders")}, []any{"ZADD", keys.AdvisoryTimeouts("orders")}
+			for i := range 3000 {
+				entry := fmt.Sprintf("%d/%d/%s", advisory.Exclusive, i, channel)
+				order = append(order, i+1, entry)
+				timeouts = append(timeouts, time.Now().Add(advisory.RestLease).UnixMilli(), entry)
+			}
+			z.redis(order...)
+			z.redis(timeouts...)
+			live := z.enqueue(z.ctx(), z.lock.Lock)
+			start := time.Now()
+			z.mustUnlock(h)
+			z.acquiresWithin(delay, start, live)
+		})
+	}
 }
 
 // The dead waiter reserves the rest of a lock that stays partly held. A writer has also left

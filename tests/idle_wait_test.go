@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/advisory"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
@@ -236,13 +237,15 @@ func TestARestingWaiterCreatesADeletedSemaphore(t *testing.T) {
 	})
 }
 
-// A reader that does not use the queue sees only the mark.
+// A reader that does not use the queue sees only the mark. Its TTL is shared with a writer
+// that polls, and therefore renews it more often.
 func TestARestingWriterKeepsItsMark(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := newRW(t)
 		z.mustLock(z.otherRead)
 		z.enqueue(z.Context(), z.write.Lock)
+		z.start(z.direct().ReadWriteLock("orders", pollsRarely).WriteLock().Lock, holdfast.WithWait(100*time.Millisecond))
 		for range 30 {
 			if time.Sleep(time.Second); !z.exists(keys.WaitingWriters("orders")) {
 				t.Fatal("got no mark, want one for as long as the writer waits")
@@ -270,11 +273,7 @@ func TestIdleStandbysShareRequestsAndRarelyWrite(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		const names = 200
 		z := newHazard(t, withoutClientInfo)
-		leader := z.direct(withoutClientInfo)
-		for i := range names {
-			z.mustLock(leader.RLock(fmt.Sprint("tenant:", i)), holdfast.WithLease(time.Hour))
-			z.start(z.client.RLock(fmt.Sprint("tenant:", i)).Lock)
-		}
+		z.waitForJobs(z.client, names)
 		time.Sleep(10 * time.Second)
 		before := z.writeCount()
 		if got := z.requestsDuring(30 * time.Second); got > 6*names/50 {
@@ -287,23 +286,78 @@ func TestIdleStandbysShareRequestsAndRarelyWrite(t *testing.T) {
 	})
 }
 
-// Redis takes 8 s for the checks that are due every 5 s, and longer for one batch than the
-// Redis client waits for a reply.
+// Redis takes 6 s for the checks that are due every 5 s.
 func TestIdleWaitersSendASlowServerNoMoreThanAFastOne(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
-		const names = 100
+		const names = 400
 		s := newSlowServer(t, withoutClientInfo)
-		leader := s.direct(withoutClientInfo)
-		for i := range names {
-			s.mustLock(leader.RLock(job(i)), holdfast.WithLease(time.Hour))
-			s.start(s.client.RLock(job(i)).Lock)
-		}
+		s.waitForJobs(s.client, names)
 		time.Sleep(10 * time.Second)
-		s.setOpTime(80 * time.Millisecond)
-		time.Sleep(time.Minute)
-		if got, want := s.received().ops, 12*names; got > want {
-			t.Errorf("got %d operations in a minute, want at most %d", got, want)
+		s.setOpTime(15 * time.Millisecond)
+		time.Sleep(30 * time.Second)
+		if got, want := s.received().ops, 6*names; got > want {
+			t.Errorf("got %d operations in 30 s, want at most %d", got, want)
 		}
+	})
+}
+
+// waitForJobs makes c wait for n locks that another process holds for an hour.
+func (z *hazard) waitForJobs(c *holdfast.Client, n int) {
+	for i := range n {
+		z.redis("HSET", job(i), "java:1", 1)
+		z.redis("PEXPIRE", job(i), time.Hour.Milliseconds())
+	}
+	for i := range n {
+		z.start(c.RLock(job(i)).Lock)
+	}
+}
+
+// An attempt costs more than a check, and goes before other upkeep.
+func TestACheckThatTimesOutCausesNoAttempt(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t, withoutClientInfo)
+		z.waitForJobs(z.client, 1)
+		time.Sleep(time.Second)
+		var checks, attempts atomic.Int64
+		z.proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
+			switch {
+			case c.Runs("rlock.acquire"):
+				attempts.Add(1)
+			case c.Runs("advisory.queue") && checks.Add(1) <= 3:
+				return faultproxy.DropRequest
+			}
+			return faultproxy.Pass
+		})
+		time.Sleep(10 * time.Second)
+		if checks.Load() < 4 || attempts.Load() > 0 {
+			t.Errorf("got %d checks and %d attempts, want at least 4 checks and no attempt", checks.Load(), attempts.Load())
+		}
+	})
+}
+
+// The client's idle checks take longer than the entry of a following waiter lasts.
+func TestIdleChecksDoNotDelayThoseOfAMovingQueue(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		const names = 900
+		z := newHazard(t)
+		firstChecks := time.Now().Add(2 * advisory.RestInterval)
+		far := z.far(300 * time.Millisecond)
+		z.waitForJobs(far, names)
+		h := z.mustLock(z.other)
+		var ahead []*waiter
+		for range 6 {
+			ahead = append(ahead, z.enqueue(z.Context(), z.direct().RLock("orders").Lock))
+		}
+		last := z.enqueue(z.Context(), far.RLock("orders").Lock)
+		time.Sleep(time.Until(firstChecks.Add(-800 * time.Millisecond)))
+		z.mustUnlock(h)
+		for _, w := range ahead {
+			time.Sleep(400 * time.Millisecond)
+			z.gets(0, w)
+		}
+		z.acquiresWithin(310*time.Millisecond, time.Now(), last)
 	})
 }

@@ -46,7 +46,7 @@ func (b *backlog) schedule(op script.Op, timeout time.Duration) *scheduledOp {
 func (b *backlog) scheduleUpkeep(n int, timeout time.Duration) {
 	for i := range n {
 		op := jobOp(i)
-		op.Upkeep = true
+		op.Priority = script.Upkeep
 		b.schedule(op, timeout)
 	}
 }

@@ -281,24 +281,20 @@ func TestAFairLockIsNotHandedOver(t *testing.T) {
 		}
 		o := &handOver{v, l, make(chan locked, 10)}
 		o.join(context.Background())
-		second := make(chan holdfast.Hold)
 		go func() {
 			h, err := fair.Lock(context.Background())
-			if err != nil {
-				v.Error(err)
-			}
-			second <- h
+			o.got <- locked{h, err}
 		}()
 		time.Sleep(time.Second)
 		l.far.Store(int64(roundTrip))
 		o.unlock(first)
-		h := <-second
-		o.unlock(h)
-		if plain := o.next(); plain.Owner() == h.Owner() {
-			v.Error("the plain lock was handed the fair one")
-		} else {
-			o.unlock(plain)
+		second := o.next() // the two types are not ordered
+		o.unlock(second)
+		third := o.next()
+		if second.Owner() == first.Owner() || third.Owner() == second.Owner() {
+			v.Errorf("got the owners %s, %s and %s, want no handoff", first.Owner(), second.Owner(), third.Owner())
 		}
+		o.unlock(third)
 	})
 }
 

@@ -47,7 +47,7 @@ func (w *Watchdog) newAttempt(e *Entry, generation uint32, op *script.Op) attemp
 	}
 	e.attempted = true
 	op.Duplicate = a.isRetry && e.call != nil
-	if a.isRetry || op.Upkeep {
+	if a.isRetry || op.Priority != script.Foreground {
 		expired := op.Expired
 		op.Expired = func() bool { return w.isObsolete(a) || expired != nil && expired() }
 	}

@@ -40,9 +40,9 @@ func TestUnsentOperationsExpireOnceTheyAreObsolete(t *testing.T) {
 		{name: "unanswered", want: []bool{false, false}, wantErrors: 2},
 		{name: "rescheduled", then: put, want: []bool{false, true}, wantErrors: 1},
 		{name: "removed", then: remove, want: []bool{false, true}},
-		{name: "rescheduled upkeep", op: script.Op{Upkeep: true}, then: put, want: []bool{false, true}, wantErrors: 1},
-		{name: "removed upkeep", op: script.Op{Upkeep: true}, then: remove, want: []bool{true, true}},
-		{name: "upkeep that removes itself", op: script.Op{Upkeep: true}, inRenewal: remove, want: []bool{false}},
+		{name: "rescheduled upkeep", op: script.Op{Priority: script.Upkeep}, then: put, want: []bool{false, true}, wantErrors: 1},
+		{name: "removed upkeep", op: script.Op{Priority: script.Upkeep}, then: remove, want: []bool{true, true}},
+		{name: "upkeep that removes itself", op: script.Op{Priority: script.Upkeep}, inRenewal: remove, want: []bool{false}},
 		{name: "its own expiry", op: script.Op{Expired: func() bool { return true }}, want: []bool{true, true}, wantErrors: 2},
 	} {
 		t.Run(test.name, func(t *testing.T) {

@@ -137,7 +137,7 @@ func (w *Watchdog) renew(due []renewal) {
 	type group struct {
 		server    string
 		confirmed bool
-		upkeep    bool
+		priority  script.Priority
 		duplicate bool
 	}
 	open := map[group]*call{}
@@ -151,7 +151,7 @@ func (w *Watchdog) renew(due []renewal) {
 			continue
 		}
 		a := w.newAttempt(r.entry, generation, &op)
-		g := group{w.serverOf(op.Keys[0]), op.NeedsConfirmation(), op.Upkeep, op.Duplicate}
+		g := group{w.serverOf(op.Keys[0]), op.NeedsConfirmation(), op.Priority, op.Duplicate}
 		c := open[g]
 		if c == nil {
 			c = &call{}

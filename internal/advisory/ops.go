@@ -80,7 +80,7 @@ func (q Queue) Acquire(acquire script.Op, w Waiter) script.Op { return q.wrap(ac
 // nothing. For a semaphore, holders is the key of its holders. Use [SplitReply] to decode
 // the reply.
 func (q Queue) Check(w Waiter, holders string) script.Op {
-	op := script.Op{Keys: []string{q.Key}, Upkeep: true}
+	op := script.Op{Keys: []string{q.Key}}
 	if q.Counted {
 		op.Keys = append(op.Keys, holders)
 	}

@@ -152,9 +152,9 @@ local function advance()
     i = i + 1
   end
   -- The roll call: all resting waiters get the same deadline, so the dead expire together.
-  for _, waiter in ipairs(redis.call('ZRANGEBYSCORE', expiries, text(now + shortLease + 100), '+inf', 'LIMIT', '0', maxScan)) do
-    offer(waiter, false)
-  end
+  local resting = redis.call('ZRANGEBYSCORE', expiries, text(now + shortLease + 100), '+inf', 'LIMIT', '0', maxScan)
+  for _, waiter in ipairs(resting) do offer(waiter, false) end
+  if #resting == maxScan then dueIn(0) end -- the caller's next attempt continues it
   return true
 end
 

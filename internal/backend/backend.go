@@ -88,7 +88,7 @@ func (b *Backend) sendRenewals(
 	ops []script.Op, onReplies func([]script.Reply, time.Time),
 ) (onSchedule func(left time.Duration) bool) {
 	conn := script.AnyConnection
-	if op := &ops[0]; !op.Upkeep && (op.Duplicate || b.Sender.IsStalled(op.Keys[0])) {
+	if op := &ops[0]; op.Priority == script.Foreground && (op.Duplicate || b.Sender.IsStalled(op.Keys[0])) {
 		conn = script.VerifiedConnection
 	}
 	call := b.Sender.StartContext(b.Sender.BackgroundContext, conn, ops...)

@@ -127,7 +127,7 @@ func (c *Claim) StartWaiting() {
 		// Keep the owner, because a waiting writer's marker is stored under its ID.
 		c.waiter.(*localWaiter).o, r.o = r.o, nil
 	}
-	if w, ok := c.waiter.(*localWaiter); ok && w.role == waitline.Head && !w.head().Sleeps() {
+	if w, ok := c.waiter.(*localWaiter); ok && w.role == waitline.Head {
 		w.enter(watching, time.Until(c.busyUntil))
 		w.waited = true
 		c.a.WaitQueues.RecordOutcome(w.entry.Queue, true, c.a.holderExpiry, nil)

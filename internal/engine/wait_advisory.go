@@ -199,12 +199,17 @@ type entryCheck struct {
 	queue      advisory.Queue
 	waiter     advisory.Waiter
 	holdersKey string
+	priority   script.Priority
 	entry      watchdog.Entry
 	reply      chan script.Reply // capacity 1
 	overdue    time.Time         // when the head logs that there is no reply
 }
 
-func (c *entryCheck) Renewal() script.Op { return c.queue.Check(c.waiter, c.holdersKey) }
+func (c *entryCheck) Renewal() script.Op {
+	op := c.queue.Check(c.waiter, c.holdersKey)
+	op.Priority = c.priority
+	return op
+}
 
 // Renewed passes the reply to the head. A timeout is left to the watchdog's retries,
 // because the attempts of all heads in the batch would add to an overload.
@@ -222,11 +227,12 @@ func (c *entryCheck) Renewed(reply script.Reply, _ time.Time) {
 func (*entryCheck) Lapsed() {}
 
 // scheduleCheck schedules a check of the head's entry.
-func (w *localWaiter) scheduleCheck(at time.Time) {
+func (w *localWaiter) scheduleCheck(at time.Time, priority script.Priority) {
 	h := w.head()
 	h.check = &entryCheck{
 		queue: w.queue(), waiter: advisory.Waiter{Entry: h.ticket.entry, RestIf: h.restIf},
-		holdersKey: h.ticket.holdersKey, reply: make(chan script.Reply, 1), overdue: at.Add(backend.ReplyTimeout),
+		holdersKey: h.ticket.holdersKey, priority: priority,
+		reply: make(chan script.Reply, 1), overdue: at.Add(backend.ReplyTimeout),
 	}
 	w.a.Watchdog.Put(&h.check.entry, h.check, watchdog.Schedule{
 		RenewAt: at, Retry: 500 * time.Millisecond, Deadline: at.Add(advisory.RestLease),

@@ -182,7 +182,10 @@ func (w *fairWaiter) Activity() (activity holding.Activity, ok bool) {
 // Renewal returns the operation with which the watchdog renews the queue entry.
 func (w *fairWaiter) Renewal() script.Op {
 	op := w.queueOp(true)
-	op.Upkeep = true
+	op.Priority = script.IdleUpkeep
+	if w.waiterLease < defaultWaiterLease {
+		op.Priority = script.Upkeep
+	}
 	return op
 }
 

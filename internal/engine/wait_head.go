@@ -55,6 +55,11 @@ type head struct {
 	ticket *ticket                // nil unless its attempts go through the advisory queue
 	check  *entryCheck            // nil unless one is scheduled
 	restIf advisory.RestCondition // for its next attempt or check
+
+	// attemptTime is the time that an attempt probably needs, with a margin. It is 0 until
+	// a head's wait has ended during its attempt. See localWaiter.isOutOfTime.
+	attemptTime time.Duration
+	attemptAt   time.Time // when the latest attempt began
 }
 
 // Sleeps reports whether the head waits before its next attempt.
@@ -84,9 +89,9 @@ func (w *localWaiter) enter(state headState, limit time.Duration) {
 	case state == watching:
 		limit = min(limit, backend.FallbackPollInterval)
 	case state == resting && limit > advisory.RestInterval+backend.MinPollInterval:
-		w.scheduleCheck(w.a.nextIdleUpkeep())
+		w.scheduleCheck(w.a.nextIdleUpkeep(), script.IdleUpkeep)
 	case (state == following || state == first) && limit > advisory.CheckInterval:
-		w.scheduleCheck(now.Add(advisory.CheckInterval))
+		w.scheduleCheck(now.Add(advisory.CheckInterval), script.Upkeep)
 	}
 	h.state, h.until = state, now.Add(limit)
 }
@@ -103,6 +108,7 @@ func (w *localWaiter) beginAttempt() {
 	}
 	h := w.head()
 	w.enter(ready, 0)
+	h.attemptAt = time.Now()
 	if h.shared != nil || h.own != nil {
 		w.takeTicket()
 	}
@@ -113,6 +119,38 @@ func (w *localWaiter) beginAttempt() {
 		default:
 		}
 	}
+}
+
+// recordAttemptTime updates attemptTime after an attempt of the head. cutShort means that
+// the caller's wait ended before the reply.
+func (w *localWaiter) recordAttemptTime(cutShort bool) {
+	if w.entry.Queue.State == nil && !cutShort {
+		return
+	}
+	h := w.head()
+	if h.attemptAt.IsZero() {
+		return // without contention, attempts are not timed
+	}
+	if took := time.Since(h.attemptAt); cutShort {
+		h.attemptTime = max(h.attemptTime, 2*took)
+	} else {
+		h.attemptTime = min(h.attemptTime, 2*took)
+	}
+}
+
+// isOutOfTime reports whether the head should leave its attempt to a later caller, because
+// its wait would end before the reply.
+//
+// If callers with a limited wait arrive faster than they are served, the head is always
+// the one that is about to give up. Every attempt would be cut short and rolled back, and
+// the queue would never recover, even once the lock is free.
+func (w *localWaiter) isOutOfTime() bool {
+	needed := w.head().attemptTime
+	if needed == 0 || !w.a.standalone {
+		return false
+	}
+	deadline, limited := w.a.waitCtx.Deadline()
+	return limited && time.Until(deadline) < needed && w.a.WaitQueues.HasFollowers(w.entry)
 }
 
 // noteMessage records that a message, as opposed to a confirmation, has woken the head.

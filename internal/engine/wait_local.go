@@ -131,18 +131,24 @@ func (w *localWaiter) op() (*holding.Owner, script.Op) {
 func (w *localWaiter) handleReply(raw script.Reply, result backend.Result) (AcquireReply, error) {
 	raw, status := w.splitReply(raw, result)
 	reply, err := w.initialAcquire.handleReply(raw, result)
-	wasHead := w.role == waitline.Head
-	if err == nil && reply.Acquired() {
+	wasHead, cutShort := w.role == waitline.Head, err != nil && w.a.waitCtx.Err() != nil
+	if wasHead && (err == nil || cutShort) {
+		w.recordAttemptTime(cutShort)
+	}
+	switch {
+	case cutShort:
+		return reply, err // it says nothing about Redis or the lock
+	case err != nil:
+		w.role = w.a.WaitQueues.Demote(w.entry)
+		w.recordError(err)
+		return reply, err
+	case reply.Acquired():
 		if wasHead {
 			w.recordAcquired(reply, status)
 		}
 		return reply, nil
 	}
 	w.role = w.a.WaitQueues.Demote(w.entry)
-	if err != nil {
-		w.recordError(err)
-		return reply, err
-	}
 	w.waited = true
 	w.a.WaitQueues.MarkWaiting(w.entry)
 	w.a.WaitQueues.RecordOutcome(w.entry.Queue, true, w.a.holderExpiry, nil)
@@ -154,15 +160,11 @@ func (w *localWaiter) handleReply(raw script.Reply, result backend.Result) (Acqu
 
 // recordError records a failed attempt.
 func (w *localWaiter) recordError(err error) {
-	// An attempt that was cut short by the end of this caller's wait says nothing about
-	// Redis, so its error is not recorded for the other waiters.
-	ignore := w.a.waitCtx.Err() != nil
-	if busy, _ := w.lastOutcome(); busy && backend.IsNoReply(err) {
-		// Nor does a missing reply replace a recent "busy".
-		ignore = true
+	busyAt, _, _ := w.a.WaitQueues.LastOutcome(w.entry.Queue)
+	if backend.IsRecent(busyAt) && backend.IsNoReply(err) {
+		return // a missing reply does not replace a recent "busy"
 	}
-	if !ignore && backend.ClassOf(err) != script.Refused &&
-		!errors.Is(err, script.ErrRolledBack) && !errors.Is(err, script.ErrSplit) {
+	if backend.ClassOf(err) != script.Refused && !errors.Is(err, script.ErrRolledBack) && !errors.Is(err, script.ErrSplit) {
 		w.waited = true
 		w.a.WaitQueues.RecordOutcome(w.entry.Queue, false, time.Time{}, err)
 	}
@@ -241,9 +243,8 @@ func (w *localWaiter) lastOutcome() (busy bool, lastErr error) {
 	return backend.IsRecent(busyAt), lastErr
 }
 
-// await blocks while the waiter is a Follower. If it is then the head, and the lock is
-// known to be busy, it sleeps until a local handoff or until an attempt is due. It returns
-// a hold only after a local handoff.
+// await blocks while the waiter is a Follower. If it is then the head, it sleeps while
+// the lock is known to be busy. It returns a hold only after a local handoff.
 func (w *localWaiter) await() (*holding.Hold, error) {
 	if w.role == waitline.Follower && w.waitErr == nil {
 		w.follow()
@@ -252,9 +253,25 @@ func (w *localWaiter) await() (*holding.Hold, error) {
 		return nil, w.waitErr
 	}
 	w.adoptTicket()
-	if !w.head().Sleeps() {
-		return nil, nil
+	if w.head().Sleeps() {
+		if h, err := w.awaitHandoffOrAttempt(); h != nil || err != nil {
+			return h, err
+		}
 	}
+	if w.isOutOfTime() {
+		w.leave(nil)
+		select { // a call never fails before its wait has ended
+		case <-w.a.waitCtx.Done():
+		case <-w.a.Closed:
+		}
+		return nil, w.waitError()
+	}
+	return nil, nil
+}
+
+// awaitHandoffOrAttempt makes the head sleep. It returns the hold of a local handoff, or
+// nil if an attempt is due.
+func (w *localWaiter) awaitHandoffOrAttempt() (*holding.Hold, error) {
 	err := w.sleep()
 	if w.a.WaitQueues.DisableHandoff(w.entry) {
 		// An Unlock has already chosen this waiter, and sends exactly one value.

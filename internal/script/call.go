@@ -21,9 +21,7 @@ type Op struct {
 	Args []any // strings and integers
 	Cost int   // execution time in units of a typical operation; 0 means 1
 
-	// Upkeep marks periodic work on behalf of waiters, such as renewing a queue entry. It
-	// grants nothing, and must not delay other operations.
-	Upkeep bool
+	Priority Priority
 	// Duplicate is set by the watchdog if an earlier attempt is still in flight.
 	Duplicate bool
 
@@ -37,6 +35,16 @@ type Op struct {
 	trust   trust // set by Sender.Grant and Sender.Renewal
 	renews  bool  // set by Sender.Renewal
 }
+
+// A Priority selects the worker pool of an operation. Upkeep is periodic work on behalf of
+// waiters. It grants nothing, and must not delay other operations.
+type Priority uint8
+
+const (
+	Foreground Priority = iota
+	Upkeep              // is due within a fraction of a second
+	IdleUpkeep          // may be seconds late, and comes in bursts of thousands
+)
 
 // CostOf returns the execution time of ops in units of a typical operation. It is used to
 // limit the size of a batch, because Redis serves no other client while it runs a script.

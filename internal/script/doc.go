@@ -66,9 +66,9 @@
 //
 // # Upkeep
 //
-// Each server has a separate pool for operations that are marked [Op.Upkeep], so no other
-// call queues behind them. That pool has one batch in flight, or two while a worker is
-// stalled. A backlog of upkeep thus stays in the client, and cannot be starved either.
+// Each server has a separate pool for each [Priority] of upkeep, so no other call queues
+// behind it. Such a pool has one batch in flight, or two while a worker is stalled. A
+// backlog of upkeep thus stays in the client, and cannot be starved either.
 //
 // # Hooks
 //

@@ -42,7 +42,8 @@ type workerPool struct {
 	// block them all. It then uses verified connections while a worker is stalled.
 	scarce     bool
 	confirming func() *workerPool // the same server's pool for confirmed operations
-	upkeep     func() *workerPool // the same server's pool for upkeep
+	// The same server's pools for the priorities of these names.
+	upkeep, idleUpkeep func() *workerPool
 
 	mu             sync.Mutex
 	queue          []*Call      // FIFO; withdrawn calls are skipped
