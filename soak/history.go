@@ -64,8 +64,8 @@ type event struct {
 	Unknown bool    `json:"u,omitempty"`     // it may have been executed, or may still be
 	Doubt   string  `json:"doubt,omitempty"` // why the client must not trust a yes
 
-	Entry    string `json:"entry,omitempty"` // of an operation on the advisory queue: the waiter's
-	Position int64  `json:"pos,omitempty"`   // of that entry afterwards; 0: not queued; -1: the queue failed
+	Entry string `json:"entry,omitempty"` // of an operation on the advisory queue: the waiter's
+	queueStatus
 
 	What  string `json:"what,omitempty"`  // of a fault, ghost, figure
 	Tail  int64  `json:"tail,omitempty"`  // how long after its end a fault still explains a stall
@@ -74,6 +74,13 @@ type event struct {
 
 	nth   int // of an operation: which answer of its command is its own
 	share int // and which part of that, from 1; 0: all of it
+}
+
+// A queueStatus is what the reply to an acquire or a check reports of the advisory queue.
+type queueStatus struct {
+	Position int64 `json:"pos,omitempty"` // 0: not queued; 1: the head; 2: behind it; -1: the queue failed
+	Length   int64 `json:"len,omitempty"`
+	Resting  bool  `json:"resting,omitempty"`
 }
 
 // mayHaveAcquired reports whether an operation is an acquire that Redis has not rejected.

@@ -73,13 +73,25 @@ func (r *runner) noteLink(worker string, e faultproxy.Event) {
 
 // noteLeft waits until nothing of the locks is left in the servers, and notes what is.
 func (r *runner) noteLeft() {
-	const remembered = 9 * time.Second                   // how long a client's key outlives its process, with a watchdog timeout of up to 9 s
-	limit := max(r.Watchdog, remembered) + 3*time.Second // a lease of a worker that was killed, and a channel that lingers
+	const (
+		remembered = 9 * time.Second // how long a client's key outlives its process, with a watchdog timeout of up to 9 s
+		slack      = 3 * time.Second // for a channel that lingers
+	)
+	limit := func(name string) time.Duration {
+		if isAdvisoryQueue(name) { // of a waiter that was killed or could not leave
+			return time.Duration(restLease) + slack
+		}
+		return max(r.Watchdog, remembered) + slack // a lease of a worker that was killed
+	}
 	var left []string
 	var err error
-	for deadline := time.Now().Add(limit); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
-		if left, err = r.world.left(); err == nil && len(left) == 0 {
-			return
+	for start := time.Now(); ; time.Sleep(50 * time.Millisecond) {
+		waited := time.Since(start)
+		left, err = r.world.left()
+		overdue := slices.DeleteFunc(slices.Clone(left), func(name string) bool { return waited < limit(name) })
+		if err == nil && len(left) == 0 || len(overdue) > 0 || err != nil && waited >= limit("") {
+			left = overdue
+			break
 		}
 	}
 	if err != nil {

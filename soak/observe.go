@@ -92,7 +92,7 @@ func (o *observer) answered(ops []event, cmd redis.Cmder, err error, v verdict) 
 		case op.share > 0:
 			op.Answer, op.Err = shareOf(answers[i], op.share)
 		case op.Entry != "" && op.Verb != verbLeave:
-			op.Answer, op.Position, op.Err = queuedAnswer(answers[i])
+			op.Answer, op.queueStatus, op.Err = queuedAnswer(answers[i])
 		default:
 			op.Answer, op.Err = answer(answers[i])
 		}
@@ -139,15 +139,19 @@ func answer(reply any) (numbers []int64, text string) {
 	return numbers, ""
 }
 
-// queuedAnswer reads the reply to an acquire that went through the advisory queue: that
-// of the lock type's script, followed by the position, the length and a retry time.
-func queuedAnswer(reply any) (numbers []int64, position int64, text string) {
-	if list, ok := reply.([]any); ok && len(list) > 3 {
-		position, _ = list[len(list)-3].(int64)
-		reply = list[:len(list)-3]
+// queuedAnswer reads the reply to a check, or to an acquire that went through the advisory
+// queue: that of the lock type's script, followed by the status.
+func queuedAnswer(reply any) (numbers []int64, status queueStatus, text string) {
+	const statusLen = 7
+	if list, ok := reply.([]any); ok && len(list) > statusLen {
+		n := len(list) - statusLen
+		status.Position, _ = list[n].(int64)
+		status.Length, _ = list[n+1].(int64)
+		status.Resting = list[n+2] == int64(1)
+		reply = list[:n]
 	}
 	numbers, text = answer(reply)
-	return numbers, position, text
+	return numbers, status, text
 }
 
 // shareOf reads one operation's part of the answer to several that are done in one:
@@ -262,8 +266,11 @@ func expand(nth int, verb string, keys, args []string) (ops []event) {
 	return ops
 }
 
-// verbLeave is the verb of an operation that removes an entry from the advisory queue.
-const verbLeave = "advisory.leave"
+// The verbs of the operations that only concern an entry in the advisory queue.
+const (
+	verbLeave = "advisory.leave"
+	verbCheck = "advisory.check"
+)
 
 // operation decodes one operation. One that the advisory queue wraps is recorded under
 // the verb of the inner script.
@@ -273,11 +280,11 @@ func operation(verb string, keys, args []string) event {
 	switch {
 	case verb == "advisory.guard" && len(args) > 1:
 		e = operation(args[0], keys, args[1:])
-	case verb == "advisory.queue" && len(args) == 7 && args[0] == "leave":
-		e.Verb, e.Lock, e.Owner, e.Entry = verbLeave, keys[0], args[3], args[3]
-	case verb == "advisory.queue" && len(args) > 7:
-		e = operation(args[5], keys, args[7:])
-		e.Entry = args[3]
+	case verb == "advisory.queue" && len(args) == 10: // "leave" or "check"
+		e.Verb, e.Lock, e.Owner, e.Entry = "advisory."+args[0], keys[0], args[5], args[5]
+	case verb == "advisory.queue" && len(args) > 10:
+		e = operation(args[9], keys, args[10:])
+		e.Entry = args[5]
 	case verb == "rlock.acquire" && len(args) == 3:
 		e.Lock, e.Lease, e.Owner, e.Count = keys[0], number(0)*ms, args[1], int(number(2))
 	case verb == "rlock.renew" && len(args) == 2:

@@ -47,9 +47,10 @@ func TestAnswers(t *testing.T) {
 func TestOperations(t *testing.T) {
 	for _, c := range []struct{ words, want string }{
 		{"evalsha sha 1 a 30000 o:1 0 rlock.acquire", "rlock.acquire a o:1 0/0"},
-		{"evalsha sha 1 a acquire PUBLISH 0 1/1/c 5 rlock.acquire 3 30000 o:1 0 advisory.queue", "rlock.acquire a o:1 0/0"},
-		{"evalsha sha 1 a release PUBLISH 0  0 rlock.release 4 o:1 0 PUBLISH c advisory.queue", "rlock.release a o:1 0/0"},
-		{"evalsha sha 1 a leave PUBLISH 0 1/1/c 0  0 advisory.queue", "advisory.leave a 1/1/c 0/0"},
+		{"evalsha sha 1 a acquire PUBLISH 1 0  1/1/c 5 0 -1 rlock.acquire 30000 o:1 0 advisory.queue", "rlock.acquire a o:1 0/0"},
+		{"evalsha sha 1 a release PUBLISH 1 0   0 0 0 rlock.release o:1 0 PUBLISH c advisory.queue", "rlock.release a o:1 0/0"},
+		{"evalsha sha 1 a leave PUBLISH 1 0 a 1/1/c 0 0 0  advisory.queue", "advisory.leave a 1/1/c 0/0"},
+		{"evalsha sha 2 s h check PUBLISH 1 1  2/1/c 0 0 -1  advisory.queue", "advisory.check s 2/1/c 0/0"},
 		{"evalsha sha 2 s h semaphore.acquire 30000 o:1/2 0 0 PUBLISH c  advisory.guard", "semaphore.acquire s o:1/2 0/0"},
 		{"restore a 30000 o:1", "rlock.acquire a o:1 0/0"},
 		{"evalsha sha 3 t q z o:1 PUBLISH c 30000 15000 0 0 1 fairlock.acquire", "fairlock.acquire t o:1 0/0"},

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -16,12 +17,14 @@ import (
 
 // The library's timing of the advisory queue.
 const (
-	queuePoll  = 600 * ms   // how often a waiter behind the head tries
-	entryLease = 1020 * ms  // of a waiter behind the head
-	headLease  = 6 * second // of the head
+	checkInterval = 600 * ms    // how often a waiter checks its entry, unless it rests
+	entryLease    = 1020 * ms   // of a waiter that does not rest
+	restLease     = 21 * second // of a resting waiter, and of the queue's keys
+	// rollCallLease is the longest lease that a roll call leaves as it is.
+	rollCallLease = entryLease + 100*ms
 	// absentDelay is how long unresponsive waiters may keep a free lock from the others:
-	// one poll makes the offer, and the next one finds it expired.
-	absentDelay = 2*queuePoll + 50*ms
+	// one check makes the offer, and the next one finds it expired.
+	absentDelay = 2*checkInterval + 50*ms
 )
 
 // queuedLocks has one lock of each type that uses the advisory queue.
@@ -107,12 +110,31 @@ func (f *fate) onMortals(what string, inflict func(*member) error) (scope, error
 
 // yielded reports whether an acquire may have replied "busy" only because it was another
 // waiter's turn. The head never yields.
-func (e event) yielded() bool { return e.Position > 1 && len(e.Answer) == 3 }
+func (e event) yielded() bool { return e.Position > 1 && len(e.Answer) == 3 && e.Answer[1] == 0 }
 
-// A presence is a time in which an attempt may have kept a waiter's entry in the queue.
+// calledRoll reports whether an operation has certainly found a waiter that fits, and has
+// therefore cut the leases of all resting entries. Otherwise the head would rest. The
+// script of a writer that waits for readers may reply like a yield, so that does not count.
+func (e event) calledRoll() bool {
+	return e.Position == 1 && !e.Resting || e.yielded() && (e.Reads || e.Verb != "rwlock.acquire")
+}
+
+// confirmedByQueue reports whether an operation on an entry has had a reply from a working
+// queue.
+func (e event) confirmedByQueue() bool { return len(e.Answer) > 0 && e.Position >= 0 }
+
+// foundNoOthers reports whether an acquire has shown that the queue has no entry other than
+// its own.
+func (e event) foundNoOthers() bool {
+	return strings.HasSuffix(e.Verb, ".acquire") && e.confirmedByQueue() && e.Length == min(e.Position, 1)
+}
+
+// A presence is a time in which an attempt or a check may have kept a waiter's entry in the
+// queue.
 type presence struct {
 	span
-	op event
+	op     event
+	waiter string // one of waiterTypes
 	// abandoned means that this or the next operation on the entry failed, so the entry
 	// may have outlived its waiter.
 	abandoned bool
@@ -120,36 +142,55 @@ type presence struct {
 
 // presences returns the presences in a lock's queue.
 func (a *analysis) presences(lock string) (all []presence) {
+	queued := slices.DeleteFunc(slices.Clone(a.ops[lock]), func(op event) bool { return op.Entry == "" })
+	slices.SortFunc(queued, func(x, y event) int { return cmp.Compare(x.Call, y.Call) })
 	entries := map[string][]event{}
-	for _, op := range a.ops[lock] {
-		if op.Entry != "" {
-			entries[op.Entry] = append(entries[op.Entry], op)
-		}
+	for _, op := range queued {
+		entries[op.Entry] = append(entries[op.Entry], op)
 	}
-	confirmed := func(op event) bool { return len(op.Answer) > 0 && op.Position >= 0 }
 	for _, ops := range entries {
-		slices.SortFunc(ops, func(x, y event) int { return cmp.Compare(x.Call, y.Call) })
+		waiter := waiterType(ops[0]) // only an acquire creates an entry
 		for i, op := range ops {
 			if op.Verb == verbLeave || op.Position == 0 && !op.Unknown {
 				continue
 			}
-			lease := headLease
-			if op.Position > 1 {
-				lease = entryLease
-			}
 			executed := a.executedBy(op)
-			s := presence{span{op.Call, executed + lease + queuePoll}, op, !confirmed(op)}
+			s := presence{span{op.Call, expiredBy(op, executed, queued) + checkInterval}, op, waiter, !op.confirmedByQueue()}
 			for _, next := range ops[i+1:] {
-				if confirmed(next) && next.Call >= executed {
+				// A check does not restore an entry, so it does not matter if a removal overtook it.
+				if next.confirmedByQueue() && (next.Call >= executed || op.Verb == verbCheck && next.Position == 0) {
 					s.to = min(s.to, next.Time)
 					break
 				}
-				s.abandoned = s.abandoned || !confirmed(next)
+				s.abandoned = s.abandoned || !next.confirmedByQueue()
 			}
 			all = append(all, s)
 		}
 	}
 	return all
+}
+
+// expiredBy returns when the lease that op has given its entry ends at the latest. queued
+// has all operations on entries of that queue, in the order of their calls. Without them,
+// a dead resting waiter would explain a part of every stall for the whole of restLease.
+func expiredBy(op event, executed int64, queued []event) int64 {
+	if op.confirmedByQueue() && !op.Resting {
+		return executed + entryLease
+	}
+	at := executed + restLease
+	first, _ := slices.BinarySearchFunc(queued, executed, func(e event, t int64) int { return cmp.Compare(e.Call, t) })
+	for _, other := range queued[first:] {
+		switch {
+		case other.Call >= at:
+			return at
+		case other.Entry == op.Entry:
+		case other.foundNoOthers():
+			return min(at, other.Time)
+		case other.calledRoll():
+			return min(at, other.Time+rollCallLease)
+		}
+	}
+	return at
 }
 
 // executedBy returns when Redis executed an operation at the latest. One without a reply
@@ -254,7 +295,7 @@ func (a *analysis) frozenGrants(s side) (taken []span) {
 // the calls of Lock, they include those of workers that were killed later.
 func (a *analysis) queuedWriters(lock string) (queued []span) {
 	for _, s := range a.presences(lock) {
-		if s.op.Reads || s.abandoned {
+		if s.waiter == waiterTypes["rwlock.read"] || s.abandoned {
 			continue
 		}
 		for _, death := range a.deaths[s.op.Worker] {
@@ -284,7 +325,7 @@ func (a *analysis) queuedVictims() {
 		for _, s := range a.presences(lock) {
 			for _, f := range a.faults {
 				if counts[f.What] != nil && f.Worker == s.op.Worker && s.op.Position > 0 && s.op.Time < f.Call && f.Call < s.to && !a.diedIn(f.Worker, span{s.from, f.Call}) {
-					counts[f.What][waiterType(s.op)]++
+					counts[f.What][s.waiter]++
 					hit = append(hit, f.Call)
 				}
 			}

@@ -13,7 +13,8 @@ import (
 
 // The read/write lock: the workload, and what the check "linear" has to know of it.
 
-// writerMark is for how long readers give way to a writer that waits and has died.
+// writerMark is for how long readers yield to a waiting writer that has died. The mark of a
+// queued writer lasts longer, but must be removed together with its entry.
 const writerMark = 2 * time.Second
 
 // readWrite reads, and writes one time in ten. A tenth of those who write goes over to reading. One in ten gives up soon.

@@ -267,10 +267,13 @@ func (w *world) left() (left []string, err error) {
 // stays tells whether a key may: a semaphore's number of permits, a latch that was set by a call without an answer, and what later copies
 // of a call find. A semaphore's advisory queue may not.
 func stays(key string) bool {
-	return !strings.Contains(key, ":holdfast_queue") && slices.ContainsFunc([]string{"seats:", "latch:", "holdfast_works:", "holdfast_opened:", "holdfast_done:"}, func(prefix string) bool {
+	return !isAdvisoryQueue(key) && slices.ContainsFunc([]string{"seats:", "latch:", "holdfast_works:", "holdfast_opened:", "holdfast_done:"}, func(prefix string) bool {
 		return strings.HasPrefix(key, prefix)
 	})
 }
+
+// isAdvisoryQueue reports whether a key is one of the two of an advisory queue.
+func isAdvisoryQueue(key string) bool { return strings.Contains(key, ":holdfast_queue") }
 
 // slowest is the longest run of a script that the servers remember, apart from those
 // that the faults ran themselves.
