@@ -224,6 +224,8 @@ var takesAway = regexp.MustCompile(`(?i)^lua "(s?publish|del|hlen|pexpire)"`)
 func (tr *trace) asks(effect string) bool {
 	words := strings.Split(effect, " ")
 	switch key := strings.Join(words[1:min(2, len(words))], ""); {
+	case isAdvisoryQueue(key):
+		return words[0] == "ZREM" && words[2] == ""
 	case !strings.HasPrefix(key, "holdfast_") && !strings.HasSuffix(key, "}:timeout"):
 		return false
 	case words[0] == "ZADD":
@@ -234,9 +236,11 @@ func (tr *trace) asks(effect string) bool {
 	return words[0] == "PEXPIRE" && strings.HasPrefix(words[1], "holdfast_done:")
 }
 
+func isAdvisoryQueue(key string) bool { return strings.HasSuffix(key, ":holdfast_queue") }
+
 // traceLeases are those that a scene asks for and those of the advisory queue, in ms. Any
 // other is what is left of one.
-var traceLeases = strings.Fields("1000 1500 2000 6000 30000 40000")
+var traceLeases = strings.Fields("1500 2000 6000 21000 30000 40000")
 
 // effects are the commands since the last time that change or tell something.
 func (tr *trace) effects() []string {
@@ -252,6 +256,12 @@ func (tr *trace) effects() []string {
 		case command == "HDEL" && takesAway.MatchString(next):
 			effects = append(effects, effect)
 		case tr.asks(effect):
+		case command == "SUBSCRIBE": // whether two channels share a command depends on timing
+			for _, channel := range strings.Fields(effect)[1:] {
+				if one := command + " " + channel; !slices.Contains(effects, one) {
+					effects = append(effects, one)
+				}
+			}
 		case !slices.Contains(effective, command), slices.Contains(effects, effect): // once a deed is enough
 		case strings.HasPrefix(effect, "DEL redisson_unlock_latch"):
 			last = append(last, effect) // it is not waited for, so it may come before or after a waiter's
@@ -273,8 +283,13 @@ func (tr *trace) effect(line string) string {
 	if words[0] == "SET" && len(words) > 3 {
 		words[3] = strings.ToUpper(words[3])
 	}
-	if words[0] == "ZADD" && strings.HasSuffix(words[1], ":holdfast_queue") {
-		words[2] = "<arrival>"
+	if len(words) > 3 && isAdvisoryQueue(words[1]) { // an arrival is as long as a permit's ID
+		switch words[0] {
+		case "ZADD":
+			words[2] = "<arrival>"
+		case "ZRANGEBYSCORE":
+			words[3] = "<arrival>"
+		}
 	}
 	for i, word := range words {
 		if id, err := strconv.Unquote(`"` + word + `"`); err == nil && len(id) == 16 && strings.HasPrefix(words[0], "Z") && i > 1 {
