@@ -176,6 +176,12 @@ if after > 0 then`},
 		edits:  []edit{{"internal/advisory/queue.lua", `redis.call(publish == 'BOTH' and 'PUBLISH' or publish, channel, message)`, `1`}},
 		round:  round{Workers: 4, Load: queued, Gentle: true, Faults: []string{}},
 		caught: []string{checkStall},
+	}, {
+		name: "a dead resting waiter keeps its long lease",
+		edits: []edit{{"internal/advisory/queue.lua", "local function shorten(waiter, lease)\n",
+			"local function shorten(waiter, lease)\n  if redis.call('ZSCORE', expiries, waiter) - now > 2000 then return true end\n"}},
+		round:  round{Workers: 2, Mortals: 3, Load: queued, Gentle: true, Faults: []string{waitersKilled}, Pace: 2 * time.Second, Duration: 12 * time.Second},
+		caught: []string{checkStall},
 	},
 }
 

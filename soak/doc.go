@@ -16,8 +16,10 @@
 // The exit status is 0 only if there was no violation and the run did enough work. A
 // short run needs 15,000 acquires and 300 faults, and must catch every mutation. A long
 // run needs 20,000 acquires per minute. Both need every type of fault three times, two
-// failovers, ten slot migrations, ten histories that Porcupine decided, and a killed and
-// a stopped waiter of every type in an advisory queue. -only turns these minimums off.
+// failovers, ten slot migrations and ten histories that Porcupine decided. In the advisory
+// queues, they need a killed and a stopped waiter of every type, one of each that rests
+// behind the head, and ten attempts from a client's further lanes. -only turns these
+// minimums off.
 //
 // # Parts
 //
@@ -54,8 +56,10 @@
 //     round "held").
 //
 // The round "uses" concentrates on scheduled jobs, leaders and transfers, and its only
-// fault is killing workers. In the round "queue", six workers contend for one lock of
+// fault is killing workers. In the round "queue", six workers contend for locks of
 // each type that uses the advisory queue, and up to three are killed or stopped at once.
+// Two of the locks are mostly held until their waiters rest, and each worker has several
+// callers for a semaphore, which request different numbers of permits.
 //
 // # Faults
 //
@@ -179,8 +183,9 @@
 //
 // A dead, stopped or partitioned waiter explains 1.25 s of a stall, but only if the
 // recorded operations show that it may have been in that lock's advisory queue. So does
-// one whose removal from the queue failed. Outside the round "queue", a stopped worker
-// counts as a machine freeze.
+// one whose removal from the queue failed. A resting entry counts for its 21 s lease, or
+// until another waiter's reply shows a roll call or a queue without it. Outside the round
+// "queue", a stopped worker counts as a machine freeze.
 //
 // # Mutations
 //

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 )
@@ -114,12 +115,12 @@ func (r *report) floors(s settings) {
 		floor("faults of the kind "+what, f.Faults[what], leastOften)
 	}
 	floor("failovers", f.Faults["Sentinel failover"]+f.Faults["cluster failover"]+f.Faults["master killed"]+f.Faults["cluster master killed"], 2)
-	for _, verb := range sortedKeys(waiterTypes) {
-		what := waiterTypes[verb]
+	for _, what := range append(slices.Sorted(maps.Values(waiterTypes)), restingWaiter) {
 		floor("killed waiters in a queue of the type "+what, f.QueuedKilled[what], 1)
 		floor("stopped waiters in a queue of the type "+what, f.QueuedStopped[what], 1)
 	}
 	floor("waiters of one queue killed or stopped together", f.QueuedTogether, 2)
+	floor("queued attempts from further lanes", f.LaneAttempts, 10)
 	floor("slot moves", f.Faults["slot move"], 10)
 	floor("histories that porcupine decided", f.Histories-f.Undecided, 10)
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -27,8 +28,15 @@ const (
 	absentDelay = 2*checkInterval + 50*ms
 )
 
-// queuedLocks has one lock of each type that uses the advisory queue.
-var queuedLocks = []string{"queue:0", "fenced:0", "readers:0", "seats:0", "seats:1"}
+// queuedLocks has locks of each type that uses the advisory queue, once for each of a
+// worker's callers. Those of a semaphore need different numbers of permits, so they wait in
+// several lanes or are admitted together.
+var queuedLocks = append([]string{
+	"queue:0", "fenced:0", "readers:0", "readers:0", "seats:0", "seats:0", "seats:0", "seats:1", "seats:1",
+}, slowLocks...)
+
+// slowLocks are held for so long that their waiters rest for much of the time.
+var slowLocks = []string{"queue:1", "readers:1"}
 
 // queue contends for one of queuedLocks. Holds are long and there are no pauses, so most
 // workers are queued at any moment.
@@ -37,18 +45,19 @@ func queue(g *goroutine) {
 	e := event{Lock: queuedLocks[g.index%len(queuedLocks)], Lease: int64(ownLease), Own: true}
 	d := g.between(5*time.Millisecond, 30*time.Millisecond)
 	switch {
-	case g.chance(0.01): // long enough for the head to stop polling
+	case g.chance(0.01): // the head rests, and most other waiters still follow
 		d = g.between(200*time.Millisecond, 700*time.Millisecond)
-	case g.chance(0.002): // long enough for the holder to forget the queue
-		d, e.Lease, e.Own = 2200*time.Millisecond, 0, false
+	case g.chance(0.003), slices.Contains(slowLocks, e.Lock) && g.chance(0.5):
+		// All waiters rest, unless one of them fits, and the holder forgets the queue.
+		d, e.Lease, e.Own = g.between(2200*time.Millisecond, 2800*time.Millisecond), 0, false
 	}
 	var lock func(context.Context, ...holdfast.AcquireOption) (holdfast.Hold, error)
 	switch e.Lock {
-	case "queue:0":
+	case "queue:0", "queue:1":
 		lock = w.client.RLock(e.Lock).Lock
 	case "fenced:0":
 		lock = w.client.FencedLock(e.Lock, holdfast.WithTokenRetention(20*time.Millisecond)).Lock
-	case "readers:0":
+	case "readers:0", "readers:1":
 		lock = w.client.ReadWriteLock(e.Lock).WriteLock().Lock
 		if e.Reads = g.chance(0.5); e.Reads {
 			lock = w.client.ReadWriteLock(e.Lock).ReadLock().Lock
@@ -308,8 +317,15 @@ func (a *analysis) queuedWriters(lock string) (queued []span) {
 	return queued
 }
 
+// furtherLane matches the entry of a client's local wait queue other than its first.
+var furtherLane = regexp.MustCompile(`:turn-permits-\d+$`)
+
+// restingWaiter is how the figures count a waiter that rests behind the head, in addition
+// to its type.
+const restingWaiter = "resting"
+
 // queuedVictims counts the waiters that were in a queue when their worker was killed or
-// stopped.
+// stopped, and the attempts that show contention.
 func (a *analysis) queuedVictims() {
 	counts := map[string]map[string]int{
 		killed: a.figures.QueuedKilled, waitersKilled: a.figures.QueuedKilled,
@@ -320,12 +336,18 @@ func (a *analysis) queuedVictims() {
 			if op.yielded() {
 				a.figures.Yields++
 			}
+			if op.Position > 0 && op.Verb != verbCheck && furtherLane.MatchString(op.Entry) {
+				a.figures.LaneAttempts++
+			}
 		}
 		var hit []int64 // when, for each victim
 		for _, s := range a.presences(lock) {
 			for _, f := range a.faults {
 				if counts[f.What] != nil && f.Worker == s.op.Worker && s.op.Position > 0 && s.op.Time < f.Call && f.Call < s.to && !a.diedIn(f.Worker, span{s.from, f.Call}) {
 					counts[f.What][s.waiter]++
+					if s.op.Resting && s.op.Position > 1 {
+						counts[f.What][restingWaiter]++
+					}
 					hit = append(hit, f.Call)
 				}
 			}

@@ -55,6 +55,7 @@ type figures struct {
 	Seats            int            `json:"seats"`           // permits of a semaphore at once, at most
 	Latches          int            `json:"latches"`         // that were opened
 	Yields           int            `json:"yields"`          // acquires that may have yielded to a queued waiter
+	LaneAttempts     int            `json:"lane_attempts"`   // queued attempts from a further lane of a client
 	QueuedKilled     map[string]int `json:"queued_killed"`   // waiters in an advisory queue, by type
 	QueuedStopped    map[string]int `json:"queued_stopped"`  // likewise
 	QueuedTogether   int            `json:"queued_together"` // the most that one fault hit in one queue
@@ -166,6 +167,7 @@ func (f *figures) plus(o figures) {
 	f.Seats = max(f.Seats, o.Seats)
 	f.Latches += o.Latches
 	f.Yields += o.Yields
+	f.LaneAttempts += o.LaneAttempts
 	addCounts(f.QueuedKilled, o.QueuedKilled)
 	addCounts(f.QueuedStopped, o.QueuedStopped)
 	f.QueuedTogether = max(f.QueuedTogether, o.QueuedTogether)
@@ -330,6 +332,7 @@ func (r *report) table(w io.Writer) {
 	row("a writer among readers waited", "%v", f.Write)
 	row("permits at once, latches opened", "%d of %d, %d", f.Seats, seatsOfEach, f.Latches)
 	row("acquires that yielded", "%d", f.Yields)
+	row("attempts from further lanes", "%d", f.LaneAttempts)
 	row("queued waiters killed", "%s", listCounts(f.QueuedKilled))
 	row("queued waiters stopped", "%s", listCounts(f.QueuedStopped))
 	row("in one queue at once, at most", "%d", f.QueuedTogether)
