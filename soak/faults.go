@@ -79,12 +79,17 @@ func limited() (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.Background(), 10*time.Second)
 }
 
-// do sends a command of the campaign's own, once more if an earlier fault has cut the
-// connection.
+// do sends a command of the controller's own, once more if an earlier fault has cut the
+// connection. After many failed dials, such as the pings during a slow restart, go-redis
+// repeats the last dial error for up to a second without dialing, so do waits that out.
 func do(ctx context.Context, node *redistest.Server, command ...any) *redis.Cmd {
 	cmd := node.Do(ctx, command...)
 	var refused redis.Error
 	if err := cmd.Err(); err != nil && !errors.As(err, &refused) && ctx.Err() == nil {
+		cmd = node.Do(ctx, command...)
+	}
+	for end := time.Now().Add(2 * time.Second); isDialError(cmd.Err()) && time.Now().Before(end); {
+		time.Sleep(20 * time.Millisecond)
 		cmd = node.Do(ctx, command...)
 	}
 	return cmd

@@ -181,9 +181,13 @@ func notExecuted(err error) bool {
 		return false // the client has followed it, and nobody knows how far
 	}
 	var reply redis.Error
-	var dial *net.OpError
-	return errors.As(err, &reply) || errors.As(err, &dial) && dial.Op == "dial" ||
+	return errors.As(err, &reply) || isDialError(err) ||
 		errors.Is(err, redis.ErrPoolTimeout) || errors.Is(err, redis.ErrPoolExhausted)
+}
+
+func isDialError(err error) bool {
+	var dial *net.OpError
+	return errors.As(err, &dial) && dial.Op == "dial"
 }
 
 func words(args []any) []string {
