@@ -37,6 +37,18 @@ func TestDeployments(t *testing.T) {
 			})
 		})
 	}
+	// The rule for semaphores includes the queue's commands, so only a user without it
+	// depends on the queue's own rule.
+	const plainACL, readWriteACL = 1, 5
+	for _, backend := range []locktest.Backend{
+		withACL("ACL for locks and their queues", plainACL, readWriteACL, queueACL),
+		withACL("ACL for locks without queues", plainACL, readWriteACL),
+	} {
+		t.Run(backend.Name, func(t *testing.T) {
+			t.Parallel()
+			locktest.RunLockQueues(t, backend)
+		})
+	}
 }
 
 func TestSharedPromises(t *testing.T) {
@@ -63,13 +75,21 @@ var deployments = []locktest.Backend{
 			return dialer(redis.Options{Addr: redistest.Start(t).Addr(), Protocol: 2, DB: 3})
 		},
 	},
-	{
-		Name: "minimal ACL", Virtual: true, NamePrefix: "shop:",
+	withACL("minimal ACL", 1, 3, 4, 5, 6, 7, 8, queueACL), // the second one is for clusters
+}
+
+// queueACL is the number of the advisory queue's rule in docs/security.md.
+const queueACL = 9
+
+// withACL returns a backend whose user has the documented rules with the given numbers.
+func withACL(name string, numbers ...int) locktest.Backend {
+	return locktest.Backend{
+		Name: name, Virtual: true, NamePrefix: "shop:", NoQueue: !slices.Contains(numbers, queueACL),
 		Start: func(t *testing.T) func() redis.UniversalClient {
 			server := redistest.Start(t)
-			rules := documentedACL(t, 1)
-			for n := 3; n <= 8; n++ { // the second one is for clusters
-				rules = slices.Concat(rules, documentedACL(t, n))
+			var rules []string
+			for _, n := range numbers {
+				rules = append(rules, documentedACL(t, n)...)
 			}
 			setUser(t, []*redistest.Server{server}, rules)
 			return dialer(redis.Options{Addr: server.Addr()})
@@ -77,7 +97,7 @@ var deployments = []locktest.Backend{
 		Connect: func(admin redis.UniversalClient) redis.UniversalClient {
 			return dialer(redis.Options{Addr: admin.(*redis.Client).Options().Addr, Username: "locker", Password: "CHANGE-ME"})()
 		},
-	},
+	}
 }
 
 var hooked = locktest.Backend{

@@ -10,12 +10,14 @@ import (
 )
 
 // RunShared runs the promises of what several owners use together: read locks, both
-// semaphores and latches.
+// semaphores, latches and the advisory queue.
 func RunShared(t *testing.T, backend Backend) {
 	backend.Deploy = nil // the failover promise needs a Kind
 	run(t, Kind{}, backend, concat(
 		readers,
 		latches,
+		lockQueues,
+		semaphoreQueues,
 		permits("semaphore", func(c *holdfast.Client, name string) semaphore {
 			return c.Semaphore(name, holdfast.WithInitialPermits(3))
 		}),

@@ -104,6 +104,7 @@ type Backend struct {
 	KeyPrefix  string // added to keys, but not to channels, by the hook of Connect
 	Sharded    bool   // there is a sharding proxy
 	NoPubSub   bool   // SUBSCRIBE is not supported
+	NoQueue    bool   // the commands of the advisory queue are forbidden
 }
 
 // Run runs every promise for one kind on one backend.

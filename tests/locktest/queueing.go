@@ -1,0 +1,315 @@
+package locktest
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/advisory"
+	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/internal/redistest/simnet"
+)
+
+// This file has the promises of the advisory queue. A client falls back to unordered
+// waiting if the queue fails, so no other promise would notice that.
+
+// RunLockQueues runs the part of [RunShared] that is about the advisory queues of locks.
+// It needs no permissions for semaphores or latches.
+func RunLockQueues(t *testing.T, backend Backend) { run(t, Kind{}, backend, lockQueues) }
+
+var lockQueues = []promise{
+	{"the waiters of a plain lock are served in order", func(b *bed) {
+		b.servesInOrder(func(c *holdfast.Client, name string) acquireFunc { return c.RLock(name).Lock })
+	}},
+	{"the waiters of a write lock are served in order", func(b *bed) { b.servesInOrder(writeLock) }},
+	{"waiting readers are admitted together", func(b *bed) { b.admitsTogether(writeLock, readLock) }},
+	{"the mark of a queued writer lasts until the writer dies", deadWriter},
+}
+
+var semaphoreQueues = []promise{
+	{"the waiters of a semaphore are served in order", func(b *bed) { b.servesInOrder(permitsOf(1, 1)) }},
+	{"callers that fit into a semaphore are admitted together", func(b *bed) {
+		b.admitsTogether(permitsOf(crowd, crowd), permitsOf(1, crowd))
+	}},
+}
+
+type (
+	acquireFunc func(context.Context, ...holdfast.AcquireOption) (holdfast.Hold, error)
+	// An opener returns how a client acquires the lock or permits with the given name.
+	opener func(c *holdfast.Client, name string) acquireFunc
+)
+
+func readLock(c *holdfast.Client, name string) acquireFunc {
+	return c.ReadWriteLock(name).ReadLock().Lock
+}
+
+func writeLock(c *holdfast.Client, name string) acquireFunc {
+	return c.ReadWriteLock(name).WriteLock().Lock
+}
+
+// permitsOf returns the opener for n permits of a semaphore that has size of them.
+func permitsOf(n, size int) opener {
+	return func(c *holdfast.Client, name string) acquireFunc {
+		return func(ctx context.Context, opts ...holdfast.AcquireOption) (holdfast.Hold, error) {
+			return c.Semaphore(name, holdfast.WithInitialPermits(size)).Acquire(ctx, n, opts...)
+		}
+	}
+}
+
+// servesInOrder has three clients wait twice: briefly, and then for so long that only their
+// checks keep their entries. Where there is no order, they must still all be served.
+func (b *bed) servesInOrder(open opener) {
+	c, tap := b.contest(), new(tap)
+	holder, waiters := open(c.client(), c.name), make([]acquireFunc, 3)
+	for i := range waiters {
+		waiters[i] = open(c.tapped(tap), c.name)
+	}
+	var hold holdfast.Hold
+	handOver := func() int {
+		b.mustUnlock(hold)
+		got := c.next(20 * time.Millisecond)
+		hold = b.ledger.enter(c.name, got.hold)
+		return got.waiter
+	}
+	if b.backend.NoPubSub || b.backend.NoQueue {
+		hold = b.ledger.enter(c.name, c.acquire(holder))
+		for i, waiter := range waiters {
+			c.start(i, waiter)
+		}
+		c.awaitEntries(len(waiters))
+		for range waiters {
+			handOver()
+		}
+		b.mustUnlock(hold)
+		c.awaitCleanup()
+		return
+	}
+	for _, rests := range []bool{false, true} {
+		hold = b.ledger.enter(c.name, c.acquire(holder))
+		for i, waiter := range waiters {
+			c.queue.Add(func() { c.start(i, waiter) })
+		}
+		if rests {
+			for i := range waiters {
+				c.queue.AwaitResting(i)
+			}
+			c.rest(tap)
+		}
+		c.queue.Serve(rests, handOver)
+		b.mustUnlock(hold)
+	}
+	c.awaitCleanup()
+}
+
+// crowd is the number of callers that admitsTogether expects to hold a lock concurrently.
+const crowd = 48
+
+// admitsTogether has the callers of two clients wait for one holder. They must all be
+// admitted in far fewer round trips than there are callers in a client.
+func (b *bed) admitsTogether(holder, waiter opener) {
+	c := b.contest()
+	hold := c.acquire(holder(c.client(), c.name))
+	waiters := []acquireFunc{waiter(c.client(), c.name), waiter(c.client(), c.name)}
+	for i := range crowd {
+		c.start(i, waiters[i%len(waiters)])
+	}
+	c.awaitEntries(len(waiters))
+	b.mustUnlock(hold)
+	start, holds := time.Now(), make([]holdfast.Hold, crowd)
+	for i := range holds {
+		holds[i] = c.next(time.Second).hold
+	}
+	if got, limit := time.Since(start), 12*redistest.RoundTrip; simnet.Virtual() && got > limit {
+		b.Errorf("got all holds after %v, want at most %v", got, limit)
+	}
+	b.concurrently(crowd, func(i int) error { return holds[i].Unlock(b.ctx()) })
+	c.awaitCleanup()
+}
+
+// deadWriter has a writer wait for a reader. The queue's script renews the writer's mark
+// and removes it with the entry, and has to derive the mark's key for that.
+func deadWriter(b *bed) {
+	if b.backend.NoQueue {
+		b.Skip("no writer is queued")
+	}
+	c, tap := b.contest(), new(tap)
+	first, writer := c.acquire(readLock(c.client(), c.name)), c.tapped(tap)
+	c.queue.Add(func() { b.start(b.Context(), writer.ReadWriteLock(c.name).WriteLock()) })
+	c.rest(tap)
+	redistest.Eventually(b, advisory.RestInterval, "the writer renews its mark", func() bool {
+		return c.markTTL() > advisory.MarkLease/2
+	})
+
+	tap.dead.Store(true)
+	c.start(0, readLock(c.client(), c.name))
+	second := c.next(time.Second).hold
+	redistest.Eventually(b, 0, "the dead writer's mark is removed", func() bool { return c.markTTL() < 0 })
+
+	// If the reader entered during a pause of the reservation, the dead entry is still there.
+	_ = writer.Close() // which cannot reach Redis
+	c.queue.Add(func() { c.start(0, writeLock(c.client(), c.name)) })
+	b.mustUnlock(first)
+	b.mustUnlock(second)
+	b.mustUnlock(c.next(time.Second).hold)
+	c.awaitCleanup()
+}
+
+// A contest is one lock and the calls that wait for it.
+type contest struct {
+	*bed
+	name   string
+	rdb    redis.UniversalClient // without the backend's hook or user
+	queue  *AdvisoryQueue
+	grants chan grant
+}
+
+// A grant is the result of one call in a contest.
+type grant struct {
+	waiter int
+	hold   holdfast.Hold
+	err    error
+}
+
+func (b *bed) contest() *contest {
+	name := b.name()
+	rdb := b.raw(name).servers[0]
+	return &contest{b, name, rdb, NewAdvisoryQueue(b, rdb, b.key(name)), make(chan grant, crowd)}
+}
+
+func (c *contest) client() *holdfast.Client { return c.clients()[0] }
+
+// start begins a call. Its lease outlasts the promise, so no waiter wakes up for its end.
+func (c *contest) start(waiter int, acquire acquireFunc) {
+	go func() {
+		h, err := acquire(c.Context(), holdfast.WithLease(10*time.Minute))
+		c.grants <- grant{waiter, h, err}
+	}()
+}
+
+// next returns the next call that acquires.
+func (c *contest) next(within time.Duration) grant {
+	c.Helper()
+	got := redistest.Await(c, within, "the next holder", c.grants)
+	if got.err != nil {
+		c.Fatalf("waiter %d: got error %v, want a hold", got.waiter, got.err)
+	}
+	return got
+}
+
+// acquire acquires the lock while it is free.
+func (c *contest) acquire(acquire acquireFunc) holdfast.Hold {
+	c.Helper()
+	c.start(0, acquire)
+	return c.next(time.Second).hold
+}
+
+// awaitEntries returns once the calls that were started wait, in n entries if the backend
+// permits the queue.
+func (c *contest) awaitEntries(n int) {
+	c.Helper()
+	time.Sleep(100 * time.Millisecond)
+	if c.backend.NoQueue {
+		n = 0
+	}
+	redistest.Eventually(c, 0, "the queue has "+itoa(int64(n))+" entries", func() bool { return len(c.queue.stored()) == n })
+}
+
+// rest lets resting waiters check their entries: once in real time, and otherwise for
+// longer than an entry lasts. A waiter whose check fails would make an attempt.
+func (c *contest) rest(waiters *tap) {
+	c.Helper()
+	if !simnet.Virtual() {
+		time.Sleep(advisory.RestInterval + time.Second)
+		return
+	}
+	time.Sleep(100 * time.Millisecond) // for the attempt that follows a new subscription
+	before := waiters.attempts.Load()
+	time.Sleep(advisory.RestLease + time.Second)
+	if got := waiters.attempts.Load() - before; got > 0 {
+		c.Errorf("got %d attempts of resting waiters, want none", got)
+	}
+}
+
+// markTTL returns the TTL of the waiting writers' mark, which is negative if there is none.
+func (c *contest) markTTL() time.Duration {
+	c.Helper()
+	ms, err := c.queue.read("PTTL", c.backend.KeyPrefix+keys.WaitingWriters(c.backend.NamePrefix+c.name)).Int64()
+	if err != nil {
+		c.Fatal(err)
+	}
+	return time.Duration(ms) * time.Millisecond
+}
+
+// awaitCleanup checks that the waiters have left no key and no subscription.
+func (c *contest) awaitCleanup() {
+	c.Helper()
+	c.queue.AwaitRemoval()
+	if ttl := c.markTTL(); ttl >= 0 {
+		c.Errorf("got a writer's mark with a TTL of %v at the end, want none", ttl)
+	}
+	if !c.backend.NoPubSub {
+		redistest.Eventually(c, 5*time.Second, "no subscription is left", func() bool {
+			return subscribers(c.bed, c.rdb, "redisson*:{"+c.backend.NamePrefix+c.name+"}") == 0
+		})
+	}
+}
+
+// A tap is a hook that counts the attempts that go through the advisory queue. Once dead is
+// set it lets no command pass, as if the process had been killed.
+type tap struct {
+	attempts atomic.Int64
+	dead     atomic.Bool
+}
+
+// tapped returns a new client with the tap as its last hook.
+func (c *contest) tapped(t *tap) *holdfast.Client {
+	c.Helper()
+	with := *c.bed
+	with.backend.Connect = func(rdb redis.UniversalClient) redis.UniversalClient {
+		if c.backend.Connect != nil {
+			rdb = c.backend.Connect(rdb)
+		}
+		rdb.AddHook(t)
+		return rdb
+	}
+	return with.clients()[0]
+}
+
+func (*tap) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (t *tap) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		return t.pass(func() error { return next(ctx, cmd) }, cmd)
+	}
+}
+
+func (t *tap) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return func(ctx context.Context, cmds []redis.Cmder) error {
+		return t.pass(func() error { return next(ctx, cmds) }, cmds...)
+	}
+}
+
+var errDead = errors.New("the process is dead")
+
+func (t *tap) pass(send func() error, cmds ...redis.Cmder) error {
+	if t.dead.Load() {
+		for _, cmd := range cmds {
+			cmd.SetErr(errDead)
+		}
+		return errDead
+	}
+	for _, cmd := range cmds {
+		for _, arg := range cmd.Args() {
+			if arg == "acquire" { // the action of queue.lua
+				t.attempts.Add(1)
+			}
+		}
+	}
+	return send()
+}
