@@ -26,6 +26,7 @@ var versions = []struct {
 	{"2a15b28", []string{"main.go"}, format1},
 	{"8679c40", []string{"main.go", "others.go"}, format2},
 	{"03cc1ee", []string{"main.go", "others.go"}, slices.Concat(format1, format2)},
+	{"6953d00", []string{"main.go", "others.go"}, slices.Concat(format1, format2, format3)},
 }
 
 type scenario struct {
@@ -70,7 +71,7 @@ func TestUpgrade(t *testing.T) {
 			for _, test := range v.tests {
 				t.Run(v.commit+" "+first+"/"+test.name, func(t *testing.T) {
 					t.Parallel()
-					s := &scene{T: t, server: server, name: strings.NewReplacer(" ", "_", "/", "_").Replace(t.Name())}
+					s := &scene{T: t, server: server, current: now, name: strings.NewReplacer(" ", "_", "/", "_").Replace(t.Name())}
 					s.a, s.b = start(t, programs[i], server.Addr()), start(t, programs[1-i], server.Addr())
 					test.run(s)
 				})
@@ -82,9 +83,10 @@ func TestUpgrade(t *testing.T) {
 // A scene is a lock that a takes first, and b wants.
 type scene struct {
 	*testing.T
-	server *redistest.Server
-	name   string
-	a, b   *worker
+	server  *redistest.Server
+	current string // the worker program of the current version
+	name    string
+	a, b    *worker
 }
 
 func excludeAndWake(s *scene) {
@@ -213,10 +215,10 @@ func countDown(s *scene) {
 }
 
 // contention has one client of a's version contend with three of b's, until each has had
-// enough turns. Only the current version uses the advisory queue.
+// enough turns. Versions before format 3 do not use the advisory queue.
 func contention(s *scene, kind string, maxHolders int) {
 	const enough = 20
-	workers := []*worker{s.a, s.b, start(s.T, s.b.process.Path, s.server.Addr()), start(s.T, s.b.process.Path, s.server.Addr())}
+	workers := []*worker{s.a, s.b, s.another(s.b), s.another(s.b)}
 	for i, w := range workers {
 		w.tell(fmt.Sprintf("%d contend %s %s", i, kind, s.name))
 	}
@@ -244,6 +246,9 @@ func contention(s *scene, kind string, maxHolders int) {
 		s.Errorf("concurrent holders: got %v, %v, want at most %d", together, err, maxHolders)
 	}
 }
+
+// another starts another worker of the same version as w.
+func (s *scene) another(w *worker) *worker { return start(s.T, w.process.Path, s.server.Addr()) }
 
 // eventually waits until a question has an answer that is not nothing.
 func (s *scene) eventually(what string, question ...any) {

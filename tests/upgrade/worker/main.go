@@ -4,6 +4,8 @@
 // It reads lines from its standard input and answers each with "<id> <what came of it>":
 //
 //	<id> lock|try <kind> <name>...    held, or the error; later "ended", when the hold has. done, where there is nothing to hold
+//	<id> lease <kind> <name>...       like lock, with a fixed lease of ten minutes
+//	<id> requests                     requests <how many operations on advisory queues it has sent>
 //	<id> unlock                       unlocked, or the error
 //	<id> force <kind> <name>...       freed, or free
 //	<id> contend <kind> <name>        failed, after an error; see contend
@@ -19,6 +21,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -28,12 +31,14 @@ import (
 
 func main() {
 	rdb := redis.NewClient(&redis.Options{Addr: os.Args[1]})
+	requests := new(queueRequests)
+	rdb.AddHook(requests)
 	client, err := holdfast.New(rdb, holdfast.WithWatchdogTimeout(3*time.Second))
 	if err != nil {
 		fmt.Println("0", err)
 		os.Exit(1)
 	}
-	w := &worker{rdb: rdb, client: client, holds: map[string]holdfast.Hold{}}
+	w := &worker{rdb: rdb, client: client, requests: requests, holds: map[string]holdfast.Hold{}}
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		words := strings.Fields(lines.Text())
 		go w.do(words[0], words[1], words[2:]) // ends with the process at the latest
@@ -41,10 +46,11 @@ func main() {
 }
 
 type worker struct {
-	rdb    *redis.Client
-	client *holdfast.Client
-	mu     sync.Mutex
-	holds  map[string]holdfast.Hold
+	rdb      *redis.Client
+	client   *holdfast.Client
+	requests *queueRequests
+	mu       sync.Mutex
+	holds    map[string]holdfast.Hold
 }
 
 func (w *worker) lock(kind string, names []string) holdfast.Lock {
@@ -111,13 +117,18 @@ func (w *worker) do(id, verb string, args []string) {
 	case "force":
 		freed, err := w.lock(args[0], args[1:]).ForceUnlock(ctx)
 		fmt.Println(id, map[bool]string{true: "freed", false: "free"}[freed], err)
+	case "requests":
+		fmt.Println(id, "requests", w.requests.Load())
 	case "contend":
 		fmt.Fprintln(os.Stderr, id, w.contend(ctx, id, args[0], args[1]))
 		fmt.Println(id, "failed")
 	default:
 		var opts []holdfast.AcquireOption
-		if verb == "try" {
+		switch verb {
+		case "try":
 			opts = append(opts, holdfast.WithWait(0))
+		case "lease":
+			opts = append(opts, holdfast.WithLease(10*time.Minute))
 		}
 		h, err := w.acquire(ctx, args[0], args[1:], opts)
 		if err != nil {
@@ -134,5 +145,34 @@ func (w *worker) do(id, verb string, args []string) {
 		fmt.Println(id, "held")
 		<-h.Done()
 		fmt.Println(id, "ended")
+	}
+}
+
+// queueRequests is a hook that counts the operations on advisory queues.
+type queueRequests struct{ atomic.Int64 }
+
+func (*queueRequests) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (q *queueRequests) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		q.count(cmd)
+		return next(ctx, cmd)
+	}
+}
+
+func (q *queueRequests) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return func(ctx context.Context, cmds []redis.Cmder) error {
+		q.count(cmds...)
+		return next(ctx, cmds)
+	}
+}
+
+func (q *queueRequests) count(cmds ...redis.Cmder) {
+	for _, cmd := range cmds {
+		for _, arg := range cmd.Args() {
+			if fmt.Sprint(arg) == "advisory.queue" {
+				q.Add(1)
+			}
+		}
 	}
 }

@@ -1,0 +1,137 @@
+package upgrade
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/advisory"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/locktest"
+)
+
+// format3 covers the advisory queue. The waiters of that version poll every 600 ms unless
+// they are the head, and those of the current one rest.
+var format3 = []scenario{
+	{"queued for a plain lock", func(s *scene) { sharedQueue(s, "plain", "plain", "plain") }},
+	{"queued for a semaphore", func(s *scene) { sharedQueue(s, "semaphore", "semaphore", "semaphore") }},
+	{"queued behind a writer", func(s *scene) { sharedQueue(s, "write", "write", "read") }},
+	{"queued behind a reader", func(s *scene) { sharedQueue(s, "read", "write", "write") }},
+	{"a killed waiter", func(s *scene) { killedWaiter(s, "plain", "plain", "plain") }},
+	{"a killed waiter for a permit", func(s *scene) { killedWaiter(s, "semaphore", "semaphore", "semaphore") }},
+	{"a killed writer", func(s *scene) { killedWaiter(s, "read", "write", "read") }},
+}
+
+// openQueue returns an observer of the scene's advisory queue. Of a semaphore's two
+// permits, it leaves only one to contend for.
+func (s *scene) openQueue(kind string) *locktest.AdvisoryQueue {
+	if kind == "semaphore" {
+		s.a.does("spare lease semaphore "+s.name, "held")
+	}
+	return locktest.NewAdvisoryQueue(s.T, s.server.Client(s.T), s.name)
+}
+
+// sharedQueue has four waiters of alternating versions wait for a, first briefly and then
+// until the old ones have polled many times. They must be served in order of arrival. The
+// arguments are what a, the first three waiters and the last one acquire.
+func sharedQueue(s *scene, held, wanted, lastWanted string) {
+	queue := s.openQueue(held)
+	waiters := []*worker{s.b, s.another(s.a), s.another(s.b), s.another(s.a)}
+	kinds := []string{wanted, wanted, wanted, lastWanted}
+	for _, id := range []string{"short", "long"} {
+		holder, waiting := s.a, slices.Clone(waiters)
+		holder.does(fmt.Sprintf("%s lease %s %s", id, held, s.name), "held")
+		for i, w := range waiters {
+			queue.Add(func() { w.tell(fmt.Sprintf("%s lease %s %s", id, kinds[i], s.name)) })
+		}
+		if id == "long" {
+			s.waitLong(queue, waiters, held == "read")
+		}
+		queue.Serve(id == "long", func() int {
+			holder.tell(id + " unlock")
+			var next int
+			redistest.Eventually(s.T, redistest.HangTimeout, "a waiter acquires", func() bool {
+				next = slices.IndexFunc(waiting, func(w *worker) bool { return w != nil && w.said(id, "held") })
+				return next >= 0
+			})
+			holder, waiting[next] = waiting[next], nil
+			return next
+		})
+		holder.does(id+" unlock", "unlocked")
+	}
+	queue.AwaitRemoval()
+}
+
+// waitLong returns once an old waiter has polled for longer than that version's keys and
+// entries last. It checks that the current version's waiters have rested meanwhile.
+//
+// While the lock has room for anyone, the old script wakes every resting waiter. Each poll
+// may then cost a resting waiter a few requests, but they must not wake each other.
+func (s *scene) waitLong(queue *locktest.AdvisoryQueue, waiters []*worker, hasRoom bool) {
+	const polls = 12
+	var current []*worker
+	var poller *worker // the last old waiter, which is not the head
+	for i, w := range waiters {
+		if w.process.Path != s.current {
+			poller = w
+			continue
+		}
+		current = append(current, w)
+		if !hasRoom {
+			queue.AwaitResting(i)
+		}
+	}
+	start, before := time.Now(), map[*worker]int{}
+	for _, w := range waiters {
+		before[w] = w.requests()
+	}
+	redistest.Eventually(s.T, redistest.HangTimeout, "an old waiter has polled many times", func() bool {
+		time.Sleep(advisory.CheckInterval / 2)
+		return poller.requests()-before[poller] >= polls
+	})
+	for _, w := range current {
+		got := w.requests() - before[w]
+		// An attempt follows each new subscription, and the first check may come early.
+		limit := 3 + int(time.Since(start)/advisory.RestInterval)
+		if hasRoom {
+			const pollers, perPoll = 2, 3
+			limit += pollers * perPoll * int(1+time.Since(start)/advisory.CheckInterval)
+		}
+		if got > limit {
+			s.Errorf("got %d requests of a resting waiter, want at most %d", got, limit)
+		}
+	}
+}
+
+// killedWaiter kills b while it waits for a. A waiter of a's version behind it must acquire.
+// The arguments are what the three acquire.
+func killedWaiter(s *scene, held, dead, wanted string) {
+	queue, next := s.openQueue(held), s.another(s.a)
+	s.a.does("1 lease "+held+" "+s.name, "held")
+	queue.Add(func() { s.b.tell("1 lock " + dead + " " + s.name) })
+	queue.Add(func() { next.tell("1 lease " + wanted + " " + s.name) })
+	if err := s.b.process.Process.Kill(); err != nil {
+		s.Fatal(err)
+	}
+	if held != "read" { // a reader must get in while a still reads
+		s.a.does("1 unlock", "unlocked")
+	}
+	next.hears("1", "held")
+}
+
+// requests returns how many operations on advisory queues the worker has sent.
+func (w *worker) requests() (n int) {
+	w.t.Helper()
+	w.mu.Lock()
+	id := fmt.Sprint("count", len(w.lines)) // unique, because each reply adds a line
+	w.mu.Unlock()
+	w.does(id+" requests", "requests")
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, line := range w.lines {
+		if _, err := fmt.Sscanf(line, id+" requests %d", &n); err == nil {
+			break
+		}
+	}
+	return n
+}
