@@ -69,7 +69,8 @@ mutate "the advisory queue offers no turns" TestContentionCostsFewRequests \
 queue=internal/advisory/queue.lua
 mutate "only the head rests" 'TestALongWaitCostsOneRequestInFiveSeconds/plain' $queue \
 	"local resting = not anyFits and" "local resting = head == entry and not anyFits and"
-mutate "every check writes" TestIdleStandbysShareRequestsAndRarelyWrite $queue "- now < renewBelow" "- now < math.huge"
+mutate "every check writes" TestIdleStandbysShareRequestsAndRarelyWrite $queue \
+	"renewBelow = 21000, 7000" "renewBelow = 21000, 17000"
 mutate "no roll call" 'TestDeadWaitersDelayOthersBriefly/frozen/plain' $queue "offer(waiter, false)" ""
 mutate "every offer has a receiver" TestDeadWaitersInAMovingQueue $queue "receivers > 0 or" "true or"
 mutate "a dead writer's mark stays" 'TestADeadWaitersReservationEndsQuickly/killed/read' $queue \

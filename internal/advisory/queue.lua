@@ -41,6 +41,24 @@ local restLease, renewBelow = 21000, 7000 -- every third check of a resting entr
 local lateBelow = 350 -- left of the lease of a waiter that should have responded by now
 local markLease, headDelay, firstReservation = 6000, 50, 5000
 
+-- Most checks find that nothing will change before the next one: the lock is fully held,
+-- and both the holder's lease and the resting entry last. They return here, before Redis
+-- creates the functions below, and report every waiter as behind the head.
+if action == 'check' and ARGV[9] == '-1' then
+  local time = redis.call('TIME')
+  local now, heldFor = time[1] * 1000 + math.floor(time[2] / 1000), 0
+  if counted then
+    local full = (tonumber(redis.call('GET', lock) or 1) or 1) <= 0
+    heldFor = full and (redis.call('ZRANGE', KEYS[2], 0, 0, 'WITHSCORES')[2] or now) - now or 0
+  elseif ARGV[5] == '' or redis.call('HGET', lock, 'mode') ~= 'read' then
+    heldFor = redis.call('PTTL', lock)
+  end
+  if heldFor >= renewBelow and (redis.call('ZSCORE', expiries, entry) or 0) - now >= renewBelow then
+    redis.call('ZREM', order, '') -- no-op write: fails on a replica
+    return {0, counted and 0 or heldFor, 2, 0, 1, math.min(heldFor, restLease), 0, 0, 0}
+  end
+end
+
 local now, nowMicros
 local free, lockTTL -- set by readCapacity
 local front -- the first entries; see waiterAt
@@ -255,7 +273,7 @@ end
 -- may have acquired the lock or given up while the check was in flight.
 local function check()
   local found = exists()
-  redis.call('ZREM', order, '') -- no-op write: fails on a replica
+  redis.call('ZREM', order, '') -- as above
   if found then locate() end
   if not queued then return {0, 0, 0, 0, 0, 0, 0} end
   local wanted = demand(entry)

@@ -222,12 +222,16 @@ func TestWaitersRestOnlyWhileTheQueueStandsStill(t *testing.T) {
 
 func TestEveryThirdCheckRenewsARestingEntry(t *testing.T) {
 	withFixture(t, func(f *fixture) {
+		f.command("ZADD", holders, time.Now().Add(time.Hour).UnixMilli(), "holder")
 		f.join(advisory.AlwaysRest, "1/1/a")
 		for _, want := range []string{"16s", "11s", "21s", "16s"} {
 			time.Sleep(advisory.RestInterval - 3*redistest.RoundTrip)
-			f.check("1/1/a", advisory.AlwaysRest)
+			if status := f.check("1/1/a", advisory.AlwaysRest); !status.Resting || status.Due != advisory.RestLease {
+				f.Errorf("got %+v, want a resting entry without an attempt due", status)
+			}
 			f.wantQueue("1/1/a=" + want)
 		}
+		f.command("DEL", holders)
 		time.Sleep(advisory.RestLease)
 		if left := f.rdb.Keys(f.Context(), "*").Val(); !slices.Equal(left, []string{key}) {
 			f.Errorf("got keys %v, want only the semaphore", left)
