@@ -16,7 +16,7 @@ func TestALockIsContendedForTwoSeconds(t *testing.T) {
 		if !tracker.Contended("a") || tracker.Contended("b") {
 			t.Errorf("got %v and %v, want only the marked lock contended", tracker.Contended("a"), tracker.Contended("b"))
 		}
-		if time.Sleep(1); tracker.Contended("a") {
+		if time.Sleep(time.Nanosecond); tracker.Contended("a") {
 			t.Error("got a contended lock, want it forgotten")
 		}
 	})
