@@ -23,10 +23,12 @@ test-full: redis-server cc nutcracker
 LIBRARY = $(shell $(GO) list -deps -f '{{with .Module}}{{if .Main}}{{$$.ImportPath}}{{end}}{{end}}' .)
 
 # The part of test-full that CI runs: the library's packages and the integration tests.
-# It leaves the slowest proxy tests to test-deployments.
+# For time, it skips the slowest proxy tests, the replays and the conformance suite of
+# each lock type, which other targets run without the race detector.
 test-race: redis-server cc nutcracker
 	@PACKAGES="$(LIBRARY)" scripts/test.sh $(RACE) -short -skip '^Example|^TestExamples$$'
-	@PACKAGES="./tests ./tests/multilock ./tests/upgrade ./tests/deadlock" scripts/test.sh $(RACE) -skip '^TestHazardProxy(Batching|RoutesRestore)'
+	@PACKAGES="./tests ./tests/multilock ./tests/upgrade ./tests/deadlock" scripts/test.sh $(RACE) \
+		-skip '^TestHazardProxy(Batching|RoutesRestore)|^TestReplay$$|Lock.*Promises$$'
 
 # The conformance suite for every lock type behind hooks and proxies, with the minimal
 # ACL, RESP2, another database and RESTORE.

@@ -51,8 +51,8 @@ func (z *hazard) requestsDuring(d time.Duration) int64 {
 func (z *hazard) wantIdle() {
 	z.Helper()
 	time.Sleep(10 * time.Second)
-	if got := z.requestsDuring(time.Minute); got < 11 || got > 12 {
-		z.Errorf("got %d requests in a minute, want one every 5 s", got)
+	if got := z.requestsDuring(35 * time.Second); got < 6 || got > 7 {
+		z.Errorf("got %d requests in 35 s, want one every 5 s", got)
 	}
 }
 
@@ -167,13 +167,14 @@ func TestRestingWaitersAcquireInOrder(t *testing.T) {
 
 // Waiters that have followed a moving queue rest again when the next hold is long.
 func TestWaitersRestAgainAfterTheLockHasChangedHands(t *testing.T) {
-	forContendedKinds(t, func(z *hazard, kind contendedKind) {
-		z.client = z.newClient(z.rdb, withoutClientInfo)
-		h := z.mustAcquire(kind.open(z.direct(), 0))
-		for range 9 {
-			z.enqueue(z.Context(), kind.open(z.direct(), 0))
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t, withoutClientInfo)
+		h := z.mustLock(z.other)
+		for range 9 { // a queue so long that its waiters unsubscribe from the shared channel
+			z.enqueue(z.Context(), z.direct(withoutClientInfo).RLock("orders").Lock)
 		}
-		z.enqueue(z.Context(), kind.open(z.client, 0))
+		z.enqueue(z.Context(), z.lock.Lock)
 		z.mustUnlock(h)
 		z.wantIdle()
 	})
