@@ -166,7 +166,7 @@ func (a *analysis) presences(lock string) (all []presence) {
 			executed := a.executedBy(op)
 			s := presence{span{op.Call, expiredBy(op, executed, queued) + checkInterval}, op, waiter, !op.confirmedByQueue()}
 			for _, next := range ops[i+1:] {
-				// A check does not restore an entry, so it does not matter if a removal overtook it.
+				// A check restores no entry, so a removal may overtake it.
 				if next.confirmedByQueue() && (next.Call >= executed || op.Verb == verbCheck && next.Position == 0) {
 					s.to = min(s.to, next.Time)
 					break

@@ -13,8 +13,8 @@ import (
 
 // Subscribers returns the number of subscribers to each lock's release notifications. A
 // client is subscribed while it waits for the lock, and for a few seconds afterward. For
-// a fair lock, each live waiter in the queue also counts. In an advisory queue only the
-// head is subscribed, so the result is at least the length of that queue.
+// a fair lock, each live waiter in the queue also counts. In an advisory queue not
+// every waiter is subscribed, so the result is at least the length of that queue.
 func (r *Reader) Subscribers(ctx context.Context, locks ...Lock) ([]int, error) {
 	var channels []string
 	for _, l := range locks {
