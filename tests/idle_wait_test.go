@@ -287,15 +287,16 @@ func TestIdleStandbysShareRequestsAndRarelyWrite(t *testing.T) {
 	})
 }
 
-// Redis takes 6 s for the checks that are due every 5 s.
+// Redis takes 6 s for the checks that are due every 5 s. The two batches that may be in
+// flight take 1.6 s, well below the 3 s after which a client replaces its connections.
 func TestIdleWaitersSendASlowServerNoMoreThanAFastOne(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
-		const names = 400
+		const names = 750
 		s := newSlowServer(t, withoutClientInfo)
 		s.waitForJobs(s.client, names)
 		time.Sleep(10 * time.Second)
-		s.setOpTime(15 * time.Millisecond)
+		s.setOpTime(8 * time.Millisecond)
 		time.Sleep(30 * time.Second)
 		if got, want := s.received().ops, 6*names; got > want {
 			t.Errorf("got %d operations in 30 s, want at most %d", got, want)
