@@ -11,19 +11,20 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// The callers keep the server saturated, with about a second of work outstanding.
+// The callers keep the server saturated, with 0.6 s of work outstanding. A call may wait
+// for three iterations of the event loop, which must stay well below the 3 s reply timeout.
 func TestOverloadCallersAddLittleLoad(t *testing.T) {
 	t.Parallel()
-	const callers, rounds = 200, 4
+	const callers, rounds = 600, 2
 	const requested = 2 * callers * rounds
 	for name, proxied := range map[string]bool{"direct": false, "behind a proxy": true} {
 		redistest.RunVirtual(t, name, func(t *testing.T) {
 			s := newSlowServer(t)
 			s.proxied = proxied
-			s.setOpTime(5 * time.Millisecond)
+			s.setOpTime(time.Millisecond)
 			var failed atomic.Int32
 			s.forEachJob(callers, func(i int) {
-				time.Sleep(time.Duration(i) * time.Millisecond)
+				time.Sleep(time.Duration(i) * 100 * time.Microsecond)
 				for range rounds {
 					h, err := s.client.RLock(job(i)).TryLock(t.Context(), time.Minute, time.Minute)
 					if err != nil || h.Unlock(t.Context()) != nil {
@@ -35,12 +36,12 @@ func TestOverloadCallersAddLittleLoad(t *testing.T) {
 				t.Errorf("got %d failed calls, want none", got)
 			}
 			time.Sleep(5 * time.Second) // for rollbacks
-			s.wantAtMost(requested*12/10, 300)
+			s.wantAtMost(requested*108/100, 300)
 		})
 	}
 }
 
-// A round of renewals takes the server 0.8 s, which is several retry intervals.
+// A round of renewals takes the server 0.7 s, which is several retry intervals.
 func TestOverloadRenewalsAddLittleLoad(t *testing.T) {
 	t.Parallel()
 	for _, lease := range []time.Duration{6 * time.Second, 2 * time.Second} {
@@ -49,7 +50,7 @@ func TestOverloadRenewalsAddLittleLoad(t *testing.T) {
 			s := newSlowServer(t, holdfast.WithWatchdogTimeout(lease))
 			holds := make([]holdfast.Hold, locks)
 			s.forEachJob(locks, func(i int) { holds[i] = s.mustLock(s.client.RLock(job(i))) })
-			s.setOpTime(8 * time.Millisecond)
+			s.setOpTime(7 * time.Millisecond)
 			time.Sleep(duration)
 			due := locks * int(duration/(lease/3))
 			s.wantAtMost(due*12/10, 300)

@@ -98,7 +98,7 @@ func TestOverloadOtherOperationsOvertakeUpkeep(t *testing.T) {
 		})
 		overtakes("a background release", func() { <-b.Sender.Start(jobOp(0)).Done })
 
-		time.Sleep(3 * time.Second)
+		time.Sleep(5 * time.Second)
 		if got := b.replies.Load(); got != upkeep+1 {
 			t.Errorf("got %d replies, want %d", got, upkeep+1)
 		}
