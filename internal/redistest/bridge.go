@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"strings"
@@ -81,8 +82,8 @@ func (b *bridge) forward(client net.Conn) {
 	if err != nil {
 		return
 	}
-	defer server.Close()
 	c := &bridgeConn{client: client, server: server, replies: bufio.NewReader(server)}
+	defer c.disconnect()
 	defer b.update(func() { delete(b.conns, c) })
 	b.update(func() { b.conns[c] = false })
 	for r := bufio.NewReader(client); b.awaitRunning(); {
@@ -158,6 +159,18 @@ func (c *bridgeConn) exchange(commands []byte) {
 		}
 		_, _ = c.client.Write(frame)
 	}
+}
+
+// disconnect ends the connection and waits until the server has noticed. Close alone may
+// not end it: a child process that is being started has a copy of every socket.
+func (c *bridgeConn) disconnect() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	_ = c.server.SetDeadline(time.Now().Add(3 * HangTimeout))
+	if c.server.(*net.TCPConn).CloseWrite() == nil {
+		_, _ = io.Copy(io.Discard, c.replies)
+	}
+	_ = c.server.Close()
 }
 
 func (b *bridge) subscribers() (conns []*bridgeConn) {

@@ -1,6 +1,7 @@
 package redistest
 
 import (
+	"os/exec"
 	"sync"
 	"testing"
 	"time"
@@ -37,6 +38,32 @@ func TestAMessageTakesOneVirtualRoundTrip(t *testing.T) {
 		rdb.Publish(t.Context(), "channel", "")
 		if _, err := sub.ReceiveMessage(t.Context()); err != nil || time.Since(start) != RoundTrip {
 			t.Errorf("got %v after %v, want a message after %v", err, time.Since(start), RoundTrip)
+		}
+	})
+}
+
+func TestTheServerNoticesADisconnectBeforeVirtualTimeAdvances(t *testing.T) {
+	var children sync.WaitGroup
+	t.Cleanup(children.Wait)
+	for range 4 {
+		children.Go(func() { // as when parallel tests start their servers
+			for t.Context().Err() == nil {
+				_ = exec.Command("true").Run()
+			}
+		})
+	}
+	Virtual(t, func(t *testing.T) {
+		rdb := NewClient(&redis.Options{Addr: Start(t).Addr()})
+		defer rdb.Close()
+		for range 50 {
+			sub := rdb.Subscribe(t.Context(), "channel")
+			if _, err := sub.Receive(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			_ = sub.Close()
+			if got, err := rdb.Publish(t.Context(), "channel", "").Result(); got != 0 || err != nil {
+				t.Fatalf("got %d receivers and the error %v, want neither", got, err)
+			}
 		}
 	})
 }
