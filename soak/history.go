@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -89,7 +90,7 @@ func (e event) mayHaveAcquired() bool {
 }
 
 // A recorder appends lines to a history. Each line is one write, so that several
-// processes may share the file and none loses a line when it is killed.
+// processes may share the file and none loses a finished line when it is killed.
 type recorder struct {
 	mu   sync.Mutex
 	file *os.File
@@ -123,21 +124,39 @@ func (r *recorder) close() error {
 	return errors.Join(r.err, r.file.Close())
 }
 
-// readHistory reads all lines. A last line that a killed process has not finished is
-// an error: a line is one write.
+// lineStart begins every line. It occurs nowhere else, because JSON escapes quotes.
+var lineStart = []byte(`{"k":`)
+
+// withoutFragment removes an unfinished line that precedes a complete one. SIGKILL can
+// end a write at a page boundary, and the next writer continues there. The killed worker
+// never returned from that write, so it might as well have died just before it.
+func withoutFragment(line []byte) []byte {
+	if i := bytes.LastIndex(line, lineStart); i > 0 && bytes.HasPrefix(lineStart, line[:min(i, len(lineStart))]) {
+		return line[i:]
+	}
+	return line
+}
+
+// readHistory reads all events. Any damage other than a killed worker's unfinished line
+// is an error.
 func readHistory(path string) (r round, events []event, err error) {
 	file, err := os.Open(path)
 	if err != nil {
 		return r, nil, err
 	}
 	defer file.Close()
-	decoder := json.NewDecoder(bufio.NewReaderSize(file, 1<<20))
-	for {
-		var e event
-		if err := decoder.Decode(&e); errors.Is(err, io.EOF) {
+	lines := bufio.NewReaderSize(file, 1<<20)
+	for number := 1; ; number++ {
+		line, err := lines.ReadBytes('\n')
+		if errors.Is(err, io.EOF) && len(line) == 0 {
 			break
-		} else if err != nil {
-			return r, nil, fmt.Errorf("%s, line %d: %w", path, len(events)+1, err)
+		}
+		var e event
+		if err == nil {
+			err = json.Unmarshal(withoutFragment(line), &e)
+		}
+		if err != nil {
+			return r, nil, fmt.Errorf("%s, line %d: %w", path, number, err)
 		}
 		if e.Kind == kindRound {
 			r = *e.Round

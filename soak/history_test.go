@@ -1,0 +1,47 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+const (
+	roundLine = `{"k":"round","round":{"Name":"test"}}` + "\n"
+	// The lock's name contains the start of a line.
+	gotLine = `{"k":"got","t":1,"l":"{\"k\":"}` + "\n"
+	endLine = `{"k":"end","t":2,"l":"{\"k\":"}` + "\n"
+)
+
+func parseHistory(t *testing.T, text string) ([]event, error) {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "history.jsonl")
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	_, events, err := readHistory(path)
+	return events, err
+}
+
+func TestAHistoryOmitsALineThatAKilledWorkerDidNotFinish(t *testing.T) {
+	for n := range len(gotLine) {
+		events, err := parseHistory(t, roundLine+gotLine[:n]+endLine)
+		if err != nil || len(events) != 1 || events[0].Kind != kindEnd {
+			t.Errorf("after %q: got %+v and the error %v, want only the next event", gotLine[:n], events, err)
+		}
+	}
+}
+
+func TestAHistoryWithOtherDamageIsInvalid(t *testing.T) {
+	for name, rest := range map[string]string{
+		"a truncated file":    gotLine[:10],
+		"a truncated line":    gotLine[:10] + "\n" + endLine,
+		"text before a line":  "text" + endLine,
+		"a line without JSON": "text\n",
+	} {
+		if _, err := parseHistory(t, roundLine+rest); err == nil || !strings.Contains(err.Error(), "line 2") {
+			t.Errorf("%s: got the error %v, want one for line 2", name, err)
+		}
+	}
+}
