@@ -24,6 +24,15 @@ const RoundTrip = 200 * time.Microsecond
 // earlier output, without an entry in MONITOR, ACL LOG or the command statistics.
 const barrier = "redistest-barrier"
 
+// isBarrierReply reports whether frame is the reply to the barrier, given the number of
+// earlier commands that have no reply yet. Valkey 9.1 rejects even an unknown command with
+// NOAUTH, which does not name it. An unauthenticated connection gets exactly one reply
+// for each command, so the position identifies that reply.
+func isBarrierReply(frame []byte, pending int) bool {
+	return frame[0] == '-' && bytes.Contains(frame, []byte(barrier)) ||
+		pending <= 0 && bytes.HasPrefix(frame, []byte("-NOAUTH "))
+}
+
 // A bridge connects clients in virtual time to one run of a real server.
 //
 // Virtual time stands still while a goroutine waits on a socket. The bridge waits on
@@ -99,9 +108,9 @@ func (b *bridge) forward(client net.Conn) {
 			b.update(func() { b.conns[c] = true })
 		}
 		b.clock.follow()
-		c.exchange(p.commands)
+		c.exchange(p)
 		for _, subscriber := range b.subscribers() {
-			subscriber.exchange(nil) // the commands may have published a message
+			subscriber.exchange(pipeline{}) // the commands may have published a message
 		}
 	}
 }
@@ -109,6 +118,7 @@ func (b *bridge) forward(client net.Conn) {
 // A pipeline is the commands that a client has written together.
 type pipeline struct {
 	commands   []byte
+	count      int
 	latency    time.Duration
 	subscribes bool
 }
@@ -125,6 +135,7 @@ func readPipeline(r *bufio.Reader) (p pipeline, err error) {
 			continue
 		}
 		p.commands = append(p.commands, raw...)
+		p.count++
 		switch name := strings.ToUpper(words[0]); name {
 		case "HELLO", "AUTH", "CLIENT", "COMMAND":
 			continue // no latency: a cluster client holds a mutex while it sends these
@@ -138,23 +149,23 @@ func readPipeline(r *bufio.Reader) (p pipeline, err error) {
 	return p, nil
 }
 
-// exchange sends commands and copies all of the server's pending output to the
+// exchange sends a pipeline and copies all of the server's pending output to the
 // client. If the server has closed the connection, it closes the client's.
-func (c *bridgeConn) exchange(commands []byte) {
+func (c *bridgeConn) exchange(p pipeline) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	_ = c.server.SetDeadline(time.Now().Add(3 * HangTimeout))  // sockets count real time
-	_, _ = c.server.Write(append(commands, barrier+"\r\n"...)) // on failure, the read fails too
-	for {
+	_ = c.server.SetDeadline(time.Now().Add(3 * HangTimeout))    // sockets count real time
+	_, _ = c.server.Write(append(p.commands, barrier+"\r\n"...)) // on failure, the read fails too
+	for pending := p.count; ; pending-- {
 		frame, err := resp.ReadReply(c.replies)
 		if errors.Is(err, os.ErrDeadlineExceeded) {
-			panic(fmt.Sprintf("redistest: no reply to %.80q: a blocked server stops virtual time", commands))
+			panic(fmt.Sprintf("redistest: no reply to %.80q: a blocked server stops virtual time", p.commands))
 		}
 		if err != nil {
 			_ = c.client.Close()
 			return
 		}
-		if frame[0] == '-' && bytes.Contains(frame, []byte(barrier)) {
+		if isBarrierReply(frame, pending) {
 			return
 		}
 		_, _ = c.client.Write(frame)

@@ -83,3 +83,19 @@ func TestOverlappingHandshakesInVirtualTime(t *testing.T) {
 		callers.Wait()
 	})
 }
+
+func TestVirtualServerWithAPassword(t *testing.T) {
+	t.Parallel()
+	Virtual(t, func(t *testing.T) {
+		s := Start(t, "--requirepass", "secret")
+		replies, _ := s.Client(t).Pipelined(t.Context(), func(p redis.Pipeliner) error {
+			p.Ping(t.Context())
+			p.Do(t.Context(), "AUTH", "secret")
+			p.Ping(t.Context())
+			return nil
+		})
+		if !redis.HasErrorPrefix(replies[0].Err(), "NOAUTH") || replies[2].Err() != nil {
+			t.Errorf("got %v, want NOAUTH before AUTH and PONG after it", replies)
+		}
+	})
+}
