@@ -193,8 +193,8 @@ func (m *Manager) Hear(channel string, onMessage func(payload string)) *Subscrip
 
 // Follow is like [Manager.Hear], but also calls onResubscribe when the channel is
 // confirmed again after an interruption, during which messages may have been missed. The
-// same rules apply to both callbacks. With [Both], only interruptions of the SUBSCRIBE
-// connection are reported.
+// same rules apply to both callbacks. With [Both], onResubscribe is called for each of
+// the two connections.
 func (m *Manager) Follow(channel string, onMessage func(payload string), onResubscribe func()) *Subscription {
 	s := m.Subscribe(channel)
 	m.mu.Lock()

@@ -59,8 +59,10 @@ func (s *session) handleSubscribed(channel string) error {
 	}
 	t.err, t.unbatched, t.retryBackoff = nil, false, backoff{}
 	s.manager.setConfirmed(t, true)
-	if t.everConfirmed && t.onResubscribe != nil {
-		s.manager.deliveries = append(s.manager.deliveries, delivery{handler: func(string) { t.onResubscribe() }})
+	// t may be a twin, whose callbacks are those of the channel's first topic.
+	if first := s.manager.topics[channel]; t.everConfirmed && first.onResubscribe != nil {
+		notify := first.onResubscribe
+		s.manager.deliveries = append(s.manager.deliveries, delivery{handler: func(string) { notify() }})
 	}
 	t.everConfirmed = true
 	s.manager.wakeAll(t, "")

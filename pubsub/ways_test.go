@@ -2,7 +2,10 @@ package pubsub
 
 import (
 	"context"
+	"regexp"
 	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -97,4 +100,34 @@ func TestOneOfBothWaysIsRefused(t *testing.T) {
 		publish(t, server, "b")
 		awaitWake(t, no)
 	})
+}
+
+func TestFollowReportsTheLossOfEitherConnection(t *testing.T) {
+	t.Parallel()
+	for _, command := range []string{"subscribe", "ssubscribe"} {
+		t.Run(command, func(t *testing.T) {
+			t.Parallel()
+			redistest.Virtual(t, func(t *testing.T) {
+				redistest.NeedRedis(t, 7, 0, "no sharded channels")
+				server := redistest.Start(t)
+				m := start(t, server.Client(t), Config{Ways: bothWays})
+				var resubscribed atomic.Int32
+				s := m.Follow("a", func(string) {}, func() { resubscribed.Add(1) })
+				awaitConfirmed(t, s)
+				if got := resubscribed.Load(); got != 0 {
+					t.Fatalf("got %d calls before any interruption, want 0", got)
+				}
+
+				clients, err := server.Do(t.Context(), "CLIENT", "LIST", "TYPE", "pubsub").Text()
+				match := regexp.MustCompile(`(?m)^id=(\d+) .* ` + strings.TrimSuffix(command, "scribe") + `=1 `).FindStringSubmatch(clients)
+				if match == nil {
+					t.Fatalf("got the clients %q (%v), want one that has sent %s", clients, err, command)
+				}
+				if err := server.Do(t.Context(), "CLIENT", "KILL", "ID", match[1]).Err(); err != nil {
+					t.Fatal(err)
+				}
+				redistest.Eventually(t, patience, "onResubscribe is called", func() bool { return resubscribed.Load() > 0 })
+			})
+		})
+	}
 }
