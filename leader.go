@@ -3,6 +3,7 @@ package holdfast
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -15,10 +16,13 @@ import (
 const reelectionDelay = time.Second
 
 // Lead implements leader election. Until ctx is done, it repeatedly acquires lock and
-// calls fn while holding it. Any exclusive [Lock] can be used, but not a read lock. Of
-// all processes that call Lead with the same lock, one is the leader at a time. If the
-// leader dies, another takes over when the lease expires; use [WithRenewedLease] to
-// shorten that delay. [WithDefaultMaxHold] does not apply to the leader's hold.
+// calls fn while holding it. Of all processes that call Lead with the same lock, one is
+// the leader at a time. If the leader dies, another takes over when the lease expires;
+// use [WithRenewedLease] to shorten that delay. [WithDefaultMaxHold] does not apply to
+// the leader's hold.
+//
+// lock must be exclusive. Lead returns an error for a read lock, and for a multi lock of
+// only read locks. It cannot check your own implementation of [Lock].
 //
 // When fn returns, with or without an error, Lead releases the lock and waits one second
 // before it competes again. To stop competing, cancel ctx.
@@ -42,6 +46,8 @@ func Lead(ctx context.Context, lock Lock, fn func(ctx context.Context, hold Hold
 		return errors.New("lead: holdfast: the lock is nil")
 	case fn == nil:
 		return engine.NilFuncError(lock.Name())
+	case group.IsShared(lock):
+		return fmt.Errorf("lead %q: holdfast: a read lock is not exclusive, so every candidate would lead", lock.Name())
 	}
 	for ctx.Err() == nil {
 		hold, err := lock.Lock(ctx, WithMaxHold(0))

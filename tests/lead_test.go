@@ -99,6 +99,42 @@ func TestLeadOfWhatIsNotPossible(t *testing.T) {
 	})
 }
 
+func TestLeadRequiresAnExclusiveLock(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newHazard(t)
+		c := z.client
+		a, b := c.ReadWriteLock("a"), c.ReadWriteLock("b")
+		for _, row := range []struct {
+			name    string
+			lock    holdfast.Lock
+			refusal string // empty if the lock is accepted
+		}{
+			{"read lock", a.ReadLock(), "not exclusive"},
+			{"read locks", c.MultiLock(a.ReadLock(), b.ReadLock()), "not exclusive"},
+			{"nested read locks", c.MultiLock(c.MultiLock(a.ReadLock()), b.ReadLock()), "not exclusive"},
+			{"quorum of read locks", c.RedLock(a.ReadLock(), z.direct().ReadWriteLock("b").ReadLock()), "must be plain locks"},
+			{"write lock", a.WriteLock(), ""},
+			{"read and write lock", c.MultiLock(a.ReadLock(), b.WriteLock()), ""},
+		} {
+			ctx, cancel := context.WithCancel(z.ctx())
+			led := false
+			err := holdfast.Lead(ctx, row.lock, func(context.Context, holdfast.Hold) error {
+				led = true
+				cancel()
+				return nil
+			})
+			cancel()
+			switch {
+			case row.refusal == "" && (!led || err != nil):
+				z.Errorf("%s: got led=%v and %v, want a leader", row.name, led, err)
+			case row.refusal != "" && (led || !strings.Contains(fmt.Sprint(err), row.refusal)):
+				z.Errorf("%s: got led=%v and %v, want an error with %q", row.name, led, err, row.refusal)
+			}
+		}
+	})
+}
+
 // What the function returns is logged, and so is what Redis says.
 func TestLeadLogs(t *testing.T) {
 	t.Parallel()

@@ -4,9 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 
 	"github.com/holdfast-go/holdfast/internal/engine"
+	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/locking"
 )
 
@@ -36,6 +38,19 @@ func ConfigError(l locking.Lock) error {
 		return single.ConfigError()
 	}
 	return nil
+}
+
+// IsShared reports whether l is a valid read lock or a group of only read locks, which
+// any number of owners can hold concurrently.
+func IsShared(l locking.Lock) bool {
+	if ConfigError(l) != nil {
+		return false
+	}
+	if g, _ := Of(l); g != nil {
+		return !slices.ContainsFunc(g.Parts, func(part Part) bool { return !IsShared(part) })
+	}
+	single := engine.Single(l)
+	return single != nil && engine.ResourceOf(single).Sharing == holding.Shared
 }
 
 // Warn logs a warning with the logger of l's client or, for a group, of its first member's
