@@ -64,8 +64,9 @@ func Busy(t testing.TB, lock Target) (free func()) {
 // reported as a leak.
 type foreignHold struct {
 	member
-	driver engine.Driver
-	id     string
+	driver   engine.Driver
+	id       string
+	unlisted int // further permits of a PermitSemaphore; see addUnlisted
 }
 
 // foreignLease outlasts any test, even in virtual time.
@@ -82,7 +83,7 @@ func occupy(m member, lock Target) (holds []foreignHold, err error) {
 		driver = engine.ResourceOf(engine.Single(rwlock.New(nil, "", "").WriteLock())).Driver
 	}
 	for {
-		h := foreignHold{m, driver.(engine.Driver), fmt.Sprintf("holdfasttest:%d", foreignCount.Add(1))}
+		h := foreignHold{member: m, driver: driver.(engine.Driver), id: fmt.Sprintf("holdfasttest:%d", foreignCount.Add(1))}
 		if ids, ok := driver.(holding.OwnerIDDriver); ok {
 			h.id = ids.OwnerID(h.id)
 		}
@@ -98,7 +99,14 @@ func occupy(m member, lock Target) (holds []foreignHold, err error) {
 		// of free ones.
 		text, _ := m.server.mini.Get(m.Key)
 		free, _ := strconv.Atoi(text)
-		driver = engine.ResourceOf(semaphore.EngineLock(lock, max(free, 1))).Driver
+		if driver.Kind() != "permits" {
+			driver = engine.ResourceOf(semaphore.EngineLock(lock, max(free, 1))).Driver
+			continue
+		}
+		if err := m.server.addUnlisted(m.Key, free); err != nil {
+			return holds, err
+		}
+		holds[len(holds)-1].unlisted = free
 	}
 }
 
@@ -107,6 +115,11 @@ func (h foreignHold) release() error {
 	defer h.server.unlock()
 	if h.server.closed {
 		return nil
+	}
+	if h.unlisted > 0 { // first, so that the release below wakes the waiters
+		if err := h.server.addUnlisted(h.Key, -h.unlisted); err != nil {
+			return err
+		}
 	}
 	_, err := h.run(h.driver.Release(h.Key, h.id, 0, publish))
 	return err

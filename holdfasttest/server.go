@@ -24,8 +24,9 @@ type server struct {
 
 	// turn is held for each command and for all of Lose. It is a channel because waiting
 	// for a mutex would stop the clock of a synctest bubble.
-	turn chan struct{}
-	down bool // guarded by turn
+	turn     chan struct{}
+	down     bool           // guarded by turn
+	unlisted map[string]int // guarded by turn; see addUnlisted
 
 	mu     sync.Mutex
 	closed bool // written with both mu and the turn, so either permits reading
@@ -35,6 +36,7 @@ var serverCount atomic.Uint64
 
 func newServer(t testing.TB) *server {
 	s := &server{number: serverCount.Add(1), test: t, mini: miniredis.NewMiniRedis(), turn: make(chan struct{}, 1)}
+	s.unlisted = map[string]int{}
 	s.mini.SetTime(time.Now())
 	s.mini.ClockTTL(true)
 	s.admin = s.newRedisClient()
