@@ -41,6 +41,12 @@ func (s *Sender) checkPipelines(to processor, key string) error {
 	return nil
 }
 
+// MayPipeline reports whether scripts that bypass the Sender may be pipelined. Until that
+// is known, it contacts Redis. key is any key that the user may access.
+func (s *Sender) MayPipeline(key string) bool {
+	return s.checkPipelines(s.rdb, key) == nil && s.pipelines.Load() == pipelinesSafe
+}
+
 // echoCommand returns a command whose reply is key, as Redis received it.
 func (s *Sender) echoCommand(key string) *command {
 	c := newCommand(s.BackgroundContext, "eval", "return KEYS[1]", 1, key)
