@@ -60,6 +60,16 @@ func (g *graph) Reports(ctx context.Context, clients []string) (map[string]waitg
 	return reports, err
 }
 
+// Carriers implements waitgraph.Source. It returns complete reports, so that a walk reads
+// each only once.
+func (g *graph) Carriers(ctx context.Context, owners []string) (map[string]waitgraph.Report, error) {
+	clients := map[string]bool{}
+	for _, owner := range owners {
+		clients[waitgraph.ClientOf(owner)] = true
+	}
+	return g.Reports(ctx, slices.Collect(maps.Keys(clients)))
+}
+
 // isSilent reports whether a client had waiting calls when it stopped reporting.
 func (g *graph) isSilent(client string) bool {
 	return len(g.reports[client].Calls) > 0 && g.reports[client].Age > silentAfter

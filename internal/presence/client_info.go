@@ -121,7 +121,7 @@ func toEntries(activities []holding.Activity) []Entry {
 			Lease: a.Lease.Milliseconds(), Waiters: a.Waiters, Site: a.Site.String(),
 		}
 		var span trace.SpanContext
-		_ = recovered(func() error { span = a.Span.SpanContext(); return nil })
+		ignorePanic(func() { span = a.Span.SpanContext() })
 		if span.IsValid() {
 			e.Trace = span.TraceID().String()
 			if span.IsSampled() {
@@ -208,7 +208,9 @@ func (r *clientInfo) send(script *redis.Script, seq int64, fields []any) bool {
 		r.inFlight = nil
 		r.mu.Unlock()
 		if first && backend.IsPermissionDenied(err) {
-			r.Warn("client info disabled: no ACL permission to write the client key", "key", r.key, "error", err)
+			ignorePanic(func() {
+				r.Warn("client info disabled: no ACL permission to write the client key", "key", r.key, "error", err)
+			})
 		}
 		close(done)
 	}()

@@ -6,11 +6,12 @@
 //	client_info.go   writing the client key: the client's identity, holds and waits
 //	report.go        the format of the client key
 //	reader.go        reading client keys and the owners of locks
+//	run_scripts.go   sending those reads, in pipelines if that is safe
 //	wait.go          the calls in progress that are nested or traced
 //	calls.go         turning them into edges of the wait-for graph
 //	deadlock.go      aborting the victim of a deadlock
 //	span_link.go     linking a waiting call's span to the holder's
 //	long_hold.go     the warning about a lock held for an hour while others wait
 //	force_unlock.go  force-unlock notifications, which make a holder check its lock
-//	task.go          background work of a scan
+//	task.go          background work of a scan, and panics in user code
 package presence

@@ -96,7 +96,7 @@ func (f *forceUnlockListener) verifyPending() {
 		if verified++; verified%verifyBatchSize == 0 && !f.Sleep(f.Running, 5*coalesceDelay, nil) {
 			return
 		}
-		o.VerifyHeld()
+		ignorePanic(o.VerifyHeld) // if the reply is quick, it reports a loss on this goroutine
 	}
 }
 
@@ -105,14 +105,13 @@ func (p *Presence) PublishForceUnlock(key string) {
 	p.Background.Add()
 	go func() { // bounded by the Redis client's own timeouts
 		defer p.Background.Remove()
-		p.forceUnlocks.publish(key)
+		ignorePanic(func() { p.forceUnlocks.publish(key) })
 	}()
 }
 
 // publish publishes key. It ignores errors, because the holder also detects the loss with
 // its next renewal.
 func (f *forceUnlockListener) publish(key string) {
-	defer func() { _ = recover() }() // a go-redis hook is user code and may panic
 	command := f.PublishMode.ReleaseCommand()
 	if command != "PUBLISH" {
 		_ = f.Redis.SPublish(context.Background(), f.channel, key).Err()

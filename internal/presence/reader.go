@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 	_ "embed"
-	"errors"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -21,6 +21,9 @@ import (
 type Reader struct {
 	Redis redis.UniversalClient
 	Key   func(name string) string // maps the name of a client key to its Redis key
+	// MayPipeline reports whether a key arrives in a pipeline as it does alone, which a hook
+	// of the Redis client may prevent. nil means that it does.
+	MayPipeline func() bool
 }
 
 var (
@@ -35,8 +38,12 @@ var (
 
 // Fields returns the hash fields of each lock, by key.
 func (r Reader) Fields(ctx context.Context, keys []string) (fields map[string][]string, err error) {
+	runs := make([]scriptRun, len(keys))
+	for i := range keys {
+		runs[i].keys = keys[i : i+1]
+	}
 	fields = map[string][]string{}
-	for i, reply := range r.runEach(ctx, readFields, keys) {
+	for i, reply := range r.runAll(ctx, readFields, runs) {
 		list, replyErr := reply.StringSlice()
 		if replyErr == nil || !strings.Contains(replyErr.Error(), "WRONGTYPE") { // Redis 6.2 adds a prefix
 			fields[keys[i]], err = list, cmp.Or(err, replyErr)
@@ -47,7 +54,16 @@ func (r Reader) Fields(ctx context.Context, keys []string) (fields map[string][]
 
 // Reports returns the waiting calls of those clients that have a client key.
 func (r Reader) Reports(ctx context.Context, clients []string) (map[string]waitgraph.Report, error) {
-	full, err := r.Read(ctx, clients, "calls")
+	return callsOf(r.Read(ctx, clients, "calls"))
+}
+
+// Carriers is like Reports for the clients of owners, but omits most calls that carry none
+// of them.
+func (r Reader) Carriers(ctx context.Context, owners []string) (map[string]waitgraph.Report, error) {
+	return callsOf(r.readAbout(ctx, owners, "calls"))
+}
+
+func callsOf(full map[string]Report, err error) (map[string]waitgraph.Report, error) {
 	reports := make(map[string]waitgraph.Report, len(full))
 	for id, report := range full {
 		reports[id] = report.Report
@@ -57,18 +73,42 @@ func (r Reader) Reports(ctx context.Context, clients []string) (map[string]waitg
 
 // Read returns the reports of those clients that have a client key, by ID. Of the lists
 // "holds", "waits" and "calls", it reads the given ones.
-func (r Reader) Read(ctx context.Context, clients []string, lists ...string) (reports map[string]Report, err error) {
+func (r Reader) Read(ctx context.Context, clients []string, lists ...string) (map[string]Report, error) {
+	return r.read(ctx, clients, nil, lists)
+}
+
+// maxFilter is how many owners Redis searches for in one list. Each search blocks the
+// server for the length of the list, so with more owners it sends the whole list.
+const maxFilter = 50
+
+// readAbout is like Read for the clients of owners, but Redis omits the entries that name
+// none of them. If every waiting client read the whole lists of every client that blocks
+// it, the traffic would grow with the square of the fleet.
+func (r Reader) readAbout(ctx context.Context, owners []string, list string) (map[string]Report, error) {
+	filters := map[string][]string{}
+	for _, owner := range slices.Compact(slices.Sorted(slices.Values(owners))) {
+		client := waitgraph.ClientOf(owner)
+		filters[client] = append(filters[client], owner)
+	}
+	clients := slices.Sorted(maps.Keys(filters))
+	maps.DeleteFunc(filters, func(_ string, owners []string) bool { return len(owners) > maxFilter })
+	return r.read(ctx, clients, filters, []string{list})
+}
+
+// read reads client keys. filters has the owners of interest for each client that is not
+// to be read completely.
+func (r Reader) read(ctx context.Context, clients []string, filters map[string][]string, lists []string) (reports map[string]Report, err error) {
 	names := append([]string{"name", "host", "pid", "program", "version", "at", "ttl", "seq"}, lists...)
 	var args []any
 	for _, name := range names {
 		args = append(args, name, maxSize(name))
 	}
-	keys := make([]string, len(clients))
+	runs := make([]scriptRun, len(clients))
 	for i, id := range clients {
-		keys[i] = r.Key(KeyPrefix + id)
+		runs[i] = scriptRun{[]string{r.Key(KeyPrefix + id)}, append([]any{strings.Join(filters[id], " ")}, args...)}
 	}
 	reports = map[string]Report{}
-	for i, reply := range r.runEach(ctx, readClient, keys, args...) {
+	for i, reply := range r.runAll(ctx, readClient, runs) {
 		values, replyErr := reply.Slice()
 		if err = cmp.Or(err, replyErr); len(values) != 1+len(names) {
 			continue
@@ -78,7 +118,9 @@ func (r Reader) Read(ctx context.Context, clients []string, lists ...string) (re
 			fields[name], _ = values[1+j].(string)
 		}
 		left, _ := values[0].(int64)
-		reports[clients[i]] = ParseReport(clients[i], fields, time.Duration(left)*time.Millisecond)
+		report := ParseReport(clients[i], fields, time.Duration(left)*time.Millisecond)
+		report.Partial = filters[clients[i]] != nil
+		reports[clients[i]] = report
 	}
 	return reports, err
 }
@@ -91,45 +133,4 @@ func maxSize(field string) int {
 		return maxCallsSize
 	}
 	return maxTextSize
-}
-
-// runEach runs script once for each key.
-func (r Reader) runEach(ctx context.Context, script *redis.Script, keys []string, args ...any) []*redis.Cmd {
-	return RunEach(ctx, r.Redis, script, slices.Collect(slices.Chunk(keys, 1)), args...)
-}
-
-// pipelineSize limits how many scripts RunEach sends at once.
-const pipelineSize = 500
-
-// RunEach runs script once for each set of keys, in pipelines. It sends the source only if
-// the server has not cached it.
-func RunEach(ctx context.Context, rdb redis.UniversalClient, script *redis.Script, keySets [][]string, args ...any) []*redis.Cmd {
-	replies := make([]*redis.Cmd, 0, len(keySets))
-	for batch := range slices.Chunk(keySets, pipelineSize) {
-		first := len(replies)
-		pipe := rdb.Pipeline()
-		for _, keys := range batch {
-			replies = append(replies, script.EvalSha(ctx, pipe, keys, args...))
-		}
-		_, _ = pipe.Exec(ctx) // each command records its own error
-		for i, keys := range batch {
-			reloadSlots(rdb, replies[first+i].Err())
-			if redis.HasErrorPrefix(replies[first+i].Err(), "NOSCRIPT") {
-				replies[first+i] = script.Eval(ctx, pipe, keys, args...)
-			}
-		}
-		if pipe.Len() > 0 {
-			_, _ = pipe.Exec(ctx)
-		}
-	}
-	return replies
-}
-
-// reloadSlots makes a cluster client reload its slot map if err is not a reply. Otherwise
-// it would keep dialing a failed node for up to a minute.
-func reloadSlots(rdb redis.UniversalClient, err error) {
-	var reply redis.Error
-	if cluster, ok := rdb.(*redis.ClusterClient); ok && err != nil && !errors.As(err, &reply) {
-		cluster.ReloadState(context.Background())
-	}
 }

@@ -1,6 +1,7 @@
 package presence
 
 import (
+	"encoding/json"
 	"fmt"
 	"reflect"
 	"strings"
@@ -66,6 +67,48 @@ func TestADelayedWriteDoesNotReplaceANewerReport(t *testing.T) {
 		reports, _ := r.Reports(ctx, []string{"c"})
 		if got := reports["c"].Seq; err != nil || got != write.want {
 			t.Errorf("after %+v: got %d and %v, want %d", write, got, err, write.want)
+		}
+	}
+}
+
+func TestRedisOmitsTheEntriesOfOtherOwners(t *testing.T) {
+	r, ctx := newReader(t), t.Context()
+	const confusing = `x",{"id":9},{"lock":"c:1"`
+	var calls []waitgraph.Call
+	var holds []Entry
+	var owners []string
+	for i := range maxFilter + 1 {
+		owners = append(owners, fmt.Sprint("c:", i))
+		needs := []waitgraph.Need{{Key: confusing}, {Key: "b"}}
+		calls = append(calls, waitgraph.Call{ID: uint64(i), Needs: needs, Holds: []string{"c:99", owners[i]}, Site: confusing})
+		holds = append(holds, Entry{Lock: confusing, Owner: owners[i]})
+	}
+	text, _ := json.Marshal(calls)
+	r.Redis.HSet(ctx, KeyPrefix+"c", "seq", 7, "calls", text, "holds", marshalEntries(holds))
+
+	for _, test := range []struct {
+		owners  []string
+		want    []int
+		partial bool
+	}{
+		{[]string{"c:100"}, nil, true},
+		{[]string{"c:1", "missing:1"}, []int{1}, true},
+		{[]string{owners[maxFilter], "c:0", "c:2", "c:0"}, []int{0, 2, maxFilter}, true},
+		{owners, nil, false},
+	} {
+		wantCalls, wantHolds := calls, holds
+		if test.partial {
+			wantCalls, wantHolds = nil, nil
+		}
+		for _, i := range test.want {
+			wantCalls, wantHolds = append(wantCalls, calls[i]), append(wantHolds, holds[i])
+		}
+		reports, err := r.Carriers(ctx, test.owners)
+		if got := reports["c"]; err != nil || !reflect.DeepEqual(got.Calls, wantCalls) || got.Seq != 7 || got.Partial != test.partial {
+			t.Errorf("calls of %v: got %+v and %v, want %+v", test.owners, got, err, wantCalls)
+		}
+		if got, err := r.readAbout(ctx, test.owners, "holds"); err != nil || !reflect.DeepEqual(got["c"].Holds, wantHolds) {
+			t.Errorf("holds of %v: got %+v and %v, want %+v", test.owners, got["c"].Holds, err, wantHolds)
 		}
 	}
 }

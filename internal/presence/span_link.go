@@ -54,7 +54,7 @@ func (l *spanLinker) link(ctx context.Context, waits []*Wait) {
 	}
 	needs, keys := dueWaits(waits)
 	fields, lockErr := l.reader.Fields(ctx, keys)
-	holders, blockers, clients := map[waitgraph.Need][]string{}, map[*Wait][]string{}, map[string]bool{}
+	holders, blockers := map[waitgraph.Need][]string{}, map[*Wait][]string{}
 	for w := range needs {
 		for _, need := range needs[w] {
 			if _, known := holders[need]; !known {
@@ -62,11 +62,8 @@ func (l *spanLinker) link(ctx context.Context, waits []*Wait) {
 			}
 		}
 		blockers[w] = w.newBlockers(needs[w], holders)
-		for _, owner := range blockers[w] {
-			clients[waitgraph.ClientOf(owner)] = true
-		}
 	}
-	reports, clientErr := l.reader.Read(ctx, slices.Collect(maps.Keys(clients)), "holds")
+	reports, clientErr := l.reader.readAbout(ctx, slices.Concat(slices.Collect(maps.Values(blockers))...), "holds")
 	// Tracing needed neither permission before it had links, so this is not worth a warning.
 	l.disabled = backend.IsPermissionDenied(cmp.Or(lockErr, clientErr))
 	for w, owners := range blockers {

@@ -23,13 +23,13 @@ func (t *task) start(c *holding.Client, fn func(context.Context)) {
 		ctx, cancel := context.WithCancel(c.Sender.BackgroundContext)
 		defer cancel()
 		defer context.AfterFunc(c.Running, cancel)()
-		_ = recovered(func() error { fn(ctx); return nil })
+		ignorePanic(func() { fn(ctx) })
 	}()
 }
 
-// recovered runs fn and turns a panic into an error. A go-redis hook, a name mapper or a
-// tracer is user code, and the user cannot recover from a panic on this package's
-// goroutines.
+// recovered runs fn and turns a panic into an error. A go-redis hook, a name mapper, a
+// logger or a tracer is user code, and the user cannot recover from a panic on this
+// package's goroutines.
 func recovered(fn func() error) (err error) {
 	defer func() {
 		if panicked := recover(); panicked != nil {
@@ -37,4 +37,10 @@ func recovered(fn func() error) (err error) {
 		}
 	}()
 	return fn()
+}
+
+// ignorePanic is like recovered, for work whose failure nobody could act on.
+func ignorePanic(fn func()) {
+	defer func() { _ = recover() }()
+	fn()
 }

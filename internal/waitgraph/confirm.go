@@ -68,10 +68,11 @@ func (c *Confirmer) takeSnapshot(ctx context.Context, g *Graph) error {
 		return nil
 	}
 	s := snapshot{calls: map[callID]bool{}, seqs: map[string]int64{}}
-	for _, n := range g.nodes {
-		s.seqs[n.client] = 0
+	owners := map[string]string{} // any one for each client, because no calls are needed
+	for owner := range g.carriers {
+		owners[ClientOf(owner)] = owner
 	}
-	reports, err := g.source.Reports(ctx, slices.Collect(maps.Keys(s.seqs)))
+	reports, err := g.source.Carriers(ctx, slices.Collect(maps.Values(owners)))
 	for _, n := range g.nodes {
 		if report, found := reports[n.client]; found {
 			s.calls[n.callID], s.seqs[n.client] = true, report.Seq

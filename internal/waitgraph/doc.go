@@ -11,7 +11,8 @@
 // it has no edges.
 //
 // [Walk] follows the edges from a few starting points, up to [MaxDepth] calls. It reads
-// each lock and each report once, and never scans keys.
+// each lock once and never scans keys. Of another client's report, it requests only the
+// calls that carry a blocking owner, so its cost does not depend on unrelated calls.
 //
 // # Confirmation
 //

@@ -33,6 +33,18 @@ func (w *world) Reports(_ context.Context, clients []string) (map[string]Report,
 	return maps.Clone(w.reports), w.err
 }
 
+func (w *world) Carriers(ctx context.Context, owners []string) (map[string]Report, error) {
+	reports, err := w.Reports(ctx, owners)
+	for client, report := range reports {
+		report.Partial = true
+		report.Calls = slices.DeleteFunc(slices.Clone(report.Calls), func(c Call) bool {
+			return !slices.ContainsFunc(c.Holds, func(owner string) bool { return slices.Contains(owners, owner) })
+		})
+		reports[client] = report
+	}
+	return reports, err
+}
+
 // add makes client i hold lock i and wait for the locks of others. Later clients have
 // newer calls.
 func (w *world) add(i int, detects bool, others ...int) {

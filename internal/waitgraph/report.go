@@ -14,6 +14,9 @@ type Source interface {
 	Fields(ctx context.Context, keys []string) (map[string][]string, error)
 	// Reports returns the reports of those clients that have one, by client ID.
 	Reports(ctx context.Context, clients []string) (map[string]Report, error)
+	// Carriers returns the reports of the clients of owners. It may omit the calls that
+	// carry none of these owners, and then marks the report as Partial.
+	Carriers(ctx context.Context, owners []string) (map[string]Report, error)
 }
 
 // A Report is what one client has published about its waiting calls.
@@ -23,6 +26,7 @@ type Report struct {
 	Age     time.Duration // since Redis stored the report
 	At      time.Time     // when it was written, by the client's clock
 	Calls   []Call
+	Partial bool // see Source.Carriers
 }
 
 // maxReportAge is the age at which a report is ignored, because its client has stopped or

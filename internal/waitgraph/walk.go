@@ -13,17 +13,14 @@ import (
 func Walk(ctx context.Context, source Source, clients, keys []string) (*Graph, error) {
 	w := &walk{
 		Graph: &Graph{source: source, fields: map[string][]string{}, carriers: map[string][]*node{}},
-		calls: map[string][]*node{}, followed: map[Need]bool{}, reached: map[*node]bool{},
+		calls: map[string]map[uint64]*node{}, complete: map[string]bool{}, sought: map[string]bool{},
+		followed: map[Need]bool{}, reached: map[*node]bool{},
 	}
 	var needs []Need
 	for _, key := range keys {
 		needs = append(needs, Need{Key: Key(key)})
 	}
-	level := w.follow(ctx, needs)
-	w.readReports(ctx, clients)
-	for _, client := range clients {
-		level = append(level, w.calls[client]...)
-	}
+	level := slices.Concat(w.readReports(ctx, clients), w.follow(ctx, needs))
 	for range MaxDepth - 1 {
 		level = w.follow(ctx, w.add(level))
 	}
@@ -36,7 +33,9 @@ func Walk(ctx context.Context, source Source, clients, keys []string) (*Graph, e
 // those that block a call that it has reached.
 type walk struct {
 	*Graph
-	calls    map[string][]*node // of the clients whose reports were read
+	calls    map[string]map[uint64]*node // that were read, by client and ID
+	complete map[string]bool             // the clients that have no further calls
+	sought   map[string]bool             // the owners whose carriers were read
 	followed map[Need]bool
 	reached  map[*node]bool
 	err      error
@@ -62,13 +61,11 @@ func (w *walk) add(calls []*node) (needs []Need) {
 // follow returns the calls that carry an owner which conflicts with one of needs.
 func (w *walk) follow(ctx context.Context, needs []Need) (calls []*node) {
 	w.readLocks(ctx, needs)
-	var owners, clients []string
+	var owners []string
 	for _, need := range needs {
-		for _, owner := range need.Blockers(w.fields[string(need.Key)]) {
-			owners, clients = append(owners, owner), append(clients, ClientOf(owner))
-		}
+		owners = append(owners, need.Blockers(w.fields[string(need.Key)])...)
 	}
-	w.readReports(ctx, clients)
+	w.readCarriers(ctx, owners)
 	for _, owner := range owners {
 		calls = append(calls, w.carriers[owner]...)
 	}
@@ -91,28 +88,60 @@ func (w *walk) readLocks(ctx context.Context, needs []Need) {
 	}
 }
 
-// readReports reads the reports of clients, except those that it has read before.
-func (w *walk) readReports(ctx context.Context, clients []string) {
-	if clients = unread(clients, w.calls); len(clients) == 0 {
-		return
+// readReports reads and returns all calls of clients.
+func (w *walk) readReports(ctx context.Context, clients []string) (calls []*node) {
+	if clients = unread(clients, w.complete); len(clients) == 0 {
+		return nil
 	}
 	reports, err := w.source.Reports(ctx, clients)
 	w.err = cmp.Or(w.err, err)
 	for _, client := range clients {
-		report := reports[client]
-		if w.calls[client] = nil; report.Age > maxReportAge {
+		calls = append(calls, w.addReport(client, reports[client])...)
+	}
+	return calls
+}
+
+// readCarriers reads the calls that carry owners, except where it has done so before.
+func (w *walk) readCarriers(ctx context.Context, owners []string) {
+	owners = slices.DeleteFunc(unread(owners, w.sought), func(owner string) bool { return w.complete[ClientOf(owner)] })
+	if len(owners) == 0 {
+		return
+	}
+	reports, err := w.source.Carriers(ctx, owners)
+	w.err = cmp.Or(w.err, err)
+	clients := map[string]bool{}
+	for _, owner := range owners {
+		w.sought[owner], clients[ClientOf(owner)] = true, true
+	}
+	for client := range clients {
+		w.addReport(client, reports[client])
+	}
+}
+
+// addReport returns the calls of report that the walk has not read before. Parts of one
+// client's calls may come from different reports. Each call keeps the report that listed
+// it, because confirmation relies on that report's sequence number.
+func (w *walk) addReport(client string, report Report) (added []*node) {
+	stale := report.Age > maxReportAge
+	if w.complete[client] = stale || !report.Partial; stale {
+		return nil
+	}
+	if w.calls[client] == nil {
+		w.calls[client] = map[uint64]*node{}
+	}
+	for _, call := range report.Calls {
+		if w.calls[client][call.ID] != nil {
 			continue
 		}
-		for _, call := range report.Calls {
-			n := &node{call, client, &report, newCallID(client, call)}
-			w.calls[client] = append(w.calls[client], n)
-			for _, owner := range call.Holds {
-				if ClientOf(owner) == client {
-					w.carriers[owner] = append(w.carriers[owner], n)
-				}
+		n := &node{call, client, &report, newCallID(client, call)}
+		w.calls[client][call.ID], added = n, append(added, n)
+		for _, owner := range call.Holds {
+			if ClientOf(owner) == client {
+				w.carriers[owner] = append(w.carriers[owner], n)
 			}
 		}
 	}
+	return added
 }
 
 // unread returns the distinct names that are not in read.

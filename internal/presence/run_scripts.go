@@ -1,0 +1,81 @@
+package presence
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// A scriptRun is the input of one execution of a script.
+type scriptRun struct {
+	keys []string
+	args []any
+}
+
+// RunEach runs script once for each set of keys, in pipelines.
+func RunEach(ctx context.Context, rdb redis.UniversalClient, script *redis.Script, keySets [][]string) []*redis.Cmd {
+	runs := make([]scriptRun, len(keySets))
+	for i, keys := range keySets {
+		runs[i].keys = keys
+	}
+	return runPipelined(ctx, rdb, script, runs)
+}
+
+// runAll returns a reply for each run. Without pipelines, it stops at the first run that
+// gets no reply, so that an outage costs one timeout.
+func (r Reader) runAll(ctx context.Context, script *redis.Script, runs []scriptRun) []*redis.Cmd {
+	if len(runs) > 0 && (r.MayPipeline == nil || r.MayPipeline()) {
+		return runPipelined(ctx, r.Redis, script, runs)
+	}
+	replies := make([]*redis.Cmd, len(runs))
+	for i, run := range runs {
+		if i > 0 && gotNoReply(replies[i-1].Err()) {
+			replies[i] = replies[i-1]
+			continue
+		}
+		replies[i] = script.Run(ctx, r.Redis, run.keys, run.args...)
+		reloadSlots(r.Redis, replies[i].Err())
+	}
+	return replies
+}
+
+// pipelineSize limits how many scripts are sent at once.
+const pipelineSize = 500
+
+// runPipelined sends the script's source only if the server has not cached it.
+func runPipelined(ctx context.Context, rdb redis.UniversalClient, script *redis.Script, runs []scriptRun) []*redis.Cmd {
+	replies := make([]*redis.Cmd, 0, len(runs))
+	for batch := range slices.Chunk(runs, pipelineSize) {
+		first := len(replies)
+		pipe := rdb.Pipeline()
+		for _, run := range batch {
+			replies = append(replies, script.EvalSha(ctx, pipe, run.keys, run.args...))
+		}
+		_, _ = pipe.Exec(ctx) // each command records its own error
+		for i, run := range batch {
+			reloadSlots(rdb, replies[first+i].Err())
+			if redis.HasErrorPrefix(replies[first+i].Err(), "NOSCRIPT") {
+				replies[first+i] = script.Eval(ctx, pipe, run.keys, run.args...)
+			}
+		}
+		if pipe.Len() > 0 {
+			_, _ = pipe.Exec(ctx)
+		}
+	}
+	return replies
+}
+
+func gotNoReply(err error) bool {
+	var reply redis.Error
+	return err != nil && !errors.As(err, &reply)
+}
+
+// reloadSlots makes a cluster client reload its slot map if err is not a reply. Otherwise
+// it would keep dialing a failed node for up to a minute.
+func reloadSlots(rdb redis.UniversalClient, err error) {
+	if cluster, ok := rdb.(*redis.ClusterClient); ok && gotNoReply(err) {
+		cluster.ReloadState(context.Background())
+	}
+}
