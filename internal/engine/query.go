@@ -55,7 +55,7 @@ func (l *Lock) execBatch(
 		}
 		reply := replies[0]
 		class := backend.ClassOf(reply.Err)
-		noReply := errors.Is(reply.Err, backend.ErrNoReply) || class == script.Unknown
+		noReply := errors.Is(reply.Err, backend.ErrNoReply) || class == script.Unknown && !script.IsHookPanic(reply.Err)
 		switch {
 		case !noReply:
 			lastRedisErr = reply.Err
