@@ -173,12 +173,15 @@ func (s *Sender) readWitness(p *primary, witness *command) (at time.Time, recove
 		case s.cluster == nil && redis.HasErrorPrefix(err, "MOVED"):
 			return at, nil, errClusterNode
 		case redis.HasErrorPrefix(err, "ASK"):
-			p.skipMarker()
+			s.skipMarker(p)
 			err = replyError("TRYAGAIN The slot of the recovery marker is migrating.")
 		}
 		return at, nil, explainRefusal(fmt.Sprintf("run a script with INFO, TIME and the key %q", p.marker), err)
 	}
 	at, f := time.UnixMicro(v[0]), &s.confirmation
+	if f.RecoveryDelay > 0 && v[1] >= 0 && s.cluster == nil {
+		p.recordMarker(at.UnixMilli() - v[1])
+	}
 	switch age := time.Duration(v[1]) * time.Millisecond; {
 	case f.RecoveryDelay == 0:
 	case age < 0:
@@ -187,6 +190,8 @@ func (s *Sender) readWitness(p *primary, witness *command) (at time.Time, recove
 			"cannot start, because fewer than %d replicas are online", f.Acks)
 	case age <= f.RecoveryDelay: // the age is rounded by up to 1 ms
 		recovering = p.beginRecovery(age, f.RecoveryDelay-age+time.Millisecond)
+	default:
+		p.endRecovery()
 	}
 	return at, recovering, nil
 }
@@ -199,9 +204,19 @@ func (s *Sender) readWait(p *primary, wait *command) error {
 		p.ready.Store(false)
 		return explainWaitError(err)
 	case acks < want:
-		return fmt.Errorf("holdfast: %d of %d replicas acknowledged within %v", acks, want, s.replicaWait())
+		return &AcksError{acks, want, s.replicaWait()}
 	}
 	return nil
+}
+
+// An AcksError means that too few replicas have acknowledged a write.
+type AcksError struct {
+	Got, Want int
+	Within    time.Duration
+}
+
+func (e *AcksError) Error() string {
+	return fmt.Sprintf("holdfast: %d of %d replicas acknowledged within %v", e.Got, e.Want, e.Within)
 }
 
 // explainWaitError converts an error reply to WAIT. A demotion is temporary, although

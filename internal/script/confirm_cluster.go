@@ -97,6 +97,25 @@ func (s *Sender) followRedirects(ctx context.Context, sent map[*redis.Client][]*
 	return next
 }
 
+// movedFrom returns the keys whose slots have left the cluster node p. Their acquires may
+// be sent, because they are redirected and get the witness of their new node. A slot that
+// is still migrating does not count: it may have lost locks with p.
+func (s *Sender) movedFrom(p *primary, keys []string) map[string]bool {
+	if s.cluster == nil || len(keys) == 0 {
+		return nil
+	}
+	commands := make([]*command, len(keys))
+	for i, key := range keys {
+		commands[i] = newCommand(s.BackgroundContext, "exists", key)
+	}
+	process(s.BackgroundContext, p.to, commands...)
+	moved := map[string]bool{}
+	for i, c := range commands {
+		moved[keys[i]] = redis.HasErrorPrefix(c.Err(), "MOVED ")
+	}
+	return moved
+}
+
 // redirectAddress returns the address in a redirect, as go-redis names its nodes. Redis
 // writes an IPv6 host without brackets.
 func redirectAddress(redirect string) string {

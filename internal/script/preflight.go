@@ -17,25 +17,33 @@ import (
 // are left.
 func (s *Sender) admit(to processor, batch []*Call) (left bool) {
 	p, err := s.primaryFor(to, batch[0].ops[0].Keys[0])
-	var recovering error
+	var noGrants error
 	if err == nil {
-		recovering, err = s.preflight(p, s.routes.unverified(batch))
+		noGrants, err = s.preflight(p, s.routes.unverified(batch), batch)
 	}
-	if err != nil {
-		s.reloadSlots(err)
+	var moved map[string]bool
+	switch {
+	case err != nil:
+		if s.reloadSlots(err); s.cluster != nil && ClassOf(err) == Refused {
+			// Even a permanent refusal is only that of one node. The operations are not
+			// sent, so no redirect would show that their slots have left it.
+			s.cluster.ReloadState(s.BackgroundContext)
+		}
 		if ConnectionLost(err) {
 			err = unwritten{unsent{err}}
 		} else {
 			err = unsent{explainUnauthenticated(err)}
 		}
+	case noGrants != nil:
+		moved = s.movedFrom(p, grantKeys(batch))
 	}
 	for _, c := range batch {
 		for i := range c.ops {
-			switch {
+			switch op := &c.ops[i]; {
 			case err != nil:
 				c.Replies[i].Err = err
-			case recovering != nil && c.ops[i].trust == trustGrant:
-				c.Replies[i].Err = unsent{recovering}
+			case noGrants != nil && op.trust == trustGrant && !moved[op.Keys[0]]:
+				c.Replies[i].Err = unsent{noGrants}
 			default:
 				left = true
 			}
@@ -44,15 +52,34 @@ func (s *Sender) admit(to processor, batch []*Call) (left bool) {
 	return left
 }
 
+// grantKeys returns the first key of each acquire for a new owner.
+func grantKeys(batch []*Call) (keys []string) {
+	for _, c := range batch {
+		for i := range c.ops {
+			if c.ops[i].trust == trustGrant {
+				keys = append(keys, c.ops[i].Keys[0])
+			}
+		}
+	}
+	return keys
+}
+
 // preflight returns an error unless the witness and WAIT work on p, and reach the same
-// server as the given keys. recovering is why p grants no new locks, if that is known.
+// server as the given keys. noGrants is why p grants none of the batch's new locks, if so.
 // It sends nothing in the steady state. Its witness starts the marker.
-func (s *Sender) preflight(p *primary, keys []string) (recovering, err error) {
+//
+// A delay that the client remembers is only a reason to ask again. Another server may have
+// the address by now, whose delay has ended, or starts only with this witness.
+func (s *Sender) preflight(p *primary, keys []string, batch []*Call) (noGrants, err error) {
 	ctx, wasReady := s.BackgroundContext, p.ready.Load()
-	if !wasReady {
+	var grants []string
+	if p.isRecovering() || p.replaced.Load() {
+		grants = grantKeys(batch)
+	}
+	if !wasReady || len(grants) > 0 {
 		witness := s.witnessCommand(ctx, p)
 		process(ctx, p.to, witness)
-		if _, recovering, err = s.readWitness(p, witness); err != nil {
+		if _, noGrants, err = s.readWitness(p, witness); err != nil {
 			return nil, err
 		}
 	}
@@ -67,36 +94,21 @@ func (s *Sender) preflight(p *primary, keys []string) (recovering, err error) {
 		}
 	}
 	var delay *RecoveryError
-	if recovering != nil && !errors.As(recovering, &delay) {
-		return recovering, nil // the marker has not started
+	if noGrants != nil && !errors.As(noGrants, &delay) {
+		return noGrants, nil // the marker has not started
 	}
 	if !wasReady {
 		p.ready.Store(true)
 	}
-	return p.recovering(), nil
-}
-
-// CheckConfirmation verifies that a primary can confirm locks, and starts its marker.
-// node is nil unless the client is a cluster client. recovering is why the server grants
-// no new locks yet, if so. Only the Redis client's own timeouts bound the call.
-func (s *Sender) CheckConfirmation(node *redis.Client) (recovering, err error) {
-	var p *primary
-	if node == nil {
-		p, err = s.primaryFor(s.rdb, "")
-	} else {
-		p, err = s.primaryOn(node)
+	if len(grants) > 0 && p.replaced.Load() {
+		// The endpoint may have become a proxy. Renewals do not depend on this probe,
+		// because it can fail where they work, as at maxmemory.
+		if err := s.verifyRoute(p, grants); err != nil {
+			return err, nil
+		}
+		p.replaced.Store(false)
 	}
-	if errors.Is(err, errNoMarker) {
-		return nil, nil // a hash tag in the name mapper keeps locks off this node too
-	}
-	if err == nil {
-		_, err = s.preflight(p, []string{p.marker})
-	}
-	if err != nil {
-		return nil, err
-	}
-	v := s.processWitnessed(s.BackgroundContext, p, nil)
-	return v.recovering, v.err
+	return noGrants, nil
 }
 
 // Why a route is unsafe. These errors have the class Refused.

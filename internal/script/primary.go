@@ -12,9 +12,15 @@ import (
 	"github.com/holdfast-go/holdfast/internal/keys"
 )
 
-// markerName is the name of a primary's marker; see witness.lua. On a cluster it is
-// followed by a colon and a number.
-const markerName = "holdfast_recovery"
+// MarkerName is the name of a primary's marker, except on a cluster; see witness.lua.
+const MarkerName = "holdfast_recovery"
+
+// ClusterMarkerName returns one of the series of names for the marker of a cluster node.
+func ClusterMarkerName(number int64) string { return MarkerName + ":" + strconv.FormatInt(number, 10) }
+
+// ClusterMarkers is how many names of the series are tried. A node with one slot is missed
+// with a probability of e^-16.
+const ClusterMarkers = 16 * keys.Slots
 
 // A primary is a server to which a pipeline with a witness can be sent.
 type primary struct {
@@ -24,10 +30,16 @@ type primary struct {
 }
 
 // A primaryState is what the client remembers about the server at one address. It only
-// saves work: every batch has its own witness, so stale state confirms nothing.
+// decides what to ask the server. Stale state thus confirms nothing, because every batch
+// has its own witness, and refuses nothing, because every refusal follows a new witness.
 type primaryState struct {
 	ready    atomic.Bool                   // no preflight is needed
 	recovery atomic.Pointer[RecoveryError] // the latest delay, which may have ended
+
+	// Except on a cluster, the start of the marker in server milliseconds, and whether
+	// that has changed since the route was last verified.
+	markerStart atomic.Int64
+	replaced    atomic.Bool
 
 	// On a cluster, the number of the marker in use, and the lowest that may be used.
 	markerNumber, firstMarker atomic.Int64
@@ -57,12 +69,24 @@ func (p *primaryState) beginRecovery(age, left time.Duration) error {
 	return e
 }
 
-// recovering returns an error while the latest delay lasts.
-func (p *primaryState) recovering() error {
-	if e := p.recovery.Load(); e != nil && time.Now().Before(e.Until) {
-		return e
+// isRecovering reports whether the latest delay is expected to last until now.
+func (p *primaryState) isRecovering() bool {
+	e := p.recovery.Load()
+	return e != nil && time.Now().Before(e.Until)
+}
+
+// endRecovery records that the server has no delay, which may be earlier than expected.
+func (p *primaryState) endRecovery() {
+	if e, now := p.recovery.Load(), time.Now(); e != nil && now.Before(e.Until) {
+		p.recovery.CompareAndSwap(e, &RecoveryError{Since: e.Since, Until: now})
 	}
-	return nil
+}
+
+// recordMarker notices a marker with another start, which may be that of another server.
+func (p *primaryState) recordMarker(start int64) {
+	if previous := p.markerStart.Swap(start); previous != 0 && previous != start {
+		p.replaced.Store(true)
+	}
 }
 
 // LatestRecovery returns the latest recovery delay of the server of key, or nil.
@@ -106,14 +130,15 @@ func (s *Sender) primaryFor(to processor, key string) (*primary, error) {
 
 // errNoMarker has the class Refused.
 var errNoMarker error = replyError("the name mapper puts no marker key on the lock's cluster node, " +
-	"which WithRecoveryDelay or WithReplicaAcks requires")
+	"which WithRecoveryDelay or WithReplicaAcks requires; " +
+	"it must add no hash tag to names that start with " + MarkerName)
 
 // primaryOn returns a cluster node as a primary. Its marker is the first of a series of
 // names that is on the node, so clients usually share it. Any marker on the node is valid.
 func (s *Sender) primaryOn(node *redis.Client) (*primary, error) {
 	p := &primary{to: node, primaryState: s.stateOf(node.Options().Addr)}
 	isOnNode := func(number int64) (bool, error) {
-		p.marker = s.confirmation.Key(markerName + ":" + strconv.FormatInt(number, 10))
+		p.marker = s.confirmation.Key(ClusterMarkerName(number))
 		owner, err := s.cluster.MasterForKey(s.BackgroundContext, p.marker)
 		return owner == node, err
 	}
@@ -121,9 +146,9 @@ func (s *Sender) primaryOn(node *redis.Client) (*primary, error) {
 	if found, err := isOnNode(max(first, current)); found || err != nil {
 		return p, err
 	}
-	names := int64(16 * keys.Slots) // a node with one slot is missed with a probability of e^-16
-	if key := s.confirmation.Key; tagOrKey(key(markerName+":0")) == tagOrKey(key(markerName+":1")) {
-		names = 1 // the name mapper adds a fixed hash tag
+	names := int64(ClusterMarkers)
+	if s.markersShareASlot() {
+		names = 1
 	}
 	for number := first; number < first+names; number++ {
 		if found, err := isOnNode(number); found || err != nil {
@@ -134,8 +159,22 @@ func (s *Sender) primaryOn(node *redis.Client) (*primary, error) {
 	return nil, errNoMarker
 }
 
+// markersShareASlot reports whether the name mapper gives all markers the same hash tag.
+// It compares many, because a mapper may choose among a few tags.
+func (s *Sender) markersShareASlot() bool {
+	tagOf := func(number int64) string { return tagOrKey(s.confirmation.Key(ClusterMarkerName(number))) }
+	for number := range int64(32) {
+		if tagOf(number) != tagOf(number+1) {
+			return false
+		}
+	}
+	return true
+}
+
 // skipMarker stops using a marker whose slot is leaving the node. Otherwise nothing would
 // be confirmed on the node until the migration has finished.
-func (p *primaryState) skipMarker() {
-	p.firstMarker.Store(max(p.firstMarker.Load(), p.markerNumber.Load()) + 1)
+func (s *Sender) skipMarker(p *primary) {
+	if !s.markersShareASlot() { // otherwise the next one is leaving too
+		p.firstMarker.Store(max(p.firstMarker.Load(), p.markerNumber.Load()) + 1)
+	}
 }
