@@ -47,9 +47,11 @@ type Finding struct {
 type FindingKind string
 
 const (
-	// FindingUnavailable means that a server did not reply, or is loading, busy or
-	// without a master. The condition may be temporary and locks wait for it to end, so a
-	// program can start anyway.
+	// FindingUnavailable means that no lock can be granted now, because a server did not
+	// reply, is loading or busy, or lacks a master or the replicas that it needs. Locks wait
+	// for that to end, so a program can start anyway. It should report the finding, because
+	// Check cannot distinguish an outage from a wrong address or a replica that was never
+	// set up.
 	FindingUnavailable FindingKind = "unavailable"
 
 	// FindingEviction means that Redis may evict held locks when its memory is full,
@@ -65,7 +67,8 @@ const (
 	FindingServer FindingKind = "server"
 
 	// FindingRefused is any other failure that a retry will not fix. For example, Redis
-	// is out of memory, a certificate is invalid, or the client is closed.
+	// is out of memory, a certificate is invalid, a go-redis hook panics, or the client is
+	// closed.
 	FindingRefused FindingKind = "refused"
 )
 
@@ -103,8 +106,9 @@ const checkTimeout = 10 * time.Second
 // advisory queue that orders waiters, and the permissions of [WithDeadlockDetection].
 //
 // With [WithRecoveryDelay] or [WithReplicaAcks], Check also verifies their prerequisites
-// on each master, and that enough replicas acknowledge a write. It starts the recovery
-// delay if that is due, and logs a warning while the delay lasts.
+// on each master, and that enough replicas acknowledge a write. Missing replicas are
+// [FindingUnavailable], because they may return. Check starts the recovery delay if that is
+// due, and logs a warning while the delay lasts.
 //
 // The returned error wraps [Findings], which lists every problem. If no lock can work at
 // all, for example on a replica or with a wrong password, Check reports that and skips
@@ -130,8 +134,8 @@ func (c *Client) Check(ctx context.Context) error {
 	for _, warning := range report.warnings {
 		c.engine.LogAdvice(string(warning.Kind), warning.Server, warning.Err)
 	}
-	if len(report.failures) > 0 {
-		return fmt.Errorf("check: %w", report.failures)
+	if findings := slices.Concat(report.failures, report.unacknowledged); len(findings) > 0 {
+		return fmt.Errorf("check: %w", findings)
 	}
 	return nil
 }
@@ -141,6 +145,32 @@ func (c *Client) Check(ctx context.Context) error {
 type checkReport struct {
 	mu                 sync.Mutex
 	failures, warnings Findings
+	// unacknowledged are failures that do not stop the lock tests, which need no replicas.
+	// A program starts despite them, so they must not hide a missing permission.
+	unacknowledged Findings
+}
+
+// addError adds a failure of the kind that err suggests.
+func (r *checkReport) addError(server string, err error) {
+	if redis.HasErrorPrefix(err, "NOREPLICAS") {
+		err = fmt.Errorf("%s until the master has the replicas that its min-replicas-to-write requires: %w", noLocks, err)
+	}
+	r.addFailure(findingKindOf(err), server, err)
+}
+
+const noLocks = "no lock can be granted"
+
+func (r *checkReport) addUnacknowledged(server string, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.unacknowledged = append(r.unacknowledged, newFinding(FindingUnavailable, server, err))
+}
+
+// run calls check, and adds a failure if a hook of the Redis client panics.
+func (r *checkReport) run(server string, check func()) {
+	if err := script.Recovered(func() error { check(); return nil }); err != nil {
+		r.addError(server, err)
+	}
 }
 
 func (r *checkReport) addFailure(kind FindingKind, server string, err error) {
@@ -162,8 +192,11 @@ func newFinding(kind FindingKind, server string, err error) Finding {
 	return Finding{Kind: kind, Server: server, Err: err}
 }
 
-func (r *checkReport) has(kind FindingKind) bool {
-	return slices.ContainsFunc(r.failures, func(f Finding) bool { return f.Kind == kind })
+// hasTimeout reports whether a step has been retried until it timed out.
+func (r *checkReport) hasTimeout() bool {
+	return slices.ContainsFunc(r.failures, func(f Finding) bool {
+		return f.Kind == FindingUnavailable || script.IsHookPanic(f.Err)
+	})
 }
 
 func (r *checkReport) hasOther(kind FindingKind) bool {
@@ -175,7 +208,7 @@ func findingKindOf(err error) FindingKind {
 	switch {
 	case backend.IsPermissionDenied(err), redis.IsAuthError(err):
 		return FindingRights
-	case backend.ClassOf(err) == script.Refused, errors.Is(err, ErrClosed):
+	case backend.ClassOf(err) == script.Refused, errors.Is(err, ErrClosed), script.IsHookPanic(err):
 		return FindingRefused
 	}
 	return FindingUnavailable
@@ -197,13 +230,13 @@ func (c *Client) checkLocks(ctx context.Context, report *checkReport) {
 		}
 		server := c.serverOf(ctx, key)
 		for _, problem := range problems {
-			report.addFailure(findingKindOf(problem), server, fmt.Errorf("%s%w", kind, problem))
+			report.addError(server, fmt.Errorf("%s%w", kind, problem))
 		}
 	}
 	plain := engine.Driver(rlock.Driver{})
 	check("", plain)
 	for _, d := range c.engine.UsedDrivers() {
-		if report.has(FindingUnavailable) {
+		if report.hasTimeout() {
 			return // the remaining types would time out too
 		}
 		if d != plain {
@@ -216,7 +249,7 @@ func (c *Client) checkLocks(ctx context.Context, report *checkReport) {
 			check(kind+": ", d)
 		}
 	}
-	if report.has(FindingUnavailable) {
+	if report.hasTimeout() {
 		return
 	}
 	if !report.hasOther(FindingEviction) {
@@ -224,7 +257,7 @@ func (c *Client) checkLocks(ctx context.Context, report *checkReport) {
 	}
 	key := c.mapper(checkName())
 	if err := c.engine.CheckDeadlockDetection(ctx, key); err != nil {
-		report.addFailure(findingKindOf(err), c.serverOf(ctx, key), fmt.Errorf("deadlock detection: %w", err))
+		report.addError(c.serverOf(ctx, key), fmt.Errorf("deadlock detection: %w", err))
 	}
 }
 
@@ -298,7 +331,7 @@ func (c *Client) checkServers(ctx context.Context) *checkReport {
 	done := make(chan *checkReport, 1)
 	go func() { // bounded by the Redis client's own timeouts
 		report := new(checkReport)
-		c.checkMasters(ctx, report)
+		report.run(addressOf(c.rdb), func() { c.checkMasters(ctx, report) })
 		done <- report
 	}()
 	select {
@@ -327,45 +360,19 @@ func (c *Client) checkMasters(ctx context.Context, report *checkReport) {
 	if err := cluster.PubSubShardNumSub(ctx).Err(); redis.HasErrorPrefix(err, "NOPERM") {
 		report.addWarning(FindingRights, "", fmt.Errorf("without the ACL permission pubsub|shardnumsub, releases are published with both PUBLISH and SPUBLISH, and a Redisson client without that permission receives only one of them: %w", err))
 	}
-	err := cluster.ForEachMaster(ctx, func(ctx context.Context, node *redis.Client) error {
-		c.checkServer(ctx, node, report)
-		return nil
-	})
-	if err != nil {
-		report.addFailure(findingKindOf(err), "", c.addTLSHint(err))
-	}
-	if c.engine.SenderOptions.Confirmation.Enabled() && !report.hasOther(FindingEviction) {
-		_ = cluster.ForEachMaster(ctx, func(ctx context.Context, node *redis.Client) error {
-			c.checkConfirmation(ctx, node, report)
+	eachMaster := func(check func(node *redis.Client)) {
+		// Each call has its own goroutine.
+		err := cluster.ForEachMaster(ctx, func(_ context.Context, node *redis.Client) error {
+			report.run(addressOf(node), func() { check(node) })
 			return nil
 		})
-	}
-}
-
-// checkConfirmation verifies that a master supports the client's WithRecoveryDelay and
-// WithReplicaAcks, if any, and starts its marker. node is nil except on a cluster.
-func (c *Client) checkConfirmation(ctx context.Context, node *redis.Client, report *checkReport) {
-	confirmation, rdb := c.engine.SenderOptions.Confirmation, c.rdb
-	if !confirmation.Enabled() {
-		return
-	}
-	if node != nil {
-		rdb = node
-	}
-	server := addressOf(rdb)
-	switch recovering, err := c.engine.Sender.CheckConfirmation(node); {
-	case findingKindOf(err) == FindingRefused:
-		report.addFailure(FindingServer, server, err)
-	case err != nil:
-		report.addFailure(findingKindOf(err), server, err)
-	case recovering != nil:
-		report.addWarning(FindingUnavailable, server, recovering)
-	}
-	if n := confirmation.Acks; n > 0 {
-		replicas, _ := strconv.Atoi(parseInfo(rdb.Info(ctx, "replication").Val())["connected_slaves"])
-		if n < (replicas+1)/2 {
-			report.addWarning(FindingServer, server, fmt.Errorf("with %d replicas, WithReplicaAcks must be at least %d, or two primaries can both get %d acknowledgements", replicas, (replicas+1)/2, n))
+		if err != nil {
+			report.addError("", c.addTLSHint(err))
 		}
+	}
+	eachMaster(func(node *redis.Client) { c.checkServer(ctx, node, report) })
+	if c.engine.SenderOptions.Confirmation.Enabled() && !report.hasOther(FindingEviction) {
+		eachMaster(func(node *redis.Client) { c.checkConfirmation(ctx, node, report) })
 	}
 }
 
@@ -405,7 +412,7 @@ func (c *Client) checkServer(ctx context.Context, rdb redis.UniversalClient, rep
 		// If the server rejects more than INFO, the lock tests will report it.
 		report.addWarning(FindingEviction, server, fmt.Errorf("cannot verify that maxmemory-policy is noeviction: %w", err))
 	default:
-		report.addFailure(findingKindOf(err), server, c.addTLSHint(err))
+		report.addError(server, c.addTLSHint(err))
 	}
 	if version := info["redis_version"]; versionBefore(version, 6, 2) {
 		report.addFailure(FindingServer, server, fmt.Errorf("version %s is too old; Redis 6.2 or later is required", version))

@@ -109,7 +109,7 @@ func (l *Lock) checkOps(ctx context.Context, d CheckDriver) error {
 	if err := l.checkChannel(ctx, d.Channel(l.resource.Key, owner.ID)); err != nil {
 		problems = append(problems, err)
 	}
-	_ = l.engine.probeAndDelete(ctx, nil, nil, usedKeys)
+	problems = append(problems, l.engine.probeAndDelete(ctx, nil, nil, usedKeys)...)
 	return errors.Join(problems...)
 }
 
@@ -174,7 +174,8 @@ func (l *Lock) checkFairQueue(ctx context.Context, q FairQueueDriver) error {
 var deleteKeys = redis.NewScript(`return redis.call('DEL', unpack(KEYS))`)
 
 // probeAndDelete deletes keys. If one of the problems is an ACL error, it first runs the
-// probes and returns an error for each command that the user may not run.
+// probes and returns an error for each command that the user may not run. It also returns
+// a panic in a hook of the Redis client as an error.
 //
 // The deletion cleans up for a user who lacks the permissions to leave the queue. It is
 // safe because no other caller knows the lock's name. It runs even if ctx is done,
@@ -187,17 +188,25 @@ func (e *Engine) probeAndDelete(ctx context.Context, probes [][]any, problems []
 	found := make(chan []error, 1)
 	go func() { // bounded by the Redis client's own timeouts
 		var errs []error
+		try := func(name any, send func() error) error {
+			err := script.Recovered(send)
+			if script.IsHookPanic(err) {
+				errs = append(errs, fmt.Errorf("%v: %w", name, err))
+			}
+			return err
+		}
 		for _, probe := range probes {
 			if ctx.Err() != nil {
 				break
 			}
-			if err := e.Redis.Do(ctx, probe...).Err(); redis.HasErrorPrefix(err, "NOPERM") {
+			err := try(probe[0], func() error { return e.Redis.Do(ctx, probe...).Err() })
+			if redis.HasErrorPrefix(err, "NOPERM") {
 				errs = append(errs, fmt.Errorf("%v: %w", probe[0], err))
 			}
 		}
 		detached, cancel := context.WithTimeout(context.WithoutCancel(ctx), backend.ReplyTimeout)
 		defer cancel()
-		_ = deleteKeys.Run(detached, e.Redis, keys).Err()
+		_ = try("clean up", func() error { return deleteKeys.Run(detached, e.Redis, keys).Err() })
 		found <- errs
 	}()
 	select {
