@@ -169,7 +169,7 @@ func checkImport(t *testing.T, file, pkg string, layer int, imported string) {
 	t.Helper()
 	inner, ours := strings.CutPrefix(imported, module)
 	if !ours {
-		if pkg == "holdfasttest" && imported == miniredisModule {
+		if pkg == "holdfasttest" && strings.HasPrefix(imported, miniredisModule) {
 			return
 		}
 		if strings.Contains(strings.Split(imported, "/")[0], ".") && !fromLibrary(imported) {
