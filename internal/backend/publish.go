@@ -3,7 +3,6 @@ package backend
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -12,6 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/pubsub"
 )
 
@@ -203,11 +203,7 @@ func (p *PublishMode) probe() {
 // detect queries the server. It turns a panic in a hook of the Redis client into an
 // error, because the application cannot recover a panic on this goroutine.
 func (p *PublishMode) detect(ctx context.Context) (found detection, err error) {
-	defer func() {
-		if panicked := recover(); panicked != nil {
-			err = fmt.Errorf("holdfast: a hook of the Redis client panicked: %v", panicked)
-		}
-	}()
+	defer script.Recover(&err)
 	found.command = publishClassic
 	if p.cluster != nil {
 		found.command, err = p.clusterCommand(ctx)

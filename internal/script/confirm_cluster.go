@@ -76,7 +76,7 @@ func (s *Sender) followRedirects(ctx context.Context, sent map[*redis.Client][]*
 		nodes[address] = new(atomic.Pointer[redis.Client])
 	}
 	// ForEachMaster reloads the slot map first, and calls the function concurrently.
-	_ = s.cluster.ForEachMaster(ctx, func(_ context.Context, node *redis.Client) error {
+	_ = s.forEachMaster(ctx, func(_ context.Context, node *redis.Client) error {
 		if found := nodes[node.Options().Addr]; found != nil {
 			found.Store(node)
 		}

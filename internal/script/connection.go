@@ -111,7 +111,7 @@ func (s *Sender) checkConnection(key string) checkedConn {
 	}
 	var target processor = s.rdb
 	if s.cluster != nil {
-		node, err := s.cluster.MasterForKey(s.BackgroundContext, key)
+		node, err := s.masterOf(key)
 		if err != nil {
 			return failedConn(err)
 		}

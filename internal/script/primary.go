@@ -110,7 +110,8 @@ func (s *Sender) stateOf(server string) *primaryState {
 
 // primaryFor returns the primary that has key. Unless the client is a cluster client, it
 // is reached through to.
-func (s *Sender) primaryFor(to processor, key string) (*primary, error) {
+func (s *Sender) primaryFor(to processor, key string) (_ *primary, err error) {
+	defer Recover(&err)
 	if s.cluster == nil {
 		return &primary{to, s.singleMarker, s.stateOf("")}, nil
 	}
@@ -135,7 +136,8 @@ var errNoMarker error = replyError("the name mapper puts no marker key on the lo
 
 // primaryOn returns a cluster node as a primary. Its marker is the first of a series of
 // names that is on the node, so clients usually share it. Any marker on the node is valid.
-func (s *Sender) primaryOn(node *redis.Client) (*primary, error) {
+func (s *Sender) primaryOn(node *redis.Client) (_ *primary, err error) {
+	defer Recover(&err) // also from the name mapper
 	p := &primary{to: node, primaryState: s.stateOf(node.Options().Addr)}
 	isOnNode := func(number int64) (bool, error) {
 		p.marker = s.confirmation.Key(ClusterMarkerName(number))

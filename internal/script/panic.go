@@ -1,0 +1,35 @@
+package script
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// errHook means that user code panicked during a call of the Redis client: a hook, or a
+// function in its options. It is unknown whether the command was executed.
+var errHook = errors.New("holdfast: a hook of the Redis client panicked")
+
+// Recover turns a panic into *err. It must be deferred directly. It is for functions that
+// call the Redis client on one of the library's goroutines, where the application could
+// not recover.
+func Recover(err *error) {
+	if reason := recover(); reason != nil {
+		*err = fmt.Errorf("%w: %v", errHook, reason)
+	}
+}
+
+// masterOf returns the cluster node that has key. It may load the slot map, which runs
+// user code.
+func (s *Sender) masterOf(key string) (_ *redis.Client, err error) {
+	defer Recover(&err)
+	return s.cluster.MasterForKey(s.BackgroundContext, key)
+}
+
+// forEachMaster reloads the slot map, which runs user code, and calls fn for each master.
+func (s *Sender) forEachMaster(ctx context.Context, fn func(context.Context, *redis.Client) error) (err error) {
+	defer Recover(&err)
+	return s.cluster.ForEachMaster(ctx, fn)
+}
