@@ -3,6 +3,8 @@ package pubsub
 import (
 	"math/rand/v2"
 	"time"
+
+	"github.com/holdfast-go/holdfast/internal/script"
 )
 
 // A router is the goroutine that assigns pending topics to sessions and drops idle
@@ -95,7 +97,7 @@ func (r *router) route(topics []*topic) {
 			r.delayAll(topics[i:])
 			return
 		}
-		server, err := r.findServer(r.ctx, t.channel, t.isTwin)
+		server, err := r.lookUp(t)
 		if err != nil { // the failure affects every channel, not only this one
 			r.lookupFailed(err)
 			r.delayAll(topics[i:])
@@ -104,6 +106,12 @@ func (r *router) route(topics []*topic) {
 		r.lookupBackoff = backoff{}
 		r.assign(t, server)
 	}
+}
+
+// lookUp returns the server of t. A panic in user code counts as a failed lookup.
+func (r *router) lookUp(t *topic) (_ server, err error) {
+	defer script.Recover(&err)
+	return r.findServer(r.ctx, t.channel, t.isTwin)
 }
 
 func (r *router) lookupFailed(err error) {

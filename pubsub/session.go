@@ -3,7 +3,10 @@ package pubsub
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 	"time"
+
+	"github.com/holdfast-go/holdfast/internal/script"
 )
 
 // maxChannelsPerCommand limits the number of channels in one SUBSCRIBE or UNSUBSCRIBE.
@@ -14,11 +17,12 @@ const maxChannelsPerCommand = 500
 type session struct {
 	manager    *Manager
 	server     server
-	conn       pubSubConn
+	conn       pubSubConn      // opened by the writer, before it starts the reader
 	ctx        context.Context // canceled by end
 	cancel     context.CancelFunc
 	writerWake chan struct{} // capacity 1; signals that the writer has work
 	opened     time.Time
+	unusable   atomic.Bool // conn must not be closed; see receive
 
 	topics    map[*topic]struct{}
 	queued    []command     // not yet taken by the writer
@@ -54,7 +58,7 @@ type expectation struct {
 func (m *Manager) openSession(server server) *session {
 	now := time.Now()
 	s := &session{
-		manager: m, server: server, conn: server.open(m.ctx),
+		manager: m, server: server,
 		writerWake: make(chan struct{}, 1),
 		topics:     map[*topic]struct{}{},
 		opened:     now, lastFrame: now,
@@ -180,7 +184,7 @@ func (s *session) lockAndEnd(reason error) {
 func (s *session) writeLoop() {
 	m := s.manager
 	defer m.wg.Done()
-	defer s.conn.Close()
+	defer s.closeConn()
 	ctx := s.ctx
 	for {
 		for _, e := range s.takeBatches() {
@@ -245,7 +249,13 @@ func (s *session) canBatch(c command, e expectation) bool {
 		!s.server.sharded && !c.topic.unbatched && !e.topics[0].unbatched
 }
 
-func (s *session) send(ctx context.Context, e expectation) error {
+// send writes one command. The first one opens the connection, which runs the dialer and
+// the hooks of the Redis client. A panic there counts as a connection failure.
+func (s *session) send(ctx context.Context, e expectation) (err error) {
+	defer script.Recover(&err)
+	if s.conn == nil {
+		s.conn = s.server.open(s.manager.ctx)
+	}
 	channels := make([]string, len(e.topics))
 	for i, t := range e.topics {
 		channels[i] = t.channel
@@ -264,13 +274,34 @@ func (s *session) send(ctx context.Context, e expectation) error {
 	}
 }
 
+func (s *session) closeConn() (err error) {
+	defer script.Recover(&err)
+	if s.conn == nil || s.unusable.Load() {
+		return nil
+	}
+	return s.conn.Close()
+}
+
+// receive reads one frame. A panic in user code counts as a connection failure.
+//
+// After a failed read, go-redis closes the socket and calls the dialer, even with
+// noDialCtx. If the dialer panics, go-redis keeps its mutex, so Close would block forever.
+func (s *session) receive() (frame any, err error) {
+	defer script.Recover(&err)
+	returned := false
+	defer func() { s.unusable.Store(!returned) }()
+	frame, err = s.conn.ReceiveTimeout(s.manager.noDialCtx, 2*s.manager.config.Silence)
+	returned = true
+	return frame, err
+}
+
 // readLoop is the reader goroutine. It processes frames until the session ends. Any error
 // other than the reply to a single command ends the session.
 func (s *session) readLoop() {
 	m := s.manager
 	defer m.wg.Done()
 	for {
-		frame, err := s.conn.ReceiveTimeout(m.noDialCtx, 2*m.config.Silence)
+		frame, err := s.receive()
 		m.mu.Lock()
 		if !s.ended {
 			err = s.handleFrame(frame, err)

@@ -131,3 +131,17 @@ func TestFollowReportsTheLossOfEitherConnection(t *testing.T) {
 		})
 	}
 }
+
+func TestALookupThatPanicsIsRetried(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		var lookups atomic.Int32
+		m := start(t, redistest.Start(t).Client(t), Config{Ways: func(context.Context) (Ways, error) {
+			if lookups.Add(1) == 1 {
+				panic("a bug in a hook")
+			}
+			return Classic, nil
+		}})
+		m.confirmed(t, "a")
+	})
+}
