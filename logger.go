@@ -6,7 +6,8 @@ import (
 )
 
 // A dynamicHandler forwards each call to the handler that its function returns at that
-// moment.
+// moment. It drops a record if that handler panics, because most records are logged on
+// the library's goroutines, where the application could not recover.
 type dynamicHandler struct{ handler func() slog.Handler }
 
 // defaultLogger returns a logger that looks up slog.Default for each record, because a
@@ -16,10 +17,12 @@ func defaultLogger() *slog.Logger {
 }
 
 func (l dynamicHandler) Enabled(ctx context.Context, level slog.Level) bool {
+	defer func() { _ = recover() }()
 	return l.handler().Enabled(ctx, level)
 }
 
 func (l dynamicHandler) Handle(ctx context.Context, record slog.Record) error {
+	defer func() { _ = recover() }()
 	return l.handler().Handle(ctx, record)
 }
 

@@ -72,9 +72,13 @@ func (a Acquire) Context(ctx context.Context) context.Context {
 
 // Event adds an event, such as [EventRetry], to the span.
 func (a Acquire) Event(name string) {
-	if a.s != nil {
-		a.s.span.AddEvent(name)
+	if a.s == nil {
+		return
 	}
+	if name == EventGiveWay { // the only event that a multi lock's goroutines record
+		defer a.s.tracer.recoverPanic()
+	}
+	a.s.span.AddEvent(name)
 }
 
 // Attempt counts one acquire request sent to Redis.

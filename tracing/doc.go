@@ -44,6 +44,13 @@
 // holdfast.renewals when the client is created. Otherwise a series would first appear
 // with the value 1, and an alert on its increase would miss the first failure.
 //
+// # Panics
+//
+// A panic in a provider reaches the caller of Lock, Unlock or Wait, which first cleans
+// up. Renewals, subscriptions, waits for replicas, the end of a hold and the give-way
+// event can be recorded on the library's goroutines, where the application could not
+// recover. Their methods recover instead; see [Tracer.WithPanicHandler].
+//
 // # Overhead
 //
 // Without a provider, the [Tracer] is nil. All methods work on a nil *Tracer and on zero

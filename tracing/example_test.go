@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"go.opentelemetry.io/otel/metric"
+	metricnoop "go.opentelemetry.io/otel/metric/noop"
 	"go.opentelemetry.io/otel/trace"
 	"go.opentelemetry.io/otel/trace/noop"
 
@@ -59,4 +61,26 @@ func ExampleNew() {
 	// Without providers, all methods are no-ops.
 	tracer.Acquire(context.Background(), "rlock", "lock:orders").Hold("id:1").End(tracing.Unlocked)
 	// Output: false <nil>
+}
+
+// A brokenProvider is a meter provider whose histograms panic.
+type brokenProvider struct{ metricnoop.MeterProvider }
+
+type brokenMeter struct{ metricnoop.Meter }
+
+type brokenHistogram struct{ metricnoop.Float64Histogram }
+
+func (brokenProvider) Meter(string, ...metric.MeterOption) metric.Meter { return brokenMeter{} }
+
+func (brokenMeter) Float64Histogram(string, ...metric.Float64HistogramOption) (metric.Float64Histogram, error) {
+	return brokenHistogram{}, nil
+}
+
+func (brokenHistogram) Record(context.Context, float64, ...metric.RecordOption) { panic("broken") }
+
+func ExampleTracer_WithPanicHandler() {
+	tracer, _ := tracing.New(nil, brokenProvider{})
+	tracer = tracer.WithPanicHandler(func(reason string) { fmt.Println("recovered:", reason) })
+	tracer.ReplicaWait(time.Millisecond, true)
+	// Output: recovered: broken
 }

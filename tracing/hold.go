@@ -93,6 +93,7 @@ func (h Hold) End(outcome string) {
 	if s == nil || s.ended.Swap(true) {
 		return
 	}
+	defer s.tracer.recoverPanic()
 	s.recordEnd(outcome, time.Since(s.start))
 	if s.span.IsRecording() {
 		s.span.SetAttributes(AttrOutcome.String(outcome))

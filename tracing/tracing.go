@@ -18,6 +18,7 @@ type Tracer struct {
 	metrics *instruments // nil if metrics are disabled
 
 	metricName func(name string) string // nil if metrics use the full name
+	onPanic    func(reason string)      // set by WithPanicHandler; may be nil
 }
 
 // New returns a Tracer for the given providers. A nil provider disables its signal and
@@ -79,6 +80,7 @@ func (t *Tracer) Renewal(outcome string) { t.Renewals(outcome, 1) }
 // Renewals counts n renewals with the same outcome.
 func (t *Tracer) Renewals(outcome string, n int64) {
 	if t != nil && t.metrics != nil {
+		defer t.recoverPanic()
 		t.metrics.renewals.Add(context.Background(), n, t.metrics.renewalAttrs(outcome)...)
 	}
 }
@@ -88,6 +90,7 @@ func (t *Tracer) ReplicaWait(waited time.Duration, acknowledged bool) {
 	if t == nil || t.metrics == nil {
 		return
 	}
+	defer t.recoverPanic()
 	outcome := Unacknowledged
 	if acknowledged {
 		outcome = Acknowledged
@@ -98,6 +101,7 @@ func (t *Tracer) ReplicaWait(waited time.Duration, acknowledged bool) {
 // Subscriptions adds delta, which may be negative, to the number of subscribed channels.
 func (t *Tracer) Subscriptions(delta int) {
 	if t != nil && t.metrics != nil {
+		defer t.recoverPanic()
 		t.metrics.subscriptions.Add(context.Background(), int64(delta))
 	}
 }
