@@ -131,7 +131,9 @@ func (l *Lock) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking
 			if a.waiter = a.joinLocalQueue(); a.waiter.role == waitline.Follower {
 				a.waiter.follow()
 			}
-			h, err = a.wait(a.waiter)
+			if h, err = a.wait(a.waiter); err != nil && a.watch.startOvertaking(a) {
+				err = nil
+			}
 		}
 	}
 	err = a.watch.Explain(err)

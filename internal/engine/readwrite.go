@@ -33,7 +33,7 @@ func (a *acquisition) callInfo() CallInfo {
 		c.Queued = w.ticket() != nil
 		// A reader that has waited enters together with the head that admitted it. If it
 		// yielded instead, each new head would admit all the others again.
-		c.Waits = !w.isAdmittedByHead()
+		c.Waits = !w.isAdmittedByHead() && !a.watch.overtakes()
 	}
 	if o := a.oppositeOwner(); o != nil {
 		c.OppositeOwner = o.ID

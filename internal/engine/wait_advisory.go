@@ -87,10 +87,12 @@ func (w *localWaiter) returnTicket() {
 
 // mayUseAdvisory reports whether the call may join the advisory queue. A member of a
 // multi lock does not, because it may be unable to use its turn. Nor does a writer that
-// wants to read, because the waiters ahead of it would be waiting for its own hold.
+// wants to read, or a reader that overtakes a writer, because the waiters ahead of it would
+// be waiting for its own holds.
 func (w *localWaiter) mayUseAdvisory() bool {
 	a := w.a
-	return a.standalone && a.Advisory.Usable(a.lock.resource.Key) && (a.lock.rwDriver == nil || a.oppositeOwner() == nil)
+	return a.standalone && !a.watch.overtakes() && a.Advisory.Usable(a.lock.resource.Key) &&
+		(a.lock.rwDriver == nil || a.oppositeOwner() == nil)
 }
 
 // needsGuard reports whether an attempt without a ticket must check for an advisory queue,

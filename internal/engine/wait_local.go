@@ -49,11 +49,14 @@ func (a *acquisition) joinLocalQueue() *localWaiter {
 // queueName returns the local wait queue to join. A caller that holds the opposite side
 // gets a private queue. In the shared queue it would wait behind callers that are waiting
 // for its own hold, and deadlock. Members of multi locks have a separate queue, because
-// they would keep the callers behind them out of the advisory queue.
+// they would keep the callers behind them out of the advisory queue. So do readers that
+// overtake a writer, because the others are waiting behind it.
 func (a *acquisition) queueName() waitline.Name {
 	name := a.lock.resource.QueueName
 	if !a.standalone {
 		name.Side += " member"
+	} else if a.watch.overtakes() {
+		name.Side += " overtaking"
 	}
 	if a.lock.rwDriver != nil {
 		if o := a.oppositeOwner(); o != nil {

@@ -18,6 +18,10 @@ type Watch struct {
 
 	cancelWait func()                // nil unless the call can be the victim of a deadlock
 	deadlock   atomic.Pointer[error] // set before cancelWait is called for that reason
+
+	// For a reader that can be told to overtake waiting writers:
+	wholeWait  context.Context // the parent of the wait context under which it yields
+	overtaking bool            // only the caller's goroutine uses it
 }
 
 type clientWait struct {
@@ -47,6 +51,11 @@ func newWatch(call ...*acquisition) *Watch {
 		for _, a := range call {
 			a.waitCtx = waitCtx
 		}
+		// Other readers yield to a writer for at most 5 s.
+		if first.standalone && first.lock.resource.Sharing == holding.Shared && first.lock.polling == nil {
+			w.wholeWait = waitCtx
+			first.waitCtx, w.waits[0].Overtake = context.WithCancel(waitCtx)
+		}
 	}
 	for i := range w.waits {
 		w.waits[i].engine.presence.Watch(&w.waits[i].Wait)
@@ -60,6 +69,22 @@ func (w *Watch) abort(err error) {
 	w.deadlock.Store(&err)
 	w.cancelWait()
 }
+
+// startOvertaking reports whether a's wait has ended only because the reader is to overtake
+// waiting writers. If so, it restores the wait context, and the caller must wait again.
+//
+// The first wait has ended as after a timeout, so an attempt in flight is rolled back, and
+// the second uses a new owner. The read lock's script still decides whether it may enter.
+func (w *Watch) startOvertaking(a *acquisition) bool {
+	if w == nil || w.wholeWait == nil || a.waitCtx.Err() == nil || w.wholeWait.Err() != nil || a.Running.Err() != nil {
+		return false
+	}
+	a.waitCtx, w.overtaking = w.wholeWait, true
+	return true
+}
+
+// overtakes reports whether the call is a reader that no longer yields to waiting writers.
+func (w *Watch) overtakes() bool { return w != nil && w.overtaking }
 
 // add adds a's lock to the Wait of its client.
 func (w *Watch) add(a *acquisition, carrier holding.Carrier, traced bool) {

@@ -13,8 +13,9 @@ import (
 )
 
 // A deadlockDetector aborts this client's calls that package waitgraph selects as victims.
-// An aborted call ends like one whose wait has expired, so detection adds no way to
-// acquire or release a lock.
+// An aborted call ends like one whose wait has expired, and a reader that overtakes a
+// writer acquires like a single attempt, so detection adds no way to acquire or release a
+// lock.
 type deadlockDetector struct {
 	*holding.Client
 	reader Reader
@@ -28,11 +29,11 @@ type deadlockDetector struct {
 // scan starts a walk if any of the published calls can be a victim.
 func (d *deadlockDetector) scan(published []*Wait) {
 	if slices.ContainsFunc(published, func(w *Wait) bool { return w.Abort != nil }) {
-		d.task.start(d.Client, func(ctx context.Context) { d.abortVictims(ctx, published) })
+		d.task.start(d.Client, func(ctx context.Context) { d.breakCycles(ctx, published) })
 	}
 }
 
-func (d *deadlockDetector) abortVictims(ctx context.Context, published []*Wait) {
+func (d *deadlockDetector) breakCycles(ctx context.Context, published []*Wait) {
 	graph, walkErr := waitgraph.Walk(ctx, d.reader, []string{d.ID()}, nil)
 	cycles, err := d.confirmer.Confirm(ctx, graph, func(g *waitgraph.Graph) []waitgraph.Cycle { return g.Victims(d.ID()) })
 	if err = cmp.Or(walkErr, err); backend.IsPermissionDenied(err) && !d.warned {
@@ -44,6 +45,12 @@ func (d *deadlockDetector) abortVictims(ctx context.Context, published []*Wait) 
 			if w.id == cycle[0].Call && w.Abort != nil {
 				w.Abort(fmt.Errorf("%w: deadlock: %v", locking.ErrDeadlock, cycle))
 			}
+		}
+	}
+	overtakers := graph.Overtakers(d.ID())
+	for _, w := range published {
+		if w.Overtake != nil && slices.Contains(overtakers, w.id) {
+			w.Overtake()
 		}
 	}
 }

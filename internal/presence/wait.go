@@ -19,6 +19,9 @@ type Wait struct {
 	// Abort makes the call fail with err. It is nil without deadlock detection. It may be
 	// called after the call has returned.
 	Abort func(err error)
+	// Overtake makes a reader stop yielding to waiting writers. It is nil without Abort, and
+	// for other calls. It may be called repeatedly, and after the call has returned.
+	Overtake func()
 
 	id         uint64
 	since      time.Time

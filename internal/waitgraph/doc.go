@@ -39,6 +39,13 @@
 // victim. If cycles overlap, all are broken, and every victim has a cycle that contains no
 // other victim.
 //
+// # Readers behind a writer
+//
+// A call that waits to read a lock which only readers hold is yielding to a waiting writer,
+// and thus waits for those readers. A cycle through such an edge needs no victim, because
+// the call can simply stop yielding. [Graph.Overtakers] selects it without confirmation: a
+// mistake only lets one reader enter before a writer.
+//
 // Mutual exclusion does not depend on this package. At worst, forged data makes a waiting
-// call fail or keep waiting.
+// call fail, keep waiting or overtake a writer.
 package waitgraph

@@ -46,15 +46,12 @@ func (n *node) rank() int {
 
 // Cycles returns a shortest cycle through each deadlocked call, without duplicates.
 func (g *Graph) Cycles() (cycles []Cycle) {
-	listed, all := map[*node]bool{}, map[*node]bool{}
-	for _, n := range g.nodes {
-		all[n] = true
-	}
+	listed, all := map[*node]bool{}, g.allNodes()
 	for _, n := range slices.Backward(g.nodes) {
 		if listed[n] {
 			continue
 		}
-		if cycle := g.cycleThrough(n, all); cycle != nil {
+		if cycle := g.cycleThrough(n, all, (*node).needs); cycle != nil {
 			cycles = append(cycles, cycle)
 			for _, step := range cycle {
 				listed[step.node] = true
@@ -64,6 +61,14 @@ func (g *Graph) Cycles() (cycles []Cycle) {
 	return cycles
 }
 
+func (g *Graph) allNodes() map[*node]bool {
+	all := map[*node]bool{}
+	for _, n := range g.nodes {
+		all[n] = true
+	}
+	return all
+}
+
 // Victims returns a cycle for each call of client that should be aborted. That call is the
 // cycle's first step.
 func (g *Graph) Victims(client string) (cycles []Cycle) {
@@ -71,7 +76,7 @@ func (g *Graph) Victims(client string) (cycles []Cycle) {
 	for _, n := range g.nodes {
 		var cycle Cycle
 		if n.Detects {
-			cycle = g.cycleThrough(n, spared)
+			cycle = g.cycleThrough(n, spared, (*node).needs)
 		}
 		if cycle == nil {
 			spared[n] = true
@@ -82,10 +87,38 @@ func (g *Graph) Victims(client string) (cycles []Cycle) {
 	return cycles
 }
 
+// Overtakers returns the IDs of the calls of client that wait to read behind a writer, and
+// that this writer is waiting for. See "Readers behind a writer" in the package comment.
+func (g *Graph) Overtakers(client string) (ids []uint64) {
+	all := g.allNodes()
+	for _, n := range g.nodes {
+		if n.client != client || !n.onlyReads() {
+			continue
+		}
+		writerHolds := len(n.Needs[0].Blockers(g.fields[string(n.Needs[0].Key)])) > 0
+		if !writerHolds && g.cycleThrough(n, all, (*node).needsBehindWriter) != nil {
+			ids = append(ids, n.ID)
+		}
+	}
+	return ids
+}
+
+func (n *node) onlyReads() bool { return len(n.Needs) == 1 && n.Needs[0].Mode == Read }
+
+func (n *node) needs() []Need { return n.Needs }
+
+// needsBehindWriter is like needs, but a reader needs what a writer ahead of it would.
+func (n *node) needsBehindWriter() []Need {
+	if n.onlyReads() {
+		return []Need{{Key: n.Needs[0].Key, Mode: Write}}
+	}
+	return n.Needs
+}
+
 // cycleThrough returns a shortest cycle that starts at start and otherwise consists of
 // allowed calls, or nil. It is a breadth-first search that expands each lock once, so many
 // waiters behind many readers do not multiply.
-func (g *Graph) cycleThrough(start *node, allowed map[*node]bool) Cycle {
+func (g *Graph) cycleThrough(start *node, allowed map[*node]bool, needsOf func(*node) []Need) Cycle {
 	type edge struct {
 		from  *node
 		need  Need
@@ -96,7 +129,7 @@ func (g *Graph) cycleThrough(start *node, allowed map[*node]bool) Cycle {
 	for depth := 0; depth < MaxDepth && len(level) > 0; depth++ {
 		var next []*node
 		for _, n := range level {
-			for _, need := range n.Needs {
+			for _, need := range needsOf(n) {
 				if expanded[need] {
 					continue
 				}

@@ -274,3 +274,15 @@ func TestAKeySurvivesJSON(t *testing.T) {
 		}
 	})
 }
+
+func TestAReaderOvertakesOnlyIfNoWriterHoldsTheLock(t *testing.T) {
+	for holder, want := range map[string]int{"c1:1": 1, "c1:1:write": 0} {
+		w := ring(2)
+		w.fields["lock1"] = []string{"mode", holder}
+		w.change("c0", func(r *Report) { r.Calls[0].Needs = []Need{{"lock1", Read}} })
+		w.change("c1", func(r *Report) { r.Calls[0].Holds = []string{holder} })
+		if got, victims := w.walk("c0").Overtakers("c0"), w.victims(); len(got) != want || len(victims) != 1-want {
+			t.Errorf("held by %s: got overtakers %v and victims %v, want %d and %d", holder, got, victims, want, 1-want)
+		}
+	}
+}

@@ -14,13 +14,17 @@ func Walk(ctx context.Context, source Source, clients, keys []string) (*Graph, e
 	w := &walk{
 		Graph: &Graph{source: source, fields: map[string][]string{}, carriers: map[string][]*node{}},
 		calls: map[string]map[uint64]*node{}, complete: map[string]bool{}, sought: map[string]bool{},
-		followed: map[Need]bool{}, reached: map[*node]bool{},
+		followed: map[Need]bool{}, reached: map[*node]bool{}, needsOf: (*node).needs,
 	}
 	var needs []Need
 	for _, key := range keys {
 		needs = append(needs, Need{Key: Key(key)})
 	}
-	level := slices.Concat(w.readReports(ctx, clients), w.follow(ctx, needs))
+	level := w.readReports(ctx, clients)
+	if slices.ContainsFunc(level, func(n *node) bool { return n.Detects && n.onlyReads() }) {
+		w.needsOf = (*node).needsBehindWriter // for Overtakers
+	}
+	level = append(level, w.follow(ctx, needs)...)
 	for range MaxDepth - 1 {
 		level = w.follow(ctx, w.add(level))
 	}
@@ -36,6 +40,7 @@ type walk struct {
 	calls    map[string]map[uint64]*node // that were read, by client and ID
 	complete map[string]bool             // the clients that have no further calls
 	sought   map[string]bool             // the owners whose carriers were read
+	needsOf  func(*node) []Need
 	followed map[Need]bool
 	reached  map[*node]bool
 	err      error
@@ -49,7 +54,7 @@ func (w *walk) add(calls []*node) (needs []Need) {
 			continue
 		}
 		w.reached[n], w.nodes = true, append(w.nodes, n)
-		for _, need := range n.Needs {
+		for _, need := range w.needsOf(n) {
 			if !w.followed[need] {
 				w.followed[need], needs = true, append(needs, need)
 			}
