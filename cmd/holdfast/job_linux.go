@@ -13,8 +13,11 @@ const platformHelp = `To leave a daemon running after the job, start it with set
 is killed with SIGKILL, the command dies too, but its children keep running and
 the lock expires after --lease.`
 
+// lastSignal is SIGRTMAX.
+const lastSignal = 64
+
 // A processTree finds the processes of a job in /proc. A process group is not enough: in
-// a terminal the job shares ours, and programs such as timeout(1) create their own.
+// a shell's terminal the job shares ours, and programs such as timeout(1) create theirs.
 //
 // As a subreaper, this process inherits the job's orphans. The job consists of the
 // command, its group, the orphans in our session, and all their descendants. An orphan

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -29,8 +28,17 @@ type jobFixture struct {
 	keyboard *os.File // nil without a terminal
 }
 
+// A terminalMode is the relation of "holdfast run" to a controlling terminal.
+type terminalMode string
+
+const (
+	noTerminal     terminalMode = ""
+	sharedTerminal terminalMode = " in a shell's terminal"
+	ownTerminal    terminalMode = " in its own terminal" // as with "docker run -t"
+)
+
 type jobOptions struct {
-	terminal bool
+	terminal terminalMode
 	busy     bool   // another owner holds the lock
 	grace    string // defaults to longer than any test
 	before   string // runs in the shell that then becomes "holdfast run"
@@ -52,13 +60,16 @@ func startJobFixture(t *testing.T, script string, o jobOptions) *jobFixture {
 	cmd := exec.Command("sh", "-c", o.before+"\n"+`exec "$@"`, "sh",
 		self, "run", "orders", "--redis", "redis://"+f.server.Addr(),
 		"--lease", redistest.ShortLease.String(), "--grace", o.grace,
-		"--", "sh", "-c", "exec 2>/dev/null; echo $$ >shell; "+script)
+		"--", "sh", "-c", "exec 2>/dev/null; echo $PPID >runner; echo $$ >shell; "+script)
+	if o.terminal == sharedTerminal {
+		cmd = exec.Command("sh", append([]string{"-c", `trap : INT QUIT; "$@"; exit $?`, "sh"}, cmd.Args...)...)
+	}
 	cmd.Dir, cmd.SysProcAttr = t.TempDir(), &syscall.SysProcAttr{Setsid: true}
 	if err := os.WriteFile(filepath.Join(cmd.Dir, "worker.sh"), []byte(workerScript), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	out := clitest.OutputFile(t)
-	if o.terminal {
+	if o.terminal != noTerminal {
 		f.keyboard, out = clitest.OpenTerminal(t, 80, 24)
 		t.Cleanup(func() { _ = out.Close() })
 	}
@@ -70,6 +81,14 @@ func startJobFixture(t *testing.T, script string, o jobOptions) *jobFixture {
 func (f *jobFixture) pid(file string) int {
 	f.t.Helper()
 	return waitForPID(f.t, filepath.Join(f.Cmd.Dir, file))
+}
+
+// signal sends a signal to "holdfast run" alone.
+func (f *jobFixture) signal(s syscall.Signal) {
+	f.t.Helper()
+	if err := syscall.Kill(f.pid("runner"), s); err != nil {
+		f.t.Fatal(err)
+	}
 }
 
 func (f *jobFixture) finishWorker() { _ = os.Remove(filepath.Join(f.Cmd.Dir, "worker.sh")) }
@@ -97,9 +116,9 @@ func (f *jobFixture) wantExit(status int) {
 	}
 }
 
-func withAndWithoutTerminal(t *testing.T, name string, test func(t *testing.T, terminal bool)) {
-	for _, terminal := range []bool{false, true} {
-		t.Run(fmt.Sprintf("%s, terminal=%v", name, terminal), func(t *testing.T) {
+func withAndWithoutTerminal(t *testing.T, name string, test func(t *testing.T, terminal terminalMode)) {
+	for _, terminal := range []terminalMode{noTerminal, sharedTerminal, ownTerminal} {
+		t.Run(name+string(terminal), func(t *testing.T) {
 			t.Parallel()
 			test(t, terminal)
 		})
@@ -122,7 +141,7 @@ func TestRunHoldsTheLockUntilTheWorkerEnds(t *testing.T) {
 		{"another process group", "timeout 600 sh worker.sh & exit 7", 0, 7, true},
 		{"another session", "setsid sh worker.sh; true", syscall.SIGTERM, 143, true},
 	} {
-		withAndWithoutTerminal(t, c.name, func(t *testing.T, terminal bool) {
+		withAndWithoutTerminal(t, c.name, func(t *testing.T, terminal terminalMode) {
 			if c.long {
 				redistest.Long(t)
 			}
@@ -133,10 +152,10 @@ func TestRunHoldsTheLockUntilTheWorkerEnds(t *testing.T) {
 			f := startJobFixture(t, c.script, o)
 			shell := f.pid("shell")
 			f.pid("worker")
-			if terminal && c.signal == syscall.SIGINT {
+			if terminal != noTerminal && c.signal == syscall.SIGINT {
 				_, _ = f.keyboard.WriteString("\x03")
 			} else if c.signal != 0 {
-				f.Signal(c.signal)
+				f.signal(c.signal)
 			}
 			redistest.Eventually(t, redistest.HangTimeout, "the shell exits", func() bool { return !isRunning(shell) })
 			f.wantRenewal()
@@ -161,7 +180,7 @@ func TestRunKillsWorkersAfterTheGracePeriod(t *testing.T) {
 		{"lost", "timeout 600 sh worker.sh; true", cli.ExitLost},
 		{"lost after the command exited", afterShell, cli.ExitLost},
 	} {
-		withAndWithoutTerminal(t, c.name, func(t *testing.T, terminal bool) {
+		withAndWithoutTerminal(t, c.name, func(t *testing.T, terminal terminalMode) {
 			if c.status == cli.ExitLost {
 				redistest.Long(t)
 			}
@@ -170,7 +189,7 @@ func TestRunKillsWorkersAfterTheGracePeriod(t *testing.T) {
 			if c.status == cli.ExitLost {
 				f.server.Do(t.Context(), "DEL", "orders")
 			} else {
-				f.Signal(syscall.SIGTERM)
+				f.signal(syscall.SIGTERM)
 			}
 			f.wantExit(c.status)
 			if isRunning(worker) {
@@ -185,7 +204,7 @@ func TestRunLetsTheCommandHandleASignalWithoutATimeLimit(t *testing.T) {
 	t.Parallel()
 	f := startJobFixture(t, "exec sh worker.sh", jobOptions{grace: "1ms"})
 	f.pid("worker")
-	f.Signal(syscall.SIGTERM)
+	f.signal(syscall.SIGTERM)
 	f.pid("signaled")
 	f.wantRenewal()
 	f.finishWorker()
@@ -200,7 +219,7 @@ func TestRunDoesNotWaitForOtherProcesses(t *testing.T) {
 		// The daemon never reaps its child, which stays in the job's process group.
 		"zombie": {"", `sh -c 'echo $$ >worker; sleep 0.1 & exec setsid sleep 60' &`},
 	} {
-		withAndWithoutTerminal(t, name, func(t *testing.T, terminal bool) {
+		withAndWithoutTerminal(t, name, func(t *testing.T, terminal terminalMode) {
 			f := startJobFixture(t, c.script, jobOptions{terminal: terminal, before: c.before})
 			worker := f.pid("worker")
 			f.wantExit(cli.ExitOK)

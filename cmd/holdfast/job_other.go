@@ -4,9 +4,12 @@ package main
 
 import "syscall"
 
-const platformHelp = `On this system the job is the command's process group; in a terminal it is only
-the command. If "holdfast run" is killed with SIGKILL, the job keeps running and
-the lock expires after --lease.`
+const platformHelp = `On this system the job is the command's process group; in a shell's terminal it
+is only the command. If "holdfast run" is killed with SIGKILL, the job keeps
+running and the lock expires after --lease.`
+
+// lastSignal is the highest signal that all of these systems have.
+const lastSignal = 31
 
 // A processTree knows only the job's process group on this system.
 type processTree struct{}

@@ -11,14 +11,15 @@ killed. If "holdfast run" is killed, the command keeps running and the lock
 expires after --lease.`
 
 // forwardedSignals are left to the job to handle. The console sends Ctrl-C to it directly.
-var forwardedSignals = []os.Signal{os.Interrupt}
+func forwardedSignals() []os.Signal { return []os.Signal{os.Interrupt} }
 
 // A lockedJob is a command that runs under a lock. See job_unix.go for the contract.
 type lockedJob struct {
-	changed chan struct{} // closed when the command has exited
-	exited  bool
-	status  int
-	fatal   os.Signal // always nil
+	changed     chan struct{} // closed when the command has exited
+	exited      bool
+	status      int
+	fatal       os.Signal // always nil
+	interrupted bool      // always false
 
 	command *exec.Cmd
 }
@@ -43,13 +44,13 @@ func (j *lockedJob) update() {
 	}
 }
 
-func (j *lockedJob) forward(s os.Signal) {
+func (j *lockedJob) signalAll(s os.Signal) {
 	if s == syscall.SIGKILL {
 		_ = j.command.Process.Kill()
 	}
 }
 
-func (*lockedJob) signalRest(os.Signal) {}
-func (j *lockedJob) running() bool      { return !j.exited }
+func (*lockedJob) forward(os.Signal) {}
+func (j *lockedJob) running() bool   { return !j.exited }
 
 func reapOrphans() (stop func()) { return func() {} }

@@ -51,8 +51,8 @@ or none. By default it waits for the lock. With --kind semaphore it holds one
 permit, which limits the number of concurrent jobs.
 
 The lock is held until the job has ended: the command and the processes that it
-started. Standard input and signals reach the command. If it exits after a stop
-signal, the remaining processes are killed after --grace.
+started. Standard input and signals reach only the command. If it exits after a
+stop signal, the remaining processes get that signal, and SIGKILL after --grace.
 
 If Redis stops responding, the job gets SIGKILL before the lock can expire, and
 SIGTERM earlier by --grace or half of --lease, whichever is shorter. If the lock

@@ -36,7 +36,7 @@ type supervisor struct {
 // supervise runs the command and returns its exit status once the whole job has ended.
 func (s *supervisor) supervise(ctx context.Context, command *exec.Cmd) (err error) {
 	signals := make(chan os.Signal, 16)
-	signal.Notify(signals, cli.WithoutIgnored(forwardedSignals)...)
+	signal.Notify(signals, cli.WithoutIgnored(forwardedSignals())...)
 	defer signal.Stop(signals)
 	if ctx.Err() != nil { // a signal that arrived earlier was meant for us
 		return ctx.Err()
@@ -82,16 +82,17 @@ func isStopSignal(s os.Signal) bool {
 	return s == syscall.SIGTERM || s == syscall.SIGINT || s == syscall.SIGQUIT
 }
 
-// forward passes a signal on. While the command runs, it decides how to react and how
-// long that takes.
+// forward passes a signal on. While the command runs, it decides how to react, what its
+// children get, and how long that takes.
 func (s *supervisor) forward(sig os.Signal) {
-	s.job.forward(sig)
 	s.forwarded[sig] = true
 	if isStopSignal(sig) {
 		s.stopSignal = sig
 	}
 	if s.job.exited {
-		s.job.signalRest(sig)
+		s.job.signalAll(sig)
+	} else {
+		s.job.forward(sig)
 	}
 }
 
@@ -106,7 +107,7 @@ func (s *supervisor) watch() {
 	if s.killAt.IsZero() || time.Now().Before(s.killAt) {
 		return
 	}
-	s.signalAll(syscall.SIGKILL) // repeated, because a process may have just forked
+	s.job.signalAll(syscall.SIGKILL) // repeated, because a process may have just forked
 	if !s.killed && !s.aborted {
 		s.report("killing the processes that remain after --grace " + s.grace.String())
 	}
@@ -118,11 +119,11 @@ func (s *supervisor) watch() {
 func (s *supervisor) watchRemaining() {
 	if s.exitedAt.IsZero() {
 		s.exitedAt = time.Now()
-		if s.forwarded[s.job.fatal] {
+		if s.forwarded[s.job.fatal] || s.job.interrupted {
 			s.stopSignal = s.job.fatal
 		}
 		if s.stopSignal != nil && !s.aborted {
-			s.job.signalRest(s.stopSignal)
+			s.job.signalAll(s.stopSignal)
 		}
 	}
 	if s.stopSignal != nil || s.aborted {
@@ -138,7 +139,7 @@ func (s *supervisor) watchRemaining() {
 // holdLost stops the job. There is no grace period if the lease is about to expire.
 func (s *supervisor) holdLost() {
 	if time.Until(trustedUntil(s.hold)) <= 0 {
-		s.signalAll(syscall.SIGKILL)
+		s.job.signalAll(syscall.SIGKILL)
 		s.killWithin(0)
 	}
 	s.killWithin(s.grace)
@@ -149,7 +150,7 @@ func (s *supervisor) holdLost() {
 func (s *supervisor) abort(reason string) {
 	if !s.aborted {
 		s.aborted = true
-		s.signalAll(syscall.SIGTERM)
+		s.job.signalAll(syscall.SIGTERM)
 		s.report(reason + "; stopping the command")
 	}
 }
@@ -164,9 +165,4 @@ func (s *supervisor) killWithin(d time.Duration) {
 	if at := time.Now().Add(d); s.killAt.IsZero() || at.Before(s.killAt) {
 		s.killAt = at
 	}
-}
-
-func (s *supervisor) signalAll(sig os.Signal) {
-	s.job.forward(sig)
-	s.job.signalRest(sig)
 }
