@@ -115,17 +115,29 @@ func (o *options) warn(format string, args ...any) {
 // connect connects to Redis, or fails after connection.Timeout or a shorter --timeout.
 func (o *options) connect(ctx context.Context) (*redisConn, error) {
 	url, err := o.URLOrDefault()
+	if err == nil {
+		err = o.checkURL(url)
+	}
 	if err != nil {
 		return nil, cli.UsageError(err)
 	}
-	if rdb, err := connection.Dial(url, o.Cluster); err != nil {
-		return nil, cli.UsageError(err)
-	} else {
-		_ = rdb.Close() // Dial only validated the URL
+	return o.connectTo(ctx, url)
+}
+
+// checkURL validates a URL without connecting.
+func (o *options) checkURL(url string) error {
+	rdb, err := connection.Dial(url, o.Cluster)
+	if err != nil {
+		return err
 	}
 	if connection.LacksHost(url) {
 		o.warn("%s has no host; using localhost", connection.Redact(url))
 	}
+	return rdb.Close()
+}
+
+// connectTo is connect for a URL that has passed checkURL.
+func (o *options) connectTo(ctx context.Context, url string) (*redisConn, error) {
 	limit := connection.Timeout
 	if o.timeout > 0 {
 		limit = min(limit, o.timeout)

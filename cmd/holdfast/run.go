@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"errors"
@@ -9,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,7 +17,6 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
-	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/connection"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/terminal"
 	"github.com/holdfast-go/holdfast/internal/inspect"
 )
@@ -38,8 +35,11 @@ type runner struct {
 	permits    int
 	failover   failoverFlags
 
-	hasWait bool       // --wait was given
-	server  *redisConn // a server that responded at the start
+	hasWait bool // wait is a limit
+
+	conns   []*redisConn       // one, or one for each server of the quorum
+	clients []*holdfast.Client // one for each of conns
+	server  *redisConn         // one of conns that responded at the start
 }
 
 func runCommand(o *options) *cobra.Command {
@@ -51,8 +51,8 @@ or none. By default it waits for the lock. With --kind semaphore it holds one
 permit, which limits the number of concurrent jobs.
 
 The lock is held until the job has ended: the command and the processes that it
-started. Standard input and signals reach only the command. If it exits after a
-stop signal, the remaining processes get that signal, and SIGKILL after --grace.
+started. Signals are forwarded to the command alone. If it exits after a stop
+signal, the remaining processes get that signal, and SIGKILL after --grace.
 
 If Redis stops responding, the job gets SIGKILL before the lock can expire, and
 SIGTERM earlier by --grace or half of --lease, whichever is shorter. If the lock
@@ -72,8 +72,9 @@ Environment of the command:
   HOLDFAST_TOKEN  with --kind fenced, one fencing token per name
 
 The exit status is the command's (128+N if signal N killed it), or:
-  69        Redis is unreachable at the start, or until --wait expires; or the
-            wait ends during the recovery delay or with too few replicas
+  69        Redis is unreachable until --wait expires, or at the start if there
+            is no --wait; or the wait ends during the recovery delay or with too
+            few replicas
   75        the lock is busy (see -E)
   76        the lock was lost, or the job was stopped before it could expire
   126, 127  the command cannot be executed, or was not found`,
@@ -110,7 +111,7 @@ The exit status is the command's (128+N if signal N killed it), or:
 	f := cmd.Flags()
 	f.IntVar(&r.permits, "permits", 0, "with --kind semaphore, create it with `N` permits if it does not exist")
 	f.StringVar(&r.quorum, "quorum", "", "lock on a majority of the servers in `FILE`, one URL per line")
-	durationFlag(f, &r.wait, "wait", 0, "maximum time to wait for the lock (default: no limit)")
+	durationFlag(f, &r.wait, "wait", 0, "maximum time to wait for Redis and the lock (default: no limit for the lock)")
 	f.BoolVarP(&r.noWait, "no-wait", "n", false, "fail immediately if the lock is busy")
 	durationFlag(f, &r.lease, "lease", defaultLease, "lock TTL, renewed while the job runs")
 	durationFlag(f, &r.atLeast, "at-least", 0,
@@ -131,30 +132,20 @@ const (
 	defaultLease = 30 * time.Second
 )
 
-// acquireOptions validates the flags and converts them to options for Lock.
-func (r *runner) acquireOptions() (opts []holdfast.AcquireOption, err error) {
+// checkFlags validates the flags, and merges --no-wait and --timeout into r.wait.
+func (r *runner) checkFlags() error {
 	switch {
 	case r.noWait && (r.hasWait || r.timeout > 0):
-		return nil, cli.UsageError(errors.New("--wait and --no-wait are mutually exclusive"))
+		return errors.New("--wait and --no-wait are mutually exclusive")
 	case r.busyStatus < 0 || r.busyStatus > 255:
-		return nil, cli.UsageError(fmt.Errorf("-E must be from 0 to 255, got %d", r.busyStatus))
+		return fmt.Errorf("-E must be from 0 to 255, got %d", r.busyStatus)
 	case r.lease < minLease:
-		return nil, cli.UsageError(fmt.Errorf("--lease must be at least %v, got %v", minLease, r.lease))
-	case r.noWait:
-		opts = append(opts, holdfast.WithWait(0))
-	case r.hasWait:
-		opts = append(opts, holdfast.WithWait(r.wait))
-	case r.timeout > 0:
-		opts = append(opts, holdfast.WithWait(r.timeout))
+		return fmt.Errorf("--lease must be at least %v, got %v", minLease, r.lease)
+	case !r.hasWait && (r.noWait || r.timeout > 0):
+		r.hasWait, r.wait = true, r.timeout
 	}
 	f := r.failover
-	if err := cmp.Or(f.validate(), f.checkCovers("--lease", r.lease), f.checkCovers("--at-least", r.atLeast)); err != nil {
-		return nil, cli.UsageError(err)
-	}
-	if r.atLeast != 0 {
-		opts = append(opts, holdfast.WithMinHold(r.atLeast))
-	}
-	return opts, nil
+	return cmp.Or(f.validate(), f.checkCovers("--lease", r.lease), f.checkCovers("--at-least", r.atLeast))
 }
 
 func (r *runner) run(ctx context.Context, args, command []string) error {
@@ -163,55 +154,27 @@ func (r *runner) run(ctx context.Context, args, command []string) error {
 	if err != nil {
 		return err
 	}
-	opts, err := r.acquireOptions()
-	if err != nil {
-		return err
+	if err := r.checkFlags(); err != nil {
+		return cli.UsageError(err)
 	}
 	path, err := exec.LookPath(command[0])
 	if err != nil { // fail before waiting for the lock
 		return cannotStart(err)
 	}
-	clients, closeAll, err := r.openClients(ctx, filepath.Base(command[0]))
-	if err != nil {
-		return err
-	}
-	defer closeAll()
-	r.server.warnOfLookAlikes(ctx, names)
-	lock, err := r.lock(ctx, clients, names)
-	if err != nil {
-		return err
-	}
+	defer r.closeClients()
 	label := inspect.Quoted(strings.Join(names, " "))
 	notice := time.AfterFunc(time.Second, func() { r.progress("waiting for " + label) })
 	stopReaping := reapOrphans()
-	hold, err := lock.Lock(ctx, opts...)
+	hold, err := r.acquire(ctx, names, filepath.Base(command[0]))
 	stopReaping()
 	notice.Stop()
-	switch {
-	case errors.Is(err, holdfast.ErrNotAcquired) && r.busyStatus == cli.ExitOK:
-		return nil // not a failure, and cron would mail any output
-	case errors.Is(err, holdfast.ErrNotAcquired):
-		return cli.Exit(r.busyStatus, err)
-	case errors.Is(err, holdfast.ErrUnavailable):
-		return cli.Exit(cli.ExitUnavailable, err)
-	case errors.Is(err, holdfast.ErrInvalidName), errors.Is(err, holdfast.ErrInvalidDuration):
-		return cli.UsageError(err)
-	case err != nil:
-		return err
+	if err != nil {
+		return r.withExitStatus(err)
 	}
 	job := exec.Command(path, command[1:]...)
 	job.Args[0] = command[0]
 	job.Stdin, job.Stdout, job.Stderr = os.Stdin, r.stdout, r.stderr
-	job.Env = append(os.Environ(), "HOLDFAST_LOCK="+strings.Join(args, " "), "HOLDFAST_OWNER="+hold.Owner())
-	var tokens []string
-	for _, name := range names {
-		if token, ok := clients[0].FencedLock(name).Token(hold.Context(ctx)); ok {
-			tokens = append(tokens, strconv.FormatInt(token, 10))
-		}
-	}
-	if len(tokens) > 0 {
-		job.Env = append(job.Env, "HOLDFAST_TOKEN="+strings.Join(tokens, " "))
-	}
+	job.Env = r.environment(ctx, args, names, hold)
 	s := &supervisor{runner: r, name: label, hold: hold}
 	result := s.supervise(ctx, job)
 	switch err := hold.Unlock(context.Background()); {
@@ -224,74 +187,79 @@ func (r *runner) run(ctx context.Context, args, command []string) error {
 	return result
 }
 
-// openClients returns a client for the server, or for each server in the --quorum file.
-// name identifies the command in client info.
-func (r *runner) openClients(ctx context.Context, name string) (clients []*holdfast.Client, closeAll func(), err error) {
-	urls := []string{r.URL}
-	if r.quorum != "" {
-		if r.URL != "" {
-			r.warn("--redis is ignored with --quorum")
-		}
-		if urls, err = readServerList(r.quorum); err == nil && len(urls) == 0 {
-			err = fmt.Errorf("%s lists no servers", r.quorum)
-		} else if duplicate := connection.FirstDuplicate(urls); duplicate != "" {
-			err = fmt.Errorf("%s lists the same server twice: %s", r.quorum, connection.Redact(duplicate))
-		}
-		if err != nil {
-			return nil, nil, cli.UsageError(err)
+// acquire connects and waits for the lock. program identifies the command in client info.
+func (r *runner) acquire(ctx context.Context, names []string, program string) (holdfast.Hold, error) {
+	urls, err := r.serverURLs()
+	if err != nil {
+		return nil, cli.UsageError(err)
+	}
+	wait, err := r.awaitRedis(ctx, func(ctx context.Context) error {
+		return r.openClients(ctx, urls, program)
+	})
+	if err != nil {
+		return nil, err
+	}
+	r.server.warnOfLookAlikes(ctx, names)
+	if r.kind == semaphoreKind {
+		return r.acquirePermit(ctx, names[0], wait)
+	}
+	lock, err := r.lock(names)
+	if err != nil {
+		return nil, err
+	}
+	return lock.Lock(ctx, r.acquireOptions(wait)...)
+}
+
+// acquireOptions returns the options for an acquisition. wait is what is left of --wait.
+func (r *runner) acquireOptions(wait time.Duration) (opts []holdfast.AcquireOption) {
+	if r.hasWait {
+		opts = append(opts, holdfast.WithWait(wait))
+	}
+	if r.atLeast != 0 {
+		opts = append(opts, holdfast.WithMinHold(r.atLeast))
+	}
+	return opts
+}
+
+// withExitStatus assigns the exit status to an error of acquire.
+func (r *runner) withExitStatus(err error) error {
+	busy := errors.Is(err, holdfast.ErrNotAcquired)
+	switch {
+	case busy && r.busyStatus == cli.ExitOK:
+		return nil // not a failure, and cron would mail any output
+	case busy:
+		return cli.Exit(r.busyStatus, err)
+	case errors.Is(err, holdfast.ErrUnavailable):
+		return cli.Exit(cli.ExitUnavailable, err)
+	case errors.Is(err, holdfast.ErrInvalidName), errors.Is(err, holdfast.ErrInvalidDuration):
+		return cli.UsageError(err)
+	}
+	return err
+}
+
+// environment returns our environment with the variables that describe the hold.
+func (r *runner) environment(ctx context.Context, args, names []string, hold holdfast.Hold) []string {
+	ctx = hold.Context(ctx)
+	env := append(os.Environ(), "HOLDFAST_LOCK="+strings.Join(args, " "), "HOLDFAST_OWNER="+hold.Owner())
+	var tokens []string
+	for _, name := range names {
+		if token, ok := r.clients[0].FencedLock(name).Token(ctx); ok {
+			tokens = append(tokens, strconv.FormatInt(token, 10))
 		}
 	}
-	var closers []func()
-	closeAll = func() {
-		for _, end := range closers {
-			end()
-		}
+	if len(tokens) > 0 {
+		env = append(env, "HOLDFAST_TOKEN="+strings.Join(tokens, " "))
 	}
-	reached := 0
-	for _, url := range urls {
-		o := *r.options
-		o.URL = url
-		conn, err := o.connect(ctx)
-		// A minority of a quorum may be down.
-		if err != nil && r.quorum != "" && ctx.Err() == nil && !cli.IsUsageError(err) {
-			rdb, invalid := connection.Dial(url, r.Cluster)
-			if invalid != nil {
-				closeAll()
-				return nil, nil, invalid
-			}
-			conn = &redisConn{options: &o, rdb: rdb}
-		} else if err != nil {
-			closeAll()
-			return nil, nil, err
-		} else {
-			r.server = conn
-			reached++
-		}
-		client, err := conn.newClient(append(r.failover.clientOptions(r.lease), holdfast.WithClientInfo("holdfast run "+name))...)
-		if err != nil {
-			closeAll()
-			return nil, nil, cli.UsageError(err)
-		}
-		clients = append(clients, client)
-		closers = append(closers, func() { _ = client.Close(); _ = conn.rdb.Close() })
-	}
-	if reached <= len(urls)/2 {
-		closeAll()
-		return nil, nil, cli.Exit(cli.ExitUnavailable, fmt.Errorf("no quorum: only %d of %d servers are reachable", reached, len(urls)))
-	}
-	return clients, closeAll, nil
+	return env
 }
 
 // lock returns the lock to acquire: one lock per name, across all clients with --quorum,
 // and combined in a multi lock if there are several names.
-func (r *runner) lock(ctx context.Context, clients []*holdfast.Client, names []string) (locker, error) {
-	if r.kind == semaphoreKind {
-		return r.permit(ctx, clients[0], names[0])
-	}
+func (r *runner) lock(names []string) (holdfast.Lock, error) {
 	var locks []holdfast.Lock
 	for _, name := range names {
 		var members []holdfast.Lock
-		for _, c := range clients {
+		for _, c := range r.clients {
 			l, err := newLockOfKind(c, r.kind, name)
 			if err != nil {
 				return nil, err
@@ -301,35 +269,13 @@ func (r *runner) lock(ctx context.Context, clients []*holdfast.Client, names []s
 		if r.quorum == "" {
 			locks = append(locks, members[0])
 		} else {
-			locks = append(locks, clients[0].RedLock(members...))
+			locks = append(locks, r.clients[0].RedLock(members...))
 		}
 	}
 	if len(locks) == 1 {
 		return locks[0], nil
 	}
-	return clients[0].MultiLock(locks...), nil
-}
-
-var commentPattern = regexp.MustCompile(`(^|\s)#.*`)
-
-// readServerList returns the non-empty lines of a --quorum file, without comments.
-func readServerList(name string) (all []string, err error) {
-	f, err := os.Open(name)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	scanner := bufio.NewScanner(f)
-	for scanner.Scan() {
-		line := commentPattern.ReplaceAllString(strings.TrimPrefix(scanner.Text(), "\ufeff"), "")
-		if strings.Contains(line, "\x00") {
-			return nil, fmt.Errorf("%s is not UTF-8 text", name)
-		}
-		if line = strings.TrimSpace(line); line != "" {
-			all = append(all, line)
-		}
-	}
-	return all, scanner.Err()
+	return r.clients[0].MultiLock(locks...), nil
 }
 
 // progress explains a wait to the user. It prints nothing unless stderr is a terminal.

@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -38,9 +39,18 @@ func (r *runner) checkKind(names int, hasPermits bool) error {
 	return nil
 }
 
-// permit returns one permit of a semaphore as a lock. Without --permits the semaphore
-// must exist, because the library would wait indefinitely for it to be created.
-func (r *runner) permit(ctx context.Context, client *holdfast.Client, name string) (locker, error) {
+// acquirePermit waits for one permit of a semaphore. wait is what is left of --wait.
+func (r *runner) acquirePermit(ctx context.Context, name string, wait time.Duration) (holdfast.Hold, error) {
+	semaphore, err := r.semaphore(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	return semaphore.Acquire(ctx, 1, r.acquireOptions(wait)...)
+}
+
+// semaphore returns the semaphore with this name. Without --permits it must exist,
+// because the library would wait indefinitely for it to be created.
+func (r *runner) semaphore(ctx context.Context, name string) (*holdfast.Semaphore, error) {
 	// Permits cannot distinguish a missing semaphore from one that Java has exhausted.
 	_, err := r.server.rdb.Get(ctx, r.prefix+name).Int64()
 	missing := errors.Is(err, redis.Nil)
@@ -50,26 +60,14 @@ func (r *runner) permit(ctx context.Context, client *holdfast.Client, name strin
 	case missing && r.permits == 0:
 		return nil, cli.UsageError(fmt.Errorf("semaphore %s does not exist; add --permits N to allow N concurrent jobs", inspect.Quoted(name)))
 	case r.permits == 0: // the acquisition retries or reports any other error
-		return onePermit{client.Semaphore(name)}, nil
+		return r.clients[0].Semaphore(name), nil
 	}
-	semaphore := client.Semaphore(name, holdfast.WithInitialPermits(r.permits))
+	semaphore := r.clients[0].Semaphore(name, holdfast.WithInitialPermits(r.permits))
 	if err == nil {
 		if free, held, err := semaphore.Permits(ctx); err == nil && free+held != r.permits {
 			r.warn("semaphore %s has %s, plus any that Redisson holds; --permits %d does not resize it",
 				inspect.Quoted(name), cli.Plural(free+held, "permit"), r.permits)
 		}
 	}
-	return onePermit{semaphore}, nil
-}
-
-// A locker is the part of holdfast.Lock that run needs.
-type locker interface {
-	Lock(ctx context.Context, opts ...holdfast.AcquireOption) (holdfast.Hold, error)
-}
-
-// A onePermit is a locker that acquires one permit of a semaphore.
-type onePermit struct{ semaphore *holdfast.Semaphore }
-
-func (p onePermit) Lock(ctx context.Context, opts ...holdfast.AcquireOption) (holdfast.Hold, error) {
-	return p.semaphore.Acquire(ctx, 1, opts...)
+	return semaphore, nil
 }

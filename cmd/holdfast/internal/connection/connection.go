@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/script"
 )
 
 // Timeout bounds the checks of a server before a command starts its work.
@@ -104,6 +106,15 @@ func UnreachableError(label string, err error) error {
 	return fmt.Errorf("cannot use Redis at %s: %w", label, err)
 }
 
+var errNoReply = errors.New("no reply")
+
+// IsTemporary reports whether an error of Probe or of a command may go away by itself, as
+// when the server is down or loading. A rejected login or certificate does not.
+func IsTemporary(err error) bool {
+	return !authFailure.MatchString(err.Error()) &&
+		(errors.Is(err, errNoReply) || script.ClassOf(err) == script.NotExecuted || script.ConnectionLost(err))
+}
+
 // runUntilDone runs task, but returns as soon as ctx is done. The task may ignore ctx, as
 // go-redis does while a socket is blocked.
 func runUntilDone[T any](ctx context.Context, label string, task func() (T, error)) (T, error) {
@@ -122,7 +133,7 @@ func runUntilDone[T any](ctx context.Context, label string, task func() (T, erro
 	case <-ctx.Done():
 		var none T
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			return none, UnreachableError(label, fmt.Errorf("no reply within %v", time.Since(start).Round(100*time.Millisecond)))
+			return none, UnreachableError(label, fmt.Errorf("%w within %v", errNoReply, time.Since(start).Round(100*time.Millisecond)))
 		}
 		return none, ctx.Err()
 	}
