@@ -176,7 +176,9 @@ func (r *runner) run(ctx context.Context, args, command []string) error {
 	job.Stdin, job.Stdout, job.Stderr = os.Stdin, r.stdout, r.stderr
 	job.Env = r.environment(ctx, args, names, hold)
 	s := &supervisor{runner: r, name: label, hold: hold}
+	stopExtending := r.extendSemaphoreWhileHeld(names[0])
 	result := s.supervise(ctx, job)
+	stopExtending()
 	switch err := hold.Unlock(context.Background()); {
 	case s.aborted: // already reported
 	case errors.Is(err, holdfast.ErrLost):

@@ -2,11 +2,13 @@ package main
 
 import (
 	"context"
+	_ "embed"
 	"errors"
 	"fmt"
 	"math"
 	"slices"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -14,6 +16,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-go/holdfast/internal/inspect"
+	"github.com/holdfast-go/holdfast/internal/keys"
 )
 
 var runKinds = append(slices.Clone(lockKinds), semaphoreKind)
@@ -41,11 +44,21 @@ func (r *runner) checkKind(names int, hasPermits bool) error {
 
 // acquirePermit waits for one permit of a semaphore. wait is what is left of --wait.
 func (r *runner) acquirePermit(ctx context.Context, name string, wait time.Duration) (holdfast.Hold, error) {
-	semaphore, err := r.semaphore(ctx, name)
-	if err != nil {
-		return nil, err
+	for deadline := time.Now().Add(wait); ; wait = max(time.Until(deadline), 0) {
+		semaphore, err := r.semaphore(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		hold, err := semaphore.Acquire(ctx, 1, r.acquireOptions(wait)...)
+		if err != nil {
+			return nil, err
+		}
+		// A slow reply can outlast the lease, so the hold is checked afterwards.
+		if expired := r.extendSemaphore(ctx, name); !expired && hold.Err() == nil {
+			return hold, nil
+		}
+		_ = hold.Unlock(context.Background()) // the job has not started, so try again
 	}
-	return semaphore.Acquire(ctx, 1, r.acquireOptions(wait)...)
 }
 
 // semaphore returns the semaphore with this name. Without --permits it must exist,
@@ -70,4 +83,48 @@ func (r *runner) semaphore(ctx context.Context, name string) (*holdfast.Semaphor
 		}
 	}
 	return semaphore, nil
+}
+
+//go:embed run_semaphore.lua
+var extendSemaphoreSource string
+
+// extendSemaphore keeps a semaphore that has a TTL from expiring during our lease, and
+// reports whether it has already expired.
+//
+// The TTL comes from a client with WithIdleExpiry or from Redisson, perhaps only after
+// the job has started. The library's holders leave it alone unless they have the option.
+// Only a holder extends it, because a waiter may depend on the expiry to replace permits
+// that Java never releases.
+//
+// Errors are ignored, and no trust in the permit depends on this. If the semaphore
+// expires, the next renewal reports the loss, and the permit counts until then.
+func (r *runner) extendSemaphore(ctx context.Context, name string) (expired bool) {
+	key := r.prefix + name
+	exists, err := r.server.rdb.Eval(ctx, extendSemaphoreSource,
+		[]string{key, keys.PermitHolders(key)}, 2*r.lease.Milliseconds()).Bool()
+	return err == nil && !exists
+}
+
+// extendSemaphoreWhileHeld repeats extendSemaphore as often as the permit is renewed,
+// until stop is called. It does nothing for a lock.
+func (r *runner) extendSemaphoreWhileHeld(name string) (stop func()) {
+	if r.kind != semaphoreKind {
+		return func() {}
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	var extending sync.WaitGroup
+	extending.Go(func() {
+		for ticks := time.Tick(r.lease / 3); ; {
+			select {
+			case <-ticks:
+				r.extendSemaphore(ctx, name)
+			case <-ctx.Done():
+				return
+			}
+		}
+	})
+	return func() {
+		cancel()
+		extending.Wait()
+	}
 }

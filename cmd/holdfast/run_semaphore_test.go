@@ -5,11 +5,15 @@ package main
 import (
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/clitest"
+	"github.com/holdfast-go/holdfast/internal/faultproxy"
+	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
@@ -56,4 +60,50 @@ func TestRunRefusesInvalidSemaphores(t *testing.T) {
 	plantLock(t, s, "orders")
 	p := runScript(t, s, "true", "--kind", "semaphore", "--permits", "2")
 	want(t, "the name of a lock", p.Status(redistest.HangTimeout), cli.ExitFailure, p.Stderr.String(), "not a semaphore")
+}
+
+func TestRunKeepsItsSemaphoreFromExpiring(t *testing.T) {
+	t.Parallel()
+	s, file := redistest.Start(t), filepath.Join(t.TempDir(), "pid")
+	ttl := func(key string) time.Duration { return s.Client(t).PTTL(t.Context(), key).Val() }
+	s.Do(t.Context(), "SET", "orders", 2, "EX", 600) // as a client with WithIdleExpiry leaves it
+	runScript(t, s, "echo $$ >"+file+"; exec sleep 60", "--kind", "semaphore", "--lease", "1h")
+	waitForPID(t, file)
+	if got := ttl("orders"); got < time.Hour {
+		t.Errorf("TTL: got %v, want more than the lease", got)
+	}
+}
+
+func TestRunExtendsATTLThatIsSetDuringTheJob(t *testing.T) {
+	redistest.Long(t)
+	t.Parallel()
+	s, file := redistest.Start(t), filepath.Join(t.TempDir(), "pid")
+	rdb := s.Client(t)
+	runScript(t, s, "echo $$ >"+file+"; exec sleep 60", "--kind", "semaphore", "--permits", "1", "--lease", "6s")
+	waitForPID(t, file)
+	if got := rdb.PTTL(t.Context(), "orders").Val(); got != -1 {
+		t.Errorf("TTL of a permanent semaphore: got %v, want none", got)
+	}
+	const ttl = 8 * time.Second
+	rdb.PExpire(t.Context(), "orders", ttl)
+	redistest.Eventually(t, redistest.HangTimeout, "the TTL is extended", func() bool {
+		return rdb.PTTL(t.Context(), "orders").Val() > ttl
+	})
+}
+
+// The semaphore expires right after the acquisition, before run can extend its TTL.
+func TestRunAcquiresAgainIfTheSemaphoreHasJustExpired(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	var expire sync.Once
+	proxy := faultproxy.New(t, s.Addr(), 1)
+	proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
+		if c.Name == "EVAL" && s.Do(t.Context(), "EXISTS", keys.PermitHolders("orders")).Val() == int64(1) {
+			expire.Do(func() { s.Do(t.Context(), "DEL", "orders") })
+		}
+		return faultproxy.Pass
+	})
+	status, _, stderr := runCLI(t, proxy.Addr(), "run", "orders", "--kind", "semaphore", "--permits", "1", "-n", "--", "true")
+	want(t, "run", status, cli.ExitOK, stderr)
+	expire.Do(func() { t.Error("got no request after the acquisition, want one") })
 }
