@@ -8,6 +8,8 @@ import (
 	"os/signal"
 	"slices"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
 // forwardedSignals returns every signal that can be caught and may be meant for the job.
@@ -132,6 +134,13 @@ func (j *lockedJob) fromKeyboard(s os.Signal) bool {
 
 // running reports whether any process of the job remains. Call update first.
 func (j *lockedJob) running() bool { return !j.exited || j.tree.running(j) }
+
+// findProcess reports whether a process exists, and whether it is in our session.
+func findProcess(pid int) (exists, sameSession bool) {
+	session, err := unix.Getsid(pid)
+	ours, _ := unix.Getsid(0)
+	return err == nil, err == nil && session == ours
+}
 
 // reapChildren collects the children that have exited or stopped, by process ID, without
 // blocking.

@@ -53,4 +53,13 @@ func (j *lockedJob) signalAll(s os.Signal) {
 func (*lockedJob) forward(os.Signal) {}
 func (j *lockedJob) running() bool   { return !j.exited }
 
+// findProcess reports whether a process exists. There are no sessions to tell apart.
+func findProcess(pid int) (exists, sameSession bool) {
+	p, err := os.FindProcess(pid)
+	if err == nil {
+		_ = p.Release()
+	}
+	return err == nil, err == nil
+}
+
 func reapOrphans() (stop func()) { return func() {} }

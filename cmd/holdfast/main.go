@@ -9,6 +9,7 @@
 //	status*.go           the state of a lock, as ls, show, top and deadlocks print it
 //	failover.go          --recovery-delay and --replica-acks of run and check
 //	check_topology.go    the settings that check recommends
+//	run_*.go             how run connects, detects nesting and holds a permit
 //	supervisor.go        signals and grace periods of run
 //	job_*.go             the processes that run starts, by operating system
 //	help.go              formatting of --help
@@ -58,7 +59,7 @@ Exit statuses:
   2    usage error
   3    the lock is free (show, unlock)
   4    another owner holds the lock (unlock)
-  5    there is a deadlock (deadlocks)
+  5    there is a deadlock (deadlocks, run)
   69   Redis is unreachable, or cannot grant a lock safely (run)
   75   the lock is busy (run, wait)
   76   the lock was lost (run)

@@ -69,9 +69,11 @@ A restart or failover of Redis can lose the lock and admit a second holder.
 Environment of the command:
   HOLDFAST_LOCK   the names, separated by spaces
   HOLDFAST_OWNER  one owner, even with several names
-  HOLDFAST_TOKEN  with --kind fenced, one fencing token per name
+  HOLDFAST_TOKEN  with --kind fenced, one fencing token per name; else unset
+  HOLDFAST_RUNS   lets a nested "holdfast run" detect that it would deadlock
 
 The exit status is the command's (128+N if signal N killed it), or:
+  5         it would wait forever for a lock of an enclosing "holdfast run"
   69        Redis is unreachable until --wait expires, or at the start if there
             is no --wait; or the wait ends during the recovery delay or with too
             few replicas
@@ -196,7 +198,10 @@ func (r *runner) acquire(ctx context.Context, names []string, program string) (h
 		return nil, cli.UsageError(err)
 	}
 	wait, err := r.awaitRedis(ctx, func(ctx context.Context) error {
-		return r.openClients(ctx, urls, program)
+		if err := r.openClients(ctx, urls, program); err != nil {
+			return err
+		}
+		return r.checkNesting(ctx, names)
 	})
 	if err != nil {
 		return nil, err
@@ -225,8 +230,11 @@ func (r *runner) acquireOptions(wait time.Duration) (opts []holdfast.AcquireOpti
 
 // withExitStatus assigns the exit status to an error of acquire.
 func (r *runner) withExitStatus(err error) error {
-	busy := errors.Is(err, holdfast.ErrNotAcquired)
+	nested := errors.Is(err, errNested)
+	busy := nested || errors.Is(err, holdfast.ErrNotAcquired)
 	switch {
+	case nested && !r.hasWait: // a limited wait would have ended as busy
+		return cli.Exit(cli.ExitDeadlock, err)
 	case busy && r.busyStatus == cli.ExitOK:
 		return nil // not a failure, and cron would mail any output
 	case busy:
@@ -239,10 +247,13 @@ func (r *runner) withExitStatus(err error) error {
 	return err
 }
 
-// environment returns our environment with the variables that describe the hold.
+// environment returns our environment with the variables that describe the hold. They
+// replace those of an enclosing run.
 func (r *runner) environment(ctx context.Context, args, names []string, hold holdfast.Hold) []string {
 	ctx = hold.Context(ctx)
-	env := append(os.Environ(), "HOLDFAST_LOCK="+strings.Join(args, " "), "HOLDFAST_OWNER="+hold.Owner())
+	env := slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "HOLDFAST_TOKEN=") })
+	env = append(env, // the last value of a variable wins
+		"HOLDFAST_LOCK="+strings.Join(args, " "), "HOLDFAST_OWNER="+hold.Owner(), runsVariable+"="+describeRuns(ctx))
 	var tokens []string
 	for _, name := range names {
 		if token, ok := r.clients[0].FencedLock(name).Token(ctx); ok {

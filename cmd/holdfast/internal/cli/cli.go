@@ -23,7 +23,7 @@ const (
 	ExitUsage       = 2
 	ExitFree        = 3  // the lock to show or release is free
 	ExitOtherOwner  = 4  // the lock to release is held by another owner
-	ExitDeadlock    = 5  // "holdfast deadlocks" has confirmed one
+	ExitDeadlock    = 5  // "holdfast deadlocks" has confirmed one, or run would cause one
 	ExitUnavailable = 69 // EX_UNAVAILABLE: Redis is unreachable
 	ExitBusy        = 75 // EX_TEMPFAIL: the lock is still held after the wait
 	ExitLost        = 76 // the lock was lost
