@@ -31,6 +31,9 @@ var (
 	//   - the replies LOADING, BUSY, READONLY, MASTERDOWN, CLUSTERDOWN, TRYAGAIN,
 	//     NOREPLICAS and "max number of clients", and redirections during a slot
 	//     migration
+	//   - a script that a slot migration or a cluster outage interrupted
+	//   - an error reply that holdfast does not recognize, after which the operation may
+	//     have taken effect; a waiting call retries it for at most 10 seconds
 	//
 	// It is never returned for a canceled context, or for a permanent rejection such as
 	// NOPERM, WRONGTYPE or OOM.

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -164,12 +162,5 @@ func ContextError(ctx context.Context) error {
 	return fmt.Errorf("%w: %w", err, cause)
 }
 
-// IsPermissionDenied reports whether err is caused by a missing ACL permission. For a
-// command inside a script, the message differs between Redis versions.
-func IsPermissionDenied(err error) bool {
-	return err != nil && slices.ContainsFunc([]string{
-		"NOPERM", "The user executing the script can't", "ACL failure in script",
-	}, func(text string) bool {
-		return strings.Contains(err.Error(), text)
-	})
-}
+// IsPermissionDenied reports whether err is caused by a missing ACL permission.
+func IsPermissionDenied(err error) bool { return script.IsPermissionDenied(err) }

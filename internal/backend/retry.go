@@ -30,6 +30,7 @@ type RetryState struct {
 	// replace an earlier error.
 	lastErr      error
 	failingSince time.Time // when the first of the consecutive failed tries began
+	unrecognized UnrecognizedStreak
 }
 
 // logWaitFailureAfter is how long the tries of a waiting call must fail before a warning
@@ -38,7 +39,7 @@ const logWaitFailureAfter = time.Second
 
 // RecordBusy records that another owner holds the lock, and resets the backoff.
 func (s *RetryState) RecordBusy() {
-	s.backOff = LazyBackOff{}
+	s.backOff, s.unrecognized = LazyBackOff{}, UnrecognizedStreak{}
 	s.busyAt, s.lastErr = time.Now(), nil
 }
 
@@ -60,7 +61,8 @@ func (s *RetryState) RecordError(err error, interrupted bool) {
 }
 
 // WaitToRetry records err and sleeps for the next backoff delay. It returns false if the
-// caller must not retry, because the policy has stopped, wait is done or Stop is closed.
+// caller must not retry, because the policy has stopped, an unrecognized error persists,
+// wait is done or Stop is closed.
 func (s *RetryState) WaitToRetry(wait context.Context, err error) bool {
 	waitEnded := wait.Err() != nil
 	s.RecordError(err, waitEnded)
@@ -79,6 +81,9 @@ func (s *RetryState) WaitToRetry(wait context.Context, err error) bool {
 // does not count against the policy. Tries during the delay send nothing, but keep the
 // error and the log current.
 func (s *RetryState) nextPause(err error) time.Duration {
+	if s.unrecognized.Record(script.IsUnrecognized(err)) {
+		return backoff.Stop
+	}
 	var recovery *script.RecoveryError
 	if errors.As(err, &recovery) {
 		return min(max(time.Until(recovery.Until), 0), time.Second)
@@ -104,6 +109,26 @@ func (s *RetryState) LastError(fallback error) error {
 		return s.lastErr
 	}
 	return fallback
+}
+
+// unrecognizedLimit is how long a call retries errors that script.IsUnrecognized reports.
+// They may be permanent, so they must not make a call without a deadline wait forever.
+const unrecognizedLimit = 10 * time.Second
+
+// An UnrecognizedStreak tracks consecutive tries that failed with an unrecognized error.
+// The zero value is ready to use.
+type UnrecognizedStreak struct {
+	active bool
+	since  time.Time
+}
+
+// Record records the outcome of a try, and reports whether the caller must give up.
+func (s *UnrecognizedStreak) Record(unrecognized bool) (giveUp bool) {
+	if !s.active {
+		s.since = time.Now()
+	}
+	s.active = unrecognized
+	return unrecognized && time.Since(s.since) >= unrecognizedLimit
 }
 
 // Limits on the time between two tries of a waiting caller.

@@ -85,7 +85,7 @@
 // Redis executed nothing:
 //
 //   - After NOSCRIPT, it sends the program's source.
-//   - After an error reply to RESTORE, other than a redirect, it runs the acquire script.
+//   - After a refusal of RESTORE, it runs the acquire script.
 //   - After CROSSSLOT, TRYAGAIN or NOPERM for a command with several operations, it sends
 //     the operations separately.
 //

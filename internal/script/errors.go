@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -26,17 +25,6 @@ const (
 	// Unknown means that the operation may have been executed, or may still be.
 	Unknown
 )
-
-// transientReplies are the prefixes of error replies that mean that Redis executed
-// nothing, but may accept the command later.
-//
-// OOM and MISCONF are not listed, so they are refusals and end a waiting call. A waiter
-// for a plain lock gets OOM only once the lock is free, and MISCONF on its next try,
-// within 5 seconds. Under OOM, an acquire occasionally succeeds anyway.
-var transientReplies = []string{
-	"LOADING", "BUSY", "CLUSTERDOWN", "TRYAGAIN", "MASTERDOWN", "READONLY", "NOREPLICAS",
-	"MOVED", "ASK", "NOSCRIPT", "max number of clients",
-}
 
 // transientClientErrors are temporary errors that go-redis returns before it sends
 // anything. They are matched by text, because some are not exported, and others are not
@@ -66,16 +54,12 @@ var permanentClientErrors = []string{
 	"redis: cannot pipeline command",
 }
 
-// keyMigrated is part of the error that a script gets when it accesses a key that it has
-// just emptied while the key's slot is migrating. The first letter is omitted, because
-// Redis 6.2 writes "Lua script" and later versions write "Script".
-const keyMigrated = "cript attempted to access a non local key"
-
 // ClassOf classifies an error.
 //
-// An error reply means that nothing was executed, because each script validates its
+// Most error replies mean that nothing was executed, because each script validates its
 // arguments before its first write, and Redis refuses either the whole script or its
-// first write. The exceptions are keyMigrated and errRedirected, whose class is Unknown.
+// first write. The exceptions are interruptions, unrecognized errors and errRedirected,
+// whose class is Unknown.
 func ClassOf(err error) Class {
 	if err == nil {
 		return OK
@@ -84,6 +68,7 @@ func ClassOf(err error) Class {
 		dial        *net.OpError
 		certificate *tls.CertificateVerificationError
 		plaintext   tls.RecordHeaderError
+		reply       redis.Error
 		u           unsent
 	)
 	switch {
@@ -94,22 +79,14 @@ func ClassOf(err error) Class {
 			return Refused
 		}
 		return NotExecuted
-	case errors.Is(err, errRedirected):
+	case errors.Is(err, errRedirected), IsUnrecognized(err):
 		return Unknown
 	case containsAny(err, transientClientErrors):
-		// This case precedes isReply, because the error may wrap the reply to a command
+		// This case precedes the next, because the error may wrap the reply to a command
 		// that go-redis sent for its own purposes.
 		return NotExecuted
-	case isReply(err):
-		for _, prefix := range transientReplies {
-			if redis.HasErrorPrefix(err, prefix) {
-				return NotExecuted
-			}
-		}
-		if strings.Contains(err.Error(), keyMigrated) {
-			return Unknown
-		}
-		return Refused
+	case errors.As(err, &reply):
+		return classOfReply(reply)
 	case errors.Is(err, redis.ErrClosed), errors.As(err, &certificate), errors.As(err, &plaintext),
 		containsAny(err, permanentClientErrors):
 		return Refused
@@ -186,41 +163,6 @@ func containsAny(err error, texts []string) bool {
 // ErrExpired means that it was too late to send the operation. See Op.Expired.
 var ErrExpired = errors.New("holdfast: the deadline for retrying the command has passed")
 
-func isReply(err error) bool {
-	var reply redis.Error
-	return errors.As(err, &reply)
-}
-
 // errUnexpectedReply means that the server sent a reply that no holdfast script returns.
 // It is unknown what the server executed.
 var errUnexpectedReply = errors.New("unexpected reply from Redis")
-
-// A replyError is the error reply to one operation of a command, with Redis's message.
-type replyError string
-
-func (e replyError) Error() string { return string(e) }
-
-// RedisError implements redis.Error, which marks an error as a reply from Redis.
-func (e replyError) RedisError() {}
-
-// caughtPrefix matches the prefix that miniredis and Redis before 7.0 add to an error
-// that a script caught.
-var caughtPrefix = regexp.MustCompile(`^(@?user_script)?: ?\d+: ?-?`)
-
-func newReplyError(text string) error {
-	return replyError(strings.TrimPrefix(caughtPrefix.ReplaceAllString(text, ""), "-"))
-}
-
-// explainUnauthenticated converts a protocol error that stands for NOAUTH. On an
-// unauthenticated connection, Redis rejects a command with more than ten arguments or a
-// long argument as a protocol error, and closes the connection.
-func explainUnauthenticated(err error) error {
-	if !isUnauthenticated(err) {
-		return err
-	}
-	return replyError("NOAUTH Authentication required. (" + err.Error() + ")")
-}
-
-func isUnauthenticated(err error) bool {
-	return err != nil && redis.HasErrorPrefix(err, "Protocol error: unauthenticated")
-}

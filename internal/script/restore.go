@@ -27,7 +27,8 @@ import (
 //   - If a duplicate of either kind finds the lock held by its own owner, the script
 //     reports that it is acquired.
 //   - A redirect that a cluster client returns is not a refusal, because the other node
-//     may have executed the command (see errRedirected). No script follows it.
+//     may have executed the command (see errRedirected). Neither is an unrecognized
+//     error, which may come from a proxy. No script follows these.
 //
 // RESTORE does not work everywhere. An ACL may forbid it, because it can write arbitrary
 // data. A server may not decode the payload as a hash, and a hook of the Redis client may

@@ -1,0 +1,358 @@
+package script
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+)
+
+// An errorFixture provokes one error on the selected server.
+type errorFixture struct {
+	*testing.T
+	server  *redistest.Server
+	options redis.Options
+}
+
+func (f *errorFixture) do(args ...any) {
+	f.Helper()
+	if err := f.server.Do(f.Context(), args...).Err(); err != nil {
+		f.Fatalf("%v: %v", args, err)
+	}
+}
+
+func (f *errorFixture) config(name, value string) { f.Helper(); f.do("CONFIG", "SET", name, value) }
+
+// restrict makes the client a user with all permissions, modified by rules.
+func (f *errorFixture) restrict(rules ...any) {
+	f.Helper()
+	f.do(append([]any{"ACL", "SETUSER", "app", "on", ">secret", "~*", "&*", "+@all"}, rules...)...)
+	f.options.Username, f.options.Password = "app", "secret"
+}
+
+// await waits until the reply to a command, or its error, contains text.
+func (f *errorFixture) await(text string, args ...any) {
+	f.Helper()
+	redistest.AwaitServer(f, text, func() bool {
+		reply, err := f.server.Do(f.Context(), args...).Result()
+		return strings.Contains(fmt.Sprint(reply, err), text)
+	})
+}
+
+// follow makes the server a replica of a master that does not reply.
+func (f *errorFixture) follow() {
+	f.Helper()
+	master := redistest.Start(f)
+	master.Kill()
+	f.do("REPLICAOF", "127.0.0.1", master.Port)
+}
+
+// loseSlot takes a slot away from a cluster of one node.
+func (f *errorFixture) loseSlot(key string) { f.Helper(); f.do("CLUSTER", "DELSLOTS", keys.Slot(key)) }
+
+func (f *errorFixture) takeClusterDown() {
+	f.Helper()
+	f.loseSlot("other")
+	f.await("cluster_state:fail", "CLUSTER", "INFO")
+}
+
+func (f *errorFixture) newSender(scripts ...*Script) *Sender {
+	rdb := f.server.Client(f, func(o *redis.Options) {
+		addr := o.Addr
+		*o = f.options
+		o.Addr, o.ReadTimeout = addr, redistest.HangTimeout
+	})
+	s := newBatchingSender(rdb, NewProgram(scripts...))
+	f.Cleanup(s.Close)
+	return s
+}
+
+func sendOnConnect(args ...any) func(context.Context, *redis.Conn) error {
+	return func(ctx context.Context, conn *redis.Conn) error { return conn.Do(ctx, args...).Err() }
+}
+
+// write is the default script of an errorCase. Its first statement creates a key.
+const write = "redis.call('SET', KEYS[1], 1)\n"
+
+// An errorCase is an error that a script can get. The script has the keys {a}1 and {a}2.
+type errorCase struct {
+	name       string
+	provoke    func(*errorFixture)
+	source     string // default: write
+	scriptOnly bool   // RESTORE would succeed
+	want       Class
+	// The error contains one of these alternatives, which are separated by "|". They show
+	// that the intended error was provoked.
+	text string
+}
+
+// run runs the script alone and in a list, because dispatch.lua has a path for each.
+// It then runs the script as an acquire that begins with RESTORE.
+func (c errorCase) run(f *errorFixture) {
+	if c.source == "" {
+		c.source = write
+	}
+	if c.provoke != nil {
+		c.provoke(f)
+	}
+	script := New("test.error", c.source+"\nreturn {1}")
+	s, op := f.newSender(script), Op{Script: script, Keys: []string{"{a}1", "{a}2"}}
+	for _, ops := range [][]Op{{op}, {op, op}} {
+		for _, reply := range answers(f.T, s.Start(ops...)) {
+			c.check(f.T, reply.Err)
+		}
+	}
+	if c.source == write && !c.scriptOnly {
+		s.restorer.state.Store(restoreUsable)
+		s.restorer.streak.Store(firstStreak)
+		op.Script, op.Args = script.WithRestore(script), []any{int64(600_000), "owner", 0}
+		c.check(f.T, answers(f.T, s.Start(op))[0].Err)
+		if s.useRestore() {
+			f.Error("got no refusal of RESTORE")
+		}
+	}
+	if n, _ := f.server.Do(f.Context(), "EXISTS", "{a}1").Int(); c.source == write && n != 0 {
+		f.Error("the script wrote despite the error")
+	}
+}
+
+func (c errorCase) check(t *testing.T, err error) {
+	t.Helper()
+	t.Log(err)
+	if err == nil || !regexp.MustCompile(c.text).MatchString(err.Error()) {
+		t.Fatalf("got %v, want an error that matches %q", err, c.text)
+	}
+	if got := ClassOf(err); got != c.want || IsUnrecognized(err) {
+		t.Errorf("%v: got class %d (unrecognized: %v), want the known class %d", err, got, IsUnrecognized(err), c.want)
+	}
+}
+
+const denied = "NOPERM|The user executing the script|ACL failure in script"
+
+func TestServerErrors(t *testing.T) {
+	t.Parallel()
+	type fixture = *errorFixture
+	for _, c := range []errorCase{
+		{name: "no password", want: Refused, text: "NOAUTH", provoke: func(f fixture) { f.config("requirepass", "secret") }},
+		{name: "wrong password", want: Refused, text: "WRONGPASS", provoke: func(f fixture) { f.restrict("resetpass", ">other") }},
+		{name: "unexpected password", want: Refused, text: "without any password", provoke: func(f fixture) {
+			f.options.OnConnect = sendOnConnect("AUTH", "secret")
+		}},
+		{name: "missing database", want: Refused, text: "DB index", provoke: func(f fixture) { f.options.DB = 99 }},
+		{name: "forbidden EVALSHA", scriptOnly: true, want: Refused, text: "NOPERM", provoke: func(f fixture) { f.restrict("-evalsha") }},
+		{name: "forbidden key", want: Refused, text: "NOPERM", provoke: func(f fixture) { f.restrict("resetkeys", "~other") }},
+		{name: "forbidden command", scriptOnly: true, want: Refused, text: denied, provoke: func(f fixture) { f.restrict("-set") }},
+		{name: "forbidden undeclared key", want: Refused, text: denied, source: "redis.call('GET', 'other')",
+			provoke: func(f fixture) { f.restrict("resetkeys", "~{a}*") }},
+		{name: "forbidden channel", want: Refused, text: denied, source: "redis.call('PUBLISH', 'news', 1)",
+			provoke: func(f fixture) { f.restrict("resetchannels") }},
+		{name: "renamed EVALSHA", scriptOnly: true, want: Refused, text: "unknown command", provoke: func(f fixture) {
+			f.server = redistest.Start(f, "--rename-command", "EVALSHA", "")
+		}},
+		{name: "renamed command", scriptOnly: true, want: Refused, text: "[Uu]nknown.* command", provoke: func(f fixture) {
+			f.server = redistest.Start(f, "--rename-command", "SET", "")
+		}},
+		{name: "command not for scripts", want: Refused, text: "not allowed", source: "redis.call('SUBSCRIBE', 'news')"},
+		{name: "missing argument", want: Refused, text: "rong number of arg", source: "redis.call('GET')"},
+		{name: "nil argument", want: Refused, text: "must be strings", source: "redis.call('GET', false)"},
+		{name: "unknown option", want: Refused, text: "syntax", source: "redis.call('SET', KEYS[1], 1, 'NEW')"},
+		{name: "wrong type", want: Refused, text: "WRONGTYPE", source: write + "redis.call('HLEN', KEYS[1])"},
+		{name: "not an integer", want: Refused, text: "not an integer", source: write + "redis.call('INCRBY', KEYS[1], 'x')"},
+		{name: "not a float", want: Refused, text: "float", source: "redis.call('ZADD', KEYS[1], 'x', 'y')"},
+		{name: "not a range", want: Refused, text: "float", source: "redis.call('ZRANGEBYSCORE', KEYS[1], 'x', 'y')"},
+		{name: "overflow", want: Refused, text: "overflow", source: write + "redis.call('INCRBY', KEYS[1], '9223372036854775807')"},
+		{name: "invalid TTL", want: Refused, text: "expire time", source: "redis.call('SET', KEYS[1], 1, 'PX', 0)"},
+		{name: "Lua arithmetic on nil", want: Refused, text: "arithmetic", source: "local n = 1 + tonumber('x')"},
+		{name: "Lua bad argument", want: Refused, text: "bad argument", source: "tonumber(string.match(nil, 'x'))"},
+		{name: "Lua stack limit", want: Refused, text: "unpack", source: "unpack({}, 1, 100000)"},
+		{name: "out of memory", want: Refused, text: "OOM", provoke: func(f fixture) { f.config("maxmemory", "1") }},
+		{name: "failed save", want: Refused, text: "MISCONF", provoke: func(f fixture) {
+			if err := os.MkdirAll(filepath.Join(f.server.Dir(), "dump.rdb", "x"), 0o700); err != nil {
+				f.Fatal(err)
+			}
+			f.config("save", "3600 1")
+			f.do("BGSAVE")
+			f.await("rdb_last_bgsave_status:err", "INFO", "persistence")
+		}},
+
+		{name: "replica", want: NotExecuted, text: "READONLY", provoke: (*errorFixture).follow},
+		{name: "stale replica", want: NotExecuted, text: "MASTERDOWN", provoke: func(f fixture) {
+			f.config("replica-serve-stale-data", "no")
+			f.follow()
+		}},
+		{name: "redirecting replica", want: NotExecuted, text: "READONLY", provoke: func(f fixture) {
+			if f.server.Do(f.Context(), "CLIENT", "CAPA", "redirect").Err() != nil {
+				f.Skip("only Valkey replies REDIRECT, and only to RESTORE")
+			}
+			f.options.OnConnect = sendOnConnect("CLIENT", "CAPA", "redirect")
+			f.follow()
+		}},
+		{name: "too few replicas", want: NotExecuted, text: "NOREPLICAS", provoke: func(f fixture) {
+			redistest.NeedRedis(f, 7, 0, "scripts ignore min-replicas-to-write")
+			f.config("min-replicas-to-write", "1")
+		}},
+		{name: "loading", want: NotExecuted, text: "LOADING", provoke: func(f fixture) {
+			redistest.Long(f)
+			f.config("rdbcompression", "no")
+			// While it loads, Redis serves its clients after every two megabytes.
+			f.do("EVAL", "for i = 1, 40 do redis.call('SETRANGE', i, 2 ^ 21, 'x') end return 1", 0)
+			f.do("SAVE")
+			if err := f.server.Spawn("--key-load-delay", "400000"); err != nil {
+				f.Fatal(err)
+			}
+			f.await("LOADING", "GET", "x")
+		}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			c.run(&errorFixture{T: t, server: redistest.Start(t)})
+		})
+	}
+}
+
+// A script that does not end makes the server refuse others, until it is killed.
+func TestServerErrorsOfASlowScript(t *testing.T) {
+	t.Parallel()
+	f := &errorFixture{T: t, server: redistest.Start(t, "--lua-time-limit", "10")}
+	endless := New("test.endless", "while true do end")
+	call := f.newSender(endless).Start(op(endless, "key"))
+	f.await("BUSY", "GET", "key")
+	errorCase{want: NotExecuted, text: "BUSY"}.run(f)
+	f.do("SCRIPT", "KILL")
+	errorCase{want: Unknown, text: "killed"}.check(t, answers(t, call)[0].Err)
+}
+
+func TestServerErrorsOfAClusterNode(t *testing.T) {
+	t.Parallel()
+	type fixture = *errorFixture
+	for _, c := range []errorCase{
+		{name: "cluster down", want: NotExecuted, text: "CLUSTERDOWN", provoke: (*errorFixture).takeClusterDown},
+		{name: "cluster down but readable", want: NotExecuted, text: "down and", provoke: func(f fixture) {
+			f.config("cluster-allow-reads-when-down", "yes")
+			f.takeClusterDown()
+		}},
+		{name: "slot not served", want: NotExecuted, text: "CLUSTERDOWN", provoke: func(f fixture) {
+			f.config("cluster-require-full-coverage", "no")
+			f.loseSlot("a")
+		}},
+		{name: "undeclared key not served", want: Unknown, text: "non local|not served", source: write + "redis.call('GET', 'other')",
+			provoke: func(f fixture) {
+				f.config("cluster-require-full-coverage", "no")
+				f.loseSlot("other")
+			}},
+		{name: "another database", want: Refused, text: "SELECT|DB index", provoke: func(f fixture) { f.options.DB = 1 }},
+	} {
+		redistest.RunVirtual(t, c.name, func(t *testing.T) {
+			c.run(&errorFixture{T: t, server: redistest.StartClusterNode(t)})
+		})
+	}
+}
+
+func TestServerErrorsOfAMigratingSlot(t *testing.T) {
+	t.Parallel()
+	cluster := redistest.StartCluster(t, 2, 0)
+	target, source := cluster.Nodes[0], cluster.Nodes[1]
+	const both = "redis.call('EXISTS', KEYS[1], KEYS[1] .. 'missing')"
+	for i, c := range []struct {
+		errorCase
+		moved  int // how many of the script's two keys are on the target
+		client string
+	}{
+		{errorCase{name: "split keys", want: NotExecuted, text: "TRYAGAIN|ASK"}, 1, "source"},
+		{errorCase{name: "split keys on the target", want: NotExecuted, text: "TRYAGAIN"}, 1, "cluster"},
+		{errorCase{name: "moved keys", want: NotExecuted, text: "ASK"}, 2, "source"},
+		{errorCase{name: "not asking", want: NotExecuted, text: "MOVED"}, 2, "target"},
+		{errorCase{name: "deleted key", want: Unknown, text: "non local",
+			source: "redis.call('DEL', KEYS[1]) redis.call('GET', KEYS[1])"}, 0, "source"},
+		{errorCase{name: "undeclared key", want: Unknown, text: "non local|rehashing", source: write + both}, 0, "source"},
+		{errorCase{name: "undeclared key on the target", want: Unknown, text: "non local|rehashing", source: write + both}, 2, "cluster"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			tag := ""
+			for n := 0; tag == "" || keys.Slot(tag) < 8192; n++ { // the source has the upper half
+				tag = fmt.Sprintf("{%d/%d}", i, n)
+			}
+			names := []string{tag + "1", tag + "2"}
+			script := New("test.error", c.source+"\nreturn {1}")
+			s := NewSender(map[string]redis.UniversalClient{
+				"source": source.Client(t), "target": target.Client(t), "cluster": cluster.Client(t),
+			}[c.client], NewProgram(script))
+			t.Cleanup(s.Close)
+			if err := errors.Join(
+				source.Do(t.Context(), "MSET", names[0], 0, names[1], 0).Err(),
+				cluster.BeginMove(t.Context(), keys.Slot(tag), source, target),
+				cluster.MoveKeys(t.Context(), source, target, names[:c.moved]...),
+			); err != nil {
+				t.Fatal(err)
+			}
+			c.check(t, answers(t, s.Start(Op{Script: script, Keys: names}))[0].Err)
+		})
+	}
+	t.Run("keys in two slots", func(t *testing.T) {
+		reply := answers(t, newSender(t, cluster.Client(t)).Start(Op{Script: set, Keys: []string{"a", "b"}, Args: []any{1}}))[0]
+		errorCase{want: Refused, text: "CROSSSLOT"}.check(t, reply.Err)
+	})
+}
+
+func TestUnrecognizedErrorIsAnUnknownOutcome(t *testing.T) {
+	t.Parallel()
+	wantUnrecognized := func(t *testing.T, err error) {
+		t.Helper()
+		if !IsUnrecognized(err) || ClassOf(err) != Unknown || !isReply(err) || ConnectionLost(err) {
+			t.Errorf("got %v of class %d, want an unrecognized reply of class Unknown", err, ClassOf(err))
+		}
+	}
+	t.Run("from the script", func(t *testing.T) {
+		f := &errorFixture{T: t, server: redistest.Start(t)}
+		script := New("test.error", write+"return redis.error_reply('ERR a new message')")
+		wantUnrecognized(t, answers(t, f.newSender(script).Start(op(script, "key")))[0].Err)
+	})
+	// twemproxy replies with an error of its own if the server fails after the script was
+	// forwarded.
+	t.Run("from a proxy", func(t *testing.T) {
+		f := &errorFixture{T: t, server: redistest.Start(t, "--lua-time-limit", "10")}
+		rdb := redistest.NewTwemproxyClient(redistest.StartTwemproxy(t, "", f.server))
+		defer rdb.Close()
+		rdb.Options().ReadTimeout = redistest.HangTimeout
+		script := New("test.error", write+"while true do end")
+		s := newBatchingSender(rdb, NewProgram(script))
+		defer s.Close()
+		call := s.Start(op(script, "key"))
+		f.await("BUSY", "GET", "key")
+		f.server.Kill()
+		wantUnrecognized(t, answers(t, call)[0].Err)
+	})
+}
+
+// An error that a script returns on purpose must not count as unrecognized.
+func TestErrorsOfTheScriptsAreRecognized(t *testing.T) {
+	t.Parallel()
+	root, found := os.DirFS("../.."), 0
+	pattern := regexp.MustCompile(`error_reply\((?:'([^']*)'|"([^"]*)")`)
+	err := fs.WalkDir(root, ".", func(path string, _ fs.DirEntry, err error) error {
+		if err != nil || !strings.HasSuffix(path, ".lua") {
+			return err
+		}
+		source, err := fs.ReadFile(root, path)
+		for _, match := range pattern.FindAllStringSubmatch(string(source), -1) {
+			found++
+			if text := match[1] + match[2]; ClassOf(newReplyError(text)) == Unknown && filepath.Base(path) != "witness.lua" {
+				t.Errorf("%s: got class Unknown for %q, want it in permanentReplies", path, text)
+			}
+		}
+		return err
+	})
+	if err != nil || found == 0 {
+		t.Fatalf("got %d errors in scripts and %v, want some", found, err)
+	}
+}
