@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/group"
+	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
 	"github.com/holdfast-go/holdfast/tracing"
 )
@@ -60,6 +61,8 @@ type Acquisition struct {
 	rounds  int
 	busy    bool  // in the last round, other owners prevented a majority
 	lastErr error // why the last round failed
+
+	unrecognized backend.UnrecognizedStreak
 }
 
 // Unref drops one reference to the claims. The last one calls EndClaims, which can be
@@ -148,7 +151,7 @@ func (a *Acquisition) WaitToRetry(res Result) bool {
 	if contended || a.lastErr == nil || a.wait.Err() == nil {
 		a.busy, a.lastErr = contended, backend.MarkUnavailable(res.err(len(a.Members)))
 	}
-	if a.singleAttempt {
+	if a.singleAttempt || a.unrecognized.Record(a.blockedByErrorReplies(res)) {
 		return false
 	}
 	if contended {
@@ -160,6 +163,18 @@ func (a *Acquisition) WaitToRetry(res Result) bool {
 	a.rounds++
 	a.Span.Event(tracing.EventRetry)
 	return true
+}
+
+// blockedByErrorReplies reports whether refusals and unrecognized errors rule out a
+// majority. If refusals alone do, the call has already ended.
+func (a *Acquisition) blockedByErrorReplies(res Result) bool {
+	usable := len(a.Members)
+	for _, err := range res.errs {
+		if script.IsUnrecognized(err) || backend.ClassOf(err) == script.Refused {
+			usable--
+		}
+	}
+	return usable < a.Majority
 }
 
 // waitError returns the error for a call that ends without the lock.
