@@ -28,7 +28,9 @@ end
 local released, gone = {}, 0
 for i = 1, #ARGV[1], 16 do
   local id = string.sub(ARGV[1], i, i + 15)
-  local removed = redis.call('ZREM', KEYS[2], id) == 1
+  -- While the slot migrates, ZREM fails once this script has emptied the set. The removed
+  -- permits must still be counted, because a retry would not find them.
+  local removed = (#released == 0 and redis.call('ZREM', KEYS[2], id) or redis.pcall('ZREM', KEYS[2], id)) == 1
   if removed then released[#released + 1] = id end -- an expired permit becomes free too
   if not removed or expired[id] then gone = gone + 1 end
 end
