@@ -73,10 +73,7 @@ func TestHazardSlotMoves(t *testing.T) {
 			}
 		})
 	}
-	from, to := z.cluster.Nodes[0], z.cluster.Nodes[1]
-	if z.cluster.MasterOf("{orders}") == to {
-		from, to = to, from
-	}
+	from, to := z.masters("{orders}")
 	turns := func() int64 { return inside[0].turns.Load() + inside[1].turns.Load() }
 	for range moves {
 		before := turns()
@@ -109,8 +106,7 @@ func TestHazardSlotMovesWhileWaiting(t *testing.T) {
 	z := newClustered(t, 2, 0)
 	held := z.mustLock(z.connect().RLock("orders"))
 	w := wait(z.ctx(), z.client.RLock("orders"))
-	from := z.cluster.MasterOf("orders")
-	to := z.cluster.Nodes[1-slices.Index(z.cluster.Nodes, from)]
+	from, to := z.masters("orders")
 	channel := "redisson_lock__channel:{orders}"
 	// From 7.0 on a channel belongs to its slot's node; before, every node has every message.
 	major, _ := from.Version()
@@ -150,8 +146,8 @@ func TestHazardSlotMovesWhileOthersAreWaitedFor(t *testing.T) {
 	}()
 	go func() { opened <- z.client.CountDownLatch("orders").Wait(ctx) }()
 	time.Sleep(100 * time.Millisecond) // both have asked, or ask while it moves
-	from := z.cluster.MasterOf("orders")
-	z.cluster.MoveSlot(t, keys.Slot("orders"), from, z.cluster.Nodes[1-slices.Index(z.cluster.Nodes, from)])
+	from, to := z.masters("orders")
+	z.cluster.MoveSlot(t, keys.Slot("orders"), from, to)
 	z.want("Unlock", held.Unlock(z.ctx()), nil)
 	z.want("CountDown", latch.CountDown(z.ctx()), nil)
 	for what, done := range map[string]chan error{"permits": seated, "the latch": opened} {
@@ -172,8 +168,8 @@ func TestHazardSlotMovesWhileAWriteIsForced(t *testing.T) {
 	writes := z.mustLock(l.WriteLock())
 	reads, err := l.ReadLock().Lock(writes.Context(z.ctx()))
 	z.want("Lock beside the write", err, nil)
-	from, slot := z.cluster.MasterOf("orders"), keys.Slot("orders")
-	to := z.cluster.Nodes[1-slices.Index(z.cluster.Nodes, from)]
+	from, to := z.masters("orders")
+	slot := keys.Slot("orders")
 	z.want("the move", errors.Join(z.cluster.BeginMove(z.ctx(), slot, from, to), z.cluster.MoveKeys(z.ctx(), from, to, "orders")), nil)
 	_, err = l.WriteLock().ForceUnlock(z.ctx())
 	z.want("ForceUnlock", err, holdfast.ErrUnavailable)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 )
 
@@ -69,6 +70,54 @@ func (c *Cluster) MoveSlot(t testing.TB, slot int, from, to *Server) {
 	ctx, cancel := context.WithTimeout(context.Background(), clusterLimit)
 	defer cancel()
 	if err := errors.Join(c.BeginMove(ctx, slot, from, to), c.FinishMove(ctx, slot, from, to)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// NeedAtomicMigration skips a test on a server without atomic slot migration.
+func NeedAtomicMigration(t testing.TB) {
+	t.Helper()
+	if isValkey() {
+		NeedRedis(t, 9, 0, "CLUSTER MIGRATESLOTS")
+	} else {
+		NeedRedis(t, 8, 4, "CLUSTER MIGRATION")
+	}
+}
+
+// MoveSlotAtomically moves a slot with the server's atomic slot migration. It returns
+// once every running node knows the new owner. See NeedAtomicMigration.
+func (c *Cluster) MoveSlotAtomically(t testing.TB, slot int, from, to *Server) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), clusterLimit)
+	defer cancel()
+	toID, _ := c.id(to)
+	driver, command := to, []any{"CLUSTER", "MIGRATION", "IMPORT", slot, slot}
+	if isValkey() {
+		driver, command = from, []any{"CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", slot, slot, "NODE", toID}
+	}
+	// A node refuses while it is still finishing the slot's previous migration.
+	if err := until(ctx, func() error { return driver.Do(ctx, command...).Err() }); err != nil {
+		t.Fatal(driver.failed("start a migration on", err))
+	}
+	c.AwaitOwner(t, slot, to)
+}
+
+// AwaitOwner waits until every running node knows that owner serves the slot.
+func (c *Cluster) AwaitOwner(t testing.TB, slot int, owner *Server) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), clusterLimit)
+	defer cancel()
+	id, _ := c.id(owner)
+	err := until(ctx, func() error {
+		return c.eachRunning(func(ctx context.Context, node *Server) error {
+			known, err := node.view(ctx)
+			if err == nil && !slices.ContainsFunc(known, func(l nodeLine) bool { return l.id == id && l.serves(slot) }) {
+				err = fmt.Errorf("redistest: %s does not know that %s serves slot %d", node.Addr(), owner.Addr(), slot)
+			}
+			return err
+		})
+	})
+	if err != nil {
 		t.Fatal(err)
 	}
 }
