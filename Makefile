@@ -7,7 +7,7 @@ export GO
 # miniredis's Lua interpreter is very slow when instrumented, and is not under test.
 RACE = -race -gcflags=github.com/yuin/gopher-lua/...=-race=false
 
-.PHONY: test test-full test-race test-deployments test-failover test-install mutations interop interop-core test-matrix test-newest model lint api soak soak-short dashboard adapters bench cover readme dist redis-server cc nutcracker
+.PHONY: test test-full test-race test-deployments test-failover test-install mutations interop interop-core test-matrix test-valkey test-newest model lint api soak soak-short dashboard adapters bench cover readme dist redis-server cc nutcracker
 
 # Every feature and lock type. Reports what it skips if a prerequisite is missing.
 test:
@@ -56,6 +56,10 @@ interop-core: redis-server
 # SERVERS=valkey-9.1, runs every server-dependent test on that version.
 test-matrix: cc
 	scripts/matrix.sh $(SERVERS)
+
+# The error, slot migration and cluster hazard tests on Valkey, from conda-forge.
+test-valkey: cc
+	scripts/matrix.sh cluster
 
 # Tests with the newest go-redis and OpenTelemetry, and builds with the oldest Go. All
 # other targets use the minimum versions in go.mod.

@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
 # Runs tests on Redis and Valkey versions from conda-forge.
 #
-#   matrix.sh              the script and failover tests on every version, plus the
-#                          conformance, ACL and cluster tests on the oldest ("make
-#                          interop" covers the newest Redis)
+#   matrix.sh              the script, error, migration and failover tests on every
+#                          version, plus the conformance, ACL and cluster tests on the
+#                          oldest ("make interop" covers the newest Redis)
+#   matrix.sh cluster      the error, migration and other cluster hazard tests on Valkey
 #   matrix.sh valkey-9.1   every server-dependent test on that version
 #
 # The server-dependent tests are tests/ and every package whose tests import
@@ -59,7 +60,7 @@ everything() {
 some() {
 	local failed=0
 	go test -count=1 -p 1 -timeout 30m -skip "$skipped" ./internal/script ./rlock ./fairlock ./fencedlock ./pubsub ./internal/redistest &
-	go test -count=1 -timeout 30m -skip "$skipped" -run 'Promises$|ACL|Rights|Check|Cluster|Slot|Failover' ./tests || failed=1
+	go test -count=1 -timeout 30m -skip "$skipped" -run 'Promises$|ACL|Rights|Check|Cluster|Slot|Failover|Unrecognized' ./tests || failed=1
 	wait $! || failed=1
 	return $failed
 }
@@ -70,6 +71,17 @@ failover() {
 	go test -count=1 -timeout 30m -run "^($(sed -n 's/^func \(Test[A-Za-z]*\).*/\1/p' tests/confirm*_test.go | paste -sd'|' -))\$" ./tests
 }
 
+# cluster runs the tests that depend on a server's error messages or slot migration. On
+# the oldest version, "some" includes them.
+cluster() {
+	go test -count=1 -vet=off -timeout 10m -run '^Test(ServerErrors|Hazard(Slot|Cluster|Unrecognized))' ./tests ./internal/script
+}
+
+if [ "${1:-}" = cluster ]; then
+	on valkey-9.1
+	cluster
+	exit
+fi
 if [ $# -gt 0 ]; then
 	for name in "$@"; do on "$name"; everything; done
 	exit
@@ -80,5 +92,6 @@ failover
 for name in redis-8.8 valkey-9.1; do
 	on "$name"
 	go test -count=1 -timeout 30m -skip "$skipped" ./rlock ./fairlock ./fencedlock ./rwlock ./semaphore ./latch
+	cluster
 	failover
 done

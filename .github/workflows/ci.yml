@@ -19,12 +19,14 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [readme, test, test-race, test-deployments, test-install, lint, interop-core]
+        target: [readme, test, test-race, test-deployments, test-valkey, test-install, lint, interop-core]
     steps:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0 # the upgrade tests build older commits
       - uses: ./.github/actions/setup
+      - uses: mamba-org/setup-micromamba@v2
+        if: matrix.target == 'test-valkey'
       - run: make ${{ matrix.target }}
 
   long:
