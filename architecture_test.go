@@ -42,12 +42,13 @@ func init() {
 
 // sideways are the imports within a layer that are meant.
 var sideways = map[string]string{
-	"fairlock":        "rlock",         // a plain lock with a queue before it: what a hold does is the same
-	"fencedlock":      "rlock",         // a plain lock with a token
-	"rwlock":          "rlock",         // a writer is renewed as the owner of a plain lock
-	"multilock":       "redlock",       // a quorum lock can be a member
-	"internal/script": "internal/keys", // it splits calls by slot
-	"tracing":         "locking",       // it tells the contract's errors apart
+	"internal/waitline": "internal/callsite", // where each waiter was called
+	"fairlock":          "rlock",             // a plain lock with a queue before it: what a hold does is the same
+	"fencedlock":        "rlock",             // a plain lock with a token
+	"rwlock":            "rlock",             // a writer is renewed as the owner of a plain lock
+	"multilock":         "redlock",           // a quorum lock can be a member
+	"internal/script":   "internal/keys",     // it splits calls by slot
+	"tracing":           "locking",           // it tells the contract's errors apart
 }
 
 // users are the folders that stand on the library, and enter through the root like anyone else. It does not use those

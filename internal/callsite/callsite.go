@@ -1,4 +1,5 @@
-// Package callsite finds the file and line at which an application called the library.
+// Package callsite finds the file and line at which an application called the library,
+// and the goroutine on which it did.
 package callsite
 
 import (
@@ -13,16 +14,20 @@ import (
 	"time"
 )
 
-// A Site is a place in the application's source, or 0 if that is unknown. It is a small
-// index, so that it fits into the padding of a hold.
+// A Site is a place in the application's source and a [Goroutine], or 0 if both are
+// unknown. It is small, so that it fits into the padding of a hold.
 type Site uint32
 
+// placeBits is the number of low bits of a Site that are the index of its place.
+const placeBits = 13
+
 // String returns the directory, file and line, as in "orders/charge.go:42", or "".
-func (s Site) String() string { return known.Load().texts[s] }
+func (s Site) String() string { return known.Load().texts[s%(1<<placeBits)] }
 
 // A Recorder captures the sites of one client. Unwinding the stack for every acquisition
 // costs a saturated client about 4% of its throughput, so by default it captures at most
-// PerSecond sites a second. The zero value is ready to use, and a nil *Recorder captures
+// PerSecond sites a second. Unlimited lifts that limit for places, but not for goroutines,
+// which cost far more. The zero value is ready to use, and a nil *Recorder captures
 // nothing.
 type Recorder struct {
 	Unlimited bool
@@ -32,11 +37,11 @@ type Recorder struct {
 // PerSecond is the default limit of a Recorder.
 const PerSecond = 1000
 
-func (r *Recorder) allow() bool {
-	switch {
-	case r == nil || r.used.Load() >= PerSecond:
+func (r *Recorder) withinLimit() bool {
+	if r.used.Load() >= PerSecond {
 		return false
-	case !r.Unlimited && r.used.Add(1) == 1:
+	}
+	if r.used.Add(1) == 1 {
 		time.AfterFunc(time.Second, func() { r.used.Store(0) })
 	}
 	return true
@@ -45,14 +50,20 @@ func (r *Recorder) allow() bool {
 // Capture returns the innermost frame outside the library, above the caller of Capture.
 // Its cost grows with each frame that it unwinds, and two suffice for Lock, TryLock and Do.
 func (r *Recorder) Capture() Site {
-	if !r.allow() {
+	var goroutine Site
+	switch {
+	case r == nil:
+		return 0
+	case r.withinLimit():
+		goroutine = Site(currentGoroutine()) << placeBits
+	case !r.Unlimited:
 		return 0
 	}
 	var pcs [2]uintptr
 	if site := firstSite(pcs[:runtime.Callers(3, pcs[:])]); site != 0 {
-		return site
+		return site | goroutine
 	}
-	return captureDeep()
+	return captureDeep() | goroutine
 }
 
 // captureDeep must not be inlined, because that would enlarge the frame of Capture.
@@ -96,7 +107,7 @@ func resolve(pc uintptr) (site Site) {
 	knownMu.Lock()
 	defer knownMu.Unlock()
 	t := *known.Load()
-	if isApplication(frame) {
+	if isApplication(frame) && len(t.texts) < 1<<placeBits {
 		file := path.Join(path.Base(path.Dir(frame.File)), path.Base(frame.File))
 		site, t.texts = Site(len(t.texts)), append(t.texts, file+":"+strconv.Itoa(frame.Line))
 	}

@@ -176,7 +176,7 @@ func (w *fairWaiter) recordState(reply AcquireReply, sent time.Time) {
 
 // Activity describes the wait for the client info. Package presence calls it.
 func (w *fairWaiter) Activity() (activity holding.Activity, ok bool) {
-	return holding.Activity{Key: w.o.Key, Owner: w.o.ID, Since: w.began, Waits: true}, true
+	return holding.Activity{Key: w.o.Key, Owner: w.o.ID, Since: w.began, Waits: true, Site: w.a.site}, true
 }
 
 // Renewal returns the operation with which the watchdog renews the queue entry.

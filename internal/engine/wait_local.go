@@ -33,7 +33,7 @@ type localWaiter struct {
 func (a *acquisition) joinLocalQueue() *localWaiter {
 	r := &a.lock.resource
 	request := waitline.Request[*holding.Hold]{
-		Demand: r.Weight,
+		Demand: r.Weight, Site: a.site,
 		// A member of a multi lock joins only after it has found the lock busy.
 		Opens: a.standalone && (r.Sharing == holding.Counted || r.Sharing == holding.Shared),
 	}

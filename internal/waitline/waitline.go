@@ -26,6 +26,8 @@ package waitline
 import (
 	"sync"
 	"time"
+
+	"github.com/holdfast-go/holdfast/internal/callsite"
 )
 
 // A Successor is a waiter that can receive a local handoff. H is the type of a hold.
@@ -97,6 +99,7 @@ type Request[H any] struct {
 	Demand    int          // the number of permits, or 0 for a lock
 	Opens     bool         // a queue that this caller creates is open
 	Successor Successor[H] // nil if the caller accepts no handoff
+	Site      callsite.Site
 }
 
 // A Waiter is one caller in a queue.
@@ -114,7 +117,8 @@ type Waiter[H comparable] struct {
 	prev, next *Waiter[H]
 	admitted   bool
 	handoff    handoffState
-	since      time.Time // when it began to wait; zero during its first attempt
+	site       callsite.Site // never changes
+	since      time.Time     // when it began to wait; zero during its first attempt
 }
 
 // A handoffState is whether a waiter can receive a handoff.
@@ -145,12 +149,12 @@ func (qs *Queues[H]) Join(name Name, r Request[H]) (*Waiter[H], Role) {
 			w Waiter[H]
 		}{q: Queue[H]{name: name, length: 1, open: r.Opens}}
 		q = &first.q
-		first.w.Queue, first.w.demand, first.w.successor = q, r.Demand, r.Successor
+		first.w.Queue, first.w.demand, first.w.successor, first.w.site = q, r.Demand, r.Successor, r.Site
 		q.head, q.tail = &first.w, &first.w
 		qs.queues[name] = q
 		return q.head, Head
 	}
-	w := &Waiter[H]{Queue: q, prev: q.tail, demand: r.Demand, successor: r.Successor, admitted: q.open}
+	w := &Waiter[H]{Queue: q, prev: q.tail, demand: r.Demand, successor: r.Successor, admitted: q.open, site: r.Site}
 	q.tail, w.prev.next = w, w
 	q.length++
 	return w, w.role()
@@ -271,7 +275,8 @@ func (qs *Queues[H]) Waited(w *Waiter[H]) time.Duration {
 // A WaitInfo summarizes the waiters for one lock.
 type WaitInfo struct {
 	Key     string
-	Since   time.Time // when the head started to wait
+	Since   time.Time     // when the head started to wait
+	Site    callsite.Site // of the head
 	Callers int
 }
 
@@ -286,12 +291,26 @@ func (qs *Queues[H]) Snapshot() map[string]WaitInfo {
 		}
 		wait, found := waits[name.Key] // other sides and lanes may have queues too
 		if !found || q.head.since.Before(wait.Since) {
-			wait.Key, wait.Since = name.Key, q.head.since
+			wait.Key, wait.Since, wait.Site = name.Key, q.head.since, q.head.site
 		}
 		wait.Callers += q.length
 		waits[name.Key] = wait
 	}
 	return waits
+}
+
+// EachWaiting calls fn for each caller that has started to wait. fn must not block or use
+// qs.
+func (qs *Queues[H]) EachWaiting(fn func(name Name, since time.Time, site callsite.Site)) {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	for name, q := range qs.queues {
+		for w := q.head; w != nil; w = w.next {
+			if !w.since.IsZero() {
+				fn(name, w.since, w.site)
+			}
+		}
+	}
 }
 
 // RecordOutcome stores the outcome of the head's last try for the other waiters: either
