@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -22,10 +23,11 @@ With names, it prints only the cycles that these locks are part of or stuck
 behind. Without names, it scans all keys for client info. A cycle is printed
 after each of its processes has confirmed it, which takes about 2 seconds.
 
-It sees only holdfast clients that wait with the context of their hold. They do
-not need WithDeadlockDetection.
+It sees only holdfast clients. They do not need WithDeadlockDetection. If a call
+in a cycle does not wait with the context of its hold, the cycle cannot be
+confirmed, and is printed as a possible deadlock.
 
-Exits with 5 if there is a confirmed deadlock.`,
+Exits with 5 if there is a confirmed deadlock, but not for a possible one.`,
 		Example: `  holdfast deadlocks
   holdfast deadlocks lock:orders:42 --json`,
 		Args: cobra.ArbitraryArgs, ValidArgsFunction: o.completeNames,
@@ -41,18 +43,20 @@ Exits with 5 if there is a confirmed deadlock.`,
 				} else if err != nil && len(found.Unconfirmed) > 0 {
 					err = fmt.Errorf("found a possible deadlock, but confirming it takes about 2 seconds: %w", err)
 				}
-				if inspect.IgnorePartial(err) != nil && len(found.Confirmed) == 0 {
+				if inspect.IgnorePartial(err) != nil && len(found.Confirmed)+len(found.Possible) == 0 {
 					return err
 				} else if err != nil {
 					err = fmt.Errorf("deadlocks may be missing: %w", err)
 				}
-				if err = cmp.Or(conn.printDeadlocks(found.Confirmed), err); err != nil {
+				if err = cmp.Or(conn.printDeadlocks(found), err); err != nil {
 					return err
 				}
 				if len(found.Confirmed) > 0 {
 					return cli.Exit(cli.ExitDeadlock, nil)
 				}
-				conn.explainNoDeadlocks(names, found)
+				if len(found.Possible) == 0 {
+					conn.explainNoDeadlocks(names, found)
+				}
 				return nil
 			})
 		},
@@ -63,10 +67,11 @@ Exits with 5 if there is a confirmed deadlock.`,
 	return cmd
 }
 
-func (o *options) printDeadlocks(found []inspect.Deadlock) error {
-	deadlocks := make([]deadlock, len(found))
-	for i, d := range found {
+func (o *options) printDeadlocks(found inspect.Findings) error {
+	deadlocks := make([]deadlock, len(found.Confirmed)+len(found.Possible))
+	for i, d := range slices.Concat(found.Confirmed, found.Possible) {
 		deadlocks[i] = newDeadlock(d)
+		deadlocks[i].Possible = i >= len(found.Confirmed)
 	}
 	if o.format == jsonFormat {
 		return o.printJSON(deadlocks)

@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -180,6 +181,51 @@ func testDeadlocksAreReported(t *testing.T, url string, rdb redis.UniversalClien
 	redistest.Await(t, time.Minute, "the other call in the cycle", shopDone)
 	status, out, _ = runCLI(t, url, "deadlocks", "--prefix", "app:", "--json")
 	want(t, "deadlocks afterwards", status, cli.ExitOK, out, "[]\n")
+}
+
+// The calls do not pass on the contexts of their holds.
+func TestPossibleDeadlocksAreReported(t *testing.T) {
+	t.Parallel()
+	url, rdb := deployments["single"](t)
+	var held, ended sync.WaitGroup
+	t.Cleanup(ended.Wait)
+	held.Add(3)
+	for name, order := range map[string][2]string{"billing": {"x", "y"}, "shop": {"y", "x"}, "report": {"self", "self"}} {
+		c, err := holdfast.New(rdb, holdfast.WithClientID(name), holdfast.WithDeadlockDetection(),
+			holdfast.WithLogger(slog.New(slog.DiscardHandler)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = c.Close() })
+		ended.Go(func() {
+			_, _ = c.RLock(order[0]).Lock(t.Context())
+			held.Done()
+			held.Wait()
+			if _, err := c.RLock(order[1]).Lock(t.Context()); t.Context().Err() == nil {
+				t.Errorf("%s: got %v, want it to keep waiting", name, err)
+			}
+		})
+	}
+	var deadlocks []deadlock
+	redistest.Eventually(t, time.Minute, "both cycles are printed", func() bool {
+		time.Sleep(500 * time.Millisecond)
+		status, out, stderr := runCLI(t, url, "deadlocks", "--json")
+		want(t, "deadlocks --json", status, cli.ExitOK, stderr)
+		return json.Unmarshal([]byte(out), &deadlocks) == nil && len(deadlocks) == 2 && strings.Count(out, `"possible": true`) == 2
+	})
+
+	const site = `holdfast/deadlocks_test\.go:\d+`
+	status, out, stderr := runCLI(t, url, "deadlocks", "x", "y", "self")
+	want(t, "deadlocks", status, cli.ExitOK, stderr)
+	wantMatch(t, "deadlocks", stderr, `^$`)
+	wantMatch(t, "deadlocks", out, `(?m)^possible deadlock of 2 calls$`, `(?m)^possible deadlock of 1 call$`, `hold\.Context`)
+	for holds, waitsFor := range map[string]string{"x": "y", "y": "x", "self": "self"} {
+		wantMatch(t, "deadlocks", out, `holds  `+holds+`, acquired at `+site+`\n +waits  [\d.]+s for `+waitsFor+` at `+site+`\n`)
+	}
+	status, out, _ = runCLI(t, url, "show", "x", "--json")
+	if status != cli.ExitOK || strings.Contains(out, `"cycle"`) || strings.Contains(out, `"deadlocked": true`) {
+		t.Errorf("show: got %d and\n%s\nwant no deadlock", status, out)
+	}
 }
 
 // A cycle that its processes do not confirm is only a warning.

@@ -11,11 +11,14 @@ import (
 	"github.com/holdfast-go/holdfast/internal/inspect"
 )
 
-// A deadlock is a confirmed cycle as the commands print it. Its JSON form is a stable
+// A deadlock is a cycle as the commands print it. Its JSON form is a stable
 // interface, documented in docs/cli.md.
 type deadlock struct {
 	Cycle  []waitingCall `json:"cycle"`
 	Behind []lockName    `json:"behind,omitempty"`
+	// Possible marks a cycle that is inferred and cannot be confirmed. Only the command
+	// deadlocks prints those.
+	Possible bool `json:"possible,omitempty"`
 }
 
 type waitingCall struct {
@@ -56,16 +59,24 @@ func describeDeadlocks(deadlocks []deadlock, limit int) string {
 	}
 	var b strings.Builder
 	for _, d := range deadlocks[:min(len(deadlocks), limit)] {
-		fmt.Fprintf(&b, "deadlock of %s\n", cli.Plural(len(d.Cycle), "call"))
+		title := "deadlock"
+		if d.Possible {
+			title = "possible deadlock"
+		}
+		fmt.Fprintf(&b, "%s of %s\n", title, cli.Plural(len(d.Cycle), "call"))
 		for i, call := range d.Cycle {
 			fmt.Fprintf(&b, "  %-3s %s", fmt.Sprint(i+1, "."), call.describe())
 		}
 		for _, name := range d.Behind {
-			fmt.Fprintf(&b, "  %s is stuck behind this deadlock\n", name)
+			fmt.Fprintf(&b, "  %s is stuck behind this %s\n", name, title)
 		}
 	}
 	if len(deadlocks) > limit {
 		fmt.Fprintf(&b, "… %d more; see \"holdfast deadlocks\"\n", len(deadlocks)-limit)
+	}
+	if slices.ContainsFunc(deadlocks, func(d deadlock) bool { return d.Possible }) {
+		b.WriteString("A possible deadlock is real if each process unlocks only after its wait ends.\n" +
+			"To have such cycles confirmed, pass hold.Context(ctx) to the inner call.\n")
 	}
 	return b.String() + `To break a cycle, restart one of its processes or "holdfast unlock" one lock.` + "\n"
 }
@@ -126,7 +137,7 @@ func markDeadlocks(statuses []lockStatus, deadlocks []inspect.Deadlock) {
 			inside[name] = append(inside[name], deadlock{Cycle: cycle})
 		}
 		for _, name := range found.Behind {
-			behind[name] = append(behind[name], deadlock{cycle, []lockName{lockName(name)}})
+			behind[name] = append(behind[name], deadlock{Cycle: cycle, Behind: []lockName{lockName(name)}})
 		}
 	}
 	for i := range statuses {

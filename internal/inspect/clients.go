@@ -30,7 +30,8 @@ type Client struct {
 	Holds   []Activity // only the oldest are published
 	Waits   []Activity // only the oldest are published
 
-	blocked map[string]bool // the owners that its waiting calls carry
+	blocked          map[string]bool // the owners that its waiting calls carry
+	hasInferredCalls bool            // see inferCalls
 }
 
 // Blocked reports whether the client waits for a lock while it holds one as owner. Only
@@ -45,7 +46,7 @@ type Activity struct {
 	Lease   time.Duration // the lease that each renewal of a hold sets; 0 if unknown
 	Waiters int           // callers of the same client that wait for the lock
 
-	Site        string // the file and line that acquired a hold
+	Site        string // the file and line that acquired a hold, or of the oldest waiting call
 	Trace, Span string // the IDs of its span; Span only if that is sampled
 }
 
@@ -61,10 +62,6 @@ func (r *Reader) Clients(ctx context.Context, ids ...string) (map[string]Client,
 
 // AllClients returns all client info, by client ID. Like List, it scans all keys.
 func (r *Reader) AllClients(ctx context.Context) (map[string]Client, error) {
-	return r.scanClients(ctx, allLists)
-}
-
-func (r *Reader) scanClients(ctx context.Context, lists []string) (map[string]Client, error) {
 	var mu sync.Mutex
 	found := map[string]Client{}
 	prefix := r.prefix + presence.KeyPrefix
@@ -74,7 +71,7 @@ func (r *Reader) scanClients(ctx context.Context, lists []string) (map[string]Cl
 			for i, key := range keys {
 				ids[i] = strings.TrimPrefix(key, prefix)
 			}
-			batch, err := r.readClients(ctx, node, ids, lists)
+			batch, err := r.readClients(ctx, node, ids, allLists)
 			mu.Lock()
 			defer mu.Unlock()
 			maps.Copy(found, batch)
@@ -130,7 +127,7 @@ func (r *Reader) newClient(id string, report presence.Report) Client {
 	c := Client{
 		ID: id, Name: report.Name, Host: report.Host, PID: report.PID, Program: report.Program, Version: report.Version,
 		Holds: r.activities(report.Report, report.Holds), Waits: r.activities(report.Report, report.Waits),
-		blocked: map[string]bool{},
+		blocked: map[string]bool{}, hasInferredCalls: len(inferCalls(report)) > 0,
 	}
 	for _, call := range report.Calls {
 		for _, owner := range call.Holds {

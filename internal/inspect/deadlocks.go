@@ -43,6 +43,9 @@ type Findings struct {
 	Confirmed []Deadlock
 	// Unconfirmed cycles appear in the published data, but may never have existed.
 	Unconfirmed []Deadlock
+	// Possible cycles include a call that does not wait with the context of the hold that
+	// it seems to keep. They cannot be confirmed.
+	Possible []Deadlock
 	// NoClientInfo means that the search had nothing to go on, as with a wrong prefix.
 	NoClientInfo bool
 }
@@ -67,7 +70,7 @@ func (w *DeadlockWatcher) Confirmed(ctx context.Context, names ...string) ([]Dea
 
 // look walks the graph once. It leaves the client info of its findings incomplete.
 func (w *DeadlockWatcher) look(ctx context.Context, clients, names []string) (Findings, *graph, error) {
-	g, walkErr := w.reader.walk(ctx, clients, names, false)
+	g, walkErr := w.reader.walk(ctx, clients, names, currentCalls)
 	confirmed, err := w.confirmer.Confirm(ctx, g.Graph, (*waitgraph.Graph).Cycles)
 	proven := map[callID]bool{}
 	for _, step := range slices.Concat(confirmed...) {
@@ -91,7 +94,7 @@ func (r *Reader) Deadlocks(ctx context.Context, names ...string) (Findings, erro
 	var scanned map[string]Client
 	var scanErr error
 	if len(names) == 0 {
-		if scanned, scanErr = r.scanClients(ctx, []string{"calls"}); IgnorePartial(scanErr) != nil {
+		if scanned, scanErr = r.AllClients(ctx); IgnorePartial(scanErr) != nil {
 			return Findings{}, scanErr
 		}
 	}
@@ -107,8 +110,10 @@ func (r *Reader) Deadlocks(ctx context.Context, names ...string) (Findings, erro
 			silent, silentErr := r.silentCycles(ctx, g, clients, names)
 			found.Unconfirmed = append(found.Unconfirmed, silent...)
 			found.NoClientInfo = len(scanned)+len(g.reports) == 0
-			infoErr := r.addClientInfo(ctx, found.Confirmed)
-			return found, r.asPartial(ctx, cmp.Or(err, silentErr, infoErr, scanErr))
+			possible, possibleErr := r.possibleCycles(ctx, scanned, names)
+			found.Possible = possible
+			infoErr := r.addClientInfo(ctx, slices.Concat(found.Confirmed, found.Possible))
+			return found, r.asPartial(ctx, cmp.Or(err, silentErr, possibleErr, infoErr, scanErr))
 		}
 		pause := time.NewTimer(confirmInterval)
 		select {
@@ -126,7 +131,7 @@ func (r *Reader) silentCycles(ctx context.Context, g *graph, clients, names []st
 	if !slices.ContainsFunc(slices.Collect(maps.Keys(g.reports)), g.isSilent) {
 		return nil, nil
 	}
-	g, err := r.walk(ctx, clients, names, true)
+	g, err := r.walk(ctx, clients, names, withSilent)
 	return slices.DeleteFunc(g.describe(g.Cycles(), names), func(d Deadlock) bool {
 		return !slices.ContainsFunc(d.Calls, func(c Call) bool { return g.isSilent(c.Client.ID) })
 	}), err

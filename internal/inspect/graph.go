@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/presence"
@@ -14,12 +15,21 @@ import (
 // waiting calls rewrites it every second. It is the age from which waitgraph ignores one.
 const silentAfter = 5 * time.Second
 
+// A scope is which calls a walk follows. Each includes the previous one.
+type scope int
+
+const (
+	currentCalls scope = iota
+	withSilent         // those of clients that have stopped reporting
+	withInferred       // see inferCalls; a client without calls reports only every few seconds
+)
+
 // A graph is the result of one walk. It is also that walk's waitgraph.Source, and records
 // what the walk reads. It is no cache: confirmation relies on every read being new.
 type graph struct {
 	*waitgraph.Graph
-	reader     *Reader
-	withSilent bool // it includes the calls of clients that have stopped reporting
+	reader *Reader
+	scope  scope
 
 	fields  map[string][]string         // by lock key
 	reports map[string]waitgraph.Report // by client ID
@@ -27,8 +37,8 @@ type graph struct {
 
 // walk reads what can be reached from these clients and the holders of the named locks.
 // With an error, it returns what it could read.
-func (r *Reader) walk(ctx context.Context, clients, names []string, withSilent bool) (g *graph, err error) {
-	g = &graph{reader: r, withSilent: withSilent, fields: map[string][]string{}, reports: map[string]waitgraph.Report{}}
+func (r *Reader) walk(ctx context.Context, clients, names []string, scope scope) (g *graph, err error) {
+	g = &graph{reader: r, scope: scope, fields: map[string][]string{}, reports: map[string]waitgraph.Report{}}
 	keys := make([]string, len(names))
 	for i, name := range names {
 		keys[i] = r.prefix + name
@@ -37,22 +47,41 @@ func (r *Reader) walk(ctx context.Context, clients, names []string, withSilent b
 	return g, err
 }
 
-// Fields implements waitgraph.Source.
+// Fields implements waitgraph.Source. If a go-redis hook adds the prefix, clients publish
+// their keys without it, so a key that lacks the prefix and is not a held lock is also read
+// with it.
 func (g *graph) Fields(ctx context.Context, keys []string) (map[string][]string, error) {
-	fields, err := presence.Reader{Redis: g.reader.rdb}.Fields(ctx, keys)
+	prefix, all := g.reader.prefix, slices.Clone(keys)
+	bare := slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return strings.HasPrefix(key, prefix) })
+	for _, key := range bare {
+		all = append(all, prefix+key)
+	}
+	fields, err := presence.Reader{Redis: g.reader.rdb}.Fields(ctx, all)
+	for _, key := range bare {
+		if len(fields[key]) == 0 {
+			fields[key] = fields[prefix+key]
+		}
+	}
 	maps.Copy(g.fields, fields)
 	return fields, err
 }
 
 // Reports implements waitgraph.Source.
 func (g *graph) Reports(ctx context.Context, clients []string) (map[string]waitgraph.Report, error) {
-	full, err := g.reader.readReports(ctx, g.reader.rdb, clients, []string{"calls"})
+	lists := []string{"calls"}
+	if g.scope == withInferred {
+		lists = allLists
+	}
+	full, err := g.reader.readReports(ctx, g.reader.rdb, clients, lists)
 	reports := make(map[string]waitgraph.Report, len(full))
 	for id, report := range full {
+		if g.scope == withInferred {
+			report.Calls = append(report.Calls, inferCalls(report)...)
+		}
 		if _, known := g.reports[id]; !known { // confirmation reads some again
 			g.reports[id] = report.Report
 		}
-		if g.withSilent {
+		if g.scope >= withSilent {
 			report.Age = 0
 		}
 		reports[id] = report.Report
@@ -91,7 +120,7 @@ func (g *graph) callsAhead(key string) map[callID]bool {
 		followed[needs[0]] = true
 		for _, owner := range needs[0].Blockers(g.fields[string(needs[0].Key)]) {
 			client := waitgraph.ClientOf(owner)
-			if g.isSilent(client) && !g.withSilent {
+			if g.isSilent(client) && g.scope < withSilent {
 				continue
 			}
 			for _, call := range g.reports[client].Calls {

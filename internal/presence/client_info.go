@@ -66,11 +66,14 @@ func (r *clientInfo) init(c Config) {
 func formatTime(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.000Z") }
 
 // setActivity records the holds and waits for the following updates.
-func (r *clientInfo) setActivity(holds, waits []holding.Activity) {
+func (r *clientInfo) setActivity(found activityScan) {
 	isOld := func(a holding.Activity) bool { return time.Since(a.Since) >= r.interval }
-	held, waited := toEntries(holds), toEntries(waits)
+	held, waited := toEntries(found.holds), toEntries(found.waits)
+	for i := range held {
+		held[i].AcquirerWaits = found.acquirers[held[i].Owner]
+	}
 	// A waiter in another process may soon look for a sampled span.
-	r.worthWriting = slices.ContainsFunc(holds, isOld) || slices.ContainsFunc(waits, isOld) ||
+	r.worthWriting = slices.ContainsFunc(found.holds, isOld) || slices.ContainsFunc(found.waits, isOld) || len(found.acquirers) > 0 ||
 		slices.ContainsFunc(held, func(e Entry) bool { return e.Span != "" })
 	r.changed = r.changed || !slices.EqualFunc(held, r.holds, sameEntry) || !slices.EqualFunc(waited, r.waits, sameEntry)
 	r.holds, r.waits = held, waited
@@ -145,7 +148,7 @@ func truncateOwnerIDs(owner string) string {
 // sameEntry reports whether two entries are equal for the purpose of skipping a write. It
 // ignores the number of waiters, which may change constantly.
 func sameEntry(a, b Entry) bool {
-	return a.Lock == b.Lock && a.Owner == b.Owner && a.Since.Equal(b.Since) && a.Span == b.Span
+	return a.Lock == b.Lock && a.Owner == b.Owner && a.Since.Equal(b.Since) && a.Span == b.Span && a.AcquirerWaits == b.AcquirerWaits
 }
 
 func (r *clientInfo) ttl() int64 { return 3 * r.interval.Milliseconds() }

@@ -9,6 +9,7 @@
 //	run_scripts.go   sending those reads, in pipelines if that is safe
 //	wait.go          the calls in progress that are nested or traced
 //	calls.go         turning them into edges of the wait-for graph
+//	acquirers.go     what the goroutines that acquired the holds are waiting for
 //	deadlock.go      breaking deadlocks
 //	span_link.go     linking a waiting call's span to the holder's
 //	long_hold.go     the warning about a lock held for an hour while others wait

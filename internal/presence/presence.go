@@ -78,19 +78,19 @@ func (p *Presence) Scan() (next time.Duration) {
 // Otherwise it is a quarter of the client info interval, but at least a second. It grows
 // with every 5,000 holds and waits, up to the full interval.
 func (p *Presence) scanActivity() (next time.Duration) {
-	holds, waits, n, subscribe := p.collectActivity(time.Now().Add(-minAge))
+	found := p.collectActivity(time.Now().Add(-minAge))
 	// A long wait counts too, because the waiter may soon hold the lock.
-	p.forceUnlocks.setSubscribed(subscribe)
-	p.longHolds.scan(holds)
-	p.info.setActivity(holds, waits)
-	if n == 0 {
+	p.forceUnlocks.setSubscribed(found.subscribe)
+	p.longHolds.scan(found.holds)
+	p.info.setActivity(found)
+	if found.total == 0 {
 		return 0
 	}
 	next = minAge
-	if len(holds)+len(waits) > 0 && !p.Tracer.HasSpans() {
+	if len(found.holds)+len(found.waits) > 0 && !p.Tracer.HasSpans() {
 		next = max(next, p.info.interval/4)
 	}
-	return min(next*time.Duration(1+n/5000), p.info.interval)
+	return min(next*time.Duration(1+found.total/5000), p.info.interval)
 }
 
 // Stop unsubscribes and deletes the client key.
@@ -99,12 +99,17 @@ func (p *Presence) Stop() {
 	p.info.stop()
 }
 
-// collectActivity returns the oldest holds and waits that began before cutoff, oldest
-// first and at most maxEntries of each. n counts all holds and waits, regardless of age.
-// subscribe reports whether any that began before cutoff is on a lock without
-// WithPolling.
-func (p *Presence) collectActivity(cutoff time.Time) (holds, waits []holding.Activity, n int, subscribe bool) {
+// An activityScan describes the holds and waits that began before a cutoff.
+type activityScan struct {
+	holds, waits []holding.Activity      // oldest first, and at most maxEntries of each
+	acquirers    map[string]AcquirerWait // by the owner of a hold
+	subscribe    bool                    // one of them is on a lock without WithPolling
+	total        int                     // all holds and waits, regardless of age
+}
+
+func (p *Presence) collectActivity(cutoff time.Time) (found activityScan) {
 	h, w := oldestActivities{cutoff: cutoff}, oldestActivities{cutoff: cutoff}
+	var fairWaits []holding.Activity
 	for _, lease := range p.Watchdog.Leases() {
 		l, ok := lease.(interface {
 			Activity() (holding.Activity, bool)
@@ -115,23 +120,29 @@ func (p *Presence) collectActivity(cutoff time.Time) (holds, waits []holding.Act
 		switch l, ok := l.Activity(); {
 		case !ok:
 		case l.Waits:
-			w.add(l)
+			if w.add(l); l.Site.Goroutine() != 0 {
+				fairWaits = append(fairWaits, l)
+			}
 		default:
 			h.add(l)
-			subscribe = subscribe || !l.Polling && l.Since.Before(cutoff)
+			found.subscribe = found.subscribe || !l.Polling && l.Since.Before(cutoff)
 		}
-		n++
+		found.total++
 	}
 	queues := p.WaitQueues.Snapshot()
 	for _, queue := range queues {
-		w.add(holding.Activity{Key: queue.Key, Since: queue.Since, Waits: true, Waiters: queue.Callers})
+		w.add(holding.Activity{Key: queue.Key, Since: queue.Since, Waits: true, Site: queue.Site, Waiters: queue.Callers})
 	}
-	holds, waits = h.sorted(), w.sorted()
-	for i := range holds {
-		holds[i].Waiters = queues[holds[i].Key].Callers
+	found.total += len(queues)
+	found.holds, found.waits = h.sorted(), w.sorted()
+	for i, hold := range found.holds {
+		found.holds[i].Waiters = queues[hold.Key].Callers
 	}
-	// Waits that poll are not listed, so any wait justifies the subscription.
-	return holds, waits, n + len(queues), subscribe || len(waits) > 0
+	if len(found.waits) > 0 {
+		// Waits that poll are not listed, so any wait justifies the subscription.
+		found.subscribe, found.acquirers = true, p.acquirerWaits(found.holds, fairWaits, cutoff)
+	}
+	return found
 }
 
 // oldestActivities selects the maxEntries oldest activities without sorting all of them

@@ -47,11 +47,14 @@ type Entry struct {
 	Lease   int64 `json:"lease,omitempty"`
 	Waiters int   `json:"waiters,omitempty"`
 
-	// Site is the file and line that acquired a hold.
+	// Site is the file and line that acquired a hold, or of the oldest waiting call.
 	Site string `json:"site,omitempty"`
 	// Trace and Span identify its lock.hold span. Span is set only if that is sampled.
 	Trace string `json:"trace,omitempty"`
 	Span  string `json:"span,omitempty"`
+
+	// AcquirerWaits is zero unless the goroutine that acquired a hold waits for a lock.
+	AcquirerWaits AcquirerWait `json:"acquirer_waits,omitzero"`
 }
 
 // ParseReport decodes the fields of a client key whose remaining TTL is left. A field that
@@ -72,6 +75,12 @@ func ParseReport(id string, fields map[string]string, left time.Duration) Report
 	for i := range r.Holds {
 		h := &r.Holds[i]
 		h.Site, h.Trace, h.Span = withinLimit(h.Site), hexOfLength(h.Trace, 32), hexOfLength(h.Span, 16)
+		if h.AcquirerWaits.Site = withinLimit(h.AcquirerWaits.Site); len(h.AcquirerWaits.Key) > keys.MaxName {
+			h.AcquirerWaits = AcquirerWait{}
+		}
+	}
+	for i := range r.Waits {
+		r.Waits[i].Site = withinLimit(r.Waits[i].Site)
 	}
 	for i := range r.Calls {
 		r.Calls[i].Site = withinLimit(r.Calls[i].Site)

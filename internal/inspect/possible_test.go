@@ -1,0 +1,201 @@
+package inspect_test
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/inspect"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+)
+
+// quietUser is like user, but does not log the holds that are open when the test ends.
+func quietUser(t *testing.T, rdb redis.UniversalClient, opts ...holdfast.Option) *holdfast.Client {
+	t.Helper()
+	c, err := holdfast.New(rdb, append([]holdfast.Option{
+		holdfast.WithNameMapper(func(name string) string { return prefix + name }), holdfast.WithLogger(slog.New(slog.DiscardHandler)),
+	}, opts...)...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = c.Close() })
+	return c
+}
+
+// inOrder starts a goroutine that acquires locks a second apart, all with the same context
+// and at the same line.
+func inOrder(t *testing.T, locks ...holdfast.Lock) {
+	go func() { // ends with the test
+		for _, l := range locks {
+			if _, err := l.Lock(t.Context()); err != nil {
+				if t.Context().Err() == nil {
+					t.Errorf("got %v, want the call to keep waiting", err)
+				}
+				return
+			}
+			select {
+			case <-time.After(time.Second):
+			case <-t.Context().Done():
+			}
+		}
+	}()
+}
+
+func TestPossibleDeadlocks(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		start               func(t *testing.T, p, q *holdfast.Client)
+		confirmed, possible string
+	}{
+		"opposite orders, among other holds and waiters": {possible: "[a b] []", start: func(t *testing.T, p, q *holdfast.Client) {
+			inOrder(t, p.RLock("leader"))
+			inOrder(t, p.RLock("a"), p.RLock("b"))
+			inOrder(t, q.RLock("b"), q.RLock("a"))
+			time.Sleep(500 * time.Millisecond)
+			inOrder(t, p.RLock("b"))
+			inOrder(t, q.RLock("a"))
+		}},
+		"other types of lock": {possible: "[a b c d] []", start: func(t *testing.T, p, q *holdfast.Client) {
+			inOrder(t, p.FairLock("a"), p.FencedLock("b"))
+			inOrder(t, q.FencedLock("b"), q.ReadWriteLock("c").ReadLock())
+			inOrder(t, p.ReadWriteLock("c").WriteLock(), p.MultiLock(p.RLock("d"), p.RLock("free")))
+			inOrder(t, q.MultiLock(q.RLock("d"), q.RLock("e")), q.FairLock("a"))
+		}},
+		"one name twice": {possible: "[a] []; [rw] []", start: func(t *testing.T, p, _ *holdfast.Client) {
+			inOrder(t, p.RLock("a"), p.RLock("a"))
+			inOrder(t, p.ReadWriteLock("rw").ReadLock(), p.ReadWriteLock("rw").WriteLock())
+		}},
+		"one side is nested": {possible: "[a b] []", start: func(t *testing.T, p, q *holdfast.Client) {
+			inOrder(t, p.RLock("a"), p.RLock("b"))
+			nest(t, q.RLock("b"), q.RLock("a"))
+		}},
+		"both sides are nested": {confirmed: "[a b] []", start: func(t *testing.T, p, q *holdfast.Client) {
+			nest(t, p.RLock("a"), p.RLock("b"))
+			nest(t, q.RLock("b"), q.RLock("a"))
+		}},
+		"the only holds, and waits on other goroutines": {possible: "[a b] []", start: func(t *testing.T, p, q *holdfast.Client) {
+			hold(t, t.Context(), p.RLock("a"))
+			hold(t, t.Context(), q.RLock("b"))
+			inOrder(t, p.RLock("b"))
+			inOrder(t, q.RLock("a"))
+		}},
+		"contention within a process": {start: func(t *testing.T, p, _ *holdfast.Client) {
+			hold(t, t.Context(), p.RLock("a"))
+			for range 3 {
+				inOrder(t, p.RLock("a"))
+			}
+		}},
+		"standbys for two partitions": {start: func(t *testing.T, p, q *holdfast.Client) { standBy(t, 2, p, q) }},
+		"standbys for many":           {start: func(t *testing.T, p, q *holdfast.Client) { standBy(t, 20, p, q) }},
+		"a chain behind a slow holder": {start: func(t *testing.T, p, q *holdfast.Client) {
+			inOrder(t, p.RLock("slow"))
+			inOrder(t, q.RLock("b"), q.RLock("slow"))
+			inOrder(t, p.RLock("a"), p.RLock("b"))
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			redistest.Virtual(t, func(t *testing.T) {
+				rdb := redistest.Start(t).Client(t)
+				var opts []holdfast.Option
+				if test.confirmed == "" { // inOrder fails the test if a call becomes a victim
+					opts = append(opts, holdfast.WithDeadlockDetection())
+				}
+				test.start(t, quietUser(t, rdb, opts...), quietUser(t, rdb, opts...))
+				time.Sleep(18 * time.Second) // the lists are older than a report of calls may be
+				found, err := inspect.New(rdb, prefix).Deadlocks(t.Context())
+				if err != nil || summary(found.Possible) != test.possible || summary(found.Confirmed) != test.confirmed {
+					t.Errorf("got possible %q, confirmed %q, %v, want %q and %q",
+						summary(found.Possible), summary(found.Confirmed), err, test.possible, test.confirmed)
+				}
+				for _, d := range found.Possible {
+					for _, c := range d.Calls {
+						if !strings.Contains(c.HoldSite, "_test.go:") || !strings.Contains(c.WaitSite, "_test.go:") || c.Waited < 15*time.Second {
+							t.Errorf("got %q, %q and %v, want both call sites and the wait time", c.HoldSite, c.WaitSite, c.Waited)
+						}
+					}
+				}
+			})
+		})
+	}
+}
+
+// standBy makes two clients hold half of the partitions each, and wait for the others.
+func standBy(t *testing.T, partitions int, clients ...*holdfast.Client) {
+	for turn := range 2 {
+		for i := range partitions {
+			inOrder(t, clients[(i+turn)%2].RLock(fmt.Sprint("partition", i)))
+		}
+		time.Sleep(time.Second)
+	}
+}
+
+func TestAPossibleDeadlockOfNamedLocksEndsWithAForceUnlock(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		rdb := redistest.Start(t).Client(t)
+		r, p, q := inspect.New(rdb, prefix), quietUser(t, rdb), quietUser(t, rdb)
+		inOrder(t, p.RLock("a"), p.RLock("b"))
+		inOrder(t, q.RLock("b"), q.RLock("a"))
+		inOrder(t, q.RLock("behind"), q.RLock("a"))
+		inOrder(t, q.RLock("other"))
+		time.Sleep(5 * time.Second)
+		want := func(name, possible string) {
+			t.Helper()
+			if found, err := r.Deadlocks(t.Context(), name); err != nil || summary(found.Possible) != possible {
+				t.Errorf("%s: got %q, %v, want %q", name, summary(found.Possible), err, possible)
+			}
+		}
+		want("a", "[a b] []")
+		want("behind", "[a b] [behind]")
+		want("other", "")
+		rdb.Del(t.Context(), prefix+"b") // the client keys still list the cycle
+		want("a", "")
+	})
+}
+
+// keyPrefixHook prepends the prefix to the keys of scripts that are not pipelined.
+type keyPrefixHook struct{}
+
+func (keyPrefixHook) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (keyPrefixHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return next
+}
+
+func (keyPrefixHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		if args := cmd.Args(); strings.HasPrefix(cmd.Name(), "eval") {
+			for i := range args[2].(int) {
+				args[3+i] = fmt.Sprint(prefix, args[3+i])
+			}
+		}
+		return next(ctx, cmd)
+	}
+}
+
+func TestDeadlocksOfClientsBehindAKeyPrefixHook(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		server := redistest.Start(t)
+		hooked := server.Client(t)
+		hooked.AddHook(keyPrefixHook{})
+		c := quietUser(t, hooked, holdfast.WithNameMapper(func(name string) string { return name }))
+		nest(t, c.RLock("a"), c.RLock("b"))
+		nest(t, c.RLock("b"), c.RLock("a"))
+		inOrder(t, c.RLock("c"), c.RLock("c"))
+		time.Sleep(5 * time.Second)
+		for _, names := range [][]string{nil, {"a", "c"}} {
+			found, err := inspect.New(server.Client(t), prefix).Deadlocks(t.Context(), names...)
+			if err != nil || summary(found.Confirmed) != "[a b] []" || summary(found.Possible) != "[c] []" {
+				t.Errorf("%q: got %q, possible %q, %v, want both", names, summary(found.Confirmed), summary(found.Possible), err)
+			}
+		}
+	})
+}
