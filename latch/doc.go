@@ -63,6 +63,10 @@
 // With WithIdleExpiry, the generation and the work names expire with the count. Redisson
 // does not use or need the keys that start with holdfast_.
 //
+// A latch named "{run}" has the same generation and work names as "run". Waiters can tell
+// the two generations apart, but CountDownOnce may count too often or not at all, so do
+// not use both names.
+//
 // Redisson puts braces around every name to form the channel. On a cluster, a name with
 // braces of its own would then have its channel in another slot, where a script cannot
 // publish. Such a latch uses a holdfast-specific channel, and Java processes cannot use

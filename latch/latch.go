@@ -6,7 +6,6 @@ import (
 	_ "embed"
 	"fmt"
 	"math"
-	"math/rand/v2"
 	"strings"
 	"time"
 
@@ -220,15 +219,10 @@ func (d driver) CheckOps(key, _, publish string) []script.Op {
 	return []script.Op{op(set, "1", 1), d.inspectOp(key, 0), op(countDown, "2", "work"), op(remove, "3", "")}
 }
 
-// newGeneration returns a random 13-digit number. Unlike a counter, it is very unlikely
-// to repeat a generation that Redis has lost or that another client is starting
-// concurrently.
-func newGeneration() int64 { return 1e12 + rand.Int64N(9e12) }
-
 func (d driver) op(s *script.Script, key, publish, receipt string, arg any) script.Op {
 	return script.Op{
 		Script: s, Keys: []string{key, receipt, keys.LatchGeneration(key), keys.LatchWorkIDs(key)},
-		Args: []any{publish, d.Channel(key, ""), arg, newGeneration(), d.generationTTL(), script.Milliseconds(d.idle)},
+		Args: []any{publish, d.Channel(key, ""), arg, newGeneration(key), d.generationTTL(), script.Milliseconds(d.idle)},
 	}
 }
 

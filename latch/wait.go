@@ -31,6 +31,7 @@ var errMayHaveExpired = fmt.Errorf("%w: the latch may have expired before it rea
 // first read was delayed.
 type waiter struct {
 	driver driver
+	key    string
 	keep   time.Duration // the TTL that the next read leaves at least; 0: it extends none
 
 	began time.Time
@@ -45,7 +46,10 @@ type reading struct {
 	sent              time.Time
 }
 
-func (w *waiter) Op(key string) script.Op { return w.driver.inspectOp(key, w.keep) }
+func (w *waiter) Op(key string) script.Op {
+	w.key = key
+	return w.driver.inspectOp(key, w.keep)
+}
 
 func (w *waiter) Evaluate(v []int64, sent time.Time) (done bool, next time.Time, err error) {
 	r := reading{count: v[0], generation: v[1], ttl: time.Duration(v[2]) * time.Millisecond, sent: sent}
@@ -56,7 +60,7 @@ func (w *waiter) Evaluate(v []int64, sent time.Time) (done bool, next time.Time,
 		w.first, w.last.ttl = r.generation, -1
 	}
 	// A generation of 0 means that its key is missing, not that the latch has changed.
-	changed := r.generation != 0 && r.generation != w.first
+	changed := r.generation != 0 && r.generation != w.first && !isForeign(r.generation, w.key)
 	switch {
 	case r.count <= 0 && changed: // holdfast has opened it
 		return true, next, nil

@@ -124,6 +124,9 @@ func Receipt(name, id string) string { return auxiliary("holdfast_done", name) +
 // Braces keep it in the lock's slot. A name that already contains a brace is assumed to
 // have its own hash tag. Like Redisson, auxiliary only checks for a "{", so a few unusual
 // names end up in two slots (see InOneSlot).
+//
+// The names N and {N} get the same result. Redisson and older versions of holdfast use
+// these keys for either name, so neither can move; see docs/security.md.
 func auxiliary(prefix, name string) string {
 	if strings.Contains(name, "{") {
 		return prefix + ":" + name
