@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -26,7 +27,7 @@ With --recovery-delay or --replica-acks, it also verifies what they require, and
 starts the delay that follows first use. Pass the same values and --prefix as
 your clients. Without them, it recommends values for the replicas that it finds.
 
-Exits with 1 if there is a problem.`,
+Exits with 1 if there is a problem. Warnings go to stderr, and do not count.`,
 		Example: `  holdfast check --kind fair
   holdfast check --recovery-delay 30s --replica-acks 1`,
 		Args: cli.NoArguments,
@@ -36,7 +37,8 @@ Exits with 1 if there is a problem.`,
 			}
 			lease := min(defaultLease, cmp.Or(failover.recoveryDelay, defaultLease))
 			return o.withConnection(cmd.Context(), func(ctx context.Context, conn *redisConn) error {
-				client, err := conn.newClient(failover.clientOptions(lease)...)
+				warnings := &checkWarnings{options: o}
+				client, err := conn.newClient(append(failover.clientOptions(lease), holdfast.WithLogger(slog.New(warnings)))...)
 				if err != nil {
 					return cli.UsageError(err)
 				}
@@ -46,7 +48,7 @@ Exits with 1 if there is a problem.`,
 				}
 				err = client.Check(ctx)
 				if err == nil {
-					fmt.Fprintln(o.stderr, "no problems found")
+					fmt.Fprintln(o.stderr, warnings.summary())
 					if failover == (failoverFlags{}) {
 						fmt.Fprint(o.stderr, "\n", readTopology(ctx, conn.rdb).advice())
 					}
@@ -56,7 +58,7 @@ Exits with 1 if there is a problem.`,
 					return err
 				}
 				for _, f := range findings {
-					fmt.Fprintf(o.stdout, "%s: %s\n", f.Kind, inspect.Text(f.Err.Error()))
+					fmt.Fprintf(o.stdout, "%s: %s\n", f.Kind, checkText(f.Err))
 				}
 				return cli.Exit(cli.ExitFailure, nil)
 			})

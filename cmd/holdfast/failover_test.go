@@ -99,10 +99,11 @@ func TestRunNeedsTheReplicasToAcknowledge(t *testing.T) {
 func TestCheckStartsTheRecoveryDelay(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
-	status, _, stderr := runLine(t, s.Addr(), "check --prefix shop: --recovery-delay 10s")
-	want(t, "check", status, cli.ExitOK, stderr, "no problems found")
-	if strings.Contains(stderr, "--recovery-delay 30s") {
-		t.Errorf("got %q, want no recommendation", stderr)
+	status, _, stderr := runLine(t, s.Addr(), "check --prefix shop: --recovery-delay 1h")
+	want(t, "check", status, cli.ExitOK, stderr, "holdfast: warning: "+s.Addr()+": no new lock is granted yet: the server",
+		"recovery delay has ", "\nlocks will work once the recovery delay has ended\n")
+	if strings.Count(stderr, "\n") != 2 {
+		t.Errorf("got %q, want only a warning and the result", stderr)
 	}
 	if n, err := s.Do(t.Context(), "EXISTS", "shop:holdfast_recovery").Int(); n != 1 {
 		t.Errorf("got %d markers and error %v, want 1", n, err)
@@ -112,7 +113,7 @@ func TestCheckStartsTheRecoveryDelay(t *testing.T) {
 func TestCheckNeedsTheReplicasToAcknowledge(t *testing.T) {
 	t.Parallel()
 	status, out, stderr := runLine(t, redistest.Start(t).Addr(), "check --replica-acks 1")
-	want(t, "check", status, cli.ExitFailure, out+stderr, "replicas acknowledged")
+	want(t, "check", status, cli.ExitFailure, out+stderr, "unavailable: ", "no lock can be granted", "0 connected replicas")
 }
 
 func TestCheckAcceptsTheSettingsThatItRecommends(t *testing.T) {
@@ -122,7 +123,7 @@ func TestCheckAcceptsTheSettingsThatItRecommends(t *testing.T) {
 	status, _, stderr := runLine(t, s.Addr(), "check")
 	want(t, "without flags", status, cli.ExitOK, stderr, "a master with 2 replicas", settings)
 	status, out, stderr := runLine(t, s.Addr(), "check "+settings)
-	want(t, settings, status, cli.ExitOK, out+stderr, "no problems found")
+	want(t, settings, status, cli.ExitOK, out+stderr, "locks will work")
 }
 
 // The recommendation goes to stderr, because every line on stdout is a problem.
@@ -130,12 +131,14 @@ func TestCheckRecommendsSettingsWithoutFailing(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	s.Do(t.Context(), "ACL", "SETUSER", "locker", "on", ">x", "~*", "&*", "+@all", "-info")
-	for url, found := range map[string]string{
-		s.Addr():                       "a master with no replicas",
-		"redis://locker:x@" + s.Addr(): "Cannot count replicas",
+	for url, parts := range map[string][]string{
+		s.Addr(): {"no problems found", "a master with no replicas"},
+		"redis://locker:x@" + s.Addr(): {
+			"holdfast: warning: " + s.Addr() + ": cannot verify", "\nlocks work, with 1 warning\n", "Cannot count replicas",
+		},
 	} {
 		status, out, stderr := runLine(t, url, "check")
-		want(t, url, status, cli.ExitOK, stderr, "no problems found", found, "docs/failover.md")
+		want(t, url, status, cli.ExitOK, stderr, append(parts, "docs/failover.md")...)
 		if out != "" {
 			t.Errorf("%s: got %q on stdout, want nothing", url, out)
 		}

@@ -72,9 +72,12 @@ func (l *Lock) Check(ctx context.Context) error {
 	return problems
 }
 
+// AdviceMessage is the message that LogAdvice logs.
+const AdviceMessage = "Check found a possible problem"
+
 // LogAdvice logs a finding of Check that is not severe enough to fail the check.
 func (e *Engine) LogAdvice(kind, server string, err error) {
-	e.Warn("Check found a possible problem", "kind", kind, "server", server, "error", err)
+	e.Warn(AdviceMessage, "kind", kind, "server", server, "error", err)
 }
 
 // checkStep runs one operation and prefixes its error with the step's name. A failure to

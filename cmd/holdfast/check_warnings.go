@@ -1,0 +1,71 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
+
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-go/holdfast/internal/engine"
+	"github.com/holdfast-go/holdfast/internal/inspect"
+	"github.com/holdfast-go/holdfast/internal/script"
+)
+
+// checkWarnings is a log handler that prints what Client.Check logs as warnings of the
+// command, and counts them.
+type checkWarnings struct {
+	*options
+
+	mu         sync.Mutex
+	others     int
+	recovering bool // a server is in its recovery delay
+}
+
+func (w *checkWarnings) Enabled(_ context.Context, level slog.Level) bool {
+	return level >= slog.LevelWarn
+}
+func (w *checkWarnings) WithAttrs([]slog.Attr) slog.Handler { return w }
+func (w *checkWarnings) WithGroup(string) slog.Handler      { return w }
+
+func (w *checkWarnings) Handle(_ context.Context, record slog.Record) error {
+	var err error
+	record.Attrs(func(a slog.Attr) bool {
+		err, _ = a.Value.Any().(error)
+		return err == nil
+	})
+	if err == nil {
+		err = errors.New(record.Message)
+	} else if !strings.HasSuffix(record.Message, engine.AdviceMessage) {
+		err = fmt.Errorf("%s: %w", record.Message, err)
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if delay := new(script.RecoveryError); errors.As(err, &delay) {
+		w.recovering = true
+	} else {
+		w.others++
+	}
+	w.warn("%s", checkText(err))
+	return nil
+}
+
+// summary returns the result of a check that did not fail.
+func (w *checkWarnings) summary() string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	switch {
+	case w.recovering:
+		return "locks will work once the recovery delay has ended"
+	case w.others > 0:
+		return "locks work, with " + cli.Plural(w.others, "warning")
+	}
+	return "no problems found"
+}
+
+// checkText returns a finding as one printable line, without the library's name inside it.
+func checkText(err error) string {
+	return inspect.Text(strings.ReplaceAll(strings.TrimPrefix(err.Error(), "holdfast: "), ": holdfast: ", ": "))
+}
