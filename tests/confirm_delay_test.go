@@ -39,7 +39,7 @@ func TestFirstUseWaitsForTheRecoveryDelay(t *testing.T) {
 		}
 		var acquires atomic.Int64
 		z.proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
-			if slices.Contains(c.Args, "30000") { // the lease
+			if slices.Contains(c.Args, "30000") && !slices.Contains(c.Args, markerKey) { // the lease
 				acquires.Add(1)
 			}
 			return faultproxy.Pass

@@ -28,6 +28,9 @@ seconds of holding or waiting. Until then only a holder's client ID is known.
 If a lock appears to be in a deadlock or stuck behind one, show takes about 2
 seconds to confirm the cycle, and prints it.
 
+If the server's recovery delay keeps a free lock from being granted, show prints
+the time left.
+
 Exits with 3 if one of the locks is free.`,
 		Example: "  holdfast show lock:orders:42",
 		Args:    atLeastOneName, ValidArgsFunction: o.completeNames,
@@ -45,6 +48,7 @@ Exits with 3 if one of the locks is free.`,
 				if err := conn.awaitDeadlocks(ctx, statuses); err != nil {
 					return err
 				}
+				conn.addRecoveryDelays(ctx, statuses)
 				if o.format == jsonFormat {
 					err = o.printJSON(withJSONNames(statuses))
 				} else {
@@ -79,12 +83,15 @@ func (s lockStatus) detail() string {
 		state = "not a lock: the key holds something else"
 	case s.kind().Counter():
 		state = s.counterTitle()
-	case s.reservedFor() != nil:
+	case s.reservedFor() != nil && s.RecoveryDelay == nil:
 		state = "free, but " + reservedText
 	case len(s.Holders) == 0:
 		state = "free"
 	case s.readers() > 1:
 		state += " by " + cli.Plural(s.readers(), "reader")
+	}
+	if s.RecoveryDelay != nil {
+		state += ", but " + recoveringText
 	}
 	if s.Deadlocked {
 		state += ", in a deadlock"
@@ -93,6 +100,9 @@ func (s lockStatus) detail() string {
 	}
 	fmt.Fprintf(&b, "%s  %s\n", inspect.Text(s.Name), state)
 	t := tabwriter.NewWriter(&b, 0, 8, 2, ' ', 0)
+	if s.RecoveryDelay != nil {
+		s.RecoveryDelay.writeDetail(t)
+	}
 	s.writeCounter(t)
 	for _, h := range s.Holders {
 		h.writeDetail(t, s.kind())

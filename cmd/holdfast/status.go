@@ -30,6 +30,8 @@ type lockStatus struct {
 	Value   *int64 `json:"value,omitempty"` // free permits, or the count of a latch
 	Omitted int    `json:"more,omitempty"`  // holders that are not listed
 
+	RecoveryDelay *recoveryDelay `json:"recovery_delay,omitempty"` // only in show
+
 	// Only show and top look for deadlocks.
 	Deadlocked bool       `json:"deadlocked,omitempty"` // it is part of a cycle
 	Deadlocks  []deadlock `json:"deadlocks,omitempty"`  // that it is part of or stuck behind

@@ -110,7 +110,7 @@ var witnessSource any = regexp.MustCompile(`(?m)^--.*\n+`).ReplaceAllString(witn
 
 func (s *Sender) witnessCommand(ctx context.Context, p *primary) *command {
 	f := &s.confirmation
-	c := newCommand(ctx, "eval", witnessSource, 1, p.marker, f.Acks, f.RecoveryDelay > 0)
+	c := newCommand(ctx, "eval", witnessSource, 1, p.marker, f.Acks, Milliseconds(f.RecoveryDelay))
 	c.SetFirstKeyPos(3)
 	return c
 }

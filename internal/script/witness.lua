@@ -1,8 +1,10 @@
 -- Witness: report for how long this server has been the primary with its current data.
 -- It is sent by itself after a batch, on the same connection; see confirm.go.
--- KEYS[1]  marker, a hash: ARGV[1] -> "<replication ID>:<start in ms>"; "write" -> 1
+-- KEYS[1]  marker, a hash: ARGV[1] -> "<replication ID>:<start in ms>"; "write" -> 1.
+--          Only "holdfast show" reads the other fields, which are times in ms: "until" is
+--          the end of the longest delay, and "due" the latest failure to start the marker.
 -- ARGV[1]  replicas that must acknowledge
--- ARGV[2]  1 if the client has a recovery delay, otherwise 0
+-- ARGV[2]  the client's recovery delay in ms, or 0
 -- returns  {server time in microseconds, age of the marker in ms}. The age is 0 without a
 --          recovery delay, and -1 if too few replicas are online to start the marker.
 
@@ -27,13 +29,20 @@ end
 local id, now = string.sub(info, at + 1, at + 40), math.floor(micros / 1000)
 
 -- Each number of acknowledgements has its own field, because it has its own start.
-local marker = redis.call('HMGET', KEYS[1], ARGV[1])[1]
+local marker, ends = unpack(redis.call('HMGET', KEYS[1], ARGV[1], 'until'))
 local start = marker and string.sub(marker, 1, 40) == id and tonumber(string.sub(marker, 42))
-if start and start <= now then return {micros, now - start} end
+if start and start <= now then
+  if start + ARGV[2] > math.max(now, tonumber(ends) or 0) then
+    redis.call('HSET', KEYS[1], 'until', string.format('%.0f', start + ARGV[2]))
+  end
+  return {micros, now - start}
+end
+redis.call('HSET', KEYS[1], 'due', string.format('%.0f', now))
 
 -- Until enough replicas follow this server, they may be acknowledging renewals for the old
 -- primary, whose holders would outlast the delay.
 local _, online = string.gsub(info, 'state=online', '')
 if online < tonumber(ARGV[1]) then return {micros, -1} end
-redis.call('HSET', KEYS[1], ARGV[1], string.format('%s:%.0f', id, now))
+redis.call('HSET', KEYS[1], ARGV[1], string.format('%s:%.0f', id, now), 'until', string.format('%.0f', now + ARGV[2]))
+redis.call('HDEL', KEYS[1], 'due')
 return {micros, 0}

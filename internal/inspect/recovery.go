@@ -1,0 +1,78 @@
+package inspect
+
+import (
+	"context"
+	_ "embed"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/script"
+)
+
+// A Recovery is the state of a server's recovery delay. Only clients with that option
+// observe the delay. The zero value means that none is known.
+type Recovery struct {
+	Left    time.Duration // of the longest delay that a client has used
+	Blocked bool          // the delay cannot start, because too few replicas are online
+}
+
+const (
+	// blockedFor is how long an attempt that could not start the delay is reported. A
+	// waiting client repeats it sooner, and one that has dropped the option never does.
+	blockedFor = 30 * time.Second
+
+	// markersPerNode is how many markers of a cluster node are read. A client uses the
+	// first, unless slots have moved since it chose one.
+	markersPerNode = 8
+)
+
+//go:embed read_marker.lua
+var markerSource string
+
+var markerScript = redis.NewScript(markerSource)
+
+// Recoveries returns the recovery delay of each named lock's server. A marker that cannot
+// be read counts as no delay, so that this needs no additional ACL permission.
+func (r *Reader) Recoveries(ctx context.Context, names ...string) []Recovery {
+	cluster, _ := r.rdb.(*redis.ClusterClient)
+	found, byNode := make([]Recovery, len(names)), map[*redis.Client]Recovery{}
+	for i, name := range names {
+		var node *redis.Client // nil except on a cluster
+		if cluster != nil {
+			if node, _ = cluster.MasterForKey(ctx, r.prefix+name); node == nil {
+				continue
+			}
+		}
+		if _, ok := byNode[node]; !ok {
+			byNode[node] = r.readMarkers(ctx, r.markersOn(ctx, cluster, node))
+		}
+		found[i] = byNode[node]
+	}
+	return found
+}
+
+// markersOn returns the markers that clients may use on a node, each as the keys of a script.
+func (r *Reader) markersOn(ctx context.Context, cluster *redis.ClusterClient, node *redis.Client) (keySets [][]string) {
+	if cluster == nil {
+		return [][]string{{r.prefix + script.MarkerName}}
+	}
+	for number := int64(0); number < script.ClusterMarkers && len(keySets) < markersPerNode; number++ {
+		key := r.prefix + script.ClusterMarkerName(number)
+		if owner, _ := cluster.MasterForKey(ctx, key); owner == node {
+			keySets = append(keySets, []string{key})
+		}
+	}
+	return keySets
+}
+
+func (r *Reader) readMarkers(ctx context.Context, keySets [][]string) (found Recovery) {
+	for _, reply := range r.runScript(ctx, markerScript, keySets) {
+		if v, _ := reply.Int64Slice(); len(v) == 3 {
+			until, due, now := time.UnixMilli(v[0]), time.UnixMilli(v[1]), time.UnixMilli(v[2])
+			found.Left = max(found.Left, until.Sub(now))
+			found.Blocked = found.Blocked || now.Sub(due).Abs() < blockedFor
+		}
+	}
+	return found
+}
