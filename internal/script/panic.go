@@ -21,6 +21,15 @@ func Recover(err *error) {
 	}
 }
 
+// Recovered runs fn under Recover.
+func Recovered(fn func() error) (err error) {
+	defer Recover(&err)
+	return fn()
+}
+
+// IsHookPanic reports whether err stands for a panic in a hook of the Redis client.
+func IsHookPanic(err error) bool { return errors.Is(err, errHook) }
+
 // masterOf returns the cluster node that has key. It may load the slot map, which runs
 // user code.
 func (s *Sender) masterOf(key string) (_ *redis.Client, err error) {
