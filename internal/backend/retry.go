@@ -78,8 +78,8 @@ func (s *RetryState) WaitToRetry(wait context.Context, err error) bool {
 }
 
 // nextPause returns the time until the next try. A recovery delay has a known end, so it
-// does not count against the policy. Tries during the delay send nothing, but keep the
-// error and the log current.
+// does not count against the policy. Tries during the delay acquire nothing, but notice
+// a change of server, and keep the error and the log current.
 func (s *RetryState) nextPause(err error) time.Duration {
 	if s.unrecognized.Record(script.IsUnrecognized(err)) {
 		return backoff.Stop
