@@ -54,7 +54,7 @@ interop-core: redis-server
 
 # Runs selected tests on other server versions from conda-forge. With
 # SERVERS=valkey-9.1, runs every server-dependent test on that version.
-test-matrix: cc
+test-matrix: cc nutcracker
 	scripts/matrix.sh $(SERVERS)
 
 # The error, slot migration and cluster hazard tests on Valkey, from conda-forge.
