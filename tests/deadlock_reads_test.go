@@ -3,7 +3,6 @@ package tests
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -12,7 +11,6 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
-	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
 // onlyInPipelines applies a hook only to commands in a pipeline.
@@ -105,48 +103,48 @@ func TestACycleThatAlternatesBetweenTwoClientsHasOneVictim(t *testing.T) {
 	})
 }
 
-// A panickingLogger panics at the message that contains text.
-type panickingLogger struct {
-	slog.Handler
-	text     string
-	panicked *atomic.Bool
-}
-
-func (panickingLogger) Enabled(context.Context, slog.Level) bool { return true }
-
-func (l panickingLogger) Handle(_ context.Context, r slog.Record) error {
-	if strings.Contains(r.Message, l.text) {
-		l.panicked.Store(true)
-		panic("a bug in the logger")
-	}
-	return nil
-}
-
-func TestBackgroundWarningsSurviveAPanicInTheLogger(t *testing.T) {
+func TestBackgroundCommandsSurviveAPanicInAHook(t *testing.T) {
 	t.Parallel()
-	for message, provoke := range map[string]func(*hazard, holdfast.Option){
-		"client info disabled": func(z *hazard, logger holdfast.Option) {
-			z.setRules([]string{"on", ">CHANGE-ME", "~shop:orders*", "allchannels", "+@all"})
-			z.mustLock(z.asLocker(logger).RLock("orders"))
-			time.Sleep(15 * time.Second)
-		},
-		"lock held for a long time": func(z *hazard, logger holdfast.Option) {
-			c := z.direct(logger, holdfast.WithWatchdogTimeout(time.Hour))
-			z.mustLock(c.RLock("orders"))
-			time.Sleep(time.Hour - 5*time.Minute)
-			wait(z.Context(), c.RLock("orders"))
-			time.Sleep(10*time.Minute + time.Second)
-		},
-		"deadlock detection has no ACL permission": func(z *hazard, logger holdfast.Option) {
-			z.setRules([]string{"on", ">CHANGE-ME", "allkeys", "allchannels", "+@all", "-hkeys"})
-			z.stillWaiting(3*time.Second, z.ring(openPlain, z.asLocker(detects, logger), z.asLocker())...)
-		},
+	deadlock := func(z *hazard, c *holdfast.Client) {
+		z.oneVictim(z.ring(openPlain, c, z.direct(holdfast.WithClientID("other")))...)
+	}
+	for name, test := range map[string]struct {
+		command string // the hook panics at the first one that contains this
+		provoke func(*hazard, *holdfast.Client)
+	}{
+		"writing the client key": {" started ", deadlock},
+		"following a chain":      {" calls 262144", deadlock},
+		"looking for a link": {"holdfast_client:other", func(z *hazard, c *holdfast.Client) {
+			z.mustLock(z.direct(holdfast.WithClientID("other")).RLock("orders"))
+			z.gets(detectionLimit, z.afterForceUnlock(wait(z.Context(), c.RLock("orders")), z.direct()))
+		}},
+		"announcing a force-unlock": {"publish redisson_lock__channel:{holdfast_freed}", func(z *hazard, c *holdfast.Client) {
+			z.mustLock(z.other)
+			z.gets(detectionLimit, z.afterForceUnlock(wait(z.Context(), z.direct().RLock("orders")), c))
+		}},
 	} {
-		redistest.RunVirtual(t, message, func(t *testing.T) {
-			logger := panickingLogger{slog.DiscardHandler, message, new(atomic.Bool)}
-			if provoke(newHazard(t), holdfast.WithLogger(slog.New(logger))); !logger.panicked.Load() {
-				t.Error("got no such warning, want one")
-			}
+		t.Run(name, func(t *testing.T) {
+			virtually(t, func(z *hazard) {
+				var panicked atomic.Bool
+				rdb := z.dial(z.server.Addr())
+				rdb.AddHook(commandHook(func(_ context.Context, cmd redis.Cmder) error {
+					if strings.Contains(fmt.Sprintln(cmd.Args()...), test.command) && !panicked.Swap(true) {
+						panic("a bug in the hook")
+					}
+					return nil
+				}))
+				if test.provoke(z, z.newClient(rdb, newRecorder().options(detects)...)); !panicked.Load() {
+					z.Error("got no panic, want one")
+				}
+			})
 		})
 	}
+}
+
+// afterForceUnlock lets w wait for a while, and then makes c release the lock "orders".
+func (z *hazard) afterForceUnlock(w *waiter, c *holdfast.Client) *waiter {
+	time.Sleep(linkDelay)
+	_, err := c.RLock("orders").ForceUnlock(z.ctx())
+	z.want("ForceUnlock", err, nil)
+	return w
 }

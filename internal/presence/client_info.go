@@ -211,9 +211,7 @@ func (r *clientInfo) send(script *redis.Script, seq int64, fields []any) bool {
 		r.inFlight = nil
 		r.mu.Unlock()
 		if first && backend.IsPermissionDenied(err) {
-			ignorePanic(func() {
-				r.Warn("client info disabled: no ACL permission to write the client key", "key", r.key, "error", err)
-			})
+			r.Warn("client info disabled: no ACL permission to write the client key", "key", r.key, "error", err)
 		}
 		close(done)
 	}()

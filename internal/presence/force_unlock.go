@@ -96,7 +96,7 @@ func (f *forceUnlockListener) verifyPending() {
 		if verified++; verified%verifyBatchSize == 0 && !f.Sleep(f.Running, 5*coalesceDelay, nil) {
 			return
 		}
-		ignorePanic(o.VerifyHeld) // if the reply is quick, it reports a loss on this goroutine
+		o.VerifyHeld()
 	}
 }
 

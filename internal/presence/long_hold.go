@@ -43,7 +43,7 @@ func (l *longHoldLogger) scan(holds []holding.Activity) {
 			continue
 		}
 		next[h.Owner] = now.Add(recheckInterval)
-		go ignorePanic(func() { l.warnIfContended(h) }) // bounded by the Redis client's own timeouts
+		go l.warnIfContended(h) // bounded by the Redis client's own timeouts
 	}
 	l.nextCheck = next // drops the entries of holds that have ended
 }

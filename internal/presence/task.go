@@ -27,9 +27,9 @@ func (t *task) start(c *holding.Client, fn func(context.Context)) {
 	}()
 }
 
-// recovered runs fn and turns a panic into an error. A go-redis hook, a name mapper, a
-// logger or a tracer is user code, and the user cannot recover from a panic on this
-// package's goroutines.
+// recovered runs fn and turns a panic into an error. A go-redis hook, a name mapper or a
+// tracer is user code, and the user cannot recover from a panic on this package's
+// goroutines.
 func recovered(fn func() error) (err error) {
 	defer func() {
 		if panicked := recover(); panicked != nil {
