@@ -283,14 +283,18 @@ func (s *PermitSemaphore) Release(ctx context.Context, ids ...string) error {
 			Cost: n / idsPerCostUnit,
 		})
 	})
+	if err != nil {
+		return err
+	}
+	engine.ResourceOf(p.onePermit).RememberRelease(strings.Join(ids, ","))
 	// v is nil if the permits were released but publishing failed, which is logged.
-	if err == nil && v != nil && v[0] == -1 {
-		err = &locking.LockError{
+	if v != nil && v[0] == -1 {
+		return &locking.LockError{
 			Op: "release permits of", Name: p.name,
 			Err: fmt.Errorf("%w: %d of %d", locking.ErrNotHeld, v[1], n),
 		}
 	}
-	return err
+	return nil
 }
 
 // inner is like Semaphore.inner.

@@ -48,9 +48,10 @@ type Backend struct {
 	RenewalJitter time.Duration
 	Closed        <-chan struct{} // Running.Done(); waiting calls select on it
 
-	clock   clock
-	budgets budgets
-	scans   scanScheduler
+	clock     clock
+	budgets   budgets
+	scans     scanScheduler
+	failovers failoverWatch
 	// throttles rate-limit the warnings that many locks can trigger at the same time.
 	throttles struct{ renewalFailed, lost, waitFailed logThrottle }
 
@@ -68,6 +69,7 @@ func New(config Config) *Backend {
 		Running: running, Closed: running.Done(), cancel: cancel,
 		RenewalJitter: rand.N(config.WatchdogTimeout/30 + 1),
 		PublishMode:   newPublishMode(config.Redis),
+		failovers:     failoverWatch{servers: map[string]*watchedServer{}},
 	}
 	b.Sender.BackgroundContext = unsampledContext()
 	b.Sender.Configure(config.SenderOptions)
@@ -92,7 +94,13 @@ func (b *Backend) sendRenewals(
 		conn = script.VerifiedConnection
 	}
 	call := b.Sender.StartContext(b.Sender.BackgroundContext, conn, ops...)
-	call.OnDone(func(c *script.Call) { onReplies(c.Replies, c.Sent) })
+	key := ops[0].Keys[0]
+	call.OnDone(func(c *script.Call) {
+		if c.Replies[0].Err == nil {
+			b.WatchServerOf(key)
+		}
+		onReplies(c.Replies, c.Sent)
+	})
 	return call.OnSchedule
 }
 
@@ -129,7 +137,7 @@ const closeTimeout = 3 * time.Second
 //
 //  1. New calls are rejected.
 //  2. Waiting calls return, which may start rollbacks.
-//  3. The monitor stops and open holds end.
+//  3. The monitor and the failover watch stop, and open holds end.
 //  4. Background rollbacks and releases get closeTimeout to finish.
 //  5. Pub/sub, the watchdog and idle batch workers stop.
 func (b *Backend) Close() error {
@@ -142,6 +150,7 @@ func (b *Backend) Close() error {
 	b.mu.Unlock()
 	b.Calls.Wait() // every call selects on Closed
 	b.scans.close()
+	b.failovers.close()
 
 	open := 0
 	for _, l := range b.Watchdog.Leases() {

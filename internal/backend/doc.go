@@ -10,6 +10,7 @@
 //	publish.go  the choice between PUBLISH, SPUBLISH and both
 //	server.go   the server's name, mode and responsiveness
 //	unwrap.go   finding the go-redis client inside a wrapper type
+//	failover.go noticing that the client has moved to a new master
 //	monitor.go  periodic scans while locks are held or awaited
 //	clock.go    the shared timer for calls that wait for a reply
 //	counter.go  the counter of background operations that Close waits for
@@ -43,7 +44,8 @@
 //
 // # Goroutines
 //
-// The package starts no long-lived goroutines itself. The Sender's batch workers, the
-// watchdog and the subscription manager have their own, and Close stops all of them. The
-// probe of a [PublishMode] runs on a goroutine that the Redis client's timeouts bound.
+// The failover watch has a goroutine while the client is in use, and one for each server
+// that it investigates. The Sender's batch workers, the watchdog and the subscription
+// manager have their own, and Close stops all of them. The probe of a [PublishMode] runs
+// on a goroutine that the Redis client's timeouts bound.
 package backend

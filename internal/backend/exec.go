@@ -98,6 +98,14 @@ func (a Attempt) HasOutcome() bool {
 // class is script.Unknown. If no attempt was sent at all, the error is wrapped in
 // notSent, and ClassOf reports that nothing was executed.
 func (b *Backend) Exec(ctx, hookCtx context.Context, stop <-chan struct{}, ops ...script.Op) Result {
+	result := b.exec(ctx, hookCtx, stop, ops)
+	if result.Replies[0].Err == nil {
+		b.WatchServerOf(ops[0].Keys[0])
+	}
+	return result
+}
+
+func (b *Backend) exec(ctx, hookCtx context.Context, stop <-chan struct{}, ops []script.Op) Result {
 	sent, call := time.Now(), b.Sender.StartContext(hookCtx, script.AnyConnection, ops...)
 	select {
 	case <-call.Done:

@@ -110,14 +110,16 @@ type Client struct {
 	WaitQueues waitline.Queues[*Hold]
 	Advisory   advisory.Tracker
 
-	id     string // the prefix of every owner ID
-	number atomic.Uint64
+	id       string // the prefix of every owner ID
+	number   atomic.Uint64
+	releases releaseLog
 }
 
 // NewClient returns a Client whose owner numbers start at first.
 func NewClient(b *backend.Backend, id string, first uint64) *Client {
-	c := &Client{Backend: b, id: id}
+	c := &Client{Backend: b, id: id, releases: releaseLog{open: map[string]*releaseBatch{}}}
 	c.number.Store(first - 1)
+	b.SetFailoverHandler(c)
 	return c
 }
 

@@ -81,10 +81,11 @@ func (o *Owner) End(reason EndReason) {
 	o.mu.Unlock()
 	o.notifyEnded(ended)
 	o.rollBackUnconfirmed()
-	if reason == Lost && ended != nil && o.Weight > 0 {
+	if reason == Lost && ended != nil && (o.Weight > 0 || o.WaiterLease > 0) {
 		// A lost semaphore owner may still have permits in Redis: only some of them may
 		// be gone, or the semaphore was deleted and they would count against it when it
-		// is created again.
+		// is created again. A failover that lost a fair lock's acquire has put the owner
+		// back in the queue.
 		o.StartRollback()
 	}
 }

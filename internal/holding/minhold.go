@@ -43,13 +43,19 @@ func (o *Owner) finalOp(publish string) script.Op {
 	defer o.mu.Unlock()
 	if k := o.minHold; k != nil && !k.passedOn {
 		if rest := time.Until(k.until); rest > 0 {
-			if k.placeholderID == "" {
-				k.placeholderID = o.NewOwner(0).ID // only the ID is used
-			}
-			return o.Driver.(TransferDriver).PassOn(o.Key, o.ID, k.placeholderID, rest, false, publish)
+			return o.Driver.(TransferDriver).PassOn(o.Key, o.ID, o.placeholderID(), rest, false, publish)
 		}
 	}
 	return o.Driver.Release(o.Key, o.ID, 0, publish)
+}
+
+// placeholderID returns the placeholder for the owner's minimum hold time. o.mu must be
+// held.
+func (o *Owner) placeholderID() string {
+	if o.minHold.placeholderID == "" {
+		o.minHold.placeholderID = o.NewOwner(0).ID // only the ID is used
+	}
+	return o.minHold.placeholderID
 }
 
 // recordFinalReply records whether the reply to finalOp confirms a PassOn.

@@ -44,6 +44,7 @@ type Owner struct {
 	rollbackStarted bool // a rollback may send a release at any time
 	reserved        bool // an acquire or release is in flight; see Reserve
 	transferring    bool // GiveAway is in progress
+	transferred     bool // GiveAway has succeeded
 
 	mu sync.Mutex
 	// holds are the holds that have not been unlocked. After the owner has ended, only

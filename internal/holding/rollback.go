@@ -40,8 +40,9 @@ type rollback struct {
 	// A release that was sent before validFrom proves nothing, because an acquire may
 	// have taken the lock after it. It is zero until there is such a point in time, for
 	// example while the only attempt is unresolved.
-	validFrom time.Time
-	finished  bool // no more releases are sent
+	validFrom  time.Time
+	finished   bool // no more releases are sent
+	remembered bool // the release will be repeated after a failover
 
 	inFlight   int           // acquires whose calls have not returned
 	lastReturn time.Time     // when the last of them returned
@@ -205,6 +206,9 @@ func (u *rollback) Renewed(reply script.Reply, sent time.Time) {
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
+	if err == nil && !u.remembered {
+		u.remembered = u.owner.rememberIfReleased()
+	}
 	noHolds := u.owner.Count() == 0
 	// No acquire can run after a release that was sent when all of them were resolved.
 	sentAfterAcquires := u.unresolved == 0 && !sent.Before(u.validFrom)

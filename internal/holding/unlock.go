@@ -363,7 +363,7 @@ func (r *release) end(err error) error {
 		o.releasing = nil
 	}
 	if r.transferTarget != nil {
-		o.transferring = false
+		o.transferring, o.transferred = false, err == nil
 	}
 	ended := h.lifecycle.End(EndErrors[reason])
 	// The hold may also have been lost while the release was in flight.
@@ -395,6 +395,8 @@ func (r *release) end(err error) error {
 		o.StartRollback()
 	case unconfirmed:
 		o.rollBackUnconfirmed()
+	case r.remaining == 0:
+		o.rememberIfReleased() // a rollback does this itself
 	}
 	if r.wasLost {
 		return locking.ErrLost

@@ -18,13 +18,11 @@ func runRepresentativeFaults(t *testing.T, newWorkload func(*trial) workload) {
 func TestEachLockType(t *testing.T) {
 	t.Parallel()
 	redistest.Long(t)
-	read := lock(func(c *holdfast.Client, name string) holdfast.Lock { return c.ReadWriteLock(name).ReadLock() })
-	write := lock(func(c *holdfast.Client, name string) holdfast.Lock { return c.ReadWriteLock(name).WriteLock() })
 	for _, k := range []kind{
 		{name: "fair lock", hold: lock(func(c *holdfast.Client, name string) holdfast.Lock { return c.FairLock(name) })},
 		{name: "fenced lock", hold: lock(func(c *holdfast.Client, name string) holdfast.Lock { return c.FencedLock(name) })},
-		{name: "reader against writers", hold: read, contend: write},
-		{name: "writer against readers", hold: write, contend: read},
+		{name: "reader against writers", hold: readLock, contend: writeLock},
+		{name: "writer against readers", hold: writeLock, contend: readLock},
 		{name: "semaphore", hold: acquireSemaphore},
 		{name: "permit semaphore", hold: acquirePermit},
 		{name: "multi lock", hold: lock(func(c *holdfast.Client, name string) holdfast.Lock {
@@ -42,6 +40,11 @@ func TestEachLockType(t *testing.T) {
 }
 
 var plainLock = kind{hold: lock(func(c *holdfast.Client, name string) holdfast.Lock { return c.RLock(name) })}
+
+var (
+	readLock  = lock(func(c *holdfast.Client, name string) holdfast.Lock { return c.ReadWriteLock(name).ReadLock() })
+	writeLock = lock(func(c *holdfast.Client, name string) holdfast.Lock { return c.ReadWriteLock(name).WriteLock() })
+)
 
 func lock(newLock func(*holdfast.Client, string) holdfast.Lock) acquireFunc {
 	return func(ctx context.Context, p process, name string, opts ...holdfast.AcquireOption) (holdfast.Hold, error) {

@@ -1,0 +1,154 @@
+package failover
+
+import (
+	"context"
+	"log/slog"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/faultproxy"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+)
+
+// In these tests, a holder unlocks on the old master after the replica was promoted, and
+// never wants the lock again. The lease is an hour, so only a repeated release can free
+// the lock in time. tests/switchover_test.go asserts the durations, in virtual time.
+
+// plannedKinds are the lock types and semaphores, each with a contender that it excludes.
+var plannedKinds = []kind{
+	{name: "plain", hold: plainLock.hold},
+	{name: "fair", hold: lock(func(c *holdfast.Client, name string) holdfast.Lock { return c.FairLock(name) })},
+	{name: "fenced", hold: lock(func(c *holdfast.Client, name string) holdfast.Lock { return c.FencedLock(name) })},
+	{name: "reader", hold: readLock, contend: writeLock},
+	{name: "writer", hold: writeLock, contend: readLock},
+	{name: "semaphore", hold: acquireSemaphore},
+	{name: "permits", hold: acquirePermit},
+}
+
+// A planned is a test of a planned failover, with one hold of each kind.
+type planned struct {
+	*trial
+	holds []holdfast.Hold
+}
+
+func newPlanned(t *testing.T) *planned {
+	t.Parallel()
+	return &planned{trial: &trial{T: t, ctx: t.Context()}}
+}
+
+func (p *planned) process(rdb redis.UniversalClient) process {
+	client, err := holdfast.New(rdb, holdfast.WithWatchdogTimeout(longLease), holdfast.WithLogger(slog.New(slog.DiscardHandler)))
+	p.must(err)
+	p.Cleanup(func() { _ = client.Close() })
+	return process{clients: []*holdfast.Client{client}}
+}
+
+func (p *planned) acquireAll(holder process) {
+	for _, k := range plannedKinds {
+		h, err := k.hold(p.ctx, holder, tag+k.name)
+		p.must(err)
+		p.holds = append(p.holds, h)
+	}
+}
+
+func (p *planned) unlockAll() {
+	for _, h := range p.holds {
+		p.must(h.Unlock(p.ctx))
+	}
+}
+
+// wantAllFree waits until the contender has acquired every lock.
+func (p *planned) wantAllFree(contender process) {
+	ctx, cancel := context.WithTimeout(p.ctx, stepTimeout)
+	defer cancel()
+	for _, k := range plannedKinds {
+		acquire := k.contend
+		if acquire == nil {
+			acquire = k.hold
+		}
+		h, err := acquire(ctx, contender, tag+k.name)
+		if err != nil {
+			p.Fatalf("%s on the new master: got %v, want it to be free", k.name, err)
+		}
+		p.must(h.Unlock(ctx))
+	}
+}
+
+// startSentinel starts a master with two replicas, whose replication can stall.
+func (p *planned) startSentinel() *sentinel {
+	d := &sentinel{network: &network{trial: p.trial}}
+	d.servers = redistest.StartSentinelVia(p, d.addPrimary, stepTimeout, 2)
+	return d
+}
+
+// The former holder is idle, and learns of the failover only from Sentinel.
+func TestPlannedFailoverUnderSentinelRepeatsReleases(t *testing.T) {
+	p := newPlanned(t)
+	d := p.startSentinel()
+	p.acquireAll(p.process(d.servers.Client(t)))
+	d.stall()
+	p.unlockAll()
+	d.servers.Failover(t)
+	p.wantAllFree(p.process(d.servers.Client(t)))
+}
+
+// go-redis leaves pub/sub connections on the old master. Sentinel closes them when it
+// demotes that server, which this test prevents.
+func TestPlannedFailoverUnderSentinelMovesSubscriptions(t *testing.T) {
+	p := newPlanned(t)
+	d := p.startSentinel()
+	p.acquireAll(p.process(d.servers.Client(t)))
+	waiter := p.process(d.servers.Client(t))
+	ctx, cancel := context.WithCancel(p.ctx)
+	defer p.tasks.Wait()
+	defer cancel()
+	p.tasks.Go(func() { _, _ = plainLock.hold(ctx, waiter, tag+"plain") })
+	isSubscribedOn := func(server *redistest.Server) func() bool {
+		return func() bool {
+			channels, _ := server.Do(p.ctx, "PUBSUB", "CHANNELS", "redisson_lock__channel:*plain*").StringSlice()
+			return len(channels) > 0
+		}
+	}
+	p.eventually("the waiter subscribes", isSubscribedOn(d.primary))
+	d.awaitReplicas(d.primary, 2)
+	d.do(d.primary, "ACL", "SETUSER", "default", "-slaveof", "-replicaof")
+	p.eventually("the waiter subscribes on the new master", isSubscribedOn(d.servers.Failover(t)))
+}
+
+func TestPlannedFailoverInAClusterRepeatsReleases(t *testing.T) {
+	p := newPlanned(t)
+	d := &cluster{network: &network{trial: p.trial}}
+	d.servers = redistest.StartClusterVia(p, d.addPrimary, 3, 2, "--cluster-node-timeout", "60000")
+	rdb := d.servers.Client(t)
+	p.acquireAll(p.process(rdb))
+	d.stall()
+	p.unlockAll()
+	successor := d.servers.Nodes[3]
+	d.do(successor, "CLUSTER", "FAILOVER", "TAKEOVER")
+	p.eventually("the application reaches the new master", func() bool {
+		_ = rdb.Set(p.ctx, tag+"application", 1, 0).Err()
+		return successor.Do(p.ctx, "GET", tag+"application").Err() == nil
+	})
+	p.wantAllFree(p.process(d.servers.Client(t, func(o *redis.ClusterOptions) { o.Addrs = []string{successor.Addr()} })))
+}
+
+// The former holder reaches the new master because it uses another lock.
+func TestPlannedFailoverBehindAnEndpointRepeatsReleases(t *testing.T) {
+	p := newPlanned(t)
+	d := &replicated{trial: p.trial, primary: redistest.Start(t)}
+	d.replicas = []*replica{d.addReplica(d.primary)}
+	d.awaitReplicas(d.primary, 1)
+	endpoint := faultproxy.New(t, d.primary.Addr(), 1)
+	holder := p.process(p.sideAt(endpoint.Addr())()[0])
+	p.acquireAll(holder)
+	d.awaitReplicas(d.primary, 1)
+	successor := d.promote()
+	p.unlockAll()
+	endpoint.Redirect(successor.Addr())
+	h, err := plainLock.hold(p.ctx, holder, "another lock")
+	p.must(err)
+	p.must(h.Unlock(p.ctx))
+	p.wantAllFree(p.process(successor.Client(t)))
+}
