@@ -70,12 +70,16 @@ func analyse(r round, events []event) *analysis {
 	}
 	a.read()
 	a.exclusion()
-	a.seated()
+	if !a.Lossy { // lost acquires let a semaphore exceed its size
+		a.seated()
+	}
 	a.opened()
 	a.register()
 	if !a.Lossy {
 		a.windows()
 		a.losses()
+	}
+	if !a.Lossy || a.Planned {
 		a.stalls()
 	}
 	if !a.Lossy && !a.Failover {
@@ -90,7 +94,7 @@ func analyse(r round, events []event) *analysis {
 	if a.Failover {
 		a.unconfirmed()
 		a.recoveries()
-	} else {
+	} else if !a.Planned { // a failover loses queue entries
 		a.order()
 	}
 	a.handOffs()

@@ -174,8 +174,6 @@ func (a *analysis) pauses() (everybody []span, ofLock map[string][]span) {
 		switch {
 		case e.Kind == kindPause:
 			everybody = append(everybody, span{e.Call, e.Time + e.Value + int64(tailPause)})
-		case e.Kind == kindFault && losesData(e.What): // a lost release leaves the lock for a lease
-			everybody = append(everybody, span{e.Call, e.Time + int64(a.Watchdog+tailPause)})
 		case e.Kind == kindOp && (e.Unknown || e.Err != "" && e.Err != "taken back" && !goesOutAgain(e.Err)):
 			ofLock[e.Lock] = append(ofLock[e.Lock], span{e.Call, e.Time + int64(tailPause)})
 		}

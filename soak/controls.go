@@ -94,6 +94,11 @@ if after > 0 then`},
 		round:  round{Load: map[string]int{"hot": 2, "stay": 4}, Rate: 40, Faults: []string{}, Duration: 10 * time.Second},
 		caught: []string{checkWindow, checkOverlap},
 	}, {
+		name:   "releases are not repeated after a failover",
+		edits:  []edit{{"internal/holding/failover.go", `if len(batches) == 0 ||`, `if len(batches) >= 0 ||`}},
+		round:  plannedRound.lasting(14 * time.Second),
+		caught: []string{checkStall},
+	}, {
 		name:   "no persistence, and kill -9",
 		round:  round{Forgetful: true, Load: map[string]int{"hot": 4, "keep": 2}, Gentle: true, Faults: []string{"kill -9"}, Pace: 700 * time.Millisecond},
 		caught: []string{checkOverlap},

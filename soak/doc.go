@@ -82,6 +82,10 @@
 // last a third of the lease plus one second to reach the new master with the watchdog,
 // and one lease without it.
 //
+// The round "planned" is a lossy round whose only fault is SENTINEL FAILOVER while the
+// master accepts writes. Its leases last 15 s, and the stall check applies: a lock whose
+// release the failover lost must be acquired again within 3 s.
+//
 // # Failover rounds
 //
 // A failover round loses data too, but excuses no overlap. Its clients use

@@ -22,6 +22,33 @@ var (
 	}
 )
 
+// plannedFaults lose the writes between the promotion and the clients' switch. Living
+// clients repeat their releases, so a stall may last only for the documented time.
+var plannedFaults = []fault{
+	{"planned failover", 3 * time.Second, func(f *fate) (scope, error) { return scope{}, f.plannedFailover() }},
+}
+
+// plannedFailover runs SENTINEL FAILOVER while the master keeps accepting writes, as a
+// rolling restart does. It returns when the sentinels agree on the new master.
+func (f *fate) plannedFailover() error {
+	s := f.world.sentinel
+	old := s.Master()
+	if old == nil || s.Healthy() != nil {
+		return errNoMaster // waiting for the previous master's demotion would excuse stalls
+	}
+	ctx, cancel := f.limited(20 * time.Second)
+	defer cancel()
+	return eventually(ctx, func() error {
+		if err := f.replace(ctx, old); err != nil {
+			return err
+		}
+		if master := s.Master(); master == nil || master == old {
+			return errors.New("no new master")
+		}
+		return nil
+	})
+}
+
 // killMaster kills the master for good measure, and brings it back as a replica.
 func (f *fate) killMaster() error {
 	s := f.world.sentinel

@@ -20,6 +20,15 @@ var (
 		"fenced": 1, "gift": 2, "tick": 1, "lead": 1, "readers": 3, "seats": 2, "permits": 1}
 )
 
+// plannedRound has leases that are much longer than the stall that a failover excuses.
+var plannedRound = round{Name: "planned", Topology: "sentinel", Lossy: true, Planned: true, Gentle: true, Watchdog: 15 * time.Second, Workers: 3,
+	Load: map[string]int{"hot": 4, "fair": 2, "multi": 1, "fenced": 1, "readers": 3, "seats": 2}, Duration: 20 * time.Second, Pace: time.Second}
+
+func (r round) lasting(d time.Duration) round {
+	r.Duration = d
+	return r
+}
+
 // recoveryDelay is also the longest lease in a failover round, so there is no slack.
 const recoveryDelay = 2 * time.Second
 
@@ -51,6 +60,7 @@ func failoverPlan(s settings, cycle int) []round {
 // and then a round with 100,000 locks that are held.
 func plan(s settings, cycle int) []round {
 	rounds := []round{
+		plannedRound,
 		{Name: "standalone", Topology: "standalone", Workers: 3, Mortals: 1, Load: mixed, Duration: 30 * time.Second, Pace: 350 * time.Millisecond},
 		{Name: "sentinel", Topology: "sentinel", Workers: 3, Mortals: 1, Load: mixed, Duration: 28 * time.Second, Pace: 300 * time.Millisecond},
 		{Name: "cluster", Topology: "cluster", Workers: 3, Mortals: 1, Load: mixed, Duration: 24 * time.Second, Pace: 450 * time.Millisecond},
@@ -146,6 +156,7 @@ func (r *report) failoverFloors(s settings, floor func(what string, got, least i
 func everyKind() (kinds []string) {
 	for _, deck := range [][]fault{
 		linkFaults, workerFaults, waiterFaults, serverFaults, sentinelFaults, clusterFaults, quorumFaults, lossyServerFaults, lossySentinelFaults, lossyClusterFaults,
+		plannedFaults,
 	} {
 		for _, f := range deck {
 			kinds = append(kinds, f.name)

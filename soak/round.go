@@ -20,7 +20,8 @@ const watchdogTimeout = 3 * time.Second
 type round struct {
 	Name      string         `json:"name"`
 	Topology  string         `json:"topology"`
-	Lossy     bool           `json:"lossy,omitempty"` // some faults forget what was acknowledged
+	Lossy     bool           `json:"lossy,omitempty"`   // some faults forget what was acknowledged
+	Planned   bool           `json:"planned,omitempty"` // lossy, but only by planned failovers, so stalls are checked
 	Seed      uint64         `json:"seed"`
 	Duration  time.Duration  `json:"duration"`
 	Watchdog  time.Duration  `json:"watchdog"`
@@ -220,6 +221,8 @@ func (r *runner) schedules() map[string][]fault {
 	switch {
 	case r.Failover:
 		decks["server"] = failoverDeck(r.Topology)
+	case r.Planned:
+		decks = map[string][]fault{"server": plannedFaults}
 	case r.Lossy:
 		decks["link"] = nil // the bounds count on links that work
 		decks["worker"] = nil

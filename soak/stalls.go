@@ -151,7 +151,8 @@ func (a *analysis) taken(s side, waits map[side]map[string][]span) (taken []span
 			continue
 		}
 		to := t.end
-		if t.err != "" || t.noisy || t.lost != 0 {
+		// The new master does not have a hold that a planned failover has lost.
+		if (t.err != "" || t.noisy || t.lost != 0) && !(a.Planned && t.lost != 0) {
 			to = max(to, a.expiry(t))
 		}
 		taken = append(taken, span{t.Time, to})

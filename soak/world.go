@@ -65,7 +65,7 @@ func openWorld(r round) (w *world, err error) {
 			w.members = append(w.members, server)
 		}
 	case "sentinel":
-		if w.sentinel, err = redistest.LaunchSentinel(w.replicas, append(args, sentinelAccount...)...); err == nil && !r.Lossy {
+		if w.sentinel, err = redistest.LaunchSentinel(w.replicas, append(args, sentinelAccount...)...); err == nil && (!r.Lossy || r.Planned) {
 			err = w.calm()
 		}
 	case "cluster":
