@@ -122,6 +122,22 @@ mutate "WAIT goes to any cluster node" TestWaitGoesToTheLocksClusterNode interna
 valkey=true mutate "the witness writes nothing" TestAnExtendThatWritesNothing internal/script/witness.lua \
 	"redis.call('HSET', KEYS[1], 'write', '1')" ""
 
+# Planned failovers.
+mutate "switchover: Unlock is not repeated" TestSwitchoverAFormerHolderRepeats internal/holding/unlock.go \
+	"o.rememberIfReleased()" ""
+mutate "switchover: a rollback is not repeated" TestSwitchoverRepeatsReleasesThat internal/holding/rollback.go \
+	"u.owner.rememberIfReleased()" "true"
+mutate "switchover: a minimum hold time is cut short" TestSwitchoverKeepsAMinimumHoldTime internal/holding/failover.go \
+	"if p.minHold != nil {" "if false {"
+mutate "switchover: a transferred lock is released" TestSwitchoverDoesNotRepeatATransfer internal/holding/failover.go \
+	" && !o.transferred" ""
+mutate "switchover: repetitions do not wait" TestSwitchoverALostHoldEndsBefore internal/holding/failover.go \
+	"repeatDelay = time.Second" "repeatDelay = 0"
+mutate "switchover: servers are not compared" TestAPoolThatReplacesConnections internal/backend/failover.go \
+	"confirmed && id == s.id" "false"
+package=./tests/failover mutate "switchover: subscriptions stay on the old master" TestPlannedFailoverUnderSentinelMoves \
+	internal/backend/failover.go "b.PubSub.Reconnect()" ""
+
 # Deadlock detection.
 mutate "a cycle is not confirmed" TestAStaleReportYieldsNoVictim internal/waitgraph/confirm.go \
 	"&& s.proves(cycle)" ""

@@ -45,6 +45,11 @@
 // Owner.TrackUnconfirmed records the duplicates, and they are rolled back when the owner
 // ends.
 //
+// # Failovers
+//
+// A confirmed release is not final, because a failover may lose it. The client remembers
+// its recent releases and repeats them on a new master; see failover.go.
+//
 // # Safety invariants
 //
 // These invariants come from model checking (docs/internals/verification.md). Breaking
