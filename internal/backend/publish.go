@@ -228,6 +228,7 @@ func (p *PublishMode) clusterCommand(ctx context.Context) (string, error) {
 	case isUnknownCommand(err):
 		return publishClassic, nil // a server before 7.0
 	}
+	p.cluster.ReloadState(ctx) // the slot map may be from before the cluster had any slots
 	return "", err
 }
 
