@@ -70,13 +70,16 @@ func TestHazardUnlockIsNeverWritten(t *testing.T) {
 			if name == "cluster" {
 				rdb = z.clusterBehind(func(o *redis.ClusterOptions) { o.ConnMaxIdleTime = idle })
 			}
-			c := z.newClient(rdb)
-			for name, l := range map[string]holdfast.Lock{
-				"plain":        c.RLock("orders"),
-				"fair":         c.FairLock("fair"),
-				"several keys": c.MultiLock(c.RLock("a"), c.RLock("b"), c.FairLock("c")),
+			for name, lockOf := range map[string]func(*holdfast.Client) holdfast.Lock{
+				"plain": func(c *holdfast.Client) holdfast.Lock { return c.RLock("orders") },
+				"fair":  func(c *holdfast.Client) holdfast.Lock { return c.FairLock("fair") },
+				"several keys": func(c *holdfast.Client) holdfast.Lock {
+					return c.MultiLock(c.RLock("a"), c.RLock("b"), c.FairLock("c"))
+				},
 			} {
-				h := z.mustLock(l, holdfast.WithLease(time.Minute))
+				// A client that has seen a connection close would soon use one to identify the server.
+				c := z.newClient(rdb)
+				h := z.mustLock(lockOf(c), holdfast.WithLease(time.Minute))
 				z.redis("FLUSHALL")
 				var greetings atomic.Int32
 				z.proxy.Decide(func(cmd faultproxy.Command) faultproxy.Decision {
@@ -89,6 +92,7 @@ func TestHazardUnlockIsNeverWritten(t *testing.T) {
 				if err := h.Unlock(z.ctx()); !errors.Is(err, holdfast.ErrLost) || greetings.Load() == 0 {
 					t.Errorf("%s: Unlock after %d greetings: got %v, want ErrLost", name, greetings.Load(), err)
 				}
+				z.want("Close", c.Close(), nil)
 			}
 		})
 	}
