@@ -121,7 +121,8 @@ func TestAClientKeepsItsMarkerIfAllAreInOneSlot(t *testing.T) {
 	z.wantUnavailable("during the move", err, "migrating")
 	z.want("FinishMove", z.cluster.FinishMove(z.ctx(), slot, from, to), nil)
 	z.cluster.MoveSlot(t, slot, to, from)
-	z.mustUnlock(z.mustLock(lock, singleAttempt))
+	// The client may have loaded its slot map between the moves, and then needs a retry.
+	z.mustUnlock(z.mustLock(lock, holdfast.WithWait(recoveryDelay/2)))
 }
 
 func TestCheckFindsMastersThatGetLocksButNoMarker(t *testing.T) {
