@@ -66,6 +66,7 @@ func TestCheckExplainsThatReplicasAreMissing(t *testing.T) {
 			[]holdfast.FindingKind{holdfast.FindingRights, holdfast.FindingUnavailable}, consequence, "publish")
 	})
 	redistest.RunVirtual(t, "min-replicas-to-write", func(t *testing.T) {
+		redistest.NeedRedis(t, 7, 0, "scripts ignore the setting there")
 		z := &hazard{T: t, server: redistest.Start(t, "--min-replicas-to-write", "1")}
 		z.wantFindings("Check", z.direct().Check(z.ctx()), unavailable, consequence, "min-replicas-to-write")
 		z.wantFindings("Check with a delay", z.direct(withDelay).Check(z.ctx()), unavailable, consequence, "min-replicas-to-write")
@@ -103,13 +104,14 @@ func TestCheckReportsAPanicInAHook(t *testing.T) {
 		"the server's settings": "info:",
 		"the witness":           markerKey,
 		"a lock's scripts":      "evalsha",
+		"deadlock detection":    "holdfast_client:",
 		"the cleanup":           redis.NewScript(`return redis.call('DEL', unpack(KEYS))`).Hash(),
 	} {
 		redistest.RunVirtual(t, name, func(t *testing.T) {
 			z := &hazard{T: t, server: redistest.Start(t)}
 			rdb := z.dial(z.server.Addr())
 			rdb.AddHook(panicOn(word))
-			c := z.newClient(rdb, withDelay)
+			c := z.newClient(rdb, withDelay, holdfast.WithDeadlockDetection())
 			c.Semaphore("gpus")
 			z.wantFindings("Check", c.Check(z.ctx()), refused, "a bug in the hook")
 		})

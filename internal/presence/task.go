@@ -2,10 +2,10 @@ package presence
 
 import (
 	"context"
-	"fmt"
 	"sync/atomic"
 
 	"github.com/holdfast-go/holdfast/internal/holding"
+	"github.com/holdfast-go/holdfast/internal/script"
 )
 
 // A task is work that a scan repeats in the background, because the Redis client may block
@@ -30,14 +30,7 @@ func (t *task) start(c *holding.Client, fn func(context.Context)) {
 // recovered runs fn and turns a panic into an error. A go-redis hook, a name mapper or a
 // tracer is user code, and the user cannot recover from a panic on this package's
 // goroutines.
-func recovered(fn func() error) (err error) {
-	defer func() {
-		if panicked := recover(); panicked != nil {
-			err = fmt.Errorf("holdfast: a hook of the Redis client panicked: %v", panicked)
-		}
-	}()
-	return fn()
-}
+func recovered(fn func() error) error { return script.Recovered(fn) }
 
 // ignorePanic is like recovered, for work whose failure nobody could act on.
 func ignorePanic(fn func()) {
