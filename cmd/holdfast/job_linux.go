@@ -26,6 +26,8 @@ type processTree struct {
 	// isMember overrides these rules. It is false for processes that are older than the
 	// job, such as the helper in "helper & exec holdfast run".
 	isMember map[processID]bool
+	// atSignal has the members at the time when each signal was last sent.
+	atSignal map[os.Signal][]processInfo
 }
 
 // A processID stays unique when the kernel reuses a pid.
@@ -46,7 +48,7 @@ func newProcessTree(attr *syscall.SysProcAttr) *processTree {
 	// Where this fails, orphans are still found by their process group.
 	const prSetChildSubreaper = 36
 	_, _, _ = syscall.RawSyscall(syscall.SYS_PRCTL, prSetChildSubreaper, 1, 0)
-	t := &processTree{isMember: map[processID]bool{}}
+	t := &processTree{isMember: map[processID]bool{}, atSignal: map[os.Signal][]processInfo{}}
 	for _, p := range readProcesses() {
 		t.isMember[p.processID] = false
 	}
@@ -88,10 +90,19 @@ func (j *lockedJob) startedProcess(p, self processInfo) bool {
 	return p.group == j.group || p.parent == self.pid && p.group != self.group
 }
 
-// remember keeps the current members in the job. Otherwise a worker in another session
-// would look like a daemon as soon as a stop signal has killed its parent.
-func (t *processTree) remember(j *lockedJob) {
-	for _, p := range t.members(j) {
+// beforeSignal records the current members. They stay in the job if s is a stop signal, or
+// turns out to kill the command.
+func (t *processTree) beforeSignal(j *lockedJob, s os.Signal) {
+	t.atSignal[s] = t.members(j)
+	if isStopSignal(s) {
+		t.remember(s)
+	}
+}
+
+// remember keeps the members that were recorded for s in the job. Otherwise a worker in
+// another session would look like a daemon as soon as s has killed its parent.
+func (t *processTree) remember(s os.Signal) {
+	for _, p := range t.atSignal[s] {
 		t.isMember[p.processID] = true
 	}
 }

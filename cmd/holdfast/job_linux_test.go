@@ -140,6 +140,7 @@ func TestRunHoldsTheLockUntilTheWorkerEnds(t *testing.T) {
 		{"command is killed", "sh worker.sh & kill -9 $$", 0, 137, true},
 		{"another process group", "timeout 600 sh worker.sh & exit 7", 0, 7, true},
 		{"another session", "setsid sh worker.sh; true", syscall.SIGTERM, 143, true},
+		{"SIGHUP with another session", "setsid sh worker.sh; true", syscall.SIGHUP, 129, false},
 	} {
 		withAndWithoutTerminal(t, c.name, func(t *testing.T, terminal terminalMode) {
 			if c.long {
@@ -229,6 +230,18 @@ func TestRunDoesNotWaitForOtherProcesses(t *testing.T) {
 			_ = syscall.Kill(worker, syscall.SIGKILL)
 		})
 	}
+}
+
+func TestRunDoesNotWaitForADaemonAfterAReload(t *testing.T) {
+	t.Parallel()
+	f := startJobFixture(t, "trap 'exit 7' HUP; setsid sh worker.sh & wait", jobOptions{})
+	worker := f.pid("worker")
+	f.signal(syscall.SIGHUP)
+	f.wantExit(7)
+	if !isRunning(worker) {
+		t.Error("got an ended daemon, want it left alone")
+	}
+	f.finishWorker()
 }
 
 func TestRunStopsTheJobWhenStderrIsABrokenPipe(t *testing.T) {

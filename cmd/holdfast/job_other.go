@@ -2,7 +2,10 @@
 
 package main
 
-import "syscall"
+import (
+	"os"
+	"syscall"
+)
 
 const platformHelp = `On this system the job is the command's process group; in a shell's terminal it
 is only the command. If "holdfast run" is killed with SIGKILL, the job keeps
@@ -16,8 +19,9 @@ type processTree struct{}
 
 func newProcessTree(*syscall.SysProcAttr) *processTree { return &processTree{} }
 
-func (*processTree) remember(*lockedJob)           {}
-func (*processTree) outside(*lockedJob, int) []int { return nil }
+func (*processTree) beforeSignal(*lockedJob, os.Signal) {}
+func (*processTree) remember(os.Signal)                 {}
+func (*processTree) outside(*lockedJob, int) []int      { return nil }
 
 func (*processTree) running(j *lockedJob) bool {
 	return j.group != 0 && syscall.Kill(-j.group, 0) != syscall.ESRCH

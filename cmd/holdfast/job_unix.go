@@ -87,6 +87,7 @@ func (j *lockedJob) update() {
 	j.exited, j.status = true, status.ExitStatus()
 	if status.Signaled() {
 		j.fatal, j.status = status.Signal(), 128+int(status.Signal())
+		j.tree.remember(j.fatal)
 	}
 	if j.foreground {
 		j.interrupted = isKeyboardSignal(j.fatal)
@@ -97,9 +98,7 @@ func (j *lockedJob) update() {
 // forward passes a signal that we received to the command alone, which is where it would
 // have arrived without us.
 func (j *lockedJob) forward(s os.Signal) {
-	if isStopSignal(s) {
-		j.tree.remember(j)
-	}
+	j.tree.beforeSignal(j, s)
 	if !j.fromKeyboard(s) {
 		_ = syscall.Kill(j.pid, s.(syscall.Signal)) // it has not been reaped
 	}
@@ -109,7 +108,7 @@ func (j *lockedJob) forward(s os.Signal) {
 // keyboard.
 func (j *lockedJob) signalAll(s os.Signal) {
 	if isStopSignal(s) {
-		j.tree.remember(j)
+		j.tree.beforeSignal(j, s)
 	}
 	reached := j.group
 	switch {
