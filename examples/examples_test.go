@@ -51,6 +51,10 @@ ticket 4: Barbara
 // remainingLease matches a duration that varies between runs.
 var remainingLease = regexp.MustCompile(`[0-9.]+m?s left`)
 
+// closedInUse matches what go-redis logs if it is closed while a command is in flight. On a
+// slow machine, a duplicate that is no longer needed may outlast the example.
+var closedInUse = regexp.MustCompile(`(?m)^redis: .* state changed by hook to CLOSED, closing it\n`)
+
 func TestExamples(t *testing.T) {
 	bin := t.TempDir()
 	if out, err := exec.Command("go", "build", "-o", bin, "./...").CombinedOutput(); err != nil {
@@ -74,7 +78,7 @@ func TestExamples(t *testing.T) {
 				if err != nil || remainingLease.ReplaceAllString(string(out), "<time> left") != want {
 					t.Errorf("got %v\n%s\nwant\n%s\nstderr %s", err, out, want, &stderr)
 				}
-				if strings.Contains("\n"+stderr.String(), "\nredis: ") {
+				if strings.Contains("\n"+closedInUse.ReplaceAllString(stderr.String(), ""), "\nredis: ") {
 					t.Errorf("got go-redis log lines, want none:\n%s", &stderr)
 				}
 			})
