@@ -13,6 +13,7 @@ import (
 )
 
 func deadlocksCommand(o *options) *cobra.Command {
+	var possibleInJSON bool
 	cmd := &cobra.Command{
 		Use: "deadlocks [NAME...]", Aliases: []string{"deadlock"},
 		Short:      "Find calls that wait for each other's locks",
@@ -25,7 +26,8 @@ after each of its processes has confirmed it, which takes about 2 seconds.
 
 It sees only holdfast clients. They do not need WithDeadlockDetection. If a call
 in a cycle does not wait with the context of its hold, the cycle cannot be
-confirmed, and is printed as a possible deadlock.
+confirmed, and is printed as a possible deadlock. Scripts may act on the JSON
+output, so that includes possible deadlocks only with --possible.
 
 Exits with 5 if there is a confirmed deadlock, but not for a possible one.`,
 		Example: `  holdfast deadlocks
@@ -48,7 +50,7 @@ Exits with 5 if there is a confirmed deadlock, but not for a possible one.`,
 				} else if err != nil {
 					err = fmt.Errorf("deadlocks may be missing: %w", err)
 				}
-				if err = cmp.Or(conn.printDeadlocks(found), err); err != nil {
+				if err = cmp.Or(conn.printDeadlocks(found, possibleInJSON), err); err != nil {
 					return err
 				}
 				if len(found.Confirmed) > 0 {
@@ -64,10 +66,15 @@ Exits with 5 if there is a confirmed deadlock, but not for a possible one.`,
 	o.addCommonFlags(cmd, "fail if the command takes longer than this")
 	o.addOutputFlags(cmd)
 	o.addEscapedFlag(cmd)
+	cmd.Flags().BoolVar(&possibleInJSON, "possible", false, "include possible deadlocks in the JSON output")
 	return cmd
 }
 
-func (o *options) printDeadlocks(found inspect.Findings) error {
+func (o *options) printDeadlocks(found inspect.Findings, possibleInJSON bool) error {
+	if o.format == jsonFormat && !possibleInJSON && len(found.Possible) > 0 {
+		o.warn("possible deadlocks are omitted from the JSON output; add --possible to include them")
+		found.Possible = nil
+	}
 	deadlocks := make([]deadlock, len(found.Confirmed)+len(found.Possible))
 	for i, d := range slices.Concat(found.Confirmed, found.Possible) {
 		deadlocks[i] = newDeadlock(d)

@@ -209,8 +209,8 @@ func TestPossibleDeadlocksAreReported(t *testing.T) {
 	var deadlocks []deadlock
 	redistest.Eventually(t, time.Minute, "both cycles are printed", func() bool {
 		time.Sleep(500 * time.Millisecond)
-		status, out, stderr := runCLI(t, url, "deadlocks", "--json")
-		want(t, "deadlocks --json", status, cli.ExitOK, stderr)
+		status, out, stderr := runCLI(t, url, "deadlocks", "--json", "--possible")
+		want(t, "deadlocks --json --possible", status, cli.ExitOK, stderr)
 		return json.Unmarshal([]byte(out), &deadlocks) == nil && len(deadlocks) == 2 && strings.Count(out, `"possible": true`) == 2
 	})
 
@@ -222,6 +222,10 @@ func TestPossibleDeadlocksAreReported(t *testing.T) {
 	for holds, waitsFor := range map[string]string{"x": "y", "y": "x", "self": "self"} {
 		wantMatch(t, "deadlocks", out, `holds  `+holds+`, acquired at `+site+`\n +waits  [\d.]+s for `+waitsFor+` at `+site+`\n`)
 	}
+	status, out, stderr = runCLI(t, url, "deadlocks", "--json")
+	want(t, "deadlocks --json", status, cli.ExitOK, stderr)
+	wantMatch(t, "deadlocks --json", out, `^\[\]\n$`)
+	wantMatch(t, "deadlocks --json", stderr, `add --possible`)
 	status, out, _ = runCLI(t, url, "show", "x", "--json")
 	if status != cli.ExitOK || strings.Contains(out, `"cycle"`) || strings.Contains(out, `"deadlocked": true`) {
 		t.Errorf("show: got %d and\n%s\nwant no deadlock", status, out)
