@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -317,6 +319,81 @@ func TestSwitchoverALostHoldEndsBeforeTheLockIsFreed(t *testing.T) {
 		defer s.mustUnlock(s.mustLock(s.direct().RLock("orders")))
 		if err := second.Err(); !errors.Is(err, holdfast.ErrLost) {
 			t.Errorf("the hold from the old master, when the next one began: got %v, want ErrLost", err)
+		}
+	})
+}
+
+// The new master cannot verify a hold until it accepts writes, which is also when the
+// repetitions succeed.
+func TestSwitchoverALostHoldEndsBeforeTheLockIsFreedAfterRefusedWrites(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name, info    string
+		refuse, allow []any
+	}{
+		{"NOREPLICAS", "+info", []any{"CONFIG", "SET", "min-replicas-to-write", 1}, []any{"CONFIG", "SET", "min-replicas-to-write", 0}},
+		{"READONLY without INFO", "-info", nil, []any{"REPLICAOF", "NO", "ONE"}},
+	} {
+		redistest.RunVirtual(t, c.name, func(t *testing.T) {
+			s := newSwitchover(t)
+			first := s.mustLock(s.lock)
+			s.promote()
+			s.mustUnlock(first)
+			rdb := s.dial(s.proxy.Addr())
+			second := s.mustLock(s.newClient(rdb).RLock("orders"))
+			refuse := c.refuse
+			if refuse == nil { // its own replica, which never synchronizes
+				host, port, _ := net.SplitHostPort(s.successor.Addr())
+				refuse = []any{"REPLICAOF", host, port}
+			}
+			for _, command := range [][]any{{"ACL", "SETUSER", "default", c.info}, refuse} {
+				if err := s.successor.Do(s.ctx(), command...).Err(); err != nil {
+					t.Fatal(err)
+				}
+			}
+			s.moveEndpoint()
+			if err := rdb.Ping(s.ctx()).Err(); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(3200 * time.Millisecond)
+			s.redis(c.allow...)
+			s.wantResumed(switchoverKinds()[0].contend)
+			if err := second.Err(); !errors.Is(err, holdfast.ErrLost) {
+				t.Errorf("the hold from the old master, after the next one: got %v, want ErrLost", err)
+			}
+		})
+	}
+}
+
+// A DNS name that moves leaves existing connections on the old master. The new master has
+// no queue entry of the waiter, and would not reach it anyway.
+func TestSwitchoverMovesSubscriptionsAtTheFirstFailover(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		s := newSwitchover(t)
+		var addr atomic.Value
+		addr.Store(s.server.Addr())
+		dial := s.rdb.Options().Dialer
+		rdb := s.dial(s.server.Addr(), func(o *redis.Options) {
+			o.Dialer = func(ctx context.Context, network, _ string) (net.Conn, error) {
+				return dial(ctx, network, addr.Load().(string))
+			}
+		})
+		h := s.mustLock(s.client.FairLock("orders"))
+		s.promote()
+		acquired := make(chan error, 1)
+		waiter, ctx := s.newClient(rdb).FairLock("orders"), s.ctx()
+		go func() { acquired <- waiter.Do(ctx, func(context.Context) error { return nil }) }()
+		time.Sleep(100 * time.Millisecond)
+		addr.Store(s.successor.Addr())
+		s.redis("CLIENT", "KILL", "TYPE", "normal")
+		s.moveEndpoint()
+		if err := rdb.Ping(s.ctx()).Err(); err != nil {
+			t.Fatal(err)
+		}
+		s.mustUnlock(h)
+		if err := redistest.Await(t, resumeLimit, "the waiter", acquired); err != nil {
+			t.Error(err)
 		}
 	})
 }

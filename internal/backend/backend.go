@@ -69,7 +69,7 @@ func New(config Config) *Backend {
 		Running: running, Closed: running.Done(), cancel: cancel,
 		RenewalJitter: rand.N(config.WatchdogTimeout/30 + 1),
 		PublishMode:   newPublishMode(config.Redis),
-		failovers:     failoverWatch{servers: map[string]*watchedServer{}},
+		failovers:     failoverWatch{servers: map[string]*watchedServer{}, wrapped: wrappedCluster(config.Redis)},
 	}
 	b.Sender.BackgroundContext = unsampledContext()
 	b.Sender.Configure(config.SenderOptions)

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
@@ -34,7 +36,7 @@ const (
 
 // A FailoverHandler repairs what a failover may have lost.
 type FailoverHandler interface {
-	// FailedOver reports that the writes that went to server, a result of Sender.ServerOf,
+	// FailedOver reports that the writes that went to server, a result of MasterOf,
 	// may be missing on successor. It must tolerate false reports, and return when ctx is
 	// done. Calls for one server do not overlap.
 	FailedOver(ctx context.Context, server, successor string)
@@ -56,10 +58,11 @@ type FailoverHandler interface {
 // Without two IDs to compare, it assumes a failover.
 type failoverWatch struct {
 	handler FailoverHandler
-	running sync.WaitGroup // the goroutine of watchServers, and those that it starts
+	running sync.WaitGroup       // the goroutine of watchServers, and those that it starts
+	wrapped *redis.ClusterClient // the cluster client inside a wrapper type, or nil
 
 	mu          sync.Mutex
-	servers     map[string]*watchedServer // by Sender.ServerOf
+	servers     map[string]*watchedServer // by MasterOf
 	polling     bool                      // watchServers is running
 	disruptions uint64                    // Sender.Disruptions at the latest poll
 }
@@ -82,10 +85,21 @@ type watchedServer struct {
 // SetFailoverHandler sets the handler. It must be called before the Backend is used.
 func (b *Backend) SetFailoverHandler(h FailoverHandler) { b.failovers.handler = h }
 
+// MasterOf is like Sender.ServerOf, but also tells the nodes of a wrapped cluster client
+// apart. It is for keys that have got a reply, so the slot map is in memory.
+func (b *Backend) MasterOf(key string) string {
+	if cluster := b.failovers.wrapped; cluster != nil {
+		if node, err := cluster.MasterForKey(b.Running, key); err == nil {
+			return node.Options().Addr
+		}
+	}
+	return b.Sender.ServerOf(key)
+}
+
 // WatchServerOf watches the server of key for the next FailoverWindow, and returns its
 // name. It sends nothing.
 func (b *Backend) WatchServerOf(key string) (server string) {
-	server = b.Sender.ServerOf(key)
+	server = b.MasterOf(key)
 	w := &b.failovers
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -127,7 +141,7 @@ func (b *Backend) pollServers(now time.Time) (more bool) {
 			continue
 		}
 		more = true
-		home := b.Sender.ServerOf(s.key)
+		home := b.MasterOf(s.key)
 		s.suspected = s.suspected || home != s.home || disruptions != w.disruptions
 		s.home = home
 		if key := s.key; s.suspected && !s.busy {
@@ -165,19 +179,22 @@ func (b *Backend) reactToSymptom(s *watchedServer, key string) (done bool) {
 	if s.id = id; !confirmed {
 		s.nextRegular = now.Add(max(s.nextRegular.Sub(now), 0) + unconfirmedInterval)
 	}
-	// A cluster relays notifications to every node, and an endpoint that moves usually
-	// closes all connections. Sentinel leaves subscribers on the old master for about 10 s.
-	if strings.HasPrefix(b.Server.Name, failoverPrefix) || confirmed && !b.Sender.IsCluster() {
+	// A cluster relays notifications to every node. Sentinel leaves subscribers on the old
+	// master for about 10 s, and a DNS name that moves leaves them there for good. Without
+	// an ID, only Sentinel justifies reconnecting at every symptom.
+	if strings.HasPrefix(b.Server.Name, failoverPrefix) || id != "" && !b.Sender.IsCluster() {
 		b.PubSub.Reconnect()
 	}
 	ctx, cancel := context.WithTimeout(b.Running, FailoverWindow)
 	defer cancel()
-	b.failovers.handler.FailedOver(ctx, s.name, b.Sender.ServerOf(key))
+	b.failovers.handler.FailedOver(ctx, s.name, b.MasterOf(key))
 	return true
 }
 
 // identifyMaster returns the replication ID of the server of key. The ID is empty if the
-// server does not disclose it, or if it says nothing about other keys.
+// server does not disclose it, or if it says nothing about other keys. A server that
+// accepts no writes counts as unreachable. Otherwise the verification of holds would fail,
+// and the repetitions, which are retried, would free locks that are still trusted.
 func (b *Backend) identifyMaster(key string) (id string, reachable bool) {
 	// Exec would extend the watch, which symptoms could then keep alive forever.
 	op := script.Op{Script: identify, Keys: []string{key}}

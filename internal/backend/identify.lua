@@ -1,15 +1,22 @@
 -- Identifies the server by its replication ID, which changes whenever a process starts or
 -- is promoted. failover.go explains its use.
--- KEYS[1]  not accessed; the command is routed by it
+-- KEYS[1]  a key of any type, which need not exist; the command is routed by it
 -- Reply    {1, ID}  the ID is empty if the user may not run INFO
---          READONLY on a replica
--- Idempotent: it writes nothing.
+--          READONLY or NOREPLICAS if the server accepts no writes, and so cannot verify holds
+-- Idempotent: it changes nothing.
 -- From Redis 7.0, checking the permission first keeps a denial out of the ACL log.
-if redis.acl_check_cmd then
-  local known, permitted = pcall(redis.acl_check_cmd, 'INFO', 'replication')
-  if not (known and permitted) then return {1, ''} end
+local function try(...)
+  if redis.acl_check_cmd then
+    local known, permitted = pcall(redis.acl_check_cmd, ...)
+    if not (known and permitted) then return nil end
+  end
+  return redis.pcall(...)
 end
-local info = redis.pcall('INFO', 'replication')
+local write = try('HDEL', KEYS[1], 'holdfast:no-such-field') -- no-op write
+if type(write) == 'table' and (string.find(write.err, 'READONLY ', 1, true) or string.find(write.err, 'NOREPLICAS ', 1, true)) then
+  return write
+end
+local info = try('INFO', 'replication')
 if type(info) ~= 'string' then return {1, ''} end
 if string.find(info, 'role:slave', 1, true) then
   return redis.error_reply("READONLY You can't write against a read only replica.")

@@ -83,6 +83,16 @@ func PipelineLimits(rdb redis.UniversalClient) (readTimeout time.Duration, poolS
 	return options.ReadTimeout, options.PoolSize, true
 }
 
+// wrappedCluster returns the cluster client inside an application's wrapper type, or nil.
+func wrappedCluster(rdb redis.UniversalClient) *redis.ClusterClient {
+	_, isUnwrapped := rdb.(*redis.ClusterClient)
+	clients := unwrapClients(rdb)
+	if isUnwrapped || len(clients) != 1 || clients[0].Type() != reflect.TypeFor[*redis.ClusterClient]() {
+		return nil
+	}
+	return (*redis.ClusterClient)(clients[0].UnsafePointer()) // as in PipelineLimits
+}
+
 // isRebalancing compares type names, because the oldest supported go-redis version does
 // not have all of these types.
 func isRebalancing(typeName string) bool { return typeName == "Ring" || typeName == "MultiDBClient" }

@@ -118,13 +118,17 @@ func TestPlannedFailoverUnderSentinelMovesSubscriptions(t *testing.T) {
 }
 
 func TestPlannedFailoverInAClusterRepeatsReleases(t *testing.T) {
+	type wrapper struct{ redis.UniversalClient }
 	p := newPlanned(t)
 	d := &cluster{network: &network{trial: p.trial}}
 	d.servers = redistest.StartClusterVia(p, d.addPrimary, 3, 2, "--cluster-node-timeout", "60000")
 	rdb := d.servers.Client(t)
 	p.acquireAll(p.process(rdb))
+	wrapped, err := plainLock.hold(p.ctx, p.process(wrapper{rdb}), tag+"wrapped")
+	p.must(err)
 	d.stall()
 	p.unlockAll()
+	p.must(wrapped.Unlock(p.ctx))
 	successor := d.servers.Nodes[3]
 	d.do(successor, "CLUSTER", "FAILOVER", "TAKEOVER")
 	p.eventually("the application reaches the new master", func() bool {
@@ -132,6 +136,9 @@ func TestPlannedFailoverInAClusterRepeatsReleases(t *testing.T) {
 		return successor.Do(p.ctx, "GET", tag+"application").Err() == nil
 	})
 	p.wantAllFree(p.process(d.servers.Client(t, func(o *redis.ClusterOptions) { o.Addrs = []string{successor.Addr()} })))
+	p.eventually("a client with a wrapper repeats its release", func() bool {
+		return successor.Do(p.ctx, "EXISTS", tag+"wrapped").Val() == int64(0)
+	})
 }
 
 // The former holder reaches the new master because it uses another lock.
