@@ -16,6 +16,7 @@ import (
 
 	"go.opentelemetry.io/otel/attribute"
 
+	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/locking"
 	"github.com/holdfast-go/holdfast/tracing"
 )
@@ -287,6 +288,9 @@ func firstText(args []ast.Expr) []string {
 	for _, arg := range args {
 		if _, ok := arg.(*ast.BinaryExpr); ok {
 			return nil // the slog call that adds the prefix
+		}
+		if name, ok := arg.(*ast.Ident); ok && name.Name == "AdviceMessage" {
+			return []string{"holdfast: " + engine.AdviceMessage}
 		}
 		if literal, ok := arg.(*ast.BasicLit); ok && literal.Kind == token.STRING {
 			if text, err := strconv.Unquote(literal.Value); err == nil {
