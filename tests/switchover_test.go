@@ -47,8 +47,14 @@ func (s *switchover) promote() {
 	if err != nil {
 		s.Fatal(err)
 	}
+	// Like a real successor, it has been a replica. Its own address is the only safe master.
+	host, port, _ := net.SplitHostPort(s.successor.Addr())
+	commands := [][]any{{"REPLICAOF", host, port}, {"REPLICAOF", "NO", "ONE"}}
 	for _, key := range all {
-		if err := s.successor.Do(s.ctx(), append([]any{"RESTORE"}, key.([]any)...)...).Err(); err != nil {
+		commands = append(commands, append([]any{"RESTORE"}, key.([]any)...))
+	}
+	for _, command := range commands {
+		if err := s.successor.Do(s.ctx(), command...).Err(); err != nil {
 			s.Fatal(err)
 		}
 	}

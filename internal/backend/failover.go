@@ -168,7 +168,7 @@ func (b *Backend) reactToSymptom(s *watchedServer, key string) (done bool) {
 	if s.id == "" && s.nextRegular.Sub(now) > (unconfirmedBurst-1)*unconfirmedInterval {
 		return false
 	}
-	id, reachable := b.identifyMaster(key)
+	id, promoted, reachable := b.identifyMaster(key)
 	if !reachable {
 		return false
 	}
@@ -180,9 +180,9 @@ func (b *Backend) reactToSymptom(s *watchedServer, key string) (done bool) {
 		s.nextRegular = now.Add(max(s.nextRegular.Sub(now), 0) + unconfirmedInterval)
 	}
 	// A cluster relays notifications to every node. Sentinel leaves subscribers on the old
-	// master for about 10 s, and a DNS name that moves leaves them there for good. Without
-	// an ID, only Sentinel justifies reconnecting at every symptom.
-	if strings.HasPrefix(b.Server.Name, failoverPrefix) || id != "" && !b.Sender.IsCluster() {
+	// master for about 10 s, and a DNS name that moves leaves them there for good.
+	// Reconnecting makes every waiter try, so elsewhere a mere timeout does not justify it.
+	if strings.HasPrefix(b.Server.Name, failoverPrefix) || (confirmed || promoted) && !b.Sender.IsCluster() {
 		b.PubSub.Reconnect()
 	}
 	ctx, cancel := context.WithTimeout(b.Running, FailoverWindow)
@@ -191,21 +191,23 @@ func (b *Backend) reactToSymptom(s *watchedServer, key string) (done bool) {
 	return true
 }
 
-// identifyMaster returns the replication ID of the server of key. The ID is empty if the
-// server does not disclose it, or if it says nothing about other keys. A server that
-// accepts no writes counts as unreachable. Otherwise the verification of holds would fail,
-// and the repetitions, which are retried, would free locks that are still trusted.
-func (b *Backend) identifyMaster(key string) (id string, reachable bool) {
+// identifyMaster returns the replication ID of the server of key, and whether it has ever
+// been promoted. The ID is empty if the server does not disclose it, or if it says nothing
+// about other keys. A server that accepts no writes counts as unreachable. Otherwise the
+// verification of holds would fail, and the repetitions, which are retried, would free
+// locks that are still trusted.
+func (b *Backend) identifyMaster(key string) (id string, promoted, reachable bool) {
 	// Exec would extend the watch, which symptoms could then keep alive forever.
 	op := script.Op{Script: identify, Keys: []string{key}}
 	reply := b.exec(b.Running, b.Sender.BackgroundContext, b.Closed, []script.Op{op}).Replies[0]
 	if reply.Err != nil {
-		return "", ClassOf(reply.Err) == script.Refused
+		return "", false, ClassOf(reply.Err) == script.Refused
 	}
-	if len(reply.Values) == 2 && b.Sender.DistinguishesServers() {
+	if len(reply.Values) == 3 && b.Sender.DistinguishesServers() {
 		id, _ = reply.Values[1].(string)
+		promoted = reply.Values[2] == int64(1)
 	}
-	return id, true
+	return id, promoted, true
 }
 
 // close waits for the watch to stop. The Backend must no longer be running.

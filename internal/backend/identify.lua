@@ -1,7 +1,8 @@
 -- Identifies the server by its replication ID, which changes whenever a process starts or
 -- is promoted. failover.go explains its use.
 -- KEYS[1]  a key of any type, which need not exist; the command is routed by it
--- Reply    {1, ID}  the ID is empty if the user may not run INFO
+-- Reply    {1, ID, promoted}  promoted is 1 if the server was a replica before, otherwise 0
+--          {1, ''}            the user may not run INFO
 --          READONLY or NOREPLICAS if the server accepts no writes, and so cannot verify holds
 -- Idempotent: it changes nothing.
 -- From Redis 7.0, checking the permission first keeps a denial out of the ACL log.
@@ -21,4 +22,4 @@ if type(info) ~= 'string' then return {1, ''} end
 if string.find(info, 'role:slave', 1, true) then
   return redis.error_reply("READONLY You can't write against a read only replica.")
 end
-return {1, string.match(info, 'master_replid:(%x+)') or ''}
+return {1, string.match(info, 'master_replid:(%x+)') or '', string.find(info, 'master_replid2:0*[1-9a-f]') and 1 or 0}
