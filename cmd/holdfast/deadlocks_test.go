@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/clitest"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/terminal"
 	"github.com/holdfast-go/holdfast/internal/inspect"
+	"github.com/holdfast-go/holdfast/internal/presence"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/internal/waitgraph"
 )
@@ -127,9 +128,12 @@ func testDeadlocksAreReported(t *testing.T, url string, rdb redis.UniversalClien
 	startNested(t, shop.RLock("c"), shop.ReadWriteLock("b").ReadLock(), start)
 	close(start)
 	redistest.Eventually(t, 20*time.Second, "all calls and holds are published", func() bool {
-		text := fmt.Sprint(rdb.HMGet(t.Context(), "app:holdfast_client:billing-1", "calls", "holds").Val(),
-			rdb.HMGet(t.Context(), "app:holdfast_client:shop-1", "calls", "holds").Val())
-		return strings.Count(text, `"site"`) == 7
+		var calls, holds int
+		for _, id := range []string{"billing-1", "shop-1"} {
+			report := presence.ParseReport(id, rdb.HGetAll(t.Context(), "app:"+presence.KeyPrefix+id).Val(), 0)
+			calls, holds = calls+len(report.Calls), holds+len(report.Holds)
+		}
+		return calls == 3 && holds == 4
 	})
 
 	programs := map[string]*clitest.Program{} // concurrent, because each waits for seconds

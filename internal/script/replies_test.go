@@ -97,7 +97,8 @@ type errorCase struct {
 }
 
 // run runs the script alone and in a list, because dispatch.lua has a path for each.
-// It then runs the script as an acquire that begins with RESTORE.
+// It then runs the script as an acquire that begins with RESTORE. Each step has its own
+// connection, because the server closes the connection after some errors.
 func (c errorCase) run(f *errorFixture) {
 	if c.source == "" {
 		c.source = write
@@ -106,13 +107,14 @@ func (c errorCase) run(f *errorFixture) {
 		c.provoke(f)
 	}
 	script := New("test.error", c.source+"\nreturn {1}")
-	s, op := f.newSender(script), Op{Script: script, Keys: []string{"{a}1", "{a}2"}}
+	op := Op{Script: script, Keys: []string{"{a}1", "{a}2"}}
 	for _, ops := range [][]Op{{op}, {op, op}} {
-		for _, reply := range answers(f.T, s.Start(ops...)) {
+		for _, reply := range answers(f.T, f.newSender(script).Start(ops...)) {
 			c.check(f.T, reply.Err)
 		}
 	}
 	if c.source == write && !c.scriptOnly {
+		s := f.newSender(script)
 		s.restorer.state.Store(restoreUsable)
 		s.restorer.streak.Store(firstStreak)
 		op.Script, op.Args = script.WithRestore(script), []any{int64(600_000), "owner", 0}
