@@ -30,6 +30,7 @@ type holders struct {
 	holder        process
 	contender     process
 	contenderSide side
+	holderGate    gate
 
 	names   []string
 	kept    []holdfast.Hold
@@ -48,7 +49,8 @@ func (k kind) workload(tr *trial) workload {
 const tag = "{b}"
 
 func (w *holders) before(holder, contender side) {
-	w.holder, w.contender, w.contenderSide = w.newProcess(holder), w.newProcess(contender), contender
+	w.holderGate.reopen = w.ctx.Done()
+	w.holder, w.contender, w.contenderSide = w.newProcess(w.holderGate.on(holder)), w.newProcess(contender), contender
 	for _, p := range []process{w.contender, w.holder} {
 		// This waits for the recovery delay at first use.
 		hold, err := w.kind.contend(w.ctx, p, tag+"first use", holdfast.WithWait(stepTimeout))
@@ -61,10 +63,17 @@ func (w *holders) before(holder, contender side) {
 	w.acquire("before", false)
 }
 
-func (w *holders) during(refuse bool) { w.acquire("during", refuse) }
+func (w *holders) during(refuse bool) {
+	w.acquire("during", refuse)
+	if w.lease == longLease {
+		// The trial expects two holders. A holder that reaches the new primary verifies its
+		// locks, and might notice the loss before a contender acquires.
+		w.holderGate.closed.Store(true)
+	}
+}
 
-// acquire has the holder acquire three locks. One has a fixed lease, so the holder does
-// not notice its loss. The watchdog renews the second, and Extend the third.
+// acquire has the holder acquire three locks. One has a fixed lease and is never renewed.
+// The watchdog renews the second, and Extend the third.
 func (w *holders) acquire(phase string, refuse bool) {
 	wait := holdfast.WithWait(stepTimeout)
 	if refuse {
