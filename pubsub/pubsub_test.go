@@ -9,10 +9,10 @@ import (
 
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/logging"
-	"go.uber.org/goleak"
 
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/internal/redistest/leakcheck"
 	"github.com/holdfast-go/holdfast/internal/redistest/simnet"
 )
 
@@ -20,7 +20,7 @@ import (
 func TestMain(m *testing.M) {
 	redistest.AtOnce(8)
 	logging.Disable() // go-redis logs every failed dial
-	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/redis/go-redis/v9/internal/pool.(*ConnPool).tryDial"))
+	leakcheck.Main(m)
 }
 
 const patience = 20 * time.Second // for what is not about time

@@ -12,12 +12,12 @@ import (
 
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/logging"
-	"go.uber.org/goleak"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/internal/redistest/leakcheck"
 )
 
 // Nothing may be left running when all are done.
@@ -39,13 +39,7 @@ func TestMain(m *testing.M) {
 	redistest.AtOnce(12)
 	slog.SetDefault(slog.New(slog.DiscardHandler))
 	logging.Disable() // go-redis tells of every dial that fails, and here many do
-	// A pool that could not dial looks once a second whether it can, also for the rest of
-	// a second after it was closed.
-	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/redis/go-redis/v9/internal/pool.(*ConnPool).tryDial"),
-		// A dial that is under way when a client behind Sentinel is closed listens to the sentinels anew, for ever.
-		goleak.IgnoreAnyFunction("github.com/redis/go-redis/v9.(*sentinelFailover).listen"),
-		goleak.IgnoreAnyFunction("github.com/redis/go-redis/v9.(*channel).initMsgChan.func1"),
-		goleak.IgnoreAnyFunction("github.com/redis/go-redis/v9.(*channel).initHealthCheck.func1"))
+	leakcheck.Main(m)
 }
 
 const (

@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9/logging"
-	"go.uber.org/goleak"
 
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/internal/redistest/leakcheck"
 )
 
 var (
@@ -35,8 +35,7 @@ func TestMain(m *testing.M) {
 	if *duration == 0 && !testing.Short() {
 		*duration = 30 * time.Second
 	}
-	// A pool that could not dial tries again every second, even just after it was closed.
-	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/redis/go-redis/v9/internal/pool.(*ConnPool).tryDial"))
+	leakcheck.Main(m)
 }
 
 // A random is one of the seed's independent streams of choices.

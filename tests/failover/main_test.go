@@ -16,14 +16,13 @@ import (
 	"testing"
 
 	"github.com/redis/go-redis/v9/logging"
-	"go.uber.org/goleak"
 
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/internal/redistest/leakcheck"
 )
 
 func TestMain(m *testing.M) {
 	redistest.AtOnce(16)
 	logging.Disable() // go-redis logs every failed dial
-	// A pool that could not dial tries again every second, even just after it was closed.
-	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/redis/go-redis/v9/internal/pool.(*ConnPool).tryDial"))
+	leakcheck.Main(m)
 }

@@ -13,18 +13,16 @@ import (
 
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/logging"
-	"go.uber.org/goleak"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/internal/redistest/leakcheck"
 )
 
 func TestMain(m *testing.M) {
 	redistest.AtOnce(4)
 	logging.Disable() // go-redis tells of every dial that fails, and here many do
-	// A pool that could not dial looks once a second whether it can, also for the rest of
-	// a second after it was closed.
-	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/redis/go-redis/v9/internal/pool.(*ConnPool).tryDial"))
+	leakcheck.Main(m)
 }
 
 // readTimeout is a client's patience with a silent socket.

@@ -16,11 +16,10 @@ import (
 	"testing"
 	"time"
 
-	"go.uber.org/goleak"
-
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/connection"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/terminal"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/internal/redistest/leakcheck"
 )
 
 // AsCommand is the environment variable that makes the test binary act as the command, so
@@ -141,8 +140,7 @@ func Main(m *testing.M, run func(args []string) int) {
 			signal.Notify(make(chan os.Signal, 1), sig)
 		}
 	}
-	// go-redis redials a dead server once a second until its client is closed.
-	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/redis/go-redis/v9/internal/pool.(*ConnPool).tryDial"))
+	leakcheck.Main(m)
 }
 
 // Signal sends a signal to the program.
