@@ -49,7 +49,6 @@ func (k kind) workload(tr *trial) workload {
 const tag = "{b}"
 
 func (w *holders) before(holder, contender side) {
-	w.holderGate.reopen = w.ctx.Done()
 	w.holder, w.contender, w.contenderSide = w.newProcess(w.holderGate.on(holder)), w.newProcess(contender), contender
 	for _, p := range []process{w.contender, w.holder} {
 		// This waits for the recovery delay at first use.
