@@ -40,23 +40,30 @@ for _, key in ipairs(redis.call('KEYS', '*')) do
 end
 return all`
 
-// promote gives the successor the current data. Later writes are lost.
+// promote makes the successor a former replica with the current data. Later writes are lost.
 func (s *switchover) promote() {
+	s.Helper()
+	host, port, _ := net.SplitHostPort(s.successor.Addr()) // it must not contact another server
+	s.onSuccessor("REPLICAOF", host, port)
+	s.onSuccessor("REPLICAOF", "NO", "ONE")
+	s.copyData()
+}
+
+func (s *switchover) copyData() {
 	s.Helper()
 	all, err := s.server.Do(s.ctx(), "EVAL", copyScript, 0).Slice()
 	if err != nil {
 		s.Fatal(err)
 	}
-	// Like a real successor, it has been a replica. Its own address is the only safe master.
-	host, port, _ := net.SplitHostPort(s.successor.Addr())
-	commands := [][]any{{"REPLICAOF", host, port}, {"REPLICAOF", "NO", "ONE"}}
 	for _, key := range all {
-		commands = append(commands, append([]any{"RESTORE"}, key.([]any)...))
+		s.onSuccessor(append([]any{"RESTORE"}, key.([]any)...)...)
 	}
-	for _, command := range commands {
-		if err := s.successor.Do(s.ctx(), command...).Err(); err != nil {
-			s.Fatal(err)
-		}
+}
+
+func (s *switchover) onSuccessor(args ...any) {
+	s.Helper()
+	if err := s.successor.Do(s.ctx(), args...).Err(); err != nil {
+		s.Fatal(err)
 	}
 }
 
@@ -371,37 +378,61 @@ func TestSwitchoverALostHoldEndsBeforeTheLockIsFreedAfterRefusedWrites(t *testin
 	}
 }
 
-// A DNS name that moves leaves existing connections on the old master. The new master has
-// no queue entry of the waiter, and would not reach it anyway.
 func TestSwitchoverMovesSubscriptionsAtTheFirstFailover(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		s := newSwitchover(t)
-		var addr atomic.Value
-		addr.Store(s.server.Addr())
-		dial := s.rdb.Options().Dialer
-		rdb := s.dial(s.server.Addr(), func(o *redis.Options) {
-			o.Dialer = func(ctx context.Context, network, _ string) (net.Conn, error) {
-				return dial(ctx, network, addr.Load().(string))
-			}
-		})
-		h := s.mustLock(s.client.FairLock("orders"))
-		s.promote()
-		acquired := make(chan error, 1)
-		waiter, ctx := s.newClient(rdb).FairLock("orders"), s.ctx()
-		go func() { acquired <- waiter.Do(ctx, func(context.Context) error { return nil }) }()
-		time.Sleep(100 * time.Millisecond)
-		addr.Store(s.successor.Addr())
-		s.redis("CLIENT", "KILL", "TYPE", "normal")
-		s.moveEndpoint()
-		if err := rdb.Ping(s.ctx()).Err(); err != nil {
-			t.Fatal(err)
-		}
-		s.mustUnlock(h)
-		if err := redistest.Await(t, resumeLimit, "the waiter", acquired); err != nil {
-			t.Error(err)
+		s.wantSubscriptionsToMove(s.promote, 0)
+	})
+}
+
+// Only the changed replication ID reveals a successor that has never been a replica.
+func TestSwitchoverMovesSubscriptionsToARestoredServer(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		s := newSwitchover(t)
+		s.wantSubscriptionsToMove(s.copyData, 1)
+	})
+}
+
+// wantSubscriptionsToMove moves a DNS name, which leaves existing connections on the old
+// master. The new master has no queue entry of the waiter, and would not reach it anyway.
+// Before that, the waiter's pool loses its connections the given number of times.
+func (s *switchover) wantSubscriptionsToMove(prepareSuccessor func(), earlierResets int) {
+	var addr atomic.Value
+	addr.Store(s.server.Addr())
+	dial := s.rdb.Options().Dialer
+	rdb := s.dial(s.server.Addr(), func(o *redis.Options) {
+		o.Dialer = func(ctx context.Context, network, _ string) (net.Conn, error) {
+			return dial(ctx, network, addr.Load().(string))
 		}
 	})
+	ping := func() {
+		if err := rdb.Ping(s.ctx()).Err(); err != nil {
+			s.Fatal(err)
+		}
+	}
+	h := s.mustLock(s.client.FairLock("orders"))
+	prepareSuccessor()
+	client := s.newClient(rdb)
+	for range earlierResets {
+		s.mustUnlock(s.mustLock(client.RLock("other")))
+		s.redis("CLIENT", "KILL", "TYPE", "normal")
+		ping()
+		time.Sleep(resumeLimit)
+	}
+	acquired := make(chan error, 1)
+	waiter, ctx := client.FairLock("orders"), s.ctx()
+	go func() { acquired <- waiter.Do(ctx, func(context.Context) error { return nil }) }()
+	time.Sleep(100 * time.Millisecond)
+	addr.Store(s.successor.Addr())
+	s.redis("CLIENT", "KILL", "TYPE", "normal")
+	s.moveEndpoint()
+	ping()
+	s.mustUnlock(h)
+	if err := redistest.Await(s.T, resumeLimit, "the waiter", acquired); err != nil {
+		s.Error(err)
+	}
 }
 
 // countScripts returns how many of the server's commands contain the script's name.
