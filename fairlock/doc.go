@@ -31,9 +31,14 @@
 // TryLock without a wait neither joins nor bypasses the queue: it acquires a free lock
 // only if the queue is empty. ForceUnlock keeps the queue and notifies its head.
 //
-// The order is not guaranteed for a waiter that is cut off from Redis for longer than its
-// waiter lease, or whose entry is lost in a failover. That waiter rejoins at the end of
-// the queue. The limits of a plain lock apply too.
+// The limits of a plain lock apply too. A waiter loses its position, and rejoins at the
+// end of the queue, in these cases:
+//
+//   - It is paused or cut off from Redis for longer than its waiter lease.
+//   - The queue is deleted, or its entry is lost in a failover.
+//   - The server's clock jumps past its entry's expiry.
+//   - The reply to its acquire arrives after the lease has expired.
+//   - Redisson removes its entry (see the last section).
 //
 // # Redis keys
 //
@@ -91,8 +96,9 @@
 //
 // Redis publishes nothing when a lease expires, so the head must know the holder's TTL. A
 // script that makes a waiter the head wakes it if that TTL is at most 5 seconds. The head
-// learns a longer TTL from its next renewal. Redisson's scripts do not send this
-// notification.
+// learns a longer TTL from its next renewal. The head thus acquires within 10 ms of the
+// expiry. Redisson's scripts do not send this notification, so if a lease expires just
+// after a Redisson waiter has left the queue, the lock can stay idle for up to 5 seconds.
 //
 // A waiter uses the same owner ID for all attempts, because the ID is its queue entry. An
 // attempt that got no reply may have acquired the lock, or may still be executed. A

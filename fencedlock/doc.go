@@ -25,7 +25,14 @@
 //
 // After the stored token is lost, Java processes may get smaller tokens. Redisson
 // increments the stored token, and starts at 1 if there is none. Once a Go process has
-// acquired the lock, Redisson continues from that process's token.
+// acquired the lock, Redisson continues from that process's token. To keep the tokens
+// increasing, acquire the lock from Go first, or run this command before Java starts:
+//
+//	SET redisson_lock_token:{orders} <Unix time in microseconds>
+//
+// A hold that reenters an RLock or FairLock of the same name has no token, and must not
+// write to the resource. A hold's Owner is no substitute for a token, because owners are
+// unordered.
 //
 // # Redis keys
 //

@@ -42,6 +42,8 @@
 //   - Availability while a member's server is down, unless that server is in a quorum
 //     lock's minority. The lock cannot be acquired, and existing holds are lost at the
 //     end of their trust window.
+//   - Progress for a caller that already holds a member, unless it passes that hold's
+//     context. Without the context, the caller waits for itself.
 //
 // # Algorithm
 //
@@ -64,9 +66,10 @@
 // script call acquires the whole batch atomically if all its members are free, and one
 // call releases it. If the batch includes fair locks or reentries, the script acquires
 // the members in turn and rolls them back when it finds a busy one, so other clients
-// never see a partial batch. Behind a sharding proxy, and until a probe has shown that
-// there is none, each member is a separate batch. A call waits up to 100 ms for that
-// probe.
+// never see a partial batch. Each member is a separate batch with WithoutBatching, behind
+// a sharding proxy, and until a probe has shown that there is no proxy. A call waits up
+// to 100 ms for that probe. On a cluster, a Redis client other than a
+// *redis.ClusterClient batches only members that also have the same key prefix.
 //
 // A multi lock cannot deadlock, because it holds nothing while it waits. Contenders also
 // make progress: the one that gets the last contested lock in the global order gets the

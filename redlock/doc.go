@@ -62,7 +62,10 @@
 // The hold begins as soon as there is a majority. The other members join it as they
 // reply, usually within a millisecond, or are released if it has ended by then. The
 // hold's context carries their owners from the start, so a caller that reenters such a
-// member waits for its reply. Only three kinds of calls wait for all responsive members:
+// member waits for its reply. Until the other members have joined, losing one server of
+// the majority may end the hold.
+//
+// Only three kinds of calls wait for all responsive members:
 //
 //   - A reentry, because its hold count is the one that a majority reaches.
 //   - An attempt on behalf of a multi lock, which may have to release everything and

@@ -21,7 +21,7 @@
 //
 // Waiters take turns in approximately FIFO order. Single attempts, polling waiters and
 // Redisson can overtake them, and the callers of one client hand the lock off to each
-// other for up to a millisecond. docs/guarantees.md has the exact bound.
+// other for up to a millisecond. Package internal/advisory has the exact bound.
 //
 // Mutual exclusion is not guaranteed if a failover loses the acquisition, if the key is
 // deleted or evicted, or if the server's clock jumps forward. The hold detects such a

@@ -26,7 +26,7 @@
 // a waiting writer. If the writer is still waiting after 5 seconds, readers are admitted
 // for a short time, and again at doubling intervals. A read that an existing reader
 // depends on is therefore delayed but never deadlocked, and the writer gets the lock
-// however long the reads are. docs/guarantees.md has the bounds.
+// however long the reads are. Package internal/advisory has the bounds.
 //
 // A writer that waits for readers also leaves a mark in Redis, which sends new readers to
 // the advisory queue. If either of them does not use that queue, the reader yields to the

@@ -20,6 +20,14 @@
 // single attempt can acquire everything that Permits reports as free, even if that means
 // reclaiming thousands of expired permits.
 //
+// A request for more permits than the semaphore has waits for it to grow, and blocks no
+// other caller. Permits of a Semaphore that Java processes hold do not count toward that
+// size, because Redisson does not record them.
+//
+// Concurrent callers for whom there are free permits acquire together, in batches of
+// several hundred. A call fails with ErrNotAcquired only if the permits were taken, or
+// reserved for an earlier waiter.
+//
 // If the key of a Semaphore is deleted, its holds are lost at their next renewal. The
 // holds of a PermitSemaphore continue. When either is created again, permits that are
 // still held count against the new number, so the limit is not exceeded.

@@ -44,6 +44,53 @@
 // only every third check writes. It listens on both channels and knows when the holder's
 // lease ends, because the head may be dead by then.
 //
+// # Cost of waiting
+//
+// A waiting client sends one check per name every 600 ms while the lock changes hands,
+// and every 5 s while it rests. On a single server, up to 100 checks share a request. A
+// client sends more in these cases:
+//
+//   - The holder's lease is under 7.5 s. Waiters then try whenever it would have ended.
+//   - A reservation keeps out a request that would fit. No waiter rests then.
+//   - Its callers wait for more than 100 different numbers of permits. Each number has
+//     its own entry.
+//   - Callers keep giving up, and they are writers behind readers or the next caller
+//     needs another number of permits. Otherwise the next caller inherits the entry at no
+//     cost.
+//   - Some callers wait outside the queue and poll separately. Members of multi and
+//     quorum locks, and requests that exceed a semaphore's size, poll every 5 s. Writers
+//     among them poll every second while readers hold the lock.
+//
+// # Bound on overtaking
+//
+// A waiter is queued after two failed attempts. From then on, a later call can overtake
+// it only in these cases:
+//
+//   - The later call's client does not know that the lock is contended, and its attempt
+//     arrives between a release and the waiter's attempt. That client learns of the
+//     contention when it releases the lock, and remembers it for 2 s. Each client can
+//     therefore overtake once every 2 s, or more often if it lets its leases expire.
+//   - The later call receives a local handoff, at most 1 ms after its client's acquire.
+//   - The later call is admitted together with an earlier caller of its client. Readers
+//     always are. Semaphore callers are if enough permits remain for the first waiter of
+//     every other client.
+//   - The later call is a read, and arrives within 50 ms after a writer became the head.
+//   - There is enough capacity for the first 16 waiters and for the later call as well.
+//     The script does not look further down the queue.
+//   - The waiter has too little of its wait left for a round trip, and the attempt of an
+//     earlier waiter of its client was already cut short for that reason.
+//   - The waiter needs more than is free, and its reservation is paused.
+//   - The later call is a read with deadlock detection, and the waiter is a writer that
+//     is waiting for one of that caller's holds.
+//   - The waiter counts as dead, because it did not respond in time. It regains its place
+//     when it responds.
+//   - The later call bypasses the queue. Single attempts, polling waiters, members of
+//     multi and quorum locks, Redisson and clients of stored formats 1 and 2 do. Every
+//     release wakes them, and they race the head.
+//
+// Because only a client's first waiter is queued, clients near Redis get more turns than
+// distant ones on a semaphore with many callers per client.
+//
 // # Dead waiters
 //
 // As soon as a waiter fits, the script calls the roll: it offers a turn to all resting
@@ -54,6 +101,17 @@
 // An offer that has no receiver cuts the lease to 100 ms, and goes on to the next waiter.
 // The entry is not removed at once, because its waiter may still be subscribing, or may be
 // the head of an older client, which listens only on the shared channel.
+//
+// A waiter whose connections are closed, such as one in a killed process, therefore
+// delays the next one by under 200 ms. It counts as frozen instead in these cases:
+//
+//   - Redis cannot count the receivers: behind a proxy, on a cluster without sharded
+//     channels, or if any client subscribes to a matching pattern.
+//   - The waiter died while its reservation kept a later request out.
+//   - The lock has changed hands in the last 1.2 s, and its holder bypasses the queue.
+//
+// In the tests, frozen waiters delay the others by at most 1.3 s. Readers that bypass the
+// queue yield to a dead writer for up to 5 s.
 //
 // A waiter that was removed although it is alive rejoins at its former place. Both keys
 // expire 21 s after their last write.
@@ -67,6 +125,11 @@
 // that fits is admitted. The first reservation ends after the head has waited 5 s, each
 // pause lasts a quarter as long as the reservation before it, and each reservation twice
 // as long as the last. The head is served once a reservation outlasts the holds.
+//
+// A request behind the head can thus be delayed for as long as the head has already
+// waited, plus 5 s. Suppose that no hold lasts longer than d, and that a waiter is the
+// head from the start. It acquires within d if d is under 5 s, and otherwise within 3.5
+// times d.
 //
 // This rule also decides among the callers of one client, because a smaller request never
 // waits behind a larger one in a local queue.
@@ -91,5 +154,6 @@
 // the queue, and an ACL or a server that forbids the keys or commands causes an error
 // inside the script. The script catches it, runs the lock type's script alone and reports
 // the failure. The client then waits on the shared channel, and suspends its use of
-// that lock's queue (see [Tracker.Suspend]).
+// that lock's queue (see [Tracker.Suspend]). Meanwhile the lock's waiters are unordered
+// across clients and across numbers of permits. Other locks are not affected.
 package advisory

@@ -20,6 +20,14 @@
 // watchdog has a timer for this deadline, and Err, Done and Context also check the clock.
 // A reader's window is further limited by the watchdog timeout; see Resource.reliableTTL.
 //
+// For example, a 30 s lease has a 300 ms margin. A renewal that was sent at 9.600 s and
+// executed at 9.603 s is trusted until 39.300 s, while Redis keeps the key until 39.603
+// s. If the server's clock jumps forward, the key expires early. If it jumps back,
+// waiters only wait longer.
+//
+// The successor of a local handoff inherits the window and the renewal schedule without
+// contacting Redis, so its hold may begin up to 1 ms after the lock was deleted.
+//
 // # Unlock
 //
 //	Hold.Unlock      the first call does the work; concurrent calls wait for it
@@ -48,7 +56,26 @@
 // # Failovers
 //
 // A confirmed release is not final, because a failover may lose it. The client remembers
-// its recent releases and repeats them on a new master; see failover.go.
+// its releases for a minute and repeats them on a new master; failover.go explains why
+// that is safe. A lost release is not repaired, and the lock stays until its lease
+// expires, in these cases:
+//
+//   - The former holder has exited, is Redisson, or is a version that does not repeat
+//     releases.
+//   - Its Redis client does not reach the new master within that minute. Any command of
+//     the application is enough to reach it, and under Sentinel none is needed.
+//   - A proxy switches masters without an error and without closing a connection.
+//   - The pool has connections to both masters, as after a DNS change, and the release
+//     used an old one after the client had noticed the new master.
+//   - The client has made about 70,000 later releases, which fill the 8 MiB that it
+//     keeps.
+//   - The lost write was a ForceUnlock, GiveAway or TakeUp. Repeating a transfer could
+//     let two recipients claim it.
+//
+// The client needs INFO to tell a failover from a connection that was merely replaced.
+// Without that permission, it assumes a failover the first three times and then at most
+// every 20 s. A lock may then become available that much later, and outside Sentinel a
+// waiter may notice only at its next poll, within 5 s.
 //
 // # Safety invariants
 //
