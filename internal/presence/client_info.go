@@ -20,7 +20,7 @@ import (
 )
 
 // A clientInfo maintains the client key, a hash that identifies the client and lists its
-// long-running holds and waits. docs/internals/wire-format.md describes the fields.
+// long-running holds and waits. The package comment describes the fields.
 //
 // The key is written with separate commands, not batched with renewals. Otherwise Redis
 // would reject the whole batch if the user lacks permission to write this key.
