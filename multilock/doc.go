@@ -116,9 +116,9 @@
 //   - Members have the requested lease from the start. Given a wait and a lease, Redisson
 //     first acquires them for twice the wait.
 //   - After a failure, all members are released and all errors are reported. Redisson
-//     stops at the first error and leaves the other members locked.
+//     stops at the first error and leaves the other members locked (issue 4456).
 //   - All callers use one acquisition order. Two Redisson MultiLocks with opposite orders
-//     can obstruct each other for a long time.
+//     can obstruct each other for a long time (issues 4050 and 1160).
 //   - The wait and the context also limit the Redis commands. TryLock with a wait of 200
 //     ms returns after 200 ms even if a server hangs.
 package multilock

@@ -42,7 +42,14 @@
 // rest: the head immediately, and any other one unless it has seen the lock change hands
 // since its last request (see [RestCondition]). A resting waiter checks every 5 s, and
 // only every third check writes. It listens on both channels and knows when the holder's
-// lease ends, because the head may be dead by then.
+// lease ends, because the head may be dead by then. A waiting client therefore usually
+// has two subscriptions per lock. A resting waiter that dies keeps its entry, and counts
+// in "holdfast show", for up to 21 s.
+//
+// The first clients of stored format 3 share the queue, but never rest. They check every
+// 600 ms, and can wake resting waiters as often. When the last of them leaves, the others
+// may be unordered for up to 5 s. Their readers yield to a killed writer of a later
+// version for up to 5 s.
 //
 // # Cost of waiting
 //
@@ -156,4 +163,7 @@
 // the failure. The client then waits on the shared channel, and suspends its use of
 // that lock's queue (see [Tracker.Suspend]). Meanwhile the lock's waiters are unordered
 // across clients and across numbers of permits. Other locks are not affected.
+//
+// The locks "gpu" and "gpu:{gpu}" have the same queue keys, which can only delay their
+// waiters.
 package advisory
