@@ -5,8 +5,8 @@ import "github.com/holdfast-go/holdfast/locking"
 // Sentinel errors. Lock operations wrap them in a [LockError], so test for them with
 // [errors.Is]. An error reply from Redis is wrapped with its text unchanged.
 //
-// Test for ErrLost first. Do joins the errors of its function and of Unlock, so a loss
-// can also match ErrUnavailable, ErrNotAcquired or [context.Canceled].
+// Test for ErrLost first. Do joins it with the error of its function, which is often
+// [context.Canceled] and may come from a nested lock.
 var (
 	// ErrLost means that the hold can no longer be trusted. Its lease expired without a
 	// confirmed renewal, or its key was deleted, force-unlocked or taken by another
@@ -20,8 +20,9 @@ var (
 	ErrNotAcquired = locking.ErrNotAcquired
 
 	// ErrUnavailable means that Redis did not reply or temporarily cannot serve, so a
-	// later retry may succeed. Any call can return it, and it wraps the underlying
-	// go-redis error. It covers these conditions, all of which a waiting call retries:
+	// later retry may succeed. Any call can return it, but Do does so only if the acquire
+	// failed or its function returned it. It wraps the underlying go-redis error. It
+	// covers these conditions, all of which a waiting call retries:
 	//
 	//   - a timeout, a refused or lost connection, or an exhausted connection pool
 	//   - a quorum lock that cannot reach a majority of its servers

@@ -64,7 +64,7 @@ func (l *Lock) TryLock(ctx context.Context, wait, lease time.Duration) (locking.
 
 // Do acquires the lock, calls fn with the hold's context, and unlocks, even if fn panics.
 // fn can pass its context to [Lock.Token]. Do returns the error of [Lock.Lock], or else
-// joins the errors of fn and Unlock, and ErrLost if the hold was lost.
+// the error of fn, joined with ErrLost if the hold was lost. See [locking.Lock].
 func (l *Lock) Do(ctx context.Context, fn func(context.Context) error, opts ...locking.AcquireOption) error {
 	return l.inner().Do(ctx, fn, opts...)
 }

@@ -61,11 +61,16 @@ type Lock interface {
 	TryLock(ctx context.Context, wait, lease time.Duration) (Hold, error)
 
 	// Do acquires the lock, calls fn with the hold's context and releases the lock, even
-	// if fn panics. If acquisition fails, Do returns the error of Lock without calling
-	// fn.
+	// if fn panics. It returns one of these:
 	//
-	// Otherwise Do joins the errors of fn and Unlock. If the hold was lost in the
-	// meantime, the result matches ErrLost even if fn returned nil.
+	//   - the error of Lock, in which case fn was not called
+	//   - the result of fn, unchanged
+	//   - ErrLost, joined with fn's error if any, if the hold was lost before its release
+	//
+	// If Redis refuses the release or does not confirm it in time, Do still returns the
+	// result of fn, so that completed work is not retried. The client retries the release
+	// in the background, logs a warning and counts it in holdfast.unconfirmed_releases.
+	// To handle that error yourself, use Lock and Hold.Unlock.
 	Do(ctx context.Context, fn func(context.Context) error, opts ...AcquireOption) error
 
 	// ForceUnlock releases the lock regardless of its owner and wakes the waiters. It
@@ -162,8 +167,9 @@ type Hold interface {
 	//
 	// Unlock waits for Redis until ctx's deadline, but for at least 100 ms and at most 3
 	// seconds. It ignores cancellation, and if ctx is already done it waits up to the
-	// full 3 seconds. If Redis does not reply, Unlock returns an error and retries in the
-	// background until the lease would have expired.
+	// full 3 seconds. If Redis refuses the release or does not reply, Unlock returns an
+	// error and retries in the background until the lease would have expired. That error
+	// is no reason to repeat the work.
 	//
 	// Unlock returns ErrLost if the hold was lost. It still releases whatever Redis has
 	// kept of a hold with a fixed lease, but never a lock that another owner has acquired

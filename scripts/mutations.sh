@@ -138,6 +138,12 @@ mutate "switchover: servers are not compared" TestAPoolThatReplacesConnections i
 package=./tests/failover mutate "switchover: subscriptions stay on the old master" TestPlannedFailoverUnderSentinelMoves \
 	internal/backend/failover.go "b.PubSub.Reconnect()" ""
 
+# The results of Do.
+mutate "Do returns a failed release" TestDoDoesNotReturnAFailedRelease internal/engine/do.go \
+	"err = nil" ""
+mutate "Do drops a loss with a failed release" TestDoReportsALostMember internal/engine/do.go \
+	"Err: locking.ErrLost}" "Err: locking.ErrLost}; err = nil"
+
 # Deadlock detection.
 mutate "a cycle is not confirmed" TestAStaleReportYieldsNoVictim internal/waitgraph/confirm.go \
 	"&& s.proves(cycle)" ""

@@ -69,8 +69,9 @@ func (s *Semaphore) TryAcquire(ctx context.Context, n int, wait, lease time.Dura
 }
 
 // Do acquires n permits, calls fn with the hold's context, and releases the permits, even
-// if fn panics. It returns the error of [Semaphore.Acquire], or else joins the errors of
-// fn and Unlock, and ErrLost if the hold was lost.
+// if fn panics. It returns the error of [Semaphore.Acquire], or else the error of fn,
+// joined with ErrLost if the hold was lost. As for a [locking.Lock], a failed release is
+// retried in the background and not returned.
 func (s *Semaphore) Do(
 	ctx context.Context, n int, fn func(context.Context) error, opts ...locking.AcquireOption,
 ) error {
@@ -195,8 +196,9 @@ func (s *PermitSemaphore) TryAcquire(ctx context.Context, n int, wait, lease tim
 }
 
 // Do acquires n permits, calls fn with the hold's context, and releases the permits, even
-// if fn panics. It returns the error of [PermitSemaphore.Acquire], or else joins the
-// errors of fn and Unlock, and ErrLost if the hold was lost.
+// if fn panics. It returns the error of [PermitSemaphore.Acquire], or else the error of
+// fn, joined with ErrLost if the hold was lost. As for a [locking.Lock], a failed release
+// is retried in the background and not returned.
 func (s *PermitSemaphore) Do(
 	ctx context.Context, n int, fn func(context.Context) error, opts ...locking.AcquireOption,
 ) error {

@@ -26,13 +26,14 @@ type instruments struct {
 	latchWait       metric.Float64Histogram
 	replicaWait     metric.Float64Histogram
 	recoveryWait    metric.Float64Histogram
+	unconfirmed     metric.Int64Counter
 
 	attrs attrCache
 }
 
 func newInstruments(m metric.Meter) (*instruments, error) {
 	i := &instruments{}
-	var errs [11]error
+	var errs [12]error
 	i.acquireDuration, errs[0] = m.Float64Histogram(MetricAcquireDuration, metric.WithUnit("s"),
 		metric.WithExplicitBucketBoundaries(buckets...),
 		metric.WithDescription("Time taken to acquire a lock, including waiting, by outcome."))
@@ -60,6 +61,8 @@ func newInstruments(m metric.Meter) (*instruments, error) {
 	i.recoveryWait, errs[10] = m.Float64Histogram(MetricRecoveryWait, metric.WithUnit("s"),
 		metric.WithExplicitBucketBoundaries(buckets...),
 		metric.WithDescription("Time that an acquire call spent within a recovery delay, by outcome."))
+	i.unconfirmed, errs[11] = m.Int64Counter(MetricUnconfirmedReleases, metric.WithUnit("{release}"),
+		metric.WithDescription("Number of releases that Redis refused or did not confirm in time."))
 	return i, errors.Join(errs[:]...)
 }
 

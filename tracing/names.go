@@ -117,4 +117,6 @@ const (
 	MetricLatchWait       = "holdfast.latch.wait.duration"
 	MetricReplicaWait     = "holdfast.replica.wait.duration"
 	MetricRecoveryWait    = "holdfast.recovery.wait.duration"
+
+	MetricUnconfirmedReleases = "holdfast.unconfirmed_releases"
 )

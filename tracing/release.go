@@ -2,22 +2,26 @@ package tracing
 
 import (
 	"context"
+	"errors"
 
 	"go.opentelemetry.io/otel/trace"
+
+	"github.com/holdfast-go/holdfast/locking"
 )
 
-// A Release records the span of one Unlock. The zero value does nothing.
+// A Release records the span and the outcome of one Unlock. The zero value does nothing.
 type Release struct {
-	span trace.Span
+	tracer *Tracer
+	span   trace.Span // nil if spans are disabled
 }
 
 // Release starts a lock.release span as a child of the span in ctx. The caller must call
 // [Release.End].
 func (t *Tracer) Release(ctx context.Context, kind, name, owner string) Release {
 	if t == nil || t.spans == nil {
-		return Release{}
+		return Release{tracer: t}
 	}
-	return Release{t.start(ctx, SpanRelease, kind, name, owner, trace.SpanContext{})}
+	return Release{t, t.start(ctx, SpanRelease, kind, name, owner, trace.SpanContext{})}
 }
 
 // Permits records the number of permits released.
@@ -36,8 +40,12 @@ func (r Release) Context(ctx context.Context) context.Context {
 	return trace.ContextWithSpan(ctx, r.span)
 }
 
-// End ends the span and records err if it is not nil.
+// End ends the span and records err if it is not nil. Any error other than a loss counts
+// as an unconfirmed release.
 func (r Release) End(err error) {
+	if err != nil && !errors.Is(err, locking.ErrLost) {
+		r.tracer.unconfirmedReleases(1)
+	}
 	if r.span == nil {
 		return
 	}
@@ -45,4 +53,11 @@ func (r Release) End(err error) {
 		recordError(r.span, err)
 	}
 	r.span.End()
+}
+
+func (t *Tracer) unconfirmedReleases(n int64) {
+	if t != nil && t.metrics != nil {
+		defer t.recoverPanic()
+		t.metrics.unconfirmed.Add(context.Background(), n)
+	}
 }

@@ -51,6 +51,7 @@ func New(tp trace.TracerProvider, mp metric.MeterProvider, metricNames ...bool) 
 	for _, outcome := range []string{Renewed, Lost, Unknown} {
 		t.Renewals(outcome, 0) // initialize the series before the first failure
 	}
+	t.unconfirmedReleases(0)
 	return t, nil
 }
 

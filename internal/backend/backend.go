@@ -53,7 +53,7 @@ type Backend struct {
 	scans     scanScheduler
 	failovers failoverWatch
 	// throttles rate-limit the warnings that many locks can trigger at the same time.
-	throttles struct{ renewalFailed, lost, waitFailed logThrottle }
+	throttles struct{ renewalFailed, releaseFailed, lost, waitFailed logThrottle }
 
 	cancel context.CancelFunc
 	mu     sync.Mutex // orders BeginCall and the closing of Closed
@@ -168,6 +168,7 @@ func (b *Backend) Close() error {
 	b.Watchdog.Close()
 	b.Sender.Close()
 	b.throttles.renewalFailed.close(b, true)
+	b.throttles.releaseFailed.close(b, true)
 	b.throttles.lost.close(b, true)
 	b.throttles.waitFailed.close(b, false) // the waiting calls have returned an error
 	return nil

@@ -13,6 +13,12 @@ func (b *Backend) LogRenewalFailure(lock string, err error) {
 	b.throttles.renewalFailed.log(b, "lease renewal failed", "lock", lock, "error", err)
 }
 
+// LogReleaseFailure logs that Redis refused or did not confirm a lock's release. It is
+// rate-limited.
+func (b *Backend) LogReleaseFailure(lock string, err error) {
+	b.throttles.releaseFailed.log(b, "release not confirmed; retrying in the background", "lock", lock, "error", err)
+}
+
 // LogLost logs that a hold that was acquired at site is lost. It is rate-limited.
 func (b *Backend) LogLost(lock, owner, site string) {
 	b.throttles.lost.log(b, "hold lost", "lock", lock, "owner", owner, "site", site)

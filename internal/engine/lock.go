@@ -151,34 +151,3 @@ func (l *Lock) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking
 func (l *Lock) TryLock(ctx context.Context, wait, lease time.Duration) (locking.Hold, error) {
 	return l.Lock(ctx, locking.WithWait(wait), locking.WithLease(lease))
 }
-
-// Do acquires the lock, runs fn with the hold's context, and releases the lock.
-func (l *Lock) Do(ctx context.Context, fn func(context.Context) error, opts ...locking.AcquireOption) error {
-	if fn == nil {
-		return NilFuncError(l.Name())
-	}
-	h, err := l.Lock(ctx, opts...)
-	if err != nil {
-		return err
-	}
-	return RunAndUnlock(ctx, h, fn)
-}
-
-// NilFuncError returns the error for a call to Do with a nil function.
-func NilFuncError(name string) error { return fmt.Errorf("do %q: holdfast: fn is nil", name) }
-
-// RunAndUnlock runs fn with the hold's context and then unlocks, even if fn panics. It
-// joins fn's error with Unlock's, and adds ErrLost if the hold was lost while fn ran.
-func RunAndUnlock(ctx context.Context, h locking.Hold, fn func(context.Context) error) (err error) {
-	defer func() {
-		holdErr := h.Err()
-		unlockErr := h.Unlock(ctx)
-		if !errors.Is(holdErr, locking.ErrLost) || errors.Is(unlockErr, locking.ErrLost) {
-			holdErr = nil // the hold was not lost, or Unlock already reports it
-		}
-		if unlockErr != nil || holdErr != nil {
-			err = errors.Join(err, unlockErr, holdErr)
-		}
-	}()
-	return fn(h.Context(ctx))
-}

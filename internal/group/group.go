@@ -76,8 +76,8 @@ func (b *Base) TryLock(ctx context.Context, wait, lease time.Duration) (locking.
 }
 
 // Do acquires the lock, calls fn with the hold's context, and releases the lock, even if
-// fn panics. It returns the error from Lock, or else joins the errors from fn and Unlock.
-// The result wraps [locking.ErrLost] if the hold was lost, even if fn returned nil.
+// fn panics. It returns the error of Lock, or else the error of fn, joined with
+// [locking.ErrLost] if the hold was lost. See [locking.Lock] for details.
 func (b *Base) Do(ctx context.Context, fn func(context.Context) error, opts ...locking.AcquireOption) error {
 	if fn == nil {
 		return engine.NilFuncError(b.g.Title)

@@ -58,6 +58,9 @@ func (h *Hold) Unlock(ctx context.Context) (err error) {
 	return nil
 }
 
+// LogUnconfirmedRelease logs an error from Unlock that the application will not see.
+func (h *Hold) LogUnconfirmedRelease(err error) { h.owner.LogReleaseFailure(h.owner.Name, err) }
+
 func (h *Hold) unlock(deadline *unlockDeadline) error {
 	r := release{h: h}
 	for !h.handOff() {
