@@ -1,0 +1,238 @@
+package holdfast_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"sync"
+	"time"
+
+	"github.com/holdfast-go/holdfast"
+)
+
+// This file contains the code quoted in docs/redisson.md and docs/choosing-a-lock.md.
+// redisson_samples_test.go runs it while Redis fails.
+
+// A task is work that a lock guards.
+type task = func(context.Context) error
+
+// printing returns a task that prints text.
+func printing(text string) task {
+	return func(context.Context) error {
+		fmt.Println(text)
+		return nil
+	}
+}
+
+func portLock(ctx context.Context, client *holdfast.Client, work task) error {
+	lock := client.RLock("lock:order")
+	return lock.Do(ctx, work)
+}
+
+// Do replaces Redisson's lock() with try and finally.
+func Example_redissonLock() {
+	client, stop := start()
+	defer stop()
+
+	fmt.Println(portLock(context.Background(), client, printing("working")))
+	// Output:
+	// working
+	// <nil>
+}
+
+func portTryLock(ctx context.Context, lock holdfast.Lock, work task) error {
+	return lock.Do(ctx, work,
+		holdfast.WithWait(5*time.Second),
+		holdfast.WithLease(30*time.Second))
+}
+
+// WithWait and WithLease replace the arguments of Redisson's tryLock.
+func Example_redissonTryLock() {
+	client, stop := start()
+	defer stop()
+
+	fmt.Println(portTryLock(context.Background(), client.RLock("lock:order"), printing("working")))
+	// Output:
+	// working
+	// <nil>
+}
+
+func portHoldCount(ctx context.Context, lock holdfast.Lock, work func(context.Context, int) error) error {
+	return lock.Do(ctx, func(held context.Context) error {
+		count, err := lock.HoldCount(held) // not ctx
+		if err != nil {
+			return err
+		}
+		return work(held, count)
+	})
+}
+
+// HoldCount and IsHeld replace Redisson's getHoldCount and isHeldByCurrentThread. They
+// find the owner in the hold's context, and not in the context that acquired the lock.
+func Example_redissonHoldCount() {
+	ctx := context.Background()
+	client, stop := start()
+	defer stop()
+	lock := client.RLock("lock:order")
+
+	fmt.Println(portHoldCount(ctx, lock, func(held context.Context, count int) error {
+		fmt.Println(count)
+		fmt.Println(lock.IsHeld(held))
+		fmt.Println(lock.IsHeld(ctx))
+		fmt.Println(lock.HoldCount(ctx))
+		return nil
+	}))
+	// Output:
+	// 1
+	// true <nil>
+	// false <nil>
+	// 0 <nil>
+	// <nil>
+}
+
+func portReentry(ctx context.Context, lock holdfast.Lock, work, audit task) error {
+	return lock.Do(ctx, func(held context.Context) error {
+		go func() {
+			fresh := context.Background() // waits
+			if err := lock.Do(fresh, audit); err != nil {
+				log.Print(err)
+			}
+		}()
+		return lock.Do(held, work) // reenters
+	})
+}
+
+// A call with the hold's context reenters. A goroutine with a new context waits, like
+// another thread in Redisson.
+func Example_redissonReentry() {
+	ctx := context.Background()
+	client, stop := start()
+	defer stop()
+	lock := client.RLock("lock:order")
+
+	auditing := make(chan struct{})
+	err := portReentry(ctx, lock, printing("working"), func(context.Context) error {
+		fmt.Println("auditing")
+		close(auditing)
+		return nil
+	})
+	<-auditing
+	fmt.Println(err, lock.Do(ctx, printing("free again")))
+	// Output:
+	// working
+	// auditing
+	// free again
+	// <nil> <nil>
+}
+
+// Goroutines that share a hold's context are one owner, so they all enter the lock.
+// WithoutReentry turns that into an error.
+func Example_redissonSharedContext() {
+	client, stop := start()
+	defer stop()
+
+	for _, lock := range []holdfast.Lock{
+		client.RLock("lock:order"),
+		client.RLock("lock:order", holdfast.WithoutReentry()),
+	} {
+		err := lock.Do(context.Background(), func(held context.Context) error {
+			var err error
+			var group sync.WaitGroup
+			group.Go(func() { err = lock.Do(held, printing("entered")) })
+			group.Wait()
+			return err
+		})
+		fmt.Println("ErrDeadlock:", errors.Is(err, holdfast.ErrDeadlock))
+	}
+	// Output:
+	// entered
+	// ErrDeadlock: false
+	// ErrDeadlock: true
+}
+
+func portFencedLock(ctx context.Context, client *holdfast.Client, write func(context.Context, int64) error) error {
+	lock := client.FencedLock("lock:ledger")
+	return lock.Do(ctx, func(held context.Context) error {
+		token, ok := lock.Token(held)
+		if !ok {
+			return errors.New("no fencing token")
+		}
+		return write(held, token)
+	})
+}
+
+// Token replaces the result of Redisson's lockAndGetToken.
+func Example_redissonFencedLock() {
+	client, stop := start()
+	defer stop()
+
+	var last int64
+	write := func(_ context.Context, token int64) error {
+		fmt.Println("larger token:", token > last)
+		last = token
+		return nil
+	}
+	for range 2 {
+		if err := portFencedLock(context.Background(), client, write); err != nil {
+			log.Fatal(err)
+		}
+	}
+	// Output:
+	// larger token: true
+	// larger token: true
+}
+
+func portSemaphore(ctx context.Context, client *holdfast.Client, work task) error {
+	gpus := client.Semaphore("semaphore:gpus",
+		holdfast.WithInitialPermits(3))
+	return gpus.Do(ctx, 1, work)
+}
+
+// A semaphore's Do replaces Redisson's acquire and release.
+func Example_redissonSemaphore() {
+	client, stop := start()
+	defer stop()
+
+	fmt.Println(portSemaphore(context.Background(), client, func(ctx context.Context) error {
+		free, held, err := client.Semaphore("semaphore:gpus").Permits(ctx)
+		fmt.Println(free, "free,", held, "held")
+		return err
+	}))
+	// Output:
+	// 2 free, 1 held
+	// <nil>
+}
+
+func portLatch(ctx context.Context, client *holdfast.Client, startWorkers func()) error {
+	latch := client.CountDownLatch("latch:import")
+	if _, err := latch.TrySetCount(ctx, 3); err != nil {
+		return err
+	}
+	startWorkers() // each calls CountDownOnce
+	return latch.Wait(ctx)
+}
+
+// Wait replaces the await method of Redisson's latch.
+func Example_redissonLatch() {
+	ctx := context.Background()
+	client, stop := start()
+	defer stop()
+	latch := client.CountDownLatch("latch:import")
+
+	var workers sync.WaitGroup
+	defer workers.Wait()
+	fmt.Println(portLatch(ctx, client, func() {
+		for _, part := range []string{"users", "orders", "invoices"} {
+			workers.Go(func() {
+				if err := latch.CountDownOnce(ctx, part); err != nil {
+					log.Fatal(err)
+				}
+			})
+		}
+	}))
+	fmt.Println(latch.Count(ctx))
+	// Output:
+	// <nil>
+	// 0 <nil>
+}
