@@ -50,7 +50,8 @@ var errMarkerLost = errors.New("the proxy probe's marker key expired or was lost
 // HELLO and INFO cannot show this, because a proxy may forward them to one of its
 // servers. So the probe writes a marker, and looks for it with scripts that are routed
 // by other keys: the given ones, which expose routing by prefix, and random ones, which
-// expose routing by hash.
+// expose routing by hash. This takes four round trips (six the first time) and 85 to
+// 280 small commands.
 func (s *Sender) probe(to processor, space keySpace, keys []string) (permitted []string, err error) {
 	marker := space.randomKey()
 	if err := s.probeAlone(to, "write", marker).Err(); err != nil {
