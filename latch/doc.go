@@ -65,7 +65,8 @@
 //
 // A latch named "{run}" has the same generation and work names as "run". Waiters can tell
 // the two generations apart, but CountDownOnce may count too often or not at all, so do
-// not use both names.
+// not use both names. If an older version of holdfast uses either name, Wait can also
+// return when the other latch is set or opens.
 //
 // Redisson puts braces around every name to form the channel. On a cluster, a name with
 // braces of its own would then have its channel in another slot, where a script cannot
