@@ -75,3 +75,33 @@ func goUnit(name string) (factor time.Duration, unit string) {
 	}
 	return 1, name
 }
+
+func isBareNumber(text string) bool {
+	text = strings.TrimSpace(text)
+	return strings.Trim(text, "0123456789.") == "" && strings.Trim(text, ".") != ""
+}
+
+// isUnit reports whether a word is a unit of time, even one that parseDuration refuses.
+func isUnit(word string) bool {
+	_, ok := parseDuration("1" + strings.ToLower(word))
+	return ok && !strings.ContainsAny(word, "0123456789.") && strings.TrimSpace(word) != "" || otherUnit.MatchString(word)
+}
+
+var otherUnit = regexp.MustCompile(`(?i)^(msecs|millis|(microsecond|nanosecond|month|year)s?)$`)
+
+// correctUnit returns the unit that word is a misspelling of, or else word.
+func correctUnit(word string) string {
+	for _, unit := range []string{"milliseconds", "seconds", "second", "minutes", "minute", "hours"} {
+		if differByOneTypo(unit, strings.ToLower(word)) {
+			return unit
+		}
+	}
+	return word
+}
+
+// shortDuration formats d without trailing zero terms: 5m instead of 5m0s.
+func shortDuration(d time.Duration) string {
+	return zeroTerms.ReplaceAllString(d.String(), "$1$2")
+}
+
+var zeroTerms = regexp.MustCompile(`(h)0m0s$|(m)0s$`)

@@ -15,6 +15,7 @@
 //	help.go              formatting of --help
 //	names.go, kind.go, duration.go, usage.go
 //	                     parsing and validation of arguments
+//	typos.go, suggest.go arguments that are not meant as names, and unknown flags
 //	internal/cli         exit statuses and error reporting
 //	internal/connection  Redis URLs, server detection and dialing
 //	internal/terminal    terminal detection and column layout
@@ -23,11 +24,9 @@
 package main
 
 import (
-	"errors"
 	"os"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/demo"
@@ -41,8 +40,10 @@ func run(args []string, stdout, stderr *os.File) int {
 		return demo.RunWorker(os.Stdin, os.Stdout)
 	}
 	root := rootCommand(stdout, stderr)
+	args = expandSingleDashFlags(args)
+	explainUsageErrors(root, args)
 	addBuiltinCommands(root)
-	return cli.Execute(root, expandSingleDashFlags(args))
+	return cli.Execute(root, args)
 }
 
 // rootCommand returns "holdfast" with its subcommands.
@@ -73,19 +74,6 @@ Exit statuses:
 	}
 	root.SetOut(stdout)
 	root.SetErr(stderr)
-	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		if cmd == root && root.Flags().NArg() > 0 { // the flag follows a mistyped command
-			return cli.UsageError(knownCommand(root, root.Flags().Args()))
-		}
-		var invalid *pflag.InvalidValueError
-		if errors.As(err, &invalid) && isDuration(invalid.GetFlag()) {
-			return invalidDuration(invalid.GetFlag(), invalid.GetValue())
-		}
-		if invalid != nil && invalid.GetFlag().Value.Type() == "int" {
-			return invalidInteger(invalid)
-		}
-		return cli.UsageError(err)
-	})
 	wrapFlagHelp(root)
 	root.PersistentPreRunE = rejectEmptyValues
 	root.SetVersionTemplate("holdfast {{.Version}}\n")
@@ -94,17 +82,6 @@ Exit statuses:
 		lsCommand, showCommand, unlockCommand, runCommand, waitCommand, topCommand, deadlocksCommand, checkCommand,
 	} {
 		root.AddCommand(command(&options{stdout: stdout, stderr: stderr}))
-	}
-	// Cobra does not distinguish invalid arguments from other errors.
-	for _, cmd := range append(root.Commands(), root) {
-		if args := cmd.Args; args != nil {
-			cmd.Args = func(cmd *cobra.Command, given []string) error {
-				if err := args(cmd, given); err != nil {
-					return cli.UsageError(err)
-				}
-				return nil
-			}
-		}
 	}
 	return root
 }

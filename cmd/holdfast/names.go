@@ -27,7 +27,7 @@ func (o *options) parseNames(args []string) ([]string, error) {
 	names := slices.Clone(args)
 	for i, arg := range args {
 		if !o.escaped {
-			o.warnOfSpace("name", arg)
+			o.warnOfPasting("name", arg)
 		} else if name, ok := inspect.Unescape(arg); ok {
 			names[i] = name
 		} else {
@@ -37,16 +37,18 @@ func (o *options) parseNames(args []string) ([]string, error) {
 	return names, nil
 }
 
-// warnOfSpace reports what is usually left over from a CRLF file or from pasting.
-func (o *options) warnOfSpace(what, text string) {
+// warnOfPasting reports what is usually left over from a CRLF file or from pasting.
+func (o *options) warnOfPasting(what, text string) {
 	if text != strings.TrimSpace(text) {
 		o.warn("%s %s begins or ends with white space, which is part of the key", what, inspect.Quoted(text))
+	} else if text != strings.TrimLeft(text, "“”„‘’") {
+		o.warn("%s %s begins with a typographic quotation mark, which is part of the key", what, inspect.Quoted(text))
 	}
 }
 
 // checkPrefix warns of a prefix that was probably not intended.
 func (o *options) checkPrefix() {
-	o.warnOfSpace("--prefix", o.prefix)
+	o.warnOfPasting("--prefix", o.prefix)
 	if strings.HasPrefix(o.prefix, "-") { // as in: --prefix $UNSET --no-wait
 		o.warn("--prefix %s looks like a flag; is its value missing?", inspect.Quoted(o.prefix))
 	}

@@ -14,6 +14,42 @@ import (
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
 )
 
+// explainUsageErrors makes the commands report mistakes in args as usage errors, with a
+// correction where possible. Cobra does not distinguish them from other errors.
+func explainUsageErrors(root *cobra.Command, args []string) {
+	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		var invalid *pflag.InvalidValueError
+		var unknown *pflag.NotExistError
+		switch {
+		case cmd == root && root.Flags().NArg() > 0: // the flag follows a mistyped command
+			err = knownCommand(root, root.Flags().Args())
+		case errors.As(err, &unknown):
+			err = unknownFlag(cmd, unknown, args)
+		case errors.As(err, &invalid) && isDuration(invalid.GetFlag()):
+			err = invalidDuration(invalid.GetFlag(), invalid.GetValue())
+		case invalid != nil && invalid.GetFlag().Value.Type() == "int":
+			err = invalidInteger(invalid)
+		}
+		return cli.UsageError(err)
+	})
+	for _, cmd := range append(root.Commands(), root) {
+		validate := cmd.Args
+		cmd.Args = func(cmd *cobra.Command, given []string) (err error) {
+			if cmd != root {
+				_, own, _ := root.Find(args) // cobra has already found cmd this way
+				err = rejectTypos(cmd, own)
+			}
+			if err == nil && validate != nil {
+				err = validate(cmd, given)
+			}
+			if err != nil {
+				return cli.UsageError(err)
+			}
+			return nil
+		}
+	}
+}
+
 // knownCommand rejects arguments of the root command, and suggests similar commands.
 func knownCommand(root *cobra.Command, args []string) error {
 	if len(args) == 0 {
@@ -69,14 +105,14 @@ func rejectEmptyValues(cmd *cobra.Command, args []string) (err error) {
 func isDuration(f *pflag.Flag) bool { return f.Value.Type() == "duration" }
 
 func invalidDuration(f *pflag.Flag, value string) error {
-	return cli.UsageError(fmt.Errorf("--%s must be a non-negative duration such as 5s, 10m or 1h30m, got %q", f.Name, value))
+	return fmt.Errorf("--%s must be a non-negative duration such as 5s, 10m or 1h30m, got %q", f.Name, value)
 }
 
 func invalidInteger(e *pflag.InvalidValueError) error {
 	if errors.Is(e, strconv.ErrRange) {
-		return cli.UsageError(fmt.Errorf("--%s is out of range, got %s", e.GetFlag().Name, e.GetValue()))
+		return fmt.Errorf("--%s is out of range, got %s", e.GetFlag().Name, e.GetValue())
 	}
-	return cli.UsageError(fmt.Errorf("--%s must be a whole number, got %q", e.GetFlag().Name, e.GetValue()))
+	return fmt.Errorf("--%s must be a whole number, got %q", e.GetFlag().Name, e.GetValue())
 }
 
 // singleDashFlag matches the long flags that also work with one dash, for compatibility
