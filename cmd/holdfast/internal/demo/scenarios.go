@@ -28,7 +28,7 @@ var baseline = scenario{
 var defaultScenarios = []scenario{
 	{
 		"contention",
-		"A lock provides mutual exclusion. Unlock wakes the waiters, which race for it.",
+		"A lock provides mutual exclusion. Waiting workers take turns.",
 		(*coordinator).runContention,
 	},
 	{

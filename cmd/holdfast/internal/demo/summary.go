@@ -114,8 +114,8 @@ func (s summary) grantOrder() string {
 		return fmt.Sprintf("always granted in FIFO order (%s of adjacent waiters checked)",
 			cli.Plural(s.queuePairs, "pair"))
 	case s.kind == plainKind:
-		return fmt.Sprintf("a new request overtook a waiting worker %s. An RLock allows this for higher throughput. "+
-			"For FIFO order, use a fair lock (--kind fair).", times(s.overtaken))
+		return fmt.Sprintf("a new request overtook a waiting worker %s. Waiters for an RLock take turns, "+
+			"but can be overtaken in a few cases. For strict FIFO order, use a fair lock (--kind fair).", times(s.overtaken))
 	}
 	return ""
 }

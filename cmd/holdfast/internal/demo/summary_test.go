@@ -30,9 +30,9 @@ const summaryOfSample = `Summary
   with the lock   no violations in 421 acquisitions by 5 processes
   handoff         the lock passed to a waiting worker 2 times; handoff latency:
                   median 0.8 ms, 99th percentile 2.0 ms
-  fairness        a new request overtook a waiting worker 7 times. An RLock
-                  allows this for higher throughput. For FIFO order, use a fair
-                  lock (--kind fair).
+  fairness        a new request overtook a waiting worker 7 times. Waiters for
+                  an RLock take turns, but can be overtaken in a few cases. For
+                  strict FIFO order, use a fair lock (--kind fair).
   lease renewal   a 3.00 s job kept its 1.00 s lease through 1 renewal
   holder crash    worker-3 was killed with 0.81 s of its lease left; worker-5
                   got the lock 0.82 s after the kill
