@@ -1,17 +1,16 @@
 package main
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"slices"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/terminal"
 	"github.com/holdfast-go/holdfast/internal/inspect"
 )
 
@@ -42,6 +41,9 @@ PATTERN is a Redis pattern, such as 'lock:*'. Keys are scanned incrementally.
 					err = o.printJSON(withJSONNames(statuses))
 				default:
 					err = writeTable(o.stdout, statuses)
+					if len(statuses) == 0 && partial == nil {
+						o.explainEmptyList(pattern)
+					}
 				}
 				return cmp.Or(err, partial)
 			})
@@ -68,12 +70,22 @@ func (conn *redisConn) listLocks(ctx context.Context, pattern string) ([]lockSta
 }
 
 func writeTable(out io.Writer, statuses []lockStatus) error {
-	buffered := bufio.NewWriter(out) // a tabwriter issues one write per cell
-	t := tabwriter.NewWriter(buffered, 0, 8, 3, ' ', 0)
-	fmt.Fprintln(t, strings.Join(columns, "\t"))
+	rows := [][]string{columns}
 	for _, s := range statuses {
-		fmt.Fprintln(t, strings.Join(s.row(), "\t"))
+		rows = append(rows, s.row())
 	}
-	_ = t.Flush() // the buffer's Flush returns any write error
-	return buffered.Flush()
+	return terminal.WriteTable(out, rows)
+}
+
+// explainEmptyList comments on a pattern without wildcards that has matched nothing.
+func (o *options) explainEmptyList(pattern string) {
+	if strings.ContainsAny(pattern, "*?[") {
+		return
+	}
+	example := "*orders*"
+	if inspect.Text(pattern) == pattern && !strings.ContainsAny(pattern, `'\`) {
+		example = "*" + pattern + "*"
+	}
+	fmt.Fprintf(o.stderr, "no lock in use is named %s; to match part of a name, use a pattern such as '%s'\n",
+		inspect.Quoted(pattern), example)
 }
