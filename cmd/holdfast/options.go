@@ -41,7 +41,7 @@ const (
 func (o *options) addCommonFlags(cmd *cobra.Command, timeoutUsage string) {
 	f := cmd.Flags()
 	o.Register(f, "`URL` or host:port of a server, cluster or Sentinel "+
-		"(default $REDIS_URL, which keeps a password out of the process list, or localhost:6379)")
+		"(default $REDIS_URL or localhost:6379); $REDISCLI_AUTH supplies a missing password")
 	f.StringVar(&o.prefix, "prefix", "", "key prefix that your application's name mapper adds to lock names")
 	durationFlag(f, &o.timeout, "timeout", 0, timeoutUsage)
 }
@@ -70,6 +70,8 @@ type redisConn struct {
 	rdb    redis.UniversalClient
 	label  string // the server's address without its password, for messages
 	reader *inspect.Reader
+
+	usesEnvPassword bool
 }
 
 // withConnection connects and calls fn with a context that --timeout bounds. If fn fails
@@ -155,7 +157,7 @@ func (o *options) connectTo(ctx context.Context, url string) (*redisConn, error)
 	if err != nil {
 		return nil, cli.UsageError(err)
 	}
-	return &redisConn{options: o, rdb: rdb, label: s.Label, reader: inspect.New(rdb, o.prefix)}, nil
+	return &redisConn{options: o, rdb: rdb, label: s.Label, reader: inspect.New(rdb, o.prefix), usesEnvPassword: s.UsesEnvPassword}, nil
 }
 
 // newClient returns a holdfast client that applies --prefix and logs to stderr.

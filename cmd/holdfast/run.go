@@ -66,7 +66,7 @@ A restart or failover of Redis can lose the lock and admit a second holder.
 
 ` + platformHelp + `
 
-Environment of the command:
+The command inherits the environment, including REDISCLI_AUTH, and also gets:
   HOLDFAST_LOCK   the names, separated by spaces
   HOLDFAST_OWNER  one owner, even with several names
   HOLDFAST_TOKEN  with --kind fenced, one fencing token per name; else unset
@@ -75,8 +75,8 @@ Environment of the command:
 The exit status is the command's (128+N if signal N killed it), or:
   5         it would wait forever for a lock of an enclosing "holdfast run"
   69        Redis is unreachable until --wait expires, or at the start if there
-            is no --wait; or the wait ends during the recovery delay or with too
-            few replicas
+            is no --wait; or it rejects the login; or the wait ends during the
+            recovery delay or with too few replicas
   75        the lock is busy (see -E)
   76        the lock was lost, or the job was stopped before it could expire
   126, 127  the command cannot be executed, or was not found`,

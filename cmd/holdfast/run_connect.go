@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -93,6 +94,9 @@ func (r *runner) awaitRedis(ctx context.Context, start func(context.Context) err
 	return max(time.Until(deadline), 0), err
 }
 
+// runClientPrefix precedes the command's name in the client info of run.
+const runClientPrefix = "holdfast run "
+
 // openClients replaces the clients with one for each URL. A minority of a quorum may be
 // down.
 func (r *runner) openClients(ctx context.Context, urls []string, program string) error {
@@ -112,11 +116,20 @@ func (r *runner) openClients(ctx context.Context, urls []string, program string)
 			refusing, refusal = refusing+1, err
 		}
 		if conn == nil {
-			rdb, _ := connection.Dial(url, r.Cluster) // serverURLs has validated it
-			conn = &redisConn{options: r.options, rdb: rdb}
+			conn = &redisConn{options: r.options}
 		}
 		r.conns = append(r.conns, conn)
-		client, err := conn.newClient(append(r.failover.clientOptions(r.lease), holdfast.WithClientInfo("holdfast run "+program))...)
+	}
+	// A server that is down cannot ask for a password. It probably needs what the others do.
+	needsPassword := slices.ContainsFunc(r.conns, func(conn *redisConn) bool { return conn.usesEnvPassword })
+	for i, conn := range r.conns {
+		if url := urls[i]; conn.rdb == nil {
+			if needsPassword {
+				url = connection.WithEnvPassword(url)
+			}
+			conn.rdb, _ = connection.Dial(url, r.Cluster) // serverURLs has validated it
+		}
+		client, err := conn.newClient(append(r.failover.clientOptions(r.lease), holdfast.WithClientInfo(runClientPrefix+program))...)
 		if err != nil {
 			return cli.UsageError(err)
 		}
@@ -141,7 +154,9 @@ func (r *runner) closeClients() {
 		_ = client.Close()
 	}
 	for _, conn := range r.conns {
-		_ = conn.rdb.Close()
+		if conn.rdb != nil { // openClients may have been interrupted
+			_ = conn.rdb.Close()
+		}
 	}
 	r.clients, r.conns, r.server = nil, nil, nil
 }

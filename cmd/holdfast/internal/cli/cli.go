@@ -24,7 +24,7 @@ const (
 	ExitFree        = 3  // the lock to show or release is free
 	ExitOtherOwner  = 4  // the lock to release is held by another owner
 	ExitDeadlock    = 5  // "holdfast deadlocks" has confirmed one, or run would cause one
-	ExitUnavailable = 69 // EX_UNAVAILABLE: Redis is unreachable
+	ExitUnavailable = 69 // EX_UNAVAILABLE: Redis is unreachable or rejects the login
 	ExitBusy        = 75 // EX_TEMPFAIL: the lock is still held after the wait
 	ExitLost        = 76 // the lock was lost
 	ExitInterrupted = 130

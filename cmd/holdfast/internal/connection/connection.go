@@ -1,5 +1,5 @@
 // Package connection turns the --redis and --cluster flags into a go-redis client. It
-// parses and redacts URLs, detects clusters, and logs in through Sentinel.
+// parses and redacts URLs, detects clusters, and logs in, also through Sentinel.
 package connection
 
 import (
@@ -26,6 +26,8 @@ type Server struct {
 	URL     string // for Dial; it may contain a password
 	Cluster bool   // for Dial
 	Label   string // for messages; it contains no password
+
+	UsesEnvPassword bool // the password in URL is from $REDISCLI_AUTH
 }
 
 // Probe connects to the Redis at url and detects whether it is a cluster. If cluster is
@@ -33,7 +35,7 @@ type Server struct {
 func Probe(ctx context.Context, url string, cluster bool) (*Server, error) {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
-	return runUntilDone(ctx, Redact(url), func() (*Server, error) { return findServer(ctx, url, cluster) })
+	return runUntilDone(ctx, Redact(url), func() (*Server, error) { return logIn(ctx, url, cluster) })
 }
 
 // findServer probes the URL. For a Sentinel URL it also tries other ways to log in.

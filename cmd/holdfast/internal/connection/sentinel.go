@@ -4,11 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/url"
-	"regexp"
 )
-
-// authFailure matches by text, because go-redis joins the errors of all sentinels.
-var authFailure = regexp.MustCompile(`\b(NOAUTH|WRONGPASS|NOPERM)\b`)
 
 // retrySentinelLogin handles a failed connection to a Sentinel URL. go-redis sends the
 // URL's user and password only to the sentinels. If authentication fails that way, they
