@@ -51,3 +51,19 @@ func TestRunReportsALostLockOnce(t *testing.T) {
 		})
 	}
 }
+
+// The call site of run is a line of the CLI itself. Its client name identifies the job.
+func TestShowOmitsTheCallSiteOfRun(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	runScript(t, s, "exec sleep 60", "--lease", "3s")
+	redistest.Eventually(t, redistest.HangTimeout, "run publishes its client info", func() bool {
+		_, out, _ := runCLI(t, s.Addr(), "ls")
+		return strings.Contains(out, "holdfast run sh")
+	})
+	for _, format := range []string{"text", "json"} {
+		if _, out, _ := runCLI(t, s.Addr(), "show", "orders", "-o", format); !strings.Contains(out, "holdfast run sh") || strings.Contains(out, ".go:") {
+			t.Errorf("got\n%s\nwant the job and no call site", out)
+		}
+	}
+}

@@ -90,6 +90,15 @@ func (c clientInfo) String() string {
 	return inspect.Brief(c.ID)
 }
 
+// usefulSite returns a call site of this client, or "" for "holdfast run". Its sites are
+// lines of the CLI, and its name already identifies the job.
+func (c clientInfo) usefulSite(site string) string {
+	if strings.HasPrefix(c.Name, runClientPrefix) {
+		return ""
+	}
+	return site
+}
+
 // describe returns a full description of the client that owner belongs to.
 func (c clientInfo) describe(owner string) string {
 	if _, thread, ok := strings.Cut(owner, ":"); c.Redisson && ok {
@@ -169,7 +178,7 @@ func (conn *redisConn) readStatuses(ctx context.Context, locks []inspect.Lock, w
 			info.blocked = clients[id].Blocked(owner)
 			if known {
 				info.HeldMS, info.localWaiters = milliseconds(activity.Age), activity.Waiters
-				info.Site, info.TraceID, info.SpanID = activity.Site, activity.Trace, activity.Span
+				info.Site, info.TraceID, info.SpanID = info.Client.usefulSite(activity.Site), activity.Trace, activity.Span
 				if activity.Lease > 0 {
 					info.RenewedMS = milliseconds(max(0, activity.Lease-left))
 				}

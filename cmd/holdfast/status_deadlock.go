@@ -34,9 +34,10 @@ type waitingCall struct {
 
 func newDeadlock(found inspect.Deadlock) (d deadlock) {
 	for _, c := range found.Calls {
+		client := newClientInfo(c.Client.ID, c.Client)
 		call := waitingCall{
-			Client: newClientInfo(c.Client.ID, c.Client), Owner: c.Owner, Holds: lockName(c.Holds), HoldSite: c.HoldSite,
-			WaitsFor: lockName(c.WaitsFor), Mode: string(c.Mode), WaitSite: c.WaitSite,
+			Client: client, Owner: c.Owner, Holds: lockName(c.Holds), HoldSite: client.usefulSite(c.HoldSite),
+			WaitsFor: lockName(c.WaitsFor), Mode: string(c.Mode), WaitSite: client.usefulSite(c.WaitSite),
 		}
 		if c.Waited >= 0 {
 			call.WaitsMS = milliseconds(c.Waited)
