@@ -61,7 +61,7 @@ Exit statuses:
   3    the lock is free (show, unlock)
   4    another owner holds the lock (unlock)
   5    there is a deadlock (deadlocks, run)
-  69   Redis is unreachable, or cannot grant a lock safely (run)
+  69   Redis is unreachable, rejects the login, or cannot grant a lock safely
   75   the lock is busy (run, wait)
   76   the lock was lost (run)
   130  interrupted`,
@@ -79,7 +79,7 @@ Exit statuses:
 	root.SetVersionTemplate("holdfast {{.Version}}\n")
 	root.AddCommand(versionCommand(stdout), demoCommand(stdout, stderr))
 	for _, command := range []func(*options) *cobra.Command{
-		lsCommand, showCommand, unlockCommand, runCommand, waitCommand, topCommand, deadlocksCommand, checkCommand,
+		lsCommand, showCommand, unlockCommand, resizeCommand, runCommand, waitCommand, topCommand, deadlocksCommand, checkCommand,
 	} {
 		root.AddCommand(command(&options{stdout: stdout, stderr: stderr}))
 	}

@@ -78,7 +78,7 @@ func (r *runner) semaphore(ctx context.Context, name string) (*holdfast.Semaphor
 	semaphore := r.clients[0].Semaphore(name, holdfast.WithInitialPermits(r.permits))
 	if err == nil {
 		if free, held, err := semaphore.Permits(ctx); err == nil && free+held != r.permits {
-			r.warn("semaphore %s has %s, plus any that Redisson holds; --permits %d does not resize it",
+			r.warn(`semaphore %s has %s, plus any that Redisson holds; --permits %d does not resize it, but "holdfast resize" does`,
 				inspect.Quoted(name), cli.Plural(free+held, "permit"), r.permits)
 		}
 	}

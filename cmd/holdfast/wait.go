@@ -15,21 +15,28 @@ import (
 )
 
 func waitCommand(o *options) *cobra.Command {
+	var wait time.Duration
 	cmd := &cobra.Command{
 		Use: "wait NAME", Short: "Wait until a lock is free, without acquiring it",
 		Long: `Wait until a lock is free, without acquiring it. Another client may acquire it
 immediately afterwards; to work under the lock, use "holdfast run".
 
-Exits with 75 if --timeout expires.`,
-		Example: "  holdfast wait lock:migration --timeout 10m",
+Exits with 75 if --wait or --timeout expires.`,
+		Example: "  holdfast wait lock:migration --wait 10m",
 		Args:    exactlyOneName, ValidArgsFunction: o.completeNames,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			hasWait := cmd.Flags().Changed("wait")
+			if hasWait && cmd.Flags().Changed("timeout") {
+				return cli.UsageError(errors.New("--wait and --timeout are mutually exclusive"))
+			}
+			o.timeout = cmp.Or(wait, o.timeout)
+			once := hasWait && wait == 0
 			return o.withConnection(cmd.Context(), func(ctx context.Context, conn *redisConn) error {
 				names, err := conn.resolveNames(ctx, args, false)
 				if err != nil {
 					return err
 				}
-				err = conn.awaitFree(ctx, names[0])
+				err = conn.awaitFree(ctx, names[0], once)
 				if errors.Is(err, context.DeadlineExceeded) && o.timeout > 0 {
 					return cli.Exit(cli.ExitBusy, fmt.Errorf("%s is still held after %v", inspect.Quoted(args[0]), o.timeout))
 				}
@@ -37,13 +44,15 @@ Exits with 75 if --timeout expires.`,
 			})
 		},
 	}
-	o.addCommonFlags(cmd, "maximum time to wait (default: no limit)")
+	o.addCommonFlags(cmd, "same as --wait, except that 0 means no limit")
+	durationFlag(cmd.Flags(), &wait, "wait", 0, "maximum time to wait; 0 checks once (default: no limit)")
 	o.addEscapedFlag(cmd)
 	return cmd
 }
 
 // awaitFree polls until the lock is free. It keeps polling while Redis is unavailable.
-func (conn *redisConn) awaitFree(ctx context.Context, name string) error {
+// If once is set, it polls only once.
+func (conn *redisConn) awaitFree(ctx context.Context, name string, once bool) error {
 	const minPause, maxPause = 50 * time.Millisecond, time.Second
 	var lastErr error // from the previous poll
 	replied := false
@@ -65,6 +74,8 @@ func (conn *redisConn) awaitFree(ctx context.Context, name string) error {
 				conn.warn("%v", hint)
 			}
 			return nil
+		case once:
+			return cmp.Or(err, cli.Exit(cli.ExitBusy, fmt.Errorf("%s is held", inspect.Quoted(name))))
 		}
 		lastErr = err
 		timer := time.NewTimer(pause)

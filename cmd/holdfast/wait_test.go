@@ -29,3 +29,16 @@ func TestWaitOutlivesRedis(t *testing.T) {
 		t.Errorf("got %d, want 0; %s", got, &p.Stderr)
 	}
 }
+
+func TestWaitTakesTheWaitFlagOfRun(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	plantLock(t, s, "orders")
+	for args, wantStatus := range map[string]int{
+		"orders --wait 3s": cli.ExitBusy, "orders --wait 0": cli.ExitBusy, "stock --wait 0": cli.ExitOK,
+		"stock --wait 1h": cli.ExitOK, "stock --wait 1h --timeout 2h": cli.ExitUsage,
+	} {
+		status, _, stderr := runCLI(t, s.Addr(), strings.Fields("wait "+args)...)
+		want(t, args, status, wantStatus, stderr)
+	}
+}
