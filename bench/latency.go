@@ -33,7 +33,7 @@ func latencies() (all []measurement) {
 	for _, at := range []place{here, away} {
 		for _, callers := range latencyCallers {
 			all = append(all, measurement{
-				name: fmt.Sprintf("%s/%d", at.name, callers), rounds: everyRound, pinned: callers == 1 && at == here, fits: anyPeer,
+				name: fmt.Sprintf("%s/%d", at.name, callers), rounds: everyRound, fits: anyPeer,
 				run: func(ctx context.Context, b *bench, p peer) ([]reading, error) { return latency(ctx, b, p, at, callers) },
 			})
 		}

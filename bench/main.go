@@ -44,9 +44,9 @@
 // The names are those that -only matches. A number after a slash is the number of
 // concurrent callers. A pair is one lock and one unlock.
 //
-// In pairs, each caller cycles through 16 names that no other caller uses. With one
-// caller, taskset pins the client and the server to the same processor, because their
-// placement by the kernel otherwise accounted for half of the ratio.
+// In pairs, each caller cycles through 16 names that no other caller uses. No process
+// is pinned to a CPU. Sharing one with Redis would hide the cost of waking holdfast's
+// batch worker, which about doubles its ratio with one caller.
 //
 // The latency and far workloads report p50 and p99 of the same pairs. In far, a relay
 // process delays traffic by 0.25 ms in each direction, to resemble two machines in one
@@ -107,8 +107,7 @@
 // passes once, before the first measurement that uses it. Redisson runs in master/replica
 // mode, because in single-server mode it does not wait for replicas. It appears in both
 // rows in which holdfast waits. Acquires per WAIT come from the primary's statistics, and
-// the measurement fails if a library that should wait sent none. With one caller, the
-// replica is pinned to the same processor as the client and the primary.
+// the measurement fails if a library that should wait sent none.
 //
 // # Contention among clients
 //

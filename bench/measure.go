@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"runtime"
@@ -95,7 +94,6 @@ type reading struct {
 type measurement struct {
 	name   string
 	rounds func(settings) int
-	pinned bool // client and server share a processor, see pin
 	fits   func(peer) bool
 	run    func(ctx context.Context, b *bench, p peer) ([]reading, error)
 }
@@ -161,17 +159,10 @@ func (b *bench) measure(ctx context.Context, chosen []measurement, peers []peer)
 }
 
 // once is one measurement of one peer, on an empty Redis and a swept heap.
-func (b *bench) once(ctx context.Context, m measurement, p peer) (readings []reading, failed error) {
+func (b *bench) once(ctx context.Context, m measurement, p peer) ([]reading, error) {
 	if err := flush(ctx, b.redis.addr); err != nil {
 		return nil, err
 	}
 	runtime.GC()
-	if m.pinned {
-		free, err := b.pin()
-		defer func() { failed = errors.Join(failed, free()) }()
-		if err != nil {
-			return nil, err
-		}
-	}
 	return m.run(ctx, b, p)
 }

@@ -32,7 +32,7 @@ func pairs(callers int) measurement {
 		return []reading{{f, t.perSecond()}}, t.problem()
 	}
 	fits := func(p peer) bool { return anyLibrary(p) || p.limit }
-	return measurement{name: fmt.Sprintf("pairs/%d", callers), rounds: everyRound, pinned: callers == 1, fits: fits, run: run}
+	return measurement{name: fmt.Sprintf("pairs/%d", callers), rounds: everyRound, fits: fits, run: run}
 }
 
 func pairsFigure(callers int) figure {

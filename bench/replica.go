@@ -58,21 +58,13 @@ func (r replicaResult) readings(s safeguard, callers int) ([]reading, error) {
 // replicaPairs measures uncontended pairs on a primary with one replica.
 func replicaPairs(callers int) measurement {
 	round := 0
-	run := func(ctx context.Context, b *bench, p peer) (_ []reading, err error) {
-		// Processes start before pin, because they would inherit its single processor.
+	run := func(ctx context.Context, b *bench, p peer) ([]reading, error) {
 		if err := b.startReplication(ctx); err != nil {
 			return nil, err
 		}
 		if isRedisson(p) {
 			if err := b.openRedissonWithReplica(); err != nil {
 				return nil, err
-			}
-		}
-		if callers == 1 {
-			free, pinErr := b.pin()
-			defer func() { err = errors.Join(err, free()) }()
-			if pinErr != nil {
-				return nil, pinErr
 			}
 		}
 		if isRedisson(p) {

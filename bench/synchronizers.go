@@ -68,7 +68,6 @@ func (s synchronizer) pairs(callers int) measurement {
 		work(func(l *holdfastLocker) locker { return l }))
 	ours := m.run
 	m.fits = func(p peer) bool { return isSubject(p) || isRedisson(p) && hasRedisson() }
-	m.pinned = callers == 1
 	m.run = func(ctx context.Context, b *bench, p peer) ([]reading, error) {
 		if isSubject(p) {
 			return ours(ctx, b, p)
