@@ -119,6 +119,7 @@
 // the context, not the goroutine. Each acquisition creates a new owner unless its context
 // comes from Do or [locking.Hold.Context]. In that case the same owner gains another
 // hold, and the lock is released when all of its holds are unlocked, in any order.
+// Goroutines that share such a context are one owner, so they can all enter concurrently.
 //
 // # Waits and leases
 //
@@ -151,7 +152,11 @@
 //
 // Acquiring a busy lock fails with [ErrNotAcquired] when the wait expires. If Redis does
 // not reply, calls fail with [ErrUnavailable]. If Redis rejects a command, the error
-// wraps its reply. One error can match several sentinels, so test for [ErrLost] first.
+// wraps its reply.
+//
+// Do returns the acquire's error, the function's error or [ErrLost], so completed work
+// never looks like a failed acquire. If only the release fails, the client logs that and
+// retries it in the background.
 //
 // # Concurrency and shutdown
 //

@@ -383,7 +383,8 @@ func ExampleWithReplicaAcks() {
 	defer stop()
 
 	client, err := holdfast.New(rdb,
-		holdfast.WithRecoveryDelay(30*time.Second), // at least the longest lease
+		holdfast.WithWatchdogTimeout(5*time.Second), // the lease
+		holdfast.WithRecoveryDelay(5*time.Second),   // at least the longest lease
 		holdfast.WithReplicaAcks(1),
 	)
 	if err != nil {

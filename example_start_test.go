@@ -3,91 +3,13 @@ package holdfast_test
 import (
 	"context"
 	"errors"
-	"fmt"
-	"os"
-	"os/signal"
-	"syscall"
 	"testing"
-	"time"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/holdfasttest"
 )
 
-// This file contains the code quoted in docs/getting-started.md, docs/choosing-a-lock.md
-// and docs/testing.md.
-
-func charge(ctx context.Context, order holdfast.Lock) (err error) {
-	hold, err := order.TryLock(ctx, 0, 0) // one attempt; renewed until Unlock
-	if err != nil {
-		return err // ErrNotAcquired if the lock is busy
-	}
-	defer func() { err = errors.Join(err, hold.Unlock(ctx)) }()
-
-	return work(hold.Context(ctx)) // canceled if the lock is lost
-}
-
-func TestChargeWhileBusy(t *testing.T) {
-	order := holdfasttest.NewClient(t).RLock("lock:orders:42")
-
-	free := holdfasttest.Busy(t, order)
-	if err := charge(t.Context(), order); !errors.Is(err, holdfast.ErrNotAcquired) {
-		t.Errorf("got %v, want ErrNotAcquired", err)
-	}
-	free()
-	if err := charge(t.Context(), order); err != nil {
-		t.Errorf("got %v, want nil", err)
-	}
-}
-
-func nightly(report holdfast.Lock) (err error) {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-
-	hold, err := report.Lock(ctx) // a signal cancels the wait
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, hold.Unlock(ctx)) }()
-
-	return work(hold.Context(context.WithoutCancel(ctx))) // canceled only by a loss
-}
-
-// work sends SIGTERM to its own process, then finishes unless ctx is canceled.
-func work(ctx context.Context) error {
-	self, err := os.FindProcess(os.Getpid())
-	if err != nil {
-		return err
-	}
-	signals := make(chan os.Signal, 1)
-	signal.Notify(signals, syscall.SIGTERM)
-	defer signal.Stop(signals)
-	if err := self.Signal(syscall.SIGTERM); err != nil {
-		return err
-	}
-	<-signals
-	select {
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case <-time.After(50 * time.Millisecond):
-		fmt.Println("finished")
-		return nil
-	}
-}
-
-// Graceful shutdown: the job finishes even though the process receives SIGTERM.
-func Example_shutdown() {
-	client, stop := start()
-	defer stop()
-	report := client.RLock("lock:report")
-
-	fmt.Println(nightly(report))
-	fmt.Println(report.IsLocked(context.Background()))
-	// Output:
-	// finished
-	// <nil>
-	// false <nil>
-}
+// This file contains the code quoted in docs/choosing-a-lock.md and docs/testing.md.
 
 func TestReadLockAndSemaphore(t *testing.T) {
 	client, stop := start()

@@ -57,7 +57,7 @@ func Example() {
 	order := client.RLock("lock:orders:42")
 	err = order.Do(ctx, func(ctx context.Context) error {
 		fmt.Println("processing order 42") // ctx is canceled if the lock is lost
-		return ctx.Err()
+		return nil
 	})
 	if err != nil {
 		log.Print(err)
@@ -197,7 +197,7 @@ func ExampleClient_RedLock() {
 
 	err := orders.Do(ctx, func(ctx context.Context) error {
 		fmt.Println("holding a majority") // ctx is canceled if the majority is lost
-		return ctx.Err()
+		return nil
 	})
 	fmt.Println(err)
 	// Output:

@@ -34,7 +34,7 @@ hold count after the inner Unlock: 1 <nil>
 busy for a caller without the hold's context
 locked after the last Unlock: false <nil>
 `,
-	"watchdog-loss": `context error after 1.5 leases: <nil>
+	"lost-lock": `context error after 1.5 leases: <nil>
 work canceled: holdfast: hold lost
 Do returned ErrLost: true
 `,
@@ -44,8 +44,9 @@ ticket 2: Grace
 ticket 3: Edsger
 ticket 4: Barbara
 `,
-	"transfer": "alice: 500 bob: 1500\n",
-	"quorum":   "acquired with 5 of 5 servers\nacquired with 3 of 5 servers\n",
+	"startup-check": "ready\n",
+	"multilock":     "alice: 500 bob: 1500\n",
+	"quorum":        "acquired with 5 of 5 servers\nacquired with 3 of 5 servers\n",
 }
 
 // remainingLease matches a duration that varies between runs.
@@ -107,7 +108,7 @@ func TestExamplesAreShort(t *testing.T) {
 		if n := strings.Count(string(text), "\n"); n >= limit {
 			t.Errorf("%s: got %d lines, want fewer than %d", file, n, limit)
 		}
-		if want := "// " + strings.ToUpper(name[:1]) + name[1:] + ": "; !strings.HasPrefix(string(text), want) {
+		if want := "// " + strings.ReplaceAll(name, "-", " ") + ": "; !strings.EqualFold(string(text[:len(want)]), want) {
 			t.Errorf("%s: got no comment that begins with %q", file, want)
 		}
 	}

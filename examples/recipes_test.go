@@ -20,12 +20,12 @@ import (
 
 // recipes maps each multi-process example to its test.
 var recipes = map[string]func(r *recipe){
-	"leader":    leader,
-	"tick":      tick,
-	"shutdown":  shutdown,
-	"request":   request,
-	"migration": migration,
-	"handoff":   handoff,
+	"leader":        leader,
+	"cron":          cron,
+	"shutdown":      shutdown,
+	"http-handler":  httpHandler,
+	"migration":     migration,
+	"lock-transfer": lockTransfer,
 }
 
 func TestRecipes(t *testing.T) {
@@ -163,8 +163,8 @@ func leader(r *recipe) {
 	}
 }
 
-// Each tick runs once, although three processes compete and some are killed.
-func tick(r *recipe) {
+// Each scheduled run happens once, although three processes compete and some are killed.
+func cron(r *recipe) {
 	all := []*process{r.start(), r.start(), r.start()}
 	jobs := func() map[string]int {
 		runs := map[string]int{}
@@ -177,7 +177,7 @@ func tick(r *recipe) {
 		return runs
 	}
 	for _, n := range []int{2, 6} {
-		redistest.Eventually(r.T, timeout, fmt.Sprint(n, " ticks"), func() bool { return len(jobs()) >= n })
+		redistest.Eventually(r.T, timeout, fmt.Sprint(n, " runs"), func() bool { return len(jobs()) >= n })
 		all[n%3].kill()
 	}
 	for job, runs := range jobs() {
@@ -209,7 +209,7 @@ func shutdown(r *recipe) {
 	}
 }
 
-func request(r *recipe) {
+func httpHandler(r *recipe) {
 	servers := []*process{r.start(), r.start()}
 	pay := func(server int) (status int, retryAfter string) {
 		servers[server].awaitLog("listening on ")
@@ -269,7 +269,7 @@ func migration(r *recipe) {
 }
 
 // Every order is shipped once, though a worker dies in the middle of one.
-func handoff(r *recipe) {
+func lockTransfer(r *recipe) {
 	orders := []string{"40", "41", "42", "43", "44", "45"}
 	<-r.start(orders...).ended
 	busy := r.start("42")
@@ -284,7 +284,7 @@ func handoff(r *recipe) {
 	workers[2].stop() // it finishes its job
 	workers = append(workers, r.start())
 	redistest.Eventually(r.T, 2*timeout, "all are shipped", func() bool {
-		n, err := r.redis.Do(r.Context(), "SCARD", "example:handoff:shipped").Int()
+		n, err := r.redis.Do(r.Context(), "SCARD", "example:transfer:shipped").Int()
 		return n == len(orders) && err == nil
 	})
 	for _, order := range orders {

@@ -253,3 +253,21 @@ func TestRestoreIsSubjectToTheRecoveryDelay(t *testing.T) {
 		z.freeWithin(time.Second)
 	})
 }
+
+// The rollout procedure of docs/failover.md: Check starts the delay while the clients
+// without the options keep working, so the first client with them does not wait.
+func TestStartingTheDelayBeforeARolloutAvoidsAnOutage(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		const delay = 5 * time.Second
+		lease := holdfast.WithWatchdogTimeout(delay)
+		z := newHazard(t, lease)
+		check := z.direct(lease, holdfast.WithRecoveryDelay(delay))
+		z.want("Check", check.Check(z.ctx()), nil)
+		z.want("Close", check.Close(), nil)
+		for start := time.Now(); time.Since(start) <= delay; time.Sleep(delay / 4) {
+			z.mustUnlock(z.mustLock(z.lock, singleAttempt))
+		}
+		z.mustUnlock(z.mustLock(z.direct(lease, holdfast.WithRecoveryDelay(delay)).RLock("orders"), singleAttempt))
+	})
+}

@@ -77,7 +77,7 @@ func TestRecipesCompileWhenCopied(t *testing.T) {
 		t.Fatal(err)
 	}
 	rows := regexp.MustCompile("(?m)^\\| `([^`]*)` \\| `([^`]*)`.* \\|$").FindAllStringSubmatch(string(page), -1)
-	programs := regexp.MustCompile(`\]\(\.\./(examples/\w+/main\.go)\)`).FindAllStringSubmatch(string(page), -1)
+	programs := regexp.MustCompile(`\]\(\.\./(examples/[\w-]+/main\.go)\)`).FindAllStringSubmatch(string(page), -1)
 	if len(programs) < 5 {
 		t.Errorf("got %d programs, want more: are they still found?", len(programs))
 	}

@@ -54,7 +54,7 @@ func goBlocks(t *testing.T, page string) (blocks []string) {
 // example, which is compiled and run with the tests.
 func TestCodeOfThePagesCompiles(t *testing.T) {
 	var files []string
-	for _, pattern := range []string{"example*_test.go", "examples/*/main.go", "examples/adapters/*/main.go"} {
+	for _, pattern := range []string{"example*_test.go", "examples/*/main.go", "examples/adapters/*/*.go"} {
 		found, err := filepath.Glob(pattern)
 		if err != nil {
 			t.Fatal(err)
@@ -166,14 +166,14 @@ func TestVersionsOfTheReadme(t *testing.T) {
 	}
 }
 
-// Without a Redis it ends too, and says why.
+// Without Redis, the program reports the cause and exits with a failure.
 func TestProgramOfTheReadmeWithoutRedis(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
 	program := strings.Replace(goBlocks(t, "README.md")[0], "localhost:6379", nobodyListens, 1)
 	out, err := goTool(t, program, "run")
-	if want := `acquire "lock:orders:42": dial tcp ` + nobodyListens + ": connect: connection refused\n"; err != nil || !strings.Contains(out, want) { // go-redis may tell of a last dial after it
-		t.Errorf("got %q, %v, want %q in it", out, err, want)
+	if want := `acquire "lock:orders:42": dial tcp ` + nobodyListens + ": connect: connection refused\n"; err == nil || !strings.Contains(out, want) { // go-redis may log a last dial after it
+		t.Errorf("got %q, %v, want a failure and %q", out, err, want)
 	}
 }
 

@@ -22,7 +22,7 @@ func main() {
 	}
 	defer client.Close()
 
-	orders := client.RLock("lock:example:quickstart") // does not contact Redis
+	orders := client.RLock("lock:example:quickstart")
 
 	total := 0 // guarded by the lock
 	var group sync.WaitGroup

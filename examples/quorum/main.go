@@ -34,7 +34,7 @@ func main() {
 	run := func(text string) {
 		err := orders.Do(ctx, func(ctx context.Context) error {
 			fmt.Println(text) // ctx is canceled if the majority is lost
-			return ctx.Err()
+			return nil
 		})
 		if err != nil {
 			log.Fatal(err)

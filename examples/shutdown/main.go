@@ -26,22 +26,26 @@ func main() {
 		log.Fatal(err)
 	}
 	defer client.Close()
-	if err := report(ctx, client.RLock("lock:example:shutdown")); err != nil {
+	if err := runToCompletion(ctx, client.RLock("lock:example:shutdown"), report); err != nil {
 		log.Print(err)
 	}
 }
 
-func report(ctx context.Context, lock holdfast.Lock) (err error) {
-	hold, err := lock.Lock(ctx)
+func runToCompletion(ctx context.Context, lock holdfast.Lock, work func(context.Context) error) (err error) {
+	hold, err := lock.Lock(ctx) // canceling ctx ends the wait
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, hold.Unlock(ctx)) }() // works after cancellation
-
+	defer func() {
+		// Report only a loss. After any other error, the client retries the release.
+		if unlockErr := hold.Unlock(ctx); errors.Is(unlockErr, holdfast.ErrLost) {
+			err = errors.Join(err, unlockErr)
+		}
+	}()
 	return work(hold.Context(context.WithoutCancel(ctx))) // canceled only by a loss
 }
 
-func work(ctx context.Context) error {
+func report(ctx context.Context) error {
 	for page := range 10 {
 		select {
 		case <-time.After(100 * time.Millisecond):

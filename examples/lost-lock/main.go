@@ -1,4 +1,4 @@
-// Watchdog-loss: the watchdog renews a lock for as long as the work takes. If the lock is
+// Lost lock: the watchdog renews a lock for as long as the work takes. If the lock is
 // lost anyway, the work's context is canceled with ErrLost as its cause.
 package main
 

@@ -1,5 +1,5 @@
-// Handoff: transfer a lock from a request to a worker in another process. "handoff 42"
-// locks order 42 and queues a job. Without arguments, the program is the worker.
+// Lock transfer: pass a lock from a request to a worker in another process. With the
+// argument 42, the program locks order 42 and queues a job. Without one, it is the worker.
 package main
 
 import (
@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast-go/holdfast/examples/internal/anyredis"
 )
 
-const jobs, started, shipped = "example:handoff:jobs", "example:handoff:started", "example:handoff:shipped"
+const jobs, started, shipped = "example:transfer:jobs", "example:transfer:started", "example:transfer:shipped"
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -72,7 +72,7 @@ func request(ctx context.Context, rdb redis.UniversalClient, lock holdfast.Lock,
 	return rdb.LPush(context.WithoutCancel(ctx), jobs, order+" "+token).Err() // on failure, the lock expires
 }
 
-func work(ctx context.Context, rdb redis.UniversalClient, lock holdfast.Lock, order, token string) (err error) {
+func work(ctx context.Context, rdb redis.UniversalClient, lock holdfast.Lock, order, token string) error {
 	hold, err := holdfast.TakeUp(ctx, lock, token)
 	if errors.Is(err, holdfast.ErrLost) { // the token was already used or has expired
 		hold, err = lock.Lock(ctx)
@@ -80,8 +80,9 @@ func work(ctx context.Context, rdb redis.UniversalClient, lock holdfast.Lock, or
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, hold.Unlock(ctx)) }()
-	ctx = hold.Context(context.WithoutCancel(ctx)) // canceled by a loss, but not by a signal
+	defer hold.Unlock(ctx) // the set of shipped orders records the outcome
+	// A loss cancels the work, but a signal does not.
+	ctx = hold.Context(context.WithoutCancel(ctx))
 	done, err := rdb.SIsMember(ctx, shipped, order).Result()
 	if done || err != nil {
 		return err
@@ -91,9 +92,8 @@ func work(ctx context.Context, rdb redis.UniversalClient, lock holdfast.Lock, or
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	if err := rdb.SAdd(context.WithoutCancel(ctx), shipped, order).Err(); err != nil {
-		return err
+	if err = rdb.SAdd(context.WithoutCancel(ctx), shipped, order).Err(); err == nil {
+		log.Print("shipped ", order)
 	}
-	log.Print("shipped ", order)
-	return nil
+	return err
 }

@@ -1,5 +1,5 @@
-// Transfer: move money between two accounts under a multi lock. Transfers in opposite
-// directions cannot deadlock, because a waiting multi lock holds none of its members.
+// Multilock: move money between two accounts under both of their locks. Transfers in
+// opposite directions cannot deadlock, because a waiting multi lock holds no member.
 package main
 
 import (

@@ -1,0 +1,21 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/holdfast-go/holdfast/examples/internal/outage"
+)
+
+func TestRunToCompletionFailsOnlyIfTheWorkDidNotComplete(t *testing.T) {
+	outage.Run(t, func(t *testing.T, when outage.Time, s *outage.Scenario) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second) // expires during long work
+		defer cancel()
+		err := runToCompletion(ctx, s.Client.RLock("lock:report"), s.Work)
+		if want := outage.WantError(when); !errors.Is(err, want) {
+			t.Errorf("got %v, want %v", err, want)
+		}
+	})
+}
