@@ -9,24 +9,7 @@ import (
 	"github.com/holdfast-go/holdfast/holdfasttest"
 )
 
-// This file contains the code quoted in docs/choosing-a-lock.md and docs/testing.md.
-
-func TestReadLockAndSemaphore(t *testing.T) {
-	client, stop := start()
-	defer stop()
-	ctx, calls := t.Context(), 0
-	show := func(context.Context) error { calls++; return nil }
-	train := show
-
-	prices := client.ReadWriteLock("lock:prices")
-	err := prices.ReadLock().Do(ctx, show)
-
-	gpus := client.Semaphore("semaphore:gpus", holdfast.WithInitialPermits(3))
-	err = errors.Join(err, gpus.Do(ctx, 1, train)) // takes 1 of 3 permits
-	if err != nil || calls != 2 {
-		t.Errorf("got %d calls and %v, want 2 and nil", calls, err)
-	}
-}
+// This file contains the code quoted in docs/testing.md.
 
 // pay is the code under test in docs/testing.md.
 func pay(ctx context.Context, order holdfast.Lock, debit func(context.Context) error) error {
