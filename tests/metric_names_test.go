@@ -262,3 +262,22 @@ func TestSpansAndMetricsTakeNamesOfAnyBytes(t *testing.T) {
 		l.has(t, "spans", l.spans, spans...)
 	})
 }
+
+func TestTooManyMetricNamesCauseOneWarning(t *testing.T) {
+	t.Parallel()
+	inBubble(t, func(v *virtual) {
+		l, log := newListener(), &journal{}
+		client := v.client(holdfast.WithMeterProvider(l), holdfast.WithLogger(log.logger())).client
+		for i := range 1010 {
+			wantError(v.T, "Wait", client.CountDownLatch(fmt.Sprint("run:", i)).Wait(v.Context()), nil)
+		}
+		multi := client.MultiLock(client.RLock("a"), client.RLock("b"))
+		wantError(v.T, "Do", multi.Do(v.Context(), func(context.Context) error { return nil }), nil)
+		series, _ := lives("multi", "_OTHER")
+		l.has(v.T, "series", l.series, series...)
+		lines := log.lines(v, "holdfast: too many lock names for metrics; group them with WithMetricNames")
+		if len(lines) != 1 || lines[0]["lock"] != "run:1000" {
+			v.Errorf("got %v, want one line about run:1000", lines)
+		}
+	})
+}

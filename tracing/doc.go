@@ -29,9 +29,9 @@
 // # Metrics
 //
 // Lock names are attributes, never part of a span or metric name. Each name creates its
-// own series in every per-lock metric, so programs whose names contain data should group
-// them with WithMetricNames. Spans keep the full name, because their cost does not depend
-// on cardinality.
+// own series in every per-lock metric. Unless WithMetricNames groups them, names after a
+// Tracer's first 1,000 are therefore recorded as [OverflowName]. Spans keep the full name,
+// because their cost does not depend on cardinality.
 //
 // Attribute sets are kept in a cache of fixed size, so a program with few distinct names
 // rarely builds one, and a program with many does not accumulate them.

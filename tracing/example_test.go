@@ -84,3 +84,14 @@ func ExampleTracer_WithPanicHandler() {
 	tracer.ReplicaWait(time.Millisecond, true)
 	// Output: recovered: broken
 }
+
+func ExampleTracer_WithOverflowHandler() {
+	tracer, _ := tracing.New(nil, metricnoop.NewMeterProvider())
+	tracer = tracer.WithOverflowHandler(func(name string) {
+		fmt.Println(name, "is recorded as", tracing.OverflowName)
+	})
+	for i := range 2000 {
+		tracer.LatchWait(context.Background(), "latch", fmt.Sprint("latch:run:", i)).End(nil)
+	}
+	// Output: latch:run:1000 is recorded as _OTHER
+}

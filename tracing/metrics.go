@@ -29,6 +29,7 @@ type instruments struct {
 	unconfirmed     metric.Int64Counter
 
 	attrs attrCache
+	names nameSet
 }
 
 func newInstruments(m metric.Meter) (*instruments, error) {
@@ -69,8 +70,11 @@ func newInstruments(m metric.Meter) (*instruments, error) {
 // metricLabel returns the lock.name attribute for a lock's metrics. An empty result omits
 // the attribute.
 func (t *Tracer) metricLabel(name string) string {
-	if t.metrics == nil || t.metricName == nil {
+	switch {
+	case t.metrics == nil:
 		return name
+	case t.metricName == nil:
+		return t.limitedName(name)
 	}
 	return t.metricName(name)
 }
@@ -80,7 +84,7 @@ func (t *Tracer) metricLabel(name string) string {
 // of a hundred orders share a series.
 func (t *Tracer) groupMetricLabel(kind, name string, members func() []string) string {
 	if t.metrics == nil || t.metricName == nil {
-		return name
+		return t.metricLabel(name)
 	}
 	var names []string
 	for _, member := range members() {

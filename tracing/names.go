@@ -5,6 +5,10 @@ import "go.opentelemetry.io/otel/attribute"
 // Scope is the instrumentation scope of all spans and metrics.
 const Scope = "github.com/holdfast-go/holdfast"
 
+// OverflowName is the lock.name attribute in the metrics of all locks whose names exceed
+// the default limit. The package overview describes the limit.
+const OverflowName = "_OTHER"
+
 // Span names.
 const (
 	SpanAcquire = "lock.acquire"

@@ -17,7 +17,8 @@ type Tracer struct {
 	spans   trace.Tracer // nil if spans are disabled
 	metrics *instruments // nil if metrics are disabled
 
-	metricName func(name string) string // nil if metrics use the full name
+	metricName func(name string) string // nil if metrics use the full name, up to a limit
+	onOverflow func(name string)        // set by WithOverflowHandler; may be nil
 	onPanic    func(reason string)      // set by WithPanicHandler; may be nil
 }
 
@@ -56,7 +57,8 @@ func New(tp trace.TracerProvider, mp metric.MeterProvider, metricNames ...bool) 
 }
 
 // WithMetricNames returns a copy of t whose metrics use metricName(name) as the lock.name
-// attribute. An empty result omits the attribute, and a nil function keeps the full name.
+// attribute. An empty result omits the attribute, and the number of results is not limited.
+// A nil function selects the default, which is the full name for the first 1,000 names.
 // metricName is called once per acquisition, before any command is sent, and must not
 // panic.
 func (t *Tracer) WithMetricNames(metricName func(name string) string) *Tracer {

@@ -31,6 +31,7 @@ func TestARepeatedNameAllocatesNoAttributes(t *testing.T) {
 
 func TestMoreNamesThanTheCacheHoldsKeepTheirOwnSeries(t *testing.T) {
 	c := collect(t)
+	c.tracer = c.tracer.WithMetricNames(func(name string) string { return name })
 	holds, want := make([]tracing.Hold, 1500), map[string]int64{}
 	for i := range holds {
 		name := fmt.Sprint("orders:", i)
