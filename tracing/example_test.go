@@ -95,3 +95,11 @@ func ExampleTracer_WithOverflowHandler() {
 	}
 	// Output: latch:run:1000 is recorded as _OTHER
 }
+
+func ExampleHold_CountLost() {
+	tracer, _ := tracing.New(printer{}, metricnoop.NewMeterProvider())
+	hold := tracer.Hold(context.Background(), nil, "rlock", "lock:orders", "id:1")
+	hold.End(tracing.Expired) // the fixed lease has run out
+	hold.CountLost()          // a late Unlock shows that the work outlasted it
+	// Output: lock.hold
+}

@@ -86,8 +86,8 @@ func (h Hold) SpanContext() trace.SpanContext {
 	return span.WithTraceFlags(span.TraceFlags().WithSampled(span.IsSampled() && h.s.span.IsRecording()))
 }
 
-// End ends the span and records its duration. outcome is [Unlocked], [Lost] or [Closed].
-// End is safe for concurrent use, and only the first call has an effect.
+// End ends the span and records its duration. outcome is [Unlocked], [Lost], [Expired]
+// or [Closed]. End is safe for concurrent use, and only the first call has an effect.
 func (h Hold) End(outcome string) {
 	s := h.s
 	if s == nil || s.ended.Swap(true) {
@@ -103,6 +103,16 @@ func (h Hold) End(outcome string) {
 		s.span.SetStatus(codes.Error, "hold lost")
 	}
 	s.span.End()
+}
+
+// CountLost adds the hold to holdfast.lost. It is for a hold that ended as [Expired], if it
+// turns out later that the program still relied on it.
+func (h Hold) CountLost() {
+	if s := h.s; s != nil && s.tracer.metrics != nil {
+		defer s.tracer.recoverPanic()
+		m := s.tracer.metrics
+		m.lost.Add(s.context(), 1, m.lockAttrs(s.kind, s.metricLabel)...)
+	}
 }
 
 func (s *holdSpan) recordEnd(outcome string, held time.Duration) {

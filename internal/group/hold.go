@@ -120,9 +120,12 @@ func (h *Hold) memberEnded(m holding.MemberHold, cause error) {
 	if ended || lost {
 		cause = m.MemberError(cause)
 	}
-	if ended {
+	switch {
+	case ended && m.LeftToExpire():
+		h.life.Expire(cause)
+	case ended:
 		h.life.End(cause)
-	} else if lost {
+	case lost:
 		h.lastLossErr, h.lastLoss = cause, time.Now()
 	}
 	rest := h.members
@@ -213,6 +216,7 @@ func (h *Hold) TrustedUntil() time.Time {
 
 // Done returns a channel that is closed when the hold ends.
 func (h *Hold) Done() <-chan struct{} {
+	h.MarkInUse()
 	h.checkExpiry()
 	return h.life.Done(&h.mu)
 }
@@ -223,6 +227,7 @@ func (h *Hold) Context(parent context.Context) context.Context {
 	if parent == nil {
 		parent = context.Background()
 	}
+	h.MarkInUse()
 	h.checkExpiry()
 	return h.life.Context(&h.mu, parent, h.AttachOwner(parent))
 }
@@ -231,6 +236,7 @@ func (h *Hold) Context(parent context.Context) context.Context {
 // extended.
 func (h *Hold) Extend(ctx context.Context, lease time.Duration) error {
 	if err := h.ExtendAll(ctx, lease); err != nil {
+		h.MarkInUse()
 		return &locking.LockError{Op: "extend", Name: h.Name(), Err: err}
 	}
 	return nil
@@ -315,6 +321,9 @@ func (h *Hold) Unlock(ctx context.Context) error {
 		err = &locking.LockError{Op: "unlock", Name: h.Name(), Err: err}
 	}
 	h.life.EndUnlock(&h.mu)
+	if err != nil {
+		h.MarkInUse()
+	}
 	span.End(err)
 	return err
 }

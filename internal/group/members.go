@@ -57,6 +57,20 @@ func (h *Hold) NeedsRelease() bool {
 	return len(h.unreleased) > 0
 }
 
+// LeftToExpire implements [holding.MemberHold].
+func (h *Hold) LeftToExpire() bool { return h.life.LeftToExpire() }
+
+// MarkInUse implements [holding.MemberHold]. The group counts a loss, and its members log it.
+func (h *Hold) MarkInUse() {
+	h.life.MarkInUse(&h.mu)
+	h.mu.Lock()
+	members := h.latest
+	h.mu.Unlock()
+	for _, m := range members {
+		m.MarkInUse()
+	}
+}
+
 // unlockAll releases members concurrently and returns an error or nil for each. Single
 // locks go through [holding.UnlockAll], which defines required and sufficient. Quorum
 // holds are unlocked separately. They occur only in a multi lock's hold, so if there are

@@ -110,7 +110,11 @@ func (o *Owner) end(reason EndReason, now time.Time) (ended []*Hold) {
 				unexpired = append(unexpired, h)
 			}
 		}
-		if h.lifecycle.End(o.endCause) {
+		end := h.lifecycle.End
+		if reason == Expired && o.leaseRanOut(h, now) {
+			end = h.lifecycle.Expire
+		}
+		if end(o.endCause) {
 			ended = append(ended, h)
 		}
 	}
@@ -136,7 +140,8 @@ func (o *Owner) end(reason EndReason, now time.Time) (ended []*Hold) {
 
 // notifyEnded logs a loss and notifies the holds' observers. No mutex may be held.
 func (o *Owner) notifyEnded(ended []*Hold) {
-	if i := slices.IndexFunc(ended, func(h *Hold) bool { return h.lifecycle.Err == locking.ErrLost }); i >= 0 {
+	isLoss := func(h *Hold) bool { return h.lifecycle.Err == locking.ErrLost && !h.LeftToExpire() }
+	if i := slices.IndexFunc(ended, isLoss); i >= 0 {
 		o.LogLost(o.Name, o.ID, ended[i].site.String())
 	}
 	for _, h := range ended {

@@ -91,7 +91,9 @@ func (h *Hold) TrustedUntil() time.Time {
 
 // Done returns a channel that is closed when the hold ends.
 func (h *Hold) Done() <-chan struct{} {
-	_ = h.owner.EndCause()
+	if h.owner.EndCause() != nil {
+		h.MarkInUse()
+	}
 	return h.lifecycle.Done(&h.owner.mu)
 }
 
@@ -101,7 +103,9 @@ func (h *Hold) Context(parent context.Context) context.Context {
 	if parent == nil {
 		parent = context.Background()
 	}
-	_ = h.owner.EndCause()
+	if h.owner.EndCause() != nil {
+		h.MarkInUse()
+	}
 	return h.lifecycle.Context(&h.owner.mu, parent, h.AttachOwner(parent))
 }
 
@@ -122,6 +126,7 @@ func (h *Hold) OnEnd(fn func(h MemberHold, cause error)) { h.lifecycle.OnEnd(&h.
 // until Redis replies, ctx is done or the hold ends.
 func (h *Hold) Extend(ctx context.Context, lease time.Duration) error {
 	if err := h.extend(ctx, lease); err != nil {
+		h.MarkInUse()
 		return &locking.LockError{Op: "extend", Name: h.Name(), Err: err}
 	}
 	return nil

@@ -31,6 +31,9 @@ type Lifecycle struct {
 	contexts    map[*holdContext]struct{} // the others
 	hadContexts bool                      // End found contexts; not written afterwards
 
+	inUse        bool // see MarkInUse
+	leftToExpire bool // see Expire; not written after End
+
 	unlockState atomic.Int32  // progress of the first Unlock
 	unlockDone  chan struct{} // lazy; closed when the first Unlock finishes
 }
@@ -70,7 +73,9 @@ func (l *Lifecycle) NotifyEnded(mu *sync.Mutex, h MemberHold) {
 	if l.hadContexts {
 		_ = l.Cause(mu)
 	}
-	if l.span != (tracing.Hold{}) {
+	if l.leftToExpire {
+		l.span.End(tracing.Expired)
+	} else if l.span != (tracing.Hold{}) {
 		l.span.End(OutcomeOf(l.Err))
 	}
 	if l.onEnd != nil {

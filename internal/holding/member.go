@@ -28,6 +28,12 @@ type MemberHold interface {
 	// NeedsRelease reports whether the hold has ended but may still be in Redis, so that
 	// Unlock has something to release.
 	NeedsRelease() bool
+	// LeftToExpire reports whether a hold that has ended did so because its fixed lease ran
+	// out while nothing relied on it. Such an end is not reported as a loss.
+	LeftToExpire() bool
+	// MarkInUse records that the program relies on the hold, so that the end of its lease is
+	// reported as a loss, even if it has already ended.
+	MarkInUse()
 }
 
 // An OwnerLookup finds owners by their ContextKey. Value returns nil for any other key.

@@ -53,6 +53,8 @@ func (h *Hold) Unlock(ctx context.Context) (err error) {
 	err = h.unlock(&deadline)
 	returned = true
 	if err != nil {
+		h.lifecycle.EndUnlock(&o.mu) // the logger or meter may call Unlock again
+		h.MarkInUse()
 		return &locking.LockError{Op: "unlock", Name: o.Name, Err: backend.PublicError(err)}
 	}
 	return nil

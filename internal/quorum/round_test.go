@@ -207,6 +207,8 @@ func (l *lapsing) Owner() string                              { return "client:1
 func (l *lapsing) Count() int                                 { return 1 }
 func (l *lapsing) End(holding.EndReason)                      { l.dropped = true }
 func (l *lapsing) NeedsRelease() bool                         { return false }
+func (l *lapsing) LeftToExpire() bool                         { return false }
+func (l *lapsing) MarkInUse()                                 {}
 func (l *lapsing) OnEnd(told func(holding.MemberHold, error)) { l.told = told }
 func (l *lapsing) MemberError(err error) error                { return err }
 

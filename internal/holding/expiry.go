@@ -1,0 +1,54 @@
+package holding
+
+import (
+	"sync"
+	"time"
+)
+
+// This file decides whether the end of a fixed lease is reported as a loss.
+//
+// A program may leave a lease to expire on purpose, for example to limit a rate, or because
+// another process releases the permits. The hold ends with ErrLost all the same, but it is
+// logged and counted only if the program shows that it relies on the hold: by obtaining its
+// context or Done channel, or by calling Unlock or Extend after the expiry.
+
+// leaseRanOut reports whether the passing of the trust window is the planned end of h's
+// fixed lease. A reader's window can pass earlier; see reliableTTL. o.mu must be held.
+func (o *Owner) leaseRanOut(h *Hold, now time.Time) bool {
+	return !h.renews && (o.Sharing != Shared || !now.Before(o.leasedUntil))
+}
+
+// Expire is End for a hold whose fixed lease has run out.
+func (l *Lifecycle) Expire(cause error) bool {
+	if l.Err == nil {
+		l.leftToExpire = !l.inUse && l.done == nil && l.cancelFirst == nil
+	}
+	return l.End(cause)
+}
+
+// LeftToExpire reports whether the hold's lease ran out while nothing relied on the hold.
+// Call it only after the hold has ended.
+func (l *Lifecycle) LeftToExpire() bool { return l.leftToExpire }
+
+// MarkInUse records that the program relies on the hold. If the hold was left to expire,
+// the first call counts the loss and returns true.
+func (l *Lifecycle) MarkInUse(mu *sync.Mutex) (unreported bool) {
+	mu.Lock()
+	unreported = l.leftToExpire && !l.inUse
+	l.inUse = true
+	mu.Unlock()
+	if unreported {
+		l.span.CountLost()
+	}
+	return unreported
+}
+
+// LeftToExpire implements MemberHold.
+func (h *Hold) LeftToExpire() bool { return h.lifecycle.LeftToExpire() }
+
+// MarkInUse implements MemberHold.
+func (h *Hold) MarkInUse() {
+	if o := h.owner; h.lifecycle.MarkInUse(&o.mu) {
+		o.LogLost(o.Name, o.ID, h.site.String())
+	}
+}
