@@ -4,7 +4,7 @@
 -- ARGV[1]  lease, ms
 -- ARGV[2]  "owner/permits"
 -- ARGV[3]  initial permits, used if the semaphore does not exist; 0: none
--- ARGV[4]  1: only renew
+-- ARGV[4]  1: only renew; 2: acquire, and also report the size
 -- ARGV[5]  PUBLISH, SPUBLISH or BOTH
 -- ARGV[6]  channel
 -- Reply    {1, n}   acquired; n permits are left
@@ -13,6 +13,8 @@
 --          {0, ms, 2}  likewise, and the semaphore has fewer permits in total
 --          {0, -2}  the semaphore does not exist
 --          {-1, 0}  the hold to renew is gone
+--          {status, n or ms, 0 or 2, size}  one of the above with the semaphore's size, if
+--                   requested; a size that cannot be determined is reported as ARGV[3]
 -- Idempotent: permits are deducted only when the holder's entry is added.
 if not string.match(ARGV[1], '^[1-9]%d*$') or #ARGV[1] > 12 then
   return redis.error_reply('ERR lease must be a whole number of milliseconds of at most 12 digits, got ' .. ARGV[1])
@@ -95,6 +97,16 @@ if renewOnly or reclaimed > 0 or not stored or expiry - now > 60000 then
     local needed = counter == -1 and 315360000000 or math.max(counter, reply[1] == 1 and expiry - now or 0) + 60000
     if counter ~= -2 and ttl < needed then redis.call('PEXPIRE', KEYS[2], needed) end
   end
+end
+-- The size is the free permits plus those of the recorded holders. Adding up 1,000 holders
+-- or more would block Redis for too long.
+if ARGV[4] == '2' and free then
+  local holders, size = redis.pcall('ZRANGE', KEYS[2], 0, 999), tonumber(ARGV[3])
+  if not holders.err and #holders < 1000 then
+    size = free
+    for _, entry in ipairs(holders) do size = size + (tonumber(string.match(entry, '/(%d+)$')) or 0) end
+  end
+  reply = {reply[1], reply[2], reply[3] or 0, size}
 end
 -- Waiters are notified of reclaimed permits, and of a semaphore that this call created.
 if (reclaimed > 0 or not stored) and free and free > 0 then

@@ -40,6 +40,17 @@
 // holdfast measures leases only by the server's clock. Redisson uses the client's clock,
 // so a Java process with a fast clock reclaims permits of a PermitSemaphore too early.
 //
+// # Size
+//
+// WithInitialPermits never resizes a semaphore. A client's first acquire with the option
+// therefore compares the two numbers, and logs a warning if they differ. Redis stores no
+// size, so the acquire script adds up the free permits and those of the recorded holders.
+//
+// That is exact for a PermitSemaphore. For a Semaphore, Redisson records no holders, so a
+// sum that is too small may only mean that Java processes hold permits. That case is logged
+// at level INFO. A Semaphore that is too large goes unnoticed if Java processes hold the
+// excess, and one with 1,000 or more holds is not compared.
+//
 // # Idle expiry
 //
 // With WithIdleExpiry, a semaphore expires once the idle time has passed since the last

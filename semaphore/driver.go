@@ -60,6 +60,8 @@ type permits struct {
 	n       int // permits to acquire
 	initial int // value of WithInitialPermits; 0 if it was not given
 	expiry  idleExpiry
+	// wantsSize makes an acquire report the semaphore's size, to compare it with initial.
+	wantsSize bool
 	// publishMode supplies the publish command. Acquires and renewals need it too,
 	// because they notify the waiters when they reclaim expired permits.
 	publishMode interface{ Command() string }
@@ -84,13 +86,33 @@ func (permits) Channel(key, _ string) string { return keys.SemaphoreChannel(key)
 // Weight returns the number of permits, which Hold.Count reports.
 func (p permits) Weight() int { return p.n }
 
+// Modes of acquire.lua and permits_acquire.lua.
+const (
+	acquireOnly       = 0
+	renewOnly         = 1
+	acquireAndGetSize = 2
+)
+
+func (p permits) acquireMode() int {
+	if p.wantsSize {
+		return acquireAndGetSize
+	}
+	return acquireOnly
+}
+
 // DecodeAcquire decodes the reply of acquire.lua or permits_acquire.lua.
-func (permits) DecodeAcquire(raw script.Reply) (engine.AcquireReply, error) {
+func (p permits) DecodeAcquire(raw script.Reply) (engine.AcquireReply, error) {
 	const unset = -2
+	var size *engine.SemaphoreSize
+	if len(raw.Values) == 4 {
+		stored, _ := raw.Values[3].(int64)
+		size, raw.Values = &engine.SemaphoreSize{Stored: stored, Initial: p.initial}, raw.Values[:3]
+	}
 	reply, err := engine.DecodeAcquire(raw)
 	if err != nil {
 		return reply, err
 	}
+	reply.Size = size
 	switch n, _ := raw.Values[1].(int64); {
 	case reply.Acquired():
 		reply.Free = n
@@ -119,17 +141,26 @@ func (countDriver) Kind() string { return "semaphore" }
 func (c countDriver) OwnerID(id string) string { return id + "/" + strconv.Itoa(c.n) }
 
 func (c countDriver) Acquire(key, owner string, lease time.Duration, _ int) script.Op {
-	return c.op(key, owner, lease, 0, c.publishMode.Command())
+	return c.op(key, owner, lease, c.acquireMode(), c.publishMode.Command())
+}
+
+// DecodeAcquire marks the size as partial, because Java holders have no entries.
+func (c countDriver) DecodeAcquire(raw script.Reply) (engine.AcquireReply, error) {
+	reply, err := c.permits.DecodeAcquire(raw)
+	if reply.Size != nil {
+		reply.Size.Partial = true
+	}
+	return reply, err
 }
 
 func (c countDriver) Renew(key, owner string, lease time.Duration) script.Op {
-	return c.op(key, owner, lease, 1, c.publishMode.Command())
+	return c.op(key, owner, lease, renewOnly, c.publishMode.Command())
 }
 
-func (c countDriver) op(key, owner string, lease time.Duration, renewOnly int, publish string) script.Op {
+func (c countDriver) op(key, owner string, lease time.Duration, mode int, publish string) script.Op {
 	return c.expiry.wrap(script.Op{
 		Script: acquire, Keys: []string{key, keys.PermitHolders(key)},
-		Args: []any{script.Milliseconds(lease), owner, c.initial, renewOnly, publish, keys.SemaphoreChannel(key)},
+		Args: []any{script.Milliseconds(lease), owner, c.initial, mode, publish, keys.SemaphoreChannel(key)},
 	})
 }
 
@@ -178,18 +209,18 @@ func (n idDriver) OwnerID(string) string {
 }
 
 func (n idDriver) Acquire(key, owner string, lease time.Duration, _ int) script.Op {
-	return n.op(key, owner, lease, 0, n.publishMode.Command())
+	return n.op(key, owner, lease, n.acquireMode(), n.publishMode.Command())
 }
 
 func (n idDriver) Renew(key, owner string, lease time.Duration) script.Op {
-	return n.op(key, owner, lease, 1, n.publishMode.Command())
+	return n.op(key, owner, lease, renewOnly, n.publishMode.Command())
 }
 
-func (n idDriver) op(key, owner string, lease time.Duration, renewOnly int, publish string) script.Op {
+func (n idDriver) op(key, owner string, lease time.Duration, mode int, publish string) script.Op {
 	ids, _ := decodeIDs(owner)
 	return n.expiry.wrap(script.Op{
 		Script: permitsAcquire, Keys: []string{key, keys.PermitTimeouts(key)},
-		Args: []any{script.Milliseconds(lease), ids, n.initial, renewOnly, publish, keys.SemaphoreChannel(key)},
+		Args: []any{script.Milliseconds(lease), ids, n.initial, mode, publish, keys.SemaphoreChannel(key)},
 		Cost: len(ids) / idLength / idsPerCostUnit,
 	})
 }

@@ -11,5 +11,5 @@ func EngineLock(s any, n int) *engine.Lock {
 		return nil
 	}
 	p := semaphore.inner()
-	return p.lock(min(n, p.maxPerCall))
+	return p.lock(min(n, p.maxPerCall), false)
 }

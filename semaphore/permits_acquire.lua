@@ -5,7 +5,7 @@
 -- ARGV[1]  lease, ms
 -- ARGV[2]  permit IDs, concatenated
 -- ARGV[3]  initial permits, used if the semaphore does not exist; 0: none
--- ARGV[4]  1: only renew
+-- ARGV[4]  1: only renew; 2: acquire, and also report the size
 -- ARGV[5]  PUBLISH, SPUBLISH or BOTH
 -- ARGV[6]  channel
 -- Reply    {1, n}   acquired; n permits are left
@@ -14,6 +14,8 @@
 --          {0, ms, 2}  likewise, and the semaphore has fewer permits in total
 --          {0, -2}  the semaphore does not exist
 --          {-1, 0}  at least one of the permits to renew is gone
+--          {status, n or ms, 0 or 2, size}  one of the above with the semaphore's size, if
+--                   requested; a size that cannot be determined is reported as ARGV[3]
 -- Idempotent: only IDs that are newly added are deducted from the free permits.
 if not string.match(ARGV[1], '^[1-9]%d*$') or #ARGV[1] > 12 then
   return redis.error_reply('ERR lease must be a whole number of milliseconds of at most 12 digits, got ' .. ARGV[1])
@@ -91,6 +93,10 @@ else
   reply = {0, not free and -2 or wait < 1e14 and wait or -1}
   if free and n > 1 and free + redis.call('ZCARD', KEYS[2]) < n then reply[3] = 2 end
   redis.call('ZREM', KEYS[2], '') -- no-op write: fails on a replica
+end
+if ARGV[4] == '2' and free then
+  local holders = tonumber(redis.pcall('ZCARD', KEYS[2]))
+  reply = {reply[1], reply[2], reply[3] or 0, holders and free + holders or tonumber(ARGV[3])}
 end
 -- Waiters are notified of reclaimed permits, and of a semaphore that this call created.
 if (reclaimed > 0 or not stored) and free and free > 0 then

@@ -332,13 +332,13 @@ func newPool(e *engine.Engine, name, key string, config pool, opts []locking.Loc
 	p.options = locking.NewLockOptions("a semaphore",
 		[]string{"WithIdleExpiry", "WithInitialPermits", "WithPolling", "WithRenewedLease"}, opts...)
 	p.expiry.idle = p.options.IdleExpiry
-	p.onePermit = p.lock(1)
+	p.onePermit = p.lock(1, false)
 	return p
 }
 
 // lock returns an engine lock that stands for n permits.
-func (p *pool) lock(n int) *engine.Lock {
-	base := permits{n: n, initial: p.options.InitialPermits, expiry: p.expiry}
+func (p *pool) lock(n int, wantsSize bool) *engine.Lock {
+	base := permits{n: n, initial: p.options.InitialPermits, expiry: p.expiry, wantsSize: wantsSize}
 	if p.engine != nil {
 		base.publishMode = p.engine.PublishMode
 	}
@@ -358,9 +358,9 @@ func (p *pool) acquire(ctx context.Context, n int, opts []locking.AcquireOption)
 	if err := p.checkCount("acquire", n, p.maxPerCall); err != nil {
 		return nil, err
 	}
-	l := p.onePermit
-	if n > 1 {
-		l = p.lock(n)
+	l, initial := p.onePermit, p.options.InitialPermits
+	if wantsSize := initial > 0 && p.engine != nil && p.engine.NeedsSize(p.key, initial); n > 1 || wantsSize {
+		l = p.lock(n, wantsSize)
 	}
 	if p.expiry.idle != 0 {
 		stop := engine.KeepAlive(l, p.expiry.idle, p.expiry.keepAliveOp(p.key, p.holdersKey(p.key)))

@@ -48,6 +48,7 @@ type Engine struct {
 	usedDrivers atomic.Pointer[[]Driver]
 	sparePools  sparePools
 	keepAlives  keepAlives
+	sizeChecks  sizeChecks
 
 	defaultMaxHold   time.Duration
 	detectsDeadlocks bool

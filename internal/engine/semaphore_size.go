@@ -1,0 +1,85 @@
+package engine
+
+import (
+	"hash/maphash"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// This file reports a semaphore whose size differs from WithInitialPermits. Computing the
+// size takes Redis extra work, so the acquire script does it only until the client has
+// compared the two numbers once.
+
+// A SemaphoreSize is the size that the reply to an acquire reported.
+type SemaphoreSize struct {
+	Stored  int64 // free permits plus those of the recorded holders
+	Initial int   // the value of WithInitialPermits
+	// Partial means that Stored lacks the permits that Java processes hold, because
+	// Redisson does not record the holders of a Semaphore.
+	Partial bool
+}
+
+// maxSizeLogs is how many differing sizes a client logs per minute. A program with a
+// semaphore per customer may have thousands.
+const maxSizeLogs = 10
+
+// sizeChecks remembers which semaphores a client has compared.
+type sizeChecks struct {
+	// A semaphore's hash selects a slot and replaces the hash that is there. The memory is
+	// therefore fixed, and a semaphore that was replaced is compared again.
+	compared [512]atomic.Uint64
+
+	mu          sync.Mutex
+	windowStart time.Time
+	logged      int // since windowStart
+}
+
+var sizeSeed = maphash.MakeSeed()
+
+func (c *sizeChecks) slot(key string, initial int) (slot *atomic.Uint64, hash uint64) {
+	hash = maphash.String(sizeSeed, key) + uint64(initial)
+	return &c.compared[hash%uint64(len(c.compared))], hash
+}
+
+// mayLog reports whether the rate limit allows a message, and if so records the semaphore
+// as compared. Of several concurrent calls for one semaphore, only one succeeds.
+func (c *sizeChecks) mayLog(slot *atomic.Uint64, hash uint64) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if now := time.Now(); now.Sub(c.windowStart) >= time.Minute {
+		c.windowStart, c.logged = now, 0
+	}
+	if c.logged == maxSizeLogs || slot.Swap(hash) == hash {
+		return false
+	}
+	c.logged++
+	return true
+}
+
+// NeedsSize reports whether an acquire should request the size of the semaphore at key, to
+// compare it with initial.
+func (e *Engine) NeedsSize(key string, initial int) bool {
+	slot, hash := e.sizeChecks.slot(key, initial)
+	return slot.Load() != hash
+}
+
+// compareSize logs a size that differs from the initial permits.
+func (l *Lock) compareSize(size SemaphoreSize) {
+	e := l.engine
+	slot, hash := e.sizeChecks.slot(l.resource.Key, size.Initial)
+	if size.Stored == int64(size.Initial) {
+		slot.Store(hash)
+		return
+	}
+	if !e.sizeChecks.mayLog(slot, hash) {
+		return
+	}
+	attrs := []any{"lock", l.Name(), "size", size.Stored, "initial_permits", size.Initial}
+	if size.Partial && size.Stored < int64(size.Initial) {
+		// Nothing may be wrong, so this is not a warning.
+		e.Logger.Info("holdfast: the semaphore is smaller than WithInitialPermits, unless Java processes hold the missing permits", attrs...)
+		return
+	}
+	e.Warn("the semaphore's size differs from WithInitialPermits, which does not resize it", attrs...)
+}

@@ -1,0 +1,125 @@
+package tests
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/holdfast-go/holdfast"
+)
+
+const (
+	sizeDiffers   = "holdfast: the semaphore's size differs from WithInitialPermits, which does not resize it"
+	sizeMayDiffer = "holdfast: the semaphore is smaller than WithInitialPermits, unless Java processes hold the missing permits"
+)
+
+// An acquirePermits makes a call on a semaphore that has the given initial permits.
+type acquirePermits func(c *holdfast.Client, name string, initial, n int, wait time.Duration) (holdfast.Hold, error)
+
+func onBothSemaphores(t *testing.T, test func(v *virtual, kind string, acquire acquirePermits)) {
+	t.Parallel()
+	for _, kind := range []string{"semaphore", "permits"} {
+		for _, idle := range []bool{false, true} {
+			t.Run(fmt.Sprint(kind, ", idle expiry ", idle), func(t *testing.T) {
+				inBubble(t, func(v *virtual) {
+					test(v, kind, func(c *holdfast.Client, name string, initial, n int, wait time.Duration) (holdfast.Hold, error) {
+						opts := []holdfast.LockOption{holdfast.WithInitialPermits(initial)}
+						if idle {
+							opts = append(opts, holdfast.WithIdleExpiry(time.Hour))
+						}
+						if kind == "permits" {
+							return c.PermitSemaphore(name, opts...).TryAcquire(context.Background(), n, wait, 0)
+						}
+						return c.Semaphore(name, opts...).TryAcquire(context.Background(), n, wait, 0)
+					})
+				})
+			})
+		}
+	}
+}
+
+func TestADifferentSizeIsLoggedOnce(t *testing.T) {
+	onBothSemaphores(t, func(v *virtual, kind string, acquire acquirePermits) {
+		_, err := acquire(v.client().client, "gpus", 10, 3, 0)
+		wantError(v.T, "the first acquire", err, nil)
+		for _, c := range []struct {
+			initial, n int
+			wait       time.Duration
+			err        error
+		}{
+			{2, 1, 0, nil},
+			{2, 8, time.Second, holdfast.ErrNotAcquired},
+			{20, 1, time.Second, nil},
+			{20, 15, 0, holdfast.ErrNotAcquired},
+		} {
+			var log journal
+			client := v.client(holdfast.WithLogger(log.logger())).client
+			for range 3 {
+				h, err := acquire(client, "gpus", c.initial, c.n, c.wait)
+				if wantError(v.T, "acquire", err, c.err); err == nil {
+					wantError(v.T, "Unlock", h.Unlock(v.Context()), nil)
+				}
+			}
+			message, level := sizeDiffers, "WARN"
+			if kind == "semaphore" && c.initial > 10 {
+				message, level = sizeMayDiffer, "INFO"
+			}
+			lines := log.lines(v, message)
+			if len(lines) != 1 || lines[0]["level"] != level || lines[0]["lock"] != "gpus" ||
+				lines[0]["size"] != 10.0 || lines[0]["initial_permits"] != float64(c.initial) {
+				v.Errorf("%+v: got the log %q, want one line at level %s with both sizes", c, log.text.String(), level)
+			}
+		}
+	})
+}
+
+func TestHeldPermitsCountTowardTheSize(t *testing.T) {
+	onBothSemaphores(t, func(v *virtual, kind string, acquire acquirePermits) {
+		var log journal
+		newClient := func() *holdfast.Client { return v.client(holdfast.WithLogger(log.logger())).client }
+		for _, n := range []int{3, 1, 2} {
+			_, err := acquire(newClient(), "gpus", 10, n, 0)
+			wantError(v.T, "acquire", err, nil)
+		}
+		_, err := acquire(newClient(), "gpus", 10, 5, time.Second)
+		wantError(v.T, "acquire", err, holdfast.ErrNotAcquired)
+		if log.text.Len() > 0 {
+			v.Errorf("held by Go: got the log %q, want none", log.text.String())
+		}
+
+		// Redisson takes a permit. It records a holder only for a PermitSemaphore.
+		_, _ = v.server.Incr("gpus", -1)
+		if kind == "permits" {
+			_, _ = v.server.ZAdd("{gpus}:timeout", 922337203685477, "0123456789abcdef")
+		}
+		_, err = acquire(newClient(), "gpus", 10, 1, 0)
+		wantError(v.T, "acquire", err, nil)
+		if len(log.lines(v, sizeDiffers)) > 0 || kind == "permits" && log.text.Len() > 0 {
+			v.Errorf("held by Java: got the log %q, want no warning", log.text.String())
+		}
+	})
+}
+
+func TestSizeWarningsAreRateLimited(t *testing.T) {
+	onBothSemaphores(t, func(v *virtual, _ string, acquire acquirePermits) {
+		var log journal
+		client := v.client(holdfast.WithLogger(log.logger())).client
+		use := func(name string) {
+			_ = v.server.Set(name, "10")
+			_, err := acquire(client, name, 2, 1, 0)
+			wantError(v.T, "acquire", err, nil)
+		}
+		for i := range 15 {
+			use(fmt.Sprint("customer:", i))
+		}
+		if got := len(log.lines(v, sizeDiffers)); got != 10 {
+			v.Errorf("got %d lines, want 10", got)
+		}
+		time.Sleep(time.Minute)
+		use("customer:14")
+		if got := len(log.lines(v, sizeDiffers)); got != 11 {
+			v.Errorf("a minute later: got %d lines, want one more for a semaphore that was skipped", got)
+		}
+	})
+}
