@@ -145,6 +145,8 @@ type acquisition struct {
 	multipleBatches bool // the last round had more than one batch
 
 	retry backend.RetryState
+	// nameBusy adds to an error the member that was last found busy. It is nil until then.
+	nameBusy func(error) error
 }
 
 // run acquires the single locks and then the quorum locks. If a quorum lock gets no
@@ -224,9 +226,10 @@ func (a *acquisition) acquireSingles() error {
 		case errors.Is(err, script.ErrSplit):
 			continue // the batches have changed
 		case busy != nil && a.SingleAttempt:
-			return backend.WithContextError(a.Wait, busy.BusyError())
+			return busy.Lock.MemberError(backend.WithContextError(a.Wait, busy.BusyError()))
 		case busy != nil:
 			a.retry.RecordBusy()
+			a.nameBusy = busy.Lock.MemberError
 			a.span.Waiting()
 			if waiting != nil && waiting != busy {
 				waiting.StopWaiting()
@@ -295,12 +298,15 @@ func (a *acquisition) waitError(err error) error {
 	}
 	busy, lastErr := a.retry.LastOutcome()
 	if err == nil && lastErr == nil && busy && a.SingleAttempt {
-		return backend.WithContextError(a.Wait, locking.ErrNotAcquired)
+		return a.nameBusy(backend.WithContextError(a.Wait, locking.ErrNotAcquired))
 	}
 	if err == nil {
 		err = lastErr
 	}
-	return a.Claims[0].WaitError(a.Wait, busy, err)
+	if err = a.Claims[0].WaitError(a.Wait, busy, err); errors.Is(err, locking.ErrNotAcquired) && a.nameBusy != nil {
+		return a.nameBusy(err)
+	}
+	return err
 }
 
 // round tries every batch once, concurrently or in order. Unless it acquires all of them,

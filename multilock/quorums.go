@@ -70,6 +70,7 @@ func (a *acquisition) acquireQuorums() (won []*group.Hold, retry bool, err error
 		retry = q.WaitToRetry(res)
 		if busy, lastErr := q.LastOutcome(); busy {
 			a.retry.RecordBusy()
+			a.nameBusy = q.NameBusyMembers
 		} else {
 			a.retry.RecordError(quorumError(q, lastErr), interrupted)
 		}

@@ -55,13 +55,18 @@ func nameOf(rdb redis.UniversalClient) string {
 // server as well as the lock, because the members of a quorum lock may all have the same
 // name. It returns nil if err is nil.
 func (s *Server) MemberError(lock string, err error) error {
-	switch {
-	case err == nil:
+	if err == nil {
 		return nil
-	case s.Name == "" || strings.HasPrefix(s.Name, failoverPrefix): // no address
-		return fmt.Errorf("member %q: %w", lock, err)
 	}
-	return fmt.Errorf("member %q on %s: %w", lock, s.Name, err)
+	return fmt.Errorf("%s: %w", s.Member(lock), err)
+}
+
+// Member returns the text with which errors identify a lock on this server.
+func (s *Server) Member(lock string) string {
+	if s.Name == "" || strings.HasPrefix(s.Name, failoverPrefix) { // no address
+		return fmt.Sprintf("member %q", lock)
+	}
+	return fmt.Sprintf("member %q on %s", lock, s.Name)
 }
 
 // IsUnresponsive reports whether a quorum lock's latest try on this server timed out or

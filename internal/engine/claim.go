@@ -157,7 +157,7 @@ func (c *Claim) StopWaiting() {
 }
 
 // BusyError returns the error for an attempt that found this lock busy.
-func (c *Claim) BusyError() error { return c.Lock.MemberError(backend.BusyError(c.a.holderExpiry)) }
+func (c *Claim) BusyError() error { return backend.BusyError(c.a.holderExpiry) }
 
 // BusyFor returns how long until the lock may be free, according to the last "busy"
 // reply.

@@ -3,7 +3,10 @@ package quorum
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -58,9 +61,10 @@ type Acquisition struct {
 	wake          chan struct{} // receives pub/sub notifications from any member
 	refs          atomic.Int32  // users of the claims: the call and each uncounted vote
 
-	rounds  int
-	busy    bool  // in the last round, other owners prevented a majority
-	lastErr error // why the last round failed
+	rounds     int
+	busy       bool            // in the last round, other owners prevented a majority
+	lastErr    error           // why the last round failed
+	busyClaims []*engine.Claim // the members that other owners held in that round
 
 	unrecognized backend.UnrecognizedStreak
 }
@@ -150,6 +154,7 @@ func (a *Acquisition) WaitToRetry(res Result) bool {
 	// previous one, so it replaces that outcome only if it found contention.
 	if contended || a.lastErr == nil || a.wait.Err() == nil {
 		a.busy, a.lastErr = contended, backend.MarkUnavailable(res.err(len(a.Members)))
+		a.busyClaims = res.busy
 	}
 	if a.singleAttempt || a.unrecognized.Record(a.blockedByErrorReplies(res)) {
 		return false
@@ -184,12 +189,23 @@ func (a *Acquisition) waitError() error {
 	case errors.Is(context.Cause(a.wait), locking.ErrClosed):
 		return locking.ErrClosed
 	case a.busy:
-		err = locking.ErrNotAcquired
+		return a.NameBusyMembers(backend.WithContextError(a.ctx, locking.ErrNotAcquired))
 	case err == nil:
 		// The wait ended before the first round.
 		err = backend.MarkUnavailable(backend.ErrNoReply)
 	}
 	return backend.WithContextError(a.ctx, err)
+}
+
+// NameBusyMembers adds to err the members that other owners held in the last round.
+func (a *Acquisition) NameBusyMembers(err error) error {
+	var names []string
+	for _, m := range a.Members { // in the caller's order, not that of the replies
+		if l := m.Claim.Lock; slices.Contains(a.busyClaims, m.Claim) {
+			names = append(names, l.Server().Member(l.Name()))
+		}
+	}
+	return fmt.Errorf("%s: %w", strings.Join(names, ", "), err)
 }
 
 // pause waits before the next round. If other owners hold the lock, it waits for a
