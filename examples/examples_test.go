@@ -25,7 +25,7 @@ func TestMain(m *testing.M) {
 // outputs is what each example prints.
 var outputs = map[string]string{
 	"quickstart": "total: 10\n",
-	"trylock": `busy: acquire "lock:example:trylock": holdfast: not acquired, the holder's lease has <time> left
+	"trylock": `busy: acquire "lock:example:trylock": holdfast: not acquired, the holder may renew its lease (<time> left); 'holdfast show' names the holder
 acquired after the first lease expired
 first hold: unlock "lock:example:trylock": holdfast: hold lost
 `,

@@ -159,7 +159,7 @@ func TestTheVictimsErrorListsTheCycleAndItKeepsItsHolds(t *testing.T) {
 		z.wantWithin(detectionLimit, "detection", start)
 		z.want("Lock", err, holdfast.ErrDeadlock)
 		for _, text := range []string{
-			`acquire "b": holdfast: it would wait for itself: deadlock: billing\x1b[2J (pid `,
+			`acquire "b": deadlock: billing\x1b[2J (pid `, `to break the cycle (holdfast: it would wait for itself)`,
 			`) holds "a" and waits for "b" at tests/deadlock_test.go:`, `; shop (pid `, `) holds "b" and waits for "a"`,
 		} {
 			if !strings.Contains(fmt.Sprint(err), text) {

@@ -173,7 +173,7 @@ func TestNotAcquiredTellsTheRestOfTheLease(t *testing.T) {
 			h := z.mustLock(kind.lock(holder, name), holdfast.WithLease(20*time.Second))
 			err := attempt(kind.lock(z.client, name))
 			z.want(name, err, holdfast.ErrNotAcquired)
-			if !regexp.MustCompile(`the holder's lease has (19\.\d|18\.\d|20)s left$`).MatchString(err.Error()) {
+			if !regexp.MustCompile(`the holder may renew its lease \((19\.\d|18\.\d|20)s left\); 'holdfast show' names the holder$`).MatchString(err.Error()) {
 				z.Errorf("%s: got %q, want the rest of the lease", name, err)
 			}
 			z.mustUnlock(h)

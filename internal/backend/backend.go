@@ -119,7 +119,9 @@ func (b *Backend) BeginCall() error {
 // CheckLease returns an error if a holder could trust lease beyond the recovery delay.
 func (b *Backend) CheckLease(lease time.Duration) error {
 	if delay := b.SenderOptions.Confirmation.RecoveryDelay; delay > 0 && lease > delay {
-		return fmt.Errorf("%w: a lease or minimum hold time must not exceed the recovery delay of %v, got %v",
+		return fmt.Errorf("%w: a lease or minimum hold time must not exceed the recovery delay of %v, got %v; "+
+			"let the watchdog renew a shorter lease, and instead of a long minimum hold time, "+
+			"record completed runs in your database (see docs/failover.md#scheduled-jobs)",
 			locking.ErrInvalidDuration, delay, lease)
 	}
 	return nil

@@ -60,13 +60,14 @@ type busyError struct{ remaining time.Duration }
 func (e busyError) Error() string { return fmt.Sprintf("%v, %s", locking.ErrNotAcquired, e.String()) }
 func (e busyError) Unwrap() error { return locking.ErrNotAcquired }
 
-// String describes the remaining lease, rounded for readability, as in 19.9s or 250ms.
+// String describes the remaining lease, rounded for readability, as in 19.9s or 250ms. The
+// reply to an acquire says neither who the holder is nor whether it renews the lease.
 func (e busyError) String() string {
 	unit := 100 * time.Millisecond
 	if e.remaining < time.Second {
 		unit = time.Millisecond
 	}
-	return fmt.Sprintf("the holder's lease has %v left", max(e.remaining.Round(unit), unit))
+	return fmt.Sprintf("the holder may renew its lease (%v left); 'holdfast show' names the holder", max(e.remaining.Round(unit), unit))
 }
 
 // PublicError converts a Redis or network error to the error that callers see. Errors

@@ -43,7 +43,7 @@ func (d *deadlockDetector) breakCycles(ctx context.Context, published []*Wait) {
 	for _, cycle := range cycles {
 		for _, w := range published {
 			if w.id == cycle[0].Call && w.Abort != nil {
-				w.Abort(fmt.Errorf("%w: deadlock: %v", locking.ErrDeadlock, cycle))
+				w.Abort(fmt.Errorf("deadlock: %v; this call was aborted to break the cycle (%w)", cycle, locking.ErrDeadlock))
 			}
 		}
 	}
