@@ -48,10 +48,11 @@ type FindingKind string
 
 const (
 	// FindingUnavailable means that no lock can be granted now, because a server did not
-	// reply, is loading or busy, or lacks a master or the replicas that it needs. Locks wait
-	// for that to end, so a program can start anyway. It should report the finding, because
-	// Check cannot distinguish an outage from a wrong address or a replica that was never
-	// set up.
+	// reply, is loading or busy, or lacks a master or the replicas that it needs. Check
+	// cannot distinguish an outage from a wrong address or a replica that was never set up.
+	// Locks recover from an outage, but a wrong set-up never grants one. Treat the finding
+	// as a failure when you deploy a new configuration. A program that starts despite it
+	// should report it.
 	FindingUnavailable FindingKind = "unavailable"
 
 	// FindingEviction means that Redis may evict held locks when its memory is full,
@@ -100,10 +101,17 @@ const checkTimeout = 10 * time.Second
 //
 // To test permissions, Check runs a lock through its life cycle under the name
 // "holdfast-check-<uuid>", passed through the name mapper. The user's ACL must allow that
-// key and its channel. Any keys that Check leaves behind expire within 21 seconds. Check
-// tests the plain lock and every other lock, semaphore or latch type that this client has
-// created, so create one of each type that you use before calling it. It also tests the
-// advisory queue that orders waiters, and the permissions of [WithDeadlockDetection].
+// key and its channel. Any keys that Check leaves behind expire within 21 seconds. It
+// also tests the advisory queue that orders waiters, and the permissions of
+// [WithDeadlockDetection].
+//
+// Each type of lock needs different permissions, and Check requires only those of the types
+// that the program uses. It always tests the plain lock. To have it test another type of
+// lock, semaphore or latch, call that type's constructor first, with any valid name:
+//
+//	client.FairLock("lock:orders") // creates nothing in Redis
+//	client.Semaphore("semaphore:gpus")
+//	err := client.Check(ctx)
 //
 // With [WithRecoveryDelay] or [WithReplicaAcks], Check also verifies their prerequisites
 // on each master, and that enough replicas acknowledge a write. Missing replicas are

@@ -28,10 +28,7 @@ type NamedLocks struct {
 
 // NamedLocks returns a new set of locks that are unlocked by name. The set stores the
 // open holds, so create it once and share it. Its locks are not reentrant and support the
-// same options as [Client.RLock]. Each name must be a dedicated key in Redis.
-//
-// NamedLocks does not contact Redis. An invalid option is reported when a lock is first
-// used.
+// same options as [Client.RLock].
 func (c *Client) NamedLocks(opts ...LockOption) *NamedLocks {
 	return &NamedLocks{client: c, opts: append(slices.Clip(opts), WithoutReentry()), holds: map[string][]Hold{}}
 }

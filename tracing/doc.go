@@ -56,5 +56,20 @@
 // Without a provider, the [Tracer] is nil. All methods work on a nil *Tracer and on zero
 // values, and then neither record nor allocate anything. An [Acquire] and a [Hold] are
 // one pointer each, so 100,000 holds cost 800 kB. With only one provider, no work is done
-// for the other signal. docs/observability.md has measurements.
+// for the other signal.
+//
+// BenchmarkLife measures one lock's life cycle (acquire, wait, hold, renewal, release) with
+// the SDK, excluding export:
+//
+//	providers              time     memory  allocations
+//	none                   18 ns    0 B     0
+//	spans, not sampled     2.1 µs   1.4 kB  16
+//	spans, sampled         6.2 µs   6.4 kB  29
+//	metrics                4.3 µs   0.3 kB  8
+//	metrics without names  6.6 µs   0.3 kB  8
+//
+// The times are medians of three runs on one of two virtual cores of a busy AMD EPYC, and
+// vary by up to a factor of two:
+//
+//	go -C tests test ./tracing -run '^$' -bench Life -cpu 1 -count 3 -benchtime 0.3s
 package tracing
