@@ -56,7 +56,9 @@ const (
 	FindingUnavailable FindingKind = "unavailable"
 
 	// FindingEviction means that Redis may evict held locks when its memory is full,
-	// which breaks mutual exclusion. Locks work normally until then.
+	// which breaks mutual exclusion. Locks work normally until then. Set maxmemory-policy to
+	// noeviction: in redis.conf, in a custom parameter group on Amazon ElastiCache, with
+	// --update-redis-config on Google Memorystore, or as NoEviction on Azure Managed Redis.
 	FindingEviction FindingKind = "eviction"
 
 	// FindingRights means that authentication failed or that the user lacks an ACL

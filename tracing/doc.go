@@ -20,6 +20,12 @@
 // after its parent had ended. As a root span, it would be missing from the caller's
 // trace.
 //
+// A multi or quorum lock uses the providers of the client that created it, while each
+// member's client reports that member's renewals, subscriptions and logs. Its lock.owner is
+// one member's owner, lock.attempts covers all members, and the queue attributes describe
+// the last queue that it joined. After a hand-over event, the lock.hold spans of the two
+// callers may overlap briefly.
+//
 // OpenTelemetry exports a span only when it ends, so a hold that never ends has no span.
 // The metric holdfast.held still counts it.
 //
@@ -32,6 +38,9 @@
 // own series in every per-lock metric. Unless WithMetricNames groups them, names after a
 // Tracer's first 1,000 are therefore recorded as [OverflowName]. Spans keep the full name,
 // because their cost does not depend on cardinality.
+//
+// Durations use the monotonic clock and support exemplars. They are recorded when a call
+// or hold ends, so the histograms do not show one that is stuck.
 //
 // Attribute sets are kept in a cache of fixed size, so a program with few distinct names
 // rarely builds one, and a program with many does not accumulate them.
