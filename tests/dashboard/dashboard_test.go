@@ -4,10 +4,12 @@ package dashboard_test
 
 import (
 	"encoding/json"
+	"fmt"
 	"os"
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/grafana/grafana-foundation-sdk/go/cog/plugins"
 	"github.com/grafana/grafana-foundation-sdk/go/dashboard"
@@ -93,6 +95,29 @@ func TestAlertsTellABadDayFromAGoodOne(t *testing.T) {
 				t.Errorf("on the good day it speaks %d times, first %v after the start:\n%s", len(at), at[0], q.text)
 			}
 		})
+	}
+}
+
+// The bad day reaches the SDK's limit. This one reaches only the client's.
+func TestTheOverflowQueriesCoverTheClientsNameLimit(t *testing.T) {
+	d := scrapeWhile(t, 0, func(p program) {
+		for i := range 1000 {
+			if err := p.CountDownLatch(fmt.Sprint("run:", i)).Wait(p.Context()); err != nil {
+				p.Error(err)
+			}
+		}
+		p.work("orders", time.Now().Add(2*time.Minute))
+	})
+	checked := 0
+	for _, q := range append(alerts(t), panels(t)...) {
+		if strings.HasPrefix(q.where, "Cardinality overflow") {
+			if checked++; len(d.minutes(t, q.text)) == 0 {
+				t.Errorf("%s: got no data, want some:\n%s", q.where, q.text)
+			}
+		}
+	}
+	if checked != 2 {
+		t.Errorf("got %d overflow queries, want the alert and the panel", checked)
 	}
 }
 

@@ -41,7 +41,9 @@ type program struct {
 	server *miniredis.Miniredis
 }
 
-func scrapeWhile(t *testing.T, live func(program)) *day {
+// scrapeWhile runs live with an SDK that keeps seriesLimit series per metric, or all if it
+// is 0.
+func scrapeWhile(t *testing.T, seriesLimit int, live func(program)) *day {
 	t.Helper()
 	d := &day{series: map[string]*promql.Series{}}
 	synctest.Test(t, func(t *testing.T) {
@@ -57,7 +59,7 @@ func scrapeWhile(t *testing.T, live func(program)) *day {
 			Dialer: func(context.Context, string, string) (net.Conn, error) { return server.Dial() },
 		})
 		c, err := holdfast.New(rdb, holdfast.WithLogger(slog.New(slog.DiscardHandler)),
-			holdfast.WithMeterProvider(metric.NewMeterProvider(metric.WithReader(exporter), metric.WithCardinalityLimit(50))))
+			holdfast.WithMeterProvider(metric.NewMeterProvider(metric.WithReader(exporter), metric.WithCardinalityLimit(seriesLimit))))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -192,7 +194,7 @@ func (p program) work(name string, until time.Time) {
 // On a good day two workers want the same lock for three hours, and none waits for long. There are locks that
 // nobody had before: a report that takes 40 minutes, and an import that somebody waits 20 seconds for.
 func goodDay(t *testing.T) *day {
-	return scrapeWhile(t, func(p program) {
+	return scrapeWhile(t, 50, func(p program) {
 		evening := time.Now().Add(3 * time.Hour)
 		var all sync.WaitGroup
 		during := func(name string, work time.Duration) {
@@ -216,7 +218,7 @@ func goodDay(t *testing.T) *day {
 // On a bad day somebody keeps a lock that another one waits for, a lock is deleted under its
 // owner, and Redis does not serve for ten minutes. One name is raw bytes, and in the end there are too many.
 func badDay(t *testing.T) *day {
-	return scrapeWhile(t, func(p program) {
+	return scrapeWhile(t, 50, func(p program) {
 		ctx := p.Context()
 		lock := func(name string) holdfast.Hold {
 			h, err := p.RLock(name).Lock(ctx)
