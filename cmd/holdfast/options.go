@@ -164,7 +164,7 @@ func (o *options) connectTo(ctx context.Context, url string) (*redisConn, error)
 func (conn *redisConn) newClient(opts ...holdfast.Option) (*holdfast.Client, error) {
 	return holdfast.New(conn.rdb, append([]holdfast.Option{
 		holdfast.WithNameMapper(func(name string) string { return conn.prefix + name }),
-		holdfast.WithLogger(slog.New(withoutLostHolds{slog.NewTextHandler(conn.stderr, nil)})),
+		holdfast.WithLogger(slog.New(withoutDuplicates{slog.NewTextHandler(conn.stderr, nil)})),
 	}, opts...)...)
 }
 
@@ -213,12 +213,12 @@ func (o *options) completeNames(cmd *cobra.Command, _ []string, typed string) ([
 	return names, cobra.ShellCompDirectiveNoFileComp
 }
 
-// withoutLostHolds drops the library's warning about a lost hold, which "holdfast run"
-// reports itself.
-type withoutLostHolds struct{ slog.Handler }
+// withoutDuplicates drops the library's messages about a lost hold and about the size of a
+// semaphore, which "holdfast run" reports itself.
+type withoutDuplicates struct{ slog.Handler }
 
-func (h withoutLostHolds) Handle(ctx context.Context, record slog.Record) error {
-	if record.Message == "holdfast: hold lost" {
+func (h withoutDuplicates) Handle(ctx context.Context, record slog.Record) error {
+	if record.Message == "holdfast: hold lost" || strings.Contains(record.Message, "WithInitialPermits") {
 		return nil
 	}
 	return h.Handler.Handle(ctx, record)
