@@ -76,6 +76,12 @@ func must(id string) (raw []byte) { raw, _ = hex.DecodeString(id); return raw }
 // TestScripts is the table of scripts: run on miniredis and on a real server alike.
 func TestScripts(t *testing.T) {
 	for name, steps := range map[string][]step{
+		"an acquire reports the size on request": {
+			{sets(3, "1"), "1 1", "3"},
+			{of(9).op(key, a2, 30*second, acquireAndGetSize, "PUBLISH"), "1 1 0 3", "1 a:1/2=30"},
+			{of(9).op(key, b2, 30*second, acquireAndGetSize, "PUBLISH"), "0 30000 0 3", "1 a:1/2=30"},
+			{of(9).op(key, "c:1/4", 30*second, acquireAndGetSize, "PUBLISH"), "0 30000 2 3", "1 a:1/2=30"},
+		},
 		"permits are taken and given back, once each": {
 			{of(0).Acquire(key, a1, 30*second, 0), "0 -2", "-"},
 			{sets(3, "1"), "1 1", "3"},
