@@ -15,7 +15,10 @@ import (
 // A deadlockDetector aborts this client's calls that package waitgraph selects as victims.
 // An aborted call ends like one whose wait has expired, and a reader that overtakes a
 // writer acquires like a single attempt, so detection adds no way to acquire or release a
-// lock.
+// lock. It does not consider timeouts or leases that would end a cycle later.
+//
+// Each call in a chain costs a walk two round trips, or one for each key if a go-redis hook
+// rewrites keys differently in pipelines. Every reader of an awaited lock is looked up.
 type deadlockDetector struct {
 	*holding.Client
 	reader Reader
