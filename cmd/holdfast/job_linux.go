@@ -21,7 +21,9 @@ const lastSignal = 64
 //
 // As a subreaper, this process inherits the job's orphans. The job consists of the
 // command, its group, the orphans in our session, and all their descendants. An orphan
-// in another session is a daemon, and is left alone.
+// in another session is a daemon, and is left alone. It counts as one as soon as its parent
+// has exited, unless we sent the signal that stopped the parent, so it may outlive the lock
+// after Ctrl-C. Without a /proc of our own, the job is only the command's group.
 type processTree struct {
 	// isMember overrides these rules. It is false for processes that are older than the
 	// job, such as the helper in "helper & exec holdfast run".

@@ -13,6 +13,9 @@ import (
 )
 
 // forwardedSignals returns every signal that can be caught and may be meant for the job.
+// Go cannot catch Linux's signals 32 to 34, so 34, glibc's SIGRTMIN, kills us as SIGKILL
+// does. Nothing is forwarded while we wait for the lock: stop signals then end the wait,
+// and signals such as SIGUSR1 are ignored.
 func forwardedSignals() (signals []os.Signal) {
 	own := []syscall.Signal{
 		syscall.SIGKILL, syscall.SIGSTOP,

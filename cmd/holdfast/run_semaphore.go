@@ -94,7 +94,8 @@ var extendSemaphoreSource string
 // The TTL comes from a client with WithIdleExpiry or from Redisson, perhaps only after
 // the job has started. The library's holders leave it alone unless they have the option.
 // Only a holder extends it, because a waiter may depend on the expiry to replace permits
-// that Java never releases.
+// that Java never releases. It does not restart the idle time, so the semaphore may expire
+// soon after a long job, and the next run needs --permits to recreate it.
 //
 // Errors are ignored, and no trust in the permit depends on this. If the semaphore
 // expires, the next renewal reports the loss, and the permit counts until then.

@@ -28,7 +28,7 @@ type lockStatus struct {
 	Waiting []waiter `json:"waiting,omitempty"`
 
 	Value   *int64 `json:"value,omitempty"` // free permits, or the count of a latch
-	Omitted int    `json:"more,omitempty"`  // holders that are not listed
+	Omitted int    `json:"more,omitempty"`  // holders that are not listed; for semaphores, those that expire last
 
 	RecoveryDelay *recoveryDelay `json:"recovery_delay,omitempty"` // only in show
 

@@ -10,7 +10,9 @@ import (
 
 // A call that waits without the context of a hold publishes no edge of the wait-for graph.
 // This file infers such edges from the lists of holds and waits. They are guesses, and may
-// be seconds old, so their cycles are only possible deadlocks.
+// be seconds old, so their cycles are only possible deadlocks. The lists omit holds and
+// waits of under a second, and have at most a client's 250 oldest holds. They are published
+// later if the watchdog timeout is longer.
 
 // firstInferredID is the lowest ID of an inferred call. No client counts that far.
 const firstInferredID = 1 << 63
