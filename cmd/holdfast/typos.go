@@ -87,7 +87,9 @@ func (l commandLine) withRemedy(err error, word, remedy string) error {
 
 // quotedWord quotes an argument, without a password that it may contain.
 func quotedWord(word string) string {
-	if strings.Contains(word, "@") || redisURL.MatchString(word) {
+	if flag, _, hasValue := strings.Cut(word, "="); hasValue && pastedFlag.MatchString(word) {
+		word = flag + "=***"
+	} else if strings.Contains(word, "@") || redisURL.MatchString(word) {
 		word = connection.Redact(word)
 	}
 	return inspect.Quoted(word)
@@ -202,7 +204,7 @@ func (l commandLine) checkWord(i int) error {
 			spelling = suggestFlag(l.cmd, pasted[1])
 		}
 		if spelling != "" && (pasted[1] != "" || l.canSpare(1)) {
-			return fmt.Errorf("%s does not begin with an ASCII hyphen; write %s", inspect.Quoted(strings.TrimSuffix(word, pasted[2])), spelling)
+			return fmt.Errorf("%s does not begin with an ASCII hyphen; write %s", quotedWord(word), spelling)
 		} else if l.canSpare(1) {
 			return fmt.Errorf("%s looks like a flag, but does not begin with an ASCII hyphen", quotedWord(word))
 		}

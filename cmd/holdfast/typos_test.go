@@ -70,6 +70,7 @@ func TestTyposAreRefusedBeforeConnecting(t *testing.T) {
 		"run a \u200b--no-wait -- true":                      "write --no-wait\n",
 		"run a _--no-wait -- true":                           "write --no-wait\n",
 		"run a\u00a0--no-wait -- true":                       "not an ordinary space",
+		"ls –password=secret":                                "ASCII hyphen",
 		"ls –json":                                           "write --json\n",
 		"run a no-wait -- true":                              "write --no-wait\n",
 		"run a wait=5m -- true":                              "write --wait\n",
