@@ -47,9 +47,10 @@
 // size, so the acquire script adds up the free permits and those of the recorded holders.
 //
 // That is exact for a PermitSemaphore. For a Semaphore, Redisson records no holders, so a
-// sum that is too small may only mean that Java processes hold permits. That case is logged
-// at level INFO. A Semaphore that is too large goes unnoticed if Java processes hold the
-// excess, and one with 1,000 or more holds is not compared.
+// sum that is too small may only mean that Java processes hold permits, and the warning says
+// so. A Semaphore that is too large goes unnoticed if Java processes hold the excess, and
+// one with 1,000 or more holds is not compared. A client compares at most 10 semaphores per
+// second and logs at most 10 per minute, so with many semaphores, later acquires compare.
 //
 // # Idle expiry
 //

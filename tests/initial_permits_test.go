@@ -61,14 +61,14 @@ func TestADifferentSizeIsLoggedOnce(t *testing.T) {
 					wantError(v.T, "Unlock", h.Unlock(v.Context()), nil)
 				}
 			}
-			message, level := sizeDiffers, "WARN"
+			message := sizeDiffers
 			if kind == "semaphore" && c.initial > 10 {
-				message, level = sizeMayDiffer, "INFO"
+				message = sizeMayDiffer
 			}
 			lines := log.lines(v, message)
-			if len(lines) != 1 || lines[0]["level"] != level || lines[0]["lock"] != "gpus" ||
+			if len(lines) != 1 || lines[0]["level"] != "WARN" || lines[0]["lock"] != "gpus" ||
 				lines[0]["size"] != 10.0 || lines[0]["initial_permits"] != float64(c.initial) {
-				v.Errorf("%+v: got the log %q, want one line at level %s with both sizes", c, log.text.String(), level)
+				v.Errorf("%+v: got the log %q, want one warning with both sizes", c, log.text.String())
 			}
 		}
 	})
@@ -96,7 +96,7 @@ func TestHeldPermitsCountTowardTheSize(t *testing.T) {
 		_, err = acquire(newClient(), "gpus", 10, 1, 0)
 		wantError(v.T, "acquire", err, nil)
 		if len(log.lines(v, sizeDiffers)) > 0 || kind == "permits" && log.text.Len() > 0 {
-			v.Errorf("held by Java: got the log %q, want no warning", log.text.String())
+			v.Errorf("held by Java: got the log %q, want no claim that the size differs", log.text.String())
 		}
 	})
 }
@@ -112,6 +112,7 @@ func TestSizeWarningsAreRateLimited(t *testing.T) {
 		}
 		for i := range 15 {
 			use(fmt.Sprint("customer:", i))
+			time.Sleep(time.Second)
 		}
 		if got := len(log.lines(v, sizeDiffers)); got != 10 {
 			v.Errorf("got %d lines, want 10", got)

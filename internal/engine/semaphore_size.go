@@ -20,9 +20,14 @@ type SemaphoreSize struct {
 	Partial bool
 }
 
-// maxSizeLogs is how many differing sizes a client logs per minute. A program with a
-// semaphore per customer may have thousands.
-const maxSizeLogs = 10
+const (
+	// maxSizeRequests is how many calls of a client request a size per second. Without it,
+	// every call of a first burst would make Redis add up the holders before it.
+	maxSizeRequests = 10
+	// maxSizeLogs is how many differing sizes a client logs per minute. A program with a
+	// semaphore per customer may have thousands.
+	maxSizeLogs = 10
+)
 
 // sizeChecks remembers which semaphores a client has compared.
 type sizeChecks struct {
@@ -30,9 +35,26 @@ type sizeChecks struct {
 	// therefore fixed, and a semaphore that was replaced is compared again.
 	compared [512]atomic.Uint64
 
-	mu          sync.Mutex
-	windowStart time.Time
-	logged      int // since windowStart
+	mu             sync.Mutex
+	requests, logs rateWindow
+}
+
+// A rateWindow counts the events of the current period.
+type rateWindow struct {
+	start time.Time
+	count int
+}
+
+// allow counts an event and returns true, unless the period already has limit events.
+func (w *rateWindow) allow(limit int, period time.Duration) bool {
+	if now := time.Now(); now.Sub(w.start) >= period {
+		*w = rateWindow{start: now}
+	}
+	if w.count == limit {
+		return false
+	}
+	w.count++
+	return true
 }
 
 var sizeSeed = maphash.MakeSeed()
@@ -47,21 +69,23 @@ func (c *sizeChecks) slot(key string, initial int) (slot *atomic.Uint64, hash ui
 func (c *sizeChecks) mayLog(slot *atomic.Uint64, hash uint64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if now := time.Now(); now.Sub(c.windowStart) >= time.Minute {
-		c.windowStart, c.logged = now, 0
-	}
-	if c.logged == maxSizeLogs || slot.Swap(hash) == hash {
+	if slot.Load() == hash || !c.logs.allow(maxSizeLogs, time.Minute) {
 		return false
 	}
-	c.logged++
+	slot.Store(hash)
 	return true
 }
 
 // NeedsSize reports whether an acquire should request the size of the semaphore at key, to
 // compare it with initial.
 func (e *Engine) NeedsSize(key string, initial int) bool {
-	slot, hash := e.sizeChecks.slot(key, initial)
-	return slot.Load() != hash
+	c := &e.sizeChecks
+	if slot, hash := c.slot(key, initial); slot.Load() == hash {
+		return false
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.requests.allow(maxSizeRequests, time.Second)
 }
 
 // compareSize logs a size that differs from the initial permits.
@@ -77,8 +101,7 @@ func (l *Lock) compareSize(size SemaphoreSize) {
 	}
 	attrs := []any{"lock", l.Name(), "size", size.Stored, "initial_permits", size.Initial}
 	if size.Partial && size.Stored < int64(size.Initial) {
-		// Nothing may be wrong, so this is not a warning.
-		e.Logger.Info("holdfast: the semaphore is smaller than WithInitialPermits, unless Java processes hold the missing permits", attrs...)
+		e.Warn("the semaphore is smaller than WithInitialPermits, unless Java processes hold the missing permits", attrs...)
 		return
 	}
 	e.Warn("the semaphore's size differs from WithInitialPermits, which does not resize it", attrs...)

@@ -1,0 +1,25 @@
+package engine
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestOnlyAFewCallsOfABurstRequestTheSize(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var e Engine
+		for second := range 2 {
+			requests := 0
+			for range 1000 {
+				if e.NeedsSize("gpus", 2000) {
+					requests++
+				}
+			}
+			if requests != maxSizeRequests {
+				t.Errorf("second %d: got %d requests, want %d", second, requests, maxSizeRequests)
+			}
+			time.Sleep(time.Second)
+		}
+	})
+}
