@@ -142,5 +142,5 @@ func describe(t *testing.T, cycle []*seat) *regexp.Regexp {
 			s.ID, s.cmd.Process.Pid, host, s.key(s.name), s.key(s.next.name))
 		steps = append(steps, regexp.QuoteMeta(step)+`\d+`)
 	}
-	return regexp.MustCompile(": deadlock: " + strings.Join(steps, "; ") + "$")
+	return regexp.MustCompile(": deadlock: " + strings.Join(steps, "; ") + "; this call was aborted")
 }
