@@ -64,7 +64,7 @@ type Acquisition struct {
 	rounds     int
 	busy       bool            // in the last round, other owners prevented a majority
 	lastErr    error           // why the last round failed
-	busyClaims []*engine.Claim // the members that other owners held in that round
+	busyClaims []*engine.Claim // the members that other owners held in the last contended round
 
 	unrecognized backend.UnrecognizedStreak
 }
@@ -154,6 +154,8 @@ func (a *Acquisition) WaitToRetry(res Result) bool {
 	// previous one, so it replaces that outcome only if it found contention.
 	if contended || a.lastErr == nil || a.wait.Err() == nil {
 		a.busy, a.lastErr = contended, backend.MarkUnavailable(res.err(len(a.Members)))
+	}
+	if contended {
 		a.busyClaims = res.busy
 	}
 	if a.singleAttempt || a.unrecognized.Record(a.blockedByErrorReplies(res)) {
@@ -197,13 +199,17 @@ func (a *Acquisition) waitError() error {
 	return backend.WithContextError(a.ctx, err)
 }
 
-// NameBusyMembers adds to err the members that other owners held in the last round.
+// NameBusyMembers adds to err the members that other owners held in the last contended
+// round.
 func (a *Acquisition) NameBusyMembers(err error) error {
 	var names []string
 	for _, m := range a.Members { // in the caller's order, not that of the replies
 		if l := m.Claim.Lock; slices.Contains(a.busyClaims, m.Claim) {
 			names = append(names, l.Server().Member(l.Name()))
 		}
+	}
+	if len(names) == 0 {
+		return err
 	}
 	return fmt.Errorf("%s: %w", strings.Join(names, ", "), err)
 }
