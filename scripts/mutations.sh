@@ -142,7 +142,7 @@ package=./tests/failover mutate "switchover: subscriptions stay on the old maste
 mutate "Do returns a failed release" TestDoDoesNotReturnAFailedRelease internal/engine/do.go \
 	"err = nil" ""
 mutate "Do drops a loss with a failed release" TestDoReportsALostMember internal/engine/do.go \
-	"Err: locking.ErrLost}" "Err: locking.ErrLost}; err = nil"
+	"MaskSentinel(locking.ErrUnavailable," "MaskSentinel(locking.ErrLost,"
 
 # Deadlock detection.
 mutate "a cycle is not confirmed" TestAStaleReportYieldsNoVictim internal/waitgraph/confirm.go \

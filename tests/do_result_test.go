@@ -3,6 +3,7 @@ package tests
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -207,13 +208,18 @@ func TestDoReportsALostMemberAsOnlyALoss(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newDoFixture(t, 2)
-		wantOnlyLost(t, doKinds["multi"].do(f.clients)(t.Context(), func(context.Context) error {
+		err := doKinds["multi"].do(f.clients)(t.Context(), func(context.Context) error {
 			f.servers[0].redis("DEL", "orders")
 			f.servers[1].proxy.BlackHole(true)
 			return nil
-		}))
-		if lines := f.log.lines(t, unconfirmedReleaseWarning); len(lines) != 1 {
-			t.Errorf("got warnings %v, want one", lines)
+		})
+		wantOnlyLost(t, err)
+		var lockErr *holdfast.LockError
+		if !errors.As(err, &lockErr) || !strings.Contains(err.Error(), `member "orders"`) {
+			t.Errorf("got %v, want a LockError that names the lost member", err)
+		}
+		if lines, n := f.log.lines(t, unconfirmedReleaseWarning), f.unconfirmedReleases(); len(lines) != 1 || n != 1 {
+			t.Errorf("got warnings %v and a count of %d, want one of each", lines, n)
 		}
 	})
 }

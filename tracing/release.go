@@ -40,10 +40,10 @@ func (r Release) Context(ctx context.Context) context.Context {
 	return trace.ContextWithSpan(ctx, r.span)
 }
 
-// End ends the span and records err if it is not nil. Any error other than a loss counts
-// as an unconfirmed release.
+// End ends the span and records err if it is not nil. Any error that is not only a loss
+// counts as an unconfirmed release.
 func (r Release) End(err error) {
-	if err != nil && !errors.Is(err, locking.ErrLost) {
+	if err != nil && (!errors.Is(err, locking.ErrLost) || errors.Is(err, locking.ErrUnavailable)) {
 		r.tracer.unconfirmedReleases(1)
 	}
 	if r.span == nil {

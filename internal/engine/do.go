@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/locking"
 )
 
@@ -51,7 +52,7 @@ func unlockAfterWork(ctx context.Context, h locking.Hold) error {
 			err = nil
 		case errors.Is(err, locking.ErrUnavailable): // for another member of a group
 			logger.LogUnconfirmedRelease(err)
-			err = &locking.LockError{Op: "unlock", Name: h.Name(), Err: locking.ErrLost}
+			err = backend.MaskSentinel(locking.ErrUnavailable, err)
 		}
 	}
 	if err == nil && errors.Is(ended, locking.ErrLost) {
