@@ -154,6 +154,9 @@ func (conn *redisConn) resize(ctx context.Context, name string, r resizeRequest)
 		return err
 	}
 	before := free + held
+	if r.kind != semaphoreKind && r.delta < 0 && before+r.delta < 0 { // a plain one may have more, held by Redisson
+		return fmt.Errorf("%s has only %s, so %d cannot be removed", inspect.Quoted(name), cli.Plural(before, "permit"), -r.delta)
+	}
 	switch withIDs, ok := semaphore.(*holdfast.PermitSemaphore); {
 	case r.size == 0:
 		err = semaphore.AddPermits(ctx, r.delta)

@@ -53,6 +53,8 @@ func TestResizeCountsHeldPermits(t *testing.T) {
 	}
 	status, _, stderr := runCLI(t, s.Addr(), "resize", "app:ids", "--kind", "semaphore", "--permits", "1")
 	want(t, "the wrong kind", status, cli.ExitFailure, stderr, "--kind permits")
+	status, _, stderr = runCLI(t, s.Addr(), "resize", "app:ids", "--add", "-8")
+	want(t, "more than it has", status, cli.ExitFailure, stderr, "has only 7 permits")
 }
 
 func TestResizeRefusesWhatIsNotASemaphore(t *testing.T) {
