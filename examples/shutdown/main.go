@@ -37,9 +37,10 @@ func runToCompletion(ctx context.Context, lock holdfast.Lock, work func(context.
 		return err
 	}
 	defer func() {
-		// Report only a loss. After any other error, the client retries the release.
 		if unlockErr := hold.Unlock(ctx); errors.Is(unlockErr, holdfast.ErrLost) {
 			err = errors.Join(err, unlockErr)
+		} else if unlockErr != nil {
+			log.Print(unlockErr) // not a failure of the work; the client retries the release
 		}
 	}()
 	return work(hold.Context(context.WithoutCancel(ctx))) // canceled only by a loss
