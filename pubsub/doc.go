@@ -1,5 +1,4 @@
-// Package pubsub is used internally by holdfast.Client; programs do not need it. It is
-// exported only for compatibility.
+// Package pubsub is used internally by holdfast.Client; programs do not need it.
 //
 // A [Manager] maintains the Redis pub/sub subscriptions of one client and wakes the
 // goroutines that wait for a notification. All locks of the client share it, and it is

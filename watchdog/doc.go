@@ -1,5 +1,4 @@
-// Package watchdog is used internally by holdfast.Client; programs do not need it. It is
-// exported only for compatibility.
+// Package watchdog is used internally by holdfast.Client; programs do not need it.
 //
 // A [Watchdog] renews the leases of one client and reports when their deadlines pass. It
 // uses one goroutine and one timer, and is independent of the lock type: each [Lease]
