@@ -46,7 +46,7 @@
 //
 // In pairs, each caller cycles through 16 names that no other caller uses. No process
 // is pinned to a CPU. Sharing one with Redis would hide the cost of waking holdfast's
-// batch worker, which about doubles its ratio with one caller.
+// batch worker, which matters most with one caller.
 //
 // The latency and far workloads report p50 and p99 of the same pairs. In far, a relay
 // process delays traffic by 0.25 ms in each direction, to resemble two machines in one
