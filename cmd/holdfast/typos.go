@@ -82,7 +82,7 @@ func (l commandLine) withRemedy(err error, word, remedy string) error {
 	if !l.takesNames() {
 		return err
 	}
-	return fmt.Errorf("%w\nIf %s really is a lock name, %s.", err, quotedWord(word), remedy)
+	return fmt.Errorf("%w\nIf %s really is a lock name, %s", err, quotedWord(word), remedy)
 }
 
 // quotedWord quotes an argument, without a password that it may contain.
