@@ -153,8 +153,7 @@ mutate "a call waits for a lock that it reenters" TestWaitsWithoutACycleHaveNoVi
 	"if !held.sides[need] && " "if "
 
 if [ "$only" = --check ]; then
-	for module in soak interop; do
-		"${GO:-go}" -C $module test -count=1 -vet=off -run '^TestMutationsApply$' . || status=1
-	done
+	"${GO:-go}" -C soak test -count=1 -vet=off ./mutations || status=1
+	"${GO:-go}" -C interop test -count=1 -vet=off -run '^TestMutationsApply$' . || status=1
 fi
 exit $status

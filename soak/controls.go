@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -13,6 +12,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/holdfast-go/holdfast/soak/mutations"
 )
 
 // A control is a planted bug: a small edit of the library, in a copy that only the
@@ -20,82 +21,54 @@ import (
 // that are named, or the checks are worth nothing.
 type control struct {
 	name   string
-	edits  []edit
 	round  round
 	caught []string // by any of these checks
 	since  string   // the oldest Redis version on which it is a bug, if any
 }
 
-// An edit replaces a text that is in a file exactly once.
-type edit struct{ file, old, new string }
-
 var controls = append(libraryControls, failoverControls...)
 
 var libraryControls = []control{
 	{
-		name: "release without an owner check",
-		edits: []edit{
-			{"rlock/release.lua", `if redis.call('HDEL', KEYS[1], owner) == 0 then return {-1, 0} end`, `redis.call('DEL', KEYS[1])`},
-			{"rlock/release_each.lua", `redis.pcall('HDEL', KEYS[i], ARGV[4 * i - 2])`, `redis.pcall('DEL', KEYS[i])`},
-		},
+		name:   "release without an owner check",
 		round:  round{Load: map[string]int{"hot": 4, "stay": 4, "victim": 3}, Rate: 30, Faults: []string{}, Duration: 10 * time.Second},
 		caught: []string{checkOverlap},
 	}, {
-		name: "RESTORE takes what others have",
-		edits: []edit{
-			{"internal/script/command.go", `op.Args[0], &c.last)`, `op.Args[0], &c.last, "REPLACE")`},
-			{"internal/script/restore.go", "r.streak.Store(0)\n\t\t\tcontinue", "continue"}, // contention would keep RESTORE off
-		},
+		name: "RESTORE replaces a held lock",
 		// Acquires of a contended lock go through the advisory queue and never use RESTORE.
 		round:  round{Load: map[string]int{"cold": 12}, Gentle: true, Faults: []string{}, Duration: 10 * time.Second},
 		caught: []string{checkOverlap},
 	}, {
-		name:   "renew without an owner check",
-		edits:  []edit{{"rlock/renew.lua", `if redis.call('HEXISTS', KEYS[1], ARGV[2]) == 0 then`, `if false then`}},
+		name:   "renewal without an owner check",
 		round:  round{Lossy: true, Load: map[string]int{"victim": 4}, OwnLoad: map[string]int{"force": 2}, Gentle: true, Faults: []string{}, Duration: 12 * time.Second},
 		caught: []string{checkBound},
 	}, {
-		name: "increments instead of counts, and commands sent twice",
-		edits: []edit{
-			{"internal/script/command.go", `func (*command) NoRetry() bool { return true }`, `func (*command) NoRetry() bool { return false }`},
-			{"rlock/acquire.lua", `count = math.max(tonumber(count), before + 1)`, `count = tonumber(count) + 1`},
-			{"rlock/release.lua", `if after > 0 then`, `after = tonumber(redis.call('HGET', KEYS[1], owner) or 1) - 1
-if after > 0 then`},
-		},
+		name:   "duplicates change the hold count",
 		round:  round{Load: map[string]int{"reenter": 4}, Rate: 30, Faults: []string{}, Duration: 12 * time.Second},
 		caught: []string{checkOverlap, checkLoss}, // freed too early, whether somebody else came in or not
 	}, {
-		name:   "an owner used again after an unknown outcome",
-		edits:  []edit{{"internal/engine/request.go", `if err != nil || len(result.Unconfirmed) > 0 {`, `if err != nil && len(result.Unconfirmed) == 0 {`}},
+		name:   "an owner is reused after an unknown outcome",
 		round:  round{Load: map[string]int{"reenter": 3, "stay": 4, "victim": 3}, Rate: 60, Faults: []string{}, Duration: 14 * time.Second},
 		caught: []string{checkOverlap, checkLoss}, // its hold is freed under it, whether somebody else came in or not
 	}, {
-		name:   "no compensation",
-		edits:  []edit{{"internal/holding/rollback.go", "	u.send(at)\n", "	u.end()\n"}},
+		name:   "no rollback",
 		round:  round{Load: map[string]int{"cancel": 6}, Rate: 6, Faults: []string{}, Duration: 12 * time.Second},
 		caught: []string{checkStall},
 	}, {
-		name:   "a subscription that is renewed wakes nobody",
-		edits:  []edit{{"pubsub/replies.go", "	t.everConfirmed = true\n	s.manager.wakeAll(t, \"\")\n", "	t.everConfirmed = true\n"}},
+		name:   "resubscribing wakes no waiter",
 		round:  round{Workers: 2, Load: map[string]int{"hot": 4, "patient": 4}, Gentle: true, Faults: []string{"CLIENT KILL pubsub"}, Pace: 300 * time.Millisecond},
 		caught: []string{checkStall},
 	}, {
-		name:  "a half-open subscription goes unnoticed",
-		edits: []edit{{"pubsub/manager.go", `config.Silence = 3 * time.Second`, `config.Silence = time.Hour`}},
+		name: "a half-open subscription goes unnoticed",
 		round: round{Workers: 2, Load: map[string]int{"patient": 2}, Gentle: true, Faults: []string{"all subscriptions half-open"}, Pace: 2 * time.Second,
 			Once: true, Duration: 16 * time.Second},
 		caught: []string{checkStall},
 	}, {
-		name: "the lease counted from the reply",
-		edits: []edit{
-			{"internal/holding/owner.go", `!now.Before(trustWindowEnd(sent, lease))`, `!now.Before(trustWindowEnd(time.Now(), lease))`},
-			{"internal/holding/owner.go", `until := trustWindowEnd(sent, lease)`, `until := trustWindowEnd(time.Now(), lease)`},
-		},
+		name:   "the trust window starts at the reply",
 		round:  round{Load: map[string]int{"hot": 2, "stay": 4}, Rate: 40, Faults: []string{}, Duration: 10 * time.Second},
 		caught: []string{checkWindow, checkOverlap},
 	}, {
 		name:   "releases are not repeated after a failover",
-		edits:  []edit{{"internal/holding/failover.go", `if len(batches) == 0 ||`, `if len(batches) >= 0 ||`}},
 		round:  plannedRound.lasting(14 * time.Second),
 		caught: []string{checkStall},
 	}, {
@@ -103,88 +76,68 @@ if after > 0 then`},
 		round:  round{Forgetful: true, Load: map[string]int{"hot": 4, "keep": 2}, Gentle: true, Faults: []string{"kill -9"}, Pace: 700 * time.Millisecond},
 		caught: []string{checkOverlap},
 	}, {
-		name:  "a dead head of the fair queue stays",
-		edits: []edit{{"fairlock/acquire.lua", `if entry == owner or #dead == 32 or (score(entry) or 0) > now then break end`, `if true then break end`}},
+		name: "a dead waiter stays at the head of the fair queue",
 		round: round{Mortals: 1, Load: map[string]int{"fair": 4}, Gentle: true, Faults: []string{"worker killed"}, Pace: time.Second / 2,
 			Alone: true, Duration: 14 * time.Second}, // one early death: it excuses the seconds after it
 		caught: []string{checkStall},
 	}, {
-		name:   "fencing tokens that only count",
-		edits:  []edit{{"fencedlock/acquire.lua", `redis.call('SET', KEYS[2], now)`, `redis.call('INCR', KEYS[2])`}},
+		name:   "fencing tokens are a plain counter",
 		round:  round{Load: map[string]int{"fenced": 1}, Gentle: true, Faults: []string{}},
 		caught: []string{checkToken},
 	}, {
-		name:   "a lock is taken up from whoever has it",
-		edits:  []edit{{"rlock/take_up.lua", `redis.call('HEXISTS', KEYS[1], ARGV[3]) == 0`, `redis.call('EXISTS', KEYS[1]) == 0`}},
+		name:   "a transfer is accepted without an owner check",
 		round:  round{Load: map[string]int{"gift": 4}, Gentle: true, Faults: []string{}},
 		caught: []string{checkOverlap},
 	}, {
-		name:   "Unlock frees a lock that is to be kept",
-		edits:  []edit{{"internal/holding/minhold.go", `rest > 0 {`, `false && rest > 0 {`}},
+		name:   "Unlock ignores the minimum hold time",
 		round:  round{Load: map[string]int{"tick": 10}, Gentle: true, Faults: []string{}},
 		caught: []string{checkKept},
 	}, {
-		name:   "a leader has the lease of all others",
-		edits:  []edit{{"internal/engine/lock.go", `if l.resource.Lease == 0 {`, `if true {`}},
+		name:   "a leader uses the client's default lease",
 		round:  round{Workers: 2, Mortals: 2, Load: map[string]int{"lead": 30}, Gentle: true, Faults: []string{killed}, Pace: 400 * time.Millisecond, Duration: 14 * time.Second},
 		caught: []string{checkStall},
 	}, {
-		name: "who fans out under a lock re-enters it",
-		edits: []edit{
-			{"internal/engine/acquisition.go", `(outer.NoReentry || l.resource.NoReentry)`, `false`},
-			{"internal/engine/request.go", `(r.o.NoReentry || r.a.lock.resource.NoReentry)`, `false`},
-		},
+		name:   "a non-reentrant lock is reentered",
 		round:  round{Load: map[string]int{"fan": 2}, Gentle: true, Faults: []string{}},
 		caught: []string{checkOverlap},
 	}, {
-		name:   "the end of a read frees the write beside it",
-		edits:  []edit{{"rwlock/read_release.lua", `values[1] == 'read' and `, ``}},
+		name:   "releasing a read hold frees its owner's write hold",
 		round:  round{Load: map[string]int{"readers": 6}, Gentle: true, Faults: []string{}},
 		caught: []string{checkOverlap},
 	}, {
-		name:   "a reader without a lease of its own",
-		edits:  []edit{{"rwlock/read_acquire.lua", `redis.call('SET', KEYS[2], '1', 'PX', ARGV[1])`, ``}},
+		name:   "a reader has no lease of its own",
 		round:  round{Load: map[string]int{"readers": 6}, Gentle: true, Faults: []string{}},
 		caught: []string{checkOverlap},
 	}, {
-		name:   "a writer gets in while somebody reads",
-		edits:  []edit{{"rwlock/write_acquire.lua", `ttl ~= -2) then`, `redis.call('HGET', KEYS[1], 'mode') == 'write') then`}},
+		name:   "a writer ignores active readers",
 		round:  round{Load: map[string]int{"readers": 6}, Gentle: true, Faults: []string{}},
 		caught: []string{checkOverlap},
 	}, {
-		name:   "permits are renewed in name only",
-		edits:  []edit{{"semaphore/acquire.lua", `if held then redis.call('ZADD', KEYS[2], 'GT', expiry, holder) end`, ``}},
+		name:   "a renewal does not extend permits",
 		round:  round{Load: map[string]int{"seats": 6}, Gentle: true, Faults: []string{}, Duration: 12 * time.Second},
 		caught: []string{checkOverlap},
 	}, {
-		name:   "permits with ids are given out while too few are free",
-		edits:  []edit{{"semaphore/permits_acquire.lua", `if free and free >= n then`, `if free and free > 0 then`}},
+		name:   "permits with IDs are granted although too few are free",
 		round:  round{Load: map[string]int{"seats": 6}, Gentle: true, Faults: []string{}},
 		caught: []string{checkOverlap},
 	}, {
-		name:   "a copy counts a latch down once more",
-		edits:  []edit{{"latch/count_down.lua", `if redis.call('PEXPIRE', KEYS[2], 60000) == 1 then`, `if false then`}},
+		name:   "a duplicate counts a latch down again",
 		round:  round{Load: map[string]int{"latches": 6}, Rate: 30, Faults: []string{}, Duration: 12 * time.Second},
 		caught: []string{checkOpened},
 	}, {
-		name:   "a latch opens and tells nobody",
-		edits:  []edit{{"latch/count_down.lua", `local published = redis.pcall(ARGV[1] == 'BOTH' and 'PUBLISH' or ARGV[1], ARGV[2], '0')`, `local published`}},
+		name:   "a latch opens without notifying its waiters",
 		round:  round{Load: map[string]int{"latches": 6}, Gentle: true, Faults: []string{}},
 		caught: []string{checkStall},
 	}, {
 		name:   "expired entries stay in the advisory queue",
-		edits:  []edit{{"internal/advisory/queue.lua", `if #expired == 0 then`, `if true then`}},
 		round:  round{Workers: 2, Mortals: 3, Load: queued, Gentle: true, Faults: []string{waitersStopped}, Pace: time.Second, Duration: 12 * time.Second},
 		caught: []string{checkStall},
 	}, {
 		name:   "the advisory queue notifies no waiter",
-		edits:  []edit{{"internal/advisory/queue.lua", `redis.call(publish == 'BOTH' and 'PUBLISH' or publish, channel, message)`, `1`}},
 		round:  round{Workers: 4, Load: queued, Gentle: true, Faults: []string{}},
 		caught: []string{checkStall},
 	}, {
-		name: "a dead resting waiter keeps its long lease",
-		edits: []edit{{"internal/advisory/queue.lua", "local function shorten(waiter, lease)\n",
-			"local function shorten(waiter, lease)\n  if redis.call('ZSCORE', expiries, waiter) - now > 2000 then return true end\n"}},
+		name:   "a dead resting waiter keeps its long lease",
 		round:  round{Workers: 2, Mortals: 3, Load: queued, Gentle: true, Faults: []string{waitersKilled}, Pace: 2 * time.Second, Duration: 12 * time.Second},
 		caught: []string{checkStall},
 	},
@@ -286,22 +239,18 @@ func (c control) build(ctx context.Context, dir string, i int) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	mutation, found := mutations.Named(c.name)
+	if !found {
+		return "", fmt.Errorf("package mutations does not define %q", c.name)
+	}
+	files, err := mutation.Apply(root)
+	if err != nil {
+		return "", err
+	}
 	replace := map[string]string{}
-	for _, e := range c.edits {
-		path := filepath.Join(root, e.file)
-		source := path
-		if replace[path] != "" {
-			source = replace[path]
-		}
-		text, err := os.ReadFile(source)
-		if err != nil {
-			return "", err
-		}
-		if n := bytes.Count(text, []byte(e.old)); n != 1 {
-			return "", fmt.Errorf("control %q: its text is in %s %d times, not once; adapt the control to the library", c.name, e.file, n)
-		}
-		copied := filepath.Join(dir, fmt.Sprintf("control%d-%s", i, filepath.Base(e.file)))
-		if err := os.WriteFile(copied, bytes.Replace(text, []byte(e.old), []byte(e.new), 1), 0o644); err != nil {
+	for path, text := range files {
+		copied := filepath.Join(dir, fmt.Sprintf("control%d-%s", i, filepath.Base(path)))
+		if err := os.WriteFile(copied, []byte(text), 0o644); err != nil {
 			return "", err
 		}
 		replace[path] = copied

@@ -2,11 +2,6 @@ package main
 
 import "time"
 
-const (
-	witnessFile = "internal/script/witness.lua"
-	confirmFile = "internal/script/confirm.go"
-)
-
 // failoverControls show that the failover rounds depend on the options, and on the details
 // of their implementation.
 var failoverControls = []control{
@@ -23,30 +18,25 @@ var failoverControls = []control{
 		round:  withoutOptions(focused("quorum", map[string]int{"redstay": 6}, quorumEmptied, quorumFlushed)),
 		caught: []string{checkOverlap},
 	}, {
-		name:  "the witness writes nothing before WAIT",
-		edits: []edit{{witnessFile, `if ARGV[1] ~= '0' then redis.call('HSET', KEYS[1], 'write', '1') end`, ``}},
+		name: "the witness writes nothing before WAIT",
 		// A new connection has no earlier write that WAIT would cover.
 		round:  withoutDelay(focused("sentinel", map[string]int{"extend": 100}, killedWhileStalled, "all connections reset"), 200*time.Millisecond),
 		caught: []string{checkOverlap},
 		since:  "7.2",
 	}, {
 		name:   "WAIT goes to any node of a cluster",
-		edits:  []edit{{confirmFile, `process(ctx, p.to, pipeline...)`, `process(ctx, s.rdb, pipeline...)`}},
 		round:  withoutDelay(focused("cluster", map[string]int{"extend": 100}, killedWhileCut), 2*time.Second),
 		caught: []string{checkOverlap, checkWindow},
 	}, {
 		name:   "no rollback after an error reply to WAIT",
-		edits:  []edit{{confirmFile, `Reply{Err: unconfirmed{reason}}`, `Reply{Err: reason}`}},
 		round:  withoutDelay(focused("sentinel", map[string]int{"hot": 4, "reenter": 2, "fenced": 2}, waitForbidden), 5*time.Second),
 		caught: []string{checkStall},
 	}, {
 		name:   "the marker has the run ID",
-		edits:  []edit{{witnessFile, `string.sub(info, at + 1, at + 40)`, `string.match(redis.call('INFO', 'server'), 'run_id:(%x+)')`}},
 		round:  focused("sentinel", longHolds, promotedAgain),
 		caught: []string{checkOverlap},
 	}, {
 		name:   "the marker starts without replicas",
-		edits:  []edit{{witnessFile, `if online < tonumber(ARGV[1]) then return {micros, -1} end`, ``}},
 		round:  focused("sentinel", longHolds, sidesChanged),
 		caught: []string{checkOverlap},
 	},
