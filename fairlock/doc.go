@@ -100,10 +100,10 @@
 // expiry. Redisson's scripts do not send this notification, so if a lease expires just
 // after a Redisson waiter has left the queue, the lock can stay idle for up to 5 seconds.
 //
-// A waiter uses the same owner ID for all attempts, because the ID is its queue entry. An
-// attempt that got no reply may have acquired the lock, or may still be executed. A
+// A waiter uses the same owner ID for all attempts, because the ID is its queue entry. A
+// send that got no reply may have acquired the lock, or may still be executed. A
 // waiter that gives up therefore runs one script that both releases the lock and leaves
-// the queue, and repeats it until no attempt can still arrive.
+// the queue, and repeats it until no send can still arrive.
 //
 // # Long queues
 //

@@ -218,7 +218,7 @@ func (a *acquisition) acquireSingles() error {
 		if a.Wait.Err() != nil {
 			return a.waitError(nil)
 		}
-		a.retry.LastTry = time.Now()
+		a.retry.LastAttempt = time.Now()
 		busy, err := a.round(!a.retrying && !a.SingleAttempt)
 		switch {
 		case err == nil && busy == nil:

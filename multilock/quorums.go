@@ -54,7 +54,7 @@ func (a *acquisition) unref() {
 // retry then reports whether the caller should start again.
 func (a *acquisition) acquireQuorums() (won []*group.Hold, retry bool, err error) {
 	for _, q := range a.quorums {
-		a.retry.LastTry = time.Now()
+		a.retry.LastAttempt = time.Now()
 		res := q.Round()
 		if res.Hold != nil {
 			won = append(won, res.Hold)

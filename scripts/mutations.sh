@@ -86,7 +86,7 @@ mutate "admission ignores the advisory queue" TestAdmissionLeavesThePermitsOfEar
 mutate "all requests of a client share one lane" TestAReservationDoesNotDeadlockADependentRequest \
 	internal/waitline/waitline.go "q.tail.demand > r.Demand" "false"
 mutate "an admitted caller's lost acquire stays" TestHazardRepliesToAdmittedCallersAreLost \
-	internal/engine/request.go "r.o.StartRollback(unconfirmed...)" "_ = unconfirmed"
+	internal/engine/request.go "r.o.StartRollback(unanswered...)" "_ = unanswered"
 
 # Overload.
 mutate "a head attempts although its wait is about to end" TestAStreamOfLimitedWaitsRecovers \
@@ -106,7 +106,7 @@ mutate "no witness for a new owner" TestFirstUseWaitsForTheRecoveryDelay interna
 mutate "renewals without WAIT" TestUnacknowledgedRenewalsDoNotKeepAHold internal/holding/owner.go \
 	"o.Sender.Renewal(o.Driver.Renew(o.Key, o.ID, lease))" "o.Driver.Renew(o.Key, o.ID, lease)"
 mutate "an error reply to WAIT is a refusal" TestALockIsRolledBackIfWaitEndsWithAnError \
-	internal/script/confirm.go "unconfirmed{reason}" "reason"
+	internal/script/confirm.go "untrusted{reason}" "reason"
 mutate "too many workers in WAIT" TestAStalledReplicaLeavesConnections internal/script/sender.go \
 	"if s.WaitsForReplicas() {" "if false {"
 mutate "the run ID identifies a primary" TestAServerThatIsPromotedAgainHasANewDelay internal/script/witness.lua \

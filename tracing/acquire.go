@@ -81,7 +81,7 @@ func (a Acquire) Event(name string) {
 	a.s.span.AddEvent(name)
 }
 
-// Attempt counts one acquire request sent to Redis.
+// Attempt counts one attempt to acquire, however many sends it takes.
 func (a Acquire) Attempt() {
 	if a.s != nil {
 		a.s.attempts++

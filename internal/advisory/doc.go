@@ -150,7 +150,7 @@
 //   - If the queue is lost, corrupt or forbidden, or a client ignores it, only the order
 //     changes.
 //   - The duplicate of a successful acquire may yield, and reply "busy" to an owner that
-//     holds the lock. The first send is then unconfirmed, so the engine rolls that owner
+//     holds the lock. The first send is then unanswered, so the engine rolls that owner
 //     back, and no caller ever trusts it (invariant 2 in package holding).
 //   - A delayed duplicate may recreate an entry, which then counts as a dead waiter.
 //

@@ -36,7 +36,7 @@ func (b *budget) token() <-chan struct{} {
 	return b.tokens
 }
 
-// reward is called when a duplicate got a reply before the first attempt. That indicates
+// reward is called when a duplicate got a reply before the first send. That indicates
 // a dead connection rather than a slow server, and the connection may have swallowed many
 // more calls. Two tokens for one double the number of duplicates with each round trip.
 func (b *budget) reward() { b.add(2) }

@@ -20,9 +20,9 @@
 //
 // When a reply does not arrive, the client cannot know whether Redis executed the
 // command. [Backend.Exec] is the first place that handles this. It sends duplicates of
-// the operation, returns the first reply to any of them, and lists the attempts that may
-// also have been executed in [Result.Unconfirmed]. This package rolls nothing back. For
-// an acquire, package engine passes those attempts to package holding, which does.
+// the operation, returns the first reply to any of them, and lists the sends that may
+// also have been executed in [Result.Unanswered]. This package rolls nothing back. For
+// an acquire, package engine passes those sends to package holding, which does.
 //
 // Some failures to connect also look like lost replies. When Redis is at maxclients,
 // go-redis hides the server's message, and a call that does not wait for the lock fails
@@ -34,12 +34,12 @@
 // A duplicate helps if a connection is dead, and does harm if the server is saturated.
 // Three rules keep overload from feeding itself:
 //
-//   - Nothing is sent again while an attempt is queued in the client, or is no later than
+//   - Nothing is sent again while a send is queued in the client, or is no later than
 //     the server's recent replies (see script.Call.OnSchedule).
-//   - A duplicate waits for the reply to a PING, and is dropped if an earlier attempt has
+//   - A duplicate waits for the reply to a PING, and is dropped if an earlier send has
 //     been answered by then.
 //   - The duplicates of Exec are charged to the server's budget. A retry is free if all
-//     earlier attempts have failed. Renewals are free too, so that no hold is lost
+//     earlier sends have failed. Renewals are free too, so that no hold is lost
 //     because other operations have used up the budget.
 //
 // # Goroutines

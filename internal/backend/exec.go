@@ -14,68 +14,69 @@ import (
 
 const (
 	// ReplyTimeout limits the wait for a reply. After it, the outcome is treated as
-	// unknown, and a caller that waits for a lock starts a new try.
+	// unknown, and a caller that waits for a lock starts a new attempt.
 	ReplyTimeout = 3 * time.Second
-	// ResendDelay is how long an attempt may go without a reply before a duplicate is
-	// sent. The shared clock can add up to tickInterval, so a dead idle connection delays
-	// a call by a few tenths of a second.
+	// ResendDelay is how long a send may go without a reply before a duplicate
+	// follows. The shared clock can add up to tickInterval, so a dead idle connection
+	// delays a call by a few tenths of a second.
 	ResendDelay = 100 * time.Millisecond
 )
 
 // A Result is the outcome of Exec, ExecOnce, Resume or Collect.
 type Result struct {
-	// Replies has one element for each operation. If no attempt got a reply, it has a
+	// Replies has one element for each operation. If no send got a reply, it has a
 	// single element, whose error applies to all operations.
 	Replies []script.Reply
-	// Sent is when the attempt that produced Replies was sent. It is zero if no attempt
-	// got a reply.
+	// Sent is the time of the send that produced Replies. It is zero if no send got a
+	// reply.
 	Sent time.Time
-	// ReplicaWait is script.Call.ReplicaWait of that attempt.
+	// ReplicaWait is script.Call.ReplicaWait of that send.
 	ReplicaWait time.Duration
 
-	// Unconfirmed lists the attempts that Redis may have executed, or may still execute,
-	// and whose outcome Replies does not report. It can be non-empty even after a
-	// success: a duplicate got the reply while an earlier attempt is still in flight. The
-	// caller must roll back any effect that these attempts may have.
-	Unconfirmed []Attempt
+	// Unanswered lists the sends that got no reply, which Redis may have executed or may
+	// still execute. A reply of class script.Unknown, such as an untrusted one, counts as
+	// none. The list can be non-empty even after a success: a duplicate got the reply
+	// while an earlier send is still in flight. The caller must roll back any effect that
+	// these sends may have.
+	Unanswered []Send
 }
 
 // ForMember returns the result for the member at index of a script.Atomic operation with
-// n members. Only Unconfirmed changes: each attempt then refers to that member.
+// n members. Only Unanswered changes: each send then refers to that member.
 func (r Result) ForMember(index, n int) Result {
-	if n == 1 || len(r.Unconfirmed) == 0 {
+	if n == 1 || len(r.Unanswered) == 0 {
 		return r
 	}
-	attempts := make([]Attempt, len(r.Unconfirmed))
-	for i, a := range r.Unconfirmed {
-		attempts[i] = Attempt{Call: a.Call, Index: index, Members: n}
+	sends := make([]Send, len(r.Unanswered))
+	for i, s := range r.Unanswered {
+		sends[i] = Send{Call: s.Call, Index: index, Members: n}
 	}
-	r.Unconfirmed = attempts
+	r.Unanswered = sends
 	return r
 }
 
-// An Attempt is one transmission of an operation. If Members is 0, Index is the position
+// A Send is one transmission of an operation. If Members is 0, Index is the position
 // of the operation in Call, which usually has only one. Otherwise Call has a single
 // script.Atomic operation, and Index is the position among its members.
-type Attempt struct {
+type Send struct {
 	Call    *script.Call
 	Index   int
 	Members int // size of the atomic operation, or 0
 }
 
-// Reply returns the reply to the attempt. It may be called only after Call is done.
-func (a Attempt) Reply() script.Reply {
-	replies := a.Call.Replies
-	if a.Members == 0 {
-		return replies[a.Index]
+// Reply returns the reply to the send. It may be called only after Call is done.
+func (s Send) Reply() script.Reply {
+	replies := s.Call.Replies
+	if s.Members == 0 {
+		return replies[s.Index]
 	}
-	return replies[0].Split(a.Members)[a.Index]
+	return replies[0].Split(s.Members)[s.Index]
 }
 
-// HasOutcome reports whether the attempt has finished and it is known whether Redis
+// HasOutcome reports whether the send has finished and it is known whether Redis
 // executed it.
-func (a Attempt) HasOutcome() bool {
-	return IsDone(a.Call) && script.ClassOf(a.Reply().Err) != script.Unknown
+func (s Send) HasOutcome() bool {
+	return IsDone(s.Call) && script.ClassOf(s.Reply().Err) != script.Unknown
 }
 
 // Exec sends ops as one call and waits for the reply until ctx is done, stop is closed or
@@ -85,17 +86,17 @@ func (a Attempt) HasOutcome() bool {
 // client knowing, so Exec sends a duplicate immediately if the connection breaks, and
 // further duplicates, at least ResendDelay apart, while no reply arrives. The package
 // comment explains why a server that is merely slow gets little extra load. The first
-// reply to any attempt is the result.
+// reply to any send is the result.
 //
-// The other attempts may be executed too, even after Exec has returned. Therefore:
+// The other sends may be executed too, even after Exec has returned. Therefore:
 //
 //   - The operations must be idempotent, and safe to execute at any later time.
-//   - The caller must check Result.Unconfirmed, also after a success, and roll back what
-//     those attempts may leave behind. For example, a delayed duplicate of an acquire can
+//   - The caller must check Result.Unanswered, also after a success, and roll back what
+//     those sends may leave behind. For example, a delayed duplicate of an acquire can
 //     take the lock again after it was released.
 //
-// If no attempt gets a reply, the error is ErrNoReply or the network's error, and its
-// class is script.Unknown. If no attempt was sent at all, the error is wrapped in
+// If no send gets a reply, the error is ErrNoReply or the network's error, and its
+// class is script.Unknown. If nothing was sent at all, the error is wrapped in
 // notSent, and ClassOf reports that nothing was executed.
 func (b *Backend) Exec(ctx, hookCtx context.Context, stop <-chan struct{}, ops ...script.Op) Result {
 	result := b.exec(ctx, hookCtx, stop, ops)
@@ -121,10 +122,10 @@ func (b *Backend) exec(ctx, hookCtx context.Context, stop <-chan struct{}, ops [
 	return b.await(ctx, hookCtx, stop, call, sent, sent.Add(ReplyTimeout), false, ops)
 }
 
-// ExecOnce is like Exec for operations that must not be executed twice. It sends at most
-// one attempt.
+// ExecOnce is like Exec for operations that must not be executed twice. It sends them at
+// most once.
 //
-// If verify is set, or the server has not replied recently, the attempt uses a connection
+// If verify is set, or the server has not replied recently, the send uses a connection
 // that has just replied to a PING. That makes an unknown outcome unlikely.
 func (b *Backend) ExecOnce(ctx, hookCtx context.Context, stop <-chan struct{}, verify bool, ops ...script.Op) Result {
 	conn := script.AnyConnection
@@ -145,13 +146,13 @@ func (b *Backend) Resume(
 }
 
 // await waits until deadline for a reply to first or to one of the duplicates that it
-// sends. lastStart is when the latest attempt was started. If once is set, a new attempt
-// may only replace one that was withdrawn before it was sent.
+// sends. lastStart is when the latest send was started. If once is set, a new send may
+// only replace one that was withdrawn.
 func (b *Backend) await(
 	ctx, hookCtx context.Context, stop <-chan struct{},
 	first *script.Call, lastStart, deadline time.Time, once bool, ops []script.Op,
 ) Result {
-	calls := append(make([]*script.Call, 0, 4), first) // usually the only attempt
+	calls := append(make([]*script.Call, 0, 4), first) // usually the only send
 	done := first.Done
 	var resendDone chan struct{} // signaled when a duplicate finishes
 	resend := func() {
@@ -167,7 +168,7 @@ func (b *Backend) await(
 		case time.Since(lastStart) < delay:
 		case once:
 			if calls[len(calls)-1].Withdraw() {
-				delay *= 2 // on a slow network, each attempt would be withdrawn during its PING
+				delay *= 2 // on a slow network, each send would be withdrawn during its PING
 				resend()
 			}
 		case isOnSchedule(ctx, calls, deadline):
@@ -228,15 +229,15 @@ func (b *Backend) resend(hookCtx context.Context, ops []script.Op, done chan<- s
 	return call
 }
 
-// Collect returns the current result of calls, which are attempts of the same operations,
-// without waiting. It withdraws the attempts that have not been sent yet.
+// Collect returns the current result of calls, which are sends of the same operations,
+// without waiting. It withdraws the sends that are still queued.
 func Collect(calls ...*script.Call) (r Result) {
 	replied := indexOfReply(calls)
 	if replied >= 0 {
 		call := calls[replied]
 		r.Replies, r.Sent, r.ReplicaWait = call.Replies, call.Sent, call.ReplicaWait
 	}
-	var notSentErr error // the error of an attempt that was not executed
+	var notSentErr error // the error of a send that was not executed
 	for i, call := range calls {
 		class := script.Unknown
 		if IsDone(call) {
@@ -247,12 +248,12 @@ func Collect(calls ...*script.Call) (r Result) {
 		case class == script.NotExecuted:
 			notSentErr = call.Replies[0].Err
 		case !call.Withdraw():
-			r.Unconfirmed = append(r.Unconfirmed, Attempt{Call: call})
+			r.Unanswered = append(r.Unanswered, Send{Call: call})
 		}
 	}
 	switch {
 	case replied >= 0:
-	case len(r.Unconfirmed) > 0:
+	case len(r.Unanswered) > 0:
 		r.Replies = []script.Reply{{Err: r.noReplyError()}}
 	default:
 		if notSentErr == nil {
@@ -264,20 +265,20 @@ func Collect(calls ...*script.Call) (r Result) {
 }
 
 // noReplyError returns the error for a result without a reply. That is the network error
-// of the latest attempt that failed, or else ErrNoReply. It is never nil, even if an
-// attempt has succeeded since the caller looked for a reply.
+// of the latest send that failed, or else ErrNoReply. It is never nil, even if a
+// send has succeeded since the caller looked for a reply.
 func (r Result) noReplyError() error {
-	for _, a := range slices.Backward(r.Unconfirmed) {
-		if IsDone(a.Call) && a.Call.Replies[0].Err != nil {
-			return a.Call.Replies[0].Err
+	for _, s := range slices.Backward(r.Unanswered) {
+		if IsDone(s.Call) && s.Call.Replies[0].Err != nil {
+			return s.Call.Replies[0].Err
 		}
 	}
 	return ErrNoReply
 }
 
-// indexOfReply returns the index of the attempt whose reply is the result, or -1. A pool
-// timeout counts as a reply only if no other attempt is in flight, because a duplicate
-// that found no free connection says nothing about the other attempts.
+// indexOfReply returns the index of the send whose reply is the result, or -1. A pool
+// timeout counts as a reply only if no other send is in flight, because a duplicate
+// that found no free connection says nothing about the other sends.
 func indexOfReply(calls []*script.Call) int {
 	poolTimeout, pending := -1, false
 	for i, call := range calls {
@@ -303,7 +304,7 @@ func NoReplyError(call *script.Call) error {
 	if hasReply(call) {
 		return nil
 	}
-	return Result{Unconfirmed: []Attempt{{Call: call}}}.noReplyError()
+	return Result{Unanswered: []Send{{Call: call}}}.noReplyError()
 }
 
 // hasReply reports whether call has finished with anything other than a lost connection.
@@ -342,7 +343,7 @@ func unsampledContext() context.Context {
 }
 
 // notSent marks the error of an operation that Redis did not execute, because every
-// attempt was withdrawn or failed before execution.
+// send was withdrawn or failed before execution.
 type notSent struct{ error }
 
 func (n notSent) Unwrap() error { return n.error }

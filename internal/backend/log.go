@@ -24,7 +24,8 @@ func (b *Backend) LogLost(lock, owner, site string) {
 	b.throttles.lost.log(b, "hold lost", "lock", lock, "owner", owner, "site", site)
 }
 
-// LogWaitFailure logs that the tries of a waiting call are failing. It is rate-limited.
+// LogWaitFailure logs that the attempts of a waiting call are failing. It is
+// rate-limited.
 func (b *Backend) LogWaitFailure(lock string, err error) {
 	b.throttles.waitFailed.log(b, "Redis is unavailable; waiting calls keep retrying", "lock", lock, "error", err)
 }

@@ -10,17 +10,17 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// A RetryState tracks the tries of one call that waits for a lock: the latest outcome,
+// A RetryState tracks the attempts of one call that waits for a lock: the latest outcome,
 // and the backoff after errors. The caller sees no error while the call retries, so
 // failures that persist are logged.
 //
-// Set LastTry before each try. Unless the try acquires the lock, call RecordBusy,
-// RecordError or WaitToRetry after it.
+// Set LastAttempt before each attempt. Unless the attempt acquires the lock, call
+// RecordBusy, RecordError or WaitToRetry after it.
 type RetryState struct {
-	Backend *Backend
-	Lock    string          // the lock's name, for the log
-	Stop    <-chan struct{} // interrupts WaitToRetry; nil means Backend.Closed
-	LastTry time.Time       // when the latest try began
+	Backend     *Backend
+	Lock        string          // the lock's name, for the log
+	Stop        <-chan struct{} // interrupts WaitToRetry; nil means Backend.Closed
+	LastAttempt time.Time       // when the latest attempt began
 
 	backOff LazyBackOff
 	// busyAt is when the lock was last found busy. It is zero if an error has been
@@ -29,12 +29,12 @@ type RetryState struct {
 	// lastErr is the latest error since the lock was last found busy. ErrNoReply does not
 	// replace an earlier error.
 	lastErr      error
-	failingSince time.Time // when the first of the consecutive failed tries began
+	failingSince time.Time // when the first of the consecutive failed attempts began
 	unrecognized UnrecognizedStreak
 }
 
-// logWaitFailureAfter is how long the tries of a waiting call must fail before a warning
-// is logged.
+// logWaitFailureAfter is how long the attempts of a waiting call must fail before a
+// warning is logged.
 const logWaitFailureAfter = time.Second
 
 // RecordBusy records that another owner holds the lock, and resets the backoff.
@@ -43,17 +43,17 @@ func (s *RetryState) RecordBusy() {
 	s.busyAt, s.lastErr = time.Now(), nil
 }
 
-// RecordError records the error of a try. interrupted means that the end of the wait cut
-// the try short. Such an error says less than an earlier error or a recent busy reply, so
-// it does not replace them. It does replace a stale busy reply, which can occur because a
-// caller makes no tries while it is behind others in the local wait queue.
+// RecordError records the error of an attempt. interrupted means that the end of the wait
+// cut the attempt short. Such an error says less than an earlier error or a recent busy
+// reply, so it does not replace them. It does replace a stale busy reply, which can occur
+// because a caller makes no attempts while it is behind others in the local wait queue.
 func (s *RetryState) RecordError(err error, interrupted bool) {
 	if interrupted && (IsRecent(s.busyAt) || s.lastErr != nil) {
 		return
 	}
 	s.busyAt = time.Time{}
 	if s.lastErr == nil {
-		s.failingSince = s.LastTry
+		s.failingSince = s.LastAttempt
 	}
 	if s.lastErr == nil || !errors.Is(err, ErrNoReply) {
 		s.lastErr = err
@@ -77,9 +77,9 @@ func (s *RetryState) WaitToRetry(wait context.Context, err error) bool {
 	return s.Backend.Sleep(wait, pause, stop)
 }
 
-// nextPause returns the time until the next try. A recovery delay has a known end, so it
-// does not count against the policy. Tries during the delay acquire nothing, but notice
-// a change of server, and keep the error and the log current.
+// nextPause returns the time until the next attempt. A recovery delay has a known end, so
+// it does not count against the policy. Attempts during the delay acquire nothing, but
+// notice a change of server, and keep the error and the log current.
 func (s *RetryState) nextPause(err error) time.Duration {
 	if s.unrecognized.Record(script.IsUnrecognized(err)) {
 		return backoff.Stop
@@ -91,7 +91,7 @@ func (s *RetryState) nextPause(err error) time.Duration {
 	return s.backOff.Next(s.Backend.Retry)
 }
 
-// LogIfProlonged logs the latest error if the tries will have been failing for
+// LogIfProlonged logs the latest error if the attempts will have been failing for
 // logWaitFailureAfter by the end of pause.
 func (s *RetryState) LogIfProlonged(pause time.Duration) {
 	if s.lastErr != nil && time.Since(s.failingSince)+pause >= logWaitFailureAfter && s.Backend.Running.Err() == nil {
@@ -99,8 +99,8 @@ func (s *RetryState) LogIfProlonged(pause time.Duration) {
 	}
 }
 
-// LastOutcome reports whether the latest recorded try found the lock busy, and otherwise
-// returns the recorded error, if any.
+// LastOutcome reports whether the latest recorded attempt found the lock busy, and
+// otherwise returns the recorded error, if any.
 func (s *RetryState) LastOutcome() (busy bool, err error) { return !s.busyAt.IsZero(), s.lastErr }
 
 // LastError returns the recorded error, or fallback if there is none.
@@ -115,14 +115,14 @@ func (s *RetryState) LastError(fallback error) error {
 // They may be permanent, so they must not make a call without a deadline wait forever.
 const unrecognizedLimit = 10 * time.Second
 
-// An UnrecognizedStreak tracks consecutive tries that failed with an unrecognized error.
-// The zero value is ready to use.
+// An UnrecognizedStreak tracks consecutive attempts that failed with an unrecognized
+// error. The zero value is ready to use.
 type UnrecognizedStreak struct {
 	active bool
 	since  time.Time
 }
 
-// Record records the outcome of a try, and reports whether the caller must give up.
+// Record records the outcome of an attempt, and reports whether the caller must give up.
 func (s *UnrecognizedStreak) Record(unrecognized bool) (giveUp bool) {
 	if !s.active {
 		s.since = time.Now()
@@ -131,18 +131,18 @@ func (s *UnrecognizedStreak) Record(unrecognized bool) (giveUp bool) {
 	return unrecognized && time.Since(s.since) >= unrecognizedLimit
 }
 
-// Limits on the time between two tries of a waiting caller.
+// Limits on the time between two attempts of a waiting caller.
 const (
-	// FallbackPollInterval is the longest time between tries, regardless of the holder's
-	// lease and of notifications. A fair lock's waiter renews its queue entry at least
-	// this often instead. It does not limit the policy of WithPolling.
+	// FallbackPollInterval is the longest time between attempts, regardless of the
+	// holder's lease and of notifications. A fair lock's waiter renews its queue entry at
+	// least this often instead. It does not limit the policy of WithPolling.
 	FallbackPollInterval = 5 * time.Second
 	// MinPollInterval keeps a remaining lease of 0 ms from causing a busy loop.
 	MinPollInterval = 10 * time.Millisecond
 )
 
 // IsRecent reports whether a reply is younger than the time that a waiter needs to poll
-// again and for that try to time out. The zero time means no reply and is not recent.
+// again and for that attempt to time out. The zero time means no reply and is not recent.
 func IsRecent(repliedAt time.Time) bool {
 	return time.Since(repliedAt) < FallbackPollInterval+ReplyTimeout
 }

@@ -190,7 +190,7 @@ func (a *acquisition) resolvePublishMode() error {
 	}
 	retry := backend.RetryState{Backend: a.Backend, Lock: a.lock.resource.Name}
 	for {
-		retry.LastTry = time.Now()
+		retry.LastAttempt = time.Now()
 		_, err := a.PublishMode.Resolve(a.waitCtx, a.Closed)
 		if err == nil {
 			return nil
@@ -201,9 +201,10 @@ func (a *acquisition) resolvePublishMode() error {
 	}
 }
 
-// tryOnce makes a single attempt, without joining the local wait queue or the fair queue.
-func (a *acquisition) tryOnce() (*holding.Hold, error) {
-	h, err := a.try(&initialAcquire{a: a})
+// attemptOnce makes a single attempt, without joining the local wait queue or the fair
+// queue.
+func (a *acquisition) attemptOnce() (*holding.Hold, error) {
+	h, err := a.attempt(&initialAcquire{a: a})
 	switch {
 	case err != nil:
 		return nil, a.waitError(false, err)
@@ -247,8 +248,8 @@ func (a *acquisition) reenter(o *holding.Owner) (*holding.Hold, error) {
 		} else if err != nil {
 			return nil, err
 		}
-		retry.LastTry = time.Now()
-		h, err := a.try(r)
+		retry.LastAttempt = time.Now()
+		h, err := a.attempt(r)
 		switch {
 		case err == nil:
 			return h, nil
@@ -277,8 +278,8 @@ func (a *acquisition) poll(policy backoff.BackOff) (*holding.Hold, error) {
 	r := &initialAcquire{a: a}
 	defer r.removeMarker()
 	for {
-		retry.LastTry = time.Now()
-		h, err := a.try(r)
+		retry.LastAttempt = time.Now()
+		h, err := a.attempt(r)
 		keepWaiting := false
 		switch {
 		case h != nil:
@@ -354,8 +355,8 @@ func (a *acquisition) wait(w waiter) (h *holding.Hold, err error) {
 		if a.waitCtx.Err() != nil {
 			return nil, waitError()
 		}
-		retry.LastTry = time.Now()
-		h, err = a.try(w)
+		retry.LastAttempt = time.Now()
+		h, err = a.attempt(w)
 		if h != nil {
 			return h, nil
 		}
@@ -367,7 +368,7 @@ func (a *acquisition) wait(w waiter) (h *holding.Hold, err error) {
 		if backend.ClassOf(err) == script.Refused {
 			return nil, err
 		}
-		if _, isFair := w.(*fairWaiter); isFair && script.IsUnconfirmed(err) {
+		if _, isFair := w.(*fairWaiter); isFair && script.IsUntrusted(err) {
 			w.leave(nil) // a fair waiter rolls back only when it leaves
 			w = a.newWaiter()
 		}

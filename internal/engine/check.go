@@ -191,7 +191,7 @@ func (e *Engine) probeAndDelete(ctx context.Context, probes [][]any, problems []
 	found := make(chan []error, 1)
 	go func() { // bounded by the Redis client's own timeouts
 		var errs []error
-		try := func(name any, send func() error) error {
+		run := func(name any, send func() error) error {
 			err := script.Recovered(send)
 			if script.IsHookPanic(err) {
 				errs = append(errs, fmt.Errorf("%v: %w", name, err))
@@ -202,14 +202,14 @@ func (e *Engine) probeAndDelete(ctx context.Context, probes [][]any, problems []
 			if ctx.Err() != nil {
 				break
 			}
-			err := try(probe[0], func() error { return e.Redis.Do(ctx, probe...).Err() })
+			err := run(probe[0], func() error { return e.Redis.Do(ctx, probe...).Err() })
 			if redis.HasErrorPrefix(err, "NOPERM") {
 				errs = append(errs, fmt.Errorf("%v: %w", probe[0], err))
 			}
 		}
 		detached, cancel := context.WithTimeout(context.WithoutCancel(ctx), backend.ReplyTimeout)
 		defer cancel()
-		_ = try("clean up", func() error { return deleteKeys.Run(detached, e.Redis, keys).Err() })
+		_ = run("clean up", func() error { return deleteKeys.Run(detached, e.Redis, keys).Err() })
 		found <- errs
 	}()
 	select {

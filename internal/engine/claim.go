@@ -25,15 +25,15 @@ import (
 type Claim struct {
 	Lock *Lock
 
-	set         *claimSet
-	a           *acquisition
-	request     request
-	waiter      waiter         // the same value as request while waiting, otherwise nil
-	busyUntil   time.Time      // when to retry, from the last "busy" reply
-	owner       *holding.Owner // the owner used by the current or last attempt
-	hold        *holding.Hold
-	unconfirmed bool // the last attempt has sends that got no reply
-	sub         *pubsub.Subscription
+	set        *claimSet
+	a          *acquisition
+	request    request
+	waiter     waiter         // the same value as request while waiting, otherwise nil
+	busyUntil  time.Time      // when to retry, from the last "busy" reply
+	owner      *holding.Owner // the owner used by the current or last attempt
+	hold       *holding.Hold
+	unanswered bool // the last attempt has sends that got no reply
+	sub        *pubsub.Subscription
 
 	// storage backs a and the first request, to save two allocations.
 	storage struct {
@@ -259,7 +259,7 @@ func (c *Claim) op() (op script.Op) {
 // begin resets the claim for a new attempt. If the claim reenters, begin also reserves
 // the owner.
 func (c *Claim) begin() error {
-	c.hold, c.unconfirmed = nil, false
+	c.hold, c.unanswered = nil, false
 	r, ok := c.request.(*reentrantAcquire)
 	if !ok {
 		return nil
@@ -306,15 +306,15 @@ func unreserveAll(claims []*Claim) {
 // handleReply processes the claim's part of a reply. busy means that another owner holds
 // the lock.
 func (c *Claim) handleReply(reply script.Reply, result backend.Result) (busy bool, err error) {
-	c.unconfirmed = len(result.Unconfirmed) > 0
+	c.unanswered = len(result.Unanswered) > 0
 	decoded, err := c.request.handleReply(reply, result)
 	c.a.traceRecovery()
-	if _, isFair := c.request.(*fairWaiter); isFair && len(result.Unconfirmed) > 0 &&
-		(result.Unconfirmed[0].Members > 0 || script.IsUnconfirmed(err)) {
+	if _, isFair := c.request.(*fairWaiter); isFair && len(result.Unanswered) > 0 &&
+		(result.Unanswered[0].Members > 0 || script.IsUntrusted(err)) {
 		// A fairWaiter keeps its owner across attempts, so it has to be replaced. If the
-		// next attempt acquired the lock for the same owner, this unconfirmed atomic
+		// next attempt acquired the lock for the same owner, this unanswered atomic
 		// acquire could still arrive, find another member busy, and roll back a lock that
-		// is a hold by then. A lock that was not confirmed is also rolled back this way.
+		// is a hold by then. An untrusted acquire is also rolled back this way.
 		c.StopWaiting()
 	}
 	if err == nil && !decoded.Acquired() {
@@ -349,7 +349,7 @@ func createHolds(claims []*Claim, sent time.Time) (err error) {
 // Start sends nothing and returns nil if MayBlock is true.
 func (c *Claim) Start() *script.Call {
 	c.set.async.Store(true)
-	c.hold, c.unconfirmed = nil, false
+	c.hold, c.unanswered = nil, false
 	if c.MayBlock() {
 		return nil
 	}
@@ -411,9 +411,9 @@ func (c *Claim) Hold() holding.MemberHold {
 
 // MayBeLocked reports whether an attempt that produced no hold may nevertheless have
 // locked the key in Redis, or may still do so. err, the attempt's error, is not enough to
-// decide that: it describes one send, and duplicates may be unconfirmed.
+// decide that: it describes one send, and duplicates may be unanswered.
 func (c *Claim) MayBeLocked(err error) bool {
-	return c.unconfirmed || backend.ClassOf(err) == script.Unknown
+	return c.unanswered || backend.ClassOf(err) == script.Unknown
 }
 
 // ReleaseAsync releases the claim's hold, if any, in the background. The claim also

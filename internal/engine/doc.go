@@ -3,9 +3,8 @@
 // its pub/sub channel. Package holding takes over once a lock is acquired (renewal,
 // unlock, loss), and package backend has the state that all locks of a client share.
 //
-// In this package an attempt is one iteration of the wait loop, and a send is one
-// transmission of its command. Packages backend and holding call these a try and an
-// attempt (see [backend.Attempt]).
+// docs/internals/design.md defines the terms attempt, send, duplicate, unanswered and
+// untrusted.
 //
 // # A Lock call
 //
@@ -15,17 +14,17 @@
 //     looks in ctx for an owner to reenter.
 //  2. acquisition.prepare starts the wait timeout, the span and, for a nested or traced
 //     call, a [Watch]. It also makes sure that the client knows how to publish a release.
-//  3. Lock chooses a strategy: reenter, tryOnce, poll, or wait with a fairWaiter or a
+//  3. Lock chooses a strategy: reenter, attemptOnce, poll, or wait with a fairWaiter or a
 //     localWaiter. The remaining steps describe the last one, which is the default.
 //  4. acquisition.joinLocalQueue appends the caller to the client's local wait queue for
 //     the lock, and localWaiter.follow blocks until it is first. Only the head contacts
 //     Redis, except that readers and callers for whom there are permits are admitted
 //     together (package waitline). Under contention, the heads of all clients take turns
 //     through the advisory queue (package advisory), so a release causes one attempt.
-//  5. acquisition.wait alternates between localWaiter.await and acquisition.try. If the
-//     lock is known to be busy, await sleeps until a local handoff, a pub/sub
+//  5. acquisition.wait alternates between localWaiter.await and acquisition.attempt. If
+//     the lock is known to be busy, await sleeps until a local handoff, a pub/sub
 //     notification, or the expiry of the holder's lease. headState lists the details.
-//  6. acquisition.try makes one attempt. It builds the operation (request.op), sends it
+//  6. acquisition.attempt builds the operation (request.op), sends it
 //     (backend.Backend.Exec) and decodes the reply (request.handleReply, [AcquireReply]).
 //  7. If Redis granted the lock, acquisition.createHold calls [holding.Owner.AddHold],
 //     which starts the trust window and schedules the renewal. If the reply came too late
@@ -46,7 +45,7 @@
 //
 //  1. Backend.Exec resends the acquire for the same owner if the connection is lost or
 //     stays unresponsive. The script is idempotent, so a reply to any duplicate is
-//     the result. Exec lists the sends that got no reply in Result.Unconfirmed.
+//     the result. Exec lists the sends that got no reply in Result.Unanswered.
 //  2. If no reply granted the lock, initialAcquire.settle passes those sends to
 //     [holding.Owner.StartRollback] and drops the owner. The next attempt uses a new
 //     owner ID, so the rollback can never release a lock that a later attempt acquires.
@@ -56,9 +55,9 @@
 //     held" does not end the rollback while an acquire may still arrive. The release is
 //     repeated until nothing can be left, and for one lease at most. An acquire that
 //     arrives even later blocks the lock for its lease, but no caller trusts it.
-//  4. If a duplicate did grant the lock, the call succeeds, but an unconfirmed send could
+//  4. If a duplicate did grant the lock, the call succeeds, but an unanswered send could
 //     take the lock again after Unlock. settle records these sends with
-//     [holding.Owner.TrackUnconfirmed]. They are rolled back when the owner ends, and
+//     [holding.Owner.TrackUnanswered]. They are rolled back when the owner ends, and
 //     they rule out a local handoff.
 //
 // Two requests must keep their owner, and so they roll back when they finish rather than

@@ -118,7 +118,7 @@ func (l *Lock) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking
 			// next iteration then acquires as a new owner.
 			h, err = a.reenter(outer)
 		case a.singleAttempt:
-			h, err = a.tryOnce()
+			h, err = a.attemptOnce()
 		case l.polling != nil:
 			h, err = a.poll(l.polling())
 		case isFair:

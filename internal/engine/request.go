@@ -24,8 +24,8 @@ type request interface {
 	discard()
 }
 
-// try makes one attempt to acquire the lock. It returns nil, nil if the lock is busy.
-func (a *acquisition) try(r request) (*holding.Hold, error) {
+// attempt makes one attempt to acquire the lock. It returns nil, nil if the lock is busy.
+func (a *acquisition) attempt(r request) (*holding.Hold, error) {
 	a.span.Attempt()
 	o, op := a.opOf(r)
 	stop := a.Closed
@@ -157,32 +157,32 @@ func (r *initialAcquire) handleReply(raw script.Reply, result backend.Result) (r
 
 // settle decides what becomes of the owner (invariants 2 and 3 in package holding).
 //
-// If the lock was acquired, unconfirmed duplicates are attached to the owner and rolled
+// If the lock was acquired, unanswered duplicates are attached to the owner and rolled
 // back when it ends. Otherwise anything that may have executed is rolled back now, and
 // the next attempt uses a new owner, so that the rollback cannot release what that
-// attempt acquires. The owner is reused only after a "busy" reply with no unconfirmed
+// attempt acquires. The owner is reused only after a "busy" reply with no unanswered
 // duplicates.
 func (r *initialAcquire) settle(reply AcquireReply, err error, result backend.Result) {
 	if err == nil && reply.Acquired() {
-		if len(result.Unconfirmed) > 0 {
-			r.o.TrackUnconfirmed(result.Unconfirmed...)
+		if len(result.Unanswered) > 0 {
+			r.o.TrackUnanswered(result.Unanswered...)
 		}
 		r.o.FencingToken = reply.Token
 		return
 	}
 	// A malformed reply also counts as an unknown outcome. A waiting writer rolls back
 	// after any error, because an earlier attempt may have left its marker.
-	if len(result.Unconfirmed) > 0 || backend.ClassOf(err) == script.Unknown || err != nil && r.leavesMarker() {
-		unconfirmed := result.Unconfirmed
+	if len(result.Unanswered) > 0 || backend.ClassOf(err) == script.Unknown || err != nil && r.leavesMarker() {
+		unanswered := result.Unanswered
 		if r.leavesMarker() {
 			// Even a duplicate that finds the lock busy leaves a marker.
-			r.o.TrackUnconfirmed(unconfirmed...)
+			r.o.TrackUnanswered(unanswered...)
 			r.a.trackCleanup(r.o)
-			unconfirmed = nil
+			unanswered = nil
 		}
-		r.o.StartRollback(unconfirmed...)
+		r.o.StartRollback(unanswered...)
 	}
-	if err != nil || len(result.Unconfirmed) > 0 {
+	if err != nil || len(result.Unanswered) > 0 {
 		r.o = nil
 	}
 	if err == nil {
@@ -218,8 +218,8 @@ func (r *initialAcquire) removeMarker() {
 type reentrantAcquire struct {
 	a           *acquisition
 	o           *holding.Owner
-	holdsBefore int               // the owner's hold count before this acquire
-	unconfirmed []backend.Attempt // sends without a reply; cleared by a success
+	holdsBefore int            // the owner's hold count before this acquire
+	unanswered  []backend.Send // sends without a reply; cleared by a success
 }
 
 // begin must be called before each attempt. It returns ErrUnlocked if the owner has
@@ -240,7 +240,7 @@ func (r *reentrantAcquire) op() (*holding.Owner, script.Op) {
 }
 
 func (r *reentrantAcquire) handleReply(reply script.Reply, result backend.Result) (AcquireReply, error) {
-	r.unconfirmed = append(r.unconfirmed, result.Unconfirmed...)
+	r.unanswered = append(r.unanswered, result.Unanswered...)
 	v, err := reply.Ints(2)
 	switch {
 	case err != nil:
@@ -249,7 +249,7 @@ func (r *reentrantAcquire) handleReply(reply script.Reply, result backend.Result
 		r.o.End(holding.Lost) // the lock is gone, and no renewal has noticed yet
 		return AcquireReply{}, locking.ErrLost
 	}
-	r.unconfirmed = nil // duplicates set the same count, so they are harmless
+	r.unanswered = nil // duplicates set the same count, so they are harmless
 	return AcquireReply{Status: holding.StatusOK}, nil
 }
 
@@ -259,9 +259,9 @@ func (r *reentrantAcquire) discard() {}
 // end releases the owner's reservation. If an attempt may have executed without producing
 // a hold, end first starts a rollback to the actual hold count.
 func (r *reentrantAcquire) end() {
-	if len(r.unconfirmed) > 0 {
-		r.o.StartRollback(r.unconfirmed...)
-		r.unconfirmed = nil
+	if len(r.unanswered) > 0 {
+		r.o.StartRollback(r.unanswered...)
+		r.unanswered = nil
 	}
 	r.o.Unreserve()
 }

@@ -126,7 +126,7 @@ func (l *Lock) takeUp(ctx context.Context, text string, opts []locking.AcquireOp
 	defer a.end()
 	var h *holding.Hold
 	if err = a.prepare(); err == nil {
-		h, err = a.try(&takeUpRequest{initialAcquire{a: a}, driver, token.id})
+		h, err = a.attempt(&takeUpRequest{initialAcquire{a: a}, driver, token.id})
 		if err != nil && !errors.Is(err, locking.ErrLost) {
 			err = a.waitError(false, err)
 		}

@@ -20,13 +20,13 @@ import (
 // A ticket is a head's entry in the advisory queue. While the head has one, all its
 // attempts go through the queue.
 type ticket struct {
-	entry       string
-	demand      int64
-	holder      *localWaiter      // whose wait determines the entry's place; nil if inherited
-	holdersKey  string            // of a semaphore
-	stored      bool              // Redis may have the entry
-	hasMarker   bool              // Redis may also have a waiting writer's marker
-	unconfirmed []backend.Attempt // sends in flight, which may create the entry
+	entry      string
+	demand     int64
+	holder     *localWaiter   // whose wait determines the entry's place; nil if inherited
+	holdersKey string         // of a semaphore
+	stored     bool           // Redis may have the entry
+	hasMarker  bool           // Redis may also have a waiting writer's marker
+	unanswered []backend.Send // sends in flight, which may create the entry
 }
 
 // isStored reports whether t is not nil and Redis may have its entry.
@@ -73,12 +73,12 @@ func (w *localWaiter) returnTicket() {
 	if h.state != watching && h.state != awaitingHandoff { // the states without an entry
 		w.enter(ready, 0)
 	}
-	if !t.stored && len(t.unconfirmed) == 0 {
+	if !t.stored && len(t.unanswered) == 0 {
 		return
 	}
 	leave := w.queue().Leave(t.entry)
-	for _, attempt := range t.unconfirmed {
-		attempt.Call.OnDone(func(*script.Call) { a.Sender.Start(leave) })
+	for _, send := range t.unanswered {
+		send.Call.OnDone(func(*script.Call) { a.Sender.Start(leave) })
 	}
 	if t.stored {
 		a.trackCleanupCall(a.Sender.Start(leave))
@@ -148,14 +148,14 @@ func (w *localWaiter) splitReply(reply script.Reply, result backend.Result) (scr
 		return reply, advisory.Status{}
 	}
 	reply, status := advisory.SplitReply(reply)
-	t.unconfirmed = slices.DeleteFunc(append(t.unconfirmed, result.Unconfirmed...),
-		func(send backend.Attempt) bool { return backend.IsDone(send.Call) })
+	t.unanswered = slices.DeleteFunc(append(t.unanswered, result.Unanswered...),
+		func(send backend.Send) bool { return backend.IsDone(send.Call) })
 	switch {
 	case status.Err != nil:
 		w.head().ticket = nil // removing the entry would fail too, so it is left to expire
 		w.suspendAdvisory(status.Err)
 	case reply.Err != nil:
-		t.stored = t.stored || len(result.Unconfirmed) > 0
+		t.stored = t.stored || len(result.Unanswered) > 0
 	default:
 		t.holder = w
 		if t.stored = status.Position != advisory.NotQueued; status.Length > 0 {

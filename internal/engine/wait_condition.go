@@ -49,13 +49,13 @@ func AwaitCondition(ctx context.Context, l *Lock, c Condition) (err error) {
 		}
 	}()
 	for {
-		w.retry.LastTry = time.Now()
+		w.retry.LastAttempt = time.Now()
 		v, err := l.engine.Exec(ctx, backend.HookContext(span.Context(ctx)), l.engine.Closed,
 			c.Op(l.resource.Key)).Replies[0].Ints(3)
 		keepWaiting := false
 		switch {
 		case err == nil:
-			done, next, err := c.Evaluate(v, w.retry.LastTry)
+			done, next, err := c.Evaluate(v, w.retry.LastAttempt)
 			if done {
 				return err
 			}

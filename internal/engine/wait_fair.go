@@ -32,7 +32,7 @@ const defaultWaiterLease = 15 * time.Second
 // lost, the reply to the next renewal shows that it is the waiter's turn.
 //
 // Whenever the call ends without the lock, leave starts a rollback. Its single release
-// both removes the queue entry and frees a lock that an unconfirmed attempt may have
+// both removes the queue entry and frees a lock that an unanswered send may have
 // acquired.
 type fairWaiter struct {
 	a            *acquisition
@@ -45,9 +45,9 @@ type fairWaiter struct {
 	spares       *sparePool           // the pool that this waiter keeps alive, or nil
 	stateChanged chan struct{}        // capacity 1; signals a change to state or retryNow
 
-	unconfirmed []backend.Attempt // sends that may still execute
-	mayBeQueued bool              // an attempt may have reached Redis
-	began       time.Time         // start of the wait
+	unanswered  []backend.Send // sends that may still execute
+	mayBeQueued bool           // an attempt may have reached Redis
+	began       time.Time      // start of the wait
 
 	mu       sync.Mutex
 	state    queueState
@@ -91,8 +91,8 @@ func (w *fairWaiter) op() (*holding.Owner, script.Op) {
 // renews the queue entry from now on.
 func (w *fairWaiter) handleReply(raw script.Reply, result backend.Result) (AcquireReply, error) {
 	reply, err := w.driver.DecodeQueueReply(raw)
-	w.mayBeQueued = w.mayBeQueued || err == nil || len(result.Unconfirmed) > 0 || backend.ClassOf(err) == script.Unknown
-	w.unconfirmed = append(w.unconfirmed, result.Unconfirmed...)
+	w.mayBeQueued = w.mayBeQueued || err == nil || len(result.Unanswered) > 0 || backend.ClassOf(err) == script.Unknown
+	w.unanswered = append(w.unanswered, result.Unanswered...)
 	if reply.Fair.Entered {
 		w.o.FairOrder = reply.Fair.FairOrder
 	}
@@ -135,8 +135,8 @@ func (w *fairWaiter) await() (*holding.Hold, error) {
 		if retryNow {
 			return nil, nil
 		}
-		shouldTry, err := w.sleep(retryAt)
-		if shouldTry || err != nil {
+		attemptDue, err := w.sleep(retryAt)
+		if attemptDue || err != nil {
 			return nil, err
 		}
 	}
@@ -226,7 +226,7 @@ func (w *fairWaiter) signalStateChanged() {
 
 // sleep blocks until retryAt or a notification. It returns false if it was interrupted by
 // stateChanged, in which case the caller must read the state again.
-func (w *fairWaiter) sleep(retryAt time.Time) (shouldTry bool, err error) {
+func (w *fairWaiter) sleep(retryAt time.Time) (attemptDue bool, err error) {
 	a := w.a
 	timer := time.NewTimer(max(time.Until(retryAt)+rand.N(backend.MinPollInterval), backend.MinPollInterval))
 	defer timer.Stop()
@@ -255,7 +255,7 @@ func (w *fairWaiter) lastOutcome() (busy bool, lastErr error) {
 }
 
 // leave stops renewing the queue entry. If h is nil, it starts a rollback, which removes
-// the entry and notifies the next waiter. If the lock was acquired, unconfirmed attempts
+// the entry and notifies the next waiter. If the lock was acquired, unanswered sends
 // are rolled back after it is unlocked.
 func (w *fairWaiter) leave(h *holding.Hold) {
 	w.mu.Lock()
@@ -266,8 +266,8 @@ func (w *fairWaiter) leave(h *holding.Hold) {
 		w.sub.Close()
 		w.releaseSpares()
 	}
-	if len(w.unconfirmed) > 0 {
-		w.o.TrackUnconfirmed(w.unconfirmed...)
+	if len(w.unanswered) > 0 {
+		w.o.TrackUnanswered(w.unanswered...)
 	}
 	// An owner that held the lock and has ended has been released already.
 	if h == nil && w.mayBeQueued && w.o.EndCause() == nil {

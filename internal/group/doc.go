@@ -12,7 +12,7 @@
 //
 //   - A pending member's acquire is still in flight. The hold's context already carries
 //     its owner, so that a reentry waits for the reply instead of competing with it.
-//   - An unconfirmed member may be locked in Redis although no reply has confirmed it.
+//   - An unanswered member may be locked in Redis although no reply has said so.
 //     Unlock must not count it as free.
 //
 // A quorum hold may also have a keeper, a periodic task of package quorum that acquires

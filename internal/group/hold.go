@@ -32,7 +32,7 @@ type Hold struct {
 	unreleased []holding.MemberHold
 	// Locks of a quorum that the hold does not have but may have locked in Redis, each
 	// with the time by which it will have expired.
-	unconfirmed   map[*engine.Lock]time.Time
+	unanswered    map[*engine.Lock]time.Time
 	lease         time.Duration // the longest lease that a member may have
 	extendedUntil time.Time     // the latest expiry that Extend has requested
 	owner         string        // the first member's owner ID; see SetOwner
@@ -111,7 +111,7 @@ func (h *Hold) memberEnded(m holding.MemberHold, cause error) {
 				return l.Owns(m)
 			}); j >= 0 && errors.Is(cause, locking.ErrLost) {
 				// The key may be gone, or the server may only have stopped replying.
-				h.trackUnconfirmedLocked(h.group.Locks[j], time.Now().Add(h.lease))
+				h.trackUnansweredLocked(h.group.Locks[j], time.Now().Add(h.lease))
 			}
 			break
 		}
@@ -337,7 +337,7 @@ func (h *Hold) unlock(ctx context.Context, lost error) error {
 	h.mu.Lock()
 	members, unreleased := h.members, h.unreleased
 	h.mu.Unlock()
-	unconfirmed := h.CountUnconfirmed()
+	unanswered := h.CountUnanswered()
 	if errors.Is(lost, locking.ErrLost) {
 		// The other members were released when the hold ended.
 		unlockAll(ctx, unreleased, len(unreleased), len(unreleased))
@@ -345,7 +345,7 @@ func (h *Hold) unlock(ctx context.Context, lost error) error {
 	}
 	members = append(slices.Clip(members), unreleased...)
 	// These parts are certainly not locked by this hold, so they count as released.
-	free := len(h.group.Parts) - len(members) - unconfirmed
+	free := len(h.group.Parts) - len(members) - unanswered
 	errs := unlockAll(ctx, members, h.required-free, h.required)
 	released, losses := 0, 0
 	for _, err := range errs {

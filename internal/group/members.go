@@ -133,7 +133,7 @@ func (h *Hold) Join(l *engine.Lock, m holding.MemberHold) bool {
 	if ok {
 		h.members = append(h.members, m)
 		h.latest = append(slices.DeleteFunc(slices.Clone(h.latest), l.Owns), m)
-		delete(h.unconfirmed, l)
+		delete(h.unanswered, l)
 	}
 	lease := time.Until(h.extendedUntil)
 	h.mu.Unlock()
@@ -163,34 +163,34 @@ func (h *Hold) SetKeeper(stop func()) bool {
 	return h.life.Err == nil
 }
 
-// TrackUnconfirmed records that the hold may have l locked in Redis until the given time,
+// TrackUnanswered records that the hold may have l locked in Redis until the given time,
 // because an acquire was sent without a reply. By then the member will have joined, been
 // rolled back or expired. Until then, Unlock must not count it as free. A time that has
 // passed clears the record.
-func (h *Hold) TrackUnconfirmed(l *engine.Lock, until time.Time) {
+func (h *Hold) TrackUnanswered(l *engine.Lock, until time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.trackUnconfirmedLocked(l, until)
+	h.trackUnansweredLocked(l, until)
 }
 
-// trackUnconfirmedLocked is TrackUnconfirmed for callers that hold h.mu.
-func (h *Hold) trackUnconfirmedLocked(l *engine.Lock, until time.Time) {
+// trackUnansweredLocked is TrackUnanswered for callers that hold h.mu.
+func (h *Hold) trackUnansweredLocked(l *engine.Lock, until time.Time) {
 	if !time.Now().Before(until) {
-		delete(h.unconfirmed, l)
+		delete(h.unanswered, l)
 		return
 	}
-	if h.unconfirmed == nil {
-		h.unconfirmed = map[*engine.Lock]time.Time{}
+	if h.unanswered == nil {
+		h.unanswered = map[*engine.Lock]time.Time{}
 	}
-	h.unconfirmed[l] = until
+	h.unanswered[l] = until
 }
 
-// CountUnconfirmed returns the number of locks that the hold does not have but may still
+// CountUnanswered returns the number of locks that the hold does not have but may still
 // have locked in Redis.
-func (h *Hold) CountUnconfirmed() (n int) {
+func (h *Hold) CountUnanswered() (n int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for _, until := range h.unconfirmed {
+	for _, until := range h.unanswered {
 		if time.Now().Before(until) {
 			n++
 		}

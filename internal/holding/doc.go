@@ -7,8 +7,8 @@
 //	release    one Unlock in progress
 //	rollback   removes, in the background, what an owner may have left in Redis
 //
-// An attempt is one transmission of a command ([backend.Attempt]). A try is one iteration
-// of the caller's wait loop, and may consist of several duplicate attempts.
+// docs/internals/design.md defines the terms attempt, send, duplicate, unanswered and
+// untrusted.
 //
 // # The trust window
 //
@@ -44,13 +44,14 @@
 // # Lost replies
 //
 // If an acquire gets no reply, Redis may have executed it, or may still do so. Package
-// engine abandons that owner and calls Owner.StartRollback with the unconfirmed attempts.
-// The rollback sends a release immediately, again whenever an attempt returns, and with
+// engine abandons that owner and calls Owner.StartRollback with the unanswered sends.
+// The rollback sends a release immediately, again whenever one of them returns, and with
 // backoff in between. It ends when a reply proves that nothing is left, or after one
-// lease. The caller's next try uses a new owner ID, which these releases cannot affect.
+// lease. The caller's next attempt uses a new owner ID, which these releases cannot
+// affect.
 //
-// If one attempt succeeds while duplicates are still in flight, the caller gets a hold.
-// Owner.TrackUnconfirmed records the duplicates, and they are rolled back when the owner
+// If one send succeeds while duplicates are still in flight, the caller gets a hold.
+// Owner.TrackUnanswered records the duplicates, and they are rolled back when the owner
 // ends.
 //
 // # Failovers
@@ -90,32 +91,32 @@
 //     inherits the ID only if no final release or rollback has been or will be sent for
 //     the previous owner (canHandOff).
 //
-//  2. All duplicate attempts of one acquire use the same owner; a different owner would
-//     find the lock taken by the first attempt. A reply to any attempt is the result.
+//  2. All sends of one acquire use the same owner; a different owner would
+//     find the lock taken by the first send. A reply to any send is the result.
 //     The others may still arrive and lock the key with no holder, so they are rolled
 //     back however the call or the hold ends, and the hold is never handed off
-//     (Owner.unconfirmed). The next try keeps the owner only after a "busy" reply with no
-//     attempt outstanding. A fair queue waiter always keeps it, because the ID is its
+//     (Owner.unanswered). The next attempt keeps the owner only after a "busy" reply with
+//     no send outstanding. A fair queue waiter always keeps it, because the ID is its
 //     queue entry. An atomic acquire of several locks is never duplicated: a late
 //     duplicate could find one lock busy and roll back others that are held by then. If
-//     its outcome is unknown, the next try uses new owners, even in a fair queue.
+//     its outcome is unknown, the next attempt uses new owners, even in a fair queue.
 //
 //  3. An acquire that may have been executed is rolled back: an initial acquire to count
 //     0, a reentrant one to the current count. StatusNotHeld does not end the rollback
 //     while the acquire may still arrive. In that case it ends after one lease.
 //
-//  4. The trust window counts from the send time of the attempt that got the reply, and
+//  4. The trust window counts from the time of the send that got the reply, and
 //     never shrinks. Replies about holds that have ended are ignored.
 //
 //  5. StatusNotHeld in reply to a non-final release is a loss. For the final release it
 //     is a loss if Unlock was called after the trust window, or if the reply came within
-//     the window and neither an earlier attempt nor a rollback can have removed the lock
+//     the window and neither an earlier send nor a rollback can have removed the lock
 //     (release.notHeldMeansLost).
 //
 //  6. An expired hold is no longer renewed and is released in the background. If it has
 //     a fixed lease, others may rely on that, so the release waits for the end of the
 //     lease (Hold.leaseEnd) or for Unlock. That release also removes any longer TTL left
-//     by an unconfirmed Extend or a late duplicate of the acquire.
+//     by an unanswered Extend or a late duplicate of the acquire.
 //
 //  7. The margin is 1% of the lease, at least 10 ms, and at most a quarter of the lease.
 //

@@ -74,13 +74,13 @@ func (o *Owner) expireIfAllLost() {
 }
 
 // End ends the owner and all its holds, unless it has already ended. It rolls back any
-// unconfirmed acquires that no rollback covers yet.
+// unanswered acquires that no rollback covers yet.
 func (o *Owner) End(reason EndReason) {
 	o.mu.Lock()
 	ended := o.end(reason, time.Now())
 	o.mu.Unlock()
 	o.notifyEnded(ended)
-	o.rollBackUnconfirmed()
+	o.rollBackUnanswered()
 	if reason == Lost && ended != nil && (o.Weight > 0 || o.WaiterLease > 0) {
 		// A lost semaphore owner may still have permits in Redis: only some of them may
 		// be gone, or the semaphore was deleted and they would count against it when it

@@ -92,7 +92,7 @@ func HandsOver(h locking.Hold) bool {
 // A Copy is a second copy of the acquire of a hold, for tests.
 type Copy struct {
 	owner *Owner
-	copy  backend.Attempt
+	copy  backend.Send
 }
 
 // An Acquirer is a driver that acquires.
@@ -103,11 +103,11 @@ type Acquirer interface {
 // SendAgain sends one.
 func SendAgain(h locking.Hold) Copy {
 	o := h.(*Hold).owner
-	return Copy{o, backend.Attempt{Call: o.Sender.Start(o.Driver.(Acquirer).Acquire(o.Key, o.ID, o.lease, 0))}}
+	return Copy{o, backend.Send{Call: o.Sender.Start(o.Driver.(Acquirer).Acquire(o.Key, o.ID, o.lease, 0))}}
 }
 
 // Note has the owner know of it.
-func (c Copy) Note() { c.owner.TrackUnconfirmed(c.copy) }
+func (c Copy) Note() { c.owner.TrackUnanswered(c.copy) }
 
 // Await waits until it is answered.
 func (c Copy) Await() { <-c.copy.Call.Done }

@@ -49,7 +49,7 @@ func (o *Owner) canHandOff(h *Hold, now time.Time) bool {
 	// reentrant acquire, which raises o.lease above the lock's own o.Lease.
 	inheritable := h.renews && o.lease == o.Lease && h.minHoldUntil == 0 && o.minHold == nil
 	// An acquire or release that Redis may still execute would affect the successor.
-	idle := !o.reserved && !o.rollbackStarted && len(o.unconfirmed) == 0
+	idle := !o.reserved && !o.rollbackStarted && len(o.unanswered) == 0
 	return onlyHold && inheritable && idle &&
 		now.Before(o.handoffUntil) && now.Before(o.trustedUntil) && o.Running.Err() == nil
 }

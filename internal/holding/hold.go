@@ -154,7 +154,7 @@ func (h *Hold) extend(ctx context.Context, lease time.Duration) error {
 		if !o.RecordLease(lease) {
 			return h.Err() // a successor may be using the ID now; see handOff
 		}
-		retry.LastTry = time.Now()
+		retry.LastAttempt = time.Now()
 		result := o.Exec(ctx, backend.HookContext(ctx), nil, o.Sender.Renewal(o.Driver.Renew(o.Key, o.ID, lease)))
 		v, err := parseRenewal(result.Replies[0])
 		switch {

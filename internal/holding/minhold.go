@@ -35,7 +35,7 @@ func (o *Owner) SetMinHold(d time.Duration) {
 // trusts, renews or rolls back.
 //
 // Once Redis has confirmed the PassOn, finalOp returns releases again. They clean up
-// after unconfirmed acquires and cannot affect the placeholder. If a delayed acquire is
+// after unanswered acquires and cannot affect the placeholder. If a delayed acquire is
 // followed by a delayed duplicate of the PassOn, the lock is kept once more, but for no
 // longer than the minimum hold time.
 func (o *Owner) finalOp(publish string) script.Op {

@@ -50,22 +50,22 @@ type Owner struct {
 	// holds are the holds that have not been unlocked. After the owner has ended, only
 	// those with an unexpired fixed lease remain; see Lapsed.
 	holds        []*Hold
-	holdStorage  [1]*Hold          // backing array of holds, to save an allocation
-	firstHold    Hold              // storage for the first hold, likewise
-	releasing    *Hold             // the hold being unlocked; no longer in holds
-	trustedUntil time.Time         // end of the trust window
-	leasedUntil  time.Time         // readers: end of the longest lease, less the margin
-	renewedAt    time.Time         // send time that the next renewal counts from
-	lease        time.Duration     // the longest lease sent to Redis
-	jitter       time.Duration     // how early the next renewal is sent
-	endCause     error             // nil while the owner can be reentered
-	unconfirmed  []backend.Attempt // acquires that may still run; see TrackUnconfirmed
-	lastRollback *rollback         // the latest rollback; see AwaitRollback
-	minHold      *minHold          // nil if no minimum hold time applies
-	handoffUntil time.Time         // local handoffs are allowed until then
-	unreserved   chan struct{}     // closed by Unreserve; nil without waiters
-	interrupt    func()            // ends the attempt that has the reservation; see Interruptible
-	groupSpan    tracing.Hold      // the span of the multi or quorum hold that it belongs to
+	holdStorage  [1]*Hold       // backing array of holds, to save an allocation
+	firstHold    Hold           // storage for the first hold, likewise
+	releasing    *Hold          // the hold being unlocked; no longer in holds
+	trustedUntil time.Time      // end of the trust window
+	leasedUntil  time.Time      // readers: end of the longest lease, less the margin
+	renewedAt    time.Time      // send time that the next renewal counts from
+	lease        time.Duration  // the longest lease sent to Redis
+	jitter       time.Duration  // how early the next renewal is sent
+	endCause     error          // nil while the owner can be reentered
+	unanswered   []backend.Send // acquires that may still run; see TrackUnanswered
+	lastRollback *rollback      // the latest rollback; see AwaitRollback
+	minHold      *minHold       // nil if no minimum hold time applies
+	handoffUntil time.Time      // local handoffs are allowed until then
+	unreserved   chan struct{}  // closed by Unreserve; nil without waiters
+	interrupt    func()         // ends the attempt that has the reservation; see Interruptible
+	groupSpan    tracing.Hold   // the span of the multi or quorum hold that it belongs to
 }
 
 // A FairOrder is an owner's place in the FIFO order of a fair lock. Tests use it to verify
@@ -76,7 +76,7 @@ type FairOrder struct {
 }
 
 // trustWindowEnd returns when the client stops trusting a confirmed lease. The window
-// starts when the successful attempt was sent, and ends a margin before the lease does,
+// starts at the time of the successful send, and ends a margin before the lease does,
 // to allow for clock drift. The margin is 1% of the lease and at least 10 ms, but at most
 // a quarter of the lease so that short leases remain usable.
 func trustWindowEnd(sent time.Time, lease time.Duration) time.Time {
@@ -268,12 +268,12 @@ func (o *Owner) AddHold(h *Hold, sent time.Time, requested time.Duration) bool {
 //
 // A confirmation that arrives after the window normally still proves that no other owner
 // held the lock in between, so a paused process can continue. That does not hold while an
-// unconfirmed acquire is outstanding: it may have locked the key again after another
+// unanswered acquire is outstanding: it may have locked the key again after another
 // owner had it. Nor does it hold across a failover, since a replica whose clock is behind
 // keeps a lock that has expired on the primary. Such a confirmation is ignored, in the
 // second case only by a client that promises to survive failovers.
 func (o *Owner) confirm(sent time.Time, lease, ttl time.Duration) {
-	mayHaveChanged := len(o.unconfirmed) > 0 || o.SenderOptions.Confirmation.Enabled()
+	mayHaveChanged := len(o.unanswered) > 0 || o.SenderOptions.Confirmation.Enabled()
 	if mayHaveChanged && !o.renewedAt.IsZero() && !time.Now().Before(o.trustedUntil) {
 		return
 	}

@@ -29,8 +29,8 @@ type rollback struct {
 	// The owner held the lock, so its acquire has already run: once its field is gone, it
 	// cannot come back.
 	wasHeld bool
-	// An unconfirmed acquire may take the lock or a queue entry even after a release has
-	// been confirmed; see Owner.unconfirmed.
+	// An unanswered acquire may take the lock or a queue entry even after a release has
+	// been confirmed; see Owner.unanswered.
 	mayReacquire   bool
 	transferTarget *Owner // rolled back next, or nil; see rollBackTransfer
 
@@ -39,7 +39,7 @@ type rollback struct {
 	unresolved int // acquires in flight, or that returned without a reply
 	// A release that was sent before validFrom proves nothing, because an acquire may
 	// have taken the lock after it. It is zero until there is such a point in time, for
-	// example while the only attempt is unresolved.
+	// example while the only send is unresolved.
 	validFrom  time.Time
 	finished   bool // no more releases are sent
 	remembered bool // the release will be repeated after a failover
@@ -56,72 +56,72 @@ const (
 	maxRollbackPause = 5 * time.Second        // even for a lease of hours
 )
 
-// TrackUnconfirmed records duplicate acquire attempts that Redis may still execute
-// although another attempt got a reply. They are rolled back when the owner ends, for
-// whatever reason. An owner with such attempts is never handed off, so call this before
+// TrackUnanswered records the sends of an acquire that Redis may still execute
+// although another send got a reply. They are rolled back when the owner ends, for
+// whatever reason. An owner with such sends is never handed off, so call this before
 // its hold is shared.
-func (o *Owner) TrackUnconfirmed(attempts ...backend.Attempt) {
+func (o *Owner) TrackUnanswered(sends ...backend.Send) {
 	o.mu.Lock()
-	o.unconfirmed = append(o.unconfirmed, attempts...)
+	o.unanswered = append(o.unanswered, sends...)
 	ended := o.endCause != nil
 	o.mu.Unlock()
 	if ended {
-		o.rollBackUnconfirmed()
+		o.rollBackUnanswered()
 	}
 }
 
-// takeUnconfirmed removes and returns the unconfirmed attempts for the caller to roll
+// takeUnanswered removes and returns the unanswered sends for the caller to roll
 // back. It returns none while the owner has holds.
-func (o *Owner) takeUnconfirmed() (unconfirmed []backend.Attempt) {
+func (o *Owner) takeUnanswered() (unanswered []backend.Send) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if len(o.holds) == 0 {
-		unconfirmed, o.unconfirmed = o.unconfirmed, nil
+		unanswered, o.unanswered = o.unanswered, nil
 	}
-	return unconfirmed
+	return unanswered
 }
 
-// StartRollback starts a rollback. attempts are the acquires whose outcome is unknown.
-// The first release is sent immediately by any free batch worker and may overtake them,
-// so it is sent again when one of them returns.
-func (o *Owner) StartRollback(attempts ...backend.Attempt) {
-	unconfirmed := o.takeUnconfirmed()
-	// With several attempts, each may run after the previous one was rolled back.
-	if len(unconfirmed) > 0 || len(attempts) > 1 && o.Count() == 0 {
-		o.rollBackAttempts(append(unconfirmed, attempts...), nil)
+// StartRollback starts a rollback. sends are those of an acquire whose outcome is
+// unknown. The first release is sent immediately by any free batch worker and may
+// overtake them, so it is sent again when one of them returns.
+func (o *Owner) StartRollback(sends ...backend.Send) {
+	unanswered := o.takeUnanswered()
+	// With several sends, each may run after the previous one was rolled back.
+	if len(unanswered) > 0 || len(sends) > 1 && o.Count() == 0 {
+		o.rollBackSends(append(unanswered, sends...), nil)
 		return
 	}
 	now := time.Now()
 	u := o.newRollback()
-	u.unresolved = len(attempts)
-	if len(attempts) == 0 {
+	u.unresolved = len(sends)
+	if len(sends) == 0 {
 		u.validFrom = now // no acquire is outstanding
 	}
-	u.start(now, attempts)
+	u.start(now, sends)
 }
 
-// rollBackUnconfirmed rolls back the unconfirmed attempts of an ended owner, if any.
-func (o *Owner) rollBackUnconfirmed() {
-	if unconfirmed := o.takeUnconfirmed(); len(unconfirmed) > 0 {
-		o.rollBackAttempts(unconfirmed, nil)
+// rollBackUnanswered rolls back the unanswered sends of an ended owner, if any.
+func (o *Owner) rollBackUnanswered() {
+	if unanswered := o.takeUnanswered(); len(unanswered) > 0 {
+		o.rollBackSends(unanswered, nil)
 	}
 }
 
-// rollBackAttempts starts the rollback of an ended or abandoned owner whose attempts may
+// rollBackSends starts the rollback of an ended or abandoned owner whose sends may
 // each still take the lock or a queue entry.
-func (o *Owner) rollBackAttempts(unconfirmed []backend.Attempt, transferTarget *Owner) {
+func (o *Owner) rollBackSends(unanswered []backend.Send, transferTarget *Owner) {
 	u := o.newRollback()
 	u.transferTarget = transferTarget
-	u.wasHeld, u.mayReacquire, u.unresolved, u.validFrom = false, true, len(unconfirmed), time.Now()
-	u.start(u.validFrom, unconfirmed)
+	u.wasHeld, u.mayReacquire, u.unresolved, u.validFrom = false, true, len(unanswered), time.Now()
+	u.start(u.validFrom, unanswered)
 }
 
 // rollBackUnlessConfirmed starts the rollback of an owner whose release is already in
 // flight. It sends another release only if that one fails, gets no reply within
-// replyPause, or may be followed by an unconfirmed acquire.
+// replyPause, or may be followed by an unanswered acquire.
 func (o *Owner) rollBackUnlessConfirmed(release *script.Call, opIndex int) {
-	if unconfirmed := o.takeUnconfirmed(); len(unconfirmed) > 0 {
-		o.rollBackAttempts(unconfirmed, nil)
+	if unanswered := o.takeUnanswered(); len(unanswered) > 0 {
+		o.rollBackSends(unanswered, nil)
 		return
 	}
 	u := o.newRollback()
@@ -162,12 +162,12 @@ func (o *Owner) AwaitRollback(deadline time.Time) {
 	}
 }
 
-// start schedules the first release for the given time, and reacts to each attempt when
+// start schedules the first release for the given time, and reacts to each send when
 // it returns.
-func (u *rollback) start(at time.Time, attempts []backend.Attempt) {
-	u.inFlight = len(attempts)
-	for _, c := range attempts {
-		c.Call.OnDone(func(*script.Call) { u.acquireReturned(c.Reply()) })
+func (u *rollback) start(at time.Time, sends []backend.Send) {
+	u.inFlight = len(sends)
+	for _, s := range sends {
+		s.Call.OnDone(func(*script.Call) { u.acquireReturned(s.Reply()) })
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -233,7 +233,7 @@ func (u *rollback) Renewed(reply script.Reply, sent time.Time) {
 	u.send(time.Now().Add(u.pause))
 }
 
-// acquireReturned handles the eventual outcome of an unconfirmed acquire. If the call
+// acquireReturned handles the eventual outcome of an unanswered acquire. If the call
 // failed without a reply, the acquire has probably run by now but may still run later, so
 // it stays unresolved.
 func (u *rollback) acquireReturned(reply script.Reply) {
@@ -242,7 +242,7 @@ func (u *rollback) acquireReturned(reply script.Reply) {
 	defer u.mu.Unlock()
 	u.inFlight--
 	u.lastReturn = time.Now()
-	executed := script.IsUnconfirmed(err)
+	executed := script.IsUntrusted(err)
 	if script.ClassOf(err) == script.Unknown && !executed {
 		u.send(u.lastReturn)
 		return
@@ -253,7 +253,7 @@ func (u *rollback) acquireReturned(reply script.Reply) {
 		u.validFrom = time.Now()
 		u.send(u.validFrom)
 	case u.unresolved == 0 && u.validFrom.IsZero():
-		u.end() // no attempt took the lock
+		u.end() // no send took the lock
 	}
 }
 

@@ -22,7 +22,7 @@ var errNotSingle = errors.New("holdfast: cannot transfer a reentered lock; unloc
 // reply to the transfer, the ID is never revealed and rollBackTransfer frees the lock.
 //
 // A delayed duplicate of PassOn normally finds no owner and changes nothing. But if an
-// unconfirmed acquire is outstanding, it could lock the key again for the owner, and the
+// unanswered acquire is outstanding, it could lock the key again for the owner, and the
 // duplicate would then make the ID valid a second time. In that case PassOn is sent only
 // once; see transferOnce.
 func (h *Hold) GiveAway(ctx context.Context, lease time.Duration) (id string, minHold time.Duration, err error) {
@@ -99,7 +99,7 @@ func (r *release) beginTransfer(trustedUntil *time.Time) (unreserved <-chan stru
 	}
 	r.started, r.inWindow, *trustedUntil = true, true, o.trustedUntil
 	r.removeHold()
-	r.sendOnce = len(o.unconfirmed) > 0
+	r.sendOnce = len(o.unanswered) > 0
 	if o.minHold != nil {
 		r.transferTarget.extendMinHold(o.minHold.until)
 	}
@@ -123,10 +123,10 @@ func (r *release) transferOnce(ctx context.Context) backend.Result {
 	limited, cancel := context.WithTimeout(ctx, transferReplyTimeout)
 	defer cancel()
 	result := o.ExecOnce(limited, hookCtx, nil, true, r.op())
-	if len(result.Unconfirmed) == 0 {
+	if len(result.Unanswered) == 0 {
 		return result
 	}
-	transfer := result.Unconfirmed[0]
+	transfer := result.Unanswered[0]
 	for {
 		// Stop querying when a merely slow reply arrives.
 		pending := transfer.Call.Done
@@ -148,5 +148,5 @@ func (r *release) transferOnce(ctx context.Context) backend.Result {
 // owner first and the placeholder second. In the opposite order, a delayed PassOn could
 // run between the two releases and leave the lock with the placeholder for a whole lease.
 func (o *Owner) rollBackTransfer(transferTarget *Owner) {
-	o.rollBackAttempts(o.takeUnconfirmed(), transferTarget)
+	o.rollBackSends(o.takeUnanswered(), transferTarget)
 }

@@ -203,7 +203,7 @@ func (r *release) removeHold() bool {
 		o.expireIfAllLost()
 		o.schedule() // the remaining holds may need no renewal
 	}
-	o.unconfirmed = slices.DeleteFunc(o.unconfirmed, backend.Attempt.HasOutcome)
+	o.unanswered = slices.DeleteFunc(o.unanswered, backend.Send.HasOutcome)
 	r.remaining = len(rest)
 	return true
 }
@@ -225,8 +225,8 @@ func (r *release) op() script.Op {
 }
 
 // send sends the release, which is idempotent, until Redis replies or the deadline
-// passes. earlier are the attempts that the caller has already sent.
-func (r *release) send(deadline *unlockDeadline, earlier ...backend.Attempt) error {
+// passes. earlier are the sends that the caller has already started.
+func (r *release) send(deadline *unlockDeadline, earlier ...backend.Send) error {
 	o := r.h.owner
 	// Resolving the publish mode may take time.
 	deadline.needsTimeout = deadline.needsTimeout || !o.PublishMode.Resolved.Load()
@@ -247,7 +247,7 @@ func (r *release) send(deadline *unlockDeadline, earlier ...backend.Attempt) err
 		reply := result.Replies[0]
 		if reply.Err == nil {
 			return r.interpret(reply, func() bool {
-				return mayHaveReleased(ctx, deadline.until, time.Since(result.Sent), append(earlier, result.Unconfirmed...))
+				return mayHaveReleased(ctx, deadline.until, time.Since(result.Sent), append(earlier, result.Unanswered...))
 			})
 		}
 		if script.ClassOf(reply.Err) == script.Refused {
@@ -256,10 +256,10 @@ func (r *release) send(deadline *unlockDeadline, earlier ...backend.Attempt) err
 			}
 			return reply.Err
 		}
-		if r.sendOnce && (len(result.Unconfirmed) > 0 || backend.ClassOf(reply.Err) == script.Unknown) {
+		if r.sendOnce && (len(result.Unanswered) > 0 || backend.ClassOf(reply.Err) == script.Unknown) {
 			return reply.Err
 		}
-		earlier = append(earlier, result.Unconfirmed...)
+		earlier = append(earlier, result.Unanswered...)
 		if !deadline.needsTimeout {
 			deadline.needsTimeout = true
 			ctx, cancel = deadline.withDeadline()
@@ -277,21 +277,21 @@ func isNotHeld(reply script.Reply) bool {
 }
 
 // mayHaveReleased is called when a release got StatusNotHeld, and reports whether one of
-// its other attempts may have removed the lock. A slow server receives several attempts
+// its other sends may have removed the lock. A slow server receives several sends
 // before it replies to one. Their replies then take about as long, so mayHaveReleased
 // waits for them for twice the time that the first reply took.
-func mayHaveReleased(ctx context.Context, until time.Time, took time.Duration, others []backend.Attempt) bool {
+func mayHaveReleased(ctx context.Context, until time.Time, took time.Duration, others []backend.Send) bool {
 	limit := time.NewTimer(min(2*took, time.Until(until)))
 	defer limit.Stop()
-	for _, c := range others {
+	for _, s := range others {
 		select {
-		case <-c.Call.Done:
+		case <-s.Call.Done:
 		case <-limit.C:
 			return true
 		case <-ctx.Done():
 			return true
 		}
-		reply := c.Reply()
+		reply := s.Reply()
 		if script.ClassOf(reply.Err) == script.Unknown || reply.Err == nil && !isNotHeld(reply) {
 			return true
 		}
@@ -307,7 +307,7 @@ func (o *Owner) hasWrongType(ctx context.Context) bool {
 }
 
 // interpret converts the reply to a release into the result of Unlock. earlierMayHaveRun
-// reports whether another attempt may have been executed first.
+// reports whether another send may have been executed first.
 func (r *release) interpret(reply script.Reply, earlierMayHaveRun func() bool) error {
 	o := r.h.owner
 	v, err := reply.Ints(2)
@@ -340,7 +340,7 @@ func (r *release) notHeldMeansLost(earlierMayHaveRun func() bool) bool {
 	case r.transferTarget != nil:
 		return true // a duplicate PassOn would have found the placeholder
 	}
-	// The final release is inconclusive if an earlier attempt or a rollback may have
+	// The final release is inconclusive if an earlier send or a rollback may have
 	// removed the lock, or if the lease may have expired while the release was in flight.
 	o := r.h.owner
 	return !earlierMayHaveRun() && !o.rollbackSentZero.Load() && o.isTrusted()
@@ -377,7 +377,7 @@ func (r *release) end(err error) error {
 	if r.remaining == 0 || reason == Lost {
 		others = o.end(reason, time.Now())
 	}
-	unconfirmed := len(o.unconfirmed) > 0 && len(o.holds) == 0
+	unanswered := len(o.unanswered) > 0 && len(o.holds) == 0
 	// Set this before unreserving, or another hold could be handed off during the
 	// rollback.
 	o.rollbackStarted = o.rollbackStarted || needsRollback
@@ -398,8 +398,8 @@ func (r *release) end(err error) error {
 		o.rollBackUnlessConfirmed(r.call, r.opIndex) // the reply is probably imminent
 	case needsRollback:
 		o.StartRollback()
-	case unconfirmed:
-		o.rollBackUnconfirmed()
+	case unanswered:
+		o.rollBackUnanswered()
 	case r.remaining == 0:
 		o.rememberIfReleased() // a rollback does this itself
 	}

@@ -295,7 +295,7 @@ func (a *multiRelease) resend(m *member) {
 		deadline.until = optionalUntil
 	}
 	a.workers.Go(func() { // stopped by the deadline or by end
-		a.report(result{m, stepResent, m.release.send(deadline, backend.Attempt{Call: m.call, Index: m.opIndex})})
+		a.report(result{m, stepResent, m.release.send(deadline, backend.Send{Call: m.call, Index: m.opIndex})})
 	})
 }
 
@@ -325,7 +325,7 @@ func (a *multiRelease) processResults() bool {
 	queue := a.results.take()
 	for _, r := range queue {
 		switch m := r.m; {
-		case m.settled: // by another attempt
+		case m.settled: // by another send
 		case r.step == stepResent:
 			a.settle(m, m.end(r.err))
 		case r.step == stepReplied:

@@ -90,7 +90,7 @@ type Member struct {
 
 	// The time, in Unix nanoseconds, until which an acquire that got no reply may keep
 	// the member locked.
-	unconfirmedUntil atomic.Int64
+	unansweredUntil atomic.Int64
 }
 
 // shortestLease returns the shortest lease among the claims. The leases can differ if the
@@ -126,7 +126,7 @@ func (a *Acquisition) Run(retry backend.RetryState) (*group.Hold, error) {
 		if a.wait.Err() != nil {
 			return nil, a.waitError()
 		}
-		retry.LastTry = time.Now()
+		retry.LastAttempt = time.Now()
 		res := a.Round()
 		switch {
 		case res.Hold != nil:

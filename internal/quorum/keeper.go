@@ -137,6 +137,6 @@ func (k *keeper) acquire(h *group.Hold, m *engine.Lock) {
 			c.ReleaseAsync()
 		}
 	case c.MayBeLocked(err):
-		h.TrackUnconfirmed(m, time.Now().Add(c.Lease()))
+		h.TrackUnanswered(m, time.Now().Add(c.Lease()))
 	}
 }

@@ -237,11 +237,11 @@ func (r *round) count(v *vote, busy bool, err error) {
 	}
 	last, h, canDecide := r.outstanding == 0, r.hold, r.canDecide()
 	if v.outcomeKnown = won || !v.Claim.MayBeLocked(err); !v.outcomeKnown {
-		v.unconfirmedUntil.Store(time.Now().Add(r.a.longestLease).UnixNano())
+		v.unansweredUntil.Store(time.Now().Add(r.a.longestLease).UnixNano())
 	}
 	if h != nil && !late {
 		h.RemovePending(v.owner)
-		h.TrackUnconfirmed(v.Claim.Lock, time.Unix(0, v.unconfirmedUntil.Load()))
+		h.TrackUnanswered(v.Claim.Lock, time.Unix(0, v.unansweredUntil.Load()))
 	}
 	if !late {
 		// Unlock the member before its vote becomes visible, so that the next round can
@@ -331,7 +331,7 @@ func (r *round) finish() {
 			// Report the outer hold's owner, even if another member comes first now.
 			r.hold.SetOwner(r.outer.Owner())
 		}
-		r.trackUnconfirmed()
+		r.trackUnanswered()
 		return
 	}
 	r.expired = len(r.won) >= need
@@ -352,19 +352,19 @@ func (r *round) finish() {
 	r.toRelease = r.won
 }
 
-// trackUnconfirmed records in the new hold which members this round or an earlier one may
+// trackUnanswered records in the new hold which members this round or an earlier one may
 // have locked without a reply. Each of them will join the hold, be rolled back or expire.
 // Members whose acquire is still in flight are also added as pending. r.mu must be held.
-func (r *round) trackUnconfirmed() {
+func (r *round) trackUnanswered() {
 	for _, m := range r.a.Members {
 		i := slices.IndexFunc(r.votes, func(v *vote) bool { return v.Member == m })
 		if i >= 0 && r.votes[i].outcomeKnown {
 			if m.Claim.Hold() == nil {
-				r.hold.TrackUnconfirmed(m.Claim.Lock, time.Unix(0, m.unconfirmedUntil.Load()))
+				r.hold.TrackUnanswered(m.Claim.Lock, time.Unix(0, m.unansweredUntil.Load()))
 			}
 			continue
 		}
-		r.hold.TrackUnconfirmed(m.Claim.Lock, time.Now().Add(r.a.longestLease))
+		r.hold.TrackUnanswered(m.Claim.Lock, time.Now().Add(r.a.longestLease))
 		if i >= 0 && !r.votes[i].counted && r.votes[i].owner != nil {
 			r.hold.AddPending(r.votes[i].owner)
 		}
@@ -413,5 +413,5 @@ func isReply(err error) bool {
 	var reply redis.Error
 	var recovery *script.RecoveryError
 	return errors.As(err, &reply) || errors.Is(err, engine.ErrReplyAfterExpiry) ||
-		errors.As(err, &recovery) || script.IsUnconfirmed(err)
+		errors.As(err, &recovery) || script.IsUntrusted(err)
 }

@@ -120,11 +120,11 @@ func TestWhatAHoldOwes(t *testing.T) {
 	} {
 		x, f := oneLeft(t)
 		f.outcomeKnown = c.known
-		f.unconfirmedUntil.Store(c.stray.UnixNano())
+		f.unansweredUntil.Store(c.stray.UnixNano())
 		x.votes, x.a.Members, x.a.longestLease = []*vote{f}, []*Member{f.Member}, time.Minute
 		x.hold = group.NewHold(&group.Group{Title: "red(orders, orders, orders)"}, []holding.MemberHold{&lapsing{}, &lapsing{}}, 2, 0)
-		x.trackUnconfirmed()
-		if n := x.hold.CountUnconfirmed(); n != c.owed {
+		x.trackUnanswered()
+		if n := x.hold.CountUnanswered(); n != c.owed {
 			t.Errorf("after %s: %d members may be locked, want %d", c.name, n, c.owed)
 		}
 	}
@@ -145,7 +145,7 @@ func TestWhatAHoldExpects(t *testing.T) {
 			x.count(f, false, backend.ErrNoReply)
 		}
 		x.decided, x.hold = true, group.NewHold(&group.Group{Title: "red(orders, orders, orders)"}, []holding.MemberHold{&lapsing{}, &lapsing{}}, 2, 0)
-		x.trackUnconfirmed()
+		x.trackUnanswered()
 		if !x.hold.IsPending(f.Claim.Lock) && !early {
 			t.Error("without an answer: it expects nobody")
 		}
@@ -155,7 +155,7 @@ func TestWhatAHoldExpects(t *testing.T) {
 		if x.hold.IsPending(f.Claim.Lock) {
 			t.Errorf("after the answer (before the hold: %v): it expects the member", early)
 		}
-		if n := x.hold.CountUnconfirmed(); n != 1 {
+		if n := x.hold.CountUnanswered(); n != 1 {
 			t.Errorf("after the answer (before the hold: %v): %d members may be locked, want 1", early, n)
 		}
 	}

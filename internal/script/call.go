@@ -22,13 +22,13 @@ type Op struct {
 	Cost int   // execution time in units of a typical operation; 0 means 1
 
 	Priority Priority
-	// Duplicate is set by the watchdog if an earlier attempt is still in flight.
+	// Duplicate is set by the watchdog if an earlier send is still in flight.
 	Duplicate bool
 
 	// Expired, if not nil, reports whether it is too late to send the operation. It is
 	// called just before sending, because the process may be paused for a long time after
 	// any earlier check. An expired operation gets an error of class Unknown, since an
-	// earlier attempt may have been executed.
+	// earlier send may have been executed.
 	Expired func() bool
 
 	members []Op  // set by Atomic, instead of Args

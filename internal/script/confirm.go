@@ -105,7 +105,7 @@ func (s *Sender) replicaWait() time.Duration {
 var witnessFile string
 
 // witnessSource is sent with EVAL every time, so it has no comments. With EVALSHA, a
-// NOSCRIPT would leave a whole batch executed but unconfirmed.
+// NOSCRIPT would leave a whole batch executed but untrusted.
 var witnessSource any = regexp.MustCompile(`(?m)^--.*\n+`).ReplaceAllString(witnessFile, "")
 
 func (s *Sender) witnessCommand(ctx context.Context, p *primary) *command {
@@ -253,7 +253,7 @@ func (v *verdict) apply(items []item) {
 		case ConnectionLost(reason):
 			*it.reply = Reply{Err: errReplyLost} // the caller may send a duplicate
 		default:
-			*it.reply = Reply{Err: unconfirmed{reason}}
+			*it.reply = Reply{Err: untrusted{reason}}
 		}
 	}
 }

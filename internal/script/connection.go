@@ -28,7 +28,7 @@ const replySpread = 20 * time.Millisecond
 
 // awaitEarlierReplies pauses briefly if the PING was slow. A busy Redis writes the
 // replies of one event loop iteration together, in no particular order. The reply to an
-// earlier attempt may thus arrive just after the PING's, and make a duplicate
+// earlier send may thus arrive just after the PING's, and make a duplicate
 // unnecessary.
 func (c checkedConn) awaitEarlierReplies() {
 	if c.err == nil && c.took >= stallAfter {

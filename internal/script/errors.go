@@ -72,7 +72,7 @@ func ClassOf(err error) Class {
 		u           unsent
 	)
 	switch {
-	case IsUnconfirmed(err):
+	case IsUntrusted(err):
 		return Unknown
 	case errors.As(err, &u):
 		if ClassOf(u.error) == Refused {
@@ -105,23 +105,23 @@ type unsent struct{ error }
 
 func (u unsent) Unwrap() error { return u.error }
 
-// unconfirmed is the error of an operation that succeeded, but must not be trusted; see
+// untrusted is the error of an operation that succeeded, but must not be trusted; see
 // Confirmation. It does not wrap its reason, which may be an error reply and would make
 // the operation seem unexecuted.
-type unconfirmed struct{ reason error }
+type untrusted struct{ reason error }
 
-func (u unconfirmed) Error() string { return u.reason.Error() }
+func (u untrusted) Error() string { return u.reason.Error() }
 
 // As exposes a RecoveryError.
-func (u unconfirmed) As(target any) bool {
+func (u untrusted) As(target any) bool {
 	recovery, ok := target.(**RecoveryError)
 	return ok && errors.As(u.reason, recovery)
 }
 
-// IsUnconfirmed reports whether err means that Redis executed the operation successfully,
+// IsUntrusted reports whether err means that Redis executed the operation successfully,
 // but the result must not be trusted. The class of such an error is Unknown.
-func IsUnconfirmed(err error) bool {
-	var u unconfirmed
+func IsUntrusted(err error) bool {
+	var u untrusted
 	return errors.As(err, &u)
 }
 
@@ -133,7 +133,7 @@ func (u unwritten) Unwrap() error { return u.error }
 
 // ConnectionLost reports whether err is the absence of a reply: the connection broke or
 // timed out, before or after the operation was written. It also reports true for an
-// operation that expired before it was sent (see Op.Expired), because an earlier attempt
+// operation that expired before it was sent (see Op.Expired), because an earlier send
 // may still get a reply.
 func ConnectionLost(err error) bool {
 	var (

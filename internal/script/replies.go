@@ -42,7 +42,7 @@ var permissionReplies = []string{"NOPERM", "The user executing the script", "ACL
 // permanentReplies are parts of the errors that a retry would get again.
 //
 // OOM and MISCONF are among them, so they end a waiting call. A waiter for a plain lock
-// gets OOM only once the lock is free, and MISCONF on its next try, within 5 seconds.
+// gets OOM only once the lock is free, and MISCONF on its next attempt, within 5 seconds.
 // Under OOM, an acquire occasionally succeeds anyway.
 var permanentReplies = slices.Concat(permissionReplies, []string{
 	// The server's state, or the client's configuration.

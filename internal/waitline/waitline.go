@@ -69,11 +69,11 @@ type Queue[H comparable] struct {
 	// leave. Each head inherits it from the previous one. It is nil until it is needed.
 	State HeadState
 
-	// The outcome of the head's last try, guarded by Queues.mu. busyAt is when Redis
+	// The outcome of the head's last attempt, guarded by Queues.mu. busyAt is when Redis
 	// replied that the lock was busy, and zero after any other outcome.
 	busyAt   time.Time
 	leaseEnd time.Time // when the holder's lease ends; zero if unknown
-	lastErr  error     // the error, if the last try failed
+	lastErr  error     // the error, if the last attempt failed
 }
 
 // A HeadState is how the head of a queue waits for its next attempt.
@@ -287,7 +287,7 @@ func (qs *Queues[H]) Snapshot() map[string]WaitInfo {
 	waits := map[string]WaitInfo{}
 	for name, q := range qs.queues {
 		if q.head.since.IsZero() {
-			continue // still on its first try, which usually succeeds
+			continue // still on its first attempt, which usually succeeds
 		}
 		wait, found := waits[name.Key] // other sides and lanes may have queues too
 		if !found || q.head.since.Before(wait.Since) {
@@ -313,8 +313,8 @@ func (qs *Queues[H]) EachWaiting(fn func(name Name, since time.Time, site callsi
 	}
 }
 
-// RecordOutcome stores the outcome of the head's last try for the other waiters: either
-// busy, with the end of the holder's lease if known, or an error, or neither.
+// RecordOutcome stores the outcome of the head's last attempt for the other waiters:
+// either busy, with the end of the holder's lease if known, or an error, or neither.
 func (qs *Queues[H]) RecordOutcome(q *Queue[H], busy bool, until time.Time, err error) {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()

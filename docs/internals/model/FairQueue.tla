@@ -1,7 +1,7 @@
 ------------------------------ MODULE FairQueue ------------------------------
 (*
 A model of the fair lock's queue: entries ("places" here) that are renewed, waiters that
-die or leave, delayed attempts, and Redisson's waiters (Java) among holdfast's (Go).
+die or leave, delayed sends, and Redisson's waiters (Java) among holdfast's (Go).
 PlainLock.tla explains how to read the models.
 
 Assumptions:
@@ -27,14 +27,14 @@ CONSTANTS Go, Java, None,
           Every,     \* the renewal interval of an entry
           Quota,     \* what a Redisson waiter adds to and subtracts from scores: 5 minutes with lock(), else its wait
           Five,      \* the value that holdfast assumes for a large quota: 5 minutes
-          Silent,    \* TRUE: an attempt may be executed without a reply
+          Silent,    \* TRUE: a send may be executed without a reply
           Limit,     \* TRUE: exclude the limit that fairlock/doc.go documents, see Excused
           Bug        \* the name of a mutation, or "none"
 
 VARIABLES key,       \* the hash: [o: owner or None, t: ticks left]
           q, z,      \* the list; the sorted set as ticks left, None as -1
           w,         \* waiters: [st: idle, wait, held, undo, dead; due: ticks until its entry is renewed; again: try now;
-                     \* mixed: the value to send as ARGV[6]; copy: an attempt with an unknown outcome is in flight]
+                     \* mixed: the value to send as ARGV[6]; copy: a send with an unknown outcome is in flight]
           idle       \* [who, n]: the lock has been free for n ticks while Go waiter who was the first live waiter
 vars == <<key, q, z, w, idle>>
 
@@ -111,7 +111,7 @@ Enter(x) == w[x].st = "idle" /\ ~(Limit /\ Excused(x)) /\ LET a == Stand(x, FALS
 Try(x) == w[x].st = "wait" /\ key.o \in {None, x} /\ LET a == Stand(x, FALSE) IN Did(a) /\ Heard(x, a)
 Renew(x) == w[x].st = "wait" /\ w[x].due = 0 /\ LET a == Stand(x, TRUE) IN Did(a) /\ Heard(x, a)
 
-\* An attempt without a reply may be executed now, much later or never.
+\* A send without a reply may be executed now, much later or never.
 TrySilent(x) == Silent /\ w[x].st \in {"idle", "wait"} /\ ~w[x].copy /\ UNCHANGED <<key, q, z, idle>>
                 /\ Set(x, [w[x] EXCEPT !.copy = TRUE, !.st = IF @ = "idle" THEN "undo" ELSE @])
 Late(x) == w[x].copy /\ Did(Stand(x, FALSE)) /\ Set(x, [w[x] EXCEPT !.copy = FALSE])
@@ -127,7 +127,7 @@ Released(x) == LET d == Drop(Without(q, x), [z EXCEPT ![x] = -1], x)
 Leave(x) == /\ w[x].st = "wait" \/ (w[x].st = "held" /\ key.o = x)                       \* gives up, or unlocks
             /\ IF Bug = "cancelled waiter stays" /\ w[x].st = "wait" THEN UNCHANGED <<key, q, z, idle>> ELSE Did(Released(x))
             /\ Set(x, IF w[x].copy THEN [Fresh EXCEPT !.st = "undo", !.copy = TRUE] ELSE Fresh)
-Undo(x) == w[x].st = "undo" /\ Did(Released(x)) /\ Set(x, IF w[x].copy THEN w[x] ELSE Fresh)    \* until no attempt is in flight
+Undo(x) == w[x].st = "undo" /\ Did(Released(x)) /\ Set(x, IF w[x].copy THEN w[x] ELSE Fresh)    \* until no send is in flight
 GiveUp(x) == w[x].st = "undo" /\ Set(x, [w[x] EXCEPT !.st = "dead"]) /\ UNCHANGED <<key, q, z, idle>>
 Die(x) == w[x].st \in {"wait", "held"} /\ Set(x, [w[x] EXCEPT !.st = "dead", !.due = 0, !.again = FALSE, !.mixed = TRUE])
           /\ UNCHANGED <<key, q, z, idle>>

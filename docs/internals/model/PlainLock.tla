@@ -139,7 +139,7 @@ Ask(o) == /\ own[o].st = "idle" /\ UNCHANGED key
           /\ \E at \in {"queue", "out"} : Send([Copy("acq", o, 0) EXCEPT !.at = at])
           /\ Set(o, [own[o] EXCEPT !.st = "ask"])
 
-\* A retry with the same owner. The first reply to either attempt counts.
+\* A retry with the same owner. The first reply to either send counts.
 AskAgain(o) == /\ o \in Twice /\ own[o].st = "ask" /\ own[o].again = 0 /\ UNCHANGED key
                /\ ~\E c \in Mine(o, "acq") : c.at = "queue"
                /\ Send([Copy("acq", o, 0) EXCEPT !.sure = TRUE]) /\ Set(o, [own[o] EXCEPT !.again = 1])
