@@ -10,6 +10,7 @@ import (
 // it than the other's: they come back by themselves, no later than the lease of the
 // one that holds.
 func TestWrongClock(t *testing.T) {
+	skipInCore(t)
 	fast, err := startAgent(redissonVersion, "-Dholdfast.skewMillis=3600000", "--add-opens", "java.base/java.lang=ALL-UNNAMED")
 	if err != nil {
 		t.Fatal(err)

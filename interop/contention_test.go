@@ -16,6 +16,7 @@ import (
 
 // Redisson does not know of the advisory queue in which Go clients wait.
 func TestContention(t *testing.T) {
+	skipInCore(t)
 	for _, s := range sites {
 		for _, kind := range []string{"lock", "write", "semaphore"} {
 			t.Run(s.name+"/"+kind, func(t *testing.T) {

@@ -142,6 +142,7 @@ func membersLease(b *match) {
 // A red lock over three servers that know nothing of each other, of which one dies:
 // both sides go on with the two others, and exclude each other.
 func TestRedLockOverThreeServers(t *testing.T) {
+	skipInCore(t)
 	if !slices.ContainsFunc(kinds, kind.group) {
 		return
 	}

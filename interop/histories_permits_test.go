@@ -10,24 +10,18 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/interop/mutations"
 	"github.com/holdfast-go/holdfast/semaphore"
 )
 
 var semaphoreHistories = historyKind{
 	name: "semaphore", verbs: semaphore.Verbs(), play: func(h *history) { playPermits(h, false) },
-	planted: []planted{
-		{"permits come back twice", "semaphore.release", "redis.call('ZREM', KEYS[2], ARGV[1]) == 0 or ", ""},
-		{"a second copy takes more", "semaphore.acquire", "expiry, holder) == 1", "expiry, holder) >= 0"},
-		{"the dead keep theirs", "semaphore.acquire", "if free then free = redis.call('INCRBY', KEYS[1], permits) end", ""},
-	},
+	mutations: mutations.Semaphore,
 }
 
 var permitHistories = historyKind{
 	name: "permits with ids", verbs: semaphore.Verbs(), play: func(h *history) { playPermits(h, true) },
-	planted: []planted{
-		{"a second copy takes more", "permits.acquire", "'DECRBY', KEYS[1], added)", "'DECRBY', KEYS[1], n)"},
-		{"the dead keep theirs", "permits.acquire", "if free then free = redis.call('INCRBY', KEYS[1], #expired) end", ""},
-	},
+	mutations: mutations.PermitSemaphore,
 }
 
 // The semaphore of the histories, written out once more from docs/internals/wire-format.md.

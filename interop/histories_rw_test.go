@@ -10,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/interop/mutations"
 	"github.com/holdfast-go/holdfast/rlock"
 	"github.com/holdfast-go/holdfast/rwlock"
 	"github.com/holdfast-go/holdfast/semaphore"
@@ -18,10 +19,7 @@ import (
 // readWriteHistories have the verbs of a plain lock too: as one a writer is renewed.
 var readWriteHistories = historyKind{
 	name: "read and write", verbs: slices.Concat(rlock.Verbs(), rwlock.Verbs()), play: readAndWrite,
-	planted: []planted{
-		{"the end of a read cuts the write's lease", "rwlock.read_release", "values[1] == 'read' and ", ""},
-		{"a reader has no lease of its own", "rwlock.read", "redis.call('SET', KEYS[2], '1', 'PX', ARGV[1])", ""},
-	},
+	mutations: mutations.ReadWriteLock,
 }
 
 // The lock of the histories, written out once more from docs/internals/wire-format.md.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/interop/mutations"
 )
 
 // "scripts/interop.sh -run Histories -histories 10m" is a long run. With -seed it begins with the history that has failed.
@@ -26,27 +27,13 @@ var (
 
 // A historyKind is a kind of lock with what happens in its histories.
 type historyKind struct {
-	name    string
-	verbs   []*script.Script
-	play    func(*history)
-	planted []planted
+	name      string
+	verbs     []*script.Script
+	play      func(*history)
+	mutations []mutations.Script
 }
 
 var historyKinds = []historyKind{readWriteHistories, semaphoreHistories, permitHistories}
-
-// A planted bug is a small change of one of our scripts, which the histories must find.
-type planted struct{ name, verb, old, new string }
-
-// in gives the verbs with the bug.
-func (p planted) in(verbs []*script.Script) []*script.Script {
-	verbs = slices.Clone(verbs)
-	i := slices.IndexFunc(verbs, func(v *script.Script) bool { return v.Name == p.verb })
-	if strings.Count(verbs[i].Source, p.old) != 1 {
-		panic(fmt.Sprintf("%s has %q not once: plant the bug somewhere else", p.verb, p.old))
-	}
-	verbs[i] = script.New(p.verb, strings.Replace(verbs[i].Source, p.old, p.new, 1))
-	return verbs
-}
 
 // historiesAtOnce of a kind are played, each in a database of its own: they mostly wait for answers.
 const historiesAtOnce = 4
@@ -72,10 +59,14 @@ func TestHistories(t *testing.T) {
 					}
 				})
 			}
-			for i, bug := range k.planted {
-				t.Run("planted "+bug.name, func(t *testing.T) {
+			for i, bug := range k.mutations {
+				t.Run("mutation: "+bug.Name, func(t *testing.T) {
 					t.Parallel()
-					if k.histories(t, server, historiesAtOnce+i, bug.in(k.verbs), seed, time.Minute, new(happenings)) == "" {
+					mutated, err := bug.Apply(k.verbs)
+					if err != nil {
+						t.Fatal(err)
+					}
+					if k.histories(t, server, historiesAtOnce+i, mutated, seed, time.Minute, new(happenings)) == "" {
 						t.Error("not found within a minute")
 					}
 				})

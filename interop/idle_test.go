@@ -12,6 +12,7 @@ import (
 
 // WithIdleExpiry and Redisson's trySetPermits(permits, ttl) share a key's TTL.
 func TestIdleExpiry(t *testing.T) {
+	skipInCore(t)
 	for _, s := range sites {
 		for name, play := range map[string]func(*pair){
 			"Java sets the TTL": ttlFromJava, "Go sets the TTL": ttlFromGo,

@@ -12,6 +12,7 @@ import (
 // the lease, or after the place in the queue, and without any message. All peers of a
 // side live in one process, so each case says when it is ready, and then that is killed.
 func TestKilledPeers(t *testing.T) {
+	skipInCore(t)
 	cases := []struct {
 		name, kinds string
 		run         func(b *match, ready func(), killed <-chan struct{})

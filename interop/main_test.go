@@ -18,15 +18,23 @@ var (
 // sitesVariable chooses the sites by name, comma separated, for a quick run.
 const sitesVariable = "HOLDFAST_INTEROP_SITES"
 
+var core = flag.Bool("core", false, "run only the core tests, and only with the installed redis-server")
+
+// skipInCore skips a test in "make interop-core". Call it if the test is slow, or needs
+// another version of Redis or Redisson.
+func skipInCore(t *testing.T) {
+	t.Helper()
+	if *core {
+		t.Skip("runs in make interop")
+	}
+}
+
 func TestMain(m *testing.M) {
 	if os.Getenv(childVariable) != "" {
 		serveChild()
 		return
 	}
 	flag.Parse()
-	if flag.Lookup("test.run").Value.String() == "^TestMutationsApply$" {
-		os.Exit(m.Run()) // it only reads source files
-	}
 	os.Exit(run(m))
 }
 
@@ -57,6 +65,6 @@ func run(m *testing.M) int {
 
 // everything tells whether this run is of all cases on all sites.
 func everything() bool {
-	return flag.Lookup("test.run").Value.String() == "" && flag.Lookup("test.skip").Value.String() == "" &&
+	return !*core && flag.Lookup("test.run").Value.String() == "" && flag.Lookup("test.skip").Value.String() == "" &&
 		os.Getenv(sitesVariable) == ""
 }

@@ -25,6 +25,7 @@ type caller struct {
 
 // What people on call ask of the command is answered for holders and waiters of Java too, of every kind.
 func TestCommandSeesJava(t *testing.T) {
+	skipInCore(t)
 	binary := filepath.Join(t.TempDir(), "holdfast")
 	if out, err := exec.Command("go", "build", "-C", "../cmd/holdfast", "-o", binary, ".").CombinedOutput(); err != nil {
 		t.Fatalf("build the command: %v\n%s", err, out)

@@ -12,6 +12,7 @@ import (
 // A Java reader shortens the shared TTL to its watchdog timeout and is killed. A Go reader
 // with a much longer lease must still exclude writers.
 func TestLongReadLeaseOutlivesKilledJavaReader(t *testing.T) {
+	skipInCore(t)
 	timeout := victimSettings.watchdog
 	b := newMatch(t, sites[0], kind{name: "ReadWriteLock", java: "read", members: 1}, "long read lease")
 	victim := startVictim(t, "Java")

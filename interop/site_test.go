@@ -2,7 +2,6 @@ package interop
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -29,8 +28,6 @@ type site struct {
 
 // newestServer is the second redis-server, which scripts/interop.sh fetches.
 var newestServer = filepath.Join(".servers", "redis-8.8", "bin", "redis-server")
-
-var core = flag.Bool("core", false, "use only the installed redis-server")
 
 // startSites starts them all. They are closed by closeSites.
 func startSites() (sites []*site, err error) {

@@ -42,6 +42,7 @@ var stressTime = flag.Duration("stress", 20*time.Second, "how long the stress la
 // Threads and goroutines on few names, plain, timed, leased and re-entrant, each with
 // a counter that only the lock protects and a key that shows who is inside.
 func TestStress(t *testing.T) {
+	skipInCore(t)
 	for _, s := range sites {
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()

@@ -14,6 +14,7 @@ import (
 
 // What each side sends for semaphores and latches, as TestTraces has it for locks.
 func TestTracesOfSynchronizers(t *testing.T) {
+	skipInCore(t)
 	for _, s := range sites {
 		for _, scene := range []struct {
 			kind, java string

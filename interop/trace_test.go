@@ -21,6 +21,7 @@ import (
 // The lock is named "orders" and the watchdog timeout is 30 s. Owners are A, B, ... in
 // order of appearance, and <rest> is a remaining lease or the sum of two.
 func TestTraces(t *testing.T) {
+	skipInCore(t)
 	for _, s := range sites {
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()

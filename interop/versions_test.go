@@ -23,6 +23,7 @@ var versionCases = []testCase{
 }
 
 func TestOtherVersions(t *testing.T) {
+	skipInCore(t)
 	for _, version := range otherVersions {
 		older, err := startAgent(version)
 		if err != nil {

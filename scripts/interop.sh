@@ -3,7 +3,8 @@
 #
 # Usage: interop.sh [core] [go test flags]
 #
-# "core" tests every lock type with one Redisson version and the installed Redis.
+# "core" tests every lock type with one Redisson version and the installed Redis. It
+# runs every test that does not call skipInCore.
 #
 # The first run downloads from Maven Central and conda-forge for several minutes. Later
 # runs take up to five minutes.
@@ -25,8 +26,7 @@ if [ ! -f $agent/target/built ] || [ -n "$(find $agent/pom.xml $agent/src -newer
 fi
 
 if [ "${1:-}" = core ]; then
-	tests='^Test(Cases|FairQueue|FencingTokensGrow|Groups|WakeUps|Synchronizers|Histories)$'
-	exec "${GO:-go}" -C interop test -count=1 -timeout 15m -parallel 32 -run "$tests" -core "${@:2}"
+	exec "${GO:-go}" -C interop test -count=1 -timeout 15m -parallel 32 -core "${@:2}"
 fi
 
 if [ ! -f $agent/target/other-versions ]; then

@@ -153,7 +153,8 @@ mutate "a call waits for a lock that it reenters" TestWaitsWithoutACycleHaveNoVi
 	"if !held.sides[need] && " "if "
 
 if [ "$only" = --check ]; then
-	"${GO:-go}" -C soak test -count=1 -vet=off ./mutations || status=1
-	"${GO:-go}" -C interop test -count=1 -vet=off -run '^TestMutationsApply$' . || status=1
+	for module in soak interop; do
+		"${GO:-go}" -C $module test -count=1 -vet=off ./mutations || status=1
+	done
 fi
 exit $status

@@ -1,0 +1,46 @@
+package interop
+
+import (
+	"os"
+	"os/exec"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-go/holdfast/interop/mutations"
+)
+
+// mutantVariable is set in a test process that was built with a mutation.
+const mutantVariable = "HOLDFAST_INTEROP_MUTANT"
+
+// Each mutation makes the library differ from Redisson in one detail. This package is
+// rebuilt with it, and the subtest that covers that detail must fail.
+func TestDifferencesFromRedissonAreDetected(t *testing.T) {
+	skipInCore(t)
+	if os.Getenv(mutantVariable) != "" {
+		return
+	}
+	t.Parallel()
+	for _, m := range mutations.Files {
+		t.Run(m.Name, func(t *testing.T) {
+			t.Parallel()
+			overlay, err := m.Overlay(t.TempDir())
+			if err != nil {
+				t.Fatal(err)
+			}
+			subtest := strings.ReplaceAll(m.Test, "DEPLOYMENT", strings.ReplaceAll(sites[0].name, " ", "_"))
+			parts := strings.Split(subtest, "/")
+			for i, part := range parts {
+				parts[i] = "^" + regexp.QuoteMeta(part) + "$"
+			}
+			run := exec.Command("go", "test", "-count=1", "-timeout=120s", "-overlay", overlay, "-run", strings.Join(parts, "/"))
+			run.Env = append(os.Environ(), mutantVariable+"=1", sitesVariable+"="+sites[0].name)
+			out, err := run.CombinedOutput()
+			if err == nil || !strings.Contains(string(out), "--- FAIL: "+subtest) {
+				t.Errorf("go test: got %v, want a failure of %s:\n%s", err, subtest, out)
+				return
+			}
+			results.note("mutation %q: detected by %s", m.Name, subtest)
+		})
+	}
+}
