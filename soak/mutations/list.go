@@ -32,7 +32,7 @@ if after > 0 then`},
 		},
 	}, {
 		Name:  "an owner is reused after an unknown outcome",
-		Edits: []Edit{{"internal/engine/request.go", `if err != nil || len(result.Unconfirmed) > 0 {`, `if err != nil && len(result.Unconfirmed) == 0 {`}},
+		Edits: []Edit{{"internal/engine/request.go", `if err != nil || len(result.Unanswered) > 0 {`, `if err != nil && len(result.Unanswered) == 0 {`}},
 	}, {
 		Name:  "no rollback",
 		Edits: []Edit{{"internal/holding/rollback.go", "	u.send(at)\n", "	u.end()\n"}},
@@ -126,7 +126,7 @@ if after > 0 then`},
 		Edits: []Edit{{confirmFile, `process(ctx, p.to, pipeline...)`, `process(ctx, s.rdb, pipeline...)`}},
 	}, {
 		Name:  "no rollback after an error reply to WAIT",
-		Edits: []Edit{{confirmFile, `Reply{Err: unconfirmed{reason}}`, `Reply{Err: reason}`}},
+		Edits: []Edit{{confirmFile, `Reply{Err: untrusted{reason}}`, `Reply{Err: reason}`}},
 	}, {
 		Name:  "the marker has the run ID",
 		Edits: []Edit{{witnessFile, `string.sub(info, at + 1, at + 40)`, `string.match(redis.call('INFO', 'server'), 'run_id:(%x+)')`}},
