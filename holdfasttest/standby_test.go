@@ -12,7 +12,7 @@ import (
 )
 
 // A test that sleeps for hours must not be slowed down by idle candidates. The test's
-// duration shows that, and tests/idle_wait_test.go asserts the number of requests.
+// duration shows that, and tests/waiting asserts the number of requests.
 func TestFiveCandidatesKeepOneLeaderForAnHour(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -11,11 +11,11 @@ cd "$(dirname "$0")/.."
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 only=${1:-.} status=0
-short=true package=./tests valkey=false # settings for the mutations that follow them
+short=true valkey=false # settings for the mutations that follow them
 
 # Usage: mutate NAME TESTS FILE OLD NEW
 mutate() {
-	local name=$1 tests=$2 file=$3 old=$4 new=$5 source
+	local name=$1 tests=$2 file=$3 old=$4 new=$5 source package
 	local test=("${GO:-go}" test -short="$short" -vet=off -count=1 -timeout 2m -run "$tests")
 	source=$(<"$file")
 	if [[ $source != *"$old"* ]]; then
@@ -23,8 +23,9 @@ mutate() {
 		status=1
 		return
 	fi
-	if ! grep -Eqs "^func ${tests%%/*}" "$package"/*_test.go; then
-		echo "mutation \"$name\": $package has no test $tests" >&2
+	package=$(grep -El "^func ${tests%%/*}" tests/*/*_test.go | sed 's|/[^/]*$||; s|^|./|' | sort -u) || true
+	if [ ! -d "$package" ]; then
+		echo "mutation \"$name\": exactly one package in tests must have the test $tests" >&2
 		status=1
 		return
 	fi
@@ -135,7 +136,7 @@ mutate "switchover: repetitions do not wait" TestSwitchoverALostHoldEndsBefore i
 	"repeatDelay = time.Second" "repeatDelay = 0"
 mutate "switchover: servers are not compared" TestAPoolThatReplacesConnections internal/backend/failover.go \
 	"confirmed && id == s.id" "false"
-package=./tests/failover mutate "switchover: subscriptions stay on the old master" TestPlannedFailoverUnderSentinelMoves \
+mutate "switchover: subscriptions stay on the old master" TestPlannedFailoverUnderSentinelMoves \
 	internal/backend/failover.go "b.PubSub.Reconnect()" ""
 
 # The results of Do.

@@ -1,0 +1,3 @@
+// Package cluster tests that locks stay exclusive and waiters are woken on a Redis
+// Cluster, also while slots migrate and masters fail.
+package cluster

@@ -1,0 +1,202 @@
+package deadlock
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/fixture"
+)
+
+// onlyInPipelines applies a hook only to commands in a pipeline.
+type onlyInPipelines struct{ fixture.CommandHook }
+
+func (onlyInPipelines) ProcessHook(next redis.ProcessHook) redis.ProcessHook { return next }
+
+func TestDetectionAndLinksWorkBehindAKeyPrefixHook(t *testing.T) {
+	t.Parallel()
+	for name, hook := range map[string]redis.Hook{
+		"for all commands":    fixture.KeyPrefix("app:"),
+		"for single commands": fixture.OutsidePipelines{CommandHook: fixture.KeyPrefix("app:")},
+		"for pipelines":       onlyInPipelines{fixture.KeyPrefix("app:")},
+	} {
+		t.Run(name, func(t *testing.T) {
+			fixture.InVirtualTime(t, func(z *fixture.Env) {
+				connect := func(opts ...holdfast.Option) *holdfast.Client {
+					rdb := z.Dial(z.Server.Addr())
+					rdb.AddHook(hook)
+					return z.NewClient(rdb, opts...)
+				}
+				open := fixture.ExclusiveLocks["multi"]
+				oneVictim(z, startRing(z, open, connect(fixture.WithDetection), connect(fixture.WithDetection))...)
+
+				r := fixture.NewRecorder()
+				z.MustLock(open(connect(fixture.NewRecorder().Options()...), "orders"))
+				if links := z.BlockedSpan(r, open(connect(r.Options()...), "orders"), fixture.LinkDelay).Links(); len(links) != 1 {
+					z.Errorf("got links %v, want one", links)
+				}
+			})
+		})
+	}
+}
+
+// A replyMeter is a hook that adds up the approximate sizes of replies to plain scripts.
+type replyMeter struct{ atomic.Int64 }
+
+func (*replyMeter) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (m *replyMeter) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		defer m.count(cmd)
+		return next(ctx, cmd)
+	}
+}
+
+func (m *replyMeter) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return func(ctx context.Context, cmds []redis.Cmder) error {
+		defer m.count(cmds...)
+		return next(ctx, cmds)
+	}
+}
+
+func (m *replyMeter) count(cmds ...redis.Cmder) {
+	for _, cmd := range cmds {
+		if script, ok := cmd.(*redis.Cmd); ok {
+			m.Add(int64(len(fmt.Sprint(script.Val()))))
+		}
+	}
+}
+
+// Otherwise the traffic would grow with the square of the fleet.
+func TestAWaiterDoesNotReadTheUnrelatedActivityOfAHoldersClient(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		busy, r := z.DirectClient(holdfast.WithClientID("billing")), fixture.NewRecorder()
+		z.MustLock(z.Other)
+		for i := range 100 {
+			fixture.StartWaiter(z.MustLock(busy.RLock(fmt.Sprint("lock", i))).Context(z.Context()), busy.RLock("orders"))
+		}
+		rdb, received := z.Dial(z.Server.Addr()), new(replyMeter)
+		rdb.AddHook(received)
+		c := z.NewClient(rdb, r.Options(fixture.WithDetection)...)
+		outer := z.MustLock(c.RLock("outer"))
+		time.Sleep(5 * time.Second)
+		shorterList := min(len(clientField(z, "calls")), len(clientField(z, "holds")))
+
+		_, err := c.RLock("lock50").Lock(outer.Context(z.Context()), holdfast.WithWait(fixture.LinkDelay))
+		z.WantError("Lock", err, holdfast.ErrNotAcquired)
+		if got := int(received.Load()); got == 0 || got >= shorterList {
+			z.Errorf("got %d bytes from Redis, want less than one list of %d", got, shorterList)
+		}
+	})
+}
+
+// The cycle passes twice through each client, so a walk reads their reports in parts.
+func TestACycleThatAlternatesBetweenTwoClientsHasOneVictim(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		a, b := z.DirectClient(fixture.WithDetection), z.DirectClient(fixture.WithDetection)
+		oneVictim(z, startRing(z, fixture.OpenPlain, a, b, a, b, a, b)...)
+	})
+}
+
+func TestBackgroundCommandsSurviveAPanicInAHook(t *testing.T) {
+	t.Parallel()
+	deadlock := func(z *fixture.Env, c *holdfast.Client) {
+		oneVictim(z, startRing(z, fixture.OpenPlain, c, z.DirectClient(holdfast.WithClientID("other")))...)
+	}
+	for name, test := range map[string]struct {
+		command string // the hook panics at the first one that contains this
+		provoke func(*fixture.Env, *holdfast.Client)
+	}{
+		"writing the client key": {" started ", deadlock},
+		"following a chain":      {" calls 262144", deadlock},
+		"looking for a link": {"holdfast_client:other", func(z *fixture.Env, c *holdfast.Client) {
+			z.MustLock(z.DirectClient(holdfast.WithClientID("other")).RLock("orders"))
+			z.AwaitAndUnlock(fixture.DetectionLimit, afterForceUnlock(z, fixture.StartWaiter(z.Context(), c.RLock("orders")), z.DirectClient()))
+		}},
+		"announcing a force-unlock": {"publish redisson_lock__channel:{holdfast_freed}", func(z *fixture.Env, c *holdfast.Client) {
+			z.MustLock(z.Other)
+			z.AwaitAndUnlock(fixture.DetectionLimit, afterForceUnlock(z, fixture.StartWaiter(z.Context(), z.DirectClient().RLock("orders")), c))
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			fixture.InVirtualTime(t, func(z *fixture.Env) {
+				var panicked atomic.Bool
+				rdb := z.Dial(z.Server.Addr())
+				rdb.AddHook(fixture.CommandHook(func(_ context.Context, cmd redis.Cmder) error {
+					if strings.Contains(fmt.Sprintln(cmd.Args()...), test.command) && !panicked.Swap(true) {
+						panic("a bug in the hook")
+					}
+					return nil
+				}))
+				if test.provoke(z, z.NewClient(rdb, fixture.NewRecorder().Options(fixture.WithDetection)...)); !panicked.Load() {
+					z.Error("got no panic, want one")
+				}
+			})
+		})
+	}
+}
+
+// afterForceUnlock lets w wait for a while, and then makes c release the lock "orders".
+func afterForceUnlock(z *fixture.Env, w *fixture.Waiter, c *holdfast.Client) *fixture.Waiter {
+	time.Sleep(fixture.LinkDelay)
+	_, err := c.RLock("orders").ForceUnlock(z.Ctx())
+	z.WantError("ForceUnlock", err, nil)
+	return w
+}
+
+func TestDetectionAndLinksUnderTheDocumentedACL(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		var log fixture.Log
+		clients := func(opts ...holdfast.Option) []*holdfast.Client {
+			return []*holdfast.Client{asLocker(z, append(opts, holdfast.WithLogger(log.Logger()))...), asLocker(z, opts...)}
+		}
+		minimal := slices.Concat(fixture.DocumentedACL(z.T, 1), fixture.DocumentedACL(z.T, 9))
+		setRules(z, minimal)
+
+		r := fixture.NewRecorder()
+		traced := clients(r.Options()...)
+		z.WantError("Check without detection", traced[0].Check(z.Ctx()), nil)
+		z.MustLock(traced[1].RLock("orders"))
+		before := log.Text.Len()
+		if links := z.BlockedSpan(r, traced[0].RLock("orders"), fixture.LinkDelay).Links(); len(links) > 0 || log.Text.Len() > before {
+			z.Errorf("without HKEYS: got links %v and the log %s, want neither", links, log.Text.String())
+		}
+
+		detecting := clients(fixture.WithDetection)
+		if err := detecting[0].Check(z.Ctx()); !strings.Contains(fmt.Sprint(err), "deadlock detection: ") {
+			z.Errorf("Check without HKEYS: got %v, want a finding about deadlock detection", err)
+		}
+		calls := startRing(z, fixture.OpenPlain, detecting...)
+		stillWaiting(z, fixture.DetectionLimit, calls...)
+		if lines := log.Lines(z, "holdfast: deadlock detection has no ACL permission to read a lock or a client key"); len(lines) != 1 {
+			z.Errorf("got %d warnings, want 1", len(lines))
+		}
+
+		setRules(z, slices.Concat(minimal, fixture.DocumentedACL(z.T, 8)))
+		oneVictim(z, calls...)
+		z.WantError("Check", detecting[0].Check(z.Ctx()), nil)
+		r = fixture.NewRecorder()
+		if links := z.BlockedSpan(r, asLocker(z, r.Options()...).RLock("orders"), fixture.LinkDelay).Links(); len(links) != 1 {
+			z.Errorf("got links %v, want one", links)
+		}
+	})
+}
+
+// setRules sets the rules of the user "locker". It keeps that user's connections.
+func setRules(z *fixture.Env, rules []string) {
+	fixture.SetUser(z.T, []*redistest.Server{z.Server}, rules)
+}
+
+// asLocker returns a client of the user and prefix in docs/security.md.
+func asLocker(z *fixture.Env, opts ...holdfast.Option) *holdfast.Client {
+	rdb := z.Dial(z.Server.Addr(), func(o *redis.Options) { o.Username, o.Password = "locker", "CHANGE-ME" })
+	return z.NewClient(rdb, append(opts, holdfast.WithNameMapper(func(name string) string { return "shop:" + name }))...)
+}

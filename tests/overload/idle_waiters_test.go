@@ -1,0 +1,78 @@
+package overload
+
+import (
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/advisory"
+	"github.com/holdfast-go/holdfast/internal/faultproxy"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/fixture"
+)
+
+// Redis takes 6 s for the checks that are due every 5 s. The two batches that may be in
+// flight take 1.6 s, well below the 3 s after which a client replaces its connections.
+func TestIdleWaitersSendASlowServerNoMoreThanAFastOne(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		const names = 750
+		s := newSlowServer(t, fixture.WithoutClientInfo)
+		s.WaitForJobs(s.Client, names)
+		time.Sleep(10 * time.Second)
+		s.setOpTime(8 * time.Millisecond)
+		time.Sleep(30 * time.Second)
+		if got, want := s.received().ops, 6*names; got > want {
+			t.Errorf("got %d operations in 30 s, want at most %d", got, want)
+		}
+	})
+}
+
+// An attempt costs more than a check, and goes before other upkeep.
+func TestACheckThatTimesOutCausesNoAttempt(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := fixture.New(t, fixture.WithoutClientInfo)
+		z.WaitForJobs(z.Client, 1)
+		time.Sleep(time.Second)
+		var checks, attempts atomic.Int64
+		z.Proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
+			switch {
+			case c.Runs("rlock.acquire"):
+				attempts.Add(1)
+			case c.Runs("advisory.queue") && checks.Add(1) <= 3:
+				return faultproxy.DropRequest
+			}
+			return faultproxy.Pass
+		})
+		time.Sleep(10 * time.Second)
+		if checks.Load() < 4 || attempts.Load() > 0 {
+			t.Errorf("got %d checks and %d attempts, want at least 4 checks and no attempt", checks.Load(), attempts.Load())
+		}
+	})
+}
+
+// The client's idle checks take longer than the entry of a following waiter lasts.
+func TestIdleChecksDoNotDelayThoseOfAMovingQueue(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		const names = 900
+		z := fixture.New(t)
+		firstChecks := time.Now().Add(2 * advisory.RestInterval)
+		far := z.DistantClient(300 * time.Millisecond)
+		z.WaitForJobs(far, names)
+		h := z.MustLock(z.Other)
+		var ahead []*fixture.Waiter
+		for range 6 {
+			ahead = append(ahead, z.Enqueue(z.Context(), z.DirectClient().RLock("orders").Lock))
+		}
+		last := z.Enqueue(z.Context(), far.RLock("orders").Lock)
+		time.Sleep(time.Until(firstChecks.Add(-800 * time.Millisecond)))
+		z.MustUnlock(h)
+		for _, w := range ahead {
+			time.Sleep(400 * time.Millisecond)
+			z.AwaitAndUnlock(0, w)
+		}
+		z.AcquiresWithin(310*time.Millisecond, time.Now(), last)
+	})
+}

@@ -1,0 +1,114 @@
+package proxies
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/fixture"
+)
+
+// rewrittenRW returns a lock of a new client whose hook rewrites the keys of every script.
+func rewrittenRW(z *fixture.Env, name string, rewrite func(string) string) *holdfast.ReadWriteLock {
+	rdb := z.Dial(z.Server.Addr())
+	rdb.AddHook(fixture.RewriteKeys(rewrite))
+	return z.NewClient(rdb).ReadWriteLock(name)
+}
+
+// Each case ends a hold while a reader remains. The script must find that reader's
+// lease under the prefix, or it would free the lock.
+func TestHazardKeyPrefixKeepsRemainingReaders(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := fixture.New(t)
+		const lease = 10 * time.Second // shorter than that of the hold that ends
+		for _, ending := range []string{"read unlock", "downgrade", "force unlock"} {
+			for _, name := range []string{ending, "{%d.-}:holdfast_writer:rwlock_timeout:1" + ending} {
+				l := rewrittenRW(z, name, func(key string) string { return "app:" + key })
+				side, ctx := l.WriteLock(), z.Ctx()
+				if ending == "read unlock" {
+					side = l.ReadLock()
+				}
+				first := z.MustLock(side)
+				if side == l.WriteLock() {
+					ctx = first.Context(ctx)
+				}
+				reader, err := l.ReadLock().TryLock(ctx, 0, lease)
+				if err != nil {
+					t.Fatal(err)
+				}
+				if ending == "force unlock" {
+					_, err = side.ForceUnlock(z.Ctx())
+				} else {
+					err = first.Unlock(z.Ctx())
+				}
+				z.WantError(name, err, nil)
+
+				_, err = l.WriteLock().TryLock(z.Ctx(), 0, 0)
+				z.WantError(name+": write during the read", err, holdfast.ErrNotAcquired)
+				if ttl, err := l.ReadLock().RemainingTTL(z.Ctx()); ttl > lease || ttl < lease-fixture.Slack {
+					t.Errorf("%s: got TTL %v, %v, want %v", name, ttl, err, lease)
+				}
+				z.WantError(name+": last Unlock", reader.Unlock(z.Ctx()), nil)
+				_, err = l.WriteLock().TryLock(z.Ctx(), 0, 0)
+				z.WantError(name+": write after the read", err, nil)
+			}
+		}
+	})
+}
+
+func TestHazardOtherKeyRewritesRefuseReaders(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := fixture.New(t)
+		for name, rewrite := range map[string]func(string) string{
+			"suffix":         func(key string) string { return key + ":app" },
+			"upper case":     strings.ToUpper,
+			"varying prefix": func(key string) string { return fmt.Sprint(len(key), ":", key) },
+		} {
+			l := rewrittenRW(z, "orders", rewrite)
+			_, err := l.ReadLock().Lock(z.Ctx())
+			z.WantRefusal(name, err, "only a fixed key prefix is supported")
+			if z.Exists(rewrite("orders")) {
+				t.Fatalf("%s: got a held lock, want none", name)
+			}
+			z.MustUnlock(z.MustLock(l.WriteLock()))
+		}
+	})
+}
+
+// Older versions admit readers behind a key suffix. Those must not be treated as expired.
+func TestHazardKeySuffixKeepsExistingReaders(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := fixture.New(t)
+		l := rewrittenRW(z, "orders", func(key string) string { return key + ":app" })
+		z.Exec("SET", keys.ReaderLease("orders", "old:1")+":app", 1, "PX", 30000)
+		for _, c := range []struct {
+			side        holdfast.Lock
+			mode, owner string
+			byOwner     bool
+		}{
+			{l.ReadLock(), "read", "old:2", true},
+			{l.WriteLock(), "write", "old:2:write", true},
+			{l.WriteLock(), "write", "old:2:write", false},
+		} {
+			z.Exec("DEL", "orders:app")
+			z.Exec("HSET", "orders:app", "mode", c.mode, c.owner, 1, "old:1", 1)
+			var err error
+			if c.byOwner {
+				_, err = holdfast.ForceUnlockOwner(z.Ctx(), c.side, c.owner)
+			} else {
+				_, err = c.side.ForceUnlock(z.Ctx())
+			}
+			z.WantRefusal(c.mode, err, "only a fixed key prefix is supported")
+			if n := z.Server.Do(z.Ctx(), "HLEN", "orders:app").Val(); n != int64(3) {
+				t.Errorf("%s: got %v fields, want all 3", c.mode, n)
+			}
+		}
+	})
+}

@@ -1,0 +1,95 @@
+package telemetry
+
+import (
+	"encoding/json"
+	"os"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/fixture"
+)
+
+// A holder learns of a ForceUnlock at once, also one with a lease of its own, which is never renewed.
+func TestForceUnlockIsToldAtOnce(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := fixture.New(t)
+		renewed := z.MustLock(z.Lock)
+		leased, err := z.Client.FairLock("stock").Lock(z.Ctx(), holdfast.WithLease(time.Minute))
+		if err != nil {
+			t.Fatal(err)
+		}
+		other := z.MustLock(z.Client.RLock("users"))
+		z.AwaitClientChannels(1)
+		z.Exec("PUBLISH", "redisson_lock__channel:{holdfast_freed}", "users") // the word alone is no loss
+		start := time.Now()
+		if _, err := z.DirectClient().RLock("orders").ForceUnlock(z.Ctx()); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := holdfast.ForceUnlockOwner(z.Ctx(), z.DirectClient().FairLock("stock"), leased.Owner()); err != nil {
+			t.Fatal(err)
+		}
+		z.Await(time.Second, "the renewed hold ends", renewed.Done())
+		z.Await(time.Second, "the leased hold ends", leased.Done())
+		z.WantError("the renewed hold", renewed.Err(), holdfast.ErrLost)
+		z.WantError("the leased hold", leased.Err(), holdfast.ErrLost)
+		z.WantError("another hold", other.Err(), nil)
+		t.Logf("told after %v", time.Since(start))
+		z.MustUnlock(other)
+	})
+}
+
+// What a client has for long, and waits for, can be read in Redis, until it is over or the client is closed.
+func TestAClientTellsOfItself(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := fixture.New(t)
+		holder := z.NewClient(z.Dial(z.Server.Addr()), holdfast.WithClientID("billing-7"), holdfast.WithClientInfo("billing, eu-1"), holdfast.WithWatchdogTimeout(3*time.Second))
+		hold := z.MustLock(holder.RLock("orders"))
+		waiter := z.NewClient(z.Dial(z.Server.Addr()), holdfast.WithClientID("shop-1"), holdfast.WithWatchdogTimeout(3*time.Second))
+		w := z.StartSubscribedWaiter(waiter.RLock("orders"))
+
+		read := func(id string) map[string]string {
+			fields, err := z.RDB.HGetAll(z.Ctx(), "holdfast_client:"+id).Result()
+			if err != nil {
+				t.Fatal(err)
+			}
+			return fields
+		}
+		redistest.Eventually(t, fixture.Timeout, "both tell", func() bool { return len(read("billing-7")) > 0 && len(read("shop-1")) > 0 })
+		got := read("billing-7")
+		if got["name"] != "billing, eu-1" || got["pid"] != strconv.Itoa(os.Getpid()) || got["host"] == "" || got["program"] == "" {
+			t.Errorf("got %v, want who it is", got)
+		}
+		type entry struct {
+			Lock, Owner string
+			Since       time.Time
+			Waiters     int
+		}
+		entries := func(text string) (all []entry) {
+			if err := json.Unmarshal([]byte(text), &all); err != nil {
+				t.Fatal(err)
+			}
+			return all
+		}
+		if all := entries(got["holds"]); len(all) != 1 || all[0].Lock != "orders" || all[0].Owner != hold.Owner() || time.Since(all[0].Since) < 3*time.Second {
+			t.Errorf("got %+v, want its hold", all)
+		}
+		if all := entries(read("shop-1")["waits"]); len(all) != 1 || all[0].Lock != "orders" || all[0].Waiters != 1 {
+			t.Errorf("got %+v, want its waiter", all)
+		}
+
+		z.MustUnlock(hold)
+		z.AwaitAndUnlock(time.Second, w)
+		redistest.Eventually(t, fixture.Timeout, "the holder has nothing to tell any more", func() bool { return len(read("billing-7")) == 0 })
+		if err := waiter.Close(); err != nil {
+			t.Fatal(err)
+		}
+		if got := read("shop-1"); len(got) > 0 {
+			t.Errorf("after Close: got %v, want nothing", got)
+		}
+	})
+}

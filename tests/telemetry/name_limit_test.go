@@ -1,0 +1,102 @@
+package telemetry
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/holdfast-go/holdfast/tracing"
+)
+
+const nameLimit = 1000
+
+func TestNamesAfterTheLimitShareOneSeries(t *testing.T) {
+	c := collect(t)
+	var overflowed []string
+	tracer := c.tracer.WithOverflowHandler(func(name string) { overflowed = append(overflowed, name) })
+	ctx := t.Context()
+	early := tracer.Hold(ctx, nil, "rlock", "orders", "id:1")
+	for i := range nameLimit - 1 {
+		tracer.LatchWait(ctx, "latch", fmt.Sprint("run:", i)).End(nil)
+	}
+	if len(overflowed) != 0 {
+		t.Fatalf("got an overflow at %q, want none within the limit", overflowed)
+	}
+
+	tracer.Hold(ctx, nil, "rlock", "orders", "id:2") // a known name keeps its series
+	tracer.Hold(ctx, nil, "rlock", "late:1", "id:3")
+	tracer.Hold(ctx, nil, "rlock", "late:2", "id:4")
+	early.End(tracing.Unlocked)
+	for _, kind := range []string{"multi", "red"} {
+		tracer.AcquireGroup(ctx, kind, kind+"(orders, late:3)", nil).Hold("id:5")
+	}
+	tracer.LatchWait(ctx, "latch", "late:4").End(nil)
+
+	c.has(tracing.MetricHeld, map[string]int64{
+		orders:                             1,
+		"lock.kind=rlock lock.name=_OTHER": 2,
+		"lock.kind=multi lock.name=_OTHER": 1,
+		"lock.kind=red lock.name=_OTHER":   1,
+	})
+	if got := c.instruments()[tracing.MetricLatchWait].points["lock.name=_OTHER lock.outcome=open"]; got != 1 {
+		t.Errorf("got %d latch waits in the overflow series, want 1", got)
+	}
+	if len(overflowed) != 1 || overflowed[0] != "late:1" {
+		t.Errorf("got overflows at %q, want one at late:1", overflowed)
+	}
+}
+
+// Several goroutines use each name while the limit is reached. A name that was counted in
+// two series would make the total of some series differ from the number of goroutines.
+func TestEachNameStaysInOneSeriesWhileTheLimitIsReached(t *testing.T) {
+	const goroutines, names = 4, nameLimit + 50
+	c := collect(t)
+	var overflows atomic.Int32
+	tracer := c.tracer.WithOverflowHandler(func(string) { overflows.Add(1) })
+	var all sync.WaitGroup
+	for range goroutines {
+		all.Go(func() {
+			for i := range names {
+				a := tracer.Acquire(t.Context(), "semaphore", fmt.Sprint("customer:", i))
+				a.Permits(2)
+				a.Waiting()
+				a.End(tracing.Acquired, "id:1", false, time.Second, nil)
+				a.Hold("id:1").End(tracing.Unlocked)
+			}
+		})
+	}
+	all.Wait()
+	got := c.instruments()
+	for _, metric := range []string{tracing.MetricHeld, tracing.MetricWaiting, tracing.MetricPermits} {
+		if n := len(got[metric].points); n != nameLimit+1 {
+			t.Errorf("%s: got %d series, want %d", metric, n, nameLimit+1)
+		}
+		for series, value := range got[metric].points {
+			if value != 0 {
+				t.Errorf("%s{%s}: got %d, want 0", metric, series, value)
+			}
+		}
+	}
+	for series, count := range got[tracing.MetricHoldDuration].points {
+		if !strings.Contains(series, tracing.OverflowName) && count != goroutines {
+			t.Errorf("%s: got %d holds, want %d", series, count, goroutines)
+		}
+	}
+	if n := overflows.Load(); n != 1 {
+		t.Errorf("got %d overflow reports, want 1", n)
+	}
+}
+
+func TestMappedNamesHaveNoLimit(t *testing.T) {
+	c := collect(t)
+	tracer := c.tracer.WithMetricNames(func(name string) string { return name })
+	for i := range nameLimit + 5 {
+		tracer.Hold(t.Context(), nil, "rlock", fmt.Sprint("orders:", i), "id:1")
+	}
+	if got := len(c.instruments()[tracing.MetricHeld].points); got != nameLimit+5 {
+		t.Errorf("got %d series, want %d", got, nameLimit+5)
+	}
+}

@@ -1,0 +1,319 @@
+package telemetry
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"go.opentelemetry.io/otel/attribute"
+
+	"github.com/holdfast-go/holdfast/internal/engine"
+	"github.com/holdfast-go/holdfast/locking"
+	"github.com/holdfast-go/holdfast/tracing"
+)
+
+const page = "docs/observability.md"
+
+// table reads the rows of the page's table under a heading, without its head.
+func table(t *testing.T, heading string) [][]string {
+	t.Helper()
+	text, err := os.ReadFile(page)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, section, ok := strings.Cut(string(text), "\n## "+heading+"\n")
+	if !ok {
+		t.Fatalf("%s has no section %s", page, heading)
+	}
+	section, _, _ = strings.Cut(section, "\n## ")
+	var rows [][]string
+	for line := range strings.Lines(section) {
+		if line = strings.TrimSpace(line); strings.HasPrefix(line, "| ") {
+			cells := strings.Split(strings.Trim(line, "|"), "|")
+			for i := range cells {
+				cells[i] = strings.TrimSpace(cells[i])
+			}
+			rows = append(rows, cells)
+		}
+	}
+	if len(rows) < 2 {
+		t.Fatalf("%s has no table in section %s", page, heading)
+	}
+	return rows[1:]
+}
+
+var quoted = regexp.MustCompile("`([^`]+)`")
+
+// names are the words in backticks in a cell, sorted.
+func names(cell string) []string {
+	var all []string
+	for _, m := range quoted.FindAllStringSubmatch(cell, -1) {
+		all = append(all, m[1])
+	}
+	slices.Sort(all)
+	return all
+}
+
+// constants parses names.go, so that the tests notice a constant that the page lacks.
+// It returns the values of each const block.
+func constants(t *testing.T) (blocks [][]string) {
+	t.Helper()
+	file, err := parser.ParseFile(token.NewFileSet(), "tracing/names.go", nil, parser.ParseComments)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, decl := range file.Decls {
+		group, ok := decl.(*ast.GenDecl)
+		if !ok || group.Tok != token.CONST || !group.Lparen.IsValid() {
+			continue
+		}
+		var values []string
+		ast.Inspect(group, func(n ast.Node) bool {
+			if literal, ok := n.(*ast.BasicLit); ok {
+				value, err := strconv.Unquote(literal.Value)
+				if err != nil {
+					t.Fatal(err)
+				}
+				values = append(values, value)
+			}
+			return true
+		})
+		slices.Sort(values)
+		blocks = append(blocks, values)
+	}
+	return blocks
+}
+
+func TestThePageListsEveryName(t *testing.T) {
+	code := constants(t)
+	compared := 0
+	// block returns the const block that contains a value.
+	block := func(value string) []string {
+		i := slices.IndexFunc(code, func(values []string) bool { return slices.Contains(values, value) })
+		if i < 0 {
+			t.Fatalf("names.go has no constant %q", value)
+		}
+		return slices.Clone(code[i])
+	}
+	for heading, want := range map[string][]string{
+		"Spans":      block(tracing.SpanAcquire),
+		"Attributes": block(string(tracing.AttrName)),
+		"Events":     block(tracing.EventSubscribe),
+		"Metrics":    block(tracing.MetricHeld),
+		"Errors":     block("_OTHER"),
+	} {
+		var listed []string
+		for _, row := range table(t, heading) {
+			listed = append(listed, names(row[0])...)
+		}
+		slices.Sort(listed)
+		if !slices.Equal(listed, want) {
+			t.Errorf("section %s: got %v, want %v", heading, listed, want)
+		}
+		compared++
+	}
+	for row, want := range map[string][]string{
+		tracing.SpanAcquire:       block(string(tracing.Acquired)),
+		tracing.SpanHold:          block(tracing.Unlocked),
+		tracing.MetricRenewals:    append(block(tracing.Renewed), tracing.Lost),
+		tracing.MetricReplicaWait: block(tracing.Acknowledged),
+		tracing.SpanLatchWait:     append(block(tracing.Open), string(tracing.Cancelled), tracing.Closed, string(tracing.Error)),
+	} {
+		slices.Sort(want)
+		var listed []string
+		for _, cells := range table(t, "Outcomes") {
+			if slices.Equal(names(cells[0]), []string{row}) {
+				listed = append(listed, names(cells[1])...)
+			}
+		}
+		slices.Sort(listed)
+		if !slices.Equal(listed, want) {
+			t.Errorf("outcomes of %s: got %v, want %v", row, listed, want)
+		}
+		compared++
+	}
+	if compared != len(code) {
+		t.Errorf("compared %d blocks of names.go, want all %d", compared, len(code))
+	}
+}
+
+// The page's columns are compared with what a lock's life really emits.
+func TestThePageTellsWhatIsEmitted(t *testing.T) {
+	c := collect(t)
+	life(c.tracer)
+	c.tracer.Hold(t.Context(), nil, "rlock", "orders", "id:1").End(tracing.Lost)
+	c.tracer.Acquire(t.Context(), "rlock", "orders").End(tracing.Error, "", false, time.Second, locking.ErrLost)
+	c.tracer.Release(t.Context(), "rlock", "orders", "id:1").End(locking.ErrLost)
+
+	permits := c.tracer.Acquire(t.Context(), "semaphore", "gpus")
+	permits.Permits(3)
+	permits.End(tracing.Acquired, "id:2/3", false, time.Second, nil)
+	permits.Hold("id:2/3").End(tracing.Unlocked)
+	fenced := c.tracer.Hold(t.Context(), nil, "fenced", "account", "id:3")
+	fenced.Token(42)
+	fenced.End(tracing.Unlocked)
+	released := c.tracer.Release(t.Context(), "semaphore", "gpus", "id:2/3")
+	released.Permits(3)
+	released.End(nil)
+	wait := c.tracer.LatchWait(t.Context(), "latch", "run")
+	wait.Waiting()
+	wait.End(nil)
+	c.tracer.LatchWait(t.Context(), "latch", "run").End(locking.ErrUnavailable)
+	confirmed := c.tracer.Acquire(t.Context(), "rlock", "orders")
+	confirmed.BlockedBy("other:1", "billing (pid 7 on web-1)", fenced.SpanContext())
+	confirmed.ReplicaWait(time.Millisecond)
+	confirmed.RecoveryDelay(time.Time{}, time.Now().Add(time.Minute))
+	time.Sleep(time.Millisecond) // within the delay
+	confirmed.End(tracing.Acquired, "id:4", false, time.Second, nil)
+	c.tracer.ReplicaWait(time.Millisecond, true)
+
+	emitted := c.instruments()
+	for _, row := range table(t, "Metrics") {
+		name := names(row[0])[0]
+		i, ok := emitted[name]
+		if !ok {
+			t.Errorf("%s is on the page but not emitted", name)
+			continue
+		}
+		if row[1] != i.kind || !slices.Equal(names(row[2]), []string{i.unit}) {
+			t.Errorf("%s: the page says %s %s, want %s `%s`", name, row[1], row[2], i.kind, i.unit)
+		}
+		keys := map[string]bool{}
+		for attributes := range i.points {
+			for _, part := range strings.Fields(attributes) {
+				key, _, _ := strings.Cut(part, "=")
+				keys[key] = true
+			}
+		}
+		if want := slices.Sorted(maps.Keys(keys)); !slices.Equal(names(row[3]), want) {
+			t.Errorf("%s: the page says %v, want %v", name, names(row[3]), want)
+		}
+	}
+	if got, want := len(emitted), len(table(t, "Metrics")); got != want {
+		t.Errorf("got %d metrics, the page says %d", got, want)
+	}
+
+	on := map[string]map[string]bool{} // attribute -> spans
+	for _, s := range c.spans.GetSpans() {
+		for _, kv := range s.Attributes {
+			key := string(kv.Key)
+			if on[key] == nil {
+				on[key] = map[string]bool{}
+			}
+			on[key][s.Name] = true
+		}
+	}
+	for _, row := range table(t, "Attributes") {
+		key := names(row[0])[0]
+		if want := slices.Sorted(maps.Keys(on[key])); !slices.Equal(names(row[2]), want) {
+			t.Errorf("%s: the page says it is on %v, want %v", key, names(row[2]), want)
+		}
+		if got := kindOf(c, key); got != row[1] {
+			t.Errorf("%s: the page says %s, want %s", key, row[1], got)
+		}
+	}
+}
+
+// kindOf is the type of an attribute's value, in the page's words.
+func kindOf(c *collector, key string) string {
+	for _, s := range c.spans.GetSpans() {
+		for _, kv := range s.Attributes {
+			if string(kv.Key) == key {
+				return map[attribute.Type]string{attribute.STRING: "string", attribute.BOOL: "bool", attribute.INT64: "int", attribute.FLOAT64: "float"}[kv.Value.Type()]
+			}
+		}
+	}
+	return "nothing"
+}
+
+// The page lists every log message in the library's source.
+func TestThePageListsEveryLogLine(t *testing.T) {
+	var logged []string
+	for _, dir := range []string{".", "internal/backend", "internal/holding", "internal/engine", "internal/presence", "pubsub", "watchdog", "internal/script"} {
+		logged = append(logged, logLines(t, dir)...)
+	}
+	slices.Sort(logged)
+	logged = slices.Compact(logged)
+	var listed []string
+	for _, row := range table(t, "Logs") {
+		listed = append(listed, names(row[0])...)
+	}
+	slices.Sort(listed)
+	if len(logged) == 0 || !slices.Equal(listed, logged) {
+		t.Errorf("section Logs: got\n%s\nwant\n%s", strings.Join(listed, "\n"), strings.Join(logged, "\n"))
+	}
+}
+
+// logLines returns the messages that a package passes to methods named log or warn,
+// exported or not. These methods add the prefix "holdfast: ".
+func logLines(t *testing.T, dir string) (lines []string) {
+	t.Helper()
+	files, err := filepath.Glob(dir + "/*.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range files {
+		if strings.HasSuffix(name, "_test.go") {
+			continue
+		}
+		file, err := parser.ParseFile(token.NewFileSet(), name, nil, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		ast.Inspect(file, func(n ast.Node) bool {
+			call, ok := n.(*ast.CallExpr)
+			if !ok {
+				return true
+			}
+			if f, ok := call.Fun.(*ast.SelectorExpr); ok && slices.Contains([]string{"log", "warn"}, strings.ToLower(f.Sel.Name)) {
+				lines = append(lines, firstText(call.Args)...)
+			}
+			return true
+		})
+	}
+	return lines
+}
+
+// firstText returns the first string literal among args, with the log prefix.
+func firstText(args []ast.Expr) []string {
+	for _, arg := range args {
+		if _, ok := arg.(*ast.BinaryExpr); ok {
+			return nil // the slog call that adds the prefix
+		}
+		if name, ok := arg.(*ast.Ident); ok && name.Name == "AdviceMessage" {
+			return []string{"holdfast: " + engine.AdviceMessage}
+		}
+		if literal, ok := arg.(*ast.BasicLit); ok && literal.Kind == token.STRING {
+			if text, err := strconv.Unquote(literal.Value); err == nil {
+				return []string{"holdfast: " + text}
+			}
+		}
+	}
+	return nil
+}
+
+// The boundaries on the page are those of the histograms.
+func TestThePageTellsTheBuckets(t *testing.T) {
+	c := collect(t)
+	c.tracer.Acquire(t.Context(), "rlock", "orders").End(tracing.Acquired, "id:1", false, time.Second, nil)
+	var want []string
+	for _, b := range c.instruments()[tracing.MetricAcquireDuration].buckets {
+		want = append(want, strconv.FormatFloat(b, 'f', -1, 64))
+	}
+	text, err := os.ReadFile(page)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if line := "in seconds: " + strings.Join(want, ", ") + ".\n"; !strings.Contains(string(text), line) {
+		t.Errorf("%s does not tell the boundaries %s", page, line)
+	}
+}

@@ -1,0 +1,273 @@
+package waiting
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/faultproxy"
+	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/fixture"
+)
+
+// requestsDuring sleeps for d, and returns how many requests z.client has sent meanwhile,
+// apart from the PINGs of its subscription.
+func requestsDuring(z *fixture.Env, d time.Duration) int64 {
+	var n atomic.Int64
+	z.Proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
+		if c.Name != "PING" {
+			n.Add(1)
+		}
+		return faultproxy.Pass
+	})
+	defer z.Proxy.Decide(nil)
+	time.Sleep(d)
+	return n.Load()
+}
+
+// wantIdle checks that z.client sends one request in 5 s, once the hold has lasted 10 s.
+func wantIdle(z *fixture.Env) {
+	z.Helper()
+	time.Sleep(10 * time.Second)
+	if got := requestsDuring(z, 35*time.Second); got < 6 || got > 7 {
+		z.Errorf("got %d requests in 35 s, want one every 5 s", got)
+	}
+}
+
+func TestALongWaitCostsOneRequestInFiveSeconds(t *testing.T) {
+	t.Parallel()
+	for _, kind := range contendedKinds {
+		for ahead := range 2 {
+			redistest.RunVirtual(t, fmt.Sprint(kind.name, " behind ", ahead), func(t *testing.T) {
+				z := fixture.New(t, fixture.WithoutClientInfo)
+				z.MustAcquire(kind.open(z.DirectClient(), 0))
+				for range ahead {
+					z.Enqueue(z.Context(), kind.open(z.DirectClient(), 0))
+				}
+				for i := range 50 { // both sides of a read/write lock, and all sizes of a request
+					z.StartAcquire(kind.open(z.Client, i))
+				}
+				wantIdle(z)
+			})
+		}
+	}
+}
+
+// The lock is only partly held, so the first waiter has a reservation.
+func TestALongWaitBehindAPartialHoldCostsOneRequestInFiveSeconds(t *testing.T) {
+	t.Parallel()
+	for _, kind := range contendedKinds[3:] {
+		redistest.RunVirtual(t, kind.name, func(t *testing.T) {
+			z := fixture.New(t, fixture.WithoutClientInfo)
+			h := z.MustAcquire(kind.open(z.DirectClient(), 2))
+			large := z.Enqueue(z.Context(), kind.open(z.Client, 0))
+			z.Enqueue(z.Context(), kind.open(z.DirectClient(), 0))
+			wantIdle(z)
+
+			_, err := kind.open(z.DirectClient(), 2)(z.Ctx(), holdfast.WithWait(time.Second))
+			z.WantError("a small request during the reservation", err, holdfast.ErrNotAcquired)
+			start := time.Now()
+			z.MustUnlock(h)
+			z.AcquiresWithin(10*time.Millisecond, start, large)
+		})
+	}
+}
+
+func TestIdleExpiryAddsNoRequestToALongWait(t *testing.T) {
+	fixture.ForEachSemaphore(t, 2, func(z *fixture.Semaphores) {
+		z.MustAcquireN(z.Other, 2)
+		s := z.Make(z.Client, fixture.WithIdleExpiry, fixture.TwoPermits)
+		for range 1000 {
+			z.StartAcquire(fixture.AcquirePermits(s.Acquire, 1))
+		}
+		wantIdle(z.Env)
+	}, fixture.WithoutClientInfo)
+}
+
+// Each caller that gives up is replaced by the next, as with requests that time out.
+func TestCallersThatGiveUpBehindALongHoldCostNoRequests(t *testing.T) {
+	forContendedKinds(t, func(z *fixture.Env, kind contendedKind) {
+		z.Client = z.NewClient(z.RDB, fixture.WithoutClientInfo)
+		z.MustAcquire(kind.open(z.DirectClient(), 0))
+		ctx, stop := context.WithCancel(z.Context())
+		var callers sync.WaitGroup
+		defer callers.Wait()
+		defer stop()
+		for range 3 {
+			callers.Go(func() {
+				for ctx.Err() == nil {
+					if _, err := kind.open(z.Client, 0)(ctx, holdfast.WithWait(time.Second)); ctx.Err() == nil {
+						z.WantError("acquire", err, holdfast.ErrNotAcquired)
+					}
+				}
+			})
+			time.Sleep(300 * time.Millisecond)
+		}
+		wantIdle(z)
+	})
+}
+
+// The second caller of a client inherits the entry of the first, but not its place.
+func TestAnInheritedEntryMovesToItsCallersPlace(t *testing.T) {
+	forContendedKinds(t, func(z *fixture.Env, kind contendedKind) {
+		h := z.MustAcquire(kind.open(z.DirectClient(), 0))
+		z.Enqueue(z.Ctx(), kind.open(z.Client, 0), holdfast.WithWait(time.Second))
+		earlier := z.Enqueue(z.Ctx(), kind.open(z.DirectClient(), 0))
+		later := z.StartAcquire(kind.open(z.Client, 0))
+		time.Sleep(2 * time.Second)
+		start := time.Now()
+		z.MustUnlock(h)
+		z.AcquiresWithin(10*time.Millisecond, start, earlier)
+		z.AcquiresWithin(10*time.Millisecond, start, later)
+	})
+}
+
+func TestRestingWaitersAcquireInOrder(t *testing.T) {
+	forContendedKinds(t, func(z *fixture.Env, kind contendedKind) {
+		h := z.MustAcquire(kind.open(z.DirectClient(), 0))
+		var waiters []*fixture.Waiter
+		for range 4 {
+			waiters = append(waiters, z.Enqueue(z.Context(), kind.open(z.DirectClient(), 0)))
+		}
+		for _, w := range waiters {
+			time.Sleep(25 * time.Second) // longer than an entry's lease
+			start := time.Now()
+			z.MustUnlock(h)
+			z.Await(10*time.Millisecond, "the next waiter acquires", w.Done)
+			if h = w.Hold; w.Err != nil || w.At.Sub(start) > 10*time.Millisecond {
+				z.Fatalf("got %v after %v, want the lock within 10 ms", w.Err, w.At.Sub(start))
+			}
+		}
+		z.MustUnlock(h)
+		z.WantNoKeys("*holdfast_queue*")
+	})
+}
+
+// Waiters that have followed a moving queue rest again when the next hold is long.
+func TestWaitersRestAgainAfterTheLockHasChangedHands(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := fixture.New(t, fixture.WithoutClientInfo)
+		h := z.MustLock(z.Other)
+		for range 9 { // a queue so long that its waiters unsubscribe from the shared channel
+			z.Enqueue(z.Context(), z.DirectClient(fixture.WithoutClientInfo).RLock("orders").Lock)
+		}
+		z.Enqueue(z.Context(), z.Lock.Lock)
+		z.MustUnlock(h)
+		wantIdle(z)
+	})
+}
+
+// A resting waiter behind the head does not depend on the head to notice anything.
+func TestARestingWaiterNoticesWhatAFrozenHeadMisses(t *testing.T) {
+	t.Parallel()
+	for _, kind := range contendedKinds {
+		redistest.RunVirtual(t, kind.name+": the lease ends", func(t *testing.T) {
+			const lease = 12 * time.Second
+			z := fixture.New(t)
+			end := time.Now().Add(lease)
+			z.MustAcquire(kind.open(z.DirectClient(), 0), holdfast.WithLease(lease))
+			frozen, freeze := freezable(z)
+			z.Enqueue(z.Context(), kind.open(frozen, 0))
+			live := z.Enqueue(z.Context(), kind.open(z.DirectClient(), 0))
+			freeze(true)
+			z.AcquiresWithin(time.Second, end, live)
+		})
+	}
+	redistest.RunVirtual(t, "the key is deleted", func(t *testing.T) {
+		z := fixture.New(t)
+		z.MustLock(z.Other, holdfast.WithLease(time.Hour))
+		frozen, freeze := freezable(z)
+		z.Enqueue(z.Context(), frozen.RLock("orders").Lock)
+		live := z.Enqueue(z.Context(), z.Lock.Lock)
+		time.Sleep(12 * time.Second)
+		freeze(true)
+		start := time.Now()
+		z.Exec("DEL", "orders")
+		z.AcquiresWithin(6*time.Second, start, live)
+	})
+}
+
+func TestARestingWaiterRestoresItsLostEntry(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := fixture.New(t)
+		h := z.MustLock(z.Other)
+		first, second := z.Enqueue(z.Context(), z.Lock.Lock), z.Enqueue(z.Context(), z.DirectClient().RLock("orders").Lock)
+		z.Exec("DEL", keys.AdvisoryQueue("orders"), keys.AdvisoryTimeouts("orders"))
+		time.Sleep(5100 * time.Millisecond)
+		if got := z.QueueLength(); got != 2 {
+			t.Errorf("got %d entries, want 2", got)
+		}
+		z.MustUnlock(h)
+		z.AwaitAndUnlock(0, first)
+		z.AwaitAndUnlock(0, second)
+	})
+}
+
+func TestARestingWaiterCreatesADeletedSemaphore(t *testing.T) {
+	fixture.ForEachSemaphore(t, 1, func(z *fixture.Semaphores) {
+		z.MustAcquireN(z.Other, 1, holdfast.WithLease(time.Hour))
+		w := z.Enqueue(z.Context(), fixture.AcquirePermits(z.Mine.Acquire, 1))
+		time.Sleep(12 * time.Second)
+		start := time.Now()
+		z.Exec("FLUSHALL")
+		z.AcquiresWithin(5100*time.Millisecond, start, w)
+	})
+}
+
+// A reader that does not use the queue sees only the mark. Its TTL is shared with a writer
+// that polls, and therefore renews it more often.
+func TestARestingWriterKeepsItsMark(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := fixture.NewReadWrite(t)
+		z.MustLock(z.OtherRead)
+		z.Enqueue(z.Context(), z.Write.Lock)
+		z.StartAcquire(z.DirectClient().ReadWriteLock("orders", fixture.PollsRarely).WriteLock().Lock, holdfast.WithWait(100*time.Millisecond))
+		for range 30 {
+			if time.Sleep(time.Second); !z.Exists(keys.WaitingWriters("orders")) {
+				t.Fatal("got no mark, want one for as long as the writer waits")
+			}
+		}
+	})
+}
+
+var changeCount = regexp.MustCompile(`rdb_changes_since_last_save:(\d+)`)
+
+// writeCount returns how many changes Redis has made, each of which it would append to
+// its append-only file and send to its replicas.
+func writeCount(z *fixture.Env) int {
+	z.Helper()
+	match := changeCount.FindStringSubmatch(z.Server.Do(z.Ctx(), "INFO", "persistence").String())
+	if match == nil {
+		z.Fatal("got no count of changes from INFO")
+	}
+	n, _ := strconv.Atoi(match[1])
+	return n
+}
+
+func TestIdleStandbysShareRequestsAndRarelyWrite(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		const names = 200
+		z := fixture.New(t, fixture.WithoutClientInfo)
+		z.WaitForJobs(z.Client, names)
+		time.Sleep(10 * time.Second)
+		before := writeCount(z)
+		if got := requestsDuring(z, 30*time.Second); got > 6*names/50 {
+			t.Errorf("got %d requests for 6 checks of %d names, want at least 50 checks in each", got, names)
+		}
+		// Two renewals of each entry, with the TTLs of its two keys.
+		if got, want := writeCount(z)-before, 2*3*names; got > want {
+			t.Errorf("got %d writes in 30 s, want at most %d", got, want)
+		}
+	})
+}
