@@ -388,7 +388,7 @@ func (c *Client) checkMasters(ctx context.Context, report *checkReport) {
 
 // checkProxy reports a proxy that limits or prevents locking.
 func (c *Client) checkProxy(report *checkReport) {
-	switch err := c.engine.Sender.FindProxy(c.mapper(checkName())); {
+	switch err := c.engine.Topology.FindProxy(c.mapper(checkName())); {
 	case errors.Is(err, script.ErrUnroutable):
 		report.addFailure(FindingServer, addressOf(c.rdb), err)
 	case err != nil:

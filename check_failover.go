@@ -22,7 +22,7 @@ func (c *Client) checkConfirmation(ctx context.Context, node *redis.Client, repo
 		rdb = node
 	}
 	server := addressOf(rdb)
-	recovering, err := c.engine.Sender.CheckConfirmation(node)
+	recovering, err := c.engine.Confirmer.Check(node)
 	replicas, counted := 0, false
 	if n := confirmation.Acks; n > 0 {
 		replicas, counted = connectedReplicas(ctx, rdb)

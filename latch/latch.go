@@ -206,7 +206,7 @@ func (driver) Side() waitline.Side      { return "latch" }
 // queries the server once.
 func (d driver) Channel(key, _ string) string {
 	cluster := strings.ContainsAny(key, "{}") && d.engine != nil &&
-		(d.engine.PublishMode.IsCluster() || d.engine.Mode() == "cluster")
+		(d.engine.Topology.IsClusterClient() || d.engine.Mode() == script.ModeCluster)
 	return keys.LatchChannel(key, cluster)
 }
 

@@ -61,7 +61,7 @@ func New(tracer *tracing.Tracer, locks ...locking.Lock) *Multi {
 	}}
 	l.group.Locks, l.quorums = split(parts)
 	l.ordered = sortedLocks(l.group.Locks)
-	l.orderedBySlot = slices.ContainsFunc(l.ordered, (*engine.Lock).IsCluster)
+	l.orderedBySlot = slices.ContainsFunc(l.ordered, (*engine.Lock).UsesSlots)
 	l.group.Acquire = l.acquire
 	l.base = l.group.Base()
 	return l
@@ -130,7 +130,7 @@ func (l *Multi) awaitProbes(ctx context.Context) {
 
 // isOrdered reports whether l.ordered is still the acquisition order.
 func (l *Multi) isOrdered() bool {
-	return l.orderedBySlot == slices.ContainsFunc(l.ordered, (*engine.Lock).IsCluster)
+	return l.orderedBySlot == slices.ContainsFunc(l.ordered, (*engine.Lock).UsesSlots)
 }
 
 // An acquisition is the state of one Lock call in progress.

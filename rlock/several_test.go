@@ -165,8 +165,8 @@ func newSender(t *testing.T, rdb *redis.Client) *script.Sender {
 	sender := script.NewSender(rdb, script.NewProgram(Verbs()...))
 	t.Cleanup(sender.Close)
 	redistest.Eventually(t, time.Second, "the probe finds a single server", func() bool {
-		sender.AwaitProbe(t.Context(), nil, names[:])
-		return sender.CanShareCall(names[0], names[1])
+		sender.Topology.AwaitProbe(t.Context(), nil, names[:])
+		return sender.Topology.CanShareCall(names[0], names[1])
 	})
 	return sender
 }

@@ -57,9 +57,9 @@ mutate "missing renewal" "$conformance" internal/holding/owner.go \
 	"s.RenewAt = at" "_ = at"
 mutate "missing undo" TestHazardTryLockIsNeverAnswered internal/holding/rollback.go \
 	"u.send(at)" "u.end()"
-mutate "batching without evidence" 'TestSharedPromises/sharding_proxy' internal/script/layout.go \
+mutate "batching without evidence" 'TestSharedPromises/sharding_proxy' internal/script/topology.go \
 	"case e.covers(key):" "case true:"
-mutate "a probe within one hash tag" 'TestHazardProxyBatching.*/one_hash_tag' internal/script/probe.go \
+mutate "a probe within one hash tag" 'TestHazardProxyBatching.*/one_hash_tag' internal/script/topology_probe.go \
 	"!tagged || k.sameTag {" "!tagged || true {"
 mutate "expired entries stay in the advisory queue" TestDeadWaitersDelayOthersBriefly/frozen/plain \
 	internal/advisory/queue.lua "if #expired == 0 then" "if true then"
@@ -103,13 +103,13 @@ mutate "a check that times out causes an attempt" TestACheckThatTimesOutCausesNo
 
 # WithRecoveryDelay and WithReplicaAcks.
 mutate "no witness for a new owner" TestFirstUseWaitsForTheRecoveryDelay internal/engine/request.go \
-	"a.Sender.Grant(op)" "a.Sender.Renewal(op)"
+	"a.Confirmer.Grant(op)" "a.Confirmer.Renewal(op)"
 mutate "renewals without WAIT" TestUnacknowledgedRenewalsDoNotKeepAHold internal/holding/owner.go \
-	"o.Sender.Renewal(o.Driver.Renew(o.Key, o.ID, lease))" "o.Driver.Renew(o.Key, o.ID, lease)"
+	"o.Confirmer.Renewal(o.Driver.Renew(o.Key, o.ID, lease))" "o.Driver.Renew(o.Key, o.ID, lease)"
 mutate "an error reply to WAIT is a refusal" TestALockIsRolledBackIfWaitEndsWithAnError \
 	internal/script/confirm.go "untrusted{reason}" "reason"
 mutate "too many workers in WAIT" TestAStalledReplicaLeavesConnections internal/script/sender.go \
-	"if s.WaitsForReplicas() {" "if false {"
+	"if s.Confirmer.WaitsForReplicas() {" "if false {"
 mutate "the run ID identifies a primary" TestAServerThatIsPromotedAgainHasANewDelay internal/script/witness.lua \
 	"string.sub(info, at + 1, at + 40)" "string.match(redis.call('INFO', 'server'), 'run_id:(%x+)')"
 mutate "the delay starts without replicas" TestTheDelayStartsOnlyOnceReplicasAreOnline \
@@ -117,8 +117,8 @@ mutate "the delay starts without replicas" TestTheDelayStartsOnlyOnceReplicasAre
 mutate "the witness fails at maxmemory" TestAHoldIsRenewedAtMaxmemory internal/script/witness.lua \
 	"redis.call('HDEL', KEYS[1], '')" ""
 short=false
-mutate "WAIT goes to any cluster node" TestWaitGoesToTheLocksClusterNode internal/script/primary.go \
-	"{to: node," "{to: s.cluster,"
+mutate "WAIT goes to any cluster node" TestWaitGoesToTheLocksClusterNode internal/script/confirm_primary.go \
+	"{to: node," "{to: f.topology.cluster,"
 # Redis before 7.2 is not affected.
 valkey=true mutate "the witness writes nothing" TestAnExtendThatWritesNothing internal/script/witness.lua \
 	"redis.call('HSET', KEYS[1], 'write', '1')" ""

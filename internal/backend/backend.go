@@ -35,6 +35,8 @@ type Config struct {
 type Backend struct {
 	Config
 	Sender      *script.Sender
+	Topology    *script.Topology  // the Sender's
+	Confirmer   *script.Confirmer // the Sender's
 	PubSub      *pubsub.Manager
 	Watchdog    *watchdog.Watchdog
 	Server      *Server
@@ -62,18 +64,18 @@ type Backend struct {
 // New returns a Backend. It does not contact Redis.
 func New(config Config) *Backend {
 	running, cancel := context.WithCancel(context.Background())
+	sender := script.NewSender(config.Redis, config.Program)
+	sender.Configure(unsampledContext(), config.SenderOptions)
 	b := &Backend{
-		Config:  config,
-		Sender:  script.NewSender(config.Redis, config.Program),
-		Server:  newServer(config.Redis),
+		Config: config,
+		Sender: sender, Topology: sender.Topology, Confirmer: sender.Confirmer,
+		Server:  newServer(sender.Topology),
 		Running: running, Closed: running.Done(), cancel: cancel,
 		RenewalJitter: rand.N(config.WatchdogTimeout/30 + 1),
-		PublishMode:   newPublishMode(config.Redis),
-		failovers:     failoverWatch{servers: map[string]*watchedServer{}, wrapped: wrappedCluster(config.Redis)},
+		PublishMode:   newPublishMode(config.Redis, sender.Topology),
+		failovers:     failoverWatch{servers: map[string]*watchedServer{}},
 	}
-	b.Sender.BackgroundContext = unsampledContext()
-	b.Sender.Configure(config.SenderOptions)
-	b.Watchdog = watchdog.New(b.sendRenewals, b.Sender.ServerOf)
+	b.Watchdog = watchdog.New(b.sendRenewals, b.Topology.ServerOf)
 	b.PubSub = pubsub.New(config.Redis, pubsub.Config{
 		Ways:    b.PublishMode.subscribeWays,
 		Logger:  config.Logger,

@@ -58,7 +58,7 @@ type budgets struct {
 	byServer map[string]*budget
 }
 
-// of returns the budget of a server, which starts full. See script.Sender.ServerOf.
+// of returns the budget of a server, which starts full. See script.Topology.ServerOf.
 func (s *budgets) of(server string) *budget {
 	s.mu.Lock()
 	defer s.mu.Unlock()

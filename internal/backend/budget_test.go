@@ -66,7 +66,7 @@ func TestRetriesAndRenewalsNeedNoBudget(t *testing.T) {
 
 			op := script.Op{Script: noOp, Keys: []string{"orders"}}
 			if test.isRenewal {
-				op = b.Sender.Renewal(op)
+				op = b.Confirmer.Renewal(op)
 			}
 			proxy.OnNext("EVALSHA", test.fault)
 			err := b.Exec(t.Context(), t.Context(), nil, op).Replies[0].Err

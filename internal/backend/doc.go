@@ -1,6 +1,7 @@
 // Package backend contains the infrastructure that all locks of one client share:
 // executing operations on Redis, pub/sub, the watchdog, timers, retries, logging and
-// shutdown. It does not depend on any lock type.
+// shutdown. It does not depend on any lock type. What kind of Redis client and server it
+// talks to is decided by [script.Topology].
 //
 //	backend.go  Backend, its construction and Close
 //	exec.go     Exec, which sends operations and handles lost replies
@@ -8,8 +9,7 @@
 //	retry.go    backoff and the latest outcome of a call that waits for a lock
 //	errors.go   conversion of errors to those that callers see
 //	publish.go  the choice between PUBLISH, SPUBLISH and both
-//	server.go   the server's name, mode and responsiveness
-//	unwrap.go   finding the go-redis client inside a wrapper type
+//	server.go   the server's name and responsiveness; advice on a wrong client type
 //	failover.go noticing that the client has moved to a new master
 //	monitor.go  periodic scans while locks are held or awaited
 //	clock.go    the shared timer for calls that wait for a reply

@@ -83,7 +83,7 @@ func PublicError(err error) error {
 // ExplainNoReply adds a hint to the error of an acquire or renewal that ended before WAIT
 // could time out.
 func (b *Backend) ExplainNoReply(err error) error {
-	if b.Sender.WaitsForReplicas() && errors.Is(err, ErrNoReply) {
+	if b.Confirmer.WaitsForReplicas() && errors.Is(err, ErrNoReply) {
 		return fmt.Errorf("%w; it may be waiting until enough replicas have acknowledged", err)
 	}
 	return err

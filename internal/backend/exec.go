@@ -175,7 +175,7 @@ func (b *Backend) await(
 		case ops[0].IsRenewal(), !slices.ContainsFunc(calls, isInFlight):
 			resend() // free of charge; see the package comment
 		default:
-			available = b.budgets.of(b.Sender.ServerOf(ops[0].Keys[0]))
+			available = b.budgets.of(b.Topology.ServerOf(ops[0].Keys[0]))
 		}
 		wake, stopTimer := b.TickUntil(deadline)
 		select {

@@ -3,11 +3,8 @@ package backend
 import (
 	"context"
 	_ "embed"
-	"strings"
 	"sync"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/script"
 )
@@ -36,9 +33,9 @@ const (
 
 // A FailoverHandler repairs what a failover may have lost.
 type FailoverHandler interface {
-	// FailedOver reports that the writes that went to server, a result of MasterOf,
-	// may be missing on successor. It must tolerate false reports, and return when ctx is
-	// done. Calls for one server do not overlap.
+	// FailedOver reports that the writes that went to server may be missing on successor.
+	// Both are results of Topology.MasterOf. It must tolerate false reports, and return
+	// when ctx is done. Calls for one server do not overlap.
 	FailedOver(ctx context.Context, server, successor string)
 	// ForgetBefore reports that writes before t are no longer watched.
 	ForgetBefore(t time.Time)
@@ -58,11 +55,10 @@ type FailoverHandler interface {
 // Without two IDs to compare, it assumes a failover.
 type failoverWatch struct {
 	handler FailoverHandler
-	running sync.WaitGroup       // the goroutine of watchServers, and those that it starts
-	wrapped *redis.ClusterClient // the cluster client inside a wrapper type, or nil
+	running sync.WaitGroup // the goroutine of watchServers, and those that it starts
 
 	mu          sync.Mutex
-	servers     map[string]*watchedServer // by MasterOf
+	servers     map[string]*watchedServer // by Topology.MasterOf
 	polling     bool                      // watchServers is running
 	disruptions uint64                    // Sender.Disruptions at the latest poll
 }
@@ -85,21 +81,10 @@ type watchedServer struct {
 // SetFailoverHandler sets the handler. It must be called before the Backend is used.
 func (b *Backend) SetFailoverHandler(h FailoverHandler) { b.failovers.handler = h }
 
-// MasterOf is like Sender.ServerOf, but also tells the nodes of a wrapped cluster client
-// apart. It is for keys that have got a reply, so the slot map is in memory.
-func (b *Backend) MasterOf(key string) string {
-	if cluster := b.failovers.wrapped; cluster != nil {
-		if node, err := cluster.MasterForKey(b.Running, key); err == nil {
-			return node.Options().Addr
-		}
-	}
-	return b.Sender.ServerOf(key)
-}
-
 // WatchServerOf watches the server of key for the next FailoverWindow, and returns its
 // name. It sends nothing.
 func (b *Backend) WatchServerOf(key string) (server string) {
-	server = b.MasterOf(key)
+	server = b.Topology.MasterOf(b.Running, key)
 	w := &b.failovers
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -141,7 +126,7 @@ func (b *Backend) pollServers(now time.Time) (more bool) {
 			continue
 		}
 		more = true
-		home := b.MasterOf(s.key)
+		home := b.Topology.MasterOf(b.Running, s.key)
 		s.suspected = s.suspected || home != s.home || disruptions != w.disruptions
 		s.home = home
 		if key := s.key; s.suspected && !s.busy {
@@ -182,12 +167,12 @@ func (b *Backend) reactToSymptom(s *watchedServer, key string) (done bool) {
 	// A cluster relays notifications to every node. Sentinel leaves subscribers on the old
 	// master for about 10 s, and a DNS name that moves leaves them there for good.
 	// Reconnecting makes every waiter try, so elsewhere a mere timeout does not justify it.
-	if strings.HasPrefix(b.Server.Name, failoverPrefix) || (confirmed || promoted) && !b.Sender.IsCluster() {
+	if b.Server.viaSentinel || (confirmed || promoted) && !b.Topology.UsesSlots() {
 		b.PubSub.Reconnect()
 	}
 	ctx, cancel := context.WithTimeout(b.Running, FailoverWindow)
 	defer cancel()
-	b.failovers.handler.FailedOver(ctx, s.name, b.MasterOf(key))
+	b.failovers.handler.FailedOver(ctx, s.name, b.Topology.MasterOf(b.Running, key))
 	return true
 }
 
@@ -203,7 +188,7 @@ func (b *Backend) identifyMaster(key string) (id string, promoted, reachable boo
 	if reply.Err != nil {
 		return "", false, ClassOf(reply.Err) == script.Refused
 	}
-	if len(reply.Values) == 3 && b.Sender.DistinguishesServers() {
+	if len(reply.Values) == 3 && b.Topology.DistinguishesServers() {
 		id, _ = reply.Values[1].(string)
 		promoted = reply.Values[2] == int64(1)
 	}

@@ -33,7 +33,7 @@ const (
 //	                                             unknown (< 7.0)  PUBLISH
 //	                                             NOPERM           both
 //	  with its own slot map  none                                 PUBLISH
-//	any other                HELLO               cluster mode     both
+//	any other                Topology.Mode       cluster mode     both
 //	                                             anything else    PUBLISH
 //
 // Subscriptions use the corresponding commands.
@@ -45,7 +45,7 @@ const (
 // permits.
 type PublishMode struct {
 	rdb           redis.UniversalClient
-	cluster       *redis.ClusterClient   // nil if the probe uses HELLO
+	topology      *script.Topology
 	sampleChannel atomic.Pointer[string] // see SetSampleKey
 
 	// Resolved is set once the detection is final. The detection can then be read without
@@ -59,30 +59,21 @@ type PublishMode struct {
 	nextProbe time.Time     // callers that can do without a probe start none earlier
 }
 
-// A detection is what is known about the servers.
+// A detection is the result of a probe.
 type detection struct {
 	command       string // empty if unknown
 	subscribeBoth bool   // other clients may publish with either command
-	hello         helloReply
 }
 
-func newPublishMode(rdb redis.UniversalClient) *PublishMode {
-	p := &PublishMode{rdb: rdb}
-	switch rdb := rdb.(type) {
-	case *redis.Client:
-		// This default is usually correct. With it, an acquire neither waits for HELLO
-		// nor fails if HELLO gets no reply. See ResolveAsync.
+func newPublishMode(rdb redis.UniversalClient, t *script.Topology) *PublishMode {
+	p := &PublishMode{rdb: rdb, topology: t}
+	// For a plain client, this default is usually correct. With it, an acquire neither
+	// waits for HELLO nor fails if HELLO gets no reply. See ResolveAsync. With an own slot
+	// map it is final, because Redisson does not see a cluster there.
+	if t.IsPlainClient() || t.HasOwnSlotMap() {
 		p.command = publishClassic
-	case *redis.ClusterClient:
-		p.cluster = rdb
-		if rdb.Options().ClusterSlots != nil {
-			// A cluster client with its own slot map spreads keys over standalone
-			// servers, for example behind Sentinels. Redisson does not see a cluster
-			// there.
-			p.cluster, p.command = nil, publishClassic
-			p.Resolved.Store(true)
-		}
 	}
+	p.Resolved.Store(t.HasOwnSlotMap())
 	return p
 }
 
@@ -205,9 +196,9 @@ func (p *PublishMode) probe() {
 func (p *PublishMode) detect(ctx context.Context) (found detection, err error) {
 	defer script.Recover(&err)
 	found.command = publishClassic
-	if p.cluster != nil {
+	if p.topology.IsClusterClient() {
 		found.command, err = p.clusterCommand(ctx)
-	} else if found.hello, err = sendHello(ctx, p.rdb); found.hello.mode == modeCluster {
+	} else if err = p.topology.DetectMode(); p.topology.Mode() == script.ModeCluster {
 		found.command = publishBoth
 	}
 	if err == nil && found.command == publishBoth {
@@ -219,7 +210,7 @@ func (p *PublishMode) detect(ctx context.Context) (found detection, err error) {
 // clusterCommand returns the command that other clients, including Redisson, choose on
 // this cluster.
 func (p *PublishMode) clusterCommand(ctx context.Context) (string, error) {
-	err := p.cluster.PubSubShardNumSub(ctx).Err()
+	err := p.rdb.PubSubShardNumSub(ctx).Err()
 	switch {
 	case err == nil:
 		return publishSharded, nil
@@ -228,7 +219,7 @@ func (p *PublishMode) clusterCommand(ctx context.Context) (string, error) {
 	case isUnknownCommand(err):
 		return publishClassic, nil // a server before 7.0
 	}
-	p.cluster.ReloadState(ctx) // the slot map may be from before the cluster had any slots
+	p.topology.ReloadSlots() // the slot map may be from before the cluster had any slots
 	return "", err
 }
 
@@ -315,22 +306,19 @@ func (p *PublishMode) permittedWays(ctx context.Context) (ways pubsub.Ways, err 
 	return cmp.Or(ways, pubsub.Sharded), nil
 }
 
-// serverInfo returns the server's reply to HELLO, and whether the probe has succeeded. It
-// may wait up to maxReleaseDelay.
-func (p *PublishMode) serverInfo() (server helloReply, known bool) {
+// awaitMode returns Topology.Mode, and whether the probe has succeeded. It may wait up to
+// maxReleaseDelay.
+func (p *PublishMode) awaitMode() (mode string, known bool) {
 	p.ReleaseCommand()
 	if !p.Resolved.Load() {
-		return helloReply{}, false
+		return "", false
 	}
-	return p.hello, true
+	return p.topology.Mode(), true
 }
-
-// IsCluster reports whether the Redis client is a *redis.ClusterClient without its own
-// slot map, which means that the servers enforce hash slots.
-func (p *PublishMode) IsCluster() bool { return p.cluster != nil }
 
 // CountsReceivers reports whether the reply to the publish command counts all subscribers,
 // as far as is known. On a cluster, the reply to PUBLISH counts only those of one node.
 func (p *PublishMode) CountsReceivers() bool {
-	return !p.Resolved.Load() || p.command != publishClassic || p.cluster == nil && p.hello.mode != modeCluster
+	return !p.Resolved.Load() || p.command != publishClassic ||
+		!p.topology.IsClusterClient() && p.topology.Mode() != script.ModeCluster
 }

@@ -1,10 +1,7 @@
 package backend
 
 import (
-	"context"
 	"fmt"
-	"slices"
-	"strings"
 	"sync/atomic"
 
 	"github.com/redis/go-redis/v9"
@@ -15,40 +12,21 @@ import (
 // A Server identifies the server or cluster that stores a client's locks, according to
 // the configuration of its Redis client.
 type Server struct {
-	// Name is the configured address and database, or all configured addresses of a
-	// cluster. It is empty if the type of the Redis client is unknown.
+	// Name is the configured address; see script.Topology.Name. It may be empty.
 	Name string
 	// Number is the client's position in the order of creation within this process.
 	Number uint64
 
+	viaSentinel  bool // Name is a placeholder
 	unresponsive atomic.Bool
 }
 
 // clientCount is the number of clients that this process has created.
 var clientCount atomic.Uint64
 
-func newServer(rdb redis.UniversalClient) *Server {
-	return &Server{Name: nameOf(rdb), Number: clientCount.Add(1)}
-}
-
-// failoverPrefix starts the name of a server that is found through Sentinels. go-redis
-// reports this placeholder instead of an address.
-const failoverPrefix = "FailoverClient/"
-
-// nameOf returns the Server.Name for a Redis client.
-func nameOf(rdb redis.UniversalClient) string {
-	if inner := unwrapClients(rdb); len(inner) == 1 && inner[0].CanInterface() {
-		rdb, _ = inner[0].Interface().(redis.UniversalClient)
-	}
-	switch rdb := rdb.(type) {
-	case *redis.Client:
-		return fmt.Sprintf("%s/%d", rdb.Options().Addr, rdb.Options().DB)
-	case *redis.ClusterClient:
-		addrs := slices.Clone(rdb.Options().Addrs)
-		slices.Sort(addrs)
-		return strings.Join(addrs, ",")
-	}
-	return ""
+func newServer(t *script.Topology) *Server {
+	name, viaSentinel := t.Name()
+	return &Server{Name: name, Number: clientCount.Add(1), viaSentinel: viaSentinel}
 }
 
 // MemberError adds to err which member of a group of locks it concerns. It names the
@@ -63,7 +41,7 @@ func (s *Server) MemberError(lock string, err error) error {
 
 // Member returns the text with which errors identify a lock on this server.
 func (s *Server) Member(lock string) string {
-	if s.Name == "" || strings.HasPrefix(s.Name, failoverPrefix) { // no address
+	if s.Name == "" || s.viaSentinel { // no address
 		return fmt.Sprintf("member %q", lock)
 	}
 	return fmt.Sprintf("member %q on %s", lock, s.Name)
@@ -75,49 +53,6 @@ func (s *Server) IsUnresponsive() bool { return s.unresponsive.Load() }
 
 // SetUnresponsive records the value that IsUnresponsive reports.
 func (s *Server) SetUnresponsive(unresponsive bool) { s.unresponsive.Store(unresponsive) }
-
-// A helloReply is a server's description of itself. HELLO without arguments has no side
-// effects and needs no ACL permission.
-type helloReply struct {
-	mode string // modeCluster, modeSentinel or "standalone"; empty for proxies that omit it
-	role string // "master" or "replica"; empty for a Sentinel
-}
-
-const (
-	modeCluster  = "cluster"
-	modeSentinel = "sentinel"
-)
-
-// sendHello sends HELLO. It returns an error only if the server did not reply, is
-// temporarily unavailable or rejected the credentials.
-func sendHello(ctx context.Context, rdb redis.UniversalClient) (h helloReply, err error) {
-	reply, err := rdb.Do(ctx, "HELLO").Result()
-	switch reply := reply.(type) {
-	case map[any]any: // RESP3
-		for name, value := range reply {
-			h.setField(name, value)
-		}
-	case []any: // RESP2
-		for i := 0; i+1 < len(reply); i += 2 {
-			h.setField(reply[i], reply[i+1])
-		}
-	}
-	if script.ClassOf(err) == script.Refused &&
-		!redis.HasErrorPrefix(err, "NOAUTH") && !redis.HasErrorPrefix(err, "WRONGPASS") {
-		return helloReply{}, nil // the server does not support HELLO
-	}
-	return h, err
-}
-
-func (h *helloReply) setField(name, value any) {
-	text, _ := value.(string)
-	switch name {
-	case "mode":
-		h.mode = text
-	case "role":
-		h.role = text
-	}
-}
 
 // isUnknownCommand reports whether the server rejected a command or subcommand as
 // unknown.
@@ -134,8 +69,8 @@ const (
 // Mode returns the server's mode according to HELLO: "standalone", "cluster" or
 // "sentinel". It returns "" if the mode is unknown.
 func (b *Backend) Mode() string {
-	server, _ := b.PublishMode.serverInfo()
-	return server.mode
+	mode, _ := b.PublishMode.awaitMode()
+	return mode
 }
 
 // ExplainClientMismatch checks whether an acquire failed because the Redis client is of
@@ -148,17 +83,16 @@ func (b *Backend) Mode() string {
 //     mode, or with a client of an unknown type, so those are excluded.
 //   - The server is a Sentinel, which stores no keys and does not support scripts.
 func (b *Backend) ExplainClientMismatch(err error) error {
-	_, plain := b.Redis.(*redis.Client)
-	moved := plain && redis.HasErrorPrefix(err, "MOVED")
+	moved := b.Topology.IsPlainClient() && redis.HasErrorPrefix(err, "MOVED")
 	if !moved && !isUnknownCommand(err) {
 		return err
 	}
-	mode, advice := modeSentinel, SentinelAdvice
+	mode, advice := script.ModeSentinel, SentinelAdvice
 	if moved {
-		mode, advice = modeCluster, "a single-node Redis client is connected to a cluster, and the lock is on another node: "+ClusterAdvice
+		mode, advice = script.ModeCluster, "a single-node Redis client is connected to a cluster, and the lock is on another node: "+ClusterAdvice
 	}
-	switch server, known := b.PublishMode.serverInfo(); {
-	case server.mode == mode:
+	switch actual, known := b.PublishMode.awaitMode(); {
+	case actual == mode:
 		return clientMismatchError{err, advice}
 	case !known:
 		// HELLO has not replied yet, so add only a hint and keep the error's class.

@@ -141,7 +141,7 @@ func (a *acquisition) traceResult(h *holding.Hold, err error) {
 // traceRecovery tells the span about the latest recovery delay of the lock's server. A
 // caller behind others in the local wait queue spends that time without any attempt.
 func (a *acquisition) traceRecovery() {
-	if recovery := a.Sender.LatestRecovery(a.lock.resource.Key); recovery != nil {
+	if recovery := a.Confirmer.LatestRecovery(a.lock.resource.Key); recovery != nil {
 		a.span.RecoveryDelay(recovery.Since, recovery.Until)
 	}
 }
@@ -255,7 +255,7 @@ func (a *acquisition) reenter(o *holding.Owner) (*holding.Hold, error) {
 			return h, nil
 		case errors.Is(err, locking.ErrLost), backend.ClassOf(err) == script.Refused:
 			return nil, err
-		case a.Sender.WaitsForReplicas():
+		case a.Confirmer.WaitsForReplicas():
 			// Releases work while a replica is stalled, so let the owner's Unlocks through.
 			r.end()
 			reserved = false

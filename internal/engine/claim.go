@@ -210,7 +210,7 @@ func TryAcquireAll(claims []*Claim) (busy *Claim, err error) {
 		op = script.Atomic(ops)
 	}
 	stop := a.Closed
-	if a.Sender.WaitsForReplicas() {
+	if a.Confirmer.WaitsForReplicas() {
 		requests := make([]request, len(claims))
 		for i, c := range claims {
 			requests[i] = c.request

@@ -74,7 +74,7 @@ func (e *Engine) checkKey(key string) error {
 		return fmt.Errorf("%w: its key is empty", locking.ErrInvalidName)
 	case len(key) > keys.MaxName:
 		return fmt.Errorf("%w: it is %d bytes long, the maximum is %d", locking.ErrInvalidName, len(key), keys.MaxName)
-	case e.PublishMode.IsCluster() && !keys.InOneSlot(key):
+	case e.Topology.IsClusterClient() && !keys.InOneSlot(key):
 		return fmt.Errorf("%w: its braces do not form a hash tag, so on a cluster the key %q and its channel %q are in different slots",
 			locking.ErrInvalidName, key, keys.Channel(key))
 	}

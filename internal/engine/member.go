@@ -17,7 +17,7 @@ import (
 // CanShareCall reports whether two locks can be sent in one script call, as TryAcquireAll
 // and ForceUnlock require.
 func (l *Lock) CanShareCall(other *Lock) bool {
-	return l.engine == other.engine && l.engine.Sender.CanShareCall(l.resource.Key, other.resource.Key)
+	return l.engine == other.engine && l.engine.Topology.CanShareCall(l.resource.Key, other.resource.Key)
 }
 
 // AwaitProbe waits briefly until it is known whether these locks, which must belong to
@@ -32,11 +32,11 @@ func AwaitProbe(ctx context.Context, locks []*Lock) {
 	for i, l := range locks {
 		keys[i] = l.resource.Key
 	}
-	e.Sender.AwaitProbe(ctx, e.Closed, keys)
+	e.Topology.AwaitProbe(ctx, e.Closed, keys)
 }
 
-// IsCluster reports whether the lock's server is known to be a cluster.
-func (l *Lock) IsCluster() bool { return l.engine.Sender.IsCluster() }
+// UsesSlots reports whether the lock's deployment is known to distribute keys by slot.
+func (l *Lock) UsesSlots() bool { return l.engine.Topology.UsesSlots() }
 
 // Server returns the Redis deployment that stores the lock.
 func (l *Lock) Server() *backend.Server { return l.engine.Server }
@@ -111,7 +111,7 @@ func (l *Lock) Compare(other *Lock) int {
 	key, otherKey := l.resource.Key, other.resource.Key
 	// If two clients reach one cluster through a proxy, only one of them may have
 	// detected the cluster so far.
-	if l.IsCluster() || other.IsCluster() {
+	if l.UsesSlots() || other.UsesSlots() {
 		if n := keys.Slot(key) - keys.Slot(otherKey); n != 0 {
 			return n
 		}

@@ -29,7 +29,7 @@ func (a *acquisition) attempt(r request) (*holding.Hold, error) {
 	a.span.Attempt()
 	o, op := a.opOf(r)
 	stop := a.Closed
-	if _, reenters := r.(*reentrantAcquire); reenters && a.Sender.WaitsForReplicas() {
+	if _, reenters := r.(*reentrantAcquire); reenters && a.Confirmer.WaitsForReplicas() {
 		var end func()
 		stop, end = a.interruptible(r)
 		defer end()
@@ -51,9 +51,9 @@ func (a *acquisition) attempt(r request) (*holding.Hold, error) {
 func (a *acquisition) opOf(r request) (*holding.Owner, script.Op) {
 	o, op := r.op()
 	if _, reenters := r.(*reentrantAcquire); reenters {
-		return o, a.Sender.Renewal(op)
+		return o, a.Confirmer.Renewal(op)
 	}
-	return o, a.Sender.Grant(op)
+	return o, a.Confirmer.Grant(op)
 }
 
 // interruptible returns a channel that ends an attempt when the client is closed, or when

@@ -99,7 +99,7 @@ func (w *localWaiter) mayUseAdvisory() bool {
 // because it would otherwise overtake it. See "Two modes" in package advisory.
 func (w *localWaiter) needsGuard() bool {
 	a, mode := w.a, w.a.PublishMode
-	return (a.lock.resource.Sharing == holding.Counted || mode.IsCluster() && mode.Command() == "PUBLISH" ||
+	return (a.lock.resource.Sharing == holding.Counted || a.Topology.IsClusterClient() && mode.Command() == "PUBLISH" ||
 		w.role == waitline.Admitted && a.Advisory.Contended(a.lock.resource.Key)) && w.mayUseAdvisory()
 }
 

@@ -143,7 +143,7 @@ func (r *Resource) NewOwner(lease time.Duration) *Owner {
 func (r *Resource) AdvisoryQueue(publish string) advisory.Queue {
 	return advisory.Queue{
 		Key: r.Key, Counted: r.Sharing == Counted, ReadWrite: r.ReadWrite, Publish: publish,
-		CountsReceivers: r.PublishMode.CountsReceivers() && !r.Sender.IsProxied(),
+		CountsReceivers: r.PublishMode.CountsReceivers() && !r.Topology.IsProxied(),
 	}
 }
 

@@ -162,7 +162,7 @@ func (c *Client) ForgetBefore(t time.Time) {
 func (c *Client) FailedOver(ctx context.Context, server, successor string) {
 	batches := c.releases.of(server) // before releases on the new master displace them
 	for _, lease := range c.Watchdog.Leases() {
-		if o, ok := lease.(*Owner); ok && c.MasterOf(o.Key) == successor {
+		if o, ok := lease.(*Owner); ok && c.Topology.MasterOf(c.Running, o.Key) == successor {
 			if a, held := o.Activity(); held && time.Since(a.Since) < backend.FailoverWindow {
 				o.VerifyHeld()
 			}

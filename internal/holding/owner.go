@@ -353,7 +353,7 @@ func (o *Owner) Renewal() script.Op {
 		// reliableTTL.
 		lease = time.Millisecond
 	}
-	return o.Sender.Renewal(o.Driver.Renew(o.Key, o.ID, lease))
+	return o.Confirmer.Renewal(o.Driver.Renew(o.Key, o.ID, lease))
 }
 
 // renewalLease returns the longest lease of the holds that the watchdog renews, and at

@@ -244,7 +244,7 @@ func nextBatch(ready []*member, server func(*Owner) string) (batch, rest []*memb
 }
 
 // server returns the name of the server that is believed to store the lock.
-func (o *Owner) server() string { return o.Sender.ServerOf(o.Key) }
+func (o *Owner) server() string { return o.Topology.ServerOf(o.Key) }
 
 // wait processes results until sufficient holds are released, all are settled, or the
 // deadline passes. After optionalUntil it waits only for the required number.

@@ -37,7 +37,7 @@ func New(c Config) *Presence {
 	p := &Presence{Client: c.Client}
 	p.info.init(c)
 	p.forceUnlocks.init(c)
-	reader := Reader{Redis: c.Client.Redis, Key: c.Key, MayPipeline: func() bool { return p.Sender.MayPipeline(p.info.key) }}
+	reader := Reader{Redis: c.Client.Redis, Key: c.Key, MayPipeline: func() bool { return p.Topology.MayPipeline(p.info.key) }}
 	p.longHolds.Client = c.Client
 	p.deadlocks.Client, p.deadlocks.reader = c.Client, reader
 	p.links.Client, p.links.reader = c.Client, reader

@@ -16,7 +16,7 @@ var atomicScript = New("all", "")
 // reverse order, within the same script call.
 //
 // Every member's script must have a Rollback, and the members must satisfy
-// Sender.CanShareCall. Use Reply.Split to decode the reply.
+// Topology.CanShareCall. Use Reply.Split to decode the reply.
 func Atomic(ops []Op) Op {
 	op := Op{Script: ops[0].Script.Atomic, Keys: make([]string, 0, len(ops)), members: ops}
 	for i := range ops {
@@ -33,7 +33,7 @@ func Atomic(ops []Op) Op {
 var ErrRolledBack = errors.New("holdfast: rolled back because another member failed")
 
 // ErrSplit means that an Atomic operation was not executed, because its keys may be on
-// different servers. The caller retries it in parts (see Sender.CanShareCall). Its class
+// different servers. The caller retries it in parts (see Topology.CanShareCall). Its class
 // is NotExecuted.
 var ErrSplit = errors.New("holdfast: the keys may be on different servers")
 

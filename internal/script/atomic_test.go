@@ -202,7 +202,7 @@ func TestAllAmongOthersInSeveralSlots(t *testing.T) {
 		}
 		wantWrote(t, rdb, []string{"take a", "take a"})
 	}
-	if !s.IsCluster() {
+	if !s.Topology.UsesSlots() {
 		t.Error("the sender has not learned to split by slot")
 	}
 }

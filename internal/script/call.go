@@ -32,8 +32,8 @@ type Op struct {
 	Expired func() bool
 
 	members []Op  // set by Atomic, instead of Args
-	trust   trust // set by Sender.Grant and Sender.Renewal
-	renews  bool  // set by Sender.Renewal
+	trust   trust // set by Confirmer.Grant and Confirmer.Renewal
+	renews  bool  // set by Confirmer.Renewal
 }
 
 // A Priority selects the worker pool of an operation. Upkeep is periodic work on behalf of
@@ -199,13 +199,6 @@ func (c *Call) OnDone(fn func(*Call)) {
 	c.pool.mu.Unlock()
 	if done {
 		fn(c)
-	}
-}
-
-// fail sets err as the error of every operation.
-func (c *Call) fail(err error) {
-	for i := range c.Replies {
-		c.Replies[i].Err = err
 	}
 }
 

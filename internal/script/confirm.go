@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -52,6 +53,17 @@ type Confirmation struct {
 // Enabled reports whether either setting is on.
 func (c *Confirmation) Enabled() bool { return c.Acks > 0 || c.RecoveryDelay > 0 }
 
+// A Confirmer carries out a Confirmation. It decides whether a batch is sent at all
+// (admit), sends it with a witness and WAIT (process), and leaves a verdict on its
+// replies. It is safe for concurrent use.
+type Confirmer struct {
+	Confirmation
+	topology     *Topology
+	program      *Program
+	singleMarker string   // the marker's key, except on a cluster
+	primaries    sync.Map // ServerOf(key) -> *primaryState
+}
+
 // A trust is what a successful operation lets the caller trust.
 type trust uint8
 
@@ -62,8 +74,8 @@ const (
 )
 
 // Grant marks op as the acquire of a new owner, and returns it.
-func (s *Sender) Grant(op Op) Op {
-	if s.confirmation.Enabled() {
+func (f *Confirmer) Grant(op Op) Op {
+	if f.Enabled() {
 		op.trust = trustGrant
 	}
 	return op
@@ -71,19 +83,19 @@ func (s *Sender) Grant(op Op) Op {
 
 // Renewal marks op as a renewal, extension or reentry, and returns it. These succeed only
 // if the lock has survived, so the recovery delay does not apply.
-func (s *Sender) Renewal(op Op) Op {
+func (f *Confirmer) Renewal(op Op) Op {
 	op.renews = true
-	if s.WaitsForReplicas() {
+	if f.WaitsForReplicas() {
 		op.trust = trustRenewal
 	}
 	return op
 }
 
-// IsRenewal reports whether op was marked by Sender.Renewal.
+// IsRenewal reports whether op was marked by Confirmer.Renewal.
 func (op *Op) IsRenewal() bool { return op.renews }
 
 // WaitsForReplicas reports whether acquires and renewals need acknowledgements.
-func (s *Sender) WaitsForReplicas() bool { return s.confirmation.Acks > 0 }
+func (f *Confirmer) WaitsForReplicas() bool { return f.Acks > 0 }
 
 // NeedsConfirmation reports whether op is sent with a witness. Such operations must not
 // share a call with others.
@@ -94,9 +106,9 @@ const maxReplicaWait = time.Second
 
 // replicaWait returns the timeout of WAIT. go-redis applies its ReadTimeout to a pipeline
 // whatever the commands in it.
-func (s *Sender) replicaWait() time.Duration {
-	if readTimeout := s.confirmation.ReadTimeout; readTimeout > 0 {
-		return min(maxReplicaWait, readTimeout/2)
+func (f *Confirmer) replicaWait() time.Duration {
+	if f.ReadTimeout > 0 {
+		return min(maxReplicaWait, f.ReadTimeout/2)
 	}
 	return maxReplicaWait
 }
@@ -108,8 +120,7 @@ var witnessFile string
 // NOSCRIPT would leave a whole batch executed but untrusted.
 var witnessSource any = regexp.MustCompile(`(?m)^--.*\n+`).ReplaceAllString(witnessFile, "")
 
-func (s *Sender) witnessCommand(ctx context.Context, p *primary) *command {
-	f := &s.confirmation
+func (f *Confirmer) witnessCommand(ctx context.Context, p *primary) *command {
 	c := newCommand(ctx, "eval", witnessSource, 1, p.marker, f.Acks, Milliseconds(f.RecoveryDelay))
 	c.SetFirstKeyPos(3)
 	return c
@@ -124,8 +135,7 @@ type verdict struct {
 
 // processWitnessed sends commands to one primary, followed by the witness and WAIT. It
 // stores the verdict in each command, and returns it.
-func (s *Sender) processWitnessed(ctx context.Context, p *primary, commands []*command) *verdict {
-	f := &s.confirmation
+func (f *Confirmer) processWitnessed(ctx context.Context, p *primary, commands []*command) *verdict {
 	pipeline := make([]*command, 0, len(commands)+3)
 	for _, c := range commands {
 		if c.asking {
@@ -133,11 +143,11 @@ func (s *Sender) processWitnessed(ctx context.Context, p *primary, commands []*c
 		}
 		pipeline = append(pipeline, c)
 	}
-	witness := s.witnessCommand(ctx, p)
+	witness := f.witnessCommand(ctx, p)
 	pipeline = append(pipeline, witness)
 	var wait, clock *command
 	if f.Acks > 0 {
-		wait = newCommand(ctx, "wait", f.Acks, Milliseconds(s.replicaWait()))
+		wait = newCommand(ctx, "wait", f.Acks, Milliseconds(f.replicaWait()))
 		pipeline = append(pipeline, wait)
 		if f.OnWait != nil { // go-redis returns all replies together
 			clock = newCommand(ctx, "time")
@@ -148,9 +158,9 @@ func (s *Sender) processWitnessed(ctx context.Context, p *primary, commands []*c
 
 	v := new(verdict)
 	var witnessedAt time.Time
-	witnessedAt, v.recovering, v.err = s.readWitness(p, witness)
+	witnessedAt, v.recovering, v.err = f.readWitness(p, witness)
 	if v.err == nil && wait != nil {
-		v.err = s.readWait(p, wait)
+		v.err = f.readWait(p, wait)
 		if now, ok := serverTime(clock); ok {
 			v.waited = max(0, now.Sub(witnessedAt))
 			f.OnWait(v.waited, v.err == nil)
@@ -163,23 +173,23 @@ func (s *Sender) processWitnessed(ctx context.Context, p *primary, commands []*c
 }
 
 // readWitness interprets the reply to a witness, and records what it shows about p.
-func (s *Sender) readWitness(p *primary, witness *command) (at time.Time, recovering, err error) {
+func (f *Confirmer) readWitness(p *primary, witness *command) (at time.Time, recovering, err error) {
 	values, _ := witness.Val().([]any)
 	v, err := Reply{Values: values, Err: unwrapTransient(witness.Err())}.Ints(2)
 	if err != nil {
 		p.ready.Store(false)
-		s.reloadSlots(err)
+		f.topology.reloadSlotsAfter(err)
 		switch {
-		case s.cluster == nil && redis.HasErrorPrefix(err, "MOVED"):
+		case f.topology.cluster == nil && redis.HasErrorPrefix(err, "MOVED"):
 			return at, nil, errClusterNode
 		case redis.HasErrorPrefix(err, "ASK"):
-			s.skipMarker(p)
+			f.skipMarker(p)
 			err = replyError("TRYAGAIN The slot of the recovery marker is migrating.")
 		}
 		return at, nil, explainRefusal(fmt.Sprintf("run a script with INFO, TIME and the key %q", p.marker), err)
 	}
-	at, f := time.UnixMicro(v[0]), &s.confirmation
-	if f.RecoveryDelay > 0 && v[1] >= 0 && s.cluster == nil {
+	at = time.UnixMicro(v[0])
+	if f.RecoveryDelay > 0 && v[1] >= 0 && f.topology.cluster == nil {
 		p.recordMarker(at.UnixMilli() - v[1])
 	}
 	switch age := time.Duration(v[1]) * time.Millisecond; {
@@ -197,14 +207,14 @@ func (s *Sender) readWitness(p *primary, witness *command) (at time.Time, recove
 }
 
 // readWait returns an error unless enough replicas have acknowledged.
-func (s *Sender) readWait(p *primary, wait *command) error {
+func (f *Confirmer) readWait(p *primary, wait *command) error {
 	acks, err := wait.Int()
-	switch want := s.confirmation.Acks; {
+	switch want := f.Acks; {
 	case err != nil:
 		p.ready.Store(false)
 		return explainWaitError(err)
 	case acks < want:
-		return &AcksError{acks, want, s.replicaWait()}
+		return &AcksError{acks, want, f.replicaWait()}
 	}
 	return nil
 }

@@ -12,21 +12,21 @@ import (
 // maxRedirects is how many MOVED and ASK replies a command follows, as in go-redis.
 const maxRedirects = 3
 
-// processConfirmed is processAll for commands that need confirmation.
+// process is Topology.processAll for commands that need confirmation.
 //
 // A cluster client sends WAIT, which has no key, to any node, whose replicas would then
 // acknowledge nothing of interest. It also follows redirects without the witness. So each
 // node's commands go to that node's own client, and redirects are followed here.
-func (s *Sender) processConfirmed(ctx context.Context, to processor, commands []*command) {
-	if s.cluster == nil {
-		p, _ := s.primaryFor(to, "")
-		s.processWitnessed(ctx, p, commands)
-		s.explainHangUp(commands)
+func (f *Confirmer) process(ctx context.Context, to processor, commands []*command) {
+	if f.topology.cluster == nil {
+		p, _ := f.primaryFor(to, "")
+		f.processWitnessed(ctx, p, commands)
+		f.topology.explainHangUp(commands)
 		return
 	}
 	byNode := map[*redis.Client][]*command{}
 	for _, c := range commands {
-		if node, err := s.cluster.MasterForKey(ctx, c.items[0].key()); err != nil {
+		if node, err := f.topology.cluster.MasterForKey(ctx, c.items[0].key()); err != nil {
 			c.SetErr(unsent{err})
 		} else {
 			byNode[node] = append(byNode[node], c)
@@ -34,19 +34,19 @@ func (s *Sender) processConfirmed(ctx context.Context, to processor, commands []
 	}
 	for hop := 0; len(byNode) > 0; hop++ {
 		for node, commands := range byNode {
-			s.processOnNode(ctx, node, commands)
+			f.processOnNode(ctx, node, commands)
 		}
 		if hop == maxRedirects {
 			return
 		}
-		byNode = s.followRedirects(ctx, byNode)
+		byNode = f.followRedirects(ctx, byNode)
 	}
 }
 
-func (s *Sender) processOnNode(ctx context.Context, node *redis.Client, commands []*command) {
-	p, err := s.primaryOn(node)
+func (f *Confirmer) processOnNode(ctx context.Context, node *redis.Client, commands []*command) {
+	p, err := f.primaryOn(node)
 	if err == nil {
-		s.processWitnessed(ctx, p, commands)
+		f.processWitnessed(ctx, p, commands)
 		return
 	}
 	for _, c := range commands {
@@ -57,7 +57,7 @@ func (s *Sender) processOnNode(ctx context.Context, node *redis.Client, commands
 // followRedirects rebuilds the commands that were redirected, which proves that they were
 // not executed, and returns them by their next node. A command keeps the redirect as its
 // error if that node is not yet known as a primary with slots, and so has no marker.
-func (s *Sender) followRedirects(ctx context.Context, sent map[*redis.Client][]*command) map[*redis.Client][]*command {
+func (f *Confirmer) followRedirects(ctx context.Context, sent map[*redis.Client][]*command) map[*redis.Client][]*command {
 	byAddress := map[string][]*command{}
 	for _, commands := range sent {
 		for _, c := range commands {
@@ -75,12 +75,15 @@ func (s *Sender) followRedirects(ctx context.Context, sent map[*redis.Client][]*
 	for address := range byAddress {
 		nodes[address] = new(atomic.Pointer[redis.Client])
 	}
-	// ForEachMaster reloads the slot map first, and calls the function concurrently.
-	_ = s.forEachMaster(ctx, func(_ context.Context, node *redis.Client) error {
-		if found := nodes[node.Options().Addr]; found != nil {
-			found.Store(node)
-		}
-		return nil
+	// ForEachMaster reloads the slot map first, which runs user code, and calls the
+	// function concurrently.
+	_ = Recovered(func() error {
+		return f.topology.cluster.ForEachMaster(ctx, func(_ context.Context, node *redis.Client) error {
+			if found := nodes[node.Options().Addr]; found != nil {
+				found.Store(node)
+			}
+			return nil
+		})
 	})
 	next := map[*redis.Client][]*command{}
 	for address, commands := range byAddress {
@@ -90,7 +93,7 @@ func (s *Sender) followRedirects(ctx context.Context, sent map[*redis.Client][]*
 		}
 		for _, c := range commands {
 			c.asking = redis.HasErrorPrefix(c.Err(), "ASK ")
-			c.build(ctx, s.program)
+			c.build(ctx, f.program)
 		}
 		next[node] = commands
 	}
@@ -100,17 +103,12 @@ func (s *Sender) followRedirects(ctx context.Context, sent map[*redis.Client][]*
 // movedFrom returns the keys whose slots have left the cluster node p. Their acquires may
 // be sent, because they are redirected and get the witness of their new node. A slot that
 // is still migrating does not count: it may have lost locks with p.
-func (s *Sender) movedFrom(p *primary, keys []string) map[string]bool {
-	if s.cluster == nil || len(keys) == 0 {
+func (f *Confirmer) movedFrom(p *primary, keys []string) map[string]bool {
+	if f.topology.cluster == nil || len(keys) == 0 {
 		return nil
 	}
-	commands := make([]*command, len(keys))
-	for i, key := range keys {
-		commands[i] = newCommand(s.BackgroundContext, "exists", key)
-	}
-	process(s.BackgroundContext, p.to, commands...)
 	moved := map[string]bool{}
-	for i, c := range commands {
+	for i, c := range processForKeys(f.topology.background, p.to, "exists", keys) {
 		moved[keys[i]] = redis.HasErrorPrefix(c.Err(), "MOVED ")
 	}
 	return moved

@@ -49,7 +49,7 @@ const pingStagger = 50 * time.Millisecond
 // without notice. findConnection therefore tests up to one more connection than the pool
 // has idle, so that the last one is newly dialed. It gives up when wanted returns false.
 func (s *Sender) findConnection(key string, wanted func() bool) checkedConn {
-	left := int(s.rdb.PoolStats().IdleConns) + 1
+	left := int(s.Topology.rdb.PoolStats().IdleConns) + 1
 	results := make(chan checkedConn, left)
 	next := time.NewTimer(pingStagger)
 	defer next.Stop()
@@ -98,7 +98,8 @@ var errUnwanted = errors.New("holdfast: no caller is waiting for the command")
 // type, the result is the whole client, whose pool hands out the most recently returned
 // connection first.
 func (s *Sender) checkConnection(key string) checkedConn {
-	if node, ok := s.rdb.(*redis.Client); ok {
+	t := s.Topology
+	if node := t.plain; node != nil {
 		if err := s.connectOnce(node); err != nil {
 			return failedConn(err)
 		}
@@ -109,9 +110,9 @@ func (s *Sender) checkConnection(key string) checkedConn {
 		}
 		return checkedConn{processor: conn, close: func() { _ = conn.Close() }}
 	}
-	var target processor = s.rdb
-	if s.cluster != nil {
-		node, err := s.masterOf(key)
+	var target processor = t.rdb
+	if t.cluster != nil {
+		node, err := t.nodeOf(key)
 		if err != nil {
 			return failedConn(err)
 		}
@@ -120,7 +121,7 @@ func (s *Sender) checkConnection(key string) checkedConn {
 	if err := ping(s.BackgroundContext, target); err != nil {
 		return failedConn(err)
 	}
-	return checkedConn{processor: s.rdb, close: func() {}}
+	return checkedConn{processor: t.rdb, close: func() {}}
 }
 
 // ping returns nil if the server sent any reply, including an error reply.

@@ -1,5 +1,13 @@
-// Package script sends all Lua scripts to Redis. It batches concurrent operations, finds
-// working connections and classifies errors.
+// Package script sends all Lua scripts to Redis. Four types divide the work:
+//
+//	Sender     transport: queues, batches, connections   sender.go, workers.go, batch.go
+//	Topology   what is known about the servers           topology*.go
+//	Confirmer  the witness and WAIT of failover options  confirm*.go
+//	restorer   acquiring free locks with RESTORE         restore.go
+//
+// The Sender calls the other three, and all of them consult the Topology. They are in one
+// package because they share the command type and the classification of errors
+// (errors.go, replies.go).
 //
 // # One program, many operations
 //
@@ -41,8 +49,25 @@
 // On a cluster, each node has its own pool, and a batch is a pipeline with one EVALSHA
 // per slot, plus the RESTOREs. Any other endpoint may be a sharding proxy, so a batch is
 // a pipeline with one EVALSHA per lock until a probe has found a single server (see
-// layout). An [Atomic] operation whose members may not share a script call fails with
-// [ErrSplit], and the caller retries it in parts.
+// Topology.groupOf). An [Atomic] operation whose members may not share a script call
+// fails with [ErrSplit], and the caller retries it in parts.
+//
+// # Topology
+//
+// A [Topology] collects facts about the Redis client and its servers, and derives every
+// decision that depends on them, also for other packages.
+//
+//	topology.go           the facts, and the rules that use them
+//	topology_client.go    the go-redis client inside a wrapper type
+//	topology_probe.go     HELLO, and the probe that distinguishes a server from a proxy
+//	topology_hooks.go     whether hooks treat pipelines like single commands
+//	topology_evidence.go  when to probe for batching
+//	topology_route.go     when to probe for confirmation
+//
+// Finding a proxy or a cluster is permanent. Finding a single server holds only for the
+// key prefixes that were probed. Batching relies on that for two minutes, and probes
+// again in the background. Confirmation has to wait for its probe, so it repeats it only
+// when the recovery marker shows that the server may have been replaced.
 //
 // # Dead connections
 //
@@ -62,7 +87,7 @@
 //
 // With a recovery delay or replica acknowledgements, each server has a second pool for the
 // operations whose success a holder will trust. Its batches end with a witness script and
-// WAIT. [Confirmation] describes the protocol.
+// WAIT. [Confirmation] describes the protocol, and a [Confirmer] carries it out.
 //
 // # Upkeep
 //

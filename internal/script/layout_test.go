@@ -38,8 +38,8 @@ func TestProbeFindsACluster(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		s := NewSender(redistest.StartClusterNode(t).Client(t), program)
 		t.Cleanup(s.Close)
-		s.AwaitProbe(t.Context(), nil, []string{"a", "b"})
-		if !s.IsCluster() || s.CanShareCall("a", "b") || !s.CanShareCall("{a}:1", "{a}:2") {
+		s.Topology.AwaitProbe(t.Context(), nil, []string{"a", "b"})
+		if !s.Topology.UsesSlots() || s.Topology.CanShareCall("a", "b") || !s.Topology.CanShareCall("{a}:1", "{a}:2") {
 			t.Error("got no grouping by slot")
 		}
 	})
@@ -54,11 +54,11 @@ func TestProbeLosesItsMarker(t *testing.T) {
 			rdb := server.Client(t)
 			rdb.AddHook(flushAt{server, &after})
 			s := NewSender(rdb, program)
-			s.pipelines.Store(pipelinesSafe)
+			s.Topology.pipelines.Store(pipelinesSafe)
 			t.Cleanup(s.Close)
 			for _, want := range []bool{false, true} {
-				s.AwaitProbe(t.Context(), nil, []string{"a", "b"})
-				if got := s.CanShareCall("a", "b"); got != want {
+				s.Topology.AwaitProbe(t.Context(), nil, []string{"a", "b"})
+				if got := s.Topology.CanShareCall("a", "b"); got != want {
 					t.Errorf("CanShareCall: got %v, want %v", got, want)
 				}
 				time.Sleep(time.Second)
@@ -104,13 +104,13 @@ func TestAHangingProbeDelaysCallersBrieflyAndIsReplaced(t *testing.T) {
 			want time.Duration
 		}{{short, 10 * time.Millisecond}, {t.Context(), 90 * time.Millisecond}, {t.Context(), 0}} {
 			start := time.Now()
-			s.AwaitProbe(c.ctx, nil, []string{"a", "b"})
-			if got := time.Since(start); got != c.want || s.CanShareCall("a", "b") {
+			s.Topology.AwaitProbe(c.ctx, nil, []string{"a", "b"})
+			if got := time.Since(start); got != c.want || s.Topology.CanShareCall("a", "b") {
 				t.Errorf("got a delay of %v, want %v and no evidence", got, c.want)
 			}
 		}
 		time.Sleep(abandonAfter)
-		if s.AwaitProbe(t.Context(), nil, []string{"a", "b"}); !s.CanShareCall("a", "b") {
+		if s.Topology.AwaitProbe(t.Context(), nil, []string{"a", "b"}); !s.Topology.CanShareCall("a", "b") {
 			t.Error("got no evidence from a second probe")
 		}
 	})
@@ -121,8 +121,8 @@ func TestAPipelineLoadsTheProgramOnce(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		rdb := redistest.Start(t).Client(t)
 		s := NewSender(rdb, program)
-		s.Configure(Options{NoBatching: true})
-		s.pipelines.Store(pipelinesSafe)
+		s.Configure(t.Context(), Options{NoBatching: true})
+		s.Topology.pipelines.Store(pipelinesSafe)
 		t.Cleanup(s.Close)
 		for _, a := range answers(t, s.Start(op(add, "a", ""), op(add, "b", ""), op(add, "c", ""))) {
 			if v, err := a.Ints(1); err != nil || v[0] != 1 {
@@ -145,10 +145,10 @@ func TestEvidenceIsBounded(t *testing.T) {
 			for i := range 200 {
 				keys = append(keys, strings.Repeat(":", 200*round+i))
 			}
-			s.AwaitProbe(t.Context(), nil, keys)
+			s.Topology.AwaitProbe(t.Context(), nil, keys)
 			time.Sleep(refreshAfter)
 		}
-		if got := len(s.layout.evidence.Load().samples); got != maxPrefixes {
+		if got := len(s.Topology.evidence.Load().samples); got != maxPrefixes {
 			t.Errorf("got %d samples, want %d", got, maxPrefixes)
 		}
 	})

@@ -1,11 +1,8 @@
 package script
 
 import (
-	"context"
 	"errors"
 	"fmt"
-
-	"github.com/redis/go-redis/v9"
 )
 
 // errHook means that user code panicked during a call of the Redis client: a hook, or a
@@ -29,16 +26,3 @@ func Recovered(fn func() error) (err error) {
 
 // IsHookPanic reports whether err stands for a panic in a hook of the Redis client.
 func IsHookPanic(err error) bool { return errors.Is(err, errHook) }
-
-// masterOf returns the cluster node that has key. It may load the slot map, which runs
-// user code.
-func (s *Sender) masterOf(key string) (_ *redis.Client, err error) {
-	defer Recover(&err)
-	return s.cluster.MasterForKey(s.BackgroundContext, key)
-}
-
-// forEachMaster reloads the slot map, which runs user code, and calls fn for each master.
-func (s *Sender) forEachMaster(ctx context.Context, fn func(context.Context, *redis.Client) error) (err error) {
-	defer Recover(&err)
-	return s.cluster.ForEachMaster(ctx, fn)
-}

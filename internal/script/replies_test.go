@@ -119,7 +119,7 @@ func (c errorCase) run(f *errorFixture) {
 		s.restorer.streak.Store(firstStreak)
 		op.Script, op.Args = script.WithRestore(script), []any{int64(600_000), "owner", 0}
 		c.check(f.T, answers(f.T, s.Start(op))[0].Err)
-		if s.useRestore() {
+		if s.restorer.inUse() {
 			f.Error("got no refusal of RESTORE")
 		}
 	}

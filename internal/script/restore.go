@@ -33,7 +33,7 @@ import (
 // RESTORE does not work everywhere. An ACL may forbid it, because it can write arbitrary
 // data. A server may not decode the payload as a hash, and a hook of the Redis client may
 // not rewrite its key as it does a script's. So it is first tested in the background, on
-// keys that a script must then release (see testRestore).
+// keys that a script must then release (see runTrial).
 //
 // A RESTORE of a busy lock costs another round trip, and its BUSYKEY reply counts as an
 // error in hooks and server statistics. So RESTORE is used only after a streak of
@@ -41,6 +41,9 @@ import (
 // required streak ten times longer, so a client that keeps meeting busy locks stops using
 // RESTORE.
 type restorer struct {
+	topology *Topology
+	program  *Program
+
 	state    atomic.Int32
 	streak   atomic.Int64 // consecutive acquires of free locks
 	required atomic.Int64 // the streak at which RESTORE is used
@@ -62,23 +65,14 @@ const (
 	trialKeys = 32
 )
 
-// useRestore reports whether RESTORE may be sent.
-func (s *Sender) useRestore() bool {
-	r := &s.restorer
-	return r.state.Load() == restoreUsable && r.streak.Load() >= r.required.Load() && s.layout.allowsRestore()
-}
-
-// allowsRestore reports whether RESTORE can be expected to reach the same server as the
-// lock's scripts. That is not so behind a known proxy. The nodes of a cluster redirect
-// both alike, also while a slot is migrating, but the servers of a client with its own
-// slot map check nothing.
-func (l *layout) allowsRestore() bool {
-	return l.mayBeOneServer() || l.cluster && !l.byTag && !l.separate.Load()
+// inUse reports whether RESTORE may be sent.
+func (r *restorer) inUse() bool {
+	return r.state.Load() == restoreUsable && r.streak.Load() >= r.required.Load() && r.topology.allowsRestore()
 }
 
 // recordReplies updates the streak from the replies to acquires, and starts the trial
 // after the first streak.
-func (r *restorer) recordReplies(s *Sender, items []item) {
+func (r *restorer) recordReplies(items []item) {
 	if r.state.Load() == restoreUnusable {
 		return
 	}
@@ -94,9 +88,9 @@ func (r *restorer) recordReplies(s *Sender, items []item) {
 			!r.state.CompareAndSwap(restoreUntested, restoreTesting) {
 			continue
 		}
-		if s.layout.allowsRestore() && s.clientAllowsRestore(it.key()) {
+		if r.topology.allowsRestore() && r.clientAllowsRestore(it.key()) {
 			// The Redis client's timeouts bound this goroutine.
-			go func() { r.state.Store(s.testRestore(it.op, keySpace{like: it.key()})) }()
+			go func() { r.state.Store(r.runTrial(it.op, keySpace{like: it.key()})) }()
 		} else {
 			r.state.Store(restoreUnusable)
 		}
@@ -106,27 +100,23 @@ func (r *restorer) recordReplies(s *Sender, items []item) {
 // clientAllowsRestore reports whether the Redis client is a plain or cluster client
 // without a Limiter. A Limiter counts error replies and may then block the application's
 // other commands. For other client types, it is unknown which servers they reach.
-func (s *Sender) clientAllowsRestore(key string) bool {
-	node, _ := s.rdb.(*redis.Client)
-	if s.cluster != nil {
-		// A command has just succeeded, so the slot map is in memory.
-		node, _ = s.cluster.MasterForKey(s.BackgroundContext, key)
-	}
+func (r *restorer) clientAllowsRestore(key string) bool {
+	node, _ := r.topology.nodeOf(key) // a command has just succeeded, so this does not block
 	return node != nil && node.Options().Limiter == nil
 }
 
-// testRestore creates locks with RESTORE, releases them by script, and returns the
+// runTrial creates locks with RESTORE, releases them by script, and returns the
 // restorer's next state. Each command is sent both alone and in a pipeline, because a
 // hook may rewrite the keys in only one of these cases. The keys are random and expire
 // after a second.
-func (s *Sender) testRestore(acquire *Op, space keySpace) (state int32) {
+func (r *restorer) runTrial(acquire *Op, space keySpace) (state int32) {
 	owner, began := acquire.Args[1], time.Now()
 	trialCommand := func(script *Script, key string, args ...any) *command {
 		c := &command{
 			items:     []item{{op: &Op{Script: script, Keys: []string{key}, Args: args}}},
 			isRestore: script == acquire.Script,
 		}
-		c.build(s.BackgroundContext, s.program)
+		c.build(r.topology.background, r.program)
 		return c
 	}
 	var names []string
@@ -140,7 +130,7 @@ func (s *Sender) testRestore(acquire *Op, space keySpace) (state int32) {
 	for step, commands := range [][]*command{
 		restores[:1], slices.Concat(releases[:1], restores[1:]), releases[1:2], releases[2:],
 	} {
-		s.processTrial(commands)
+		r.processTrial(commands)
 		for _, c := range commands {
 			switch err := c.Err(); {
 			// Success. dispatch.lua encodes the release's reply {1, 0} as 0.
@@ -148,14 +138,15 @@ func (s *Sender) testRestore(acquire *Op, space keySpace) (state int32) {
 			case err != nil && ClassOf(err) != Refused, time.Since(began) >= time.Second:
 				// The result is inconclusive, because a reply is missing or the keys have
 				// expired.
-				s.restorer.streak.Store(0)
+				r.streak.Store(0)
 				return restoreUntested
 			case step == 0 && space.narrow(err):
-				return s.testRestore(acquire, space)
+				return r.runTrial(acquire, space)
 			case step == 0:
 				return restoreUnusable
 			default:
-				s.deleteEach(names)
+				// miniredis restores the keys as strings, and its clock may be stopped.
+				processForKeys(r.topology.background, r.topology.rdb, "del", names)
 				return restoreUnusable
 			}
 		}
@@ -166,29 +157,34 @@ func (s *Sender) testRestore(acquire *Op, space keySpace) (state int32) {
 // processTrial sends commands, and resends with the program's source those that got
 // NOSCRIPT. On a cluster, the random keys also reach nodes that have none of the
 // application's locks and would never load the program.
-func (s *Sender) processTrial(commands []*command) {
-	process(s.BackgroundContext, s.rdb, commands...)
+func (r *restorer) processTrial(commands []*command) {
+	process(r.topology.background, r.topology.rdb, commands...)
 	var resend []*command
 	for _, c := range commands {
 		if redis.HasErrorPrefix(c.Err(), "NOSCRIPT") {
 			c.withSource = true
-			c.build(s.BackgroundContext, s.program)
+			c.build(r.topology.background, r.program)
 			resend = append(resend, c)
 		}
 	}
 	if len(resend) > 0 {
-		process(s.BackgroundContext, s.rdb, resend...)
+		process(r.topology.background, r.topology.rdb, resend...)
 	}
 }
 
-// deleteEach deletes the keys of a failed trial. miniredis restores them as strings, and
-// its clock may be stopped.
-func (s *Sender) deleteEach(keys []string) {
-	commands := make([]*command, len(keys))
-	for i, key := range keys {
-		commands[i] = newCommand(s.BackgroundContext, "del", key)
+// fallsBack handles an error reply to the RESTORE of it, which was sent at the given
+// time. It reports whether to run the acquire script, which returns the holder's lease or
+// the error. Otherwise it fails the operation.
+func (r *restorer) fallsBack(it item, err error, sent time.Time) bool {
+	r.recordRefusal(err)
+	if IsUnrecognized(err) { // no proof of a refusal
+		it.reply.Err = err
+	} else if lease, _ := it.op.Args[0].(int64); time.Since(sent) >= time.Duration(lease)*time.Millisecond {
+		// If the caller has given up, its rollback runs for only one lease. An acquire
+		// that is sent later than that would not be rolled back.
+		it.reply.Err = unsent{ErrExpired}
 	}
-	process(s.BackgroundContext, s.rdb, commands...)
+	return it.reply.Err == nil
 }
 
 // recordRefusal records an error reply to RESTORE.

@@ -45,10 +45,10 @@ func newBatchingSender(rdb redis.UniversalClient, program *Program) *Sender {
 	s := NewSender(rdb, program)
 	e := &evidence{at: time.Now(), samples: map[string]string{}}
 	for i := range maxPrefixes {
-		e.add(strings.Repeat(":", i))
+		e = e.with([]string{strings.Repeat(":", i)})
 	}
-	s.layout.evidence.Store(e)
-	s.pipelines.Store(pipelinesSafe)
+	s.Topology.evidence.Store(e)
+	s.Topology.pipelines.Store(pipelinesSafe)
 	return s
 }
 
@@ -317,7 +317,7 @@ func TestOneLaneTakesAllThatWaits(t *testing.T) {
 		for _, c := range calls[first:] {
 			answers(t, c)
 		}
-		s.send(s.rdb, &own, time.Now())
+		s.send(s.Topology.rdb, &own, time.Now())
 		for l.endTrip(&own) && l.beginTrip(&own) {
 			t.Error("something still waited")
 		}
@@ -437,7 +437,7 @@ func TestCrossSlotIsSplit(t *testing.T) {
 	if got[0].Err != nil || got[1].Err != nil || got[2].Err != nil || got[2].Values[0] != int64(2) {
 		t.Errorf("got %v, want three answers", got)
 	}
-	if !s.layout.bySlot.Load() {
+	if !s.Topology.bySlot.Load() {
 		t.Error("the sender has not learned to split by slot")
 	}
 }
@@ -574,7 +574,7 @@ func TestAnAnswerOutlivesItsConnection(t *testing.T) {
 		defer func() { _ = rdb.Close() }()
 		s := newSender(t, rdb)
 		answers(t, s.Start(op(add, "warm", ""))) // the server knows the program
-		s.layout.bySlot.Store(true)              // a command for each key
+		s.Topology.bySlot.Store(true)            // a command for each key
 		proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
 			if slices.Contains(c.Args, "second") {
 				return faultproxy.DropReply

@@ -87,7 +87,7 @@ func (p *workerPool) runWorker() {
 			if t.batch[0].verify {
 				p.sendVerified(&t)
 			} else {
-				t.replied = s.send(s.rdb, &t, t.start)
+				t.replied = s.send(s.Topology.rdb, &t, t.start)
 			}
 			if !p.endTrip(&t) {
 				break
@@ -156,11 +156,8 @@ func (p *workerPool) sendVerified(t *roundTrip) {
 	case to.err == nil:
 		t.replied = s.send(to, t, t.sent)
 	default:
-		s.reloadSlots(to.err)
-		for _, c := range t.batch {
-			c.fail(unsent{to.err})
-			c.finish()
-		}
+		s.Topology.reloadSlotsAfter(to.err)
+		failCalls(t.batch, unsent{to.err})
 	}
 }
 

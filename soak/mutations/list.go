@@ -123,7 +123,7 @@ if after > 0 then`},
 		Edits: []Edit{{witnessFile, `if ARGV[1] ~= '0' then redis.call('HSET', KEYS[1], 'write', '1') end`, ``}},
 	}, {
 		Name:  "WAIT goes to any node of a cluster",
-		Edits: []Edit{{confirmFile, `process(ctx, p.to, pipeline...)`, `process(ctx, s.rdb, pipeline...)`}},
+		Edits: []Edit{{confirmFile, `process(ctx, p.to, pipeline...)`, `process(ctx, f.topology.rdb, pipeline...)`}},
 	}, {
 		Name:  "no rollback after an error reply to WAIT",
 		Edits: []Edit{{confirmFile, `Reply{Err: untrusted{reason}}`, `Reply{Err: reason}`}},

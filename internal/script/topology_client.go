@@ -1,7 +1,10 @@
-package backend
+package script
 
 import (
+	"fmt"
 	"reflect"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -57,11 +60,11 @@ func findClients(v reflect.Value, depth int) (found []reflect.Value) {
 // if it wraps several clients and one of them does not.
 func RebalancingClient(rdb redis.UniversalClient) (name string) {
 	for _, v := range unwrapClients(rdb) {
-		t := v.Type()
-		if !isRebalancing(t.Elem().Name()) {
+		// The oldest supported go-redis version does not have all of these types.
+		if t := v.Type().Elem().Name(); t != "Ring" && t != "MultiDBClient" {
 			return ""
 		}
-		name = t.String()
+		name = v.Type().String()
 	}
 	return name
 }
@@ -74,25 +77,35 @@ func PipelineLimits(rdb redis.UniversalClient) (readTimeout time.Duration, poolS
 	if cluster, ok := rdb.(*redis.ClusterClient); ok {
 		return cluster.Options().ReadTimeout, cluster.Options().PoolSize, true
 	}
-	clients := unwrapClients(rdb)
-	if len(clients) != 1 || clients[0].Type() != reflect.TypeFor[*redis.Client]() {
-		return 0, 0, false
+	if plain := soleClient[redis.Client](rdb); plain != nil {
+		return plain.Options().ReadTimeout, plain.Options().PoolSize, true
 	}
-	// Value.Interface would panic if the wrapper's field is not exported.
-	options := (*redis.Client)(clients[0].UnsafePointer()).Options()
-	return options.ReadTimeout, options.PoolSize, true
+	return 0, 0, false
 }
 
-// wrappedCluster returns the cluster client inside an application's wrapper type, or nil.
-func wrappedCluster(rdb redis.UniversalClient) *redis.ClusterClient {
-	_, isUnwrapped := rdb.(*redis.ClusterClient)
+// soleClient returns the client behind rdb if there is exactly one and its type is *T.
+func soleClient[T any](rdb redis.UniversalClient) *T {
 	clients := unwrapClients(rdb)
-	if isUnwrapped || len(clients) != 1 || clients[0].Type() != reflect.TypeFor[*redis.ClusterClient]() {
+	if len(clients) != 1 || clients[0].Type() != reflect.TypeFor[*T]() {
 		return nil
 	}
-	return (*redis.ClusterClient)(clients[0].UnsafePointer()) // as in PipelineLimits
+	// Value.Interface would panic if the wrapper's field is not exported.
+	return (*T)(clients[0].UnsafePointer())
 }
 
-// isRebalancing compares type names, because the oldest supported go-redis version does
-// not have all of these types.
-func isRebalancing(typeName string) bool { return typeName == "Ring" || typeName == "MultiDBClient" }
+// Name returns the configured address and database, or all configured addresses of a
+// cluster. It is empty if the type of the Redis client is unknown. If the server is found
+// through Sentinels, go-redis reports a placeholder instead of an address.
+func (t *Topology) Name() (name string, viaSentinel bool) {
+	rdb := t.rdb
+	if inner := unwrapClients(rdb); len(inner) == 1 && inner[0].CanInterface() {
+		rdb, _ = inner[0].Interface().(redis.UniversalClient)
+	}
+	switch rdb := rdb.(type) {
+	case *redis.Client:
+		name = fmt.Sprintf("%s/%d", rdb.Options().Addr, rdb.Options().DB)
+	case *redis.ClusterClient:
+		name = strings.Join(slices.Sorted(slices.Values(rdb.Options().Addrs)), ",")
+	}
+	return name, strings.HasPrefix(name, "FailoverClient/")
+}

@@ -3,8 +3,6 @@ package script
 import (
 	"context"
 	"slices"
-
-	"github.com/redis/go-redis/v9"
 )
 
 // A go-redis hook has separate functions for single commands and for pipelines. If it
@@ -19,47 +17,47 @@ const (
 
 // checkPipelines compares how a key arrives alone and in a pipeline, unless that is
 // already known. After an error it remains unknown.
-func (s *Sender) checkPipelines(to processor, key string) error {
-	if s.pipelines.Load() != pipelinesUnchecked {
+func (t *Topology) checkPipelines(to processor, key string) error {
+	if t.pipelines.Load() != pipelinesUnchecked {
 		return nil
 	}
 	var echoes [3]*command
 	for i := range echoes {
-		echoes[i] = s.echoCommand(key)
+		echoes[i] = t.echoCommand(key)
 	}
 	for _, commands := range [][]*command{echoes[:1], echoes[1:]} {
-		if process(s.BackgroundContext, to, commands...); commands[0].Err() != nil {
+		if process(t.background, to, commands...); commands[0].Err() != nil {
 			return commands[0].Err()
 		}
 	}
 	alone, _ := echoes[0].Text()
 	if pipelined, _ := echoes[1].Text(); pipelined == alone {
-		s.pipelines.Store(pipelinesSafe)
+		t.pipelines.Store(pipelinesSafe)
 	} else {
-		s.pipelines.Store(pipelinesUnsafe)
+		t.pipelines.Store(pipelinesUnsafe)
 	}
 	return nil
 }
 
 // MayPipeline reports whether scripts that bypass the Sender may be pipelined. Until that
 // is known, it contacts Redis. key is any key that the user may access.
-func (s *Sender) MayPipeline(key string) bool {
-	return s.checkPipelines(s.rdb, key) == nil && s.pipelines.Load() == pipelinesSafe
+func (t *Topology) MayPipeline(key string) bool {
+	return t.checkPipelines(t.rdb, key) == nil && t.pipelines.Load() == pipelinesSafe
 }
 
 // echoCommand returns a command whose reply is key, as Redis received it.
-func (s *Sender) echoCommand(key string) *command {
-	c := newCommand(s.BackgroundContext, "eval", "return KEYS[1]", 1, key)
+func (t *Topology) echoCommand(key string) *command {
+	c := newCommand(t.background, "eval", "return KEYS[1]", 1, key)
 	c.SetFirstKeyPos(3)
 	return c
 }
 
 // processAll sends commands as a pipeline if that is safe, and otherwise one by one. It
 // stops when the connection fails or is closed, and gives that error to the remaining ones.
-func (s *Sender) processAll(ctx context.Context, to processor, commands []*command) {
-	if s.pipelines.Load() == pipelinesSafe {
+func (t *Topology) processAll(ctx context.Context, to processor, commands []*command) {
+	if t.pipelines.Load() == pipelinesSafe {
 		process(ctx, to, commands...)
-		s.explainHangUp(commands)
+		t.explainHangUp(commands)
 		return
 	}
 	for i, c := range commands {
@@ -76,9 +74,9 @@ func (s *Sender) processAll(ctx context.Context, to processor, commands []*comma
 // explainHangUp gives the rest of a pipeline the error with which Redis closed an
 // unauthenticated connection. Otherwise those commands would seem to have been lost. Only
 // a plain client sends a whole pipeline over one connection.
-func (s *Sender) explainHangUp(commands []*command) {
+func (t *Topology) explainHangUp(commands []*command) {
 	i := slices.IndexFunc(commands, func(c *command) bool { return isUnauthenticated(c.Err()) })
-	if _, plain := s.rdb.(*redis.Client); i < 0 || !plain {
+	if i < 0 || t.plain == nil {
 		return
 	}
 	for _, c := range commands[i+1:] {

@@ -90,39 +90,38 @@ func (p *primaryState) recordMarker(start int64) {
 }
 
 // LatestRecovery returns the latest recovery delay of the server of key, or nil.
-func (s *Sender) LatestRecovery(key string) *RecoveryError {
-	if s.confirmation.RecoveryDelay == 0 {
+func (f *Confirmer) LatestRecovery(key string) *RecoveryError {
+	if f.RecoveryDelay == 0 {
 		return nil
 	}
-	if state, ok := s.primaries.Load(s.ServerOf(key)); ok {
+	if state, ok := f.primaries.Load(f.topology.ServerOf(key)); ok {
 		return state.(*primaryState).recovery.Load()
 	}
 	return nil
 }
 
-func (s *Sender) stateOf(server string) *primaryState {
-	state, ok := s.primaries.Load(server)
+func (f *Confirmer) stateOf(server string) *primaryState {
+	state, ok := f.primaries.Load(server)
 	if !ok {
-		state, _ = s.primaries.LoadOrStore(server, new(primaryState))
+		state, _ = f.primaries.LoadOrStore(server, new(primaryState))
 	}
 	return state.(*primaryState)
 }
 
 // primaryFor returns the primary that has key. Unless the client is a cluster client, it
 // is reached through to.
-func (s *Sender) primaryFor(to processor, key string) (_ *primary, err error) {
-	defer Recover(&err)
-	if s.cluster == nil {
-		return &primary{to, s.singleMarker, s.stateOf("")}, nil
+func (f *Confirmer) primaryFor(to processor, key string) (*primary, error) {
+	if f.topology.cluster == nil {
+		return &primary{to, f.singleMarker, f.stateOf("")}, nil
 	}
-	node, err := s.cluster.MasterForKey(s.BackgroundContext, key)
+	node, err := f.topology.nodeOf(key)
 	if err != nil {
 		return nil, err
 	}
-	s.slotsKnown.Store(true)
-	p, err := s.primaryOn(node)
+	f.topology.slotsKnown.Store(true)
+	p, err := f.primaryOn(node)
 	if errors.Is(err, errNoMarker) {
-		if owner, _ := s.cluster.MasterForKey(s.BackgroundContext, key); owner != node {
+		if owner, _ := f.topology.nodeOf(key); owner != node {
 			err = errors.New("holdfast: the lock's slot has just moved to another node")
 		}
 	}
@@ -136,12 +135,12 @@ var errNoMarker error = replyError("the name mapper puts no marker key on the lo
 
 // primaryOn returns a cluster node as a primary. Its marker is the first of a series of
 // names that is on the node, so clients usually share it. Any marker on the node is valid.
-func (s *Sender) primaryOn(node *redis.Client) (_ *primary, err error) {
+func (f *Confirmer) primaryOn(node *redis.Client) (_ *primary, err error) {
 	defer Recover(&err) // also from the name mapper
-	p := &primary{to: node, primaryState: s.stateOf(node.Options().Addr)}
+	p := &primary{to: node, primaryState: f.stateOf(node.Options().Addr)}
 	isOnNode := func(number int64) (bool, error) {
-		p.marker = s.confirmation.Key(ClusterMarkerName(number))
-		owner, err := s.cluster.MasterForKey(s.BackgroundContext, p.marker)
+		p.marker = f.Key(ClusterMarkerName(number))
+		owner, err := f.topology.nodeOf(p.marker)
 		return owner == node, err
 	}
 	first, current := p.firstMarker.Load(), p.markerNumber.Load()
@@ -149,7 +148,7 @@ func (s *Sender) primaryOn(node *redis.Client) (_ *primary, err error) {
 		return p, err
 	}
 	names := int64(ClusterMarkers)
-	if s.markersShareASlot() {
+	if f.markersShareASlot() {
 		names = 1
 	}
 	for number := first; number < first+names; number++ {
@@ -163,8 +162,8 @@ func (s *Sender) primaryOn(node *redis.Client) (_ *primary, err error) {
 
 // markersShareASlot reports whether the name mapper gives all markers the same hash tag.
 // It compares many, because a mapper may choose among a few tags.
-func (s *Sender) markersShareASlot() bool {
-	tagOf := func(number int64) string { return tagOrKey(s.confirmation.Key(ClusterMarkerName(number))) }
+func (f *Confirmer) markersShareASlot() bool {
+	tagOf := func(number int64) string { return tagOrKey(f.Key(ClusterMarkerName(number))) }
 	for number := range int64(32) {
 		if tagOf(number) != tagOf(number+1) {
 			return false
@@ -175,8 +174,8 @@ func (s *Sender) markersShareASlot() bool {
 
 // skipMarker stops using a marker whose slot is leaving the node. Otherwise nothing would
 // be confirmed on the node until the migration has finished.
-func (s *Sender) skipMarker(p *primary) {
-	if !s.markersShareASlot() { // otherwise the next one is leaving too
+func (f *Confirmer) skipMarker(p *primary) {
+	if !f.markersShareASlot() { // otherwise the next one is leaving too
 		p.firstMarker.Store(max(p.firstMarker.Load(), p.markerNumber.Load()) + 1)
 	}
 }

@@ -1,0 +1,107 @@
+package script
+
+import (
+	"errors"
+)
+
+// This file decides whether operations that need confirmation are sent at all. Without
+// it, a deployment that can confirm nothing would take locks and roll them back forever,
+// and one that separates a pipeline would confirm locks that are not safe.
+
+// admit fails the operations of a batch that cannot be confirmed. It reports whether any
+// are left.
+func (f *Confirmer) admit(to processor, batch []*Call) (left bool) {
+	p, err := f.primaryFor(to, batch[0].ops[0].Keys[0])
+	var noGrants error
+	if err == nil {
+		noGrants, err = f.preflight(p, f.topology.unverified(batch), batch)
+	}
+	var moved map[string]bool
+	switch {
+	case err != nil:
+		if f.topology.reloadSlotsAfter(err); ClassOf(err) == Refused {
+			// Even a permanent refusal is only that of one node. The operations are not
+			// sent, so no redirect would show that their slots have left it.
+			f.topology.ReloadSlots()
+		}
+		if ConnectionLost(err) {
+			err = unwritten{unsent{err}}
+		} else {
+			err = unsent{explainUnauthenticated(err)}
+		}
+	case noGrants != nil:
+		moved = f.movedFrom(p, grantKeys(batch))
+	}
+	for _, c := range batch {
+		for i := range c.ops {
+			switch op := &c.ops[i]; {
+			case err != nil:
+				c.Replies[i].Err = err
+			case noGrants != nil && op.trust == trustGrant && !moved[op.Keys[0]]:
+				c.Replies[i].Err = unsent{noGrants}
+			default:
+				left = true
+			}
+		}
+	}
+	return left
+}
+
+// grantKeys returns the first key of each acquire for a new owner.
+func grantKeys(batch []*Call) (keys []string) {
+	for _, c := range batch {
+		for i := range c.ops {
+			if c.ops[i].trust == trustGrant {
+				keys = append(keys, c.ops[i].Keys[0])
+			}
+		}
+	}
+	return keys
+}
+
+// preflight returns an error unless the witness and WAIT work on p, and reach the same
+// server as the given keys. noGrants is why p grants none of the batch's new locks, if so.
+// It sends nothing in the steady state. Its witness starts the marker.
+//
+// A delay that the client remembers is only a reason to ask again. Another server may have
+// the address by now, whose delay has ended, or starts only with this witness.
+func (f *Confirmer) preflight(p *primary, keys []string, batch []*Call) (noGrants, err error) {
+	ctx, wasReady := f.topology.background, p.ready.Load()
+	var grants []string
+	if p.isRecovering() || p.replaced.Load() {
+		grants = grantKeys(batch)
+	}
+	if !wasReady || len(grants) > 0 {
+		witness := f.witnessCommand(ctx, p)
+		process(ctx, p.to, witness)
+		if _, noGrants, err = f.readWitness(p, witness); err != nil {
+			return nil, err
+		}
+	}
+	if err := f.topology.verifyRoute(p.to, p.marker, keys); err != nil {
+		return nil, err
+	}
+	if !wasReady && f.WaitsForReplicas() {
+		// This comes last, because a proxy may close the connection on WAIT.
+		wait := newCommand(ctx, "wait", 0, 1)
+		if process(ctx, p.to, wait); wait.Err() != nil {
+			return nil, explainWaitError(wait.Err())
+		}
+	}
+	var delay *RecoveryError
+	if noGrants != nil && !errors.As(noGrants, &delay) {
+		return noGrants, nil // the marker has not started
+	}
+	if !wasReady {
+		p.ready.Store(true)
+	}
+	if len(grants) > 0 && p.replaced.Load() {
+		// The endpoint may have become a proxy. Renewals do not depend on this probe,
+		// because it can fail where they work, as at maxmemory.
+		if err := f.topology.verifyRoute(p.to, p.marker, grants); err != nil {
+			return err, nil
+		}
+		p.replaced.Store(false)
+	}
+	return noGrants, nil
+}

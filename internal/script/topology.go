@@ -1,0 +1,228 @@
+package script
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"strings"
+	"sync/atomic"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/keys"
+)
+
+// A Topology is what is known about a Redis client and the servers behind it. It is safe
+// for concurrent use.
+//
+// Its fields are facts, which follow from the client's type or from a probe. The methods
+// in this file are the rules that turn them into decisions. They send nothing.
+type Topology struct {
+	background context.Context // see Sender.BackgroundContext
+	noBatching bool            // see Options
+
+	// At most one of the three pointers is set. None is for any other wrapper type.
+	rdb        redis.UniversalClient
+	plain      *redis.Client        // rdb itself, which may use Sentinels
+	cluster    *redis.ClusterClient // rdb itself
+	wrapped    *redis.ClusterClient // inside rdb, which is an application's wrapper type
+	ownSlotMap bool                 // see HasOwnSlotMap
+
+	// These facts never change once they are known.
+	slotsKnown atomic.Bool            // cluster has loaded its slot map
+	bySlot     atomic.Bool            // see UsesSlots
+	proxied    atomic.Bool            // see IsProxied
+	unroutable atomic.Bool            // see ErrUnroutable
+	pipelines  atomic.Int32           // see checkPipelines
+	mode       atomic.Pointer[string] // see Mode
+
+	// Both are sets of key prefixes that have been probed, with different lifetimes.
+	evidence atomic.Pointer[evidence] // for batching; it expires
+	verified atomic.Pointer[evidence] // for confirmation; see verifyRoute
+
+	probes probeSchedule
+}
+
+func newTopology(rdb redis.UniversalClient) *Topology {
+	t := &Topology{background: context.Background(), rdb: rdb}
+	switch rdb := rdb.(type) {
+	case *redis.Client:
+		t.plain = rdb
+	case *redis.ClusterClient:
+		t.cluster, t.ownSlotMap = rdb, rdb.Options().ClusterSlots != nil
+		t.bySlot.Store(true)
+	default:
+		t.wrapped = soleClient[redis.ClusterClient](rdb)
+	}
+	return t
+}
+
+// IsPlainClient reports whether the Redis client is an unwrapped *redis.Client.
+func (t *Topology) IsPlainClient() bool { return t.plain != nil }
+
+// IsClusterClient reports whether the Redis client is an unwrapped *redis.ClusterClient
+// that gets its slot map from a Redis Cluster. The result never changes.
+func (t *Topology) IsClusterClient() bool { return t.cluster != nil && !t.ownSlotMap }
+
+// HasOwnSlotMap reports whether the Redis client is an unwrapped *redis.ClusterClient with
+// the ClusterSlots option. It spreads keys over standalone servers, which check no slots.
+func (t *Topology) HasOwnSlotMap() bool { return t.ownSlotMap }
+
+// UsesSlots reports whether keys are known to be distributed by hash slot. That holds
+// from the start for both kinds of *redis.ClusterClient, and for any other client once
+// the server has replied CROSSSLOT.
+func (t *Topology) UsesSlots() bool { return t.bySlot.Load() }
+
+// IsProxied reports whether a probe has found a proxy.
+func (t *Topology) IsProxied() bool { return t.proxied.Load() }
+
+// ServerOf returns an opaque name for the server that has key. Operations whose keys have
+// the same name may be started in one call.
+func (t *Topology) ServerOf(key string) string {
+	if t.cluster == nil {
+		return ""
+	}
+	if t.slotsKnown.Load() {
+		// The client has the slot map in memory, so this does not block.
+		if node, err := t.cluster.MasterForKey(context.Background(), key); err == nil {
+			return node.Options().Addr
+		}
+	}
+	// Until the slot map is known, keep slots apart, so that a dead server does not delay
+	// the slots of other servers.
+	return strconv.Itoa(keys.Slot(key))
+}
+
+// MasterOf is like ServerOf, but also distinguishes the nodes of a wrapped cluster
+// client. It is for keys that have got a reply, so the slot map is in memory.
+func (t *Topology) MasterOf(ctx context.Context, key string) string {
+	if t.wrapped != nil {
+		if node, err := t.wrapped.MasterForKey(ctx, key); err == nil {
+			return node.Options().Addr
+		}
+	}
+	return t.ServerOf(key)
+}
+
+// DistinguishesServers reports whether keys with the same ServerOf are on one server, as
+// far as is known. They are not behind a proxy or a wrapped cluster client.
+func (t *Topology) DistinguishesServers() bool {
+	return t.cluster != nil || !t.IsProxied() && !t.UsesSlots()
+}
+
+// nodeOf returns the go-redis client of the server that has key, or nil for a wrapper
+// type. It may load the slot map, which runs user code.
+func (t *Topology) nodeOf(key string) (_ *redis.Client, err error) {
+	if t.cluster == nil {
+		return t.plain, nil
+	}
+	defer Recover(&err)
+	return t.cluster.MasterForKey(t.background, key)
+}
+
+// ReloadSlots makes a *redis.ClusterClient reload its slot map in the background.
+func (t *Topology) ReloadSlots() {
+	if t.cluster != nil {
+		t.cluster.ReloadState(t.background)
+	}
+}
+
+// reloadSlotsAfter reloads the slot map, unless err is a permanent refusal. With NoRetry,
+// the client would keep a stale map for up to a minute after a dial error. It does not
+// reload after a panic, which could recur on a goroutine of go-redis and end the process.
+func (t *Topology) reloadSlotsAfter(err error) {
+	if t.cluster != nil && ClassOf(err) != Refused && !errors.Is(err, errHook) {
+		t.ReloadSlots()
+	}
+}
+
+// separatesLocks reports whether different locks never share a script call.
+func (t *Topology) separatesLocks() bool { return t.noBatching || t.IsProxied() }
+
+// needsEvidence reports whether a probe that finds a single server would permit batching.
+func (t *Topology) needsEvidence() bool { return !t.separatesLocks() && !t.UsesSlots() }
+
+// allowsRestore reports whether RESTORE can be expected to reach the same server as the
+// lock's scripts. That is not so behind a known proxy. The nodes of a cluster redirect
+// both alike, also while a slot is migrating, but the servers of a client with its own
+// slot map check nothing.
+func (t *Topology) allowsRestore() bool {
+	return !t.separatesLocks() && (!t.UsesSlots() || t.IsClusterClient())
+}
+
+// A group identifies keys that may share a script call. The zero value is the single
+// server that a probe found.
+type group struct {
+	slot int // plus one
+	name string
+}
+
+// groupOf returns the group of a key, given the unexpired evidence.
+//
+// A sharding proxy sends a script to the server of its first key and does not check the
+// others. A lock that is acquired in another lock's call could thus be written to the
+// wrong server, while a second client acquires it on the right one. Both would trust it.
+// So operations on different locks are combined only with evidence:
+//
+//	endpoint                                 may share a call
+//	a cluster client with its own slot map   keys with the same hash tag
+//	any other cluster client                 keys of one slot; the server checks them
+//	another client that got CROSSSLOT        keys of one slot with the same prefix
+//	a recent probe found a single server     keys whose prefix the probe included
+//	anything else                            operations with the same first key
+//
+// The last row needs no evidence. Every operation has the lock's own key first, so all
+// of them run on one server, and no other command accesses the auxiliary keys. That
+// holds even if the proxy would hash those keys elsewhere.
+func (t *Topology) groupOf(key string, e *evidence) group {
+	switch {
+	case t.separatesLocks():
+		return group{name: key}
+	case t.ownSlotMap:
+		return group{name: tagOrKey(key)}
+	case t.cluster != nil:
+		return group{slot: keys.Slot(key) + 1}
+	case t.UsesSlots(): // a proxy may choose among several clusters by prefix
+		return group{slot: keys.Slot(key) + 1, name: prefix(key)}
+	case e.covers(key):
+		return group{}
+	}
+	return group{name: key}
+}
+
+// CanShareCall reports whether two keys can be in one operation.
+func (t *Topology) CanShareCall(key, other string) bool {
+	e := t.newerThan(expireAfter)
+	return t.groupOf(key, e) == t.groupOf(other, e)
+}
+
+// checkKeys returns an error if the keys of one operation may be on different servers.
+func (t *Topology) checkKeys(op *Op, e *evidence) error {
+	if op.members == nil {
+		if len(op.Keys) > 1 && t.unroutable.Load() {
+			return ErrUnroutable
+		}
+		return nil
+	}
+	first := t.groupOf(op.Keys[0], e)
+	for i := range op.members {
+		if t.groupOf(op.members[i].Keys[0], e) != first {
+			return ErrSplit
+		}
+		if err := t.checkKeys(&op.members[i], e); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// tagOrKey returns the hash tag of a key in braces, or the key if it has none. Unlike
+// equal slots, equal tags survive a hook that adds a prefix.
+func tagOrKey(key string) string {
+	if open := strings.IndexByte(key, '{'); open >= 0 {
+		if length := strings.IndexByte(key[open:], '}'); length > 1 {
+			return key[open : open+length+1]
+		}
+	}
+	return key
+}
