@@ -218,7 +218,7 @@ func findingKindOf(err error) FindingKind {
 	switch {
 	case backend.IsPermissionDenied(err), redis.IsAuthError(err):
 		return FindingRights
-	case backend.ClassOf(err) == script.Refused, errors.Is(err, ErrClosed), script.IsHookPanic(err):
+	case script.ClassOf(err) == script.Refused, errors.Is(err, ErrClosed), script.IsHookPanic(err):
 		return FindingRefused
 	}
 	return FindingUnavailable
@@ -418,7 +418,7 @@ func (c *Client) checkServer(ctx context.Context, rdb redis.UniversalClient, rep
 	case err == nil:
 		err = errors.New("INFO does not report maxmemory_policy")
 		fallthrough
-	case errors.As(err, &reply) && backend.ClassOf(err) == script.Refused:
+	case errors.As(err, &reply) && script.ClassOf(err) == script.Refused:
 		// If the server rejects more than INFO, the lock tests will report it.
 		report.addWarning(FindingEviction, server, fmt.Errorf("cannot verify that maxmemory-policy is noeviction: %w", err))
 	default:

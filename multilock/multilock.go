@@ -237,7 +237,7 @@ func (a *acquisition) acquireSingles() error {
 			waiting = busy
 			waiting.StartWaiting()
 			continue
-		case errors.Is(err, locking.ErrLost), backend.ClassOf(err) == script.Refused, a.SingleAttempt:
+		case errors.Is(err, locking.ErrLost), script.ClassOf(err) == script.Refused, a.SingleAttempt:
 			return a.waitError(err)
 		}
 		if waiting != nil && a.multipleBatches {

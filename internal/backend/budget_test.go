@@ -1,16 +1,12 @@
 package backend
 
 import (
-	"log/slog"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/redistest"
-	"github.com/holdfast-go/holdfast/internal/script"
 )
 
 // drain takes all tokens of b and returns their number.
@@ -43,9 +39,10 @@ func TestEachServerHasABudgetThatRefillsUpToItsSize(t *testing.T) {
 	})
 }
 
+// With an empty budget, Exec sends no duplicate while a send is in flight, unless the
+// operation is a renewal. A retry after all earlier sends have failed is free too.
 func TestRetriesAndRenewalsNeedNoBudget(t *testing.T) {
 	t.Parallel()
-	noOp := script.New("test.noop", "return {1, 0}")
 	for _, test := range []struct {
 		name      string
 		fault     faultproxy.Decision
@@ -57,14 +54,10 @@ func TestRetriesAndRenewalsNeedNoBudget(t *testing.T) {
 		{name: "a retry after a reset", fault: faultproxy.ResetBefore, wantReply: true},
 	} {
 		redistest.RunVirtual(t, test.name, func(t *testing.T) {
-			proxy := faultproxy.New(t, redistest.Start(t).Addr(), 1)
-			rdb := redistest.NewClient(&redis.Options{Addr: proxy.Addr()})
-			defer rdb.Close()
-			b := New(Config{Redis: rdb, Program: script.NewProgram(noOp), Logger: slog.New(slog.DiscardHandler)})
-			defer b.Close()
+			b, _, proxy := newBackend(t)
 			b.budgets.of("").tokens = nil // never yields a token
 
-			op := script.Op{Script: noOp, Keys: []string{"orders"}}
+			op := incrementOp("orders")
 			if test.isRenewal {
 				op = b.Confirmer.Renewal(op)
 			}

@@ -74,7 +74,7 @@ func (e busyError) String() string {
 // that a waiting call would retry are marked as ErrUnavailable. Permanent refusals and
 // ErrLost are returned unchanged.
 func PublicError(err error) error {
-	if class := ClassOf(err); class == script.OK || class == script.Refused || errors.Is(err, locking.ErrLost) {
+	if class := script.ClassOf(err); class == script.OK || class == script.Refused || errors.Is(err, locking.ErrLost) {
 		return err
 	}
 	return MarkUnavailable(err)
@@ -99,7 +99,7 @@ func MarkUnavailable(err error) error { return markedError{err, locking.ErrUnava
 func JoinMemberErrors(errs []error, tolerated int) error {
 	refused := 0
 	for _, err := range errs {
-		if ClassOf(err) == script.Refused && !errors.Is(err, locking.ErrUnavailable) {
+		if script.ClassOf(err) == script.Refused && !errors.Is(err, locking.ErrUnavailable) {
 			refused++
 		}
 	}
@@ -138,19 +138,6 @@ func IsNoReply(err error) bool {
 	var network net.Error
 	return err == nil || errors.Is(err, ErrNoReply) || script.ConnectionLost(err) ||
 		errors.As(err, &network) && network.Timeout()
-}
-
-// ClassOf is like script.ClassOf, but also recognizes an operation that was withdrawn
-// before it was sent.
-func ClassOf(err error) script.Class {
-	if err == nil {
-		return script.OK
-	}
-	var n notSent
-	if errors.As(err, &n) {
-		return script.NotExecuted
-	}
-	return script.ClassOf(err)
 }
 
 // ContextError returns ctx's error, together with its cause if that adds information,

@@ -12,6 +12,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
 )
 
@@ -28,7 +29,7 @@ func TestWhatIsUnavailable(t *testing.T) {
 		unavailable bool
 	}{
 		{ErrNoReply, true},
-		{notSent{ErrNoReply}, true},
+		{script.MarkUnsent(ErrNoReply), true},
 		{errors.New("late"), true},
 		{io.EOF, true},
 		{&net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}, true},
@@ -145,7 +146,7 @@ func TestWhatIsSilence(t *testing.T) {
 		{nil, true},
 		{ErrNoReply, true},
 		{io.EOF, true},
-		{notSent{os.ErrDeadlineExceeded}, true},
+		{script.MarkUnsent(os.ErrDeadlineExceeded), true},
 		{&net.OpError{Op: "dial", Err: os.ErrDeadlineExceeded}, true},
 		{&net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}, false},
 		{reply("LOADING Redis is loading the dataset in memory"), false},

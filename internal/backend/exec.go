@@ -96,8 +96,8 @@ func (s Send) HasOutcome() bool {
 //     take the lock again after it was released.
 //
 // If no send gets a reply, the error is ErrNoReply or the network's error, and its
-// class is script.Unknown. If nothing was sent at all, the error is wrapped in
-// notSent, and ClassOf reports that nothing was executed.
+// class is script.Unknown. If every send was withdrawn or failed before Redis could
+// execute it, the class is script.NotExecuted.
 func (b *Backend) Exec(ctx, hookCtx context.Context, stop <-chan struct{}, ops ...script.Op) Result {
 	result := b.exec(ctx, hookCtx, stop, ops)
 	if result.Replies[0].Err == nil {
@@ -237,7 +237,7 @@ func Collect(calls ...*script.Call) (r Result) {
 		call := calls[replied]
 		r.Replies, r.Sent, r.ReplicaWait = call.Replies, call.Sent, call.ReplicaWait
 	}
-	var notSentErr error // the error of a send that was not executed
+	unsentErr := ErrNoReply // or the error of a send that was not executed
 	for i, call := range calls {
 		class := script.Unknown
 		if IsDone(call) {
@@ -246,7 +246,7 @@ func Collect(calls ...*script.Call) (r Result) {
 		switch {
 		case i == replied && class != script.Unknown:
 		case class == script.NotExecuted:
-			notSentErr = call.Replies[0].Err
+			unsentErr = call.Replies[0].Err
 		case !call.Withdraw():
 			r.Unanswered = append(r.Unanswered, Send{Call: call})
 		}
@@ -256,10 +256,7 @@ func Collect(calls ...*script.Call) (r Result) {
 	case len(r.Unanswered) > 0:
 		r.Replies = []script.Reply{{Err: r.noReplyError()}}
 	default:
-		if notSentErr == nil {
-			notSentErr = ErrNoReply
-		}
-		r.Replies = []script.Reply{{Err: notSent{notSentErr}}}
+		r.Replies = []script.Reply{{Err: script.MarkUnsent(unsentErr)}}
 	}
 	return r
 }
@@ -341,9 +338,3 @@ func unsampledContext() context.Context {
 		TraceID: trace.TraceID{0: 1}, SpanID: trace.SpanID{0: 1},
 	}))
 }
-
-// notSent marks the error of an operation that Redis did not execute, because every
-// send was withdrawn or failed before execution.
-type notSent struct{ error }
-
-func (n notSent) Unwrap() error { return n.error }

@@ -186,7 +186,7 @@ func (b *Backend) identifyMaster(key string) (id string, promoted, reachable boo
 	op := script.Op{Script: identify, Keys: []string{key}}
 	reply := b.exec(b.Running, b.Sender.BackgroundContext, b.Closed, []script.Op{op}).Replies[0]
 	if reply.Err != nil {
-		return "", false, ClassOf(reply.Err) == script.Refused
+		return "", false, script.ClassOf(reply.Err) == script.Refused
 	}
 	if len(reply.Values) == 3 && b.Topology.DistinguishesServers() {
 		id, _ = reply.Values[1].(string)

@@ -195,7 +195,7 @@ func (a *acquisition) resolvePublishMode() error {
 		if err == nil {
 			return nil
 		}
-		if a.singleAttempt || backend.ClassOf(err) == script.Refused || !retry.WaitToRetry(a.waitCtx, err) {
+		if a.singleAttempt || script.ClassOf(err) == script.Refused || !retry.WaitToRetry(a.waitCtx, err) {
 			return a.waitError(false, retry.LastError(err))
 		}
 	}
@@ -253,7 +253,7 @@ func (a *acquisition) reenter(o *holding.Owner) (*holding.Hold, error) {
 		switch {
 		case err == nil:
 			return h, nil
-		case errors.Is(err, locking.ErrLost), backend.ClassOf(err) == script.Refused:
+		case errors.Is(err, locking.ErrLost), script.ClassOf(err) == script.Refused:
 			return nil, err
 		case a.Confirmer.WaitsForReplicas():
 			// Releases work while a replica is stalled, so let the owner's Unlocks through.
@@ -284,7 +284,7 @@ func (a *acquisition) poll(policy backoff.BackOff) (*holding.Hold, error) {
 		switch {
 		case h != nil:
 			return h, nil
-		case backend.ClassOf(err) == script.Refused:
+		case script.ClassOf(err) == script.Refused:
 			return nil, err
 		case err != nil:
 			keepWaiting = retry.WaitToRetry(a.waitCtx, err)
@@ -365,7 +365,7 @@ func (a *acquisition) wait(w waiter) (h *holding.Hold, err error) {
 			a.span.Waiting()
 			continue
 		}
-		if backend.ClassOf(err) == script.Refused {
+		if script.ClassOf(err) == script.Refused {
 			return nil, err
 		}
 		if _, isFair := w.(*fairWaiter); isFair && script.IsUntrusted(err) {

@@ -34,7 +34,7 @@ func (l *Lock) Check(ctx context.Context) error {
 	step := func(name string, op func(publish string) script.Op) error { return l.checkStep(ctx, name, op) }
 	err := step("acquire", func(string) script.Op { return d.Acquire(key, o.ID, lease, 0) })
 	if err != nil {
-		if backend.ClassOf(err) == script.Unknown {
+		if script.ClassOf(err) == script.Unknown {
 			o.StartRollback()
 		}
 		return err // the remaining steps depend on this one

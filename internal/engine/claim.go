@@ -265,7 +265,7 @@ func (c *Claim) begin() error {
 		return nil
 	}
 	if err := r.o.Reserve(c.a.waitCtx, c.a.Closed); err != nil {
-		return notSentError{c.a.waitError(false, nil)}
+		return reservationError{c.a.waitError(false, nil)}
 	}
 	err := r.begin()
 	if err != nil {
@@ -281,18 +281,15 @@ func (c *Claim) begin() error {
 	return err
 }
 
-// notSentError wraps the error of a claim that could not reserve its owner in time, and
-// therefore sent nothing to Redis.
-type notSentError struct{ error }
+// reservationError wraps the error of a claim that could not reserve its owner in time.
+type reservationError struct{ error }
 
-func (n notSentError) Unwrap() error { return n.error }
+func (e reservationError) Unwrap() error { return e.error }
 
-// WasSent reports whether a claim's result says something about the server. It is false
-// if the claim gave up before sending because it could not reserve its owner in time.
-func WasSent(err error) bool {
-	var n notSentError
-	return !errors.As(err, &n)
-}
+// IsReservationError reports whether a claim gave up while it waited for another command
+// of its owner. Unlike a send that was withdrawn because no connection worked, that says
+// nothing about the server.
+func IsReservationError(err error) bool { return errors.As(err, new(reservationError)) }
 
 // unreserveAll ends the reservations of the claims that reenter.
 func unreserveAll(claims []*Claim) {
@@ -413,7 +410,7 @@ func (c *Claim) Hold() holding.MemberHold {
 // locked the key in Redis, or may still do so. err, the attempt's error, is not enough to
 // decide that: it describes one send, and duplicates may be unanswered.
 func (c *Claim) MayBeLocked(err error) bool {
-	return c.unanswered || backend.ClassOf(err) == script.Unknown
+	return c.unanswered || script.ClassOf(err) == script.Unknown
 }
 
 // ReleaseAsync releases the claim's hold, if any, in the background. The claim also

@@ -68,7 +68,7 @@ func (l *Lock) execIdempotent(
 	if errors.Is(err, locking.ErrClosed) {
 		err = backend.MarkUnavailable(err)
 	}
-	if err != nil && retryInBackground && backend.ClassOf(err) != script.Refused && !expired() {
+	if err != nil && retryInBackground && script.ClassOf(err) != script.Refused && !expired() {
 		publish := l.engine.PublishMode.Command()
 		// The publish mode is still unknown if a cluster has never replied.
 		background = l.sendInBackground(expiringOp(cmp.Or(publish, "BOTH")))

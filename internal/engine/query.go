@@ -54,7 +54,7 @@ func (l *Lock) execBatch(
 			return replies, nil
 		}
 		reply := replies[0]
-		class := backend.ClassOf(reply.Err)
+		class := script.ClassOf(reply.Err)
 		noReply := errors.Is(reply.Err, backend.ErrNoReply) || class == script.Unknown && !script.IsHookPanic(reply.Err)
 		switch {
 		case !noReply:
@@ -75,7 +75,7 @@ func (l *Lock) execBatch(
 
 // isFinal reports whether a reply is a success or an error that a retry cannot fix.
 func isFinal(reply script.Reply) bool {
-	class := backend.ClassOf(reply.Err)
+	class := script.ClassOf(reply.Err)
 	return class == script.OK || class == script.Refused
 }
 

@@ -172,7 +172,7 @@ func (r *initialAcquire) settle(reply AcquireReply, err error, result backend.Re
 	}
 	// A malformed reply also counts as an unknown outcome. A waiting writer rolls back
 	// after any error, because an earlier attempt may have left its marker.
-	if len(result.Unanswered) > 0 || backend.ClassOf(err) == script.Unknown || err != nil && r.leavesMarker() {
+	if len(result.Unanswered) > 0 || script.ClassOf(err) == script.Unknown || err != nil && r.leavesMarker() {
 		unanswered := result.Unanswered
 		if r.leavesMarker() {
 			// Even a duplicate that finds the lock busy leaves a marker.

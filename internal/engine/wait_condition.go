@@ -64,7 +64,7 @@ func AwaitCondition(ctx context.Context, l *Lock, c Condition) (err error) {
 			if keepWaiting, err = w.sleep(ctx, next); err != nil {
 				return err
 			}
-		case backend.ClassOf(err) == script.Refused:
+		case script.ClassOf(err) == script.Refused:
 			return err
 		default:
 			keepWaiting = w.retry.WaitToRetry(ctx, err)

@@ -91,7 +91,7 @@ func (w *fairWaiter) op() (*holding.Owner, script.Op) {
 // renews the queue entry from now on.
 func (w *fairWaiter) handleReply(raw script.Reply, result backend.Result) (AcquireReply, error) {
 	reply, err := w.driver.DecodeQueueReply(raw)
-	w.mayBeQueued = w.mayBeQueued || err == nil || len(result.Unanswered) > 0 || backend.ClassOf(err) == script.Unknown
+	w.mayBeQueued = w.mayBeQueued || err == nil || len(result.Unanswered) > 0 || script.ClassOf(err) == script.Unknown
 	w.unanswered = append(w.unanswered, result.Unanswered...)
 	if reply.Fair.Entered {
 		w.o.FairOrder = reply.Fair.FairOrder

@@ -167,7 +167,7 @@ func (w *localWaiter) recordError(err error) {
 	if backend.IsRecent(busyAt) && backend.IsNoReply(err) {
 		return // a missing reply does not replace a recent "busy"
 	}
-	if backend.ClassOf(err) != script.Refused && !errors.Is(err, script.ErrRolledBack) && !errors.Is(err, script.ErrSplit) {
+	if script.ClassOf(err) != script.Refused && !errors.Is(err, script.ErrRolledBack) && !errors.Is(err, script.ErrSplit) {
 		w.waited = true
 		w.a.WaitQueues.RecordOutcome(w.entry.Queue, false, time.Time{}, err)
 	}

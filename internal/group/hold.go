@@ -270,7 +270,7 @@ func (h *Hold) ExtendAll(ctx context.Context, lease time.Duration) error {
 	for range members {
 		if err := <-errs; err != nil {
 			failures = append(failures, err)
-			if h.required == len(members) && backend.ClassOf(err) == script.Refused {
+			if h.required == len(members) && script.ClassOf(err) == script.Refused {
 				break // every member is required, so the other replies do not matter
 			}
 		} else if extended++; extended >= h.required && h.required < len(members) {

@@ -193,7 +193,7 @@ func (c *Client) repeat(ctx context.Context, releases []pastRelease) (freed int)
 		var failed []pastRelease
 		for i, p := range releases {
 			reply := replies[min(i, len(replies)-1)] // without a reply, there is one error for all
-			if class := backend.ClassOf(reply.Err); class == script.NotExecuted || class == script.Unknown {
+			if class := script.ClassOf(reply.Err); class == script.NotExecuted || class == script.Unknown {
 				failed = append(failed, p)
 			} else if v, err := reply.Ints(2); err == nil && v[0] == StatusOK && v[1] != PassedOn {
 				freed++

@@ -256,7 +256,7 @@ func (r *release) send(deadline *unlockDeadline, earlier ...backend.Send) error 
 			}
 			return reply.Err
 		}
-		if r.sendOnce && (len(result.Unanswered) > 0 || backend.ClassOf(reply.Err) == script.Unknown) {
+		if r.sendOnce && (len(result.Unanswered) > 0 || script.ClassOf(reply.Err) == script.Unknown) {
 			return reply.Err
 		}
 		earlier = append(earlier, result.Unanswered...)

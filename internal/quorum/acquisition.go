@@ -177,7 +177,7 @@ func (a *Acquisition) WaitToRetry(res Result) bool {
 func (a *Acquisition) blockedByErrorReplies(res Result) bool {
 	usable := len(a.Members)
 	for _, err := range res.errs {
-		if script.IsUnrecognized(err) || backend.ClassOf(err) == script.Refused {
+		if script.IsUnrecognized(err) || script.ClassOf(err) == script.Refused {
 			usable--
 		}
 	}

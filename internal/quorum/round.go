@@ -208,12 +208,12 @@ func (r *round) collect(v *vote) {
 //
 // It also updates the server's state. A server that does not reply within the timeout, or
 // refuses the connection, is marked unresponsive until it replies again. The state is
-// unchanged if nothing was sent, which happens when the owner could not be reserved in
-// time or the hold being reentered is lost.
+// unchanged if the claim did not turn to the server, because the owner could not be
+// reserved in time or the hold being reentered is lost.
 func (r *round) count(v *vote, busy bool, err error) {
 	switch {
-	case !engine.WasSent(err), errors.Is(err, locking.ErrLost):
-	case err == nil, isReply(err), backend.ClassOf(err) == script.Refused:
+	case engine.IsReservationError(err), errors.Is(err, locking.ErrLost):
+	case err == nil, isReply(err), script.ClassOf(err) == script.Refused:
 		v.Claim.Lock.Server().SetUnresponsive(false)
 	case !errors.Is(r.ctx.Err(), context.Canceled):
 		v.Claim.Lock.Server().SetUnresponsive(true)
@@ -342,7 +342,7 @@ func (r *round) finish() {
 	}
 	refusals := 0
 	for _, err := range r.errs {
-		if backend.ClassOf(err) == script.Refused {
+		if script.ClassOf(err) == script.Refused {
 			refusals++
 		}
 	}

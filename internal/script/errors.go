@@ -54,7 +54,9 @@ var permanentClientErrors = []string{
 	"redis: cannot pipeline command",
 }
 
-// ClassOf classifies an error.
+// ClassOf classifies the error of one operation. The class describes the send that
+// produced the error, so a caller that has sent the operation before must keep track of
+// those sends itself.
 //
 // Most error replies mean that nothing was executed, because each script validates its
 // arguments before its first write, and Redis refuses either the whole script or its
@@ -104,6 +106,11 @@ func ClassOf(err error) Class {
 type unsent struct{ error }
 
 func (u unsent) Unwrap() error { return u.error }
+
+// MarkUnsent returns an error with err's message whose class is NotExecuted, or Refused
+// if that is err's class. The caller must know that no send of the operation was executed
+// or can still be, as after Call.Withdraw.
+func MarkUnsent(err error) error { return unsent{err} }
 
 // untrusted is the error of an operation that succeeded, but must not be trusted; see
 // Confirmation. It does not wrap its reason, which may be an error reply and would make

@@ -40,8 +40,10 @@ func TestClassOfErrors(t *testing.T) {
 		{fmt.Errorf("%w: cannot transition from CLOSED to INITIALIZING (valid from: [CREATED])", errors.New("invalid state transition")), NotExecuted},
 		{errors.New("redis: autopipeline: queue full (MaxQueuedCommands reached)"), NotExecuted},
 		{errors.New("redis: autopipeline: no batch permit within the internal backstop (engine overloaded or a batch is wedged)"), NotExecuted},
+		{MarkUnsent(io.EOF), NotExecuted},
 
 		{redis.ErrClosed, Refused},
+		{MarkUnsent(redis.ErrClosed), Refused},
 		{errors.New(`redis: cannot pipeline command "evalsha" with request policy ReqAllNodes/ReqAllShards/ReqMultiShard/ReqSpecial`), Refused},
 		{reply("WRONGPASS invalid username-password pair or user is disabled."), Refused},
 		{reply("NOPERM this user has no permissions to run the 'evalsha' command"), Refused},
@@ -64,6 +66,8 @@ func TestClassOfErrors(t *testing.T) {
 		{errors.New("redis: autopipeline full-duplex reader exited"), Unknown},
 		{errors.New("redis: autopipeline: retry budget exhausted before shutdown flush"), Unknown},
 		{errors.New("an error that nobody knows"), Unknown},
+		{untrusted{MarkUnsent(io.EOF)}, Unknown}, // only the confirmation was not sent
+		{errors.Join(MarkUnsent(io.EOF), untrusted{io.EOF}), Unknown},
 		{errRedirected, Unknown},
 		{errUnexpectedReply, Unknown},
 	} {
