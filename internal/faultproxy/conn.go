@@ -12,30 +12,30 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest/simnet"
 )
 
-// A conn is a client's connection and the one to the server that belongs to it.
+// A conn is a client's connection and the matching connection to the server.
 type conn struct {
 	proxy          *Proxy
 	number         int
 	client, server simnet.Conn
-	clientGone     chan struct{} // closed when the client has ended its side
-	done           chan struct{} // closed when both sockets are
-	ending         sync.Once
+	clientGone     chan struct{} // closed when the client has closed its side
+	done           chan struct{} // closed when both sockets are closed
+	closeOnce      sync.Once
 
-	// The proxy's mutex guards these.
-	mute       bool    // a request was lost: no later one reaches the server
-	deaf       bool    // a reply was lost: no later one reaches the client
-	subscribed bool    // it has asked for messages
-	replica    bool    // it has asked for the replication stream
-	raw        bool    // replies are no longer understood
-	waiting    []reply // replies that are due, in order
+	// The proxy's mutex guards these fields.
+	dropsRequests bool           // a request was lost: no later one reaches the server
+	dropsReplies  bool           // a reply was lost: no later one reaches the client
+	subscribed    bool           // the client has sent a SUBSCRIBE command
+	replica       bool           // the client has sent SYNC or PSYNC
+	raw           bool           // replies are no longer parsed
+	pending       []pendingReply // expected replies, in order
 }
 
-// A reply is due for a command that was forwarded.
-type reply struct {
+// A pendingReply is the expected reply to a forwarded command.
+type pendingReply struct {
 	command  Command
 	decision Decision
-	parts    int    // a SUBSCRIBE is answered once for each channel
-	kind     string // and by a message of this kind: "subscribe"; else empty
+	parts    int    // remaining frames: SUBSCRIBE has one reply per channel
+	kind     string // the push kind of those frames, such as "subscribe", or empty
 }
 
 // serve forwards one connection until it ends.
@@ -56,25 +56,25 @@ func (p *Proxy) serve(client simnet.Conn) {
 	p.mu.Lock()
 	p.accepted++
 	c.number = p.accepted
-	c.swallowLocked()
+	c.applyBlackHoleLocked()
 	p.conns[c.number] = c
 	stale := p.closed || p.upstream != addr
 	p.mu.Unlock()
 	if stale { // Close or Redirect has not seen this one
 		c.reset()
 	}
-	p.tasks.Go(c.replies) // ends when either side does; reset ends both
-	c.requests()
+	p.tasks.Go(c.forwardReplies) // returns when either side closes; reset closes both
+	c.forwardRequests()
 }
 
-// reset closes both sockets; the client sees a reset, not an orderly end.
+// reset closes both sockets, so that the client sees ECONNRESET instead of EOF.
 func (c *conn) reset() {
 	_ = c.client.SetLinger(0)
 	c.close()
 }
 
 func (c *conn) close() {
-	c.ending.Do(func() {
+	c.closeOnce.Do(func() {
 		_ = c.client.Close()
 		_ = c.server.Close()
 		close(c.done)
@@ -84,10 +84,10 @@ func (c *conn) close() {
 	})
 }
 
-// requests forwards what the client sends. When the client ends, the server
-// learns so behind the last forwarded command, which is still executed; the
-// reply loop then ends when the server does.
-func (c *conn) requests() {
+// forwardRequests forwards the client's commands. When the client disconnects, the server
+// sees EOF after the last forwarded command, which it still executes. forwardReplies
+// returns once the server has closed its side too.
+func (c *conn) forwardRequests() {
 	defer c.server.CloseWrite()
 	defer close(c.clientGone)
 	r := bufio.NewReader(c.client)
@@ -107,16 +107,16 @@ func (c *conn) requests() {
 	}
 }
 
-// admit decides about a command, and tells whether to forward it now.
+// admit applies the decision about a command, and reports whether to forward it.
 func (c *conn) admit(words []string) bool {
-	command, decision, ok := c.note(words)
+	command, decision, ok := c.decide(words)
 	if !ok {
 		return false
 	}
-	switch decision.deed {
+	switch decision.action {
 	case dropRequest:
 		c.proxy.record(command, decision)
-		c.lose(true, false)
+		c.startDropping(true, false)
 		return false
 	case resetBefore:
 		c.proxy.record(command, decision)
@@ -132,9 +132,9 @@ func (c *conn) admit(words []string) bool {
 	return c.expect(command, decision)
 }
 
-// note counts a command and finds the decision about it. A silent connection's
-// commands do not count.
-func (c *conn) note(words []string) (command Command, d Decision, ok bool) {
+// decide counts a command and returns the decision about it. If the connection drops
+// requests, the command is not counted and ok is false.
+func (c *conn) decide(words []string) (command Command, d Decision, ok bool) {
 	p := c.proxy
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -145,57 +145,58 @@ func (c *conn) note(words []string) (command Command, d Decision, ok bool) {
 	case "SYNC", "PSYNC":
 		c.replica = true
 	}
-	if c.swallowLocked(); c.mute {
+	if c.applyBlackHoleLocked(); c.dropsRequests {
 		return command, d, false
 	}
 	p.seen[name]++
-	command = Command{Name: name, Args: words[1:], Conn: c.number, N: p.seen[name], Copy: p.recent.note(words)}
-	return command, p.rules.of(command), true
+	command = Command{Name: name, Args: words[1:], Conn: c.number, N: p.seen[name], Copy: p.recent.add(words)}
+	return command, p.rules.decisionFor(command), true
 }
 
-// expect notes that a reply is due. It must happen before the command is sent.
+// expect records that a reply is pending, and reports whether to forward the command. It
+// must be called before the command is sent.
 func (c *conn) expect(command Command, d Decision) bool {
 	c.proxy.mu.Lock()
 	defer c.proxy.mu.Unlock()
-	if c.swallowLocked(); c.mute { // a black hole may have opened at a gate
+	if c.applyBlackHoleLocked(); c.dropsRequests { // a black hole may have begun while gated
 		return false
 	}
 	if c.raw {
 		return true
 	}
-	due := reply{command: command, decision: d, parts: 1}
+	due := pendingReply{command: command, decision: d, parts: 1}
 	switch command.Name {
 	case "SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE", "UNSUBSCRIBE", "PUNSUBSCRIBE", "SUNSUBSCRIBE":
 		due.kind, due.parts = strings.ToLower(command.Name), max(1, len(command.Args))
 	}
-	c.waiting = append(c.waiting, due)
+	c.pending = append(c.pending, due)
 	return true
 }
 
-// swallowLocked is called when bytes pass, or would. In a black hole they are
-// lost, and with them the connection, for good and in both directions.
-func (c *conn) swallowLocked() {
-	if p := c.proxy; p.black || (p.blackPubSub && c.subscribed) || (p.blackReplication && c.replica) {
-		c.mute, c.deaf = true, true
+// applyBlackHoleLocked is called before data is forwarded. If a black hole covers the
+// connection, that data and all later data in both directions is dropped.
+func (c *conn) applyBlackHoleLocked() {
+	if p := c.proxy; p.blackHole || (p.blackHolePubSub && c.subscribed) || (p.blackHoleReplication && c.replica) {
+		c.dropsRequests, c.dropsReplies = true, true
 	}
 }
 
-// isDeaf tells whether what comes from the server now is lost.
-func (c *conn) isDeaf() bool {
+// isDroppingReplies reports whether the server's output is now dropped.
+func (c *conn) isDroppingReplies() bool {
 	c.proxy.mu.Lock()
 	defer c.proxy.mu.Unlock()
-	c.swallowLocked()
-	return c.deaf
+	c.applyBlackHoleLocked()
+	return c.dropsReplies
 }
 
-// lose makes the connection silent in these directions.
-func (c *conn) lose(requests, replies bool) {
+// startDropping drops all further data in the given directions.
+func (c *conn) startDropping(requests, replies bool) {
 	c.proxy.mu.Lock()
 	defer c.proxy.mu.Unlock()
-	c.mute, c.deaf = c.mute || requests, c.deaf || replies
+	c.dropsRequests, c.dropsReplies = c.dropsRequests || requests, c.dropsReplies || replies
 }
 
-// wait returns true when the gate opens, false when the connection ends before.
+// wait returns true when the gate opens, or false if the connection closes first.
 func (c *conn) wait(gate <-chan struct{}) bool {
 	select {
 	case <-gate:
@@ -205,8 +206,8 @@ func (c *conn) wait(gate <-chan struct{}) bool {
 	}
 }
 
-// replies forwards what the server sends, until the server ends.
-func (c *conn) replies() {
+// forwardReplies forwards the server's output until the server closes the connection.
+func (c *conn) forwardReplies() {
 	defer c.close()
 	r := bufio.NewReader(c.server)
 	for {
@@ -214,13 +215,13 @@ func (c *conn) replies() {
 		if err != nil {
 			break
 		}
-		if c.deliver(frame) && !c.isDeaf() {
-			// An error means that the client has gone. Go on reading, lest the
-			// server be stopped in the middle of what the client has sent.
+		if c.deliver(frame) && !c.isDroppingReplies() {
+			// An error means that the client has gone. Keep reading, so that the server
+			// can finish the commands that the client has sent.
 			_, _ = c.client.Write(frame)
 		}
 	}
-	if c.isDeaf() { // the end of the server's side is lost too
+	if c.isDroppingReplies() { // the client must not see the server's EOF either
 		select {
 		case <-c.clientGone:
 		case <-c.done:
@@ -228,7 +229,7 @@ func (c *conn) replies() {
 	}
 }
 
-// read reads one reply, or whatever has come once replies are not understood.
+// read reads one reply or, once replies are no longer parsed, all available bytes.
 func (c *conn) read(r *bufio.Reader) ([]byte, error) {
 	c.proxy.mu.Lock()
 	raw := c.raw
@@ -244,17 +245,16 @@ func (c *conn) read(r *bufio.Reader) ([]byte, error) {
 	return frame, err
 }
 
-// deliver lets the decision about a reply take effect, and tells whether to
-// pass it on.
+// deliver applies the decision about a reply, and reports whether to forward it.
 func (c *conn) deliver(frame []byte) bool {
-	due, ok := c.take(frame)
+	due, ok := c.matchReply(frame)
 	if !ok || due.decision == Pass {
 		return true
 	}
 	c.proxy.record(due.command, due.decision)
-	switch due.decision.deed {
+	switch due.decision.action {
 	case dropReply:
-		c.lose(false, true)
+		c.startDropping(false, true)
 		return false
 	case resetAfter:
 		c.reset()
@@ -272,30 +272,30 @@ func (c *conn) deliver(frame []byte) bool {
 	return true
 }
 
-// take finds the command that a frame answers: none for a message, for an error
-// that the server sends before any command, or for the empty lines by which a
-// master keeps a replica waiting.
-func (c *conn) take(frame []byte) (reply, bool) {
+// matchReply returns the pending reply that a frame belongs to. There is none for a
+// pub/sub message, for an error that the server sends before any command, or for the
+// empty keepalive lines that a master sends to a replica.
+func (c *conn) matchReply(frame []byte) (pendingReply, bool) {
 	p := c.proxy
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if c.raw || len(c.waiting) == 0 || frame[0] == '\n' {
-		return reply{}, false
+	if c.raw || len(c.pending) == 0 || frame[0] == '\n' {
+		return pendingReply{}, false
 	}
-	due := &c.waiting[0]
+	due := &c.pending[0]
 	kind, push := resp.PushKind(frame, c.subscribed)
 	if push && (kind == "" || kind != due.kind) {
-		return reply{}, false
+		return pendingReply{}, false
 	}
-	answer := *due
-	if due.parts--; due.parts == 0 || !push { // an error answers all channels at once
-		c.waiting = c.waiting[1:]
+	matched := *due
+	if due.parts--; due.parts == 0 || !push { // one error is the reply for all channels
+		c.pending = c.pending[1:]
 	} else {
 		due.decision = Pass // the fault takes effect at the first channel
 	}
-	switch answer.command.Name {
+	switch matched.command.Name {
 	case "MONITOR", "SYNC", "PSYNC":
 		c.raw = true
 	}
-	return answer, true
+	return matched, true
 }

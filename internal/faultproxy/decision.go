@@ -12,14 +12,15 @@ import (
 // A Command is one request of a client.
 type Command struct {
 	Name string   // in upper case: "EVALSHA"
-	Args []string // what follows the name
+	Args []string // the arguments after the name
 	Conn int      // its connection, counted from 1
-	N    int      // the how manyth command of this name at this proxy, from 1
-	Copy bool     // one of the last 64 commands at this proxy had the same words
+	N    int      // its position among this proxy's commands of that name, from 1
+	Copy bool     // it is a duplicate of one of this proxy's last 64 commands
 }
 
-// Runs tells whether the command has an operation of that verb, "rlock.release" say: also where several of them go together as one,
-// "rlock.release_each". Copies that wait for a lane do, so a busy machine sends more of these. A RESTORE acquires a plain lock.
+// Runs reports whether the command contains an operation with that verb, such as
+// "rlock.release". Batched variants such as "rlock.release_each" count too, because a
+// busy machine batches more operations. RESTORE counts as "rlock.acquire".
 func (c Command) Runs(verb string) bool {
 	if c.Name == "RESTORE" {
 		return verb == "rlock.acquire"
@@ -27,17 +28,17 @@ func (c Command) Runs(verb string) bool {
 	return slices.ContainsFunc(c.Args, func(arg string) bool { return arg == verb || strings.HasPrefix(arg, verb+"_") })
 }
 
-// A Decision is what becomes of a command.
+// A Decision specifies what the proxy does with a command and its reply.
 type Decision struct {
-	deed  deed
-	delay time.Duration
-	gate  <-chan struct{}
+	action action
+	delay  time.Duration
+	gate   <-chan struct{}
 }
 
-type deed int
+type action int
 
 const (
-	pass deed = iota
+	pass action = iota
 	dropReply
 	resetAfter
 	dropRequest
@@ -50,69 +51,70 @@ const (
 // The decisions without a parameter.
 var (
 	// Pass forwards the command and its reply.
-	Pass = Decision{deed: pass}
-	// DropReply has the command executed and swallows its reply, and every later
-	// one on this connection, which stays established.
-	DropReply = Decision{deed: dropReply}
-	// ResetAfter has the command executed, swallows its reply and resets the
-	// client's connection.
-	ResetAfter = Decision{deed: resetAfter}
+	Pass = Decision{action: pass}
+	// DropReply forwards the command, and drops its reply and all later replies on this
+	// connection, which stays established.
+	DropReply = Decision{action: dropReply}
+	// ResetAfter forwards the command, drops its reply and resets the client's
+	// connection.
+	ResetAfter = Decision{action: resetAfter}
 	// DropRequest never forwards the command, nor any later one on this
 	// connection, which stays established.
-	DropRequest = Decision{deed: dropRequest}
+	DropRequest = Decision{action: dropRequest}
 	// ResetBefore never forwards the command and resets the client's connection.
-	ResetBefore = Decision{deed: resetBefore}
+	ResetBefore = Decision{action: resetBefore}
 )
 
 // DelayReply holds the reply, and those after it, for d.
-func DelayReply(d time.Duration) Decision { return Decision{deed: delayReply, delay: d} }
+func DelayReply(d time.Duration) Decision { return Decision{action: delayReply, delay: d} }
 
-// Gate has the command executed and holds its reply, and those after it, until
-// the channel is closed.
-func Gate(open <-chan struct{}) Decision { return Decision{deed: gateReply, gate: open} }
+// Gate forwards the command, and holds its reply and those after it until open is closed.
+func Gate(open <-chan struct{}) Decision { return Decision{action: gateReply, gate: open} }
 
-// GateRequest holds the command, and those after it on this connection, until
-// the channel is closed; then it is forwarded even if the client has gone.
-func GateRequest(open <-chan struct{}) Decision { return Decision{deed: gateRequest, gate: open} }
+// GateRequest holds the command, and those after it on this connection, until open is
+// closed. The command is then forwarded even if the client has disconnected.
+func GateRequest(open <-chan struct{}) Decision { return Decision{action: gateRequest, gate: open} }
 
-// String is the decision's name in a log.
+// String returns the decision's name for logs.
 func (d Decision) String() string {
 	return [...]string{"pass", "drop reply", "reset after", "drop request", "reset before",
-		"delay reply", "gate reply", "gate request"}[d.deed]
+		"delay reply", "gate reply", "gate request"}[d.action]
 }
 
-// An Event is a decision other than Pass that has taken effect. For a fault of
-// the reply that is the moment in which the reply has come, so that the command
-// has been executed; a held reply or request is held from then on.
+// An Event records that a decision other than Pass has taken effect. A reply fault is
+// recorded when the reply arrives, so the command has been executed by then. A delay or
+// gate is recorded when it begins.
 type Event struct {
 	Command
 	Decision Decision
 	At       time.Time
 }
 
-// A Chance is a decision and how probable it is, 0 to 1.
+// A Chance is a decision and its probability, from 0 to 1.
 type Chance struct {
 	P        float64
 	Decision Decision
 }
 
-// rules hold what decides; the proxy's mutex guards them.
+// rules determine the decision about each command. The proxy's mutex guards them.
 type rules struct {
-	nth    []nthRule
-	decide func(Command) Decision
-	random map[string][]Chance // by name, or "*"
-	seed   uint64
+	oneShot []oneShotRule
+	decide  func(Command) Decision
+	random  map[string][]Chance // by name, or "*"
+	seed    uint64
 }
 
-type nthRule struct {
-	n        int // 0 for the next one that is no copy
+// A oneShotRule applies to a single command.
+type oneShotRule struct {
+	n        int // the command's N, or 0 for the next one that is not a duplicate
 	name     string
 	decision Decision
 }
 
-// of decides about a command: a rule of OnNth, OnNext or OnNew first, then Decide, then Random.
-func (r *rules) of(c Command) Decision {
-	for i, rule := range r.nth {
+// decisionFor returns the decision about a command. OnNext and OnNew take precedence over
+// Decide, and Decide over Random.
+func (r *rules) decisionFor(c Command) Decision {
+	for i, rule := range r.oneShot {
 		if rule.name != c.Name {
 			continue
 		}
@@ -120,7 +122,7 @@ func (r *rules) of(c Command) Decision {
 			return rule.decision
 		}
 		if rule.n == 0 && !c.Copy {
-			r.nth = slices.Delete(r.nth, i, i+1)
+			r.oneShot = slices.Delete(r.oneShot, i, i+1)
 			return rule.decision
 		}
 	}
@@ -139,7 +141,7 @@ func (r *rules) of(c Command) Decision {
 	return draw(r.seed, c, chances)
 }
 
-// draw lets the seed, the name and the number decide, and nothing else.
+// draw picks a decision that depends only on the seed and the command's Name and N.
 func draw(seed uint64, c Command, chances []Chance) Decision {
 	name := fnv.New64a()
 	_, _ = name.Write([]byte(c.Name))
@@ -152,41 +154,35 @@ func draw(seed uint64, c Command, chances []Chance) Decision {
 	return Pass
 }
 
-// OnNth decides about the n-th command of this name at this proxy, from 1.
-func (p *Proxy) OnNth(n int, name string, d Decision) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.rules.nth = append(p.rules.nth, nthRule{n, strings.ToUpper(name), d})
-}
-
-// OnNext decides about the next command of this name.
+// OnNext applies d to the next command with this name.
 func (p *Proxy) OnNext(name string, d Decision) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	name = strings.ToUpper(name)
-	p.rules.nth = append(p.rules.nth, nthRule{p.seen[name] + 1, name, d})
+	p.rules.oneShot = append(p.rules.oneShot, oneShotRule{p.seen[name] + 1, name, d})
 }
 
-// OnNew decides about the next command of this name that is no copy of an earlier one. A client that sends a second
-// copy when an answer is late may still be about to, after it has had the answer.
+// OnNew applies d to the next command with this name that is not a duplicate of an
+// earlier one. A client that sends a duplicate when a reply is late may still send it
+// after that reply has arrived.
 func (p *Proxy) OnNew(name string, d Decision) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.rules.nth = append(p.rules.nth, nthRule{0, strings.ToUpper(name), d})
+	p.rules.oneShot = append(p.rules.oneShot, oneShotRule{0, strings.ToUpper(name), d})
 }
 
-// Decide has a function decide about every command for which no rule of a
-// single one does; nil ends that. It is called under the proxy's lock, one command at a
-// time, and must not call the proxy.
+// Decide sets the function that decides about all commands to which OnNext and OnNew do
+// not apply, or removes it if decide is nil. The function is called with the proxy's
+// mutex held, and must not call the proxy's methods.
 func (p *Proxy) Decide(decide func(Command) Decision) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.rules.decide = decide
 }
 
-// Random lets the seed decide about commands of this name, or of every name
-// without chances of its own for "*", where no other rule does. No chances
-// means Pass. The handshake's HELLO and CLIENT are commands like any other.
+// Random injects seeded random faults into commands with this name to which no other rule
+// applies. The name "*" covers all names without chances of their own, including HELLO
+// and CLIENT in the handshake. Without chances, the commands pass.
 func (p *Proxy) Random(name string, chances ...Chance) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -196,23 +192,23 @@ func (p *Proxy) Random(name string, chances ...Chance) {
 	p.rules.random[strings.ToUpper(name)] = append([]Chance{}, chances...)
 }
 
-// recent are the last commands, as hashes.
+// recent is a ring buffer of the hashes of the latest commands.
 type recent struct {
 	seed   maphash.Seed
 	hashes [64]uint64
 	next   int
 }
 
-// note tells whether these words are a copy of one of them, and is one of them from then on.
-func (r *recent) note(words []string) bool {
+// add records a command, and reports whether it is a duplicate of a recent one.
+func (r *recent) add(words []string) bool {
 	var h maphash.Hash
 	h.SetSeed(r.seed)
 	for _, word := range words {
 		maphash.WriteComparable(&h, word)
 	}
 	sum := h.Sum64()
-	known := slices.Contains(r.hashes[:], sum)
+	duplicate := slices.Contains(r.hashes[:], sum)
 	r.hashes[r.next%len(r.hashes)] = sum
 	r.next++
-	return known
+	return duplicate
 }

@@ -1,29 +1,27 @@
-// Package faultproxy stands between a Redis client and its server and spoils
-// the link: it lets a command be executed and loses the reply, never forwards
-// one, holds one back, resets the connection, or falls silent.
+// Package faultproxy is a proxy that injects network faults between a Redis client and
+// its server. It can drop, delay or hold a command or its reply, reset a connection, or
+// make it half-open.
 //
-// It knows where a command and a reply begin and end, in RESP2 and RESP3, and
-// which reply belongs to which command, also in pipelines and beside push
-// messages. So a fault hits the third EVALSHA and nothing else.
+// It parses RESP2 and RESP3, and matches replies to commands even in pipelines and among
+// push messages. A fault can therefore target one specific command.
 //
-// # TCP has no holes
+// # Dropped data
 //
-// A network loses whole connections, never a reply out of the middle of one.
-// Therefore a connection that has lost a reply delivers no later one either, for
-// the rest of its life, and one that has lost a request no later request: it
-// stays established, and a client gets on only through a new one. (Otherwise the
-// next reply would pass for the lost one, which no network does.) After
-// DropReply later requests still reach the server; after a black hole nothing
-// passes either way.
+// TCP never loses one reply from the middle of a stream. A connection that has dropped a
+// reply therefore drops all later replies, and one that has dropped a request drops all
+// later requests. It stays established, so the client must time out and reconnect.
+// Otherwise, the client would mistake the next reply for the lost one.
+//
+// After DropReply, later requests still reach the server. After a black hole, nothing is
+// forwarded in either direction.
 //
 // # Seeds
 //
-// A random fault depends on the seed, the command's name and its number among
-// the commands of that name, and not on time: the n-th EVALSHA meets the same
-// fate in every run.
+// A random fault depends only on the seed, the command's name and its position among the
+// commands of that name. The n-th EVALSHA gets the same decision in every run.
 //
 // # Limits
 //
-// After MONITOR, SYNC and PSYNC what the server sends is passed on unread.
-// CLIENT REPLY OFF and SKIP, which make a server not answer, are not understood.
+// After MONITOR, SYNC and PSYNC, the server's output is forwarded without parsing.
+// CLIENT REPLY OFF and CLIENT REPLY SKIP are not supported.
 package faultproxy

@@ -14,35 +14,34 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest/simnet"
 )
 
-// A Proxy forwards connections to one server. Its methods may be called from
-// any goroutine.
+// A Proxy forwards connections to one server. It is safe for concurrent use.
 type Proxy struct {
 	port  *loopback.Port
 	tasks sync.WaitGroup // accept loops and both loops of each connection
 
-	mu               sync.Mutex
-	upstream         string
-	listener         net.Listener // nil while it refuses
-	closed           bool
-	conns            map[int]*conn
-	accepted         int
-	rules            rules
-	seen             map[string]int
-	recent           recent
-	log              []Event
-	black            bool
-	blackPubSub      bool
-	blackReplication bool
+	mu                   sync.Mutex
+	upstream             string
+	listener             net.Listener // nil while connections are refused
+	closed               bool
+	conns                map[int]*conn
+	accepted             int
+	rules                rules
+	seen                 map[string]int
+	recent               recent
+	log                  []Event
+	blackHole            bool
+	blackHolePubSub      bool
+	blackHoleReplication bool
 }
 
-// closeLimit is far above what Close takes: at most the five seconds of a dial
-// that a server does not answer.
-const closeLimit = 30 * time.Second
+// closeTimeout catches a hang. Close takes at most the 5 s of a dial that times out.
+const closeTimeout = 30 * time.Second
 
-// New runs a proxy to the server at this address. It is closed when the test
-// ends; without a test, t is nil, a failure panics, and the caller must Close.
-// A client of a dead server is accepted and reset at once; for a refused dial
-// there is Refuse.
+// New starts a proxy to the server at upstream, and closes it when the test ends. If t is
+// nil, a failure panics and the caller must call Close.
+//
+// While the server is down, the proxy accepts connections and immediately resets them.
+// Use [Proxy.Refuse] to make dials fail.
 func New(t testing.TB, upstream string, seed uint64) *Proxy {
 	p, err := Listen(upstream, seed)
 	if t == nil {
@@ -55,11 +54,11 @@ func New(t testing.TB, upstream string, seed uint64) *Proxy {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { p.closeWithin(t, closeLimit) })
+	t.Cleanup(func() { p.closeWithin(t, closeTimeout) })
 	return p
 }
 
-func (p *Proxy) closeWithin(t testing.TB, limit time.Duration) {
+func (p *Proxy) closeWithin(t testing.TB, timeout time.Duration) {
 	t.Helper()
 	closed := make(chan struct{})
 	go func() { // ends with Close
@@ -68,12 +67,12 @@ func (p *Proxy) closeWithin(t testing.TB, limit time.Duration) {
 	}()
 	select {
 	case <-closed:
-	case <-time.After(limit):
-		t.Errorf("faultproxy: Close has not ended in %v; connections left: %v", limit, p.Conns())
+	case <-time.After(timeout):
+		t.Errorf("faultproxy: Close has not returned after %v; connections left: %v", timeout, p.Conns())
 	}
 }
 
-// Listen is New without a test: the caller must Close the proxy.
+// Listen is like [New] for use outside a test. The caller must close the proxy.
 func Listen(upstream string, seed uint64) (*Proxy, error) {
 	port, err := loopback.Hold()
 	if err != nil {
@@ -90,11 +89,11 @@ func Listen(upstream string, seed uint64) (*Proxy, error) {
 	return p, nil
 }
 
-// Addr is where clients connect.
+// Addr returns the address that clients connect to.
 func (p *Proxy) Addr() string { return p.port.Addr() }
 
-// Close resets every connection, stops listening, and waits until nothing of
-// the proxy runs. Held requests and replies are lost.
+// Close resets every connection, stops listening and waits for the proxy's goroutines.
+// Held requests and replies are dropped.
 func (p *Proxy) Close() {
 	_ = p.Refuse(true)
 	p.mu.Lock()
@@ -105,8 +104,7 @@ func (p *Proxy) Close() {
 	p.port.Close()
 }
 
-// Refuse has the kernel refuse new connections, or accept them again. Those
-// that exist go on.
+// Refuse sets whether new connections are refused. Existing ones are not affected.
 func (p *Proxy) Refuse(on bool) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -158,60 +156,60 @@ func (p *Proxy) Redirect(upstream string) {
 	}
 }
 
-// BlackHole makes every connection half-open: they stay established, new ones
-// are accepted, and nothing passes in either direction, nor does the end of the
-// server's side. When it is switched off, connections that lost bytes or were
-// made meanwhile stay silent; those that had nothing to send go on.
+// BlackHole makes every connection half-open. Connections stay established and new ones
+// are accepted, but nothing is forwarded in either direction, not even the server's EOF.
+//
+// After it is switched off, connections that lost data or were opened meanwhile stay
+// half-open. Those that were idle work again.
 func (p *Proxy) BlackHole(on bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.black = on
+	p.blackHole = on
 }
 
-// BlackHolePubSub is BlackHole for connections that have sent a SUBSCRIBE,
-// PSUBSCRIBE or SSUBSCRIBE, or send one meanwhile.
+// BlackHolePubSub is like [Proxy.BlackHole], but affects a connection only once it has
+// sent SUBSCRIBE, PSUBSCRIBE or SSUBSCRIBE.
 func (p *Proxy) BlackHolePubSub(on bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.blackPubSub = on
+	p.blackHolePubSub = on
 }
 
-// BlackHoleReplication is BlackHole for the connections of replicas, which have sent a
-// SYNC or PSYNC, or send one meanwhile.
+// BlackHoleReplication is like [Proxy.BlackHole], but affects a connection only once it
+// has sent SYNC or PSYNC, as replicas do.
 func (p *Proxy) BlackHoleReplication(on bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.blackReplication = on
+	p.blackHoleReplication = on
 }
 
-// BlackHoleOne makes one connection half-open for good. A Command and an Event
-// tell its number. It reports whether the connection exists.
+// BlackHoleOne makes one connection half-open permanently, and reports whether it exists.
+// Its number is the Conn field of a Command or an Event.
 func (p *Proxy) BlackHoleOne(number int) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	c := p.conns[number]
 	if c != nil {
-		c.mute, c.deaf = true, true
+		c.dropsRequests, c.dropsReplies = true, true
 	}
 	return c != nil
 }
 
-// Conns are the numbers of the connections that exist, in order; PubSubConns
-// of those that have subscribed.
+// Conns returns the sorted numbers of the open connections.
 func (p *Proxy) Conns() []int {
-	return p.which(func(*conn) bool { return true })
+	return p.connNumbers(func(*conn) bool { return true })
 }
 
-// PubSubConns are the numbers of the connections that have subscribed, in order.
+// PubSubConns returns the sorted numbers of the open connections that have subscribed.
 func (p *Proxy) PubSubConns() []int {
-	return p.which(func(c *conn) bool { return c.subscribed })
+	return p.connNumbers(func(c *conn) bool { return c.subscribed })
 }
 
-func (p *Proxy) which(wanted func(*conn) bool) (numbers []int) {
+func (p *Proxy) connNumbers(match func(*conn) bool) (numbers []int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for number, c := range p.conns {
-		if wanted(c) {
+		if match(c) {
 			numbers = append(numbers, number)
 		}
 	}
@@ -219,15 +217,15 @@ func (p *Proxy) which(wanted func(*conn) bool) (numbers []int) {
 	return numbers
 }
 
-// Seen counts the commands that came, by name. What a silent connection sends
-// is not counted.
+// Seen returns the number of commands received, by name. It excludes those that arrive on
+// a connection that already drops requests.
 func (p *Proxy) Seen() map[string]int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return maps.Clone(p.seen)
 }
 
-// Log gives the faults that have taken effect so far.
+// Log returns the faults that have taken effect so far.
 func (p *Proxy) Log() []Event {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -18,41 +18,41 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// limit is far above what anything here takes.
-const limit = 10 * time.Second
+// hangTimeout only catches a hang. Every step takes far less.
+const hangTimeout = 10 * time.Second
 
-// dial gives a client of the proxy that tries each command once, over one
-// connection at a time.
+// dial returns a client of the proxy that has one connection and never retries.
 func dial(t *testing.T, p *Proxy, protocol int) *redis.Client {
 	t.Helper()
 	c := redis.NewClient(&redis.Options{
 		Addr: p.Addr(), Protocol: protocol, PoolSize: 1, MaxRetries: -1, DialerRetries: 1,
-		ReadTimeout: limit, DisableIdentity: true,
+		ReadTimeout: hangTimeout, DisableIdentity: true,
 	})
 	t.Cleanup(func() { _ = c.Close() })
 	return c
 }
 
-// brief is how long a client waits, once a command is sent, for a reply that does
-// not come. It is too short for one that does: a busy machine can be that slow.
-const brief = 125 * time.Millisecond
+// shortTimeout is the read timeout for a reply that the test has dropped. On a busy
+// machine, it is too short for a reply that does arrive.
+const shortTimeout = 125 * time.Millisecond
 
-// unanswered runs a command whose reply does not come, on a connection that exists.
-func unanswered(c *redis.Client, command func() error) error {
-	c.Options().ReadTimeout = brief
-	defer func() { c.Options().ReadTimeout = limit }()
+// withShortTimeout runs a command that stays unanswered. The client must already be
+// connected.
+func withShortTimeout(c *redis.Client, command func() error) error {
+	c.Options().ReadTimeout = shortTimeout
+	defer func() { c.Options().ReadTimeout = hangTimeout }()
 	return command()
 }
 
-// happened waits until so many faults have taken effect. A client does not show
-// it: it may have given up before its command reached the server.
-func happened(t *testing.T, p *Proxy, n int) {
+// awaitFaults waits until n faults have taken effect. The client's error does not prove
+// that, because it may time out before its command reaches the server.
+func awaitFaults(t *testing.T, p *Proxy, n int) {
 	t.Helper()
-	redistest.Eventually(t, limit, "the fault takes effect", func() bool { return len(p.Log()) == n })
+	redistest.Eventually(t, hangTimeout, "the fault takes effect", func() bool { return len(p.Log()) == n })
 }
 
-// count reads the counter that the tests increase, past the proxy.
-func count(t *testing.T, s *redistest.Server) int {
+// readCounter reads the key "n" directly from the server.
+func readCounter(t *testing.T, s *redistest.Server) int {
 	t.Helper()
 	n, err := s.Do(t.Context(), "GET", "n").Int()
 	if err != nil && !errors.Is(err, redis.Nil) {
@@ -61,20 +61,22 @@ func count(t *testing.T, s *redistest.Server) int {
 	return n
 }
 
-func timedOut(err error) bool {
+func isTimeout(err error) bool {
 	var timeout net.Error
 	return errors.As(err, &timeout) && timeout.Timeout()
 }
 
-func TestFaults(t *testing.T) {
+// Each fault hits the second of three INCRs. The client sees a timeout or a reset, and
+// the server executes the command only if the fault concerns the reply.
+func TestDropsAndResetsAffectOnlyTheSelectedCommand(t *testing.T) {
 	s := redistest.Start(t)
-	// In RESP3 go-redis looks for push messages first, meets the reset there,
-	// and then reports the end of the stream; see TestReset.
-	reset := func(err error) bool { return errors.Is(err, syscall.ECONNRESET) || errors.Is(err, io.EOF) }
+	// In RESP3, go-redis first checks for push messages, consumes the reset there, and
+	// then reports EOF. TestResetsReachTheClientAsECONNRESET checks the raw error.
+	isReset := func(err error) bool { return errors.Is(err, syscall.ECONNRESET) || errors.Is(err, io.EOF) }
 	for _, test := range []struct {
 		decision Decision
 		executed bool
-		silent   bool
+		timesOut bool
 	}{
 		{DropReply, true, true},
 		{ResetAfter, true, false},
@@ -85,25 +87,25 @@ func TestFaults(t *testing.T) {
 			t.Run(test.decision.String(), func(t *testing.T) {
 				p := New(t, s.Addr(), 1)
 				c := dial(t, p, protocol)
-				before := count(t, s)
-				p.OnNth(2, "incr", test.decision)
+				before := readCounter(t, s)
 				if err := c.Incr(t.Context(), "n").Err(); err != nil {
 					t.Fatalf("first: %v", err)
 				}
+				p.OnNext("incr", test.decision)
 				second := func() error { return c.Incr(t.Context(), "n").Err() }
-				if test.silent {
-					if err := unanswered(c, second); !timedOut(err) {
+				if test.timesOut {
+					if err := withShortTimeout(c, second); !isTimeout(err) {
 						t.Errorf("second: got %v, want a timeout", err)
 					}
-				} else if err := second(); !reset(err) {
+				} else if err := second(); !isReset(err) {
 					t.Errorf("second: got %v, want a reset", err)
 				}
-				happened(t, p, 1)
+				awaitFaults(t, p, 1)
 				want := before + 1
 				if test.executed {
 					want++
 				}
-				if got := count(t, s); got != want {
+				if got := readCounter(t, s); got != want {
 					t.Errorf("counter after the fault: got %d, want %d", got, want)
 				}
 				if got, err := c.Incr(t.Context(), "n").Result(); err != nil || int(got) != want+1 {
@@ -121,17 +123,17 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-func TestReset(t *testing.T) {
+func TestResetsReachTheClientAsECONNRESET(t *testing.T) {
 	s := redistest.Start(t)
 	for _, decision := range []Decision{ResetAfter, ResetBefore} {
 		p := New(t, s.Addr(), 1)
 		p.OnNext("PING", decision)
-		conn, err := net.DialTimeout("tcp", p.Addr(), limit)
+		conn, err := net.DialTimeout("tcp", p.Addr(), hangTimeout)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer conn.Close()
-		_ = conn.SetDeadline(time.Now().Add(limit))
+		_ = conn.SetDeadline(time.Now().Add(hangTimeout))
 		if _, err := conn.Write([]byte("PING\r\n")); err != nil {
 			t.Fatal(err)
 		}
@@ -141,21 +143,28 @@ func TestReset(t *testing.T) {
 	}
 }
 
-func TestPipelineKeepsOrder(t *testing.T) {
+// The replies before the dropped one arrive, and the commands after it are still
+// executed.
+func TestDropReplyInAPipelineDropsAllLaterReplies(t *testing.T) {
 	s := redistest.Start(t)
 	p := New(t, s.Addr(), 1)
 	c := dial(t, p, 3)
 	if err := c.Ping(t.Context()).Err(); err != nil { // connect
 		t.Fatal(err)
 	}
-	p.OnNth(3, "ECHO", DropReply)
+	p.Decide(func(c Command) Decision {
+		if c.Name == "ECHO" && c.N == 3 {
+			return DropReply
+		}
+		return Pass
+	})
 	pipe := c.Pipeline()
 	echoes := []*redis.StringCmd{
 		pipe.Echo(t.Context(), "a\r\nb"), pipe.Echo(t.Context(), ""), pipe.Echo(t.Context(), "lost"), pipe.Echo(t.Context(), "after"),
 	}
 	pipe.Incr(t.Context(), "n")
 	exec := func() error { _, err := pipe.Exec(t.Context()); return err }
-	if err := unanswered(c, exec); !timedOut(err) {
+	if err := withShortTimeout(c, exec); !isTimeout(err) {
 		t.Errorf("pipeline: got %v, want a timeout", err)
 	}
 	for i, want := range []string{"a\r\nb", ""} {
@@ -165,18 +174,18 @@ func TestPipelineKeepsOrder(t *testing.T) {
 	}
 	for i, echo := range echoes[2:] {
 		if echo.Val() != "" {
-			t.Errorf("echo %d from the lost reply on: got %q, want nothing", i, echo.Val())
+			t.Errorf("echo %d after the drop: got %q, want nothing", i, echo.Val())
 		}
 	}
-	redistest.Eventually(t, limit, "the command behind the lost reply is executed", func() bool { return count(t, s) == 1 })
+	redistest.Eventually(t, hangTimeout, "the command after the lost reply is executed", func() bool { return readCounter(t, s) == 1 })
 }
 
-func TestGates(t *testing.T) {
+func TestGatesHoldAReplyOrARequestUntilTheyOpen(t *testing.T) {
 	s := redistest.Start(t)
 	for _, test := range []struct {
 		name     string
 		decision func(<-chan struct{}) Decision
-		held     int // the counter while the gate is shut
+		held     int // the counter while the gate is closed
 	}{
 		{"a reply", Gate, 1},
 		{"a request", GateRequest, 0},
@@ -184,29 +193,29 @@ func TestGates(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			p := New(t, s.Addr(), 1)
 			c := dial(t, p, 3)
-			before := count(t, s)
-			open, answered := make(chan struct{}), make(chan error, 1)
+			before := readCounter(t, s)
+			open, replied := make(chan struct{}), make(chan error, 1)
 			p.OnNext("INCR", test.decision(open))
-			go func() { answered <- c.Incr(t.Context(), "n").Err() }() // ends when the gate opens
-			happened(t, p, 1)
-			if got := count(t, s) - before; got != test.held {
-				t.Errorf("executed at the shut gate: got %d, want %d", got, test.held)
+			go func() { replied <- c.Incr(t.Context(), "n").Err() }() // ends when the gate opens
+			awaitFaults(t, p, 1)
+			if got := readCounter(t, s) - before; got != test.held {
+				t.Errorf("executed at the closed gate: got %d, want %d", got, test.held)
 			}
 			select {
-			case err := <-answered:
-				t.Errorf("answer at the shut gate: got %v", err)
+			case err := <-replied:
+				t.Errorf("reply at the closed gate: got %v, want none", err)
 			default:
 			}
 			close(open)
 			select {
-			case err := <-answered:
+			case err := <-replied:
 				if err != nil {
-					t.Errorf("answer at the open gate: got %v", err)
+					t.Errorf("reply at the open gate: got %v, want nil", err)
 				}
-			case <-time.After(2 * limit): // the client gives up after one
-				t.Fatalf("answer at the open gate: got none in %v", 2*limit)
+			case <-time.After(2 * hangTimeout): // longer than the client's read timeout
+				t.Fatalf("reply at the open gate: got none in %v", 2*hangTimeout)
 			}
-			if got := count(t, s) - before; got != 1 {
+			if got := readCounter(t, s) - before; got != 1 {
 				t.Errorf("executed at the open gate: got %d, want 1", got)
 			}
 		})
@@ -218,21 +227,21 @@ func TestGates(t *testing.T) {
 		if err := c.Ping(t.Context()).Err(); err != nil { // connect
 			t.Fatal(err)
 		}
-		before := count(t, s)
+		before := readCounter(t, s)
 		open := make(chan struct{})
 		p.OnNext("INCR", GateRequest(open))
 		incr := func() error { return c.Incr(t.Context(), "n").Err() }
-		if err := unanswered(c, incr); !timedOut(err) {
+		if err := withShortTimeout(c, incr); !isTimeout(err) {
 			t.Errorf("incr: got %v, want a timeout", err)
 		}
-		happened(t, p, 1)
+		awaitFaults(t, p, 1)
 		_ = c.Close()
 		close(open)
-		redistest.Eventually(t, limit, "the late request is executed", func() bool { return count(t, s) == before+1 })
+		redistest.Eventually(t, hangTimeout, "the late request is executed", func() bool { return readCounter(t, s) == before+1 })
 	})
 }
 
-func TestDelayReply(t *testing.T) {
+func TestDelayReplyDelaysTheReplyByItsDuration(t *testing.T) {
 	s := redistest.Start(t)
 	p := New(t, s.Addr(), 1)
 	c := dial(t, p, 3)
@@ -246,7 +255,7 @@ func TestDelayReply(t *testing.T) {
 	}
 }
 
-func TestDecide(t *testing.T) {
+func TestDecideSelectsCommandsByTheirArguments(t *testing.T) {
 	s := redistest.Start(t)
 	p := New(t, s.Addr(), 1)
 	c := dial(t, p, 3)
@@ -258,38 +267,38 @@ func TestDecide(t *testing.T) {
 	})
 	for key, want := range map[string]bool{"good": true, "bad": false} {
 		if err := c.Set(t.Context(), key, "v", 0).Err(); (err == nil) != want {
-			t.Errorf("set %s: got %v", key, err)
+			t.Errorf("set %s: got %v, want success: %v", key, err, want)
 		}
 	}
 }
 
-func TestRandomFollowsTheSeed(t *testing.T) {
-	run := func(seed uint64) (fates []string) {
+func TestRandomFaultsFollowTheSeedAndTheProbabilities(t *testing.T) {
+	run := func(seed uint64) (decisions []string) {
 		r := rules{seed: seed, random: map[string][]Chance{"*": {{0.2, DropReply}, {0.3, ResetAfter}}}}
 		for n := range 1000 {
-			fates = append(fates, r.of(Command{Name: "EVALSHA", N: n, Conn: n % 7}).String())
+			decisions = append(decisions, r.decisionFor(Command{Name: "EVALSHA", N: n, Conn: n % 7}).String())
 		}
-		return fates
+		return decisions
 	}
 	first := run(1)
 	if !reflect.DeepEqual(first, run(1)) {
-		t.Error("the same seed: got other fates")
+		t.Error("the same seed: got different decisions, want the same")
 	}
 	if reflect.DeepEqual(first, run(2)) {
-		t.Error("another seed: got the same fates")
+		t.Error("another seed: got the same decisions, want different ones")
 	}
 	got := map[string]int{}
-	for _, fate := range first {
-		got[fate]++
+	for _, decision := range first {
+		got[decision]++
 	}
-	for fate, want := range map[string]int{"pass": 500, "drop reply": 200, "reset after": 300} {
-		if got[fate] < want*8/10 || got[fate] > want*12/10 {
-			t.Errorf("%s: got %d of 1000, want about %d", fate, got[fate], want)
+	for decision, want := range map[string]int{"pass": 500, "drop reply": 200, "reset after": 300} {
+		if got[decision] < want*8/10 || got[decision] > want*12/10 {
+			t.Errorf("%s: got %d of 1000, want about %d", decision, got[decision], want)
 		}
 	}
 }
 
-func TestRefuse(t *testing.T) {
+func TestRefuseRejectsOnlyNewConnections(t *testing.T) {
 	s := redistest.Start(t)
 	p := New(t, s.Addr(), 1)
 	for range 3 {
@@ -300,7 +309,7 @@ func TestRefuse(t *testing.T) {
 		if err := p.Refuse(true); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := net.DialTimeout("tcp", p.Addr(), limit); !errors.Is(err, syscall.ECONNREFUSED) {
+		if _, err := net.DialTimeout("tcp", p.Addr(), hangTimeout); !errors.Is(err, syscall.ECONNREFUSED) {
 			t.Errorf("dial: got %v, want %v", err, syscall.ECONNREFUSED)
 		}
 		if err := old.Ping(t.Context()).Err(); err != nil {
@@ -312,29 +321,29 @@ func TestRefuse(t *testing.T) {
 	}
 }
 
-func TestKillAll(t *testing.T) {
+func TestKillAllResetsConnectionsAndAcceptsNewOnes(t *testing.T) {
 	s := redistest.Start(t)
 	p := New(t, s.Addr(), 1)
-	conn, err := net.DialTimeout("tcp", p.Addr(), limit)
+	conn, err := net.DialTimeout("tcp", p.Addr(), hangTimeout)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	redistest.Eventually(t, limit, "the connection exists", func() bool { return len(p.Conns()) == 1 })
+	redistest.Eventually(t, hangTimeout, "the connection exists", func() bool { return len(p.Conns()) == 1 })
 	p.KillAll()
-	_ = conn.SetDeadline(time.Now().Add(limit))
+	_ = conn.SetDeadline(time.Now().Add(hangTimeout))
 	if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("read: got %v, want %v", err, syscall.ECONNRESET)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), limit)
+	ctx, cancel := context.WithTimeout(t.Context(), hangTimeout)
 	defer cancel()
 	if err := dial(t, p, 3).Ping(ctx).Err(); err != nil {
 		t.Errorf("ping on a new connection: %v", err)
 	}
 }
 
-// The second copy of a command, sent because the answer was late, is not the next command.
-func TestACopyIsNotTheNextCommand(t *testing.T) {
+// OnNew passes a duplicate of an earlier command, and applies once to the next new one.
+func TestOnNewSkipsDuplicates(t *testing.T) {
 	p := New(t, redistest.Start(t).Addr(), 1)
 	c := dial(t, p, 2)
 	incr := func(key string) error { return c.Incr(t.Context(), key).Err() }
@@ -343,17 +352,19 @@ func TestACopyIsNotTheNextCommand(t *testing.T) {
 	}
 	p.OnNew("INCR", ResetBefore)
 	if err := incr("n"); err != nil {
-		t.Errorf("the copy: %v", err)
+		t.Errorf("the duplicate: got %v, want nil", err)
 	}
 	if err := incr("m"); err == nil {
-		t.Error("the next command went through")
+		t.Error("the first new command: got nil, want an error")
 	}
 	if err := incr("o"); err != nil {
-		t.Errorf("the one after it: %v", err)
+		t.Errorf("the second new command: got %v, want nil", err)
 	}
 }
 
-func TestClusterBehindProxies(t *testing.T) {
+// Once each node announces its proxy's address, a command and its retry both pass through
+// the proxy of the key's master.
+func TestClusterClientsUseTheAnnouncedProxies(t *testing.T) {
 	redistest.NeedRedis(t, 7, 0, "a running node keeps its announced port")
 	c := redistest.StartCluster(t, 2, 1)
 	proxies := map[*redistest.Server]*Proxy{}
@@ -363,13 +374,13 @@ func TestClusterBehindProxies(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	redistest.Eventually(t, limit, "replicas follow through the proxies", func() bool { return c.Healthy() == nil })
+	redistest.Eventually(t, hangTimeout, "the replicas replicate through the proxies", func() bool { return c.Healthy() == nil })
 
 	client := c.Client(t)
 	master := proxies[c.MasterOf("orders")]
 	master.OnNext("INCR", ResetBefore)
 	if got, err := client.Incr(t.Context(), "orders").Result(); err != nil || got != 1 {
-		t.Errorf("incr: got %d, %v, want 1 by go-redis's second try", got, err)
+		t.Errorf("incr: got %d, %v, want 1 after a retry by go-redis", got, err)
 	}
 	if got := master.Seen()["INCR"]; got != 2 {
 		t.Errorf("commands through the master's proxy: got %d, want 2", got)
@@ -388,7 +399,7 @@ func TestRedirectMovesClientsToAnotherServer(t *testing.T) {
 	if err := c.Incr(t.Context(), "n").Err(); err != nil {
 		t.Fatal(err)
 	}
-	if got := [2]int{count(t, from), count(t, to)}; got != [2]int{1, 1} {
+	if got := [2]int{readCounter(t, from), readCounter(t, to)}; got != [2]int{1, 1} {
 		t.Errorf("commands on the old and new server: got %v, want one each", got)
 	}
 }

@@ -76,10 +76,10 @@ func (c *Clock) Set(ctx context.Context, offset time.Duration) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, HangTimeout)
 	defer cancel()
-	return until(ctx, func() error {
+	return poll(ctx, func() error {
 		now, err := c.server.admin.Time(ctx).Result()
 		if err != nil {
-			return c.server.failed("read the clock of", err)
+			return c.server.wrapError("read the clock of", err)
 		}
 		if got := time.Until(now); (got - offset).Abs() > 100*time.Millisecond {
 			return fmt.Errorf("redistest: the server's clock offset is %v, want %v: is it linked statically?", got, offset)

@@ -21,19 +21,19 @@ import (
 // slotCount is the number of hash slots of a cluster.
 const slotCount = 16384
 
-// clusterLimit is how long a cluster or a set of sentinels may take to come up.
-const clusterLimit = 30 * time.Second
+// clusterTimeout limits the startup of a cluster or a set of sentinels.
+const clusterTimeout = 30 * time.Second
 
-// lookLimit is how long one look at the servers of a cluster or at sentinels may
-// take. It takes milliseconds; on a busy machine a second was too short. A paused
-// server uses it up.
-const lookLimit = 3 * time.Second
+// probeTimeout limits one round of queries to the nodes or sentinels. A round normally
+// takes milliseconds, but can exceed a second on a busy machine. A paused server makes it
+// time out.
+const probeTimeout = 3 * time.Second
 
-// A Cluster is a Redis Cluster on this machine. A node counts as failed after
-// one second. Its methods may be called from any goroutine.
+// A Cluster is a Redis Cluster on this machine, with a node timeout of one second. It is
+// safe for concurrent use.
 type Cluster struct {
-	// Nodes are the servers: first those that began as masters, in the order
-	// of their slots, then the replicas of the first master, of the second, …
+	// Nodes lists the initial masters in the order of their slots, and then the replicas,
+	// grouped by master.
 	Nodes []*Server
 
 	ids       map[string]*Server // by node id
@@ -42,10 +42,9 @@ type Cluster struct {
 	announced map[*Server]string // see Announce
 }
 
-// StartCluster runs a cluster with so many masters, so many replicas for each,
-// and the slots divided evenly. It returns once every node says that the
-// cluster is ok and every replica follows its master; Redis takes two seconds
-// for that. The cluster is gone when the test is.
+// StartCluster starts a cluster with the given number of masters and of replicas per
+// master, and divides the slots evenly. It returns once the cluster is [Cluster.Healthy],
+// which takes about two seconds. The cluster is closed when the test ends.
 func StartCluster(t testing.TB, masters, replicas int, args ...string) *Cluster {
 	t.Helper()
 	NeedServer(t)
@@ -80,7 +79,8 @@ func StartClusterNode(t testing.TB) *Server {
 	return node
 }
 
-// LaunchCluster is StartCluster without a test: the caller must Close the cluster.
+// LaunchCluster is like [StartCluster] for use outside a test. The caller must close the
+// cluster.
 func LaunchCluster(masters, replicas int, args ...string) (*Cluster, error) {
 	return launchCluster(nil, masters, replicas, args)
 }
@@ -93,10 +93,10 @@ func launchCluster(via func(*Server) string, masters, replicas int, args []strin
 	}
 	args = append([]string{
 		"--cluster-enabled", "yes", "--cluster-config-file", "nodes.conf", "--cluster-node-timeout", "1000",
-		"--cluster-announce-ip", "127.0.0.1", // a lone node has nobody to learn it from
-		"--cluster-replica-validity-factor", "0", // a replica stands for election however old its data
+		"--cluster-announce-ip", "127.0.0.1", // a single node cannot learn it from its peers
+		"--cluster-replica-validity-factor", "0", // even a stale replica may be promoted
 	}, args...)
-	err := together(len(c.Nodes), func(i int) (err error) {
+	err := concurrently(len(c.Nodes), func(i int) (err error) {
 		c.Nodes[i], err = launch(loopback.HoldWithBus, nil, args)
 		return err
 	})
@@ -121,19 +121,19 @@ func (c *Cluster) Close() {
 	}
 }
 
-// form makes a cluster of nodes that do not know each other.
+// form joins the new nodes into a cluster.
 func (c *Cluster) form(masters, replicas int) error {
-	ctx, cancel := context.WithTimeout(context.Background(), clusterLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), clusterTimeout)
 	defer cancel()
 	for i, node := range c.Nodes {
 		id, err := node.Do(ctx, "CLUSTER", "MYID").Text()
 		if err != nil {
-			return node.failed("identify", err)
+			return node.wrapError("identify", err)
 		}
 		c.ids[id] = node
-		// Distinct epochs from the start; otherwise the nodes must first agree on some.
+		// With distinct epochs, the nodes have no collisions to resolve first.
 		if err := node.Do(ctx, "CLUSTER", "SET-CONFIG-EPOCH", i+1).Err(); err != nil {
-			return node.failed("set the epoch of", err)
+			return node.wrapError("set the epoch of", err)
 		}
 		if i < masters {
 			err = node.addSlots(ctx, i*slotCount/masters, (i+1)*slotCount/masters)
@@ -148,42 +148,41 @@ func (c *Cluster) form(masters, replicas int) error {
 	for i, replica := range c.Nodes[masters:] {
 		id, _ := c.id(c.Nodes[i/replicas])
 		if err := replica.Do(ctx, "CLUSTER", "REPLICATE", id).Err(); err != nil {
-			return replica.failed("make a replica of", err)
+			return replica.wrapError("make a replica of", err)
 		}
 	}
-	return until(ctx, c.Healthy)
+	return poll(ctx, c.Healthy)
 }
 
-// addSlots gives the node the slots from first up to but without end. ADDSLOTSRANGE
-// would be shorter, but is missing in 6.2.
+// addSlots assigns the slots in [first, end) to the node. Redis 6.2 has no ADDSLOTSRANGE.
 func (s *Server) addSlots(ctx context.Context, first, end int) error {
 	command := []any{"CLUSTER", "ADDSLOTS"}
 	for slot := first; slot < end; slot++ {
 		command = append(command, slot)
 	}
-	return s.failed("give slots to", s.Do(ctx, command...).Err())
+	return s.wrapError("assign slots to", s.Do(ctx, command...).Err())
 }
 
-// meetAgain is how long an introduction may take. A node forgets one that the other node
-// has not answered within the node timeout, as on a machine that stands still for a moment,
-// and never takes it up again by itself.
-const meetAgain = 5 * time.Second
+// meetRetryInterval is the time after which CLUSTER MEET is repeated. A node abandons a
+// handshake that gets no reply within the node timeout, as on a machine that stalls, and
+// never retries it.
+const meetRetryInterval = 5 * time.Second
 
 // meet introduces every node to every other; gossip alone would take longer.
 func (c *Cluster) meet(ctx context.Context) error {
 	var met time.Time
-	return until(ctx, func() error {
-		if time.Since(met) > meetAgain {
-			if err := c.introduce(ctx); err != nil {
-				return giveUp{err}
+	return poll(ctx, func() error {
+		if time.Since(met) > meetRetryInterval {
+			if err := c.sendMeets(ctx); err != nil {
+				return permanentError{err}
 			}
 			met = time.Now()
 		}
-		return c.eachRunning(c.knowsAll)
+		return c.eachRunning(c.checkKnowsAllNodes)
 	})
 }
 
-func (c *Cluster) introduce(ctx context.Context) error {
+func (c *Cluster) sendMeets(ctx context.Context) error {
 	for i, node := range c.Nodes {
 		for _, other := range c.Nodes[i+1:] {
 			meet := []any{"CLUSTER", "MEET", "127.0.0.1", other.Port}
@@ -191,19 +190,18 @@ func (c *Cluster) introduce(ctx context.Context) error {
 				meet = append(meet, c.bus.ports[other])
 			}
 			if err := node.Do(ctx, meet...).Err(); err != nil {
-				return node.failed("introduce", err)
+				return node.wrapError("introduce", err)
 			}
 		}
 	}
 	return nil
 }
 
-// Healthy tells what keeps the cluster from serving every key: nil once each
-// running node reports cluster_state:ok, knows all the others, and follows its
-// master if it is a replica. Killed nodes are not asked.
+// Healthy returns nil if every running node reports cluster_state:ok, knows all other
+// nodes and, if it is a replica, is connected to its master. Killed nodes are ignored.
 func (c *Cluster) Healthy() error {
 	return c.eachRunning(func(ctx context.Context, node *Server) error {
-		if err := c.knowsAll(ctx, node); err != nil {
+		if err := c.checkKnowsAllNodes(ctx, node); err != nil {
 			return err
 		}
 		info, err := node.Do(ctx, "CLUSTER", "INFO").Text()
@@ -215,16 +213,16 @@ func (c *Cluster) Healthy() error {
 			err = errors.New("some slots have no known owner")
 		}
 		if err == nil {
-			err = node.linkUp(ctx)
+			err = node.checkReplicationLink(ctx)
 		}
-		return node.failed("find healthy", err)
+		return node.wrapError("check the health of", err)
 	})
 }
 
 func (c *Cluster) eachRunning(check func(context.Context, *Server) error) error {
-	ctx, cancel := context.WithTimeout(context.Background(), lookLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), probeTimeout)
 	defer cancel()
-	return together(len(c.Nodes), func(i int) error {
+	return concurrently(len(c.Nodes), func(i int) error {
 		if !c.Nodes[i].Running() {
 			return nil
 		}
@@ -232,9 +230,10 @@ func (c *Cluster) eachRunning(check func(context.Context, *Server) error) error 
 	})
 }
 
-// knowsAll checks that the node has a name and a role for every running other.
-func (c *Cluster) knowsAll(ctx context.Context, node *Server) error {
-	known, err := node.view(ctx)
+// checkKnowsAllNodes checks that the node has completed its handshake with every running
+// node, and suspects none of them of failure.
+func (c *Cluster) checkKnowsAllNodes(ctx context.Context, node *Server) error {
+	known, err := node.clusterNodes(ctx)
 	if err != nil {
 		return err
 	}
@@ -252,8 +251,9 @@ func (c *Cluster) knowsAll(ctx context.Context, node *Server) error {
 	return nil
 }
 
-// linkUp checks that a replica has its master's data. A master passes.
-func (s *Server) linkUp(ctx context.Context) error {
+// checkReplicationLink checks that a replica has synchronized with its master. It returns
+// nil for a master.
+func (s *Server) checkReplicationLink(ctx context.Context) error {
 	info, err := s.Do(ctx, "INFO", "replication").Text()
 	if err == nil && strings.Contains(info, "role:slave") && !strings.Contains(info, "master_link_status:up") {
 		err = errors.New("the link to its master is down")
@@ -270,7 +270,7 @@ func (c *Cluster) id(node *Server) (string, bool) {
 	return "", false
 }
 
-// Addrs are the nodes' addresses for a client: those announced, or their own.
+// Addrs returns the nodes' addresses for clients, which are the announced ones if set.
 func (c *Cluster) Addrs() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -284,8 +284,8 @@ func (c *Cluster) Addrs() []string {
 	return addrs
 }
 
-// Client gives a client that knows all nodes and is closed when the test ends.
-// Its options are go-redis's defaults unless mutate changes them.
+// Client returns a client of all nodes, which is closed when the test ends. It has the
+// default options of go-redis unless mutate changes them.
 func (c *Cluster) Client(t testing.TB, mutate ...func(*redis.ClusterOptions)) *redis.ClusterClient {
 	t.Helper()
 	options := &redis.ClusterOptions{Addrs: c.Addrs()}
@@ -297,34 +297,32 @@ func (c *Cluster) Client(t testing.TB, mutate ...func(*redis.ClusterOptions)) *r
 	return client
 }
 
-// Announce makes the cluster tell clients this address for the node, that of a
-// proxy in front of it on 127.0.0.1. It returns once every running node tells
-// it, or an error after thirty seconds. Replicas follow their master through the
-// announced address too. A restart of the node keeps it.
+// Announce makes the cluster advertise addr, a proxy on 127.0.0.1, as the node's address.
+// It returns once every running node does so, or fails after 30 s. Replicas also use the
+// announced address, and it survives a restart of the node.
 //
-// It needs Redis 7.0 and fails on an older one: a node of 6.2 that runs already
-// takes the new port, tells it to the other nodes, and goes on giving clients
-// the old one for itself.
+// It fails before Redis 7.0. A running 6.2 node passes the new port to its peers, but
+// keeps advertising the old one to its own clients.
 func (c *Cluster) Announce(ctx context.Context, node *Server, addr string) error {
 	if major, minor := node.Version(); major < 7 {
-		return node.failed("announce", fmt.Errorf("a running node of Redis %d.%d keeps its announced port, 7.0 is needed", major, minor))
+		return node.wrapError("announce", fmt.Errorf("a running node of Redis %d.%d keeps its announced port, 7.0 is needed", major, minor))
 	}
-	ctx, cancel := context.WithTimeout(ctx, clusterLimit)
+	ctx, cancel := context.WithTimeout(ctx, clusterTimeout)
 	defer cancel()
 	_, port, err := net.SplitHostPort(addr)
 	if err != nil {
 		return err
 	}
 	if err := node.Do(ctx, "CONFIG", "SET", "cluster-announce-port", port).Err(); err != nil {
-		return node.failed("announce", err)
+		return node.wrapError("announce", err)
 	}
 	node.addArgs("--cluster-announce-port", port)
 	c.mu.Lock()
 	c.announced[node] = addr
 	c.mu.Unlock()
-	return until(ctx, func() error {
+	return poll(ctx, func() error {
 		return c.eachRunning(func(ctx context.Context, other *Server) error {
-			known, err := other.view(ctx)
+			known, err := other.clusterNodes(ctx)
 			if err == nil && !slices.ContainsFunc(known, func(l nodeLine) bool { return l.port == port }) {
 				err = fmt.Errorf("redistest: %s does not yet announce %s", other.Addr(), addr)
 			}
@@ -333,7 +331,7 @@ func (c *Cluster) Announce(ctx context.Context, node *Server, addr string) error
 	})
 }
 
-// A nodeLine is what a node says of itself or of another in CLUSTER NODES.
+// A nodeLine is one line of the reply to CLUSTER NODES.
 type nodeLine struct {
 	id, port, master string
 	flags            []string
@@ -355,12 +353,12 @@ func (l nodeLine) serves(slot int) bool {
 	})
 }
 
-// view asks a node for all it knows.
+// clusterNodes returns the node's view of the cluster.
 // https://redis.io/docs/latest/commands/cluster-nodes/
-func (s *Server) view(ctx context.Context) ([]nodeLine, error) {
+func (s *Server) clusterNodes(ctx context.Context) ([]nodeLine, error) {
 	text, err := s.Do(ctx, "CLUSTER", "NODES").Text()
 	if err != nil {
-		return nil, s.failed("ask", err)
+		return nil, s.wrapError("query", err)
 	}
 	var lines []nodeLine
 	for line := range strings.Lines(text) {

@@ -8,7 +8,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// keySlot asks Redis for the slot of a key.
+// keySlot returns the slot of a key, as computed by Redis.
 func keySlot(t *testing.T, c *Cluster, key string) int {
 	t.Helper()
 	slot, err := c.Nodes[0].Do(t.Context(), "CLUSTER", "KEYSLOT", key).Int()
@@ -18,7 +18,9 @@ func keySlot(t *testing.T, c *Cluster, key string) int {
 	return slot
 }
 
-func TestClusterMovesSlots(t *testing.T) {
+// Between BeginMove and FinishMove, the nodes reply with ASK and TRYAGAIN. Afterwards,
+// the target owns the slot and its keys.
+func TestClusterMigratesASlotWithItsKeys(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
 	c := StartCluster(t, 3, 0)
@@ -36,25 +38,25 @@ func TestClusterMovesSlots(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := from.Do(ctx, "GET", "{orders}2").Err(); err == nil || !strings.HasPrefix(err.Error(), "ASK ") {
-		t.Errorf("a free key of a slot on the move: got %v, want ASK", err)
+		t.Errorf("a missing key of a migrating slot: got %v, want ASK", err)
 	}
-	// Redis 6.2 sends a client that names a key it has and one that it has not to the
-	// new node, which answers what 7.0 answers at once.
+	// If the source has only some of the keys, Redis 7.0 replies with TRYAGAIN. Redis 6.2
+	// redirects to the target, which then replies with TRYAGAIN.
 	want := "TRYAGAIN "
 	if major, _ := from.Version(); major < 7 {
 		want = "ASK "
 	}
-	half := []any{"MGET", "orders", "{orders}2"}
-	if err := from.Do(ctx, half...).Err(); err == nil || !strings.HasPrefix(err.Error(), want) {
-		t.Errorf("half the keys of a slot on the move: got %v, want %s", err, want)
+	mget := []any{"MGET", "orders", "{orders}2"}
+	if err := from.Do(ctx, mget...).Err(); err == nil || !strings.HasPrefix(err.Error(), want) {
+		t.Errorf("an existing and a missing key on the source: got %v, want %s", err, want)
 	}
-	asking := to.Client(t, once).Pipeline()
+	asking := to.Client(t, withoutRetries).Pipeline()
 	asking.Do(ctx, "ASKING")
-	if err := asking.Do(ctx, half...).Err(); err != nil {
+	if err := asking.Do(ctx, mget...).Err(); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := asking.Exec(ctx); err == nil || !strings.HasPrefix(err.Error(), "TRYAGAIN ") {
-		t.Errorf("the same of the new node: got %v, want TRYAGAIN", err)
+		t.Errorf("the same keys on the target: got %v, want TRYAGAIN", err)
 	}
 	if err := c.FinishMove(ctx, slot, from, to); err != nil {
 		t.Fatal(err)
@@ -71,7 +73,7 @@ func TestClusterMovesSlots(t *testing.T) {
 	}
 }
 
-func TestClusterFailsOver(t *testing.T) {
+func TestClusterPromotesAReplicaAndDemotesTheRestartedMaster(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
 	c := StartCluster(t, 3, 1)
@@ -90,19 +92,19 @@ func TestClusterFailsOver(t *testing.T) {
 	if err := master.Restart(); err != nil {
 		t.Fatal(err)
 	}
-	Eventually(t, 20*time.Second, "the old master follows the new one", func() bool {
+	Eventually(t, 20*time.Second, "the old master is a replica of the new one", func() bool {
 		return len(c.ReplicasOf(replicas[0])) == 1 && c.Healthy() == nil
 	})
 }
 
-func TestClusterAnnounces(t *testing.T) {
+func TestClusterAdvertisesTheAnnouncedAddress(t *testing.T) {
 	t.Parallel()
 	c := StartCluster(t, 1, 0)
 	const proxy = "127.0.0.1:7"
 	err := c.Announce(t.Context(), c.Nodes[0], proxy)
 	if major, _ := c.Nodes[0].Version(); major < 7 {
 		if err == nil || !strings.Contains(err.Error(), "7.0 is needed") {
-			t.Errorf("announce before Redis 7.0: got %v, want an error that says what is needed", err)
+			t.Errorf("announce before Redis 7.0: got %v, want an error that names the required version", err)
 		}
 		return
 	}

@@ -1,7 +1,6 @@
-// Package redistest runs real Redis servers for tests: a single one, a cluster,
-// or a master with replicas and three sentinels. Each server is a process of
-// its own on a free port of 127.0.0.1 with a directory of its own, so tests may
-// run in parallel.
+// Package redistest runs real Redis servers for tests: a single server, a cluster, or a
+// master with replicas and three sentinels. Each server is a separate process with its
+// own directory and port on 127.0.0.1, so tests may run in parallel.
 //
 // The binary is redis-server from PATH, or the one that the environment
 // variable HOLDFAST_REDIS_SERVER names. Without one a test is skipped, except in
@@ -9,10 +8,16 @@
 //
 // StartWithClock starts a single server whose clock can be set.
 //
-// Each Start… function belongs to a test: it fails the test when the servers do
-// not come up, and stops them when the test ends. Most have a Launch… beside them
-// for programs without a test, which return an error and leave Close to the
-// caller.
+// Each Start function fails the test if the servers do not start, and stops them when
+// the test ends. The Launch functions are for use outside tests: they return an error,
+// and the caller must call Close.
+//
+// # Waiting
+//
+// In real time, [Limit], [Await] and [Eventually] extend every bound to [HangTimeout],
+// so they only catch hangs. That is long enough for a fallback, such as a waiter's
+// periodic poll, to hide a broken mechanism. To prove that something happens promptly,
+// assert its cause or use virtual time.
 //
 // # Virtual time
 //
@@ -33,16 +38,15 @@
 // hangs if it spins without sleeping, or waits for a mutex whose holder waits for a
 // reply.
 //
-// # How a server ends
+// # Shutdown
 //
-// Close kills it and removes its directory. If the program that started it
-// dies first, even by SIGKILL, Linux kills the server (Pdeathsig). It
-// ties that to the thread that forked, not to the process, and the Go runtime
-// ends threads as it likes; therefore each server is forked by a goroutine that
-// is locked to its thread and stays there, waiting, until the server has ended.
+// Close kills a server and removes its directory. If the parent process dies first, even
+// by SIGKILL, Linux kills the server (Pdeathsig). That signal is tied to the thread that
+// forked, and the Go runtime may end threads at any time. Each server is therefore forked
+// by a goroutine that stays locked to its thread until the server has exited.
 //
 // # Ports
 //
-// A server's port stays its own from start to Close, also while the server is
-// down: a dial is refused then, and Restart finds it free (see package loopback).
+// A server's port stays reserved until Close. While the server is down, dials are
+// refused, and Restart can reuse the port (see package loopback).
 package redistest

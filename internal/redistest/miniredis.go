@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest/simnet"
 )
 
-// A Backend is what a table of tests needs of a server, real or not.
+// A Backend is a real server or a miniredis, for tests that run on both.
 type Backend interface {
 	Addr() string
 	Client(t testing.TB, mutate ...func(*redis.Options)) *redis.Client
@@ -32,7 +32,7 @@ func OnEachBackend(t *testing.T, test func(t *testing.T, rdb *redis.Client)) {
 	RunVirtual(t, "redis", func(t *testing.T) { test(t, Start(t).Client(t)) })
 }
 
-// Miniredis is a miniredis with a server's Client.
+// Miniredis adapts a miniredis to [Backend].
 type Miniredis struct {
 	*miniredis.Miniredis
 	addr string
@@ -41,9 +41,8 @@ type Miniredis struct {
 // Addr returns the host and port that clients connect to.
 func (m Miniredis) Addr() string { return m.addr }
 
-// StartMiniredis runs a miniredis inside the test's process until the test
-// ends. Its keys expire as time passes, as in Redis; by itself miniredis keeps
-// them until it is told to move on.
+// StartMiniredis runs a miniredis in the test's process until the test ends. Unlike in a
+// default miniredis, keys expire as time passes.
 func StartMiniredis(t testing.TB) Miniredis {
 	t.Helper()
 	if simnet.Virtual() {
@@ -98,7 +97,7 @@ func (w delayedWriter) Write(p []byte) (int, error) {
 	return w.Writer.Write(p)
 }
 
-// Client gives a client that is closed when the test ends.
+// Client returns a client that is closed when the test ends.
 func (m Miniredis) Client(t testing.TB, mutate ...func(*redis.Options)) *redis.Client {
 	t.Helper()
 	return client(t, m.Addr(), mutate)

@@ -10,11 +10,10 @@ import (
 	"time"
 )
 
-// Monitor starts to record the commands that the server runs, from every client
-// and from scripts, in the order in which it runs them. The function it returns
-// gives all that the server has run so far: it sends a command of its own and
-// reads up to it. A line is what MONITOR tells without time, database and
-// address; a command that a script calls has "lua " before it:
+// Monitor starts recording the commands of all clients and scripts, in execution order.
+// The returned function returns all commands so far: it sends a marker command and reads
+// up to it. Each line is the output of MONITOR without the time, database and address.
+// A command that a script calls has the prefix "lua ":
 //
 //	"evalsha" "a9f…" "1" "orders"
 //	lua "hget" "orders" "owner"
@@ -24,17 +23,17 @@ func (s *Server) Monitor(t testing.TB) (lines func() []string) {
 	t.Helper()
 	monitor, marker := s.dialRaw(t), s.dialRaw(t)
 	stream := bufio.NewReader(monitor)
-	ask(t, monitor, stream, "MONITOR", "+OK")
-	answers := bufio.NewReader(marker)
+	sendInline(t, monitor, stream, "MONITOR", "+OK")
+	replies := bufio.NewReader(marker)
 
 	var seen []string
-	marks, own := 0, monitors.Add(1)
+	calls, id := 0, monitors.Add(1)
 	return func() []string {
 		t.Helper()
-		marks++
-		mark := fmt.Sprintf("redistest-monitor-%d-%d", own, marks) // other monitors of the server see it too
-		ask(t, marker, answers, "ECHO "+mark, "$")
-		if _, err := answers.ReadString('\n'); err != nil { // the echo itself
+		calls++
+		mark := fmt.Sprintf("redistest-monitor-%d-%d", id, calls) // other monitors of the server see it too
+		sendInline(t, marker, replies, "ECHO "+mark, "$")
+		if _, err := replies.ReadString('\n'); err != nil { // the echo itself
 			t.Fatalf("monitor: %v", err)
 		}
 		_ = monitor.SetReadDeadline(time.Now().Add(HangTimeout))
@@ -43,7 +42,7 @@ func (s *Server) Monitor(t testing.TB) (lines func() []string) {
 			if err != nil {
 				t.Fatalf("monitor: %v", err)
 			}
-			command := monitored(line)
+			command := parseMonitorLine(line)
 			if command == fmt.Sprintf("%q %q", "ECHO", mark) {
 				return seen
 			}
@@ -54,8 +53,8 @@ func (s *Server) Monitor(t testing.TB) (lines func() []string) {
 
 var monitors atomic.Int64
 
-// monitored strips "+1690000000.123456 [0 127.0.0.1:1234] " off a line.
-func monitored(line string) string {
+// parseMonitorLine strips a prefix such as "+1690000000.123456 [0 127.0.0.1:1234] ".
+func parseMonitorLine(line string) string {
 	_, line, _ = strings.Cut(strings.TrimSpace(line), " [")
 	source, command, _ := strings.Cut(line, "] ")
 	if strings.HasSuffix(source, " lua") {
@@ -64,14 +63,14 @@ func monitored(line string) string {
 	return command
 }
 
-// ask sends an inline command and checks how the first line of its answer begins.
-func ask(t testing.TB, conn net.Conn, answers *bufio.Reader, command, want string) {
+// sendInline sends an inline command and checks that its reply starts with want.
+func sendInline(t testing.TB, conn net.Conn, replies *bufio.Reader, command, want string) {
 	t.Helper()
 	_ = conn.SetDeadline(time.Now().Add(HangTimeout))
 	if _, err := conn.Write([]byte(command + "\r\n")); err != nil {
 		t.Fatalf("%s: %v", command, err)
 	}
-	if got, err := answers.ReadString('\n'); err != nil || !strings.HasPrefix(got, want) {
+	if got, err := replies.ReadString('\n'); err != nil || !strings.HasPrefix(got, want) {
 		t.Fatalf("%s: got %q, %v, want %q", command, got, err, want)
 	}
 }

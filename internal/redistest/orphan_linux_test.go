@@ -11,9 +11,9 @@ import (
 	"time"
 )
 
-// A server must not outlive the program that started it, even when that is
-// killed; and it must live as long as it does, whatever becomes of its threads.
-func TestServerDiesWithItsProgram(t *testing.T) {
+// A server runs as long as the process that started it, and dies when that process is
+// killed.
+func TestServerDiesWithItsParentProcess(t *testing.T) {
 	NeedServer(t)
 	if os.Getenv("REDISTEST_ORPHAN") != "" {
 		s, err := Launch()
@@ -23,7 +23,7 @@ func TestServerDiesWithItsProgram(t *testing.T) {
 		_, _ = os.Stdout.WriteString("pid " + strconv.Itoa(s.PID()) + "\n")
 		select {} // until the parent kills this process
 	}
-	program := exec.Command(os.Args[0], "-test.run=^TestServerDiesWithItsProgram$")
+	program := exec.Command(os.Args[0], "-test.run=^TestServerDiesWithItsParentProcess$")
 	program.Env = append(os.Environ(), "REDISTEST_ORPHAN=1", "TMPDIR="+t.TempDir())
 	output, err := program.StdoutPipe()
 	if err != nil {
@@ -40,15 +40,14 @@ func TestServerDiesWithItsProgram(t *testing.T) {
 		t.Fatalf("pid of the server: got %q, %v", line, err)
 	}
 	if err := syscall.Kill(pid, 0); err != nil {
-		t.Errorf("the server while its program lives: %v", err)
+		t.Errorf("signal to the server while its parent runs: got %v, want nil", err)
 	}
 	_ = program.Process.Kill()
 	_ = program.Wait()
-	Eventually(t, 10*time.Second, "the server is gone", func() bool { return !alive(pid) })
+	Eventually(t, 10*time.Second, "the server has exited", func() bool { return !alive(pid) })
 }
 
-// alive tells whether the process runs; one that has ended and waits for
-// whoever adopted it to take notice does not.
+// alive reports whether the process exists and is not a zombie.
 func alive(pid int) bool {
 	stat, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	return err == nil && !strings.Contains(string(stat), ") Z ")

@@ -44,7 +44,7 @@ func (c *Cluster) reroute(via func(*Server) string) error {
 	first := c.Nodes[0]
 	c.announced[first] = via(first)
 	first.addArgs("--cluster-announce-port", portOf(c.announced[first]))
-	return together(len(c.Nodes), func(i int) error {
+	return concurrently(len(c.Nodes), func(i int) error {
 		return c.Nodes[i].Restart("--cluster-announce-bus-port", strconv.Itoa(c.bus.ports[c.Nodes[i]]))
 	})
 }

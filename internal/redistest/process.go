@@ -57,8 +57,8 @@ func isValkey() bool {
 	return strings.HasPrefix(text, "Valkey")
 }
 
-// NeedRedis skips a test on a server older than this version, and says what is
-// missing there.
+// NeedRedis skips a test on a server older than this version. missing names the feature
+// that older servers lack.
 func NeedRedis(t testing.TB, major, minor int, missing string) {
 	t.Helper()
 	NeedServer(t)
@@ -89,7 +89,7 @@ func parseVersion(text string) ([2]int, error) {
 // A process is one run of a server.
 type process struct {
 	cmd   *exec.Cmd
-	ended chan struct{} // closed once it has ended and been reaped
+	ended chan struct{} // closed once it has exited and been reaped
 }
 
 // startProcess runs a program in dir, with env added to this process's environment. Its
@@ -114,8 +114,8 @@ func startProcess(path, dir string, env, args []string) (*process, error) {
 	return p, nil
 }
 
-// run forks the process and waits for it on one thread. The thread is never
-// unlocked, so it ends with the goroutine, and not before the process has.
+// run forks the process and waits for it on the same thread. The thread stays locked, so
+// it cannot exit before the process does.
 func (p *process) run(started chan<- error) {
 	runtime.LockOSThread()
 	err := p.cmd.Start()
@@ -123,7 +123,7 @@ func (p *process) run(started chan<- error) {
 	if err != nil {
 		return
 	}
-	_ = p.cmd.Wait() // a killed server's exit status is no news
+	_ = p.cmd.Wait() // the exit status of a killed server is irrelevant
 	close(p.ended)
 }
 
@@ -139,14 +139,14 @@ func (p *process) running() bool {
 }
 
 func (p *process) kill() {
-	_ = p.cmd.Process.Kill() // fails only when it has ended already
+	_ = p.cmd.Process.Kill() // fails only if it has already exited
 	<-p.ended
 }
 
-// terminate asks for an orderly end and kills after a limit.
+// terminate sends SIGTERM, and kills the process if it has not exited within limit.
 func (p *process) terminate(limit time.Duration) {
 	_ = p.cmd.Process.Signal(syscall.SIGTERM)
-	_ = p.cmd.Process.Signal(syscall.SIGCONT) // a paused process gets its SIGTERM only when it goes on
+	_ = p.cmd.Process.Signal(syscall.SIGCONT) // a paused process handles SIGTERM only once it resumes
 	select {
 	case <-p.ended:
 	case <-time.After(limit):
@@ -154,18 +154,18 @@ func (p *process) terminate(limit time.Duration) {
 	}
 }
 
-// pause stops the process, see Stop.
+// pause suspends the process. See [Stop].
 func (p *process) pause() error { return Stop(p.pid()) }
 
-// Stop stops a process by SIGSTOP and returns once the kernel says that all its threads stand still: until then they
-// may go on for a moment.
+// Stop suspends a process with SIGSTOP. The signal is asynchronous, so Stop waits until
+// all threads of the process have stopped.
 func Stop(pid int) error {
 	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), HangTimeout)
 	defer cancel()
-	return until(ctx, func() error {
+	return poll(ctx, func() error {
 		if !stopped(pid) {
 			return errors.New("still running after SIGSTOP")
 		}

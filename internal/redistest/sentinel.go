@@ -18,46 +18,42 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest/loopback"
 )
 
-// failoverLimit is how long a new master may be awaited. It takes three seconds:
-// one until the master counts as down, the vote, the promotion. A vote that is
-// split is repeated after about two failover-timeouts, six seconds. A machine that
-// stands still for two seconds puts the sentinels in tilt, in which they do
-// nothing: for thirty seconds before Redis 7.0, for two after (see hurry). A
-// minute covers one tilt and several votes. (A master that dies while a sentinel
-// of Redis 6.2 is in tilt may never be replaced: they want a replica that was cut
-// off at most ten down-after-milliseconds, ten seconds, before they noticed.)
-const failoverLimit = time.Minute
+// failoverTimeout limits the wait for a new master. A failover takes about 3 s, and a
+// split vote is repeated after about 6 s. A stall of 2 s puts the sentinels in TILT mode,
+// in which they do nothing for 30 s, or for 2 s since Redis 7.0 (see
+// shortenSentinelPeriods). A minute covers one TILT period and several votes.
+//
+// On Redis 6.2, a master that dies during TILT mode may never be replaced. Sentinels
+// promote only a replica that was disconnected at most 10 s (ten times
+// down-after-milliseconds) before they noticed the failure.
+const failoverTimeout = time.Minute
 
-// demotionLimit is how long the old master may take, after the new one is agreed
-// on, until every sentinel counts it as a replica. A sentinel forgets what it knew
-// of the old master, looks at it at once, still sees a master, and demotes it at a
-// later look, if by then it has been one for four publish-periods and was never
-// down meanwhile; that it has obeyed shows at the look after that. Before Redis 7.0
-// a look comes each ten seconds, so a quiet machine takes a little more than
-// twenty; from 7.0 on three to four (see hurry). One stall just before the second
-// look costs thirty seconds of tilt and up to ten until the next look. Together
-// that is a minute.
-const demotionLimit = time.Minute
+// demotionTimeout limits the time from a failover until every sentinel lists the old
+// master as a replica. A sentinel demotes the old master at the first INFO poll after it
+// has been up as a master for four publish periods, and sees the result at the next poll.
+//
+// Before Redis 7.0, sentinels poll every 10 s, so this takes just over 20 s. Since 7.0,
+// it takes 3 to 4 s (see shortenSentinelPeriods). One stall can add 30 s of TILT mode and
+// 10 s until the next poll, which makes a minute.
+const demotionTimeout = time.Minute
 
-// A Sentinel is a master with replicas, watched by three sentinels of which two
-// must agree. A server counts as down after one second. Its methods may be
-// called from any goroutine.
+// A Sentinel is a master with replicas, monitored by three sentinels with a quorum of
+// two. A server counts as down after one second. It is safe for concurrent use.
 type Sentinel struct {
-	// Name is what the sentinels call the master.
+	// Name is the master's name in the sentinels' configuration.
 	Name string
 	// Nodes are the servers; Nodes[0] begins as the master.
 	Nodes []*Server
-	// Sentinels are the three watchers.
+	// Sentinels are the three sentinel processes.
 	Sentinels []*Server
 
 	firstAddr string        // the address under which the others know Nodes[0]
-	downAfter time.Duration // at the start
+	downAfter time.Duration // the initial down-after-milliseconds
 }
 
-// StartSentinel runs a master with so many replicas and three sentinels. Args
-// are those of the master and the replicas. It returns once the sentinels know
-// the replicas and each other, after about two seconds, so that a failover can
-// begin at once. All are gone when the test is.
+// StartSentinel starts a master, its replicas and three sentinels, and closes them when
+// the test ends. args apply to the master and the replicas. It returns once a failover is
+// possible, which takes about two seconds.
 func StartSentinel(t testing.TB, replicas int, args ...string) *Sentinel {
 	t.Helper()
 	return startSentinel(t, (*Server).Addr, time.Second, replicas, args)
@@ -85,7 +81,8 @@ func startSentinel(t testing.TB, via func(*Server) string, downAfter time.Durati
 	return s
 }
 
-// LaunchSentinel is StartSentinel without a test: the caller must Close it.
+// LaunchSentinel is like [StartSentinel] for use outside a test. The caller must close
+// the result.
 func LaunchSentinel(replicas int, args ...string) (*Sentinel, error) {
 	return launchSentinelVia((*Server).Addr, time.Second, replicas, args)
 }
@@ -100,13 +97,13 @@ func launchSentinelVia(via func(*Server) string, downAfter time.Duration, replic
 }
 
 func (s *Sentinel) launch(via func(*Server) string, args []string) (err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), clusterLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), clusterTimeout)
 	defer cancel()
 	if s.Nodes[0], err = Launch(args...); err != nil {
 		return err
 	}
 	s.firstAddr = via(s.Nodes[0])
-	err = together(len(s.Nodes)-1, func(i int) (err error) {
+	err = concurrently(len(s.Nodes)-1, func(i int) (err error) {
 		replica := append([]string{"--replicaof", "127.0.0.1", portOf(s.firstAddr)}, args...)
 		s.Nodes[1+i], err = Launch(replica...)
 		return err
@@ -114,21 +111,20 @@ func (s *Sentinel) launch(via func(*Server) string, args []string) (err error) {
 	if err != nil {
 		return err
 	}
-	// A sentinel that first looks when the replicas are there sees them at once;
-	// those that come later it sees only at its next look.
-	if err := until(ctx, s.replicasUp); err != nil {
+	// Start the sentinels last, so that their first INFO poll discovers all replicas.
+	if err := poll(ctx, s.checkReplicas); err != nil {
 		return err
 	}
-	if err := together(len(s.Sentinels), s.launchSentinel); err != nil {
+	if err := concurrently(len(s.Sentinels), s.launchSentinel); err != nil {
 		return err
 	}
-	return until(ctx, s.Healthy)
+	return poll(ctx, s.Healthy)
 }
 
-// launchSentinel starts the i-th watcher. Debian has no redis-sentinel; the
-// server does the same with --sentinel, and wants a file that it may rewrite.
+// launchSentinel starts the i-th sentinel. It uses redis-server --sentinel, because
+// redis-sentinel may not be installed. That mode needs a writable configuration file.
 func (s *Sentinel) launchSentinel(i int) error {
-	watcher, err := prepare(loopback.Hold)
+	sentinel, err := prepare(loopback.Hold)
 	if err != nil {
 		return err
 	}
@@ -138,102 +134,101 @@ dir %s
 sentinel monitor %s 127.0.0.1 %s 2
 sentinel down-after-milliseconds %[3]s %[5]d
 sentinel failover-timeout %[3]s 3000
-`, watcher.Port, watcher.dir, s.Name, portOf(s.firstAddr), s.downAfter.Milliseconds())
-	file := filepath.Join(watcher.dir, "sentinel.conf")
-	if err := watcher.launched(os.WriteFile(file, []byte(config), 0o600)); err != nil {
+`, sentinel.Port, sentinel.dir, s.Name, portOf(s.firstAddr), s.downAfter.Milliseconds())
+	file := filepath.Join(sentinel.dir, "sentinel.conf")
+	if err := sentinel.closeOnError(os.WriteFile(file, []byte(config), 0o600)); err != nil {
 		return err
 	}
-	watcher.args = []string{file, "--sentinel"}
-	s.Sentinels[i] = watcher
-	if err := watcher.Restart(); err != nil {
+	sentinel.args = []string{file, "--sentinel"}
+	s.Sentinels[i] = sentinel
+	if err := sentinel.Restart(); err != nil {
 		return err
 	}
-	return watcher.hurry()
+	return sentinel.shortenSentinelPeriods()
 }
 
-// hurry has a sentinel look at its servers and greet the others more often than
-// each ten and two seconds, which are fixed before Redis 7.0: a replaced master
-// is made a replica only after such a look, and counts as one after the next (see
-// demotionLimit). It also lets the sentinel act again two seconds after a stall, in
-// place of thirty: on one busy machine a stall tells of no wrong clock, and after
-// thirty seconds no replica of a master that died meanwhile would be good enough.
-func (s *Server) hurry() error {
+// shortenSentinelPeriods makes a sentinel poll its servers and announce itself more often
+// than every 10 s and 2 s, which speeds up demotions (see demotionTimeout). It also
+// shortens TILT mode from 30 s to 2 s. On a busy machine a stall does not indicate a
+// wrong clock, and after 30 s no replica of a dead master would be eligible. These
+// periods are fixed before Redis 7.0.
+func (s *Server) shortenSentinelPeriods() error {
 	if major, _ := s.Version(); major < 7 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), startLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
-	return s.failed("hurry", s.Do(ctx, "SENTINEL", "DEBUG", "INFO-PERIOD", 500, "PUBLISH-PERIOD", 500, "TILT-PERIOD", 2000).Err())
+	return s.wrapError("shorten the periods of", s.Do(ctx, "SENTINEL", "DEBUG", "INFO-PERIOD", 500, "PUBLISH-PERIOD", 500, "TILT-PERIOD", 2000).Err())
 }
 
-// Close closes all servers, the sentinels first, lest they begin a failover.
+// Close closes all servers. The sentinels go first, so that they start no failover.
 func (s *Sentinel) Close() {
 	closeAll(s.Sentinels)
 	closeAll(s.Nodes)
 }
 
-func (s *Sentinel) replicasUp() error {
-	ctx, cancel := context.WithTimeout(context.Background(), lookLimit)
+func (s *Sentinel) checkReplicas() error {
+	ctx, cancel := context.WithTimeout(context.Background(), probeTimeout)
 	defer cancel()
 	for _, node := range s.Nodes {
 		if !node.Running() {
 			continue
 		}
-		if err := node.linkUp(ctx); err != nil {
-			return node.failed("find healthy", err)
+		if err := node.checkReplicationLink(ctx); err != nil {
+			return node.wrapError("check the health of", err)
 		}
 	}
 	return nil
 }
 
-// Healthy tells what would stand in the way of a failover: nil once every
-// running replica follows its master and every running sentinel knows a master
-// that is up, all the replicas and the other sentinels.
+// Healthy returns nil if a failover is possible: every running replica is connected to
+// its master, and every running sentinel knows a live master, all replicas and the other
+// sentinels.
 func (s *Sentinel) Healthy() error {
-	if err := s.replicasUp(); err != nil {
+	if err := s.checkReplicas(); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), lookLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), probeTimeout)
 	defer cancel()
-	for _, watcher := range s.Sentinels {
-		if !watcher.Running() {
+	for _, sentinel := range s.Sentinels {
+		if !sentinel.Running() {
 			continue
 		}
-		if err := s.watches(ctx, watcher); err != nil {
-			return watcher.failed("find healthy", err)
+		if err := s.checkSentinel(ctx, sentinel); err != nil {
+			return sentinel.wrapError("check the health of", err)
 		}
 	}
 	return nil
 }
 
-func (s *Sentinel) watches(ctx context.Context, watcher *Server) error {
-	fields, err := watcher.Do(ctx, "SENTINEL", "MASTER", s.Name).StringSlice()
+func (s *Sentinel) checkSentinel(ctx context.Context, sentinel *Server) error {
+	fields, err := sentinel.Do(ctx, "SENTINEL", "MASTER", s.Name).StringSlice()
 	if err != nil {
 		return err
 	}
-	state := pairs(fields)
+	state := pairsToMap(fields)
 	if state["flags"] != "master" || state["num-other-sentinels"] != strconv.Itoa(len(s.Sentinels)-1) {
 		return fmt.Errorf("master %s, %s other sentinels", state["flags"], state["num-other-sentinels"])
 	}
-	replicas, err := watcher.Do(ctx, "SENTINEL", "REPLICAS", s.Name).Slice()
+	replicas, err := sentinel.Do(ctx, "SENTINEL", "REPLICAS", s.Name).Slice()
 	if err != nil {
 		return err
 	}
 	up := 0
 	for _, replica := range replicas {
 		list, _ := replica.([]any)
-		state := pairs(list)
+		state := pairsToMap(list)
 		if state["flags"] == "slave" && state["master-link-status"] == "ok" {
 			up++
 		}
 	}
-	if want := s.running() - 1; up != want {
+	if want := s.runningNodes() - 1; up != want {
 		return fmt.Errorf("%d replicas up, want %d", up, want)
 	}
 	return nil
 }
 
-func (s *Sentinel) running() (n int) {
+func (s *Sentinel) runningNodes() (n int) {
 	for _, node := range s.Nodes {
 		if node.Running() {
 			n++
@@ -242,8 +237,8 @@ func (s *Sentinel) running() (n int) {
 	return n
 }
 
-// pairs makes a map of name, value, name, value, …
-func pairs[T any](list []T) map[string]string {
+// pairsToMap converts a list of alternating names and values to a map.
+func pairsToMap[T any](list []T) map[string]string {
 	m := map[string]string{}
 	for pair := range slices.Chunk(list, 2) {
 		if len(pair) == 2 {
@@ -253,17 +248,17 @@ func pairs[T any](list []T) map[string]string {
 	return m
 }
 
-// Addrs are the sentinels' addresses.
+// Addrs returns the sentinels' addresses.
 func (s *Sentinel) Addrs() []string {
 	addrs := make([]string, len(s.Sentinels))
-	for i, watcher := range s.Sentinels {
-		addrs[i] = watcher.Addr()
+	for i, sentinel := range s.Sentinels {
+		addrs[i] = sentinel.Addr()
 	}
 	return addrs
 }
 
-// Client gives a client that asks the sentinels for the master and is closed
-// when the test ends. Its options are go-redis's defaults unless mutate changes them.
+// Client returns a failover client, which is closed when the test ends. It has the
+// default options of go-redis unless mutate changes them.
 func (s *Sentinel) Client(t testing.TB, mutate ...func(*redis.FailoverOptions)) *redis.Client {
 	t.Helper()
 	options := &redis.FailoverOptions{MasterName: s.Name, SentinelAddrs: s.Addrs()}
@@ -275,17 +270,17 @@ func (s *Sentinel) Client(t testing.TB, mutate ...func(*redis.FailoverOptions)) 
 	return client
 }
 
-// Master is the server that every running sentinel names as the master, if it
-// sees itself as one: nil otherwise, as during a failover.
+// Master returns the server that all running sentinels name as the master, if it also has
+// that role. Otherwise, as during a failover, it returns nil.
 func (s *Sentinel) Master() *Server {
-	ctx, cancel := context.WithTimeout(context.Background(), lookLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), probeTimeout)
 	defer cancel()
 	named := ""
-	for _, watcher := range s.Sentinels {
-		if !watcher.Running() {
+	for _, sentinel := range s.Sentinels {
+		if !sentinel.Running() {
 			continue
 		}
-		addr, err := watcher.Do(ctx, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", s.Name).StringSlice()
+		addr, err := sentinel.Do(ctx, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", s.Name).StringSlice()
 		if err != nil || len(addr) != 2 {
 			return nil
 		}
@@ -311,22 +306,21 @@ func (s *Server) isMaster(ctx context.Context) bool {
 	return err == nil && len(role) > 0 && role[0] == "master"
 }
 
-// Failover has the sentinels replace the master and returns the new one once they
-// agree on it. The old master lives on: as a second master at first, which the
-// sentinels make a replica after some seconds, ten before Redis 7.0. For the death
-// of a master, Kill it and WaitNewMaster.
+// Failover forces a failover, and returns the new master once the sentinels agree on it.
+// The old master stays up as a second master until the sentinels demote it (see
+// demotionTimeout). To simulate a crash, use Kill and WaitNewMaster instead.
 func (s *Sentinel) Failover(t testing.TB) *Server {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), failoverLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), failoverTimeout)
 	defer cancel()
 	old := s.Master()
 	if old == nil {
 		t.Fatal("redistest: failover: there is no master to replace")
 	}
-	if err := until(ctx, func() error {
+	if err := poll(ctx, func() error {
 		err := s.Sentinels[0].Do(ctx, "SENTINEL", "FAILOVER", s.Name).Err()
 		if err != nil && !strings.HasPrefix(err.Error(), "INPROG") && !strings.HasPrefix(err.Error(), "NOGOODSLAVE") {
-			return giveUp{err}
+			return permanentError{err}
 		}
 		return err
 	}); err != nil {
@@ -335,14 +329,14 @@ func (s *Sentinel) Failover(t testing.TB) *Server {
 	return s.WaitNewMaster(t, old)
 }
 
-// WaitNewMaster waits until the sentinels agree on a master other than old, at
-// most a minute, and returns it.
+// WaitNewMaster waits up to a minute for the sentinels to agree on a master other than
+// old, and returns it.
 func (s *Sentinel) WaitNewMaster(t testing.TB, old *Server) *Server {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), failoverLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), failoverTimeout)
 	defer cancel()
 	var master *Server
-	if err := until(ctx, func() error {
+	if err := poll(ctx, func() error {
 		if master = s.Master(); master == nil || master == old {
 			return errors.New("no new master yet")
 		}

@@ -35,34 +35,34 @@ func TestSentinelFailsOverOnDemand(t *testing.T) {
 	s := StartSentinel(t, 2)
 	old := s.Master()
 	if got := s.Failover(t); got == old {
-		t.Errorf("new master: got the old one, %s", got.Addr())
+		t.Errorf("new master: got the old one, %s, want another", got.Addr())
 	}
-	Eventually(t, demotionLimit, "the old master has become a replica", func() bool {
+	Eventually(t, demotionTimeout, "the old master has become a replica", func() bool {
 		return s.Healthy() == nil && !old.isMaster(t.Context())
 	})
 }
 
-// A sentinel that was held up for more than two seconds mistrusts its clock, and left
-// to itself does nothing for thirty more.
+// A stall of more than 2 s puts a sentinel in TILT mode, which by default lasts 30 s. The
+// fixture shortens it, so that a failover completes sooner.
 func TestSentinelFailsOverAfterAStall(t *testing.T) {
 	Long(t)
 	t.Parallel()
 	NeedRedis(t, 7, 0, "a sentinel's tilt cannot be shortened")
 	const tilt = 30 * time.Second
 	s := StartSentinel(t, 1)
-	for _, watcher := range s.Sentinels {
-		if err := watcher.Pause(); err != nil {
+	for _, sentinel := range s.Sentinels {
+		if err := sentinel.Pause(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	time.Sleep(2500 * time.Millisecond) // no signal tells of the time that a stopped process misses
+	time.Sleep(2500 * time.Millisecond) // the stall
 	resumed := time.Now()
-	for _, watcher := range s.Sentinels {
-		if err := watcher.Resume(); err != nil {
+	for _, sentinel := range s.Sentinels {
+		if err := sentinel.Resume(); err != nil {
 			t.Fatal(err)
 		}
-		Eventually(t, startLimit, "the sentinel tells that it is in tilt", func() bool {
-			return strings.Contains(watcher.logTail(), "+tilt")
+		Eventually(t, startTimeout, "the sentinel logs that it is in TILT mode", func() bool {
+			return strings.Contains(sentinel.logTail(), "+tilt")
 		})
 	}
 	old := s.Nodes[0]

@@ -21,12 +21,12 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest/simnet"
 )
 
-// startLimit is how long one server may take until it answers PING.
-const startLimit = 20 * time.Second
+// startTimeout limits the time until a new server replies to PING.
+const startTimeout = 20 * time.Second
 
-// A Server is one redis-server. Its methods may be called from any goroutine.
+// A Server is one redis-server process. It is safe for concurrent use.
 type Server struct {
-	// Port is its TCP port on 127.0.0.1. It stays the same over restarts.
+	// Port is its TCP port on 127.0.0.1. It stays the same across restarts.
 	Port int
 
 	dir   string
@@ -40,10 +40,9 @@ type Server struct {
 	bridge *bridge // nil in real time
 }
 
-// Start runs a server that keeps nothing on disk. Further args are those of
-// redis-server ("--maxmemory", "1mb"); they win over the ones set here. It
-// returns once the server answers PING; the server is gone when the test is, and
-// the test fails if it has crashed.
+// Start starts a server without persistence, and returns once it replies to PING. args
+// are passed to redis-server, as in "--maxmemory", "1mb", and override the defaults. When
+// the test ends, the server is closed, and the test fails if it has crashed.
 func Start(t testing.TB, args ...string) *Server {
 	t.Helper()
 	return start(t, loopback.Hold, simnet.Virtual(), args)
@@ -61,7 +60,7 @@ func start(t testing.TB, hold func() (*loopback.Port, error), withClock bool, ar
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if report := s.crash(); report != "" {
+		if report := s.crashReport(); report != "" {
 			t.Errorf("redistest: the server on %s crashed: %s", s.Addr(), report)
 		}
 		s.Close()
@@ -69,7 +68,7 @@ func start(t testing.TB, hold func() (*loopback.Port, error), withClock bool, ar
 	return s
 }
 
-// Launch is Start without a test: the caller must Close the server.
+// Launch is like [Start] for use outside a test. The caller must close the server.
 func Launch(args ...string) (*Server, error) { return launch(loopback.Hold, nil, args) }
 
 func launch(hold func() (*loopback.Port, error), clock *Clock, args []string) (*Server, error) {
@@ -81,13 +80,13 @@ func launch(hold func() (*loopback.Port, error), clock *Clock, args []string) (*
 	s.args = append([]string{
 		"--port", strconv.Itoa(s.Port), "--bind", "127.0.0.1", "--dir", s.dir,
 		"--save", "", "--appendonly", "no",
-		// A replica is attached at once, not after the five seconds in which more might come.
+		// Synchronize a replica immediately, instead of waiting 5 s for more replicas.
 		"--repl-diskless-sync", "yes", "--repl-diskless-sync-delay", "0",
 	}, args...)
-	return s, s.launched(s.Restart())
+	return s, s.closeOnError(s.Restart())
 }
 
-// prepare makes a server that does not run yet.
+// prepare reserves a directory and a port for a server, without starting it.
 func prepare(hold func() (*loopback.Port, error)) (*Server, error) {
 	dir, err := os.MkdirTemp("", "redistest-")
 	if err != nil {
@@ -108,15 +107,15 @@ func prepare(hold func() (*loopback.Port, error)) (*Server, error) {
 	}, nil
 }
 
-// launched closes a server whose first start failed.
-func (s *Server) launched(err error) error {
+// closeOnError closes the server if err is not nil, and returns err.
+func (s *Server) closeOnError(err error) error {
 	if err != nil {
 		s.Close()
 	}
 	return err
 }
 
-// Close kills the server, removes its directory and gives its port away.
+// Close kills the server, removes its directory and releases its port.
 func (s *Server) Close() {
 	s.Kill()
 	_ = s.admin.Close()
@@ -124,22 +123,22 @@ func (s *Server) Close() {
 	s.held.Close()
 }
 
-// Addr is its host and port.
+// Addr returns the server's host and port.
 func (s *Server) Addr() string { return s.held.Addr() }
 
 // portOf returns the port of a host:port address.
 func portOf(addr string) string { return addr[strings.LastIndexByte(addr, ':')+1:] }
 
-// Dir is its working directory: redis.log, and whatever it is told to save.
+// Dir returns the server's working directory, which has redis.log and any saved data.
 func (s *Server) Dir() string { return s.dir }
 
-// Version is the server's version: 7, 0 for 7.0.15.
+// Version returns the server's version, such as 7, 0 for 7.0.15.
 func (s *Server) Version() (major, minor int) {
-	v, _ := version() // a server runs, so its binary is there
+	v, _ := version() // the binary exists, because the server was started
 	return v[0], v[1]
 }
 
-// PID is the process id of its present or last run, 0 before the first.
+// PID returns the ID of the current or most recent process, or 0 before the first start.
 func (s *Server) PID() int {
 	if run := s.process(); run != nil {
 		return run.pid()
@@ -147,7 +146,7 @@ func (s *Server) PID() int {
 	return 0
 }
 
-// Running tells whether its process lives. A paused one does.
+// Running reports whether the server's process exists, even if it is paused.
 func (s *Server) Running() bool {
 	run := s.process()
 	return run != nil && run.running()
@@ -165,7 +164,7 @@ func (s *Server) currentBridge() *bridge {
 	return s.bridge
 }
 
-// Kill ends it by SIGKILL and returns once it is gone. A dead server stays dead.
+// Kill sends SIGKILL and waits for the server to exit. It does nothing to a dead server.
 func (s *Server) Kill() {
 	if run := s.process(); run != nil {
 		run.kill()
@@ -175,8 +174,8 @@ func (s *Server) Kill() {
 	}
 }
 
-// Stop asks it to end in order, saving what it is configured to save, and
-// kills it after HangTimeout.
+// Stop shuts the server down gracefully, so that it saves its data if configured to. It
+// kills the server after HangTimeout.
 func (s *Server) Stop() {
 	if run := s.process(); run != nil {
 		inRealTime(func() { run.terminate(HangTimeout) })
@@ -184,36 +183,36 @@ func (s *Server) Stop() {
 	s.Kill()
 }
 
-// Pause stops it by SIGSTOP: connections stay open, nothing is answered. It
-// returns once the process stands still.
+// Pause suspends the server with SIGSTOP, and returns once it has stopped. Connections
+// stay open, but get no replies.
 func (s *Server) Pause() error {
 	run := s.process()
 	if run == nil || !run.running() {
-		return s.failed("pause", os.ErrProcessDone)
+		return s.wrapError("pause", os.ErrProcessDone)
 	}
 	if b := s.currentBridge(); b != nil {
 		b.setPaused(true)
 		return nil
 	}
-	return s.failed("pause", run.pause())
+	return s.wrapError("pause", run.pause())
 }
 
-// Resume lets a paused server go on.
+// Resume continues a paused server.
 func (s *Server) Resume() error {
 	run := s.process()
 	if run == nil {
-		return s.failed("resume", os.ErrProcessDone)
+		return s.wrapError("resume", os.ErrProcessDone)
 	}
 	if b := s.currentBridge(); b != nil {
 		b.setPaused(false)
 		return nil
 	}
-	return s.failed("resume", run.cmd.Process.Signal(syscall.SIGCONT))
+	return s.wrapError("resume", run.cmd.Process.Signal(syscall.SIGCONT))
 }
 
-// Restart starts it again on the same port, in the same directory, with the
-// same args and these, and returns once it answers PING, at most twenty seconds
-// later. A server that still runs is killed first.
+// Restart kills the server if it is running, and starts it on the same port and in the
+// same directory, with args added to its arguments. It waits up to 20 s for a reply to
+// PING.
 func (s *Server) Restart(args ...string) error {
 	if simnet.Virtual() {
 		return s.restartVirtual(args)
@@ -221,7 +220,7 @@ func (s *Server) Restart(args ...string) error {
 	if err := s.Spawn(args...); err != nil {
 		return err
 	}
-	return s.failed("start", s.waitReady())
+	return s.wrapError("start", s.waitReady())
 }
 
 // restartVirtual starts the process in real time and connects it to the bubble.
@@ -243,8 +242,8 @@ func (s *Server) restartVirtual(args []string) (err error) {
 	return err
 }
 
-// Spawn is Restart without the waiting: the server may still be loading, or not
-// even listen. It does not support virtual time.
+// Spawn is like [Server.Restart], but returns before the server listens or has loaded its
+// data. It does not support virtual time.
 func (s *Server) Spawn(args ...string) error {
 	s.Kill()
 	s.addArgs(args...)
@@ -272,23 +271,22 @@ func (s *Server) addArgs(args ...string) {
 	s.args = append(s.args, args...)
 }
 
-// Do sends a command over a connection of the server's own, for the test's
-// inspection and configuration. It never retries. A server started with
-// --requirepass refuses it; use a Client then.
+// Do sends a command on an administrative connection, without retries. Use it to inspect
+// and configure the server. With --requirepass it fails, so use [Server.Client] instead.
 //
-// A dead server is not even dialed: after some refused dials go-redis would make no
-// more for a second, and so find a restarted server dead.
+// It does not dial a dead server. After several refused dials, go-redis would stop
+// dialing for a second, and commands would still fail after a restart.
 func (s *Server) Do(ctx context.Context, args ...any) *redis.Cmd {
 	if !s.Running() {
 		cmd := redis.NewCmd(ctx, args...)
-		cmd.SetErr(s.failed("ask", os.ErrProcessDone))
+		cmd.SetErr(s.wrapError("query", os.ErrProcessDone))
 		return cmd
 	}
 	return s.admin.Do(ctx, args...)
 }
 
-// Client gives a client that is closed when the test ends. Its options are
-// go-redis's defaults unless mutate changes them.
+// Client returns a client that is closed when the test ends. It has the default options
+// of go-redis unless mutate changes them.
 func (s *Server) Client(t testing.TB, mutate ...func(*redis.Options)) *redis.Client {
 	t.Helper()
 	return client(t, s.Addr(), mutate)
@@ -304,18 +302,18 @@ func client(t testing.TB, addr string, mutate []func(*redis.Options)) *redis.Cli
 	return c
 }
 
-// waitReady pings the server until it answers: PONG, or that it wants a
-// password first. -LOADING is not an answer.
+// waitReady pings the server until it replies with PONG or NOAUTH. A server that replies
+// with LOADING is not ready.
 func (s *Server) waitReady() error {
-	ctx, cancel := context.WithTimeout(context.Background(), startLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
-	return until(ctx, func() error {
+	return poll(ctx, func() error {
 		if !s.Running() {
-			return giveUp{fmt.Errorf("redis-server ended: %s", s.logTail())}
+			return permanentError{fmt.Errorf("redis-server exited: %s", s.logTail())}
 		}
-		answer, err := s.ping()
-		if err == nil && !strings.HasPrefix(answer, "+PONG") && !strings.HasPrefix(answer, "-NOAUTH") {
-			err = fmt.Errorf("PING: %s", strings.TrimSpace(answer))
+		reply, err := s.ping()
+		if err == nil && !strings.HasPrefix(reply, "+PONG") && !strings.HasPrefix(reply, "-NOAUTH") {
+			err = fmt.Errorf("PING: %s", strings.TrimSpace(reply))
 		}
 		return err
 	})
@@ -334,7 +332,7 @@ func (s *Server) ping() (string, error) {
 	return bufio.NewReader(conn).ReadString('\n')
 }
 
-// logTail is the end of what the server has written.
+// logTail returns the end of the server's log.
 func (s *Server) logTail() string {
 	text, err := os.ReadFile(filepath.Join(s.dir, "redis.log"))
 	if err != nil {
@@ -343,8 +341,9 @@ func (s *Server) logTail() string {
 	return string(text[max(0, len(text)-1500):])
 }
 
-// crash is the end of a dead server's log up to the report of its crash, if that is how it ended.
-func (s *Server) crash() string {
+// crashReport returns the log around the start of the bug report if the server has
+// crashed, and "" otherwise.
+func (s *Server) crashReport() string {
 	if s.Running() {
 		return ""
 	}
@@ -356,14 +355,14 @@ func (s *Server) crash() string {
 	return before[max(0, len(before)-800):] + report[:min(len(report), 400)]
 }
 
-func (s *Server) failed(deed string, err error) error {
+func (s *Server) wrapError(action string, err error) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("redistest: %s the server on %s: %w", deed, s.Addr(), err)
+	return fmt.Errorf("redistest: %s the server on %s: %w", action, s.Addr(), err)
 }
 
-// closeAll closes the servers that were started, at once.
+// closeAll closes the servers concurrently, skipping nil entries.
 func closeAll(servers []*Server) {
 	var group sync.WaitGroup
 	for _, s := range servers {
@@ -374,8 +373,8 @@ func closeAll(servers []*Server) {
 	group.Wait()
 }
 
-// together runs a task for 0 … n-1 at once and joins the errors.
-func together(n int, task func(i int) error) error {
+// concurrently runs task(0) to task(n-1) concurrently and joins their errors.
+func concurrently(n int, task func(i int) error) error {
 	failures := make([]error, n)
 	var group sync.WaitGroup
 	for i := range n {

@@ -20,17 +20,18 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-func once(options *redis.Options) {
+func withoutRetries(options *redis.Options) {
 	options.MaxRetries, options.DialerRetries, options.ContextTimeoutEnabled = -1, 1, true
 }
 
-func TestServer(t *testing.T) {
+// A server can be killed, stopped, paused and restarted, and its methods reflect that.
+func TestServerLifecycle(t *testing.T) {
 	ctx := t.Context()
 
-	t.Run("is killed and comes back empty on its port", func(t *testing.T) {
+	t.Run("restarts empty on the same port after Kill", func(t *testing.T) {
 		t.Parallel()
 		s := Start(t)
-		c := s.Client(t, once)
+		c := s.Client(t, withoutRetries)
 		if err := c.Set(ctx, "k", "v", 0).Err(); err != nil {
 			t.Fatal(err)
 		}
@@ -39,7 +40,7 @@ func TestServer(t *testing.T) {
 		if err := syscall.Kill(pid, 0); !errors.Is(err, syscall.ESRCH) {
 			t.Errorf("signal to the killed process: got %v, want %v", err, syscall.ESRCH)
 		}
-		if err := c.Ping(ctx).Err(); !errors.Is(err, syscall.ECONNREFUSED) && err == nil {
+		if err := c.Ping(ctx).Err(); err == nil {
 			t.Errorf("ping of a dead server: got %v, want an error", err)
 		}
 		if s.Running() {
@@ -48,7 +49,7 @@ func TestServer(t *testing.T) {
 		if err := s.Restart(); err != nil {
 			t.Fatal(err)
 		}
-		if err := s.Client(t, once).Get(ctx, "k").Err(); !errors.Is(err, redis.Nil) {
+		if err := s.Client(t, withoutRetries).Get(ctx, "k").Err(); !errors.Is(err, redis.Nil) {
 			t.Errorf("key after a restart: got %v, want %v", err, redis.Nil)
 		}
 		if s.PID() == pid {
@@ -56,11 +57,11 @@ func TestServer(t *testing.T) {
 		}
 	})
 
-	t.Run("is asked again as soon as it is back, however often it was asked while dead", func(t *testing.T) {
+	t.Run("Do works right after a restart, despite many failures before it", func(t *testing.T) {
 		t.Parallel()
 		s := Start(t)
 		s.Kill()
-		for range 200 { // go-redis stops dialing for a second after as many failures as a pool has places
+		for range 200 { // go-redis stops dialing for a second after as many failures as the pool size
 			if err := s.Do(ctx, "PING").Err(); err == nil {
 				t.Fatal("ping of a dead server: got no error")
 			}
@@ -73,7 +74,7 @@ func TestServer(t *testing.T) {
 		}
 	})
 
-	t.Run("keeps its data over Stop and Kill if told to", func(t *testing.T) {
+	t.Run("keeps its data across Stop and Kill with persistence", func(t *testing.T) {
 		t.Parallel()
 		s := Start(t, "--appendonly", "yes", "--appendfsync", "always")
 		for i, end := range []func(){s.Stop, s.Kill} {
@@ -85,30 +86,30 @@ func TestServer(t *testing.T) {
 				t.Fatal(err)
 			}
 			if got, err := s.Client(t).Get(ctx, "n").Int(); err != nil || got != i+1 {
-				t.Errorf("counter after end %d: got %d, %v, want %d", i, got, err, i+1)
+				t.Errorf("counter after restart %d: got %d, %v, want %d", i, got, err, i+1)
 			}
 		}
 	})
 
-	t.Run("answers nothing while paused", func(t *testing.T) {
+	t.Run("does not reply while paused", func(t *testing.T) {
 		t.Parallel()
 		s := Start(t)
-		c := s.Client(t, once)
+		c := s.Client(t, withoutRetries)
 		if err := s.Pause(); err != nil {
 			t.Fatal(err)
 		}
 		short, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
 		defer cancel()
 		if err := c.Ping(short).Err(); err == nil {
-			t.Error("ping of a paused server: got an answer")
+			t.Error("ping of a paused server: got a reply, want a timeout")
 		}
 		if err := s.Resume(); err != nil {
 			t.Fatal(err)
 		}
-		Eventually(t, 5*time.Second, "the resumed server answers", func() bool { return c.Ping(ctx).Err() == nil })
+		Eventually(t, 5*time.Second, "the resumed server replies", func() bool { return c.Ping(ctx).Err() == nil })
 	})
 
-	t.Run("is ready when it wants a password", func(t *testing.T) {
+	t.Run("starts with a required password", func(t *testing.T) {
 		t.Parallel()
 		s := Start(t, "--requirepass", "secret")
 		c := s.Client(t, func(options *redis.Options) { options.Password = "secret" })
@@ -117,7 +118,7 @@ func TestServer(t *testing.T) {
 		}
 	})
 
-	t.Run("tells its version", func(t *testing.T) {
+	t.Run("reports its version", func(t *testing.T) {
 		t.Parallel()
 		s := Start(t)
 		info, err := s.Client(t).InfoMap(ctx, "server").Result()
@@ -135,9 +136,9 @@ func TestServer(t *testing.T) {
 	})
 }
 
-func TestStartFailure(t *testing.T) {
+func TestLaunchExplainsWhyItFailed(t *testing.T) {
 	NeedServer(t)
-	t.Run("tells what the server wrote", func(t *testing.T) {
+	t.Run("quotes the server's log", func(t *testing.T) {
 		s, err := Launch("--no-such-option", "1")
 		if err == nil {
 			s.Close()
@@ -148,7 +149,7 @@ func TestStartFailure(t *testing.T) {
 		}
 	})
 
-	t.Run("tells what to install", func(t *testing.T) {
+	t.Run("names the package to install", func(t *testing.T) {
 		t.Setenv("HOLDFAST_REDIS_SERVER", "no-such-redis-server")
 		s, err := Launch()
 		if err == nil {
@@ -161,7 +162,7 @@ func TestStartFailure(t *testing.T) {
 	})
 }
 
-func TestCrashIsTold(t *testing.T) {
+func TestCrashReportQuotesTheLogOfACrashedServer(t *testing.T) {
 	NeedServer(t)
 	s, err := Launch()
 	if err != nil {
@@ -171,19 +172,19 @@ func TestCrashIsTold(t *testing.T) {
 	if err := syscall.Kill(s.PID(), syscall.SIGSEGV); err != nil {
 		t.Fatal(err)
 	}
-	Eventually(t, startLimit, "the server has ended", func() bool { return !s.Running() })
-	if got, want := s.crash(), "crashed by signal: 11"; !strings.Contains(got, want) {
-		t.Errorf("got %q, want it to say %q", got, want)
+	Eventually(t, startTimeout, "the server has exited", func() bool { return !s.Running() })
+	if got, want := s.crashReport(), "crashed by signal: 11"; !strings.Contains(got, want) {
+		t.Errorf("got %q, want it to contain %q", got, want)
 	}
 	if err := s.Restart(); err != nil {
 		t.Fatal(err)
 	}
-	if got := s.crash(); got != "" {
+	if got := s.crashReport(); got != "" {
 		t.Errorf("a running server: got %q, want nothing", got)
 	}
 }
 
-func TestCloseLeavesNothing(t *testing.T) {
+func TestCloseKillsTheServerAndRemovesItsDirectory(t *testing.T) {
 	NeedServer(t)
 	s, err := Launch()
 	if err != nil {
@@ -194,14 +195,14 @@ func TestCloseLeavesNothing(t *testing.T) {
 		t.Errorf("directory after Close: got %v, want %v", err, os.ErrNotExist)
 	}
 	if s.Running() {
-		t.Error("the server runs after Close")
+		t.Error("Running after Close: got true, want false")
 	}
 }
 
-func TestMonitor(t *testing.T) {
+func TestMonitorRecordsTheCommandsOfClientsAndScripts(t *testing.T) {
 	s := Start(t)
 	c := s.Client(t)
-	if err := c.Ping(t.Context()).Err(); err != nil { // connect before the record begins
+	if err := c.Ping(t.Context()).Err(); err != nil { // connect before recording begins
 		t.Fatal(err)
 	}
 	lines := s.Monitor(t)
@@ -227,7 +228,7 @@ func TestMiniredisExpiresKeys(t *testing.T) {
 	})
 }
 
-func TestParseVersion(t *testing.T) {
+func TestParseVersionReadsRedisAndValkeyVersions(t *testing.T) {
 	for text, want := range map[string][2]int{
 		"Redis server v=7.0.15 sha=00000000:0 malloc=jemalloc-5.3.0 bits=64": {7, 0},
 		"Valkey server v=8.1.3 sha=00000000:0":                               {8, 1},

@@ -8,15 +8,15 @@ import (
 	"testing"
 )
 
-// MasterOf finds the node that serves the key now, by what the running nodes
-// say of themselves: nil while none does, as during a failover. Of two that
-// claim it, the one with the later epoch counts, as it will win.
+// MasterOf returns the running master that claims the key's slot, or nil if none does, as
+// during a failover. If two claim it, it returns the one with the higher epoch, which
+// will prevail.
 func (c *Cluster) MasterOf(key string) *Server {
-	ctx, cancel := context.WithTimeout(context.Background(), lookLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), probeTimeout)
 	defer cancel()
 	var master *Server
 	epoch := -1
-	for node, self := range c.selves(ctx) {
+	for node, self := range c.ownLines(ctx) {
 		slot, err := node.Do(ctx, "CLUSTER", "KEYSLOT", key).Int()
 		if err == nil && self.has("master") && self.serves(slot) && self.epoch > epoch {
 			master, epoch = node, self.epoch
@@ -25,49 +25,49 @@ func (c *Cluster) MasterOf(key string) *Server {
 	return master
 }
 
-// ReplicasOf finds the running replicas of a master.
+// ReplicasOf returns the running replicas of a master.
 func (c *Cluster) ReplicasOf(master *Server) []*Server {
-	ctx, cancel := context.WithTimeout(context.Background(), lookLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), probeTimeout)
 	defer cancel()
 	id, _ := c.id(master)
 	var replicas []*Server
-	selves := c.selves(ctx)
+	ownLines := c.ownLines(ctx)
 	for _, node := range c.Nodes {
-		if self, ok := selves[node]; ok && self.master == id {
+		if self, ok := ownLines[node]; ok && self.master == id {
 			replicas = append(replicas, node)
 		}
 	}
 	return replicas
 }
 
-// selves asks each running node for the line about itself.
-func (c *Cluster) selves(ctx context.Context) map[*Server]nodeLine {
+// ownLines returns each running node's line about itself in CLUSTER NODES.
+func (c *Cluster) ownLines(ctx context.Context) map[*Server]nodeLine {
 	lines := make([]nodeLine, len(c.Nodes))
-	_ = together(len(c.Nodes), func(i int) error {
+	_ = concurrently(len(c.Nodes), func(i int) error {
 		if !c.Nodes[i].Running() {
 			return nil
 		}
-		known, err := c.Nodes[i].view(ctx)
+		known, err := c.Nodes[i].clusterNodes(ctx)
 		for _, line := range known {
 			if line.has("myself") {
 				lines[i] = line
 			}
 		}
-		return err // a node that does not answer is left out
+		return err // a node that does not reply is omitted
 	})
-	selves := map[*Server]nodeLine{}
+	ownLines := map[*Server]nodeLine{}
 	for i, line := range lines {
 		if line.id != "" {
-			selves[c.Nodes[i]] = line
+			ownLines[c.Nodes[i]] = line
 		}
 	}
-	return selves
+	return ownLines
 }
 
 // MoveSlot moves a slot with its keys from one master to another.
 func (c *Cluster) MoveSlot(t testing.TB, slot int, from, to *Server) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), clusterLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), clusterTimeout)
 	defer cancel()
 	if err := errors.Join(c.BeginMove(ctx, slot, from, to), c.FinishMove(ctx, slot, from, to)); err != nil {
 		t.Fatal(err)
@@ -88,7 +88,7 @@ func NeedAtomicMigration(t testing.TB) {
 // once every running node knows the new owner. See NeedAtomicMigration.
 func (c *Cluster) MoveSlotAtomically(t testing.TB, slot int, from, to *Server) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), clusterLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), clusterTimeout)
 	defer cancel()
 	toID, _ := c.id(to)
 	driver, command := to, []any{"CLUSTER", "MIGRATION", "IMPORT", slot, slot}
@@ -96,8 +96,8 @@ func (c *Cluster) MoveSlotAtomically(t testing.TB, slot int, from, to *Server) {
 		driver, command = from, []any{"CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", slot, slot, "NODE", toID}
 	}
 	// A node refuses while it is still finishing the slot's previous migration.
-	if err := until(ctx, func() error { return driver.Do(ctx, command...).Err() }); err != nil {
-		t.Fatal(driver.failed("start a migration on", err))
+	if err := poll(ctx, func() error { return driver.Do(ctx, command...).Err() }); err != nil {
+		t.Fatal(driver.wrapError("start a migration on", err))
 	}
 	c.AwaitOwner(t, slot, to)
 }
@@ -105,12 +105,12 @@ func (c *Cluster) MoveSlotAtomically(t testing.TB, slot int, from, to *Server) {
 // AwaitOwner waits until every running node knows that owner serves the slot.
 func (c *Cluster) AwaitOwner(t testing.TB, slot int, owner *Server) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), clusterLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), clusterTimeout)
 	defer cancel()
 	id, _ := c.id(owner)
-	err := until(ctx, func() error {
+	err := poll(ctx, func() error {
 		return c.eachRunning(func(ctx context.Context, node *Server) error {
-			known, err := node.view(ctx)
+			known, err := node.clusterNodes(ctx)
 			if err == nil && !slices.ContainsFunc(known, func(l nodeLine) bool { return l.id == id && l.serves(slot) }) {
 				err = fmt.Errorf("redistest: %s does not know that %s serves slot %d", node.Addr(), owner.Addr(), slot)
 			}
@@ -122,10 +122,9 @@ func (c *Cluster) AwaitOwner(t testing.TB, slot int, owner *Server) {
 	}
 }
 
-// BeginMove opens the migration of a slot: from now on the source answers ASK
-// for keys of the slot that it does not have. When it has some of a command's
-// keys, it answers TRYAGAIN; before Redis 7.0 it answers ASK then too, and the
-// target TRYAGAIN.
+// BeginMove starts the migration of a slot. The source then replies with ASK for keys
+// that it does not have, and with TRYAGAIN if it has only some of a command's keys.
+// Before Redis 7.0, it replies with ASK in that case too, and the target with TRYAGAIN.
 func (c *Cluster) BeginMove(ctx context.Context, slot int, from, to *Server) error {
 	fromID, ok1 := c.id(from)
 	toID, ok2 := c.id(to)
@@ -133,14 +132,13 @@ func (c *Cluster) BeginMove(ctx context.Context, slot int, from, to *Server) err
 		return errors.New("redistest: move a slot: not a node of this cluster")
 	}
 	if err := to.Do(ctx, "CLUSTER", "SETSLOT", slot, "IMPORTING", fromID).Err(); err != nil {
-		return to.failed(fmt.Sprintf("import slot %d to", slot), err)
+		return to.wrapError(fmt.Sprintf("import slot %d to", slot), err)
 	}
 	err := from.Do(ctx, "CLUSTER", "SETSLOT", slot, "MIGRATING", toID).Err()
-	return from.failed(fmt.Sprintf("migrate slot %d from", slot), err)
+	return from.wrapError(fmt.Sprintf("migrate slot %d from", slot), err)
 }
 
-// MoveKeys carries these keys over, in a migration that was begun. Keys that
-// the source does not have are left out.
+// MoveKeys migrates keys after BeginMove. It skips keys that the source does not have.
 func (c *Cluster) MoveKeys(ctx context.Context, from, to *Server, keys ...string) error {
 	if len(keys) == 0 {
 		return nil
@@ -149,19 +147,19 @@ func (c *Cluster) MoveKeys(ctx context.Context, from, to *Server, keys ...string
 	for _, key := range keys {
 		command = append(command, key)
 	}
-	return from.failed("migrate keys from", from.Do(ctx, command...).Err())
+	return from.wrapError("migrate keys from", from.Do(ctx, command...).Err())
 }
 
-// FinishMove carries over the slot's remaining keys and gives the slot to its
-// new master. The running masters know it when FinishMove returns; replicas
-// hear of it within a second. It gives up after thirty seconds.
+// FinishMove migrates the slot's remaining keys and assigns the slot to the target. The
+// running masters know the new owner when it returns, and replicas learn it within a
+// second. It times out after 30 s.
 func (c *Cluster) FinishMove(ctx context.Context, slot int, from, to *Server) error {
-	ctx, cancel := context.WithTimeout(ctx, clusterLimit)
+	ctx, cancel := context.WithTimeout(ctx, clusterTimeout)
 	defer cancel()
 	for {
 		keys, err := from.Do(ctx, "CLUSTER", "GETKEYSINSLOT", slot, 100).StringSlice()
 		if err != nil {
-			return from.failed("list keys of", err)
+			return from.wrapError("list keys of", err)
 		}
 		if len(keys) == 0 {
 			break
@@ -171,14 +169,14 @@ func (c *Cluster) FinishMove(ctx context.Context, slot int, from, to *Server) er
 		}
 	}
 	toID, _ := c.id(to)
-	selves := c.selves(ctx)
-	// The new owner first: if the source gave the slot up before, both would send clients to the other.
+	ownLines := c.ownLines(ctx)
+	// Update the target first. Otherwise, each node would redirect clients to the other.
 	for _, node := range append([]*Server{to, from}, c.Nodes...) {
-		if !selves[node].has("master") {
+		if !ownLines[node].has("master") {
 			continue
 		}
 		if err := node.Do(ctx, "CLUSTER", "SETSLOT", slot, "NODE", toID).Err(); err != nil {
-			return node.failed(fmt.Sprintf("move slot %d on", slot), err)
+			return node.wrapError(fmt.Sprintf("move slot %d on", slot), err)
 		}
 	}
 	return nil

@@ -72,7 +72,7 @@ func NewTwemproxyClient(addr string) *redis.Client {
 	return rdb
 }
 
-// rejectHello answers HELLO like a server that does not know it.
+// rejectHello rejects HELLO like a server that does not support it.
 type rejectHello struct{}
 
 func (rejectHello) DialHook(next redis.DialHook) redis.DialHook { return next }

@@ -68,8 +68,8 @@ func TestTheServerNoticesADisconnectBeforeVirtualTimeAdvances(t *testing.T) {
 	})
 }
 
-// Overlapping handshakes must not stop the clock: see withoutMaintNotifications.
-func TestOverlappingHandshakesInVirtualTime(t *testing.T) {
+// See withoutMaintNotifications for how they could stop it.
+func TestOverlappingHandshakesDoNotStopVirtualTime(t *testing.T) {
 	OnEachBackend(t, func(t *testing.T, rdb *redis.Client) {
 		var callers sync.WaitGroup
 		for range 8 {
@@ -84,7 +84,7 @@ func TestOverlappingHandshakesInVirtualTime(t *testing.T) {
 	})
 }
 
-func TestVirtualServerWithAPassword(t *testing.T) {
+func TestAVirtualServerRepliesInOrderAroundAuthentication(t *testing.T) {
 	t.Parallel()
 	Virtual(t, func(t *testing.T) {
 		s := Start(t, "--requirepass", "secret")

@@ -12,10 +12,10 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest/simnet"
 )
 
-// The polling interval starts at pollEvery and grows to maxPollEvery.
+// The polling interval starts at minPollInterval and grows to maxPollInterval.
 const (
-	pollEvery    = 5 * time.Millisecond
-	maxPollEvery = 50 * time.Millisecond
+	minPollInterval = 5 * time.Millisecond
+	maxPollInterval = 50 * time.Millisecond
 )
 
 // HangTimeout bounds a single step of a test in real time, only to catch a hang. It
@@ -35,8 +35,8 @@ func Lease(d time.Duration) time.Duration {
 	return max(d, ShortLease)
 }
 
-// Limit returns the deadline for a step that should take at most d. In virtual time
-// that is d. Real time says nothing about the code, so there it is at least
+// Limit returns the timeout for a step that should take at most d. In virtual time that
+// is d. In real time a duration depends on the machine's load, so it is at least
 // HangTimeout.
 func Limit(d time.Duration) time.Duration {
 	if simnet.Virtual() {
@@ -57,7 +57,7 @@ func Await[T any](t testing.TB, d time.Duration, what string, c <-chan T) (value
 }
 
 // cleanupLimit allows a background release to be retried after a lost reply.
-const cleanupLimit = 5 * time.Second
+const cleanupTimeout = 5 * time.Second
 
 // AwaitCleanup waits until rdb has no key that matches the glob pattern. Rollbacks,
 // queue removals and the releases of a quorum's last members continue after the call
@@ -72,9 +72,9 @@ func AwaitCleanup(t testing.TB, rdb redis.UniversalClient, pattern string) {
 		}
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), Limit(cleanupLimit))
+	ctx, cancel := context.WithTimeout(context.Background(), Limit(cleanupTimeout))
 	defer cancel()
-	err := until(ctx, func() error {
+	err := poll(ctx, func() error {
 		ctx := context.Background() // so that the last check reports the keys
 		if cluster, ok := rdb.(*redis.ClusterClient); ok {
 			return cluster.ForEachMaster(ctx, func(ctx context.Context, node *redis.Client) error { return check(ctx, node) })
@@ -100,13 +100,13 @@ func Eventually(t testing.TB, d time.Duration, what string, cond func() bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), d)
 	defer cancel()
 	notYet := errors.New("not yet")
-	if until(ctx, func() error {
+	if poll(ctx, func() error {
 		if cond() {
 			return nil
 		}
 		return notYet
 	}) != nil {
-		t.Fatalf("after %v still not: %s", d, what)
+		t.Fatalf("timed out after %v waiting for: %s", d, what)
 	}
 }
 
@@ -114,26 +114,26 @@ func Eventually(t testing.TB, d time.Duration, what string, cond func() bool) {
 // it for work that Redis does in the background, such as replication.
 func AwaitServer(t testing.TB, what string, cond func() bool) {
 	t.Helper()
-	for range HangTimeout / pollEvery {
+	for range HangTimeout / minPollInterval {
 		if cond() {
 			return
 		}
-		inRealTime(func() { time.Sleep(pollEvery) })
+		inRealTime(func() { time.Sleep(minPollInterval) })
 	}
 	t.Fatalf("timed out waiting for: %s", what)
 }
 
-// giveUp is an error that no further look can cure.
-type giveUp struct{ error }
+// A permanentError makes poll stop immediately.
+type permanentError struct{ error }
 
-func (g giveUp) Unwrap() error { return g.error }
+func (e permanentError) Unwrap() error { return e.error }
 
-// until calls check until it returns nil, gives up, or ctx ends; then the error
-// carries what the last check said. It always looks at least once.
-func until(ctx context.Context, check func() error) error {
+// poll calls check until it returns nil or a permanentError, or until ctx is done. The
+// result wraps the last error of check, which is called at least once.
+func poll(ctx context.Context, check func() error) error {
 	for start := time.Now(); ; {
 		err := check()
-		if stop := (giveUp{}); err == nil || errors.As(err, &stop) {
+		if stop := (permanentError{}); err == nil || errors.As(err, &stop) {
 			return err
 		}
 		if ctx.Err() != nil {
@@ -141,7 +141,7 @@ func until(ctx context.Context, check func() error) error {
 		}
 		select {
 		case <-ctx.Done(): // check once more at the deadline
-		case <-time.After(min(max(pollEvery, time.Since(start)/8), maxPollEvery)):
+		case <-time.After(min(max(minPollInterval, time.Since(start)/8), maxPollInterval)):
 		}
 	}
 }

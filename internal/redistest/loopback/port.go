@@ -1,15 +1,14 @@
-// Package loopback holds TCP ports of 127.0.0.1 for servers that are started,
-// stopped and started again, without anybody else getting in between.
+// Package loopback reserves TCP ports on 127.0.0.1 for servers that are stopped and
+// restarted.
 //
-// A port that was merely found free can be taken before its server listens, or
-// while the server is down for a moment: every outgoing connection draws its own
-// port from the same range, and a client that dials a dead server on such a
-// port can even end up connected to itself. A Port is a socket that is bound and
-// never listens. Linux gives a bound port to no one who asks for any port, lets
-// another socket with SO_REUSEADDR (every Go listener and redis-server) bind
-// and listen on it, and answers a dial with "connection refused" as long as
-// nobody does. Other systems do not share a bound port, so there a Port is only a
-// number that was free.
+// A port that was merely found free can be taken before its server listens, or while the
+// server is down. Outgoing connections get their ports from the same range, so a client
+// that dials a dead server can even connect to itself.
+//
+// A Port is a socket that is bound but never listens. Linux does not assign a bound port
+// automatically, but lets another socket with SO_REUSEADDR listen on it, as Go listeners
+// and redis-server do. Until then, dials are refused. Other systems cannot share a bound
+// port, so there a Port is only a number that was free.
 package loopback
 
 import (
@@ -26,13 +25,13 @@ import (
 // BusOffset is the distance from a Redis node's port to its cluster bus.
 const BusOffset = 10000
 
-// A Port is held from Hold until Close.
+// A Port is reserved from Hold until Close.
 type Port struct {
 	Number  int
 	sockets []int
 }
 
-// Hold takes a free port of 127.0.0.1.
+// Hold reserves a free port of 127.0.0.1.
 func Hold() (*Port, error) {
 	fd, number, err := bind(0, true)
 	if err != nil {
@@ -43,7 +42,7 @@ func Hold() (*Port, error) {
 	return port, nil
 }
 
-// HoldWithBus takes a free port whose cluster bus port, 10000 higher, is free
+// HoldWithBus reserves a free port whose cluster bus port, 10000 higher, is free
 // too and at most 65535.
 func HoldWithBus() (*Port, error) {
 	var last error
@@ -80,10 +79,10 @@ func (p *Port) keep(fd int) {
 	p.sockets = append(p.sockets, fd)
 }
 
-// Addr is host and port, as a dial wants it.
+// Addr returns the address as host:port.
 func (p *Port) Addr() string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(p.Number)) }
 
-// Close lets go of the port. A server that listens on it goes on listening.
+// Close releases the port. A server that listens on it is not affected.
 //
 // In virtual time the port stays reserved for another minute: a closed go-redis pool
 // may still dial it, and reaching another bubble's listener would crash the process.
@@ -102,9 +101,9 @@ func (p *Port) Close() {
 	release()
 }
 
-// bind gives a socket bound to the port, or to any free one for 0. A socket
-// that asks for a port by number asks without SO_REUSEADDR, as with it the
-// kernel would share the port of another held one; the option is set after.
+// bind returns a socket bound to the port, or to any free port if port is 0. To bind a
+// specific port, pass false for reuse, which sets SO_REUSEADDR only after binding.
+// Otherwise the kernel would share a port that is already reserved.
 func bind(port int, reuse bool) (_, number int, err error) {
 	syscall.ForkLock.RLock() // macOS has no SOCK_CLOEXEC
 	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)

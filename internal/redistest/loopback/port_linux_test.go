@@ -23,8 +23,8 @@ func hold(t *testing.T) *Port {
 	return port
 }
 
-func TestPort(t *testing.T) {
-	t.Run("refuses dials until someone listens, again and again", func(t *testing.T) {
+func TestAReservedPortIsUsableOnlyByItsServer(t *testing.T) {
+	t.Run("refuses dials whenever no server listens", func(t *testing.T) {
 		port := hold(t)
 		for range 3 {
 			if _, err := net.DialTimeout("tcp", port.Addr(), time.Second); !errors.Is(err, syscall.ECONNREFUSED) {
@@ -43,20 +43,20 @@ func TestPort(t *testing.T) {
 		}
 	})
 
-	t.Run("is given to nobody who asks for any port", func(t *testing.T) {
+	t.Run("is never reserved twice", func(t *testing.T) {
 		taken := map[int]bool{}
 		for range 200 {
 			port := hold(t)
 			for _, number := range []int{port.Number, port.Number + BusOffset} {
 				if taken[number] {
-					t.Fatalf("port %d was given twice", number)
+					t.Fatalf("got port %d twice, want distinct ports", number)
 				}
 				taken[number] = true
 			}
 		}
 	})
 
-	t.Run("two cannot hold one bus port", func(t *testing.T) {
+	t.Run("its bus port cannot be reserved again", func(t *testing.T) {
 		first := hold(t)
 		if fd, _, err := bind(first.Number+BusOffset, false); !errors.Is(err, syscall.EADDRINUSE) {
 			t.Fatalf("second bind: got fd %d, %v, want %v", fd, err, syscall.EADDRINUSE)

@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// ReadCommand reads one request: an array of bulk strings, or a line of words
-// as a person at a terminal sends it. Raw is what to forward.
+// ReadCommand reads one request, which is an array of bulk strings or an inline command.
+// raw contains the bytes that were read.
 func ReadCommand(r *bufio.Reader) (words []string, raw []byte, err error) {
 	line, err := r.ReadBytes('\n')
 	if err != nil {
@@ -37,7 +37,7 @@ func ReadCommand(r *bufio.Reader) (words []string, raw []byte, err error) {
 // ReadReply reads one reply or push message, with the attributes before it.
 func ReadReply(r *bufio.Reader) ([]byte, error) { return appendFrame(nil, r) }
 
-// appendFrame reads one whole RESP value, nested ones and all.
+// appendFrame reads one RESP value, including nested values.
 // https://redis.io/docs/latest/develop/reference/protocol-spec/
 func appendFrame(raw []byte, r *bufio.Reader) ([]byte, error) {
 	line, err := r.ReadBytes('\n')
@@ -68,7 +68,7 @@ func appendFrame(raw []byte, r *bufio.Reader) ([]byte, error) {
 	return raw, err
 }
 
-// appendBulk reads a string of counted bytes; -1 is RESP2's null.
+// appendBulk reads a length-prefixed string. The length -1 is RESP2's null.
 func appendBulk(raw, header []byte, r *bufio.Reader) ([]byte, error) {
 	n, err := length(header)
 	if err != nil || n < 0 {
@@ -80,7 +80,7 @@ func appendBulk(raw, header []byte, r *bufio.Reader) ([]byte, error) {
 	return raw, err
 }
 
-// length is the number in a header such as "*3\r\n".
+// length returns the number in a header such as "*3\r\n".
 func length(header []byte) (int, error) {
 	n, err := strconv.Atoi(strings.TrimSpace(string(header[1:])))
 	if err != nil || n < -1 {
@@ -89,15 +89,15 @@ func length(header []byte) (int, error) {
 	return n, nil
 }
 
-// bulk is the text in "$3\r\nfoo\r\n".
+// bulk returns the text of a frame such as "$3\r\nfoo\r\n".
 func bulk(frame []byte) string {
 	_, text, _ := strings.Cut(string(frame), "\r\n")
 	return strings.TrimSuffix(text, "\r\n")
 }
 
-// PushKind is the first word of a push message, or of an array, which is how
-// RESP2 sends messages to a connection that has subscribed: "message",
-// "subscribe", … It is empty for any other reply.
+// PushKind reports whether frame is a push message, and returns its pub/sub kind, such as
+// "message" or "subscribe". RESP2 sends these as arrays, which count only if the
+// connection has subscribed. The kind is empty for any other frame.
 func PushKind(frame []byte, subscribed bool) (kind string, push bool) {
 	switch frame[0] {
 	case '>':

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestReadReplyFindsTheEnd(t *testing.T) {
+func TestReadReplyReadsExactlyOneFrame(t *testing.T) {
 	for _, frame := range []string{
 		"+OK\r\n", "-ERR no\r\n", ":1\r\n", "_\r\n", ",1.5\r\n", "#t\r\n", "(123456789012345678901\r\n", "\n",
 		"$0\r\n\r\n", "$-1\r\n", "$4\r\n\r\n*1\r\n", "=7\r\ntxt:a\r\n\r\n", "!5\r\nERR x\r\n",
@@ -26,7 +26,7 @@ func TestReadReplyFindsTheEnd(t *testing.T) {
 	}
 }
 
-func TestReadCommand(t *testing.T) {
+func TestReadCommandParsesArraysAndInlineCommands(t *testing.T) {
 	for raw, want := range map[string][]string{
 		"*2\r\n$4\r\nECHO\r\n$4\r\na\r\nb\r\n": {"ECHO", "a\r\nb"},
 		"*2\r\n$4\r\nECHO\r\n$0\r\n\r\n":       {"ECHO", ""},
@@ -40,7 +40,7 @@ func TestReadCommand(t *testing.T) {
 	}
 }
 
-func TestPushKind(t *testing.T) {
+func TestPushKindDistinguishesMessagesFromReplies(t *testing.T) {
 	for _, test := range []struct {
 		frame      string
 		subscribed bool
@@ -50,7 +50,7 @@ func TestPushKind(t *testing.T) {
 		{">3\r\n$9\r\nsubscribe\r\n$1\r\na\r\n:1\r\n", true, "subscribe", true},
 		{">2\r\n$10\r\ninvalidate\r\n_\r\n", false, "", true},
 		{"*3\r\n$7\r\nmessage\r\n$1\r\na\r\n$1\r\nb\r\n", true, "message", true},
-		{"*3\r\n$7\r\nmessage\r\n$1\r\na\r\n$1\r\nb\r\n", false, "", false}, // an LRANGE, say
+		{"*3\r\n$7\r\nmessage\r\n$1\r\na\r\n$1\r\nb\r\n", false, "", false}, // such as a reply to LRANGE
 		{"*2\r\n$4\r\npong\r\n$0\r\n\r\n", true, "", false},
 		{"*0\r\n", true, "", false},
 		{"$7\r\nmessage\r\n", true, "", false},

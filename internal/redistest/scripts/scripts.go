@@ -1,4 +1,5 @@
-// Package scripts runs the steps of a table of scripts: what they answer is compared as text.
+// Package scripts supports table-driven tests of Lua scripts, which compare replies as
+// text.
 package scripts
 
 import (
@@ -14,14 +15,14 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// Open makes a sender, which sends the program once.
+// Open returns a sender for a program of these scripts. It is closed when the test ends.
 func Open(t *testing.T, rdb redis.UniversalClient, verbs ...*script.Script) *script.Sender {
 	sender := script.NewSender(rdb, script.NewProgram(verbs...))
 	t.Cleanup(sender.Close)
 	return sender
 }
 
-// Run runs one operation, and tells its answer or error.
+// Run sends one operation, and returns its reply or error as text.
 func Run(sender *script.Sender, op script.Op) string {
 	call := sender.Start(op)
 	<-call.Done
@@ -31,7 +32,8 @@ func Run(sender *script.Sender, op script.Op) string {
 	return strings.Trim(fmt.Sprint(call.Replies[0].Values), "[]")
 }
 
-// Step runs an operation, or a command of the test's own by its words, which has no answer.
+// Step runs one step of a test. For a script.Op it returns the result of [Run]. A string
+// is sent as a plain Redis command, and the result is empty.
 func Step(t *testing.T, rdb *redis.Client, sender *script.Sender, step any) string {
 	t.Helper()
 	if op, ok := step.(script.Op); ok {
@@ -47,22 +49,24 @@ func Step(t *testing.T, rdb *redis.Client, sender *script.Sender, step any) stri
 	return ""
 }
 
-// Same compares answers. A time may have run for some seconds on a busy machine; of an error the beginning is wanted.
+// Same reports whether a reply matches want. An error only has to start with want. A
+// number of 1000 or more is treated as a TTL in milliseconds, and may be up to 5 s lower
+// on a busy machine.
 func Same(got, want string) bool {
 	if strings.HasPrefix(want, "ERR") || strings.HasPrefix(want, "OOM") {
 		return strings.HasPrefix(got, want)
 	}
-	return slices.EqualFunc(strings.Fields(got), strings.Fields(want), func(is, wanted string) bool {
-		ms, err := strconv.Atoi(wanted)
-		left, _ := strconv.Atoi(is)
-		return is == wanted || err == nil && ms >= 1000 && left <= ms && left > ms-5000 && left > 0
+	return slices.EqualFunc(strings.Fields(got), strings.Fields(want), func(gotField, wantField string) bool {
+		ms, err := strconv.Atoi(wantField)
+		left, _ := strconv.Atoi(gotField)
+		return gotField == wantField || err == nil && ms >= 1000 && left <= ms && left > ms-5000 && left > 0
 	})
 }
 
-// UntilRestored has a lock taken and given back again and again, until free locks are taken with RESTORE.
-func UntilRestored(t testing.TB, rdb redis.UniversalClient, turn func()) {
+// UntilRestored calls lockAndUnlock until the client acquires free locks with RESTORE.
+func UntilRestored(t testing.TB, rdb redis.UniversalClient, lockAndUnlock func()) {
 	t.Helper()
-	for start := time.Now(); time.Since(start) < 30*time.Second; turn() {
+	for start := time.Now(); time.Since(start) < 30*time.Second; lockAndUnlock() {
 		stats, err := rdb.Info(t.Context(), "commandstats").Result()
 		if err != nil {
 			t.Fatal(err)
@@ -73,5 +77,5 @@ func UntilRestored(t testing.TB, rdb redis.UniversalClient, turn func()) {
 			return
 		}
 	}
-	t.Fatal("no lock was taken with RESTORE")
+	t.Fatal("timed out waiting for: locks are acquired with RESTORE")
 }

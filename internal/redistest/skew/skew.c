@@ -2,7 +2,7 @@
  * HOLDFAST_SKEW names holds a clockState (see clock.go), which is read on each call.
  * The monotonic clock is not affected.
  *
- * Nothing is looked up and nothing allocated, since an allocator may ask for the time
+ * Nothing is looked up and nothing allocated, since an allocator may read the time
  * before anything else runs. (libfaketime does, and cannot be used with jemalloc.) */
 #define _GNU_SOURCE
 #include <fcntl.h>

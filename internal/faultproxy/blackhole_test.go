@@ -14,7 +14,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-func TestBlackHole(t *testing.T) {
+// During a black hole, commands time out and are not executed. Afterwards, a connection
+// that was idle throughout still works.
+func TestBlackHoleDropsTrafficButSparesIdleConnections(t *testing.T) {
 	s := redistest.Start(t)
 	p := New(t, s.Addr(), 1)
 	idle, busy := dial(t, p, 3), dial(t, p, 3)
@@ -25,16 +27,16 @@ func TestBlackHole(t *testing.T) {
 	}
 	p.BlackHole(true)
 	incr := func() error { return busy.Incr(t.Context(), "n").Err() }
-	if err := unanswered(busy, incr); !timedOut(err) {
+	if err := withShortTimeout(busy, incr); !isTimeout(err) {
 		t.Errorf("in the black hole: got %v, want a timeout", err)
 	}
 	late := dial(t, p, 3)
-	late.Options().ReadTimeout = brief
-	if err := late.Ping(t.Context()).Err(); !timedOut(err) {
+	late.Options().ReadTimeout = shortTimeout
+	if err := late.Ping(t.Context()).Err(); !isTimeout(err) {
 		t.Errorf("a new connection in the black hole: got %v, want a timeout", err)
 	}
 	p.BlackHole(false)
-	if got := count(t, s); got != 0 {
+	if got := readCounter(t, s); got != 0 {
 		t.Errorf("executed in the black hole: got %d, want 0", got)
 	}
 	conns := len(p.Conns())
@@ -46,7 +48,7 @@ func TestBlackHole(t *testing.T) {
 	}
 }
 
-func TestBlackHoleHidesTheServersEnd(t *testing.T) {
+func TestBlackHoleHidesThatTheServerHasDied(t *testing.T) {
 	s := redistest.Start(t)
 	p := New(t, s.Addr(), 1)
 	c := dial(t, p, 3)
@@ -54,11 +56,11 @@ func TestBlackHoleHidesTheServersEnd(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !p.BlackHoleOne(p.Conns()[0]) {
-		t.Fatal("the connection does not exist")
+		t.Fatal("BlackHoleOne of an open connection: got false, want true")
 	}
 	s.Kill()
 	ping := func() error { return c.Ping(t.Context()).Err() }
-	if err := unanswered(c, ping); !timedOut(err) {
+	if err := withShortTimeout(c, ping); !isTimeout(err) {
 		t.Errorf("ping of a dead server through a black hole: got %v, want a timeout", err)
 	}
 	if p.BlackHoleOne(1000) {
@@ -66,28 +68,30 @@ func TestBlackHoleHidesTheServersEnd(t *testing.T) {
 	}
 }
 
-// subscribe gives a subscription that is confirmed.
+// subscribe subscribes to the channels and waits for the confirmations.
 func subscribe(t *testing.T, c *redis.Client, channels ...string) *redis.PubSub {
 	t.Helper()
 	sub := c.Subscribe(t.Context(), channels...)
 	t.Cleanup(func() { _ = sub.Close() })
 	for range channels {
-		if _, err := sub.ReceiveTimeout(t.Context(), limit); err != nil {
+		if _, err := sub.ReceiveTimeout(t.Context(), hangTimeout); err != nil {
 			t.Fatalf("subscribe: %v", err)
 		}
 	}
 	return sub
 }
 
-func receive(t *testing.T, sub *redis.PubSub, want string) {
+func wantMessage(t *testing.T, sub *redis.PubSub, want string) {
 	t.Helper()
-	got, err := sub.ReceiveTimeout(t.Context(), limit)
+	got, err := sub.ReceiveTimeout(t.Context(), hangTimeout)
 	if message, ok := got.(*redis.Message); err != nil || !ok || message.Payload != want {
 		t.Errorf("receive: got %v, %v, want %q", got, err, want)
 	}
 }
 
-func TestPubSub(t *testing.T) {
+// A pub/sub message is not mistaken for a reply, and BlackHolePubSub affects only
+// connections that have subscribed.
+func TestMessagesAreForwardedUnlessPubSubIsBlackHoled(t *testing.T) {
 	s := redistest.Start(t)
 	for _, protocol := range []int{2, 3} {
 		t.Run("RESP"+strconv.Itoa(protocol), func(t *testing.T) {
@@ -99,26 +103,26 @@ func TestPubSub(t *testing.T) {
 					t.Errorf("publish: %v", err)
 				}
 			}
-			publish("message") // looks like a kind of push
-			receive(t, sub, "message")
+			publish("message") // the payload looks like a push kind
+			wantMessage(t, sub, "message")
 			// A reply among messages still belongs to its command.
 			p.OnNext("PING", DelayReply(time.Millisecond))
 			if err := sub.Ping(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			if got, err := sub.ReceiveTimeout(t.Context(), limit); err != nil || p.Log()[0].Name != "PING" {
+			if got, err := sub.ReceiveTimeout(t.Context(), hangTimeout); err != nil || p.Log()[0].Name != "PING" {
 				t.Errorf("pong: got %v, %v, log %v", got, err, p.Log())
 			}
 
 			p.BlackHolePubSub(true)
-			publish("lost") // other connections go on
-			if got, err := sub.ReceiveTimeout(t.Context(), 50*time.Millisecond); !timedOut(err) {
+			publish("lost") // other connections still work
+			if got, err := sub.ReceiveTimeout(t.Context(), 50*time.Millisecond); !isTimeout(err) {
 				t.Errorf("receive in the black hole: got %v, %v, want a timeout", got, err)
 			}
 			p.BlackHolePubSub(false)
-			receiveAgain := subscribe(t, c, "b")
+			resubscribed := subscribe(t, c, "b")
 			publish("after")
-			receive(t, receiveAgain, "after")
+			wantMessage(t, resubscribed, "after")
 			if got := p.PubSubConns(); len(got) != 2 {
 				t.Errorf("connections that have subscribed: got %v, want two", got)
 			}
@@ -126,7 +130,7 @@ func TestPubSub(t *testing.T) {
 	}
 }
 
-func TestSubscribeIsHeld(t *testing.T) {
+func TestGateHoldsAllConfirmationsOfASubscribe(t *testing.T) {
 	s := redistest.Start(t)
 	for _, protocol := range []int{2, 3} {
 		p := New(t, s.Addr(), 1)
@@ -135,13 +139,13 @@ func TestSubscribeIsHeld(t *testing.T) {
 		p.OnNext("SUBSCRIBE", Gate(open))
 		sub := c.Subscribe(t.Context(), "a", "b")
 		defer sub.Close()
-		happened(t, p, 1)
-		if got, err := sub.ReceiveTimeout(t.Context(), 20*time.Millisecond); !timedOut(err) {
-			t.Errorf("receive at the shut gate: got %v, %v, want a timeout", got, err)
+		awaitFaults(t, p, 1)
+		if got, err := sub.ReceiveTimeout(t.Context(), 20*time.Millisecond); !isTimeout(err) {
+			t.Errorf("receive at the closed gate: got %v, %v, want a timeout", got, err)
 		}
 		close(open)
 		for _, want := range []string{"a", "b"} {
-			got, err := sub.ReceiveTimeout(t.Context(), limit)
+			got, err := sub.ReceiveTimeout(t.Context(), hangTimeout)
 			if confirmed, ok := got.(*redis.Subscription); err != nil || !ok || confirmed.Channel != want {
 				t.Errorf("receive at the open gate: got %v, %v, want the subscription of %s", got, err, want)
 			}
@@ -152,13 +156,13 @@ func TestSubscribeIsHeld(t *testing.T) {
 func TestMonitorPassesThrough(t *testing.T) {
 	s := redistest.Start(t)
 	p := New(t, s.Addr(), 1)
-	// By hand: go-redis's Monitor has a data race with its own pool.
-	conn, err := net.DialTimeout("tcp", p.Addr(), limit)
+	// Use a raw connection, because go-redis's Monitor has a data race with its own pool.
+	conn, err := net.DialTimeout("tcp", p.Addr(), hangTimeout)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(limit))
+	_ = conn.SetDeadline(time.Now().Add(hangTimeout))
 	if _, err := conn.Write([]byte("MONITOR\r\n")); err != nil {
 		t.Fatal(err)
 	}
@@ -180,17 +184,17 @@ func TestMonitorPassesThrough(t *testing.T) {
 	}
 }
 
-func TestReplicaFollowsThroughTheProxy(t *testing.T) {
+func TestReplicationWorksThroughTheProxy(t *testing.T) {
 	master := redistest.Start(t)
 	p := New(t, master.Addr(), 1)
 	_, port, _ := net.SplitHostPort(p.Addr())
 	replica := redistest.Start(t, "--replicaof", "127.0.0.1", port)
-	ctx, cancel := context.WithTimeout(t.Context(), limit)
+	ctx, cancel := context.WithTimeout(t.Context(), hangTimeout)
 	defer cancel()
 	if err := master.Do(ctx, "SET", "k", "v").Err(); err != nil {
 		t.Fatal(err)
 	}
-	redistest.Eventually(t, limit, "the replica has the key", func() bool {
+	redistest.Eventually(t, hangTimeout, "the replica has the key", func() bool {
 		got, err := replica.Do(ctx, "GET", "k").Text()
 		return err == nil && got == "v"
 	})
@@ -206,9 +210,9 @@ func TestBlackHoleReplicationSparesOtherClients(t *testing.T) {
 		if err := c.Incr(t.Context(), "n").Err(); err != nil {
 			t.Fatal(err)
 		}
-		return c.Wait(t.Context(), 1, brief).Val() == 1
+		return c.Wait(t.Context(), 1, shortTimeout).Val() == 1
 	}
-	redistest.Eventually(t, limit, "the replica acknowledges", acknowledged)
+	redistest.Eventually(t, hangTimeout, "the replica acknowledges", acknowledged)
 	p.BlackHoleReplication(true)
 	if acknowledged() {
 		t.Error("got an acknowledgement through the black hole, want none")
