@@ -14,18 +14,19 @@ import (
 	"testing"
 )
 
-// apiFile lists what users may write, one name a line, and its type without the names of
-// parameters. It only grows.
+// apiFile lists the public API, one declaration per line and without parameter names.
+// Lines are only ever added.
 const apiFile = "api/packages.txt"
 
-// moved are types that have gone to another package of ours, each with the alias that it left behind. Who has written
-// with that sees no difference, so its lines stay.
-var moved = map[string]string{"redlock.Lock": "multilock.Red"}
+// movedTypes maps each type that has moved to another package to the alias that replaces
+// it. Existing programs see no difference, so the type keeps its lines under the old
+// name.
+var movedTypes = map[string]string{"redlock.Lock": "multilock.Red"}
 
 var addNames = flag.Bool("add-names", false, "write new exported names to "+apiFile)
 
-// An exported name stays as it is for ever: programs are written with it. Interfaces gain no
-// methods, because users have types of their own that implement them: in their tests, say.
+// No exported declaration changes or disappears, because programs depend on it. An
+// interface that users can implement, for example with a fake, never gains a method.
 func TestTheAPIOnlyGrows(t *testing.T) {
 	text, err := os.ReadFile(apiFile)
 	if err != nil {
@@ -35,7 +36,7 @@ func TestTheAPIOnlyGrows(t *testing.T) {
 	found := exportedNames(t)
 	for _, line := range listed {
 		if !slices.Contains(found, line) {
-			t.Errorf("got no %q, want it as it was: it is in %s", line, apiFile)
+			t.Errorf("got no %q, want it unchanged, as listed in %s", line, apiFile)
 		}
 	}
 	added := slices.DeleteFunc(found, func(line string) bool { return slices.Contains(listed, line) })
@@ -51,7 +52,7 @@ func TestTheAPIOnlyGrows(t *testing.T) {
 	}
 }
 
-// exportedNames are the lines of all packages that users can import.
+// exportedNames returns the sorted API lines of all public packages.
 func exportedNames(t *testing.T) (lines []string) {
 	t.Helper()
 	var paths []string
@@ -60,7 +61,7 @@ func exportedNames(t *testing.T) (lines []string) {
 			paths = append(paths, path.Join(module, folder))
 		}
 	}
-	imports := compiled(t, paths)
+	imports := buildCacheImporter(t, paths)
 	for _, path := range paths {
 		pkg, err := imports.Import(path)
 		if err != nil {
@@ -77,8 +78,9 @@ func exportedNames(t *testing.T) (lines []string) {
 	return slices.Sorted(slices.Values(lines))
 }
 
-// compiled imports packages and what they stand on from the go command's build cache.
-func compiled(t *testing.T, paths []string) types.Importer {
+// buildCacheImporter returns an importer that reads the packages and their dependencies
+// from the build cache.
+func buildCacheImporter(t *testing.T, paths []string) types.Importer {
 	t.Helper()
 	list := exec.Command("go", append([]string{"list", "-export", "-deps", "-f", "{{.ImportPath}} {{.Export}}"}, paths...)...)
 	list.Stderr = os.Stderr
@@ -94,8 +96,8 @@ func compiled(t *testing.T, paths []string) types.Importer {
 	return importer.ForCompiler(token.NewFileSet(), "gc", func(path string) (io.ReadCloser, error) { return os.Open(files[path]) })
 }
 
-// linesOf are a name and what belongs to it: methods, fields. What takes or gives types that users
-// cannot name is left out.
+// linesOf returns the API lines of a declaration, including its methods and fields. It
+// omits those that use types which users cannot name.
 func linesOf(obj types.Object) []string {
 	head, w := obj.Name()+" ", &typeWriter{pkg: obj.Pkg()}
 	switch obj := obj.(type) {
@@ -109,18 +111,18 @@ func linesOf(obj types.Object) []string {
 	return w.line("var " + head + w.text(obj.Type()))
 }
 
-// A typeWriter writes types as a file of the package has them, but aliases as what they are,
-// and without the names of parameters.
+// A typeWriter formats types as they are written inside pkg, but with aliases resolved
+// and without parameter names.
 type typeWriter struct {
-	pkg     *types.Package
-	private bool // since the last line something was written that users cannot name
+	pkg        *types.Package
+	unnameable bool // the current line has a type that users cannot name
 }
 
-// line is that line, or none if users cannot name what is in it.
+// line finishes the current line. It returns nil if the line has an unnameable type.
 func (w *typeWriter) line(text string) []string {
-	private := w.private
-	w.private = false
-	if private {
+	unnameable := w.unnameable
+	w.unnameable = false
+	if unnameable {
 		return nil
 	}
 	return []string{text}
@@ -159,8 +161,8 @@ func (w *typeWriter) linesOfType(name *types.TypeName) (lines []string) {
 	return lines
 }
 
-// linesOfInterface has the names of all methods in one line if users can implement it: a further
-// method changes that line.
+// linesOfInterface returns one line per method. If users can implement the interface, it
+// adds a line that lists all methods, so that a new method changes an existing line.
 func (w *typeWriter) linesOfInterface(head string, t *types.Interface) (lines []string) {
 	var names []string
 	for method := range t.Methods() {
@@ -230,27 +232,27 @@ func (w *typeWriter) text(t types.Type) string {
 			return alias
 		}
 		if pkg := t.Obj().Pkg(); pkg != nil && strings.HasPrefix(pkg.Path(), module) {
-			w.private = w.private || !t.Obj().Exported() || strings.HasPrefix(pkg.Path(), module+"/internal/")
+			w.unnameable = w.unnameable || !t.Obj().Exported() || strings.HasPrefix(pkg.Path(), module+"/internal/")
 		}
 	}
 	return types.TypeString(t, w.qualifier)
 }
 
-// movedTo is the alias that the package has of a type that was its own, or "".
+// movedTo returns the alias in w.pkg for a type that has moved out of it, or "".
 func (w *typeWriter) movedTo(t types.Type) string {
 	named, _ := types.Unalias(t).(*types.Named)
 	if named == nil || named.Obj().Pkg() == nil {
 		return ""
 	}
-	pkg, alias, _ := strings.Cut(moved[named.Obj().Pkg().Name()+"."+named.Obj().Name()], ".")
+	pkg, alias, _ := strings.Cut(movedTypes[named.Obj().Pkg().Name()+"."+named.Obj().Name()], ".")
 	if pkg != w.pkg.Name() {
 		return ""
 	}
 	return alias
 }
 
-// qualifier names our packages by their names, and others by their paths: a further major
-// version has other types.
+// qualifier identifies this module's packages by name. Other packages get their full
+// path, because a new major version has different types.
 func (w *typeWriter) qualifier(pkg *types.Package) string {
 	switch {
 	case pkg == w.pkg:

@@ -11,8 +11,7 @@ import (
 	"testing"
 )
 
-// An exported name is what a user may write: New, WithLease, ErrLost, Lock, or with its
-// type Client.RLock, Lock.TryLock, Hold.Unlock.
+// An exported is a public name, such as New or ErrLost, or a method such as Client.RLock.
 type exported struct {
 	recv, name string
 	doc        bool
@@ -20,8 +19,8 @@ type exported struct {
 
 func (e exported) String() string { return strings.TrimPrefix(e.recv+"."+e.name, ".") }
 
-// parsed are the syntax trees of files.
-func parsed(t *testing.T, files []string) (trees []*ast.File) {
+// parseFiles returns the syntax trees of the files.
+func parseFiles(t *testing.T, files []string) (trees []*ast.File) {
 	t.Helper()
 	for _, file := range files {
 		tree, err := parser.ParseFile(token.NewFileSet(), file, nil, parser.ParseComments|parser.SkipObjectResolution)
@@ -33,16 +32,16 @@ func parsed(t *testing.T, files []string) (trees []*ast.File) {
 	return trees
 }
 
-// api is what the root package exports: its own names, and the methods of the interfaces
-// that it has from the contract.
-func api(t *testing.T) (all []exported) {
+// rootAPI returns the root package's exported names, and the methods of the interfaces
+// that it re-exports from package locking.
+func rootAPI(t *testing.T) (all []exported) {
 	t.Helper()
 	files, err := filepath.Glob("*.go")
 	if err != nil {
 		t.Fatal(err)
 	}
 	files = slices.DeleteFunc(files, func(file string) bool { return strings.HasSuffix(file, "_test.go") })
-	for _, tree := range parsed(t, files) {
+	for _, tree := range parseFiles(t, files) {
 		for _, decl := range tree.Decls {
 			switch decl := decl.(type) {
 			case *ast.FuncDecl:
@@ -61,7 +60,7 @@ func api(t *testing.T) (all []exported) {
 			}
 		}
 	}
-	for _, tree := range parsed(t, []string{"locking/locking.go"}) {
+	for _, tree := range parseFiles(t, []string{"locking/locking.go"}) {
 		ast.Inspect(tree, func(n ast.Node) bool {
 			spec, ok := n.(*ast.TypeSpec)
 			if !ok {
@@ -89,25 +88,26 @@ func receiver(f *ast.FuncDecl) string {
 	return recv.(*ast.Ident).Name
 }
 
-// An example is what a function of the example files selects: holdfast.New as "New", of
-// whatever else a method as ".Unlock".
+// An example is the set of selectors that an Example function uses. holdfast.New is
+// stored as "New", and any other selector such as hold.Unlock as ".Unlock".
 type example map[string]bool
 
-// examples are all that the go tool compares with an output, and so runs.
-func examples(t *testing.T) map[string]example {
+// parseExamples returns all examples by name. It reports those without an output comment,
+// which go test does not run.
+func parseExamples(t *testing.T) map[string]example {
 	t.Helper()
 	files, err := filepath.Glob("example*_test.go")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no examples: %v", err)
 	}
 	all := map[string]example{}
-	for _, tree := range parsed(t, files) {
+	for _, tree := range parseFiles(t, files) {
 		for _, decl := range tree.Decls {
 			f, ok := decl.(*ast.FuncDecl)
 			if !ok || !strings.HasPrefix(f.Name.Name, "Example") {
 				continue
 			}
-			if !compares(tree, f) {
+			if !hasOutputComment(tree, f) {
 				t.Errorf("%s has no output, so it is compiled only", f.Name.Name)
 			}
 			uses := example{}
@@ -127,18 +127,17 @@ func examples(t *testing.T) map[string]example {
 	return all
 }
 
-// compares tells whether an example says what it prints.
-func compares(tree *ast.File, f *ast.FuncDecl) bool {
+// hasOutputComment reports whether an example has an "Output:" comment.
+func hasOutputComment(tree *ast.File, f *ast.FuncDecl) bool {
 	return slices.ContainsFunc(tree.Comments, func(c *ast.CommentGroup) bool {
 		return c.Pos() > f.Body.Pos() && c.End() < f.Body.End() && strings.HasPrefix(c.Text(), "Output:")
 	})
 }
 
-// Each name that a user may write has a doc comment and is used in an example. A method
-// has one that is named for it (of the interfaces in lower case: to go vet they are not
-// of this package).
+// A method needs an example that is named after it. For Lock and Hold that name has a
+// lower-case suffix, because go vet does not see the methods of an aliased interface.
 func TestEveryExportedNameHasADocAndAnExample(t *testing.T) {
-	names, examples := api(t), examples(t)
+	names, examples := rootAPI(t), parseExamples(t)
 	if len(names) < 40 {
 		t.Fatalf("got %d exported names, want all of them", len(names))
 	}
@@ -147,7 +146,7 @@ func TestEveryExportedNameHasADocAndAnExample(t *testing.T) {
 			t.Errorf("%v has no doc comment", e)
 		}
 		switch e.recv {
-		case "Findings": // an error: errors.As finds it, and nobody calls its methods by name
+		case "Findings": // an error type, whose methods are not called directly
 		case "":
 			if !slices.ContainsFunc(slices.Collect(maps.Values(examples)), func(x example) bool { return x[e.name] }) {
 				t.Errorf("%v is in no example", e)

@@ -239,7 +239,7 @@ func ExampleWithAllCallSites() {
 	// Output: <nil>
 }
 
-// A hold that is never unlocked ends by itself, unless its call asks for no limit.
+// A hold that is never unlocked ends by itself, unless its call disables the limit.
 func ExampleWithDefaultMaxHold() {
 	ctx := context.Background()
 	client, stop := start(holdfast.WithDefaultMaxHold(time.Millisecond), holdfast.WithWatchdogTimeout(time.Second))

@@ -8,8 +8,9 @@ import (
 	"testing/slogtest"
 )
 
-// A handler that passes lines on is as good as the one that gets them.
-func TestTheDefaultLoggersHandler(t *testing.T) {
+// The default logger's handler passes the slog conformance tests, and uses the level of
+// the handler that it forwards to.
+func TestDynamicHandlerBehavesLikeTheHandlerThatItWraps(t *testing.T) {
 	var text bytes.Buffer
 	slogtest.Run(t, func(*testing.T) slog.Handler {
 		text.Reset()
@@ -22,6 +23,6 @@ func TestTheDefaultLoggersHandler(t *testing.T) {
 	})
 	quiet := dynamicHandler{func() slog.Handler { return slog.NewJSONHandler(&text, &slog.HandlerOptions{Level: slog.LevelError}) }}
 	if slog.New(quiet).With("a", 1).WithGroup("b").Enabled(t.Context(), slog.LevelWarn) {
-		t.Error("warnings are enabled where the other handler has errors alone")
+		t.Error("Enabled(LevelWarn) with a wrapped handler at LevelError: got true, want false")
 	}
 }

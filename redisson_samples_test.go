@@ -194,7 +194,8 @@ func TestRedissonLatchSampleSurvivesOutages(t *testing.T) {
 	})
 }
 
-func TestRedissonPageOnDuplicateMembers(t *testing.T) {
+// docs/redisson.md describes both behaviors.
+func TestAMultiLockMergesDuplicateMembersAndAQuorumLockRejectsThem(t *testing.T) {
 	t.Parallel()
 	client := holdfasttest.NewClient(t)
 	a, b := client.RLock("lock:a"), holdfasttest.NewClient(t).RLock("lock:a")
@@ -214,7 +215,8 @@ func TestRedissonPageOnDuplicateMembers(t *testing.T) {
 	}
 }
 
-func TestRedissonPageOnAWaitWithoutAUnit(t *testing.T) {
+// As docs/redisson.md warns, a wait of 5 that is copied from Java means 5 ns.
+func TestTryLockWithAUnitlessWaitReturnsImmediately(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		lock := holdfasttest.NewClient(t).RLock("lock:order")

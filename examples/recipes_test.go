@@ -20,15 +20,17 @@ import (
 
 // recipes maps each multi-process example to its test.
 var recipes = map[string]func(r *recipe){
-	"leader":        leader,
-	"cron":          cron,
-	"shutdown":      shutdown,
-	"http-handler":  httpHandler,
-	"migration":     migration,
-	"lock-transfer": lockTransfer,
+	"leader":        testLeader,
+	"cron":          testCron,
+	"shutdown":      testShutdown,
+	"http-handler":  testHTTPHandler,
+	"migration":     testMigration,
+	"lock-transfer": testLockTransfer,
 }
 
-func TestRecipes(t *testing.T) {
+// Each recipe runs in several processes, which are killed or stopped along the way. The
+// function of each subtest describes its scenario.
+func TestRecipesWorkAcrossProcesses(t *testing.T) {
 	redistest.Long(t)
 	bin := t.TempDir()
 	if out, err := exec.Command("go", "build", "-o", bin, "./...").CombinedOutput(); err != nil {
@@ -140,7 +142,7 @@ func (r *recipe) at(line string) time.Time {
 }
 
 // A new leader takes over after a crash and after a shutdown, without overlap.
-func leader(r *recipe) {
+func testLeader(r *recipe) {
 	all := []*process{r.start(), r.start(), r.start()}
 	var leaders []*process
 	for len(all) > 0 {
@@ -164,7 +166,7 @@ func leader(r *recipe) {
 }
 
 // Each scheduled run happens once, although three processes compete and some are killed.
-func cron(r *recipe) {
+func testCron(r *recipe) {
 	all := []*process{r.start(), r.start(), r.start()}
 	jobs := func() map[string]int {
 		runs := map[string]int{}
@@ -187,8 +189,8 @@ func cron(r *recipe) {
 	}
 }
 
-// After SIGTERM, the holder finishes its work and the waiter exits immediately.
-func shutdown(r *recipe) {
+// After SIGTERM, the holder finishes its work, and the waiter exits without the lock.
+func testShutdown(r *recipe) {
 	holder := r.start()
 	holder.awaitLog("page 1 of 10")
 	waiter := r.start()
@@ -209,7 +211,9 @@ func shutdown(r *recipe) {
 	}
 }
 
-func httpHandler(r *recipe) {
+// A concurrent payment gets 409, a payment succeeds once a killed server's lease has
+// expired, and a request gets 503 while Redis is down.
+func testHTTPHandler(r *recipe) {
 	servers := []*process{r.start(), r.start()}
 	pay := func(server int) (status int, retryAfter string) {
 		servers[server].awaitLog("listening on ")
@@ -223,9 +227,9 @@ func httpHandler(r *recipe) {
 		return resp.StatusCode, resp.Header.Get("Retry-After")
 	}
 	defer http.DefaultClient.CloseIdleConnections()
-	began := make(chan struct{})
+	returned := make(chan struct{})
 	go func() { // ends with the server
-		defer close(began)
+		defer close(returned)
 		pay(0)
 	}()
 	redistest.Eventually(r.T, timeout, "the order is locked", func() bool {
@@ -236,7 +240,7 @@ func httpHandler(r *recipe) {
 		r.Errorf("a second request: got %d, Retry-After %q, want 409 and 1", status, after)
 	}
 	servers[0].kill() // in the middle of a payment
-	<-began
+	<-returned
 	redistest.Eventually(r.T, timeout, "the dead server's order is free", func() bool {
 		status, _ := pay(1)
 		return status == http.StatusOK
@@ -251,7 +255,7 @@ func httpHandler(r *recipe) {
 }
 
 // Another process resumes the migration of a killed one.
-func migration(r *recipe) {
+func testMigration(r *recipe) {
 	all := []*process{r.start(), r.start(), r.start()}
 	first := r.first("step 5 of 20", all...)
 	first.kill()
@@ -269,7 +273,7 @@ func migration(r *recipe) {
 }
 
 // Every order is shipped once, though a worker dies in the middle of one.
-func lockTransfer(r *recipe) {
+func testLockTransfer(r *recipe) {
 	orders := []string{"40", "41", "42", "43", "44", "45"}
 	<-r.start(orders...).ended
 	busy := r.start("42")

@@ -35,7 +35,8 @@ func startProtected(t *testing.T) *redistest.Server {
 	return s
 }
 
-func TestPasswordFromTheEnvironment(t *testing.T) {
+// The job inherits the variable, and no error message contains the password.
+func TestREDISCLIAUTHIsUsedUnlessTheURLHasAPassword(t *testing.T) {
 	t.Parallel()
 	protected, open := startProtected(t), redistest.Start(t)
 	sentinel := miniredis.RunT(t)
@@ -71,7 +72,7 @@ func TestPasswordFromTheEnvironment(t *testing.T) {
 	}
 }
 
-// The variable may be meant for another server.
+// REDISCLI_AUTH may be meant for another server, so it is sent only if one is required.
 func TestPasswordIsNotSentToAnOpenServer(t *testing.T) {
 	t.Parallel()
 	proxy := faultproxy.New(t, redistest.Start(t).Addr(), 1)
@@ -85,11 +86,11 @@ func TestPasswordIsNotSentToAnOpenServer(t *testing.T) {
 	want(t, "run", p.Status(redistest.HangTimeout), cli.ExitOK, p.Stderr.String())
 }
 
-// A server that is down at the start cannot ask for the password, but gets it later.
+// A server that is down at startup cannot reply with NOAUTH, but gets the password later.
 func TestQuorumMemberThatWasDownGetsThePassword(t *testing.T) {
 	t.Parallel()
 	free, busy, late := startProtected(t), redistest.Start(t), faultproxy.New(t, startProtected(t).Addr(), 1)
-	plantLock(t, busy, "a")
+	seedLock(t, busy, "a")
 	watched := faultproxy.New(t, busy.Addr(), 1)
 	if err := late.Refuse(true); err != nil {
 		t.Fatal(err)

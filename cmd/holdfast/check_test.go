@@ -8,8 +8,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// check prints one line per problem.
-func TestCheckFindsProblems(t *testing.T) {
+func TestCheckPrintsOneLinePerProblemAndFails(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t, "--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lru")
 	status, out, stderr := runCLI(t, "redis://"+s.Addr(), "check")
@@ -20,7 +19,7 @@ func TestCheckFindsProblems(t *testing.T) {
 }
 
 // Each lock type needs different ACL permissions.
-func TestCheckOfEachKind(t *testing.T) {
+func TestCheckTestsThePermissionsOfTheGivenKind(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	s.Do(t.Context(), "ACL", "SETUSER", "locker", "on", ">x", "~*", "&*", "+@all", "-set", "-incrby", "-hdel")

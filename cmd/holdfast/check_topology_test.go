@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestAdviceFitsTheTopology(t *testing.T) {
+func TestCheckAdviceDependsOnTheNumberOfReplicas(t *testing.T) {
 	const delay = "\n  --recovery-delay 30s"
 	for _, c := range []struct {
 		replicas topology

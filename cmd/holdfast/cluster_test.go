@@ -13,11 +13,11 @@ import (
 )
 
 // nameOnNode returns a name whose key is stored on the given node.
-func nameOnNode(t *testing.T, rdb *redis.ClusterClient, node *redistest.Server, begins, ends string) string {
+func nameOnNode(t *testing.T, rdb *redis.ClusterClient, node *redistest.Server, prefix, suffix string) string {
 	t.Helper()
 	for i := range 1000 {
-		name := fmt.Sprint(begins, i)
-		if master, err := rdb.MasterForKey(t.Context(), name+ends); err != nil {
+		name := fmt.Sprint(prefix, i)
+		if master, err := rdb.MasterForKey(t.Context(), name+suffix); err != nil {
 			t.Fatal(err)
 		} else if master.Options().Addr == node.Addr() {
 			return name
@@ -29,18 +29,18 @@ func nameOnNode(t *testing.T, rdb *redis.ClusterClient, node *redistest.Server, 
 
 // While a node is down or unresponsive, the commands work on the other nodes and report
 // what is missing.
-func TestAPartOfAClusterIsDown(t *testing.T) {
+func TestCommandsWorkWhileAClusterNodeIsUnavailable(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
-	for how, end := range map[string]func(*redistest.Server){"down": (*redistest.Server).Kill, "silent": func(s *redistest.Server) { _ = s.Pause() }} {
-		t.Run(how, func(t *testing.T) {
+	for name, fail := range map[string]func(*redistest.Server){"down": (*redistest.Server).Kill, "unresponsive": func(s *redistest.Server) { _ = s.Pause() }} {
+		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			testNodeOutage(t, end)
+			testNodeOutage(t, fail)
 		})
 	}
 }
 
-func testNodeOutage(t *testing.T, end func(*redistest.Server)) {
+func testNodeOutage(t *testing.T, fail func(*redistest.Server)) {
 	c := redistest.StartCluster(t, 3, 0, "--cluster-require-full-coverage", "no")
 	rdb := c.Client(t)
 	dead := c.Nodes[2]
@@ -54,9 +54,9 @@ func testNodeOutage(t *testing.T, end func(*redistest.Server)) {
 	}
 	// This cycle needs only the live nodes.
 	stuck := nameOnNode(t, rdb, c.Nodes[1], "stuck:", "")
-	plantCycle(t, rdb, strings.TrimPrefix(nameOnNode(t, rdb, c.Nodes[0], "holdfast_client:shop-", ""), "holdfast_client:"), stuck, "")
-	end(dead)
-	redistest.Eventually(t, 20*time.Second, "the others notice it", func() bool {
+	seedCycle(t, rdb, strings.TrimPrefix(nameOnNode(t, rdb, c.Nodes[0], "holdfast_client:shop-", ""), "holdfast_client:"), stuck, "")
+	fail(dead)
+	redistest.Eventually(t, 20*time.Second, "the other nodes mark it as failed", func() bool {
 		return strings.Contains(c.Nodes[0].Do(t.Context(), "CLUSTER", "NODES").String(), "fail ") && strings.Contains(c.Nodes[1].Do(t.Context(), "CLUSTER", "NODES").String(), "fail ")
 	})
 	url := "redis://" + c.Nodes[0].Addr()
@@ -92,7 +92,7 @@ func testNodeOutage(t *testing.T, end func(*redistest.Server)) {
 	want(t, "show of the free lock", status, cli.ExitFree, stderr)
 	for range 5 { // go-redis picks the first node at random
 		status, _, stderr = runCLI(t, "redis://"+strings.Join(c.Addrs(), ","), "show", other)
-		want(t, "show by way of all nodes", status, cli.ExitOK, stderr)
+		want(t, "show with all nodes in the URL", status, cli.ExitOK, stderr)
 	}
 }
 
@@ -105,5 +105,5 @@ func TestSeveralHostsAreACluster(t *testing.T) {
 	want(t, "ls", status, cli.ExitOK, out+stderr, "orders")
 	alone := redistest.Start(t).Addr()
 	status, out, stderr = runCLI(t, "redis://"+alone+","+alone, "ls")
-	want(t, "ls of a server that is no cluster", status, cli.ExitUnavailable, out+stderr, "cluster support disabled")
+	want(t, "ls of a server that is not a cluster", status, cli.ExitUnavailable, out+stderr, "cluster support disabled")
 }

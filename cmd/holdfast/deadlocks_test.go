@@ -46,9 +46,9 @@ func startNested(t *testing.T, outer, inner holdfast.Lock, start <-chan struct{}
 	return done
 }
 
-// plantSilentCycle writes a client whose only call waits for the lock that it holds. extra
-// is appended to the members of that call's JSON object.
-func plantSilentCycle(t *testing.T, rdb redis.UniversalClient, id, name, extra string) {
+// seedUnconfirmedCycle writes a client whose only call waits for the lock that it holds.
+// extra is appended to the members of that call's JSON object.
+func seedUnconfirmedCycle(t *testing.T, rdb redis.UniversalClient, id, name, extra string) {
 	t.Helper()
 	needs, _ := json.Marshal([]waitgraph.Need{{Key: waitgraph.Key(name)}})
 	calls := fmt.Sprintf(`[{"id":1,"needs":%s,"holds":["%s:1"]%s}]`, needs, id, extra)
@@ -59,10 +59,10 @@ func plantSilentCycle(t *testing.T, rdb redis.UniversalClient, id, name, extra s
 	}
 }
 
-// plantCycle is like plantSilentCycle, but the client keeps confirming the cycle.
-func plantCycle(t *testing.T, rdb redis.UniversalClient, id, name, extra string) {
+// seedCycle is like seedUnconfirmedCycle, but the client keeps confirming the cycle.
+func seedCycle(t *testing.T, rdb redis.UniversalClient, id, name, extra string) {
 	t.Helper()
-	plantSilentCycle(t, rdb, id, name, extra)
+	seedUnconfirmedCycle(t, rdb, id, name, extra)
 	done := make(chan struct{})
 	go func() { // ends with the test
 		defer close(done)
@@ -187,7 +187,8 @@ func testDeadlocksAreReported(t *testing.T, url string, rdb redis.UniversalClien
 	want(t, "deadlocks afterwards", status, cli.ExitOK, out, "[]\n")
 }
 
-// The calls do not pass on the contexts of their holds.
+// The calls do not pass on the contexts of their holds, so their cycles are only possible
+// deadlocks. They do not change the exit status, and JSON has them only with --possible.
 func TestPossibleDeadlocksAreReported(t *testing.T) {
 	t.Parallel()
 	url, rdb := deployments["single"](t)
@@ -236,13 +237,13 @@ func TestPossibleDeadlocksAreReported(t *testing.T) {
 	}
 }
 
-// A cycle that its processes do not confirm is only a warning.
-func TestUnconfirmedDeadlocks(t *testing.T) {
+// The processes in these cycles have stopped reporting, so they cannot confirm them.
+func TestAnUnconfirmedCycleIsOnlyAWarning(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	rdb, url := s.Client(t), "redis://"+s.Addr()
 	for i := range 5 {
-		plantSilentCycle(t, rdb, fmt.Sprint("paused-", i), fmt.Sprint("lock:", i), "")
+		seedUnconfirmedCycle(t, rdb, fmt.Sprint("paused-", i), fmt.Sprint("lock:", i), "")
 		rdb.HSet(t.Context(), fmt.Sprint("holdfast_client:paused-", i), "ttl", 30_000) // has elapsed
 	}
 	for args, output := range map[string][]string{
@@ -258,11 +259,11 @@ func TestUnconfirmedDeadlocks(t *testing.T) {
 }
 
 // If --timeout ends the confirmation, show still prints the lock.
-func TestShowOutlastsItsConfirmation(t *testing.T) {
+func TestShowOnlyWarnsIfDeadlockConfirmationTimesOut(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		rdb := redistest.Start(t).Client(t)
-		plantSilentCycle(t, rdb, "paused", "a", "")
+		seedUnconfirmedCycle(t, rdb, "paused", "a", "")
 		var stderr strings.Builder
 		conn := &redisConn{options: &options{stderr: &stderr}, rdb: rdb, reader: inspect.New(rdb, "")}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -275,11 +276,11 @@ func TestShowOutlastsItsConfirmation(t *testing.T) {
 }
 
 // Unless a holder waits for another lock, show and top send no command to find deadlocks.
-func TestOnlySuspectsAreFollowed(t *testing.T) {
+func TestDeadlockSearchStartsOnlyFromWaitingHolders(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	rdb := s.Client(t)
-	plantSilentCycle(t, rdb, "billing-7", "stuck", "")
+	seedUnconfirmedCycle(t, rdb, "billing-7", "stuck", "")
 	rdb.HSet(t.Context(), "other", "billing-7:2", 1)
 	conn := newTestTop(rdb, "")
 	statuses, err := conn.readLocks(t.Context(), "other", "stuck")
@@ -295,11 +296,11 @@ func TestOnlySuspectsAreFollowed(t *testing.T) {
 }
 
 // ls and top read plain locks without scripts, so a read-only user can run them.
-func TestAUserWithoutScripts(t *testing.T) {
+func TestLsAndTopWorkWithoutScriptPermissions(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	rdb := s.Client(t)
-	plantCycle(t, rdb, "billing-7", "orders", "")
+	seedCycle(t, rdb, "billing-7", "orders", "")
 	rdb.HSet(t.Context(), "holdfast_client:billing-7", "host", "host-3", "pid", 4711, "program", "billing", "name", strings.Repeat("x", 2000))
 	s.Do(t.Context(), "ACL", "SETUSER", "viewer", "on", ">secret", "allkeys", "allchannels", "+@read", "+@connection", "+info", "+pubsub")
 	url := "redis://viewer:secret@" + s.Addr()
@@ -315,7 +316,8 @@ func TestAUserWithoutScripts(t *testing.T) {
 	want(t, "deadlocks", status, cli.ExitFailure, out+stderr, "NOPERM")
 }
 
-func TestAWrongPrefixIsNoAllClear(t *testing.T) {
+// With a wrong name or prefix, "no deadlocks found" alone would be misleading.
+func TestDeadlocksWarnsIfTheNamesOrPrefixMatchNothing(t *testing.T) {
 	t.Parallel()
 	url, rdb := deployments["single"](t)
 	rdb.HSet(t.Context(), "orders", "c:1", 1)

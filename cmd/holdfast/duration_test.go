@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
 )
 
-func TestDurationsAsPeopleTypeThem(t *testing.T) {
+func TestDurationFlagsAcceptCommonSpellingsAndRejectAmbiguousOnes(t *testing.T) {
 	const refused = -1
 	for text, want := range map[string]time.Duration{
 		"5": 5 * time.Second, "0": 0, ".5": 500 * time.Millisecond, "5S": 5 * time.Second,
@@ -34,7 +34,7 @@ func TestDurationsAsPeopleTypeThem(t *testing.T) {
 }
 
 // The error for an invalid duration names the flag and gives an example.
-func TestDurationsAreExplained(t *testing.T) {
+func TestAnInvalidDurationIsAUsageError(t *testing.T) {
 	for args, got := range map[string]string{
 		"wait a --timeout 1,5": `--timeout "1,5"`, "ls --timeout 1mo": `--timeout "1mo"`, "show a --timeout -1": `--timeout "-1"`, "show a --timeout -1s": `--timeout "-1s"`,
 		"run a --wait 1,5 -- true": `--wait "1,5"`, "run a --lease -1s -- true": `--lease "-1s"`, "run a --at-least 1mo -- true": `--at-least "1mo"`,

@@ -96,6 +96,8 @@ func TestRunNeedsTheReplicasToAcknowledge(t *testing.T) {
 	want(t, "too few replicas", status, cli.ExitUnavailable, stderr, "replicas acknowledged")
 }
 
+// check writes the recovery marker, and warns that no lock is granted until the delay
+// ends.
 func TestCheckStartsTheRecoveryDelay(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)

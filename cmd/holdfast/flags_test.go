@@ -24,7 +24,7 @@ func TestFlagsOnlyGrow(t *testing.T) {
 	}
 	for _, line := range listed {
 		if !slices.Contains(found, line) {
-			t.Errorf("got no %q, want it as it was: it is in %s", line, file)
+			t.Errorf("got no %q, want it unchanged, as listed in %s", line, file)
 		}
 	}
 	if missing := slices.DeleteFunc(found, func(line string) bool { return slices.Contains(listed, line) }); len(missing) > 0 {

@@ -51,7 +51,7 @@ func startJobFixture(t *testing.T, script string, o jobOptions) *jobFixture {
 		o.grace = "1h"
 	}
 	if o.busy {
-		plantLock(t, f.server, "orders")
+		seedLock(t, f.server, "orders")
 	}
 	self, err := os.Executable()
 	if err != nil {
@@ -125,6 +125,8 @@ func withAndWithoutTerminal(t *testing.T, name string, test func(t *testing.T, t
 	}
 }
 
+// The command's shell exits but leaves a worker running. run keeps renewing the lock
+// until the worker exits too, and then exits with the shell's status.
 func TestRunHoldsTheLockUntilTheWorkerEnds(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -212,6 +214,7 @@ func TestRunLetsTheCommandHandleASignalWithoutATimeLimit(t *testing.T) {
 	f.wantExit(cli.ExitOK)
 }
 
+// A daemon, a child that run has inherited, and a zombie are not part of the job.
 func TestRunDoesNotWaitForOtherProcesses(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct{ before, script string }{

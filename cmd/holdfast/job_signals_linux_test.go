@@ -86,7 +86,7 @@ func TestRunInItsOwnTerminalIgnoresCtrlZ(t *testing.T) {
 	f.wantExit(7)
 }
 
-func TestCtrlCStopsWhatTheCommandHasLeft(t *testing.T) {
+func TestCtrlCStopsTheCommandsLeftoverProcesses(t *testing.T) {
 	t.Parallel()
 	for _, terminal := range []terminalMode{sharedTerminal, ownTerminal} {
 		// A shell's background process ignores SIGINT.

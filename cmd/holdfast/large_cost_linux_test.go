@@ -15,27 +15,27 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// A tally counts the bytes that a client sends for its client key, and in total.
-type tally struct {
+// A byteCounter counts the bytes that a client sends for its client key, and in total.
+type byteCounter struct {
 	mu           sync.Mutex
 	reports      int
 	own, overall int   // bytes
 	last         []any // the most recent write of the client key
 }
 
-func (c *tally) DialHook(next redis.DialHook) redis.DialHook {
+func (c *byteCounter) DialHook(next redis.DialHook) redis.DialHook {
 	return func(ctx context.Context, network, addr string) (net.Conn, error) { return next(ctx, network, addr) }
 }
 
-func (c *tally) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+func (c *byteCounter) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	return func(ctx context.Context, cmd redis.Cmder) error { c.add(cmd); return next(ctx, cmd) }
 }
 
-func (c *tally) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+func (c *byteCounter) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
 	return func(ctx context.Context, cmds []redis.Cmder) error { c.add(cmds...); return next(ctx, cmds) }
 }
 
-func (c *tally) add(cmds ...redis.Cmder) {
+func (c *byteCounter) add(cmds ...redis.Cmder) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, cmd := range cmds {
@@ -64,15 +64,15 @@ func scriptTime(t *testing.T, s *redistest.Server) time.Duration {
 	return time.Duration(used) * time.Microsecond
 }
 
-// Client info costs little compared with renewals. The test prints the shares that
+// This measurement prints the cost of client info relative to renewals, which
 // docs/internals/verification.md reports.
-func TestCostOfAClientsKey(t *testing.T) {
+func TestCostOfClientInfo(t *testing.T) {
 	if !*large {
 		t.Skip("only with -large")
 	}
-	const locks, reports, again = 100_000, 6, 1000
+	const locks, reports, repeats = 100_000, 6, 1000
 	s := redistest.Start(t)
-	sent := &tally{}
+	sent := &byteCounter{}
 	rdb := s.Client(t, func(o *redis.Options) { o.ReadTimeout = 10 * time.Second })
 	rdb.AddHook(sent)
 	client, err := holdfast.New(rdb, holdfast.WithClientID("holder"))
@@ -80,9 +80,9 @@ func TestCostOfAClientsKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = client.Close() })
-	var localWaiters sync.WaitGroup
+	var callers sync.WaitGroup
 	for caller := range 100 {
-		localWaiters.Go(func() {
+		callers.Go(func() {
 			for i := caller; i < locks; i += 100 {
 				if _, err := client.RLock(fmt.Sprint("orders:", i)).Lock(t.Context()); err != nil {
 					t.Errorf("lock %d: %v", i, err)
@@ -91,15 +91,15 @@ func TestCostOfAClientsKey(t *testing.T) {
 			}
 		})
 	}
-	localWaiters.Wait()
-	now := func() tally {
+	callers.Wait()
+	now := func() byteCounter {
 		sent.mu.Lock()
 		defer sent.mu.Unlock()
-		return tally{reports: sent.reports, own: sent.own, overall: sent.overall, last: sent.last}
+		return byteCounter{reports: sent.reports, own: sent.own, overall: sent.overall, last: sent.last}
 	}
-	redistest.Eventually(t, time.Minute, "it tells of itself", func() bool { return now().reports > 1 })
+	redistest.Eventually(t, time.Minute, "the client publishes its info", func() bool { return now().reports > 1 })
 	from, start := now(), scriptTime(t, s)
-	redistest.Eventually(t, 10*time.Minute, "it has told often enough", func() bool { return now().reports >= from.reports+reports })
+	redistest.Eventually(t, 10*time.Minute, "the client has published enough reports", func() bool { return now().reports >= from.reports+reports })
 	to, overall := now(), scriptTime(t, s)-start
 	if err := client.Close(); err != nil {
 		t.Fatal(err)
@@ -107,14 +107,14 @@ func TestCostOfAClientsKey(t *testing.T) {
 
 	// Time the command in isolation.
 	start = scriptTime(t, s)
-	for range again {
+	for range repeats {
 		if err := s.Do(t.Context(), to.last...).Err(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	each := (scriptTime(t, s) - start) / again
+	each := (scriptTime(t, s) - start) / repeats
 	own, bytes := each*reports, to.own-from.own
-	t.Logf("%d reports of %v beside the renewals of %d locks", reports, each, locks)
+	t.Logf("%d reports of %v alongside the renewals of %d locks", reports, each, locks)
 	t.Logf("Redis: %v of %v, %.3f %%", own, overall, 100*own.Seconds()/(overall-own).Seconds())
 	t.Logf("sent:  %d of %d bytes, %.3f %%", bytes, to.overall-from.overall, 100*float64(bytes)/float64(to.overall-from.overall-bytes))
 }

@@ -24,24 +24,24 @@ import (
 
 var large = flag.Bool("large", false, "run TestLargeServer, which takes minutes and 2 GB")
 
-// fill writes application keys numbered from ARGV[1] to ARGV[2].
-const fill = `for i = ARGV[1], ARGV[2] do
+// fillScript writes application keys numbered from ARGV[1] to ARGV[2].
+const fillScript = `for i = ARGV[1], ARGV[2] do
   local kind = i % 10
   if kind < 5 then redis.call('SET', 'session:' .. i, i)
-  elseif i % 100 == 98 then redis.call('ZADD', 'scores:{' .. i .. '}:timeout', i, 'a', i + 1, 'b') -- called like that of a semaphore
+  elseif i % 100 == 98 then redis.call('ZADD', 'scores:{' .. i .. '}:timeout', i, 'a', i + 1, 'b') -- named like a semaphore's key
   elseif i % 100 == 99 then redis.call('HSET', 'views:' .. i, 'page:1', i) -- looks like a lock
   elseif kind == 8 then redis.call('ZADD', 'scores:' .. i, i, 'a', i + 1, 'b')
-  else redis.call('HSET', 'user:' .. i, 'id', i, 'name', 'somebody', 'basket', string.rep('x', 300)) end
+  else redis.call('HSET', 'user:' .. i, 'id', i, 'name', 'customer', 'basket', string.rep('x', 300)) end
 end`
 
-// widen makes one key with a million members.
-const widen = `for i = ARGV[1], ARGV[2] do
+// hugeKeysScript adds members to a huge hash and a huge sorted set.
+const hugeKeysScript = `for i = ARGV[1], ARGV[2] do
   redis.call('HSET', 'huge:hash:' .. ARGV[3], 'client:' .. i, 1)
   redis.call('ZADD', 'huge:{' .. ARGV[3] .. '}:timeout', i, 'member ' .. i)
 end`
 
-// hold writes held locks, 250 per client, and the client info of those clients.
-const hold = `for c = ARGV[1] / 250, (ARGV[2] + 1) / 250 - 1 do
+// heldLocksScript writes held locks, 250 per client, and the info of those clients.
+const heldLocksScript = `for c = ARGV[1] / 250, (ARGV[2] + 1) / 250 - 1 do
   local holds = {}
   for i = c * 250, c * 250 + 249 do
     redis.call('HSET', 'orders:' .. i, 'client-' .. c .. ':' .. i, 1)
@@ -53,8 +53,8 @@ const hold = `for c = ARGV[1] / 250, (ARGV[2] + 1) / 250 - 1 do
   redis.call('PEXPIRE', 'holdfast_client:client-' .. c, 3600000)
 end`
 
-// The commands do not stall a large server and finish in reasonable time. The test prints
-// the costs that docs/internals/verification.md reports.
+// On a server with a million keys, the commands find all locks. The test prints their
+// cost and their effect on other clients, which docs/internals/verification.md reports.
 func TestLargeServer(t *testing.T) {
 	if !*large {
 		t.Skip("only with -large")
@@ -69,13 +69,13 @@ func TestLargeServer(t *testing.T) {
 			}
 		}
 	}
-	write(fill, 0, 1_000_000)
+	write(fillScript, 0, 1_000_000)
 	for i := range 3 {
-		write(widen, 0, 1_000_000, i)
+		write(hugeKeysScript, 0, 1_000_000, i)
 	}
 	url, held := "redis://"+s.Addr(), 0
 	for _, locks := range []int{1_000, 100_000} {
-		write(hold, held, locks)
+		write(heldLocksScript, held, locks)
 		held = locks
 		t.Logf("%d keys, %d locks", rdb.DBSize(t.Context()).Val(), locks)
 		t.Logf("%-16s %8s %10s %10s %10s %10s  %s", "command", "took", "of Redis", "memory", "PING p99", "PING max", "slowest command on average, at worst")
@@ -95,7 +95,7 @@ func TestLargeServer(t *testing.T) {
 			})
 		}
 		d := &redisConn{options: &options{stderr: io.Discard}, rdb: rdb, reader: inspect.New(rdb, "")}
-		measure(t, s, "a look of top", func() int64 {
+		measure(t, s, "top snapshot", func() int64 {
 			if g := newTop(d, "*").readSnapshot(t.Context()); g.err != nil || len(g.statuses) < locks {
 				t.Errorf("top: got %d locks, %v", len(g.statuses), g.err)
 			}
@@ -122,9 +122,9 @@ func measure(t *testing.T, s *redistest.Server, name string, action func() (memo
 			time.Sleep(time.Millisecond) // keeps the load of the PINGs negligible
 		}
 	}()
-	before, start := processorTime(t, s), time.Now()
+	before, start := cpuTime(t, s), time.Now()
 	memory := action()
-	took, used := time.Since(start), processorTime(t, s)-before
+	took, used := time.Since(start), cpuTime(t, s)-before
 	cancel()
 	<-done
 	slices.Sort(pings)
@@ -147,8 +147,8 @@ func measure(t *testing.T, s *redistest.Server, name string, action func() (memo
 
 var meanTime = regexp.MustCompile(`cmdstat_([^:]+):.*usec_per_call=([\d.]+)`)
 
-// processorTime returns the CPU time that the server has used so far.
-func processorTime(t *testing.T, s *redistest.Server) time.Duration {
+// cpuTime returns the CPU time that the server has used so far.
+func cpuTime(t *testing.T, s *redistest.Server) time.Duration {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", s.PID()))
 	if err != nil {
 		t.Fatal(err)

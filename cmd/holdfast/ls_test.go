@@ -14,7 +14,7 @@ func TestLsAlignsWideCharacters(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	for _, name := range []string{"lock:注文:42", "lock:orders:42", "lock:cafe\u0301"} {
-		plantLock(t, s, name)
+		seedLock(t, s, name)
 	}
 	_, out, _ := runCLI(t, s.Addr(), "ls")
 	for line := range strings.Lines(out) {
@@ -25,10 +25,10 @@ func TestLsAlignsWideCharacters(t *testing.T) {
 	}
 }
 
-func TestLsExplainsPatterns(t *testing.T) {
+func TestLsSuggestsAPatternForAPartialName(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
-	plantLock(t, s, "lock:orders:42")
+	seedLock(t, s, "lock:orders:42")
 	status, _, stderr := runCLI(t, s.Addr(), "ls", "orders")
 	want(t, "part of a name", status, cli.ExitOK, stderr, "'*orders*'")
 	for _, args := range []string{"ls lock:orders:42", "ls stock*", "ls orders --json"} {

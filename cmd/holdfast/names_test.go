@@ -16,7 +16,7 @@ func TestPrintedNamesWorkAsInput(t *testing.T) {
 	s := redistest.Start(t)
 	url := "redis://" + s.Addr()
 	for name, printed := range map[string]string{"o:a\tb": `o:a\tb`, "\xff\x00\\\" ": `\xff\x00\\"\x20`} {
-		plantLock(t, s, name)
+		seedLock(t, s, name)
 		status, stdout, _ := runCLI(t, url, "ls", printed)
 		want(t, "ls", status, cli.ExitOK, stdout, printed)
 		_, stdout, _ = runCLI(t, url, "ls", "-o", "json")
@@ -41,17 +41,19 @@ func TestWaitAcceptsAPrintedName(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
 	s := redistest.Start(t)
-	plantLock(t, s, "a\tb")
+	seedLock(t, s, "a\tb")
 	status, _, stderr := runCLI(t, "redis://"+s.Addr(), "wait", `a\tb`, "--timeout", "3s")
 	want(t, "wait", status, cli.ExitBusy, stderr)
 }
 
-func TestTwoLocksThatPrintAlike(t *testing.T) {
+// One name has a tab, and the other a backslash and a "t", so both print as a\tb. unlock
+// refuses to guess while both are held.
+func TestAnAmbiguousNameNeedsTheEscapedFlag(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	const literal, tab = `a\tb`, "a\tb"
-	plantLock(t, s, literal)
-	plantLock(t, s, tab)
+	seedLock(t, s, literal)
+	seedLock(t, s, tab)
 	for _, c := range []struct {
 		args         string
 		status       int
@@ -89,11 +91,11 @@ func TestLikelyMistakesInNamesAreReported(t *testing.T) {
 	}
 }
 
-func TestCompletion(t *testing.T) {
+func TestCompletionOffersLockNamesAndFlagValues(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
-	plantLock(t, s, "a\tb")
-	plantLock(t, s, "orders")
+	seedLock(t, s, "a\tb")
+	seedLock(t, s, "orders")
 	for line, want := range map[string]string{
 		"show ":          `a\tb orders :4`,
 		`unlock a\t`:     `a\tb :4`,
@@ -112,7 +114,7 @@ func TestCompletion(t *testing.T) {
 }
 
 // Control characters from Redis never reach the terminal.
-func TestNamesStayText(t *testing.T) {
+func TestControlCharactersFromRedisAreEscaped(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	rdb := s.Client(t)
@@ -125,7 +127,7 @@ func TestNamesStayText(t *testing.T) {
 	for _, args := range [][]string{{"ls"}, {"ls", "-o", "json"}, append([]string{"show"}, names...), append([]string{"show", "-o", "json"}, names...)} {
 		status, out, stderr := runCLI(t, url, args...)
 		if status != cli.ExitOK || strings.ContainsFunc(out+stderr, func(r rune) bool { return r < ' ' && r != '\n' || r >= 0x7f && r <= 0x9f || r == 0x202e }) {
-			t.Errorf("%q: got %d, and what a terminal obeys:\n%q\n%q", args, status, out, stderr)
+			t.Errorf("%q: got %d, want 0 and no control characters:\n%q\n%q", args, status, out, stderr)
 		}
 		var statuses []lockStatus
 		if err := json.Unmarshal([]byte(out), &statuses); args[len(args)-1] == "json" && (err != nil || len(statuses) != len(names)) {

@@ -54,6 +54,7 @@ func TestADatabaseOfADetectedClusterIsRefused(t *testing.T) {
 	want(t, "database 0", status, cli.ExitOK, stderr)
 }
 
+// The CLI warns if a URL has no host, and if --quorum overrides --redis.
 func TestAnAssumedOrIgnoredServerIsReported(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -64,7 +65,9 @@ func TestAnAssumedOrIgnoredServerIsReported(t *testing.T) {
 	want(t, "--quorum", status, cli.ExitOK, stderr, "--redis is ignored")
 }
 
-func TestSentinelCredentials(t *testing.T) {
+// The URL's user and password are used wherever they are required. The password parameter
+// sets a different one for the master.
+func TestURLCredentialsApplyToSentinelsAndTheMaster(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name, sentinel, master string // user:password that each requires
@@ -120,13 +123,13 @@ func mockSentinel(master *redistest.Server, credentials string) miniserver.Hook 
 }
 
 // The address may come from the environment or use TLS, and --prefix is applied.
-func TestWhereRedisIs(t *testing.T) {
+func TestTheServerIsSelectedByEnvironmentOrTLSURL(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	client := newClient(t, s.Client(t), "billing-7", holdfast.WithNameMapper(func(name string) string { return "shop:" + name }))
 	hold := lock(t, client.FairLock("orders:42"))
 	for name, args := range map[string][]string{
-		"in the environment": {"show", "orders:42", "--prefix", "shop:"}, "over TLS": {"show", "orders:42", "--prefix", "shop:", "--redis", overTLS(t, s.Addr())},
+		"in the environment": {"show", "orders:42", "--prefix", "shop:"}, "over TLS": {"show", "orders:42", "--prefix", "shop:", "--redis", startTLSProxy(t, s.Addr())},
 	} {
 		cmd := exec.CommandContext(t.Context(), os.Args[0], args...)
 		cmd.Env = append(os.Environ(), clitest.AsCommand+"=url", "REDIS_URL=redis://"+s.Addr())
@@ -138,17 +141,17 @@ func TestWhereRedisIs(t *testing.T) {
 	want(t, "unlock", status, cli.ExitOK, stderr, "was released")
 }
 
-// overTLS starts a TLS proxy for a server and returns its URL.
-func overTLS(t *testing.T, addr string) (url string) {
+// startTLSProxy starts a TLS proxy for a server and returns its URL.
+func startTLSProxy(t *testing.T, addr string) (url string) {
 	web := httptest.NewTLSServer(nil) // has a certificate
 	t.Cleanup(web.Close)
 	l, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: web.TLS.Certificates})
 	if err != nil {
 		t.Fatal(err)
 	}
-	var passing sync.WaitGroup
-	t.Cleanup(func() { _ = l.Close(); passing.Wait() })
-	passing.Go(func() { // ends with the listener
+	var tasks sync.WaitGroup
+	t.Cleanup(func() { _ = l.Close(); tasks.Wait() })
+	tasks.Go(func() { // ends with the listener
 		for {
 			from, err := l.Accept()
 			if err != nil {
@@ -159,26 +162,26 @@ func overTLS(t *testing.T, addr string) (url string) {
 				t.Error(err)
 				return
 			}
-			passing.Go(func() { _, _ = io.Copy(to, from); _ = to.Close() })
-			passing.Go(func() { _, _ = io.Copy(from, to); _ = from.Close() })
+			tasks.Go(func() { _, _ = io.Copy(to, from); _ = to.Close() })
+			tasks.Go(func() { _, _ = io.Copy(from, to); _ = from.Close() })
 		}
 	})
 	return "rediss://" + l.Addr().String() + "?skip_verify=true"
 }
 
-// An unreachable Redis is reported within seconds, with its own exit status.
-func TestNobodyAnswers(t *testing.T) {
+// The exit status is ExitUnavailable, and the message has the URL without its password.
+func TestEveryCommandReportsAnUnreachableServer(t *testing.T) {
 	t.Parallel()
-	gone := redistest.Start(t)
-	gone.Kill()
+	dead := redistest.Start(t)
+	dead.Kill()
 	for _, args := range [][]string{{"ls"}, {"show", "a"}, {"unlock", "a", "--yes"}, {"wait", "a"}, {"check"}, {"run", "a", "--", "true"}} {
-		status, _, stderr := runCLI(t, "redis://:s3cret@"+gone.Addr(), args...)
-		want(t, fmt.Sprint(args), status, cli.ExitUnavailable, stderr, "cannot use Redis at redis://***@"+gone.Addr())
+		status, _, stderr := runCLI(t, "redis://:s3cret@"+dead.Addr(), args...)
+		want(t, fmt.Sprint(args), status, cli.ExitUnavailable, stderr, "cannot use Redis at redis://***@"+dead.Addr())
 	}
 }
 
 // A secret that is mounted as a file ends with a newline.
-func TestSpaceAroundAURL(t *testing.T) {
+func TestWhiteSpaceAroundTheURLIsIgnored(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "ls")
@@ -189,7 +192,7 @@ func TestSpaceAroundAURL(t *testing.T) {
 }
 
 // A quorum that lists one server several times would wait for itself.
-func TestAQuorumHasDifferentServers(t *testing.T) {
+func TestAQuorumWithADuplicateServerIsRefused(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	url := "redis://" + s.Addr()

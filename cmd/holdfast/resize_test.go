@@ -15,6 +15,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
+// The new size includes the permits that are held, so the number of free ones can become
+// negative. The operator's ACL from docs/security.md needs only three more commands.
 func TestResizeCountsHeldPermits(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -60,7 +62,7 @@ func TestResizeCountsHeldPermits(t *testing.T) {
 func TestResizeRefusesWhatIsNotASemaphore(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
-	plantLock(t, s, "lock")
+	seedLock(t, s, "lock")
 	s.Do(t.Context(), "MSET", "text", "hello", "number", 7)
 	if _, err := newClient(t, s.Client(t), "billing-7").CountDownLatch("latch").TrySetCount(t.Context(), 7); err != nil {
 		t.Fatal(err)

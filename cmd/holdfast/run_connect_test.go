@@ -76,7 +76,7 @@ func TestRunWaitsForRedisToStart(t *testing.T) {
 	}
 }
 
-func TestRunStopsWaitingForRedis(t *testing.T) {
+func TestRunStopsWaitingForRedisOnTimeoutAuthErrorOrSignal(t *testing.T) {
 	t.Parallel()
 	gone := redistest.Start(t)
 	gone.Kill()

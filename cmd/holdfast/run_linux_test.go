@@ -18,5 +18,5 @@ func TestTheJobDiesWithItsRunner(t *testing.T) {
 	p := runScript(t, s, fmt.Sprintf(`echo $$ >%s; while :; do sleep 0.1; done`, file))
 	pid := waitForPID(t, file)
 	p.Signal(syscall.SIGKILL)
-	redistest.Eventually(t, 5*time.Second, "the job is dead", func() bool { return !isRunning(pid) })
+	redistest.Eventually(t, 5*time.Second, "the job has exited", func() bool { return !isRunning(pid) })
 }

@@ -14,7 +14,7 @@ import (
 func TestASkippedCronJobPrintsNothing(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
-	plantLock(t, s, "orders")
+	seedLock(t, s, "orders")
 	for _, flags := range []string{"-n -E 0 --at-least 20s", "stock -n -E 0", "--kind fair --wait 0s -E 0"} {
 		p := runScript(t, s, "echo ran", strings.Fields(flags)...)
 		if got := p.Status(redistest.HangTimeout); got != 0 || p.Output()+p.Stderr.String() != "" {
@@ -30,7 +30,7 @@ func TestErrorsHaveOnePrefix(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	const name = "a: holdfast: b"
-	plantLock(t, s, name)
+	seedLock(t, s, name)
 	status, _, stderr := runCLI(t, "redis://"+s.Addr(), "run", name, "-n", "--", "true")
 	want(t, "run", status, cli.ExitBusy, stderr, `holdfast: acquire "`+name+`": not acquired`)
 }

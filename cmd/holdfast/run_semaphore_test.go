@@ -57,7 +57,7 @@ func TestRunRefusesInvalidSemaphores(t *testing.T) {
 	if got := s.Do(t.Context(), "DBSIZE").Val(); got != int64(0) {
 		t.Errorf("got %v keys, want none", got)
 	}
-	plantLock(t, s, "orders")
+	seedLock(t, s, "orders")
 	p := runScript(t, s, "true", "--kind", "semaphore", "--permits", "2")
 	want(t, "the name of a lock", p.Status(redistest.HangTimeout), cli.ExitFailure, p.Stderr.String(), "not a semaphore")
 }

@@ -26,7 +26,7 @@ func runScript(t *testing.T, s *redistest.Server, script string, flags ...string
 	return clitest.Start(t, append(args, "--", "sh", "-c", script)...)
 }
 
-func TestRunHasTheStatusOfTheCommand(t *testing.T) {
+func TestRunExitsWithTheStatusOfTheCommand(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	for _, c := range []struct {
@@ -58,11 +58,14 @@ func TestRunHasTheStatusOfTheCommand(t *testing.T) {
 		}
 	}
 	if n := s.Do(t.Context(), "EXISTS", "orders").Val(); n != int64(0) {
-		t.Error("the lock is still held")
+		t.Error("got a held lock, want it released")
 	}
 }
 
-func TestRunIsBusy(t *testing.T) {
+// With a limited wait, run exits with the busy status. Without one, it subscribes to the
+// lock's channel and runs after the release. --at-least keeps the lock busy after the
+// job.
+func TestRunWaitsForABusyLockOnlyAsLongAsItsFlagsAllow(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	hold := lock(t, newClient(t, s.Client(t), "holder").RLock("orders"))
@@ -81,27 +84,26 @@ func TestRunIsBusy(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := p.Status(20 * time.Second); got != 0 || p.Output() != "ran\n" {
-		t.Errorf("after the wait: got %d, %q", got, p.Output())
+		t.Errorf("after the wait: got %d, %q, want 0 and the job's output", got, p.Output())
 	}
 	if got := runScript(t, s, "exit 0", "--no-wait", "--at-least", "1m").Status(20 * time.Second); got != 0 {
-		t.Errorf("the first one of a tick: got %d, want 0", got)
+		t.Errorf("a run with --at-least: got %d, want 0", got)
 	}
 	if got := runScript(t, s, "exit 0", "--no-wait").Status(20 * time.Second); got != cli.ExitBusy {
-		t.Errorf("the second one of a tick: got %d, want %d", got, cli.ExitBusy)
+		t.Errorf("a run within the minimum hold time: got %d, want %d", got, cli.ExitBusy)
 	}
 }
 
 // wantWaiter waits until a client is waiting for the lock.
 func wantWaiter(t *testing.T, s *redistest.Server) {
 	t.Helper()
-	redistest.Eventually(t, 20*time.Second, "it waits", func() bool {
+	redistest.Eventually(t, 20*time.Second, "a waiter subscribes", func() bool {
 		listeners, err := s.Do(t.Context(), "PUBSUB", "NUMSUB", "redisson_lock__channel:{orders}").Slice()
 		return err == nil && listeners[1] != int64(0)
 	})
 }
 
-// run keeps waiting for the lock during a brief outage.
-func TestRunOutlivesRedis(t *testing.T) {
+func TestRunKeepsWaitingAcrossARedisRestart(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	s.Do(t.Context(), "HSET", "orders", "billing-7:1", 1)
@@ -136,7 +138,7 @@ func isRunning(pid int) bool {
 }
 
 // If run stops the command, it exits with 76 regardless of the command's own status.
-func TestRunSaysThatItEndedTheCommand(t *testing.T) {
+func TestRunReportsALossEvenIfTheCommandExitsCleanly(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	file := filepath.Join(t.TempDir(), "pid")
@@ -145,7 +147,7 @@ func TestRunSaysThatItEndedTheCommand(t *testing.T) {
 	if err := s.Pause(); err != nil {
 		t.Fatal(err)
 	}
-	redistest.Eventually(t, 20*time.Second, "it has ended", func() bool { return !isRunning(pid) })
+	redistest.Eventually(t, 20*time.Second, "the command has exited", func() bool { return !isRunning(pid) })
 	if err := s.Resume(); err != nil {
 		t.Fatal(err)
 	}
@@ -155,22 +157,22 @@ func TestRunSaysThatItEndedTheCommand(t *testing.T) {
 }
 
 // Signals are forwarded, and the job decides how to react.
-func TestRunPassesSignalsOn(t *testing.T) {
+func TestRunForwardsSignalsToTheCommand(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	for _, sig := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGUSR1} {
 		file := filepath.Join(t.TempDir(), "pid")
-		p := runScript(t, s, fmt.Sprintf(`trap 'echo told; exit 7' INT TERM HUP USR1; echo $$ >%s; while :; do sleep 0.1; done`, file))
+		p := runScript(t, s, fmt.Sprintf(`trap 'echo signaled; exit 7' INT TERM HUP USR1; echo $$ >%s; while :; do sleep 0.1; done`, file))
 		waitForPID(t, file)
 		p.Signal(sig)
-		if got := p.Status(20 * time.Second); got != 7 || p.Output() != "told\n" {
+		if got := p.Status(20 * time.Second); got != 7 || p.Output() != "signaled\n" {
 			t.Errorf("%v: got %d, %q, want 7", sig, got, p.Output())
 		}
 	}
 }
 
 // After the lock is lost, the job and its children get SIGTERM, and then SIGKILL.
-func TestRunEndsAJobThatHasLostItsLock(t *testing.T) {
+func TestRunKillsAJobThatHasLostItsLock(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	file := filepath.Join(t.TempDir(), "pid")
@@ -182,17 +184,18 @@ func TestRunEndsAJobThatHasLostItsLock(t *testing.T) {
 	if got := p.Status(20 * time.Second); got != cli.ExitLost {
 		t.Errorf("got %d, want %d; %s", got, cli.ExitLost, &p.Stderr)
 	}
-	redistest.Eventually(t, 5*time.Second, "what it had started has ended", func() bool { return !isRunning(child) })
+	redistest.Eventually(t, 5*time.Second, "the job's child has exited", func() bool { return !isRunning(child) })
 }
 
-// While Redis is unresponsive, the job ends before another owner can acquire the lock.
-func TestRunEndsAJobBeforeItsLeaseDoes(t *testing.T) {
+// While Redis is unresponsive, the job gets SIGTERM, and then SIGKILL at the end of the
+// lease, however long the grace period is.
+func TestRunKillsTheJobDuringAnOutageDespiteTheGracePeriod(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	file := filepath.Join(t.TempDir(), "pid")
 	// The grace period outlasts the test, so only the end of the lease can kill the job.
 	const lease = 2 * redistest.ShortLease
-	p := runScript(t, s, fmt.Sprintf(`trap 'echo told' TERM; echo $$ >%s; while :; do sleep 0.05; done`, file), "--lease", lease.String(), "--grace", "1h")
+	p := runScript(t, s, fmt.Sprintf(`trap 'echo signaled' TERM; echo $$ >%s; while :; do sleep 0.05; done`, file), "--lease", lease.String(), "--grace", "1h")
 	pid := waitForPID(t, file)
 	if err := s.Pause(); err != nil {
 		t.Fatal(err)
@@ -204,31 +207,32 @@ func TestRunEndsAJobBeforeItsLeaseDoes(t *testing.T) {
 	if got := p.Status(20 * time.Second); got != cli.ExitLost {
 		t.Errorf("got %d, want %d; %s", got, cli.ExitLost, &p.Stderr)
 	}
-	p.WantIn("stdout", p.Output(), "told")
+	p.WantIn("stdout", p.Output(), "signaled")
 	p.WantIn("stderr", p.Stderr.String(), "Redis has not confirmed the renewal") // warned before the loss
 }
 
-// While run is suspended, its command may overlap the next holder. run stops the command
-// as soon as it resumes.
-func TestRunThatWasStopped(t *testing.T) {
+// While run is suspended, its lease expires and its command overlaps the next holder.
+// When run resumes, it kills the command without a grace period.
+func TestASuspendedRunKillsItsCommandWhenItResumes(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	file := filepath.Join(t.TempDir(), "pid")
-	p := runScript(t, s, fmt.Sprintf(`trap "" TERM; echo $$ >%s; while :; do sleep 0.05; done`, file), "--lease", "3s")
+	// The grace period outlasts the test, so only the expired lease can kill the command.
+	p := runScript(t, s, fmt.Sprintf(`trap "" TERM; echo $$ >%s; while :; do sleep 0.05; done`, file), "--lease", "3s", "--grace", "1h")
 	pid := waitForPID(t, file)
 	if err := redistest.Stop(p.Cmd.Process.Pid); err != nil {
 		t.Fatal(err)
 	}
 	next := lock(t, newClient(t, s.Client(t), "next").RLock("orders"))
 	if !isRunning(pid) {
-		t.Error("the command has ended: the help says that nobody ends it")
+		t.Error("while run is suspended: got a dead command, want it running as the help describes")
 	}
 	p.Signal(syscall.SIGCONT)
 	if got := p.Status(20 * time.Second); got != cli.ExitLost {
 		t.Errorf("got %d, want %d; %s", got, cli.ExitLost, &p.Stderr)
 	}
 	if isRunning(pid) {
-		t.Error("the command goes on without its lock")
+		t.Error("after run resumed: got a running command, want it killed")
 	}
 	if err := next.Unlock(t.Context()); err != nil {
 		t.Errorf("the next holder: %v", err)
@@ -236,7 +240,7 @@ func TestRunThatWasStopped(t *testing.T) {
 }
 
 // A quorum lock works while a minority of the servers is down.
-func TestRunOnAQuorum(t *testing.T) {
+func TestRunOnAQuorumNeedsAMajorityOfServers(t *testing.T) {
 	t.Parallel()
 	var urls []string
 	var servers []*redistest.Server
@@ -259,8 +263,7 @@ func TestRunOnAQuorum(t *testing.T) {
 	}
 }
 
-// The command inherits standard input.
-func TestRunPassesInputOn(t *testing.T) {
+func TestRunPassesStandardInputToTheCommand(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
@@ -269,12 +272,13 @@ func TestRunPassesInputOn(t *testing.T) {
 	cmd.Env = append(os.Environ(), clitest.AsCommand+"=cat")
 	cmd.Stdin = strings.NewReader("some text")
 	if out, err := cmd.Output(); err != nil || string(out) != "some text" {
-		t.Errorf("got %q, %v", out, err)
+		t.Errorf("got %q, %v, want the input", out, err)
 	}
 }
 
-// A slow worker does not outlive the lock, even if its shell exits first.
-func TestRunEndsWhatTheCommandHasLeft(t *testing.T) {
+// After the lock is lost, a worker that ignores SIGTERM is killed, even though its shell
+// has already exited.
+func TestRunKillsLeftoverProcessesAfterALoss(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	file := filepath.Join(t.TempDir(), "pid")
@@ -290,7 +294,7 @@ func TestRunEndsWhatTheCommandHasLeft(t *testing.T) {
 }
 
 // After a forced unlock the command gets its grace period, even with several locks.
-func TestRunLeavesTheGrace(t *testing.T) {
+func TestRunGrantsTheGracePeriodAfterAForcedUnlock(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	file := filepath.Join(t.TempDir(), "pid")
@@ -301,12 +305,12 @@ func TestRunLeavesTheGrace(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := p.Status(30 * time.Second); got != cli.ExitLost || p.Output() != "tidy\n" {
-		t.Errorf("got %d, %q, want %d after it has tidied up", got, p.Output(), cli.ExitLost)
+		t.Errorf("got %d, %q, want %d after the command's cleanup", got, p.Output(), cli.ExitLost)
 	}
 }
 
 // A signal that the parent ignores, as nohup does, is ignored by the command too.
-func TestRunIgnoresWhatItIsToIgnore(t *testing.T) {
+func TestRunKeepsIgnoredSignalsIgnored(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	file := filepath.Join(t.TempDir(), "pid")
@@ -323,7 +327,7 @@ func TestRunIgnoresWhatItIsToIgnore(t *testing.T) {
 }
 
 // The environment of the command is as the help describes it.
-func TestTheEnvironmentOfRun(t *testing.T) {
+func TestRunWithTwoLocksExportsTwoTokensAndOneOwner(t *testing.T) {
 	t.Parallel()
 	status, out, stderr := runCLI(t, "redis://"+redistest.Start(t).Addr(), "run", "orders", "stock", "--kind", "fenced", "--", "sh", "-c", `for v in "$HOLDFAST_LOCK" "$HOLDFAST_OWNER" "$HOLDFAST_TOKEN"; do echo $v | wc -w; done`)
 	want(t, "run under two locks", status, cli.ExitOK, out+stderr)

@@ -54,7 +54,7 @@ func TestShowExplainsAFreeLockDuringTheRecoveryDelay(t *testing.T) {
 	runLine(t, s.Addr(), "check --prefix shop: --recovery-delay 1h")
 	wantDelayLeft(t, s.Addr(), "--prefix shop: a", 10*time.Hour)
 
-	plantLock(t, s, "shop:held")
+	seedLock(t, s, "shop:held")
 	wantNoDelay(t, s.Addr(), "--prefix shop: held")
 	wantNoDelay(t, s.Addr(), "--prefix other: a")
 }

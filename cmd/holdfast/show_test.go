@@ -14,7 +14,7 @@ import (
 )
 
 // show distinguishes readers from writers, and reports the age of their holds.
-func TestReadersAndWriters(t *testing.T) {
+func TestShowDistinguishesReadersFromWriters(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	rdb := s.Client(t)
@@ -23,49 +23,48 @@ func TestReadersAndWriters(t *testing.T) {
 	lock(t, billing.ReadWriteLock("stock").ReadLock())
 	lock(t, shop.ReadWriteLock("stock").ReadLock())
 	startWaiter(t, shop.ReadWriteLock("prices").ReadLock())
-	redistest.Eventually(t, 20*time.Second, "both clients tell who they are", func() bool {
+	redistest.Eventually(t, 20*time.Second, "both clients publish their info", func() bool {
 		return rdb.Exists(t.Context(), "holdfast_client:billing-7", "holdfast_client:shop-1").Val() == 2
 	})
 	status, out, stderr := runCLI(t, "redis://"+s.Addr(), "show", "prices")
-	want(t, "show of a writer's", status, cli.ExitOK, out+stderr, "prices  held", "holder   ", "since    ", "waiters  1\n", "1.       ", ", waiting for ")
+	want(t, "show of a write lock", status, cli.ExitOK, out+stderr, "prices  held", "holder   ", "since    ", "waiters  1\n", "1.       ", ", waiting for ")
 	status, out, stderr = runCLI(t, "redis://"+s.Addr(), "show", "stock")
-	want(t, "show of readers'", status, cli.ExitOK, out+stderr, "reader   ", "owner    billing-7:", "owner    shop-1:", "waiters  0\n")
+	want(t, "show of a read lock", status, cli.ExitOK, out+stderr, "reader   ", "owner    billing-7:", "owner    shop-1:", "waiters  0\n")
 	if strings.Count(out, "since    ") != 2 {
-		t.Errorf("got\n%s\nwant since when, twice", out)
+		t.Errorf("got\n%s\nwant an acquisition time for each reader", out)
 	}
 }
 
-// Client info lists only the oldest holds.
-func TestTheOldestHoldsAreTold(t *testing.T) {
+func TestClientInfoListsOnlyThe250OldestHolds(t *testing.T) {
 	t.Parallel()
 	rdb := redistest.Start(t).Client(t)
 	client := newClient(t, rdb, "billing-7")
 	for i := range 300 {
 		lock(t, client.RLock(fmt.Sprint("orders:", i)))
 	}
-	told := func() string { return rdb.HGet(t.Context(), "holdfast_client:billing-7", "holds").Val() }
+	published := func() string { return rdb.HGet(t.Context(), "holdfast_client:billing-7", "holds").Val() }
 	// On a slow machine, the first report precedes the last acquisitions.
-	redistest.Eventually(t, 20*time.Second, "it tells", func() bool { return strings.Count(told(), `"lock"`) >= 250 })
-	if got := told(); strings.Count(got, `"lock"`) != 250 || !strings.Contains(got, `"orders:249"`) || strings.Contains(got, `"orders:250"`) {
+	redistest.Eventually(t, 20*time.Second, "the client publishes 250 holds", func() bool { return strings.Count(published(), `"lock"`) >= 250 })
+	if got := published(); strings.Count(got, `"lock"`) != 250 || !strings.Contains(got, `"orders:249"`) || strings.Contains(got, `"orders:250"`) {
 		t.Errorf("got %d holds, want the 250 oldest:\n%s", strings.Count(got, `"lock"`), got)
 	}
 }
 
 // show scans all keys only if it must identify waiters.
-func TestShowLooksForWaitersOnly(t *testing.T) {
+func TestShowDoesNotScanWithoutWaiters(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	hold := lock(t, newClient(t, s.Client(t), "billing-7").RLock("orders:42"))
 	status, out, stderr := runCLI(t, "redis://"+s.Addr(), "show", "orders:42", "nothing")
 	want(t, "show", status, cli.ExitFree, out+stderr, hold.Owner())
 	if stats := s.Do(t.Context(), "INFO", "commandstats").String(); strings.Contains(stats, "cmdstat_scan") {
-		t.Errorf("it went through all keys:\n%s", stats)
+		t.Errorf("got\n%s\nwant no SCAN", stats)
 	}
 }
 
 // Without client info, as for Redisson or an older client, show prints what the owner
 // reveals.
-func TestClientsThatTellNothing(t *testing.T) {
+func TestCommandsWorkWithoutClientInfo(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	rdb, url, ctx := s.Client(t), "redis://"+s.Addr(), t.Context()
@@ -78,16 +77,16 @@ func TestClientsThatTellNothing(t *testing.T) {
 	rdb.ZAdd(ctx, "redisson_lock_timeout:{stock}", redis.Z{Score: float64(time.Now().Add(time.Minute).UnixMilli()), Member: java + ":43"})
 
 	status, out, stderr := runCLI(t, url, "show", "orders:42")
-	want(t, "show of Java's", status, cli.ExitOK, out+stderr, "holder   Redisson client "+java+", thread 42\n", "owner    "+java+":42, hold count 2\n", "expires  in 2", "waiters  0")
+	want(t, "show of a Redisson lock", status, cli.ExitOK, out+stderr, "holder   Redisson client "+java+", thread 42\n", "owner    "+java+":42, hold count 2\n", "expires  in 2", "waiters  0")
 	status, out, stderr = runCLI(t, url, "show", "stock")
-	want(t, "show of an older client's", status, cli.ExitOK, out+stderr, "holder   billing-7\n", "owner    "+hold.Owner()+"\n", "waiters  1", "1.       Redisson client "+java+", thread 43\n")
+	want(t, "show of an older client's lock", status, cli.ExitOK, out+stderr, "holder   billing-7\n", "owner    "+hold.Owner()+"\n", "waiters  1", "1.       Redisson client "+java+", thread 43\n")
 	if strings.Contains(out, "since") {
-		t.Errorf("got\n%s\nwant no time: it is not known", out)
+		t.Errorf("got\n%s\nwant no acquisition time, which is unknown", out)
 	}
 	status, out, stderr = runCLI(t, url, "ls")
 	want(t, "ls", status, cli.ExitOK, out+stderr, "Redisson "+java, "billing-7 ")
 	status, _, stderr = runCLI(t, url, "unlock", "orders:42", "--owner", java+":42")
-	want(t, "unlock of Java's", status, cli.ExitOK, stderr, "a Java thread always uses the same owner", "orders:42 was released")
+	want(t, "unlock of a Redisson lock", status, cli.ExitOK, stderr, "a Java thread always uses the same owner", "orders:42 was released")
 	if err := hold.Unlock(ctx); err != nil {
 		t.Error(err)
 	}
@@ -95,19 +94,19 @@ func TestClientsThatTellNothing(t *testing.T) {
 
 // A free fair lock is reserved for the first waiter in its queue. If that waiter was
 // killed, the lock is unavailable for minutes, and the commands explain why.
-func TestAFairLockThatIsKept(t *testing.T) {
+func TestCommandsExplainAReservedFairLock(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	rdb, url, ctx := s.Client(t), "redis://"+s.Addr(), t.Context()
-	const dead, gone = "7f3d30b7-83b1-433a-9335-5e8b9916d3ac:1", "7f3d30b7-83b1-433a-9335-5e8b9916d3ac:2"
-	queue := func(name, owner string, till time.Duration) {
+	const dead, expired = "7f3d30b7-83b1-433a-9335-5e8b9916d3ac:1", "7f3d30b7-83b1-433a-9335-5e8b9916d3ac:2"
+	queue := func(name, owner string, ttl time.Duration) {
 		rdb.RPush(ctx, "redisson_lock_queue:"+name, owner)
-		rdb.ZAdd(ctx, "redisson_lock_timeout:"+name, redis.Z{Score: float64(time.Now().Add(till).UnixMilli()), Member: owner})
+		rdb.ZAdd(ctx, "redisson_lock_timeout:"+name, redis.Z{Score: float64(time.Now().Add(ttl).UnixMilli()), Member: owner})
 	}
-	queue("{jobs}", gone, -time.Minute)
+	queue("{jobs}", expired, -time.Minute)
 	queue("{jobs}", dead, 5*time.Minute)
 	queue("shop:{7}", dead, 5*time.Minute)
-	queue("{over}", gone, -time.Minute) // expired, so the lock is not reserved
+	queue("{over}", expired, -time.Minute) // expired, so the lock is not reserved
 	queue("{braces}", dead, 5*time.Minute)
 	rdb.HSet(ctx, "{braces}", "billing-7:1", 1) // shares its queue with the name "braces"
 	rdb.PExpire(ctx, "{braces}", 10*time.Minute)
@@ -125,7 +124,7 @@ func TestAFairLockThatIsKept(t *testing.T) {
 	status, _, stderr = runCLI(t, url, "unlock", "jobs", "--yes")
 	want(t, "unlock", status, cli.ExitFree, stderr, `"jobs" is free, but reserved for the first waiter in its queue`)
 	status, out, stderr = runCLI(t, url, "show", "over")
-	want(t, "show of a queue that is over", status, cli.ExitFree, out+stderr, "over  free\n")
+	want(t, "show of an expired queue", status, cli.ExitFree, out+stderr, "over  free\n")
 
 	top := newTop(&redisConn{options: &options{}}, "*")
 	top.update(snapshot{statuses: []lockStatus{{Name: "jobs", Kind: "fair", Waiting: []waiter{{Owner: dead, KeptMS: new(int64)}}}}})

@@ -14,8 +14,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// Semaphores and latches of Redisson and holdfast are shown, and cannot be unlocked.
-func TestSemaphoresAndLatches(t *testing.T) {
+// The keys and subscriptions are written by hand, in the formats of Redisson and
+// holdfast.
+func TestSemaphoresAndLatchesAreShownButCannotBeUnlocked(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	rdb, url, ctx := s.Client(t), "redis://"+s.Addr(), t.Context()
@@ -43,7 +44,7 @@ func TestSemaphoresAndLatches(t *testing.T) {
 		}
 	}
 	if strings.Contains(out, "visits") {
-		t.Errorf("ls: got\n%s\nwant no counter of somebody", out)
+		t.Errorf("ls: got\n%s\nwant the application's counter omitted", out)
 	}
 	for name, parts := range map[string][]string{
 		"gpus":     {"gpus  semaphore", "free     2", "billing, eu-1 on host-3, pid 4711 (billing)", "billing-7:17, 2 permits", "expires  in 59m", "expires  now (the lease has expired)", "waiters  0"},
@@ -67,7 +68,7 @@ func TestSemaphoresAndLatches(t *testing.T) {
 		t.Fatalf("json: got %d, %v:\n%s", status, err, out)
 	}
 	if s := statuses[0]; s.Kind != "semaphore" || *s.Value != 2 || s.Holders[1].Count != 2 || *s.Holders[1].LeaseMS < 50_000 || *s.Holders[0].LeaseMS != 0 {
-		t.Errorf("json: got %+v", s)
+		t.Errorf("json: got %+v, want a semaphore with 2 free permits, an expired and a live holder", s)
 	}
 	if *statuses[1].Value != 4 || statuses[2].Value != nil {
 		t.Errorf("json: got %+v, want 4 and null", statuses[1:])
@@ -75,7 +76,7 @@ func TestSemaphoresAndLatches(t *testing.T) {
 }
 
 // For holdfast clients, show identifies the permit holders, their age and the waiters.
-func TestOwnSemaphoresAndLatches(t *testing.T) {
+func TestShowIdentifiesTheHoldersOfPermits(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	rdb, url := s.Client(t), "redis://"+s.Addr()
@@ -99,7 +100,7 @@ func TestOwnSemaphoresAndLatches(t *testing.T) {
 		_ = latch.Wait(ctx)
 	}()
 	t.Cleanup(func() { cancel(); <-done })
-	redistest.Eventually(t, 20*time.Second, "it tells of both holds", func() bool {
+	redistest.Eventually(t, 20*time.Second, "the client publishes both holds", func() bool {
 		return strings.Count(rdb.HGet(t.Context(), "holdfast_client:billing-7", "holds").Val(), `"lock"`) == 2
 	})
 	for name, parts := range map[string][]string{

@@ -26,7 +26,7 @@ func TestShowPrintsSitesAndTraces(t *testing.T) {
 	rdb, url, ctx := s.Client(t), "redis://"+s.Addr(), t.Context()
 	const trace, span = "4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7"
 	soon := float64(time.Now().Add(time.Hour).UnixMilli())
-	plantLock(t, s, "orders")
+	seedLock(t, s, "orders")
 	rdb.MSet(ctx, "gpus", 0, "seats", 0)
 	rdb.ZAdd(ctx, "holdfast_permits:{gpus}", redis.Z{Score: soon, Member: "billing-7:17/2"})
 	rdb.ZAdd(ctx, "{seats}:timeout", redis.Z{Score: soon, Member: "0123456789abcdef"})
@@ -46,9 +46,9 @@ func TestShowPrintsSitesAndTraces(t *testing.T) {
 		`"trace_id": "`+trace, `"span_id": "`+span)
 }
 
-// plantMalformedClients writes client keys that no client would. Each client holds the
+// seedMalformedClients writes client keys that no client would. Each client holds the
 // lock that is named after it, and it returns those names.
-func plantMalformedClients(t *testing.T, rdb *redis.Client) (names []string) {
+func seedMalformedClients(t *testing.T, rdb *redis.Client) (names []string) {
 	const evil = "\x1b[2J\x1b]0;title\a\r\nFORGED\t\u009b\u202e\xff"
 	ctx, long, huge := t.Context(), strings.Repeat("\x01", 1000), strings.Repeat("x", 3<<20)
 	if !testing.Short() {
@@ -91,9 +91,9 @@ func plantMalformedClients(t *testing.T, rdb *redis.Client) (names []string) {
 	}
 	// The UUID parser accepts any two characters in place of braces.
 	rdb.RPush(ctx, "redisson_lock_queue:{list}", "\x1b"+java+"\a", "\x1b"+java+"\a:1")
-	plantCycle(t, rdb, "escapes", "escapes", `,"site":`+quote(evil)+`,"since":"1800-01-01T00:00:00Z"`)
-	plantCycle(t, rdb, "long", "long", `,"site":`+quote(long))
-	plantCycle(t, rdb, "name", evil, `,"site":`+quote(huge[:100_000]))
+	seedCycle(t, rdb, "escapes", "escapes", `,"site":`+quote(evil)+`,"since":"1800-01-01T00:00:00Z"`)
+	seedCycle(t, rdb, "long", "long", `,"site":`+quote(long))
+	seedCycle(t, rdb, "name", evil, `,"site":`+quote(huge[:100_000]))
 	// With a subscriber, show and top read all client keys.
 	sub := rdb.Subscribe(ctx, "redisson_lock__channel:{long}")
 	t.Cleanup(func() { _ = sub.Close() })
@@ -116,11 +116,13 @@ func wantHarmless(t *testing.T, action, text string, maxLine int) {
 
 var absurdNumber = regexp.MustCompile(`[ /]-\d|\d{4}d\d+h|_ms": \d{10}`)
 
-func TestMalformedClientInfo(t *testing.T) {
+// Any Redis user can write a client key. Whatever it contains, the commands succeed and
+// print only short, printable lines.
+func TestMalformedClientInfoProducesHarmlessOutput(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	rdb := s.Client(t)
-	names := strings.Join(plantMalformedClients(t, rdb), " ")
+	names := strings.Join(seedMalformedClients(t, rdb), " ")
 	const escaped = `\x1b[2J\x1b]0;title\a\r\nFORGED\t\u009b\u202e`
 	for _, c := range []struct {
 		args   string

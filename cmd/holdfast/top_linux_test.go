@@ -35,7 +35,7 @@ func (m *recordingScreen) Size() (width, height int) { return m.width, m.height 
 
 func (m *recordingScreen) Clear() { m.lines = nil }
 
-func (m *recordingScreen) PutStrStyled(x, y int, text string, look tcell.Style) {
+func (m *recordingScreen) PutStrStyled(x, y int, text string, style tcell.Style) {
 	for len(m.lines) <= y {
 		m.lines = append(m.lines, "")
 	}
@@ -59,7 +59,7 @@ func (m *recordingScreen) text() string {
 
 // The table fits the terminal and marks truncated text, and "u" releases the selected
 // lock.
-func TestTopFits(t *testing.T) {
+func TestTopFitsTheScreenAndReleasesTheSelectedLock(t *testing.T) {
 	t.Parallel()
 	for _, size := range []struct{ width, height int }{{80, 24}, {200, 50}} {
 		t.Run(fmt.Sprint(size.width), func(t *testing.T) {
@@ -88,7 +88,7 @@ func TestTopFits(t *testing.T) {
 			see("…")
 			see("up/down: select")
 			if lines := strings.Split(screen.text(), "\n"); len(lines) > size.height || slices.ContainsFunc(lines, func(l string) bool { return runewidth.StringWidth(l) > size.width }) {
-				t.Errorf("it does not fit %d x %d:\n%s", size.width, size.height, screen.text())
+				t.Errorf("want a screen that fits %d x %d, got\n%s", size.width, size.height, screen.text())
 			}
 			for _, key := range "jk" {
 				screen.InjectKey(tcell.KeyRune, key, tcell.ModNone)
@@ -106,7 +106,7 @@ func TestTopFits(t *testing.T) {
 			select {
 			case <-hold.Done():
 			case <-time.After(20 * time.Second):
-				t.Error("its holder was not told")
+				t.Error("timed out waiting for: the holder detects the loss")
 			}
 			see("60 locks held")
 			screen.InjectKey(tcell.KeyRune, 'q', tcell.ModNone)
@@ -117,8 +117,8 @@ func TestTopFits(t *testing.T) {
 	}
 }
 
-// Even after a slow snapshot, the next one starts within seconds.
-func TestTopLooksAgainSoon(t *testing.T) {
+// The pause grows with the duration of the snapshot, to limit the load on the server.
+func TestTopPausesForOneToFiveSecondsBetweenSnapshots(t *testing.T) {
 	for took, want := range map[time.Duration]time.Duration{0: time.Second, 200 * time.Millisecond: 1800 * time.Millisecond, 5 * time.Second: 5 * time.Second, time.Hour: 5 * time.Second} {
 		if got := pauseAfter(took); got != want {
 			t.Errorf("after %v: got a pause of %v, want %v", took, got, want)
@@ -126,8 +126,7 @@ func TestTopLooksAgainSoon(t *testing.T) {
 	}
 }
 
-// top counts changes of owner between snapshots.
-func TestTopCountsChanges(t *testing.T) {
+func TestTopCountsOwnerChangesBetweenSnapshots(t *testing.T) {
 	top := newTop(&redisConn{options: &options{}}, "*")
 	for _, owner := range []string{"a:1", "a:1", "b:1", "a:2"} {
 		top.update(snapshot{statuses: []lockStatus{{Name: "orders", Kind: "plain", Holders: []holder{{Owner: owner}}}}})
@@ -139,7 +138,7 @@ func TestTopCountsChanges(t *testing.T) {
 
 // top refuses the same releases as "holdfast unlock": semaphores, latches, unverified
 // keys, and locks with several readers.
-func TestTopFreesOnlyLocks(t *testing.T) {
+func TestTopRefusesUnsafeReleases(t *testing.T) {
 	for _, s := range []lockStatus{
 		{Name: "prices", Kind: "rw", Holders: []holder{{Owner: "a:1"}, {Owner: "b:1"}}, LeaseMS: new(int64)}, {Name: "gpus", Kind: "semaphore"}, {Name: "import", Kind: "latch"},
 		{Name: "seen:1", Kind: "plain", Holders: []holder{{Owner: "user:17"}}},
@@ -153,14 +152,14 @@ func TestTopFreesOnlyLocks(t *testing.T) {
 }
 
 // On a real terminal, top starts, quits on "q" and restores the screen.
-func TestTopOnATerminal(t *testing.T) {
+func TestTopRestoresTheTerminalWhenItQuits(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	lock(t, newClient(t, s.Client(t), "billing-7").RLock("orders:42"))
 	master, slave := clitest.OpenTerminal(t, 80, 24)
 	written := &clitest.Transcript{}
 	read := make(chan struct{})
-	go func() { // ends when the program has, and this process has closed the slave
+	go func() { // returns once the program has exited and the test has closed slave
 		defer close(read)
 		_, _ = io.Copy(written, master)
 	}()
@@ -175,12 +174,12 @@ func TestTopOnATerminal(t *testing.T) {
 	_ = slave.Close()
 	<-read
 	if text := written.Text(); strings.Count(text, "\x1b[?1049h") != 1 || strings.Count(text, "\x1b[?1049l") != 1 {
-		t.Errorf("the alternate screen is entered and left: got %q", text)
+		t.Errorf("got %q, want the alternate screen entered and left once", text)
 	}
 }
 
 // On small and large terminals, rows are complete or marked as truncated.
-func TestTopOnTerminals(t *testing.T) {
+func TestTopRendersRowsOnSmallAndLargeTerminals(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	client := newClient(t, s.Client(t), "billing-7-on-a-host-with-a-very-long-name.eu-west-1.example.com")
@@ -204,7 +203,7 @@ func TestTopOnTerminals(t *testing.T) {
 		}
 		row := regexp.MustCompile(`^(> |  )(lock \d\d|orders/\S*…) +plain +\S.* (-|[\d.]+s) +[01] +[\d.]+s +(-|[\d.]+s) +0$`)
 		// A frame arrives in pieces, so an incomplete one is not a failure.
-		see("whole rows, or marks where they are cut", func() bool {
+		see("every row is complete or marked as truncated", func() bool {
 			rows := 0
 			for _, line := range lines[3 : len(lines)-1] {
 				if row.MatchString(line) {
@@ -217,10 +216,10 @@ func TestTopOnTerminals(t *testing.T) {
 			return rows == size.rows && strings.Contains(lines[0], "31 locks held") && strings.Contains(lines[4], "orders/") && // the oldest
 				strings.Contains(lines[3], "lock 07 ") && first[len(first)-2] != "-" && first[len(first)-4] == "1" // it has a waiter
 		})
-		_, _ = io.WriteString(master, strings.Repeat("k", 40)+"\r") // the first one
+		_, _ = io.WriteString(master, strings.Repeat("k", 40)+"\r") // opens the first row
 		// Whether the line is cut at 80 columns depends on the name of this machine.
 		waiter := regexp.MustCompile(`  waiters  1\n  1\.       (.*, waiting for |.{60,68}…)`)
-		see("all of it, with its waiter", func() bool {
+		see("the details show the lock and its waiter", func() bool {
 			all := strings.Join(lines, "\n")
 			return strings.HasPrefix(lines[2], "lock 07  held") && waiter.MatchString(all)
 		})
@@ -231,7 +230,7 @@ func TestTopOnTerminals(t *testing.T) {
 	}
 }
 
-var sequence = regexp.MustCompile(`^\x1b(\[[0-9;?]*[ -/]*[@-~]|[()][0-9A-Za-z]|\][^\a]*\a|[=>])`)
+var escapeSequence = regexp.MustCompile(`^\x1b(\[[0-9;?]*[ -/]*[@-~]|[()][0-9A-Za-z]|\][^\a]*\a|[=>])`)
 
 // screenOf emulates a terminal that receives text. It supports only cursor positioning,
 // clearing and printable characters.
@@ -245,7 +244,7 @@ func screenOf(text string, width, height int) []string {
 	clear()
 	x, y := 0, 0
 	for text != "" {
-		if found := sequence.FindString(text); found != "" {
+		if found := escapeSequence.FindString(text); found != "" {
 			text = text[len(found):]
 			switch found[len(found)-1] {
 			case 'H':

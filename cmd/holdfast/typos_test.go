@@ -90,6 +90,7 @@ func TestTyposAreRefusedBeforeConnecting(t *testing.T) {
 	}
 }
 
+// The typo checks must not reject lock names that users may really have.
 func TestNamesThatResembleTyposStayUsable(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)

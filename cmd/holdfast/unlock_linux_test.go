@@ -19,7 +19,7 @@ func onTerminal(t *testing.T, width, height uint16, args ...string) (p *clitest.
 	master, slave := clitest.OpenTerminal(t, width, height)
 	written = &clitest.Transcript{}
 	read := make(chan struct{})
-	go func() { // ends when the program has, and this process has closed the slave
+	go func() { // returns once the program has exited and the test has closed slave
 		defer close(read)
 		_, _ = io.Copy(written, master)
 	}()
@@ -29,7 +29,7 @@ func onTerminal(t *testing.T, width, height uint16, args ...string) (p *clitest.
 }
 
 // Without --owner, unlock shows the holder and asks for confirmation.
-func TestUnlockAsks(t *testing.T) {
+func TestUnlockReleasesOnlyAfterConfirmation(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	hold := lock(t, newClient(t, s.Client(t), "billing-7").RLock("orders:42"))
@@ -44,6 +44,6 @@ func TestUnlockAsks(t *testing.T) {
 		want(t, fmt.Sprintf("%q", c.answer), got, c.status, p.Stderr.String(), hold.Owner(), "Release the lock?", c.message)
 	}
 	if err := hold.Unlock(context.Background()); err == nil {
-		t.Error("the holder still has it")
+		t.Error("Unlock after the confirmed release: got nil, want an error")
 	}
 }

@@ -16,8 +16,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// unlock releases exactly one reader, all readers, or the writer.
-func TestUnlockOfAReadWriteLock(t *testing.T) {
+func TestUnlockReleasesOneReaderAllReadersOrTheWriter(t *testing.T) {
 	server := redistest.Start(t)
 	url := "redis://" + server.Addr()
 	prices := newClient(t, server.Client(t), "shop").ReadWriteLock("prices")
@@ -25,7 +24,7 @@ func TestUnlockOfAReadWriteLock(t *testing.T) {
 		status, _, stderr := runCLI(t, url, append([]string{"unlock", "prices"}, args...)...)
 		return status, stderr
 	}
-	ends := func(action string, h holdfast.Hold, want error) {
+	wantUnlock := func(action string, h holdfast.Hold, want error) {
 		t.Helper()
 		if err := h.Unlock(context.Background()); !errors.Is(err, want) {
 			t.Errorf("%s: Unlock: got %v, want %v", action, err, want)
@@ -36,23 +35,23 @@ func TestUnlockOfAReadWriteLock(t *testing.T) {
 	status, stderr := unlock("--yes")
 	want(t, "unlock of two readers", status, 2, stderr, "2 holders", "--owner", "--whoever")
 	status, stderr = unlock("--owner", one.Owner())
-	want(t, "unlock of one", status, 0, stderr, "prices: released the hold of "+one.Owner()+"; still held by 1 other reader\n")
-	ends("the one", one, holdfast.ErrLost)
-	ends("the other one", two, nil)
+	want(t, "unlock of one reader", status, 0, stderr, "prices: released the hold of "+one.Owner()+"; still held by 1 other reader\n")
+	wantUnlock("the released reader", one, holdfast.ErrLost)
+	wantUnlock("the other reader", two, nil)
 
 	one, two = lock(t, prices.ReadLock()), lock(t, prices.ReadLock())
 	status, stderr = unlock("--whoever", "--yes")
-	want(t, "unlock of all", status, 0, stderr, "was released")
-	ends("one of all", one, holdfast.ErrLost)
-	ends("another one of all", two, holdfast.ErrLost)
+	want(t, "unlock of all readers", status, 0, stderr, "was released")
+	wantUnlock("the first reader", one, holdfast.ErrLost)
+	wantUnlock("the second reader", two, holdfast.ErrLost)
 
 	for _, owner := range []func(h holdfast.Hold) string{holdfast.Hold.Owner, func(h holdfast.Hold) string { return h.Owner()[:len(h.Owner())-len(":write")] }} {
 		writes := lock(t, prices.WriteLock())
 		status, stderr = unlock("--owner", "shop:1")
-		want(t, "unlock of another one", status, 4, stderr, "is held by")
+		want(t, "unlock of another owner", status, 4, stderr, "is held by")
 		status, stderr = unlock("--owner", owner(writes))
 		want(t, "unlock of a writer", status, 0, stderr, "was released")
-		ends("the writer", writes, holdfast.ErrLost)
+		wantUnlock("the writer", writes, holdfast.ErrLost)
 	}
 
 	writes := lock(t, prices.WriteLock())
@@ -61,13 +60,13 @@ func TestUnlockOfAReadWriteLock(t *testing.T) {
 		t.Fatal(err)
 	}
 	status, stderr = unlock("--owner", writes.Owner())
-	want(t, "unlock of a writer beside his read", status, 0, stderr, "still held by 1 other reader")
-	ends("the write", writes, holdfast.ErrLost)
-	ends("the read", reads, nil)
+	want(t, "unlock of a writer that also reads", status, 0, stderr, "still held by 1 other reader")
+	wantUnlock("the write", writes, holdfast.ErrLost)
+	wantUnlock("the read", reads, nil)
 }
 
 // A Java thread that writes and reads has one owner for both holds, and loses both.
-func TestUnlockOfWhoWritesAndReads(t *testing.T) {
+func TestUnlockReleasesBothHoldsOfARedissonThread(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	rdb, url, ctx := server.Client(t), "redis://"+server.Addr(), t.Context()
@@ -79,13 +78,13 @@ func TestUnlockOfWhoWritesAndReads(t *testing.T) {
 		status, _, stderr := runCLI(t, url, append([]string{"unlock", "prices"}, args...)...)
 		want(t, fmt.Sprint("unlock ", args), status, cli.ExitOK, stderr, "prices was released")
 		if left := rdb.HGetAll(ctx, "prices").Val(); len(left) > 0 {
-			t.Errorf("unlock %v: %v is left", args, left)
+			t.Errorf("unlock %v: got the fields %v, want none", args, left)
 		}
 	}
 }
 
 // A lock with thousands of readers can be shown, listed and released.
-func TestThousandsOfReaders(t *testing.T) {
+func TestCommandsHandleThousandsOfReaders(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	rdb, url, ctx := server.Client(t), "redis://"+server.Addr(), t.Context()
@@ -105,27 +104,32 @@ func TestThousandsOfReaders(t *testing.T) {
 	for i := range readers {
 		if owner := fmt.Sprint("shop-1:", i+1); !strings.Contains(out, owner+"\n") { // an owner that is not listed
 			status, _, stderr = runCLI(t, url, "unlock", "catalog", "--owner", owner)
-			want(t, "unlock of one", status, cli.ExitOK, stderr)
+			want(t, "unlock of one reader", status, cli.ExitOK, stderr)
 			if rdb.HExists(ctx, "catalog", owner).Val() {
-				t.Errorf("%s still reads", owner)
+				t.Errorf("got the reader %s, want it released", owner)
 			}
 			break
 		}
 	}
 	status, _, stderr = runCLI(t, url, "unlock", "catalog", "--owner", "shop-2:1")
-	want(t, "unlock of nobody", status, cli.ExitOtherOwner, stderr, "nothing was released")
+	want(t, "unlock of an unknown owner", status, cli.ExitOtherOwner, stderr, "nothing was released")
 	status, _, stderr = runCLI(t, url, "unlock", "catalog", "--yes")
-	want(t, "unlock of whom", status, cli.ExitUsage, stderr, "has 2499 holders")
+	want(t, "unlock without an owner", status, cli.ExitUsage, stderr, "has 2499 holders")
 	status, _, stderr = runCLI(t, url, "unlock", "catalog", "--whoever", "--yes")
-	want(t, "unlock of all", status, cli.ExitOK, stderr, "was released")
+	want(t, "unlock of all readers", status, cli.ExitOK, stderr, "was released")
 	if rdb.Exists(ctx, "catalog").Val() != 0 {
-		t.Error("it is still held")
+		t.Error("got a held lock, want it released")
 	}
 }
 
-// The script in docs/cli.md releases locks of every type and deletes their keys.
-func TestTheScriptOfTheOnCallPage(t *testing.T) {
+// The script in docs/cli.md releases only the given owner, and deletes the key after the
+// last one. The documented message then wakes a waiting writer before its next poll.
+func TestTheDocumentedScriptReleasesEveryLockType(t *testing.T) {
 	t.Parallel()
+	redistest.Virtual(t, testDocumentedReleaseScript)
+}
+
+func testDocumentedReleaseScript(t *testing.T) {
 	page, err := os.ReadFile("../../docs/cli.md")
 	if err != nil {
 		t.Fatal(err)
@@ -135,22 +139,23 @@ func TestTheScriptOfTheOnCallPage(t *testing.T) {
 	rdb := server.Client(t)
 	client := newClient(t, rdb, "shop")
 	prices := client.ReadWriteLock("prices")
-	free := func(name, owner string, want int64) {
+	runDocumentedScript := func(name, owner string, want int64) {
 		t.Helper()
 		if got := server.Do(t.Context(), "EVAL", string(script), 1, name, owner).Val(); got != want {
-			t.Errorf("free %s from %s: got %v, want %d", name, owner, got, want)
+			t.Errorf("release %s from %s: got %v, want %d", name, owner, got, want)
 		}
 	}
 	writer, reader := prices.WriteLock(), prices.ReadLock()
 
 	one, two := lock(t, reader), lock(t, reader)
 	next := startWaiter(t, writer)
-	free("prices", "shop:1", 0)
-	free("prices", one.Owner(), 1)
+	time.Sleep(100 * time.Millisecond) // the writer subscribes
+	runDocumentedScript("prices", "shop:1", 0)
+	runDocumentedScript("prices", one.Owner(), 1)
 	if left := rdb.HGetAll(t.Context(), "prices").Val(); len(left) != 2 {
-		t.Errorf("one of two readers is freed: got %v, want the other one", left)
+		t.Errorf("after releasing one of two readers: got %v, want the other one", left)
 	}
-	free("prices", two.Owner(), 1)
+	runDocumentedScript("prices", two.Owner(), 1)
 	wake := regexp.MustCompile("`'(redisson_rwlock:{)lock:orders:42(})'`, and the message is 1").FindSubmatch(page)
 	if wake == nil {
 		t.Fatal("the page does not name the channel of a read/write lock")
@@ -160,24 +165,20 @@ func TestTheScriptOfTheOnCallPage(t *testing.T) {
 		t.Errorf("the documented channel: got %q, want %q", channel, want)
 	}
 	server.Do(t.Context(), "PUBLISH", channel, 1)
-	select {
-	case h := <-next:
-		free("prices", h.Owner(), 1)
-	case <-time.After(redistest.HangTimeout):
-		t.Error("the writer that waits was not woken")
-	}
+	woken := redistest.Await(t, 100*time.Millisecond, "the message wakes the writer", next)
+	runDocumentedScript("prices", woken.Owner(), 1)
 	for name, l := range map[string]holdfast.Lock{"plain": client.RLock("plain"), "fair": client.FairLock("fair"), "fenced": client.FencedLock("fenced")} {
 		h := lock(t, l)
-		free(name, "shop:1", 0)
-		free(name, h.Owner(), 1)
+		runDocumentedScript(name, "shop:1", 0)
+		runDocumentedScript(name, h.Owner(), 1)
 	}
 	if n := rdb.Exists(t.Context(), "prices", "plain", "fair", "fenced").Val(); n != 0 {
-		t.Errorf("%d of the locks are still there", n)
+		t.Errorf("got %d lock keys, want none", n)
 	}
 }
 
 // unlock does not delete application data by mistake, or treat a name as a pattern.
-func TestWhatIsNoLock(t *testing.T) {
+func TestCommandsRefuseKeysThatAreNotLocks(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	rdb, url := s.Client(t), "redis://"+s.Addr()

@@ -11,11 +11,11 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-func TestAliasesAndUsageErrors(t *testing.T) {
+func TestAliasesWorkAndUsageErrorsSuggestAFix(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
-	plantLock(t, s, "a")
-	plantLock(t, s, "b")
+	seedLock(t, s, "a")
+	seedLock(t, s, "b")
 	s.Do(t.Context(), "HSET", "data", "user:17", 3)
 	for _, c := range []struct {
 		args   string
@@ -74,8 +74,8 @@ func TestEmptyValuesAreRefused(t *testing.T) {
 		want(t, strings.Join(args, " "), status, cli.ExitUsage, stderr, "empty")
 	}
 	if s.Do(t.Context(), "EXISTS", "orders").Val() != int64(1) {
-		t.Error("the lock was released")
+		t.Error("got a released lock, want it still held")
 	}
 	status, out, stderr := runCLI(t, url, "run", "stock", "--prefix", "", "--", "echo", "", "it ran")
-	want(t, "what may be empty", status, cli.ExitOK, out+stderr, " it ran\n")
+	want(t, "an empty prefix and command argument", status, cli.ExitOK, out+stderr, " it ran\n")
 }

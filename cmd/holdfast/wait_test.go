@@ -1,26 +1,27 @@
 package main
 
 import (
+	"io"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/clitest"
+	"github.com/holdfast-go/holdfast/internal/inspect"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// wait keeps polling during a brief outage.
-func TestWaitOutlivesRedis(t *testing.T) {
+func TestWaitKeepsPollingAcrossARedisRestart(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	s.Do(t.Context(), "HSET", "orders", "billing-7:1", 1)
 	s.Do(t.Context(), "PEXPIRE", "orders", 600_000)
 	p := clitest.Start(t, "wait", "orders", "--redis", "redis://"+s.Addr())
-	looks := func() bool {
+	hasPolled := func() bool {
 		return strings.Contains(s.Do(t.Context(), "INFO", "commandstats").String(), "cmdstat_evalsha")
 	}
-	redistest.Eventually(t, 20*time.Second, "it looks", looks)
+	redistest.Eventually(t, 20*time.Second, "wait polls the lock", hasPolled)
 	s.Kill()
 	if err := s.Restart(); err != nil {
 		t.Fatal(err)
@@ -30,10 +31,10 @@ func TestWaitOutlivesRedis(t *testing.T) {
 	}
 }
 
-func TestWaitTakesTheWaitFlagOfRun(t *testing.T) {
+func TestWaitAcceptsTheWaitFlagLikeRun(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
-	plantLock(t, s, "orders")
+	seedLock(t, s, "orders")
 	for args, wantStatus := range map[string]int{
 		"orders --wait 3s": cli.ExitBusy, "orders --wait 0": cli.ExitBusy, "stock --wait 0": cli.ExitOK,
 		"stock --wait 1h": cli.ExitOK, "stock --wait 1h --timeout 2h": cli.ExitUsage,
@@ -41,4 +42,34 @@ func TestWaitTakesTheWaitFlagOfRun(t *testing.T) {
 		status, _, stderr := runCLI(t, s.Addr(), strings.Fields("wait "+args)...)
 		want(t, args, status, wantStatus, stderr)
 	}
+}
+
+// wait polls instead of subscribing. Its interval grows to a second and no further, and
+// an outage that outlasts the retries of go-redis does not make it give up.
+func TestWaitReturnsWithinASecondOfTheRelease(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		s := redistest.Start(t)
+		rdb := s.Client(t)
+		conn := &redisConn{options: &options{stderr: io.Discard}, rdb: rdb, reader: inspect.New(rdb, "")}
+		seedLock(t, s, "orders")
+		returned := make(chan error, 1)
+		go func() { returned <- conn.awaitFree(t.Context(), "orders", false) }()
+		time.Sleep(10 * time.Second)
+		if err := s.Pause(); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute)
+		if err := s.Resume(); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(10 * time.Second)
+		if len(returned) > 0 {
+			t.Fatalf("while the lock is held: got the result %v, want none", <-returned)
+		}
+		s.Do(t.Context(), "DEL", "orders")
+		if err := redistest.Await(t, 1100*time.Millisecond, "wait returns", returned); err != nil {
+			t.Errorf("after the release: got %v, want nil", err)
+		}
+	})
 }

@@ -30,8 +30,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// instances returns three clients of one server, simulating three processes.
-func instances(t *testing.T) (clients []*holdfast.Client) {
+// newInstances returns three clients of one server, simulating three processes.
+func newInstances(t *testing.T) (clients []*holdfast.Client) {
 	server := redistest.Start(t)
 	for range 3 {
 		rdb := redis.NewClient(&redis.Options{Addr: server.Addr()})
@@ -45,9 +45,9 @@ func instances(t *testing.T) (clients []*holdfast.Client) {
 	return clients
 }
 
-// schedulers runs a job every 500 ms on three schedulers whose clocks are skewed in steps
-// of 60 ms. It returns the tick number of each run.
-func schedulers(t *testing.T, option func(i int) gocron.SchedulerOption) (runs []string) {
+// runSchedulers runs a job every 500 ms on three schedulers whose clocks are skewed in
+// steps of 60 ms. It returns the tick number of each run.
+func runSchedulers(t *testing.T, option func(i int) gocron.SchedulerOption) (runs []string) {
 	t.Helper()
 	const tick = 500 * time.Millisecond
 	var mu sync.Mutex
@@ -75,7 +75,7 @@ func schedulers(t *testing.T, option func(i int) gocron.SchedulerOption) (runs [
 	return runs
 }
 
-func wantOnce(t *testing.T, runs []string) {
+func wantEachTickOnce(t *testing.T, runs []string) {
 	t.Helper()
 	seen := map[string]bool{}
 	for _, tick := range runs {
@@ -89,20 +89,20 @@ func wantOnce(t *testing.T, runs []string) {
 	}
 }
 
-func TestGocronLocker(t *testing.T) {
-	clients := instances(t)
-	wantOnce(t, schedulers(t, func(i int) gocron.SchedulerOption {
+func TestGocronLockerRunsEachTickOnce(t *testing.T) {
+	clients := newInstances(t)
+	wantEachTickOnce(t, runSchedulers(t, func(i int) gocron.SchedulerOption {
 		return gocron.WithDistributedLocker(Jobs{clients[i], 250 * time.Millisecond})
 	}))
 }
 
-func TestGocronElector(t *testing.T) {
-	clients := instances(t)
+func TestGocronElectorRunsEachTickOnce(t *testing.T) {
+	clients := newInstances(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	var candidates sync.WaitGroup
 	defer candidates.Wait()
 	defer cancel()
-	wantOnce(t, schedulers(t, func(i int) gocron.SchedulerOption {
+	wantEachTickOnce(t, runSchedulers(t, func(i int) gocron.SchedulerOption {
 		leader := new(Leader)
 		candidates.Go(func() {
 			if err := leader.Campaign(ctx, clients[i].RLock("lock:leader")); err != nil {
@@ -131,11 +131,11 @@ func (i *issuer) Issue(_ context.Context, request *x509.CertificateRequest) (*ce
 }
 
 // Three instances request the same certificates, and each is issued once.
-func TestCertmagic(t *testing.T) {
+func TestCertmagicIssuesEachCertificateOnce(t *testing.T) {
 	const names = 5
 	files, ca := &certmagic.FileStorage{Path: t.TempDir()}, new(issuer)
 	var all sync.WaitGroup
-	for _, client := range instances(t) {
+	for _, client := range newInstances(t) {
 		storage := Certificates{files, client.NamedLocks()}
 		var config *certmagic.Config
 		cache := certmagic.NewCache(certmagic.CacheOptions{GetConfigForCert: func(certmagic.Certificate) (*certmagic.Config, error) { return config, nil }})
@@ -155,18 +155,18 @@ func TestCertmagic(t *testing.T) {
 	}
 }
 
-// migrations are steps that fail if they are done twice.
+// migrations are steps that fail if they are applied twice.
 var migrations = fstest.MapFS{
 	"1_a.up.sql": {Data: []byte("CREATE TABLE a (id INTEGER);")},
 	"2_b.up.sql": {Data: []byte("CREATE TABLE b (id INTEGER);")},
 	"3_c.up.sql": {Data: []byte("CREATE TABLE c (id INTEGER);")},
 }
 
-func TestGolangMigrate(t *testing.T) {
+func TestGolangMigrateMigratesOnOnlyOneInstance(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "test.db")
 	var migrated atomic.Int32
 	var all sync.WaitGroup
-	for _, client := range instances(t) {
+	for _, client := range newInstances(t) {
 		source, err := iofs.New(migrations, ".")
 		if err != nil {
 			t.Fatal(err)
@@ -199,7 +199,7 @@ func TestGolangMigrate(t *testing.T) {
 	}
 }
 
-func TestGoose(t *testing.T) {
+func TestGooseAppliesEachMigrationOnce(t *testing.T) {
 	steps := fstest.MapFS{}
 	for name, file := range migrations {
 		steps[name[:3]+".sql"] = &fstest.MapFile{Data: append([]byte("-- +goose Up\n"), file.Data...)}
@@ -207,7 +207,7 @@ func TestGoose(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "test.db")
 	var done atomic.Int32
 	var all sync.WaitGroup
-	for _, client := range instances(t) {
+	for _, client := range newInstances(t) {
 		db, err := sql.Open("sqlite", path+"?_pragma=busy_timeout(10000)")
 		if err != nil {
 			t.Fatal(err)

@@ -57,7 +57,7 @@ func TestRunOnceIgnoresOnlyItsOwnBusyLock(t *testing.T) {
 			t.Error("a job that fails: got nil, want its error")
 		}
 		if err := runOnce(t.Context(), client.RLock("lock:job"), time.Now(), nestedLockIsBusy); err != nil {
-			t.Errorf("a run that is taken: got %v, want nil", err)
+			t.Errorf("a run whose lock is busy: got %v, want nil", err)
 		}
 	})
 }

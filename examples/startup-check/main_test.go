@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-func TestOnlyAWrongSetUpPreventsTheStart(t *testing.T) {
+func TestAMisconfigurationPreventsStartupButAnOutageDoesNot(t *testing.T) {
 	for name, c := range map[string]struct {
 		server []string
 		down   bool

@@ -15,8 +15,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// nest starts a caller that holds outer, and a second later waits for inner. stop ends it.
-func nest(t *testing.T, outer, inner holdfast.Lock) (stop func()) {
+// startNested starts a caller that holds outer, and a second later waits for inner. stop
+// cancels it.
+func startNested(t *testing.T, outer, inner holdfast.Lock) (stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() { // ends with ctx
@@ -58,20 +59,22 @@ func wantDeadlocks(t *testing.T, r *inspect.Reader, confirmed, unconfirmed strin
 	return time.Since(start)
 }
 
-func TestDeadlocksOfNamedLocks(t *testing.T) {
+// Two cycles span several lock types. With names, Deadlocks reports only the cycles that
+// those locks are in or are stuck behind, and does not wait if there is no candidate.
+func TestDeadlocksFindsAllCyclesOrThoseOfTheGivenLocks(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		rdb := redistest.Start(t).Client(t)
-		r, first, second := inspect.New(rdb, prefix), user(t, rdb), user(t, rdb)
-		nest(t, first.RLock("a"), first.ReadWriteLock("b").ReadLock())
-		nest(t, second.ReadWriteLock("b").WriteLock(), second.RLock("a"))
-		nest(t, first.FairLock("c"), first.FencedLock("d"))
-		nest(t, second.FencedLock("d"), second.MultiLock(second.FairLock("c"), second.RLock("free")))
-		nest(t, second.RLock("behind"), second.RLock("a"))
-		nest(t, first.RLock("far behind"), first.RLock("behind"))
+		r, first, second := inspect.New(rdb, prefix), newClient(t, rdb), newClient(t, rdb)
+		startNested(t, first.RLock("a"), first.ReadWriteLock("b").ReadLock())
+		startNested(t, second.ReadWriteLock("b").WriteLock(), second.RLock("a"))
+		startNested(t, first.FairLock("c"), first.FencedLock("d"))
+		startNested(t, second.FencedLock("d"), second.MultiLock(second.FairLock("c"), second.RLock("free")))
+		startNested(t, second.RLock("behind"), second.RLock("a"))
+		startNested(t, first.RLock("far behind"), first.RLock("behind"))
 		// This client is in both cycles, but not with these locks.
 		hold(t, t.Context(), first.RLock("slow"))
-		nest(t, first.RLock("chain"), first.RLock("slow"))
+		startNested(t, first.RLock("chain"), first.RLock("slow"))
 		rdb.Set(t.Context(), prefix+"text", "x", 0)
 		time.Sleep(4 * time.Second)
 
@@ -90,9 +93,9 @@ func TestACycleThatEndsIsNotReported(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		rdb := redistest.Start(t).Client(t)
-		first, second := user(t, rdb), user(t, rdb)
-		stop := nest(t, first.RLock("a"), first.RLock("b"))
-		nest(t, second.RLock("b"), second.RLock("a"))
+		first, second := newClient(t, rdb), newClient(t, rdb)
+		stop := startNested(t, first.RLock("a"), first.RLock("b"))
+		startNested(t, second.RLock("b"), second.RLock("a"))
 		time.Sleep(4 * time.Second)
 		time.AfterFunc(700*time.Millisecond, stop)
 		if took := wantDeadlocks(t, inspect.New(rdb, prefix), "", ""); took < 700*time.Millisecond || took > 2*time.Second {
@@ -101,8 +104,8 @@ func TestACycleThatEndsIsNotReported(t *testing.T) {
 	})
 }
 
-// plantCycle writes a cycle whose clients never report again. ttl is their field "ttl".
-func plantCycle(t *testing.T, rdb *redis.Client, ttl int) {
+// seedCycle writes a cycle whose clients never report again. ttl is their field "ttl".
+func seedCycle(t *testing.T, rdb *redis.Client, ttl int) {
 	for holds, needs := range map[string]string{"a": "b", "b": "a"} {
 		key, owner := prefix+"holdfast_client:"+holds, holds+":1"
 		rdb.HSet(t.Context(), prefix+holds, owner, 1)
@@ -117,25 +120,26 @@ func TestACycleOfStoppedClientsIsUnconfirmed(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		rdb := redistest.Start(t).Client(t)
 		r := inspect.New(rdb, prefix)
-		plantCycle(t, rdb, 60_000)
+		seedCycle(t, rdb, 60_000)
 		if took := wantDeadlocks(t, r, "", "[a b] []"); took > 6*time.Second {
 			t.Errorf("just stopped: got a result after %v, want it once the reports are stale", took)
 		}
 		if took := wantDeadlocks(t, r, "", "[a b] []", "a"); took > 100*time.Millisecond {
 			t.Errorf("stopped earlier: got %v, want no wait", took)
 		}
-		plantCycle(t, rdb, 0) // never looks stale
+		seedCycle(t, rdb, 0) // never looks stale
 		if took := wantDeadlocks(t, r, "", "[a b] []"); took > 11*time.Second {
 			t.Errorf("got a result after %v, want it after 10s", took)
 		}
 	})
 }
 
+// A watcher confirms a cycle across calls, once both clients have reported twice more.
 func TestAWatcherConfirmsWithoutWaiting(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		rdb := redistest.Start(t).Client(t)
-		plantCycle(t, rdb, 0)
+		seedCycle(t, rdb, 0)
 		watcher := inspect.New(rdb, prefix).WatchDeadlocks()
 		for i, want := range []string{"", "", "[a b] []", "[a b] []"} {
 			start := time.Now()

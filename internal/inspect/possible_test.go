@@ -15,8 +15,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// quietUser is like user, but does not log the holds that are open when the test ends.
-func quietUser(t *testing.T, rdb redis.UniversalClient, opts ...holdfast.Option) *holdfast.Client {
+// newQuietClient is like newClient, but does not log the holds that are open when the
+// test ends.
+func newQuietClient(t *testing.T, rdb redis.UniversalClient, opts ...holdfast.Option) *holdfast.Client {
 	t.Helper()
 	c, err := holdfast.New(rdb, append([]holdfast.Option{
 		holdfast.WithNameMapper(func(name string) string { return prefix + name }), holdfast.WithLogger(slog.New(slog.DiscardHandler)),
@@ -28,9 +29,9 @@ func quietUser(t *testing.T, rdb redis.UniversalClient, opts ...holdfast.Option)
 	return c
 }
 
-// inOrder starts a goroutine that acquires locks a second apart, all with the same context
-// and at the same line.
-func inOrder(t *testing.T, locks ...holdfast.Lock) {
+// lockInOrder starts a goroutine that acquires locks a second apart, all with the same
+// context and at the same line.
+func lockInOrder(t *testing.T, locks ...holdfast.Lock) {
 	go func() { // ends with the test
 		for _, l := range locks {
 			if _, err := l.Lock(t.Context()); err != nil {
@@ -47,56 +48,58 @@ func inOrder(t *testing.T, locks ...holdfast.Lock) {
 	}()
 }
 
-func TestPossibleDeadlocks(t *testing.T) {
+// If a call in a cycle does not pass its hold's context, the cycle is possible but not
+// confirmed. Ordinary contention and standby patterns are not reported at all.
+func TestCyclesWithoutHoldContextsAreReportedAsPossible(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
 		start               func(t *testing.T, p, q *holdfast.Client)
 		confirmed, possible string
 	}{
 		"opposite orders, among other holds and waiters": {possible: "[a b] []", start: func(t *testing.T, p, q *holdfast.Client) {
-			inOrder(t, p.RLock("leader"))
-			inOrder(t, p.RLock("a"), p.RLock("b"))
-			inOrder(t, q.RLock("b"), q.RLock("a"))
+			lockInOrder(t, p.RLock("leader"))
+			lockInOrder(t, p.RLock("a"), p.RLock("b"))
+			lockInOrder(t, q.RLock("b"), q.RLock("a"))
 			time.Sleep(500 * time.Millisecond)
-			inOrder(t, p.RLock("b"))
-			inOrder(t, q.RLock("a"))
+			lockInOrder(t, p.RLock("b"))
+			lockInOrder(t, q.RLock("a"))
 		}},
 		"other types of lock": {possible: "[a b c d] []", start: func(t *testing.T, p, q *holdfast.Client) {
-			inOrder(t, p.FairLock("a"), p.FencedLock("b"))
-			inOrder(t, q.FencedLock("b"), q.ReadWriteLock("c").ReadLock())
-			inOrder(t, p.ReadWriteLock("c").WriteLock(), p.MultiLock(p.RLock("d"), p.RLock("free")))
-			inOrder(t, q.MultiLock(q.RLock("d"), q.RLock("e")), q.FairLock("a"))
+			lockInOrder(t, p.FairLock("a"), p.FencedLock("b"))
+			lockInOrder(t, q.FencedLock("b"), q.ReadWriteLock("c").ReadLock())
+			lockInOrder(t, p.ReadWriteLock("c").WriteLock(), p.MultiLock(p.RLock("d"), p.RLock("free")))
+			lockInOrder(t, q.MultiLock(q.RLock("d"), q.RLock("e")), q.FairLock("a"))
 		}},
 		"one name twice": {possible: "[a] []; [rw] []", start: func(t *testing.T, p, _ *holdfast.Client) {
-			inOrder(t, p.RLock("a"), p.RLock("a"))
-			inOrder(t, p.ReadWriteLock("rw").ReadLock(), p.ReadWriteLock("rw").WriteLock())
+			lockInOrder(t, p.RLock("a"), p.RLock("a"))
+			lockInOrder(t, p.ReadWriteLock("rw").ReadLock(), p.ReadWriteLock("rw").WriteLock())
 		}},
 		"one side is nested": {possible: "[a b] []", start: func(t *testing.T, p, q *holdfast.Client) {
-			inOrder(t, p.RLock("a"), p.RLock("b"))
-			nest(t, q.RLock("b"), q.RLock("a"))
+			lockInOrder(t, p.RLock("a"), p.RLock("b"))
+			startNested(t, q.RLock("b"), q.RLock("a"))
 		}},
 		"both sides are nested": {confirmed: "[a b] []", start: func(t *testing.T, p, q *holdfast.Client) {
-			nest(t, p.RLock("a"), p.RLock("b"))
-			nest(t, q.RLock("b"), q.RLock("a"))
+			startNested(t, p.RLock("a"), p.RLock("b"))
+			startNested(t, q.RLock("b"), q.RLock("a"))
 		}},
 		"the only holds, and waits on other goroutines": {possible: "[a b] []", start: func(t *testing.T, p, q *holdfast.Client) {
 			hold(t, t.Context(), p.RLock("a"))
 			hold(t, t.Context(), q.RLock("b"))
-			inOrder(t, p.RLock("b"))
-			inOrder(t, q.RLock("a"))
+			lockInOrder(t, p.RLock("b"))
+			lockInOrder(t, q.RLock("a"))
 		}},
 		"contention within a process": {start: func(t *testing.T, p, _ *holdfast.Client) {
 			hold(t, t.Context(), p.RLock("a"))
 			for range 3 {
-				inOrder(t, p.RLock("a"))
+				lockInOrder(t, p.RLock("a"))
 			}
 		}},
-		"standbys for two partitions": {start: func(t *testing.T, p, q *holdfast.Client) { standBy(t, 2, p, q) }},
-		"standbys for many":           {start: func(t *testing.T, p, q *holdfast.Client) { standBy(t, 20, p, q) }},
+		"standbys for two partitions": {start: func(t *testing.T, p, q *holdfast.Client) { startStandbys(t, 2, p, q) }},
+		"standbys for many":           {start: func(t *testing.T, p, q *holdfast.Client) { startStandbys(t, 20, p, q) }},
 		"a chain behind a slow holder": {start: func(t *testing.T, p, q *holdfast.Client) {
-			inOrder(t, p.RLock("slow"))
-			inOrder(t, q.RLock("b"), q.RLock("slow"))
-			inOrder(t, p.RLock("a"), p.RLock("b"))
+			lockInOrder(t, p.RLock("slow"))
+			lockInOrder(t, q.RLock("b"), q.RLock("slow"))
+			lockInOrder(t, p.RLock("a"), p.RLock("b"))
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -104,10 +107,10 @@ func TestPossibleDeadlocks(t *testing.T) {
 			redistest.Virtual(t, func(t *testing.T) {
 				rdb := redistest.Start(t).Client(t)
 				var opts []holdfast.Option
-				if test.confirmed == "" { // inOrder fails the test if a call becomes a victim
+				if test.confirmed == "" { // lockInOrder fails the test if a call becomes a victim
 					opts = append(opts, holdfast.WithDeadlockDetection())
 				}
-				test.start(t, quietUser(t, rdb, opts...), quietUser(t, rdb, opts...))
+				test.start(t, newQuietClient(t, rdb, opts...), newQuietClient(t, rdb, opts...))
 				time.Sleep(18 * time.Second) // the lists are older than a report of calls may be
 				found, err := inspect.New(rdb, prefix).Deadlocks(t.Context())
 				if err != nil || summary(found.Possible) != test.possible || summary(found.Confirmed) != test.confirmed {
@@ -126,11 +129,12 @@ func TestPossibleDeadlocks(t *testing.T) {
 	}
 }
 
-// standBy makes two clients hold half of the partitions each, and wait for the others.
-func standBy(t *testing.T, partitions int, clients ...*holdfast.Client) {
+// startStandbys makes two clients hold half of the partitions each, and wait for the
+// rest.
+func startStandbys(t *testing.T, partitions int, clients ...*holdfast.Client) {
 	for turn := range 2 {
 		for i := range partitions {
-			inOrder(t, clients[(i+turn)%2].RLock(fmt.Sprint("partition", i)))
+			lockInOrder(t, clients[(i+turn)%2].RLock(fmt.Sprint("partition", i)))
 		}
 		time.Sleep(time.Second)
 	}
@@ -140,11 +144,11 @@ func TestAPossibleDeadlockOfNamedLocksEndsWithAForceUnlock(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		rdb := redistest.Start(t).Client(t)
-		r, p, q := inspect.New(rdb, prefix), quietUser(t, rdb), quietUser(t, rdb)
-		inOrder(t, p.RLock("a"), p.RLock("b"))
-		inOrder(t, q.RLock("b"), q.RLock("a"))
-		inOrder(t, q.RLock("behind"), q.RLock("a"))
-		inOrder(t, q.RLock("other"))
+		r, p, q := inspect.New(rdb, prefix), newQuietClient(t, rdb), newQuietClient(t, rdb)
+		lockInOrder(t, p.RLock("a"), p.RLock("b"))
+		lockInOrder(t, q.RLock("b"), q.RLock("a"))
+		lockInOrder(t, q.RLock("behind"), q.RLock("a"))
+		lockInOrder(t, q.RLock("other"))
 		time.Sleep(5 * time.Second)
 		want := func(name, possible string) {
 			t.Helper()
@@ -180,16 +184,16 @@ func (keyPrefixHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	}
 }
 
-func TestDeadlocksOfClientsBehindAKeyPrefixHook(t *testing.T) {
+func TestDeadlocksAreFoundBehindAKeyPrefixHook(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		server := redistest.Start(t)
 		hooked := server.Client(t)
 		hooked.AddHook(keyPrefixHook{})
-		c := quietUser(t, hooked, holdfast.WithNameMapper(func(name string) string { return name }))
-		nest(t, c.RLock("a"), c.RLock("b"))
-		nest(t, c.RLock("b"), c.RLock("a"))
-		inOrder(t, c.RLock("c"), c.RLock("c"))
+		c := newQuietClient(t, hooked, holdfast.WithNameMapper(func(name string) string { return name }))
+		startNested(t, c.RLock("a"), c.RLock("b"))
+		startNested(t, c.RLock("b"), c.RLock("a"))
+		lockInOrder(t, c.RLock("c"), c.RLock("c"))
 		time.Sleep(5 * time.Second)
 		for _, names := range [][]string{nil, {"a", "c"}} {
 			found, err := inspect.New(server.Client(t), prefix).Deadlocks(t.Context(), names...)

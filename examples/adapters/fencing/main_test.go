@@ -93,7 +93,7 @@ func TestNoDepositIsLost(t *testing.T) {
 		}()
 	}
 	for range 6 {
-		time.Sleep(rand.N(300 * time.Millisecond)) // a process is stopped at any moment of its work
+		time.Sleep(rand.N(300 * time.Millisecond)) // stop a process at a random point of its work
 		stopped := all[rand.IntN(len(all))].Process
 		_ = stopped.Signal(syscall.SIGSTOP)
 		time.Sleep(1200 * time.Millisecond) // longer than its lease of a second

@@ -11,7 +11,7 @@ import (
 )
 
 // The TLS hint is added only to errors that a TLS mismatch can cause.
-func TestTLSOnOneSideIsSuspected(t *testing.T) {
+func TestATLSMismatchGetsAHint(t *testing.T) {
 	for _, c := range []struct {
 		url  string
 		err  error

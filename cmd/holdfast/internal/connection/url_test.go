@@ -40,7 +40,7 @@ func TestURLsAreRedacted(t *testing.T) {
 	}
 }
 
-func TestNonsenseIsRefused(t *testing.T) {
+func TestMalformedURLsAreRefused(t *testing.T) {
 	for _, url := range []string{
 		"", "http://localhost", "redis://:12/34@localhost", "redis://:1?2@localhost", "redis://:1#2@localhost",
 		"redis://localhost/x", "redis://localhost?nonsense=1", "redis://local host", "redis://:%zz@localhost",
@@ -52,7 +52,7 @@ func TestNonsenseIsRefused(t *testing.T) {
 	}
 }
 
-func TestURLsOfClusters(t *testing.T) {
+func TestClusterURLsListHostsWithCommasOrAddrParameters(t *testing.T) {
 	const want = "a:7000 b:7001 c:7002"
 	for _, url := range []string{
 		"redis://me:pw,@a:7000,b:7001,c:7002", "redis://me:pw,@a:7000?addr=b:7001&addr=c:7002", "redis://me:pw,@a:7000,b:7001?addr=c:7002",
@@ -78,7 +78,7 @@ func TestURLsOfClusters(t *testing.T) {
 	}
 }
 
-func TestURLsAsPeopleTypeThem(t *testing.T) {
+func TestURLsMayOmitTheSchemeOrUseValkeySchemes(t *testing.T) {
 	for url, want := range map[string]string{
 		"127.0.0.1:7000":        "127.0.0.1:7000 db=0 tls=false",
 		"redis:7000":            "redis:7000 db=0 tls=false",

@@ -24,7 +24,7 @@ import (
 const demoTimeout = 2 * time.Minute
 
 // The demo with no flags, as a new user runs it.
-func TestDemoOnEmbeddedServer(t *testing.T) {
+func TestDemoRunsAllScenariosOnAnEmbeddedServer(t *testing.T) {
 	t.Parallel()
 	p := start(t, "demo")
 	if got := p.Status(demoTimeout); got != cli.ExitOK {
@@ -146,27 +146,27 @@ func TestWorkersDieWithTheirParent(t *testing.T) {
 	redistest.Eventually(t, 10*time.Second, "the workers are gone", func() bool { return len(p.processes()) == 0 })
 }
 
-func TestUnreachableServer(t *testing.T) {
+func TestDemoReportsAnUnreachableServerWithoutItsPassword(t *testing.T) {
 	t.Parallel()
-	silent, err := net.Listen("tcp", "127.0.0.1:0") // accepts connections and never replies
+	unresponsive, err := net.Listen("tcp", "127.0.0.1:0") // accepts connections and never replies
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = silent.Close() }) // after the parallel subtests
-	gone, err := loopback.Hold()
+	t.Cleanup(func() { _ = unresponsive.Close() }) // after the parallel subtests
+	unused, err := loopback.Hold()
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(gone.Close)
-	closed := gone.Addr()
-	inTheClear := redistest.Start(t)
+	t.Cleanup(unused.Close)
+	closed := unused.Addr()
+	withoutTLS := redistest.Start(t)
 
 	for _, c := range []struct{ name, url, named string }{
 		{"refuses", "redis://me:s3cret@" + closed + "/1", "redis://***@" + closed + "/1"},
 		{"refuses, cluster", "redis://me:s3cret@" + closed + "," + closed, "redis://***@" + closed + "," + closed},
-		{"hangs", "redis://:s3cret@" + silent.Addr().String(), "redis://***@" + silent.Addr().String()},
-		{"TLS to a server without", "rediss://:s3cret@" + inTheClear.Addr(), "if the server does not support TLS, use redis://"},
-		{"no URL", "redis://:s3cret@lo calhost", "redis://***@lo calhost"},
+		{"hangs", "redis://:s3cret@" + unresponsive.Addr().String(), "redis://***@" + unresponsive.Addr().String()},
+		{"TLS to a server without TLS", "rediss://:s3cret@" + withoutTLS.Addr(), "if the server does not support TLS, use redis://"},
+		{"invalid URL", "redis://:s3cret@lo calhost", "redis://***@lo calhost"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -267,7 +267,7 @@ func (p *program) wantHidden(secret string) {
 	}
 }
 
-func TestUsageErrors(t *testing.T) {
+func TestDemoRejectsInvalidFlags(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		args   string

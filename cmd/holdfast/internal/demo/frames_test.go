@@ -39,7 +39,7 @@ func record(t *testing.T, f demoFlags) ([]view, summary) {
 	return out.views, result
 }
 
-func TestDemoOfEachLockType(t *testing.T) {
+func TestDemoShowsConsistentFramesForEachLockType(t *testing.T) {
 	for _, c := range []struct{ kind, title, log, summary string }{
 		{plainKind, `lock "orders" on redis://`, "scenario 5 of 5", "fairness        "},
 		{fairKind, `fair lock "orders" on redis://`, "scenario 5 of 5", "always granted in FIFO order"},
@@ -99,7 +99,7 @@ var isInside = regexp.MustCompile(`(?m)^  (worker-\d) +pid \d+ +INSIDE `)
 
 // The snapshot predates the handoff, and the previous holder's Unlock has not returned.
 // Neither may show in the frame.
-func TestFrameDuringHandoff(t *testing.T) {
+func TestAFrameDuringAHandoffShowsOnlyTheNewHolder(t *testing.T) {
 	s := &coordinator{kind: fairKind, lease: time.Second, server: &server{}, out: &recorder{}, history: newHistory()}
 	for _, name := range workerNames[:3] {
 		s.workers = append(s.workers, &workerState{process: &process{name: name, cmd: &exec.Cmd{Process: &os.Process{Pid: 1}}}})

@@ -14,7 +14,7 @@ var epoch = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 // at returns the time ms milliseconds after epoch.
 func at(ms int) time.Time { return epoch.Add(time.Duration(ms) * time.Millisecond) }
 
-func TestClassifyOverlap(t *testing.T) {
+func TestAnOverlapIsClassifiedByHowTheEarlierSectionEnded(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		earlier *section // inside from 0 ms; the later section acquires at 100 ms
@@ -52,7 +52,7 @@ func TestClassifyOverlap(t *testing.T) {
 	}
 }
 
-func TestUndetectedOverlap(t *testing.T) {
+func TestAnUndetectedOverlapLastsFromTheFirstEntryUntilDetection(t *testing.T) {
 	b := newHistory()
 	v := &section{id: "a/1", acquired: at(0), forced: true, outcome: endedByLoss, lastValid: at(330)}
 	b.record(v, nil)
@@ -65,7 +65,7 @@ func TestUndetectedOverlap(t *testing.T) {
 
 // A section finds every earlier section in the set until that one leaves, even if its own
 // command is retried.
-func TestOccupancySet(t *testing.T) {
+func TestTheOccupancySetReportsEarlierSections(t *testing.T) {
 	ctx := context.Background()
 	for name, backend := range map[string]redistest.Backend{
 		"miniredis": redistest.StartMiniredis(t), "redis": redistest.Start(t),
@@ -104,7 +104,7 @@ func TestOccupancySet(t *testing.T) {
 	}
 }
 
-func TestHandoffs(t *testing.T) {
+func TestHandoffsCountOnlyUnlocksWithAWaiter(t *testing.T) {
 	b := newHistory()
 	for _, v := range []*section{
 		{id: "a/1", acquired: at(0), released: at(10), outcome: endedByUnlock},
@@ -126,8 +126,7 @@ func TestHandoffs(t *testing.T) {
 	}
 }
 
-// A section counts only if it acquired the lock ahead of a waiting worker.
-func TestOvertaken(t *testing.T) {
+func TestOvertakenCountsAcquisitionsAheadOfAWaiter(t *testing.T) {
 	for _, c := range []struct {
 		name                        string
 		end                         outcome // of the first section, which unlocks at 10 ms
@@ -167,7 +166,7 @@ func TestSectionsAreSortedByAcquisition(t *testing.T) {
 	}
 }
 
-func TestPercentile(t *testing.T) {
+func TestPercentileUsesTheNearestRank(t *testing.T) {
 	var hundred []time.Duration
 	for i := range 100 {
 		hundred = append(hundred, time.Duration(100-i))
@@ -214,7 +213,7 @@ func TestInversionsAreCounted(t *testing.T) {
 }
 
 // The holder of a quorum lock excludes others while it holds a majority of the servers.
-func TestSnapshotRemaining(t *testing.T) {
+func TestTheRemainingLeaseIsThatOfAQuorumOfKeys(t *testing.T) {
 	ms := func(all ...int) (ttls []time.Duration) {
 		for _, n := range all {
 			ttls = append(ttls, time.Duration(n)*time.Millisecond)

@@ -13,7 +13,7 @@ import (
 )
 
 // On a terminal the demo uses the alternate screen, and restores the terminal on Ctrl-C.
-func TestDemoOnTerminal(t *testing.T) {
+func TestDemoRestoresTheTerminalAfterCtrlC(t *testing.T) {
 	t.Parallel()
 	terminal, slave := clitest.OpenTerminal(t, 90, 20)
 	shown := &clitest.Transcript{}

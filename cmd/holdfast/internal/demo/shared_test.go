@@ -23,7 +23,7 @@ func wantConsistentSharedFrame(t *testing.T, kind string, v view, frame string) 
 	}
 }
 
-func TestWhoMayBeInsideTogether(t *testing.T) {
+func TestOnlyReadersAndPermitHoldersMayOverlap(t *testing.T) {
 	for _, c := range []struct {
 		kind, worker string
 		inside       []string
@@ -55,7 +55,7 @@ func TestWhoMayBeInsideTogether(t *testing.T) {
 	}
 }
 
-func TestDescribeHolders(t *testing.T) {
+func TestDescribeHoldersNamesTheModeAndTheWorkers(t *testing.T) {
 	for want, got := range map[string]string{
 		"read lock held by worker-1, worker-2":      describeHolders(rwKind, []string{"worker-1", "worker-2"}),
 		"read lock held by worker-1":                describeHolders(rwKind, []string{"worker-1"}),

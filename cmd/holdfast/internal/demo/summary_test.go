@@ -43,7 +43,7 @@ const summaryOfSample = `Summary
 To use holdfast in your program
 `
 
-func TestSummaryText(t *testing.T) {
+func TestSummaryReflectsTheResultAndFitsItsWidth(t *testing.T) {
 	if got := sampleSummary().String(); !strings.HasPrefix(got, summaryOfSample) {
 		t.Errorf("got\n%s\nwant at its beginning\n%s", got, summaryOfSample)
 	}
@@ -53,7 +53,7 @@ func TestSummaryText(t *testing.T) {
 		want   map[string]bool
 	}{
 		{"broken", func(s *summary) { s.violations = 2 }, map[string]bool{"THE LOCK IS BROKEN": true, "no violations": false, "go mod edit": false}},
-		{"nobody waited", func(s *summary) { s.handoffs = nil }, map[string]bool{"handoff": false}},
+		{"no handoffs", func(s *summary) { s.handoffs = nil }, map[string]bool{"handoff": false}},
 		{"a lost lock", func(s *summary) { s.unexpectedLosses = 1 }, map[string]bool{"lost locks      1 lock lost ": true}},
 		{"fair", func(s *summary) { s.kind, s.queuePairs = fairKind, 12 }, map[string]bool{"always granted in FIFO order": true, "overtook": false}},
 		{"fair, broken", func(s *summary) { s.kind, s.inversions = fairKind, 1 }, map[string]bool{"THE QUEUE IS BROKEN": true, "go mod edit": false}},
@@ -102,7 +102,7 @@ func exampleProgram(ctx context.Context, work func(context.Context) error) error
 	return err
 }
 
-func TestTheProgramCompiles(t *testing.T) {
+func TestTheSummarysExampleCodeCompiles(t *testing.T) {
 	_ = exampleProgram // never called, because it would connect to Redis
 	source, err := os.ReadFile("summary_test.go")
 	if err != nil {

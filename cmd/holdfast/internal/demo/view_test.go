@@ -53,7 +53,7 @@ func text(lines [][]terminal.Span) string {
 	return b.String()
 }
 
-func TestViewIsRendered(t *testing.T) {
+func TestViewRendersAsTheSampleScreen(t *testing.T) {
 	if got := text(render(sample, 71, 15)); got != sampleScreen {
 		t.Errorf("got\n%s\nwant\n%s", got, sampleScreen)
 	}
@@ -102,7 +102,7 @@ func TestTextIsBrokenBetweenWords(t *testing.T) {
 	}
 }
 
-func TestFrameIsPainted(t *testing.T) {
+func TestFrameUsesColorCodesOnlyIfEnabled(t *testing.T) {
 	lines := [][]terminal.Span{{terminal.Green.Span("held"), terminal.Plain.Span(" by")}, nil}
 	for color, want := range map[bool]string{
 		true:  "\x1b[?2026h\x1b[H\x1b[32mheld\x1b[0m by\x1b[K\r\n\x1b[K\x1b[J\x1b[?2026l",

@@ -8,7 +8,7 @@ import (
 )
 
 // Rows fit the width, even with double-width characters, and truncation is marked.
-func TestFit(t *testing.T) {
+func TestFitAndClipRespectTheWidth(t *testing.T) {
 	rows := [][]Span{{Bold.Span("NAME"), Bold.Span("HOLDER")}, {Plain.Span(strings.Repeat("注文", 30)), Red.Span(strings.Repeat("b", 50))}, {Plain.Span("a"), Plain.Span("b")}, {Plain.Span("alone   ")}}
 	for _, width := range []int{200, 80, 40, 12, 3} {
 		for _, row := range Fit(rows, width) {

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/terminal"
 )
 
-func TestSizeOfATerminal(t *testing.T) {
+func TestSizeIsReportedOnlyForATerminal(t *testing.T) {
 	_, slave := clitest.OpenTerminal(t, 90, 20)
 	if width, height, ok := terminal.Size(slave); width != 90 || height != 20 || !ok {
 		t.Errorf("got %d x %d, %v, want 90 x 20", width, height, ok)
