@@ -129,7 +129,9 @@ func TestHazardWrappedClusterClient(t *testing.T) {
 	t.Parallel()
 	redistest.NeedRedis(t, 7, 0, "no sharded channels")
 	for name, wrap := range map[string]func(rdb *redis.ClusterClient) (redis.UniversalClient, error){
-		"an interface in a type of their own": func(rdb *redis.ClusterClient) (redis.UniversalClient, error) { return &fixture.WrappedClient{UniversalClient: rdb}, nil },
+		"an interface in a type of their own": func(rdb *redis.ClusterClient) (redis.UniversalClient, error) {
+			return &fixture.WrappedClient{UniversalClient: rdb}, nil
+		},
 		"embedded in a type of their own": func(rdb *redis.ClusterClient) (redis.UniversalClient, error) {
 			return fixture.WrappedClusterClient{ClusterClient: rdb}, nil
 		},

@@ -151,7 +151,7 @@ func TestNotAcquiredTellsTheRestOfTheLease(t *testing.T) {
 		holder := z.DirectClient()
 		for name, attempt := range map[string]func(l holdfast.Lock) error{ // each has a name, and so a queue, of its own
 			"until ctx ends": func(l holdfast.Lock) error {
-				ctx, cancel := fixture.ContextWithTimeout(z, fixture.Slack)
+				ctx, cancel := context.WithTimeout(z.Ctx(), fixture.Slack)
 				defer cancel()
 				_, err := l.Lock(ctx)
 				return err

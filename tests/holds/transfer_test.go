@@ -1,6 +1,7 @@
 package holds
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"sync"
@@ -169,7 +170,7 @@ func TestHazardGiveAwayIsNeverAnswered(t *testing.T) {
 	onEachLossOfSingles(t, func(z *fixture.Env, d faultproxy.Decision, _ bool) {
 		h := z.MustLock(z.Lock)
 		z.InjectFaults("rlock.pass_on", d)
-		ctx, cancel := fixture.ContextWithTimeout(z, fixture.Slack)
+		ctx, cancel := context.WithTimeout(z.Ctx(), fixture.Slack)
 		defer cancel()
 		text, err := holdfast.GiveAway(ctx, h, time.Minute)
 		z.WantError("GiveAway", err, holdfast.ErrUnavailable)
@@ -191,7 +192,7 @@ func TestHazardTakeUpIsNeverAnswered(t *testing.T) {
 			}
 			return faultproxy.Pass
 		})
-		ctx, cancel := fixture.ContextWithTimeout(z, 2*fixture.Slack)
+		ctx, cancel := context.WithTimeout(z.Ctx(), 2*fixture.Slack)
 		defer cancel()
 		_, err := holdfast.TakeUp(ctx, z.Lock, text)
 		z.WantError("TakeUp", err, holdfast.ErrUnavailable)
@@ -300,7 +301,7 @@ func TestHazardTakeUpOfAMinHoldIsNeverAnswered(t *testing.T) {
 		start := time.Now()
 		text := mustGiveAway(z, z.MustLock(z.Other, holdfast.WithMinHold(least)), time.Minute)
 		z.InjectFaults("rlock.take_up", faultproxy.DropReply)
-		ctx, cancel := fixture.ContextWithTimeout(z, least/3)
+		ctx, cancel := context.WithTimeout(z.Ctx(), least/3)
 		defer cancel()
 		_, err := holdfast.TakeUp(ctx, z.Lock, text)
 		z.WantError("TakeUp", err, holdfast.ErrUnavailable)
@@ -316,7 +317,7 @@ func TestHazardGiveAwayBesideAnUndo(t *testing.T) {
 		for range 30 {
 			h := z.MustLock(z.Lock)
 			z.InjectFaults("rlock.acquire", faultproxy.DropReply)
-			ctx, cancel := fixture.ContextWithTimeout(z, 20*time.Millisecond)
+			ctx, cancel := context.WithTimeout(z.Ctx(), 20*time.Millisecond)
 			_, err := z.Lock.Lock(h.Context(ctx))
 			cancel()
 			z.WantError("a re-entry without an answer", err, holdfast.ErrUnavailable)

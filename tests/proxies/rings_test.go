@@ -40,7 +40,7 @@ func TestHazardClientsThatMoveKeysAreRefused(t *testing.T) {
 		"a cluster client, embedded":        {fixture.WrappedClusterClient{ClusterClient: cluster}, false},
 		"a plain client and a ring beside":  {&beside{plain, ring}, false},
 		"a ring and another one beside":     {&beside{ring, ring}, true},
-		"an embedded interface that is nil": {&fixture.WrappedClient{UniversalClient: }, false},
+		"an embedded interface that is nil": {&fixture.WrappedClient{}, false},
 	} {
 		c, err := holdfast.New(row.rdb)
 		if c != nil {

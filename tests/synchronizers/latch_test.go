@@ -331,7 +331,7 @@ func TestLatchOnACluster(t *testing.T) {
 			ctx := z.Ctx()
 			go func() { done <- pair[1].CountDownLatch(name).Wait(ctx) }() // ends with ctx at the latest
 			z.AwaitSubscriber(keys.LatchChannel(name, true), major >= 7)
-			published := fixture.Peer{z, major >= 7}.Subscribe(keys.LatchChannel(name, true))
+			published := fixture.Peer{Cluster: z, Sharded: major >= 7}.Subscribe(keys.LatchChannel(name, true))
 			z.WantError("CountDownOnce", l.CountDownOnce(z.Ctx(), "work"), nil)
 			z.Await(fixture.Timeout, "the message", published)
 			z.WantError("Wait", <-done, nil)
