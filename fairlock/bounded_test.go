@@ -41,13 +41,13 @@ return reply`
 
 // A longQueue is a lock that a holds, with many waiters, on a server in virtual time.
 type longQueue struct {
-	raw
+	fixture
 	waiters []string
 }
 
 func withLongQueue(t *testing.T, test func(q *longQueue)) {
 	redistest.Virtual(t, func(t *testing.T) {
-		q := &longQueue{raw: raw{t, redistest.Start(t).Client(t)}}
+		q := &longQueue{fixture: fixture{t, redistest.Start(t).Client(t)}}
 		q.do("HSET", key, a, 1)
 		q.do("PEXPIRE", key, 30000)
 		test(q)
@@ -90,38 +90,39 @@ func (q *longQueue) wantExpiry(owner string, want time.Duration) {
 
 func (q *longQueue) wantReply(op script.Op, want string) {
 	q.Helper()
-	if got := q.run(op); !sameAnswer(got, want) {
+	if got := q.run(op); !sameReply(got, want) {
 		q.Errorf("got reply %q, want %q", got, want)
 	}
 }
 
+// With 10,000 waiters, every operation visits a bounded number of entries.
 func TestWorkDoesNotGrowWithTheQueue(t *testing.T) {
 	const n, limit = 10_000, 600
 	for _, behindRedisson := range []bool{false, true} {
 		withLongQueue(t, func(q *longQueue) {
 			ttl := 15 * second
 			if behindRedisson {
-				places(j, 330)(q.raw)
+				addEntries(j, 330)(q.fixture)
 				ttl = 330 * second
 			}
 			q.add(n, ttl)
-			renewal := func(i int) script.Op { return renewsSince(q.waiters[i], 0)(q.raw) }
+			renewal := func(i int) script.Op { return renewEntryAfter(q.waiters[i], 0)(q.fixture) }
 			for _, tt := range []struct {
 				name string
 				op   script.Op
 				code int64
 			}{
-				{"join", waits(b), 0},
-				{"join again", waits(b), 0},
-				{"single attempt", tries(c), 0},
+				{"join", waitingAttempt(b), 0},
+				{"join again", waitingAttempt(b), 0},
+				{"single attempt", singleAttempt(c), 0},
 				{"renew in the front", renewal(100), 0},
 				{"renew in the middle", renewal(n / 2), 0},
-				{"renew without an entry", renews(c), -1},
-				{"leave near the front", frees(q.waiters[20]), 1},
-				{"leave near the back", frees(q.waiters[n-20]), 1},
-				{"leave again", frees(q.waiters[n-20]), -1},
-				{"release", frees(a), 1},
-				{"acquire", waits(q.rdb.LIndex(q.ctx(), list, 0).Val()), 1},
+				{"renew without an entry", renewEntry(c), -1},
+				{"leave near the front", releaseOp(q.waiters[20]), 1},
+				{"leave near the back", releaseOp(q.waiters[n-20]), 1},
+				{"leave again", releaseOp(q.waiters[n-20]), -1},
+				{"release", releaseOp(a), 1},
+				{"acquire", waitingAttempt(q.rdb.LIndex(q.ctx(), list, 0).Val()), 1},
 			} {
 				if reply, work := q.eval(tt.op); reply[0] != tt.code || work > limit {
 					q.Errorf("%s, behind Redisson %v: got code %d and work %d, want %d and at most %d",
@@ -136,7 +137,7 @@ func TestAWaiterLeavesFromAnywhereInALongQueue(t *testing.T) {
 	withLongQueue(t, func(q *longQueue) {
 		q.add(2000, 15*second)
 		for _, i := range []int{1999, 1900, 1500, 1000, 100, 10, 0} {
-			q.wantReply(frees(q.waiters[i]), "1 0")
+			q.wantReply(releaseOp(q.waiters[i]), "1 0")
 			q.waiters = slices.Delete(q.waiters, i, i+1)
 		}
 		if got := q.rdb.LRange(q.ctx(), list, 0, -1).Val(); !slices.Equal(got, q.waiters) {
@@ -145,60 +146,67 @@ func TestAWaiterLeavesFromAnywhereInALongQueue(t *testing.T) {
 	})
 }
 
+// The scripts search only the first 128 entries, called the window. A waiter beyond it is
+// not enqueued twice, can renew, and does not acquire a free lock.
 func TestAWaiterBeyondTheWindowKeepsOneEntryAndWaitsForItsTurn(t *testing.T) {
 	withLongQueue(t, func(q *longQueue) {
 		q.add(200, 15*second)
 		q.do("DEL", key)
-		q.wantReply(waits(b), "0 15000 201 201 0 1")
-		q.wantReply(waits(b), "0 15000 129 201 0 0")
+		q.wantReply(waitingAttempt(b), "0 15000 201 201 0 1")
+		q.wantReply(waitingAttempt(b), "0 15000 129 201 0 0")
 		time.Sleep(5 * second)
-		q.wantReply(renews(b), "0 10000 129 201 0 0")
+		q.wantReply(renewEntry(b), "0 10000 129 201 0 0")
 		q.wantExpiry(b, 15*second)
 	})
 }
 
+// A score without a list entry is not a queue entry, and a list entry without a score is.
 func TestOnlyTheListCountsIfOneKeyOfALongQueueWasLost(t *testing.T) {
 	withLongQueue(t, func(q *longQueue) {
-		places(b, 15)(q.raw)
+		addEntries(b, 15)(q.fixture)
 		q.do("DEL", list)
 		q.add(200, 15*second)
-		q.wantReply(renews(b), "-1 0 0 200 0 0")
-		q.wantReply(waits(b), "0 30000 201 201 0 1")
+		q.wantReply(renewEntry(b), "-1 0 0 200 0 0")
+		q.wantReply(waitingAttempt(b), "0 30000 201 201 0 1")
 		q.do("ZREM", zset, b)
-		q.wantReply(waits(b), "0 30000 201 201 0 0")
+		q.wantReply(waitingAttempt(b), "0 30000 201 201 0 0")
 	})
 }
 
+// An entry far behind a Redisson waiter is extended by that waiter's quota too, because
+// Redisson will subtract the quota from its score.
 func TestAWaiterBeyondTheWindowAllowsForRedissonsQuotas(t *testing.T) {
 	withLongQueue(t, func(q *longQueue) {
 		q.add(200, 15*second)
-		places(j, 315)(q.raw)
-		q.wantReply(waits(b), "0 315000 202 202 1 1")
+		addEntries(j, 315)(q.fixture)
+		q.wantReply(waitingAttempt(b), "0 315000 202 202 1 1")
 		q.wantExpiry(b, 330*second)
 
 		// The predecessors were renewed 4 s ago, and b just now.
 		q.add(200, 326*second)
-		q.wantReply(waits(c), "0 326000 403 403 1 1")
+		q.wantReply(waitingAttempt(c), "0 326000 403 403 1 1")
 		q.wantExpiry(c, 330*second)
-		q.wantReply(waits(c), "0 30000 129 403 1 0") // the first reply was lost
+		q.wantReply(waitingAttempt(c), "0 30000 129 403 1 0") // the first reply was lost
 		time.Sleep(5 * second)
-		q.eval(renewsSince(c, 5)(q.raw))
+		q.eval(renewEntryAfter(c, 5)(q.fixture))
 		q.wantExpiry(c, 330*second)
 
 		// A second Redisson waiter adds its quota.
-		places(k, 630)(q.raw)
+		addEntries(k, 630)(q.fixture)
 		const last = "0198f000-0000-7000-8000-000000000003:1"
-		q.eval(waits(last))
+		q.eval(waitingAttempt(last))
 		q.wantExpiry(last, 645*second)
 	})
 }
 
+// Entries with no Redisson waiter ahead are cut to one waiter lease, even beyond the
+// window. Entries behind a Redisson waiter keep their allowance.
 func TestAllowancesAreCappedThroughoutALongQueue(t *testing.T) {
 	withLongQueue(t, func(q *longQueue) {
 		q.add(500, 300*second)
-		places(j, 600)(q.raw)
+		addEntries(j, 600)(q.fixture)
 		q.add(200, 615*second)
-		q.eval(renewsSince(q.waiters[699], 0)(q.raw))
+		q.eval(renewEntryAfter(q.waiters[699], 0)(q.fixture))
 		q.wantExpiry(q.waiters[0], 15*second)
 		q.wantExpiry(q.waiters[499], 15*second)
 		q.wantExpiry(q.waiters[500], 615*second)

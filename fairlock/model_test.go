@@ -20,37 +20,38 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// A queue is what the three keys say, all times in ms of the server.
+// A queue is the content of the lock's three keys. Times are server milliseconds.
 type queue struct {
-	owner  string
-	until  int64 // when the lease runs out
-	line   []string
-	scores map[string]int64
+	owner   string
+	until   int64 // when the lease expires
+	entries []string
+	scores  map[string]int64
 }
 
 func (q queue) clone() queue {
-	q.line, q.scores = slices.Clone(q.line), maps.Clone(q.scores)
+	q.entries, q.scores = slices.Clone(q.entries), maps.Clone(q.scores)
 	return q
 }
 
-func (q *queue) out(entry string) {
-	q.line = slices.DeleteFunc(q.line, func(e string) bool { return e == entry })
+func (q *queue) remove(entry string) {
+	q.entries = slices.DeleteFunc(q.entries, func(e string) bool { return e == entry })
 	delete(q.scores, entry)
 }
 
-func (q *queue) drop(now int64, but string) (dropped bool) {
-	for n := 0; n < 32 && len(q.line) > 0 && q.line[0] != but && q.scores[q.line[0]] <= now; n++ {
-		q.out(q.line[0])
+// dropExpired removes up to 32 expired entries from the head, and stops at except.
+func (q *queue) dropExpired(now int64, except string) (dropped bool) {
+	for n := 0; n < 32 && len(q.entries) > 0 && q.entries[0] != except && q.scores[q.entries[0]] <= now; n++ {
+		q.remove(q.entries[0])
 		dropped = true
 	}
 	return dropped
 }
 
 func (q queue) head() string {
-	if len(q.line) == 0 {
+	if len(q.entries) == 0 {
 		return ""
 	}
-	return q.line[0]
+	return q.entries[0]
 }
 
 func (q queue) ttl(now int64) int64 {
@@ -68,71 +69,71 @@ func (q queue) headToWake(now int64) string {
 	return q.head()
 }
 
-func ofRedisson(entry string) bool { return entry[14] == '4' }
+func isRedisson(entry string) bool { return entry[14] == '4' }
 
-// stood is what acquire.lua is to do, in Go: the answer without the server's time, and
-// who is told.
-func (q *queue) stood(us int64, owner string, lease int64, p engine.QueueEntry) (answer [6]int64, told string) {
-	now, wants := us/1000, p.Lease.Milliseconds()
-	dropped := q.drop(now, owner)
-	length := func() int64 { return int64(len(q.line)) }
+// applyAcquire is the model of acquire.lua. It returns the reply without the server's
+// time, and the waiter that is notified.
+func (q *queue) applyAcquire(us int64, owner string, lease int64, p engine.QueueEntry) (reply [6]int64, notified string) {
+	now, waiterLease := us/1000, p.Lease.Milliseconds()
+	dropped := q.dropExpired(now, owner)
+	length := func() int64 { return int64(len(q.entries)) }
 	if dropped && q.head() != owner {
-		told = q.headToWake(now)
+		notified = q.headToWake(now)
 	}
 	if q.owner == owner {
 		if p.Renew {
-			return [6]int64{0, 0, 0, length()}, told
+			return [6]int64{0, 0, 0, length()}, notified
 		}
 		q.until = max(q.until, now+lease)
-		return [6]int64{1, 1, 0, length()}, told
+		return [6]int64{1, 1, 0, length()}, notified
 	}
-	position := slices.Index(q.line, owner)
+	position := slices.Index(q.entries, owner)
 	if q.owner == "" && !p.Renew && (q.head() == "" || q.head() == owner) {
-		q.out(owner)
+		q.remove(owner)
 		q.owner, q.until = owner, now+lease
 		return [6]int64{1, 1, 0, length(), 0, number(position < 0)}, q.headToWake(now)
 	}
-	if wants == 0 {
-		return [6]int64{0, q.ttl(now), 0, length()}, told
+	if waiterLease == 0 {
+		return [6]int64{0, q.ttl(now), 0, length()}, notified
 	}
 	if position < 0 && p.Renew {
-		return [6]int64{-1, 0, 0, length()}, told
+		return [6]int64{-1, 0, 0, length()}, notified
 	}
 	entered := position < 0
 	if entered {
-		position = len(q.line)
-		q.line = append(q.line, owner)
+		position = len(q.entries)
+		q.entries = append(q.entries, owner)
 	}
-	looks := entered || p.Mixed
-	before := q.line[:position]
-	till, mixed := now+wants, looks && slices.ContainsFunc(before, ofRedisson)
+	scans := entered || p.Mixed
+	before := q.entries[:position]
+	expiry, mixed := now+waiterLease, scans && slices.ContainsFunc(before, isRedisson)
 	if mixed {
-		till += q.allowance(now, wants, before)
+		expiry += q.allowance(now, waiterLease, before)
 		if !entered && p.Since > 0 {
-			till = max(till, q.scores[owner]+(us-p.Since)/1000)
+			expiry = max(expiry, q.scores[owner]+(us-p.Since)/1000)
 		}
 	}
-	q.scores[owner] = till
-	if looks {
-		for _, entry := range q.line {
-			if ofRedisson(entry) {
+	q.scores[owner] = expiry
+	if scans {
+		for _, entry := range q.entries {
+			if isRedisson(entry) {
 				break
 			}
-			q.scores[entry] = min(q.scores[entry], now+max(wants, 15000))
+			q.scores[entry] = min(q.scores[entry], now+max(waiterLease, 15000))
 		}
 	}
 	wait := q.ttl(now)
 	if position > 0 {
 		wait = max(wait, q.scores[q.head()]-now, q.scores[before[position-1]]-now)
 	}
-	return [6]int64{0, wait, int64(position + 1), length(), number(mixed), number(entered)}, told
+	return [6]int64{0, wait, int64(position + 1), length(), number(mixed), number(entered)}, notified
 }
 
-// allowance is for how much longer than its lease a place behind these is kept.
+// allowance returns how much longer than its lease an entry behind before is kept.
 func (q *queue) allowance(now, lease int64, before []string) (allowed int64) {
-	behind := false // one of Redisson's
+	behind := false // whether a Redisson waiter has been seen
 	for i, entry := range before {
-		if !ofRedisson(entry) {
+		if !isRedisson(entry) {
 			if behind {
 				allowed = max(allowed, q.scores[entry]-now-lease)
 			}
@@ -148,8 +149,8 @@ func (q *queue) allowance(now, lease int64, before []string) (allowed int64) {
 		}
 		quota := q.scores[entry] - from
 		if quota > lease {
-			if i == 0 || !ofRedisson(before[i-1]) {
-				quota = counted(quota, lease)
+			if i == 0 || !isRedisson(before[i-1]) {
+				quota = assumedQuota(quota, lease)
 			}
 			quota += lease
 		}
@@ -158,37 +159,39 @@ func (q *queue) allowance(now, lease int64, before []string) (allowed int64) {
 	return allowed
 }
 
-// counted is what a quota of which that is left counts as, beside our waiter lease.
-func counted(left, lease int64) int64 {
+// assumedQuota returns the quota that is assumed for a Redisson waiter of whose quota
+// left remains, given the holdfast waiter lease.
+func assumedQuota(left, lease int64) int64 {
 	if left > 300000+lease {
 		return 2 * left
 	}
 	return 300000
 }
 
-// freed is what release.lua is to do; owner "" is a force-unlock.
-func (q *queue) freed(now int64, owner string) (code int64, told string) {
+// applyRelease is the model of release.lua. An empty owner means a force-unlock.
+func (q *queue) applyRelease(now int64, owner string) (code int64, notified string) {
 	first := q.head()
 	held := q.owner != "" && (owner == "" || q.owner == owner)
-	left := slices.Contains(q.line, owner)
-	q.out(owner)
-	q.drop(now, "")
+	left := slices.Contains(q.entries, owner)
+	q.remove(owner)
+	q.dropExpired(now, "")
 	if held {
 		q.owner = ""
 	}
 	if held || q.head() != first {
-		told = q.headToWake(now)
+		notified = q.headToWake(now)
 	}
 	switch {
 	case held || left:
-		return 1, told
+		return 1, notified
 	case owner == "":
-		return 0, told
+		return 0, notified
 	default:
-		return -1, told
+		return -1, notified
 	}
 }
 
+// number converts b to 0 or 1.
 func number(b bool) int64 {
 	if b {
 		return 1
@@ -196,9 +199,9 @@ func number(b bool) int64 {
 	return 0
 }
 
-// What Redisson's clients do, by the arithmetic that Redisson documents in its scripts.
+// These scripts simulate Redisson's clients, with the same arithmetic on the scores.
 var (
-	redissonTries = redis.NewScript(`
+	redissonAcquire = redis.NewScript(`
 local hash, line, scores, lease, me, now, quota = KEYS[1], KEYS[2], KEYS[3], ARGV[1], ARGV[2], tonumber(ARGV[3]), tonumber(ARGV[4])
 local first = redis.call('lindex', line, 0)
 while first do
@@ -223,7 +226,7 @@ redis.call('zadd', scores, string.format('%.0f', now + wait + quota), me)
 redis.call('rpush', line, me)
 return 0`)
 
-	redissonAbandons = redis.NewScript(`
+	redissonAbandon = redis.NewScript(`
 local line, scores, me, quota = KEYS[2], KEYS[3], ARGV[1], tonumber(ARGV[2])
 local behind = false
 for _, entry in ipairs(redis.call('lrange', line, 0, -1)) do
@@ -234,8 +237,8 @@ redis.call('zrem', scores, me)
 redis.call('lrem', line, 0, me)
 return 1`)
 
-	redissonReleases = redis.NewScript(`
-local hash, line, scores, me, now, channel, tell = KEYS[1], KEYS[2], KEYS[3], ARGV[1], tonumber(ARGV[2]), ARGV[3], ARGV[4]
+	redissonRelease = redis.NewScript(`
+local hash, line, scores, me, now, channel, publish = KEYS[1], KEYS[2], KEYS[3], ARGV[1], tonumber(ARGV[2]), ARGV[3], ARGV[4]
 local first = redis.call('lindex', line, 0)
 while first do
   local score = redis.call('zscore', scores, first)
@@ -246,11 +249,11 @@ while first do
 end
 if redis.call('hexists', hash, me) == 0 then return -1 end
 redis.call('del', hash)
-if first then redis.call(tell, channel .. first, '0') end
+if first then redis.call(publish, channel .. first, '0') end
 return 1`)
 
-	// Where time cannot be moved, everything else is.
-	moves = redis.NewScript(`
+	// shiftExpiries simulates passing time on a real server, whose clock cannot be set.
+	shiftExpiries = redis.NewScript(`
 local ttl = redis.call('pttl', KEYS[1])
 if ttl >= 0 then redis.call('pexpire', KEYS[1], ttl - ARGV[1]) end
 for _, entry in ipairs(redis.call('zrange', KEYS[3], 0, -1)) do redis.call('zincrby', KEYS[3], -ARGV[1], entry) end
@@ -259,75 +262,78 @@ return 1`)
 
 const modelLease = 30 * second
 
-// A party is one acquisition, ours or of Redisson.
-type party struct {
+// An actor is one acquisition by a holdfast or Redisson client.
+type actor struct {
 	id    string
-	quota int64 // of Redisson's: what it takes off
-	lease int64 // of ours
-	state string
-	came  int // in which order it entered the queue; 0: it has not
+	quota int64  // Redisson only: what it subtracts from other scores; 0 for holdfast
+	lease int64  // holdfast only: the waiter lease
+	state string // "waits", "holds" or "left"
+	order int    // the order in which it joined the queue; 0: it has not joined
 
-	last, until int64 // of ours: when it was renewed, when it tries again
-	since       int64 // what it was told last
+	last, until int64 // holdfast only: its last renewal and its next attempt
+	since       int64 // the server time in its last reply
 	mixed       bool
-	excused     bool // it entered behind one of Redisson's that had waited for most of its quota
+	exempt      bool // it may lose its entry; see hitsKnownLimit
 	dead        bool
 }
 
-// A world is one history: parties, the server and what the model says of it.
-type world struct {
+// A history is one random run: the actors, the server and the last known queue.
+type history struct {
 	*rapid.T
-	raw
-	mini    *miniredis.Miniredis // nil: a real server
-	sender  *script.Sender
-	offset  int64 // the history's time is the server's and that much more
-	parties []*party
-	q       queue
-	entered int
-	number  int
-	lease   int64 // of our waiters
-	every   int64 // how often they renew
-	quotas  []int64
-	idle    int64 // ms for which the lock has been free, and ours the first living waiter
-	idler   *party
-	calls   int
-	reads   [2]time.Time // when the last two began
+	fixture
+	mini       *miniredis.Miniredis // nil: a real server
+	sender     *script.Sender
+	offset     int64 // the history's time minus the server's time
+	actors     []*actor
+	q          queue
+	entered    int
+	number     int
+	lease      int64 // of holdfast waiters
+	renewEvery int64 // how often they renew their entries
+	quotas     []int64
+	idle       int64 // ms for which the lock has been free while idleWaiter was next
+	idleWaiter *actor
+	calls      int
+	reads      [2]time.Time // when the last two reads began
 }
 
-// Random histories, the scripts' doings compared with the model's at each step, and the
-// promises with both: list and scores name the same; a waiter of ours that is renewed in
-// time is never out of the queue, nor passed by one that came later (but for the known
-// limit, see excuses); any number of dead ones cost one waiter lease together; whoever
-// becomes the first one of a lock that is free or expires soon is told, once, and nobody
-// else is.
+// Random histories of holdfast and Redisson clients are compared with a model after each
+// step. They also check these guarantees:
 //
-// -rapid.checks makes it thousands.
-func TestQueueIsTheModels(t *testing.T) {
+//   - The list and the sorted set contain the same owners.
+//   - A holdfast waiter that renews in time keeps its entry and is never overtaken,
+//     except for the known limit described at hitsKnownLimit.
+//   - Any number of dead holdfast waiters delays the queue by one waiter lease in total.
+//   - A waiter is notified once when it becomes the head of a lock that is free or
+//     expires soon. No other waiter is notified.
+//
+// Use -rapid.checks to run more histories.
+func TestRandomHistoriesMatchTheQueueModel(t *testing.T) {
 	check := func(t *testing.T, rdb *redis.Client, mini *miniredis.Miniredis) {
 		sender := script.NewSender(rdb, script.NewProgram(Verbs()...))
 		t.Cleanup(sender.Close)
 		histories, calls := 0, 0
 		rapid.Check(t, func(rt *rapid.T) {
-			w := &world{T: rt, raw: raw{t, rdb}, mini: mini, sender: sender}
-			w.run()
+			h := &history{T: rt, fixture: fixture{t, rdb}, mini: mini, sender: sender}
+			h.run()
 			histories++
-			calls += w.calls
+			calls += h.calls
 		})
 		t.Logf("%d histories, %d scripts", histories, calls)
 	}
 	t.Run("miniredis", func(t *testing.T) {
-		sometimes(t, 150) // it runs Lua slowly
+		setHistoryCount(t, 150) // it runs Lua slowly
 		server := redistest.StartMiniredis(t)
 		check(t, server.Client(t), server.Miniredis)
 	})
 	t.Run("redis", func(t *testing.T) {
-		sometimes(t, 300)
+		setHistoryCount(t, 300)
 		check(t, redistest.Start(t).Client(t), nil)
 	})
 }
 
-// sometimes sets how many histories there are, unless the command line says it.
-func sometimes(t *testing.T, n int) {
+// setHistoryCount sets the number of histories, unless -rapid.checks is given.
+func setHistoryCount(t *testing.T, n int) {
 	given := false
 	flags.Visit(func(f *flags.Flag) { given = given || f.Name == "rapid.checks" })
 	if given {
@@ -342,273 +348,275 @@ func sometimes(t *testing.T, n int) {
 	t.Cleanup(func() { _ = checks.Value.Set(before) })
 }
 
-func (w *world) run() {
-	if err := w.rdb.FlushAll(w.ctx()).Err(); err != nil {
-		w.Fatal(err)
+func (h *history) run() {
+	if err := h.rdb.FlushAll(h.ctx()).Err(); err != nil {
+		h.Fatal(err)
 	}
-	if w.mini != nil {
-		w.mini.SetTime(time.UnixMilli(1_800_000_000_000))
+	if h.mini != nil {
+		h.mini.SetTime(time.UnixMilli(1_800_000_000_000))
 	}
-	w.lease = rapid.SampledFrom([]int64{15000, 15000, 15000, 2000, 60000}).Draw(w.T, "waiter lease")
-	w.every = min(w.lease/3, 5000)
-	w.quotas = rapid.SampledFrom([][]int64{{}, {300_000}, {900_000}, {3000}, {3000, 300_000, 900_000}, {20_000}}).Draw(w.T, "Redisson's quotas")
-	w.q.scores = map[string]int64{}
+	h.lease = rapid.SampledFrom([]int64{15000, 15000, 15000, 2000, 60000}).Draw(h.T, "waiter lease")
+	h.renewEvery = min(h.lease/3, 5000)
+	h.quotas = rapid.SampledFrom([][]int64{{}, {300_000}, {900_000}, {3000}, {3000, 300_000, 900_000}, {20_000}}).Draw(h.T, "Redisson's quotas")
+	h.q.scores = map[string]int64{}
 	actions := map[string]func(*rapid.T){
-		"":        func(*rapid.T) { w.check() },
-		"lock":    func(*rapid.T) { w.comes(w.newParty(0)) },
-		"lock ":   func(*rapid.T) { w.comes(w.newParty(0)) },
-		"TryLock": func(*rapid.T) { w.triesOnce() },
-		"retry":   func(*rapid.T) { w.stands(w.one("waits", false), false) },
-		"renew":   func(*rapid.T) { w.stands(w.one("waits", false), true) },
-		"retry, the answer is lost": func(*rapid.T) {
-			p := w.one("waits", false)
-			unheard := *p
-			w.stands(&unheard, false)
-			p.until = w.now() + 100
+		"":        func(*rapid.T) { h.check() },
+		"lock":    func(*rapid.T) { h.arrive(h.newActor(0)) },
+		"lock ":   func(*rapid.T) { h.arrive(h.newActor(0)) },
+		"TryLock": func(*rapid.T) { h.tryOnce() },
+		"retry":   func(*rapid.T) { h.attempt(h.drawActor("waits", false), false) },
+		"renew":   func(*rapid.T) { h.attempt(h.drawActor("waits", false), true) },
+		"retry with a lost reply": func(*rapid.T) {
+			p := h.drawActor("waits", false)
+			discarded := *p
+			h.attempt(&discarded, false)
+			p.until = h.now() + 100
 		},
-		"leave":   func(*rapid.T) { w.leaves(w.one("waits", false)) },
-		"unlock":  func(*rapid.T) { w.unlocks() },
-		"unlock ": func(*rapid.T) { w.unlocks() },
-		"force":   func(*rapid.T) { w.frees("") },
-		"die":     func(*rapid.T) { w.dies(w.one("waits", false)) },
+		"leave":   func(*rapid.T) { h.leave(h.drawActor("waits", false)) },
+		"unlock":  func(*rapid.T) { h.unlock() },
+		"unlock ": func(*rapid.T) { h.unlock() },
+		"force":   func(*rapid.T) { h.release("") },
+		"die":     func(*rapid.T) { h.die(h.drawActor("waits", false)) },
 		"the holder dies": func(*rapid.T) {
-			if h := w.holder(); h != nil {
-				h.dead = true
+			if holder := h.holder(); holder != nil {
+				holder.dead = true
 			}
 		},
-		"a late try of one that left": func(*rapid.T) {
-			p := w.one("left", false)
-			if p.came == 0 || slices.ContainsFunc(w.parties, func(o *party) bool { return o.id == p.id && o.dead }) {
-				w.T.Skip("it is back already")
+		"a late attempt of a waiter that left": func(*rapid.T) {
+			p := h.drawActor("left", false)
+			if p.order == 0 || slices.ContainsFunc(h.actors, func(o *actor) bool { return o.id == p.id && o.dead }) {
+				h.T.Skip("the late attempt has already arrived")
 			}
-			ghost := &party{id: p.id, lease: p.lease, dead: true, state: "waits"}
-			w.parties = append(w.parties, ghost)
-			w.stands(ghost, false)
+			duplicate := &actor{id: p.id, lease: p.lease, dead: true, state: "waits"}
+			h.actors = append(h.actors, duplicate)
+			h.attempt(duplicate, false)
 		},
-		"a moment passes":  func(rt *rapid.T) { w.passes(rapid.Int64Range(1, 5000).Draw(rt, "ms")) },
-		"time passes":      func(rt *rapid.T) { w.passes(rapid.Int64Range(1, 40000).Draw(rt, "ms")) },
-		"much time passes": func(rt *rapid.T) { w.passes(rapid.Int64Range(1, 200000).Draw(rt, "ms")) },
+		"a moment passes":  func(rt *rapid.T) { h.passTime(rapid.Int64Range(1, 5000).Draw(rt, "ms")) },
+		"time passes":      func(rt *rapid.T) { h.passTime(rapid.Int64Range(1, 40000).Draw(rt, "ms")) },
+		"much time passes": func(rt *rapid.T) { h.passTime(rapid.Int64Range(1, 200000).Draw(rt, "ms")) },
 	}
-	if len(w.quotas) > 0 {
-		actions["Redisson's lock"] = func(rt *rapid.T) { w.redissonTries(w.newParty(rapid.SampledFrom(w.quotas).Draw(rt, "quota"))) }
-		actions["Redisson's retry"] = func(*rapid.T) { w.redissonTries(w.one("waits", true)) }
-		actions["Redisson's head retries"] = func(*rapid.T) { w.redissonTries(w.find(w.q.head(), true)) }
-		actions["Redisson's abandon"] = func(*rapid.T) { w.redissonAbandons(w.one("waits", true)) }
-		actions["Redisson's dies"] = func(*rapid.T) { w.dies(w.one("waits", true)) }
+	if len(h.quotas) > 0 {
+		actions["Redisson's lock"] = func(rt *rapid.T) { h.redissonAcquire(h.newActor(rapid.SampledFrom(h.quotas).Draw(rt, "quota"))) }
+		actions["Redisson's retry"] = func(*rapid.T) { h.redissonAcquire(h.drawActor("waits", true)) }
+		actions["Redisson's head retries"] = func(*rapid.T) { h.redissonAcquire(h.find(h.q.head(), true)) }
+		actions["Redisson's abandon"] = func(*rapid.T) { h.redissonAbandon(h.drawActor("waits", true)) }
+		actions["Redisson's waiter dies"] = func(*rapid.T) { h.die(h.drawActor("waits", true)) }
 	}
-	w.T.Repeat(actions)
+	h.T.Repeat(actions)
 }
 
-func (w *world) Helper()                           { w.T.Helper() }
-func (w *world) Fatal(args ...any)                 { w.T.Fatal(args...) }
-func (w *world) Fatalf(format string, args ...any) { w.T.Fatalf(format, args...) }
-func (w *world) Errorf(format string, args ...any) { w.T.Errorf(format, args...) }
-func (w *world) Log(args ...any)                   { w.T.Log(args...) }
-func (w *world) Logf(format string, args ...any)   { w.T.Logf(format, args...) }
+func (h *history) Helper()                           { h.T.Helper() }
+func (h *history) Fatal(args ...any)                 { h.T.Fatal(args...) }
+func (h *history) Fatalf(format string, args ...any) { h.T.Fatalf(format, args...) }
+func (h *history) Errorf(format string, args ...any) { h.T.Errorf(format, args...) }
+func (h *history) Log(args ...any)                   { h.T.Log(args...) }
+func (h *history) Logf(format string, args ...any)   { h.T.Logf(format, args...) }
 
-func (w *world) newParty(quota int64) *party {
-	w.number++
-	p := &party{quota: quota, lease: w.lease, state: "left"}
+func (h *history) newActor(quota int64) *actor {
+	h.number++
+	p := &actor{quota: quota, lease: h.lease, state: "left"}
 	if quota > 0 {
-		p.id = fmt.Sprintf("6e3d30b7-83b1-433a-9335-5e8b9916d3a%d:%d", w.number%3, w.number)
+		p.id = fmt.Sprintf("6e3d30b7-83b1-433a-9335-5e8b9916d3a%d:%d", h.number%3, h.number)
 	} else {
-		p.id = fmt.Sprintf("0198f000-0000-7000-8000-00000000000%d:%d", w.number%3, w.number)
+		p.id = fmt.Sprintf("0198f000-0000-7000-8000-00000000000%d:%d", h.number%3, h.number)
 	}
-	w.parties = append(w.parties, p)
+	h.actors = append(h.actors, p)
 	return p
 }
 
-// one draws a living party.
-func (w *world) one(state string, redissons bool) *party {
-	var all []*party
-	for _, p := range w.parties {
-		if p.state == state && !p.dead && p.quota > 0 == redissons {
+// drawActor draws a live Redisson or holdfast actor in the given state.
+func (h *history) drawActor(state string, redisson bool) *actor {
+	var all []*actor
+	for _, p := range h.actors {
+		if p.state == state && !p.dead && p.quota > 0 == redisson {
 			all = append(all, p)
 		}
 	}
 	if len(all) == 0 {
-		w.T.Skip("nobody " + state)
+		h.T.Skip("no actor has the state " + state)
 	}
-	return rapid.SampledFrom(all).Draw(w.T, state)
+	return rapid.SampledFrom(all).Draw(h.T, state)
 }
 
-func (w *world) find(id string, redissons bool) *party {
-	for _, p := range w.parties {
-		if p.id == id && !p.dead && p.quota > 0 == redissons {
+func (h *history) find(id string, redisson bool) *actor {
+	for _, p := range h.actors {
+		if p.id == id && !p.dead && p.quota > 0 == redisson {
 			return p
 		}
 	}
-	w.T.Skip("not there")
+	h.T.Skip("no such actor")
 	return nil
 }
 
-func (w *world) holder() *party {
-	for _, p := range w.parties {
-		if p.state == "holds" && p.id == w.q.owner {
+func (h *history) holder() *actor {
+	for _, p := range h.actors {
+		if p.state == "holds" && p.id == h.q.owner {
 			return p
 		}
 	}
 	return nil
 }
 
-func (w *world) now() int64 {
-	now, err := w.rdb.Time(w.ctx()).Result()
+func (h *history) now() int64 {
+	now, err := h.rdb.Time(h.ctx()).Result()
 	if err != nil {
-		w.Fatal(err)
+		h.Fatal(err)
 	}
-	return now.UnixMilli() + w.offset
+	return now.UnixMilli() + h.offset
 }
 
-// read reads the three keys, and checks that list and scores name the same.
-func (w *world) read() queue {
-	w.reads = [2]time.Time{w.reads[1], time.Now()}
-	pipe := w.rdb.Pipeline()
-	fields, ttl := pipe.HGetAll(w.ctx(), key), pipe.PTTL(w.ctx(), key)
-	line, scores := pipe.LRange(w.ctx(), keys.Queue(key), 0, -1), pipe.ZRangeWithScores(w.ctx(), keys.Timeout(key), 0, -1)
-	time := pipe.Time(w.ctx())
-	if _, err := pipe.Exec(w.ctx()); err != nil {
-		w.Fatal(err)
+// read reads the three keys, and checks that the list and the sorted set agree.
+func (h *history) read() queue {
+	h.reads = [2]time.Time{h.reads[1], time.Now()}
+	pipe := h.rdb.Pipeline()
+	fields, ttl := pipe.HGetAll(h.ctx(), key), pipe.PTTL(h.ctx(), key)
+	entries, scores := pipe.LRange(h.ctx(), keys.Queue(key), 0, -1), pipe.ZRangeWithScores(h.ctx(), keys.Timeout(key), 0, -1)
+	time := pipe.Time(h.ctx())
+	if _, err := pipe.Exec(h.ctx()); err != nil {
+		h.Fatal(err)
 	}
-	q := queue{line: line.Val(), scores: map[string]int64{}}
+	q := queue{entries: entries.Val(), scores: map[string]int64{}}
 	for owner, count := range fields.Val() {
 		if count != "1" || q.owner != "" {
-			w.Fatalf("in the hash: %v", fields.Val())
+			h.Fatalf("got the hash %v, want one owner with a count of 1", fields.Val())
 		}
-		q.owner, q.until = owner, time.Val().UnixMilli()+ttl.Val().Milliseconds()+w.offset
+		q.owner, q.until = owner, time.Val().UnixMilli()+ttl.Val().Milliseconds()+h.offset
 	}
 	for _, z := range scores.Val() {
-		q.scores[z.Member.(string)] = int64(z.Score) + w.offset
+		q.scores[z.Member.(string)] = int64(z.Score) + h.offset
 	}
-	names := slices.Sorted(slices.Values(q.line))
-	if !slices.Equal(names, slices.Sorted(maps.Keys(q.scores))) || len(slices.Compact(names)) != len(q.line) {
-		w.Fatalf("list and scores differ: %v and %v", q.line, q.scores)
+	names := slices.Sorted(slices.Values(q.entries))
+	if !slices.Equal(names, slices.Sorted(maps.Keys(q.scores))) || len(slices.Compact(names)) != len(q.entries) {
+		h.Fatalf("got the list %v and the scores %v, want the same owners", q.entries, q.scores)
 	}
 	return q
 }
 
-func (w *world) runs(op script.Op) []int64 {
-	w.calls++
-	call := w.sender.Start(op)
+func (h *history) runOp(op script.Op) []int64 {
+	h.calls++
+	call := h.sender.Start(op)
 	<-call.Done
-	answer := call.Replies[0]
-	if answer.Err != nil {
-		w.Fatalf("%s%v: %v", op.Script.Name, op.Args, answer.Err)
+	reply := call.Replies[0]
+	if reply.Err != nil {
+		h.Fatalf("%s%v: %v", op.Script.Name, op.Args, reply.Err)
 	}
 	var all []int64
-	for _, n := range answer.Values {
+	for _, n := range reply.Values {
 		all = append(all, n.(int64))
 	}
 	return all
 }
 
-func (w *world) messages() (told []string) {
-	pipe := w.rdb.Pipeline()
-	boxes := map[string]*redis.IntCmd{}
-	for _, p := range w.parties {
-		boxes[p.id] = pipe.LLen(w.ctx(), driver{}.Channel(key, p.id))
+// messages returns the recipient of each message since the previous call.
+func (h *history) messages() (notified []string) {
+	pipe := h.rdb.Pipeline()
+	inboxes := map[string]*redis.IntCmd{}
+	for _, p := range h.actors {
+		inboxes[p.id] = pipe.LLen(h.ctx(), driver{}.Channel(key, p.id))
 	}
-	if _, err := pipe.Exec(w.ctx()); err != nil {
-		w.Fatal(err)
+	if _, err := pipe.Exec(h.ctx()); err != nil {
+		h.Fatal(err)
 	}
-	for id, box := range boxes {
-		if box.Val() > 0 {
-			w.rdb.Del(w.ctx(), driver{}.Channel(key, id))
+	for id, inbox := range inboxes {
+		if inbox.Val() > 0 {
+			h.rdb.Del(h.ctx(), driver{}.Channel(key, id))
 		}
-		for range box.Val() {
-			told = append(told, id)
+		for range inbox.Val() {
+			notified = append(notified, id)
 		}
 	}
-	return told
+	return notified
 }
 
-// same compares what a script did with what the model did.
-func (w *world) same(deed string, got, want queue) bool {
-	near := func(a, b int64) bool { return a-b <= w.tolerance() && b-a <= w.tolerance() }
-	ok := got.owner == want.owner && slices.Equal(got.line, want.line) && (got.owner == "" || near(got.until, want.until))
+// sameQueue reports whether the stored queue matches the model's, within the tolerance.
+func (h *history) sameQueue(got, want queue) bool {
+	near := func(a, b int64) bool { return a-b <= h.tolerance() && b-a <= h.tolerance() }
+	ok := got.owner == want.owner && slices.Equal(got.entries, want.entries) && (got.owner == "" || near(got.until, want.until))
 	for entry, score := range got.scores {
 		ok = ok && near(score, want.scores[entry])
 	}
 	return ok
 }
 
-// tolerance is how far two times may be apart. A real server's clock moves on between two commands, of a script or of a read, and by
-// more if the machine has let the server wait: at most by what has passed since the state before was read.
-func (w *world) tolerance() int64 {
-	if w.mini != nil {
+// tolerance returns by how many milliseconds two times may differ. A real server's clock
+// advances between commands, by at most the time since the previous state was read.
+func (h *history) tolerance() int64 {
+	if h.mini != nil {
 		return 0
 	}
-	return 20 + time.Since(w.reads[0]).Milliseconds()
+	return 20 + time.Since(h.reads[0]).Milliseconds()
 }
 
-// stands runs one script of a waiter of ours, and the model beside it.
-func (w *world) stands(p *party, renew bool) []int64 {
-	place := engine.QueueEntry{
+// attempt runs an attempt or renewal of a holdfast waiter, on the server and the model.
+func (h *history) attempt(p *actor, renew bool) []int64 {
+	entry := engine.QueueEntry{
 		Lease: time.Duration(p.lease) * time.Millisecond, Renew: renew,
 		Mixed: p.since == 0 || p.mixed,
 	}
 	if p.since != 0 {
-		place.Since = p.since - w.offset*1000
+		entry.Since = p.since - h.offset*1000
 	}
-	before := w.q.clone()
-	answer := w.runs(driver{}.AcquireOrEnqueue(key, p.id, modelLease, place, tell))
-	us := answer[2] + w.offset*1000
-	got := append(slices.Clone(answer[:2]), answer[3:]...)
+	before := h.q.clone()
+	reply := h.runOp(driver{}.AcquireOrEnqueue(key, p.id, modelLease, entry, publishToList))
+	us := reply[2] + h.offset*1000
+	got := append(slices.Clone(reply[:2]), reply[3:]...)
 	want := before.clone()
-	place.Since = p.since
+	entry.Since = p.since
 	if before.owner != "" && before.until <= us/1000 {
 		before.owner, want.owner = "", ""
 	}
-	wantAnswer, wantTold := want.stood(us, p.id, modelLease.Milliseconds(), place)
-	w.compare(fmt.Sprintf("%d %s renew %v mixed %v", us/1000%10_000_000, short(p.id), renew, place.Mixed), want, got, wantAnswer[:], wantTold)
-	w.heard(before, p.id, us/1000)
-	w.hears(p, before, answer, us)
-	return answer
+	wantReply, wantNotified := want.applyAcquire(us, p.id, modelLease.Milliseconds(), entry)
+	h.compare(fmt.Sprintf("%d %s renew %v mixed %v", us/1000%10_000_000, short(p.id), renew, entry.Mixed), want, got, wantReply[:], wantNotified)
+	h.checkHeadNotified(before, p.id, us/1000)
+	h.handleReply(p, before, reply, us)
+	return reply
 }
 
-// hears is what a waiter does with an answer.
-func (w *world) hears(p *party, before queue, answer []int64, us int64) {
+// handleReply updates p as a real waiter would after this reply.
+func (h *history) handleReply(p *actor, before queue, reply []int64, us int64) {
 	if p.lease == 0 {
 		return
 	}
-	if answer[6] == 1 {
-		w.entered++
-		p.came = w.entered
-		p.excused = w.excuses(before, us/1000, p)
+	if reply[6] == 1 {
+		h.entered++
+		p.order = h.entered
+		p.exempt = h.hitsKnownLimit(before, us/1000, p)
 	}
-	switch answer[0] {
+	switch reply[0] {
 	case 1:
-		w.granted(p)
+		h.granted(p)
 	case 0:
 		p.state = "waits"
-		p.last, p.since, p.mixed = us/1000, us, answer[5] == 1
-		p.until = us/1000 + max(answer[1], 10)
-		if answer[1] == 0 || answer[3] == 0 {
-			p.until = us / 1000 // again, at once
+		p.last, p.since, p.mixed = us/1000, us, reply[5] == 1
+		p.until = us/1000 + max(reply[1], 10)
+		if reply[1] == 0 || reply[3] == 0 {
+			p.until = us / 1000 // retry immediately
 		}
 	case -1:
-		if !p.dead && !p.excused {
-			w.Fatalf("%s was renewed in time, and has no place", p.id)
+		if !p.dead && !p.exempt {
+			h.Fatalf("%s renewed in time: got no entry, want one", p.id)
 		}
 		p.until = us / 1000
 	}
 }
 
-// excuses tells whether one of Redisson's that had waited when p came looks as if its
-// quota were much smaller than it is: the known limit.
-func (w *world) excuses(q queue, now int64, p *party) bool {
-	for i, entry := range q.line {
-		j := slices.IndexFunc(w.parties, func(o *party) bool { return o.id == entry })
-		if entry == p.id || w.parties[j].quota <= p.lease {
+// hitsKnownLimit reports whether p joined behind a Redisson waiter that had already
+// waited for so long that its quota looks much smaller than it is. p may then lose its
+// entry.
+func (h *history) hitsKnownLimit(q queue, now int64, p *actor) bool {
+	for i, entry := range q.entries {
+		j := slices.IndexFunc(h.actors, func(o *actor) bool { return o.id == entry })
+		if entry == p.id || h.actors[j].quota <= p.lease {
 			continue
 		}
 		from, theirs := now+max(q.ttl(now), 0), false
 		if i > 0 {
-			from, theirs = q.scores[q.line[i-1]], ofRedisson(q.line[i-1])
+			from, theirs = q.scores[q.entries[i-1]], isRedisson(q.entries[i-1])
 		}
 		left := q.scores[entry] - from
-		small := counted(left, p.lease) < w.parties[j].quota
-		if theirs { // one of ours that was between them may have left
-			small = left+p.lease < w.parties[j].quota
+		small := assumedQuota(left, p.lease) < h.actors[j].quota
+		if theirs { // a holdfast waiter between them may have left
+			small = left+p.lease < h.actors[j].quota
 		}
 		if left <= p.lease || small {
 			return true
@@ -617,40 +625,41 @@ func (w *world) excuses(q queue, now int64, p *party) bool {
 	return false
 }
 
-func (w *world) compare(deed string, want queue, got, wantAnswer []int64, wantTold string) {
-	state := w.read()
-	if !w.same(deed, state, want) {
-		w.Fatalf("%s\n got state %s\nwant       %s", deed, state, want)
+// compare checks the stored queue, the reply and the messages against the model.
+func (h *history) compare(what string, want queue, got, wantReply []int64, wantNotified string) {
+	state := h.read()
+	if !h.sameQueue(state, want) {
+		h.Fatalf("%s\n got state %s\nwant       %s", what, state, want)
 	}
-	ok := len(got) == len(wantAnswer)
+	ok := len(got) == len(wantReply)
 	for i := range got {
-		diff := got[i] - wantAnswer[i]
-		ok = ok && (diff == 0 || i == 1 && -w.tolerance() <= diff && diff <= w.tolerance())
+		diff := got[i] - wantReply[i]
+		ok = ok && (diff == 0 || i == 1 && -h.tolerance() <= diff && diff <= h.tolerance())
 	}
 	if !ok {
-		w.Fatalf("%s: got answer %v, want %v", deed, got, wantAnswer)
+		h.Fatalf("%s: got reply %v, want %v", what, got, wantReply)
 	}
-	told := strings.Join(w.messages(), " ")
+	notified := strings.Join(h.messages(), " ")
 	// On a real server, the script and the model may see a TTL on either side of the limit.
-	beyond := want.ttl(w.now()) - backend.FallbackPollInterval.Milliseconds()
-	borderline := want.owner != "" && max(beyond, -beyond) < w.tolerance()
-	if told != wantTold && !borderline {
-		w.Fatalf("%s: got messages to %q, want %q", deed, told, wantTold)
+	beyond := want.ttl(h.now()) - backend.FallbackPollInterval.Milliseconds()
+	borderline := want.owner != "" && max(beyond, -beyond) < h.tolerance()
+	if notified != wantNotified && !borderline {
+		h.Fatalf("%s: got messages to %q, want %q", what, notified, wantNotified)
 	}
-	if told != "" {
-		if p := slices.IndexFunc(w.parties, func(p *party) bool { return p.id == told && p.quota == 0 && !p.dead && p.state == "waits" }); p >= 0 {
-			w.parties[p].until = w.now()
+	if notified != "" {
+		if p := slices.IndexFunc(h.actors, func(p *actor) bool { return p.id == notified && p.quota == 0 && !p.dead && p.state == "waits" }); p >= 0 {
+			h.actors[p].until = h.now()
 		}
 	}
-	w.q = state
-	w.Logf("%s: %v, told %q; %s", deed, got, told, w.q)
+	h.q = state
+	h.Logf("%s: %v, notified %q; %s", what, got, notified, h.q)
 }
 
-// String is short: g5 is one of ours, j6 of Redisson's, and times are in ms without
-// their first digits.
+// String abbreviates the queue: g5 is a holdfast owner, j6 is a Redisson owner, and times
+// are milliseconds without their leading digits.
 func (q queue) String() string {
 	text := fmt.Sprintf("%s:%d |", short(q.owner), q.until%10_000_000)
-	for _, entry := range q.line {
+	for _, entry := range q.entries {
 		text += fmt.Sprintf(" %s:%d", short(entry), q.scores[entry]%10_000_000)
 	}
 	return text
@@ -661,264 +670,264 @@ func short(id string) string {
 		return "-"
 	}
 	_, number, _ := strings.Cut(id, ":")
-	if ofRedisson(id) {
+	if isRedisson(id) {
 		return "j" + number
 	}
 	return "g" + number
 }
 
-// heard checks that whoever has become the first one of a free lock by this script
-// was told, or is the one who ran it.
-func (w *world) heard(before queue, caller string, now int64) {
-	head := w.q.head()
-	turn := w.q.owner == "" && head != "" && (before.owner != "" && before.until > now || before.head() != head)
+// checkHeadNotified checks that a waiter that the last script made the head of a free
+// lock was either notified or is the script's caller.
+func (h *history) checkHeadNotified(before queue, caller string, now int64) {
+	head := h.q.head()
+	turn := h.q.owner == "" && head != "" && (before.owner != "" && before.until > now || before.head() != head)
 	if !turn || head == caller {
 		return
 	}
-	// compare has seen that it was told where the model says so; here the model is
-	// checked: a party that waits for its turn has been woken.
-	for _, p := range w.parties {
-		if p.id == head && p.quota == 0 && !p.dead && p.state == "waits" && p.until > w.now() {
-			w.Fatalf("%s is the first one and was not told", head)
+	// compare has checked the script against the model. This checks the model itself.
+	for _, p := range h.actors {
+		if p.id == head && p.quota == 0 && !p.dead && p.state == "waits" && p.until > h.now() {
+			h.Fatalf("%s became the head: got no notification, want one", head)
 		}
 	}
 }
 
-func (w *world) granted(p *party) {
-	for _, o := range w.parties {
-		if o.state == "waits" && !o.dead && !o.excused && o.quota == 0 && o != p && o.id != p.id && o.came < p.came && slices.Contains(w.q.line, o.id) {
-			w.Fatalf("%s (%d) is granted before %s (%d)", short(p.id), p.came, short(o.id), o.came)
+// granted makes p the holder, and checks that it has not overtaken a live waiter.
+func (h *history) granted(p *actor) {
+	for _, o := range h.actors {
+		if o.state == "waits" && !o.dead && !o.exempt && o.quota == 0 && o != p && o.id != p.id && o.order < p.order && slices.Contains(h.q.entries, o.id) {
+			h.Fatalf("got %s (arrival %d) granted before %s (arrival %d), want arrival order", short(p.id), p.order, short(o.id), o.order)
 		}
 	}
 	p.state = "holds"
-	p.last = w.now()
+	p.last = h.now()
 }
 
-func (w *world) comes(p *party) { w.stands(p, false) }
+func (h *history) arrive(p *actor) { h.attempt(p, false) }
 
-func (w *world) triesOnce() {
-	p := w.newParty(0)
+func (h *history) tryOnce() {
+	p := h.newActor(0)
 	p.lease = 0
-	waits := slices.ContainsFunc(w.parties, func(o *party) bool {
-		return o.state == "waits" && !o.dead && o.quota == 0 && !o.excused && slices.Contains(w.q.line, o.id)
+	hasWaiter := slices.ContainsFunc(h.actors, func(o *actor) bool {
+		return o.state == "waits" && !o.dead && o.quota == 0 && !o.exempt && slices.Contains(h.q.entries, o.id)
 	})
-	answer := w.stands(p, false)
+	reply := h.attempt(p, false)
 	switch {
-	case answer[0] == 1 && waits:
-		w.Fatalf("TryLock jumped the queue")
-	case answer[0] == 1:
+	case reply[0] == 1 && hasWaiter:
+		h.Fatalf("TryLock: got the lock ahead of a waiter, want busy")
+	case reply[0] == 1:
 		p.state = "holds"
-		p.lease = w.lease
+		p.lease = h.lease
 	}
 }
 
-func (w *world) frees(owner string) int64 {
+func (h *history) release(owner string) int64 {
 	if owner == "" {
-		for _, p := range w.parties {
-			p.excused = p.excused || p.id == w.q.owner && p.state == "waits" // its grant was not answered, and is taken away
+		for _, p := range h.actors {
+			p.exempt = p.exempt || p.id == h.q.owner && p.state == "waits" // its unanswered grant is revoked
 		}
 	}
-	before, at := w.q.clone(), w.now()
+	before, at := h.q.clone(), h.now()
 	if before.owner != "" && before.until <= at {
 		before.owner = ""
 	}
-	verb := driver{}.Release(key, owner, 0, tell)
+	op := driver{}.Release(key, owner, 0, publishToList)
 	if owner == "" {
-		verb = driver{}.Force(key, tell)
+		op = driver{}.Force(key, publishToList)
 	}
-	answer := w.runs(verb)
+	reply := h.runOp(op)
 	want := before.clone()
-	code, told := want.freed(at, owner)
-	if now := w.now(); now != at && !w.same("", w.read(), want) { // a place ran out in between
+	code, notified := want.applyRelease(at, owner)
+	if now := h.now(); now != at && !h.sameQueue(h.read(), want) { // an entry expired meanwhile
 		want = before.clone()
 		if want.owner != "" && want.until <= now {
 			want.owner = ""
 		}
-		code, told = want.freed(now, owner)
+		code, notified = want.applyRelease(now, owner)
 	}
-	w.compare("release of "+owner, want, answer, []int64{code, 0}, told)
-	w.heard(before, owner, at)
+	h.compare("release of "+owner, want, reply, []int64{code, 0}, notified)
+	h.checkHeadNotified(before, owner, at)
 	return code
 }
 
-func (w *world) leaves(p *party) {
-	w.frees(p.id)
+func (h *history) leave(p *actor) {
+	h.release(p.id)
 	p.state = "left"
-	if slices.Contains(w.q.line, p.id) || w.q.owner == p.id {
-		w.Fatalf("%s has left and is still there: %+v", p.id, w.q)
+	if slices.Contains(h.q.entries, p.id) || h.q.owner == p.id {
+		h.Fatalf("%s has left: got %+v, want it removed", p.id, h.q)
 	}
 }
 
-func (w *world) unlocks() {
-	h := w.holder()
-	if h == nil || h.dead {
-		w.T.Skip("nobody holds it")
+func (h *history) unlock() {
+	holder := h.holder()
+	if holder == nil || holder.dead {
+		h.T.Skip("no live actor holds the lock")
 	}
-	h.state = "left"
-	if h.quota == 0 {
-		if w.frees(h.id) != 1 {
-			w.Fatalf("%s had the lock, and was told that it had not", h.id)
+	holder.state = "left"
+	if holder.quota == 0 {
+		if h.release(holder.id) != 1 {
+			h.Fatalf("release by the holder %s: got a failure, want success", holder.id)
 		}
 		return
 	}
-	w.redisson(redissonReleases, h.id, w.now()-w.offset, channelPrefix(key), tell)
+	h.redisson(redissonRelease, holder.id, h.now()-h.offset, channelPrefix(key), publishToList)
 }
 
-func (w *world) dies(p *party) { p.dead = true }
+func (h *history) die(p *actor) { p.dead = true }
 
-func (w *world) redisson(s *redis.Script, args ...any) int64 {
-	w.calls++
-	n, err := s.Run(w.ctx(), w.rdb, []string{key, keys.Queue(key), keys.Timeout(key)}, args...).Int64()
+func (h *history) redisson(s *redis.Script, args ...any) int64 {
+	h.calls++
+	n, err := s.Run(h.ctx(), h.rdb, []string{key, keys.Queue(key), keys.Timeout(key)}, args...).Int64()
 	if err != nil {
-		w.Fatal(err)
+		h.Fatal(err)
 	}
-	w.q = w.read()
-	w.Logf("%d Redisson's %.60v: %d; %s", w.now()%10_000_000, fmt.Sprint(args...), n, w.q)
-	for _, told := range w.messages() {
-		for _, p := range w.parties {
-			if p.id == told && p.quota == 0 && !p.dead && p.state == "waits" {
-				p.until = w.now()
+	h.q = h.read()
+	h.Logf("%d Redisson's %.60v: %d; %s", h.now()%10_000_000, fmt.Sprint(args...), n, h.q)
+	for _, notified := range h.messages() {
+		for _, p := range h.actors {
+			if p.id == notified && p.quota == 0 && !p.dead && p.state == "waits" {
+				p.until = h.now()
 			}
 		}
 	}
 	return n
 }
 
-func (w *world) redissonTries(p *party) {
-	there := slices.Contains(w.q.line, p.id)
-	n := w.redisson(redissonTries, modelLease.Milliseconds(), p.id, w.now()-w.offset, p.quota)
-	if !there || n == 0 && p.came == 0 {
-		w.entered++
-		p.came = w.entered
+func (h *history) redissonAcquire(p *actor) {
+	queued := slices.Contains(h.q.entries, p.id)
+	n := h.redisson(redissonAcquire, modelLease.Milliseconds(), p.id, h.now()-h.offset, p.quota)
+	if !queued || n == 0 && p.order == 0 {
+		h.entered++
+		p.order = h.entered
 	}
 	p.state = "waits"
 	if n == 1 {
-		w.granted(p)
+		h.granted(p)
 	}
 }
 
-func (w *world) redissonAbandons(p *party) {
-	w.redisson(redissonAbandons, p.id, p.quota)
+func (h *history) redissonAbandon(p *actor) {
+	h.redisson(redissonAbandon, p.id, p.quota)
 	p.state = "left"
 }
 
-// passes lets time pass, in which those who live do what their timers tell them.
-func (w *world) passes(ms int64) {
-	for end := w.now() + ms; ; {
-		now := w.now()
+// passTime advances the clock by ms. Live actors retry and renew when their timers fire.
+func (h *history) passTime(ms int64) {
+	for end := h.now() + ms; ; {
+		now := h.now()
 		next, act := end, func() {}
-		for _, p := range w.parties {
+		for _, p := range h.actors {
 			switch {
 			case p.dead || p.quota > 0 && p.state != "holds":
 			case p.state == "waits":
 				if p.until < next {
-					next, act = p.until, func() { w.stands(p, false) }
+					next, act = p.until, func() { h.attempt(p, false) }
 				}
-				if p.last+w.every < next {
-					next, act = p.last+w.every, func() { w.stands(p, true) }
+				if p.last+h.renewEvery < next {
+					next, act = p.last+h.renewEvery, func() { h.attempt(p, true) }
 				}
-			case p.state == "holds" && w.q.owner == p.id && p.last+10000 < next:
+			case p.state == "holds" && h.q.owner == p.id && p.last+10000 < next:
 				next, act = p.last+10000, func() {
-					w.do("PEXPIRE", key, modelLease.Milliseconds())
-					p.last, w.q = w.now(), w.read()
+					h.do("PEXPIRE", key, modelLease.Milliseconds())
+					p.last, h.q = h.now(), h.read()
 				}
 			}
 		}
-		w.moves(next - now)
+		h.advanceClock(next - now)
 		act()
-		w.check()
-		if w.now() >= end {
+		h.check()
+		if h.now() >= end {
 			return
 		}
 	}
 }
 
-func (w *world) moves(ms int64) {
-	w.movesOnce(ms)
-	for w.mini == nil && w.edge() {
-		w.movesOnce(50)
+func (h *history) advanceClock(ms int64) {
+	h.advanceClockOnce(ms)
+	for h.mini == nil && h.nearExpiry() {
+		h.advanceClockOnce(50)
 	}
-	for _, p := range w.parties {
-		if p.state == "holds" && p.id != w.q.owner {
-			p.state = "left" // its lease has run out
+	for _, p := range h.actors {
+		if p.state == "holds" && p.id != h.q.owner {
+			p.state = "left" // its lease has expired
 		}
 	}
 }
 
-// edge tells whether something runs out in these ms: a real server's clock does not
-// stand still, and it would not be certain whether it has.
-func (w *world) edge() bool {
-	now := w.now()
-	near := func(at int64) bool { return at > now-w.tolerance() && at < now+w.tolerance() }
-	for _, score := range w.q.scores {
+// nearExpiry reports whether a lease or entry expires within the tolerance. A real
+// server's clock keeps running, so the outcome of the next script would be uncertain.
+func (h *history) nearExpiry() bool {
+	now := h.now()
+	near := func(at int64) bool { return at > now-h.tolerance() && at < now+h.tolerance() }
+	for _, score := range h.q.scores {
 		if near(score) {
 			return true
 		}
 	}
-	return w.q.owner != "" && near(w.q.until)
+	return h.q.owner != "" && near(h.q.until)
 }
 
-func (w *world) movesOnce(ms int64) {
+func (h *history) advanceClockOnce(ms int64) {
 	if ms > 0 {
-		w.waited(ms)
-		if w.mini != nil {
-			w.mini.SetTime(time.UnixMilli(w.now() + ms))
+		h.checkIdleTime(ms)
+		if h.mini != nil {
+			h.mini.SetTime(time.UnixMilli(h.now() + ms))
 		} else {
-			if err := moves.Run(w.ctx(), w.rdb, []string{key, keys.Queue(key), keys.Timeout(key)}, ms).Err(); err != nil {
-				w.Fatal(err)
+			if err := shiftExpiries.Run(h.ctx(), h.rdb, []string{key, keys.Queue(key), keys.Timeout(key)}, ms).Err(); err != nil {
+				h.Fatal(err)
 			}
-			w.offset += ms
+			h.offset += ms
 		}
 	}
-	w.q = w.read()
+	h.q = h.read()
 }
 
-// waited counts for how long a free lock has waited for one of ours, behind dead ones
-// of ours only.
-func (w *world) waited(ms int64) {
-	var first *party
-	for _, entry := range w.q.line {
-		i := slices.IndexFunc(w.parties, func(p *party) bool { return p.id == entry && p.state == "waits" && !p.dead })
+// checkIdleTime limits how long the lock stays free while a live holdfast waiter has only
+// dead holdfast waiters ahead of it.
+func (h *history) checkIdleTime(ms int64) {
+	var first *actor
+	for _, entry := range h.q.entries {
+		i := slices.IndexFunc(h.actors, func(p *actor) bool { return p.id == entry && p.state == "waits" && !p.dead })
 		if i >= 0 {
-			first = w.parties[i]
+			first = h.actors[i]
 			break
 		}
-		if ofRedisson(entry) {
+		if isRedisson(entry) {
 			break
 		}
 	}
-	now := w.now()
-	free := w.q.owner == "" || w.q.until <= now+ms
-	if !free || first == nil || first.quota > 0 || first != w.idler {
-		w.idler, w.idle = first, 0
+	now := h.now()
+	free := h.q.owner == "" || h.q.until <= now+ms
+	if !free || first == nil || first.quota > 0 || first != h.idleWaiter {
+		h.idleWaiter, h.idle = first, 0
 		return
 	}
-	if w.q.owner != "" {
-		ms -= max(0, w.q.until-now)
+	if h.q.owner != "" {
+		ms -= max(0, h.q.until-now)
 	}
-	w.idle += ms
-	most := w.lease + 200
-	if len(w.quotas) > 0 {
-		most = max(w.lease, 15000) + w.every + 200
+	h.idle += ms
+	limit := h.lease + 200
+	if len(h.quotas) > 0 {
+		limit = max(h.lease, 15000) + h.renewEvery + 200
 	}
-	if w.idle > most {
-		w.Fatalf("the lock was free for %d ms, and %s waited behind dead ones of ours: %s", w.idle, short(first.id), w.q)
+	if h.idle > limit {
+		h.Fatalf("got a free lock for %d ms while %s waited behind dead waiters, want at most about one waiter lease: %s", h.idle, short(first.id), h.q)
 	}
 }
 
-// check is true at all times.
-func (w *world) check() {
-	for _, p := range w.parties {
-		if p.state != "waits" || p.dead || p.excused || p.quota > 0 {
+// check verifies that live holdfast waiters keep their entries and their order.
+func (h *history) check() {
+	for _, p := range h.actors {
+		if p.state != "waits" || p.dead || p.exempt || p.quota > 0 {
 			continue
 		}
-		at := slices.Index(w.q.line, p.id)
-		if at < 0 && w.q.owner != p.id {
-			w.Fatalf("%s was renewed in time, and is not in the queue: %s", short(p.id), w.q)
+		at := slices.Index(h.q.entries, p.id)
+		if at < 0 && h.q.owner != p.id {
+			h.Fatalf("%s renewed in time: got the queue %s, want it to have an entry", short(p.id), h.q)
 		}
-		for _, o := range w.parties {
-			if i := slices.Index(w.q.line, o.id); i >= 0 && at >= 0 && !o.dead && o.id != p.id && o.came > p.came && i < at {
-				w.Fatalf("%s (%d) stands before %s (%d)", short(o.id), o.came, short(p.id), p.came)
+		for _, o := range h.actors {
+			if i := slices.Index(h.q.entries, o.id); i >= 0 && at >= 0 && !o.dead && o.id != p.id && o.order > p.order && i < at {
+				h.Fatalf("got %s (arrival %d) ahead of %s (arrival %d), want arrival order", short(o.id), o.order, short(p.id), p.order)
 			}
 		}
 	}

@@ -25,12 +25,12 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 const (
 	key    = "order:7"
 	second = time.Second
-	// tell takes the place of PUBLISH: a message becomes an element of a list, for the
-	// test to find.
-	tell = "RPUSH"
+	// publishToList replaces PUBLISH. Each message becomes an element of a list that is
+	// named after the channel, where the test can read it.
+	publishToList = "RPUSH"
 )
 
-// The owners are ours, j and k are Redisson's.
+// a, b and c are holdfast owners. j and k are Redisson owners.
 var (
 	a, b, c = "0198f000-0000-7000-8000-000000000001:42", "0198f000-0000-7000-8000-000000000001:43", "0198f000-0000-7000-8000-000000000002:1"
 	j, k    = "6e3d30b7-83b1-433a-9335-5e8b9916d3ac:42", "6e3d30b7-83b1-433a-9335-5e8b9916d3ac:43"
@@ -38,48 +38,58 @@ var (
 	letters = map[string]string{a: "a", b: "b", c: "c", j: "j", k: "k"}
 )
 
-// waits is a try of a waiter, renews its renewal, tries a TryLock without a wait.
-func waits(owner string) script.Op { return waitsFor(owner, 15*second) }
-func renews(owner string) script.Op {
-	return stand(owner, engine.QueueEntry{Lease: 15 * second, Renew: true})
+// waitingAttempt acquires the lock, or joins the queue with a waiter lease of 15 s.
+func waitingAttempt(owner string) script.Op { return waitingAttemptWithLease(owner, 15*second) }
+
+// renewEntry renews the owner's queue entry without acquiring.
+func renewEntry(owner string) script.Op {
+	return acquireOrEnqueue(owner, engine.QueueEntry{Lease: 15 * second, Renew: true})
 }
-func tries(owner string) script.Op { return stand(owner, engine.QueueEntry{}) }
-func frees(owner string) script.Op { return driver{}.Release(key, owner, 0, tell) }
-func back(o script.Op) script.Op {
+
+// singleAttempt is TryLock without a wait. It never joins the queue.
+func singleAttempt(owner string) script.Op { return acquireOrEnqueue(owner, engine.QueueEntry{}) }
+
+// releaseOp releases the owner's hold and removes its queue entry.
+func releaseOp(owner string) script.Op { return driver{}.Release(key, owner, 0, publishToList) }
+
+// rollbackOf returns the operation that rolls back the acquire o.
+func rollbackOf(o script.Op) script.Op {
 	return script.Op{Script: o.Script.Rollback, Keys: o.Keys, Args: o.Args}
 }
-func forces() script.Op { return driver{}.Force(key, tell) }
 
-func waitsFor(owner string, lease time.Duration) script.Op {
-	return stand(owner, engine.QueueEntry{Lease: lease, Mixed: true})
+func forceOp() script.Op { return driver{}.Force(key, publishToList) }
+
+func waitingAttemptWithLease(owner string, lease time.Duration) script.Op {
+	return acquireOrEnqueue(owner, engine.QueueEntry{Lease: lease, Mixed: true})
 }
 
-func stand(owner string, p engine.QueueEntry) script.Op {
-	return driver{}.AcquireOrEnqueue(key, owner, 30*second, p, tell)
+func acquireOrEnqueue(owner string, p engine.QueueEntry) script.Op {
+	return driver{}.AcquireOrEnqueue(key, owner, 30*second, p, publishToList)
 }
 
-// A step is one script and what must come of it: the answer, the raw state of all three
-// keys, and who was told.
+// A step is one operation with its expected reply, the expected state of all three keys,
+// and the waiters that it must notify.
 //
-// An answer is code, ms, position, length, mixed, entered; or the beginning of an error.
-// A state is the holder, its count and the seconds of its lease, then the queue: who
-// waits and for how many seconds each place is kept.
+// A reply is "code ms position length mixed entered" (see acquire.lua), or the prefix of
+// an error. A state is "holder=count/lease | waiter:expiry ...", with times in seconds.
+// "b:?" is an entry without a score, and "+b" is a score without an entry.
 type step struct {
-	op     any // a script.Op, or what the test does to the keys: func(raw)
-	answer string
-	state  string
-	told   string
+	op       any // a script.Op, a func(fixture) script.Op, or a func(fixture) that edits keys
+	reply    string
+	state    string
+	notified string
 }
 
-type raw struct {
+// A fixture runs scripts and raw commands on one server, and reads the lock's keys.
+type fixture struct {
 	*testing.T
 	rdb *redis.Client
 }
 
-// places puts entries in the queue as others have left them, with the seconds that
-// their places are kept, below 0 for those whose time is over.
-func places(entries ...any) func(raw) {
-	return func(r raw) {
+// addEntries appends queue entries without running a script. Its arguments are pairs of
+// an owner and the seconds until the entry expires, negative if it has expired.
+func addEntries(entries ...any) func(fixture) {
+	return func(r fixture) {
 		now, err := r.rdb.Time(r.ctx()).Result()
 		if err != nil {
 			r.Fatal(err)
@@ -91,12 +101,12 @@ func places(entries ...any) func(raw) {
 	}
 }
 
-// does sends a command.
-func does(args ...any) func(raw) { return func(r raw) { r.do(args...) } }
+// command returns a step operation that sends a raw command.
+func command(args ...any) func(fixture) { return func(r fixture) { r.do(args...) } }
 
-func (r raw) ctx() context.Context { return context.Background() }
+func (r fixture) ctx() context.Context { return context.Background() }
 
-func (r raw) do(args ...any) any {
+func (r fixture) do(args ...any) any {
 	r.Helper()
 	reply, err := r.rdb.Do(r.ctx(), args...).Result()
 	if err != nil {
@@ -107,347 +117,350 @@ func (r raw) do(args ...any) any {
 
 const zset, list = "redisson_lock_timeout:{order:7}", "redisson_lock_queue:{order:7}"
 
-// TestScripts is the table of scripts: run on miniredis and on a real server alike.
-func TestScripts(t *testing.T) {
+// Each case is a sequence of operations, and runs on miniredis and on a real server.
+func TestScriptsReturnAndStoreTheExpectedValues(t *testing.T) {
 	for name, steps := range map[string][]step{
-		"a free lock is granted, and freed": {
-			{waits(a), "1 1 0 0 0 1", "a=1/30 |", ""},
-			{frees(a), "1 0", "|", ""},
+		"a free lock is acquired and released": {
+			{waitingAttempt(a), "1 1 0 0 0 1", "a=1/30 |", ""},
+			{releaseOp(a), "1 0", "|", ""},
 		},
-		"who waits stands in the order of the scripts": {
-			{waits(a), "1 1 0 0 0 1", "a=1/30 |", ""},
-			{waits(b), "0 30000 1 1 0 1", "a=1/30 | b:15", ""},
-			{waits(c), "0 30000 2 2 0 1", "a=1/30 | b:15 c:15", ""},
-			{frees(a), "1 0", "| b:15 c:15", "b"},
-			{waits(c), "0 15000 2 2 0 0", "| b:15 c:15", ""},
-			{waits(b), "1 1 0 1 0 0", "b=1/30 | c:15", ""},
-			{waits(c), "0 30000 1 1 0 0", "b=1/30 | c:15", ""},
-			{frees(b), "1 0", "| c:15", "c"},
-			{waits(c), "1 1 0 0 0 0", "c=1/30 |", ""},
-			{frees(c), "1 0", "|", ""},
+		"waiters acquire in the order of their first attempts": {
+			{waitingAttempt(a), "1 1 0 0 0 1", "a=1/30 |", ""},
+			{waitingAttempt(b), "0 30000 1 1 0 1", "a=1/30 | b:15", ""},
+			{waitingAttempt(c), "0 30000 2 2 0 1", "a=1/30 | b:15 c:15", ""},
+			{releaseOp(a), "1 0", "| b:15 c:15", "b"},
+			{waitingAttempt(c), "0 15000 2 2 0 0", "| b:15 c:15", ""},
+			{waitingAttempt(b), "1 1 0 1 0 0", "b=1/30 | c:15", ""},
+			{waitingAttempt(c), "0 30000 1 1 0 0", "b=1/30 | c:15", ""},
+			{releaseOp(b), "1 0", "| c:15", "c"},
+			{waitingAttempt(c), "1 1 0 0 0 0", "c=1/30 |", ""},
+			{releaseOp(c), "1 0", "|", ""},
 		},
-		"freed from one owner by force, if it has the lock: a place in the queue stays": {
-			{waits(a), "1 1 0 0 0 1", "a=1/30 |", ""},
-			{waits(b), "0 30000 1 1 0 1", "a=1/30 | b:15", ""},
-			{driver{}.ForceOwner(key, b, tell), "-1 0", "a=1/30 | b:15", ""},
-			{driver{}.ForceOwner(key, c, tell), "-1 0", "a=1/30 | b:15", ""},
-			{driver{}.ForceOwner(key, a, tell), "1 0", "| b:15", "b"},
-			{driver{}.ForceOwner(key, b, tell), "-1 0", "| b:15", ""},
-			{driver{}.ForceOwner(key, "", tell), "-1 0", "| b:15", ""},
-			{waits(b), "1 1 0 0 0 0", "b=1/30 |", ""},
-			{driver{}.ForceOwner(key, "", tell), "-1 0", "b=1/30 |", ""},
+		"ForceOwner frees only that owner's hold, and keeps queue entries": {
+			{waitingAttempt(a), "1 1 0 0 0 1", "a=1/30 |", ""},
+			{waitingAttempt(b), "0 30000 1 1 0 1", "a=1/30 | b:15", ""},
+			{driver{}.ForceOwner(key, b, publishToList), "-1 0", "a=1/30 | b:15", ""},
+			{driver{}.ForceOwner(key, c, publishToList), "-1 0", "a=1/30 | b:15", ""},
+			{driver{}.ForceOwner(key, a, publishToList), "1 0", "| b:15", "b"},
+			{driver{}.ForceOwner(key, b, publishToList), "-1 0", "| b:15", ""},
+			{driver{}.ForceOwner(key, "", publishToList), "-1 0", "| b:15", ""},
+			{waitingAttempt(b), "1 1 0 0 0 0", "b=1/30 |", ""},
+			{driver{}.ForceOwner(key, "", publishToList), "-1 0", "b=1/30 |", ""},
 		},
-		"passed on and taken up, the first in the queue is told": {
-			{waits(a), "1 1 0 0 0 1", "a=1/30 |", ""},
-			{driver{}.PassOn(key, a, c, 20*second, false, tell), "1 -1", "c=1/20 |", ""},
-			{waits(b), "0 20000 1 1 0 1", "c=1/20 | b:15", ""},
-			{driver{}.TakeUp(key, c, a, 10*second, tell), "1 1", "a=1/10 | b:15", "b"},
-			{driver{}.PassOn(key, a, c, 5*second, false, tell), "1 -1", "c=1/5 | b:15", "b"},
+		"a transfer notifies the head of the queue": {
+			{waitingAttempt(a), "1 1 0 0 0 1", "a=1/30 |", ""},
+			{driver{}.PassOn(key, a, c, 20*second, false, publishToList), "1 -1", "c=1/20 |", ""},
+			{waitingAttempt(b), "0 20000 1 1 0 1", "c=1/20 | b:15", ""},
+			{driver{}.TakeUp(key, c, a, 10*second, publishToList), "1 1", "a=1/10 | b:15", "b"},
+			{driver{}.PassOn(key, a, c, 5*second, false, publishToList), "1 -1", "c=1/5 | b:15", "b"},
 		},
-		"a newcomer does not pass those that wait for a free lock": {
-			{places(b, 10), "", "| b:10", ""},
-			{waits(a), "0 10000 2 2 0 1", "| b:10 a:15", ""},
-			{waits(a), "0 10000 2 2 0 0", "| b:10 a:15", ""},
+		"a new caller does not overtake the waiters of a free lock": {
+			{addEntries(b, 10), "", "| b:10", ""},
+			{waitingAttempt(a), "0 10000 2 2 0 1", "| b:10 a:15", ""},
+			{waitingAttempt(a), "0 10000 2 2 0 0", "| b:10 a:15", ""},
 		},
-		"TryLock takes a free lock only if nobody waits, and never stands": {
-			{tries(a), "1 1 0 0 0 1", "a=1/30 |", ""},
-			{tries(b), "0 30000 0 0 0 0", "a=1/30 |", ""},
-			{frees(a), "1 0", "|", ""},
-			{places(b, 10), "", "| b:10", ""},
-			{tries(a), "0 0 0 1 0 0", "| b:10", ""},
-			{tries(a), "0 0 0 1 0 0", "| b:10", ""},
+		"TryLock acquires only if the queue is empty, and never joins it": {
+			{singleAttempt(a), "1 1 0 0 0 1", "a=1/30 |", ""},
+			{singleAttempt(b), "0 30000 0 0 0 0", "a=1/30 |", ""},
+			{releaseOp(a), "1 0", "|", ""},
+			{addEntries(b, 10), "", "| b:10", ""},
+			{singleAttempt(a), "0 0 0 1 0 0", "| b:10", ""},
+			{singleAttempt(a), "0 0 0 1 0 0", "| b:10", ""},
 		},
-		"TryLock passes the dead": {
-			{places(b, -1, c, -5), "", "| b:-1 c:-5", ""},
-			{tries(a), "1 1 0 0 0 1", "a=1/30 |", ""},
+		"TryLock removes expired entries and acquires": {
+			{addEntries(b, -1, c, -5), "", "| b:-1 c:-5", ""},
+			{singleAttempt(a), "1 1 0 0 0 1", "a=1/30 |", ""},
 		},
-		"TryLock that meets a dead head tells the next one": {
-			{places(b, -1, c, 5), "", "| b:-1 c:5", ""},
-			{tries(a), "0 0 0 1 0 0", "| c:5", "c"},
-			{tries(a), "0 0 0 1 0 0", "| c:5", ""},
+		"TryLock that removes an expired head notifies the next waiter": {
+			{addEntries(b, -1, c, 5), "", "| b:-1 c:5", ""},
+			{singleAttempt(a), "0 0 0 1 0 0", "| c:5", "c"},
+			{singleAttempt(a), "0 0 0 1 0 0", "| c:5", ""},
 		},
-		"a renewal renews": {
-			{waits(a), "1 1 0 0 0 1", "a=1/30 |", ""},
-			{places(b, 4, c, 3), "", "a=1/30 | b:4 c:3", ""},
-			{renews(c), "0 30000 2 2 0 0", "a=1/30 | b:4 c:15", ""},
-			{renews(b), "0 30000 1 2 0 0", "a=1/30 | b:15 c:15", ""},
+		"a renewal extends the entry": {
+			{waitingAttempt(a), "1 1 0 0 0 1", "a=1/30 |", ""},
+			{addEntries(b, 4, c, 3), "", "a=1/30 | b:4 c:3", ""},
+			{renewEntry(c), "0 30000 2 2 0 0", "a=1/30 | b:4 c:15", ""},
+			{renewEntry(b), "0 30000 1 2 0 0", "a=1/30 | b:15 c:15", ""},
 		},
-		"a try renews, too": {
-			{waits(a), "1 1 0 0 0 1", "a=1/30 |", ""},
-			{places(b, 4), "", "a=1/30 | b:4", ""},
-			{waits(b), "0 30000 1 1 0 0", "a=1/30 | b:15", ""},
+		"an attempt extends the entry too": {
+			{waitingAttempt(a), "1 1 0 0 0 1", "a=1/30 |", ""},
+			{addEntries(b, 4), "", "a=1/30 | b:4", ""},
+			{waitingAttempt(b), "0 30000 1 1 0 0", "a=1/30 | b:15", ""},
 		},
-		"a renewal never takes the lock, and tells that it is free": {
-			{places(b, 4), "", "| b:4", ""},
-			{renews(b), "0 0 1 1 0 0", "| b:15", ""},
+		"a renewal reports a free lock but does not acquire it": {
+			{addEntries(b, 4), "", "| b:4", ""},
+			{renewEntry(b), "0 0 1 1 0 0", "| b:15", ""},
 		},
-		"a renewal never makes a place": {
-			{renews(b), "-1 0 0 0 0 0", "|", ""},
-			{waits(a), "1 1 0 0 0 1", "a=1/30 |", ""},
-			{renews(b), "-1 0 0 0 0 0", "a=1/30 |", ""},
-			{places(c, 9), "", "a=1/30 | c:9", ""},
-			{renews(b), "-1 0 0 1 0 0", "a=1/30 | c:9", ""},
-			{does("ZADD", zset, "99999999999999", b), "", "a=1/30 | c:9 +b", ""}, // by hand
-			{renews(b), "-1 0 0 1 0 0", "a=1/30 | c:9 +b", ""},
+		"a renewal never creates an entry": {
+			{renewEntry(b), "-1 0 0 0 0 0", "|", ""},
+			{waitingAttempt(a), "1 1 0 0 0 1", "a=1/30 |", ""},
+			{renewEntry(b), "-1 0 0 0 0 0", "a=1/30 |", ""},
+			{addEntries(c, 9), "", "a=1/30 | c:9", ""},
+			{renewEntry(b), "-1 0 0 1 0 0", "a=1/30 | c:9", ""},
+			{command("ZADD", zset, "99999999999999", b), "", "a=1/30 | c:9 +b", ""}, // a score without a list entry
+			{renewEntry(b), "-1 0 0 1 0 0", "a=1/30 | c:9 +b", ""},
 		},
-		"a renewal of who has the lock by an unanswered try": {
-			{waits(a), "1 1 0 0 0 1", "a=1/30 |", ""},
-			{renews(a), "0 0 0 0 0 0", "a=1/30 |", ""},
-			{waits(a), "1 1 0 0 0 0", "a=1/30 |", ""},
+		"a renewal after an unanswered successful attempt prompts another attempt": {
+			{waitingAttempt(a), "1 1 0 0 0 1", "a=1/30 |", ""},
+			{renewEntry(a), "0 0 0 0 0 0", "a=1/30 |", ""},
+			{waitingAttempt(a), "1 1 0 0 0 0", "a=1/30 |", ""},
 		},
-		"twice is once": {
-			{waits(a), "1 1 0 0 0 1", "a=1/30 |", ""},
-			{waits(a), "1 1 0 0 0 0", "a=1/30 |", ""},
-			{waits(b), "0 30000 1 1 0 1", "a=1/30 | b:15", ""},
-			{waits(b), "0 30000 1 1 0 0", "a=1/30 | b:15", ""},
-			{renews(b), "0 30000 1 1 0 0", "a=1/30 | b:15", ""},
-			{renews(b), "0 30000 1 1 0 0", "a=1/30 | b:15", ""},
-			{waits(c), "0 30000 2 2 0 1", "a=1/30 | b:15 c:15", ""},
-			{frees(b), "1 0", "a=1/30 | c:15", ""},
-			{frees(b), "-1 0", "a=1/30 | c:15", ""},
-			{frees(a), "1 0", "| c:15", "c"},
-			{frees(a), "-1 0", "| c:15", ""},
-			{waits(c), "1 1 0 0 0 0", "c=1/30 |", ""},
-			{waits(c), "1 1 0 0 0 0", "c=1/30 |", ""},
+		"a duplicate has no further effect": {
+			{waitingAttempt(a), "1 1 0 0 0 1", "a=1/30 |", ""},
+			{waitingAttempt(a), "1 1 0 0 0 0", "a=1/30 |", ""},
+			{waitingAttempt(b), "0 30000 1 1 0 1", "a=1/30 | b:15", ""},
+			{waitingAttempt(b), "0 30000 1 1 0 0", "a=1/30 | b:15", ""},
+			{renewEntry(b), "0 30000 1 1 0 0", "a=1/30 | b:15", ""},
+			{renewEntry(b), "0 30000 1 1 0 0", "a=1/30 | b:15", ""},
+			{waitingAttempt(c), "0 30000 2 2 0 1", "a=1/30 | b:15 c:15", ""},
+			{releaseOp(b), "1 0", "a=1/30 | c:15", ""},
+			{releaseOp(b), "-1 0", "a=1/30 | c:15", ""},
+			{releaseOp(a), "1 0", "| c:15", "c"},
+			{releaseOp(a), "-1 0", "| c:15", ""},
+			{waitingAttempt(c), "1 1 0 0 0 0", "c=1/30 |", ""},
+			{waitingAttempt(c), "1 1 0 0 0 0", "c=1/30 |", ""},
 		},
-		"the second copy of a grant never shortens the lease": {
-			{waits(a), "1 1 0 0 0 1", "a=1/30 |", ""},
+		"a duplicate acquire never shortens the lease": {
+			{waitingAttempt(a), "1 1 0 0 0 1", "a=1/30 |", ""},
 			{driver{}.Renew(key, a, 60*second), "1 60000", "a=1/60 |", ""},
-			{waits(a), "1 1 0 0 0 0", "a=1/60 |", ""},
+			{waitingAttempt(a), "1 1 0 0 0 0", "a=1/60 |", ""},
 		},
-		"the dead are dropped by whoever looks": {
-			{places(b, -1, c, -1), "", "| b:-1 c:-1", ""},
-			{waits(a), "1 1 0 0 0 1", "a=1/30 |", ""},
-			{places(b, -1, c, 5), "", "a=1/30 | b:-1 c:5", ""},
-			{renews(c), "0 30000 1 1 0 0", "a=1/30 | c:15", ""},
-			{places(b, -1), "", "a=1/30 | c:15 b:-1", ""},
-			{renews(c), "0 30000 1 2 0 0", "a=1/30 | c:15 b:-1", ""}, // not before it is the first
-			{frees(c), "1 0", "a=1/30 |", ""},
-			{frees(a), "1 0", "|", ""},
+		"every script removes expired entries from the head": {
+			{addEntries(b, -1, c, -1), "", "| b:-1 c:-1", ""},
+			{waitingAttempt(a), "1 1 0 0 0 1", "a=1/30 |", ""},
+			{addEntries(b, -1, c, 5), "", "a=1/30 | b:-1 c:5", ""},
+			{renewEntry(c), "0 30000 1 1 0 0", "a=1/30 | c:15", ""},
+			{addEntries(b, -1), "", "a=1/30 | c:15 b:-1", ""},
+			{renewEntry(c), "0 30000 1 2 0 0", "a=1/30 | c:15 b:-1", ""}, // b is not the head yet
+			{releaseOp(c), "1 0", "a=1/30 |", ""},
+			{releaseOp(a), "1 0", "|", ""},
 		},
-		"a dead head hides nobody": {
-			{places(b, -1, c, 5), "", "| b:-1 c:5", ""},
-			{waits(a), "0 5000 2 2 0 1", "| c:5 a:15", "c"},
-			{places(b, -1), "", "| c:5 a:15 b:-1", ""},
-			{frees(c), "1 0", "| a:15 b:-1", "a"},
-			{waits(a), "1 1 0 1 0 0", "a=1/30 | b:-1", ""},
+		"an expired head does not block the waiters behind it": {
+			{addEntries(b, -1, c, 5), "", "| b:-1 c:5", ""},
+			{waitingAttempt(a), "0 5000 2 2 0 1", "| c:5 a:15", "c"},
+			{addEntries(b, -1), "", "| c:5 a:15 b:-1", ""},
+			{releaseOp(c), "1 0", "| a:15 b:-1", "a"},
+			{waitingAttempt(a), "1 1 0 1 0 0", "a=1/30 | b:-1", ""},
 		},
-		"who looks is not dead": {
-			{places(b, -1), "", "| b:-1", ""},
-			{renews(b), "0 0 1 1 0 0", "| b:15", ""},
-			{does("DEL", list, zset), "", "|", ""},
-			{places(b, -1, c, 10), "", "| b:-1 c:10", ""},
-			{waits(b), "1 1 0 1 0 0", "b=1/30 | c:10", ""},
+		"a caller's own expired entry is not removed": {
+			{addEntries(b, -1), "", "| b:-1", ""},
+			{renewEntry(b), "0 0 1 1 0 0", "| b:15", ""},
+			{command("DEL", list, zset), "", "|", ""},
+			{addEntries(b, -1, c, 10), "", "| b:-1 c:10", ""},
+			{waitingAttempt(b), "1 1 0 1 0 0", "b=1/30 | c:10", ""},
 		},
-		"who leaves is out, and tells the next one if that is its turn": {
-			{waits(a), "1 1 0 0 0 1", "a=1/30 |", ""},
-			{places(b, 9, c, 9), "", "a=1/30 | b:9 c:9", ""},
-			{frees(b), "1 0", "a=1/30 | c:9", ""}, // the lock is held
-			{frees(a), "1 0", "| c:9", "c"},
-			{places(b, 9), "", "| c:9 b:9", ""},
-			{frees(b), "1 0", "| c:9", ""}, // c has been told
-			{places(b, 9), "", "| c:9 b:9", ""},
-			{frees(c), "1 0", "| b:9", "b"},
+		"a waiter that leaves notifies the new head of a free lock": {
+			{waitingAttempt(a), "1 1 0 0 0 1", "a=1/30 |", ""},
+			{addEntries(b, 9, c, 9), "", "a=1/30 | b:9 c:9", ""},
+			{releaseOp(b), "1 0", "a=1/30 | c:9", ""}, // the lock is held
+			{releaseOp(a), "1 0", "| c:9", "c"},
+			{addEntries(b, 9), "", "| c:9 b:9", ""},
+			{releaseOp(b), "1 0", "| c:9", ""}, // c has already been notified
+			{addEntries(b, 9), "", "| c:9 b:9", ""},
+			{releaseOp(c), "1 0", "| b:9", "b"},
 		},
-		"the same script frees what the one who leaves has got": {
-			{waits(a), "1 1 0 0 0 1", "a=1/30 |", ""},
-			{places(a, 9, b, 9), "", "a=1/30 | a:9 b:9", ""}, // granted, and a copy that came late
-			{frees(a), "1 0", "| b:9", "b"},
+		"a release removes both the hold and the entry of its owner": {
+			{waitingAttempt(a), "1 1 0 0 0 1", "a=1/30 |", ""},
+			{addEntries(a, 9, b, 9), "", "a=1/30 | a:9 b:9", ""}, // a late duplicate has enqueued the holder
+			{releaseOp(a), "1 0", "| b:9", "b"},
 		},
-		"taken back in its own call, an acquire is a release": {
-			{waits(a), "1 1 0 0 0 1", "a=1/30 |", ""},
-			{waits(b), "0 30000 1 1 0 1", "a=1/30 | b:15", ""},
-			{frees(a), "1 0", "| b:15", "b"},
-			{waits(b), "1 1 0 0 0 0", "b=1/30 |", ""},
-			{places(c, 9), "", "b=1/30 | c:9", ""},
-			{back(waits(b)), "1 0", "| c:9", "c"},
+		"rolling back an acquire notifies the head": {
+			{waitingAttempt(a), "1 1 0 0 0 1", "a=1/30 |", ""},
+			{waitingAttempt(b), "0 30000 1 1 0 1", "a=1/30 | b:15", ""},
+			{releaseOp(a), "1 0", "| b:15", "b"},
+			{waitingAttempt(b), "1 1 0 0 0 0", "b=1/30 |", ""},
+			{addEntries(c, 9), "", "b=1/30 | c:9", ""},
+			{rollbackOf(waitingAttempt(b)), "1 0", "| c:9", "c"},
 		},
-		"and a re-entry is one that tells nobody": {
-			{waits(a), "1 1 0 0 0 1", "a=1/30 |", ""},
-			{places(b, 9), "", "a=1/30 | b:9", ""},
+		"rolling back a re-entry sends no notification": {
+			{waitingAttempt(a), "1 1 0 0 0 1", "a=1/30 |", ""},
+			{addEntries(b, 9), "", "a=1/30 | b:9", ""},
 			{driver{}.Acquire(key, a, 30*second, 1), "1 2", "a=2/30 | b:9", ""},
-			{back(driver{}.Acquire(key, a, 30*second, 1)), "1 0", "a=1/30 | b:9", ""},
+			{rollbackOf(driver{}.Acquire(key, a, 30*second, 1)), "1 0", "a=1/30 | b:9", ""},
 		},
-		"a force-unlock keeps the queue and tells the first one": {
-			{forces(), "0 0", "|", ""},
-			{waits(a), "1 1 0 0 0 1", "a=1/30 |", ""},
-			{places(b, 9, c, 9), "", "a=1/30 | b:9 c:9", ""},
-			{forces(), "1 0", "| b:9 c:9", "b"},
-			{forces(), "0 0", "| b:9 c:9", ""},
-			{frees(a), "-1 0", "| b:9 c:9", ""},
+		"a force-unlock keeps the queue and notifies the head": {
+			{forceOp(), "0 0", "|", ""},
+			{waitingAttempt(a), "1 1 0 0 0 1", "a=1/30 |", ""},
+			{addEntries(b, 9, c, 9), "", "a=1/30 | b:9 c:9", ""},
+			{forceOp(), "1 0", "| b:9 c:9", "b"},
+			{forceOp(), "0 0", "| b:9 c:9", ""},
+			{releaseOp(a), "-1 0", "| b:9 c:9", ""},
 		},
-		"a force-unlock of a lock with dead waiters": {
-			{waits(a), "1 1 0 0 0 1", "a=1/30 |", ""},
-			{places(b, -1, c, 9), "", "a=1/30 | b:-1 c:9", ""},
-			{forces(), "1 0", "| c:9", "c"},
+		"a force-unlock skips expired waiters": {
+			{waitingAttempt(a), "1 1 0 0 0 1", "a=1/30 |", ""},
+			{addEntries(b, -1, c, 9), "", "a=1/30 | b:-1 c:9", ""},
+			{forceOp(), "1 0", "| c:9", "c"},
 		},
-		"unlocking what nobody holds is told": {
-			{frees(a), "-1 0", "|", ""},
-			{places(b, 9), "", "| b:9", ""},
-			{frees(a), "-1 0", "| b:9", ""},
+		"releasing a lock that is not held reports -1": {
+			{releaseOp(a), "-1 0", "|", ""},
+			{addEntries(b, 9), "", "| b:9", ""},
+			{releaseOp(a), "-1 0", "| b:9", ""},
 		},
-		"an inner release leaves lock and queue alone": {
-			{waits(a), "1 1 0 0 0 1", "a=1/30 |", ""},
+		"an inner release keeps the lock and the queue": {
+			{waitingAttempt(a), "1 1 0 0 0 1", "a=1/30 |", ""},
 			{driver{}.Acquire(key, a, 30*second, 1), "1 2", "a=2/30 |", ""},
-			{places(b, 9), "", "a=2/30 | b:9", ""},
-			{driver{}.Release(key, a, 1, tell), "1 1", "a=1/30 | b:9", ""},
-			{frees(a), "1 0", "| b:9", "b"},
+			{addEntries(b, 9), "", "a=2/30 | b:9", ""},
+			{driver{}.Release(key, a, 1, publishToList), "1 1", "a=1/30 | b:9", ""},
+			{releaseOp(a), "1 0", "| b:9", "b"},
 		},
-		"the list alone is a queue": { // somebody deleted the scores
-			{waits(a), "1 1 0 0 0 1", "a=1/30 |", ""},
-			{does("RPUSH", list, b), "", "a=1/30 | b:?", ""},
-			{renews(b), "0 30000 1 1 0 0", "a=1/30 | b:15", ""},
-			{does("DEL", zset), "", "a=1/30 | b:?", ""},
-			{waits(b), "0 30000 1 1 0 0", "a=1/30 | b:15", ""},
-			{does("DEL", list), "", "a=1/30 | +b", ""},
-			{waits(b), "0 30000 1 1 0 1", "a=1/30 | b:15", ""},
-			{frees(b), "1 0", "a=1/30 |", ""},
+		"the list defines the queue if the two keys disagree": {
+			{waitingAttempt(a), "1 1 0 0 0 1", "a=1/30 |", ""},
+			{command("RPUSH", list, b), "", "a=1/30 | b:?", ""},
+			{renewEntry(b), "0 30000 1 1 0 0", "a=1/30 | b:15", ""},
+			{command("DEL", zset), "", "a=1/30 | b:?", ""},
+			{waitingAttempt(b), "0 30000 1 1 0 0", "a=1/30 | b:15", ""},
+			{command("DEL", list), "", "a=1/30 | +b", ""},
+			{waitingAttempt(b), "0 30000 1 1 0 1", "a=1/30 | b:15", ""},
+			{releaseOp(b), "1 0", "a=1/30 |", ""},
 		},
-		"nonsense is refused before the first write": {
-			{places(b, -1), "", "| b:-1", ""},
-			{acquires("0", "0", "0", "0", "1"), "ERR lease", "| b:-1", ""},
-			{acquires("-5", "0", "0", "0", "1"), "ERR lease", "| b:-1", ""},
-			{acquires("0.5", "0", "0", "0", "1"), "ERR lease", "| b:-1", ""},
-			{acquires("1e3", "0", "0", "0", "1"), "ERR lease", "| b:-1", ""},
-			{acquires("", "0", "0", "0", "1"), "ERR lease", "| b:-1", ""},
-			{acquires("9223372036854775807", "0", "0", "0", "1"), "ERR lease", "| b:-1", ""},
-			{acquires("1000", "-1", "0", "0", "1"), "ERR lease", "| b:-1", ""},
-			{acquires("1000", "", "0", "0", "1"), "ERR lease", "| b:-1", ""},
-			{acquires("1000", "1.5", "0", "0", "1"), "ERR lease", "| b:-1", ""},
-			{acquires("1000", "9223372036854775807", "0", "0", "1"), "ERR lease", "| b:-1", ""},
-			{acquires("1000", "1000", "x", "0", "1"), "ERR time", "| b:-1", ""},
-			{acquires("1000", "1000", "", "0", "1"), "ERR time", "| b:-1", ""},
-			{acquires("1000", "1000", "-1", "0", "1"), "ERR time", "| b:-1", ""},
-			{does("HSET", key, a, "no number"), "", "a=no number/0 | b:-1", ""},
-			{waits(a), "ERR hash value", "a=no number/0 | b:-1", ""},
+		"invalid input is rejected before the first write": {
+			{addEntries(b, -1), "", "| b:-1", ""},
+			{acquireWithArgs("0", "0", "0", "0", "1"), "ERR lease", "| b:-1", ""},
+			{acquireWithArgs("-5", "0", "0", "0", "1"), "ERR lease", "| b:-1", ""},
+			{acquireWithArgs("0.5", "0", "0", "0", "1"), "ERR lease", "| b:-1", ""},
+			{acquireWithArgs("1e3", "0", "0", "0", "1"), "ERR lease", "| b:-1", ""},
+			{acquireWithArgs("", "0", "0", "0", "1"), "ERR lease", "| b:-1", ""},
+			{acquireWithArgs("9223372036854775807", "0", "0", "0", "1"), "ERR lease", "| b:-1", ""},
+			{acquireWithArgs("1000", "-1", "0", "0", "1"), "ERR lease", "| b:-1", ""},
+			{acquireWithArgs("1000", "", "0", "0", "1"), "ERR lease", "| b:-1", ""},
+			{acquireWithArgs("1000", "1.5", "0", "0", "1"), "ERR lease", "| b:-1", ""},
+			{acquireWithArgs("1000", "9223372036854775807", "0", "0", "1"), "ERR lease", "| b:-1", ""},
+			{acquireWithArgs("1000", "1000", "x", "0", "1"), "ERR time", "| b:-1", ""},
+			{acquireWithArgs("1000", "1000", "", "0", "1"), "ERR time", "| b:-1", ""},
+			{acquireWithArgs("1000", "1000", "-1", "0", "1"), "ERR time", "| b:-1", ""},
+			{command("HSET", key, a, "no number"), "", "a=no number/0 | b:-1", ""},
+			{waitingAttempt(a), "ERR hash value", "a=no number/0 | b:-1", ""},
 		},
 
-		// Places among Redisson's waiters.
-		"behind a waiter of Redisson a place is kept for its quota, too": {
-			{waits(a), "1 1 0 0 0 1", "a=1/30 |", ""},
-			{places(j, 330), "", "a=1/30 | j:330", ""}, // lock()
-			{waits(b), "0 330000 2 2 1 1", "a=1/30 | j:330 b:330", ""},
-			{waits(c), "0 330000 3 3 1 1", "a=1/30 | j:330 b:330 c:330", ""},
+		// Entries behind Redisson waiters. A Redisson waiter's quota is its wait time,
+		// which Redisson subtracts from the scores of other entries when that waiter
+		// acquires or leaves.
+		"an entry behind a Redisson waiter is extended by that waiter's quota": {
+			{waitingAttempt(a), "1 1 0 0 0 1", "a=1/30 |", ""},
+			{addEntries(j, 330), "", "a=1/30 | j:330", ""}, // lock()
+			{waitingAttempt(b), "0 330000 2 2 1 1", "a=1/30 | j:330 b:330", ""},
+			{waitingAttempt(c), "0 330000 3 3 1 1", "a=1/30 | j:330 b:330 c:330", ""},
 		},
-		"a long quota of Redisson's": {
-			{waits(a), "1 1 0 0 0 1", "a=1/30 |", ""},
-			{places(j, 930), "", "a=1/30 | j:930", ""}, // tryLock(15 min)
-			{waits(b), "0 930000 2 2 1 1", "a=1/30 | j:930 b:1830", ""},
+		"a quota above five minutes counts twice": {
+			{waitingAttempt(a), "1 1 0 0 0 1", "a=1/30 |", ""},
+			{addEntries(j, 930), "", "a=1/30 | j:930", ""}, // tryLock(15 min)
+			{waitingAttempt(b), "0 930000 2 2 1 1", "a=1/30 | j:930 b:1830", ""},
 		},
-		"a short quota of Redisson's": {
-			{waits(a), "1 1 0 0 0 1", "a=1/30 |", ""},
-			{places(j, 33, k, 36), "", "a=1/30 | j:33 k:36", ""}, // tryLock(3 s)
-			{waits(b), "0 36000 3 3 1 1", "a=1/30 | j:33 k:36 b:21", ""},
+		"a quota below the waiter lease counts as it is": {
+			{waitingAttempt(a), "1 1 0 0 0 1", "a=1/30 |", ""},
+			{addEntries(j, 33, k, 36), "", "a=1/30 | j:33 k:36", ""}, // tryLock(3 s)
+			{waitingAttempt(b), "0 36000 3 3 1 1", "a=1/30 | j:33 k:36 b:21", ""},
 		},
-		"a quota that has been waited for counts as five minutes": {
-			{waits(a), "1 1 0 0 0 1", "a=1/30 |", ""},
-			{places(j, 100), "", "a=1/30 | j:100", ""},
-			{waits(b), "0 100000 2 2 1 1", "a=1/30 | j:100 b:330", ""},
-			{places(k, 400), "", "a=1/30 | j:100 b:330 k:400", ""},
-			{waits(c), "0 400000 4 4 1 1", "a=1/30 | j:100 b:330 k:400 c:645", ""},
+		"a partly elapsed quota counts as five minutes": {
+			{waitingAttempt(a), "1 1 0 0 0 1", "a=1/30 |", ""},
+			{addEntries(j, 100), "", "a=1/30 | j:100", ""},
+			{waitingAttempt(b), "0 100000 2 2 1 1", "a=1/30 | j:100 b:330", ""},
+			{addEntries(k, 400), "", "a=1/30 | j:100 b:330 k:400", ""},
+			{waitingAttempt(c), "0 400000 4 4 1 1", "a=1/30 | j:100 b:330 k:400 c:645", ""},
 		},
-		"who came before has seen more of it": {
-			{waits(a), "1 1 0 0 0 1", "a=1/30 |", ""},
-			{places(j, 35, b, 315), "", "a=1/30 | j:35 b:315", ""}, // j has waited for five minutes
-			{waits(c), "0 315000 3 3 1 1", "a=1/30 | j:35 b:315 c:315", ""},
+		"a new entry inherits the allowance of an earlier one": {
+			{waitingAttempt(a), "1 1 0 0 0 1", "a=1/30 |", ""},
+			{addEntries(j, 35, b, 315), "", "a=1/30 | j:35 b:315", ""}, // j has waited for five minutes
+			{waitingAttempt(c), "0 315000 3 3 1 1", "a=1/30 | j:35 b:315 c:315", ""},
 		},
-		"a renewal keeps what was allowed at first, less what was taken off": {
-			{waits(a), "1 1 0 0 0 1", "a=1/30 |", ""},
-			{places(j, 33, b, 315), "", "a=1/30 | j:33 b:315", ""},
-			{renewsSince(b, 5), "0 33000 2 2 1 0", "a=1/30 | j:33 b:320", ""},
-			{does("ZINCRBY", zset, "-300000", b), "", "a=1/30 | j:33 b:20", ""},
-			{renewsSince(b, 1), "0 33000 2 2 1 0", "a=1/30 | j:33 b:21", ""},
+		"a renewal keeps the original allowance minus what Redisson subtracted": {
+			{waitingAttempt(a), "1 1 0 0 0 1", "a=1/30 |", ""},
+			{addEntries(j, 33, b, 315), "", "a=1/30 | j:33 b:315", ""},
+			{renewEntryAfter(b, 5), "0 33000 2 2 1 0", "a=1/30 | j:33 b:320", ""},
+			{command("ZINCRBY", zset, "-300000", b), "", "a=1/30 | j:33 b:20", ""},
+			{renewEntryAfter(b, 1), "0 33000 2 2 1 0", "a=1/30 | j:33 b:21", ""},
 		},
-		"once no waiter of Redisson is before them, places are cut": {
-			{waits(a), "1 1 0 0 0 1", "a=1/30 |", ""},
-			{places(b, 315, j, 600, c, 900), "", "a=1/30 | b:315 j:600 c:900", ""},
-			{renewsSince(c, 0), "0 600000 3 3 1 0", "a=1/30 | b:15 j:600 c:900", ""},
-			{frees(b), "1 0", "a=1/30 | j:600 c:900", ""},
-			{frees(j), "1 0", "a=1/30 | c:900", ""},
-			{renewsSince(c, 0), "0 30000 1 1 0 0", "a=1/30 | c:15", ""},
+		"allowances are removed once no Redisson waiter is ahead": {
+			{waitingAttempt(a), "1 1 0 0 0 1", "a=1/30 |", ""},
+			{addEntries(b, 315, j, 600, c, 900), "", "a=1/30 | b:315 j:600 c:900", ""},
+			{renewEntryAfter(c, 0), "0 600000 3 3 1 0", "a=1/30 | b:15 j:600 c:900", ""},
+			{releaseOp(b), "1 0", "a=1/30 | j:600 c:900", ""},
+			{releaseOp(j), "1 0", "a=1/30 | c:900", ""},
+			{renewEntryAfter(c, 0), "0 30000 1 1 0 0", "a=1/30 | c:15", ""},
 		},
-		"who knows that none is before it leaves longer places alone": {
-			{waits(a), "1 1 0 0 0 1", "a=1/30 |", ""},
-			{waitsFor(b, 60*second), "0 30000 1 1 0 1", "a=1/30 | b:60", ""},
-			{renews(b), "0 30000 1 1 0 0", "a=1/30 | b:15", ""},
-			{does("DEL", zset), "", "a=1/30 | b:?", ""},
-			{does("ZADD", zset, "99999999999999", b), "", "a=1/30 | b:far", ""},
-			{places(c, 9), "", "a=1/30 | b:far c:9", ""},
-			{renews(c), "0 far 2 2 0 0", "a=1/30 | b:far c:15", ""},
-			{waits(c), "0 30000 2 2 0 0", "a=1/30 | b:15 c:15", ""},
+		"a renewal with no Redisson waiter ahead does not shorten other entries": {
+			{waitingAttempt(a), "1 1 0 0 0 1", "a=1/30 |", ""},
+			{waitingAttemptWithLease(b, 60*second), "0 30000 1 1 0 1", "a=1/30 | b:60", ""},
+			{renewEntry(b), "0 30000 1 1 0 0", "a=1/30 | b:15", ""},
+			{command("DEL", zset), "", "a=1/30 | b:?", ""},
+			{command("ZADD", zset, "99999999999999", b), "", "a=1/30 | b:far", ""},
+			{addEntries(c, 9), "", "a=1/30 | b:far c:9", ""},
+			{renewEntry(c), "0 far 2 2 0 0", "a=1/30 | b:far c:15", ""},
+			{waitingAttempt(c), "0 30000 2 2 0 0", "a=1/30 | b:15 c:15", ""},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			redistest.OnEachBackend(t, func(t *testing.T, rdb *redis.Client) {
 				for i, s := range steps {
-					(raw{t, rdb}).take(i+1, s)
+					(fixture{t, rdb}).runStep(i+1, s)
 				}
 			})
 		})
 	}
 }
 
-// acquires is the script for a with arguments that no driver gives it.
-func acquires(args ...any) script.Op {
-	return op(acquire, key, append([]any{a, tell, channelPrefix(key)}, args...)...)
+// acquireWithArgs runs acquire.lua for a, with arguments that the driver never passes.
+func acquireWithArgs(args ...any) script.Op {
+	return op(acquire, key, append([]any{a, publishToList, channelPrefix(key)}, args...)...)
 }
 
-// renewsSince renews a place that was renewed so many seconds ago.
-func renewsSince(owner string, ago int) func(raw) script.Op {
-	return func(r raw) script.Op {
+// renewEntryAfter renews an entry whose previous renewal was ago seconds earlier.
+func renewEntryAfter(owner string, ago int) func(fixture) script.Op {
+	return func(r fixture) script.Op {
 		now, err := r.rdb.Time(r.ctx()).Result()
 		if err != nil {
 			r.Fatal(err)
 		}
 		since := now.Add(-time.Duration(ago) * second).UnixMicro()
-		return stand(owner, engine.QueueEntry{Lease: 15 * second, Renew: true, Since: since, Mixed: true})
+		return acquireOrEnqueue(owner, engine.QueueEntry{Lease: 15 * second, Renew: true, Since: since, Mixed: true})
 	}
 }
 
-func (r raw) take(n int, s step) {
+// runStep runs step number n and checks its result.
+func (r fixture) runStep(n int, s step) {
 	r.Helper()
-	deed := fmt.Sprintf("step %d", n)
+	what := fmt.Sprintf("step %d", n)
 	switch op := s.op.(type) {
-	case func(raw):
+	case func(fixture):
 		op(r)
-	case func(raw) script.Op:
+	case func(fixture) script.Op:
 		s.op = op(r)
 	}
 	if op, ok := s.op.(script.Op); ok {
-		deed += fmt.Sprintf(", %s%v", op.Script.Name, op.Args[:2])
-		if got := r.run(op); !sameAnswer(got, s.answer) {
-			r.Errorf("%s: got answer %q, want %q", deed, got, s.answer)
+		what += fmt.Sprintf(", %s%v", op.Script.Name, op.Args[:2])
+		if got := r.run(op); !sameReply(got, s.reply) {
+			r.Errorf("%s: got reply %q, want %q", what, got, s.reply)
 		}
 	}
 	if got := r.state(); got != s.state {
-		r.Errorf("%s: got state %q, want %q", deed, got, s.state)
+		r.Errorf("%s: got state %q, want %q", what, got, s.state)
 	}
-	if got := r.told(); got != s.told {
-		r.Errorf("%s: got messages to %q, want %q", deed, got, s.told)
+	if got := r.notified(); got != s.notified {
+		r.Errorf("%s: got messages to %q, want %q", what, got, s.notified)
 	}
 }
 
 var program = script.NewProgram(append(Verbs(), rlock.Verbs()...)...)
 
-// run gives the answer without the server's time.
-func (r raw) run(op script.Op) string {
+// run runs op and formats its error, or its reply without the server's time.
+func (r fixture) run(op script.Op) string {
 	sender := script.NewSender(r.rdb, program)
 	defer sender.Close()
 	call := sender.Start(op)
 	<-call.Done
-	answer := call.Replies[0]
-	if answer.Err != nil {
-		return answer.Err.Error()
+	reply := call.Replies[0]
+	if reply.Err != nil {
+		return reply.Err.Error()
 	}
-	fields := strings.Fields(strings.Trim(fmt.Sprint(answer.Values), "[]"))
+	fields := strings.Fields(strings.Trim(fmt.Sprint(reply.Values), "[]"))
 	if len(fields) == 7 {
 		fields = append(fields[:2], fields[3:]...)
 	}
 	return strings.Join(fields, " ")
 }
 
-// sameAnswer lets an error match by its beginning, and ms by a second.
-func sameAnswer(got, want string) bool {
+// sameReply matches an error by its prefix, and a duration to within a second.
+func sameReply(got, want string) bool {
 	g, w := strings.Fields(got), strings.Fields(want)
 	if len(w) < 2 || strings.HasPrefix(want, "ERR") {
 		return strings.HasPrefix(got, want)
@@ -464,11 +477,11 @@ func sameNumber(got, want string) bool {
 	return err == nil && (g == w || w >= 1000 && g < w+50 && g > w-950)
 }
 
-// seconds are those that were left a moment ago: of 14.2 it makes 15, as sameNumber does.
+// seconds rounds a remaining time up, so that 14.2 becomes 15, as in sameNumber.
 func seconds(left float64) int { return int(math.Ceil(left - 0.05)) }
 
-// state reads the three keys back.
-func (r raw) state() string {
+// state formats the three keys as described at step.
+func (r fixture) state() string {
 	r.Helper()
 	fields, err := r.rdb.HGetAll(r.ctx(), key).Result()
 	if err != nil {
@@ -505,8 +518,8 @@ func (r raw) state() string {
 	return strings.Join(parts, " ")
 }
 
-// told tells who was sent a message since the last time, with a number if more than one.
-func (r raw) told() string {
+// notified lists the owner of each message that was sent since the previous call.
+func (r fixture) notified() string {
 	r.Helper()
 	var all []string
 	for _, owner := range []string{a, b, c, j, k} {
@@ -526,28 +539,28 @@ func (r raw) told() string {
 	return strings.Join(all, " ")
 }
 
-// A call drops no more than 32, so that no script takes long; who comes next drops more.
-func TestDeadHeadsAreDroppedInPortions(t *testing.T) {
-	for deed, op := range map[string]script.Op{
-		"try": waits(a), "TryLock": tries(a), "renewal": renews(b), "release": frees(b), "force": forces(),
+// The limit bounds the duration of a script. Later calls remove the remaining entries.
+func TestACallRemovesAtMost32ExpiredEntries(t *testing.T) {
+	for what, op := range map[string]script.Op{
+		"attempt": waitingAttempt(a), "TryLock": singleAttempt(a), "renewal": renewEntry(b), "release": releaseOp(b), "force": forceOp(),
 	} {
-		t.Run(deed, func(t *testing.T) {
+		t.Run(what, func(t *testing.T) {
 			redistest.OnEachBackend(t, func(t *testing.T, rdb *redis.Client) {
-				r := raw{t, rdb}
+				r := fixture{t, rdb}
 				for i := range 70 {
-					places(fmt.Sprintf("0198f000-0000-7000-8000-00000000000f:%d", i), -1)(r)
+					addEntries(fmt.Sprintf("0198f000-0000-7000-8000-00000000000f:%d", i), -1)(r)
 				}
 				for _, want := range []int64{38, 6, 0} {
 					r.run(op)
 					got := rdb.LLen(r.ctx(), list).Val()
-					if deed == "try" && rdb.Exists(r.ctx(), key).Val() == 0 {
-						want++ // its own
+					if what == "attempt" && rdb.Exists(r.ctx(), key).Val() == 0 {
+						want++ // the attempt's own entry
 					}
 					if got != want {
 						t.Errorf("got %d entries left, want %d", got, want)
 					}
-					if deed == "try" {
-						r.run(frees(a))
+					if what == "attempt" {
+						r.run(releaseOp(a))
 						break
 					}
 				}
@@ -556,17 +569,16 @@ func TestDeadHeadsAreDroppedInPortions(t *testing.T) {
 	}
 }
 
-// With PUBLISH it is a message, on Redisson's channel of that waiter.
-func TestMessages(t *testing.T) {
+func TestAReleasePublishesOnTheHeadsRedissonChannel(t *testing.T) {
 	redistest.OnEachBackend(t, func(t *testing.T, rdb *redis.Client) {
-		r := raw{t, rdb}
+		r := fixture{t, rdb}
 		sub := rdb.Subscribe(r.ctx(), "redisson_lock__channel:{order:7}:"+b)
 		defer sub.Close()
 		if _, err := sub.Receive(r.ctx()); err != nil {
 			t.Fatal(err)
 		}
-		r.run(waits(a))
-		r.run(waits(b))
+		r.run(waitingAttempt(a))
+		r.run(waitingAttempt(b))
 		r.run(driver{}.Release(key, a, 0, "PUBLISH"))
 		message, err := sub.ReceiveMessage(r.ctx())
 		if err != nil || message.Payload != "0" {
@@ -575,12 +587,11 @@ func TestMessages(t *testing.T) {
 	})
 }
 
-// What cannot be told is freed all the same.
-func TestReleaseWhoseMessageIsRefused(t *testing.T) {
+func TestAReleaseFreesTheLockEvenIfPublishingFails(t *testing.T) {
 	redistest.OnEachBackend(t, func(t *testing.T, rdb *redis.Client) {
-		r := raw{t, rdb}
-		r.run(waits(a))
-		r.run(waits(b))
+		r := fixture{t, rdb}
+		r.run(waitingAttempt(a))
+		r.run(waitingAttempt(b))
 		if got := r.run(driver{}.Release(key, a, 0, "NOTACOMMAND")); !strings.HasPrefix(got, "2 ") {
 			t.Errorf("got %q, want 2 and the reason", got)
 		}
@@ -590,23 +601,23 @@ func TestReleaseWhoseMessageIsRefused(t *testing.T) {
 	})
 }
 
-// A key of another type is an error of every script, and stays; and so do the others.
-func TestForeignKeysStay(t *testing.T) {
+// Each of the lock's three keys is replaced by a string in turn.
+func TestAKeyOfAnotherTypeFailsEveryScriptAndNoKeyChanges(t *testing.T) {
 	for _, foreign := range []string{key, list, zset} {
 		t.Run(foreign, func(t *testing.T) {
 			redistest.OnEachBackend(t, func(t *testing.T, rdb *redis.Client) {
-				r := raw{t, rdb}
-				for _, others := range []string{"none", "dead"} {
+				r := fixture{t, rdb}
+				for _, others := range []string{"none", "expired"} {
 					r.do("FLUSHALL")
-					if others == "dead" {
+					if others == "expired" {
 						r.do("HSET", key, a, 1)
-						places(b, -1, c, 9)(r)
+						addEntries(b, -1, c, 9)(r)
 						r.do("DEL", foreign)
 					}
 					r.do("SET", foreign, "theirs")
 					before := r.dump()
 					for _, op := range []script.Op{
-						waits(a), waits(b), renews(b), tries(a), tries(c), frees(a), frees(b), forces(),
+						waitingAttempt(a), waitingAttempt(b), renewEntry(b), singleAttempt(a), singleAttempt(c), releaseOp(a), releaseOp(b), forceOp(),
 					} {
 						if got := r.run(op); !strings.Contains(got, "WRONGTYPE") && !(foreign != key && op.Args[0] == "" && others == "none") {
 							t.Errorf("%s, %s%v: got %q, want WRONGTYPE", others, op.Script.Name, op.Args, got)
@@ -621,8 +632,8 @@ func TestForeignKeysStay(t *testing.T) {
 	}
 }
 
-// dump is everything there is.
-func (r raw) dump() string {
+// dump formats all keys with their values.
+func (r fixture) dump() string {
 	r.Helper()
 	var all []string
 	for _, name := range r.rdb.Keys(r.ctx(), "*").Val() {
@@ -641,30 +652,31 @@ func (r raw) dump() string {
 	return strings.Join(all, "\n")
 }
 
-// Out of memory, nobody gets in, and everybody gets out.
-func TestOutOfMemory(t *testing.T) {
-	r := raw{t, redistest.Start(t).Client(t)}
-	for _, op := range []script.Op{waits(a), waits(b), waits(c)} {
+// Without free memory, a new caller can neither acquire nor join the queue. Queued
+// waiters can still acquire or leave, and the holder can release.
+func TestOutOfMemoryRejectsNewCallersButLetsTheQueueDrain(t *testing.T) {
+	r := fixture{t, redistest.Start(t).Client(t)}
+	for _, op := range []script.Op{waitingAttempt(a), waitingAttempt(b), waitingAttempt(c)} {
 		r.run(op)
 	}
 	steps := []step{
-		{does("CONFIG", "SET", "maxmemory", "1"), "", "a=1/30 | b:15 c:15", ""},
-		{waits(j), "OOM", "a=1/30 | b:15 c:15", ""},
-		{frees(c), "1 0", "a=1/30 | b:15", ""},
+		{command("CONFIG", "SET", "maxmemory", "1"), "", "a=1/30 | b:15 c:15", ""},
+		{waitingAttempt(j), "OOM", "a=1/30 | b:15 c:15", ""},
+		{releaseOp(c), "1 0", "a=1/30 | b:15", ""},
 		{driver{}.Release(key, a, 0, "PUBLISH"), "1 0", "| b:15", ""},
-		{tries(j), "0 0 0 1 0 0", "| b:15", ""},
-		{waits(b), "1 1 0 0 0 0", "b=1/30 |", ""},
+		{singleAttempt(j), "0 0 0 1 0 0", "| b:15", ""},
+		{waitingAttempt(b), "1 1 0 0 0 0", "b=1/30 |", ""},
 		{driver{}.Force(key, "PUBLISH"), "1 0", "|", ""},
-		{waits(c), "OOM", "|", ""},
-		{does("CONFIG", "SET", "maxmemory", "0"), "", "|", ""},
+		{waitingAttempt(c), "OOM", "|", ""},
+		{command("CONFIG", "SET", "maxmemory", "0"), "", "|", ""},
 	}
 	for i, s := range steps {
-		if s.answer == "OOM" {
+		if s.reply == "OOM" {
 			if got := r.run(s.op.(script.Op)); !strings.Contains(got, "OOM") {
-				t.Errorf("step %d: got answer %q, want OOM", i+1, got)
+				t.Errorf("step %d: got reply %q, want OOM", i+1, got)
 			}
-			s.op = func(raw) {}
+			s.op = func(fixture) {}
 		}
-		r.take(i+1, s)
+		r.runStep(i+1, s)
 	}
 }

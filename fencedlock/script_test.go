@@ -19,91 +19,93 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const (
-	key    = "order:7"
-	second = time.Second
-	me     = "0198f000-0000-7000-8000-000000000001:42"
-	you    = "6e3d30b7-83b1-433a-9335-5e8b9916d3ac:42"
-	heir   = "0198f000-0000-7000-8000-000000000001:43"
+	key       = "order:7"
+	second    = time.Second
+	me        = "0198f000-0000-7000-8000-000000000001:42"
+	you       = "6e3d30b7-83b1-433a-9335-5e8b9916d3ac:42"
+	successor = "0198f000-0000-7000-8000-000000000001:43"
 )
 
-// A step is one script, or a command of the test's own, and what must come of it. An answer is without its token; a token is none,
-// that of the clock, the same as before, or the next one. Where an answer has one, it is the one that Redis keeps.
+// A step is one operation or raw command with its expected reply, hash and token. The
+// reply excludes the token. If a reply has a token, it must equal the stored one.
 type step struct {
-	op     any // a script.Op, or a command's words
-	answer string
-	state  string
-	token  string
+	op    any // a script.Op, or a Redis command as a string
+	reply string
+	state string
+	token string
 }
 
+// Expectations for the stored token after a step.
 const (
-	none  = "none"
-	clock = "clock"
-	same  = "same"
-	next  = "next"
+	anyToken   = "any"   // not checked
+	clockToken = "clock" // at least the server's time, and larger than before
+	sameToken  = "same"  // unchanged
+	nextToken  = "next"  // the previous token plus one
 )
 
-// TestScripts is the table of scripts: run on miniredis and on a real server alike.
-func TestScripts(t *testing.T) {
+// Each case is a sequence of operations, and runs on miniredis and on a real server.
+func TestScriptsIssueIncreasingTokens(t *testing.T) {
 	d := driver{}
 	token := keys.Token(key)
 	for name, steps := range map[string][]step{
-		"each owner has a larger token, and the last one stays": {
-			{d.Acquire(key, me, 30*second, 0), "1 1", me + "=1", clock},
-			{d.Release(key, me, 0, "PUBLISH"), "1 0", "-", same},
-			{d.Acquire(key, you, 30*second, 0), "1 1", you + "=1", clock},
-			{d.Acquire(key, me, 30*second, 0), "0", you + "=1", same},
+		"each new owner gets a larger token, and a release keeps it": {
+			{d.Acquire(key, me, 30*second, 0), "1 1", me + "=1", clockToken},
+			{d.Release(key, me, 0, "PUBLISH"), "1 0", "-", sameToken},
+			{d.Acquire(key, you, 30*second, 0), "1 1", you + "=1", clockToken},
+			{d.Acquire(key, me, 30*second, 0), "0", you + "=1", sameToken},
 		},
-		"a copy and a re-entry have the token of the first": {
-			{d.Acquire(key, me, 30*second, 0), "1 1", me + "=1", clock},
-			{d.Acquire(key, me, 30*second, 0), "1 1", me + "=1", same},
-			{d.Acquire(key, me, 30*second, 1), "1 2", me + "=2", same},
+		"a duplicate and a re-entry get the first acquire's token": {
+			{d.Acquire(key, me, 30*second, 0), "1 1", me + "=1", clockToken},
+			{d.Acquire(key, me, 30*second, 0), "1 1", me + "=1", sameToken},
+			{d.Acquire(key, me, 30*second, 1), "1 2", me + "=2", sameToken},
 		},
-		"it counts on where the last token is ahead of the clock": {
-			{"SET " + token + " 9000000000000000", "", "-", none},
-			{d.Acquire(key, me, 30*second, 0), "1 1", me + "=1", next},
+		"a token that is ahead of the clock is incremented": {
+			{"SET " + token + " 9000000000000000", "", "-", anyToken},
+			{d.Acquire(key, me, 30*second, 0), "1 1", me + "=1", nextToken},
 		},
 		"a duplicate has the same token, even the largest": {
-			{"SET " + token + " 9223372036854775806", "", "-", none},
-			{d.Acquire(key, me, 30*second, 0), "1 1", me + "=1", next},
-			{d.Acquire(key, me, 30*second, 0), "1 1", me + "=1", same},
+			{"SET " + token + " 9223372036854775806", "", "-", anyToken},
+			{d.Acquire(key, me, 30*second, 0), "1 1", me + "=1", nextToken},
+			{d.Acquire(key, me, 30*second, 0), "1 1", me + "=1", sameToken},
 		},
-		"it goes by the clock where Java has begun at 1": {
-			{"SET " + token + " 1", "", "-", none},
-			{d.Acquire(key, me, 30*second, 0), "1 1", me + "=1", clock},
+		"a small token from Redisson is replaced by the clock": {
+			{"SET " + token + " 1", "", "-", anyToken},
+			{d.Acquire(key, me, 30*second, 0), "1 1", me + "=1", clockToken},
 		},
-		"a token that was lost under a hold is replaced": {
-			{d.Acquire(key, me, 30*second, 0), "1 1", me + "=1", clock},
-			{"DEL " + token, "", me + "=1", none},
-			{d.Acquire(key, me, 30*second, 1), "1 2", me + "=2", clock},
+		"a token that is deleted during a hold is replaced": {
+			{d.Acquire(key, me, 30*second, 0), "1 1", me + "=1", clockToken},
+			{"DEL " + token, "", me + "=1", anyToken},
+			{d.Acquire(key, me, 30*second, 1), "1 2", me + "=2", clockToken},
 		},
-		"taken up, the lock has a new token": {
-			{d.Acquire(key, me, 30*second, 0), "1 1", me + "=1", clock},
-			{d.PassOn(key, me, heir, 30*second, true, ""), "1 -1", heir + "=1", same},
-			{d.TakeUp(key, me, you, 30*second, ""), "-1 0", heir + "=1", same},
-			{d.TakeUp(key, heir, you, 30*second, ""), "1 1", you + "=1", clock},
-			{d.TakeUp(key, heir, you, 30*second, ""), "1 1", you + "=1", same},
-			{d.TakeUp(key, heir, me, 30*second, ""), "-1 0", you + "=1", same},
+		"taking up a transferred lock issues a new token": {
+			{d.Acquire(key, me, 30*second, 0), "1 1", me + "=1", clockToken},
+			{d.PassOn(key, me, successor, 30*second, true, ""), "1 -1", successor + "=1", sameToken},
+			{d.TakeUp(key, me, you, 30*second, ""), "-1 0", successor + "=1", sameToken},
+			{d.TakeUp(key, successor, you, 30*second, ""), "1 1", you + "=1", clockToken},
+			{d.TakeUp(key, successor, you, 30*second, ""), "1 1", you + "=1", sameToken},
+			{d.TakeUp(key, successor, me, 30*second, ""), "-1 0", you + "=1", sameToken},
 		},
-		"re-entry of a hold that is gone takes nothing": {
-			{d.Acquire(key, me, 30*second, 1), "-1 0", "-", none},
-			{d.Acquire(key, you, 30*second, 0), "1 1", you + "=1", clock},
-			{d.Acquire(key, me, 30*second, 1), "-1 0", you + "=1", same},
+		"re-entry of a lost hold acquires nothing": {
+			{d.Acquire(key, me, 30*second, 1), "-1 0", "-", anyToken},
+			{d.Acquire(key, you, 30*second, 0), "1 1", you + "=1", clockToken},
+			{d.Acquire(key, me, 30*second, 1), "-1 0", you + "=1", sameToken},
 		},
-		"nonsense is refused before the first write": {
-			{op(acquire, key, "0", me, "0", "0", "", "", ""), "ERR lease", "-", none},
-			{op(acquire, key, "1000", me, "0", "-1", "", "", ""), "ERR retention", "-", none},
-			{op(acquire, key, "1000", me, "0", "", "", "", ""), "ERR retention", "-", none},
-			{"SET " + token + " theirs", "", "-", none},
-			{d.Acquire(key, me, 30*second, 0), "ERR token is not an integer", "-", none},
+		"invalid input is rejected before the first write": {
+			{op(acquire, key, "0", me, "0", "0", "", "", ""), "ERR lease", "-", anyToken},
+			{op(acquire, key, "1000", me, "0", "-1", "", "", ""), "ERR retention", "-", anyToken},
+			{op(acquire, key, "1000", me, "0", "", "", "", ""), "ERR retention", "-", anyToken},
+			{"SET " + token + " theirs", "", "-", anyToken},
+			{d.Acquire(key, me, 30*second, 0), "ERR token is not an integer", "-", anyToken},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			redistest.OnEachBackend(t, func(t *testing.T, rdb *redis.Client) { walk(t, rdb, steps) })
+			redistest.OnEachBackend(t, func(t *testing.T, rdb *redis.Client) { runSteps(t, rdb, steps) })
 		})
 	}
 }
 
-func walk(t *testing.T, rdb *redis.Client, steps []step) {
+// runSteps runs the steps in order and checks each result.
+func runSteps(t *testing.T, rdb *redis.Client, steps []step) {
 	ctx := t.Context()
 	sender := script.NewSender(rdb, script.NewProgram(append(Verbs(), rlock.Verbs()...)...))
 	defer sender.Close()
@@ -113,7 +115,7 @@ func walk(t *testing.T, rdb *redis.Client, steps []step) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		answer, answered := "", int64(0)
+		reply, returned := "", int64(0)
 		switch o := s.op.(type) {
 		case string:
 			var words []any
@@ -128,18 +130,18 @@ func walk(t *testing.T, rdb *redis.Client, steps []step) {
 			<-call.Done
 			a := call.Replies[0]
 			if len(a.Values) == 3 {
-				if answered, err = strconv.ParseInt(a.Values[2].(string), 10, 64); err != nil {
+				if returned, err = strconv.ParseInt(a.Values[2].(string), 10, 64); err != nil {
 					t.Fatal(err)
 				}
 				a.Values = a.Values[:2]
 			}
-			answer = strings.Trim(fmt.Sprint(a.Values), "[]")
+			reply = strings.Trim(fmt.Sprint(a.Values), "[]")
 			if a.Err != nil {
-				answer = a.Err.Error()
+				reply = a.Err.Error()
 			}
 		}
-		if !strings.HasPrefix(answer, s.answer) {
-			t.Errorf("step %d: got answer %q, want %q", i+1, answer, s.answer)
+		if !strings.HasPrefix(reply, s.reply) {
+			t.Errorf("step %d: got reply %q, want %q", i+1, reply, s.reply)
 		}
 		state := "-"
 		for owner, count := range rdb.HGetAll(ctx, key).Val() {
@@ -149,16 +151,17 @@ func walk(t *testing.T, rdb *redis.Client, steps []step) {
 			t.Errorf("step %d: got state %q, want %q", i+1, state, s.state)
 		}
 		token, _ := strconv.ParseInt(rdb.Get(ctx, keys.Token(key)).Val(), 10, 64)
-		right := map[string]bool{none: true, clock: token >= now.UnixMicro() && token > before, same: token == before, next: token == before+1}[s.token]
-		if !right || answered != 0 && answered != token {
-			t.Errorf("step %d: got token %d, answered %d, after %d; want %s", i+1, token, answered, before, s.token)
+		ok := map[string]bool{anyToken: true, clockToken: token >= now.UnixMicro() && token > before, sameToken: token == before, nextToken: token == before+1}[s.token]
+		if !ok || returned != 0 && returned != token {
+			t.Errorf("step %d: got the stored token %d and the returned token %d after %d, want %s", i+1, token, returned, before, s.token)
 		}
 		before = token
 	}
 }
 
-// The last token is kept for as long as it is said, from the last acquisition on.
-func TestRetention(t *testing.T) {
+// The token's TTL is the retention of the latest acquire. A retention of 0 leaves the TTL
+// unchanged.
+func TestEachAcquireRestartsTheTokenRetention(t *testing.T) {
 	rdb := redistest.Start(t).Client(t)
 	sender := script.NewSender(rdb, script.NewProgram(append(Verbs(), rlock.Verbs()...)...))
 	defer sender.Close()

@@ -16,13 +16,13 @@ import (
 
 // The TTLs of the count, the generation and the work names after each step. They are
 // compared in minutes, so that a slow machine does not change the result.
-func TestIdleScripts(t *testing.T) {
+func TestIdleExpirySetsTheTTLsOfAllLatchKeys(t *testing.T) {
 	const (
 		m                = time.Minute
 		missing, forever = -2, -1
 		day              = 24 * 60
 	)
-	with := func(idle time.Duration, s *script.Script, receipt string, arg any) script.Op {
+	opWithIdle := func(idle time.Duration, s *script.Script, receipt string, arg any) script.Op {
 		return driver{idle: idle}.op(s, key, "PUBLISH", keys.Receipt(key, receipt), arg)
 	}
 	type step struct {
@@ -31,31 +31,31 @@ func TestIdleScripts(t *testing.T) {
 	}
 	for name, steps := range map[string][]step{
 		"every use extends all keys": {
-			{with(10*m, set, "1", 5), [3]int{10, 10, missing}},
-			{with(20*m, countDown, "2", "a"), [3]int{20, 20, 20}},
-			{with(30*m, countDown, "3", ""), [3]int{30, 30, 30}},
-			{with(40*m, set, "4", 5), [3]int{40, 40, 40}},
+			{opWithIdle(10*m, set, "1", 5), [3]int{10, 10, missing}},
+			{opWithIdle(20*m, countDown, "2", "a"), [3]int{20, 20, 20}},
+			{opWithIdle(30*m, countDown, "3", ""), [3]int{30, 30, 30}},
+			{opWithIdle(40*m, set, "4", 5), [3]int{40, 40, 40}},
 			{driver{}.inspectOp(key, 50*m), [3]int{50, 50, 50}},
-			{with(10*m, remove, "5", ""), [3]int{missing, 10, missing}},
+			{opWithIdle(10*m, remove, "5", ""), [3]int{missing, 10, missing}},
 		},
 		"no use shortens the TTL, and a query leaves it": {
-			{with(60*m, set, "1", 2), [3]int{60, 60, missing}},
-			{with(10*m, countDown, "2", "a"), [3]int{60, 60, 60}},
-			{with(10*m, set, "3", 2), [3]int{60, 60, 60}},
+			{opWithIdle(60*m, set, "1", 2), [3]int{60, 60, missing}},
+			{opWithIdle(10*m, countDown, "2", "a"), [3]int{60, 60, 60}},
+			{opWithIdle(10*m, set, "3", 2), [3]int{60, 60, 60}},
 			{driver{}.inspectOp(key, 10*m), [3]int{60, 60, 60}},
 			{driver{idle: 90 * m}.inspectOp(key, 0), [3]int{60, 60, 60}},
-			{with(10*m, countDown, "4", "b"), [3]int{missing, 10, missing}},
+			{opWithIdle(10*m, countDown, "4", "b"), [3]int{missing, 10, missing}},
 			{driver{idle: 10 * m}.inspectOp(key, 0), [3]int{missing, 10, missing}},
 		},
 		"a latch that was set without the option gets no TTL": {
-			{with(0, set, "1", 3), [3]int{forever, day, missing}},
-			{with(10*m, set, "2", 3), [3]int{forever, day, missing}},
-			{with(10*m, countDown, "3", "a"), [3]int{forever, day, 30 * day}},
+			{opWithIdle(0, set, "1", 3), [3]int{forever, day, missing}},
+			{opWithIdle(10*m, set, "2", 3), [3]int{forever, day, missing}},
+			{opWithIdle(10*m, countDown, "3", "a"), [3]int{forever, day, 30 * day}},
 			{driver{}.inspectOp(key, 10*m), [3]int{forever, day, 30 * day}},
 		},
 		"a count down without the option keeps the TTL": {
-			{with(10*m, set, "1", 3), [3]int{10, 10, missing}},
-			{with(0, countDown, "2", "a"), [3]int{10, 10, 30 * day}},
+			{opWithIdle(10*m, set, "1", 3), [3]int{10, 10, missing}},
+			{opWithIdle(0, countDown, "2", "a"), [3]int{10, 10, 30 * day}},
 			{driver{}.inspectOp(key, 20*m), [3]int{20, 20, 30 * day}},
 		},
 	} {
@@ -80,8 +80,9 @@ func TestIdleScripts(t *testing.T) {
 	}
 }
 
-// A waiter has read a count of 2 and generation 7, and now reads something else.
-func TestAWaiterTellsExpiryFromOpening(t *testing.T) {
+// A waiter has read a count of 2 and generation 7. Its next read must report success if
+// the latch was opened, and ErrLost if it expired.
+func TestAWaiterDistinguishesExpiryFromOpening(t *testing.T) {
 	const hour, none = 3600_000, -1
 	for _, c := range []struct {
 		name              string

@@ -17,50 +17,51 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const key = "run"
 
-// does is an operation of the call that has that receipt. A round that it begins has the same number.
-func does(verb *script.Script, receipt string, arg any) script.Op {
-	op := driver{}.op(verb, key, "PUBLISH", keys.Receipt(key, receipt), arg)
+// callOp returns an operation of the call with the given receipt. A generation that it
+// begins gets the receipt as its number.
+func callOp(s *script.Script, receipt string, arg any) script.Op {
+	op := driver{}.op(s, key, "PUBLISH", keys.Receipt(key, receipt), arg)
 	op.Args[3] = receipt
 	return op
 }
 
-// TestScripts is the table of scripts: run on miniredis and on a real server alike. Each step has the answer, what is told, and the
-// count and round after it.
-func TestScripts(t *testing.T) {
+// Each step has the expected reply, the published messages, and the count and generation
+// afterwards. The cases run on miniredis and on a real server.
+func TestScriptsReturnStoreAndPublishTheExpectedValues(t *testing.T) {
 	type step struct {
-		op                   script.Op
-		answer, told, counts string
+		op                       script.Op
+		reply, published, counts string
 	}
 	for name, steps := range map[string][]step{
-		"each call counts once, however often it is executed": {
-			{does(set, "1", 2), "1 1", "1", "2 1"},
-			{does(set, "1", 2), "1 1", "", "2 1"},
-			{does(set, "2", 5), "1 0", "", "2 1"},
-			{does(countDown, "3", ""), "1 1", "", "1 1"},
-			{does(countDown, "3", ""), "1 1", "", "1 1"},
-			{does(countDown, "4", ""), "1 0", "0", "0 4"},
-			{does(countDown, "4", ""), "1 0", "", "0 4"},
-			{does(countDown, "5", ""), "1 0", "", "0 4"},
+		"a duplicate counts once": {
+			{callOp(set, "1", 2), "1 1", "1", "2 1"},
+			{callOp(set, "1", 2), "1 1", "", "2 1"},
+			{callOp(set, "2", 5), "1 0", "", "2 1"},
+			{callOp(countDown, "3", ""), "1 1", "", "1 1"},
+			{callOp(countDown, "3", ""), "1 1", "", "1 1"},
+			{callOp(countDown, "4", ""), "1 0", "0", "0 4"},
+			{callOp(countDown, "4", ""), "1 0", "", "0 4"},
+			{callOp(countDown, "5", ""), "1 0", "", "0 4"},
 		},
-		"a copy that comes late leaves the next round alone": {
-			{does(set, "1", 1), "1 1", "1", "1 1"},
-			{does(countDown, "2", ""), "1 0", "0", "0 2"},
-			{does(set, "3", 1), "1 1", "1", "1 3"},
-			{does(countDown, "2", ""), "1 0", "", "1 3"},
+		"a late duplicate does not affect the next generation": {
+			{callOp(set, "1", 1), "1 1", "1", "1 1"},
+			{callOp(countDown, "2", ""), "1 0", "0", "0 2"},
+			{callOp(set, "3", 1), "1 1", "1", "1 3"},
+			{callOp(countDown, "2", ""), "1 0", "", "1 3"},
 		},
-		"each work counts once, as long as the latch is above 0": {
-			{does(set, "1", 2), "1 1", "1", "2 1"},
-			{does(countDown, "2", "a"), "1 1", "", "1 1"},
-			{does(countDown, "3", "a"), "1 1", "", "1 1"},
-			{does(countDown, "4", "b"), "1 0", "0", "0 4"},
-			{does(set, "5", 2), "1 1", "1", "2 5"},
-			{does(countDown, "6", "a"), "1 1", "", "1 5"},
+		"each work ID counts once per generation": {
+			{callOp(set, "1", 2), "1 1", "1", "2 1"},
+			{callOp(countDown, "2", "a"), "1 1", "", "1 1"},
+			{callOp(countDown, "3", "a"), "1 1", "", "1 1"},
+			{callOp(countDown, "4", "b"), "1 0", "0", "0 4"},
+			{callOp(set, "5", 2), "1 1", "1", "2 5"},
+			{callOp(countDown, "6", "a"), "1 1", "", "1 5"},
 		},
-		"whoever waits goes on when it is deleted": {
-			{does(remove, "1", ""), "1 0", "", "0 0"},
-			{does(set, "2", 2), "1 1", "1", "2 2"},
-			{does(remove, "3", ""), "1 1", "0", "0 3"},
-			{does(remove, "3", ""), "1 1", "", "0 3"},
+		"deleting the latch releases its waiters": {
+			{callOp(remove, "1", ""), "1 0", "", "0 0"},
+			{callOp(set, "2", 2), "1 1", "1", "2 2"},
+			{callOp(remove, "3", ""), "1 1", "0", "0 3"},
+			{callOp(remove, "3", ""), "1 1", "", "0 3"},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -73,11 +74,11 @@ func TestScripts(t *testing.T) {
 					t.Fatal(err)
 				}
 				for i, s := range steps {
-					answer := scripts.Run(sender, s.op)
+					reply := scripts.Run(sender, s.op)
 					if err := rdb.Publish(t.Context(), channel, "end").Err(); err != nil {
 						t.Fatal(err)
 					}
-					told := ""
+					published := ""
 					for {
 						m, err := sub.ReceiveMessage(t.Context())
 						if err != nil {
@@ -86,10 +87,10 @@ func TestScripts(t *testing.T) {
 						if m.Payload == "end" {
 							break
 						}
-						told += m.Payload
+						published += m.Payload
 					}
-					if counts := scripts.Run(sender, driver{}.inspectOp(key, 0)); answer != s.answer || told != s.told || counts != s.counts+" -1" {
-						t.Errorf("step %d: got %q, told %q, count and round %q; want %q, %q, %q", i+1, answer, told, counts, s.answer, s.told, s.counts)
+					if counts := scripts.Run(sender, driver{}.inspectOp(key, 0)); reply != s.reply || published != s.published || counts != s.counts+" -1" {
+						t.Errorf("step %d: got reply %q, messages %q and count and generation %q, want %q, %q and %q", i+1, reply, published, counts, s.reply, s.published, s.counts)
 					}
 				}
 			})
@@ -97,23 +98,21 @@ func TestScripts(t *testing.T) {
 	}
 }
 
-// Without memory it is counted down, and opened.
-func TestOutOfMemory(t *testing.T) {
+func TestALatchCanBeCountedDownAndOpenedWhenOutOfMemory(t *testing.T) {
 	rdb := redistest.Start(t).Client(t)
 	sender := scripts.Open(t, rdb, Verbs()...)
-	scripts.Run(sender, does(set, "1", 2))
+	scripts.Run(sender, callOp(set, "1", 2))
 	if err := rdb.ConfigSet(t.Context(), "maxmemory", "1").Err(); err != nil {
 		t.Fatal(err)
 	}
 	for i, want := range []string{"1 1", "1 0"} {
-		if got := scripts.Run(sender, does(countDown, fmt.Sprint(i+2), "")); got != want {
+		if got := scripts.Run(sender, callOp(countDown, fmt.Sprint(i+2), "")); got != want {
 			t.Errorf("count down %d: got %s, want %s", i+1, got, want)
 		}
 	}
 }
 
-// A channel is Redisson's, unless a cluster would have it elsewhere than the latch.
-func TestChannels(t *testing.T) {
+func TestTheChannelIsRedissonsUnlessItWouldBeInAnotherSlot(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		cluster bool
@@ -125,7 +124,7 @@ func TestChannels(t *testing.T) {
 		{"a{b}", true, "holdfast_latch:a{b}"},
 	} {
 		if got := keys.LatchChannel(c.name, c.cluster); got != c.want {
-			t.Errorf("of %s: got %s, want %s", c.name, got, c.want)
+			t.Errorf("LatchChannel(%q): got %s, want %s", c.name, got, c.want)
 		}
 	}
 }

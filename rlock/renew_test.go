@@ -10,9 +10,10 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// An owner with a long lease of its own may be renewed for a second hold, with a short one, hundreds of times. A part of a
-// millisecond each time would soon be more than the margin of the trust window.
-func TestManyRenewalsTakeNothingOffALongerLease(t *testing.T) {
+// An owner with a long fixed lease may be renewed hundreds of times for a second hold
+// with a short lease. Losing a fraction of a millisecond each time would soon exceed the
+// margin of the trust window.
+func TestRepeatedRenewalsDoNotShortenALongerLease(t *testing.T) {
 	redistest.OnEachBackend(t, func(t *testing.T, rdb *redis.Client) {
 		sender := script.NewSender(rdb, script.NewProgram(Verbs()...))
 		defer sender.Close()

@@ -21,7 +21,7 @@ import (
 // A restoreCounter is a hook that counts RESTORE commands.
 type restoreCounter struct {
 	all   atomic.Int64
-	locks atomic.Int64 // without those of the trial
+	locks atomic.Int64 // excluding the trial that precedes the switch to RESTORE
 }
 
 func (*restoreCounter) DialHook(next redis.DialHook) redis.DialHook { return next }
@@ -63,10 +63,10 @@ func acquireAndRelease(t *testing.T, sender *script.Sender, name string) {
 	}
 }
 
-// restoringOnCluster returns a sender that has switched to RESTORE, and a count of its
-// further RESTOREs. It uses only one node for locks, so the first trial in a cluster finds
-// the others without the program.
-func restoringOnCluster(t *testing.T, rdb *redis.ClusterClient) (*script.Sender, *atomic.Int64) {
+// newClusterRestoreSender returns a sender that has switched to RESTORE, and a count of
+// its further RESTOREs. It uses only one node for locks, so the first trial in a cluster
+// runs on nodes that have not loaded the program.
+func newClusterRestoreSender(t *testing.T, rdb *redis.ClusterClient) (*script.Sender, *atomic.Int64) {
 	t.Helper()
 	restores := new(restoreCounter)
 	rdb.AddHook(restores)
@@ -81,9 +81,11 @@ func restoringOnCluster(t *testing.T, rdb *redis.ClusterClient) (*script.Sender,
 	return sender, &restores.locks
 }
 
-func TestRestoreOnACluster(t *testing.T) {
+// Acquiring with RESTORE keeps locks exclusive during slot migrations and redirects. It
+// is not used by clients whose hooks or options would make it unsafe.
+func TestRestoreIsSafeOnACluster(t *testing.T) {
 	t.Parallel()
-	redistest.NeedRedis(t, 7, 0, "locks are taken by script there")
+	redistest.NeedRedis(t, 7, 0, "older servers acquire only by script")
 	cluster := redistest.StartCluster(t, 2, 0)
 	otherNode := func(node *redistest.Server) *redistest.Server {
 		if node == cluster.Nodes[0] {
@@ -106,7 +108,7 @@ func TestRestoreOnACluster(t *testing.T) {
 			{name: "free in a moved slot", lastStep: 3},
 		} {
 			ctx, name := t.Context(), "{"+state.name+"}"
-			sender, restores := restoringOnCluster(t, cluster.Client(t))
+			sender, restores := newClusterRestoreSender(t, cluster.Client(t))
 			rival := scripts.Open(t, cluster.Client(t), Verbs()...) // uses the script
 			rivalAcquire := func() string { return scripts.Run(rival, Driver{}.Acquire(name, you, time.Minute, 0)) }
 			from := cluster.MasterOf(name)
@@ -148,7 +150,7 @@ func TestRestoreOnACluster(t *testing.T) {
 		from := cluster.MasterOf(tag)
 		to := otherNode(from)
 		link := faultproxy.New(t, to.Addr(), 1)
-		sender, _ := restoringOnCluster(t, cluster.Client(t, func(o *redis.ClusterOptions) {
+		sender, _ := newClusterRestoreSender(t, cluster.Client(t, func(o *redis.ClusterOptions) {
 			o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
 				if addr == to.Addr() {
 					addr = link.Addr()
@@ -171,9 +173,9 @@ func TestRestoreOnACluster(t *testing.T) {
 		}
 	})
 
-	t.Run("a hook that moves the keys of scripts", func(t *testing.T) {
+	t.Run("a hook that rewrites the keys of scripts disables RESTORE", func(t *testing.T) {
 		rdb := cluster.Client(t)
-		rdb.AddHook(mover{})
+		rdb.AddHook(keyRewriter{})
 		sender := scripts.Open(t, rdb, Verbs()...)
 		for i := range 300 {
 			acquireAndRelease(t, sender, fmt.Sprint("hooked", i)) // would miss a restored lock
@@ -194,7 +196,7 @@ func TestRestoreOnACluster(t *testing.T) {
 			}
 		},
 	} {
-		t.Run("not by a client with "+name, func(t *testing.T) {
+		t.Run("not used by a client with "+name, func(t *testing.T) {
 			rdb, restores := cluster.Client(t, configure), new(restoreCounter)
 			rdb.AddHook(restores)
 			sender := scripts.Open(t, rdb, Verbs()...)

@@ -18,10 +18,10 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// restoring is a sender that takes free locks with RESTORE.
-func restoring(t *testing.T, rdb *redis.Client) *script.Sender {
+// newRestoreSender returns a sender that acquires free locks with RESTORE.
+func newRestoreSender(t *testing.T, rdb *redis.Client) *script.Sender {
 	t.Helper()
-	redistest.NeedRedis(t, 7, 0, "older ones take no dump of version 10")
+	redistest.NeedRedis(t, 7, 0, "older servers reject a dump of version 10")
 	sender := scripts.Open(t, rdb, Verbs()...)
 	scripts.UntilRestored(t, rdb, func() {
 		scripts.Run(sender, Driver{}.Acquire("warm", me, second, 0))
@@ -31,18 +31,32 @@ func restoring(t *testing.T, rdb *redis.Client) *script.Sender {
 	return sender
 }
 
-// RESTORE leaves the bytes that the script leaves, whatever encoding the server chooses for them.
-func TestRestoreLeavesTheSame(t *testing.T) {
+// acquireAndReleaseRepeatedly acquires and releases the lock 500 times, which is enough
+// for a sender to try RESTORE. Every operation must succeed.
+func acquireAndReleaseRepeatedly(t *testing.T, sender *script.Sender, lease time.Duration) {
+	t.Helper()
+	for i := range 500 {
+		if got := scripts.Run(sender, Driver{}.Acquire(key, me, lease, 0)); got != "1 1" {
+			t.Fatalf("acquire %d: got %q, want 1 1", i, got)
+		}
+		if got := scripts.Run(sender, Driver{}.Release(key, me, 0, "")); got != "1 0" {
+			t.Fatalf("release %d: got %q, want 1 0", i, got)
+		}
+	}
+}
+
+// The owners' lengths cover each encoding that the server may choose for the hash.
+func TestRestoreStoresTheSameBytesAsTheScript(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		rdb := redistest.Start(t).Client(t)
-		byRestore, byScript := restoring(t, rdb), scripts.Open(t, rdb, Verbs()...)
+		byRestore, byScript := newRestoreSender(t, rdb), scripts.Open(t, rdb, Verbs()...)
 		for _, n := range []int{1, 41, 63, 64, 65, 300, 20000} {
 			owner := strings.Repeat("x", n)
 			acquire := func(name string) script.Op { return Driver{}.Acquire(name, owner, time.Minute, 0) }
 			for name, sender := range map[string]*script.Sender{"restored": byRestore, "scripted": byScript} {
 				if got := scripts.Run(sender, acquire(name)); got != "1 1" {
-					t.Fatalf("an owner of %d bytes, %s: got %q", n, name, got)
+					t.Fatalf("an owner of %d bytes, %s: got %q, want 1 1", n, name, got)
 				}
 			}
 			got, want := rdb.Dump(t.Context(), "restored").Val(), rdb.Dump(t.Context(), "scripted").Val()
@@ -50,19 +64,20 @@ func TestRestoreLeavesTheSame(t *testing.T) {
 				t.Errorf("an owner of %d bytes: got %q, want %q", n, got, want)
 			}
 			if ttl := rdb.PTTL(t.Context(), "restored").Val(); ttl > time.Minute || ttl < 30*time.Second {
-				t.Errorf("an owner of %d bytes: got a TTL of %v", n, ttl)
+				t.Errorf("an owner of %d bytes: got a TTL of %v, want 30s to 1m", n, ttl)
 			}
 			rdb.Del(t.Context(), "restored", "scripted")
 		}
 	})
 }
 
-// Several that go out together have each its own answer.
-func TestRestoresOfABatch(t *testing.T) {
+// Of 300 batched acquires, one finds its lock busy and one finds a key of another type.
+// The others succeed.
+func TestEachRestoreOfABatchGetsItsOwnReply(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		rdb := redistest.Start(t).Client(t)
-		sender := restoring(t, rdb)
+		sender := newRestoreSender(t, rdb)
 		rdb.HSet(t.Context(), "lock-3", you, 1)
 		rdb.Set(t.Context(), "lock-5", "text", 0)
 		var calls []*script.Call
@@ -89,16 +104,16 @@ func TestRestoresOfABatch(t *testing.T) {
 	})
 }
 
-// Who has given up has the lock taken back for as long as a lease. So a refusal that comes later than that is not followed by a script,
-// which might take it after that.
-func TestRestoreIsRefusedTooLate(t *testing.T) {
+// After a caller gives up, its acquire is rolled back for the duration of one lease. A
+// script sent after a later refusal could acquire a lock that nothing rolls back.
+func TestNoScriptFollowsARestoreRefusalThatArrivesAfterTheLease(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		server := redistest.Start(t)
 		proxy := faultproxy.New(t, server.Addr(), 1)
 		rdb := redistest.NewClient(&redis.Options{Addr: proxy.Addr()})
 		t.Cleanup(func() { _ = rdb.Close() })
-		sender := restoring(t, rdb)
+		sender := newRestoreSender(t, rdb)
 		if err := server.Do(t.Context(), "HSET", key, you, 1).Err(); err != nil {
 			t.Fatal(err)
 		}
@@ -114,19 +129,20 @@ func TestRestoreIsRefusedTooLate(t *testing.T) {
 		call := sender.Start(Driver{}.Acquire(key, me, lease, 0))
 		<-call.Done
 		if err := call.Replies[0].Err; script.ClassOf(err) != script.NotExecuted {
-			t.Errorf("got %v, %v, want an error that says that nothing was executed", call.Replies[0].Values, err)
+			t.Errorf("got %v, %v, want an error of class NotExecuted", call.Replies[0].Values, err)
 		}
 		if scripted.Load() {
-			t.Error("a script followed")
+			t.Error("got a script after the late refusal, want none")
 		}
 	})
 }
 
-// Where RESTORE is forbidden, or no command, locks are taken by script, and nobody sees an error.
-func TestRestoreIsForbidden(t *testing.T) {
+// If the ACL forbids RESTORE, the sender tries it at most once, and no caller sees an
+// error.
+func TestAcquireFallsBackToTheScriptIfRestoreIsForbidden(t *testing.T) {
 	for name, open := range map[string]func(t *testing.T, rdb *redis.Client) *script.Sender{
 		"from the start": func(t *testing.T, rdb *redis.Client) *script.Sender { return scripts.Open(t, rdb, Verbs()...) },
-		"later":          restoring,
+		"later":          newRestoreSender,
 	} {
 		redistest.RunVirtual(t, name, func(t *testing.T) {
 			server := redistest.Start(t)
@@ -135,42 +151,29 @@ func TestRestoreIsForbidden(t *testing.T) {
 			if err := server.Do(t.Context(), "ACL", "SETUSER", "default", "-restore").Err(); err != nil {
 				t.Fatal(err)
 			}
-			for i := range 500 {
-				if got := scripts.Run(sender, Driver{}.Acquire(key, me, second, 0)); got != "1 1" {
-					t.Fatalf("acquire %d: got %q", i, got)
-				}
-				if got := scripts.Run(sender, Driver{}.Release(key, me, 0, "")); got != "1 0" {
-					t.Fatalf("release %d: got %q", i, got)
-				}
-			}
+			acquireAndReleaseRepeatedly(t, sender, second)
 			entries, err := server.Do(t.Context(), "ACL", "LOG").Slice()
 			if err != nil || len(entries) > 1 || len(entries) == 1 && !strings.Contains(fmt.Sprint(entries[0]), "count 1 ") {
-				t.Errorf("ACL LOG has %v, %v, want one refusal", entries, err)
+				t.Errorf("ACL LOG: got %v, %v, want at most one refusal", entries, err)
 			}
 			if n := rdb.DBSize(t.Context()).Val(); n != 0 {
-				t.Errorf("%d keys are left", n)
+				t.Errorf("got %d remaining keys, want none", n)
 			}
 		})
 	}
 }
 
-// A hook of the Redis client may change the keys of some commands and not of others.
-func TestRestoreBesideAHookThatMovesKeys(t *testing.T) {
+// A go-redis hook may rewrite the keys of scripts but not those of RESTORE, so that a
+// release would miss the lock. The trial detects this.
+func TestRestoreIsNotUsedWithAHookThatRewritesKeys(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		rdb := redistest.Start(t).Client(t)
 		sender := scripts.Open(t, rdb, Verbs()...)
-		rdb.AddHook(mover{})
-		for i := range 500 {
-			if got := scripts.Run(sender, Driver{}.Acquire(key, me, second, 0)); got != "1 1" {
-				t.Fatalf("acquire %d: got %q", i, got)
-			}
-			if got := scripts.Run(sender, Driver{}.Release(key, me, 0, "")); got != "1 0" {
-				t.Fatalf("release %d: got %q", i, got)
-			}
-		}
+		rdb.AddHook(keyRewriter{})
+		acquireAndReleaseRepeatedly(t, sender, second)
 		if stats := rdb.Info(t.Context(), "commandstats").Val(); !trialOnly.MatchString(stats) {
-			t.Errorf("got %q, want RESTORE tried and given up", stats)
+			t.Errorf("got %q, want no RESTORE after the trial", stats)
 		}
 	})
 }
@@ -178,16 +181,16 @@ func TestRestoreBesideAHookThatMovesKeys(t *testing.T) {
 // trialOnly matches a whole trial, or its first RESTORE, which Redis 6.2 rejects.
 var trialOnly = regexp.MustCompile(`cmdstat_restore:calls=(1|32),`)
 
-// A mover gives scripts that go alone another key.
-type mover struct{}
+// A keyRewriter is a hook that adds a prefix to the first key of unpipelined scripts.
+type keyRewriter struct{}
 
-func (mover) DialHook(next redis.DialHook) redis.DialHook { return next }
+func (keyRewriter) DialHook(next redis.DialHook) redis.DialHook { return next }
 
-func (mover) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+func (keyRewriter) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
 	return next
 }
 
-func (mover) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+func (keyRewriter) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	return func(ctx context.Context, cmd redis.Cmder) error {
 		if strings.HasPrefix(cmd.Name(), "eval") {
 			cmd.Args()[3] = "moved " + fmt.Sprint(cmd.Args()[3])
@@ -196,22 +199,16 @@ func (mover) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	}
 }
 
-// A proxy, or whoever runs the server, may not know the command.
-func TestRestoreIsNoCommand(t *testing.T) {
+// A proxy may not support RESTORE, and an operator may have renamed it. The sender tries
+// it once, and no caller sees an error.
+func TestAcquireFallsBackToTheScriptIfRestoreIsUnknown(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t, "--rename-command", "restore", "")
-	rdb := server.Client(t, func(o *redis.Options) { // with nothing in its greeting that servers may refuse
+	rdb := server.Client(t, func(o *redis.Options) { // so that the handshake causes no error replies
 		o.DisableIdentity, o.MaintNotificationsConfig = true, &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
 	})
 	sender := scripts.Open(t, rdb, Verbs()...)
-	for i := range 500 {
-		if got := scripts.Run(sender, Driver{}.Acquire(key, me, time.Minute, 0)); got != "1 1" {
-			t.Fatalf("acquire %d: got %q", i, got)
-		}
-		if got := scripts.Run(sender, Driver{}.Release(key, me, 0, "")); got != "1 0" {
-			t.Fatalf("release %d: got %q", i, got)
-		}
-	}
+	acquireAndReleaseRepeatedly(t, sender, time.Minute)
 	if stats := rdb.Info(t.Context(), "errorstats").Val(); strings.Count(stats, "errorstat_ERR:count=1\r\n") != 1 {
 		t.Errorf("got %q, want one refusal", stats)
 	}

@@ -18,45 +18,46 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const (
-	key     = "order:7"
-	channel = "redisson_lock__channel:{order:7}"
-	me, you = "0198f000-0000-7000-8000-000000000001:42", "6e3d30b7-83b1-433a-9335-5e8b9916d3ac:42"
-	heir    = "0198f000-0000-7000-8000-000000000001:43"
-	second  = time.Second
+	key       = "order:7"
+	channel   = "redisson_lock__channel:{order:7}"
+	me, you   = "0198f000-0000-7000-8000-000000000001:42", "6e3d30b7-83b1-433a-9335-5e8b9916d3ac:42"
+	successor = "0198f000-0000-7000-8000-000000000001:43"
+	second    = time.Second
 )
 
-// A step is one script and what must come of it: the answer and the raw state of
-// the key. A state is "owner=count ..." or "-" for no key; ttl is the lease that
-// must be left, give or take a second, -1 for none.
+// A step is one operation with its expected reply and the expected state of the key. A
+// state is "owner=count ...", or "-" if the key does not exist. ttl is the remaining
+// lease, to within a second, or 0 if there is none.
 type step struct {
-	op     script.Op
-	answer string
-	state  string
-	ttl    time.Duration
+	op    script.Op
+	reply string
+	state string
+	ttl   time.Duration
 }
 
-// back takes an acquire back.
-func back(o script.Op) script.Op {
+// rollbackOf returns the operation that rolls back the acquire o.
+func rollbackOf(o script.Op) script.Op {
 	return script.Op{Script: o.Script.Rollback, Keys: o.Keys, Args: o.Args}
 }
 
-// TestScripts is the table of scripts: run on miniredis and on a real server alike.
-func TestScripts(t *testing.T) {
+// Each case is a sequence of operations. It runs on miniredis, on a real server, and on a
+// real server with a sender that uses RESTORE.
+func TestScriptsReturnAndStoreTheExpectedValues(t *testing.T) {
 	d := Driver{}
 	for name, steps := range map[string][]step{
 		"acquire a free lock, release it": {
 			{d.Acquire(key, me, 30*second, 0), "1 1", me + "=1", 30 * second},
 			{d.Release(key, me, 0, "PUBLISH"), "1 0", "-", 0},
 		},
-		"rule 3: an acquire that is executed twice counts once": {
+		"a duplicate acquire counts once": {
 			{d.Acquire(key, me, 30*second, 0), "1 1", me + "=1", 30 * second},
 			{d.Acquire(key, me, 30*second, 0), "1 1", me + "=1", 30 * second},
 		},
-		"taken tells the lease that is left": {
+		"a busy reply reports the remaining lease": {
 			{d.Acquire(key, you, 30*second, 0), "1 1", you + "=1", 30 * second},
 			{d.Acquire(key, me, 90*second, 0), "0 30000", you + "=1", 30 * second},
 		},
-		"re-entry counts up, and counts once when it is executed twice": {
+		"re-entry increments the count, and a duplicate does not": {
 			{d.Acquire(key, me, 30*second, 0), "1 1", me + "=1", 30 * second},
 			{d.Acquire(key, me, 30*second, 1), "1 2", me + "=2", 30 * second},
 			{d.Acquire(key, me, 30*second, 1), "1 2", me + "=2", 30 * second},
@@ -67,17 +68,17 @@ func TestScripts(t *testing.T) {
 			{d.Acquire(key, me, 5*second, 1), "1 2", me + "=2", 60 * second},
 			{d.Acquire(key, me, 90*second, 2), "1 3", me + "=3", 90 * second},
 		},
-		"re-entry of a hold that is gone takes nothing": {
+		"re-entry of a lost hold acquires nothing": {
 			{d.Acquire(key, me, 30*second, 1), "-1 0", "-", 0},
 			{d.Acquire(key, you, 30*second, 0), "1 1", you + "=1", 30 * second},
 			{d.Acquire(key, me, 30*second, 1), "-1 0", you + "=1", 30 * second},
 		},
-		"a count lowered by a late compensation is raised again, not told taken": {
+		"re-entry raises a count that a late rollback has lowered": {
 			{d.Acquire(key, me, 30*second, 0), "1 1", me + "=1", 30 * second},
 			{d.Acquire(key, me, 30*second, 4), "1 5", me + "=5", 30 * second},
 			{d.Acquire(key, me, 30*second, 1), "1 5", me + "=5", 30 * second},
 		},
-		"an inner release leaves the lease alone, and counts once when it is executed twice": {
+		"an inner release keeps the lease, and a duplicate counts once": {
 			{d.Acquire(key, me, 60*second, 0), "1 1", me + "=1", 60 * second},
 			{d.Acquire(key, me, 5*second, 1), "1 2", me + "=2", 60 * second},
 			{d.Release(key, me, 1, "PUBLISH"), "1 1", me + "=1", 60 * second},
@@ -89,20 +90,20 @@ func TestScripts(t *testing.T) {
 			{d.Release(key, me, 0, "PUBLISH"), "1 0", "-", 0},
 			{d.Release(key, me, 0, "PUBLISH"), "-1 0", "-", 0},
 		},
-		"taken back in its own call, an acquire leaves what was there before, but for the longer lease": {
+		"a rollback restores the previous count and keeps the longer lease": {
 			{d.Acquire(key, me, 30*second, 0), "1 1", me + "=1", 30 * second},
-			{back(d.Acquire(key, me, 30*second, 0)), "1 0", "-", 0},
+			{rollbackOf(d.Acquire(key, me, 30*second, 0)), "1 0", "-", 0},
 			{d.Acquire(key, me, 30*second, 0), "1 1", me + "=1", 30 * second},
 			{d.Acquire(key, me, 30*second, 1), "1 2", me + "=2", 30 * second},
 			{d.Acquire(key, me, 90*second, 2), "1 3", me + "=3", 90 * second},
-			{back(d.Acquire(key, me, 90*second, 2)), "1 0", me + "=2", 90 * second},
+			{rollbackOf(d.Acquire(key, me, 90*second, 2)), "1 0", me + "=2", 90 * second},
 		},
 		"release by another owner changes nothing": {
 			{d.Acquire(key, you, 30*second, 0), "1 1", you + "=1", 30 * second},
 			{d.Release(key, me, 0, "PUBLISH"), "-1 0", you + "=1", 30 * second},
 			{d.Release(key, me, 1, "PUBLISH"), "-1 0", you + "=1", 30 * second},
 		},
-		"renew lengthens, never shortens, never creates": {
+		"a renewal extends the lease, and never shortens or creates it": {
 			{d.Renew(key, me, 30*second), "-1 0", "-", 0},
 			{d.Acquire(key, me, 30*second, 0), "1 1", me + "=1", 30 * second},
 			{d.Renew(key, me, 60*second), "1 60000", me + "=1", 60 * second},
@@ -111,50 +112,50 @@ func TestScripts(t *testing.T) {
 			{d.Release(key, me, 0, "PUBLISH"), "1 0", "-", 0},
 			{d.Renew(key, me, 30*second), "-1 0", "-", 0},
 		},
-		"force frees whoever holds it": {
+		"a force-unlock frees the lock of any owner": {
 			{d.Force(key, "PUBLISH"), "0 0", "-", 0},
 			{d.Acquire(key, you, 30*second, 0), "1 1", you + "=1", 30 * second},
 			{d.Force(key, "PUBLISH"), "1 0", "-", 0},
 		},
-		"passed on, the lock is never free, and copies change nothing": {
-			{d.PassOn(key, me, heir, 10*second, false, "PUBLISH"), "-1 0", "-", 0},
+		"a transfer never frees the lock, and a duplicate changes nothing": {
+			{d.PassOn(key, me, successor, 10*second, false, "PUBLISH"), "-1 0", "-", 0},
 			{d.Acquire(key, me, 30*second, 0), "1 1", me + "=1", 30 * second},
-			{d.PassOn(key, you, heir, 10*second, false, "PUBLISH"), "-1 0", me + "=1", 30 * second},
-			{d.PassOn(key, me, heir, 10*second, false, "PUBLISH"), "1 -1", heir + "=1", 10 * second},
-			{d.PassOn(key, me, heir, 10*second, false, "PUBLISH"), "1 -1", heir + "=1", 10 * second},
-			{d.Acquire(key, you, 30*second, 0), "0 10000", heir + "=1", 10 * second},
-			{d.Renew(key, me, 30*second), "-1 0", heir + "=1", 10 * second},
-			{d.Release(key, me, 0, "PUBLISH"), "-1 0", heir + "=1", 10 * second},
+			{d.PassOn(key, you, successor, 10*second, false, "PUBLISH"), "-1 0", me + "=1", 30 * second},
+			{d.PassOn(key, me, successor, 10*second, false, "PUBLISH"), "1 -1", successor + "=1", 10 * second},
+			{d.PassOn(key, me, successor, 10*second, false, "PUBLISH"), "1 -1", successor + "=1", 10 * second},
+			{d.Acquire(key, you, 30*second, 0), "0 10000", successor + "=1", 10 * second},
+			{d.Renew(key, me, 30*second), "-1 0", successor + "=1", 10 * second},
+			{d.Release(key, me, 0, "PUBLISH"), "-1 0", successor + "=1", 10 * second},
 		},
-		"passed on for that long at most": {
+		"a transfer with a maximum lease never extends the lease": {
 			{d.Acquire(key, me, 30*second, 0), "1 1", me + "=1", 30 * second},
-			{d.PassOn(key, me, heir, 60*second, false, ""), "1 -1", heir + "=1", 30 * second},
+			{d.PassOn(key, me, successor, 60*second, false, ""), "1 -1", successor + "=1", 30 * second},
 		},
-		"passed on for that long at least, and taken up once": {
+		"a transfer with a minimum lease never shortens it, and is taken up once": {
 			{d.Acquire(key, me, 30*second, 0), "1 1", me + "=1", 30 * second},
-			{d.PassOn(key, me, heir, 10*second, true, ""), "1 -1", heir + "=1", 30 * second},
-			{d.TakeUp(key, me, you, 90*second, ""), "-1 0", heir + "=1", 30 * second},
-			{d.TakeUp(key, heir, you, 20*second, ""), "1 1", you + "=1", 20 * second},
+			{d.PassOn(key, me, successor, 10*second, true, ""), "1 -1", successor + "=1", 30 * second},
+			{d.TakeUp(key, me, you, 90*second, ""), "-1 0", successor + "=1", 30 * second},
+			{d.TakeUp(key, successor, you, 20*second, ""), "1 1", you + "=1", 20 * second},
 			{d.Renew(key, you, 50*second), "1 50000", you + "=1", 50 * second},
-			{d.TakeUp(key, heir, you, 20*second, ""), "1 1", you + "=1", 50 * second},
-			{d.TakeUp(key, heir, me, 90*second, ""), "-1 0", you + "=1", 50 * second},
-			{d.PassOn(key, me, heir, 90*second, true, ""), "-1 0", you + "=1", 50 * second},
+			{d.TakeUp(key, successor, you, 20*second, ""), "1 1", you + "=1", 50 * second},
+			{d.TakeUp(key, successor, me, 90*second, ""), "-1 0", you + "=1", 50 * second},
+			{d.PassOn(key, me, successor, 90*second, true, ""), "-1 0", you + "=1", 50 * second},
 			{d.Release(key, you, 0, "PUBLISH"), "1 0", "-", 0},
-			{d.TakeUp(key, heir, me, 90*second, ""), "-1 0", "-", 0},
+			{d.TakeUp(key, successor, me, 90*second, ""), "-1 0", "-", 0},
 		},
-		"holder tells who has it": {
+		"holder reports the owner": {
 			{d.Holder(key), "0 0", "-", 0},
 			{d.Acquire(key, me, 30*second, 0), "1 1", me + "=1", 30 * second},
 			{d.Holder(key), "1 " + me, me + "=1", 30 * second},
 		},
-		"inspect tells lease and count": {
+		"inspect reports the lease and the count": {
 			{d.Inspect(key, ""), "-2 0", "-", 0},
 			{d.Acquire(key, me, 30*second, 1), "-1 0", "-", 0},
 			{d.Acquire(key, me, 30*second, 0), "1 1", me + "=1", 30 * second},
 			{d.Inspect(key, me), "30000 1", me + "=1", 30 * second},
 			{d.Inspect(key, you), "30000 0", me + "=1", 30 * second},
 		},
-		"nonsense is refused before the first write": {
+		"an invalid lease is rejected before the first write": {
 			{op(acquire, key, "0", me, "0"), "ERR lease", "-", 0},
 			{op(acquire, key, "-5", me, "0"), "ERR lease", "-", 0},
 			{op(acquire, key, "0.5", me, "0"), "ERR lease", "-", 0},
@@ -162,15 +163,15 @@ func TestScripts(t *testing.T) {
 			{op(acquire, key, "", me, "0"), "ERR lease", "-", 0},
 			{op(acquire, key, "9223372036854775807", me, "0"), "ERR lease", "-", 0},
 			{op(renew, key, "0", me), "ERR lease", "-", 0},
-			{op(passOn, key, me, heir, "0", "most", "", "", ""), "ERR lease", "-", 0},
-			{op(takeUp, key, "0", me, heir, "", "", ""), "ERR lease", "-", 0},
+			{op(passOn, key, me, successor, "0", "most", "", "", ""), "ERR lease", "-", 0},
+			{op(takeUp, key, "0", me, successor, "", "", ""), "ERR lease", "-", 0},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			walk := func(t *testing.T, rdb *redis.Client, run func(op script.Op) string) {
+			runSteps := func(t *testing.T, rdb *redis.Client, run func(op script.Op) string) {
 				for i, s := range steps {
-					if got := run(s.op); !sameAnswer(got, s.answer) {
-						t.Errorf("step %d, %s%v: got answer %q, want %q", i+1, s.op.Script.Name, s.op.Args, got, s.answer)
+					if got := run(s.op); !sameReply(got, s.reply) {
+						t.Errorf("step %d, %s%v: got reply %q, want %q", i+1, s.op.Script.Name, s.op.Args, got, s.reply)
 					}
 					if got := state(t, rdb); got != s.state {
 						t.Errorf("step %d, %s%v: got state %q, want %q", i+1, s.op.Script.Name, s.op.Args, got, s.state)
@@ -179,32 +180,27 @@ func TestScripts(t *testing.T) {
 				}
 			}
 			redistest.OnEachBackend(t, func(t *testing.T, rdb *redis.Client) {
-				walk(t, rdb, func(op script.Op) string { return run(t, rdb, op) })
+				runSteps(t, rdb, func(op script.Op) string { return run(t, rdb, op) })
 			})
 			t.Run("with RESTORE", func(t *testing.T) {
 				rdb := redistest.Start(t).Client(t)
-				sender := restoring(t, rdb)
-				walk(t, rdb, func(op script.Op) string { return scripts.Run(sender, op) })
+				sender := newRestoreSender(t, rdb)
+				runSteps(t, rdb, func(op script.Op) string { return scripts.Run(sender, op) })
 			})
 		})
 	}
 }
 
+// run runs op on a new sender, which never uses RESTORE, and formats its reply or error.
 func run(t *testing.T, rdb redis.UniversalClient, op script.Op) string {
 	t.Helper()
 	sender := script.NewSender(rdb, script.NewProgram(Verbs()...))
 	defer sender.Close()
-	call := sender.Start(op)
-	<-call.Done
-	answer := call.Replies[0]
-	if answer.Err != nil {
-		return answer.Err.Error()
-	}
-	return strings.Trim(fmt.Sprint(answer.Values), "[]")
+	return scripts.Run(sender, op)
 }
 
-// sameAnswer lets an error match by its beginning, and a lease by a second.
-func sameAnswer(got, want string) bool {
+// sameReply matches an error by its prefix, and a lease to within a second.
+func sameReply(got, want string) bool {
 	var code, ms, wantCode, wantMS int
 	if n, _ := fmt.Sscanf(want, "%d %d", &wantCode, &wantMS); n == 2 {
 		_, err := fmt.Sscanf(got, "%d %d", &code, &ms)
@@ -214,6 +210,7 @@ func sameAnswer(got, want string) bool {
 	return strings.HasPrefix(got, want)
 }
 
+// state formats the lock's hash as described at step.
 func state(t *testing.T, rdb *redis.Client) string {
 	t.Helper()
 	fields, err := rdb.HGetAll(context.Background(), key).Result()
@@ -241,9 +238,9 @@ func checkTTL(t *testing.T, rdb *redis.Client, step int, want time.Duration) {
 	}
 }
 
-// A message is "0" on Redisson's channel, once, when the lock is freed and at no
-// other time.
-func TestMessages(t *testing.T) {
+// The scripts publish "0" on Redisson's channel, once when the lock is freed and once
+// when a transfer changes the TTL that waiters rely on.
+func TestOnlyFreeingOrTransferringTheLockPublishes(t *testing.T) {
 	redistest.OnEachBackend(t, func(t *testing.T, rdb *redis.Client) {
 		ctx := context.Background()
 		sub := rdb.Subscribe(ctx, channel)
@@ -264,9 +261,9 @@ func TestMessages(t *testing.T) {
 			d.Acquire(key, you, 30*second, 0),
 			d.Force(key, "PUBLISH"), // 2
 			d.Acquire(key, me, 30*second, 0),
-			d.PassOn(key, me, heir, second, true, ""),
-			d.TakeUp(key, heir, me, second, "PUBLISH"),        // 3: the TTL that waiters know of has changed
-			d.PassOn(key, me, heir, second, false, "PUBLISH"), // 4: the same
+			d.PassOn(key, me, successor, second, true, ""),
+			d.TakeUp(key, successor, me, second, "PUBLISH"),        // 3: the TTL has changed
+			d.PassOn(key, me, successor, second, false, "PUBLISH"), // 4: the TTL has changed
 		} {
 			run(t, rdb, op)
 		}
@@ -285,8 +282,7 @@ func TestMessages(t *testing.T) {
 	})
 }
 
-// A key of another type is an error, and stays.
-func TestForeignKeyStays(t *testing.T) {
+func TestAKeyOfAnotherTypeFailsEveryScriptAndIsKept(t *testing.T) {
 	redistest.OnEachBackend(t, func(t *testing.T, rdb *redis.Client) {
 		ctx := context.Background()
 		if err := rdb.Set(ctx, key, "theirs", 0).Err(); err != nil {
@@ -296,7 +292,7 @@ func TestForeignKeyStays(t *testing.T) {
 		for _, op := range []script.Op{
 			d.Acquire(key, me, second, 0), d.Acquire(key, me, second, 1), d.Renew(key, me, second),
 			d.Release(key, me, 0, "PUBLISH"), d.Release(key, me, 1, "PUBLISH"), d.Force(key, "PUBLISH"), d.Inspect(key, me),
-			d.PassOn(key, me, heir, second, true, "PUBLISH"), d.TakeUp(key, heir, me, second, ""), d.Holder(key),
+			d.PassOn(key, me, successor, second, true, "PUBLISH"), d.TakeUp(key, successor, me, second, ""), d.Holder(key),
 		} {
 			if got := run(t, rdb, op); !strings.HasPrefix(got, "WRONGTYPE") {
 				t.Errorf("%s: got %q, want WRONGTYPE", op.Script.Name, got)

@@ -16,19 +16,19 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// A crowd is a lock with many readers, on a server in virtual time.
-type crowd struct {
+// manyReaders is a fixture: a lock with many readers, on a server in virtual time.
+type manyReaders struct {
 	*testing.T
 	rdb     *redis.Client
 	sender  *script.Sender
 	readers []string // oldest first
 }
 
-// withCrowd runs test with n readers. Reader i has a lease of 30 s plus i times step.
-func withCrowd(t *testing.T, n int, step time.Duration, test func(c crowd)) {
+// withManyReaders runs test with n readers. Reader i has a lease of 30 s + i*step.
+func withManyReaders(t *testing.T, n int, step time.Duration, test func(c manyReaders)) {
 	redistest.Virtual(t, func(t *testing.T) {
 		rdb := redistest.Start(t).Client(t)
-		c := crowd{T: t, rdb: rdb, sender: scripts.Open(t, rdb, Verbs()...)}
+		c := manyReaders{T: t, rdb: rdb, sender: scripts.Open(t, rdb, Verbs()...)}
 		var ops []script.Op
 		for i := range n {
 			c.readers = append(c.readers, fmt.Sprintf("0198f000-0000-7000-8000-00000000000f:%d", i))
@@ -40,7 +40,7 @@ func withCrowd(t *testing.T, n int, step time.Duration, test func(c crowd)) {
 }
 
 // run runs operations that must all succeed, in order.
-func (c crowd) run(ops ...script.Op) {
+func (c manyReaders) run(ops ...script.Op) {
 	c.Helper()
 	for batch := range slices.Chunk(ops, 100) {
 		call := c.sender.Start(batch...)
@@ -53,7 +53,7 @@ func (c crowd) run(ops ...script.Op) {
 	}
 }
 
-func (c crowd) wantTTL(want time.Duration) {
+func (c manyReaders) wantTTL(want time.Duration) {
 	c.Helper()
 	if got := c.rdb.PTTL(c.Context(), key).Val(); got > want || got < want-second {
 		c.Errorf("got a TTL of %v, want %v", got, want)
@@ -61,7 +61,7 @@ func (c crowd) wantTTL(want time.Duration) {
 }
 
 // wantLeaseReads checks how often scripts have read a TTL, which a scan does per reader.
-func (c crowd) wantLeaseReads(limit int) {
+func (c manyReaders) wantLeaseReads(limit int) {
 	c.Helper()
 	_, stats, _ := strings.Cut(c.rdb.Info(c.Context(), "commandstats").Val(), "cmdstat_pttl:")
 	var got int
@@ -70,13 +70,15 @@ func (c crowd) wantLeaseReads(limit int) {
 	}
 }
 
+// A release may scan all readers to find the longest lease. 1,000 short reads alongside
+// 1,000 other readers must still cost only a few lease reads each.
 func TestShortReadsDoNotEachScanTheOtherReaders(t *testing.T) {
 	const n = 1000
-	withCrowd(t, n, 0, func(c crowd) {
+	withManyReaders(t, n, 0, func(c manyReaders) {
 		var ops []script.Op
 		for i := range n {
 			reader := fmt.Sprint(a, i)
-			ops = append(ops, read(reader, 30*second), readEnds(reader, 0))
+			ops = append(ops, read(reader, 30*second), releaseRead(reader, 0))
 		}
 		c.run(ops...)
 		c.wantLeaseReads(10 * n)
@@ -96,11 +98,11 @@ func TestManyReadersUnlockInAnyOrderWithLinearWork(t *testing.T) {
 		{"same millisecond", 0, shuffle},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			withCrowd(t, n, tt.step, func(c crowd) {
+			withManyReaders(t, n, tt.step, func(c manyReaders) {
 				tt.reorder(c.readers)
 				var ops []script.Op
 				for _, reader := range c.readers {
-					ops = append(ops, readEnds(reader, 0))
+					ops = append(ops, releaseRead(reader, 0))
 				}
 				c.run(ops...)
 				c.wantLeaseReads(10 * n)
@@ -112,58 +114,65 @@ func TestManyReadersUnlockInAnyOrderWithLinearWork(t *testing.T) {
 	}
 }
 
+// Shortly after a scan, releases skip the next one. They must not shorten the lock's TTL
+// below the lease of a remaining reader.
 func TestAReleaseThatSkipsTheScanKeepsOtherReadersLeases(t *testing.T) {
-	withCrowd(t, 200, 0, func(c crowd) {
-		c.run(readEnds(c.readers[0], 0)) // scans
-		c.run(read(java, time.Hour), read(a, second), readEnds(a, 0), readEnds(c.readers[1], 0))
+	withManyReaders(t, 200, 0, func(c manyReaders) {
+		c.run(releaseRead(c.readers[0], 0)) // scans
+		c.run(read(java, time.Hour), read(a, second), releaseRead(a, 0), releaseRead(c.readers[1], 0))
 		c.wantTTL(time.Hour)
 		time.Sleep(time.Minute)
 		if got := run(c.sender, write(aw, second)); !strings.HasPrefix(got, "0 ") {
-			c.Errorf("write beside a reader: got %q, want a refusal", got)
+			c.Errorf("write while a reader holds the lock: got %q, want busy", got)
 		}
 	})
 }
 
+// A skipped scan leaves the TTL too long. The next release corrects it once enough time
+// has passed, or once few enough readers remain.
 func TestALaterReleaseCorrectsTheTTLAfterASkippedScan(t *testing.T) {
-	skipped := func(c crowd) {
-		c.run(readEnds(c.readers[0], 0), read(a, time.Hour), readEnds(a, 0))
+	skipped := func(c manyReaders) {
+		c.run(releaseRead(c.readers[0], 0), read(a, time.Hour), releaseRead(a, 0))
 		c.wantTTL(time.Hour)
 	}
 	t.Run("after a pause", func(t *testing.T) {
-		withCrowd(t, 200, 0, func(c crowd) {
+		withManyReaders(t, 200, 0, func(c manyReaders) {
 			skipped(c)
 			time.Sleep(250 * time.Millisecond)
-			c.run(readEnds(c.readers[1], 0))
+			c.run(releaseRead(c.readers[1], 0))
 			c.wantTTL(30 * second)
 		})
 	})
 	t.Run("when 100 readers remain", func(t *testing.T) {
-		withCrowd(t, 102, 0, func(c crowd) {
+		withManyReaders(t, 102, 0, func(c manyReaders) {
 			skipped(c)
-			c.run(readEnds(c.readers[1], 0))
+			c.run(releaseRead(c.readers[1], 0))
 			c.wantTTL(30 * second)
 		})
 	})
 }
 
-func TestShortReadsDoNotKeepTheLockOfManyDeadReaders(t *testing.T) {
-	withCrowd(t, 200, 0, func(c crowd) {
+// 200 readers never renew. After their leases have expired, a writer can acquire the
+// lock, although short reads have continued.
+func TestShortReadsDoNotKeepALockWhoseOtherReadersHaveExpired(t *testing.T) {
+	withManyReaders(t, 200, 0, func(c manyReaders) {
 		for range 31 {
 			time.Sleep(second)
-			c.run(read(a, 30*second), readEnds(a, 0))
+			c.run(read(a, 30*second), releaseRead(a, 0))
 		}
 		c.run(write(aw, second))
 	})
 }
 
+// The ACL denies access to the key that records the last scan, so every release scans.
 func TestManyReadersCanUnlockWithoutAccessToTheScanMarker(t *testing.T) {
-	withCrowd(t, 200, 0, func(c crowd) {
+	withManyReaders(t, 200, 0, func(c manyReaders) {
 		rules := []any{"ACL", "SETUSER", "default", "resetkeys", "~" + key,
 			"~" + keys.WaitingWriters(key), "~" + keys.ReaderLease(key, "0198*")}
 		if err := c.rdb.Do(c.Context(), rules...).Err(); err != nil {
 			c.Fatal(err)
 		}
-		c.run(readEnds(c.readers[0], 0), read(a, time.Hour), readEnds(a, 0))
+		c.run(releaseRead(c.readers[0], 0), read(a, time.Hour), releaseRead(a, 0))
 		c.wantTTL(30 * second)
 	})
 }

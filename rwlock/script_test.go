@@ -31,242 +31,249 @@ const (
 	bw   = b + ":write"
 )
 
-// called is what the tests call the owners in states.
-var called = strings.NewReplacer(a, "a", b, "b", java, "java")
+// shortNames abbreviates the owners in states and replies.
+var shortNames = strings.NewReplacer(a, "a", b, "b", java, "java")
 
 var (
-	readSideOf  = readDriver{side{readSide}}
-	writeSideOf = writeDriver{side{writeSide}}
+	readLock  = readDriver{side{readSide}}
+	writeLock = writeDriver{side{writeSide}}
 )
 
-// A step is one script, or a command of the test's own, and what must come of it: the answer, and the state of the lock, see state.
+// A step is one operation or raw command with its expected reply and the expected state
+// of the lock, in the format of the function state.
 type step struct {
-	op     any // a script.Op, or a command's words
-	answer string
-	state  string
+	op    any // a script.Op, or a Redis command as a string
+	reply string
+	state string
 }
 
 func read(owner string, lease time.Duration) script.Op {
-	return readSideOf.Acquire(key, owner, lease, 0)
+	return readLock.Acquire(key, owner, lease, 0)
 }
 
-func readBeside(owner, writer string, lease time.Duration) script.Op {
-	return readSideOf.AcquireInitial(key, owner, lease, engine.CallInfo{OppositeOwner: writer})
+// readUnderWrite acquires the read lock for a caller that holds the write lock as writer.
+func readUnderWrite(owner, writer string, lease time.Duration) script.Op {
+	return readLock.AcquireInitial(key, owner, lease, engine.CallInfo{OppositeOwner: writer})
 }
 
-func readWaits(owner string, waited time.Duration) script.Op {
-	return readSideOf.AcquireInitial(key, owner, 30*second, engine.CallInfo{Waits: true, Waited: waited})
+// waitingRead is an attempt by a reader that has already waited for the given time.
+func waitingRead(owner string, waited time.Duration) script.Op {
+	return readLock.AcquireInitial(key, owner, 30*second, engine.CallInfo{Waits: true, Waited: waited})
 }
 
-func readEnds(owner string, after int) script.Op {
-	return readSideOf.Release(key, owner, after, "PUBLISH")
+// releaseRead lowers the reader's hold count to after.
+func releaseRead(owner string, after int) script.Op {
+	return readLock.Release(key, owner, after, "PUBLISH")
 }
 
 func write(owner string, lease time.Duration) script.Op {
-	return writeSideOf.Acquire(key, owner, lease, 0)
+	return writeLock.Acquire(key, owner, lease, 0)
 }
 
-func writeWaits(owner string) script.Op {
-	return writeSideOf.AcquireInitial(key, owner, 30*second, engine.CallInfo{Waits: true})
+// waitingWrite is an attempt by a writer that will wait if the lock is busy.
+func waitingWrite(owner string) script.Op {
+	return writeLock.AcquireInitial(key, owner, 30*second, engine.CallInfo{Waits: true})
 }
 
-func writeEnds(owner string, after int) script.Op {
-	return writeSideOf.Release(key, owner, after, "PUBLISH")
+// releaseWrite lowers the writer's hold count to after.
+func releaseWrite(owner string, after int) script.Op {
+	return writeLock.Release(key, owner, after, "PUBLISH")
 }
 
-// back takes an acquire back.
-func back(o script.Op) script.Op {
+// rollbackOf returns the operation that rolls back the acquire o.
+func rollbackOf(o script.Op) script.Op {
 	return script.Op{Script: o.Script.Rollback, Keys: o.Keys, Args: o.Args}
 }
 
-// javaReads is what is left of Redisson's read lock, held twice.
-var javaReads = []step{
+// redissonReadSteps create the keys of a read lock that Redisson holds twice.
+var redissonReadSteps = []step{
 	{"HSET prices mode read " + java + " 2", "", "read java=2, no lease"},
 	{"SET {prices}:" + java + ":rwlock_timeout:1 1 PX 10000", "", "read java=2/10, no lease"},
 	{"SET {prices}:" + java + ":rwlock_timeout:2 1 PX 50000", "", "read java=2/10/50, no lease"},
 	{"PEXPIRE prices 50000", "", "read java=2/10/50, 50 s"},
 }
 
-// TestScripts is the table of scripts: run on miniredis and on a real server alike.
-func TestScripts(t *testing.T) {
+// Each case is a sequence of operations, and runs on miniredis and on a real server.
+func TestScriptsReturnAndStoreTheExpectedValues(t *testing.T) {
 	for name, steps := range map[string][]step{
 		"readers share, and the hash has the longest lease": {
 			{read(a, 30*second), "1 1", "read a=1/30, 30 s"},
 			{read(b, 50*second), "1 1", "read a=1/30 b=1/50, 50 s"},
 			{write(aw, 30*second), "0 50000", "read a=1/30 b=1/50, 50 s"},
-			{readEnds(b, 0), "1 0", "read a=1/30, 30 s"},
-			{readEnds(a, 0), "1 0", "-"},
+			{releaseRead(b, 0), "1 0", "read a=1/30, 30 s"},
+			{releaseRead(a, 0), "1 0", "-"},
 		},
-		"what is executed twice counts once": {
+		"a duplicate counts once": {
 			{read(a, 30*second), "1 1", "read a=1/30, 30 s"},
 			{read(a, 30*second), "1 1", "read a=1/30, 30 s"},
-			{readSideOf.Acquire(key, a, 30*second, 1), "1 2", "read a=2/30, 30 s"},
-			{readSideOf.Acquire(key, a, 30*second, 1), "1 2", "read a=2/30, 30 s"},
-			{readEnds(a, 1), "1 1", "read a=1/30, 30 s"},
-			{readEnds(a, 1), "1 1", "read a=1/30, 30 s"},
-			{readEnds(a, 0), "1 0", "-"},
-			{readEnds(a, 0), "-1 0", "-"},
+			{readLock.Acquire(key, a, 30*second, 1), "1 2", "read a=2/30, 30 s"},
+			{readLock.Acquire(key, a, 30*second, 1), "1 2", "read a=2/30, 30 s"},
+			{releaseRead(a, 1), "1 1", "read a=1/30, 30 s"},
+			{releaseRead(a, 1), "1 1", "read a=1/30, 30 s"},
+			{releaseRead(a, 0), "1 0", "-"},
+			{releaseRead(a, 0), "-1 0", "-"},
 			{write(aw, 30*second), "1 1", "write a:write=1, 30 s"},
 			{write(aw, 30*second), "1 1", "write a:write=1, 30 s"},
-			{writeSideOf.Acquire(key, aw, 60*second, 1), "1 2", "write a:write=2, 60 s"},
-			{writeSideOf.Acquire(key, aw, 60*second, 1), "1 2", "write a:write=2, 60 s"},
-			{writeEnds(aw, 1), "1 1", "write a:write=1, 60 s"},
-			{writeEnds(aw, 0), "1 0", "-"},
-			{writeEnds(aw, 0), "-1 0", "-"},
+			{writeLock.Acquire(key, aw, 60*second, 1), "1 2", "write a:write=2, 60 s"},
+			{writeLock.Acquire(key, aw, 60*second, 1), "1 2", "write a:write=2, 60 s"},
+			{releaseWrite(aw, 1), "1 1", "write a:write=1, 60 s"},
+			{releaseWrite(aw, 0), "1 0", "-"},
+			{releaseWrite(aw, 0), "-1 0", "-"},
 		},
-		"a writer is alone": {
+		"a writer excludes readers and other writers": {
 			{write(aw, 30*second), "1 1", "write a:write=1, 30 s"},
 			{write(bw, 30*second), "0 30000", "write a:write=1, 30 s"},
 			{read(a, 30*second), "0 30000", "write a:write=1, 30 s"},
-			{readBeside(b, bw, 30*second), "0 30000", "write a:write=1, 30 s"},
-			{writeEnds(bw, 0), "-1 0", "write a:write=1, 30 s"},
+			{readUnderWrite(b, bw, 30*second), "0 30000", "write a:write=1, 30 s"},
+			{releaseWrite(bw, 0), "-1 0", "write a:write=1, 30 s"},
 		},
-		"from writing to reading": {
+		"a writer can downgrade to a read lock": {
 			{write(aw, 30*second), "1 1", "write a:write=1, 30 s"},
-			{readBeside(b, aw, 20*second), "1 1", "write a:write=1 b=1/20, 30 s"},
-			{writeEnds(aw, 0), "1 0", "read b=1/20, 20 s"},
+			{readUnderWrite(b, aw, 20*second), "1 1", "write a:write=1 b=1/20, 30 s"},
+			{releaseWrite(aw, 0), "1 0", "read b=1/20, 20 s"},
 			{read(a, 10*second), "1 1", "read a=1/10 b=1/20, 20 s"},
 		},
-		"a read that ends beside its write leaves the write's lease": {
+		"releasing a read under a write keeps the write's lease": {
 			{write(aw, 30*second), "1 1", "write a:write=1, 30 s"},
-			{readBeside(a, aw, 10*second), "1 1", "write a:write=1 a=1/10, 30 s"},
-			{readBeside(b, aw, 10*second), "1 1", "write a:write=1 a=1/10 b=1/10, 30 s"},
-			{readEnds(a, 0), "1 0", "write a:write=1 b=1/10, 30 s"},
-			{readEnds(b, 0), "1 0", "write a:write=1, 30 s"},
-			{readBeside(b, aw, 50*second), "1 1", "write a:write=1 b=1/50, 50 s"},
-			{readEnds(b, 0), "1 0", "write a:write=1, 50 s"}, // which the write may have been extended to meanwhile
+			{readUnderWrite(a, aw, 10*second), "1 1", "write a:write=1 a=1/10, 30 s"},
+			{readUnderWrite(b, aw, 10*second), "1 1", "write a:write=1 a=1/10 b=1/10, 30 s"},
+			{releaseRead(a, 0), "1 0", "write a:write=1 b=1/10, 30 s"},
+			{releaseRead(b, 0), "1 0", "write a:write=1, 30 s"},
+			{readUnderWrite(b, aw, 50*second), "1 1", "write a:write=1 b=1/50, 50 s"},
+			{releaseRead(b, 0), "1 0", "write a:write=1, 50 s"}, // the write may have been extended to 50 s too
 		},
-		"a write that ends beside a reader whose lease is over frees the lock": {
+		"releasing a write frees the lock if its reader has expired": {
 			{write(aw, 30*second), "1 1", "write a:write=1, 30 s"},
-			{readBeside(b, aw, 20*second), "1 1", "write a:write=1 b=1/20, 30 s"},
+			{readUnderWrite(b, aw, 20*second), "1 1", "write a:write=1 b=1/20, 30 s"},
 			{"DEL " + keys.ReaderLease(key, b), "", "write a:write=1 b=1, 30 s"},
-			{writeEnds(aw, 0), "1 0", "-"},
+			{releaseWrite(aw, 0), "1 0", "-"},
 		},
-		"a reader goes on though its lease had run out while others read": {
+		"an expired reader can renew while others keep the lock in read mode": {
 			{read(a, 30*second), "1 1", "read a=1/30, 30 s"},
 			{read(b, 50*second), "1 1", "read a=1/30 b=1/50, 50 s"},
 			{"DEL " + keys.ReaderLease(key, a), "", "read a=1 b=1/50, 50 s"},
-			{readSideOf.Renew(key, a, 60*second), "1 60000", "read a=1/60 b=1/50, 60 s"},
-			{readSideOf.Renew(key, b, 10*second), "1 50000", "read a=1/60 b=1/50, 60 s"},
+			{readLock.Renew(key, a, 60*second), "1 60000", "read a=1/60 b=1/50, 60 s"},
+			{readLock.Renew(key, b, 10*second), "1 50000", "read a=1/60 b=1/50, 60 s"},
 		},
-		"a dead reader keeps the lock no longer than its lease, and who leaves drops it": {
+		"the last live reader's release removes an expired reader": {
 			{read(a, 30*second), "1 1", "read a=1/30, 30 s"},
 			{read(b, 50*second), "1 1", "read a=1/30 b=1/50, 50 s"},
 			{"DEL " + keys.ReaderLease(key, a), "", "read a=1 b=1/50, 50 s"},
-			{readEnds(b, 0), "1 0", "-"},
-			{readSideOf.Renew(key, a, 30*second), "-1 0", "-"},
+			{releaseRead(b, 0), "1 0", "-"},
+			{readLock.Renew(key, a, 30*second), "-1 0", "-"},
 		},
-		"Java's leases count, each of them": append(slices.Clone(javaReads),
+		"each of Redisson's reader leases counts": append(slices.Clone(redissonReadSteps),
 			step{read(a, 70*second), "1 1", "read a=1/70 java=2/10/50, 70 s"},
-			step{readEnds(a, 0), "1 0", "read java=2/10/50, 50 s"},
+			step{releaseRead(a, 0), "1 0", "read java=2/10/50, 50 s"},
 		),
 		"a plain lock excludes both sides": {
 			{rlock.Driver{}.Acquire(key, a, 30*second, 0), "1 1", "plain a=1, 30 s"},
 			{read(b, 30*second), "0 30000", "plain a=1, 30 s"},
 			{write(bw, 30*second), "0 30000", "plain a=1, 30 s"},
-			{writeWaits(bw), "0 30000", "plain a=1, 30 s"},
-			{readSideOf.Inspect(key, b), "30000 0", "plain a=1, 30 s"},
-			{writeSideOf.Inspect(key, bw), "30000 0", "plain a=1, 30 s"},
+			{waitingWrite(bw), "0 30000", "plain a=1, 30 s"},
+			{readLock.Inspect(key, b), "30000 0", "plain a=1, 30 s"},
+			{writeLock.Inspect(key, bw), "30000 0", "plain a=1, 30 s"},
 		},
 		"both sides exclude a plain lock": {
 			{read(a, 30*second), "1 1", "read a=1/30, 30 s"},
 			{rlock.Driver{}.Acquire(key, b, 30*second, 0), "0 30000", "read a=1/30, 30 s"},
-			{readEnds(a, 0), "1 0", "-"},
+			{releaseRead(a, 0), "1 0", "-"},
 			{write(aw, 30*second), "1 1", "write a:write=1, 30 s"},
 			{rlock.Driver{}.Acquire(key, b, 30*second, 0), "0 30000", "write a:write=1, 30 s"},
 		},
-		"a writer that waits goes first, but not for ever": {
+		"waiting readers yield to a waiting writer for a limited time": {
 			{read(a, 30*second), "1 1", "read a=1/30, 30 s"},
-			{writeWaits(bw), "0 1000 0", "read a=1/30, 30 s, a writer waits"},
-			{read(b, 30*second), "1 1", "read a=1/30 b=1/30, 30 s, a writer waits"}, // one attempt
-			{readEnds(b, 0), "1 0", "read a=1/30, 30 s, a writer waits"},
-			{readWaits(b, 0), "0 2000 1", "read a=1/30, 30 s, a writer waits"},
-			{readWaits(b, 4*second), "0 1000 1", "read a=1/30, 30 s, a writer waits"},
-			{readSideOf.Acquire(key, a, 30*second, 1), "1 2", "read a=2/30, 30 s, a writer waits"}, // a re-entry
-			{readEnds(a, 0), "1 0", "-, a writer waits"},
-			{readWaits(b, 0), "0 2000 1", "-, a writer waits"},
-			{writeWaits(bw), "1 1", "write b:write=1, 30 s"},
+			{waitingWrite(bw), "0 1000 0", "read a=1/30, 30 s, a writer waits"},
+			{read(b, 30*second), "1 1", "read a=1/30 b=1/30, 30 s, a writer waits"}, // a single attempt does not yield
+			{releaseRead(b, 0), "1 0", "read a=1/30, 30 s, a writer waits"},
+			{waitingRead(b, 0), "0 2000 1", "read a=1/30, 30 s, a writer waits"},
+			{waitingRead(b, 4*second), "0 1000 1", "read a=1/30, 30 s, a writer waits"},
+			{readLock.Acquire(key, a, 30*second, 1), "1 2", "read a=2/30, 30 s, a writer waits"}, // a re-entry
+			{releaseRead(a, 0), "1 0", "-, a writer waits"},
+			{waitingRead(b, 0), "0 2000 1", "-, a writer waits"},
+			{waitingWrite(bw), "1 1", "write b:write=1, 30 s"},
 		},
-		"a reader that has waited for long enough comes in": {
+		"a reader that has waited for five seconds no longer yields": {
 			{read(a, 30*second), "1 1", "read a=1/30, 30 s"},
-			{writeWaits(bw), "0 1000 0", "read a=1/30, 30 s, a writer waits"},
-			{readWaits(b, 5*second), "1 1", "read a=1/30 b=1/30, 30 s, a writer waits"},
+			{waitingWrite(bw), "0 1000 0", "read a=1/30, 30 s, a writer waits"},
+			{waitingRead(b, 5*second), "1 1", "read a=1/30 b=1/30, 30 s, a writer waits"},
 		},
-		"a writer that gives up lets readers in": {
+		"a writer that gives up removes its mark": {
 			{read(a, 30*second), "1 1", "read a=1/30, 30 s"},
-			{writeWaits(bw), "0 1000 0", "read a=1/30, 30 s, a writer waits"},
-			{writeEnds(bw, 0), "-1 0", "read a=1/30, 30 s"},
+			{waitingWrite(bw), "0 1000 0", "read a=1/30, 30 s, a writer waits"},
+			{releaseWrite(bw, 0), "-1 0", "read a=1/30, 30 s"},
 		},
-		"no mark where nobody reads, and none of a single attempt": {
+		"a writer leaves a mark only if it waits for readers": {
 			{write(aw, 30*second), "1 1", "write a:write=1, 30 s"},
-			{writeWaits(bw), "0 30000", "write a:write=1, 30 s"},
-			{writeEnds(aw, 0), "1 0", "-"},
+			{waitingWrite(bw), "0 30000", "write a:write=1, 30 s"},
+			{releaseWrite(aw, 0), "1 0", "-"},
 			{read(a, 30*second), "1 1", "read a=1/30, 30 s"},
 			{write(bw, 30*second), "0 30000", "read a=1/30, 30 s"},
 		},
-		"what is taken back leaves others alone": {
+		"a rollback does not affect other holds": {
 			{read(a, 30*second), "1 1", "read a=1/30, 30 s"},
 			{read(b, 30*second), "1 1", "read a=1/30 b=1/30, 30 s"},
-			{back(read(b, 30*second)), "1 0", "read a=1/30, 30 s"},
-			{back(read(a, 30*second)), "1 0", "-"},
+			{rollbackOf(read(b, 30*second)), "1 0", "read a=1/30, 30 s"},
+			{rollbackOf(read(a, 30*second)), "1 0", "-"},
 			{write(aw, 30*second), "1 1", "write a:write=1, 30 s"},
-			{writeSideOf.Acquire(key, aw, 30*second, 1), "1 2", "write a:write=2, 30 s"},
-			{back(writeSideOf.Acquire(key, aw, 30*second, 1)), "1 0", "write a:write=1, 30 s"},
-			{back(write(aw, 30*second)), "1 0", "-"},
+			{writeLock.Acquire(key, aw, 30*second, 1), "1 2", "write a:write=2, 30 s"},
+			{rollbackOf(writeLock.Acquire(key, aw, 30*second, 1)), "1 0", "write a:write=1, 30 s"},
+			{rollbackOf(write(aw, 30*second)), "1 0", "-"},
 		},
-		"each side is freed by force apart": {
-			{readSideOf.Force(key, "PUBLISH"), "0 0", "-"},
+		"a force-unlock frees only one side": {
+			{readLock.Force(key, "PUBLISH"), "0 0", "-"},
 			{write(aw, 30*second), "1 1", "write a:write=1, 30 s"},
-			{readSideOf.Force(key, "PUBLISH"), "0 0", "write a:write=1, 30 s"},
-			{readBeside(b, aw, 20*second), "1 1", "write a:write=1 b=1/20, 30 s"},
-			{writeSideOf.Force(key, "PUBLISH"), "1 0", "read b=1/20, 20 s"},
-			{writeSideOf.Force(key, "PUBLISH"), "0 0", "read b=1/20, 20 s"},
-			{readSideOf.Force(key, "PUBLISH"), "1 0", "-, b=20"},
+			{readLock.Force(key, "PUBLISH"), "0 0", "write a:write=1, 30 s"},
+			{readUnderWrite(b, aw, 20*second), "1 1", "write a:write=1 b=1/20, 30 s"},
+			{writeLock.Force(key, "PUBLISH"), "1 0", "read b=1/20, 20 s"},
+			{writeLock.Force(key, "PUBLISH"), "0 0", "read b=1/20, 20 s"},
+			{readLock.Force(key, "PUBLISH"), "1 0", "-, b=20"},
 		},
-		"a writer of Java's that is freed by force goes on reading, for the longest of its leases": {
+		"a force-unlocked Redisson writer keeps its longest read lease": {
 			{"HSET prices mode write " + java + ":write 1 " + java + " 2", "", "write java:write=1 java=2, no lease"},
 			{"PEXPIRE prices 70000", "", "write java:write=1 java=2, 70 s"},
-			{"SET {prices}:" + java + ":rwlock_timeout:2 1 PX 50000", "", "write java:write=1 java=2, 70 s"}, // that of the first read is over
-			{writeSideOf.Force(key, "PUBLISH"), "1 0", "read java=2, 50 s"},
+			{"SET {prices}:" + java + ":rwlock_timeout:2 1 PX 50000", "", "write java:write=1 java=2, 70 s"}, // the first read's lease has expired
+			{writeLock.Force(key, "PUBLISH"), "1 0", "read java=2, 50 s"},
 		},
-		"questions are about one side": {
-			{readSideOf.Inspect(key, a), "-2 0", "-"},
-			{writeSideOf.Holder(key), "0 0", "-"},
+		"queries report only their own side": {
+			{readLock.Inspect(key, a), "-2 0", "-"},
+			{writeLock.Holder(key), "0 0", "-"},
 			{write(aw, 30*second), "1 1", "write a:write=1, 30 s"},
-			{readSideOf.Inspect(key, a), "-2 0", "write a:write=1, 30 s"},
-			{writeSideOf.Inspect(key, aw), "30000 1", "write a:write=1, 30 s"},
-			{readSideOf.Holder(key), "0 0", "write a:write=1, 30 s"},
-			{writeSideOf.Holder(key), "1 a:write", "write a:write=1, 30 s"},
-			{readBeside(b, aw, 20*second), "1 1", "write a:write=1 b=1/20, 30 s"},
-			{readSideOf.Inspect(key, b), "30000 1", "write a:write=1 b=1/20, 30 s"},
-			{readSideOf.Holder(key), "1 b", "write a:write=1 b=1/20, 30 s"},
+			{readLock.Inspect(key, a), "-2 0", "write a:write=1, 30 s"},
+			{writeLock.Inspect(key, aw), "30000 1", "write a:write=1, 30 s"},
+			{readLock.Holder(key), "0 0", "write a:write=1, 30 s"},
+			{writeLock.Holder(key), "1 a:write", "write a:write=1, 30 s"},
+			{readUnderWrite(b, aw, 20*second), "1 1", "write a:write=1 b=1/20, 30 s"},
+			{readLock.Inspect(key, b), "30000 1", "write a:write=1 b=1/20, 30 s"},
+			{readLock.Holder(key), "1 b", "write a:write=1 b=1/20, 30 s"},
 		},
-		"who is gone gets nothing": {
-			{readSideOf.Acquire(key, a, 30*second, 1), "-1 0", "-"},
-			{writeSideOf.Acquire(key, aw, 30*second, 1), "-1 0", "-"},
-			{readSideOf.Renew(key, a, 30*second), "-1 0", "-"},
-			{writeSideOf.Renew(key, aw, 30*second), "-1 0", "-"},
-			{readEnds(a, 1), "-1 0", "-"},
-			{writeEnds(aw, 1), "-1 0", "-"},
+		"an owner without a hold cannot re-enter, renew or release": {
+			{readLock.Acquire(key, a, 30*second, 1), "-1 0", "-"},
+			{writeLock.Acquire(key, aw, 30*second, 1), "-1 0", "-"},
+			{readLock.Renew(key, a, 30*second), "-1 0", "-"},
+			{writeLock.Renew(key, aw, 30*second), "-1 0", "-"},
+			{releaseRead(a, 1), "-1 0", "-"},
+			{releaseWrite(aw, 1), "-1 0", "-"},
 		},
-		"nonsense is refused before the first write": {
+		"an invalid lease is rejected before the first write": {
 			{read(a, 0), "ERR lease", "-"},
 			{write(aw, 0), "ERR lease", "-"},
-			{readSideOf.Renew(key, a, 0), "ERR lease", "-"},
+			{readLock.Renew(key, a, 0), "ERR lease", "-"},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			redistest.OnEachBackend(t, func(t *testing.T, rdb *redis.Client) { walk(t, rdb, steps) })
+			redistest.OnEachBackend(t, func(t *testing.T, rdb *redis.Client) { runSteps(t, rdb, steps) })
 		})
 	}
 }
 
-func walk(t *testing.T, rdb *redis.Client, steps []step) {
+// runSteps runs the steps in order and checks each result.
+func runSteps(t *testing.T, rdb *redis.Client, steps []step) {
 	sender := scripts.Open(t, rdb, append(Verbs(), rlock.Verbs()...)...)
 	for i, s := range steps {
-		answer := called.Replace(scripts.Step(t, rdb, sender, s.op))
-		if !scripts.Same(answer, s.answer) {
-			t.Errorf("step %d: got answer %q, want %q", i+1, answer, s.answer)
+		reply := shortNames.Replace(scripts.Step(t, rdb, sender, s.op))
+		if !scripts.Same(reply, s.reply) {
+			t.Errorf("step %d: got reply %q, want %q", i+1, reply, s.reply)
 		}
 		if got := state(t, rdb); got != s.state {
 			t.Errorf("step %d: got state %q, want %q", i+1, got, s.state)
@@ -274,10 +281,14 @@ func walk(t *testing.T, rdb *redis.Client, steps []step) {
 	}
 }
 
-// run tells the owners by their letters.
-func run(sender *script.Sender, op script.Op) string { return called.Replace(scripts.Run(sender, op)) }
+// run runs op and formats its reply with abbreviated owners.
+func run(sender *script.Sender, op script.Op) string {
+	return shortNames.Replace(scripts.Run(sender, op))
+}
 
-// state tells who has the lock and how often, with what is left of each reader's leases and of the hash's, in seconds.
+// state formats the lock as "mode owner=count/lease ..., TTL", with times in seconds. A
+// reader has one lease for each of its lease keys. "-" means that there is no hash, and
+// is followed by any lease keys that remain.
 func state(t *testing.T, rdb *redis.Client) string {
 	ctx := t.Context()
 	fields := rdb.HGetAll(ctx, key).Val()
@@ -290,7 +301,7 @@ func state(t *testing.T, rdb *redis.Client) string {
 		if owner == "mode" {
 			continue
 		}
-		line := called.Replace(owner) + "=" + count
+		line := shortNames.Replace(owner) + "=" + count
 		for i := 1; ; i++ {
 			left := rdb.PTTL(ctx, fmt.Sprintf("{%s}:%s:rwlock_timeout:%d", key, owner, i)).Val()
 			if left < 0 {
@@ -307,7 +318,7 @@ func state(t *testing.T, rdb *redis.Client) string {
 		text = "-"
 		for _, owner := range []string{a, b} {
 			if left := rdb.PTTL(ctx, keys.ReaderLease(key, owner)).Val(); left > 0 {
-				text += ", " + called.Replace(owner) + "=" + seconds(left)
+				text += ", " + shortNames.Replace(owner) + "=" + seconds(left)
 			}
 		}
 	case left < 0:
@@ -325,8 +336,8 @@ func state(t *testing.T, rdb *redis.Client) string {
 // because Valkey caches its clock.
 func seconds(left time.Duration) string { return fmt.Sprint(5 * math.Round(left.Seconds()/5)) }
 
-// Whoever waits hears of each release that may let him in, and of no other.
-func TestMessages(t *testing.T) {
+// After each step, the test publishes a marker and collects the messages before it.
+func TestOnlyReleasesThatMayAdmitAWaiterPublish(t *testing.T) {
 	rdb := redistest.Start(t).Client(t)
 	sender := scripts.Open(t, rdb, append(Verbs(), rlock.Verbs()...)...)
 	sub := rdb.Subscribe(t.Context(), "redisson_rwlock:{prices}")
@@ -335,28 +346,28 @@ func TestMessages(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i, s := range []struct {
-		op   script.Op
-		told string
+		op        script.Op
+		published string
 	}{
 		{read(a, 30*second), ""},
 		{read(b, 30*second), ""},
-		{readEnds(a, 0), ""},
-		{writeWaits(aw), ""},
-		{writeEnds(aw, 0), "1"}, // the readers that let it go first
-		{readEnds(b, 0), "0"},
-		{readEnds(b, 0), ""},
+		{releaseRead(a, 0), ""},
+		{waitingWrite(aw), ""},
+		{releaseWrite(aw, 0), "1"}, // wakes the readers that yielded to this writer
+		{releaseRead(b, 0), "0"},
+		{releaseRead(b, 0), ""},
 		{write(aw, 30*second), ""},
-		{readBeside(b, aw, 30*second), ""},
-		{writeEnds(aw, 0), "1"}, // others may read now
-		{readSideOf.Force(key, "PUBLISH"), "0"},
+		{readUnderWrite(b, aw, 30*second), ""},
+		{releaseWrite(aw, 0), "1"}, // others may read now
+		{readLock.Force(key, "PUBLISH"), "0"},
 		{write(aw, 30*second), ""},
-		{writeSideOf.Release(key, aw, 0, "BOTH"), "1"},
+		{writeLock.Release(key, aw, 0, "BOTH"), "1"},
 	} {
 		run(sender, s.op)
 		if err := rdb.Publish(t.Context(), "redisson_rwlock:{prices}", "end").Err(); err != nil {
 			t.Fatal(err)
 		}
-		told := ""
+		published := ""
 		for {
 			m, err := sub.ReceiveMessage(t.Context())
 			if err != nil {
@@ -365,16 +376,17 @@ func TestMessages(t *testing.T) {
 			if m.Payload == "end" {
 				break
 			}
-			told += m.Payload
+			published += m.Payload
 		}
-		if told != s.told {
-			t.Errorf("step %d: told %q, want %q", i+1, told, s.told)
+		if published != s.published {
+			t.Errorf("step %d: got messages %q, want %q", i+1, published, s.published)
 		}
 	}
 }
 
-// A lock that is full of readers is left in a few microseconds: nobody looks at each of them.
-func TestLeavingAmongManyReaders(t *testing.T) {
+// The lock's TTL changes only if the reader with the longest lease leaves, so other
+// releases do not read the whole hash.
+func TestOnlyTheReaderWithTheLongestLeaseScansOnRelease(t *testing.T) {
 	rdb := redistest.Start(t).Client(t)
 	sender := scripts.Open(t, rdb, append(Verbs(), rlock.Verbs()...)...)
 	reader := func(i int) string { return fmt.Sprintf("0198f000-0000-7000-8000-000000000001:%d", i) }
@@ -384,41 +396,39 @@ func TestLeavingAmongManyReaders(t *testing.T) {
 	if err := rdb.ConfigResetStat(t.Context()).Err(); err != nil {
 		t.Fatal(err)
 	}
-	run(sender, readEnds(reader(15), 0))
+	run(sender, releaseRead(reader(15), 0))
 	if stats := rdb.Info(t.Context(), "commandstats").Val(); strings.Contains(stats, "cmdstat_hgetall") {
-		t.Error("somebody looked at all of them, though the longest lease was another one's")
+		t.Error("got HGETALL for a reader without the longest lease, want no scan")
 	}
-	run(sender, readEnds(reader(29), 0))
+	run(sender, releaseRead(reader(29), 0))
 	if got := state(t, rdb); !strings.HasSuffix(got, ", 290 s") {
-		t.Errorf("once the one with the longest lease has left: got %s, want 290 s", got[len(got)-10:])
+		t.Errorf("TTL after releasing the longest lease: got %s, want 290 s", got[len(got)-10:])
 	}
 }
 
-// A key that is no lock is an error, and stays.
-func TestForeignKeyStays(t *testing.T) {
+func TestAKeyOfAnotherTypeFailsEveryScriptAndIsKept(t *testing.T) {
 	rdb := redistest.Start(t).Client(t)
 	sender := scripts.Open(t, rdb, append(Verbs(), rlock.Verbs()...)...)
 	if err := rdb.Set(t.Context(), key, "theirs", 0).Err(); err != nil {
 		t.Fatal(err)
 	}
 	for i, op := range []script.Op{
-		read(a, second), readSideOf.Renew(key, a, second), readEnds(a, 0), readEnds(a, 1), write(aw, second), writeSideOf.Renew(key, aw, second), writeEnds(aw, 0),
-		readSideOf.Force(key, "PUBLISH"), writeSideOf.Force(key, "PUBLISH"), readSideOf.Holder(key), readSideOf.Inspect(key, a),
+		read(a, second), readLock.Renew(key, a, second), releaseRead(a, 0), releaseRead(a, 1), write(aw, second), writeLock.Renew(key, aw, second), releaseWrite(aw, 0),
+		readLock.Force(key, "PUBLISH"), writeLock.Force(key, "PUBLISH"), readLock.Holder(key), readLock.Inspect(key, a),
 	} {
-		if answer := run(sender, op); !strings.HasPrefix(answer, "WRONGTYPE") {
-			t.Errorf("operation %d: got %q, want WRONGTYPE", i+1, answer)
+		if reply := run(sender, op); !strings.HasPrefix(reply, "WRONGTYPE") {
+			t.Errorf("operation %d: got %q, want WRONGTYPE", i+1, reply)
 		}
 	}
 	if got := rdb.Get(t.Context(), key).Val(); got != "theirs" {
-		t.Errorf("got %q, want it as it was", got)
+		t.Errorf("got %q, want the value unchanged", got)
 	}
 }
 
-// Without memory nobody gets in, and all others can leave and be renewed.
-func TestOutOfMemory(t *testing.T) {
+func TestOutOfMemoryFailsAcquiresButNotRenewalsOrReleases(t *testing.T) {
 	rdb := redistest.Start(t).Client(t)
 	sender := scripts.Open(t, rdb, append(Verbs(), rlock.Verbs()...)...)
-	for _, op := range []script.Op{read(a, 30*second), readSideOf.Acquire(key, a, 30*second, 1), read(b, 30*second)} {
+	for _, op := range []script.Op{read(a, 30*second), readLock.Acquire(key, a, 30*second, 1), read(b, 30*second)} {
 		run(sender, op)
 	}
 	if err := rdb.ConfigSet(t.Context(), "maxmemory", "1").Err(); err != nil {
@@ -426,15 +436,15 @@ func TestOutOfMemory(t *testing.T) {
 	}
 	for i, s := range []step{
 		{read(java, second), "OOM", ""},
-		{readSideOf.Renew(key, a, 60*second), "1 60000", "read a=2/60 b=1/30, 60 s"},
-		{readEnds(a, 1), "1 1", "read a=1/60 b=1/30, 60 s"},
-		{readEnds(a, 0), "1 0", "read b=1/30, 30 s"},
-		{readEnds(b, 0), "1 0", "-"},
+		{readLock.Renew(key, a, 60*second), "1 60000", "read a=2/60 b=1/30, 60 s"},
+		{releaseRead(a, 1), "1 1", "read a=1/60 b=1/30, 60 s"},
+		{releaseRead(a, 0), "1 0", "read b=1/30, 30 s"},
+		{releaseRead(b, 0), "1 0", "-"},
 		{write(aw, second), "OOM", ""},
 	} {
-		answer := run(sender, s.op.(script.Op))
-		if !scripts.Same(answer, s.answer) {
-			t.Errorf("step %d: got answer %q, want %q", i+1, answer, s.answer)
+		reply := run(sender, s.op.(script.Op))
+		if !scripts.Same(reply, s.reply) {
+			t.Errorf("step %d: got reply %q, want %q", i+1, reply, s.reply)
 		}
 		if got := state(t, rdb); s.state != "" && got != s.state {
 			t.Errorf("step %d: got state %q, want %q", i+1, got, s.state)

@@ -17,19 +17,19 @@ import (
 
 // The TTLs of the counter and of the holders after each step. They are compared in
 // minutes, so that a slow machine does not change the result.
-func TestIdleScript(t *testing.T) {
+func TestIdleExpirySetsTheTTLsOfCounterAndHolders(t *testing.T) {
 	const (
 		m        = time.Minute
 		missing  = -2
 		forever  = -1
 		tenYears = 10 * 365 * 24 * 60
 	)
-	counted, ids := of(3), withIDs(3)
+	counted, ids := counting(3), withIDs(3)
 	counted.expiry, ids.expiry = idleExpiry{10 * m, holdersGrace}, idleExpiry{idle: 10 * m}
 	holders, timeouts := keys.PermitHolders(key), keys.PermitTimeouts(key)
 	type step struct {
 		op               any
-		answer           string
+		reply            string
 		counter, holders int
 	}
 	for name, steps := range map[string][]step{
@@ -53,11 +53,11 @@ func TestIdleScript(t *testing.T) {
 			{counted.expiry.keepAliveOp(key, holders), "1 0", missing, missing},
 		},
 		"an existing semaphore gets a TTL that covers its holders": {
-			{of(3).Acquire(key, a1, 60*m, 0), "1 2", forever, forever},
-			{counted.expiry.wrap(sets(5, "1")), "1 0", 70, 71},
+			{counting(3).Acquire(key, a1, 60*m, 0), "1 2", forever, forever},
+			{counted.expiry.wrap(trySet(5, "1")), "1 0", 70, 71},
 		},
 		"the holders of a deleted semaphore expire too": {
-			{of(3).Acquire(key, a1, 5*m, 0), "1 2", forever, forever},
+			{counting(3).Acquire(key, a1, 5*m, 0), "1 2", forever, forever},
 			{"DEL " + key, "", missing, forever},
 			{counted.expiry.keepAliveOp(key, holders), "1 0", missing, 16},
 		},
@@ -68,7 +68,7 @@ func TestIdleScript(t *testing.T) {
 		},
 		"a Redisson permit without a lease suspends the expiry": {
 			{"SET " + key + " 2", "", forever, missing},
-			{"ZADD " + timeouts + " 922337203685477 " + string(must(a)), "", forever, forever},
+			{"ZADD " + timeouts + " 922337203685477 " + string(decodeID(a)), "", forever, forever},
 			{ids.expiry.keepAliveOp(key, timeouts), "1 0", tenYears + 10, tenYears + 10},
 			{"DEL " + timeouts, "", tenYears + 10, missing},
 			{ids.expiry.keepAliveOp(key, timeouts), "1 0", 10, missing},
@@ -83,41 +83,41 @@ func TestIdleScript(t *testing.T) {
 			{advisory.Queue{Key: key, Counted: true, Publish: "PUBLISH"}.Release(counted.Release(key, a1, 0, "PUBLISH")), "1 0", 10, missing},
 		},
 		"an invalid idle time is rejected before the first write": {
-			{idleExpiry{idle: -m}.wrap(sets(3, "1")), "ERR idle", missing, missing},
+			{idleExpiry{idle: -m}.wrap(trySet(3, "1")), "ERR idle", missing, missing},
 		},
 		"a holder without the option keeps its entry, but not the counter": {
 			{counted.Acquire(key, a1, 5*m, 0), "1 2", 15, 16},
-			{of(3).Acquire(key, b1, 60*m, 0), "1 1", 15, 61},
-			{of(3).Renew(key, b1, 90*m), "1 5400000", 15, 91},
+			{counting(3).Acquire(key, b1, 60*m, 0), "1 1", 15, 61},
+			{counting(3).Renew(key, b1, 90*m), "1 5400000", 15, 91},
 			{"SET " + key + " 1", "", forever, 91}, // Redisson's addPermits
-			{of(3).Renew(key, b1, m), "1 60000", forever, tenYears},
+			{counting(3).Renew(key, b1, m), "1 60000", forever, tenYears},
 		},
 		"holders do not expire before a counter that an acquire creates": {
 			{counted.Acquire(key, a1, 5*m, 0), "1 2", 15, 16},
 			{"DEL " + key, "", missing, 16},
-			{of(3).Acquire(key, b1, m, 0), "1 1", forever, tenYears},
+			{counting(3).Acquire(key, b1, m, 0), "1 1", forever, tenYears},
 		},
 		"holders do not expire before a counter that is set": {
 			{counted.Acquire(key, a1, 5*m, 0), "1 2", 15, 16},
 			{"DEL " + key, "", missing, 16},
-			{sets(3, "1"), "1 1", forever, tenYears},
+			{trySet(3, "1"), "1 1", forever, tenYears},
 		},
 		"holders do not expire before a counter that has lost its TTL": {
 			{counted.Acquire(key, a1, 5*m, 0), "1 2", 15, 16},
 			{counted.Acquire(key, b1, 5*m, 0), "1 1", 15, 16},
 			{"SET " + key + " 1", "", forever, 16},
-			{dead(a1), "", forever, 16},
-			{of(3).Acquire(key, a2, m, 0), "1 0", forever, tenYears},
+			{expire(a1), "", forever, 16},
+			{counting(3).Acquire(key, a2, m, 0), "1 0", forever, tenYears},
 		},
 		"Redisson's TTL stays as it is without the option": {
 			{"SET " + key + " 3 EX 120", "", 2, missing},
-			{of(0).Acquire(key, a1, 60*m, 0), "1 2", 2, forever},
-			{of(0).Renew(key, a1, 90*m), "1 5400000", 2, forever},
-			{adds(1, "1"), "1 1", 2, forever},
-			{ends(a1), "1 0", 2, missing},
+			{counting(0).Acquire(key, a1, 60*m, 0), "1 2", 2, forever},
+			{counting(0).Renew(key, a1, 90*m), "1 5400000", 2, forever},
+			{addPermits(1, "1"), "1 1", 2, forever},
+			{releaseOp(a1), "1 0", 2, missing},
 		},
 		"a holder of IDs without the option extends a TTL to its lease": {
-			{ids.expiry.wrap(setsIDs(3, "1")), "1 1", 10, missing},
+			{ids.expiry.wrap(trySetIDs(3, "1")), "1 1", 10, missing},
 			{withIDs(0).Acquire(key, a, 5*m, 0), "1 2", 10, 10},
 			{withIDs(0).Acquire(key, b, 60*m, 0), "1 1", 60, 60},
 			{withIDs(0).Renew(key, a, 90*m), "1 5400000", 90, 90},
@@ -134,8 +134,8 @@ func TestIdleScript(t *testing.T) {
 					return int((ttl + 50*time.Second) / m)
 				}
 				for i, s := range steps {
-					if got := scripts.Step(t, rdb, sender, s.op); !scripts.Same(got, s.answer) {
-						t.Errorf("step %d: got reply %q, want %q", i+1, got, s.answer)
+					if got := scripts.Step(t, rdb, sender, s.op); !scripts.Same(got, s.reply) {
+						t.Errorf("step %d: got reply %q, want %q", i+1, got, s.reply)
 					}
 					counter, holders := minutes(key), max(minutes(holders), minutes(timeouts))
 					if counter != s.counter || holders != s.holders {
@@ -153,7 +153,7 @@ func TestAFailedAcquireLeavesNoPermanentKey(t *testing.T) {
 	if err := rdb.Do(t.Context(), "ACL", "SETUSER", "default", "-zadd").Err(); err != nil {
 		t.Fatal(err)
 	}
-	d := of(3)
+	d := counting(3)
 	d.expiry.idle = time.Hour
 	got := scripts.Run(scripts.Open(t, rdb, Verbs()...), d.Acquire(key, a1, time.Minute, 0))
 	if !backend.IsPermissionDenied(errors.New(got)) {
@@ -165,9 +165,9 @@ func TestAFailedAcquireLeavesNoPermanentKey(t *testing.T) {
 }
 
 // Setting the TTLs must neither let an acquire through nor stop a renewal or a release.
-func TestIdleExpiryOutOfMemory(t *testing.T) {
+func TestIdleExpiryDoesNotChangeWhatFailsWhenOutOfMemory(t *testing.T) {
 	rdb := redistest.Start(t).Client(t)
-	sender, d := scripts.Open(t, rdb, Verbs()...), of(3)
+	sender, d := scripts.Open(t, rdb, Verbs()...), counting(3)
 	d.expiry.idle = time.Hour
 	scripts.Run(sender, d.Acquire(key, a1, time.Minute, 0))
 	if err := rdb.ConfigSet(t.Context(), "maxmemory", "1").Err(); err != nil {
@@ -178,8 +178,8 @@ func TestIdleExpiryOutOfMemory(t *testing.T) {
 		{d.Renew(key, a1, time.Minute), "1 60000", ""},
 		{d.Release(key, a1, 0, "PUBLISH"), "1 0", ""},
 	} {
-		if got := scripts.Run(sender, s.op.(script.Op)); !scripts.Same(got, s.answer) {
-			t.Errorf("step %d: got reply %q, want %q", i+1, got, s.answer)
+		if got := scripts.Run(sender, s.op.(script.Op)); !scripts.Same(got, s.reply) {
+			t.Errorf("step %d: got reply %q, want %q", i+1, got, s.reply)
 		}
 	}
 }
