@@ -15,7 +15,7 @@ import (
 
 func sharded(context.Context) (bool, error) { return true, nil }
 
-// channelsOn finds n channels of different slots that a node serves.
+// channelsOn returns n channels whose slots node serves.
 func channelsOn(t *testing.T, cluster *redistest.Cluster, node *redistest.Server, n int) []string {
 	t.Helper()
 	var channels []string
@@ -25,7 +25,7 @@ func channelsOn(t *testing.T, cluster *redistest.Cluster, node *redistest.Server
 		}
 	}
 	if len(channels) < n {
-		t.Fatalf("only %d channels on node %s", len(channels), node.Addr())
+		t.Fatalf("got %d channels on node %s, want %d", len(channels), node.Addr(), n)
 	}
 	return channels
 }
@@ -48,10 +48,10 @@ func shardNumsub(t *testing.T, node *redistest.Server, channel string) int64 {
 	return v[1].(int64)
 }
 
-// spublish publishes at the channel's owner until its subscription is woken.
+// spublish sends SPUBLISH to the subscription's channel and waits for the wake-up.
 func spublish(t *testing.T, rdb *redis.ClusterClient, s *Subscription) {
 	t.Helper()
-	taken(s)
+	takeWake(s)
 	if err := rdb.SPublish(t.Context(), s.topic.channel, "0").Err(); err != nil {
 		t.Fatal(err)
 	}
@@ -67,7 +67,9 @@ func pubsubClients(t *testing.T, node *redistest.Server) int {
 	return strings.Count(list, "\n")
 }
 
-func TestShardedChannels(t *testing.T) {
+// Each node serves 20 channels. All of them receive messages, and unsubscribing most of
+// them neither affects the rest nor puts several slots into one command.
+func TestShardedChannelsShareOneConnectionPerNode(t *testing.T) {
 	t.Parallel()
 	redistest.NeedRedis(t, 7, 0, "no sharded channels")
 	cluster := redistest.StartCluster(t, 3, 0)
@@ -89,13 +91,13 @@ func TestShardedChannels(t *testing.T) {
 	for node, s := range kept {
 		awaitConfirmed(t, s)
 		if n := pubsubClients(t, node); n != 1 {
-			t.Errorf("%d connections to node %s, want 1", n, node.Addr())
+			t.Errorf("got %d connections to node %s, want 1", n, node.Addr())
 		}
 	}
 	for _, s := range subs {
 		s.Close()
 	}
-	redistest.Eventually(t, patience, "unsubscribed", func() bool {
+	redistest.Eventually(t, waitTimeout, "the closed channels are unsubscribed", func() bool {
 		for _, s := range subs {
 			if shardNumsub(t, cluster.MasterOf(s.topic.channel), s.topic.channel) != 0 {
 				return false
@@ -106,12 +108,14 @@ func TestShardedChannels(t *testing.T) {
 	for node, s := range kept {
 		spublish(t, rdb, s)
 		if info := node.Do(t.Context(), "INFO", "errorstats").String(); strings.Contains(info, "CROSSSLOT") {
-			t.Errorf("node %s was asked for channels of several slots in one command", node.Addr())
+			t.Errorf("node %s: got a CROSSSLOT error, want one slot per command", node.Addr())
 		}
 	}
 }
 
-func TestSlotMoves(t *testing.T) {
+// The subscriber is woken after each move and receives messages from the new owner.
+// Another channel of the old owner is not affected.
+func TestASubscriptionFollowsItsSlotToAnotherNode(t *testing.T) {
 	t.Parallel()
 	redistest.NeedRedis(t, 7, 0, "no sharded channels")
 	cluster := redistest.StartCluster(t, 3, 0)
@@ -123,40 +127,40 @@ func TestSlotMoves(t *testing.T) {
 	for range 3 {
 		cluster.MoveSlot(t, slotOf(t, from, channels[0]), from, to)
 		awaitWake(t, moving)
-		redistest.Eventually(t, patience, "subscribed at the new owner", func() bool { return shardNumsub(t, to, channels[0]) == 1 })
+		redistest.Eventually(t, waitTimeout, "the channel is subscribed on the new owner", func() bool { return shardNumsub(t, to, channels[0]) == 1 })
 		awaitConfirmed(t, moving)
 		spublish(t, rdb, moving)
 		from, to = to, from
 	}
 	spublish(t, rdb, staying)
 
-	// The client's picture of the cluster is old: the answer to SSUBSCRIBE is MOVED.
+	// The client's slot map is stale, so the reply to SSUBSCRIBE is MOVED.
 	c := channelsOn(t, cluster, cluster.Nodes[2], 1)[0]
 	cluster.MoveSlot(t, slotOf(t, to, c), cluster.Nodes[2], cluster.Nodes[0])
 	late := m.confirmed(t, c)
 	if n := shardNumsub(t, cluster.Nodes[0], c); n != 1 {
-		t.Errorf("%d subscribers at the new owner, want 1", n)
+		t.Errorf("got %d subscribers on the new owner, want 1", n)
 	}
 	spublish(t, rdb, late)
 }
 
-// While a master is dead its channels wait, the others do not; its replica takes over.
-func TestMasterDies(t *testing.T) {
+// The channels of other masters keep working until the replica is promoted.
+func TestChannelsOfADeadMasterMoveToItsReplica(t *testing.T) {
 	t.Parallel()
 	redistest.NeedRedis(t, 7, 0, "no sharded channels")
 	cluster := redistest.StartCluster(t, 3, 1)
 	rdb := cluster.Client(t)
 	m := start(t, rdb, Config{Sharded: sharded})
 	dead := cluster.Nodes[0]
-	there, here := channelsOn(t, cluster, dead, 2), channelsOn(t, cluster, cluster.Nodes[1], 2)
-	s, other := m.confirmed(t, there[0]), m.confirmed(t, here[0])
+	affected, healthy := channelsOn(t, cluster, dead, 2), channelsOn(t, cluster, cluster.Nodes[1], 2)
+	s, other := m.confirmed(t, affected[0]), m.confirmed(t, healthy[0])
 	dead.Kill()
-	redistest.Eventually(t, patience, "noticed", func() bool { return !s.Confirmed() })
-	waiting := m.Subscribe(there[1])
+	redistest.Eventually(t, waitTimeout, "the subscription is no longer confirmed", func() bool { return !s.Confirmed() })
+	waiting := m.Subscribe(affected[1])
 	began := time.Now()
-	m.confirmed(t, here[1])
+	m.confirmed(t, healthy[1])
 	if !other.Confirmed() {
-		t.Error("the channel on a live node is no longer confirmed")
+		t.Error("got an unconfirmed channel on a live node, want it confirmed")
 	}
 	spublish(t, rdb, other)
 
@@ -166,8 +170,8 @@ func TestMasterDies(t *testing.T) {
 	spublish(t, rdb, s)
 }
 
-// A node that accepts and says nothing delays no other node's channels.
-func TestSilentNodeDelaysNoOther(t *testing.T) {
+// One node accepts connections but never replies. Other nodes still confirm new channels.
+func TestAnUnresponsiveNodeDoesNotBlockOtherNodes(t *testing.T) {
 	t.Parallel()
 	redistest.NeedRedis(t, 7, 0, "no sharded channels")
 	cluster := redistest.StartCluster(t, 3, 0)
@@ -175,18 +179,19 @@ func TestSilentNodeDelaysNoOther(t *testing.T) {
 	if err := cluster.Announce(t.Context(), cluster.Nodes[0], proxy.Addr()); err != nil {
 		t.Fatal(err)
 	}
-	// No timeout expires during the test, so waiting for the silent node would hang it.
+	// No timeout expires during the test, so waiting for the unresponsive node would hang
+	// it.
 	rdb := cluster.Client(t, func(o *redis.ClusterOptions) { o.ReadTimeout = time.Hour })
 	m := start(t, rdb, Config{Sharded: sharded, Silence: time.Hour})
-	there, here := channelsOn(t, cluster, cluster.Nodes[0], 2), channelsOn(t, cluster, cluster.Nodes[1], 20)
-	s := m.confirmed(t, there[0])
+	affected, healthy := channelsOn(t, cluster, cluster.Nodes[0], 2), channelsOn(t, cluster, cluster.Nodes[1], 20)
+	s := m.confirmed(t, affected[0])
 	proxy.BlackHole(true)
-	waiting := m.Subscribe(there[1])
-	for _, c := range here {
+	waiting := m.Subscribe(affected[1])
+	for _, c := range healthy {
 		m.confirmed(t, c)
 	}
 	if waiting.Confirmed() {
-		t.Error("confirmed by a silent node")
+		t.Error("got a confirmation from the unresponsive node, want none")
 	}
 	proxy.BlackHole(false)
 	proxy.KillAll()
@@ -194,8 +199,9 @@ func TestSilentNodeDelaysNoOther(t *testing.T) {
 	awaitConfirmed(t, waiting)
 }
 
-// While a cluster does not serve a slot, its channel is asked for now and then.
-func TestSlotOfNobody(t *testing.T) {
+// While no node serves its slot, a subscription is retried without being woken. It is
+// confirmed once the slot is assigned again.
+func TestAChannelOfAnUnassignedSlotIsRetriedWithBackoff(t *testing.T) {
 	t.Parallel()
 	redistest.NeedRedis(t, 7, 0, "no sharded channels")
 	cluster := redistest.StartCluster(t, 3, 0, "--cluster-require-full-coverage", "no")
@@ -215,16 +221,16 @@ func TestSlotOfNobody(t *testing.T) {
 	each("CLUSTER", "DELSLOTS", slot)
 	lines := node.Monitor(t)
 	s := m.Subscribe(channels[0])
-	redistest.Eventually(t, patience, "some refusals", func() bool {
+	redistest.Eventually(t, waitTimeout, "the subscription has been refused 6 times", func() bool {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		return s.topic.retryBackoff.failures >= 6
 	})
-	if s.Confirmed() || taken(s) {
-		t.Error("woken by a refusal that is not for good")
+	if s.Confirmed() || takeWake(s) {
+		t.Error("got a wake-up or confirmation after a temporary refusal, want none")
 	}
 	if n := len(lines()); n > 40 {
-		t.Errorf("%d commands for 6 refusals", n)
+		t.Errorf("got %d commands for 6 refusals, want at most 40", n)
 	}
 	if err := node.Do(t.Context(), "CLUSTER", "ADDSLOTS", slot).Err(); err != nil {
 		t.Fatal(err)
@@ -232,8 +238,9 @@ func TestSlotOfNobody(t *testing.T) {
 	awaitConfirmed(t, s)
 }
 
-// A cluster of servers before 7.0 has classic channels only: any node will do.
-func TestClassicChannelsOfACluster(t *testing.T) {
+// Clusters before Redis 7.0 have only classic channels, which every node delivers. If the
+// node in use dies, the manager subscribes on another.
+func TestClassicChannelsUseAnyNodeOfACluster(t *testing.T) {
 	t.Parallel()
 	cluster := redistest.StartCluster(t, 3, 1)
 	m := start(t, cluster.Client(t), Config{})
@@ -251,7 +258,7 @@ func TestClassicChannelsOfACluster(t *testing.T) {
 			break
 		}
 	}
-	redistest.Eventually(t, patience, "noticed", func() bool { return !subs[0].Confirmed() })
+	redistest.Eventually(t, waitTimeout, "the subscription is no longer confirmed", func() bool { return !subs[0].Confirmed() })
 	for _, s := range subs {
 		awaitConfirmed(t, s)
 	}

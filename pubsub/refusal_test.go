@@ -1,131 +1,134 @@
 package pubsub
 
 import (
-	"context"
-	"errors"
 	"fmt"
-	"sync/atomic"
+	"slices"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-func acl(t *testing.T, server *redistest.Server, rules ...any) {
+// setACL applies ACL rules to the user "u".
+func setACL(t *testing.T, server *redistest.Server, rules ...any) {
 	t.Helper()
 	if err := server.Do(t.Context(), append([]any{"ACL", "SETUSER", "u"}, rules...)...).Err(); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func as(user, password string) func(*redis.Options) {
+func withUser(user, password string) func(*redis.Options) {
 	return func(o *redis.Options) { o.Username, o.Password = user, password }
 }
 
+// awaitErr waits until s has failed, and checks the error's prefix.
 func awaitErr(t *testing.T, s *Subscription, prefix string) {
 	t.Helper()
 	for s.Err() == nil {
 		awaitWake(t, s)
 	}
 	if err := s.Err(); !redis.HasErrorPrefix(err, prefix) || s.Confirmed() {
-		t.Errorf("error %v, want %s; confirmed %v, want false", err, prefix, s.Confirmed())
+		t.Errorf("got error %v, want %s; got confirmed %v, want false", err, prefix, s.Confirmed())
 	}
-	taken(s)
+	takeWake(s)
 }
 
-func TestForbiddenChannelFailsAlone(t *testing.T) {
+// The ACL forbids one of 41 channels. Only that one reports NOPERM, the connection is
+// kept, and the channel's state follows later changes of the ACL.
+func TestAForbiddenChannelDoesNotAffectOtherChannels(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		server := redistest.Start(t)
-		acl(t, server, "on", ">p", "+@all", "resetchannels", "&ok:*")
-		proxy := proxied(t, server)
-		m := start(t, server.Client(t, through(proxy), as("u", "p")), Config{})
-		var ok []*Subscription
+		setACL(t, server, "on", ">p", "+@all", "resetchannels", "&ok:*")
+		proxy := newProxy(t, server)
+		m := start(t, server.Client(t, viaProxy(proxy), withUser("u", "p")), Config{})
+		var allowed []*Subscription
 		for i := range 20 {
-			ok = append(ok, m.Subscribe(fmt.Sprint("ok:", i)))
+			allowed = append(allowed, m.Subscribe(fmt.Sprint("ok:", i)))
 		}
-		no := m.Subscribe("no")
+		forbidden := m.Subscribe("no")
 		for i := range 20 {
-			ok = append(ok, m.Subscribe(fmt.Sprint("ok:b", i)))
+			allowed = append(allowed, m.Subscribe(fmt.Sprint("ok:b", i)))
 		}
-		awaitErr(t, no, "NOPERM")
-		if late := m.Subscribe("no"); !taken(late) || late.Err() == nil {
-			t.Error("a subscription of a channel that is refused has no wake-up at once")
+		awaitErr(t, forbidden, "NOPERM")
+		if late := m.Subscribe("no"); !takeWake(late) || late.Err() == nil {
+			t.Error("subscribing to a refused channel: got no immediate wake-up and error, want both")
 		}
-		for _, s := range ok {
+		for _, s := range allowed {
 			awaitConfirmed(t, s)
 		}
 		publish(t, server, "ok:b7")
-		awaitWake(t, ok[27])
+		awaitWake(t, allowed[27])
 		if n := len(proxy.PubSubConns()); n != 1 {
-			t.Errorf("%d connections, want the first one", n)
+			t.Errorf("got %d connections, want 1", n)
 		}
 
-		acl(t, server, "&no") // not allchannels: Redis 6.2.6 closes no connection when that is taken back
-		awaitConfirmed(t, no)
-		if no.Err() != nil {
-			t.Errorf("accepted, but error %v", no.Err())
+		setACL(t, server, "&no") // not allchannels: Redis 6.2.6 closes no connection when that is revoked
+		awaitConfirmed(t, forbidden)
+		if forbidden.Err() != nil {
+			t.Errorf("after the confirmation: got %v, want no error", forbidden.Err())
 		}
 		publish(t, server, "no")
-		awaitWake(t, no)
+		awaitWake(t, forbidden)
 
-		acl(t, server, "resetchannels", "&ok:*") // Redis closes the connection
-		awaitErr(t, no, "NOPERM")
-		for _, s := range ok {
+		setACL(t, server, "resetchannels", "&ok:*") // Redis closes the connection
+		awaitErr(t, forbidden, "NOPERM")
+		for _, s := range allowed {
 			awaitConfirmed(t, s)
 		}
 	})
 }
 
-func TestForbiddenCommand(t *testing.T) {
+func TestAForbiddenSubscribeIsReportedAndRetriedUntilAllowed(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		server := redistest.Start(t)
-		acl(t, server, "on", ">p", "+@all", "-subscribe", "allchannels")
-		m := start(t, server.Client(t, as("u", "p")), Config{})
+		setACL(t, server, "on", ">p", "+@all", "-subscribe", "allchannels")
+		m := start(t, server.Client(t, withUser("u", "p")), Config{})
 		s := m.Subscribe("a")
 		awaitErr(t, s, "NOPERM")
-		acl(t, server, "+subscribe")
+		setACL(t, server, "+subscribe")
 		awaitConfirmed(t, s)
 	})
 }
 
-// Without the right to PING any answer is a sign of life.
-func TestForbiddenPing(t *testing.T) {
+// The NOPERM reply to PING shows that the connection is alive, as a PONG would.
+func TestAForbiddenPingKeepsTheConnection(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		server := redistest.Start(t)
-		acl(t, server, "on", ">p", "+@all", "-ping", "allchannels")
-		proxy := proxied(t, server)
-		m := start(t, server.Client(t, through(proxy), as("u", "p")), Config{Silence: silence})
+		setACL(t, server, "on", ">p", "+@all", "-ping", "allchannels")
+		proxy := newProxy(t, server)
+		m := start(t, server.Client(t, viaProxy(proxy), withUser("u", "p")), Config{Silence: silenceTimeout})
 		s := m.confirmed(t, "a")
-		redistest.Eventually(t, patience, "6 PINGs", func() bool { return proxy.Seen()["PING"] >= 6 })
-		if n := len(proxy.PubSubConns()); n != 1 || !s.Confirmed() || taken(s) {
-			t.Errorf("%d connections, want the first one", n)
+		redistest.Eventually(t, waitTimeout, "6 PINGs have been sent", func() bool { return proxy.Seen()["PING"] >= 6 })
+		if n := len(proxy.PubSubConns()); n != 1 || !s.Confirmed() || takeWake(s) {
+			t.Errorf("got %d connections and confirmed %v, want the first connection, confirmed and without a wake-up", n, s.Confirmed())
 		}
 	})
 }
 
-func TestWrongPassword(t *testing.T) {
+func TestAWrongPasswordIsReportedAndRetriedUntilAccepted(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		server := redistest.Start(t)
-		acl(t, server, "on", ">p", "+@all", "allchannels")
-		m := start(t, server.Client(t, as("u", "wrong")), Config{})
+		setACL(t, server, "on", ">p", "+@all", "allchannels")
+		m := start(t, server.Client(t, withUser("u", "wrong")), Config{})
 		a, b := m.Subscribe("a"), m.Subscribe("b")
 		awaitErr(t, a, "WRONGPASS")
 		awaitErr(t, b, "WRONGPASS")
-		acl(t, server, ">wrong")
+		setACL(t, server, ">wrong")
 		awaitConfirmed(t, a)
 		awaitConfirmed(t, b)
 		if a.Err() != nil || b.Err() != nil {
-			t.Errorf("accepted, but errors %v, %v", a.Err(), b.Err())
+			t.Errorf("after the confirmation: got %v and %v, want no errors", a.Err(), b.Err())
 		}
 	})
 }
 
-func TestNoPassword(t *testing.T) {
+func TestAMissingPasswordIsReportedAndRetriedUntilAccepted(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		server := redistest.Start(t)
@@ -136,7 +139,7 @@ func TestNoPassword(t *testing.T) {
 		a, b := m.Subscribe("a"), m.Subscribe("b")
 		awaitErr(t, a, "NOAUTH")
 		awaitErr(t, b, "NOAUTH")
-		admin := server.Client(t, as("", "p"))
+		admin := server.Client(t, withUser("", "p"))
 		if err := admin.ConfigSet(t.Context(), "requirepass", "").Err(); err != nil {
 			t.Fatal(err)
 		}
@@ -145,47 +148,32 @@ func TestNoPassword(t *testing.T) {
 	})
 }
 
-func TestShardedIsAskedUntilItAnswers(t *testing.T) {
-	t.Parallel()
-	redistest.Virtual(t, func(t *testing.T) {
-		server := redistest.Start(t)
-		var asked atomic.Int64
-		m := start(t, server.Client(t), Config{Sharded: func(context.Context) (bool, error) {
-			if asked.Add(1) <= 3 {
-				return false, errors.New("not now")
+// Half of 2,000 channels are forbidden. The others are confirmed, and each forbidden one
+// is retried once per refusedRetryInterval.
+func TestManyRefusedChannelsFailIndividuallyAndAreRetriedSlowly(t *testing.T) {
+	withFakeServer(t, func(t *testing.T, f *fakeCluster, m *Manager) {
+		const channels = 2000
+		subs := make([]*Subscription, channels)
+		for i := range subs {
+			c := fmt.Sprint(i)
+			f.do(func() { f.forbidden[c] = i%2 == 0 })
+			subs[i] = m.Subscribe(c)
+		}
+		time.Sleep(refusedRetryInterval / 2) // virtual
+		for i, s := range subs {
+			if refused := i%2 == 0; s.Confirmed() == refused || (s.Err() != nil) != refused || !takeWake(s) {
+				t.Fatalf("%s: got confirmed %v and error %v, want a wake-up and refused %v", s.topic.channel, s.Confirmed(), s.Err(), refused)
 			}
-			return true, nil // which means nothing to a single server
-		}})
-		s := m.Subscribe("a")
-		for range 1000 { // they cause no question of their own
-			m.Subscribe("b").Close()
 		}
-		awaitConfirmed(t, s)
-		m.confirmed(t, "c")
-		if n := asked.Load(); n != 4 {
-			t.Errorf("asked %d times, want 4", n)
+		var written []int
+		f.do(func() { written, f.nodes[""].written = f.nodes[""].written, nil })
+		if peak := slices.Max(written); peak > maxChannelsPerCommand {
+			t.Errorf("got %d channels in one command, want at most %d", peak, maxChannelsPerCommand)
 		}
-		publish(t, server, "a")
-		awaitWake(t, s)
-	})
-}
-
-func TestCloseWhileShardedIsAsked(t *testing.T) {
-	t.Parallel()
-	redistest.Virtual(t, func(t *testing.T) {
-		asking := make(chan struct{})
-		rdb := redistest.NewClient(&redis.Options{Addr: "127.0.0.1:1"})
-		defer rdb.Close()
-		m := start(t, rdb, Config{Sharded: func(ctx context.Context) (bool, error) {
-			close(asking)
-			<-ctx.Done()
-			return false, ctx.Err()
-		}})
-		s := m.Subscribe("a")
-		<-asking
-		m.Close()
-		if !taken(s) {
-			t.Error("not woken")
+		time.Sleep(10 * refusedRetryInterval) // virtual
+		f.do(func() { written = f.nodes[""].written })
+		if n := len(written); n < 9*channels/2 || n > 10*channels/2 {
+			t.Errorf("got %d commands in %v for %d refused channels, want one per channel every %v", n, 10*refusedRetryInterval, channels/2, refusedRetryInterval)
 		}
 	})
 }

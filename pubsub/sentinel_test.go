@@ -6,9 +6,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// After a failover the channels are subscribed at the new master, whether the old one
-// lives on as a replica or is dead.
-func TestSentinelFailover(t *testing.T) {
+// Subscribers are woken and receive messages from the new master, whether the old master
+// becomes a replica or is dead.
+func TestChannelsMoveToTheNewMasterAfterASentinelFailover(t *testing.T) {
 	t.Parallel()
 	sentinel := redistest.StartSentinel(t, 2)
 	m := start(t, sentinel.Client(t), Config{})
@@ -17,7 +17,7 @@ func TestSentinelFailover(t *testing.T) {
 		name string
 		do   func() *redistest.Server
 	}{
-		{"asked for", func() *redistest.Server { return sentinel.Failover(t) }},
+		{"manual failover", func() *redistest.Server { return sentinel.Failover(t) }},
 		{"master dead", func() *redistest.Server {
 			old := sentinel.Master()
 			old.Kill()
@@ -25,11 +25,11 @@ func TestSentinelFailover(t *testing.T) {
 		}},
 	} {
 		master := failover.do()
-		redistest.Eventually(t, patience, failover.name+": subscribed at the new master", func() bool {
+		redistest.Eventually(t, waitTimeout, failover.name+": the channel is subscribed on the new master", func() bool {
 			return s.Confirmed() && numsub(t, master, "a") == 1
 		})
-		if !taken(s) {
-			t.Errorf("%s: subscribed at the new master, but nobody woken", failover.name)
+		if !takeWake(s) {
+			t.Errorf("%s: got no wake-up after resubscribing, want one", failover.name)
 		}
 		publish(t, master, "a")
 		awaitWake(t, s)

@@ -10,50 +10,51 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// fakes are servers for virtual time. Their wires block as go-redis's PubSub does: a
-// write or a dial that hangs holds up Close too.
-type fakes struct {
+// A fakeCluster simulates one or more servers in virtual time, without go-redis. Its
+// connections block as a go-redis PubSub does: a hanging write or dial also blocks Close.
+type fakeCluster struct {
 	mu        sync.Mutex
 	nodes     map[string]*fakeNode
-	classic   *fakeNode         // where a channel is subscribed too, whoever has it; nil: one way is enough
+	classic   *fakeNode         // if set, every channel is also subscribed here with SUBSCRIBE
 	owner     map[string]string // channel -> node; empty: one node has all
-	picture   map[string]string // what the client knows of owner
+	slotCache map[string]string // the client's possibly stale copy of owner
 	forbidden map[string]bool
 	latency   time.Duration
 	confirmed map[string]int // confirmations that were read, by channel
 	messages  map[string]int
 }
 
-// A fakeNode is in one of several states.
+// A fakeNode is one server and its current faults.
 type fakeNode struct {
-	name    string
-	refuses bool // dials
-	stalled bool // answers later, when it is not stalled any more
-	blocked bool // writes hang as well
-	deaf    bool // messages still come, commands are lost
-	wires   map[*fakeWire]struct{}
-	written []int // how many channels each SUBSCRIBE had
+	name          string
+	refuses       bool // dials are refused
+	stalled       bool // replies are delayed until resume
+	blocked       bool // writes hang as well
+	dropsCommands bool // messages are delivered, but commands are lost
+	conns         map[*fakeNodeConn]struct{}
+	written       []int // how many channels each SUBSCRIBE had
 }
 
-func newFakes(names ...string) *fakes {
-	f := &fakes{
-		nodes: map[string]*fakeNode{}, owner: map[string]string{}, picture: map[string]string{},
+func newFakeCluster(names ...string) *fakeCluster {
+	f := &fakeCluster{
+		nodes: map[string]*fakeNode{}, owner: map[string]string{}, slotCache: map[string]string{},
 		forbidden: map[string]bool{}, confirmed: map[string]int{}, messages: map[string]int{},
 		latency: 137 * time.Microsecond,
 	}
 	for _, name := range names {
-		f.nodes[name] = &fakeNode{name: name, wires: map[*fakeWire]struct{}{}}
+		f.nodes[name] = &fakeNode{name: name, conns: map[*fakeNodeConn]struct{}{}}
 	}
 	return f
 }
 
-// manager makes a manager of these servers, in a cluster if there are several.
-func (f *fakes) manager(config Config) *Manager {
+// manager returns a manager for these servers. It uses sharded channels if there are
+// several.
+func (f *fakeCluster) manager(config Config) *Manager {
 	m := New(nil, config)
 	m.findServer = func(_ context.Context, channel string, twin bool) (server, error) {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		n := f.nodes[f.picture[channel]]
+		n := f.nodes[f.slotCache[channel]]
 		if c := f.classic; c != nil && !twin {
 			return server{name: c.name, needsTwin: true, open: func(context.Context) pubSubConn { return f.open(c) }}, nil
 		}
@@ -62,32 +63,32 @@ func (f *fakes) manager(config Config) *Manager {
 	return m
 }
 
-func (f *fakes) do(change func()) {
+func (f *fakeCluster) do(change func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	change()
 }
 
-// move gives a channel to another node, of which the client learns a bit later.
-func (f *fakes) move(channel, to string) {
+// move assigns a channel to another node. The client's slot cache follows 50 ms later.
+func (f *fakeCluster) move(channel, to string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for w := range f.nodes[f.owner[channel]].wires {
+	for w := range f.nodes[f.owner[channel]].conns {
 		if w.channels[channel] {
 			delete(w.channels, channel)
 			w.reply(&redis.Subscription{Kind: "sunsubscribe", Channel: channel})
 		}
 	}
 	f.owner[channel] = to
-	time.AfterFunc(50*time.Millisecond, func() { f.do(func() { f.picture[channel] = f.owner[channel] }) })
+	time.AfterFunc(50*time.Millisecond, func() { f.do(func() { f.slotCache[channel] = f.owner[channel] }) })
 }
 
-// publish publishes to who is subscribed now.
-func (f *fakes) publish(channel string) {
+// publish sends a message to the current subscribers of channel.
+func (f *fakeCluster) publish(channel string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, n := range f.nodes {
-		for w := range n.wires {
+		for w := range n.conns {
 			if w.channels[channel] {
 				w.reply(&redis.Message{Channel: channel, Payload: "0"})
 			}
@@ -95,26 +96,27 @@ func (f *fakes) publish(channel string) {
 	}
 }
 
-// kill cuts a node's connections. Under f.mu.
+// kill closes the node's connections. fakeCluster.mu must be held.
 func (n *fakeNode) kill() {
-	for w := range n.wires {
+	for w := range n.conns {
 		close(w.cut)
-		delete(n.wires, w)
+		delete(n.conns, w)
 	}
 }
 
-// halve loses the way to all connections, of which the server forgets. Under f.mu.
-func (n *fakeNode) halve() {
-	for w := range n.wires {
-		w.half = true
-		delete(n.wires, w)
+// makeHalfOpen makes the node forget its connections without notifying the client.
+// fakeCluster.mu must be held.
+func (n *fakeNode) makeHalfOpen() {
+	for w := range n.conns {
+		w.halfOpen = true
+		delete(n.conns, w)
 	}
 }
 
-// resume ends a stall: what was written meanwhile is answered. Under f.mu.
+// resume ends a stall and executes the delayed commands. fakeCluster.mu must be held.
 func (n *fakeNode) resume() {
 	n.stalled, n.blocked = false, false
-	for w := range n.wires {
+	for w := range n.conns {
 		held := w.held
 		w.held = nil
 		for _, h := range held {
@@ -123,17 +125,17 @@ func (n *fakeNode) resume() {
 	}
 }
 
-// A fakeWire is one connection.
-type fakeWire struct {
-	*fakes
+// A fakeNodeConn is one connection to a fakeNode.
+type fakeNodeConn struct {
+	*fakeCluster
 	node     *fakeNode
-	lock     chan struct{} // go-redis's mutex; a channel, so that virtual time passes meanwhile
-	dialled  bool
+	lock     chan struct{} // go-redis's mutex; a channel, so that virtual time can advance
+	dialed   bool
 	closed   chan struct{}
-	cut      chan struct{} // by the server
+	cut      chan struct{} // closed when the server ends the connection
 	frames   chan fakeFrame
 	channels map[string]bool
-	half     bool // open: nothing passes any more, and nobody is told
+	halfOpen bool // all traffic is lost without an error
 	held     []func()
 }
 
@@ -142,9 +144,9 @@ type fakeFrame struct {
 	frame any
 }
 
-func (f *fakes) open(n *fakeNode) *fakeWire {
-	return &fakeWire{
-		fakes: f, node: n, lock: make(chan struct{}, 1), closed: make(chan struct{}), cut: make(chan struct{}),
+func (f *fakeCluster) open(n *fakeNode) *fakeNodeConn {
+	return &fakeNodeConn{
+		fakeCluster: f, node: n, lock: make(chan struct{}, 1), closed: make(chan struct{}), cut: make(chan struct{}),
 		frames: make(chan fakeFrame, 1<<16), channels: map[string]bool{},
 	}
 }
@@ -157,9 +159,10 @@ func (refusal) RedisError()     {}
 
 const netTimeout = 5 * time.Second // of dials and writes
 
-// reply sends a frame, or holds it back while the node is stalled. Under f.mu.
-func (w *fakeWire) reply(frame any) {
-	if w.half {
+// reply sends a frame, or delays it while the node is stalled. fakeCluster.mu must be
+// held.
+func (w *fakeNodeConn) reply(frame any) {
+	if w.halfOpen {
 		return
 	}
 	if w.node.stalled {
@@ -169,8 +172,8 @@ func (w *fakeWire) reply(frame any) {
 	w.frames <- fakeFrame{time.Now().Add(w.latency), frame}
 }
 
-// command writes one command, which dials first when it is the first.
-func (w *fakeWire) command(ctx context.Context, execute func()) error {
+// command writes one command, and dials first if necessary.
+func (w *fakeNodeConn) command(ctx context.Context, execute func()) error {
 	w.lock <- struct{}{}
 	defer func() { <-w.lock }()
 	if err := w.dial(ctx); err != nil {
@@ -195,20 +198,20 @@ func (w *fakeWire) command(ctx context.Context, execute func()) error {
 		switch {
 		case w.node.stalled:
 			w.held = append(w.held, execute)
-		case !w.node.deaf && !w.half:
+		case !w.node.dropsCommands && !w.halfOpen:
 			execute()
 		}
 	})
 	return nil
 }
 
-func (w *fakeWire) dial(ctx context.Context) error {
+func (w *fakeNodeConn) dial(ctx context.Context) error {
 	select {
 	case <-w.closed:
 		return redis.ErrClosed
 	default:
 	}
-	if w.dialled {
+	if w.dialed {
 		return nil
 	}
 	w.mu.Lock()
@@ -225,20 +228,20 @@ func (w *fakeWire) dial(ctx context.Context) error {
 			return ctx.Err()
 		}
 	}
-	w.dialled = true
-	w.do(func() { w.node.wires[w] = struct{}{} })
+	w.dialed = true
+	w.do(func() { w.node.conns[w] = struct{}{} })
 	return nil
 }
 
-func (w *fakeWire) Subscribe(ctx context.Context, channels ...string) error {
+func (w *fakeNodeConn) Subscribe(ctx context.Context, channels ...string) error {
 	return w.command(ctx, func() { w.subscribe("subscribe", channels) })
 }
 
-func (w *fakeWire) SSubscribe(ctx context.Context, channels ...string) error {
+func (w *fakeNodeConn) SSubscribe(ctx context.Context, channels ...string) error {
 	return w.command(ctx, func() { w.subscribe("ssubscribe", channels) })
 }
 
-func (w *fakeWire) subscribe(kind string, channels []string) {
+func (w *fakeNodeConn) subscribe(kind string, channels []string) {
 	w.node.written = append(w.node.written, len(channels))
 	for _, c := range channels {
 		if kind == "ssubscribe" && w.owner[c] != w.node.name {
@@ -256,15 +259,15 @@ func (w *fakeWire) subscribe(kind string, channels []string) {
 	}
 }
 
-func (w *fakeWire) Unsubscribe(ctx context.Context, channels ...string) error {
+func (w *fakeNodeConn) Unsubscribe(ctx context.Context, channels ...string) error {
 	return w.command(ctx, func() { w.unsubscribe("unsubscribe", channels) })
 }
 
-func (w *fakeWire) SUnsubscribe(ctx context.Context, channels ...string) error {
+func (w *fakeNodeConn) SUnsubscribe(ctx context.Context, channels ...string) error {
 	return w.command(ctx, func() { w.unsubscribe("sunsubscribe", channels) })
 }
 
-func (w *fakeWire) unsubscribe(kind string, channels []string) {
+func (w *fakeNodeConn) unsubscribe(kind string, channels []string) {
 	for _, c := range channels {
 		if kind == "sunsubscribe" && w.owner[c] != w.node.name {
 			w.reply(refusal("MOVED 1 " + w.owner[c]))
@@ -275,14 +278,14 @@ func (w *fakeWire) unsubscribe(kind string, channels []string) {
 	}
 }
 
-func (w *fakeWire) Ping(ctx context.Context, _ ...string) error {
+func (w *fakeNodeConn) Ping(ctx context.Context, _ ...string) error {
 	return w.command(ctx, func() { w.reply(&redis.Pong{}) })
 }
 
-func (w *fakeWire) ReceiveTimeout(_ context.Context, timeout time.Duration) (any, error) {
+func (w *fakeNodeConn) ReceiveTimeout(_ context.Context, timeout time.Duration) (any, error) {
 	select {
 	case f := <-w.frames:
-		time.Sleep(time.Until(f.at)) // in virtual time: the way through the network
+		time.Sleep(time.Until(f.at)) // the network latency, in virtual time
 		return w.read(f.frame)
 	case <-w.cut:
 		return nil, io.EOF
@@ -293,7 +296,7 @@ func (w *fakeWire) ReceiveTimeout(_ context.Context, timeout time.Duration) (any
 	}
 }
 
-func (w *fakeWire) read(frame any) (any, error) {
+func (w *fakeNodeConn) read(frame any) (any, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch f := frame.(type) {
@@ -309,10 +312,10 @@ func (w *fakeWire) read(frame any) (any, error) {
 	return frame, nil
 }
 
-func (w *fakeWire) Close() error {
+func (w *fakeNodeConn) Close() error {
 	w.lock <- struct{}{}
 	defer func() { <-w.lock }()
 	close(w.closed)
-	w.do(func() { delete(w.node.wires, w) })
+	w.do(func() { delete(w.node.conns, w) })
 	return nil
 }

@@ -14,21 +14,21 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// A fakeServer is a server of channels inside a bubble. It always reads, so that no
-// client is ever stuck in a write, which the bubble's clock would not survive.
+// A fakeServer is a pub/sub server for a real go-redis client in a synctest bubble. It
+// always reads, because a client that is blocked in a write would stop the virtual clock.
 type fakeServer struct {
-	mu        sync.Mutex
-	conns     map[*fakeConn]struct{}
-	down      bool            // dials are refused
-	silent    bool            // nothing is answered
-	forbidden map[string]bool // channels
-	confirmed []string        // channels, in order
+	mu           sync.Mutex
+	conns        map[*fakeConn]struct{}
+	down         bool            // dials are refused
+	unresponsive bool            // new connections hang
+	forbidden    map[string]bool // channels
+	confirmed    []string        // channels, in order
 }
 
 type fakeConn struct {
 	net.Conn
 	channels map[string]bool
-	mute     bool // it became half-open
+	halfOpen bool // commands and messages are lost
 	out      chan string
 }
 
@@ -43,15 +43,15 @@ func (f *fakeServer) client() *redis.Client {
 
 func (f *fakeServer) dial(ctx context.Context) (net.Conn, error) {
 	f.mu.Lock()
-	down, silent := f.down, f.silent
+	down, unresponsive := f.down, f.unresponsive
 	f.mu.Unlock()
 	switch {
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
 	case down:
 		return nil, errDown
-	case silent:
-		<-ctx.Done() // as packets that are lost
+	case unresponsive:
+		<-ctx.Done() // as if the packets were lost
 		return nil, ctx.Err()
 	}
 	ours, theirs := net.Pipe()
@@ -78,8 +78,8 @@ func (f *fakeServer) serve(c *fakeConn) {
 			break
 		}
 		f.mu.Lock()
-		if !c.mute {
-			f.answer(c, strings.ToLower(args[0]), args[1:])
+		if !c.halfOpen {
+			f.handleCommand(c, strings.ToLower(args[0]), args[1:])
 		}
 		f.mu.Unlock()
 	}
@@ -90,7 +90,7 @@ func (f *fakeServer) serve(c *fakeConn) {
 	close(c.out)
 }
 
-func (f *fakeServer) answer(c *fakeConn, name string, args []string) {
+func (f *fakeServer) handleCommand(c *fakeConn, name string, args []string) {
 	switch name {
 	case "subscribe":
 		for _, ch := range args {
@@ -124,12 +124,12 @@ func (c *fakeConn) push(kind, channel string, n int) {
 	c.out <- fmt.Sprintf("*3\r\n$%d\r\n%s\r\n$%d\r\n%s\r\n:%d\r\n", len(kind), kind, len(channel), channel, n)
 }
 
-// publish counts the receivers.
+// publish sends a message and returns the number of receivers.
 func (f *fakeServer) publish(channel string) (n int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for c := range f.conns {
-		if c.channels[channel] && !c.mute {
+		if c.channels[channel] && !c.halfOpen {
 			c.out <- fmt.Sprintf("*3\r\n$7\r\nmessage\r\n$%d\r\n%s\r\n$1\r\n0\r\n", len(channel), channel)
 			n++
 		}
@@ -137,7 +137,7 @@ func (f *fakeServer) publish(channel string) (n int) {
 	return n
 }
 
-// kill ends all connections.
+// kill closes all connections.
 func (f *fakeServer) kill() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -146,13 +146,14 @@ func (f *fakeServer) kill() {
 	}
 }
 
-// silence makes all connections half-open, and new ones hang, until it is switched off.
-func (f *fakeServer) silence(on bool) {
+// setUnresponsive(true) makes all current connections half-open for good, and makes new
+// dials hang until setUnresponsive(false).
+func (f *fakeServer) setUnresponsive(on bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.silent = on
+	f.unresponsive = on
 	for c := range f.conns {
-		c.mute = c.mute || on
+		c.halfOpen = c.halfOpen || on
 	}
 }
 
@@ -168,7 +169,7 @@ func (f *fakeServer) forbid(channel string, on bool) {
 	f.forbidden[channel] = on
 }
 
-// subscribers counts the connections that have a channel.
+// subscribers counts the connections that are subscribed to channel.
 func (f *fakeServer) subscribers(channel string) (n int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -180,8 +181,8 @@ func (f *fakeServer) subscribers(channel string) (n int) {
 	return n
 }
 
-// news gives the confirmations since the last call.
-func (f *fakeServer) news() []string {
+// takeConfirmations returns the channels that were confirmed since the previous call.
+func (f *fakeServer) takeConfirmations() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	n := f.confirmed

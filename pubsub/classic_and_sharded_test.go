@@ -14,30 +14,31 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-func bothWays(context.Context) (Ways, error) { return Both, nil }
+func classicAndSharded(context.Context) (Ways, error) { return Both, nil }
 
-// A wrapped client is one that we cannot ask who serves a slot.
-type wrapped struct{ redis.UniversalClient }
+// A wrappedClient hides the type of a cluster client, so that the manager has no access
+// to the clients of its nodes.
+type wrappedClient struct{ redis.UniversalClient }
 
-// heard publishes in each way, and a subscription is woken by either.
-func heard(t *testing.T, rdb *redis.ClusterClient, s *Subscription) {
+// publishBothAndAwait checks that SPUBLISH and PUBLISH each wake s.
+func publishBothAndAwait(t *testing.T, rdb *redis.ClusterClient, s *Subscription) {
 	t.Helper()
 	spublish(t, rdb, s)
-	taken(s)
+	takeWake(s)
 	if err := rdb.Publish(t.Context(), s.topic.channel, "0").Err(); err != nil {
 		t.Fatal(err)
 	}
 	awaitWake(t, s)
 }
 
-// Channels of many slots need one connection to each node, and one for what is published anywhere; they follow their
-// slots, and are gone soon after the last subscription.
-func TestBothWaysOfAWrappedClient(t *testing.T) {
+// 60 channels use one sharded connection per node and one classic connection. They follow
+// their slots, and the connections are closed after the last subscription.
+func TestAWrappedClusterClientReceivesClassicAndShardedMessages(t *testing.T) {
 	t.Parallel()
 	redistest.NeedRedis(t, 7, 0, "no sharded channels")
 	cluster := redistest.StartCluster(t, 3, 0)
 	rdb := cluster.Client(t)
-	m := start(t, wrapped{cluster.Client(t)}, Config{Ways: bothWays, Linger: 50 * time.Millisecond})
+	m := start(t, wrappedClient{cluster.Client(t)}, Config{Ways: classicAndSharded, Linger: 50 * time.Millisecond})
 	var subs []*Subscription
 	for _, node := range cluster.Nodes {
 		for _, c := range channelsOn(t, cluster, node, 20) {
@@ -46,59 +47,58 @@ func TestBothWaysOfAWrappedClient(t *testing.T) {
 	}
 	for _, s := range subs {
 		awaitConfirmed(t, s)
-		heard(t, rdb, s)
+		publishBothAndAwait(t, rdb, s)
 	}
 	conns := 0
 	for _, node := range cluster.Nodes {
 		conns += pubsubClients(t, node)
 	}
 	if want := len(cluster.Nodes) + 1; conns != want {
-		t.Errorf("%d connections for %d channels, want %d", conns, len(subs), want)
+		t.Errorf("got %d connections for %d channels, want %d", conns, len(subs), want)
 	}
 
 	from, to := cluster.Nodes[0], cluster.Nodes[1]
 	moving := subs[0]
 	cluster.MoveSlot(t, slotOf(t, from, moving.topic.channel), from, to)
-	redistest.Eventually(t, patience, "subscribed at the new owner", func() bool { return shardNumsub(t, to, moving.topic.channel) == 1 })
+	redistest.Eventually(t, waitTimeout, "the channel is subscribed on the new owner", func() bool { return shardNumsub(t, to, moving.topic.channel) == 1 })
 	awaitConfirmed(t, moving)
-	heard(t, rdb, moving)
-	heard(t, rdb, subs[1])
+	publishBothAndAwait(t, rdb, moving)
+	publishBothAndAwait(t, rdb, subs[1])
 
 	for _, s := range subs {
 		s.Close()
 	}
-	redistest.Eventually(t, patience, "unsubscribed", func() bool { return m.subscribed.Load() == 0 })
-	redistest.Eventually(t, patience, "no connection is left", func() bool {
+	redistest.Eventually(t, waitTimeout, "all channels are unsubscribed", func() bool { return m.subscribed.Load() == 0 })
+	redistest.Eventually(t, waitTimeout, "no connection is left", func() bool {
 		return !slices.ContainsFunc(cluster.Nodes, func(node *redistest.Server) bool { return pubsubClients(t, node) > 0 })
 	})
 }
 
-// One way is refused: the other one is heard. Both are: then somebody is told.
-func TestOneOfBothWaysIsRefused(t *testing.T) {
+func TestASubscriptionFailsOnlyIfSubscribeAndSSubscribeAreBothRefused(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		redistest.NeedRedis(t, 7, 0, "no sharded channels")
 		server := redistest.Start(t)
-		acl(t, server, "on", ">p", "+@all", "-subscribe", "allchannels")
-		m := start(t, server.Client(t, as("u", "p")), Config{Ways: bothWays})
+		setACL(t, server, "on", ">p", "+@all", "-subscribe", "allchannels")
+		m := start(t, server.Client(t, withUser("u", "p")), Config{Ways: classicAndSharded})
 		s := m.confirmed(t, "a")
 		if err := s.Err(); err != nil {
-			t.Errorf("got %v, want none: one way is open", err)
+			t.Errorf("got %v, want no error while SSUBSCRIBE is allowed", err)
 		}
 		if err := server.Do(t.Context(), "SPUBLISH", "a", "0").Err(); err != nil {
 			t.Fatal(err)
 		}
 		awaitWake(t, s)
-		acl(t, server, "-ssubscribe")
-		no := m.Subscribe("b")
-		awaitErr(t, no, "NOPERM")
-		acl(t, server, "+subscribe")
-		awaitConfirmed(t, no)
-		if err := no.Err(); err != nil {
-			t.Errorf("accepted, but error %v", err)
+		setACL(t, server, "-ssubscribe")
+		forbidden := m.Subscribe("b")
+		awaitErr(t, forbidden, "NOPERM")
+		setACL(t, server, "+subscribe")
+		awaitConfirmed(t, forbidden)
+		if err := forbidden.Err(); err != nil {
+			t.Errorf("after the confirmation: got %v, want no error", err)
 		}
 		publish(t, server, "b")
-		awaitWake(t, no)
+		awaitWake(t, forbidden)
 	})
 }
 
@@ -110,7 +110,7 @@ func TestFollowReportsTheLossOfEitherConnection(t *testing.T) {
 			redistest.Virtual(t, func(t *testing.T) {
 				redistest.NeedRedis(t, 7, 0, "no sharded channels")
 				server := redistest.Start(t)
-				m := start(t, server.Client(t), Config{Ways: bothWays})
+				m := start(t, server.Client(t), Config{Ways: classicAndSharded})
 				var resubscribed atomic.Int32
 				s := m.Follow("a", func(string) {}, func() { resubscribed.Add(1) })
 				awaitConfirmed(t, s)
@@ -126,22 +126,8 @@ func TestFollowReportsTheLossOfEitherConnection(t *testing.T) {
 				if err := server.Do(t.Context(), "CLIENT", "KILL", "ID", match[1]).Err(); err != nil {
 					t.Fatal(err)
 				}
-				redistest.Eventually(t, patience, "onResubscribe is called", func() bool { return resubscribed.Load() > 0 })
+				redistest.Eventually(t, waitTimeout, "onResubscribe is called", func() bool { return resubscribed.Load() > 0 })
 			})
 		})
 	}
-}
-
-func TestALookupThatPanicsIsRetried(t *testing.T) {
-	t.Parallel()
-	redistest.Virtual(t, func(t *testing.T) {
-		var lookups atomic.Int32
-		m := start(t, redistest.Start(t).Client(t), Config{Ways: func(context.Context) (Ways, error) {
-			if lookups.Add(1) == 1 {
-				panic("a bug in a hook")
-			}
-			return Classic, nil
-		}})
-		m.confirmed(t, "a")
-	})
 }

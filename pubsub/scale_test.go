@@ -8,7 +8,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-func TestTwentyThousandChannels(t *testing.T) {
+// All channels are confirmed, confirmed again after the connection is killed, and finally
+// unsubscribed. The durations are logged, not asserted.
+func TestTwentyThousandChannelsSurviveAReconnect(t *testing.T) {
 	server := redistest.Start(t)
 	m := start(t, server.Client(t), Config{})
 	subs := make([]*Subscription, 20_000)
@@ -36,7 +38,7 @@ func TestTwentyThousandChannels(t *testing.T) {
 	for _, s := range subs {
 		s.Close()
 	}
-	redistest.Eventually(t, patience, "unsubscribed", func() bool { return m.subscribed.Load() == 0 })
-	t.Logf("20 000 channels: called in %v, confirmed after %v, after a kill again in %v, gone %v after Close (1 s of it Linger)",
+	redistest.Eventually(t, waitTimeout, "all channels are unsubscribed", func() bool { return m.subscribed.Load() == 0 })
+	t.Logf("20,000 channels: Subscribe took %v, confirmation %v, reconnection %v and unsubscribing %v (including 1 s of Linger)",
 		subscribed, confirmed, again, time.Since(began))
 }
