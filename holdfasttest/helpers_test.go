@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-// virtual runs test as a parallel subtest in a bubble.
+// virtual runs test as a parallel subtest in a synctest bubble.
 func virtual(t *testing.T, name string, test func(t *testing.T)) {
 	t.Run(name, func(t *testing.T) {
 		t.Parallel()
@@ -59,7 +59,7 @@ func record(test func(t testing.TB)) *recorder {
 	return r
 }
 
-// wantFailures checks that r has one failure for each of want, which contains it.
+// wantFailures checks that r's failures contain the strings of want, one each, in order.
 func wantFailures(t *testing.T, r *recorder, want ...string) {
 	t.Helper()
 	if !slices.EqualFunc(r.failures, want, strings.Contains) {

@@ -124,7 +124,7 @@ func forEachKind(t *testing.T, test func(t *testing.T, f fixture)) {
 			virtual(t, k.name+"/"+s.name, func(t *testing.T) { test(t, newFixture(t, k, s)) })
 		}
 		if k.servers > 1 {
-			continue // a single attempt can time out on a slow machine; see TestQuorumInRealTime
+			continue // a single attempt can time out on a slow machine
 		}
 		t.Run(k.name+"/real time", func(t *testing.T) {
 			if k.name != "plain" {
@@ -137,10 +137,12 @@ func forEachKind(t *testing.T, test func(t *testing.T, f fixture)) {
 }
 
 // tryOnce makes a single attempt, and unlocks if it succeeds.
-func (s subject) tryOnce(ctx context.Context) error { return s.pass(ctx, holdfast.WithWait(0)) }
+func (s subject) tryOnce(ctx context.Context) error {
+	return s.acquireAndUnlock(ctx, holdfast.WithWait(0))
+}
 
-// pass acquires and unlocks.
-func (s subject) pass(ctx context.Context, opts ...holdfast.AcquireOption) error {
+// acquireAndUnlock acquires the subject and unlocks it immediately.
+func (s subject) acquireAndUnlock(ctx context.Context, opts ...holdfast.AcquireOption) error {
 	hold, err := s.acquire(ctx, opts...)
 	if err != nil {
 		return err
@@ -148,12 +150,12 @@ func (s subject) pass(ctx context.Context, opts ...holdfast.AcquireOption) error
 	return hold.Unlock(ctx)
 }
 
-// startWaiter runs pass in the background. In virtual time, it checks that the call is
-// still waiting after d.
+// startWaiter runs acquireAndUnlock in the background. In virtual time, it checks that
+// the call is still waiting after d.
 func (s subject) startWaiter(t *testing.T, d time.Duration) <-chan error {
 	t.Helper()
 	result := make(chan error, 1)
-	go func() { result <- s.pass(t.Context()) }()
+	go func() { result <- s.acquireAndUnlock(t.Context()) }()
 	if inBubble() {
 		time.Sleep(d)
 		synctest.Wait()
@@ -164,6 +166,8 @@ func (s subject) startWaiter(t *testing.T, d time.Duration) <-chan error {
 	return result
 }
 
+// Busy makes attempts fail and callers wait, for any length of time. The function that it
+// returns wakes them, and may be called twice.
 func TestBusyBlocksUntilFreed(t *testing.T) {
 	forEachKind(t, func(t *testing.T, f fixture) {
 		start := time.Now()
@@ -184,6 +188,8 @@ func TestBusyBlocksUntilFreed(t *testing.T) {
 	})
 }
 
+// Lose accepts the lock or the hold. When it returns, the hold's context is canceled with
+// ErrLost, another process can acquire the lock, and Unlock reports the loss.
 func TestLoseEndsTheHoldAndFreesTheLock(t *testing.T) {
 	forEachKind(t, func(t *testing.T, f fixture) {
 		for _, by := range []string{"lock", "hold"} {
@@ -220,6 +226,8 @@ func TestLoseWakesWaiters(t *testing.T) {
 	})
 }
 
+// Between Down and Up, calls of all clients fail with ErrUnavailable or keep waiting. A
+// hold survives a short outage.
 func TestDownFailsCallsUntilUp(t *testing.T) {
 	forEachKind(t, func(t *testing.T, f fixture) {
 		all := func(change func(testing.TB, *holdfast.Client)) {
@@ -238,7 +246,7 @@ func TestDownFailsCallsUntilUp(t *testing.T) {
 
 		all(holdfasttest.Down)
 		wantError(t, "single attempt", f.ours.tryOnce(t.Context()), holdfast.ErrUnavailable)
-		wantError(t, "bounded wait", f.ours.pass(t.Context(), holdfast.WithWait(20*time.Millisecond)), holdfast.ErrUnavailable)
+		wantError(t, "bounded wait", f.ours.acquireAndUnlock(t.Context(), holdfast.WithWait(20*time.Millisecond)), holdfast.ErrUnavailable)
 		waiter := f.ours.startWaiter(t, 2*time.Second)
 		start = time.Now()
 		all(holdfasttest.Up)
@@ -247,7 +255,8 @@ func TestDownFailsCallsUntilUp(t *testing.T) {
 	})
 }
 
-func TestLeasesFollowTheClock(t *testing.T) {
+// A renewed hold outlasts its 30 s lease, and a fixed lease expires on time.
+func TestLeasesAreRenewedAndExpireInVirtualTime(t *testing.T) {
 	t.Parallel()
 	for _, k := range kinds {
 		virtual(t, k.name, func(t *testing.T) {

@@ -12,13 +12,15 @@ import (
 	"github.com/holdfast-go/holdfast/holdfasttest"
 )
 
-const forgetLine = "18"
+const leakLine = "18" // the line of the Lock call in lockAndLeak
 
-func forget(l holdfast.Lock) func(context.Context) error {
+func lockAndLeak(l holdfast.Lock) func(context.Context) error {
 	return func(ctx context.Context) error { _, err := l.Lock(ctx); return err }
 }
 
-func TestWhatCountsAsALeak(t *testing.T) {
+// Each case ends a test in a different state, and lists the failures that the cleanup
+// must report.
+func TestOnlyHoldsThatAreNeitherUnlockedNorLostAreLeaks(t *testing.T) {
 	t.Parallel()
 	ctx := context.Background()
 	const leak, leakAtClose = `leaked a hold of "a"`, "Client.Close does not unlock it"
@@ -35,8 +37,8 @@ func TestWhatCountsAsALeak(t *testing.T) {
 			_ = must(a.Lock(must(a.Lock(ctx)).Context(ctx))).Unlock(ctx)
 		}, []string{leak}},
 		{"the inner of two reentrant holds", func(_ testing.TB, _ *holdfast.Client, a holdfast.Lock) {
-			_ = a.Do(ctx, forget(a))
-		}, []string{"acquired at holdfasttest/leak_test.go:" + forgetLine}},
+			_ = a.Do(ctx, lockAndLeak(a))
+		}, []string{"acquired at holdfasttest/leak_test.go:" + leakLine}},
 		{"in a peer", func(t testing.TB, client *holdfast.Client, _ holdfast.Lock) {
 			must(holdfasttest.NewPeer(t, client).RLock("a").Lock(ctx))
 		}, []string{leak}},
@@ -129,7 +131,7 @@ func TestLogIsPrintedOnlyAfterAFailure(t *testing.T) {
 			}
 		})
 		if got := strings.Contains(strings.Join(r.logs, ""), "hold lost"); got != fail {
-			t.Errorf("failed: %v, got the log %q", fail, r.logs)
+			t.Errorf("test failed %v: got the log %q, want a log only after a failure", fail, r.logs)
 		}
 	}
 }

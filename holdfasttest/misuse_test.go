@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-go/holdfast/holdfasttest"
 )
 
+// Each invalid use of the kit fails the calling test with a message that explains it.
 func TestMisuseFailsTheTest(t *testing.T) {
 	t.Parallel()
 	ctx := context.Background()

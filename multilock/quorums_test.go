@@ -17,9 +17,10 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// A multi lock gives back what its quorum locks have won. A late member that has joined that a moment ago goes with it,
-// though its round has not let go of it yet.
-func TestALateMemberIsGivenBackWithItsHold(t *testing.T) {
+// A multi lock releases the quorum locks that it has acquired. A late member has just
+// joined such a hold, and its round still has the member's mutex. releaseAll must wait
+// for the mutex and release the member, because the round will not.
+func TestReleaseAllWaitsForAQuorumMemberThatHasJustJoinedTheHold(t *testing.T) {
 	server := redistest.Start(t)
 	rdb := server.Client(t)
 	e := engine.New(engine.Config{
@@ -36,11 +37,11 @@ func TestALateMemberIsGivenBackWithItsHold(t *testing.T) {
 		t.Fatal(err)
 	}
 	if busy, err := engine.TryAcquireAll(claims); busy != nil || err != nil {
-		t.Fatal(busy, err)
+		t.Fatalf("TryAcquireAll: got %v, %v, want success", busy, err)
 	}
 	h := group.NewHold(&group.Group{Title: "red(orders, orders, orders)"}, []holding.MemberHold{claims[0].Hold()}, 1, 0)
 	m := &quorum.Member{Claim: claims[0]}
-	m.Lock() // as if its round had not let go of it yet
+	m.Lock() // as its round would
 	a := &acquisition{Call: group.Call{SingleAttempt: true}, quorums: []*quorum.Acquisition{{Members: []*quorum.Member{m}}}}
 	done := make(chan struct{})
 	go func() {
@@ -49,10 +50,10 @@ func TestALateMemberIsGivenBackWithItsHold(t *testing.T) {
 	}()
 	select {
 	case <-done:
-		t.Error("it is left in the hold that is given back")
+		t.Error("got releaseAll returning while the member's mutex is held, want it to wait")
 	case <-time.After(50 * time.Millisecond):
 	}
 	m.Unlock()
 	<-done
-	redistest.Eventually(t, 5*time.Second, "it is released", func() bool { return server.Do(context.Background(), "EXISTS", "orders").Val() == int64(0) })
+	redistest.Eventually(t, 5*time.Second, "the member's key is deleted", func() bool { return server.Do(context.Background(), "EXISTS", "orders").Val() == int64(0) })
 }

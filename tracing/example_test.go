@@ -99,7 +99,7 @@ func ExampleTracer_WithOverflowHandler() {
 func ExampleHold_CountLost() {
 	tracer, _ := tracing.New(printer{}, metricnoop.NewMeterProvider())
 	hold := tracer.Hold(context.Background(), nil, "rlock", "lock:orders", "id:1")
-	hold.End(tracing.Expired) // the fixed lease has run out
+	hold.End(tracing.Expired) // the fixed lease has expired
 	hold.CountLost()          // a late Unlock shows that the work outlasted it
 	// Output: lock.hold
 }

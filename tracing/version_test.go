@@ -11,7 +11,8 @@ import (
 	nooptrace "go.opentelemetry.io/otel/trace/noop"
 )
 
-func TestVersionInAProgram(t *testing.T) {
+// The version is empty if the build information has no released version of the module.
+func TestTheVersionIsReadFromTheBuildInfo(t *testing.T) {
 	other := &debug.Module{Path: "example.com/other", Version: "v9.9.9"}
 	for _, test := range []struct {
 		name string
@@ -20,8 +21,8 @@ func TestVersionInAProgram(t *testing.T) {
 	}{
 		{"a dependency", debug.BuildInfo{Deps: []*debug.Module{other, {Path: Scope, Version: "v0.1.0"}}}, "v0.1.0"},
 		{"a fork", debug.BuildInfo{Deps: []*debug.Module{{Path: Scope, Version: "v0.1.0", Replace: other}}}, "v9.9.9"},
-		{"a folder", debug.BuildInfo{Deps: []*debug.Module{{Path: Scope, Version: "v0.1.0", Replace: &debug.Module{Path: "../holdfast"}}}}, ""},
-		{"its own command", debug.BuildInfo{Main: debug.Module{Path: Scope, Version: "v0.1.0"}}, "v0.1.0"},
+		{"a local directory", debug.BuildInfo{Deps: []*debug.Module{{Path: Scope, Version: "v0.1.0", Replace: &debug.Module{Path: "../holdfast"}}}}, ""},
+		{"the main module", debug.BuildInfo{Main: debug.Module{Path: Scope, Version: "v0.1.0"}}, "v0.1.0"},
 		{"a working copy", debug.BuildInfo{Main: debug.Module{Path: Scope, Version: "(devel)"}}, ""},
 		{"a program without it", debug.BuildInfo{Main: *other}, ""},
 	} {
@@ -50,7 +51,7 @@ func (s scopes) Meter(name string, opts ...metric.MeterOption) metric.Meter {
 	return s.MeterProvider.Meter(name, opts...)
 }
 
-func TestTheScopeHasTheVersion(t *testing.T) {
+func TestTracerAndMeterScopesCarryTheVersion(t *testing.T) {
 	recorded := version
 	defer func() { version = recorded }()
 	version = func() string { return "v1.2.3" }

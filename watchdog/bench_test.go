@@ -22,7 +22,7 @@ func (l *benchLease) Renewal() script.Op              { return script.Op{Keys: l
 func (l *benchLease) Renewed(script.Reply, time.Time) { l.done <- struct{}{} }
 func (l *benchLease) Lapsed()                         {}
 
-// fill puts 100,000 leases whose renewals are spread over ten seconds, an hour from now.
+// fill schedules the leases. Their renewals are an hour away and spread over ten seconds.
 func fill(w *Watchdog, leases []benchLease) {
 	now := time.Now().Add(time.Hour)
 	for i := range leases {
@@ -31,19 +31,19 @@ func fill(w *Watchdog, leases []benchLease) {
 	}
 }
 
-// answerAll is a Send whose calls are answered at once.
-func answerAll(ops []script.Op, answered func([]script.Reply, time.Time)) func(time.Duration) bool {
-	answers := make([]script.Reply, len(ops))
-	for i := range answers {
-		answers[i] = renewed
+// replyToAll is a Send that confirms every renewal immediately.
+func replyToAll(ops []script.Op, onReply func([]script.Reply, time.Time)) func(time.Duration) bool {
+	replies := make([]script.Reply, len(ops))
+	for i := range replies {
+		replies[i] = renewed
 	}
-	go answered(answers, time.Now())
+	go onReply(replies, time.Now())
 	return func(time.Duration) bool { return false }
 }
 
-// An unlock and a lock beside 100,000 others.
+// BenchmarkRemovePut measures an unlock and a lock while 100,000 leases are scheduled.
 func BenchmarkRemovePut(b *testing.B) {
-	w := New(answerAll, shard)
+	w := New(replyToAll, shard)
 	defer w.Close()
 	leases := make([]benchLease, many)
 	fill(w, leases)
@@ -56,9 +56,9 @@ func BenchmarkRemovePut(b *testing.B) {
 	}
 }
 
-// All 100,000 rescheduled.
+// BenchmarkReschedule measures rescheduling 100,000 leases.
 func BenchmarkReschedule(b *testing.B) {
-	w := New(answerAll, shard)
+	w := New(replyToAll, shard)
 	defer w.Close()
 	leases := make([]benchLease, many)
 	for b.Loop() {
@@ -66,9 +66,10 @@ func BenchmarkReschedule(b *testing.B) {
 	}
 }
 
-// A lock and an unlock of a client that holds nothing else.
+// BenchmarkPutRemoveAlone measures a lock and an unlock while no other lease is
+// scheduled.
 func BenchmarkPutRemoveAlone(b *testing.B) {
-	w := New(answerAll, shard)
+	w := New(replyToAll, shard)
 	defer w.Close()
 	l := &benchLease{}
 	b.ReportAllocs()
@@ -79,14 +80,14 @@ func BenchmarkPutRemoveAlone(b *testing.B) {
 	}
 }
 
-// What 100,000 leases cost in the watchdog, beside themselves.
+// BenchmarkMemory reports the watchdog's memory per lease, excluding the lease itself.
 func BenchmarkMemory(b *testing.B) {
 	var before, after runtime.MemStats
 	leases := make([]benchLease, many)
 	for b.Loop() {
 		runtime.GC()
 		runtime.ReadMemStats(&before)
-		w := New(answerAll, shard)
+		w := New(replyToAll, shard)
 		fill(w, leases)
 		runtime.GC()
 		runtime.ReadMemStats(&after)
@@ -97,11 +98,11 @@ func BenchmarkMemory(b *testing.B) {
 	b.ReportMetric(float64(int64(after.HeapAlloc-before.HeapAlloc))/many, "heap-B/lease")
 }
 
-// A round in which 100,000 renewals are due at once, from the first to the last
-// answer.
+// BenchmarkRound measures a round of 100,000 renewals that are due at the same time, up
+// to the last reply.
 func BenchmarkRound(b *testing.B) {
 	done := make(chan struct{}, many)
-	w := New(answerAll, shard)
+	w := New(replyToAll, shard)
 	defer w.Close()
 	leases := make([]benchLease, many)
 	for i := range leases {

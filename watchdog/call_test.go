@@ -27,6 +27,8 @@ func (l *opLease) Renewal() script.Op {
 func (l *opLease) Renewed(script.Reply, time.Time) { l.replies++ }
 func (l *opLease) Lapsed()                         {}
 
+// An operation is still waiting to be sent when its lease is rescheduled or removed. Its
+// retry then expires. The first send expires only if it is upkeep for a removed lease.
 func TestUnsentOperationsExpireOnceTheyAreObsolete(t *testing.T) {
 	put := func(w *Watchdog, l *opLease) { w.Put(&l.entry, l, Schedule{Deadline: time.Now().Add(time.Hour)}) }
 	remove := func(w *Watchdog, l *opLease) { w.Remove(&l.entry) }
@@ -48,9 +50,9 @@ func TestUnsentOperationsExpireOnceTheyAreObsolete(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var ops []script.Op
-				var answers []func([]script.Reply, time.Time)
-				w := New(func(call []script.Op, answer func([]script.Reply, time.Time)) func(time.Duration) bool {
-					ops, answers = append(ops, call...), append(answers, answer)
+				var replies []func([]script.Reply, time.Time)
+				w := New(func(call []script.Op, reply func([]script.Reply, time.Time)) func(time.Duration) bool {
+					ops, replies = append(ops, call...), append(replies, reply)
 					return func(time.Duration) bool { return false }
 				}, shard)
 				defer w.Close()
@@ -69,7 +71,7 @@ func TestUnsentOperationsExpireOnceTheyAreObsolete(t *testing.T) {
 				var got []bool
 				for i, op := range ops {
 					got = append(got, op.Expired != nil && op.Expired())
-					answers[i]([]script.Reply{{Err: script.ErrExpired}}, time.Now())
+					replies[i]([]script.Reply{{Err: script.ErrExpired}}, time.Now())
 				}
 				if !slices.Equal(got, test.want) || l.replies != test.wantErrors {
 					t.Errorf("got expired %v and %d errors, want %v and %d", got, l.replies, test.want, test.wantErrors)

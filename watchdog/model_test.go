@@ -13,16 +13,15 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// A model is what the watchdog promises, without a heap or a goroutine: it follows
-// what is done to the leases and objects to each call that may not come now, and
-// to each that has not come.
+// A model states the watchdog's guarantees without a heap or a goroutine. It tracks the
+// leases, and records a violation for each callback that is early, late or missing.
 type model struct {
 	w      *Watchdog
 	leases []*modelLease
-	calls  []*modelCall // not answered yet
+	calls  []*modelCall // unanswered calls
 
-	mu  sync.Mutex
-	bad []string
+	mu         sync.Mutex
+	violations []string
 }
 
 type modelLease struct {
@@ -31,27 +30,28 @@ type modelLease struct {
 	entry Entry
 
 	// guarded by m.mu
-	there    bool
-	life     int
-	latest   *modelCall // with the latest copy of this life
-	schedule Schedule
-	from, by time.Time // the next copy is not sent before, and not after; zero: none
-	reply    string    // what Renewed does
-	told     int       // answers
+	scheduled  bool
+	generation int
+	latest     *modelCall // the call with this generation's latest renewal
+	schedule   Schedule
+	from, by   time.Time // the earliest and latest time of the next renewal; zero: none
+	outcome    string    // what Renewed does
+	replies    int       // the number of Renewed calls
 }
 
 type modelCall struct {
-	m        *model
-	leases   []*modelLease
-	lives    []int
-	queued   bool // guarded by m.mu
-	answered func([]script.Reply, time.Time)
-	sent     time.Time
+	m           *model
+	leases      []*modelLease
+	generations []int
+	queued      bool // guarded by m.mu
+	onReply     func([]script.Reply, time.Time)
+	sent        time.Time
 }
 
-func (m *model) object(ok bool, text string) {
+// require records a violation unless ok. m.mu must be held.
+func (m *model) require(ok bool, text string) {
 	if !ok {
-		m.bad = append(m.bad, text)
+		m.violations = append(m.violations, text)
 	}
 }
 
@@ -61,9 +61,9 @@ func (m *model) shard(key string) string { return key[:1] }
 func (l *modelLease) put(s Schedule) {
 	l.m.mu.Lock()
 	defer l.m.mu.Unlock()
-	if !l.there {
-		l.there, l.latest = true, nil
-		l.life++
+	if !l.scheduled {
+		l.scheduled, l.latest = true, nil
+		l.generation++
 	}
 	l.schedule, l.by, l.from = s, s.RenewAt, s.RenewAt
 	if !s.RenewAt.IsZero() {
@@ -75,7 +75,7 @@ func (l *modelLease) put(s Schedule) {
 func (l *modelLease) remove() {
 	l.m.mu.Lock()
 	defer l.m.mu.Unlock()
-	l.there = false
+	l.scheduled = false
 	l.m.w.Remove(&l.entry)
 }
 
@@ -83,10 +83,10 @@ func (l *modelLease) Renewal() script.Op {
 	m, now := l.m, time.Now()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.object(l.there, "renewed though not there")
-	m.object(now.Before(l.schedule.Deadline), "renewed after its deadline")
-	m.object(!l.from.IsZero() && !now.Before(l.from), "renewed too early")
-	m.object(l.latest == nil || !l.latest.queued, "doubled though still queued")
+	m.require(l.scheduled, "renewed although not scheduled")
+	m.require(now.Before(l.schedule.Deadline), "renewed after its deadline")
+	m.require(!l.from.IsZero() && !now.Before(l.from), "renewed too early")
+	m.require(l.latest == nil || !l.latest.queued, "retried while the previous send is still queued")
 	l.by = now.Add(l.schedule.Retry)
 	l.from = l.by.Add(-maxSlack)
 	return script.Op{Keys: []string{l.key}}
@@ -94,11 +94,11 @@ func (l *modelLease) Renewal() script.Op {
 
 func (l *modelLease) Renewed(_ script.Reply, _ time.Time) {
 	l.m.mu.Lock()
-	l.told++
-	reply, s := l.reply, l.schedule
+	l.replies++
+	outcome, s := l.outcome, l.schedule
 	l.m.mu.Unlock()
 	now := time.Now()
-	switch reply {
+	switch outcome {
 	case "renewed":
 		if !s.RenewAt.IsZero() {
 			s.RenewAt = now.Add(time.Second)
@@ -113,21 +113,21 @@ func (l *modelLease) Renewed(_ script.Reply, _ time.Time) {
 func (l *modelLease) Lapsed() {
 	l.m.mu.Lock()
 	defer l.m.mu.Unlock()
-	l.m.object(l.there, "lapsed though not there")
-	l.m.object(time.Now().Equal(l.schedule.Deadline), "lapsed at another time than its deadline")
-	l.there = false
+	l.m.require(l.scheduled, "lapsed although not scheduled")
+	l.m.require(time.Now().Equal(l.schedule.Deadline), "lapsed at a time other than its deadline")
+	l.scheduled = false
 }
 
-func (m *model) send(ops []script.Op, answered func([]script.Reply, time.Time)) func(time.Duration) bool {
+func (m *model) send(ops []script.Op, onReply func([]script.Reply, time.Time)) func(time.Duration) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	c := &modelCall{m: m, queued: true, answered: answered, sent: time.Now()}
-	m.object(len(ops) > 0 && len(ops) <= maxCallCost, "a call of another size than 1 to 100")
+	c := &modelCall{m: m, queued: true, onReply: onReply, sent: time.Now()}
+	m.require(len(ops) > 0 && len(ops) <= maxCallCost, "a call with fewer than 1 or more than 100 operations")
 	for _, op := range ops {
 		i := slices.IndexFunc(m.leases, func(l *modelLease) bool { return l.key == op.Keys[0] })
 		l := m.leases[i]
-		m.object(m.shard(l.key) == m.shard(ops[0].Keys[0]), "a call to two servers")
-		c.leases, c.lives = append(c.leases, l), append(c.lives, l.life)
+		m.require(m.shard(l.key) == m.shard(ops[0].Keys[0]), "a call to two servers")
+		c.leases, c.generations = append(c.leases, l), append(c.generations, l.generation)
 		l.latest = c
 	}
 	m.calls = append(m.calls, c)
@@ -138,9 +138,9 @@ func (m *model) send(ops []script.Op, answered func([]script.Reply, time.Time)) 
 	}
 }
 
-// leave lets a call leave its queue: from now on a copy may follow. If one was due
-// already it was left out, maybe a moment ago, and follows after a pause.
-func (c *modelCall) leave() {
+// dequeue marks the call as sent, so that a retry may follow. A retry that was already
+// due has been skipped, and the next one follows within the retry interval.
+func (c *modelCall) dequeue() {
 	c.m.mu.Lock()
 	defer c.m.mu.Unlock()
 	if !c.queued {
@@ -155,63 +155,64 @@ func (c *modelCall) leave() {
 	}
 }
 
-// answer answers a call and checks who is told.
-func (c *modelCall) answer(t *rapid.T, reply string) {
-	c.leave()
+// respond replies to the call, and checks that only leases of the same generation receive
+// the reply.
+func (c *modelCall) respond(t *rapid.T, outcome string) {
+	c.dequeue()
 	m := c.m
-	answers := make([]script.Reply, len(c.leases))
+	results := make([]script.Reply, len(c.leases))
 	want := map[*modelLease]int{}
 	m.mu.Lock()
 	m.calls = slices.DeleteFunc(m.calls, func(other *modelCall) bool { return other == c })
 	for i, l := range c.leases {
-		answers[i] = renewed
-		if reply == "unknown" {
-			answers[i] = script.Reply{Err: errors.New("EOF")}
+		results[i] = renewed
+		if outcome == "unknown" {
+			results[i] = script.Reply{Err: errors.New("EOF")}
 		}
-		l.reply = reply
-		want[l] = l.told
-		if l.there && l.life == c.lives[i] {
+		l.outcome = outcome
+		want[l] = l.replies
+		if l.scheduled && l.generation == c.generations[i] {
 			want[l]++
 		}
 	}
 	m.mu.Unlock()
-	go c.answered(answers, c.sent)
+	go c.onReply(results, c.sent)
 	synctest.Wait()
-	for l, told := range want {
-		if l.told != told {
-			t.Fatalf("%s: told %d answers, want %d", l.key, l.told, told)
+	for l, replies := range want {
+		if l.replies != replies {
+			t.Fatalf("%s: got %d replies, want %d", l.key, l.replies, replies)
 		}
 	}
 }
 
-// check compares once nothing moves any more.
+// check verifies the guarantees once all goroutines are idle.
 func (m *model) check(t *rapid.T) {
 	synctest.Wait()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	now, there := time.Now(), 0
+	now, scheduled := time.Now(), 0
 	for _, l := range m.leases {
-		if !l.there {
+		if !l.scheduled {
 			continue
 		}
-		there++
-		waits := l.latest != nil && l.latest.queued
+		scheduled++
+		queued := l.latest != nil && l.latest.queued
 		if !now.Before(l.schedule.Deadline) {
-			t.Fatalf("%s: not lapsed %v after its deadline", l.key, now.Sub(l.schedule.Deadline))
+			t.Fatalf("%s: got no lapse %v after its deadline, want one", l.key, now.Sub(l.schedule.Deadline))
 		}
-		if !l.by.IsZero() && !waits && now.After(l.by) {
-			t.Fatalf("%s: not renewed %v after it was due", l.key, now.Sub(l.by))
+		if !l.by.IsZero() && !queued && now.After(l.by) {
+			t.Fatalf("%s: got no renewal %v after it was due, want one", l.key, now.Sub(l.by))
 		}
 	}
-	if len(m.bad) > 0 {
-		t.Fatalf("%v", m.bad)
+	if len(m.violations) > 0 {
+		t.Fatalf("got the violations %v, want none", m.violations)
 	}
-	if got := m.w.Len(); got != there {
-		t.Fatalf("Len: got %d, want %d", got, there)
+	if got := m.w.Len(); got != scheduled {
+		t.Fatalf("Len: got %d, want %d", got, scheduled)
 	}
 }
 
-// draw makes a schedule, in the past too.
+// drawSchedule draws a schedule, whose renewal may be in the past.
 func drawSchedule(t *rapid.T) Schedule {
 	ms := func(from, to int, name string) time.Duration {
 		return time.Duration(rapid.IntRange(from, to).Draw(t, name)) * time.Millisecond
@@ -224,7 +225,9 @@ func drawSchedule(t *rapid.T) Schedule {
 	return s
 }
 
-func TestAnyOrderOfEvents(t *testing.T) {
+// Random sequences of Put, Remove, sends, replies and pauses are checked against the
+// model.
+func TestRandomEventsNeverCauseAnEarlyLateOrMissingCallback(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		rapid.SyncTest(t, func(t *rapid.T) {
 			m := &model{}
@@ -234,23 +237,24 @@ func TestAnyOrderOfEvents(t *testing.T) {
 				m.leases = append(m.leases, &modelLease{m: m, key: key})
 			}
 			lease := func(t *rapid.T) *modelLease {
-				// Not drawn from the leases: rapid prints what it draws, and would read them.
+				// Draw an index: rapid prints what it draws, and printing a lease would
+				// be a data race.
 				return m.leases[rapid.IntRange(0, len(m.leases)-1).Draw(t, "lease")]
 			}
-			open := func(t *rapid.T) *modelCall {
+			pending := func(t *rapid.T) *modelCall {
 				m.mu.Lock()
 				defer m.mu.Unlock()
 				if len(m.calls) == 0 {
-					t.Skip("no call is open")
+					t.Skip("no call is pending")
 				}
 				return m.calls[rapid.IntRange(0, len(m.calls)-1).Draw(t, "call")]
 			}
 			t.Repeat(map[string]func(*rapid.T){
-				"put":    func(t *rapid.T) { lease(t).put(drawSchedule(t)) },
-				"remove": func(t *rapid.T) { lease(t).remove() },
-				"leave":  func(t *rapid.T) { open(t).leave() },
-				"answer": func(t *rapid.T) {
-					open(t).answer(t, rapid.SampledFrom([]string{"renewed", "gone", "unknown"}).Draw(t, "reply"))
+				"put":     func(t *rapid.T) { lease(t).put(drawSchedule(t)) },
+				"remove":  func(t *rapid.T) { lease(t).remove() },
+				"dequeue": func(t *rapid.T) { pending(t).dequeue() },
+				"reply": func(t *rapid.T) {
+					pending(t).respond(t, rapid.SampledFrom([]string{"renewed", "gone", "unknown"}).Draw(t, "reply"))
 				},
 				"wait": func(t *rapid.T) {
 					time.Sleep(time.Duration(rapid.IntRange(1, 1500).Draw(t, "ms")) * time.Millisecond)

@@ -10,9 +10,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// Calls that are not full go out by their first deadline too.
-func TestSmallCallsGoByTheirFirstDeadline(t *testing.T) {
-	bubble(t, func(t *testing.T, s *server, w *Watchdog) {
+// Twenty servers have one renewal each, so no call is full.
+func TestPartialCallsAreSentInDeadlineOrder(t *testing.T) {
+	withWatchdog(t, func(t *testing.T, s *fakeServer, w *Watchdog) {
 		var want []string
 		for i := range 20 {
 			l := &lease{w: w, key: string(rune('z' - i)), term: 30*time.Second + time.Duration(i)*time.Microsecond}
@@ -28,8 +28,9 @@ func TestSmallCallsGoByTheirFirstDeadline(t *testing.T) {
 	})
 }
 
-// A renewal is early only to go with another one.
-func TestARenewalIsNotEarlyAlone(t *testing.T) {
+// A renewal is sent up to 5 ms early to share a round with another renewal, but not to
+// share it with a lapse.
+func TestARenewalIsSentEarlyOnlyToJoinAnother(t *testing.T) {
 	for _, test := range []struct {
 		name      string
 		others    []time.Duration // when others are renewed
@@ -42,12 +43,12 @@ func TestARenewalIsNotEarlyAlone(t *testing.T) {
 		{name: "with another one 6 ms before", others: []time.Duration{994 * time.Millisecond}, wantAfter: time.Second},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			bubble(t, func(t *testing.T, s *server, w *Watchdog) {
-				s.change(func() { s.answer = func(string) (script.Reply, bool) { return script.Reply{}, false } })
+			withWatchdog(t, func(t *testing.T, s *fakeServer, w *Watchdog) {
+				s.change(func() { s.reply = func(string) (script.Reply, bool) { return script.Reply{}, false } })
 				start := time.Now()
 				var after []time.Duration
 				l := &funcLease{renewal: func() { after = append(after, time.Since(start)) }}
-				w.Put(&l.entry, l, hourly(start))
+				w.Put(&l.entry, l, renewInOneSecond(start))
 				for _, at := range test.others {
 					other := &funcLease{}
 					w.Put(&other.entry, other, Schedule{RenewAt: start.Add(at), Retry: time.Hour, Deadline: start.Add(time.Hour)})
@@ -59,17 +60,17 @@ func TestARenewalIsNotEarlyAlone(t *testing.T) {
 				time.Sleep(1500 * time.Millisecond)
 				synctest.Wait()
 				if len(after) != 1 || after[0] != test.wantAfter {
-					t.Errorf("renewed after %v, want once after %v", after, test.wantAfter)
+					t.Errorf("got renewals after %v, want one after %v", after, test.wantAfter)
 				}
 			})
 		})
 	}
 }
 
-// Locks that are taken and freed at once do not wake the goroutine each time: it
-// puts its timer off only when it goes off.
-func TestTheTimerIsNotPutOff(t *testing.T) {
-	bubble(t, func(t *testing.T, s *server, w *Watchdog) {
+// The timer is postponed only when it fires. Locks that are acquired and released in
+// quick succession therefore do not wake the goroutine each time.
+func TestRemovingALeaseDoesNotPostponeTheTimer(t *testing.T) {
+	withWatchdog(t, func(t *testing.T, s *fakeServer, w *Watchdog) {
 		armed := func() instant {
 			synctest.Wait()
 			w.mu.Lock()
@@ -77,43 +78,42 @@ func TestTheTimerIsNotPutOff(t *testing.T) {
 			return w.wakeAt
 		}
 		l := &funcLease{}
-		w.Put(&l.entry, l, hourly(time.Now()))
+		w.Put(&l.entry, l, renewInOneSecond(time.Now()))
 		first := armed()
 		w.Remove(&l.entry)
 		time.Sleep(time.Millisecond)
-		earlier := &funcLease{} // wakes it once more
+		earlier := &funcLease{} // wakes the goroutine again
 		w.Put(&earlier.entry, earlier, Schedule{Deadline: time.Now().Add(time.Millisecond)})
 		time.Sleep(2 * time.Millisecond)
 		if got := armed(); got != never {
-			t.Errorf("armed for %v with nothing to keep, want never", time.Duration(got))
+			t.Errorf("got the timer set for %v without any lease, want never", time.Duration(got))
 		}
 		for range 10 {
-			w.Put(&l.entry, l, hourly(time.Now()))
+			w.Put(&l.entry, l, renewInOneSecond(time.Now()))
 			if got := armed(); got > first+instant(time.Second) {
-				t.Errorf("armed for %v", time.Duration(got))
+				t.Errorf("got the timer set for %v, want at most a second after the first renewal", time.Duration(got))
 			}
 			before := armed()
 			w.Remove(&l.entry)
 			w.signal()
 			if got := armed(); got != before {
-				t.Errorf("armed for %v after a removal, want still %v", time.Duration(got), time.Duration(before))
+				t.Errorf("got the timer set for %v after a removal, want still %v", time.Duration(got), time.Duration(before))
 			}
 		}
 	})
 }
 
-// An answered call is not kept in memory by its entries, whichever comes first, the
-// answer or the return of Send.
-func TestAnAnsweredCallIsForgotten(t *testing.T) {
+// The reply may arrive before or after Send returns.
+func TestAnEntryDoesNotRetainACallThatHasItsReply(t *testing.T) {
 	for _, delay := range []time.Duration{0, time.Second} {
 		t.Run(fmt.Sprint(delay), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := New(func(ops []script.Op, answered func([]script.Reply, time.Time)) func(time.Duration) bool {
+				w := New(func(ops []script.Op, onReply func([]script.Reply, time.Time)) func(time.Duration) bool {
 					go func() {
 						time.Sleep(delay)
-						answered([]script.Reply{renewed}, time.Now())
+						onReply([]script.Reply{renewed}, time.Now())
 					}()
-					time.Sleep(time.Millisecond) // nothing that a Send should do, but the answer may be that quick
+					time.Sleep(time.Millisecond) // a real Send does not block, but the reply can be this fast
 					return func(time.Duration) bool { return false }
 				}, shard)
 				defer w.Close()
@@ -124,24 +124,25 @@ func TestAnAnsweredCallIsForgotten(t *testing.T) {
 				w.mu.Lock()
 				defer w.mu.Unlock()
 				if l.entry.call != nil {
-					t.Error("the entry still has the call")
+					t.Error("got an entry that still refers to the call, want nil")
 				}
 			})
 		})
 	}
 }
 
-// queued may take a mutex under which somebody calls the watchdog.
-func TestQueuedIsAskedWithNoMutexHeld(t *testing.T) {
+// The function that Send returns may lock a mutex under which other code calls the
+// watchdog, so holding the watchdog's mutex could deadlock.
+func TestQueuedIsCalledWithoutTheWatchdogsMutex(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		asked := 0
+		calls := 0
 		var w *Watchdog
 		w = New(func([]script.Op, func([]script.Reply, time.Time)) func(time.Duration) bool {
 			w.Len()
 			return func(time.Duration) bool {
-				asked++
+				calls++
 				if !w.mu.TryLock() {
-					t.Error("queued was asked under the watchdog's mutex")
+					t.Error("got a call of queued with the watchdog's mutex held, want it unlocked")
 					return true
 				}
 				w.mu.Unlock()
@@ -150,11 +151,94 @@ func TestQueuedIsAskedWithNoMutexHeld(t *testing.T) {
 		}, shard)
 		defer w.Close()
 		l := &funcLease{renewal: func() { w.Len() }}
-		w.Put(&l.entry, l, hourly(time.Now()))
+		w.Put(&l.entry, l, renewInOneSecond(time.Now()))
 		time.Sleep(2500 * time.Millisecond)
 		synctest.Wait()
-		if asked != 1 {
-			t.Errorf("queued was asked %d times, want 1", asked)
+		if calls != 1 {
+			t.Errorf("got %d calls of queued, want 1", calls)
+		}
+	})
+}
+
+// Three leases lapse at the same time, and the first callback removes the others.
+func TestARemovedLeaseIsNotReportedAsLapsedInTheSameRound(t *testing.T) {
+	withWatchdog(t, func(t *testing.T, s *fakeServer, w *Watchdog) {
+		leases := make([]funcLease, 3)
+		calls := 0
+		for i := range leases {
+			leases[i].lapsed = func() {
+				calls++
+				for j := range leases {
+					w.Remove(&leases[j].entry)
+				}
+			}
+			w.Put(&leases[i].entry, &leases[i], Schedule{Deadline: time.Now().Add(time.Second)})
+		}
+		time.Sleep(time.Minute)
+		synctest.Wait()
+		if calls != 1 {
+			t.Errorf("got %d lapses, want 1: the first removed the others", calls)
+		}
+	})
+}
+
+// Three renewals are due at the same time, and the first callback removes the others.
+func TestARemovedLeaseIsNotRenewedInTheSameRound(t *testing.T) {
+	withWatchdog(t, func(t *testing.T, s *fakeServer, w *Watchdog) {
+		s.change(func() { s.reply = func(string) (script.Reply, bool) { return script.Reply{}, false } })
+		leases := make([]funcLease, 3)
+		calls := 0
+		for i := range leases {
+			leases[i].renewal = func() {
+				calls++
+				for j := range leases {
+					w.Remove(&leases[j].entry)
+				}
+			}
+			w.Put(&leases[i].entry, &leases[i], renewInOneSecond(time.Now()))
+		}
+		time.Sleep(time.Minute)
+		synctest.Wait()
+		if calls != 1 {
+			t.Errorf("got %d renewals, want 1: the first removed the others", calls)
+		}
+	})
+}
+
+// The process pauses in the middle of a round. Leases whose deadlines pass meanwhile are
+// not renewed, although they were valid when the round began.
+func TestLeasesThatLapseDuringAPausedRoundAreNotRenewed(t *testing.T) {
+	withWatchdog(t, func(t *testing.T, s *fakeServer, w *Watchdog) {
+		leases := make([]funcLease, 3)
+		renewals, lapses := 0, 0
+		for i := range leases {
+			leases[i].renewal = func() { renewals++; time.Sleep(2 * time.Hour) }
+			leases[i].lapsed = func() { lapses++ }
+			w.Put(&leases[i].entry, &leases[i], renewInOneSecond(time.Now()))
+		}
+		time.Sleep(24 * time.Hour)
+		synctest.Wait()
+		if renewals != 1 || lapses != len(leases) {
+			t.Errorf("got %d renewals and %d lapses, want 1 and %d", renewals, lapses, len(leases))
+		}
+	})
+}
+
+func TestADeadlineIsReportedDuringALongRound(t *testing.T) {
+	withWatchdog(t, func(t *testing.T, s *fakeServer, w *Watchdog) {
+		start := time.Now()
+		var lapsed time.Duration
+		urgent := &funcLease{lapsed: func() { lapsed = time.Since(start) }}
+		w.Put(&urgent.entry, urgent, Schedule{Deadline: start.Add(1500 * time.Millisecond)})
+		leases := make([]funcLease, 5000)
+		for i := range leases {
+			leases[i].renewal = func() { time.Sleep(time.Millisecond) }
+			w.Put(&leases[i].entry, &leases[i], renewInOneSecond(start))
+		}
+		time.Sleep(time.Minute)
+		synctest.Wait()
+		if lapsed < 1500*time.Millisecond || lapsed > 2600*time.Millisecond {
+			t.Errorf("got the lapse after %v, want soon after 1.5s, although the round lasts until 6s", lapsed)
 		}
 	})
 }

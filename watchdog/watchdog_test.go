@@ -16,119 +16,10 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// A lease of the tests keeps itself alive as the engine's owners do, and notes what
-// happens to it.
-type lease struct {
-	w     *Watchdog
-	key   string
-	term  time.Duration
-	entry Entry
-
-	mu       sync.Mutex
-	deadline time.Time
-	renewals []time.Time // copies that were sent
-	answers  []string
-	lapsed   []time.Time
-}
-
-func (l *lease) Renewal() script.Op {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.renewals = append(l.renewals, time.Now())
-	return script.Op{Keys: []string{l.key}}
-}
-
-func (l *lease) Renewed(answer script.Reply, sent time.Time) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	switch {
-	case answer.Err != nil:
-		l.answers = append(l.answers, "unknown")
-	case answer.Values[0] == "gone":
-		l.answers = append(l.answers, "gone")
-		l.w.Remove(&l.entry)
-	default:
-		l.answers = append(l.answers, "renewed")
-		l.put(sent)
-	}
-}
-
-func (l *lease) Lapsed() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.lapsed = append(l.lapsed, time.Now())
-}
-
-// put schedules the lease as confirmed at that time. Under l.mu.
-func (l *lease) put(sent time.Time) {
-	l.deadline = sent.Add(l.term)
-	l.w.Put(&l.entry, l, Schedule{RenewAt: sent.Add(l.term / 3), Retry: l.term / 30, Deadline: l.deadline})
-}
-
-func (l *lease) start() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.put(time.Now())
-}
-
-// A server of the tests answers calls after a delay, or never, and notes them.
-type server struct {
-	mu     sync.Mutex
-	calls  [][]string // keys, a call each
-	delay  time.Duration
-	answer func(key string) (script.Reply, bool) // false: no answer to the whole call
-	queued bool
-}
-
-var renewed = script.Reply{Values: []any{"renewed"}}
-
-func (s *server) send(ops []script.Op, answered func([]script.Reply, time.Time)) func(time.Duration) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	var keys []string
-	answers := make([]script.Reply, len(ops))
-	ok := true
-	for i, op := range ops {
-		keys = append(keys, op.Keys[0])
-		answers[i] = renewed
-		if s.answer != nil {
-			var answers1 bool
-			answers[i], answers1 = s.answer(op.Keys[0])
-			ok = ok && answers1
-		}
-	}
-	s.calls = append(s.calls, keys)
-	if ok {
-		sent := time.Now()
-		time.AfterFunc(s.delay, func() { answered(answers, sent) })
-	}
-	return func(time.Duration) bool {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		return s.queued
-	}
-}
-
-func (s *server) change(f func()) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	f()
-}
-
-// shard groups keys by their first letter.
-func shard(key string) string { return key[:1] }
-
-func bubble(t *testing.T, test func(t *testing.T, s *server, w *Watchdog)) {
-	synctest.Test(t, func(t *testing.T) {
-		s := &server{delay: time.Millisecond}
-		w := New(s.send, shard)
-		defer w.Close()
-		test(t, s, w)
-	})
-}
-
+// For three hours, 50 leases are each renewed once per third of their term, and none
+// lapses.
 func TestEachLeaseIsRenewedForHours(t *testing.T) {
-	bubble(t, func(t *testing.T, s *server, w *Watchdog) {
+	withWatchdog(t, func(t *testing.T, s *fakeServer, w *Watchdog) {
 		var leases []*lease
 		for i := range 50 {
 			l := &lease{w: w, key: fmt.Sprint(i%3, "-", i), term: time.Duration(1+i%5) * 6 * time.Second}
@@ -149,9 +40,9 @@ func TestEachLeaseIsRenewedForHours(t *testing.T) {
 	})
 }
 
-func TestADeadlineIsExact(t *testing.T) {
-	bubble(t, func(t *testing.T, s *server, w *Watchdog) {
-		s.change(func() { s.answer = func(string) (script.Reply, bool) { return script.Reply{}, false } })
+func TestAnUnconfirmedLeaseLapsesExactlyAtItsDeadline(t *testing.T) {
+	withWatchdog(t, func(t *testing.T, s *fakeServer, w *Watchdog) {
+		s.change(func() { s.reply = func(string) (script.Reply, bool) { return script.Reply{}, false } })
 		for i := range 20 {
 			l := &lease{w: w, key: "k", term: time.Second + time.Duration(i)*time.Nanosecond}
 			l.start()
@@ -159,7 +50,7 @@ func TestADeadlineIsExact(t *testing.T) {
 				l.mu.Lock()
 				defer l.mu.Unlock()
 				if len(l.lapsed) != 1 || !l.lapsed[0].Equal(l.deadline) {
-					t.Errorf("lapsed at %v, want once at %v", l.lapsed, l.deadline)
+					t.Errorf("got lapses at %v, want one at %v", l.lapsed, l.deadline)
 				}
 			}()
 		}
@@ -171,47 +62,47 @@ func TestADeadlineIsExact(t *testing.T) {
 }
 
 func TestALeaseWithoutRenewalOnlyLapses(t *testing.T) {
-	bubble(t, func(t *testing.T, s *server, w *Watchdog) {
+	withWatchdog(t, func(t *testing.T, s *fakeServer, w *Watchdog) {
 		l := &lease{w: w, key: "k"}
 		start := time.Now()
 		w.Put(&l.entry, l, Schedule{Deadline: start.Add(time.Hour)})
 		time.Sleep(2 * time.Hour)
 		synctest.Wait()
 		if len(l.renewals) != 0 || len(l.lapsed) != 1 || l.lapsed[0].Sub(start) != time.Hour {
-			t.Errorf("got renewals %v, lapses %v", l.renewals, l.lapsed)
+			t.Errorf("got renewals %v and lapses %v, want only one lapse after an hour", l.renewals, l.lapsed)
 		}
 	})
 }
 
-func TestCopiesFollowUntilThereIsAnAnswer(t *testing.T) {
-	bubble(t, func(t *testing.T, s *server, w *Watchdog) {
-		silent := true
+func TestARenewalIsRetriedUntilItGetsAReply(t *testing.T) {
+	withWatchdog(t, func(t *testing.T, s *fakeServer, w *Watchdog) {
+		unresponsive := true
 		s.change(func() {
-			s.answer = func(string) (script.Reply, bool) { return renewed, !silent }
+			s.reply = func(string) (script.Reply, bool) { return renewed, !unresponsive }
 		})
 		l := &lease{w: w, key: "k", term: 30 * time.Second}
 		l.start()
 		time.Sleep(15500 * time.Millisecond) // due at 10 s, then each second
 		l.mu.Lock()
 		if n := len(l.renewals); n < 5 || n > 6 {
-			t.Errorf("got %d copies in 5.5 s of silence, want 6", n)
+			t.Errorf("got %d sends in 5.5 s without a reply, want 5 or 6", n)
 		}
 		l.mu.Unlock()
-		s.change(func() { silent = false })
+		s.change(func() { unresponsive = false })
 		time.Sleep(time.Hour)
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		if len(l.lapsed) != 0 {
-			t.Error("it lapsed though it was answered in time")
+			t.Error("got a lapse although a reply came before the deadline, want none")
 		}
 	})
 }
 
-func TestWhatIsStillQueuedIsNotDoubled(t *testing.T) {
-	bubble(t, func(t *testing.T, s *server, w *Watchdog) {
+func TestARenewalIsNotRetriedWhileItIsStillQueued(t *testing.T) {
+	withWatchdog(t, func(t *testing.T, s *fakeServer, w *Watchdog) {
 		s.change(func() {
 			s.queued = true
-			s.answer = func(string) (script.Reply, bool) { return script.Reply{}, false }
+			s.reply = func(string) (script.Reply, bool) { return script.Reply{}, false }
 		})
 		l := &lease{w: w, key: "k", term: 30 * time.Second}
 		l.start()
@@ -226,30 +117,32 @@ func TestWhatIsStillQueuedIsNotDoubled(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		s.change(func() {
 			if len(s.calls) < 2 {
-				t.Error("no copy followed once the first had left its queue")
+				t.Error("got no retry after the first call was sent, want one")
 			}
 		})
 	})
 }
 
-func TestGoneEndsRenewal(t *testing.T) {
-	bubble(t, func(t *testing.T, s *server, w *Watchdog) {
+// The lease removes itself when the reply reports that it no longer exists.
+func TestALeaseThatIsGoneFromRedisIsNeitherRenewedNorLapsed(t *testing.T) {
+	withWatchdog(t, func(t *testing.T, s *fakeServer, w *Watchdog) {
 		s.change(func() {
-			s.answer = func(string) (script.Reply, bool) { return script.Reply{Values: []any{"gone"}}, true }
+			s.reply = func(string) (script.Reply, bool) { return script.Reply{Values: []any{"gone"}}, true }
 		})
 		l := &lease{w: w, key: "k", term: 30 * time.Second}
 		l.start()
 		time.Sleep(time.Hour)
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if len(l.renewals) != 1 || !slices.Equal(l.answers, []string{"gone"}) || len(l.lapsed) != 0 {
-			t.Errorf("got %d renewals, answers %v, lapses %v", len(l.renewals), l.answers, l.lapsed)
+		if len(l.renewals) != 1 || !slices.Equal(l.replies, []string{"gone"}) || len(l.lapsed) != 0 {
+			t.Errorf("got %d renewals, replies %v and lapses %v, want 1, gone and none", len(l.renewals), l.replies, l.lapsed)
 		}
 	})
 }
 
-func TestNothingAfterRemove(t *testing.T) {
-	bubble(t, func(t *testing.T, s *server, w *Watchdog) {
+// A reply that is in flight during Remove is dropped, even if the lease is added again.
+func TestARemovedLeaseGetsNoCallbacks(t *testing.T) {
+	withWatchdog(t, func(t *testing.T, s *fakeServer, w *Watchdog) {
 		s.change(func() { s.delay = 3 * time.Second })
 		l := &lease{w: w, key: "k", term: 30 * time.Second}
 		l.start()
@@ -258,11 +151,11 @@ func TestNothingAfterRemove(t *testing.T) {
 		w.Remove(&l.entry)
 		time.Sleep(time.Hour)
 		l.mu.Lock()
-		if len(l.answers) != 0 || len(l.lapsed) != 0 || len(l.renewals) != 1 {
-			t.Errorf("after Remove: answers %v, lapses %v, %d renewals", l.answers, l.lapsed, len(l.renewals))
+		if len(l.replies) != 0 || len(l.lapsed) != 0 || len(l.renewals) != 1 {
+			t.Errorf("after Remove: got replies %v, lapses %v and %d renewals, want none, none and 1", l.replies, l.lapsed, len(l.renewals))
 		}
 		l.mu.Unlock()
-		// An answer to an earlier life is dropped too.
+		// A reply to an earlier generation of the entry is dropped too.
 		l.start()
 		time.Sleep(10500 * time.Millisecond)
 		w.Remove(&l.entry)
@@ -270,16 +163,16 @@ func TestNothingAfterRemove(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if len(l.answers) != 0 {
-			t.Errorf("got answers %v of an earlier life", l.answers)
+		if len(l.replies) != 0 {
+			t.Errorf("got replies %v to an earlier generation, want none", l.replies)
 		}
 	})
 }
 
-func TestOneServerDelaysNoOther(t *testing.T) {
-	bubble(t, func(t *testing.T, s *server, w *Watchdog) {
+func TestAFailingServerDoesNotAffectLeasesOnOthers(t *testing.T) {
+	withWatchdog(t, func(t *testing.T, s *fakeServer, w *Watchdog) {
 		s.change(func() {
-			s.answer = func(key string) (script.Reply, bool) {
+			s.reply = func(key string) (script.Reply, bool) {
 				if shard(key) == "b" {
 					return script.Reply{Err: errors.New("down")}, true
 				}
@@ -287,7 +180,7 @@ func TestOneServerDelaysNoOther(t *testing.T) {
 			}
 		})
 		leases := map[string]*lease{}
-		for _, key := range []string{"a", "b", "c"} { // silent, failing, well
+		for _, key := range []string{"a", "b", "c"} { // unresponsive, failing, healthy
 			leases[key] = &lease{w: w, key: key, term: 30 * time.Second}
 			leases[key].start()
 		}
@@ -302,7 +195,7 @@ func TestOneServerDelaysNoOther(t *testing.T) {
 }
 
 func TestCallsAreGroupedByServerAndBounded(t *testing.T) {
-	bubble(t, func(t *testing.T, s *server, w *Watchdog) {
+	withWatchdog(t, func(t *testing.T, s *fakeServer, w *Watchdog) {
 		for i := range 450 {
 			l := &lease{w: w, key: string(rune('a'+i%2)) + fmt.Sprint(i), term: 30*time.Second - time.Duration(i)*time.Microsecond}
 			l.start()
@@ -315,20 +208,20 @@ func TestCallsAreGroupedByServerAndBounded(t *testing.T) {
 			for _, keys := range s.calls {
 				for _, key := range keys {
 					if len(keys) > 100 || shard(key) != shard(keys[0]) {
-						t.Errorf("got a call of %d, with %s and %s", len(keys), keys[0], key)
+						t.Errorf("got a call of %d keys with %s and %s, want at most 100 of one server", len(keys), keys[0], key)
 					}
 				}
 			}
 			if first := s.calls[0][0]; first != "b449" && first != "a448" {
-				t.Errorf("the first renewal is %s, want that of the earliest deadline", first)
+				t.Errorf("got the first renewal for %s, want the earliest deadline", first)
 			}
 		})
 	})
 }
 
-// After a stop of the process deadlines come before renewals.
-func TestWhatHasLapsedIsNotRenewed(t *testing.T) {
-	bubble(t, func(t *testing.T, s *server, w *Watchdog) {
+// After a process pause, the renewal and the deadline are both due. The deadline wins.
+func TestALeasePastItsDeadlineLapsesWithoutARenewal(t *testing.T) {
+	withWatchdog(t, func(t *testing.T, s *fakeServer, w *Watchdog) {
 		l := &lease{w: w, key: "k"}
 		past := time.Now().Add(-time.Second)
 		w.Put(&l.entry, l, Schedule{RenewAt: past.Add(-time.Minute), Deadline: past, Retry: time.Second})
@@ -340,16 +233,36 @@ func TestWhatHasLapsedIsNotRenewed(t *testing.T) {
 	})
 }
 
-func TestCloseEndsEverything(t *testing.T) {
-	bubble(t, func(t *testing.T, s *server, w *Watchdog) {
-		l := &lease{w: w, key: "k", term: 30 * time.Second}
-		l.start()
-		w.Close()
-		w.Close()
-		l.start()
-		time.Sleep(time.Hour)
-		if len(l.renewals) != 0 || len(l.lapsed) != 0 || w.Len() != 0 {
-			t.Errorf("after Close: %d renewals, %d lapses, Len %d", len(l.renewals), len(l.lapsed), w.Len())
+// Eight goroutines and the callbacks call the watchdog concurrently, for the race
+// detector.
+func TestMethodsAreSafeForConcurrentUse(t *testing.T) {
+	withWatchdog(t, func(t *testing.T, s *fakeServer, w *Watchdog) {
+		s.change(func() { s.delay = 3 * time.Millisecond })
+		var group sync.WaitGroup
+		for g := range 8 {
+			group.Go(func() {
+				leases := make([]lease, 20)
+				for i := range leases {
+					leases[i] = lease{w: w, key: fmt.Sprint(i), term: time.Duration(10+g+i) * time.Millisecond}
+				}
+				for round := range 300 {
+					l := &leases[(round*7)%len(leases)]
+					if (round+g)%3 == 0 {
+						w.Remove(&l.entry)
+					} else {
+						l.start()
+					}
+					w.Len()
+					time.Sleep(time.Duration(round%5) * time.Millisecond)
+				}
+				for i := range leases {
+					w.Remove(&leases[i].entry)
+				}
+			})
+		}
+		group.Wait()
+		if w.Len() != 0 {
+			t.Errorf("Len: got %d, want 0", w.Len())
 		}
 	})
 }

@@ -22,14 +22,16 @@ func TestASiteIdentifiesItsGoroutine(t *testing.T) {
 	}
 }
 
-func TestGoroutinesAreAlwaysRateLimited(t *testing.T) {
+// With Unlimited set, a capture beyond the rate limit has a call site but no goroutine
+// ID.
+func TestGoroutineCaptureIsRateLimitedEvenIfSitesAreNot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &Recorder{Unlimited: true}
 		for range PerSecond {
 			capture(r)
 		}
 		if site := capture(r); site.Goroutine() != 0 || site.String() == "" {
-			t.Errorf("got %q on goroutine %d, want only the place", site, site.Goroutine())
+			t.Errorf("got %q on goroutine %d, want only the call site", site, site.Goroutine())
 		}
 		if time.Sleep(2 * time.Second); capture(r).Goroutine() == 0 {
 			t.Error("got no goroutine in a later second, want one")

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// The slots are what CLUSTER KEYSLOT of a Redis 7.0 answers.
-func TestSlotIsRedisSlot(t *testing.T) {
+// The expected slots are the replies of Redis 7.0 to CLUSTER KEYSLOT.
+func TestSlotMatchesClusterKeyslot(t *testing.T) {
 	for key, want := range map[string]int{
 		"":                     0,
 		"123456789":            12739,
@@ -23,7 +23,7 @@ func TestSlotIsRedisSlot(t *testing.T) {
 	}
 }
 
-func TestCompanionsAreRedissons(t *testing.T) {
+func TestChannelQueueAndTimeoutNamesMatchRedisson(t *testing.T) {
 	for prefix, companion := range map[string]func(string) string{
 		"redisson_lock__channel": Channel, "redisson_lock_queue": Queue, "redisson_lock_timeout": Timeout,
 	} {
@@ -35,37 +35,39 @@ func TestCompanionsAreRedissons(t *testing.T) {
 			"plain":    ":{plain}",
 		} {
 			if got := companion(name); got != prefix+want {
-				t.Errorf("of %q: got %q, want %q", name, got, prefix+want)
+				t.Errorf("name %q: got %q, want %q", name, got, prefix+want)
 			}
 		}
 	}
 }
 
-// The rows of redisson-wire.md 1.2 and of hazard 0.10.
-func TestOneSlotRefusesTheNamesThatRedissonBreaks(t *testing.T) {
+// Unbalanced or empty braces in a name put its channel and queue into another slot than
+// the lock's key.
+func TestInOneSlotRejectsNamesWhoseKeysRedissonPutsInDifferentSlots(t *testing.T) {
 	for _, name := range []string{"plain", "a{b}c", "{b}", "a{b}{c}", "}{x}", "{a}}", "naïve name", "{shop}:7"} {
 		if !InOneSlot(name) {
-			t.Errorf("OneSlot(%q): got false, want true", name)
+			t.Errorf("InOneSlot(%q): got false, want true", name)
 		}
 	}
 	for _, name := range []string{"a{b", "a}b", "a{}b", "{}", "{}x", "a{", "}", "a{}b{c}"} {
 		if InOneSlot(name) {
-			t.Errorf("OneSlot(%q): got true, want false", name)
+			t.Errorf("InOneSlot(%q): got true, want false", name)
 		}
 	}
 }
 
-// Whatever the bytes: a name that OneSlot lets through has no companion elsewhere.
-func FuzzOneSlot(f *testing.F) {
+// InOneSlot is true exactly if the name's channel, queue and timeout keys are in its
+// slot.
+func FuzzInOneSlotAgreesWithSlot(f *testing.F) {
 	f.Add("a{b}c")
 	f.Add("}{")
 	f.Fuzz(func(t *testing.T, name string) {
 		if !strings.ContainsAny(name, "{}") && !InOneSlot(name) && name != "" {
-			t.Errorf("OneSlot(%q): got false for a name without braces", name)
+			t.Errorf("InOneSlot(%q): got false for a name without braces, want true", name)
 		}
 		for _, companion := range []func(string) string{Channel, Queue, Timeout} {
 			if InOneSlot(name) != (Slot(name) == Slot(companion(name))) {
-				t.Errorf("OneSlot(%q): got %v, but its key is in slot %d, %s in %d",
+				t.Errorf("InOneSlot(%q): got %v, but its key is in slot %d, %s in %d",
 					name, InOneSlot(name), Slot(name), companion(name), Slot(companion(name)))
 			}
 		}

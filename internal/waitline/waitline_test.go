@@ -54,7 +54,7 @@ func (c *caller) receiveHandoff(t *rapid.T, started bool) {
 	}
 }
 
-// Whatever the order of operations, each lane is in FIFO order with demands that never
+// In any order of operations, each queue is in FIFO order with demands that never
 // decrease, its first waiter is awake, and only the head receives handoffs.
 func TestQueuesNeverForgetAWaiter(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
@@ -138,6 +138,8 @@ func TestQueuesNeverForgetAWaiter(t *testing.T) {
 	})
 }
 
+// Callers of an open queue try concurrently. After one fails, new callers wait until the
+// head admits them, as far as the free capacity allows.
 func TestAnOpenQueueAdmitsCallersUntilAnAttemptFails(t *testing.T) {
 	var qs Queues[int]
 	join := func(want Role) *Waiter[int] {
@@ -164,6 +166,7 @@ func TestAnOpenQueueAdmitsCallersUntilAnAttemptFails(t *testing.T) {
 	join(Admitted)
 }
 
+// A lane is one of the queues of a name. 300 callers with three demands need three lanes.
 func TestCallersOfEqualDemandShareALane(t *testing.T) {
 	var qs Queues[int]
 	for i := range 300 {
