@@ -6,16 +6,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// now is the machine's monotonic clock in nanoseconds, the same in all processes.
+// now returns the machine's monotonic clock in nanoseconds. All processes share it.
 func now() int64 {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &ts); err != nil {
-		panic(err) // every Linux has it
+		panic(err) // Linux always has this clock
 	}
 	return ts.Nano()
 }
 
-// monotonic is a time of this process on that clock.
+// monotonic converts a time of this process to the clock of now.
 func monotonic(t time.Time) int64 { return now() - int64(time.Since(t)) }
 
 const (

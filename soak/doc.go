@@ -7,7 +7,7 @@
 //	go run . -only cluster -short -dir out -keep   matching rounds, keeping histories
 //	go run . -failover -duration 1h                only the failover rounds
 //	go run . check out/00-cluster.jsonl            recheck a history without servers
-//	go run . controls                              only the mutations
+//	go run . mutations                             only the mutations
 //
 // The make targets pass SOAKFLAGS to the command. Two rounds run concurrently by default
 // (-at-once). A status line counts acquires, faults and violations. At the end, or after
@@ -16,10 +16,10 @@
 // The exit status is 0 only if there was no violation and the run did enough work. A
 // short run needs 15,000 acquires and 300 faults, and must catch every mutation. A long
 // run needs 20,000 acquires per minute. Both need every type of fault three times, two
-// failovers, ten slot migrations and ten histories that Porcupine decided. In the advisory
-// queues, they need a killed and a stopped waiter of every type, one of each that rests
-// behind the head, and ten attempts from a client's further lanes. -only turns these
-// minimums off.
+// failovers, ten slot migrations and ten histories that Porcupine decided. In the
+// advisory queues, they need a killed and a stopped waiter of every type, one of each
+// that rests behind the head, and ten attempts from a client's further lanes. -only turns
+// these minimums off.
 //
 // # Parts
 //
@@ -33,7 +33,41 @@
 // for a quorum. The servers sync the append-only file on every write, except in rounds
 // without persistence and in the round "held", which syncs once a second.
 //
+// # Files
+//
+// The prefix of a file's name gives its role:
+//
+//	workload*.go     how the workers use locks, with one file for each lock type
+//	fault*.go        what is injected, by target; fault_schedule.go decides when
+//	check*.go        what is verified in a history; check.go selects the checks
+//	mutation_*.go    the rounds that expose injected bugs, and how they run
+//	mutations/       the edits to the library that inject those bugs
+//	observer*.go     the go-redis hook that records operations and replies
+//	report*.go       statistics, the minimums for a valid run, and the report
+//
+// The other files are the harness. The first seven are in the order of a run:
+//
+//	main.go          commands and flags
+//	run.go           the loop over rounds; progress.go prints its status
+//	plan.go          which rounds run, and with which load
+//	round.go         a round's configuration, and the runner that executes it
+//	deployment.go    a round's servers and links
+//	worker_pool.go   starts, stops and kills the worker processes
+//	worker.go        a worker's main function and its clients
+//	history.go       the format of a history
+//	register.go      detects overlaps without a clock
+//	freeze.go        detects when the machine was unresponsive
+//	clock.go         the shared clock; span.go has intervals on it
+//	random.go        the seeded random streams
+//
+// To add a workload, list it in workload.go and in a load in plan.go. To add a fault,
+// append it to a list that runner.schedules uses. To add a check, call it from analyze,
+// and test it with a handwritten history (see check_test.go).
+//
 // # Workloads
+//
+// workload.go maps the short names that appear in loads, lock names and violations to
+// the functions that implement these workloads:
 //
 //   - Four contended names and two thousand rarely used ones. The round "restore" uses
 //     so many names that clients acquire with RESTORE.
@@ -57,7 +91,7 @@
 //
 // The round "uses" concentrates on scheduled jobs, leaders and transfers, and its only
 // fault is killing workers. In the round "queue", six workers contend for locks of
-// each type that uses the advisory queue, and up to three are killed or stopped at once.
+// each type that uses the advisory queue, and up to three are killed or stopped together.
 // Two of the locks are mostly held until their waiters rest, and each worker has several
 // callers for a semaphore, which request different numbers of permits.
 //
@@ -89,9 +123,9 @@
 // # Failover rounds
 //
 // A failover round loses data too, but excuses no overlap. Its clients use
-// WithReplicaAcks(1) and a WithRecoveryDelay of 2 s, which is also their longest lease. It
-// runs on Sentinel or on a cluster of three shards, with two replicas for each primary and
-// no persistence. The round "failover-quorum" uses only the delay, and does not count
+// WithReplicaAcks(1) and a WithRecoveryDelay of 2 s, which is also their longest lease.
+// It runs on Sentinel or on a cluster of three shards, with two replicas for each primary
+// and no persistence. The round "failover-quorum" uses only the delay, and does not count
 // toward -duration. A short run has one round of each kind, and -failover runs no others,
 // three at a time. They need about one processor core.
 //
@@ -102,8 +136,8 @@
 //   - The primary is killed while replication is cut or stalled, or a lagging replica is
 //     promoted.
 //   - The primary is replaced while it is frozen, or while it is serving.
-//   - The primary is partitioned with half of the workers. In a variant, one replica stays
-//     with it and changes sides after the recovery delay.
+//   - The primary is partitioned with half of the workers. In a variant, one replica
+//     stays with it and changes sides after the recovery delay.
 //   - A former primary is promoted again before it has synchronized.
 //   - The primary restarts empty or from an old snapshot, or is flushed. In a quorum, two
 //     to five servers restart empty or are flushed.
@@ -111,15 +145,16 @@
 //     for WAIT, slot migration, SIGSTOP, OOM, SCRIPT FLUSH and CLIENT KILL.
 //
 // The faults keep the conditions in docs/failover.md. Automatic failover is therefore
-// enabled only during a fault, and the controller demotes a replaced primary. If a
-// fault fails, or the servers need over a minute to recover, the round ends early and skips
-// the ghost check. That may happen to a tenth of the rounds.
+// enabled only during a fault, and the controller demotes a replaced primary. If a fault
+// fails, or the servers need over a minute to recover, the round ends early and skips the
+// leak check. That may happen to a tenth of the rounds.
 //
-// The hook also reads the witness and WAIT, on a cluster in the client of each node. A yes
-// that they do not confirm starts and moves no trust window. Such a reply, or an operation
-// that failed, explains a stall for 2.2 s after the remaining recovery delay. A data loss
-// explains holds that end early. The checks linear, order and kept do not run, and the
-// marker is no ghost.
+// The hook also reads the witness and WAIT, on a cluster in the client of each node. A
+// successful reply that they do not confirm is untrusted, and neither starts nor extends
+// a trust window. Such a reply, or an operation that failed, explains a stall for 2.2 s
+// after the remaining recovery delay. A data loss explains holds that end early. The
+// checks linear, order and minhold do not run, and the recovery marker does not count as
+// a leak.
 //
 // Each minute of these rounds needs 500 acquires and one data loss after which locks are
 // granted again. Ten minutes need every type of server fault.
@@ -143,10 +178,10 @@
 //     readers or a read under its own write hold. For a semaphore, more permits were
 //     trusted than exist.
 //   - register: two holders that must exclude each other were in the register.
-//   - opened: a latch opened before all of its tasks had started.
+//   - latch: a latch opened before all of its tasks had started.
 //   - window: a hold was trusted for longer than its lease minus the margin, counted from
 //     when the confirmed command was sent, or reported its loss over 0.3 s after that.
-//     In a failover round, also a hold whose acquire was not confirmed.
+//     In a failover round, also a hold whose acquire was untrusted.
 //   - loss: a hold was lost before its trust window ended, although no data was lost. In
 //     the round "held", any loss counts unless the machine froze for a tenth of the
 //     lease.
@@ -158,8 +193,8 @@
 //   - order: a fair lock's waiter was overtaken by a caller that arrived after the
 //     waiter's queue entry was confirmed.
 //   - token: a fencing token was not larger than an earlier one.
-//   - kept: a lock was acquired again before its minimum hold time had passed.
-//   - ghost: at the end, permits were missing or in excess; keys, queue entries,
+//   - minhold: a lock was acquired again before its minimum hold time had passed.
+//   - leak: at the end, permits were missing or in excess; keys, queue entries,
 //     channels, connections, goroutines or calls were left; or the heap had grown by
 //     over 32 MiB (96 MiB in the round "failover-cluster").
 //   - bound: an overlap after data loss lasted longer than allowed.
@@ -168,8 +203,8 @@
 // It first searches for an order in which acquires without a reply were not executed, and
 // then for one in which they were. Among readers, it omits those acquires and the
 // rejections that they explain. It skips fair locks, which order covers, and fenced
-// locks, transfers and minimum hold times, which token, overlap and kept cover. It also
-// omits acquires that yielded to another waiter in the advisory queue.
+// locks, transfers and minimum hold times, which token, overlap and minhold cover. It
+// also omits acquires that yielded to another waiter in the advisory queue.
 //
 // For the stall check, a semaphore is free when no permit is held, and a latch when its
 // last task is counted. A reader may wait for both active and waiting writers. In the
@@ -193,20 +228,22 @@
 //
 // # Mutations
 //
-// controls.go lists the mutations, each with the checks that must catch it. A mutation
-// gets up to three rounds, because some show only if a notification arrives within a few
-// milliseconds. A mutation that no longer applies to the library's source is an error.
+// A mutation is a bug that is injected to show that the checks can fail.
+// mutations/list.go has the edits of each, and mutation_rounds.go has its round and the
+// checks that must catch it. A mutation gets up to three rounds, because some show only
+// if a notification arrives within a few milliseconds. A mutation that no longer applies
+// to the library's source is an error.
 //
-// controls_failover.go runs the failover rounds without the options, where they must show
+// The failover rounds also run without the options, where they must show
 // overlaps, and with five mutations of the options. One of these is a bug only from Redis
 // 7.2, and is skipped on older servers:
 //
-//	HOLDFAST_REDIS_SERVER=valkey-server go run . controls -failover
+//	HOLDFAST_REDIS_SERVER=valkey-server go run . mutations -failover
 //
 // # Seeds
 //
 // One seed derives a random stream for each worker, link and schedule, so the nth command
 // on a link meets the same fault in every run. Real servers are not deterministic, so the
-// history of a failed round is kept. tests/replay_test.go runs the same scenarios in
-// virtual time.
+// history of a failed round is kept. TestReplay in the module tests runs the same
+// scenarios in virtual time.
 package main

@@ -12,69 +12,70 @@ import (
 	"sync"
 )
 
-// A kind of line in a history.
-type kind string
+// An eventKind is the type of a line in a history.
+type eventKind string
 
 const (
-	kindRound   kind = "round"   // the first line: what the round is
-	kindGot     kind = "got"     // a Lock returned a hold
-	kindMiss    kind = "miss"    // a Lock returned an error
-	kindStill   kind = "still"   // a hold says that it is held
-	kindLost    kind = "lost"    // a hold says that it is lost
-	kindEnd     kind = "end"     // an Unlock returned
-	kindOp      kind = "op"      // an operation of a script was answered, or will not be
-	kindSent    kind = "sent"    // an operation is about to be sent, by a worker that may be killed
-	kindClash   kind = "clash"   // somebody was in the register when another one entered
-	kindForce   kind = "force"   // a lock was freed by force
-	kindToken   kind = "token"   // the fencing token of a hold
-	kindKept    kind = "kept"    // for how long a hold's lock is to be kept at least
-	kindFault   kind = "fault"   // a fault, with its start and end
-	kindNoise   kind = "noise"   // the machine itself stood still
-	kindDeath   kind = "death"   // a worker was killed
-	kindGhost   kind = "ghost"   // something was left behind
-	kindFigure  kind = "figure"  // a measure that the report shows
-	kindStop    kind = "stop"    // the workers were told to stop
-	kindOpened  kind = "opened"  // a Wait for a latch returned
-	kindCounted kind = "counted" // a work was counted down
-	kindPause   kind = "pause"   // a witness or a WAIT did not confirm, or a recovery delay was running
+	kindRound         eventKind = "round"   // the round's configuration
+	kindAcquired      eventKind = "got"     // Lock returned a hold
+	kindAcquireFailed eventKind = "miss"    // Lock returned an error
+	kindStillHeld     eventKind = "still"   // a hold is still trusted
+	kindLost          eventKind = "lost"    // a hold reported its loss
+	kindUnlocked      eventKind = "end"     // Unlock returned
+	kindOp            eventKind = "op"      // an operation got a reply or failed
+	kindSent          eventKind = "sent"    // a killable worker is about to send an operation
+	kindConflict      eventKind = "clash"   // a holder found a conflicting hold in the register
+	kindForce         eventKind = "force"   // a lock was force-unlocked
+	kindToken         eventKind = "token"   // the fencing token of a hold
+	kindMinHold       eventKind = "kept"    // the minimum hold time of a hold
+	kindFault         eventKind = "fault"   // a fault, with its start and end
+	kindFreeze        eventKind = "noise"   // a process or server was unresponsive
+	kindDeath         eventKind = "death"   // a worker was killed
+	kindLeak          eventKind = "ghost"   // a resource was leaked
+	kindStat          eventKind = "figure"  // a measurement for the report
+	kindStop          eventKind = "stop"    // the workers were stopped
+	kindLatchOpened   eventKind = "opened"  // a latch's Wait returned
+	kindCountDown     eventKind = "counted" // a task counted its latch down
+	kindPause         eventKind = "pause"   // a confirmation failed, or a recovery delay ran
 )
 
-// An event is one line of a history. Times are nanoseconds of now().
+// An event is one line of a history. Its times are on the clock of now. JSON keys and
+// kinds stay the same when identifiers change, so that saved histories remain readable.
 type event struct {
-	Kind kind  `json:"k"`
-	Call int64 `json:"c,omitempty"` // when it began
-	Time int64 `json:"t"`           // when it was over
+	Kind eventKind `json:"k"`
+	Call int64     `json:"c,omitempty"` // when it began
+	Time int64     `json:"t"`           // when it ended
 
-	Worker string `json:"w,omitempty"`
-	Lock   string `json:"l,omitempty"`
-	Hold   string `json:"h,omitempty"` // one outermost acquisition and what is re-entered under it
-	Owner  string `json:"o,omitempty"` // as Redis knows it
-	Lease  int64  `json:"lease,omitempty"`
-	Own    bool   `json:"own,omitempty"`    // the lease was given, so nobody renews it
-	Polls  bool   `json:"polls,omitempty"`  // waits without messages
-	Reads  bool   `json:"reads,omitempty"`  // shares the lock with others that read
-	Beside string `json:"beside,omitempty"` // of who reads beside its own write: that hold; of an operation that owner
-	Seats  int    `json:"seats,omitempty"`  // permits of a semaphore
-	Trust  int64  `json:"trust,omitempty"`  // the last moment at which the hold was known to be held
-	Late   int64  `json:"late,omitempty"`   // after its window, when the loss was signalled
-	Err    string `json:"err,omitempty"`
+	Worker       string `json:"w,omitempty"`
+	Lock         string `json:"l,omitempty"`
+	Hold         string `json:"h,omitempty"` // an outermost hold, with its reentries
+	Owner        string `json:"o,omitempty"` // as stored in Redis
+	Lease        int64  `json:"lease,omitempty"`
+	FixedLease   bool   `json:"own,omitempty"`    // the lease is not renewed
+	Polls        bool   `json:"polls,omitempty"`  // the caller waits without notifications
+	Reads        bool   `json:"reads,omitempty"`  // a read hold
+	UnderWrite   string `json:"beside,omitempty"` // the enclosing write hold, or its owner in an operation
+	Permits      int    `json:"seats,omitempty"`  // of a semaphore
+	TrustedUntil int64  `json:"trust,omitempty"`  // when the hold was last known to be held
+	Late         int64  `json:"late,omitempty"`   // how long after its window a loss was reported
+	Err          string `json:"err,omitempty"`
 
-	Verb    string  `json:"v,omitempty"` // of an operation
-	Count   int     `json:"n,omitempty"` // before an acquire, after a release
-	Answer  []int64 `json:"a,omitempty"`
-	Unknown bool    `json:"u,omitempty"`     // it may have been executed, or may still be
-	Doubt   string  `json:"doubt,omitempty"` // why the client must not trust a yes
+	Verb      string  `json:"v,omitempty"` // of an operation
+	Count     int     `json:"n,omitempty"` // the hold count before an acquire or after a release
+	Reply     []int64 `json:"a,omitempty"`
+	Unknown   bool    `json:"u,omitempty"`     // it may have been executed, or may still be
+	Untrusted string  `json:"doubt,omitempty"` // why the client must not trust a successful reply
 
-	Entry string `json:"entry,omitempty"` // of an operation on the advisory queue: the waiter's
+	Entry string `json:"entry,omitempty"` // the waiter's entry in the advisory queue
 	queueStatus
 
-	What  string `json:"what,omitempty"`  // of a fault, ghost, figure
-	Tail  int64  `json:"tail,omitempty"`  // how long after its end a fault still explains a stall
-	Round *round `json:"round,omitempty"` // of the first line
+	What  string `json:"what,omitempty"`  // the name of a fault, leak or measurement
+	Grace int64  `json:"tail,omitempty"`  // how long after its end a fault still explains a stall
+	Round *round `json:"round,omitempty"` // for kindRound
 	Value int64  `json:"value,omitempty"`
 
-	nth   int // of an operation: which answer of its command is its own
-	share int // and which part of that, from 1; 0: all of it
+	replyIndex int // the index of an operation's reply within that of its command
+	part       int // its part of a batch operation's reply, from 1; 0: the whole reply
 }
 
 // A queueStatus is what the reply to an acquire or a check reports of the advisory queue.
@@ -86,7 +87,7 @@ type queueStatus struct {
 
 // mayHaveAcquired reports whether an operation is an acquire that Redis has not rejected.
 func (e event) mayHaveAcquired() bool {
-	return strings.HasSuffix(e.Verb, ".acquire") && (len(e.Answer) == 0 || e.Answer[0] == 1)
+	return strings.HasSuffix(e.Verb, ".acquire") && (len(e.Reply) == 0 || e.Reply[0] == 1)
 }
 
 // A recorder appends lines to a history. Each line is one write, so that several
@@ -97,12 +98,12 @@ type recorder struct {
 	err  error
 }
 
-func record(path string) (*recorder, error) {
+func openRecorder(path string) (*recorder, error) {
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	return &recorder{file: file}, err
 }
 
-func (r *recorder) note(e event) {
+func (r *recorder) add(e event) {
 	if e.Time == 0 {
 		e.Time = now()
 	}
@@ -117,7 +118,7 @@ func (r *recorder) note(e event) {
 	}
 }
 
-// close tells whether anything of the record is missing.
+// close returns an error if any event could not be written.
 func (r *recorder) close() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -165,7 +166,7 @@ func readHistory(path string) (r round, events []event, err error) {
 		events = append(events, e)
 	}
 	if r.Name == "" {
-		return r, nil, fmt.Errorf("%s: not a history: it does not say which round it is", path)
+		return r, nil, fmt.Errorf("%s: not a history: no line describes the round", path)
 	}
 	return r, events, nil
 }

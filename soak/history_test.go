@@ -10,8 +10,8 @@ import (
 const (
 	roundLine = `{"k":"round","round":{"Name":"test"}}` + "\n"
 	// The lock's name contains the start of a line.
-	gotLine = `{"k":"got","t":1,"l":"{\"k\":"}` + "\n"
-	endLine = `{"k":"end","t":2,"l":"{\"k\":"}` + "\n"
+	acquiredLine = `{"k":"got","t":1,"l":"{\"k\":"}` + "\n"
+	unlockedLine = `{"k":"end","t":2,"l":"{\"k\":"}` + "\n"
 )
 
 func parseHistory(t *testing.T, text string) ([]event, error) {
@@ -25,19 +25,19 @@ func parseHistory(t *testing.T, text string) ([]event, error) {
 }
 
 func TestAHistoryOmitsALineThatAKilledWorkerDidNotFinish(t *testing.T) {
-	for n := range len(gotLine) {
-		events, err := parseHistory(t, roundLine+gotLine[:n]+endLine)
-		if err != nil || len(events) != 1 || events[0].Kind != kindEnd {
-			t.Errorf("after %q: got %+v and the error %v, want only the next event", gotLine[:n], events, err)
+	for n := range len(acquiredLine) {
+		events, err := parseHistory(t, roundLine+acquiredLine[:n]+unlockedLine)
+		if err != nil || len(events) != 1 || events[0].Kind != kindUnlocked {
+			t.Errorf("after %q: got %+v and the error %v, want only the next event", acquiredLine[:n], events, err)
 		}
 	}
 }
 
 func TestAHistoryWithOtherDamageIsInvalid(t *testing.T) {
 	for name, rest := range map[string]string{
-		"a truncated file":    gotLine[:10],
-		"a truncated line":    gotLine[:10] + "\n" + endLine,
-		"text before a line":  "text" + endLine,
+		"a truncated file":    acquiredLine[:10],
+		"a truncated line":    acquiredLine[:10] + "\n" + unlockedLine,
+		"text before a line":  "text" + unlockedLine,
 		"a line without JSON": "text\n",
 	} {
 		if _, err := parseHistory(t, roundLine+rest); err == nil || !strings.Contains(err.Error(), "line 2") {

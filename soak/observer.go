@@ -1,0 +1,125 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// An observer is a hook in a worker's Redis client. It records every operation of every
+// script, with its outcome.
+type observer struct {
+	recorder *recorder
+	worker   string
+	killable bool // also record operations before they are sent
+	acks     int
+	delay    time.Duration
+}
+
+var _ redis.Hook = (*observer)(nil)
+
+func (o *observer) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (o *observer) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		ops := o.beforeSend(cmd)
+		call := now()
+		err := next(ctx, cmd)
+		o.recordPause(o.confirmationOf(err, cmd), call)
+		o.afterReply(ops, cmd, err, confirmation{})
+		return err
+	}
+}
+
+func (o *observer) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return func(ctx context.Context, cmds []redis.Cmder) error {
+		ops := make([][]event, len(cmds))
+		for i, cmd := range cmds {
+			ops[i] = o.beforeSend(cmd)
+		}
+		call := now()
+		err := next(ctx, cmds)
+		v := o.confirmationOf(err, cmds...)
+		o.recordPause(v, call)
+		for i, cmd := range cmds {
+			o.afterReply(ops[i], cmd, cmd.Err(), v)
+		}
+		return err
+	}
+}
+
+// beforeSend decodes the operations of a command that is about to be sent.
+func (o *observer) beforeSend(cmd redis.Cmder) []event {
+	ops := decodeCommand(stringArgs(cmd.Args()))
+	call := now()
+	for i := range ops {
+		ops[i].Kind, ops[i].Call, ops[i].Worker = kindOp, call, o.worker
+		if o.killable && ops[i].Lock != "" {
+			e := ops[i]
+			e.Kind = kindSent
+			o.recorder.add(e)
+		}
+	}
+	return ops
+}
+
+// afterReply records the outcome of each operation. One that was certainly not executed
+// has an error and no reply, and is not marked as unknown.
+func (o *observer) afterReply(ops []event, cmd redis.Cmder, err error, v confirmation) {
+	at := now()
+	var replies []any
+	if value, ok := cmd.(interface{ Val() any }); ok && (err == nil || wasRead(value.Val())) {
+		args := cmd.Args()
+		err = nil // a later reply of the same pipeline may have been lost
+		replies = splitReplies(value.Val(), len(args) > 0 && fmt.Sprint(args[len(args)-1]) == "")
+	}
+	for _, op := range ops {
+		if op.Lock == "" {
+			continue
+		}
+		op.Time = at
+		switch i := op.replyIndex; {
+		case err != nil:
+			op.Unknown, op.Err = !notExecuted(err), err.Error()
+		case i >= len(replies):
+			op.Unknown, op.Err = true, fmt.Sprintf("only %d replies", len(replies))
+		case op.part > 0:
+			op.Reply, op.Err = decodeReplyPart(replies[i], op.part)
+		case op.Entry != "" && op.Verb != verbLeave:
+			op.Reply, op.queueStatus, op.Err = decodeQueuedReply(replies[i])
+		default:
+			op.Reply, op.Err = decodeReply(replies[i])
+		}
+		o.markUntrusted(&op, v)
+		o.recorder.add(op)
+	}
+}
+
+// wasRead reports whether go-redis has read a complete reply. Otherwise it leaves nil or
+// an empty value.
+func wasRead(reply any) bool {
+	if list, ok := reply.([]any); ok {
+		return list != nil
+	}
+	return reply != nil && reply != ""
+}
+
+// notExecuted reports whether an error proves that the server executed nothing, because
+// it refused the command or never received it.
+func notExecuted(err error) bool {
+	if redis.HasErrorPrefix(err, "MOVED") || redis.HasErrorPrefix(err, "ASK") {
+		return false // the client followed it, with an unknown outcome
+	}
+	var reply redis.Error
+	return errors.As(err, &reply) || isDialError(err) ||
+		errors.Is(err, redis.ErrPoolTimeout) || errors.Is(err, redis.ErrPoolExhausted)
+}
+
+func isDialError(err error) bool {
+	var dial *net.OpError
+	return errors.As(err, &dial) && dial.Op == "dial"
+}
