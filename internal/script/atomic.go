@@ -3,6 +3,7 @@ package script
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/holdfast-go/holdfast/internal/keys"
 )
@@ -42,108 +43,53 @@ var ErrSplit = errors.New("holdfast: the keys may be on different servers")
 // and can be split. Otherwise the keys of a single lock are in different slots, and no
 // retry can help.
 func crossSlotError(op *Op, err error) error {
-	if op.members != nil && len(memberSlots(op)) > 1 {
+	slot := keys.Slot(op.Keys[0])
+	if slices.ContainsFunc(op.members, func(m Op) bool { return keys.Slot(m.Keys[0]) != slot }) {
 		return ErrSplit
 	}
 	return fmt.Errorf("%w: the cluster or proxy puts %q in different slots; check the name and any key-prefix hook",
 		err, op.Keys)
 }
 
-// memberSlots returns the slots of the first keys of an Atomic operation's members.
-func memberSlots(op *Op) map[int]bool {
-	found := map[int]bool{}
-	for i := range op.members {
-		found[keys.Slot(op.members[i].Keys[0])] = true
-	}
-	return found
-}
-
 // Split splits the reply to an Atomic operation into the replies to its n members. If a
 // member failed, it gets its own reply, and the others get ErrRolledBack. If the
 // operation returned an error, every member gets that error.
-func (r Reply) Split(n int) []Reply {
-	members := make([]Reply, n)
-	if r.splitUniform(members) {
-		return members
+func (r Reply) Split(n int) []Reply { return r.split(n, true) }
+
+// split splits the reply of a script's Atomic or Batch variant into the replies to its n
+// operations. [Script] describes the format.
+func (r Reply) split(n int, isAtomic bool) []Reply {
+	if len(r.Values) == 2 && r.Values[0] == int64(1) {
+		if _, uniform := r.Values[1].(int64); uniform {
+			return slices.Repeat([]Reply{r}, n)
+		}
 	}
 	failed, err := r.Ints(1)
 	if err == nil {
-		err = r.splitList(int(failed[0]), members)
-	}
-	for _, member := range members {
-		if member.Err != nil && !errors.Is(member.Err, ErrRolledBack) {
-			err = fmt.Errorf("%w: %v", errUnexpectedReply, r.Values)
+		if members, ok := splitList(n, isAtomic, int(failed[0]), r.Values[1:]); ok {
+			return members
 		}
-	}
-	return failAllIf(err, members)
-}
-
-// splitBatch splits the reply of a Batch variant into the replies to its n operations,
-// which succeed or fail independently.
-func (r Reply) splitBatch(n int) []Reply {
-	members := make([]Reply, n)
-	failed, err := r.Ints(1)
-	switch {
-	case r.splitUniform(members):
-		return members
-	case err != nil:
-	case failed[0] != 0:
 		err = fmt.Errorf("%w: %v", errUnexpectedReply, r.Values)
-	default:
-		err = r.splitList(0, members)
 	}
-	return failAllIf(err, members)
+	return slices.Repeat([]Reply{{Err: err}}, n)
 }
 
-// splitUniform reports whether the reply is {1, n}, which applies to every member. If so,
-// it copies the reply to all members.
-func (r Reply) splitUniform(members []Reply) bool {
-	if len(r.Values) != 2 || r.Values[0] != int64(1) {
-		return false
-	}
-	if _, ok := r.Values[1].(int64); !ok {
-		return false
-	}
-	for i := range members {
-		members[i] = r
-	}
-	return true
-}
-
-// failAllIf replaces every member's reply with err, unless err is nil.
-func failAllIf(err error, members []Reply) []Reply {
-	for i := range members {
-		if err != nil {
-			members[i] = Reply{Err: err}
+// splitList decodes the replies that follow the first value of {0, reply, reply, ...} or
+// {failed, reply}. failed is the 1-based index of the member that failed, or 0. Only the
+// operations of a Batch have errors of their own.
+func splitList(n int, isAtomic bool, failed int, given []any) (members []Reply, ok bool) {
+	members = slices.Repeat([]Reply{{Err: ErrRolledBack}}, n)
+	switch {
+	case failed == 0 && len(given) == n:
+		for i, value := range given {
+			members[i] = parseReply(value)
 		}
-	}
-	return members
-}
-
-// splitList decodes {0, reply, reply, ...} or {failed, reply} into members. failed is the
-// 1-based index of the member that failed, or 0.
-func (r Reply) splitList(failed int, members []Reply) error {
-	given := r.Values[1:]
-	want := len(members)
-	if failed > 0 {
-		want = 1
-	}
-	if failed < 0 || failed > len(members) || len(given) != want {
-		return fmt.Errorf("%w: %v", errUnexpectedReply, r.Values)
-	}
-	for i := range members {
-		members[i].Err = ErrRolledBack
-	}
-	for i, member := range given {
-		if failed > 0 {
-			i = failed - 1
-		}
-		reply := parseReply(member)
+		return members, !isAtomic || !slices.ContainsFunc(members, func(m Reply) bool { return m.Err != nil })
+	case isAtomic && 1 <= failed && failed <= n && len(given) == 1:
+		m := parseReply(given[0])
+		members[failed-1] = m
 		// A member that failed cannot report success.
-		if failed > 0 && len(reply.Values) > 0 && reply.Values[0] == int64(1) {
-			return fmt.Errorf("%w: %v", errUnexpectedReply, r.Values)
-		}
-		members[i] = reply
+		return members, m.Err == nil && (len(m.Values) == 0 || m.Values[0] != int64(1))
 	}
-	return nil
+	return nil, false
 }

@@ -2,6 +2,8 @@ package script
 
 import (
 	"errors"
+
+	"github.com/redis/go-redis/v9"
 )
 
 // This file decides whether operations that need confirmation are sent at all. Without
@@ -104,4 +106,27 @@ func (f *Confirmer) preflight(p *primary, keys []string, batch []*Call) (noGrant
 		p.replaced.Store(false)
 	}
 	return noGrants, nil
+}
+
+// Check verifies that a primary can confirm locks, and starts its marker.
+// node is nil unless the client is a cluster client. recovering is why the server grants
+// no new locks yet, if so. Only the Redis client's own timeouts bound the call.
+func (f *Confirmer) Check(node *redis.Client) (recovering, err error) {
+	var p *primary
+	if node == nil {
+		p, err = f.primaryFor(f.topology.rdb, "")
+	} else {
+		p, err = f.primaryOn(node)
+	}
+	if errors.Is(err, errNoMarker) && !f.mapsLocksTo(node) {
+		return nil, nil
+	}
+	if err == nil {
+		_, err = f.preflight(p, []string{p.marker}, nil)
+	}
+	if err != nil {
+		return nil, err
+	}
+	v := f.processWitnessed(f.topology.background, p, nil)
+	return v.recovering, v.err
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -178,4 +179,16 @@ func (f *Confirmer) skipMarker(p *primary) {
 	if !f.markersShareASlot() { // otherwise the next one is leaving too
 		p.firstMarker.Store(max(p.firstMarker.Load(), p.markerNumber.Load()) + 1)
 	}
+}
+
+// mapsLocksTo reports whether the name mapper puts any of a sample of names on a cluster
+// node. It may derive a hash tag from any segment of a name, so all segments vary.
+func (f *Confirmer) mapsLocksTo(node *redis.Client) bool {
+	for i := range 1024 {
+		name := fmt.Sprint("holdfast-check-", i) + strings.Repeat(fmt.Sprint(":", i), i%4)
+		if owner, _ := f.topology.cluster.MasterForKey(f.topology.background, f.Key(name)); owner == node {
+			return true
+		}
+	}
+	return false
 }

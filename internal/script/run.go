@@ -88,7 +88,7 @@ func (r run) deliver(reply any) {
 		*r[0].reply = parsed
 		return
 	}
-	for i, member := range parsed.splitBatch(len(r)) {
+	for i, member := range parsed.split(len(r), false) {
 		*r[i].reply = member
 	}
 }
