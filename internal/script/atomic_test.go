@@ -12,148 +12,159 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// The verbs of these tests write what they do to a list, so that the order shows.
+// These scripts record their executions in the journal. take replies with the status that
+// it is given, numeric replies {1, 7}, and failing gets WRONGTYPE after its write. undo
+// is their Rollback.
 var (
-	take  = New("test.take", "redis.call('RPUSH', KEYS[1], 'take ' .. ARGV[1])\nreturn {tonumber(ARGV[2]), ARGV[1]}").WithVariants(back, nil, nil)
-	back  = New("test.back", "redis.call('RPUSH', KEYS[1], 'back ' .. ARGV[1])\nreturn {0}")
-	broke = New("test.trip", "redis.call('RPUSH', KEYS[1], 'trip ' .. ARGV[1])\nreturn redis.call('HGET', KEYS[1], 'x')").WithVariants(back, nil, nil)
+	take    = New("test.take", "redis.call('RPUSH', KEYS[1], 'take ' .. ARGV[1])\nreturn {tonumber(ARGV[2]), ARGV[1]}").WithVariants(undo, nil, nil)
+	undo    = New("test.undo", "redis.call('RPUSH', KEYS[1], 'undo ' .. ARGV[1])\nreturn {0}")
+	failing = New("test.failing", "redis.call('RPUSH', KEYS[1], 'fail ' .. ARGV[1])\nreturn redis.call('HGET', KEYS[1], 'x')").WithVariants(undo, nil, nil)
 
-	count = New("test.count", "redis.call('RPUSH', KEYS[1], 'take ' .. ARGV[1])\nreturn {1, 7}").WithVariants(back, nil, nil)
+	numeric = New("test.numeric", "redis.call('RPUSH', KEYS[1], 'take ' .. ARGV[1])\nreturn {1, 7}").WithVariants(undo, nil, nil)
 
-	groups = NewProgram(add, take, back, broke, count)
+	atomicProgram = NewProgram(add, take, undo, failing, numeric)
 )
 
-const diary = "{tag}diary"
+// journal is the key of the list in which the scripts record their executions.
+const journal = "{tag}journal"
 
-// takes takes what is called name, or not: answer is 1 if it does.
-func takes(name, answer string) Op { return op(take, diary, name, answer) }
-func tripping(name string) Op      { return op(broke, diary, name) }
-func counting(name string) Op      { return op(count, diary, name) }
+// takeOp returns an operation that replies with status, which is "1" for success.
+func takeOp(name, status string) Op { return op(take, journal, name, status) }
+func failingOp(name string) Op      { return op(failing, journal, name) }
+func numericOp(name string) Op      { return op(numeric, journal, name) }
 
-func TestAll(t *testing.T) {
+// The members run in order. If one is busy or fails, the earlier ones are rolled back in
+// reverse order. The result is the same alone and in a batch.
+func TestAtomicRunsAllMembersOrRollsThemBack(t *testing.T) {
 	for _, c := range []struct {
-		name   string
-		ops    []Op
-		wrote  []string
-		shares []string // prefixes
+		name      string
+		ops       []Op
+		journaled []string
+		members   []string // prefixes
 	}{
-		{"all", []Op{takes("a", "1"), takes("b", "1"), takes("c", "1")},
+		{"all succeed", []Op{takeOp("a", "1"), takeOp("b", "1"), takeOp("c", "1")},
 			[]string{"take a", "take b", "take c"}, []string{"[1 a] <nil>", "[1 b] <nil>", "[1 c] <nil>"}},
-		{"answers that travel as numbers", []Op{counting("a"), takes("b", "1"), counting("c")},
+		{"numeric and other replies", []Op{numericOp("a"), takeOp("b", "1"), numericOp("c")},
 			[]string{"take a", "take b", "take c"}, []string{"[1 7] <nil>", "[1 b] <nil>", "[1 7] <nil>"}},
-		{"all the same", []Op{counting("a"), counting("b"), counting("c")},
+		{"equal numeric replies", []Op{numericOp("a"), numericOp("b"), numericOp("c")},
 			[]string{"take a", "take b", "take c"}, []string{"[1 7] <nil>", "[1 7] <nil>", "[1 7] <nil>"}},
-		{"and are taken back", []Op{counting("a"), counting("b"), takes("c", "0")},
-			[]string{"take a", "take b", "take c", "back b", "back a"}, []string{undone, undone, "[0 c] <nil>"}},
-		{"one of one", []Op{takes("a", "1")}, []string{"take a"}, []string{"[1 a] <nil>"}},
-		{"the first is not possible", []Op{takes("a", "0"), takes("b", "1"), takes("c", "1")},
-			[]string{"take a"}, []string{"[0 a] <nil>", undone, undone}},
-		{"the last is not possible, and the others are taken back in reverse", []Op{takes("a", "1"), takes("b", "1"), takes("c", "-1")},
-			[]string{"take a", "take b", "take c", "back b", "back a"}, []string{undone, undone, "[-1 c] <nil>"}},
-		{"the one between is not possible", []Op{takes("a", "1"), takes("b", "0"), takes("c", "1")},
-			[]string{"take a", "take b", "back a"}, []string{undone, "[0 b] <nil>", undone}},
-		{"one fails: those before it are taken back, not what it has written itself", []Op{takes("a", "1"), takes("b", "1"), tripping("c"), takes("d", "1")},
-			[]string{"take a", "take b", "trip c", "back b", "back a"}, []string{"[] WRONGTYPE", "[] WRONGTYPE", "[] WRONGTYPE", "[] WRONGTYPE"}},
+		{"members with numeric replies are rolled back", []Op{numericOp("a"), numericOp("b"), takeOp("c", "0")},
+			[]string{"take a", "take b", "take c", "undo b", "undo a"}, []string{rolledBack, rolledBack, "[0 c] <nil>"}},
+		{"a single member", []Op{takeOp("a", "1")}, []string{"take a"}, []string{"[1 a] <nil>"}},
+		{"the first is busy", []Op{takeOp("a", "0"), takeOp("b", "1"), takeOp("c", "1")},
+			[]string{"take a"}, []string{"[0 a] <nil>", rolledBack, rolledBack}},
+		{"the last is unsuccessful", []Op{takeOp("a", "1"), takeOp("b", "1"), takeOp("c", "-1")},
+			[]string{"take a", "take b", "take c", "undo b", "undo a"}, []string{rolledBack, rolledBack, "[-1 c] <nil>"}},
+		{"the middle one is busy", []Op{takeOp("a", "1"), takeOp("b", "0"), takeOp("c", "1")},
+			[]string{"take a", "take b", "undo a"}, []string{rolledBack, "[0 b] <nil>", rolledBack}},
+		{"an error rolls back only the earlier members", []Op{takeOp("a", "1"), takeOp("b", "1"), failingOp("c"), takeOp("d", "1")},
+			[]string{"take a", "take b", "fail c", "undo b", "undo a"}, []string{"[] WRONGTYPE", "[] WRONGTYPE", "[] WRONGTYPE", "[] WRONGTYPE"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			onEach(t, func(t *testing.T, rdb redis.UniversalClient) {
-				s := newBatchingSender(rdb, groups)
+			onEachServer(t, func(t *testing.T, rdb redis.UniversalClient) {
+				s := newBatchingSender(rdb, atomicProgram)
 				t.Cleanup(s.Close)
-				alone := answers(t, s.Start(Atomic(c.ops)))
-				wantShares(t, alone[0], c.shares)
-				wantWrote(t, rdb, c.wrote)
+				alone := awaitReplies(t, s.Start(Atomic(c.ops)))
+				wantMemberReplies(t, alone[0], c.members)
+				wantJournal(t, rdb, c.journaled)
 
-				// Beside others each has its own keys and arguments, and its own answer.
-				among := answers(t, s.Start(op(add, "{tag}n", "before"), Atomic(c.ops), Atomic(c.ops), op(add, "{tag}n", "after")))
+				// In a batch, each operation has its own keys, arguments and reply.
+				batched := awaitReplies(t, s.Start(op(add, "{tag}n", "before"), Atomic(c.ops), Atomic(c.ops), op(add, "{tag}n", "after")))
 				for i, want := range map[int]string{0: "[1 before] <nil>", 3: "[2 after] <nil>"} {
-					if got := fmt.Sprint(among[i].Values, " ", among[i].Err); got != want {
+					if got := fmt.Sprint(batched[i].Values, " ", batched[i].Err); got != want {
 						t.Errorf("operation %d: got %s, want %s", i+1, got, want)
 					}
 				}
-				wantShares(t, among[1], c.shares)
-				wantShares(t, among[2], c.shares)
-				wantWrote(t, rdb, slices.Concat(c.wrote, c.wrote))
+				wantMemberReplies(t, batched[1], c.members)
+				wantMemberReplies(t, batched[2], c.members)
+				wantJournal(t, rdb, slices.Concat(c.journaled, c.journaled))
 			})
 		})
 	}
 }
 
-// What Redis writes fastest is a number, so that is what it is mostly asked to write: if each has answered the same, it is their answer.
-func TestTheSameAnswerOfAll(t *testing.T) {
+// If every member replies {1, n} with the same n, that is the whole reply, which Redis
+// writes faster than a list.
+func TestAtomicReturnsEqualNumericRepliesOnce(t *testing.T) {
 	t.Parallel()
-	onEach(t, func(t *testing.T, rdb redis.UniversalClient) {
-		s := newBatchingSender(rdb, groups)
+	onEachServer(t, func(t *testing.T, rdb redis.UniversalClient) {
+		s := newBatchingSender(rdb, atomicProgram)
 		t.Cleanup(s.Close)
 		for _, c := range []struct {
 			ops  []Op
 			want string
 		}{
-			{[]Op{counting("a"), counting("b")}, "[1 7]"},
-			{[]Op{counting("a")}, "[1 7]"},
-			{[]Op{counting("a"), takes("b", "1")}, "[0 7 [1 b]]"},
-			{[]Op{takes("a", "1"), takes("a", "1")}, "[0 [1 a] [1 a]]"},
-			{[]Op{takes("a", "1")}, "[0 [1 a]]"},
+			{[]Op{numericOp("a"), numericOp("b")}, "[1 7]"},
+			{[]Op{numericOp("a")}, "[1 7]"},
+			{[]Op{numericOp("a"), takeOp("b", "1")}, "[0 7 [1 b]]"},
+			{[]Op{takeOp("a", "1"), takeOp("a", "1")}, "[0 [1 a] [1 a]]"},
+			{[]Op{takeOp("a", "1")}, "[0 [1 a]]"},
 		} {
-			if got := fmt.Sprint(answers(t, s.Start(Atomic(c.ops)))[0].Values); got != c.want {
+			if got := fmt.Sprint(awaitReplies(t, s.Start(Atomic(c.ops)))[0].Values); got != c.want {
 				t.Errorf("got %s, want %s", got, c.want)
 			}
 		}
 	})
 }
 
-const undone = "undone"
+const rolledBack = "rolled back"
 
-func wantShares(t *testing.T, answer Reply, want []string) {
+// wantMemberReplies checks the replies to the members of an Atomic. Each element of want
+// is rolledBack, or a prefix of the values and the error.
+func wantMemberReplies(t *testing.T, reply Reply, want []string) {
 	t.Helper()
-	for i, share := range answer.Split(len(want)) {
-		got := fmt.Sprint(share.Values, " ", share.Err)
+	for i, member := range reply.Split(len(want)) {
+		got := fmt.Sprint(member.Values, " ", member.Err)
 		switch {
-		case want[i] == undone && !errors.Is(share.Err, ErrRolledBack):
-			t.Errorf("share %d: got %s, want ErrUndone", i+1, got)
-		case want[i] == undone && ClassOf(share.Err) != NotExecuted:
-			t.Errorf("share %d: got class %v, want NotExecuted", i+1, ClassOf(share.Err))
-		case want[i] != undone && (len(got) < len(want[i]) || got[:len(want[i])] != want[i]):
-			t.Errorf("share %d: got %s, want %s", i+1, got, want[i])
+		case want[i] == rolledBack && !errors.Is(member.Err, ErrRolledBack):
+			t.Errorf("member %d: got %s, want ErrRolledBack", i+1, got)
+		case want[i] == rolledBack && ClassOf(member.Err) != NotExecuted:
+			t.Errorf("member %d: got class %v, want NotExecuted", i+1, ClassOf(member.Err))
+		case want[i] != rolledBack && (len(got) < len(want[i]) || got[:len(want[i])] != want[i]):
+			t.Errorf("member %d: got %s, want %s", i+1, got, want[i])
 		}
 	}
 }
 
-func wantWrote(t *testing.T, rdb redis.UniversalClient, want []string) {
+// wantJournal checks the entries of the journal, and then empties it.
+func wantJournal(t *testing.T, rdb redis.UniversalClient, want []string) {
 	t.Helper()
-	got, err := rdb.LRange(t.Context(), diary, 0, -1).Result()
+	got, err := rdb.LRange(t.Context(), journal, 0, -1).Result()
 	if err != nil || !slices.Equal(got, want) {
-		t.Errorf("the diary: got %q %v, want %q", got, err, want)
+		t.Errorf("the journal: got %q, %v, want %q", got, err, want)
 	}
-	if err := rdb.Del(t.Context(), diary).Err(); err != nil {
+	if err := rdb.Del(t.Context(), journal).Err(); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// What was done is written before what fails: a diary that is no list fails at once, and
-// nothing of the others is left then either.
-func TestAllWithAKeyOfAnotherType(t *testing.T) {
+// The second member fails before it writes. The first is rolled back, the third does not
+// run, and the operation is refused.
+func TestAtomicRollsBackIfAKeyHasTheWrongType(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		rdb := redistest.Start(t).Client(t)
-		s := newBatchingSender(rdb, groups)
+		s := newBatchingSender(rdb, atomicProgram)
 		t.Cleanup(s.Close)
 		if err := rdb.Set(t.Context(), "{tag}text", "x", 0).Err(); err != nil {
 			t.Fatal(err)
 		}
 		bad := op(take, "{tag}text", "b", "1")
-		got := answers(t, s.Start(Atomic([]Op{takes("a", "1"), bad, takes("c", "1")})))[0]
+		got := awaitReplies(t, s.Start(Atomic([]Op{takeOp("a", "1"), bad, takeOp("c", "1")})))[0]
 		if ClassOf(got.Err) != Refused {
 			t.Errorf("got %v, want WRONGTYPE", got.Err)
 		}
-		wantWrote(t, rdb, []string{"take a", "back a"})
+		wantJournal(t, rdb, []string{"take a", "undo a"})
 	})
 }
 
-func TestSharesOfForeignAnswers(t *testing.T) {
-	boom := errors.New("boom")
-	for _, answer := range []Reply{
-		{Err: boom},
+// No member may appear to have succeeded or to have been rolled back. An error of the
+// whole operation reaches every member.
+func TestSplitFailsEveryMemberOfAMalformedReply(t *testing.T) {
+	failure := errors.New("the operation failed")
+	for _, reply := range []Reply{
+		{Err: failure},
 		{},
 		{Values: []any{}},
 		{Values: []any{"0"}},
@@ -167,42 +178,39 @@ func TestSharesOfForeignAnswers(t *testing.T) {
 		{Values: []any{int64(0), "a", "b"}},
 		{Values: []any{int64(0), "WRONGTYPE a", int64(1)}},
 		{Values: []any{int64(2), "WRONGTYPE b"}},
-		{Values: []any{int64(1), []any{int64(1), int64(1)}}}, // failed, and done
+		{Values: []any{int64(1), []any{int64(1), int64(1)}}}, // the failed member reports success
 	} {
-		for i, share := range answer.Split(2) {
-			if share.Err == nil || errors.Is(share.Err, ErrRolledBack) || answer.Err != nil && !errors.Is(share.Err, boom) {
-				t.Errorf("share %d of %v: got %v, want an error that says so", i+1, answer, share)
+		for i, member := range reply.Split(2) {
+			if member.Err == nil || errors.Is(member.Err, ErrRolledBack) || reply.Err != nil && !errors.Is(member.Err, failure) {
+				t.Errorf("member %d of %v: got %v, want the operation's error or an unexpected reply", i+1, reply, member)
 			}
 		}
 	}
 }
 
-// cluster looks like one server.
-func cluster(t *testing.T) *redis.Client { return redistest.StartCluster(t, 1, 0).Nodes[0].Client(t) }
-
-// Through a proxy a cluster looks like one server until it says CROSSSLOT, and that to
-// everybody who is in the call: an All of one slot is done all the same, and one of several
-// is to be asked again in parts. Only who has keys of his own in two slots is refused.
-func TestAllAmongOthersInSeveralSlots(t *testing.T) {
+// A cluster refuses a whole batch of a plain client with CROSSSLOT. An Atomic within one
+// slot still succeeds, one with members in two slots gets ErrSplit, and a single member
+// with keys in two slots is refused.
+func TestCrossSlotFailsOnlyAtomicsThatSpanSlots(t *testing.T) {
 	t.Parallel()
-	rdb := cluster(t)
-	s := newBatchingSender(rdb, groups)
+	rdb := plainClientOfCluster(t)
+	s := newBatchingSender(rdb, atomicProgram)
 	t.Cleanup(s.Close)
-	there := op(take, "{other}diary", "b", "1")
-	torn := takes("c", "1")
-	torn.Keys = append(torn.Keys, "{other}queue")
-	for range 2 { // when it is not known yet that slots matter, and when it is
-		got := answers(t, s.Start(op(add, "elsewhere", ""), Atomic([]Op{takes("a", "1"), takes("a", "1")}), Atomic([]Op{takes("a", "1"), there}), Atomic([]Op{torn})))
-		wantShares(t, got[1], []string{"[1 a] <nil>", "[1 a] <nil>"})
+	otherSlot := op(take, "{other}journal", "b", "1")
+	twoSlots := takeOp("c", "1")
+	twoSlots.Keys = append(twoSlots.Keys, "{other}queue")
+	for range 2 { // before and after the first CROSSSLOT
+		got := awaitReplies(t, s.Start(op(add, "elsewhere", ""), Atomic([]Op{takeOp("a", "1"), takeOp("a", "1")}), Atomic([]Op{takeOp("a", "1"), otherSlot}), Atomic([]Op{twoSlots})))
+		wantMemberReplies(t, got[1], []string{"[1 a] <nil>", "[1 a] <nil>"})
 		if err := got[2].Err; !errors.Is(err, ErrSplit) || ClassOf(err) != NotExecuted {
 			t.Errorf("several slots: got %v of class %v, want ErrSplit", err, ClassOf(err))
 		}
 		if err := got[3].Err; ClassOf(err) != Refused || !strings.Contains(err.Error(), "{other}queue") || !strings.Contains(err.Error(), "CROSSSLOT") {
 			t.Errorf("one lock in two slots: got %v of class %v, want a refusal that names its keys", err, ClassOf(err))
 		}
-		wantWrote(t, rdb, []string{"take a", "take a"})
+		wantJournal(t, rdb, []string{"take a", "take a"})
 	}
 	if !s.Topology.UsesSlots() {
-		t.Error("the sender has not learned to split by slot")
+		t.Error("UsesSlots: got false, want true")
 	}
 }

@@ -15,23 +15,24 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// BenchmarkPairs is what a lock and its unlock cost on the way to Redis alone: no owner, no line, no watchdog.
+// BenchmarkPairs measures the transport cost of an acquire and its release, without
+// owners, wait queues or the watchdog.
 //
-//	set     SET NX and a script that deletes, by the caller itself: what libraries do that know no count
-//	caller  the scripts of the plain lock, by the caller itself
-//	lanes   the same through a Sender
-//	three   the scripts of a multi lock of three names, by the caller itself
+//	set     SET NX and a script that deletes, as in libraries without reentrancy
+//	caller  the plain lock's scripts, sent on the calling goroutine
+//	sender  the same scripts, sent through a Sender
+//	three   the scripts of a multi lock with three members, sent on the calling goroutine
 func BenchmarkPairs(b *testing.B) {
-	ways := []struct {
+	variants := []struct {
 		name string
 		open func(b *testing.B, rdb *redis.Client) func(ctx context.Context, key string) error
-	}{{"set", bySet}, {"caller", byCaller}, {"lanes", byLanes}, {"three", threeByCaller}}
+	}{{"set", bySet}, {"caller", byCaller}, {"sender", bySender}, {"three", threeByCaller}}
 	for _, callers := range []int{1, 16, 128} {
-		for _, way := range ways {
-			b.Run(fmt.Sprintf("%s/%d", way.name, callers), func(b *testing.B) {
+		for _, variant := range variants {
+			b.Run(fmt.Sprintf("%s/%d", variant.name, callers), func(b *testing.B) {
 				rdb := redis.NewClient(&redis.Options{Addr: redistest.Start(b).Addr()})
 				defer rdb.Close()
-				pair := way.open(b, rdb)
+				pair := variant.open(b, rdb)
 				var group sync.WaitGroup
 				b.ResetTimer()
 				for i := range callers {
@@ -63,19 +64,20 @@ func bySet(_ *testing.B, rdb *redis.Client) func(context.Context, string) error 
 	}
 }
 
-// ops are the plain lock's.
+// ops returns the operations of a plain lock.
 func ops(key string) (acquire, release script.Op) {
 	return rlock.Driver{}.Acquire(key, owner, 30*time.Second, 0), rlock.Driver{}.Release(key, owner, 0, "PUBLISH")
 }
 
-// sends sends one operation, or several in one go, as a Sender does.
-func sends(b *testing.B, rdb *redis.Client) func(ctx context.Context, verb *script.Script, ops ...script.Op) error {
+// newDirectSend returns a function that sends operations in the format of a Sender, but
+// on the calling goroutine. Several operations need an Atomic or Batch variant as s.
+func newDirectSend(b *testing.B, rdb *redis.Client) func(ctx context.Context, s *script.Script, ops ...script.Op) error {
 	program := script.NewProgram(rlock.Verbs()...)
 	sha, err := rdb.ScriptLoad(context.Background(), program.Source()).Result()
 	if err != nil {
 		b.Fatal(err)
 	}
-	return func(ctx context.Context, verb *script.Script, ops ...script.Op) error {
+	return func(ctx context.Context, s *script.Script, ops ...script.Op) error {
 		args := []any{"evalsha", sha, len(ops)}
 		for _, op := range ops {
 			args = append(args, op.Keys[0])
@@ -86,12 +88,12 @@ func sends(b *testing.B, rdb *redis.Client) func(ctx context.Context, verb *scri
 		for _, op := range ops {
 			args = append(args, op.Args...)
 		}
-		return rdb.Process(ctx, redis.NewCmd(ctx, append(args, verb.Name)...))
+		return rdb.Process(ctx, redis.NewCmd(ctx, append(args, s.Name)...))
 	}
 }
 
 func threeByCaller(b *testing.B, rdb *redis.Client) func(context.Context, string) error {
-	send := sends(b, rdb)
+	send := newDirectSend(b, rdb)
 	return func(ctx context.Context, key string) error {
 		var acquires, releases [3]script.Op
 		for i := range acquires {
@@ -105,7 +107,7 @@ func threeByCaller(b *testing.B, rdb *redis.Client) func(context.Context, string
 }
 
 func byCaller(b *testing.B, rdb *redis.Client) func(context.Context, string) error {
-	send := sends(b, rdb)
+	send := newDirectSend(b, rdb)
 	return func(ctx context.Context, key string) error {
 		acquire, release := ops(key)
 		if err := send(ctx, acquire.Script, acquire); err != nil {
@@ -115,7 +117,7 @@ func byCaller(b *testing.B, rdb *redis.Client) func(context.Context, string) err
 	}
 }
 
-func byLanes(b *testing.B, rdb *redis.Client) func(context.Context, string) error {
+func bySender(b *testing.B, rdb *redis.Client) func(context.Context, string) error {
 	sender := script.NewSender(rdb, script.NewProgram(rlock.Verbs()...))
 	b.Cleanup(sender.Close)
 	return func(_ context.Context, key string) error {

@@ -19,7 +19,8 @@ func TestRedirectAddressesMatchThoseOfGoRedis(t *testing.T) {
 	}
 }
 
-// The client may try a moment too early, and then learns of the same delay again.
+// The client may send an acquire just before a delay ends, and learn of the same delay
+// again. Only a marker that started after the previous delay begins a new one.
 func TestARecoveryDelayKeepsItsStart(t *testing.T) {
 	since := time.Now().Add(-time.Hour)
 	for age, continues := range map[time.Duration]bool{time.Hour: true, 0: false} {

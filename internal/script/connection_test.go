@@ -9,8 +9,10 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// The race detector watches what go-redis notes of a server with the first connection to it.
-func TestALinkMayBeTheFirstConnectionBesideOthers(t *testing.T) {
+// go-redis stores what it learns in its first handshake in shared options. The race
+// detector fails this test if a verified connection does so concurrently with a pooled
+// one; see connectOnce.
+func TestFindConnectionDoesNotRaceWithTheFirstHandshake(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		server := redistest.Start(t)
@@ -20,8 +22,8 @@ func TestALinkMayBeTheFirstConnectionBesideOthers(t *testing.T) {
 			var wg sync.WaitGroup
 			wg.Go(func() { rdb.Ping(t.Context()) })
 			wg.Go(func() {
-				l := s.findConnection("key", func() bool { return true })
-				l.close()
+				conn := s.findConnection("key", func() bool { return true })
+				conn.close()
 			})
 			wg.Wait()
 			s.Close()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -109,7 +110,7 @@ func (c errorCase) run(f *errorFixture) {
 	script := New("test.error", c.source+"\nreturn {1}")
 	op := Op{Script: script, Keys: []string{"{a}1", "{a}2"}}
 	for _, ops := range [][]Op{{op}, {op, op}} {
-		for _, reply := range answers(f.T, f.newSender(script).Start(ops...)) {
+		for _, reply := range awaitReplies(f.T, f.newSender(script).Start(ops...)) {
 			c.check(f.T, reply.Err)
 		}
 	}
@@ -118,7 +119,7 @@ func (c errorCase) run(f *errorFixture) {
 		s.restorer.state.Store(restoreUsable)
 		s.restorer.streak.Store(firstStreak)
 		op.Script, op.Args = script.WithRestore(script), []any{int64(600_000), "owner", 0}
-		c.check(f.T, answers(f.T, s.Start(op))[0].Err)
+		c.check(f.T, awaitReplies(f.T, s.Start(op))[0].Err)
 		if s.restorer.inUse() {
 			f.Error("got no refusal of RESTORE")
 		}
@@ -141,7 +142,9 @@ func (c errorCase) check(t *testing.T, err error) {
 
 const denied = "NOPERM|The user executing the script|ACL failure in script"
 
-func TestServerErrors(t *testing.T) {
+// Each case provokes an error on a real server, and checks that it is recognized and has
+// the right class.
+func TestRealServerErrorsAreClassified(t *testing.T) {
 	t.Parallel()
 	type fixture = *errorFixture
 	for _, c := range []errorCase{
@@ -222,8 +225,8 @@ func TestServerErrors(t *testing.T) {
 	}
 }
 
-// A script that does not end makes the server refuse others, until it is killed.
-func TestServerErrorsOfASlowScript(t *testing.T) {
+// A script that does not end makes the server reply BUSY to others, until it is killed.
+func TestBusyIsNotExecutedAndAKilledScriptIsUnknown(t *testing.T) {
 	t.Parallel()
 	f := &errorFixture{T: t, server: redistest.Start(t, "--lua-time-limit", "10")}
 	endless := New("test.endless", "while true do end")
@@ -231,10 +234,10 @@ func TestServerErrorsOfASlowScript(t *testing.T) {
 	f.await("BUSY", "GET", "key")
 	errorCase{want: NotExecuted, text: "BUSY"}.run(f)
 	f.do("SCRIPT", "KILL")
-	errorCase{want: Unknown, text: "killed"}.check(t, answers(t, call)[0].Err)
+	errorCase{want: Unknown, text: "killed"}.check(t, awaitReplies(t, call)[0].Err)
 }
 
-func TestServerErrorsOfAClusterNode(t *testing.T) {
+func TestErrorsOfAClusterNodeAreClassified(t *testing.T) {
 	t.Parallel()
 	type fixture = *errorFixture
 	for _, c := range []errorCase{
@@ -260,7 +263,9 @@ func TestServerErrorsOfAClusterNode(t *testing.T) {
 	}
 }
 
-func TestServerErrorsOfAMigratingSlot(t *testing.T) {
+// An error before the script starts is NotExecuted. An error that can interrupt it after
+// a write is Unknown.
+func TestErrorsOfAMigratingSlotAreClassified(t *testing.T) {
 	t.Parallel()
 	cluster := redistest.StartCluster(t, 2, 0)
 	target, source := cluster.Nodes[0], cluster.Nodes[1]
@@ -297,11 +302,11 @@ func TestServerErrorsOfAMigratingSlot(t *testing.T) {
 			); err != nil {
 				t.Fatal(err)
 			}
-			c.check(t, answers(t, s.Start(Op{Script: script, Keys: names}))[0].Err)
+			c.check(t, awaitReplies(t, s.Start(Op{Script: script, Keys: names}))[0].Err)
 		})
 	}
 	t.Run("keys in two slots", func(t *testing.T) {
-		reply := answers(t, newSender(t, cluster.Client(t)).Start(Op{Script: set, Keys: []string{"a", "b"}, Args: []any{1}}))[0]
+		reply := awaitReplies(t, newSender(t, cluster.Client(t)).Start(Op{Script: set, Keys: []string{"a", "b"}, Args: []any{1}}))[0]
 		errorCase{want: Refused, text: "CROSSSLOT"}.check(t, reply.Err)
 	})
 }
@@ -317,7 +322,7 @@ func TestUnrecognizedErrorIsAnUnknownOutcome(t *testing.T) {
 	t.Run("from the script", func(t *testing.T) {
 		f := &errorFixture{T: t, server: redistest.Start(t)}
 		script := New("test.error", write+"return redis.error_reply('ERR a new message')")
-		wantUnrecognized(t, answers(t, f.newSender(script).Start(op(script, "key")))[0].Err)
+		wantUnrecognized(t, awaitReplies(t, f.newSender(script).Start(op(script, "key")))[0].Err)
 	})
 	// twemproxy replies with an error of its own if the server fails after the script was
 	// forwarded.
@@ -332,7 +337,7 @@ func TestUnrecognizedErrorIsAnUnknownOutcome(t *testing.T) {
 		call := s.Start(op(script, "key"))
 		f.await("BUSY", "GET", "key")
 		f.server.Kill()
-		wantUnrecognized(t, answers(t, call)[0].Err)
+		wantUnrecognized(t, awaitReplies(t, call)[0].Err)
 	})
 }
 
@@ -357,4 +362,88 @@ func TestErrorsOfTheScriptsAreRecognized(t *testing.T) {
 	if err != nil || found == 0 {
 		t.Fatalf("got %d errors in scripts and %v, want some", found, err)
 	}
+}
+
+// An error that a script caught has the class of its text, and loses the prefix that
+// Redis 6.2 adds. Errors of the Redis client have their own classes.
+func TestErrorsFromScriptsAndTheClientAreClassified(t *testing.T) {
+	for text, want := range map[string]Class{
+		"LOADING Redis is loading the dataset in memory":                                   NotExecuted,
+		"BUSY Redis is busy running a script":                                              NotExecuted,
+		"CLUSTERDOWN The cluster is down":                                                  NotExecuted,
+		"TRYAGAIN Multiple keys request during rehashing of slot":                          NotExecuted,
+		"MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.": NotExecuted,
+		"MOVED 3999 127.0.0.1:6381":                                                        NotExecuted,
+		"ASK 3999 127.0.0.1:6381":                                                          NotExecuted,
+		"NOSCRIPT No matching script.":                                                     NotExecuted,
+		"ERR Script attempted to access a non local key in a cluster node":                 Unknown,
+		"ERR Lua script attempted to access a non local key in a cluster node":             Unknown, // Redis 6.2
+		"READONLY You can't write":                                                         NotExecuted,
+		"NOREPLICAS Not enough good replicas to write.":                                    NotExecuted,
+		"ERR max number of clients reached":                                                NotExecuted,
+		"NOPERM no":                                                                        Refused,
+		"WRONGTYPE no":                                                                     Refused,
+		"OOM command not allowed":                                                          Refused,
+		"MISCONF no":                                                                       Refused,
+	} {
+		if got := ClassOf(newReplyError(text)); got != want {
+			t.Errorf("%s: got class %d, want %d", text, got, want)
+		}
+		if got := newReplyError("@user_script: 6: -" + text).Error(); got != text {
+			t.Errorf("got text %q, want %q", got, text)
+		}
+	}
+	for err, want := range map[error]Class{
+		nil: OK, io.EOF: Unknown, errUnexpectedReply: Unknown, errors.New("other"): Unknown,
+		redis.ErrClosed: Refused, redis.ErrPoolTimeout: NotExecuted,
+	} {
+		if got := ClassOf(err); got != want {
+			t.Errorf("%v: got class %d, want %d", err, got, want)
+		}
+	}
+	stopped := redistest.Start(t)
+	stopped.Kill()
+	refused := redistest.NewClient(&redis.Options{Addr: stopped.Addr(), MaxRetries: -1})
+	defer refused.Close()
+	if got := ClassOf(refused.Ping(t.Context()).Err()); got != NotExecuted {
+		t.Errorf("dial error: got class %d, want NotExecuted", got)
+	}
+}
+
+// A script that returns nothing has been executed, so its error must not be a refusal.
+func TestANilReplyIsAnUnknownOutcome(t *testing.T) {
+	t.Parallel()
+	silent := New("test.silent", "redis.call('INCR', KEYS[1])")
+	onEachServer(t, func(t *testing.T, rdb redis.UniversalClient) {
+		s := newBatchingSender(rdb, NewProgram(add, silent))
+		t.Cleanup(s.Close)
+		for _, ops := range [][]Op{{op(silent, "{tag}n")}, {op(add, "{tag}n", "x"), op(silent, "{tag}n"), op(add, "{tag}n", "x")}} {
+			for i, reply := range awaitReplies(t, s.Start(ops...)) {
+				if ops[i].Script == silent && ClassOf(reply.Err) != Unknown {
+					t.Errorf("%d of %d: got %v %v of class %d, want Unknown", i+1, len(ops), reply.Values, reply.Err, ClassOf(reply.Err))
+				}
+			}
+		}
+	})
+}
+
+// No reply from an incompatible server causes a panic, or yields integers from nothing.
+func FuzzMalformedRepliesBecomeErrors(f *testing.F) {
+	f.Add(int64(1), "x", 2)
+	f.Add(int64(1)<<32, "x", 3)
+	f.Fuzz(func(t *testing.T, n int64, s string, size int) {
+		replies := []any{nil, n, s, []any{}, []any{n}, []any{s, n}, []any{[]any{n}, s}, []any{[]any{s}, nil}, errUnexpectedReply}
+		for _, reply := range replies {
+			items := make([]item, 1+size>>2&1)
+			for i := range items {
+				items[i] = item{op: &Op{Script: []*Script{add, release}[size>>3&1]}, reply: &Reply{}} // without or with a Batch variant
+			}
+			deliverRuns(items, reply)
+			for _, it := range items {
+				if _, err := it.reply.Ints(1 + size&3); err == nil && len(it.reply.Values) == 0 {
+					t.Errorf("%v: got integers from an empty reply, want an error", reply)
+				}
+			}
+		}
+	})
 }
