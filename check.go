@@ -216,7 +216,7 @@ func (r *checkReport) hasOther(kind FindingKind) bool {
 // findingKindOf classifies a command's error.
 func findingKindOf(err error) FindingKind {
 	switch {
-	case backend.IsPermissionDenied(err), redis.IsAuthError(err):
+	case script.IsPermissionDenied(err), redis.IsAuthError(err):
 		return FindingRights
 	case script.ClassOf(err) == script.Refused, errors.Is(err, ErrClosed), script.IsHookPanic(err):
 		return FindingRefused
@@ -280,7 +280,7 @@ func (c *Client) checkAdvisoryQueue(ctx context.Context, report *checkReport) {
 		return
 	}
 	kind := FindingServer
-	if backend.IsPermissionDenied(err) {
+	if script.IsPermissionDenied(err) {
 		kind = FindingRights
 		err = fmt.Errorf("%w; it needs the commands TIME, ZADD, ZREM, ZRANGE, ZRANGEBYSCORE, ZSCORE and ZCARD, "+
 			"and keys and channels that start like the lock's", err)

@@ -15,7 +15,7 @@ import (
 // them. Close waits for calls in progress before it ends any hold, so the watcher
 // registers as a call.
 func (c *testClient) watchClose() {
-	_ = c.backend.BeginCall() // the client is new, so it is not closed
+	_ = c.backend.BeginCall(context.Background()) // the client is new, so it is not closed
 	context.AfterFunc(c.backend.Running, func() {
 		defer c.backend.Calls.Done()
 		owners, _ := c.owners()

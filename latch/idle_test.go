@@ -102,10 +102,10 @@ func TestAWaiterDistinguishesExpiryFromOpening(t *testing.T) {
 		{"expired because the server's clock jumped", hour, 0, 0, 0, locking.ErrLost},
 	} {
 		var w waiter
-		if done, _, _ := w.Evaluate([]int64{2, 7, c.ttl}, time.Now().Add(-c.elapsed)); done {
+		if done, _, _ := w.evaluate([]int64{2, 7, c.ttl}, time.Now().Add(-c.elapsed)); done {
 			t.Fatalf("%s: got done after the first reply, want to wait", c.name)
 		}
-		if done, _, err := w.Evaluate([]int64{c.count, c.generation, none}, time.Now()); !done || !errors.Is(err, c.want) {
+		if done, _, err := w.evaluate([]int64{c.count, c.generation, none}, time.Now()); !done || !errors.Is(err, c.want) {
 			t.Errorf("%s: got %v, %v, want true, %v", c.name, done, err, c.want)
 		}
 	}

@@ -149,7 +149,12 @@ func (l *Latch) Count(ctx context.Context) (int, error) {
 //   - Redis's own error if it rejects the command.
 func (l *Latch) Wait(ctx context.Context) error {
 	l = l.orInvalid()
-	err := engine.AwaitCondition(ctx, l.lock, &waiter{driver: l.driver, keep: l.driver.idle, began: time.Now()})
+	err := l.lock.ConfigError()
+	if err == nil {
+		r := engine.ResourceOf(l.lock)
+		w := waiter{driver: l.driver, name: r.Name, key: r.Key, polling: r.Polling, keep: l.driver.idle, began: time.Now()}
+		err = w.wait(ctx)
+	}
 	if err != nil {
 		return &locking.LockError{Op: "wait for", Name: l.Name(), Err: err}
 	}
@@ -168,7 +173,7 @@ func (l *Latch) exec(
 	ctx context.Context, opName string, s *script.Script, retryInBackground bool, arg any,
 ) (int64, error) {
 	l = l.orInvalid()
-	v, err := engine.ExecIdempotent(ctx, l.lock, opName, retryInBackground, func(key, publish, receipt string) script.Op {
+	v, err := engine.ExecAtMostOnce(ctx, l.lock, opName, retryInBackground, func(key, publish, receipt string) script.Op {
 		return l.driver.op(s, key, publish, receipt, arg)
 	})
 	if err != nil || v == nil {

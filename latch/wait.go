@@ -4,9 +4,11 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/cenkalti/backoff/v4"
+
 	"github.com/holdfast-go/holdfast/internal/backend"
-	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
+	"github.com/holdfast-go/holdfast/pubsub"
 )
 
 // defaultKeep is the TTL that a waiter without WithIdleExpiry maintains on a latch that
@@ -19,7 +21,7 @@ const maxFirstReadDelay = time.Second
 
 var errMayHaveExpired = fmt.Errorf("%w: the latch may have expired before it reached zero", locking.ErrLost)
 
-// A waiter is the state of one call to Wait. It implements engine.Condition.
+// A waiter is the state of one call to Wait.
 //
 // A missing latch counts as open, so a latch must not expire while a caller waits. Only
 // the call that sets the count gives it a TTL, and nothing shortens that. A waiter thus
@@ -30,13 +32,19 @@ var errMayHaveExpired = fmt.Errorf("%w: the latch may have expired before it rea
 // if Redis shows that the count reached zero. With the option, that also applies if its
 // first read was delayed.
 type waiter struct {
-	driver driver
-	key    string
-	keep   time.Duration // the TTL that the next read leaves at least; 0: it extends none
+	driver    driver
+	name, key string
+	polling   func() backoff.BackOff // from WithPolling, or nil
+	keep      time.Duration          // the TTL that the next read leaves at least; 0: it extends none
 
 	began time.Time
 	first int64   // the generation in the first reply
 	last  reading // the latest reply, in which the latch was closed
+
+	retry  backend.RetryState
+	sub    *pubsub.Subscription // nil until the first sleep
+	policy backoff.BackOff      // the result of polling, or nil
+	pollAt time.Time            // when the policy's current interval ends, if a read interrupted it
 }
 
 // A reading is a reply of inspect.lua.
@@ -46,12 +54,10 @@ type reading struct {
 	sent              time.Time
 }
 
-func (w *waiter) Op(key string) script.Op {
-	w.key = key
-	return w.driver.inspectOp(key, w.keep)
-}
-
-func (w *waiter) Evaluate(v []int64, sent time.Time) (done bool, next time.Time, err error) {
+// evaluate processes the reply to a read that was sent at sent or later. If done is true,
+// the wait ends with err. Otherwise the next read is sent no later than next, unless that
+// is zero.
+func (w *waiter) evaluate(v []int64, sent time.Time) (done bool, next time.Time, err error) {
 	r := reading{count: v[0], generation: v[1], ttl: time.Duration(v[2]) * time.Millisecond, sent: sent}
 	if w.last.sent.IsZero() {
 		if w.driver.idle != 0 && r.count <= 0 && r.generation == 0 && time.Since(w.began) > maxFirstReadDelay {

@@ -44,8 +44,9 @@ var _ locking.Lock = (*Multi)(nil)
 // Red is an alias for [redlock.Lock].
 type Red = redlock.Lock
 
-// NewRed calls [redlock.New]. Applications should use
-// [github.com/holdfast-go/holdfast.Client.RedLock].
+// NewRed calls [redlock.New].
+//
+// Deprecated: Use [github.com/holdfast-go/holdfast.Client.RedLock].
 func NewRed(tracer *tracing.Tracer, locks ...locking.Lock) *Red { return redlock.New(tracer, locks...) }
 
 // New returns a multi lock with the given members. Applications should use

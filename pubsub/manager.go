@@ -68,10 +68,10 @@ type Manager struct {
 	closed      bool
 	delta       int        // queued for Config.Changed
 	warnings    []warning  // queued for Config.Logger
-	deliveries  []delivery // queued for the callbacks of Hear and Follow
+	deliveries  []delivery // queued for the callbacks of Follow
 }
 
-// A delivery is a queued call to a callback of Hear or Follow.
+// A delivery is a queued call to a callback of Follow.
 type delivery struct {
 	payload string
 	handler func(payload string)
@@ -142,7 +142,7 @@ func (m *Manager) warn(msg string, err error) {
 // Manager.mu.
 type topic struct {
 	channel       string
-	onMessage     func(string) // set by Hear and Follow; may be nil
+	onMessage     func(string) // set by Follow; may be nil
 	onResubscribe func()       // set by Follow; may be nil
 	everConfirmed bool         // the server has confirmed it at least once
 	subs          map[*Subscription]struct{}
@@ -182,19 +182,21 @@ func (m *Manager) Subscribe(channel string) *Subscription {
 	return m.Join(channel, make(chan struct{}, 1))
 }
 
-// Hear is like [Manager.Subscribe], but also calls onMessage with the payload of each
-// message. The callback runs on the goroutine that reads the connection and must not
-// block. Calls for one connection are sequential.
+// Hear calls [Manager.Follow] with a nil onResubscribe.
 //
-// A channel has only one callback: that of the latest call to Hear or Follow.
+// Deprecated: Use [Manager.Follow].
 func (m *Manager) Hear(channel string, onMessage func(payload string)) *Subscription {
 	return m.Follow(channel, onMessage, nil)
 }
 
-// Follow is like [Manager.Hear], but also calls onResubscribe when the channel is
-// confirmed again after an interruption, during which messages may have been missed. The
-// same rules apply to both callbacks. With [Both], onResubscribe is called for each of
-// the two connections.
+// Follow is like [Manager.Subscribe], but also calls onMessage with the payload of each
+// message. If onResubscribe is not nil, Follow calls it when the channel is confirmed
+// again after an interruption, during which messages may have been missed. With [Both],
+// that happens for each of the two connections.
+//
+// The callbacks run on the goroutine that reads the connection and must not block. Calls
+// for one connection are sequential. A channel has only one pair of callbacks: that of
+// the latest call to Follow.
 func (m *Manager) Follow(channel string, onMessage func(payload string), onResubscribe func()) *Subscription {
 	s := m.Subscribe(channel)
 	m.mu.Lock()

@@ -60,8 +60,9 @@ type permits struct {
 	n       int // permits to acquire
 	initial int // value of WithInitialPermits; 0 if it was not given
 	expiry  idleExpiry
-	// wantsSize makes an acquire report the semaphore's size, to compare it with initial.
-	wantsSize bool
+	// sizeOf, if not nil, makes an acquire request the size of that semaphore, to compare
+	// it with initial.
+	sizeOf *pool
 	// publishMode supplies the publish command. Acquires and renewals need it too,
 	// because they notify the waiters when they reclaim expired permits.
 	publishMode interface{ Command() string }
@@ -94,25 +95,27 @@ const (
 )
 
 func (p permits) acquireMode() int {
-	if p.wantsSize {
+	if p.sizeOf != nil {
 		return acquireAndGetSize
 	}
 	return acquireOnly
 }
 
-// DecodeAcquire decodes the reply of acquire.lua or permits_acquire.lua.
+// DecodeAcquire decodes the reply of acquire.lua or permits_acquire.lua, and compares the
+// size in it, if any.
 func (p permits) DecodeAcquire(raw script.Reply) (engine.AcquireReply, error) {
 	const unset = -2
-	var size *engine.SemaphoreSize
+	var size any
 	if len(raw.Values) == 4 {
-		stored, _ := raw.Values[3].(int64)
-		size, raw.Values = &engine.SemaphoreSize{Stored: stored, Initial: p.initial}, raw.Values[:3]
+		size, raw.Values = raw.Values[3], raw.Values[:3]
 	}
 	reply, err := engine.DecodeAcquire(raw)
 	if err != nil {
 		return reply, err
 	}
-	reply.Size = size
+	if size, ok := size.(int64); ok && p.sizeOf != nil {
+		p.sizeOf.compareSize(size)
+	}
 	switch n, _ := raw.Values[1].(int64); {
 	case reply.Acquired():
 		reply.Free = n
@@ -142,15 +145,6 @@ func (c countDriver) OwnerID(id string) string { return id + "/" + strconv.Itoa(
 
 func (c countDriver) Acquire(key, owner string, lease time.Duration, _ int) script.Op {
 	return c.op(key, owner, lease, c.acquireMode(), c.publishMode.Command())
-}
-
-// DecodeAcquire marks the size as partial, because Java holders have no entries.
-func (c countDriver) DecodeAcquire(raw script.Reply) (engine.AcquireReply, error) {
-	reply, err := c.permits.DecodeAcquire(raw)
-	if reply.Size != nil {
-		reply.Size.Partial = true
-	}
-	return reply, err
 }
 
 func (c countDriver) Renew(key, owner string, lease time.Duration) script.Op {

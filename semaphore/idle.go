@@ -22,7 +22,7 @@ import (
 //
 // Waiters. A waiter's attempts do not suffice: it may poll rarely, sleep behind the head
 // of the local wait queue, or yield in the advisory queue without running its script.
-// The waiting calls of a client therefore share an engine.KeepAlive, whose interval is
+// The waiting calls of a client therefore share a keepAlive, whose interval is
 // half of the minimum idle time. If no request gets through for idle, the semaphore
 // expires with no lease left, so creating it again cannot exceed the limit.
 //

@@ -8,7 +8,6 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/advisory"
-	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/internal/redistest/scripts"
@@ -156,7 +155,7 @@ func TestAFailedAcquireLeavesNoPermanentKey(t *testing.T) {
 	d := counting(3)
 	d.expiry.idle = time.Hour
 	got := scripts.Run(scripts.Open(t, rdb, Verbs()...), d.Acquire(key, a1, time.Minute, 0))
-	if !backend.IsPermissionDenied(errors.New(got)) {
+	if !script.IsPermissionDenied(errors.New(got)) {
 		t.Errorf("got reply %q, want an ACL error", got)
 	}
 	if got := rdb.PTTL(t.Context(), key).Val(); got <= 0 {

@@ -241,7 +241,7 @@ func (s *PermitSemaphore) SetPermits(ctx context.Context, n int) error {
 	if err := p.checkCount("set permits of", n, math.MaxInt32); err != nil {
 		return err
 	}
-	_, err := engine.ExecIdempotent(ctx, p.onePermit, "set permits of", false, func(key, publish, receipt string) script.Op {
+	_, err := engine.ExecAtMostOnce(ctx, p.onePermit, "set permits of", false, func(key, publish, receipt string) script.Op {
 		return p.expiry.wrap(sizeOp(key, n, publish, receipt))
 	})
 	return err
@@ -279,7 +279,7 @@ func (s *PermitSemaphore) Release(ctx context.Context, ids ...string) error {
 	if ctx != nil {
 		ctx = context.WithoutCancel(ctx)
 	}
-	v, err := engine.ExecIdempotent(ctx, p.onePermit, "release permits of", true, func(key, publish, receipt string) script.Op {
+	v, err := engine.ExecAtMostOnce(ctx, p.onePermit, "release permits of", true, func(key, publish, receipt string) script.Op {
 		return p.expiry.wrap(script.Op{
 			Script: permitsRelease, Keys: []string{key, keys.PermitTimeouts(key), receipt},
 			Args: []any{all.String(), publish, keys.SemaphoreChannel(key), 1},
@@ -311,6 +311,7 @@ func (s *PermitSemaphore) inner() *pool {
 // pool implements both semaphore types.
 type pool struct {
 	engine    *engine.Engine
+	client    *clientState // nil if engine is
 	name      string
 	key       string
 	options   locking.LockOptions
@@ -326,9 +327,15 @@ type pool struct {
 	expiry   idleExpiry
 }
 
+// clientState is what all semaphores of one client share.
+type clientState struct {
+	keepAlives keepAlives
+	sizeChecks sizeChecks
+}
+
 func newPool(e *engine.Engine, name, key string, config pool, opts []locking.LockOption) *pool {
 	p := &config
-	p.engine, p.name, p.key = e, name, key
+	p.engine, p.client, p.name, p.key = e, engine.StateOf[clientState](e), name, key
 	p.options = locking.NewLockOptions("a semaphore",
 		[]string{"WithIdleExpiry", "WithInitialPermits", "WithPolling", "WithRenewedLease"}, opts...)
 	p.expiry.idle = p.options.IdleExpiry
@@ -338,7 +345,10 @@ func newPool(e *engine.Engine, name, key string, config pool, opts []locking.Loc
 
 // lock returns an engine lock that stands for n permits.
 func (p *pool) lock(n int, wantsSize bool) *engine.Lock {
-	base := permits{n: n, initial: p.options.InitialPermits, expiry: p.expiry, wantsSize: wantsSize}
+	base := permits{n: n, initial: p.options.InitialPermits, expiry: p.expiry}
+	if wantsSize {
+		base.sizeOf = p
+	}
 	if p.engine != nil {
 		base.publishMode = p.engine.PublishMode
 	}
@@ -359,11 +369,11 @@ func (p *pool) acquire(ctx context.Context, n int, opts []locking.AcquireOption)
 		return nil, err
 	}
 	l, initial := p.onePermit, p.options.InitialPermits
-	if wantsSize := initial > 0 && p.engine != nil && p.engine.NeedsSize(p.key, initial); n > 1 || wantsSize {
+	if wantsSize := initial > 0 && p.engine != nil && p.client.sizeChecks.needsSize(p.key, initial); n > 1 || wantsSize {
 		l = p.lock(n, wantsSize)
 	}
-	if p.expiry.idle != 0 {
-		stop := engine.KeepAlive(l, p.expiry.idle, p.expiry.keepAliveOp(p.key, p.holdersKey(p.key)))
+	if p.expiry.idle != 0 && l.ConfigError() == nil {
+		stop := p.keepAlive()
 		defer stop()
 	}
 	return l.Lock(ctx, opts...)
@@ -407,7 +417,7 @@ func (p *pool) trySet(ctx context.Context, n int) (bool, error) {
 }
 
 func (p *pool) set(ctx context.Context, opName string, n, base, mode int) (done bool, err error) {
-	v, err := engine.ExecIdempotent(ctx, p.onePermit, opName, false, func(key, publish, receipt string) script.Op {
+	v, err := engine.ExecAtMostOnce(ctx, p.onePermit, opName, false, func(key, publish, receipt string) script.Op {
 		return p.expiry.wrap(setOp(key, p.holdersKey(key), n, base, p.weighted, mode, publish, receipt))
 	})
 	return err == nil && v[1] == 1, err

@@ -106,9 +106,15 @@ func (b *Backend) sendRenewals(
 	return call.OnSchedule
 }
 
-// BeginCall registers a call that Close must wait for, or returns ErrClosed if the client
-// is closed. After a nil result the caller must call b.Calls.Done.
-func (b *Backend) BeginCall() error {
+// BeginCall registers a call that Close must wait for. It fails if ctx is nil or done, or
+// the client is closed. After a nil result the caller must call b.Calls.Done.
+func (b *Backend) BeginCall(ctx context.Context) error {
+	switch {
+	case ctx == nil:
+		return ErrNilContext
+	case ctx.Err() != nil:
+		return ContextError(ctx)
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.Running.Err() != nil {

@@ -3,18 +3,21 @@
 // shutdown. It does not depend on any lock type. What kind of Redis client and server it
 // talks to is decided by [script.Topology].
 //
-//	backend.go  Backend, its construction and Close
-//	exec.go     Exec, which sends operations and handles lost replies
-//	budget.go   the limit on duplicates
-//	retry.go    backoff and the latest outcome of a call that waits for a lock
-//	errors.go   conversion of errors to those that callers see
-//	publish.go  the choice between PUBLISH, SPUBLISH and both
-//	server.go   the server's name and responsiveness; advice on a wrong client type
-//	failover.go noticing that the client has moved to a new master
-//	monitor.go  periodic scans while locks are held or awaited
-//	clock.go    the shared timer for calls that wait for a reply
-//	counter.go  the counter of background operations that Close waits for
-//	log.go      rate-limited warnings
+//	backend.go       Backend, its construction and Close
+//	exec.go          Exec, which sends operations and handles lost replies
+//	exec_retry.go    the retry loop of calls that never wait for a lock
+//	at_most_once.go  operations with a receipt, and their retries in the background
+//	budget.go        the limit on duplicates
+//	retry.go         backoff and the latest outcome of a call that waits for a lock
+//	errors.go        conversion of errors to those that callers see
+//	publish.go       the choice between PUBLISH, SPUBLISH and both
+//	server.go        the server's name and responsiveness; advice on a wrong client type
+//	failover.go      noticing that the client has moved to a new master
+//	monitor.go       periodic scans while locks are held or awaited
+//	clock.go         the shared timer for calls that wait for a reply
+//	timeout.go       a timeout whose timer starts on first use
+//	counter.go       the counter of background operations that Close waits for
+//	log.go           rate-limited warnings
 //
 // # Lost replies
 //

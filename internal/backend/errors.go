@@ -16,6 +16,8 @@ var (
 	ErrNoReply = errors.New("holdfast: Redis did not answer in time")
 	// ErrNilContext means that the caller passed a nil context.
 	ErrNilContext = errors.New("holdfast: ctx is nil")
+	// ErrNilPollingPolicy means that a waiting call has no intervals to poll at.
+	ErrNilPollingPolicy = errors.New("holdfast: the function passed to WithPolling returned a nil BackOff")
 )
 
 // WithContextError adds ctx's error to err if ctx is done.
@@ -149,6 +151,3 @@ func ContextError(ctx context.Context) error {
 	}
 	return fmt.Errorf("%w: %w", err, cause)
 }
-
-// IsPermissionDenied reports whether err is caused by a missing ACL permission.
-func IsPermissionDenied(err error) bool { return script.IsPermissionDenied(err) }

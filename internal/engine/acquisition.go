@@ -60,7 +60,10 @@ func (a *acquisition) begin(
 			return nil, err
 		}
 	}
-	if err := l.beginCall(ctx); err != nil {
+	if l.err != nil {
+		return nil, l.err
+	}
+	if err := l.engine.BeginCall(ctx); err != nil {
 		return nil, err
 	}
 	a.Engine, a.lock, a.ctx, a.waitCtx, a.lease, a.singleAttempt =
@@ -97,21 +100,6 @@ func (a *acquisition) begin(
 		}
 	}
 	return outer, nil
-}
-
-// beginCall registers a call with the client, so that Close waits for it. It fails if the
-// lock is misconfigured, ctx is nil or done, or the client is closed. If it succeeds, the
-// caller must call Calls.Done.
-func (l *Lock) beginCall(ctx context.Context) error {
-	switch {
-	case l.err != nil:
-		return l.err
-	case ctx == nil:
-		return backend.ErrNilContext
-	case ctx.Err() != nil:
-		return backend.ContextError(ctx)
-	}
-	return l.engine.BeginCall()
 }
 
 // traceResult ends the acquire span and, on success, starts the hold's span.
@@ -271,7 +259,7 @@ func (a *acquisition) reenter(o *holding.Owner) (*holding.Hold, error) {
 // notifications. After an error it uses the client's retry policy instead.
 func (a *acquisition) poll(policy backoff.BackOff) (*holding.Hold, error) {
 	if policy == nil {
-		return nil, errors.New("holdfast: the function passed to WithPolling returned a nil BackOff")
+		return nil, backend.ErrNilPollingPolicy
 	}
 	policy.Reset()
 	retry := backend.RetryState{Backend: a.Backend, Lock: a.lock.resource.Name}

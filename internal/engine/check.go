@@ -185,7 +185,7 @@ var deleteKeys = redis.NewScript(`return redis.call('DEL', unpack(KEYS))`)
 // because a queue has no TTL. The work happens on a separate goroutine because go-redis
 // ignores ctx while a socket is blocked.
 func (e *Engine) probeAndDelete(ctx context.Context, probes [][]any, problems []error, keys []string) []error {
-	if !slices.ContainsFunc(problems, backend.IsPermissionDenied) {
+	if !slices.ContainsFunc(problems, script.IsPermissionDenied) {
 		probes = nil
 	}
 	found := make(chan []error, 1)

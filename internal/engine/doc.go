@@ -99,8 +99,6 @@
 //	wait_advisory.go   waiting in the advisory queue in Redis
 //	wait_fair.go       waiting in the fair queue in Redis
 //	spare_owners.go    subscribing in advance for repeated fair lock waits
-//	wait_condition.go  waiting for a latch
-//	keepalive.go       keeping a semaphore from expiring while a call waits
 //	watch.go           exposing a call to deadlock detection and span links
 //	cleanup.go         what a failed call waits for before it returns
 //	readwrite.go       the two sides of a read/write lock
@@ -108,21 +106,20 @@
 //	fencing.go         reading fencing tokens
 //	claim.go           acquiring a member of a multi lock or quorum lock
 //	member.go          batching and ordering such members
-//	idempotent.go      at-most-once operations of semaphores and latches
-//	query.go           IsLocked and other queries
+//	query.go           IsLocked and other calls that never wait
 //	force.go           ForceUnlock
 //	check.go           Client.Check
 //	check_advisory.go  its test of the advisory queue
 //	driver.go          the interfaces that lock types implement
 //	engine.go          the per-client Engine
+//	resource.go        the description of a Lock, for other packages
 //
 // # Goroutines
 //
 // A Lock call runs on the caller's goroutine. The watchdog renews fair queue entries
-// (fairWaiter), checks advisory entries (entryCheck), sends keep-alives, and resends
-// operations that a call has left to the background (backgroundOp). It calls their
-// methods from its own goroutine and from the batch workers that deliver replies.
-// AcceptHandoff runs on the goroutine that calls Unlock.
+// (fairWaiter) and checks advisory entries (entryCheck). It calls their methods from its
+// own goroutine and from the batch workers that deliver replies. AcceptHandoff runs on
+// the goroutine that calls Unlock.
 //
 // # Mutex order
 //
@@ -136,7 +133,7 @@
 //	holding rollback.mu   Guards a rollback. It is locked before Owner.mu.
 //	holding.Owner.mu      Guards an owner and its holds.
 //	fairWaiter.mu         Guards the last known state of a fair queue entry.
-//	keepAlives.mu         Guards the keep-alives.
+//	keepAlives.mu         Guards the keep-alives of package semaphore.
 //	waitline.Queues.mu    Guards the local wait queues.
 //	backend.Backend.mu    Guards whether the client is closed.
 //	watchdog, script      Have their own mutexes, and make no outside calls under them.

@@ -3,6 +3,7 @@ package engine
 import (
 	"log/slog"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -44,11 +45,10 @@ type Config struct {
 type Engine struct {
 	*holding.Client
 	presence    *presence.Presence
-	created     time.Time // origin of the time grid in alignRenewal
+	created     time.Time // origin of the time grid in AlignRenewal
 	usedDrivers atomic.Pointer[[]Driver]
 	sparePools  sparePools
-	keepAlives  keepAlives
-	sizeChecks  sizeChecks
+	typeStates  sync.Map // see StateOf
 
 	defaultMaxHold   time.Duration
 	detectsDeadlocks bool
@@ -71,8 +71,21 @@ func New(c Config) *Engine {
 		defaultMaxHold: c.DefaultMaxHold, detectsDeadlocks: c.DetectDeadlocks,
 		callSites:  callsite.Recorder{Unlimited: c.AllCallSites},
 		sparePools: sparePools{byKey: map[string]*sparePool{}},
-		keepAlives: keepAlives{byID: map[keepAliveID]*keepAlive{}},
 	}
+}
+
+// StateOf returns the client's value of type T, which starts as the zero value. A lock
+// type keeps in it what all its locks of one client share. StateOf returns nil if e is
+// nil.
+func StateOf[T any](e *Engine) *T {
+	if e == nil {
+		return nil
+	}
+	state, ok := e.typeStates.Load((*T)(nil))
+	if !ok {
+		state, _ = e.typeStates.LoadOrStore((*T)(nil), new(T))
+	}
+	return state.(*T)
 }
 
 // recordDriver adds d to UsedDrivers unless its lock type is already listed.
@@ -101,17 +114,17 @@ func (e *Engine) UsedDrivers() []Driver {
 	return nil
 }
 
-// alignRenewal rounds at down to a grid with the given interval that the whole client
+// AlignRenewal rounds at down to a grid with the given interval that the whole client
 // shares. The renewals of a thousand waiters then fit into a few batched commands, no
 // matter when each waiter arrived.
-func (e *Engine) alignRenewal(at time.Time, interval time.Duration) time.Time {
+func (e *Engine) AlignRenewal(at time.Time, interval time.Duration) time.Time {
 	return at.Add(-(at.Sub(e.created) % interval))
 }
 
-// nextIdleUpkeep returns when the client next sends the checks of its resting waiters and
+// NextIdleUpkeep returns when the client next sends the checks of its resting waiters and
 // its keep-alives. They share one time, and therefore one request for each name.
-func (e *Engine) nextIdleUpkeep() time.Time {
+func (e *Engine) NextIdleUpkeep() time.Time {
 	// The watchdog may send a little early, so the reply can precede the current time slot.
 	const early = 10 * time.Millisecond
-	return e.alignRenewal(time.Now().Add(advisory.RestInterval+early), advisory.RestInterval)
+	return e.AlignRenewal(time.Now().Add(advisory.RestInterval+early), advisory.RestInterval)
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 
-	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
@@ -44,7 +43,7 @@ func HoldersOf(ctx context.Context, locks ...*Lock) (targets []ForceTarget, err 
 		// ForceUnlock reports the error.
 		if owner, err := parseHolder(replies[i]); !errors.Is(err, locking.ErrNotHeld) {
 			targets = append(targets, ForceTarget{
-				l, owner, backend.IsPermissionDenied(err) || l.resource.Sharing == holding.Shared,
+				l, owner, script.IsPermissionDenied(err) || l.resource.Sharing == holding.Shared,
 			})
 		}
 	}

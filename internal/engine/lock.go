@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/cenkalti/backoff/v4"
-
 	"github.com/holdfast-go/holdfast/internal/callsite"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/keys"
@@ -22,11 +20,10 @@ type Lock struct {
 	engine      *Engine
 	resource    holding.Resource
 	driver      Driver
-	lockDriver  LockDriver             // driver as a LockDriver, or nil
-	rwDriver    ReadWriteDriver        // driver as a ReadWriteDriver, or nil
-	polling     func() backoff.BackOff // set by WithPolling
-	waiterLease time.Duration          // set by WithWaiterLease
-	err         error                  // configuration error, returned by every call
+	lockDriver  LockDriver      // driver as a LockDriver, or nil
+	rwDriver    ReadWriteDriver // driver as a ReadWriteDriver, or nil
+	waiterLease time.Duration   // set by WithWaiterLease
+	err         error           // configuration error, returned by every call
 }
 
 var _ locking.Lock = (*Lock)(nil)
@@ -34,12 +31,11 @@ var _ locking.Lock = (*Lock)(nil)
 // NewLock returns the lock with the given name, which is stored in Redis under key. It
 // does not contact Redis. An invalid name or option is reported when the lock is used.
 func (e *Engine) NewLock(d Driver, name, key string, options locking.LockOptions) *Lock {
-	l := &Lock{engine: e, driver: d, polling: options.Polling, waiterLease: options.WaiterLease, err: options.Err}
+	l := &Lock{engine: e, driver: d, waiterLease: options.WaiterLease, err: options.Err}
 	l.resource = holding.Resource{
 		Name: name, Key: key, QueueName: waitline.Name{Key: key, Side: d.Side()},
-		Driver: d, Sharing: d.Sharing(), Lease: options.Lease, NoReentry: options.NoReentry,
+		Driver: d, Sharing: d.Sharing(), Lease: options.Lease, NoReentry: options.NoReentry, Polling: options.Polling,
 	}
-	l.resource.Polling = options.Polling != nil
 	l.lockDriver, _ = d.(LockDriver)
 	l.rwDriver, l.resource.ReadWrite = d.(ReadWriteDriver)
 	if w, ok := d.(holding.WeightedDriver); ok {
@@ -119,8 +115,8 @@ func (l *Lock) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking
 			h, err = a.reenter(outer)
 		case a.singleAttempt:
 			h, err = a.attemptOnce()
-		case l.polling != nil:
-			h, err = a.poll(l.polling())
+		case l.resource.Polling != nil:
+			h, err = a.poll(l.resource.Polling())
 		case isFair:
 			h, err = a.wait(a.newFairWaiter(queue))
 		default:

@@ -83,12 +83,6 @@ func (l *Lock) Members() []*Lock { return []*Lock{l} }
 // Kind returns the name of the lock type.
 func (l *Lock) Kind() string { return l.driver.Kind() }
 
-// IsFair reports whether the lock's waiters form a queue in Redis.
-func (l *Lock) IsFair() bool {
-	_, ok := l.driver.(FairQueueDriver)
-	return ok
-}
-
 // ConfigError returns the error that makes every call on the lock fail, or nil.
 func (l *Lock) ConfigError() error { return l.err }
 

@@ -2,19 +2,14 @@ package engine
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"slices"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/holding"
+	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
 )
-
-// queryTimeout bounds calls that never wait for a lock, such as queries and ForceUnlock.
-const queryTimeout = backend.ReplyTimeout
 
 // execOne is execBatch for a single idempotent operation.
 func (l *Lock) execOne(ctx context.Context, op func(publish string) script.Op) (script.Reply, error) {
@@ -25,58 +20,42 @@ func (l *Lock) execOne(ctx context.Context, op func(publish string) script.Op) (
 	return replies[0], replies[0].Err
 }
 
-// execBatch sends operations other than acquires in one call. It retries until ctx is
-// done or queryTimeout has passed, as long as it is certain that none of them executed.
-// If idempotent is true, it also retries when the outcome is unknown. If the error is
-// nil, there is one reply per operation, and each reply may have an error of its own.
+// execBatch is [backend.Backend.ExecWithRetries] for a lock that may be misconfigured.
 func (l *Lock) execBatch(
 	ctx context.Context, ops func(publish string) []script.Op, idempotent bool,
 ) ([]script.Reply, error) {
-	if err := l.beginCall(ctx); err != nil {
-		return nil, err
+	if l.err != nil {
+		return nil, l.err
 	}
-	e := l.engine
-	defer e.Calls.Done()
-	bounded, cancel := context.WithTimeout(ctx, queryTimeout)
-	defer cancel()
-
-	publish, err := e.PublishMode.Resolve(bounded, e.Closed)
-	var backOff backend.LazyBackOff
-	var lastRedisErr error // reported along with a later timeout
-	for err == nil {
-		var replies []script.Reply
-		if idempotent {
-			replies = e.Exec(bounded, backend.HookContext(ctx), e.Closed, ops(publish)...).Replies
-		} else {
-			replies = e.ExecOnce(bounded, backend.HookContext(ctx), e.Closed, true, ops(publish)...).Replies
-		}
-		if slices.ContainsFunc(replies, isFinal) {
-			return replies, nil
-		}
-		reply := replies[0]
-		class := script.ClassOf(reply.Err)
-		noReply := errors.Is(reply.Err, backend.ErrNoReply) || class == script.Unknown && !script.IsHookPanic(reply.Err)
-		switch {
-		case !noReply:
-			lastRedisErr = reply.Err
-		case lastRedisErr != nil:
-			reply.Err = fmt.Errorf("%w; previous error: %w", reply.Err, lastRedisErr)
-		}
-		retry := class == script.NotExecuted || class == script.Unknown && idempotent
-		if !retry || !e.Sleep(bounded, backOff.Next(e.Retry), e.Closed) {
-			err = reply.Err
-		}
-	}
-	if e.Running.Err() != nil {
-		return nil, locking.ErrClosed
-	}
-	return nil, backend.WithContextError(ctx, backend.PublicError(err))
+	return l.engine.ExecWithRetries(ctx, ops, idempotent)
 }
 
-// isFinal reports whether a reply is a success or an error that a retry cannot fix.
-func isFinal(reply script.Reply) bool {
-	class := script.ClassOf(reply.Err)
-	return class == script.OK || class == script.Refused
+// ExecAtMostOnce runs an operation with [backend.Backend.ExecAtMostOnce], and passes it
+// the key of a new receipt. It returns the two integers of the reply, or nil if the
+// operation succeeded but could not notify waiters, which it logs. opName names the
+// operation in errors.
+func ExecAtMostOnce(
+	ctx context.Context, l *Lock, opName string, retryInBackground bool, op func(key, publish, receipt string) script.Op,
+) (v []int64, err error) {
+	if err = l.err; err == nil {
+		r := &l.resource
+		receipt := keys.Receipt(r.Key, r.NewOwner(0).ID)
+		v, err = r.ExecAtMostOnce(ctx, retryInBackground,
+			func(publish string) script.Op { return op(r.Key, publish, receipt) }, l.parseResult)
+	}
+	if err != nil {
+		return nil, &locking.LockError{Op: opName, Name: l.Name(), Err: err}
+	}
+	return v, nil
+}
+
+// parseResult returns the two integers of a reply. If the operation succeeded but could
+// not notify waiters, it logs a warning and returns nil, nil.
+func (l *Lock) parseResult(reply script.Reply) ([]int64, error) {
+	if l.resource.LogIfPublishFailed(reply) {
+		return nil, nil
+	}
+	return reply.Ints(2)
 }
 
 // OwnerFromContext returns the owner of this lock that ctx carries, or nil.
@@ -108,7 +87,7 @@ func HolderOf(ctx context.Context, l *Lock) (owner string, err error) {
 	if err == nil {
 		owner, err = parseHolder(reply)
 	}
-	if backend.IsPermissionDenied(err) {
+	if script.IsPermissionDenied(err) {
 		err = fmt.Errorf("%w; reading a lock's owner requires the ACL permission for HKEYS", err)
 	}
 	if err != nil {

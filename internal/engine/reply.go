@@ -21,8 +21,6 @@ type AcquireReply struct {
 	Token int64     // the fencing token of an acquired fenced lock
 	Free  int64     // the permits that are left after a semaphore was acquired
 	Fair  FairPlace // set by FairQueueDriver.DecodeQueueReply
-
-	Size *SemaphoreSize // nil unless the acquire of a semaphore requested it
 }
 
 // Acquired reports whether Redis granted the lock.

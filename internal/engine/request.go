@@ -149,9 +149,6 @@ func (r *initialAcquire) handleReply(raw script.Reply, result backend.Result) (r
 		reply, err = r.a.lock.driver.DecodeAcquire(raw)
 	}
 	r.settle(reply, err, result)
-	if reply.Size != nil {
-		r.a.lock.compareSize(*reply.Size)
-	}
 	return reply, err
 }
 

@@ -168,7 +168,7 @@ func (w *fairWaiter) recordState(reply AcquireReply, sent time.Time) {
 	w.state = queueState{receivedAt: time.Now(), retryAt: retryAt, serverTime: reply.Fair.ServerTime, mixed: reply.Fair.Mixed}
 	interval := min(w.waiterLease/3, backend.FallbackPollInterval)
 	w.a.Watchdog.Put(&w.entry, w, watchdog.Schedule{
-		RenewAt:  w.a.alignRenewal(sent.Add(interval), interval/2),
+		RenewAt:  w.a.AlignRenewal(sent.Add(interval), interval/2),
 		Retry:    min(max(interval/10, 20*time.Millisecond), time.Second),
 		Deadline: sent.Add(w.waiterLease),
 	})

@@ -89,7 +89,7 @@ func (w *localWaiter) enter(state headState, limit time.Duration) {
 	case state == watching:
 		limit = min(limit, backend.FallbackPollInterval)
 	case state == resting && limit > advisory.RestInterval+backend.MinPollInterval:
-		w.scheduleCheck(w.a.nextIdleUpkeep(), script.IdleUpkeep)
+		w.scheduleCheck(w.a.NextIdleUpkeep(), script.IdleUpkeep)
 	case (state == following || state == first) && limit > advisory.CheckInterval:
 		w.scheduleCheck(now.Add(advisory.CheckInterval), script.Upkeep)
 	}

@@ -34,7 +34,7 @@ func (o *Owner) Activity() (activity Activity, ok bool) {
 	}
 	activity = Activity{
 		Name: o.Name, Kind: o.Driver.Kind(), Key: o.Key, Owner: o.ID,
-		Since: epoch.Add(o.holds[0].sent), Lease: o.lease, Polling: o.Polling,
+		Since: epoch.Add(o.holds[0].sent), Lease: o.lease, Polling: o.Polling != nil,
 		Site: o.holds[0].site, Span: cmp.Or(o.holds[0].lifecycle.span, o.groupSpan),
 	}
 	if o.wantsRenewal(time.Now()) {

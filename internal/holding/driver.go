@@ -5,6 +5,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/cenkalti/backoff/v4"
+
 	"github.com/holdfast-go/holdfast/internal/advisory"
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -100,8 +102,11 @@ type Resource struct {
 	ReadWrite  bool          // it is one side of a read/write lock
 	Lease      time.Duration // the lease of watchdog-renewed holds
 	NoReentry  bool          // reentering a hold is an error
-	Polling    bool          // created with WithPolling: must not subscribe
 	ContextKey any           // context key of the owner, boxed once
+
+	// Polling is the policy of WithPolling, or nil. A lock that has one must not
+	// subscribe.
+	Polling func() backoff.BackOff
 }
 
 // A Client is the state that all owners of one holdfast client share.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/presence"
+	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/waitgraph"
 )
 
@@ -98,7 +98,7 @@ func (r *Reader) readReports(ctx context.Context, node redis.UniversalClient, id
 	ids = slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return !clientIDPattern.MatchString(id) })
 	reader := presence.Reader{Redis: node, Key: func(name string) string { return r.prefix + name }}
 	reports, err := reader.Read(ctx, ids, lists...)
-	if backend.IsPermissionDenied(err) {
+	if script.IsPermissionDenied(err) {
 		return r.readReportsWithoutScript(ctx, node, ids)
 	}
 	return reports, err

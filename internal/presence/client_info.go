@@ -15,8 +15,8 @@ import (
 	"github.com/redis/go-redis/v9"
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/holding"
+	"github.com/holdfast-go/holdfast/internal/script"
 )
 
 // A clientInfo maintains the client key, a hash that identifies the client and lists its
@@ -182,10 +182,10 @@ func (r *clientInfo) mayExist() bool {
 	return r.written && !r.disabled
 }
 
-// send runs script on a new goroutine, because the Redis client may block for a long
+// send runs lua on a new goroutine, because the Redis client may block for a long
 // time. It sends nothing and returns false if the previous command is still running or
 // client info is disabled. The next scan makes up for a skipped write.
-func (r *clientInfo) send(script *redis.Script, seq int64, fields []any) bool {
+func (r *clientInfo) send(lua *redis.Script, seq int64, fields []any) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.disabled || r.inFlight != nil {
@@ -193,24 +193,24 @@ func (r *clientInfo) send(script *redis.Script, seq int64, fields []any) bool {
 	}
 	done := make(chan struct{})
 	r.inFlight = done
-	if script == writeInfo {
+	if lua == writeInfo {
 		r.written = true
 	}
 	go func() { // bounded by the Redis client's own timeouts
 		args := append([]any{r.ttl()}, fields...)
-		err := recovered(func() error { return script.Run(r.Sender.BackgroundContext, r.Redis, []string{r.key}, args...).Err() })
+		err := script.Recovered(func() error { return lua.Run(r.Sender.BackgroundContext, r.Redis, []string{r.key}, args...).Err() })
 		reloadSlots(r.Redis, err)
 		r.mu.Lock()
 		if err == nil {
 			r.acknowledged = max(r.acknowledged, seq)
 		}
 		first := !r.disabled
-		if r.disabled = r.disabled || backend.IsPermissionDenied(err); err == nil && script == deleteInfo {
+		if r.disabled = r.disabled || script.IsPermissionDenied(err); err == nil && lua == deleteInfo {
 			r.written = false
 		}
 		r.inFlight = nil
 		r.mu.Unlock()
-		if first && backend.IsPermissionDenied(err) {
+		if first && script.IsPermissionDenied(err) {
 			r.Warn("client info disabled: no ACL permission to write the client key", "key", r.key, "error", err)
 		}
 		close(done)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/holding"
+	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/waitgraph"
 	"github.com/holdfast-go/holdfast/locking"
 )
@@ -39,7 +40,7 @@ func (d *deadlockDetector) scan(published []*Wait) {
 func (d *deadlockDetector) breakCycles(ctx context.Context, published []*Wait) {
 	graph, walkErr := waitgraph.Walk(ctx, d.reader, []string{d.ID()}, nil)
 	cycles, err := d.confirmer.Confirm(ctx, graph, func(g *waitgraph.Graph) []waitgraph.Cycle { return g.Victims(d.ID()) })
-	if err = cmp.Or(walkErr, err); backend.IsPermissionDenied(err) && !d.warned {
+	if err = cmp.Or(walkErr, err); script.IsPermissionDenied(err) && !d.warned {
 		d.warned = true
 		d.Warn("deadlock detection has no ACL permission to read a lock or a client key", "error", err)
 	}
@@ -63,7 +64,7 @@ func (d *deadlockDetector) breakCycles(ctx context.Context, published []*Wait) {
 func (p *Presence) CheckDeadlockDetection(ctx context.Context, key string) error {
 	result := make(chan error, 1)
 	go func() { // go-redis ignores ctx while a socket is blocked
-		result <- recovered(func() error {
+		result <- script.Recovered(func() error {
 			_, lockErr := p.deadlocks.reader.Fields(ctx, []string{key})
 			_, clientErr := p.deadlocks.reader.Reports(ctx, []string{p.ID()})
 			return cmp.Or(lockErr, clientErr)

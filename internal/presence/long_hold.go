@@ -7,9 +7,9 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/script"
 )
 
 const (
@@ -51,9 +51,9 @@ func (l *longHoldLogger) scan(holds []holding.Activity) {
 // warnIfContended logs the warning if the lock has waiters.
 func (l *longHoldLogger) warnIfContended(h holding.Activity) {
 	var waiters int64
-	err := recovered(func() (err error) { waiters, err = l.countWaiters(h); return err })
+	err := script.Recovered(func() (err error) { waiters, err = l.countWaiters(h); return err })
 	l.mu.Lock()
-	l.disabled = l.disabled || backend.IsPermissionDenied(err)
+	l.disabled = l.disabled || script.IsPermissionDenied(err)
 	if waiters > 0 && l.nextCheck != nil {
 		l.nextCheck[h.Owner] = time.Now().Add(longHoldThreshold)
 	}

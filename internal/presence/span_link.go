@@ -9,8 +9,8 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/holding"
+	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/waitgraph"
 	"github.com/holdfast-go/holdfast/tracing"
 )
@@ -65,7 +65,7 @@ func (l *spanLinker) link(ctx context.Context, waits []*Wait) {
 	}
 	reports, clientErr := l.reader.readAbout(ctx, slices.Concat(slices.Collect(maps.Values(blockers))...), "holds")
 	// Tracing needed neither permission before it had links, so this is not worth a warning.
-	l.disabled = backend.IsPermissionDenied(cmp.Or(lockErr, clientErr))
+	l.disabled = script.IsPermissionDenied(cmp.Or(lockErr, clientErr))
 	for w, owners := range blockers {
 		for _, owner := range owners {
 			report := reports[waitgraph.ClientOf(owner)]

@@ -5,7 +5,6 @@ import (
 	"sync/atomic"
 
 	"github.com/holdfast-go/holdfast/internal/holding"
-	"github.com/holdfast-go/holdfast/internal/script"
 )
 
 // A task is work that a scan repeats in the background, because the Redis client may block
@@ -27,12 +26,7 @@ func (t *task) start(c *holding.Client, fn func(context.Context)) {
 	}()
 }
 
-// recovered runs fn and turns a panic into an error. A go-redis hook, a name mapper or a
-// tracer is user code, and the user cannot recover from a panic on this package's
-// goroutines.
-func recovered(fn func() error) error { return script.Recovered(fn) }
-
-// ignorePanic is like recovered, for work whose failure nobody could act on.
+// ignorePanic is like script.Recovered, for work whose failure no caller sees.
 func ignorePanic(fn func()) {
 	defer func() { _ = recover() }()
 	fn()

@@ -1,4 +1,4 @@
-package engine
+package semaphore
 
 import (
 	"hash/maphash"
@@ -11,18 +11,9 @@ import (
 // size takes Redis extra work, so the acquire script does it only until the client has
 // compared the two numbers once.
 
-// A SemaphoreSize is the size that the reply to an acquire reported.
-type SemaphoreSize struct {
-	Stored  int64 // free permits plus those of the recorded holders
-	Initial int   // the value of WithInitialPermits
-	// Partial means that Stored lacks the permits that Java processes hold, because
-	// Redisson does not record the holders of a Semaphore.
-	Partial bool
-}
-
 const (
-	// maxSizeRequests is how many calls of a client request a size per second. Without it,
-	// every call of a first burst would make Redis add up the holders before it.
+	// maxSizeRequests is how many calls of a client request a size per second. Without
+	// it, every call of a first burst would make Redis add up the holders before it.
 	maxSizeRequests = 10
 	// maxSizeLogs is how many differing sizes a client logs per minute. A program with a
 	// semaphore per customer may have thousands.
@@ -31,8 +22,8 @@ const (
 
 // sizeChecks remembers which semaphores a client has compared.
 type sizeChecks struct {
-	// A semaphore's hash selects a slot and replaces the hash that is there. The memory is
-	// therefore fixed, and a semaphore that was replaced is compared again.
+	// A semaphore's hash selects a slot and replaces the hash that is there. The memory
+	// is therefore fixed, and a semaphore that was replaced is compared again.
 	compared [512]atomic.Uint64
 
 	mu             sync.Mutex
@@ -76,10 +67,9 @@ func (c *sizeChecks) mayLog(slot *atomic.Uint64, hash uint64) bool {
 	return true
 }
 
-// NeedsSize reports whether an acquire should request the size of the semaphore at key, to
-// compare it with initial.
-func (e *Engine) NeedsSize(key string, initial int) bool {
-	c := &e.sizeChecks
+// needsSize reports whether an acquire should request the size of the semaphore at key,
+// to compare it with initial.
+func (c *sizeChecks) needsSize(key string, initial int) bool {
 	if slot, hash := c.slot(key, initial); slot.Load() == hash {
 		return false
 	}
@@ -88,21 +78,21 @@ func (e *Engine) NeedsSize(key string, initial int) bool {
 	return c.requests.allow(maxSizeRequests, time.Second)
 }
 
-// compareSize logs a size that differs from the initial permits.
-func (l *Lock) compareSize(size SemaphoreSize) {
-	e := l.engine
-	slot, hash := e.sizeChecks.slot(l.resource.Key, size.Initial)
-	if size.Stored == int64(size.Initial) {
+// compareSize logs a size that differs from the initial permits. size is the number of
+// free permits plus those of the recorded holders.
+func (p *pool) compareSize(size int64) {
+	checks, initial := &p.client.sizeChecks, p.options.InitialPermits
+	slot, hash := checks.slot(p.key, initial)
+	if size == int64(initial) {
 		slot.Store(hash)
 		return
 	}
-	if !e.sizeChecks.mayLog(slot, hash) {
+	if !checks.mayLog(slot, hash) {
 		return
 	}
-	attrs := []any{"lock", l.Name(), "size", size.Stored, "initial_permits", size.Initial}
-	if size.Partial && size.Stored < int64(size.Initial) {
-		e.Warn("the semaphore is smaller than WithInitialPermits, unless Java processes hold the missing permits", attrs...)
-		return
+	message := "the semaphore's size differs from WithInitialPermits, which does not resize it"
+	if p.weighted == 1 && size < int64(initial) { // Redisson does not record the holders of a Semaphore
+		message = "the semaphore is smaller than WithInitialPermits, unless Java processes hold the missing permits"
 	}
-	e.Warn("the semaphore's size differs from WithInitialPermits, which does not resize it", attrs...)
+	p.engine.Warn(message, "lock", p.name, "size", size, "initial_permits", initial)
 }

@@ -1,4 +1,4 @@
-package engine
+package semaphore
 
 import (
 	"testing"
@@ -8,11 +8,11 @@ import (
 
 func TestOnlyAFewCallsOfABurstRequestTheSize(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var e Engine
+		var checks sizeChecks
 		for second := range 2 {
 			requests := 0
 			for range 1000 {
-				if e.NeedsSize("gpus", 2000) {
+				if checks.needsSize("gpus", 2000) {
 					requests++
 				}
 			}

@@ -1,33 +1,33 @@
-package engine
+package semaphore
 
 import (
 	"sync"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
 	"github.com/holdfast-go/holdfast/watchdog"
 )
 
-// KeepAlive sends op every 5 seconds until stop is called. A call that waits for permits
-// uses it to keep the semaphore from expiring. The calls of one client with the same
+// keepAlive extends the semaphore's TTLs every 5 seconds until stop is called. A call
+// that waits for permits uses it. The calls of one client with the same
 // semaphore and idle time share their requests. Nothing is sent during the first second.
 //
 // The interval does not grow with the idle time, because a client with a shorter one may
 // shorten the TTL.
-func KeepAlive(l *Lock, idle time.Duration, op script.Op) (stop func()) {
-	if l.err != nil {
-		return func() {}
-	}
-	e, id := l.engine, keepAliveID{l.resource.Key, l.Kind(), idle}
-	all := &e.keepAlives
+func (p *pool) keepAlive() (stop func()) {
+	e, all, id := p.engine, &p.client.keepAlives, keepAliveID{p.key, p.onePermit.Kind(), p.expiry.idle}
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	k := all.byID[id]
 	if k == nil {
-		k = &keepAlive{engine: e, op: op}
+		k = &keepAlive{engine: e, all: all, op: p.expiry.keepAliveOp(p.key, p.holdersKey(p.key))}
+		if all.byID == nil {
+			all.byID = map[keepAliveID]*keepAlive{}
+		}
 		all.byID[id] = k
-		k.schedule(e.alignRenewal(time.Now().Add(2*time.Second), time.Second))
+		k.schedule(e.AlignRenewal(time.Now().Add(2*time.Second), time.Second))
 	}
 	k.callers++
 	return func() {
@@ -40,7 +40,7 @@ func KeepAlive(l *Lock, idle time.Duration, op script.Op) (stop func()) {
 	}
 }
 
-// keepAlives are the keep-alives of one client.
+// keepAlives are the keep-alives of one client. The zero value is ready to use.
 type keepAlives struct {
 	mu   sync.Mutex // guards byID and the callers of each keepAlive
 	byID map[keepAliveID]*keepAlive
@@ -53,7 +53,8 @@ type keepAliveID struct {
 
 // A keepAlive implements [watchdog.Lease].
 type keepAlive struct {
-	engine  *Engine
+	engine  *engine.Engine
+	all     *keepAlives
 	op      script.Op
 	entry   watchdog.Entry
 	callers int
@@ -71,10 +72,10 @@ func (k *keepAlive) Renewal() script.Op { return k.op }
 
 // Renewed leaves errors to the watchdog's retries. The waiters' own attempts report them.
 func (k *keepAlive) Renewed(reply script.Reply, _ time.Time) {
-	k.engine.keepAlives.mu.Lock()
-	defer k.engine.keepAlives.mu.Unlock()
+	k.all.mu.Lock()
+	defer k.all.mu.Unlock()
 	if reply.Err == nil && k.callers > 0 {
-		k.schedule(k.engine.nextIdleUpkeep())
+		k.schedule(k.engine.NextIdleUpkeep())
 	}
 }
 
