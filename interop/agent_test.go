@@ -15,22 +15,24 @@ import (
 	"time"
 )
 
-// redissonVersion is the one that the agent is compiled against and that the cases run with.
+// redissonVersion is the version that the agent is compiled against, and that most tests
+// use.
 const redissonVersion = "4.8.0"
 
-// An agent is one Java process. Its methods may be called from any goroutine.
+// An agent is a child process that serves requests: the Java agent, or this test binary
+// (see startGoChild). It is safe for concurrent use.
 type agent struct {
 	cmd   *exec.Cmd
 	in    io.WriteCloser
-	log   string        // file of what it says beside its replies
-	ended chan struct{} // closed once it has ended
+	log   string        // path of the file that receives its standard error
+	ended chan struct{} // closed when the process has exited
 
 	mu      sync.Mutex
-	last    int64
+	lastID  int64
 	waiting map[int64]chan reply
 }
 
-// A request is one line to the agent; see Request.java.
+// A request is one line of the agent's input; see Request.java.
 type request struct {
 	ID            int64          `json:"id"`
 	Op            string         `json:"op"`
@@ -54,7 +56,7 @@ type request struct {
 	Targets       []stressTarget `json:"targets,omitempty"`
 }
 
-// A reply is one line from it; see Reply.java.
+// A reply is one line of the agent's output; see Reply.java.
 type reply struct {
 	ID      int64           `json:"id"`
 	Value   json.RawMessage `json:"value"`
@@ -65,14 +67,14 @@ type reply struct {
 	Thread  int64           `json:"thread"`
 }
 
-// javaError is what Java threw.
+// A javaError is an exception that the agent caught.
 type javaError struct{ class, message string }
 
 func (e *javaError) Error() string { return e.class + ": " + e.message }
 
-var errAgentEnded = errors.New("the Java process has ended")
+var errAgentExited = errors.New("the agent has exited")
 
-// startAgent starts a Java process with that version of Redisson.
+// startAgent starts the Java agent with the given Redisson version and JVM options.
 func startAgent(version string, options ...string) (*agent, error) {
 	libraries := filepath.Join("agent", "target", "lib-"+version)
 	if _, err := os.Stat(libraries); err != nil {
@@ -81,7 +83,7 @@ func startAgent(version string, options ...string) (*agent, error) {
 	args := append([]string{
 		"-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto",
 		"-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-Dorg.slf4j.simpleLogger.showDateTime=true",
-		"-Dorg.slf4j.simpleLogger.log.org.redisson.Redisson=off", // says of each RedLock that it is deprecated
+		"-Dorg.slf4j.simpleLogger.log.org.redisson.Redisson=off", // it logs a deprecation warning for every RedLock
 	}, options...)
 	args = append(args, "-cp", filepath.Join("agent", "target", "agent.jar")+":"+filepath.Join(libraries, "*"), "holdfast.interop.Agent")
 	return launchAgent(exec.Command("java", args...))
@@ -107,13 +109,13 @@ func launchAgent(cmd *exec.Cmd) (*agent, error) {
 		return nil, err
 	}
 	if err := a.cmd.Start(); err != nil {
-		return nil, fmt.Errorf("the Java agent: %w", err)
+		return nil, fmt.Errorf("start the agent: %w", err)
 	}
-	go a.listen(out) // ends with the process, which close and kill end
+	go a.listen(out) // returns when the process exits
 	return a, nil
 }
 
-// listen hands every reply to its caller.
+// listen passes each reply to its caller, until the process exits.
 func (a *agent) listen(out io.Reader) {
 	lines := bufio.NewReader(out)
 	for {
@@ -123,7 +125,7 @@ func (a *agent) listen(out io.Reader) {
 		}
 		var r reply
 		if err := json.Unmarshal(line, &r); err != nil {
-			fmt.Fprintf(os.Stderr, "the Java agent says %q: %v\n", line, err)
+			fmt.Fprintf(os.Stderr, "invalid reply %q from the agent: %v\n", line, err)
 			continue
 		}
 		a.mu.Lock()
@@ -134,27 +136,27 @@ func (a *agent) listen(out io.Reader) {
 			caller <- r
 		}
 	}
-	_ = a.cmd.Wait() // a killed process's status is no news
+	_ = a.cmd.Wait() // fails if the process was killed
 	close(a.ended)
 }
 
-// send sends a request and gives the channel of its reply.
+// send sends a request and returns the channel that receives its reply.
 func (a *agent) send(r request) <-chan reply {
-	answer := make(chan reply, 1)
+	replied := make(chan reply, 1)
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.last++
-	r.ID = a.last
-	a.waiting[r.ID] = answer
+	a.lastID++
+	r.ID = a.lastID
+	a.waiting[r.ID] = replied
 	line, err := json.Marshal(r)
 	if err != nil {
-		panic(err) // of strings and numbers there is none
+		panic(err) // a request contains only strings and numbers
 	}
-	_, _ = a.in.Write(append(line, '\n')) // a broken pipe shows in ended
-	return answer
+	_, _ = a.in.Write(append(line, '\n')) // if the pipe is broken, callers see that ended is closed
+	return replied
 }
 
-// call waits for the reply.
+// call sends a request and waits for its reply.
 func (a *agent) call(r request) (reply, error) {
 	select {
 	case got := <-a.send(r):
@@ -163,11 +165,11 @@ func (a *agent) call(r request) (reply, error) {
 		}
 		return got, nil
 	case <-a.ended:
-		return reply{}, errAgentEnded
+		return reply{}, errAgentExited
 	}
 }
 
-// redisson asks which version it runs.
+// redisson returns the agent's Redisson version.
 func (a *agent) redisson() (string, error) {
 	r, err := a.call(request{Op: "version"})
 	if err != nil {
@@ -176,14 +178,14 @@ func (a *agent) redisson() (string, error) {
 	return strconv.Unquote(string(r.Value))
 }
 
-// kill ends it by SIGKILL and returns once it is gone.
+// kill sends SIGKILL and waits until the process has exited.
 func (a *agent) kill() {
-	_ = a.cmd.Process.Kill() // fails only when it has ended
+	_ = a.cmd.Process.Kill() // fails only if it has already exited
 	<-a.ended
 	_ = os.Remove(a.log)
 }
 
-// close ends it without farewell: closing its input is the end.
+// close closes the agent's input, which makes it exit without releasing anything.
 func (a *agent) close() {
 	_ = a.in.Close()
 	select {
@@ -194,7 +196,7 @@ func (a *agent) close() {
 	}
 }
 
-// tail is the end of what it has logged.
+// tail returns the last 30 lines of the agent's log.
 func (a *agent) tail() string {
 	text, _ := os.ReadFile(a.log)
 	lines := strings.Split(strings.TrimSpace(string(text)), "\n")

@@ -5,11 +5,10 @@ import (
 	"time"
 )
 
-// A Java process whose clock is an hour fast takes every waiter's place for one that
-// has run out, Redisson's and ours alike. Neither side's waiters may suffer more from
-// it than the other's: they come back by themselves, no later than the lease of the
-// one that holds.
-func TestWrongClock(t *testing.T) {
+// A Java client whose clock is an hour fast considers every queue entry expired, and
+// removes it. Go and Java waiters must both recover without a message, within the
+// holder's lease.
+func TestFairWaitersRecoverFromAJavaClientsFastClock(t *testing.T) {
 	skipInCore(t)
 	fast, err := startAgent(redissonVersion, "-Dholdfast.skewMillis=3600000", "--add-opens", "java.base/java.lang=ALL-UNNAMED")
 	if err != nil {
@@ -17,53 +16,58 @@ func TestWrongClock(t *testing.T) {
 	}
 	t.Cleanup(fast.close)
 	runCases(t, []testCase{
-		{"queue: a fast clock looks in", "fair", func(b *match) { fastClockLooksIn(b, fast) }},
-		{"queue: a fast clock waits in front", "fair", func(b *match) { fastClockWaits(b, fast) }},
+		{"queue: emptied by a fast clock", "fair", func(f *fixture) { fastClockEmptiesTheQueue(f, fast) }},
+		{"queue: a fast clock at the head", "fair", func(f *fixture) { fastClockAtTheHead(f, fast) }},
 	})
 }
 
 var clockSettings = settings{watchdog: 4 * time.Second}
 
-// clockLimit is a lease, and a little.
+// clockLimit is the holder's lease plus a margin.
 const clockLimit = 5500 * time.Millisecond
 
-func (b *match) fastParty(fast *agent) client {
-	b.Helper()
-	p, err := openRemote(fast, "Java", b.site, clockSettings)
+// openSkewedClient opens a client in the agent whose clock is fast.
+func (f *fixture) openSkewedClient(fast *agent) client {
+	f.Helper()
+	p, err := openRemote(fast, "Java", f.deployment, clockSettings)
 	if err != nil {
-		b.Fatal(err)
+		f.Fatal(err)
 	}
-	b.Cleanup(p.close)
+	f.Cleanup(p.close)
 	return p
 }
 
-func fastClockLooksIn(b *match, fast *agent) {
-	holder := b.hand(b.again(b.second, clockSettings))
+// One attempt by the client with the fast clock empties the queue. The waiter that was
+// removed still acquires the lock.
+func fastClockEmptiesTheQueue(f *fixture, fast *agent) {
+	holder := f.newHandle(f.withSettings(f.second, clockSettings))
 	holder.acquire(0)
-	l := line{b: b}
-	l.enter(b.hand(b.first), "lock", 0)
-	b.hand(b.fastParty(fast)).wantTry(false)
-	if n := b.queued(b.name); n != 0 {
-		b.Errorf("queue: got %d, want 0: the fast clock is not at work", n)
+	q := fairQueue{f: f}
+	q.enqueue(f.newHandle(f.first), "lock", 0)
+	f.newHandle(f.openSkewedClient(fast)).wantTry(false)
+	if n := f.queueLength(f.name); n != 0 {
+		f.Errorf("queue length after the attempt with a fast clock: got %d, want 0", n)
 	}
 	freed := holder.unlock()
-	got := b.soon(l.coming[0], 2*clockLimit)
+	got := f.await(q.pending[0], 2*clockLimit)
 	if after := time.Duration(got.end - freed.start); got.err != nil || after > clockLimit {
-		b.Errorf("acquired after %v, %v, want at most %v", after, got.err, clockLimit)
+		f.Errorf("time from the release to the acquisition: got %v, %v, want at most %v", after, got.err, clockLimit)
 	}
-	l.hands[0].unlock()
-	b.wantNothing()
+	q.handles[0].unlock()
+	f.wantNoKeys()
 }
 
-func fastClockWaits(b *match, fast *agent) {
-	holder := b.hand(b.again(b.second, clockSettings))
+// The client with the fast clock waits at the head of the queue. The waiter behind it is
+// served next.
+func fastClockAtTheHead(f *fixture, fast *agent) {
+	holder := f.newHandle(f.withSettings(f.second, clockSettings))
 	holder.acquire(0)
-	l := line{b: b}
-	l.enter(b.hand(b.fastParty(fast)), "lock", 0)
-	l.enter(b.hand(b.first), "lock", 0)
+	q := fairQueue{f: f}
+	q.enqueue(f.newHandle(f.openSkewedClient(fast)), "lock", 0)
+	q.enqueue(f.newHandle(f.first), "lock", 0)
 	holder.unlock()
-	if pauses := l.wantServed(2*clockLimit, 0, 1); pauses[0] > clockLimit {
-		b.Errorf("the one behind waited %v, want at most %v", pauses[0], clockLimit)
+	if intervals := q.wantServed(2*clockLimit, 0, 1); intervals[0] > clockLimit {
+		f.Errorf("wait of the second waiter: got %v, want at most %v", intervals[0], clockLimit)
 	}
-	b.wantNothing()
+	f.wantNoKeys()
 }

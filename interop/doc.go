@@ -1,32 +1,33 @@
-// Package interop proves that holdfast and a live Redisson share locks: its tests
-// drive Go clients of the library and Java clients of Redisson side by side on the
-// same servers. "make interop" builds what they need and runs them; there is
-// nothing in it for a program to import.
+// Package interop tests that holdfast and a live Redisson can share locks. It runs Go and
+// Java clients against the same servers, and exports nothing. "make interop" builds the
+// prerequisites and runs all tests. "make interop-core" omits those that call skipInCore.
 //
-// # The two sides
+// # Sides, clients and actors
 //
-// A client is a *holdfast.Client or a RedissonClient; an actor is one
-// owner of a client: on the Go side a caller that passes its hold's context on, on
-// the Java side a thread. Cases are written for two clients without saying which is
-// which, and run both ways round: Go holds and Java comes second, then the reverse.
+// The two sides are Go and Java. A client is a *holdfast.Client or a RedissonClient. An
+// actor is one owner of a client: a Java thread, or a Go caller that reenters through the
+// context of its hold. A case is written for a first and a second client, and runs in
+// both directions: with Go first, and with Java first. fixture_test.go and handle_test.go
+// have the helpers that cases use.
 //
-// The Java side is one process for all cases, the agent in agent/. It takes requests
-// as lines of JSON and runs each on the thread that it names. Peers that are to be
-// killed, and those with a wrong clock or another version of Redisson, are
-// processes of their own.
+// The Java clients live in one process, the agent (see the directory agent). It reads
+// requests as lines of JSON, and runs each on the thread that the request names. A client
+// that a test kills, or that has a wrong clock or another Redisson version, gets its own
+// process. All tests run in real time, because the JVM has no virtual clock.
 //
-// # The sites
+// # Deployments
 //
-// A site is where the locks are: a single Redis 7.0 or whatever redis-server is on
-// the path, a single Redis 8.8, and a cluster of three masters with a replica each.
+// Cases run on the installed redis-server, on Redis 8.8, and on a cluster of three
+// masters with one replica each.
 //
-// # Histories
+// # Random histories
 //
-// TestHistories needs no Java process: it takes Redisson's scripts out of its jar and runs them beside ours, in random order, by the
-// thousand. Time is virtual there. A failure tells the history and its seed.
+// The tests in histories_test.go extract Redisson's scripts from its jar, and interleave
+// them with holdfast's in random order, without a Java client. They simulate time by
+// shortening TTLs. A failure prints the history and its seed.
 //
-// # What fails, fails here
+// # Mutations
 //
-// The last test builds these tests with a library that differs from Redisson in one
-// small thing, and demands that they fail: a case that cannot fail proves nothing.
+// Package mutations lists bugs that these tests must detect. The tests inject each one,
+// which shows that they can fail.
 package interop

@@ -9,168 +9,169 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-func TestFairQueue(t *testing.T) {
+// Go and Java waiters of a fair lock stand in one queue, and are served in arrival order.
+func TestGoAndJavaWaitersShareOneFairQueue(t *testing.T) {
 	runCases(t, []testCase{
 		{"queue: served in order", "fair", servedInOrder},
-		{"queue: order by first come, on each side", "fair", orderOfThree},
-		{"queue: a waiter gives up", "fair", waiterGivesUp},
+		{"queue: consecutive waiters of one side", "fair", consecutiveWaiters},
+		{"queue: a waiter times out", "fair", waiterTimesOut},
 		{"queue: a waiter is interrupted", "fair", waiterIsInterrupted},
-		{"queue: a single try does not jump", "fair", noJump},
+		{"queue: a single attempt does not overtake", "fair", singleAttemptDoesNotOvertake},
 		{"queue: scores", "fair", scores},
-		{"queue: a place outlives a long wait", "fair", longWait},
+		{"queue: entries are renewed", "fair", entriesAreRenewed},
 	})
 }
 
-// A line is a fair lock's queue as the test has made it.
-type line struct {
-	b      *match
-	names  []string
-	coming []<-chan answer
-	hands  []*hand
+// A fairQueue tracks the waiters that a test has added to a fair lock's queue.
+type fairQueue struct {
+	f       *fixture
+	names   []string
+	pending []<-chan result
+	handles []*handle
 }
 
-// enter has one more waiter come, and returns once it stands in the queue.
-func (l *line) enter(h *hand, op string, wait time.Duration) {
-	l.b.Helper()
-	before := l.b.queued(l.b.name)
-	l.hands = append(l.hands, h)
-	l.names = append(l.names, fmt.Sprintf("%s waiter %d", h.side, len(l.names)+1))
-	l.coming = append(l.coming, h.begin(op, wait, 0))
-	redistest.Eventually(l.b, 10*time.Second, l.names[len(l.names)-1]+" stands in the queue", func() bool {
-		return l.b.queued(l.b.name) == before+1
+// enqueue starts an acquisition, and returns once the waiter is in the queue.
+func (q *fairQueue) enqueue(h *handle, op string, wait time.Duration) {
+	q.f.Helper()
+	before := q.f.queueLength(q.f.name)
+	q.handles = append(q.handles, h)
+	q.names = append(q.names, fmt.Sprintf("%s waiter %d", h.side, len(q.names)+1))
+	q.pending = append(q.pending, h.begin(op, wait, 0))
+	redistest.Eventually(q.f, 10*time.Second, q.names[len(q.names)-1]+" is in the queue", func() bool {
+		return q.f.queueLength(q.f.name) == before+1
 	})
 }
 
-// wantServed waits for those waiters, each of which unlocks at once, and checks that
-// they are served in this order; it returns how long each took after the one before.
-func (l *line) wantServed(limit time.Duration, which ...int) (pauses []time.Duration) {
-	l.b.Helper()
+// wantServed checks that the waiters with the given indexes acquire the lock in that
+// order. Each unlocks immediately. It returns the intervals between the acquisitions.
+func (q *fairQueue) wantServed(limit time.Duration, want ...int) (intervals []time.Duration) {
+	q.f.Helper()
 	type turn struct {
 		waiter int
-		got    answer
+		got    result
 	}
-	turns := make(chan turn, len(which))
-	for _, i := range which {
-		go func() { // ends with the call, which is limited
-			got := <-l.coming[i]
+	turns := make(chan turn, len(want))
+	for _, i := range want {
+		go func() { // callLimit bounds it
+			got := <-q.pending[i]
 			if got.err == nil {
-				got.err = l.hands[i].do(call{"unlock", l.hands[i].lock, 0, 0}).err
+				got.err = q.handles[i].do(call{"unlock", q.handles[i].lock, 0, 0}).err
 			}
 			turns <- turn{i, got}
 		}()
 	}
 	limit = redistest.Limit(limit)
 	var order []turn
-	for range which {
+	for range want {
 		select {
 		case next := <-turns:
 			if next.got.err != nil || !next.got.ok {
-				l.b.Errorf("%s: got %v, %v, want the lock", l.names[next.waiter], next.got.ok, next.got.err)
+				q.f.Errorf("%s: got %v, %v, want the lock", q.names[next.waiter], next.got.ok, next.got.err)
 			}
 			order = append(order, next)
 		case <-time.After(limit):
-			l.b.Fatalf("only %d of %d served within %v", len(order), len(which), limit)
+			q.f.Fatalf("waiters served within %v: got %d, want %d", limit, len(order), len(want))
 		}
 	}
-	slices.SortFunc(order, func(a, b turn) int { return int(a.got.end - b.got.end) })
+	slices.SortFunc(order, func(x, y turn) int { return int(x.got.end - y.got.end) })
 	var got []int
 	last := now()
 	for i, next := range order {
 		got = append(got, next.waiter)
 		if i > 0 {
-			pauses = append(pauses, time.Duration(next.got.end-last))
+			intervals = append(intervals, time.Duration(next.got.end-last))
 		}
 		last = next.got.end
 	}
-	if !slices.Equal(got, which) {
-		l.b.Errorf("served in the order %v, want %v of %v", got, which, l.names)
+	if !slices.Equal(got, want) {
+		q.f.Errorf("order of acquisitions: got %v, want %v (waiters: %v)", got, want, q.names)
 	}
-	return pauses
+	return intervals
 }
 
-// Waiters of both sides by turns are served in the order in which they came.
-func servedInOrder(b *match) {
-	holder := b.hand(b.first)
+// Waiters that alternate between the sides are served in arrival order.
+func servedInOrder(f *fixture) {
+	holder := f.newHandle(f.first)
 	holder.acquire(0)
-	l := line{b: b}
+	q := fairQueue{f: f}
 	for i := range 8 {
-		l.enter(b.hand([]client{b.second, b.first}[i%2]), "lock", 0)
+		q.enqueue(f.newHandle([]client{f.second, f.first}[i%2]), "lock", 0)
 	}
 	holder.unlock()
-	l.wantServed(20*time.Second, 0, 1, 2, 3, 4, 5, 6, 7)
-	b.wantNothing()
+	q.wantServed(20*time.Second, 0, 1, 2, 3, 4, 5, 6, 7)
+	f.wantNoKeys()
 }
 
-// Several of one side behind several of the other, timed and untimed.
-func orderOfThree(b *match) {
-	holder := b.hand(b.second)
+// Consecutive waiters of one side, with and without a timeout, are served in arrival
+// order.
+func consecutiveWaiters(f *fixture) {
+	holder := f.newHandle(f.second)
 	holder.acquire(0)
-	l := line{b: b}
-	l.enter(b.hand(b.first), "lock", 0)
-	l.enter(b.hand(b.first), "tryLock", 30*time.Second)
-	l.enter(b.hand(b.second), "tryLock", 30*time.Second)
-	l.enter(b.hand(b.second), "lock", 0)
-	l.enter(b.hand(b.first), "lock", 0)
+	q := fairQueue{f: f}
+	q.enqueue(f.newHandle(f.first), "lock", 0)
+	q.enqueue(f.newHandle(f.first), "tryLock", 30*time.Second)
+	q.enqueue(f.newHandle(f.second), "tryLock", 30*time.Second)
+	q.enqueue(f.newHandle(f.second), "lock", 0)
+	q.enqueue(f.newHandle(f.first), "lock", 0)
 	holder.unlock()
-	l.wantServed(20*time.Second, 0, 1, 2, 3, 4)
-	b.wantNothing()
+	q.wantServed(20*time.Second, 0, 1, 2, 3, 4)
+	f.wantNoKeys()
 }
 
-// Waiters that give up, first, in the middle and last, leave the order as it is.
-func waiterGivesUp(b *match) {
-	holder := b.hand(b.first)
+// Waiters that time out at the head, middle and tail do not change the others' order.
+func waiterTimesOut(f *fixture) {
+	holder := f.newHandle(f.first)
 	holder.acquire(0)
-	l := line{b: b}
+	q := fairQueue{f: f}
 	for i := range 6 {
-		h := b.hand([]client{b.second, b.first}[i%2])
+		h := f.newHandle([]client{f.second, f.first}[i%2])
 		if i == 0 || i == 3 || i == 5 {
-			l.enter(h, "tryLock", 2*redistest.ShortLease)
+			q.enqueue(h, "tryLock", 2*redistest.ShortLease)
 		} else {
-			l.enter(h, "lock", 0)
+			q.enqueue(h, "lock", 0)
 		}
 	}
 	for _, i := range []int{0, 3, 5} {
-		if got := b.soon(l.coming[i], 10*time.Second); got.err != nil || got.ok {
-			b.Errorf("%s: got %v, %v, want false", l.names[i], got.ok, got.err)
+		if got := f.await(q.pending[i], 10*time.Second); got.err != nil || got.ok {
+			f.Errorf("%s: got %v, %v, want false", q.names[i], got.ok, got.err)
 		}
 	}
-	redistest.Eventually(b, 5*time.Second, "who gave up is out of the queue", func() bool { return b.queued(b.name) == 3 })
+	redistest.Eventually(f, 5*time.Second, "the waiters that timed out have left the queue", func() bool { return f.queueLength(f.name) == 3 })
 	holder.unlock()
-	l.wantServed(20*time.Second, 1, 2, 4)
-	b.wantNothing()
+	q.wantServed(20*time.Second, 1, 2, 4)
+	f.wantNoKeys()
 }
 
-// A Go waiter whose ctx ends leaves the queue at once. Java's place stays when its
-// thread is interrupted, until its score has passed; the waiters behind it
-// then follow in order.
-func waiterIsInterrupted(b *match) {
+// A canceled Go waiter leaves the queue. An interrupted Java waiter's entry remains until
+// it expires. In both cases the other waiters are served in order.
+func waiterIsInterrupted(f *fixture) {
 	short := settings{watchdog: redistest.ShortLease, fairWait: 3 * time.Second}
-	first, second := b.again(b.first, short), b.again(b.second, short)
-	holder := b.hand(first)
+	first, second := f.withSettings(f.first, short), f.withSettings(f.second, short)
+	holder := f.newHandle(first)
 	holder.acquire(0)
-	l := line{b: b}
-	l.enter(b.hand(second), "lock", 0)
-	l.enter(b.hand(first), "lockInterruptibly", 0) // the one to be interrupted
-	l.enter(b.hand(second), "lock", 0)
-	l.enter(b.hand(first), "lock", 0)
-	l.hands[1].interrupt()
-	if got := b.soon(l.coming[1], 5*time.Second); got.err == nil {
-		b.Errorf("interrupted: got %v, want an error", got.ok)
+	q := fairQueue{f: f}
+	q.enqueue(f.newHandle(second), "lock", 0)
+	q.enqueue(f.newHandle(first), "lockInterruptibly", 0) // interrupted below
+	q.enqueue(f.newHandle(second), "lock", 0)
+	q.enqueue(f.newHandle(first), "lock", 0)
+	q.handles[1].interrupt()
+	if got := f.await(q.pending[1], 5*time.Second); got.err == nil {
+		f.Errorf("interrupted lock call: got %v, want an error", got.ok)
 	}
-	if l.hands[1].side == "Go" {
-		redistest.Eventually(b, 5*time.Second, "the Go waiter is out of the queue", func() bool { return b.queued(b.name) == 3 })
+	if q.handles[1].side == "Go" {
+		redistest.Eventually(f, 5*time.Second, "the Go waiter has left the queue", func() bool { return f.queueLength(f.name) == 3 })
 	}
 	holder.unlock()
-	l.wantServed(30*time.Second, 0, 2, 3)
-	b.wantNothing()
+	q.wantServed(30*time.Second, 0, 2, 3)
+	f.wantNoKeys()
 }
 
-// staysFor tells for how long this waiter's place is kept from now on.
-func (b *match) staysFor(owner string) time.Duration {
-	b.Helper()
-	scores, err := b.site.admin.ZRangeWithScores(b.Context(), companion("redisson_lock_timeout", b.name), 0, -1).Result()
+// entryTTL returns the time until the owner's queue entry expires, or 0 if it has none.
+func (f *fixture) entryTTL(owner string) time.Duration {
+	f.Helper()
+	scores, err := f.deployment.admin.ZRangeWithScores(f.Context(), prefixedName("redisson_lock_timeout", f.name), 0, -1).Result()
 	if err != nil {
-		b.Fatal(err)
+		f.Fatal(err)
 	}
 	for _, z := range scores {
 		if z.Member == owner {
@@ -180,78 +181,78 @@ func (b *match) staysFor(owner string) time.Duration {
 	return 0
 }
 
-// A single try takes a free lock only if nobody stands in the queue, and leaves no
-// place behind.
-func noJump(b *match) {
-	holder := b.hand(b.first)
+// A tryLock without a wait fails while others are queued, and leaves no queue entry.
+func singleAttemptDoesNotOvertake(f *fixture) {
+	holder := f.newHandle(f.first)
 	holder.acquire(0)
-	l := line{b: b}
-	l.enter(b.hand(b.second), "lock", 0)
-	for _, p := range []client{b.first, b.second} {
-		b.hand(p).wantTry(false)
+	q := fairQueue{f: f}
+	q.enqueue(f.newHandle(f.second), "lock", 0)
+	for _, p := range []client{f.first, f.second} {
+		f.newHandle(p).wantTry(false)
 	}
-	if n := b.queued(b.name); n != 1 {
-		b.Errorf("queue: got %d, want 1", n)
+	if n := f.queueLength(f.name); n != 1 {
+		f.Errorf("queue length: got %d, want 1", n)
 	}
 	holder.unlock()
-	l.wantServed(5*time.Second, 0)
-	b.wantNothing()
+	q.wantServed(5*time.Second, 0)
+	f.wantNoKeys()
 }
 
-// A Go place of three seconds is renewed for as long as its waiter waits, with Java
-// before and behind it.
-func longWait(b *match) {
+// Go waiters renew their three-second queue entries for as long as they wait, both ahead
+// of and behind a Java waiter.
+func entriesAreRenewed(f *fixture) {
 	with := settings{waiterLease: redistest.ShortLease}
-	holder := b.hand(b.first)
+	holder := f.newHandle(f.first)
 	holder.acquire(0)
-	l := line{b: b}
-	goes := b.site.client(b.T, "Go", with)
-	l.enter(b.hand(goes), "lock", 0)
-	l.enter(b.hand(b.site.client(b.T, "Java", settings{})), "lock", 0)
-	l.enter(b.hand(goes), "lock", 0)
-	pause(5 * time.Second)
-	if n := b.queued(b.name); n != 3 {
-		b.Errorf("queue after 5 s: got %d, want 3", n)
+	q := fairQueue{f: f}
+	goSide := f.deployment.client(f.T, "Go", with)
+	q.enqueue(f.newHandle(goSide), "lock", 0)
+	q.enqueue(f.newHandle(f.deployment.client(f.T, "Java", settings{})), "lock", 0)
+	q.enqueue(f.newHandle(goSide), "lock", 0)
+	time.Sleep(5 * time.Second)
+	if n := f.queueLength(f.name); n != 3 {
+		f.Errorf("queue length after 5 s: got %d, want 3", n)
 	}
 	holder.unlock()
-	l.wantServed(10*time.Second, 0, 1, 2)
-	b.wantNothing()
+	q.wantServed(10*time.Second, 0, 1, 2)
+	f.wantNoKeys()
 }
 
-// A place of ours is kept for the waiter lease from now on, and for what Java's
-// waiters before it will take off, and at most one more waiter lease for each of
-// those. Java's place is computed from the one before it, which may be ours.
-func scores(b *match) {
+// Each side computes the expiry (the score) of a queue entry as the other expects. A Go
+// entry lasts for the waiter lease, plus the time that Redisson will subtract for each
+// Java waiter ahead, plus at most one waiter lease for each of those. A Java entry
+// expires a fixed time after the preceding one, which may be a Go entry.
+func scores(f *fixture) {
 	const (
-		javaQuota = 5 * time.Minute
-		goPlace   = 15 * time.Second
+		javaWaitTimeout = 5 * time.Minute
+		goWaiterLease   = 15 * time.Second
 	)
 	start := time.Now()
-	holder := b.hand(b.first)
+	holder := f.newHandle(f.first)
 	holder.acquire(0)
-	l := line{b: b}
-	before, javas := 30*time.Second, 0 // the holder's lease
+	q := fairQueue{f: f}
+	before, javaWaiters := 30*time.Second, 0 // the holder's lease
 	for i := range 4 {
-		h := b.hand([]client{b.second, b.first}[i%2])
-		l.enter(h, "lock", 0)
-		least := goPlace + time.Duration(javas)*javaQuota
-		most := least + time.Duration(javas)*goPlace
+		h := f.newHandle([]client{f.second, f.first}[i%2])
+		q.enqueue(h, "lock", 0)
+		least := goWaiterLease + time.Duration(javaWaiters)*javaWaitTimeout
+		most := least + time.Duration(javaWaiters)*goWaiterLease
 		if h.side == "Java" {
-			least, most = before+javaQuota, before+javaQuota
-			javas++
+			least, most = before+javaWaitTimeout, before+javaWaitTimeout
+			javaWaiters++
 		}
-		before = b.staysFor(b.lastQueued())
+		before = f.entryTTL(f.lastQueued())
 		if before > most+200*time.Millisecond || before < least-time.Since(start)-200*time.Millisecond {
-			b.Errorf("%s: its place is kept for %v, want %v to %v", l.names[i], before, least, most)
+			f.Errorf("%s: TTL of its queue entry: got %v, want %v to %v", q.names[i], before, least, most)
 		}
 	}
 	holder.unlock()
-	l.wantServed(10*time.Second, 0, 1, 2, 3)
-	b.wantNothing()
+	q.wantServed(10*time.Second, 0, 1, 2, 3)
+	f.wantNoKeys()
 }
 
-// lastQueued is the owner at the end of the queue.
-func (b *match) lastQueued() string {
-	owner, _ := b.site.admin.LIndex(b.Context(), companion("redisson_lock_queue", b.name), -1).Result()
+// lastQueued returns the owner at the tail of the queue.
+func (f *fixture) lastQueued() string {
+	owner, _ := f.deployment.admin.LIndex(f.Context(), prefixedName("redisson_lock_queue", f.name), -1).Result()
 	return owner
 }

@@ -19,13 +19,14 @@ const (
 	versionsFile golden = "testdata/versions.txt"
 )
 
-// traceFile returns the golden file with the commands that one side sends for a lock type.
+// traceFile returns the golden file with the commands that one side sends for a lock
+// type.
 func traceFile(lockType, side string) golden {
 	return golden("testdata/traces/" + lockType + "-" + side + ".txt")
 }
 
-// goldenMu serializes comparisons, because the sites run in parallel and share each trace
-// file, which -update may rewrite.
+// goldenMu serializes comparisons, because the deployments are tested in parallel and
+// share each trace file, which -update may rewrite.
 var goldenMu sync.Mutex
 
 // check fails the test if compare returns an error.

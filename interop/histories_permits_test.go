@@ -20,11 +20,12 @@ var semaphoreHistories = historyKind{
 }
 
 var permitHistories = historyKind{
-	name: "permits with ids", verbs: semaphore.Verbs(), play: func(h *history) { playPermits(h, true) },
+	name: "permit semaphore", verbs: semaphore.Verbs(), play: func(h *history) { playPermits(h, true) },
 	mutations: mutations.PermitSemaphore,
 }
 
-// The semaphore of the histories, written out once more from docs/internals/wire-format.md.
+// The semaphore's keys and channel follow docs/internals/wire-format.md, independently of
+// the library's code.
 const (
 	gpus        = "gpus"
 	gpusIDs     = "{gpus}:timeout"
@@ -41,48 +42,49 @@ var redissonPermits = sync.OnceValue(func() (s struct{ acquire, release, acquire
 	return s
 })
 
-// some are permits that somebody thinks to have.
-type some struct {
-	java  bool
-	n     int
-	owner string // of ours without ids: with the number
-	ids   []string
-	until time.Duration // of Redisson's without a lease: never is over
-	never bool
+// A permitClaim is a set of permits that an owner believes it holds.
+type permitClaim struct {
+	java    bool
+	n       int
+	owner   string // holdfast's member for a plain semaphore, which includes n
+	ids     []string
+	until   time.Duration // the end of the lease, unless noLease is set
+	noLease bool
 }
 
+// A permitHistory models which permits are held.
 type permitHistory struct {
 	*history
 	withIDs    bool
 	size       int
-	taken      int // so many times
-	held, dead []*some
+	attempts   int // the number of acquisitions attempted
+	held, dead []*permitClaim
 }
 
 func playPermits(h *history, withIDs bool) {
-	h.moments = []string{gpusHolders}
+	h.expirySets = []string{gpusHolders}
 	if withIDs {
-		h.moments = []string{gpusIDs}
+		h.expirySets = []string{gpusIDs}
 	}
 	p := &permitHistory{history: h, withIDs: withIDs, size: 1 + h.random.IntN(8)}
-	if h.random.IntN(2) == 0 { // otherwise our first acquire sets them
-		h.fine(h.rdb.Set(h.ctx, gpus, p.size, 0).Err())
+	if h.random.IntN(2) == 0 { // otherwise holdfast's first acquire sets the permits
+		h.must(h.rdb.Set(h.ctx, gpus, p.size, 0).Err())
 	}
 	h.note("%d permits", p.size)
 	for range 60 {
-		switch deed := h.random.IntN(12); {
-		case deed < 5:
-			p.take()
-		case deed < 8:
-			p.giveBack(p.one())
-		case deed < 9:
+		switch choice := h.random.IntN(12); {
+		case choice < 5:
+			p.acquire()
+		case choice < 8:
+			p.release(p.removeRandom())
+		case choice < 9:
 			p.renew()
-		case deed < 11:
-			h.pass(time.Duration(h.random.IntN(200)) * time.Second)
+		case choice < 11:
+			h.advance(time.Duration(h.random.IntN(200)) * time.Second)
 		default:
-			if s := p.one(); s != nil && !s.never {
+			if s := p.removeRandom(); s != nil && !s.noLease {
 				h.add("deaths")
-				h.note("somebody dies with %d", s.n)
+				h.note("a holder of %d dies", s.n)
 				p.dead = append(p.dead, s)
 			} else if s != nil {
 				p.held = append(p.held, s)
@@ -92,8 +94,8 @@ func playPermits(h *history, withIDs bool) {
 	p.end()
 }
 
-// one of those that are held is taken out of the list.
-func (p *permitHistory) one() *some {
+// removeRandom removes a random claim from held and returns it, or nil if there is none.
+func (p *permitHistory) removeRandom() *permitClaim {
 	if len(p.held) == 0 {
 		return nil
 	}
@@ -103,62 +105,63 @@ func (p *permitHistory) one() *some {
 	return s
 }
 
-// inUse are those whose leases last.
+// inUse returns the number of permits whose leases have not expired.
 func (p *permitHistory) inUse() (n int) {
 	for _, s := range slices.Concat(p.held, p.dead) {
-		if s.never || p.lasts(s.until) {
+		if s.noLease || p.isLive(s.until) {
 			n += s.n
 		}
 	}
 	return n
 }
 
-func (p *permitHistory) take() {
+// acquire attempts a random acquisition, and checks the outcome against the model.
+func (p *permitHistory) acquire() {
 	set := p.rdb.Exists(p.ctx, gpus).Val() == 1
 	lease := p.lease()
-	p.taken++
-	s := &some{java: set && p.random.IntN(2) == 0, n: 1 + p.random.IntN(3), until: p.now + lease}
-	s.owner = fmt.Sprintf("client:%d/%d", p.taken, s.n)
+	p.attempts++
+	s := &permitClaim{java: set && p.random.IntN(2) == 0, n: 1 + p.random.IntN(3), until: p.now + lease}
+	s.owner = fmt.Sprintf("client:%d/%d", p.attempts, s.n)
 	for i := range s.n {
-		s.ids = append(s.ids, fmt.Sprintf("%08d%08d", p.taken, i))
+		s.ids = append(s.ids, fmt.Sprintf("%08d%08d", p.attempts, i))
 	}
-	p.note("take %d, Redisson: %v", s.n, s.java)
-	before, got := p.inUse(), p.asks(s, lease)
+	p.note("acquire %d, Redisson: %v", s.n, s.java)
+	before, got := p.inUse(), p.tryAcquire(s, lease)
 	switch {
 	case got && before+s.n > p.size:
-		p.wrong("%d of %d permits are held, and %d more were given", before, p.size, s.n)
+		p.fatalf("acquire %d with %d of %d permits held: got them, want a refusal", s.n, before, p.size)
 	case got:
-		p.add("taken")
+		p.add("acquired")
 		p.held = append(p.held, s)
-	case before+s.n <= p.size && (p.withIDs || !s.java): // Redisson does not know whose permits of a plain semaphore are over
-		p.wrong("%d permits were refused, though %d of %d are held", s.n, before, p.size)
+	case before+s.n <= p.size && (p.withIDs || !s.java): // Redisson cannot reclaim a plain semaphore's expired permits
+		p.fatalf("acquire %d with %d of %d permits held: got a refusal, want them", s.n, before, p.size)
 	default:
 		p.add("refused")
 	}
 }
 
-func (p *permitHistory) asks(s *some, lease time.Duration) (got bool) {
+func (p *permitHistory) tryAcquire(s *permitClaim, lease time.Duration) (got bool) {
 	switch {
 	case s.java && p.withIDs:
 		clock := p.clock().Milliseconds()
 		end := clock + lease.Milliseconds()
-		if s.never = p.random.IntN(3) == 0; s.never {
+		if s.noLease = p.random.IntN(3) == 0; s.noLease {
 			end = never
 		}
 		args := []any{s.n, end, clock, int64(never), "PUBLISH"}
 		for _, id := range s.ids {
 			args = append(args, id)
 		}
-		return p.answerOf(redissonPermits().acquireIDs, []string{gpus, gpusIDs, gpusChannel}, args...) == "OK"
+		return p.evalRedisson(redissonPermits().acquireIDs, []string{gpus, gpusIDs, gpusChannel}, args...) == "OK"
 	case s.java:
-		s.never = true
-		n, _ := p.theirs(redissonPermits().acquire, []string{gpus}, s.n)
+		s.noLease = true
+		n, _ := p.runRedisson(redissonPermits().acquire, []string{gpus}, s.n)
 		return n == 1
 	}
-	return p.ours(p.op("acquire", s, lease, 0))[0] == 1
+	return p.runHoldfast(p.op("acquire", s, lease, 0))[0] == 1
 }
 
-func (p *permitHistory) op(verbName string, s *some, lease time.Duration, renews int) script.Op {
+func (p *permitHistory) op(verbName string, s *permitClaim, lease time.Duration, renews int) script.Op {
 	kind, holder, set := "semaphore.", s.owner, gpusHolders
 	if p.withIDs {
 		kind, holder, set = "permits.", strings.Join(s.ids, ""), gpusIDs
@@ -172,57 +175,58 @@ func (p *permitHistory) op(verbName string, s *some, lease time.Duration, renews
 	return op
 }
 
-func (p *permitHistory) giveBack(s *some) {
+func (p *permitHistory) release(s *permitClaim) {
 	if s == nil {
 		return
 	}
-	had, done := s.never || p.lasts(s.until), true
-	p.note("give %d back, Redisson: %v", s.n, s.java)
+	had, done := s.noLease || p.isLive(s.until), true
+	p.note("release %d, Redisson: %v", s.n, s.java)
 	switch {
 	case s.java && p.withIDs:
 		for _, id := range s.ids {
-			n, _ := p.theirs(redissonPermits().releaseID, []string{gpus, gpusChannel, gpusIDs}, id, 1, p.clock().Milliseconds(), "PUBLISH")
+			n, _ := p.runRedisson(redissonPermits().releaseID, []string{gpus, gpusChannel, gpusIDs}, id, 1, p.clock().Milliseconds(), "PUBLISH")
 			done = done && n == 1
 		}
 	case s.java:
-		p.answerOf(redissonPermits().release, []string{gpus, gpusChannel}, s.n, "PUBLISH")
+		p.evalRedisson(redissonPermits().release, []string{gpus, gpusChannel}, s.n, "PUBLISH")
 	default:
-		done = p.ours(p.op("release", s, 0, 0))[0] == 1
+		done = p.runHoldfast(p.op("release", s, 0, 0))[0] == 1
 	}
 	if had && !done {
-		p.wrong("they were held, and are gone")
+		p.fatalf("release of held permits: got a refusal, want success")
 	}
 }
 
 func (p *permitHistory) renew() {
-	i := slices.IndexFunc(p.held, func(s *some) bool { return !s.java && p.lasts(s.until) })
+	i := slices.IndexFunc(p.held, func(s *permitClaim) bool { return !s.java && p.isLive(s.until) })
 	if i < 0 {
 		return
 	}
 	s, lease := p.held[i], p.lease()
 	p.note("renew %d, for %v", s.n, lease)
-	if got := p.ours(p.op("acquire", s, lease, 1)); got[0] != 1 {
-		p.wrong("a renewal of what is held answered %d", got)
+	if got := p.runHoldfast(p.op("acquire", s, lease, 1)); got[0] != 1 {
+		p.fatalf("renewal of held permits: got %d, want success", got)
 	}
 	s.until = max(s.until, p.now+lease)
 }
 
-// end gives back what has no lease, lets all others run out, and takes all permits.
+// end releases the permits without a lease and lets the others expire. Exactly the
+// initial number must then be free.
 func (p *permitHistory) end() {
 	for _, s := range p.held {
-		if s.never {
-			p.giveBack(s)
+		if s.noLease {
+			p.release(s)
 		}
 	}
-	p.pass(time.Hour)
-	all := &some{n: p.size, owner: fmt.Sprintf("client:0/%d", p.size)}
+	p.advance(time.Hour)
+	all := &permitClaim{n: p.size, owner: fmt.Sprintf("client:0/%d", p.size)}
 	for i := range p.size {
 		all.ids = append(all.ids, fmt.Sprintf("%016d", i))
 	}
-	if got := p.ours(p.op("acquire", all, time.Minute, 0)); got[0] != 1 {
-		p.wrong("in the end not all %d are free: %d", p.size, got)
+	if got := p.runHoldfast(p.op("acquire", all, time.Minute, 0)); got[0] != 1 {
+		p.fatalf("final acquire of all %d permits: got %d, want success", p.size, got)
 	}
 	if free := p.rdb.Get(p.ctx, gpus).Val(); free != "0" {
-		p.wrong("in the end %s are left beside all %d", free, p.size)
+		p.fatalf("free permits after acquiring all %d: got %s, want 0", p.size, free)
 	}
 }

@@ -8,23 +8,25 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// A peer is killed, by SIGKILL, while it holds or waits; the other side goes on after
-// the lease, or after the place in the queue, and without any message. All peers of a
-// side live in one process, so each case says when it is ready, and then that is killed.
-func TestKilledPeers(t *testing.T) {
+// A process is killed with SIGKILL while it holds a lock or waits for one. The other
+// waiters proceed without a message, once its lease or queue entry has expired.
+//
+// The victims of each side share one process. Every case calls ready when it is set up,
+// and the process is killed once all have done so.
+func TestWaitersProceedAfterAPeerIsKilled(t *testing.T) {
 	skipInCore(t)
 	cases := []struct {
 		name, kinds string
-		run         func(b *match, ready func(), killed <-chan struct{})
+		run         func(f *fixture, ready func(), killed <-chan struct{})
 	}{
-		{"killed holder", "", func(b *match, ready func(), killed <-chan struct{}) { killedHolder(b, b.kind.java, ready, killed) }},
-		{"read: killed reader", "write", func(b *match, ready func(), killed <-chan struct{}) { killedHolder(b, "read", ready, killed) }},
-		{"read: killed beside a longer lease", "write", killedBesideLongerLease},
-		{"queue: killed waiter, own side behind", "fair", func(b *match, ready func(), killed <-chan struct{}) {
-			killedWaiter(b, b.site.client(b.T, b.first.side(), settings{}), ready, killed)
+		{"killed holder", "", func(f *fixture, ready func(), killed <-chan struct{}) { killedHolder(f, f.kind.id, ready, killed) }},
+		{"read: killed reader", "write", func(f *fixture, ready func(), killed <-chan struct{}) { killedHolder(f, "read", ready, killed) }},
+		{"read: killed reader and a longer lease", "write", killedReaderAndLongerLease},
+		{"queue: killed waiter, own side behind", "fair", func(f *fixture, ready func(), killed <-chan struct{}) {
+			killedWaiter(f, f.deployment.client(f.T, f.first.side(), settings{}), ready, killed)
 		}},
-		{"queue: killed waiter, other side behind", "fair", func(b *match, ready func(), killed <-chan struct{}) {
-			killedWaiter(b, b.second, ready, killed)
+		{"queue: killed waiter, other side behind", "fair", func(f *fixture, ready func(), killed <-chan struct{}) {
+			killedWaiter(f, f.second, ready, killed)
 		}},
 	}
 	var all sync.WaitGroup
@@ -33,7 +35,7 @@ func TestKilledPeers(t *testing.T) {
 		victim := startVictim(t, side)
 		killed := make(chan struct{})
 		var preparing sync.WaitGroup
-		for _, s := range sites {
+		for _, d := range deployments {
 			for _, k := range kinds {
 				for _, c := range cases {
 					if !k.in(c.kinds) {
@@ -42,8 +44,8 @@ func TestKilledPeers(t *testing.T) {
 					preparing.Add(1)
 					ready := sync.OnceFunc(preparing.Done)
 					all.Go(func() {
-						defer ready() // also of a case that failed before
-						runVictim(t, s, k, c.name, side, victim, func(b *match) { c.run(b, ready, killed) })
+						defer ready() // in case the setup fails
+						runVictim(t, d, k, c.name, side, victim, func(f *fixture) { c.run(f, ready, killed) })
 					})
 				}
 			}
@@ -56,10 +58,11 @@ func TestKilledPeers(t *testing.T) {
 	}
 }
 
-// victimSettings: a short watchdog, and Java's place in the queue for three seconds.
-// Go's keeps the default, 15 seconds.
+// victimSettings shorten the watchdog timeout and the life of a Java queue entry. A Go
+// queue entry keeps its default of 15 seconds.
 var victimSettings = settings{watchdog: redistest.ShortLease, fairWait: 3 * time.Second}
 
+// startVictim starts an agent of the given side that the test may kill.
 func startVictim(t *testing.T, side string) *agent {
 	t.Helper()
 	var victim *agent
@@ -76,55 +79,83 @@ func startVictim(t *testing.T, side string) *agent {
 	return victim
 }
 
-func runVictim(t *testing.T, s *site, k kind, name, side string, victim *agent, run func(b *match)) {
-	t.Run(caseName(s, k, name, side), func(t *testing.T) {
-		defer func() { results.add(k.name, name, side+" first", s, !t.Failed()) }()
-		b := newMatch(t, s, k, name)
+func runVictim(t *testing.T, d *deployment, k kind, name, side string, victim *agent, run func(f *fixture)) {
+	t.Run(caseName(d, k, name, side), func(t *testing.T) {
+		defer func() { results.add(k.name, name, side+" first", d, !t.Failed()) }()
+		f := newFixture(t, d, k, name)
 		var err error
-		if b.first, err = openRemote(victim, side, s, victimSettings); err != nil {
+		if f.first, err = openRemote(victim, side, d, victimSettings); err != nil {
 			t.Fatal(err)
 		}
-		b.second = s.client(t, map[string]string{"Go": "Java", "Java": "Go"}[side], settings{})
-		run(b)
+		f.second = d.client(t, map[string]string{"Go": "Java", "Java": "Go"}[side], settings{})
+		run(f)
 	})
 }
 
-func killedHolder(b *match, holds string, ready func(), killed <-chan struct{}) {
-	one, two := b.hand(b.first).as(holds), b.hand(b.second)
+// The holder is killed, and the other side's waiter acquires the lock. holds is the kind
+// of lock that the victim acquires.
+func killedHolder(f *fixture, holds string, ready func(), killed <-chan struct{}) {
+	one, two := f.newHandle(f.first).as(holds), f.newHandle(f.second)
 	one.acquire(0)
-	came := two.begin("lock", 0, 0)
-	b.awaitWaiter(b.spec)
+	pending := two.begin("lock", 0, 0)
+	f.awaitWaiter(f.spec)
 	ready()
 	<-killed
-	got := b.soon(came, 10*time.Second)
+	got := f.await(pending, 10*time.Second)
 	if got.err != nil {
-		b.Fatal(got.err)
+		f.Fatal(got.err)
 	}
 	two.unlock()
-	b.wantNothing()
+	f.wantNoKeys()
 }
 
-func killedWaiter(b *match, behind client, ready func(), killed <-chan struct{}) {
-	holder := b.hand(b.again(b.second, victimSettings))
+// The head of a fair queue is killed, and the waiter behind it acquires the lock.
+func killedWaiter(f *fixture, behind client, ready func(), killed <-chan struct{}) {
+	holder := f.newHandle(f.withSettings(f.second, victimSettings))
 	holder.acquire(0)
-	l := line{b: b}
-	l.enter(b.hand(b.first), "lock", 0)
-	l.enter(b.hand(behind), "lock", 0)
+	q := fairQueue{f: f}
+	q.enqueue(f.newHandle(f.first), "lock", 0)
+	q.enqueue(f.newHandle(behind), "lock", 0)
 	ready()
 	<-killed
 	dead := now()
 	holder.unlock()
-	// A Java place: what was left of the holder's lease, and its own three seconds.
+	// A Java entry lasts for the rest of the holder's lease plus its own three seconds.
 	limit := victimSettings.watchdog + victimSettings.fairWait
-	if b.first.side() == "Go" {
+	if f.first.side() == "Go" {
 		limit = 15 * time.Second
 	}
-	got := b.soon(l.coming[1], limit+10*time.Second)
+	got := f.await(q.pending[1], limit+10*time.Second)
 	if got.err != nil {
-		b.Fatal(got.err)
+		f.Fatal(got.err)
 	}
 	after := time.Duration(got.end - dead)
-	results.note("%s behind a dead waiter of %s, %s: %.1f s", behind.side(), b.first.side(), b.site.name, after.Seconds())
-	l.hands[1].unlock()
-	b.wantNothing()
+	results.note("%s behind a dead waiter of %s, %s: %.1f s", behind.side(), f.first.side(), f.deployment.name, after.Seconds())
+	q.handles[1].unlock()
+	f.wantNoKeys()
+}
+
+// A reader is killed while a reader of the other side has a longer lease. That lease
+// stays in force, unless the victim was a Java reader that renewed: Redisson then sets
+// the lock's TTL to its watchdog timeout, regardless of other readers.
+func killedReaderAndLongerLease(f *fixture, ready func(), killed <-chan struct{}) {
+	victim, survivor := f.newHandle(f.first).as("read"), f.newHandle(f.second).as("read")
+	survivor.acquire(24 * time.Second)
+	victim.acquire(0)
+	shortened := victim.side == "Java"
+	if shortened {
+		redistest.Eventually(f, 10*time.Second, "Java's renewal shortens the TTL", func() bool {
+			return f.deployment.admin.PTTL(f.Context(), f.name).Val() <= victimSettings.watchdog
+		})
+	}
+	ready()
+	<-killed
+	redistest.Eventually(f, 10*time.Second, "the killed reader's lease expires", func() bool { return len(f.leaseKeys(f.name)) == 1 })
+	if shortened {
+		redistest.Eventually(f, 2*time.Second, "the lock is free", func() bool { return f.holdCounts(f.name) == "" })
+		return
+	}
+	f.newHandle(f.second).wantTry(false)
+	survivor.unlock()
+	f.wantNoKeys()
 }

@@ -11,12 +11,13 @@ import (
 )
 
 var (
-	sites []*site
-	java  *agent // for all cases but those that need a process of their own
+	deployments []*deployment
+	java        *agent // shared by all tests that do not need their own process
 )
 
-// sitesVariable chooses the sites by name, comma separated, for a quick run.
-const sitesVariable = "HOLDFAST_INTEROP_SITES"
+// deploymentsVariable restricts a run to some deployments. Its value is a comma-separated
+// list of names, such as "Redis 7.0".
+const deploymentsVariable = "HOLDFAST_INTEROP_DEPLOYMENTS"
 
 var core = flag.Bool("core", false, "run only the core tests, and only with the installed redis-server")
 
@@ -42,29 +43,29 @@ func run(m *testing.M) int {
 	var err error
 	if java, err = startAgent(redissonVersion); err == nil {
 		defer java.close()
-		sites, err = startSites()
-		defer closeSites(sites)
+		deployments, err = startDeployments()
+		defer closeDeployments(deployments)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "FAIL: interop:", err)
 		return 1
 	}
-	if wanted := os.Getenv(sitesVariable); wanted != "" {
-		sites = slices.DeleteFunc(slices.Clone(sites), func(s *site) bool { return !slices.Contains(strings.Split(wanted, ","), s.name) })
+	if wanted := os.Getenv(deploymentsVariable); wanted != "" {
+		deployments = slices.DeleteFunc(slices.Clone(deployments), func(d *deployment) bool { return !slices.Contains(strings.Split(wanted, ","), d.name) })
 	}
 	code := m.Run()
 	if code != 0 {
-		fmt.Fprintf(os.Stderr, "The Java process said last:\n%s\n", java.tail())
+		fmt.Fprintf(os.Stderr, "The end of the Java agent's log:\n%s\n", java.tail())
 	}
 	results.print(os.Stdout)
-	if everything() {
+	if isFullRun() {
 		code = cmp.Or(code, results.compare(os.Stdout))
 	}
 	return code
 }
 
-// everything tells whether this run is of all cases on all sites.
-func everything() bool {
+// isFullRun reports whether this run includes all tests and all deployments.
+func isFullRun() bool {
 	return !*core && flag.Lookup("test.run").Value.String() == "" && flag.Lookup("test.skip").Value.String() == "" &&
-		os.Getenv(sitesVariable) == ""
+		os.Getenv(deploymentsVariable) == ""
 }

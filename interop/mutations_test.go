@@ -28,13 +28,13 @@ func TestDifferencesFromRedissonAreDetected(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			subtest := strings.ReplaceAll(m.Test, "DEPLOYMENT", strings.ReplaceAll(sites[0].name, " ", "_"))
+			subtest := strings.ReplaceAll(m.Test, "DEPLOYMENT", strings.ReplaceAll(deployments[0].name, " ", "_"))
 			parts := strings.Split(subtest, "/")
 			for i, part := range parts {
 				parts[i] = "^" + regexp.QuoteMeta(part) + "$"
 			}
 			run := exec.Command("go", "test", "-count=1", "-timeout=120s", "-overlay", overlay, "-run", strings.Join(parts, "/"))
-			run.Env = append(os.Environ(), mutantVariable+"=1", sitesVariable+"="+sites[0].name)
+			run.Env = append(os.Environ(), mutantVariable+"=1", deploymentsVariable+"="+deployments[0].name)
 			out, err := run.CombinedOutput()
 			if err == nil || !strings.Contains(string(out), "--- FAIL: "+subtest) {
 				t.Errorf("go test: got %v, want a failure of %s:\n%s", err, subtest, out)

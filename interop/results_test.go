@@ -8,26 +8,26 @@ import (
 	"sync"
 )
 
-// results collects what every case came to, for the table.
-var results tally
+// results collects the outcome of every case, for the tables that TestMain prints.
+var results resultTable
 
-type tally struct {
+type resultTable struct {
 	mu    sync.Mutex
 	rows  []row
 	notes []string
 
-	versions map[string]cell // see version
+	versions map[string]cell // see addVersion
 }
 
 type row struct {
 	kind, name string
-	cells      map[string]cell // by direction and site
+	cells      map[string]cell // by direction and deployment
 }
 
-// A cell is one case on one site, one way round.
+// A cell counts the outcomes of one case, for one deployment and direction.
 type cell struct{ passed, failed int }
 
-func (t *tally) add(kind, name, direction string, s *site, passed bool) {
+func (t *resultTable) add(kind, name, direction string, d *deployment, passed bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	i := slices.IndexFunc(t.rows, func(r row) bool { return r.kind == kind && r.name == name })
@@ -35,7 +35,7 @@ func (t *tally) add(kind, name, direction string, s *site, passed bool) {
 		i = len(t.rows)
 		t.rows = append(t.rows, row{kind, name, map[string]cell{}})
 	}
-	key := direction + ", " + s.name
+	key := direction + ", " + d.name
 	c := t.rows[i].cells[key]
 	if passed {
 		c.passed++
@@ -45,15 +45,15 @@ func (t *tally) add(kind, name, direction string, s *site, passed bool) {
 	t.rows[i].cells[key] = c
 }
 
-// note keeps a line for the log.
-func (t *tally) note(format string, args ...any) {
+// note records a line to print below the tables.
+func (t *resultTable) note(format string, args ...any) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.notes = append(t.notes, fmt.Sprintf(format, args...))
 }
 
-// print writes the table: a row a case, a column for each site and direction.
-func (t *tally) print(out io.Writer) {
+// print writes the tables, the notes and the totals.
+func (t *resultTable) print(out io.Writer) {
 	fmt.Fprintf(out, "\n%s\n", t.table())
 	if len(t.versions) > 0 {
 		fmt.Fprintf(out, "%s\n", t.versionTable())
@@ -74,28 +74,30 @@ func (t *tally) print(out io.Writer) {
 		}
 	}
 	fmt.Fprintf(out, "Redisson %s, ", redissonVersion)
-	for _, s := range sites {
-		fmt.Fprintf(out, "%s (%s), ", s.name, s.version)
+	for _, d := range deployments {
+		fmt.Fprintf(out, "%s (%s), ", d.name, d.version)
 	}
 	fmt.Fprintf(out, "%d cases passed, %d failed\n", passed, failed)
 }
 
-func (t *tally) table() string {
+// table returns a Markdown table with a row for each case, and a column for each
+// deployment and direction.
+func (t *resultTable) table() string {
 	var head, line strings.Builder
 	head.WriteString("| kind | case |")
 	line.WriteString("|---|---|")
 	var columns []string
-	for _, s := range sites {
+	for _, d := range deployments {
 		for _, direction := range []string{"Go first", "Java first"} {
-			columns = append(columns, direction+", "+s.name)
+			columns = append(columns, direction+", "+d.name)
 		}
-		fmt.Fprintf(&head, " %s: Go first | Java first |", s.name)
+		fmt.Fprintf(&head, " %s: Go first | Java first |", d.name)
 		line.WriteString("---|---|")
 	}
 	rows := slices.Clone(t.rows)
 	slices.SortFunc(rows, func(a, b row) int {
-		if d := kindOrder(a.kind) - kindOrder(b.kind); d != 0 {
-			return d
+		if order := kindOrder(a.kind) - kindOrder(b.kind); order != 0 {
+			return order
 		}
 		return strings.Compare(a.name, b.name)
 	})
@@ -127,7 +129,7 @@ func (c cell) String() string {
 
 // compare checks both tables against their golden files and returns the exit code. It
 // needs a run of all cases, and skips the check if the files are from other servers.
-func (t *tally) compare(out io.Writer) (code int) {
+func (t *resultTable) compare(out io.Writer) (code int) {
 	head, _, _ := strings.Cut(t.table(), "\n")
 	if !*update && resultsFile.hasOtherHeader(head) {
 		fmt.Fprintf(out, "%s is from other servers, so the tables were not compared\n", resultsFile)
@@ -140,4 +142,37 @@ func (t *tally) compare(out io.Writer) (code int) {
 		}
 	}
 	return code
+}
+
+// addVersion records the outcome of a case with an older version of Redisson.
+func (t *resultTable) addVersion(version, kind string, d *deployment, passed bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.versions == nil {
+		t.versions = map[string]cell{}
+	}
+	key := fmt.Sprintf("| %s | %s | %s |", version, kind, d.name)
+	c := t.versions[key]
+	if passed {
+		c.passed++
+	} else {
+		c.failed++
+	}
+	t.versions[key] = c
+}
+
+// versionTable returns a table with a row for each older version, kind and deployment.
+func (t *resultTable) versionTable() string {
+	lines := []string{"| Redisson | kind | servers | |", "|---|---|---|---|"}
+	for _, version := range otherVersions {
+		for _, k := range kinds {
+			for _, d := range deployments {
+				key := fmt.Sprintf("| %s | %s | %s |", version, k.name, d.name)
+				if c, ok := t.versions[key]; ok {
+					lines = append(lines, fmt.Sprintf("%s %s |", key, c))
+				}
+			}
+		}
+	}
+	return strings.Join(lines, "\n") + "\n"
 }

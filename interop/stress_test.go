@@ -15,18 +15,18 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// A stressTarget is a lock to choose in the stress, and the names that it covers.
+// A stressTarget is a lock that the workers can choose, with the names that it covers.
 type stressTarget struct {
 	Kind  string   `json:"kind"`
 	Names []string `json:"names"`
 }
 
-// A stressTally is what one worker did.
-type stressTally struct {
-	Sections  int      `json:"sections"`
-	Refused   int      `json:"refused"`
-	PerTarget []int    `json:"perTarget"`
-	Wrong     []string `json:"wrong"`
+// A stressStats counts the work of one worker; see Stats in Stress.java.
+type stressStats struct {
+	Sections   int      `json:"sections"`
+	Refused    int      `json:"refused"`
+	PerTarget  []int    `json:"perTarget"`
+	Violations []string `json:"violations"`
 }
 
 const (
@@ -35,42 +35,43 @@ const (
 	stressLease   = 20 * time.Second
 )
 
-// stressTime is short, so that the whole run stays short: "scripts/interop.sh -run Stress
-// -stress 60s" is the long one.
-var stressTime = flag.Duration("stress", 20*time.Second, "how long the stress lasts")
+// stressTime is short by default. For a long run, use "scripts/interop.sh -run Stress
+// -stress 60s".
+var stressTime = flag.Duration("stress", 20*time.Second, "duration of the stress test")
 
-// Threads and goroutines on few names, plain, timed, leased and re-entrant, each with
-// a counter that only the lock protects and a key that shows who is inside.
-func TestStress(t *testing.T) {
+// Java threads and goroutines acquire a few locks in random ways: blocking, with a
+// timeout, with a fixed lease and reentrantly. A marker key detects a second holder, and
+// an unsynchronized counter detects a lost update.
+func TestMutualExclusionHoldsUnderStress(t *testing.T) {
 	skipInCore(t)
-	for _, s := range sites {
-		t.Run(s.name, func(t *testing.T) {
+	for _, d := range deployments {
+		t.Run(d.name, func(t *testing.T) {
 			t.Parallel()
 			defer func() {
-				results.add("all", "stress", "Go first", s, !t.Failed())
-				results.add("all", "stress", "Java first", s, !t.Failed())
+				results.add("all", "stress", "Go first", d, !t.Failed())
+				results.add("all", "stress", "Java first", d, !t.Failed())
 			}()
-			stress(t, s)
+			stress(t, d)
 		})
 	}
 }
 
-// stressTargets are few names for each kind. Kinds do not share a name, but the
-// members of a multi lock overlap with those of another. (Majorities of two overlapping
-// red locks may have no member in common, and then exclude nobody.)
+// stressTargets returns a few locks of each kind. Different kinds share no name. The two
+// MultiLocks overlap, but there is only one RedLock, because the majorities of
+// overlapping RedLocks need not intersect.
 func stressTargets() (targets []stressTarget) {
 	for _, k := range kinds {
-		if !k.group() {
-			targets = append(targets, stressTarget{k.java, []string{"stress " + k.java}})
+		if !k.isGroup() {
+			targets = append(targets, stressTarget{k.id, []string{"stress " + k.id}})
 			continue
 		}
 		for first := range 2 {
-			if first > 0 && k.java == "red" {
+			if first > 0 && k.id == "red" {
 				break
 			}
-			target := stressTarget{Kind: k.java}
+			target := stressTarget{Kind: k.id}
 			for i := range k.members {
-				target.Names = append(target.Names, fmt.Sprintf("stress %s %d", k.java, first+i))
+				target.Names = append(target.Names, fmt.Sprintf("stress %s %d", k.id, first+i))
 			}
 			targets = append(targets, target)
 		}
@@ -78,125 +79,125 @@ func stressTargets() (targets []stressTarget) {
 	return targets
 }
 
-func stress(t *testing.T, s *site) {
+func stress(t *testing.T, d *deployment) {
 	targets := stressTargets()
-	goes, javas := s.client(t, "Go", settings{}).(*goClient), s.client(t, "Java", settings{}).(*remoteClient)
+	goSide, javaSide := d.client(t, "Go", settings{}).(*goClient), d.client(t, "Java", settings{}).(*remoteClient)
 	seed := time.Now().UnixNano()
 	t.Logf("seed %d", seed)
-	tallies := make([]stressTally, 2*stressWorkers)
+	allStats := make([]stressStats, 2*stressWorkers)
 	var workers sync.WaitGroup
 	for i := range stressWorkers {
 		workers.Go(func() {
-			w := &stressWorker{t: t, admin: s.admin, client: goes, name: fmt.Sprint("go ", i),
+			w := &stressWorker{t: t, admin: d.admin, client: goSide, name: fmt.Sprint("go ", i),
 				random: rand.New(rand.NewPCG(uint64(seed), uint64(i)))}
-			tallies[i] = w.run(targets)
+			allStats[i] = w.run(targets)
 		})
-		workers.Go(func() { tallies[stressWorkers+i] = stressInJava(t, javas, targets, seed+int64(i)) })
+		workers.Go(func() { allStats[stressWorkers+i] = stressInJava(t, javaSide, targets, seed+int64(i)) })
 	}
 	workers.Wait()
-	checkStress(t, s, targets, tallies)
+	checkStress(t, d, targets, allStats)
 }
 
-// checkStress compares what the workers say with what is in Redis.
-func checkStress(t *testing.T, s *site, targets []stressTarget, tallies []stressTally) {
+// checkStress compares the workers' statistics with the counters in Redis.
+func checkStress(t *testing.T, d *deployment, targets []stressTarget, allStats []stressStats) {
 	t.Helper()
 	want := map[string]int{}
 	sides := [2]int{}
-	for i, tally := range tallies {
-		for _, wrong := range tally.Wrong {
-			t.Error(wrong)
+	for i, stats := range allStats {
+		for _, violation := range stats.Violations {
+			t.Error(violation)
 		}
-		if len(tally.PerTarget) != len(targets) {
-			t.Fatalf("worker %d told nothing", i)
+		if len(stats.PerTarget) != len(targets) {
+			t.Fatalf("worker %d: got statistics for %d targets, want %d", i, len(stats.PerTarget), len(targets))
 		}
 		for j, target := range targets {
-			sides[i/stressWorkers] += tally.PerTarget[j]
+			sides[i/stressWorkers] += stats.PerTarget[j]
 			for _, name := range target.Names {
-				want[name] += tally.PerTarget[j]
+				want[name] += stats.PerTarget[j]
 			}
 		}
 	}
 	for name, count := range want {
-		got, err := s.admin.Get(t.Context(), "count:{"+name+"}").Int()
+		got, err := d.admin.Get(t.Context(), "count:{"+name+"}").Int()
 		if err != nil || got != count {
 			t.Errorf("counter of %q: got %d, %v, want %d: an update was lost", name, got, err, count)
 		}
-		if n := s.admin.Exists(t.Context(), name).Val(); n != 0 {
-			t.Errorf("%q is still locked", name)
+		if n := d.admin.Exists(t.Context(), name).Val(); n != 0 {
+			t.Errorf("key %q: got a lock, want none", name)
 		}
 	}
 	for j, target := range targets {
-		results.note("stress, %s, %v: %d sections in Go, %d in Java", s.name, target.Names, perTarget(tallies[:stressWorkers], j), perTarget(tallies[stressWorkers:], j))
+		results.note("stress, %s, %v: %d sections in Go, %d in Java", d.name, target.Names, perTarget(allStats[:stressWorkers], j), perTarget(allStats[stressWorkers:], j))
 	}
 	if sides[0] == 0 || sides[1] == 0 {
 		t.Errorf("got %d sections in Go and %d in Java, want progress on both sides", sides[0], sides[1])
 	}
 }
 
-func perTarget(tallies []stressTally, j int) (sum int) {
-	for _, tally := range tallies {
-		sum += tally.PerTarget[j]
+func perTarget(allStats []stressStats, j int) (sum int) {
+	for _, stats := range allStats {
+		sum += stats.PerTarget[j]
 	}
 	return sum
 }
 
-func stressInJava(t *testing.T, p *remoteClient, targets []stressTarget, seed int64) (tally stressTally) {
+func stressInJava(t *testing.T, p *remoteClient, targets []stressTarget, seed int64) (stats stressStats) {
 	got, err := p.agent.call(request{
 		Op: "stress", Client: p.name, Worker: fmt.Sprintf("stress-%d", workerNumber.Add(1)),
 		Millis: stressTime.Milliseconds(), Seed: seed, Targets: targets,
 	})
 	if err == nil {
-		err = json.Unmarshal(got.Value, &tally)
+		err = json.Unmarshal(got.Value, &stats)
 	}
 	if err != nil {
 		t.Error(err)
 	}
-	return tally
+	return stats
 }
 
-// A stressWorker is one goroutine's share; the Java side's is Stress.java.
+// A stressWorker is one goroutine of the stress test. Stress.java is its counterpart.
 type stressWorker struct {
 	t      *testing.T
 	admin  redis.UniversalClient
 	client *goClient
 	name   string
 	random *rand.Rand
-	tally  stressTally
+	stats  stressStats
 }
 
-func (w *stressWorker) run(targets []stressTarget) stressTally {
-	w.tally.PerTarget = make([]int, len(targets))
+func (w *stressWorker) run(targets []stressTarget) stressStats {
+	w.stats.PerTarget = make([]int, len(targets))
 	for end := time.Now().Add(*stressTime); time.Now().Before(end); {
 		chosen := w.random.IntN(len(targets))
-		w.once(targets[chosen], &w.tally.PerTarget[chosen])
+		w.runOnce(targets[chosen], &w.stats.PerTarget[chosen])
 	}
-	return w.tally
+	return w.stats
 }
 
-func (w *stressWorker) once(target stressTarget, sections *int) {
+func (w *stressWorker) runOnce(target stressTarget, sections *int) {
 	h := w.client.actor()
 	lock := spec{target.Kind, target.Names}
 	got := h.do(w.acquisition(lock))
-	if !w.fine(lock, got.err) {
+	if !w.succeeded(lock, got.err) {
 		return
 	}
 	if !got.ok {
-		w.tally.Refused++
+		w.stats.Refused++
 		return
 	}
-	again := w.random.IntN(4) == 0
-	if again {
-		w.fine(lock, h.do(call{op: "lock", lock: lock}).err)
+	reenter := w.random.IntN(4) == 0
+	if reenter {
+		w.succeeded(lock, h.do(call{op: "lock", lock: lock}).err)
 	}
 	for _, name := range target.Names {
-		w.inside(name)
+		w.criticalSection(name)
 	}
-	w.tally.Sections++
+	w.stats.Sections++
 	*sections++
-	if again {
-		w.fine(lock, h.do(call{op: "unlock", lock: lock}).err)
+	if reenter {
+		w.succeeded(lock, h.do(call{op: "unlock", lock: lock}).err)
 	}
-	w.fine(lock, h.do(call{op: "unlock", lock: lock}).err)
+	w.succeeded(lock, h.do(call{op: "unlock", lock: lock}).err)
 }
 
 func (w *stressWorker) acquisition(lock spec) call {
@@ -212,29 +213,31 @@ func (w *stressWorker) acquisition(lock spec) call {
 	}
 }
 
-func (w *stressWorker) fine(lock spec, err error) bool {
+func (w *stressWorker) succeeded(lock spec, err error) bool {
 	if err != nil {
-		w.wrong("%v: %v", lock, err)
+		w.recordViolation("%v: %v", lock, err)
 	}
 	return err == nil
 }
 
-func (w *stressWorker) inside(name string) {
+// criticalSection sets a marker key, increments a counter non-atomically and deletes the
+// marker. It records a violation if the marker already exists.
+func (w *stressWorker) criticalSection(name string) {
 	ctx := context.Background()
-	inside, counter := "inside:{"+name+"}", "count:{"+name+"}"
-	alone, err := w.admin.SetNX(ctx, inside, w.name, 0).Result()
+	marker, counter := "inside:{"+name+"}", "count:{"+name+"}"
+	alone, err := w.admin.SetNX(ctx, marker, w.name, 0).Result()
 	if err != nil || !alone {
-		w.wrong("%s: %q, %v is inside with %s", name, w.admin.Get(ctx, inside).Val(), err, w.name)
+		w.recordViolation("%s: got marker %q, %v, want none when %s enters", name, w.admin.Get(ctx, marker).Val(), err, w.name)
 	}
 	count, _ := strconv.Atoi(cmp.Or(w.admin.Get(ctx, counter).Val(), "0"))
 	if err := w.admin.Set(ctx, counter, count+1, 0).Err(); err != nil {
-		w.wrong("%s: %v", counter, err)
+		w.recordViolation("%s: %v", counter, err)
 	}
-	w.admin.Del(ctx, inside)
+	w.admin.Del(ctx, marker)
 }
 
-func (w *stressWorker) wrong(format string, args ...any) {
-	if len(w.tally.Wrong) < 10 {
-		w.tally.Wrong = append(w.tally.Wrong, fmt.Sprintf(format, args...))
+func (w *stressWorker) recordViolation(format string, args ...any) {
+	if len(w.stats.Violations) < 10 {
+		w.stats.Violations = append(w.stats.Violations, fmt.Sprintf(format, args...))
 	}
 }

@@ -11,203 +11,211 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// A pair is a client of each side, with a name that nobody else has.
-type pair struct {
+// A syncFixture has a client of each side and a unique name for a semaphore or latch.
+type syncFixture struct {
 	*testing.T
-	site *site
-	java *remoteClient
-	goes *holdfast.Client
-	name string
+	deployment *deployment
+	java       *remoteClient
+	goSide     *holdfast.Client
+	name       string
 }
 
-// Semaphores and latches are shared between Go and a live Redisson.
-func TestSynchronizers(t *testing.T) {
-	for _, s := range sites {
-		for kind, play := range map[string]func(*pair){
-			"semaphore": semaphoreOfBoth, "permits": permitsOfBoth, "latch": latchOfBoth,
-			"semaphore: killed holder": permitsOfTheDead,
+// Go and Java clients share the permits of a semaphore and the count of a latch.
+func TestSemaphoresAndLatchesAreSharedWithRedisson(t *testing.T) {
+	for _, d := range deployments {
+		for kind, run := range map[string]func(*syncFixture){
+			"semaphore": sharedSemaphore, "permits": sharedPermitSemaphore, "latch": sharedLatch,
+			"semaphore: closed holder": permitsOfAClosedClient,
 		} {
-			t.Run(s.name+"/"+kind, func(t *testing.T) {
+			t.Run(d.name+"/"+kind, func(t *testing.T) {
 				t.Parallel()
-				p := &pair{T: t, site: s, java: s.client(t, "Java", settings{}).(*remoteClient), name: fmt.Sprintf("%s-%d", strings.Fields(kind)[0], clientNumber.Add(1))}
-				p.goes = p.client(settings{})
-				play(p)
-				t.Logf("left: %v", s.of(p.name).Do(t.Context(), "KEYS", "*"+p.name+"*").Val())
+				f := &syncFixture{T: t, deployment: d, java: d.client(t, "Java", settings{}).(*remoteClient), name: fmt.Sprintf("%s-%d", strings.Fields(kind)[0], clientNumber.Add(1))}
+				f.goSide = f.client(settings{})
+				run(f)
+				t.Logf("remaining keys: %v", d.serverOf(f.name).Do(t.Context(), "KEYS", "*"+f.name+"*").Val())
 			})
 		}
 	}
 }
 
-func (p *pair) client(with settings) *holdfast.Client {
-	p.Helper()
-	c, err := openGo(p.site.rdb(), with)
+// client returns a new Go client, which is closed when the test ends.
+func (f *syncFixture) client(with settings) *holdfast.Client {
+	f.Helper()
+	c, err := openGo(f.deployment.rdb(), with)
 	if err != nil {
-		p.Fatal(err)
+		f.Fatal(err)
 	}
-	p.Cleanup(c.close)
+	f.Cleanup(c.close)
 	return c.client
 }
 
-// begin has a Java thread of its own do something.
-func (p *pair) begin(kind, op string, with request) <-chan reply {
-	with.Op, with.Kind, with.Client, with.Names = op, kind, p.java.name, []string{p.name}
+// begin starts an operation on a new Java thread.
+func (f *syncFixture) begin(kind, op string, with request) <-chan reply {
+	with.Op, with.Kind, with.Client, with.Names = op, kind, f.java.name, []string{f.name}
 	with.Worker = fmt.Sprintf("worker-%d", workerNumber.Add(1))
-	return p.java.agent.send(with)
+	return f.java.agent.send(with)
 }
 
-// says waits for what comes of it, as JSON.
-func (p *pair) says(answer <-chan reply) string {
-	p.Helper()
+// await waits for a reply and returns its value as JSON.
+func (f *syncFixture) await(replied <-chan reply) string {
+	f.Helper()
 	select {
-	case got := <-answer:
+	case got := <-replied:
 		if got.Error != "" {
-			p.Fatalf("Java: %s: %s", got.Error, got.Message)
+			f.Fatalf("Java: %s: %s", got.Error, got.Message)
 		}
 		return string(got.Value)
 	case <-time.After(20 * time.Second):
-		p.Fatal("Java did not answer")
+		f.Fatal("timed out waiting for Java's reply")
 		return ""
 	}
 }
 
-func (p *pair) want(kind, op string, with request, want string) {
-	p.Helper()
-	if got := p.says(p.begin(kind, op, with)); got != want {
-		p.Errorf("Java's %s: got %s, want %s", op, got, want)
+// want runs an operation in Java and checks its JSON value.
+func (f *syncFixture) want(kind, op string, with request, want string) {
+	f.Helper()
+	if got := f.await(f.begin(kind, op, with)); got != want {
+		f.Errorf("Java's %s: got %s, want %s", op, got, want)
 	}
 }
 
-// fine fails the test at an error.
-func (p *pair) fine(deed string, err error) {
-	p.Helper()
+// must stops the test if err is not nil.
+func (f *syncFixture) must(op string, err error) {
+	f.Helper()
 	if err != nil {
-		p.Fatalf("%s: %v", deed, err)
+		f.Fatalf("%s: %v", op, err)
 	}
 }
 
-// listens waits until so many of both sides listen for the name.
-func (p *pair) listens(channel string, n int64) {
-	p.Helper()
-	redistest.Eventually(p, 15*time.Second, "somebody waits", func() bool { return p.site.subscribers(p, p.name, channel) >= n })
+// awaitSubscribers waits until the channel has at least n subscribers.
+func (f *syncFixture) awaitSubscribers(channel string, n int64) {
+	f.Helper()
+	redistest.Eventually(f, 15*time.Second, "the waiters have subscribed", func() bool { return f.deployment.subscribers(f, f.name, channel) >= n })
 }
 
-func semaphoreOfBoth(p *pair) {
-	ctx, s := p.Context(), p.goes.Semaphore(p.name)
-	channel := companion("redisson_sc", p.name)
-	p.want("semaphore", "set", request{Permits: 3}, "true")
-	if did, err := s.TrySetPermits(ctx, 9); did || err != nil {
-		p.Errorf("TrySetPermits after Java's: got %v, %v", did, err)
+// Each side sees the permits that the other sets, acquires, adds and drains, and a waiter
+// gets the permits that the other side releases.
+func sharedSemaphore(f *syncFixture) {
+	ctx, s := f.Context(), f.goSide.Semaphore(f.name)
+	channel := prefixedName("redisson_sc", f.name)
+	f.want("semaphore", "set", request{Permits: 3}, "true")
+	if ok, err := s.TrySetPermits(ctx, 9); ok || err != nil {
+		f.Errorf("TrySetPermits after Java's: got %v, %v, want false", ok, err)
 	}
 	h, err := s.Acquire(ctx, 2)
-	p.fine("Acquire", err)
-	p.want("semaphore", "available", request{}, "1")
-	p.want("semaphore", "tryAcquire", request{Permits: 2}, "false")
-	waits := p.begin("semaphore", "acquire", request{Permits: 2})
-	p.listens(channel, 1)
-	p.fine("Unlock", h.Unlock(ctx))
-	p.says(waits)
+	f.must("Acquire", err)
+	f.want("semaphore", "available", request{}, "1")
+	f.want("semaphore", "tryAcquire", request{Permits: 2}, "false")
+	javaWait := f.begin("semaphore", "acquire", request{Permits: 2})
+	f.awaitSubscribers(channel, 1)
+	f.must("Unlock", h.Unlock(ctx))
+	f.await(javaWait)
 
-	came := make(chan error, 1)
+	pending := make(chan error, 1)
 	go func() {
 		h, err := s.Acquire(ctx, 3)
 		if err == nil {
 			err = h.Unlock(ctx)
 		}
-		came <- err
+		pending <- err
 	}()
-	p.listens(channel, 1)
-	p.want("semaphore", "release", request{Permits: 2}, "true")
-	p.fine("Acquire once Java has released", <-came)
-	p.want("semaphore", "add", request{Permits: -1}, "true")
-	p.fine("AddPermits", s.AddPermits(ctx, 2))
-	p.want("semaphore", "available", request{}, "4")
-	p.want("semaphore", "drain", request{}, "4")
-	p.fine("AddPermits of what Java took", s.AddPermits(ctx, 4))
+	f.awaitSubscribers(channel, 1)
+	f.want("semaphore", "release", request{Permits: 2}, "true")
+	f.must("Acquire once Java has released", <-pending)
+	f.want("semaphore", "add", request{Permits: -1}, "true")
+	f.must("AddPermits", s.AddPermits(ctx, 2))
+	f.want("semaphore", "available", request{}, "4")
+	f.want("semaphore", "drain", request{}, "4")
+	f.must("AddPermits after Java's drain", s.AddPermits(ctx, 4))
 	if free, held, err := s.Permits(ctx); free != 4 || held != 0 || err != nil {
-		p.Errorf("Permits: got %d free, %d held, %v, want 4 and 0", free, held, err)
+		f.Errorf("Permits: got %d free, %d held, %v, want 4 and 0", free, held, err)
 	}
 }
 
-// Permits of a Go process that died come back, and a Java waiter is woken for them.
-func permitsOfTheDead(p *pair) {
-	ctx := p.Context()
-	lives := p.client(settings{watchdog: redistest.ShortLease}).Semaphore(p.name, holdfast.WithInitialPermits(3))
-	one, err := lives.Acquire(ctx, 1) // whose renewals look after the dead
-	p.fine("Acquire", err)
-	dies := p.client(settings{watchdog: redistest.ShortLease})
-	_, err = dies.Semaphore(p.name).Acquire(ctx, 2)
-	p.fine("Acquire", err)
-	waits := p.begin("semaphore", "acquire", request{Permits: 2})
-	p.listens(companion("redisson_sc", p.name), 1)
-	p.fine("Close", dies.Close())
-	p.says(waits)
-	p.want("semaphore", "available", request{}, "0")
-	p.fine("Unlock", one.Unlock(ctx))
+// The permits of a closed Go client expire, and a Java waiter is woken for them.
+func permitsOfAClosedClient(f *syncFixture) {
+	ctx := f.Context()
+	survivor := f.client(settings{watchdog: redistest.ShortLease}).Semaphore(f.name, holdfast.WithInitialPermits(3))
+	one, err := survivor.Acquire(ctx, 1) // its renewals reclaim expired permits
+	f.must("Acquire", err)
+	victim := f.client(settings{watchdog: redistest.ShortLease})
+	_, err = victim.Semaphore(f.name).Acquire(ctx, 2)
+	f.must("Acquire", err)
+	javaWait := f.begin("semaphore", "acquire", request{Permits: 2})
+	f.awaitSubscribers(prefixedName("redisson_sc", f.name), 1)
+	f.must("Close", victim.Close())
+	f.await(javaWait)
+	f.want("semaphore", "available", request{}, "0")
+	f.must("Unlock", one.Unlock(ctx))
 }
 
-func permitsOfBoth(p *pair) {
-	ctx, s := p.Context(), p.goes.PermitSemaphore(p.name)
-	p.want("permits", "set", request{Permits: 3}, "true")
+// Each side can release the other's permits by ID, and sees the other resize the
+// semaphore.
+func sharedPermitSemaphore(f *syncFixture) {
+	ctx, s := f.Context(), f.goSide.PermitSemaphore(f.name)
+	f.want("permits", "set", request{Permits: 3}, "true")
 	h, err := s.Acquire(ctx, 2, holdfast.WithLease(time.Minute))
-	p.fine("Acquire", err)
-	p.want("permits", "available", request{}, "1")
-	p.want("permits", "acquired", request{}, "2")
-	waits := p.begin("permits", "acquire", request{Permits: 3})
-	p.listens(companion("redisson_sc", p.name), 1)
-	p.want("permits", "release", request{IDs: strings.Split(h.Owner(), ",")}, "2") // another process gives them back
+	f.must("Acquire", err)
+	f.want("permits", "available", request{}, "1")
+	f.want("permits", "acquired", request{}, "2")
+	javaWait := f.begin("permits", "acquire", request{Permits: 3})
+	f.awaitSubscribers(prefixedName("redisson_sc", f.name), 1)
+	f.want("permits", "release", request{IDs: strings.Split(h.Owner(), ",")}, "2") // Java releases Go's permits
 	var ids []string
-	if text := p.says(waits); json.Unmarshal([]byte(text), &ids) != nil || len(ids) != 3 {
-		p.Fatalf("Java's acquire: got %s, want three ids", text)
+	if text := f.await(javaWait); json.Unmarshal([]byte(text), &ids) != nil || len(ids) != 3 {
+		f.Fatalf("Java's acquire: got %s, want three ids", text)
 	}
 	if free, held, err := s.Permits(ctx); free != 0 || held != 3 || err != nil {
-		p.Errorf("Permits: got %d free, %d held, %v, want 0 and 3", free, held, err)
+		f.Errorf("Permits: got %d free, %d held, %v, want 0 and 3", free, held, err)
 	}
-	came := make(chan error, 1)
+	pending := make(chan error, 1)
 	go func() {
 		h, err := s.Acquire(ctx, 1)
 		if err == nil {
 			err = h.Unlock(ctx)
 		}
-		came <- err
+		pending <- err
 	}()
-	p.fine("Release of Java's", s.Release(ctx, ids...))
-	p.fine("Acquire", <-came)
-	p.fine("SetPermits", s.SetPermits(ctx, 5))
-	p.want("permits", "available", request{}, "5")
-	p.want("permits", "resize", request{Permits: 2}, "true")
+	f.must("Release of Java's permits", s.Release(ctx, ids...))
+	f.must("Acquire", <-pending)
+	f.must("SetPermits", s.SetPermits(ctx, 5))
+	f.want("permits", "available", request{}, "5")
+	f.want("permits", "resize", request{Permits: 2}, "true")
 	if free, held, err := s.Permits(ctx); free != 2 || held != 0 || err != nil {
-		p.Errorf("Permits: got %d free, %d held, %v, want 2 and 0", free, held, err)
+		f.Errorf("Permits: got %d free, %d held, %v, want 2 and 0", free, held, err)
 	}
 }
 
-func latchOfBoth(p *pair) {
-	ctx, l := p.Context(), p.goes.CountDownLatch(p.name)
-	channel := "redisson_countdownlatch__channel__{" + p.name + "}"
+// Whichever side sets a latch, both count it down, and the waiters of both return.
+// Deleting the latch in Go also releases a Java waiter.
+func sharedLatch(f *syncFixture) {
+	ctx, l := f.Context(), f.goSide.CountDownLatch(f.name)
+	channel := "redisson_countdownlatch__channel__{" + f.name + "}"
 	for _, set := range []func(){
-		func() { p.want("latch", "set", request{Permits: 2}, "true") },
+		func() { f.want("latch", "set", request{Permits: 2}, "true") },
 		func() {
-			did, err := l.TrySetCount(ctx, 2)
-			if p.fine("TrySetCount", err); !did {
-				p.Error("TrySetCount: the latch is above 0")
+			ok, err := l.TrySetCount(ctx, 2)
+			if f.must("TrySetCount", err); !ok {
+				f.Error("TrySetCount: got false, want true")
 			}
 		},
 	} {
 		set()
-		waits := p.begin("latch", "await", request{})
-		came := make(chan error, 1)
-		go func() { came <- l.Wait(ctx) }()
-		p.listens(channel, 2)
-		p.fine("CountDown", l.CountDown(ctx))
-		p.want("latch", "count", request{}, "1")
-		p.want("latch", "countDown", request{}, "true")
-		p.says(waits)
-		p.fine("Wait", <-came)
+		javaWait := f.begin("latch", "await", request{})
+		pending := make(chan error, 1)
+		go func() { pending <- l.Wait(ctx) }()
+		f.awaitSubscribers(channel, 2)
+		f.must("CountDown", l.CountDown(ctx))
+		f.want("latch", "count", request{}, "1")
+		f.want("latch", "countDown", request{}, "true")
+		f.await(javaWait)
+		f.must("Wait", <-pending)
 	}
-	p.want("latch", "set", request{Permits: 2}, "true")
-	waits := p.begin("latch", "await", request{})
-	p.listens(channel, 1)
+	f.want("latch", "set", request{Permits: 2}, "true")
+	javaWait := f.begin("latch", "await", request{})
+	f.awaitSubscribers(channel, 1)
 	if deleted, err := l.Delete(ctx); !deleted || err != nil {
-		p.Errorf("Delete: got %v, %v", deleted, err)
+		f.Errorf("Delete: got %v, %v, want true", deleted, err)
 	}
-	p.says(waits)
+	f.await(javaWait)
 }

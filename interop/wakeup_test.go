@@ -7,40 +7,46 @@ import (
 	"time"
 )
 
-func TestWakeUps(t *testing.T) {
+// A waiter is woken by the message that the other side publishes when it unlocks or
+// force-unlocks.
+func TestAReleaseWakesTheOtherSidesWaiter(t *testing.T) {
 	runCases(t, []testCase{
-		{"wake-up by unlock", "", func(b *match) { wakeUps(b, b.kind.java, b.kind.java, (*hand).unlock) }},
-		{"wake-up by force unlock", "lock fair write", func(b *match) { wakeUps(b, b.kind.java, b.kind.java, nil) }},
+		{"wake-up by unlock", "", func(f *fixture) { wakeUps(f, f.kind.id, f.kind.id, (*handle).unlock) }},
+		{"wake-up by force unlock", "lock fair write", func(f *fixture) { wakeUps(f, f.kind.id, f.kind.id, nil) }},
 	})
 }
 
 const (
 	wakeUpRounds = 20
-	wakeUpLimit  = time.Second // a waiter that nobody wakes asks after 4.5 s at the earliest
+	// wakeUpLimit separates a wake-up from the fallbacks, which take at least 4.5 s. It
+	// is compared with measured times, so redistest.Limit does not widen it.
+	wakeUpLimit = time.Second
 )
 
-// With a lease of 30 seconds, a waiter is woken by the other side's unlock, or by a third one's force-unlock: most of twenty times, as
-// a message may be lost. holds and waits are the kinds of lock that they want.
-func wakeUps(b *match, holds, waits string, unlock func(*hand) answer) {
+// wakeUps checks that a release wakes a waiter, long before the 30-second lease or a
+// fallback poll would. It checks the median of the rounds, because a message may be lost.
+// holds and waits are the kinds of lock that the two sides acquire. If unlock is nil, a
+// third owner force-unlocks.
+func wakeUps(f *fixture, holds, waits string, unlock func(*handle) result) {
 	var took []time.Duration
 	for i := range wakeUpRounds {
-		b.spec = b.kind.spec(fmt.Sprintf("%s, round %d", b.name, i))
-		one, two := b.hand(b.first).as(holds), b.hand(b.second).as(waits)
+		f.spec = f.kind.spec(fmt.Sprintf("%s, round %d", f.name, i))
+		one, two := f.newHandle(f.first).as(holds), f.newHandle(f.second).as(waits)
 		one.acquire(0)
-		came := two.begin("lock", 0, 0)
-		b.awaitWaiter(b.spec)
-		var freed answer
+		pending := two.begin("lock", 0, 0)
+		f.awaitWaiter(f.spec)
+		var freed result
 		if unlock != nil {
 			freed = unlock(one)
 		} else {
-			freed = b.hand(b.first).call("forceUnlock", 0, 0)
+			freed = f.newHandle(f.first).call("forceUnlock", 0, 0)
 		}
-		got := b.soon(came, 20*time.Second) // a lost message costs Java 30 s, which need not be repeated
+		got := f.await(pending, 20*time.Second) // a lost message delays Java by 30 s
 		if got.err != nil || !got.ok {
-			b.Fatalf("the waiter: got %v, %v, want the lock", got.ok, got.err)
+			f.Fatalf("the waiter: got %v, %v, want the lock", got.ok, got.err)
 		}
 		if got.end < freed.start {
-			b.Fatalf("the waiter had the lock %v before it was freed", time.Duration(freed.start-got.end))
+			f.Fatalf("the waiter: got the lock %v before the release, want it afterwards", time.Duration(freed.start-got.end))
 		}
 		took = append(took, time.Duration(got.end-freed.start))
 		two.unlock()
@@ -49,11 +55,11 @@ func wakeUps(b *match, holds, waits string, unlock func(*hand) answer) {
 	median, worst := took[len(took)/2], took[len(took)-1]
 	limit := wakeUpLimit
 	if holds == "read" {
-		limit /= 2 // a writer behind readers asks after a second
+		limit /= 2 // a writer behind readers may poll after a second
 	}
 	if median > limit {
-		b.Errorf("median of %d wake-ups: got %v, want at most %v; all: %v", len(took), median, limit, took)
+		f.Errorf("median of %d wake-ups: got %v, want at most %v; all: %v", len(took), median, limit, took)
 	}
-	results.note("%s to %s, %s, %s, %s: median %.1f ms, longest %.1f ms", b.first.side(), b.second.side(), b.kind.name, b.caseName, b.site.name,
+	results.note("%s to %s, %s, %s, %s: median %.1f ms, longest %.1f ms", f.first.side(), f.second.side(), f.kind.name, f.caseName, f.deployment.name,
 		float64(median.Microseconds())/1000, float64(worst.Microseconds())/1000)
 }

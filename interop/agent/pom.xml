@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- One Java process with live Redisson clients in it, driven by lines of JSON. -->
+<!-- A Java process that runs Redisson clients, controlled by lines of JSON. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>com.github.holdfast-go</groupId>
@@ -8,7 +8,7 @@
   <properties>
     <maven.compiler.release>17</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
-    <!-- The agent is compiled against this one; scripts/interop.sh fetches others beside it. -->
+    <!-- The agent is compiled against this version. scripts/interop.sh also fetches older ones. -->
     <redisson.version>4.8.0</redisson.version>
   </properties>
   <dependencies>

@@ -31,14 +31,14 @@ var Files = []File{
 		Path: "internal/keys/keys.go",
 		Old:  `"redisson_lock__channel"`,
 		New:  `"redisson_lock_channel"`,
-		Test: "TestCases/DEPLOYMENT/RLock/names",
+		Test: "TestLocksAreSharedWithRedisson/DEPLOYMENT/RLock/names",
 	},
 	{
 		Name: "a score without the waiter lease",
 		Path: "fairlock/acquire.lua",
 		Old:  "local expiry = now + waiterLease + allowance",
 		New:  "local expiry = now + allowance",
-		Test: "TestFairQueue/DEPLOYMENT/FairLock/queue:_scores",
+		Test: "TestGoAndJavaWaitersShareOneFairQueue/DEPLOYMENT/FairLock/queue:_scores",
 	},
 }
 

@@ -14,19 +14,19 @@ import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 
 /**
- * Redisson clients in one process, driven by another one: a request is a line of JSON on standard
- * input, its reply a line on standard output with the same id, in whatever order they are done. It
- * ends, without any farewell to Redis, when standard input does.
+ * Runs Redisson clients on behalf of another process. Each request is a line of JSON on standard
+ * input. Its reply is a line on standard output with the same ID, and replies may arrive in any
+ * order. When standard input is closed, the process exits without releasing any lock.
  *
- * <p>A request that names a worker runs on the thread of that name, one after the other, because a
- * thread is what owns a Redisson lock.
+ * <p>Requests that name a worker run sequentially on the thread of that name, because a Redisson
+ * lock is owned by a thread.
  */
 public final class Agent {
   private final Gson gson = new Gson();
   private final PrintStream out;
   private final Clients clients = new Clients();
   private final Map<String, Worker> workers = new ConcurrentHashMap<>();
-  private final ExecutorService others = Executors.newCachedThreadPool();
+  private final ExecutorService executor = Executors.newCachedThreadPool();
   private volatile Fleet fleet;
 
   private Agent(PrintStream out) {
@@ -34,7 +34,7 @@ public final class Agent {
   }
 
   public static void main(String[] args) throws IOException {
-    // What Redisson logs goes to standard error, and nothing else may write a reply.
+    // Reserve standard output for replies, and redirect all other output to standard error.
     PrintStream replies =
         new PrintStream(new FileOutputStream(FileDescriptor.out), true, StandardCharsets.UTF_8);
     System.setOut(System.err);
@@ -52,13 +52,13 @@ public final class Agent {
     for (String line = in.readLine(); line != null; line = in.readLine()) {
       Request request = gson.fromJson(line, Request.class);
       if (request.op.equals("interrupt")) {
-        answer(request, () -> worker(request).interrupt());
+        execute(request, () -> worker(request).interrupt());
       } else if (request.op.equals("asleep")) {
-        answer(request, () -> worker(request).asleep());
+        execute(request, () -> worker(request).asleep());
       } else if (request.worker != null) {
-        worker(request).run(() -> answer(request, () -> new Locks(clients, request).run()));
+        worker(request).run(() -> execute(request, () -> new Locks(clients, request).run()));
       } else {
-        others.execute(() -> answer(request, () -> manage(request)));
+        executor.execute(() -> execute(request, () -> manage(request)));
       }
     }
   }
@@ -91,16 +91,16 @@ public final class Agent {
     }
   }
 
-  private interface Deed {
+  private interface Operation {
     Object run() throws Exception;
   }
 
-  private void answer(Request request, Deed deed) {
+  private void execute(Request request, Operation operation) {
     Reply reply = new Reply();
     reply.id = request.id;
     reply.start = System.nanoTime();
     try {
-      reply.value = deed.run();
+      reply.value = operation.run();
     } catch (Throwable e) {
       reply.error = e.getClass().getName();
       reply.message = String.valueOf(e.getMessage());

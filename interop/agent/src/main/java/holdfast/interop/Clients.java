@@ -10,17 +10,18 @@ import org.redisson.config.BaseConfig;
 import org.redisson.config.Config;
 import org.redisson.config.SingleServerConfig;
 
-/** The Redisson clients of this process by name. */
+/** The Redisson clients of this process, by name. */
 final class Clients {
   private final Map<String, RedissonClient> open = new ConcurrentHashMap<>();
 
   /**
-   * Makes a client with Redisson's own defaults for everything that matters on the wire; only its
-   * pools are small, because there are many clients on a small machine. Returns its id.
+   * Creates a client and returns its ID. Settings that affect the stored data keep Redisson's
+   * defaults unless the request overrides them. The pools are small, because many clients share one
+   * machine.
    */
   String open(Request request) throws ReflectiveOperationException {
     Config config = new Config();
-    if (!request.defaults) { // there are many clients at once
+    if (!request.defaults) {
       config.setThreads(8).setNettyThreads(4);
     }
     if (request.watchdogMillis > 0) {
@@ -56,7 +57,10 @@ final class Clients {
     return request.defaults ? server : server.setConnectionMinimumIdleSize(2);
   }
 
-  /** A NameMapper that adds a prefix. It has lived in two places, so it is found by name. */
+  /**
+   * Installs a NameMapper that adds a prefix. It uses reflection, because the setter and the
+   * interface are in different places in different Redisson versions.
+   */
   private void mapNames(Config config, BaseConfig<?> servers, String prefix)
       throws ReflectiveOperationException {
     for (Object owner : new Object[] {config, servers}) {

@@ -20,7 +20,7 @@ import org.redisson.config.Config;
 
 /** Clients whose threads contend for locks: the counterpart of bench/fleet.go. */
 final class Fleet {
-  /** One attempt to acquire, in Unix nanoseconds. An abandoned wait has acquired 0. */
+  /** The times of one acquisition, in Unix nanoseconds. An abandoned wait has acquired 0. */
   static final class Turn {
     int caller;
     int name;

@@ -7,7 +7,7 @@ import org.redisson.api.RFencedLock;
 import org.redisson.api.RLock;
 import org.redisson.api.RedissonClient;
 
-/** One call of one lock, on the thread that is to own it. */
+/** Executes one request on the worker thread that owns the lock. */
 final class Locks {
   private final Clients clients;
   private final Request request;
@@ -29,7 +29,7 @@ final class Locks {
       case "lock":
         return acquire(lock);
       case "tryLock":
-        return attempt(lock);
+        return tryLock(lock);
       case "unlock":
         lock.unlock();
         return true;
@@ -63,7 +63,7 @@ final class Locks {
     return true;
   }
 
-  private boolean attempt(RLock lock) throws InterruptedException {
+  private boolean tryLock(RLock lock) throws InterruptedException {
     if (request.leaseMillis > 0) {
       return lock.tryLock(request.waitMillis, request.leaseMillis, TimeUnit.MILLISECONDS);
     }
@@ -77,8 +77,8 @@ final class Locks {
     return of(clients, request.client, request.clients, request.kind, request.names);
   }
 
-  /** A lock of that kind; members, where they are given, names a client for each member. */
-  @SuppressWarnings("deprecation") // RedLock is, and is used all the same
+  /** Returns a lock of the given kind. If members is not empty, it names each member's client. */
+  @SuppressWarnings("deprecation") // RedLock is deprecated but still in use
   static RLock of(Clients clients, String client, List<String> members, String kind, List<String> names) {
     RedissonClient redisson = clients.get(client);
     switch (kind) {

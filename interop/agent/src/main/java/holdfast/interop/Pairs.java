@@ -13,11 +13,11 @@ import org.redisson.api.RPermitExpirableSemaphore;
 import org.redisson.api.RSemaphore;
 import org.redisson.api.RedissonClient;
 
-/** So many threads take and give back names of their own, sixteen each in turn, for a while. */
+/** The benchmark's pairs workload: each thread locks and unlocks 16 names of its own in turn. */
 final class Pairs {
   private static final int NAMES = 16;
 
-  /** One name's part of a pair. */
+  /** Acquires and releases one name. */
   private interface Pair {
     void run() throws InterruptedException;
   }
@@ -30,7 +30,7 @@ final class Pairs {
     this.request = request;
   }
 
-  /** How many pairs there were. */
+  /** Runs the workload and returns the number of pairs. */
   long run() throws InterruptedException, ExecutionException {
     ExecutorService threads = Executors.newFixedThreadPool(request.permits);
     try {

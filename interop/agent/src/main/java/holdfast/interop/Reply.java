@@ -5,16 +5,16 @@ final class Reply {
   long id;
   Object value;
 
-  /** The class of what was thrown, and what it says. */
+  /** The class and the message of the exception, if one was thrown. */
   String error;
 
   String message;
 
-  /** Nanoseconds of the machine's monotonic clock, the one that the driver reads too. */
+  /** Nanoseconds of the machine's monotonic clock, which the Go side also reads. */
   long start;
 
   long end;
 
-  /** Id of the thread it ran on. */
+  /** The ID of the thread that executed the request. */
   long thread;
 }

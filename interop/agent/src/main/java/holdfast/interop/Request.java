@@ -2,7 +2,7 @@ package holdfast.interop;
 
 import java.util.List;
 
-/** One line of standard input. What an op does not need stays empty. */
+/** One line of standard input. Fields that an operation does not use are empty. */
 final class Request {
   long id;
   String op;
@@ -13,29 +13,29 @@ final class Request {
   String worker;
 
   /**
-   * lock, fair, fenced, read, write, multi or red, over these names; for red each name may have a client of its own. Or one
-   * of Synchronizers.
+   * A lock type (lock, fair, fenced, read, write, multi or red) or a type of Synchronizers. The
+   * members of a group are in names, and may each have their own client in clients.
    */
   String kind;
 
   List<String> names;
   List<String> clients;
 
-  /** 0: no wait, or the watchdog. */
+  /** A wait of 0 means a single attempt. A lease of 0 selects the watchdog. */
   long waitMillis;
 
   long leaseMillis;
 
-  /** Of a semaphore: how many. Of a latch: its count. Of pairs, and of a fleet's client: how many threads. */
+  /** The number of permits, a latch's count, or the threads of pairs or of a fleet's client. */
   int permits;
 
-  /** Of a permit semaphore. */
+  /** The permit IDs of a permit semaphore. */
   List<String> ids;
 
   /** Whether a lock() of the worker can be interrupted. */
   boolean interruptible;
 
-  /** Of open. */
+  /** For open: whether the addresses are the nodes of a cluster. */
   boolean cluster;
 
   List<String> addresses;
@@ -46,17 +46,17 @@ final class Request {
   long watchdogMillis;
   long fairWaitMillis;
 
-  /** Whether Redisson gets as many threads and connections as it wants. */
+  /** Whether Redisson uses its default numbers of threads and connections. */
   boolean defaults;
 
   String prefix;
 
-  /** Of openFleet: the number of clients, and the skew of the access to the names. */
+  /** For openFleet: the number of clients, and the skew of the access to the names. */
   int fleetSize;
 
   double zipfExponent;
 
-  /** Of stress and pairs: how long they run. Of openFleet: how long a critical section takes. */
+  /** The duration of stress or pairs, of a fleet's critical section, or of setWithTTL's TTL. */
   long millis;
 
   long seed;

@@ -10,20 +10,23 @@ import net.bytebuddy.dynamic.loading.ClassLoadingStrategy;
 import net.bytebuddy.pool.TypePool;
 
 /**
- * Gives Redisson's fair lock a clock that is wrong, as if this machine's were: it is the one lock
- * here whose scripts carry the caller's time.
+ * Skews the clock that Redisson's fair lock reads. Its scripts receive the caller's time, unlike
+ * those of the other locks under test.
  */
 public final class SkewedClock {
   private static volatile long skewMillis;
 
   private SkewedClock() {}
 
-  /** What System.currentTimeMillis() is replaced by. */
+  /** Replaces System.currentTimeMillis(). */
   public static long now() {
     return System.currentTimeMillis() + skewMillis;
   }
 
-  /** Before the class is used for the first time. Needs java.base/java.lang to be open. */
+  /**
+   * Installs the clock. It must be called before the fair lock's class is loaded, and requires
+   * java.base/java.lang to be open.
+   */
   static void install(long millis) {
     skewMillis = millis;
     ClassLoader loader = SkewedClock.class.getClassLoader();

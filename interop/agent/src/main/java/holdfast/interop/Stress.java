@@ -9,23 +9,23 @@ import org.redisson.api.RScript;
 import org.redisson.client.codec.StringCodec;
 
 /**
- * One worker's share of the stress: locks, in a mixture of ways, and inside of the lock adds one to
- * a counter without any atomicity, for each name that the lock covers. A second one inside at the
- * same time is seen at once by a key that each sets on entering, and later by the counter.
+ * One worker of the stress test. It acquires locks in random ways, and increments a counter
+ * non-atomically for each name that the lock covers. A marker key detects a second holder
+ * immediately, and the counter reveals a lost update at the end.
  */
 final class Stress {
-  /** A lock to choose, and the names that it covers. */
+  /** A lock that the workers can choose, with the names that it covers. */
   static final class Target {
     String kind;
     List<String> names;
   }
 
-  /** What one worker did. */
-  static final class Tally {
+  /** Counts the work of one worker. */
+  static final class Stats {
     int sections;
     int refused;
     List<Integer> perTarget = new ArrayList<>();
-    List<String> wrong = new ArrayList<>();
+    List<String> violations = new ArrayList<>();
   }
 
   private static final long WAIT = 5_000;
@@ -35,48 +35,48 @@ final class Stress {
   private final Request request;
   private final Random random;
   private final RScript script;
-  private final Tally tally = new Tally();
+  private final Stats stats = new Stats();
 
   Stress(Clients clients, Request request) {
     this.clients = clients;
     this.request = request;
     this.random = new Random(request.seed);
     this.script = clients.get(request.client).getScript(StringCodec.INSTANCE);
-    request.targets.forEach(target -> tally.perTarget.add(0));
+    request.targets.forEach(target -> stats.perTarget.add(0));
   }
 
-  Tally run() {
+  Stats run() {
     long end = System.nanoTime() + TimeUnit.MILLISECONDS.toNanos(request.millis);
     while (System.nanoTime() < end) {
       int chosen = random.nextInt(request.targets.size());
       try {
-        once(chosen);
+        runOnce(chosen);
       } catch (Exception e) {
-        wrong(request.targets.get(chosen) + ": " + e);
+        recordViolation(request.targets.get(chosen) + ": " + e);
       }
     }
-    return tally;
+    return stats;
   }
 
-  private void once(int chosen) throws InterruptedException {
+  private void runOnce(int chosen) throws InterruptedException {
     Target target = request.targets.get(chosen);
     RLock lock = Locks.of(clients, request.client, request.clients, target.kind, target.names);
     if (!acquire(lock)) {
-      tally.refused++;
+      stats.refused++;
       return;
     }
-    boolean again = random.nextInt(4) == 0;
-    if (again) {
+    boolean reenter = random.nextInt(4) == 0;
+    if (reenter) {
       lock.lock();
     }
     try {
       for (String name : target.names) {
-        inside(name);
+        criticalSection(name);
       }
-      tally.sections++;
-      tally.perTarget.set(chosen, tally.perTarget.get(chosen) + 1);
+      stats.sections++;
+      stats.perTarget.set(chosen, stats.perTarget.get(chosen) + 1);
     } finally {
-      if (again) {
+      if (reenter) {
         lock.unlock();
       }
       lock.unlock();
@@ -97,26 +97,26 @@ final class Stress {
     }
   }
 
-  private void inside(String name) {
+  private void criticalSection(String name) {
     String me = "java " + Thread.currentThread().getName();
     String other =
         eval("return redis.call('SET', KEYS[1], ARGV[1], 'NX') and '' or redis.call('GET', KEYS[1])", "inside:{" + name + "}", me);
     if (!other.isEmpty()) {
-      wrong(name + ": " + other + " is inside with " + me);
+      recordViolation(name + ": got marker " + other + ", want none when " + me + " enters");
     }
     String count = eval("return redis.call('GET', KEYS[1]) or '0'", "count:{" + name + "}");
     eval("return redis.call('SET', KEYS[1], ARGV[1]) and ''", "count:{" + name + "}", String.valueOf(Long.parseLong(count) + 1));
     eval("redis.call('DEL', KEYS[1]) return ''", "inside:{" + name + "}");
   }
 
-  /** On the master, where a plain read may ask a replica. */
+  /** Runs a script on the master, because a plain read may go to a replica. */
   private String eval(String text, String key, Object... args) {
     return script.eval(RScript.Mode.READ_WRITE, text, RScript.ReturnType.VALUE, List.of(key), args);
   }
 
-  private void wrong(String what) {
-    if (tally.wrong.size() < 10) {
-      tally.wrong.add(what);
+  private void recordViolation(String message) {
+    if (stats.violations.size() < 10) {
+      stats.violations.add(message);
     }
   }
 }

@@ -8,7 +8,7 @@ import org.redisson.api.RPermitExpirableSemaphore;
 import org.redisson.api.RSemaphore;
 import org.redisson.api.RedissonClient;
 
-/** One call of a semaphore, a permit semaphore ("permits") or a latch. */
+/** Executes one request on a semaphore, a permit semaphore ("permits") or a latch. */
 final class Synchronizers {
   private final RedissonClient redisson;
   private final Request request;

@@ -5,7 +5,7 @@ import java.io.InputStream;
 import java.util.Properties;
 import org.redisson.Redisson;
 
-/** Tells which Redisson is on the class path. */
+/** Reports the version of Redisson on the class path. */
 final class Versions {
   private Versions() {}
 

@@ -4,9 +4,9 @@ import java.util.Arrays;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.LinkedBlockingQueue;
 
-/** A named thread that runs what it is given, in order, for as long as the process lives. */
+/** A named thread that runs tasks in order until the process exits. */
 final class Worker {
-  private final BlockingQueue<Runnable> deeds = new LinkedBlockingQueue<>();
+  private final BlockingQueue<Runnable> tasks = new LinkedBlockingQueue<>();
   private final Thread thread;
 
   Worker(String name) {
@@ -15,17 +15,20 @@ final class Worker {
     thread.start();
   }
 
-  void run(Runnable deed) {
-    deeds.add(deed);
+  void run(Runnable task) {
+    tasks.add(task);
   }
 
-  /** Interrupts the deed that it is at, if it waits. */
+  /** Interrupts the current task. */
   boolean interrupt() {
     thread.interrupt();
     return true;
   }
 
-  /** Whether its deed sleeps until a lock is released: Redisson waits for nothing else with a Semaphore. */
+  /**
+   * Reports whether the current task is blocked waiting for a release message. That is the only
+   * wait for which Redisson uses a Semaphore.
+   */
   boolean asleep() {
     return Arrays.stream(thread.getStackTrace())
         .anyMatch(frame -> frame.getClassName().equals("java.util.concurrent.Semaphore"));
@@ -34,9 +37,9 @@ final class Worker {
   private void work() {
     while (true) {
       try {
-        deeds.take().run();
+        tasks.take().run();
       } catch (InterruptedException e) {
-        // An interrupt that came between two deeds is meant for neither.
+        // An interrupt between two tasks applies to neither.
       }
     }
   }

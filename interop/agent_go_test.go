@@ -13,11 +13,11 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// A Go peer that can be killed is this test binary, run again with childVariable
-// set: it then serves the requests that the Java agent serves, less those for
-// stress.
+// childVariable makes this test binary serve the Java agent's lock requests with
+// holdfast, instead of running tests.
 const childVariable = "HOLDFAST_INTEROP_CHILD"
 
+// startGoChild starts a Go peer that a test can kill or suspend.
 func startGoChild() (*agent, error) {
 	binary, err := os.Executable()
 	if err != nil {
@@ -28,7 +28,7 @@ func startGoChild() (*agent, error) {
 	return launchAgent(cmd)
 }
 
-// serveChild does what the requests say until there are no more.
+// serveChild executes the requests on standard input until it is closed.
 func serveChild() {
 	clients := map[string]*goClient{}
 	actors := map[string]*goActor{}
@@ -45,16 +45,16 @@ func serveChild() {
 		}
 		if q.Op == "open" {
 			clients[q.Client], err = openGo(childRedis(q), settings{watchdog: milliseconds(q.Watchdog), prefix: q.Prefix})
-			say(&out, reply{ID: q.ID, Value: json.RawMessage(`"go"`)}, err)
+			writeReply(&out, reply{ID: q.ID, Value: json.RawMessage(`"go"`)}, err)
 			continue
 		}
 		if actors[q.Worker] == nil {
 			actors[q.Worker] = clients[q.Client].actor().(*goActor)
 		}
 		actor := actors[q.Worker]
-		go func() { // ends with its call, or the process
+		go func() {
 			got := actor.do(call{q.Op, spec{q.Kind, q.Names}, milliseconds(q.WaitMillis), milliseconds(q.LeaseMillis)})
-			say(&out, reply{ID: q.ID, Value: fmt.Append(nil, got.ok), Start: got.start, End: got.end}, got.err)
+			writeReply(&out, reply{ID: q.ID, Value: fmt.Append(nil, got.ok), Start: got.start, End: got.end}, got.err)
 		}()
 	}
 }
@@ -72,7 +72,7 @@ func childRedis(q request) redis.UniversalClient {
 
 func milliseconds(n int64) time.Duration { return time.Duration(n) * time.Millisecond }
 
-func say(out *sync.Mutex, r reply, err error) {
+func writeReply(out *sync.Mutex, r reply, err error) {
 	if err != nil {
 		r.Error, r.Message = fmt.Sprintf("%T", err), err.Error()
 	}

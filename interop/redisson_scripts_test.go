@@ -11,12 +11,13 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// redissonScript takes a script of Redisson's out of its jar, where it is a constant of the class that runs it: the only one with that
-// part. So none of them has to be kept here, and they are those of the version that the agent runs.
+// redissonScript returns the only Lua script that contains part among the string
+// constants of a class in Redisson's jar. The repository therefore needs no copies of the
+// scripts, and they always match the agent's version.
 func redissonScript(class, part string) *redis.Script {
 	text, err := scriptInJar(class, part)
 	if err != nil {
-		panic(err) // the jar is there, or these tests would not run
+		panic(err) // TestMain has already run the agent with this jar
 	}
 	return redis.NewScript(text)
 }
@@ -48,7 +49,7 @@ func scriptInJar(class, part string) (string, error) {
 	return found[0], nil
 }
 
-// constants are the texts in a class file's constant pool.
+// constants returns the strings in a class file's constant pool. See
 // https://docs.oracle.com/javase/specs/jvms/se17/html/jvms-4.html#jvms-4.4
 func constants(class []byte) (texts []string) {
 	const text, long, double = 1, 5, 6
@@ -63,7 +64,7 @@ func constants(class []byte) (texts []string) {
 			texts = append(texts, string(rest[2:size]))
 		}
 		if tag == long || tag == double {
-			i++ // it takes two places
+			i++ // it occupies two entries
 		}
 		rest = rest[size:]
 	}
