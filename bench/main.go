@@ -2,6 +2,14 @@
 // in one run on one machine. README.md explains how to run it and summarizes the
 // results in results.txt. This comment describes the method in detail.
 //
+// # Files
+//
+//   - workload_*.go: what is measured. The list of all workloads is in harness_run.go.
+//   - peer*.go: an adapter for each library under comparison.
+//   - harness_*.go: rounds, concurrent callers, child processes and the delaying relay.
+//   - redis_*.go: the servers that a run starts, and their statistics.
+//   - report*.go: the table, the JSON file and the charts.
+//
 // # Libraries
 //
 // Every lease is 30 seconds, except in the held workload. The libraries that use
@@ -95,6 +103,12 @@
 // until when. In readers, 1,000 callers of one client wait for a writer of another
 // client.
 //
+// The restore workloads count the same pairs as the pairs workloads, with and without
+// holdfast.WithoutRestore, in alternating order. Redis's CPU time per pair is the user
+// and system time of the server, divided by all pairs including the warm-up. A client
+// starts with a script and then switches to RESTORE, so the table also shows the share
+// of acquires that used it.
+//
 // The quorum workload counts uncontended pairs on five servers, which share the CPUs
 // with the callers. It compares RedLock, with one client per server, and redsync, with
 // five pools, both with their defaults. RedLock runs a script on each server and returns
@@ -153,9 +167,9 @@
 //   - do/server uses one server.
 //   - do/cluster uses three primaries, which share the CPUs with the callers. It needs
 //     Redis 7.
-//   - do/telemetry alternates holdfast with and without the OpenTelemetry SDK. All metrics
-//     are recorded, under one name set by WithMetricNames. 1% of the traces are sampled
-//     and batched. Nothing is exported.
+//   - do/telemetry alternates holdfast with and without the OpenTelemetry SDK. All
+//     metrics are recorded, under one name set by WithMetricNames. 1% of the traces are
+//     sampled and batched. Nothing is exported.
 //
 // # References
 //
@@ -181,19 +195,19 @@
 // does not take part, because it would need five JVMs with a thread per name.
 //
 // The window starts 12 s after every name has a leader. It lasts 30 s, which covers whole
-// periods of work that repeats every 5, 10 or 15 s. It yields the user and system CPU time
-// of Redis and of the five processes together, the commands (including those that scripts
-// call) and the growth of the AOF. The target for holdfast's Redis CPU and AOF growth is
-// at most 1.5 in the column "by the worse reference".
+// periods of work that repeats every 5, 10 or 15 s. It yields the user and system CPU
+// time of Redis and of the five processes together, the commands (including those that
+// scripts call) and the growth of the AOF. The target for holdfast's Redis CPU and AOF
+// growth is at most 1.5 in the column "by the worse reference".
 //
-// For another 15 s, each process then acquires and releases a new, free lock every 100 ms.
-// An attempt fails on an error or after 1 s, and counts in the latency with the time that
-// it took. These failures are a measured value.
+// For another 15 s, each process then acquires and releases a new, free lock every 100
+// ms. An attempt fails on an error or after 1 s, and counts in the latency with the time
+// that it took. These failures are a measured value.
 //
-// A library is listed below the table if a name has no leader, if a leadership is lost, or
-// if it saturates the machine: Redis uses over 85% of a core, or Redis and the clients
-// over 85% of all cores. Its figures may then understate its load. Elections may take
-// 30 s, after which the measurement proceeds. A timeout kills processes that are stuck.
+// A library is listed below the table if a name has no leader, if a leadership is lost,
+// or if it saturates the machine: Redis uses over 85% of a core, or Redis and the clients
+// over 85% of all cores. Its figures may then understate its load. Elections may take 30
+// s, after which the measurement proceeds. A timeout kills processes that are stuck.
 //
 // # Semaphore admission
 //
@@ -212,8 +226,8 @@
 //
 // holdfast and holdfast-baseline use Semaphore.Do with WithWait. Redisson uses
 // RSemaphore.tryAcquire and release, with one thread per call. This program sends each of
-// those operations to the JVM over a pipe, and Redisson's times include that overhead. The
-// other Go libraries have no semaphore.
+// those operations to the JVM over a pipe, and Redisson's times include that overhead.
+// The other Go libraries have no semaphore.
 package main
 
 import (
@@ -246,7 +260,7 @@ func main() {
 	}
 }
 
-// flags are those of the command line.
+// flags are the command-line flags.
 type flags struct {
 	rounds     int
 	seconds    float64
@@ -264,12 +278,12 @@ func parseFlags(args []string, errs io.Writer) (flags, error) {
 	var f flags
 	set := flag.NewFlagSet("bench", flag.ContinueOnError)
 	set.SetOutput(errs)
-	set.IntVar(&f.rounds, "rounds", 5, "rounds of every measurement")
-	set.Float64Var(&f.seconds, "seconds", 1, "seconds that one measurement counts")
-	set.StringVar(&f.only, "only", "", "only the measurements that match this `regexp`: "+measurementNames())
-	set.StringVar(&f.peers, "peers", "", "only the libraries that match this `regexp`")
+	set.IntVar(&f.rounds, "rounds", 5, "rounds of each workload")
+	set.Float64Var(&f.seconds, "seconds", 1, "measured seconds per workload, library and round")
+	set.StringVar(&f.only, "only", "", "run only the workloads that match this `regexp`: "+workloadNames())
+	set.StringVar(&f.peers, "peers", "", "run only the libraries that match this `regexp`")
 	set.StringVar(&f.baseline, "baseline", "03cc1ee", "the `commit` of holdfast that the holdfast-baseline column measures")
-	set.BoolVar(&f.quick, "quick", false, "small sizes and one round: shows that everything works, its figures say nothing")
+	set.BoolVar(&f.quick, "quick", false, "smoke test with small sizes and one round; the figures are meaningless")
 	set.StringVar(&f.json, "json", "", "write all values of all rounds to this `file`")
 	set.StringVar(&f.plot, "plot", "", "write SVG plots of the pairs and contend/lock workloads into this `directory`")
 	set.StringVar(&f.cpuProfile, "cpuprofile", "", "write a CPU profile of this process to this `file`")
@@ -279,7 +293,7 @@ func parseFlags(args []string, errs io.Writer) (flags, error) {
 	}
 	switch {
 	case set.NArg() > 0:
-		return f, fmt.Errorf("no arguments are understood, got %q", set.Args())
+		return f, fmt.Errorf("unexpected arguments %q", set.Args())
 	case f.rounds < 1:
 		return f, fmt.Errorf("-rounds must be at least 1, got %d", f.rounds)
 	case f.seconds < 0.05:
@@ -288,14 +302,14 @@ func parseFlags(args []string, errs io.Writer) (flags, error) {
 	return f, nil
 }
 
-func measurementNames() (names string) {
-	for _, m := range measurements {
-		names += " " + m.name
+func workloadNames() (names string) {
+	for _, w := range workloads {
+		names += " " + w.name
 	}
 	return names
 }
 
-// run is the whole program: table on out, progress on errs.
+// run runs the program. It prints the table to out, and the progress to errs.
 func run(ctx context.Context, args []string, out, errs io.Writer) (err error) {
 	f, err := parseFlags(args, errs)
 	if err != nil {
@@ -325,7 +339,7 @@ func run(ctx context.Context, args []string, out, errs io.Writer) (err error) {
 		return err
 	}
 	r.Machine = onMachine
-	r.conclude()
+	r.summarize()
 	r.markdown(out)
 	if f.json != "" {
 		if err := r.writeJSON(f.json); err != nil {
@@ -338,7 +352,7 @@ func run(ctx context.Context, args []string, out, errs io.Writer) (err error) {
 		}
 	}
 	if r.failed {
-		return errors.New("holdfast did not do what was measured: see the list under the table")
+		return errors.New("holdfast failed in a workload: see the list below the table")
 	}
 	return nil
 }
@@ -352,8 +366,8 @@ func (f flags) settings() settings {
 	return s
 }
 
-// choose finds what -only and -peers name.
-func (f flags) choose() ([]measurement, []peer, error) {
+// choose returns the workloads and libraries that -only and -peers select.
+func (f flags) choose() ([]workload, []peer, error) {
 	only, err := regexp.Compile(f.only)
 	if err != nil {
 		return nil, nil, fmt.Errorf("-only: %w", err)
@@ -362,20 +376,20 @@ func (f flags) choose() ([]measurement, []peer, error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("-peers: %w", err)
 	}
-	var chosen []measurement
-	for _, m := range measurements {
-		if only.MatchString(m.name) {
-			chosen = append(chosen, m)
+	var chosen []workload
+	for _, w := range workloads {
+		if only.MatchString(w.name) {
+			chosen = append(chosen, w)
 		}
 	}
 	libraries := peersMatching(pattern)
 	if len(chosen) == 0 || len(libraries) == 0 {
-		return nil, nil, fmt.Errorf("nothing to measure: -only %q and -peers %q leave %d measurements of %d libraries", f.only, f.peers, len(chosen), len(libraries))
+		return nil, nil, fmt.Errorf("nothing to measure: -only %q and -peers %q select %d workloads and %d libraries", f.only, f.peers, len(chosen), len(libraries))
 	}
 	return chosen, libraries, nil
 }
 
-// startProfiles starts what was asked for, and returns a function that writes it.
+// startProfiles starts the requested profiles, and returns a function that writes them.
 func (f flags) startProfiles() (stop func() error, err error) {
 	var cpu *os.File
 	if f.cpuProfile != "" {
@@ -403,6 +417,6 @@ func writeAllocations(name string) error {
 	if err != nil {
 		return err
 	}
-	runtime.GC() // the profile tells what was known at the last collection
+	runtime.GC() // the profile is as of the last collection
 	return errors.Join(pprof.Lookup("allocs").WriteTo(file, 0), file.Close())
 }

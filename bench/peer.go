@@ -12,31 +12,32 @@ import (
 // A peer is a lock library under comparison, used as its README recommends.
 type peer struct {
 	name   string
-	module string // of its Go module, to tell the version
-	renews bool   // it renews the lease of a held lock by itself
+	module string // the path of its Go module, for reporting the version
+	renews bool   // it renews leases automatically
 
-	// requests are the commands that the library sends to acquire and to release.
-	// Commands inside of a script are not counted, so none of these may also be
-	// called by a script of the library.
+	// requests are the commands that the library sends to acquire and to release. Redis's
+	// statistics include the commands that scripts call, so the library's scripts must
+	// not call any of these.
 	requests []string
 
-	// open makes a client whose locks have that lease. Several addresses, separated by
-	// commas, are the nodes of a cluster.
+	// open creates a client whose locks have that lease. Several addresses, separated by
+	// commas, are the nodes of a cluster. It is nil unless the peer is a Go library.
 	open func(addr string, lease time.Duration) (locker, error)
 
 	// openTuned has settings that favor the library in the contend and do workloads. It
 	// is nil if open needs none.
 	openTuned func(addr string, lease time.Duration) (locker, error)
 
-	// pairs measures a peer that is no library for Go, and takes part in pairs alone; nil: open is there.
-	pairs func(ctx context.Context, b *bench, callers int) (perSecond float64, err error)
-	limit bool // it is none that anybody could use
+	// pairs runs the pairs workload for a peer that is not a Go library.
+	pairs      func(ctx context.Context, b *bench, callers int) (perSecond float64, err error)
+	upperBound bool // it is an upper bound and not a library, so it is never the best peer
 
 	// reference marks a variant of holdfast. It never counts as the best peer, and has a
 	// column only if it was measured.
 	reference bool
 
-	// openQuorum makes one for several independent servers; nil: not measured there.
+	// openQuorum creates a client for several independent servers. It is nil if the peer
+	// does not take part in the quorum workload.
 	openQuorum func(addrs []string, lease time.Duration) (locker, error)
 }
 
@@ -48,21 +49,21 @@ func (p peer) tuned(addr string) (locker, error) {
 	return p.open(addr, lease)
 }
 
-// A locker is one client of a library, with its connections and whatever it runs in
-// the background. All callers of a process share one.
+// A locker is one client of a library, with its connections and background work. It is
+// safe for concurrent use.
 type locker interface {
 	Named(name string) mutex
 	Close() error
 }
 
-// A mutex is one caller's way to one lock. It is not shared between callers.
+// A mutex is one caller's handle of one lock. Callers do not share it.
 type mutex interface {
-	Lock(ctx context.Context) error // waits until it is acquired or ctx ends
+	Lock(ctx context.Context) error // waits until it is acquired or ctx is done
 	Unlock(ctx context.Context) error
-	Held() bool // as far as the library knows
+	Held() bool // according to the library's local state
 }
 
-// subject is what the ratios compare with the best of the others.
+// subject is the peer that the ratios compare with the others.
 const subject = "holdfast"
 
 var peers = []peer{holdfastPeer, fairPeer, baselinePeer, redislockPeer, redsyncPeer, rueidislockPeer, redissonPeer, wirePeer}
@@ -86,8 +87,8 @@ func peerNamed(name string) (peer, bool) {
 	return peer{}, false
 }
 
-// newRedis is the client of every library that stands on go-redis: its defaults, so
-// the same pool for all (ten connections a CPU).
+// newRedis returns a go-redis client with the default options, so that all libraries that
+// use one have the same pool of ten connections per CPU.
 func newRedis(addr string) redis.UniversalClient {
 	return redis.NewUniversalClient(&redis.UniversalOptions{Addrs: strings.Split(addr, ",")})
 }

@@ -8,9 +8,9 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// A waiter polls every 100 ms: by default redislock does not wait at all, and that
-// is what its own example of waiting does. Among contending clients it polls every
-// 20 ms, which makes it a stronger competitor.
+// By default redislock does not wait. Here it polls every 100 ms, as in its own example
+// of waiting. Among contending clients it polls every 20 ms, which makes it a stronger
+// competitor.
 var redislockPeer = peer{
 	name:     "redislock",
 	module:   "github.com/bsm/redislock",

@@ -50,7 +50,7 @@ type jvm struct {
 	replicated bool // replicaClient is open
 }
 
-// redisson measures pairs of that kind.
+// redisson measures the pairs per second of that kind of lock.
 func (b *bench) redisson(kind string, callers int) (float64, error) {
 	if err := b.startJVM(); err != nil {
 		return 0, err
@@ -66,11 +66,11 @@ func (b *bench) redissonDo(addr string) (float64, error) {
 	if err := b.startJVM(); err != nil {
 		return 0, err
 	}
-	if _, err := b.jvm.ask(map[string]any{"op": "open", "client": "cluster", "defaults": true, "cluster": true, "addresses": redisURLs(addr)}); err != nil {
+	if _, err := b.jvm.call(map[string]any{"op": "open", "client": "cluster", "defaults": true, "cluster": true, "addresses": redisURLs(addr)}); err != nil {
 		return 0, err
 	}
 	rate, err := b.jvm.rate("cluster", "do", doCallers, b.settings.Window)
-	_, closeErr := b.jvm.ask(map[string]any{"op": "close", "client": "cluster"})
+	_, closeErr := b.jvm.call(map[string]any{"op": "close", "client": "cluster"})
 	return rate, errors.Join(err, closeErr)
 }
 
@@ -83,7 +83,7 @@ func (b *bench) openRedissonWithReplica() error {
 	if err := b.startJVM(); err != nil || b.jvm.replicated {
 		return err
 	}
-	_, err := b.jvm.ask(map[string]any{
+	_, err := b.jvm.call(map[string]any{
 		"op": "open", "client": replicaClient, "defaults": true,
 		"addresses": redisURLs(b.primary().addr), "replicas": redisURLs(b.replica().addr),
 	})
@@ -135,7 +135,7 @@ func (j *jvm) openFleet(args FleetArgs) (fleet, error) {
 	for i := range names {
 		names[i] = contendedName(i)
 	}
-	_, err := j.ask(map[string]any{
+	_, err := j.call(map[string]any{
 		"op": "openFleet", "addresses": redisURLs(args.Addr), "fleetSize": args.Clients, "permits": args.CallersEach,
 		"names": names, "zipfExponent": zipfExponent, "millis": criticalSection.Milliseconds(),
 	})
@@ -143,12 +143,12 @@ func (j *jvm) openFleet(args FleetArgs) (fleet, error) {
 }
 
 func (f jvmFleet) start() error {
-	_, err := f.jvm.ask(map[string]any{"op": "startFleet"})
+	_, err := f.jvm.call(map[string]any{"op": "startFleet"})
 	return err
 }
 
 func (f jvmFleet) stop() (turns []Turn, _ error) {
-	value, err := f.jvm.ask(map[string]any{"op": "stopFleet"})
+	value, err := f.jvm.call(map[string]any{"op": "stopFleet"})
 	if err == nil {
 		err = json.Unmarshal(value, &turns)
 	}
@@ -177,7 +177,7 @@ func (b *bench) startJVM() (err error) {
 	j.ended = make(chan struct{})
 	go j.readReplies(out)
 	b.jvm = j
-	if _, err := j.ask(map[string]any{"op": "open", "client": "bench", "defaults": true, "addresses": redisURLs(b.redis.addr)}); err != nil {
+	if _, err := j.call(map[string]any{"op": "open", "client": "bench", "defaults": true, "addresses": redisURLs(b.redis.addr)}); err != nil {
 		return err
 	}
 	_, err = j.pairs("bench", "lock", 16, 5*b.settings.Window)
@@ -194,7 +194,7 @@ func (j *jvm) rate(client, kind string, callers int, window time.Duration) (floa
 }
 
 func (j *jvm) pairs(client, kind string, callers int, d time.Duration) (n float64, err error) {
-	value, err := j.ask(map[string]any{
+	value, err := j.call(map[string]any{
 		"op": "pairs", "client": client, "kind": kind, "names": []string{"pairs"}, "permits": callers,
 		"millis": d.Milliseconds(), "waitMillis": doWait.Milliseconds(),
 	})
@@ -224,8 +224,8 @@ func (j *jvm) readReplies(out io.Reader) {
 	}
 }
 
-// ask sends a request and waits for its reply. It is safe for concurrent use.
-func (j *jvm) ask(request map[string]any) (json.RawMessage, error) {
+// call sends a request and waits for its reply. It is safe for concurrent use.
+func (j *jvm) call(request map[string]any) (json.RawMessage, error) {
 	id, replied := j.lastID.Add(1), make(chan jvmReply, 1)
 	j.pending.Store(id, replied)
 	request["id"] = id
@@ -237,7 +237,7 @@ func (j *jvm) ask(request map[string]any) (json.RawMessage, error) {
 	select {
 	case reply = <-replied:
 	case <-j.ended:
-		return nil, fmt.Errorf("the JVM has ended: %w", j.readErr)
+		return nil, fmt.Errorf("the JVM has exited: %w", j.readErr)
 	}
 	if reply.Error != "" {
 		return nil, fmt.Errorf("%s: %s", reply.Error, reply.Message)
@@ -245,7 +245,7 @@ func (j *jvm) ask(request map[string]any) (json.RawMessage, error) {
 	return reply.Value, nil
 }
 
-// stop ends it: it does when its input does.
+// stop closes the JVM's input, which makes it exit, and waits for that.
 func (j *jvm) stop() {
 	_ = j.in.Close()
 	_ = j.cmd.Wait()

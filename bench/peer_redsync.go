@@ -12,8 +12,8 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// A waiter polls: after a random pause of 50 to 250 ms, redsync's default, it tries
-// again. By default it gives up after 32 tries; here it may not, like the others.
+// A redsync waiter polls with the default random delay of 50 to 250 ms. Its default limit
+// of 32 tries is removed, because the other libraries have none.
 var redsyncPeer = peer{
 	name:     "redsync",
 	module:   "github.com/go-redsync/redsync/v4",

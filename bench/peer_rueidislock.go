@@ -9,8 +9,8 @@ import (
 	"github.com/redis/rueidis/rueidislock"
 )
 
-// KeyMajority and NoLoopTracking are what its README says for one server of at least
-// 7.0.5. It renews at half of the lease, its default.
+// KeyMajority and NoLoopTracking follow the recommendation of rueidislock's README for
+// one server with Redis 7.0.5 or later. By default it renews at half of the lease.
 var rueidislockPeer = peer{
 	name:     "rueidislock",
 	module:   "github.com/redis/rueidis",
@@ -61,7 +61,7 @@ func (m *rueidislockMutex) Lock(ctx context.Context) (err error) {
 	return err
 }
 
-// Unlock ignores ctx; cancel comes back when Redis has answered.
+// Unlock ignores ctx. cancel returns once Redis has replied.
 func (m *rueidislockMutex) Unlock(context.Context) error {
 	m.cancel()
 	return nil

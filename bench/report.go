@@ -9,20 +9,21 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // A report is the outcome of a run.
 type report struct {
-	Machine  machine     `json:"machine"`
-	Settings settings    `json:"settings"`
-	Figures  []*readings `json:"figures"`
-	Problems []string    `json:"problems,omitempty"`
+	Machine  machine   `json:"machine"`
+	Settings settings  `json:"settings"`
+	Figures  []*series `json:"figures"`
+	Problems []string  `json:"problems,omitempty"`
 
-	failed bool // a problem was the subject's own
+	failed bool // holdfast itself had a problem
 }
 
-// readings are all values of one figure.
-type readings struct {
+// A series is all values of one figure.
+type series struct {
 	figure
 	Rounds  []map[string]float64 `json:"rounds"`            // each by peer
 	Medians map[string]float64   `json:"medians,omitempty"` // by peer
@@ -40,48 +41,49 @@ func (r *report) problem(p peer, text string) {
 
 func (r *report) add(round int, p peer, values []reading) {
 	for _, v := range values {
-		of := r.of(v.figure)
-		for len(of.Rounds) <= round {
-			of.Rounds = append(of.Rounds, map[string]float64{})
+		s := r.seriesOf(v.figure)
+		for len(s.Rounds) <= round {
+			s.Rounds = append(s.Rounds, map[string]float64{})
 		}
-		of.Rounds[round][p.name] = v.value
+		s.Rounds[round][p.name] = v.value
 	}
 }
 
-func (r *report) of(f figure) *readings {
-	for _, of := range r.Figures {
-		if of.figure == f {
-			return of
+// seriesOf returns the series of a figure, and adds it if it is new.
+func (r *report) seriesOf(f figure) *series {
+	for _, s := range r.Figures {
+		if s.figure == f {
+			return s
 		}
 	}
-	of := &readings{figure: f}
-	r.Figures = append(r.Figures, of)
-	return of
+	s := &series{figure: f}
+	r.Figures = append(r.Figures, s)
+	return s
 }
 
-// conclude works out the medians and ratios.
-func (r *report) conclude() {
-	for _, of := range r.Figures {
-		of.Medians = map[string]float64{}
+// summarize computes the medians and ratios.
+func (r *report) summarize() {
+	for _, s := range r.Figures {
+		s.Medians = map[string]float64{}
 		for _, p := range peers {
-			if values := of.values(p.name); len(values) > 0 {
-				of.Medians[p.name] = median(values)
+			if values := s.values(p.name); len(values) > 0 {
+				s.Medians[p.name] = median(values)
 			}
 		}
-		of.Ratio = of.ratio(of.best)
-		of.ReferenceRatio = of.ratio(of.worseReference)
-		of.Ratios = map[string]float64{}
+		s.Ratio = s.ratio(s.best)
+		s.ReferenceRatio = s.ratio(s.worseReference)
+		s.Ratios = map[string]float64{}
 		for _, p := range peers {
-			if ratio := of.ratio(func(round map[string]float64) float64 { return round[p.name] }); ratio != nil && p.name != subject {
-				of.Ratios[p.name] = *ratio
+			if ratio := s.ratio(func(round map[string]float64) float64 { return round[p.name] }); ratio != nil && p.name != subject {
+				s.Ratios[p.name] = *ratio
 			}
 		}
 	}
 }
 
-func (of *readings) values(name string) []float64 {
+func (s *series) values(name string) []float64 {
 	var values []float64
-	for _, round := range of.Rounds {
+	for _, round := range s.Rounds {
 		if v, ok := round[name]; ok {
 			values = append(values, v)
 		}
@@ -89,17 +91,18 @@ func (of *readings) values(name string) []float64 {
 	return values
 }
 
-// ratio is the median of the rounds' ratios: what disturbs a round disturbs both
-// sides of its ratio. None where nothing compares: no peer, no direction, or a zero.
-func (of *readings) ratio(other func(round map[string]float64) float64) *float64 {
-	if of.Better == "" {
+// ratio returns the median over the rounds of holdfast's value divided by other's. Noise
+// during a round affects both values, so it largely cancels out. The result is nil if the
+// figure has no direction, or if no round has both values and a positive divisor.
+func (s *series) ratio(other func(round map[string]float64) float64) *float64 {
+	if s.Better == "" {
 		return nil
 	}
 	var ratios []float64
-	for _, round := range of.Rounds {
-		mine, ok := round[subject]
-		if theirs := other(round); ok && theirs > 0 {
-			ratios = append(ratios, mine/theirs)
+	for _, round := range s.Rounds {
+		own, ok := round[subject]
+		if divisor := other(round); ok && divisor > 0 {
+			ratios = append(ratios, own/divisor)
 		}
 	}
 	if len(ratios) == 0 {
@@ -109,29 +112,30 @@ func (of *readings) ratio(other func(round map[string]float64) float64) *float64
 	return &m
 }
 
-// best is the best value of the others in a round, 0 if there is none.
-func (of *readings) best(round map[string]float64) float64 {
+// best returns the best value of the other libraries in a round, or 0 if there is none.
+func (s *series) best(round map[string]float64) float64 {
 	var others []float64
 	for name, v := range round {
-		if p, _ := peerNamed(name); name != subject && !p.limit && !p.reference {
+		if p, _ := peerNamed(name); name != subject && !p.upperBound && !p.reference {
 			others = append(others, v)
 		}
 	}
 	switch {
 	case len(others) == 0:
 		return 0
-	case of.Better == higher:
+	case s.Better == higher:
 		return slices.Max(others)
 	default:
 		return slices.Min(others)
 	}
 }
 
-// worseReference is the worse value of the references in a round, 0 if there is none.
-func (of *readings) worseReference(round map[string]float64) float64 {
+// worseReference returns the worse value of the references in a round, or 0 if there is
+// none.
+func (s *series) worseReference(round map[string]float64) float64 {
 	fair, hasFair := round[fairPeer.name]
 	baseline, hasBaseline := round[baselinePeer.name]
-	if of.Better == higher && hasFair && hasBaseline {
+	if s.Better == higher && hasFair && hasBaseline {
 		return min(fair, baseline)
 	}
 	return max(fair, baseline)
@@ -140,7 +144,7 @@ func (of *readings) worseReference(round map[string]float64) float64 {
 // columns are the peers without the references that were not measured.
 func (r *report) columns() []peer {
 	return slices.DeleteFunc(slices.Clone(peers), func(p peer) bool {
-		measured := func(of *readings) bool { return len(of.values(p.name)) > 0 }
+		measured := func(s *series) bool { return len(s.values(p.name)) > 0 }
 		return p.reference && !slices.ContainsFunc(r.Figures, measured)
 	})
 }
@@ -154,7 +158,7 @@ func median(values []float64) float64 {
 	return (sorted[middle-1] + sorted[middle]) / 2
 }
 
-// markdown prints the table, and above it where it comes from.
+// markdown prints the machine, the settings, the table and the problems.
 func (r *report) markdown(w io.Writer) {
 	fmt.Fprintf(w, "%s\n\n", r.Machine)
 	fmt.Fprintf(w, "Medians of %s (held locks and standby: %d) of %v each; %d held locks; %d waiters.\n\n",
@@ -174,18 +178,18 @@ func (r *report) markdown(w io.Writer) {
 	header = append(header, "by the best peer", "by redisson", "by the wire")
 	row(w, header)
 	fmt.Fprintln(w, "|---|---|---|"+strings.Repeat("---:|", len(header)-3))
-	for _, of := range r.Figures {
-		cells := []string{of.Name, of.Unit, string(of.Better)}
+	for _, s := range r.Figures {
+		cells := []string{s.Name, s.Unit, string(s.Better)}
 		for _, p := range columns {
-			v, ok := of.Medians[p.name]
+			v, ok := s.Medians[p.name]
 			cells = append(cells, cell(v, ok))
 		}
 		if hasReference {
-			cells = append(cells, ratioCell(of.ReferenceRatio))
+			cells = append(cells, ratioCell(s.ReferenceRatio))
 		}
-		cells = append(cells, ratioCell(of.Ratio))
+		cells = append(cells, ratioCell(s.Ratio))
 		for _, p := range []peer{redissonPeer, wirePeer} {
-			if ratio, ok := of.Ratios[p.name]; ok {
+			if ratio, ok := s.Ratios[p.name]; ok {
 				cells = append(cells, cell(ratio, true))
 			} else {
 				cells = append(cells, "")
@@ -212,7 +216,7 @@ func ratioCell(ratio *float64) string {
 	return cell(*ratio, true)
 }
 
-// cell shows three digits, more only before the point.
+// cell formats v with three significant digits, or more if its integer part has them.
 func cell(v float64, ok bool) string {
 	if !ok {
 		return "n/a"
@@ -241,4 +245,18 @@ func (r *report) writeJSON(file string) error {
 		return err
 	}
 	return os.WriteFile(file, append(text, '\n'), 0o644)
+}
+
+// quantile returns the q-quantile of sorted samples, in milliseconds.
+func quantile(sorted []time.Duration, q float64) float64 {
+	i := min(int(q*float64(len(sorted))), len(sorted)-1)
+	return float64(sorted[i].Nanoseconds()) / 1e6
+}
+
+// count returns n and the noun, in the plural unless n is 1.
+func count(n int, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
 }

@@ -6,6 +6,8 @@ import (
 	"time"
 )
 
+// Two calls are admitted and one is rejected. Decided ends with the rejection, and Total
+// with the work of the last admitted call.
 func TestABurstSeparatesAdmittedAndRejectedCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		got, err := Burst{Calls: 3, Work: time.Minute}.Run(func(caller int, work func()) error {

@@ -18,7 +18,7 @@ import org.redisson.api.RLock;
 import org.redisson.api.RedissonClient;
 import org.redisson.config.Config;
 
-/** Clients whose threads contend for locks: the counterpart of bench/fleet.go. */
+/** Clients whose threads contend for locks: the counterpart of bench/workload_contend_fleet.go. */
 final class Fleet {
   /** The times of one acquisition, in Unix nanoseconds. An abandoned wait has acquired 0. */
   static final class Turn {

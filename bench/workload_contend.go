@@ -1,0 +1,150 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// contendingClients are the numbers of clients that compete for one name.
+var contendingClients = [...]int{16, 64, 256}
+
+// waitingRequests count as requests for every library, in addition to peer.requests.
+var waitingRequests = []string{"eval", "subscribe", "unsubscribe", "ssubscribe", "sunsubscribe"}
+
+// A contention is a workload in which several clients compete for locks.
+type contention struct {
+	name, title string
+	typ         lockType
+	clients     int
+	callersEach int
+	names       int
+	processes   bool // each client runs in its own process
+	far         bool // the clients reach Redis through the relay
+}
+
+// oneName is the basic workload: clients with one caller each compete for one name.
+func oneName(typ lockType, clients int) contention {
+	return contention{
+		name:  fmt.Sprintf("contend/%s/%d", typ.name, clients),
+		title: fmt.Sprintf("contended %s, %d clients", typ.title, clients),
+		typ:   typ, clients: clients, callersEach: 1, names: 1,
+	}
+}
+
+func contentions() (all []workload) {
+	for _, typ := range lockTypes {
+		for _, clients := range contendingClients {
+			all = append(all, oneName(typ, clients).workload())
+		}
+	}
+	for _, c := range []contention{
+		{name: "contend/shared/4x8", title: "contended lock, 4 clients of 8 callers", clients: 4, callersEach: 8, names: 1},
+		{name: "contend/processes/16", title: "contended lock, 16 processes", clients: 16, callersEach: 1, names: 1, processes: true},
+		{name: "contend/far/16", title: "contended lock, 16 clients" + sameZone.suffix, clients: 16, callersEach: 1, names: 1, far: true},
+		{name: "contend/far/64", title: "contended lock, 64 clients" + sameZone.suffix, clients: 64, callersEach: 1, names: 1, far: true},
+		{name: "contend/zipf/8x8", title: "1,000 skewed names, 8 clients of 8 callers", clients: 8, callersEach: 8, names: 1000},
+	} {
+		c.typ = plainLock
+		all = append(all, c.workload())
+	}
+	return all
+}
+
+func (c contention) throughput() figure {
+	return figure{Name: c.title + ": throughput", Unit: "sections/s", Better: higher}
+}
+
+func (c contention) tailWait() figure {
+	return figure{Name: c.title + ": p99 wait", Unit: "ms", Better: lower}
+}
+
+func (c contention) leastShare() figure {
+	return figure{Name: c.title + ": unluckiest caller", Unit: "even shares", Better: higher}
+}
+
+func (c contention) requests() figure {
+	return figure{Name: c.title + ": requests per acquisition", Unit: "requests", Better: lower}
+}
+
+func (c contention) workload() workload {
+	return workload{name: c.name, rounds: everyRound, fits: c.fits, run: c.run}
+}
+
+func (c contention) fits(p peer) bool {
+	switch {
+	case c.typ.name != plainLock.name:
+		return isSubject(p)
+	case c.processes:
+		return anyGoLibrary(p) // one JVM per client would need gigabytes and a long warm-up
+	default:
+		return anyLibrary(p)
+	}
+}
+
+// window is the measured time. Many clients need longer for several turns each.
+func (c contention) window(s settings) time.Duration {
+	if c.clients >= 64 {
+		return 2 * s.Window
+	}
+	return s.Window
+}
+
+func (c contention) run(ctx context.Context, b *bench, p peer) ([]reading, error) {
+	args := FleetArgs{Peer: p.name, Addr: b.redis.addr, Type: c.typ.name, Clients: c.clients, CallersEach: c.callersEach, Names: c.names}
+	if c.far {
+		relay, addr, err := startRelay(ctx, args.Addr, zoneRoundTrip)
+		if err != nil {
+			return nil, err
+		}
+		defer relay.stop()
+		args.Addr = addr
+	}
+	open := openLocalFleet
+	switch {
+	case isRedisson(p):
+		open = b.openJVMFleet
+	case c.processes:
+		open = openProcessFleet
+	}
+	callers, err := open(ctx, args)
+	if err != nil {
+		return nil, err
+	}
+	measured, requests, err := observe(callers, b.redis.addr, c.window(b.settings), slices.Concat(p.requests, waitingRequests))
+	turns, failures := callers.stop()
+	if err != nil {
+		return nil, errors.Join(err, failures)
+	}
+	if err := checkExclusion(turns, c.typ, measured.to); err != nil {
+		return nil, errors.Join(err, failures)
+	}
+	o := summarize(turns, c.clients*c.callersEach, measured)
+	readings := []reading{{c.throughput(), o.perSecond}, {c.tailWait(), o.tailWait}, {c.leastShare(), o.leastShare}}
+	if o.acquisitions > 0 {
+		readings = append(readings, reading{c.requests(), requests / float64(o.acquisitions)})
+	}
+	return readings, failures
+}
+
+// observe starts the callers, lets them warm up and measures one window. It returns that
+// span, and how often Redis ran the commands in it.
+func observe(callers fleet, addr string, window time.Duration, commands []string) (measured span, calls float64, err error) {
+	server, err := openStats(addr)
+	if err != nil {
+		return span{}, 0, err
+	}
+	defer server.close()
+	if err := callers.start(); err != nil {
+		return span{}, 0, err
+	}
+	time.Sleep(window / 4)
+	before, first := server.read()
+	measured.from = time.Now().UnixNano()
+	time.Sleep(window)
+	after, second := server.read()
+	measured.to = time.Now().UnixNano()
+	return measured, after.calls(commands...) - before.calls(commands...), errors.Join(first, second)
+}

@@ -1,0 +1,61 @@
+package main
+
+import (
+	"testing"
+	"time"
+)
+
+const ms = int64(time.Millisecond)
+
+// A caller that does not acquire during the measured time counts with its wait so far,
+// and has a share of 0.
+func TestAStarvedCallerShowsInTheSummary(t *testing.T) {
+	turns := []Turn{
+		{Caller: 0, Requested: 1 * ms, Acquired: 2 * ms},        // during the warm-up
+		{Caller: 0, Requested: 90 * ms, Acquired: 110 * ms},     // measured
+		{Caller: 0, Requested: 200 * ms, Acquired: 210 * ms},    // measured
+		{Caller: 0, Requested: 1200 * ms, Acquired: 9_000 * ms}, // after the end
+	}
+	for name, acquired := range map[string]int64{"never served": 0, "served after the end": 5_000 * ms} {
+		got := summarize(append(turns, Turn{Caller: 1, Requested: 50 * ms, Acquired: acquired}), 2, span{100 * ms, 1100 * ms})
+		if want := (outcome{acquisitions: 2, perSecond: 2, tailWait: 1050, leastShare: 0}); got != want {
+			t.Errorf("%s: got %+v, want %+v", name, got, want)
+		}
+	}
+}
+
+// The unluckiest of two callers has one of four acquisitions, which is half an even
+// share.
+func TestTheLeastShareIsAFractionOfAnEvenOne(t *testing.T) {
+	turns := []Turn{{Caller: 0, Acquired: 1}, {Caller: 0, Acquired: 2}, {Caller: 0, Acquired: 3}, {Caller: 1, Acquired: 4}}
+	if got := summarize(turns, 2, span{1, 5}).leastShare; got != 0.5 {
+		t.Errorf("got %v, want 0.5", got)
+	}
+}
+
+// checkExclusion accepts overlapping turns only if the lock type admits them together.
+func TestOverlappingTurnsBeyondALocksCapacityAreAnError(t *testing.T) {
+	together := func(callers ...int) (turns []Turn) {
+		for _, caller := range callers {
+			turns = append(turns, Turn{Caller: caller, Acquired: 10, Released: 20})
+		}
+		return turns
+	}
+	for _, c := range []struct {
+		name, typ string
+		turns     []Turn
+		ok        bool
+	}{
+		{"two holders", "lock", together(1, 2), false},
+		{"consecutive holders", "lock", append(together(1), Turn{Acquired: 20, Released: 30}), true},
+		{"different names", "lock", append(together(1), Turn{Name: 1, Acquired: 10, Released: 20}), true},
+		{"readers", "mixed", together(1, 2, 3), true},
+		{"a writer and a reader", "mixed", together(0, 1), false},
+		{"all permits", "semaphore", together(1, 2, 3), true},
+		{"too many permits", "semaphore", together(1, 2, 3, 4), false},
+	} {
+		if err := checkExclusion(c.turns, lockTypeNamed(c.typ), 100); (err == nil) != c.ok {
+			t.Errorf("%s: got error %v, want success: %v", c.name, err, c.ok)
+		}
+	}
+}
