@@ -242,7 +242,13 @@ func scores(f *fixture) {
 			javaWaiters++
 		}
 		before = f.entryTTL(f.lastQueued())
-		if before > most+200*time.Millisecond || before < least-time.Since(start)-200*time.Millisecond {
+		elapsed := time.Since(start)
+		if i == 0 && h.side == "Java" {
+			// Redisson adds the lock's TTL in Redis to a time that it read before sending
+			// the script, so the delay of that request counts twice.
+			elapsed *= 2
+		}
+		if before > most+200*time.Millisecond || before < least-elapsed-200*time.Millisecond {
 			f.Errorf("%s: TTL of its queue entry: got %v, want %v to %v", q.names[i], before, least, most)
 		}
 	}

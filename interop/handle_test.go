@@ -40,7 +40,7 @@ func (h *handle) acquire(lease time.Duration) result {
 	h.f.Helper()
 	got := h.call("lock", 0, lease)
 	if !got.ok {
-		h.f.Fatalf("%s: lock %v: not acquired", h.side, h.lock)
+		h.f.Fatalf("%s: lock %v: got false, want true", h.side, h.lock)
 	}
 	return got
 }
