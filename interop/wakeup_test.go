@@ -18,8 +18,9 @@ func TestAReleaseWakesTheOtherSidesWaiter(t *testing.T) {
 
 const (
 	wakeUpRounds = 20
-	// wakeUpLimit separates a wake-up from the fallbacks, which take at least 4.5 s. It
-	// is compared with measured times, so redistest.Limit does not widen it.
+	// wakeUpLimit separates a wake-up from the fallback poll, with which the median is
+	// almost 5 s. It is compared with measured times, so redistest.Limit does not widen
+	// it.
 	wakeUpLimit = time.Second
 )
 
