@@ -7,7 +7,14 @@ export GO
 # miniredis's Lua interpreter is very slow when instrumented, and is not under test.
 RACE = -race -gcflags=github.com/yuin/gopher-lua/...=-race=false
 
-.PHONY: test test-full test-race test-deployments test-failover test-install mutations interop interop-core test-matrix test-valkey test-newest model lint api soak soak-short dashboard adapters bench cover readme dist redis-server cc nutcracker
+# The checks for every change, and those that run nightly. .ci/run and the GitHub
+# workflow both read these lists. Targets select tests by package, never by name, so that
+# a new or renamed test cannot be left out.
+CHECKS = demo lint-core test test-race test-deployments test-valkey interop-core
+NIGHTLY = test-full test-failover interop test-matrix test-newest model soak-short \
+	mutations adapters dashboard dist readme test-install lint
+
+.PHONY: $(CHECKS) $(NIGHTLY) list-checks list-nightly api soak bench cover redis-server cc nutcracker
 
 # Every feature and lock type. Reports what it skips if a prerequisite is missing.
 test:
@@ -22,18 +29,18 @@ test-full: redis-server cc nutcracker
 # The packages that a program which uses holdfast links.
 LIBRARY = $(shell $(GO) list -deps -f '{{with .Module}}{{if .Main}}{{$$.ImportPath}}{{end}}{{end}}' .)
 
-# The part of test-full that CI runs: the library's packages and the integration tests.
-# For time, it skips the slowest proxy tests, the replays and the conformance suite of
-# each lock type, which other targets run without the race detector.
+# The integration tests that are too slow for the race detector on every change.
+SLOW = conformance|deployments|failover|proxies
+
+# The part of test-full that runs on every change.
 test-race: redis-server cc nutcracker
-	@PACKAGES="$(LIBRARY)" scripts/test.sh $(RACE) -short -skip '^Example|^TestExamples$$'
-	@PACKAGES="./tests ./tests/multilock ./tests/upgrade ./tests/deadlock" scripts/test.sh $(RACE) \
-		-skip '^TestHazardProxy(Batching|RoutesRestore)|^TestReplay$$|Lock.*Promises$$'
+	@PACKAGES="$(LIBRARY) ./tests/proxies" scripts/test.sh $(RACE) -short
+	@PACKAGES="$$($(GO) list ./tests/... | grep -Ev '/($(SLOW))$$' | xargs)" scripts/test.sh $(RACE)
 
 # The conformance suite for every lock type behind hooks and proxies, with the minimal
-# ACL, RESP2, another database and RESTORE.
+# ACL, RESP2, another database and RESTORE, and all tests of proxies.
 test-deployments: redis-server cc nutcracker
-	@HOLDFAST_DEPLOYMENTS=1 PACKAGES=./tests scripts/test.sh -run '^TestDeployments$$|^TestHazardProxy'
+	@HOLDFAST_DEPLOYMENTS=1 PACKAGES="./tests/deployments ./tests/proxies" scripts/test.sh
 
 # Failovers, partitions and data loss, with and without WithReplicaAcks and
 # WithRecoveryDelay.
@@ -57,7 +64,7 @@ interop-core: redis-server
 test-matrix: cc nutcracker
 	scripts/matrix.sh $(SERVERS)
 
-# The error, slot migration and cluster hazard tests on Valkey, from conda-forge.
+# The tests of error replies and clusters on Valkey, from conda-forge.
 test-valkey: cc
 	scripts/matrix.sh cluster
 
@@ -73,6 +80,19 @@ model:
 
 lint:
 	scripts/lint.sh
+
+# gofmt, go vet and staticcheck, without govulncheck and the build for macOS.
+lint-core:
+	scripts/lint.sh core
+
+demo: redis-server
+	$(GO) run ./cmd/holdfast demo
+
+list-checks:
+	@echo $(CHECKS)
+
+list-nightly:
+	@echo $(NIGHTLY)
 
 # Adds new exported names to api/packages.txt. It never removes one.
 api:

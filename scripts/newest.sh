@@ -2,8 +2,8 @@
 # Tests versions that users may have but "make test" does not use: the oldest supported
 # Go, and the newest go-redis and OpenTelemetry. go.mod requires the lowest that work.
 #
-# The conformance suite and internal/script run with the newest dependencies. They use
-# temporary module files, so the working tree is not modified.
+# The conformance suite, the network faults and internal/script run with the newest
+# dependencies. They use temporary module files, so the working tree is not modified.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 go=${GO:-go}
@@ -26,10 +26,9 @@ lowest=go$(sed -n 's/^go //p' go.mod)
 GOTOOLCHAIN=$lowest "$go" vet ./...
 GOTOOLCHAIN=$lowest "$go" test .
 
-# Skip miniredis, which runs Lua slowly and supports no new protocol features.
-newest promises tests -run 'Promises$|MasterComesBackEmpty$' -skip '.*/miniredis' . >"$dir/promises.log" 2>&1 &
+newest conformance tests -short ./conformance ./network >"$dir/conformance.log" 2>&1 &
 failed=0
 newest scripts . ./internal/script || failed=1
 wait $! || failed=1
-cat "$dir/promises.log"
+cat "$dir/conformance.log"
 exit $failed

@@ -3,20 +3,6 @@
 #
 # Tests the library, the CLI and tests/ (or $PACKAGES), then reports the tests that
 # were skipped for a missing prerequisite.
-#
-# CONTRIBUTING.md lists the main groups of tests. These cover specific subjects:
-#
-#   tests/conformance_test.go        which lock types run on which backends
-#   internal/holding/rules_test.go   each safety invariant of owners and holds
-#   <lock type>/script_test.go       scripts and raw keys
-#   tests/fairness_test.go           FIFO order
-#   fairlock/model_test.go           random queue histories, including Redisson's
-#                                    operations, against a model in Go
-#   tests/multilock                  multi and quorum locks
-#   examples/recipes_test.go         recipes in several processes, some of them killed
-#   tests/security_test.go           the documented ACLs
-#   tests/tracing/page_test.go       the tables in docs/observability.md
-#   tests/dashboard                  alerts and dashboard queries ("make dashboard")
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit
 HOLDFAST_SKIP_LOG=$(mktemp)

@@ -12,37 +12,34 @@ permissions:
   contents: read
 
 jobs:
+  # The Makefile lists the targets, for this workflow and for .ci/run.
+  list:
+    runs-on: ubuntu-24.04
+    outputs:
+      targets: ${{ steps.list.outputs.targets }}
+    steps:
+      - uses: actions/checkout@v4
+      - id: list
+        env:
+          ALL: ${{ github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' }}
+        run: |
+          targets=$(make -s list-checks)
+          if [ "$ALL" = true ]; then targets+=" $(make -s list-nightly)"; fi
+          echo "targets=$(jq -cR 'split(" ")' <<<"$targets")" >>"$GITHUB_OUTPUT"
+
   check:
     name: make ${{ matrix.target }}
+    needs: list
     runs-on: ubuntu-24.04
-    timeout-minutes: 30
+    timeout-minutes: 60
     strategy:
       fail-fast: false
       matrix:
-        target: [readme, test, test-race, test-deployments, test-valkey, test-install, lint, interop-core]
+        target: ${{ fromJSON(needs.list.outputs.targets) }}
     steps:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0 # the upgrade tests build older commits
       - uses: ./.github/actions/setup
       - uses: mamba-org/setup-micromamba@v2
-        if: matrix.target == 'test-valkey'
-      - run: make ${{ matrix.target }}
-
-  long:
-    name: make ${{ matrix.target }}
-    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
-    runs-on: ubuntu-24.04
-    timeout-minutes: 60
-    strategy:
-      fail-fast: false
-      matrix:
-        target: [test-full, test-failover, interop, test-matrix, test-newest, model, soak-short, mutations, adapters, dashboard, dist]
-    steps:
-      - uses: actions/checkout@v4
-        with:
-          fetch-depth: 0
-      - uses: ./.github/actions/setup
-      - uses: mamba-org/setup-micromamba@v2
-        if: matrix.target == 'interop' || matrix.target == 'test-matrix' || matrix.target == 'mutations'
       - run: make ${{ matrix.target }}
