@@ -2,152 +2,150 @@ package multilock_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/redis/go-redis/v9"
+	"go.opentelemetry.io/otel/trace"
+	"go.opentelemetry.io/otel/trace/noop"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// A member that cannot be released uses up the whole time of Unlock. Those that have answered
-// meanwhile are told as released, however many they are.
-func TestUnlockTellsOnlyTheSilentMember(t *testing.T) {
+// A dead server uses up Unlock's whole timeout. The eight members that reply slowly
+// meanwhile must not appear in the error.
+func TestAFailedUnlockNamesOnlyTheUnreachableMember(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		dead, server := redistest.Start(t), redistest.Start(t)
 		proxy := faultproxy.New(t, server.Addr(), 1)
-		c := client(t, dead.Addr())
+		c := newClient(t, dead.Addr())
 		members := []holdfast.Lock{c.RLock("dead")}
-		for i := range 8 { // each of a client of its own, so that each is released in a call of its own
-			rdb := redistest.NewClient(&redis.Options{Addr: proxy.Addr(), ReadTimeout: 5 * time.Second})
-			c, err := holdfast.New(rdb)
-			if err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(func() { _ = c.Close(); _ = rdb.Close() })
+		for i := range 8 { // separate clients, so that the releases are separate calls
+			c := newClientWithTimeout(t, proxy.Addr(), 5*time.Second)
 			members = append(members, c.RLock(fmt.Sprint("m", i)))
 		}
-		h := lock(t, c.MultiLock(members...))
+		h := mustLock(t, c.MultiLock(members...))
 		dead.Kill()
 		proxy.Decide(func(cmd faultproxy.Command) faultproxy.Decision {
 			if cmd.Runs("rlock.release") {
-				return faultproxy.DelayReply(1500 * time.Millisecond) // the dead one's refusal comes first
+				return faultproxy.DelayReply(1500 * time.Millisecond) // the dead server fails first
 			}
 			return faultproxy.Pass
 		})
-		err := h.Unlock(within(t))
-		says(t, "Unlock", err, `member "dead" on 127.0.0.1:`)
+		err := h.Unlock(testContext(t))
+		wantErrText(t, "Unlock", err, `member "dead" on 127.0.0.1:`)
 		for i := range 8 {
 			if name := fmt.Sprintf("member %q on ", fmt.Sprint("m", i)); err != nil && strings.Contains(err.Error(), name) {
-				t.Errorf("Unlock: got %v, though %s was answered", err, name)
+				t.Errorf("Unlock: got %v, want it not to contain %q", err, name)
 			}
 		}
-		empty(t, server)
+		awaitEmpty(t, server)
 	})
 }
 
-// A re-entry of one member hangs, and with it the turn of that member's owner. The others are
-// released at once, and so is that one when its turn comes.
-func TestUnlockWaitsForNoTurnOfAnotherMember(t *testing.T) {
+// An owner's operations run one at a time, so a stalled reentry of one member delays that
+// member's release. It must not delay the others.
+func TestAStalledReentryDoesNotDelayTheReleaseOfOtherMembers(t *testing.T) {
 	redistest.RunVirtual(t, "multi", func(t *testing.T) {
-		p := newPair(t)
-		h := lock(t, p.a.MultiLock(p.b.RLock("b"), p.a.RLock("a")))
-		inner := hang(t, p.proxy, p.b.RLock("b"), h)
-		unlocked := unlocking(h)
-		redistest.Eventually(t, 2*time.Second, "the other member is released", func() bool { return keysOf(t, p.first, "a") == 0 })
-		inner.goOn()
-		want(t, "Unlock", <-unlocked, nil)
-		want(t, "the re-entry", <-inner.ended, nil)
-		if n := keysOf(t, p.second, "b"); n != 1 {
-			t.Errorf("got %d keys of the re-entry's, want 1", n)
+		f := newPairFixture(t)
+		h := mustLock(t, f.a.MultiLock(f.b.RLock("b"), f.a.RLock("a")))
+		inner := stallReentry(t, f.proxy, f.b.RLock("b"), h)
+		unlocked := unlockAsync(h)
+		redistest.Eventually(t, 2*time.Second, "the other member is released", func() bool { return countKeys(t, f.first, "a") == 0 })
+		inner.resume()
+		wantErr(t, "Unlock", <-unlocked, nil)
+		wantErr(t, "the reentry", <-inner.ended, nil)
+		if n := countKeys(t, f.second, "b"); n != 1 {
+			t.Errorf("got %d keys, want 1 for the reentry", n)
 		}
-		unlock(t, inner.hold)
-		empty(t, p.first, p.second)
+		mustUnlock(t, inner.hold)
+		awaitEmpty(t, f.first, f.second)
 	})
 	redistest.RunVirtual(t, "red", func(t *testing.T) {
-		p := newParliament(t, 3)
-		h := p.whole()
-		inner := hang(t, p.proxies[0], p.members[0], h)
-		unlocked := unlocking(h)
-		redistest.Eventually(t, 2*time.Second, "a majority is released", func() bool { return p.keys() <= 1 })
-		want(t, "Unlock", <-unlocked, nil)
-		inner.goOn()
+		f := newQuorumFixture(t, 3)
+		h := f.lockAllMembers()
+		inner := stallReentry(t, f.proxies[0], f.members[0], h)
+		unlocked := unlockAsync(h)
+		redistest.Eventually(t, 2*time.Second, "a majority is released", func() bool { return f.lockedServers() <= 1 })
+		wantErr(t, "Unlock", <-unlocked, nil)
+		inner.resume()
 		if err := <-inner.ended; err == nil {
-			unlock(t, inner.hold)
+			mustUnlock(t, inner.hold)
 		}
-		empty(t, p.servers...)
+		awaitEmpty(t, f.servers...)
 	})
 }
 
-func unlocking(h holdfast.Hold) <-chan error {
-	unlocked := make(chan error, 1)
-	go func() { unlocked <- h.Unlock(context.Background()) }()
-	return unlocked
+// Members are lost after Unlock has found the hold alive, but before it releases
+// anything. Unlock reports the loss and frees the remaining members.
+func TestALossJustBeforeTheReleaseMakesUnlockReturnErrLost(t *testing.T) {
+	for kind, group := range map[string]func(*holdfast.Client, ...holdfast.Lock) holdfast.Lock{
+		"multi": (*holdfast.Client).MultiLock,
+		"red":   (*holdfast.Client).RedLock,
+	} {
+		redistest.RunVirtual(t, kind, func(t *testing.T) {
+			lose := func() {}
+			provider := spanStartHook{onStart: func(span string) {
+				if span == "lock.release" {
+					lose()
+				}
+			}}
+			var servers []*redistest.Server
+			var members []holdfast.Lock
+			var first *holdfast.Client
+			for range 3 {
+				s := redistest.Start(t)
+				c := newClient(t, s.Addr(), holdfast.WithTracerProvider(provider))
+				if first == nil {
+					first = c
+				}
+				servers, members = append(servers, s), append(members, c.RLock("orders"))
+			}
+			h := mustLock(t, group(first, members...))
+			for _, s := range servers {
+				redistest.Eventually(t, 2*time.Second, "all members have joined", func() bool { return countKeys(t, s, "orders") == 1 })
+			}
+			var reentries []holdfast.Hold // reentries, through which the loss is detected
+			for _, m := range members[:2] {
+				reentries = append(reentries, mustLockWith(t, h.Context(testContext(t)), m))
+			}
+			lose = func() {
+				lose = func() {}
+				for i, inner := range reentries {
+					servers[i].Do(testContext(t), "DEL", "orders")
+					wantErr(t, "Extend", inner.Extend(testContext(t), time.Minute), holdfast.ErrLost)
+				}
+			}
+			err := h.Unlock(testContext(t))
+			wantErr(t, "Unlock", err, holdfast.ErrLost)
+			wantErrText(t, "Unlock", err, `member "orders"`)
+			wantErr(t, "Err", h.Err(), holdfast.ErrLost)
+			wantErr(t, "a second Unlock", h.Unlock(testContext(t)), nil)
+			awaitEmpty(t, servers...)
+		})
+	}
 }
 
-// A hanging is a re-entry whose requests are lost until it goes on.
-type hanging struct {
-	goOn  func()
-	ended chan error
-	hold  holdfast.Hold // once ended
+// A spanStartHook is a tracer provider that calls onStart when a span starts.
+type spanStartHook struct {
+	noop.TracerProvider
+	onStart func(span string)
 }
 
-func hang(t *testing.T, proxy *faultproxy.Proxy, member holdfast.Lock, outer holdfast.Hold) *hanging {
-	t.Helper()
-	proxy.Decide(func(cmd faultproxy.Command) faultproxy.Decision {
-		if cmd.Runs("rlock.acquire") {
-			return faultproxy.DropRequest
-		}
-		return faultproxy.Pass
-	})
-	x := &hanging{ended: make(chan error, 1), goOn: func() { proxy.Decide(nil) }}
-	ctx := outer.Context(within(t))
-	go func() {
-		var err error
-		x.hold, err = member.Lock(context.WithoutCancel(ctx))
-		x.ended <- err
-	}()
-	redistest.Eventually(t, 2*time.Second, "it is on its way", func() bool { return len(proxy.Log()) > 0 })
-	return x
+type spanStartTracer struct {
+	noop.Tracer
+	onStart func(span string)
 }
 
-// One server has forgotten its member, one does not answer, and the third one confirms: a majority was held
-// until then, so that is an unlock without an answer, and no loss.
-func TestUnlockOfAMajorityIsNoLossThoughOneMemberIs(t *testing.T) {
-	t.Parallel()
-	redistest.Virtual(t, func(t *testing.T) {
-		p := newParliament(t, 3)
-		h := p.whole()
-		p.servers[0].Do(within(t), "FLUSHALL")
-		p.dark(true, 1)
-		err := h.Unlock(within(t))
-		if err == nil || errors.Is(err, holdfast.ErrLost) {
-			t.Errorf("Unlock: got %v, want an error that is not ErrLost", err)
-		}
-		says(t, "Unlock", err, holdfast.ErrLost.Error()) // whose member it was
-		want(t, "Err", h.Err(), holdfast.ErrUnlocked)
-		p.dark(false, 1)
-		empty(t, p.servers...)
-	})
+func (s spanStartHook) Tracer(string, ...trace.TracerOption) trace.Tracer {
+	return spanStartTracer{onStart: s.onStart}
 }
 
-// Two have forgotten it: no majority was held.
-func TestUnlockOfALostMajority(t *testing.T) {
-	t.Parallel()
-	redistest.Virtual(t, func(t *testing.T) {
-		p := newParliament(t, 3)
-		h := p.whole()
-		for _, s := range p.servers[:2] {
-			s.Do(within(t), "DEL", "orders")
-		}
-		want(t, "Unlock", h.Unlock(within(t)), holdfast.ErrLost)
-		want(t, "Err", h.Err(), holdfast.ErrLost)
-		empty(t, p.servers...)
-	})
+func (s spanStartTracer) Start(ctx context.Context, span string, opts ...trace.SpanStartOption) (context.Context, trace.Span) {
+	s.onStart(span)
+	return s.Tracer.Start(ctx, span, opts...)
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// manyNames are n locks of a client that never dials.
-func manyNames(tb testing.TB, n int) (*holdfast.Client, []holdfast.Lock) {
+// manyLocks returns n locks of a client that never dials.
+func manyLocks(tb testing.TB, n int) (*holdfast.Client, []holdfast.Lock) {
 	tb.Helper()
 	rdb := redistest.NewClient(&redis.Options{Addr: "127.0.0.1:1"})
 	tb.Cleanup(func() { _ = rdb.Close() })
@@ -31,14 +31,13 @@ func manyNames(tb testing.TB, n int) (*holdfast.Client, []holdfast.Lock) {
 	return c, locks
 }
 
-// Sixteen times the members are some sixteen times the work. Were each compared with each
-// other it would be 256 times. Only the processor's time for this thread counts, so it does
-// not matter what else the machine has to do.
-func TestManyMembers(t *testing.T) {
+// Sixteen times the members should cost about 16 times as much, not 256 times. The test
+// measures the thread's CPU time, so other load on the machine does not affect it.
+func TestConstructingAMultiLockIsNotQuadratic(t *testing.T) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	work := func(n int) time.Duration {
-		c, locks := manyNames(t, n)
+		c, locks := manyLocks(t, n)
 		least := time.Hour
 		for range 3 {
 			before := threadTime(t)
@@ -52,7 +51,7 @@ func TestManyMembers(t *testing.T) {
 	}
 }
 
-// threadTime is how long the thread has been at work.
+// threadTime returns the CPU time that the calling thread has used.
 func threadTime(t *testing.T) time.Duration {
 	t.Helper()
 	const clock = 3 // CLOCK_THREAD_CPUTIME_ID, as Getrusage counts in steps of milliseconds
@@ -66,7 +65,7 @@ func threadTime(t *testing.T) time.Duration {
 func BenchmarkMultiLock(b *testing.B) {
 	for _, n := range []int{1200, 12000} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
-			c, locks := manyNames(b, n)
+			c, locks := manyLocks(b, n)
 			for b.Loop() {
 				c.MultiLock(locks...)
 			}

@@ -1,0 +1,220 @@
+package multilock_test
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/engine"
+	"github.com/holdfast-go/holdfast/internal/faultproxy"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+)
+
+// Eight workers repeatedly lock random sets of names on two servers, in random order.
+func TestOverlappingMultiLocksExcludeEachOtherWithoutDeadlock(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		servers := []*redistest.Server{redistest.Start(t), redistest.Start(t)}
+		names := []string{"a", "b", "c", "d", "e", "f"}
+		inside := make([]atomic.Int32, len(names))
+		ctx := testContext(t)
+		var wg sync.WaitGroup
+		var turns [8]atomic.Int32
+		for i := range turns {
+			clients := []*holdfast.Client{newClient(t, servers[0].Addr()), newClient(t, servers[1].Addr())}
+			wg.Go(func() {
+				for range 15 {
+					set := rand.Perm(len(names))[:2+rand.IntN(3)]
+					var locks []holdfast.Lock
+					for _, n := range set {
+						if n == 5 {
+							locks = append(locks, clients[n%2].FairLock(names[n]))
+						} else {
+							locks = append(locks, clients[n%2].RLock(names[n]))
+						}
+					}
+					err := clients[0].MultiLock(locks...).Do(ctx, func(context.Context) error {
+						for _, n := range set {
+							if inside[n].Add(1) > 1 {
+								t.Errorf("%s: got two holders, want one", names[n])
+							}
+						}
+						for _, n := range set {
+							inside[n].Add(-1)
+						}
+						turns[i].Add(1)
+						return nil
+					})
+					if err != nil {
+						t.Errorf("client %d: %v", i, err)
+						return
+					}
+				}
+			})
+		}
+		wg.Wait()
+		for i := range turns {
+			if n := turns[i].Load(); n != 15 {
+				t.Errorf("client %d: got %d turns, want 15", i, n)
+			}
+		}
+		for _, s := range servers {
+			redistest.Eventually(t, 5*time.Second, "all keys are removed", func() bool { return s.Do(ctx, "DBSIZE").Val() == int64(0) })
+		}
+	})
+}
+
+// While the first member is busy, the second server gets no request, in whichever order
+// the members were passed.
+func TestAcquisitionOrderIgnoresTheArgumentOrder(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newPairFixture(t)
+		a, b := f.a.RLock("a"), f.b.RLock("b")
+		busy := mustLock(t, f.otherA.RLock("a"))
+		for _, l := range []holdfast.Lock{f.a.MultiLock(a, b), f.a.MultiLock(b, a)} {
+			monitor := f.second.Monitor(t)
+			_, err := l.TryLock(testContext(t), 0, 0)
+			wantErr(t, "TryLock", err, holdfast.ErrNotAcquired)
+			for _, line := range monitor() {
+				if strings.Contains(line, `"b"`) {
+					t.Errorf("%s: got %s on the second server, want no request", l.Name(), line)
+				}
+			}
+		}
+		mustUnlock(t, busy)
+		awaitEmpty(t, f.first, f.second)
+	})
+}
+
+// A Sentinel client does not reveal its server's address. Locks with the same name are
+// ordered by when their clients were created, regardless of the client IDs.
+func TestSentinelMembersAreOrderedByNameAndThenByClient(t *testing.T) {
+	var locks []*engine.Lock
+	for i, id := range []string{"z", "m", "a"} {
+		rdb := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: fmt.Sprint("master", i), SentinelAddrs: []string{"127.0.0.1:1"}})
+		c, err := holdfast.New(rdb, holdfast.WithClientID(id))
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = c.Close(); _ = rdb.Close() })
+		locks = append(locks, c.RLock("orders").(*engine.Lock), c.RLock("accounts").(*engine.Lock))
+	}
+	o1, a1, o2, a2, o3, a3 := locks[0], locks[1], locks[2], locks[3], locks[4], locks[5]
+	slices.Reverse(locks)
+	slices.SortFunc(locks, (*engine.Lock).Compare)
+	for i, want := range []*engine.Lock{a1, a2, a3, o1, o2, o3} {
+		if locks[i] != want {
+			t.Errorf("position %d: got %q (%p), want %q (%p)", i+1, locks[i].Name(), locks[i], want.Name(), want)
+		}
+	}
+}
+
+// One member becomes free after three quarters of the wait, and the other stays busy. The
+// wait must not start again for the second member.
+func TestTheWaitLimitCoversAllMembersTogether(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		const wait = time.Second
+		f := newPairFixture(t)
+		a, b := mustLock(t, f.otherA.RLock("a")), mustLock(t, f.otherB.RLock("b"))
+		free := time.AfterFunc(wait*3/4, func() { _ = a.Unlock(context.Background()) })
+		defer free.Stop()
+		start := time.Now()
+		_, err := f.both().TryLock(testContext(t), wait, 0)
+		wantErr(t, "TryLock", err, holdfast.ErrNotAcquired)
+		if took := time.Since(start); took < wait || took > wait+wait/2 {
+			t.Errorf("TryLock: got a duration of %v, want about %v", took, wait)
+		}
+		mustUnlock(t, b)
+		awaitEmpty(t, f.first, f.second)
+	})
+}
+
+// The second member replies a second late. The first must still have the full lease.
+func TestAFixedLeaseStartsOnceAllMembersAreHeld(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		const lease = 3 * time.Second
+		f := newPairFixture(t)
+		delayed := newClientWithTimeout(t, f.proxy.Addr(), 10*time.Second)
+		l := f.a.MultiLock(f.a.RLock("a"), delayed.RLock("b"))
+		faultAcquires(f.proxy, faultproxy.DelayReply(time.Second))
+		start := time.Now()
+		h := mustLock(t, l, holdfast.WithLease(lease))
+		if took := time.Since(start); took < time.Second {
+			t.Errorf("Lock: got a duration of %v, want at least the second member's delay", took)
+		}
+		ttl := func(s *redistest.Server, key string) time.Duration {
+			ms, err := s.Do(testContext(t), "PTTL", key).Int64()
+			if err != nil {
+				t.Fatal(err)
+			}
+			return time.Duration(ms) * time.Millisecond
+		}
+		if a, b := ttl(f.first, "a"), ttl(f.second, "b"); min(a, b) < lease-700*time.Millisecond {
+			t.Errorf("got leases %v and %v, want %v", a, b, lease)
+		}
+		mustUnlock(t, h)
+		awaitEmpty(t, f.first, f.second)
+	})
+}
+
+func TestAMultiLockErrorMentionsTheDeadlineOnce(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		server := redistest.Start(t)
+		c := newClient(t, server.Addr())
+		held := mustLock(t, newClient(t, server.Addr()).RLock("b"))
+		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+		defer cancel()
+		_, err := c.MultiLock(c.RLock("a"), c.RLock("b")).Lock(ctx)
+		wantErr(t, "Lock", err, context.DeadlineExceeded)
+		if n := strings.Count(err.Error(), context.DeadlineExceeded.Error()); n != 1 {
+			t.Errorf("got %q, want it to mention the deadline once, not %d times", err, n)
+		}
+		mustUnlock(t, held)
+		awaitEmpty(t, server)
+	})
+}
+
+// A multi lock is first in a fair member's queue when its other server dies. It cannot
+// use its turn, so it must let the next waiter have the fair lock.
+func TestAWaiterWithADeadServerDoesNotBlockAFairQueue(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newPairFixture(t)
+		held := mustLock(t, f.otherB.FairLock("b"))
+		monitor := f.second.Monitor(t)
+		ctx, cancel := context.WithCancel(testContext(t))
+		ended := make(chan error, 1)
+		go func() {
+			_, err := f.a.MultiLock(f.a.RLock("a"), f.b.FairLock("b")).Lock(ctx)
+			ended <- err
+		}()
+		// The waiter makes three attempts: without queuing, to join the queue, and after it
+		// has subscribed. It then sleeps, and holds nothing on the other server.
+		redistest.Eventually(t, 5*time.Second, "the waiter is queued", func() bool {
+			return strings.Count(strings.Join(monitor(), "\n"), `"fairlock.acquire"`) >= 3 && countKeys(t, f.first, "a") == 0
+		})
+		f.first.Kill()
+		mustUnlock(t, held)
+		h, err := newClient(t, f.second.Addr()).FairLock("b").TryLock(testContext(t), 5*time.Second, 0)
+		wantErr(t, "TryLock of the free lock", err, nil)
+		if h != nil {
+			mustUnlock(t, h)
+		}
+		cancel()
+		wantErr(t, "the multi lock", <-ended, context.Canceled)
+		awaitEmpty(t, f.second)
+	})
+}

@@ -1,0 +1,196 @@
+package multilock_test
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/faultproxy"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+)
+
+func TestMembersOnOneServerAreAcquiredAndReleasedInOneCallEach(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		server := redistest.Start(t)
+		c := newClient(t, server.Addr())
+		ctx := testContext(t)
+		l := c.MultiLock(c.RLock("a"), c.RLock("b"), c.RLock("c"))
+		// Load the scripts.
+		if err := l.Do(ctx, func(context.Context) error { return nil }); err != nil {
+			t.Fatal(err)
+		}
+		for name, opts := range map[string][]holdfast.AcquireOption{"watchdog": nil, "lease": {holdfast.WithLease(time.Minute)}} {
+			monitor := server.Monitor(t)
+			h, err := l.Lock(ctx, opts...)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got := server.Do(ctx, "EXISTS", "a", "b", "c").Val(); got != int64(3) {
+				t.Errorf("%s: got %v keys, want 3", name, got)
+			}
+			if err := h.Unlock(ctx); err != nil {
+				t.Fatal(err)
+			}
+			if got := server.Do(ctx, "EXISTS", "a", "b", "c").Val(); got != int64(0) {
+				t.Errorf("%s: got %v keys, want none", name, got)
+			}
+			if calls := countScriptCalls(monitor()); calls != 2 {
+				t.Errorf("%s: got %d calls, want 2", name, calls)
+			}
+		}
+	})
+}
+
+// With separate calls, another client could acquire a freed member together with one that
+// was not held, and lose the latter to the same ForceUnlock. A member whose key has the
+// wrong type fails alone.
+func TestForceUnlockFreesTheMembersOnOneServerAtomically(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		server := redistest.Start(t)
+		c, operator := newClient(t, server.Addr()), newClient(t, server.Addr())
+		ctx := testContext(t)
+		if _, err := c.MultiLock(c.RLock("a"), c.FairLock("b")).Lock(ctx); err != nil {
+			t.Fatal(err)
+		}
+		l := operator.MultiLock(operator.RLock("a"), operator.FairLock("b"), operator.RLock("c"), operator.RLock("d"))
+		if err := server.Do(ctx, "SET", "d", "theirs").Err(); err != nil {
+			t.Fatal(err)
+		}
+		monitor := server.Monitor(t)
+		freed, err := l.ForceUnlock(ctx)
+		if !freed || err == nil || strings.Count(err.Error(), "WRONGTYPE") != 1 || !strings.Contains(err.Error(), `member "d" on `+server.Addr()+`/0: WRONGTYPE`) {
+			t.Errorf("got %v and %v, want true and a WRONGTYPE error for d only", freed, err)
+		}
+		if got := server.Do(ctx, "EXISTS", "a", "b", "c").Val(); got != int64(0) {
+			t.Errorf("got %v keys, want none", got)
+		}
+		if calls := countScriptCalls(monitor()); calls != 1 {
+			t.Errorf("got %d calls, want 1", calls)
+		}
+		if freed, err := c.MultiLock(c.RLock("a"), c.RLock("b")).ForceUnlock(ctx); freed || err != nil {
+			t.Errorf("got %v, %v, want false", freed, err)
+		}
+	})
+}
+
+// A cluster behind a plain client looks like one server, so all members are sent in one
+// script, which it rejects. Even a call that does not wait must then retry slot by slot.
+func TestACrossSlotErrorSplitsTheBatchBySlot(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		for _, first := range []string{"TryLock", "Lock"} {
+			node := redistest.StartClusterNode(t)
+			c := newClient(t, node.Addr())
+			l := c.MultiLock(c.RLock("a"), c.FairLock("b"), c.RLock("c"))
+			earlier := c.MultiLock(c.RLock("c"), c.RLock("a"))
+			if first == "Lock" {
+				mustUnlock(t, mustLock(t, l))
+			}
+			for range 2 {
+				h, err := l.TryLock(testContext(t), 0, 0)
+				if err != nil {
+					t.Fatalf("%s first: TryLock: %v", first, err)
+				}
+				mustUnlock(t, h)
+			}
+			if err := earlier.Do(testContext(t), func(context.Context) error { return nil }); err != nil {
+				t.Errorf("Do of a lock that was created before the split: %v", err)
+			}
+			awaitEmpty(t, node)
+		}
+	})
+}
+
+// A single attempt acquires a member on one server, and then has to split its batch for a
+// cluster node. It must still succeed.
+func TestSplittingABatchKeepsTheMembersAlreadyAcquired(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		for range 2 {
+			single := redistest.Start(t)
+			node := redistest.StartClusterNode(t)
+			for node.Addr() < single.Addr() {
+				single, node = redistest.Start(t), redistest.StartClusterNode(t)
+			}
+			a, b := newClient(t, single.Addr()), newClient(t, node.Addr())
+			h, err := a.MultiLock(a.RLock("x"), b.RLock("a"), b.RLock("c")).TryLock(testContext(t), 0, 0)
+			if err != nil {
+				t.Fatalf("TryLock: %v", err)
+			}
+			mustUnlock(t, h)
+			awaitEmpty(t, single, node)
+		}
+	})
+}
+
+// An all-or-nothing acquire is delayed until a later attempt has succeeded. It finds a
+// member busy and undoes its other acquires, which must not release the hold's members.
+func TestALateDuplicateOfABatchAcquireLeavesTheHoldIntact(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		server := redistest.Start(t)
+		proxy := faultproxy.New(t, server.Addr(), 1)
+		c := newClient(t, proxy.Addr())
+		held := mustLock(t, newClient(t, server.Addr()).FairLock("a"))
+		monitor := server.Monitor(t)
+
+		got := make(chan holdfast.Hold, 1)
+		go func() {
+			h, err := c.MultiLock(c.FairLock("a"), c.RLock("b")).Lock(testContext(t))
+			if err != nil {
+				t.Errorf("Lock: %v", err)
+			}
+			got <- h
+		}()
+		redistest.Eventually(t, 5*time.Second, "the waiter is queued and subscribed", func() bool {
+			channels, _ := server.Do(testContext(t), "PUBSUB", "CHANNELS").StringSlice()
+			return len(channels) == 1 && server.Do(testContext(t), "LLEN", "redisson_lock_queue:{a}").Val() == int64(1)
+		})
+		gate := make(chan struct{})
+		var gated atomic.Bool
+		proxy.Decide(func(cmd faultproxy.Command) faultproxy.Decision {
+			if cmd.Name == "EVALSHA" && slices.Contains(cmd.Args, "all") && gated.CompareAndSwap(false, true) {
+				return faultproxy.GateRequest(gate)
+			}
+			return faultproxy.Pass
+		})
+		mustUnlock(t, held)
+		var h holdfast.Hold
+		select {
+		case h = <-got:
+		case <-time.After(10 * time.Second):
+			t.Fatal("not acquired within 10s")
+		}
+		if h == nil || !gated.Load() {
+			t.Fatal("got no hold or no delayed acquire, want both")
+		}
+		before := countBatchAcquires(monitor())
+		close(gate)
+		redistest.Eventually(t, 5*time.Second, "the delayed acquire is executed", func() bool { return countBatchAcquires(monitor()) > before })
+		wantErr(t, "the hold", h.Err(), nil)
+		if n := countKeys(t, server, "a", "b"); n != 2 {
+			t.Errorf("got %d members in Redis, want 2", n)
+		}
+		if count := server.Do(testContext(t), "HGET", "a", h.Owner()).Val(); count != "1" {
+			t.Errorf("hold count of the fair member's owner: got %v, want 1", count)
+		}
+		mustUnlock(t, h)
+		awaitEmpty(t, server)
+	})
+}
+
+// countBatchAcquires counts the all-or-nothing acquires in the output of MONITOR.
+func countBatchAcquires(lines []string) (n int) {
+	for _, line := range lines {
+		if strings.HasPrefix(strings.ToLower(line), `"evalsha"`) && strings.Contains(line, `"all"`) {
+			n++
+		}
+	}
+	return n
+}

@@ -1,0 +1,126 @@
+package multilock_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+)
+
+// The member's hold has a count of 2, and keeps its key after the multi lock is unlocked.
+func TestAMemberReenteredInsideAMultiHoldOutlivesIt(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newPairFixture(t)
+		a, l := f.a.RLock("a"), f.both()
+		outer := mustLock(t, l)
+		ctx := outer.Context(testContext(t))
+		inner := mustLockWith(t, ctx, a)
+		if inner.Count() != 2 {
+			t.Errorf("the member's count: got %d, want 2", inner.Count())
+		}
+		if n, err := l.HoldCount(ctx); n != 1 || err != nil {
+			t.Errorf("HoldCount: got %d %v, want 1, the smallest", n, err)
+		}
+		mustUnlock(t, outer)
+		if a, b := countKeys(t, f.first, "a"), countKeys(t, f.second, "b"); a != 1 || b != 0 {
+			t.Errorf("after the multi lock's Unlock: got keys %d and %d, want 1 and 0", a, b)
+		}
+		wantErr(t, "the member's hold", inner.Err(), nil)
+		mustUnlock(t, inner)
+		awaitEmpty(t, f.first, f.second)
+	})
+}
+
+// The multi hold has the smallest count of its members, and outlives the member's hold.
+func TestAMultiLockReentersAMemberThatIsAlreadyHeld(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newPairFixture(t)
+		outer := mustLock(t, f.a.RLock("a"))
+		ctx := outer.Context(testContext(t))
+		l := f.both()
+		if held, err := l.IsHeld(ctx); held || err != nil {
+			t.Errorf("IsHeld with one member: got %v %v, want false", held, err)
+		}
+		inner := mustLockWith(t, ctx, l)
+		if inner.Count() != 1 {
+			t.Errorf("count: got %d, want 1, the smallest", inner.Count())
+		}
+		mustUnlock(t, outer)
+		wantErr(t, "the multi hold", inner.Err(), nil)
+		if a, b := countKeys(t, f.first, "a"), countKeys(t, f.second, "b"); a != 1 || b != 1 {
+			t.Errorf("after the member's Unlock: got keys %d and %d, want both", a, b)
+		}
+		mustUnlock(t, inner)
+		awaitEmpty(t, f.first, f.second)
+	})
+}
+
+// The members on one server are released in one call, which must only decrement the
+// counts of those that have further holds.
+func TestBatchedReleasesKeepEachMembersHoldCount(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		server := redistest.Start(t)
+		c := newClient(t, server.Addr())
+		names := []string{"a", "b", "c"}
+		l := c.MultiLock(c.RLock("a"), c.RLock("b"), c.RLock("c"))
+		counts := func() (all []string) {
+			for _, name := range names {
+				count, _ := server.Do(testContext(t), "HVALS", name).StringSlice()
+				all = append(all, strings.Join(count, "+"))
+			}
+			return all
+		}
+		expect := func(want ...string) {
+			t.Helper()
+			if got := counts(); !slices.Equal(got, want) {
+				t.Errorf("hold counts in Redis: got %q, want %q", got, want)
+			}
+		}
+		outer := mustLock(t, l)
+		inner := mustLockWith(t, outer.Context(testContext(t)), l)
+		memberHold := mustLockWith(t, inner.Context(testContext(t)), c.RLock("b"))
+		expect("2", "3", "2")
+		mustUnlock(t, inner)
+		expect("1", "2", "1")
+		mustUnlock(t, outer)
+		expect("", "1", "")
+		both := mustLockWith(t, memberHold.Context(testContext(t)), l)
+		expect("1", "2", "1")
+		mustUnlock(t, both)
+		expect("", "1", "")
+		wantErr(t, "the member's own hold", memberHold.Err(), nil)
+		mustUnlock(t, memberHold)
+		awaitEmpty(t, server)
+	})
+}
+
+// A multi lock reenters one member and finds another busy, on another server or on the
+// same one. The first member's count must return to 1.
+func TestRollingBackAReentryKeepsTheOuterHold(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newPairFixture(t)
+		outer := mustLock(t, f.a.RLock("a"))
+		busy := mustLock(t, f.otherB.RLock("b"))
+		busyOnSameServer := mustLock(t, f.otherA.RLock("c"))
+		ctx := outer.Context(testContext(t))
+		for _, l := range []holdfast.Lock{f.both(), f.a.MultiLock(f.a.RLock("c"), f.a.RLock("a"))} {
+			_, err := l.TryLock(ctx, 0, 0)
+			wantErr(t, "TryLock", err, holdfast.ErrNotAcquired)
+			redistest.Eventually(t, 2*time.Second, "the count is 1 again", func() bool {
+				return strings.HasSuffix(f.first.Do(testContext(t), "HVALS", "a").String(), "[1]")
+			})
+		}
+		wantErr(t, "the hold", outer.Err(), nil)
+		mustUnlock(t, outer)
+		mustUnlock(t, busy)
+		mustUnlock(t, busyOnSameServer)
+		awaitEmpty(t, f.first, f.second)
+	})
+}

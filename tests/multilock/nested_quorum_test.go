@@ -1,0 +1,164 @@
+package multilock_test
+
+import (
+	"context"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+)
+
+// The multi hold covers the quorum lock and the plain lock. Each of them can be reentered
+// inside it, and the multi lock can be entered inside a hold of the quorum lock.
+func TestAMultiLockWithAQuorumMemberExcludesAndReenters(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newQuorumFixture(t, 3)
+		l := f.multiWithPlain()
+		h := mustLock(t, l)
+		if h.Name() != "multi(red(orders, orders, orders), plain)" || h.Count() != 1 {
+			t.Errorf("got name %q and count %d, want the nested name and 1", h.Name(), h.Count())
+		}
+		ctx := h.Context(testContext(t))
+		for _, inner := range []holdfast.Lock{l, f.lock, f.clients[0].RLock("plain"), f.members[1]} {
+			again := mustLockWith(t, ctx, inner)
+			if again.Count() != 2 {
+				t.Errorf("reentry of %s: got count %d, want 2", inner.Name(), again.Count())
+			}
+			mustUnlock(t, again)
+		}
+		for _, outside := range []holdfast.Lock{l, f.lock, f.clients[0].RLock("plain")} {
+			_, err := outside.TryLock(testContext(t), 0, 0)
+			wantErr(t, "TryLock of "+outside.Name(), err, holdfast.ErrNotAcquired)
+		}
+		if n, err := l.HoldCount(ctx); n != 1 || err != nil {
+			t.Errorf("HoldCount: got %d, %v, want 1", n, err)
+		}
+		if is, err := l.IsLocked(testContext(t)); !is || err != nil {
+			t.Errorf("IsLocked: got %v, %v, want true", is, err)
+		}
+		mustUnlock(t, h)
+		wantErr(t, "Err", h.Err(), holdfast.ErrUnlocked)
+		awaitEmpty(t, f.servers...)
+
+		outer := mustLock(t, f.lock)
+		inner := mustLockWith(t, outer.Context(testContext(t)), l)
+		mustUnlock(t, outer)
+		if n := f.lockedServers(); n != 3 {
+			t.Errorf("got %d keys of the quorum lock during the inner hold, want 3", n)
+		}
+		wantErr(t, "the inner hold", inner.Err(), nil)
+		mustUnlock(t, inner)
+		awaitEmpty(t, f.servers...)
+		if was, err := l.ForceUnlock(testContext(t)); was || err != nil {
+			t.Errorf("ForceUnlock of a free lock: got %v, %v, want false", was, err)
+		}
+	})
+}
+
+// Five workers repeatedly lock random sets of plain and quorum locks, in random order.
+func TestOverlappingMultiLocksWithQuorumMembersExcludeWithoutDeadlock(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		servers := []*redistest.Server{redistest.Start(t), redistest.Start(t), redistest.Start(t)}
+		ctx := testContext(t)
+		inside := make([]atomic.Int32, 4)
+		var wg sync.WaitGroup
+		for range 5 {
+			var c []*holdfast.Client
+			for _, s := range servers {
+				c = append(c, newClient(t, s.Addr()))
+			}
+			red := func(name string) holdfast.Lock {
+				return c[0].RedLock(c[0].RLock(name), c[1].RLock(name), c[2].RLock(name))
+			}
+			locks := []holdfast.Lock{c[0].RLock("a"), c[1].RLock("b"), red("c"), red("d")}
+			wg.Go(func() {
+				for range 6 {
+					set := rand.Perm(len(locks))[:2+rand.IntN(2)]
+					var members []holdfast.Lock
+					for _, n := range set {
+						members = append(members, locks[n])
+					}
+					err := c[0].MultiLock(members...).Do(ctx, func(context.Context) error {
+						for _, n := range set {
+							if inside[n].Add(1) > 1 {
+								t.Errorf("%s: got two holders, want one", locks[n].Name())
+							}
+						}
+						time.Sleep(time.Millisecond) // the critical section
+						for _, n := range set {
+							inside[n].Add(-1)
+						}
+						return nil
+					})
+					if err != nil {
+						t.Error(err)
+						return
+					}
+				}
+			})
+		}
+		wg.Wait()
+		redistest.Eventually(t, 5*time.Second, "all keys are removed", func() bool {
+			n := 0
+			for _, s := range servers {
+				n += countKeys(t, s, "a", "b", "c", "d")
+			}
+			return n == 0
+		})
+	})
+}
+
+// One deleted key is reacquired. Losing the majority ends the hold and frees the rest.
+func TestAMultiHoldEndsOnlyIfItsQuorumMemberLosesAMajority(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newQuorumFixture(t, 3, holdfast.WithWatchdogTimeout(3*time.Second))
+		h := mustLock(t, f.multiWithPlain())
+		forget := func(i int) { f.servers[i].Do(testContext(t), "DEL", "orders") }
+		forget(1)
+		redistest.Eventually(t, 5*time.Second, "the member is reacquired", func() bool { return f.lockedServers() == 3 })
+		wantErr(t, "Err", h.Err(), nil)
+		f.blackHole(true, 0) // so that the last member cannot be renewed
+		forget(1)
+		forget(2)
+		redistest.Await(t, 5*time.Second, "the hold ends", h.Done())
+		wantErr(t, "Err", h.Err(), holdfast.ErrLost)
+		wantErrText(t, "Err", h.Err(), `"red(orders, orders, orders)"`)
+		f.blackHole(false, 0)
+		wantErr(t, "Unlock", h.Unlock(testContext(t)), holdfast.ErrLost)
+		redistest.Eventually(t, 5*time.Second, "all keys are removed", func() bool { return f.lockedServers() == 0 && countKeys(t, f.servers[0], "plain") == 0 })
+	})
+}
+
+// A busy majority gives ErrNotAcquired. An unresponsive one gives an error that names the
+// quorum lock and its servers.
+func TestAQuorumMemberWithoutAMajorityRollsBackTheMultiLock(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newQuorumFixture(t, 3, holdfast.WithWatchdogTimeout(3*time.Second))
+		taken := []holdfast.Hold{mustLock(t, f.direct[1]), mustLock(t, f.direct[2])}
+		_, err := f.multiWithPlain().TryLock(testContext(t), 0, 0)
+		wantErr(t, "TryLock with a busy majority", err, holdfast.ErrNotAcquired)
+		_, err = f.multiWithPlain().TryLock(testContext(t), 300*time.Millisecond, 0)
+		wantErr(t, "TryLock with a wait", err, holdfast.ErrNotAcquired)
+		for _, h := range taken {
+			mustUnlock(t, h)
+		}
+		redistest.Eventually(t, 5*time.Second, "all members are rolled back", func() bool { return f.lockedServers() == 0 && countKeys(t, f.servers[0], "plain") == 0 })
+		f.blackHole(true, 1, 2)
+		for _, wait := range []time.Duration{0, 300 * time.Millisecond} {
+			_, err := f.multiWithPlain().TryLock(testContext(t), wait, 0)
+			f.wantNoMajority(err, 1, 2)
+			wantErrText(t, "TryLock", err, `member "red(orders, orders, orders)"`)
+			redistest.Eventually(t, time.Second, "the plain member is rolled back", func() bool { return countKeys(t, f.servers[0], "plain") == 0 })
+		}
+		f.blackHole(false, 1, 2)
+		redistest.Eventually(t, 5*time.Second, "all keys are removed", func() bool { return f.lockedServers() == 0 && countKeys(t, f.servers[0], "plain") == 0 })
+	})
+}

@@ -1,0 +1,235 @@
+package multilock_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/faultproxy"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+)
+
+// delayAcquireReplies lets the members execute their acquires, but withholds the replies
+// until open is called.
+func (f *quorumFixture) delayAcquireReplies(members ...int) (open func()) {
+	gate := make(chan struct{})
+	for _, i := range members {
+		f.injectFault(i, "rlock.acquire", faultproxy.Gate(gate))
+	}
+	return func() {
+		for _, i := range members {
+			f.proxies[i].Decide(nil)
+		}
+		close(gate)
+	}
+}
+
+// awaitAcquireExecuted waits until member i's proxy has intercepted an acquire.
+func (f *quorumFixture) awaitAcquireExecuted(i int) {
+	f.Helper()
+	redistest.Eventually(f.T, 20*time.Second, "the acquire is executed", func() bool { return len(f.proxies[i].Log()) > 0 })
+}
+
+// lockMemberAsync locks member i with the context of h, in a goroutine.
+func (f *quorumFixture) lockMemberAsync(i int, h holdfast.Hold) <-chan holdfast.Hold {
+	got := make(chan holdfast.Hold, 1)
+	go func() {
+		inner, err := f.members[i].Lock(h.Context(testContext(f.T)))
+		if err != nil {
+			f.Error(err)
+		}
+		got <- inner
+	}()
+	return got
+}
+
+// wantCountAndUnlock checks the count of the inner hold, and unlocks both holds.
+func (f *quorumFixture) wantCountAndUnlock(h, inner holdfast.Hold, count int) {
+	f.Helper()
+	if inner == nil {
+		f.FailNow()
+	}
+	if inner.Count() != count {
+		f.Errorf("Count: got %d, want %d", inner.Count(), count)
+	}
+	mustUnlock(f.T, inner)
+	mustUnlock(f.T, h)
+	f.awaitFree(5 * time.Second)
+}
+
+// Lock returns with three of five members. The other two join later, although the call's
+// context is canceled by then, so the hold survives the loss of two of the first three.
+func TestMembersThatReplyLateJoinTheHold(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newQuorumFixture(t, 5)
+		open := f.delayAcquireReplies(1, 3)
+		ctx, cancel := context.WithCancel(testContext(t))
+		h := mustLockWith(t, ctx, f.lock)
+		cancel()
+		work := h.Context(testContext(t)) // created while their replies are outstanding
+		open()
+		for _, i := range []int{1, 3} {
+			redistest.Eventually(t, 5*time.Second, "the context reenters a late member", func() bool {
+				n, err := f.members[i].HoldCount(work)
+				return n == 1 && err == nil
+			})
+		}
+		for _, i := range []int{0, 2} {
+			if _, err := f.direct[i].ForceUnlock(testContext(t)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := h.Extend(testContext(t), time.Minute); err != nil {
+			t.Errorf("Extend with three of five, two of which came late: %v", err)
+		}
+		wantErr(t, "the hold", h.Err(), nil)
+		mustUnlock(t, h)
+		f.awaitFree(5 * time.Second)
+	})
+}
+
+// Inside a quorum hold, the caller locks a member whose reply is outstanding. With a new
+// owner, the call would wait for the hold that it is in.
+func TestReenteringAPendingMemberWaitsForItsReply(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newQuorumFixture(t, 3)
+		open := f.delayAcquireReplies(1)
+		h := mustLock(t, f.lock)
+		got := f.lockMemberAsync(1, h)
+		select {
+		case inner := <-got:
+			t.Errorf("got the hold %v before the member's reply, want the call to wait", inner)
+		case <-time.After(100 * time.Millisecond):
+		}
+		open()
+		inner := <-got
+		f.wantCountAndUnlock(h, inner, 2)
+	})
+}
+
+// Inside a quorum hold, the caller locks a member whose outstanding reply is "busy". The
+// call waits for the other owner, and gets a count of 1.
+func TestAPendingMemberThatIsBusyIsAcquiredNormally(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newQuorumFixture(t, 3)
+		other := mustLock(t, f.direct[1])
+		open := f.delayAcquireReplies(1)
+		h := mustLock(t, f.lock)
+		// Otherwise the acquire might arrive after the other owner's release.
+		f.awaitAcquireExecuted(1)
+		got := f.lockMemberAsync(1, h)
+		open()
+		mustUnlock(t, other)
+		inner := <-got
+		f.wantCountAndUnlock(h, inner, 1)
+	})
+}
+
+func TestMembersThatReplyAfterUnlockAreReleased(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newQuorumFixture(t, 5)
+		open := f.delayAcquireReplies(1, 3)
+		h := mustLock(t, f.lock)
+		mustUnlock(t, h)
+		if n := countKeys(t, f.servers[0], "orders") + countKeys(t, f.servers[2], "orders") + countKeys(t, f.servers[4], "orders"); n != 0 {
+			t.Errorf("after Unlock: got %d keys on the majority, want none", n)
+		}
+		open()
+		f.awaitFree(400 * time.Millisecond) // before the round's timeout
+	})
+}
+
+// Close does not hang on the outstanding reply. Later acquisitions return ErrClosed.
+func TestClosingAPendingMembersClientKeepsTheHold(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newQuorumFixture(t, 5)
+		open := f.delayAcquireReplies(3)
+		h := mustLock(t, f.lock)
+		closed := make(chan error, 1)
+		go func() { closed <- f.clients[3].Close() }()
+		select {
+		case err := <-closed:
+			if err != nil {
+				t.Error(err)
+			}
+		case <-time.After(10 * time.Second):
+			t.Fatal("Close has not returned after 10s")
+		}
+		wantErr(t, "the hold", h.Err(), nil)
+		open()
+		if _, err := f.lock.TryLock(testContext(t), 0, 0); !errors.Is(err, holdfast.ErrClosed) {
+			t.Errorf("with a closed member: got %v, want ErrClosed", err)
+		}
+		mustUnlock(t, h)
+	})
+}
+
+// The reentry returns ErrLost, although a new owner could acquire a majority.
+func TestReentryFailsIfTheHoldWasLostBeforeLateMembersJoined(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newQuorumFixture(t, 5)
+		open := f.delayAcquireReplies(1, 3)
+		h := mustLock(t, f.lock)
+		ctx := context.WithoutCancel(h.Context(testContext(t)))
+		if _, err := f.direct[0].ForceUnlock(testContext(t)); err != nil {
+			t.Fatal(err)
+		}
+		wantErr(t, "Extend", h.Extend(testContext(t), time.Minute), holdfast.ErrLost)
+		open()
+		f.awaitFree(5 * time.Second)
+		_, err := f.lock.TryLock(ctx, 0, 0)
+		wantErr(t, "reentry", err, holdfast.ErrLost)
+		_, err = f.multiWithPlain().TryLock(ctx, 0, 0)
+		wantErr(t, "reentry through a multi lock", err, holdfast.ErrLost)
+		wantErr(t, "Unlock", h.Unlock(testContext(t)), holdfast.ErrLost)
+		mustUnlock(t, mustLock(t, f.lock))
+	})
+}
+
+func TestExtendAppliesToMembersThatJoinLater(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newQuorumFixture(t, 5)
+		const lease = 10 * time.Second
+		open := f.delayAcquireReplies(1, 3)
+		h := mustLock(t, f.lock, holdfast.WithLease(lease))
+		if err := h.Extend(testContext(t), time.Minute); err != nil {
+			t.Fatal(err)
+		}
+		open()
+		for i, s := range f.servers {
+			redistest.Eventually(t, 5*time.Second, fmt.Sprintf("member %d has the longer lease", i), func() bool {
+				ms, _ := s.Do(testContext(t), "PTTL", "orders").Int64()
+				return time.Duration(ms)*time.Millisecond > lease
+			})
+		}
+		mustUnlock(t, h)
+		f.awaitFree(5 * time.Second)
+	})
+}
+
+func TestReentryKeepsTheOwnerIfTheFirstMemberRepliedLate(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newQuorumFixture(t, 3)
+		open := f.delayAcquireReplies(0)
+		h := mustLock(t, f.lock)
+		open()
+		again := mustLockWith(t, h.Context(testContext(t)), f.lock)
+		if again.Owner() != h.Owner() || again.Count() != 2 {
+			t.Errorf("got owner %s, %d holds, want %s, 2", again.Owner(), again.Count(), h.Owner())
+		}
+		mustUnlock(t, again)
+		mustUnlock(t, h)
+		f.awaitFree(5 * time.Second)
+	})
+}

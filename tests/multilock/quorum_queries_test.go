@@ -1,0 +1,63 @@
+package multilock_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/faultproxy"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+)
+
+// Nine queries and a ForceUnlock may wait briefly for the unresponsive server, but not
+// for the reply timeout each.
+func TestQueriesDoNotWaitForAnUnresponsiveMinority(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newQuorumFixture(t, 3)
+		h := f.lockAllMembers()
+		f.blackHole(true, 2)
+		start := time.Now()
+		for range 3 {
+			if locked, err := f.lock.IsLocked(testContext(t)); !locked || err != nil {
+				t.Errorf("IsLocked: got %v %v, want true", locked, err)
+			}
+			if n, err := f.lock.HoldCount(h.Context(testContext(t))); n != 1 || err != nil {
+				t.Errorf("HoldCount: got %d %v, want 1", n, err)
+			}
+			if ttl, err := f.lock.RemainingTTL(testContext(t)); ttl <= 0 || err != nil {
+				t.Errorf("RemainingTTL: got %v %v, want a positive TTL", ttl, err)
+			}
+		}
+		if freed, err := f.lock.ForceUnlock(testContext(t)); !freed || err != nil {
+			t.Errorf("ForceUnlock: got %v %v, want true", freed, err)
+		}
+		if took := time.Since(start); took > 6*time.Second { // the reply timeout is 3 s per call
+			t.Errorf("got a duration of %v for ten calls, want at most 6s", took)
+		}
+		f.blackHole(false, 2)
+		_ = h.Unlock(testContext(t)) // may return ErrLost because of ForceUnlock
+		awaitEmpty(t, f.servers...)
+	})
+}
+
+// One server has lost the key and another replies late. Only the late reply decides what
+// the majority has.
+func TestQueriesWaitForAMajorityThatAgrees(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newQuorumFixture(t, 3)
+		h := f.lockAllMembers()
+		f.servers[0].Do(testContext(t), "DEL", "orders")
+		delayed := newClientWithTimeout(t, f.proxies[1].Addr(), 10*time.Second)
+		l := f.clients[0].RedLock(f.clients[0].RLock("orders"), delayed.RLock("orders"), f.clients[2].RLock("orders"))
+		f.injectFault(1, "rlock.inspect", faultproxy.DelayReply(800*time.Millisecond))
+		if ttl, err := l.RemainingTTL(testContext(t)); ttl <= 0 || err != nil {
+			t.Errorf("RemainingTTL: got %v %v, want the majority's TTL", ttl, err)
+		}
+		if locked, err := l.IsLocked(testContext(t)); !locked || err != nil {
+			t.Errorf("IsLocked: got %v %v, want true", locked, err)
+		}
+		f.proxies[1].Decide(nil)
+		mustUnlock(t, h)
+	})
+}

@@ -1,0 +1,189 @@
+package multilock_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+)
+
+// Each server restarts without data. The hold reacquires that member before the next
+// restart, so no other owner can get a majority.
+func TestAQuorumHoldSurvivesARollingRestart(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newQuorumFixture(t, 3, holdfast.WithWatchdogTimeout(1500*time.Millisecond))
+		h := f.lockAllMembers()
+		for _, s := range f.servers {
+			if err := s.Restart(); err != nil {
+				t.Fatal(err)
+			}
+			redistest.Eventually(t, 10*time.Second, "the member is reacquired", func() bool { return f.holdsAllMembers(h, 1) })
+			wantErr(t, "the hold", h.Err(), nil)
+		}
+		mustUnlock(t, h)
+		awaitEmpty(t, f.servers...)
+	})
+}
+
+// The keeper, which reacquires a hold's missing members, must stop with the hold.
+func TestFlushedMembersAreReacquiredUntilUnlock(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newQuorumFixture(t, 3, holdfast.WithWatchdogTimeout(1500*time.Millisecond))
+		h := f.lockAllMembers()
+		for _, s := range f.servers {
+			s.Do(testContext(t), "FLUSHALL")
+			redistest.Eventually(t, 5*time.Second, "the member is reacquired", func() bool { return f.holdsAllMembers(h, 1) })
+			wantErr(t, "the hold", h.Err(), nil)
+		}
+		mustUnlock(t, h)
+		awaitEmpty(t, f.servers...)
+		time.Sleep(time.Second) // two intervals of the keeper
+		if n := f.lockedServers(); n != 0 {
+			t.Errorf("a second after Unlock: got %d keys, want none", n)
+		}
+	})
+}
+
+// The context refers to the members' current owners, not to those at its creation.
+func TestAHoldsContextReentersAfterEveryMemberWasReacquired(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newQuorumFixture(t, 3, holdfast.WithWatchdogTimeout(1500*time.Millisecond))
+		h := f.lockAllMembers()
+		ctx := h.Context(testContext(t))
+		for _, s := range f.servers {
+			s.Do(testContext(t), "FLUSHALL")
+			redistest.Eventually(t, 5*time.Second, "the member is reacquired", func() bool { return f.holdsAllMembers(h, 1) })
+		}
+		if held, err := f.lock.IsHeld(ctx); !held || err != nil {
+			t.Errorf("IsHeld: got %v %v, want true", held, err)
+		}
+		inner, err := f.lock.TryLock(ctx, 0, 0)
+		if err != nil {
+			t.Fatalf("reentry: got %v, want a hold", err)
+		}
+		if inner.Count() != 2 {
+			t.Errorf("count: got %d, want 2", inner.Count())
+		}
+		mustUnlock(t, h)
+		wantErr(t, "the inner hold", inner.Err(), nil)
+		mustUnlock(t, inner)
+		awaitEmpty(t, f.servers...)
+	})
+}
+
+// Both holds share their owners, so the member must get a count of 2, whichever hold's
+// keeper notices the loss first.
+func TestAReacquiredMemberJoinsBothTheOuterAndTheInnerHold(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newQuorumFixture(t, 3, holdfast.WithWatchdogTimeout(1500*time.Millisecond))
+		outer := f.lockAllMembers()
+		time.Sleep(250 * time.Millisecond) // staggers the two keepers, which each run every 500 ms
+		inner := mustLockWith(t, outer.Context(testContext(t)), f.lock)
+		// So that either keeper is first.
+		for _, pause := range []time.Duration{0, 300 * time.Millisecond} {
+			for _, s := range f.servers {
+				time.Sleep(pause)
+				s.Do(testContext(t), "FLUSHALL")
+				redistest.Eventually(t, 5*time.Second, "both holds reacquire the member", func() bool { return f.holdsAllMembers(inner, 2) })
+				wantErr(t, "the outer hold", outer.Err(), nil)
+				wantErr(t, "the inner hold", inner.Err(), nil)
+			}
+		}
+		mustUnlock(t, outer)
+		wantErr(t, "the inner hold", inner.Err(), nil)
+		mustUnlock(t, inner)
+		awaitEmpty(t, f.servers...)
+	})
+}
+
+// An outer hold with a fixed lease or a maximum hold time has no keeper to reacquire a
+// lost member. The inner hold must do so itself.
+func TestAnInnerWatchdogHoldReacquiresMembersOnItsOwn(t *testing.T) {
+	t.Parallel()
+	for name, opt := range map[string]holdfast.AcquireOption{"lease": holdfast.WithLease(time.Minute), "max hold": holdfast.WithMaxHold(time.Minute)} {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
+			f := newQuorumFixture(t, 3, holdfast.WithWatchdogTimeout(1500*time.Millisecond))
+			outer := f.lockAllMembers(opt)
+			inner := mustLockWith(t, outer.Context(testContext(t)), f.lock)
+			f.servers[0].Do(testContext(t), "FLUSHALL")
+			redistest.Eventually(t, 5*time.Second, "the inner hold reacquires the member", func() bool {
+				n, err := f.members[0].HoldCount(inner.Context(testContext(t)))
+				return n == 1 && err == nil
+			})
+			wantErr(t, "the outer hold", outer.Err(), nil)
+			wantErr(t, "the inner hold", inner.Err(), nil)
+			mustUnlock(t, inner)
+			wantErr(t, "the outer hold", outer.Err(), nil)
+			mustUnlock(t, outer)
+			awaitEmpty(t, f.servers...)
+		})
+	}
+}
+
+// One of three members is lost and another is unresponsive, so the reentry has a majority
+// only if it acquires the lost member again.
+func TestReentryAcquiresALostMemberAgain(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newQuorumFixture(t, 3)
+		h := f.lockAllMembers()
+		work := h.Context(testContext(t))
+		f.servers[0].Do(testContext(t), "FLUSHALL")
+		_, err := f.members[0].TryLock(work, 0, 0)
+		wantErr(t, "reentry of the member", err, holdfast.ErrLost) // this detects the loss
+		f.blackHole(true, 1)
+		again := mustLockWith(t, work, f.lock)
+		wantErr(t, "the hold", h.Err(), nil)
+		f.blackHole(false, 1)
+		mustUnlock(t, again)
+		mustUnlock(t, h)
+		f.awaitFree(5 * time.Second)
+	})
+}
+
+// All servers stall while a quorum hold is reacquiring a flushed member. A stall within
+// the trust window only delays the repair. A longer one loses the hold, which must then
+// be reported and must not be repaired.
+func TestAStallDuringARepairEndsTheHoldOnlyBeyondTheTrustWindow(t *testing.T) {
+	t.Parallel()
+	const lease = 1500 * time.Millisecond
+	step := lease / 12
+	if testing.Short() {
+		step = lease / 2
+	}
+	for stall, survives := range map[time.Duration]bool{lease / 3: true, lease: false} {
+		for offset := time.Duration(0); offset < lease; offset += step {
+			redistest.RunVirtual(t, fmt.Sprintf("for %v after %v", stall, offset), func(t *testing.T) {
+				f := newQuorumFixture(t, 3, holdfast.WithWatchdogTimeout(lease))
+				outer := f.lockAllMembers()
+				inner := mustLockWith(t, outer.Context(testContext(t)), f.lock)
+				redistest.Eventually(t, lease, "all members are reentered", func() bool { return f.holdsAllMembers(inner, 2) })
+				f.servers[0].Do(testContext(t), "FLUSHALL")
+				time.Sleep(offset)
+				for _, s := range f.servers {
+					wantErr(t, "Pause", s.Pause(), nil)
+				}
+				time.Sleep(stall)
+				for _, s := range f.servers {
+					wantErr(t, "Resume", s.Resume(), nil)
+				}
+				outcome := holdfast.ErrLost
+				if survives {
+					outcome = nil
+					redistest.Eventually(t, 2*lease, "the member is reacquired", func() bool { return f.holdsAllMembers(inner, 2) })
+				}
+				for _, h := range []holdfast.Hold{inner, outer} {
+					wantErr(t, "Err", h.Err(), outcome)
+					wantErr(t, "Unlock", h.Unlock(testContext(t)), outcome)
+				}
+				awaitEmpty(t, f.servers...)
+			})
+		}
+	}
+}

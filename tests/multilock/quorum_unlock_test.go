@@ -1,0 +1,162 @@
+package multilock_test
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/faultproxy"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+)
+
+// wantPromptUnlock checks that an Unlock succeeds well before its timeout of 3 s.
+func wantPromptUnlock(t *testing.T, unlocked <-chan error) {
+	t.Helper()
+	select {
+	case err := <-unlocked:
+		wantErr(t, "Unlock", err, nil)
+	case <-time.After(2 * time.Second):
+		t.Error("Unlock has not returned after 2s, want it not to wait for the hung member")
+	}
+}
+
+// Unlock returns with a majority. The other releases are in flight by then, and must not
+// be sent again in the background.
+func TestQuorumUnlockSendsOneReleasePerMember(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newQuorumFixture(t, 5)
+		var monitors []func() []string
+		for _, s := range f.servers {
+			monitors = append(monitors, s.Monitor(t))
+		}
+		const pairs = 20
+		for range pairs {
+			mustUnlock(t, mustLock(t, f.lock))
+		}
+		awaitEmpty(t, f.servers...)
+		calls := 0
+		for _, monitor := range monitors {
+			calls += countScriptCalls(monitor())
+		}
+		// The limit allows for a few duplicates.
+		if most := pairs*2*len(f.servers) + pairs/2; calls > most {
+			t.Errorf("got %d calls for %d pairs on %d servers, want at most %d", calls, pairs, len(f.servers), most)
+		}
+	})
+}
+
+// The hold has two of three members. The one that it released and the one that it never
+// had make a majority that is free of it.
+func TestUnlockSucceedsIfOneServerOfABareMajorityDies(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newQuorumFixture(t, 3)
+		other := mustLock(t, f.direct[0])
+		h := mustLock(t, f.lock)
+		mustUnlock(t, other)
+		f.servers[2].Kill()
+		mustUnlock(t, h)
+		wantErr(t, "a second Unlock", h.Unlock(testContext(t)), nil)
+		awaitEmpty(t, f.servers[:2]...)
+	})
+}
+
+// The hold has three of five members. The two that it released and the two that it never
+// had make a majority, and the hung one is released in the background.
+func TestUnlockDoesNotWaitForAHungServerOfABareMajority(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newQuorumFixture(t, 5)
+		others := []holdfast.Hold{mustLock(t, f.direct[0]), mustLock(t, f.direct[1])}
+		f.useLongReadTimeout(4)
+		h := mustLock(t, f.lock)
+		time.Sleep(10 * time.Millisecond) // Lock can return before the two refusals are read
+		gate := make(chan struct{})
+		f.injectFault(4, "rlock.release", faultproxy.Gate(gate))
+		unlocked := unlockAsync(h)
+		wantPromptUnlock(t, unlocked)
+		close(gate)
+		for _, other := range others {
+			mustUnlock(t, other)
+		}
+		f.awaitFree(5 * time.Second)
+	})
+}
+
+// The hold has two of three members, so releasing only one does not prove that it lasted.
+func TestUnlockReturnsErrLostIfABareMajorityLostAMember(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		for range 3 {
+			f := newQuorumFixture(t, 3)
+			other := mustLock(t, f.direct[0])
+			h := mustLock(t, f.lock)
+			f.servers[2].Do(testContext(t), "FLUSHALL")
+			wantErr(t, "Unlock", h.Unlock(testContext(t)), holdfast.ErrLost)
+			wantErr(t, "Err", h.Err(), holdfast.ErrLost)
+			mustUnlock(t, other)
+			awaitEmpty(t, f.servers...)
+		}
+	})
+}
+
+// One release only decrements a count, one frees its member and one hangs. The first two
+// are a majority, so Unlock does not wait for the third.
+func TestAReenteredMemberCountsTowardsUnlocksMajority(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newQuorumFixture(t, 3)
+		f.useLongReadTimeout(2)
+		h := f.lockAllMembers()
+		inner := mustLockWith(t, h.Context(testContext(t)), f.members[0])
+		gate, second := make(chan struct{}), make(chan struct{})
+		f.injectFault(1, "rlock.release", faultproxy.Gate(second))
+		f.injectFault(2, "rlock.release", faultproxy.Gate(gate))
+		unlocked := unlockAsync(h)
+		redistest.Eventually(t, 5*time.Second, "the first member's count is decremented", func() bool {
+			return inner.Count() == 2 && f.servers[0].Do(testContext(t), "HGET", "orders", inner.Owner()).Val() == "1"
+		})
+		time.AfterFunc(50*time.Millisecond, func() { close(second) })
+		wantPromptUnlock(t, unlocked)
+		close(gate)
+		mustUnlock(t, inner)
+		f.awaitFree(5 * time.Second)
+	})
+}
+
+// The third member confirms its release. The hold trusted a majority until then, so the
+// release is unconfirmed, but the hold was not lost.
+func TestUnlockWithOneLostAndOneUnresponsiveMemberIsNotErrLost(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newQuorumFixture(t, 3)
+		h := f.lockAllMembers()
+		f.servers[0].Do(testContext(t), "FLUSHALL")
+		f.blackHole(true, 1)
+		err := h.Unlock(testContext(t))
+		if err == nil || errors.Is(err, holdfast.ErrLost) {
+			t.Errorf("Unlock: got %v, want an error that is not ErrLost", err)
+		}
+		// The message still mentions the lost member.
+		wantErrText(t, "Unlock", err, holdfast.ErrLost.Error())
+		wantErr(t, "Err", h.Err(), holdfast.ErrUnlocked)
+		f.blackHole(false, 1)
+		awaitEmpty(t, f.servers...)
+	})
+}
+
+func TestUnlockDetectsALostMajority(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newQuorumFixture(t, 3)
+		h := f.lockAllMembers()
+		for _, s := range f.servers[:2] {
+			s.Do(testContext(t), "DEL", "orders")
+		}
+		wantErr(t, "Unlock", h.Unlock(testContext(t)), holdfast.ErrLost)
+		wantErr(t, "Err", h.Err(), holdfast.ErrLost)
+		awaitEmpty(t, f.servers...)
+	})
+}

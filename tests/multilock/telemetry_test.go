@@ -1,0 +1,206 @@
+package multilock_test
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/sdk/metric"
+	"go.opentelemetry.io/otel/sdk/metric/metricdata"
+	"go.opentelemetry.io/otel/sdk/trace"
+	"go.opentelemetry.io/otel/sdk/trace/tracetest"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+)
+
+// An observer collects the spans and metrics of the clients that use its options.
+type observer struct {
+	*testing.T
+	spans  *tracetest.InMemoryExporter
+	reader *metric.ManualReader
+	opts   []holdfast.Option
+}
+
+func newObserver(t *testing.T) *observer {
+	o := &observer{T: t, spans: tracetest.NewInMemoryExporter(), reader: metric.NewManualReader()}
+	o.opts = []holdfast.Option{
+		holdfast.WithTracerProvider(trace.NewTracerProvider(trace.WithSyncer(o.spans))),
+		holdfast.WithMeterProvider(metric.NewMeterProvider(metric.WithReader(o.reader))),
+	}
+	return o
+}
+
+// value returns the sum of an instrument's data points. All of them must belong to the
+// given lock, and none to a member.
+func (o *observer) value(instrument, lock string) (value int64) {
+	o.Helper()
+	var data metricdata.ResourceMetrics
+	if err := o.reader.Collect(context.Background(), &data); err != nil {
+		o.Fatal(err)
+	}
+	for _, scope := range data.ScopeMetrics {
+		for _, m := range scope.Metrics {
+			sum, ok := m.Data.(metricdata.Sum[int64])
+			if !ok || m.Name != instrument {
+				continue
+			}
+			for _, p := range sum.DataPoints {
+				name, _ := p.Attributes.Value("lock.name")
+				if name.AsString() != lock {
+					o.Errorf("%s: got a data point for %q, want only %q", instrument, name.AsString(), lock)
+				}
+				value += p.Value
+			}
+		}
+	}
+	return value
+}
+
+// takeSpans removes the ended spans, and returns the name and the deterministic
+// attributes of each.
+func (o *observer) takeSpans() (spans []string) {
+	for _, s := range o.spans.GetSpans() {
+		words := []string{s.Name}
+		for _, key := range []attribute.Key{"lock.kind", "lock.name", "lock.outcome", "lock.reentrant"} {
+			for _, a := range s.Attributes {
+				if a.Key == key {
+					words = append(words, a.Value.Emit())
+				}
+			}
+		}
+		spans = append(spans, strings.Join(words, " "))
+	}
+	o.spans.Reset()
+	return spans
+}
+
+// wantSpans waits for the given spans. It ignores their order, because an Unlock and the
+// loss that it detects can end in either order.
+func (o *observer) wantSpans(op string, want ...string) {
+	o.Helper()
+	slices.Sort(want)
+	redistest.Eventually(o.T, 5*time.Second, op+": all spans have ended", func() bool { return len(o.spans.GetSpans()) >= len(want) })
+	got := o.takeSpans()
+	if slices.Sort(got); !slices.Equal(got, want) {
+		o.Errorf("%s: got spans %q, want %q", op, got, want)
+	}
+}
+
+func (o *observer) wantValue(instrument, lock string, want int64) {
+	o.Helper()
+	if got := o.value(instrument, lock); got != want {
+		o.Errorf("%s: got %d, want %d", instrument, got, want)
+	}
+}
+
+// The lock's name lists its members, which have no spans or metrics of their own. The
+// gauges return to zero however a hold or a wait ends.
+func TestTelemetryReportsAGroupAsOneLock(t *testing.T) {
+	t.Parallel()
+	for name, group := range map[string]func(*holdfast.Client, ...holdfast.Lock) holdfast.Lock{
+		"multi(m0, m1, m2)": (*holdfast.Client).MultiLock,
+		"red(m0, m1, m2)":   (*holdfast.Client).RedLock,
+		"multi(red(m0, m1, m2))": func(c *holdfast.Client, locks ...holdfast.Lock) holdfast.Lock {
+			return c.MultiLock(c.RedLock(locks...))
+		},
+	} {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
+			kind, _, _ := strings.Cut(name, "(")
+			needsAll := !strings.Contains(name, "red")
+			o := newObserver(t)
+			var servers []*redistest.Server
+			var members, others []holdfast.Lock
+			var first, other *holdfast.Client
+			for i := range 3 {
+				s := redistest.Start(t)
+				c := newClient(t, s.Addr(), append(o.opts, holdfast.WithWatchdogTimeout(3*time.Second))...)
+				other = newClient(t, s.Addr())
+				if first == nil {
+					first = c
+				}
+				servers, members, others = append(servers, s), append(members, c.RLock(fmt.Sprint("m", i))), append(others, other.RLock(fmt.Sprint("m", i)))
+			}
+			l := group(first, members...)
+			span := func(of string, words ...string) string {
+				return strings.Join(append([]string{of, kind, name}, words...), " ")
+			}
+
+			h := mustLock(t, l)
+			o.wantValue("holdfast.held", name, 1)
+			inner := mustLockWith(t, h.Context(testContext(t)), l)
+			o.wantValue("holdfast.held", name, 2)
+			o.wantSpans("acquired and reentered", span("lock.acquire", "acquired false"), span("lock.acquire", "acquired true"))
+			mustUnlock(t, inner)
+			mustUnlock(t, h)
+			o.wantSpans("unlocked twice", span("lock.hold", "unlocked"), span("lock.release"), span("lock.hold", "unlocked"), span("lock.release"))
+			o.wantValue("holdfast.held", name, 0)
+
+			busy := mustLock(t, group(other, others...))
+			ctx, cancel := context.WithCancel(testContext(t))
+			ended := make(chan error, 1)
+			go func() {
+				_, err := l.Lock(ctx)
+				ended <- err
+			}()
+			redistest.Eventually(t, 5*time.Second, "the call is counted as waiting", func() bool { return o.value("holdfast.waiting", name) == 1 })
+			cancel()
+			wantErr(t, "Lock", <-ended, context.Canceled)
+			_, err := l.TryLock(testContext(t), 0, 0)
+			wantErr(t, "TryLock", err, holdfast.ErrNotAcquired)
+			o.wantSpans("canceled, and a single attempt", span("lock.acquire", "cancelled false"), span("lock.acquire", "not_acquired false"))
+			o.wantValue("holdfast.waiting", name, 0)
+			mustUnlock(t, busy)
+
+			h = mustLock(t, l)
+			for i, s := range servers {
+				s.Do(testContext(t), "DEL", fmt.Sprint("m", i))
+			}
+			redistest.Await(t, 5*time.Second, "the hold ends", h.Done())
+			wantErr(t, "Unlock", h.Unlock(testContext(t)), holdfast.ErrLost)
+			o.wantSpans("lost", span("lock.acquire", "acquired false"), span("lock.hold", "lost"), span("lock.release"))
+			o.wantValue("holdfast.held", name, 0)
+			o.wantValue("holdfast.lost", name, 1)
+
+			h = mustLock(t, l)
+			_ = first.Close()
+			if needsAll {
+				redistest.Await(t, time.Second, "the hold ends", h.Done())
+			}
+			mustUnlock(t, h)
+			if needsAll {
+				o.wantSpans("closed", span("lock.acquire", "acquired false"), span("lock.hold", "closed"), span("lock.release"))
+			}
+			o.wantValue("holdfast.held", name, 0)
+			awaitEmpty(t, servers...)
+		})
+	}
+}
+
+// The holdfast.waiting gauge counts only callers that wait for another owner.
+func TestRetryingADeadMajorityDoesNotCountAsWaiting(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		o := newObserver(t)
+		f := newQuorumFixture(t, 3, o.opts...)
+		f.servers[0].Kill()
+		f.servers[1].Kill()
+		ctx, cancel := context.WithCancel(testContext(t))
+		ended := make(chan error, 1)
+		go func() {
+			_, err := f.lock.Lock(ctx)
+			ended <- err
+		}()
+		attempts := f.servers[2].Monitor(t)
+		redistest.Eventually(t, 15*time.Second, "the call has made several attempts", func() bool { return strings.Count(strings.Join(attempts(), "\n"), "rlock.acquire") > 2 })
+		o.wantValue("holdfast.waiting", "red(orders, orders, orders)", 0)
+		cancel()
+		err := <-ended
+		wantErr(t, "Lock", err, context.Canceled)
+		wantErrText(t, "Lock", err, "1 of 3 servers replied")
+	})
+}
