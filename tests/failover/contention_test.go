@@ -11,37 +11,38 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// This test is not parallel, because its busy callers would slow down the other trials.
-func TestContendedLock(t *testing.T) {
+// Local handoffs and the advisory queue must not bypass the options. This test is not
+// parallel, because its busy callers would slow down the other trials.
+func TestBothOptionsPreserveExclusionUnderContention(t *testing.T) {
 	redistest.Long(t)
-	flushed.run(t, newCrowd, neither, both)
+	flushed.run(t, newContention, neither, both)
 	partitioned.run(t, func(tr *trial) workload {
 		tr.lease = normalLease // the replica may have the key of an earlier hold, which must expire
-		return newCrowd(tr)
+		return newContention(tr)
 	}, neither, both)
 }
 
 const contendedLock = tag + "contended"
 
-// A crowd is the workload in which the callers of two processes on each side take turns
-// on one lock, through the advisory queue and local handoffs. When the fault occurs, one
-// caller keeps a hold that was handed off to it, and the others are queued.
-type crowd struct {
+// contention is the workload in which the callers of two processes on each side take
+// turns on one lock, through the advisory queue and local handoffs. When the fault
+// occurs, one caller keeps a hold that was handed off to it, and the others are queued.
+type contention struct {
 	*trial
 	observer process
 
 	owners    sync.Map     // a handoff passes on the owner
 	handedOff atomic.Bool  // a handoff has occurred
 	grants    atomic.Int64 // holds that were not handed off
-	keepNext  atomic.Bool  // asks a caller on the holder's side to keep its hold
+	keepNext  atomic.Bool  // the next handed-off hold on the holder's side is kept
 	keeping   atomic.Bool
 	faulted   atomic.Bool
 	served    [2]atomic.Bool // the contender has acquired the lock after the fault
 }
 
-func newCrowd(tr *trial) workload { return &crowd{trial: tr} }
+func newContention(tr *trial) workload { return &contention{trial: tr} }
 
-func (w *crowd) before(holder, contender side) {
+func (w *contention) before(holder, contender side) {
 	w.observer = w.newProcess(holder)
 	for i := range w.served {
 		onHolderSide, onContenderSide := w.newProcess(holder), w.newProcess(contender)
@@ -54,7 +55,7 @@ func (w *crowd) before(holder, contender side) {
 	w.awaitQueue()
 }
 
-func (w *crowd) awaitQueue() {
+func (w *contention) awaitQueue() {
 	w.eventually("waiters are in the advisory queue", func() bool {
 		return w.observer.rdb.Exists(w.ctx, keys.AdvisoryQueue(contendedLock)).Val() == 1
 	})
@@ -62,7 +63,7 @@ func (w *crowd) awaitQueue() {
 
 // takeTurns acquires and releases the lock until the trial ends. served is nil on the
 // holder's side.
-func (w *crowd) takeTurns(p process, served *atomic.Bool) {
+func (w *contention) takeTurns(p process, served *atomic.Bool) {
 	l := p.clients[0].RLock(contendedLock)
 	for w.ctx.Err() == nil {
 		hold, err := l.Lock(w.ctx)
@@ -89,7 +90,7 @@ func (w *crowd) takeTurns(p process, served *atomic.Bool) {
 	}
 }
 
-func (w *crowd) keep(hold holdfast.Hold) {
+func (w *contention) keep(hold holdfast.Hold) {
 	w.keeping.Store(true)
 	select {
 	case <-hold.Done():
@@ -97,7 +98,7 @@ func (w *crowd) keep(hold holdfast.Hold) {
 	}
 }
 
-func (w *crowd) during(refuse bool) {
+func (w *contention) during(refuse bool) {
 	if refuse {
 		start := w.grants.Load()
 		time.Sleep(3 * unacknowledgedWait) // enough for several turns
@@ -112,8 +113,8 @@ func (w *crowd) during(refuse bool) {
 	w.awaitQueue()
 }
 
-func (w *crowd) after() { w.faulted.Store(true) }
+func (w *contention) after() { w.faulted.Store(true) }
 
-func (w *crowd) awaitGrants() {
+func (w *contention) awaitGrants() {
 	w.eventually("both contenders acquire the lock again", func() bool { return w.served[0].Load() && w.served[1].Load() })
 }

@@ -11,10 +11,10 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// A replicated is a primary with replicas that the test promotes itself. Clients connect
-// through an endpoint, as with a managed service. The holder and the contenders each have
-// their own, so that a partition can separate them.
-type replicated struct {
+// A replicatedPrimary is a primary with replicas that the test promotes itself. Clients
+// connect through an endpoint, as with a managed service. The holder and the contenders
+// each have their own, so that a partition can separate them.
+type replicatedPrimary struct {
 	*trial
 	primary           *redistest.Server
 	replicas          []*replica
@@ -27,8 +27,8 @@ type replica struct {
 }
 
 // startReplicated starts the servers and the trial's workload.
-func startReplicated(tr *trial, replicas int) *replicated {
-	d := &replicated{trial: tr, primary: redistest.Start(tr)}
+func startReplicated(tr *trial, replicas int) *replicatedPrimary {
+	d := &replicatedPrimary{trial: tr, primary: redistest.Start(tr)}
 	for range replicas {
 		d.replicas = append(d.replicas, d.addReplica(d.primary))
 	}
@@ -50,14 +50,14 @@ func (tr *trial) sideAt(addrs ...string) side {
 	}
 }
 
-func (d *replicated) addReplica(primary *redistest.Server) *replica {
+func (d *replicatedPrimary) addReplica(primary *redistest.Server) *replica {
 	r := &replica{Server: redistest.Start(d)}
 	d.follow(r, primary)
 	return r
 }
 
 // follow makes r a replica of primary, over a new link.
-func (d *replicated) follow(r *replica, primary *redistest.Server) {
+func (d *replicatedPrimary) follow(r *replica, primary *redistest.Server) {
 	r.link = faultproxy.New(d, primary.Addr(), 1)
 	d.Cleanup(r.Kill) // before the link's port is free for the server of another test
 	host, port, err := net.SplitHostPort(r.link.Addr())
@@ -80,25 +80,25 @@ func (tr *trial) awaitReplicas(primary *redistest.Server, n int) {
 
 // stall silently drops everything between the primary and its first replica, from the
 // current state on.
-func (d *replicated) stall() {
+func (d *replicatedPrimary) stall() {
 	d.awaitReplicas(d.primary, len(d.replicas))
 	d.replicas[0].link.BlackHole(true)
 }
 
 // promote makes the first replica a primary and returns it.
-func (d *replicated) promote() *redistest.Server {
+func (d *replicatedPrimary) promote() *redistest.Server {
 	d.recoveryStarts()
 	d.do(d.replicas[0].Server, "REPLICAOF", "NO", "ONE")
 	return d.replicas[0].Server
 }
 
-func (d *replicated) moveEndpoints(to *redistest.Server) {
+func (d *replicatedPrimary) moveEndpoints(to *redistest.Server) {
 	d.holder.Redirect(to.Addr())
 	d.contender.Redirect(to.Addr())
 }
 
 // failOver kills the primary, replaces it with the first replica and returns that.
-func (d *replicated) failOver() *redistest.Server {
+func (d *replicatedPrimary) failOver() *redistest.Server {
 	d.primary.Kill()
 	successor := d.promote()
 	d.moveEndpoints(successor)

@@ -7,13 +7,16 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// The quick tier runs one fault that needs both mechanisms.
-func TestPartitionedPrimary(t *testing.T) {
+// Without the options, a partitioned primary lets two owners hold a lock. The quick tier
+// runs only this fault, because it needs both mechanisms.
+func TestBothOptionsPreserveExclusionOnAPartitionedPrimary(t *testing.T) {
 	t.Parallel()
 	partitioned.run(t, plainLock.workload, neither, both)
 }
 
-func TestEachFaultWithEachSetting(t *testing.T) {
+// Each fault causes two trusted holders with exactly the settings that its scenario lists
+// in twoHolders. With both options, none does.
+func TestEachFaultBreaksExclusionOnlyWithTheListedSettings(t *testing.T) {
 	t.Parallel()
 	redistest.Long(t)
 	for _, s := range []scenario{

@@ -35,7 +35,7 @@ type holders struct {
 	names   []string
 	kept    []holdfast.Hold
 	waiting atomic.Int64 // contenders' calls for one of names
-	unused  atomic.Int64 // contenders' calls for a lock that nobody held
+	unused  atomic.Int64 // contenders' calls for a lock that was never held
 }
 
 func (k kind) workload(tr *trial) workload {
@@ -71,7 +71,7 @@ func (w *holders) during(refuse bool) {
 	}
 }
 
-// acquire has the holder acquire three locks. One has a fixed lease and is never renewed.
+// acquire makes the holder acquire three locks. One has a fixed lease and is never renewed.
 // The watchdog renews the second, and Extend the third.
 func (w *holders) acquire(phase string, refuse bool) {
 	wait := holdfast.WithWait(stepTimeout)

@@ -15,7 +15,9 @@ func runRepresentativeFaults(t *testing.T, newWorkload func(*trial) workload) {
 	partitioned.run(t, newWorkload, neither, both)
 }
 
-func TestEachLockType(t *testing.T) {
+// Every lock type and semaphore has two holders after a fault without the options, and
+// only one with both.
+func TestBothOptionsPreserveExclusionForEveryLockType(t *testing.T) {
 	t.Parallel()
 	redistest.Long(t)
 	for _, k := range []kind{

@@ -14,7 +14,7 @@ import (
 
 // In these tests, a holder unlocks on the old master after the replica was promoted, and
 // never wants the lock again. The lease is an hour, so only a repeated release can free
-// the lock in time. tests/switchover_test.go asserts the durations, in virtual time.
+// the lock in time. The switchover tests assert the durations, in virtual time.
 
 // plannedKinds are the lock types and semaphores, each with a contender that it excludes.
 var plannedKinds = []kind{
@@ -27,25 +27,25 @@ var plannedKinds = []kind{
 	{name: "permits", hold: acquirePermit},
 }
 
-// A planned is a test of a planned failover, with one hold of each kind.
-type planned struct {
+// A plannedFixture tests a planned failover, with one hold of each kind.
+type plannedFixture struct {
 	*trial
 	holds []holdfast.Hold
 }
 
-func newPlanned(t *testing.T) *planned {
+func newPlannedFixture(t *testing.T) *plannedFixture {
 	t.Parallel()
-	return &planned{trial: &trial{T: t, ctx: t.Context()}}
+	return &plannedFixture{trial: &trial{T: t, ctx: t.Context()}}
 }
 
-func (p *planned) process(rdb redis.UniversalClient) process {
+func (p *plannedFixture) process(rdb redis.UniversalClient) process {
 	client, err := holdfast.New(rdb, holdfast.WithWatchdogTimeout(longLease), holdfast.WithLogger(slog.New(slog.DiscardHandler)))
 	p.must(err)
 	p.Cleanup(func() { _ = client.Close() })
 	return process{clients: []*holdfast.Client{client}}
 }
 
-func (p *planned) acquireAll(holder process) {
+func (p *plannedFixture) acquireAll(holder process) {
 	for _, k := range plannedKinds {
 		h, err := k.hold(p.ctx, holder, tag+k.name)
 		p.must(err)
@@ -53,14 +53,14 @@ func (p *planned) acquireAll(holder process) {
 	}
 }
 
-func (p *planned) unlockAll() {
+func (p *plannedFixture) unlockAll() {
 	for _, h := range p.holds {
 		p.must(h.Unlock(p.ctx))
 	}
 }
 
 // wantAllFree waits until the contender has acquired every lock.
-func (p *planned) wantAllFree(contender process) {
+func (p *plannedFixture) wantAllFree(contender process) {
 	ctx, cancel := context.WithTimeout(p.ctx, stepTimeout)
 	defer cancel()
 	for _, k := range plannedKinds {
@@ -77,7 +77,7 @@ func (p *planned) wantAllFree(contender process) {
 }
 
 // startSentinel starts a master with two replicas, whose replication can stall.
-func (p *planned) startSentinel() *sentinel {
+func (p *plannedFixture) startSentinel() *sentinel {
 	d := &sentinel{network: &network{trial: p.trial}}
 	d.servers = redistest.StartSentinelVia(p, d.addPrimary, stepTimeout, 2)
 	return d
@@ -85,7 +85,7 @@ func (p *planned) startSentinel() *sentinel {
 
 // The former holder is idle, and learns of the failover only from Sentinel.
 func TestPlannedFailoverUnderSentinelRepeatsReleases(t *testing.T) {
-	p := newPlanned(t)
+	p := newPlannedFixture(t)
 	d := p.startSentinel()
 	p.acquireAll(p.process(d.servers.Client(t)))
 	d.stall()
@@ -97,7 +97,7 @@ func TestPlannedFailoverUnderSentinelRepeatsReleases(t *testing.T) {
 // go-redis leaves pub/sub connections on the old master. Sentinel closes them when it
 // demotes that server, which this test prevents.
 func TestPlannedFailoverUnderSentinelMovesSubscriptions(t *testing.T) {
-	p := newPlanned(t)
+	p := newPlannedFixture(t)
 	d := p.startSentinel()
 	p.acquireAll(p.process(d.servers.Client(t)))
 	waiter := p.process(d.servers.Client(t))
@@ -117,9 +117,11 @@ func TestPlannedFailoverUnderSentinelMovesSubscriptions(t *testing.T) {
 	p.eventually("the waiter subscribes on the new master", isSubscribedOn(d.servers.Failover(t)))
 }
 
+// The former holder learns of the failover from the application's own commands, even if
+// its cluster client is wrapped in another type.
 func TestPlannedFailoverInAClusterRepeatsReleases(t *testing.T) {
 	type wrapper struct{ redis.UniversalClient }
-	p := newPlanned(t)
+	p := newPlannedFixture(t)
 	d := &cluster{network: &network{trial: p.trial}}
 	d.servers = redistest.StartClusterVia(p, d.addPrimary, 3, 2, "--cluster-node-timeout", "60000")
 	rdb := d.servers.Client(t)
@@ -143,8 +145,8 @@ func TestPlannedFailoverInAClusterRepeatsReleases(t *testing.T) {
 
 // The former holder reaches the new master because it uses another lock.
 func TestPlannedFailoverBehindAnEndpointRepeatsReleases(t *testing.T) {
-	p := newPlanned(t)
-	d := &replicated{trial: p.trial, primary: redistest.Start(t)}
+	p := newPlannedFixture(t)
+	d := &replicatedPrimary{trial: p.trial, primary: redistest.Start(t)}
 	d.replicas = []*replica{d.addReplica(d.primary)}
 	d.awaitReplicas(d.primary, 1)
 	endpoint := faultproxy.New(t, d.primary.Addr(), 1)

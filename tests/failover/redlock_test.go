@@ -8,7 +8,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-func TestRedLockWithDelayedRestart(t *testing.T) {
+// A majority of the servers restarts without data, which grants the lock to a second
+// owner unless the clients use WithRecoveryDelay.
+func TestTheRecoveryDelayProtectsAQuorumLockFromRestarts(t *testing.T) {
 	t.Parallel()
 	redistest.Long(t)
 	majorityRestarted.run(t, kind{hold: acquireRedLock}.workload, neither, delayOnly)

@@ -11,7 +11,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-func TestLocksAcquiredWithRestore(t *testing.T) {
+// A client acquires an uncontended plain lock with RESTORE instead of a script. That path
+// must not bypass the options.
+func TestBothOptionsPreserveExclusionWithRestore(t *testing.T) {
 	t.Parallel()
 	redistest.Long(t)
 	redistest.NeedRedis(t, 7, 0, "locks are acquired by script there")

@@ -128,8 +128,8 @@ func (tr *trial) before(holder, contender side) { tr.workload.before(holder, con
 // Values for during.
 const acknowledged, unacknowledged = true, false
 
-// during has the holder acquire locks that the fault is going to lose. replicaAcks tells
-// whether a replica can still acknowledge them.
+// during makes the holder acquire locks that the fault is going to lose. replicaAcks
+// specifies whether a replica can still acknowledge them.
 func (tr *trial) during(replicaAcks bool) { tr.workload.during(tr.acks && !replicaAcks) }
 
 // recoveryStarts records that the recovery delay cannot have started before now.
