@@ -11,34 +11,34 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// exclusion: who holds, who does not, and for how long.
-var exclusion = []promise{
-	{"one owner at a time", func(b *bed) {
-		name := b.name()
-		mine, theirs := b.lock(name), b.lock(name)
-		h := b.mustLock(mine)
-		b.busy(theirs)
-		if b.kind.Other == nil {
-			b.busy(mine) // also for the same client: an owner is not a process
+// exclusion checks mutual exclusion, reentry, and how long a hold lasts.
+var exclusion = []scenario{
+	{"a held lock excludes other owners", func(f *fixture) {
+		name := f.name()
+		mine, theirs := f.lock(name), f.lock(name)
+		h := f.mustLock(mine)
+		f.wantBusy(theirs)
+		if f.kind.Other == nil {
+			f.wantBusy(mine) // each call is a new owner, even in the same client
 		}
-		b.mustUnlock(h)
-		b.free(theirs)
+		f.mustUnlock(h)
+		f.wantFree(theirs)
 	}},
-	{"many workers never overlap, and each has its turn", func(b *bed) {
-		b.alone()
-		b.needsPubSub()
-		name := b.name()
+	{"concurrent workers never overlap and all finish", func(f *fixture) {
+		f.needsExclusiveKind()
+		f.needsPubSub()
+		name := f.name()
 		var inside, overlaps, turns atomic.Int32
-		counter := 0 // not atomic: the race detector watches the lock
+		counter := 0 // not atomic, so that the race detector checks the exclusion
 		var wg sync.WaitGroup
 		for range 4 {
-			l := b.lock(name)
+			l := f.lock(name)
 			for range 4 {
 				wg.Go(func() {
 					for range 5 {
-						h, err := l.Lock(b.ctx())
+						h, err := l.Lock(f.ctx())
 						if err != nil {
-							b.Errorf("Lock: %v", err)
+							f.Errorf("Lock: %v", err)
 							return
 						}
 						if inside.Add(1) > 1 {
@@ -47,8 +47,8 @@ var exclusion = []promise{
 						counter++
 						turns.Add(1)
 						inside.Add(-1)
-						if err := h.Unlock(b.ctx()); err != nil {
-							b.Errorf("Unlock: %v", err)
+						if err := h.Unlock(f.ctx()); err != nil {
+							f.Errorf("Unlock: %v", err)
 						}
 					}
 				})
@@ -56,141 +56,143 @@ var exclusion = []promise{
 		}
 		wg.Wait()
 		if overlaps.Load() != 0 || counter != int(turns.Load()) || turns.Load() != 80 {
-			b.Errorf("got %d overlaps, counter %d, turns %d, want 0, 80, 80", overlaps.Load(), counter, turns.Load())
+			f.Errorf("got %d overlaps, counter %d, turns %d, want 0, 80, 80", overlaps.Load(), counter, turns.Load())
 		}
 	}},
-	{"of ten that try without waiting exactly one gets it", func(b *bed) {
-		b.alone()
-		name := b.name()
+	{"exactly one of ten concurrent single attempts succeeds", func(f *fixture) {
+		f.needsExclusiveKind()
+		name := f.name()
 		var got atomic.Int32
 		var wg sync.WaitGroup
 		start := make(chan struct{})
 		for range 10 {
-			l := b.lock(name)
+			l := f.lock(name)
 			wg.Go(func() {
 				<-start
-				switch _, err := l.TryLock(b.ctx(), 0, 10*time.Second); {
+				switch _, err := l.TryLock(f.ctx(), 0, 10*time.Second); {
 				case err == nil:
 					got.Add(1)
 				case !errors.Is(err, holdfast.ErrNotAcquired):
-					b.Errorf("TryLock: %v", err)
+					f.Errorf("TryLock: %v", err)
 				}
 			})
 		}
 		close(start)
 		wg.Wait()
-		if got.Load() != 1 && !(b.kind.quorum() && got.Load() == 0) {
-			b.Errorf("got %d acquisitions, want 1", got.Load())
+		if got.Load() != 1 && !(f.kind.isQuorum() && got.Load() == 0) {
+			f.Errorf("got %d acquisitions, want 1", got.Load())
 		}
 	}},
-	{"re-entered through the hold's context, free after the last Unlock in any order", func(b *bed) {
-		name := b.name()
-		l, other := b.lock(name), b.lock(name)
-		outer := b.mustLock(l)
-		ctx := outer.Context(b.ctx())
-		inner := b.mustLockIn(ctx, l)
-		third := b.mustLockIn(inner.Context(b.ctx()), l)
+	{"a reentered lock is free after the last Unlock, in any order", func(f *fixture) {
+		name := f.name()
+		l, other := f.lock(name), f.lock(name)
+		outer := f.mustLock(l)
+		ctx := outer.Context(f.ctx())
+		inner := f.mustLockWith(ctx, l)
+		third := f.mustLockWith(inner.Context(f.ctx()), l)
 		if outer.Count() != 1 || inner.Count() != 2 || third.Count() != 3 {
-			b.Errorf("got counts %d %d %d, want 1 2 3", outer.Count(), inner.Count(), third.Count())
+			f.Errorf("got counts %d %d %d, want 1 2 3", outer.Count(), inner.Count(), third.Count())
 		}
 		if inner.Owner() != outer.Owner() || third.Owner() != outer.Owner() {
-			b.Errorf("got owners %s %s %s, want one", outer.Owner(), inner.Owner(), third.Owner())
+			f.Errorf("got owners %s %s %s, want one", outer.Owner(), inner.Owner(), third.Owner())
 		}
 		if n, err := l.HoldCount(ctx); n != 3 || err != nil {
-			b.Errorf("HoldCount: got %d %v, want 3", n, err)
+			f.Errorf("HoldCount: got %d %v, want 3", n, err)
 		}
-		b.mustUnlock(outer)
-		b.busy(other)
-		b.mustUnlock(third)
-		b.busy(other)
-		b.want("the hold that is left", inner.Err(), nil)
-		b.mustUnlock(inner)
-		b.free(other)
+		f.mustUnlock(outer)
+		f.wantBusy(other)
+		f.mustUnlock(third)
+		f.wantBusy(other)
+		f.wantErr("the remaining hold", inner.Err(), nil)
+		f.mustUnlock(inner)
+		f.wantFree(other)
 	}},
-	{"re-entered by its own client and name only", func(b *bed) {
-		name := b.name()
-		c := b.clients()
-		l, another, foreign := b.of(c, name), b.of(c, b.name()), b.lock(name)
-		h := b.mustLock(l)
-		ctx := h.Context(b.ctx())
+	{"a hold's context reenters only the same lock of the same client", func(f *fixture) {
+		name := f.name()
+		c := f.clients()
+		l, another, foreign := f.lockOf(c, name), f.lockOf(c, f.name()), f.lock(name)
+		h := f.mustLock(l)
+		ctx := h.Context(f.ctx())
 		x, err := another.TryLock(ctx, 0, 0)
-		b.want("another lock of this client", err, nil)
+		f.wantErr("another lock of this client", err, nil)
 		if x != nil && (x.Count() != 1 || x.Owner() == h.Owner()) {
-			b.Errorf("another lock: got count %d, owner %s, want 1 and an owner of its own", x.Count(), x.Owner())
+			f.Errorf("another lock: got count %d, owner %s, want 1 and an owner of its own", x.Count(), x.Owner())
 		}
 		_, err = foreign.TryLock(ctx, 0, 0)
-		b.want("this lock of another client", err, holdfast.ErrNotAcquired)
-		b.mustUnlock(h)
+		f.wantErr("this lock of another client", err, holdfast.ErrNotAcquired)
+		f.mustUnlock(h)
 	}},
-	{"a context of an ended hold names nobody", func(b *bed) {
-		l := b.lock(b.name())
-		h := b.mustLock(l)
-		ctx := context.WithoutCancel(h.Context(b.ctx()))
+	{"the context of an unlocked hold acquires as a new owner", func(f *fixture) {
+		l := f.lock(f.name())
+		h := f.mustLock(l)
+		ctx := context.WithoutCancel(h.Context(f.ctx()))
 		if held, err := l.IsHeld(ctx); !held || err != nil {
-			b.Errorf("IsHeld: got %v %v, want true", held, err)
+			f.Errorf("IsHeld: got %v %v, want true", held, err)
 		}
-		b.mustUnlock(h)
+		f.mustUnlock(h)
 		if n, err := l.HoldCount(ctx); n != 0 || err != nil {
-			b.Errorf("HoldCount once unlocked: got %d %v, want 0", n, err)
+			f.Errorf("HoldCount once unlocked: got %d %v, want 0", n, err)
 		}
 		again, err := l.TryLock(ctx, 0, 0)
-		b.want("Lock with it", err, nil)
+		f.wantErr("TryLock with that context", err, nil)
 		if again != nil && (again.Count() != 1 || again.Owner() == h.Owner()) {
-			b.Errorf("got count %d and owner %s, want 1 and a new owner", again.Count(), again.Owner())
+			f.Errorf("got count %d and owner %s, want 1 and a new owner", again.Count(), again.Owner())
 		}
 	}},
-	{"unlocking twice frees nobody else's hold", func(b *bed) {
-		name := b.name()
-		mine, theirs := b.lock(name), b.lock(name)
-		h := b.mustLock(mine)
-		b.mustUnlock(h)
-		other := b.mustLock(theirs)
-		b.want("second Unlock", h.Unlock(b.ctx()), nil)
-		b.busy(mine)
-		b.mustUnlock(other)
+	{"a second Unlock does not release the next owner's hold", func(f *fixture) {
+		name := f.name()
+		mine, theirs := f.lock(name), f.lock(name)
+		h := f.mustLock(mine)
+		f.mustUnlock(h)
+		other := f.mustLock(theirs)
+		f.wantErr("second Unlock", h.Unlock(f.ctx()), nil)
+		f.wantBusy(mine)
+		f.mustUnlock(other)
 	}},
-	{"an explicit lease ends, the hold with it, and the next one comes in without a message", func(b *bed) {
-		name := b.name()
-		mine, theirs := b.lock(name), b.lock(name)
-		short := b.lease()
+	{"an expired fixed lease ends the hold and admits a waiter", func(f *fixture) {
+		name := f.name()
+		mine, theirs := f.lock(name), f.lock(name)
+		short := f.lease()
 		start := time.Now()
-		h, err := mine.TryLock(b.ctx(), 3*time.Second, short) // a quorum's members have a twentieth of it to answer, and the next try if that was too short
+		// The wait allows a quorum lock another round, since each lasts only a twentieth
+		// of the lease.
+		h, err := mine.TryLock(f.ctx(), 3*time.Second, short)
 		if err != nil {
-			b.Fatalf("TryLock: %v", err)
+			f.Fatalf("TryLock: %v", err)
 		}
-		next := b.start(b.ctx(), theirs)
-		b.within(5*time.Second, "Done", h.Done())
+		next := f.lockAsync(f.ctx(), theirs)
+		f.await(5*time.Second, "the hold ends", h.Done())
 		if d := time.Since(start); d > redistest.Limit(short) {
-			b.Errorf("lost after %v, want at most %v", d, short)
+			f.Errorf("got the loss after %v, want at most %v", d, short)
 		}
-		b.want("Err", h.Err(), holdfast.ErrLost)
-		b.within(5*time.Second, "the next one", next.done)
-		b.want("the next Lock", next.err, nil)
-		// A hold that lapses is given back, at the end of its trust window: a margin early.
+		f.wantErr("Err", h.Err(), holdfast.ErrLost)
+		f.await(5*time.Second, "the waiter acquires", next.done)
+		f.wantErr("the next Lock", next.err, nil)
+		// A hold is released when its trust window ends, which is a margin before the lease.
 		if d := next.at.Sub(start); d < short-max(20*time.Millisecond, short/50) {
-			b.Errorf("the next one had the lock after %v of a lease of %v", d, short)
+			f.Errorf("the waiter got the lock after %v, want it to wait for the lease of %v", d, short)
 		}
-		b.want("Unlock of a lapsed hold", h.Unlock(b.ctx()), holdfast.ErrLost)
-		b.want("the hold of the next one", next.hold.Err(), nil)
-		b.busy(mine)
-		b.mustUnlock(next.hold)
+		f.wantErr("Unlock of an expired hold", h.Unlock(f.ctx()), holdfast.ErrLost)
+		f.wantErr("the next hold", next.hold.Err(), nil)
+		f.wantBusy(mine)
+		f.mustUnlock(next.hold)
 	}},
-	{"the watchdog keeps a hold far beyond its lease", func(b *bed) {
-		name := b.name()
-		mine, theirs := b.lock(name, b.ends()), b.lock(name, b.ends())
-		h := b.mustLock(mine)
-		_, err := theirs.TryLock(b.ctx(), 2*b.lease(), 0)
-		b.want("TryLock for two leases", err, holdfast.ErrNotAcquired)
-		b.want("the hold", h.Err(), nil)
-		b.mustUnlock(h)
+	{"the watchdog keeps a hold for several leases", func(f *fixture) {
+		name := f.name()
+		mine, theirs := f.lock(name, f.withShortLease()), f.lock(name, f.withShortLease())
+		h := f.mustLock(mine)
+		_, err := theirs.TryLock(f.ctx(), 2*f.lease(), 0)
+		f.wantErr("TryLock for two leases", err, holdfast.ErrNotAcquired)
+		f.wantErr("the hold", h.Err(), nil)
+		f.mustUnlock(h)
 	}},
-	{"WithMaxHold ends the renewal", func(b *bed) {
-		name := b.name()
-		h := b.mustLock(b.lock(name, b.ends()), holdfast.WithMaxHold(b.lease()/2))
-		b.within(5*b.lease(), "Done", h.Done())
-		b.want("Err", h.Err(), holdfast.ErrLost)
-		next := b.start(b.ctx(), b.lock(name))
-		b.within(5*time.Second, "the next one", next.done)
-		b.want("the next Lock", next.err, nil)
+	{"WithMaxHold ends the renewal", func(f *fixture) {
+		name := f.name()
+		h := f.mustLock(f.lock(name, f.withShortLease()), holdfast.WithMaxHold(f.lease()/2))
+		f.await(5*f.lease(), "the hold ends", h.Done())
+		f.wantErr("Err", h.Err(), holdfast.ErrLost)
+		next := f.lockAsync(f.ctx(), f.lock(name))
+		f.await(5*time.Second, "the waiter acquires", next.done)
+		f.wantErr("the next Lock", next.err, nil)
 	}},
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// A Deployment has its master replaced by a replica that has everything, and gives a
-// client of the new one alone.
+// A Deployment is a set of servers that can fail over. Failover promotes a replica that
+// has all the data, and returns a client of only the new master.
 type Deployment struct {
 	Dial     func() redis.UniversalClient
 	Failover func(t *testing.T) *redis.Client
@@ -21,55 +21,43 @@ type Deployment struct {
 // failoverLease outlasts a failover on a busy machine, and is renewed within five seconds.
 const failoverLease = 15 * time.Second
 
-// A hold goes on through a failover that loses nothing: it is renewed at the new master, is
-// re-entered there and released there; meanwhile nobody else is let in, and who waits gets it
-// then.
-func goesOn(b *bed, failover func(t *testing.T) *redis.Client) {
-	name := b.name()
+// survivesFailover checks that a hold is renewed, reentered and released on the new
+// master after a failover that loses no data. Other owners stay excluded, and a waiter
+// from before the failover acquires the lock afterwards.
+func survivesFailover(f *fixture, failover func(t *testing.T) *redis.Client) {
+	name := f.name()
 	long := holdfast.WithWatchdogTimeout(failoverLease)
-	l := b.lock(name, long)
-	h := b.mustLock(l)
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute) // a failover may take one
+	l := f.lock(name, long)
+	h := f.mustLock(l)
+	// A failover can take a minute.
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
-	next := b.start(ctx, b.lock(name, long))
-	b.raw(name).waits()
+	next := f.lockAsync(ctx, f.lock(name, long))
+	f.inspect(name).awaitSubscriber()
 
-	master := failover(b.T)
-	there := &raw{b: b, name: name, servers: []redis.UniversalClient{master}, names: b.kind.names(name)}
-	if got, want := there.keys(""), there.all(); got != want {
-		b.Fatalf("keys at the new master: got %d, want %d", got, want)
+	master := failover(f.T)
+	onNewMaster := &inspector{f: f, name: name, servers: []redis.UniversalClient{master}, names: f.kind.names(name)}
+	if got, want := onNewMaster.countKeys(""), onNewMaster.keysWhenHeld(); got != want {
+		f.Fatalf("keys at the new master: got %d, want %d", got, want)
 	}
-	left := there.shortest()
-	redistest.Eventually(b.T, failoverLease, "the hold is renewed at the new master", func() bool { return there.shortest() > left })
-	b.want("the hold", h.Err(), nil)
-	b.mustUnlock(b.mustLockIn(h.Context(b.ctx()), l))
-	b.busy(b.lock(name))
+	left := onNewMaster.shortestTTL()
+	redistest.Eventually(f.T, failoverLease, "the hold is renewed at the new master", func() bool { return onNewMaster.shortestTTL() > left })
+	f.wantErr("the hold", h.Err(), nil)
+	f.mustUnlock(f.mustLockWith(h.Context(f.ctx()), l))
+	f.wantBusy(f.lock(name))
 	select {
 	case <-next.done:
-		b.Fatalf("who waits came in beside the holder (%v)", next.err)
+		f.Fatalf("the waiter's Lock: got a result (%v) while the lock is held, want it to wait", next.err)
 	default:
 	}
 
-	b.mustUnlock(h)
-	b.within(15*time.Second, "who waits", next.done) // its subscription may have to be noticed dead
-	b.want("Lock", next.err, nil)
-	if got, want := there.keys(""), there.all(); got != want {
-		b.Errorf("keys at the new master: got %d, want %d", got, want)
+	f.mustUnlock(h)
+	// The waiter may first have to notice its dead subscription.
+	f.await(15*time.Second, "the waiter acquires", next.done)
+	f.wantErr("Lock", next.err, nil)
+	if got, want := onNewMaster.countKeys(""), onNewMaster.keysWhenHeld(); got != want {
+		f.Errorf("keys at the new master: got %d, want %d", got, want)
 	}
-	b.mustUnlock(next.hold)
-	there.gone()
-}
-
-// shortest is the smallest of the members' leases that are left.
-func (r *raw) shortest() (left time.Duration) {
-	for _, name := range r.names {
-		ttl, err := r.servers[0].PTTL(r.b.ctx(), name).Result()
-		if err != nil {
-			r.b.Error(err)
-		}
-		if left == 0 || ttl < left {
-			left = ttl
-		}
-	}
-	return left
+	f.mustUnlock(next.hold)
+	onNewMaster.wantNoKeys()
 }

@@ -2,18 +2,17 @@ package locktest
 
 import (
 	"context"
+	"slices"
 	"testing"
-	"time"
 
 	"github.com/holdfast-go/holdfast"
-	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// RunShared runs the promises of what several owners use together: read locks, both
-// semaphores, latches and the advisory queue.
+// RunShared runs the scenarios that need no Kind: those of read locks, both semaphores,
+// latches and the advisory queue.
 func RunShared(t *testing.T, backend Backend) {
-	backend.Deploy = nil // the failover promise needs a Kind
-	run(t, Kind{}, backend, concat(
+	backend.Deploy = nil // the failover scenario needs a Kind
+	run(t, Kind{}, backend, slices.Concat(
 		readers,
 		latches,
 		lockQueues,
@@ -27,32 +26,32 @@ func RunShared(t *testing.T, backend Backend) {
 	))
 }
 
-var readers = []promise{
-	{"a writer waits for the last reader", func(b *bed) {
-		name := b.name()
-		writer := b.clients()[0].ReadWriteLock(name).WriteLock()
+var readers = []scenario{
+	{"a writer waits for the last reader", func(f *fixture) {
+		name := f.name()
+		writer := f.clients()[0].ReadWriteLock(name).WriteLock()
 		var holds []holdfast.Hold
 		for range 3 {
-			holds = append(holds, b.mustLock(b.clients(b.ends())[0].ReadWriteLock(name).ReadLock()))
+			holds = append(holds, f.mustLock(f.clients(f.withShortLease())[0].ReadWriteLock(name).ReadLock()))
 		}
-		b.outlastLease()
+		f.outlastLease()
 		for _, i := range []int{2, 0, 1} {
-			b.busy(writer)
-			b.mustUnlock(holds[i])
+			f.wantBusy(writer)
+			f.mustUnlock(holds[i])
 		}
-		b.free(writer)
+		f.wantFree(writer)
 	}},
-	{"a writer that downgrades keeps other writers out", func(b *bed) {
-		name := b.name()
-		mine, theirs := b.clients()[0].ReadWriteLock(name), b.clients()[0].ReadWriteLock(name)
-		write := b.mustLock(mine.WriteLock())
-		read := b.mustLockIn(write.Context(b.ctx()), mine.ReadLock())
-		b.busy(theirs.ReadLock())
-		b.mustUnlock(write)
-		b.mustUnlock(b.mustLock(theirs.ReadLock()))
-		b.busy(theirs.WriteLock())
-		b.mustUnlock(read)
-		b.free(theirs.WriteLock())
+	{"a writer that downgrades keeps other writers out", func(f *fixture) {
+		name := f.name()
+		mine, theirs := f.clients()[0].ReadWriteLock(name), f.clients()[0].ReadWriteLock(name)
+		write := f.mustLock(mine.WriteLock())
+		read := f.mustLockWith(write.Context(f.ctx()), mine.ReadLock())
+		f.wantBusy(theirs.ReadLock())
+		f.mustUnlock(write)
+		f.mustUnlock(f.mustLock(theirs.ReadLock()))
+		f.wantBusy(theirs.WriteLock())
+		f.mustUnlock(read)
+		f.wantFree(theirs.WriteLock())
 	}},
 }
 
@@ -62,97 +61,90 @@ type semaphore interface {
 	AddPermits(ctx context.Context, n int) error
 }
 
-// permits returns the promises of a semaphore that starts with three permits.
-func permits(kind string, open func(c *holdfast.Client, name string) semaphore) []promise {
-	acquire := func(b *bed, s semaphore, n int, want error, opts ...holdfast.AcquireOption) holdfast.Hold {
-		b.Helper()
-		h, err := s.Acquire(b.ctx(), n, append(opts, holdfast.WithWait(0))...)
-		if b.want("Acquire", err, want); b.Failed() {
-			b.FailNow()
+// permits returns the scenarios of a semaphore that starts with three permits.
+func permits(kind string, open func(c *holdfast.Client, name string) semaphore) []scenario {
+	acquire := func(f *fixture, s semaphore, n int, want error, opts ...holdfast.AcquireOption) holdfast.Hold {
+		f.Helper()
+		h, err := s.Acquire(f.ctx(), n, append(opts, holdfast.WithWait(0))...)
+		if f.wantErr("Acquire", err, want); f.Failed() {
+			f.FailNow()
 		}
 		return h
 	}
-	return []promise{
-		{kind + "s that are used concurrently each keep their limit", func(b *bed) {
-			mine, theirs := b.clients(b.ends())[0], b.clients()[0]
+	return []scenario{
+		{kind + "s that are used concurrently each keep their limit", func(f *fixture) {
+			mine, theirs := f.clients(f.withShortLease())[0], f.clients()[0]
 			names, holds := make([]string, 16), make([]holdfast.Hold, 16)
-			b.concurrently(len(names), func(i int) (err error) {
-				names[i] = b.name()
-				holds[i], err = open(mine, names[i]).Acquire(b.ctx(), 2)
+			f.concurrently(len(names), func(i int) (err error) {
+				names[i] = f.name()
+				holds[i], err = open(mine, names[i]).Acquire(f.ctx(), 2)
 				return err
 			})
-			b.outlastLease()
+			f.outlastLease()
 			for _, name := range names {
-				acquire(b, open(theirs, name), 2, holdfast.ErrNotAcquired)
-				acquire(b, open(theirs, name), 1, nil)
+				acquire(f, open(theirs, name), 2, holdfast.ErrNotAcquired)
+				acquire(f, open(theirs, name), 1, nil)
 			}
-			b.concurrently(len(holds), func(i int) error { return holds[i].Unlock(b.ctx()) })
+			f.concurrently(len(holds), func(i int) error { return holds[i].Unlock(f.ctx()) })
 			for _, name := range names {
-				if free, held, err := open(theirs, name).Permits(b.ctx()); free != 2 || held != 1 || err != nil {
-					b.Errorf("Permits: got %d free, %d held, %v, want 2 and 1", free, held, err)
+				if free, held, err := open(theirs, name).Permits(f.ctx()); free != 2 || held != 1 || err != nil {
+					f.Errorf("Permits: got %d free, %d held, %v, want 2 and 1", free, held, err)
 				}
 			}
 		}},
-		{"a " + kind + " reclaims expired permits and can grow", func(b *bed) {
-			name := b.name()
-			mine, theirs := open(b.clients()[0], name), open(b.clients()[0], name)
-			acquire(b, mine, 3, nil, holdfast.WithLease(b.lease()))
-			b.want("AddPermits", theirs.AddPermits(b.ctx(), 1), nil)
-			b.outlastLease()
-			acquire(b, theirs, 4, nil)
-			acquire(b, mine, 1, holdfast.ErrNotAcquired)
+		{"a " + kind + " reclaims expired permits and can grow", func(f *fixture) {
+			name := f.name()
+			mine, theirs := open(f.clients()[0], name), open(f.clients()[0], name)
+			acquire(f, mine, 3, nil, holdfast.WithLease(f.lease()))
+			f.wantErr("AddPermits", theirs.AddPermits(f.ctx(), 1), nil)
+			f.outlastLease()
+			acquire(f, theirs, 4, nil)
+			acquire(f, mine, 1, holdfast.ErrNotAcquired)
 		}},
-		{"a release wakes the waiter of a " + kind, func(b *bed) {
-			b.needsPubSub()
-			name := b.name()
-			mine, theirs := open(b.clients()[0], name), open(b.clients()[0], name)
-			h := acquire(b, mine, 3, nil)
-			b.wakes(func() error { return h.Unlock(b.ctx()) }, func() error {
-				_, err := theirs.Acquire(b.ctx(), 1)
+		{"a release wakes the waiter of a " + kind, func(f *fixture) {
+			f.needsPubSub()
+			name := f.name()
+			h := acquire(f, open(f.clients()[0], name), 3, nil)
+			probe, clients := f.newWakeUpProbe()
+			done := f.startWaiting(func() error {
+				_, err := open(clients[0], name).Acquire(f.ctx(), 1)
 				return err
 			})
+			probe.wantWoken(func() { f.mustUnlock(h) }, func() { f.wantPromptReturn(done) })
 		}},
 	}
 }
 
-var latches = []promise{
-	{"latches that are used concurrently each keep their count", func(b *bed) {
-		mine, theirs := b.clients()[0], b.clients()[0]
+var latches = []scenario{
+	{"latches that are used concurrently each keep their count", func(f *fixture) {
+		mine, theirs := f.clients()[0], f.clients()[0]
 		names := make([]string, 16)
-		b.concurrently(len(names), func(i int) error {
-			names[i] = b.name()
-			_, err := mine.CountDownLatch(names[i]).TrySetCount(b.ctx(), 3)
+		f.concurrently(len(names), func(i int) error {
+			names[i] = f.name()
+			_, err := mine.CountDownLatch(names[i]).TrySetCount(f.ctx(), 3)
 			return err
 		})
 		for range 2 {
-			b.concurrently(len(names), func(i int) error { return mine.CountDownLatch(names[i]).CountDownOnce(b.ctx(), "work") })
+			f.concurrently(len(names), func(i int) error { return mine.CountDownLatch(names[i]).CountDownOnce(f.ctx(), "work") })
 		}
 		for _, name := range names {
-			if n, err := theirs.CountDownLatch(name).Count(b.ctx()); n != 2 || err != nil {
-				b.Errorf("Count: got %d, %v, want 2", n, err)
+			if n, err := theirs.CountDownLatch(name).Count(f.ctx()); n != 2 || err != nil {
+				f.Errorf("Count: got %d, %v, want 2", n, err)
 			}
 		}
 	}},
-	{"the last count-down wakes the waiter of a latch", func(b *bed) {
-		b.needsPubSub()
-		name := b.name()
-		mine, theirs := b.clients()[0].CountDownLatch(name), b.clients()[0].CountDownLatch(name)
-		_, err := mine.TrySetCount(b.ctx(), 1)
-		b.want("TrySetCount", err, nil)
-		b.wakes(func() error { return mine.CountDown(b.ctx()) }, func() error { return theirs.Wait(b.ctx()) })
+	{"the last count-down wakes the waiter of a latch", func(f *fixture) {
+		f.needsPubSub()
+		// A latch's span has no wake-up event. Instead, all rounds share one hang timeout,
+		// which five fallback polls of at least 4.5 s each would exceed.
+		ctx, mine, theirs := f.ctx(), f.clients()[0], f.clients()[0]
+		for range 5 {
+			name := f.name()
+			_, err := mine.CountDownLatch(name).TrySetCount(ctx, 1)
+			f.wantErr("TrySetCount", err, nil)
+			done := f.startWaiting(func() error { return theirs.CountDownLatch(name).Wait(ctx) })
+			f.wantErr("CountDown", mine.CountDownLatch(name).CountDown(ctx), nil)
+			f.wantPromptReturn(done)
+		}
 	}},
-}
-
-// wakes checks that wait blocks until release is called, and returns promptly then.
-func (b *bed) wakes(release, wait func() error) {
-	b.Helper()
-	done := make(chan error, 1)
-	go func() { done <- wait() }()
-	select {
-	case err := <-done:
-		b.Fatalf("got %v, want the call to wait", err)
-	case <-time.After(time.Second):
-	}
-	b.want("release", release(), nil)
-	b.want("the waiter", redistest.Await(b, 100*time.Millisecond, "the waiter", done), nil)
 }

@@ -11,81 +11,75 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// waiting: what wakes a waiter, and how it leaves.
-var waiting = []promise{
-	{"a waiter is woken by the unlock, not by the end of the lease", func(b *bed) {
-		name := b.name()
-		h := b.mustLock(b.lock(name), holdfast.WithLease(30*time.Second))
-		next := b.start(b.ctx(), b.lock(name))
-		b.raw(name).waits()
-		b.mustUnlock(h)
-		b.within(3*time.Second, "the waiter", next.done)
-		b.want("Lock", next.err, nil)
+// waiting checks how waiters are woken, in which order, and how they give up.
+var waiting = []scenario{
+	{"Unlock wakes a waiter", func(f *fixture) {
+		name := f.name()
+		h := f.mustLock(f.lock(name), holdfast.WithLease(30*time.Second))
+		f.wantLockWaiterWoken(name, func() { f.mustUnlock(h) })
 	}},
-	{"a waiter is woken by a forced unlock", func(b *bed) {
-		name := b.name()
-		b.mustLock(b.lock(name), holdfast.WithLease(30*time.Second))
-		next := b.start(b.ctx(), b.lock(name))
-		b.raw(name).waits()
-		if forced, err := b.same(name).ForceUnlock(b.ctx()); !forced || err != nil {
-			b.Fatalf("ForceUnlock: got %v %v", forced, err)
-		}
-		b.within(3*time.Second, "the waiter", next.done)
-		b.want("Lock", next.err, nil)
+	{"ForceUnlock wakes a waiter", func(f *fixture) {
+		name := f.name()
+		f.mustLock(f.lock(name), holdfast.WithLease(30*time.Second))
+		f.wantLockWaiterWoken(name, func() {
+			if forced, err := f.sameKindLock(name).ForceUnlock(f.ctx()); !forced || err != nil {
+				f.Fatalf("ForceUnlock: got %v %v, want true", forced, err)
+			}
+		})
 	}},
-	{"the wait runs out with ErrNotAcquired, in time", func(b *bed) {
-		name := b.name()
-		b.mustLock(b.lock(name), holdfast.WithLease(30*time.Second))
-		l := b.lock(name)
+	{"a wait that times out returns ErrNotAcquired", func(f *fixture) {
+		name := f.name()
+		f.mustLock(f.lock(name), holdfast.WithLease(30*time.Second))
+		l := f.lock(name)
 		for _, wait := range slices.Compact([]time.Duration{redistest.Lease(500 * time.Millisecond), redistest.Lease(time.Second)}) {
 			start := time.Now()
-			_, err := l.TryLock(b.ctx(), wait, 0)
-			b.want("TryLock", err, holdfast.ErrNotAcquired)
+			_, err := l.TryLock(f.ctx(), wait, 0)
+			f.wantErr("TryLock", err, holdfast.ErrNotAcquired)
 			if d := time.Since(start); d < wait || d > redistest.Limit(wait+10*time.Millisecond) {
-				b.Errorf("TryLock with a wait of %v returned after %v", wait, d)
+				f.Errorf("TryLock: got a duration of %v, want %v", d, wait)
 			}
 		}
-		_, err := l.Lock(b.ctx(), holdfast.WithWait(redistest.Lease(300*time.Millisecond)))
-		b.want("Lock with WithWait", err, holdfast.ErrNotAcquired)
+		_, err := l.Lock(f.ctx(), holdfast.WithWait(redistest.Lease(300*time.Millisecond)))
+		f.wantErr("Lock with WithWait", err, holdfast.ErrNotAcquired)
 	}},
-	{"ctx ends the waiting with its own error", func(b *bed) {
-		name := b.name()
-		h := b.mustLock(b.lock(name), holdfast.WithLease(30*time.Second))
-		l := b.lock(name)
+	{"a context that is done ends the wait with the context's error", func(f *fixture) {
+		name := f.name()
+		h := f.mustLock(f.lock(name), holdfast.WithLease(30*time.Second))
+		l := f.lock(name)
 		ctx, cancel := context.WithCancel(context.Background())
-		r := b.start(ctx, l)
-		b.raw(name).waits()
+		r := f.lockAsync(ctx, l)
+		f.inspect(name).awaitSubscriber()
 		cancel()
-		b.within(time.Second, "the waiter", r.done)
-		b.want("Lock", r.err, context.Canceled)
+		f.await(time.Second, "the waiter returns", r.done)
+		f.wantErr("Lock", r.err, context.Canceled)
 		if errors.Is(r.err, holdfast.ErrNotAcquired) {
-			b.Errorf("got %v, which is ErrNotAcquired too", r.err)
+			f.Errorf("got %v, want a cancellation not to match ErrNotAcquired", r.err)
 		}
 		deadline, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 		defer cancel()
 		_, err := l.Lock(deadline)
-		b.want("Lock", err, context.DeadlineExceeded)
+		f.wantErr("Lock", err, context.DeadlineExceeded)
 		_, err = l.Lock(deadline)
-		b.want("Lock with an ended ctx", err, context.DeadlineExceeded)
-		b.mustUnlock(h)
-		b.free(l)
+		f.wantErr("Lock with an ended ctx", err, context.DeadlineExceeded)
+		f.mustUnlock(h)
+		f.wantFree(l)
 	}},
-	{"a waiter that gives up passes its place on", func(b *bed) {
-		name := b.name()
-		h := b.mustLock(b.lock(name), holdfast.WithLease(30*time.Second))
-		l := b.lock(name)
+	{"the waiters behind a canceled waiter are all served", func(f *fixture) {
+		name := f.name()
+		h := f.mustLock(f.lock(name), holdfast.WithLease(30*time.Second))
+		l := f.lock(name)
 		ctx, cancel := context.WithCancel(context.Background())
-		front := b.start(ctx, l)
-		b.raw(name).waits()
-		var behind []*held
+		front := f.lockAsync(ctx, l)
+		f.inspect(name).awaitSubscriber()
+		var behind []*lockCall
 		for range 5 {
-			behind = append(behind, b.start(b.ctx(), l))
+			behind = append(behind, f.lockAsync(f.ctx(), l))
 		}
 		cancel()
-		b.within(time.Second, "the front", front.done)
-		b.mustUnlock(h)
+		f.await(time.Second, "the first waiter returns", front.done)
+		f.mustUnlock(h)
 		for len(behind) > 0 {
-			var got *held
+			var got *lockCall
 			for _, r := range behind {
 				select {
 				case <-r.done:
@@ -94,8 +88,8 @@ var waiting = []promise{
 				}
 			}
 			if got == nil {
-				if b.Context().Err() != nil {
-					b.Fatal("a waiter was forgotten")
+				if f.Context().Err() != nil {
+					f.Fatal("a waiter was never served")
 				}
 				select {
 				case <-behind[0].done:
@@ -104,112 +98,96 @@ var waiting = []promise{
 				}
 				continue
 			}
-			b.want("Lock", got.err, nil)
+			f.wantErr("Lock", got.err, nil)
 			if got.err != nil {
 				return
 			}
-			b.mustUnlock(got.hold)
-			behind = without(behind, got)
+			f.mustUnlock(got.hold)
+			behind = slices.DeleteFunc(behind, func(c *lockCall) bool { return c == got })
 		}
 	}},
-	{"the waiters of one client are served in order of arrival", func(b *bed) {
-		if b.kind.quorum() {
-			b.Skip("a quorum lock's waiters stand in no line")
+	{"the waiters of one client are served in order of arrival", func(f *fixture) {
+		if f.kind.isQuorum() {
+			f.Skip("a quorum lock's waiters are not queued")
 		}
-		b.needsPubSub()
-		name := b.name()
-		h := b.mustLock(b.lock(name), holdfast.WithLease(30*time.Second))
-		l, inLine := b.countingLock(name)
-		// Of several members that are not asked for at once each has a line of its own.
-		ordered := b.kind.Group == "" || b.oneServer()
+		f.needsPubSub()
+		name := f.name()
+		h := f.mustLock(f.lock(name), holdfast.WithLease(30*time.Second))
+		l, waiters := f.countingLock(name)
+		// Members that are acquired in separate calls each have their own local queue.
+		ordered := f.kind.Group == "" || f.onOneServer()
 		order := make(chan int, 10)
 		var wg sync.WaitGroup
 		defer wg.Wait()
 		for i := range 10 {
 			wg.Go(func() {
-				got, err := l.Lock(b.ctx())
+				got, err := l.Lock(f.ctx())
 				if err != nil {
-					b.Errorf("Lock: %v", err)
+					f.Errorf("Lock: %v", err)
 				}
 				order <- i
 				if got != nil {
-					b.mustUnlockAsync(got)
+					f.unlockInGoroutine(got)
 				}
 			})
-			redistest.Eventually(b.T, 5*time.Second, "a waiter is in line", func() bool { return inLine() == int64(i+1) })
+			redistest.Eventually(f.T, 5*time.Second, "the waiter is queued", func() bool { return waiters() == int64(i+1) })
 		}
-		b.mustUnlock(h)
+		f.mustUnlock(h)
 		for want := range 10 {
 			select {
 			case got := <-order:
 				if got != want && ordered {
-					b.Errorf("got waiter %d, want %d", got, want)
+					f.Errorf("got waiter %d, want %d", got, want)
 				}
 			case <-time.After(redistest.Limit(time.Second)):
-				b.Fatalf("waiter %d was not served", want)
+				f.Fatalf("waiter %d was not served", want)
 			}
 		}
 	}},
-	{"nothing is left behind: no key, no subscription", func(b *bed) {
-		name := b.name()
-		raw := b.raw(name)
-		l, other := b.lock(name), b.lock(name)
+	{"contention leaves no key and no subscription behind", func(f *fixture) {
+		name := f.name()
+		stored := f.inspect(name)
+		l, other := f.lock(name), f.lock(name)
 		for range 3 {
-			h := b.mustLock(l)
-			next := b.start(b.ctx(), other)
-			raw.waits()
-			b.mustUnlock(h)
-			b.within(3*time.Second, "the waiter", next.done)
-			b.want("Lock", next.err, nil)
-			b.mustUnlock(next.hold)
+			h := f.mustLock(l)
+			next := f.lockAsync(f.ctx(), other)
+			stored.awaitSubscriber()
+			f.mustUnlock(h)
+			f.await(3*time.Second, "the waiter acquires", next.done)
+			f.wantErr("Lock", next.err, nil)
+			f.mustUnlock(next.hold)
 		}
-		raw.gone()
-		redistest.Eventually(b.T, 10*time.Second, "no subscription is left", func() bool { return raw.subscribers() == 0 })
+		stored.wantNoKeys()
+		redistest.Eventually(f.T, 10*time.Second, "no subscription is left", func() bool { return stored.subscribers() == 0 })
 	}},
-	{"Close wakes waiters, ends holds, leaves their keys, and Unlock still releases", func(b *bed) {
-		name := b.name()
-		clients, other := b.clients(), b.lock(name)
-		l := b.of(clients, name)
-		h := b.mustLock(l, holdfast.WithLease(30*time.Second))
-		ctx := h.Context(b.ctx())
-		var waiters []*held
+	{"Close ends waits and holds, and leaves the keys until Unlock", func(f *fixture) {
+		name := f.name()
+		clients, other := f.clients(), f.lock(name)
+		l := f.lockOf(clients, name)
+		h := f.mustLock(l, holdfast.WithLease(30*time.Second))
+		ctx := h.Context(f.ctx())
+		var waiters []*lockCall
 		for range 3 {
-			waiters = append(waiters, b.start(b.ctx(), l))
+			waiters = append(waiters, f.lockAsync(f.ctx(), l))
 		}
-		b.raw(name).waits()
+		f.inspect(name).awaitSubscriber()
 		for _, c := range clients {
-			b.want("Close", c.Close(), nil)
+			f.wantErr("Close", c.Close(), nil)
 		}
 		for _, w := range waiters {
-			b.within(time.Second, "a waiter", w.done)
-			b.want("Lock", w.err, holdfast.ErrClosed)
+			f.await(time.Second, "a waiter returns", w.done)
+			f.wantErr("Lock", w.err, holdfast.ErrClosed)
 		}
-		b.within(time.Second, "Done", h.Done())
-		b.want("Err", h.Err(), holdfast.ErrClosed)
-		b.want("cause", context.Cause(ctx), holdfast.ErrClosed)
-		b.busy(other)
-		_, err := l.Lock(b.ctx())
-		b.want("Lock after Close", err, holdfast.ErrClosed)
-		_, err = l.IsLocked(b.ctx())
-		b.want("IsLocked after Close", err, holdfast.ErrClosed)
-		b.want("second Close", clients[0].Close(), nil)
-		b.want("Unlock after Close", h.Unlock(b.ctx()), nil)
-		b.free(other)
+		f.await(time.Second, "the hold ends", h.Done())
+		f.wantErr("Err", h.Err(), holdfast.ErrClosed)
+		f.wantErr("cause", context.Cause(ctx), holdfast.ErrClosed)
+		f.wantBusy(other)
+		_, err := l.Lock(f.ctx())
+		f.wantErr("Lock after Close", err, holdfast.ErrClosed)
+		_, err = l.IsLocked(f.ctx())
+		f.wantErr("IsLocked after Close", err, holdfast.ErrClosed)
+		f.wantErr("second Close", clients[0].Close(), nil)
+		f.wantErr("Unlock after Close", h.Unlock(f.ctx()), nil)
+		f.wantFree(other)
 	}},
-}
-
-func without(list []*held, gone *held) (rest []*held) {
-	for _, r := range list {
-		if r != gone {
-			rest = append(rest, r)
-		}
-	}
-	return rest
-}
-
-// mustUnlockAsync is mustUnlock for goroutines, which must not call Fatal.
-func (b *bed) mustUnlockAsync(h holdfast.Hold) {
-	if err := h.Unlock(b.ctx()); err != nil {
-		b.Errorf("Unlock: %v", err)
-	}
 }

@@ -3,6 +3,7 @@ package locktest
 import (
 	"context"
 	"errors"
+	"strconv"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -16,26 +17,25 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest/simnet"
 )
 
-// This file has the promises of the advisory queue. A client falls back to unordered
-// waiting if the queue fails, so no other promise would notice that.
-
 // RunLockQueues runs the part of [RunShared] that is about the advisory queues of locks.
 // It needs no permissions for semaphores or latches.
 func RunLockQueues(t *testing.T, backend Backend) { run(t, Kind{}, backend, lockQueues) }
 
-var lockQueues = []promise{
-	{"the waiters of a plain lock are served in order", func(b *bed) {
-		b.servesInOrder(func(c *holdfast.Client, name string) acquireFunc { return c.RLock(name).Lock })
+// lockQueues and semaphoreQueues check the advisory queue. A client falls back to
+// unordered waiting if the queue fails, so no other scenario would notice that.
+var lockQueues = []scenario{
+	{"the waiters of a plain lock are served in order", func(f *fixture) {
+		f.servesInOrder(func(c *holdfast.Client, name string) acquireFunc { return c.RLock(name).Lock })
 	}},
-	{"the waiters of a write lock are served in order", func(b *bed) { b.servesInOrder(writeLock) }},
-	{"waiting readers are admitted together", func(b *bed) { b.admitsTogether(writeLock, readLock) }},
+	{"the waiters of a write lock are served in order", func(f *fixture) { f.servesInOrder(writeLock) }},
+	{"waiting readers are admitted together", func(f *fixture) { f.admitsTogether(writeLock, readLock) }},
 	{"the mark of a queued writer lasts until the writer dies", deadWriter},
 }
 
-var semaphoreQueues = []promise{
-	{"the waiters of a semaphore are served in order", func(b *bed) { b.servesInOrder(permitsOf(1, 1)) }},
-	{"callers that fit into a semaphore are admitted together", func(b *bed) {
-		b.admitsTogether(permitsOf(crowd, crowd), permitsOf(1, crowd))
+var semaphoreQueues = []scenario{
+	{"the waiters of a semaphore are served in order", func(f *fixture) { f.servesInOrder(permitsOf(1, 1)) }},
+	{"callers that fit into a semaphore are admitted together", func(f *fixture) {
+		f.admitsTogether(permitsOf(crowd, crowd), permitsOf(1, crowd))
 	}},
 }
 
@@ -62,23 +62,24 @@ func permitsOf(n, size int) opener {
 	}
 }
 
-// servesInOrder has three clients wait twice: briefly, and then for so long that only their
-// checks keep their entries. Where there is no order, they must still all be served.
-func (b *bed) servesInOrder(open opener) {
-	c, tap := b.contest(), new(tap)
+// servesInOrder makes three clients wait twice: briefly, and then for so long that only
+// their checks keep their entries. On a backend without the queue, they must still all be
+// served.
+func (f *fixture) servesInOrder(open opener) {
+	c, hook := f.contest(), new(attemptHook)
 	holder, waiters := open(c.client(), c.name), make([]acquireFunc, 3)
 	for i := range waiters {
-		waiters[i] = open(c.tapped(tap), c.name)
+		waiters[i] = open(c.clientsWithHook(hook)[0], c.name)
 	}
 	var hold holdfast.Hold
 	handOver := func() int {
-		b.mustUnlock(hold)
+		f.mustUnlock(hold)
 		got := c.next(20 * time.Millisecond)
-		hold = b.ledger.enter(c.name, got.hold)
+		hold = f.ledger.record(c.name, got.hold)
 		return got.waiter
 	}
-	if b.backend.NoPubSub || b.backend.NoQueue {
-		hold = b.ledger.enter(c.name, c.acquire(holder))
+	if f.backend.NoPubSub || f.backend.NoQueue {
+		hold = f.ledger.record(c.name, c.acquire(holder))
 		for i, waiter := range waiters {
 			c.start(i, waiter)
 		}
@@ -86,12 +87,12 @@ func (b *bed) servesInOrder(open opener) {
 		for range waiters {
 			handOver()
 		}
-		b.mustUnlock(hold)
+		f.mustUnlock(hold)
 		c.awaitCleanup()
 		return
 	}
 	for _, rests := range []bool{false, true} {
-		hold = b.ledger.enter(c.name, c.acquire(holder))
+		hold = f.ledger.record(c.name, c.acquire(holder))
 		for i, waiter := range waiters {
 			c.queue.Add(func() { c.start(i, waiter) })
 		}
@@ -99,10 +100,10 @@ func (b *bed) servesInOrder(open opener) {
 			for i := range waiters {
 				c.queue.AwaitResting(i)
 			}
-			c.rest(tap)
+			c.rest(hook)
 		}
 		c.queue.Serve(rests, handOver)
-		b.mustUnlock(hold)
+		f.mustUnlock(hold)
 	}
 	c.awaitCleanup()
 }
@@ -110,59 +111,59 @@ func (b *bed) servesInOrder(open opener) {
 // crowd is the number of callers that admitsTogether expects to hold a lock concurrently.
 const crowd = 48
 
-// admitsTogether has the callers of two clients wait for one holder. They must all be
+// admitsTogether makes the callers of two clients wait for one holder. They must all be
 // admitted in far fewer round trips than there are callers in a client.
-func (b *bed) admitsTogether(holder, waiter opener) {
-	c := b.contest()
+func (f *fixture) admitsTogether(holder, waiter opener) {
+	c := f.contest()
 	hold := c.acquire(holder(c.client(), c.name))
 	waiters := []acquireFunc{waiter(c.client(), c.name), waiter(c.client(), c.name)}
 	for i := range crowd {
 		c.start(i, waiters[i%len(waiters)])
 	}
 	c.awaitEntries(len(waiters))
-	b.mustUnlock(hold)
+	f.mustUnlock(hold)
 	start, holds := time.Now(), make([]holdfast.Hold, crowd)
 	for i := range holds {
 		holds[i] = c.next(time.Second).hold
 	}
 	if got, limit := time.Since(start), 12*redistest.RoundTrip; simnet.Virtual() && got > limit {
-		b.Errorf("got all holds after %v, want at most %v", got, limit)
+		f.Errorf("got all holds after %v, want at most %v", got, limit)
 	}
-	b.concurrently(crowd, func(i int) error { return holds[i].Unlock(b.ctx()) })
+	f.concurrently(crowd, func(i int) error { return holds[i].Unlock(f.ctx()) })
 	c.awaitCleanup()
 }
 
-// deadWriter has a writer wait for a reader. The queue's script renews the writer's mark
-// and removes it with the entry, and has to derive the mark's key for that.
-func deadWriter(b *bed) {
-	if b.backend.NoQueue {
-		b.Skip("no writer is queued")
+// deadWriter makes a writer wait for a reader. The queue's script renews the writer's
+// mark and removes it with the entry, and has to derive the mark's key for that.
+func deadWriter(f *fixture) {
+	if f.backend.NoQueue {
+		f.Skip("no writer is queued")
 	}
-	c, tap := b.contest(), new(tap)
-	first, writer := c.acquire(readLock(c.client(), c.name)), c.tapped(tap)
-	c.queue.Add(func() { b.start(b.Context(), writer.ReadWriteLock(c.name).WriteLock()) })
-	c.rest(tap)
-	redistest.Eventually(b, advisory.RestInterval, "the writer renews its mark", func() bool {
+	c, hook := f.contest(), new(attemptHook)
+	first, writer := c.acquire(readLock(c.client(), c.name)), c.clientsWithHook(hook)[0]
+	c.queue.Add(func() { f.lockAsync(f.Context(), writer.ReadWriteLock(c.name).WriteLock()) })
+	c.rest(hook)
+	redistest.Eventually(f, advisory.RestInterval, "the writer renews its mark", func() bool {
 		return c.markTTL() > advisory.MarkLease/2
 	})
 
-	tap.dead.Store(true)
+	hook.dead.Store(true)
 	c.start(0, readLock(c.client(), c.name))
 	second := c.next(time.Second).hold
-	redistest.Eventually(b, 0, "the dead writer's mark is removed", func() bool { return c.markTTL() < 0 })
+	redistest.Eventually(f, 0, "the dead writer's mark is removed", func() bool { return c.markTTL() < 0 })
 
 	// If the reader entered during a pause of the reservation, the dead entry is still there.
 	_ = writer.Close() // which cannot reach Redis
 	c.queue.Add(func() { c.start(0, writeLock(c.client(), c.name)) })
-	b.mustUnlock(first)
-	b.mustUnlock(second)
-	b.mustUnlock(c.next(time.Second).hold)
+	f.mustUnlock(first)
+	f.mustUnlock(second)
+	f.mustUnlock(c.next(time.Second).hold)
 	c.awaitCleanup()
 }
 
 // A contest is one lock and the calls that wait for it.
 type contest struct {
-	*bed
+	*fixture
 	name   string
 	rdb    redis.UniversalClient // without the backend's hook or user
 	queue  *AdvisoryQueue
@@ -176,15 +177,15 @@ type grant struct {
 	err    error
 }
 
-func (b *bed) contest() *contest {
-	name := b.name()
-	rdb := b.raw(name).servers[0]
-	return &contest{b, name, rdb, NewAdvisoryQueue(b, rdb, b.key(name)), make(chan grant, crowd)}
+func (f *fixture) contest() *contest {
+	name := f.name()
+	rdb := f.inspect(name).servers[0]
+	return &contest{f, name, rdb, NewAdvisoryQueue(f, rdb, f.key(name)), make(chan grant, crowd)}
 }
 
 func (c *contest) client() *holdfast.Client { return c.clients()[0] }
 
-// start begins a call. Its lease outlasts the promise, so no waiter wakes up for its end.
+// start begins a call. Its lease outlasts the scenario, so no waiter wakes up for its end.
 func (c *contest) start(waiter int, acquire acquireFunc) {
 	go func() {
 		h, err := acquire(c.Context(), holdfast.WithLease(10*time.Minute))
@@ -217,12 +218,12 @@ func (c *contest) awaitEntries(n int) {
 	if c.backend.NoQueue {
 		n = 0
 	}
-	redistest.Eventually(c, 0, "the queue has "+itoa(int64(n))+" entries", func() bool { return len(c.queue.stored()) == n })
+	redistest.Eventually(c, 0, "the queue has "+strconv.Itoa(n)+" entries", func() bool { return len(c.queue.stored()) == n })
 }
 
 // rest lets resting waiters check their entries: once in real time, and otherwise for
 // longer than an entry lasts. A waiter whose check fails would make an attempt.
-func (c *contest) rest(waiters *tap) {
+func (c *contest) rest(waiters *attemptHook) {
 	c.Helper()
 	if !simnet.Virtual() {
 		time.Sleep(advisory.RestInterval + time.Second)
@@ -255,41 +256,27 @@ func (c *contest) awaitCleanup() {
 	}
 	if !c.backend.NoPubSub {
 		redistest.Eventually(c, 5*time.Second, "no subscription is left", func() bool {
-			return subscribers(c.bed, c.rdb, "redisson*:{"+c.backend.NamePrefix+c.name+"}") == 0
+			return subscribers(c.fixture, c.rdb, "redisson*:{"+c.backend.NamePrefix+c.name+"}") == 0
 		})
 	}
 }
 
-// A tap is a hook that counts the attempts that go through the advisory queue. Once dead is
-// set it lets no command pass, as if the process had been killed.
-type tap struct {
+// An attemptHook counts the attempts that go through the advisory queue. Once dead is
+// set, it fails every command, as if the process had been killed.
+type attemptHook struct {
 	attempts atomic.Int64
 	dead     atomic.Bool
 }
 
-// tapped returns a new client with the tap as its last hook.
-func (c *contest) tapped(t *tap) *holdfast.Client {
-	c.Helper()
-	with := *c.bed
-	with.backend.Connect = func(rdb redis.UniversalClient) redis.UniversalClient {
-		if c.backend.Connect != nil {
-			rdb = c.backend.Connect(rdb)
-		}
-		rdb.AddHook(t)
-		return rdb
-	}
-	return with.clients()[0]
-}
+func (*attemptHook) DialHook(next redis.DialHook) redis.DialHook { return next }
 
-func (*tap) DialHook(next redis.DialHook) redis.DialHook { return next }
-
-func (t *tap) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+func (t *attemptHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	return func(ctx context.Context, cmd redis.Cmder) error {
 		return t.pass(func() error { return next(ctx, cmd) }, cmd)
 	}
 }
 
-func (t *tap) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+func (t *attemptHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
 	return func(ctx context.Context, cmds []redis.Cmder) error {
 		return t.pass(func() error { return next(ctx, cmds) }, cmds...)
 	}
@@ -297,7 +284,7 @@ func (t *tap) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessP
 
 var errDead = errors.New("the process is dead")
 
-func (t *tap) pass(send func() error, cmds ...redis.Cmder) error {
+func (t *attemptHook) pass(send func() error, cmds ...redis.Cmder) error {
 	if t.dead.Load() {
 		for _, cmd := range cmds {
 			cmd.SetErr(errDead)

@@ -78,7 +78,8 @@ func (q *AdvisoryQueue) Serve(slow bool, handOver func() (waiter int)) {
 		expiry, got := q.expiry(left[0]), handOver()
 		switch took := time.Since(start); {
 		case got == want:
-		case simnet.Virtual(), took < min(shortestOffer, expiry.Sub(start))-time.Millisecond: // Redis rounds down
+		// Redis rounds down.
+		case simnet.Virtual(), took < min(shortestOffer, expiry.Sub(start))-time.Millisecond:
 			q.t.Fatalf("got waiter %d after %v, want waiter %d", got, took, want)
 		default:
 			q.t.Logf("waiter %d missed its turn, and waiter %d was served after %v", want, got, took)
