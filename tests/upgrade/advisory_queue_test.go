@@ -13,51 +13,51 @@ import (
 // format3 covers the advisory queue. The waiters of that version poll every 600 ms unless
 // they are the head, and those of the current one rest.
 var format3 = []scenario{
-	{"queued for a plain lock", func(s *scene) { sharedQueue(s, "plain", "plain", "plain") }},
-	{"queued for a semaphore", func(s *scene) { sharedQueue(s, "semaphore", "semaphore", "semaphore") }},
-	{"queued behind a writer", func(s *scene) { sharedQueue(s, "write", "write", "read") }},
-	{"queued behind a reader", func(s *scene) { sharedQueue(s, "read", "write", "write") }},
-	{"a killed waiter", func(s *scene) { killedWaiter(s, "plain", "plain", "plain") }},
-	{"a killed waiter for a permit", func(s *scene) { killedWaiter(s, "semaphore", "semaphore", "semaphore") }},
-	{"a killed writer", func(s *scene) { killedWaiter(s, "read", "write", "read") }},
+	{"queued for a plain lock", func(f *fixture) { sharedQueue(f, "plain", "plain", "plain") }},
+	{"queued for a semaphore", func(f *fixture) { sharedQueue(f, "semaphore", "semaphore", "semaphore") }},
+	{"queued behind a writer", func(f *fixture) { sharedQueue(f, "write", "write", "read") }},
+	{"queued behind a reader", func(f *fixture) { sharedQueue(f, "read", "write", "write") }},
+	{"a killed waiter", func(f *fixture) { killedWaiter(f, "plain", "plain", "plain") }},
+	{"a killed waiter for a permit", func(f *fixture) { killedWaiter(f, "semaphore", "semaphore", "semaphore") }},
+	{"a killed writer", func(f *fixture) { killedWaiter(f, "read", "write", "read") }},
 }
 
-// openQueue returns an observer of the scene's advisory queue. Of a semaphore's two
+// openQueue returns an observer of the fixture's advisory queue. Of a semaphore's two
 // permits, it leaves only one to contend for.
-func (s *scene) openQueue(kind string) *locktest.AdvisoryQueue {
+func (f *fixture) openQueue(kind string) *locktest.AdvisoryQueue {
 	if kind == "semaphore" {
-		s.a.does("spare lease semaphore "+s.name, "held")
+		f.a.do("spare lease semaphore "+f.name, "held")
 	}
-	return locktest.NewAdvisoryQueue(s.T, s.server.Client(s.T), s.name)
+	return locktest.NewAdvisoryQueue(f.T, f.server.Client(f.T), f.name)
 }
 
-// sharedQueue has four waiters of alternating versions wait for a, first briefly and then
-// until the old ones have polled many times. They must be served in order of arrival. The
-// arguments are what a, the first three waiters and the last one acquire.
-func sharedQueue(s *scene, held, wanted, lastWanted string) {
-	queue := s.openQueue(held)
-	waiters := []*worker{s.b, s.another(s.a), s.another(s.b), s.another(s.a)}
+// sharedQueue makes four waiters of alternating versions wait for a, first briefly and
+// then until the old ones have polled many times. They must be served in order of
+// arrival. The arguments are what a, the first three waiters and the last one acquire.
+func sharedQueue(f *fixture, held, wanted, lastWanted string) {
+	queue := f.openQueue(held)
+	waiters := []*worker{f.b, f.startLike(f.a), f.startLike(f.b), f.startLike(f.a)}
 	kinds := []string{wanted, wanted, wanted, lastWanted}
 	for _, id := range []string{"short", "long"} {
-		holder, waiting := s.a, slices.Clone(waiters)
-		holder.does(fmt.Sprintf("%s lease %s %s", id, held, s.name), "held")
+		holder, waiting := f.a, slices.Clone(waiters)
+		holder.do(fmt.Sprintf("%s lease %s %s", id, held, f.name), "held")
 		for i, w := range waiters {
-			queue.Add(func() { w.tell(fmt.Sprintf("%s lease %s %s", id, kinds[i], s.name)) })
+			queue.Add(func() { w.send(fmt.Sprintf("%s lease %s %s", id, kinds[i], f.name)) })
 		}
 		if id == "long" {
-			s.waitLong(queue, waiters, held == "read")
+			f.waitLong(queue, waiters, held == "read")
 		}
 		queue.Serve(id == "long", func() int {
-			holder.tell(id + " unlock")
+			holder.send(id + " unlock")
 			var next int
-			redistest.Eventually(s.T, redistest.HangTimeout, "a waiter acquires", func() bool {
-				next = slices.IndexFunc(waiting, func(w *worker) bool { return w != nil && w.said(id, "held") })
+			redistest.Eventually(f.T, redistest.HangTimeout, "a waiter acquires", func() bool {
+				next = slices.IndexFunc(waiting, func(w *worker) bool { return w != nil && w.hasReplied(id, "held") })
 				return next >= 0
 			})
 			holder, waiting[next] = waiting[next], nil
 			return next
 		})
-		holder.does(id+" unlock", "unlocked")
+		holder.do(id+" unlock", "unlocked")
 	}
 	queue.AwaitRemoval()
 }
@@ -67,12 +67,12 @@ func sharedQueue(s *scene, held, wanted, lastWanted string) {
 //
 // While the lock has room for anyone, the old script wakes every resting waiter. Each poll
 // may then cost a resting waiter a few requests, but they must not wake each other.
-func (s *scene) waitLong(queue *locktest.AdvisoryQueue, waiters []*worker, hasRoom bool) {
+func (f *fixture) waitLong(queue *locktest.AdvisoryQueue, waiters []*worker, hasRoom bool) {
 	const polls = 12
 	var current []*worker
 	var poller *worker // the last old waiter, which is not the head
 	for i, w := range waiters {
-		if w.process.Path != s.current {
+		if w.process.Path != f.current {
 			poller = w
 			continue
 		}
@@ -85,7 +85,7 @@ func (s *scene) waitLong(queue *locktest.AdvisoryQueue, waiters []*worker, hasRo
 	for _, w := range waiters {
 		before[w] = w.requests()
 	}
-	redistest.Eventually(s.T, redistest.HangTimeout, "an old waiter has polled many times", func() bool {
+	redistest.Eventually(f.T, redistest.HangTimeout, "an old waiter has polled many times", func() bool {
 		time.Sleep(advisory.CheckInterval / 2)
 		return poller.requests()-before[poller] >= polls
 	})
@@ -98,25 +98,25 @@ func (s *scene) waitLong(queue *locktest.AdvisoryQueue, waiters []*worker, hasRo
 			limit += pollers * perPoll * int(1+time.Since(start)/advisory.CheckInterval)
 		}
 		if got > limit {
-			s.Errorf("got %d requests of a resting waiter, want at most %d", got, limit)
+			f.Errorf("got %d requests of a resting waiter, want at most %d", got, limit)
 		}
 	}
 }
 
-// killedWaiter kills b while it waits for a. A waiter of a's version behind it must acquire.
-// The arguments are what the three acquire.
-func killedWaiter(s *scene, held, dead, wanted string) {
-	queue, next := s.openQueue(held), s.another(s.a)
-	s.a.does("1 lease "+held+" "+s.name, "held")
-	queue.Add(func() { s.b.tell("1 lock " + dead + " " + s.name) })
-	queue.Add(func() { next.tell("1 lease " + wanted + " " + s.name) })
-	if err := s.b.process.Process.Kill(); err != nil {
-		s.Fatal(err)
+// killedWaiter kills b while it waits for a. A waiter of a's version behind it must
+// acquire. The arguments are what the three acquire.
+func killedWaiter(f *fixture, held, dead, wanted string) {
+	queue, next := f.openQueue(held), f.startLike(f.a)
+	f.a.do("1 lease "+held+" "+f.name, "held")
+	queue.Add(func() { f.b.send("1 lock " + dead + " " + f.name) })
+	queue.Add(func() { next.send("1 lease " + wanted + " " + f.name) })
+	if err := f.b.process.Process.Kill(); err != nil {
+		f.Fatal(err)
 	}
 	if held != "read" { // a reader must get in while a still reads
-		s.a.does("1 unlock", "unlocked")
+		f.a.do("1 unlock", "unlocked")
 	}
-	next.hears("1", "held")
+	next.await("1", "held")
 }
 
 // requests returns how many operations on advisory queues the worker has sent.
@@ -125,7 +125,7 @@ func (w *worker) requests() (n int) {
 	w.mu.Lock()
 	id := fmt.Sprint("count", len(w.lines)) // unique, because each reply adds a line
 	w.mu.Unlock()
-	w.does(id+" requests", "requests")
+	w.do(id+" requests", "requests")
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, line := range w.lines {

@@ -33,36 +33,36 @@ func init() {
 	}
 }
 
-// chain has a nested call wait for the worker, which in turn waits for that call's hold.
-// The worker's hold and wait are unrelated, so this is not a deadlock.
-func chain(s *scene) {
-	theirs, ours := s.name, s.name+":ours"
-	s.a.does("1 lock plain "+theirs, "held")
-	c := newObserver(s.T, s.server, "checkout")
+// chain makes a nested call wait for the worker, which in turn waits for that call's
+// hold. The worker's hold and wait are unrelated, so this is not a deadlock.
+func chain(f *fixture) {
+	theirs, ours := f.name, f.name+":ours"
+	f.a.do("1 lock plain "+theirs, "held")
+	c := newObserver(f.T, f.server, "checkout")
 	outer := c.hold(c.RLock(ours))
-	s.a.tell("2 lock plain " + ours)
+	f.a.send("2 lock plain " + ours)
 	result := c.nest(outer, c.RLock(theirs))
 
-	owners, err := s.server.Do(s.Context(), "HKEYS", theirs).StringSlice()
+	owners, err := f.server.Do(f.Context(), "HKEYS", theirs).StringSlice()
 	if err != nil || len(owners) != 1 {
-		s.Fatalf("owners: got %q, %v, want one", owners, err)
+		f.Fatalf("owners: got %q, %v, want one", owners, err)
 	}
 	id, _, _ := strings.Cut(owners[0], ":")
-	reader := presence.Reader{Redis: s.server.Client(s.T), Key: func(name string) string { return name }}
+	reader := presence.Reader{Redis: f.server.Client(f.T), Key: func(name string) string { return name }}
 	var report presence.Report
-	redistest.Eventually(s.T, redistest.HangTimeout, "the worker publishes its hold and its wait", func() bool {
-		reports, err := reader.Read(s.Context(), []string{id}, "holds", "waits", "calls")
+	redistest.Eventually(f.T, redistest.HangTimeout, "the worker publishes its hold and its wait", func() bool {
+		reports, err := reader.Read(f.Context(), []string{id}, "holds", "waits", "calls")
 		if err != nil {
-			s.Fatal(err)
+			f.Fatal(err)
 		}
 		report = reports[id]
 		return len(report.Holds) > 0 && len(report.Waits) > 0
 	})
 	if h := report.Holds[0]; h.Lock != theirs || h.Owner != owners[0] || report.Waits[0].Lock != ours || len(report.Calls) > 0 {
-		s.Errorf("got %+v, want a hold of %q by %s, a wait for %q and no calls", report, theirs, owners[0], ours)
+		f.Errorf("got %+v, want a hold of %q by %s, a wait for %q and no calls", report, theirs, owners[0], ours)
 	}
-	process := fmt.Sprintf("worker (pid %d on ", s.a.process.Process.Pid)
-	redistest.Eventually(s.T, redistest.HangTimeout, "the waiting call's span names the worker", func() bool {
+	process := fmt.Sprintf("worker (pid %d on ", f.a.process.Process.Pid)
+	redistest.Eventually(f.T, redistest.HangTimeout, "the waiting call's span names the worker", func() bool {
 		return slices.ContainsFunc(c.spans.Started(), func(span sdktrace.ReadWriteSpan) bool {
 			// The span still uses this slice, so attribute.NewSet must not sort it.
 			return slices.ContainsFunc(span.Attributes(), func(kv attribute.KeyValue) bool {
@@ -70,34 +70,34 @@ func chain(s *scene) {
 			})
 		})
 	})
-	redistest.Eventually(s.T, redistest.HangTimeout, "the detector has had time to confirm a cycle", func() bool {
-		seq, _ := s.server.Do(s.Context(), "HGET", presence.KeyPrefix+c.id, "seq").Int()
+	redistest.Eventually(f.T, redistest.HangTimeout, "the detector has had time to confirm a cycle", func() bool {
+		seq, _ := f.server.Do(f.Context(), "HGET", presence.KeyPrefix+c.id, "seq").Int()
 		return seq > 5 || len(result) > 0
 	})
 
-	s.a.does("1 unlock", "unlocked")
-	if err := redistest.Await(s.T, redistest.HangTimeout, "the nested call returns", result); err != nil {
-		s.Errorf("the nested call: got %v, want the lock", err)
+	f.a.do("1 unlock", "unlocked")
+	if err := redistest.Await(f.T, redistest.HangTimeout, "the nested call returns", result); err != nil {
+		f.Errorf("the nested call: got %v, want the lock", err)
 	}
-	s.a.hears("2", "held")
+	f.a.await("2", "held")
 }
 
-// deadlockOfOthers has the worker share a read lock that is part of a cycle, and wait for
-// the cycle's other lock.
-func deadlockOfOthers(s *scene) {
-	shared, other := s.name, s.name+":other"
-	s.a.does("1 lock read "+shared, "held")
-	reader, writer := newObserver(s.T, s.server, "reader"), newObserver(s.T, s.server, "writer")
+// deadlockOfOthers makes the worker share a read lock that is part of a cycle, and wait
+// for the cycle's other lock. The deadlock must still be detected and resolved.
+func deadlockOfOthers(f *fixture) {
+	shared, other := f.name, f.name+":other"
+	f.a.do("1 lock read "+shared, "held")
+	reader, writer := newObserver(f.T, f.server, "reader"), newObserver(f.T, f.server, "writer")
 	reads, holds := reader.hold(reader.ReadWriteLock(shared).ReadLock()), writer.hold(writer.RLock(other))
-	s.a.tell("2 lock plain " + other)
+	f.a.send("2 lock plain " + other)
 	survivor, victim := reader.nest(reads, reader.RLock(other)), writer.nest(holds, writer.ReadWriteLock(shared).WriteLock())
-	if err := redistest.Await(s.T, redistest.HangTimeout, "the writer returns", victim); !errors.Is(err, holdfast.ErrDeadlock) {
-		s.Errorf("the writer: got %v, want ErrDeadlock", err)
+	if err := redistest.Await(f.T, redistest.HangTimeout, "the writer returns", victim); !errors.Is(err, holdfast.ErrDeadlock) {
+		f.Errorf("the writer: got %v, want ErrDeadlock", err)
 	}
-	s.a.hears("2", "held")
-	s.a.does("2 unlock", "unlocked")
-	if err := redistest.Await(s.T, redistest.HangTimeout, "the reader returns", survivor); err != nil {
-		s.Errorf("the reader: got %v, want the lock", err)
+	f.a.await("2", "held")
+	f.a.do("2 unlock", "unlocked")
+	if err := redistest.Await(f.T, redistest.HangTimeout, "the reader returns", survivor); err != nil {
+		f.Errorf("the reader: got %v, want the lock", err)
 	}
 }
 
@@ -116,7 +116,7 @@ func newObserver(t *testing.T, server *redistest.Server, name string) *observer 
 	client, err := holdfast.New(server.Client(t),
 		holdfast.WithClientID(id), holdfast.WithClientInfo(name), holdfast.WithDeadlockDetection(),
 		holdfast.WithTracerProvider(sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(spans))),
-		holdfast.WithLogger(slog.New(slog.NewTextHandler(unwanted{t}, &slog.HandlerOptions{Level: slog.LevelWarn}))))
+		holdfast.WithLogger(slog.New(slog.NewTextHandler(failOnWrite{t}, &slog.HandlerOptions{Level: slog.LevelWarn}))))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -124,9 +124,10 @@ func newObserver(t *testing.T, server *redistest.Server, name string) *observer 
 	return &observer{client, t, id, spans}
 }
 
-type unwanted struct{ t *testing.T }
+// A failOnWrite is a log destination that fails the test if anything is logged.
+type failOnWrite struct{ t *testing.T }
 
-func (u unwanted) Write(line []byte) (int, error) {
+func (u failOnWrite) Write(line []byte) (int, error) {
 	u.t.Errorf("got the log message %s, want none", line)
 	return len(line), nil
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// Format 4 adds fields to the client key and the recovery marker. TestUpgrade covers the
-// generations of latches.
+// Format 4 adds fields to the client key and the recovery marker. The old CLI must still
+// read the first, and share the second. The latch scenario covers latch generations.
 func TestFormat3IgnoresTheFieldsOfFormat4(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()

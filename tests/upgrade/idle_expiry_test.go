@@ -9,11 +9,12 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// A version that does not know WithIdleExpiry shares semaphores and a latch that have it.
-func TestIdleExpiryAlongsideAnOlderVersion(t *testing.T) {
+// The older version does not know WithIdleExpiry. It still shares the permits and the
+// count, and its operations leave the keys' TTL in place.
+func TestAnOlderVersionSharesKeysThatHaveIdleExpiry(t *testing.T) {
 	redistest.Long(t)
 	server, ctx := redistest.Start(t), t.Context()
-	old, rdb := start(t, buildOld(t, "03cc1ee", []string{"main.go", "others.go"}), server.Addr()), server.Client(t)
+	old, rdb := start(t, buildOld(t, "03cc1ee", []string{"main.go", "later_kinds.go"}), server.Addr()), server.Client(t)
 	client, err := holdfast.New(rdb)
 	if err != nil {
 		t.Fatal(err)
@@ -37,23 +38,23 @@ func TestIdleExpiryAlongsideAnOlderVersion(t *testing.T) {
 		"semaphore": func(n int) (holdfast.Hold, error) { return counted.TryAcquire(ctx, n, 0, 0) },
 		"permits":   func(n int) (holdfast.Hold, error) { return ids.TryAcquire(ctx, n, 0, 0) },
 	} {
-		old.does(kind+"1 lock "+kind+" "+kind, "held") // creates a permanent key
+		old.do(kind+"1 lock "+kind+" "+kind, "held") // creates a permanent key
 		h, err := tryAcquire(1)
 		want("TryAcquire", err, nil)
-		old.does(kind+"2 try "+kind+" "+kind, "not acquired")
+		old.do(kind+"2 try "+kind+" "+kind, "not acquired")
 		want("Unlock", h.Unlock(ctx), nil)
 		_, err = tryAcquire(2)
 		want("TryAcquire of both permits", err, holdfast.ErrNotAcquired)
-		old.does(kind+"1 unlock", "unlocked")
+		old.do(kind+"1 unlock", "unlocked")
 		wantTTL(kind)
 	}
 
 	run := client.CountDownLatch("run", hourly)
 	_, err = run.TrySetCount(ctx, 2)
 	want("TrySetCount", err, nil)
-	old.tell("wait lock countdown-end run")
-	old.does("count lock countdown run", "done")
+	old.send("wait lock countdown-end run")
+	old.do("count lock countdown run", "done")
 	wantTTL("run")
 	want("CountDown", run.CountDown(ctx), nil)
-	old.hears("wait", "done")
+	old.await("wait", "done")
 }

@@ -30,7 +30,8 @@ type oldClient struct {
 	PID                     int
 }
 
-// The old CLI's top needs a terminal, but reads only what its ls and show read.
+// The old CLI's ls and show must report holders and waiters although their client keys
+// have new fields. Its top needs a terminal, but reads only what those two read.
 func TestTheOldCLIReadsNewClientKeys(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
@@ -90,19 +91,4 @@ func TestTheOldCLIReadsNewClientKeys(t *testing.T) {
 			}
 		}
 	}
-}
-
-// buildOldCLI compiles the CLI of an older commit, with the current dependencies.
-func buildOldCLI(t *testing.T, commit string) string {
-	t.Helper()
-	library := t.TempDir()
-	archive, dir := filepath.Join(library, "old.tar"), filepath.Join(library, "cmd", "holdfast")
-	if exec.Command("git", "-C", "../..", "archive", "-o", archive, commit).Run() != nil {
-		redistest.SkipMissing(t, "the full git history (git fetch --unshallow)")
-	}
-	run(t, library, "tar", "-xf", archive, "--exclude", "go.work")
-	run(t, "../..", "cp", "go.mod", library)
-	run(t, "../../cmd/holdfast", "cp", "go.mod", "go.sum", dir)
-	run(t, dir, "go", "mod", "edit", "-replace", "github.com/holdfast-go/holdfast="+library)
-	return build(t, dir)
 }

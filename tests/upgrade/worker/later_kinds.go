@@ -14,21 +14,21 @@ func init() {
 		options = []holdfast.AcquireOption
 	)
 	two := holdfast.WithInitialPermits(2)
-	others["read"] = func(ctx context.Context, c client, name string, opts options) (holdfast.Hold, error) {
+	laterKinds["read"] = func(ctx context.Context, c client, name string, opts options) (holdfast.Hold, error) {
 		return c.ReadWriteLock(name).ReadLock().Lock(ctx, opts...)
 	}
-	others["write"] = func(ctx context.Context, c client, name string, opts options) (holdfast.Hold, error) {
+	laterKinds["write"] = func(ctx context.Context, c client, name string, opts options) (holdfast.Hold, error) {
 		return c.ReadWriteLock(name).WriteLock().Lock(ctx, opts...)
 	}
-	others["downgrade"] = func(ctx context.Context, c client, name string, opts options) (holdfast.Hold, error) {
-		write, err := others["write"](ctx, c, name, opts)
+	laterKinds["downgrade"] = func(ctx context.Context, c client, name string, opts options) (holdfast.Hold, error) {
+		write, err := laterKinds["write"](ctx, c, name, opts)
 		if err != nil {
 			return nil, err
 		}
-		read, err := others["read"](write.Context(ctx), c, name, opts)
+		read, err := laterKinds["read"](write.Context(ctx), c, name, opts)
 		return read, errors.Join(err, write.Unlock(ctx))
 	}
-	others["fenced"] = func(ctx context.Context, c client, name string, opts options) (holdfast.Hold, error) {
+	laterKinds["fenced"] = func(ctx context.Context, c client, name string, opts options) (holdfast.Hold, error) {
 		h, err := c.FencedLock(name).Lock(ctx, opts...)
 		if err == nil {
 			token, _ := holdfast.FencingToken(h.Context(ctx))
@@ -36,20 +36,20 @@ func init() {
 		}
 		return h, err
 	}
-	others["semaphore"] = func(ctx context.Context, c client, name string, opts options) (holdfast.Hold, error) {
+	laterKinds["semaphore"] = func(ctx context.Context, c client, name string, opts options) (holdfast.Hold, error) {
 		return c.Semaphore(name, two).Acquire(ctx, 1, opts...)
 	}
-	others["permits"] = func(ctx context.Context, c client, name string, opts options) (holdfast.Hold, error) {
+	laterKinds["permits"] = func(ctx context.Context, c client, name string, opts options) (holdfast.Hold, error) {
 		return c.PermitSemaphore(name, two).Acquire(ctx, 1, opts...)
 	}
-	others["count-of-2"] = func(ctx context.Context, c client, name string, _ options) (holdfast.Hold, error) {
+	laterKinds["count-of-2"] = func(ctx context.Context, c client, name string, _ options) (holdfast.Hold, error) {
 		_, err := c.CountDownLatch(name).TrySetCount(ctx, 2)
 		return nil, err
 	}
-	others["countdown"] = func(ctx context.Context, c client, name string, _ options) (holdfast.Hold, error) {
+	laterKinds["countdown"] = func(ctx context.Context, c client, name string, _ options) (holdfast.Hold, error) {
 		return nil, c.CountDownLatch(name).CountDown(ctx)
 	}
-	others["countdown-end"] = func(ctx context.Context, c client, name string, _ options) (holdfast.Hold, error) {
+	laterKinds["countdown-end"] = func(ctx context.Context, c client, name string, _ options) (holdfast.Hold, error) {
 		return nil, c.CountDownLatch(name).Wait(ctx)
 	}
 }

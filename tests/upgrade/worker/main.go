@@ -1,11 +1,12 @@
-// Command worker holds and waits for locks as it is told. TestUpgrade builds it with this version of the library and with older
-// ones, so this file uses only what all have.
+// Command worker acquires and releases locks on request. The upgrade tests build it
+// against this version of the library and against older ones, so this file uses only the
+// API that all of them have.
 //
-// It reads lines from its standard input and answers each with "<id> <what came of it>":
+// It reads commands from standard input, and replies to each with "<id> <result>":
 //
-//	<id> lock|try <kind> <name>...    held, or the error; later "ended", when the hold has. done, where there is nothing to hold
+//	<id> lock|try <kind> <name>...    held or the error, and later ended; done for a latch
 //	<id> lease <kind> <name>...       like lock, with a fixed lease of ten minutes
-//	<id> requests                     requests <how many operations on advisory queues it has sent>
+//	<id> requests                     requests <advisory queue operations so far>
 //	<id> unlock                       unlocked, or the error
 //	<id> force <kind> <name>...       freed, or free
 //	<id> contend <kind> <name>        failed, after an error; see contend
@@ -67,11 +68,12 @@ func (w *worker) lock(kind string, names []string) holdfast.Lock {
 	return w.client.RLock(names[0])
 }
 
-// others are the kinds that not all versions have: nil is the hold of one that has none.
-var others = map[string]func(ctx context.Context, c *holdfast.Client, name string, opts []holdfast.AcquireOption) (holdfast.Hold, error){}
+// laterKinds has the kinds that the first version lacks; later_kinds.go adds them. The
+// operations of a latch return a nil hold.
+var laterKinds = map[string]func(ctx context.Context, c *holdfast.Client, name string, opts []holdfast.AcquireOption) (holdfast.Hold, error){}
 
 func (w *worker) acquire(ctx context.Context, kind string, names []string, opts []holdfast.AcquireOption) (holdfast.Hold, error) {
-	if other := others[kind]; other != nil {
+	if other := laterKinds[kind]; other != nil {
 		return other(ctx, w.client, names[0], opts)
 	}
 	return w.lock(kind, names).Lock(ctx, opts...)

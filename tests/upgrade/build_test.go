@@ -1,0 +1,59 @@
+package upgrade
+
+import (
+	"os/exec"
+	"path/filepath"
+	"testing"
+
+	"github.com/holdfast-go/holdfast/internal/redistest"
+)
+
+func run(t *testing.T, dir, name string, args ...string) {
+	t.Helper()
+	cmd := exec.Command(name, args...)
+	cmd.Dir = dir
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %v\n%s", cmd, err, out)
+	}
+}
+
+// build compiles the worker in dir.
+func build(t *testing.T, dir string) string {
+	t.Helper()
+	program := filepath.Join(t.TempDir(), "worker")
+	run(t, dir, "go", "build", "-ldflags=-s -w", "-o", program, ".")
+	return program
+}
+
+// buildOld compiles the worker against an older commit of the library. It uses the
+// current dependencies, which are already downloaded and compiled.
+func buildOld(t *testing.T, commit string, files []string) string {
+	t.Helper()
+	library, worker := t.TempDir(), t.TempDir()
+	archive := filepath.Join(library, "old.tar")
+	if out, err := exec.Command("git", "-C", "../..", "archive", "-o", archive, commit).CombinedOutput(); err != nil {
+		t.Logf("git archive: %s", out)
+		redistest.SkipMissing(t, "the full git history (git fetch --unshallow)")
+	}
+	run(t, library, "tar", "-xf", archive)
+	run(t, "../..", "cp", "go.mod", library)
+	run(t, "../../cmd/holdfast", "cp", "go.mod", "go.sum", worker)
+	run(t, "worker", "cp", append(files, worker)...)
+	run(t, worker, "go", "mod", "edit", "-module", "worker", "-replace", "github.com/holdfast-go/holdfast="+library)
+	return build(t, worker)
+}
+
+// buildOldCLI compiles the CLI of an older commit, with the current dependencies.
+func buildOldCLI(t *testing.T, commit string) string {
+	t.Helper()
+	library := t.TempDir()
+	archive, dir := filepath.Join(library, "old.tar"), filepath.Join(library, "cmd", "holdfast")
+	if exec.Command("git", "-C", "../..", "archive", "-o", archive, commit).Run() != nil {
+		redistest.SkipMissing(t, "the full git history (git fetch --unshallow)")
+	}
+	run(t, library, "tar", "-xf", archive, "--exclude", "go.work")
+	run(t, "../..", "cp", "go.mod", library)
+	run(t, "../../cmd/holdfast", "cp", "go.mod", "go.sum", dir)
+	run(t, dir, "go", "mod", "edit", "-replace", "github.com/holdfast-go/holdfast="+library)
+	return build(t, dir)
+}
