@@ -1,5 +1,7 @@
-// Package dashboard_test runs the queries of docs/grafana.json and of docs/observability.md as Prometheus
-// does, on what it would scrape of a program that locks.
+// Package dashboard_test checks the Grafana dashboard in docs/grafana.json and the alerts
+// in docs/observability.md. It records the metrics of a healthy and of a faulty workload
+// in virtual time, and evaluates every query with Prometheus's own engine. Each alert
+// must fire only for the faulty workload, and each metric must appear on a panel.
 package dashboard_test
 
 import (
@@ -16,11 +18,11 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 )
 
-// A query stands somewhere: in a panel of the dashboard, or below a sentence of the page.
-type query struct{ where, text string }
+// A query is the PromQL of a dashboard panel or of an alert, with its title.
+type query struct{ title, text string }
 
-// A board is what this test reads of the dashboard.
-type board struct {
+// dashboardJSON is the part of the dashboard's definition that the tests read.
+type dashboardJSON struct {
 	Templating struct {
 		List []struct{ Name, Definition string }
 	}
@@ -30,15 +32,15 @@ type board struct {
 	}
 }
 
-func readBoard(t *testing.T) (b board) {
+func readDashboard(t *testing.T) (b dashboardJSON) {
 	t.Helper()
-	if err := json.Unmarshal(read(t, "grafana.json"), &b); err != nil {
+	if err := json.Unmarshal(readDoc(t, "grafana.json"), &b); err != nil {
 		t.Fatal(err)
 	}
 	return b
 }
 
-func read(t *testing.T, page string) []byte {
+func readDoc(t *testing.T, page string) []byte {
 	t.Helper()
 	text, err := os.ReadFile("../../docs/" + page)
 	if err != nil {
@@ -47,32 +49,35 @@ func read(t *testing.T, page string) []byte {
 	return text
 }
 
-// Grafana's types have every field of the file, and the file every field that they need.
-func TestTheDashboardIsOneForGrafana(t *testing.T) {
+// The file has no unknown field, and lacks no required one.
+func TestTheDashboardMatchesGrafanasSchema(t *testing.T) {
 	plugins.RegisterDefaultPlugins()
-	//lint:ignore SA1019 the newer schema is none for Grafana 12 and older
-	err := new(dashboard.Dashboard).UnmarshalJSONStrict(read(t, "grafana.json"))
-	if err != nil && err.Error() != "" { // an empty list of errors comes back as an error too
+	//lint:ignore SA1019 Grafana 12 and older do not support the newer schema
+	err := new(dashboard.Dashboard).UnmarshalJSONStrict(readDoc(t, "grafana.json"))
+	if err != nil && err.Error() != "" { // an empty list of errors is also non-nil
 		t.Error(err)
 	}
 }
 
-// allLocks is what Grafana puts in place of variables when nothing is chosen.
-var allLocks = strings.NewReplacer("$__rate_interval", "1m", "$__range", "1h", "$lock", ".*", "$job", ".*")
+// defaultVariables substitutes the values that Grafana uses when nothing is selected.
+var defaultVariables = strings.NewReplacer("$__rate_interval", "1m", "$__range", "1h", "$lock", ".*", "$job", ".*")
 
+// panels returns the queries of the dashboard's panels.
 func panels(t *testing.T) (all []query) {
 	t.Helper()
-	for _, p := range readBoard(t).Panels {
+	for _, p := range readDashboard(t).Panels {
 		for _, target := range p.Targets {
-			all = append(all, query{p.Title + " " + target.RefID, allLocks.Replace(target.Expr)})
+			all = append(all, query{p.Title + " " + target.RefID, defaultVariables.Replace(target.Expr)})
 		}
 	}
 	return all
 }
 
+// alerts returns the PromQL blocks of docs/observability.md. The title of each is the
+// start of the line before it.
 func alerts(t *testing.T) (all []query) {
 	t.Helper()
-	blocks := strings.Split(string(read(t, "observability.md")), "\n```promql\n")
+	blocks := strings.Split(string(readDoc(t, "observability.md")), "\n```promql\n")
 	for i, block := range blocks[1:] {
 		before := strings.TrimSpace(blocks[i])
 		what, _, _ := strings.Cut(before[strings.LastIndex(before, "\n")+1:], ":")
@@ -82,25 +87,25 @@ func alerts(t *testing.T) (all []query) {
 	return all
 }
 
-// An alert speaks when there is a reason, and only then.
-func TestAlertsTellABadDayFromAGoodOne(t *testing.T) {
-	good, bad := goodDay(t), badDay(t)
+func TestEveryAlertFiresOnlyForTheFaultyWorkload(t *testing.T) {
+	healthy, faulty := recordHealthyWorkload(t), recordFaultyWorkload(t)
 	for _, q := range alerts(t) {
-		t.Run(q.where, func(t *testing.T) {
-			bad.names(t, q.text)
-			if len(bad.minutes(t, q.text)) == 0 {
-				t.Errorf("silent on the bad day:\n%s", q.text)
+		t.Run(q.title, func(t *testing.T) {
+			faulty.checkSelectors(t, q.text)
+			if len(faulty.minutesWithData(t, q.text)) == 0 {
+				t.Errorf("faulty workload: got no alert, want one:\n%s", q.text)
 			}
-			if at := good.minutes(t, q.text); len(at) > 0 {
-				t.Errorf("on the good day it speaks %d times, first %v after the start:\n%s", len(at), at[0], q.text)
+			if at := healthy.minutesWithData(t, q.text); len(at) > 0 {
+				t.Errorf("healthy workload: got %d alerts, the first after %v, want none:\n%s", len(at), at[0], q.text)
 			}
 		})
 	}
 }
 
-// The bad day reaches the SDK's limit. This one reaches only the client's.
+// The faulty workload reaches the SDK's cardinality limit. The overflow alert and panel
+// must also have data if only the client's limit on lock names is reached.
 func TestTheOverflowQueriesCoverTheClientsNameLimit(t *testing.T) {
-	d := scrapeWhile(t, 0, func(p program) {
+	r := record(t, 0, func(p program) {
 		for i := range 1000 {
 			if err := p.CountDownLatch(fmt.Sprint("run:", i)).Wait(p.Context()); err != nil {
 				p.Error(err)
@@ -110,9 +115,9 @@ func TestTheOverflowQueriesCoverTheClientsNameLimit(t *testing.T) {
 	})
 	checked := 0
 	for _, q := range append(alerts(t), panels(t)...) {
-		if strings.HasPrefix(q.where, "Cardinality overflow") {
-			if checked++; len(d.minutes(t, q.text)) == 0 {
-				t.Errorf("%s: got no data, want some:\n%s", q.where, q.text)
+		if strings.HasPrefix(q.title, "Cardinality overflow") {
+			if checked++; len(r.minutesWithData(t, q.text)) == 0 {
+				t.Errorf("%s: got no data, want some:\n%s", q.title, q.text)
 			}
 		}
 	}
@@ -121,34 +126,34 @@ func TestTheOverflowQueriesCoverTheClientsNameLimit(t *testing.T) {
 	}
 }
 
-func TestThePanelsShowWhatThereIs(t *testing.T) {
-	bad := badDay(t)
+func TestEveryPanelHasDataAndEveryMetricHasAPanel(t *testing.T) {
+	faulty := recordFaultyWorkload(t)
 	shown := map[string]bool{}
 	for _, q := range panels(t) {
-		t.Run(q.where, func(t *testing.T) {
-			for _, metric := range bad.names(t, q.text) {
+		t.Run(q.title, func(t *testing.T) {
+			for _, metric := range faulty.checkSelectors(t, q.text) {
 				shown[metric] = true
 			}
-			if len(bad.minutes(t, q.text)) == 0 {
-				t.Errorf("no data in all the day:\n%s", q.text)
+			if len(faulty.minutesWithData(t, q.text)) == 0 {
+				t.Errorf("got no data, want some:\n%s", q.text)
 			}
 		})
 	}
-	for _, s := range bad.series {
+	for _, s := range faulty.series {
 		metric := s.Metric.Get("__name__")
 		family := strings.TrimSuffix(strings.TrimSuffix(strings.TrimSuffix(metric, "_bucket"), "_sum"), "_count")
 		if strings.HasPrefix(metric, "holdfast_") && !shown[metric] && !shown[family+"_bucket"] {
-			t.Errorf("%s is on no panel", metric)
-			shown[metric] = true // once is enough
+			t.Errorf("%s: got no panel that shows it, want one", metric)
+			shown[metric] = true // report it only once
 		}
 	}
 }
 
-// The values to choose from are those of a label.
-func TestTheVariablesHaveValues(t *testing.T) {
-	bad := badDay(t)
+// Each variable lists the values of a label, which its metric must have.
+func TestDashboardVariablesUseExistingLabels(t *testing.T) {
+	faulty := recordFaultyWorkload(t)
 	labelValues := regexp.MustCompile(`^label_values\((.+), (\w+)\)$`)
-	for _, v := range readBoard(t).Templating.List {
+	for _, v := range readDashboard(t).Templating.List {
 		if v.Name == "datasource" {
 			continue
 		}
@@ -156,12 +161,13 @@ func TestTheVariablesHaveValues(t *testing.T) {
 		if parts == nil {
 			t.Fatalf("%s: got %q, want label_values(…)", v.Name, v.Definition)
 		}
-		bad.names(t, "count by ("+parts[2]+") ("+allLocks.Replace(parts[1])+")")
+		faulty.checkSelectors(t, "count by ("+parts[2]+") ("+defaultVariables.Replace(parts[1])+")")
 	}
 }
 
-// names are the metrics that a query names. It fails for a metric or a label that was never scraped.
-func (d *day) names(t *testing.T, text string) (metrics []string) {
+// checkSelectors returns the metrics that a query selects. It fails the test if the query
+// uses a metric or a label that was never scraped.
+func (r *recording) checkSelectors(t *testing.T, text string) (metrics []string) {
 	t.Helper()
 	expression, err := parser.NewParser(parser.Options{}).ParseExpr(text)
 	if err != nil {
@@ -181,7 +187,7 @@ func (d *day) names(t *testing.T, text string) (metrics []string) {
 				used = append(used, sum.Grouping...)
 			}
 		}
-		has := d.labelsOf(selector.Name)
+		has := r.labelsOf(selector.Name)
 		for _, label := range used {
 			if !has[label] {
 				t.Errorf("%s{%s} was never scraped", selector.Name, label)

@@ -26,26 +26,26 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-// A day is what Prometheus has scraped of a program, in virtual time.
-type day struct {
+// A recording is the series that Prometheus would have scraped during a workload.
+type recording struct {
 	start, end time.Time
 	series     map[string]*promql.Series // by its labels
 }
 
-const everyScrape = 15 * time.Second
+const scrapeInterval = 15 * time.Second
 
-// A program is one that locks, and is scraped until live returns.
+// A program is the client and the server on which a workload runs.
 type program struct {
 	*testing.T
 	*holdfast.Client
 	server *miniredis.Miniredis
 }
 
-// scrapeWhile runs live with an SDK that keeps seriesLimit series per metric, or all if it
-// is 0.
-func scrapeWhile(t *testing.T, seriesLimit int, live func(program)) *day {
+// record runs workload in virtual time and scrapes its metrics. The SDK keeps seriesLimit
+// series per metric, or all of them if it is 0.
+func record(t *testing.T, seriesLimit int, workload func(program)) *recording {
 	t.Helper()
-	d := &day{series: map[string]*promql.Series{}}
+	r := &recording{series: map[string]*promql.Series{}}
 	synctest.Test(t, func(t *testing.T) {
 		registry := client.NewRegistry()
 		exporter, err := prometheus.New(prometheus.WithRegisterer(registry))
@@ -65,26 +65,26 @@ func scrapeWhile(t *testing.T, seriesLimit int, live func(program)) *day {
 		}
 		ctx, stop := context.WithCancel(t.Context())
 		scraped := make(chan struct{})
-		d.start = time.Now()
-		go func() { // ends with the program
+		r.start = time.Now()
+		go func() { // ends with the workload
 			defer close(scraped)
-			for tick := time.Tick(everyScrape); ctx.Err() == nil; <-tick {
-				d.scrape(t, registry)
+			for tick := time.Tick(scrapeInterval); ctx.Err() == nil; <-tick {
+				r.scrape(t, registry)
 			}
 		}()
-		live(program{t, c, server})
+		workload(program{t, c, server})
 		stop()
 		<-scraped
-		d.end = time.Now()
+		r.end = time.Now()
 		_ = c.Close()
 		_ = rdb.Close()
 		server.Close()
-		time.Sleep(time.Minute) // what hangs in the network ends by its timeouts
+		time.Sleep(time.Minute) // lets pending network operations time out
 	})
-	return d
+	return r
 }
 
-func (d *day) scrape(t *testing.T, from client.Gatherer) {
+func (r *recording) scrape(t *testing.T, from client.Gatherer) {
 	families, err := from.Gather()
 	if err != nil {
 		t.Error(err)
@@ -94,24 +94,24 @@ func (d *day) scrape(t *testing.T, from client.Gatherer) {
 		t.Error(err)
 	}
 	for _, s := range samples {
-		all := map[string]string{"job": "shop", "instance": "shop-1"} // which Prometheus adds
+		all := map[string]string{"job": "shop", "instance": "shop-1"} // labels that Prometheus adds
 		for name, value := range s.Metric {
 			all[string(name)] = string(value)
 		}
-		of := labels.FromMap(all)
-		series, ok := d.series[of.String()]
+		labelSet := labels.FromMap(all)
+		series, ok := r.series[labelSet.String()]
 		if !ok {
-			series = &promql.Series{Metric: of}
-			d.series[of.String()] = series
+			series = &promql.Series{Metric: labelSet}
+			r.series[labelSet.String()] = series
 		}
 		series.Floats = append(series.Floats, promql.FPoint{T: int64(s.Timestamp), F: float64(s.Value)})
 	}
 }
 
-// labelsOf are the names of all labels that a metric has.
-func (d *day) labelsOf(metric string) map[string]bool {
+// labelsOf returns the names of a metric's labels.
+func (r *recording) labelsOf(metric string) map[string]bool {
 	all := map[string]bool{}
-	for _, s := range d.series {
+	for _, s := range r.series {
 		if s.Metric.Get(model.MetricNameLabel) == metric {
 			s.Metric.Range(func(l labels.Label) { all[l.Name] = true })
 		}
@@ -119,14 +119,14 @@ func (d *day) labelsOf(metric string) map[string]bool {
 	return all
 }
 
-// Querier makes of the day a storage for PromQL.
-func (d *day) Querier(int64, int64) (storage.Querier, error) {
-	return &storage.MockQuerier{SelectMockFunction: d.selected}, nil
+// Querier implements storage.Queryable, so that PromQL can query the recording.
+func (r *recording) Querier(int64, int64) (storage.Querier, error) {
+	return &storage.MockQuerier{SelectMockFunction: r.selectSeries}, nil
 }
 
-func (d *day) selected(_ bool, _ *storage.SelectHints, matchers ...*labels.Matcher) storage.SeriesSet {
+func (r *recording) selectSeries(_ bool, _ *storage.SelectHints, matchers ...*labels.Matcher) storage.SeriesSet {
 	set := &seriesSet{SeriesSet: storage.EmptySeriesSet()}
-	for _, s := range d.series {
+	for _, s := range r.series {
 		if !slices.ContainsFunc(matchers, func(m *labels.Matcher) bool { return !m.Matches(s.Metric.Get(m.Name)) }) {
 			set.rest = append(set.rest, promql.NewStorageSeries(*s))
 		}
@@ -151,12 +151,13 @@ func (s *seriesSet) Next() bool {
 
 func (s *seriesSet) At() storage.Series { return s.at }
 
-// minutes are the minutes of the day, from its start, in which a query has data.
-func (d *day) minutes(t *testing.T, query string) (all []time.Duration) {
+// minutesWithData evaluates a query once per minute, and returns the offsets from the
+// start at which it has a result.
+func (r *recording) minutesWithData(t *testing.T, query string) (all []time.Duration) {
 	t.Helper()
 	engine := promql.NewEngine(promql.EngineOpts{MaxSamples: 1e7, Timeout: time.Minute, Parser: parser.NewParser(parser.Options{})})
 	defer engine.Close()
-	q, err := engine.NewRangeQuery(t.Context(), d, nil, query, d.start, d.end, time.Minute)
+	q, err := engine.NewRangeQuery(t.Context(), r, nil, query, r.start, r.end, time.Minute)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -168,8 +169,8 @@ func (d *day) minutes(t *testing.T, query string) (all []time.Duration) {
 	}
 	for _, s := range matrix {
 		for _, p := range s.Floats {
-			if p.F == p.F { // a quantile of nothing is NaN
-				all = append(all, time.UnixMilli(p.T).Sub(d.start))
+			if p.F == p.F { // skip NaN, the quantile of an empty histogram
+				all = append(all, time.UnixMilli(p.T).Sub(r.start))
 			}
 		}
 	}
@@ -177,7 +178,7 @@ func (d *day) minutes(t *testing.T, query string) (all []time.Duration) {
 	return slices.Compact(all)
 }
 
-// work locks every 20 seconds, and works for five.
+// work holds the lock for 5 s every 20 s.
 func (p program) work(name string, until time.Time) {
 	for time.Now().Before(until) {
 		err := p.RLock(name).Do(p.Context(), func(context.Context) error {
@@ -191,34 +192,36 @@ func (p program) work(name string, until time.Time) {
 	}
 }
 
-// On a good day two workers want the same lock for three hours, and none waits for long. There are locks that
-// nobody had before: a report that takes 40 minutes, and an import that somebody waits 20 seconds for.
-func goodDay(t *testing.T) *day {
-	return scrapeWhile(t, 50, func(p program) {
-		evening := time.Now().Add(3 * time.Hour)
+// recordHealthyWorkload has two workers share a lock for three hours, with short waits.
+// Two locks are used for the first time: "report" is held for 40 minutes, and a caller
+// waits 20 seconds for "import".
+func recordHealthyWorkload(t *testing.T) *recording {
+	return record(t, 50, func(p program) {
+		end := time.Now().Add(3 * time.Hour)
 		var all sync.WaitGroup
-		during := func(name string, work time.Duration) {
+		holdFor := func(name string, work time.Duration) {
 			err := p.RLock(name).Do(p.Context(), func(context.Context) error { time.Sleep(work); return nil })
 			if err != nil {
 				p.Error(err)
 			}
 		}
-		all.Go(func() { p.work("orders", evening) })
+		all.Go(func() { p.work("orders", end) })
 		time.Sleep(time.Second)
-		all.Go(func() { p.work("orders", evening) })
-		all.Go(func() { during("report", 40*time.Minute) })
+		all.Go(func() { p.work("orders", end) })
+		all.Go(func() { holdFor("report", 40*time.Minute) })
 		time.Sleep(10*time.Minute - 10*time.Second)
-		all.Go(func() { during("import", 20*time.Second) })
+		all.Go(func() { holdFor("import", 20*time.Second) })
 		time.Sleep(time.Second)
-		all.Go(func() { during("import", time.Second) })
+		all.Go(func() { holdFor("import", time.Second) })
 		all.Wait()
 	})
 }
 
-// On a bad day somebody keeps a lock that another one waits for, a lock is deleted under its
-// owner, and Redis does not serve for ten minutes. One name is raw bytes, and in the end there are too many.
-func badDay(t *testing.T) *day {
-	return scrapeWhile(t, 50, func(p program) {
+// recordFaultyWorkload causes every problem that has an alert: a caller waits 90 minutes
+// for a lock, a held lock is deleted, and Redis is unavailable for ten minutes. It then
+// uses a name that is not UTF-8, and more names than the SDK's cardinality limit.
+func recordFaultyWorkload(t *testing.T) *recording {
+	return record(t, 50, func(p program) {
 		ctx := p.Context()
 		lock := func(name string) holdfast.Hold {
 			h, err := p.RLock(name).Lock(ctx)
@@ -246,9 +249,9 @@ func badDay(t *testing.T) *day {
 		kept = lock("orders")
 		p.server.SetError("LOADING Redis is loading the dataset in memory")
 		for range 60 {
-			soon, cancel := context.WithTimeout(ctx, 10*time.Second)
-			if _, err := p.RLock("orders").Lock(soon); err == nil {
-				p.Error("got a lock of a server that does not serve")
+			limited, cancel := context.WithTimeout(ctx, 10*time.Second)
+			if _, err := p.RLock("orders").Lock(limited); err == nil {
+				p.Error("Lock while Redis is loading: got a hold, want an error")
 			}
 			cancel()
 		}
