@@ -274,8 +274,8 @@ func TestAReleaseWakesAWaiterOnACluster(t *testing.T) {
 				return []*holdfast.Client{z.NewClient(rdb)}
 			}
 			names, competitor := []string{"orders", "stock"}, kind.New
-			if kind.Other != nil {
-				competitor = kind.Other
+			if kind.NewConflicting != nil {
+				competitor = kind.NewConflicting
 			}
 			held := z.MustLock(kind.New(connect(), names))
 			w := fixture.StartWaiter(z.Ctx(), competitor(connect(), names))

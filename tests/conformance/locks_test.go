@@ -14,14 +14,14 @@ import (
 
 // slotted are of two names in one slot.
 var slotted = locktest.Kind{
-	Name: "multi in one slot", Group: "multi", New: fixture.MultiOf, Lease: time.Second,
+	Name: "multi in one slot", Group: "multi", New: fixture.MultiOf, ExpiryLease: time.Second,
 	Names: func(name string) []string { return []string{name, "{" + name + "}"} },
 }
 
 // elected are of a name on each of three servers and of a quorum lock over these.
 var elected = locktest.Kind{
-	Name: "multi of plain locks and a quorum lock", Group: "multi", Elects: true, Servers: 3,
-	Lease: 4 * time.Second, Calm: 10 * time.Second,
+	Name: "multi of plain locks and a quorum lock", Group: "multi", HasQuorum: true, Servers: 3,
+	ExpiryLease: 4 * time.Second, WatchdogLease: 10 * time.Second,
 	New: func(c []*holdfast.Client, names []string, opts ...holdfast.LockOption) holdfast.Lock {
 		red := c[0].RedLock(c[0].RLock(names[1], opts...), c[1].RLock(names[1], opts...), c[2].RLock(names[1], opts...))
 		return c[0].MultiLock(red, c[2].RLock(names[0], opts...), c[1].RLock(names[0], opts...), c[0].RLock(names[0], opts...))
@@ -88,7 +88,7 @@ func TestLateAnswersNeverLetTwoOwnersIn(t *testing.T) {
 				if backend.Name == fixture.MiniredisBackend.Name {
 					redistest.Long(t)
 				}
-				locktest.Late(t, kind, backend)
+				locktest.RunWithDelays(t, kind, backend)
 			})
 		}
 	}

@@ -14,10 +14,10 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-// Late makes clients contend for one lock while their commands and replies are delayed,
-// sometimes for longer than a lease. Holds are then lost, but the ledger must never see
-// two owners trust the lock.
-func Late(t *testing.T, kind Kind, backend Backend) {
+// RunWithDelays makes clients contend for one lock while their commands and replies are
+// delayed, sometimes for longer than a lease. Holds are then lost, but the ledger must
+// never see two owners trust the lock.
+func RunWithDelays(t *testing.T, kind Kind, backend Backend) {
 	dial := backend.Start(t)
 	f := newFixture(t, kind, backend, []func() redis.UniversalClient{func() redis.UniversalClient {
 		rdb := dial()

@@ -18,7 +18,7 @@ var exclusion = []scenario{
 		mine, theirs := f.lock(name), f.lock(name)
 		h := f.mustLock(mine)
 		f.wantBusy(theirs)
-		if f.kind.Other == nil {
+		if f.kind.NewConflicting == nil {
 			f.wantBusy(mine) // each call is a new owner, even in the same client
 		}
 		f.mustUnlock(h)

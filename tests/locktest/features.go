@@ -18,7 +18,7 @@ var features = []scenario{
 		mine, theirs := f.lock(name), f.lock(name)
 		start := time.Now()
 		h, err := mine.Lock(f.ctx(), holdfast.WithMinHold(minHold))
-		if f.kind.Elects || f.kind.Stays {
+		if f.kind.HasQuorum || f.kind.NoMinHoldOrGiveAway {
 			f.wantErr("Lock of a kind that does not support it", anyError(err), errAny)
 			f.wantFree(theirs)
 			return
@@ -67,7 +67,7 @@ var features = []scenario{
 		mine, theirs := f.kind.New(f.clients(), names), f.kind.New(f.clients(), names)
 		h := f.mustLock(mine)
 		text, err := holdfast.GiveAway(f.ctx(), h, time.Minute)
-		if f.kind.Group != "" || f.kind.Stays {
+		if f.kind.Group != "" || f.kind.NoMinHoldOrGiveAway {
 			f.wantErr("GiveAway of a kind that does not support it", anyError(err), errAny)
 			f.wantErr("the hold", h.Err(), nil)
 			f.mustUnlock(h)

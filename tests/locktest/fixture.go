@@ -41,7 +41,7 @@ func newFixture(t *testing.T, kind Kind, backend Backend, dials []func() redis.U
 const minLease = 600 * time.Millisecond
 
 // lease returns the lease for scenarios about expiry and renewal.
-func (f *fixture) lease() time.Duration { return redistest.Lease(max(f.kind.Lease, minLease)) }
+func (f *fixture) lease() time.Duration { return redistest.Lease(max(f.kind.ExpiryLease, minLease)) }
 
 // withShortLease makes a client's watchdog use f.lease.
 func (f *fixture) withShortLease() holdfast.Option { return holdfast.WithWatchdogTimeout(f.lease()) }
@@ -59,7 +59,7 @@ func (f *fixture) name() string {
 
 // needsExclusiveKind skips the scenario if the kind is shared, as a read lock is.
 func (f *fixture) needsExclusiveKind() {
-	if f.kind.Other != nil {
+	if f.kind.NewConflicting != nil {
 		f.Skip("the lock is shared")
 	}
 }
@@ -87,7 +87,7 @@ func (f *fixture) clients(opts ...holdfast.Option) (clients []*holdfast.Client) 
 	f.Helper()
 	timeout := 30 * time.Second
 	if simnet.Virtual() {
-		timeout = max(f.lease(), f.kind.Calm)
+		timeout = max(f.lease(), f.kind.WatchdogLease)
 	}
 	opts = append([]holdfast.Option{
 		holdfast.WithWatchdogTimeout(timeout),
@@ -139,8 +139,8 @@ func (f *fixture) lockOf(clients []*holdfast.Client, name string, opts ...holdfa
 // newUnwatchedLock is lockOf without the ledger.
 func (f *fixture) newUnwatchedLock(clients []*holdfast.Client, name string, opts ...holdfast.LockOption) holdfast.Lock {
 	names := f.kind.names(name)
-	if f.kind.Other != nil && f.created[name] {
-		return f.kind.Other(clients, names, opts...)
+	if f.kind.NewConflicting != nil && f.created[name] {
+		return f.kind.NewConflicting(clients, names, opts...)
 	}
 	f.created[name] = true
 	return f.kind.New(clients, names, opts...)
@@ -249,7 +249,7 @@ func (f *fixture) awaitCleanup(name string) {
 // wantFree checks that a single attempt succeeds once background releases have finished.
 func (f *fixture) wantFree(l holdfast.Lock) {
 	f.Helper()
-	if f.kind.Queues || f.kind.Group != "" || !simnet.Virtual() {
+	if f.kind.HasFairQueue || f.kind.Group != "" || !simnet.Virtual() {
 		f.awaitCleanup(lockName.FindString(l.Name()))
 	}
 	h, err := l.TryLock(f.ctx(), 0, 0)

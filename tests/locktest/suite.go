@@ -12,26 +12,33 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// A Kind is a lock kind under test.
+// A Kind is a lock type under test. Only Name and New are required.
 type Kind struct {
 	Name string
-	New  func(clients []*holdfast.Client, names []string, opts ...holdfast.LockOption) holdfast.Lock // opts apply to each member
 
-	// Other creates a lock that conflicts with a shared kind: a write lock for a read lock.
-	// A scenario's first lock of a name comes from New, and the later ones from Other. It is
-	// nil for an exclusive kind.
-	Other func(clients []*holdfast.Client, names []string, opts ...holdfast.LockOption) holdfast.Lock
+	// New creates the lock from one client per server. opts apply to each member.
+	New func(clients []*holdfast.Client, names []string, opts ...holdfast.LockOption) holdfast.Lock
+	// NewConflicting creates a lock that conflicts with a shared kind: a write lock for a
+	// read lock. A scenario's first lock of a name comes from New, and the later ones from
+	// NewConflicting. It is nil for an exclusive kind.
+	NewConflicting func(clients []*holdfast.Client, names []string, opts ...holdfast.LockOption) holdfast.Lock
 
-	Servers int                        // number of servers, each with its own client; 0 means 1
-	Group   string                     // "multi" or "red" for a lock with members, otherwise empty
-	Elects  bool                       // the lock is or contains a quorum lock
-	Names   func(name string) []string // the members' names on each server; nil means only name
-	Title   func(name string) string   // the expected result of Name; nil derives it from Group and Names
-	Lease   time.Duration              // the lease in scenarios about expiry; 0 means minLease
-	Calm    time.Duration              // the watchdog's lease in other virtual-time scenarios, if longer
-	Channel string                     // the prefix of the release channel; empty means a plain lock's
-	Stays   bool                       // WithMinHold and GiveAway are not supported
-	Queues  bool                       // waiters join a fair queue, and leave it in the background
+	// Names returns the members' names on each server. The default is only name.
+	Names func(name string) []string
+	// Title returns the expected result of the lock's Name method. The default is derived
+	// from Group and Names.
+	Title func(name string) string
+
+	Servers int    // the number of servers; 0 means 1
+	Group   string // "multi" or "red" for a lock with members, otherwise empty
+	Channel string // the prefix of the release channel, unless it is a plain lock's
+
+	ExpiryLease   time.Duration // the lease in scenarios about expiry; at least minLease
+	WatchdogLease time.Duration // a longer lease for the other scenarios in virtual time
+
+	HasQuorum           bool // the lock is or contains a quorum lock
+	HasFairQueue        bool // waiters join a fair queue, and leave it in the background
+	NoMinHoldOrGiveAway bool // WithMinHold and GiveAway are not supported
 }
 
 // shortestLease returns the shortest lease with which the kind can be acquired. A lock

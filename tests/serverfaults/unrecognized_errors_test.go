@@ -38,8 +38,8 @@ func TestHazardUnrecognizedErrorOfAnAcquire(t *testing.T) {
 				failing, direct = append(failing, injecting(z, z.Server, injector)), append(direct, z.DirectClient())
 			}
 			names, competitor := []string{"orders", "stock"}, kind.New
-			if kind.Other != nil {
-				competitor = kind.Other
+			if kind.NewConflicting != nil {
+				competitor = kind.NewConflicting
 			}
 			lock := kind.New(failing, names)
 			wantRolledBack := func() {
