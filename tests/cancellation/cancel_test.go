@@ -3,49 +3,62 @@ package cancellation
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
-	"math/rand/v2"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
-	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-func TestHazardCancelledAtAnyInstant(t *testing.T) {
+// A commandGate holds back single commands of z.Client: either the request or its reply,
+// depending on the command's number.
+type commandGate chan chan struct{}
+
+func newCommandGate(z *fixture.Env) commandGate {
+	gate := make(commandGate, 1)
+	z.Proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
+		select {
+		case open := <-gate:
+			if c.N%2 == 0 {
+				return faultproxy.GateRequest(open)
+			}
+			return faultproxy.Gate(open)
+		default:
+			return faultproxy.Pass
+		}
+	})
+	return gate
+}
+
+// holdNext holds the next command back until open is closed.
+func (g commandGate) holdNext(open chan struct{}) { g <- open }
+
+// disarm undoes holdNext if no command has been sent since.
+func (g commandGate) disarm() {
+	select {
+	case <-g:
+	default:
+	}
+}
+
+// Calls are canceled after random delays, some while their request or its reply is held
+// back. Each returns promptly, and whatever it acquired is rolled back.
+func TestALockCallCanceledAtAnyInstantLeavesTheLockFree(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
-		gates := make(chan chan struct{}, 1)
-		z.Proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
-			select {
-			case gate := <-gates:
-				if c.N%2 == 0 {
-					return faultproxy.GateRequest(gate)
-				}
-				return faultproxy.Gate(gate)
-			default:
-				return faultproxy.Pass
-			}
-		})
-		for i, instant := range fixture.RandomDelays(300, 3*time.Millisecond) {
-			gate := make(chan struct{})
+		gate := newCommandGate(z)
+		for i, delay := range fixture.RandomDelays(300, 3*time.Millisecond) {
+			open := make(chan struct{})
 			if i%3 == 0 {
-				gates <- gate // the next command hangs until after the cancelling
+				gate.holdNext(open)
 			}
-			z.AcquireAndCancel(z.Lock, instant)
-			close(gate)
-			select {
-			case <-gates:
-			default:
-			}
+			z.AcquireAndCancel(z.Lock, delay)
+			close(open)
+			gate.disarm()
 		}
 		z.Proxy.Decide(nil)
 		z.AwaitFree(2 * time.Second)
@@ -53,124 +66,36 @@ func TestHazardCancelledAtAnyInstant(t *testing.T) {
 	})
 }
 
-var cancellations = flag.Int64("hazard.cancellations", 0,
-	"how many calls TestHazardCancelledByTheThousand cancels; 0: as many as three seconds take")
-
-// Callers of all kinds leave at random instants, many at once: before their question is
-// sent, while it is under way, in the queue, while the lock is being handed to them. Nobody
-// is inside beside another one, and nothing is left: no key, no place in a queue, no
-// subscription; goroutines are counted when all tests are done.
-func TestHazardCancelledByTheThousand(t *testing.T) {
-	redistest.Long(t)
-	t.Parallel()
-	z := fixture.New(t)
-	var locks []holdfast.Lock
-	var registers []*fixture.OverlapCounter // one for each name: two clients have each of them
-	for c := range 2 {
-		client := z.DirectClient()
-		for i := range 4 {
-			locks = append(locks, client.RLock(fmt.Sprint("orders", i)), client.FairLock(fmt.Sprint("fair", i)))
-			if c == 0 {
-				registers = append(registers, new(fixture.OverlapCounter), new(fixture.OverlapCounter))
-			}
-		}
-	}
-	var cancelled, acquired, failed atomic.Int64
-	var callers sync.WaitGroup
-	enough := func() bool {
-		if *cancellations == 0 {
-			return cancelled.Load() >= 5000 && acquired.Load() > 0
-		}
-		return cancelled.Load() >= *cancellations
-	}
-	for n := range uint64(32) {
-		callers.Go(func() {
-			random := rand.New(rand.NewPCG(2026, n))
-			for failed.Load() == 0 && !enough() {
-				i := random.IntN(len(locks))
-				ctx, cancel := context.WithCancel(context.Background())
-				timer := time.AfterFunc(time.Microsecond<<random.IntN(14)+time.Duration(random.IntN(1000)), cancel) // up to 8 ms
-				h, err := locks[i].Lock(ctx)
-				timer.Stop()
-				cancel()
-				switch {
-				case err == nil:
-					acquired.Add(1)
-					registers[i%len(registers)].Enter()
-					registers[i%len(registers)].Leave()
-					if err := h.Unlock(ctx); err != nil {
-						failed.Add(1)
-						z.Errorf("Unlock: %v", err)
-					}
-				case !errors.Is(err, context.Canceled), errors.Is(err, holdfast.ErrNotAcquired):
-					failed.Add(1)
-					z.Errorf("a cancelled Lock: got %v, want context.Canceled", err)
-				default:
-					cancelled.Add(1)
-				}
-			}
-		})
-	}
-	callers.Wait()
-	if acquired.Load() == 0 {
-		z.Error("nobody ever acquired: the cancelling met no grant")
-	}
-	for i, r := range registers {
-		if n := r.Overlaps.Load(); n > 0 {
-			z.Errorf("%s: %d overlaps, want none", locks[i].Name(), n)
-		}
-	}
-	z.Logf("%d cancelled, %d acquired", cancelled.Load(), acquired.Load())
-	redistest.Eventually(z, 5*time.Second, "nothing is left", func() bool {
-		keys, err := z.Server.Do(z.Ctx(), "KEYS", "*").StringSlice()
-		channels, err2 := z.Server.Do(z.Ctx(), "PUBSUB", "CHANNELS").Slice()
-		return err == nil && err2 == nil && len(keys) == 0 && len(channels) == 0
-	})
-}
-
-// The outer hold survives whatever becomes of re-entries that are cancelled.
-func TestHazardReentryIsCancelledAtAnyInstant(t *testing.T) {
+// Reentrant calls are canceled after random delays, some while a command is held back.
+// Their rollbacks never end the outer hold, and its Unlock still frees the lock.
+func TestAReentryCanceledAtAnyInstantKeepsTheOuterHold(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
 		outer := z.MustLock(z.Lock)
-		gates := make(chan chan struct{}, 1)
-		z.Proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
-			select {
-			case gate := <-gates:
-				if c.N%2 == 0 {
-					return faultproxy.GateRequest(gate)
-				}
-				return faultproxy.Gate(gate)
-			default:
-				return faultproxy.Pass
-			}
-		})
-		for i, instant := range fixture.RandomDelays(100, 2*time.Millisecond) {
-			gate := make(chan struct{})
+		gate := newCommandGate(z)
+		for i, delay := range fixture.RandomDelays(100, 2*time.Millisecond) {
+			open := make(chan struct{})
 			if i%4 == 0 {
-				gates <- gate
+				gate.holdNext(open)
 			}
 			ctx, cancel := context.WithCancel(outer.Context(context.Background()))
-			timer := time.AfterFunc(instant, cancel)
+			timer := time.AfterFunc(delay, cancel)
 			inner, err := z.Lock.Lock(ctx)
 			timer.Stop()
 			cancel()
-			close(gate)
+			close(open)
 			if err == nil {
 				z.WantError("inner Unlock", inner.Unlock(z.Ctx()), nil)
 			} else if !errors.Is(err, context.Canceled) {
-				z.Errorf("a cancelled re-entry: %v", err)
+				z.Errorf("a canceled reentry: got %v, want context.Canceled", err)
 			}
 			z.WantError("the outer hold", outer.Err(), nil)
-			select {
-			case <-gates:
-			default:
-			}
+			gate.disarm()
 		}
 		z.Proxy.Decide(nil)
 		if got := z.Owners(); len(got) != 1 || got[outer.Owner()] == "" {
-			z.Errorf("in Redis: got %v, want the outer owner alone", got)
+			z.Errorf("in Redis: got %v, want only the outer owner", got)
 		}
 		z.MustUnlock(outer)
 		z.AwaitFree(2 * time.Second)
@@ -178,9 +103,9 @@ func TestHazardReentryIsCancelledAtAnyInstant(t *testing.T) {
 	})
 }
 
-// The outer hold is unlocked while a re-entry hangs, and the re-entry is executed after
-// that: it finds the hold gone and takes nothing.
-func TestHazardReentryHangsDuringUnlock(t *testing.T) {
+// The outer hold is unlocked while the request of a reentrant call is held back. Both
+// calls return, and the delayed request does not take the lock again.
+func TestAReentryThatArrivesAfterUnlockLeavesTheLockFree(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
@@ -188,12 +113,12 @@ func TestHazardReentryHangsDuringUnlock(t *testing.T) {
 		gate := make(chan struct{})
 		z.InjectFault(faultproxy.GateRequest(gate))
 		w := fixture.StartWaiter(outer.Context(z.Ctx()), z.Lock)
-		redistest.Eventually(z, fixture.Timeout, "the re-entry hangs", func() bool { return len(z.Proxy.Log()) > 0 })
+		redistest.Eventually(z, fixture.Timeout, "the reentry is held back", func() bool { return len(z.Proxy.Log()) > 0 })
 		start := time.Now()
 		z.WantError("Unlock", outer.Unlock(z.Ctx()), nil)
 		z.WantWithin(3*time.Second, "Unlock", start)
-		z.Await(3*time.Second, "the re-entry returns", w.Done)
-		if w.Err == nil { // it came first: the lock is its
+		z.Await(3*time.Second, "the reentry returns", w.Done)
+		if w.Err == nil { // a duplicate reentered before the release, so it holds the lock
 			z.WantCount(w.Hold, "1")
 			z.MustUnlock(w.Hold)
 		}
@@ -203,82 +128,46 @@ func TestHazardReentryHangsDuringUnlock(t *testing.T) {
 	})
 }
 
-func TestHazardCancelledWhileWaiting(t *testing.T) {
+func TestCanceledWaitersLeaveTheHolderIntactAndUnsubscribe(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
 		held := z.MustLock(z.Other)
 		var waiters sync.WaitGroup
-		for _, instant := range fixture.RandomDelays(100, 300*time.Millisecond) {
-			waiters.Go(func() { z.AcquireAndCancel(z.Lock, instant) })
+		for _, delay := range fixture.RandomDelays(100, 300*time.Millisecond) {
+			waiters.Go(func() { z.AcquireAndCancel(z.Lock, delay) })
 		}
 		waiters.Wait()
 		z.WantCount(held, "1")
 		z.MustUnlock(held)
 		z.AwaitFree(time.Second)
-		redistest.Eventually(z, 3*time.Second, "nobody is subscribed", func() bool { return z.Subscribers() == 0 })
+		redistest.Eventually(z, 3*time.Second, "the client has unsubscribed", func() bool { return z.Subscribers() == 0 })
 	})
 }
 
-func TestHazardCancelledInABlackHole(t *testing.T) {
+// The calls return promptly although they get no reply. Once Redis responds again, none
+// of their locks is held.
+func TestCallsCanceledWhileRedisIsUnresponsiveLeaveNoKeys(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
 		z.Proxy.BlackHole(true)
 		var callers sync.WaitGroup
-		for i, instant := range fixture.RandomDelays(50, 500*time.Millisecond) {
-			callers.Go(func() { z.AcquireAndCancel(z.Client.RLock(fmt.Sprint("orders", i)), instant) })
+		for i, delay := range fixture.RandomDelays(50, 500*time.Millisecond) {
+			callers.Go(func() { z.AcquireAndCancel(z.Client.RLock(fmt.Sprint("orders", i)), delay) })
 		}
 		callers.Wait()
 		z.Proxy.BlackHole(false)
-		redistest.Eventually(z, 3*time.Second, "nothing is locked", func() bool {
+		redistest.Eventually(z, 3*time.Second, "no key is left", func() bool {
 			n, err := z.Server.Do(z.Ctx(), "DBSIZE").Int()
 			return err == nil && n == 0
 		})
 	})
 }
 
-func TestHazardTryLockInABlackHole(t *testing.T) {
-	t.Parallel()
-	redistest.Virtual(t, func(t *testing.T) {
-		z := fixture.New(t)
-		fresh := z.NewClient(z.Dial(z.Proxy.Addr())).RLock("orders") // has no connection yet
-		z.Proxy.BlackHole(true)
-		for name, l := range map[string]holdfast.Lock{"a connection that fell silent": z.Lock, "no connection yet": fresh} {
-			start := time.Now()
-			_, err := l.TryLock(z.Ctx(), 200*time.Millisecond, 0)
-			z.WantRefusal(name, err, "did not answer")
-			if took := time.Since(start); took < 190*time.Millisecond || took > 200*time.Millisecond+fixture.Slack {
-				z.Errorf("%s: TryLock(200ms) took %v", name, took)
-			}
-			start = time.Now()
-			_, err = l.TryLock(z.Ctx(), 0, 0)
-			z.WantRefusal(name, err)
-			z.WantWithin(3*time.Second, "one attempt", start)
-		}
-	})
-}
-
-// A waiter that was told "taken" before the silence knows why it goes without, also if its last question was given up just before its wait ended.
-func TestHazardSilenceWhileWaiting(t *testing.T) {
-	t.Parallel()
-	for wait := fixture.ReadTimeout; wait < 3*fixture.ReadTimeout; wait += fixture.ReadTimeout / 20 {
-		redistest.RunVirtual(t, wait.String(), func(t *testing.T) {
-			z := fixture.New(t)
-			z.MustLock(z.Other)
-			result := make(chan error)
-			go func() { // ends with its wait
-				_, err := z.Lock.TryLock(context.Background(), wait, 0)
-				result <- err
-			}()
-			redistest.Eventually(z, fixture.Timeout, "it waits", func() bool { return z.Subscribers() > 0 })
-			z.Proxy.BlackHole(true)
-			z.WantError("TryLock", <-result, holdfast.ErrNotAcquired)
-		})
-	}
-}
-
-func TestHazardUnlockWithAnEndedContext(t *testing.T) {
+// Canceling the context of Lock does not end the hold. A deferred Unlock with that same
+// context must still release it.
+func TestUnlockWithACanceledContextReleasesTheLock(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
@@ -291,17 +180,18 @@ func TestHazardUnlockWithAnEndedContext(t *testing.T) {
 		z.WantError("the hold", h.Err(), nil)
 		z.WantError("Unlock", h.Unlock(ctx), nil)
 		if z.Exists("orders") {
-			z.Errorf("after Unlock: got %v, want nothing", z.Owners())
+			z.Errorf("after Unlock: got %v, want no key", z.Owners())
 		}
 	})
 }
 
-// The grant is on its way back while the caller leaves: it is taken back.
-func TestHazardGrantRacesCancel(t *testing.T) {
+// Redis has granted the lock, but the caller is canceled before the reply arrives. Lock
+// returns promptly, and the lock is free long before its lease expires.
+func TestAGrantWhoseReplyArrivesAfterCancellationIsRolledBack(t *testing.T) {
 	t.Parallel()
 	for name, delay := range map[string]time.Duration{
-		"the reply comes soon":                     0,
-		"the reply comes after the client gave up": 2 * fixture.ReadTimeout,
+		"the reply arrives immediately":            0,
+		"the reply arrives after the read timeout": 2 * fixture.ReadTimeout,
 	} {
 		redistest.RunVirtual(t, name, func(t *testing.T) {
 			z := fixture.New(t)
@@ -309,25 +199,25 @@ func TestHazardGrantRacesCancel(t *testing.T) {
 			z.InjectFault(faultproxy.Gate(gate))
 			ctx, cancel := context.WithCancel(z.Ctx())
 			w := fixture.StartWaiter(ctx, z.Lock)
-			redistest.Eventually(z, fixture.Timeout, "it is granted", func() bool { return len(z.Proxy.Log()) > 0 })
+			redistest.Eventually(z, fixture.Timeout, "the reply is held back", func() bool { return len(z.Proxy.Log()) > 0 })
 			start := time.Now()
 			cancel()
 			z.Await(fixture.CancelLatency, "Lock returns", w.Done)
 			z.WantError("Lock", w.Err, context.Canceled)
-			time.AfterFunc(delay, func() { close(gate) }) // the delay is the scene
+			time.AfterFunc(delay, func() { close(gate) })
 			z.AwaitFree(time.Second)
-			z.WantWithin(time.Second, "the way to freedom", start)
+			z.WantWithin(time.Second, "the rollback", start)
 			z.AwaitAndUnlock(fixture.Slack, fixture.StartWaiter(z.Ctx(), z.Other))
 		})
 	}
 }
 
-// The acquire is executed after the caller has gone and the undo has been answered
-// "gone": the undo comes again.
-func TestHazardAcquireIsExecutedLate(t *testing.T) {
+// The acquire is delayed until the call has returned and its rollback has found nothing
+// to release. The client must keep repeating the rollback, which then frees the lock.
+func TestAnAcquireThatExecutesAfterItsRollbackIsRolledBackAgain(t *testing.T) {
 	t.Parallel()
 	for name, call := range map[string]func(z *fixture.Env) error{
-		"the caller is cancelled": func(z *fixture.Env) error {
+		"the context times out": func(z *fixture.Env) error {
 			ctx, cancel := context.WithTimeout(z.Ctx(), 50*time.Millisecond)
 			defer cancel()
 			_, err := z.Lock.Lock(ctx)
@@ -344,7 +234,7 @@ func TestHazardAcquireIsExecutedLate(t *testing.T) {
 			gate := make(chan struct{})
 			z.InjectFaults("rlock.acquire", faultproxy.GateRequest(gate))
 			z.WantRefusal(name, call(z))
-			ran := func(command string) (n int) {
+			executions := func(command string) (n int) {
 				for _, line := range monitor() {
 					if line == command {
 						n++
@@ -353,22 +243,23 @@ func TestHazardAcquireIsExecutedLate(t *testing.T) {
 				return n
 			}
 			owner := ""
-			redistest.Eventually(z, fixture.Timeout, "the undo names the owner", func() bool {
-				owner = ownerOfFirst(monitor())
+			redistest.Eventually(z, fixture.Timeout, "the rollback is executed", func() bool {
+				owner = firstReleasedOwner(monitor())
 				return owner != ""
 			})
-			gone := fmt.Sprintf(`lua "HDEL" "orders" %q`, owner)
-			redistest.Eventually(z, fixture.Timeout, "the undo is told \"gone\"", func() bool { return ran(gone) >= 2 })
+			release := fmt.Sprintf(`lua "HDEL" "orders" %q`, owner)
+			redistest.Eventually(z, fixture.Timeout, "the rollback is repeated", func() bool { return executions(release) >= 2 })
 			close(gate)
-			taken := fmt.Sprintf(`lua "HSET" "orders" %q "1"`, owner)
-			redistest.Eventually(z, fixture.Timeout, "the acquire is executed", func() bool { return ran(taken) >= 1 }) // by one copy after the other
+			acquire := fmt.Sprintf(`lua "HSET" "orders" %q "1"`, owner)
+			redistest.Eventually(z, fixture.Timeout, "the acquire is executed", func() bool { return executions(acquire) >= 1 })
 			z.AwaitFree(1500 * time.Millisecond)
 		})
 	}
 }
 
-// ownerOfFirst finds whose field the first command on "orders" is about.
-func ownerOfFirst(lines []string) string {
+// firstReleasedOwner returns the owner in the first release of "orders" among the lines
+// of MONITOR, or "" if there is none.
+func firstReleasedOwner(lines []string) string {
 	for _, line := range lines {
 		var owner string
 		if n, _ := fmt.Sscanf(line, `lua "HDEL" "orders" %q`, &owner); n == 1 {
@@ -376,42 +267,4 @@ func ownerOfFirst(lines []string) string {
 		}
 	}
 	return ""
-}
-
-func TestHazardServerIsDown(t *testing.T) {
-	t.Parallel()
-	redistest.Virtual(t, func(t *testing.T) {
-		z := fixture.New(t)
-		// The kernel refuses its dials, a proxy would accept them. By default go-redis tries for 0.4 s.
-		rdb := z.Dial(z.Server.Addr(), func(o *redis.Options) { o.DialerRetries = 1 })
-		lock := z.NewClient(rdb).RLock("orders")
-		z.Server.Kill()
-		start := time.Now()
-		_, err := lock.TryLock(z.Ctx(), 500*time.Millisecond, 0)
-		z.WantRefusal("TryLock(500ms)", err, "connection refused")
-		z.WantWithin(500*time.Millisecond, "TryLock(500ms)", start)
-		_, err = lock.TryLock(z.Ctx(), 0, 0)
-		z.WantRefusal("TryLock(0)", err, "connection refused")
-		w := fixture.StartWaiter(z.Ctx(), lock)
-		if err := z.Server.Restart(); err != nil {
-			z.Fatal(err)
-		}
-		z.AwaitAndUnlock(3*time.Second, w)
-	})
-}
-
-func TestHazardPoolIsExhausted(t *testing.T) {
-	t.Parallel()
-	z := fixture.New(t)
-	rdb := z.Dial(z.Server.Addr(), func(o *redis.Options) { o.PoolSize, o.PoolTimeout = 1, 100*time.Millisecond })
-	lock := z.NewClient(rdb).RLock("orders")
-	hog := make(chan error)
-	go func() { hog <- rdb.BLPop(context.Background(), 0, "nothing").Err() }() // ends with the push below
-	redistest.Eventually(z, fixture.Timeout, "the pool is empty", func() bool { return rdb.PoolStats().IdleConns == 0 && rdb.PoolStats().TotalConns == 1 })
-	_, err := lock.TryLock(z.Ctx(), redistest.ShortLease, 0)
-	z.WantRefusal("TryLock", err, "pool")
-	w := fixture.StartWaiter(z.Ctx(), lock)
-	z.Exec("RPUSH", "nothing", "x")
-	z.WantError("the hog", <-hog, nil)
-	z.AwaitAndUnlock(3*time.Second, w)
 }

@@ -28,6 +28,9 @@ func delayScripts(z *fixture.Env, d time.Duration) {
 	})
 }
 
+// When a call times out or is canceled, its fair queue entry or writer's mark is gone by
+// the time it returns. If Redis is unresponsive, the call waits at most 100 ms for that
+// cleanup, which then finishes in the background.
 func TestCallerThatGivesUpLeavesNoWaiterState(t *testing.T) {
 	t.Parallel()
 	const delay, cleanupLimit = 10 * time.Millisecond, 100 * time.Millisecond
@@ -97,6 +100,8 @@ func TestCallerThatGivesUpLeavesNoWaiterState(t *testing.T) {
 	}
 }
 
+// One member is free and the other is busy. The free one is released before TryLock
+// returns, and not in the background.
 func TestFailedMultiLockHasReleasedItsMembers(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -113,7 +118,8 @@ func TestFailedMultiLockHasReleasedItsMembers(t *testing.T) {
 	})
 }
 
-// A place in the queue outlives a short lock lease, so its removal must be retried longer.
+// A fair queue entry outlives a short lock lease, so its removal must be retried for
+// longer than that lease.
 func TestQueueCleanupIsRetriedForTheWaiterLease(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -15,16 +15,20 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// Where nobody listens, each call says so, on time: it is ErrUnavailable, and what the network said is found behind it. The log
-// tells of callers that wait.
-func TestRedisIsDown(t *testing.T) {
+// No server listens at the address. Each call returns on time with an error that wraps
+// the network error, and that matches ErrUnavailable unless the call was canceled. The
+// client logs that waiting calls keep retrying.
+func TestARefusedConnectionYieldsErrUnavailableAndTheNetworkError(t *testing.T) {
 	t.Parallel()
 	for name, dial := range map[string]func(z *fixture.Env) redis.UniversalClient{
 		"a server": func(z *fixture.Env) redis.UniversalClient {
 			return z.Dial(fixture.ClosedAddr, func(o *redis.Options) { o.DialerRetries = 1 })
 		},
 		"a cluster": func(z *fixture.Env) redis.UniversalClient {
-			rdb := redistest.NewClusterClient(&redis.ClusterOptions{Addrs: []string{fixture.ClosedAddr}, DialerRetries: 1, MaxRedirects: -1}) // or its own retries take longer than a quorum lock waits for one server
+			// go-redis's own retries would take longer than a quorum lock waits for a server.
+			rdb := redistest.NewClusterClient(&redis.ClusterOptions{
+				Addrs: []string{fixture.ClosedAddr}, DialerRetries: 1, MaxRedirects: -1,
+			})
 			z.Cleanup(func() { _ = rdb.Close() })
 			return rdb
 		},
@@ -38,40 +42,104 @@ func TestRedisIsDown(t *testing.T) {
 					clients[i] = z.NewClient(dial(z), holdfast.WithLogger(log.Logger()))
 				}
 				l := lock(clients)
-				down := func(deed string, err error, want fixture.Outcome) {
+				wantRefused := func(op string, err error, want fixture.Outcome) {
 					t.Helper()
 					var network *net.OpError
-					fixture.WantOutcome(t, deed, err, want)
+					fixture.WantOutcome(t, op, err, want)
 					if !errors.Is(err, syscall.ECONNREFUSED) || !errors.As(err, &network) {
-						t.Errorf("%s: got %v, want the network's own error behind it", deed, err)
+						t.Errorf("%s: got %v, want it to wrap ECONNREFUSED in a net.OpError", op, err)
 					}
 				}
 				_, err := l.TryLock(z.Ctx(), 0, 0)
-				down("a single attempt", err, fixture.Outcome{Unavailable: true})
+				wantRefused("a single attempt", err, fixture.Outcome{Unavailable: true})
 				_, err = l.IsLocked(z.Ctx())
-				down("IsLocked", err, fixture.Outcome{Unavailable: true})
+				wantRefused("IsLocked", err, fixture.Outcome{Unavailable: true})
 				_, err = l.ForceUnlock(z.Ctx())
-				down("ForceUnlock", err, fixture.Outcome{Unavailable: true})
+				wantRefused("ForceUnlock", err, fixture.Outcome{Unavailable: true})
 				for _, end := range []struct {
-					ctx  func() (context.Context, context.CancelFunc)
+					ctx  contextFunc
 					wait time.Duration
 					want fixture.Outcome
 				}{
-					{endless, 1500 * time.Millisecond, fixture.Outcome{Unavailable: true}},
-					{lateAfter(1500 * time.Millisecond), time.Hour, fixture.Outcome{Unavailable: true, Late: true}},
-					{cancelledAfter(1500 * time.Millisecond), time.Hour, fixture.Outcome{Cancelled: true}},
+					{noDeadline, 1500 * time.Millisecond, fixture.Outcome{Unavailable: true}},
+					{deadlineAfter(1500 * time.Millisecond), time.Hour, fixture.Outcome{Unavailable: true, Late: true}},
+					{canceledAfter(1500 * time.Millisecond), time.Hour, fixture.Outcome{Cancelled: true}},
 				} {
 					ctx, cancel := end.ctx()
 					start := time.Now()
 					_, err := l.TryLock(ctx, end.wait, 0)
 					cancel()
-					down("Lock", err, end.want)
+					wantRefused("Lock", err, end.want)
 					z.WantWithin(1500*time.Millisecond, "Lock", start)
 				}
 				if lines := log.Lines(t, fixture.UnavailableMessage); len(lines) == 0 {
-					t.Error("the log has no line about those who waited")
+					t.Error("got no log line about the waiting calls, want one")
 				}
 			})
 		}
 	}
+}
+
+func TestTryLockFailsWhileTheServerIsDownAndLockAcquiresAfterItsRestart(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := fixture.New(t)
+		// Connect directly, because the proxy would accept the connection. By default,
+		// go-redis would retry each dial for 0.4 s.
+		rdb := z.Dial(z.Server.Addr(), func(o *redis.Options) { o.DialerRetries = 1 })
+		lock := z.NewClient(rdb).RLock("orders")
+		z.Server.Kill()
+		start := time.Now()
+		_, err := lock.TryLock(z.Ctx(), 500*time.Millisecond, 0)
+		z.WantRefusal("TryLock(500ms)", err, "connection refused")
+		z.WantWithin(500*time.Millisecond, "TryLock(500ms)", start)
+		_, err = lock.TryLock(z.Ctx(), 0, 0)
+		z.WantRefusal("TryLock(0)", err, "connection refused")
+		w := fixture.StartWaiter(z.Ctx(), lock)
+		if err := z.Server.Restart(); err != nil {
+			z.Fatal(err)
+		}
+		z.AwaitAndUnlock(3*time.Second, w)
+	})
+}
+
+// TryLock returns when its wait ends, or within 3 s for a single attempt. The error
+// reports the missing reply, and is not ErrNotAcquired.
+func TestTryLockReturnsOnTimeWhileRedisIsUnresponsive(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := fixture.New(t)
+		fresh := z.NewClient(z.Dial(z.Proxy.Addr())).RLock("orders") // has no connection yet
+		z.Proxy.BlackHole(true)
+		for name, l := range map[string]holdfast.Lock{"an unresponsive connection": z.Lock, "no connection yet": fresh} {
+			start := time.Now()
+			_, err := l.TryLock(z.Ctx(), 200*time.Millisecond, 0)
+			z.WantRefusal(name, err, "did not answer")
+			if took := time.Since(start); took < 190*time.Millisecond || took > 200*time.Millisecond+fixture.Slack {
+				z.Errorf("%s: TryLock: got a duration of %v, want 200ms", name, took)
+			}
+			start = time.Now()
+			_, err = l.TryLock(z.Ctx(), 0, 0)
+			z.WantRefusal(name, err)
+			z.WantWithin(3*time.Second, "a single attempt", start)
+		}
+	})
+}
+
+// A blocking command occupies the pool's only connection. That needs real time, so the
+// test asserts only the results of the calls.
+func TestTryLockReportsAnExhaustedPoolAndLockAcquiresOnceItIsFree(t *testing.T) {
+	t.Parallel()
+	z := fixture.New(t)
+	rdb := z.Dial(z.Server.Addr(), func(o *redis.Options) { o.PoolSize, o.PoolTimeout = 1, 100*time.Millisecond })
+	lock := z.NewClient(rdb).RLock("orders")
+	popped := make(chan error)
+	go func() { popped <- rdb.BLPop(context.Background(), 0, "nothing").Err() }() // ends with the push below
+	redistest.Eventually(z, fixture.Timeout, "the pool is exhausted", func() bool { return rdb.PoolStats().IdleConns == 0 && rdb.PoolStats().TotalConns == 1 })
+	_, err := lock.TryLock(z.Ctx(), redistest.ShortLease, 0)
+	z.WantRefusal("TryLock", err, "pool")
+	w := fixture.StartWaiter(z.Ctx(), lock)
+	z.Exec("RPUSH", "nothing", "x")
+	z.WantError("BLPOP", <-popped, nil)
+	z.AwaitAndUnlock(3*time.Second, w)
 }

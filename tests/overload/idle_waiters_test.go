@@ -11,8 +11,9 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// Redis takes 6 s for the checks that are due every 5 s. The two batches that may be in
-// flight take 1.6 s, well below the 3 s after which a client replaces its connections.
+// Redis takes 6 s for the checks that are due every 5 s, and the client must not add
+// retries. The two batches that may be in flight take 1.6 s, well below the 3 s after
+// which a client replaces its connections.
 func TestIdleWaitersSendASlowServerNoMoreThanAFastOne(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -28,7 +29,8 @@ func TestIdleWaitersSendASlowServerNoMoreThanAFastOne(t *testing.T) {
 	})
 }
 
-// An attempt costs more than a check, and goes before other upkeep.
+// A waiter whose check gets no reply repeats the check. An attempt would add to the load,
+// because it costs more and takes priority over other upkeep.
 func TestACheckThatTimesOutCausesNoAttempt(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -52,7 +54,8 @@ func TestACheckThatTimesOutCausesNoAttempt(t *testing.T) {
 	})
 }
 
-// The client's idle checks take longer than the entry of a following waiter lasts.
+// A client's checks for 900 idle waiters take longer than an entry in a moving queue
+// lasts. Its waiter in such a queue must keep its entry, and acquire on its turn.
 func TestIdleChecksDoNotDelayThoseOfAMovingQueue(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

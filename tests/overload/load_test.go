@@ -12,9 +12,10 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// The callers keep the server saturated, with 0.6 s of work outstanding. A call may wait
-// for three iterations of the event loop, which must stay well below the 3 s reply timeout.
-func TestOverloadCallersAddLittleLoad(t *testing.T) {
+// The callers keep 0.6 s of work outstanding. All calls succeed, with at most 8% more
+// operations than they requested. A call may wait for three iterations of the event loop,
+// which must stay well below the 3 s reply timeout.
+func TestCallersSendASaturatedServerFewDuplicates(t *testing.T) {
 	t.Parallel()
 	const callers, rounds = 600, 2
 	const requested = 2 * callers * rounds
@@ -42,8 +43,9 @@ func TestOverloadCallersAddLittleLoad(t *testing.T) {
 	}
 }
 
-// A round of renewals takes the server 0.7 s, which is several retry intervals.
-func TestOverloadRenewalsAddLittleLoad(t *testing.T) {
+// A round of renewals takes the server 0.7 s, which is several retry intervals. All holds
+// survive, with at most 20% more renewals than were due.
+func TestRenewalsSendASlowServerFewDuplicates(t *testing.T) {
 	t.Parallel()
 	for _, lease := range []time.Duration{6 * time.Second, 2 * time.Second} {
 		redistest.RunVirtual(t, lease.String(), func(t *testing.T) {
@@ -65,8 +67,9 @@ func TestOverloadRenewalsAddLittleLoad(t *testing.T) {
 }
 
 // The client has seen no slow reply yet when a long command delays its renewals. The
-// PINGs of their retries are answered together with the renewals.
-func TestOverloadRenewalsBehindALongCommandAreSentOnce(t *testing.T) {
+// PINGs that precede its retries get their replies together with the renewals, so it
+// sends no duplicate.
+func TestRenewalsBehindALongCommandAreSentOnce(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		const locks, lease = 100, 6 * time.Second
@@ -82,7 +85,7 @@ func TestOverloadRenewalsBehindALongCommandAreSentOnce(t *testing.T) {
 
 // After a slow reply, the client expects the next one to be slow too. It must not wait
 // for it so long that no time is left for a retry.
-func TestOverloadAHoldSurvivesADeadConnectionAfterASlowReply(t *testing.T) {
+func TestAHoldSurvivesADeadConnectionAfterASlowReply(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		const lease = 3 * time.Second
@@ -99,13 +102,16 @@ func TestOverloadAHoldSurvivesADeadConnectionAfterASlowReply(t *testing.T) {
 			return s.receive(c)
 		})
 		time.Sleep(2 * lease)
+		if !dropped.Load() {
+			t.Error("got no renewal after the slow one, want one that the proxy drops")
+		}
 		s.WantError("Err", h.Err(), nil)
 	})
 }
 
-// Every caller gives up before the reply. That takes an acquire and at most two releases:
-// one immediately, and one when the acquire has returned.
-func TestOverloadRollbacksAddLittleLoad(t *testing.T) {
+// Every caller gives up before the reply. That costs an acquire and at most two releases:
+// one immediately, and one when the acquire has returned. No lock stays held.
+func TestRollbacksSendASlowServerFewDuplicates(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		const callers = 200
@@ -127,8 +133,9 @@ func TestOverloadRollbacksAddLittleLoad(t *testing.T) {
 	})
 }
 
-// Far more calls need a duplicate than the budget allows at first.
-func TestOverloadCallsOnDeadConnectionsRecoverTogether(t *testing.T) {
+// Far more calls need a duplicate than the retry budget initially allows. The budget must
+// not slow their recovery once a new connection responds.
+func TestManyCallsOnDeadConnectionsRecoverWithinASecond(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		const callers = 600

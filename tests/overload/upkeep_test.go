@@ -72,7 +72,10 @@ func (l *scheduledOp) Renewed(reply script.Reply, _ time.Time) {
 	}
 }
 
-func TestOverloadOtherOperationsOvertakeUpkeep(t *testing.T) {
+// Upkeep, such as the checks of queue entries, has the lowest priority. A renewal, a
+// caller's operation and a background release each wait for at most two batches of it,
+// and the backlog is still sent in full batches without duplicates.
+func TestOtherOperationsOvertakeABacklogOfUpkeep(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		const upkeep, batch = 2950, 100
@@ -86,18 +89,18 @@ func TestOverloadOtherOperationsOvertakeUpkeep(t *testing.T) {
 
 		// An operation waits for the batch that Redis is executing, and may then share
 		// an iteration of the event loop with the next one.
-		overtakes := func(name string, run func()) {
+		wantOvertakes := func(name string, run func()) {
 			before := b.replies.Load()
 			run()
 			if got := b.replies.Load() - before; got > 2*batch+1 {
 				t.Errorf("%s waited for %d upkeep operations, want at most %d", name, got, 2*batch)
 			}
 		}
-		overtakes("a renewal", func() { <-renewal.replied })
-		overtakes("a caller's operation", func() {
+		wantOvertakes("a renewal", func() { <-renewal.replied })
+		wantOvertakes("a caller's operation", func() {
 			s.WantError("Exec", b.Exec(s.Ctx(), t.Context(), nil, jobOp(0)).Replies[0].Err, nil)
 		})
-		overtakes("a background release", func() { <-b.Sender.Start(jobOp(0)).Done })
+		wantOvertakes("a background release", func() { <-b.Sender.Start(jobOp(0)).Done })
 
 		time.Sleep(5 * time.Second)
 		if got := b.replies.Load(); got != upkeep+1 {
@@ -110,7 +113,9 @@ func TestOverloadOtherOperationsOvertakeUpkeep(t *testing.T) {
 	})
 }
 
-func TestOverloadUpkeepContinuesOnDeadConnections(t *testing.T) {
+// All connections become unresponsive before the upkeep is due. The batches in flight on
+// them must not block the backlog, which finishes within 1.5 s.
+func TestABacklogOfUpkeepRecoversFromDeadConnections(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		const upkeep = 500

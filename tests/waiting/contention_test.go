@@ -1,14 +1,8 @@
 package waiting
 
 import (
-	"bytes"
 	"context"
-	"fmt"
-	"log/slog"
-	"regexp"
 	"slices"
-	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -17,103 +11,19 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
-	"github.com/holdfast-go/holdfast/internal/advisory"
-	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// A contendedKind is a lock type that uses the advisory queue. open returns how the
-// client with the given number acquires "orders". Client 0 needs all of it.
-type contendedKind struct {
-	name string
-	open func(c *holdfast.Client, number int) fixture.AcquireFunc
-}
-
-var contendedKinds = []contendedKind{
-	{"plain", func(c *holdfast.Client, _ int) fixture.AcquireFunc { return c.RLock("orders").Lock }},
-	{"fenced", func(c *holdfast.Client, _ int) fixture.AcquireFunc { return c.FencedLock("orders").Lock }},
-	{"write", func(c *holdfast.Client, _ int) fixture.AcquireFunc { return c.ReadWriteLock("orders").WriteLock().Lock }},
-	{"read and write", func(c *holdfast.Client, number int) fixture.AcquireFunc {
-		if number%3 == 0 {
-			return c.ReadWriteLock("orders").WriteLock().Lock
-		}
-		return c.ReadWriteLock("orders").ReadLock().Lock
-	}},
-	{"semaphore", func(c *holdfast.Client, number int) fixture.AcquireFunc {
-		return fixture.AcquirePermits(c.Semaphore("orders", holdfast.WithInitialPermits(3)).Acquire, 3-number%3)
-	}},
-	{"permit semaphore", func(c *holdfast.Client, number int) fixture.AcquireFunc {
-		return fixture.AcquirePermits(c.PermitSemaphore("orders", holdfast.WithInitialPermits(3)).Acquire, 3-number%3)
-	}},
-}
-
-// forContendedKinds runs test in virtual time for each lock type.
-func forContendedKinds(t *testing.T, test func(z *fixture.Env, kind contendedKind)) {
-	t.Parallel()
-	for _, kind := range contendedKinds {
-		redistest.RunVirtual(t, kind.name, func(t *testing.T) { test(fixture.New(t), kind) })
-	}
-}
-
-// loop acquires, works and unlocks until stop is called, and counts its turns.
-func loop(z *fixture.Env, acquire fixture.AcquireFunc, work time.Duration) (turns *atomic.Int64, stop func()) {
-	ctx, cancel := context.WithCancel(context.Background())
-	turns = new(atomic.Int64)
-	var running sync.WaitGroup
-	running.Go(func() {
-		for {
-			h, err := acquire(ctx)
-			if err != nil {
-				if ctx.Err() == nil {
-					z.Errorf("acquire: %v", err)
-				}
-				return
-			}
-			turns.Add(1)
-			time.Sleep(work)
-			if err := h.Unlock(ctx); err != nil {
-				z.Errorf("Unlock: %v", err)
-			}
-		}
-	})
-	stop = func() { cancel(); running.Wait() }
-	z.Cleanup(stop)
-	return turns, stop
-}
-
-// freezable returns a client and a function after which it neither sends nor receives,
-// although its connections stay open.
-func freezable(z *fixture.Env) (c *holdfast.Client, freeze func(bool)) {
-	proxy := faultproxy.New(z, z.Server.Addr(), 1)
-	c = z.NewClient(z.Dial(proxy.Addr()))
-	z.Cleanup(func() { proxy.BlackHole(false) })
-	return c, proxy.BlackHole
-}
-
-var requestStats = regexp.MustCompile(`cmdstat_(?:eval|evalsha|restore|s?subscribe|s?unsubscribe):calls=(\d+)`)
-
-// requestCount returns how many scripts, RESTOREs and (un)subscribes Redis has executed.
-func requestCount(z *fixture.Env) (n int64) {
-	z.Helper()
-	stats, err := z.Server.Do(z.Ctx(), "INFO", "commandstats").Text()
-	if err != nil {
-		z.Fatal(err)
-	}
-	for _, match := range requestStats.FindAllStringSubmatch(stats, -1) {
-		calls, _ := strconv.ParseInt(match[1], 10, 64)
-		n += calls
-	}
-	return n
-}
-
+// Twelve clients acquire one lock in a loop. An acquisition costs at most five requests,
+// and each client gets at least half of an even share.
 func TestContentionCostsFewRequestsAndGivesEvenShares(t *testing.T) {
 	forContendedKinds(t, func(z *fixture.Env, kind contendedKind) {
 		const clients = 12
 		var counters []*atomic.Int64
 		for i := range clients {
-			turns, _ := loop(z, kind.open(z.DirectClient(), i), time.Millisecond)
+			turns, _ := startLoop(z, kind.open(z.DirectClient(), i), time.Millisecond)
 			counters = append(counters, turns)
 		}
 		time.Sleep(30 * time.Millisecond)
@@ -139,8 +49,8 @@ func TestContentionCostsFewRequestsAndGivesEvenShares(t *testing.T) {
 }
 
 // A client's next caller often takes the turn that was just offered to another client,
-// which is then told that it is next. It must still act on the offer, because it gets no
-// second one.
+// which is then notified that it is next. It must still act on the offer, because it gets
+// no second one.
 func TestABusyLockWithSeveralCallersPerClientIsNeverIdle(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -149,7 +59,7 @@ func TestABusyLockWithSeveralCallersPerClientIsNeverIdle(t *testing.T) {
 		for range 4 {
 			l := z.DirectClient().RLock("orders")
 			for range 8 {
-				turns, _ := loop(z, l.Lock, time.Millisecond)
+				turns, _ := startLoop(z, l.Lock, time.Millisecond)
 				counters = append(counters, turns)
 			}
 		}
@@ -164,8 +74,9 @@ func TestABusyLockWithSeveralCallersPerClientIsNeverIdle(t *testing.T) {
 	})
 }
 
-// Clients with different numbers of callers: the order is that of the calls.
-func TestContendingCallersOfOneClientAreNotTreatedAsOne(t *testing.T) {
+// One client has eight callers, and four clients have one each. The queue is ordered by
+// call, so every caller gets about the same number of turns.
+func TestTurnsAreSharedPerCallerAndNotPerClient(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
@@ -173,7 +84,7 @@ func TestContendingCallersOfOneClientAreNotTreatedAsOne(t *testing.T) {
 		for _, callers := range []int{8, 1, 1, 1, 1} {
 			l := z.DirectClient().RLock("orders")
 			for range callers {
-				turns, _ := loop(z, l.Lock, 2*time.Millisecond)
+				turns, _ := startLoop(z, l.Lock, 2*time.Millisecond)
 				counters = append(counters, turns)
 			}
 		}
@@ -188,7 +99,7 @@ func TestContendingCallersOfOneClientAreNotTreatedAsOne(t *testing.T) {
 	})
 }
 
-func TestQueuedWaitersAcquireInOrderAndLeaveNothing(t *testing.T) {
+func TestQueuedWaitersAcquireInOrderAndLeaveNoQueueKeys(t *testing.T) {
 	forContendedKinds(t, func(z *fixture.Env, kind contendedKind) {
 		h := z.MustAcquire(kind.open(z.DirectClient(), 0))
 		var waiters []*fixture.Waiter
@@ -227,15 +138,16 @@ func TestATurnIsOfferedJustBeforeAWaiterChecksItsEntry(t *testing.T) {
 	})
 }
 
-// A client that never loses a race must still learn that another one is waiting.
-func TestAFarClientIsNotStarved(t *testing.T) {
+// A nearby client with two callers wins every race against a client with 5 ms of latency.
+// It must still learn that the distant client is waiting, and yield to it.
+func TestADistantClientIsNotStarved(t *testing.T) {
 	forContendedKinds(t, func(z *fixture.Env, kind contendedKind) {
 		for number := range 2 { // a writer or large request, then a reader or smaller one
 			far := kind.open(z.DistantClient(5*time.Millisecond), number)
 			near := z.DirectClient()
-			turns, stop := loop(z, kind.open(near, 2*(1-number)), 30*time.Millisecond)
+			turns, stop := startLoop(z, kind.open(near, 2*(1-number)), 30*time.Millisecond)
 			time.Sleep(15 * time.Millisecond)
-			_, stopSecond := loop(z, kind.open(near, 2*(1-number)), 30*time.Millisecond)
+			_, stopSecond := startLoop(z, kind.open(near, 2*(1-number)), 30*time.Millisecond)
 			turns.Store(0)
 			h := z.MustAcquire(far, holdfast.WithWait(time.Second))
 			if got := turns.Load(); got > 3 {
@@ -248,9 +160,11 @@ func TestAFarClientIsNotStarved(t *testing.T) {
 	})
 }
 
-func TestALoneLoopingCallerYieldsToAFarClient(t *testing.T) {
+// A caller that acquires again immediately after each release never finds the lock busy.
+// It must learn of the distant waiter from its own release.
+func TestASingleLoopingCallerYieldsToADistantClient(t *testing.T) {
 	forContendedKinds(t, func(z *fixture.Env, kind contendedKind) {
-		turns, _ := loop(z, kind.open(z.DirectClient(), 0), 100*time.Millisecond)
+		turns, _ := startLoop(z, kind.open(z.DirectClient(), 0), 100*time.Millisecond)
 		time.Sleep(10 * time.Millisecond)
 		z.MustUnlock(z.MustAcquire(kind.open(z.DistantClient(5*time.Millisecond), 0), holdfast.WithWait(time.Second)))
 		if got := turns.Load(); got > 2 {
@@ -259,8 +173,8 @@ func TestALoneLoopingCallerYieldsToAFarClient(t *testing.T) {
 	})
 }
 
-// A classic PUBLISH counts only the subscribers of one node, so a release cannot tell that
-// another client is waiting.
+// A classic PUBLISH counts only the subscribers of one node, so a release cannot detect
+// that another client is waiting. A later call must yield to that client all the same.
 func TestAClusterWithoutShardedChannelsRespectsTheQueue(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -280,126 +194,23 @@ func TestAClusterWithoutShardedChannelsRespectsTheQueue(t *testing.T) {
 	})
 }
 
+// A multi lock bypasses the advisory queue, so on a distant client it keeps losing the
+// race for a busy member. Another caller of that client must still get a turn.
 func TestAWaiterDoesNotStarveBehindAMultiLockOfItsClient(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
 		for range 3 {
-			loop(z, z.DirectClient().RLock("orders").Lock, 20*time.Millisecond)
+			startLoop(z, z.DirectClient().RLock("orders").Lock, 20*time.Millisecond)
 		}
 		c := z.DistantClient(5 * time.Millisecond)
-		loop(z, c.MultiLock(c.RLock("orders"), c.RLock("stock")).Lock, time.Millisecond)
+		startLoop(z, c.MultiLock(c.RLock("orders"), c.RLock("stock")).Lock, time.Millisecond)
 		time.Sleep(200 * time.Millisecond)
 		z.MustUnlock(z.MustLock(c.RLock("orders"), holdfast.WithWait(200*time.Millisecond)))
 	})
 }
 
-// More waiters fit than are offered a turn at once. If newcomers had to queue behind
-// them, a busy queue would never drain.
-func TestALongQueueDoesNotHoldUpRequestsThatFit(t *testing.T) {
-	t.Parallel()
-	redistest.Virtual(t, func(t *testing.T) {
-		z := fixture.New(t)
-		for i := range 20 {
-			entry := fmt.Sprintf("1/%d/slow", i)
-			z.Exec("ZADD", keys.AdvisoryQueue("orders"), i, entry)
-			z.Exec("ZADD", keys.AdvisoryTimeouts("orders"), time.Now().Add(time.Second).UnixMilli(), entry)
-		}
-		s := z.Client.Semaphore("orders")
-		if _, err := s.TrySetPermits(z.Ctx(), 100); err != nil {
-			t.Fatal(err)
-		}
-		z.MustUnlock(z.MustAcquire(fixture.AcquirePermits(s.Acquire, 1), holdfast.WithWait(20*time.Millisecond)))
-	})
-}
-
-// A head has a long lease, and keeps it if an older waiter displaces it.
-func TestDeadFormerHeadsExpireTogether(t *testing.T) {
-	t.Parallel()
-	redistest.Virtual(t, func(t *testing.T) {
-		z := fixture.New(t)
-		h := z.MustLock(z.Other)
-		for i := range 8 {
-			entry := fmt.Sprintf("4294967296/%d/dead", i)
-			z.Exec("ZADD", keys.AdvisoryQueue("orders"), i, entry)
-			z.Exec("ZADD", keys.AdvisoryTimeouts("orders"), time.Now().Add(6*time.Second).UnixMilli(), entry)
-		}
-		live := z.Enqueue(z.Ctx(), z.Lock.Lock)
-		start := time.Now()
-		z.MustUnlock(h)
-		z.AcquiresWithin(1300*time.Millisecond, start, live)
-	})
-}
-
-// After the server's clock steps back, an ordinary lease looks like a former head's.
-func TestAWaiterWhoseLeaseIsShortenedIsNotified(t *testing.T) {
-	t.Parallel()
-	redistest.Virtual(t, func(t *testing.T) {
-		z := fixture.New(t)
-		h := z.MustLock(z.Other)
-		var waiters []*fixture.Waiter
-		for range 3 {
-			waiters = append(waiters, z.Enqueue(z.Ctx(), z.DirectClient().RLock("orders").Lock))
-		}
-		time.Sleep(10 * time.Millisecond)
-		last := z.Server.Do(z.Ctx(), "ZRANGE", keys.AdvisoryQueue("orders"), 2, 2).Val().([]any)[0]
-		z.Exec("ZINCRBY", keys.AdvisoryTimeouts("orders"), 500, last)
-		start := time.Now()
-		z.MustUnlock(h)
-		for _, w := range waiters {
-			z.AcquiresWithin(10*time.Millisecond, start, w)
-		}
-	})
-}
-
-func TestAllReadersOfAClientEnterWhenAReservationPauses(t *testing.T) {
-	t.Parallel()
-	redistest.Virtual(t, func(t *testing.T) {
-		const readers = 50
-		z := fixture.NewReadWrite(t)
-		outer := z.MustLock(z.OtherRead)
-		writer := z.Enqueue(z.Ctx(), z.DirectClient().ReadWriteLock("orders").WriteLock().Lock)
-		time.Sleep(4 * time.Second)
-		var waiters []*fixture.Waiter
-		for range readers {
-			waiters = append(waiters, fixture.StartWaiter(z.Ctx(), z.Read))
-		}
-		time.Sleep(900 * time.Millisecond)
-		before := requestCount(z.Env)
-		for _, w := range waiters {
-			<-w.Done
-		}
-		if got := requestCount(z.Env) - before; got > readers+5 {
-			t.Errorf("got %d requests, want at most one for each of %d readers", got, readers)
-		}
-		for _, w := range waiters {
-			z.AwaitAndUnlock(0, w)
-		}
-		z.MustUnlock(outer)
-		z.AwaitAndUnlock(time.Second, writer)
-	})
-}
-
-func TestTheQueueOfDeadWaitersExpires(t *testing.T) {
-	t.Parallel()
-	redistest.Virtual(t, func(t *testing.T) {
-		z := fixture.New(t)
-		h := z.MustLock(z.Other)
-		for range 2 {
-			c, crash := z.CrashableClient()
-			z.Enqueue(z.Ctx(), c.RLock("orders").Lock)
-			crash()
-		}
-		z.MustUnlock(h)
-		z.MustUnlock(z.MustLock(z.Lock, holdfast.WithWait(0))) // a single attempt ignores the queue
-		time.Sleep(advisory.RestLease + 100*time.Millisecond)
-		if left := z.Server.Do(z.Ctx(), "KEYS", "*orders*").Val(); len(left.([]any)) > 0 {
-			t.Errorf("got keys %v, want none", left)
-		}
-	})
-}
-
-func TestAWaiterThatGivesUpLeavesTheQueueAtOnce(t *testing.T) {
+func TestACanceledWaiterLeavesTheQueueBeforeItReturns(t *testing.T) {
 	forContendedKinds(t, func(z *fixture.Env, kind contendedKind) {
 		h := z.MustAcquire(kind.open(z.DirectClient(), 0))
 		ctx, cancel := context.WithCancel(z.Ctx())
@@ -415,7 +226,9 @@ func TestAWaiterThatGivesUpLeavesTheQueueAtOnce(t *testing.T) {
 	})
 }
 
-func TestANewHeadLearnsWhenTheLeaseEnds(t *testing.T) {
+// The first waiter acquires with a short lease and never unlocks, so no release is
+// published. The second waiter must learn that lease when it becomes the head.
+func TestANewHeadAcquiresWhenTheHoldersLeaseExpires(t *testing.T) {
 	forContendedKinds(t, func(z *fixture.Env, kind contendedKind) {
 		const lease = 200 * time.Millisecond
 		h := z.MustAcquire(kind.open(z.DirectClient(), 0))
@@ -427,8 +240,9 @@ func TestANewHeadLearnsWhenTheLeaseEnds(t *testing.T) {
 	})
 }
 
-// Redisson and older clients listen only on the shared channel.
-func TestEveryReleaseIsStillPublishedOnTheSharedChannel(t *testing.T) {
+// Redisson and older clients listen only on the shared channel, so a release must publish
+// there even if it offers a turn to a queued waiter.
+func TestEveryReleaseIsPublishedOnTheSharedChannel(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
@@ -451,234 +265,71 @@ func TestEveryReleaseIsStillPublishedOnTheSharedChannel(t *testing.T) {
 	})
 }
 
-// The queue is advisory: whatever happens to it, exclusion holds and waiters proceed.
-func TestHazardTheAdvisoryQueueIsDamaged(t *testing.T) {
-	t.Parallel()
-	order, timeouts := keys.AdvisoryQueue("orders"), keys.AdvisoryTimeouts("orders")
-	for name, command := range map[string][]any{
-		"deleted":            {"DEL", order, timeouts},
-		"timeouts evicted":   {"DEL", timeouts},
-		"another type":       {"SET", order, "x"},
-		"a malformed entry":  {"ZADD", order, "-inf", "nonsense"},
-		"commands forbidden": {"ACL", "SETUSER", "default", "-zadd", "-time"},
-		"keys forbidden":     {"ACL", "SETUSER", "default", "resetkeys", "~orders"},
-		"channels forbidden": {"ACL", "SETUSER", "default", "resetchannels", "&" + keys.Channel("orders")},
-	} {
-		redistest.RunVirtual(t, name, func(t *testing.T) {
-			z := fixture.New(t)
-			var inside fixture.OverlapCounter
-			var callers sync.WaitGroup
-			for range 5 {
-				l := z.DirectClient().RLock("orders")
-				callers.Go(func() {
-					for range 8 {
-						err := l.Do(z.Ctx(), func(context.Context) error {
-							inside.Enter()
-							defer inside.Leave()
-							time.Sleep(5 * time.Millisecond)
-							return nil
-						}, holdfast.WithWait(2*time.Second))
-						if err != nil {
-							t.Error(err)
-						}
-					}
-				})
-			}
-			time.Sleep(50 * time.Millisecond)
-			z.Exec(command...)
-			callers.Wait()
-			if n := inside.Overlaps.Load(); n > 0 {
-				t.Errorf("got %d overlaps, want none", n)
-			}
-		})
-	}
-}
-
-// The first send takes a permit, but its reply is lost. The duplicate yields to a waiter
-// that has arrived since, so the permit must be rolled back.
-func TestHazardADuplicateAcquireYieldsToTheQueue(t *testing.T) {
+// Four clients have 500 waiters each. They send almost nothing while the lock is held,
+// and at most five scripts per acquisition afterwards.
+func TestTheCostOfATurnDoesNotGrowWithTheNumberOfWaiters(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
-		open := func(c *holdfast.Client, n int) fixture.AcquireFunc {
-			return fixture.AcquirePermits(c.Semaphore("orders", holdfast.WithInitialPermits(2)).Acquire, n)
-		}
-		z.InjectFault(faultproxy.DropReply)
-		small := make(chan holdfast.Hold)
-		go func() {
-			h, err := open(z.Client, 1)(z.Ctx())
-			if err != nil {
-				t.Error(err)
+		const clients, waiters, turns = 4, 500, 200
+		held := z.MustLock(z.Other)
+		ctx, cancel := context.WithCancel(z.Ctx())
+		var inside fixture.OverlapCounter
+		var all sync.WaitGroup
+		errs := make(chan error, clients*waiters)
+		for range clients {
+			l := z.DirectClient().RLock("orders")
+			for range waiters {
+				all.Go(func() {
+					h, err := l.Lock(ctx)
+					if err != nil {
+						return // canceled below
+					}
+					inside.Enter()
+					if inside.Turns.Load() >= turns {
+						cancel()
+					}
+					inside.Leave()
+					if err := h.Unlock(context.Background()); err != nil {
+						errs <- err
+					}
+				})
 			}
-			small <- h
-		}()
-		time.Sleep(10 * time.Millisecond)
-		start := time.Now()
-		z.AcquiresWithin(500*time.Millisecond, start, z.Enqueue(z.Ctx(), open(z.DirectClient(), 2)))
-		z.MustUnlock(<-small)
-		if free, held, err := z.Client.Semaphore("orders").Permits(z.Ctx()); free != 2 || held != 0 || err != nil {
-			t.Errorf("got %d free, %d held, %v, want 2 and 0", free, held, err)
 		}
+		redistest.Eventually(z, fixture.Timeout, "all clients are queued", func() bool { return z.QueueLength() == clients })
+		z.AwaitClientChannels(clients + 1)
+		wantFewCommandsWhileWaiting(z)
+		before := z.CommandCount("evalsha")
+		z.MustUnlock(held)
+		all.Wait()
+		cancel()
+		close(errs)
+		for err := range errs {
+			z.Errorf("Unlock: %v", err)
+		}
+		grants := int(inside.Turns.Load())
+		scripts := z.CommandCount("evalsha") - before
+		if grants < turns || inside.Overlaps.Load() > 0 {
+			z.Errorf("got %d grants and %d overlaps, want at least %d and none", grants, inside.Overlaps.Load(), turns)
+		}
+		if limit := 5 * (grants + 1); scripts > limit {
+			z.Errorf("got %d scripts for %d releases to %d clients, want at most %d", scripts, grants+1, clients, limit)
+		}
+		z.AwaitFree(time.Second)
 	})
 }
 
-func TestAWriterIsNotStarvedByLongReads(t *testing.T) {
-	t.Parallel()
-	for _, read := range []time.Duration{2 * time.Second, 7 * time.Second, 15 * time.Second} {
-		redistest.RunVirtual(t, read.String(), func(t *testing.T) {
-			z := fixture.NewReadWrite(t)
-			ctx, cancel := context.WithCancel(context.Background())
-			var readers sync.WaitGroup
-			defer readers.Wait()
-			defer cancel()
-			readers.Go(func() {
-				for ; ctx.Err() == nil; time.Sleep(500 * time.Millisecond) {
-					readers.Go(func() {
-						_ = z.OtherRead.Do(ctx, func(context.Context) error { time.Sleep(read); return nil })
-					})
-				}
-			})
-			time.Sleep(2 * time.Second)
-			h, err := z.Write.TryLock(ctx, read*7/2, 0)
-			if err != nil {
-				t.Fatal(err)
-			}
-			z.MustUnlock(h)
-		})
+// wantFewCommandsWhileWaiting checks that four waiting clients send almost no commands
+// for two seconds.
+func wantFewCommandsWhileWaiting(z *fixture.Env) {
+	z.Helper()
+	const watched = 2 * time.Second
+	scripts, pings, subscribes := z.CommandCount("evalsha"), z.CommandCount("ping"), z.CommandCount("subscribe")
+	time.Sleep(watched)
+	scripts, pings, subscribes = z.CommandCount("evalsha")-scripts, z.CommandCount("ping")-pings, z.CommandCount("subscribe")-subscribes
+	// The first client sends a script at most every 4.5 s and the other three every 600 ms.
+	// Each sends a PING after a second without traffic.
+	if scripts > 1+3*4 || pings > 12 || subscribes > 0 {
+		z.Errorf("in %v: got %d scripts, %d PINGs and %d SUBSCRIBEs, want at most 13, 12 and 0", watched, scripts, pings, subscribes)
 	}
-}
-
-// A holder depends on a request that is queued behind one that waits for the holder.
-func TestAReservationDoesNotDeadlockADependentRequest(t *testing.T) {
-	t.Parallel()
-	for _, kind := range contendedKinds[3:] {
-		for _, clients := range []string{"one client", "three clients"} {
-			redistest.RunVirtual(t, kind.name+"/"+clients, func(t *testing.T) {
-				z := fixture.New(t)
-				client := func() *holdfast.Client {
-					if clients == "one client" {
-						return z.Client
-					}
-					return z.DirectClient()
-				}
-				outer := z.MustAcquire(kind.open(client(), 2))
-				start := time.Now()
-				large := z.Enqueue(z.Ctx(), kind.open(client(), 0))
-				inner := z.StartAcquire(kind.open(client(), 2))
-				z.AcquiresWithin(5100*time.Millisecond, start, inner)
-				if got := inner.At.Sub(start); got < 4900*time.Millisecond {
-					t.Errorf("overtook after %v, want a reservation of 5 s", got)
-				}
-				z.MustUnlock(outer)
-				z.AwaitAndUnlock(time.Second, large)
-			})
-		}
-	}
-}
-
-// Each small request comes from a new client, as with "holdfast run".
-func TestNewClientsDoNotOvertakeALargeRequest(t *testing.T) {
-	t.Parallel()
-	for _, kind := range contendedKinds[3:] {
-		redistest.RunVirtual(t, kind.name, func(t *testing.T) {
-			z := fixture.New(t)
-			h := z.MustAcquire(kind.open(z.DirectClient(), 2))
-			large := z.Enqueue(z.Ctx(), kind.open(z.DirectClient(), 0))
-			_, err := kind.open(z.DirectClient(), 2)(z.Ctx(), holdfast.WithWait(time.Second))
-			z.WantError("a small request", err, holdfast.ErrNotAcquired)
-			z.MustUnlock(h)
-			z.AwaitAndUnlock(time.Second, large)
-		})
-	}
-}
-
-func TestAnOversizedRequestBlocksNobody(t *testing.T) {
-	t.Parallel()
-	type semaphore interface {
-		Acquire(context.Context, int, ...holdfast.AcquireOption) (holdfast.Hold, error)
-		AddPermits(context.Context, int) error
-	}
-	initial := holdfast.WithInitialPermits(4)
-	for name, open := range map[string]func(*holdfast.Client) semaphore{
-		"semaphore":        func(c *holdfast.Client) semaphore { return c.Semaphore("orders", initial) },
-		"permit semaphore": func(c *holdfast.Client) semaphore { return c.PermitSemaphore("orders", initial) },
-	} {
-		for _, queue := range []string{"with a queue", "without a queue"} {
-			redistest.RunVirtual(t, fmt.Sprint(name, " ", queue), func(t *testing.T) {
-				z := fixture.New(t)
-				if queue == "without a queue" {
-					z.Exec("SET", keys.AdvisoryQueue("orders"), "another type")
-				}
-				s := open(z.Client)
-				held := z.MustAcquire(fixture.AcquirePermits(s.Acquire, 2))
-				oversized := &fixture.Waiter{Done: make(chan struct{})}
-				go func() {
-					defer close(oversized.Done)
-					oversized.Hold, oversized.Err = s.Acquire(z.Ctx(), 5)
-				}()
-				time.Sleep(500 * time.Millisecond)
-				for _, s := range []semaphore{s, open(z.DirectClient())} {
-					z.MustUnlock(z.MustAcquire(fixture.AcquirePermits(s.Acquire, 2), holdfast.WithWait(20*time.Millisecond)))
-				}
-				z.MustUnlock(held)
-				if err := s.AddPermits(z.Ctx(), 1); err != nil {
-					t.Fatal(err)
-				}
-				z.AwaitAndUnlock(0, oversized)
-			})
-		}
-	}
-}
-
-// The documented commands are sufficient for the queue, and each is necessary. Without
-// one, Check warns, waiters still acquire, and the client eventually logs why they are
-// unordered.
-func TestTheDocumentedACLOfTheAdvisoryQueue(t *testing.T) {
-	t.Parallel()
-	commands := fixture.DocumentedACL(t, 9)
-	for _, missing := range append([]string{"nothing"}, commands...) {
-		redistest.RunVirtual(t, missing, func(t *testing.T) {
-			z := &fixture.Env{T: t, Server: redistest.Start(t)}
-			granted := slices.DeleteFunc(slices.Clone(commands), func(c string) bool { return c == missing })
-			fixture.SetUser(t, []*redistest.Server{z.Server}, slices.Concat(fixture.DocumentedACL(t, 1), granted))
-			var warnings queueWarnings
-			dial := func() *redis.Client {
-				return z.Dial(z.Server.Addr(), func(o *redis.Options) { o.Username, o.Password = "locker", "CHANGE-ME" })
-			}
-			open := func() holdfast.Lock {
-				return z.NewClient(dial(), holdfast.WithLogger(slog.New(slog.NewTextHandler(&warnings, nil)))).RLock("shop:orders")
-			}
-			holder, waiting := open(), open()
-			var log bytes.Buffer
-			checker := z.NewClient(dial(), holdfast.WithLogger(slog.New(slog.NewTextHandler(&log, nil))),
-				holdfast.WithNameMapper(func(name string) string { return "shop:" + name }))
-			z.WantError("Check", checker.Check(z.Ctx()), nil)
-			if got, want := strings.Contains(log.String(), "kind=rights") && strings.Contains(log.String(), "advisory queue"), missing != "nothing"; got != want {
-				t.Errorf("Check logged %q, want a warning about the queue: %v", log.String(), want)
-			}
-			z.WantNoKeys("*holdfast-check*")
-			for range 5 {
-				h := z.MustLock(holder)
-				w := fixture.StartWaiter(z.Ctx(), waiting)
-				time.Sleep(10 * time.Millisecond)
-				start := time.Now()
-				z.MustUnlock(h)
-				z.AcquiresWithin(5*time.Millisecond, start, w)
-				time.Sleep(9 * time.Second)
-			}
-			if got, want := warnings.Load() == 1, missing != "nothing"; got != want {
-				t.Errorf("got %d warnings, want one: %v", warnings.Load(), want)
-			}
-		})
-	}
-}
-
-// queueWarnings counts the log lines about the advisory queue.
-type queueWarnings struct{ atomic.Int64 }
-
-func (w *queueWarnings) Write(line []byte) (int, error) {
-	if bytes.Contains(line, []byte("cannot use the advisory queue")) {
-		w.Add(1)
-	}
-	return len(line), nil
 }

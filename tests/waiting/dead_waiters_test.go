@@ -13,28 +13,31 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// A death is a way for a waiter's process to stop, with the delay that any number of such
-// waiters may cause.
-type death struct {
+// A failureMode is a way for a waiter's process to stop. delay is the most that any
+// number of such waiters may delay a live one.
+type failureMode struct {
 	name    string
 	delay   time.Duration
 	connect func(z *fixture.Env) (c *holdfast.Client, die func())
 }
 
-var deaths = []death{
-	{"killed", 200 * time.Millisecond, func(z *fixture.Env) (*holdfast.Client, func()) { return z.CrashableClient() }},
-	{"frozen", 1300 * time.Millisecond, func(z *fixture.Env) (*holdfast.Client, func()) {
-		c, freeze := freezable(z)
+var (
+	killed = failureMode{"killed", 200 * time.Millisecond, func(z *fixture.Env) (*holdfast.Client, func()) {
+		return z.CrashableClient()
+	}}
+	frozen = failureMode{"frozen", 1300 * time.Millisecond, func(z *fixture.Env) (*holdfast.Client, func()) {
+		c, freeze := freezableClient(z)
 		return c, func() { freeze(true) }
-	}},
-}
+	}}
+	failureModes = []failureMode{killed, frozen}
+)
 
-// enqueueDoomed queues n waiters of different clients, and returns a function that makes
-// them all die.
-func enqueueDoomed(z *fixture.Env, d death, n int, open func(c *holdfast.Client, number int) fixture.AcquireFunc) (die func()) {
+// enqueueFailing queues n waiters of different clients, and returns a function that makes
+// them all fail in the given mode.
+func enqueueFailing(z *fixture.Env, mode failureMode, n int, open func(c *holdfast.Client, number int) fixture.AcquireFunc) (die func()) {
 	var all []func()
 	for i := range n {
-		c, die := d.connect(z)
+		c, die := mode.connect(z)
 		z.Enqueue(z.Context(), open(c, i))
 		all = append(all, die)
 	}
@@ -46,19 +49,21 @@ func enqueueDoomed(z *fixture.Env, d death, n int, open func(c *holdfast.Client,
 	}
 }
 
-// The holder does not know of the queue, so its release publishes only on the shared channel.
+// Three dead waiters precede each of two live ones, and delay them by at most the bound
+// of their failure mode. The holder does not know of the queue, so its release publishes
+// only on the shared channel.
 func TestDeadWaitersDelayOthersBriefly(t *testing.T) {
 	t.Parallel()
-	for _, d := range deaths {
+	for _, mode := range failureModes {
 		for _, kind := range contendedKinds {
 			for _, wait := range []time.Duration{0, 12 * time.Second} {
-				redistest.RunVirtual(t, fmt.Sprint(d.name, "/", kind.name, "/", wait), func(t *testing.T) {
+				redistest.RunVirtual(t, fmt.Sprint(mode.name, "/", kind.name, "/", wait), func(t *testing.T) {
 					z := fixture.New(t)
 					h := z.MustAcquire(kind.open(z.DirectClient(), 0))
 					var dies []func()
 					var live []*fixture.Waiter
 					for range 2 {
-						dies = append(dies, enqueueDoomed(z, d, 3, kind.open))
+						dies = append(dies, enqueueFailing(z, mode, 3, kind.open))
 						live = append(live, z.Enqueue(z.Context(), kind.open(z.DirectClient(), 0)))
 					}
 					time.Sleep(wait)
@@ -68,7 +73,7 @@ func TestDeadWaitersDelayOthersBriefly(t *testing.T) {
 					start := time.Now()
 					z.MustUnlock(h)
 					for _, w := range live {
-						z.AcquiresWithin(d.delay, start, w)
+						z.AcquiresWithin(mode.delay, start, w)
 					}
 				})
 			}
@@ -76,13 +81,14 @@ func TestDeadWaitersDelayOthersBriefly(t *testing.T) {
 	}
 }
 
-// The waiters follow a moving queue, so only the release's offers reach them. The dead ones
-// have been silent for any time up to the lease of their entries.
+// In a moving queue, waiters are woken only by the offers of a release. Twenty dead
+// waiters delay a live one only briefly, however much of the lease of their entries is
+// left.
 func TestDeadWaitersInAMovingQueueDelayOthersBriefly(t *testing.T) {
 	t.Parallel()
-	for _, d := range deaths {
-		for silence := 50 * time.Millisecond; silence < time.Second; silence += 300 * time.Millisecond {
-			redistest.RunVirtual(t, fmt.Sprint(d.name, "/", silence), func(t *testing.T) {
+	for _, mode := range failureModes {
+		for deadFor := 50 * time.Millisecond; deadFor < time.Second; deadFor += 300 * time.Millisecond {
+			redistest.RunVirtual(t, fmt.Sprint(mode.name, "/", deadFor), func(t *testing.T) {
 				z := fixture.New(t)
 				plain := contendedKinds[0].open
 				h := z.MustLock(z.Other)
@@ -90,25 +96,27 @@ func TestDeadWaitersInAMovingQueueDelayOthersBriefly(t *testing.T) {
 				for range 2 {
 					ahead = append(ahead, z.Enqueue(z.Context(), plain(z.DirectClient(), 0)))
 				}
-				die := enqueueDoomed(z, d, 20, plain) // more than are offered a turn at once
+				die := enqueueFailing(z, mode, 20, plain) // more than are offered a turn together
 				live := z.Enqueue(z.Context(), z.Lock.Lock)
 				z.MustUnlock(h)
 				time.Sleep(10 * time.Millisecond)
 				die()
-				time.Sleep(silence / 2)
+				time.Sleep(deadFor / 2)
 				z.AwaitAndUnlock(0, ahead[0])
-				time.Sleep(silence / 2)
+				time.Sleep(deadFor / 2)
 				start := time.Now()
 				z.AwaitAndUnlock(0, ahead[1])
-				z.AcquiresWithin(d.delay, start, live)
+				z.AcquiresWithin(mode.delay, start, live)
 			})
 		}
 	}
 }
 
+// The delay does not grow with the number of dead waiters. The entries of frozen waiters
+// name a channel that has a subscriber, and those of killed waiters one that has none.
 func TestThousandsOfDeadWaitersExpireTogether(t *testing.T) {
 	t.Parallel()
-	for channel, delay := range map[string]time.Duration{"killed": 400 * time.Millisecond, "frozen": deaths[1].delay} {
+	for channel, delay := range map[string]time.Duration{"killed": 400 * time.Millisecond, "frozen": frozen.delay} {
 		redistest.RunVirtual(t, channel, func(t *testing.T) {
 			z := fixture.New(t)
 			sub := z.Dial(z.Server.Addr()).Subscribe(z.Ctx(), "frozen")
@@ -130,27 +138,28 @@ func TestThousandsOfDeadWaitersExpireTogether(t *testing.T) {
 	}
 }
 
-// The dead waiter reserves the rest of a lock that stays partly held. A writer has also left
-// its mark.
+// Dead waiters have reserved the rest of a lock that stays partly held, and a writer has
+// also left its mark. A small request must not wait for either to expire.
 func TestADeadWaitersReservationEndsQuickly(t *testing.T) {
 	t.Parallel()
-	for _, d := range deaths {
-		for _, kind := range contendedKinds[3:] {
+	for _, mode := range failureModes {
+		for _, kind := range sharedKinds {
 			for _, wait := range []time.Duration{0, 8 * time.Second} {
-				redistest.RunVirtual(t, fmt.Sprint(d.name, "/", kind.name, "/", wait), func(t *testing.T) {
+				redistest.RunVirtual(t, fmt.Sprint(mode.name, "/", kind.name, "/", wait), func(t *testing.T) {
 					z := fixture.New(t)
 					z.MustAcquire(kind.open(z.DirectClient(), 2))
-					die := enqueueDoomed(z, d, 3, func(c *holdfast.Client, _ int) fixture.AcquireFunc { return kind.open(c, 0) })
+					die := enqueueFailing(z, mode, 3, func(c *holdfast.Client, _ int) fixture.AcquireFunc { return kind.open(c, 0) })
 					time.Sleep(wait)
 					die()
-					z.AcquiresWithin(d.delay, time.Now(), z.StartAcquire(kind.open(z.DirectClient(), 2)))
+					z.AcquiresWithin(mode.delay, time.Now(), z.StartAcquire(kind.open(z.DirectClient(), 2)))
 				})
 			}
 		}
 	}
 }
 
-// A subscriber to a pattern receives every offer, so Redis cannot tell that a waiter is gone.
+// A subscriber to a pattern receives every offer, so Redis cannot detect that a waiter
+// has disconnected. Killed waiters then cause the longer delay of frozen ones.
 func TestKilledWaitersCountAsFrozenIfAPatternIsSubscribed(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -158,16 +167,17 @@ func TestKilledWaitersCountAsFrozenIfAPatternIsSubscribed(t *testing.T) {
 		sub := z.Dial(z.Server.Addr()).PSubscribe(context.Background(), "*")
 		defer sub.Close()
 		h := z.MustLock(z.Other)
-		die := enqueueDoomed(z, deaths[0], 3, contendedKinds[0].open)
+		die := enqueueFailing(z, killed, 3, contendedKinds[0].open)
 		live := z.Enqueue(z.Ctx(), z.Lock.Lock)
 		die()
 		start := time.Now()
 		z.MustUnlock(h)
-		z.AcquiresWithin(deaths[1].delay, start, live)
+		z.AcquiresWithin(frozen.delay, start, live)
 	})
 }
 
-// The offer reaches nobody, but the waiter is alive.
+// The first waiter is disconnected when its turn is offered, so the second one acquires.
+// After reconnecting, it rejoins the queue ahead of the third.
 func TestAWaiterThatIsResubscribingKeepsItsPlace(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -187,6 +197,46 @@ func TestAWaiterThatIsResubscribingKeepsItsPlace(t *testing.T) {
 		redistest.Eventually(z, fixture.Timeout, "the first waiter rejoins", func() bool { return z.QueueLength() == 2 })
 		for _, w := range []*fixture.Waiter{others[0], reconnecting, others[1]} {
 			z.AwaitAndUnlock(time.Second, w)
+		}
+	})
+}
+
+// The head's entry has a long lease, and keeps it if an older waiter displaces it. Eight
+// dead waiters with such leases delay a live one no more than a single frozen waiter.
+func TestDeadFormerHeadsExpireTogether(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := fixture.New(t)
+		h := z.MustLock(z.Other)
+		for i := range 8 {
+			entry := fmt.Sprintf("4294967296/%d/dead", i)
+			z.Exec("ZADD", keys.AdvisoryQueue("orders"), i, entry)
+			z.Exec("ZADD", keys.AdvisoryTimeouts("orders"), time.Now().Add(6*time.Second).UnixMilli(), entry)
+		}
+		live := z.Enqueue(z.Ctx(), z.Lock.Lock)
+		start := time.Now()
+		z.MustUnlock(h)
+		z.AcquiresWithin(1300*time.Millisecond, start, live)
+	})
+}
+
+// If all waiters have crashed and no later operation removes their entries, the queue's
+// keys expire.
+func TestTheQueueOfDeadWaitersExpires(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := fixture.New(t)
+		h := z.MustLock(z.Other)
+		for range 2 {
+			c, crash := z.CrashableClient()
+			z.Enqueue(z.Ctx(), c.RLock("orders").Lock)
+			crash()
+		}
+		z.MustUnlock(h)
+		z.MustUnlock(z.MustLock(z.Lock, holdfast.WithWait(0))) // a single attempt ignores the queue
+		time.Sleep(advisory.RestLease + 100*time.Millisecond)
+		if left := z.Server.Do(z.Ctx(), "KEYS", "*orders*").Val(); len(left.([]any)) > 0 {
+			t.Errorf("got keys %v, want none", left)
 		}
 	})
 }

@@ -3,171 +3,97 @@ package waiting
 import (
 	"context"
 	"errors"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/holding"
+	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// roundTrip is what a command takes in the tests of the hand-over: a lock is then handed over for up to
-// a millisecond after the answer to the acquire.
-const roundTrip = time.Millisecond
-
-// A handOver is a lock with callers of one client in line before it, in virtual time.
-type handOver struct {
-	*fixture.Bubble
-	link *fixture.Link
-	got  chan locked
-}
-
-// locked is what a caller in line got.
-type locked struct {
-	hold holdfast.Hold
-	err  error
-}
-
-// begin has the lock held for longer than it could be handed over.
-func begin(v *fixture.Bubble, opts ...holdfast.Option) (*handOver, holdfast.Hold) {
-	l := v.NewLink(opts...)
-	l.Far.Store(int64(roundTrip))
-	h := v.MustLock(l)
-	time.Sleep(time.Second)
-	return &handOver{v, l, make(chan locked, 10)}, h
-}
-
-// contended is a lock that the first of two callers in line has just got; the second one has that ctx.
-func contended(v *fixture.Bubble, second context.Context, opts ...holdfast.Option) (*handOver, holdfast.Hold) {
-	o, before := begin(v, opts...)
-	o.join(context.Background())
-	o.join(second)
-	o.unlock(before)
-	return o, o.next()
-}
-
-// join puts a caller in line, and waits until it is there.
-func (o *handOver) join(ctx context.Context, opts ...holdfast.AcquireOption) {
-	go func() {
-		h, err := o.link.Client.RLock("orders").Lock(ctx, opts...)
-		o.got <- locked{h, err}
-	}()
-	time.Sleep(100 * time.Millisecond)
-}
-
-// next waits for whoever has the lock next.
-func (o *handOver) next() holdfast.Hold {
-	o.Helper()
-	select {
-	case l := <-o.got:
-		if l.err != nil {
-			o.Fatal(l.err)
-		}
-		return l.hold
-	case <-time.After(time.Minute):
-		o.Fatalf("nobody has the lock; Redis says %v", o.Server.Dump())
-		return nil
-	}
-}
-
-func (o *handOver) unlock(h holdfast.Hold) {
-	o.Helper()
-	if err := h.Unlock(context.Background()); err != nil {
-		o.Error(err)
-	}
-}
-
-// unlockAndCount unlocks and tells how many commands had been sent when somebody else had the lock.
-func (o *handOver) unlockAndCount(h holdfast.Hold) (next holdfast.Hold, commands int64) {
-	o.Helper()
-	before := o.link.Writes.Load()
-	o.unlock(h)
-	next = o.next()
-	return next, o.link.Writes.Load() - before
-}
-
-func TestALockIsHandedOverWithinAClient(t *testing.T) {
+// Within the handoff window, the next waiter of the client inherits the owner, and the
+// previous hold ends as after any Unlock. After the window, the lock goes through Redis.
+func TestUnlockHandsOffToALocalWaiterWithoutACommand(t *testing.T) {
 	fixture.InBubble(t, func(v *fixture.Bubble) {
-		o, first := begin(v)
+		q, first := newLocalQueue(v)
 		for range 3 {
-			o.join(context.Background())
+			q.join(context.Background())
 		}
-		o.unlock(first)
-		a := o.next()
+		q.unlock(first)
+		a := q.next()
 		ctx := a.Context(context.Background())
-		b, commands := o.unlockAndCount(a)
+		b, commands := q.unlockAndCount(a)
 		if commands != 0 || b.Owner() != a.Owner() || b.Count() != 1 || b.Err() != nil {
 			v.Errorf("got %d commands, owner %s, count %d, %v; want none, %s, 1 and no error", commands, b.Owner(), b.Count(), b.Err(), a.Owner())
 		}
 		if err := context.Cause(ctx); !errors.Is(err, holdfast.ErrUnlocked) || !errors.Is(a.Err(), holdfast.ErrUnlocked) {
-			v.Errorf("the hold before: got cause %v, Err %v, want ErrUnlocked", err, a.Err())
+			v.Errorf("the previous hold: got cause %v and Err %v, want ErrUnlocked", err, a.Err())
 		}
-		if h, err := o.link.Client.RLock("orders").TryLock(context.WithoutCancel(ctx), 0, 0); !errors.Is(err, holdfast.ErrNotAcquired) {
-			v.Errorf("its context: got %v %v, want that it does not re-enter", h, err)
+		if h, err := q.link.Client.RLock("orders").TryLock(context.WithoutCancel(ctx), 0, 0); !errors.Is(err, holdfast.ErrNotAcquired) {
+			v.Errorf("TryLock with the previous hold's context: got %v, %v, want ErrNotAcquired", h, err)
 		}
-		o.unlock(a) // again: nothing
+		q.unlock(a) // a second Unlock has no effect
 		if b.Err() != nil || v.Server.HGet("orders", b.Owner()) != "1" {
-			v.Errorf("the second hold: %v", b.Err())
+			v.Errorf("the new hold: got %v and count %q, want an open hold with count 1", b.Err(), v.Server.HGet("orders", b.Owner()))
 		}
 
 		time.Sleep(2 * time.Millisecond)
-		c, commands := o.unlockAndCount(b)
+		c, commands := q.unlockAndCount(b)
 		if commands == 0 || c.Owner() == b.Owner() {
-			v.Errorf("later: got %d commands, owner %s, want that Redis was asked", commands, c.Owner())
+			v.Errorf("after the window: got %d commands and owner %s, want a new owner from Redis", commands, c.Owner())
 		}
-		o.unlock(c)
-		if v.Server.Exists("orders") {
-			v.Error("the key is left")
-		}
+		q.unlock(c)
+		q.wantFree()
 	})
 }
 
-// A tenure ends a millisecond after it began, however often the lock was handed over: others are told then.
-func TestAHandOverEndsInTime(t *testing.T) {
+// The window ends a millisecond after Redis granted the lock, however often the lock is
+// handed off. The next Unlock then releases in Redis, which notifies other clients.
+func TestHandoffsDoNotExtendTheHandoffWindow(t *testing.T) {
 	fixture.InBubble(t, func(v *fixture.Bubble) {
-		o, h := begin(v)
+		q, h := newLocalQueue(v)
 		for range 7 {
-			o.join(context.Background())
+			q.join(context.Background())
 		}
-		o.unlock(h)
-		h = o.next()
+		q.unlock(h)
+		h = q.next()
 		began, owners := time.Now(), 0
 		for range 6 {
 			time.Sleep(400 * time.Microsecond)
 			before := h.Owner()
 			var commands int64
-			if h, commands = o.unlockAndCount(h); h.Owner() != before {
+			if h, commands = q.unlockAndCount(h); h.Owner() != before {
 				owners++
 				if commands == 0 {
-					v.Error("another owner without a command")
+					v.Error("got a new owner without a command, want one from Redis")
 				}
-				if took := time.Since(began); took > handOverLasts+2*roundTrip+400*time.Microsecond {
-					v.Errorf("the tenure lasted %v", took)
+				if took := time.Since(began); took > handoffWindow+2*roundTrip+400*time.Microsecond {
+					v.Errorf("one owner kept the lock for %v, want a release after the window", took)
 				}
 				began = time.Now()
 			}
 		}
-		if owners != 2 { // each has two hand-overs: after 0.4 and 0.8 ms
-			v.Errorf("got %d tenures after the first one, want 2", owners)
+		if owners != 2 { // each has two handoffs, after 0.4 and 0.8 ms
+			v.Errorf("got %d owners after the first one, want 2", owners)
 		}
-		o.unlock(h)
+		q.unlock(h)
 	})
 }
 
-const handOverLasts = time.Millisecond
-
-// The watchdog goes on: the renewal comes when it was due, and who was handed the lock hears that it is gone.
-func TestAHoldThatWasHandedOverIsKept(t *testing.T) {
+// The new hold inherits the renewal schedule. It keeps the lock for an hour, and reports
+// a deleted key within one renewal period.
+func TestAHandedOffHoldIsRenewedAndDetectsALoss(t *testing.T) {
 	fixture.InBubble(t, func(v *fixture.Bubble) {
-		o, a := contended(v, context.Background())
-		b, commands := o.unlockAndCount(a)
-		if commands != 0 {
-			v.Fatalf("got %d commands, want a hand-over", commands)
-		}
+		q, a := newContendedQueue(v, context.Background())
+		b := q.mustHandOff(a)
 		for range 60 {
 			time.Sleep(time.Minute)
 			if ttl := v.Server.TTL("orders"); b.Err() != nil || ttl < 19*time.Second {
-				v.Fatalf("got TTL %v and %v, want a lock that is kept", ttl, b.Err())
+				v.Fatalf("got TTL %v and %v, want an open hold whose lease is renewed", ttl, b.Err())
 			}
 		}
 		v.Server.Del("orders")
@@ -179,100 +105,102 @@ func TestAHoldThatWasHandedOverIsKept(t *testing.T) {
 	})
 }
 
-// The window is the one of the acquire: a hand-over confirms nothing.
-func TestAHandOverDoesNotProlongTheWindow(t *testing.T) {
+// Redis confirms nothing in a handoff. If renewals get no reply, the new hold is lost
+// when the trust window of the original acquire ends.
+func TestAHandoffDoesNotExtendTheTrustWindow(t *testing.T) {
 	fixture.InBubble(t, func(v *fixture.Bubble) {
-		o, a := contended(v, context.Background())
-		asked := time.Now().Add(-roundTrip) // at the latest
-		o.link.Mute.Store(true)
+		q, a := newContendedQueue(v, context.Background())
+		sent := time.Now().Add(-roundTrip) // at the latest
+		q.link.Mute.Store(true)
 		time.Sleep(800 * time.Microsecond)
-		b, commands := o.unlockAndCount(a)
-		if commands != 0 {
-			v.Fatalf("got %d commands, want a hand-over", commands)
-		}
+		b := q.mustHandOff(a)
 		<-b.Done()
-		if took := time.Since(asked); !errors.Is(b.Err(), holdfast.ErrLost) || took > 30*time.Second-300*time.Millisecond {
-			v.Errorf("got %v after %v, want ErrLost when the window of the acquire is over", b.Err(), took)
+		if took := time.Since(sent); !errors.Is(b.Err(), holdfast.ErrLost) || took > 30*time.Second-300*time.Millisecond {
+			v.Errorf("got %v after %v, want ErrLost when the trust window of the acquire ends", b.Err(), took)
 		}
 	})
 }
 
-func TestWhatIsNotHandedOver(t *testing.T) {
-	own := []holdfast.AcquireOption{holdfast.WithLease(30 * time.Second)} // the watchdog's lease, but not kept by it
+// A handoff needs an owner with a single hold, the default renewed lease and nothing in
+// flight. In each case here, the next caller must get a new owner from Redis instead.
+func TestHoldsThatCannotBeInheritedAreReleasedInRedis(t *testing.T) {
+	// This lease is as long as the watchdog's, but is not renewed.
+	fixed := []holdfast.AcquireOption{holdfast.WithLease(30 * time.Second)}
 	for name, test := range map[string]struct {
-		before      func(o *handOver, h holdfast.Hold) (unlocked holdfast.Hold)
+		prepare     func(q *localQueue, h holdfast.Hold) (toUnlock holdfast.Hold)
 		first, next []holdfast.AcquireOption
 	}{
-		"a lease of one's own":           {first: own},
-		"to one who wants a lease":       {next: own},
-		"an outer hold that is the last": {before: reentered},
-		"a lease that was extended":      {before: extended},
-		"what an undo may release":       {before: reenteredInVain},
+		"the holder has a fixed lease":   {first: fixed},
+		"the waiter wants a fixed lease": {next: fixed},
+		"an inner hold is still open":    {prepare: reenterAndUnlockOuter},
+		"the lease was extended":         {prepare: extendLease},
+		"a rollback is pending":          {prepare: abandonReentry},
 	} {
 		t.Run(name, func(t *testing.T) {
 			fixture.InBubble(t, func(v *fixture.Bubble) {
-				o, h := begin(v)
-				o.join(context.Background(), test.first...)
-				o.join(context.Background(), test.next...)
-				o.unlock(h)
-				h = o.next()
-				o.link.Far.Store(0) // what follows takes no time
-				if test.before != nil {
-					h = test.before(o, h)
+				q, h := newLocalQueue(v)
+				q.join(context.Background(), test.first...)
+				q.join(context.Background(), test.next...)
+				q.unlock(h)
+				h = q.next()
+				q.link.Far.Store(0) // so that the window does not pass
+				if test.prepare != nil {
+					h = test.prepare(q, h)
 				}
 				owner := h.Owner()
-				o.unlock(h)
-				h = o.next()
+				q.unlock(h)
+				h = q.next()
 				if h.Owner() == owner || h.Err() != nil {
-					v.Errorf("got owner %s as before, %v, want another one", owner, h.Err())
+					v.Errorf("got owner %s and error %v, want an open hold with a new owner", h.Owner(), h.Err())
 				}
-				o.link.Far.Store(int64(roundTrip))
-				o.unlock(h)
+				q.link.Far.Store(int64(roundTrip))
+				q.unlock(h)
 				time.Sleep(time.Minute)
-				if v.Server.Exists("orders") {
-					v.Error("the key is left")
-				}
+				q.wantFree()
 			})
 		})
 	}
 }
 
-// reentered enters once more and unlocks the outer hold; the inner one keeps the lock.
-func reentered(o *handOver, h holdfast.Hold) holdfast.Hold {
-	inner, err := o.link.Client.RLock("orders").Lock(h.Context(context.Background()))
+// reenterAndUnlockOuter reenters the lock and unlocks h. It returns the inner hold, which
+// must keep the lock.
+func reenterAndUnlockOuter(q *localQueue, h holdfast.Hold) holdfast.Hold {
+	inner, err := q.link.Client.RLock("orders").Lock(h.Context(context.Background()))
 	if err != nil {
-		o.Fatal(err)
+		q.Fatal(err)
 	}
-	o.unlock(h)
-	if o.Server.HGet("orders", inner.Owner()) != "1" || len(o.got) > 0 {
-		o.Error("the lock was handed over while it had another hold")
+	q.unlock(h)
+	if q.Server.HGet("orders", inner.Owner()) != "1" || len(q.results) > 0 {
+		q.Error("got a handoff while the owner has another hold, want none")
 	}
 	time.Sleep(roundTrip)
 	return inner
 }
 
-func extended(o *handOver, h holdfast.Hold) holdfast.Hold {
+// extendLease extends the lease of h to an hour, and returns h.
+func extendLease(q *localQueue, h holdfast.Hold) holdfast.Hold {
 	if err := h.Extend(context.Background(), time.Hour); err != nil {
-		o.Fatal(err)
+		q.Fatal(err)
 	}
 	return h
 }
 
-// reenteredInVain enters once more, but nothing comes of it: it is undone in the background, down to the
-// holds that there are.
-func reenteredInVain(o *handOver, h holdfast.Hold) holdfast.Hold {
-	o.link.Mute.Store(true)
+// abandonReentry makes a reentrant acquire that times out without a reply, and returns h.
+// The client then rolls the hold count back in the background.
+func abandonReentry(q *localQueue, h holdfast.Hold) holdfast.Hold {
+	q.link.Mute.Store(true)
 	ctx, cancel := context.WithTimeout(h.Context(context.Background()), roundTrip/10)
 	defer cancel()
-	if _, err := o.link.Client.RLock("orders").Lock(ctx); !errors.Is(err, context.DeadlineExceeded) {
-		o.Fatalf("the inner hold: got %v, want that its ctx has ended", err)
+	if _, err := q.link.Client.RLock("orders").Lock(ctx); !errors.Is(err, context.DeadlineExceeded) {
+		q.Fatalf("the reentrant Lock: got %v, want DeadlineExceeded", err)
 	}
-	o.link.Mute.Store(false)
+	q.link.Mute.Store(false)
 	return h
 }
 
-// A plain lock and a fair one of the same name wait in different places.
-func TestAFairLockIsNotHandedOver(t *testing.T) {
+// A plain lock and a fair lock with the same name have different queues, so each caller
+// gets its own owner from Redis.
+func TestThereIsNoHandoffBetweenAFairAndAPlainLock(t *testing.T) {
 	fixture.InBubble(t, func(v *fixture.Bubble) {
 		l := v.NewLink()
 		fair := l.Client.FairLock("orders")
@@ -280,57 +208,53 @@ func TestAFairLockIsNotHandedOver(t *testing.T) {
 		if err != nil {
 			v.Fatal(err)
 		}
-		o := &handOver{v, l, make(chan locked, 10)}
-		o.join(context.Background())
-		go func() {
-			h, err := fair.Lock(context.Background())
-			o.got <- locked{h, err}
-		}()
+		q := &localQueue{v, l, make(chan lockResult, 10)}
+		q.join(context.Background())
+		q.start(context.Background(), fair)
 		time.Sleep(time.Second)
 		l.Far.Store(int64(roundTrip))
-		o.unlock(first)
-		second := o.next() // the two types are not ordered
-		o.unlock(second)
-		third := o.next()
+		q.unlock(first)
+		second := q.next() // the two types are not ordered
+		q.unlock(second)
+		third := q.next()
 		if second.Owner() == first.Owner() || third.Owner() == second.Owner() {
 			v.Errorf("got the owners %s, %s and %s, want no handoff", first.Owner(), second.Owner(), third.Owner())
 		}
-		o.unlock(third)
+		q.unlock(third)
 	})
 }
 
-// A multi lock asks for its members together; what it waits for is not handed to it.
-func TestAMemberIsNotHandedOver(t *testing.T) {
+// A multi lock acquires its members together, so it acquires "orders" from Redis under a
+// new owner.
+func TestALockIsNotHandedOffToAMultiLock(t *testing.T) {
 	fixture.InBubble(t, func(v *fixture.Bubble) {
-		o, h := begin(v)
-		o.join(context.Background())
-		go func() {
-			c := o.link.Client
-			h, err := c.MultiLock(c.RLock("orders"), c.RLock("stock")).Lock(context.Background())
-			o.got <- locked{h, err}
-		}()
+		q, h := newLocalQueue(v)
+		q.join(context.Background())
+		c := q.link.Client
+		q.start(context.Background(), c.MultiLock(c.RLock("orders"), c.RLock("stock")))
 		time.Sleep(100 * time.Millisecond)
-		o.unlock(h)
-		h, commands := o.unlockAndCount(o.next())
+		q.unlock(h)
+		previous := q.next()
+		h, commands := q.unlockAndCount(previous)
 		if commands == 0 {
-			v.Error("the multi lock asked for nothing")
+			v.Error("the multi lock: got no commands, want an acquire")
 		}
-		o.unlock(h)
+		if count := v.Server.HGet("orders", previous.Owner()); count != "" {
+			v.Errorf("the previous owner: got count %s in Redis, want it to be released", count)
+		}
+		q.unlock(h)
 		time.Sleep(time.Minute)
 		if v.Server.Exists("orders") || v.Server.Exists("stock") {
-			v.Error("a key is left")
+			v.Errorf("got keys %v, want none", v.Server.Keys())
 		}
 	})
 }
 
-func TestCloseEndsAHoldThatWasHandedOver(t *testing.T) {
+func TestCloseEndsAHandedOffHold(t *testing.T) {
 	fixture.InBubble(t, func(v *fixture.Bubble) {
-		o, h := contended(v, context.Background())
-		h, commands := o.unlockAndCount(h)
-		if commands != 0 {
-			v.Fatalf("got %d commands, want a hand-over", commands)
-		}
-		if err := o.link.Client.Close(); err != nil {
+		q, h := newContendedQueue(v, context.Background())
+		h = q.mustHandOff(h)
+		if err := q.link.Client.Close(); err != nil {
 			v.Error(err)
 		}
 		if !errors.Is(h.Err(), holdfast.ErrClosed) {
@@ -339,32 +263,165 @@ func TestCloseEndsAHoldThatWasHandedOver(t *testing.T) {
 	})
 }
 
-// A caller that is called in the moment in which its ctx ends has the lock or gives it back.
-func TestWhoIsHandedALockAndLeavesGivesItBack(t *testing.T) {
+// The waiter is canceled at the instant of the handoff. It either returns the hold or
+// releases it, so the waiter behind it acquires and no key is left.
+func TestAWaiterThatIsCanceledDuringAHandoffDoesNotLeakTheLock(t *testing.T) {
 	fixture.InBubble(t, func(v *fixture.Bubble) {
 		for _, wait := range []time.Duration{0, time.Nanosecond} {
-			o, first := begin(v)
+			q, first := newLocalQueue(v)
 			ctx, cancel := context.WithCancel(context.Background())
-			o.join(context.Background())
-			o.join(ctx)
-			o.join(context.Background())
-			o.unlock(first)
-			a := o.next()
+			q.join(context.Background())
+			q.join(ctx)
+			q.join(context.Background())
+			q.unlock(first)
+			a := q.next()
 			go cancel()
 			time.Sleep(wait)
-			o.unlock(a)
+			q.unlock(a)
 			for range 2 {
-				if l := <-o.got; l.err == nil {
-					o.unlock(l.hold)
+				if l := <-q.results; l.err == nil {
+					q.unlock(l.hold)
 				} else if !errors.Is(l.err, context.Canceled) {
-					v.Errorf("got %v, want the lock or that its ctx has ended", l.err)
+					v.Errorf("got %v, want the lock or context.Canceled", l.err)
 				}
 			}
 			synctest.Wait()
 			time.Sleep(time.Second)
-			if v.Server.Exists("orders") {
-				v.Error("the key is left")
+			q.wantFree()
+		}
+	})
+}
+
+// An inner hold ends in the background, as a multi lock's member does, and the outer hold
+// is unlocked before that release is sent. After a handoff, the release would free the
+// lock under its new holder.
+func TestALockIsNotHandedOffWhileAnInnerReleaseIsPending(t *testing.T) {
+	fixture.InBubble(t, func(v *fixture.Bubble) {
+		tracer := &hookTracerProvider{}
+		q, outer := newContendedQueue(v, context.Background(), holdfast.WithTracerProvider(tracer))
+		q.link.Far.Store(0)
+		inner, err := q.link.Client.RLock("orders").Lock(outer.Context(context.Background()))
+		if err != nil {
+			v.Fatal(err)
+		}
+		unlock := func() {
+			go q.unlock(outer)
+			time.Sleep(time.Microsecond)
+		}
+		tracer.onHoldEnd.set(unlock)
+		go inner.(holding.MemberHold).End(holding.Unlocked)
+		next := q.next()
+		time.Sleep(100 * time.Millisecond)
+		h, err := v.NewLink().Client.RLock("orders").TryLock(context.Background(), 0, 0)
+		if err == nil && next.Err() == nil {
+			v.Errorf("got two holders, %s and %s, want one", next.Owner(), h.Owner())
+		}
+		q.unlock(next)
+	})
+}
+
+// handOffDuringWakeUp calls beforeMessage, publishes a release message, and hands hold a
+// off to the waiter that this message is waking. b is the new hold. One more caller
+// remains in the queue.
+func handOffDuringWakeUp(v *fixture.Bubble, beforeMessage func()) (q *localQueue, a, b holdfast.Hold) {
+	tracer := &hookTracerProvider{}
+	q, before := newLocalQueue(v, holdfast.WithTracerProvider(tracer))
+	for range 3 {
+		q.join(context.Background())
+	}
+	q.unlock(before)
+	a = q.next()
+	tracer.onWakeUp.set(func() { q.unlock(a) })
+	beforeMessage()
+	v.Server.Publish("redisson_lock__channel:{orders}", "0")
+	return q, a, q.next()
+}
+
+// The message may be that of the previous release. The next waiter must postpone its
+// attempt, because it could not accept a handoff while one is in flight.
+func TestAMessageDuringAHandoffCausesNoAttemptWithinTheWindow(t *testing.T) {
+	fixture.InBubble(t, func(v *fixture.Bubble) {
+		q, a, b := handOffDuringWakeUp(v, func() {})
+		sent := q.link.Writes.Load()
+		time.Sleep(handoffWindow / 2)
+		if n := q.link.Writes.Load() - sent; n != 0 || b.Owner() != a.Owner() {
+			v.Errorf("got %d commands, owners %s and %s, want a handoff and no command", n, a.Owner(), b.Owner())
+		}
+		c, commands := q.unlockAndCount(b)
+		if commands != 0 {
+			v.Errorf("got %d commands, want a handoff to the next waiter", commands)
+		}
+		q.unlock(c)
+	})
+}
+
+// The message may also be that of a forced unlock. Although the new holder has consumed
+// it, the next waiter must make an attempt when the handoff window ends.
+func TestAMessageDuringAHandoffCausesAnAttemptAfterTheWindow(t *testing.T) {
+	fixture.InBubble(t, func(v *fixture.Bubble) {
+		q, _, b := handOffDuringWakeUp(v, func() { v.Server.Del("orders") })
+		handedOff := time.Now()
+		c := q.next()
+		if took := time.Since(handedOff); took > 25*time.Millisecond {
+			v.Errorf("the next waiter: got the free lock after %v, want at most 25ms", took)
+		}
+		if err := b.Unlock(context.Background()); !errors.Is(err, holdfast.ErrLost) {
+			v.Errorf("Unlock after the forced unlock: got %v, want ErrLost", err)
+		}
+		q.unlock(c)
+	})
+}
+
+// Two clients with eight callers each acquire one lock in a loop. Callers hand it off
+// within their client, yet critical sections never overlap and both clients get 500
+// turns.
+func TestHandoffsKeepExclusionAndDoNotStarveAnotherClient(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		const callers, turns = 8, 500
+		server := redistest.Start(t)
+		var (
+			inside, handoffs atomic.Int64
+			entered          [2]atomic.Int64
+			owners           sync.Map
+			group            sync.WaitGroup
+		)
+		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
+		defer cancel()
+		for i := range entered {
+			client := fixture.NewClient(t, server.Client(t))
+			for range callers {
+				group.Go(func() {
+					l := client.RLock("hot")
+					for entered[0].Load() < turns || entered[1].Load() < turns {
+						h, err := l.Lock(ctx)
+						if err != nil {
+							t.Error(err)
+							return
+						}
+						if n := inside.Add(1); n != 1 {
+							t.Errorf("got %d callers in the critical section, want 1", n)
+						}
+						entered[i].Add(1)
+						if _, known := owners.LoadOrStore(h.Owner(), true); known {
+							handoffs.Add(1)
+						}
+						inside.Add(-1)
+						if err := h.Unlock(ctx); err != nil {
+							t.Error(err)
+							return
+						}
+					}
+				})
 			}
+		}
+		group.Wait()
+		t.Logf("entered %d and %d times, %d of these by a handoff", entered[0].Load(), entered[1].Load(), handoffs.Load())
+		if handoffs.Load() == 0 {
+			t.Error("got no handoffs, want some")
+		}
+		if n := server.Do(context.Background(), "EXISTS", "hot").Val(); n != int64(0) {
+			t.Error(`got the key "hot", want none`)
 		}
 	})
 }

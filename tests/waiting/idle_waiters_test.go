@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// requestsDuring sleeps for d, and returns how many requests z.client has sent meanwhile,
+// requestsDuring sleeps for d, and returns how many requests z.Client has sent meanwhile,
 // apart from the PINGs of its subscription.
 func requestsDuring(z *fixture.Env, d time.Duration) int64 {
 	var n atomic.Int64
@@ -32,7 +32,8 @@ func requestsDuring(z *fixture.Env, d time.Duration) int64 {
 	return n.Load()
 }
 
-// wantIdle checks that z.client sends one request in 5 s, once the hold has lasted 10 s.
+// wantIdle waits 10 s for the waiters to rest, and then checks that z.Client sends one
+// request every 5 s.
 func wantIdle(z *fixture.Env) {
 	z.Helper()
 	time.Sleep(10 * time.Second)
@@ -41,6 +42,8 @@ func wantIdle(z *fixture.Env) {
 	}
 }
 
+// Fifty callers of one client wait behind a long hold. Together they cost one request
+// every 5 s, whether or not another client is ahead of them.
 func TestALongWaitCostsOneRequestInFiveSeconds(t *testing.T) {
 	t.Parallel()
 	for _, kind := range contendedKinds {
@@ -60,10 +63,11 @@ func TestALongWaitCostsOneRequestInFiveSeconds(t *testing.T) {
 	}
 }
 
-// The lock is only partly held, so the first waiter has a reservation.
+// The lock is only partly held, so the first waiter has a reservation. The waiter rests
+// all the same, and its reservation still keeps a small request out.
 func TestALongWaitBehindAPartialHoldCostsOneRequestInFiveSeconds(t *testing.T) {
 	t.Parallel()
-	for _, kind := range contendedKinds[3:] {
+	for _, kind := range sharedKinds {
 		redistest.RunVirtual(t, kind.name, func(t *testing.T) {
 			z := fixture.New(t, fixture.WithoutClientInfo)
 			h := z.MustAcquire(kind.open(z.DirectClient(), 2))
@@ -80,6 +84,7 @@ func TestALongWaitBehindAPartialHoldCostsOneRequestInFiveSeconds(t *testing.T) {
 	}
 }
 
+// Waiters keep a semaphore with idle expiry alive within their periodic check.
 func TestIdleExpiryAddsNoRequestToALongWait(t *testing.T) {
 	fixture.ForEachSemaphore(t, 2, func(z *fixture.Semaphores) {
 		z.MustAcquireN(z.Other, 2)
@@ -91,7 +96,8 @@ func TestIdleExpiryAddsNoRequestToALongWait(t *testing.T) {
 	}, fixture.WithoutClientInfo)
 }
 
-// Each caller that gives up is replaced by the next, as with requests that time out.
+// Each caller that gives up is replaced by a new one, as with requests that time out. The
+// next caller inherits the queue entry, so the client sends only its periodic check.
 func TestCallersThatGiveUpBehindALongHoldCostNoRequests(t *testing.T) {
 	forContendedKinds(t, func(z *fixture.Env, kind contendedKind) {
 		z.Client = z.NewClient(z.RDB, fixture.WithoutClientInfo)
@@ -115,6 +121,7 @@ func TestCallersThatGiveUpBehindALongHoldCostNoRequests(t *testing.T) {
 }
 
 // The second caller of a client inherits the entry of the first, but not its place.
+// Another client's waiter that arrived between the two acquires first.
 func TestAnInheritedEntryMovesToItsCallersPlace(t *testing.T) {
 	forContendedKinds(t, func(z *fixture.Env, kind contendedKind) {
 		h := z.MustAcquire(kind.open(z.DirectClient(), 0))
@@ -165,7 +172,8 @@ func TestWaitersRestAgainAfterTheLockHasChangedHands(t *testing.T) {
 	})
 }
 
-// A resting waiter behind the head does not depend on the head to notice anything.
+// The lock is freed without a message while the head is frozen. The resting waiter behind
+// it knows the lease and checks by itself, so it still acquires.
 func TestARestingWaiterNoticesWhatAFrozenHeadMisses(t *testing.T) {
 	t.Parallel()
 	for _, kind := range contendedKinds {
@@ -174,8 +182,8 @@ func TestARestingWaiterNoticesWhatAFrozenHeadMisses(t *testing.T) {
 			z := fixture.New(t)
 			end := time.Now().Add(lease)
 			z.MustAcquire(kind.open(z.DirectClient(), 0), holdfast.WithLease(lease))
-			frozen, freeze := freezable(z)
-			z.Enqueue(z.Context(), kind.open(frozen, 0))
+			head, freeze := freezableClient(z)
+			z.Enqueue(z.Context(), kind.open(head, 0))
 			live := z.Enqueue(z.Context(), kind.open(z.DirectClient(), 0))
 			freeze(true)
 			z.AcquiresWithin(time.Second, end, live)
@@ -184,8 +192,8 @@ func TestARestingWaiterNoticesWhatAFrozenHeadMisses(t *testing.T) {
 	redistest.RunVirtual(t, "the key is deleted", func(t *testing.T) {
 		z := fixture.New(t)
 		z.MustLock(z.Other, holdfast.WithLease(time.Hour))
-		frozen, freeze := freezable(z)
-		z.Enqueue(z.Context(), frozen.RLock("orders").Lock)
+		head, freeze := freezableClient(z)
+		z.Enqueue(z.Context(), head.RLock("orders").Lock)
 		live := z.Enqueue(z.Context(), z.Lock.Lock)
 		time.Sleep(12 * time.Second)
 		freeze(true)
@@ -212,7 +220,7 @@ func TestARestingWaiterRestoresItsLostEntry(t *testing.T) {
 	})
 }
 
-func TestARestingWaiterCreatesADeletedSemaphore(t *testing.T) {
+func TestARestingWaiterRecreatesADeletedSemaphore(t *testing.T) {
 	fixture.ForEachSemaphore(t, 1, func(z *fixture.Semaphores) {
 		z.MustAcquireN(z.Other, 1, holdfast.WithLease(time.Hour))
 		w := z.Enqueue(z.Context(), fixture.AcquirePermits(z.Mine.Acquire, 1))
@@ -223,8 +231,8 @@ func TestARestingWaiterCreatesADeletedSemaphore(t *testing.T) {
 	})
 }
 
-// A reader that does not use the queue sees only the mark. Its TTL is shared with a writer
-// that polls, and therefore renews it more often.
+// Readers that bypass the queue see only the waiting writer's mark. A polling writer
+// shares the mark's TTL and sets a shorter one, which must not make it expire early.
 func TestARestingWriterKeepsItsMark(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -254,6 +262,8 @@ func writeCount(z *fixture.Env) int {
 	return n
 }
 
+// A client waits for 200 locks with long holds. It batches their checks, and only every
+// third check of an entry writes to Redis.
 func TestIdleStandbysShareRequestsAndRarelyWrite(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

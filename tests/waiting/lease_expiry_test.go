@@ -16,7 +16,8 @@ import (
 // timer jitter and a few round trips.
 const expiryDelay = 30 * time.Millisecond
 
-// Four callers acquire a lock with a fixed lease and never unlock it.
+// Four callers acquire a lock with a fixed lease and never unlock it. No release is
+// published, so each waiter must time its attempt by the lease of its predecessor.
 func TestEachWaiterAcquiresWhenThePreviousLeaseExpires(t *testing.T) {
 	t.Parallel()
 	const lease = 500 * time.Millisecond
@@ -71,6 +72,8 @@ func TestEachWaiterAcquiresWhenThePreviousLeaseExpires(t *testing.T) {
 	}
 }
 
+// The head of a fair lock's queue times out. The waiter behind it must then learn the
+// holder's lease, and acquire when that expires.
 func TestFairWaiterLearnsTheLeaseWhenTheHeadGivesUp(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -84,8 +87,8 @@ func TestFairWaiterLearnsTheLeaseWhenTheHeadGivesUp(t *testing.T) {
 	})
 }
 
-// A renewal finds the waiter in second place, but its reply arrives only after the
-// waiter has become the head and has learned the holder's TTL.
+// A renewal finds the waiter in second place, but its reply arrives only after the waiter
+// has become the head and has learned the holder's TTL. It must still acquire at expiry.
 func TestStaleQueueRenewalDoesNotDelayTheHead(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -98,12 +101,33 @@ func TestStaleQueueRenewalDoesNotDelayTheHead(t *testing.T) {
 		time.Sleep(100 * time.Millisecond)
 
 		z.InjectFault(faultproxy.DelayReply(fixture.ReadTimeout - expiryDelay))
-		redistest.Eventually(t, 5*time.Second, "the place is renewed", func() bool {
+		redistest.Eventually(t, 5*time.Second, "the queue entry is renewed", func() bool {
 			return slices.ContainsFunc(z.Proxy.Log(), func(e faultproxy.Event) bool {
 				return e.Runs("fairlock.acquire")
 			})
 		})
 		z.MustUnlock(h)
 		z.AwaitAndUnlock(time.Second, second)
+	})
+}
+
+// A crash publishes no release. The waiter acquires when the remaining lease has expired,
+// and not before.
+func TestAWaiterAcquiresWhenACrashedHoldersLeaseExpires(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		const lease = 2 * time.Second
+		z := fixture.New(t)
+		holder, crash := z.CrashableClient(holdfast.WithWatchdogTimeout(lease))
+		z.MustLock(holder.RLock("orders"))
+		w := z.StartSubscribedWaiter(z.Lock)
+		crash()
+		died := time.Now()
+		left := z.TTL()
+		z.Await(lease+500*time.Millisecond, "the waiter has the lock", w.Done)
+		if took := w.At.Sub(died); took > left+500*time.Millisecond || took < left-50*time.Millisecond {
+			z.Errorf("Lock: got the lock after %v, want the remaining lease of %v plus at most 500ms", took, left)
+		}
+		z.AwaitAndUnlock(0, w)
 	})
 }

@@ -14,32 +14,35 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// every is a policy of constant pauses that ends after so many.
-type every struct {
+// A constantPolicy is a backoff policy that returns a constant pause, and stops after a
+// given number of pauses.
+type constantPolicy struct {
 	pause time.Duration
 	left  int
-	asked *int // pauses that were asked for
+	calls *int // counts the calls of NextBackOff
 }
 
-func (e *every) NextBackOff() time.Duration {
-	*e.asked++
-	if e.left == 0 {
+func (p *constantPolicy) NextBackOff() time.Duration {
+	*p.calls++
+	if p.left == 0 {
 		return backoff.Stop
 	}
-	e.left--
-	return e.pause
+	p.left--
+	return p.pause
 }
 
-func (e *every) Reset() {}
+func (p *constantPolicy) Reset() {}
 
-func TestPollingWaitsByItsPolicyAlone(t *testing.T) {
+// The release does not wake a polling waiter. It acquires at the next attempt that its
+// policy schedules, and the call creates the policy only once.
+func TestAPollingWaiterAttemptsOnlyWhenItsPolicySpecifies(t *testing.T) {
 	fixture.InBubble(t, func(v *fixture.Bubble) {
 		holder := v.NewLink()
 		h := v.MustLock(holder, holdfast.WithLease(time.Hour))
-		policies, asked := 0, 0
+		policies, calls := 0, 0
 		lock := v.NewLink().Client.RLock("orders", holdfast.WithPolling(func() backoff.BackOff {
 			policies++
-			return &every{pause: 70 * time.Millisecond, left: 100, asked: &asked}
+			return &constantPolicy{pause: 70 * time.Millisecond, left: 100, calls: &calls}
 		}))
 		start := time.Now()
 		time.AfterFunc(time.Second, func() { _ = h.Unlock(context.Background()) })
@@ -47,43 +50,45 @@ func TestPollingWaitsByItsPolicyAlone(t *testing.T) {
 		if err != nil {
 			v.Fatal(err)
 		}
-		// Tries at 0, 70, 140 ... ms; the first one after a second is at 1050.
-		if took := time.Since(start); took != 1050*time.Millisecond || policies != 1 || asked != 15 {
-			v.Errorf("acquired after %v, with %d policies and %d pauses, want 1.05s, 1 and 15", took, policies, asked)
+		// Attempts are at 0, 70, 140 ... ms; the first one after a second is at 1050.
+		if took := time.Since(start); took != 1050*time.Millisecond || policies != 1 || calls != 15 {
+			v.Errorf("Lock: got the lock after %v, with %d policies and %d pauses, want 1.05s, 1 and 15", took, policies, calls)
 		}
 		_ = got.Unlock(context.Background())
 	})
 }
 
-func TestPollingEnds(t *testing.T) {
+// Each of the three limits ends a polling call with ErrNotAcquired.
+func TestPollingStopsWithThePolicyTheWaitOrTheContext(t *testing.T) {
 	fixture.InBubble(t, func(v *fixture.Bubble) {
 		v.MustLock(v.NewLink(), holdfast.WithLease(time.Hour))
-		asked := 0
+		calls := 0
 		lock := v.NewLink().Client.RLock("orders", holdfast.WithPolling(func() backoff.BackOff {
-			return &every{pause: 50 * time.Millisecond, left: 10, asked: &asked}
+			return &constantPolicy{pause: 50 * time.Millisecond, left: 10, calls: &calls}
 		}))
 		start := time.Now()
 		if _, err := lock.Lock(context.Background()); !errors.Is(err, holdfast.ErrNotAcquired) {
-			v.Errorf("the policy said Stop: got %v, want ErrNotAcquired", err)
+			v.Errorf("after the policy stopped: got %v, want ErrNotAcquired", err)
 		}
 		if took := time.Since(start); took != 500*time.Millisecond {
-			v.Errorf("the policy ended after %v, want 500ms", took)
+			v.Errorf("the policy stopped: got %v, want 500ms", took)
 		}
 		start = time.Now()
 		if _, err := lock.TryLock(context.Background(), 120*time.Millisecond, 0); !errors.Is(err, holdfast.ErrNotAcquired) {
-			v.Errorf("the wait ran out: got %v, want ErrNotAcquired", err)
+			v.Errorf("after the wait timed out: got %v, want ErrNotAcquired", err)
 		}
 		if took := time.Since(start); took != 120*time.Millisecond {
-			v.Errorf("the wait ended after %v, want 120ms", took)
+			v.Errorf("the wait timed out: got %v, want 120ms", took)
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), 120*time.Millisecond)
 		defer cancel()
 		if _, err := lock.Lock(ctx); !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, holdfast.ErrNotAcquired) {
-			v.Errorf("ctx ended: got %v, want its error and ErrNotAcquired", err)
+			v.Errorf("after the deadline: got %v, want DeadlineExceeded and ErrNotAcquired", err)
 		}
 	})
 }
 
+// A polling lock must work without pub/sub, both while it waits and while it is held.
 func TestPollingNeverSubscribes(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -119,7 +124,7 @@ func TestPollingNeverSubscribes(t *testing.T) {
 	})
 }
 
-func TestOptionsThatAKindCannotHonour(t *testing.T) {
+func TestUnsupportedAndInvalidLockOptionsAreRejectedByName(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		c := fixture.NewClient(t, redistest.StartMiniredis(t).Client(t))
@@ -135,7 +140,7 @@ func TestOptionsThatAKindCannotHonour(t *testing.T) {
 		}
 		none := c.RLock("orders", holdfast.WithPolling(func() backoff.BackOff { return nil }))
 		if _, err := none.Lock(t.Context()); err == nil {
-			t.Error("a policy that makes no BackOff: got no error")
+			t.Error("a policy function that returns nil: got no error, want one")
 		}
 	})
 }

@@ -11,30 +11,30 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// threeTries is a policy of somebody's own: two pauses, then the end.
-type threeTries struct{ paused int }
+// threeAttempts is an application's own policy type. It allows two pauses and then stops.
+type threeAttempts struct{ calls int }
 
-func newThreeTries() *threeTries { return &threeTries{} }
+func newThreeAttempts() *threeAttempts { return &threeAttempts{} }
 
-func (p *threeTries) Reset() { p.paused = 0 }
+func (p *threeAttempts) Reset() { p.calls = 0 }
 
-func (p *threeTries) NextBackOff() time.Duration {
-	if p.paused++; p.paused > 2 {
+func (p *threeAttempts) NextBackOff() time.Duration {
+	if p.calls++; p.calls > 2 {
 		return -1
 	}
 	return time.Millisecond
 }
 
-func TestAPolicyOfSomebodysOwn(t *testing.T) {
+func TestPolicyOfCreatesACustomPolicyForEachCall(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		c := fixture.NewClient(t, redistest.StartMiniredis(t).Client(t))
 		if _, err := c.RLock("orders").Lock(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		var made []*threeTries
-		policy := holdfast.PolicyOf(func() *threeTries {
-			made = append(made, newThreeTries())
+		var made []*threeAttempts
+		policy := holdfast.PolicyOf(func() *threeAttempts {
+			made = append(made, newThreeAttempts())
 			return made[len(made)-1]
 		})
 		for range 2 {
@@ -43,20 +43,21 @@ func TestAPolicyOfSomebodysOwn(t *testing.T) {
 				t.Errorf("got %v, want ErrNotAcquired once the policy stops", err)
 			}
 		}
-		if len(made) != 2 || made[0].paused != 3 || made[1].paused != 3 {
-			t.Errorf("got %d policies, want 2 that were each asked for 3 pauses", len(made))
+		if len(made) != 2 || made[0].calls != 3 || made[1].calls != 3 {
+			t.Errorf("got %d policies, want 2 that had 3 calls of NextBackOff each", len(made))
 		}
 	})
 }
 
-// What makes no policy is refused like a function that returns nil.
-func TestNoPolicy(t *testing.T) {
+// PolicyOf must not hide a nil function or a nil result from the validation of WithRetry
+// and WithPolling.
+func TestPolicyOfANilFunctionOrNilPointerIsRejected(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		rdb := redistest.StartMiniredis(t).Client(t)
-		for name, policy := range map[string]func() *threeTries{
+		for name, policy := range map[string]func() *threeAttempts{
 			"no function":   nil,
-			"a nil pointer": func() *threeTries { return nil },
+			"a nil pointer": func() *threeAttempts { return nil },
 		} {
 			_, err := holdfast.New(rdb, holdfast.WithRetry(holdfast.PolicyOf(policy)))
 			if err == nil || !strings.Contains(err.Error(), "WithRetry") {

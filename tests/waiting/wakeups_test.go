@@ -2,6 +2,7 @@ package waiting
 
 import (
 	"context"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -11,15 +12,27 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cenkalti/backoff/v4"
+	"github.com/redis/go-redis/v9"
+	"go.opentelemetry.io/otel/sdk/metric"
+	"go.opentelemetry.io/otel/sdk/metric/metricdata"
+
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/advisory"
+	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/locking"
+	"github.com/holdfast-go/holdfast/rlock"
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
+	"github.com/holdfast-go/holdfast/tracing"
 )
 
-// The lock is freed after the waiter's try and before its subscription counts: the
-// confirmation wakes it.
-func TestHazardFreedBetweenTryAndSubscribe(t *testing.T) {
+// The lock is released after the waiter's attempt, but before Redis executes its
+// SUBSCRIBE. The message is lost, so the confirmation of the subscription must wake the
+// waiter.
+func TestAReleaseBeforeTheSubscriptionIsNotMissed(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
@@ -27,32 +40,32 @@ func TestHazardFreedBetweenTryAndSubscribe(t *testing.T) {
 		gate := make(chan struct{})
 		z.Proxy.OnNext("SUBSCRIBE", faultproxy.GateRequest(gate))
 		w := fixture.StartWaiter(z.Ctx(), z.Lock)
-		redistest.Eventually(z, fixture.Timeout, "it subscribes", func() bool { return len(z.Proxy.Log()) > 0 })
+		redistest.Eventually(z, fixture.Timeout, "the SUBSCRIBE has reached the proxy", func() bool { return len(z.Proxy.Log()) > 0 })
 		z.MustUnlock(held)
 		close(gate)
 		z.AwaitAndUnlock(500*time.Millisecond, w)
 	})
 }
 
-// Messages are lost while the connection for them is down; each new confirmation
-// makes that good.
-func TestHazardMessagesAreCutOff(t *testing.T) {
+// The pub/sub connections are stopped ticker 300 ms, and each release follows a kill. The
+// confirmation after the reconnection wakes the waiter long before the fallback poll.
+func TestWaitersAcquireAlthoughPubSubConnectionsKeepDropping(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
 		const rounds = 12
-		killed := make(chan struct{})
+		stopped := make(chan struct{})
 		var kills atomic.Int64
 		ctx, cancel := context.WithCancel(context.Background())
-		go func() { // ended by cancel
-			defer close(killed)
-			for every := time.NewTicker(300 * time.Millisecond); ; {
+		go func() { // ends with ctx
+			defer close(stopped)
+			for ticker := time.NewTicker(300 * time.Millisecond); ; {
 				select {
-				case <-every.C:
+				case <-ticker.C:
 					kills.Add(1)
 					_ = z.Server.Do(ctx, "CLIENT", "KILL", "TYPE", "pubsub").Err()
 				case <-ctx.Done():
-					every.Stop()
+					ticker.Stop()
 					return
 				}
 			}
@@ -61,55 +74,56 @@ func TestHazardMessagesAreCutOff(t *testing.T) {
 		held := z.MustLock(mine)
 		slowest := time.Duration(0)
 		for range rounds {
-			tries, at := z.CommandCount("evalsha"), kills.Load()
+			scripts, killsBefore := z.CommandCount("evalsha"), kills.Load()
 			w := fixture.StartWaiter(z.Ctx(), theirs)
-			redistest.Eventually(z, fixture.Timeout, "it was told to wait", func() bool { return z.CommandCount("evalsha") > tries })
-			redistest.Eventually(z, fixture.Timeout, "a kill comes", func() bool { return kills.Load() > at })
-			free := time.Now()
+			redistest.Eventually(z, fixture.Timeout, "the waiter has made an attempt", func() bool { return z.CommandCount("evalsha") > scripts })
+			redistest.Eventually(z, fixture.Timeout, "the connections are killed again", func() bool { return kills.Load() > killsBefore })
+			released := time.Now()
 			z.MustUnlock(held)
 			z.Await(4*time.Second, "the waiter has the lock", w.Done)
 			if w.Err != nil {
 				z.Fatal(w.Err)
 			}
-			slowest = max(slowest, w.At.Sub(free))
+			slowest = max(slowest, w.At.Sub(released))
 			held = w.Hold
 			mine, theirs = theirs, mine
 		}
 		z.MustUnlock(held)
 		cancel()
-		<-killed
+		<-stopped
 		if slowest > 2*time.Second {
-			z.Errorf("the slowest of %d waiters came after %v", rounds, slowest)
+			z.Errorf("the longest of %d waits after a release: got %v, want at most 2s", rounds, slowest)
 		}
 	})
 }
 
-// Where messages do not come at all, the waiter comes by its own means.
-func TestHazardDeafSubscription(t *testing.T) {
+// The pub/sub connection stays open but delivers nothing. If a new connection works, the
+// client reconnects before the fallback poll is due. Otherwise that poll acquires.
+func TestAWaiterAcquiresAlthoughItsSubscriptionIsUnresponsive(t *testing.T) {
 	t.Parallel()
 	for _, row := range []struct {
-		name   string
-		deafen func(z *fixture.Env) *fixture.Waiter // makes a waiter that hears nothing
-		most   time.Duration
+		name  string
+		start func(z *fixture.Env) *fixture.Waiter // starts a waiter that receives no messages
+		limit time.Duration
 	}{
-		{"half-open, and so is every new one", func(z *fixture.Env) *fixture.Waiter {
+		{"all connections are half-open", func(z *fixture.Env) *fixture.Waiter {
 			w := z.StartSubscribedWaiter(z.Lock)
 			z.Proxy.BlackHolePubSub(true)
 			return w
 		}, 6 * time.Second},
-		{"half-open, and a new one is not", func(z *fixture.Env) *fixture.Waiter {
+		{"only the current connection is half-open", func(z *fixture.Env) *fixture.Waiter {
 			w := z.StartSubscribedWaiter(z.Lock)
 			for _, conn := range z.Proxy.PubSubConns() {
 				z.Proxy.BlackHoleOne(conn)
 			}
 			return w
 		}, 4 * time.Second},
-		{"never confirmed", func(z *fixture.Env) *fixture.Waiter {
+		{"the subscription is never confirmed", func(z *fixture.Env) *fixture.Waiter {
 			z.Proxy.BlackHolePubSub(true)
-			tries := z.Proxy.Seen()["EVALSHA"]
+			scripts := z.Proxy.Seen()["EVALSHA"]
 			w := fixture.StartWaiter(z.Ctx(), z.Lock)
-			redistest.Eventually(z, fixture.Timeout, "it waits", func() bool {
-				return z.Proxy.Seen()["EVALSHA"] > tries && len(z.Proxy.PubSubConns()) > 0
+			redistest.Eventually(z, fixture.Timeout, "the waiter has made an attempt and connected", func() bool {
+				return z.Proxy.Seen()["EVALSHA"] > scripts && len(z.Proxy.PubSubConns()) > 0
 			})
 			return w
 		}, 6 * time.Second},
@@ -117,18 +131,17 @@ func TestHazardDeafSubscription(t *testing.T) {
 		redistest.RunVirtual(t, row.name, func(t *testing.T) {
 			z := fixture.New(t)
 			held := z.MustLock(z.Other)
-			w := row.deafen(z)
+			w := row.start(z)
 			z.MustUnlock(held)
-			start := time.Now()
-			z.AwaitAndUnlock(row.most, w)
-			t.Logf("the waiter came after %v", time.Since(start).Round(time.Millisecond))
+			z.AwaitAndUnlock(row.limit, w)
 		})
 	}
 }
 
-// Messages are not read for a while, and Redis cuts the connection for them because too
-// many have piled up. What was freed meanwhile is told by the new one's confirmation.
-func TestHazardMessagesPileUp(t *testing.T) {
+// The client stops reading, and Redis closes its pub/sub connection at the output buffer
+// limit. The confirmation on the new connection wakes the waiter of a lock that was
+// released meanwhile.
+func TestAReleaseIsNotMissedAfterAnOutputBufferOverflow(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
@@ -136,69 +149,52 @@ func TestHazardMessagesPileUp(t *testing.T) {
 		held := z.MustLock(z.Other)
 		noise := z.MustLock(z.DirectClient().RLock("noise"))
 		w := z.StartSubscribedWaiter(z.Lock)
-		beside := fixture.StartWaiter(z.Ctx(), z.Client.RLock("noise"))
+		noiseWaiter := fixture.StartWaiter(z.Ctx(), z.Client.RLock("noise"))
 		const channel = "redisson_lock__channel:{noise}"
 		redistest.Eventually(z, fixture.Timeout, "both are subscribed", func() bool {
 			return z.Server.Do(z.Ctx(), "PUBLISH", channel, "1").Val() == int64(1)
 		})
 
 		open := make(chan struct{})
-		z.Proxy.OnNext("PING", faultproxy.Gate(open)) // nothing behind it is read either
-		redistest.Eventually(z, fixture.Timeout, "the reader is stopped", func() bool { return len(z.Proxy.Log()) > 0 })
+		z.Proxy.OnNext("PING", faultproxy.Gate(open)) // also holds back all later messages
+		redistest.Eventually(z, fixture.Timeout, "the proxy holds back the messages", func() bool { return len(z.Proxy.Log()) > 0 })
 		stopped := z.Proxy.PubSubConns()
-		// Redis sends nothing while a script runs, so this exceeds the limit whatever the socket buffers hold.
+		// Redis sends nothing while a script runs, so this exceeds the limit regardless of
+		// the size of the socket buffers.
 		z.Exec("EVAL", "for _ = 1, 8 do redis.call('PUBLISH', ARGV[1], string.rep('x', 65536)) end return 1", "0", channel)
-		redistest.Eventually(z, fixture.Timeout, "Redis cuts the connection", func() bool { return z.Subscribers() == 0 })
+		redistest.Eventually(z, fixture.Timeout, "Redis closes the connection", func() bool { return z.Subscribers() == 0 })
 		if log, err := os.ReadFile(filepath.Join(z.Server.Dir(), "redis.log")); err != nil || !strings.Contains(string(log), "output buffer limits") {
-			z.Errorf("the server's log has nothing of an output buffer: %v", err)
+			z.Errorf("the server's log: got no line about output buffer limits (error %v), want one", err)
 		}
 		z.MustUnlock(held)
 		if conns := z.Proxy.PubSubConns(); !slices.Equal(conns, stopped) {
-			z.Errorf("connections for messages: got %v, want %v, which the client still takes for good", conns, stopped)
+			z.Errorf("pub/sub connections: got %v, want %v, because the client has not noticed yet", conns, stopped)
 		}
 		close(open)
 		z.AwaitAndUnlock(time.Second, w)
 		z.MustUnlock(noise)
-		z.AwaitAndUnlock(time.Second, beside)
+		z.AwaitAndUnlock(time.Second, noiseWaiter)
 	})
 }
 
-func TestHazardServerRestartsWhileWaiting(t *testing.T) {
+// No release is published. The waiter must reconnect and acquire before its fallback poll
+// is due.
+func TestAWaiterAcquiresAfterARestartLosesTheLock(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
 		z.MustLock(z.Other)
 		w := z.StartSubscribedWaiter(z.Lock)
-		if err := z.Server.Restart(); err != nil { // and forgets the lock
+		if err := z.Server.Restart(); err != nil {
 			z.Fatal(err)
 		}
 		z.AwaitAndUnlock(3*time.Second, w)
 	})
 }
 
-// Nobody tells that a holder has died: its lease does.
-func TestHazardHolderIsKilled(t *testing.T) {
-	t.Parallel()
-	redistest.Virtual(t, func(t *testing.T) {
-		const lease = 2 * time.Second
-		z := fixture.New(t)
-		holder, crash := z.CrashableClient(holdfast.WithWatchdogTimeout(lease))
-		z.MustLock(holder.RLock("orders"))
-		w := z.StartSubscribedWaiter(z.Lock)
-		crash()
-		died := time.Now()
-		left := time.Duration(z.Server.Do(z.Ctx(), "PTTL", "orders").Val().(int64)) * time.Millisecond
-		z.Await(lease+500*time.Millisecond, "the next one", w.Done)
-		if took := w.At.Sub(died); took > left+500*time.Millisecond || took < left-50*time.Millisecond {
-			z.Errorf("the next one came after %v, want %v, the rest of the lease, and half a second at most", took, left)
-		}
-		z.AwaitAndUnlock(0, w)
-	})
-}
-
-// Messages are hints: whoever floods the channel causes tries, fewer than messages,
-// and no grant.
-func TestHazardForgedMessages(t *testing.T) {
+// Messages are only hints. A flood of them on the channel of a held lock causes far fewer
+// attempts than messages, and the waiter acquires only after the real release.
+func TestSpuriousMessagesCauseFewAttemptsAndGrantNothing(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
@@ -211,17 +207,17 @@ func TestHazardForgedMessages(t *testing.T) {
 			z.Exec("EVAL", "for i = 1, 1000 do redis.call('PUBLISH', ARGV[1], ARGV[2]) end return 1", "0",
 				"redisson_lock__channel:{orders}", text)
 		}
-		redistest.Eventually(z, fixture.Timeout, "the flood has run off", func() bool {
+		redistest.Eventually(z, fixture.Timeout, "the attempts have stopped", func() bool {
 			n := z.CommandCount("evalsha")
-			time.Sleep(50 * time.Millisecond) // quiet is seen by waiting
+			time.Sleep(50 * time.Millisecond)
 			return n > before && n == z.CommandCount("evalsha")
 		})
-		if tries := z.CommandCount("evalsha") - before; tries > messages/10 {
-			z.Errorf("%d forged messages caused %d tries", messages, tries)
+		if attempts := z.CommandCount("evalsha") - before; attempts > messages/10 {
+			z.Errorf("after %d messages: got %d attempts, want at most %d", messages, attempts, messages/10)
 		}
 		select {
 		case <-w.Done:
-			z.Errorf("a forged message let a waiter in: %v", w.Err)
+			z.Errorf("Lock: got a result (error %v) while the lock is held, want it to keep waiting", w.Err)
 		default:
 		}
 		z.WantCount(held, "1")
@@ -230,76 +226,9 @@ func TestHazardForgedMessages(t *testing.T) {
 	})
 }
 
-// A turn costs a few scripts, however many callers wait.
-func TestHazardManyWaiters(t *testing.T) {
-	t.Parallel()
-	redistest.Virtual(t, func(t *testing.T) {
-		z := fixture.New(t)
-		const clients, waiters, turns = 4, 500, 200
-		held := z.MustLock(z.Other)
-		ctx, cancel := context.WithCancel(z.Ctx())
-		var inside fixture.OverlapCounter
-		var all sync.WaitGroup
-		errs := make(chan error, clients*waiters)
-		for range clients {
-			l := z.DirectClient().RLock("orders")
-			for range waiters {
-				all.Go(func() {
-					h, err := l.Lock(ctx)
-					if err != nil {
-						return // cancelled below
-					}
-					inside.Enter()
-					if inside.Turns.Load() >= turns {
-						cancel()
-					}
-					inside.Leave()
-					if err := h.Unlock(context.Background()); err != nil {
-						errs <- err
-					}
-				})
-			}
-		}
-		redistest.Eventually(z, fixture.Timeout, "all clients are queued", func() bool { return z.QueueLength() == clients })
-		z.AwaitClientChannels(clients + 1)
-		idles(z)
-		before := z.CommandCount("evalsha")
-		z.MustUnlock(held)
-		all.Wait()
-		cancel()
-		close(errs)
-		for err := range errs {
-			z.Errorf("Unlock: %v", err)
-		}
-		grants := int(inside.Turns.Load())
-		tries := z.CommandCount("evalsha") - before
-		if grants < turns || inside.Overlaps.Load() > 0 {
-			z.Errorf("%d grants, %d overlaps, want at least %d and none", grants, inside.Overlaps.Load(), turns)
-		}
-		if most := 5 * (grants + 1); tries > most {
-			z.Errorf("%d scripts for %d releases to %d clients, want at most %d", tries, grants+1, clients, most)
-		}
-		z.AwaitFree(time.Second)
-	})
-}
-
-// idles watches the server while all wait: next to nothing is sent.
-func idles(z *fixture.Env) {
-	z.Helper()
-	const watched = 2 * time.Second
-	scripts, pings, subscribes := z.CommandCount("evalsha"), z.CommandCount("ping"), z.CommandCount("subscribe")
-	time.Sleep(watched) // idleness is seen by waiting
-	scripts, pings, subscribes = z.CommandCount("evalsha")-scripts, z.CommandCount("ping")-pings, z.CommandCount("subscribe")-subscribes
-	// The first client tries at most every 4.5 s and the other three every 600 ms. Each
-	// sends a PING after a second of silence.
-	if scripts > 1+3*4 || pings > 12 || subscribes > 0 {
-		z.Errorf("in %v, 2000 waiters sent %d scripts, %d PINGs, %d SUBSCRIBEs", watched, scripts, pings, subscribes)
-	}
-}
-
-// A client with a thousand waiters of one lock subscribes once, and not any more soon
-// after they left.
-func TestHazardSubscriptionsEnd(t *testing.T) {
+// A thousand waiters of one client and lock cause a single SUBSCRIBE. The client
+// unsubscribes soon after all of them are canceled.
+func TestWaitersShareOneSubscriptionThatEndsAfterTheyLeave(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
@@ -312,41 +241,137 @@ func TestHazardSubscriptionsEnd(t *testing.T) {
 				z.WantError("Lock", err, context.Canceled)
 			})
 		}
-		redistest.Eventually(z, fixture.Timeout, "they are subscribed", func() bool { return z.Subscribers() == 1 })
+		redistest.Eventually(z, fixture.Timeout, "the client is subscribed", func() bool { return z.Subscribers() == 1 })
 		cancel()
 		all.Wait()
 		z.MustUnlock(held)
-		redistest.Eventually(z, 3*time.Second, "nobody is subscribed", func() bool { return z.Subscribers() == 0 })
+		redistest.Eventually(z, 3*time.Second, "the client has unsubscribed", func() bool { return z.Subscribers() == 0 })
 		if n := z.CommandCount("subscribe"); n != 1 {
-			z.Errorf("subscribed %d times, want once", n)
+			z.Errorf("got %d SUBSCRIBE commands, want 1", n)
 		}
 	})
 }
 
-// Of those that wait without limit none is forgotten when the one in front leaves.
-func TestHazardFrontLeaves(t *testing.T) {
+// One of three waiters of a client is canceled. After the release, both others acquire
+// without waiting for the fallback poll.
+func TestACanceledWaiterDoesNotStrandTheOthersOfItsClient(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
 		held := z.MustLock(z.Other)
-		front := z.StartSubscribedWaiter(z.Lock)
+		first := z.StartSubscribedWaiter(z.Lock)
 		second := fixture.StartWaiter(z.Ctx(), z.Lock)
 		ctx, cancel := context.WithCancel(z.Ctx())
-		leaving := fixture.StartWaiter(ctx, z.Client.RLock("orders"), holdfast.WithWait(time.Hour))
+		canceled := fixture.StartWaiter(ctx, z.Client.RLock("orders"), holdfast.WithWait(time.Hour))
 		cancel()
-		z.Await(fixture.CancelLatency, "the one that leaves", leaving.Done)
+		z.Await(fixture.CancelLatency, "the canceled call returns", canceled.Done)
 		z.MustUnlock(held)
 		for range 2 {
 			select {
-			case <-front.Done:
-				z.AwaitAndUnlock(time.Second, front)
-				front.Done = nil
+			case <-first.Done:
+				z.AwaitAndUnlock(time.Second, first)
+				first.Done = nil
 			case <-second.Done:
 				z.AwaitAndUnlock(time.Second, second)
 				second.Done = nil
 			case <-time.After(2 * time.Second):
-				z.Fatal("after 2s nobody has the lock")
+				z.Fatal("got no waiter with the lock after 2s, want one")
 			}
 		}
 	})
+}
+
+// The head of the local queue receives the message of a release, and is canceled before
+// its attempt. The message is not repeated, so the next waiter must make that attempt
+// instead of waiting for the fallback poll.
+func TestAWakeUpConsumedByACanceledHeadReachesTheNextWaiter(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		server := redistest.Start(t)
+		ctx, cancel := context.WithCancel(context.Background())
+		defer cancel()
+		provider := &hookTracerProvider{}
+		reader := metric.NewManualReader()
+		tracer, err := tracing.New(provider, metric.NewMeterProvider(metric.WithReader(reader)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		open := func(id string, tracer *tracing.Tracer) *rlock.Lock {
+			rdb := redistest.NewClient(&redis.Options{Addr: server.Addr()})
+			e := engine.New(engine.Config{
+				Redis: rdb, Program: script.NewProgram(append(rlock.Verbs(), advisory.Scripts()...)...), ID: id, FirstOwner: 1, Watchdog: 30 * time.Second,
+				Retry:  func() backoff.BackOff { return backoff.NewConstantBackOff(10 * time.Millisecond) },
+				Logger: slog.New(slog.DiscardHandler), Tracer: tracer,
+			})
+			t.Cleanup(func() { _ = e.Close(); _ = rdb.Close() })
+			return rlock.New(e, "orders", "orders")
+		}
+		lock, monitor := open("ours", tracer), server.Monitor(t)
+		held, err := open("theirs", nil).Lock(context.Background())
+		if err != nil {
+			t.Fatal(err)
+		}
+		ended := make(chan error, 1)
+		go func() {
+			_, err := lock.Lock(ctx)
+			ended <- err
+		}()
+		waiting := func(n int64) func() bool { return func() bool { return metricSum(t, reader, "holdfast.waiting") == n } }
+		redistest.Eventually(t, 5*time.Second, "the first caller waits", waiting(1))
+		got := make(chan locking.Hold, 1)
+		go func() {
+			h, err := lock.Lock(context.Background())
+			if err != nil {
+				t.Errorf("the second caller: %v", err)
+			}
+			got <- h
+		}()
+		redistest.Eventually(t, 5*time.Second, "the second caller waits", waiting(2))
+		redistest.Eventually(t, 5*time.Second, "the head has made an attempt after subscribing", func() bool {
+			subscribed, attempted := false, false
+			for _, line := range monitor() {
+				subscribed = subscribed || strings.Contains(line, `"subscribe"`)
+				attempted = attempted || subscribed && strings.Contains(line, `"evalsha"`) && strings.Contains(line, `"ours:1"`)
+			}
+			return attempted
+		})
+		provider.onWakeUp.set(cancel) // between the message and the attempt
+		if err := held.Unlock(context.Background()); err != nil {
+			t.Fatal(err)
+		}
+		if err := <-ended; err == nil || ctx.Err() == nil {
+			t.Fatalf("the first caller: got %v, want it to be canceled", err)
+		}
+		select {
+		case h := <-got:
+			if h == nil {
+				return
+			}
+			if err := h.Unlock(context.Background()); err != nil {
+				t.Error(err)
+			}
+		case <-time.After(2 * time.Second): // the fallback poll takes more than 4 s
+			t.Error("the second caller: got no lock 2s after the release, want the lock")
+			<-got
+		}
+	})
+}
+
+// metricSum returns the current value of a counter, summed over its attributes.
+func metricSum(t *testing.T, reader *metric.ManualReader, name string) (value int64) {
+	t.Helper()
+	var data metricdata.ResourceMetrics
+	if err := reader.Collect(context.Background(), &data); err != nil {
+		t.Fatal(err)
+	}
+	for _, scope := range data.ScopeMetrics {
+		for _, m := range scope.Metrics {
+			if sum, ok := m.Data.(metricdata.Sum[int64]); ok && m.Name == name {
+				for _, p := range sum.DataPoints {
+					value += p.Value
+				}
+			}
+		}
+	}
+	return value
 }

@@ -1,3 +1,3 @@
-// Package wire tests that the keys, fields and messages of a plain lock are Redisson's,
-// whether it is acquired by a script or with RESTORE.
+// Package wire tests what a plain lock sends to Redis: that its keys, fields and messages
+// are Redisson's, and when it acquires with RESTORE instead of a script.
 package wire

@@ -2,6 +2,7 @@ package wire
 
 import (
 	"context"
+	"maps"
 	"regexp"
 	"slices"
 	"testing"
@@ -14,9 +15,9 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// What is on the wire is Redisson's, byte for byte: keys, fields, TTLs, channels,
-// payloads. Names with and without a hash tag.
-func TestWireOfAPlainLock(t *testing.T) {
+// The key, owner field, hold count, TTL, channel and payload are exactly Redisson's, for
+// names with and without a hash tag.
+func TestAPlainLockUsesRedissonsKeyFieldsAndMessage(t *testing.T) {
 	for name, channel := range map[string]string{
 		"order:7":  "redisson_lock__channel:{order:7}",
 		"{shop}:7": "redisson_lock__channel:{shop}:7",
@@ -68,25 +69,22 @@ func TestWireOfAPlainLock(t *testing.T) {
 	}
 }
 
-// wantState checks the raw hash, and its TTL give or take a second.
+// wantState checks the fields of the lock's hash, and that its TTL is at most a second
+// below ttl.
 func wantState(t *testing.T, rdb redis.UniversalClient, name string, fields map[string]string, ttl time.Duration) {
 	t.Helper()
 	got := rdb.HGetAll(t.Context(), name).Val()
-	if len(got) != len(fields) {
+	if !maps.Equal(got, fields) {
 		t.Errorf("hash: got %v, want %v", got, fields)
-	}
-	for field, want := range fields {
-		if got[field] != want {
-			t.Errorf("hash: got %v, want %v", got, fields)
-		}
 	}
 	if left := rdb.PTTL(t.Context(), name).Val(); left > ttl || left < ttl-time.Second {
 		t.Errorf("TTL: got %v, want %v", left, ttl)
 	}
 }
 
-// A lock of Redisson's, as its script leaves it, excludes us; ours can be forced by it.
-func TestAForeignOwnerExcludes(t *testing.T) {
+// The test writes the hash and the message that Redisson's scripts would. The waiter
+// acquires only after the release, and before its fallback poll is due.
+func TestAWaiterIsBlockedByARedissonOwnerAndWokenByItsRelease(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		ctx := t.Context()
@@ -104,6 +102,10 @@ func TestAForeignOwnerExcludes(t *testing.T) {
 		redistest.Eventually(t, 5*time.Second, "the waiter subscribes", func() bool {
 			return rdb.PubSubNumSub(ctx, "redisson_lock__channel:{order:7}").Val()["redisson_lock__channel:{order:7}"] == 1
 		})
+		time.Sleep(10 * redistest.RoundTrip) // for the attempt that follows the subscription
+		if len(got) > 0 {
+			t.Fatalf("Lock: got a result (error %v) while Redisson holds the lock, want none", <-got)
+		}
 		// Redisson's unlock: DEL, then PUBLISH "0".
 		rdb.Del(ctx, "order:7")
 		rdb.Publish(ctx, "redisson_lock__channel:{order:7}", "0")
@@ -113,39 +115,39 @@ func TestAForeignOwnerExcludes(t *testing.T) {
 				t.Error(err)
 			}
 		case <-time.After(3 * time.Second):
-			t.Error("the waiter did not hear Redisson's message")
+			t.Error("Lock: got no result 3s after Redisson's message, want the lock")
 		}
 	})
 }
 
-// Redisson's choice: SPUBLISH in a cluster whose servers know it, PUBLISH in an older
-// cluster and everywhere else, also where a single server knows SPUBLISH.
-func TestWireOfMessages(t *testing.T) {
+// Like Redisson, a release uses SPUBLISH on a cluster of Redis 7 or later. It uses PUBLISH
+// everywhere else, even on a single server that supports SPUBLISH.
+func TestAReleaseUsesSPUBLISHOnlyOnAClusterThatSupportsIt(t *testing.T) {
 	redistest.RunVirtual(t, "a single server", func(t *testing.T) {
 		server := redistest.Start(t)
-		rdb := server.Client(t)
-		lines := server.Monitor(t)
-		if err := fixture.NewClient(t, rdb).RLock("order:7").Do(t.Context(), func(context.Context) error { return nil }); err != nil {
-			t.Fatal(err)
-		}
-		want := `lua "PUBLISH" "redisson_lock__channel:{order:7}" "0"`
-		if got := lines(); !slices.Contains(got, want) {
-			t.Errorf("got %q, want a line %s", got, want)
-		}
+		wantReleaseCommand(t, server, server.Client(t), "PUBLISH")
 	})
 	t.Run("a cluster", func(t *testing.T) {
 		cluster := redistest.StartCluster(t, 3, 0)
-		server := cluster.MasterOf("order:7")
-		want := `lua "PUBLISH" "redisson_lock__channel:{order:7}" "0"`
+		server, command := cluster.MasterOf("order:7"), "PUBLISH"
 		if major, _ := server.Version(); major >= 7 {
-			want = `lua "SPUBLISH" "redisson_lock__channel:{order:7}" "0"`
+			command = "SPUBLISH"
 		}
-		lines := server.Monitor(t)
-		if err := fixture.NewClient(t, cluster.Client(t)).RLock("order:7").Do(t.Context(), func(context.Context) error { return nil }); err != nil {
-			t.Fatal(err)
-		}
-		if got := lines(); !slices.Contains(got, want) {
-			t.Errorf("got %q, want a line %s", got, want)
-		}
+		wantReleaseCommand(t, server, cluster.Client(t), command)
 	})
+}
+
+// wantReleaseCommand locks and unlocks "order:7" through rdb, and checks that server
+// publishes the release with the given command.
+func wantReleaseCommand(t *testing.T, server *redistest.Server, rdb redis.UniversalClient, command string) {
+	t.Helper()
+	lines := server.Monitor(t)
+	lock := fixture.NewClient(t, rdb).RLock("order:7")
+	if err := lock.Do(t.Context(), func(context.Context) error { return nil }); err != nil {
+		t.Fatal(err)
+	}
+	want := `lua "` + command + `" "redisson_lock__channel:{order:7}" "0"`
+	if got := lines(); !slices.Contains(got, want) {
+		t.Errorf("got %q, want a line %s", got, want)
+	}
 }

@@ -9,9 +9,12 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
+// RESTORE fails with BUSYKEY on a busy lock, which counts in the server's error
+// statistics. A client that finds locks busy must switch to the script, so that fewer
+// than 1% of those attempts cause an error.
 func TestBusyLocksRarelyCauseBusyKeyErrors(t *testing.T) {
 	t.Parallel()
-	redistest.NeedRedis(t, 7, 0, "locks are taken by script there")
+	redistest.NeedRedis(t, 7, 0, "older servers never get RESTORE")
 	busy, free := fixture.NumberedNames("busy:%d", 32), fixture.NumberedNames("free:%d", 32)
 	const rounds = 120
 	for name, next := range map[string]func(round int, random *rand.Rand) []string{
@@ -26,11 +29,11 @@ func TestBusyLocksRarelyCauseBusyKeyErrors(t *testing.T) {
 		redistest.RunVirtual(t, name, func(t *testing.T) {
 			z := fixture.New(t)
 			z.LockAll(z.DirectClient(), busy)
-			c, errors := z.CountRestores(func(key string) bool { return key[0] == 'b' })
+			c, busyRestores := z.CountRestores(func(key string) bool { return key[0] == 'b' })
 			z.StartRestoring(c, "first")
 			z.TryAll(c, busy)
-			if errors.Swap(0) == 0 {
-				t.Fatal("got no RESTORE of a busy lock after a streak, want the client on that path")
+			if busyRestores.Swap(0) == 0 {
+				t.Fatal("got no RESTORE of a busy lock after a streak, want at least one")
 			}
 			attempts, random := 0, rand.New(rand.NewPCG(1, 2))
 			for round := range rounds {
@@ -40,16 +43,18 @@ func TestBusyLocksRarelyCauseBusyKeyErrors(t *testing.T) {
 				}
 				z.TryAll(c, names)
 			}
-			if got := int(errors.Load()); 100*got >= attempts {
+			if got := int(busyRestores.Load()); 100*got >= attempts {
 				t.Errorf("got %d BUSYKEY errors in %d attempts on busy locks, want less than 1 %%", got, attempts)
 			}
 		})
 	}
 }
 
+// A client that has found a lock busy uses RESTORE again after a long enough streak of
+// free locks.
 func TestRestoreResumesAfterContention(t *testing.T) {
 	t.Parallel()
-	redistest.NeedRedis(t, 7, 0, "locks are taken by script there")
+	redistest.NeedRedis(t, 7, 0, "older servers never get RESTORE")
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
 		z.MustLock(z.Other)
@@ -61,14 +66,14 @@ func TestRestoreResumesAfterContention(t *testing.T) {
 				z.TryAll(c, free)
 			}
 			if restores.Swap(0) == 0 {
-				t.Errorf("got no RESTORE after %d free locks", 100*rounds)
+				t.Errorf("got no RESTORE after %d free locks, want at least one", 100*rounds)
 			}
 			z.TryAll(c, []string{"orders"})
 		}
 	})
 }
 
-func TestWithoutRestore(t *testing.T) {
+func TestAClientWithoutRestoreNeverSendsRESTORE(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)

@@ -24,7 +24,7 @@ Not modeled, besides what docs/internals/verification.md lists:
   - The rollback of multi and quorum locks that first waits for the reply to a release
     in flight. Two rollbacks of one owner are merged into one.
   - The time limit on consecutive local handoffs. Mutual exclusion does not depend on
-    it, and TestAHandOverEndsInTime checks it.
+    it, and TestHandoffsDoNotExtendTheHandoffWindow checks it.
 
 Actions and the code that they model:
   Acquire, Release, Renewal  rlock/acquire.lua, release.lua and renew.lua; for several
