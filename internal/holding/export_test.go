@@ -8,11 +8,11 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
-// Window is window, for tests.
-var Window = trustWindowEnd
+// TrustWindowEnd exports trustWindowEnd.
+var TrustWindowEnd = trustWindowEnd
 
-// Reserve reserves the free owner of a hold, for tests.
-func Reserve(h locking.Hold) (free func()) {
+// Reserve reserves h's owner, as a command in flight does. The owner must be idle.
+func Reserve(h locking.Hold) (unreserve func()) {
 	o := h.(*Hold).owner
 	if o.TryReserve() != nil {
 		panic("the owner is reserved")
@@ -20,42 +20,45 @@ func Reserve(h locking.Hold) (free func()) {
 	return o.Unreserve
 }
 
-// Kept tells how many owners and undos of a hold's client the watchdog has, for tests.
-func Kept(h locking.Hold) int { return h.(*Hold).owner.Watchdog.Len() }
+// WatchdogEntries returns how many owners and rollbacks the watchdog of h's client has.
+func WatchdogEntries(h locking.Hold) int { return h.(*Hold).owner.Watchdog.Len() }
 
-// Renewed tells a hold's owner that a renewal was answered which was sent then, for tests.
-func Renewed(h locking.Hold, sent time.Time) {
+// ConfirmRenewal delivers to h's owner the successful reply to a renewal that was sent at
+// the given time.
+func ConfirmRenewal(h locking.Hold, sent time.Time) {
 	o := h.(*Hold).owner
 	o.Renewed(script.Reply{Values: []any{int64(StatusOK), script.Milliseconds(o.Lease)}}, sent)
 }
 
-// Bound sets the most holds of an owner, for tests.
-func Bound(n int) (reset func()) {
+// SetMaxHolds limits the hold count of all owners until reset is called.
+func SetMaxHolds(n int) (reset func()) {
 	before := maxHolds
 	maxHolds = n
 	return func() { maxHolds = before }
 }
 
-// IsGone tells a hold's owner that a renewal has not found it, for tests.
-func IsGone(h locking.Hold) {
+// FailRenewal delivers to h's owner the reply that a renewal did not find it.
+func FailRenewal(h locking.Hold) {
 	h.(*Hold).owner.Renewed(script.Reply{Values: []any{int64(StatusNotHeld), int64(0)}}, time.Now())
 }
 
-// A Keyed lock has its owner in contexts under that key.
+// A Keyed is a lock whose owner a context carries under Key.
 type Keyed interface{ Key() any }
 
-// Lapse ends the trust window of a hold's owner, or of those of a group's members, for tests.
-func Lapse[L Keyed](h locking.Hold, members ...L) {
+// Expire ends the trust window of h's owner now, or those of a group's members, and
+// reports that as the watchdog would.
+func Expire[L Keyed](h locking.Hold, members ...L) {
 	if own, ok := h.(*Hold); ok {
-		own.owner.lapse()
+		own.owner.expire()
 	}
 	for _, l := range members {
-		h.(OwnerLookup).Value(l.Key()).(*Owner).lapse()
+		h.(OwnerLookup).Value(l.Key()).(*Owner).expire()
 	}
 }
 
-// Joined tells whether a group's hold has all members: one that answers late may be given back.
-func Joined[L Keyed](h locking.Hold, members ...L) bool {
+// HasAllMembers reports whether all members have joined a group's hold. A quorum lock may
+// release a member that replies late.
+func HasAllMembers[L Keyed](h locking.Hold, members ...L) bool {
 	for _, l := range members {
 		o, ok := h.(OwnerLookup).Value(l.Key()).(*Owner)
 		if !ok {
@@ -71,7 +74,7 @@ func Joined[L Keyed](h locking.Hold, members ...L) bool {
 	return true
 }
 
-func (o *Owner) lapse() {
+func (o *Owner) expire() {
 	o.mu.Lock()
 	if o.endCause == nil {
 		o.trustedUntil = time.Now()
@@ -80,8 +83,8 @@ func (o *Owner) lapse() {
 	o.Lapsed()
 }
 
-// HandsOver tells whether a hold would be handed over by an Unlock that comes soon, for tests.
-func HandsOver(h locking.Hold) bool {
+// CanHandOff reports whether h qualifies for a local handoff, regardless of its age.
+func CanHandOff(h locking.Hold) bool {
 	own := h.(*Hold)
 	own.owner.mu.Lock()
 	defer own.owner.mu.Unlock()
@@ -89,31 +92,32 @@ func HandsOver(h locking.Hold) bool {
 	return own.owner.canHandOff(own, time.Now())
 }
 
-// A Copy is a second copy of the acquire of a hold, for tests.
-type Copy struct {
+// A Duplicate is a further send of a hold's acquire.
+type Duplicate struct {
 	owner *Owner
-	copy  backend.Send
+	send  backend.Send
 }
 
-// An Acquirer is a driver that acquires.
+// An Acquirer is the part of engine.Driver that SendDuplicate needs.
 type Acquirer interface {
 	Acquire(key, owner string, lease time.Duration, before int) script.Op
 }
 
-// SendAgain sends one.
-func SendAgain(h locking.Hold) Copy {
+// SendDuplicate sends h's acquire again, without the owner's knowledge.
+func SendDuplicate(h locking.Hold) Duplicate {
 	o := h.(*Hold).owner
-	return Copy{o, backend.Send{Call: o.Sender.Start(o.Driver.(Acquirer).Acquire(o.Key, o.ID, o.lease, 0))}}
+	return Duplicate{o, backend.Send{Call: o.Sender.Start(o.Driver.(Acquirer).Acquire(o.Key, o.ID, o.lease, 0))}}
 }
 
-// Note has the owner know of it.
-func (c Copy) Note() { c.owner.TrackUnanswered(c.copy) }
+// Track records the duplicate in its owner as unanswered.
+func (d Duplicate) Track() { d.owner.TrackUnanswered(d.send) }
 
-// Await waits until it is answered.
-func (c Copy) Await() { <-c.copy.Call.Done }
+// Await waits for the reply to the duplicate.
+func (d Duplicate) Await() { <-d.send.Call.Done }
 
-// StandStill is what a process finds that stood still until its hold's trust window had passed, for tests: nobody has looked yet.
-func StandStill(h locking.Hold) {
+// SimulatePause leaves h's owner as after a process pause: its trust window has passed,
+// but no goroutine has noticed yet.
+func SimulatePause(h locking.Hold) {
 	o := h.(*Hold).owner
 	o.mu.Lock()
 	defer o.mu.Unlock()

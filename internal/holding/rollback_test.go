@@ -10,76 +10,104 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
-// What an Extend may have made of the lease is undone for as long as that lease.
-func TestRule6UndoLastsForTheLeaseOfAnExtend(t *testing.T) {
+// An unanswered Extend sets a TTL of an hour, and the server then pauses for longer than
+// the original lease. The rollback must still be running when the server resumes.
+func TestInvariant6ARollbackLastsForTheLeaseOfAnUnansweredExtend(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
-		w := newWorld(t, 30*time.Second)
-		h := w.must(w.ours.TryLock(w.ctx(), 0, 600*time.Millisecond))
-		w.spoil("renew", 1, faultproxy.DropReply)
-		ctx, cancel := context.WithTimeout(w.ctx(), 100*time.Millisecond)
+		f := newFixture(t, 30*time.Second)
+		h := f.must(f.ours.TryLock(f.ctx(), 0, 600*time.Millisecond))
+		f.injectFault("renew", 1, faultproxy.DropReply)
+		ctx, cancel := context.WithTimeout(f.ctx(), 100*time.Millisecond)
 		defer cancel()
-		w.want("Extend", h.Extend(ctx, time.Hour), context.DeadlineExceeded)
-		if err := w.server.Pause(); err != nil {
+		f.wantError("Extend", h.Extend(ctx, time.Hour), context.DeadlineExceeded)
+		if err := f.server.Pause(); err != nil {
 			t.Fatal(err)
 		}
 		<-h.Done()
-		w.want("Err", h.Err(), locking.ErrLost)
-		time.Sleep(1500 * time.Millisecond) // two of the first leases: an undo of that length is over
-		if err := w.server.Resume(); err != nil {
+		f.wantError("Err", h.Err(), locking.ErrLost)
+		time.Sleep(1500 * time.Millisecond) // a rollback for the original lease would end
+		if err := f.server.Resume(); err != nil {
 			t.Fatal(err)
 		}
-		w.free(15 * time.Second)
+		f.awaitFree(15 * time.Second)
 	})
 }
 
-// A cancelled call is undone once, and then nothing more is sent.
-func TestUndoEndsWhenNothingCanBeLeft(t *testing.T) {
+// A call is canceled after Redis has executed its only send. The rollback releases the
+// lock and then stops, long before the lease ends.
+func TestARollbackEndsWhenNothingCanBeLeft(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
-		w := newWorld(t, 30*time.Second)
+		f := newFixture(t, 30*time.Second)
 		open := make(chan struct{})
-		w.spoil("acquire", 1, faultproxy.Gate(open))
-		ctx, cancel := context.WithCancel(w.ctx())
+		f.injectFault("acquire", 1, faultproxy.Gate(open))
+		ctx, cancel := context.WithCancel(f.ctx())
 		failed := make(chan error)
-		start := len(w.sent("release"))
+		start := len(f.sent("release"))
 		go func() {
-			_, err := w.ours.Lock(ctx)
+			_, err := f.ours.Lock(ctx)
 			failed <- err
 		}()
-		w.reached(1)
+		f.awaitFaults(1)
 		cancel()
-		w.want("Lock", <-failed, context.Canceled)
-		w.free(time.Second)
+		f.wantError("Lock", <-failed, context.Canceled)
+		f.awaitFree(time.Second)
 		close(open)
-		time.Sleep(1500 * time.Millisecond) // six more copies, if it went on
-		if n := len(w.sent("release")) - start; n > 4 {
-			t.Errorf("%d releases were sent for one call that was cancelled", n)
+		time.Sleep(1500 * time.Millisecond) // time for six more releases
+		if n := len(f.sent("release")) - start; n > 4 {
+			t.Errorf("releases for one canceled call: got %d, want at most 4", n)
 		}
 	})
 }
 
-// An undo of the same owner may be first to release it: that is no loss.
-func TestRule5AnUndoThatIsFirstIsNoLoss(t *testing.T) {
+// The rollback of a failed reentry releases the lock while the final release is delayed.
+// That release then finds no owner, which is not a loss.
+func TestInvariant5ARollbackThatOvertakesUnlockIsNoLoss(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
-		w := newWorld(t, 30*time.Second)
-		outer := w.must(w.ours.Lock(w.ctx()))
-		w.spoil("acquire", many, faultproxy.DropRequest)
-		_, err := w.ours.TryLock(outer.Context(w.ctx()), 0, 0) // an undo goes on from here
+		f := newFixture(t, 30*time.Second)
+		outer := f.must(f.ours.Lock(f.ctx()))
+		f.injectFault("acquire", always, faultproxy.DropRequest)
+		_, err := f.ours.TryLock(outer.Context(f.ctx()), 0, 0) // starts a rollback
 		if err == nil {
-			t.Fatal("re-entry without an answer: got no error")
+			t.Fatal("reentry without a reply: got no error, want one")
 		}
 		open := make(chan struct{})
-		start := len(w.sent("release"))
-		w.spoil("release", 1, faultproxy.GateRequest(open))
+		start := len(f.sent("release"))
+		f.injectFault("release", 1, faultproxy.GateRequest(open))
 		unlocked := make(chan error)
-		go func() { unlocked <- outer.Unlock(w.ctx()) }()
-		redistest.Eventually(t, 5*time.Second, "the undo releases", func() bool {
-			return len(w.fields()) == 0 && len(w.sent("release")) > start
+		go func() { unlocked <- outer.Unlock(f.ctx()) }()
+		redistest.Eventually(t, 5*time.Second, "the rollback releases the lock", func() bool {
+			return len(f.holdCounts()) == 0 && len(f.sent("release")) > start
 		})
 		close(open)
-		w.want("Unlock", <-unlocked, nil)
-		w.want("Err", outer.Err(), locking.ErrUnlocked)
+		f.wantError("Unlock", <-unlocked, nil)
+		f.wantError("Err", outer.Err(), locking.ErrUnlocked)
 	})
+}
+
+// Every send of an acquire loses its connection. The rollback lasts a lease, but Close
+// waits only until Redis has replied to a release that followed those sends.
+func TestCloseDoesNotWaitForARollbackWhoseReleaseWasAnswered(t *testing.T) {
+	t.Parallel()
+	for name, fault := range map[string]faultproxy.Decision{
+		"executed": faultproxy.ResetAfter, "not executed": faultproxy.ResetBefore,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			forEachLockType(t, func(f *typeFixture) {
+				f.injectFault(fault, "acquire")
+				_, err := f.ours.TryLock(f.Context(), 0, 0)
+				if err == nil {
+					f.Fatal("TryLock: got no error, want one")
+				}
+				f.clearFaults()
+				f.closePromptly()
+				if n := f.lockedServers(); n != 0 {
+					f.Errorf("locked servers after Close: got %d, want none", n)
+				}
+			})
+		})
+	}
 }

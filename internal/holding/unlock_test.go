@@ -13,106 +13,169 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
-// Something else of the owner hangs until the limit of Unlock is over, and the trust window has passed by then.
-func TestALossWhileUnlockWaitsForItsTurn(t *testing.T) {
+// Another command keeps the owner reserved for as long as Unlock waits, and the trust
+// window passes meanwhile.
+func TestUnlockReportsALossWhileItWaitsForTheReservation(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
-		w := newWorld(t, time.Minute)
-		for deed, unlock := range map[string]func(h locking.Hold) error{
-			"Unlock": func(h locking.Hold) error { return h.Unlock(w.ctx()) },
-			"UnlockAll": func(h locking.Hold) error {
-				return holding.UnlockAll(w.ctx(), []*holding.Hold{h.(*holding.Hold)}, 1, 1)[0]
-			},
-		} {
-			h := w.must(w.ours.TryLock(w.ctx(), 0, time.Second))
-			give := holding.Reserve(h)
-			w.want(deed, unlock(h), locking.ErrLost)
-			w.want("Err", h.Err(), locking.ErrLost)
-			give()
-			w.free(5 * time.Second)
+		f := newFixture(t, time.Minute)
+		for what, unlock := range unlockFuncs {
+			h := f.must(f.ours.TryLock(f.ctx(), 0, time.Second))
+			unreserve := holding.Reserve(h)
+			f.wantError(what, unlock(f.ctx(), h), locking.ErrLost)
+			f.wantError("Err", h.Err(), locking.ErrLost)
+			unreserve()
+			f.awaitFree(5 * time.Second)
 		}
 	})
 }
 
-// One of two is lost when Unlock begins, and has nothing to answer.
-func TestUnlockAllReturnsWithTheLastAnswerThatCanCome(t *testing.T) {
+// One of two required holds has expired, so no release is sent for it. UnlockAll returns
+// with the reply for the other.
+func TestUnlockAllDoesNotWaitForAHoldThatIsAlreadyLost(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
-		w, v := newWorld(t, time.Minute), newWorld(t, time.Minute)
-		lapsed := w.must(w.ours.TryLock(w.ctx(), 0, 50*time.Millisecond))
-		<-lapsed.Done()
-		fastest := time.Hour // this machine has its own pauses
+		f, g := newFixture(t, time.Minute), newFixture(t, time.Minute)
+		expired := f.must(f.ours.TryLock(f.ctx(), 0, 50*time.Millisecond))
+		<-expired.Done()
 		for range 3 {
-			h := v.must(v.ours.Lock(v.ctx()))
+			h := g.must(g.ours.Lock(g.ctx()))
 			start := time.Now()
-			errs := holding.UnlockAll(v.ctx(), []*holding.Hold{lapsed.(*holding.Hold), h.(*holding.Hold)}, 2, 2)
-			fastest = min(fastest, time.Since(start))
-			w.want("the lapsed one", errs[0], locking.ErrLost)
-			v.want("the other one", errs[1], nil)
-		}
-		if fastest > 250*time.Millisecond {
-			t.Errorf("the fastest of three took %v, though all had been said at once", fastest)
+			errs := holding.UnlockAll(g.ctx(), []*holding.Hold{expired.(*holding.Hold), h.(*holding.Hold)}, 2, 2)
+			if took := time.Since(start); took > 250*time.Millisecond {
+				t.Errorf("UnlockAll: got a duration of %v, want at most 250ms", took)
+			}
+			f.wantError("the expired hold", errs[0], locking.ErrLost)
+			g.wantError("the live hold", errs[1], nil)
 		}
 	})
 }
 
-// When the moment for the others is over, the least number that has to be released is waited for, and no longer.
-func TestUnlockAllReturnsWithTheLeastThatIsNeeded(t *testing.T) {
+// One of two releases is required. It gets its reply after optionalReleaseWait, and the
+// other gets none. UnlockAll returns with that reply instead of waiting for its limit.
+func TestUnlockAllWaitsOnlyForTheRequiredReleases(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
-		w, v := newWorld(t, time.Minute), newWorld(t, time.Minute)
+		f, g := newFixture(t, time.Minute), newFixture(t, time.Minute)
 		var members []*holding.Hold
 		open := make(chan struct{})
 		for i, d := range []faultproxy.Decision{faultproxy.DelayReply(800 * time.Millisecond), faultproxy.Gate(open)} {
-			x := []*world{w, v}[i]
-			l := x.lock(redistest.NewClient(&redis.Options{Addr: x.proxy.Addr(), ReadTimeout: time.Minute}), "patient", time.Minute)
-			members = append(members, x.must(l.Lock(x.ctx())).(*holding.Hold))
-			x.spoil("release", 1, d)
+			member := []*fixture{f, g}[i]
+			l := member.newLock(redistest.NewClient(&redis.Options{Addr: member.proxy.Addr(), ReadTimeout: time.Minute}), "long-timeout", time.Minute)
+			members = append(members, member.must(l.Lock(member.ctx())).(*holding.Hold))
+			member.injectFault("release", 1, d)
 		}
 		start := time.Now()
-		errs := holding.UnlockAll(w.ctx(), members, 1, 2)
+		errs := holding.UnlockAll(f.ctx(), members, 1, 2)
 		took := time.Since(start)
 		close(open)
-		w.want("the one that is needed", errs[0], nil)
+		f.wantError("the required hold", errs[0], nil)
 		if took > 2*time.Second {
-			t.Errorf("it took %v, though the one that is needed had answered after 800ms", took)
+			t.Errorf("UnlockAll: got a duration of %v, want it to return with the reply after 800ms", took)
 		}
 	})
 }
 
-// A slow server is asked again before it has answered. Where each copy finds nothing the lock was lost, and none has released it.
-func TestUnlockOfALostLockOnASlowServer(t *testing.T) {
+// The server executes two sends of a release before it replies to either. The lock was
+// lost only if neither of them found the owner.
+func TestUnlockOnASlowServerTellsALossFromItsOwnRelease(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
-		w := newWorld(t, 30*time.Second)
-		rdb := redistest.NewClient(&redis.Options{Addr: w.proxy.Addr(), ReadTimeout: 20 * time.Second})
+		f := newFixture(t, 30*time.Second)
+		rdb := redistest.NewClient(&redis.Options{Addr: f.proxy.Addr(), ReadTimeout: 20 * time.Second})
 		t.Cleanup(func() { _ = rdb.Close() })
-		for name, unlock := range map[string]func(h locking.Hold) error{
-			"Unlock": func(h locking.Hold) error { return h.Unlock(w.ctx()) },
-			"UnlockAll": func(h locking.Hold) error {
-				return holding.UnlockAll(w.ctx(), []*holding.Hold{h.(*holding.Hold)}, 1, 1)[0]
-			},
-		} {
+		for name, unlock := range unlockFuncs {
 			for _, lost := range []bool{true, false} {
-				h := w.must(w.lock(rdb, name, 30*time.Second).Lock(w.ctx()))
+				h := f.must(f.newLock(rdb, name, 30*time.Second).Lock(f.ctx()))
 				if lost {
-					w.server.Do(w.ctx(), "FLUSHALL")
+					f.server.Do(f.ctx(), "FLUSHALL")
 				}
-				both, n := make(chan struct{}), 0
-				w.proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
+				secondSend, n := make(chan struct{}), 0
+				f.proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
 					if !c.Runs("rlock.release") {
 						return faultproxy.Pass
 					}
 					if n++; n == 2 {
-						close(both)
+						close(secondSend)
 					}
-					return faultproxy.Gate(both)
+					return faultproxy.Gate(secondSend)
 				})
-				if err := unlock(h); errors.Is(err, locking.ErrLost) != lost || err != nil && !lost {
-					t.Errorf("%s of a lock that is lost (%v): got %v", name, lost, err)
+				if err := unlock(f.ctx(), h); errors.Is(err, locking.ErrLost) != lost || err != nil && !lost {
+					t.Errorf("%s: got %v, want ErrLost: %v", name, err, lost)
 				}
-				w.proxy.Decide(nil)
+				f.proxy.Decide(nil)
 			}
+		}
+	})
+}
+
+// The second Unlock of an inner hold must not release the outer hold.
+func TestASecondUnlockSendsNothing(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newFixture(t, 30*time.Second)
+		outer := f.must(f.ours.Lock(f.ctx()))
+		inner := f.must(f.ours.Lock(outer.Context(f.ctx())))
+		start := len(f.sent("release"))
+		for range 2 {
+			f.wantError("inner Unlock", inner.Unlock(f.ctx()), nil)
+		}
+		if n := len(f.sent("release")) - start; n != 1 {
+			t.Errorf("releases for two Unlocks of one hold: got %d, want 1", n)
+		}
+		f.wantError("the outer hold", outer.Err(), nil)
+		if got := f.holdCounts()[outer.Owner()]; got != "1" {
+			t.Errorf("count in Redis: got %q, want 1", got)
+		}
+		f.wantError("outer Unlock", outer.Unlock(f.ctx()), nil)
+		f.awaitFree(0)
+	})
+}
+
+// The lease expires while Unlock waits for a reply. Done is closed at that moment, not
+// when Unlock returns.
+func TestDoneDoesNotWaitForUnlock(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		const lease = 300 * time.Millisecond
+		f := newFixture(t, 30*time.Second)
+		h := f.must(f.ours.TryLock(f.ctx(), 0, lease))
+		f.proxy.BlackHole(true)
+		unlocked := make(chan error, 1)
+		go func() { unlocked <- h.Unlock(f.ctx()) }()
+		select {
+		case <-h.Done():
+			f.wantError("Err", h.Err(), locking.ErrUnlocked)
+		case <-time.After(4 * lease): // Unlock has a limit of 3s
+			t.Error("Done: got an open channel during Unlock, want it closed at the end of the lease")
+		}
+		f.proxy.BlackHole(false)
+		f.wantError("Unlock", <-unlocked, nil) // an unanswered send may have released it: no loss
+	})
+}
+
+// The test waits for two leases, which covers a renewal, a rollback and the end of the
+// trust window.
+func TestNothingIsSentAfterTheLastUnlock(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		const lease = 400 * time.Millisecond
+		f := newFixture(t, lease)
+		outer := f.must(f.ours.Lock(f.ctx()))
+		inner := f.must(f.ours.Lock(outer.Context(f.ctx())))
+		redistest.Eventually(t, 5*time.Second, "the lock is renewed", func() bool { return f.sentFor(outer.Owner(), "renew") > 0 })
+		f.wantError("outer Unlock", outer.Unlock(f.ctx()), nil)
+		f.wantError("inner Unlock", inner.Unlock(f.ctx()), nil)
+		if n := holding.WatchdogEntries(inner); n != 0 {
+			t.Errorf("watchdog entries: got %d, want none", n)
+		}
+		renewals := f.sentFor(outer.Owner(), "renew")
+		<-time.After(2 * lease)
+		if got := f.sentFor(outer.Owner(), "renew"); got != renewals {
+			t.Errorf("renewals: got %d, want the %d from before Unlock", got, renewals)
+		}
+		if got := f.sentFor(outer.Owner(), "release"); got != 2 {
+			t.Errorf("releases: got %d, want 2", got)
 		}
 	})
 }
