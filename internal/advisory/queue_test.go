@@ -175,6 +175,8 @@ func TestAReleaseOffersTurnsToTheWaitersThatFit(t *testing.T) {
 	})
 }
 
+// The first two waiters have no subscriber, so the release offers their turns to the next
+// ones and shortens the dead entries to 100ms.
 func TestAnOfferWithoutAReceiverMovesOn(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.join(advisory.NeverRest, "2/1/gone", "2/2/gone", "1/1/a", "1/1/b", "1/1/c")
@@ -191,6 +193,8 @@ func TestAnOfferWithoutAReceiverMovesOn(t *testing.T) {
 	})
 }
 
+// On a cluster, PUBLISH does not count the subscribers of other nodes, so a waiter
+// without a receiver may be alive and keeps its turn.
 func TestAnOfferWaitsIfReceiversAreNotCounted(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.queue.CountsReceivers = false
@@ -201,6 +205,8 @@ func TestAnOfferWaitsIfReceiversAreNotCounted(t *testing.T) {
 	})
 }
 
+// A resting waiter checks its entry rarely. It may rest only if the head has not changed
+// since its last check and no permit is free.
 func TestWaitersRestOnlyWhileTheQueueStandsStill(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		status := f.join(advisory.NeverRest, "1/1/a", "1/1/b", "1/1/c")
@@ -239,7 +245,9 @@ func TestEveryThirdCheckRenewsARestingEntry(t *testing.T) {
 	})
 }
 
-func TestTheRollIsCalledWhenAWaiterFits(t *testing.T) {
+// Resting entries have long leases. When a release frees enough for any of them, all get
+// a short deadline to respond, so that a dead head cannot keep the permits reserved.
+func TestAllRestingWaitersAreNotifiedOnceOneFits(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.join(advisory.AlwaysRest, "3/1/a", "2/1/gone", "2/1/b")
 		f.release(1)
@@ -265,6 +273,8 @@ func TestACheckAcquiresNothingAndCreatesNoEntry(t *testing.T) {
 	})
 }
 
+// No notification announces an expired lease, so the head and resting waiters are due at
+// its end. Other waiters rely on the head.
 func TestAnAttemptIsDueWhenALeaseEnds(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.command("ZADD", holders, time.Now().Add(10*time.Second).UnixMilli(), "holder")
@@ -274,6 +284,8 @@ func TestAnAttemptIsDueWhenALeaseEnds(t *testing.T) {
 	})
 }
 
+// The head needs 3 permits while 2 are free. Depending on how long it has waited, a later
+// request for 1 either waits for the rest of the reservation or, in a pause, acquires.
 func TestReservationsAlternateWithPauses(t *testing.T) {
 	for waited, left := range map[time.Duration]time.Duration{
 		0: 5 * time.Second, 4 * time.Second: time.Second,
@@ -319,6 +331,8 @@ func TestGuardMakesNoAttemptWhileThereIsAQueue(t *testing.T) {
 	})
 }
 
+// The queue's key has another type. Acquires and releases still work, and the status has
+// the error.
 func TestTheInnerScriptDecidesAloneIfTheQueueFails(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.command("SET", keys.AdvisoryQueue(key), "another type")

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"slices"
 	"syscall"
 	"testing"
 
@@ -16,13 +17,15 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
+// A reply is an error reply of Redis.
 type reply string
 
 func (r reply) Error() string { return string(r) }
 func (reply) RedisError()     {}
 
-// What a waiting call goes on after is ErrUnavailable when it ends; what Redis refuses for good is not. Either is still found.
-func TestWhatIsUnavailable(t *testing.T) {
+// PublicError marks the errors that a waiting call would retry, but not permanent
+// refusals or ErrLost. It keeps the message and the original error either way.
+func TestOnlyErrorsThatAreRetriedMatchErrUnavailable(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		err         error
@@ -54,94 +57,96 @@ func TestWhatIsUnavailable(t *testing.T) {
 	} {
 		err := PublicError(fmt.Errorf("member: %w", c.err))
 		if got := errors.Is(err, locking.ErrUnavailable); got != c.unavailable || !errors.Is(err, c.err) {
-			t.Errorf("%v: got ErrUnavailable %v, want %v, and the error itself behind it", c.err, got, c.unavailable)
+			t.Errorf("%v: got ErrUnavailable %v, want %v and the original error wrapped", c.err, got, c.unavailable)
 		}
 		if err.Error() != "member: "+c.err.Error() {
-			t.Errorf("got %q, want the words as they were", err)
+			t.Errorf("got %q, want the message unchanged", err)
 		}
 	}
-	if PublicError(nil) != nil {
-		t.Error("nothing is wrong, and it is an error")
+	if err := PublicError(nil); err != nil {
+		t.Errorf("without an error: got %v, want nil", err)
 	}
 }
 
-// Of several locks some may be spared: where more are refused, the others' silence makes no difference.
-func TestJoinedErrors(t *testing.T) {
+// If more members refuse than the group tolerates, the operation would fail even if the
+// unavailable ones replied.
+func TestJoinedErrorsMatchErrUnavailableUnlessTooManyMembersRefused(t *testing.T) {
 	t.Parallel()
-	silence, refusal := PublicError(ErrNoReply), reply("NOPERM this user has no permissions")
+	noReply, refusal := PublicError(ErrNoReply), reply("NOPERM this user has no permissions")
 	for _, c := range []struct {
 		errs        []error
-		spare       int
+		tolerated   int
 		unavailable bool
 	}{
-		{[]error{silence, nil}, 0, true},
-		{[]error{silence, refusal}, 0, false},
-		{[]error{refusal, silence, silence}, 1, true},
-		{[]error{refusal, silence, refusal}, 1, false},
-		{[]error{JoinMemberErrors([]error{refusal, silence, silence}, 1), nil}, 0, true},
-		{[]error{JoinMemberErrors([]error{refusal, silence, refusal}, 1), silence}, 0, false},
+		{[]error{noReply, nil}, 0, true},
+		{[]error{noReply, refusal}, 0, false},
+		{[]error{refusal, noReply, noReply}, 1, true},
+		{[]error{refusal, noReply, refusal}, 1, false},
+		{[]error{JoinMemberErrors([]error{refusal, noReply, noReply}, 1), nil}, 0, true},
+		{[]error{JoinMemberErrors([]error{refusal, noReply, refusal}, 1), noReply}, 0, false},
 	} {
-		err := JoinMemberErrors(c.errs, c.spare)
+		err := JoinMemberErrors(c.errs, c.tolerated)
 		if got := errors.Is(err, locking.ErrUnavailable); got != c.unavailable || !errors.Is(err, ErrNoReply) {
 			t.Errorf("%q: got ErrUnavailable %v, want %v", err, got, c.unavailable)
 		}
-		var refusal reply
-		var said redis.Error
-		if errors.As(err, &refusal) && !errors.As(err, &said) {
-			t.Errorf("%q: what Redis said is not found", err)
+		wantReply := slices.ContainsFunc(c.errs, func(e error) bool { return errors.Is(e, refusal) })
+		if got := errors.As(err, new(redis.Error)); got != wantReply {
+			t.Errorf("%q: got a redis.Error: %v, want %v", err, got, wantReply)
 		}
 	}
-	if JoinMemberErrors([]error{nil, nil}, 0) != nil {
-		t.Error("nothing is wrong, and it is an error")
+	if err := JoinMemberErrors([]error{nil, nil}, 0); err != nil {
+		t.Errorf("without errors: got %v, want nil", err)
 	}
 }
 
-// Only who waited for as long as he wanted to is told what the lock or Redis was like then.
-func TestTheEndOfACtxAndItsMeaning(t *testing.T) {
+// After a deadline, the error still matches ErrNotAcquired or ErrUnavailable. After a
+// cancellation it matches neither, but it matches the cause.
+func TestADeadlineKeepsTheOutcomeAndACancellationHidesIt(t *testing.T) {
 	t.Parallel()
-	late, end := context.WithTimeout(context.Background(), 0)
-	defer end()
-	cancelled, cancel := context.WithCancelCause(context.Background())
+	expired, stop := context.WithTimeout(context.Background(), 0)
+	defer stop()
+	canceled, cancel := context.WithCancelCause(context.Background())
 	cancel(locking.ErrUnlocked)
 	for _, c := range []struct {
-		ctx            context.Context
-		err            error
-		is, isNot      []error
-		words, because string
+		ctx              context.Context
+		err              error
+		is, isNot        []error
+		message, because string
 	}{
-		{context.Background(), locking.ErrNotAcquired, []error{locking.ErrNotAcquired}, nil, "holdfast: not acquired", "it has not ended"},
-		{late, locking.ErrNotAcquired, []error{locking.ErrNotAcquired, context.DeadlineExceeded}, []error{locking.ErrUnavailable},
-			"context deadline exceeded while another owner has the lock", "a deadline is a wait"},
-		{late, PublicError(io.EOF), []error{locking.ErrUnavailable, context.DeadlineExceeded, io.EOF}, []error{locking.ErrNotAcquired},
-			"context deadline exceeded: EOF", "a deadline is a wait"},
-		{cancelled, locking.ErrNotAcquired, []error{context.Canceled, locking.ErrUnlocked}, []error{locking.ErrNotAcquired},
+		{context.Background(), locking.ErrNotAcquired, []error{locking.ErrNotAcquired}, nil, "holdfast: not acquired", "the context is not done"},
+		{expired, locking.ErrNotAcquired, []error{locking.ErrNotAcquired, context.DeadlineExceeded}, []error{locking.ErrUnavailable},
+			"context deadline exceeded while another owner has the lock", "a deadline only limits the wait"},
+		{expired, PublicError(io.EOF), []error{locking.ErrUnavailable, context.DeadlineExceeded, io.EOF}, []error{locking.ErrNotAcquired},
+			"context deadline exceeded: EOF", "a deadline only limits the wait"},
+		{canceled, locking.ErrNotAcquired, []error{context.Canceled, locking.ErrUnlocked}, []error{locking.ErrNotAcquired},
 			"context canceled: holdfast: hold unlocked while another owner has the lock", "the caller gave up"},
-		{cancelled, PublicError(io.EOF), []error{context.Canceled, locking.ErrUnlocked, io.EOF}, []error{locking.ErrUnavailable},
+		{canceled, PublicError(io.EOF), []error{context.Canceled, locking.ErrUnlocked, io.EOF}, []error{locking.ErrUnavailable},
 			"context canceled: holdfast: hold unlocked: EOF", "the caller gave up"},
 	} {
 		err := WithContextError(c.ctx, c.err)
 		for _, target := range c.is {
 			if !errors.Is(err, target) {
-				t.Errorf("%q is not %v, want that: %s", err, target, c.because)
+				t.Errorf("%q: got no match with %v, want one, because %s", err, target, c.because)
 			}
 		}
 		for _, target := range c.isNot {
 			if errors.Is(err, target) {
-				t.Errorf("%q is %v too, want not: %s", err, target, c.because)
+				t.Errorf("%q: got a match with %v, want none, because %s", err, target, c.because)
 			}
 		}
-		if err.Error() != c.words {
-			t.Errorf("got %q, want %q", err, c.words)
+		if err.Error() != c.message {
+			t.Errorf("got %q, want %q", err, c.message)
 		}
 	}
 }
 
-// Whoever was told that another owner has the lock is told so at the end too, if Redis has said nothing since.
-func TestWhatIsSilence(t *testing.T) {
+// A refused connection and an error reply are not a missing reply. Unlike one, they
+// replace an earlier "busy" as the outcome of a wait.
+func TestIsNoReplyCoversTimeoutsAndLostConnections(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		err    error
-		silent bool
+		err  error
+		want bool
 	}{
 		{nil, true},
 		{ErrNoReply, true},
@@ -151,8 +156,8 @@ func TestWhatIsSilence(t *testing.T) {
 		{&net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}, false},
 		{reply("LOADING Redis is loading the dataset in memory"), false},
 	} {
-		if got := IsNoReply(c.err); got != c.silent {
-			t.Errorf("%v: got %v, want %v", c.err, got, c.silent)
+		if got := IsNoReply(c.err); got != c.want {
+			t.Errorf("%v: got %v, want %v", c.err, got, c.want)
 		}
 	}
 }

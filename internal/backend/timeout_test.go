@@ -8,6 +8,8 @@ import (
 	"time"
 )
 
+// The lazy context and a standard one are observed before and after they end, with every
+// pair of methods, because some methods start the timer and others do not.
 func TestWithTimeoutBehavesLikeTheStandardOne(t *testing.T) {
 	type key struct{}
 	errParent := errors.New("the parent's cause")

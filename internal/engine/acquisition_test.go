@@ -9,11 +9,12 @@ import (
 	"github.com/holdfast-go/holdfast/tracing"
 )
 
-// A span's outcome depends on what ended the wait, not on what else the error reports.
-func TestOutcomesOfSpans(t *testing.T) {
+// An error that matches ErrNotAcquired or ErrUnavailable counts as canceled if the
+// context ended the wait.
+func TestASpansOutcomeDependsOnWhatEndedTheWait(t *testing.T) {
 	t.Parallel()
-	late, end := context.WithTimeout(context.Background(), 0)
-	defer end()
+	expired, cancel := context.WithTimeout(context.Background(), 0)
+	defer cancel()
 	for _, c := range []struct {
 		ctx  context.Context
 		err  error
@@ -21,9 +22,9 @@ func TestOutcomesOfSpans(t *testing.T) {
 	}{
 		{context.Background(), nil, tracing.Acquired},
 		{context.Background(), locking.ErrNotAcquired, tracing.NotAcquired},
-		{late, locking.ErrNotAcquired, tracing.NotAcquired}, // ctx ended after the wait
-		{late, backend.WithContextError(late, locking.ErrNotAcquired), tracing.Cancelled},
-		{late, backend.WithContextError(late, backend.PublicError(backend.ErrNoReply)), tracing.Cancelled},
+		{expired, locking.ErrNotAcquired, tracing.NotAcquired}, // ctx ended after the wait
+		{expired, backend.WithContextError(expired, locking.ErrNotAcquired), tracing.Cancelled},
+		{expired, backend.WithContextError(expired, backend.PublicError(backend.ErrNoReply)), tracing.Cancelled},
 		{context.Background(), locking.ErrClosed, tracing.Cancelled},
 		{context.Background(), backend.PublicError(backend.ErrNoReply), tracing.Error},
 	} {

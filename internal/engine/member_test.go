@@ -16,7 +16,8 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// A member's error names its server as the Redis client was told it, if it was told.
+// The server's name is the address in the Redis client's options. A Sentinel client
+// exposes none.
 func TestMemberErrorNamesTheServer(t *testing.T) {
 	failover := &redis.FailoverOptions{MasterName: "main", SentinelAddrs: []string{"127.0.0.1:1"}}
 	for _, c := range []struct {
@@ -39,7 +40,7 @@ func TestMemberErrorNamesTheServer(t *testing.T) {
 			t.Errorf("got %q, want %q", err, c.want)
 		}
 		if err := lock.MemberError(nil); err != nil {
-			t.Errorf("of no error: got %v", err)
+			t.Errorf("without an error: got %v, want nil", err)
 		}
 	}
 }

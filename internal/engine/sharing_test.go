@@ -21,42 +21,44 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// A several is a kind of lock that so many owners may have at once, beside no plain lock.
-type several struct {
+// A limitedDriver is a lock type that admits up to limit owners, but none while the key
+// is held as a plain lock.
+type limitedDriver struct {
 	rlock.Driver
-	most    int
+	limit   int
 	sharing holding.Sharing
 }
 
-var enterSeveral = script.New("several.enter", `
-local most = tonumber(ARGV[3])
-if redis.call('HEXISTS', KEYS[1], 'most') == 0 and redis.call('EXISTS', KEYS[1]) == 1 or redis.call('HLEN', KEYS[1]) > most then
+var acquireLimited = script.New("limited.acquire", `
+local limit = tonumber(ARGV[3])
+if redis.call('HEXISTS', KEYS[1], 'limit') == 0 and redis.call('EXISTS', KEYS[1]) == 1 or redis.call('HLEN', KEYS[1]) > limit then
   return {0, redis.call('PTTL', KEYS[1])}
 end
-redis.call('HSET', KEYS[1], ARGV[2], 1, 'most', most)
+redis.call('HSET', KEYS[1], ARGV[2], 1, 'limit', limit)
 redis.call('PEXPIRE', KEYS[1], ARGV[1])
 return {1, 1}`)
 
-func (several) Kind() string               { return "several" }
-func (several) Side() waitline.Side        { return "several" }
-func (s several) Sharing() holding.Sharing { return s.sharing }
+func (limitedDriver) Kind() string               { return "limited" }
+func (limitedDriver) Side() waitline.Side        { return "limited" }
+func (d limitedDriver) Sharing() holding.Sharing { return d.sharing }
 
-func (s several) Acquire(key, owner string, lease time.Duration, _ int) script.Op {
-	return script.Op{Script: enterSeveral, Keys: []string{key}, Args: []any{script.Milliseconds(lease), owner, s.most}}
+func (d limitedDriver) Acquire(key, owner string, lease time.Duration, _ int) script.Op {
+	return script.Op{Script: acquireLimited, Keys: []string{key}, Args: []any{script.Milliseconds(lease), owner, d.limit}}
 }
 
-// Nobody sleeps before a lock that is free: where several may have it, one who gets in lets others ask. Were they to wait as before
-// a lock that one has, each would come five seconds after the one before.
-func TestNobodySleepsBeforeALockThatSeveralMayHave(t *testing.T) {
-	for _, c := range []several{{most: 5, sharing: holding.Counted}, {most: 40, sharing: holding.Shared}} {
+// When the head of the local queue acquires such a lock, the waiters behind it make their
+// attempts too. If they slept as for an exclusive lock, each would acquire only at its
+// fallback poll, 5s after the previous one.
+func TestOneReleaseAdmitsAllWaitersOfACountedOrSharedLock(t *testing.T) {
+	for _, c := range []limitedDriver{{limit: 5, sharing: holding.Counted}, {limit: 40, sharing: holding.Shared}} {
 		redistest.RunVirtual(t, map[holding.Sharing]string{holding.Counted: "counted", holding.Shared: "shared"}[c.sharing], func(t *testing.T) {
 			server := redistest.Start(t)
 			e := engine.New(engine.Config{
-				Redis: server.Client(t), Program: script.NewProgram(slices.Concat(rlock.Verbs(), advisory.Scripts(), []*script.Script{enterSeveral})...), ID: "client", FirstOwner: 1,
+				Redis: server.Client(t), Program: script.NewProgram(slices.Concat(rlock.Verbs(), advisory.Scripts(), []*script.Script{acquireLimited})...), ID: "client", FirstOwner: 1,
 				Watchdog: time.Minute, Logger: slog.New(slog.DiscardHandler), Retry: func() backoff.BackOff { return backoff.NewConstantBackOff(time.Second) },
 			})
 			defer e.Close()
-			writer, err := rlock.New(e, "orders", "orders").Lock(t.Context())
+			plain, err := rlock.New(e, "orders", "orders").Lock(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -64,7 +66,7 @@ func TestNobodySleepsBeforeALockThatSeveralMayHave(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 			defer cancel()
 			var callers sync.WaitGroup
-			holds := make([]locking.Hold, c.most)
+			holds := make([]locking.Hold, c.limit)
 			for i := range holds {
 				callers.Go(func() {
 					var err error
@@ -73,18 +75,19 @@ func TestNobodySleepsBeforeALockThatSeveralMayHave(t *testing.T) {
 					}
 				})
 			}
-			redistest.Eventually(t, 10*time.Second, "the first one listens", func() bool {
+			redistest.Eventually(t, 10*time.Second, "the first caller has subscribed", func() bool {
 				return server.Do(t.Context(), "PUBSUB", "NUMSUB", "redisson_lock__channel:{orders}").Val().([]any)[1] != int64(0)
 			})
-			if err := writer.Unlock(t.Context()); err != nil {
+			released := time.Now()
+			if err := plain.Unlock(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			callers.Wait() // all are in before the first one leaves
+			callers.Wait() // all callers hold the lock concurrently
 			if t.Failed() {
 				return
 			}
 			if _, err := lock.TryLock(t.Context(), 10*time.Millisecond, 0); !errors.Is(err, locking.ErrNotAcquired) {
-				t.Errorf("one more: got %v, want ErrNotAcquired", err)
+				t.Errorf("beyond the limit: got %v, want ErrNotAcquired", err)
 			}
 			next := make(chan error, 1)
 			go func() {
@@ -95,14 +98,17 @@ func TestNobodySleepsBeforeALockThatSeveralMayHave(t *testing.T) {
 				t.Error(err)
 			}
 			if err := <-next; err != nil {
-				t.Errorf("the next one, once one has left: %v", err)
+				t.Errorf("Lock after one holder has unlocked: got %v, want nil", err)
+			}
+			if took := time.Since(released); took > time.Second {
+				t.Errorf("got all holds %v after the release, want them without a fallback poll", took)
 			}
 		})
 	}
 }
 
-// Check tries the kinds that the client has made locks of, and each kind once.
-func TestTheKindsThatWereUsed(t *testing.T) {
+// Client.Check tests the lock types in this list.
+func TestUsedDriversListsEachLockTypeOnce(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		server := redistest.StartMiniredis(t)
@@ -110,10 +116,10 @@ func TestTheKindsThatWereUsed(t *testing.T) {
 		defer e.Close()
 		for range 3 {
 			rlock.New(e, "orders", "orders")
-			e.NewLock(several{}, "orders", "orders", locking.LockOptions{})
+			e.NewLock(limitedDriver{}, "orders", "orders", locking.LockOptions{})
 		}
-		if used := e.UsedDrivers(); !slices.Equal(used, []engine.Driver{rlock.Driver{}, several{}}) {
-			t.Errorf("got %v, want the plain lock and several", used)
+		if used := e.UsedDrivers(); !slices.Equal(used, []engine.Driver{rlock.Driver{}, limitedDriver{}}) {
+			t.Errorf("got %v, want the plain and the limited driver", used)
 		}
 	})
 }

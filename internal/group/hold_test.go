@@ -9,57 +9,58 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
-// A lapsing is a member whose time may be over without anybody having looked.
-type lapsing struct {
+// A fakeMember is the hold of a member. Once expired is set, it ends at the next call of
+// Err, like a hold whose trust window has passed before the watchdog noticed.
+type fakeMember struct {
 	holding.MemberHold
-	over    bool
-	ended   bool
-	told    func(holding.MemberHold, error)
-	dropped bool
+	expired  bool
+	ended    bool
+	onEnd    func(holding.MemberHold, error)
+	released bool
 }
 
-func (l *lapsing) Name() string                               { return "orders" }
-func (l *lapsing) Owner() string                              { return "client:1" }
-func (l *lapsing) Count() int                                 { return 1 }
-func (l *lapsing) End(holding.EndReason)                      { l.dropped = true }
-func (l *lapsing) NeedsRelease() bool                         { return false }
-func (l *lapsing) LeftToExpire() bool                         { return false }
-func (l *lapsing) MarkInUse()                                 {}
-func (l *lapsing) OnEnd(told func(holding.MemberHold, error)) { l.told = told }
-func (l *lapsing) MemberError(err error) error                { return err }
+func (m *fakeMember) Name() string                                { return "orders" }
+func (m *fakeMember) Owner() string                               { return "client:1" }
+func (m *fakeMember) Count() int                                  { return 1 }
+func (m *fakeMember) End(holding.EndReason)                       { m.released = true }
+func (m *fakeMember) NeedsRelease() bool                          { return false }
+func (m *fakeMember) LeftToExpire() bool                          { return false }
+func (m *fakeMember) MarkInUse()                                  {}
+func (m *fakeMember) OnEnd(onEnd func(holding.MemberHold, error)) { m.onEnd = onEnd }
+func (m *fakeMember) MemberError(err error) error                 { return err }
 
-func (l *lapsing) Err() error {
-	if !l.over {
+func (m *fakeMember) Err() error {
+	if !m.expired {
 		return nil
 	}
-	if !l.ended {
-		l.ended = true
-		l.told(l, locking.ErrLost)
+	if !m.ended {
+		m.ended = true
+		m.onEnd(m, locking.ErrLost)
 	}
 	return locking.ErrLost
 }
 
-// A majority that has run out a moment ago, before any timer has said so, is none: a member that
-// comes then does not complete the hold, which is over.
-func TestNobodyJoinsAHoldWhoseMajorityHasJustEnded(t *testing.T) {
-	members := []*lapsing{{}, {}, {}}
+// Two of three members have expired, but no timer has reported that yet. A late member
+// must not restore the majority: the hold is lost, and its last member is released.
+func TestAMemberCannotJoinAHoldWhoseMajorityHasExpired(t *testing.T) {
+	members := []*fakeMember{{}, {}, {}}
 	h := NewHold(&Group{Title: "red(orders, orders, orders)"}, []holding.MemberHold{members[0], members[1]}, 2, 0)
 	if !h.Join(&engine.Lock{}, members[2]) {
-		t.Fatal("a member that comes in time does not join")
+		t.Fatal("Join of a live hold: got false, want true")
 	}
-	members[0].over, members[1].over = true, true
-	if late := (&lapsing{}); h.Join(&engine.Lock{}, late) {
-		t.Error("a member joins a hold that is over")
+	members[0].expired, members[1].expired = true, true
+	if late := (&fakeMember{}); h.Join(&engine.Lock{}, late) {
+		t.Error("Join of an expired hold: got true, want false")
 	}
 	if err := h.Err(); !errors.Is(err, locking.ErrLost) {
 		t.Errorf("Err: got %v, want ErrLost", err)
 	}
-	if !members[2].dropped {
-		t.Error("the member that was left is not released")
+	if !members[2].released {
+		t.Error("got the last member still held, want it released")
 	}
 	select {
 	case <-h.Done():
 	default:
-		t.Error("Done is open")
+		t.Error("Done: got an open channel, want it closed")
 	}
 }

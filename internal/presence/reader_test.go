@@ -16,6 +16,8 @@ func newReader(t *testing.T) Reader {
 	return Reader{Redis: redistest.Start(t).Client(t), Key: func(name string) string { return name }}
 }
 
+// Any Redis user may write a client key. A key of another type yields no report, and
+// invalid fields yield an empty one instead of an error.
 func TestMalformedAndOversizedFieldsAreIgnored(t *testing.T) {
 	r, ctx := newReader(t), t.Context()
 	r.Redis.Set(ctx, KeyPrefix+"string", "x", 0)
@@ -42,21 +44,24 @@ func TestACallWithAnOversizedKeyIsIgnored(t *testing.T) {
 	}
 }
 
+// Fields omits an overlong owner ID, all fields of a hash with too many of them, and a
+// key of another type.
 func TestOnlyPlausibleLocksHaveFields(t *testing.T) {
 	r, ctx := newReader(t), t.Context()
 	r.Redis.Set(ctx, "string", "x", 0)
 	r.Redis.HSet(ctx, "lock", "a:1", 1, strings.Repeat("x", 1000), 1)
-	var crowd []any
+	var huge []any
 	for i := range 1002 {
-		crowd = append(crowd, i, 1)
+		huge = append(huge, i, 1)
 	}
-	r.Redis.HSet(ctx, "crowd", crowd...)
-	fields, err := r.Fields(ctx, []string{"missing", "string", "crowd", "lock"})
-	if got, want := fmt.Sprint(fields), "map[crowd:[] lock:[a:1] missing:[]]"; err != nil || got != want {
+	r.Redis.HSet(ctx, "huge", huge...)
+	fields, err := r.Fields(ctx, []string{"missing", "string", "huge", "lock"})
+	if got, want := fmt.Sprint(fields), "map[huge:[] lock:[a:1] missing:[]]"; err != nil || got != want {
 		t.Errorf("got %.500s and %v, want %s", got, err, want)
 	}
 }
 
+// A write with a lower sequence number is ignored, unless the client has restarted.
 func TestADelayedWriteDoesNotReplaceANewerReport(t *testing.T) {
 	r, ctx := newReader(t), t.Context()
 	for _, write := range []struct {
@@ -71,6 +76,8 @@ func TestADelayedWriteDoesNotReplaceANewerReport(t *testing.T) {
 	}
 }
 
+// For up to maxFilter owners, the script returns only their calls and holds, and the
+// report is marked as partial. Names that look like JSON must not confuse the filter.
 func TestRedisOmitsTheEntriesOfOtherOwners(t *testing.T) {
 	r, ctx := newReader(t), t.Context()
 	const confusing = `x",{"id":9},{"lock":"c:1"`

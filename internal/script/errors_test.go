@@ -20,9 +20,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// What an error means for an operation is decided by when go-redis makes it: before it has written anything, or after. A new
-// version may have new ones; those that are not known are taken for the worse case.
-func TestClassOfErrors(t *testing.T) {
+// The class depends on whether go-redis or Redis produces the error before anything is
+// executed. An error that is not known gets the safe class, Unknown.
+func TestOnlyErrorsThatPrecedeExecutionAreRefusedOrNotExecuted(t *testing.T) {
 	reply := func(text string) error { return replyError(text) }
 	dial := &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED}
 	for _, row := range []struct {
@@ -60,12 +60,12 @@ func TestClassOfErrors(t *testing.T) {
 		{&net.OpError{Op: "write", Net: "tcp", Err: syscall.EPIPE}, Unknown},
 		{context.DeadlineExceeded, Unknown},
 		{context.Canceled, Unknown},
-		{errors.New("redis: connection not available"), Unknown}, // to read the reply from
+		{errors.New("redis: connection not available"), Unknown}, // for reading the reply
 		{errors.New(`redis: can't parse "HTTP/1.1 400 Bad Request"`), Unknown},
 		{errors.New("redis: connection unusable (reply stream desynchronized)"), Unknown},
 		{errors.New("redis: autopipeline full-duplex reader exited"), Unknown},
 		{errors.New("redis: autopipeline: retry budget exhausted before shutdown flush"), Unknown},
-		{errors.New("an error that nobody knows"), Unknown},
+		{errors.New("an unknown error"), Unknown},
 		{untrusted{MarkUnsent(io.EOF)}, Unknown}, // only the confirmation was not sent
 		{errors.Join(MarkUnsent(io.EOF), untrusted{io.EOF}), Unknown},
 		{errRedirected, Unknown},
@@ -77,16 +77,17 @@ func TestClassOfErrors(t *testing.T) {
 	}
 }
 
-// The same of errors that this go-redis really makes, when nothing can have been sent.
-func TestClassOfEarlyErrors(t *testing.T) {
+// This provokes the errors with which the go-redis version in use fails before it sends a
+// command.
+func TestRealErrorsFromBeforeTheSendAreNotUnknown(t *testing.T) {
 	server := redistest.Start(t)
 	dead := redistest.Start(t)
 	dead.Kill()
-	nobody := dead.Addr()
+	deadAddr := dead.Addr()
 	closed := server.Client(t)
 	_ = closed.Close()
-	one := server.Client(t, func(o *redis.Options) { o.PoolSize, o.PoolTimeout, o.MaxActiveConns = 1, time.Millisecond, 1 })
-	taken := one.Conn()
+	exhausted := server.Client(t, func(o *redis.Options) { o.PoolSize, o.PoolTimeout, o.MaxActiveConns = 1, time.Millisecond, 1 })
+	taken := exhausted.Conn()
 	defer taken.Close()
 	if err := taken.Ping(t.Context()).Err(); err != nil {
 		t.Fatal(err)
@@ -96,7 +97,7 @@ func TestClassOfEarlyErrors(t *testing.T) {
 	if err := broken.Do(t.Context(), "QUIT").Err(); err != nil {
 		t.Fatal(err)
 	}
-	_ = broken.Ping(t.Context()) // says EOF, from here on it is in a bad state
+	_ = broken.Ping(t.Context()) // gets EOF, which leaves the connection in a bad state
 	type processor interface {
 		Process(context.Context, redis.Cmder) error
 	}
@@ -104,11 +105,11 @@ func TestClassOfEarlyErrors(t *testing.T) {
 		rdb  processor
 		want Class
 	}{
-		"nobody listens":          {redistest.NewClient(&redis.Options{Addr: nobody, DialerRetries: 1}), NotExecuted},
-		"no Sentinel listens":     {redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "m", SentinelAddrs: []string{nobody}, DialerRetries: 1}), NotExecuted},
-		"no node listens":         {redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{nobody}, DialerRetries: 1}), NotExecuted},
+		"no server listens":       {redistest.NewClient(&redis.Options{Addr: deadAddr, DialerRetries: 1}), NotExecuted},
+		"no Sentinel listens":     {redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "m", SentinelAddrs: []string{deadAddr}, DialerRetries: 1}), NotExecuted},
+		"no node listens":         {redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{deadAddr}, DialerRetries: 1}), NotExecuted},
 		"a cluster without nodes": {redis.NewClusterClient(&redis.ClusterOptions{}), NotExecuted},
-		"no connection is free":   {one, NotExecuted},
+		"no connection is free":   {exhausted, NotExecuted},
 		"a broken connection":     {broken, NotExecuted},
 		"a closed client":         {closed, Refused},
 	} {
@@ -123,11 +124,11 @@ func TestClassOfEarlyErrors(t *testing.T) {
 	}
 }
 
-// A text that go-redis words anew would be unknown from then on.
-func TestTextsAreThoseOfGoRedis(t *testing.T) {
+// If go-redis rewords one of these errors, its class silently becomes Unknown.
+func TestErrorsThatAreMatchedByTextExistInGoRedis(t *testing.T) {
 	file, _ := runtime.FuncForPC(reflect.ValueOf(redis.NewClient).Pointer()).FileLine(0)
 	if !filepath.IsAbs(file) {
-		t.Skip("built with -trimpath, which leaves no way to the source")
+		t.Skip("built with -trimpath, so the source of go-redis cannot be found")
 	}
 	source := ""
 	err := filepath.WalkDir(filepath.Dir(file), func(path string, d os.DirEntry, err error) error {
@@ -139,7 +140,7 @@ func TestTextsAreThoseOfGoRedis(t *testing.T) {
 		return err
 	})
 	if err != nil {
-		t.Fatal("the source of go-redis: ", err)
+		t.Fatal("reading the source of go-redis: ", err)
 	}
 	since := map[string]string{
 		"redis: autopipeline: no batch permit":                       "9.22",
@@ -149,7 +150,7 @@ func TestTextsAreThoseOfGoRedis(t *testing.T) {
 	}
 	for _, text := range append(transientClientErrors, permanentClientErrors...) {
 		if !strings.Contains(source, text) && redis.Version() >= since[text] {
-			t.Errorf("go-redis %s never says %q", redis.Version(), text)
+			t.Errorf("go-redis %s: got no error with the text %q, want one", redis.Version(), text)
 		}
 	}
 }
