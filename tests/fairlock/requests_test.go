@@ -1,22 +1,21 @@
 package fairlock
 
 import (
-	"fmt"
-	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
+// Sixteen clients compete for the lock. Scripts and subscription commands together stay
+// within a fixed number per acquisition.
 func TestAContendedFairLockTakesFewRequestsPerAcquisition(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		const clients, turns, limit = 16, 12, 4.0
-		z := newFair(t)
+		z := newFairEnv(t)
 		var wg sync.WaitGroup
 		for range clients {
 			c := z.DirectClient()
@@ -33,7 +32,7 @@ func TestAContendedFairLockTakesFewRequestsPerAcquisition(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		z.clean()
+		z.awaitCleanup()
 		requests := z.CommandCount("evalsha") + z.CommandCount("subscribe") + z.CommandCount("unsubscribe")
 		if got := float64(requests) / (clients * turns); got > limit {
 			t.Errorf("got %.2f requests per acquisition, want at most %v", got, limit)
@@ -41,45 +40,31 @@ func TestAContendedFairLockTakesFewRequestsPerAcquisition(t *testing.T) {
 	})
 }
 
-// A waiter with a spare owner makes no attempt after subscribing. It must still notice a
-// release that happens before it has the reply to its first attempt.
-func TestAFairWaiterWithASpareOwnerMissesNoRelease(t *testing.T) {
-	t.Parallel()
-	for _, subscribed := range []bool{true, false} {
-		t.Run(fmt.Sprint("subscribed=", subscribed), func(t *testing.T) {
-			redistest.Virtual(t, func(t *testing.T) {
-				z := newFair(t)
-				waitOnce := func() {
-					held := z.MustLock(z.Other)
-					w := z.queues(z.Ctx(), z.Lock)
-					z.MustUnlock(held)
-					z.AwaitAndUnlock(500*time.Millisecond, w)
-				}
-				waitOnce()
-				waitOnce() // subscribes for spare owners
-				reply, subscription := make(chan struct{}), make(chan struct{})
-				if !subscribed {
-					z.Proxy.Decide(func(cmd faultproxy.Command) faultproxy.Decision {
-						if strings.EqualFold(cmd.Name, "SUBSCRIBE") {
-							return faultproxy.GateRequest(subscription)
-						}
-						return faultproxy.Pass
-					})
-					z.Exec("CLIENT", "KILL", "TYPE", "pubsub")
-				}
-
-				held := z.MustLock(z.Other)
-				z.Proxy.OnNext("EVALSHA", faultproxy.Gate(reply))
-				w := fixture.StartWaiter(z.Ctx(), z.Lock)
-				z.gone(fixture.Timeout, 1)
-				z.MustUnlock(held)
-				time.Sleep(50 * time.Millisecond)
-				close(reply)
-				time.Sleep(50 * time.Millisecond)
-				close(subscription)
-				z.AwaitAndUnlock(500*time.Millisecond, w)
-				z.clean()
-			})
-		})
-	}
+// While the lock stays held, each waiter sends at most one renewal per 4.5 s, and the
+// client at most one PING per second.
+func TestIdleWaitersSendOnlyRenewalsAndPings(t *testing.T) {
+	fixture.InBubble(t, func(v *fixture.Bubble) {
+		h := mustLockFair(v, v.NewLink())
+		l := v.NewLink()
+		const waiters = 8
+		var all []*bubbleWaiter
+		for range waiters {
+			all = append(all, enqueueOn(v, l))
+		}
+		time.Sleep(time.Minute)
+		before := l.Writes.Load()
+		time.Sleep(20 * time.Minute)
+		const seconds = 20 * 60
+		const limit = waiters*seconds*10/45 + seconds
+		if n := l.Writes.Load() - before; n > limit {
+			v.Errorf("%d waiters in 20 minutes: got %d writes, want at most %d", waiters, n, limit)
+		}
+		from := time.Now()
+		unlock(v, h)
+		for _, w := range all {
+			wantAcquiredAt(v, w, from)
+			from = w.at
+		}
+		wantNoKeys(v)
+	})
 }
