@@ -16,16 +16,19 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
+// This file tests how a client admits its waiting callers when permits are free: many at
+// a time, and not one per round trip.
+
 const (
-	// farTrip is the round trip of a distant client.
-	farTrip = 10 * time.Millisecond
-	// fewTrips includes the handshakes of the connections that a burst opens.
-	fewTrips = 10 * farTrip
+	// distantRoundTrip is the round trip of a distant client.
+	distantRoundTrip = 10 * time.Millisecond
+	// fewRoundTrips includes the handshakes of the connections that a burst opens.
+	fewRoundTrips = 10 * distantRoundTrip
 )
 
-// farPool returns the semaphore of a distant client that has already connected.
-func farPool(z *fixture.Semaphores) fixture.Pool {
-	s := z.Make(z.DistantClient(farTrip))
+// distantSemaphore returns the semaphore of a distant client that has already connected.
+func distantSemaphore(z *fixture.Semaphores) fixture.Pool {
+	s := z.Make(z.DistantClient(distantRoundTrip))
 	if _, _, err := s.Permits(z.Ctx()); err != nil {
 		z.Fatal(err)
 	}
@@ -33,18 +36,10 @@ func farPool(z *fixture.Semaphores) fixture.Pool {
 	return s
 }
 
-// setPermits creates the semaphore.
-func setPermits(z *fixture.Semaphores, n int) {
-	z.Helper()
-	if _, err := z.Other.TrySetPermits(z.Ctx(), n); err != nil {
-		z.Fatal(err)
-	}
-}
-
 // startMany starts n calls for one permit each.
 func startMany(z *fixture.Semaphores, s fixture.Pool, n int) (waiters []*fixture.Waiter) {
 	for range n {
-		waiters = append(waiters, z.StartAcquire(fixture.AcquirePermits(s.Acquire, 1)))
+		waiters = append(waiters, startAcquire(z, s, 1))
 	}
 	return waiters
 }
@@ -60,14 +55,17 @@ func wantAcquired(z *fixture.Env, d time.Duration, start time.Time, waiters []*f
 	}
 }
 
+// 1000 concurrent calls of one distant client all acquire within ten round trips.
 func TestABurstOnAFreeSemaphoreTakesAFewRoundTrips(t *testing.T) {
 	fixture.ForEachSemaphore(t, 0, func(z *fixture.Semaphores) {
 		setPermits(z, 2000)
-		s := farPool(z)
-		wantAcquired(z.Env, fewTrips, time.Now(), startMany(z, s, 1000))
+		s := distantSemaphore(z)
+		wantAcquired(z.Env, fewRoundTrips, time.Now(), startMany(z, s, 1000))
 	})
 }
 
+// One release frees 1000 permits for 1000 waiters of two distant clients. All acquire
+// within ten round trips, even if the advisory queue is unusable.
 func TestWaitersAreAdmittedTogetherWhenPermitsComeBack(t *testing.T) {
 	for _, queue := range []string{"with a queue", "without a queue"} {
 		t.Run(queue, func(t *testing.T) {
@@ -77,17 +75,18 @@ func TestWaitersAreAdmittedTogetherWhenPermitsComeBack(t *testing.T) {
 				}
 				setPermits(z, 1000)
 				h := z.MustAcquireN(z.Other, 1000)
-				waiters := append(startMany(z, farPool(z), 500), startMany(z, farPool(z), 500)...)
+				waiters := append(startMany(z, distantSemaphore(z), 500), startMany(z, distantSemaphore(z), 500)...)
 				time.Sleep(time.Second)
 				start := time.Now()
 				z.MustUnlock(h)
-				wantAcquired(z.Env, fewTrips, start, waiters)
+				wantAcquired(z.Env, fewRoundTrips, start, waiters)
 			})
 		})
 	}
 }
 
-// Callers for whom there is no permit stay asleep, and keep their order.
+// Ten permits become free for 100 waiters. The first ten acquire them, and the others,
+// except for the new head, make no attempt.
 func TestOnlyTheCallersThatFitAreAdmitted(t *testing.T) {
 	fixture.ForEachSemaphore(t, 0, func(z *fixture.Semaphores) {
 		setPermits(z, 10)
@@ -116,12 +115,13 @@ func TestOnlyTheCallersThatFitAreAdmitted(t *testing.T) {
 	})
 }
 
-// One client has the first and last waiters, and another one a large request between them.
+// One client has the first and the last waiters, and another client's large request is
+// between them. The last waiters do not take the permits that the large request needs.
 func TestAdmissionLeavesThePermitsOfEarlierWaiters(t *testing.T) {
 	fixture.ForEachSemaphore(t, 0, func(z *fixture.Semaphores) {
 		setPermits(z, 100)
 		h := z.MustAcquireN(z.Other, 100)
-		s := farPool(z)
+		s := distantSemaphore(z)
 		earlier := startMany(z, s, 50)
 		time.Sleep(time.Second)
 		large := z.Enqueue(z.Context(), fixture.AcquirePermits(z.Mine.Acquire, 100))
@@ -130,21 +130,23 @@ func TestAdmissionLeavesThePermitsOfEarlierWaiters(t *testing.T) {
 
 		start := time.Now()
 		z.MustUnlock(h)
-		wantAcquired(z.Env, fewTrips, start, earlier)
+		wantAcquired(z.Env, fewRoundTrips, start, earlier)
 		time.Sleep(time.Second)
 		for _, w := range earlier {
 			z.MustUnlock(w.Hold)
 		}
 		z.AwaitAndUnlock(0, large)
-		wantAcquired(z.Env, fewTrips, time.Now(), later)
+		wantAcquired(z.Env, fewRoundTrips, time.Now(), later)
 	})
 }
 
+// A semaphore limits a burst of 1000 requests to 200 at a time, as an HTTP middleware
+// would. Every request gets a permit within its wait of one second.
 func TestMiddlewareRejectsNoRequestWhilePermitsAreFree(t *testing.T) {
 	fixture.ForEachSemaphore(t, 0, func(z *fixture.Semaphores) {
 		const permits = 200
 		setPermits(z, permits)
-		s := farPool(z)
+		s := distantSemaphore(z)
 		var inside atomic.Int64
 		var requests sync.WaitGroup
 		for range 1000 {
@@ -152,7 +154,7 @@ func TestMiddlewareRejectsNoRequestWhilePermitsAreFree(t *testing.T) {
 				err := s.Do(z.Context(), 1, func(context.Context) error {
 					defer inside.Add(-1)
 					if n := inside.Add(1); n > permits {
-						return fmt.Errorf("%d requests are inside", n)
+						return fmt.Errorf("got %d concurrent requests, want at most 200", n)
 					}
 					time.Sleep(50 * time.Millisecond)
 					return nil
@@ -164,7 +166,8 @@ func TestMiddlewareRejectsNoRequestWhilePermitsAreFree(t *testing.T) {
 	})
 }
 
-// The calls overlap, and none has time to wait for another one's round trip.
+// Overlapping calls on a free semaphore or read lock have a wait of 1.5 round trips. They
+// succeed only if none of them waits for another call's round trip.
 func TestShortWaitsOnAFreeLockSucceed(t *testing.T) {
 	t.Parallel()
 	for name, open := range map[string]func(*holdfast.Client) fixture.AcquireFunc{
@@ -175,12 +178,12 @@ func TestShortWaitsOnAFreeLockSucceed(t *testing.T) {
 	} {
 		redistest.RunVirtual(t, name, func(t *testing.T) {
 			z := fixture.New(t)
-			acquire := open(z.DistantClient(farTrip))
-			for _, wait := range []time.Duration{time.Second, farTrip * 3 / 2} { // the first round opens connections
+			acquire := open(z.DistantClient(distantRoundTrip))
+			for _, wait := range []time.Duration{time.Second, distantRoundTrip * 3 / 2} { // the first round opens connections
 				var waiters []*fixture.Waiter
 				for range 20 {
 					waiters = append(waiters, z.StartAcquire(acquire, holdfast.WithWait(wait)))
-					time.Sleep(farTrip * 3 / 10)
+					time.Sleep(distantRoundTrip * 3 / 10)
 				}
 				wantAcquired(z, time.Second, time.Now(), waiters)
 			}
@@ -188,14 +191,16 @@ func TestShortWaitsOnAFreeLockSucceed(t *testing.T) {
 	}
 }
 
-func TestACallIsNotBusyWhilePermitsAreFree(t *testing.T) {
+// A call whose wait ends before its reply arrives reports the missing reply, not a busy
+// semaphore. The calls between them, which have longer waits, acquire.
+func TestNoCallReturnsErrNotAcquiredWhilePermitsAreFree(t *testing.T) {
 	fixture.ForEachSemaphore(t, 0, func(z *fixture.Semaphores) {
 		setPermits(z, 1000)
-		s := farPool(z)
+		s := distantSemaphore(z)
 		var waiters []*fixture.Waiter
 		for i := range 40 { // every other call gives up before its reply
-			waiters = append(waiters, z.StartAcquire(fixture.AcquirePermits(s.Acquire, 1), holdfast.WithWait(farTrip/2+time.Duration(i%2)*time.Second)))
-			time.Sleep(farTrip / 4)
+			waiters = append(waiters, z.StartAcquire(fixture.AcquirePermits(s.Acquire, 1), holdfast.WithWait(distantRoundTrip/2+time.Duration(i%2)*time.Second)))
+			time.Sleep(distantRoundTrip / 4)
 		}
 		for i, w := range waiters {
 			if <-w.Done; errors.Is(w.Err, holdfast.ErrNotAcquired) || i%2 == 1 && w.Err != nil {
@@ -205,8 +210,8 @@ func TestACallIsNotBusyWhilePermitsAreFree(t *testing.T) {
 	})
 }
 
-// stream starts a call every 4 ms for d, which unlocks as soon as it has acquired. It waits
-// for the calls and returns the fraction that succeeded.
+// stream starts a call every 4 ms for d. Each call unlocks as soon as it has acquired.
+// The result is the fraction of the calls that succeeded.
 func stream(z *fixture.Env, acquire fixture.AcquireFunc, wait, d time.Duration) (succeeded float64) {
 	var calls sync.WaitGroup
 	var acquired, all atomic.Int64
@@ -223,7 +228,8 @@ func stream(z *fixture.Env, acquire fixture.AcquireFunc, wait, d time.Duration) 
 	return float64(acquired.Load()) / float64(all.Load())
 }
 
-// During the hold, a backlog forms whose first caller is always about to give up.
+// During a long hold, a backlog forms whose first caller is always about to time out.
+// After the release, calls must succeed again instead of all timing out in turn.
 func TestAStreamOfLimitedWaitsRecoversFromALongHold(t *testing.T) {
 	t.Parallel()
 	permits := holdfast.WithInitialPermits(200)
@@ -242,31 +248,34 @@ func TestAStreamOfLimitedWaitsRecoversFromALongHold(t *testing.T) {
 		redistest.RunVirtual(t, name, func(t *testing.T) {
 			z := fixture.New(t)
 			all, _ := open(z.Client)
-			_, one := open(z.DistantClient(farTrip))
+			_, one := open(z.DistantClient(distantRoundTrip))
 			h := z.MustAcquire(all)
 			time.AfterFunc(500*time.Millisecond, func() { z.WantError("Unlock", h.Unlock(z.Context()), nil) })
 			// A fifth of the calls give up before the release.
 			if got := stream(z, one, 200*time.Millisecond, 1500*time.Millisecond); got < 0.7 {
-				t.Errorf("got %.0f%% of the calls through, want at least 70%%", 100*got)
+				t.Errorf("successful calls: got %.0f%%, want at least 70%%", 100*got)
 			}
 		})
 	}
 }
 
+// In a stream of calls with waits of under two round trips, one call times out during its
+// attempt. The later calls still succeed, so no backlog has formed behind it.
 func TestACallerThatGivesUpDoesNotMakeOthersWait(t *testing.T) {
 	fixture.ForEachSemaphore(t, 0, func(z *fixture.Semaphores) {
 		setPermits(z, 200)
-		acquire := fixture.AcquirePermits(farPool(z).Acquire, 1)
+		acquire := fixture.AcquirePermits(distantSemaphore(z).Acquire, 1)
 		stream(z.Env, acquire, time.Second, 200*time.Millisecond) // opens connections
 		time.AfterFunc(50*time.Millisecond, func() { z.StartAcquire(acquire, holdfast.WithWait(time.Millisecond)) })
-		if got := stream(z.Env, acquire, farTrip*19/10, 200*time.Millisecond); got < 0.9 {
-			z.Errorf("got %.0f%% of the calls through, want at least 90%%", 100*got)
+		if got := stream(z.Env, acquire, distantRoundTrip*19/10, 200*time.Millisecond); got < 0.9 {
+			z.Errorf("successful calls: got %.0f%%, want at least 90%%", 100*got)
 		}
 	})
 }
 
-// The replies to the admitted callers are lost, so each may hold a permit without knowing it.
-func TestHazardRepliesToAdmittedCallersAreLost(t *testing.T) {
+// The replies to the admitted callers are lost for 5 s, so each may hold a permit without
+// knowing it. Afterwards all 20 permits have known holders, and all 40 callers get one.
+func TestAdmittedCallersWithLostRepliesLeakNoPermit(t *testing.T) {
 	fixture.ForEachSemaphore(t, 0, func(z *fixture.Semaphores) {
 		setPermits(z, 20)
 		h := z.MustAcquireN(z.Other, 20)
@@ -298,10 +307,12 @@ func TestHazardRepliesToAdmittedCallersAreLost(t *testing.T) {
 		for _, w := range append(holders, rest...) {
 			z.AwaitAndUnlock(time.Second, w)
 		}
-		wantFree(z, time.Second, 20)
+		awaitAllFree(z, time.Second, 20)
 	})
 }
 
+// One lock's advisory queue is a key of the wrong type, so the clients suspend their use
+// of it. They still use the queue of another lock, and acquire that lock in order.
 func TestAQueueFailureAffectsOnlyItsLock(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -329,6 +340,8 @@ func TestAQueueFailureAffectsOnlyItsLock(t *testing.T) {
 	})
 }
 
+// A caller waits for a semaphore that does not exist. It acquires within 10 ms once
+// another client's acquire creates the semaphore with WithInitialPermits.
 func TestCreatingASemaphoreWakesItsWaiters(t *testing.T) {
 	fixture.ForEachSemaphore(t, 0, func(z *fixture.Semaphores) {
 		w := z.Enqueue(z.Ctx(), fixture.AcquirePermits(z.Mine.Acquire, 1))

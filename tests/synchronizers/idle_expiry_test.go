@@ -13,9 +13,9 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// expiresIn checks that "orders" exists until shortly before d has passed, and that only
-// receipts are left shortly afterwards.
-func expiresIn(z *fixture.Env, d time.Duration) {
+// wantExpiryIn checks that "orders" exists until shortly before d has passed, and that
+// only receipts are left shortly afterwards.
+func wantExpiryIn(z *fixture.Env, d time.Duration) {
 	z.Helper()
 	time.Sleep(d - time.Second)
 	if !z.Exists("orders") {
@@ -25,7 +25,8 @@ func expiresIn(z *fixture.Env, d time.Duration) {
 	z.WantNoKeys("orders*", "{orders}*", "holdfast_[^d]*{orders}")
 }
 
-// inBackground runs a call that may take longer than hazard.ctx allows.
+// inBackground starts a call with a timeout of an hour, and gives it time to begin
+// waiting.
 func inBackground(z *fixture.Env, call func(context.Context) error) (result <-chan error, cancel func()) {
 	ctx, cancel := context.WithTimeout(z.Context(), time.Hour)
 	done := make(chan error, 1)
@@ -34,18 +35,20 @@ func inBackground(z *fixture.Env, call func(context.Context) error) (result <-ch
 	return done, cancel
 }
 
+// Each operation that writes to a semaphore restarts its idle time, after which all its
+// keys expire.
 func TestAnIdleSemaphoreExpires(t *testing.T) {
 	fixture.ForEachSemaphore(t, 0, func(z *fixture.Semaphores) {
 		s := z.Make(z.Client, fixture.WithIdleExpiry, fixture.TwoPermits)
 		z.MustUnlock(z.MustAcquireN(s, 2))
-		expiresIn(z.Env, fixture.IdleTime)
+		wantExpiryIn(z.Env, fixture.IdleTime)
 
 		z.MustUnlock(z.MustAcquireN(s, 1, holdfast.WithLease(time.Hour)))
-		expiresIn(z.Env, fixture.IdleTime)
+		wantExpiryIn(z.Env, fixture.IdleTime)
 
 		z.WantError("AddPermits", s.AddPermits(z.Ctx(), -1), nil)
-		wantFree(z, time.Second, 1) // relative to the initial permits
-		expiresIn(z.Env, fixture.IdleTime)
+		awaitAllFree(z, time.Second, 1) // relative to the initial permits
+		wantExpiryIn(z.Env, fixture.IdleTime)
 
 		for _, want := range []bool{true, false} {
 			time.Sleep(fixture.IdleTime / 2)
@@ -53,8 +56,8 @@ func TestAnIdleSemaphoreExpires(t *testing.T) {
 				z.Errorf("TrySetPermits: got %v, %v, want %v", set, err, want)
 			}
 		}
-		wantFree(z, time.Second, 5)
-		expiresIn(z.Env, fixture.IdleTime)
+		awaitAllFree(z, time.Second, 5)
+		wantExpiryIn(z.Env, fixture.IdleTime)
 
 		switch s := s.(type) {
 		case *holdfast.Semaphore:
@@ -65,28 +68,28 @@ func TestAnIdleSemaphoreExpires(t *testing.T) {
 			z.MustUnlock(h)
 		case *holdfast.PermitSemaphore:
 			z.WantError("SetPermits", s.SetPermits(z.Ctx(), 7), nil)
-			expiresIn(z.Env, fixture.IdleTime)
+			wantExpiryIn(z.Env, fixture.IdleTime)
 			h := z.MustAcquireN(s, 1, holdfast.WithLease(time.Hour))
 			time.Sleep(3 * fixture.IdleTime)
 			z.WantError("Release by another process", z.DirectClient().PermitSemaphore("orders", fixture.WithIdleExpiry).Release(z.Ctx(), h.Owner()), nil)
 		}
-		expiresIn(z.Env, fixture.IdleTime)
+		wantExpiryIn(z.Env, fixture.IdleTime)
 		time.Sleep(time.Minute)
 		z.WantNoKeys("*orders*")
 	})
 }
 
+// A semaphore does not expire while a permit is held, whether its lease is renewed, fixed
+// or extended. The idle time starts at the release.
 func TestHeldPermitsKeepASemaphore(t *testing.T) {
 	fixture.ForEachSemaphore(t, 0, func(z *fixture.Semaphores) {
 		s := z.Make(z.Client, fixture.WithIdleExpiry, fixture.TwoPermits)
 		stillHeld := func(h holdfast.Hold) {
 			z.Helper()
 			time.Sleep(100 * time.Second)
-			if free, held, err := s.Permits(z.Ctx()); free != 1 || held != 1 || err != nil {
-				z.Errorf("got %d free, %d held, %v, want 1 and 1", free, held, err)
-			}
+			wantPermits(z.Env, s, 1, 1)
 			z.MustUnlock(h)
-			expiresIn(z.Env, fixture.IdleTime)
+			wantExpiryIn(z.Env, fixture.IdleTime)
 		}
 		stillHeld(z.MustAcquireN(s, 1))
 
@@ -100,6 +103,7 @@ func TestHeldPermitsKeepASemaphore(t *testing.T) {
 	})
 }
 
+// The semaphore expires after the dead holder's lease of 30 s plus the idle time.
 func TestTheSemaphoreOfAKilledHolderExpires(t *testing.T) {
 	fixture.ForEachSemaphore(t, 0, func(z *fixture.Semaphores) {
 		c, crash := z.CrashableClient()
@@ -112,10 +116,11 @@ func TestTheSemaphoreOfAKilledHolderExpires(t *testing.T) {
 	})
 }
 
-// No permit is held, so only the waiter keeps the semaphore.
+// No permit is held, so only a waiter keeps the semaphore from expiring. It does so
+// however it waits.
 func TestWaitersKeepASemaphore(t *testing.T) {
 	fixture.ForEachSemaphore(t, 0, func(z *fixture.Semaphores) {
-		acquires := func(opts ...holdfast.LockOption) (<-chan error, func()) {
+		startWaiter := func(opts ...holdfast.LockOption) (<-chan error, func()) {
 			return inBackground(z.Env, func(ctx context.Context) error {
 				return z.Make(z.Client, opts...).Do(ctx, 1, func(context.Context) error { return nil })
 			})
@@ -128,10 +133,10 @@ func TestWaitersKeepASemaphore(t *testing.T) {
 			z.WantError("AddPermits", z.Make(z.Client, fixture.WithIdleExpiry).AddPermits(z.Ctx(), 0), nil)
 			var results []<-chan error
 			if name == "behind a head without the option" {
-				head, _ := acquires()
+				head, _ := startWaiter()
 				results = append(results, head)
 			}
-			result, _ := acquires(opts...)
+			result, _ := startWaiter(opts...)
 			time.Sleep(time.Minute)
 			if !z.Exists("orders") {
 				z.Errorf("%s: got no key, want it kept for the waiter", name)
@@ -140,11 +145,13 @@ func TestWaitersKeepASemaphore(t *testing.T) {
 			for _, result := range append(results, result) {
 				z.WantError(name, <-result, nil)
 			}
-			expiresIn(z.Env, fixture.IdleTime)
+			wantExpiryIn(z.Env, fixture.IdleTime)
 		}
 	})
 }
 
+// A delayed send of an acquire recreates a semaphore that has expired. The recreated
+// semaphore expires too.
 func TestADelayedDuplicateLeavesNoPermanentSemaphore(t *testing.T) {
 	fixture.ForEachSemaphore(t, 0, func(z *fixture.Semaphores) {
 		gate := make(chan struct{})
@@ -159,7 +166,8 @@ func TestADelayedDuplicateLeavesNoPermanentSemaphore(t *testing.T) {
 	})
 }
 
-// A client without the option holds permits for longer than the TTL that another one set.
+// A client without the option holds a permit for longer than the TTL that another client
+// has set. That permit is not granted a second time.
 func TestAHolderWithoutIdleExpiryStillCounts(t *testing.T) {
 	fixture.ForEachSemaphore(t, 2, func(z *fixture.Semaphores) {
 		s := z.Make(z.Client, fixture.WithIdleExpiry, fixture.TwoPermits)
@@ -171,7 +179,7 @@ func TestAHolderWithoutIdleExpiryStillCounts(t *testing.T) {
 		_, err := s.TryAcquire(z.Ctx(), 2, 0, 0)
 		z.WantError("TryAcquire of both permits", err, holdfast.ErrNotAcquired)
 		z.MustUnlock(h)
-		wantFree(z, time.Second, 2)
+		awaitAllFree(z, time.Second, 2)
 	})
 }
 
@@ -186,7 +194,8 @@ func TestIdleExpiryAddsNoRequestToAShortHold(t *testing.T) {
 	})
 }
 
-func TestInvalidIdleExpiry(t *testing.T) {
+// The idle time must be within its limits, and the lock type must support the option.
+func TestAnInvalidIdleExpiryIsRejected(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
@@ -202,35 +211,38 @@ func TestInvalidIdleExpiry(t *testing.T) {
 	})
 }
 
-// onExpiringLatch runs a test in which z.other has the option and has set the count to 2.
-func onExpiringLatch(t *testing.T, name string, test func(z *latched)) {
+// runWithExpiringLatch runs a subtest in which z.other has WithIdleExpiry, and has set
+// the count to 2.
+func runWithExpiringLatch(t *testing.T, name string, test func(z *latchEnv)) {
 	redistest.RunVirtual(t, name, func(t *testing.T) {
-		z := newLatched(t)
+		z := newLatchEnv(t)
 		z.other = z.DirectClient().CountDownLatch("orders", fixture.WithIdleExpiry)
-		z.set(2)
+		z.setCount(2)
 		test(z)
 	})
 }
 
+// A count-down or a waiter restarts the idle time of a latch, but Count does not. No key
+// is left once the latch has been abandoned or opened.
 func TestAnIdleLatchExpires(t *testing.T) {
 	t.Parallel()
-	onExpiringLatch(t, "abandoned", func(z *latched) {
+	runWithExpiringLatch(t, "abandoned", func(z *latchEnv) {
 		time.Sleep(fixture.IdleTime / 2)
 		z.WantError("CountDownOnce", z.other.CountDownOnce(z.Ctx(), "a"), nil)
 		time.Sleep(fixture.IdleTime / 2)
 		if n, err := z.mine.Count(z.Ctx()); n != 1 || err != nil {
 			z.Errorf("Count: got %d, %v, want 1", n, err)
 		}
-		expiresIn(z.Env, fixture.IdleTime/2)
+		wantExpiryIn(z.Env, fixture.IdleTime/2)
 	})
-	onExpiringLatch(t, "opened", func(z *latched) {
+	runWithExpiringLatch(t, "opened", func(z *latchEnv) {
 		z.WantError("CountDownOnce", z.other.CountDownOnce(z.Ctx(), "a"), nil)
 		z.WantError("CountDown", z.other.CountDown(z.Ctx()), nil)
 		z.WantError("Wait", z.other.Wait(z.Ctx()), nil)
 		time.Sleep(time.Minute + time.Second)
 		z.WantNoKeys("*orders*")
 	})
-	onExpiringLatch(t, "the waiter gives up", func(z *latched) {
+	runWithExpiringLatch(t, "the waiter gives up", func(z *latchEnv) {
 		result, cancel := inBackground(z.Env, z.other.Wait)
 		time.Sleep(time.Minute)
 		cancel()
@@ -240,6 +252,8 @@ func TestAnIdleLatchExpires(t *testing.T) {
 	})
 }
 
+// A waiter keeps the latch and its work names from expiring, whether it subscribes or
+// polls, and with or without the option.
 func TestWaitersKeepALatch(t *testing.T) {
 	t.Parallel()
 	for name, opts := range map[string][]holdfast.LockOption{
@@ -248,7 +262,7 @@ func TestWaitersKeepALatch(t *testing.T) {
 		"without the option":         nil,
 		"polling without the option": {fixture.PollsRarely},
 	} {
-		onExpiringLatch(t, name, func(z *latched) {
+		runWithExpiringLatch(t, name, func(z *latchEnv) {
 			z.WantError("CountDownOnce", z.other.CountDownOnce(z.Ctx(), "a"), nil)
 			time.Sleep(fixture.IdleTime - time.Second)
 			result, _ := inBackground(z.Env, z.Client.CountDownLatch("orders", opts...).Wait)
@@ -261,7 +275,7 @@ func TestWaitersKeepALatch(t *testing.T) {
 			z.WantError("Wait", <-result, nil)
 		})
 	}
-	onExpiringLatch(t, "until the polling policy stops", func(z *latched) {
+	runWithExpiringLatch(t, "until the polling policy stops", func(z *latchEnv) {
 		start := time.Now()
 		result, _ := inBackground(z.Env, z.Client.CountDownLatch("orders", fixture.WithIdleExpiry, fixture.PollsRarely).Wait)
 		z.WantError("Wait", <-result, holdfast.ErrNotAcquired)
@@ -271,16 +285,18 @@ func TestWaitersKeepALatch(t *testing.T) {
 	})
 }
 
+// An outage keeps the waiter from extending the TTL, and the latch expires. Wait returns
+// ErrLost, because the count never reached zero.
 func TestALatchThatExpiresDuringAnOutageDoesNotOpen(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		meanwhile func(z *latched)
+		meanwhile func(z *latchEnv)
 		want      error
 	}{
-		"expired":   {func(*latched) {}, holdfast.ErrLost},
-		"set again": {func(z *latched) { z.set(2) }, holdfast.ErrLost},
+		"expired":   {func(*latchEnv) {}, holdfast.ErrLost},
+		"set again": {func(z *latchEnv) { z.setCount(2) }, holdfast.ErrLost},
 	} {
-		onExpiringLatch(t, name, func(z *latched) {
+		runWithExpiringLatch(t, name, func(z *latchEnv) {
 			result, _ := inBackground(z.Env, z.Client.CountDownLatch("orders", fixture.WithIdleExpiry).Wait)
 			z.InjectFaults("latch.look", faultproxy.DropRequest)
 			time.Sleep(2 * fixture.IdleTime)
@@ -289,7 +305,7 @@ func TestALatchThatExpiresDuringAnOutageDoesNotOpen(t *testing.T) {
 			z.WantError("Wait", <-result, c.want)
 		})
 	}
-	onExpiringLatch(t, "the wait begins during the outage", func(z *latched) {
+	runWithExpiringLatch(t, "the wait begins during the outage", func(z *latchEnv) {
 		z.InjectFaults("latch.look", faultproxy.DropRequest)
 		result := make(chan error)
 		go func() { result <- z.Client.CountDownLatch("orders", fixture.WithIdleExpiry).Wait(z.Context()) }()
@@ -299,7 +315,9 @@ func TestALatchThatExpiresDuringAnOutageDoesNotOpen(t *testing.T) {
 	})
 }
 
-func TestIdleExpiryInDeployments(t *testing.T) {
+// On miniredis, a cluster and twemproxy, a semaphore's TTL is the idle time plus the
+// longest lease, and a latch's TTL is the idle time.
+func TestIdleExpirySetsTTLsInOtherDeployments(t *testing.T) {
 	t.Parallel()
 	for name, connect := range map[string]func(t *testing.T) redis.UniversalClient{
 		"miniredis": func(t *testing.T) redis.UniversalClient { return redistest.StartMiniredis(t).Client(t) },
@@ -323,7 +341,7 @@ func TestIdleExpiryInDeployments(t *testing.T) {
 					t.Errorf("%s: got a TTL of %v, %v, want %v", key, got, err, want)
 				}
 			}
-			for _, s := range []fixture.Pool{c.Semaphore("gpus", hourly, fixture.TwoPermits), c.PermitSemaphore("seats", hourly, fixture.TwoPermits)} {
+			for _, s := range []fixture.Pool{c.Semaphore("gpus", hourly, fixture.TwoPermits), c.PermitSemaphore("licenses", hourly, fixture.TwoPermits)} {
 				h, err := s.Acquire(z.Ctx(), 1, holdfast.WithLease(time.Hour))
 				if err != nil {
 					t.Fatal(err)

@@ -8,20 +8,21 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// The latches N and {N} store their generations under the same key.
+// The latches N and {N} store their generations under the same key. Setting or opening
+// one of them must not release the waiters of the other.
 func TestLatchIgnoresTheNameThatDiffersByBraces(t *testing.T) {
 	t.Parallel()
 	for name, otherName := range map[string]string{"orders": "{orders}", "{orders}": "orders"} {
 		redistest.RunVirtual(t, name, func(t *testing.T) {
-			z := newLatched(t)
+			z := newLatchEnv(t)
 			z.mine, z.other = z.Client.CountDownLatch(name), z.DirectClient().CountDownLatch(name)
 			other := z.DirectClient().CountDownLatch(otherName)
-			z.set(1)
-			done := z.awaits(z.mine)
+			z.setCount(1)
+			done := z.startWait(z.mine)
 			wantWaiting := func(after string) {
 				select {
 				case err := <-done:
-					z.Fatalf("after %s of %q: Wait returned %v at a count of 1", after, otherName, err)
+					z.Fatalf("after %s of %q: Wait: got a return with error %v, want it to keep waiting", after, otherName, err)
 				case <-time.After(6 * time.Second): // longer than the interval between reads
 				}
 			}
@@ -33,24 +34,25 @@ func TestLatchIgnoresTheNameThatDiffersByBraces(t *testing.T) {
 
 			// The waiter still notices that its own latch was lost and set again.
 			z.Exec("DEL", name)
-			z.set(1)
-			z.opens(5*time.Second, done)
+			z.setCount(1)
+			z.awaitOpen(5*time.Second, done)
 		})
 	}
 }
 
-// Older versions mark no generation, so theirs count for both names.
+// Older versions do not mark a generation with the name of its latch. A waiter on either
+// name takes such a generation as its own latch having been set again, and returns.
 func TestLatchNoticesAnUnmarkedGeneration(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"orders", "{orders}"} {
 		redistest.RunVirtual(t, name, func(t *testing.T) {
-			z := newLatched(t)
+			z := newLatchEnv(t)
 			z.mine, z.other = z.Client.CountDownLatch(name), z.DirectClient().CountDownLatch(name)
-			z.set(1)
-			done := z.awaits(z.mine)
+			z.setCount(1)
+			done := z.startWait(z.mine)
 			time.Sleep(time.Second)
 			z.Exec("SET", keys.LatchGeneration(name), 1234567890123)
-			z.opens(5*time.Second, done)
+			z.awaitOpen(5*time.Second, done)
 		})
 	}
 }

@@ -10,15 +10,18 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
+// The warnings about a semaphore whose size is not that of WithInitialPermits.
 const (
 	sizeDiffers   = "holdfast: the semaphore's size differs from WithInitialPermits, which does not resize it"
 	sizeMayDiffer = "holdfast: the semaphore is smaller than WithInitialPermits, unless Java processes hold the missing permits"
 )
 
-// An acquirePermits makes a call on a semaphore that has the given initial permits.
-type acquirePermits func(c *holdfast.Client, name string, initial, n int, wait time.Duration) (holdfast.Hold, error)
+// A tryAcquireFunc requests n permits of a semaphore that has the given initial permits.
+type tryAcquireFunc func(c *holdfast.Client, name string, initial, n int, wait time.Duration) (holdfast.Hold, error)
 
-func onBothSemaphores(t *testing.T, test func(v *fixture.Bubble, kind string, acquire acquirePermits)) {
+// forEachSemaphoreVariant runs test on miniredis for both semaphore types, with and
+// without idle expiry.
+func forEachSemaphoreVariant(t *testing.T, test func(v *fixture.Bubble, kind string, acquire tryAcquireFunc)) {
 	t.Parallel()
 	for _, kind := range []string{"semaphore", "permits"} {
 		for _, idle := range []bool{false, true} {
@@ -40,8 +43,10 @@ func onBothSemaphores(t *testing.T, test func(v *fixture.Bubble, kind string, ac
 	}
 }
 
+// The semaphore has 10 permits, and a client uses another WithInitialPermits. The client
+// logs one warning with both sizes, whether or not its calls acquire.
 func TestADifferentSizeIsLoggedOnce(t *testing.T) {
-	onBothSemaphores(t, func(v *fixture.Bubble, kind string, acquire acquirePermits) {
+	forEachSemaphoreVariant(t, func(v *fixture.Bubble, kind string, acquire tryAcquireFunc) {
 		_, err := acquire(v.NewLink().Client, "gpus", 10, 3, 0)
 		fixture.WantError(v.T, "the first acquire", err, nil)
 		for _, c := range []struct {
@@ -75,8 +80,9 @@ func TestADifferentSizeIsLoggedOnce(t *testing.T) {
 	})
 }
 
+// Permits that Go or Java processes hold do not cause a warning that the size differs.
 func TestHeldPermitsCountTowardTheSize(t *testing.T) {
-	onBothSemaphores(t, func(v *fixture.Bubble, kind string, acquire acquirePermits) {
+	forEachSemaphoreVariant(t, func(v *fixture.Bubble, kind string, acquire tryAcquireFunc) {
 		var log fixture.Log
 		newClient := func() *holdfast.Client { return v.NewLink(holdfast.WithLogger(log.Logger())).Client }
 		for _, n := range []int{3, 1, 2} {
@@ -102,8 +108,10 @@ func TestHeldPermitsCountTowardTheSize(t *testing.T) {
 	})
 }
 
+// A client warns about at most 10 semaphores a minute. One that was skipped is reported
+// when it is used again later.
 func TestSizeWarningsAreRateLimited(t *testing.T) {
-	onBothSemaphores(t, func(v *fixture.Bubble, _ string, acquire acquirePermits) {
+	forEachSemaphoreVariant(t, func(v *fixture.Bubble, _ string, acquire tryAcquireFunc) {
 		var log fixture.Log
 		client := v.NewLink(holdfast.WithLogger(log.Logger())).Client
 		use := func(name string) {
