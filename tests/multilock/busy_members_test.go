@@ -10,6 +10,8 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
+// Other owners hold enough members to block the lock. However the call ends, its error
+// names exactly those members and their servers.
 func TestAGroupThatIsNotAcquiredNamesTheBusyMembers(t *testing.T) {
 	t.Parallel()
 	for kind, busyMembers := range map[string]int{"multi": 1, "red": 2, "multi of red": 2} {
