@@ -23,8 +23,8 @@ type (
 	doFunc   = func(context.Context, workFunc, ...holdfast.AcquireOption) error
 )
 
-// doKinds returns the Do method of every type that has one. servers is the number of
-// clients that it needs.
+// doKinds has the Do method of every type that has one. servers is the number of clients
+// that it needs.
 var doKinds = map[string]struct {
 	servers int
 	do      func(c []*holdfast.Client) doFunc
@@ -51,10 +51,6 @@ var doKinds = map[string]struct {
 			return c[0].PermitSemaphore("gpus", holdfast.WithInitialPermits(1)).Do(ctx, 1, fn, opts...)
 		}
 	}},
-}
-
-func ordersQuorum(c []*holdfast.Client) holdfast.Lock {
-	return c[0].RedLock(c[0].RLock("orders"), c[1].RLock("orders"), c[2].RLock("orders"))
 }
 
 // A doFixture has one client for each of its servers. They share a log and metrics.
@@ -112,8 +108,9 @@ func wantOnlyLost(t *testing.T, err error) {
 	}
 }
 
-// If the release fails after the work, Do reports only the result of the work. The failure
-// is logged and counted, and the lock is released long before its lease of 30 s expires.
+// If the release fails after the work, Do reports only the result of the work. The
+// failure is logged and counted, and the lock is released long before its lease of 30 s
+// expires.
 func TestDoDoesNotReturnAFailedRelease(t *testing.T) {
 	t.Parallel()
 	errDeclined := errors.New("card declined")
@@ -162,7 +159,8 @@ func TestDoDoesNotReturnAFailedRelease(t *testing.T) {
 	}
 }
 
-// The hold was valid for as long as the work ran, so its end during the release is no loss.
+// The hold was valid for as long as the work ran, so its expiry during the release is not
+// a loss.
 func TestDoSucceedsIfTheLeaseExpiresDuringTheRelease(t *testing.T) {
 	t.Parallel()
 	for name, kind := range doKinds {
@@ -180,9 +178,10 @@ func TestDoSucceedsIfTheLeaseExpiresDuringTheRelease(t *testing.T) {
 	}
 }
 
-// Work that outlasts its trust window is a loss, although Redis never says so. After
-// Close, the hold has already ended with ErrClosed by then.
-func TestDoReportsWorkThatOutlastsAnOutageAsLost(t *testing.T) {
+// Work that outlasts its trust window during an outage is reported as a loss, although no
+// reply from Redis shows it. That also applies if Close has already ended the hold with
+// ErrClosed.
+func TestDoReportsWorkThatOutlastsTheTrustWindowAsLost(t *testing.T) {
 	t.Parallel()
 	for name, kind := range doKinds {
 		for state, closed := range map[string]bool{"open client": false, "closed client": true} {
@@ -204,7 +203,8 @@ func TestDoReportsWorkThatOutlastsAnOutageAsLost(t *testing.T) {
 	}
 }
 
-// Unlock finds one member gone and gets no reply for the other.
+// The release of a multi lock finds one member gone and gets no reply for the other. The
+// error must not match ErrUnavailable, which would invite the caller to repeat the work.
 func TestDoReportsALostMemberAsOnlyALoss(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -225,7 +225,8 @@ func TestDoReportsALostMemberAsOnlyALoss(t *testing.T) {
 	})
 }
 
-// The caller of Unlock gets the error, so it is counted but not logged.
+// Unlike Do, Unlock returns the error of a failed release. The failure is therefore
+// counted, but not logged.
 func TestUnlockReturnsAFailedRelease(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

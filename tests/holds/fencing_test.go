@@ -15,53 +15,57 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// token is that of a hold, as both ways to ask tell it.
+// tokenOf returns the fencing token of h, and checks that FencedLock.Token and
+// FencingToken agree on it.
 func tokenOf(z *fixture.Env, l *holdfast.FencedLock, h holdfast.Hold) int64 {
 	z.Helper()
 	ctx := h.Context(z.Ctx())
 	token, ok := l.Token(ctx)
 	other, found := holdfast.FencingToken(ctx)
 	if !ok || !found || token != other || token < 1 {
-		z.Errorf("got token %d %v and %d %v", token, ok, other, found)
+		z.Errorf("Token and FencingToken: got %d, %v and %d, %v, want the same positive token", token, ok, other, found)
 	}
 	return token
 }
 
-func TestFencingTokensGrow(t *testing.T) {
+// Two clients acquire alternately. Every acquire and transfer gets a larger token, also
+// after Redis has lost the counter or the counter is ahead of its clock. A re-entry keeps
+// the token.
+func TestFencingTokensIncreaseWithEveryNewOwner(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
-		mine, theirs := z.Client.FencedLock("orders"), z.DirectClient().FencedLock("orders")
-		if last, err := mine.LastToken(z.Ctx()); last != 0 || err != nil {
-			z.Errorf("LastToken before the first: got %d %v", last, err)
+		own, other := z.Client.FencedLock("orders"), z.DirectClient().FencedLock("orders")
+		if last, err := own.LastToken(z.Ctx()); last != 0 || err != nil {
+			z.Errorf("LastToken before the first acquire: got %d, %v, want 0", last, err)
 		}
 		var last int64
 		for i := range 40 {
-			l := mine
+			l := own
 			if i%2 == 1 {
-				l = theirs
+				l = other
 			}
 			h := z.MustLock(l)
 			token := tokenOf(z, l, h)
 			if token <= last {
-				z.Fatalf("token %d after %d", token, last)
+				z.Fatalf("got token %d, want more than %d", token, last)
 			}
 			last = token
-			if asked, err := mine.LastToken(z.Ctx()); asked != last || err != nil {
-				z.Errorf("LastToken: got %d %v, want %d", asked, err, last)
+			if stored, err := own.LastToken(z.Ctx()); stored != last || err != nil {
+				z.Errorf("LastToken: got %d, %v, want %d", stored, err, last)
 			}
 			inner, err := l.Lock(h.Context(z.Ctx()))
 			z.WantError("re-entry", err, nil)
 			if again := tokenOf(z, l, inner); again != token {
-				z.Errorf("re-entered: got token %d, want %d", again, token)
+				z.Errorf("re-entry: got token %d, want %d", again, token)
 			}
 			z.MustUnlock(inner)
 			if i%4 == 3 {
-				l = mine
-				text := mustGiveAway(z, h, 0)
-				h = mustTakeUp(z, mine, text)
-				if taken := tokenOf(z, mine, h); taken <= last {
-					z.Fatalf("taken up: token %d after %d", taken, last)
+				l = own
+				transfer := mustGiveAway(z, h, 0)
+				h = mustTakeUp(z, own, transfer)
+				if taken := tokenOf(z, own, h); taken <= last {
+					z.Fatalf("TakeUp: got token %d, want more than %d", taken, last)
 				} else {
 					last = taken
 				}
@@ -77,7 +81,7 @@ func TestFencingTokensGrow(t *testing.T) {
 			case 20:
 				z.Exec("DEL", "redisson_lock_token:{orders}")
 			case 30:
-				z.Exec("SET", "redisson_lock_token:{orders}", last+1_000_000_000) // a clock that went back
+				z.Exec("SET", "redisson_lock_token:{orders}", last+1_000_000_000) // as if the clock had jumped back
 				last += 1_000_000_000
 			}
 		}
@@ -108,6 +112,8 @@ func TestLargeFencingTokensAreExact(t *testing.T) {
 	})
 }
 
+// LastToken returns every int64 unchanged, although Lua numbers are exact only up to
+// 2^53.
 func TestLastTokenIsExact(t *testing.T) {
 	t.Parallel()
 	redistest.OnEachBackend(t, func(t *testing.T, rdb *redis.Client) {
@@ -122,13 +128,15 @@ func TestLastTokenIsExact(t *testing.T) {
 	})
 }
 
-func TestUnusableFencingTokenLocksNothing(t *testing.T) {
+// If the stored token is not an integer or cannot be incremented, an acquire fails, locks
+// nothing and leaves the stored value unchanged.
+func TestAnInvalidStoredFencingTokenFailsTheAcquire(t *testing.T) {
 	t.Parallel()
 	redistest.OnEachBackend(t, func(t *testing.T, rdb *redis.Client) {
 		z := &fixture.Env{T: t}
 		c := z.NewClient(rdb)
 		fenced := c.FencedLock("orders")
-		refused := func(stored, want string) {
+		wantRejected := func(stored, want string) {
 			rdb.FlushAll(z.Ctx())
 			rdb.Set(z.Ctx(), keys.Token("orders"), stored, 0)
 			for _, l := range []holdfast.Lock{fenced, c.MultiLock(c.RLock("a"), fenced)} {
@@ -142,69 +150,72 @@ func TestUnusableFencingTokenLocksNothing(t *testing.T) {
 				t.Errorf("got stored token %q, want %q", got, stored)
 			}
 		}
-		refused("9223372036854775807", "would overflow the token")
+		wantRejected("9223372036854775807", "would overflow the token")
 		for _, stored := range []string{
 			"", "abc", "1.5", "1e18", "0x10", "nan", "inf", " 7", "+7", "007", "-0",
 			"9223372036854775808", "10000000000000000000", "-9223372036854775809",
 		} {
-			refused(stored, "token is not an integer")
+			wantRejected(stored, "token is not an integer")
 			_, err := fenced.LastToken(z.Ctx())
 			z.WantRefusal("LastToken of "+stored, err, "token is not an integer")
 		}
 	})
 }
 
-func TestFencingTokenOfAContext(t *testing.T) {
+// FencingToken returns a token only if the context has holds of exactly one fenced lock.
+// FencedLock.Token selects the token of its own lock among several.
+func TestFencingTokenRequiresExactlyOneFencedLockInTheContext(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
 		orders, stock := z.Client.FencedLock("orders"), z.Client.FencedLock("stock")
-		says := func(what string, ctx context.Context, want bool) {
+		wantToken := func(what string, ctx context.Context, want bool) {
 			z.Helper()
 			if token, ok := holdfast.FencingToken(ctx); ok != want || ok != (token > 0) {
-				z.Errorf("%s: got %d %v, want %v", what, token, ok, want)
+				z.Errorf("%s: got %d, %v, want %v", what, token, ok, want)
 			}
 		}
-		says("nil", nil, false) //nolint:staticcheck // what users do
-		says("no hold", z.Ctx(), false)
+		wantToken("nil", nil, false) //nolint:staticcheck // a nil context must not panic
+		wantToken("no hold", z.Ctx(), false)
 		plain := z.MustLock(z.Client.RLock("users"))
-		says("a plain lock", plain.Context(z.Ctx()), false)
+		wantToken("a plain lock", plain.Context(z.Ctx()), false)
 		first := z.MustLock(orders)
 		ctx := first.Context(plain.Context(z.Ctx()))
-		says("a fenced lock inside of a plain one", ctx, true)
+		wantToken("a fenced lock inside a plain one", ctx, true)
 		if _, ok := stock.Token(ctx); ok {
-			z.Error("the token of a lock that is not held")
+			z.Error("Token of a lock that is not held: got a token, want none")
 		}
 		second := z.MustLock(stock)
-		says("two", second.Context(ctx), false)
+		wantToken("two fenced locks", second.Context(ctx), false)
 		if one, ok := orders.Token(second.Context(ctx)); !ok || one != tokenOf(z, orders, first) {
-			z.Errorf("the token of one of two: got %d %v", one, ok)
+			z.Errorf("Token of one of two locks: got %d, %v, want the token of its hold", one, ok)
 		}
 		z.MustUnlock(first)
 		next, err := orders.Lock(context.WithoutCancel(ctx))
 		z.WantError("Lock with the context of a hold that has ended", err, nil)
-		says("the same lock anew", next.Context(context.WithoutCancel(ctx)), true)
+		wantToken("the same lock acquired again", next.Context(context.WithoutCancel(ctx)), true)
 		if got, _ := holdfast.FencingToken(next.Context(context.WithoutCancel(ctx))); got != tokenOf(z, orders, next) {
-			z.Errorf("the same lock anew: got token %d, want %d", got, tokenOf(z, orders, next))
+			z.Errorf("the same lock acquired again: got token %d, want %d", got, tokenOf(z, orders, next))
 		}
 		z.MustUnlock(next)
 		z.MustUnlock(second)
 
 		multi := z.MustLock(z.Client.MultiLock(orders, z.Client.RLock("users-2")))
-		says("a multi lock with one", multi.Context(z.Ctx()), true)
+		wantToken("a multi lock with one fenced member", multi.Context(z.Ctx()), true)
 		if _, ok := orders.Token(multi.Context(z.Ctx())); !ok {
-			z.Error("no token of a multi lock's member")
+			z.Error("Token of a multi lock's member: got none, want one")
 		}
 		z.MustUnlock(multi)
 		multi = z.MustLock(z.Client.MultiLock(orders, stock))
-		says("a multi lock with two", multi.Context(z.Ctx()), false)
+		wantToken("a multi lock with two fenced members", multi.Context(z.Ctx()), false)
 		z.MustUnlock(multi)
 		z.MustUnlock(plain)
 	})
 }
 
-// An acquire that is executed twice has one token, and after an unknown outcome the next one is larger.
-func TestHazardFencedCopiesAgree(t *testing.T) {
+// The request or the reply of each acquire is lost once. The hold still has the token
+// that Redis has stored, and tokens increase.
+func TestARetriedFencedAcquireReturnsTheStoredToken(t *testing.T) {
 	fixture.ForEachLoss(t, func(z *fixture.Env, d faultproxy.Decision, _ bool) {
 		l := z.Client.FencedLock("orders")
 		var last int64
@@ -212,11 +223,11 @@ func TestHazardFencedCopiesAgree(t *testing.T) {
 			z.InjectFault(d)
 			h := z.MustLock(l)
 			token := tokenOf(z, l, h)
-			if asked, err := l.LastToken(z.Ctx()); asked != token || err != nil {
-				z.Errorf("LastToken: got %d %v, want %d", asked, err, token)
+			if stored, err := l.LastToken(z.Ctx()); stored != token || err != nil {
+				z.Errorf("LastToken: got %d, %v, want %d", stored, err, token)
 			}
 			if token <= last {
-				z.Errorf("token %d after %d", token, last)
+				z.Errorf("got token %d, want more than %d", token, last)
 			}
 			last = token
 			z.MustUnlock(h)
@@ -224,7 +235,9 @@ func TestHazardFencedCopiesAgree(t *testing.T) {
 	})
 }
 
-func TestTokenRetention(t *testing.T) {
+// WithTokenRetention lets the counter of an unused lock expire. The next token is still
+// larger than the last one.
+func TestFencingTokensIncreaseAfterTheCounterHasExpired(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
@@ -232,17 +245,18 @@ func TestTokenRetention(t *testing.T) {
 		h := z.MustLock(l)
 		first := tokenOf(z, l, h)
 		z.MustUnlock(h)
-		redistest.Eventually(z, fixture.Timeout, "nothing is left", func() bool { return !z.Exists("redisson_lock_token:{orders}") })
+		redistest.Eventually(z, fixture.Timeout, "the counter has expired", func() bool { return !z.Exists("redisson_lock_token:{orders}") })
 		h = z.MustLock(l)
 		if second := tokenOf(z, l, h); second <= first {
-			z.Errorf("token %d after %d", second, first)
+			z.Errorf("got token %d, want more than %d", second, first)
 		}
 		z.MustUnlock(h)
 	})
 }
 
-// A holder that was stopped inside of a write comes too late: the resource has seen the next one's token.
-func TestFencedWriteThatComesLate(t *testing.T) {
+// A holder pauses until its lease has expired. The resource rejects its next write,
+// because it has already seen the next holder's larger token.
+func TestAFencingTokenLetsAResourceRejectALateWrite(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
@@ -258,15 +272,15 @@ func TestFencedWriteThatComesLate(t *testing.T) {
 		h := z.MustLock(l, holdfast.WithLease(fixture.ShortLease))
 		ctx := h.Context(z.Ctx())
 		if !write(ctx) {
-			z.Error("a holder's write is refused")
+			z.Error("the first holder's write was rejected, want it accepted")
 		}
-		time.Sleep(fixture.ShortLease) // it stands still
+		time.Sleep(fixture.ShortLease) // the holder is paused
 		next := z.MustLock(z.DirectClient().FencedLock("orders"))
 		if !write(next.Context(z.Ctx())) {
-			z.Error("the next holder's write is refused")
+			z.Error("the next holder's write was rejected, want it accepted")
 		}
 		if write(ctx) {
-			z.Error("a late write is taken")
+			z.Error("the late write was accepted, want it rejected")
 		}
 		z.MustUnlock(next)
 	})

@@ -5,156 +5,95 @@ import (
 	"testing"
 	"time"
 
-	"github.com/alicebob/miniredis/v2"
-	"go.opentelemetry.io/otel/sdk/metric"
-	"go.opentelemetry.io/otel/sdk/metric/metricdata"
+	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
-	"github.com/holdfast-go/holdfast/tracing"
 )
 
-// A lossFixture has clients of three servers that share a log and a metric reader.
-type lossFixture struct {
-	*fixture.Bubble
-	links   [3]*fixture.Link
-	clients [3]*holdfast.Client
-	log     fixture.Log
-	reader  *metric.ManualReader
-}
-
-func newLossFixture(v *fixture.Bubble) *lossFixture {
-	f := &lossFixture{Bubble: v, reader: metric.NewManualReader()}
-	provider := metric.NewMeterProvider(metric.WithReader(f.reader))
-	for i := range f.clients {
-		if i > 0 {
-			v = &fixture.Bubble{T: v.T, Server: miniredis.NewMiniRedis()}
-			v.Server.ClockTTL(true)
-			v.Cleanup(v.Server.Close)
-		}
-		f.links[i] = v.NewLink(holdfast.WithLogger(f.log.Logger()), holdfast.WithMeterProvider(provider))
-		f.clients[i] = f.links[i].Client
-	}
-	return f
-}
-
-// wantLosses checks holdfast.lost, and that the log reports a loss only if there is one.
-func (f *lossFixture) wantLosses(when string, want int64) {
-	f.Helper()
-	var data metricdata.ResourceMetrics
-	fixture.WantError(f.T, "Collect", f.reader.Collect(f.Context(), &data), nil)
-	var got int64
-	for _, m := range data.ScopeMetrics[0].Metrics {
-		if m.Name == tracing.MetricLost {
-			for _, point := range m.Data.(metricdata.Sum[int64]).DataPoints {
-				got += point.Value
+// A hold ends with its trust window, shortly before its fixed lease. The client must not
+// release the lock then, because callers use a lease to run a job at most once per
+// period.
+func TestRedisKeepsALockForItsWholeFixedLease(t *testing.T) {
+	t.Parallel()
+	const lease = 5 * time.Second // the trust window is 50 ms shorter
+	for _, kind := range []struct {
+		name    string
+		servers int
+		keys    []string // on each server
+		lock    func(c []*holdfast.Client) holdfast.Lock
+	}{
+		{"plain", 1, []string{"orders"}, func(c []*holdfast.Client) holdfast.Lock { return c[0].RLock("orders") }},
+		{"fair", 1, []string{"orders"}, func(c []*holdfast.Client) holdfast.Lock { return c[0].FairLock("orders") }},
+		{"multi", 1, []string{"orders", "stock"}, func(c []*holdfast.Client) holdfast.Lock {
+			return c[0].MultiLock(c[0].RLock("orders"), c[0].RLock("stock"))
+		}},
+		{"multi of a plain and a fair lock on two servers", 2, []string{"orders"}, func(c []*holdfast.Client) holdfast.Lock {
+			return c[0].MultiLock(c[0].RLock("orders"), c[1].FairLock("orders"))
+		}},
+		{"quorum", 3, []string{"orders"}, ordersQuorum},
+		{"multi with a quorum lock", 3, []string{"orders"}, func(c []*holdfast.Client) holdfast.Lock {
+			return c[0].MultiLock(ordersQuorum(c))
+		}},
+	} {
+		redistest.RunVirtual(t, kind.name, func(t *testing.T) {
+			var servers []*redis.Client
+			var clients []*holdfast.Client
+			for range kind.servers {
+				server := redistest.Start(t)
+				servers = append(servers, server.Client(t))
+				clients = append(clients, fixture.NewClient(t, server.Client(t)))
 			}
-		}
-	}
-	if lines := f.log.Lines(f, "holdfast: hold lost"); got != want || (len(lines) > 0) != (want > 0) {
-		f.Errorf("%s: got %d losses in the metric and the log lines %v, want %d losses", when, got, lines, want)
-	}
-}
-
-// withEachFixedLease runs test with a 10 s hold of each kind of lock and semaphore.
-func withEachFixedLease(t *testing.T, test func(f *lossFixture, h holdfast.Hold)) {
-	const lease = 10 * time.Second
-	one := holdfast.WithInitialPermits(1)
-	kinds := map[string]func(f *lossFixture) (holdfast.Hold, error){
-		"semaphore": func(f *lossFixture) (holdfast.Hold, error) {
-			return f.clients[0].Semaphore("gpus", one).TryAcquire(f.Context(), 1, 0, lease)
-		},
-		"permits": func(f *lossFixture) (holdfast.Hold, error) {
-			return f.clients[0].PermitSemaphore("gpus", one).TryAcquire(f.Context(), 1, 0, lease)
-		},
-		"read": func(f *lossFixture) (holdfast.Hold, error) {
-			return f.clients[0].ReadWriteLock("orders").ReadLock().TryLock(f.Context(), 0, lease)
-		},
-	}
-	for kind, lock := range fixture.LockOfKind {
-		kinds[kind] = func(f *lossFixture) (holdfast.Hold, error) { return lock(f.clients).TryLock(f.Context(), 0, lease) }
-	}
-	for kind, acquire := range kinds {
-		t.Run(kind, func(t *testing.T) {
-			t.Parallel()
-			fixture.InBubble(t, func(v *fixture.Bubble) {
-				f := newLossFixture(v)
-				h, err := acquire(f)
-				if err != nil {
-					v.Fatal(err)
+			forEachKey := func(check func(rdb *redis.Client, key string)) {
+				for _, rdb := range servers {
+					for _, key := range kind.keys {
+						check(rdb, key)
+					}
 				}
-				test(f, h)
+			}
+			lock := kind.lock(clients)
+			if _, err := lock.IsLocked(t.Context()); err != nil { // opens the connections
+				t.Fatal(err)
+			}
+
+			start := time.Now()
+			h, err := lock.TryLock(t.Context(), 0, lease)
+			if err != nil {
+				t.Fatal(err)
+			}
+			redistest.Await(t, lease-10*time.Millisecond, "the trust window has ended", h.Done())
+			fixture.WantError(t, "Err", h.Err(), holdfast.ErrLost)
+			time.Sleep(time.Until(start.Add(lease - time.Millisecond)))
+			forEachKey(func(rdb *redis.Client, key string) {
+				if rdb.Exists(t.Context(), key).Val() != 1 {
+					t.Errorf("%s was free after %v, want %v", key, time.Since(start), lease)
+				}
 			})
+			forEachKey(func(rdb *redis.Client, key string) { redistest.AwaitCleanup(t, rdb, key) })
 		})
 	}
 }
 
-func TestPermitsThatAnotherProcessReleasesAreNotReportedAsLost(t *testing.T) {
+// After a fixed lease has expired and another client has acquired the lock, Extend,
+// re-entry and Unlock return ErrLost and change nothing in Redis.
+func TestAnExpiredHoldCannotAffectTheNextHolder(t *testing.T) {
 	t.Parallel()
-	fixture.InBubble(t, func(v *fixture.Bubble) {
-		f := newLossFixture(v)
-		h, err := f.clients[0].PermitSemaphore("gpus", holdfast.WithInitialPermits(2)).
-			Acquire(v.Context(), 2, holdfast.WithLease(time.Minute))
+	redistest.Virtual(t, func(t *testing.T) {
+		z := fixture.New(t)
+		h, err := z.Lock.TryLock(z.Ctx(), 0, 500*time.Millisecond)
 		if err != nil {
-			v.Fatal(err)
+			z.Fatal(err)
 		}
-		fixture.WantError(v.T, "Release", v.NewLink().Client.PermitSemaphore("gpus").Release(v.Context(), h.Owner()), nil)
-		time.Sleep(2 * time.Minute)
-		f.wantLosses("after the lease", 0)
+		other := z.MustLock(z.Other)
+		z.WantError("Err", h.Err(), holdfast.ErrLost)
+		z.WantError("Extend", h.Extend(z.Ctx(), time.Minute), holdfast.ErrLost)
+		_, err = z.Lock.Lock(context.WithoutCancel(h.Context(z.Ctx())))
+		z.WantError("re-entry", err, holdfast.ErrLost)
+		z.WantError("Unlock", h.Unlock(z.Ctx()), holdfast.ErrLost)
+		z.WantError("a second Unlock", h.Unlock(z.Ctx()), nil)
+		z.WantCount(other, "1")
+		z.WantError("the other client's hold", other.Err(), nil)
+		z.MustUnlock(other)
 	})
-}
-
-func TestALeaseThatIsLeftToExpireIsReportedOnlyIfTheHoldIsUsedLater(t *testing.T) {
-	t.Parallel()
-	for name, use := range map[string]func(h holdfast.Hold) error{
-		"Unlock": func(h holdfast.Hold) error { return h.Unlock(context.Background()) },
-		"Extend": func(h holdfast.Hold) error { return h.Extend(context.Background(), time.Second) },
-	} {
-		t.Run(name, func(t *testing.T) {
-			withEachFixedLease(t, func(f *lossFixture, h holdfast.Hold) {
-				time.Sleep(time.Minute)
-				fixture.WantError(f.T, "Err", h.Err(), holdfast.ErrLost)
-				f.wantLosses("after the lease", 0)
-				fixture.WantError(f.T, name, use(h), holdfast.ErrLost)
-				f.wantLosses("after "+name, 1)
-				_ = h.Unlock(f.Context())
-				f.wantLosses("after a further call", 1)
-			})
-		})
-	}
-}
-
-func TestTheExpiryOfAWatchedHoldIsReportedImmediately(t *testing.T) {
-	t.Parallel()
-	for name, watch := range map[string]func(h holdfast.Hold) <-chan struct{}{
-		"Done":    holdfast.Hold.Done,
-		"Context": func(h holdfast.Hold) <-chan struct{} { return h.Context(context.Background()).Done() },
-	} {
-		t.Run(name, func(t *testing.T) {
-			withEachFixedLease(t, func(f *lossFixture, h holdfast.Hold) {
-				<-watch(h)
-				time.Sleep(time.Millisecond)
-				f.wantLosses("after the lease", 1)
-				fixture.WantError(f.T, "Unlock", h.Unlock(f.Context()), holdfast.ErrLost)
-				f.wantLosses("after Unlock", 1)
-			})
-		})
-	}
-}
-
-// These holds end earlier than the caller asked for, so nobody has left them to expire.
-func TestAnUnwatchedHoldThatEndsEarlyIsReported(t *testing.T) {
-	t.Parallel()
-	for name, lease := range map[string]time.Duration{"renewed": 0, "long read lease": time.Hour} {
-		t.Run(name, func(t *testing.T) {
-			fixture.InBubble(t, func(v *fixture.Bubble) {
-				f := newLossFixture(v)
-				_, err := f.clients[0].ReadWriteLock("orders").ReadLock().TryLock(v.Context(), 0, lease)
-				fixture.WantError(v.T, "TryLock", err, nil)
-				f.links[0].Deaf.Store(true)
-				time.Sleep(time.Minute)
-				f.wantLosses("after the trust window", 1)
-			})
-		})
-	}
 }

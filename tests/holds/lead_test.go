@@ -15,66 +15,70 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// Of many one leads; when it resigns another one follows.
-func TestLead(t *testing.T) {
+// Five clients compete. Whenever the leader resigns by returning, a new term begins, and
+// no two terms overlap.
+func TestLeadElectsOneLeaderAtATime(t *testing.T) {
 	fixture.ForEachSingleKind(t, func(z *fixture.Env, kind fixture.SingleKind) {
 		ctx, cancel := context.WithCancel(z.Ctx())
 		defer cancel()
-		r, all := new(fixture.OverlapCounter), sync.WaitGroup{}
+		terms, candidates := new(fixture.OverlapCounter), sync.WaitGroup{}
 		for range 5 {
 			lock := kind.Lock(z.DirectClient(), "orders")
-			all.Go(func() {
+			candidates.Go(func() {
 				z.WantError("Lead", holdfast.Lead(ctx, lock, func(ctx context.Context, hold holdfast.Hold) error {
-					r.Enter()
-					defer r.Leave()
+					terms.Enter()
+					defer terms.Leave()
+					time.Sleep(10 * redistest.RoundTrip) // long enough for another term to overlap
 					z.WantError("the hold", hold.Err(), nil)
-					if r.Turns.Load() >= 8 {
+					if terms.Turns.Load() >= 8 {
 						cancel()
 						<-ctx.Done()
 					}
-					return errors.New("it resigns")
+					return errors.New("resigning")
 				}), nil)
 			})
 		}
-		all.Wait()
-		if r.Overlaps.Load() > 0 {
-			z.Errorf("%d times two led at once", r.Overlaps.Load())
+		candidates.Wait()
+		if terms.Overlaps.Load() > 0 {
+			z.Errorf("got %d overlapping terms, want 0", terms.Overlaps.Load())
 		}
 		z.AwaitFree(fixture.Slack)
 	})
 }
 
-func TestLeadGoesOnAfterALoss(t *testing.T) {
+// A loss cancels the leader's context with ErrLost. Lead then acquires the lock again.
+func TestLeadStartsANewTermAfterALoss(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t, holdfast.WithWatchdogTimeout(fixture.ShortLease))
 		ctx, cancel := context.WithCancel(z.Ctx())
 		defer cancel()
 		terms := 0
-		z.WantError("Lead", holdfast.Lead(ctx, z.Lock, func(led context.Context, _ holdfast.Hold) error {
+		z.WantError("Lead", holdfast.Lead(ctx, z.Lock, func(term context.Context, _ holdfast.Hold) error {
 			if terms++; terms == 2 {
 				cancel()
 				return nil
 			}
 			z.Exec("DEL", "orders")
-			<-led.Done()
-			z.WantError("the cause", context.Cause(led), holdfast.ErrLost)
-			return led.Err()
+			<-term.Done()
+			z.WantError("the cause", context.Cause(term), holdfast.ErrLost)
+			return term.Err()
 		}), nil)
 		if terms != 2 {
-			z.Errorf("led %d times, want 2", terms)
+			z.Errorf("got %d terms, want 2", terms)
 		}
 	})
 }
 
-// What can never succeed is told at once.
-func TestLeadOfWhatIsNotPossible(t *testing.T) {
+// Invalid arguments, a deadlock with the caller and a closed client end Lead with an
+// error, and the function is never called.
+func TestLeadReturnsPermanentErrorsInsteadOfRetrying(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
-		never := func(context.Context, holdfast.Hold) error { z.Error("it leads"); return nil }
-		once := z.Client.RLock("orders", holdfast.WithoutReentry())
-		h := z.MustLock(once)
+		never := func(context.Context, holdfast.Hold) error { z.Error("the leader function was called"); return nil }
+		nonReentrant := z.Client.RLock("orders", holdfast.WithoutReentry())
+		h := z.MustLock(nonReentrant)
 		closed := z.DirectClient()
 		if err := closed.Close(); err != nil {
 			z.Fatal(err)
@@ -83,19 +87,19 @@ func TestLeadOfWhatIsNotPossible(t *testing.T) {
 		go func() {
 			defer close(done)
 			z.WantError("without a name", holdfast.Lead(z.Ctx(), z.Client.RLock(""), never), holdfast.ErrInvalidName)
-			z.WantError("with a lease of nothing", holdfast.Lead(z.Ctx(), z.Client.RLock("orders", holdfast.WithRenewedLease(1)), never), holdfast.ErrInvalidDuration)
-			z.WantError("with the hold's context", holdfast.Lead(h.Context(z.Ctx()), once, never), holdfast.ErrDeadlock)
+			z.WantError("with a lease of 1 ns", holdfast.Lead(z.Ctx(), z.Client.RLock("orders", holdfast.WithRenewedLease(1)), never), holdfast.ErrInvalidDuration)
+			z.WantError("with the hold's context", holdfast.Lead(h.Context(z.Ctx()), nonReentrant, never), holdfast.ErrDeadlock)
 			z.WantError("with a closed client", holdfast.Lead(z.Ctx(), closed.RLock("orders"), never), holdfast.ErrClosed)
-			for _, l := range []holdfast.Lock{nil, z.Client.FencedLock("orders", holdfast.WithWaiterLease(time.Second)), z.Client.MultiLock(), z.Client.RedLock(once)} {
+			for _, l := range []holdfast.Lock{nil, z.Client.FencedLock("orders", holdfast.WithWaiterLease(time.Second)), z.Client.MultiLock(), z.Client.RedLock(nonReentrant)} {
 				if err := holdfast.Lead(z.Ctx(), l, never); err == nil {
-					z.Errorf("%v: got no error", l)
+					z.Errorf("%v: got no error, want one", l)
 				}
 			}
-			if err := holdfast.Lead(z.Ctx(), once, nil); err == nil {
-				z.Error("without a function: got no error")
+			if err := holdfast.Lead(z.Ctx(), nonReentrant, nil); err == nil {
+				z.Error("without a function: got no error, want one")
 			}
 		}()
-		z.Await(5*time.Second, "all are told", done)
+		z.Await(5*time.Second, "all calls have returned", done)
 		z.MustUnlock(h)
 	})
 }
@@ -136,8 +140,7 @@ func TestLeadRequiresAnExclusiveLock(t *testing.T) {
 	})
 }
 
-// What the function returns is logged, and so is what Redis says.
-func TestLeadLogs(t *testing.T) {
+func TestLeadLogsTheErrorOfTheLeaderFunction(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
@@ -151,17 +154,19 @@ func TestLeadLogs(t *testing.T) {
 		}), nil)
 		select {
 		case line := <-lines:
-			if line != "holdfast: leader election or leader function failed lock=multi(orders, stock) error=no reports today" {
-				z.Errorf("got %q", line)
+			const want = "holdfast: leader election or leader function failed lock=multi(orders, stock) error=no reports today"
+			if line != want {
+				z.Errorf("got %q, want %q", line, want)
 			}
 		default:
-			z.Error("nothing was logged")
+			z.Error("got no log line, want one")
 		}
 	})
 }
 
-// A function that ends because Lead's ctx did has not failed.
-func TestLeadLogsNoCleanShutdown(t *testing.T) {
+// A function that returns only the cancellation of Lead's context has not failed. Any
+// other error that it returns with the cancellation is logged.
+func TestLeadDoesNotLogACleanShutdown(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
@@ -169,20 +174,20 @@ func TestLeadLogsNoCleanShutdown(t *testing.T) {
 		lock := z.DirectClient(holdfast.WithLogger(slog.New(fixture.LogLines(lines)))).RLock("orders")
 		for _, row := range []struct {
 			name   string
-			ends   func(ctx context.Context) error
-			logged string // nothing: no line
+			result func(ctx context.Context) error
+			logged string // empty if nothing is logged
 		}{
-			{"its error", func(ctx context.Context) error { return ctx.Err() }, ""},
-			{"its cause", context.Cause, ""},
+			{"the context's error", func(ctx context.Context) error { return ctx.Err() }, ""},
+			{"the context's cause", context.Cause, ""},
 			{"wrapped", func(ctx context.Context) error { return fmt.Errorf("report: %w", ctx.Err()) }, ""},
-			{"what a lock says", func(ctx context.Context) error { _, err := z.Client.RLock("stock").Lock(ctx); return err }, ""},
-			{"beside an error", func(ctx context.Context) error { return errors.Join(ctx.Err(), errors.New("not saved")) }, "not saved"},
+			{"the error of a canceled Lock", func(ctx context.Context) error { _, err := z.Client.RLock("stock").Lock(ctx); return err }, ""},
+			{"joined with another error", func(ctx context.Context) error { return errors.Join(ctx.Err(), errors.New("not saved")) }, "not saved"},
 		} {
 			ctx, cancel := context.WithCancelCause(z.Ctx())
 			z.WantError("Lead", holdfast.Lead(ctx, lock, func(ctx context.Context, _ holdfast.Hold) error {
-				cancel(errors.New("the program ends"))
+				cancel(errors.New("shutting down"))
 				<-ctx.Done()
-				return row.ends(ctx)
+				return row.result(ctx)
 			}), nil)
 			line := ""
 			select {
@@ -190,14 +195,15 @@ func TestLeadLogsNoCleanShutdown(t *testing.T) {
 			default:
 			}
 			if (line == "") != (row.logged == "") || !strings.Contains(line, row.logged) {
-				t.Errorf("%s: got the line %q, want one that says %q", row.name, line, row.logged)
+				t.Errorf("%s: got the line %q, want one that contains %q", row.name, line, row.logged)
 			}
 		}
 	})
 }
 
-// A context whose hold of the lock was lost never gets it again.
-func TestLeadWithALostHold(t *testing.T) {
+// A context with a lost hold of the lock can never acquire that lock again, so Lead
+// returns ErrLost instead of retrying.
+func TestLeadFailsWithTheContextOfALostHold(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)

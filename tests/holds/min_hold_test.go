@@ -11,39 +11,23 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// least is a minimum hold that a test can wait for.
-const least = 1500 * time.Millisecond
-
-// keptUntil fails the test if another client gets the lock before that, or if it is not free soon after.
-func keptUntil(z *fixture.Env, until time.Time) {
-	z.Helper()
-	h, err := z.Other.TryLock(z.Ctx(), fixture.Timeout, 0)
-	if err != nil {
-		z.Fatalf("TryLock: %v", err)
-	}
-	if early := time.Until(until); early > 0 {
-		z.Errorf("another client had the lock %v too early", early)
-	} else if early < -5*time.Second-fixture.Slack { // the waiters of a fair lock ask as often as that
-		z.Errorf("the lock was free %v too late", -early)
-	}
-	z.MustUnlock(h)
-}
-
-func TestMinHoldOutlivesUnlock(t *testing.T) {
+// Unlock returns without waiting and ends the hold, but no client can acquire the lock
+// until the minimum hold time has passed.
+func TestMinHoldKeepsTheLockAfterUnlock(t *testing.T) {
 	fixture.ForEachSingleKind(t, func(z *fixture.Env, _ fixture.SingleKind) {
 		start := time.Now()
-		h := z.MustLock(z.Lock, holdfast.WithMinHold(least))
+		h := z.MustLock(z.Lock, holdfast.WithMinHold(minHold))
 		z.MustUnlock(h)
 		z.WantWithin(0, "Unlock", start)
 		z.WantError("Err", h.Err(), holdfast.ErrUnlocked)
 		z.WantError("a second Unlock", h.Unlock(z.Ctx()), nil)
 		_, err := z.Lock.TryLock(z.Ctx(), 0, 0)
 		z.WantError("an attempt of the same client", err, holdfast.ErrNotAcquired)
-		keptUntil(z, start.Add(least))
+		wantLockedUntil(z, start.Add(minHold))
 	})
 }
 
-func TestMinHoldOfWorkThatTakesLonger(t *testing.T) {
+func TestAHoldThatOutlastsItsMinHoldIsRenewedAndReleasedNormally(t *testing.T) {
 	fixture.ForEachSingleKind(t, func(z *fixture.Env, _ fixture.SingleKind) {
 		h := z.MustLock(z.Lock, holdfast.WithMinHold(fixture.ShortLease/3))
 		for range 3 {
@@ -56,48 +40,52 @@ func TestMinHoldOfWorkThatTakesLonger(t *testing.T) {
 	}, holdfast.WithWatchdogTimeout(fixture.ShortLease))
 }
 
-// A first lease that is shorter than the minimum would have a killed holder's tick run twice.
-func TestMinHoldOfAHolderThatDies(t *testing.T) {
+// The first lease covers the minimum hold time, even if the watchdog timeout is shorter.
+// Otherwise a scheduled job could run twice after its holder was killed.
+func TestMinHoldKeepsTheLockOfAHolderThatDies(t *testing.T) {
 	fixture.ForEachSingleKind(t, func(z *fixture.Env, _ fixture.SingleKind) {
 		start := time.Now()
-		z.MustLock(z.Lock, holdfast.WithMinHold(least))
-		_ = z.Client.Close() // renews nothing any more, and releases nothing
-		keptUntil(z, start.Add(least))
+		z.MustLock(z.Lock, holdfast.WithMinHold(minHold))
+		_ = z.Client.Close() // stops the renewals, and releases nothing
+		wantLockedUntil(z, start.Add(minHold))
 	}, holdfast.WithWatchdogTimeout(fixture.ShortLease))
 }
 
-// Whatever becomes of the commands of an Unlock, the lock is kept for its time, and free after it.
-func TestHazardUnlockOfAMinHoldIsLost(t *testing.T) {
-	onEachLossOfSingles(t, func(z *fixture.Env, d faultproxy.Decision, _ bool) {
+// The request or the reply of Unlock is lost once. The lock is still kept for the minimum
+// hold time, and is free afterwards.
+func TestMinHoldIsKeptIfUnlockIsRetried(t *testing.T) {
+	forEachKindAndLoss(t, func(z *fixture.Env, d faultproxy.Decision, _ bool) {
 		start := time.Now()
-		h := z.MustLock(z.Lock, holdfast.WithMinHold(least))
+		h := z.MustLock(z.Lock, holdfast.WithMinHold(minHold))
 		z.InjectFault(d)
 		z.MustUnlock(h)
-		keptUntil(z, start.Add(least))
+		wantLockedUntil(z, start.Add(minHold))
 	})
 }
 
-func TestHazardUnlockOfAMinHoldIsNeverAnswered(t *testing.T) {
-	onEachLossOfSingles(t, func(z *fixture.Env, d faultproxy.Decision, _ bool) {
+// Unlock fails with ErrUnavailable. The lock is still kept for the minimum hold time, and
+// is free afterwards.
+func TestMinHoldIsKeptIfUnlockIsNeverAnswered(t *testing.T) {
+	forEachKindAndLoss(t, func(z *fixture.Env, d faultproxy.Decision, _ bool) {
 		start := time.Now()
-		h := z.MustLock(z.Lock, holdfast.WithMinHold(least))
+		h := z.MustLock(z.Lock, holdfast.WithMinHold(minHold))
 		z.InjectFaults("rlock.pass_on", d)
-		ctx, cancel := context.WithTimeout(z.Ctx(), least/3)
+		ctx, cancel := context.WithTimeout(z.Ctx(), minHold/3)
 		defer cancel()
 		z.WantError("Unlock", h.Unlock(ctx), holdfast.ErrUnavailable)
-		keptUntil(z, start.Add(least))
+		wantLockedUntil(z, start.Add(minHold))
 	})
 }
 
-func TestMinHoldIsOneOfTheOwner(t *testing.T) {
+func TestMinHoldOfAReentryAppliesToTheOutermostUnlock(t *testing.T) {
 	fixture.ForEachSingleKind(t, func(z *fixture.Env, _ fixture.SingleKind) {
 		start := time.Now()
 		outer := z.MustLock(z.Lock)
-		inner, err := z.Lock.Lock(outer.Context(z.Ctx()), holdfast.WithMinHold(least))
+		inner, err := z.Lock.Lock(outer.Context(z.Ctx()), holdfast.WithMinHold(minHold))
 		z.WantError("re-entry", err, nil)
 		z.MustUnlock(inner)
 		z.MustUnlock(outer)
-		keptUntil(z, start.Add(least))
+		wantLockedUntil(z, start.Add(minHold))
 	})
 }
 
@@ -105,14 +93,15 @@ func TestForceUnlockEndsAMinHold(t *testing.T) {
 	fixture.ForEachSingleKind(t, func(z *fixture.Env, _ fixture.SingleKind) {
 		z.MustUnlock(z.MustLock(z.Lock, holdfast.WithMinHold(time.Minute)))
 		if freed, err := z.Other.ForceUnlock(z.Ctx()); !freed || err != nil {
-			z.Errorf("ForceUnlock: got %v %v, want true", freed, err)
+			z.Errorf("ForceUnlock: got %v, %v, want true", freed, err)
 		}
 		z.AwaitAndUnlock(fixture.Slack, fixture.StartWaiter(z.Ctx(), z.Other))
 	})
 }
 
-// Members that a multi lock got in vain are free at once; those of its holds are kept.
-func TestMinHoldOfAMultiLock(t *testing.T) {
+// A failed acquire releases its members immediately. After a successful one, every member
+// is kept for the minimum hold time.
+func TestMinHoldAppliesToEachMemberOfAnAcquiredMultiLock(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
@@ -120,33 +109,41 @@ func TestMinHoldOfAMultiLock(t *testing.T) {
 		direct := z.DirectClient()
 		users := z.MustLock(direct.FairLock("users"))
 		_, err := multi.Lock(z.Ctx(), holdfast.WithWait(fixture.Slack), holdfast.WithMinHold(time.Minute))
-		z.WantError("an attempt while one member is taken", err, holdfast.ErrNotAcquired)
+		z.WantError("an attempt while one member is held", err, holdfast.ErrNotAcquired)
 		z.AwaitFree(fixture.Slack)
 		z.MustUnlock(users)
 
 		start := time.Now()
-		z.MustUnlock(z.MustLock(multi, holdfast.WithMinHold(least)))
-		for _, l := range []holdfast.Lock{direct.RLock("orders"), direct.FencedLock("stock"), direct.FairLock("users")} {
+		z.MustUnlock(z.MustLock(multi, holdfast.WithMinHold(minHold)))
+		members := []holdfast.Lock{direct.RLock("orders"), direct.FencedLock("stock"), direct.FairLock("users")}
+		time.Sleep(time.Until(start.Add(minHold - fixture.Slack)))
+		for _, l := range members {
+			if locked, err := l.IsLocked(z.Ctx()); !locked || err != nil {
+				z.Errorf("IsLocked of %s within the minimum hold time: got %v, %v, want true", l.Name(), locked, err)
+			}
+		}
+		for _, l := range members {
 			z.Other = l
-			keptUntil(z, start.Add(least))
+			wantLockedUntil(z, start.Add(minHold))
 		}
 	})
 }
 
-func TestMinHoldOfAQuorumLock(t *testing.T) {
+func TestAQuorumLockRejectsMinHold(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
-		red := z.Client.RedLock(z.Lock, z.DirectClient().RLock("orders"), z.DirectClient().RLock("orders"))
-		for _, l := range []holdfast.Lock{red, z.Client.MultiLock(z.Client.RLock("stock"), red)} {
+		quorum := z.Client.RedLock(z.Lock, z.DirectClient().RLock("orders"), z.DirectClient().RLock("orders"))
+		for _, l := range []holdfast.Lock{quorum, z.Client.MultiLock(z.Client.RLock("stock"), quorum)} {
 			_, err := l.Lock(z.Ctx(), holdfast.WithMinHold(time.Second))
 			z.WantRefusal("Lock", err, "WithMinHold")
 		}
 	})
 }
 
-// Three schedulers whose clocks differ run a job once a tick.
-func TestMinHoldRunsAJobOnceATick(t *testing.T) {
+// Three schedulers with slightly different clocks try to run a very short job at each
+// tick. The minimum hold time keeps the later ones from running it again.
+func TestMinHoldRunsAScheduledJobOncePerTick(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
@@ -171,11 +168,11 @@ func TestMinHoldRunsAJobOnceATick(t *testing.T) {
 		count := map[int]int{}
 		for n := range runs {
 			if count[n]++; count[n] > 1 {
-				z.Errorf("tick %d: %d runs", n, count[n])
+				z.Errorf("tick %d: got %d runs, want 1", n, count[n])
 			}
 		}
 		if len(count) < ticks {
-			z.Errorf("%d of %d ticks were run", len(count), ticks)
+			z.Errorf("got runs in %d ticks, want %d", len(count), ticks)
 		}
 	})
 }

@@ -10,7 +10,9 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-func TestNamedLocks(t *testing.T) {
+// NamedLocks keeps the holds for its callers. It reports misuse, and excludes goroutines
+// that share it from each other.
+func TestNamedLocksLockAndUnlockByName(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
@@ -18,40 +20,41 @@ func TestNamedLocks(t *testing.T) {
 		z.WantError("Unlock before any Lock", locks.Unlock(z.Ctx(), "orders"), holdfast.ErrNotHeld)
 		z.WantError("Lock", locks.Lock(z.Ctx(), "orders"), nil)
 		if ok, err := locks.TryLock(z.Ctx(), "orders"); ok || err != nil {
-			z.Errorf("TryLock: got %v %v, want false", ok, err)
+			z.Errorf("TryLock: got %v, %v, want false", ok, err)
 		}
 		if ok, err := locks.TryLock(z.Ctx(), "stock"); !ok || err != nil {
-			z.Errorf("TryLock of another one: got %v %v, want true", ok, err)
+			z.Errorf("TryLock of another name: got %v, %v, want true", ok, err)
 		}
 		z.WantError("Unlock", locks.Unlock(z.Ctx(), "stock"), nil)
 		z.WantError("Unlock", locks.Unlock(z.Ctx(), "orders"), nil)
-		z.WantError("Unlock once more", locks.Unlock(z.Ctx(), "orders"), holdfast.ErrNotHeld)
+		z.WantError("a second Unlock", locks.Unlock(z.Ctx(), "orders"), holdfast.ErrNotHeld)
 		z.WantError("Lock without a name", locks.Lock(z.Ctx(), ""), holdfast.ErrInvalidName)
-		z.WantError("TryLock with an option that is not possible", second(z.Client.NamedLocks(holdfast.WithRenewedLease(1)).TryLock(z.Ctx(), "orders")), holdfast.ErrInvalidDuration)
+		_, err := z.Client.NamedLocks(holdfast.WithRenewedLease(1)).TryLock(z.Ctx(), "orders")
+		z.WantError("TryLock with an invalid option", err, holdfast.ErrInvalidDuration)
 
-		r, all := new(fixture.OverlapCounter), sync.WaitGroup{}
+		sections, workers := new(fixture.OverlapCounter), sync.WaitGroup{}
 		for range 20 {
-			all.Go(func() {
+			workers.Go(func() {
 				for range 10 {
 					z.WantError("Lock", locks.Lock(z.Ctx(), "orders"), nil)
-					r.Enter()
-					r.Leave()
+					sections.Enter()
+					time.Sleep(redistest.RoundTrip) // lets other goroutines run
+					sections.Leave()
 					z.WantError("Unlock", locks.Unlock(z.Ctx(), "orders"), nil)
 				}
 			})
 		}
-		all.Wait()
-		if r.Overlaps.Load() > 0 || r.Turns.Load() != 200 {
-			z.Errorf("%d turns, %d overlaps", r.Turns.Load(), r.Overlaps.Load())
+		workers.Wait()
+		if sections.Overlaps.Load() > 0 || sections.Turns.Load() != 200 {
+			z.Errorf("got %d critical sections with %d overlaps, want 200 with 0", sections.Turns.Load(), sections.Overlaps.Load())
 		}
 		z.AwaitFree(fixture.Slack)
 	})
 }
 
-func second[T any](_ T, err error) error { return err }
-
-// A late Unlock after a loss ends the hold that was lost, and not that of the next caller.
-func TestNamedLocksAfterALoss(t *testing.T) {
+// A hold is lost, and another caller acquires the same name. The first Unlock ends the
+// lost hold and returns ErrLost, and the second one releases the lock.
+func TestNamedLocksUnlockAfterALossKeepsTheNextCallersHold(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t, holdfast.WithWatchdogTimeout(fixture.ShortLease))
@@ -62,7 +65,7 @@ func TestNamedLocksAfterALoss(t *testing.T) {
 		time.Sleep(fixture.ShortLease)
 		z.WantError("the late Unlock", locks.Unlock(z.Ctx(), "orders"), holdfast.ErrLost)
 		if !z.Exists("orders") {
-			z.Error("the next caller's lock is free")
+			z.Error("the next caller's lock is free, want it held")
 		}
 		z.WantError("the next caller's Unlock", locks.Unlock(z.Ctx(), "orders"), nil)
 		z.AwaitFree(fixture.Slack)

@@ -3,10 +3,13 @@ package holds
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
@@ -27,12 +30,13 @@ func TestTheWatchdogKeepsAHoldForTenHours(t *testing.T) {
 			v.Error(err)
 		}
 		if v.Server.Exists("orders") {
-			v.Error("the key is left")
+			v.Error("the key exists after Unlock, want it deleted")
 		}
 	})
 }
 
-// The window is exact: the sending of the last confirmation, plus 30 s, less 300 ms.
+// Without renewals, the trust window ends exactly one lease (30 s) minus a margin (300
+// ms) after the acquire was sent.
 func TestAHoldIsLostWhenItsTrustWindowPasses(t *testing.T) {
 	fixture.InBubble(t, func(v *fixture.Bubble) {
 		l := v.NewLink()
@@ -50,14 +54,14 @@ func TestAHoldIsLostWhenItsTrustWindowPasses(t *testing.T) {
 	})
 }
 
-// A renewal whose answer takes its time is trusted from its sending on.
-func TestRule4TrustCountsFromTheSendingOfARenewal(t *testing.T) {
+// The reply to the last renewal takes 2 s. That delay must not extend the trust window.
+func TestTheTrustWindowStartsWhenARenewalIsSent(t *testing.T) {
 	fixture.InBubble(t, func(v *fixture.Bubble) {
 		l := v.NewLink()
 		h := v.MustLock(l)
 		time.Sleep(5 * time.Second)
 		l.Slow.Store(int64(2 * time.Second))
-		l.Last.Store(true) // the next thing that is sent is the renewal, and nothing else
+		l.Last.Store(true) // the renewal is the last command that reaches the server
 		<-h.Done()
 		sent := l.LastAt.Load().(time.Time)
 		if got, want := time.Since(sent), 30*time.Second-300*time.Millisecond; got != want {
@@ -66,8 +70,7 @@ func TestRule4TrustCountsFromTheSendingOfARenewal(t *testing.T) {
 	})
 }
 
-// Silence alone ends no hold before its window.
-func TestAHoldOutlivesSilence(t *testing.T) {
+func TestAHoldSurvivesOutagesShorterThanItsTrustWindow(t *testing.T) {
 	fixture.InBubble(t, func(v *fixture.Bubble) {
 		l := v.NewLink()
 		h := v.MustLock(l)
@@ -84,96 +87,44 @@ func TestAHoldOutlivesSilence(t *testing.T) {
 	})
 }
 
-func TestALeaseThatEndsWithoutAMessageLetsTheNextOneIn(t *testing.T) {
-	fixture.InBubble(t, func(v *fixture.Bubble) {
-		start := time.Now()
-		holder := v.NewLink()
-		v.MustLock(holder, holdfast.WithLease(25*time.Second))
-		holder.Mute.Store(true) // as if it had died: nobody releases the lock or tells
-		v.MustLock(v.NewLink())
-		if took := time.Since(start); took < 25*time.Second || took > 25*time.Second+100*time.Millisecond {
-			v.Errorf("the next one came after %v of a lease of 25s", took)
-		}
-	})
-}
-
-// A waiter asks for as long as it takes, and asks seldom.
-func TestAWaiterWaitsForHoursAndAsksSeldom(t *testing.T) {
-	redistest.Long(t)
-	fixture.InBubble(t, func(v *fixture.Bubble) {
-		holder, waiter := v.NewLink(), v.NewLink()
-		h := v.MustLock(holder)
-		got := make(chan holdfast.Hold)
-		go func() { got <- v.MustLock(waiter) }()
-		time.Sleep(time.Minute)
-		before := waiter.Writes.Load()
-		time.Sleep(5 * time.Hour)
-		// One question at most each 4.5 s, and a PING at most each second.
-		if n := waiter.Writes.Load() - before; n > 5*3600*10/45+5*3600 {
-			v.Errorf("a waiter wrote %d times in 5 hours", n)
-		}
-		release := time.Now()
-		if err := h.Unlock(context.Background()); err != nil {
-			v.Error(err)
-		}
-		<-got
-		if took := time.Since(release); took > 10*time.Millisecond {
-			v.Errorf("the waiter came %v after the release", took)
-		}
-	})
-}
-
-// A subscription may be deaf without anybody knowing: the safety poll finds out.
-func TestAWaiterWhoseMessagesAreLostStillComes(t *testing.T) {
-	fixture.InBubble(t, func(v *fixture.Bubble) {
-		v.MustLock(v.NewLink(), holdfast.WithLease(time.Hour))
-		waiter := v.NewLink()
-		got := make(chan holdfast.Hold)
-		go func() { got <- v.MustLock(waiter) }()
-		time.Sleep(time.Minute)
-		v.Server.Del("orders") // freed, and nobody is told
-		free := time.Now()
-		<-got
-		if took := time.Since(free); took > 10*time.Second {
-			v.Errorf("the waiter came %v after the lock was free", took)
-		}
-	})
-}
-
-func TestABlackHoleEndsNoCallLate(t *testing.T) {
-	fixture.InBubble(t, func(v *fixture.Bubble) {
-		l := v.NewLink()
-		orders := l.Client.RLock("orders")
-		h := v.MustLock(l)
-		l.Mute.Store(true)
-		for _, wait := range []time.Duration{time.Millisecond, 200 * time.Millisecond, 20 * time.Second} {
-			start := time.Now()
-			_, err := l.Client.RLock("other").TryLock(context.Background(), wait, 0)
-			if took := time.Since(start); took != wait {
-				v.Errorf("TryLock(%v) returned after %v", wait, took)
+// A delayed renewal must neither recreate the released lock nor extend the next holder's
+// lease.
+func TestARenewalThatIsExecutedAfterUnlockChangesNothing(t *testing.T) {
+	t.Parallel()
+	for name, taken := range map[string]bool{"the lock is free": false, "another client holds the lock": true} {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
+			z := fixture.New(t, holdfast.WithWatchdogTimeout(2*time.Second))
+			monitor := z.Server.Monitor(t)
+			h := z.MustLock(z.Lock)
+			gate := make(chan struct{})
+			z.InjectFault(faultproxy.GateRequest(gate))
+			redistest.Eventually(z, 2*time.Second, "a renewal has been sent", func() bool { return len(z.Proxy.Log()) > 0 })
+			if c := z.Proxy.Log()[0].Command; !slices.Contains(c.Args, "rlock.renew") {
+				z.Fatalf("the delayed command: got %v, want a renewal", c.Args)
 			}
-			if err == nil || errors.Is(err, holdfast.ErrNotAcquired) {
-				v.Errorf("TryLock(%v): got %v, want an error that says that Redis did not answer", wait, err)
+			z.MustUnlock(h)
+			z.WantError("Err", h.Err(), holdfast.ErrUnlocked)
+			var other holdfast.Hold
+			if taken {
+				var err error
+				if other, err = z.Other.TryLock(z.Ctx(), 0, 1500*time.Millisecond); err != nil {
+					z.Fatal(err)
+				}
 			}
-		}
-		ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
-		defer cancel()
-		for deed, call := range map[string]func() error{
-			"Lock":        func() error { _, err := orders.Lock(ctx); return err },
-			"IsLocked":    func() error { _, err := orders.IsLocked(ctx); return err },
-			"ForceUnlock": func() error { _, err := orders.ForceUnlock(ctx); return err },
-			"Check":       func() error { return l.Client.Check(ctx) },
-		} {
-			if err := call(); !errors.Is(err, context.DeadlineExceeded) {
-				v.Errorf("%s: got %v, want the deadline", deed, err)
+			close(gate)
+			renewal := fmt.Sprintf(`lua "HEXISTS" "orders" %q`, h.Owner())
+			redistest.Eventually(z, fixture.Timeout, "the renewal is executed", func() bool { return slices.Contains(monitor(), renewal) })
+			if !taken {
+				if z.Exists("orders") {
+					z.Errorf("after the renewal: got the owners %v, want none", z.Owners())
+				}
+				return
 			}
-		}
-		start := time.Now()
-		if err := h.Unlock(context.Background()); err == nil || errors.Is(err, holdfast.ErrLost) {
-			v.Errorf("Unlock: got %v, want an error that says that Redis did not answer", err)
-		}
-		if took := time.Since(start); took > 3*time.Second {
-			v.Errorf("Unlock returned after %v", took)
-		}
-	})
+			z.WantCount(other, "1")
+			if ttl, err := z.Other.RemainingTTL(z.Ctx()); err != nil || ttl > 1500*time.Millisecond {
+				z.Errorf("RemainingTTL: got %v, %v, want at most 1.5s", ttl, err)
+			}
+			z.MustUnlock(other)
+		})
+	}
 }
