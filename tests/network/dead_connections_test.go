@@ -16,27 +16,29 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// A site is a server whose connections can die without the client being told.
-type site struct {
-	client *holdfast.Client
-	direct *holdfast.Client // whose connections live
-	die    func()
+// A breakableServer is a server whose connections can die without the client noticing.
+type breakableServer struct {
+	client           *holdfast.Client
+	direct           *holdfast.Client // has ordinary connections
+	breakConnections func()           // breaks all current connections of client
 }
 
-// Over TLS go-redis cannot see that a server, or a balancer before it, has closed a connection.
-func closedSite(z *fixture.Env) site {
+// newTLSServer returns a server that closes its connections. Over TLS, go-redis cannot
+// detect that an idle connection was closed.
+func newTLSServer(z *fixture.Env) breakableServer {
 	a := newAuthority(z.T)
 	server, addr := startTLS(z.T, a)
 	encrypted := func(o *redis.Options) { o.TLSConfig = &tls.Config{RootCAs: a.pool} }
-	return site{z.NewClient(z.Dial(addr, encrypted)), z.NewClient(z.Dial(server.Addr())), func() {
+	return breakableServer{z.NewClient(z.Dial(addr, encrypted)), z.NewClient(z.Dial(server.Addr())), func() {
 		if err := server.Do(z.Ctx(), "CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes").Err(); err != nil {
 			z.Fatal(err)
 		}
 	}}
 }
 
-// opaqueSite is closedSite in virtual time: like TLS, it hides the socket from go-redis.
-func opaqueSite(z *fixture.Env) site {
+// newOpaqueServer is like newTLSServer for virtual time. It hides the socket from
+// go-redis, as TLS does.
+func newOpaqueServer(z *fixture.Env) breakableServer {
 	server := redistest.Start(z.T)
 	proxy := faultproxy.New(z.T, server.Addr(), 1)
 	opaque := func(o *redis.Options) {
@@ -45,29 +47,30 @@ func opaqueSite(z *fixture.Env) site {
 			return struct{ net.Conn }{conn}, err
 		}
 	}
-	return site{z.NewClient(z.Dial(proxy.Addr(), opaque)), z.NewClient(z.Dial(server.Addr())), proxy.KillAll}
+	return breakableServer{z.NewClient(z.Dial(proxy.Addr(), opaque)), z.NewClient(z.Dial(server.Addr())), proxy.KillAll}
 }
 
-// Nobody can see that a firewall has forgotten a connection.
-func forgottenSite(z *fixture.Env) site {
+// newFirewalledServer returns a server behind a firewall that forgets its connections,
+// and silently drops their packets.
+func newFirewalledServer(z *fixture.Env) breakableServer {
 	server := redistest.Start(z.T)
 	proxy := faultproxy.New(z.T, server.Addr(), 1)
-	patient := func(o *redis.Options) { o.ReadTimeout = 0 } // go-redis's default, longer than a single attempt lasts
-	return site{z.NewClient(z.Dial(proxy.Addr(), patient)), z.NewClient(z.Dial(server.Addr())), func() {
+	defaultTimeout := func(o *redis.Options) { o.ReadTimeout = 0 } // longer than a single attempt may take
+	return breakableServer{z.NewClient(z.Dial(proxy.Addr(), defaultTimeout)), z.NewClient(z.Dial(server.Addr())), func() {
 		for _, number := range proxy.Conns() {
 			proxy.BlackHoleOne(number)
 		}
 	}}
 }
 
-// A job that runs now and then makes one attempt, after its connections have been idle for long and died of it. It gets the
-// lock each time, and so does everything else that it asks, whatever the kind of lock.
-func TestHazardIdleConnectionsHaveDied(t *testing.T) {
+// A scheduled job makes a single attempt after its idle connections have died. That
+// attempt and every other operation must succeed on a new connection, for each lock type.
+func TestEveryOperationSucceedsAfterIdleConnectionsHaveDied(t *testing.T) {
 	t.Parallel()
-	test := func(t *testing.T, open func(z *fixture.Env) site) {
+	test := func(t *testing.T, open func(z *fixture.Env) breakableServer) {
 		z := &fixture.Env{T: t}
-		sites := []site{open(z), open(z), open(z)}
-		c := sites[0].client
+		servers := []breakableServer{open(z), open(z), open(z)}
+		c := servers[0].client
 		for kind, newLock := range map[string]func(c *holdfast.Client) holdfast.Lock{
 			"plain": func(c *holdfast.Client) holdfast.Lock { return c.RLock("plain") },
 			"fair":  func(c *holdfast.Client) holdfast.Lock { return c.FairLock("fair") },
@@ -76,23 +79,24 @@ func TestHazardIdleConnectionsHaveDied(t *testing.T) {
 			},
 			"multi": func(c *holdfast.Client) holdfast.Lock { return c.MultiLock(c.RLock("a"), c.FairLock("b")) },
 		} {
-			onDeadConnections(z, kind, sites[:1], newLock(c), newLock(sites[0].direct))
+			runOnDeadConnections(z, kind, servers[:1], newLock(c), newLock(servers[0].direct))
 		}
 		if !simnet.Virtual() {
 			return // a quorum member would have to finish a TLS handshake in 500 ms
 		}
-		red := func(client func(site) *holdfast.Client) holdfast.Lock {
-			return c.RedLock(client(sites[0]).RLock("red"), client(sites[1]).RLock("red"), client(sites[2]).RLock("red"))
+		quorum := func(client func(breakableServer) *holdfast.Client) holdfast.Lock {
+			return c.RedLock(client(servers[0]).RLock("red"), client(servers[1]).RLock("red"), client(servers[2]).RLock("red"))
 		}
-		onDeadConnections(z, "quorum", sites, red(func(s site) *holdfast.Client { return s.client }), red(func(s site) *holdfast.Client { return s.direct }))
+		runOnDeadConnections(z, "quorum", servers, quorum(func(s breakableServer) *holdfast.Client { return s.client }), quorum(func(s breakableServer) *holdfast.Client { return s.direct }))
 	}
-	redistest.RunVirtual(t, "forgotten", func(t *testing.T) { test(t, forgottenSite) })
-	redistest.RunVirtual(t, "closed", func(t *testing.T) { test(t, opaqueSite) })
-	t.Run("closed under TLS", func(t *testing.T) { test(t, closedSite) })
+	redistest.RunVirtual(t, "dropped by a firewall", func(t *testing.T) { test(t, newFirewalledServer) })
+	redistest.RunVirtual(t, "closed", func(t *testing.T) { test(t, newOpaqueServer) })
+	t.Run("closed under TLS", func(t *testing.T) { test(t, newTLSServer) })
 }
 
-// onDeadConnections asks a lock everything once, each time on connections that have just died.
-func onDeadConnections(z *fixture.Env, kind string, sites []site, l, other holdfast.Lock) {
+// runOnDeadConnections calls each operation of l once, and breaks all connections before
+// each call. other is the same lock on working connections.
+func runOnDeadConnections(z *fixture.Env, kind string, servers []breakableServer, l, other holdfast.Lock) {
 	z.Helper()
 	var hold holdfast.Hold
 	for _, step := range []struct {
@@ -116,7 +120,7 @@ func onDeadConnections(z *fixture.Env, kind string, sites []site, l, other holdf
 			return l.Do(ctx, func(context.Context) error { return nil }, holdfast.WithWait(0))
 		}},
 		{"waiting", func(ctx context.Context) error {
-			// Several locks at once are asked for on whichever connection, if the server was heard a moment ago.
+			// After a recent reply, a batch of acquires may use any connection.
 			h, err := l.TryLock(ctx, 5*time.Second, time.Minute)
 			if err != nil {
 				return err
@@ -130,14 +134,14 @@ func onDeadConnections(z *fixture.Env, kind string, sites []site, l, other holdf
 			}
 			freed, err := l.ForceUnlock(ctx)
 			if err == nil && !freed {
-				z.Errorf("%s: ForceUnlock found nobody", kind)
+				z.Errorf("%s: ForceUnlock: got false, want true", kind)
 			}
 			_ = h.Unlock(ctx) // ErrLost
 			return err
 		}},
 	} {
-		for _, s := range sites {
-			s.die()
+		for _, s := range servers {
+			s.breakConnections()
 		}
 		if err := step.do(z.Ctx()); err != nil {
 			z.Errorf("%s: %s on dead connections: %v", kind, step.name, err)
@@ -146,9 +150,9 @@ func onDeadConnections(z *fixture.Env, kind string, sites []site, l, other holdf
 	}
 }
 
-// A firewall starts anew and forgets all connections, of which there are many because the Redis client had much else to do. A
-// hold is renewed on one that works, long before each of the dead ones has been tried.
-func TestHazardAHoldOutlivesAllConnections(t *testing.T) {
+// A firewall restarts and forgets all 25 idle connections of the pool. The renewal must
+// reach a working connection without waiting for each dead one to time out.
+func TestAHoldSurvivesTheLossOfAllPooledConnections(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		const lease, idle = 6 * time.Second, 25
@@ -170,16 +174,16 @@ func TestHazardAHoldOutlivesAllConnections(t *testing.T) {
 		}
 		select {
 		case <-h.Done():
-			t.Errorf("the server can be reached, and the hold is over: %v", h.Err())
+			t.Errorf("the hold ended with %v, want it renewed on a new connection", h.Err())
 		case <-time.After(lease + lease/4):
 		}
 		z.WantError("Unlock", h.Unlock(z.Ctx()), nil)
 	})
 }
 
-// The way to the server is cut for a while, also for connections that are dialled meanwhile. Renewals do not wait for what
-// those may still say.
-func TestHazardAHoldOutlivesABlackHole(t *testing.T) {
+// The partition also swallows the connections that are dialed during it. Once it heals, a
+// renewal must not wait for replies on those connections.
+func TestAHoldSurvivesAPartitionOfHalfItsLease(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		const lease = 6 * time.Second
@@ -188,11 +192,11 @@ func TestHazardAHoldOutlivesABlackHole(t *testing.T) {
 		rdb := z.Dial(z.Proxy.Addr(), func(o *redis.Options) { o.ReadTimeout = lease })
 		h := z.MustLock(z.NewClient(rdb, holdfast.WithWatchdogTimeout(lease)).RLock("orders"))
 		z.Proxy.BlackHole(true)
-		time.Sleep(lease / 2) // renewals are under way from a third of it on
+		time.Sleep(lease / 2) // renewals start after a third of the lease
 		z.Proxy.BlackHole(false)
 		select {
 		case <-h.Done():
-			t.Errorf("the server can be reached again for half of the lease, and the hold is over: %v", h.Err())
+			t.Errorf("the hold ended with %v, want it renewed after the partition", h.Err())
 		case <-time.After(lease + lease/4):
 		}
 		z.WantError("Unlock", h.Unlock(z.Ctx()), nil)

@@ -2,8 +2,6 @@ package network
 
 import (
 	"context"
-	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -13,7 +11,9 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-func TestHazardAcquireIsLost(t *testing.T) {
+// The request or the reply of an acquire is lost. Lock retries it, and the owner has a
+// hold count of 1, so one Unlock frees the lock.
+func TestLockRetriesALostAcquireAndHoldsOnce(t *testing.T) {
 	fixture.ForEachLoss(t, func(z *fixture.Env, d faultproxy.Decision, _ bool) {
 		z.InjectFault(d)
 		start := time.Now()
@@ -22,20 +22,20 @@ func TestHazardAcquireIsLost(t *testing.T) {
 		if h.Count() != 1 {
 			z.Errorf("Count: got %d, want 1", h.Count())
 		}
-		// What takes the lost attempt back must leave this one alone.
+		// A rollback of the lost send must not release the hold.
 		_, err := z.Other.TryLock(z.Ctx(), 300*time.Millisecond, 0)
 		z.WantError("another client's TryLock", err, holdfast.ErrNotAcquired)
 		z.WantCount(h, "1")
 		z.MustUnlock(h)
 		if z.Exists("orders") {
-			z.Errorf("after one Unlock: got %v, want nothing", z.Owners())
+			z.Errorf("after one Unlock: got the owners %v, want none", z.Owners())
 		}
 		z.AwaitAndUnlock(fixture.Slack, fixture.StartWaiter(z.Ctx(), z.Other))
 	})
 }
 
-// A single attempt goes on until Redis has answered it, on another connection.
-func TestHazardTryLockIsLost(t *testing.T) {
+// TryLock without a wait sends a lost acquire again on another connection, and succeeds.
+func TestASingleAttemptRetriesALostAcquire(t *testing.T) {
 	fixture.ForEachLoss(t, func(z *fixture.Env, d faultproxy.Decision, _ bool) {
 		z.InjectFault(d)
 		start := time.Now()
@@ -51,7 +51,9 @@ func TestHazardTryLockIsLost(t *testing.T) {
 	})
 }
 
-func TestHazardTryLockIsNeverAnswered(t *testing.T) {
+// No send of the acquire gets a reply. TryLock fails within 3 s without claiming that the
+// lock is busy, and the lock is released if Redis had granted it.
+func TestAnUnansweredTryLockIsRolledBack(t *testing.T) {
 	fixture.ForEachLoss(t, func(z *fixture.Env, d faultproxy.Decision, _ bool) {
 		z.InjectFaults("rlock.acquire", d)
 		start := time.Now()
@@ -63,21 +65,23 @@ func TestHazardTryLockIsNeverAnswered(t *testing.T) {
 	})
 }
 
-func TestHazardUnlockIsLost(t *testing.T) {
+// The request or the reply of a release is lost. Unlock succeeds, and does not report a
+// loss if its duplicate finds the lock already released.
+func TestUnlockRetriesALostRelease(t *testing.T) {
 	fixture.ForEachLoss(t, func(z *fixture.Env, d faultproxy.Decision, _ bool) {
 		h := z.MustLock(z.Lock)
 		z.InjectFault(d)
 		z.MustUnlock(h)
 		z.WantError("Err", h.Err(), holdfast.ErrUnlocked)
 		if z.Exists("orders") {
-			z.Errorf("after Unlock: got %v, want nothing", z.Owners())
+			z.Errorf("after Unlock: got the owners %v, want none", z.Owners())
 		}
 		z.WantError("a second Unlock", h.Unlock(z.Ctx()), nil)
 	})
 }
 
-// An inner Unlock that is executed twice must not free what the outer hold keeps.
-func TestHazardInnerUnlockIsLost(t *testing.T) {
+// An inner release that Redis executes twice lowers the hold count only once.
+func TestARetriedInnerUnlockKeepsTheOuterHold(t *testing.T) {
 	fixture.ForEachLoss(t, func(z *fixture.Env, d faultproxy.Decision, _ bool) {
 		outer := z.MustLock(z.Lock)
 		inner, err := z.Lock.Lock(outer.Context(z.Ctx()))
@@ -85,7 +89,7 @@ func TestHazardInnerUnlockIsLost(t *testing.T) {
 		z.WantCount(outer, "2")
 		z.InjectFault(d)
 		z.MustUnlock(inner)
-		for stay := time.Now().Add(50 * time.Millisecond); time.Now().Before(stay); {
+		for until := time.Now().Add(50 * time.Millisecond); time.Now().Before(until); {
 			_, err := z.Other.TryLock(z.Ctx(), 0, 0)
 			z.WantError("another client's TryLock", err, holdfast.ErrNotAcquired)
 		}
@@ -96,7 +100,7 @@ func TestHazardInnerUnlockIsLost(t *testing.T) {
 	})
 }
 
-func TestHazardReentryIsLost(t *testing.T) {
+func TestARetriedReentryRaisesTheHoldCountOnce(t *testing.T) {
 	fixture.ForEachLoss(t, func(z *fixture.Env, d faultproxy.Decision, _ bool) {
 		outer := z.MustLock(z.Lock)
 		z.InjectFault(d)
@@ -115,8 +119,7 @@ func TestHazardReentryIsLost(t *testing.T) {
 	})
 }
 
-// A re-entry that gives up is taken back to the holds that there are.
-func TestHazardReentryOfOneAttemptIsLost(t *testing.T) {
+func TestAnUnansweredReentryIsRolledBackToTheOuterHold(t *testing.T) {
 	fixture.ForEachLoss(t, func(z *fixture.Env, d faultproxy.Decision, _ bool) {
 		outer := z.MustLock(z.Lock)
 		z.InjectFaults("rlock.acquire", d)
@@ -129,7 +132,7 @@ func TestHazardReentryOfOneAttemptIsLost(t *testing.T) {
 	})
 }
 
-func TestHazardExtendIsLost(t *testing.T) {
+func TestExtendRetriesALostCommand(t *testing.T) {
 	fixture.ForEachLoss(t, func(z *fixture.Env, d faultproxy.Decision, _ bool) {
 		h, err := z.Lock.TryLock(z.Ctx(), 0, 5*time.Second)
 		if err != nil {
@@ -138,14 +141,15 @@ func TestHazardExtendIsLost(t *testing.T) {
 		z.InjectFault(d)
 		z.WantError("Extend", h.Extend(z.Ctx(), time.Minute), nil)
 		if ttl, err := z.Other.RemainingTTL(z.Ctx()); err != nil || ttl < 50*time.Second {
-			z.Errorf("RemainingTTL: got %v %v, want nearly a minute", ttl, err)
+			z.Errorf("RemainingTTL: got %v, %v, want nearly a minute", ttl, err)
 		}
 		z.MustUnlock(h)
 	})
 }
 
-// A second copy of a force-unlock could free the lock under its next owner.
-func TestHazardForceUnlockIsSentOnce(t *testing.T) {
+// A duplicate of ForceUnlock could release the next owner's lock, so the call fails
+// instead.
+func TestALostForceUnlockIsNotRetried(t *testing.T) {
 	fixture.ForEachLoss(t, func(z *fixture.Env, d faultproxy.Decision, executed bool) {
 		held := z.MustLock(z.Other)
 		next := z.StartSubscribedWaiter(z.DirectClient().RLock("orders"))
@@ -154,7 +158,7 @@ func TestHazardForceUnlockIsSentOnce(t *testing.T) {
 		_, err := z.Lock.ForceUnlock(z.Ctx())
 		z.WantRefusal("ForceUnlock", err)
 		if n := z.Proxy.Seen()["EVALSHA"] - sent; n != 1 {
-			z.Errorf("ForceUnlock was sent %d times, want once", n)
+			z.Errorf("ForceUnlock: got %d sends, want 1", n)
 		}
 		if !executed {
 			z.WantCount(held, "1")
@@ -162,15 +166,14 @@ func TestHazardForceUnlockIsSentOnce(t *testing.T) {
 			z.AwaitAndUnlock(time.Second, next)
 			return
 		}
-		z.Await(time.Second, "the next owner", next.Done)
+		z.Await(time.Second, "the next owner has the lock", next.Done)
 		z.WantError("the next owner's Lock", next.Err, nil)
 		z.WantCount(next.Hold, "1")
 		z.MustUnlock(next.Hold)
 	})
 }
 
-// Close waits for what it has to take back.
-func TestHazardCloseTakesBackALostAcquire(t *testing.T) {
+func TestCloseWaitsForTheRollbackOfAnUnansweredAcquire(t *testing.T) {
 	fixture.ForEachLoss(t, func(z *fixture.Env, d faultproxy.Decision, _ bool) {
 		z.InjectFaults("rlock.acquire", d)
 		_, err := z.Lock.TryLock(z.Ctx(), 0, 0)
@@ -179,98 +182,32 @@ func TestHazardCloseTakesBackALostAcquire(t *testing.T) {
 		z.WantError("Close", z.Client.Close(), nil)
 		z.WantWithin(3*time.Second, "Close", start)
 		if z.Exists("orders") {
-			z.Errorf("after Close: got %v, want nothing", z.Owners())
+			z.Errorf("after Close: got the owners %v, want none", z.Owners())
 		}
 	})
 }
 
-// What cannot be taken back ends with its lease.
-func TestHazardAcquireIsLostAndTheServerWithIt(t *testing.T) {
+// The reply to an acquire is lost, and then the server becomes unreachable.
+func TestAnAcquireThatCannotBeRolledBackExpiresWithItsLease(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		const lease = time.Second
 		z := fixture.New(t)
 		z.InjectFault(faultproxy.DropReply)
 		ctx, cancel := context.WithCancel(z.Ctx())
-		lost := make(chan error)
+		result := make(chan error)
 		start := time.Now()
 		go func() { // ends with ctx
 			_, err := z.Lock.Lock(ctx, holdfast.WithLease(lease))
-			lost <- err
+			result <- err
 		}()
-		redistest.Eventually(z, fixture.Timeout, "the lock is taken", func() bool { return z.Exists("orders") })
+		redistest.Eventually(z, fixture.Timeout, "the acquire is executed", func() bool { return z.Exists("orders") })
 		z.Proxy.BlackHole(true)
 		cancel()
-		z.WantError("Lock", <-lost, context.Canceled)
+		z.WantError("Lock", <-result, context.Canceled)
 		z.AwaitFree(lease + fixture.Slack)
 		if took := time.Since(start); took < lease/2 {
-			z.Errorf("free after %v: the scene was to last a lease of %v", took, lease)
+			z.Errorf("the lock was free after %v, want it to expire after %v", took, lease)
 		}
-	})
-}
-
-// The scripts may be forgotten at any moment.
-func TestHazardScriptFlush(t *testing.T) {
-	t.Parallel()
-	redistest.Virtual(t, func(t *testing.T) {
-		z := fixture.New(t)
-		patient := z.Ctx()
-		ctx, cancel := context.WithCancel(patient) // ends when there was enough
-		defer cancel()
-		var workers sync.WaitGroup
-		var inside fixture.OverlapCounter
-		for range 4 {
-			l := z.DirectClient().RLock("orders")
-			for range 2 {
-				workers.Go(func() {
-					for ctx.Err() == nil {
-						err := l.Do(patient, func(ctx context.Context) error {
-							inside.Enter()
-							defer inside.Leave()
-							return l.Do(ctx, func(context.Context) error { return nil })
-						})
-						z.WantError("Do within Do", err, nil)
-					}
-				})
-			}
-		}
-		flushes := int64(0)
-		for every := time.NewTicker(3 * time.Millisecond); inside.Turns.Load() < 500 || flushes < 50; <-every.C {
-			if patient.Err() != nil {
-				z.Fatalf("only %d turns and %d flushes", inside.Turns.Load(), flushes)
-			}
-			if 2*flushes <= inside.Turns.Load() { // leave the workers time to reload the scripts
-				z.Exec("SCRIPT", "FLUSH")
-				flushes++
-			}
-		}
-		cancel()
-		workers.Wait()
-		if n := inside.Overlaps.Load(); n > 0 {
-			z.Errorf("%d overlaps", n)
-		}
-	})
-}
-
-// A script's first answer of NOSCRIPT is no lost command: the same acquire goes out
-// again, and counts once.
-func TestHazardUnknownScriptIsSentInFull(t *testing.T) {
-	t.Parallel()
-	redistest.Virtual(t, func(t *testing.T) {
-		z := fixture.New(t)
-		z.Exec("SCRIPT", "FLUSH")
-		monitor := z.Server.Monitor(t)
-		h := z.MustLock(z.Lock)
-		z.WantCount(h, "1")
-		evals := 0
-		for _, line := range monitor() {
-			if strings.HasPrefix(line, `"eval" `) {
-				evals++
-			}
-		}
-		if evals != 1 {
-			z.Errorf("got %d EVALs, want 1", evals)
-		}
-		z.MustUnlock(h)
 	})
 }

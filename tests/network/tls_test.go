@@ -26,9 +26,10 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/internal/redistest/loopback"
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
+	"github.com/holdfast-go/holdfast/tracing"
 )
 
-// An authority signs certificates for as long as a test lasts.
+// An authority is a certificate authority for one test.
 type authority struct {
 	t    *testing.T
 	cert *x509.Certificate
@@ -40,14 +41,15 @@ func newAuthority(t *testing.T) *authority {
 	t.Helper()
 	a := &authority{t: t, pool: x509.NewCertPool()}
 	a.cert, a.key = a.sign(&x509.Certificate{
-		Subject: pkix.Name{CommonName: "a throw-away authority"},
+		Subject: pkix.Name{CommonName: "test authority"},
 		IsCA:    true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
 	})
 	a.pool.AddCert(a.cert)
 	return a
 }
 
-// sign makes a certificate: the authority's own, as long as it has none.
+// sign returns a new certificate and its key. The first one is self-signed, and becomes
+// the authority's own.
 func (a *authority) sign(template *x509.Certificate) (*x509.Certificate, *ecdsa.PrivateKey) {
 	a.t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -71,8 +73,9 @@ func (a *authority) sign(template *x509.Certificate) (*x509.Certificate, *ecdsa.
 	return cert, key
 }
 
-// files writes a certificate for 127.0.0.1 and its key.
-func (a *authority) files(dir string) (cert, key string) {
+// writeServerCert writes a certificate for 127.0.0.1 and its key, and returns their
+// paths.
+func (a *authority) writeServerCert(dir string) (cert, key string) {
 	a.t.Helper()
 	c, k := a.sign(&x509.Certificate{
 		Subject: pkix.Name{CommonName: "redis"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
@@ -91,7 +94,7 @@ func (a *authority) files(dir string) (cert, key string) {
 	return cert, key
 }
 
-// startTLS runs a server that speaks TLS at addr, and in the clear at its own address.
+// startTLS starts a server that accepts TLS at addr, and plaintext at its usual address.
 func startTLS(t *testing.T, a *authority) (server *redistest.Server, addr string) {
 	t.Helper()
 	redistest.NeedServer(t)
@@ -100,13 +103,13 @@ func startTLS(t *testing.T, a *authority) (server *redistest.Server, addr string
 		t.Fatal(err)
 	}
 	t.Cleanup(port.Close)
-	cert, key := a.files(t.TempDir())
+	cert, key := a.writeServerCert(t.TempDir())
 	server, err = redistest.Launch("--tls-port", strconv.Itoa(port.Number), "--tls-cert-file", cert, "--tls-key-file", key,
 		"--tls-auth-clients", "no", "--tls-ca-cert-file", cert)
-	// Old and new ones say it in different words.
+	// The message for missing TLS support depends on the version.
 	if err != nil && (strings.Contains(err.Error(), ">>> 'tls-port") || strings.Contains(err.Error(), "Failed finding TLS support")) {
 		if os.Getenv("HOLDFAST_REDIS_SERVER") == "" {
-			t.Fatal("this redis-server is built without TLS; to test without it all the same, name it in HOLDFAST_REDIS_SERVER: ", err)
+			t.Fatal("this redis-server is built without TLS; to skip the TLS tests, set its path in HOLDFAST_REDIS_SERVER: ", err)
 		}
 		t.Skip("this redis-server is built without TLS: ", err)
 	}
@@ -117,128 +120,122 @@ func startTLS(t *testing.T, a *authority) (server *redistest.Server, addr string
 	return server, port.Addr()
 }
 
-// Over TLS a lock works as in the clear: it is checked, taken, waited for by message,
-// renewed, released.
-func TestHazardTLS(t *testing.T) {
+// Check, acquire, renewal and release work over TLS, and so does the subscription: the
+// release message wakes a waiter.
+func TestLocksWorkOverTLS(t *testing.T) {
 	t.Parallel()
 	a := newAuthority(t)
 	server, addr := startTLS(t, a)
 	z := &fixture.Env{T: t, Server: server}
 	encrypted := func(o *redis.Options) { o.TLSConfig = &tls.Config{RootCAs: a.pool} }
 	const lease = redistest.ShortLease
-	client := func() *holdfast.Client {
-		return z.NewClient(z.Dial(addr, encrypted), holdfast.WithWatchdogTimeout(lease))
+	client := func(opts ...holdfast.Option) *holdfast.Client {
+		return z.NewClient(z.Dial(addr, encrypted), append(opts, holdfast.WithWatchdogTimeout(lease))...)
 	}
 	c := client()
 	z.WantError("Check", c.Check(z.Ctx()), nil)
 	h := z.MustLock(c.RLock("orders"))
 	select {
 	case <-h.Done():
-		z.Errorf("the hold ended: %v", h.Err())
-	case <-time.After(lease * 3 / 2): // it is renewed meanwhile
+		z.Errorf("the hold ended with %v, want it renewed", h.Err())
+	case <-time.After(lease * 3 / 2):
 	}
-	w := z.StartSubscribedWaiter(client().RLock("orders"))
+	r := fixture.NewRecorder()
+	w := z.StartSubscribedWaiter(client(r.Options()...).RLock("orders"))
+	r.AwaitEvent(t, tracing.EventWakeUp) // the subscription is confirmed
+	released := time.Now()
 	z.MustUnlock(h)
-	z.AwaitAndUnlock(0, w) // without the message it would come when the lease is over
+	z.AwaitAndUnlock(fixture.Timeout, w)
+	r.WantWokenByMessage(t, "the waiter", released)
 	z.AwaitFree(fixture.Slack)
 }
 
-// Who does not trust the server's certificate is told so at once. If one side speaks TLS
-// and the other does not, Redis says nothing that tells it from a server that is down: a
-// single attempt has its error, waiting goes on, and Check names the reason. Nothing
-// of this is ever taken for a lock that somebody else has.
-func TestHazardTLSIsRefused(t *testing.T) {
+// An untrusted certificate fails every call without a retry. If only one side uses TLS,
+// the server appears to be down: a single attempt fails, Lock keeps retrying, and Check
+// names the likely cause. No error matches ErrNotAcquired.
+func TestTLSMisconfigurationsAreReportedWithTheirCause(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
 	a := newAuthority(t)
 	server, addr := startTLS(t, a)
 	for _, row := range []struct {
-		name   string
-		addr   string
-		tls    *tls.Config
-		once   string        // what a single attempt says, and a call that waits when it is given up
-		waits  bool          // whether a call that waits goes on after that
-		checks string        // what Check says, ...
-		limit  time.Duration // ... in this time, where no answer ever comes
+		name         string
+		addr         string
+		tls          *tls.Config
+		lockErr      string        // part of the errors of TryLock and Lock
+		retries      bool          // whether Lock retries after that error
+		checkErr     string        // part of the error of Check
+		checkTimeout time.Duration // set if Check never gets a reply
 	}{{
-		name: "another authority", addr: addr, tls: &tls.Config{RootCAs: newAuthority(t).pool},
-		once:   "tls: failed to verify certificate: x509: certificate signed by unknown authority",
-		checks: "tls: failed to verify certificate: x509: certificate signed by unknown authority",
+		name: "unknown authority", addr: addr, tls: &tls.Config{RootCAs: newAuthority(t).pool},
+		lockErr:  "tls: failed to verify certificate: x509: certificate signed by unknown authority",
+		checkErr: "tls: failed to verify certificate: x509: certificate signed by unknown authority",
 	}, {
-		name: "another name", addr: addr, tls: &tls.Config{RootCAs: a.pool, ServerName: "redis.example.com"},
-		once:   "tls: failed to verify certificate: x509: ",
-		checks: "tls: failed to verify certificate: x509: ",
+		name: "wrong server name", addr: addr, tls: &tls.Config{RootCAs: a.pool, ServerName: "redis.example.com"},
+		lockErr:  "tls: failed to verify certificate: x509: ",
+		checkErr: "tls: failed to verify certificate: x509: ",
 	}, {
-		name: "in the clear to a TLS port", addr: addr,
-		once: "EOF", waits: true,
-		checks: "EOF: the server closed the connection; either it requires TLS and this client has no TLSConfig",
+		name: "plaintext to a TLS port", addr: addr,
+		lockErr: "EOF", retries: true,
+		checkErr: "EOF: the server closed the connection; either it requires TLS and this client has no TLSConfig",
 	}, {
-		name: "TLS to a port in the clear", addr: server.Addr(), tls: &tls.Config{RootCAs: a.pool},
-		once: "Redis did not answer in time", waits: true,
-		checks: "the server did not reply: context deadline exceeded; this client uses TLS, but the server may not",
-		limit:  time.Second,
+		name: "TLS to a plaintext port", addr: server.Addr(), tls: &tls.Config{RootCAs: a.pool},
+		lockErr: "Redis did not answer in time", retries: true,
+		checkErr:     "the server did not reply: context deadline exceeded; this client uses TLS, but the server may not",
+		checkTimeout: time.Second,
 	}} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
 			z := &fixture.Env{T: t, Server: server}
 			rdb := z.Dial(row.addr, func(o *redis.Options) {
 				o.TLSConfig = row.tls
-				// On a busy machine nothing but the attempt's own limit is to end it.
+				// Only the attempt's own timeout may end it, even on a busy machine.
 				o.ReadTimeout, o.DialerRetries = fixture.Timeout, 1
 			})
 			c := z.NewClient(rdb)
-			atOnce(z,
-				func() {
-					_, err := c.RLock("orders").TryLock(z.Ctx(), 0, 0)
-					z.WantRefusal("TryLock(0)", err, row.once)
-				},
-				func() { goesOn(z, rdb, row.waits, row.once) },
-				func() {
-					ctx := z.Ctx()
-					if row.limit > 0 {
-						limited, cancel := context.WithTimeout(ctx, row.limit)
-						defer cancel()
-						ctx = limited
-					}
-					want := "check: " + row.addr + ": " + row.checks
-					if err := c.Check(ctx); err == nil || !strings.Contains(err.Error(), want) {
-						z.Errorf("Check: got %v, want it to say %q", err, want)
-					}
-				},
-			)
+			var calls sync.WaitGroup
+			calls.Go(func() {
+				_, err := c.RLock("orders").TryLock(z.Ctx(), 0, 0)
+				z.WantRefusal("TryLock(0)", err, row.lockErr)
+			})
+			calls.Go(func() { wantLockError(z, rdb, row.lockErr, row.retries) })
+			calls.Go(func() {
+				ctx := z.Ctx()
+				if row.checkTimeout > 0 {
+					limited, cancel := context.WithTimeout(ctx, row.checkTimeout)
+					defer cancel()
+					ctx = limited
+				}
+				want := "check: " + row.addr + ": " + row.checkErr
+				if err := c.Check(ctx); err == nil || !strings.Contains(err.Error(), want) {
+					z.Errorf("Check: got %v, want an error that contains %q", err, want)
+				}
+			})
+			calls.Wait()
 		})
 	}
 }
 
-// goesOn calls Lock, and gives up when it is about to ask again. It ends with these words, by
-// itself unless it is one that waits.
-func goesOn(z *fixture.Env, rdb redis.UniversalClient, waits bool, says string) {
+// wantLockError calls Lock, and cancels it if it is about to retry. It checks that the
+// error contains message, and whether Lock would have retried.
+func wantLockError(z *fixture.Env, rdb redis.UniversalClient, message string, wantRetry bool) {
 	z.Helper()
 	ctx, cancel := context.WithCancel(z.Ctx())
 	defer cancel()
-	c := z.NewClient(rdb, holdfast.WithRetry(holdfast.PolicyOf(func() askedForAPause { return askedForAPause(cancel) })))
+	c := z.NewClient(rdb, holdfast.WithRetry(holdfast.PolicyOf(func() onRetry { return onRetry(cancel) })))
 	_, err := c.RLock("orders").Lock(ctx)
-	z.WantRefusal("Lock", err, says)
-	if ended := errors.Is(err, context.Canceled); ended != waits {
-		z.Errorf("Lock: got %v, want it to wait: %v", err, waits)
+	z.WantRefusal("Lock", err, message)
+	if retried := errors.Is(err, context.Canceled); retried != wantRetry {
+		z.Errorf("Lock: got %v and retried=%v, want retried=%v", err, retried, wantRetry)
 	}
 }
 
-// askedForAPause is a policy that tells when it is asked.
-type askedForAPause func()
+// An onRetry is a retry policy that calls itself before each retry, and never delays.
+type onRetry func()
 
-func (told askedForAPause) Reset() {}
+func (onRetry) Reset() {}
 
-func (told askedForAPause) NextBackOff() time.Duration {
-	told()
+func (f onRetry) NextBackOff() time.Duration {
+	f()
 	return 0
-}
-
-// atOnce runs these beside each other, and waits for all.
-func atOnce(z *fixture.Env, deeds ...func()) {
-	var all sync.WaitGroup
-	for _, deed := range deeds {
-		all.Go(deed)
-	}
-	all.Wait()
 }
