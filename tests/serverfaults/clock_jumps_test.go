@@ -9,10 +9,10 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// The server's clock jumps forward over the end of a lease: somebody else gets the lock
-// early, and the holder is told at its next renewal. One with a lease of its own is told
-// when it asks, or at the end of its window. Nobody takes the new owner's lock away.
-func TestHazardServerClockJumpsForward(t *testing.T) {
+// Another client acquires the lock early. The first holder detects the loss at its next
+// renewal, or at the end of a fixed lease, and its Unlock does not release the new
+// holder's lock.
+func TestAHoldIsLostIfTheServersClockJumpsPastItsLease(t *testing.T) {
 	t.Parallel()
 	const lease = 1500 * time.Millisecond
 	for _, row := range []struct {
@@ -21,7 +21,7 @@ func TestHazardServerClockJumpsForward(t *testing.T) {
 		bound time.Duration
 	}{
 		{"watchdog", nil, lease / 3},
-		{"a lease of its own", []holdfast.AcquireOption{holdfast.WithLease(lease)}, lease},
+		{"fixed lease", []holdfast.AcquireOption{holdfast.WithLease(lease)}, lease},
 	} {
 		redistest.RunVirtual(t, row.name, func(t *testing.T) {
 			server, clock := redistest.StartWithClock(t)
@@ -29,29 +29,29 @@ func TestHazardServerClockJumpsForward(t *testing.T) {
 			h := z.MustLock(z.Lock, row.opts...)
 			z.SetClock(clock, fixture.ClockJump)
 			jumped := time.Now()
-			theirs, err := z.Other.TryLock(z.Ctx(), 0, 10*time.Second)
+			other, err := z.Other.TryLock(z.Ctx(), 0, 10*time.Second)
 			if err != nil {
 				z.Fatalf("TryLock after the jump: %v", err)
 			}
 			z.Await(row.bound, "the hold is lost", h.Done())
-			z.WantWithin(row.bound, "to learn of it", jumped)
+			z.WantWithin(row.bound, "detecting the loss", jumped)
 			z.WantError("the hold", h.Err(), holdfast.ErrLost)
 			z.WantError("Unlock", h.Unlock(z.Ctx()), holdfast.ErrLost)
-			z.WantCount(theirs, "1")
-			z.MustUnlock(theirs)
+			z.WantCount(other, "1")
+			z.MustUnlock(other)
 		})
 	}
 }
 
-// A jump forward by less than what is left of the lease is made good by the next renewal.
-func TestHazardServerClockJumpsForwardALittle(t *testing.T) {
+// The jump is shorter than the remaining lease, so the next renewal restores the lease.
+func TestAHoldSurvivesASmallForwardJumpOfTheServersClock(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		const lease = 3 * time.Second
 		server, clock := redistest.StartWithClock(t)
 		z := fixture.NewOn(t, server, holdfast.WithWatchdogTimeout(lease))
 		h := z.MustLock(z.Lock)
-		z.SetClock(clock, lease/2) // renewed at a third
+		z.SetClock(clock, lease/2) // the renewal is due after a third of the lease
 		_, err := z.Other.TryLock(z.Ctx(), lease*2/3, 0)
 		z.WantError("another client's TryLock", err, holdfast.ErrNotAcquired)
 		z.WantError("the hold", h.Err(), nil)
@@ -60,9 +60,8 @@ func TestHazardServerClockJumpsForwardALittle(t *testing.T) {
 	})
 }
 
-// The server's clock jumps back: who holds goes on holding, and who waits is told by
-// the message as ever.
-func TestHazardServerClockJumpsBack(t *testing.T) {
+// The hold is still renewed, and its release still wakes the waiter.
+func TestABackwardJumpOfTheServersClockAffectsNeitherHolderNorWaiter(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		server, clock := redistest.StartWithClock(t)
@@ -72,8 +71,8 @@ func TestHazardServerClockJumpsBack(t *testing.T) {
 		z.SetClock(clock, -fixture.ClockJump)
 		select {
 		case <-h.Done():
-			z.Errorf("the hold ended: %v", h.Err())
-		case <-time.After(2 * fixture.ShortLease): // it is renewed meanwhile
+			z.Errorf("the hold ended with %v, want it renewed", h.Err())
+		case <-time.After(2 * fixture.ShortLease):
 		}
 		z.WantCount(h, "1")
 		z.MustUnlock(h)
@@ -82,9 +81,9 @@ func TestHazardServerClockJumpsBack(t *testing.T) {
 	})
 }
 
-// A lock that nobody releases stays for as long as the clock jumped back, and its lease,
-// unless somebody ends it by force.
-func TestHazardHolderIsKilledAndServerClockJumpsBack(t *testing.T) {
+// The lock stays for its lease plus the size of the jump. ForceUnlock releases it, and
+// wakes the waiter.
+func TestABackwardJumpOfTheServersClockProlongsADeadHoldersLock(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		server, clock := redistest.StartWithClock(t)
@@ -96,15 +95,15 @@ func TestHazardHolderIsKilledAndServerClockJumpsBack(t *testing.T) {
 		crash()
 		select {
 		case <-w.Done:
-			z.Errorf("the waiter came before the lease was over: %v", w.Err)
-		case <-time.After(2 * fixture.ShortLease): // how long it would have been without the jump
+			z.Errorf("Lock returned %v before the prolonged lease expired, want it to wait", w.Err)
+		case <-time.After(2 * fixture.ShortLease): // without the jump, the lease would have expired
 		}
 		ttl, err := z.Other.RemainingTTL(z.Ctx())
 		if err != nil || ttl <= fixture.ClockJump-3*time.Second || ttl > fixture.ClockJump+fixture.ShortLease {
-			z.Errorf("RemainingTTL: got %v %v, want what is left of %v", ttl, err, fixture.ClockJump+fixture.ShortLease)
+			z.Errorf("RemainingTTL: got %v, %v, want the rest of %v", ttl, err, fixture.ClockJump+fixture.ShortLease)
 		}
 		if freed, err := z.Other.ForceUnlock(z.Ctx()); err != nil || !freed {
-			z.Errorf("ForceUnlock: got %v %v, want true", freed, err)
+			z.Errorf("ForceUnlock: got %v, %v, want true", freed, err)
 		}
 		z.AwaitAndUnlock(fixture.Slack, w)
 	})

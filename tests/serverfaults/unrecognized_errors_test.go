@@ -14,20 +14,24 @@ import (
 	"github.com/holdfast-go/holdfast/tests/locktest"
 )
 
-// injecting returns a client of server whose commands pass through injector.
-func injecting(z *fixture.Env, server *redistest.Server, injector *fixture.ErrorInjector) *holdfast.Client {
+// clientWithInjector returns a client of server whose commands pass through injector.
+func clientWithInjector(z *fixture.Env, server *redistest.Server, injector *fixture.ErrorInjector) *holdfast.Client {
 	rdb := z.Dial(server.Addr())
 	rdb.AddHook(injector)
 	return z.NewClient(rdb)
 }
 
+// wantUnrecognized fails the test unless err matches both ErrUnavailable and the injected
+// error reply.
 func wantUnrecognized(z *fixture.Env, operation string, err error) {
 	z.Helper()
 	z.WantError(operation, err, holdfast.ErrUnavailable)
 	z.WantError(operation, err, fixture.UnknownError)
 }
 
-func TestHazardUnrecognizedErrorOfAnAcquire(t *testing.T) {
+// Redis executes an acquire, but its reply is an error that the client does not know. The
+// client rolls the acquire back, and a waiting call retries for about 10 s.
+func TestAnAcquireWithAnUnrecognizedErrorIsRolledBackAndRetried(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []locktest.Kind{fixture.PlainKind, fixture.FairKind, fixture.FencedKind, fixture.WriteKind, fixture.ReadKind, fixture.MultiKind, fixture.TwoServerMultiKind, fixture.QuorumKind} {
 		redistest.RunVirtual(t, kind.Name, func(t *testing.T) {
@@ -35,7 +39,7 @@ func TestHazardUnrecognizedErrorOfAnAcquire(t *testing.T) {
 			var failing, direct []*holdfast.Client
 			for range max(kind.Servers, 1) {
 				z.Server = redistest.Start(t)
-				failing, direct = append(failing, injecting(z, z.Server, injector)), append(direct, z.DirectClient())
+				failing, direct = append(failing, clientWithInjector(z, z.Server, injector)), append(direct, z.DirectClient())
 			}
 			names, competitor := []string{"orders", "stock"}, kind.New
 			if kind.NewConflicting != nil {
@@ -52,7 +56,7 @@ func TestHazardUnrecognizedErrorOfAnAcquire(t *testing.T) {
 			wantUnrecognized(z, "a single attempt", err)
 			wantRolledBack()
 
-			// The error may be permanent, so it ends a wait that has no deadline of its own.
+			// The error may be permanent, so it also ends a wait without a deadline.
 			start := time.Now()
 			_, err = lock.Lock(z.Ctx())
 			wantUnrecognized(z, "a wait", err)
@@ -68,12 +72,14 @@ func TestHazardUnrecognizedErrorOfAnAcquire(t *testing.T) {
 	}
 }
 
-func TestHazardUnrecognizedErrorOfOtherOperations(t *testing.T) {
+// The command may have been executed, so each operation retries or rolls back as it does
+// without a reply.
+func TestAnUnrecognizedErrorIsHandledLikeALostReply(t *testing.T) {
 	t.Parallel()
 	run := func(name, pattern string, test func(z *fixture.Env, c *holdfast.Client, left *atomic.Int64)) {
 		redistest.RunVirtual(t, name, func(t *testing.T) {
 			z, injector := &fixture.Env{T: t, Server: redistest.Start(t)}, &fixture.ErrorInjector{Pattern: pattern}
-			test(z, injecting(z, z.Server, injector), &injector.Left)
+			test(z, clientWithInjector(z, z.Server, injector), &injector.Left)
 		})
 	}
 	run("Unlock is retried and reports no loss", ".release", func(z *fixture.Env, c *holdfast.Client, left *atomic.Int64) {
@@ -105,8 +111,9 @@ func TestHazardUnrecognizedErrorOfOtherOperations(t *testing.T) {
 }
 
 // With cluster-allow-reads-when-down, a script starts during an outage and fails at its
-// first write, with a message other than CLUSTERDOWN.
-func TestHazardClusterIsDownButReadable(t *testing.T) {
+// first write, with a message other than CLUSTERDOWN. The client must recognize it as
+// temporary, so that waiters and holds survive the outage.
+func TestWaitersOutlastAClusterThatIsDownButReadable(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := &fixture.Env{T: t, Server: redistest.StartClusterNode(t)}
