@@ -83,8 +83,9 @@ func (e *Engine) LogAdvice(kind, server string, err error) {
 // checkStep runs one operation and prefixes its error with the step's name. A failure to
 // publish counts as an error.
 func (l *Lock) checkStep(ctx context.Context, name string, op func(publish string) script.Op) error {
-	reply, err := l.execOne(ctx, op)
-	if err == nil && l.resource.LogIfPublishFailed(reply) {
+	reply := l.execOne(ctx, op)
+	err := reply.Err
+	if l.resource.LogIfPublishFailed(reply) {
 		err = fmt.Errorf("%v", reply.Values[1])
 	}
 	if err != nil {

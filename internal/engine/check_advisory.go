@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -23,19 +24,17 @@ func (l *Lock) CheckAdvisoryQueue(ctx context.Context) error {
 	holder, next := r.NewOwner(lease), r.NewOwner(lease)
 	waiter := advisory.Waiter{Entry: r.Advisory.NewEntry(advisory.Exclusive, channel)}
 	defer func() { // whatever these leave behind expires
-		_, _ = l.execOne(ctx, func(publish string) script.Op { return r.AdvisoryQueue(publish).Leave(waiter.Entry) })
-		_, _ = l.execOne(ctx, func(publish string) script.Op { return l.driver.Release(r.Key, holder.ID, 0, publish) })
+		l.execOne(ctx, func(publish string) script.Op { return r.AdvisoryQueue(publish).Leave(waiter.Entry) })
+		l.execOne(ctx, func(publish string) script.Op { return l.driver.Release(r.Key, holder.ID, 0, publish) })
 	}()
 	err := l.checkStep(ctx, "acquire", func(string) script.Op { return l.driver.Acquire(r.Key, holder.ID, lease, 0) })
 	if err != nil {
 		return err
 	}
 	step := func(name string, op func(q advisory.Queue) script.Op) error {
-		reply, err := l.execOne(ctx, func(publish string) script.Op { return op(r.AdvisoryQueue(publish)) })
-		if _, status := advisory.SplitReply(reply); err == nil {
-			err = status.Err
-		}
-		if err != nil {
+		reply := l.execOne(ctx, func(publish string) script.Op { return op(r.AdvisoryQueue(publish)) })
+		_, status := advisory.SplitReply(reply)
+		if err := cmp.Or(reply.Err, status.Err); err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
 		return nil

@@ -6,25 +6,19 @@ import (
 	"strconv"
 
 	"github.com/holdfast-go/holdfast/internal/script"
-	"github.com/holdfast-go/holdfast/locking"
 )
 
 // LastToken runs op, which replies with a fencing token, and returns that token.
 func LastToken(ctx context.Context, l *Lock, op func(key string) script.Op) (int64, error) {
-	reply, err := l.execOne(ctx, func(string) script.Op { return op(l.resource.Key) })
-	var token int64
-	if err == nil {
-		token, err = ParseToken(reply)
-	}
-	if err != nil {
-		return 0, &locking.LockError{Op: "look at", Name: l.Name(), Err: err}
-	}
-	return token, nil
+	return query(ctx, l, "look at", op, ParseToken)
 }
 
 // ParseToken returns the fencing token at the end of a reply. It is sent as text because
 // Lua numbers are exact only up to 2^53. As in Redis, "+7" and "007" are not integers.
 func ParseToken(reply script.Reply) (int64, error) {
+	if reply.Err != nil {
+		return 0, reply.Err
+	}
 	var text string
 	if n := len(reply.Values); n > 0 {
 		text, _ = reply.Values[n-1].(string)

@@ -11,13 +11,13 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
-// execOne is execBatch for a single idempotent operation.
-func (l *Lock) execOne(ctx context.Context, op func(publish string) script.Op) (script.Reply, error) {
+// execOne is execBatch for a single idempotent operation. Any error is in the reply.
+func (l *Lock) execOne(ctx context.Context, op func(publish string) script.Op) script.Reply {
 	replies, err := l.execBatch(ctx, func(publish string) []script.Op { return []script.Op{op(publish)} }, true)
 	if err != nil {
-		return script.Reply{}, err
+		return script.Reply{Err: err}
 	}
-	return replies[0], replies[0].Err
+	return replies[0]
 }
 
 // execBatch is [backend.Backend.ExecWithRetries] for a lock that may be misconfigured.
@@ -70,30 +70,23 @@ func OwnerFromContext(ctx context.Context, l *Lock) *holding.Owner {
 // Query runs a read-only operation and returns the two integers of its reply. opName
 // names the operation in errors.
 func Query(ctx context.Context, l *Lock, opName string, op func(key string) script.Op) ([]int64, error) {
-	reply, err := l.execOne(ctx, func(string) script.Op { return op(l.resource.Key) })
-	var v []int64
-	if err == nil {
-		v, err = reply.Ints(2)
-	}
+	return query(ctx, l, opName, op, func(reply script.Reply) ([]int64, error) { return reply.Ints(2) })
+}
+
+// query is Query for any form of reply. parse must return the reply's error, if any.
+func query[T any](
+	ctx context.Context, l *Lock, opName string, op func(key string) script.Op, parse func(script.Reply) (T, error),
+) (T, error) {
+	result, err := parse(l.execOne(ctx, func(string) script.Op { return op(l.resource.Key) }))
 	if err != nil {
-		return nil, &locking.LockError{Op: opName, Name: l.Name(), Err: err}
+		err = &locking.LockError{Op: opName, Name: l.Name(), Err: err}
 	}
-	return v, nil
+	return result, err
 }
 
 // HolderOf returns the ID of the lock's owner, or ErrNotHeld if the lock is free.
 func HolderOf(ctx context.Context, l *Lock) (owner string, err error) {
-	reply, err := l.execOne(ctx, func(string) script.Op { return l.lockDriver.Holder(l.resource.Key) })
-	if err == nil {
-		owner, err = parseHolder(reply)
-	}
-	if script.IsPermissionDenied(err) {
-		err = fmt.Errorf("%w; reading a lock's owner requires the ACL permission for HKEYS", err)
-	}
-	if err != nil {
-		return "", &locking.LockError{Op: "look at", Name: l.Name(), Err: err}
-	}
-	return owner, nil
+	return query(ctx, l, "look at", func(key string) script.Op { return l.lockDriver.Holder(key) }, parseHolder)
 }
 
 // parseHolder parses the reply to LockDriver.Holder. It returns ErrNotHeld if the lock is
@@ -101,6 +94,8 @@ func HolderOf(ctx context.Context, l *Lock) (owner string, err error) {
 func parseHolder(reply script.Reply) (owner string, err error) {
 	v, err := reply.Ints(1)
 	switch {
+	case script.IsPermissionDenied(err):
+		return "", fmt.Errorf("%w; reading a lock's owner requires the ACL permission for HKEYS", err)
 	case err != nil:
 		return "", err
 	case v[0] != holding.StatusOK:
