@@ -189,16 +189,23 @@ func testCron(r *recipe) {
 	}
 }
 
-// After SIGTERM, the holder finishes its work, and the waiter exits without the lock.
+// After SIGTERM, a waiter exits without the lock, and a holder finishes its work.
 func testShutdown(r *recipe) {
-	holder := r.start()
-	holder.awaitLog("page 1 of 10")
+	// The test holds the lock itself, because the work may end before a waiter has started.
+	if err := r.redis.Do(r.Context(), "HSET", "lock:example:shutdown", "test:1", 1).Err(); err != nil {
+		r.Fatal(err)
+	}
 	waiter := r.start()
 	redistest.Eventually(r.T, timeout, "the waiter subscribes", func() bool {
 		n, err := r.redis.Do(r.Context(), "PUBSUB", "NUMSUB", "redisson_lock__channel:{lock:example:shutdown}").Slice()
 		return err == nil && len(n) == 2 && n[1] == int64(1)
 	})
 	waiter.stop()
+	if err := r.redis.Do(r.Context(), "DEL", "lock:example:shutdown").Err(); err != nil {
+		r.Fatal(err)
+	}
+	holder := r.start()
+	holder.awaitLog("page 1 of 10")
 	holder.stop()
 	if len(holder.logged("page 10 of 10")) != 1 || len(holder.logged("holdfast")) > 0 {
 		r.Errorf("got\n%s\nwant all pages, and no error", holder)
