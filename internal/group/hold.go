@@ -235,8 +235,16 @@ func (h *Hold) Context(parent context.Context) context.Context {
 // Extend extends the members' leases. It fails unless the required number of members is
 // extended.
 func (h *Hold) Extend(ctx context.Context, lease time.Duration) error {
-	if err := h.ExtendAll(ctx, lease); err != nil {
+	err := h.ExtendMember(ctx, lease)
+	if err != nil {
 		h.MarkInUse()
+	}
+	return err
+}
+
+// ExtendMember implements [holding.MemberHold].
+func (h *Hold) ExtendMember(ctx context.Context, lease time.Duration) error {
+	if err := h.ExtendAll(ctx, lease); err != nil {
 		return &locking.LockError{Op: "extend", Name: h.Name(), Err: err}
 	}
 	return nil
@@ -263,7 +271,7 @@ func (h *Hold) ExtendAll(ctx context.Context, lease time.Duration) error {
 	errs := make(chan error, len(members))
 	for _, m := range members {
 		go func() { // returns when ctx is done or the member ends
-			errs <- m.MemberError(m.Extend(ctx, lease))
+			errs <- m.MemberError(m.ExtendMember(ctx, lease))
 		}()
 	}
 	extended, failures := 0, []error(nil)

@@ -151,7 +151,7 @@ func (h *Hold) Join(l *engine.Lock, m holding.MemberHold) bool {
 func extendLateMember(m holding.MemberHold, lease time.Duration) {
 	ctx, cancel := context.WithTimeout(context.Background(), backend.ReplyTimeout)
 	defer cancel()
-	_ = m.Extend(ctx, lease)
+	_ = m.ExtendMember(ctx, lease)
 }
 
 // SetKeeper registers stop, which stops the hold's keeper and is called when the hold

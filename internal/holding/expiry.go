@@ -21,7 +21,7 @@ func (o *Owner) leaseRanOut(h *Hold, now time.Time) bool {
 // Expire is End for a hold whose fixed lease has run out.
 func (l *Lifecycle) Expire(cause error) bool {
 	if l.Err == nil {
-		l.leftToExpire = !l.inUse && l.done == nil && l.cancelFirst == nil
+		l.leftToExpire = !l.inUse && l.cancelFirst == nil
 	}
 	return l.End(cause)
 }

@@ -91,9 +91,8 @@ func (h *Hold) TrustedUntil() time.Time {
 
 // Done returns a channel that is closed when the hold ends.
 func (h *Hold) Done() <-chan struct{} {
-	if h.owner.EndCause() != nil {
-		h.MarkInUse()
-	}
+	h.MarkInUse()
+	_ = h.owner.EndCause() // checks the clock
 	return h.lifecycle.Done(&h.owner.mu)
 }
 
@@ -125,8 +124,16 @@ func (h *Hold) OnEnd(fn func(h MemberHold, cause error)) { h.lifecycle.OnEnd(&h.
 // Extend renews the lock with the given lease. A renewal is idempotent, so Extend retries
 // until Redis replies, ctx is done or the hold ends.
 func (h *Hold) Extend(ctx context.Context, lease time.Duration) error {
-	if err := h.extend(ctx, lease); err != nil {
+	err := h.ExtendMember(ctx, lease)
+	if err != nil {
 		h.MarkInUse()
+	}
+	return err
+}
+
+// ExtendMember implements MemberHold.
+func (h *Hold) ExtendMember(ctx context.Context, lease time.Duration) error {
+	if err := h.extend(ctx, lease); err != nil {
 		return &locking.LockError{Op: "extend", Name: h.Name(), Err: err}
 	}
 	return nil
@@ -172,7 +179,7 @@ func (h *Hold) extend(ctx context.Context, lease time.Duration) error {
 		case script.ClassOf(err) == script.Refused:
 			return err
 		}
-		retry.Stop = h.Done()
+		retry.Stop = h.lifecycle.Done(&o.mu)
 		if retry.WaitToRetry(ctx, err) {
 			continue
 		}

@@ -19,6 +19,9 @@ type MemberHold interface {
 	AttachOwner(ctx context.Context) context.Context
 	// MemberError wraps err with the name and server of this member.
 	MemberError(err error) error
+	// ExtendMember is Extend without MarkInUse. A quorum abandons the request to a slow
+	// member, and that failure does not show that the program relies on the hold.
+	ExtendMember(ctx context.Context, lease time.Duration) error
 	// OnEnd registers fn to be called when the hold ends.
 	OnEnd(fn func(h MemberHold, cause error))
 	// End ends the hold without an Unlock.
