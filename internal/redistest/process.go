@@ -166,7 +166,7 @@ func Stop(pid int) error {
 	ctx, cancel := context.WithTimeout(context.Background(), HangTimeout)
 	defer cancel()
 	return poll(ctx, func() error {
-		if !stopped(pid) {
+		if !Stopped(pid) {
 			return errors.New("still running after SIGSTOP")
 		}
 		return nil

@@ -12,7 +12,8 @@ import (
 // DieWithParent returns nil: only Linux can kill a process when its parent dies.
 func DieWithParent() *syscall.SysProcAttr { return nil }
 
-func stopped(pid int) bool {
+// Stopped reports whether a process is stopped.
+func Stopped(pid int) bool {
 	state, _ := exec.Command("ps", "-o", "state=", "-p", strconv.Itoa(pid)).Output()
 	return bytes.HasPrefix(bytes.TrimSpace(state), []byte("T"))
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// A deployment is running servers, and the config with which a worker uses them.
+// A deployment is a set of running servers, and the config with which a worker uses them.
 type deployment struct {
 	config
 	cluster *redistest.Cluster // nil for other deployments
@@ -44,6 +44,7 @@ func runCycle(t *testing.T, name string, d deployment, links []link) {
 	})
 }
 
+// runCycles runs cycles of two, three and ten processes with mixed lock types.
 func runCycles(t *testing.T, d deployment) {
 	for _, links := range [][]link{links[:2], links[4:7], links} {
 		runCycle(t, fmt.Sprint(len(links), " processes"), d, links)
@@ -67,7 +68,8 @@ func TestACycleOfProcessesHasOneVictim(t *testing.T) {
 	})
 }
 
-// In a mixed cycle, the victim is always a writer or a multi lock.
+// In a mixed cycle, the victim is always a writer or a multi lock, so each cycle here has
+// two processes that use the same lock types.
 func TestEveryTypeOfLockCanBeTheVictim(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
@@ -81,7 +83,7 @@ func TestEveryTypeOfLockCanBeTheVictim(t *testing.T) {
 func TestACycleHasOneVictimInOtherDeployments(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
-	// These cannot poll.
+	// Fair locks and multi locks cannot poll, so they need pub/sub, which twemproxy lacks.
 	subscribes := func(l link) bool { return l.needed == "fair" || strings.Contains(l.needed, " ") }
 	for name, deploy := range map[string]func(t *testing.T) deployment{
 		"key-prefix hook": func(t *testing.T) deployment {

@@ -9,8 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/redistest"
@@ -18,45 +16,11 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-func oneVictim(z *fixture.Env, calls ...*fixture.NestedCall) *fixture.NestedCall {
-	z.Helper()
-	victims := z.Victims(calls...)
-	if len(victims) != 1 {
-		z.Fatalf("got %d victims, want 1", len(victims))
-	}
-	return victims[0]
-}
-
-// stillWaiting fails the test if any call returns within d.
-func stillWaiting(z *fixture.Env, d time.Duration, calls ...*fixture.NestedCall) {
-	z.Helper()
-	time.Sleep(d)
-	for i, c := range calls {
-		select {
-		case <-c.Done:
-			z.Fatalf("call %d: got %v, want it to keep waiting", i, c.Err)
-		default:
-		}
-	}
-}
-
-// startRing makes each client hold one lock and wait for that of the next.
-func startRing(z *fixture.Env, open func(*holdfast.Client, string) holdfast.Lock, clients ...*holdfast.Client) []*fixture.NestedCall {
-	calls := make([]*fixture.NestedCall, len(clients))
-	for i, c := range clients {
-		calls[i] = z.HoldOuter(open(c, fmt.Sprint("lock", i)))
-	}
-	for i, c := range clients {
-		calls[i].WaitFor(z.Context(), open(c, fmt.Sprint("lock", (i+1)%len(clients))))
-	}
-	return calls
-}
-
 func TestADeadlockHasOneVictim(t *testing.T) {
 	t.Parallel()
 	for kind, open := range fixture.ExclusiveLocks {
 		t.Run(kind, func(t *testing.T) {
-			fixture.InVirtualTime(t, func(z *fixture.Env) { oneVictim(z, startRing(z, open, z.Clients(3, fixture.WithDetection)...)...) })
+			fixture.InVirtualTime(t, func(z *fixture.Env) { wantOneVictim(z, startCycle(z, open, z.Clients(3, fixture.WithDetection)...)...) })
 		})
 	}
 }
@@ -64,7 +28,7 @@ func TestADeadlockHasOneVictim(t *testing.T) {
 func TestADeadlockWithinOneClientHasOneVictim(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		c := z.DirectClient(fixture.WithDetection, holdfast.WithNameMapper(func(name string) string { return "shop:\xff" + name }))
-		oneVictim(z, startRing(z, fixture.OpenPlain, c, c, c)...)
+		wantOneVictim(z, startCycle(z, fixture.OpenPlain, c, c, c)...)
 	})
 }
 
@@ -90,22 +54,22 @@ func TestTheVictimsErrorListsTheCycleAndItKeepsItsHolds(t *testing.T) {
 		if errors.Is(err, holdfast.ErrNotAcquired) || errors.Is(err, context.Canceled) {
 			t.Errorf("got %v, want it to match only ErrDeadlock", err)
 		}
-		stillWaiting(z, fixture.DetectionLimit, other)
+		wantStillWaiting(z, fixture.DetectionLimit, other)
 		z.WantError("the victim's hold", hold.Err(), nil)
 		z.MustUnlock(hold)
 		if victims := z.Victims(other); len(victims) > 0 {
-			t.Error("got a second victim")
+			t.Error("got a second victim, want one")
 		}
 	})
 }
 
 func TestOnlyAClientWithTheOptionHasVictims(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
-		calls := startRing(z, fixture.OpenPlain, z.DirectClient(), z.DirectClient(fixture.WithDetection), z.DirectClient())
-		if oneVictim(z, calls...) != calls[1] {
+		calls := startCycle(z, fixture.OpenPlain, z.DirectClient(), z.DirectClient(fixture.WithDetection), z.DirectClient())
+		if wantOneVictim(z, calls...) != calls[1] {
 			t.Error("got a victim in a client without the option")
 		}
-		stillWaiting(z, fixture.DetectionLimit, startRing(z, fixture.OpenPlain, z.Clients(2)...)...)
+		wantStillWaiting(z, fixture.DetectionLimit, startCycle(z, fixture.OpenPlain, z.Clients(2)...)...)
 	})
 }
 
@@ -115,16 +79,17 @@ func TestALongWatchdogTimeoutDoesNotDelayDetection(t *testing.T) {
 		clients := z.Clients(2, fixture.WithDetection, holdfast.WithWatchdogTimeout(time.Hour))
 		a, b := z.HoldOuter(clients[0].RLock("a")), z.HoldOuter(clients[1].RLock("b"))
 		time.Sleep(time.Minute)
-		oneVictim(z, a.WaitFor(z.Context(), clients[0].RLock("b")), b.WaitFor(z.Context(), clients[1].RLock("a")))
+		wantOneVictim(z, a.WaitFor(z.Context(), clients[0].RLock("b")), b.WaitFor(z.Context(), clients[1].RLock("a")))
 	})
 }
 
+// A cycle of waitgraph.MaxDepth calls has a victim, and a cycle of one more has none.
 func TestDetectionStopsAtTheDepthLimit(t *testing.T) {
 	redistest.Long(t)
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		clients := append(z.Clients(1, fixture.WithDetection), z.Clients(waitgraph.MaxDepth)...)
-		oneVictim(z, startRing(z, fixture.OpenPlain, clients[:waitgraph.MaxDepth]...)...)
-		stillWaiting(z, fixture.DetectionLimit, startRing(z, fixture.OpenPlain, clients...)...)
+		wantOneVictim(z, startCycle(z, fixture.OpenPlain, clients[:waitgraph.MaxDepth]...)...)
+		wantStillWaiting(z, fixture.DetectionLimit, startCycle(z, fixture.OpenPlain, clients...)...)
 	})
 }
 
@@ -141,7 +106,7 @@ func TestAWriterIsTheOnlyVictimOfItsCyclesWithSeveralReaders(t *testing.T) {
 			time.Sleep(100 * time.Millisecond)
 			calls[1+i].WaitFor(z.Context(), reader.RLock("x"))
 		}
-		if oneVictim(z, calls...) != writer {
+		if wantOneVictim(z, calls...) != writer {
 			t.Error("got a reader as the victim, want the writer")
 		}
 	})
@@ -151,98 +116,31 @@ func TestAReaderCanDeadlockWithAWriter(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		c := z.Clients(2, fixture.WithDetection)
 		a, b := z.HoldOuter(c[0].ReadWriteLock("a").WriteLock()), z.HoldOuter(c[1].ReadWriteLock("b").WriteLock())
-		oneVictim(z,
+		wantOneVictim(z,
 			a.WaitFor(z.Context(), c[0].ReadWriteLock("b").ReadLock()), b.WaitFor(z.Context(), c[1].ReadWriteLock("a").ReadLock()))
 	})
 }
 
-// The multi lock sleeps in the queue of "a", whose holder is merely slow.
-func TestAMultiLockWaitsForAllOfItsMembers(t *testing.T) {
+// The multi lock waits in the queue of "a", whose holder is merely slow. The cycle runs
+// through its other member, "b".
+func TestACycleThroughAnyMemberOfAWaitingMultiLockHasOneVictim(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		c := z.Clients(2, fixture.WithDetection)
 		z.MustLock(z.DirectClient().RLock("a"))
 		multi, other := z.HoldOuter(c[0].RLock("x")), z.HoldOuter(c[1].RLock("b"))
 		multi.WaitFor(z.Context(), c[0].MultiLock(c[0].RLock("a"), c[0].RLock("b")))
-		oneVictim(z, multi, other.WaitFor(z.Context(), c[1].RLock("x")))
+		wantOneVictim(z, multi, other.WaitFor(z.Context(), c[1].RLock("x")))
 	})
 }
 
-func TestTheMembersOfAQuorumInAMultiHoldAreCarried(t *testing.T) {
+// The context of a multi hold also carries the members of a nested quorum lock.
+func TestACycleThroughAQuorumMemberOfAMultiHoldHasOneVictim(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		c := z.Clients(4, fixture.WithDetection)
 		multi := z.HoldOuter(c[0].MultiLock(c[0].RLock("a"), c[0].RedLock(c[0].RLock("q0"), c[1].RLock("q1"), c[2].RLock("q2"))))
 		other := z.HoldOuter(c[3].RLock("b"))
-		time.Sleep(time.Second) // the last member may still be on its way
-		oneVictim(z, multi.WaitFor(z.Context(), c[0].RLock("b")), other.WaitFor(z.Context(), c[3].RLock("q0")))
-	})
-}
-
-// clientField reads a field of the client key of "billing".
-func clientField(z *fixture.Env, name string) string {
-	text, _ := z.Server.Do(z.Ctx(), "HGET", "holdfast_client:billing", name).Text()
-	return text
-}
-
-func TestOnlyLiveHoldsOfLocksArePublishedAsEdges(t *testing.T) {
-	fixture.InVirtualTime(t, func(z *fixture.Env) {
-		c := z.DirectClient(holdfast.WithClientID("billing"))
-		z.MustLock(z.Other)
-		unlocked, live := z.MustLock(c.RLock("a")), z.MustLock(c.RLock("b"))
-		permit, _ := c.Semaphore("s", holdfast.WithInitialPermits(1)).Acquire(z.Ctx(), 1)
-		ctx := context.WithoutCancel(permit.Context(live.Context(unlocked.Context(z.Ctx()))))
-		fixture.StartWaiter(ctx, c.RLock("orders"))
-		z.MustUnlock(unlocked)
-		time.Sleep(2500 * time.Millisecond)
-		if got, want := clientField(z, "calls"), fmt.Sprintf(`"holds":[%q]`, live.Owner()); !strings.Contains(got, want) {
-			z.Errorf("got %s, want %s", got, want)
-		}
-	})
-}
-
-func TestThePublishedCallsStayWithinTheirLimits(t *testing.T) {
-	t.Parallel()
-	for _, name := range []string{"short", strings.Repeat("\x00", 500)} {
-		redistest.RunVirtual(t, fmt.Sprint(len(name), " bytes"), func(t *testing.T) {
-			z := fixture.New(t)
-			c := z.DirectClient(holdfast.WithClientID("billing"))
-			z.MustLock(z.DirectClient().RLock(name))
-			ctx := z.MustLock(c.RLock("outer")).Context(z.Context())
-			for range 300 {
-				fixture.StartWaiter(ctx, c.RLock(name))
-			}
-			time.Sleep(2500 * time.Millisecond)
-			calls := clientField(z, "calls")
-			if n := strings.Count(calls, `"id"`); n == 0 || n > 250 || len(calls) > 256<<10 {
-				t.Errorf("got %d calls in %d bytes, want 1 to 250 in at most 256 kB", n, len(calls))
-			}
-		})
-	}
-}
-
-// The confirmation of a cycle relies on this; see package waitgraph.
-func TestTheSequenceNumberAdvancesOnlyAfterAnAcknowledgedWrite(t *testing.T) {
-	fixture.InVirtualTime(t, func(z *fixture.Env) {
-		c := z.NewClient(z.Dial(z.Proxy.Addr(), func(o *redis.Options) { o.MaxRetries = -1 }), holdfast.WithClientID("billing"))
-		z.MustLock(z.Other)
-		z.HoldOuter(c.RLock("outer")).WaitFor(z.Context(), c.RLock("orders"))
-		time.Sleep(3500 * time.Millisecond)
-		onClientKey(z, faultproxy.DropReply)
-		time.Sleep(2 * time.Second)
-		seq, at := clientField(z, "seq"), clientField(z, "at")
-		time.Sleep(4 * time.Second)
-		if later := clientField(z, "seq"); seq == "1" || later != seq || clientField(z, "at") == at {
-			z.Errorf("got %s and then %s, want a number above 1 that later writes repeat", seq, later)
-		}
-	})
-}
-
-// onClientKey applies d to all commands through the proxy that name a client key.
-func onClientKey(z *fixture.Env, d faultproxy.Decision) {
-	z.Proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
-		if strings.Contains(fmt.Sprint(c.Args), "holdfast_client:") {
-			return d
-		}
-		return faultproxy.Pass
+		time.Sleep(time.Second) // the last member may still be in flight
+		wantOneVictim(z, multi.WaitFor(z.Context(), c[0].RLock("b")), other.WaitFor(z.Context(), c[3].RLock("q0")))
 	})
 }
 
@@ -255,7 +153,7 @@ func TestDetectionSurvivesAPanicInTheNameMapper(t *testing.T) {
 			}
 			return name
 		}))
-		if oneVictim(z, startRing(z, fixture.OpenPlain, c, z.DirectClient(holdfast.WithClientID("other")))...); !panicked.Load() {
+		if wantOneVictim(z, startCycle(z, fixture.OpenPlain, c, z.DirectClient(holdfast.WithClientID("other")))...); !panicked.Load() {
 			z.Error("got no panic, want one")
 		}
 	})
@@ -297,41 +195,44 @@ func TestWaitsWithoutACycleHaveNoVictim(t *testing.T) {
 			}
 		},
 		"the same names on another server": func(z *fixture.Env, a, b *holdfast.Client) []*fixture.NestedCall {
-			far := z.NewClient(z.Dial(redistest.Start(z.T).Addr()), fixture.WithDetection)
-			z.MustLock(far.RLock("a"))
-			return []*fixture.NestedCall{z.HoldOuter(a.RLock("a")).WaitFor(z.Context(), far.RLock("a"))}
+			remote := z.NewClient(z.Dial(redistest.Start(z.T).Addr()), fixture.WithDetection)
+			z.MustLock(remote.RLock("a"))
+			return []*fixture.NestedCall{z.HoldOuter(a.RLock("a")).WaitFor(z.Context(), remote.RLock("a"))}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			fixture.InVirtualTime(t, func(z *fixture.Env) {
-				stillWaiting(z, fixture.DetectionLimit, start(z, z.DirectClient(fixture.WithDetection), z.DirectClient(fixture.WithDetection))...)
+				wantStillWaiting(z, fixture.DetectionLimit, start(z, z.DirectClient(fixture.WithDetection), z.DirectClient(fixture.WithDetection))...)
 			})
 		})
 	}
 }
 
-// The first call has given up, but Redis still has the report that lists it.
+// The first call has timed out, but its client cannot replace the report that lists it.
+// The second call then appears to close a cycle, and must keep waiting.
 func TestAStaleReportYieldsNoVictim(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		stale, c := z.Client, z.DirectClient(fixture.WithDetection)
 		a, b := z.MustLock(stale.RLock("a")), z.HoldOuter(c.RLock("b"))
-		gaveUp := fixture.StartWaiter(a.Context(z.Context()), stale.RLock("b"), holdfast.WithWait(3500*time.Millisecond))
+		waiter := fixture.StartWaiter(a.Context(z.Context()), stale.RLock("b"), holdfast.WithWait(3500*time.Millisecond))
 		time.Sleep(1500 * time.Millisecond)
-		time.AfterFunc(1900*time.Millisecond, func() { onClientKey(z, faultproxy.DropRequest) })
-		<-gaveUp.Done
-		stillWaiting(z, fixture.DetectionLimit, b.WaitFor(z.Context(), c.RLock("a")))
+		time.AfterFunc(1900*time.Millisecond, func() { injectOnClientKeys(z, faultproxy.DropRequest) })
+		<-waiter.Done
+		wantStillWaiting(z, fixture.DetectionLimit, b.WaitFor(z.Context(), c.RLock("a")))
 	})
 }
 
+// The surviving call is not a victim. It acquires the lock when the lease of the crashed
+// holder expires.
 func TestACycleThroughAKilledProcessEndsWithItsLease(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
-		doomed, crash := z.CrashableClient()
+		crashing, crash := z.CrashableClient()
 		c := z.DirectClient(fixture.WithDetection)
-		a, b := z.HoldOuter(doomed.RLock("a")), z.HoldOuter(c.RLock("b"))
-		a.WaitFor(z.Context(), doomed.RLock("b"))
+		a, b := z.HoldOuter(crashing.RLock("a")), z.HoldOuter(c.RLock("b"))
+		a.WaitFor(z.Context(), crashing.RLock("b"))
 		time.Sleep(5 * time.Second)
 		crash()
-		stillWaiting(z, 20*time.Second, b.WaitFor(z.Context(), c.RLock("a")))
+		wantStillWaiting(z, 20*time.Second, b.WaitFor(z.Context(), c.RLock("a")))
 		if victims := z.Victims(b); len(victims) > 0 {
 			t.Errorf("got %v, want the lock", b.Err)
 		}

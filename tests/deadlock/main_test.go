@@ -1,10 +1,3 @@
-// Package deadlock tests deadlock detection with real processes, in real time. The
-// promised time to a victim is asserted in virtual time, by detection_test.go.
-//
-// The test binary also serves as the worker, which acquires and releases locks on request.
-// Two tests are seeded. The seed determines their choices, but not the timing:
-//
-//	go test ./tests/deadlock -run NoVictim -v -seed 7 -duration 5m
 package deadlock
 
 import (

@@ -34,6 +34,7 @@ func TestAConsistentOrderHasNoVictim(t *testing.T) {
 	})
 }
 
+// An orderedRun is one run of TestAConsistentOrderHasNoVictim.
 type orderedRun struct {
 	*testing.T
 	config  config
@@ -80,6 +81,8 @@ func runOrdered(t *testing.T, d deployment) {
 	t.Logf("after %v: %v", time.Since(begin).Round(time.Second), r)
 }
 
+// exercised reports whether the run has given the detector enough long waits and chains
+// for the absence of a victim to be meaningful.
 func (r *orderedRun) exercised() bool {
 	return len(r.longWaits) >= 3 && r.longest >= 3 && r.walks() >= 10
 }
@@ -203,7 +206,8 @@ func (a actor) run() {
 	}
 }
 
-// work continues within a hold whose highest lock is last, with number i, and then unlocks it.
+// work continues within a hold whose highest lock is last, with number i, and then
+// unlocks it.
 func (a actor) work(hold *call, i int, last member) {
 	defer func() { <-hold.unlock().done }() // fails if a pause has lost the hold
 	a.sleep(a.seconds(0, 0.3))
@@ -230,7 +234,8 @@ func (a actor) work(hold *call, i int, last member) {
 	}
 }
 
-// acquired waits for c. Any error but ErrDeadlock can result from a pause.
+// acquired waits for c and reports whether it succeeded. Only ErrDeadlock fails the test,
+// because a pause can cause any other error.
 func (a actor) acquired(c *call) bool {
 	<-c.done
 	if c.Outcome == victim {

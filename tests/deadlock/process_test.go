@@ -16,13 +16,15 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// A process is a running worker. Its methods that send requests are safe for concurrent use.
+// A process is a running worker. Its methods that send requests are safe for concurrent
+// use.
 type process struct {
 	config
 	t      *testing.T
 	cmd    *exec.Cmd
 	ended  chan struct{}
 	killed atomic.Bool // by the test
+	paused bool        // by the test; only the test's goroutine uses it
 
 	mu      sync.Mutex
 	in      *json.Encoder
@@ -31,7 +33,8 @@ type process struct {
 	walked  map[string]int // how often it has read the waiting calls of each other client
 }
 
-// A call is a request to a process. If it has acquired a lock, it also stands for the hold.
+// A call is a request to a process. If it has acquired a lock, it also stands for the
+// hold.
 type call struct {
 	process *process
 	id      int
@@ -114,8 +117,23 @@ func (p *process) kill() {
 	<-p.ended
 }
 
-func (p *process) pause()  { check(p.t, redistest.Stop(p.cmd.Process.Pid)) }
-func (p *process) resume() { check(p.t, p.cmd.Process.Signal(syscall.SIGCONT)) }
+func (p *process) pause() {
+	check(p.t, redistest.Stop(p.cmd.Process.Pid))
+	p.paused = true
+}
+
+func (p *process) resume() {
+	check(p.t, p.cmd.Process.Signal(syscall.SIGCONT))
+	p.paused = false
+}
+
+// wantStillPaused ends the test if the test has paused p, but p is running.
+func (p *process) wantStillPaused() {
+	p.t.Helper()
+	if p.paused && !redistest.Stopped(p.cmd.Process.Pid) {
+		p.t.Fatalf("%s: got a process that was resumed from outside the test, want it stopped; a victim would not be false", p.ID)
+	}
+}
 
 // walks returns how often p's detector has read waiting calls of the given clients.
 func (p *process) walks(clients ...string) (n int) {

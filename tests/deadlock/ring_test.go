@@ -14,9 +14,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// A link is the way in which one process of a ring holds a lock, and its predecessor needs
-// it. Each side lists the kinds of its members. The first member is the contended lock, and
-// any others are free.
+// A link specifies how one process of a ring holds a lock, and how its predecessor
+// requests it. Each side lists lock kinds, several for a multi lock. The first is the
+// contended lock, and any others are free.
 type link struct{ held, needed string }
 
 var links = []link{
@@ -32,6 +32,7 @@ var links = []link{
 	{"read plain", "write plain"},
 }
 
+// newLock returns the lock for one side of a link. Its first member has the given name.
 func newLock(kinds, name, side string) (l lock) {
 	for i, kind := range strings.Fields(kinds) {
 		if l = append(l, member{kind, name}); i > 0 {
@@ -41,17 +42,19 @@ func newLock(kinds, name, side string) (l lock) {
 	return l
 }
 
-// A ring is processes that each hold a lock, and may wait for that of the next one.
+// A ring is a list of processes that each hold a lock, and may wait for that of the next
+// one.
 type ring struct {
 	*testing.T
-	seats []*seat
+	participants []*participant
 }
 
-type seat struct {
+// A participant is a process in a ring.
+type participant struct {
 	*process
 	name  string // of the lock that it holds
 	link  link   // of that lock
-	next  *seat
+	next  *participant
 	outer *call // its hold
 	inner *call // its wait for the lock of next
 }
@@ -68,10 +71,10 @@ func newRing(t *testing.T, d deployment, links []link) *ring {
 	t.Helper()
 	r := &ring{T: t}
 	for _, link := range links {
-		r.seats = append(r.seats, &seat{name: unique("lock"), link: link})
+		r.participants = append(r.participants, &participant{name: unique("lock"), link: link})
 	}
-	for i, s := range r.seats {
-		s.next = r.seats[(i+1)%len(r.seats)]
+	for i, s := range r.participants {
+		s.next = r.participants[(i+1)%len(r.participants)]
 		c := d.config
 		for c.ID == "" || d.sameNode(presence.KeyPrefix+c.ID, s.name) || d.sameNode(presence.KeyPrefix+c.ID, s.next.name) {
 			c.ID = unique("worker")
@@ -85,14 +88,15 @@ func newRing(t *testing.T, d deployment, links []link) *ring {
 	return r
 }
 
-func (s *seat) needs() lock { return newLock(s.next.link.needed, s.next.name, "needed") }
+// needs returns the lock that s waits for.
+func (s *participant) needs() lock { return newLock(s.next.link.needed, s.next.name, "needed") }
 
 // wait starts s's nested call. A limit of 0 means none.
-func (s *seat) wait(limit time.Duration) { s.inner = s.outer.nest(s.needs(), limit) }
+func (s *participant) wait(limit time.Duration) { s.inner = s.outer.nest(s.needs(), limit) }
 
-// deadlock makes every process wait, and returns when it did so.
+// deadlock makes every process wait, and returns the time at which the cycle closed.
 func (r *ring) deadlock() time.Time {
-	for _, s := range r.seats {
+	for _, s := range r.participants {
 		s.wait(0)
 	}
 	return time.Now()
@@ -104,13 +108,13 @@ func (r *ring) wantOneVictim(closed time.Time) {
 	r.Helper()
 	first := -1
 	redistest.Eventually(r, redistest.HangTimeout, "a call returns", func() bool {
-		first = slices.IndexFunc(r.seats, func(s *seat) bool { return s.inner.returned() })
+		first = slices.IndexFunc(r.participants, func(s *participant) bool { return s.inner.returned() })
 		return first >= 0
 	})
-	chosen := r.seats[first].inner.want(victim)
+	chosen := r.participants[first].inner.want(victim)
 	r.Logf("victim after %v", chosen.at.Sub(closed).Round(time.Millisecond))
-	cycle := slices.Concat(r.seats[first:], r.seats[:first])
-	if want := describe(r.T, cycle); !want.MatchString(chosen.Error) {
+	cycle := slices.Concat(r.participants[first:], r.participants[:first])
+	if want := errorPattern(r.T, cycle); !want.MatchString(chosen.Error) {
 		r.Errorf("got %q, want it to match %q", chosen.Error, want)
 	}
 
@@ -125,15 +129,15 @@ func (r *ring) wantOneVictim(closed time.Time) {
 }
 
 // unwind lets a chain of waiting processes finish, once the lock at its end is free.
-func unwind(chain []*seat) {
+func unwind(chain []*participant) {
 	for _, s := range slices.Backward(chain) {
 		s.inner.want(succeeded).unlock().want(succeeded)
 		s.outer.unlock().want(succeeded)
 	}
 }
 
-// describe returns the pattern of the error that the first process of cycle gets.
-func describe(t *testing.T, cycle []*seat) *regexp.Regexp {
+// errorPattern returns the pattern of the error that the first process of cycle gets.
+func errorPattern(t *testing.T, cycle []*participant) *regexp.Regexp {
 	host, err := os.Hostname()
 	check(t, err)
 	var steps []string

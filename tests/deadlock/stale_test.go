@@ -10,30 +10,30 @@ import (
 	"github.com/holdfast-go/holdfast/internal/waitgraph"
 )
 
-// A staleness leaves a call in a client key although its process no longer waits, or cannot
-// prove that it does.
-type staleness struct {
+// A staleCase is a way to leave a call in a client key although its process no longer
+// waits, or cannot prove that it does.
+type staleCase struct {
 	name      string
 	reportLag time.Duration
 	// replaced means that the report is overwritten, so only a detector that confuses the
 	// owners of one client ID can see a cycle.
 	replaced bool
-	// cause makes s wait and then makes that stale. It may return a function that checks s
-	// once the others have finished.
-	cause func(r *round, s *seat) (finally func())
+	// cause makes s wait, and then makes its report stale. It may return a function that
+	// checks s once the others have finished.
+	cause func(r *round, s *participant) (finally func())
 }
 
-var stalenesses = []staleness{
-	{name: "gives up and is paused", cause: func(r *round, s *seat) func() {
+var staleCases = []staleCase{
+	{name: "times out and is paused", cause: func(r *round, s *participant) func() {
 		s.wait(r.seconds(3, 3.5))
-		s.inner.want(gaveUp)
+		s.inner.want(timedOut)
 		s.pause()
 		return func() {
 			s.resume()
 			s.outer.nest(s.needs(), 0).want(succeeded)
 		}
 	}},
-	{name: "is paused while it waits", cause: func(r *round, s *seat) func() {
+	{name: "is paused while it waits", cause: func(r *round, s *participant) func() {
 		s.wait(0)
 		r.awaitPublished(s)
 		s.pause()
@@ -42,13 +42,13 @@ var stalenesses = []staleness{
 			s.inner.want(succeeded)
 		}
 	}},
-	{name: "is killed", cause: func(r *round, s *seat) func() {
+	{name: "is killed", cause: func(r *round, s *participant) func() {
 		s.wait(0)
 		r.awaitPublished(s)
 		s.kill()
 		return nil
 	}},
-	{name: "is restarted with the same ID", replaced: true, cause: func(r *round, s *seat) func() {
+	{name: "is restarted with the same ID", replaced: true, cause: func(r *round, s *participant) func() {
 		s.wait(0)
 		r.awaitPublished(s)
 		s.kill()
@@ -57,23 +57,24 @@ var stalenesses = []staleness{
 		s.wait(0) // with the same call ID as before
 		return func() { s.inner.want(succeeded) }
 	}},
-	// The second report is collected just before the call gives up, and arrives after the
+	// The second report is collected just before the call times out, and arrives after the
 	// others have begun to confirm the cycle.
-	{name: "gives up while its reports are delayed", reportLag: 3800 * time.Millisecond, cause: func(r *round, s *seat) func() {
+	{name: "times out while its reports are delayed", reportLag: 3800 * time.Millisecond, cause: func(r *round, s *participant) func() {
 		s.wait(r.seconds(6.1, 6.5))
-		s.inner.want(gaveUp)
+		s.inner.want(timedOut)
 		return nil
 	}},
 }
 
 // The processes of a ring acquire locks in conflicting order, but the last one starts to
-// wait only after the first has stopped. Redis then shows a cycle, and any victim is false.
+// wait only after the first has stopped. Redis then shows a cycle, and any victim is
+// false.
 func TestStaleCyclesHaveNoVictim(t *testing.T) {
 	t.Parallel()
 	d := startServer(t)
 	d.Lease = time.Hour // no expiry ends a wait
 	reader := newReader(t, d.config)
-	for i, stale := range stalenesses {
+	for i, stale := range staleCases {
 		t.Run("a process "+stale.name, func(t *testing.T) {
 			if stale.reportLag > 0 {
 				redistest.Long(t)
@@ -83,9 +84,9 @@ func TestStaleCyclesHaveNoVictim(t *testing.T) {
 			rounds, exposed := 0, 0
 			for ; exposed == 0 || time.Now().Before(end); rounds++ {
 				if time.Since(end) > coverageTimeout {
-					t.Fatalf("in %d rounds, the detector never met the stale data", rounds)
+					t.Fatalf("in %d rounds, the detector never read the stale data", rounds)
 				}
-				if playRound(t, d, reader, random, stale) {
+				if runRound(t, d, reader, random, stale) {
 					exposed++
 				}
 			}
@@ -94,14 +95,16 @@ func TestStaleCyclesHaveNoVictim(t *testing.T) {
 	}
 }
 
+// A round is one run of a staleCase, on a new ring.
 type round struct {
 	*ring
 	random
 	reader presence.Reader
 }
 
-// playRound reports whether the detector met the stale data. That depends on timing.
-func playRound(t *testing.T, d deployment, reader presence.Reader, random random, stale staleness) (exposed bool) {
+// runRound runs one round, and reports whether the detector read the stale data. That
+// depends on timing.
+func runRound(t *testing.T, d deployment, reader presence.Reader, random random, stale staleCase) (exposed bool) {
 	chosen := make([]link, 2+random.IntN(3))
 	for i := range chosen {
 		chosen[i] = links[random.IntN(len(links))]
@@ -111,7 +114,7 @@ func playRound(t *testing.T, d deployment, reader presence.Reader, random random
 	chosen[1] = []link{{"plain", "plain"}, {"fenced", "fenced"}, {"write", "read"}}[random.IntN(3)]
 	d.ReportLag = stale.reportLag
 	r := &round{newRing(t, d, chosen), random, reader}
-	first, middle, last := r.seats[0], r.seats[1:len(chosen)-1], r.seats[len(chosen)-1]
+	first, middle, last := r.participants[0], r.participants[1:len(chosen)-1], r.participants[len(chosen)-1]
 	for _, s := range middle {
 		s.wait(0)
 	}
@@ -120,29 +123,33 @@ func playRound(t *testing.T, d deployment, reader presence.Reader, random random
 
 	seen := stale.replaced
 	redistest.Eventually(t, redistest.HangTimeout, "the last call returns", func() bool {
-		seen = seen || r.hasCandidate(r.seats[1:])
+		seen = seen || r.hasCandidate(r.participants[1:])
 		return last.inner.returned()
 	})
-	last.inner.want(gaveUp)
+	// If something else has resumed the first process, its cycle can be real. Check that
+	// first, so that the failure is not mistaken for a false victim.
+	first.wantStillPaused()
+	last.inner.want(timedOut)
 	last.outer.unlock().want(succeeded)
 	unwind(middle)
 	if finally != nil {
 		finally()
 	}
-	for _, s := range r.seats {
+	for _, s := range r.participants {
 		s.kill()
 	}
 	return seen && last.walks(first.ID) > 0
 }
 
-// hasCandidate reports whether one of seats would be a victim without confirmation.
-func (r *round) hasCandidate(seats []*seat) bool {
-	graph, _ := waitgraph.Walk(r.Context(), r.reader, []string{seats[0].ID}, nil)
-	return slices.ContainsFunc(seats, func(s *seat) bool { return len(graph.Victims(s.ID)) > 0 })
+// hasCandidate reports whether one of the participants would be a victim if cycles were
+// not confirmed.
+func (r *round) hasCandidate(participants []*participant) bool {
+	graph, _ := waitgraph.Walk(r.Context(), r.reader, []string{participants[0].ID}, nil)
+	return slices.ContainsFunc(participants, func(s *participant) bool { return len(graph.Victims(s.ID)) > 0 })
 }
 
 // awaitPublished waits until s's client key lists its call.
-func (r *round) awaitPublished(s *seat) {
+func (r *round) awaitPublished(s *participant) {
 	r.Helper()
 	redistest.Eventually(r, redistest.HangTimeout, s.ID+" publishes its call", func() bool {
 		reports, _ := r.reader.Reports(r.Context(), []string{s.ID})

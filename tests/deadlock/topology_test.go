@@ -10,7 +10,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// The new primary has the locks and the client keys, but has not cached the scripts.
+// The primary is killed during detection. The new primary has the locks and the client
+// keys, but has not cached the scripts.
 func TestACycleHasOneVictimAfterASentinelFailover(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
@@ -20,7 +21,7 @@ func TestACycleHasOneVictimAfterASentinelFailover(t *testing.T) {
 	r := newRing(t, d, links[:4])
 	primary, replica := servers.Nodes[0], servers.Nodes[1]
 	redistest.Eventually(t, redistest.HangTimeout, "the replica has the locks", func() bool {
-		return !slices.ContainsFunc(r.seats, func(s *seat) bool {
+		return !slices.ContainsFunc(r.participants, func(s *participant) bool {
 			return replica.Do(t.Context(), "EXISTS", s.name).Val() != int64(1)
 		})
 	})
@@ -34,14 +35,14 @@ func TestACycleHasOneVictimAfterASentinelFailover(t *testing.T) {
 	r.wantOneVictim(closed)
 }
 
-// The migrations stay open, so every read of a lock or a client key is redirected with ASK.
-// Locks with several keys would be unavailable.
+// The migrations stay open, so every read of a lock or a client key is redirected with
+// ASK. Locks with several keys would be unavailable.
 func TestACycleHasOneVictimWhileItsSlotsMigrate(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
 	d := startCluster(t, 0)
 	r := newRing(t, d, slices.Repeat([]link{{"plain", "plain"}}, 3))
-	for _, s := range r.seats {
+	for _, s := range r.participants {
 		for _, key := range []string{s.name, presence.KeyPrefix + s.ID} {
 			from := d.cluster.MasterOf(key)
 			to := d.cluster.Nodes[(slices.Index(d.cluster.Nodes, from)+1)%len(d.cluster.Nodes)]
@@ -63,7 +64,7 @@ func TestACycleHasOneVictimAfterAClientKeyFailsOver(t *testing.T) {
 	var key string
 	for r == nil || d.sameNode(key, keys.Channel("holdfast_freed")) {
 		r = newRing(t, d, []link{{"plain", "plain"}, {"plain", "plain"}})
-		key = presence.KeyPrefix + r.seats[0].ID
+		key = presence.KeyPrefix + r.participants[0].ID
 	}
 	cluster.MasterOf(key).Kill()
 	redistest.Eventually(t, time.Minute, "a replica takes over", func() bool {

@@ -65,7 +65,7 @@ type outcome string
 
 const (
 	succeeded outcome = "succeeded"
-	gaveUp    outcome = "gave up"
+	timedOut  outcome = "timed out"
 	victim    outcome = "victim"
 	failed    outcome = "failed"
 	killed    outcome = "killed" // the worker ended before it replied
@@ -184,7 +184,7 @@ func newReply(id int, err error) reply {
 	case errors.Is(err, holdfast.ErrDeadlock):
 		r.Outcome = victim
 	case errors.Is(err, holdfast.ErrNotAcquired):
-		r.Outcome = gaveUp
+		r.Outcome = timedOut
 	}
 	return r
 }

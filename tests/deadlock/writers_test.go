@@ -8,7 +8,9 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// afterSecondPause is a wait after which a writer's reservation next pauses in 19 s.
+// afterSecondPause is a wait after which a writer's reservation, which blocks new
+// readers, has paused twice and will not pause again for 19 s. Within that time, only
+// detection can admit a reader.
 const afterSecondPause = 19500 * time.Millisecond
 
 func openRead(c *holdfast.Client, name string) holdfast.Lock { return c.ReadWriteLock(name).ReadLock() }
@@ -18,8 +20,9 @@ func startWriter(z *fixture.Env, c *holdfast.Client, name string) *fixture.Neste
 	return z.HoldOuter(c.RLock("writer of "+name)).WaitFor(z.Context(), c.ReadWriteLock(name).WriteLock())
 }
 
-// allProceed fails the test unless all calls acquire their locks within detectionLimit.
-func allProceed(z *fixture.Env, calls ...*fixture.NestedCall) {
+// wantAllAcquire fails the test unless all calls acquire their locks within
+// fixture.DetectionLimit.
+func wantAllAcquire(z *fixture.Env, calls ...*fixture.NestedCall) {
 	z.Helper()
 	start := time.Now()
 	if victims := z.Victims(calls...); len(victims) > 0 {
@@ -28,6 +31,8 @@ func allProceed(z *fixture.Env, calls ...*fixture.NestedCall) {
 	z.WantWithin(fixture.DetectionLimit, "resolving the cycle", start)
 }
 
+// A reader is blocked only by a waiting writer, which indirectly waits for that reader.
+// The reader is admitted and no call fails. An unrelated reader stays behind the writer.
 func TestAReaderOvertakesAWriterThatWaitsForIt(t *testing.T) {
 	t.Parallel()
 	for name, connect := range map[string]func(z *fixture.Env) (a, b, writer *holdfast.Client){
@@ -47,7 +52,7 @@ func TestAReaderOvertakesAWriterThatWaitsForIt(t *testing.T) {
 				time.Sleep(afterSecondPause)
 				bystander := z.HoldOuter(b.RLock("other")).WaitFor(z.Context(), openRead(b, "rw"))
 				time.Sleep(100 * time.Millisecond) // it is ahead in the local wait queue
-				allProceed(z, reads.WaitFor(z.Context(), a.RLock("b")), holds.WaitFor(z.Context(), openRead(b, "rw")), writer, bystander)
+				wantAllAcquire(z, reads.WaitFor(z.Context(), a.RLock("b")), holds.WaitFor(z.Context(), openRead(b, "rw")), writer, bystander)
 				if bystander.At.Before(writer.At) {
 					z.Error("got an unrelated reader before the writer, want it after")
 				}
@@ -56,13 +61,15 @@ func TestAReaderOvertakesAWriterThatWaitsForIt(t *testing.T) {
 	}
 }
 
+// Two readers each request the other's lock, and each lock has a waiting writer. All four
+// calls succeed.
 func TestACycleThroughTwoWaitingWritersIsResolved(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		a, b, w := z.DirectClient(fixture.WithDetection), z.DirectClient(), z.DirectClient()
 		first, second := z.HoldOuter(openRead(a, "x")), z.HoldOuter(openRead(b, "y"))
 		writerOfX, writerOfY := startWriter(z, w, "x"), startWriter(z, w, "y")
 		time.Sleep(afterSecondPause)
-		allProceed(z, first.WaitFor(z.Context(), openRead(a, "y")), second.WaitFor(z.Context(), openRead(b, "x")), writerOfX, writerOfY)
+		wantAllAcquire(z, first.WaitFor(z.Context(), openRead(a, "y")), second.WaitFor(z.Context(), openRead(b, "x")), writerOfX, writerOfY)
 	})
 }
 
@@ -73,6 +80,6 @@ func TestAReaderWithoutACycleStaysBehindAWriter(t *testing.T) {
 		reads, holds := z.HoldOuter(openRead(a, "rw")), z.HoldOuter(b.RLock("b"))
 		writer := startWriter(z, a, "rw")
 		time.Sleep(afterSecondPause)
-		stillWaiting(z, fixture.DetectionLimit, reads.WaitFor(z.Context(), a.RLock("slow")), holds.WaitFor(z.Context(), openRead(b, "rw")), writer)
+		wantStillWaiting(z, fixture.DetectionLimit, reads.WaitFor(z.Context(), a.RLock("slow")), holds.WaitFor(z.Context(), openRead(b, "rw")), writer)
 	})
 }

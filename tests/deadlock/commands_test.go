@@ -36,7 +36,7 @@ func TestDetectionAndLinksWorkBehindAKeyPrefixHook(t *testing.T) {
 					return z.NewClient(rdb, opts...)
 				}
 				open := fixture.ExclusiveLocks["multi"]
-				oneVictim(z, startRing(z, open, connect(fixture.WithDetection), connect(fixture.WithDetection))...)
+				wantOneVictim(z, startCycle(z, open, connect(fixture.WithDetection), connect(fixture.WithDetection))...)
 
 				r := fixture.NewRecorder()
 				z.MustLock(open(connect(fixture.NewRecorder().Options()...), "orders"))
@@ -75,7 +75,8 @@ func (m *replyMeter) count(cmds ...redis.Cmder) {
 	}
 }
 
-// Otherwise the traffic would grow with the square of the fleet.
+// The holder's client publishes 100 holds and calls. The waiter must receive less than
+// either list, or the traffic would grow with the square of the number of clients.
 func TestAWaiterDoesNotReadTheUnrelatedActivityOfAHoldersClient(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		busy, r := z.DirectClient(holdfast.WithClientID("billing")), fixture.NewRecorder()
@@ -102,14 +103,14 @@ func TestAWaiterDoesNotReadTheUnrelatedActivityOfAHoldersClient(t *testing.T) {
 func TestACycleThatAlternatesBetweenTwoClientsHasOneVictim(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		a, b := z.DirectClient(fixture.WithDetection), z.DirectClient(fixture.WithDetection)
-		oneVictim(z, startRing(z, fixture.OpenPlain, a, b, a, b, a, b)...)
+		wantOneVictim(z, startCycle(z, fixture.OpenPlain, a, b, a, b, a, b)...)
 	})
 }
 
 func TestBackgroundCommandsSurviveAPanicInAHook(t *testing.T) {
 	t.Parallel()
 	deadlock := func(z *fixture.Env, c *holdfast.Client) {
-		oneVictim(z, startRing(z, fixture.OpenPlain, c, z.DirectClient(holdfast.WithClientID("other")))...)
+		wantOneVictim(z, startCycle(z, fixture.OpenPlain, c, z.DirectClient(holdfast.WithClientID("other")))...)
 	}
 	for name, test := range map[string]struct {
 		command string // the hook panics at the first one that contains this
@@ -117,13 +118,13 @@ func TestBackgroundCommandsSurviveAPanicInAHook(t *testing.T) {
 	}{
 		"writing the client key": {" started ", deadlock},
 		"following a chain":      {" calls 262144", deadlock},
-		"looking for a link": {"holdfast_client:other", func(z *fixture.Env, c *holdfast.Client) {
+		"looking up a span link": {"holdfast_client:other", func(z *fixture.Env, c *holdfast.Client) {
 			z.MustLock(z.DirectClient(holdfast.WithClientID("other")).RLock("orders"))
-			z.AwaitAndUnlock(fixture.DetectionLimit, afterForceUnlock(z, fixture.StartWaiter(z.Context(), c.RLock("orders")), z.DirectClient()))
+			z.AwaitAndUnlock(fixture.DetectionLimit, forceUnlockLater(z, fixture.StartWaiter(z.Context(), c.RLock("orders")), z.DirectClient()))
 		}},
 		"announcing a force-unlock": {"publish redisson_lock__channel:{holdfast_freed}", func(z *fixture.Env, c *holdfast.Client) {
 			z.MustLock(z.Other)
-			z.AwaitAndUnlock(fixture.DetectionLimit, afterForceUnlock(z, fixture.StartWaiter(z.Context(), z.DirectClient().RLock("orders")), c))
+			z.AwaitAndUnlock(fixture.DetectionLimit, forceUnlockLater(z, fixture.StartWaiter(z.Context(), z.DirectClient().RLock("orders")), c))
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -144,22 +145,24 @@ func TestBackgroundCommandsSurviveAPanicInAHook(t *testing.T) {
 	}
 }
 
-// afterForceUnlock lets w wait for a while, and then makes c release the lock "orders".
-func afterForceUnlock(z *fixture.Env, w *fixture.Waiter, c *holdfast.Client) *fixture.Waiter {
+// forceUnlockLater lets w wait for a while, and then makes c release the lock "orders".
+func forceUnlockLater(z *fixture.Env, w *fixture.Waiter, c *holdfast.Client) *fixture.Waiter {
 	time.Sleep(fixture.LinkDelay)
 	_, err := c.RLock("orders").ForceUnlock(z.Ctx())
 	z.WantError("ForceUnlock", err, nil)
 	return w
 }
 
-func TestDetectionAndLinksUnderTheDocumentedACL(t *testing.T) {
+// Without rule 8 of docs/security.md (HKEYS), spans have no links, and detection is
+// reported by Check and by one warning. Once the rule is added, both work.
+func TestDetectionAndLinksNeedOnlyTheirDocumentedACLRule(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		var log fixture.Log
 		clients := func(opts ...holdfast.Option) []*holdfast.Client {
-			return []*holdfast.Client{asLocker(z, append(opts, holdfast.WithLogger(log.Logger()))...), asLocker(z, opts...)}
+			return []*holdfast.Client{newACLClient(z, append(opts, holdfast.WithLogger(log.Logger()))...), newACLClient(z, opts...)}
 		}
 		minimal := slices.Concat(fixture.DocumentedACL(z.T, 1), fixture.DocumentedACL(z.T, 9))
-		setRules(z, minimal)
+		setACLRules(z, minimal)
 
 		r := fixture.NewRecorder()
 		traced := clients(r.Options()...)
@@ -174,29 +177,29 @@ func TestDetectionAndLinksUnderTheDocumentedACL(t *testing.T) {
 		if err := detecting[0].Check(z.Ctx()); !strings.Contains(fmt.Sprint(err), "deadlock detection: ") {
 			z.Errorf("Check without HKEYS: got %v, want a finding about deadlock detection", err)
 		}
-		calls := startRing(z, fixture.OpenPlain, detecting...)
-		stillWaiting(z, fixture.DetectionLimit, calls...)
+		calls := startCycle(z, fixture.OpenPlain, detecting...)
+		wantStillWaiting(z, fixture.DetectionLimit, calls...)
 		if lines := log.Lines(z, "holdfast: deadlock detection has no ACL permission to read a lock or a client key"); len(lines) != 1 {
 			z.Errorf("got %d warnings, want 1", len(lines))
 		}
 
-		setRules(z, slices.Concat(minimal, fixture.DocumentedACL(z.T, 8)))
-		oneVictim(z, calls...)
+		setACLRules(z, slices.Concat(minimal, fixture.DocumentedACL(z.T, 8)))
+		wantOneVictim(z, calls...)
 		z.WantError("Check", detecting[0].Check(z.Ctx()), nil)
 		r = fixture.NewRecorder()
-		if links := z.BlockedSpan(r, asLocker(z, r.Options()...).RLock("orders"), fixture.LinkDelay).Links(); len(links) != 1 {
+		if links := z.BlockedSpan(r, newACLClient(z, r.Options()...).RLock("orders"), fixture.LinkDelay).Links(); len(links) != 1 {
 			z.Errorf("got links %v, want one", links)
 		}
 	})
 }
 
-// setRules sets the rules of the user "locker". It keeps that user's connections.
-func setRules(z *fixture.Env, rules []string) {
+// setACLRules sets the rules of the user "locker". It keeps that user's connections.
+func setACLRules(z *fixture.Env, rules []string) {
 	fixture.SetUser(z.T, []*redistest.Server{z.Server}, rules)
 }
 
-// asLocker returns a client of the user and prefix in docs/security.md.
-func asLocker(z *fixture.Env, opts ...holdfast.Option) *holdfast.Client {
+// newACLClient returns a client of the user and prefix in docs/security.md.
+func newACLClient(z *fixture.Env, opts ...holdfast.Option) *holdfast.Client {
 	rdb := z.Dial(z.Server.Addr(), func(o *redis.Options) { o.Username, o.Password = "locker", "CHANGE-ME" })
 	return z.NewClient(rdb, append(opts, holdfast.WithNameMapper(func(name string) string { return "shop:" + name }))...)
 }
