@@ -67,8 +67,8 @@
 // one pointer each, so 100,000 holds cost 800 kB. With only one provider, no work is done
 // for the other signal.
 //
-// BenchmarkLife measures one lock's life cycle (acquire, wait, hold, renewal, release) with
-// the SDK, excluding export:
+// BenchmarkLifecycle in tests/telemetry measures acquire, wait, hold, renewal and release
+// with the SDK, excluding export:
 //
 //	providers              time     memory  allocations
 //	none                   18 ns    0 B     0

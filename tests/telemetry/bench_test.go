@@ -11,9 +11,10 @@ import (
 	"github.com/holdfast-go/holdfast/tracing"
 )
 
-// BenchmarkLife is one lock's life: acquire, wait, hold, renew, release.
-func BenchmarkLife(b *testing.B) {
-	spans := trace.NewTracerProvider() // makes spans and exports them nowhere
+// BenchmarkLifecycle measures the telemetry of one acquisition, renewal and release with
+// each combination of providers.
+func BenchmarkLifecycle(b *testing.B) {
+	spans := trace.NewTracerProvider() // records spans, but has no exporter
 	unsampled := trace.NewTracerProvider(trace.WithSampler(trace.NeverSample()))
 	metrics := metric.NewMeterProvider(metric.WithReader(metric.NewManualReader()))
 	for _, bench := range []struct {
@@ -36,7 +37,7 @@ func BenchmarkLife(b *testing.B) {
 			}
 			b.ReportAllocs()
 			for b.Loop() {
-				life(tracer)
+				runLifecycle(tracer)
 			}
 		})
 	}

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"os"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -12,8 +13,9 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// A holder learns of a ForceUnlock at once, also one with a lease of its own, which is never renewed.
-func TestForceUnlockIsToldAtOnce(t *testing.T) {
+// Holds end within a second, long before the next renewal, and even with a fixed lease,
+// which is never renewed. A notification for a lock that is still held ends nothing.
+func TestForceUnlockNotifiesTheHolderImmediately(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
@@ -24,8 +26,7 @@ func TestForceUnlockIsToldAtOnce(t *testing.T) {
 		}
 		other := z.MustLock(z.Client.RLock("users"))
 		z.AwaitClientChannels(1)
-		z.Exec("PUBLISH", "redisson_lock__channel:{holdfast_freed}", "users") // the word alone is no loss
-		start := time.Now()
+		z.Exec("PUBLISH", "redisson_lock__channel:{holdfast_freed}", "users") // a false notification
 		if _, err := z.DirectClient().RLock("orders").ForceUnlock(z.Ctx()); err != nil {
 			t.Fatal(err)
 		}
@@ -33,17 +34,17 @@ func TestForceUnlockIsToldAtOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 		z.Await(time.Second, "the renewed hold ends", renewed.Done())
-		z.Await(time.Second, "the leased hold ends", leased.Done())
+		z.Await(time.Second, "the hold with a fixed lease ends", leased.Done())
 		z.WantError("the renewed hold", renewed.Err(), holdfast.ErrLost)
-		z.WantError("the leased hold", leased.Err(), holdfast.ErrLost)
+		z.WantError("the hold with a fixed lease", leased.Err(), holdfast.ErrLost)
 		z.WantError("another hold", other.Err(), nil)
-		t.Logf("told after %v", time.Since(start))
 		z.MustUnlock(other)
 	})
 }
 
-// What a client has for long, and waits for, can be read in Redis, until it is over or the client is closed.
-func TestAClientTellsOfItself(t *testing.T) {
+// The client key names the process and lists its long holds and waits. It disappears when
+// there are none left, and when the client is closed.
+func TestAClientPublishesItsLongHoldsAndWaits(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
@@ -59,10 +60,10 @@ func TestAClientTellsOfItself(t *testing.T) {
 			}
 			return fields
 		}
-		redistest.Eventually(t, fixture.Timeout, "both tell", func() bool { return len(read("billing-7")) > 0 && len(read("shop-1")) > 0 })
+		redistest.Eventually(t, fixture.Timeout, "both client keys exist", func() bool { return len(read("billing-7")) > 0 && len(read("shop-1")) > 0 })
 		got := read("billing-7")
 		if got["name"] != "billing, eu-1" || got["pid"] != strconv.Itoa(os.Getpid()) || got["host"] == "" || got["program"] == "" {
-			t.Errorf("got %v, want who it is", got)
+			t.Errorf("got %v, want the name, pid, host and program", got)
 		}
 		type entry struct {
 			Lock, Owner string
@@ -84,12 +85,16 @@ func TestAClientTellsOfItself(t *testing.T) {
 
 		z.MustUnlock(hold)
 		z.AwaitAndUnlock(time.Second, w)
-		redistest.Eventually(t, fixture.Timeout, "the holder has nothing to tell any more", func() bool { return len(read("billing-7")) == 0 })
+		redistest.Eventually(t, fixture.Timeout, "the holder's client key is gone", func() bool { return len(read("billing-7")) == 0 })
+
+		// With a hold, only Close can remove the key.
+		z.MustLock(waiter.RLock("stock"))
+		redistest.Eventually(t, fixture.Timeout, "the new hold is published", func() bool { return strings.Contains(read("shop-1")["holds"], "stock") })
 		if err := waiter.Close(); err != nil {
 			t.Fatal(err)
 		}
 		if got := read("shop-1"); len(got) > 0 {
-			t.Errorf("after Close: got %v, want nothing", got)
+			t.Errorf("after Close: got %v, want no client key", got)
 		}
 	})
 }

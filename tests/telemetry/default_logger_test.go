@@ -10,12 +10,12 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// A program sets up its logging after it has made its client, in a package variable say: what no caller is told is in that
-// log, from whichever part of the library it comes.
-func TestTheDefaultLoggerIsTheOneOfTheMoment(t *testing.T) {
+// A program may call slog.SetDefault after it has created its client. Warnings about
+// holds and about pub/sub must go to the current logger, with its attributes and group.
+func TestAClientFollowsChangesOfTheDefaultLogger(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
-		made := func() *holdfast.Client {
+		newClient := func() *holdfast.Client {
 			c, err := holdfast.New(z.Dial(z.Server.Addr()), holdfast.WithWatchdogTimeout(fixture.ShortLease))
 			if err != nil {
 				t.Fatal(err)
@@ -23,29 +23,29 @@ func TestTheDefaultLoggerIsTheOneOfTheMoment(t *testing.T) {
 			t.Cleanup(func() { _ = c.Close() })
 			return c
 		}
-		waits := made()
-		holds := map[string]*holdfast.Client{"one": made(), "another": made()} // of which each loses one
+		waiter := newClient()
+		holders := map[string]*holdfast.Client{"one": newClient(), "another": newClient()} // each loses one hold
 		before, output, flags := slog.Default(), log.Writer(), log.Flags()
 		defer func() {
 			slog.SetDefault(before)
 			log.SetOutput(output)
 			log.SetFlags(flags)
 		}()
-		for program, client := range holds {
-			redistest.Eventually(t, fixture.Timeout, "nobody is subscribed", func() bool { return z.Subscribers() == 0 })
-			var own fixture.Log
-			slog.SetDefault(own.Logger().With("program", program).WithGroup("library"))
+		for program, client := range holders {
+			redistest.Eventually(t, fixture.Timeout, "the channel has no subscribers", func() bool { return z.Subscribers() == 0 })
+			var current fixture.Log
+			slog.SetDefault(current.Logger().With("program", program).WithGroup("library"))
 			h := z.MustLock(client.RLock("orders"))
-			w := z.StartSubscribedWaiter(waits.RLock("orders"))
+			w := z.StartSubscribedWaiter(waiter.RLock("orders"))
 			z.Exec("CLIENT", "KILL", "TYPE", "pubsub")
 			z.Exec("DEL", "orders")
 			z.Await(fixture.ShortLease, "the hold is lost", h.Done())
 			z.AwaitAndUnlock(fixture.Timeout, w)
 			for _, message := range []string{"holdfast: hold lost", "holdfast: pub/sub connection lost; reconnecting"} {
-				redistest.Eventually(t, fixture.Timeout, message, func() bool { return len(own.Lines(t, message)) > 0 })
-				line := own.Lines(t, message)[0]
+				redistest.Eventually(t, fixture.Timeout, message, func() bool { return len(current.Lines(t, message)) > 0 })
+				line := current.Lines(t, message)[0]
 				if _, grouped := line["library"].(map[string]any); !grouped || line["program"] != program || line["level"] != "WARN" {
-					t.Errorf("got %v, want a warning with what the program's logger adds", line)
+					t.Errorf("got %v, want a warning with the current logger's attribute and group", line)
 				}
 			}
 		}

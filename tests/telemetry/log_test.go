@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// lose has a client lose that many holds at the same moment.
-func lose(v *fixture.Bubble, l *fixture.Link, n int) {
+// loseHolds acquires n locks with the same fixed lease, and waits until all expire.
+func loseHolds(v *fixture.Bubble, l *fixture.Link, n int) {
 	v.Helper()
 	holds := make([]holdfast.Hold, n)
 	for i := range holds {
@@ -30,44 +30,44 @@ func lose(v *fixture.Bubble, l *fixture.Link, n int) {
 	}
 }
 
-// Whoever reads the log knows within seconds how many holds are lost, though a hundred make no hundred lines, and though
-// no other one is lost afterwards.
-func TestTheLogTellsHowManyHoldsAreLost(t *testing.T) {
+// The first of many simultaneous losses is logged immediately. One more line reports the
+// number of the others within 5 s, even if no further hold is lost.
+func TestLostHoldsAreLoggedInAtMostTwoLines(t *testing.T) {
 	const message = "holdfast: hold lost"
 	fixture.InBubble(t, func(v *fixture.Bubble) {
 		var log fixture.Log
 		l := v.NewLink(holdfast.WithLogger(log.Logger()))
 		for _, n := range []int{1, 2, 100} {
-			told, lines := log.CountReported(v, message), len(log.Lines(v, message))
-			lose(v, l, n)
+			reported, lines := log.CountReported(v, message), len(log.Lines(v, message))
+			loseHolds(v, l, n)
 			time.Sleep(time.Millisecond)
 			if len(log.Lines(v, message)) != lines+1 {
-				v.Errorf("%d are lost: got %d lines, want one at once", n, len(log.Lines(v, message))-lines)
+				v.Errorf("%d losses: got %d lines immediately, want 1", n, len(log.Lines(v, message))-lines)
 			}
 			time.Sleep(5 * time.Second)
-			if got := log.CountReported(v, message) - told; got != n {
-				v.Errorf("%d are lost: the log tells of %d", n, got)
+			if got := log.CountReported(v, message) - reported; got != n {
+				v.Errorf("%d losses: got a logged count of %d, want all", n, got)
 			}
 			time.Sleep(time.Hour)
 			if got := len(log.Lines(v, message)) - lines; got != min(n, 2) {
-				v.Errorf("%d are lost: got %d lines in an hour, want %d", n, got, min(n, 2))
+				v.Errorf("%d losses: got %d lines in an hour, want %d", n, got, min(n, 2))
 			}
 		}
 	})
 }
 
-// Who closes the client a moment later is told too, before Close returns.
-func TestCloseTellsHowManyHoldsAreLost(t *testing.T) {
+// Close logs the losses that rate limiting has held back. Nothing is logged afterwards.
+func TestCloseLogsThePendingCountOfLostHolds(t *testing.T) {
 	const message = "holdfast: hold lost"
 	fixture.InBubble(t, func(v *fixture.Bubble) {
 		var log fixture.Log
 		l := v.NewLink(holdfast.WithLogger(log.Logger()))
-		lose(v, l, 100)
+		loseHolds(v, l, 100)
 		if err := l.Client.Close(); err != nil {
 			v.Error(err)
 		}
 		if got := log.CountReported(v, message); got != 100 {
-			v.Errorf("100 are lost: the log tells of %d", got)
+			v.Errorf("logged count of losses: got %d, want 100", got)
 		}
 		lines := len(log.Lines(v, message))
 		time.Sleep(time.Hour)
@@ -77,8 +77,9 @@ func TestCloseTellsHowManyHoldsAreLost(t *testing.T) {
 	})
 }
 
-// waitingLines are the lines about calls that wait and get no answer. Each names the lock, and the error.
-func waitingLines(s *fixture.ThreeServers) (lines []map[string]any) {
+// unavailableLines returns the log lines about waiting calls that get no reply, and
+// checks that each is a warning with the lock and the error.
+func unavailableLines(s *fixture.ThreeServers) (lines []map[string]any) {
 	s.Helper()
 	lines = s.Logs.Lines(s, fixture.UnavailableMessage)
 	for _, line := range lines {
@@ -91,41 +92,42 @@ func waitingLines(s *fixture.ThreeServers) (lines []map[string]any) {
 	return lines
 }
 
-// Callers wait, and Redis is silent, from the start or later: the log tells soon, and then now and then, until it answers.
-func TestTheLogTellsOfWaitersWithoutAnswers(t *testing.T) {
+// Redis stops replying, before or after the callers start to wait. The first warning
+// comes within 9 s, and warnings repeat at a limited rate until Redis replies again.
+func TestAnOutageIsLoggedPeriodicallyWhileCallersWait(t *testing.T) {
 	fixture.ForEachKind(t, func(s *fixture.ThreeServers) {
 		h := s.Acquire(s.Other, holdfast.WithLease(time.Hour))
-		for _, since := range []time.Duration{0, 7 * time.Second} {
-			before := len(waitingLines(s))
+		for _, outageAfter := range []time.Duration{0, 7 * time.Second} {
+			before := len(unavailableLines(s))
 			ctx, cancel := context.WithCancel(context.Background())
-			s.DropScripts(since == 0)
+			s.DropScripts(outageAfter == 0)
 			var callers sync.WaitGroup
 			for range 3 {
 				callers.Go(func() {
 					if _, err := s.Lock.Lock(ctx); !errors.Is(err, context.Canceled) {
-						s.Errorf("Lock: %v", err)
+						s.Errorf("Lock: got %v, want context.Canceled", err)
 					}
 				})
 			}
-			time.Sleep(since)
-			if n := len(waitingLines(s)) - before; n != 0 {
-				s.Errorf("got %d lines while Redis answers, want none", n)
+			time.Sleep(outageAfter)
+			if n := len(unavailableLines(s)) - before; n != 0 {
+				s.Errorf("got %d lines before the outage, want none", n)
 			}
 			s.DropScripts(true)
 			time.Sleep(9 * time.Second)
-			if len(waitingLines(s)) == before {
-				s.Errorf("silent after %v: the log has no line after 9 s", since)
+			if len(unavailableLines(s)) == before {
+				s.Errorf("outage after %v: got no line within 9 s, want one", outageAfter)
 			}
 			time.Sleep(21 * time.Second)
-			if n := len(waitingLines(s)) - before; n < 3 || n > 3*6 { // each of three clients may have one every 5 s
-				s.Errorf("silent after %v: got %d lines in half a minute, want one now and then", since, n)
+			if n := len(unavailableLines(s)) - before; n < 3 || n > 3*6 { // each of three clients may log one every 5 s
+				s.Errorf("outage after %v: got %d lines in 30 s, want 3 to 18", outageAfter, n)
 			}
 			s.DropScripts(false)
 			time.Sleep(15 * time.Second)
-			after := len(waitingLines(s))
+			after := len(unavailableLines(s))
 			time.Sleep(15 * time.Second)
-			if n := len(waitingLines(s)) - after; n != 0 {
-				s.Errorf("got %d lines long after Redis has come back, want none", n)
+			if n := len(unavailableLines(s)) - after; n != 0 {
+				s.Errorf("got %d lines long after the outage, want none", n)
 			}
 			cancel()
 			callers.Wait()
@@ -134,7 +136,8 @@ func TestTheLogTellsOfWaitersWithoutAnswers(t *testing.T) {
 	})
 }
 
-// A thousand callers wait for as many locks: that makes no thousand lines, and their number is told.
+// A thousand callers wait for different locks during an outage. At most three lines are
+// logged, and their counts cover all callers.
 func TestWaitersDoNotFloodTheLog(t *testing.T) {
 	fixture.InBubble(t, func(v *fixture.Bubble) {
 		s := &fixture.ThreeServers{T: v.T}
@@ -149,37 +152,38 @@ func TestWaitersDoNotFloodTheLog(t *testing.T) {
 			})
 		}
 		callers.Wait()
-		if lines, told := len(waitingLines(s)), s.Logs.CountReported(s, fixture.UnavailableMessage); lines > 3 || told < n {
-			s.Errorf("got %d lines about %d errors, want one now and then that tells how many there are", lines, told)
+		if lines, reported := len(unavailableLines(s)), s.Logs.CountReported(s, fixture.UnavailableMessage); lines > 3 || reported < n {
+			s.Errorf("got %d lines about %d errors, want at most 3 about at least %d", lines, reported, n)
 		}
 	})
 }
 
-// A re-entry waits for as long as the hold lives, and so does an Extend.
-func TestTheLogTellsOfHoldersWithoutAnswers(t *testing.T) {
-	for deed, call := range map[string]func(s *fixture.ThreeServers, h holdfast.Hold){
+// Both calls retry for as long as the hold is valid, so they log as waiters do.
+func TestAnOutageIsLoggedPeriodicallyDuringReentryAndExtend(t *testing.T) {
+	for name, call := range map[string]func(s *fixture.ThreeServers, h holdfast.Hold){
 		"re-entry": func(s *fixture.ThreeServers, h holdfast.Hold) { _, _ = s.Lock.Lock(h.Context(context.Background())) },
 		"Extend":   func(_ *fixture.ThreeServers, h holdfast.Hold) { _ = h.Extend(context.Background(), time.Hour) },
 	} {
-		t.Run(deed, func(t *testing.T) {
+		t.Run(name, func(t *testing.T) {
 			fixture.ForEachKind(t, func(s *fixture.ThreeServers) {
 				h := s.Acquire(s.Lock, holdfast.WithLease(time.Minute))
 				s.DropScripts(true)
 				start := time.Now()
 				call(s, h)
 				if took := time.Since(start); took < 50*time.Second {
-					s.Errorf("it ended after %v, want it to wait", took)
+					s.Errorf("the call returned after %v, want at least 50s", took)
 				}
-				if n := len(waitingLines(s)); n < 6 {
-					s.Errorf("got %d lines in a minute, want one now and then", n)
+				if n := len(unavailableLines(s)); n < 6 {
+					s.Errorf("got %d lines in a minute, want at least 6", n)
 				}
 			})
 		})
 	}
 }
 
-// The holder's own log says that it has a lock for an hour while others wait, and again an hour later; not so where nobody does.
-func TestTheLogTellsOfLocksThatAreHeldForLong(t *testing.T) {
+// The client holds "orders", which has one local waiter and two in the queue, and
+// "stock", which has none.
+func TestALongHoldIsLoggedHourlyOnlyIfItHasWaiters(t *testing.T) {
 	const message = "holdfast: lock held for a long time while others are waiting"
 	fixture.InBubble(t, func(v *fixture.Bubble) {
 		var log fixture.Log

@@ -11,10 +11,13 @@ import (
 	"github.com/holdfast-go/holdfast/tracing"
 )
 
+// nameLimit is the number of distinct lock names that get their own series by default.
 const nameLimit = 1000
 
+// Names beyond the limit are recorded as _OTHER, and only the first of them is reported
+// to the overflow handler.
 func TestNamesAfterTheLimitShareOneSeries(t *testing.T) {
-	c := collect(t)
+	c := newCollector(t)
 	var overflowed []string
 	tracer := c.tracer.WithOverflowHandler(func(name string) { overflowed = append(overflowed, name) })
 	ctx := t.Context()
@@ -35,7 +38,7 @@ func TestNamesAfterTheLimitShareOneSeries(t *testing.T) {
 	}
 	tracer.LatchWait(ctx, "latch", "late:4").End(nil)
 
-	c.has(tracing.MetricHeld, map[string]int64{
+	c.wantPoints(tracing.MetricHeld, map[string]int64{
 		orders:                             1,
 		"lock.kind=rlock lock.name=_OTHER": 2,
 		"lock.kind=multi lock.name=_OTHER": 1,
@@ -53,7 +56,7 @@ func TestNamesAfterTheLimitShareOneSeries(t *testing.T) {
 // two series would make the total of some series differ from the number of goroutines.
 func TestEachNameStaysInOneSeriesWhileTheLimitIsReached(t *testing.T) {
 	const goroutines, names = 4, nameLimit + 50
-	c := collect(t)
+	c := newCollector(t)
 	var overflows atomic.Int32
 	tracer := c.tracer.WithOverflowHandler(func(string) { overflows.Add(1) })
 	var all sync.WaitGroup
@@ -91,7 +94,7 @@ func TestEachNameStaysInOneSeriesWhileTheLimitIsReached(t *testing.T) {
 }
 
 func TestMappedNamesHaveNoLimit(t *testing.T) {
-	c := collect(t)
+	c := newCollector(t)
 	tracer := c.tracer.WithMetricNames(func(name string) string { return name })
 	for i := range nameLimit + 5 {
 		tracer.Hold(t.Context(), nil, "rlock", fmt.Sprint("orders:", i), "id:1")
@@ -99,4 +102,21 @@ func TestMappedNamesHaveNoLimit(t *testing.T) {
 	if got := len(c.instruments()[tracing.MetricHeld].points); got != nameLimit+5 {
 		t.Errorf("got %d series, want %d", got, nameLimit+5)
 	}
+}
+
+// There are more names than cache entries. Ending every second hold must decrement
+// exactly the series of those names.
+func TestEvictionFromTheAttributeCacheDoesNotMixUpSeries(t *testing.T) {
+	c := newCollector(t)
+	c.tracer = c.tracer.WithMetricNames(func(name string) string { return name })
+	holds, want := make([]tracing.Hold, 1500), map[string]int64{}
+	for i := range holds {
+		name := fmt.Sprint("orders:", i)
+		holds[i] = c.tracer.Hold(t.Context(), nil, "rlock", name, "id:1")
+		want["lock.kind=rlock lock.name="+name] = int64(i % 2)
+	}
+	for i := 0; i < len(holds); i += 2 {
+		holds[i].End(tracing.Unlocked)
+	}
+	c.wantPoints(tracing.MetricHeld, want)
 }

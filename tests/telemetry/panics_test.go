@@ -145,7 +145,7 @@ func renewLoseAndWait(z *fixture.Env, c *holdfast.Client, f *fault) {
 	time.Sleep(time.Minute)
 	z.WantError("the hold after a minute", h.Err(), nil)
 	z.Exec("DEL", "a")
-	z.Await(time.Minute, "the loss", h.Done())
+	z.Await(time.Minute, "the hold is lost", h.Done())
 	z.MustUnlock(z.MustLock(z.DirectClient().RLock("b"), holdfast.WithWait(time.Second)))
 
 	blocker := z.MustLock(z.Other)
@@ -166,8 +166,9 @@ func TestPanicInTelemetryDoesNotDisturbLocks(t *testing.T) {
 	}
 }
 
-// A multi lock tries the members of each client on a separate goroutine.
-func TestPanicInTheTracerOfAMultiLockAttempt(t *testing.T) {
+// A multi lock tries the members of each client on a separate goroutine, where an
+// unrecovered panic would end the program.
+func TestPanicInTheTracerDoesNotDisturbAMultiLockAttempt(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z, f, lines := fixture.New(t), &faultyTelemetry{name: tracing.EventGiveWay}, make(chan string, 100)
@@ -209,15 +210,16 @@ type faultyBackOff struct{ f *fault }
 func (faultyBackOff) Reset()                       {}
 func (b faultyBackOff) NextBackOff() time.Duration { b.f.trigger(); return time.Second }
 
-// A multi lock extends each member on a separate goroutine.
+// A multi lock extends each member on a separate goroutine. The policy panics there
+// during a short outage, and Extend still succeeds.
 func TestPanicInTheRetryPolicyFallsBackToTheDefault(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z, f, lines := fixture.New(t), new(fault), make(chan string, 100)
-		var loading atomic.Bool
+		var failing atomic.Bool
 		rdb := z.Dial(z.Server.Addr())
 		rdb.AddHook(fixture.CommandHook(func(context.Context, redis.Cmder) error {
-			if loading.Load() {
+			if failing.Load() {
 				return redis.ErrPoolTimeout
 			}
 			return nil
@@ -226,8 +228,8 @@ func TestPanicInTheRetryPolicyFallsBackToTheDefault(t *testing.T) {
 			holdfast.WithRetry(func() backoff.BackOff { return faultyBackOff{f} }))
 		h := z.MustLock(c.MultiLock(c.RLock("a"), c.RLock("b")))
 		f.armed.Store(true)
-		loading.Store(true)
-		time.AfterFunc(500*time.Millisecond, func() { loading.Store(false) })
+		failing.Store(true)
+		time.AfterFunc(500*time.Millisecond, func() { failing.Store(false) })
 		z.WantError("Extend", h.Extend(z.Ctx(), time.Minute), nil)
 		z.MustUnlock(h)
 		wantLogged(t, lines, "holdfast: the policy passed to WithRetry panicked error=a bug in user code")
@@ -254,9 +256,9 @@ func TestPanicWhileSubscribingDoesNotStopAWaiter(t *testing.T) {
 			w := z.StartSubscribedWaiter(c.RLock("orders"))
 			f.armed.Store(true)
 			z.Exec("CLIENT", "KILL", "TYPE", "pubsub")
-			redistest.Eventually(t, time.Minute, "several reconnects", func() bool { return f.panics.Load() > 3 })
+			redistest.Eventually(t, time.Minute, "several reconnects have panicked", func() bool { return f.panics.Load() > 3 })
 			f.armed.Store(false)
-			redistest.Eventually(t, time.Minute, "subscribed again", func() bool { return z.Subscribers() > 0 })
+			redistest.Eventually(t, time.Minute, "the waiter has resubscribed", func() bool { return z.Subscribers() > 0 })
 			z.MustUnlock(blocker)
 			z.AwaitAndUnlock(time.Second, w)
 		})

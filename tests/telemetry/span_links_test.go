@@ -82,6 +82,7 @@ func TestAWritersSpanLinksToAtMostTenReaders(t *testing.T) {
 	})
 }
 
+// Only one of two readers publishes client info. The writer's span names that one.
 func TestAnUnknownHolderDoesNotReplaceAKnownOne(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		r := fixture.NewRecorder()
@@ -113,9 +114,9 @@ func TestAHolderWithoutClientInfoPublishesNoSpan(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		commands := countPresenceCommands(z)
 		holder, waiter := fixture.NewRecorder(), fixture.NewRecorder()
-		silent := z.NewClient(z.RDB, holder.Options(holdfast.WithClientInfo(""))...)
+		anonymous := z.NewClient(z.RDB, holder.Options(holdfast.WithClientInfo(""))...)
 		z.MustLock(z.DirectClient().RLock("users"))
-		nested := z.HoldOuter(silent.RLock("orders")).WaitFor(z.Context(), silent.RLock("users"))
+		nested := z.HoldOuter(anonymous.RLock("orders")).WaitFor(z.Context(), anonymous.RLock("users"))
 		blocked := z.BlockedSpan(waiter, z.DirectClient(waiter.Options()...).RLock("orders"), 4*fixture.LinkDelay)
 		if len(blocked.Links()) > 0 || attributeOf(blocked.Attributes(), tracing.AttrHolderProcess) != "" || commands.Load() > 0 {
 			z.Errorf("got links %v, attributes %v and %d commands, want no trace of the holder's process",
@@ -127,6 +128,8 @@ func TestAHolderWithoutClientInfoPublishesNoSpan(t *testing.T) {
 	})
 }
 
+// Control characters and invalid UTF-8 are escaped. An oversized host and a malformed
+// trace ID are ignored.
 func TestForgedClientDataIsEscapedInSpans(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		z.Exec("HSET", "orders", "x:1", 1)
@@ -141,6 +144,8 @@ func TestForgedClientDataIsEscapedInSpans(t *testing.T) {
 	})
 }
 
+// Holds and waits of under a second are neither published nor looked up, even with
+// tracing and deadlock detection enabled.
 func TestShortHoldsAndWaitsCauseNoExtraCommand(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		commands := countPresenceCommands(z)
@@ -159,7 +164,7 @@ func TestShortHoldsAndWaitsCauseNoExtraCommand(t *testing.T) {
 	})
 }
 
-func TestALongTracedWaitLooksUpItsHolderLessAndLessOften(t *testing.T) {
+func TestALongTracedWaitBacksOffItsHolderLookups(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		commands := countPresenceCommands(z)
 		z.MustLock(z.DirectClient(fixture.NewRecorder().Options()...).RLock("orders"))

@@ -23,8 +23,8 @@ import (
 
 const page = "docs/observability.md"
 
-// table reads the rows of the page's table under a heading, without its head.
-func table(t *testing.T, heading string) [][]string {
+// tableRows returns the rows of the page's table under a heading, without the header row.
+func tableRows(t *testing.T, heading string) [][]string {
 	t.Helper()
 	text, err := os.ReadFile(page)
 	if err != nil {
@@ -53,8 +53,8 @@ func table(t *testing.T, heading string) [][]string {
 
 var quoted = regexp.MustCompile("`([^`]+)`")
 
-// names are the words in backticks in a cell, sorted.
-func names(cell string) []string {
+// codeSpans returns the words in backticks in a cell, sorted.
+func codeSpans(cell string) []string {
 	var all []string
 	for _, m := range quoted.FindAllStringSubmatch(cell, -1) {
 		all = append(all, m[1])
@@ -63,9 +63,9 @@ func names(cell string) []string {
 	return all
 }
 
-// constants parses names.go, so that the tests notice a constant that the page lacks.
+// constantBlocks parses names.go, so that the tests notice a constant that the page lacks.
 // It returns the values of each const block.
-func constants(t *testing.T) (blocks [][]string) {
+func constantBlocks(t *testing.T) (blocks [][]string) {
 	t.Helper()
 	file, err := parser.ParseFile(token.NewFileSet(), "tracing/names.go", nil, parser.ParseComments)
 	if err != nil {
@@ -93,8 +93,10 @@ func constants(t *testing.T) (blocks [][]string) {
 	return blocks
 }
 
-func TestThePageListsEveryName(t *testing.T) {
-	code := constants(t)
+// Each const block of tracing/names.go equals a table of the page, or the rows of one
+// span or metric in the table of outcomes.
+func TestTheManualListsEveryTelemetryConstant(t *testing.T) {
+	code := constantBlocks(t)
 	compared := 0
 	// block returns the const block that contains a value.
 	block := func(value string) []string {
@@ -112,8 +114,8 @@ func TestThePageListsEveryName(t *testing.T) {
 		"Errors":     block("_OTHER"),
 	} {
 		var listed []string
-		for _, row := range table(t, heading) {
-			listed = append(listed, names(row[0])...)
+		for _, row := range tableRows(t, heading) {
+			listed = append(listed, codeSpans(row[0])...)
 		}
 		slices.Sort(listed)
 		if !slices.Equal(listed, want) {
@@ -130,9 +132,9 @@ func TestThePageListsEveryName(t *testing.T) {
 	} {
 		slices.Sort(want)
 		var listed []string
-		for _, cells := range table(t, "Outcomes") {
-			if slices.Equal(names(cells[0]), []string{row}) {
-				listed = append(listed, names(cells[1])...)
+		for _, cells := range tableRows(t, "Outcomes") {
+			if slices.Equal(codeSpans(cells[0]), []string{row}) {
+				listed = append(listed, codeSpans(cells[1])...)
 			}
 		}
 		slices.Sort(listed)
@@ -146,10 +148,11 @@ func TestThePageListsEveryName(t *testing.T) {
 	}
 }
 
-// The page's columns are compared with what a lock's life really emits.
-func TestThePageTellsWhatIsEmitted(t *testing.T) {
-	c := collect(t)
-	life(c.tracer)
+// The test emits every metric and attribute, and compares their types, units and
+// placement with the page's tables.
+func TestTheManualMatchesTheEmittedMetricsAndAttributes(t *testing.T) {
+	c := newCollector(t)
+	runLifecycle(c.tracer)
 	c.tracer.Hold(t.Context(), nil, "rlock", "orders", "id:1").End(tracing.Lost)
 	c.tracer.Acquire(t.Context(), "rlock", "orders").End(tracing.Error, "", false, time.Second, locking.ErrLost)
 	c.tracer.Release(t.Context(), "rlock", "orders", "id:1").End(locking.ErrLost)
@@ -177,15 +180,15 @@ func TestThePageTellsWhatIsEmitted(t *testing.T) {
 	c.tracer.ReplicaWait(time.Millisecond, true)
 
 	emitted := c.instruments()
-	for _, row := range table(t, "Metrics") {
-		name := names(row[0])[0]
+	for _, row := range tableRows(t, "Metrics") {
+		name := codeSpans(row[0])[0]
 		i, ok := emitted[name]
 		if !ok {
 			t.Errorf("%s is on the page but not emitted", name)
 			continue
 		}
-		if row[1] != i.kind || !slices.Equal(names(row[2]), []string{i.unit}) {
-			t.Errorf("%s: the page says %s %s, want %s `%s`", name, row[1], row[2], i.kind, i.unit)
+		if row[1] != i.kind || !slices.Equal(codeSpans(row[2]), []string{i.unit}) {
+			t.Errorf("%s: got %s %s on the page, want %s `%s`", name, row[1], row[2], i.kind, i.unit)
 		}
 		keys := map[string]bool{}
 		for attributes := range i.points {
@@ -194,16 +197,16 @@ func TestThePageTellsWhatIsEmitted(t *testing.T) {
 				keys[key] = true
 			}
 		}
-		if want := slices.Sorted(maps.Keys(keys)); !slices.Equal(names(row[3]), want) {
-			t.Errorf("%s: the page says %v, want %v", name, names(row[3]), want)
+		if want := slices.Sorted(maps.Keys(keys)); !slices.Equal(codeSpans(row[3]), want) {
+			t.Errorf("%s: got attributes %v on the page, want %v", name, codeSpans(row[3]), want)
 		}
 	}
-	if got, want := len(emitted), len(table(t, "Metrics")); got != want {
-		t.Errorf("got %d metrics, the page says %d", got, want)
+	if got, want := len(emitted), len(tableRows(t, "Metrics")); got != want {
+		t.Errorf("got %d emitted metrics, want the %d on the page", got, want)
 	}
 
 	on := map[string]map[string]bool{} // attribute -> spans
-	for _, s := range c.spans.GetSpans() {
+	for _, s := range c.spans() {
 		for _, kv := range s.Attributes {
 			key := string(kv.Key)
 			if on[key] == nil {
@@ -212,40 +215,40 @@ func TestThePageTellsWhatIsEmitted(t *testing.T) {
 			on[key][s.Name] = true
 		}
 	}
-	for _, row := range table(t, "Attributes") {
-		key := names(row[0])[0]
-		if want := slices.Sorted(maps.Keys(on[key])); !slices.Equal(names(row[2]), want) {
-			t.Errorf("%s: the page says it is on %v, want %v", key, names(row[2]), want)
+	for _, row := range tableRows(t, "Attributes") {
+		key := codeSpans(row[0])[0]
+		if want := slices.Sorted(maps.Keys(on[key])); !slices.Equal(codeSpans(row[2]), want) {
+			t.Errorf("%s: got spans %v on the page, want %v", key, codeSpans(row[2]), want)
 		}
-		if got := kindOf(c, key); got != row[1] {
-			t.Errorf("%s: the page says %s, want %s", key, row[1], got)
+		if got := attributeType(c, key); got != row[1] {
+			t.Errorf("%s: got type %s on the page, want %s", key, row[1], got)
 		}
 	}
 }
 
-// kindOf is the type of an attribute's value, in the page's words.
-func kindOf(c *collector, key string) string {
-	for _, s := range c.spans.GetSpans() {
+// attributeType returns the type of an attribute's value, as the page spells it.
+func attributeType(c *collector, key string) string {
+	for _, s := range c.spans() {
 		for _, kv := range s.Attributes {
 			if string(kv.Key) == key {
 				return map[attribute.Type]string{attribute.STRING: "string", attribute.BOOL: "bool", attribute.INT64: "int", attribute.FLOAT64: "float"}[kv.Value.Type()]
 			}
 		}
 	}
-	return "nothing"
+	return "not emitted"
 }
 
-// The page lists every log message in the library's source.
-func TestThePageListsEveryLogLine(t *testing.T) {
+// The table of log messages equals the messages found in the library's source.
+func TestTheManualListsEveryLogMessage(t *testing.T) {
 	var logged []string
 	for _, dir := range []string{".", "internal/backend", "internal/holding", "internal/engine", "internal/presence", "pubsub", "watchdog", "internal/script"} {
-		logged = append(logged, logLines(t, dir)...)
+		logged = append(logged, logMessages(t, dir)...)
 	}
 	slices.Sort(logged)
 	logged = slices.Compact(logged)
 	var listed []string
-	for _, row := range table(t, "Logs") {
-		listed = append(listed, names(row[0])...)
+	for _, row := range tableRows(t, "Logs") {
+		listed = append(listed, codeSpans(row[0])...)
 	}
 	slices.Sort(listed)
 	if len(logged) == 0 || !slices.Equal(listed, logged) {
@@ -253,9 +256,9 @@ func TestThePageListsEveryLogLine(t *testing.T) {
 	}
 }
 
-// logLines returns the messages that a package passes to methods named log or warn,
+// logMessages returns the messages that a package passes to methods named log or warn,
 // exported or not. These methods add the prefix "holdfast: ".
-func logLines(t *testing.T, dir string) (lines []string) {
+func logMessages(t *testing.T, dir string) (lines []string) {
 	t.Helper()
 	files, err := filepath.Glob(dir + "/*.go")
 	if err != nil {
@@ -275,7 +278,7 @@ func logLines(t *testing.T, dir string) (lines []string) {
 				return true
 			}
 			if f, ok := call.Fun.(*ast.SelectorExpr); ok && slices.Contains([]string{"log", "warn"}, strings.ToLower(f.Sel.Name)) {
-				lines = append(lines, firstText(call.Args)...)
+				lines = append(lines, firstMessage(call.Args)...)
 			}
 			return true
 		})
@@ -283,8 +286,8 @@ func logLines(t *testing.T, dir string) (lines []string) {
 	return lines
 }
 
-// firstText returns the first string literal among args, with the log prefix.
-func firstText(args []ast.Expr) []string {
+// firstMessage returns the first string literal among args, with the log prefix.
+func firstMessage(args []ast.Expr) []string {
 	for _, arg := range args {
 		if _, ok := arg.(*ast.BinaryExpr); ok {
 			return nil // the slog call that adds the prefix
@@ -301,9 +304,8 @@ func firstText(args []ast.Expr) []string {
 	return nil
 }
 
-// The boundaries on the page are those of the histograms.
-func TestThePageTellsTheBuckets(t *testing.T) {
-	c := collect(t)
+func TestTheManualListsTheHistogramBoundaries(t *testing.T) {
+	c := newCollector(t)
 	c.tracer.Acquire(t.Context(), "rlock", "orders").End(tracing.Acquired, "id:1", false, time.Second, nil)
 	var want []string
 	for _, b := range c.instruments()[tracing.MetricAcquireDuration].buckets {
@@ -314,6 +316,6 @@ func TestThePageTellsTheBuckets(t *testing.T) {
 		t.Fatal(err)
 	}
 	if line := "in seconds: " + strings.Join(want, ", ") + ".\n"; !strings.Contains(string(text), line) {
-		t.Errorf("%s does not tell the boundaries %s", page, line)
+		t.Errorf("%s does not contain %q", page, line)
 	}
 }
