@@ -244,6 +244,6 @@
 //
 // One seed derives a random stream for each worker, link and schedule, so the nth command
 // on a link meets the same fault in every run. Real servers are not deterministic, so the
-// history of a failed round is kept. TestReplay in the module tests runs the same
+// history of a failed round is kept. The package tests/conformance runs similar
 // scenarios in virtual time.
 package main

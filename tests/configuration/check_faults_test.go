@@ -35,8 +35,8 @@ func wantFindings(z *fixture.Env, action string, err error, kinds []holdfast.Fin
 	}
 }
 
-// A server cannot know whether a replica is away or has never existed, so the kind is the
-// same, and lets a service start.
+// A server cannot know whether a replica is down or has never existed. Both cases are
+// FindingUnavailable, which a service can treat as temporary at startup.
 func TestCheckExplainsThatReplicasAreMissing(t *testing.T) {
 	t.Parallel()
 	const consequence = "no lock can be granted"
@@ -80,7 +80,7 @@ func TestCheckWarnsOfEachMissingPermissionOfTheAdvisoryQueue(t *testing.T) {
 		redistest.RunVirtual(t, command, func(t *testing.T) {
 			z := &fixture.Env{T: t, Server: redistest.Start(t)}
 			z.Exec("ACL", "SETUSER", "default", "-"+command)
-			_, log, err := checked(z, z.Dial(z.Server.Addr()))
+			_, log, err := runCheck(z, z.Dial(z.Server.Addr()))
 			if err != nil || !strings.Contains(log, "kind=rights") || !strings.Contains(log, strings.ToUpper(command)) {
 				t.Errorf("got %v and the log %q, want a warning that names the command", err, log)
 			}
@@ -98,12 +98,13 @@ func panicOn(word string) fixture.CommandHook {
 	}
 }
 
+// A go-redis hook panics in each step of Check. The panic becomes a finding.
 func TestCheckReportsAPanicInAHook(t *testing.T) {
 	t.Parallel()
 	refused := []holdfast.FindingKind{holdfast.FindingRefused}
 	for name, word := range map[string]string{
 		"the server's settings": "info:",
-		"the witness":           fixture.MarkerKey,
+		"the recovery marker":   fixture.MarkerKey,
 		"a lock's scripts":      "evalsha",
 		"deadlock detection":    "holdfast_client:",
 		"the cleanup":           redis.NewScript(`return redis.call('DEL', unpack(KEYS))`).Hash(),

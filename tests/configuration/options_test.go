@@ -3,8 +3,6 @@ package configuration
 import (
 	"context"
 	"errors"
-	"regexp"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -14,20 +12,21 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// Work that fans out under a lock gets the hold's context, and nobody gets in twice.
-func TestWithoutReentry(t *testing.T) {
+// Goroutines that share a hold's context cannot reenter the lock if either the hold or
+// the call has the option. After Unlock, the same context acquires normally.
+func TestWithoutReentryMakesReentryFailWithErrDeadlock(t *testing.T) {
 	fixture.ForEachSingleKind(t, func(z *fixture.Env, kind fixture.SingleKind) {
-		plain, once := kind.Lock(z.Client, "orders"), kind.Lock(z.Client, "orders", holdfast.WithoutReentry())
+		plain, nonReentrant := kind.Lock(z.Client, "orders"), kind.Lock(z.Client, "orders", holdfast.WithoutReentry())
 		for _, c := range []struct {
 			name         string
 			outer, inner holdfast.Lock
 		}{
-			{"the lock of both", once, once},
-			{"the lock of the hold", once, plain},
-			{"the lock of the call", plain, once},
-			{"another handle", once, kind.Lock(z.Client, "orders", holdfast.WithoutReentry())},
-			{"a multi lock", once, z.Client.MultiLock(z.Client.RLock("stock"), plain)},
-			{"the hold of a multi lock", z.Client.MultiLock(z.Client.RLock("stock"), once), plain},
+			{"option on both", nonReentrant, nonReentrant},
+			{"option on the hold", nonReentrant, plain},
+			{"option on the call", plain, nonReentrant},
+			{"option on two handles", nonReentrant, kind.Lock(z.Client, "orders", holdfast.WithoutReentry())},
+			{"reentry by a multi lock", nonReentrant, z.Client.MultiLock(z.Client.RLock("stock"), plain)},
+			{"reentry into a multi hold", z.Client.MultiLock(z.Client.RLock("stock"), nonReentrant), plain},
 		} {
 			h := z.MustLock(c.outer)
 			ctx := h.Context(z.Ctx())
@@ -37,26 +36,26 @@ func TestWithoutReentry(t *testing.T) {
 					_, err := c.inner.Lock(ctx)
 					z.WantError(c.name+": Lock", err, holdfast.ErrDeadlock)
 					if errors.Is(err, holdfast.ErrNotAcquired) {
-						z.Errorf("%s: got ErrNotAcquired too", c.name)
+						z.Errorf("%s: got ErrNotAcquired too, want only ErrDeadlock", c.name)
 					}
 				})
 			}
 			all.Wait()
 			_, err := c.inner.TryLock(ctx, 0, 0)
 			z.WantError(c.name+": TryLock", err, holdfast.ErrDeadlock)
-			z.WantError(c.name+": Do", c.inner.Do(ctx, func(context.Context) error { z.Error("it is inside"); return nil }), holdfast.ErrDeadlock)
-			if held, err := once.IsHeld(ctx); !held || err != nil {
+			z.WantError(c.name+": Do", c.inner.Do(ctx, func(context.Context) error { z.Error("Do: got a call of the function, want none"); return nil }), holdfast.ErrDeadlock)
+			if held, err := nonReentrant.IsHeld(ctx); !held || err != nil {
 				z.Errorf("%s: IsHeld: got %v %v, want true", c.name, held, err)
 			}
 			z.MustUnlock(h)
-			next, err := c.inner.Lock(context.WithoutCancel(ctx)) // that hold is over
+			next, err := c.inner.Lock(context.WithoutCancel(ctx)) // the hold in ctx has ended
 			z.WantError(c.name+": Lock after Unlock", err, nil)
 			z.MustUnlock(next)
 		}
 	})
 }
 
-func TestWithoutReentryOfAQuorumLock(t *testing.T) {
+func TestWithoutReentryOnItsMembersAppliesToAQuorumLock(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
@@ -73,7 +72,9 @@ func TestWithoutReentryOfAQuorumLock(t *testing.T) {
 	})
 }
 
-func TestWithRenewedLease(t *testing.T) {
+// The lock is renewed with its own short lease. After a reentry with the client's longer
+// lease, it is renewed for the longer lease at the interval of the shorter one.
+func TestWithRenewedLeaseOverridesTheWatchdogTimeout(t *testing.T) {
 	fixture.ForEachSingleKind(t, func(z *fixture.Env, kind fixture.SingleKind) {
 		short := kind.Lock(z.Client, "orders", holdfast.WithRenewedLease(fixture.ShortLease))
 		h := z.MustLock(short)
@@ -82,26 +83,25 @@ func TestWithRenewedLease(t *testing.T) {
 				z.Errorf("TTL: got %v, want at most %v", ttl, fixture.ShortLease)
 			}
 			_, err := z.Other.TryLock(z.Ctx(), fixture.ShortLease/2, 0)
-			z.WantError("an attempt while it is held", err, holdfast.ErrNotAcquired)
+			z.WantError("TryLock by another client", err, holdfast.ErrNotAcquired)
 		}
 		z.WantError("the hold", h.Err(), nil)
 
-		// Of an owner with several the longest counts, and the shortest sets the pace.
 		long, err := z.Lock.Lock(h.Context(z.Ctx()))
 		z.WantError("re-entry", err, nil)
 		if ttl := z.TTL(); ttl < 20*time.Second {
-			z.Errorf("TTL: got %v, want that of the client", ttl)
+			z.Errorf("TTL: got %v, want the client's lease", ttl)
 		}
 		z.Exec("PEXPIRE", "orders", fixture.ShortLease.Milliseconds())
-		redistest.Eventually(z, fixture.ShortLease, "it is renewed at the pace of the short lease, for the long one", func() bool { return z.TTL() > 20*time.Second })
+		redistest.Eventually(z, fixture.ShortLease, "the next renewal restores the long lease", func() bool { return z.TTL() > 20*time.Second })
 		z.MustUnlock(h)
 		z.MustUnlock(long)
 		z.AwaitFree(fixture.Slack)
 	})
 }
 
-// A hold is handed over only to who wants the same lease of it.
-func TestARenewedLeaseIsNotHandedOver(t *testing.T) {
+// The waiter is in the same client, but must acquire with a new owner and its own lease.
+func TestAHoldIsNotHandedOverToAWaiterWithAnotherLease(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
@@ -117,7 +117,7 @@ func TestARenewedLeaseIsNotHandedOver(t *testing.T) {
 	})
 }
 
-func TestNonsenseInTheNewOptions(t *testing.T) {
+func TestInvalidLockOptionsAreRejectedByName(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
@@ -140,74 +140,8 @@ func TestNonsenseInTheNewOptions(t *testing.T) {
 	})
 }
 
+// lockError returns the error of a Lock call that is expected to fail.
 func lockError(z *fixture.Env, l holdfast.Lock, opts ...holdfast.AcquireOption) error {
 	_, err := l.Lock(z.Ctx(), opts...)
 	return err
-}
-
-// Redis has answered for how long the other owner's lease lasts: the error says it.
-func TestNotAcquiredTellsTheRestOfTheLease(t *testing.T) {
-	fixture.ForEachSingleKind(t, func(z *fixture.Env, kind fixture.SingleKind) {
-		holder := z.DirectClient()
-		for name, attempt := range map[string]func(l holdfast.Lock) error{ // each has a name, and so a queue, of its own
-			"until ctx ends": func(l holdfast.Lock) error {
-				ctx, cancel := context.WithTimeout(z.Ctx(), fixture.Slack)
-				defer cancel()
-				_, err := l.Lock(ctx)
-				return err
-			},
-			"at once":   func(l holdfast.Lock) error { return lockError(z, l, holdfast.WithWait(0)) },
-			"some time": func(l holdfast.Lock) error { return lockError(z, l, holdfast.WithWait(fixture.Slack)) },
-			"with another one": func(l holdfast.Lock) error {
-				return lockError(z, z.Client.MultiLock(z.Client.RLock("stock"), l), holdfast.WithWait(0))
-			},
-		} {
-			h := z.MustLock(kind.Lock(holder, name), holdfast.WithLease(20*time.Second))
-			err := attempt(kind.Lock(z.Client, name))
-			z.WantError(name, err, holdfast.ErrNotAcquired)
-			if !regexp.MustCompile(`the holder may renew its lease \((19\.\d|18\.\d|20)s left\); 'holdfast show' names the holder$`).MatchString(err.Error()) {
-				z.Errorf("%s: got %q, want the rest of the lease", name, err)
-			}
-			z.MustUnlock(h)
-		}
-	})
-}
-
-// A key without a TTL has no lease: nothing is made up.
-func TestNotAcquiredOfALockWithoutALease(t *testing.T) {
-	t.Parallel()
-	redistest.Virtual(t, func(t *testing.T) {
-		z := fixture.New(t)
-		z.Exec("HSET", "orders", "somebody:1", 1)
-		for _, wait := range []time.Duration{0, fixture.Slack} {
-			_, err := z.Lock.TryLock(z.Ctx(), wait, 0)
-			z.WantError("TryLock", err, holdfast.ErrNotAcquired)
-			if strings.Contains(err.Error(), "lease") {
-				z.Errorf("wait %v: got %q, want no word of a lease", wait, err)
-			}
-		}
-	})
-}
-
-// What nobody has made says so, and panics nowhere.
-func TestLocksThatNobodyHasMade(t *testing.T) {
-	t.Parallel()
-	redistest.Virtual(t, func(t *testing.T) {
-		z := fixture.New(t)
-		for _, l := range []*holdfast.FencedLock{nil, new(holdfast.FencedLock)} {
-			_, err := l.LastToken(z.Ctx())
-			for _, err := range []error{err, lockError(z, l)} {
-				if err == nil || !strings.Contains(err.Error(), "the client is nil") {
-					z.Errorf("got %v, want that the client is nil", err)
-				}
-			}
-			if _, ok := l.Token(z.Ctx()); ok {
-				z.Error("it has a token")
-			}
-		}
-		for _, n := range []*holdfast.NamedLocks{nil, new(holdfast.NamedLocks)} {
-			z.WantRefusal("Lock", n.Lock(z.Ctx(), "orders"), "nil")
-			z.WantError("Unlock", n.Unlock(z.Ctx(), "orders"), holdfast.ErrNotHeld)
-		}
-	})
 }

@@ -9,13 +9,14 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
 // The manual does not list these errors, so each must explain itself.
 func TestUsageErrorsStateTheirCause(t *testing.T) {
 	t.Parallel()
-	rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{"127.0.0.1:1"}})
+	rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{fixture.ClosedAddr}})
 	defer rdb.Close()
 	ring := redis.NewRing(&redis.RingOptions{})
 	defer ring.Close()
@@ -70,4 +71,26 @@ func TestUsageErrorsStateTheirCause(t *testing.T) {
 			t.Errorf("got %v, want an error with %q that matches %v", c.err, c.text, c.sentinel)
 		}
 	}
+}
+
+func TestNilAndZeroLocksReturnErrorsWithoutPanicking(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := fixture.New(t)
+		for _, l := range []*holdfast.FencedLock{nil, new(holdfast.FencedLock)} {
+			_, err := l.LastToken(z.Ctx())
+			for _, err := range []error{err, lockError(z, l)} {
+				if err == nil || !strings.Contains(err.Error(), "the client is nil") {
+					z.Errorf("got %v, want an error about the nil client", err)
+				}
+			}
+			if _, ok := l.Token(z.Ctx()); ok {
+				z.Error("Token: got a token, want none")
+			}
+		}
+		for _, n := range []*holdfast.NamedLocks{nil, new(holdfast.NamedLocks)} {
+			z.WantRefusal("Lock", n.Lock(z.Ctx(), "orders"), "nil")
+			z.WantError("Unlock", n.Unlock(z.Ctx(), "orders"), holdfast.ErrNotHeld)
+		}
+	})
 }

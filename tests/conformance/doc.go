@@ -1,3 +1,4 @@
 // Package conformance tests that every lock type passes the suite of package locktest on
-// a single server, a cluster and Sentinel, and in seeded random histories.
+// miniredis, a single server, a cluster and Sentinel, and that mutual exclusion holds
+// under random delays and faults.
 package conformance

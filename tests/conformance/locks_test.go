@@ -12,14 +12,15 @@ import (
 	"github.com/holdfast-go/holdfast/tests/locktest"
 )
 
-// slotted are of two names in one slot.
-var slotted = locktest.Kind{
+// sameSlotMultiKind is a multi lock of two names in one cluster slot.
+var sameSlotMultiKind = locktest.Kind{
 	Name: "multi in one slot", Group: "multi", New: fixture.MultiOf, ExpiryLease: time.Second,
 	Names: func(name string) []string { return []string{name, "{" + name + "}"} },
 }
 
-// elected are of a name on each of three servers and of a quorum lock over these.
-var elected = locktest.Kind{
+// multiWithQuorumKind is a multi lock of a plain lock on each of three servers, and a
+// quorum lock over the same servers.
+var multiWithQuorumKind = locktest.Kind{
 	Name: "multi of plain locks and a quorum lock", Group: "multi", HasQuorum: true, Servers: 3,
 	ExpiryLease: 4 * time.Second, WatchdogLease: 10 * time.Second,
 	New: func(c []*holdfast.Client, names []string, opts ...holdfast.LockOption) holdfast.Lock {
@@ -34,38 +35,42 @@ var elected = locktest.Kind{
 
 var backends = []locktest.Backend{fixture.MiniredisBackend, fixture.RedisBackend, fixture.ClusterBackend, fixture.SentinelBackend}
 
-// The one suite of promises, for each kind on every backend that it can be on.
-func TestRLockPromises(t *testing.T) { promises(t, fixture.PlainKind, backends) }
+// Each of these tests runs the suite of package locktest for one lock type, on the
+// backends that the type supports.
+func TestRLockConformance(t *testing.T) { runSuite(t, fixture.PlainKind, backends) }
 
-func TestFairLockPromises(t *testing.T)   { promises(t, fixture.FairKind, backends) }
-func TestFencedLockPromises(t *testing.T) { promises(t, fixture.FencedKind, backends) }
-func TestWriteLockPromises(t *testing.T)  { promises(t, fixture.WriteKind, backends) }
-func TestReadLockPromises(t *testing.T)   { promises(t, fixture.ReadKind, backends) }
-func TestMultiLockPromises(t *testing.T)  { promises(t, fixture.MultiKind, backends) }
-func TestMultiLockOfASlotPromises(t *testing.T) {
-	promises(t, slotted, []locktest.Backend{fixture.MiniredisBackend, fixture.ClusterBackend})
-}
-func TestMultiLockOfKindsPromises(t *testing.T) {
-	redistest.Long(t)
-	promises(t, fixture.MixedMultiKind, []locktest.Backend{fixture.MiniredisBackend, fixture.RedisBackend, fixture.ClusterBackend})
-}
-func TestMultiLockOfServersPromises(t *testing.T) {
-	redistest.Long(t)
-	promises(t, fixture.TwoServerMultiKind, []locktest.Backend{fixture.MiniredisBackend, fixture.RedisBackend})
+func TestFairLockConformance(t *testing.T)   { runSuite(t, fixture.FairKind, backends) }
+func TestFencedLockConformance(t *testing.T) { runSuite(t, fixture.FencedKind, backends) }
+func TestWriteLockConformance(t *testing.T)  { runSuite(t, fixture.WriteKind, backends) }
+func TestReadLockConformance(t *testing.T)   { runSuite(t, fixture.ReadKind, backends) }
+func TestMultiLockConformance(t *testing.T)  { runSuite(t, fixture.MultiKind, backends) }
+func TestSameSlotMultiLockConformance(t *testing.T) {
+	runSuite(t, sameSlotMultiKind, []locktest.Backend{fixture.MiniredisBackend, fixture.ClusterBackend})
 }
 
-func TestMultiLockWithAQuorumLockPromises(t *testing.T) {
+func TestMixedMultiLockConformance(t *testing.T) {
 	redistest.Long(t)
-	promises(t, elected, []locktest.Backend{fixture.RedisBackend})
-}
-func TestRedLockPromises(t *testing.T) {
-	promises(t, fixture.QuorumKind, []locktest.Backend{fixture.MiniredisBackend, fixture.RedisBackend})
+	runSuite(t, fixture.MixedMultiKind, []locktest.Backend{fixture.MiniredisBackend, fixture.RedisBackend, fixture.ClusterBackend})
 }
 
-// promises runs the conformance suite. With -short, the plain lock runs on every
-// backend. The others run on a single server, or on miniredis if the machine cannot
-// run that in virtual time.
-func promises(t *testing.T, kind locktest.Kind, backends []locktest.Backend) {
+func TestTwoServerMultiLockConformance(t *testing.T) {
+	redistest.Long(t)
+	runSuite(t, fixture.TwoServerMultiKind, []locktest.Backend{fixture.MiniredisBackend, fixture.RedisBackend})
+}
+
+func TestMultiLockWithAQuorumLockConformance(t *testing.T) {
+	redistest.Long(t)
+	runSuite(t, multiWithQuorumKind, []locktest.Backend{fixture.RedisBackend})
+}
+
+func TestRedLockConformance(t *testing.T) {
+	runSuite(t, fixture.QuorumKind, []locktest.Backend{fixture.MiniredisBackend, fixture.RedisBackend})
+}
+
+// runSuite runs the conformance suite on each backend. With -short, only the plain lock
+// runs on all of them. The others run on a single server, or on miniredis if the machine
+// cannot run a server in virtual time.
+func runSuite(t *testing.T, kind locktest.Kind, backends []locktest.Backend) {
 	t.Parallel()
 	for _, backend := range backends {
 		t.Run(backend.Name, func(t *testing.T) {
@@ -79,8 +84,9 @@ func promises(t *testing.T, kind locktest.Kind, backends []locktest.Backend) {
 	}
 }
 
-// What comes late ends holds, and never has one trusted beside another owner's.
-func TestLateAnswersNeverLetTwoOwnersIn(t *testing.T) {
+// Commands and replies are delayed, sometimes for longer than a lease. Holds may be lost,
+// but two owners never trust the lock at the same time.
+func TestDelaysNeverYieldTwoHolders(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []locktest.Kind{fixture.PlainKind, fixture.FairKind, fixture.FencedKind, fixture.MultiKind} {
 		for _, backend := range []locktest.Backend{fixture.MiniredisBackend, fixture.RedisBackend} {
@@ -94,7 +100,9 @@ func TestLateAnswersNeverLetTwoOwnersIn(t *testing.T) {
 	}
 }
 
-func TestSharedPromises(t *testing.T) {
+// This runs the scenarios of shared read locks, semaphores, latches and the advisory
+// queue, also behind a key-prefix hook and a sharding proxy.
+func TestSharedConformance(t *testing.T) {
 	t.Parallel()
 	for _, backend := range append(slices.Clone(backends), fixture.KeyPrefixBackend, fixture.ProxyBackend) {
 		t.Run(backend.Name, func(t *testing.T) {

@@ -16,9 +16,9 @@ import (
 	"github.com/holdfast-go/holdfast/tests/locktest"
 )
 
-// TestDeployments runs the conformance suite for every lock type in every deployment of
-// docs/deployments.md. It takes minutes, so it has its own target.
-func TestDeployments(t *testing.T) {
+// The deployments are those of docs/deployments.md. The test takes minutes, so it has its
+// own make target.
+func TestEveryLockTypeConformsInEveryDeployment(t *testing.T) {
 	if os.Getenv("HOLDFAST_DEPLOYMENTS") == "" {
 		t.Skip("slow: runs in make test-deployments")
 	}
@@ -38,8 +38,8 @@ func TestDeployments(t *testing.T) {
 			})
 		})
 	}
-	// The rule for semaphores includes the queue's commands, so only a user without it
-	// depends on the queue's own rule.
+	// The ACL rule for semaphores includes the queue's commands, so the queue's own rule
+	// is tested with users that lack it.
 	const plainACL, readWriteACL = 1, 5
 	for _, backend := range []locktest.Backend{
 		withACL("ACL for locks and their queues", plainACL, readWriteACL, queueACL),
@@ -53,7 +53,7 @@ func TestDeployments(t *testing.T) {
 }
 
 var deployments = []locktest.Backend{
-	twemproxy, // first, because it waits in real time
+	twemproxy, // first, because it runs in real time and takes longest
 	fixture.KeyPrefixBackend,
 	fixture.ProxyBackend,
 	restoring,
@@ -63,7 +63,7 @@ var deployments = []locktest.Backend{
 			return fixture.Dialer(redis.Options{Addr: redistest.Start(t).Addr(), Protocol: 2, DB: 3})
 		},
 	},
-	withACL("minimal ACL", 1, 3, 4, 5, 6, 7, 8, queueACL), // the second one is for clusters
+	withACL("minimal ACL", 1, 3, 4, 5, 6, 7, 8, queueACL), // rule 2 is for clusters
 }
 
 // queueACL is the number of the advisory queue's rule in docs/security.md.
@@ -96,11 +96,12 @@ var twemproxy = locktest.Backend{
 	},
 }
 
-// restoring has clients that already acquire free plain locks with RESTORE.
+// restoring is a backend whose clients have already switched to acquiring free plain
+// locks with RESTORE.
 var restoring = locktest.Backend{
 	Name: "RESTORE", Virtual: true,
 	Start: func(t *testing.T) func() redis.UniversalClient {
-		redistest.NeedRedis(t, 7, 0, "locks are taken by script there")
+		redistest.NeedRedis(t, 7, 0, "older versions acquire only by script")
 		return fixture.RedisBackend.Start(t)
 	},
 	Prepare: func(t *testing.T, c *holdfast.Client, rdb redis.UniversalClient) {

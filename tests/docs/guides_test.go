@@ -19,7 +19,7 @@ var (
 )
 
 // Each sentinel error has a table row with its meaning and an action.
-func TestErrorsOfGettingStarted(t *testing.T) {
+func TestGettingStartedListsEverySentinelError(t *testing.T) {
 	source, err := os.ReadFile("errors.go")
 	if err != nil {
 		t.Fatal(err)
@@ -43,8 +43,9 @@ func TestErrorsOfGettingStarted(t *testing.T) {
 	}
 }
 
-// The error pitfalls that Getting started describes are real.
-func TestPitfallsOfGettingStarted(t *testing.T) {
+// A standalone server accepts a name that a cluster rejects, and Do returns the
+// ErrNotAcquired of an inner lock with the text that the page shows.
+func TestThePitfallsInGettingStartedAreReal(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		page, err := os.ReadFile("docs/getting-started.md")
@@ -80,7 +81,7 @@ func TestRecipesCompileWhenCopied(t *testing.T) {
 	rows := regexp.MustCompile("(?m)^\\| `([^`]*)` \\| `([^`]*)`.* \\|$").FindAllStringSubmatch(string(page), -1)
 	programs := regexp.MustCompile(`\]\(\.\./(examples/[\w-]+/main\.go)\)`).FindAllStringSubmatch(string(page), -1)
 	if len(programs) < 5 {
-		t.Errorf("got %d programs, want more: are they still found?", len(programs))
+		t.Errorf("got %d linked programs, want at least 5", len(programs))
 	}
 	for _, program := range programs {
 		text, err := os.ReadFile(program[1])

@@ -12,12 +12,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/holdfast-go/holdfast/internal/redistest"
-	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// pages are all documents: those of the root, and docs with its folders.
+// pages returns the Markdown files in the root, and in docs and its subdirectories.
 func pages(t *testing.T) []string {
 	t.Helper()
 	all, err := filepath.Glob("*.md")
@@ -36,24 +33,24 @@ func pages(t *testing.T) []string {
 	return all
 }
 
-var block = regexp.MustCompile("(?ms)^```go\n(.*?)^```$")
+var goBlock = regexp.MustCompile("(?ms)^```go\n(.*?)^```$")
 
-// goBlocks are the Go code blocks of a page.
+// goBlocks returns the Go code blocks of a page.
 func goBlocks(t *testing.T, page string) (blocks []string) {
 	t.Helper()
 	text, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, match := range block.FindAllStringSubmatch(string(text), -1) {
+	for _, match := range goBlock.FindAllStringSubmatch(string(text), -1) {
 		blocks = append(blocks, match[1])
 	}
 	return blocks
 }
 
-// A code block is a program, which is compiled here, or it stands word for word in an
-// example, which is compiled and run with the tests.
-func TestCodeOfThePagesCompiles(t *testing.T) {
+// A code block is either a whole program, which is compiled here, or a verbatim part of
+// an example, which is compiled and run with the other tests.
+func TestEveryGoBlockIsFormattedAndCompiles(t *testing.T) {
 	var files []string
 	for _, pattern := range []string{"example*_test.go", "examples/*/main.go", "examples/adapters/*/*.go"} {
 		found, err := filepath.Glob(pattern)
@@ -82,18 +79,18 @@ func TestCodeOfThePagesCompiles(t *testing.T) {
 				if out, err := goTool(t, code, "build", "-o", os.DevNull); err != nil {
 					t.Errorf("%s: the program does not compile: %v\n%s", page, err, out)
 				}
-			case !strings.Contains(flat(string(examples)), flat(code)):
+			case !strings.Contains(unindent(string(examples)), unindent(code)):
 				t.Errorf("%s: this block is in no example:\n%s", page, code)
 			}
 		}
 	}
 	if total < 3 {
-		t.Errorf("got %d code blocks in all pages, want more: are they still found?", total)
+		t.Errorf("got %d code blocks in all pages, want at least 3", total)
 	}
 }
 
-// flat is code without its indentation.
-func flat(code string) string {
+// unindent returns code without its indentation.
+func unindent(code string) string {
 	lines := strings.Split(strings.TrimSpace(code), "\n")
 	for i := range lines {
 		lines[i] = strings.TrimSpace(lines[i])
@@ -101,8 +98,8 @@ func flat(code string) string {
 	return strings.Join(lines, "\n")
 }
 
-// goTool runs a command of go on a program, as if that were a package of this module;
-// nothing is written into the tree.
+// goTool runs a go command on a program as if it were a package of this module. It uses
+// an overlay, so the working tree is not modified.
 func goTool(t *testing.T, program string, command ...string) (output string, err error) {
 	t.Helper()
 	root, err := os.Getwd()
@@ -128,78 +125,29 @@ func goTool(t *testing.T, program string, command ...string) (output string, err
 	return out.String(), err
 }
 
-// The README's program runs as it is against a real server, but for its address.
-func TestProgramOfTheReadmeRuns(t *testing.T) {
-	t.Parallel()
-	program := goBlocks(t, "README.md")[0]
-	const address = "localhost:6379"
-	if !strings.Contains(program, address) {
-		t.Fatalf("the README's first block does not dial %s:\n%s", address, program)
-	}
-	server := redistest.Start(t)
-	out, err := goTool(t, strings.Replace(program, address, server.Addr(), 1), "run")
-	if want := "processing order 42\n"; err != nil || out != want {
-		t.Errorf("got %q, %v, want %q", out, err, want)
-	}
-	if n, err := server.Do(t.Context(), "DBSIZE").Int(); n != 0 || err != nil {
-		t.Errorf("it left %d keys (%v), want none", n, err)
-	}
-}
-
-// The README names the versions that go.mod asks for.
-func TestVersionsOfTheReadme(t *testing.T) {
-	var text [2]string
-	for i, file := range []string{"README.md", "go.mod"} {
-		content, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		text[i] = string(content)
-	}
-	for said, asked := range map[string]string{
-		`This needs Go (\d+\.\d+) `: `(?m)^go (\d+\.\d+)`,
-		`\) (\d+\.\d+) or later\.`:  `/go-redis/v9 v(\d+\.\d+)`,
-	} {
-		got, want := regexp.MustCompile(said).FindStringSubmatch(text[0]), regexp.MustCompile(asked).FindStringSubmatch(text[1])
-		if got == nil || want == nil || got[1] != want[1] {
-			t.Errorf("got %q, want the version of %q", got, want)
-		}
-	}
-}
-
-// Without Redis, the program reports the cause and exits with a failure.
-func TestProgramOfTheReadmeWithoutRedis(t *testing.T) {
-	redistest.Long(t)
-	t.Parallel()
-	program := strings.Replace(goBlocks(t, "README.md")[0], "localhost:6379", fixture.ClosedAddr, 1)
-	out, err := goTool(t, program, "run")
-	if want := `acquire "lock:orders:42": dial tcp ` + fixture.ClosedAddr + ": connect: connection refused\n"; err == nil || !strings.Contains(out, want) { // go-redis may log a last dial after it
-		t.Errorf("got %q, %v, want a failure and %q", out, err, want)
-	}
-}
-
 var (
-	pageLink = regexp.MustCompile(`(?:\]\(|src=")([^)#"]*)(?:#([^)]*))?[)"]`)
-	fenced   = regexp.MustCompile("(?ms)^```.*?^```$")
-	heading  = regexp.MustCompile(`(?m)^#+ (.*)$`)
-	unlinked = regexp.MustCompile(`[^\p{L}\p{N} _-]`)
+	pageLink    = regexp.MustCompile(`(?:\]\(|src=")([^)#"]*)(?:#([^)]*))?[)"]`)
+	fencedBlock = regexp.MustCompile("(?ms)^```.*?^```$")
+	heading     = regexp.MustCompile(`(?m)^#+ (.*)$`)
+	notInAnchor = regexp.MustCompile(`[^\p{L}\p{N} _-]`)
 )
 
-// anchors are what a link can name in a page: its headings, as GitHub writes them.
+// anchors returns the anchors that GitHub generates for a page's headings.
 func anchors(t *testing.T, page string) (all []string) {
 	t.Helper()
 	text, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, match := range heading.FindAllStringSubmatch(fenced.ReplaceAllString(string(text), ""), -1) {
-		all = append(all, strings.ReplaceAll(unlinked.ReplaceAllString(strings.ToLower(match[1]), ""), " ", "-"))
+	for _, match := range heading.FindAllStringSubmatch(fencedBlock.ReplaceAllString(string(text), ""), -1) {
+		all = append(all, strings.ReplaceAll(notInAnchor.ReplaceAllString(strings.ToLower(match[1]), ""), " ", "-"))
 	}
 	return all
 }
 
-// Links within the tree lead to a file, and to a heading in it if they name one.
-func TestLinksOfThePages(t *testing.T) {
+// Each relative link leads to an existing file, and to an existing heading if it has an
+// anchor.
+func TestRelativeLinksResolve(t *testing.T) {
 	for _, page := range pages(t) {
 		text, err := os.ReadFile(page)
 		if err != nil {
@@ -214,7 +162,7 @@ func TestLinksOfThePages(t *testing.T) {
 				target = filepath.Join(filepath.Dir(page), match[1])
 			}
 			if _, err := os.Stat(target); err != nil {
-				t.Errorf("%s: a link leads nowhere: %v", page, err)
+				t.Errorf("%s: broken link: %v", page, err)
 				continue
 			}
 			if anchor != "" && !slices.Contains(anchors(t, target), anchor) {

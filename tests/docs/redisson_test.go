@@ -35,7 +35,7 @@ var redisson = strings.Fields(`
 `)
 
 // Every name appears in the first cell of a table row whose holdfast cell is not empty.
-func TestRedissonsMethodsAndSettingsAreOnThePage(t *testing.T) {
+func TestTheRedissonGuideCoversEveryMethodAndSetting(t *testing.T) {
 	text, err := os.ReadFile("docs/redisson.md")
 	if err != nil {
 		t.Fatal(err)

@@ -23,8 +23,8 @@ var (
 )
 
 // The redis-cli commands in docs/cli.md work as described: the observed holder loses the
-// lock, and the next waiter acquires it promptly.
-func TestCommandsOfTheOnCallPage(t *testing.T) {
+// lock, and the next waiter acquires it within a second.
+func TestTheDocumentedRedisCLICommandsFreeALock(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		text, err := os.ReadFile("docs/cli.md")
@@ -65,13 +65,13 @@ func TestCommandsOfTheOnCallPage(t *testing.T) {
 }
 
 // ForceUnlockOwner is called repeatedly with the last observed owner while other clients
-// pass the lock around. Only an owner that was named may lose the lock, never its
+// pass the lock around. Only an owner that released named may lose the lock, never its
 // successor.
 func TestForceUnlockOwnerNeverFreesASuccessor(t *testing.T) {
 	t.Parallel()
 	z := fixture.New(t)
-	const attempts = 2_000                         // -count=5 makes ten thousand
-	ctx, cancel := context.WithCancel(t.Context()) // canceled after the last attempt
+	const rounds = 2_000
+	ctx, cancel := context.WithCancel(t.Context()) // canceled after the last round
 	defer cancel()
 	var mu sync.Mutex
 	named := map[string]bool{}
@@ -95,7 +95,7 @@ func TestForceUnlockOwnerNeverFreesASuccessor(t *testing.T) {
 		})
 	}
 	freed := 0
-	for i := 0; i < attempts || freed == 0 && i < 100*attempts; i++ {
+	for i := 0; i < rounds || freed == 0 && i < 100*rounds; i++ {
 		owner, err := holdfast.OwnerOf(ctx, z.Other)
 		if errors.Is(err, holdfast.ErrNotHeld) {
 			continue
@@ -105,17 +105,17 @@ func TestForceUnlockOwnerNeverFreesASuccessor(t *testing.T) {
 		mu.Lock()
 		named[owner] = true
 		mu.Unlock()
-		was, err := holdfast.ForceUnlockOwner(ctx, z.Other, owner)
+		released, err := holdfast.ForceUnlockOwner(ctx, z.Other, owner)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if was {
+		if released {
 			freed++
 		}
 	}
 	cancel()
 	holders.Wait()
-	t.Logf("%d of %d were freed", freed, attempts)
+	t.Logf("%d forced unlocks in at least %d rounds", freed, rounds)
 	if freed == 0 {
 		t.Error("got no forced unlocks, want some")
 	}
