@@ -128,9 +128,14 @@ func TestAFirstAttemptThatExecutesAfterCancellationIsRolledBack(t *testing.T) {
 			cancel()
 			z.Await(fixture.CancelLatency, "the cancelled Lock returns", w.Done)
 			redistest.Eventually(z, fixture.Timeout, "the rollback has run", func() bool { return z.CommandCount("hdel") > 1 })
-			before := z.CommandCount("time") // every acquire script reads the clock
+			time.Sleep(10 * redistest.RoundTrip) // lets the client process the rollback's reply
+			writes := func() int { return z.CommandCount("hset") + z.CommandCount("rpush") }
+			before := writes()
 			close(gate)
-			redistest.Eventually(z, fixture.Timeout, "the late attempt is executed", func() bool { return z.CommandCount("time") > before })
+			redistest.Eventually(z, fixture.Timeout, "the late attempt is executed", func() bool { return writes() > before })
+			redistest.Eventually(z, fixture.Slack, "the late attempt is rolled back", func() bool {
+				return len(z.queue()) == 0 && z.Exists("orders") == !free
+			})
 			if !free {
 				time.Sleep(2 * fixture.ReadTimeout) // no send can arrive later than this
 				z.awaitQueueLength(1500*time.Millisecond, 0)

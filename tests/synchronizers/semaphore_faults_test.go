@@ -101,6 +101,7 @@ func TestAPermitAcquireThatExecutesLateIsRolledBack(t *testing.T) {
 		z.InjectFaults(z.Verb+"acquire", faultproxy.GateRequest(gate))
 		_, err := z.Mine.TryAcquire(z.Ctx(), 2, 0, 0)
 		z.WantRefusal("TryAcquire", err)
+		time.Sleep(10 * redistest.RoundTrip) // the first rollback finds nothing to release
 		before := z.CommandCount("decrby")
 		close(gate)
 		redistest.Eventually(z, fixture.Timeout, "the late acquire takes the permits", func() bool { return z.CommandCount("decrby") > before })
