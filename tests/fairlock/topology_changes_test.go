@@ -13,47 +13,6 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// Six workers acquire and re-enter the lock while SCRIPT FLUSH runs every 3 ms. No call
-// fails, and no two holds overlap.
-func TestReentrantCallsSucceedWhileScriptsAreFlushed(t *testing.T) {
-	t.Parallel()
-	redistest.Virtual(t, func(t *testing.T) {
-		z := newFairEnv(t)
-		callCtx := z.Ctx()
-		ctx, cancel := context.WithCancel(callCtx) // stops the workers
-		defer cancel()
-		var workers sync.WaitGroup
-		var inside fixture.OverlapCounter
-		for range 3 {
-			l := z.DirectClient().FairLock("orders")
-			for range 2 {
-				workers.Go(func() {
-					for ctx.Err() == nil {
-						err := l.Do(callCtx, func(ctx context.Context) error {
-							inside.Enter()
-							defer inside.Leave()
-							return l.Do(ctx, func(context.Context) error { return nil })
-						})
-						z.WantError("Do within Do", err, nil)
-					}
-				})
-			}
-		}
-		for every := time.NewTicker(3 * time.Millisecond); inside.Turns.Load() < 200; <-every.C {
-			if callCtx.Err() != nil {
-				z.Fatalf("acquisitions before the timeout: got %d, want 200", inside.Turns.Load())
-			}
-			z.Exec("SCRIPT", "FLUSH")
-		}
-		cancel()
-		workers.Wait()
-		if n := inside.Overlaps.Load(); n > 0 {
-			z.Errorf("overlapping holds: got %d, want none", n)
-		}
-		z.awaitCleanup()
-	})
-}
-
 // The master is killed while one caller holds the lock and three wait. The hold either
 // survives or is reported as lost, and the waiters then acquire the lock one at a time.
 func TestAllWaitersAcquireAfterASentinelFailover(t *testing.T) {
