@@ -16,26 +16,27 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// A lost is a program that knows one node of a cluster, by a plain client: NewUniversalClient makes
-// one of a single address, that of a configuration endpoint say.
-type lost struct {
+// A singleNodeFixture connects a plain client to one node of a cluster.
+// NewUniversalClient returns such a client for a single address, such as a configuration
+// endpoint.
+type singleNodeFixture struct {
 	*fixture.Cluster
-	client      *holdfast.Client
-	here, there *redistest.Server
+	client        *holdfast.Client
+	local, remote *redistest.Server // client is connected to local
 }
 
-func newLost(t *testing.T) *lost {
+func newSingleNodeFixture(t *testing.T) *singleNodeFixture {
 	t.Helper()
-	z := &lost{Cluster: fixture.NewCluster(t, 2, 0)}
-	z.here, z.there = z.Nodes.Nodes[0], z.Nodes.Nodes[1]
-	rdb := redis.NewUniversalClient(&redis.UniversalOptions{Addrs: []string{z.here.Addr()}})
+	z := &singleNodeFixture{Cluster: fixture.NewCluster(t, 2, 0)}
+	z.local, z.remote = z.Nodes.Nodes[0], z.Nodes.Nodes[1]
+	rdb := redis.NewUniversalClient(&redis.UniversalOptions{Addrs: []string{z.local.Addr()}})
 	t.Cleanup(func() { _ = rdb.Close() })
 	z.client = z.NewClient(rdb)
 	return z
 }
 
-// on names a lock whose key is on a node.
-func (z *lost) on(node *redistest.Server) string {
+// nameOn returns a lock name whose key belongs to node.
+func (z *singleNodeFixture) nameOn(node *redistest.Server) string {
 	name := "orders"
 	for z.Nodes.MasterOf(name) != node {
 		name += "x"
@@ -43,42 +44,43 @@ func (z *lost) on(node *redistest.Server) string {
 	return name
 }
 
+// clusterAdvice lists what the error for a lock on another node must contain.
 var clusterAdvice = []string{"single-node Redis client is connected to a cluster", "redis.NewClusterClient", "IsClusterMode", "MOVED"}
 
-// Whoever asks for a lock of another node is told at once which client to use, whatever the kind and the
-// call. The locks of its own node work.
-func TestHazardPlainClientAtOneNodeOfACluster(t *testing.T) {
+// Acquiring a lock on another node fails instead of waiting, and the error names the
+// right client type. Locks on the client's own node work.
+func TestAPlainClientRejectsLocksOnOtherClusterNodes(t *testing.T) {
 	t.Parallel()
-	z := newLost(t)
-	here, there := z.on(z.here), z.on(z.there)
+	z := newSingleNodeFixture(t)
+	localName, remoteName := z.nameOn(z.local), z.nameOn(z.remote)
 	c := z.client
 	for kind, lock := range map[string]func(name string) holdfast.Lock{
 		"RLock":     func(name string) holdfast.Lock { return c.RLock(name) },
 		"FairLock":  func(name string) holdfast.Lock { return c.FairLock(name) },
-		"MultiLock": func(name string) holdfast.Lock { return c.MultiLock(c.RLock("{"+here+"}"), c.RLock(name)) },
+		"MultiLock": func(name string) holdfast.Lock { return c.MultiLock(c.RLock("{"+localName+"}"), c.RLock(name)) },
 		"polling": func(name string) holdfast.Lock {
 			return c.RLock(name, holdfast.WithPolling(func() backoff.BackOff { return backoff.NewConstantBackOff(time.Hour) }))
 		},
 	} {
-		for deed, call := range map[string]func(l holdfast.Lock) (holdfast.Hold, error){
+		for op, call := range map[string]func(l holdfast.Lock) (holdfast.Hold, error){
 			"Lock":       func(l holdfast.Lock) (holdfast.Hold, error) { return l.Lock(z.Ctx()) },
 			"TryLock(0)": func(l holdfast.Lock) (holdfast.Hold, error) { return l.TryLock(z.Ctx(), 0, 0) },
 			"TryLock":    func(l holdfast.Lock) (holdfast.Hold, error) { return l.TryLock(z.Ctx(), time.Hour, 0) },
 		} {
-			_, err := call(lock(there))
-			z.WantAdvice(fmt.Sprintf("%s of a %s on another node", deed, kind), err, clusterAdvice...)
+			_, err := call(lock(remoteName))
+			z.WantAdvice(fmt.Sprintf("%s of a %s on another node", op, kind), err, clusterAdvice...)
 		}
 		if kind == "MultiLock" {
 			continue
 		}
-		z.MustUnlock(z.MustLock(lock(here)))
+		z.MustUnlock(z.MustLock(lock(localName)))
 	}
-	z.here.AwaitCleanup(t, "*orders*")
+	z.local.AwaitCleanup(t, "*orders*")
 }
 
-// The slot moves away while locks are held and waited for: who waits is told, and who holds loses the lock as
-// he would have.
-func TestHazardSlotMovesAwayFromAPlainClient(t *testing.T) {
+// The waiters get an error that names the right client type. An existing hold remains
+// valid, because its trust window has not ended.
+func TestWaitersOfAPlainClientFailWhenTheirSlotMovesAway(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
 	for kind, lock := range map[string]func(c *holdfast.Client, name string) holdfast.Lock{
@@ -87,43 +89,33 @@ func TestHazardSlotMovesAwayFromAPlainClient(t *testing.T) {
 	} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
-			z := newLost(t)
-			name := z.on(z.here)
+			z := newSingleNodeFixture(t)
+			name := z.nameOn(z.local)
 			held := z.MustLock(lock(z.client, name))
-			w := fixture.StartWaiter(z.Ctx(), lock(z.NewClient(z.here.Client(t)), name))
+			w := fixture.StartWaiter(z.Ctx(), lock(z.NewClient(z.local.Client(t)), name))
 			second := fixture.StartWaiter(z.Ctx(), lock(z.client, name))
-			redistest.Eventually(t, fixture.Timeout, "they wait", func() bool {
-				reply, err := z.here.Do(z.Ctx(), "PUBSUB", "CHANNELS").Slice()
+			redistest.Eventually(t, fixture.Timeout, "a waiter is subscribed", func() bool {
+				reply, err := z.local.Do(z.Ctx(), "PUBSUB", "CHANNELS").Slice()
 				return err == nil && len(reply) > 0
 			})
-			z.Nodes.MoveSlot(t, keys.Slot(name), z.here, z.there)
-			start := time.Now()
+			z.Nodes.MoveSlot(t, keys.Slot(name), z.local, z.remote)
 			for _, w := range []*fixture.Waiter{w, second} {
-				z.Await(6*time.Second, "who waits is told", w.Done)
-				z.WantRefusal("who waits", w.Err, clusterAdvice...)
+				z.Await(6*time.Second, "the waiter returns", w.Done)
+				z.WantRefusal("the waiter", w.Err, clusterAdvice...)
 			}
-			t.Logf("told after %v", time.Since(start).Round(time.Millisecond))
 			if err := held.Err(); err != nil {
-				t.Errorf("the hold: got %v, want it to be trusted for its window", err)
+				t.Errorf("the hold: got %v, want nil during its trust window", err)
 			}
 		})
 	}
 }
 
-// At the only node of a cluster a plain client has every lock, and is woken by everybody.
-func TestHazardPlainClientAtTheOnlyNodeOfACluster(t *testing.T) {
-	t.Parallel()
-	redistest.NeedRedis(t, 7, 0, "no sharded channels")
-	z := fixture.NewCluster(t, 1, 0)
-	client := z.NewClient(z.Nodes.Nodes[0].Client(t))
-	z.MustUnlock(z.MustLock(client.RLock("orders"))) // only what a first TryLock tells by the way goes one way
-	wakesAndIsWoken(z, client, fixture.Peer{Cluster: z, Sharded: true}, fixture.Peer{Cluster: z, Sharded: false})
-}
-
-// A proxy is in front of a cluster, and does not say so. Once in a while it passes on what a node says whose slot has moved.
+// A proxyHook simulates a proxy that hides a cluster: it rejects HELLO, but forwards the
+// MOVED replies of a node whose slot has moved.
 type proxyHook struct {
-	moved int // answers still to come
-	asked int
+	target   string // the address in the MOVED replies
+	limit    int    // how many scripts get MOVED
+	injected int
 }
 
 func (*proxyHook) DialHook(next redis.DialHook) redis.DialHook { return next }
@@ -137,9 +129,9 @@ func (p *proxyHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 		switch name := strings.ToLower(cmd.Name()); {
 		case name == "hello" && len(cmd.Args()) == 1:
 			cmd.SetErr(fixture.ErrorReply("ERR unknown command 'HELLO'"))
-		case name == "evalsha" && p.asked < p.moved:
-			p.asked++
-			cmd.SetErr(fixture.ErrorReply("MOVED 7629 10.0.0.7:6379"))
+		case name == "evalsha" && p.injected < p.limit:
+			p.injected++
+			cmd.SetErr(fixture.ErrorReply("MOVED 7629 " + p.target))
 		default:
 			return next(ctx, cmd)
 		}
@@ -147,30 +139,33 @@ func (p *proxyHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	}
 }
 
-func TestHazardMovedBehindAProxyPasses(t *testing.T) {
+// Behind a proxy, MOVED is temporary and does not mean that the client has the wrong
+// type.
+func TestMovedIsRetriedBehindAProxy(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
 		rdb := z.Dial(z.Server.Addr())
-		proxy := &proxyHook{moved: 3}
+		proxy := &proxyHook{target: z.Server.Addr(), limit: 3}
 		rdb.AddHook(proxy)
 		h := z.MustLock(z.NewClient(rdb).RLock("orders"))
-		if proxy.asked != proxy.moved {
-			t.Errorf("MOVED was answered %d times, want %d: this shows nothing", proxy.asked, proxy.moved)
+		if proxy.injected != proxy.limit {
+			t.Errorf("MOVED replies: got %d, want %d", proxy.injected, proxy.limit)
 		}
 		z.MustUnlock(h)
 	})
 }
 
-// The port is a Sentinel's: whoever asks it for a lock is told so.
-func TestHazardSentinelIsTakenForAServer(t *testing.T) {
+// If the client's address is that of a Sentinel, Lock fails with an error that names the
+// right client type.
+func TestAPlainClientRejectsASentinelAddress(t *testing.T) {
 	t.Parallel()
 	sentinel := redistest.StartSentinel(t, 1)
 	z := &fixture.Env{T: t}
 	for name, rdb := range map[string]redis.UniversalClient{
-		"a plain client":            z.Dial(sentinel.Addrs()[0]),
-		"RESP2":                     z.Dial(sentinel.Addrs()[0], func(o *redis.Options) { o.Protocol = 2 }),
-		"in a type of a team's own": &fixture.WrappedClient{UniversalClient: z.Dial(sentinel.Addrs()[0])},
+		"a plain client":   z.Dial(sentinel.Addrs()[0]),
+		"RESP2":            z.Dial(sentinel.Addrs()[0], func(o *redis.Options) { o.Protocol = 2 }),
+		"a wrapped client": &fixture.WrappedClient{UniversalClient: z.Dial(sentinel.Addrs()[0])},
 	} {
 		c := z.NewClient(rdb)
 		for kind, lock := range map[string]holdfast.Lock{
@@ -182,9 +177,11 @@ func TestHazardSentinelIsTakenForAServer(t *testing.T) {
 	}
 }
 
-func TestHazardAdviceDoesNotDependOnAPromptHello(t *testing.T) {
+// HELLO, which identifies the kind of server, takes a second. A single attempt that gets
+// the error reply of a cluster node or a Sentinel still names the client type to use.
+func TestTheErrorNamesTheRightClientEvenIfHelloIsSlow(t *testing.T) {
 	t.Parallel()
-	for answer, advice := range map[fixture.ErrorReply]string{
+	for reply, advice := range map[fixture.ErrorReply]string{
 		"MOVED 7629 127.0.0.1:6379":     "redis.NewClusterClient",
 		"ERR unknown command 'evalsha'": "redis.NewFailoverClient",
 	} {
@@ -194,7 +191,7 @@ func TestHazardAdviceDoesNotDependOnAPromptHello(t *testing.T) {
 			rdb.AddHook(fixture.CommandHook(func(_ context.Context, cmd redis.Cmder) error {
 				switch {
 				case cmd.Name() == "evalsha":
-					return answer
+					return reply
 				case cmd.Name() == "hello" && len(cmd.Args()) == 1:
 					time.Sleep(time.Second)
 				}

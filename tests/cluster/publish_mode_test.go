@@ -16,103 +16,114 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-const neighbourOwner = "6e3d30b7-83b1-433a-9335-5e8b9916d3ac:1"
+// peerOwner is the owner of a peer's locks and queue entries.
+const peerOwner = "6e3d30b7-83b1-433a-9335-5e8b9916d3ac:1"
 
-// holds takes the lock, and frees it with a message.
-func holds(n fixture.Peer, name string) (frees func()) {
-	n.Helper()
-	rdb := n.RDB()
-	if err := errors.Join(rdb.HSet(n.Ctx(), name, neighbourOwner, 1).Err(), rdb.PExpire(n.Ctx(), name, time.Minute).Err()); err != nil {
-		n.Fatal(err)
+func shardedPeer(z *fixture.Cluster) fixture.Peer { return fixture.Peer{Cluster: z, Sharded: true} }
+func classicPeer(z *fixture.Cluster) fixture.Peer { return fixture.Peer{Cluster: z} }
+
+// lockAsPeer acquires a plain lock for peer. release deletes it and publishes a message
+// in the peer's mode. It does so atomically, or a waiter's periodic check could find the
+// lock free before the message is sent.
+func lockAsPeer(peer fixture.Peer, name string) (release func()) {
+	peer.Helper()
+	rdb, ctx := peer.RDB(), peer.Ctx()
+	if err := errors.Join(rdb.HSet(ctx, name, peerOwner, 1).Err(), rdb.PExpire(ctx, name, time.Minute).Err()); err != nil {
+		peer.Fatal(err)
 	}
 	return func() {
-		publish := rdb.Publish
-		if n.Sharded {
-			publish = rdb.SPublish
-		}
-		if err := errors.Join(rdb.Del(n.Ctx(), name).Err(), publish(n.Ctx(), keys.Channel(name), "0").Err()); err != nil {
-			n.Fatal(err)
+		const script = "redis.call('DEL', KEYS[1]) return redis.call(ARGV[1], ARGV[2], '0')"
+		if err := rdb.Eval(peer.Ctx(), script, []string{name}, peer.String(), keys.Channel(name)).Err(); err != nil {
+			peer.Fatal(err)
 		}
 	}
 }
 
-// queues takes a place in a fair lock's queue.
-func queues(n fixture.Peer, name string) {
-	n.Helper()
-	rdb := n.RDB()
-	till := redis.Z{Member: neighbourOwner, Score: float64(time.Now().Add(time.Minute).UnixMilli())}
-	if err := errors.Join(rdb.RPush(n.Ctx(), keys.Queue(name), neighbourOwner).Err(), rdb.ZAdd(n.Ctx(), keys.Timeout(name), till).Err()); err != nil {
-		n.Fatal(err)
+// enqueue appends an entry for owner to a fair lock's queue, and returns the channel on
+// which that owner is notified.
+func enqueue(peer fixture.Peer, name, owner string, expires time.Time) (channel string) {
+	peer.Helper()
+	rdb, ctx := peer.RDB(), peer.Ctx()
+	timeout := redis.Z{Member: owner, Score: float64(expires.UnixMilli())}
+	if err := errors.Join(rdb.RPush(ctx, keys.Queue(name), owner).Err(), rdb.ZAdd(ctx, keys.Timeout(name), timeout).Err()); err != nil {
+		peer.Fatal(err)
+	}
+	return keys.Channel(name) + ":" + owner
+}
+
+// wantMutualWakeUps fails the test unless client and each peer receive each other's
+// release messages. The client must report to r.
+func wantMutualWakeUps(client *holdfast.Client, r fixture.Recorder, peers ...fixture.Peer) {
+	for _, peer := range peers {
+		peer.Helper()
+		wantPeerIsNotified(peer, client)
+		wantWokenByPeer(peer, client, r)
 	}
 }
 
-// soon is what a message takes at most. Without one it is seconds.
-const soon = time.Second
-
-// wakesAndIsWoken has a client and its neighbours wake each other, with every kind of lock and of release.
-func wakesAndIsWoken(z *fixture.Cluster, client *holdfast.Client, neighbours ...fixture.Peer) {
+// wantPeerIsNotified fails the test unless peer receives a message for each way in which
+// client can make a lock available. A peer does not poll, so only a message satisfies it.
+func wantPeerIsNotified(peer fixture.Peer, client *holdfast.Client) {
+	z := peer.Cluster
 	z.Helper()
-	for _, n := range neighbours {
-		for what, release := range map[string]func(name string) (channel string, frees func()){
-			"RLock": func(name string) (string, func()) {
-				h := z.MustLock(client.RLock(name))
-				return keys.Channel(name), func() { z.MustUnlock(h) }
-			},
-			"MultiLock": func(name string) (string, func()) {
-				h := z.MustLock(client.MultiLock(client.RLock(name), client.RLock("{"+name+"}"), client.RLock("{"+name+"} too")))
-				return keys.Channel(name), func() { z.MustUnlock(h) }
-			},
-			"ForceUnlock": func(name string) (string, func()) {
-				z.MustLock(client.RLock(name))
-				return keys.Channel(name), func() {
-					if _, err := client.RLock(name).ForceUnlock(z.Ctx()); err != nil {
-						z.Fatal(err)
-					}
-				}
-			},
-			"FairLock": func(name string) (string, func()) {
-				h := z.MustLock(client.FairLock(name))
-				queues(n, name)
-				return keys.Channel(name) + ":" + neighbourOwner, func() { z.MustUnlock(h) }
-			},
-			"a fair TryLock that finds the first one dead": func(name string) (string, func()) {
-				rdb := n.RDB()
-				dead := redis.Z{Member: "dead", Score: 1}
-				if err := errors.Join(rdb.RPush(z.Ctx(), keys.Queue(name), "dead").Err(), rdb.ZAdd(z.Ctx(), keys.Timeout(name), dead).Err()); err != nil {
+	for kind, prepare := range map[string]func(name string) (channel string, release func()){
+		"RLock": func(name string) (string, func()) {
+			h := z.MustLock(client.RLock(name))
+			return keys.Channel(name), func() { z.MustUnlock(h) }
+		},
+		"MultiLock": func(name string) (string, func()) {
+			h := z.MustLock(client.MultiLock(client.RLock(name), client.RLock("{"+name+"}"), client.RLock("{"+name+"} too")))
+			return keys.Channel(name), func() { z.MustUnlock(h) }
+		},
+		"ForceUnlock": func(name string) (string, func()) {
+			z.MustLock(client.RLock(name))
+			return keys.Channel(name), func() {
+				if _, err := client.RLock(name).ForceUnlock(z.Ctx()); err != nil {
 					z.Fatal(err)
 				}
-				queues(n, name)
-				return keys.Channel(name) + ":" + neighbourOwner, func() {
-					_, err := client.FairLock(name).TryLock(z.Ctx(), 0, 0)
-					z.WantError("TryLock behind others", err, holdfast.ErrNotAcquired)
-				}
-			},
-		} {
-			name := fmt.Sprintf("orders %s %v", what, n)
-			channel, frees := release(name)
-			heard := n.Subscribe(channel)
-			frees()
-			z.Await(soon, fmt.Sprintf("%s: who listens to %v hears of it", what, n), heard)
-		}
-		for what, lock := range map[string]func(name string) holdfast.Lock{
-			"RLock": func(name string) holdfast.Lock { return client.RLock(name) },
-			"MultiLock": func(name string) holdfast.Lock {
-				return client.MultiLock(client.RLock(name), client.RLock(name+" too"))
-			},
-		} {
-			name := fmt.Sprintf("orders of others %s %v", what, n)
-			frees := holds(n, name)
-			w := fixture.StartWaiter(z.Ctx(), lock(name))
-			z.AwaitSubscriber(keys.Channel(name), n.Sharded)
-			frees()
-			z.Await(soon, fmt.Sprintf("%s: who waits hears %v", what, n), w.Done)
-			z.AwaitAndUnlock(0, w)
-		}
+			}
+		},
+		"FairLock": func(name string) (string, func()) {
+			h := z.MustLock(client.FairLock(name))
+			return enqueue(peer, name, peerOwner, time.Now().Add(time.Minute)), func() { z.MustUnlock(h) }
+		},
+		"a fair TryLock that removes an expired head": func(name string) (string, func()) {
+			enqueue(peer, name, "expired", time.UnixMilli(1))
+			return enqueue(peer, name, peerOwner, time.Now().Add(time.Minute)), func() {
+				_, err := client.FairLock(name).TryLock(z.Ctx(), 0, 0)
+				z.WantError("TryLock behind the peer", err, holdfast.ErrNotAcquired)
+			}
+		},
+	} {
+		channel, release := prepare(fmt.Sprintf("orders %s %v", kind, peer))
+		received := peer.Subscribe(channel)
+		release()
+		z.Await(fixture.Timeout, fmt.Sprintf("%s: the peer receives a message sent with %v", kind, peer), received)
 	}
 }
 
-// byMethod wraps a client by its method of this name, which the lowest version of go-redis that serves has not.
-func byMethod(name string) func(rdb *redis.ClusterClient) (redis.UniversalClient, error) {
+// wantWokenByPeer fails the test unless a release message of peer wakes the waiters of
+// client, which must report to r.
+func wantWokenByPeer(peer fixture.Peer, client *holdfast.Client, r fixture.Recorder) {
+	z := peer.Cluster
+	z.Helper()
+	for kind, open := range map[string]func(name string) holdfast.Lock{
+		"RLock": func(name string) holdfast.Lock { return client.RLock(name) },
+		"MultiLock": func(name string) holdfast.Lock {
+			return client.MultiLock(client.RLock(name), client.RLock(name+" too"))
+		},
+	} {
+		name := fmt.Sprintf("orders of a peer %s %v", kind, peer)
+		release := lockAsPeer(peer, name)
+		w := fixture.StartWaiter(z.Ctx(), open(name))
+		z.AwaitSubscriber(keys.Channel(name), peer.Sharded)
+		z.WantReleaseWakes(r, fmt.Sprintf("%s after %v", kind, peer), w, release)
+	}
+}
+
+// wrapByMethod returns a function that wraps a client by calling the named method. It
+// uses reflection, because the oldest supported go-redis lacks these methods.
+func wrapByMethod(name string) func(rdb *redis.ClusterClient) (redis.UniversalClient, error) {
 	return func(rdb *redis.ClusterClient) (redis.UniversalClient, error) {
 		method := reflect.ValueOf(rdb).MethodByName(name)
 		if !method.IsValid() {
@@ -124,19 +135,20 @@ func byMethod(name string) func(rdb *redis.ClusterClient) (redis.UniversalClient
 	}
 }
 
-// A cluster client in a type that we do not know wakes everybody on its cluster, and is woken by them.
-func TestHazardWrappedClusterClient(t *testing.T) {
+// holdfast cannot recognize a cluster client inside another type. The client must still
+// wake, and be woken by, peers that use either PUBLISH or SPUBLISH.
+func TestAWrappedClusterClientUsesBothPublishModes(t *testing.T) {
 	t.Parallel()
 	redistest.NeedRedis(t, 7, 0, "no sharded channels")
 	for name, wrap := range map[string]func(rdb *redis.ClusterClient) (redis.UniversalClient, error){
-		"an interface in a type of their own": func(rdb *redis.ClusterClient) (redis.UniversalClient, error) {
+		"embedded as an interface": func(rdb *redis.ClusterClient) (redis.UniversalClient, error) {
 			return &fixture.WrappedClient{UniversalClient: rdb}, nil
 		},
-		"embedded in a type of their own": func(rdb *redis.ClusterClient) (redis.UniversalClient, error) {
+		"embedded as a concrete type": func(rdb *redis.ClusterClient) (redis.UniversalClient, error) {
 			return fixture.WrappedClusterClient{ClusterClient: rdb}, nil
 		},
-		"AutoPipeline":      byMethod("AutoPipeline"),
-		"AsyncAutoPipeline": byMethod("AsyncAutoPipeline"),
+		"AutoPipeline":      wrapByMethod("AutoPipeline"),
+		"AsyncAutoPipeline": wrapByMethod("AsyncAutoPipeline"),
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -148,21 +160,15 @@ func TestHazardWrappedClusterClient(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			wakesAndIsWoken(z, z.NewClient(rdb), fixture.Peer{Cluster: z, Sharded: true}, fixture.Peer{Cluster: z, Sharded: false})
+			r := fixture.NewRecorder()
+			wantMutualWakeUps(z.NewClient(rdb, r.Options()...), r, shardedPeer(z), classicPeer(z))
 		})
 	}
 }
 
-// aclOfCluster gives the user "locker" these rights on each node, and makes a client of his.
-func aclOfCluster(z *fixture.Cluster, rules ...string) *holdfast.Client {
-	z.Helper()
-	fixture.SetUser(z.T, z.Nodes.Nodes, rules)
-	return z.NewClient(z.Nodes.Client(z, func(o *redis.ClusterOptions) { o.Username, o.Password = "locker", "CHANGE-ME" }))
-}
-
-// Who may not ask a cluster whether it knows sharded channels wakes everybody, and is woken by them, as far
-// as his rights go; and what he may not do is not tried again and again.
-func TestHazardClusterWithoutTheRightToAsk(t *testing.T) {
+// Without PUBSUB SHARDNUMSUB, a client cannot detect sharded pub/sub. It then uses each
+// mode that its ACL permits, and tries a forbidden command at most once per node.
+func TestAClientDeniedShardNumSubUsesEveryPermittedPublishMode(t *testing.T) {
 	t.Parallel()
 	redistest.NeedRedis(t, 7, 0, "no sharded channels")
 	documented := func() []string {
@@ -173,27 +179,29 @@ func TestHazardClusterWithoutTheRightToAsk(t *testing.T) {
 		rules            []string
 		sharded, classic bool
 	}{
-		"all other rights":              {[]string{"reset", "on", ">CHANGE-ME", "~*", "&*", "+@all", "-pubsub"}, true, true},
-		"the documented rights":         {documented(), true, false},
-		"the rights of a single server": {append(documented(), "-spublish", "-ssubscribe", "-sunsubscribe", "+publish", "+subscribe", "+unsubscribe"), false, true},
+		"all other permissions": {[]string{"reset", "on", ">CHANGE-ME", "~*", "&*", "+@all", "-pubsub"}, true, true},
+		"the documented ACL":    {documented(), true, false},
+		"only classic pub/sub":  {append(documented(), "-spublish", "-ssubscribe", "-sunsubscribe", "+publish", "+subscribe", "+unsubscribe"), false, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			z := fixture.NewCluster(t, 3, 0)
-			client := aclOfCluster(z, row.rules...)
-			var neighbours []fixture.Peer
+			fixture.SetUser(t, z.Nodes.Nodes, row.rules)
+			rdb := z.Nodes.Client(t, func(o *redis.ClusterOptions) { o.Username, o.Password = "locker", "CHANGE-ME" })
+			var peers []fixture.Peer
 			if row.sharded {
-				neighbours = append(neighbours, fixture.Peer{Cluster: z, Sharded: true})
+				peers = append(peers, shardedPeer(z))
 			}
 			if row.classic {
-				neighbours = append(neighbours, fixture.Peer{Cluster: z, Sharded: false})
+				peers = append(peers, classicPeer(z))
 			}
-			wakesAndIsWoken(z, client, neighbours...)
+			r := fixture.NewRecorder()
+			wantMutualWakeUps(z.NewClient(rdb, r.Options()...), r, peers...)
 			for _, node := range z.Nodes.Nodes {
 				log := node.Do(z.Ctx(), "ACL", "LOG").String()
 				for _, command := range []string{"publish", "spublish", "subscribe", "ssubscribe"} {
-					if n := refusalsOf(log, command); n > 1 {
-						t.Errorf("%s was tried %d times, though it is forbidden: %s", command, n, log)
+					if n := countDenials(log, command); n > 1 {
+						t.Errorf("%s: got %d denials, want at most 1: %s", command, n, log)
 					}
 				}
 			}
@@ -201,8 +209,8 @@ func TestHazardClusterWithoutTheRightToAsk(t *testing.T) {
 	}
 }
 
-// refusalsOf counts them in the text of ACL LOG.
-func refusalsOf(log, command string) (n int) {
+// countDenials returns how often a command was denied, according to the text of ACL LOG.
+func countDenials(log, command string) (n int) {
 	for entry := range strings.SplitSeq(log, "[count ") {
 		if strings.Contains(entry, " object "+command+" ") {
 			var count int
@@ -211,4 +219,17 @@ func refusalsOf(log, command string) (n int) {
 		}
 	}
 	return n
+}
+
+// A plain client can use every lock of a cluster with one node. It cannot know which mode
+// the other clients use, so it publishes and subscribes in both.
+func TestAPlainClientOfASingleNodeClusterUsesBothPublishModes(t *testing.T) {
+	t.Parallel()
+	redistest.NeedRedis(t, 7, 0, "no sharded channels")
+	z, r := fixture.NewCluster(t, 1, 0), fixture.NewRecorder()
+	client := z.NewClient(z.Nodes.Nodes[0].Client(t), r.Options()...)
+	// The client detects the cluster after its first acquire, and uses only PUBLISH until
+	// then.
+	z.MustUnlock(z.MustLock(client.RLock("orders")))
+	wantMutualWakeUps(client, r, shardedPeer(z), classicPeer(z))
 }

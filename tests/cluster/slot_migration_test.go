@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -19,10 +17,109 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// masters returns the master that serves name, and the other of the first two masters.
-func masters(z *fixture.Cluster, name string) (owner, other *redistest.Server) {
-	owner = z.Nodes.MasterOf(name)
-	return owner, z.Nodes.Nodes[1-slices.Index(z.Nodes.Nodes, owner)]
+// Eight clients compete for two locks while their slot moves back and forth. No call
+// fails, no critical sections overlap, and the clients make progress after each move.
+func TestLocksStayExclusiveWhileTheirSlotMigrates(t *testing.T) {
+	t.Parallel()
+	z := fixture.NewCluster(t, 2, 0)
+	const moves = 6
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	callCtx, cancelCalls := context.WithTimeout(context.Background(), moves*fixture.Timeout)
+	defer cancelCalls()
+	var inside [2]fixture.OverlapCounter
+	var slowest [len(inside)]time.Duration // not atomic, so that the race detector checks the locks
+	var workers sync.WaitGroup
+	for i := range 8 {
+		which := i % len(inside)
+		l := z.Connect().RLock(fmt.Sprintf("{orders}:%d", which))
+		workers.Go(func() {
+			for ctx.Err() == nil {
+				start := time.Now()
+				h, err := l.Lock(callCtx)
+				if err != nil {
+					z.Errorf("Lock: %v", err)
+					return
+				}
+				inside[which].Enter()
+				slowest[which] = max(slowest[which], time.Since(start))
+				inside[which].Leave()
+				if err := h.Unlock(callCtx); err != nil {
+					z.Errorf("Unlock: %v", err)
+				}
+			}
+		})
+	}
+	from, to := ownerAndOther(z, "{orders}")
+	turns := func() int64 { return inside[0].Turns.Load() + inside[1].Turns.Load() }
+	for range moves {
+		before := turns()
+		z.Nodes.MoveSlot(t, keys.Slot("{orders}"), from, to)
+		from, to = to, from
+		redistest.Eventually(t, fixture.Timeout, "the workers make progress", func() bool { return turns() > before+20 })
+		awaitSameEpoch(z, from, to)
+	}
+	cancel()
+	workers.Wait()
+	if n := inside[0].Overlaps.Load() + inside[1].Overlaps.Load(); n > 0 {
+		z.Errorf("overlaps: got %d, want 0", n)
+	}
+	t.Logf("%d acquisitions, the slowest Lock took %v", turns(), max(slowest[0], slowest[1]).Round(time.Millisecond))
+}
+
+// The release and the countdown directly follow the migration, so the waiters may not
+// have resubscribed yet. They must succeed even if they miss the message.
+func TestSemaphoreAndLatchWaitersSurviveASlotMigration(t *testing.T) {
+	t.Parallel()
+	z := fixture.NewCluster(t, 2, 0)
+	semaphore := func() *holdfast.Semaphore {
+		return z.Connect().Semaphore("{orders}:permits", holdfast.WithInitialPermits(1))
+	}
+	held, err := semaphore().Acquire(z.Ctx(), 1)
+	z.WantError("Acquire", err, nil)
+	latch := z.Connect().CountDownLatch("orders")
+	_, err = latch.TrySetCount(z.Ctx(), 1)
+	z.WantError("TrySetCount", err, nil)
+	other, ctx := semaphore(), z.Ctx()
+	acquired, opened := make(chan error, 1), make(chan error, 1)
+	go func() { // both goroutines end with ctx at the latest
+		h, err := other.Acquire(ctx, 1)
+		if err == nil {
+			err = h.Unlock(ctx)
+		}
+		acquired <- err
+	}()
+	go func() { opened <- z.Client.CountDownLatch("orders").Wait(ctx) }()
+	time.Sleep(100 * time.Millisecond) // a waiter that is slower starts during the move
+	from, to := ownerAndOther(z, "orders")
+	z.Nodes.MoveSlot(t, keys.Slot("orders"), from, to)
+	z.WantError("Unlock", held.Unlock(z.Ctx()), nil)
+	z.WantError("CountDown", latch.CountDown(z.Ctx()), nil)
+	for op, done := range map[string]chan error{"Acquire": acquired, "Wait": opened} {
+		z.WantError(op, redistest.Await(t, fixture.Timeout, op+" returns", done), nil)
+	}
+}
+
+// The writer also holds the read lock. The lock's key has migrated, but the reader's
+// lease key has not. ForceUnlock must fail until the migration ends, instead of treating
+// the reader as expired.
+func TestForceUnlockOfAWriteLockKeepsAReaderDuringAMigration(t *testing.T) {
+	t.Parallel()
+	z := fixture.NewCluster(t, 2, 0)
+	l := z.Client.ReadWriteLock("orders")
+	write := z.MustLock(l.WriteLock())
+	read, err := l.ReadLock().Lock(write.Context(z.Ctx()))
+	z.WantError("Lock of the read lock", err, nil)
+	from, to := ownerAndOther(z, "orders")
+	slot := keys.Slot("orders")
+	z.WantError("BeginMove", errors.Join(z.Nodes.BeginMove(z.Ctx(), slot, from, to), z.Nodes.MoveKeys(z.Ctx(), from, to, "orders")), nil)
+	_, err = l.WriteLock().ForceUnlock(z.Ctx())
+	z.WantError("ForceUnlock", err, holdfast.ErrUnavailable)
+	z.WantError("FinishMove", z.Nodes.FinishMove(z.Ctx(), slot, from, to), nil)
+	if freed, err := l.WriteLock().ForceUnlock(z.Ctx()); !freed || err != nil {
+		t.Errorf("ForceUnlock: got %v, %v, want true", freed, err)
+	}
+	z.MustUnlock(read)
 }
 
 // An interruptionWatcher is a hook that closes seen when a migration interrupts a script.
@@ -43,8 +140,9 @@ func (w *interruptionWatcher) ProcessHook(next redis.ProcessHook) redis.ProcessH
 }
 
 // These scripts start on a node that has all their declared keys, and then access a key
-// that it lacks. Each server has its own wording for that error.
-func TestHazardSlotMigrationInterruptsAScript(t *testing.T) {
+// that it lacks. Each server has its own wording for that error. The call must succeed
+// once the migration has finished.
+func TestAScriptThatAMigrationInterruptsIsRetried(t *testing.T) {
 	t.Parallel()
 	cluster := redistest.StartCluster(t, 2, 0)
 	// A scenario returns the call to interrupt, and the keys that migrate before it.
@@ -88,21 +186,22 @@ func TestHazardSlotMigrationInterruptsAScript(t *testing.T) {
 			rdb.AddHook(watcher)
 			z.Client = z.NewClient(rdb)
 			call, moved := prepare(z, name)
-			from, to := masters(z, name)
+			from, to := ownerAndOther(z, name)
 			slot, result := keys.Slot(name), make(chan error, 1)
 			z.WantError("BeginMove", errors.Join(cluster.BeginMove(z.Ctx(), slot, from, to), cluster.MoveKeys(z.Ctx(), from, to, moved...)), nil)
 			go func() { result <- call() }()
 			z.Await(fixture.Timeout, "the script is interrupted", watcher.seen)
 			z.WantError("FinishMove", cluster.FinishMove(z.Ctx(), slot, from, to), nil)
 			z.WantError("the call", redistest.Await(t, fixture.Timeout, "the call returns", result), nil)
-			redistest.Eventually(t, fixture.Timeout, "the masters agree", func() bool { return z.Epoch(from) == z.Epoch(to) })
+			awaitSameEpoch(z, from, to)
 		})
 	}
 }
 
-// A release empties the set of holders with its first permit, and must not fail on the
-// second, which is already gone. A retry could not tell that the first is still uncounted.
-func TestHazardSlotMigrationLeaksNoPermit(t *testing.T) {
+// A hold has two permits, of which the second was already released by its ID. Unlock
+// empties the set of holders with the first, and must not fail on the second: a retry
+// could not detect that the first has not been counted as free.
+func TestAReleaseDuringAMigrationLeaksNoPermit(t *testing.T) {
 	t.Parallel()
 	z := fixture.NewCluster(t, 2, 0)
 	s := z.Client.PermitSemaphore("orders", holdfast.WithInitialPermits(2))
@@ -111,216 +210,11 @@ func TestHazardSlotMigrationLeaksNoPermit(t *testing.T) {
 		t.Fatal(err)
 	}
 	z.WantError("Release", s.Release(z.Ctx(), strings.Split(h.Owner(), ",")[1]), nil)
-	from, to := masters(z, "orders")
+	from, to := ownerAndOther(z, "orders")
 	z.WantError("BeginMove", z.Nodes.BeginMove(z.Ctx(), keys.Slot("orders"), from, to), nil)
 	z.WantError("Unlock", h.Unlock(z.Ctx()), holdfast.ErrLost)
 	z.WantError("FinishMove", z.Nodes.FinishMove(z.Ctx(), keys.Slot("orders"), from, to), nil)
 	if free, held, err := s.Permits(z.Ctx()); free != 2 || held != 0 || err != nil {
 		t.Errorf("got %d free and %d held permits, %v, want 2 and 0", free, held, err)
-	}
-}
-
-// migrationTag puts all locks of the tests below in one slot.
-const migrationTag = "{orders}"
-
-// A contestant acquires one particular lock or permit through a client.
-type contestant func(context.Context, *holdfast.Client) (holdfast.Hold, error)
-
-// A rivalry is two contestants that exclude each other.
-type rivalry struct{ first, second contestant }
-
-// rivalries returns one rivalry for each lock type, on names that start with prefix.
-func rivalries(prefix string) map[string]rivalry {
-	locks := func(lock func(*holdfast.Client) holdfast.Lock) contestant {
-		return func(ctx context.Context, c *holdfast.Client) (holdfast.Hold, error) { return lock(c).Lock(ctx) }
-	}
-	read := func(name string) contestant {
-		return locks(func(c *holdfast.Client) holdfast.Lock { return c.ReadWriteLock(prefix + name).ReadLock() })
-	}
-	write := func(name string) contestant {
-		return locks(func(c *holdfast.Client) holdfast.Lock { return c.ReadWriteLock(prefix + name).WriteLock() })
-	}
-	all := map[string]rivalry{
-		"reader, then writer": {read("read"), write("read")},
-		"writer, then reader": {write("write"), read("write")},
-	}
-	two := holdfast.WithInitialPermits(2)
-	for name, acquire := range map[string]contestant{
-		"plain":  locks(func(c *holdfast.Client) holdfast.Lock { return c.RLock(prefix + "plain") }),
-		"fair":   locks(func(c *holdfast.Client) holdfast.Lock { return c.FairLock(prefix + "fair") }),
-		"fenced": locks(func(c *holdfast.Client) holdfast.Lock { return c.FencedLock(prefix + "fenced") }),
-		"semaphore": func(ctx context.Context, c *holdfast.Client) (holdfast.Hold, error) {
-			return c.Semaphore(prefix+"semaphore", two, holdfast.WithIdleExpiry(time.Minute)).Acquire(ctx, 2)
-		},
-		"permit semaphore": func(ctx context.Context, c *holdfast.Client) (holdfast.Hold, error) {
-			return c.PermitSemaphore(prefix+"permits", two).Acquire(ctx, 2)
-		},
-	} {
-		all[name] = rivalry{acquire, acquire}
-	}
-	return all
-}
-
-// holdWithWaiters acquires a lock of each type, and makes another client wait for it.
-// release verifies that the holds have lasted, and that each waiter succeeds them.
-func holdWithWaiters(z *fixture.Cluster) (release func()) {
-	holder, rival := z.Connect(), z.Connect()
-	var releases []func()
-	for name, r := range rivalries(migrationTag + ":held:") {
-		h, err := r.first(z.Ctx(), holder)
-		if err != nil {
-			z.Fatalf("%s: %v", name, err)
-		}
-		w := &fixture.Waiter{Done: make(chan struct{})}
-		go func() {
-			defer close(w.Done)
-			w.Hold, w.Err = r.second(z.Context(), rival)
-		}()
-		releases = append(releases, func() {
-			z.WantError(name+": Extend", h.Extend(z.Ctx(), time.Minute), nil)
-			select {
-			case <-w.Done:
-				z.Fatalf("%s: the waiter returned %v while the lock was held", name, w.Err)
-			default:
-			}
-			z.WantError(name+": Unlock", h.Unlock(z.Ctx()), nil)
-			z.AwaitAndUnlock(fixture.Timeout, w)
-		})
-	}
-	return func() {
-		for _, release := range releases {
-			release()
-		}
-	}
-}
-
-// awaitSubscription waits until the waiter for the plain lock of holdWithWaiters has
-// followed the slot to a node of shard. Otherwise it would notice a release only by polling.
-func awaitSubscription(z *fixture.Cluster, shard ...*redistest.Server) {
-	z.Helper()
-	redistest.Eventually(z, fixture.Timeout, "the waiter is subscribed on the slot's new shard", func() bool {
-		return slices.ContainsFunc(shard, func(node *redistest.Server) bool {
-			reply, err := node.Do(z.Ctx(), "PUBSUB", "SHARDNUMSUB", keys.Channel(migrationTag+":held:plain")).Slice()
-			return err == nil && reply[1] != int64(0)
-		})
-	})
-}
-
-// contend makes two clients compete for a lock of each type until stop is called.
-// awaitProgress waits until each lock has been acquired several more times.
-func contend(z *fixture.Cluster, prefix string) (awaitProgress, stop func()) {
-	var stopped atomic.Bool
-	var workers sync.WaitGroup
-	clients, registers := []*holdfast.Client{z.Connect(), z.Connect()}, map[string]*fixture.OverlapCounter{}
-	ctx, cancel := context.WithCancel(context.Background())
-	for name, r := range rivalries(migrationTag + prefix) {
-		inside := new(fixture.OverlapCounter)
-		registers[name] = inside
-		for i, acquire := range []contestant{r.first, r.second} {
-			workers.Go(func() {
-				for !stopped.Load() {
-					h, err := acquire(ctx, clients[i])
-					if err == nil {
-						inside.Enter()
-						time.Sleep(5 * time.Millisecond)
-						inside.Leave()
-						// An Unlock that times out continues in the background.
-						if err = h.Unlock(ctx); errors.Is(err, holdfast.ErrUnavailable) {
-							err = nil
-						}
-					}
-					if err != nil && !errors.Is(err, context.Canceled) {
-						z.Errorf("%s: %v", name, err)
-						return
-					}
-				}
-			})
-		}
-	}
-	stop = sync.OnceFunc(func() {
-		stopped.Store(true)
-		cancel()
-		workers.Wait()
-		for name, inside := range registers {
-			if n := inside.Overlaps.Load(); n > 0 {
-				z.Errorf("%s: got %d overlaps, want none", name, n)
-			}
-		}
-	})
-	z.Cleanup(stop)
-	return func() {
-		z.Helper()
-		for name, inside := range registers {
-			before := inside.Turns.Load()
-			redistest.Eventually(z, fixture.Timeout, name+" is acquired", func() bool { return inside.Turns.Load() > before+2 })
-		}
-	}, stop
-}
-
-func TestHazardSlotMigratesAtomically(t *testing.T) {
-	redistest.NeedAtomicMigration(t)
-	t.Parallel()
-	z := fixture.NewCluster(t, 2, 0)
-	release := holdWithWaiters(z)
-	awaitProgress, stop := contend(z, ":contended:")
-	awaitProgress()
-	from, to := masters(z, migrationTag)
-	for range 3 {
-		z.Nodes.MoveSlotAtomically(t, keys.Slot(migrationTag), from, to)
-		awaitSubscription(z, to)
-		awaitProgress()
-		from, to = to, from
-	}
-	stop()
-	release()
-}
-
-// The replica of a migration's target receives the slot's keys from that target, so it
-// must have every lock when it is promoted.
-func TestHazardSlotMigratesAtomicallyBeforeAFailover(t *testing.T) {
-	redistest.NeedAtomicMigration(t)
-	t.Parallel()
-	for _, crash := range []bool{false, true} {
-		t.Run(fmt.Sprint("crash=", crash), func(t *testing.T) {
-			t.Parallel()
-			// The test starts each failover itself, so a slow node must not cause another.
-			z := &fixture.Cluster{Env: &fixture.Env{T: t}, Nodes: redistest.StartCluster(t, 2, 1, "--cluster-node-timeout", "4000")}
-			release := holdWithWaiters(z)
-			awaitProgress, stop := contend(z, ":contended:")
-			awaitProgress()
-			from, to := masters(z, migrationTag)
-			z.Server = z.Nodes.ReplicasOf(to)[0]
-			z.Nodes.MoveSlotAtomically(t, keys.Slot(migrationTag), from, to)
-			awaitProgress()
-			if crash {
-				// A crash loses the writes that are not replicated yet.
-				stop()
-				awaitReplica(z, to)
-				to.Kill()
-				z.Exec("CLUSTER", "FAILOVER", "TAKEOVER")
-			} else {
-				z.Exec("CLUSTER", "FAILOVER")
-			}
-			z.Nodes.AwaitOwner(t, keys.Slot(migrationTag), z.Server)
-			awaitSubscription(z, z.Server, to) // a demoted master still gets the messages
-			if crash {
-				// The crash may have undone background releases of the earlier names.
-				awaitProgress, stop = contend(z, ":after:")
-			}
-			awaitProgress()
-			stop()
-			release()
-		})
-	}
-}
-
-// awaitReplica waits until a replica has everything that master has written so far.
-func awaitReplica(z *fixture.Cluster, master *redistest.Server) {
-	z.Helper()
-	conn := master.Client(z, func(o *redis.Options) { o.ReadTimeout = fixture.Timeout }).Conn()
-	defer conn.Close()
-	z.WantError("SET", conn.Set(z.Ctx(), migrationTag+":barrier", 1, 0).Err(), nil)
-	if n, err := conn.Wait(z.Ctx(), 1, fixture.Timeout).Result(); n != 1 {
-		z.Fatalf("WAIT: got %d, %v, want 1", n, err)
 	}
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // A service may start together with its cluster. go-redis then caches a slot map without
-// any nodes, by default for a minute.
+// any nodes, by default for a minute, so the client must make it reload the map.
 func TestALockIsGrantedOnceANewClusterHasItsSlots(t *testing.T) {
 	t.Parallel()
 	z := &fixture.Env{T: t, Server: redistest.StartClusterNode(t)}
