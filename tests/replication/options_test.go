@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"strings"
 	"testing"
 	"time"
@@ -15,49 +16,12 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// settle starts the markers on servers, and backdates them so that the delay has passed.
-// newClient must return a client with the options in question.
-func settle(z *fixture.Env, newClient func() *holdfast.Client, servers ...*redistest.Server) {
-	z.Helper()
-	redistest.Eventually(z, fixture.Timeout, "Check succeeds", func() bool { return newClient().Check(z.Ctx()) == nil })
-	backdateMarkers(z, servers...)
-}
-
-func backdateMarkers(z *fixture.Env, servers ...*redistest.Server) {
-	z.Helper()
-	for _, server := range servers {
-		markers, _ := server.Do(z.Ctx(), "KEYS", "*"+fixture.MarkerKey+"*").StringSlice()
-		for _, marker := range markers {
-			fields, _ := server.Do(z.Ctx(), "HGETALL", marker).StringSlice()
-			for i := 0; i+1 < len(fields); i += 2 {
-				if id, _, ok := strings.Cut(fields[i+1], ":"); ok {
-					z.ExecOn(server, "HSET", marker, fields[i], id+":1")
-				}
-			}
-		}
-	}
-}
-
-// wantUnavailable fails the test unless err matches ErrUnavailable and contains words.
-func wantUnavailable(z *fixture.Env, action string, err error, words ...string) {
-	z.Helper()
-	z.WantError(action, err, holdfast.ErrUnavailable)
-	z.WantRefusal(action, err, words...)
-}
-
-// wantRefused fails the test unless a call that may wait forever fails for a reason that
-// contains words.
-func wantRefused(z *fixture.Env, acquire fixture.AcquireFunc, words ...string) {
-	z.Helper()
-	_, err := acquire(z.Ctx())
-	if z.WantRefusal("Lock", err, words...); errors.Is(err, holdfast.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded) {
-		z.Errorf("Lock: got %v, want a permanent refusal", err)
-	}
-}
-
+// New rejects a negative or unsafe value of WithRecoveryDelay or WithReplicaAcks, and
+// either option with a wrapped cluster client.
 func TestConfirmationOptionsAreValidated(t *testing.T) {
 	t.Parallel()
-	plain, cluster := redis.NewClient(&redis.Options{}), redis.NewClusterClient(&redis.ClusterOptions{})
+	noDial := func(context.Context, string, string) (net.Conn, error) { return nil, errors.ErrUnsupported }
+	plain, cluster := redis.NewClient(&redis.Options{Dialer: noDial}), redis.NewClusterClient(&redis.ClusterOptions{Dialer: noDial})
 	defer plain.Close()
 	defer cluster.Close()
 	type wrapper struct{ redis.UniversalClient }
@@ -91,7 +55,9 @@ func TestConfirmationOptionsAreValidated(t *testing.T) {
 	}
 }
 
-func TestWithoutConfirmationNothingMoreIsSent(t *testing.T) {
+// With both options set to zero, Lock, Extend and Unlock send one script each and no
+// WAIT, and Check creates no recovery marker.
+func TestDisabledConfirmationOptionsSendNoExtraCommands(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t, holdfast.WithRecoveryDelay(0), holdfast.WithReplicaAcks(0))

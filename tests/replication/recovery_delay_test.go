@@ -16,13 +16,8 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// awaitRecovery starts the marker and sleeps through the delay.
-func awaitRecovery(z *fixture.Env) {
-	z.Helper()
-	z.WantError("Check", z.Client.Check(z.Ctx()), nil)
-	time.Sleep(fixture.RecoveryDelay + time.Second)
-}
-
+// A server without a marker may have lost locks. Until the delay has passed, a limited
+// wait fails with the time left and sends no acquires, and an unlimited wait blocks.
 func TestFirstUseWaitsForTheRecoveryDelay(t *testing.T) {
 	fixture.ForEachAcquirer(t, func(z *fixture.Env, open fixture.Acquirer) {
 		start := time.Now()
@@ -44,8 +39,8 @@ func TestFirstUseWaitsForTheRecoveryDelay(t *testing.T) {
 		}
 
 		// The delay does not count against the retry policy.
-		impatient := z.DirectClient(fixture.WithDelay, holdfast.WithRetry(func() backoff.BackOff { return &backoff.StopBackOff{} }))
-		h, err := open(impatient)(context.Background())
+		noRetries := z.DirectClient(fixture.WithDelay, holdfast.WithRetry(func() backoff.BackOff { return &backoff.StopBackOff{} }))
+		h, err := open(noRetries)(context.Background())
 		if waited := time.Since(start); err != nil || waited < fixture.RecoveryDelay || waited > fixture.RecoveryDelay+time.Second {
 			z.Fatalf("got %v after %v, want the lock after %v", err, waited, fixture.RecoveryDelay)
 		}
@@ -54,7 +49,9 @@ func TestFirstUseWaitsForTheRecoveryDelay(t *testing.T) {
 	})
 }
 
-func TestEveryWaiterOfAClientLearnsTheTimeLeft(t *testing.T) {
+// Only the head of a client's local wait queue makes attempts. A caller behind it must
+// still get an error with the current remaining time.
+func TestEveryWaiterOfAClientReportsTheRemainingDelay(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t, fixture.WithDelay)
@@ -66,7 +63,8 @@ func TestEveryWaiterOfAClientLearnsTheTimeLeft(t *testing.T) {
 	})
 }
 
-// The client that discovers the flush has already taken the lock.
+// The client discovers the flush only after its acquire has been executed. It must
+// release that lock, so that a client without the option can acquire it.
 func TestALockThatIsTakenAfterAFlushIsRolledBack(t *testing.T) {
 	fixture.ForEachAcquirer(t, func(z *fixture.Env, open fixture.Acquirer) {
 		awaitRecovery(z)
@@ -78,7 +76,9 @@ func TestALockThatIsTakenAfterAFlushIsRolledBack(t *testing.T) {
 	})
 }
 
-func TestAFairWaiterDoesNotKeepAnUnconfirmedLock(t *testing.T) {
+// The marker disappears while a caller waits for a fair lock. When its turn comes, it
+// must release the lock again, and acquire it only after the delay.
+func TestAFairWaiterRollsBackAnUntrustedLock(t *testing.T) {
 	for _, name := range []string{"fair", "multi"} {
 		redistest.RunVirtual(t, name, func(t *testing.T) {
 			z := fixture.New(t, fixture.WithDelay)
@@ -93,13 +93,15 @@ func TestAFairWaiterDoesNotKeepAnUnconfirmedLock(t *testing.T) {
 			z.Exec("DEL", fixture.MarkerKey)
 			z.MustUnlock(first)
 			if time.Sleep(time.Second); z.Exists("users") {
-				t.Error("got a lock that nobody may trust, want it rolled back")
+				t.Error("got an untrusted lock in Redis, want it rolled back")
 			}
 			z.AwaitAndUnlock(fixture.RecoveryDelay, w)
 		})
 	}
 }
 
+// The delay blocks only new owners. A hold whose key has survived can still be extended,
+// renewed and unlocked.
 func TestSurvivingHoldsOutlastTheRecoveryDelay(t *testing.T) {
 	fixture.ForEachAcquirer(t, func(z *fixture.Env, open fixture.Acquirer) {
 		awaitRecovery(z)
@@ -114,6 +116,7 @@ func TestSurvivingHoldsOutlastTheRecoveryDelay(t *testing.T) {
 	})
 }
 
+// A reentry continues an existing hold, whereas TakeUp creates a new owner.
 func TestReentryIsAllowedDuringTheDelayAndTakeUpIsNot(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -137,6 +140,8 @@ func TestReentryIsAllowedDuringTheDelayAndTakeUpIsNot(t *testing.T) {
 	})
 }
 
+// The delay must outlast every hold that a failover may have lost, so each way to request
+// a longer lease fails with ErrInvalidDuration.
 func TestALeaseLongerThanTheRecoveryDelayIsInvalid(t *testing.T) {
 	const long = fixture.RecoveryDelay + time.Millisecond
 	fixture.ForEachAcquirer(t, func(z *fixture.Env, open fixture.Acquirer) {
@@ -159,7 +164,8 @@ func TestALeaseLongerThanTheRecoveryDelayIsInvalid(t *testing.T) {
 	})
 }
 
-// A flush between an acquire and its witness removes the lock that the reply reports.
+// The witness is the script that follows an acquire and checks the marker. A flush
+// between the two removes the lock that the acquire reports, so Lock must fail.
 func TestAFlushBetweenTheAcquireAndItsWitnessIsDetected(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -177,9 +183,11 @@ func TestAFlushBetweenTheAcquireAndItsWitnessIsDetected(t *testing.T) {
 	})
 }
 
+// If the witness (the script that checks the marker) is unanswered once, a duplicate
+// confirms the lock. If it is always unanswered, Lock fails and the lock is rolled back.
 func TestALockWhoseWitnessIsLostIsNotTrusted(t *testing.T) {
 	t.Parallel()
-	for name, fault := range map[string]faultproxy.Decision{"reset": faultproxy.ResetBefore, "silence": faultproxy.DropReply} {
+	for name, fault := range map[string]faultproxy.Decision{"reset": faultproxy.ResetBefore, "no reply": faultproxy.DropReply} {
 		redistest.RunVirtual(t, name, func(t *testing.T) {
 			z := fixture.New(t, fixture.WithDelay)
 			awaitRecovery(z)
@@ -195,6 +203,8 @@ func TestALockWhoseWitnessIsLostIsNotTrusted(t *testing.T) {
 	}
 }
 
+// After the server's clock was set back, a waiter is blocked for one delay, not until the
+// clock reaches the marker's time.
 func TestAMarkerFromTheFutureCostsOneDelay(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -206,15 +216,18 @@ func TestAMarkerFromTheFutureCostsOneDelay(t *testing.T) {
 	})
 }
 
-// A multi lock is sent on a dedicated connection, so its preflight must use that one.
+// A multi lock is sent on a dedicated connection. The preflight, which checks the server
+// before a client's first acquire, must use that one, or it would block on a pool of one.
 func TestThePreflightNeedsNoSecondConnection(t *testing.T) {
 	t.Parallel()
 	z := fixture.New(t)
-	settle(z, func() *holdfast.Client { return z.ConnectTo(z.Server, fixture.WithDelay) }, z.Server)
+	skipRecoveryDelay(z, func() *holdfast.Client { return z.ConnectTo(z.Server, fixture.WithDelay) }, z.Server)
 	c := z.NewClient(z.Server.Client(t, func(o *redis.Options) { o.PoolSize = 1 }), fixture.WithDelay)
 	z.MustUnlock(z.MustAcquire(fixture.Acquirers["multi"](c)))
 }
 
+// If all servers of a quorum lock are in their recovery delay, the error states that they
+// replied, and how long the delay lasts.
 func TestAQuorumLockReportsItsMembersDelays(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -229,9 +242,11 @@ func TestAQuorumLockReportsItsMembersDelays(t *testing.T) {
 	})
 }
 
+// A busy client acquires with RESTORE instead of a script. After a flush, such a lock
+// must be refused and rolled back too.
 func TestRestoreIsSubjectToTheRecoveryDelay(t *testing.T) {
 	t.Parallel()
-	redistest.NeedRedis(t, 7, 0, "locks are taken by script there")
+	redistest.NeedRedis(t, 7, 0, "older servers acquire only by script")
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t, fixture.WithDelay)
 		awaitRecovery(z)

@@ -25,6 +25,9 @@ func wantFailsClosed(z *fixture.Env, connect func() *holdfast.Client, words ...s
 	}
 }
 
+// A confirmation is valid only if it reaches the server that has the lock. Where a proxy,
+// a hook, the client type or a missing command prevents that, acquires fail permanently
+// and name the cause.
 func TestConfirmationFailsClosedOnAnUnsafeRoute(t *testing.T) {
 	t.Parallel()
 	redistest.RunVirtual(t, "a sharding proxy", func(t *testing.T) {
@@ -85,7 +88,8 @@ func TestConfirmationFailsClosedOnAnUnsafeRoute(t *testing.T) {
 	})
 }
 
-// A hook that rewrites all keys alike, and a wrapper, leave a pipeline in one piece.
+// Neither a wrapper nor a hook that prefixes all keys can separate an acquire from its
+// confirmation on a single server, so both are accepted.
 func TestConfirmationWorksWithAHookAndAWrapperOnOneServer(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -101,7 +105,10 @@ func TestConfirmationWorksWithAHookAndAWrapperOnOneServer(t *testing.T) {
 	})
 }
 
-func TestDocumentedACLForConfirmation(t *testing.T) {
+// The rules that docs/security.md adds for the failover options are sufficient. Without
+// any one of them, or without access to the marker's key, acquires fail and name the
+// cause.
+func TestTheDocumentedACLForConfirmationIsSufficientAndMinimal(t *testing.T) {
 	t.Parallel()
 	z := fixture.NewReplicated(t)
 	plain := slices.DeleteFunc(fixture.DocumentedACL(t, 1), func(rule string) bool { return rule == "+info" })
@@ -111,7 +118,7 @@ func TestDocumentedACLForConfirmation(t *testing.T) {
 		return z.NewClient(rdb, fixture.WithAck, fixture.WithDelay, withPrefix("shop"))
 	}
 	fixture.SetUser(t, []*redistest.Server{z.Server}, slices.Concat(plain, addition))
-	settle(z.Env, connect, z.Server)
+	skipRecoveryDelay(z.Env, connect, z.Server)
 	z.MustUnlock(z.MustLock(connect().RLock("orders")))
 	for i := range addition {
 		fixture.SetUser(t, []*redistest.Server{z.Server}, slices.Concat(plain, addition[:i], addition[i+1:]))

@@ -21,11 +21,8 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// withPrefix keeps the locks of concurrent subtests apart.
-func withPrefix(prefix string) holdfast.Option {
-	return holdfast.WithNameMapper(func(name string) string { return prefix + ":" + name })
-}
-
+// While the replica is stalled, acquires of every lock type fail and leave the lock free,
+// Extend fails, and Unlock succeeds. A waiter succeeds once the replica resumes.
 func TestUnacknowledgedAcquiresAreRolledBack(t *testing.T) {
 	t.Parallel()
 	z := fixture.NewReplicated(t)
@@ -59,6 +56,8 @@ func TestUnacknowledgedAcquiresAreRolledBack(t *testing.T) {
 	z.AwaitAndUnlock(fixture.Timeout, w)
 }
 
+// The primary executes the renewals, but the stalled replica does not acknowledge them,
+// so the hold is lost when its trust window ends.
 func TestUnacknowledgedRenewalsDoNotKeepAHold(t *testing.T) {
 	t.Parallel()
 	z := fixture.NewReplicated(t)
@@ -68,6 +67,8 @@ func TestUnacknowledgedRenewalsDoNotKeepAHold(t *testing.T) {
 	z.WantError("Err", h.Err(), holdfast.ErrLost)
 }
 
+// An attempt on a held lock returns ErrNotAcquired, not ErrUnavailable, even if the
+// replica is stalled.
 func TestABusyLockNeedsNoAcknowledgement(t *testing.T) {
 	t.Parallel()
 	z := fixture.NewReplicated(t)
@@ -78,26 +79,29 @@ func TestABusyLockNeedsNoAcknowledgement(t *testing.T) {
 	z.WantError("Lock", err, holdfast.ErrNotAcquired)
 }
 
-// countingHook reports each pipeline before it is sent, and again when it has returned.
-type countingHook struct {
+// A pipelineHook calls pipeline before each pipeline is sent, and the returned function
+// when the pipeline has finished.
+type pipelineHook struct {
 	fixture.CommandHook
 	pipeline func(cmds []redis.Cmder) (done func())
 }
 
-func (h countingHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+func (h pipelineHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
 	return func(ctx context.Context, cmds []redis.Cmder) error {
 		defer h.pipeline(cmds)()
 		return next(ctx, cmds)
 	}
 }
 
+// WAIT blocks its connection. Even with 200 callers, at most half of the pool is in WAIT,
+// so Unlock and the application's own commands still succeed.
 func TestAStalledReplicaLeavesConnectionsForUnlockAndTheApplication(t *testing.T) {
 	t.Parallel()
 	z := fixture.NewReplicated(t)
 	const poolSize = 4
 	var waiting, started, excess atomic.Int64
 	rdb := z.Server.Client(t, func(o *redis.Options) { o.PoolSize = poolSize })
-	rdb.AddHook(countingHook{func(context.Context, redis.Cmder) error { return nil }, func(cmds []redis.Cmder) func() {
+	rdb.AddHook(pipelineHook{func(context.Context, redis.Cmder) error { return nil }, func(cmds []redis.Cmder) func() {
 		if cmds[len(cmds)-1].Name() != "wait" {
 			return func() {}
 		}
@@ -129,7 +133,8 @@ func TestAStalledReplicaLeavesConnectionsForUnlockAndTheApplication(t *testing.T
 	}
 }
 
-// The reentries never return by themselves, because their WAIT is never answered.
+// The reentries cannot finish, because their WAIT gets no reply. Unlock of the outer hold
+// must not wait for them.
 func TestUnlockInterruptsAReentryThatWaitsForReplicas(t *testing.T) {
 	t.Parallel()
 	z := fixture.NewReplicated(t)
@@ -162,6 +167,8 @@ func TestUnlockInterruptsAReentryThatWaitsForReplicas(t *testing.T) {
 	}
 }
 
+// With a pool of three, only one batch worker may send WAIT. Its request is dropped and
+// it has no read timeout, so another worker must send the duplicate.
 func TestADeadConnectionDoesNotBlockTheOnlyConfirmingWorker(t *testing.T) {
 	t.Parallel()
 	z := fixture.NewReplicated(t)
@@ -174,6 +181,8 @@ func TestADeadConnectionDoesNotBlockTheOnlyConfirmingWorker(t *testing.T) {
 	proxy.KillAll()
 }
 
+// Concurrent acquires share a pipeline with a single WAIT, so 100 of them need fewer than
+// 50.
 func TestOneWaitServesABatch(t *testing.T) {
 	t.Parallel()
 	z := fixture.NewReplicated(t)
@@ -211,7 +220,8 @@ type hiddenClient struct{ universalClient }
 
 type universalClient = redis.UniversalClient
 
-// go-redis applies its ReadTimeout to WAIT, and retries what times out.
+// go-redis applies its ReadTimeout to WAIT, and retries what times out. WAIT is therefore
+// sent with half that timeout and without retries, also through a wrapper.
 func TestWaitFitsIntoTheReadTimeout(t *testing.T) {
 	t.Parallel()
 	z := fixture.NewReplicated(t)
@@ -229,7 +239,8 @@ func TestWaitFitsIntoTheReadTimeout(t *testing.T) {
 	}
 }
 
-// The second Extend finds the TTL of the first, and so writes nothing itself.
+// Extend finds a longer TTL from an earlier, unacknowledged write, and so changes
+// nothing. WAIT covers only its own connection's writes, but Extend must still fail.
 func TestAnExtendThatWritesNothingStillWaitsForReplicas(t *testing.T) {
 	t.Parallel()
 	z := fixture.NewReplicated(t)
@@ -242,13 +253,14 @@ func TestAnExtendThatWritesNothingStillWaitsForReplicas(t *testing.T) {
 	z.WantError("Extend", h.Extend(ctx, time.Minute), holdfast.ErrUnavailable)
 }
 
-// Only the node with the lock can say whether its replica has acknowledged.
+// Only the lock's node knows whether its replica has acknowledged. While that replica is
+// stalled, locks on that node fail and locks on the other node succeed.
 func TestWaitGoesToTheLocksClusterNode(t *testing.T) {
 	t.Parallel()
 	redistest.Long(t)
 	z := fixture.NewCluster(t, 2, 1)
 	primary := z.Nodes.MasterOf("{orders}")
-	settle(z.Env, func() *holdfast.Client { return z.Connect(fixture.WithAck) })
+	skipRecoveryDelay(z.Env, func() *holdfast.Client { return z.Connect(fixture.WithAck) })
 	elsewhere := slices.DeleteFunc(fixture.NumberedNames("users:%d", 12), func(name string) bool { return z.Nodes.MasterOf(name) == primary })
 	// Each client has its own batches. They load the slot map before a node is stopped.
 	var locks []holdfast.Lock
@@ -272,6 +284,8 @@ func TestWaitGoesToTheLocksClusterNode(t *testing.T) {
 	}
 }
 
+// With both options, Extend succeeds after an ASK or MOVED redirection, and while the
+// node's recovery marker is migrating.
 func TestConfirmedHoldsSurviveSlotMigration(t *testing.T) {
 	t.Parallel()
 	redistest.Long(t)
@@ -281,7 +295,7 @@ func TestConfirmedHoldsSurviveSlotMigration(t *testing.T) {
 	for i := 0; to == from; i++ {
 		to = z.Nodes.MasterOf(strconv.Itoa(i))
 	}
-	settle(z.Env, connect, from, to)
+	skipRecoveryDelay(z.Env, connect, from, to)
 	c := connect()
 	h := z.MustLock(c.RLock("{orders}:1"))
 	extend := func(when string) {
@@ -313,7 +327,8 @@ func TestConfirmedHoldsSurviveSlotMigration(t *testing.T) {
 	z.MustUnlock(h)
 }
 
-// Redis ends WAIT with an error reply, although the acquire has been executed.
+// WAIT is denied or interrupted after the acquire has been executed. The lock must become
+// free long before its lease expires.
 func TestALockIsRolledBackIfWaitEndsWithAnError(t *testing.T) {
 	t.Parallel()
 	z := fixture.NewReplicated(t)
@@ -339,6 +354,7 @@ func TestALockIsRolledBackIfWaitEndsWithAnError(t *testing.T) {
 	z.MustUnlock(z.MustLock(z.DirectClient().RLock("orders"), holdfast.WithWait(20*time.Second)))
 }
 
+// isClosed reports whether c is closed, without blocking.
 func isClosed(c <-chan struct{}) bool {
 	select {
 	case <-c:
@@ -348,11 +364,12 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
-// The process keeps its run ID and its marker, but has lost a lock meanwhile.
+// A primary is demoted and promoted again. It keeps its run ID and its marker, but may
+// have lost a lock meanwhile, so the delay starts again.
 func TestAServerThatIsPromotedAgainHasANewDelay(t *testing.T) {
 	t.Parallel()
 	z := fixture.NewReplicated(t)
-	settle(z.Env, func() *holdfast.Client { return z.ConnectTo(z.Server, fixture.WithDelay) }, z.Server)
+	skipRecoveryDelay(z.Env, func() *holdfast.Client { return z.ConnectTo(z.Server, fixture.WithDelay) }, z.Server)
 	z.AwaitReplica(z.Server)
 	c := z.ConnectTo(z.Server, fixture.WithDelay)
 	z.MustUnlock(z.MustLock(c.RLock("orders"), fixture.SingleAttempt))
@@ -369,7 +386,8 @@ func TestAServerThatIsPromotedAgainHasANewDelay(t *testing.T) {
 	wantUnavailable(z.Env, "after the second promotion", err, "recovery delay")
 }
 
-// Until the replica follows the new primary, it may acknowledge for the old one.
+// Until a replica follows the new primary, it may still acknowledge locks for the old
+// one. With WithReplicaAcks, the delay must not start before then.
 func TestTheDelayStartsOnlyOnceReplicasAreOnline(t *testing.T) {
 	t.Parallel()
 	z := &fixture.Env{T: t, Server: fixture.StartPrimary(t)}
@@ -391,6 +409,8 @@ func TestTheDelayStartsOnlyOnceReplicasAreOnline(t *testing.T) {
 	wantUnavailable(z, "with a replica", err, "recovery delay has")
 }
 
+// The confirmation of a renewal writes to Redis, which must work when Redis is out of
+// memory.
 func TestAHoldIsRenewedAtMaxmemory(t *testing.T) {
 	t.Parallel()
 	z := fixture.NewReplicated(t)

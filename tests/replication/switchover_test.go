@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -19,119 +17,8 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// resumeLimit is how soon service resumes after a client has reached the new master.
-const resumeLimit = 3 * time.Second
-
-// A switchover is a planned failover behind a moving endpoint, in virtual time, where
-// replication does not work. The successor gets a copy of the data instead. Package
-// failover has the tests with real replicas.
-type switchover struct {
-	*fixture.Env
-	successor *redistest.Server
-}
-
-func newSwitchover(t *testing.T) *switchover {
-	return &switchover{Env: fixture.New(t), successor: redistest.Start(t)}
-}
-
-// copyScript dumps all keys atomically, as name, TTL and value.
-const copyScript = `local all = {}
-for _, key in ipairs(redis.call('KEYS', '*')) do
-  all[#all + 1] = {key, math.max(redis.call('PTTL', key), 0), redis.call('DUMP', key)}
-end
-return all`
-
-// promote makes the successor a former replica with the current data. Later writes are lost.
-func (s *switchover) promote() {
-	s.Helper()
-	host, port, _ := net.SplitHostPort(s.successor.Addr()) // it must not contact another server
-	s.onSuccessor("REPLICAOF", host, port)
-	s.onSuccessor("REPLICAOF", "NO", "ONE")
-	s.copyData()
-}
-
-func (s *switchover) copyData() {
-	s.Helper()
-	all, err := s.Server.Do(s.Ctx(), "EVAL", copyScript, 0).Slice()
-	if err != nil {
-		s.Fatal(err)
-	}
-	for _, key := range all {
-		s.onSuccessor(append([]any{"RESTORE"}, key.([]any)...)...)
-	}
-}
-
-func (s *switchover) onSuccessor(args ...any) {
-	s.Helper()
-	if err := s.successor.Do(s.Ctx(), args...).Err(); err != nil {
-		s.Fatal(err)
-	}
-}
-
-// moveEndpoint redirects the endpoint, and lets the application of s.client reach the new
-// master with a command of its own.
-func (s *switchover) moveEndpoint() {
-	s.Helper()
-	s.Proxy.Redirect(s.successor.Addr())
-	s.Server = s.successor
-	if err := s.RDB.Ping(s.Ctx()).Err(); err != nil {
-		s.Fatal(err)
-	}
-}
-
-func (s *switchover) newProcess() *holdfast.Client { return s.NewClient(s.Dial(s.Proxy.Addr())) }
-
-// A switchoverKind acquires something that excludes the kind's contender.
-type switchoverKind struct {
-	name          string
-	hold, contend func(context.Context, *holdfast.Client) (holdfast.Hold, error)
-}
-
-func switchoverKinds() []switchoverKind {
-	type acquire = func(context.Context, *holdfast.Client) (holdfast.Hold, error)
-	lock := func(of func(*holdfast.Client) holdfast.Lock) acquire {
-		return func(ctx context.Context, c *holdfast.Client) (holdfast.Hold, error) { return of(c).Lock(ctx) }
-	}
-	same := func(name string, a acquire) switchoverKind { return switchoverKind{name, a, a} }
-	read := lock(func(c *holdfast.Client) holdfast.Lock { return c.ReadWriteLock("orders").ReadLock() })
-	write := lock(func(c *holdfast.Client) holdfast.Lock { return c.ReadWriteLock("orders").WriteLock() })
-	return []switchoverKind{
-		same("plain", lock(func(c *holdfast.Client) holdfast.Lock { return c.RLock("orders") })),
-		same("fair", lock(func(c *holdfast.Client) holdfast.Lock { return c.FairLock("orders") })),
-		same("fenced", lock(func(c *holdfast.Client) holdfast.Lock { return c.FencedLock("orders") })),
-		same("write", write),
-		{"read against write", read, write},
-		same("multi", lock(func(c *holdfast.Client) holdfast.Lock {
-			return c.MultiLock(c.RLock("orders"), c.FairLock("stock"))
-		})),
-		same("semaphore", func(ctx context.Context, c *holdfast.Client) (holdfast.Hold, error) {
-			return c.Semaphore("orders", holdfast.WithInitialPermits(3)).Acquire(ctx, 2)
-		}),
-		same("permit semaphore", func(ctx context.Context, c *holdfast.Client) (holdfast.Hold, error) {
-			return c.PermitSemaphore("orders", holdfast.WithInitialPermits(3)).Acquire(ctx, 2)
-		}),
-	}
-}
-
-func (s *switchover) must(h holdfast.Hold, err error) holdfast.Hold {
-	s.Helper()
-	if err != nil {
-		s.Fatal(err)
-	}
-	return h
-}
-
-// wantResumed fails the test unless acquire succeeds within resumeLimit.
-func (s *switchover) wantResumed(acquire func(context.Context, *holdfast.Client) (holdfast.Hold, error)) {
-	s.Helper()
-	began := time.Now()
-	h := s.must(acquire(s.Ctx(), s.DirectClient()))
-	if took := time.Since(began); took > resumeLimit {
-		s.Errorf("acquired on the new master after %v, want at most %v", took, resumeLimit)
-	}
-	s.MustUnlock(h)
-}
-
+// The old master executes a release that the new master lacks. The client repeats it
+// there, so the next owner does not have to wait for the lease to expire.
 func TestSwitchoverAFormerHolderRepeatsItsRelease(t *testing.T) {
 	t.Parallel()
 	for _, k := range switchoverKinds() {
@@ -147,9 +34,11 @@ func TestSwitchoverAFormerHolderRepeatsItsRelease(t *testing.T) {
 	}
 }
 
+// A release by a background rollback, or of permits by their IDs, is also repeated on the
+// new master.
 func TestSwitchoverRepeatsReleasesThatWereNotMadeByUnlock(t *testing.T) {
 	t.Parallel()
-	plain, permits := switchoverKinds()[0], switchoverKinds()[7]
+	plain, permits := switchoverKindNamed("plain"), switchoverKindNamed("permit semaphore")
 	redistest.RunVirtual(t, "rollback of an Unlock without a reply", func(t *testing.T) {
 		s := newSwitchover(t)
 		h := s.MustLock(s.Lock)
@@ -159,7 +48,7 @@ func TestSwitchoverRepeatsReleasesThatWereNotMadeByUnlock(t *testing.T) {
 			t.Fatalf("Unlock: got %v, want ErrUnavailable", err)
 		}
 		s.Proxy.Decide(nil)
-		redistest.Eventually(t, 10*time.Second, "the rollback", func() bool { return !s.Exists("orders") })
+		redistest.Eventually(t, 10*time.Second, "the rollback has released the lock", func() bool { return !s.Exists("orders") })
 		time.Sleep(time.Second)
 		s.moveEndpoint()
 		s.wantResumed(plain.contend)
@@ -178,8 +67,8 @@ func TestSwitchoverRepeatsReleasesThatWereNotMadeByUnlock(t *testing.T) {
 	})
 }
 
-// The new master also has outdated queue entries, and lacks the hold that is open when
-// the endpoint moves.
+// Four clients keep acquiring without a long pause, although the new master has outdated
+// queue entries and lacks the hold that is open when the endpoint moves.
 func TestSwitchoverClientsThatTakeTurnsContinue(t *testing.T) {
 	t.Parallel()
 	for _, k := range switchoverKinds() {
@@ -213,13 +102,14 @@ func TestSwitchoverClientsThatTakeTurnsContinue(t *testing.T) {
 			time.Sleep(time.Second)
 			s.moveEndpoint()
 			for began := time.Now(); time.Since(began) < 4*time.Second; {
-				redistest.Await(t, resumeLimit, "the next turn", turns)
+				redistest.Await(t, resumeLimit, "a worker acquires the lock", turns)
 			}
 		})
 	}
 }
 
-// On the new master, the former holder is still waiting at the head of the queue.
+// A waiter acquires on the old master, so on the new master it is still at the head of
+// the queue. That entry must not block the next owner.
 func TestSwitchoverALostHoldLeavesNoQueueEntry(t *testing.T) {
 	t.Parallel()
 	for _, k := range switchoverKinds() {
@@ -243,9 +133,11 @@ func TestSwitchoverALostHoldLeavesNoQueueEntry(t *testing.T) {
 	}
 }
 
+// The client repeats two releases, of which the new master already has one. The semaphore
+// must end up with exactly its initial permits.
 func TestSwitchoverReturnsNoPermitTwice(t *testing.T) {
 	t.Parallel()
-	for _, k := range switchoverKinds()[6:] {
+	for _, k := range []switchoverKind{switchoverKindNamed("semaphore"), switchoverKindNamed("permit semaphore")} {
 		redistest.RunVirtual(t, k.name, func(t *testing.T) {
 			s := newSwitchover(t)
 			s.MustUnlock(s.must(k.hold(s.Ctx(), s.Client))) // this release is replicated
@@ -261,6 +153,8 @@ func TestSwitchoverReturnsNoPermitTwice(t *testing.T) {
 	}
 }
 
+// A repeated release neither shortens nor extends the minimum hold time, whether or not
+// the original was replicated.
 func TestSwitchoverKeepsAMinimumHoldTime(t *testing.T) {
 	t.Parallel()
 	const minHold = 10 * time.Second
@@ -285,8 +179,9 @@ func TestSwitchoverKeepsAMinimumHoldTime(t *testing.T) {
 	}
 }
 
-// The recipient trusts the lock until it notices the failover, so the lock must not be
-// freed, and the token must not become valid again.
+// The new master lacks a transfer by GiveAway and TakeUp. The recipient trusts the lock
+// until it notices the failover, so the lock must not be freed, and the token must not
+// become valid again.
 func TestSwitchoverDoesNotRepeatATransfer(t *testing.T) {
 	t.Parallel()
 	for name, duplicated := range map[string]bool{"plain": false, "with a rollback": true} {
@@ -294,7 +189,7 @@ func TestSwitchoverDoesNotRepeatATransfer(t *testing.T) {
 			s := newSwitchover(t)
 			rdb := s.Dial(s.Proxy.Addr(), func(o *redis.Options) { o.ReadTimeout = 2 * time.Second })
 			s.RDB, s.Lock = rdb, s.NewClient(rdb).RLock("orders")
-			if duplicated { // an unconfirmed acquire is rolled back after the transfer
+			if duplicated { // an unanswered acquire is rolled back after the transfer
 				s.InjectFault(faultproxy.DelayReply(time.Second))
 			}
 			h := s.MustLock(s.Lock)
@@ -310,12 +205,14 @@ func TestSwitchoverDoesNotRepeatATransfer(t *testing.T) {
 			time.Sleep(resumeLimit)
 			s.WantCount(h, "1")
 			if _, err := holdfast.TakeUp(s.Ctx(), s.DirectClient().RLock("orders"), token); err == nil {
-				t.Error("the token was accepted a second time")
+				t.Error("second TakeUp: got no error, want the token to be rejected")
 			}
 		})
 	}
 }
 
+// The new master has the first hold, but neither its release nor the second hold. The
+// second holder must learn of its loss before the repeated release admits a third.
 func TestSwitchoverALostHoldEndsBeforeTheLockIsFreed(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -337,8 +234,9 @@ func TestSwitchoverALostHoldEndsBeforeTheLockIsFreed(t *testing.T) {
 	})
 }
 
-// The new master cannot verify a hold until it accepts writes, which is also when the
-// repetitions succeed.
+// As in the previous test, but the new master refuses writes at first. The second hold
+// cannot be verified until that ends, which is also when a repeated release would
+// succeed.
 func TestSwitchoverALostHoldEndsBeforeTheLockIsFreedAfterRefusedWrites(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -355,15 +253,11 @@ func TestSwitchoverALostHoldEndsBeforeTheLockIsFreedAfterRefusedWrites(t *testin
 			s.MustUnlock(first)
 			rdb := s.Dial(s.Proxy.Addr())
 			second := s.MustLock(s.NewClient(rdb).RLock("orders"))
-			refuse := c.refuse
-			if refuse == nil { // its own replica, which never synchronizes
-				host, port, _ := net.SplitHostPort(s.successor.Addr())
-				refuse = []any{"REPLICAOF", host, port}
-			}
-			for _, command := range [][]any{{"ACL", "SETUSER", "default", c.info}, refuse} {
-				if err := s.successor.Do(s.Ctx(), command...).Err(); err != nil {
-					t.Fatal(err)
-				}
+			s.ExecOn(s.successor, "ACL", "SETUSER", "default", c.info)
+			if c.refuse == nil {
+				makeReadOnly(s.Env, s.successor)
+			} else {
+				s.ExecOn(s.successor, c.refuse...)
 			}
 			s.moveEndpoint()
 			if err := rdb.Ping(s.Ctx()).Err(); err != nil {
@@ -371,7 +265,7 @@ func TestSwitchoverALostHoldEndsBeforeTheLockIsFreedAfterRefusedWrites(t *testin
 			}
 			time.Sleep(3200 * time.Millisecond)
 			s.Exec(c.allow...)
-			s.wantResumed(switchoverKinds()[0].contend)
+			s.wantResumed(switchoverKindNamed("plain").contend)
 			if err := second.Err(); !errors.Is(err, holdfast.ErrLost) {
 				t.Errorf("the hold from the old master, after the next one: got %v, want ErrLost", err)
 			}
@@ -379,118 +273,7 @@ func TestSwitchoverALostHoldEndsBeforeTheLockIsFreedAfterRefusedWrites(t *testin
 	}
 }
 
-func TestSwitchoverMovesSubscriptionsAtTheFirstFailover(t *testing.T) {
-	t.Parallel()
-	redistest.Virtual(t, func(t *testing.T) {
-		s := newSwitchover(t)
-		s.wantSubscriptionsToMove(s.promote, 0)
-	})
-}
-
-// Only the changed replication ID reveals a successor that has never been a replica.
-func TestSwitchoverMovesSubscriptionsToARestoredServer(t *testing.T) {
-	t.Parallel()
-	redistest.Virtual(t, func(t *testing.T) {
-		s := newSwitchover(t)
-		s.wantSubscriptionsToMove(s.copyData, 1)
-	})
-}
-
-// wantSubscriptionsToMove moves a DNS name, which leaves existing connections on the old
-// master. The new master has no queue entry of the waiter, and would not reach it anyway.
-// Before that, the waiter's pool loses its connections the given number of times.
-func (s *switchover) wantSubscriptionsToMove(prepareSuccessor func(), earlierResets int) {
-	var addr atomic.Value
-	addr.Store(s.Server.Addr())
-	dial := s.RDB.Options().Dialer
-	rdb := s.Dial(s.Server.Addr(), func(o *redis.Options) {
-		o.Dialer = func(ctx context.Context, network, _ string) (net.Conn, error) {
-			return dial(ctx, network, addr.Load().(string))
-		}
-	})
-	ping := func() {
-		if err := rdb.Ping(s.Ctx()).Err(); err != nil {
-			s.Fatal(err)
-		}
-	}
-	h := s.MustLock(s.Client.FairLock("orders"))
-	prepareSuccessor()
-	client := s.NewClient(rdb)
-	for range earlierResets {
-		s.MustUnlock(s.MustLock(client.RLock("other")))
-		s.Exec("CLIENT", "KILL", "TYPE", "normal")
-		ping()
-		time.Sleep(resumeLimit)
-	}
-	acquired := make(chan error, 1)
-	waiter, ctx := client.FairLock("orders"), s.Ctx()
-	go func() { acquired <- waiter.Do(ctx, func(context.Context) error { return nil }) }()
-	time.Sleep(100 * time.Millisecond)
-	addr.Store(s.successor.Addr())
-	s.Exec("CLIENT", "KILL", "TYPE", "normal")
-	s.moveEndpoint()
-	ping()
-	s.MustUnlock(h)
-	if err := redistest.Await(s.T, resumeLimit, "the waiter", acquired); err != nil {
-		s.Error(err)
-	}
-}
-
-// countScripts returns how many of the server's commands contain the script's name.
-func countScripts(lines []string, name string) (n int) {
-	for _, line := range lines {
-		if !strings.HasPrefix(line, "lua ") && strings.Contains(line, `"`+name) {
-			n++
-		}
-	}
-	return n
-}
-
-func TestWatchingForAFailoverSendsNothing(t *testing.T) {
-	t.Parallel()
-	redistest.Virtual(t, func(t *testing.T) {
-		z := fixture.New(t)
-		z.MustUnlock(z.MustLock(z.Lock))
-		commands := z.Server.Monitor(t)
-		time.Sleep(2 * time.Minute)
-		if got := commands(); len(got) > 0 {
-			t.Errorf("got commands %q, want none", got)
-		}
-	})
-}
-
-func TestAPoolThatReplacesConnectionsCausesFewRepetitions(t *testing.T) {
-	t.Parallel()
-	for _, c := range []struct {
-		name, info string
-		want       int
-	}{
-		{"with INFO", "+info", 1},    // the first symptom has no ID to compare with
-		{"without INFO", "-info", 5}, // three, and then one every 20 s
-	} {
-		redistest.RunVirtual(t, c.name, func(t *testing.T) {
-			z := fixture.New(t)
-			if err := z.Server.Do(z.Ctx(), "ACL", "SETUSER", "app", "on", ">secret", "~*", "&*", "+@all", c.info).Err(); err != nil {
-				t.Fatal(err)
-			}
-			rdb := z.Dial(z.Server.Addr(), func(o *redis.Options) {
-				o.Username, o.Password, o.ConnMaxLifetime = "app", "secret", 500*time.Millisecond
-			})
-			z.MustUnlock(z.MustLock(z.NewClient(rdb).RLock("orders")))
-			commands := z.Server.Monitor(t)
-			for range 55 {
-				time.Sleep(time.Second)
-				if err := rdb.Ping(z.Ctx()).Err(); err != nil {
-					t.Fatal(err)
-				}
-			}
-			if got := countScripts(commands(), "rlock.release"); got != c.want {
-				t.Errorf("got %d repetitions, want %d", got, c.want)
-			}
-		})
-	}
-}
-
+// A lost release is repeated even if the client has made 10,000 other releases since.
 func TestSwitchoverFindsALostReleaseAmongManyLaterOnes(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -511,6 +294,6 @@ func TestSwitchoverFindsALostReleaseAmongManyLaterOnes(t *testing.T) {
 		}
 		workers.Wait()
 		s.moveEndpoint()
-		s.wantResumed(switchoverKinds()[0].contend)
+		s.wantResumed(switchoverKindNamed("plain").contend)
 	})
 }

@@ -44,6 +44,8 @@ func histogram(r fixture.Recorder, t *testing.T, name, outcome string) (count ui
 	return count, sum
 }
 
+// The spans and the metric report how long each caller was blocked by the delay. A call
+// after the delay reports nothing.
 func TestTelemetryShowsTheRecoveryDelay(t *testing.T) {
 	fixture.ForEachAcquirer(t, func(z *fixture.Env, open fixture.Acquirer) {
 		r := fixture.NewRecorder()
@@ -73,6 +75,8 @@ func TestTelemetryShowsTheRecoveryDelay(t *testing.T) {
 	})
 }
 
+// The spans and the metric report the time spent in WAIT, both when the replica
+// acknowledges and when WAIT times out.
 func TestTelemetryShowsTheWaitForReplicas(t *testing.T) {
 	t.Parallel()
 	z, r := fixture.NewReplicated(t), fixture.NewRecorder()

@@ -20,16 +20,19 @@ import (
 // These tests check that what a client has learned about one server does not decide for
 // the server that has the lock later.
 
-func TestADelayEndsWhenTheEndpointMovesToASettledServer(t *testing.T) {
+// A waiter is blocked by one server's delay when the endpoint moves to a server whose
+// delay has passed. It acquires there without waiting for the rest of the first delay.
+func TestADelayEndsWhenTheEndpointMovesToAServerPastItsDelay(t *testing.T) {
 	fixture.ForEachAcquirer(t, func(z *fixture.Env, open fixture.Acquirer) {
-		settled := redistest.Start(z)
-		settle(z, func() *holdfast.Client { return z.ConnectTo(settled, fixture.WithDelay) }, settled)
-		time.AfterFunc(2500*time.Millisecond, func() { z.Proxy.Redirect(settled.Addr()) })
+		recovered := redistest.Start(z)
+		skipRecoveryDelay(z, func() *holdfast.Client { return z.ConnectTo(recovered, fixture.WithDelay) }, recovered)
+		time.AfterFunc(2500*time.Millisecond, func() { z.Proxy.Redirect(recovered.Addr()) })
 		z.MustUnlock(z.MustAcquire(open(z.Client), holdfast.WithWait(4500*time.Millisecond)))
 	})
 }
 
-// The new server's delay starts with the first attempt that reaches it.
+// The endpoint moves to a new server during a delay. The waiter keeps making attempts, so
+// the new server's delay starts after the move, not after the first delay.
 func TestTheDelaysOfTwoServersDoNotAddUp(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -45,6 +48,8 @@ func TestTheDelaysOfTwoServersDoNotAddUp(t *testing.T) {
 	})
 }
 
+// A client that has verified a single server must still detect that its endpoint now
+// leads to a sharding proxy.
 func TestAnEndpointThatBecomesAProxyIsRefused(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -66,18 +71,21 @@ func twoMasters(z *fixture.Cluster) (ofOrders, other *redistest.Server) {
 	return ofOrders, other
 }
 
-// connectWithOldMap returns a client that reloads its slot map only when it has a reason.
-func connectWithOldMap(z *fixture.Cluster, opts ...holdfast.Option) *holdfast.Client {
+// connectWithoutPeriodicReload returns a client that reloads its slot map only in
+// response to an error.
+func connectWithoutPeriodicReload(z *fixture.Cluster, opts ...holdfast.Option) *holdfast.Client {
 	return z.NewClient(z.Nodes.Client(z, func(o *redis.ClusterOptions) { o.ClusterStateReloadInterval = time.Hour }), opts...)
 }
 
+// A slot migrates from a node in its delay to one whose delay has passed. A single
+// attempt then succeeds, even for clients with an outdated slot map.
 func TestALockFollowsItsSlotOutOfADelay(t *testing.T) {
 	t.Parallel()
 	z := fixture.NewCluster(t, 2, 0)
 	from, to := twoMasters(z)
 	long := holdfast.WithRecoveryDelay(time.Hour)
-	settle(z.Env, func() *holdfast.Client { return z.Connect(long) }, to)
-	busy, idle := connectWithOldMap(z, long), connectWithOldMap(z, long)
+	skipRecoveryDelay(z.Env, func() *holdfast.Client { return z.Connect(long) }, to)
+	busy, idle := connectWithoutPeriodicReload(z, long), connectWithoutPeriodicReload(z, long)
 	_, err := idle.RLock("orders").IsLocked(z.Ctx()) // loads the slot map
 	z.WantError("IsLocked", err, nil)
 	_, err = busy.RLock("orders").Lock(z.Ctx(), fixture.SingleAttempt)
@@ -93,13 +101,15 @@ func TestALockFollowsItsSlotOutOfADelay(t *testing.T) {
 	z.MustUnlock(z.MustLock(idle.RLock("orders"), fixture.SingleAttempt))
 }
 
+// One node denies a command that the confirmation needs. Once the slot has moved to
+// another node, a client with an outdated slot map must stop reporting that refusal.
 func TestALockFollowsItsSlotAwayFromANodeThatRefuses(t *testing.T) {
 	t.Parallel()
 	z := fixture.NewCluster(t, 2, 0)
 	from, to := twoMasters(z)
-	settle(z.Env, func() *holdfast.Client { return z.Connect(fixture.WithDelay) }, from, to)
+	skipRecoveryDelay(z.Env, func() *holdfast.Client { return z.Connect(fixture.WithDelay) }, from, to)
 	z.ExecOn(from, "ACL", "SETUSER", "default", "-time")
-	lock := connectWithOldMap(z, fixture.WithDelay).RLock("orders")
+	lock := connectWithoutPeriodicReload(z, fixture.WithDelay).RLock("orders")
 	wantRefused(z.Env, lock.Lock, "TIME")
 	z.Nodes.MoveSlot(t, keys.Slot("orders"), from, to)
 	redistest.Eventually(t, fixture.Timeout, "the lock is granted", func() bool {
@@ -107,14 +117,14 @@ func TestALockFollowsItsSlotAwayFromANodeThatRefuses(t *testing.T) {
 	})
 }
 
-// With a fixed hash tag, all markers are in the migrating slot, and another one would only
-// have a delay of its own.
+// With a fixed hash tag, every possible marker is in the migrating slot. Switching to
+// another marker would only start a new delay, so the client keeps the one it has.
 func TestAClientKeepsItsMarkerIfAllAreInOneSlot(t *testing.T) {
 	t.Parallel()
 	z := fixture.NewCluster(t, 2, 0)
 	from, to := twoMasters(z)
 	connect := func() *holdfast.Client { return z.Connect(fixture.WithDelay, withPrefix("{orders}")) }
-	settle(z.Env, connect, from)
+	skipRecoveryDelay(z.Env, connect, from)
 	lock, slot, marker := connect().RLock("orders"), keys.Slot("orders"), "{orders}:"+fixture.MarkerKey+":0"
 	z.WantError("BeginMove", z.Nodes.BeginMove(z.Ctx(), slot, from, to), nil)
 	z.WantError("MoveKeys", z.Nodes.MoveKeys(z.Ctx(), from, to, marker), nil)
@@ -126,6 +136,8 @@ func TestAClientKeepsItsMarkerIfAllAreInOneSlot(t *testing.T) {
 	z.MustUnlock(z.MustLock(lock, holdfast.WithWait(fixture.RecoveryDelay/2)))
 }
 
+// A name mapper may spread locks over all masters but put every marker in one slot. Check
+// reports each master that is left without a marker, and accepts other mappers.
 func TestCheckFindsMastersThatGetLocksButNoMarker(t *testing.T) {
 	t.Parallel()
 	z := fixture.NewCluster(t, 3, 0)

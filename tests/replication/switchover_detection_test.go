@@ -1,0 +1,135 @@
+package replication
+
+import (
+	"context"
+	"net"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/fixture"
+)
+
+// The client has no earlier replication ID to compare with. It must still resubscribe on
+// the new master, because that server reports that it was promoted.
+func TestSwitchoverMovesSubscriptionsAtTheFirstFailover(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		s := newSwitchover(t)
+		s.wantSubscriptionsToMove(s.promote, 0)
+	})
+}
+
+// The successor has never been a replica, so only its different replication ID shows that
+// the client must resubscribe.
+func TestSwitchoverMovesSubscriptionsToARestoredServer(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		s := newSwitchover(t)
+		s.wantSubscriptionsToMove(s.copyData, 1)
+	})
+}
+
+// wantSubscriptionsToMove fails the test unless a waiter resumes within resumeLimit after
+// a DNS name has moved, which leaves existing connections on the old master. The new
+// master has no queue entry of the waiter. Before the move, the waiter's pool loses its
+// connections earlierResets times.
+func (s *switchover) wantSubscriptionsToMove(prepareSuccessor func(), earlierResets int) {
+	var addr atomic.Value
+	addr.Store(s.Server.Addr())
+	dial := s.RDB.Options().Dialer
+	rdb := s.Dial(s.Server.Addr(), func(o *redis.Options) {
+		o.Dialer = func(ctx context.Context, network, _ string) (net.Conn, error) {
+			return dial(ctx, network, addr.Load().(string))
+		}
+	})
+	ping := func() {
+		if err := rdb.Ping(s.Ctx()).Err(); err != nil {
+			s.Fatal(err)
+		}
+	}
+	h := s.MustLock(s.Client.FairLock("orders"))
+	prepareSuccessor()
+	client := s.NewClient(rdb)
+	for range earlierResets {
+		s.MustUnlock(s.MustLock(client.RLock("other")))
+		s.Exec("CLIENT", "KILL", "TYPE", "normal")
+		ping()
+		time.Sleep(resumeLimit)
+	}
+	acquired := make(chan error, 1)
+	waiter, ctx := client.FairLock("orders"), s.Ctx()
+	go func() { acquired <- waiter.Do(ctx, func(context.Context) error { return nil }) }()
+	time.Sleep(100 * time.Millisecond)
+	addr.Store(s.successor.Addr())
+	s.Exec("CLIENT", "KILL", "TYPE", "normal")
+	s.moveEndpoint()
+	ping()
+	s.MustUnlock(h)
+	if err := redistest.Await(s.T, resumeLimit, "the waiter returns", acquired); err != nil {
+		s.Error(err)
+	}
+}
+
+// After a release, the client watches for a failover for a minute, without any commands.
+func TestWatchingForAFailoverSendsNothing(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := fixture.New(t)
+		z.MustUnlock(z.MustLock(z.Lock))
+		commands := z.Server.Monitor(t)
+		time.Sleep(2 * time.Minute)
+		if got := commands(); len(got) > 0 {
+			t.Errorf("got commands %q, want none", got)
+		}
+	})
+}
+
+// A closed connection is a symptom of a failover, and ConnMaxLifetime closes one every
+// second. The client limits its repeated releases by comparing replication IDs, or by a
+// rate limit if it may not run INFO.
+func TestAPoolThatReplacesConnectionsCausesFewRepetitions(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name, info string
+		want       int
+	}{
+		{"with INFO", "+info", 1},    // the first symptom has no ID to compare with
+		{"without INFO", "-info", 5}, // three, and then one every 20 s
+	} {
+		redistest.RunVirtual(t, c.name, func(t *testing.T) {
+			z := fixture.New(t)
+			if err := z.Server.Do(z.Ctx(), "ACL", "SETUSER", "app", "on", ">secret", "~*", "&*", "+@all", c.info).Err(); err != nil {
+				t.Fatal(err)
+			}
+			rdb := z.Dial(z.Server.Addr(), func(o *redis.Options) {
+				o.Username, o.Password, o.ConnMaxLifetime = "app", "secret", 500*time.Millisecond
+			})
+			z.MustUnlock(z.MustLock(z.NewClient(rdb).RLock("orders")))
+			commands := z.Server.Monitor(t)
+			for range 55 {
+				time.Sleep(time.Second)
+				if err := rdb.Ping(z.Ctx()).Err(); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if got := countScripts(commands(), "rlock.release"); got != c.want {
+				t.Errorf("got %d repetitions, want %d", got, c.want)
+			}
+		})
+	}
+}
+
+// countScripts returns how many of the server's commands contain the script's name.
+func countScripts(lines []string, name string) (n int) {
+	for _, line := range lines {
+		if !strings.HasPrefix(line, "lua ") && strings.Contains(line, `"`+name) {
+			n++
+		}
+	}
+	return n
+}
