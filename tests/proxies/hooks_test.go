@@ -19,8 +19,9 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// hookedLocks runs a test with a hook on a single server and on a cluster, where members of several slots make a pipeline.
-func hookedLocks(t *testing.T, test func(z *fixture.Env, rdb redis.UniversalClient)) {
+// onServerAndCluster runs test in virtual time with a client of a single server, and with
+// a cluster client, for which a multi lock that spans several slots uses a pipeline.
+func onServerAndCluster(t *testing.T, test func(z *fixture.Env, rdb redis.UniversalClient)) {
 	t.Parallel()
 	redistest.RunVirtual(t, "single server", func(t *testing.T) { test(&fixture.Env{T: t}, redistest.Start(t).Client(t)) })
 	redistest.RunVirtual(t, "cluster", func(t *testing.T) {
@@ -30,13 +31,14 @@ func hookedLocks(t *testing.T, test func(z *fixture.Env, rdb redis.UniversalClie
 	})
 }
 
-// Mocks put answers into the commands that pass, by reflection on what the pointer points to.
-func TestHazardHooksTakeCommandsForPointers(t *testing.T) {
-	hookedLocks(t, func(z *fixture.Env, rdb redis.UniversalClient) {
+// Mock libraries set a command's reply by reflection. Each command must therefore be a
+// pointer to a struct with the field val, like those of go-redis.
+func TestHooksReceiveCommandsAsPointers(t *testing.T) {
+	onServerAndCluster(t, func(z *fixture.Env, rdb redis.UniversalClient) {
 		rdb.AddHook(fixture.CommandHook(func(_ context.Context, cmd redis.Cmder) error {
 			v := reflect.ValueOf(cmd)
 			if v.Kind() != reflect.Pointer || !v.Elem().FieldByName("val").IsValid() {
-				z.Errorf("a hook sees %s as %T, want a pointer to something with a value", cmd.Name(), cmd)
+				z.Errorf("%s: got %T, want a pointer to a struct with the field val", cmd.Name(), cmd)
 			}
 			return nil
 		}))
@@ -48,9 +50,10 @@ func TestHazardHooksTakeCommandsForPointers(t *testing.T) {
 	})
 }
 
-// What a hook panics with is an error of the call, and the process lives.
-func TestHazardHooksPanic(t *testing.T) {
-	hookedLocks(t, func(z *fixture.Env, rdb redis.UniversalClient) {
+// Hooks run on holdfast's goroutines, where the application cannot recover a panic. The
+// call returns it as an error, and the client remains usable.
+func TestAPanicInAHookBecomesAnError(t *testing.T) {
+	onServerAndCluster(t, func(z *fixture.Env, rdb redis.UniversalClient) {
 		var mu sync.Mutex
 		panics := false
 		rdb.AddHook(fixture.CommandHook(func(_ context.Context, cmd redis.Cmder) error {
@@ -78,9 +81,10 @@ func TestHazardHooksPanic(t *testing.T) {
 	})
 }
 
-// An error of a hook is the answer of each command, also of those in a pipeline that it did not look at.
-func TestHazardHooksRefuse(t *testing.T) {
-	hookedLocks(t, func(z *fixture.Env, rdb redis.UniversalClient) {
+// A hook's error applies to every command of a pipeline, including those that the hook
+// did not inspect.
+func TestAnErrorFromAHookIsReturnedToTheCaller(t *testing.T) {
+	onServerAndCluster(t, func(z *fixture.Env, rdb redis.UniversalClient) {
 		refusal := errors.New("over the limit")
 		rdb.AddHook(fixture.CommandHook(func(_ context.Context, cmd redis.Cmder) error {
 			if strings.HasPrefix(cmd.Name(), "eval") {
@@ -91,24 +95,25 @@ func TestHazardHooksRefuse(t *testing.T) {
 		c := z.NewClient(rdb)
 		_, err := c.MultiLock(c.RLock("a"), c.RLock("orders")).TryLock(z.Ctx(), 0, 0)
 		z.WantError("TryLock", err, refusal)
-		_, err = c.RLock("orders").ForceUnlock(z.Ctx()) // is sent on a connection that was asked before
+		_, err = c.RLock("orders").ForceUnlock(z.Ctx()) // sent only once, on a connection that was tested first
 		z.WantError("ForceUnlock", err, refusal)
 	})
 }
 
 type tenantKey struct{}
 
-// Of the caller's ctx a hook sees the span, so that traces join, and no other value. What nobody waits for makes no traces.
-func TestHazardHooksSeeTheSpanAlone(t *testing.T) {
-	hookedLocks(t, func(z *fixture.Env, rdb redis.UniversalClient) {
+// A tracing hook's spans join the caller's trace, and other context values do not reach
+// the hook. Background scripts, such as renewals, start no traces of their own.
+func TestHooksSeeTheCallersSpanButNoOtherContextValue(t *testing.T) {
+	onServerAndCluster(t, func(z *fixture.Env, rdb redis.UniversalClient) {
 		spans := tracetest.NewSpanRecorder()
 		tracer := sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(spans)).Tracer("test")
 		var mu sync.Mutex
-		seen := map[string]bool{} // traces
+		seen := map[string]bool{} // by trace ID
 		renewed := make(chan struct{}, 100)
 		rdb.AddHook(fixture.CommandHook(func(ctx context.Context, cmd redis.Cmder) error {
 			if ctx.Value(tenantKey{}) != nil {
-				z.Errorf("%s: a hook sees a value of the caller's ctx", cmd.Name())
+				z.Errorf("%s: got a value of the caller's context in the hook, want none", cmd.Name())
 			}
 			_, span := tracer.Start(ctx, cmd.Name()) // as tracing hooks do
 			span.End()
@@ -124,7 +129,7 @@ func TestHazardHooksSeeTheSpanAlone(t *testing.T) {
 		ctx, span := tracer.Start(context.WithValue(z.Ctx(), tenantKey{}, "acme"), "request")
 		h, err := c.RLock("orders").Lock(ctx)
 		z.WantError("Lock", err, nil)
-		z.Await(fixture.Timeout, "a renewal", renewed)
+		z.Await(fixture.Timeout, "the hold is renewed", renewed)
 		z.WantError("Unlock", h.Unlock(ctx), nil)
 		quorum := []holdfast.Lock{c.RLock("orders")}
 		for range 2 {
@@ -144,68 +149,8 @@ func TestHazardHooksSeeTheSpanAlone(t *testing.T) {
 		}
 		for _, s := range spans.Ended() {
 			if strings.HasPrefix(s.Name(), "eval") && s.SpanContext().TraceID().String() != id {
-				z.Errorf("%s made a trace of its own", s.Name())
+				z.Errorf("%s: got a separate trace, want the caller's", s.Name())
 			}
-		}
-	})
-}
-
-// A client without a ReadTimeout waits for ever on a connection that was lost without a word. Others go on, as long as the
-// pool has room.
-func TestHazardConnectionsAreLostWithoutATimeout(t *testing.T) {
-	t.Parallel()
-	redistest.Virtual(t, func(t *testing.T) {
-		z := fixture.New(t)
-		c := z.NewClient(z.Dial(z.Proxy.Addr(), func(o *redis.Options) { o.ReadTimeout, o.PoolSize = -1, 200 }))
-		for loss := range 4 {
-			var all sync.WaitGroup
-			for range 20 { // on as many connections as it likes
-				all.Go(func() {
-					if _, err := c.RLock("orders").IsLocked(z.Ctx()); err != nil {
-						z.Errorf("after %d losses: %v", loss, err)
-					}
-				})
-			}
-			all.Wait()
-			h, err := c.RLock("orders").TryLock(z.Ctx(), 0, 0)
-			if err != nil {
-				z.Fatalf("after %d losses: %v", loss, err)
-			}
-			z.MustUnlock(h)
-			for _, number := range z.Proxy.Conns() {
-				z.Proxy.BlackHoleOne(number)
-			}
-		}
-	})
-}
-
-// A prefix moves a lock's key to another slot than its auxiliary keys and its channel.
-func TestHazardKeyPrefixOnACluster(t *testing.T) {
-	t.Parallel()
-	z := fixture.NewCluster(t, 2, 0)
-	connect := func() *holdfast.Client {
-		rdb := z.Nodes.Client(t)
-		rdb.AddHook(fixture.KeyPrefix("app:"))
-		return z.NewClient(rdb)
-	}
-	c, observer := connect(), connect()
-	names := fixture.NumberedNames("orders:%d", 16)
-	holds := z.LockAll(c, names)
-	wantLocked(z.Env, observer, names, true)
-	z.UnlockAll(holds)
-	wantLocked(z.Env, observer, names, false)
-	for _, l := range []holdfast.Lock{c.FairLock("orders"), c.FencedLock("orders"), c.ReadWriteLock("orders").WriteLock()} {
-		_, err := l.Lock(z.Ctx())
-		z.WantAdvice("Lock", err, "CROSSSLOT", "key-prefix hook")
-	}
-}
-
-func TestHazardKeyPrefixHookIgnoresPipelines(t *testing.T) {
-	hookedLocks(t, func(z *fixture.Env, rdb redis.UniversalClient) {
-		rdb.AddHook(fixture.OutsidePipelines{CommandHook: fixture.KeyPrefix("app:")})
-		observer := z.NewClient(rdb)
-		for _, opts := range [][]holdfast.Option{nil, {holdfast.WithoutBatching()}} {
-			wantPlaced(z, z.NewClient(rdb, opts...), observer, fixture.NumberedNames("orders:%d", 8))
 		}
 	})
 }

@@ -6,13 +6,16 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// rewrittenRW returns a lock of a new client whose hook rewrites the keys of every script.
+// rewrittenRW returns a lock of a new client whose hook rewrites the keys of every
+// script.
 func rewrittenRW(z *fixture.Env, name string, rewrite func(string) string) *holdfast.ReadWriteLock {
 	rdb := z.Dial(z.Server.Addr())
 	rdb.AddHook(fixture.RewriteKeys(rewrite))
@@ -21,7 +24,7 @@ func rewrittenRW(z *fixture.Env, name string, rewrite func(string) string) *hold
 
 // Each case ends a hold while a reader remains. The script must find that reader's
 // lease under the prefix, or it would free the lock.
-func TestHazardKeyPrefixKeepsRemainingReaders(t *testing.T) {
+func TestAKeyPrefixHookKeepsRemainingReaders(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
@@ -61,7 +64,9 @@ func TestHazardKeyPrefixKeepsRemainingReaders(t *testing.T) {
 	})
 }
 
-func TestHazardOtherKeyRewritesRefuseReaders(t *testing.T) {
+// The scripts derive the lease keys of other readers from the lock's key, which works
+// only with a fixed prefix. Write locks need no such keys, and still work.
+func TestReadLocksAreRefusedIfAHookRewritesKeysOtherThanByPrefix(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
@@ -81,8 +86,9 @@ func TestHazardOtherKeyRewritesRefuseReaders(t *testing.T) {
 	})
 }
 
-// Older versions admit readers behind a key suffix. Those must not be treated as expired.
-func TestHazardKeySuffixKeepsExistingReaders(t *testing.T) {
+// Older versions admit readers behind a hook that appends a suffix. A forced release
+// cannot find their leases, so it must fail instead of treating them as expired.
+func TestForceUnlockBehindAKeySuffixKeepsExistingReaders(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t)
@@ -109,6 +115,40 @@ func TestHazardKeySuffixKeepsExistingReaders(t *testing.T) {
 			if n := z.Server.Do(z.Ctx(), "HLEN", "orders:app").Val(); n != int64(3) {
 				t.Errorf("%s: got %v fields, want all 3", c.mode, n)
 			}
+		}
+	})
+}
+
+// A prefix moves a lock's key to a different slot than its auxiliary keys. Plain locks
+// have one key and work. The other types fail with an error that names the hook.
+func TestAKeyPrefixHookOnAClusterSupportsOnlyPlainLocks(t *testing.T) {
+	t.Parallel()
+	z := fixture.NewCluster(t, 2, 0)
+	connect := func() *holdfast.Client {
+		rdb := z.Nodes.Client(t)
+		rdb.AddHook(fixture.KeyPrefix("app:"))
+		return z.NewClient(rdb)
+	}
+	c, observer := connect(), connect()
+	names := fixture.NumberedNames("orders:%d", 16)
+	holds := z.LockAll(c, names)
+	wantLocked(z.Env, observer, names, true)
+	z.UnlockAll(holds)
+	wantLocked(z.Env, observer, names, false)
+	for _, l := range []holdfast.Lock{c.FairLock("orders"), c.FencedLock("orders"), c.ReadWriteLock("orders").WriteLock()} {
+		_, err := l.Lock(z.Ctx())
+		z.WantAdvice("Lock", err, "CROSSSLOT", "key-prefix hook")
+	}
+}
+
+// The hook prefixes only commands that are sent alone. Every operation must still use the
+// prefixed key, with and without batching.
+func TestLocksKeepTheirPrefixIfAHookSkipsPipelines(t *testing.T) {
+	onServerAndCluster(t, func(z *fixture.Env, rdb redis.UniversalClient) {
+		rdb.AddHook(fixture.OutsidePipelines{CommandHook: fixture.KeyPrefix("app:")})
+		observer := z.NewClient(rdb)
+		for _, opts := range [][]holdfast.Option{nil, {holdfast.WithoutBatching()}} {
+			wantCorrectRouting(z, z.NewClient(rdb, opts...), observer, fixture.NumberedNames("orders:%d", 8))
 		}
 	})
 }

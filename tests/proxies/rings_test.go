@@ -1,6 +1,9 @@
 package proxies
 
 import (
+	"context"
+	"errors"
+	"net"
 	"strings"
 	"testing"
 
@@ -11,18 +14,20 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// What moves keys to another server is refused, however it is wrapped; what only has such a client beside is not.
-func TestHazardClientsThatMoveKeysAreRefused(t *testing.T) {
+// A redis.Ring moves keys to another server when one fails, which would break mutual
+// exclusion. A wrapper that only has a ring in a named field is accepted.
+func TestNewRejectsARingHoweverItIsWrapped(t *testing.T) {
 	t.Parallel()
-	ring := redis.NewRing(&redis.RingOptions{Addrs: map[string]string{"a": "127.0.0.1:1"}})
+	noDial := func(context.Context, string, string) (net.Conn, error) { return nil, errors.ErrUnsupported }
+	ring := redis.NewRing(&redis.RingOptions{Addrs: map[string]string{"a": fixture.ClosedAddr}, Dialer: noDial})
 	defer ring.Close()
-	plain := redistest.NewClient(&redis.Options{Addr: "127.0.0.1:1"})
+	plain := redistest.NewClient(&redis.Options{Addr: fixture.ClosedAddr, Dialer: noDial})
 	defer plain.Close()
-	cluster := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{"127.0.0.1:1"}})
+	cluster := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{fixture.ClosedAddr}, Dialer: noDial})
 	defer cluster.Close()
 	type base struct{ *redis.Ring }
 	type deep struct{ *base }
-	type beside struct {
+	type withRingField struct {
 		redis.UniversalClient
 		cache *redis.Ring
 	}
@@ -33,13 +38,13 @@ func TestHazardClientsThatMoveKeysAreRefused(t *testing.T) {
 		"a ring":                            {ring, true},
 		"embedded":                          {base{ring}, true},
 		"embedded, by pointer":              {&base{ring}, true},
-		"embedded in what is embedded":      {deep{&base{ring}}, true},
+		"embedded twice":                    {deep{&base{ring}}, true},
 		"in an embedded interface":          {&fixture.WrappedClient{UniversalClient: ring}, true},
-		"in an interface in one":            {&fixture.WrappedClient{UniversalClient: &fixture.WrappedClient{UniversalClient: deep{&base{ring}}}}, true},
+		"in nested interfaces":              {&fixture.WrappedClient{UniversalClient: &fixture.WrappedClient{UniversalClient: deep{&base{ring}}}}, true},
 		"a plain client in an interface":    {&fixture.WrappedClient{UniversalClient: plain}, false},
 		"a cluster client, embedded":        {fixture.WrappedClusterClient{ClusterClient: cluster}, false},
-		"a plain client and a ring beside":  {&beside{plain, ring}, false},
-		"a ring and another one beside":     {&beside{ring, ring}, true},
+		"a plain client with a ring field":  {&withRingField{plain, ring}, false},
+		"a ring with a ring field":          {&withRingField{ring, ring}, true},
 		"an embedded interface that is nil": {&fixture.WrappedClient{}, false},
 	} {
 		c, err := holdfast.New(row.rdb)
@@ -47,7 +52,7 @@ func TestHazardClientsThatMoveKeysAreRefused(t *testing.T) {
 			defer c.Close()
 		}
 		if refused := err != nil && strings.Contains(err.Error(), "*redis.Ring"); refused != row.refused || (err == nil) == row.refused {
-			t.Errorf("%s: got %v, want it refused %v", name, err, row.refused)
+			t.Errorf("%s: got %v, want refused = %v", name, err, row.refused)
 		}
 	}
 }

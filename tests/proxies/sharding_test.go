@@ -22,42 +22,9 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// wantLocked queries one name at a time, so each query reaches the lock's own server.
-func wantLocked(z *fixture.Env, c *holdfast.Client, names []string, want bool) {
-	z.Helper()
-	for _, name := range names {
-		if got, err := c.RLock(name).IsLocked(z.Ctx()); got != want || err != nil {
-			z.Fatalf("IsLocked(%q): got %v, %v, want %v", name, got, err, want)
-		}
-	}
-}
-
-// wantPlaced checks that batched acquires, renewals and releases, and a multi lock,
-// reach each lock's own server.
-func wantPlaced(z *fixture.Env, c, observer *holdfast.Client, names []string) {
-	z.Helper()
-	wantLocked(z, c, names, false)
-	for range 2 { // the first round may precede the result of the probe
-		holds := z.LockAll(c, names)
-		wantLocked(z, observer, names, true)
-		time.Sleep(45 * time.Second) // longer than the lease
-		wantLocked(z, observer, names, true)
-		z.UnlockAll(holds)
-		wantLocked(z, observer, names, false)
-
-		multi := fixture.MultiOf([]*holdfast.Client{c}, names)
-		h := z.MustLock(multi)
-		wantLocked(z, observer, names, true)
-		z.MustUnlock(h)
-		wantLocked(z, observer, names, false)
-		z.MustLock(multi)
-		_, err := multi.ForceUnlock(z.Ctx())
-		z.WantError("ForceUnlock", err, nil)
-		wantLocked(z, observer, names, false)
-	}
-}
-
-func TestHazardProxyBatchingKeepsKeysOnTheirServers(t *testing.T) {
+// A proxy sends a script to one server, so a batch with keys of several servers would
+// store locks in the wrong place. The client's probe must detect each routing rule.
+func TestBatchingBehindAProxyKeepsKeysOnTheirServers(t *testing.T) {
 	t.Parallel()
 	orders := fixture.NumberedNames("orders:%d", 16)
 	var oneSlot []string
@@ -99,51 +66,56 @@ func TestHazardProxyBatchingKeepsKeysOnTheirServers(t *testing.T) {
 			z := fixture.NewSharded(t, c.proxy)
 			client, observer := z.Connect(), z.Connect()
 			for _, names := range c.names {
-				wantPlaced(z.Env, client, observer, names)
+				wantCorrectRouting(z.Env, client, observer, names)
 			}
 		})
 	}
 }
 
-// Each cluster checks slots, but the proxy chooses the cluster by the first key.
-func TestHazardProxyRoutesByPrefixToTwoClusters(t *testing.T) {
+// Each cluster checks slots, but the proxy chooses the cluster by the first key. Keys of
+// the same slot must therefore not share a batch without a probe.
+func TestKeysStayOnTheirClusterBehindAProxyForTwoClusters(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		proxy := fixture.ByKey(func(key string) int { return strings.Count(key, "users:") })
 		proxy.Servers = []*redistest.Server{redistest.StartClusterNode(t), redistest.StartClusterNode(t)}
 		z := &fixture.Sharded{Env: &fixture.Env{T: t}, Addr: proxy.Start(t)}
-		wantPlaced(z.Env, z.Connect(), z.Connect(), []string{"orders:{42}", "users:{42}", "users:{43}"})
+		wantCorrectRouting(z.Env, z.Connect(), z.Connect(), []string{"orders:{42}", "users:{42}", "users:{43}"})
 	})
 }
 
-func TestHazardProxyGetsASecondServer(t *testing.T) {
+// The probe first finds a single server. That result must expire, so that the client
+// stops batching after the proxy has started to distribute keys.
+func TestTheClientDetectsThatAProxyGotASecondServer(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		var second atomic.Int64
 		z := fixture.NewSharded(t, fixture.ByKey(func(key string) int { return int(second.Load()) * redistest.HashTag(key) }))
 		client, observer, names := z.Connect(), z.Connect(), fixture.NumberedNames("orders:%d", 16)
-		wantPlaced(z.Env, client, observer, names)
+		wantCorrectRouting(z.Env, client, observer, names)
 		second.Store(1)
 		time.Sleep(2 * time.Minute)
-		wantPlaced(z.Env, client, observer, names)
+		wantCorrectRouting(z.Env, client, observer, names)
 	})
 }
 
-// No probe can find a server that has only one particular key.
-func TestHazardProxyWithoutBatching(t *testing.T) {
+// No probe can find a server that has only one particular key. WithoutBatching still
+// sends each operation to the right server.
+func TestWithoutBatchingIsSafeBehindAnUndetectableProxy(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.NewSharded(t, fixture.ByKey(func(key string) int { return strings.Count(key, "orders:15") }))
 		client, observer := z.Connect(holdfast.WithoutBatching()), z.Connect()
-		wantPlaced(z.Env, client, observer, fixture.NumberedNames("orders:%d", 8))
-		wantPlaced(z.Env, client, observer, fixture.NumberedNames("orders:%d", 16))
+		wantCorrectRouting(z.Env, client, observer, fixture.NumberedNames("orders:%d", 8))
+		wantCorrectRouting(z.Env, client, observer, fixture.NumberedNames("orders:%d", 16))
 	})
 }
 
-// A cluster client with its own slot map uses standalone servers, which accept any
-// keys. A hook changes the slots after the operations were grouped.
-func TestHazardOwnSlotMapWithAKeyPrefix(t *testing.T) {
+// A cluster client with its own slot map uses standalone servers, which accept any keys.
+// A hook changes the slots after the operations were grouped, and no server would reject
+// the resulting batch.
+func TestKeysStayOnTheirServersWithACustomSlotMapAndAKeyPrefix(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -162,11 +134,13 @@ func TestHazardOwnSlotMapWithAKeyPrefix(t *testing.T) {
 		t.Cleanup(func() { _ = rdb.Close() })
 		rdb.AddHook(fixture.KeyPrefix("app:"))
 		names := slices.Concat(fixture.NumberedNames("orders:%d", 8), fixture.NumberedNames("{orders:%d}", 8))
-		wantPlaced(z, z.NewClient(rdb), z.NewClient(rdb), names)
+		wantCorrectRouting(z, z.NewClient(rdb), z.NewClient(rdb), names)
 	})
 }
 
-func TestHazardProxyRoutesRestoreDifferently(t *testing.T) {
+// The proxy routes only one of RESTORE and EVAL by key. A client must not switch to
+// acquiring with RESTORE, because its release script would go to another server.
+func TestLocksWorkIfAProxyRoutesRestoreAndScriptsDifferently(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
 	for _, keyless := range []string{"RESTORE", "EVAL"} {
@@ -187,8 +161,9 @@ func TestHazardProxyRoutesRestoreDifferently(t *testing.T) {
 	}
 }
 
-// Such a proxy separates the scripts of one lock, because their key lists differ.
-func TestHazardProxySplitsTheKeysOfOneLock(t *testing.T) {
+// Such a proxy separates the scripts of one lock, because their key lists differ. Check
+// and the acquires name the proxy as the cause, and plain locks still work.
+func TestLocksWithSeveralKeysAreRefusedIfAProxyRoutesByTheLastKey(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.NewSharded(t, redistest.ShardProxy{Route: func(_ string, keys []string) int { return redistest.Hash(keys[len(keys)-1]) }})
@@ -204,12 +179,13 @@ func TestHazardProxySplitsTheKeysOfOneLock(t *testing.T) {
 		}
 		_, err = c.Semaphore("orders", holdfast.WithInitialPermits(1)).Acquire(z.Ctx(), 1)
 		z.WantAdvice("Acquire", err, "proxy", "hash tags")
-		wantPlaced(z.Env, c, z.Connect(), fixture.NumberedNames("orders:%d", 8)) // a plain lock has one key
+		wantCorrectRouting(z.Env, c, z.Connect(), fixture.NumberedNames("orders:%d", 8)) // a plain lock has one key
 	})
 }
 
-// Without hash tags, a lock's auxiliary keys are reachable only through its own key.
-func TestHazardProxyCheckReportsItAndLeavesNothing(t *testing.T) {
+// The proxy ignores hash tags, so a lock's auxiliary keys are reachable only through its
+// own key. Check must delete its test keys that way.
+func TestCheckWarnsOfAShardingProxyAndLeavesNoKeys(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.NewSharded(t, fixture.ByKey(redistest.Hash))
@@ -231,7 +207,8 @@ func TestHazardProxyCheckReportsItAndLeavesNothing(t *testing.T) {
 	})
 }
 
-func TestHazardProxyRejectsSubscribe(t *testing.T) {
+// A waiter's error recommends WithPolling, and Check names the proxy as the cause.
+func TestWaitingFailsWithAdviceIfAProxyRejectsSubscribe(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.NewSharded(t, redistest.ShardProxy{Unknown: []string{"SUBSCRIBE"}})
@@ -245,7 +222,9 @@ func TestHazardProxyRejectsSubscribe(t *testing.T) {
 	})
 }
 
-func TestHazardTwemproxyIsNamedByCheck(t *testing.T) {
+// Check fails behind twemproxy and names a proxy as the cause, whether or not the Redis
+// client sends HELLO.
+func TestCheckReportsTwemproxyAsAProxy(t *testing.T) {
 	t.Parallel()
 	z := &fixture.Env{T: t}
 	addr := redistest.StartTwemproxy(t, "{}", redistest.Start(t), redistest.Start(t))
@@ -257,7 +236,8 @@ func TestHazardTwemproxyIsNamedByCheck(t *testing.T) {
 	}
 }
 
-// Without a proxy, operations are batched again after any kind of interruption.
+// Without a proxy, operations are batched for any pattern of names, and again after an
+// idle hour or a server restart.
 func TestDirectConnectionsAreBatched(t *testing.T) {
 	t.Parallel()
 	var lettered []string
@@ -292,14 +272,15 @@ func TestDirectConnectionsAreBatched(t *testing.T) {
 	}
 }
 
-// An ACL that lists whole lock names forbids the probe's key.
-func TestHazardProbeIsForbidden(t *testing.T) {
+// An ACL that lists whole lock names denies the key of the probe for proxies. Locks still
+// work, and the client repeats the probe at most once a minute.
+func TestLocksWorkIfTheACLDeniesTheProbe(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.New(t, holdfast.WithClientInfo(""))
 		z.Exec("ACL", "SETUSER", "default", "resetkeys", "~orders:?")
-		wantPlaced(z, z.Client, z.DirectClient(), fixture.NumberedNames("orders:%d", 10))
+		wantCorrectRouting(z, z.Client, z.DirectClient(), fixture.NumberedNames("orders:%d", 10))
 		entries, err := z.Server.Do(z.Ctx(), "ACL", "LOG", 100).Slice()
 		if err != nil || len(entries) > 2 {
 			t.Errorf("got %d entries in ACL LOG, %v, want one a minute", len(entries), err)
@@ -307,7 +288,8 @@ func TestHazardProbeIsForbidden(t *testing.T) {
 	})
 }
 
-// This ACL forbids the probe's random hash tags.
+// This ACL denies the probe's random hash tags. The client probes within the permitted
+// tag instead, and so can still use batches and RESTORE.
 func TestAnACLWithAHashTagKeepsBatchingAndRestore(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -330,8 +312,9 @@ func TestAnACLWithAHashTagKeepsBatchingAndRestore(t *testing.T) {
 	})
 }
 
-// What a probe finds within one hash tag does not apply to another.
-func TestHazardProxyWithAnACLForEachHashTag(t *testing.T) {
+// The ACL confines each probe to one hash tag, and the proxy routes two tags to different
+// servers. Their keys must not share a batch.
+func TestAProbeWithinOneHashTagDoesNotApplyToAnother(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.NewSharded(t, fixture.ByKey(func(key string) int { return strings.Count(key, "{2}") }))
@@ -339,7 +322,7 @@ func TestHazardProxyWithAnACLForEachHashTag(t *testing.T) {
 			z.WantError("ACL", s.Do(z.Ctx(), "ACL", "SETUSER", "default", "resetkeys", "~{1}:*", "~{2}:*").Err(), nil)
 		}
 		client, observer := z.Connect(), z.Connect()
-		wantPlaced(z.Env, client, observer, []string{"{1}:a", "{1}:b"})
-		wantPlaced(z.Env, client, observer, []string{"{1}:a", "{2}:a"})
+		wantCorrectRouting(z.Env, client, observer, []string{"{1}:a", "{1}:b"})
+		wantCorrectRouting(z.Env, client, observer, []string{"{1}:a", "{2}:a"})
 	})
 }
