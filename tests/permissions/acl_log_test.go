@@ -12,25 +12,26 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// With what docs/security.md says of `CLIENT SETINFO`, the documented user leaves no entry in ACL LOG.
-func TestNothingFillsTheACLLog(t *testing.T) {
+// go-redis sends CLIENT SETINFO. With either remedy from docs/security.md, the documented
+// user causes no entry in ACL LOG.
+func TestTheDocumentedUserLeavesTheACLLogEmpty(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
-		name  string
-		right string
-		quiet bool
+		name            string
+		extraRule       string
+		disableIdentity bool
 	}{
-		{"the option of go-redis", "", true},
-		{"the right", "+client|setinfo", false},
+		{"DisableIdentity", "", true},
+		{"permission for SETINFO", "+client|setinfo", false},
 	} {
 		redistest.RunVirtual(t, test.name, func(t *testing.T) {
 			server := redistest.Start(t)
 			if major, minor := server.Version(); major < 7 || major == 7 && minor < 2 {
-				t.Skip("CLIENT SETINFO came with Redis 7.2")
+				t.Skip("CLIENT SETINFO requires Redis 7.2")
 			}
-			fixture.SetUser(t, []*redistest.Server{server}, slices.Concat(fixture.DocumentedACL(t, 1), fixture.DocumentedACL(t, 9), strings.Fields(test.right)))
-			err := lifeUnderACL(t.Context(), func() redis.UniversalClient {
-				return redistest.NewClient(&redis.Options{Addr: server.Addr(), Username: "locker", Password: "CHANGE-ME", DisableIdentity: test.quiet})
+			fixture.SetUser(t, []*redistest.Server{server}, slices.Concat(fixture.DocumentedACL(t, serverACL), fixture.DocumentedACL(t, advisoryQueueACL), strings.Fields(test.extraRule)))
+			err := plainLockWorkload(t.Context(), func() redis.UniversalClient {
+				return redistest.NewClient(&redis.Options{Addr: server.Addr(), Username: "locker", Password: "CHANGE-ME", DisableIdentity: test.disableIdentity})
 			})
 			if err != nil {
 				t.Fatal(err)
@@ -40,7 +41,7 @@ func TestNothingFillsTheACLLog(t *testing.T) {
 				t.Fatal(err)
 			}
 			if len(entries) > 0 {
-				t.Errorf("got %s, want nothing", fmt.Sprint(entries...))
+				t.Errorf("ACL LOG: got %s, want no entries", fmt.Sprint(entries...))
 			}
 		})
 	}
