@@ -6,6 +6,7 @@ import (
 	"go/token"
 	"maps"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -240,8 +241,12 @@ func attributeType(c *collector, key string) string {
 
 // The table of log messages equals the messages found in the library's source.
 func TestTheManualListsEveryLogMessage(t *testing.T) {
+	dirs, err := exec.Command("go", "list", "-deps", "-f", "{{if and .Module .Module.Main}}{{println .Dir}}{{end}}", ".").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
 	var logged []string
-	for _, dir := range []string{".", "internal/backend", "internal/holding", "internal/engine", "internal/presence", "pubsub", "watchdog", "internal/script"} {
+	for _, dir := range strings.FieldsFunc(string(dirs), func(r rune) bool { return r == '\n' }) {
 		logged = append(logged, logMessages(t, dir)...)
 	}
 	slices.Sort(logged)
@@ -257,7 +262,8 @@ func TestTheManualListsEveryLogMessage(t *testing.T) {
 }
 
 // logMessages returns the messages that a package passes to methods named log or warn,
-// exported or not. These methods add the prefix "holdfast: ".
+// exported or not, or assigns to a variable named message. These methods add the prefix
+// "holdfast: ".
 func logMessages(t *testing.T, dir string) (lines []string) {
 	t.Helper()
 	files, err := filepath.Glob(dir + "/*.go")
@@ -273,6 +279,11 @@ func logMessages(t *testing.T, dir string) (lines []string) {
 			t.Fatal(err)
 		}
 		ast.Inspect(file, func(n ast.Node) bool {
+			if assign, ok := n.(*ast.AssignStmt); ok {
+				if variable, ok := assign.Lhs[0].(*ast.Ident); ok && variable.Name == "message" {
+					lines = append(lines, firstMessage(assign.Rhs)...)
+				}
+			}
 			call, ok := n.(*ast.CallExpr)
 			if !ok {
 				return true
@@ -291,6 +302,9 @@ func firstMessage(args []ast.Expr) []string {
 	for _, arg := range args {
 		if _, ok := arg.(*ast.BinaryExpr); ok {
 			return nil // the slog call that adds the prefix
+		}
+		if name, ok := arg.(*ast.Ident); ok && name.Name == "message" {
+			return nil // found where it is assigned
 		}
 		if name, ok := arg.(*ast.Ident); ok && name.Name == "AdviceMessage" {
 			return []string{"holdfast: " + engine.AdviceMessage}
