@@ -53,6 +53,9 @@ func TestAnyBytesAreAValidNameUnlessTheySplitAClusterSlot(t *testing.T) {
 	recorded := r.Options()
 	waiter, clusterWaiter := z.DirectClient(recorded...), z.NewClient(cluster.Client(t), recorded...)
 	for _, row := range unusualNames {
+		if t.Failed() {
+			return // each missed wake-up takes 5 s
+		}
 		wantWokenByRelease(z, r, z.Client.RLock(row.name), waiter.RLock(row.name))
 		if row.cluster {
 			wantWokenByRelease(z, r, clusterClient.RLock(row.name), clusterWaiter.RLock(row.name))
