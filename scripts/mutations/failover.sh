@@ -1,0 +1,36 @@
+# WithRecoveryDelay and WithReplicaAcks.
+mutate "no witness for a new owner" TestFirstUseWaitsForTheRecoveryDelay internal/engine/request.go \
+	"a.Confirmer.Grant(op)" "a.Confirmer.Renewal(op)"
+mutate "renewals without WAIT" TestUnacknowledgedRenewalsDoNotKeepAHold internal/holding/owner.go \
+	"o.Confirmer.Renewal(o.Driver.Renew(o.Key, o.ID, lease))" "o.Driver.Renew(o.Key, o.ID, lease)"
+mutate "an error reply to WAIT is a refusal" TestALockIsRolledBackIfWaitEndsWithAnError \
+	internal/script/confirm.go "untrusted{reason}" "reason"
+mutate "too many workers in WAIT" TestAStalledReplicaLeavesConnections internal/script/sender.go \
+	"if s.Confirmer.WaitsForReplicas() {" "if false {"
+mutate "the run ID identifies a primary" TestAServerThatIsPromotedAgainHasANewDelay internal/script/witness.lua \
+	"string.sub(info, at + 1, at + 40)" "string.match(redis.call('INFO', 'server'), 'run_id:(%x+)')"
+mutate "the delay starts without replicas" TestTheDelayStartsOnlyOnceReplicasAreOnline \
+	internal/script/witness.lua "online < tonumber(ARGV[1])" "false"
+mutate "the witness fails at maxmemory" TestAHoldIsRenewedAtMaxmemory internal/script/witness.lua \
+	"redis.call('HDEL', KEYS[1], '')" ""
+long=true mutate "WAIT goes to any cluster node" TestWaitGoesToTheLocksClusterNode internal/script/confirm_primary.go \
+	"{to: node," "{to: f.topology.cluster,"
+# Redis before 7.2 is not affected.
+long=true valkey=true mutate "the witness writes nothing" TestAnExtendThatWritesNothing internal/script/witness.lua \
+	"redis.call('HSET', KEYS[1], 'write', '1')" ""
+
+# Planned failovers.
+long=true mutate "switchover: Unlock is not repeated" TestSwitchoverAFormerHolderRepeats internal/holding/unlock.go \
+	"o.rememberIfReleased()" ""
+long=true mutate "switchover: a rollback is not repeated" TestSwitchoverRepeatsReleasesThat internal/holding/rollback.go \
+	"u.owner.rememberIfReleased()" "true"
+long=true mutate "switchover: a minimum hold time is cut short" TestSwitchoverKeepsAMinimumHoldTime internal/holding/failover.go \
+	"if p.minHold != nil {" "if false {"
+long=true mutate "switchover: a transferred lock is released" TestSwitchoverDoesNotRepeatATransfer internal/holding/failover.go \
+	" && !o.transferred" ""
+long=true mutate "switchover: repetitions do not wait" TestSwitchoverALostHoldEndsBefore internal/holding/failover.go \
+	"repeatDelay = time.Second" "repeatDelay = 0"
+long=true mutate "switchover: servers are not compared" TestAPoolThatReplacesConnections internal/backend/failover.go \
+	"confirmed && id == s.id" "false"
+long=true mutate "switchover: subscriptions stay on the old master" TestPlannedFailoverUnderSentinelMoves \
+	internal/backend/failover.go "b.PubSub.Reconnect()" ""

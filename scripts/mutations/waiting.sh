@@ -1,0 +1,43 @@
+# The advisory queue.
+mutate "expired entries stay in the advisory queue" TestDeadWaitersDelayOthersBriefly/frozen/plain \
+	internal/advisory/queue.lua "if #expired == 0 then" "if true then"
+mutate "only the head rests" 'TestALongWaitCostsOneRequestInFiveSeconds/plain' internal/advisory/queue.lua \
+	"local resting = not anyFits and" "local resting = head == entry and not anyFits and"
+mutate "every check writes" TestIdleStandbysShareRequestsAndRarelyWrite internal/advisory/queue.lua \
+	"renewBelow = 21000, 7000" "renewBelow = 21000, 17000"
+mutate "no roll call" 'TestDeadWaitersDelayOthersBriefly/frozen/plain' internal/advisory/queue.lua "offer(waiter, false)" ""
+mutate "every offer has a receiver" TestDeadWaitersInAMovingQueue internal/advisory/queue.lua "receivers > 0 or" "true or"
+mutate "only the head watches the lease" TestARestingWaiterNoticesWhatAFrozenHeadMisses internal/advisory/queue.lua \
+	"if head == entry or resting then" "if head == entry then"
+mutate "an inherited entry keeps its place" TestAnInheritedEntryMovesToItsCallersPlace \
+	internal/engine/wait_advisory.go "Move: h.ticket.holder != w" "Move: false"
+
+# Admission and local handoff.
+mutate "admission ignores the free permits" TestOnlyTheCallersThatFitAreAdmitted \
+	internal/engine/wait_local.go "free -= int64(demand)" "free -= 0"
+mutate "admission ignores the advisory queue" TestAdmissionLeavesThePermitsOfEarlierWaiters \
+	internal/engine/wait_local.go "free >= status.Reserved" "free >= 0"
+mutate "all requests of a client share one lane" TestAReservationDoesNotDeadlockADependentRequest \
+	internal/waitline/waitline.go "q.tail.demand > r.Demand" "false"
+mutate "a handoff restarts the handoff window" TestHandoffsDoNotExtendTheHandoffWindow internal/holding/handoff.go \
+	"= o.trustedUntil, o.handoffUntil" "= o.trustedUntil, now.Add(HandoffWindow)"
+
+# Overload.
+mutate "a head attempts although its wait is about to end" TestAStreamOfLimitedWaitsRecovers \
+	internal/engine/wait_local.go "if w.isOutOfTime() {" "if false {"
+mutate "idle checks delay the others" TestIdleChecksDoNotDelayThoseOfAMovingQueue \
+	internal/script/sender.go "p = p.idleUpkeep()" "p = p.upkeep()"
+mutate "upkeep shares the main queue" TestOtherOperationsOvertakeABacklogOfUpkeep \
+	internal/script/sender.go "p = p.upkeep()" "_ = p.upkeep()"
+mutate "duplicates are free" TestCallersSendASaturatedServerFewDuplicates \
+	internal/backend/exec.go "case ops[0].IsRenewal()," "case true,"
+mutate "a check that times out causes an attempt" TestACheckThatTimesOutCausesNoAttempt \
+	internal/engine/wait_advisory.go "reply.Err != nil && backend.IsNoReply(reply.Err)" "false"
+
+# Deadlock detection.
+long=true mutate "a cycle is not confirmed" TestAStaleReportYieldsNoVictim internal/waitgraph/confirm.go \
+	"&& s.proves(cycle)" ""
+long=true mutate "every call in a cycle is a victim" TestADeadlockHasOneVictim internal/waitgraph/graph.go \
+	"spared := map[*node]bool{}" "spared := map[*node]bool{}; for _, n := range g.nodes { spared[n] = true }"
+long=true mutate "a call waits for a lock that it reenters" TestWaitsWithoutACycleHaveNoVictim internal/presence/calls.go \
+	"if !held.sides[need] && " "if "
