@@ -15,9 +15,9 @@ mutate "the head acquires a fair lock that is held" TestTheLockStaysExclusiveWhi
 	"if not held and not renewOnly and" "if not renewOnly and"
 
 # Proxies.
-mutate "batching without evidence" 'TestSharedPromises/sharding_proxy' internal/script/topology.go \
+mutate "batching without evidence" 'TestSharedConformance/sharding_proxy' internal/script/topology.go \
 	"case e.covers(key):" "case true:"
-mutate "a probe within one hash tag" 'TestHazardProxyBatching.*/one_hash_tag' internal/script/topology_probe.go \
+mutate "a probe within one hash tag" 'TestBatchingBehindAProxyKeepsKeysOnTheirServers.*/one_hash_tag' internal/script/topology_probe.go \
 	"!tagged || k.sameTag {" "!tagged || true {"
 mutate "evidence of a single server never expires" TestEvidenceExpiresButVerifiedRoutesDoNot internal/script/topology_evidence.go \
 	"time.Since(e.at) < age" "true"

@@ -40,9 +40,9 @@ mutate "no wake-up over TLS" TestLocksWorkOverTLS pubsub/replies.go \
 	"m.topics[f.Channel]; t != nil" "m.topics[f.Channel]; false"
 mutate "the documented message wakes no waiter" TestTheDocumentedScriptReleasesEveryLockType pubsub/replies.go \
 	"m.topics[f.Channel]; t != nil" "m.topics[f.Channel]; false"
-mutate "lost wake-up in real time" 'TestRLockPromises/^cluster$/wakes' pubsub/replies.go \
+mutate "lost wake-up in real time" 'TestRLockConformance/^cluster$/wakes' pubsub/replies.go \
 	"m.topics[f.Channel]; t != nil" "m.topics[f.Channel]; false"
-long=true mutate "lost wake-up of a latch in real time" 'TestSharedPromises/^cluster$/wakes.*latch' pubsub/replies.go \
+long=true mutate "lost wake-up of a latch in real time" 'TestSharedConformance/^cluster$/wakes.*latch' pubsub/replies.go \
 	"m.topics[f.Channel]; t != nil" "m.topics[f.Channel]; false"
 mutate "a confirmation wakes no waiter" TestAReleaseBeforeTheSubscriptionIsNotMissed pubsub/replies.go \
 	's.manager.wakeAll(t, "")' ""
