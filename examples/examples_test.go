@@ -18,7 +18,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	redistest.AtOnce(8)
+	redistest.SetDefaultParallelism(8)
 	goleak.VerifyTestMain(m)
 }
 

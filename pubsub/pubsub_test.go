@@ -16,7 +16,7 @@ import (
 // The leak check allows for go-redis, whose pool takes a second to notice that it was
 // closed while it dials a dead server.
 func TestMain(m *testing.M) {
-	redistest.AtOnce(8)
+	redistest.SetDefaultParallelism(8)
 	logging.Disable() // go-redis logs every failed dial
 	leakcheck.Main(m)
 }

@@ -23,7 +23,7 @@ func newRestoreSender(t *testing.T, rdb *redis.Client) *script.Sender {
 	t.Helper()
 	redistest.NeedRedis(t, 7, 0, "older servers reject a dump of version 10")
 	sender := scripts.Open(t, rdb, Verbs()...)
-	scripts.UntilRestored(t, rdb, func() {
+	scripts.WarmUpRestore(t, rdb, func() {
 		scripts.Run(sender, Driver{}.Acquire("warm", me, second, 0))
 		scripts.Run(sender, Driver{}.Release("warm", me, 0, ""))
 	})

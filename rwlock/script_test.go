@@ -272,7 +272,7 @@ func runSteps(t *testing.T, rdb *redis.Client, steps []step) {
 	sender := scripts.Open(t, rdb, append(Verbs(), rlock.Verbs()...)...)
 	for i, s := range steps {
 		reply := shortNames.Replace(scripts.Step(t, rdb, sender, s.op))
-		if !scripts.Same(reply, s.reply) {
+		if !scripts.ReplyMatches(reply, s.reply) {
 			t.Errorf("step %d: got reply %q, want %q", i+1, reply, s.reply)
 		}
 		if got := state(t, rdb); got != s.state {
@@ -443,7 +443,7 @@ func TestOutOfMemoryFailsAcquiresButNotRenewalsOrReleases(t *testing.T) {
 		{write(aw, second), "OOM", ""},
 	} {
 		reply := run(sender, s.op.(script.Op))
-		if !scripts.Same(reply, s.reply) {
+		if !scripts.ReplyMatches(reply, s.reply) {
 			t.Errorf("step %d: got reply %q, want %q", i+1, reply, s.reply)
 		}
 		if got := state(t, rdb); s.state != "" && got != s.state {

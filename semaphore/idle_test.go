@@ -133,7 +133,7 @@ func TestIdleExpirySetsTheTTLsOfCounterAndHolders(t *testing.T) {
 					return int((ttl + 50*time.Second) / m)
 				}
 				for i, s := range steps {
-					if got := scripts.Step(t, rdb, sender, s.op); !scripts.Same(got, s.reply) {
+					if got := scripts.Step(t, rdb, sender, s.op); !scripts.ReplyMatches(got, s.reply) {
 						t.Errorf("step %d: got reply %q, want %q", i+1, got, s.reply)
 					}
 					counter, holders := minutes(key), max(minutes(holders), minutes(timeouts))
@@ -177,7 +177,7 @@ func TestIdleExpiryDoesNotChangeWhatFailsWhenOutOfMemory(t *testing.T) {
 		{d.Renew(key, a1, time.Minute), "1 60000", ""},
 		{d.Release(key, a1, 0, "PUBLISH"), "1 0", ""},
 	} {
-		if got := scripts.Run(sender, s.op.(script.Op)); !scripts.Same(got, s.reply) {
+		if got := scripts.Run(sender, s.op.(script.Op)); !scripts.ReplyMatches(got, s.reply) {
 			t.Errorf("step %d: got reply %q, want %q", i+1, got, s.reply)
 		}
 	}

@@ -197,7 +197,7 @@ func TestScriptsReturnAndStoreTheExpectedValues(t *testing.T) {
 				sender := scripts.Open(t, rdb, Verbs()...)
 				for i, s := range steps {
 					reply := scripts.Step(t, rdb, sender, s.op)
-					if !scripts.Same(reply, s.reply) {
+					if !scripts.ReplyMatches(reply, s.reply) {
 						t.Errorf("step %d: got reply %q, want %q", i+1, reply, s.reply)
 					}
 					if got := state(t, rdb); got != s.state {
@@ -337,7 +337,7 @@ func TestOutOfMemoryFailsAcquiresButNotRenewalsOrReleases(t *testing.T) {
 		{releaseOp(a1), "1 0", ""},
 		{withIDs(3).Release("licenses", a, 0, "PUBLISH"), "1 0", ""},
 	} {
-		if reply := scripts.Run(sender, s.op.(script.Op)); !scripts.Same(reply, s.reply) {
+		if reply := scripts.Run(sender, s.op.(script.Op)); !scripts.ReplyMatches(reply, s.reply) {
 			t.Errorf("step %d: got reply %q, want %q", i+1, reply, s.reply)
 		}
 	}

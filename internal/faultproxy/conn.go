@@ -149,7 +149,7 @@ func (c *conn) decide(words []string) (command Command, d Decision, ok bool) {
 		return command, d, false
 	}
 	p.seen[name]++
-	command = Command{Name: name, Args: words[1:], Conn: c.number, N: p.seen[name], Copy: p.recent.add(words)}
+	command = Command{Name: name, Args: words[1:], Conn: c.number, N: p.seen[name], Duplicate: p.recent.add(words)}
 	return command, p.rules.decisionFor(command), true
 }
 

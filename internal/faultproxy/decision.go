@@ -11,11 +11,11 @@ import (
 
 // A Command is one request of a client.
 type Command struct {
-	Name string   // in upper case: "EVALSHA"
-	Args []string // the arguments after the name
-	Conn int      // its connection, counted from 1
-	N    int      // its position among this proxy's commands of that name, from 1
-	Copy bool     // it is a duplicate of one of this proxy's last 64 commands
+	Name      string   // in upper case: "EVALSHA"
+	Args      []string // the arguments after the name
+	Conn      int      // its connection, counted from 1
+	N         int      // its position among this proxy's commands of that name, from 1
+	Duplicate bool     // it is a duplicate of one of this proxy's last 64 commands
 }
 
 // Runs reports whether the command contains an operation with that verb, such as
@@ -121,7 +121,7 @@ func (r *rules) decisionFor(c Command) Decision {
 		if rule.n == c.N {
 			return rule.decision
 		}
-		if rule.n == 0 && !c.Copy {
+		if rule.n == 0 && !c.Duplicate {
 			r.oneShot = slices.Delete(r.oneShot, i, i+1)
 			return rule.decision
 		}

@@ -66,7 +66,7 @@ func newFixture(t *testing.T, watchdogTimeout time.Duration) *fixture {
 		}
 		lockAndUnlock()
 		if major, _ := server.Version(); l == f.ours && major >= 7 {
-			scripts.UntilRestored(t, f.proxyClient, lockAndUnlock)
+			scripts.WarmUpRestore(t, f.proxyClient, lockAndUnlock)
 		}
 	}
 	f.monitor = server.Monitor(t)

@@ -5,9 +5,9 @@ import (
 	"strconv"
 )
 
-// AtOnce sets the default of -parallel to n. Tests with servers mostly wait, so n may
+// SetDefaultParallelism sets the default of -parallel to n. Tests with servers mostly wait, so n may
 // exceed the number of cores. Call it from TestMain.
-func AtOnce(n int) {
+func SetDefaultParallelism(n int) {
 	flag.Parse()
 	given := false
 	flag.Visit(func(f *flag.Flag) { given = given || f.Name == "test.parallel" })

@@ -16,7 +16,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	AtOnce(8)
+	SetDefaultParallelism(8)
 	goleak.VerifyTestMain(m)
 }
 

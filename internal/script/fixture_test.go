@@ -14,7 +14,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	redistest.AtOnce(8)
+	redistest.SetDefaultParallelism(8)
 	goleak.VerifyTestMain(m)
 }
 

@@ -33,8 +33,8 @@ func TestATimeoutOnABusyLockReturnsErrNotAcquired(t *testing.T) {
 	fixture.ForEachKind(t, func(s *fixture.ThreeServers) {
 		h := s.Acquire(s.Other)
 		for _, d := range []time.Duration{100 * time.Millisecond, 12 * time.Second} {
-			wantLockOutcome(s, "the deadline passes", fixture.Outcome{NotAcquired: true, Late: true}, deadlineAfter(d))
-			wantLockOutcome(s, "canceled", fixture.Outcome{Cancelled: true}, canceledAfter(d))
+			wantLockOutcome(s, "the deadline passes", fixture.Outcome{NotAcquired: true, DeadlineExceeded: true}, deadlineAfter(d))
+			wantLockOutcome(s, "canceled", fixture.Outcome{Canceled: true}, canceledAfter(d))
 			wantLockOutcome(s, "the wait times out", fixture.Outcome{NotAcquired: true}, noDeadline, holdfast.WithWait(d))
 		}
 		wantLockOutcome(s, "a single attempt", fixture.Outcome{NotAcquired: true}, noDeadline, holdfast.WithWait(0))
@@ -48,8 +48,8 @@ func TestATimeoutWithoutAReplyReturnsErrUnavailable(t *testing.T) {
 	fixture.ForEachKind(t, func(s *fixture.ThreeServers) {
 		s.DropScripts(true)
 		for _, d := range []time.Duration{100 * time.Millisecond, 12 * time.Second} {
-			wantLockOutcome(s, "the deadline passes", fixture.Outcome{Unavailable: true, Late: true}, deadlineAfter(d))
-			wantLockOutcome(s, "canceled", fixture.Outcome{Cancelled: true}, canceledAfter(d))
+			wantLockOutcome(s, "the deadline passes", fixture.Outcome{Unavailable: true, DeadlineExceeded: true}, deadlineAfter(d))
+			wantLockOutcome(s, "canceled", fixture.Outcome{Canceled: true}, canceledAfter(d))
 			wantLockOutcome(s, "the wait times out", fixture.Outcome{Unavailable: true}, noDeadline, holdfast.WithWait(d))
 		}
 		wantLockOutcome(s, "a single attempt", fixture.Outcome{Unavailable: true}, noDeadline, holdfast.WithWait(0))
@@ -64,10 +64,10 @@ func TestOnlyARecentBusyReplyYieldsErrNotAcquired(t *testing.T) {
 		s.Acquire(s.Other, holdfast.WithLease(time.Hour))
 		dropScriptsSoon := func() { time.AfterFunc(400*time.Millisecond, func() { s.DropScripts(true) }) }
 		dropScriptsSoon()
-		wantLockOutcome(s, "100 ms later", fixture.Outcome{NotAcquired: true, Late: true}, deadlineAfter(500*time.Millisecond))
+		wantLockOutcome(s, "100 ms later", fixture.Outcome{NotAcquired: true, DeadlineExceeded: true}, deadlineAfter(500*time.Millisecond))
 		s.DropScripts(false)
 		dropScriptsSoon()
-		wantLockOutcome(s, "a minute later", fixture.Outcome{Unavailable: true, Late: true}, deadlineAfter(time.Minute))
+		wantLockOutcome(s, "a minute later", fixture.Outcome{Unavailable: true, DeadlineExceeded: true}, deadlineAfter(time.Minute))
 	})
 }
 
@@ -87,10 +87,10 @@ func TestEveryOperationReturnsErrUnavailableWithoutAReply(t *testing.T) {
 			"a reentry":    func(ctx context.Context) error { _, err := s.Lock.Lock(h.Context(ctx)); return err },
 		} {
 			ctx, cancel := deadlineAfter(100 * time.Millisecond)()
-			fixture.WantOutcome(s, op, call(ctx), fixture.Outcome{Unavailable: true, Late: true})
+			fixture.WantOutcome(s, op, call(ctx), fixture.Outcome{Unavailable: true, DeadlineExceeded: true})
 			cancel()
 			ctx, cancel = canceledAfter(100 * time.Millisecond)()
-			fixture.WantOutcome(s, op+", canceled", call(ctx), fixture.Outcome{Cancelled: true})
+			fixture.WantOutcome(s, op+", canceled", call(ctx), fixture.Outcome{Canceled: true})
 			cancel()
 			if op != "Extend" && op != "a reentry" { // these retry for as long as the hold lasts
 				fixture.WantOutcome(s, op+" without a limit", call(context.Background()), fixture.Outcome{Unavailable: true})

@@ -62,8 +62,8 @@ func TestARefusedConnectionYieldsErrUnavailableAndTheNetworkError(t *testing.T) 
 					want fixture.Outcome
 				}{
 					{noDeadline, 1500 * time.Millisecond, fixture.Outcome{Unavailable: true}},
-					{deadlineAfter(1500 * time.Millisecond), time.Hour, fixture.Outcome{Unavailable: true, Late: true}},
-					{canceledAfter(1500 * time.Millisecond), time.Hour, fixture.Outcome{Cancelled: true}},
+					{deadlineAfter(1500 * time.Millisecond), time.Hour, fixture.Outcome{Unavailable: true, DeadlineExceeded: true}},
+					{canceledAfter(1500 * time.Millisecond), time.Hour, fixture.Outcome{Canceled: true}},
 				} {
 					ctx, cancel := end.ctx()
 					start := time.Now()

@@ -24,7 +24,7 @@ func TestMain(m *testing.M) {
 		runWorker(config)
 		return
 	}
-	redistest.AtOnce(16) // the tests mostly wait for the detector
+	redistest.SetDefaultParallelism(16) // the tests mostly wait for the detector
 	if *duration == 0 && !testing.Short() {
 		*duration = 30 * time.Second
 	}

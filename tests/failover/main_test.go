@@ -10,7 +10,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	redistest.AtOnce(16)
+	redistest.SetDefaultParallelism(16)
 	logging.Disable() // go-redis logs every failed dial
 	leakcheck.Main(m)
 }

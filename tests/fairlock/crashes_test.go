@@ -47,7 +47,7 @@ func TestACrashedHeadCostsItsWaiterLease(t *testing.T) {
 			time.Sleep(42 * time.Second)
 			crash := time.Now()
 			for _, w := range dead {
-				w.link.Deaf.Store(true)
+				w.link.DropScripts.Store(true)
 			}
 			unlock(v, h)
 			last := crash
@@ -66,7 +66,7 @@ func TestACrashedHeadCostsItsWaiterLease(t *testing.T) {
 			unlock(v, live.hold)
 			var recovered sync.WaitGroup
 			for _, w := range dead {
-				w.link.Deaf.Store(false) // the waiter rejoins the queue
+				w.link.DropScripts.Store(false) // the waiter rejoins the queue
 				recovered.Go(func() {
 					<-w.done
 					unlock(v, w.hold)

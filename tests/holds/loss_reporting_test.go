@@ -156,7 +156,7 @@ func TestAnUnwatchedHoldThatEndsEarlyIsReported(t *testing.T) {
 				f := newLossFixture(v)
 				_, err := f.clients[0].ReadWriteLock("orders").ReadLock().TryLock(v.Context(), 0, lease)
 				fixture.WantError(v.T, "TryLock", err, nil)
-				f.links[0].Deaf.Store(true)
+				f.links[0].DropScripts.Store(true)
 				time.Sleep(time.Minute)
 				f.wantLosses("after the trust window", 1)
 			})

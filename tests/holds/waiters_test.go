@@ -17,7 +17,7 @@ func TestAWaiterAcquiresAsSoonAsADeadHoldersLeaseExpires(t *testing.T) {
 		start := time.Now()
 		holder := v.NewLink()
 		v.MustLock(holder, holdfast.WithLease(25*time.Second))
-		holder.Mute.Store(true) // as if the holder had died
+		holder.DropAll.Store(true) // as if the holder had died
 		v.MustLock(v.NewLink())
 		if took := time.Since(start); took < 25*time.Second || took > 25*time.Second+100*time.Millisecond {
 			v.Errorf("acquired after %v, want 25s to 25.1s", took)
@@ -75,7 +75,7 @@ func TestCallsReturnByTheirDeadlinesIfRedisIsUnresponsive(t *testing.T) {
 		l := v.NewLink()
 		orders := l.Client.RLock("orders")
 		h := v.MustLock(l)
-		l.Mute.Store(true)
+		l.DropAll.Store(true)
 		for _, wait := range []time.Duration{time.Millisecond, 200 * time.Millisecond, 20 * time.Second} {
 			start := time.Now()
 			_, err := l.Client.RLock("other").TryLock(context.Background(), wait, 0)

@@ -42,7 +42,7 @@ func TestAHoldIsLostWhenItsTrustWindowPasses(t *testing.T) {
 		l := v.NewLink()
 		start := time.Now()
 		h := v.MustLock(l)
-		l.Mute.Store(true)
+		l.DropAll.Store(true)
 		ctx := h.Context(context.Background())
 		<-ctx.Done()
 		if got, want := time.Since(start), 30*time.Second-300*time.Millisecond; got != want {
@@ -60,10 +60,10 @@ func TestTheTrustWindowStartsWhenARenewalIsSent(t *testing.T) {
 		l := v.NewLink()
 		h := v.MustLock(l)
 		time.Sleep(5 * time.Second)
-		l.Slow.Store(int64(2 * time.Second))
-		l.Last.Store(true) // the renewal is the last command that reaches the server
+		l.ReplyDelay.Store(int64(2 * time.Second))
+		l.DropAfterNext.Store(true) // the renewal is the last command that reaches the server
 		<-h.Done()
-		sent := l.LastAt.Load().(time.Time)
+		sent := l.LastWrite.Load().(time.Time)
 		if got, want := time.Since(sent), 30*time.Second-300*time.Millisecond; got != want {
 			v.Errorf("lost %v after the renewal was sent, want %v", got, want)
 		}
@@ -76,9 +76,9 @@ func TestAHoldSurvivesOutagesShorterThanItsTrustWindow(t *testing.T) {
 		h := v.MustLock(l)
 		for range 20 {
 			time.Sleep(11 * time.Second)
-			l.Mute.Store(true)
+			l.DropAll.Store(true)
 			time.Sleep(10 * time.Second)
-			l.Mute.Store(false)
+			l.DropAll.Store(false)
 			time.Sleep(20 * time.Second)
 			if err := h.Err(); err != nil {
 				v.Fatalf("the hold: %v", err)

@@ -32,7 +32,7 @@ func TestAGroupThatIsNotAcquiredNamesTheBusyMembers(t *testing.T) {
 					ctx, cancel := context.WithTimeout(s.Context(), call.timeout)
 					_, err := s.Lock.Lock(ctx, call.opts...)
 					cancel()
-					fixture.WantOutcome(s, name, err, fixture.Outcome{NotAcquired: true, Late: name == "deadline"})
+					fixture.WantOutcome(s, name, err, fixture.Outcome{NotAcquired: true, DeadlineExceeded: name == "deadline"})
 					if text := err.Error(); strings.Count(text, `member "orders" on `) != busyMembers || strings.Contains(text, `member "orders:2"`) {
 						s.Errorf("%s: got %q, want it to name the %d busy members", name, text, busyMembers)
 					}

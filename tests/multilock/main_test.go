@@ -10,7 +10,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	redistest.AtOnce(4)
+	redistest.SetDefaultParallelism(4)
 	logging.Disable() // go-redis logs every failed dial, and these tests cause many
 	leakcheck.Main(m)
 }

@@ -15,7 +15,7 @@ func TestALeaseThatExpiresAfterAMemberMissedExtendIsNotLoggedAsLost(t *testing.T
 	fixture.WithKind(t, "red", func(s *fixture.ThreeServers) {
 		h := s.Acquire(s.Lock, holdfast.WithLease(10*time.Second))
 		time.Sleep(time.Second) // the third member joins
-		s.Links[2].Deaf.Store(true)
+		s.Links[2].DropScripts.Store(true)
 		fixture.WantError(s.T, "Extend", h.Extend(s.Context(), 20*time.Second), nil)
 		time.Sleep(time.Minute)
 		fixture.WantError(s.T, "Err", h.Err(), holdfast.ErrLost)

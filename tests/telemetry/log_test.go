@@ -142,7 +142,7 @@ func TestWaitersDoNotFloodTheLog(t *testing.T) {
 	fixture.InBubble(t, func(v *fixture.Bubble) {
 		s := &fixture.ThreeServers{T: v.T}
 		l := v.NewLink(holdfast.WithLogger(s.Logs.Logger()))
-		l.Deaf.Store(true)
+		l.DropScripts.Store(true)
 		const n = 1000
 		var callers sync.WaitGroup
 		for i := range n {

@@ -27,7 +27,7 @@ type scenario struct {
 }
 
 func TestMain(m *testing.M) {
-	redistest.AtOnce(8) // the scenarios mostly wait for leases to expire
+	redistest.SetDefaultParallelism(8) // the scenarios mostly wait for leases to expire
 	m.Run()
 }
 

@@ -30,7 +30,7 @@ type lockResult struct {
 // newLocalQueue returns an empty queue, and a hold whose handoff window has passed.
 func newLocalQueue(v *fixture.Bubble, opts ...holdfast.Option) (*localQueue, holdfast.Hold) {
 	l := v.NewLink(opts...)
-	l.Far.Store(int64(roundTrip))
+	l.ScriptDelay.Store(int64(roundTrip))
 	h := v.MustLock(l)
 	time.Sleep(time.Second)
 	return &localQueue{v, l, make(chan lockResult, 10)}, h

@@ -111,7 +111,7 @@ func TestAHandoffDoesNotExtendTheTrustWindow(t *testing.T) {
 	fixture.InBubble(t, func(v *fixture.Bubble) {
 		q, a := newContendedQueue(v, context.Background())
 		sent := time.Now().Add(-roundTrip) // at the latest
-		q.link.Mute.Store(true)
+		q.link.DropAll.Store(true)
 		time.Sleep(800 * time.Microsecond)
 		b := q.mustHandOff(a)
 		<-b.Done()
@@ -143,7 +143,7 @@ func TestHoldsThatCannotBeInheritedAreReleasedInRedis(t *testing.T) {
 				q.join(context.Background(), test.next...)
 				q.unlock(h)
 				h = q.next()
-				q.link.Far.Store(0) // so that the window does not pass
+				q.link.ScriptDelay.Store(0) // so that the window does not pass
 				if test.prepare != nil {
 					h = test.prepare(q, h)
 				}
@@ -153,7 +153,7 @@ func TestHoldsThatCannotBeInheritedAreReleasedInRedis(t *testing.T) {
 				if h.Owner() == owner || h.Err() != nil {
 					v.Errorf("got owner %s and error %v, want an open hold with a new owner", h.Owner(), h.Err())
 				}
-				q.link.Far.Store(int64(roundTrip))
+				q.link.ScriptDelay.Store(int64(roundTrip))
 				q.unlock(h)
 				time.Sleep(time.Minute)
 				q.wantFree()
@@ -188,13 +188,13 @@ func extendLease(q *localQueue, h holdfast.Hold) holdfast.Hold {
 // abandonReentry makes a reentrant acquire that times out without a reply, and returns h.
 // The client then rolls the hold count back in the background.
 func abandonReentry(q *localQueue, h holdfast.Hold) holdfast.Hold {
-	q.link.Mute.Store(true)
+	q.link.DropAll.Store(true)
 	ctx, cancel := context.WithTimeout(h.Context(context.Background()), roundTrip/10)
 	defer cancel()
 	if _, err := q.link.Client.RLock("orders").Lock(ctx); !errors.Is(err, context.DeadlineExceeded) {
 		q.Fatalf("the reentrant Lock: got %v, want DeadlineExceeded", err)
 	}
-	q.link.Mute.Store(false)
+	q.link.DropAll.Store(false)
 	return h
 }
 
@@ -212,7 +212,7 @@ func TestThereIsNoHandoffBetweenAFairAndAPlainLock(t *testing.T) {
 		q.join(context.Background())
 		q.start(context.Background(), fair)
 		time.Sleep(time.Second)
-		l.Far.Store(int64(roundTrip))
+		l.ScriptDelay.Store(int64(roundTrip))
 		q.unlock(first)
 		second := q.next() // the two types are not ordered
 		q.unlock(second)
@@ -299,7 +299,7 @@ func TestALockIsNotHandedOffWhileAnInnerReleaseIsPending(t *testing.T) {
 	fixture.InBubble(t, func(v *fixture.Bubble) {
 		tracer := &hookTracerProvider{}
 		q, outer := newContendedQueue(v, context.Background(), holdfast.WithTracerProvider(tracer))
-		q.link.Far.Store(0)
+		q.link.ScriptDelay.Store(0)
 		inner, err := q.link.Client.RLock("orders").Lock(outer.Context(context.Background()))
 		if err != nil {
 			v.Fatal(err)

@@ -49,10 +49,10 @@ func Step(t *testing.T, rdb *redis.Client, sender *script.Sender, step any) stri
 	return ""
 }
 
-// Same reports whether a reply matches want. An error only has to start with want. A
+// ReplyMatches reports whether a reply matches want. An error only has to start with want. A
 // number of 1000 or more is treated as a TTL in milliseconds, and may be up to 5 s lower
 // on a busy machine.
-func Same(got, want string) bool {
+func ReplyMatches(got, want string) bool {
 	if strings.HasPrefix(want, "ERR") || strings.HasPrefix(want, "OOM") {
 		return strings.HasPrefix(got, want)
 	}
@@ -63,8 +63,8 @@ func Same(got, want string) bool {
 	})
 }
 
-// UntilRestored calls lockAndUnlock until the client acquires free locks with RESTORE.
-func UntilRestored(t testing.TB, rdb redis.UniversalClient, lockAndUnlock func()) {
+// WarmUpRestore calls lockAndUnlock until the client acquires free locks with RESTORE.
+func WarmUpRestore(t testing.TB, rdb redis.UniversalClient, lockAndUnlock func()) {
 	t.Helper()
 	for start := time.Now(); time.Since(start) < 30*time.Second; lockAndUnlock() {
 		stats, err := rdb.Info(t.Context(), "commandstats").Result()

@@ -132,7 +132,7 @@ func Main(m *testing.M, run func(args []string) int) {
 	}
 	_ = os.Setenv(AsCommand, "child") // for demo workers that a test starts in this process
 	connection.DisableRedisLog()
-	redistest.AtOnce(8)
+	redistest.SetDefaultParallelism(8)
 	// Under nohup or as a script's background job, the command would inherit ignored
 	// signals. A signal that has a handler is reset to its default action instead.
 	for _, sig := range []os.Signal{syscall.SIGINT, syscall.SIGHUP} {
