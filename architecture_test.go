@@ -16,19 +16,19 @@ import (
 
 const module = "github.com/holdfast-go/holdfast"
 
-// layers are the packages of the library, the lowest first: each may import only what lies below its own layer. A new package
-// gets its layer here first.
+// layers maps each package of the library to its layer, where 0 is the lowest. A package
+// may import only packages in lower layers. Add every new package here.
 var layers = map[string]int{}
 
 func init() {
 	for layer, packages := range [][]string{
 		{"locking", "internal/script", "internal/keys", "internal/waitline", "internal/callsite", "internal/waitgraph", "tracing"},
 		{"pubsub", "watchdog", "internal/advisory"},
-		{"internal/backend"},  // what the locks of one client share
-		{"internal/holding"},  // who has a lock, and how it ends
-		{"internal/presence"}, // what people on call see of a client
-		{"internal/engine"},   // one call of Lock on its way
-		{"internal/group"},    // several locks as one
+		{"internal/backend"},  // state shared by the locks of one client
+		{"internal/holding"},  // owners and the lifecycle of holds
+		{"internal/presence"}, // client info for operators
+		{"internal/engine"},   // the acquire loop
+		{"internal/group"},    // holds that consist of several locks
 		{"internal/quorum"},
 		{"rlock", "fairlock", "fencedlock", "rwlock", "semaphore", "latch", "redlock", "multilock"},
 		{""}, // package holdfast
@@ -40,33 +40,34 @@ func init() {
 	}
 }
 
-// sideways are the imports within a layer that are meant.
+// sideways lists the permitted imports within a layer.
 var sideways = map[string]string{
-	"internal/waitline": "internal/callsite", // where each waiter was called
-	"fairlock":          "rlock",             // a plain lock with a queue before it: what a hold does is the same
+	"internal/waitline": "internal/callsite", // it records each waiter's call site
+	"fairlock":          "rlock",             // a plain lock with a queue
 	"fencedlock":        "rlock",             // a plain lock with a token
 	"rwlock":            "rlock",             // a writer is renewed as the owner of a plain lock
 	"multilock":         "redlock",           // a quorum lock can be a member
 	"internal/script":   "internal/keys",     // it splits calls by slot
-	"tracing":           "locking",           // it tells the contract's errors apart
+	"tracing":           "locking",           // it classifies that package's errors
 }
 
-// users are the folders that stand on the library, and enter through the root like anyone else. It does not use those
-// under internal, but its tests do, and its command.
+// users lists the directories that use the library but are not part of it, and so have no
+// layer. Those under internal support the tests and the CLI.
 var users = []string{"cmd", "examples", "docs", "interop", "bench", "soak", "tests", "internal/redistest", "internal/faultproxy", "internal/inspect"}
 
-// libraries are the modules that the library may stand on.
+// libraries lists the modules that the library may import.
 var libraries = []string{
 	"github.com/redis/go-redis/v9", "github.com/google/uuid", "github.com/cenkalti/backoff/v4", "go.opentelemetry.io/otel",
 }
 
-// forTests are the modules that only tests, examples, holdfasttest and the demo stand on. Programs that import the
-// library do not build them, but find them in their module graph.
+// forTests lists the modules that only tests, examples, holdfasttest and the demo import.
+// Programs that use the library do not build them, but have them in their module graph.
 var forTests = []string{miniredisModule, "go.uber.org/goleak", "pgregory.net/rapid"}
 
 const miniredisModule = "github.com/alicebob/miniredis/v2"
 
-// Whoever imports the library gets all that its go.mod names, at least in these versions.
+// go.mod directly requires only the modules listed above, because every program that
+// imports the library inherits its requirements. It has no replace directives.
 func TestRequiredModules(t *testing.T) {
 	out, err := exec.Command("go", "mod", "edit", "-json").Output()
 	if err != nil {
@@ -84,14 +85,16 @@ func TestRequiredModules(t *testing.T) {
 	}
 	for _, required := range mod.Require {
 		if !required.Indirect && !fromLibrary(required.Path) && !slices.Contains(forTests, required.Path) {
-			t.Errorf("go.mod requires %s: what only tests need goes into the module tests/", required.Path)
+			t.Errorf("go.mod requires %s; move test-only dependencies to the module in tests/", required.Path)
 		}
 	}
 	if len(mod.Replace) > 0 {
-		t.Error("go.mod replaces modules: then go install refuses the command")
+		t.Error("go.mod: got replace directives, want none, because go install rejects them")
 	}
 }
 
+// Every package of the library has a layer, and imports only lower layers, the exceptions
+// in sideways, and the permitted modules.
 func TestImportsOnlyGoDown(t *testing.T) {
 	seen := map[string]bool{}
 	err := fs.WalkDir(os.DirFS("."), ".", func(file string, d fs.DirEntry, err error) error {
@@ -174,7 +177,7 @@ func checkImport(t *testing.T, file, pkg string, layer int, imported string) {
 			return
 		}
 		if strings.Contains(strings.Split(imported, "/")[0], ".") && !fromLibrary(imported) {
-			t.Errorf("%s imports %s, which is none of the library's dependencies", file, imported)
+			t.Errorf("%s imports %s, which is not a permitted dependency", file, imported)
 		}
 		return
 	}

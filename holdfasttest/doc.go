@@ -18,8 +18,8 @@
 // line that acquired it. Goroutines that stop when t.Context is canceled get about a
 // second to unlock.
 //
-//   - A hold that was lost, force-unlocked or given away is not a leak, nor is a lock that [Busy] or a
-//     minimum hold time keeps locked.
+//   - A hold that was lost, force-unlocked or given away is not a leak, nor is a lock
+//     that [Busy] or a minimum hold time keeps locked.
 //   - A hold with a fixed lease is a leak until the lease expires. If the code never
 //     unlocks it on purpose, call [Lose] at the end of the test.
 //   - Closing the client hides nothing. Holds that Close ended must still be unlocked.

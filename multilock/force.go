@@ -13,15 +13,15 @@ import (
 	"github.com/holdfast-go/holdfast/redlock"
 )
 
-// ForceUnlock releases all members, whoever holds them, and reports whether any was held.
-// It tries every member and joins the errors, so it can return true together with an
-// error.
+// ForceUnlock releases all members regardless of their owners, and reports whether any
+// was held. It tries every member and joins the errors, so it can return true together
+// with an error.
 //
 // Members in one batch are released atomically. If there are several batches or any
 // quorum locks, ForceUnlock first reads each member's owner and then releases the member
 // only from that owner, so that a delayed command cannot take it from the next holder.
 // Where the ACL does not permit reading the owner, and for a read lock, the member is
-// released whoever holds it.
+// released regardless of its owner.
 func (l *Multi) ForceUnlock(ctx context.Context) (bool, error) {
 	if err := l.group.CheckConfig("force-unlock"); err != nil {
 		return false, err

@@ -450,9 +450,9 @@ func (l *Multi) HoldCount(ctx context.Context) (int, error) {
 	return slices.Min(counts), nil
 }
 
-// RemainingTTL returns the shortest TTL among the members, whoever holds them. It returns
-// an error if any member cannot be queried, and one that wraps [locking.ErrNotHeld] if
-// any member is free.
+// RemainingTTL returns the shortest TTL among the members, regardless of their owners. It
+// returns an error if any member cannot be queried, and one that wraps
+// [locking.ErrNotHeld] if any member is free.
 func (l *Multi) RemainingTTL(ctx context.Context) (time.Duration, error) {
 	ttls, err := queryAll(l.group, "look at", func(m locking.Lock) (time.Duration, error) { return m.RemainingTTL(ctx) })
 	if err != nil {

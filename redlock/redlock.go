@@ -85,11 +85,11 @@ func (l *Lock) acquire(ctx context.Context, site callsite.Site, opts []locking.A
 
 func (l *Lock) majority() int { return quorum.Majority(len(l.group.Locks)) }
 
-// ForceUnlock releases the members on all servers that reply, whoever holds them, and
-// reports whether any was held. It first reads each member's owner and then releases the
-// member only from that owner, so that a delayed command cannot take it from the next
-// holder. Where the ACL does not permit reading the owner, the member is released whoever
-// holds it.
+// ForceUnlock releases the members on all servers that reply, regardless of their owners,
+// and reports whether any was held. It first reads each member's owner and then releases
+// the member only from that owner, so that a delayed command cannot take it from the next
+// holder. Where the ACL does not permit reading the owner, the member is released
+// unconditionally.
 //
 // It returns an error unless a majority replies. Each of the two steps waits at most 500
 // ms for an unresponsive minority.
@@ -171,8 +171,8 @@ func (l *Lock) HoldCount(ctx context.Context) (int, error) {
 }
 
 // RemainingTTL returns how long a majority of the members stays locked without a renewal,
-// whoever holds them. It returns an error unless a majority replies, and one that wraps
-// [locking.ErrNotHeld] if no majority is known to be locked.
+// regardless of their owners. It returns an error unless a majority replies, and one that
+// wraps [locking.ErrNotHeld] if no majority is known to be locked.
 func (l *Lock) RemainingTTL(ctx context.Context) (time.Duration, error) {
 	ttls, err := queryMajority(l, "look at", func(m *engine.Lock) (time.Duration, error) {
 		ttl, err := m.RemainingTTL(ctx)

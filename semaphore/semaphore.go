@@ -47,7 +47,7 @@ func (s *Semaphore) Name() string { return s.inner().name }
 // By default, Acquire waits without a time limit and the watchdog renews the hold until
 // Unlock. It supports WithWait, WithLease and WithMaxHold. Waiters are served in
 // approximately FIFO order, so smaller requests cannot starve a large one. A request that
-// exceeds the semaphore's size blocks nobody.
+// exceeds the semaphore's size blocks no other waiter.
 //
 // After an error, the caller holds no permits. The errors are:
 //

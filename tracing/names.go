@@ -89,7 +89,7 @@ const (
 	Unlocked = "unlocked" // Unlock was called
 	Lost     = "lost"     // the hold can no longer be trusted
 	Closed   = "closed"   // the client was closed
-	Expired  = "expired"  // a fixed lease ran out while nothing relied on the hold
+	Expired  = "expired"  // a fixed lease expired while nothing relied on the hold
 )
 
 // Outcomes of latch.wait, in addition to [Cancelled], [Closed] and [Error].

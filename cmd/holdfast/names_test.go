@@ -11,6 +11,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
+// ls, show and unlock accept a name in the escaped form that ls prints. run needs
+// --escaped for that; without the flag, it locks the literal name and prints a hint.
 func TestPrintedNamesWorkAsInput(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -71,11 +73,12 @@ func TestAnAmbiguousNameNeedsTheEscapedFlag(t *testing.T) {
 		want(t, c.args, status, c.status, stdout+stderr, c.output)
 		got := fmt.Sprint(s.Do(t.Context(), "EXISTS", literal).Val(), s.Do(t.Context(), "EXISTS", tab).Val())
 		if got != c.held {
-			t.Errorf("%s: got locks %s, want %s", c.args, got, c.held)
+			t.Errorf("%s: EXISTS of the literal name and the one with a tab: got %s, want %s", c.args, got, c.held)
 		}
 	}
 }
 
+// A name or prefix that looks mistyped causes a warning, but the command still succeeds.
 func TestLikelyMistakesInNamesAreReported(t *testing.T) {
 	t.Parallel()
 	url := "redis://" + redistest.Start(t).Addr()

@@ -17,6 +17,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
+// A semaphore with two permits admits two jobs. A third is refused with -n, and otherwise
+// starts when a permit is released. If the semaphore is deleted, run reports the loss.
 func TestRunLimitsConcurrentJobs(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -38,6 +40,8 @@ func TestRunLimitsConcurrentJobs(t *testing.T) {
 	want(t, "a lost permit", waiter.Status(redistest.HangTimeout), cli.ExitLost, waiter.Stderr.String())
 }
 
+// Missing, invalid or conflicting semaphore flags are usage errors and create no key. A
+// name that belongs to a lock is refused too.
 func TestRunRefusesInvalidSemaphores(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)

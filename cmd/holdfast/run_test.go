@@ -26,6 +26,9 @@ func runScript(t *testing.T, s *redistest.Server, script string, flags ...string
 	return clitest.Start(t, append(args, "--", "sh", "-c", script)...)
 }
 
+// As in a shell, the status is 128+n after signal n, and 126 or 127 if the command cannot
+// start. The cases also cover the command's environment and invalid flags. The lock is
+// free afterwards.
 func TestRunExitsWithTheStatusOfTheCommand(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -137,7 +140,8 @@ func isRunning(pid int) bool {
 	return syscall.Kill(pid, 0) == nil && !strings.Contains(string(stat), ") Z ")
 }
 
-// If run stops the command, it exits with 76 regardless of the command's own status.
+// Redis is paused, so the lock is lost and run stops the command. run then exits with
+// cli.ExitLost, although the command exits with 0.
 func TestRunReportsALossEvenIfTheCommandExitsCleanly(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -326,7 +330,8 @@ func TestRunKeepsIgnoredSignalsIgnored(t *testing.T) {
 	}
 }
 
-// The environment of the command is as the help describes it.
+// With two fenced locks, HOLDFAST_LOCK and HOLDFAST_TOKEN have two values each, and
+// HOLDFAST_OWNER has one, as the help states.
 func TestRunWithTwoLocksExportsTwoTokensAndOneOwner(t *testing.T) {
 	t.Parallel()
 	status, out, stderr := runCLI(t, "redis://"+redistest.Start(t).Addr(), "run", "orders", "stock", "--kind", "fenced", "--", "sh", "-c", `for v in "$HOLDFAST_LOCK" "$HOLDFAST_OWNER" "$HOLDFAST_TOKEN"; do echo $v | wc -w; done`)

@@ -62,8 +62,8 @@ func TestShowDoesNotScanWithoutWaiters(t *testing.T) {
 	}
 }
 
-// Without client info, as for Redisson or an older client, show prints what the owner
-// reveals.
+// Without client info, as for Redisson or an older client, show and ls identify the
+// holder from the owner ID alone, and unlock still releases the lock.
 func TestCommandsWorkWithoutClientInfo(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -126,6 +126,7 @@ func TestCommandsExplainAReservedFairLock(t *testing.T) {
 	status, out, stderr = runCLI(t, url, "show", "over")
 	want(t, "show of an expired queue", status, cli.ExitFree, out+stderr, "over  free\n")
 
+	// top must render a reserved lock, which has no holder, without panicking.
 	top := newTop(&redisConn{options: &options{}}, "*")
 	top.update(snapshot{statuses: []lockStatus{{Name: "jobs", Kind: "fair", Waiting: []waiter{{Owner: dead, KeptMS: new(int64)}}}}})
 	top.lines(80, 24)

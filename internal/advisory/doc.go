@@ -38,7 +38,7 @@
 // learns of releases by any client, and it knows when the holder's lease ends. A new head
 // first waits for [HeadDelay], because in a fast queue its turn comes sooner than that.
 //
-// While no waiter fits into the free capacity, a dead one delays nobody. Waiters then
+// While no waiter fits into the free capacity, a dead one causes no delay. Waiters then
 // rest: the head immediately, and any other one unless it has seen the lock change hands
 // since its last request (see [RestCondition]). A resting waiter checks every 5 s, and
 // only every third check writes. It listens on both channels and knows when the holder's
@@ -106,8 +106,8 @@
 // total.
 //
 // An offer that has no receiver cuts the lease to 100 ms, and goes on to the next waiter.
-// The entry is not removed at once, because its waiter may still be subscribing, or may be
-// the head of an older client, which listens only on the shared channel.
+// The entry is not removed immediately, because its waiter may still be subscribing, or
+// may be the head of an older client, which listens only on the shared channel.
 //
 // A waiter whose connections are closed, such as one in a killed process, therefore
 // delays the next one by under 200 ms. It counts as frozen instead in these cases:
@@ -127,8 +127,8 @@
 //
 // While the head is a writer that waits for readers, or a request for more permits than
 // are free, the remaining capacity is reserved for it. That could deadlock: a holder may
-// depend on a read or a permit that is queued behind the head. It cannot be told from a
-// holder that is merely slow, so reservations alternate with pauses in which any request
+// depend on a read or a permit that is queued behind the head. Such a holder looks like
+// one that is merely slow, so reservations alternate with pauses in which any request
 // that fits is admitted. The first reservation ends after the head has waited 5 s, each
 // pause lasts a quarter as long as the reservation before it, and each reservation twice
 // as long as the last. The head is served once a reservation outlasts the holds.

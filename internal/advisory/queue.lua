@@ -34,7 +34,7 @@ local exclusive = 4294967296 -- the demand of a writer or a plain lock's waiter
 local maxOffers = 16 -- waiters that may be offered a turn at the same time
 local maxScan = 500 -- entries that one step of a call visits
 -- Durations in ms. ops.go has the intervals at which waiters check their entries.
-local offerLease, graceLease = 400, 100 -- to respond to an offer; if it reached nobody
+local offerLease, graceLease = 400, 100 -- to respond to an offer; if it had no receiver
 -- A waiter with less than offerLease left may get no offer, so its check is due by then.
 local shortLease = 600 + 20 + offerLease
 local restLease, renewBelow = 21000, 7000 -- every third check of a resting entry writes
@@ -228,7 +228,7 @@ local function locate()
   readCapacity()
 end
 
--- Makes the caller try again when a holder's lease ends, which nobody publishes.
+-- Makes the caller try again when a holder's lease ends, which is not published.
 local function watchLease(delay)
   if counted and lockTTL == -2 then -- only an attempt can create the semaphore
     dueIn(action == 'check' and 0 or 5000)
@@ -257,7 +257,7 @@ local function record(stays)
   if not stays then
     return {0, length, 0, 0, headArrival, nowMicros - headArrival, counted and free > 0 and free - room('+inf') or 0}
   end
-  -- While no waiter fits, a dead one delays nobody, so none has to show that it is alive.
+  -- While no waiter fits, a dead one causes no delay, so none must show that it is alive.
   local resting = not anyFits and (head == entry or ARGV[9] == '-1' or tonumber(ARGV[9]) == headArrival)
   if not resting or not queued or (redis.call('ZSCORE', expiries, entry) or 0) - now < renewBelow then
     redis.call('ZADD', expiries, text(now + (resting and restLease or shortLease)), entry)

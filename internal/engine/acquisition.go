@@ -126,7 +126,7 @@ func (a *acquisition) traceResult(h *holding.Hold, err error) {
 	traced = true
 }
 
-// traceRecovery tells the span about the latest recovery delay of the lock's server. A
+// traceRecovery records in the span the latest recovery delay of the lock's server. A
 // caller behind others in the local wait queue spends that time without any attempt.
 func (a *acquisition) traceRecovery() {
 	if recovery := a.Confirmer.LatestRecovery(a.lock.resource.Key); recovery != nil {

@@ -46,7 +46,7 @@ type Claim struct {
 // stop waiting when waitCtx is done. The caller must call End on every claim. NewClaims
 // fails if the call is invalid for any of the locks.
 func NewClaims(ctx, waitCtx context.Context, options locking.Acquire, locks ...*Lock) ([]*Claim, error) {
-	// Allocate all claims at once.
+	// Use one allocation for all claims.
 	all, claims := make([]Claim, len(locks)), make([]*Claim, len(locks))
 	set := &claimSet{claims: all}
 	for i, l := range locks {

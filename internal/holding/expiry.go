@@ -18,7 +18,7 @@ func (o *Owner) leaseRanOut(h *Hold, now time.Time) bool {
 	return !h.renews && (o.Sharing != Shared || !now.Before(o.leasedUntil))
 }
 
-// Expire is End for a hold whose fixed lease has run out.
+// Expire is End for a hold whose fixed lease has expired.
 func (l *Lifecycle) Expire(cause error) bool {
 	if l.Err == nil {
 		l.leftToExpire = !l.inUse && l.cancelFirst == nil
@@ -26,7 +26,7 @@ func (l *Lifecycle) Expire(cause error) bool {
 	return l.End(cause)
 }
 
-// LeftToExpire reports whether the hold's lease ran out while nothing relied on the hold.
+// LeftToExpire reports whether the hold's lease expired while nothing relied on the hold.
 // Call it only after the hold has ended.
 func (l *Lifecycle) LeftToExpire() bool { return l.leftToExpire }
 

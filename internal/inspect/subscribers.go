@@ -46,7 +46,7 @@ func (r *Reader) Subscribers(ctx context.Context, locks ...Lock) ([]int, error) 
 const channelBatchSize = 1000
 
 // maxListedChannels is the number of channels above which PUBSUB CHANNELS is not used. It
-// visits all channels in one step; 100,000 of them block Redis for 20 ms or more.
+// visits all channels in one command; 100,000 of them block Redis for 20 ms or more.
 const maxListedChannels = 5000
 
 // hasTooManyChannels reports whether a server has more than maxListedChannels. A server

@@ -146,7 +146,7 @@ func (p *Presence) collectActivity(cutoff time.Time) (found activityScan) {
 }
 
 // oldestActivities selects the maxEntries oldest activities without sorting all of them
-// at once.
+// together.
 type oldestActivities struct {
 	cutoff time.Time // later activities are ignored
 	items  []holding.Activity

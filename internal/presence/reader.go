@@ -17,7 +17,7 @@ import (
 // A Reader reads client keys and the owners of locks. It implements waitgraph.Source. If
 // a method fails for some keys, it returns the other results and the first error.
 //
-// It uses scripts, so that the primary answers and oversized values stay in Redis.
+// It uses scripts, so that the primary replies and oversized values stay in Redis.
 type Reader struct {
 	Redis redis.UniversalClient
 	Key   func(name string) string // maps the name of a client key to its Redis key

@@ -41,7 +41,7 @@ func (r Reader) runAll(ctx context.Context, script *redis.Script, runs []scriptR
 	return replies
 }
 
-// pipelineSize limits how many scripts are sent at once.
+// pipelineSize limits how many scripts are sent in one pipeline.
 const pipelineSize = 500
 
 // runPipelined sends the script's source only if the server has not cached it.

@@ -5,8 +5,8 @@ import (
 	"strconv"
 )
 
-// SetDefaultParallelism sets the default of -parallel to n. Tests with servers mostly wait, so n may
-// exceed the number of cores. Call it from TestMain.
+// SetDefaultParallelism sets the default of -parallel to n. Tests with servers mostly
+// wait, so n may exceed the number of cores. Call it from TestMain.
 func SetDefaultParallelism(n int) {
 	flag.Parse()
 	given := false

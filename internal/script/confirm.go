@@ -31,8 +31,8 @@ import (
 //     A restart, promotion or flush invalidates the marker, and it starts again only when
 //     Acks replicas are online. The witness need not be atomic with the acquire: it runs
 //     later, so it detects a loss between the two, and trust begins after it.
-//   - Nobody, if the reply to the witness or to WAIT is lost, or if the client is killed.
-//     Each duplicate has its own witness and WAIT.
+//   - No holder, if the reply to the witness or to WAIT is lost, or if the client is
+//     killed. Each duplicate has its own witness and WAIT.
 //   - Redisson and older clients ignore the marker. Only a lock that the promoted replica
 //     had acknowledged excludes them.
 //

@@ -9,7 +9,7 @@ type latency struct {
 	until   time.Time // when allowed is forgotten
 }
 
-// record notes a round trip that has just been answered. A command may have to wait for
+// record notes a round trip that has just completed. A command may have to wait for
 // the work that Redis has begun and then for as much again, so twice the time is allowed.
 // A quick reply changes nothing, because a saturated server sends those too, between two
 // long batches.

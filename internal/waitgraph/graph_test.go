@@ -141,6 +141,8 @@ func TestAWalkContinuesAfterAnError(t *testing.T) {
 	}
 }
 
+// Each change removes an edge from a cycle of two clients, so the walk finds no cycle. A
+// stale report, a mismatched owner and a reader that needs a read lock create no edge.
 func TestThereIsNoEdge(t *testing.T) {
 	for name, change := range map[string]func(w *world){
 		"to a report that is too old": func(w *world) { w.change("c1", func(r *Report) { r.Age = time.Minute }) },
@@ -213,6 +215,8 @@ func TestReportsWrittenDuringTheFirstWalkConfirmNothing(t *testing.T) {
 	}
 }
 
+// If a call or an owner in a suspected cycle changes, or a walk no longer finds the
+// cycle, the earlier observation does not count toward its confirmation.
 func TestConfirmationStartsOver(t *testing.T) {
 	for name, change := range map[string]func(*world, *Confirmer){
 		"for another call": func(w *world, _ *Confirmer) { w.change("c1", func(r *Report) { r.Calls[0].ID++ }) },

@@ -1,7 +1,7 @@
-// Package dashboard_test checks the Grafana dashboard in docs/grafana.json and the alerts
-// in docs/observability.md. It records the metrics of a healthy and of a faulty workload
-// in virtual time, and evaluates every query with Prometheus's own engine. Each alert
-// must fire only for the faulty workload, and each metric must appear on a panel.
+// Package dashboard_test tests that each alert in docs/observability.md fires only for a
+// faulty workload, and that each metric appears on a panel of docs/grafana.json. It
+// records the metrics of a healthy and of a faulty workload in virtual time, and
+// evaluates every query with Prometheus's own engine.
 package dashboard_test
 
 import (

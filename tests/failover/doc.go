@@ -1,5 +1,6 @@
-// Package failover tests mutual exclusion across failovers, partitions and data loss, on
-// real servers and in real time.
+// Package failover tests that WithReplicaAcks and WithRecoveryDelay keep locks exclusive
+// across the failovers, partitions and data loss that they are documented to cover. It
+// uses real servers and real time.
 //
 // A scenario starts servers and injects a fault. A workload acquires locks before, during
 // and after it. A trial runs one scenario with one workload and one combination of

@@ -1,5 +1,6 @@
-// Package multilock tests what multi locks and quorum locks guarantee beyond the
-// conformance suite, through the public API and almost entirely in virtual time.
+// Package multilock tests that a multi lock holds all of its members or none, and that a
+// quorum lock is held only with a majority of its servers. It adds to the conformance
+// suite, uses the public API, and runs almost entirely in virtual time.
 //
 //   - multi_*: a multi lock holds all of its members or none, holds nothing while it
 //     waits, and is lost with any member.

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Two calls are admitted and one is rejected. Decided ends with the rejection, and Total
-// with the work of the last admitted call.
+// Two calls are admitted and one is rejected. The result counts both groups, and reports
+// the time to the last decision (Decided) apart from the time to the last return (Total).
 func TestABurstSeparatesAdmittedAndRejectedCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		got, err := Burst{Calls: 3, Work: time.Minute}.Run(func(caller int, work func()) error {

@@ -126,8 +126,8 @@ func (h *history) previous(sec *section) *section {
 // A worker that unlocked normally relied on the lock throughout, so any overlap with it
 // is a violation. A worker that lost its hold may be slow to leave, which is harmless if
 // it knew of the loss. What counts is the last time the library reported its hold as
-// valid. A killed worker does no more work, but nobody else may acquire its lock until
-// the lease expires. It stays in the occupancy set until then, so that an early
+// valid. A killed worker does no more work, but no other worker may acquire its lock
+// until the lease expires. It stays in the occupancy set until then, so that an early
 // acquisition is detected.
 func (h *history) classify(o overlap) verdict {
 	const rounding = 2 * time.Millisecond // Redis reports TTLs in whole milliseconds

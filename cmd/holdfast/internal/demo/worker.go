@@ -193,7 +193,7 @@ func (w *worker) report(e event) {
 	_ = writeLine(w.out, e)
 }
 
-// noLock is a locker that excludes nobody. It is used for the baseline scenario and for
+// noLock is a locker without exclusion. It is used for the baseline scenario and for
 // --without-lock.
 type noLock struct{}
 
