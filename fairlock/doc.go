@@ -81,10 +81,6 @@
 // is notified or its timer fires. Meanwhile the watchdog renews its entry, batched with
 // those of other waiters.
 //
-// A client that waits for the same lock repeatedly subscribes in advance to the channels
-// of its next few owners. Such a waiter sends only three requests: one to join the queue,
-// one to acquire the lock and one to release it.
-//
 // The reply to a renewal has the same information as the reply to a failed attempt. A
 // waiter therefore needs no polling of its own, and one that missed its notification
 // learns from the next renewal that it is its turn.

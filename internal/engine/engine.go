@@ -47,7 +47,6 @@ type Engine struct {
 	presence    *presence.Presence
 	created     time.Time // origin of the time grid in AlignRenewal
 	usedDrivers atomic.Pointer[[]Driver]
-	sparePools  sparePools
 	typeStates  sync.Map // see StateOf
 
 	defaultMaxHold   time.Duration
@@ -69,8 +68,7 @@ func New(c Config) *Engine {
 	return &Engine{
 		Client: client, presence: p, created: time.Now(),
 		defaultMaxHold: c.DefaultMaxHold, detectsDeadlocks: c.DetectDeadlocks,
-		callSites:  callsite.Recorder{Unlimited: c.AllCallSites},
-		sparePools: sparePools{byKey: map[string]*sparePool{}},
+		callSites: callsite.Recorder{Unlimited: c.AllCallSites},
 	}
 }
 

@@ -27,9 +27,8 @@ const defaultWaiterLease = 15 * time.Second
 //
 // A waiter cannot miss its turn. A release notifies only the head of the queue, and only
 // once, so the waiter must make an attempt after it has subscribed. It does, because the
-// subscription's confirmation wakes it. A spare owner is usually subscribed before its
-// first attempt, which then is that attempt (see sparePool). If a later notification is
-// lost, the reply to the next renewal shows that it is the waiter's turn.
+// subscription's confirmation wakes it. If a later notification is lost, the reply to the
+// next renewal shows that it is the waiter's turn.
 //
 // Whenever the call ends without the lock, leave starts a rollback. Its single release
 // both removes the queue entry and frees a lock that an unanswered send may have
@@ -41,8 +40,6 @@ type fairWaiter struct {
 	waiterLease  time.Duration
 	entry        watchdog.Entry
 	sub          *pubsub.Subscription // the owner's own channel; nil until the first wait
-	events       uint64               // PubSub.Events before the first attempt
-	spares       *sparePool           // the pool that this waiter keeps alive, or nil
 	stateChanged chan struct{}        // capacity 1; signals a change to state or retryNow
 
 	unanswered  []backend.Send // sends that may still execute
@@ -70,12 +67,9 @@ func (a *acquisition) newFairWaiter(q FairQueueDriver) *fairWaiter {
 	}
 	o := a.lock.resource.NewOwner(a.lease)
 	o.WaiterLease = lease
-	w := &fairWaiter{
+	return &fairWaiter{
 		a: a, driver: q, o: o, waiterLease: lease, stateChanged: make(chan struct{}, 1), began: time.Now(),
-		events: a.PubSub.Events(),
 	}
-	w.takeSpare()
-	return w
 }
 
 func (w *fairWaiter) op() (*holding.Owner, script.Op) {
@@ -124,8 +118,7 @@ func (w *fairWaiter) await() (*holding.Hold, error) {
 	}
 	if w.sub == nil {
 		w.a.ScheduleScan()
-		w.sub = w.a.PubSub.SubscribeSince(w.driver.Channel(w.o.Key, w.o.ID), w.events)
-		w.refillSpares()
+		w.sub = w.a.PubSub.Subscribe(w.driver.Channel(w.o.Key, w.o.ID))
 		w.a.span.Event(tracing.EventSubscribe)
 	}
 	for {
@@ -264,7 +257,6 @@ func (w *fairWaiter) leave(h *holding.Hold) {
 	w.mu.Unlock()
 	if w.sub != nil {
 		w.sub.Close()
-		w.releaseSpares()
 	}
 	if len(w.unanswered) > 0 {
 		w.o.TrackUnanswered(w.unanswered...)

@@ -9,12 +9,12 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// Sixteen clients compete for the lock. Scripts and subscription commands together stay
-// within a fixed number per acquisition.
+// Sixteen clients compete for the lock. An acquisition takes about five requests: three
+// attempts, a SUBSCRIBE and the release. Unsubscribing is batched.
 func TestAContendedFairLockTakesFewRequestsPerAcquisition(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
-		const clients, turns, limit = 16, 12, 4.0
+		const clients, turns, limit = 16, 12, 5.5
 		z := newFairEnv(t)
 		var wg sync.WaitGroup
 		for range clients {

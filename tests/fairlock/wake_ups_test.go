@@ -76,46 +76,33 @@ func TestAWaiterNoticesAReleaseBeforeItsSubscription(t *testing.T) {
 	})
 }
 
-// A client that waits repeatedly subscribes in advance for spare owners. A waiter with
-// such an owner makes no attempt after subscribing, but must still notice a release that
-// happens before it has the reply to its first attempt.
-func TestAFairWaiterWithASpareOwnerMissesNoRelease(t *testing.T) {
+// The lock is released while the reply to the waiter's first attempt is delayed, so the
+// message is published before the waiter has subscribed. The waiter acquires as soon as
+// its subscription is confirmed, also if that is delayed too.
+func TestAFairWaiterNoticesAReleaseBeforeItsFirstReply(t *testing.T) {
 	t.Parallel()
-	for _, subscribed := range []bool{true, false} {
-		t.Run(fmt.Sprint("subscribed=", subscribed), func(t *testing.T) {
-			redistest.Virtual(t, func(t *testing.T) {
-				z := newFairEnv(t)
-				waitOnce := func() {
-					held := z.MustLock(z.Other)
-					w := z.startQueued(z.Ctx(), z.Lock)
-					z.MustUnlock(held)
-					z.AwaitAndUnlock(500*time.Millisecond, w)
+	for _, delayed := range []bool{false, true} {
+		redistest.RunVirtual(t, fmt.Sprint("SUBSCRIBE delayed=", delayed), func(t *testing.T) {
+			z := newFairEnv(t)
+			reply, subscription := make(chan struct{}), make(chan struct{})
+			z.Proxy.Decide(func(cmd faultproxy.Command) faultproxy.Decision {
+				if delayed && strings.EqualFold(cmd.Name, "SUBSCRIBE") {
+					return faultproxy.GateRequest(subscription)
 				}
-				waitOnce()
-				waitOnce() // subscribes for spare owners
-				reply, subscription := make(chan struct{}), make(chan struct{})
-				if !subscribed {
-					z.Proxy.Decide(func(cmd faultproxy.Command) faultproxy.Decision {
-						if strings.EqualFold(cmd.Name, "SUBSCRIBE") {
-							return faultproxy.GateRequest(subscription)
-						}
-						return faultproxy.Pass
-					})
-					z.Exec("CLIENT", "KILL", "TYPE", "pubsub")
-				}
-
-				held := z.MustLock(z.Other)
-				z.Proxy.OnNext("EVALSHA", faultproxy.Gate(reply))
-				w := fixture.StartWaiter(z.Ctx(), z.Lock)
-				z.awaitQueueLength(fixture.Timeout, 1)
-				z.MustUnlock(held)
-				time.Sleep(50 * time.Millisecond)
-				close(reply)
-				time.Sleep(50 * time.Millisecond)
-				close(subscription)
-				z.AwaitAndUnlock(500*time.Millisecond, w)
-				z.awaitCleanup()
+				return faultproxy.Pass
 			})
+
+			held := z.MustLock(z.Other)
+			z.Proxy.OnNext("EVALSHA", faultproxy.Gate(reply))
+			w := fixture.StartWaiter(z.Ctx(), z.Lock)
+			z.awaitQueueLength(fixture.Timeout, 1)
+			z.MustUnlock(held)
+			time.Sleep(50 * time.Millisecond)
+			close(reply)
+			time.Sleep(50 * time.Millisecond)
+			close(subscription)
+			z.AwaitAndUnlock(500*time.Millisecond, w)
+			z.awaitCleanup()
 		})
 	}
 }
