@@ -291,7 +291,7 @@ func (c *Client) checkAdvisoryQueue(ctx context.Context, report *checkReport) {
 
 // serverOf returns the address of the server that stores key, or "" if it is unknown.
 func (c *Client) serverOf(ctx context.Context, key string) string {
-	if cluster, ok := c.rdb.(*redis.ClusterClient); ok {
+	if cluster := c.engine.Topology.Cluster(); cluster != nil {
 		node, err := cluster.MasterForKey(ctx, key)
 		if err != nil {
 			return ""
@@ -356,8 +356,8 @@ func (c *Client) checkServers(ctx context.Context) *checkReport {
 }
 
 func (c *Client) checkMasters(ctx context.Context, report *checkReport) {
-	cluster, ok := c.rdb.(*redis.ClusterClient)
-	if !ok {
+	cluster := c.engine.Topology.Cluster()
+	if cluster == nil {
 		c.checkServer(ctx, c.rdb, report)
 		if !report.hasOther(FindingEviction) {
 			c.checkProxy(report)
@@ -435,7 +435,7 @@ func (c *Client) checkServer(ctx context.Context, rdb redis.UniversalClient, rep
 // checkClientMismatch reports whether the Redis client is of the wrong type for a server
 // in the given mode. If so, it adds a failure to report.
 func (c *Client) checkClientMismatch(ctx context.Context, rdb redis.UniversalClient, mode string, report *checkReport) bool {
-	_, plain := c.rdb.(*redis.Client)
+	plain := c.engine.Topology.IsPlainClient()
 	switch server := addressOf(rdb); {
 	case mode == "sentinel":
 		report.addFailure(FindingServer, server, errors.New(backend.SentinelAdvice))

@@ -25,10 +25,10 @@ const (
 	failoverPoll = 500 * time.Millisecond
 
 	// If a server cannot be identified, each symptom may be a failover. The client then
-	// reacts unconfirmedBurst times without delay, and once per unconfirmedInterval after
+	// reacts suspectedBurst times without delay, and once per suspectedInterval after
 	// that, so a pool that keeps replacing connections causes little load.
-	unconfirmedBurst    = 3
-	unconfirmedInterval = 20 * time.Second
+	suspectedBurst    = 3
+	suspectedInterval = 20 * time.Second
 )
 
 // A FailoverHandler repairs what a failover may have lost.
@@ -75,7 +75,7 @@ type watchedServer struct {
 	busy      bool // investigate is running, and owns the remaining fields
 
 	id          string    // the replication ID; empty if unknown
-	nextRegular time.Time // when the unconfirmed reactions so far are paid off
+	nextRegular time.Time // when the reactions to suspected failovers so far are paid off
 }
 
 // SetFailoverHandler sets the handler. It must be called before the Backend is used.
@@ -150,7 +150,7 @@ func (b *Backend) investigate(s *watchedServer, key string) {
 // returns false if that has to wait.
 func (b *Backend) reactToSymptom(s *watchedServer, key string) (done bool) {
 	now := time.Now()
-	if s.id == "" && s.nextRegular.Sub(now) > (unconfirmedBurst-1)*unconfirmedInterval {
+	if s.id == "" && s.nextRegular.Sub(now) > (suspectedBurst-1)*suspectedInterval {
 		return false
 	}
 	id, promoted, reachable := b.identifyMaster(key)
@@ -162,7 +162,7 @@ func (b *Backend) reactToSymptom(s *watchedServer, key string) (done bool) {
 		return true
 	}
 	if s.id = id; !confirmed {
-		s.nextRegular = now.Add(max(s.nextRegular.Sub(now), 0) + unconfirmedInterval)
+		s.nextRegular = now.Add(max(s.nextRegular.Sub(now), 0) + suspectedInterval)
 	}
 	// A cluster relays notifications to every node. Sentinel leaves subscribers on the old
 	// master for about 10 s, and a DNS name that moves leaves them there for good.

@@ -27,7 +27,8 @@ type Driver interface {
 	Acquire(key, owner string, lease time.Duration, before int) script.Op
 
 	// DecodeAcquire decodes the reply to Acquire, AcquireInitial or TakeUp for an owner
-	// that did not hold the lock. It returns the reply's error, if any.
+	// that did not hold the lock. It returns the reply's error, if any. It may log, but
+	// must not panic, because the owner is settled only afterwards.
 	DecodeAcquire(reply script.Reply) (AcquireReply, error)
 }
 

@@ -38,6 +38,19 @@ func AwaitProbe(ctx context.Context, locks []*Lock) {
 // UsesSlots reports whether the lock's deployment is known to distribute keys by slot.
 func (l *Lock) UsesSlots() bool { return l.engine.Topology.UsesSlots() }
 
+// IsCluster is the former name of UsesSlots.
+//
+// Deprecated: It remains because rlock.Lock and fairlock.Lock are aliases of Lock.
+func (l *Lock) IsCluster() bool { return l.UsesSlots() }
+
+// IsFair reports whether the lock's waiters form a queue in Redis.
+//
+// Deprecated: It remains because rlock.Lock and fairlock.Lock are aliases of Lock.
+func (l *Lock) IsFair() bool {
+	_, ok := l.driver.(FairQueueDriver)
+	return ok
+}
+
 // Server returns the Redis deployment that stores the lock.
 func (l *Lock) Server() *backend.Server { return l.engine.Server }
 

@@ -21,18 +21,18 @@ const firstInferredID = 1 << 63
 // unless a published call says so already.
 func inferCalls(report presence.Report) (calls []waitgraph.Call) {
 	for i, hold := range report.Holds {
-		startWaiter := hold.AcquirerWaits
-		if startWaiter.Key == "" {
-			startWaiter = soleWait(report)
+		wait := hold.AcquirerWaits
+		if wait.Key == "" {
+			wait = soleWait(report)
 		}
 		isPublished := slices.ContainsFunc(report.Calls, func(c waitgraph.Call) bool {
 			return slices.Contains(c.Holds, hold.Owner) &&
-				slices.ContainsFunc(c.Needs, func(need waitgraph.Need) bool { return need.Key == startWaiter.Key })
+				slices.ContainsFunc(c.Needs, func(need waitgraph.Need) bool { return need.Key == wait.Key })
 		})
-		if startWaiter.Key != "" && !isPublished {
+		if wait.Key != "" && !isPublished {
 			calls = append(calls, waitgraph.Call{
-				ID: firstInferredID + uint64(i), Since: startWaiter.Since, Site: startWaiter.Site,
-				Needs: []waitgraph.Need{startWaiter.Need}, Holds: []string{hold.Owner},
+				ID: firstInferredID + uint64(i), Since: wait.Since, Site: wait.Site,
+				Needs: []waitgraph.Need{wait.Need}, Holds: []string{hold.Owner},
 			})
 		}
 	}
@@ -49,11 +49,11 @@ func soleWait(report presence.Report) presence.AcquirerWait {
 	if len(report.Holds) != 1 || len(report.Waits) != 1 {
 		return presence.AcquirerWait{}
 	}
-	hold, startWaiter := report.Holds[0], report.Waits[0]
-	if startWaiter.Since.Before(hold.Since) || startWaiter.Lock == hold.Lock || startWaiter.Site != "" && startWaiter.Site == hold.Site {
+	hold, wait := report.Holds[0], report.Waits[0]
+	if wait.Since.Before(hold.Since) || wait.Lock == hold.Lock || wait.Site != "" && wait.Site == hold.Site {
 		return presence.AcquirerWait{}
 	}
-	return presence.AcquirerWait{Need: waitgraph.Need{Key: waitgraph.Key(startWaiter.Lock)}, Since: startWaiter.Since, Site: startWaiter.Site}
+	return presence.AcquirerWait{Need: waitgraph.Need{Key: waitgraph.Key(wait.Lock)}, Since: wait.Since, Site: wait.Site}
 }
 
 // possibleCycles returns the cycles with an inferred call that can be reached from the

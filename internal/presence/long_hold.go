@@ -88,7 +88,7 @@ func (l *longHoldLogger) countWaiters(h holding.Activity) (n int64, err error) {
 		channel = keys.SemaphoreChannel(h.Key)
 	}
 	var subscribers map[string]int64
-	if cluster, ok := l.Redis.(*redis.ClusterClient); ok && l.PublishMode.ReleaseCommand() != "PUBLISH" {
+	if cluster := l.Topology.Cluster(); cluster != nil && l.PublishMode.ReleaseCommand() != "PUBLISH" {
 		var node *redis.Client
 		if node, err = cluster.MasterForKey(ctx, channel); err == nil {
 			subscribers, err = node.PubSubShardNumSub(ctx, channel).Result()

@@ -122,7 +122,9 @@ func (f *Confirmer) primaryFor(to processor, key string) (*primary, error) {
 	f.topology.slotsKnown.Store(true)
 	p, err := f.primaryOn(node)
 	if errors.Is(err, errNoMarker) {
-		if owner, _ := f.topology.nodeOf(key); owner != node {
+		if owner, lookupErr := f.topology.nodeOf(key); errors.Is(lookupErr, errHook) {
+			err = lookupErr
+		} else if owner != node {
 			err = errors.New("holdfast: the lock's slot has just moved to another node")
 		}
 	}

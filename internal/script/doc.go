@@ -54,8 +54,10 @@
 //
 // # Topology
 //
-// A [Topology] collects facts about the Redis client and its servers, and derives every
-// decision that depends on them, also for other packages.
+// A [Topology] collects facts about the Redis client and its servers, and derives the
+// decisions that depend on them, also for other packages. Only code that works without a
+// Sender tests the client's type itself: package pubsub, and the readers of client keys
+// and locks that the CLI uses.
 //
 //	topology.go           the facts, and the rules that use them
 //	topology_client.go    the go-redis client inside a wrapper type

@@ -16,7 +16,8 @@ import (
 // for concurrent use.
 //
 // Its fields are facts, which follow from the client's type or from a probe. The methods
-// in this file are the rules that turn them into decisions. They send nothing.
+// in this file are the rules that turn them into decisions. At most they load the
+// slot map of a cluster.
 type Topology struct {
 	background context.Context // see Sender.BackgroundContext
 	noBatching bool            // see Options
@@ -38,7 +39,7 @@ type Topology struct {
 
 	// Both are sets of key prefixes that have been probed, with different lifetimes.
 	evidence atomic.Pointer[evidence] // for batching; it expires
-	verified atomic.Pointer[evidence] // for confirmation; see verifyRoute
+	verified atomic.Pointer[evidence] // for confirmation; written under probes.mu
 
 	probes probeSchedule
 }
@@ -59,6 +60,9 @@ func newTopology(rdb redis.UniversalClient) *Topology {
 
 // IsPlainClient reports whether the Redis client is an unwrapped *redis.Client.
 func (t *Topology) IsPlainClient() bool { return t.plain != nil }
+
+// Cluster returns the Redis client if it is an unwrapped *redis.ClusterClient, or nil.
+func (t *Topology) Cluster() *redis.ClusterClient { return t.cluster }
 
 // IsClusterClient reports whether the Redis client is an unwrapped *redis.ClusterClient
 // that gets its slot map from a Redis Cluster. The result never changes.

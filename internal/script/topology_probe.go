@@ -47,6 +47,9 @@ var errMarkerLost = errors.New("the proxy probe's marker key expired or was lost
 // FindProxy probes the endpoint with keys that start like the given one. If it finds a
 // proxy, it returns ErrUnroutable or another error that says how. Otherwise it returns
 // nil, also if the probe fails. Only the Redis client's own timeouts bound it.
+//
+// Unlike the probe, which must see a proxy close the connection, it lets go-redis retry.
+// Otherwise one dead connection in the pool could fail a call that does not wait.
 func (t *Topology) FindProxy(key string) error {
 	if t.cluster == nil {
 		if _, err := t.probe(t.rdb, keySpace{like: key}, nil); t.learn(err) {
@@ -111,7 +114,7 @@ func (t *Topology) probe(to processor, space keySpace, keys []string) (permitted
 	switch final := t.recordHello(hello.Val(), err); {
 	case err == nil, redis.HasErrorPrefix(err, "wrong number of arguments"):
 		return permitted, nil
-	case final && isReply(err):
+	case final && isReply(err) && !redis.IsAuthError(err):
 		return nil, errNoHello
 	default:
 		return nil, fmt.Errorf("%w: %w", errHelloFailed, err)
