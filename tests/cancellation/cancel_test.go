@@ -128,6 +128,8 @@ func TestAReentryThatArrivesAfterUnlockLeavesTheLockFree(t *testing.T) {
 	})
 }
 
+// Waiters for a busy lock are canceled after random delays. The holder's count stays 1,
+// its Unlock leaves the lock free, and no subscription remains.
 func TestCanceledWaitersLeaveTheHolderIntactAndUnsubscribe(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

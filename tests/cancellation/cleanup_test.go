@@ -118,8 +118,9 @@ func TestFailedMultiLockHasReleasedItsMembers(t *testing.T) {
 	})
 }
 
-// A fair queue entry outlives a short lock lease, so its removal must be retried for
-// longer than that lease.
+// A caller of a fair lock times out, and the removal of its queue entry fails for twice
+// the requested lock lease. The entry outlives that lease, so the client must keep
+// retrying, and empty the queue once the fault ends.
 func TestQueueCleanupIsRetriedForTheWaiterLease(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -27,8 +27,9 @@ func wantLockOutcome(s *fixture.ThreeServers, op string, want fixture.Outcome, n
 	callers.Wait()
 }
 
-// If the context's deadline ended the call, the error also matches DeadlineExceeded. A
-// canceled call matches only context.Canceled.
+// Another client holds the lock until a wait, a single attempt or a deadline ends. If the
+// context's deadline ended the call, the error also matches DeadlineExceeded. A canceled
+// call matches only context.Canceled.
 func TestATimeoutOnABusyLockReturnsErrNotAcquired(t *testing.T) {
 	fixture.ForEachKind(t, func(s *fixture.ThreeServers) {
 		h := s.Acquire(s.Other)
@@ -42,8 +43,9 @@ func TestATimeoutOnABusyLockReturnsErrNotAcquired(t *testing.T) {
 	})
 }
 
-// If the context's deadline ended the call, the error also matches DeadlineExceeded. A
-// canceled call matches only context.Canceled.
+// No script gets a reply before a wait, a single attempt or a deadline ends. If the
+// context's deadline ended the call, the error also matches DeadlineExceeded. A canceled
+// call matches only context.Canceled.
 func TestATimeoutWithoutAReplyReturnsErrUnavailable(t *testing.T) {
 	fixture.ForEachKind(t, func(s *fixture.ThreeServers) {
 		s.DropScripts(true)

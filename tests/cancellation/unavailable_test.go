@@ -80,6 +80,8 @@ func TestARefusedConnectionYieldsErrUnavailableAndTheNetworkError(t *testing.T) 
 	}
 }
 
+// With or without a wait, TryLock reports the refused connection, and it does not exceed
+// its wait. A Lock call that starts during the outage succeeds after the restart.
 func TestTryLockFailsWhileTheServerIsDownAndLockAcquiresAfterItsRestart(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -126,8 +128,9 @@ func TestTryLockReturnsOnTimeWhileRedisIsUnresponsive(t *testing.T) {
 	})
 }
 
-// A blocking command occupies the pool's only connection. That needs real time, so the
-// test asserts only the results of the calls.
+// A blocking command occupies the pool's only connection. TryLock fails with an error
+// that names the pool, and Lock succeeds once that command has returned. The test needs
+// real time, so it asserts no durations.
 func TestTryLockReportsAnExhaustedPoolAndLockAcquiresOnceItIsFree(t *testing.T) {
 	t.Parallel()
 	z := fixture.New(t)

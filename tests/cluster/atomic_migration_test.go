@@ -35,8 +35,9 @@ func TestLocksSurviveAnAtomicSlotMigration(t *testing.T) {
 	release()
 }
 
-// The replica of a migration's target receives the slot's keys from that target, so it
-// must have every lock when it is promoted.
+// A slot moves atomically, and the replica of its new master is then promoted, with or
+// without a crash. Every lock type keeps its holds, stays exclusive and makes progress. A
+// waiter is subscribed on the new shard, and all waiters acquire after the releases.
 func TestLocksSurviveAFailoverAfterAnAtomicSlotMigration(t *testing.T) {
 	redistest.NeedAtomicMigration(t)
 	t.Parallel()

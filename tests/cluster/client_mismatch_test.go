@@ -140,7 +140,7 @@ func (p *proxyHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 }
 
 // Behind a proxy, MOVED is temporary and does not mean that the client has the wrong
-// type.
+// type. Lock retries after each of three such replies, and succeeds.
 func TestMovedIsRetriedBehindAProxy(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -11,7 +11,8 @@ import (
 )
 
 // A cluster client of go-redis has its own retries, which must not apply to scripts.
-// However a command is lost, hold counts stay exact and ForceUnlock is sent only once.
+// However a command is lost, Lock, a reentry, Unlock and a single attempt succeed with
+// exact hold counts. ForceUnlock is sent only once, and returns an error.
 func TestLostCommandsOfAClusterClientTakeEffectOnce(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -101,8 +101,8 @@ func TestSemaphoreAndLatchWaitersSurviveASlotMigration(t *testing.T) {
 }
 
 // The writer also holds the read lock. The lock's key has migrated, but the reader's
-// lease key has not. ForceUnlock must fail until the migration ends, instead of treating
-// the reader as expired.
+// lease key has not. ForceUnlock must return ErrUnavailable instead of treating the
+// reader as expired. After the migration it succeeds, and the read hold is still valid.
 func TestForceUnlockOfAWriteLockKeepsAReaderDuringAMigration(t *testing.T) {
 	t.Parallel()
 	z := fixture.NewCluster(t, 2, 0)
@@ -198,9 +198,10 @@ func TestAScriptThatAMigrationInterruptsIsRetried(t *testing.T) {
 	}
 }
 
-// A hold has two permits, of which the second was already released by its ID. Unlock
-// empties the set of holders with the first, and must not fail on the second: a retry
-// could not detect that the first has not been counted as free.
+// A hold has two permits, of which the second was already released by its ID. During a
+// migration, Unlock empties the set of holders with the first. Its script must not fail
+// on the second, because a retry could not detect that the first has not been counted as
+// free. Unlock returns ErrLost, and both permits are free afterwards.
 func TestAReleaseDuringAMigrationLeaksNoPermit(t *testing.T) {
 	t.Parallel()
 	z := fixture.NewCluster(t, 2, 0)

@@ -14,7 +14,9 @@ import (
 )
 
 // A service may start together with its cluster. go-redis then caches a slot map without
-// any nodes, by default for a minute, so the client must make it reload the map.
+// any nodes, by default for a minute, so the client must make it reload the map. TryLock
+// returns ErrUnavailable while the cluster has no slots, and Lock succeeds once it has
+// them.
 func TestALockIsGrantedOnceANewClusterHasItsSlots(t *testing.T) {
 	t.Parallel()
 	z := &fixture.Env{T: t, Server: redistest.StartClusterNode(t)}

@@ -14,7 +14,7 @@ import (
 )
 
 // When a slot moves, the waiters for a lock, a semaphore and a latch subscribe on its new
-// node. The messages of later releases therefore still reach them.
+// node. Release messages then wake the first two, and Wait returns after the countdown.
 func TestWaitersResubscribeAfterASlotMigration(t *testing.T) {
 	t.Parallel()
 	z := fixture.NewCluster(t, 2, 0)
@@ -51,7 +51,7 @@ func TestWaitersResubscribeAfterASlotMigration(t *testing.T) {
 }
 
 // When a master crashes, a waiter subscribes on the promoted replica, and the release
-// message from there wakes it.
+// message from there wakes it. The hold survives, and can be extended and unlocked.
 func TestAWaiterResubscribesAfterAClusterFailover(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()

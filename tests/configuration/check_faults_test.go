@@ -35,8 +35,10 @@ func wantFindings(z *fixture.Env, action string, err error, kinds []holdfast.Fin
 	}
 }
 
-// A server cannot know whether a replica is down or has never existed. Both cases are
-// FindingUnavailable, which a service can treat as temporary at startup.
+// Replicas are absent or stalled, so WithReplicaAcks or min-replicas-to-write cannot be
+// met. Check reports that no lock can be granted, as FindingUnavailable, and succeeds
+// once a replica connects. It advises lowering the option if no replica is connected, but
+// not for a stalled one. A missing permission is reported in addition.
 func TestCheckExplainsThatReplicasAreMissing(t *testing.T) {
 	t.Parallel()
 	const consequence = "no lock can be granted"
@@ -74,6 +76,8 @@ func TestCheckExplainsThatReplicasAreMissing(t *testing.T) {
 	})
 }
 
+// The ACL denies one of the commands of the queue that orders waiters. Check succeeds,
+// and logs a warning that names the command.
 func TestCheckWarnsOfEachMissingPermissionOfTheAdvisoryQueue(t *testing.T) {
 	t.Parallel()
 	for _, command := range []string{"time", "zadd", "zrem", "zrange", "zrangebyscore", "zscore", "zcard"} {
@@ -98,7 +102,8 @@ func panicOn(word string) fixture.CommandHook {
 	}
 }
 
-// A go-redis hook panics in each step of Check. The panic becomes a finding.
+// A go-redis hook panics in each step of Check. The panic becomes a FindingRefused with
+// the panic's message, and on a cluster with the node's address.
 func TestCheckReportsAPanicInAHook(t *testing.T) {
 	t.Parallel()
 	refused := []holdfast.FindingKind{holdfast.FindingRefused}

@@ -30,7 +30,8 @@ func runCheck(z *fixture.Env, rdb redis.UniversalClient) (findings holdfast.Find
 	return findings, log.String(), err
 }
 
-// Each finding has a kind and names its server, and Check's error wraps its error.
+// Each finding has a kind and names its server, and Check's error wraps its error. A
+// healthy server has no findings, and a server with two problems has both.
 func TestCheckReportsTheKindAndServerOfEachFinding(t *testing.T) {
 	t.Parallel()
 	for _, row := range []struct {
@@ -118,7 +119,7 @@ func TestCheckNamesTheClusterNodeThatEvictsKeys(t *testing.T) {
 	}
 }
 
-// Redis evicts nothing while maxmemory is 0.
+// Redis evicts nothing while maxmemory is 0, so Check succeeds and logs no warning.
 func TestCheckAcceptsAnEvictionPolicyWithoutAMemoryLimit(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -174,7 +175,8 @@ func TestCheckOnlyWarnsIfInfoIsUnavailable(t *testing.T) {
 	}
 }
 
-// A version that cannot be parsed is accepted. Check leaves no keys behind.
+// The error names the old version. Versions from 6.2 on are accepted, and so are those
+// that cannot be parsed. Check leaves no keys behind.
 func TestCheckRejectsVersionsBefore6_2(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -225,8 +227,8 @@ func (i *fakeInfo) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	}
 }
 
-// A plain client is connected to a cluster node or a Sentinel. That is acceptable only if
-// the node is the whole cluster.
+// A plain client is connected to a cluster node or a Sentinel. Check returns one
+// FindingServer that names the constructor to use, unless the node is the whole cluster.
 func TestCheckNamesTheRightClientTypeForAClusterOrSentinel(t *testing.T) {
 	t.Parallel()
 	z := &fixture.Env{T: t}
@@ -249,6 +251,7 @@ func TestCheckNamesTheRightClientTypeForAClusterOrSentinel(t *testing.T) {
 }
 
 // Locks work without PUBSUB SHARDNUMSUB, but interoperation with Redisson may need it.
+// Check therefore succeeds, and logs a warning that names the permission.
 func TestCheckWarnsOfAMissingShardNumSubPermission(t *testing.T) {
 	t.Parallel()
 	redistest.NeedRedis(t, 7, 0, "no sharded channels")

@@ -12,6 +12,9 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
+// The holder has a lease of 20 s. After a deadline, a single attempt or a limited wait,
+// and for a multi lock, the error states how much of it is left, that it may be renewed,
+// and that 'holdfast show' names the holder.
 func TestErrNotAcquiredReportsTheHoldersRemainingLease(t *testing.T) {
 	fixture.ForEachSingleKind(t, func(z *fixture.Env, kind fixture.SingleKind) {
 		holder := z.DirectClient()

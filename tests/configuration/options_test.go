@@ -12,8 +12,9 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// Goroutines that share a hold's context cannot reenter the lock if either the hold or
-// the call has the option. After Unlock, the same context acquires normally.
+// If either the hold or the call has the option, Lock, TryLock and Do with the hold's
+// context return ErrDeadlock and not ErrNotAcquired, also through a multi lock. The hold
+// stays valid. After Unlock, the same context acquires normally.
 func TestWithoutReentryMakesReentryFailWithErrDeadlock(t *testing.T) {
 	fixture.ForEachSingleKind(t, func(z *fixture.Env, kind fixture.SingleKind) {
 		plain, nonReentrant := kind.Lock(z.Client, "orders"), kind.Lock(z.Client, "orders", holdfast.WithoutReentry())
@@ -55,6 +56,7 @@ func TestWithoutReentryMakesReentryFailWithErrDeadlock(t *testing.T) {
 	})
 }
 
+// A reentry of the quorum lock returns ErrDeadlock, and the hold can still be unlocked.
 func TestWithoutReentryOnItsMembersAppliesToAQuorumLock(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -117,6 +119,9 @@ func TestAHoldIsNotHandedOverToAWaiterWithAnotherLease(t *testing.T) {
 	})
 }
 
+// A renewed lease, token retention or minimum hold time out of range fails Lock with
+// ErrInvalidDuration and a text that explains it. A plain lock rejects WithTokenRetention
+// altogether.
 func TestInvalidLockOptionsAreRejectedByName(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

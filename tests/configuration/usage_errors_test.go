@@ -13,7 +13,9 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// The manual does not list these errors, so each must explain itself.
+// Invalid durations and names, nil arguments, a closed client and a redis.Ring each yield
+// an error that states the cause, because the manual does not list them. It matches the
+// sentinel error, if there is one. Close of a nil client succeeds.
 func TestUsageErrorsStateTheirCause(t *testing.T) {
 	t.Parallel()
 	rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{fixture.ClosedAddr}})
@@ -73,6 +75,8 @@ func TestUsageErrorsStateTheirCause(t *testing.T) {
 	}
 }
 
+// A nil or zero FencedLock fails Lock and LastToken, and has no token. A nil or zero
+// NamedLocks fails Lock, and its Unlock returns ErrNotHeld.
 func TestNilAndZeroLocksReturnErrorsWithoutPanicking(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

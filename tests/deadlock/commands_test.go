@@ -21,6 +21,9 @@ type onlyInPipelines struct{ fixture.CommandHook }
 
 func (onlyInPipelines) ProcessHook(next redis.ProcessHook) redis.ProcessHook { return next }
 
+// A go-redis hook prefixes the keys of all commands, of single ones or of pipelines. A
+// deadlock of two multi locks still has one victim, and the span of a blocked call has
+// one link, for the holder.
 func TestDetectionAndLinksWorkBehindAKeyPrefixHook(t *testing.T) {
 	t.Parallel()
 	for name, hook := range map[string]redis.Hook{
@@ -75,8 +78,9 @@ func (m *replyMeter) count(cmds ...redis.Cmder) {
 	}
 }
 
-// The holder's client publishes 100 holds and calls. The waiter must receive less than
-// either list, or the traffic would grow with the square of the number of clients.
+// The holder's client publishes 100 holds and 100 waiting calls. A waiter for one of its
+// locks times out, and must have received fewer bytes than either list has. Otherwise the
+// traffic would grow with the square of the number of clients.
 func TestAWaiterDoesNotReadTheUnrelatedActivityOfAHoldersClient(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		busy, r := z.DirectClient(holdfast.WithClientID("billing")), fixture.NewRecorder()
@@ -99,7 +103,8 @@ func TestAWaiterDoesNotReadTheUnrelatedActivityOfAHoldersClient(t *testing.T) {
 	})
 }
 
-// The cycle passes twice through each client, so a walk reads their reports in parts.
+// A cycle of six calls passes three times through each client, so the detector reads
+// their reports in parts. One call gets ErrDeadlock, and the others acquire.
 func TestACycleThatAlternatesBetweenTwoClientsHasOneVictim(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		a, b := z.DirectClient(fixture.WithDetection), z.DirectClient(fixture.WithDetection)
@@ -107,6 +112,8 @@ func TestACycleThatAlternatesBetweenTwoClientsHasOneVictim(t *testing.T) {
 	})
 }
 
+// A go-redis hook panics once, in a command that the client sends in the background. A
+// deadlock still has one victim, and a waiter still acquires after a ForceUnlock.
 func TestBackgroundCommandsSurviveAPanicInAHook(t *testing.T) {
 	t.Parallel()
 	deadlock := func(z *fixture.Env, c *holdfast.Client) {

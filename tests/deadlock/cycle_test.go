@@ -51,6 +51,9 @@ func runCycles(t *testing.T, d deployment) {
 	}
 }
 
+// Two, three or ten processes with mixed lock types wait for each other in a cycle.
+// Exactly one call, the victim, gets ErrDeadlock with the whole cycle in its message. The
+// others keep waiting, and acquire once the victim unlocks.
 func TestACycleOfProcessesHasOneVictim(t *testing.T) {
 	t.Parallel()
 	t.Run("server", func(t *testing.T) {
@@ -69,7 +72,8 @@ func TestACycleOfProcessesHasOneVictim(t *testing.T) {
 }
 
 // In a mixed cycle, the victim is always a writer or a multi lock, so each cycle here has
-// two processes that use the same lock types.
+// two processes that use the same lock types. Exactly one gets ErrDeadlock, and the other
+// acquires once the victim unlocks.
 func TestEveryTypeOfLockCanBeTheVictim(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
@@ -80,6 +84,9 @@ func TestEveryTypeOfLockCanBeTheVictim(t *testing.T) {
 	}
 }
 
+// Processes deadlock behind a key-prefix hook, a sharding proxy or twemproxy, or on a
+// cluster with reads from replicas. Exactly one call gets ErrDeadlock with the whole
+// cycle in its message, and the others acquire once it unlocks.
 func TestACycleHasOneVictimInOtherDeployments(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()

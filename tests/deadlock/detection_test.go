@@ -16,6 +16,8 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
+// For each exclusive lock type, three clients each hold a lock and wait for that of the
+// next. Exactly one call, the victim, gets ErrDeadlock, and the others acquire.
 func TestADeadlockHasOneVictim(t *testing.T) {
 	t.Parallel()
 	for kind, open := range fixture.ExclusiveLocks {
@@ -25,6 +27,8 @@ func TestADeadlockHasOneVictim(t *testing.T) {
 	}
 }
 
+// Three calls of one client form a cycle, on keys that are not valid UTF-8. One gets
+// ErrDeadlock, and the others acquire.
 func TestADeadlockWithinOneClientHasOneVictim(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		c := z.DirectClient(fixture.WithDetection, holdfast.WithNameMapper(func(name string) string { return "shop:\xff" + name }))
@@ -32,6 +36,10 @@ func TestADeadlockWithinOneClientHasOneVictim(t *testing.T) {
 	})
 }
 
+// The call that closes the cycle gets ErrDeadlock within fixture.DetectionLimit, and not
+// ErrNotAcquired or context.Canceled. The text names the processes, their locks and the
+// call site, with control characters escaped. The victim's hold stays valid, and the
+// other call acquires only after its Unlock.
 func TestTheVictimsErrorListsTheCycleAndItKeepsItsHolds(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		billing := z.DirectClient(fixture.WithDetection, holdfast.WithClientInfo("billing\x1b[2J"))
@@ -63,6 +71,8 @@ func TestTheVictimsErrorListsTheCycleAndItKeepsItsHolds(t *testing.T) {
 	})
 }
 
+// If one client in a cycle has WithDeadlockDetection, its call gets ErrDeadlock. If none
+// has it, all calls keep waiting.
 func TestOnlyAClientWithTheOptionHasVictims(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		calls := startCycle(z, fixture.OpenPlain, z.DirectClient(), z.DirectClient(fixture.WithDetection), z.DirectClient())
@@ -73,7 +83,8 @@ func TestOnlyAClientWithTheOptionHasVictims(t *testing.T) {
 	})
 }
 
-// The old waiter's client has long leases, and so refreshes its key only every 20 minutes.
+// Both clients have leases of an hour, and so refresh their client keys only every 20
+// minutes. A cycle that forms between two refreshes still has one victim in time.
 func TestALongWatchdogTimeoutDoesNotDelayDetection(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		clients := z.Clients(2, fixture.WithDetection, holdfast.WithWatchdogTimeout(time.Hour))
@@ -93,6 +104,8 @@ func TestDetectionStopsAtTheDepthLimit(t *testing.T) {
 	})
 }
 
+// A writer waits for three readers, which each wait for a lock that the writer holds.
+// Only the writer gets ErrDeadlock, although its call is the oldest. The readers acquire.
 func TestAWriterIsTheOnlyVictimOfItsCyclesWithSeveralReaders(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		c := z.Clients(4, fixture.WithDetection)
@@ -112,6 +125,8 @@ func TestAWriterIsTheOnlyVictimOfItsCyclesWithSeveralReaders(t *testing.T) {
 	})
 }
 
+// Two clients each hold a write lock and request the read lock of the other. One call
+// gets ErrDeadlock, and the other acquires.
 func TestAReaderCanDeadlockWithAWriter(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		c := z.Clients(2, fixture.WithDetection)
@@ -133,7 +148,8 @@ func TestACycleThroughAnyMemberOfAWaitingMultiLockHasOneVictim(t *testing.T) {
 	})
 }
 
-// The context of a multi hold also carries the members of a nested quorum lock.
+// The context of a multi hold also carries the members of a nested quorum lock. A cycle
+// through one of them is therefore detected, and one call gets ErrDeadlock.
 func TestACycleThroughAQuorumMemberOfAMultiHoldHasOneVictim(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		c := z.Clients(4, fixture.WithDetection)
@@ -144,6 +160,8 @@ func TestACycleThroughAQuorumMemberOfAMultiHoldHasOneVictim(t *testing.T) {
 	})
 }
 
+// The mapper panics once, on the key of the other client in a cycle. The cycle still has
+// one victim.
 func TestDetectionSurvivesAPanicInTheNameMapper(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		var panicked atomic.Bool
@@ -159,6 +177,8 @@ func TestDetectionSurvivesAPanicInTheNameMapper(t *testing.T) {
 	})
 }
 
+// Each case resembles a deadlock, but is none. All calls are still waiting after the time
+// that detection may take.
 func TestWaitsWithoutACycleHaveNoVictim(t *testing.T) {
 	t.Parallel()
 	for name, start := range map[string]func(z *fixture.Env, a, b *holdfast.Client) []*fixture.NestedCall{
@@ -239,6 +259,7 @@ func TestACycleThroughAKilledProcessEndsWithItsLease(t *testing.T) {
 	})
 }
 
+// New rejects detection with empty client info, and its error names WithClientInfo.
 func TestDeadlockDetectionNeedsClientInfo(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		if _, err := holdfast.New(z.RDB, fixture.WithDetection, holdfast.WithClientInfo("")); !strings.Contains(fmt.Sprint(err), "WithClientInfo") {

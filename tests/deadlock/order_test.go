@@ -20,7 +20,9 @@ const (
 )
 
 // Actors in several processes nest locks in ascending order and hold them for seconds,
-// while the processes are killed, restarted and paused.
+// while the processes are killed, restarted and paused. No call may get ErrDeadlock, and
+// all actors must finish. The run lasts until the detector has seen enough long waits and
+// chains of calls.
 func TestAConsistentOrderHasNoVictim(t *testing.T) {
 	t.Parallel()
 	t.Run("server", func(t *testing.T) {

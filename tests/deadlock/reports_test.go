@@ -33,6 +33,8 @@ func TestOnlyLiveHoldsOfLocksArePublishedAsEdges(t *testing.T) {
 	})
 }
 
+// A client has 300 nested calls that wait for a lock with a short or a long name. Its
+// client key lists some of them, but at most 250 and in at most 256 kB.
 func TestThePublishedCallsStayWithinTheirLimits(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"short", strings.Repeat("\x00", 500)} {

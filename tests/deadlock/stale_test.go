@@ -67,8 +67,9 @@ var staleCases = []staleCase{
 }
 
 // The processes of a ring acquire locks in conflicting order, but the last one starts to
-// wait only after the first has stopped. Redis then shows a cycle, and any victim is
-// false.
+// wait only after the first has timed out, been paused or been killed. Redis then shows a
+// cycle that is not real. No call may get ErrDeadlock: the last one times out, and those
+// behind it acquire after its Unlock.
 func TestStaleCyclesHaveNoVictim(t *testing.T) {
 	t.Parallel()
 	d := startServer(t)

@@ -11,7 +11,8 @@ import (
 )
 
 // The primary is killed during detection. The new primary has the locks and the client
-// keys, but has not cached the scripts.
+// keys, but has not cached the scripts. Exactly one call still gets ErrDeadlock, and the
+// others acquire once it unlocks.
 func TestACycleHasOneVictimAfterASentinelFailover(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
@@ -36,7 +37,8 @@ func TestACycleHasOneVictimAfterASentinelFailover(t *testing.T) {
 }
 
 // The migrations stay open, so every read of a lock or a client key is redirected with
-// ASK. Locks with several keys would be unavailable.
+// ASK. Exactly one call still gets ErrDeadlock, and the others acquire once it unlocks.
+// The locks are plain, because those with several keys would be unavailable.
 func TestACycleHasOneVictimWhileItsSlotsMigrate(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
@@ -54,7 +56,8 @@ func TestACycleHasOneVictimWhileItsSlotsMigrate(t *testing.T) {
 }
 
 // The failed node has neither a lock nor a subscription, so only the commands on client
-// keys can notice that the slot map is stale. go-redis would reload it after a minute.
+// keys can notice that the slot map is stale. go-redis would reload it after a minute. A
+// cycle that forms after the failover must still have exactly one victim.
 func TestACycleHasOneVictimAfterAClientKeyFailsOver(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()

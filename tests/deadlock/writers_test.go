@@ -73,6 +73,8 @@ func TestACycleThroughTwoWaitingWritersIsResolved(t *testing.T) {
 	})
 }
 
+// A writer waits for a reader that is merely blocked by a slow holder. Detection neither
+// admits a second reader ahead of the writer nor fails a call: all three keep waiting.
 func TestAReaderWithoutACycleStaysBehindAWriter(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		a, b := z.DirectClient(fixture.WithDetection), z.DirectClient(fixture.WithDetection)

@@ -16,8 +16,9 @@ import (
 	"github.com/holdfast-go/holdfast/tests/locktest"
 )
 
-// The deployments are those of docs/deployments.md. The test takes minutes, so it has its
-// own make target.
+// The suites of package locktest run for each lock type, and for semaphores and latches,
+// in each deployment of docs/deployments.md. The queue scenarios also run with and
+// without the queue's ACL rule. The test takes minutes, so it has its own make target.
 func TestEveryLockTypeConformsInEveryDeployment(t *testing.T) {
 	if os.Getenv("HOLDFAST_DEPLOYMENTS") == "" {
 		t.Skip("slow: runs in make test-deployments")

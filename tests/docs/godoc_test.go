@@ -107,6 +107,8 @@ func inlineText(blocks []comment.Block) (all []comment.Text) {
 // oneLine undoes line wrapping.
 func oneLine(text string) string { return strings.Join(strings.Fields(text), " ") }
 
+// go doc does not show the methods of an alias, so doc.go must link to each method of the
+// types in aliasedTypes.
 func TestPackageCommentLinksToEveryMethod(t *testing.T) {
 	root := loadGodoc(t, rootImportPath)
 	linked := map[string]bool{}
@@ -124,8 +126,9 @@ func TestPackageCommentLinksToEveryMethod(t *testing.T) {
 	}
 }
 
-// The parser leaves an unknown link as plain text, and it accepts any symbol of another
-// package. This test catches both mistakes, and links to missing pages or headings.
+// Every link in the doc comments of the root, locking and tracing packages is recognized
+// as one, and its target in this module exists: a symbol, a page or a heading. The parser
+// alone leaves an unknown link as text, and accepts any symbol of another package.
 func TestGodocLinksResolve(t *testing.T) {
 	bracketed := regexp.MustCompile(`\[[^]]+\]`)
 	packages := map[string]*doc.Package{}

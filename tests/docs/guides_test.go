@@ -18,7 +18,8 @@ var (
 	errorRow  = regexp.MustCompile("(?m)^\\| `(Err\\w+)` \\| [^|]*[^| ] \\| [^|]*[^| ] \\|$")
 )
 
-// Each sentinel error has a table row with its meaning and an action.
+// Each sentinel error has a table row with its meaning and an action. The rows are in the
+// order of errors.go, with ErrLost first.
 func TestGettingStartedListsEverySentinelError(t *testing.T) {
 	source, err := os.ReadFile("errors.go")
 	if err != nil {
@@ -71,7 +72,8 @@ func TestThePitfallsInGettingStartedAreReal(t *testing.T) {
 	})
 }
 
-// Each recipe compiles after the anyredis replacements that the page lists.
+// Each program that docs/recipes.md links to compiles after the replacements in that
+// page's table, which remove the examples' helper package anyredis.
 func TestRecipesCompileWhenCopied(t *testing.T) {
 	redistest.Long(t)
 	page, err := os.ReadFile("docs/recipes.md")

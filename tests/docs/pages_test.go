@@ -173,6 +173,7 @@ func TestRelativeLinksResolve(t *testing.T) {
 }
 
 // Users copy examples, so no example may lock a name that could be the key of their data.
+// Each name starts with "lock:", "semaphore:" or "latch:".
 func TestExamplesUsePrefixedNames(t *testing.T) {
 	constructor := regexp.MustCompile(`(?:Lock|Semaphore|Latch)\((?:ctx, )?"([^"]+)"`)
 	prefixed := regexp.MustCompile(`^(lock|semaphore|latch):`)

@@ -10,7 +10,8 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// Only its address is replaced. It prints the expected line and leaves no keys behind.
+// The README's first code block runs with only its Redis address replaced. It prints the
+// expected line and leaves no keys behind.
 func TestTheReadmeProgramRuns(t *testing.T) {
 	t.Parallel()
 	program := goBlocks(t, "README.md")[0]
@@ -28,6 +29,7 @@ func TestTheReadmeProgramRuns(t *testing.T) {
 	}
 }
 
+// The minimum versions of Go and go-redis agree in their major and minor numbers.
 func TestTheReadmeStatesTheVersionsThatGoModRequires(t *testing.T) {
 	var text [2]string
 	for i, file := range []string{"README.md", "go.mod"} {

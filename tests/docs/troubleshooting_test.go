@@ -65,8 +65,8 @@ func TestTheDocumentedRedisCLICommandsFreeALock(t *testing.T) {
 }
 
 // ForceUnlockOwner is called repeatedly with the last observed owner while other clients
-// pass the lock around. Only an owner that released named may lose the lock, never its
-// successor.
+// pass the lock around. Only an owner that was named in such a call may lose the lock,
+// never its successor. At least one call must free the lock.
 func TestForceUnlockOwnerNeverFreesASuccessor(t *testing.T) {
 	t.Parallel()
 	z := fixture.New(t)

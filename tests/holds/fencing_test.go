@@ -30,7 +30,8 @@ func tokenOf(z *fixture.Env, l *holdfast.FencedLock, h holdfast.Hold) int64 {
 
 // Two clients acquire alternately. Every acquire and transfer gets a larger token, also
 // after Redis has lost the counter or the counter is ahead of its clock. A re-entry keeps
-// the token.
+// the token, and a hold's context still has it after Unlock. LastToken returns the token
+// of each acquire, and 0 before the first.
 func TestFencingTokensIncreaseWithEveryNewOwner(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

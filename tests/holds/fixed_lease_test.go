@@ -76,7 +76,8 @@ func TestRedisKeepsALockForItsWholeFixedLease(t *testing.T) {
 }
 
 // After a fixed lease has expired and another client has acquired the lock, Extend,
-// re-entry and Unlock return ErrLost and change nothing in Redis.
+// re-entry and Unlock return ErrLost and change nothing in Redis. A second Unlock returns
+// nil.
 func TestAnExpiredHoldCannotAffectTheNextHolder(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -11,8 +11,10 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// OwnerOf returns the holder, and ForceUnlockOwner releases all of that owner's holds.
-// With an unknown owner, a waiter or a former holder, it changes nothing.
+// OwnerOf returns the holder, or ErrNotHeld for a free lock. ForceUnlockOwner releases
+// all of that owner's holds, so a waiter acquires and the owner's Unlock returns ErrLost.
+// With an unknown owner, a waiter or a former holder, it returns false and changes
+// nothing.
 func TestForceUnlockOwnerReleasesOnlyTheCurrentOwner(t *testing.T) {
 	fixture.ForEachSingleKind(t, func(z *fixture.Env, _ fixture.SingleKind) {
 		_, err := holdfast.OwnerOf(z.Ctx(), z.Lock)

@@ -9,7 +9,8 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// The innermost of 500 holds stays valid until it is unlocked itself.
+// Each of 500 nested acquires raises the hold count by one. The innermost hold stays
+// valid until it is unlocked itself, which frees the lock.
 func TestDeeplyReenteredHoldsCanBeUnlockedOutermostFirst(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -63,7 +64,8 @@ func TestUnlockReleasesALockWithACorruptHoldCount(t *testing.T) {
 
 // Another program overwrites the owner's hold count. A different number is ignored, and
 // the next Unlock corrects it. A value that is not a number fails a re-entry, but the
-// hold stays valid and Unlock releases the lock.
+// hold stays valid and Unlock releases the lock. Another owner with such a value still
+// makes the lock busy.
 func TestTheClientsHoldCountOverridesAModifiedCountInRedis(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -15,6 +15,9 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
+// New returns an error and no client for a nil Redis client of any type, a redis.Ring, a
+// nil option, an invalid option value and a UUID as the client ID. The error for an
+// invalid value names the option.
 func TestNewRejectsUnusableRedisClientsAndInvalidOptions(t *testing.T) {
 	t.Parallel()
 	ring := redis.NewRing(&redis.RingOptions{})
@@ -55,6 +58,8 @@ func TestNewRejectsUnusableRedisClientsAndInvalidOptions(t *testing.T) {
 	}
 }
 
+// Check and the operations of its locks fail with "the client is nil", and Do does not
+// call its function. Name still works, and Close returns nil.
 func TestANilOrZeroClientReturnsErrorsInsteadOfPanicking(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 )
 
 // Five clients compete. Whenever the leader resigns by returning, a new term begins, and
-// no two terms overlap.
+// no two terms overlap. After cancellation, every Lead returns nil and the lock is free.
 func TestLeadElectsOneLeaderAtATime(t *testing.T) {
 	fixture.ForEachSingleKind(t, func(z *fixture.Env, kind fixture.SingleKind) {
 		ctx, cancel := context.WithCancel(z.Ctx())
@@ -104,6 +104,8 @@ func TestLeadReturnsPermanentErrorsInsteadOfRetrying(t *testing.T) {
 	})
 }
 
+// Lead rejects a read lock, and a multi or quorum lock of only read locks, without
+// calling its function. It accepts a write lock, and a multi lock that contains one.
 func TestLeadRequiresAnExclusiveLock(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -140,6 +142,8 @@ func TestLeadRequiresAnExclusiveLock(t *testing.T) {
 	})
 }
 
+// The log line has the lock's name and the error. Lead itself returns nil once its
+// context is canceled.
 func TestLeadLogsTheErrorOfTheLeaderFunction(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

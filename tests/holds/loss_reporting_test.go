@@ -89,6 +89,8 @@ func withEachFixedLease(t *testing.T, test func(f *lossFixture, h holdfast.Hold)
 	}
 }
 
+// Another client releases permits with a fixed lease by their IDs. When that lease ends,
+// the client that acquired them neither logs nor counts a loss.
 func TestPermitsThatAnotherProcessReleasesAreNotReportedAsLost(t *testing.T) {
 	t.Parallel()
 	fixture.InBubble(t, func(v *fixture.Bubble) {
@@ -105,7 +107,8 @@ func TestPermitsThatAnotherProcessReleasesAreNotReportedAsLost(t *testing.T) {
 }
 
 // Letting a fixed lease expire is a normal use, so it is neither logged nor counted as a
-// loss. A later Unlock or Extend shows that the caller still relied on the hold.
+// loss. A later Unlock or Extend shows that the caller still relied on the hold. That
+// call returns ErrLost, and the loss is then reported once.
 func TestALeaseThatIsLeftToExpireIsReportedOnlyIfTheHoldIsUsedLater(t *testing.T) {
 	t.Parallel()
 	for name, use := range map[string]func(h holdfast.Hold) error{

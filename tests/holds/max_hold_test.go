@@ -91,6 +91,7 @@ func TestTheDefaultMaxHoldDoesNotEndLead(t *testing.T) {
 	})
 }
 
+// New returns ErrInvalidDuration for a limit that is negative, too short or too long.
 func TestTheDefaultMaxHoldIsValidated(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		for _, limit := range []time.Duration{-time.Second, time.Microsecond, 1<<63 - 1} {

@@ -27,6 +27,8 @@ func TestMinHoldKeepsTheLockAfterUnlock(t *testing.T) {
 	})
 }
 
+// The hold excludes another client for three leases, long after its minimum hold time.
+// Unlock then frees the lock without delay.
 func TestAHoldThatOutlastsItsMinHoldIsRenewedAndReleasedNormally(t *testing.T) {
 	fixture.ForEachSingleKind(t, func(z *fixture.Env, _ fixture.SingleKind) {
 		h := z.MustLock(z.Lock, holdfast.WithMinHold(fixture.ShortLease/3))
@@ -77,6 +79,8 @@ func TestMinHoldIsKeptIfUnlockIsNeverAnswered(t *testing.T) {
 	})
 }
 
+// Only the inner hold has WithMinHold. After both are unlocked, the lock is kept for that
+// time, and is free afterwards.
 func TestMinHoldOfAReentryAppliesToTheOutermostUnlock(t *testing.T) {
 	fixture.ForEachSingleKind(t, func(z *fixture.Env, _ fixture.SingleKind) {
 		start := time.Now()
@@ -129,6 +133,7 @@ func TestMinHoldAppliesToEachMemberOfAnAcquiredMultiLock(t *testing.T) {
 	})
 }
 
+// The error names WithMinHold, also if the quorum lock is a member of a multi lock.
 func TestAQuorumLockRejectsMinHold(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -10,8 +10,9 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// NamedLocks keeps the holds for its callers. It reports misuse, and excludes goroutines
-// that share it from each other.
+// NamedLocks keeps the holds for its callers. TryLock returns false only for a name that
+// is held, and goroutines that share a NamedLocks exclude each other. Unlock of a name
+// that is not held, an empty name and an invalid option each return their sentinel error.
 func TestNamedLocksLockAndUnlockByName(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -35,7 +35,7 @@ func TestTheLockOfADeadProcessExpiresWithItsLease(t *testing.T) {
 
 // Close ends waiting calls and open holds with ErrClosed, and later calls fail with it. A
 // lock stays in Redis until its hold is unlocked, because the work may still be running.
-// The Redis client stays open.
+// The Redis client stays open. Unlock and a second Close still succeed.
 func TestCloseEndsWaitsAndHoldsButReleasesNothing(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -84,7 +84,8 @@ func TestCloseEndsWaitsAndHoldsButReleasesNothing(t *testing.T) {
 	})
 }
 
-// The client has a hold, a waiter and a pending rollback when it is closed.
+// The client has a hold, a waiter and a pending rollback when it is closed. Close returns
+// nil, and the waiter gets ErrClosed.
 func TestCloseReturnsWithinFiveSecondsIfRedisIsUnresponsive(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -32,8 +32,8 @@ func TestARetriedTransferPassesTheLockOnce(t *testing.T) {
 	})
 }
 
-// Without a reply, the caller has neither a token nor a hold, so the client releases the
-// lock in the background.
+// Without a reply, GiveAway returns ErrUnavailable and no token, and the hold ends with
+// ErrUnlocked. The client therefore releases the lock in the background.
 func TestAnUnansweredGiveAwayReleasesTheLock(t *testing.T) {
 	forEachKindAndLoss(t, func(z *fixture.Env, d faultproxy.Decision, _ bool) {
 		h := z.MustLock(z.Lock)
@@ -51,8 +51,8 @@ func TestAnUnansweredGiveAwayReleasesTheLock(t *testing.T) {
 	})
 }
 
-// If Redis executed the TakeUp, the rollback releases the lock. Otherwise the token stays
-// valid.
+// TakeUp gets no reply and returns ErrUnavailable. If Redis executed the TakeUp, the
+// rollback releases the lock. Otherwise the token stays valid.
 func TestAnUnansweredTakeUpIsRolledBack(t *testing.T) {
 	forEachKindAndLoss(t, func(z *fixture.Env, d faultproxy.Decision, executed bool) {
 		token := mustGiveAway(z, z.MustLock(z.Other), time.Minute)
@@ -74,6 +74,8 @@ func TestAnUnansweredTakeUpIsRolledBack(t *testing.T) {
 	})
 }
 
+// Redis executes a TakeUp, but its replies are lost and it returns ErrUnavailable. The
+// lock is still kept for the first owner's minimum hold time, and is free afterwards.
 func TestTheRollbackOfAnUnansweredTakeUpKeepsAMinHold(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -109,8 +111,8 @@ func TestAPendingRollbackDoesNotReleaseATransferredLock(t *testing.T) {
 	})
 }
 
-// GiveAway returns although its context has no deadline. The lock is released once Redis
-// is reachable again, long before its lease expires.
+// GiveAway returns ErrUnavailable within 4 s, although its context has no deadline. The
+// lock is released once Redis is reachable again, long before its lease expires.
 func TestGiveAwayTimesOutIfRedisIsUnresponsive(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -14,8 +14,10 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// GiveAway ends the hold, but keeps the lock and returns a short printable token. TakeUp
-// turns the token into a normal hold of a new owner, and works only once.
+// GiveAway ends the hold with ErrUnlocked and returns a short printable token. The lock
+// stays held, even after a deferred Unlock. TakeUp ignores spaces around the token, and
+// returns a normal hold with a new owner and its own lease. Any further TakeUp returns
+// ErrLost.
 func TestATransferTokenPassesALockToANewOwnerOnce(t *testing.T) {
 	fixture.ForEachSingleKind(t, func(z *fixture.Env, _ fixture.SingleKind) {
 		h := z.MustLock(z.Lock)
@@ -58,6 +60,8 @@ func TestATransferTokenPassesALockToANewOwnerOnce(t *testing.T) {
 	})
 }
 
+// The lock is kept for the lease that was passed to GiveAway, not for that of the hold.
+// After that lease or a ForceUnlock, TakeUp returns ErrLost.
 func TestATransferTokenIsInvalidAfterItsLeaseOrAForceUnlock(t *testing.T) {
 	fixture.ForEachSingleKind(t, func(z *fixture.Env, _ fixture.SingleKind) {
 		start := time.Now()
@@ -110,6 +114,7 @@ func TestTransfersRejectInvalidHoldsLeasesAndTokens(t *testing.T) {
 	})
 }
 
+// GiveAway and TakeUp both return errors, and the multi lock's hold stays valid.
 func TestTransfersRejectMultiLocksAndNil(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -139,6 +144,7 @@ func TestGiveAwayDefaultsToTheLeaseOfTheHold(t *testing.T) {
 	}, holdfast.WithWatchdogTimeout(fixture.ShortLease))
 }
 
+// Three clients redeem the same token. One gets the lock, and the others get ErrLost.
 func TestOnlyOneOfSeveralConcurrentTakeUpsSucceeds(t *testing.T) {
 	fixture.ForEachSingleKind(t, func(z *fixture.Env, kind fixture.SingleKind) {
 		var all sync.WaitGroup

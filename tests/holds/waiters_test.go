@@ -25,7 +25,8 @@ func TestAWaiterAcquiresAsSoonAsADeadHoldersLeaseExpires(t *testing.T) {
 	})
 }
 
-// After five hours of waiting, the release still wakes the waiter immediately.
+// During five hours, a waiter sends at most one attempt per 4.5 s and one PING per
+// second. The release then still wakes it immediately.
 func TestAWaiterSendsFewCommandsDuringALongWait(t *testing.T) {
 	redistest.Long(t)
 	fixture.InBubble(t, func(v *fixture.Bubble) {
@@ -51,7 +52,8 @@ func TestAWaiterSendsFewCommandsDuringALongWait(t *testing.T) {
 	})
 }
 
-// A subscription can lose messages without any error, so a waiter also polls.
+// A subscription can lose messages without any error, so a waiter also polls. It acquires
+// within 10 s after the key is deleted, although the holder's lease was an hour.
 func TestTheFallbackPollFindsALockThatWasFreedWithoutAMessage(t *testing.T) {
 	fixture.InBubble(t, func(v *fixture.Bubble) {
 		v.MustLock(v.NewLink(), holdfast.WithLease(time.Hour))

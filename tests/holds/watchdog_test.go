@@ -14,6 +14,8 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
+// The hold stays valid, and renewals keep its TTL between about 20 s and the default
+// lease of 30 s. Unlock then deletes the key.
 func TestTheWatchdogKeepsAHoldForTenHours(t *testing.T) {
 	fixture.InBubble(t, func(v *fixture.Bubble) {
 		h := v.MustLock(v.NewLink())
@@ -35,8 +37,8 @@ func TestTheWatchdogKeepsAHoldForTenHours(t *testing.T) {
 	})
 }
 
-// Without renewals, the trust window ends exactly one lease (30 s) minus a margin (300
-// ms) after the acquire was sent.
+// Without renewals, the trust window ends exactly one lease (30 s) minus a margin
+// (300 ms) after the acquire was sent. The hold and its context then end with ErrLost.
 func TestAHoldIsLostWhenItsTrustWindowPasses(t *testing.T) {
 	fixture.InBubble(t, func(v *fixture.Bubble) {
 		l := v.NewLink()
@@ -70,6 +72,8 @@ func TestTheTrustWindowStartsWhenARenewalIsSent(t *testing.T) {
 	})
 }
 
+// All traffic is dropped for 10 s, twenty times. The hold has the default lease of 30 s,
+// and is still valid after each outage.
 func TestAHoldSurvivesOutagesShorterThanItsTrustWindow(t *testing.T) {
 	fixture.InBubble(t, func(v *fixture.Bubble) {
 		l := v.NewLink()

@@ -182,7 +182,8 @@ func TestAHoldSurvivesTheLossOfAllPooledConnections(t *testing.T) {
 }
 
 // The partition also swallows the connections that are dialed during it. Once it heals, a
-// renewal must not wait for replies on those connections.
+// renewal must not wait for replies on those connections. The hold outlasts its lease,
+// and Unlock succeeds.
 func TestAHoldSurvivesAPartitionOfHalfItsLease(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -15,6 +15,9 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
+// A lease, maximum hold time or extension that is negative, below a millisecond or above
+// locking.MaxDuration yields ErrInvalidDuration. Extend also rejects 0, and the hold
+// stays valid.
 func TestDurationsOutOfRangeAreRejectedWithoutARequest(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -78,7 +81,8 @@ func TestEveryValidLeaseBecomesTheTTLOfTheKey(t *testing.T) {
 }
 
 // No command for a plain lock contains or reads the time of day, so the clocks of the
-// client and the server need not agree.
+// client and the server need not agree. The advisory queue is exempt, because it reads
+// the server's clock only to order waiters.
 func TestALockUsesDurationsAndNoTimestamps(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -93,8 +93,9 @@ func TestLockRetriesAnOverdueAcquireWithoutAReadTimeout(t *testing.T) {
 	})
 }
 
-// A late reply does not extend the hold. If the reply arrives after the lease, the
-// acquire fails.
+// A late reply does not extend the hold: it ends within one lease of the send, and Unlock
+// returns ErrLost. If the reply arrives after the lease, the acquire fails and the lock
+// is free.
 func TestAFixedLeaseStartsWhenTheAcquireIsSent(t *testing.T) {
 	t.Parallel()
 	const lease = 2 * time.Second

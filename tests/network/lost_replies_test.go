@@ -100,6 +100,8 @@ func TestARetriedInnerUnlockKeepsTheOuterHold(t *testing.T) {
 	})
 }
 
+// The request or the reply of a re-entry is lost once. The count is 2 in the client and
+// in Redis, and two Unlocks free the lock.
 func TestARetriedReentryRaisesTheHoldCountOnce(t *testing.T) {
 	fixture.ForEachLoss(t, func(z *fixture.Env, d faultproxy.Decision, _ bool) {
 		outer := z.MustLock(z.Lock)
@@ -119,6 +121,8 @@ func TestARetriedReentryRaisesTheHoldCountOnce(t *testing.T) {
 	})
 }
 
+// No send of a re-entry gets a reply, so it fails. The count in Redis returns to 1, the
+// outer hold stays valid, and its Unlock frees the lock.
 func TestAnUnansweredReentryIsRolledBackToTheOuterHold(t *testing.T) {
 	fixture.ForEachLoss(t, func(z *fixture.Env, d faultproxy.Decision, _ bool) {
 		outer := z.MustLock(z.Lock)
@@ -132,6 +136,7 @@ func TestAnUnansweredReentryIsRolledBackToTheOuterHold(t *testing.T) {
 	})
 }
 
+// The request or the reply is lost once. Extend succeeds, and Redis has the new lease.
 func TestExtendRetriesALostCommand(t *testing.T) {
 	fixture.ForEachLoss(t, func(z *fixture.Env, d faultproxy.Decision, _ bool) {
 		h, err := z.Lock.TryLock(z.Ctx(), 0, 5*time.Second)
@@ -147,8 +152,9 @@ func TestExtendRetriesALostCommand(t *testing.T) {
 	})
 }
 
-// A duplicate of ForceUnlock could release the next owner's lock, so the call fails
-// instead.
+// A duplicate of ForceUnlock could release the next owner's lock, so the call fails after
+// one send. If Redis executed it, a waiter acquires and keeps the lock. Otherwise the
+// holder is unaffected.
 func TestALostForceUnlockIsNotRetried(t *testing.T) {
 	fixture.ForEachLoss(t, func(z *fixture.Env, d faultproxy.Decision, executed bool) {
 		held := z.MustLock(z.Other)
@@ -173,6 +179,8 @@ func TestALostForceUnlockIsNotRetried(t *testing.T) {
 	})
 }
 
+// TryLock fails because no send gets a reply. Close returns within 3 s, and the lock is
+// free by then even if Redis had granted it.
 func TestCloseWaitsForTheRollbackOfAnUnansweredAcquire(t *testing.T) {
 	fixture.ForEachLoss(t, func(z *fixture.Env, d faultproxy.Decision, _ bool) {
 		z.InjectFaults("rlock.acquire", d)
@@ -187,7 +195,8 @@ func TestCloseWaitsForTheRollbackOfAnUnansweredAcquire(t *testing.T) {
 	})
 }
 
-// The reply to an acquire is lost, and then the server becomes unreachable.
+// The reply to an acquire is lost, and then the server becomes unreachable. The canceled
+// Lock returns context.Canceled, and the lock stays in Redis until its lease expires.
 func TestAnAcquireThatCannotBeRolledBackExpiresWithItsLease(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -39,7 +39,8 @@ func TestAProcessThatResumesAfterItsLeaseMakesAtMostOneLateWrite(t *testing.T) {
 }
 
 // The server is paused for longer than the lease. The hold ends with its trust window,
-// not at the first missing reply, and a waiter acquires once the server resumes.
+// not at the first missing reply, and a waiter acquires once the server resumes. Both Err
+// and Unlock return ErrLost.
 func TestAHoldIsLostWhileTheServerIsPaused(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -11,9 +11,10 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// Redis takes 6 s for the checks that are due every 5 s, and the client must not add
-// retries. The two batches that may be in flight take 1.6 s, well below the 3 s after
-// which a client replaces its connections.
+// Each of 750 waiters checks its lock every 5 s, but Redis takes 6 s for one round. The
+// client must not add retries, so it sends at most six checks per waiter in 30 s. The two
+// batches that may be in flight take 1.6 s, well below the 3 s after which a client
+// replaces its connections.
 func TestIdleWaitersSendASlowServerNoMoreThanAFastOne(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -29,8 +30,9 @@ func TestIdleWaitersSendASlowServerNoMoreThanAFastOne(t *testing.T) {
 	})
 }
 
-// A waiter whose check gets no reply repeats the check. An attempt would add to the load,
-// because it costs more and takes priority over other upkeep.
+// Three of a waiter's periodic checks of its queue entry get no reply. It repeats the
+// check and never tries to acquire. An attempt would add to the load, because it costs
+// more and takes priority over other background work.
 func TestACheckThatTimesOutCausesNoAttempt(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -54,8 +56,10 @@ func TestACheckThatTimesOutCausesNoAttempt(t *testing.T) {
 	})
 }
 
-// A client's checks for 900 idle waiters take longer than an entry in a moving queue
-// lasts. Its waiter in such a queue must keep its entry, and acquire on its turn.
+// A distant client has 900 waiters for locks that stay busy, and one in a queue whose
+// lock is being passed on. The periodic checks of the 900 take longer than an entry in
+// such a moving queue lasts. That waiter must still keep its entry, and acquire on its
+// turn within one round trip of 300 ms.
 func TestIdleChecksDoNotDelayThoseOfAMovingQueue(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

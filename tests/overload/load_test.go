@@ -12,9 +12,9 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// The callers keep 0.6 s of work outstanding. All calls succeed, with at most 8% more
-// operations than they requested. A call may wait for three iterations of the event loop,
-// which must stay well below the 3 s reply timeout.
+// 600 callers keep 0.6 s of work outstanding. All calls succeed, with at most 8% more
+// operations than they requested and at most 300 PINGs. A call may wait for three
+// iterations of the event loop, which must stay well below the 3 s reply timeout.
 func TestCallersSendASaturatedServerFewDuplicates(t *testing.T) {
 	t.Parallel()
 	const callers, rounds = 600, 2
@@ -44,7 +44,7 @@ func TestCallersSendASaturatedServerFewDuplicates(t *testing.T) {
 }
 
 // A round of renewals takes the server 0.7 s, which is several retry intervals. All holds
-// survive, with at most 20% more renewals than were due.
+// survive, with at most 20% more renewals than were due and at most 300 PINGs.
 func TestRenewalsSendASlowServerFewDuplicates(t *testing.T) {
 	t.Parallel()
 	for _, lease := range []time.Duration{6 * time.Second, 2 * time.Second} {
@@ -84,7 +84,8 @@ func TestRenewalsBehindALongCommandAreSentOnce(t *testing.T) {
 }
 
 // After a slow reply, the client expects the next one to be slow too. It must not wait
-// for it so long that no time is left for a retry.
+// for it so long that no time is left for a retry. One renewal takes half a lease and the
+// next is dropped, but the hold stays valid.
 func TestAHoldSurvivesADeadConnectionAfterASlowReply(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -109,8 +110,9 @@ func TestAHoldSurvivesADeadConnectionAfterASlowReply(t *testing.T) {
 	})
 }
 
-// Every caller gives up before the reply. That costs an acquire and at most two releases:
-// one immediately, and one when the acquire has returned. No lock stays held.
+// Every caller gets DeadlineExceeded before the reply. That costs an acquire and two
+// releases: one immediately, and one when the acquire has returned. The server receives
+// at most 20% more operations than that and at most 300 PINGs, and no lock stays held.
 func TestRollbacksSendASlowServerFewDuplicates(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -134,7 +136,8 @@ func TestRollbacksSendASlowServerFewDuplicates(t *testing.T) {
 }
 
 // Far more calls need a duplicate than the retry budget initially allows. The budget must
-// not slow their recovery once a new connection responds.
+// not slow their recovery once a new connection responds. All 600 calls succeed within a
+// second.
 func TestManyCallsOnDeadConnectionsRecoverWithinASecond(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
