@@ -22,7 +22,8 @@ func TestMain(m *testing.M) {
 }
 
 // A run with -quick reports a value for holdfast in the rows of each workload, and writes
-// the charts. The values are not checked, because they depend on the machine's load.
+// the charts. The values are not checked, because they depend on the machine's load. The
+// report also has a column for the baseline commit, unless that commit is missing.
 func TestAQuickRunFillsTheTable(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "bench.json")

@@ -6,7 +6,8 @@ import (
 )
 
 // The ratio to the best peer is computed within each round, and the report shows the
-// median of those ratios. A round that is slow for every library therefore has no effect.
+// median of those ratios, so a round that is slow for every library has no effect. If
+// lower is better, the best peer is the one with the lowest value.
 func TestRatioIsTheMedianOfTheRoundsRatios(t *testing.T) {
 	s := &series{figure: figure{Better: higher}, Rounds: []map[string]float64{
 		{subject: 200, "redsync": 100, "redislock": 50}, // 2

@@ -7,8 +7,9 @@ import (
 
 const ms = int64(time.Millisecond)
 
-// A caller that does not acquire during the measured time counts with its wait so far,
-// and has a share of 0.
+// The measured time is from 100 to 1100 ms, and only the two turns within it count. A
+// caller that does not acquire in that time has a share of 0, and its wait so far (1050
+// ms) is the tail wait.
 func TestAStarvedCallerShowsInTheSummary(t *testing.T) {
 	turns := []Turn{
 		{Caller: 0, Requested: 1 * ms, Acquired: 2 * ms},        // during the warm-up

@@ -23,8 +23,9 @@ type cliFixture struct {
 	java       *remoteClient
 }
 
-// The commands show, ls, unlock, run and wait work with the holders and waiters of a Java
-// client, for locks, semaphores and latches.
+// The commands show and ls report a Java client's locks, semaphores and latches with
+// their waiters. The command unlock releases a Java holder's lock. The commands run and
+// wait proceed once Java has unlocked, and run --no-wait fails until then.
 func TestTheCLIReportsJavaHoldersAndWaiters(t *testing.T) {
 	skipInCore(t)
 	binary := filepath.Join(t.TempDir(), "holdfast")

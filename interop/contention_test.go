@@ -15,7 +15,8 @@ import (
 )
 
 // Go clients wait in an advisory queue that Redisson does not know. Neither side starves,
-// and a suspended Go waiter does not block the queue after a release by Java.
+// and a suspended Go waiter does not block the queue after a release by Java. There are
+// never two holders, and the suspended waiter acquires the lock after it resumes.
 func TestJavaAndQueuedGoClientsAllMakeProgress(t *testing.T) {
 	skipInCore(t)
 	for _, d := range deployments {

@@ -9,7 +9,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// Go and Java waiters of a fair lock stand in one queue, and are served in arrival order.
+// Go and Java waiters of a fair lock stand in one queue, and are served in arrival order,
+// even if others time out or are interrupted. A single attempt does not overtake them.
+// Each side gives its entries the expiry that the other expects, and Go renews its own.
 func TestGoAndJavaWaitersShareOneFairQueue(t *testing.T) {
 	runCases(t, []testCase{
 		{"queue: served in order", "fair", servedInOrder},

@@ -10,7 +10,9 @@ import (
 )
 
 // A MultiLock or RedLock consists of plain locks, which the other side can use singly or
-// in its own groups.
+// in its own groups. A held member blocks a MultiLock but not a RedLock, groups in
+// opposite orders exclude each other and make progress, and a fixed lease applies to
+// every member.
 func TestMultiLocksAndRedLocksAreSharedWithRedisson(t *testing.T) {
 	runCases(t, []testCase{
 		{"group: its members are locks", "multi red", membersAreLocks},

@@ -12,7 +12,8 @@ import (
 
 // WithIdleExpiry and Redisson's trySetPermits(permits, ttl) both set the key's TTL.
 // holdfast keeps a longer TTL, covers the leases of both sides, and restores a TTL that
-// Redisson has removed.
+// Redisson has removed. Java's acquire, release and countDown keep the TTL, and Java can
+// set the permits again after the expiry.
 func TestIdleExpirySharesTheTTLWithRedisson(t *testing.T) {
 	skipInCore(t)
 	for _, d := range deployments {

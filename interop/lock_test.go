@@ -13,7 +13,9 @@ import (
 )
 
 // Each lock type behaves as one lock when a Go client and a Java client use the same
-// name. Every case runs twice, once with each side acquiring first.
+// name: for exclusion, reentry, leases, renewal, forced and refused unlocks, unusual
+// names, waiting and read/write sharing. Each case's function states its outcome. Every
+// case runs twice, once with each side acquiring first.
 func TestLocksAreSharedWithRedisson(t *testing.T) { runCases(t, slices.Concat(cases, readWriteCases)) }
 
 var cases = []testCase{

@@ -41,7 +41,8 @@ var stressTime = flag.Duration("stress", 20*time.Second, "duration of the stress
 
 // Java threads and goroutines acquire a few locks in random ways: blocking, with a
 // timeout, with a fixed lease and reentrantly. A marker key detects a second holder, and
-// an unsynchronized counter detects a lost update.
+// an unsynchronized counter detects a lost update. Neither may occur, no call may fail,
+// both sides must make progress, and every lock must be free at the end.
 func TestMutualExclusionHoldsUnderStress(t *testing.T) {
 	skipInCore(t)
 	for _, d := range deployments {

@@ -20,7 +20,9 @@ type syncFixture struct {
 	name       string
 }
 
-// Go and Java clients share the permits of a semaphore and the count of a latch.
+// Go and Java clients share the permits of a semaphore and the count of a latch. Each
+// side sees the other's changes, waiters proceed after the other side's release or
+// count-down, and a Java waiter gets the expired permits of a closed Go client.
 func TestSemaphoresAndLatchesAreSharedWithRedisson(t *testing.T) {
 	for _, d := range deployments {
 		for kind, run := range map[string]func(*syncFixture){

@@ -2,6 +2,9 @@ package main
 
 import "testing"
 
+// A wait that returns 10 ms after the last count-down is accepted. One that returns 400
+// ms after it is a stall, and one that returns with a count-down missing violates the
+// latch check.
 func TestALatchThatOpensEarlyOrLateIsReported(t *testing.T) {
 	for _, row := range []struct {
 		opened, counted int64

@@ -75,7 +75,8 @@ func TestADuplicateExecutedAfterTheReleaseExplainsARejection(t *testing.T) {
 }
 
 // A waiter behind the head may yield, which has a reply of its own. Any other rejection
-// of a free lock is not linearizable.
+// of a free lock is not linearizable. The head is the first waiter in the advisory queue,
+// and to yield is to leave the free lock to it.
 func TestOnlyAWaiterBehindTheHeadMayFindAFreeLockBusy(t *testing.T) {
 	var behind, first, inner, marking testHistory
 	behind.queued(1, following, 0, 0, 0)
@@ -125,8 +126,9 @@ func TestReadersCarryOverToTheNextSegment(t *testing.T) {
 	}
 }
 
-// Thirty unanswered reads are too many to try in every combination, but the check still
-// decides the history.
+// A writer is rejected after thirty unanswered reads. That is linearizable while their
+// leases may last, and a violation afterwards. The check must decide both histories,
+// although the reads are too many to try in every combination.
 func TestUnansweredReadersExplainARejectedWriterUntilTheyExpire(t *testing.T) {
 	for _, call := range []int64{100, 12000} { // before and after their leases expire
 		var h testHistory
@@ -147,6 +149,7 @@ func TestUnansweredReadersExplainARejectedWriterUntilTheyExpire(t *testing.T) {
 }
 
 // A process freezes before it sends its acquire, and a writer comes and goes meanwhile.
+// The read may take effect after that write, so no check reports a violation.
 func TestAReadSentAfterAFreezeIsLinearizable(t *testing.T) {
 	var h testHistory
 	h.read("r", "", 1, 2500, 2501, 2502)
@@ -158,7 +161,8 @@ func TestAReadSentAfterAFreezeIsLinearizable(t *testing.T) {
 }
 
 // Any of thirty owners may hold the lock when the segment begins. A search through all
-// subsets of their expiries would time out.
+// subsets of their expiries would time out. The history must be found linearizable within
+// ten seconds.
 func TestASegmentWithManyPossibleHoldersIsDecided(t *testing.T) {
 	initial := []any{lockState{}}
 	var expiries, history []porcupine.Operation

@@ -2,6 +2,8 @@ package main
 
 import "testing"
 
+// x calls Lock at 1 ms with a minimum hold time of 300 ms, and unlocks early. It is a
+// violation if y acquires the lock at 250 ms, but not at 301 ms.
 func TestAnAcquireWithinTheMinimumHoldTimeIsReported(t *testing.T) {
 	for _, row := range []struct {
 		got    int64

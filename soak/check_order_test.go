@@ -12,8 +12,8 @@ func fairAcquire(owner string, call, ret int64, reply ...int64) event {
 		Time: ret * ms, Lease: second, Reply: reply}
 }
 
-// y acquires the lock although x has a confirmed queue entry. That is accepted if an
-// earlier, unanswered acquire may have enqueued y first.
+// y acquires the lock although x has a confirmed queue entry, which violates the order.
+// It is accepted if an earlier, unanswered acquire may have enqueued y first.
 func TestAnOvertakenFairWaiterIsReported(t *testing.T) {
 	got := func(owner string, at int64) event {
 		return event{Kind: kindAcquired, Lock: "fair:0", Owner: owner, Hold: owner, Worker: "w0", Call: ms, Time: at * ms}
@@ -50,7 +50,7 @@ func TestAQueueEntryOfALateDuplicateIsIgnored(t *testing.T) {
 }
 
 // The reply to x's first acquire arrives after its second one has succeeded. The first
-// still enqueued x ahead of y.
+// still enqueued x ahead of y. Serving x before y is therefore no violation.
 func TestAQueueEntryCountsFromItsCallIfTheReplyIsLate(t *testing.T) {
 	h := testHistory{events: []event{
 		fairAcquire("x", 1, 400, 0, 900, 1, 1, 1, 0, 1),
@@ -63,6 +63,8 @@ func TestAQueueEntryCountsFromItsCallIfTheReplyIsLate(t *testing.T) {
 	h.want(t)
 }
 
+// y acquires the lock just over one waiter lease after x was enqueued. That violates the
+// order if x has renewed its entry meanwhile, and is accepted otherwise.
 func TestAFairWaiterMayBeOvertakenOnlyAfterItsEntryExpires(t *testing.T) {
 	lease := int64(waiterLease / time.Millisecond)
 	for _, renewed := range []bool{true, false} {

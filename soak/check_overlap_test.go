@@ -18,8 +18,9 @@ func TestAWriterThatOverlapsAReaderIsReported(t *testing.T) {
 	}
 }
 
-// A writer also holds the read lock from 11 to 41 ms. Each of the two holds excludes
-// other callers for as long as it lasts.
+// A writer also holds the read lock from 11 to 41 ms. Another reader is a violation while
+// the write hold lasts, and another writer while the read hold lasts. Each is accepted
+// afterwards.
 func TestAReadUnderAWriteHoldExcludesOthersAsUsual(t *testing.T) {
 	for _, c := range []struct {
 		name       string
@@ -44,6 +45,8 @@ func TestAReadUnderAWriteHoldExcludesOthersAsUsual(t *testing.T) {
 	}
 }
 
+// x and y each hold one of three permits. It is a violation if z acquires two before x
+// has released its permit, but not afterwards.
 func TestHoldingMorePermitsThanExistIsReported(t *testing.T) {
 	for _, row := range []struct {
 		got    int64 // when z acquires two permits; x releases at 20
@@ -65,6 +68,9 @@ func TestADataLossExcusesNoOverlapInAFailoverRound(t *testing.T) {
 	h.wantIn(t, sentinelFailoverRound, checkOverlap)
 }
 
+// Holders also enter themselves in a register, which is a check independent of the
+// recorded times. y finds x still in it, which is a violation unless y knew that its own
+// hold was lost.
 func TestARegisterConflictIsReportedUnlessTheHoldWasLost(t *testing.T) {
 	var h testHistory
 	h.hold("x", 1, 2, 20, 21)

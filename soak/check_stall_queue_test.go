@@ -23,8 +23,10 @@ func (h *testHistory) queued(call int64, status queueStatus, reply ...int64) {
 	h.events = append(h.events, onEntry("w1", "rlock.acquire", call, status, reply...))
 }
 
-// Each case begins with an attempt of w1 at 5 ms, which has its reply at 6 ms. Later
-// operations may renew the entry, remove it or shorten its lease.
+// A presence is the time in which a waiter's entry may be in the advisory queue. Each
+// case begins with an attempt of w1 at 5 ms, which has its reply at 6 ms. Later
+// operations may renew the entry, remove it or shorten its lease, and want is the time in
+// milliseconds at which w1's last presence ends.
 func TestAPresenceEndsWhenItsEntryHasCertainlyLeftTheQueue(t *testing.T) {
 	const (
 		acquire = "rlock.acquire"

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Only a fault of the servers, of the same lock or of the waiter's worker explains a
-// stall.
+// A stall is a wait for a lock that is free, here from 21 to 500 ms. Only a fault of the
+// servers, of the same lock or of the waiter's worker explains it.
 func TestAStallIsReportedUnlessAFaultExplainsIt(t *testing.T) {
 	stall := func() *testHistory {
 		h := &testHistory{}
@@ -37,7 +37,7 @@ func TestAStallIsReportedUnlessAFaultExplainsIt(t *testing.T) {
 }
 
 // A partitioned client cannot roll back its unanswered acquire, so other workers may have
-// to wait until the partition ends.
+// to wait until the partition ends. A wait that lasts well beyond that is reported.
 func TestAPartitionedAcquirerExplainsAStallUntilItReconnects(t *testing.T) {
 	for _, end := range []int64{450, 150} { // of the black hole
 		var h testHistory
@@ -56,7 +56,8 @@ func TestAPartitionedAcquirerExplainsAStallUntilItReconnects(t *testing.T) {
 }
 
 // A stopped worker cannot notice a half-open subscription, so that fault explains a stall
-// for its whole grace period after the worker resumes.
+// for its whole grace period after the worker resumes. The same wait is reported if the
+// worker was not stopped.
 func TestASubscriptionTimeoutCountsFromWhenItsWorkerResumes(t *testing.T) {
 	for _, stopped := range []bool{true, false} {
 		var h testHistory
@@ -99,7 +100,8 @@ func TestAReaderThatWaitsOnlyForReadersIsAStall(t *testing.T) {
 	}
 }
 
-// Any held permit may explain a wait, so the stall begins at the last release.
+// Any held permit may explain a wait, so the stall begins at the last release. A waiter
+// that acquires 300 ms after it is reported, and one that acquires after 50 ms is not.
 func TestAWaitForAnIdleSemaphoreIsAStall(t *testing.T) {
 	for _, row := range []struct {
 		got    int64
@@ -115,6 +117,8 @@ func TestAWaitForAnIdleSemaphoreIsAStall(t *testing.T) {
 	}
 }
 
+// A wait of four seconds for a free lock is a stall, unless the worker has recorded a
+// pause for the recovery delay.
 func TestTheRecoveryDelayExplainsAStall(t *testing.T) {
 	var h testHistory
 	h.events = append(h.events, event{Kind: kindAcquired, Lock: "a", Hold: "x", Worker: "w0", Call: ms,
@@ -124,7 +128,9 @@ func TestTheRecoveryDelayExplainsAStall(t *testing.T) {
 	h.wantIn(t, sentinelFailoverRound)
 }
 
-// The check applies only to a round whose only fault is killing workers.
+// A leader with a lease of one second is killed at 100 ms. A successor at 2900 ms is
+// reported, and one at 2100 ms is not. The check applies only to a round whose only fault
+// is killing workers.
 func TestALateSuccessorOfAKilledLeaderIsReported(t *testing.T) {
 	for _, row := range []struct {
 		faults []string

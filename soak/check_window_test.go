@@ -2,8 +2,9 @@ package main
 
 import "testing"
 
-// The window counts from when the acquire was sent, not from its slow reply. The slow
-// reply is also a stall.
+// The trust window, in which a holder may rely on its lease, counts from when the acquire
+// was sent, not from its slow reply. A hold that is trusted after it is reported, and the
+// slow reply is also a stall.
 func TestAHoldTrustedBeyondItsWindowIsReported(t *testing.T) {
 	var h testHistory
 	h.hold("x", 1, 400, 1100, 1101) // sent at 1 with a lease of one second
@@ -23,6 +24,7 @@ func TestAHoldThatExpiredBeforeLockReturnedIsAccepted(t *testing.T) {
 	h.want(t)
 }
 
+// A hold with a lease of one second reports a loss after 30 ms, and no fault explains it.
 func TestALossWithinTheTrustWindowIsReported(t *testing.T) {
 	var h testHistory
 	h.hold("x", 1, 2, 20, 40)
@@ -48,7 +50,8 @@ func TestARenewalConfirmedAfterTheWindowDoesNotExtendIt(t *testing.T) {
 }
 
 // The first reply to an acquire starts the window. A second acquire is a duplicate if it
-// was sent before that reply, and otherwise extends the window.
+// was sent before that reply, and otherwise extends the window. A loss at the end of the
+// first window is a violation only in the second case.
 func TestADuplicateAcquireDoesNotExtendTheWindow(t *testing.T) {
 	for _, duplicate := range []int64{120, 155} { // sent before or after the first reply
 		var h testHistory
@@ -65,7 +68,8 @@ func TestADuplicateAcquireDoesNotExtendTheWindow(t *testing.T) {
 }
 
 // After a refusal, the next renewal starts a window of its own. After NOSCRIPT, the
-// library resends the same renewal, whose window counts from the first send.
+// library resends the same renewal, whose window counts from the first send. Only in that
+// case does the window end before the next renewal, which is reported.
 func TestOnlyAResentRenewalKeepsItsFirstSendTime(t *testing.T) {
 	for refusal, checks := range map[string][]string{
 		"NOREPLICAS Not enough good replicas to write.": nil,
@@ -97,6 +101,9 @@ func TestARenewalAtTheEndOfTheWindowMayOrMayNotCount(t *testing.T) {
 	}
 }
 
+// An untrusted reply is a success that the failover options did not confirm. A hold that
+// relies on such a grant or renewal is reported. With a confirmed renewal, it is
+// accepted.
 func TestAnUntrustedReplyNeitherStartsNorExtendsAWindow(t *testing.T) {
 	var granted testHistory
 	granted.hold("x", 1, 2, 20, 21)

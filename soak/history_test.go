@@ -24,6 +24,8 @@ func parseHistory(t *testing.T, text string) ([]event, error) {
 	return events, err
 }
 
+// A line is cut off at every possible length, and the next event follows on the same
+// line. Reading succeeds and returns only that next event.
 func TestAHistoryOmitsALineThatAKilledWorkerDidNotFinish(t *testing.T) {
 	for n := range len(acquiredLine) {
 		events, err := parseHistory(t, roundLine+acquiredLine[:n]+unlockedLine)
@@ -33,6 +35,8 @@ func TestAHistoryOmitsALineThatAKilledWorkerDidNotFinish(t *testing.T) {
 	}
 }
 
+// Any damage other than a killed worker's unfinished line makes reading fail, with an
+// error that names the line.
 func TestAHistoryWithOtherDamageIsInvalid(t *testing.T) {
 	for name, rest := range map[string]string{
 		"a truncated file":    acquiredLine[:10],

@@ -7,6 +7,8 @@ import (
 	"testing"
 )
 
+// Every way to ask for help exits with status 0, and prints all commands and the flags
+// -duration and -seed.
 func TestHelpSucceedsAndNamesEveryCommand(t *testing.T) {
 	for _, args := range []string{"-h", "--help", "help", "run -h", "check -h", "mutations -h", "controls -h"} {
 		t.Run(args, func(t *testing.T) {

@@ -98,6 +98,8 @@ func TestCommandsAreDecodedIntoOperations(t *testing.T) {
 	}
 }
 
+// One script runs two operations. Each gets its own result from a list, and both get a
+// single success or error. If the second is refused, the first counts as rolled back.
 func TestABatchReplyIsSplitAmongItsParts(t *testing.T) {
 	for _, c := range []struct {
 		reply any
@@ -117,7 +119,8 @@ func TestABatchReplyIsSplitAmongItsParts(t *testing.T) {
 }
 
 // When a pipeline times out, go-redis also sets the error on the commands whose replies
-// it has read. The library uses those replies, so the history must have them.
+// it has read. The library uses those replies, so the history must have them. Only a
+// command with an empty reply is recorded with an unknown outcome.
 func TestAReplyBeforeAPipelineFailedIsRecorded(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "history")
 	history, err := openRecorder(path)
@@ -150,6 +153,8 @@ func TestAReplyBeforeAPipelineFailedIsRecorded(t *testing.T) {
 	}
 }
 
+// The advisory queue appends its status to the reply of a lock's script. Each case shows
+// the script's own numbers, the status (position, length, resting) and the error text.
 func TestTheQueueStatusIsSplitFromAReply(t *testing.T) {
 	for _, c := range []struct {
 		reply []any

@@ -9,6 +9,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
+// A hold that enters the register gets the holds that it conflicts with, and evicts them.
+// Readers conflict neither with each other nor with the write hold under which they read.
+// A hold that has left conflicts with nothing.
 func TestTheRegisterReturnsAndRemovesConflictingHolds(t *testing.T) {
 	server, err := redistest.Launch()
 	if err != nil {

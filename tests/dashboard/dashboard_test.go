@@ -87,6 +87,8 @@ func alerts(t *testing.T) (all []query) {
 	return all
 }
 
+// Each alert in docs/observability.md uses only metrics and labels that exist, fires for
+// the faulty workload, and never fires for the healthy one.
 func TestEveryAlertFiresOnlyForTheFaultyWorkload(t *testing.T) {
 	healthy, faulty := recordHealthyWorkload(t), recordFaultyWorkload(t)
 	for _, q := range alerts(t) {
@@ -126,6 +128,8 @@ func TestTheOverflowQueriesCoverTheClientsNameLimit(t *testing.T) {
 	}
 }
 
+// With the faulty workload, each panel's query uses only metrics and labels that exist,
+// and returns data. Each holdfast_ metric that was scraped appears in some query.
 func TestEveryPanelHasDataAndEveryMetricHasAPanel(t *testing.T) {
 	faulty := recordFaultyWorkload(t)
 	shown := map[string]bool{}

@@ -11,8 +11,10 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// Local handoffs and the advisory queue must not bypass the options. This test is not
-// parallel, because its busy callers would slow down the other trials.
+// Busy callers use local handoffs and the advisory queue while the primary is flushed or
+// partitioned. There are two holders without the options, and never with both, which also
+// grant nothing that no replica acknowledged. The contenders acquire the lock again
+// afterwards. The test is not parallel, because it would slow down the other trials.
 func TestBothOptionsPreserveExclusionUnderContention(t *testing.T) {
 	redistest.Long(t)
 	flushed.run(t, newContention, neither, both)

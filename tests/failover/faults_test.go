@@ -7,8 +7,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// Without the options, a partitioned primary lets two owners hold a lock. The quick tier
-// runs only this fault, because it needs both mechanisms.
+// A partitioned primary lets two owners hold a lock, unless the clients use both replica
+// acknowledgements and the recovery delay. The quick tier runs only this fault, because
+// it exercises both mechanisms.
 func TestBothOptionsPreserveExclusionOnAPartitionedPrimary(t *testing.T) {
 	t.Parallel()
 	partitioned.run(t, plainLock.workload, neither, both)

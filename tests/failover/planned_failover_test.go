@@ -83,7 +83,8 @@ func (p *plannedFixture) startSentinel() *sentinel {
 	return d
 }
 
-// The former holder is idle, and learns of the failover only from Sentinel.
+// The releases do not reach the replicas. The former holder is idle, and learns of the
+// failover only from Sentinel. It repeats them, so every lock is free on the new master.
 func TestPlannedFailoverUnderSentinelRepeatsReleases(t *testing.T) {
 	p := newPlannedFixture(t)
 	d := p.startSentinel()
@@ -95,7 +96,8 @@ func TestPlannedFailoverUnderSentinelRepeatsReleases(t *testing.T) {
 }
 
 // go-redis leaves pub/sub connections on the old master. Sentinel closes them when it
-// demotes that server, which this test prevents.
+// demotes that server, which this test prevents. The waiter must still subscribe on the
+// new master.
 func TestPlannedFailoverUnderSentinelMovesSubscriptions(t *testing.T) {
 	p := newPlannedFixture(t)
 	d := p.startSentinel()
@@ -118,7 +120,8 @@ func TestPlannedFailoverUnderSentinelMovesSubscriptions(t *testing.T) {
 }
 
 // The former holder learns of the failover from the application's own commands, even if
-// its cluster client is wrapped in another type.
+// its cluster client is wrapped in another type. It repeats the releases that were not
+// replicated, so every lock is free on the new master.
 func TestPlannedFailoverInAClusterRepeatsReleases(t *testing.T) {
 	type wrapper struct{ redis.UniversalClient }
 	p := newPlannedFixture(t)
@@ -143,7 +146,8 @@ func TestPlannedFailoverInAClusterRepeatsReleases(t *testing.T) {
 	})
 }
 
-// The former holder reaches the new master because it uses another lock.
+// The endpoint moves to a new master that missed the releases. The former holder reaches
+// it because it uses another lock, and repeats them, so every lock is free there.
 func TestPlannedFailoverBehindAnEndpointRepeatsReleases(t *testing.T) {
 	p := newPlannedFixture(t)
 	d := &replicatedPrimary{trial: p.trial, primary: redistest.Start(t)}

@@ -12,7 +12,8 @@ import (
 )
 
 // A client acquires an uncontended plain lock with RESTORE instead of a script. That path
-// must not bypass the options.
+// must not bypass the options. After a flush or a partition, there are two holders
+// without them, and only one with both.
 func TestBothOptionsPreserveExclusionWithRestore(t *testing.T) {
 	t.Parallel()
 	redistest.Long(t)

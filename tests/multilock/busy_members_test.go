@@ -10,8 +10,9 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// Other owners hold enough members to block the lock. However the call ends, its error
-// names exactly those members and their servers.
+// Other owners hold enough members to block the lock. However the call ends, its error is
+// ErrNotAcquired and names exactly those members and their servers. If the context's
+// deadline ended the call, the error is also DeadlineExceeded.
 func TestAGroupThatIsNotAcquiredNamesTheBusyMembers(t *testing.T) {
 	t.Parallel()
 	for kind, busyMembers := range map[string]int{"multi": 1, "red": 2, "multi of red": 2} {

@@ -14,7 +14,8 @@ import (
 // closingLease is a watchdog lease that the tests can see expire.
 const closingLease = time.Second
 
-// Both end with ErrClosed. The keys stay until Unlock.
+// The client of one member is closed. The hold and a waiting Lock both end with
+// ErrClosed. The keys stay until Unlock, which succeeds and removes them.
 func TestClosingOneClientEndsAMultiLocksHoldsAndWaits(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -46,8 +47,9 @@ func TestClosingOneClientEndsAMultiLocksHoldsAndWaits(t *testing.T) {
 	})
 }
 
-// The other client's member is not released, because the work may still be running. It
-// expires with its lease.
+// The hold ends with an ErrClosed that names the closed client's member. The other
+// client's member is not released, because the work may still be running. It expires with
+// its lease.
 func TestClosingOneClientStopsTheRenewalOfAllMembers(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -81,7 +83,9 @@ func TestUnlockAfterCloseReleasesAllMembers(t *testing.T) {
 	})
 }
 
-// The member's own hold belongs to a client that is still open, so it is still renewed.
+// The multi hold ends with ErrClosed, but the member's own hold belongs to an open client
+// and is still renewed. After the other member has expired, the multi hold's Unlock
+// returns ErrLost and leaves the reentered member locked.
 func TestAReenteredMemberSurvivesClosingAnotherClient(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -160,7 +164,8 @@ func holdQuorumOnAllServers(t *testing.T, opts ...holdfast.Option) (servers []*r
 	return servers, clients, h
 }
 
-// The remaining member is then no longer renewed.
+// The hold survives the closing of one of three clients, and ends with ErrClosed at the
+// second. The remaining member is then no longer renewed, and expires.
 func TestAQuorumHoldEndsOnceAMajorityOfItsClientsIsClosed(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -175,8 +180,9 @@ func TestAQuorumHoldEndsOnceAMajorityOfItsClientsIsClosed(t *testing.T) {
 	})
 }
 
-// The hold survives the closing of one client, and is lost later. That client's member
-// must not be left to expire.
+// The hold survives the closing of one client, and is lost when another server is
+// flushed. Extend and Unlock return ErrLost, and the closed client's member is released
+// instead of being left to expire.
 func TestUnlockOfALostQuorumHoldReleasesTheMemberOfAClosedClient(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -190,7 +196,8 @@ func TestUnlockOfALostQuorumHoldReleasesTheMemberOfAClosedClient(t *testing.T) {
 	})
 }
 
-// All keys stay until Unlock, because the work may still be running.
+// Two of the quorum member's three clients are closed, and the hold ends with ErrClosed.
+// All keys stay until Unlock removes them, because the work may still be running.
 func TestClosingAQuorumMembersMajorityEndsTheMultiHold(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -211,7 +218,8 @@ func TestClosingAQuorumMembersMajorityEndsTheMultiHold(t *testing.T) {
 	})
 }
 
-// The quorum lock's keys are not released, but expire with their leases.
+// The hold ends with ErrClosed. The quorum lock's keys are not released, but expire with
+// their leases, after which Unlock returns ErrLost.
 func TestClosingAPlainMembersClientStopsTheRenewalOfAQuorumMember(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -231,8 +239,9 @@ func TestClosingAPlainMembersClientStopsTheRenewalOfAQuorumMember(t *testing.T) 
 	})
 }
 
-// One client of the quorum member is closed. Later the quorum's majority or the plain
-// member is lost. The closed client's key must not be left to expire.
+// The hold survives the closing of one client of the quorum member. Later the quorum's
+// majority or the plain member is lost, so Extend and Unlock return ErrLost. The closed
+// client's key must not be left to expire.
 func TestUnlockOfALostMultiHoldReleasesAClosedClientsQuorumKey(t *testing.T) {
 	t.Parallel()
 	for name, lose := range map[string]func(f *quorumFixture){

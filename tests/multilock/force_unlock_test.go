@@ -11,7 +11,8 @@ import (
 )
 
 // ForceUnlock releases the members one by one. Its command to the last server is delayed
-// until the lock has a new owner, and must not release that owner's member.
+// until the lock has a new owner, and must not release that owner's member. ForceUnlock
+// succeeds, and the first owner's Unlock returns ErrLost.
 func TestALateForceUnlockSparesTheNextOwner(t *testing.T) {
 	forEachGroupKind(t, func(t *testing.T, name string, newGroup newGroupFunc) {
 		f := newGroupFixture(t, newGroup)
@@ -54,8 +55,8 @@ func TestALateForceUnlockSparesTheNextOwner(t *testing.T) {
 	})
 }
 
-// An ACL keeps ForceUnlock from reading the owners of the members. It still releases
-// them.
+// An ACL keeps ForceUnlock from reading the owners of the members. It still releases them
+// and returns true, and the owner's Unlock returns ErrLost.
 func TestForceUnlockOfAGroupWorksWithoutHKEYS(t *testing.T) {
 	forEachGroupKind(t, func(t *testing.T, _ string, newGroup newGroupFunc) {
 		f := newGroupFixture(t, newGroup)

@@ -62,6 +62,8 @@ func TestALostAtomicAcquireOfAMultiLockIsRolledBack(t *testing.T) {
 }
 
 // The deadline grows in steps of 50 µs, so that it falls into each phase of the acquire.
+// Each call succeeds or returns DeadlineExceeded. No key remains, and another client can
+// acquire the lock.
 func TestAGroupAcquireThatTimesOutAtAnyPointLeavesNothingBehind(t *testing.T) {
 	forEachGroupKind(t, func(t *testing.T, name string, newGroup newGroupFunc) {
 		f := newGroupFixture(t, newGroup)

@@ -87,6 +87,7 @@ func callEachMethod(ctx context.Context, l holdfast.Lock) map[string]error {
 	return calls
 }
 
+// The name lists each distinct member once, and Lock acquires each with a count of 1.
 func TestNestedMultiLocksAreFlattenedAndDeduplicated(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

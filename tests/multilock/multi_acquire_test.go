@@ -19,7 +19,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// Eight workers repeatedly lock random sets of names on two servers, in random order.
+// Eight workers repeatedly lock random sets of names on two servers, in random order. No
+// name ever has two holders, every worker finishes its 15 turns, and no key remains.
 func TestOverlappingMultiLocksExcludeEachOtherWithoutDeadlock(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -120,7 +121,8 @@ func TestSentinelMembersAreOrderedByNameAndThenByClient(t *testing.T) {
 }
 
 // One member becomes free after three quarters of the wait, and the other stays busy. The
-// wait must not start again for the second member.
+// wait must not start again for the second member: TryLock returns ErrNotAcquired at
+// about the original limit, and leaves no key.
 func TestTheWaitLimitCoversAllMembersTogether(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -169,6 +171,8 @@ func TestAFixedLeaseStartsOnceAllMembersAreHeld(t *testing.T) {
 	})
 }
 
+// The deadline passes while a member is busy. The error is DeadlineExceeded, its text
+// does not repeat that cause, and no key is left.
 func TestAMultiLockErrorMentionsTheDeadlineOnce(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -188,7 +192,8 @@ func TestAMultiLockErrorMentionsTheDeadlineOnce(t *testing.T) {
 }
 
 // A multi lock is first in a fair member's queue when its other server dies. It cannot
-// use its turn, so it must let the next waiter have the fair lock.
+// use its turn, so it must let the next waiter have the fair lock. Its own Lock continues
+// until it is canceled.
 func TestAWaiterWithADeadServerDoesNotBlockAFairQueue(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

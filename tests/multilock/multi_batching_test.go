@@ -46,9 +46,10 @@ func TestMembersOnOneServerAreAcquiredAndReleasedInOneCallEach(t *testing.T) {
 	})
 }
 
-// With separate calls, another client could acquire a freed member together with one that
-// was not held, and lose the latter to the same ForceUnlock. A member whose key has the
-// wrong type fails alone.
+// ForceUnlock makes one call. With separate calls, another client could acquire a freed
+// member together with one that was not held, and lose the latter to the same
+// ForceUnlock. A member whose key has the wrong type fails alone, and the error names it.
+// ForceUnlock of free members returns false.
 func TestForceUnlockFreesTheMembersOnOneServerAtomically(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -81,6 +82,7 @@ func TestForceUnlockFreesTheMembersOnOneServerAtomically(t *testing.T) {
 
 // A cluster behind a plain client looks like one server, so all members are sent in one
 // script, which it rejects. Even a call that does not wait must then retry slot by slot.
+// It succeeds, as does another multi lock that was created before the split.
 func TestACrossSlotErrorSplitsTheBatchBySlot(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -10,7 +10,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// The context's cause, Err and Unlock all return ErrLost and name the member.
+// One member's key is deleted, which a renewal detects. The context's cause, Err and
+// Unlock all return ErrLost and name the member, and no key remains.
 func TestALostMemberEndsTheHoldAndFreesTheOthers(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -27,7 +28,9 @@ func TestALostMemberEndsTheHoldAndFreesTheOthers(t *testing.T) {
 	})
 }
 
-// A fixed lease is not renewed, so Unlock is the first to find that a key was deleted.
+// A fixed lease is not renewed, so Unlock is the first to find that a key was deleted. It
+// returns an ErrLost that names the member and its server, and releases the other member.
+// Err then returns ErrLost too.
 func TestUnlockDetectsALostMember(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -73,7 +76,8 @@ func TestReentryIntoALostMultiHoldReturnsErrLost(t *testing.T) {
 
 // A member's master dies, and the new master lacks its key. The hold ends with an error
 // that names the member, and a waiter gets the member on the other server. This test runs
-// in real time, so it asserts no durations.
+// in real time, so it asserts no durations. The error is ErrLost, and the lock can be
+// acquired again afterwards.
 func TestAFailoverThatLosesAMemberEndsTheMultiHold(t *testing.T) {
 	t.Parallel()
 	const lease = 6 * time.Second

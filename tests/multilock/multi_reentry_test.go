@@ -11,6 +11,8 @@ import (
 )
 
 // The member's hold has a count of 2, and keeps its key after the multi lock is unlocked.
+// The multi lock's HoldCount is 1, the smallest count of its members, and its Unlock
+// frees the other member.
 func TestAMemberReenteredInsideAMultiHoldOutlivesIt(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -36,6 +38,7 @@ func TestAMemberReenteredInsideAMultiHoldOutlivesIt(t *testing.T) {
 }
 
 // The multi hold has the smallest count of its members, and outlives the member's hold.
+// While only that member is held, the multi lock's IsHeld is false.
 func TestAMultiLockReentersAMemberThatIsAlreadyHeld(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -101,7 +104,8 @@ func TestBatchedReleasesKeepEachMembersHoldCount(t *testing.T) {
 }
 
 // A multi lock reenters one member and finds another busy, on another server or on the
-// same one. The first member's count must return to 1.
+// same one. TryLock returns ErrNotAcquired, the first member's count returns to 1, and
+// its hold stays valid.
 func TestRollingBackAReentryKeepsTheOuterHold(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

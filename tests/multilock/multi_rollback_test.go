@@ -13,6 +13,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
+// The member on the second server is busy. Each TryLock returns ErrNotAcquired, and the
+// member on the first server does not stay locked.
 func TestABusyMemberRollsBackTheOther(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -71,8 +73,9 @@ func TestABusyMemberLeavesNoKeysOnASingleServer(t *testing.T) {
 	})
 }
 
-// A member's request or reply is lost. A single attempt fails with an error that is not
-// ErrNotAcquired and leaves no key. A call that waits retries, and gets a count of 1.
+// A member's request or reply is lost. A single attempt leaves no key, and fails with an
+// error that names the member and is not ErrNotAcquired. A call that waits retries, and
+// gets a count of 1.
 func TestAnUnansweredAcquireIsRolledBack(t *testing.T) {
 	t.Parallel()
 	for _, d := range []faultproxy.Decision{faultproxy.DropReply, faultproxy.DropRequest} {
@@ -138,6 +141,8 @@ func TestAWaitingMultiLockHoldsNoMember(t *testing.T) {
 	})
 }
 
+// One member's reply is withheld beyond the deadline. Lock returns DeadlineExceeded, and
+// neither server keeps a key.
 func TestAnAcquireInFlightAtTheDeadlineIsRolledBack(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -154,7 +159,9 @@ func TestAnAcquireInFlightAtTheDeadlineIsRolledBack(t *testing.T) {
 }
 
 // A waiter must await the confirmation of its rollback. Otherwise it would find that
-// member busy, be woken by its own release, and acquire it again in a loop.
+// member busy, be woken by its own release, and acquire it again in a loop. It may
+// acquire the free member at most three times while it waits, and succeeds once the other
+// is free.
 func TestAWaiterDoesNotContendWithItsOwnRollback(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -11,7 +11,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// The hold ends with the lease, and all keys expire.
+// RemainingTTL reports the lease. When it runs out, the hold ends with ErrLost, and all
+// keys expire.
 func TestAFixedLeaseAppliesToQuorumAndPlainMembers(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -30,7 +31,8 @@ func TestAFixedLeaseAppliesToQuorumAndPlainMembers(t *testing.T) {
 }
 
 // Once all members are held, their fixed leases are restarted. If a server does not reply
-// to that, TryLock rolls back and fails without waiting for the lease to expire.
+// to that, TryLock rolls back and fails without waiting for the lease to expire. It
+// succeeds once the server replies again.
 func TestAnUnansweredLeaseRestartFailsTryLockEarly(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -86,7 +88,8 @@ func TestLockRetriesAnUnansweredLeaseRestart(t *testing.T) {
 	})
 }
 
-// The plain member was busy for most of the wait, so the error is ErrNotAcquired.
+// The wait ends while the restart of the fixed leases is unanswered. The plain member was
+// busy for most of the wait, so the error is ErrNotAcquired.
 func TestAWaitThatEndsDuringALeaseRestartReportsEarlierContention(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -108,6 +111,7 @@ func TestAWaitThatEndsDuringALeaseRestartReportsEarlierContention(t *testing.T) 
 }
 
 // A server becomes a replica between the acquire and the restart of the fixed lease.
+// TryLock fails with the READONLY error, and names the plain member.
 func TestAnErrorReplyToALeaseRestartIsReturned(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -9,9 +9,10 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// A quorum lock that is a member of a held multi lock is re-entered directly, so both
-// holds have the same owners. A server that loses its data gets the member back with a
-// count of 2, whichever hold's keeper runs first.
+// A quorum lock inside a held multi lock is reentered directly, so both holds have the
+// same owners. Each hold has a keeper, which reacquires missing members. A server that
+// loses its key gets it back with a count of 2, whichever keeper runs first, and both
+// holds stay valid.
 func TestAReenteredNestedQuorumRestoresALostMemberWithBothHolds(t *testing.T) {
 	fixture.WithKind(t, "multi of red", func(s *fixture.ThreeServers) {
 		outer := s.Acquire(s.Lock)

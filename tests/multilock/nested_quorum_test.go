@@ -12,8 +12,10 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// The multi hold covers the quorum lock and the plain lock. Each of them can be reentered
-// inside it, and the multi lock can be entered inside a hold of the quorum lock.
+// The multi hold excludes other callers from itself and its members, each of which can be
+// reentered inside it. A multi hold that is entered inside a hold of the quorum lock
+// outlives that hold. The test also checks Name, Count, HoldCount, IsLocked, Err after
+// Unlock, and that ForceUnlock of the free lock returns false.
 func TestAMultiLockWithAQuorumMemberExcludesAndReenters(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -61,6 +63,7 @@ func TestAMultiLockWithAQuorumMemberExcludesAndReenters(t *testing.T) {
 }
 
 // Five workers repeatedly lock random sets of plain and quorum locks, in random order.
+// Every call succeeds, no lock ever has two holders, and no key remains.
 func TestOverlappingMultiLocksWithQuorumMembersExcludeWithoutDeadlock(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -114,7 +117,9 @@ func TestOverlappingMultiLocksWithQuorumMembersExcludeWithoutDeadlock(t *testing
 	})
 }
 
-// One deleted key is reacquired. Losing the majority ends the hold and frees the rest.
+// One deleted key is reacquired, and the hold stays valid. Losing the majority ends the
+// hold with an ErrLost that names the quorum lock. Unlock returns ErrLost too, and no key
+// remains.
 func TestAMultiHoldEndsOnlyIfItsQuorumMemberLosesAMajority(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -137,7 +142,8 @@ func TestAMultiHoldEndsOnlyIfItsQuorumMemberLosesAMajority(t *testing.T) {
 }
 
 // A busy majority gives ErrNotAcquired. An unresponsive one gives an error that names the
-// quorum lock and its servers.
+// quorum lock and its servers. In both cases, with or without a wait, no member stays
+// locked.
 func TestAQuorumMemberWithoutAMajorityRollsBackTheMultiLock(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

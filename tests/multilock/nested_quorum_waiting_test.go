@@ -12,7 +12,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// The plain lock stays free during the wait for the quorum lock, and vice versa.
+// The plain lock stays free during the wait for the quorum lock, and vice versa. Lock
+// succeeds once both are free.
 func TestAMultiLockWithAQuorumMemberHoldsNothingWhileItWaits(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -69,8 +70,9 @@ func TestWaitingForAQuorumAndThenAPlainMemberEndsWithErrNotAcquired(t *testing.T
 	})
 }
 
-// The plain member was busy for most of the wait. The interrupted round proves nothing
-// about the servers, so the error is ErrNotAcquired.
+// The plain member is busy for most of the wait, which then ends during an unanswered
+// round (one attempt on all servers) of the quorum lock. The interrupted round proves
+// nothing about the servers, so the error is ErrNotAcquired.
 func TestAWaitThatEndsInTheFirstQuorumRoundReportsEarlierContention(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -168,8 +170,9 @@ func TestALocalWaiterBehindAMultiLockIsNotDelayedByAQuorumServer(t *testing.T) {
 	})
 }
 
-// The deadline passes during a round that gets no replies. The error must still name the
-// members that the previous round found busy.
+// The deadline passes during a round that gets no replies. The error is both
+// DeadlineExceeded and ErrNotAcquired, and still names the members that the previous
+// round found busy.
 func TestAnInterruptedQuorumRoundKeepsTheBusyMembersInTheError(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

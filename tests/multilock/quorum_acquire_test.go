@@ -61,6 +61,8 @@ func TestAQuorumLockExcludesAndWakesAndNeedsAMajority(t *testing.T) {
 	})
 }
 
+// Eight goroutines, two for each of four sets of clients, lock ten times each. All 80
+// turns succeed, and no two overlap.
 func TestConcurrentQuorumHoldersNeverOverlap(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -97,8 +99,9 @@ func TestConcurrentQuorumHoldersNeverOverlap(t *testing.T) {
 	})
 }
 
-// While other owners hold a majority, TryLock fails and releases the members that it got.
-// While they hold two of five, Lock succeeds.
+// While other owners hold a majority, IsLocked is true, and TryLock returns
+// ErrNotAcquired and releases the members that it got. While they hold two of five, Lock
+// succeeds and IsHeld is true.
 func TestAQuorumLockNeedsAMajorityOfFreeMembers(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

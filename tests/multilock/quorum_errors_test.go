@@ -13,8 +13,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// Two of three servers are dead. The errors name them and are not ErrNotAcquired, and no
-// key is left on the third.
+// Two of three servers are dead. The errors of TryLock, Lock and IsLocked name them, and
+// those of the acquisitions are not ErrNotAcquired. Lock tries until its deadline, and no
+// key is left on the third server.
 func TestADeadMajorityIsNotReportedAsContention(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -36,7 +37,8 @@ func TestADeadMajorityIsNotReportedAsContention(t *testing.T) {
 	})
 }
 
-// A server that replies with WRONGTYPE counts as having replied.
+// Of five servers, two reply with WRONGTYPE, one is busy, one is dead and one grants its
+// member. The error quotes WRONGTYPE, and says that four replied and one agreed.
 func TestAQuorumErrorCountsAndQuotesErrorReplies(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -51,8 +53,9 @@ func TestAQuorumErrorCountsAndQuotesErrorReplies(t *testing.T) {
 	})
 }
 
-// Some servers reply with WRONGTYPE and others do not reply. If the error replies alone
-// rule out success, the error is not ErrUnavailable.
+// Some servers of a multi or quorum lock reply with WRONGTYPE and others do not reply. If
+// the error replies alone rule out success, TryLock, ForceUnlock and IsLocked report
+// WRONGTYPE and not ErrUnavailable. Otherwise the error is ErrUnavailable.
 func TestErrUnavailableOnlyIfUnresponsiveServersCouldChangeTheOutcome(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -98,7 +101,8 @@ func TestErrUnavailableOnlyIfUnresponsiveServersCouldChangeTheOutcome(t *testing
 }
 
 // The first attempt fails because connections are reset, and the wait ends during the
-// second. The first attempt's errors are more informative than the timeout.
+// second. TryLock reports a missing majority without blaming the timeout, because the
+// first attempt's errors are more informative.
 func TestTimeoutReportsTheLastCompletedAttempt(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -61,7 +61,8 @@ func (f *quorumFixture) wantCountAndUnlock(h, inner holdfast.Hold, count int) {
 }
 
 // Lock returns with three of five members. The other two join later, although the call's
-// context is canceled by then, so the hold survives the loss of two of the first three.
+// context is canceled by then, so the hold survives the loss of two of the first three. A
+// context that was derived from the hold before they joined covers them too.
 func TestMembersThatReplyLateJoinTheHold(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -92,8 +93,9 @@ func TestMembersThatReplyLateJoinTheHold(t *testing.T) {
 	})
 }
 
-// Inside a quorum hold, the caller locks a member whose reply is outstanding. With a new
-// owner, the call would wait for the hold that it is in.
+// Inside a quorum hold, the caller locks a member whose reply is outstanding. The call
+// waits for that reply, and reenters with a count of 2. With a new owner, it would wait
+// for the hold that it is in.
 func TestReenteringAPendingMemberWaitsForItsReply(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -131,6 +133,8 @@ func TestAPendingMemberThatIsBusyIsAcquiredNormally(t *testing.T) {
 	})
 }
 
+// Unlock frees the three members that have replied. The other two are released when their
+// replies arrive, before the round would time out.
 func TestMembersThatReplyAfterUnlockAreReleased(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -146,7 +150,8 @@ func TestMembersThatReplyAfterUnlockAreReleased(t *testing.T) {
 	})
 }
 
-// Close does not hang on the outstanding reply. Later acquisitions return ErrClosed.
+// The client of a member whose reply is outstanding is closed. Close does not hang, and
+// the hold stays valid and can be unlocked. Later acquisitions return ErrClosed.
 func TestClosingAPendingMembersClientKeepsTheHold(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -172,7 +177,9 @@ func TestClosingAPendingMembersClientKeepsTheHold(t *testing.T) {
 	})
 }
 
-// The reentry returns ErrLost, although a new owner could acquire a majority.
+// A hold with three of five members loses one before the other two reply, and those are
+// then released. Extend, Unlock and a reentry, direct or through a multi lock, return
+// ErrLost, although a new owner can acquire the lock.
 func TestReentryFailsIfTheHoldWasLostBeforeLateMembersJoined(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -195,6 +202,8 @@ func TestReentryFailsIfTheHoldWasLostBeforeLateMembersJoined(t *testing.T) {
 	})
 }
 
+// Extend is called while two of five replies are outstanding. After they arrive, all five
+// members have the longer lease.
 func TestExtendAppliesToMembersThatJoinLater(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

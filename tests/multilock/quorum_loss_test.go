@@ -9,7 +9,8 @@ import (
 )
 
 // Three of five servers fail. The hold ends when their leases can no longer be trusted:
-// neither much earlier, nor at a later renewal.
+// neither much earlier, nor at a later renewal. Err and Unlock return ErrLost, and Err
+// names a member and its server. A new TryLock reports the missing majority.
 func TestAQuorumHoldEndsWithTheTrustWindowOfItsMajority(t *testing.T) {
 	t.Parallel()
 	const lease = 3 * time.Second
@@ -42,6 +43,8 @@ func TestAQuorumHoldEndsWithTheTrustWindowOfItsMajority(t *testing.T) {
 	}
 }
 
+// Two of three keys are deleted, which a renewal detects. Err and Unlock return ErrLost,
+// and no key remains.
 func TestAQuorumHoldIsLostIfAMajorityLosesItsKeys(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -57,7 +60,8 @@ func TestAQuorumHoldIsLostIfAMajorityLosesItsKeys(t *testing.T) {
 	})
 }
 
-// The reentry comes before the next renewal. It returns ErrLost and ends the outer hold.
+// Two of three keys are deleted, and a reentry comes before the next renewal. It returns
+// ErrLost and ends the outer hold, and no key remains.
 func TestReentryDetectsALostMajority(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

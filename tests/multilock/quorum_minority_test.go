@@ -11,7 +11,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// The hold outlasts its lease, and the lock can be released and acquired again.
+// The hold outlasts its lease and still excludes other owners from a surviving member.
+// The lock can be released and acquired again.
 func TestAQuorumHoldSurvivesTwoOfFiveServersDying(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -35,7 +36,8 @@ func TestAQuorumHoldSurvivesTwoOfFiveServersDying(t *testing.T) {
 }
 
 // Lock returns with a majority. A reentry waits for all responsive members, but skips
-// those that are already known to be unresponsive.
+// those that are already known to be unresponsive. Unlock takes at most two seconds. Once
+// the servers recover, a new hold includes them again.
 func TestAnUnresponsiveMinorityDoesNotDelayLockOrReentry(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -89,7 +91,8 @@ func TestOneMembersLostRequestOrReplyIsHarmless(t *testing.T) {
 	})
 }
 
-// The clients' read timeout is a minute. The rollback must not wait for it, and uses
+// One member's reply is lost, and the clients' read timeout is a minute. Lock and Unlock
+// succeed, and no key remains: the rollback does not wait for that timeout, but uses
 // another connection.
 func TestAnUnansweredMemberIsRolledBackAtTheRoundTimeout(t *testing.T) {
 	t.Parallel()
@@ -118,7 +121,8 @@ func TestAnUnansweredMemberIsRolledBackAtTheRoundTimeout(t *testing.T) {
 }
 
 // Another call occupies the member's owner for a whole round, so the round sends nothing
-// to that server and learns nothing about it.
+// to that server and learns nothing about it. That call and the quorum lock's reentry
+// both succeed.
 func TestAMemberThatWasNotContactedIsNotMarkedUnresponsive(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -8,7 +8,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// Nine queries and a ForceUnlock may wait briefly for the unresponsive server, but not
+// One of three servers is unresponsive. IsLocked, HoldCount, RemainingTTL and ForceUnlock
+// return the majority's result. The ten calls may wait briefly for that server, but not
 // for the reply timeout each.
 func TestQueriesDoNotWaitForAnUnresponsiveMinority(t *testing.T) {
 	t.Parallel()
@@ -41,7 +42,7 @@ func TestQueriesDoNotWaitForAnUnresponsiveMinority(t *testing.T) {
 }
 
 // One server has lost the key and another replies late. Only the late reply decides what
-// the majority has.
+// the majority has. RemainingTTL and IsLocked wait for it, and report a held lock.
 func TestQueriesWaitForAMajorityThatAgrees(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -28,7 +28,8 @@ func TestAQuorumHoldSurvivesARollingRestart(t *testing.T) {
 	})
 }
 
-// The keeper, which reacquires a hold's missing members, must stop with the hold.
+// Each server is flushed in turn. The keeper, which reacquires a hold's missing members,
+// restores each one, and the hold stays valid. After Unlock, no key reappears.
 func TestFlushedMembersAreReacquiredUntilUnlock(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -48,7 +49,9 @@ func TestFlushedMembersAreReacquiredUntilUnlock(t *testing.T) {
 	})
 }
 
-// The context refers to the members' current owners, not to those at its creation.
+// The context refers to the members' current owners, not to those at its creation. After
+// every server was flushed in turn, IsHeld is true with it, and a reentry has a count of
+// 2 and outlives the outer hold.
 func TestAHoldsContextReentersAfterEveryMemberWasReacquired(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -76,8 +79,9 @@ func TestAHoldsContextReentersAfterEveryMemberWasReacquired(t *testing.T) {
 	})
 }
 
-// Both holds share their owners, so the member must get a count of 2, whichever hold's
-// keeper notices the loss first.
+// The servers of a reentered quorum lock are flushed in turn. Both holds share their
+// owners, so the member must get a count of 2, whichever hold's keeper notices the loss
+// first. Both holds stay valid, and the inner one outlives the outer.
 func TestAReacquiredMemberJoinsBothTheOuterAndTheInnerHold(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -103,7 +107,8 @@ func TestAReacquiredMemberJoinsBothTheOuterAndTheInnerHold(t *testing.T) {
 }
 
 // An outer hold with a fixed lease or a maximum hold time has no keeper to reacquire a
-// lost member. The inner hold must do so itself.
+// lost member. The inner hold must do so itself. Both holds stay valid, and the outer one
+// outlives the inner.
 func TestAnInnerWatchdogHoldReacquiresMembersOnItsOwn(t *testing.T) {
 	t.Parallel()
 	for name, opt := range map[string]holdfast.AcquireOption{"lease": holdfast.WithLease(time.Minute), "max hold": holdfast.WithMaxHold(time.Minute)} {
@@ -127,7 +132,8 @@ func TestAnInnerWatchdogHoldReacquiresMembersOnItsOwn(t *testing.T) {
 }
 
 // One of three members is lost and another is unresponsive, so the reentry has a majority
-// only if it acquires the lost member again.
+// only if it acquires the lost member again. It succeeds and the outer hold stays valid,
+// although reentering the lost member alone returns ErrLost.
 func TestReentryAcquiresALostMemberAgain(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -69,7 +69,8 @@ func TestUnlockCountsAnUnansweredAcquireAsPossiblyHeld(t *testing.T) {
 }
 
 // The member's acquire was executed without a reply, and its duplicates fail to connect.
-// That the last send failed does not mean that nothing was executed.
+// That the last send failed does not mean that nothing was executed. When another
+// member's release hangs, a majority may stay locked, so Unlock must fail.
 func TestUnlockCountsAnUnansweredAcquireAfterADisconnect(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -87,7 +88,8 @@ func TestUnlockCountsAnUnansweredAcquireAfterADisconnect(t *testing.T) {
 }
 
 // The key from an earlier round may still exist, although the winning round could not
-// even connect to that server.
+// even connect to that server. When another member's release hangs, a majority may stay
+// locked, so Unlock must fail.
 func TestUnlockCountsAnUnansweredAcquireOfAnEarlierRound(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -117,7 +119,8 @@ func TestUnlockCountsAnUnansweredAcquireOfAnEarlierRound(t *testing.T) {
 }
 
 // The keeper tries to add a missing member to the hold and gets no reply. That member may
-// be locked as well.
+// be locked as well. When another member's release hangs, a majority may stay locked, so
+// Unlock must fail.
 func TestUnlockCountsAnUnansweredAcquireOfTheKeeper(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -135,6 +138,8 @@ func TestUnlockCountsAnUnansweredAcquireOfTheKeeper(t *testing.T) {
 }
 
 // The member's trust window has ended, but Redis executed the renewals and has the key.
+// The hold stays valid. When another member's release hangs, a majority may stay locked,
+// so Unlock must fail.
 func TestUnlockCountsAMemberWithUnansweredRenewals(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -48,7 +48,7 @@ func TestQuorumUnlockSendsOneReleasePerMember(t *testing.T) {
 }
 
 // The hold has two of three members. The one that it released and the one that it never
-// had make a majority that is free of it.
+// had make a majority that is free of it. A second Unlock also returns nil.
 func TestUnlockSucceedsIfOneServerOfABareMajorityDies(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -85,7 +85,8 @@ func TestUnlockDoesNotWaitForAHungServerOfABareMajority(t *testing.T) {
 	})
 }
 
-// The hold has two of three members, so releasing only one does not prove that it lasted.
+// The hold has two of three members, and one of them is flushed. Releasing only the other
+// does not prove that the hold lasted, so Unlock and Err return ErrLost. No key remains.
 func TestUnlockReturnsErrLostIfABareMajorityLostAMember(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -126,8 +127,9 @@ func TestAReenteredMemberCountsTowardsUnlocksMajority(t *testing.T) {
 	})
 }
 
-// The third member confirms its release. The hold trusted a majority until then, so the
-// release is unconfirmed, but the hold was not lost.
+// Only the third member confirms its release. The hold trusted a majority until then, so
+// the release is unconfirmed, but the hold was not lost. Unlock fails with an error that
+// only mentions the lost member in its text, and Err returns ErrUnlocked.
 func TestUnlockWithOneLostAndOneUnresponsiveMemberIsNotErrLost(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -147,6 +149,8 @@ func TestUnlockWithOneLostAndOneUnresponsiveMemberIsNotErrLost(t *testing.T) {
 	})
 }
 
+// Two of three keys are deleted before any renewal. Unlock and then Err return ErrLost,
+// and the third member is released.
 func TestUnlockDetectsALostMajority(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

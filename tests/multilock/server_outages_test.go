@@ -48,7 +48,8 @@ func TestOnlyAQuorumLockIsAcquiredIfAServerDiesDuringTheAttempt(t *testing.T) {
 }
 
 // One of three servers is killed during a hold. The multi hold is lost within a lease and
-// releases its other members. The quorum hold is still valid after two leases.
+// releases its other members. The quorum hold is still valid after two leases. Another
+// client can acquire either lock once the server has restarted.
 func TestOnlyAQuorumHoldSurvivesTheDeathOfAServer(t *testing.T) {
 	const lease = 2 * time.Second
 	forEachGroupKind(t, func(t *testing.T, name string, newGroup newGroupFunc) {
@@ -77,7 +78,8 @@ func TestOnlyAQuorumHoldSurvivesTheDeathOfAServer(t *testing.T) {
 }
 
 // One of three servers is suspended. The quorum lock is acquired and released without it.
-// The multi lock times out, and leaves no member locked on the other servers.
+// The multi lock times out, and leaves no member locked on the other servers. Both work
+// again once the server resumes.
 func TestOnlyAQuorumLockIsAcquiredWhileAServerIsSuspended(t *testing.T) {
 	forEachGroupKind(t, func(t *testing.T, name string, newGroup newGroupFunc) {
 		f := newGroupFixture(t, newGroup)

@@ -9,7 +9,8 @@ import (
 )
 
 // Extend succeeds on a majority and its request to the third member fails. That failure
-// does not mean that the program relies on the hold, so the lease expires silently.
+// does not mean that the program relies on the hold. When the lease expires, Err returns
+// ErrLost, but no loss is logged.
 func TestALeaseThatExpiresAfterAMemberMissedExtendIsNotLoggedAsLost(t *testing.T) {
 	t.Parallel()
 	fixture.WithKind(t, "red", func(s *fixture.ThreeServers) {

@@ -99,7 +99,9 @@ func (o *observer) wantValue(instrument, lock string, want int64) {
 }
 
 // The lock's name lists its members, which have no spans or metrics of their own. The
-// gauges return to zero however a hold or a wait ends.
+// spans report each outcome: acquired, reentered, unlocked, canceled, not acquired, lost
+// and closed. The gauges count holds and waiters, and return to zero however those end. A
+// loss is counted once.
 func TestTelemetryReportsAGroupAsOneLock(t *testing.T) {
 	t.Parallel()
 	for name, group := range map[string]func(*holdfast.Client, ...holdfast.Lock) holdfast.Lock{
@@ -181,7 +183,9 @@ func TestTelemetryReportsAGroupAsOneLock(t *testing.T) {
 	}
 }
 
-// The holdfast.waiting gauge counts only callers that wait for another owner.
+// The holdfast.waiting gauge counts only callers that wait for another owner. It stays 0
+// while Lock retries with two of three servers dead. When the call is canceled, its error
+// says how many servers replied.
 func TestRetryingADeadMajorityDoesNotCountAsWaiting(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

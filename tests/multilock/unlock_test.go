@@ -16,7 +16,7 @@ import (
 )
 
 // A dead server uses up Unlock's whole timeout. The eight members that reply slowly
-// meanwhile must not appear in the error.
+// meanwhile must not appear in the error. They are released.
 func TestAFailedUnlockNamesOnlyTheUnreachableMember(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -48,7 +48,9 @@ func TestAFailedUnlockNamesOnlyTheUnreachableMember(t *testing.T) {
 }
 
 // An owner's operations run one at a time, so a stalled reentry of one member delays that
-// member's release. It must not delay the others.
+// member's release. It must not delay the others. A multi lock's Unlock succeeds once the
+// reentry resumes, and the reentry keeps its member. A quorum lock's Unlock succeeds
+// before that.
 func TestAStalledReentryDoesNotDelayTheReleaseOfOtherMembers(t *testing.T) {
 	redistest.RunVirtual(t, "multi", func(t *testing.T) {
 		f := newPairFixture(t)
@@ -81,7 +83,8 @@ func TestAStalledReentryDoesNotDelayTheReleaseOfOtherMembers(t *testing.T) {
 }
 
 // Members are lost after Unlock has found the hold alive, but before it releases
-// anything. Unlock reports the loss and frees the remaining members.
+// anything. Unlock returns an ErrLost that names a member, and frees the remaining
+// members. Err then returns ErrLost, and a second Unlock returns nil.
 func TestALossJustBeforeTheReleaseMakesUnlockReturnErrLost(t *testing.T) {
 	for kind, group := range map[string]func(*holdfast.Client, ...holdfast.Lock) holdfast.Lock{
 		"multi": (*holdfast.Client).MultiLock,

@@ -13,8 +13,10 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// Format 4 adds fields to the client key and the recovery marker. The old CLI must still
-// read the first, and share the second. The latch scenario covers latch generations.
+// Format 4 adds fields to the client key and the recovery marker. The old CLI's show must
+// still name the client. Whichever version writes the marker, both refuse to lock during
+// the recovery delay (the CLI with status 69), and neither restarts the delay. The latch
+// scenario covers latch generations.
 func TestFormat3IgnoresTheFieldsOfFormat4(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()

@@ -31,7 +31,9 @@ type oldClient struct {
 }
 
 // The old CLI's ls and show must report holders and waiters although their client keys
-// have new fields. Its top needs a terminal, but reads only what those two read.
+// have new fields. Its top needs a terminal, but reads only what those two read. The text
+// names both clients, and the JSON has the owners, the clients' identities and plausible
+// durations.
 func TestTheOldCLIReadsNewClientKeys(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()

@@ -32,7 +32,8 @@ func TestMain(m *testing.M) {
 }
 
 // Each older version shares a server with the current one. Every scenario runs twice, so
-// that each version is the first holder once.
+// that each version is the first holder once. The lists format1, format2 and format3
+// contain the scenarios for what each storage format added.
 func TestOlderVersionsShareLocksWithTheCurrentOne(t *testing.T) {
 	redistest.Long(t)
 	server, current := redistest.Start(t), build(t, "worker")
