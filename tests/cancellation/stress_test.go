@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -59,6 +60,7 @@ func TestThousandsOfConcurrentCancellationsKeepExclusionAndLeakNothing(t *testin
 				case err == nil:
 					acquired.Add(1)
 					counters[i%len(counters)].Enter()
+					runtime.Gosched() // lets another holder enter, if there is one
 					counters[i%len(counters)].Leave()
 					if err := h.Unlock(ctx); err != nil {
 						failed.Add(1)

@@ -25,7 +25,7 @@ func TestErrNotAcquiredReportsTheHoldersRemainingLease(t *testing.T) {
 				_, err := l.Lock(ctx)
 				return err
 			},
-			"at nonReentrant": func(l holdfast.Lock) error { return lockError(z, l, holdfast.WithWait(0)) },
+			"one attempt": func(l holdfast.Lock) error { return lockError(z, l, holdfast.WithWait(0)) },
 			"limited wait":    func(l holdfast.Lock) error { return lockError(z, l, holdfast.WithWait(fixture.Slack)) },
 			"multi lock": func(l holdfast.Lock) error {
 				return lockError(z, z.Client.MultiLock(z.Client.RLock("stock"), l), holdfast.WithWait(0))

@@ -25,7 +25,7 @@ func TestTheWatchdogKeepsAHoldForTenHours(t *testing.T) {
 				v.Fatalf("the hold: %v", err)
 			}
 			if ttl := v.Server.TTL("orders"); ttl < 19*time.Second || ttl > 30*time.Second {
-				v.Fatalf("TTL: got %v, want 20s to 30s", ttl)
+				v.Fatalf("TTL: got %v, want 19s to 30s", ttl)
 			}
 		}
 		if err := h.Unlock(context.Background()); err != nil {

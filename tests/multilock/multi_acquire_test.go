@@ -49,6 +49,7 @@ func TestOverlappingMultiLocksExcludeEachOtherWithoutDeadlock(t *testing.T) {
 								t.Errorf("%s: got two holders, want one", names[n])
 							}
 						}
+						time.Sleep(time.Millisecond)
 						for _, n := range set {
 							inside[n].Add(-1)
 						}

@@ -84,6 +84,7 @@ func TestConcurrentQuorumHoldersNeverOverlap(t *testing.T) {
 							overlaps.Add(1)
 						}
 						turns.Add(1)
+						time.Sleep(time.Millisecond)
 						inside.Add(-1)
 						if err := h.Unlock(ctx); err != nil {
 							t.Error(err)
