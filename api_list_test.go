@@ -26,7 +26,8 @@ var movedTypes = map[string]string{"redlock.Lock": "multilock.Red"}
 var addNames = flag.Bool("add-names", false, "write new exported names to "+apiFile)
 
 // No exported declaration changes or disappears, because programs depend on it. An
-// interface that users can implement, for example with a fake, never gains a method.
+// interface that users can implement, for example with a fake, never gains a method. A
+// new name fails the test until "make api" lists it.
 func TestTheAPIOnlyGrows(t *testing.T) {
 	text, err := os.ReadFile(apiFile)
 	if err != nil {

@@ -136,6 +136,7 @@ func hasOutputComment(tree *ast.File, f *ast.FuncDecl) bool {
 
 // A method needs an example that is named after it. For Lock and Hold that name has a
 // lower-case suffix, because go vet does not see the methods of an aliased interface.
+// Every example must have an output comment, so that it runs.
 func TestEveryExportedNameHasADocAndAnExample(t *testing.T) {
 	names, examples := rootAPI(t), parseExamples(t)
 	if len(names) < 40 {

@@ -75,6 +75,7 @@ func forEachPort(t *testing.T, test func(*testing.T, *holdfast.Client, port)) {
 	}
 }
 
+// Each sample returns ErrUnavailable, not ErrLost, and works again after the outage.
 func TestRedissonSamplesSkipTheWorkWhileRedisIsDown(t *testing.T) {
 	forEachPort(t, func(t *testing.T, client *holdfast.Client, p port) {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
@@ -90,6 +91,8 @@ func TestRedissonSamplesSkipTheWorkWhileRedisIsDown(t *testing.T) {
 	})
 }
 
+// The work's context is canceled within the default lease of 30 s. Each sample returns
+// ErrLost, and works again after the outage.
 func TestRedissonSamplesStopTheWorkDuringAnOutage(t *testing.T) {
 	forEachPort(t, func(t *testing.T, client *holdfast.Client, p port) {
 		err := p.run(t.Context(), func(ctx context.Context) error {
@@ -107,6 +110,7 @@ func TestRedissonSamplesStopTheWorkDuringAnOutage(t *testing.T) {
 	})
 }
 
+// Each sample returns ErrLost although the work returns nil, and works again afterwards.
 func TestRedissonSamplesReportALossThatTheWorkIgnores(t *testing.T) {
 	forEachPort(t, func(t *testing.T, _ *holdfast.Client, p port) {
 		err := p.run(t.Context(), func(context.Context) error {
@@ -119,6 +123,7 @@ func TestRedissonSamplesReportALossThatTheWorkIgnores(t *testing.T) {
 	})
 }
 
+// Only the release fails, so each sample returns nil. It works again after the outage.
 func TestRedissonSamplesSucceedIfRedisFailsAfterTheWork(t *testing.T) {
 	forEachPort(t, func(t *testing.T, client *holdfast.Client, p port) {
 		err := p.run(t.Context(), func(context.Context) error {
@@ -131,6 +136,8 @@ func TestRedissonSamplesSucceedIfRedisFailsAfterTheWork(t *testing.T) {
 	})
 }
 
+// The goroutine that the sample starts does not reenter the lock: it runs only after the
+// holder's work has ended.
 func TestRedissonReentrySampleKeepsTheGoroutineWaiting(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -155,6 +162,9 @@ func TestRedissonReentrySampleKeepsTheGoroutineWaiting(t *testing.T) {
 	})
 }
 
+// If Redis is down at the start, the sample returns ErrUnavailable and starts no workers.
+// Once it waits, it outlasts an outage before each count-down and one after the last, and
+// returns nil only after all three parts have been counted.
 func TestRedissonLatchSampleSurvivesOutages(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -56,7 +56,8 @@ var remainingLease = regexp.MustCompile(`[0-9.]+m?s left`)
 // slow machine, a duplicate that is no longer needed may outlast the example.
 var closedInUse = regexp.MustCompile(`(?m)^redis: .* state changed by hook to CLOSED, closing it\n`)
 
-// Each single-process example runs on miniredis and on Redis, and leaves no keys behind.
+// Each single-process example prints its expected output on miniredis and on Redis,
+// causes no go-redis log lines, and leaves no keys on Redis.
 func TestExamples(t *testing.T) {
 	bin := t.TempDir()
 	if out, err := exec.Command("go", "build", "-o", bin, "./...").CombinedOutput(); err != nil {

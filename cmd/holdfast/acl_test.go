@@ -11,7 +11,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// The ACL rule in docs/security.md is sufficient to inspect and release locks.
+// The ACL rule in docs/security.md is sufficient for ls, show, deadlocks and wait, and to
+// unlock plain, read and write locks. The server logs no denied command.
 func TestTheDocumentedOperatorACLIsSufficient(t *testing.T) {
 	t.Parallel()
 	text, err := os.ReadFile("../../docs/security.md")

@@ -35,7 +35,9 @@ func startProtected(t *testing.T) *redistest.Server {
 	return s
 }
 
-// The job inherits the variable, and no error message contains the password.
+// The variable works for the default user, a named user and Sentinel. After a failed
+// login, the message names the password's source, or suggests the variable. The job
+// inherits the variable, and no error message contains the password.
 func TestREDISCLIAUTHIsUsedUnlessTheURLHasAPassword(t *testing.T) {
 	t.Parallel()
 	protected, open := startProtected(t), redistest.Start(t)

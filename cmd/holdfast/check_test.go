@@ -18,7 +18,8 @@ func TestCheckPrintsOneLinePerProblemAndFails(t *testing.T) {
 	}
 }
 
-// Each lock type needs different ACL permissions.
+// Each lock type needs different ACL permissions. For a user who lacks some, check fails
+// and names the type. An unknown --kind is a usage error that lists the valid ones.
 func TestCheckTestsThePermissionsOfTheGivenKind(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)

@@ -5,6 +5,9 @@ import (
 	"testing"
 )
 
+// A topology is the number of replicas of each shard. The advice describes it, and
+// recommends a recovery delay and, if there are enough replicas, a value for
+// --replica-acks. It always refers to docs/failover.md.
 func TestCheckAdviceDependsOnTheNumberOfReplicas(t *testing.T) {
 	const delay = "\n  --recovery-delay 30s"
 	for _, c := range []struct {

@@ -27,8 +27,10 @@ func nameOnNode(t *testing.T, rdb *redis.ClusterClient, node *redistest.Server, 
 	return ""
 }
 
-// While a node is down or unresponsive, the commands work on the other nodes and report
-// what is missing.
+// While a node is down or unresponsive, show and unlock work for locks on the other
+// nodes, and wait exits with ExitUnavailable for a lock on that node. With the node down,
+// ls, deadlocks and a show of several locks also print what they could read, report what
+// is missing, and exit with ExitUnavailable.
 func TestCommandsWorkWhileAClusterNodeIsUnavailable(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
@@ -96,7 +98,8 @@ func testNodeOutage(t *testing.T, fail func(*redistest.Server)) {
 	}
 }
 
-// A URL with several hosts selects a cluster client.
+// A URL with several hosts selects a cluster client, so ls works on a cluster and fails
+// on a server that is not one.
 func TestSeveralHostsAreACluster(t *testing.T) {
 	t.Parallel()
 	c := redistest.StartCluster(t, 2, 0)

@@ -94,8 +94,10 @@ func wantMatch(t *testing.T, action, text string, patterns ...string) {
 	}
 }
 
-// Clients without WithDeadlockDetection deadlock. deadlocks, show and top report that, and
-// the advice resolves it.
+// Two clients without WithDeadlockDetection deadlock on a and b, and c is stuck behind
+// them. deadlocks and show report the cycle with its owners and call sites, as text and
+// JSON, but not for an unrelated lock. top marks it only once it is confirmed. Unlocking
+// one lock, as advised, resolves the deadlock.
 func TestDeadlocksAreReported(t *testing.T) {
 	t.Parallel()
 	for name, connect := range deployments {
@@ -189,6 +191,7 @@ func testDeadlocksAreReported(t *testing.T, url string, rdb redis.UniversalClien
 
 // The calls do not pass on the contexts of their holds, so their cycles are only possible
 // deadlocks. They do not change the exit status, and JSON has them only with --possible.
+// The calls keep waiting despite WithDeadlockDetection, and show reports no deadlock.
 func TestPossibleDeadlocksAreReported(t *testing.T) {
 	t.Parallel()
 	url, rdb := deployments["single"](t)
@@ -238,6 +241,8 @@ func TestPossibleDeadlocksAreReported(t *testing.T) {
 }
 
 // The processes in these cycles have stopped reporting, so they cannot confirm them.
+// deadlocks and show report no deadlock, warn on stderr and exit with 0. Of five cycles,
+// deadlocks names three and counts the rest.
 func TestAnUnconfirmedCycleIsOnlyAWarning(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -258,7 +263,8 @@ func TestAnUnconfirmedCycleIsOnlyAWarning(t *testing.T) {
 	}
 }
 
-// If --timeout ends the confirmation, show still prints the lock.
+// If --timeout ends the confirmation, show gets no error, does not mark the lock as
+// deadlocked, and warns that deadlocks may be missing.
 func TestShowOnlyWarnsIfDeadlockConfirmationTimesOut(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -295,7 +301,8 @@ func TestDeadlockSearchStartsOnlyFromWaitingHolders(t *testing.T) {
 	}
 }
 
-// ls and top read plain locks without scripts, so a read-only user can run them.
+// ls and top read plain locks without scripts, so a read-only user can run them. top
+// notes that deadlocks may be missing, and the deadlocks command fails with NOPERM.
 func TestLsAndTopWorkWithoutScriptPermissions(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)

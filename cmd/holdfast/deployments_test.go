@@ -15,8 +15,10 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// On a single server, Sentinel and a cluster, the CLI shows a lock's holder, its age and
-// its waiters, and releases it only from that holder. wait, check, run and top work too.
+// On a single server, Sentinel and a cluster, ls, show and top report holders and
+// waiters. unlock releases a lock only from the named owner, who gets ErrLost, and the
+// waiter acquires it. show, unlock, wait and run distinguish held from free locks by
+// their exit status, and check describes the topology.
 func TestEveryCommandWorksOnEveryDeployment(t *testing.T) {
 	t.Parallel()
 	topologies := map[string]string{"single": "a master with no replicas", "sentinel": "a master with 1 replica", "cluster": "3 shards with no replicas"}

@@ -35,6 +35,8 @@ func runLine(t *testing.T, url, line string) (status int, stdout, stderr string)
 	return runCLI(t, url, strings.Fields(line)...)
 }
 
+// The flags are checked before connecting. That includes a --lease or --at-least that
+// exceeds --recovery-delay.
 func TestInvalidFailoverFlagsAreUsageErrors(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -53,7 +55,9 @@ func TestInvalidFailoverFlagsAreUsageErrors(t *testing.T) {
 	}
 }
 
-// A cron job that skips a busy lock with -E 0 must not silently skip a free one.
+// A cron job that skips a busy lock with -E 0 must not silently skip a free one. During
+// the delay, run exits with ExitUnavailable for each lock type, and does not start the
+// command.
 func TestTheRecoveryDelayIsNotABusyLock(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -85,6 +89,8 @@ func TestRunWaitsThroughTheRecoveryDelay(t *testing.T) {
 	want(t, "run", status, cli.ExitOK, out+stderr, "ran\n")
 }
 
+// With one replica, --replica-acks 1 works for a lock and a semaphore. With
+// --replica-acks 2, run exits with ExitUnavailable, not with the busy status.
 func TestRunNeedsTheReplicasToAcknowledge(t *testing.T) {
 	t.Parallel()
 	s := startWithReplicas(t, 1)
@@ -112,6 +118,7 @@ func TestCheckStartsTheRecoveryDelay(t *testing.T) {
 	}
 }
 
+// With --replica-acks 1 and no replica, check fails and explains why no lock is granted.
 func TestCheckNeedsTheReplicasToAcknowledge(t *testing.T) {
 	t.Parallel()
 	status, out, stderr := runLine(t, redistest.Start(t).Addr(), "check --replica-acks 1")
@@ -128,7 +135,9 @@ func TestCheckAcceptsTheSettingsThatItRecommends(t *testing.T) {
 	want(t, settings, status, cli.ExitOK, out+stderr, "locks will work")
 }
 
-// The recommendation goes to stderr, because every line on stdout is a problem.
+// The recommendation goes to stderr, because every line on stdout is a problem. If the
+// user may not run INFO, check only warns. Without --recovery-delay, it writes no
+// recovery marker.
 func TestCheckRecommendsSettingsWithoutFailing(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)

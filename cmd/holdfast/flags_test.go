@@ -10,7 +10,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Documented commands, flags and defaults never change, because scripts depend on them.
+// Documented commands, flags and defaults never change, because scripts depend on them. A
+// new command or flag fails the test until api/command.txt lists it.
 func TestFlagsOnlyGrow(t *testing.T) {
 	const file = "api/command.txt"
 	text, err := os.ReadFile("../../" + file)

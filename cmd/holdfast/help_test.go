@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// The help of every command, including those that cobra adds, fits in 80 columns and
-// has an example.
+// The help of every command, including those that cobra adds, fits in 80 columns and has
+// an example. No flag shows a default of 0s.
 func TestHelpFitsIn80Columns(t *testing.T) {
 	root := rootCommand(os.Stdout, os.Stderr)
 	addBuiltinCommands(root)

@@ -171,6 +171,9 @@ func TestRunHoldsTheLockUntilTheWorkerEnds(t *testing.T) {
 	}
 }
 
+// A worker survives the SIGTERM that follows a stop signal or a lost lock, before or
+// after the command has exited. run kills it and leaves the lock free. It exits with the
+// command's status after a signal, and with ExitLost after a loss.
 func TestRunKillsWorkersAfterTheGracePeriod(t *testing.T) {
 	t.Parallel()
 	const afterShell = "(while kill -0 $$; do sleep 0.01; done; exec sh worker.sh) & exit 7"
@@ -202,6 +205,8 @@ func TestRunKillsWorkersAfterTheGracePeriod(t *testing.T) {
 	}
 }
 
+// The command survives a forwarded SIGTERM. --grace does not apply to it, so run keeps
+// renewing the lock until the command exits with 0.
 func TestRunLetsTheCommandHandleASignalWithoutATimeLimit(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
@@ -214,7 +219,8 @@ func TestRunLetsTheCommandHandleASignalWithoutATimeLimit(t *testing.T) {
 	f.wantExit(cli.ExitOK)
 }
 
-// A daemon, a child that run has inherited, and a zombie are not part of the job.
+// A daemon, a child that run has inherited, and a zombie are not part of the job. run
+// releases the lock, exits with 0, and leaves them alone.
 func TestRunDoesNotWaitForOtherProcesses(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct{ before, script string }{
@@ -235,6 +241,8 @@ func TestRunDoesNotWaitForOtherProcesses(t *testing.T) {
 	}
 }
 
+// The command starts a daemon, and exits with 7 on SIGHUP, the usual reload signal. run
+// releases the lock, exits with that status, and leaves the daemon running.
 func TestRunDoesNotWaitForADaemonAfterAReload(t *testing.T) {
 	t.Parallel()
 	f := startJobFixture(t, "trap 'exit 7' HUP; setsid sh worker.sh & wait", jobOptions{})
@@ -247,6 +255,8 @@ func TestRunDoesNotWaitForADaemonAfterAReload(t *testing.T) {
 	f.finishWorker()
 }
 
+// The lock is lost, and writing the message about that fails. run still kills the worker
+// and exits with ExitLost.
 func TestRunStopsTheJobWhenStderrIsABrokenPipe(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
@@ -275,6 +285,8 @@ func TestRunAdoptsAndReapsOrphans(t *testing.T) {
 	})
 }
 
+// run inherits a child from the shell that it replaces. That child exits while the lock
+// is busy, and does not remain a zombie.
 func TestRunReapsWhileItWaitsForTheLock(t *testing.T) {
 	t.Parallel()
 	f := startJobFixture(t, "true", jobOptions{before: "sh worker.sh &", busy: true})
@@ -286,6 +298,8 @@ func TestRunReapsWhileItWaitsForTheLock(t *testing.T) {
 	})
 }
 
+// As process 1 of a PID namespace, as in a container, run reaps 50 orphans and exits with
+// the command's status, whichever /proc it sees.
 func TestRunReapsAsProcess1(t *testing.T) {
 	t.Parallel()
 	// "kill -0" succeeds for a zombie.

@@ -18,6 +18,8 @@ func recordingScript(signals ...syscall.Signal) (script string) {
 	return script + `sleep 600 & echo $! >child; while [ -e worker.sh ]; do sleep 0.05; done; kill -9 $!; exit 7`
 }
 
+// Each signal reaches the command, and its child survives them all. Keyboard and job
+// control signals are tested only where run does not share a shell's terminal.
 func TestRunForwardsSignalsOnlyToTheCommand(t *testing.T) {
 	t.Parallel()
 	const rtMin, rtMax = 34, 64
@@ -43,6 +45,7 @@ func TestRunForwardsSignalsOnlyToTheCommand(t *testing.T) {
 	})
 }
 
+// The command gets exactly one SIGINT for a Ctrl-C. Its exit status is that count.
 func TestRunDoesNotRepeatCtrlC(t *testing.T) {
 	t.Parallel()
 	// The command is the only process that could get a second SIGINT from "holdfast run".
@@ -77,7 +80,8 @@ func TestRunInTheBackgroundForwardsSIGINT(t *testing.T) {
 	f.wantExit(7)
 }
 
-// Without a shell to continue it, a stopped command would keep the lock forever.
+// Without a shell to continue it, a stopped command would keep the lock forever. After
+// Ctrl-Z (\x1a), the command still reads its input and exits.
 func TestRunInItsOwnTerminalIgnoresCtrlZ(t *testing.T) {
 	t.Parallel()
 	f := startJobFixture(t, `echo $$ >ready; read status; exit $status`, jobOptions{terminal: ownTerminal})
@@ -99,6 +103,8 @@ func TestCtrlCStopsTheCommandsLeftoverProcesses(t *testing.T) {
 	}
 }
 
+// After the lock is deleted, the command's child is signaled too, although the command
+// survives SIGTERM. run exits with ExitLost.
 func TestALostLockSignalsTheWholeJob(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()

@@ -25,6 +25,7 @@ func TestLsAlignsWideCharacters(t *testing.T) {
 	}
 }
 
+// There is no hint for a full name, a pattern, or JSON output.
 func TestLsSuggestsAPatternForAPartialName(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)

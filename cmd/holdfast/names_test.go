@@ -49,7 +49,8 @@ func TestWaitAcceptsAPrintedName(t *testing.T) {
 }
 
 // One name has a tab, and the other a backslash and a "t", so both print as a\tb. unlock
-// refuses to guess while both are held.
+// refuses to guess while both are held. show and run use the literal name and print a
+// hint. --escaped selects either lock, and rejects an invalid escape.
 func TestAnAmbiguousNameNeedsTheEscapedFlag(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -94,6 +95,9 @@ func TestLikelyMistakesInNamesAreReported(t *testing.T) {
 	}
 }
 
+// Names are offered in escaped form. run offers those that need escapes only with
+// --escaped. The last word is cobra's directive: ":4" disables file completion, and ":0"
+// leaves completion to the shell.
 func TestCompletionOffersLockNamesAndFlagValues(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)

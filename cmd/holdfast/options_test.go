@@ -32,7 +32,8 @@ func quorumFile(t *testing.T, text string) string {
 	return file
 }
 
-// The mock is a cluster node that accepts SELECT, like Valkey with cluster-databases.
+// The mock is a cluster node that accepts SELECT, like Valkey with cluster-databases. Any
+// database but 0 is a usage error, also in a quorum file.
 func TestADatabaseOfADetectedClusterIsRefused(t *testing.T) {
 	t.Parallel()
 	m := miniredis.RunT(t)
@@ -54,7 +55,8 @@ func TestADatabaseOfADetectedClusterIsRefused(t *testing.T) {
 	want(t, "database 0", status, cli.ExitOK, stderr)
 }
 
-// The CLI warns if a URL has no host, and if --quorum overrides --redis.
+// The CLI warns if a URL has no host, and if --quorum overrides --redis. The quorum file
+// may have a byte order mark, comments and CRLF line endings.
 func TestAnAssumedOrIgnoredServerIsReported(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -66,7 +68,8 @@ func TestAnAssumedOrIgnoredServerIsReported(t *testing.T) {
 }
 
 // The URL's user and password are used wherever they are required. The password parameter
-// sets a different one for the master.
+// sets a different one for the master. If the master rejects the login, the error
+// suggests that parameter, and does not contain the password.
 func TestURLCredentialsApplyToSentinelsAndTheMaster(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -122,7 +125,8 @@ func mockSentinel(master *redistest.Server, credentials string) miniserver.Hook 
 	}
 }
 
-// The address may come from the environment or use TLS, and --prefix is applied.
+// show finds a lock through REDIS_URL, and through a rediss:// URL in --redis. show and
+// unlock apply --prefix.
 func TestTheServerIsSelectedByEnvironmentOrTLSURL(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)

@@ -16,7 +16,9 @@ import (
 )
 
 // The new size includes the permits that are held, so the number of free ones can become
-// negative. The operator's ACL from docs/security.md needs only three more commands.
+// negative. The operator's ACL from docs/security.md needs only three more commands. Both
+// semaphore types are resized with --permits and --add. resize fails with the wrong
+// --kind, or if it would remove more permits than exist.
 func TestResizeCountsHeldPermits(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -59,6 +61,9 @@ func TestResizeCountsHeldPermits(t *testing.T) {
 	want(t, "more than it has", status, cli.ExitFailure, stderr, "has only 7 permits")
 }
 
+// resize refuses a lock, a text, a latch, --add on a missing key, and invalid flags, and
+// changes no value. A bare integer is resized only with --kind; if it has a TTL, the
+// message mentions the expiry.
 func TestResizeRefusesWhatIsNotASemaphore(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -96,6 +101,8 @@ func TestResizeRefusesWhatIsNotASemaphore(t *testing.T) {
 	want(t, "an idle semaphore", status, cli.ExitOK, stderr, "now has 2", "when it expires")
 }
 
+// The size goes from 5 to exactly 8. resize succeeds if a retry gets a reply. If every
+// reply is lost, it exits with ExitUnavailable and says that it may have been applied.
 func TestResizeAppliesOnceWhenAReplyIsLost(t *testing.T) {
 	t.Parallel()
 	for flags, everyReply := range map[string]bool{
@@ -129,6 +136,8 @@ func TestResizeAppliesOnceWhenAReplyIsLost(t *testing.T) {
 	}
 }
 
+// Another client adds a permit between resize's read and its change. resize fails and
+// reports the actual size.
 func TestResizeReportsAConcurrentChange(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)

@@ -46,6 +46,9 @@ func replyLoading(peer *miniserver.Peer) {
 	peer.WriteError("LOADING Redis is loading the dataset in memory")
 }
 
+// While the server replies with LOADING or closes connections, run retries within --wait
+// or --timeout. It then runs the command, and does not repeat its warning about an
+// ignored flag.
 func TestRunWaitsForRedisToStart(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
@@ -76,6 +79,9 @@ func TestRunWaitsForRedisToStart(t *testing.T) {
 	}
 }
 
+// run exits with ExitUnavailable when --wait ends, despite -E 0. It does so without
+// waiting if a server, Sentinel or quorum member requires a password. After SIGTERM it
+// exits with ExitInterrupted.
 func TestRunStopsWaitingForRedisOnTimeoutAuthErrorOrSignal(t *testing.T) {
 	t.Parallel()
 	gone := redistest.Start(t)

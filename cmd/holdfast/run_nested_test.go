@@ -35,6 +35,8 @@ func startShell(t *testing.T, s *redistest.Server, script string, env ...string)
 	return p
 }
 
+// A run of a plain lock is nested in a run of a fenced lock. Its command sees the inner
+// name and owner in the environment, and does not inherit the outer HOLDFAST_TOKEN.
 func TestAnInnerRunDescribesOnlyItsOwnHold(t *testing.T) {
 	t.Parallel()
 	const show = `echo "$HOLDFAST_LOCK ${HOLDFAST_TOKEN-unset} $HOLDFAST_OWNER"`
@@ -46,6 +48,9 @@ func TestAnInnerRunDescribesOnlyItsOwnHold(t *testing.T) {
 	}
 }
 
+// A run that needs a lock or permit of an enclosing run fails and explains why. It exits
+// with ExitDeadlock, or with the busy status if its wait is limited. A nested run that
+// does not conflict succeeds.
 func TestRunDoesNotWaitForAnEnclosingRun(t *testing.T) {
 	t.Parallel()
 	const one, two = " --kind semaphore --permits 1", " --kind semaphore --permits 2"
@@ -101,6 +106,8 @@ func TestANestedRunIsDetectedWithAMinimalACL(t *testing.T) {
 	want(t, "run", p.Status(redistest.HangTimeout), cli.ExitDeadlock, p.Stderr.String())
 }
 
+// The enclosing run has one of two permits, and another holder has the second. That is no
+// deadlock, so the inner run, which has -n, reports an ordinary busy semaphore.
 func TestAnInnerRunWaitsForAnotherHoldersPermit(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -120,7 +127,8 @@ func TestAnInnerRunWaitsForAnotherHoldersPermit(t *testing.T) {
 	}
 }
 
-// The enclosing run does not wait for a daemon, so the daemon may wait for its lock.
+// The enclosing run does not wait for a daemon, so the daemon may wait for its lock. The
+// daemon's run prints a warning, and runs its command after the release.
 func TestADaemonWaitsForTheRunThatStartedIt(t *testing.T) {
 	t.Parallel()
 	if _, err := exec.LookPath("setsid"); err != nil {
@@ -136,7 +144,8 @@ func TestADaemonWaitsForTheRunThatStartedIt(t *testing.T) {
 	want(t, "run", p.Status(redistest.HangTimeout), cli.ExitOK, p.Stderr.String(), "warning", "another session")
 }
 
-// With --at-least, the owner of a run that has ended still holds the lock.
+// With --at-least, the owner of a run that has ended still holds the lock. A later run
+// with that run's variables reports a busy lock, not a deadlock.
 func TestTheEnvironmentOfAnEndedRunIsIgnored(t *testing.T) {
 	t.Parallel()
 	p := startShell(t, redistest.Start(t), `eval "$($RUN a --at-least 1h -- sh -c 'export -p' | grep HOLDFAST_)"; $RUN a -n -- true`)

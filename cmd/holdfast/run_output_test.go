@@ -11,6 +11,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
+// With -E 0, run skips a busy lock silently and exits with 0. An outage is still
+// reported, with ExitUnavailable.
 func TestASkippedCronJobPrintsNothing(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -26,6 +28,8 @@ func TestASkippedCronJobPrintsNothing(t *testing.T) {
 	want(t, "an outage", p.Status(redistest.HangTimeout), cli.ExitUnavailable, p.Stderr.String(), s.Addr())
 }
 
+// The message has "holdfast:" only at its start, but a lock name that contains the same
+// text is printed unchanged.
 func TestErrorsHaveOnePrefix(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)

@@ -19,6 +19,7 @@ import (
 
 // A semaphore with two permits admits two jobs. A third is refused with -n, and otherwise
 // starts when a permit is released. If the semaphore is deleted, run reports the loss.
+// --permits does not resize an existing semaphore.
 func TestRunLimitsConcurrentJobs(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -66,6 +67,8 @@ func TestRunRefusesInvalidSemaphores(t *testing.T) {
 	want(t, "the name of a lock", p.Status(redistest.HangTimeout), cli.ExitFailure, p.Stderr.String(), "not a semaphore")
 }
 
+// The semaphore's TTL is shorter than the lease. run extends it to cover the lease before
+// the command starts.
 func TestRunKeepsItsSemaphoreFromExpiring(t *testing.T) {
 	t.Parallel()
 	s, file := redistest.Start(t), filepath.Join(t.TempDir(), "pid")
@@ -78,6 +81,7 @@ func TestRunKeepsItsSemaphoreFromExpiring(t *testing.T) {
 	}
 }
 
+// run gives a permanent semaphore no TTL, but extends one that another client sets later.
 func TestRunExtendsATTLThatIsSetDuringTheJob(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
@@ -95,7 +99,8 @@ func TestRunExtendsATTLThatIsSetDuringTheJob(t *testing.T) {
 	})
 }
 
-// The semaphore expires right after the acquisition, before run can extend its TTL.
+// The semaphore expires right after the acquisition, before run can extend its TTL. run
+// still succeeds, even with -n.
 func TestRunAcquiresAgainIfTheSemaphoreHasJustExpired(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)

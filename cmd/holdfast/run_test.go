@@ -67,7 +67,7 @@ func TestRunExitsWithTheStatusOfTheCommand(t *testing.T) {
 
 // With a limited wait, run exits with the busy status. Without one, it subscribes to the
 // lock's channel and runs after the release. --at-least keeps the lock busy after the
-// job.
+// job. If one of two names is busy, the other stays free.
 func TestRunWaitsForABusyLockOnlyAsLongAsItsFlagsAllow(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -192,7 +192,8 @@ func TestRunKillsAJobThatHasLostItsLock(t *testing.T) {
 }
 
 // While Redis is unresponsive, the job gets SIGTERM, and then SIGKILL at the end of the
-// lease, however long the grace period is.
+// lease, however long the grace period is. run warns about the unconfirmed renewal, and
+// exits with ExitLost.
 func TestRunKillsTheJobDuringAnOutageDespiteTheGracePeriod(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -216,7 +217,8 @@ func TestRunKillsTheJobDuringAnOutageDespiteTheGracePeriod(t *testing.T) {
 }
 
 // While run is suspended, its lease expires and its command overlaps the next holder.
-// When run resumes, it kills the command without a grace period.
+// When run resumes, it kills the command without a grace period. It exits with ExitLost,
+// and leaves the next holder's lock intact.
 func TestASuspendedRunKillsItsCommandWhenItResumes(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -243,7 +245,8 @@ func TestASuspendedRunKillsItsCommandWhenItResumes(t *testing.T) {
 	}
 }
 
-// A quorum lock works while a minority of the servers is down.
+// A quorum lock works while a minority of the servers is down. With two of three down,
+// run exits with ExitUnavailable.
 func TestRunOnAQuorumNeedsAMajorityOfServers(t *testing.T) {
 	t.Parallel()
 	var urls []string

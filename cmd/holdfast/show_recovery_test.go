@@ -40,6 +40,8 @@ func wantNoDelay(t *testing.T, url, args string) {
 	}
 }
 
+// show prints the time that is left of the longest delay of any client, as text and JSON.
+// It shows no delay before one has started, for a held lock, or for another prefix.
 func TestShowExplainsAFreeLockDuringTheRecoveryDelay(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -81,6 +83,8 @@ func TestShowOmitsARecoveryDelayThatHasEnded(t *testing.T) {
 	redistest.Eventually(t, 20*time.Second, "show omits the delay", func() bool { return shownDelay(t, s.Addr(), "a") == nil })
 }
 
+// Without the replica that --replica-acks needs, show reports too few replicas, and
+// left_ms is null. Once a replica is online, the next attempt starts the delay.
 func TestShowExplainsARecoveryDelayThatCannotStart(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t, "--repl-diskless-sync-delay", "0")
@@ -100,6 +104,7 @@ func TestShowExplainsARecoveryDelayThatCannotStart(t *testing.T) {
 	wantDelayLeft(t, s.Addr(), "a", time.Hour)
 }
 
+// The delay has started on one node only, so a lock on the other node shows none.
 func TestShowReadsTheRecoveryDelayOfTheLocksClusterNode(t *testing.T) {
 	t.Parallel()
 	c := redistest.StartCluster(t, 2, 0)
@@ -112,6 +117,8 @@ func TestShowReadsTheRecoveryDelayOfTheLocksClusterNode(t *testing.T) {
 	wantNoDelay(t, url, elsewhere)
 }
 
+// For a user who may not read the recovery marker, show reports the lock as free, with no
+// error and no mention of the delay.
 func TestShowNeedsNoPermissionForTheMarker(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)

@@ -13,7 +13,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// show distinguishes readers from writers, and reports the age of their holds.
+// show distinguishes readers from writers, and reports the age of their holds. It also
+// lists a reader that waits for the writer.
 func TestShowDistinguishesReadersFromWriters(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -93,7 +94,9 @@ func TestCommandsWorkWithoutClientInfo(t *testing.T) {
 }
 
 // A free fair lock is reserved for the first waiter in its queue. If that waiter was
-// killed, the lock is unavailable for minutes, and the commands explain why.
+// killed, the lock is unavailable for minutes, and the commands explain why. An expired
+// queue entry reserves nothing, and ls does not attribute the queue of "{braces}" to
+// "braces".
 func TestCommandsExplainAReservedFairLock(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)

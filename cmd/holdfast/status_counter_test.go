@@ -14,8 +14,10 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// The keys and subscriptions are written by hand, in the formats of Redisson and
-// holdfast.
+// ls and show report permits, holders, counts and waiters, and an expired lease counts as
+// free. ls omits a bare integer, and show calls it ambiguous. unlock refuses all of them,
+// and wait refuses a latch. The keys and subscriptions are written by hand, in the
+// formats of Redisson and holdfast.
 func TestSemaphoresAndLatchesAreShownButCannotBeUnlocked(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -75,7 +77,8 @@ func TestSemaphoresAndLatchesAreShownButCannotBeUnlocked(t *testing.T) {
 	}
 }
 
-// For holdfast clients, show identifies the permit holders, their age and the waiters.
+// For holdfast clients, show identifies the holders of both semaphore types, their age
+// and each permit ID. It prints a latch's count and waiters, and ls lists all three.
 func TestShowIdentifiesTheHoldersOfPermits(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)

@@ -57,8 +57,9 @@ func (m *recordingScreen) text() string {
 	return m.shown
 }
 
-// The table fits the terminal and marks truncated text, and "u" releases the selected
-// lock.
+// The table fits the terminal and marks truncated text. The keys select a lock and open
+// its details, "u" and then "y" release it so that its holder detects the loss, and "q"
+// quits.
 func TestTopFitsTheScreenAndReleasesTheSelectedLock(t *testing.T) {
 	t.Parallel()
 	for _, size := range []struct{ width, height int }{{80, 24}, {200, 50}} {
@@ -178,7 +179,9 @@ func TestTopRestoresTheTerminalWhenItQuits(t *testing.T) {
 	}
 }
 
-// On small and large terminals, rows are complete or marked as truncated.
+// On small and large terminals, rows are complete or marked as truncated. The lock with a
+// waiter comes first, followed by the oldest. Enter opens the details, which show the
+// waiter.
 func TestTopRendersRowsOnSmallAndLargeTerminals(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)

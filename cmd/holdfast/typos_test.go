@@ -20,6 +20,8 @@ func splitAtSpaces(line string) (args []string) {
 	return args
 }
 
+// Each mistake, such as a duration in several words or a typographic dash, is a usage
+// error with advice. No command reaches Redis, and no password is printed.
 func TestTyposAreRefusedBeforeConnecting(t *testing.T) {
 	t.Parallel()
 	proxy := faultproxy.New(t, redistest.Start(t).Addr(), 1)
@@ -90,7 +92,9 @@ func TestTyposAreRefusedBeforeConnecting(t *testing.T) {
 	}
 }
 
-// The typo checks must not reject lock names that users may really have.
+// The typo checks must not reject lock names that users may really have. The command's
+// own arguments are not checked. A name that looks like a mistyped flag works with
+// --escaped, as the error advises, and typographic quotes cause only a warning.
 func TestNamesThatResembleTyposStayUsable(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -124,6 +128,8 @@ func TestNamesThatResembleTyposStayUsable(t *testing.T) {
 	want(t, "typographic quotes", status, cli.ExitOK, stderr, "quotation mark")
 }
 
+// The usage error suggests the flag that was probably meant, if the command has it, or
+// REDISCLI_AUTH for a password. It omits the password and escapes control characters.
 func TestUnknownFlagsGetASuggestion(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)

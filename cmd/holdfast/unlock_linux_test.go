@@ -28,7 +28,8 @@ func onTerminal(t *testing.T, width, height uint16, args ...string) (p *clitest.
 	return p, master, written
 }
 
-// Without --owner, unlock shows the holder and asks for confirmation.
+// Without --owner, unlock shows the holder and asks for confirmation. An empty answer or
+// "no" fails and releases nothing. After "y", the holder's Unlock fails.
 func TestUnlockReleasesOnlyAfterConfirmation(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)

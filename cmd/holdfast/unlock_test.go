@@ -16,6 +16,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
+// With two readers, unlock needs --owner to release one, or --whoever to release both. A
+// writer's owner works with or without ":write", and another owner is refused. A holdfast
+// writer that also reads keeps its read hold. Released holders get ErrLost.
 func TestUnlockReleasesOneReaderAllReadersOrTheWriter(t *testing.T) {
 	server := redistest.Start(t)
 	url := "redis://" + server.Addr()
@@ -83,7 +86,9 @@ func TestUnlockReleasesBothHoldsOfARedissonThread(t *testing.T) {
 	}
 }
 
-// A lock with thousands of readers can be shown, listed and released.
+// Of 2,500 readers, show lists 1,000 and counts the rest, and ls prints the total. unlock
+// releases one reader with --owner and all with --whoever. It refuses an unknown owner,
+// and --yes alone.
 func TestCommandsHandleThousandsOfReaders(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
@@ -177,7 +182,9 @@ func testDocumentedReleaseScript(t *testing.T) {
 	}
 }
 
-// unlock does not delete application data by mistake, or treat a name as a pattern.
+// unlock, show and wait refuse a string. A hash that looks like a lock but has no TTL is
+// listed as "plain?", and released only with --whoever. A name is never treated as a
+// pattern. The last cases check unrelated usage errors of ls and run.
 func TestCommandsRefuseKeysThatAreNotLocks(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)

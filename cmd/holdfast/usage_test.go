@@ -11,6 +11,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
+// The cases also check that --force refuses a key that may not be a lock, that show
+// explains missing client info, and that deadlocks succeeds for names without a cycle.
 func TestAliasesWorkAndUsageErrorsSuggestAFix(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -59,7 +61,8 @@ func TestCompletionUsesRedisURL(t *testing.T) {
 }
 
 // An empty value usually comes from an unset variable. It is rejected, and never selects
-// the default or matches everything.
+// the default or matches everything. Only --prefix and the arguments of run's command may
+// be empty.
 func TestEmptyValuesAreRefused(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)

@@ -31,6 +31,8 @@ func TestWaitKeepsPollingAcrossARedisRestart(t *testing.T) {
 	}
 }
 
+// wait exits with ExitBusy if the lock is still held after --wait, even if that is 0, and
+// with 0 for a free lock. --wait conflicts with --timeout.
 func TestWaitAcceptsTheWaitFlagLikeRun(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)

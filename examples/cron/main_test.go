@@ -49,6 +49,8 @@ func TestAnOutageAfterTheJobDoesNotLetAnotherSchedulerRepeatIt(t *testing.T) {
 	})
 }
 
+// ErrNotAcquired from the job is returned. The minimum hold time then keeps the lock
+// busy, so a second run is skipped and returns nil.
 func TestRunOnceIgnoresOnlyItsOwnBusyLock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		client := holdfasttest.NewClient(t)

@@ -18,6 +18,8 @@ func status(ctx context.Context, client *holdfast.Client, charge func(context.Co
 	return w.Code
 }
 
+// An outage before the charge yields 503, and one that interrupts it yields 500. A brief
+// outage, or one after the charge, still yields 200.
 func TestPayInvitesARetryOnlyIfTheChargeDidNotStart(t *testing.T) {
 	want := map[outage.Time]int{
 		outage.Never: 200, outage.Before: 503, outage.Briefly: 200, outage.During: 500, outage.After: 200,
@@ -39,7 +41,8 @@ func TestPayReportsABusyOrderAsAConflict(t *testing.T) {
 	})
 }
 
-// A nested lock or a downstream call can fail with the errors of an acquire.
+// A nested lock or a downstream call can fail with the errors of an acquire. The status
+// is then 500, not 409 or 503, which would invite a retry.
 func TestPayDoesNotMistakeTheErrorOfTheChargeForItsOwn(t *testing.T) {
 	client := holdfasttest.NewClient(t)
 	for _, err := range []error{holdfast.ErrNotAcquired, holdfast.ErrUnavailable, context.DeadlineExceeded} {

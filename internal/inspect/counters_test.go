@@ -18,7 +18,9 @@ import (
 const permitID = "0123456789abcdef"
 
 // Semaphores and latches of Redisson and holdfast are recognized by their auxiliary keys
-// or their subscribers. A bare integer could belong to any application.
+// or their subscribers. A bare integer could belong to any application. List omits it and
+// foreign keys, applies the prefix and the pattern, and reports free permits, holders and
+// leases. Locks and Count classify single names, and Subscribers counts their waiters.
 func TestReaderRecognizesSemaphoresAndLatches(t *testing.T) {
 	for name, connect := range map[string]func(*testing.T) redis.UniversalClient{
 		"miniredis": func(t *testing.T) redis.UniversalClient { return redistest.StartMiniredis(t).Client(t) },

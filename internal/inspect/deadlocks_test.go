@@ -89,6 +89,8 @@ func TestDeadlocksFindsAllCyclesOrThoseOfTheGivenLocks(t *testing.T) {
 	})
 }
 
+// One call is canceled while Deadlocks awaits confirmation. Deadlocks then returns
+// without a confirmed or unconfirmed cycle.
 func TestACycleThatEndsIsNotReported(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -115,6 +117,8 @@ func seedCycle(t *testing.T, rdb *redis.Client, ttl int) {
 	}
 }
 
+// Deadlocks waits until the clients' reports are stale, and not at all if they already
+// are. If they never look stale, it gives up after 10 s.
 func TestACycleOfStoppedClientsIsUnconfirmed(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -17,8 +17,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// Locks of every type are read correctly from a server, through Sentinel and from a
-// cluster.
+// On a server, Sentinel and a cluster, the reader reports the holder, hold count, TTL,
+// queue and subscribers of plain and fair locks. The members of a multi lock appear as
+// plain locks. List returns the locks in order, and omits an application's hash.
 func TestReaderReportsHoldersQueuesAndSubscribers(t *testing.T) {
 	for name, connect := range map[string]func(*testing.T) redis.UniversalClient{
 		"single":   func(t *testing.T) redis.UniversalClient { return redistest.Start(t).Client(t) },
@@ -105,7 +106,7 @@ func wantSubscribers(t *testing.T, r *inspect.Reader, name string, want int) {
 	})
 }
 
-// A quorum lock appears as a plain lock on each of its servers.
+// The reader sees the holder of a quorum lock on at least two of its three servers.
 func TestAQuorumLockIsOnEachServer(t *testing.T) {
 	t.Parallel()
 	var members []holdfast.Lock
@@ -171,6 +172,9 @@ func TestReaderHandlesNamesWhoseKeysSpanSlots(t *testing.T) {
 	}
 }
 
+// A hash of owners and counts is a lock even without a TTL, and a mode field makes it a
+// read/write lock. A string or another hash is no lock. A leftover queue alone is a fair
+// lock without a holder.
 func TestReaderClassifiesForeignKeysByTheirContents(t *testing.T) {
 	t.Parallel()
 	for name, backend := range map[string]redistest.Backend{

@@ -49,7 +49,9 @@ func lockInOrder(t *testing.T, locks ...holdfast.Lock) {
 }
 
 // If a call in a cycle does not pass its hold's context, the cycle is possible but not
-// confirmed. Ordinary contention and standby patterns are not reported at all.
+// confirmed. Ordinary contention and standby patterns are not reported at all. A possible
+// cycle has its call sites and wait times, and WithDeadlockDetection fails none of its
+// calls.
 func TestCyclesWithoutHoldContextsAreReportedAsPossible(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
@@ -140,6 +142,9 @@ func startStandbys(t *testing.T, partitions int, clients ...*holdfast.Client) {
 	}
 }
 
+// Given a name, Deadlocks reports the possible cycle that the lock is in or stuck behind,
+// and none for an unrelated lock. Once a key of the cycle is deleted, it reports none,
+// although the clients' info still lists the cycle.
 func TestAPossibleDeadlockOfNamedLocksEndsWithAForceUnlock(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -184,6 +189,8 @@ func (keyPrefixHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	}
 }
 
+// A go-redis hook adds the prefix, so the client publishes names without it. Deadlocks
+// still finds a confirmed and a possible cycle, with and without names.
 func TestDeadlocksAreFoundBehindAKeyPrefixHook(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -46,6 +46,8 @@ func insert(ctx context.Context, tx *sql.Tx) error {
 	return err
 }
 
+// For each timing of an outage, InTransaction returns the expected error, and the row
+// exists only if that is nil.
 func TestInTransactionCommitsExactlyWhenItReportsSuccess(t *testing.T) {
 	outage.Run(t, func(t *testing.T, when outage.Time, s *outage.Scenario) {
 		db := open(t)
@@ -74,6 +76,8 @@ func TestInTransactionRollsBackWorkThatIgnoresALoss(t *testing.T) {
 	wantRow(t, db, err)
 }
 
+// For each timing of an outage, RunHourly returns the expected error, and records the run
+// only if that is nil.
 func TestRunHourlyRecordsExactlyTheCompletedRuns(t *testing.T) {
 	outage.Run(t, func(t *testing.T, when outage.Time, s *outage.Scenario) {
 		db := open(t)
@@ -87,6 +91,7 @@ func TestRunHourlyRecordsExactlyTheCompletedRuns(t *testing.T) {
 
 // The schedulers start during the recovery delay of first use. The first attempt at the
 // job fails, and a flush follows the run, which a minimum hold time would not survive.
+// The job runs twice in all: one failure, one success, and no repeat after the flush.
 func TestRunHourlyCompletesOnceWithARecoveryDelay(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		server, db, scheduled := redistest.Start(t), open(t), time.Now()

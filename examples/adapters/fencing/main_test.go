@@ -21,7 +21,8 @@ import (
 )
 
 // An expired holder's write is rejected after its successor has read, and again after the
-// successor has written.
+// successor has written. The successor's writes succeed, and a write without the lock
+// fails.
 func TestTheTableRefusesTheOlderToken(t *testing.T) {
 	rdb := redis.NewClient(&redis.Options{Addr: redistest.Start(t).Addr()})
 	defer rdb.Close()

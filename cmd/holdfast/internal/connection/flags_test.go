@@ -2,6 +2,7 @@ package connection
 
 import "testing"
 
+// A REDIS_URL that is set but empty is an error, unless --redis overrides it.
 func TestAnEmptyRedisURLIsNotTheDefault(t *testing.T) {
 	t.Setenv("REDIS_URL", "")
 	if got, err := (Flags{}).URLOrDefault(); err == nil {

@@ -8,6 +8,8 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
+// Redact hides the credentials and drops the query, even in a malformed URL. The errors
+// of Dial do not contain the password either.
 func TestURLsAreRedacted(t *testing.T) {
 	for url, want := range map[string]string{
 		"redis://localhost:6379/2":                "redis://localhost:6379/2",
@@ -52,6 +54,8 @@ func TestMalformedURLsAreRefused(t *testing.T) {
 	}
 }
 
+// The two forms can be mixed. A comma in the password or in a parameter does not separate
+// hosts.
 func TestClusterURLsListHostsWithCommasOrAddrParameters(t *testing.T) {
 	const want = "a:7000 b:7001 c:7002"
 	for _, url := range []string{
@@ -78,6 +82,8 @@ func TestClusterURLsListHostsWithCommasOrAddrParameters(t *testing.T) {
 	}
 }
 
+// Each form yields the right address, database and TLS setting. A path is a Unix socket,
+// and several hosts without a scheme are a cluster.
 func TestURLsMayOmitTheSchemeOrUseValkeySchemes(t *testing.T) {
 	for url, want := range map[string]string{
 		"127.0.0.1:7000":        "127.0.0.1:7000 db=0 tls=false",
@@ -105,6 +111,7 @@ func TestURLsMayOmitTheSchemeOrUseValkeySchemes(t *testing.T) {
 	}
 }
 
+// The error names the part that is wrong, and never contains the password.
 func TestURLsThatWouldBeMisreadAreRefused(t *testing.T) {
 	for url, want := range map[string]string{
 		"redis://127.0.0.1:1,127.0.0.1:2/3":    "database 0",

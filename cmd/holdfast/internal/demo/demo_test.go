@@ -23,7 +23,9 @@ import (
 // demoTimeout limits a whole run, allowing for tests that run in parallel.
 const demoTimeout = 2 * time.Minute
 
-// The demo with no flags, as a new user runs it.
+// The demo with no flags, as a new user runs it. It narrates the scenarios, and its
+// summary has violations only without the lock. It exits with 0, writes no escape
+// sequences to a file, and leaves no process behind.
 func TestDemoRunsAllScenariosOnAnEmbeddedServer(t *testing.T) {
 	t.Parallel()
 	p := start(t, "demo")
@@ -57,6 +59,8 @@ func TestDemoRunsAllScenariosOnAnEmbeddedServer(t *testing.T) {
 	p.wantGone()
 }
 
+// The demo finds no violations, and leaves no key or process behind. The password is not
+// in its output, or in the workers' arguments or environment.
 func TestDemoOnRealServerLeavesNoKey(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t, "--requirepass", "s3cret")
@@ -75,6 +79,8 @@ func TestDemoOnRealServerLeavesNoKey(t *testing.T) {
 	p.wantGone()
 }
 
+// Given one node, the demo detects the cluster and finds no violations. It leaves no
+// process behind, and no key on any node.
 func TestDemoOnClusterLeavesNoKey(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
@@ -98,7 +104,8 @@ func wantNoKeys(t *testing.T, rdb *redis.Client) {
 	}
 }
 
-// The occupancy check is useful only if it detects a lock that admits two workers.
+// The occupancy check is useful only if it detects a lock that admits two workers. With
+// --without-lock, the demo reports a broken lock and exits with 1.
 func TestViolationsAreDetectedWithoutLock(t *testing.T) {
 	t.Parallel()
 	p := start(t, "demo", "--without-lock")
@@ -110,6 +117,8 @@ func TestViolationsAreDetectedWithoutLock(t *testing.T) {
 	}
 }
 
+// After SIGINT or SIGTERM, the demo prints "interrupted", exits with 130, and leaves no
+// process or key behind.
 func TestInterruptStopsDemo(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -182,6 +191,7 @@ func TestDemoReportsAnUnreachableServerWithoutItsPassword(t *testing.T) {
 	}
 }
 
+// Stopping the pool while a worker holds the lock removes the lock and the occupancy set.
 // The pool runs in the test process, so that goleak checks its goroutines.
 func TestWorkerPoolLeavesNothingBehind(t *testing.T) {
 	s, err := startEmbedded()

@@ -39,6 +39,9 @@ func record(t *testing.T, f demoFlags) ([]view, summary) {
 	return out.views, result
 }
 
+// In every frame, the state line agrees with the workers' rows, and the view fits 80x24.
+// Only the baseline, which runs without a lock, shows violations. The title, log and
+// summary match the lock type, and no key remains on a real server.
 func TestDemoShowsConsistentFramesForEachLockType(t *testing.T) {
 	for _, c := range []struct{ kind, title, log, summary string }{
 		{plainKind, `lock "orders" on redis://`, "scenario 5 of 5", "fairness        "},
@@ -97,8 +100,9 @@ func wantFrames(t *testing.T, views []view, result summary) {
 
 var isInside = regexp.MustCompile(`(?m)^  (worker-\d) +pid \d+ +INSIDE `)
 
-// The snapshot predates the handoff, and the previous holder's Unlock has not returned.
-// Neither may show in the frame.
+// The lock passes from worker-1 to worker-2. The last snapshot of Redis predates that,
+// and worker-1's Unlock returns late. After each event, the frame still shows at most one
+// holder, and the right queue.
 func TestAFrameDuringAHandoffShowsOnlyTheNewHolder(t *testing.T) {
 	s := &coordinator{kind: fairKind, lease: time.Second, server: &server{}, out: &recorder{}, history: newHistory()}
 	for _, name := range workerNames[:3] {

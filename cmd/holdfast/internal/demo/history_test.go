@@ -14,6 +14,8 @@ var epoch = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 // at returns the time ms milliseconds after epoch.
 func at(ms int) time.Time { return epoch.Add(time.Duration(ms) * time.Millisecond) }
 
+// A section is one stay of a worker in the critical section. An undecided overlap counts
+// as a violation only at the end of the run.
 func TestAnOverlapIsClassifiedByHowTheEarlierSectionEnded(t *testing.T) {
 	for _, c := range []struct {
 		name    string
@@ -64,7 +66,8 @@ func TestAnUndetectedOverlapLastsFromTheFirstEntryUntilDetection(t *testing.T) {
 }
 
 // A section finds every earlier section in the set until that one leaves, even if its own
-// command is retried.
+// command is retried. The set has a TTL, leave works with a canceled context, and the key
+// disappears with the last section.
 func TestTheOccupancySetReportsEarlierSections(t *testing.T) {
 	ctx := context.Background()
 	for name, backend := range map[string]redistest.Backend{
@@ -185,7 +188,8 @@ func TestPercentileUsesTheNearestRank(t *testing.T) {
 	}
 }
 
-// A pair counts only if both owners acquired the lock.
+// An inversion is a pair of neighbors in the queue that acquired in the opposite order. A
+// pair counts only if both owners acquired the lock.
 func TestInversionsAreCounted(t *testing.T) {
 	for _, c := range []struct {
 		name       string

@@ -23,6 +23,8 @@ func wantConsistentSharedFrame(t *testing.T, kind string, v view, frame string) 
 	}
 }
 
+// The history and violatesLock agree on which overlaps are violations. For the read/write
+// lock, workers 3 and 4 write and the others read. The semaphore has two permits.
 func TestOnlyReadersAndPermitHoldersMayOverlap(t *testing.T) {
 	for _, c := range []struct {
 		kind, worker string

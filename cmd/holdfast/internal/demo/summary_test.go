@@ -43,6 +43,8 @@ const summaryOfSample = `Summary
 To use holdfast in your program
 `
 
+// The summary has the lines that apply to the lock type and the events of the run. If the
+// lock or its queue is broken, it says so and omits the installation advice.
 func TestSummaryReflectsTheResultAndFitsItsWidth(t *testing.T) {
 	if got := sampleSummary().String(); !strings.HasPrefix(got, summaryOfSample) {
 		t.Errorf("got\n%s\nwant at its beginning\n%s", got, summaryOfSample)
@@ -102,6 +104,7 @@ func exampleProgram(ctx context.Context, work func(context.Context) error) error
 	return err
 }
 
+// Every line of example code in the summary appears verbatim in exampleProgram.
 func TestTheSummarysExampleCodeCompiles(t *testing.T) {
 	_ = exampleProgram // never called, because it would connect to Redis
 	source, err := os.ReadFile("summary_test.go")

@@ -81,6 +81,8 @@ func TestTheWidestRowIsWhole(t *testing.T) {
 	}
 }
 
+// wrap counts characters rather than bytes, indents the continuation of a log line, keeps
+// a number with its unit, and splits a word only if it is longer than a line.
 func TestTextIsBrokenBetweenWords(t *testing.T) {
 	for _, c := range []struct {
 		text  string
@@ -114,6 +116,8 @@ func TestFrameUsesColorCodesOnlyIfEnabled(t *testing.T) {
 	}
 }
 
+// The screen enters the alternate screen and hides the cursor, and close undoes both. The
+// heading and the log are drawn, and are also kept as a transcript.
 func TestScreenLeavesTheTerminalAsItWas(t *testing.T) {
 	var out bytes.Buffer
 	s := &screen{out: &out, size: func() (int, int) { return 80, 24 }}
