@@ -95,7 +95,8 @@ func (q *longQueue) wantReply(op script.Op, want string) {
 	}
 }
 
-// With 10,000 waiters, every operation visits a bounded number of entries.
+// With 10,000 waiters, with or without a Redisson waiter at the head, each operation
+// returns its usual code and does at most 600 units of work, as counted by meter.
 func TestWorkDoesNotGrowWithTheQueue(t *testing.T) {
 	const n, limit = 10_000, 600
 	for _, behindRedisson := range []bool{false, true} {
@@ -133,6 +134,8 @@ func TestWorkDoesNotGrowWithTheQueue(t *testing.T) {
 	}
 }
 
+// Waiters leave from the back, the middle and the front of 2,000 entries. Each release
+// succeeds, and the other entries keep their order.
 func TestAWaiterLeavesFromAnywhereInALongQueue(t *testing.T) {
 	withLongQueue(t, func(q *longQueue) {
 		q.add(2000, 15*second)
@@ -147,7 +150,8 @@ func TestAWaiterLeavesFromAnywhereInALongQueue(t *testing.T) {
 }
 
 // The scripts search only the first 128 entries, called the window. A waiter beyond it is
-// not enqueued twice, can renew, and does not acquire a free lock.
+// not enqueued twice, can renew, and does not acquire a free lock. Once it is enqueued,
+// its position is reported as 129.
 func TestAWaiterBeyondTheWindowKeepsOneEntryAndWaitsForItsTurn(t *testing.T) {
 	withLongQueue(t, func(q *longQueue) {
 		q.add(200, 15*second)
@@ -160,7 +164,8 @@ func TestAWaiterBeyondTheWindowKeepsOneEntryAndWaitsForItsTurn(t *testing.T) {
 	})
 }
 
-// A score without a list entry is not a queue entry, and a list entry without a score is.
+// A waiter that has a score but no list entry cannot renew, and its next attempt enqueues
+// it at the back. A waiter that has a list entry but no score is not enqueued again.
 func TestOnlyTheListCountsIfOneKeyOfALongQueueWasLost(t *testing.T) {
 	withLongQueue(t, func(q *longQueue) {
 		addEntries(b, 15)(q.fixture)
@@ -173,8 +178,10 @@ func TestOnlyTheListCountsIfOneKeyOfALongQueueWasLost(t *testing.T) {
 	})
 }
 
-// An entry far behind a Redisson waiter is extended by that waiter's quota too, because
-// Redisson will subtract the quota from its score.
+// An entry beyond the first 128 is extended by the quota (the wait time) of a Redisson
+// waiter ahead, because Redisson will subtract it from the entry's score. Later entries
+// inherit the extension, duplicates and renewals keep it, and a second Redisson waiter
+// adds to it.
 func TestAWaiterBeyondTheWindowAllowsForRedissonsQuotas(t *testing.T) {
 	withLongQueue(t, func(q *longQueue) {
 		q.add(200, 15*second)
@@ -199,8 +206,9 @@ func TestAWaiterBeyondTheWindowAllowsForRedissonsQuotas(t *testing.T) {
 	})
 }
 
-// Entries with no Redisson waiter ahead are cut to one waiter lease, even beyond the
-// window. Entries behind a Redisson waiter keep their allowance.
+// One renewal cuts all 500 entries that have no Redisson waiter ahead to one waiter
+// lease, 15 s, even those beyond the first 128. Entries behind a Redisson waiter keep
+// their extended expiry.
 func TestAllowancesAreCappedThroughoutALongQueue(t *testing.T) {
 	withLongQueue(t, func(q *longQueue) {
 		q.add(500, 300*second)

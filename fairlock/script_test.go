@@ -118,6 +118,9 @@ func (r fixture) do(args ...any) any {
 const zset, list = "redisson_lock_timeout:{order:7}", "redisson_lock_queue:{order:7}"
 
 // Each case is a sequence of operations, and runs on miniredis and on a real server.
+// After each, the test checks the reply, the holder, the queue and the notified waiters,
+// in the format described at step. An "allowance" is the time that is added to an entry's
+// expiry because Redisson waiters are ahead of it.
 func TestScriptsReturnAndStoreTheExpectedValues(t *testing.T) {
 	for name, steps := range map[string][]step{
 		"a free lock is acquired and released": {
@@ -539,7 +542,9 @@ func (r fixture) notified() string {
 	return strings.Join(all, " ")
 }
 
-// The limit bounds the duration of a script. Later calls remove the remaining entries.
+// Of 70 expired entries, each kind of call removes 32, and later calls remove the rest.
+// The limit bounds the duration of a script. A waiting attempt is checked only once,
+// because it adds its own entry.
 func TestACallRemovesAtMost32ExpiredEntries(t *testing.T) {
 	for what, op := range map[string]script.Op{
 		"attempt": waitingAttempt(a), "TryLock": singleAttempt(a), "renewal": renewEntry(b), "release": releaseOp(b), "force": forceOp(),
@@ -587,6 +592,8 @@ func TestAReleasePublishesOnTheHeadsRedissonChannel(t *testing.T) {
 	})
 }
 
+// The publish command does not exist. The release reports that with the code 2, the lock
+// is free, and the waiter keeps its entry.
 func TestAReleaseFreesTheLockEvenIfPublishingFails(t *testing.T) {
 	redistest.OnEachBackend(t, func(t *testing.T, rdb *redis.Client) {
 		r := fixture{t, rdb}
@@ -601,7 +608,9 @@ func TestAReleaseFreesTheLockEvenIfPublishingFails(t *testing.T) {
 	})
 }
 
-// Each of the lock's three keys is replaced by a string in turn.
+// Each of the lock's three keys is replaced by a string in turn. Operations fail with
+// WRONGTYPE and change nothing, not even expired entries. The exception is a force-unlock
+// of a free lock, which need not notice a wrong queue key.
 func TestAKeyOfAnotherTypeFailsEveryScriptAndNoKeyChanges(t *testing.T) {
 	for _, foreign := range []string{key, list, zset} {
 		t.Run(foreign, func(t *testing.T) {

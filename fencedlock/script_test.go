@@ -43,7 +43,10 @@ const (
 	nextToken  = "next"  // the previous token plus one
 )
 
-// Each case is a sequence of operations, and runs on miniredis and on a real server.
+// Each new owner gets a larger token: the server's time in microseconds, or the previous
+// token plus one if that is ahead. Duplicates, re-entries and releases keep the token, a
+// deleted one is replaced, and invalid input acquires nothing. Each step also checks the
+// reply and the hash, on miniredis and on a real server.
 func TestScriptsIssueIncreasingTokens(t *testing.T) {
 	d := driver{}
 	token := keys.Token(key)

@@ -10,6 +10,8 @@ import (
 	"github.com/holdfast-go/holdfast/holdfasttest"
 )
 
+// On both kinds of semaphore, Busy holds all of 2^31-1 permits, and the function that it
+// returns frees them all.
 func TestBusyTakesAllFreePermits(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -75,6 +77,8 @@ func TestBusyIsNotEndedByMaxHoldOrIdleExpiry(t *testing.T) {
 	})
 }
 
+// The function that Busy returns is called after the test's cleanup has stopped the
+// server. It neither panics nor reports a failure.
 func TestFreeAfterTheTestDoesNothing(t *testing.T) {
 	t.Parallel()
 	var free func()

@@ -167,7 +167,8 @@ func (s subject) startWaiter(t *testing.T, d time.Duration) <-chan error {
 }
 
 // Busy makes attempts fail and callers wait, for any length of time. The function that it
-// returns wakes them, and may be called twice.
+// returns wakes them, and may be called twice. A Busy that is never undone is not
+// reported as a leak.
 func TestBusyBlocksUntilFreed(t *testing.T) {
 	forEachKind(t, func(t *testing.T, f fixture) {
 		start := time.Now()
@@ -226,8 +227,9 @@ func TestLoseWakesWaiters(t *testing.T) {
 	})
 }
 
-// Between Down and Up, calls of all clients fail with ErrUnavailable or keep waiting. A
-// hold survives a short outage.
+// Between Down and Up, single attempts and bounded waits of all clients fail with
+// ErrUnavailable. An unbounded call keeps waiting, and acquires promptly after Up. A hold
+// survives a short outage.
 func TestDownFailsCallsUntilUp(t *testing.T) {
 	forEachKind(t, func(t *testing.T, f fixture) {
 		all := func(change func(testing.TB, *holdfast.Client)) {
@@ -255,7 +257,9 @@ func TestDownFailsCallsUntilUp(t *testing.T) {
 	})
 }
 
-// A renewed hold outlasts its 30 s lease, and a fixed lease expires on time.
+// For each kind of lock, a renewed hold outlasts its 30 s lease. A fixed lease of 5 s
+// excludes another process until its last millisecond. Then the lock is free, and the
+// hold reports ErrLost.
 func TestLeasesAreRenewedAndExpireInVirtualTime(t *testing.T) {
 	t.Parallel()
 	for _, k := range kinds {
@@ -279,6 +283,8 @@ func TestLeasesAreRenewedAndExpireInVirtualTime(t *testing.T) {
 	}
 }
 
+// For each kind of lock, a hold that is never unlocked fails the test in its cleanup. The
+// message names the lock, and the file and line where it was acquired.
 func TestLeakedHoldFailsTheTest(t *testing.T) {
 	t.Parallel()
 	for _, k := range kinds {

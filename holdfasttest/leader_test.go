@@ -33,6 +33,7 @@ func TestFiveCandidatesKeepOneLeaderForAnHour(t *testing.T) {
 	})
 }
 
+// Two processes run Lead. When the first loses the lock, the second leads immediately.
 func TestLeaderIsReplacedAfterALoss(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -19,7 +19,9 @@ func lockAndLeak(l holdfast.Lock) func(context.Context) error {
 }
 
 // Each case ends a test in a different state, and lists the failures that the cleanup
-// must report.
+// must report. A hold that is still valid is a leak, and so is one that only Client.Close
+// ended. One that has expired, was lost, force-unlocked or given away, or whose Unlock
+// was called or follows within 900 ms, is not.
 func TestOnlyHoldsThatAreNeitherUnlockedNorLostAreLeaks(t *testing.T) {
 	t.Parallel()
 	ctx := context.Background()
@@ -121,6 +123,8 @@ func TestOnlyHoldsThatAreNeitherUnlockedNorLostAreLeaks(t *testing.T) {
 	}
 }
 
+// The client's log, here a "hold lost" record, is written to the test's log only if the
+// test has failed.
 func TestLogIsPrintedOnlyAfterAFailure(t *testing.T) {
 	t.Parallel()
 	for _, fail := range []bool{false, true} {
@@ -136,6 +140,8 @@ func TestLogIsPrintedOnlyAfterAFailure(t *testing.T) {
 	}
 }
 
+// The test ends while an Unlock is pending during an outage. The cleanup finishes within
+// 20 ms of virtual time, and reports no leak.
 func TestCleanupDoesNotWaitForAnOutage(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -31,7 +31,9 @@ func (latency) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	}
 }
 
-// Both holds have the same owner, but the first one has already been unlocked.
+// A lock passes directly between two callers of one client, so both holds have the same
+// owner. After Lose, the first still reports ErrUnlocked, the second reports ErrLost, and
+// another process can acquire the lock.
 func TestLoseEndsOnlyTheCurrentHoldAfterALocalHandoff(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -100,6 +102,8 @@ func TestLoseKeepsMutualExclusion(t *testing.T) {
 	}
 }
 
+// Lose frees the lock early enough that a single attempt succeeds right after the hold's
+// Done channel is closed.
 func TestHolderCanRetryAsSoonAsItNoticesTheLoss(t *testing.T) {
 	t.Parallel()
 	lock := holdfasttest.NewClient(t).RLock("a")
@@ -115,7 +119,8 @@ func TestHolderCanRetryAsSoonAsItNoticesTheLoss(t *testing.T) {
 }
 
 // The target may be one hold, a semaphore, one or both sides of a read/write lock,
-// another lock with the same name, or a member of a multi lock.
+// another lock with the same name, or a member of a multi lock. Other holds stay valid.
+// Lost permits and the multi lock's other member become free.
 func TestLoseEndsExactlyTheHoldsThatItsTargetIdentifies(t *testing.T) {
 	t.Parallel()
 	client := holdfasttest.NewClient(t)

@@ -22,6 +22,8 @@ func redisOf(client *holdfast.Client) redis.UniversalClient {
 	return engine.ResourceOf(engine.Single(client.RLock("a"))).Redis
 }
 
+// Two clients of one test server lock "a" and "b" in opposite order. With deadlock
+// detection, at least one of the calls fails with ErrDeadlock.
 func TestDeadlockBetweenPeersIsDetected(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -40,7 +42,8 @@ func TestDeadlockBetweenPeersIsDetected(t *testing.T) {
 }
 
 // During an outage that is longer than the lease, queries and Check fail, and a hold is
-// lost. After Up, a waiter acquires a lock that was freed meanwhile.
+// lost. After Up, a waiter promptly acquires a lock that was freed meanwhile, the lost
+// lock is free, and Check succeeds.
 func TestALongOutageLosesHoldsAndWaitersResumeAfterIt(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -68,6 +71,8 @@ func TestALongOutageLosesHoldsAndWaitersResumeAfterIt(t *testing.T) {
 	})
 }
 
+// A quorum lock is acquired while one of three servers is down, and acquires that member
+// after Up. The hold then survives Lose on one member, and ends with ErrLost on a second.
 func TestAQuorumHoldSurvivesTheLossOfAMinority(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -83,6 +88,8 @@ func TestAQuorumHoldSurvivesTheLossOfAMinority(t *testing.T) {
 	})
 }
 
+// Three times in a row, the lock can be acquired after Busy has been undone. Lose inside
+// Do then cancels the callback's context with ErrLost, and Do returns ErrLost.
 func TestBusyAndLoseWorkOnAQuorumLockInRealTime(t *testing.T) {
 	t.Parallel()
 	lock := quorum(clients{holdfasttest.NewClient(t), holdfasttest.NewClient(t), holdfasttest.NewClient(t)}, nil)

@@ -14,8 +14,10 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
-// The TTLs of the count, the generation and the work names after each step. They are
-// compared in minutes, so that a slow machine does not change the result.
+// With an idle expiry, each use extends the TTLs of the count, the generation and the
+// work IDs, and none shortens them. A query that does not wait leaves them, and the count
+// of a latch that was set without the option never expires. TTLs are compared in minutes,
+// so that a slow machine does not change the result.
 func TestIdleExpirySetsTheTTLsOfAllLatchKeys(t *testing.T) {
 	const (
 		m                = time.Minute
@@ -81,7 +83,8 @@ func TestIdleExpirySetsTheTTLsOfAllLatchKeys(t *testing.T) {
 }
 
 // A waiter has read a count of 2 and generation 7. Its next read must report success if
-// the latch was opened, and ErrLost if it expired.
+// the latch was opened, and ErrLost if it expired, even if it has been set again since. A
+// latch without a TTL cannot expire, so its disappearance counts as opening.
 func TestAWaiterDistinguishesExpiryFromOpening(t *testing.T) {
 	const hour, none = 3600_000, -1
 	for _, c := range []struct {

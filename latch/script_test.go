@@ -26,7 +26,9 @@ func callOp(s *script.Script, receipt string, arg any) script.Op {
 }
 
 // Each step has the expected reply, the published messages, and the count and generation
-// afterwards. The cases run on miniredis and on a real server.
+// afterwards. Setting the latch publishes "1", opening or deleting it publishes "0", and
+// each of these begins a new generation. Steps with the same receipt are duplicates of
+// one call. The cases run on miniredis and on a real server.
 func TestScriptsReturnStoreAndPublishTheExpectedValues(t *testing.T) {
 	type step struct {
 		op                       script.Op
@@ -112,6 +114,8 @@ func TestALatchCanBeCountedDownAndOpenedWhenOutOfMemory(t *testing.T) {
 	}
 }
 
+// Redisson's channel wraps the name in braces, which changes the slot of a name with its
+// own hash tag. Only such a name on a cluster gets a channel of holdfast's own.
 func TestTheChannelIsRedissonsUnlessItWouldBeInAnotherSlot(t *testing.T) {
 	for _, c := range []struct {
 		name    string

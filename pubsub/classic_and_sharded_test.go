@@ -31,8 +31,9 @@ func publishBothAndAwait(t *testing.T, rdb *redis.ClusterClient, s *Subscription
 	awaitWake(t, s)
 }
 
-// 60 channels use one sharded connection per node and one classic connection. They follow
-// their slots, and the connections are closed after the last subscription.
+// A wrapper hides the cluster client's type. Each of 60 channels is still woken by both
+// PUBLISH and SPUBLISH, over one sharded connection per node and one classic connection.
+// A channel follows its slot, and the connections are closed after the last subscription.
 func TestAWrappedClusterClientReceivesClassicAndShardedMessages(t *testing.T) {
 	t.Parallel()
 	redistest.NeedRedis(t, 7, 0, "no sharded channels")
@@ -74,6 +75,9 @@ func TestAWrappedClusterClientReceivesClassicAndShardedMessages(t *testing.T) {
 	})
 }
 
+// The manager uses both commands. While the ACL allows either one, a subscription is
+// confirmed without an error and receives that kind of message. While it forbids both, a
+// new subscription reports NOPERM.
 func TestASubscriptionFailsOnlyIfSubscribeAndSSubscribeAreBothRefused(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -102,6 +106,9 @@ func TestASubscriptionFailsOnlyIfSubscribeAndSSubscribeAreBothRefused(t *testing
 	})
 }
 
+// A channel is subscribed on a classic and a sharded connection. Follow's onResubscribe
+// callback is not called for the first confirmation, but is called after either
+// connection has been killed.
 func TestFollowReportsTheLossOfEitherConnection(t *testing.T) {
 	t.Parallel()
 	for _, command := range []string{"subscribe", "ssubscribe"} {

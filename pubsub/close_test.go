@@ -41,7 +41,9 @@ func TestCloseIsBoundedIfADialIgnoresItsContext(t *testing.T) {
 	})
 }
 
-// A subscription that is created after Close is woken immediately too.
+// Close wakes confirmed and pending subscriptions, and leaves no channel subscribed. A
+// later subscription is woken immediately, without a confirmation or an error. It is safe
+// to close twice, to close a subscription afterwards, and to close an unused manager.
 func TestCloseWakesAllSubscribersAndIsIdempotent(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

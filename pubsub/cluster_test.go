@@ -114,7 +114,8 @@ func TestShardedChannelsShareOneConnectionPerNode(t *testing.T) {
 }
 
 // The subscriber is woken after each move and receives messages from the new owner.
-// Another channel of the old owner is not affected.
+// Another channel of the old owner is not affected. A new subscription also reaches the
+// new owner if the client's slot map is stale.
 func TestASubscriptionFollowsItsSlotToAnotherNode(t *testing.T) {
 	t.Parallel()
 	redistest.NeedRedis(t, 7, 0, "no sharded channels")
@@ -144,7 +145,9 @@ func TestASubscriptionFollowsItsSlotToAnotherNode(t *testing.T) {
 	spublish(t, rdb, late)
 }
 
-// The channels of other masters keep working until the replica is promoted.
+// A master is killed. Its channels, including one that is subscribed during the outage,
+// are confirmed once the replica is promoted, and messages arrive again. Meanwhile, old
+// and new channels of another master keep working.
 func TestChannelsOfADeadMasterMoveToItsReplica(t *testing.T) {
 	t.Parallel()
 	redistest.NeedRedis(t, 7, 0, "no sharded channels")
@@ -171,6 +174,7 @@ func TestChannelsOfADeadMasterMoveToItsReplica(t *testing.T) {
 }
 
 // One node accepts connections but never replies. Other nodes still confirm new channels.
+// The node's own channels are confirmed only after it has recovered.
 func TestAnUnresponsiveNodeDoesNotBlockOtherNodes(t *testing.T) {
 	t.Parallel()
 	redistest.NeedRedis(t, 7, 0, "no sharded channels")
@@ -199,8 +203,8 @@ func TestAnUnresponsiveNodeDoesNotBlockOtherNodes(t *testing.T) {
 	awaitConfirmed(t, waiting)
 }
 
-// While no node serves its slot, a subscription is retried without being woken. It is
-// confirmed once the slot is assigned again.
+// While no node serves its slot, a subscription is retried without being woken, and six
+// refusals cost at most 40 commands. It is confirmed once the slot is assigned again.
 func TestAChannelOfAnUnassignedSlotIsRetriedWithBackoff(t *testing.T) {
 	t.Parallel()
 	redistest.NeedRedis(t, 7, 0, "no sharded channels")

@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// 30 channels become idle 50 ms apart, and need at most four UNSUBSCRIBE commands.
-// CloseNow does not wait for the next batch.
+// 30 channels become idle 50 ms apart. All are unsubscribed with at most four UNSUBSCRIBE
+// commands, and a channel in use stays. CloseNow does not wait for the next batch.
 func TestIdleChannelsAreUnsubscribedInBatches(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -40,8 +40,9 @@ func TestIdleChannelsAreUnsubscribedInBatches(t *testing.T) {
 	})
 }
 
-// A new subscription within that time reuses the channel. The connection is closed when
-// its last channel is unsubscribed, and reopened on demand.
+// A new subscription within Config.Linger is confirmed and woken immediately. After that
+// time, the channel is unsubscribed and other channels keep working. The connection is
+// closed when its last channel is unsubscribed, and reopened on demand.
 func TestAnUnusedChannelStaysSubscribedForTheLingerTime(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -98,6 +99,8 @@ func TestABusyChannelDoesNotKeepIdleChannelsSubscribed(t *testing.T) {
 	})
 }
 
+// After 10 ms, a channel that was closed with Close is still subscribed, and one that was
+// closed with CloseNow is not.
 func TestCloseNowUnsubscribesWithoutLingering(t *testing.T) {
 	withFakeServer(t, func(t *testing.T, f *fakeCluster, m *Manager) {
 		lingering, dropped := m.Subscribe("a"), m.Subscribe("b")

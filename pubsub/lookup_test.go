@@ -12,7 +12,7 @@ import (
 )
 
 // The Config.Sharded callback fails three times. It is called exactly four times, however
-// many subscriptions there are.
+// many subscriptions there are. Channels are then confirmed and receive messages.
 func TestShardedIsRetriedUntilItSucceedsAndThenCached(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -58,6 +58,8 @@ func TestCloseCancelsAShardedCallAndWakesSubscribers(t *testing.T) {
 	})
 }
 
+// The Config.Ways callback, which chooses between classic and sharded channels, panics on
+// its first call. The subscription is still confirmed.
 func TestALookupThatPanicsIsRetried(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -22,7 +22,7 @@ func TestMain(m *testing.M) {
 }
 
 // While a proxy holds back SUBSCRIBE or its reply, the subscription is neither confirmed
-// nor woken.
+// nor woken. Once the reply arrives, it is both, and the server has one subscriber.
 func TestASubscriptionIsConfirmedOnlyByTheServersReply(t *testing.T) {
 	server := redistest.Start(t)
 	for _, held := range []struct {
@@ -49,7 +49,8 @@ func TestASubscriptionIsConfirmedOnlyByTheServersReply(t *testing.T) {
 }
 
 // Any number of messages results in one pending wake-up for each subscription of their
-// channel, with RESP2 and RESP3.
+// channel, with RESP2 and RESP3. Other channels are not woken. A new subscription to a
+// confirmed channel is woken immediately.
 func TestMessageWakesItsChannelOnceAndNoOther(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -107,6 +108,8 @@ func TestKilledConnectionIsReplacedOnce(t *testing.T) {
 	})
 }
 
+// During one second of an outage, thousands of new subscriptions cause at most 15 dials,
+// and an existing one is not woken. After a restart, it is confirmed and gets messages.
 func TestDialsBackOffWhileTheServerIsDownAndResumeAfterARestart(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -139,7 +142,8 @@ func TestDialsBackOffWhileTheServerIsDownAndResumeAfterARestart(t *testing.T) {
 }
 
 // A channel whose wake-up is never consumed receives 10,000 messages, some of them large
-// or binary. A later message on another channel arrives over the same connection.
+// or binary. They leave one pending wake-up, and a later message on another channel
+// arrives over the same connection.
 func TestAFloodOfMessagesNeitherBlocksNorBreaksTheConnection(t *testing.T) {
 	t.Parallel()
 	// Disable the output limit. On a busy machine, the server would otherwise disconnect
@@ -173,7 +177,7 @@ func TestAFloodOfMessagesNeitherBlocksNorBreaksTheConnection(t *testing.T) {
 }
 
 // The Changed callback may call the manager, and may block without blocking other
-// callers.
+// callers. The test fails by deadlocking if the mutex is held.
 func TestChangedIsCalledWithoutTheManagersMutex(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -31,6 +31,8 @@ type trackedSubscription struct {
 
 // Random subscriptions, messages, slot moves, stalls and lost connections never leave a
 // subscriber without a wake-up, and each channel ends up subscribed on the right nodes.
+// Only forbidden channels report NOPERM, each node has at most one connection and none
+// after Close, and the Changed calls add up to the number of subscribed channels.
 func TestRandomFaultsOfAClusterLoseNoWakeUp(t *testing.T) {
 	t.Run("one server", rapid.MakeCheck(func(t *rapid.T) { rapid.SyncTest(t, checkRandomSteps(false, "")) }))
 	t.Run("cluster", rapid.MakeCheck(func(t *rapid.T) { rapid.SyncTest(t, checkRandomSteps(false, "n0", "n1", "n2")) }))

@@ -24,8 +24,9 @@ type serverMachine struct {
 var channels = []string{"a", "b", "c", "d"}
 
 // A real go-redis client talks to a fake server through random subscriptions, messages,
-// lost connections and refusals. Every delivered message wakes its subscribers, and the
-// server ends up with exactly the channels that are in use.
+// lost connections and refusals. Every delivered message wakes only its subscribers, the
+// Changed calls add up, and the server ends up with exactly the permitted channels that
+// are in use. Close wakes all subscribers and leaves nothing behind.
 func TestRandomFaultsOfOneServerLoseNoWakeUp(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		rapid.SyncTest(t, func(t *rapid.T) {

@@ -35,8 +35,9 @@ func awaitErr(t *testing.T, s *Subscription, prefix string) {
 	takeWake(s)
 }
 
-// The ACL forbids one of 41 channels. Only that one reports NOPERM, the connection is
-// kept, and the channel's state follows later changes of the ACL.
+// The ACL forbids one of 41 channels. Only that one reports NOPERM, immediately for a
+// later subscriber, and the others keep working on the same connection. The channel is
+// confirmed once the ACL allows it, and fails again when the permission is revoked.
 func TestAForbiddenChannelDoesNotAffectOtherChannels(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -94,7 +95,8 @@ func TestAForbiddenSubscribeIsReportedAndRetriedUntilAllowed(t *testing.T) {
 	})
 }
 
-// The NOPERM reply to PING shows that the connection is alive, as a PONG would.
+// The NOPERM reply to PING shows that the connection is alive, as a PONG would. After six
+// PINGs, the subscription is still confirmed and has not been woken.
 func TestAForbiddenPingKeepsTheConnection(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -148,8 +150,9 @@ func TestAMissingPasswordIsReportedAndRetriedUntilAccepted(t *testing.T) {
 	})
 }
 
-// Half of 2,000 channels are forbidden. The others are confirmed, and each forbidden one
-// is retried once per refusedRetryInterval.
+// Half of 2,000 channels are forbidden. Those report an error, the others are confirmed,
+// and all are woken. No command has more than maxChannelsPerCommand channels, and each
+// forbidden one is retried once per refusedRetryInterval.
 func TestManyRefusedChannelsFailIndividuallyAndAreRetriedSlowly(t *testing.T) {
 	withFakeServer(t, func(t *testing.T, f *fakeCluster, m *Manager) {
 		const channels = 2000

@@ -8,8 +8,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// All channels are confirmed, confirmed again after the connection is killed, and finally
-// unsubscribed. The durations are logged, not asserted.
+// All channels are confirmed. After the connection is killed, all are woken and confirmed
+// again, and a message still arrives. Closing the subscriptions unsubscribes them all.
+// The durations are logged, not asserted.
 func TestTwentyThousandChannelsSurviveAReconnect(t *testing.T) {
 	server := redistest.Start(t)
 	m := start(t, server.Client(t), Config{})

@@ -17,6 +17,9 @@ func withFakeServer(t *testing.T, test func(t *testing.T, f *fakeCluster, m *Man
 	})
 }
 
+// SubscribeSince takes an earlier value of Manager.Events. On a channel that is already
+// subscribed, it wakes the caller only if a message has arrived since then. On a new
+// channel, the confirmation wakes the caller as usual.
 func TestSubscribeSinceWakesOnlyIfAMessageWasMissed(t *testing.T) {
 	withFakeServer(t, func(t *testing.T, f *fakeCluster, m *Manager) {
 		settle := func() { time.Sleep(10 * time.Millisecond) }
@@ -38,7 +41,8 @@ func TestSubscribeSinceWakesOnlyIfAMessageWasMissed(t *testing.T) {
 }
 
 // Payload is empty if a confirmation is pending as well as the message, so that the
-// subscriber does not overlook the confirmation.
+// subscriber does not overlook the confirmation. If only a message is pending, Payload is
+// not empty.
 func TestPayloadDoesNotHideAnEarlierEvent(t *testing.T) {
 	withFakeServer(t, func(t *testing.T, f *fakeCluster, m *Manager) {
 		s := m.Subscribe("a")

@@ -57,6 +57,8 @@ func TestHalfOpenConnectionIsReplaced(t *testing.T) {
 	}
 }
 
+// The subscription loses its confirmation within Config.Silence. After the pause, it is
+// confirmed again and receives messages, and one made during the pause is confirmed too.
 func TestAPausedServerIsDetectedAndUsedAgainWhenItResumes(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -107,6 +109,8 @@ func TestAServerThatNeverRepliedIsRedialedWithoutBlockingCallers(t *testing.T) {
 	})
 }
 
+// An idle connection gets a PING about every third of Config.Silence. After six, it is
+// still the same connection, and the subscription is confirmed and has not been woken.
 func TestAnIdleConnectionIsPingedAndKept(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -143,8 +147,8 @@ func TestNoPingIsSentWhileMessagesArrive(t *testing.T) {
 	})
 }
 
-// A dial that respects its context is canceled when its session times out or the manager
-// is closed.
+// Every dial hangs until its context is canceled. Each is canceled when its session times
+// out, so at most two of ten overlap, and Close returns without delay.
 func TestHangingDialsAreCanceledAndDoNotAccumulate(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -172,7 +176,8 @@ func TestHangingDialsAreCanceledAndDoNotAccumulate(t *testing.T) {
 	})
 }
 
-// Only the 1st, 2nd, 4th and 8th of consecutive failures are logged.
+// Only the 1st, 2nd, 4th and 8th of consecutive failures are meant to be logged, so seven
+// or eight failures must produce between one and four warnings.
 func TestRepeatedConnectionFailuresAreLoggedLessAndLessOften(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -203,7 +208,8 @@ func (l *reconnectLogCounter) Write(p []byte) (int, error) {
 }
 
 // A hanging write holds go-redis's mutex, which also blocks closing the connection. The
-// manager still times out after 3 s, and moves the channels to a new connection.
+// manager still times out after 3 s, and not earlier. Within 100 ms, both subscriptions
+// are confirmed on a new connection and woken.
 func TestAConnectionWithAHangingWriteIsReplaced(t *testing.T) {
 	withFakeServer(t, func(t *testing.T, f *fakeCluster, m *Manager) {
 		s := m.Subscribe("a")
@@ -226,8 +232,9 @@ func TestAConnectionWithAHangingWriteIsReplaced(t *testing.T) {
 	})
 }
 
-// Messages alone do not keep a connection alive while a command is unanswered, because a
-// new channel would never be confirmed.
+// The server drops commands for 3.1 s, just over the default Config.Silence, but keeps
+// delivering messages. These must not keep the connection alive: a channel whose
+// SUBSCRIBE was dropped is confirmed and woken within a second after the fault.
 func TestAConnectionThatDeliversMessagesButNoRepliesIsReplaced(t *testing.T) {
 	withFakeServer(t, func(t *testing.T, f *fakeCluster, m *Manager) {
 		m.Subscribe("a")

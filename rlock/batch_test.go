@@ -19,7 +19,9 @@ import (
 var names = []string{"{s}a", "{s}b", "{s}c"}
 
 // For every combination of the states of three locks, acquire_all and release_each return
-// and store the same as the single scripts do when they run in sequence.
+// and store the same as the single scripts do when they run in sequence. The batch script
+// must really be sent, and unrelated operations in the same call must not change the
+// result. Short mode and miniredis check every 11th combination.
 func TestBatchScriptsAreEquivalentToSingleOperations(t *testing.T) {
 	d := Driver{}
 	for name, c := range map[string]struct {
@@ -74,7 +76,8 @@ func TestBatchScriptsAreEquivalentToSingleOperations(t *testing.T) {
 	}
 }
 
-// The common replies are integers rather than arrays, because Redis encodes them fastest.
+// Acquiring three free locks replies 1, and releasing them replies 0. These common
+// replies are integers rather than arrays, because Redis encodes them fastest.
 func TestSuccessfulBatchScriptsReplyWithAnInteger(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -234,8 +237,9 @@ func dumpKeys(rdb *redis.Client) string {
 	return strings.Join(keys, "; ")
 }
 
-// A replica never reports the state of a lock, whatever its data. The whole call fails
-// with READONLY, which makes go-redis look for the master.
+// A replica never reports the state of a lock, whatever its data. Each operation fails
+// with READONLY and counts as NotExecuted. The command itself fails too, which makes
+// go-redis look for the master.
 func TestBatchScriptsFailWithReadOnlyOnAReplica(t *testing.T) {
 	server := redistest.Start(t)
 	master, replica := server.Client(t), redistest.Start(t).Client(t)

@@ -10,9 +10,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// An owner with a long fixed lease may be renewed hundreds of times for a second hold
-// with a short lease. Losing a fraction of a millisecond each time would soon exceed the
-// margin of the trust window.
+// A 30 s lease still lasts 30 s after 300 renewals for 1 s. That happens when an owner
+// with a long fixed lease has a second, renewed hold. Losing a fraction of a millisecond
+// each time would soon let the key expire while the holder still trusts it.
 func TestRepeatedRenewalsDoNotShortenALongerLease(t *testing.T) {
 	redistest.OnEachBackend(t, func(t *testing.T, rdb *redis.Client) {
 		sender := script.NewSender(rdb, script.NewProgram(Verbs()...))

@@ -81,8 +81,9 @@ func newClusterRestoreSender(t *testing.T, rdb *redis.ClusterClient) (*script.Se
 	return sender, &restores.locks
 }
 
-// Acquiring with RESTORE keeps locks exclusive during slot migrations and redirects. It
-// is not used by clients whose hooks or options would make it unsafe.
+// Acquiring with RESTORE keeps locks exclusive at each stage of a slot migration. If the
+// reply to a redirected RESTORE is lost, the outcome is reported as unknown. A client
+// with a key-rewriting hook, a limiter or its own slot map acquires by script instead.
 func TestRestoreIsSafeOnACluster(t *testing.T) {
 	t.Parallel()
 	redistest.NeedRedis(t, 7, 0, "older servers acquire only by script")

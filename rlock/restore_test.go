@@ -45,7 +45,9 @@ func acquireAndReleaseRepeatedly(t *testing.T, sender *script.Sender, lease time
 	}
 }
 
-// The owners' lengths cover each encoding that the server may choose for the hash.
+// One lock is acquired with RESTORE and one with the script. Their dumps are identical,
+// and the restored one has its lease as its TTL. The owners' lengths cover each encoding
+// that the server may choose for the hash.
 func TestRestoreStoresTheSameBytesAsTheScript(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -104,8 +106,9 @@ func TestEachRestoreOfABatchGetsItsOwnReply(t *testing.T) {
 	})
 }
 
-// After a caller gives up, its acquire is rolled back for the duration of one lease. A
-// script sent after a later refusal could acquire a lock that nothing rolls back.
+// RESTORE finds the lock busy, and its reply is delayed for two leases. The acquire fails
+// as NotExecuted and sends no script. An abandoned acquire is rolled back only for the
+// duration of one lease, so a later script could acquire a lock that nothing rolls back.
 func TestNoScriptFollowsARestoreRefusalThatArrivesAfterTheLease(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -137,8 +140,9 @@ func TestNoScriptFollowsARestoreRefusalThatArrivesAfterTheLease(t *testing.T) {
 	})
 }
 
-// If the ACL forbids RESTORE, the sender tries it at most once, and no caller sees an
-// error.
+// The ACL forbids RESTORE, either from the start or after the sender has switched to it.
+// The sender tries it at most once, every acquire and release succeeds, and no key
+// remains.
 func TestAcquireFallsBackToTheScriptIfRestoreIsForbidden(t *testing.T) {
 	for name, open := range map[string]func(t *testing.T, rdb *redis.Client) *script.Sender{
 		"from the start": func(t *testing.T, rdb *redis.Client) *script.Sender { return scripts.Open(t, rdb, Verbs()...) },
@@ -163,8 +167,10 @@ func TestAcquireFallsBackToTheScriptIfRestoreIsForbidden(t *testing.T) {
 	}
 }
 
-// A go-redis hook may rewrite the keys of scripts but not those of RESTORE, so that a
-// release would miss the lock. The trial detects this.
+// A go-redis hook rewrites the keys of scripts but not those of RESTORE, so a release
+// would miss a restored lock. The sender detects this in its trial, the test commands
+// that precede a switch to RESTORE. It sends no further RESTORE, and every acquire and
+// release succeeds.
 func TestRestoreIsNotUsedWithAHookThatRewritesKeys(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

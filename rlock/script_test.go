@@ -40,8 +40,10 @@ func rollbackOf(o script.Op) script.Op {
 	return script.Op{Script: o.Script.Rollback, Keys: o.Keys, Args: o.Args}
 }
 
-// Each case is a sequence of operations. It runs on miniredis, on a real server, and on a
-// real server with a sender that uses RESTORE.
+// Each case is a sequence of operations, with the reply, the hash and the TTL checked
+// after each. A reply begins with 1 for success, 0 for busy or free, or -1 if the owner
+// has no hold; the scripts' headers give the details. The cases run on miniredis, on a
+// real server, and on a real server with a sender that uses RESTORE.
 func TestScriptsReturnAndStoreTheExpectedValues(t *testing.T) {
 	d := Driver{}
 	for name, steps := range map[string][]step{
@@ -239,7 +241,8 @@ func checkTTL(t *testing.T, rdb *redis.Client, step int, want time.Duration) {
 }
 
 // The scripts publish "0" on Redisson's channel, once when the lock is freed and once
-// when a transfer changes the TTL that waiters rely on.
+// when a transfer changes the TTL that waiters rely on. Acquires, renewals, inner
+// releases and operations that change nothing publish no message.
 func TestOnlyFreeingOrTransferringTheLockPublishes(t *testing.T) {
 	redistest.OnEachBackend(t, func(t *testing.T, rdb *redis.Client) {
 		ctx := context.Background()

@@ -85,6 +85,8 @@ func TestShortReadsDoNotEachScanTheOtherReaders(t *testing.T) {
 	})
 }
 
+// 1,000 readers release oldest first, newest first, or in random order with equal leases.
+// On average, each causes at most ten reads of a lease, and no key remains.
 func TestManyReadersUnlockInAnyOrderWithLinearWork(t *testing.T) {
 	const n = 1000
 	shuffle := func(s []string) { rand.Shuffle(n, func(i, j int) { s[i], s[j] = s[j], s[i] }) }
@@ -114,8 +116,9 @@ func TestManyReadersUnlockInAnyOrderWithLinearWork(t *testing.T) {
 	}
 }
 
-// Shortly after a scan, releases skip the next one. They must not shorten the lock's TTL
-// below the lease of a remaining reader.
+// Shortly after a scan of all readers' leases, releases skip the next one. They must not
+// shorten the lock's TTL below the one-hour lease of a remaining reader, so a writer
+// still finds the lock busy after the other leases have expired.
 func TestAReleaseThatSkipsTheScanKeepsOtherReadersLeases(t *testing.T) {
 	withManyReaders(t, 200, 0, func(c manyReaders) {
 		c.run(releaseRead(c.readers[0], 0)) // scans
@@ -164,7 +167,9 @@ func TestShortReadsDoNotKeepALockWhoseOtherReadersHaveExpired(t *testing.T) {
 	})
 }
 
-// The ACL denies access to the key that records the last scan, so every release scans.
+// The ACL denies access to the key that records the last scan. Releases still succeed,
+// and each one scans: the TTL drops back to 30 s when a reader with an hour's lease
+// leaves.
 func TestManyReadersCanUnlockWithoutAccessToTheScanMarker(t *testing.T) {
 	withManyReaders(t, 200, 0, func(c manyReaders) {
 		rules := []any{"ACL", "SETUSER", "default", "resetkeys", "~" + key,

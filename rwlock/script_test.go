@@ -93,7 +93,10 @@ var redissonReadSteps = []step{
 	{"PEXPIRE prices 50000", "", "read java=2/10/50, 50 s"},
 }
 
-// Each case is a sequence of operations, and runs on miniredis and on a real server.
+// Each case is a sequence of operations, with the reply and the lock's keys checked after
+// each, on miniredis and on a real server. The scripts' headers describe the replies. In
+// a state, "read a=2/30, 50 s" means read mode, two holds of a with a lease of 30 s, and
+// a TTL of 50 s on the hash. A "mark" is the key that records a waiting writer.
 func TestScriptsReturnAndStoreTheExpectedValues(t *testing.T) {
 	for name, steps := range map[string][]step{
 		"readers share, and the hash has the longest lease": {
@@ -336,7 +339,9 @@ func state(t *testing.T, rdb *redis.Client) string {
 // because Valkey caches its clock.
 func seconds(left time.Duration) string { return fmt.Sprint(5 * math.Round(left.Seconds()/5)) }
 
-// After each step, the test publishes a marker and collects the messages before it.
+// Freeing the read lock publishes "0". Releasing the write lock, or giving up the wait
+// for it, publishes "1", which wakes readers. Acquires, duplicates and a release that
+// leaves other readers publish nothing. The message "end" separates the steps.
 func TestOnlyReleasesThatMayAdmitAWaiterPublish(t *testing.T) {
 	rdb := redistest.Start(t).Client(t)
 	sender := scripts.Open(t, rdb, append(Verbs(), rlock.Verbs()...)...)
@@ -384,8 +389,8 @@ func TestOnlyReleasesThatMayAdmitAWaiterPublish(t *testing.T) {
 	}
 }
 
-// The lock's TTL changes only if the reader with the longest lease leaves, so other
-// releases do not read the whole hash.
+// 30 readers have leases of 10 s to 300 s. Releasing one in the middle does not read the
+// whole hash. Releasing the longest lowers the lock's TTL to the next lease, 290 s.
 func TestOnlyTheReaderWithTheLongestLeaseScansOnRelease(t *testing.T) {
 	rdb := redistest.Start(t).Client(t)
 	sender := scripts.Open(t, rdb, append(Verbs(), rlock.Verbs()...)...)

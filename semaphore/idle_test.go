@@ -14,8 +14,10 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// The TTLs of the counter and of the holders after each step. They are compared in
-// minutes, so that a slow machine does not change the result.
+// With an idle expiry of 10 minutes, the counter expires that long after the last lease.
+// The holders' key never expires before it, even if a client without the option changes
+// the semaphore. Each step has the expected reply and both TTLs, in minutes. The holders
+// of a counting semaphore get one more minute, holdersGrace.
 func TestIdleExpirySetsTheTTLsOfCounterAndHolders(t *testing.T) {
 	const (
 		m        = time.Minute
@@ -146,7 +148,8 @@ func TestIdleExpirySetsTheTTLsOfCounterAndHolders(t *testing.T) {
 	}
 }
 
-// An acquire can fail after it has created the semaphore.
+// The ACL forbids ZADD, so an acquire with an idle expiry fails after it has created the
+// semaphore. It reports the ACL error, and the new counter has a TTL.
 func TestAFailedAcquireLeavesNoPermanentKey(t *testing.T) {
 	rdb := redistest.Start(t).Client(t)
 	if err := rdb.Do(t.Context(), "ACL", "SETUSER", "default", "-zadd").Err(); err != nil {
@@ -163,7 +166,8 @@ func TestAFailedAcquireLeavesNoPermanentKey(t *testing.T) {
 	}
 }
 
-// Setting the TTLs must neither let an acquire through nor stop a renewal or a release.
+// Redis is out of memory. Although the scripts also set TTLs, an acquire still fails with
+// OOM, and a renewal and a release still succeed.
 func TestIdleExpiryDoesNotChangeWhatFailsWhenOutOfMemory(t *testing.T) {
 	rdb := redistest.Start(t).Client(t)
 	sender, d := scripts.Open(t, rdb, Verbs()...), counting(3)

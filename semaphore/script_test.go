@@ -80,7 +80,10 @@ func expireID(id string) string {
 }
 func decodeID(id string) (raw []byte) { raw, _ = hex.DecodeString(id); return raw }
 
-// Each case is a sequence of operations, and runs on miniredis and on a real server.
+// Each case is a sequence of operations on a counting or a permit semaphore. The reply,
+// the free permits and the holders are checked after each, on miniredis and on a real
+// server. A reply begins with 1 for success, 0 for too few permits, or -1 for a hold that
+// is gone; the scripts' headers give the details.
 func TestScriptsReturnAndStoreTheExpectedValues(t *testing.T) {
 	for name, steps := range map[string][]step{
 		"an acquire reports the size on request": {
@@ -235,7 +238,8 @@ func state(t *testing.T, rdb *redis.Client) string {
 }
 
 // A script that frees or creates permits publishes the number of free ones. It publishes
-// nothing if there are none, because Redisson's listener throws on a negative number.
+// nothing if there are none, because Redisson's listener throws on a negative number. An
+// acquire from an existing semaphore and a duplicate release publish nothing either.
 func TestScriptsPublishOnlyAPositiveNumberOfFreePermits(t *testing.T) {
 	rdb := redistest.Start(t).Client(t)
 	sender := scripts.Open(t, rdb, Verbs()...)

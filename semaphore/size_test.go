@@ -6,6 +6,8 @@ import (
 	"time"
 )
 
+// An acquire may request the semaphore's size, to compare it with WithInitialPermits. Of
+// 1,000 simultaneous calls, only maxSizeRequests do, and as many again a second later.
 func TestOnlyAFewCallsOfABurstRequestTheSize(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var checks sizeChecks

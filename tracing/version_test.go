@@ -11,7 +11,8 @@ import (
 	nooptrace "go.opentelemetry.io/otel/trace/noop"
 )
 
-// The version is empty if the build information has no released version of the module.
+// The version is that of the module as a dependency or as the main module, or that of its
+// replacement. It is empty for a local directory, a working copy or a missing module.
 func TestTheVersionIsReadFromTheBuildInfo(t *testing.T) {
 	other := &debug.Module{Path: "example.com/other", Version: "v9.9.9"}
 	for _, test := range []struct {

@@ -27,8 +27,10 @@ func (l *opLease) Renewal() script.Op {
 func (l *opLease) Renewed(script.Reply, time.Time) { l.replies++ }
 func (l *opLease) Lapsed()                         {}
 
-// An operation is still waiting to be sent when its lease is rescheduled or removed. Its
-// retry then expires. The first send expires only if it is upkeep for a removed lease.
+// An operation and its retry are still unsent when their lease is rescheduled or removed.
+// The retry then expires, and the first send only if it has Upkeep priority and another
+// caller removed the lease. An operation's own Expired function still applies. The lease
+// gets no error from an obsolete retry, and none at all once it is removed.
 func TestUnsentOperationsExpireOnceTheyAreObsolete(t *testing.T) {
 	put := func(w *Watchdog, l *opLease) { w.Put(&l.entry, l, Schedule{Deadline: time.Now().Add(time.Hour)}) }
 	remove := func(w *Watchdog, l *opLease) { w.Remove(&l.entry) }

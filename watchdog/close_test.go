@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// A rollback may finish, and remove its entry, after the client has been closed.
+// A rollback may finish, and remove its entry, after the client has been closed. Remove
+// must not panic then, and Len stays 0.
 func TestRemoveIsSafeAfterClose(t *testing.T) {
 	withWatchdog(t, func(t *testing.T, s *fakeServer, w *Watchdog) {
 		leases := make([]lease, 3)
@@ -56,6 +57,8 @@ func TestRepliesAfterCloseAreDropped(t *testing.T) {
 	})
 }
 
+// After Close, which may be called twice, a lease is neither renewed nor reported as
+// lapsed, and Put does not schedule it again.
 func TestCloseStopsAllCallbacksAndIgnoresLaterPuts(t *testing.T) {
 	withWatchdog(t, func(t *testing.T, s *fakeServer, w *Watchdog) {
 		l := &lease{w: w, key: "k", term: 30 * time.Second}

@@ -226,7 +226,9 @@ func drawSchedule(t *rapid.T) Schedule {
 }
 
 // Random sequences of Put, Remove, sends, replies and pauses are checked against the
-// model.
+// model. Renewals are on time and not retried while queued, lapses come exactly at the
+// deadline, and a removed lease gets no reply. Each call goes to one server and has a
+// bounded size, and Len counts the scheduled leases.
 func TestRandomEventsNeverCauseAnEarlyLateOrMissingCallback(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		rapid.SyncTest(t, func(t *rapid.T) {

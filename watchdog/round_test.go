@@ -10,7 +10,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
-// Twenty servers have one renewal each, so no call is full.
+// Twenty servers have one renewal each, so no call is full. The calls are sent in the
+// order of their deadlines, which is the reverse of the order of the servers' names.
 func TestPartialCallsAreSentInDeadlineOrder(t *testing.T) {
 	withWatchdog(t, func(t *testing.T, s *fakeServer, w *Watchdog) {
 		var want []string
@@ -68,7 +69,8 @@ func TestARenewalIsSentEarlyOnlyToJoinAnother(t *testing.T) {
 }
 
 // The timer is postponed only when it fires. Locks that are acquired and released in
-// quick succession therefore do not wake the goroutine each time.
+// quick succession therefore do not wake the goroutine each time. Once the timer has
+// fired with no lease left, it is not set again.
 func TestRemovingALeaseDoesNotPostponeTheTimer(t *testing.T) {
 	withWatchdog(t, func(t *testing.T, s *fakeServer, w *Watchdog) {
 		armed := func() instant {
@@ -103,7 +105,8 @@ func TestRemovingALeaseDoesNotPostponeTheTimer(t *testing.T) {
 	})
 }
 
-// The reply may arrive before or after Send returns.
+// Whether the reply arrives before or after Send returns, the entry drops its reference
+// to the call, so that the call can be garbage collected.
 func TestAnEntryDoesNotRetainACallThatHasItsReply(t *testing.T) {
 	for _, delay := range []time.Duration{0, time.Second} {
 		t.Run(fmt.Sprint(delay), func(t *testing.T) {
@@ -131,8 +134,9 @@ func TestAnEntryDoesNotRetainACallThatHasItsReply(t *testing.T) {
 	}
 }
 
-// The function that Send returns may lock a mutex under which other code calls the
-// watchdog, so holding the watchdog's mutex could deadlock.
+// Send returns a function that reports whether the call is still queued. It is called
+// once when a retry is due, without the watchdog's mutex, because it may lock a mutex
+// under which other code calls the watchdog. Send and Renewal may call the watchdog too.
 func TestQueuedIsCalledWithoutTheWatchdogsMutex(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		calls := 0
@@ -160,7 +164,8 @@ func TestQueuedIsCalledWithoutTheWatchdogsMutex(t *testing.T) {
 	})
 }
 
-// Three leases lapse at the same time, and the first callback removes the others.
+// Three leases lapse at the same time, and the first callback removes the others. Only
+// that one Lapsed call is made.
 func TestARemovedLeaseIsNotReportedAsLapsedInTheSameRound(t *testing.T) {
 	withWatchdog(t, func(t *testing.T, s *fakeServer, w *Watchdog) {
 		leases := make([]funcLease, 3)
@@ -183,6 +188,7 @@ func TestARemovedLeaseIsNotReportedAsLapsedInTheSameRound(t *testing.T) {
 }
 
 // Three renewals are due at the same time, and the first callback removes the others.
+// Only that one Renewal call is made.
 func TestARemovedLeaseIsNotRenewedInTheSameRound(t *testing.T) {
 	withWatchdog(t, func(t *testing.T, s *fakeServer, w *Watchdog) {
 		s.change(func() { s.reply = func(string) (script.Reply, bool) { return script.Reply{}, false } })
@@ -205,8 +211,9 @@ func TestARemovedLeaseIsNotRenewedInTheSameRound(t *testing.T) {
 	})
 }
 
-// The process pauses in the middle of a round. Leases whose deadlines pass meanwhile are
-// not renewed, although they were valid when the round began.
+// The process pauses for two hours in the first of three renewals that are due together.
+// The other two leases are not renewed, although they were valid when the round began,
+// and all three are reported as lapsed.
 func TestLeasesThatLapseDuringAPausedRoundAreNotRenewed(t *testing.T) {
 	withWatchdog(t, func(t *testing.T, s *fakeServer, w *Watchdog) {
 		leases := make([]funcLease, 3)
@@ -224,6 +231,8 @@ func TestLeasesThatLapseDuringAPausedRoundAreNotRenewed(t *testing.T) {
 	})
 }
 
+// A round of 5,000 slow renewals lasts from 1 s to 6 s. Another lease's deadline at 1.5 s
+// is reported by 2.6 s, without waiting for the end of the round.
 func TestADeadlineIsReportedDuringALongRound(t *testing.T) {
 	withWatchdog(t, func(t *testing.T, s *fakeServer, w *Watchdog) {
 		start := time.Now()

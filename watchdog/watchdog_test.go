@@ -16,8 +16,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// For three hours, 50 leases are each renewed once per third of their term, and none
-// lapses.
+// For three hours, 50 leases are each renewed once per third of their term, to within 1%.
+// None lapses, which means reaching its deadline unrenewed, and all stay scheduled.
 func TestEachLeaseIsRenewedForHours(t *testing.T) {
 	withWatchdog(t, func(t *testing.T, s *fakeServer, w *Watchdog) {
 		var leases []*lease
@@ -40,6 +40,8 @@ func TestEachLeaseIsRenewedForHours(t *testing.T) {
 	})
 }
 
+// No renewal gets a reply. Each of 20 leases, whose deadlines are a nanosecond apart,
+// gets one Lapsed call at its own deadline and is then no longer scheduled.
 func TestAnUnconfirmedLeaseLapsesExactlyAtItsDeadline(t *testing.T) {
 	withWatchdog(t, func(t *testing.T, s *fakeServer, w *Watchdog) {
 		s.change(func() { s.reply = func(string) (script.Reply, bool) { return script.Reply{}, false } })
@@ -61,6 +63,7 @@ func TestAnUnconfirmedLeaseLapsesExactlyAtItsDeadline(t *testing.T) {
 	})
 }
 
+// A schedule without RenewAt causes no renewal, and one Lapsed call at its deadline.
 func TestALeaseWithoutRenewalOnlyLapses(t *testing.T) {
 	withWatchdog(t, func(t *testing.T, s *fakeServer, w *Watchdog) {
 		l := &lease{w: w, key: "k"}
@@ -74,6 +77,8 @@ func TestALeaseWithoutRenewalOnlyLapses(t *testing.T) {
 	})
 }
 
+// An unanswered renewal is sent again once per retry interval, here a second. The server
+// replies again before the deadline, so the lease does not lapse.
 func TestARenewalIsRetriedUntilItGetsAReply(t *testing.T) {
 	withWatchdog(t, func(t *testing.T, s *fakeServer, w *Watchdog) {
 		unresponsive := true
@@ -98,6 +103,8 @@ func TestARenewalIsRetriedUntilItGetsAReply(t *testing.T) {
 	})
 }
 
+// A renewal waits in the sender's queue for 15 retry intervals, and no retry is added.
+// Retries resume once it has been sent.
 func TestARenewalIsNotRetriedWhileItIsStillQueued(t *testing.T) {
 	withWatchdog(t, func(t *testing.T, s *fakeServer, w *Watchdog) {
 		s.change(func() {
@@ -123,7 +130,8 @@ func TestARenewalIsNotRetriedWhileItIsStillQueued(t *testing.T) {
 	})
 }
 
-// The lease removes itself when the reply reports that it no longer exists.
+// The first renewal's reply reports that the lease no longer exists, and the lease
+// removes itself in its callback. No further renewal and no lapse follows.
 func TestALeaseThatIsGoneFromRedisIsNeitherRenewedNorLapsed(t *testing.T) {
 	withWatchdog(t, func(t *testing.T, s *fakeServer, w *Watchdog) {
 		s.change(func() {
@@ -140,7 +148,8 @@ func TestALeaseThatIsGoneFromRedisIsNeitherRenewedNorLapsed(t *testing.T) {
 	})
 }
 
-// A reply that is in flight during Remove is dropped, even if the lease is added again.
+// A lease is removed, twice, while its renewal is in flight. It gets no reply, no further
+// renewal and no lapse. The reply is dropped even if the lease is added again.
 func TestARemovedLeaseGetsNoCallbacks(t *testing.T) {
 	withWatchdog(t, func(t *testing.T, s *fakeServer, w *Watchdog) {
 		s.change(func() { s.delay = 3 * time.Second })
@@ -169,6 +178,8 @@ func TestARemovedLeaseGetsNoCallbacks(t *testing.T) {
 	})
 }
 
+// One server never replies and one returns errors. Their leases lapse once each, and the
+// lease on a healthy server survives for an hour.
 func TestAFailingServerDoesNotAffectLeasesOnOthers(t *testing.T) {
 	withWatchdog(t, func(t *testing.T, s *fakeServer, w *Watchdog) {
 		s.change(func() {
@@ -194,6 +205,8 @@ func TestAFailingServerDoesNotAffectLeasesOnOthers(t *testing.T) {
 	})
 }
 
+// 450 renewals for two servers are due together. They are sent in six calls, each for one
+// server and with at most 100 renewals, beginning with a server's earliest deadline.
 func TestCallsAreGroupedByServerAndBounded(t *testing.T) {
 	withWatchdog(t, func(t *testing.T, s *fakeServer, w *Watchdog) {
 		for i := range 450 {
@@ -234,7 +247,7 @@ func TestALeasePastItsDeadlineLapsesWithoutARenewal(t *testing.T) {
 }
 
 // Eight goroutines and the callbacks call the watchdog concurrently, for the race
-// detector.
+// detector. No lease is scheduled after all have been removed.
 func TestMethodsAreSafeForConcurrentUse(t *testing.T) {
 	withWatchdog(t, func(t *testing.T, s *fakeServer, w *Watchdog) {
 		s.change(func() { s.delay = 3 * time.Millisecond })
