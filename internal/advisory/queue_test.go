@@ -145,6 +145,9 @@ func (f *fixture) wantDue(status advisory.Status, want time.Duration) {
 	}
 }
 
+// A repeated attempt keeps a waiter's place. A newcomer that has already waited a second
+// becomes the head. When it moves to the back, the waiter that is the head again gets a
+// "next" message. The leases are 21s for a resting entry and 1.02s for others.
 func TestEntriesAreOrderedByTheStartOfTheirWait(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.join(advisory.NeverRest, "1/1/a", "1/1/b", "1/1/a")
@@ -158,6 +161,9 @@ func TestEntriesAreOrderedByTheStartOfTheirWait(t *testing.T) {
 	})
 }
 
+// A release of 3 permits offers turns to the first two waiters, which get 400ms to
+// respond and may acquire in any order. The third cannot take their permits, and gets a
+// "next" message once both have acquired.
 func TestAReleaseOffersTurnsToTheWaitersThatFit(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.join(advisory.NeverRest, "1/1/a", "2/1/b", "1/1/c")
@@ -176,7 +182,8 @@ func TestAReleaseOffersTurnsToTheWaitersThatFit(t *testing.T) {
 }
 
 // The first two waiters have no subscriber, so the release offers their turns to the next
-// ones and shortens the dead entries to 100ms.
+// ones and shortens the dead entries to 100ms. The live waiters do not wake each other,
+// are due when the dead entries expire, and can acquire then.
 func TestAnOfferWithoutAReceiverMovesOn(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.join(advisory.NeverRest, "2/1/gone", "2/2/gone", "1/1/a", "1/1/b", "1/1/c")
@@ -226,6 +233,9 @@ func TestWaitersRestOnlyWhileTheQueueStandsStill(t *testing.T) {
 	})
 }
 
+// A resting waiter checks every 5s. Its lease of 21s runs down until the third check
+// restores it, and no check makes an attempt due. Once the checks stop, the queue's keys
+// expire.
 func TestEveryThirdCheckRenewsARestingEntry(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.command("ZADD", holders, time.Now().Add(time.Hour).UnixMilli(), "holder")
@@ -245,8 +255,9 @@ func TestEveryThirdCheckRenewsARestingEntry(t *testing.T) {
 	})
 }
 
-// Resting entries have long leases. When a release frees enough for any of them, all get
-// a short deadline to respond, so that a dead head cannot keep the permits reserved.
+// Resting entries have long leases. A release that frees too little for all of them sends
+// nothing. Once one fits, each gets a turn and 400ms to respond (100ms without a
+// subscriber), so that a dead head cannot keep the permits reserved.
 func TestAllRestingWaitersAreNotifiedOnceOneFits(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.join(advisory.AlwaysRest, "3/1/a", "2/1/gone", "2/1/b")
@@ -258,6 +269,8 @@ func TestAllRestingWaitersAreNotifiedOnceOneFits(t *testing.T) {
 	})
 }
 
+// A check by a waiter without an entry reports that it is not queued. A check by the head
+// while a permit is free makes an attempt due immediately, but leaves the permit free.
 func TestACheckAcquiresNothingAndCreatesNoEntry(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.join(advisory.NeverRest, "1/1/a")
@@ -286,6 +299,8 @@ func TestAnAttemptIsDueWhenALeaseEnds(t *testing.T) {
 
 // The head needs 3 permits while 2 are free. Depending on how long it has waited, a later
 // request for 1 either waits for the rest of the reservation or, in a pause, acquires.
+// The reservations last 5s, 10s and 20s, and each is followed by a pause of a quarter of
+// its length.
 func TestReservationsAlternateWithPauses(t *testing.T) {
 	for waited, left := range map[time.Duration]time.Duration{
 		0: 5 * time.Second, 4 * time.Second: time.Second,
@@ -306,6 +321,8 @@ func TestReservationsAlternateWithPauses(t *testing.T) {
 	}
 }
 
+// The head acquires while the waiters behind it need 2 and 3 permits. Its status reports
+// 5 reserved permits, and how long the head has waited.
 func TestAnAcquireReportsThePermitsThatTheQueueNeeds(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.join(advisory.NeverRest, "1/1/a", "2/1/b", "3/1/c")
@@ -318,6 +335,8 @@ func TestAnAcquireReportsThePermitsThatTheQueueNeeds(t *testing.T) {
 	})
 }
 
+// While a waiter is queued, Guard replies "0 0 3" (there is a queue) although a permit is
+// free. Once the waiter has left, Guard runs the acquire, which succeeds.
 func TestGuardMakesNoAttemptWhileThereIsAQueue(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.join(advisory.NeverRest, "2/1/a")

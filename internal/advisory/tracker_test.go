@@ -8,6 +8,7 @@ import (
 	"time"
 )
 
+// MarkContended affects only the given lock, and is forgotten after exactly contendedFor.
 func TestALockIsContendedForTwoSeconds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var tracker Tracker
@@ -30,6 +31,9 @@ func suspension(tracker *Tracker, key string) (seconds int) {
 	return seconds
 }
 
+// Suspensions double from 1s up to 60s, and start at 1s again after a time without
+// failures. A failure during a suspension does not lengthen it. A suspended lock does not
+// count as contended, and other locks stay usable.
 func TestFailuresSuspendOneLocksQueueForGrowingTimes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var tracker Tracker
@@ -52,7 +56,9 @@ func TestFailuresSuspendOneLocksQueueForGrowingTimes(t *testing.T) {
 	})
 }
 
-// A missing permission makes the queue of each new lock fail once.
+// A missing permission makes the queue of each new lock fail once. Suspend reports such a
+// series once, when it has lasted 7s (lastingAfter). After seriesGap without a failure,
+// the Tracker has forgotten all locks, and reports the next series again.
 func TestASeriesOfFailuresIsReportedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var tracker Tracker

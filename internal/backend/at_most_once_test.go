@@ -15,7 +15,8 @@ import (
 )
 
 // An operation is not resent once its receipt may have expired, as after a process pause.
-// The test's script stores no receipt, so a resend would count twice.
+// With its reply lost, it fails with ErrUnavailable and has been executed once. The
+// test's script stores no receipt, so a resend would count twice.
 func TestAnAtMostOnceOperationIsNotResentAfterTheWindow(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		defer func(d time.Duration) { resendWindow = d }(resendWindow)
@@ -42,6 +43,8 @@ func TestAnAtMostOnceOperationIsNotResentAfterTheWindow(t *testing.T) {
 	})
 }
 
+// The window expires exactly after resendWindow, whether the times are compared by the
+// monotonic clock or by the wall clock.
 func TestTheResendWindowExpiresByEitherClock(t *testing.T) {
 	now := time.Now()
 	for _, c := range []struct {

@@ -17,6 +17,8 @@ func drain(b *budget) (n int) {
 	return n
 }
 
+// A budget starts full, regardless of other servers, and regains one token per
+// refillInterval. After a long pause it has no more than budgetSize tokens.
 func TestEachServerHasABudgetThatRefillsUpToItsSize(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var all budgets

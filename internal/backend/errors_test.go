@@ -69,7 +69,8 @@ func TestOnlyErrorsThatAreRetriedMatchErrUnavailable(t *testing.T) {
 }
 
 // If more members refuse than the group tolerates, the operation would fail even if the
-// unavailable ones replied.
+// unavailable ones replied. A nested group counts as one member. The joined error still
+// matches each member's error, and is nil if no member failed.
 func TestJoinedErrorsMatchErrUnavailableUnlessTooManyMembersRefused(t *testing.T) {
 	t.Parallel()
 	noReply, refusal := PublicError(ErrNoReply), reply("NOPERM this user has no permissions")
@@ -100,7 +101,9 @@ func TestJoinedErrorsMatchErrUnavailableUnlessTooManyMembersRefused(t *testing.T
 }
 
 // After a deadline, the error still matches ErrNotAcquired or ErrUnavailable. After a
-// cancellation it matches neither, but it matches the cause.
+// cancellation it matches neither, but it matches the cause. Either way it matches the
+// context's error, and its message describes both. A context that is not done changes
+// nothing.
 func TestADeadlineKeepsTheOutcomeAndACancellationHidesIt(t *testing.T) {
 	t.Parallel()
 	expired, stop := context.WithTimeout(context.Background(), 0)

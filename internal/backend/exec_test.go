@@ -13,7 +13,8 @@ import (
 
 // No PING gets a reply, so every send that needs a verified connection is withdrawn. The
 // operation counts as not executed only if that applies to all of its sends. A withdrawn
-// duplicate must not hide a first send that Redis has executed without replying.
+// duplicate must not hide a first send that Redis has executed without replying. Both
+// cases fail with ErrNoReply, and no withdrawn send is executed once replies resume.
 func TestAnOperationIsNotExecutedOnlyIfEverySendWasWithdrawn(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {

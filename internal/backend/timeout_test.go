@@ -67,6 +67,9 @@ func TestWithTimeoutBehavesLikeTheStandardOne(t *testing.T) {
 	}
 }
 
+// A wait that ends at the clock's next tick anyway needs no timer for a later deadline.
+// doneUntilTick returns the parent's channel two ticks before the deadline, and the
+// timeout's own channel one tick before it.
 func TestATimeoutStartsOnlyIfItPrecedesTheNextTick(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := WithTimeout(t.Context(), 2*tickInterval)

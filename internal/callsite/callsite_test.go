@@ -10,6 +10,8 @@ import (
 //go:noinline
 func capture(r *Recorder) Site { return r.Capture() }
 
+// Two sites of one goroutine have the same nonzero goroutine ID, and a site of another
+// goroutine has a different one. A site prints as the caller's file and line.
 func TestASiteIdentifiesItsGoroutine(t *testing.T) {
 	r, other := new(Recorder), make(chan Site)
 	go func() { other <- capture(r) }()
@@ -23,7 +25,7 @@ func TestASiteIdentifiesItsGoroutine(t *testing.T) {
 }
 
 // With Unlimited set, a capture beyond the rate limit has a call site but no goroutine
-// ID.
+// ID. A capture in a later second has the ID again.
 func TestGoroutineCaptureIsRateLimitedEvenIfSitesAreNot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &Recorder{Unlimited: true}

@@ -10,7 +10,8 @@ import (
 )
 
 // An error that matches ErrNotAcquired or ErrUnavailable counts as canceled if the
-// context ended the wait.
+// context ended the wait. Otherwise they count as not acquired and as an error, even if
+// the context ends afterwards. ErrClosed counts as canceled, and nil as acquired.
 func TestASpansOutcomeDependsOnWhatEndedTheWait(t *testing.T) {
 	t.Parallel()
 	expired, cancel := context.WithTimeout(context.Background(), 0)

@@ -16,8 +16,9 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// The server's name is the address in the Redis client's options. A Sentinel client
-// exposes none.
+// MemberError wraps an error with the lock's name and the address in the Redis client's
+// options: with the database for a plain client, sorted for a cluster, and omitted for a
+// Sentinel client, which exposes none. A nil error stays nil.
 func TestMemberErrorNamesTheServer(t *testing.T) {
 	failover := &redis.FailoverOptions{MasterName: "main", SentinelAddrs: []string{"127.0.0.1:1"}}
 	for _, c := range []struct {

@@ -48,7 +48,8 @@ func (d limitedDriver) Acquire(key, owner string, lease time.Duration, _ int) sc
 
 // When the head of the local queue acquires such a lock, the waiters behind it make their
 // attempts too. If they slept as for an exclusive lock, each would acquire only at its
-// fallback poll, 5s after the previous one.
+// fallback poll, 5s after the previous one. A caller beyond the limit acquires only after
+// one holder has unlocked, also without a poll.
 func TestOneReleaseAdmitsAllWaitersOfACountedOrSharedLock(t *testing.T) {
 	for _, c := range []limitedDriver{{limit: 5, sharing: holding.Counted}, {limit: 40, sharing: holding.Shared}} {
 		redistest.RunVirtual(t, map[holding.Sharing]string{holding.Counted: "counted", holding.Shared: "shared"}[c.sharing], func(t *testing.T) {
@@ -107,6 +108,7 @@ func TestOneReleaseAdmitsAllWaitersOfACountedOrSharedLock(t *testing.T) {
 	}
 }
 
+// Three locks of each of two types yield two drivers, in the order of their first use.
 // Client.Check tests the lock types in this list.
 func TestUsedDriversListsEachLockTypeOnce(t *testing.T) {
 	t.Parallel()

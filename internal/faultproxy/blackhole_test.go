@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// During a black hole, commands time out and are not executed. Afterwards, a connection
-// that was idle throughout still works.
+// During a black hole, commands on old and new connections time out and are not executed.
+// Afterwards, new connections work, and so does one that was idle throughout.
 func TestBlackHoleDropsTrafficButSparesIdleConnections(t *testing.T) {
 	s := redistest.Start(t)
 	p := New(t, s.Addr(), 1)
@@ -48,6 +48,8 @@ func TestBlackHoleDropsTrafficButSparesIdleConnections(t *testing.T) {
 	}
 }
 
+// After BlackHoleOne, a command to a killed server times out instead of failing with a
+// closed connection. BlackHoleOne returns false for an unknown connection.
 func TestBlackHoleHidesThatTheServerHasDied(t *testing.T) {
 	s := redistest.Start(t)
 	p := New(t, s.Addr(), 1)
@@ -89,8 +91,9 @@ func wantMessage(t *testing.T, sub *redis.PubSub, want string) {
 	}
 }
 
-// A pub/sub message is not mistaken for a reply, and BlackHolePubSub affects only
-// connections that have subscribed.
+// A pub/sub message is forwarded and not mistaken for a reply. BlackHolePubSub drops
+// messages while other connections still work, and a new subscription receives them after
+// it has ended. PubSubConns lists both connections that have subscribed.
 func TestMessagesAreForwardedUnlessPubSubIsBlackHoled(t *testing.T) {
 	s := redistest.Start(t)
 	for _, protocol := range []int{2, 3} {
@@ -130,6 +133,8 @@ func TestMessagesAreForwardedUnlessPubSubIsBlackHoled(t *testing.T) {
 	}
 }
 
+// A SUBSCRIBE of two channels gets two confirmations. Neither arrives while the gate is
+// closed, and both arrive in order once it opens, in RESP2 and RESP3.
 func TestGateHoldsAllConfirmationsOfASubscribe(t *testing.T) {
 	s := redistest.Start(t)
 	for _, protocol := range []int{2, 3} {
@@ -153,6 +158,8 @@ func TestGateHoldsAllConfirmationsOfASubscribe(t *testing.T) {
 	}
 }
 
+// After MONITOR, the proxy forwards the lines that the server sends without a request,
+// such as the one for another client's ECHO.
 func TestMonitorPassesThrough(t *testing.T) {
 	s := redistest.Start(t)
 	p := New(t, s.Addr(), 1)
@@ -200,6 +207,8 @@ func TestReplicationWorksThroughTheProxy(t *testing.T) {
 	})
 }
 
+// A replica and a client use the same proxy. After BlackHoleReplication, the client's
+// writes still succeed, but the replica no longer acknowledges them.
 func TestBlackHoleReplicationSparesOtherClients(t *testing.T) {
 	master := redistest.Start(t)
 	p := New(t, master.Addr(), 1)

@@ -67,7 +67,8 @@ func isTimeout(err error) bool {
 }
 
 // Each fault hits the second of three INCRs. The client sees a timeout or a reset, and
-// the server executes the command only if the fault concerns the reply.
+// the server executes the command only if the fault concerns the reply. The third INCR
+// succeeds, Log has only the second, and Seen counts all three.
 func TestDropsAndResetsAffectOnlyTheSelectedCommand(t *testing.T) {
 	s := redistest.Start(t)
 	// In RESP3, go-redis first checks for push messages, consumes the reset there, and
@@ -180,6 +181,9 @@ func TestDropReplyInAPipelineDropsAllLaterReplies(t *testing.T) {
 	redistest.Eventually(t, hangTimeout, "the command after the lost reply is executed", func() bool { return readCounter(t, s) == 1 })
 }
 
+// While it is closed, Gate holds the reply to an executed command, and GateRequest holds
+// the command itself. Once open, the reply arrives and the command has run once. A held
+// request is executed even if its client has disconnected meanwhile.
 func TestGatesHoldAReplyOrARequestUntilTheyOpen(t *testing.T) {
 	s := redistest.Start(t)
 	for _, test := range []struct {
@@ -272,6 +276,8 @@ func TestDecideSelectsCommandsByTheirArguments(t *testing.T) {
 	}
 }
 
+// The same seed yields the same 1000 decisions, and another seed different ones. The
+// count of each decision is within 20% of what its probability predicts.
 func TestRandomFaultsFollowTheSeedAndTheProbabilities(t *testing.T) {
 	run := func(seed uint64) (decisions []string) {
 		r := rules{seed: seed, random: map[string][]Chance{"*": {{0.2, DropReply}, {0.3, ResetAfter}}}}
@@ -298,6 +304,8 @@ func TestRandomFaultsFollowTheSeedAndTheProbabilities(t *testing.T) {
 	}
 }
 
+// During Refuse, a dial gets ECONNREFUSED while an existing connection still works.
+// Afterwards, the proxy accepts connections at the same address again.
 func TestRefuseRejectsOnlyNewConnections(t *testing.T) {
 	s := redistest.Start(t)
 	p := New(t, s.Addr(), 1)

@@ -40,8 +40,9 @@ func (m *fakeMember) Err() error {
 	return locking.ErrLost
 }
 
-// Two of three members have expired, but no timer has reported that yet. A late member
-// must not restore the majority: the hold is lost, and its last member is released.
+// A member can join a live hold. Then two of the three members expire, but no timer has
+// reported that yet. A late member must not restore the majority: Join fails, the hold
+// ends with ErrLost, and its last member is released.
 func TestAMemberCannotJoinAHoldWhoseMajorityHasExpired(t *testing.T) {
 	members := []*fakeMember{{}, {}, {}}
 	h := NewHold(&Group{Title: "red(orders, orders, orders)"}, []holding.MemberHold{members[0], members[1]}, 2, 0)

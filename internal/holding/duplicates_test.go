@@ -56,7 +56,8 @@ func TestADelayedSendOfAnAcquireIsRolledBack(t *testing.T) {
 }
 
 // The reply to the first send is lost. The duplicate renews the lease, so the trust
-// window starts at the duplicate's send time.
+// window starts at the duplicate's send time. The hold thus outlasts the first send's
+// window, but ends within one lease of the reply.
 func TestInvariant4TrustCountsFromTheSendThatGotTheReply(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -103,8 +104,8 @@ func TestForceUnlockVerifiesItsConnectionAndIsSentOnce(t *testing.T) {
 	})
 }
 
-// No send reaches Redis. TryLock returns at its context's deadline, before the reply
-// timeout of 3s.
+// No send reaches Redis. TryLock returns DeadlineExceeded at its context's deadline,
+// before the reply timeout of 3s.
 func TestDuplicatesStopWhenTheContextIsDone(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -168,7 +169,7 @@ func TestEachOfSeveralDelayedSendsIsRolledBack(t *testing.T) {
 
 // A renewal that succeeds after the trust window normally proves that no other owner held
 // the lock in between. An unanswered send of the acquire voids that proof, because it may
-// have taken the lock again.
+// have taken the lock again. The hold is lost in that case, and survives otherwise.
 func TestALateRenewalRevivesAHoldOnlyWithoutUnansweredSends(t *testing.T) {
 	t.Parallel()
 	for name, lostReplies := range map[string]int{"one send": 0, "an unanswered send": 1} {
@@ -186,7 +187,8 @@ func TestALateRenewalRevivesAHoldOnlyWithoutUnansweredSends(t *testing.T) {
 }
 
 // After a failover, a replica whose clock is behind can renew a lock that had expired on
-// the primary, where another owner then held it.
+// the primary, where another owner then held it. With RecoveryDelay set, a hold whose
+// trust window has passed therefore ends with ErrLost although a late renewal succeeds.
 func TestALateRenewalRevivesNoHoldWithARecoveryDelay(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -258,7 +260,8 @@ func TestInvariant3ADelayedDuplicateIsRolledBackHoweverItsOwnerEnds(t *testing.T
 	}
 }
 
-// A duplicate whose reply arrived before Unlock cannot execute after the release.
+// A duplicate whose reply arrived before Unlock cannot execute after the release. Unlock
+// therefore leaves no entry in the watchdog.
 func TestAnAnsweredDuplicateNeedsNoRollback(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -274,7 +277,8 @@ func TestAnAnsweredDuplicateNeedsNoRollback(t *testing.T) {
 	})
 }
 
-// The successor would inherit the owner ID that the duplicate's rollback releases.
+// A hold can be handed off until a duplicate of its acquire is unanswered. The successor
+// would then inherit the owner ID that the duplicate's rollback releases.
 func TestAHoldWithAnUnansweredDuplicateIsNotHandedOff(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

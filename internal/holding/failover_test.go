@@ -8,6 +8,9 @@ import (
 	"unsafe"
 )
 
+// The log overflows with many short keys or with a few huge ones. It stays within two
+// batches of maxLogSize, keeps at least wantKept releases including the newest, and is
+// empty after ForgetBefore. pastReleaseSize must not understate the size of an entry.
 func TestTheReleaseLogKeepsTheNewestReleasesWithinItsLimit(t *testing.T) {
 	if got := unsafe.Sizeof(pastRelease{}); got > pastReleaseSize {
 		t.Errorf("size of a pastRelease: got %d, want at most %d", got, pastReleaseSize)

@@ -12,8 +12,10 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
-// The hold is lost when its trust window ends, but Redis keeps the lock for the rest of
-// the fixed lease, unless Unlock is called.
+// When its trust window ends, the hold, its context and a reentry report ErrLost. Redis
+// keeps the lock for the rest of the fixed lease, so another owner cannot acquire it.
+// Unlock returns ErrLost but frees the lock for that owner, and a second Unlock returns
+// nil.
 func TestInvariant6AFixedLeaseOutlivesTheTrustWindow(t *testing.T) {
 	t.Parallel()
 	forEachLockType(t, func(f *typeFixture) {
@@ -88,7 +90,9 @@ func TestCloseDoesNotWaitForAFixedLease(t *testing.T) {
 }
 
 // An owner's trust window ends. The lock stays in Redis as long as one of its holds has a
-// fixed lease that has not expired and has not been unlocked.
+// fixed lease that has not expired and has not been unlocked. That includes a lease that
+// Extend has lengthened. Every Unlock after the window returns ErrLost, and the lock is
+// freed once no such hold is left.
 func TestInvariant6AnExpiredOwnerKeepsTheLockWhileAHoldHasAFixedLease(t *testing.T) {
 	t.Parallel()
 	redistest.RunVirtual(t, "the outer hold has it", func(t *testing.T) {
@@ -159,7 +163,8 @@ func TestInvariant6TheReleaseAfterAFixedLeaseSparesTheNextOwner(t *testing.T) {
 }
 
 // A hold with a fixed lease expires while a duplicate of its acquire is delayed. The
-// rollback of the duplicate does not cut the lease short, but runs afterwards.
+// rollback of the duplicate does not cut the lease short, but runs afterwards. When the
+// duplicate arrives after Unlock or after the end of the lease, its lock is released.
 func TestInvariant6TheRollbackOfADuplicateWaitsForTheFixedLease(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(f *fixture, h locking.Hold){

@@ -20,6 +20,8 @@ import (
 // invariants in the package comment.
 
 // A release that overtook the reentry would free the lock that the inner hold needs.
+// Unlock blocks and sends nothing until the reentry has its reply. Both then succeed, and
+// the inner hold remains with a count of 1.
 func TestInvariant1UnlockWaitsForAReentryInFlight(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -58,6 +60,8 @@ func TestInvariant1UnlockWaitsForAReentryInFlight(t *testing.T) {
 	})
 }
 
+// Three holds of one owner are unlocked, the outermost first. The releases carry the
+// counts 2, 1 and 0.
 func TestInvariant1AReleaseCarriesTheRemainingHoldCount(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -82,7 +86,9 @@ func TestInvariant1AReleaseCarriesTheRemainingHoldCount(t *testing.T) {
 	})
 }
 
-// A duplicate with another owner would find the lock taken by the first send.
+// The first two sends of an acquire, or their replies, are lost. TryLock succeeds, every
+// send has the hold's owner, and the count in Redis is 1. A duplicate with another owner
+// would find the lock taken by the first send.
 func TestInvariant2AllSendsOfAnAttemptUseOneOwner(t *testing.T) {
 	t.Parallel()
 	for _, lost := range []faultproxy.Decision{faultproxy.DropReply, faultproxy.ResetAfter, faultproxy.DropRequest, faultproxy.ResetBefore} {
@@ -105,7 +111,9 @@ func TestInvariant2AllSendsOfAnAttemptUseOneOwner(t *testing.T) {
 	}
 }
 
-// Otherwise the first attempt's rollback could release the lock that the second acquires.
+// No send of the first attempt gets a reply. Lock then acquires with another owner, which
+// is the only one in Redis. With the same owner, the first attempt's rollback could
+// release the lock that the second acquires.
 func TestInvariant2AnAttemptAfterAnUnknownOutcomeUsesANewOwner(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -163,6 +171,8 @@ func TestInvariant2AnAttemptAfterABusyReplyKeepsItsOwner(t *testing.T) {
 	})
 }
 
+// Redis executes the acquire, but every reply is lost. TryLock fails with an error other
+// than ErrNotAcquired, and the lock is freed long before its lease ends.
 func TestInvariant3AnUnansweredAcquireIsRolledBackToZero(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -176,6 +186,8 @@ func TestInvariant3AnUnansweredAcquireIsRolledBackToZero(t *testing.T) {
 	})
 }
 
+// Redis executes a reentry, but every reply is lost. The reentry fails and the count
+// returns to 1. The outer hold stays valid and excludes other owners until its Unlock.
 func TestInvariant3AnUnansweredReentryIsRolledBackToThePreviousCount(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -219,6 +231,8 @@ func TestInvariant3ARollbackContinuesAfterNotHeld(t *testing.T) {
 	})
 }
 
+// Every reply takes 200ms and the lease is 100ms. TryLock fails, and the lock ends up
+// free.
 func TestInvariant3AReplyAfterTheLeaseYieldsNoHold(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -326,7 +340,8 @@ func TestInvariant4TheTrustWindowNeverShrinks(t *testing.T) {
 	}
 }
 
-// The reply to a renewal arrives after Unlock. It must not schedule the owner again.
+// The reply to a renewal arrives after Unlock. It must not schedule the owner in the
+// watchdog again, and Err stays ErrUnlocked.
 func TestInvariant4RepliesAboutEndedHoldsAreIgnored(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -370,7 +385,9 @@ func TestAReleaseBeforeTheSubscriptionIsNoticed(t *testing.T) {
 	})
 }
 
-// Unlock also returns ErrLost if it is called after the trust window.
+// If the final release does not find its owner, Unlock returns ErrLost. It returns nil if
+// an earlier send, whose reply was lost, may have released the lock. Unlock also returns
+// ErrLost if it is called after the trust window.
 func TestInvariant5NotHeldOnTheFinalReleaseIsALossUnlessAnEarlierSendRan(t *testing.T) {
 	for _, c := range []struct {
 		name  string
@@ -399,8 +416,9 @@ func TestInvariant5NotHeldOnTheFinalReleaseIsALossUnlessAnEarlierSendRan(t *test
 	})
 }
 
-// Unlock is called within the trust window, but the reply arrives after it. The lease may
-// have expired while the release was in flight, so the reply proves no loss.
+// Unlock is called within the trust window, but the reply that the lock is not held
+// arrives after it. The lease may have expired while the release was in flight, so the
+// reply proves no loss: Unlock returns nil, and Err is ErrUnlocked.
 func TestInvariant5NotHeldAfterTheTrustWindowIsNoLoss(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -421,8 +439,9 @@ func TestInvariant5NotHeldAfterTheTrustWindowIsNoLoss(t *testing.T) {
 	})
 }
 
-// The owner's other holds should have kept the lock, so an earlier send cannot explain
-// the reply.
+// After a ForceUnlock, the release of an inner hold does not find its owner. The owner's
+// other holds should have kept the lock, so an earlier send cannot explain the reply. All
+// three holds end with ErrLost, which Unlock returns too.
 func TestInvariant5NotHeldOnAnInnerReleaseLosesAllHolds(t *testing.T) {
 	t.Parallel()
 	for name, fault := range map[string]faultproxy.Decision{
@@ -445,7 +464,8 @@ func TestInvariant5NotHeldOnAnInnerReleaseLosesAllHolds(t *testing.T) {
 	}
 }
 
-// No renewal gets a reply, so the hold is lost although Redis still has the lock.
+// No renewal gets a reply, so the hold is lost although Redis still has the lock. The
+// client then sends a release that frees the lock, and stops renewing.
 func TestInvariant6AnExpiredHoldIsReleasedAndNoLongerRenewed(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -471,7 +491,8 @@ func TestInvariant6AnExpiredHoldIsReleasedAndNoLongerRenewed(t *testing.T) {
 	})
 }
 
-// The margin is at least 10ms, but at most a quarter of the lease.
+// The trust window is the lease minus a margin of 1%. The margin is at least 10ms, but at
+// most a quarter of the lease.
 func TestInvariant7TheMarginIsOnePercentOfTheLeaseWithinLimits(t *testing.T) {
 	for lease, want := range map[time.Duration]time.Duration{
 		time.Hour:              time.Hour - 36*time.Second,

@@ -9,6 +9,8 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
+// Creating and ending a hold's first context allocates no more than
+// context.WithCancelCause does.
 func TestTheFirstContextCostsNoMoreThanAPlainOne(t *testing.T) {
 	parent := t.Context()
 	plain := testing.AllocsPerRun(100, func() {
@@ -33,6 +35,8 @@ func TestTheFirstContextCostsNoMoreThanAPlainOne(t *testing.T) {
 
 var cancelSink context.CancelCauseFunc // makes a cancel function escape, as a hold's does
 
+// Contexts whose parents were canceled do not accumulate in a Lifecycle. A context that
+// is created afterwards is still canceled with the hold's error as its cause.
 func TestALongHoldForgetsTheContextsOfFinishedParents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var (

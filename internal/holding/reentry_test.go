@@ -10,7 +10,9 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
-// This test is not parallel, because it changes the limit of all owners.
+// A reentry at the limit fails with an error that names the limit, and leaves the count
+// in Redis unchanged. After one Unlock, a reentry succeeds again. This test is not
+// parallel, because it changes the limit of all owners.
 func TestReentryFailsAtTheMaximumHoldCount(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		const limit = 3

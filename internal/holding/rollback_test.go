@@ -11,7 +11,8 @@ import (
 )
 
 // An unanswered Extend sets a TTL of an hour, and the server then pauses for longer than
-// the original lease. The rollback must still be running when the server resumes.
+// the original lease, so the hold is lost. The rollback must still be running when the
+// server resumes, and free the lock.
 func TestInvariant6ARollbackLastsForTheLeaseOfAnUnansweredExtend(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -62,7 +63,8 @@ func TestARollbackEndsWhenNothingCanBeLeft(t *testing.T) {
 }
 
 // The rollback of a failed reentry releases the lock while the final release is delayed.
-// That release then finds no owner, which is not a loss.
+// That release then finds no owner, which is not a loss: Unlock returns nil, and Err is
+// ErrUnlocked.
 func TestInvariant5ARollbackThatOvertakesUnlockIsNoLoss(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -88,7 +90,8 @@ func TestInvariant5ARollbackThatOvertakesUnlockIsNoLoss(t *testing.T) {
 }
 
 // Every send of an acquire loses its connection. The rollback lasts a lease, but Close
-// waits only until Redis has replied to a release that followed those sends.
+// waits only until Redis has replied to a release that followed those sends. The lock is
+// free when Close returns, whether or not the sends were executed.
 func TestCloseDoesNotWaitForARollbackWhoseReleaseWasAnswered(t *testing.T) {
 	t.Parallel()
 	for name, fault := range map[string]faultproxy.Decision{

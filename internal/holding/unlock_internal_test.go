@@ -12,8 +12,9 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
-// A release that does not find its owner proves a loss, unless it is the final one and
-// the lock may be gone for a harmless reason.
+// A release that does not find its owner proves a loss, unless it is the final one, was
+// called within the trust window, and the lock may be gone for a harmless reason: a late
+// reply, an earlier send or a rollback. A release that finds its owner always succeeds.
 func TestInvariant5DecidesWhetherNotHeldIsALoss(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -49,7 +50,8 @@ func TestInvariant5DecidesWhetherNotHeldIsALoss(t *testing.T) {
 	}
 }
 
-// Every lookup returns another server, as if slots kept migrating. Without migration, the
+// Every lookup returns another server, as if slots kept migrating. nextBatch still puts
+// each release in exactly one batch, and returns no empty batch. Without migration, the
 // releases of one client and server share a batch.
 func TestEveryReleaseIsInOneBatchWhileSlotsMove(t *testing.T) {
 	memberOf := func(b *backend.Backend) *member {

@@ -14,7 +14,8 @@ import (
 )
 
 // Another command keeps the owner reserved for as long as Unlock waits, and the trust
-// window passes meanwhile.
+// window passes meanwhile. Unlock and UnlockAll return ErrLost, the hold is lost, and the
+// lock ends up free.
 func TestUnlockReportsALossWhileItWaitsForTheReservation(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -31,7 +32,7 @@ func TestUnlockReportsALossWhileItWaitsForTheReservation(t *testing.T) {
 }
 
 // One of two required holds has expired, so no release is sent for it. UnlockAll returns
-// with the reply for the other.
+// with the reply for the other, and reports ErrLost only for the expired hold.
 func TestUnlockAllDoesNotWaitForAHoldThatIsAlreadyLost(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -76,8 +77,8 @@ func TestUnlockAllWaitsOnlyForTheRequiredReleases(t *testing.T) {
 	})
 }
 
-// The server executes two sends of a release before it replies to either. The lock was
-// lost only if neither of them found the owner.
+// The server executes two sends of a release before it replies to either. Unlock and
+// UnlockAll return ErrLost if neither send found the owner, and nil if one released it.
 func TestUnlockOnASlowServerTellsALossFromItsOwnRelease(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -109,7 +110,8 @@ func TestUnlockOnASlowServerTellsALossFromItsOwnRelease(t *testing.T) {
 	})
 }
 
-// The second Unlock of an inner hold must not release the outer hold.
+// The second Unlock of an inner hold returns nil without a release. The outer hold stays
+// valid, with a count of 1 in Redis.
 func TestASecondUnlockSendsNothing(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -133,7 +135,8 @@ func TestASecondUnlockSendsNothing(t *testing.T) {
 }
 
 // The lease expires while Unlock waits for a reply. Done is closed at that moment, not
-// when Unlock returns.
+// when Unlock returns. It is no loss: Err is ErrUnlocked, and Unlock returns nil once the
+// server is reachable again.
 func TestDoneDoesNotWaitForUnlock(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -154,8 +157,9 @@ func TestDoneDoesNotWaitForUnlock(t *testing.T) {
 	})
 }
 
-// The test waits for two leases, which covers a renewal, a rollback and the end of the
-// trust window.
+// After two holds of a renewed lock are unlocked, the watchdog has no entry, and no
+// renewal or third release follows. The test waits for two leases, which covers a
+// renewal, a rollback and the end of the trust window.
 func TestNothingIsSentAfterTheLastUnlock(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -23,6 +23,8 @@ func TestSlotMatchesClusterKeyslot(t *testing.T) {
 	}
 }
 
+// Each name is Redisson's prefix followed by the lock's name, which is put in braces
+// unless it already contains an opening brace.
 func TestChannelQueueAndTimeoutNamesMatchRedisson(t *testing.T) {
 	for prefix, companion := range map[string]func(string) string{
 		"redisson_lock__channel": Channel, "redisson_lock_queue": Queue, "redisson_lock_timeout": Timeout,
@@ -42,7 +44,7 @@ func TestChannelQueueAndTimeoutNamesMatchRedisson(t *testing.T) {
 }
 
 // Unbalanced or empty braces in a name put its channel and queue into another slot than
-// the lock's key.
+// the lock's key. Names with a valid hash tag or without braces are accepted.
 func TestInOneSlotRejectsNamesWhoseKeysRedissonPutsInDifferentSlots(t *testing.T) {
 	for _, name := range []string{"plain", "a{b}c", "{b}", "a{b}{c}", "}{x}", "{a}}", "naïve name", "{shop}:7"} {
 		if !InOneSlot(name) {
@@ -57,7 +59,7 @@ func TestInOneSlotRejectsNamesWhoseKeysRedissonPutsInDifferentSlots(t *testing.T
 }
 
 // InOneSlot is true exactly if the name's channel, queue and timeout keys are in its
-// slot.
+// slot. It is true for every nonempty name without braces.
 func FuzzInOneSlotAgreesWithSlot(f *testing.F) {
 	f.Add("a{b}c")
 	f.Add("}{")

@@ -16,8 +16,8 @@ func newReader(t *testing.T) Reader {
 	return Reader{Redis: redistest.Start(t).Client(t), Key: func(name string) string { return name }}
 }
 
-// Any Redis user may write a client key. A key of another type yields no report, and
-// invalid fields yield an empty one instead of an error.
+// Any Redis user may write a client key. A missing key or one of another type yields no
+// report, and malformed or oversized fields yield an empty one instead of an error.
 func TestMalformedAndOversizedFieldsAreIgnored(t *testing.T) {
 	r, ctx := newReader(t), t.Context()
 	r.Redis.Set(ctx, KeyPrefix+"string", "x", 0)
@@ -37,6 +37,8 @@ func TestMalformedAndOversizedFieldsAreIgnored(t *testing.T) {
 	}
 }
 
+// ParseReport drops a call that needs a key of 513 bytes, and keeps the report's other
+// call.
 func TestACallWithAnOversizedKeyIsIgnored(t *testing.T) {
 	calls := fmt.Sprintf(`[{"id":1,"needs":[{"lock":%q}]},{"id":2,"needs":[{"lock":"a"}]}]`, strings.Repeat("x", 513))
 	if got := ParseReport("c", map[string]string{"calls": calls}, 0).Calls; len(got) != 1 || got[0].ID != 2 {
@@ -45,7 +47,7 @@ func TestACallWithAnOversizedKeyIsIgnored(t *testing.T) {
 }
 
 // Fields omits an overlong owner ID, all fields of a hash with too many of them, and a
-// key of another type.
+// key of another type. A missing key has an entry without fields.
 func TestOnlyPlausibleLocksHaveFields(t *testing.T) {
 	r, ctx := newReader(t), t.Context()
 	r.Redis.Set(ctx, "string", "x", 0)
@@ -77,7 +79,8 @@ func TestADelayedWriteDoesNotReplaceANewerReport(t *testing.T) {
 }
 
 // For up to maxFilter owners, the script returns only their calls and holds, and the
-// report is marked as partial. Names that look like JSON must not confuse the filter.
+// report is marked as partial. Names that look like JSON must not confuse the filter. For
+// more owners, it returns the whole report.
 func TestRedisOmitsTheEntriesOfOtherOwners(t *testing.T) {
 	r, ctx := newReader(t), t.Context()
 	const confusing = `x",{"id":9},{"lock":"c:1"`

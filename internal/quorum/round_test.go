@@ -17,7 +17,8 @@ import (
 )
 
 // A member without a reply appears either among the outstanding votes or, once its
-// timeout has been counted, among the round's errors, but never in both.
+// timeout has been counted, among the round's errors, but never in both. Its error
+// matches ErrNoReply, and names the member and its server.
 func TestAnUnansweredMemberIsReportedOnce(t *testing.T) {
 	r, v := newRound(t)
 	r.votes = []*vote{v}
@@ -33,7 +34,8 @@ func TestAnUnansweredMemberIsReportedOnce(t *testing.T) {
 	}
 }
 
-// The caller may start the next round immediately, which would skip a locked member.
+// The member's mutex is free by the time that its reply wakes the caller. The caller may
+// start the next round immediately, which would skip a member whose mutex is held.
 func TestAMemberIsUnlockedBeforeItsReplyWakesTheCaller(t *testing.T) {
 	r, v := newRound(t)
 	free := false
@@ -74,7 +76,8 @@ func TestALateMemberEndsAnExpiredHoldOutsideTheRoundsMutex(t *testing.T) {
 }
 
 // A member without a reply in this round or an earlier one may be locked in Redis for one
-// lease, although the hold does not have it.
+// lease, although the hold does not have it. The hold counts such a member as unanswered,
+// but not one that replied and has no such lease left.
 func TestANewHoldTracksTheMembersThatMayBeLocked(t *testing.T) {
 	for _, c := range []struct {
 		name            string
@@ -126,8 +129,9 @@ func TestAMemberIsPendingOnlyUntilItsOutcomeIsCounted(t *testing.T) {
 	}
 }
 
-// Any reply clears the mark, even an error or a late one. The reentry of a lost hold
-// sends nothing, and leaves the mark as it was.
+// A missing reply, a withdrawn send and a refused connection mark the server as
+// unresponsive. Any reply clears the mark, even an error or a late one. The reentry of a
+// lost hold sends nothing, and leaves the mark as it was.
 func TestOnlyAServerThatDoesNotReplyIsMarkedUnresponsive(t *testing.T) {
 	named := func(err error) error { return fmt.Errorf("member %q: %w", "orders", err) }
 	for _, c := range []struct {
@@ -155,7 +159,8 @@ func TestOnlyAServerThatDoesNotReplyIsMarkedUnresponsive(t *testing.T) {
 }
 
 // A refusal and a grant that came too late count as replies. The error includes each
-// member's error.
+// member's error. If the servers granted the lock only after its lease, the error reports
+// that instead.
 func TestAFailedRoundReportsHowManyServersRepliedAndAgreed(t *testing.T) {
 	refusal := fmt.Errorf("member %q: %w", "orders", errPermanent)
 	for _, c := range []struct {

@@ -19,7 +19,7 @@ func keySlot(t *testing.T, c *Cluster, key string) int {
 }
 
 // Between BeginMove and FinishMove, the nodes reply with ASK and TRYAGAIN. Afterwards,
-// the target owns the slot and its keys.
+// the target owns the slot and its keys. MoveSlot moves the slot back in one step.
 func TestClusterMigratesASlotWithItsKeys(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
@@ -73,6 +73,8 @@ func TestClusterMigratesASlotWithItsKeys(t *testing.T) {
 	}
 }
 
+// After a master is killed, its replica takes over and accepts writes. The restarted
+// master becomes its replica, and the cluster is healthy after each step.
 func TestClusterPromotesAReplicaAndDemotesTheRestartedMaster(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
@@ -97,6 +99,8 @@ func TestClusterPromotesAReplicaAndDemotesTheRestartedMaster(t *testing.T) {
 	})
 }
 
+// After Announce, both Addrs and CLUSTER SLOTS return the announced address. Before Redis
+// 7.0, Announce fails with an error that names the required version.
 func TestClusterAdvertisesTheAnnouncedAddress(t *testing.T) {
 	t.Parallel()
 	c := StartCluster(t, 1, 0)

@@ -6,6 +6,8 @@ import (
 	"time"
 )
 
+// After the master is killed, WaitNewMaster returns its replica, and the writes of an
+// existing client reach that node.
 func TestSentinelReplacesADeadMaster(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
@@ -30,6 +32,7 @@ func TestSentinelReplacesADeadMaster(t *testing.T) {
 	}
 }
 
+// Failover returns another node as the master, and the old master becomes a replica.
 func TestSentinelFailsOverOnDemand(t *testing.T) {
 	t.Parallel()
 	s := StartSentinel(t, 2)

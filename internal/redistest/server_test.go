@@ -162,6 +162,8 @@ func TestLaunchExplainsWhyItFailed(t *testing.T) {
 	})
 }
 
+// After SIGSEGV, the report has the server's log line about the signal. It is empty once
+// the server has been restarted.
 func TestCrashReportQuotesTheLogOfACrashedServer(t *testing.T) {
 	NeedServer(t)
 	s, err := Launch()
@@ -199,6 +201,8 @@ func TestCloseKillsTheServerAndRemovesItsDirectory(t *testing.T) {
 	}
 }
 
+// A script's commands follow its EVAL, with the prefix "lua". Reading the lines neither
+// consumes them nor adds any.
 func TestMonitorRecordsTheCommandsOfClientsAndScripts(t *testing.T) {
 	s := Start(t)
 	c := s.Client(t)
@@ -228,6 +232,7 @@ func TestMiniredisExpiresKeys(t *testing.T) {
 	})
 }
 
+// parseVersion returns the major and minor version, and an error for any other text.
 func TestParseVersionReadsRedisAndValkeyVersions(t *testing.T) {
 	for text, want := range map[string][2]int{
 		"Redis server v=7.0.15 sha=00000000:0 malloc=jemalloc-5.3.0 bits=64": {7, 0},

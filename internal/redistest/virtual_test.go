@@ -9,6 +9,8 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
+// A key with a TTL of 10ms survives 50ms of real time. It and a key with a TTL of an hour
+// each expire once the virtual clock has passed their TTL.
 func TestKeysExpireInVirtualTime(t *testing.T) {
 	OnEachBackend(t, func(t *testing.T, rdb *redis.Client) {
 		rdb.Set(t.Context(), "short", "", 10*time.Millisecond)
@@ -42,6 +44,8 @@ func TestAMessageTakesOneVirtualRoundTrip(t *testing.T) {
 	})
 }
 
+// A PUBLISH right after a subscriber has closed its connection finds no receiver. This
+// holds while child processes are being started, which briefly inherit the socket.
 func TestTheServerNoticesADisconnectBeforeVirtualTimeAdvances(t *testing.T) {
 	var children sync.WaitGroup
 	t.Cleanup(children.Wait)
@@ -68,7 +72,8 @@ func TestTheServerNoticesADisconnectBeforeVirtualTimeAdvances(t *testing.T) {
 	})
 }
 
-// See withoutMaintNotifications for how they could stop it.
+// Eight connections open a quarter of a round trip apart, and each gets the reply to its
+// PING. See withoutMaintNotifications for how their handshakes could stop the clock.
 func TestOverlappingHandshakesDoNotStopVirtualTime(t *testing.T) {
 	OnEachBackend(t, func(t *testing.T, rdb *redis.Client) {
 		var callers sync.WaitGroup
@@ -84,6 +89,7 @@ func TestOverlappingHandshakesDoNotStopVirtualTime(t *testing.T) {
 	})
 }
 
+// In one pipeline, the PING before AUTH gets NOAUTH, and the PING after it succeeds.
 func TestAVirtualServerRepliesInOrderAroundAuthentication(t *testing.T) {
 	t.Parallel()
 	Virtual(t, func(t *testing.T) {

@@ -34,7 +34,8 @@ func failingOp(name string) Op      { return op(failing, journal, name) }
 func numericOp(name string) Op      { return op(numeric, journal, name) }
 
 // The members run in order. If one is busy or fails, the earlier ones are rolled back in
-// reverse order. The result is the same alone and in a batch.
+// reverse order. The result is the same alone and in a batch. A busy member keeps its
+// reply and the others get ErrRolledBack, whereas an error reaches every member.
 func TestAtomicRunsAllMembersOrRollsThemBack(t *testing.T) {
 	for _, c := range []struct {
 		name      string
@@ -85,7 +86,8 @@ func TestAtomicRunsAllMembersOrRollsThemBack(t *testing.T) {
 }
 
 // If every member replies {1, n} with the same n, that is the whole reply, which Redis
-// writes faster than a list.
+// writes faster than a list. Otherwise the reply is 0 followed by each member's reply,
+// with {1, n} shortened to n.
 func TestAtomicReturnsEqualNumericRepliesOnce(t *testing.T) {
 	t.Parallel()
 	onEachServer(t, func(t *testing.T, rdb redis.UniversalClient) {
@@ -189,8 +191,9 @@ func TestSplitFailsEveryMemberOfAMalformedReply(t *testing.T) {
 }
 
 // A cluster refuses a whole batch of a plain client with CROSSSLOT. An Atomic within one
-// slot still succeeds, one with members in two slots gets ErrSplit, and a single member
-// with keys in two slots is refused.
+// slot still succeeds, one with members in two slots gets ErrSplit and is not executed,
+// and a single member with keys in two slots is refused with an error that names its
+// keys. The Topology remembers that slots matter.
 func TestCrossSlotFailsOnlyAtomicsThatSpanSlots(t *testing.T) {
 	t.Parallel()
 	rdb := plainClientOfCluster(t)

@@ -17,7 +17,7 @@ import (
 )
 
 // The operations of one call run in order, and each gets its own reply. A Redis error or
-// a Lua error in one of them does not stop the others.
+// a Lua error in one of them does not stop the others. WRONGTYPE has the class Refused.
 func TestAnErrorAffectsOnlyItsOwnOperation(t *testing.T) {
 	t.Parallel()
 	onEachServer(t, func(t *testing.T, rdb redis.UniversalClient) {
@@ -184,6 +184,8 @@ func TestABatchIsSplitWhileItsSlotMigrates(t *testing.T) {
 	}
 }
 
+// finishCalls closes Done of a call that has all its replies. It returns the call that
+// still has a command to resend, which finishes once no command is left.
 func TestACallFinishesWhileAnotherOfItsBatchIsResent(t *testing.T) {
 	pool := new(workerPool)
 	complete, resent := &Call{Done: make(chan struct{}), pool: pool}, &Call{Done: make(chan struct{}), pool: pool}
@@ -204,6 +206,7 @@ func TestACallFinishesWhileAnotherOfItsBatchIsResent(t *testing.T) {
 }
 
 // If every command of a pipeline gets NOSCRIPT, only the first is resent with the source.
+// Each operation is executed once.
 func TestAPipelineLoadsTheProgramOnce(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -5,6 +5,8 @@ import (
 	"time"
 )
 
+// redirectAddress returns the address of a MOVED or ASK reply. It puts an IPv6 host in
+// brackets, and leaves an address without a port unchanged.
 func TestRedirectAddressesMatchThoseOfGoRedis(t *testing.T) {
 	for redirect, want := range map[string]string{
 		"MOVED 1 127.0.0.1:7001": "127.0.0.1:7001",

@@ -78,7 +78,7 @@ func TestOnlyErrorsThatPrecedeExecutionAreRefusedOrNotExecuted(t *testing.T) {
 }
 
 // This provokes the errors with which the go-redis version in use fails before it sends a
-// command.
+// command. A closed client is Refused, and all the others are NotExecuted.
 func TestRealErrorsFromBeforeTheSendAreNotUnknown(t *testing.T) {
 	server := redistest.Start(t)
 	dead := redistest.Start(t)
@@ -124,7 +124,9 @@ func TestRealErrorsFromBeforeTheSendAreNotUnknown(t *testing.T) {
 	}
 }
 
-// If go-redis rewords one of these errors, its class silently becomes Unknown.
+// Each error text that ClassOf looks for occurs in the source of go-redis, unless the
+// version in use predates it. If go-redis rewords one of these errors, its class silently
+// becomes Unknown.
 func TestErrorsThatAreMatchedByTextExistInGoRedis(t *testing.T) {
 	file, _ := runtime.FuncForPC(reflect.ValueOf(redis.NewClient).Pointer()).FileLine(0)
 	if !filepath.IsAbs(file) {

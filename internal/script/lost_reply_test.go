@@ -45,7 +45,8 @@ func TestACommandWithoutAReplyIsNotResent(t *testing.T) {
 }
 
 // go-redis normally resends a command whose reply is lost. With every reply lost, the
-// script is still executed only once. Versions before 9.19 ignore NoRetry.
+// outcome is Unknown and the script is executed only once, which makes 2 with the call
+// that loads the program. Versions before 9.19 ignore NoRetry.
 func TestGoRedisRespectsNoRetry(t *testing.T) {
 	t.Parallel()
 	for name, lost := range map[string]faultproxy.Decision{"reply dropped": faultproxy.DropReply, "connection reset": faultproxy.ResetAfter} {
@@ -124,7 +125,8 @@ func (s forwardingHook) ProcessHook(redis.ProcessHook) redis.ProcessHook {
 
 // If the connection breaks during the go-redis handshake, the class is NotExecuted. That
 // requires an earlier reply to have shown that the writeTracker works. Otherwise, and
-// once the command is written, the class is Unknown.
+// once the command is written, the class is Unknown. ConnectionLost is true in every
+// case.
 func TestACommandThatWasNeverWrittenIsNotExecuted(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
@@ -212,7 +214,8 @@ func TestALostReplyAfterARedirectIsUnknown(t *testing.T) {
 }
 
 // go-redis retries a cluster pipeline for which it got no connection. If the replies are
-// then lost, it keeps the first error on all commands but one.
+// then lost, it keeps the first error on all commands but one. Both operations were
+// executed, so that dial error must not make either NotExecuted.
 func TestAFailedDialBeforeALostReplyIsUnknown(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -21,7 +21,8 @@ var (
 
 // In the combined program, KEYS and ARGV belong to the whole call, and K and A are the
 // offsets of one operation. A script must therefore not count KEYS or ARGV, pass them on,
-// or use the names K and A.
+// or use the names K and A. The test also checks its own pattern against good and bad
+// samples.
 func TestScriptsReadKeysAndArgumentsOnlyByIndex(t *testing.T) {
 	for _, v := range slices.Concat(rlock.Verbs(), fairlock.Verbs(), fencedlock.Verbs(), rwlock.Verbs(), semaphore.Verbs(), latch.Verbs()) {
 		if v.Name == "semaphore.idle" {

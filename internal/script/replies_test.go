@@ -143,7 +143,8 @@ func (c errorCase) check(t *testing.T, err error) {
 const denied = "NOPERM|The user executing the script|ACL failure in script"
 
 // Each case provokes an error on a real server, and checks that it is recognized and has
-// the right class.
+// the right class. It does so for a single operation, a batch and, where it applies, an
+// acquire by RESTORE. If the error precedes the script's first write, no key is created.
 func TestRealServerErrorsAreClassified(t *testing.T) {
 	t.Parallel()
 	type fixture = *errorFixture
@@ -226,6 +227,7 @@ func TestRealServerErrorsAreClassified(t *testing.T) {
 }
 
 // A script that does not end makes the server reply BUSY to others, until it is killed.
+// Their operations are NotExecuted, and the killed script's own operation is Unknown.
 func TestBusyIsNotExecutedAndAKilledScriptIsUnknown(t *testing.T) {
 	t.Parallel()
 	f := &errorFixture{T: t, server: redistest.Start(t, "--lua-time-limit", "10")}
@@ -237,6 +239,9 @@ func TestBusyIsNotExecutedAndAKilledScriptIsUnknown(t *testing.T) {
 	errorCase{want: Unknown, text: "killed"}.check(t, awaitReplies(t, call)[0].Err)
 }
 
+// A cluster that is down or does not serve the script's slot yields NotExecuted. An
+// undeclared key in a slot that is not served interrupts the script after a write, which
+// is Unknown. Selecting another database is Refused.
 func TestErrorsOfAClusterNodeAreClassified(t *testing.T) {
 	t.Parallel()
 	type fixture = *errorFixture
@@ -264,7 +269,7 @@ func TestErrorsOfAClusterNodeAreClassified(t *testing.T) {
 }
 
 // An error before the script starts is NotExecuted. An error that can interrupt it after
-// a write is Unknown.
+// a write is Unknown. A script with keys in two slots is Refused.
 func TestErrorsOfAMigratingSlotAreClassified(t *testing.T) {
 	t.Parallel()
 	cluster := redistest.StartCluster(t, 2, 0)
@@ -311,6 +316,8 @@ func TestErrorsOfAMigratingSlotAreClassified(t *testing.T) {
 	})
 }
 
+// An error reply with an unfamiliar text, from a script or a proxy, may follow a write.
+// It is unrecognized and Unknown, and counts as a reply and not as a lost connection.
 func TestUnrecognizedErrorIsAnUnknownOutcome(t *testing.T) {
 	t.Parallel()
 	wantUnrecognized := func(t *testing.T, err error) {
@@ -341,7 +348,9 @@ func TestUnrecognizedErrorIsAnUnknownOutcome(t *testing.T) {
 	})
 }
 
-// An error that a script returns on purpose must not count as unrecognized.
+// An error that a script returns on purpose must not count as unrecognized. Every literal
+// error_reply in the repository's Lua files, except in witness.lua, has a class other
+// than Unknown.
 func TestErrorsOfTheScriptsAreRecognized(t *testing.T) {
 	t.Parallel()
 	root, found := os.DirFS("../.."), 0

@@ -32,7 +32,9 @@ return replies`)
 )
 
 // Several operations of one script use its Batch variant, and an Atomic of one script
-// uses its Atomic variant. Each operation still gets its own reply.
+// uses its Atomic variant. Each operation still gets its own reply. A single operation or
+// an Atomic of different scripts uses no variant. A malformed reply of a Batch fails all
+// of its operations, and READONLY fails the whole call.
 func TestVariantsExecuteSeveralOperationsInOnePass(t *testing.T) {
 	t.Parallel()
 	releaseOp := func(what string) Op { return op(release, journal, what, "!") }
@@ -104,6 +106,8 @@ func TestTheBatchVariantIsUsedPerSlotAfterCrossSlot(t *testing.T) {
 	}
 }
 
+// A plain client sends an Atomic variant with keys in two slots to a cluster node. The
+// operation fails with ErrSplit, of class NotExecuted.
 func TestAnAtomicVariantInSeveralSlotsGetsErrSplit(t *testing.T) {
 	t.Parallel()
 	s := newBatchingSender(plainClientOfCluster(t), NewProgram(acquire, acquireAtomic))

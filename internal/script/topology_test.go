@@ -98,7 +98,8 @@ func (f flushAt) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.Proce
 }
 
 // Callers wait for a probe for a quarter of their deadline, and until maxProbeWait after
-// its start at most. After abandonAfter, a new probe starts.
+// its start at most. Keys cannot share a call while the probe hangs. After abandonAfter,
+// a new probe starts and succeeds.
 func TestAHangingProbeDelaysCallersBrieflyAndIsReplaced(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -125,6 +126,8 @@ func TestAHangingProbeDelaysCallersBrieflyAndIsReplaced(t *testing.T) {
 	})
 }
 
+// Five probes see 1000 different key prefixes in all, and exactly maxPrefixes samples
+// remain.
 func TestEvidenceKeepsAtMostMaxPrefixes(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -145,7 +148,8 @@ func TestEvidenceKeepsAtMostMaxPrefixes(t *testing.T) {
 }
 
 // IsClusterClient depends only on the client's type. UsesSlots also holds for a client
-// with its own slot map, whose servers are not a cluster.
+// with its own slot map, whose servers are not a cluster. Only that client rules out
+// RESTORE. A wrapped cluster client counts as neither a plain nor a cluster client.
 func TestTheClientTypeDeterminesTheInitialFacts(t *testing.T) {
 	t.Parallel()
 	type wrapper struct{ redis.UniversalClient }

@@ -12,8 +12,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// A queued call can be withdrawn, and then drops its references. A finished call cannot
-// be withdrawn.
+// A queued call can be withdrawn, even twice. It then drops its references, runs no
+// OnDone callback and never reaches Redis, while a later call does. A finished call
+// cannot be withdrawn.
 func TestAWithdrawnCallIsNeverExecuted(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -54,7 +55,7 @@ func TestAWithdrawnCallIsNeverExecuted(t *testing.T) {
 }
 
 // No second worker starts while one is starting. That worker takes calls up to a total
-// cost of maxOps, and wakes other workers for the rest.
+// cost of maxOps, and wakes other workers for the rest. Every call is executed once.
 func TestAWorkerTakesTheQueueUpToTheBatchLimit(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -101,6 +101,8 @@ func (w *world) confirm(c *Confirmer) int {
 	return len(confirmed)
 }
 
+// This holds for cycles of 1 to MaxDepth calls. The cycle's description starts at the
+// victim, and names the lock that each client holds and the one that it waits for.
 func TestTheNewestCallOfACycleIsItsOnlyVictim(t *testing.T) {
 	for _, n := range []int{1, 2, 3, MaxDepth} {
 		victims := ring(n).victims()
@@ -114,6 +116,8 @@ func TestTheNewestCallOfACycleIsItsOnlyVictim(t *testing.T) {
 	}
 }
 
+// A cycle of more than MaxDepth calls is not found. However long the cycle is, the walk
+// reads only MaxDepth reports and MaxDepth locks.
 func TestAWalkEndsAtTheDepthLimit(t *testing.T) {
 	if victims := ring(MaxDepth + 1).victims(); len(victims) > 0 {
 		t.Errorf("got victims %v, want none", victims)
@@ -124,6 +128,8 @@ func TestAWalkEndsAtTheDepthLimit(t *testing.T) {
 	}
 }
 
+// The holder of the starting lock waits for a cycle of two other clients. The walk finds
+// that cycle, which does not include the holder.
 func TestAWalkFromALockFindsTheCycleBehindIt(t *testing.T) {
 	w := ring(2)
 	w.add(2, true, 0)
@@ -133,6 +139,8 @@ func TestAWalkFromALockFindsTheCycleBehindIt(t *testing.T) {
 	}
 }
 
+// Every read returns its data together with an error. Walk finds the cycle, and returns
+// the error too.
 func TestAWalkContinuesAfterAnError(t *testing.T) {
 	w := ring(3)
 	w.err = errors.New("a node is down")
@@ -162,7 +170,8 @@ func TestThereIsNoEdge(t *testing.T) {
 	}
 }
 
-// The clients decide separately, each from its own walk.
+// In random graphs, the clients decide separately, each from its own walk. A call is a
+// victim exactly if it has deadlock detection and is on a cycle without another victim.
 func TestVictimsBreakEveryCycleAndNoneIsSuperfluous(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w, n := newWorld(), rapid.IntRange(1, 8).Draw(t, "calls")
@@ -238,7 +247,9 @@ func TestConfirmationStartsOver(t *testing.T) {
 	}
 }
 
-// The writer c9 is in a lasting cycle with c5. Other readers give up and try again.
+// The writer c9 is in a lasting cycle with c5. It is also in one with the reader c0,
+// whose call is replaced after each walk. The cycle with c5 is confirmed, and only that
+// one, whether or not c0 has deadlock detection.
 func TestShortLivedCallsDoNotHideALastingCycle(t *testing.T) {
 	for _, detects := range []bool{false, true} {
 		w, c := newWorld(), &Confirmer{}
@@ -258,6 +269,8 @@ func TestShortLivedCallsDoNotHideALastingCycle(t *testing.T) {
 	}
 }
 
+// The client that holds lock1 waits for lock2, but in a call that does not carry lock1's
+// owner. The walk does not go on to read lock2.
 func TestAWalkIgnoresTheOtherCallsOfAHoldersClient(t *testing.T) {
 	w := newWorld()
 	w.add(0, true, 1)
@@ -268,6 +281,7 @@ func TestAWalkIgnoresTheOtherCallsOfAHoldersClient(t *testing.T) {
 	}
 }
 
+// A key of arbitrary bytes, including invalid UTF-8, is unchanged by a JSON round trip.
 func TestAKeySurvivesJSON(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		want := Need{Key: Key(rapid.SliceOf(rapid.Byte()).Draw(t, "key"))}
@@ -279,6 +293,9 @@ func TestAKeySurvivesJSON(t *testing.T) {
 	})
 }
 
+// c0 waits to read a lock whose holder waits for c0. If that holder is a reader, c0 may
+// overtake the queued writers, and there is no victim. If it is a writer, c0 may not, and
+// the deadlock has one victim.
 func TestAReaderOvertakesOnlyIfNoWriterHoldsTheLock(t *testing.T) {
 	for holder, want := range map[string]int{"c1:1": 1, "c1:1:write": 0} {
 		w := ring(2)

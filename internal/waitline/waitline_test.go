@@ -55,7 +55,9 @@ func (c *caller) receiveHandoff(t *rapid.T, started bool) {
 }
 
 // In any order of operations, each queue is in FIFO order with demands that never
-// decrease, its first waiter is awake, and only the head receives handoffs.
+// decrease, its first waiter is awake, and only the head receives handoffs. The head
+// learns of each handoff exactly once, and gets none after DisableHandoff. Leave reports
+// whether the caller was the last, and no empty queue remains.
 func TestQueuesNeverForgetAWaiter(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var qs Queues[int]
@@ -139,7 +141,8 @@ func TestQueuesNeverForgetAWaiter(t *testing.T) {
 }
 
 // Callers of an open queue try concurrently. After one fails, new callers wait until the
-// head admits them, as far as the free capacity allows.
+// head admits them, as far as the free capacity allows. Once all are admitted, the queue
+// is open again.
 func TestAnOpenQueueAdmitsCallersUntilAnAttemptFails(t *testing.T) {
 	var qs Queues[int]
 	join := func(want Role) *Waiter[int] {
@@ -167,6 +170,7 @@ func TestAnOpenQueueAdmitsCallersUntilAnAttemptFails(t *testing.T) {
 }
 
 // A lane is one of the queues of a name. 300 callers with three demands need three lanes.
+// Snapshot counts the callers of all lanes.
 func TestCallersOfEqualDemandShareALane(t *testing.T) {
 	var qs Queues[int]
 	for i := range 300 {

@@ -23,6 +23,8 @@ func hold(t *testing.T) *Port {
 	return port
 }
 
+// A reserved port refuses dials except while a server listens on it, which it can do
+// repeatedly. Neither the port nor its cluster bus port is reserved a second time.
 func TestAReservedPortIsUsableOnlyByItsServer(t *testing.T) {
 	t.Run("refuses dials whenever no server listens", func(t *testing.T) {
 		port := hold(t)
@@ -64,6 +66,7 @@ func TestAReservedPortIsUsableOnlyByItsServer(t *testing.T) {
 	})
 }
 
+// Binding a held port fails with EADDRINUSE, and leaves descriptor 0 (stdin) open.
 // Closing the wrong descriptor would cross-wire the connections of unrelated tests.
 func TestAFailedBindClosesNoOtherDescriptor(t *testing.T) {
 	port, err := Hold()

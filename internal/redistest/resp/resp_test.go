@@ -7,6 +7,8 @@ import (
 	"testing"
 )
 
+// ReadReply returns each kind of RESP2 and RESP3 frame unchanged, without the frame that
+// follows it. A malformed or truncated frame is an error.
 func TestReadReplyReadsExactlyOneFrame(t *testing.T) {
 	for _, frame := range []string{
 		"+OK\r\n", "-ERR no\r\n", ":1\r\n", "_\r\n", ",1.5\r\n", "#t\r\n", "(123456789012345678901\r\n", "\n",
@@ -26,6 +28,8 @@ func TestReadReplyReadsExactlyOneFrame(t *testing.T) {
 	}
 }
 
+// ReadCommand returns the arguments and the raw bytes of exactly one command, even if an
+// argument is empty or contains a line break.
 func TestReadCommandParsesArraysAndInlineCommands(t *testing.T) {
 	for raw, want := range map[string][]string{
 		"*2\r\n$4\r\nECHO\r\n$4\r\na\r\nb\r\n": {"ECHO", "a\r\nb"},
@@ -40,6 +44,8 @@ func TestReadCommandParsesArraysAndInlineCommands(t *testing.T) {
 	}
 }
 
+// A RESP3 push frame is always a push. A RESP2 array is one only on a subscribed
+// connection and if it begins with a pub/sub kind, so a pong is a reply.
 func TestPushKindDistinguishesMessagesFromReplies(t *testing.T) {
 	for _, test := range []struct {
 		frame      string
