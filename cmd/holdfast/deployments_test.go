@@ -19,7 +19,7 @@ import (
 // waiters. unlock releases a lock only from the named owner, who gets ErrLost, and the
 // waiter acquires it. show, unlock, wait and run distinguish held from free locks by
 // their exit status, and check describes the topology.
-func TestEveryCommandWorksOnEveryDeployment(t *testing.T) {
+func TestTheLockCommandsWorkOnEveryDeployment(t *testing.T) {
 	t.Parallel()
 	topologies := map[string]string{"single": "a master with no replicas", "sentinel": "a master with 1 replica", "cluster": "3 shards with no replicas"}
 	for name, connect := range deployments {

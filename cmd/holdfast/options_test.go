@@ -174,7 +174,7 @@ func startTLSProxy(t *testing.T, addr string) (url string) {
 }
 
 // The exit status is ExitUnavailable, and the message has the URL without its password.
-func TestEveryCommandReportsAnUnreachableServer(t *testing.T) {
+func TestTheLockCommandsReportAnUnreachableServer(t *testing.T) {
 	t.Parallel()
 	dead := redistest.Start(t)
 	dead.Kill()

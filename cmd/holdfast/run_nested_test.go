@@ -108,7 +108,7 @@ func TestANestedRunIsDetectedWithAMinimalACL(t *testing.T) {
 
 // The enclosing run has one of two permits, and another holder has the second. That is no
 // deadlock, so the inner run, which has -n, reports an ordinary busy semaphore.
-func TestAnInnerRunWaitsForAnotherHoldersPermit(t *testing.T) {
+func TestAnInnerRunThatNeedsAnotherHoldersPermitIsBusy(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	semaphore := newClient(t, s.Client(t), "other").Semaphore("a")

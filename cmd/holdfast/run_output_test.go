@@ -37,6 +37,9 @@ func TestErrorsHaveOnePrefix(t *testing.T) {
 	seedLock(t, s, name)
 	status, _, stderr := runCLI(t, "redis://"+s.Addr(), "run", name, "-n", "--", "true")
 	want(t, "run", status, cli.ExitBusy, stderr, `holdfast: acquire "`+name+`": not acquired`)
+	if n := strings.Count(strings.ReplaceAll(stderr, name, ""), "holdfast:"); n != 1 {
+		t.Errorf("got %d prefixes in %q, want 1", n, stderr)
+	}
 }
 
 func TestRunReportsALostLockOnce(t *testing.T) {

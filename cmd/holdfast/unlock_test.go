@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -102,12 +103,12 @@ func TestCommandsHandleThousandsOfReaders(t *testing.T) {
 	rdb.HSet(ctx, "catalog", fields...)
 	rdb.PExpire(ctx, "catalog", time.Minute)
 
-	status, out, stderr := runCLI(t, url, "show", "catalog")
-	want(t, "show", status, cli.ExitOK, out+stderr, "catalog  held by 2500 readers\n", "  …  ", "1500 more\n")
-	status, out, stderr = runCLI(t, url, "ls")
+	status, shown, stderr := runCLI(t, url, "show", "catalog")
+	want(t, "show", status, cli.ExitOK, shown+stderr, "catalog  held by 2500 readers\n", "  …  ", "1500 more\n")
+	status, out, stderr := runCLI(t, url, "ls")
 	want(t, "ls", status, cli.ExitOK, out+stderr, "catalog ", "2500 readers, shop-1 …")
 	for i := range readers {
-		if owner := fmt.Sprint("shop-1:", i+1); !strings.Contains(out, owner+"\n") { // an owner that is not listed
+		if owner := fmt.Sprint("shop-1:", i+1); !slices.Contains(strings.Fields(shown), owner) { // not listed
 			status, _, stderr = runCLI(t, url, "unlock", "catalog", "--owner", owner)
 			want(t, "unlock of one reader", status, cli.ExitOK, stderr)
 			if rdb.HExists(ctx, "catalog", owner).Val() {

@@ -106,7 +106,7 @@ func TestForceUnlockVerifiesItsConnectionAndIsSentOnce(t *testing.T) {
 
 // No send reaches Redis. TryLock returns DeadlineExceeded at its context's deadline,
 // before the reply timeout of 3s.
-func TestDuplicatesStopWhenTheContextIsDone(t *testing.T) {
+func TestATryLockWithoutRepliesReturnsWhenItsContextIsDone(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newFixture(t, 30*time.Second)

@@ -107,7 +107,7 @@ func wantSubscribers(t *testing.T, r *inspect.Reader, name string, want int) {
 }
 
 // The reader sees the holder of a quorum lock on at least two of its three servers.
-func TestAQuorumLockIsOnEachServer(t *testing.T) {
+func TestAQuorumLockIsOnAMajorityOfServers(t *testing.T) {
 	t.Parallel()
 	var members []holdfast.Lock
 	var readers []*inspect.Reader
