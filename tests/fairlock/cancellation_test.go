@@ -14,7 +14,8 @@ import (
 )
 
 // Each of five waiters is cancelled in turn, either before the release or concurrently
-// with it. The others acquire the lock in order and without delay.
+// with it. The cancelled call returns context.Canceled unless it already has the lock,
+// and the others acquire the lock in order and without delay.
 func TestCancellingAWaiterKeepsTheOrderOfTheOthers(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -57,7 +58,8 @@ func TestCancellingAWaiterKeepsTheOrderOfTheOthers(t *testing.T) {
 }
 
 // A waiter is cancelled after Redis has granted it the lock, but before the reply
-// arrives. The grant is rolled back, and the next waiter acquires within 500 ms.
+// arrives. Its Lock returns context.Canceled promptly, the grant is rolled back, and the
+// next waiter acquires within 500 ms.
 func TestAGrantToACancelledWaiterPassesToTheNext(t *testing.T) {
 	t.Parallel()
 	for name, delay := range map[string]time.Duration{

@@ -64,8 +64,8 @@ func TestAllWaitersAcquireAfterTheServerClockJumpsForward(t *testing.T) {
 	})
 }
 
-// After the jump the entries would last too long. The next renewals shorten them to one
-// waiter lease again.
+// The server's clock jumps back, so the entries of three waiters would last too long. The
+// next renewals shorten them to one waiter lease again, and the waiters acquire in order.
 func TestWaitersKeepTheirOrderAfterTheServerClockJumpsBack(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -85,7 +85,8 @@ func TestWaitersKeepTheirOrderAfterTheServerClockJumpsBack(t *testing.T) {
 }
 
 // A backward jump of the server's clock prolongs a dead waiter's entry by the size of the
-// jump. The next waiter that joins the queue caps it at 15 s.
+// jump. The next waiter that joins the queue caps it at 15 s, the default waiter lease,
+// and acquires the lock once that time has passed.
 func TestANewWaiterCapsADeadEntryAfterTheServerClockJumpsBack(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -79,7 +79,8 @@ func TestACrashedHeadCostsItsWaiterLease(t *testing.T) {
 }
 
 // Fifty waiters are queued behind a dead one, and the lock is free. Until the dead
-// waiter's entry expires, they only renew their own entries.
+// waiter's entry expires, they only renew their own entries, with at most three scripts a
+// second in total. The first of them then acquires the lock.
 func TestWaitersBehindADeadHeadDoNotPoll(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -155,7 +156,7 @@ func TestASuspendedHeadIsSkippedAndRejoinsAtTheTail(t *testing.T) {
 }
 
 // Redis publishes nothing when a lease expires, so the head of the queue must set a timer
-// to the holder's TTL.
+// to the holder's TTL. It acquires within 500 ms after the lease ends, and not before.
 func TestTheHeadAcquiresWhenADeadHoldersLeaseExpires(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

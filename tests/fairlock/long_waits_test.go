@@ -11,7 +11,8 @@ import (
 )
 
 // Two waiters with different waiter leases wait for an hour. The queue never changes, and
-// renewals keep the head's entry between 9 s and 15 s from its expiry.
+// renewals keep the head's entry between 9 s and 15 s from its expiry. After the release,
+// both acquire in order and leave no key.
 func TestWaitersKeepTheirPositionsForAnHour(t *testing.T) {
 	redistest.Long(t)
 	fixture.InBubble(t, func(v *fixture.Bubble) {

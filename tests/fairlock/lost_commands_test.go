@@ -208,6 +208,8 @@ func TestAWaiterKeepsItsTurnIfItsGrantIsLost(t *testing.T) {
 	})
 }
 
+// One send of the release is lost, before or after it executes. Unlock succeeds, and the
+// waiter acquires within a second, without waiting for a renewal of its entry.
 func TestUnlockWithALostReleaseStillWakesTheWaiter(t *testing.T) {
 	forEachLoss(t, func(z *fairEnv, d faultproxy.Decision) {
 		h := z.MustLock(z.Lock)

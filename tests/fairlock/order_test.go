@@ -27,7 +27,8 @@ func (a arrival) before(b arrival) bool {
 }
 
 // Four processes with eight goroutines each compete for the lock. Every call acquires it,
-// and none does so before a call that reached the server earlier.
+// and none does so before a call that reached the server earlier. No two holds overlap,
+// and no key is left.
 func TestGrantsFollowTheOrderOfArrivalAcrossProcesses(t *testing.T) {
 	const processes, waiters = 4, 8
 	turns := 157 // 5024 in all
@@ -136,7 +137,8 @@ func TestTryLockNeverBypassesTheQueue(t *testing.T) {
 	})
 }
 
-// A re-entry does not join the queue, and releasing it does not admit the waiter.
+// A re-entry does not join the queue, and raises the hold count to 2. Releasing it
+// restores the count to 1, and only the outer Unlock admits the waiter.
 func TestTheHolderReentersAheadOfWaiters(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -160,8 +162,8 @@ func TestTheHolderReentersAheadOfWaiters(t *testing.T) {
 	})
 }
 
-// ForceUnlock keeps the queue. The former holder's Unlock returns ErrLost, and leaves the
-// new holder's lock intact.
+// ForceUnlock keeps the queue, so two waiters acquire in order. The former holder's
+// Unlock returns ErrLost, and leaves the new holder's lock intact.
 func TestForceUnlockWakesOnlyTheHeadOfTheQueue(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

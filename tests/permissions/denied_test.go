@@ -13,8 +13,9 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// After the user loses access, a new call and a waiter fail with the server's reason, and
-// a hold is lost within its lease. Another user's hold is not affected.
+// After the user loses access, a new call and a waiter fail with the server's reason. A
+// hold is lost within its lease, and its Unlock returns ErrLost. Another user's hold is
+// not affected.
 func TestRevokedAccessFailsCallersWaitersAndHolders(t *testing.T) {
 	t.Parallel()
 	for _, row := range []struct {
@@ -118,8 +119,8 @@ func requirePassword(z *fixture.Env) {
 	z.Exec("CLIENT", "KILL", "TYPE", "pubsub")
 }
 
-// The release frees the lock without a message, and the waiter acquires it at its next
-// fallback poll.
+// The ACL denies PUBLISH or the lock's channel. Unlock frees the lock without a message,
+// and the waiter acquires it at its next fallback poll, which is due every 5 s.
 func TestUnlockSucceedsWithoutPermissionToPublish(t *testing.T) {
 	t.Parallel()
 	for name, rules := range map[string][]any{
@@ -138,7 +139,8 @@ func TestUnlockSucceedsWithoutPermissionToPublish(t *testing.T) {
 	}
 }
 
-// The waiter returns NOPERM instead of silently relying on the fallback poll.
+// The ACL denies SUBSCRIBE or the lock's channel. The waiter returns NOPERM instead of
+// silently relying on the fallback poll, and the holder is not affected.
 func TestWaitingFailsWithoutPermissionToSubscribe(t *testing.T) {
 	t.Parallel()
 	for name, rules := range map[string][]any{

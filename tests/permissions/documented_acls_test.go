@@ -50,7 +50,9 @@ func dialCluster(addrs ...string) dialFunc {
 }
 
 // Each ACL in docs/security.md is sufficient for its synchronizer, and removing any rule
-// except an optional one makes an operation fail.
+// except an optional one makes an operation fail. The base ACLs deny other applications'
+// keys and SET. On a cluster of three nodes, release messages wake the waiters of plain
+// and fair locks.
 func TestTheDocumentedACLsAreSufficientAndMinimal(t *testing.T) {
 	t.Parallel()
 	redistest.RunVirtual(t, "a single server", func(t *testing.T) {
@@ -220,8 +222,9 @@ func TestTheDocumentedACLPermitsWakeUpsForNamesWithBraces(t *testing.T) {
 	})
 }
 
-// Some servers replay the append-only file with the default user's permissions. The
-// documented line must disable that user without losing anything in a restart.
+// Some servers replay the append-only file with the default user's permissions. The line
+// for that user in docs/security.md must reject unauthenticated commands, and yet locks,
+// permits and a latch's count must survive a restart.
 func TestDocumentedDefaultUserSurvivesARestart(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("docs/security.md")

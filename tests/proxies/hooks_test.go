@@ -32,7 +32,8 @@ func onServerAndCluster(t *testing.T, test func(z *fixture.Env, rdb redis.Univer
 }
 
 // Mock libraries set a command's reply by reflection. Each command must therefore be a
-// pointer to a struct with the field val, like those of go-redis.
+// pointer to a struct with the field val, like those of go-redis. The test checks the
+// commands of a multi lock's Lock, Unlock and ForceUnlock.
 func TestHooksReceiveCommandsAsPointers(t *testing.T) {
 	onServerAndCluster(t, func(z *fixture.Env, rdb redis.UniversalClient) {
 		rdb.AddHook(fixture.CommandHook(func(_ context.Context, cmd redis.Cmder) error {
@@ -81,8 +82,9 @@ func TestAPanicInAHookBecomesAnError(t *testing.T) {
 	})
 }
 
-// A hook's error applies to every command of a pipeline, including those that the hook
-// did not inspect.
+// A hook rejects every script. TryLock of a multi lock and ForceUnlock both return the
+// hook's error. That error applies to every command of a pipeline, including those that
+// the hook did not inspect.
 func TestAnErrorFromAHookIsReturnedToTheCaller(t *testing.T) {
 	onServerAndCluster(t, func(z *fixture.Env, rdb redis.UniversalClient) {
 		refusal := errors.New("over the limit")

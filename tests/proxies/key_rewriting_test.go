@@ -22,8 +22,9 @@ func rewrittenRW(z *fixture.Env, name string, rewrite func(string) string) *hold
 	return z.NewClient(rdb).ReadWriteLock(name)
 }
 
-// Each case ends a hold while a reader remains. The script must find that reader's
-// lease under the prefix, or it would free the lock.
+// A hook prefixes all keys, and each case ends a hold while a reader remains. The script
+// must find that reader's lease under the prefix: the lock gets that lease as its TTL,
+// and admits a writer only after the reader has unlocked.
 func TestAKeyPrefixHookKeepsRemainingReaders(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -65,7 +66,8 @@ func TestAKeyPrefixHookKeepsRemainingReaders(t *testing.T) {
 }
 
 // The scripts derive the lease keys of other readers from the lock's key, which works
-// only with a fixed prefix. Write locks need no such keys, and still work.
+// only with a fixed prefix. With any other rewrite, Lock of a read lock fails with that
+// reason and locks nothing. Write locks need no such keys, and still work.
 func TestReadLocksAreRefusedIfAHookRewritesKeysOtherThanByPrefix(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -88,6 +90,7 @@ func TestReadLocksAreRefusedIfAHookRewritesKeysOtherThanByPrefix(t *testing.T) {
 
 // Older versions admit readers behind a hook that appends a suffix. A forced release
 // cannot find their leases, so it must fail instead of treating them as expired.
+// ForceUnlock and ForceUnlockOwner both name the cause and remove no owner.
 func TestForceUnlockBehindAKeySuffixKeepsExistingReaders(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -23,7 +23,9 @@ import (
 )
 
 // A proxy sends a script to one server, so a batch with keys of several servers would
-// store locks in the wrong place. The client's probe must detect each routing rule.
+// store locks in the wrong place. The client's probe, which tests whether keys share a
+// server, must detect each routing rule. A second client then sees every acquire, renewal
+// and release on the lock's own server.
 func TestBatchingBehindAProxyKeepsKeysOnTheirServers(t *testing.T) {
 	t.Parallel()
 	orders := fixture.NumberedNames("orders:%d", 16)
@@ -114,7 +116,7 @@ func TestWithoutBatchingIsSafeBehindAnUndetectableProxy(t *testing.T) {
 
 // A cluster client with its own slot map uses standalone servers, which accept any keys.
 // A hook changes the slots after the operations were grouped, and no server would reject
-// the resulting batch.
+// the resulting batch. Every operation must still reach its lock's own server.
 func TestKeysStayOnTheirServersWithACustomSlotMapAndAKeyPrefix(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
@@ -139,7 +141,9 @@ func TestKeysStayOnTheirServersWithACustomSlotMapAndAKeyPrefix(t *testing.T) {
 }
 
 // The proxy routes only one of RESTORE and EVAL by key. A client must not switch to
-// acquiring with RESTORE, because its release script would go to another server.
+// acquiring with RESTORE, because its release script would go to another server. Each of
+// five clients locks and unlocks 120 names, enough to consider that switch, without an
+// error.
 func TestLocksWorkIfAProxyRoutesRestoreAndScriptsDifferently(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
@@ -183,8 +187,9 @@ func TestLocksWithSeveralKeysAreRefusedIfAProxyRoutesByTheLastKey(t *testing.T) 
 	})
 }
 
-// The proxy ignores hash tags, so a lock's auxiliary keys are reachable only through its
-// own key. Check must delete its test keys that way.
+// The proxy ignores hash tags. Check succeeds but logs a warning about it. A lock's
+// auxiliary keys are then reachable only through its own key, and Check must delete its
+// test keys that way.
 func TestCheckWarnsOfAShardingProxyAndLeavesNoKeys(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -237,7 +242,8 @@ func TestCheckReportsTwemproxyAsAProxy(t *testing.T) {
 }
 
 // Without a proxy, operations are batched for any pattern of names, and again after an
-// idle hour or a server restart.
+// idle hour or a server restart. Locking and unlocking 500 names takes at most 100 script
+// calls, and leaves no key.
 func TestDirectConnectionsAreBatched(t *testing.T) {
 	t.Parallel()
 	var lettered []string

@@ -80,8 +80,9 @@ func (z *movingEndpoint) partition() {
 }
 
 // The master crashes before the replica has the lock, so a new owner can acquire it. The
-// old hold is lost at its next renewal on the new master. With a fixed lease, or if it
-// cannot reach the new master, it is lost when its trust window ends.
+// old hold is lost at its next renewal on the new master or, with a fixed lease or an
+// unreachable new master, within its lease. Its Unlock returns ErrLost, and does not
+// affect the new hold.
 func TestAHoldThatWasNotReplicatedIsLostAfterAFailover(t *testing.T) {
 	t.Parallel()
 	const lease = 1500 * time.Millisecond

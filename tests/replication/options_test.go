@@ -17,7 +17,8 @@ import (
 )
 
 // New rejects a negative or unsafe value of WithRecoveryDelay or WithReplicaAcks, and
-// either option with a wrapped cluster client.
+// either option with a wrapped cluster client. Zero is valid, and only the errors about
+// the length of the delay match ErrInvalidDuration.
 func TestConfirmationOptionsAreValidated(t *testing.T) {
 	t.Parallel()
 	noDial := func(context.Context, string, string) (net.Conn, error) { return nil, errors.ErrUnsupported }

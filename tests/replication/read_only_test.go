@@ -15,7 +15,8 @@ import (
 )
 
 // A replica's data may be outdated, so it must not decide whether a lock is free or held.
-// Every acquire and ForceUnlock fails with READONLY, within its time limit.
+// Every acquire and ForceUnlock fails with READONLY, within its time limit. The hold on
+// the master is not affected.
 func TestAcquiresOnAReplicaFailWithReadOnly(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

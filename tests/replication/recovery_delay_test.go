@@ -16,8 +16,10 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// A server without a marker may have lost locks. Until the delay has passed, a limited
-// wait fails with the time left and sends no acquires, and an unlimited wait blocks.
+// A server without a marker, the key that records when the delay began, may have lost
+// locks. Until the delay has passed, a limited wait fails with the time left and sends no
+// acquires. An unlimited wait succeeds when the delay ends, even if its policy allows no
+// retries, and a later client does not wait again.
 func TestFirstUseWaitsForTheRecoveryDelay(t *testing.T) {
 	fixture.ForEachAcquirer(t, func(z *fixture.Env, open fixture.Acquirer) {
 		start := time.Now()
@@ -50,7 +52,8 @@ func TestFirstUseWaitsForTheRecoveryDelay(t *testing.T) {
 }
 
 // Only the head of a client's local wait queue makes attempts. A caller behind it must
-// still get an error with the current remaining time.
+// still get an error with the current remaining time. It gives up 17.5 s into the delay
+// of 30 s, so about 12.5 s are left. The head acquires when the delay ends.
 func TestEveryWaiterOfAClientReportsTheRemainingDelay(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -63,8 +66,9 @@ func TestEveryWaiterOfAClientReportsTheRemainingDelay(t *testing.T) {
 	})
 }
 
-// The client discovers the flush only after its acquire has been executed. It must
-// release that lock, so that a client without the option can acquire it.
+// The client discovers a flush only after its acquire has been executed. The call fails
+// because of the new recovery delay, and must release that lock, so that a client without
+// the option can acquire it.
 func TestALockThatIsTakenAfterAFlushIsRolledBack(t *testing.T) {
 	fixture.ForEachAcquirer(t, func(z *fixture.Env, open fixture.Acquirer) {
 		awaitRecovery(z)
@@ -100,8 +104,8 @@ func TestAFairWaiterRollsBackAnUntrustedLock(t *testing.T) {
 	}
 }
 
-// The delay blocks only new owners. A hold whose key has survived can still be extended,
-// renewed and unlocked.
+// Deleting the marker starts a new delay, during which another lock cannot be acquired. A
+// hold whose key has survived can still be extended, renewed and unlocked.
 func TestSurvivingHoldsOutlastTheRecoveryDelay(t *testing.T) {
 	fixture.ForEachAcquirer(t, func(z *fixture.Env, open fixture.Acquirer) {
 		awaitRecovery(z)
@@ -116,7 +120,9 @@ func TestSurvivingHoldsOutlastTheRecoveryDelay(t *testing.T) {
 	})
 }
 
-// A reentry continues an existing hold, whereas TakeUp creates a new owner.
+// A reentry continues an existing hold, so it succeeds during the recovery delay. TakeUp
+// creates a new owner, so it fails with ErrUnavailable, and succeeds with the same token
+// after the delay.
 func TestReentryIsAllowedDuringTheDelayAndTakeUpIsNot(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

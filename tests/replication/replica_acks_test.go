@@ -134,7 +134,7 @@ func TestAStalledReplicaLeavesConnectionsForUnlockAndTheApplication(t *testing.T
 }
 
 // The reentries cannot finish, because their WAIT gets no reply. Unlock of the outer hold
-// must not wait for them.
+// must not wait for them. Once WAIT works again, each of them acquires as a new owner.
 func TestUnlockInterruptsAReentryThatWaitsForReplicas(t *testing.T) {
 	t.Parallel()
 	z := fixture.NewReplicated(t)
@@ -168,7 +168,7 @@ func TestUnlockInterruptsAReentryThatWaitsForReplicas(t *testing.T) {
 }
 
 // With a pool of three, only one batch worker may send WAIT. Its request is dropped and
-// it has no read timeout, so another worker must send the duplicate.
+// it has no read timeout. Lock still succeeds, because another worker sends a duplicate.
 func TestADeadConnectionDoesNotBlockTheOnlyConfirmingWorker(t *testing.T) {
 	t.Parallel()
 	z := fixture.NewReplicated(t)
@@ -181,8 +181,8 @@ func TestADeadConnectionDoesNotBlockTheOnlyConfirmingWorker(t *testing.T) {
 	proxy.KillAll()
 }
 
-// Concurrent acquires share a pipeline with a single WAIT, so 100 of them need fewer than
-// 50.
+// Concurrent acquires share a pipeline with a single WAIT. All 100 acquires succeed with
+// fewer than 50 WAIT commands.
 func TestOneWaitServesABatch(t *testing.T) {
 	t.Parallel()
 	z := fixture.NewReplicated(t)
@@ -284,8 +284,9 @@ func TestWaitGoesToTheLocksClusterNode(t *testing.T) {
 	}
 }
 
-// With both options, Extend succeeds after an ASK or MOVED redirection, and while the
-// node's recovery marker is migrating.
+// With both WithReplicaAcks and WithRecoveryDelay, Extend succeeds after an ASK or MOVED
+// redirection, and while the node's recovery marker is migrating. A new lock in the
+// migrating slot can be acquired too.
 func TestConfirmedHoldsSurviveSlotMigration(t *testing.T) {
 	t.Parallel()
 	redistest.Long(t)
@@ -327,8 +328,9 @@ func TestConfirmedHoldsSurviveSlotMigration(t *testing.T) {
 	z.MustUnlock(h)
 }
 
-// WAIT is denied or interrupted after the acquire has been executed. The lock must become
-// free long before its lease expires.
+// WAIT is denied or interrupted after the acquire has been executed. Lock fails with a
+// permanent refusal or with ErrUnavailable, respectively. The lock must become free long
+// before its lease expires.
 func TestALockIsRolledBackIfWaitEndsWithAnError(t *testing.T) {
 	t.Parallel()
 	z := fixture.NewReplicated(t)
@@ -365,7 +367,8 @@ func isClosed(c <-chan struct{}) bool {
 }
 
 // A primary is demoted and promoted again. It keeps its run ID and its marker, but may
-// have lost a lock meanwhile, so the delay starts again.
+// have lost a lock meanwhile, so the delay starts again. While it is a replica, acquires
+// fail with READONLY.
 func TestAServerThatIsPromotedAgainHasANewDelay(t *testing.T) {
 	t.Parallel()
 	z := fixture.NewReplicated(t)
@@ -387,7 +390,9 @@ func TestAServerThatIsPromotedAgainHasANewDelay(t *testing.T) {
 }
 
 // Until a replica follows the new primary, it may still acknowledge locks for the old
-// one. With WithReplicaAcks, the delay must not start before then.
+// one. With WithReplicaAcks, the delay must not start before then. Lock and Check report
+// the server as unavailable and write no marker for that number of replicas. Once a
+// replica follows, Lock reports a running delay.
 func TestTheDelayStartsOnlyOnceReplicasAreOnline(t *testing.T) {
 	t.Parallel()
 	z := &fixture.Env{T: t, Server: fixture.StartPrimary(t)}
@@ -409,8 +414,8 @@ func TestTheDelayStartsOnlyOnceReplicasAreOnline(t *testing.T) {
 	wantUnavailable(z, "with a replica", err, "recovery delay has")
 }
 
-// The confirmation of a renewal writes to Redis, which must work when Redis is out of
-// memory.
+// With WithReplicaAcks, confirming a longer lease writes to Redis. Extend must still
+// succeed when Redis is out of memory.
 func TestAHoldIsRenewedAtMaxmemory(t *testing.T) {
 	t.Parallel()
 	z := fixture.NewReplicated(t)

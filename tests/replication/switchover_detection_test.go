@@ -14,8 +14,9 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// The client has no earlier replication ID to compare with. It must still resubscribe on
-// the new master, because that server reports that it was promoted.
+// The endpoint moves while a waiter's subscription stays on the old master. The client
+// has no earlier replication ID to compare with, but the new master reports that it was
+// promoted. The waiter must resubscribe there, and acquire within resumeLimit.
 func TestSwitchoverMovesSubscriptionsAtTheFirstFailover(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -24,8 +25,9 @@ func TestSwitchoverMovesSubscriptionsAtTheFirstFailover(t *testing.T) {
 	})
 }
 
-// The successor has never been a replica, so only its different replication ID shows that
-// the client must resubscribe.
+// The endpoint moves to a server that has a copy of the data but has never been a
+// replica, so only its different replication ID shows the change. A waiter must
+// resubscribe there, and acquire within resumeLimit.
 func TestSwitchoverMovesSubscriptionsToARestoredServer(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -89,9 +91,10 @@ func TestWatchingForAFailoverSendsNothing(t *testing.T) {
 	})
 }
 
-// A closed connection is a symptom of a failover, and ConnMaxLifetime closes one every
-// second. The client limits its repeated releases by comparing replication IDs, or by a
-// rate limit if it may not run INFO.
+// A closed connection is a symptom of a failover, after which a client repeats its recent
+// releases. ConnMaxLifetime closes one every second for 55 s. A release is repeated once
+// if the client can compare replication IDs, and five times under the rate limit that
+// applies if it may not run INFO.
 func TestAPoolThatReplacesConnectionsCausesFewRepetitions(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {

@@ -234,9 +234,9 @@ func TestSwitchoverALostHoldEndsBeforeTheLockIsFreed(t *testing.T) {
 	})
 }
 
-// As in the previous test, but the new master refuses writes at first. The second hold
-// cannot be verified until that ends, which is also when a repeated release would
-// succeed.
+// The new master has the first hold, but neither its release nor the second hold, and it
+// refuses writes at first. Once it accepts them, the repeated release admits a third
+// owner within resumeLimit, and the second hold reports ErrLost.
 func TestSwitchoverALostHoldEndsBeforeTheLockIsFreedAfterRefusedWrites(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {

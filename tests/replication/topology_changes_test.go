@@ -32,7 +32,8 @@ func TestADelayEndsWhenTheEndpointMovesToAServerPastItsDelay(t *testing.T) {
 }
 
 // The endpoint moves to a new server during a delay. The waiter keeps making attempts, so
-// the new server's delay starts after the move, not after the first delay.
+// the new server's delay starts after the move, not after the first delay. It acquires
+// one full delay after the move.
 func TestTheDelaysOfTwoServersDoNotAddUp(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -78,7 +79,8 @@ func connectWithoutPeriodicReload(z *fixture.Cluster, opts ...holdfast.Option) *
 }
 
 // A slot migrates from a node in its delay to one whose delay has passed. A single
-// attempt then succeeds, even for clients with an outdated slot map.
+// attempt fails before and during the migration. Afterwards it succeeds, even for clients
+// with an outdated slot map.
 func TestALockFollowsItsSlotOutOfADelay(t *testing.T) {
 	t.Parallel()
 	z := fixture.NewCluster(t, 2, 0)
@@ -118,7 +120,9 @@ func TestALockFollowsItsSlotAwayFromANodeThatRefuses(t *testing.T) {
 }
 
 // With a fixed hash tag, every possible marker is in the migrating slot. Switching to
-// another marker would only start a new delay, so the client keeps the one it has.
+// another marker would only start a new delay, so the client keeps the one it has. An
+// attempt fails during the migration, and the lock is acquired without a new delay once
+// the slot is back.
 func TestAClientKeepsItsMarkerIfAllAreInOneSlot(t *testing.T) {
 	t.Parallel()
 	z := fixture.NewCluster(t, 2, 0)

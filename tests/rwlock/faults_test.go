@@ -159,7 +159,9 @@ func TestReadersAndWritersStayExclusiveWhileScriptsAreFlushed(t *testing.T) {
 	})
 }
 
-// Renewals stop when Unlock is called, not when Redis executes the release.
+// Renewals stop when Unlock is called, not when Redis executes the release. While the
+// release is delayed for a whole lease, at most one renewal that was already in flight is
+// sent. No key is left afterwards.
 func TestAReadHoldIsNotRenewedWhileItsReleaseIsDelayed(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

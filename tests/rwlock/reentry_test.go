@@ -39,7 +39,8 @@ func TestAWriteHoldAndItsNestedReadAreUnlockedInAnyOrder(t *testing.T) {
 }
 
 // Another caller of the same client already waits for the read lock. The writer's own
-// read must not queue behind it, because that caller waits for the writer.
+// read must not queue behind it, because that caller waits for the writer. The other
+// caller acquires once the write lock is released.
 func TestAWritersNestedReadBypassesWaitingReaders(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -56,7 +57,8 @@ func TestAWritersNestedReadBypassesWaitingReaders(t *testing.T) {
 }
 
 // Acquiring the write lock with a read hold's context fails without contacting Redis,
-// also as a member of a multi lock. The read hold stays valid.
+// also as a member of a multi lock. The read hold stays valid. The exception is a read
+// that is nested in a write: it may re-enter the write lock for as long as that is held.
 func TestUpgradingAReadHoldReturnsErrDeadlock(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

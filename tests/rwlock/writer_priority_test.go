@@ -43,7 +43,9 @@ func TestOverlappingReadersDoNotStarveAWriter(t *testing.T) {
 	})
 }
 
-// A waiting writer is cut off from Redis. Once it is reconnected, it still gets the lock.
+// A waiting writer is cut off from Redis, so its mark that holds back new readers
+// expires. A new reader acquires within 1.1 s. Once the writer is reconnected, it still
+// gets the lock.
 func TestADeadWaitingWriterDelaysReadersByAboutASecond(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -87,7 +89,8 @@ func TestAWriterThatTimesOutAdmitsTheReadersBehindIt(t *testing.T) {
 }
 
 // A reader unlocks only after another client has read, and a writer waits between them.
-// Strict writer priority would deadlock, so the second reader is admitted eventually.
+// Strict writer priority would deadlock, so the second reader is admitted eventually. The
+// writer keeps waiting, and acquires after the first reader has unlocked.
 func TestAReadThatAHolderDependsOnPassesAWaitingWriter(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -44,6 +44,7 @@ func TestAHoldIsLostIfTheServersClockJumpsPastItsLease(t *testing.T) {
 }
 
 // The jump is shorter than the remaining lease, so the next renewal restores the lease.
+// The hold stays valid, and another client cannot acquire the lock.
 func TestAHoldSurvivesASmallForwardJumpOfTheServersClock(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

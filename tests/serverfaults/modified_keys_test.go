@@ -10,8 +10,9 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// The holder detects the loss by its next renewal. Neither a renewal nor a re-entry
-// recreates the lock.
+// The holder detects the loss by its next renewal: Err, the cause of the hold's context
+// and Unlock all report ErrLost. Neither a renewal nor a re-entry recreates the lock, and
+// a key of another type stays unchanged.
 func TestAHoldIsLostIfItsKeyIsDeletedOrReplaced(t *testing.T) {
 	t.Parallel()
 	for name, remove := range map[string]func(z *fixture.Env){
@@ -130,7 +131,8 @@ func TestAnApplicationsHashIsNotMistakenForALock(t *testing.T) {
 }
 
 // The waiter gets WRONGTYPE from its next attempt, whether a message or the fallback poll
-// causes that attempt.
+// causes that attempt. The former holder's Unlock returns ErrLost, and the new key stays
+// unchanged.
 func TestAWaiterFailsIfTheKeyIsReplacedByAnotherType(t *testing.T) {
 	t.Parallel()
 	for name, replace := range map[string]func(z *fixture.Env){

@@ -146,8 +146,9 @@ func wantConnectionClosed(z *fixture.Env, op string, err error) {
 	z.Errorf("%s: got %v, want an error about a closed connection", op, err)
 }
 
-// At maxmemory, a new acquire and a re-entry fail immediately with OOM. A waiter gets
-// that error once the lock is free.
+// At maxmemory, a new acquire and a re-entry fail immediately with OOM. An existing hold
+// is still renewed, and its inner and outer Unlock succeed. A waiter gets OOM once the
+// lock is free.
 func TestOutOfMemoryFailsAcquiresButNotRenewalsOrReleases(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -180,9 +181,9 @@ func TestOutOfMemoryFailsAcquiresButNotRenewalsOrReleases(t *testing.T) {
 	})
 }
 
-// After a failed save, Redis refuses all writes. A waiter must fail instead of waiting
-// for a lock that no client can acquire. A refused release is retried in the background
-// until Redis accepts writes again.
+// After a failed save, Redis refuses all writes. A new acquire fails immediately with
+// MISCONF, and so does a waiter at its next attempt. Unlock returns that error but ends
+// the hold, and its release is retried in the background until Redis accepts writes.
 func TestAFailedSaveEndsAcquiresAndWaitsWithMisconf(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -9,7 +9,8 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// The restart deletes every lock. The holder detects that by its next renewal.
+// The restart deletes every lock. The holder detects that by its next renewal, both Err
+// and Unlock report ErrLost, and the lock is not recreated.
 func TestARestartWithoutPersistenceLosesTheHold(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -25,8 +26,9 @@ func TestARestartWithoutPersistenceLosesTheHold(t *testing.T) {
 	})
 }
 
-// Another client can acquire the lock right after a restart. A client that has held a
-// lock for a second has a subscription, and checks its holds when that reconnects.
+// A restart deletes the lock. A client that has held a lock for a second has a
+// subscription, and checks its holds when that reconnects. The hold therefore reports
+// ErrLost within 4 s, although it is renewed only every 10 s.
 func TestASubscribedHolderDetectsARestartBeforeItsNextRenewal(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -42,6 +44,8 @@ func TestASubscribedHolderDetectsARestartBeforeItsNextRenewal(t *testing.T) {
 	})
 }
 
+// The server syncs every write and is restarted. The hold is still renewed afterwards,
+// and keeps another client out until it is unlocked.
 func TestAHoldSurvivesARestartWithAnAppendOnlyFile(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -84,7 +88,8 @@ func TestContendedLocksSurviveCrashesWithAnAppendOnlyFile(t *testing.T) {
 }
 
 // The server restarts from a snapshot that contains a lock which was released later. That
-// lock has no holder, and blocks a waiter for at most one lease.
+// lock has no holder, and blocks a waiter for at most one lease. A second Unlock of the
+// original hold still returns nil.
 func TestALockRestoredFromASnapshotExpiresWithinItsLease(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -30,7 +30,9 @@ func wantUnrecognized(z *fixture.Env, operation string, err error) {
 }
 
 // Redis executes an acquire, but its reply is an error that the client does not know. The
-// client rolls the acquire back, and a waiting call retries for about 10 s.
+// client rolls the acquire back. A single attempt fails with that error and
+// ErrUnavailable. A waiting call does so after retrying for 10 to 15 s, and succeeds if
+// the error stops earlier.
 func TestAnAcquireWithAnUnrecognizedErrorIsRolledBackAndRetried(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []locktest.Kind{fixture.PlainKind, fixture.FairKind, fixture.FencedKind, fixture.WriteKind, fixture.ReadKind, fixture.MultiKind, fixture.TwoServerMultiKind, fixture.QuorumKind} {
@@ -72,8 +74,9 @@ func TestAnAcquireWithAnUnrecognizedErrorIsRolledBackAndRetried(t *testing.T) {
 	}
 }
 
-// The command may have been executed, so each operation retries or rolls back as it does
-// without a reply.
+// A command is executed, but its reply is an error that the client does not know. As
+// without a reply, Unlock is retried and succeeds, ForceUnlock fails instead of being
+// repeated, and an acquire of permits or by RESTORE fails and is rolled back.
 func TestAnUnrecognizedErrorIsHandledLikeALostReply(t *testing.T) {
 	t.Parallel()
 	run := func(name, pattern string, test func(z *fixture.Env, c *holdfast.Client, left *atomic.Int64)) {
@@ -112,7 +115,8 @@ func TestAnUnrecognizedErrorIsHandledLikeALostReply(t *testing.T) {
 
 // With cluster-allow-reads-when-down, a script starts during an outage and fails at its
 // first write, with a message other than CLUSTERDOWN. The client must recognize it as
-// temporary, so that waiters and holds survive the outage.
+// temporary: a single attempt returns ErrUnavailable, and waiters and holds survive an
+// outage of 15 s.
 func TestWaitersOutlastAClusterThatIsDownButReadable(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -117,6 +117,7 @@ func TestOnlyTheCallersThatFitAreAdmitted(t *testing.T) {
 
 // One client has the first and the last waiters, and another client's large request is
 // between them. The last waiters do not take the permits that the large request needs.
+// All three groups acquire in their order of arrival.
 func TestAdmissionLeavesThePermitsOfEarlierWaiters(t *testing.T) {
 	fixture.ForEachSemaphore(t, 0, func(z *fixture.Semaphores) {
 		setPermits(z, 100)
@@ -229,7 +230,8 @@ func stream(z *fixture.Env, acquire fixture.AcquireFunc, wait, d time.Duration) 
 }
 
 // During a long hold, a backlog forms whose first caller is always about to time out.
-// After the release, calls must succeed again instead of all timing out in turn.
+// After the release, calls must succeed again instead of all timing out in turn. At least
+// 70% of all calls acquire.
 func TestAStreamOfLimitedWaitsRecoversFromALongHold(t *testing.T) {
 	t.Parallel()
 	permits := holdfast.WithInitialPermits(200)
@@ -260,7 +262,7 @@ func TestAStreamOfLimitedWaitsRecoversFromALongHold(t *testing.T) {
 }
 
 // In a stream of calls with waits of under two round trips, one call times out during its
-// attempt. The later calls still succeed, so no backlog has formed behind it.
+// attempt. At least 90% of the calls still succeed, so no backlog has formed behind it.
 func TestACallerThatGivesUpDoesNotMakeOthersWait(t *testing.T) {
 	fixture.ForEachSemaphore(t, 0, func(z *fixture.Semaphores) {
 		setPermits(z, 200)

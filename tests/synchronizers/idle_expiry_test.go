@@ -36,7 +36,8 @@ func inBackground(z *fixture.Env, call func(context.Context) error) (result <-ch
 }
 
 // Each operation that writes to a semaphore restarts its idle time, after which all its
-// keys expire.
+// keys expire. A held permit postpones the expiry, and a later use recreates the
+// semaphore from its initial permits.
 func TestAnIdleSemaphoreExpires(t *testing.T) {
 	fixture.ForEachSemaphore(t, 0, func(z *fixture.Semaphores) {
 		s := z.Make(z.Client, fixture.WithIdleExpiry, fixture.TwoPermits)
@@ -116,8 +117,9 @@ func TestTheSemaphoreOfAKilledHolderExpires(t *testing.T) {
 	})
 }
 
-// No permit is held, so only a waiter keeps the semaphore from expiring. It does so
-// however it waits.
+// No permit is held, so only a waiter keeps the semaphore from expiring, whether it
+// subscribes, polls or is behind a caller without the option. It acquires once a permit
+// is added, and the semaphore then expires after the idle time.
 func TestWaitersKeepASemaphore(t *testing.T) {
 	fixture.ForEachSemaphore(t, 0, func(z *fixture.Semaphores) {
 		startWaiter := func(opts ...holdfast.LockOption) (<-chan error, func()) {
@@ -183,6 +185,8 @@ func TestAHolderWithoutIdleExpiryStillCounts(t *testing.T) {
 	})
 }
 
+// Acquiring and releasing a permit sends two scripts, and nothing more is sent during the
+// idle time that follows.
 func TestIdleExpiryAddsNoRequestToAShortHold(t *testing.T) {
 	fixture.ForEachSemaphore(t, 0, func(z *fixture.Semaphores) {
 		before := z.Proxy.Seen()["EVALSHA"]
@@ -194,7 +198,8 @@ func TestIdleExpiryAddsNoRequestToAShortHold(t *testing.T) {
 	})
 }
 
-// The idle time must be within its limits, and the lock type must support the option.
+// An idle time outside its limits fails with ErrInvalidDuration for a semaphore and a
+// latch. A plain lock rejects the option, and a nil client still returns its own error.
 func TestAnInvalidIdleExpiryIsRejected(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -252,8 +257,9 @@ func TestAnIdleLatchExpires(t *testing.T) {
 	})
 }
 
-// A waiter keeps the latch and its work names from expiring, whether it subscribes or
-// polls, and with or without the option.
+// A waiter keeps the latch and the work names of CountDownOnce from expiring, whether it
+// subscribes or polls, and with or without the option. It returns when the count reaches
+// zero. A polling waiter returns ErrNotAcquired when its policy stops, after 2 minutes.
 func TestWaitersKeepALatch(t *testing.T) {
 	t.Parallel()
 	for name, opts := range map[string][]holdfast.LockOption{
@@ -286,7 +292,8 @@ func TestWaitersKeepALatch(t *testing.T) {
 }
 
 // An outage keeps the waiter from extending the TTL, and the latch expires. Wait returns
-// ErrLost, because the count never reached zero.
+// ErrLost, because the count never reached zero. That also applies if the latch has been
+// set again, or if the wait began during the outage.
 func TestALatchThatExpiresDuringAnOutageDoesNotOpen(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
@@ -316,7 +323,8 @@ func TestALatchThatExpiresDuringAnOutageDoesNotOpen(t *testing.T) {
 }
 
 // On miniredis, a cluster and twemproxy, a semaphore's TTL is the idle time plus the
-// longest lease, and a latch's TTL is the idle time.
+// longest lease, and a latch's TTL is the idle time. After the last release, a
+// semaphore's TTL is the idle time too.
 func TestIdleExpirySetsTTLsInOtherDeployments(t *testing.T) {
 	t.Parallel()
 	for name, connect := range map[string]func(t *testing.T) redis.UniversalClient{

@@ -38,8 +38,8 @@ func TestALostCountDownCountsOnce(t *testing.T) {
 }
 
 // The network delays the first send of a count-down until a duplicate has opened the
-// latch and the latch has been set again. The late send finds its receipt and counts
-// nothing.
+// latch and the latch has been set again. The late send finds the receipt, a key that
+// records that this count-down was executed, and counts nothing.
 func TestALateDuplicateOfACountDownDoesNotAffectTheNextRound(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -79,7 +79,8 @@ func TestAnUnansweredCountDownCompletesInTheBackgroundOnce(t *testing.T) {
 	})
 }
 
-// The waiter reads the count every 5 s, so it does not depend on pub/sub.
+// The message that the latch has opened is dropped. Wait still returns, because the
+// waiter reads the count every 5 s.
 func TestWaitReturnsIfTheNotificationIsLost(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -92,8 +93,9 @@ func TestWaitReturnsIfTheNotificationIsLost(t *testing.T) {
 	})
 }
 
-// The latch is flushed and set to the same count before the waiter reads it again. The
-// waiter sees from the new generation that its own latch is gone.
+// The latch is flushed and set to the same count before the waiter reads it again. Each
+// setting has its own generation, an identifier stored in Redis, so the waiter sees that
+// its own latch is gone. Wait returns nil.
 func TestWaitReturnsIfRedisLosesTheLatchAndItIsSetAgain(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

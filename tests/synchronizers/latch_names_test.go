@@ -8,8 +8,9 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-// The latches N and {N} store their generations under the same key. Setting or opening
-// one of them must not release the waiters of the other.
+// The latches N and {N} store their generations, which identify each setting of a latch,
+// under the same key. Setting or opening one of them must not release the waiters of the
+// other. A waiter still returns if its own latch is deleted and set again.
 func TestLatchIgnoresTheNameThatDiffersByBraces(t *testing.T) {
 	t.Parallel()
 	for name, otherName := range map[string]string{"orders": "{orders}", "{orders}": "orders"} {

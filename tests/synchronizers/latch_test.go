@@ -15,7 +15,8 @@ import (
 )
 
 // A latch that was never set is open. Once set, it cannot be set again, and blocks Wait
-// until it has been counted down. Invalid counts and work names are rejected.
+// until it has been counted down. Invalid counts and work names are rejected. CountDown
+// counts even if its context has expired.
 func TestALatchOpensWhenItsCountReachesZero(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -65,8 +66,9 @@ func TestWaitReturnsIfTheLatchIsSetAgainRightAfterOpening(t *testing.T) {
 	})
 }
 
-// Delete notifies the waiter. FLUSHALL does not, so the waiter returns at its next
-// periodic read.
+// Delete notifies the waiter, and reports whether the latch existed. FLUSHALL does not
+// notify, so the waiter returns at its next periodic read. Wait returns nil in both
+// cases.
 func TestWaitReturnsIfTheLatchIsDeleted(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -12,8 +12,9 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// Release returns the permits once, and their holder reports ErrLost. It rejects
-// malformed IDs, and succeeds even if its first reply is lost.
+// Release returns the permits once: their holder reports ErrLost, and a second Release
+// returns ErrNotHeld. It rejects malformed IDs, and succeeds even if its first reply is
+// lost. SetPermits afterwards makes all of the new permits free.
 func TestAnotherClientCanReleasePermitsByID(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -40,7 +41,8 @@ func TestAnotherClientCanReleasePermitsByID(t *testing.T) {
 	})
 }
 
-// A receipt would make a duplicate of the refused Release report success.
+// An ACL denies INCRBY, so Release fails. It must leave no receipt, the key that records
+// a completed operation, which would make a duplicate of the Release report success.
 func TestARefusedReleaseLeavesNoReceipt(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -55,8 +57,9 @@ func TestARefusedReleaseLeavesNoReceipt(t *testing.T) {
 	})
 }
 
-// An expired permit is not held, even if no acquire has reclaimed it yet. A retry after
-// a lost reply reports the same result and returns no permit twice.
+// Release gets one live permit, and one that has expired but was not reclaimed yet. It
+// returns ErrNotHeld for "1 of 2", even if a send is lost and repeated. Afterwards all
+// permits are free, and none was returned twice.
 func TestReleaseOfAnExpiredPermitReturnsErrNotHeld(t *testing.T) {
 	fixture.ForEachLoss(t, func(z *fixture.Env, d faultproxy.Decision, _ bool) {
 		licenses := z.Client.PermitSemaphore("orders", holdfast.WithInitialPermits(3))

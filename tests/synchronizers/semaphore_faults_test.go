@@ -14,7 +14,8 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// A client is closed without unlocking, which to Redis looks like a crash.
+// A client is closed without unlocking, which to Redis looks like a crash. Another client
+// acquires its two permits within one lease.
 func TestADeadHoldersPermitsReturnAfterTheirLease(t *testing.T) {
 	fixture.ForEachSemaphore(t, 2, func(z *fixture.Semaphores) {
 		c := z.DirectClient(holdfast.WithWatchdogTimeout(fixture.ShortLease))
@@ -109,6 +110,8 @@ func TestAPermitAcquireThatExecutesLateIsRolledBack(t *testing.T) {
 	})
 }
 
+// A hundred calls time out at random instants within their first 3 ms. Afterwards all
+// permits are free, and Redis has no record of a holder.
 func TestAcquiresCancelledAtRandomInstantsLeakNoPermit(t *testing.T) {
 	fixture.ForEachSemaphore(t, 2, func(z *fixture.Semaphores) {
 		for _, instant := range fixture.RandomDelays(100, 3*time.Millisecond) {

@@ -80,7 +80,8 @@ func TestADifferentSizeIsLoggedOnce(t *testing.T) {
 	})
 }
 
-// Permits that Go or Java processes hold do not cause a warning that the size differs.
+// Permits that Go or Java processes hold do not cause a warning that the size differs. A
+// Semaphore does not record Java holders, so there the tentative warning is allowed.
 func TestHeldPermitsCountTowardTheSize(t *testing.T) {
 	forEachSemaphoreVariant(t, func(v *fixture.Bubble, kind string, acquire tryAcquireFunc) {
 		var log fixture.Log

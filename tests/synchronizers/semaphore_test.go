@@ -181,7 +181,9 @@ func TestAddPermitsPublishesOnlyPositiveCounts(t *testing.T) {
 	})
 }
 
-// DrainPermits returns ErrNotAcquired if no permit is free, and does not accept a wait.
+// With one of five permits held, DrainPermits acquires the other four. It returns
+// ErrNotAcquired if no permit is free or the semaphore does not exist yet, and does not
+// accept a wait.
 func TestDrainPermitsAcquiresAllFreePermits(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -10,6 +10,9 @@ import (
 	"github.com/holdfast-go/holdfast/tracing"
 )
 
+// The attributes of a lock name are cached. With metrics enabled, an acquisition and its
+// hold therefore cost at most three allocations: the acquisition, its context and the
+// hold.
 func TestARepeatedNameAllocatesNoAttributes(t *testing.T) {
 	tracer, err := tracing.New(nil, noop.NewMeterProvider())
 	if err != nil {
@@ -30,6 +33,8 @@ func TestARepeatedNameAllocatesNoAttributes(t *testing.T) {
 	}
 }
 
+// A tracer without providers reports that it is disabled, and allocates nothing for
+// acquisitions, holds, releases or renewals.
 func TestWithoutAProviderNothingIsAllocated(t *testing.T) {
 	tracer, err := tracing.New(nil, nil)
 	if err != nil || tracer.Enabled() {

@@ -16,6 +16,8 @@ import (
 	"github.com/holdfast-go/holdfast/tracing"
 )
 
+// The loss is counted, the hold's duration and span have error.type=lost, and the span
+// has the status Error.
 func TestALostHoldIsRecordedAsAnError(t *testing.T) {
 	c := newCollector(t)
 	c.tracer.Acquire(t.Context(), "rlock", "orders").Hold("id:1").End(tracing.Lost)
@@ -28,6 +30,8 @@ func TestALostHoldIsRecordedAsAnError(t *testing.T) {
 	}
 }
 
+// The hold's duration and span have the outcome "closed", without an error type or
+// status, and the count of losses stays 0. A hold without an acquire span has no link.
 func TestAHoldEndedByCloseIsNotRecordedAsLost(t *testing.T) {
 	c := newCollector(t)
 	c.tracer.Hold(t.Context(), nil, "rlock", "orders", "id:1").End(tracing.Closed)
@@ -103,6 +107,8 @@ func TestErrorTypeHasLowCardinality(t *testing.T) {
 	}
 }
 
+// The span and the duration of the acquire report the outcome, but have no error type.
+// The span has neither an error status nor an exception event.
 func TestATimeoutOrCancellationIsNotRecordedAsAnError(t *testing.T) {
 	for _, outcome := range []tracing.Outcome{tracing.NotAcquired, tracing.Cancelled} {
 		c := newCollector(t)
@@ -116,8 +122,9 @@ func TestATimeoutOrCancellationIsNotRecordedAsAnError(t *testing.T) {
 	}
 }
 
-// Most callers have a deadline, so an outage would otherwise appear only as
-// cancellations.
+// A deadline ends a wait while Redis is unavailable. The outcome is "cancelled", but with
+// error.type=unavailable and the span status Error. Most callers have a deadline, so an
+// outage would otherwise appear only as cancellations.
 func TestAnOutageIsAnErrorEvenIfTheContextEndsTheWait(t *testing.T) {
 	c := newCollector(t)
 	c.tracer.Acquire(t.Context(), "rlock", "orders").End(tracing.Cancelled, "", false, time.Second, errors.Join(context.DeadlineExceeded, locking.ErrUnavailable))

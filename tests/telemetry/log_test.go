@@ -158,7 +158,8 @@ func TestWaitersDoNotFloodTheLog(t *testing.T) {
 	})
 }
 
-// Both calls retry for as long as the hold is valid, so they log as waiters do.
+// Redis stops replying during a hold with a lease of a minute. A re-entry and Extend both
+// retry for at least 50 s, while the hold is valid, and log at least six warnings.
 func TestAnOutageIsLoggedPeriodicallyDuringReentryAndExtend(t *testing.T) {
 	for name, call := range map[string]func(s *fixture.ThreeServers, h holdfast.Hold){
 		"re-entry": func(s *fixture.ThreeServers, h holdfast.Hold) { _, _ = s.Lock.Lock(h.Context(context.Background())) },
@@ -182,7 +183,8 @@ func TestAnOutageIsLoggedPeriodicallyDuringReentryAndExtend(t *testing.T) {
 }
 
 // The client holds "orders", which has one local waiter and two in the queue, and
-// "stock", which has none.
+// "stock", which has none. One line is logged each hour, and it names "orders" and its
+// three waiters.
 func TestALongHoldIsLoggedHourlyOnlyIfItHasWaiters(t *testing.T) {
 	const message = "holdfast: lock held for a long time while others are waiting"
 	fixture.InBubble(t, func(v *fixture.Bubble) {

@@ -139,6 +139,8 @@ func TestWithMetricNamesGroupsMetricsButNotSpans(t *testing.T) {
 	}
 }
 
+// WithMetricNames maps "orders:42" to "orders". A call that waits and times out appears
+// under that name, in both the count of waiters and the acquire duration.
 func TestAWaiterIsCountedUnderTheNameOfItsGroup(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -205,6 +207,8 @@ func TestInvalidUTF8InANameIsReplacedInSpansAndMetrics(t *testing.T) {
 	})
 }
 
+// A client uses 1010 names, which exceeds the limit of 1000. One log line names the first
+// lock beyond the limit, and a later multi lock is recorded under the name _OTHER.
 func TestTooManyMetricNamesCauseOneWarning(t *testing.T) {
 	t.Parallel()
 	fixture.InBubble(t, func(v *fixture.Bubble) {

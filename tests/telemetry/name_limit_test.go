@@ -52,8 +52,9 @@ func TestNamesAfterTheLimitShareOneSeries(t *testing.T) {
 	}
 }
 
-// Several goroutines use each name while the limit is reached. A name that was counted in
-// two series would make the total of some series differ from the number of goroutines.
+// Four goroutines use each name while the limit is reached. Each name below the limit has
+// the holds of all four in its own series, and all others share one series. Every up-down
+// counter returns to 0, and the overflow is reported once.
 func TestEachNameStaysInOneSeriesWhileTheLimitIsReached(t *testing.T) {
 	const goroutines, names = 4, nameLimit + 50
 	c := newCollector(t)
@@ -93,6 +94,7 @@ func TestEachNameStaysInOneSeriesWhileTheLimitIsReached(t *testing.T) {
 	}
 }
 
+// With WithMetricNames, each name gets its own series, even beyond nameLimit.
 func TestMappedNamesHaveNoLimit(t *testing.T) {
 	c := newCollector(t)
 	tracer := c.tracer.WithMetricNames(func(name string) string { return name })

@@ -155,6 +155,9 @@ func renewLoseAndWait(z *fixture.Env, c *holdfast.Client, f *fault) {
 	f.await(z.T)
 }
 
+// One instrument, or the end of a hold's span, panics. Holds are still renewed, a loss is
+// detected and releases a multi lock's other member, and a waiter is woken. The panic is
+// logged once.
 func TestPanicInTelemetryDoesNotDisturbLocks(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{tracing.MetricRenewals, tracing.MetricSubscriptions, tracing.MetricHoldDuration, tracing.SpanHold} {
@@ -167,7 +170,9 @@ func TestPanicInTelemetryDoesNotDisturbLocks(t *testing.T) {
 }
 
 // A multi lock tries the members of each client on a separate goroutine, where an
-// unrecovered panic would end the program.
+// unrecovered panic would end the program. The tracer panics there when a read lock
+// yields to a waiting writer. TryLock returns ErrNotAcquired, the panic is logged once,
+// and both the writer and the multi lock acquire later.
 func TestPanicInTheTracerDoesNotDisturbAMultiLockAttempt(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -197,6 +202,8 @@ type faultyHandler struct {
 func (faultyHandler) Enabled(context.Context, slog.Level) bool    { return true }
 func (h faultyHandler) Handle(context.Context, slog.Record) error { h.f.trigger(); return nil }
 
+// The log handler panics on every record. Holds are still renewed, a loss is detected and
+// releases a multi lock's other member, and a waiter is woken.
 func TestPanicInTheLoggerDoesNotDisturbLocks(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -211,7 +218,7 @@ func (faultyBackOff) Reset()                       {}
 func (b faultyBackOff) NextBackOff() time.Duration { b.f.trigger(); return time.Second }
 
 // A multi lock extends each member on a separate goroutine. The policy panics there
-// during a short outage, and Extend still succeeds.
+// during a short outage, and Extend still succeeds. The panic is logged once.
 func TestPanicInTheRetryPolicyFallsBackToTheDefault(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -236,6 +243,9 @@ func TestPanicInTheRetryPolicyFallsBackToTheDefault(t *testing.T) {
 	})
 }
 
+// The dialer or OnConnect panics each time that the pub/sub connection is reopened. The
+// client keeps trying, resubscribes once the panics stop, and the release wakes the
+// waiter.
 func TestPanicWhileSubscribingDoesNotStopAWaiter(t *testing.T) {
 	t.Parallel()
 	for name, inject := range map[string]func(*redis.Options, *fault){
@@ -265,6 +275,9 @@ func TestPanicWhileSubscribingDoesNotStopAWaiter(t *testing.T) {
 	}
 }
 
+// ClusterSlots or the name mapper panics while the client looks for a lock's node.
+// TryLock returns the panic as an error, and so does IsLocked for ClusterSlots. The lock
+// works once the panics stop.
 func TestPanicWhileLocatingAClusterNodeIsAnError(t *testing.T) {
 	t.Parallel()
 	delay := []holdfast.Option{holdfast.WithRecoveryDelay(fixture.ShortLease), holdfast.WithWatchdogTimeout(fixture.ShortLease)}

@@ -37,6 +37,9 @@ func countPresenceCommands(z *fixture.Env) *atomic.Int64 {
 	return &n
 }
 
+// A holder and a waiter are in different traces. The waiter's span has one link, to the
+// holder's lock.hold span. Both the link and the span name the holder's process and
+// owner.
 func TestAWaitersSpanLinksToTheHoldersTrace(t *testing.T) {
 	t.Parallel()
 	for kind, open := range fixture.ExclusiveLocks {
@@ -96,7 +99,8 @@ func TestAnUnknownHolderDoesNotReplaceAKnownOne(t *testing.T) {
 	})
 }
 
-// A no-op provider returns the parent's span context, which is not a lock.hold span.
+// A no-op provider returns the parent's span context, which is not a lock.hold span. The
+// client therefore sends no command to publish it in Redis.
 func TestASpanThatIsNotRecordedIsNotPublished(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		commands := countPresenceCommands(z)
@@ -110,6 +114,9 @@ func TestASpanThatIsNotRecordedIsNotPublished(t *testing.T) {
 	})
 }
 
+// A client with an empty WithClientInfo holds one lock and waits for another, and sends
+// no commands for client keys. Another client's waiter gets the holder's owner in its
+// span, but neither a link nor a process.
 func TestAHolderWithoutClientInfoPublishesNoSpan(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		commands := countPresenceCommands(z)
@@ -164,6 +171,8 @@ func TestShortHoldsAndWaitsCauseNoExtraCommand(t *testing.T) {
 	})
 }
 
+// A traced wait of two minutes looks up the holder at growing intervals. It sends at most
+// 35 commands for lookups and its own client key, and links to the holder only once.
 func TestALongTracedWaitBacksOffItsHolderLookups(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		commands := countPresenceCommands(z)

@@ -22,7 +22,8 @@ import (
 )
 
 // The three spans are children of the caller's span, and the hold's span links to that of
-// the acquire. The histograms record the exact wait and hold times.
+// the acquire. The histograms record the exact wait and hold times. Each span has exactly
+// the expected attributes and no status, and the acquire's events are in order.
 func TestAcquireHoldAndReleaseEmitSpansAndDurations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCollector(t)
@@ -155,6 +156,8 @@ func TestACanceledWaiterIsNoLongerCounted(t *testing.T) {
 	c.wantPoints(tracing.MetricWaiting, map[string]int64{orders: 0})
 }
 
+// A hold is unlocked and then also reported as lost. The second End is ignored: the
+// metrics and the span record one unlocked hold and no loss.
 func TestAHoldIsCountedUntilItFirstEnds(t *testing.T) {
 	c := newCollector(t)
 	h := c.tracer.Acquire(t.Context(), "rlock", "orders").Hold("id:1")
@@ -167,7 +170,9 @@ func TestAHoldIsCountedUntilItFirstEnds(t *testing.T) {
 	c.wantAttributes(c.span(tracing.SpanHold), orders+" lock.outcome=unlocked lock.owner=id:1")
 }
 
-// An alert on the increase of a counter needs its value before the first loss.
+// An alert on the increase of a counter needs its value before the first loss. The
+// renewal outcomes start at 0 when the tracer is created, and a lock's losses at its
+// first hold.
 func TestLossesAreCountedFromZero(t *testing.T) {
 	c := newCollector(t)
 	c.wantPoints(tracing.MetricRenewals, map[string]int64{"lock.outcome=renewed": 0, "lock.outcome=unknown": 0, "lock.outcome=lost": 0})
@@ -188,8 +193,8 @@ func TestTheAcquireSpanRecordsTheQueuePositionAndLength(t *testing.T) {
 	}
 }
 
-// This makes the spans of Redis commands children of the operation's span. Without a
-// provider, Context returns its argument.
+// The result of Context has the operation's span, which makes the spans of Redis commands
+// its children. Without a provider, Context returns its argument.
 func TestContextCarriesTheAcquireOrReleaseSpan(t *testing.T) {
 	c := newCollector(t)
 	ctx := t.Context()
@@ -233,6 +238,8 @@ func TestRenewalsAndSubscriptionsAreCounted(t *testing.T) {
 	c.wantPoints(tracing.MetricSubscriptions, map[string]int64{"": 2})
 }
 
+// With names disabled for metrics, two locks share every series. Their acquire and hold
+// spans still have lock.name.
 func TestNamesOmittedFromMetricsRemainInSpans(t *testing.T) {
 	c := newCollector(t, false)
 	for _, name := range []string{"orders", "invoices"} {
@@ -257,6 +264,8 @@ func TestNamesOmittedFromMetricsRemainInSpans(t *testing.T) {
 	}
 }
 
+// With only a tracer provider, there are three spans and no metrics. With only a meter
+// provider, there are metrics and no spans, and the caller's context stays unchanged.
 func TestSpansAndMetricsEachWorkWithoutTheOtherProvider(t *testing.T) {
 	c := newCollector(t)
 	spans, err := tracing.New(c.provider, nil)
@@ -309,7 +318,7 @@ func TestNewFailsIfAnInstrumentCannotBeCreated(t *testing.T) {
 }
 
 // Fifty lifecycles run concurrently, while fifty goroutines end one shared hold, which
-// must be counted as lost once.
+// must be counted as lost once. Every metric has the exact total.
 func TestConcurrentCallsAreCountedExactly(t *testing.T) {
 	const n = 50
 	c := newCollector(t, false) // without names, all calls share cached attribute sets

@@ -50,7 +50,8 @@ func TestContentionCostsFewRequestsAndGivesEvenShares(t *testing.T) {
 
 // A client's next caller often takes the turn that was just offered to another client,
 // which is then notified that it is next. It must still act on the offer, because it gets
-// no second one.
+// no second one. Four clients with eight callers each must complete at least 90 turns of
+// 1 ms in 150 ms.
 func TestABusyLockWithSeveralCallersPerClientIsNeverIdle(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -75,7 +76,7 @@ func TestABusyLockWithSeveralCallersPerClientIsNeverIdle(t *testing.T) {
 }
 
 // One client has eight callers, and four clients have one each. The queue is ordered by
-// call, so every caller gets about the same number of turns.
+// call, so every caller gets at least half as many turns as any other.
 func TestTurnsAreSharedPerCallerAndNotPerClient(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -99,6 +100,8 @@ func TestTurnsAreSharedPerCallerAndNotPerClient(t *testing.T) {
 	})
 }
 
+// Four clients wait for 3 s. All of them acquire in their order of arrival within 10 ms
+// of the release, and the keys of the advisory queue are gone afterwards.
 func TestQueuedWaitersAcquireInOrderAndLeaveNoQueueKeys(t *testing.T) {
 	forContendedKinds(t, func(z *fixture.Env, kind contendedKind) {
 		h := z.MustAcquire(kind.open(z.DirectClient(), 0))
@@ -118,8 +121,9 @@ func TestQueuedWaitersAcquireInOrderAndLeaveNoQueueKeys(t *testing.T) {
 	})
 }
 
-// A following waiter checks its entry 600 ms after its last attempt. A turn that comes at
-// about that time must be offered like any other.
+// In a moving queue, a waiter checks its entry 600 ms after its last attempt. The test
+// releases the lock at each millisecond around that time. The turn must be offered like
+// any other, so all waiters acquire within ten round trips.
 func TestATurnIsOfferedJustBeforeAWaiterChecksItsEntry(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -139,7 +143,8 @@ func TestATurnIsOfferedJustBeforeAWaiterChecksItsEntry(t *testing.T) {
 }
 
 // A nearby client with two callers wins every race against a client with 5 ms of latency.
-// It must still learn that the distant client is waiting, and yield to it.
+// It must still learn that the distant client is waiting, and yield to it. The distant
+// client acquires before the first nearby caller has had more than three turns.
 func TestADistantClientIsNotStarved(t *testing.T) {
 	forContendedKinds(t, func(z *fixture.Env, kind contendedKind) {
 		for number := range 2 { // a writer or large request, then a reader or smaller one
@@ -161,7 +166,8 @@ func TestADistantClientIsNotStarved(t *testing.T) {
 }
 
 // A caller that acquires again immediately after each release never finds the lock busy.
-// It must learn of the distant waiter from its own release.
+// It must learn of the distant waiter from its own release, and yield after at most two
+// turns.
 func TestASingleLoopingCallerYieldsToADistantClient(t *testing.T) {
 	forContendedKinds(t, func(z *fixture.Env, kind contendedKind) {
 		turns, _ := startLoop(z, kind.open(z.DirectClient(), 0), 100*time.Millisecond)
@@ -210,6 +216,8 @@ func TestAWaiterDoesNotStarveBehindAMultiLockOfItsClient(t *testing.T) {
 	})
 }
 
+// The first of two queued waiters is canceled. Its entry is gone when its call returns,
+// and the second waiter acquires within 60 ms of the release.
 func TestACanceledWaiterLeavesTheQueueBeforeItReturns(t *testing.T) {
 	forContendedKinds(t, func(z *fixture.Env, kind contendedKind) {
 		h := z.MustAcquire(kind.open(z.DirectClient(), 0))
@@ -266,7 +274,8 @@ func TestEveryReleaseIsPublishedOnTheSharedChannel(t *testing.T) {
 }
 
 // Four clients have 500 waiters each. They send almost nothing while the lock is held,
-// and at most five scripts per acquisition afterwards.
+// and at most five scripts per acquisition afterwards. At least 200 of them acquire, and
+// no two holds overlap.
 func TestTheCostOfATurnDoesNotGrowWithTheNumberOfWaiters(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

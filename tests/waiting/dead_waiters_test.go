@@ -139,7 +139,8 @@ func TestThousandsOfDeadWaitersExpireTogether(t *testing.T) {
 }
 
 // Dead waiters have reserved the rest of a lock that stays partly held, and a writer has
-// also left its mark. A small request must not wait for either to expire.
+// also left its mark. A small request must not wait for either to expire, and acquires
+// within the delay of their failure mode.
 func TestADeadWaitersReservationEndsQuickly(t *testing.T) {
 	t.Parallel()
 	for _, mode := range failureModes {

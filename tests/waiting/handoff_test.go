@@ -17,6 +17,8 @@ import (
 
 // Within the handoff window, the next waiter of the client inherits the owner, and the
 // previous hold ends as after any Unlock. After the window, the lock goes through Redis.
+// The previous hold's context gives no re-entry, and a second Unlock of it does not
+// affect the new hold.
 func TestUnlockHandsOffToALocalWaiterWithoutACommand(t *testing.T) {
 	fixture.InBubble(t, func(v *fixture.Bubble) {
 		q, first := newLocalQueue(v)
@@ -294,7 +296,8 @@ func TestAWaiterThatIsCanceledDuringAHandoffDoesNotLeakTheLock(t *testing.T) {
 
 // An inner hold ends in the background, as a multi lock's member does, and the outer hold
 // is unlocked before that release is sent. After a handoff, the release would free the
-// lock under its new holder.
+// lock under its new holder. Another client must not be able to acquire while the next
+// waiter's hold is valid.
 func TestALockIsNotHandedOffWhileAnInnerReleaseIsPending(t *testing.T) {
 	fixture.InBubble(t, func(v *fixture.Bubble) {
 		tracer := &hookTracerProvider{}
@@ -337,8 +340,9 @@ func handOffDuringWakeUp(v *fixture.Bubble, beforeMessage func()) (q *localQueue
 	return q, a, q.next()
 }
 
-// The message may be that of the previous release. The next waiter must postpone its
-// attempt, because it could not accept a handoff while one is in flight.
+// A release message arrives during a handoff, and may be that of the previous release.
+// The next waiter must postpone its attempt, because it could not accept a handoff while
+// one is in flight. No command is sent, and that waiter gets the next handoff.
 func TestAMessageDuringAHandoffCausesNoAttemptWithinTheWindow(t *testing.T) {
 	fixture.InBubble(t, func(v *fixture.Bubble) {
 		q, a, b := handOffDuringWakeUp(v, func() {})
@@ -355,8 +359,9 @@ func TestAMessageDuringAHandoffCausesNoAttemptWithinTheWindow(t *testing.T) {
 	})
 }
 
-// The message may also be that of a forced unlock. Although the new holder has consumed
-// it, the next waiter must make an attempt when the handoff window ends.
+// The message of a forced unlock arrives during a handoff. Although the new holder has
+// consumed it, the next waiter must make an attempt when the handoff window ends, and
+// acquire. The Unlock of the hold that was handed off returns ErrLost.
 func TestAMessageDuringAHandoffCausesAnAttemptAfterTheWindow(t *testing.T) {
 	fixture.InBubble(t, func(v *fixture.Bubble) {
 		q, _, b := handOffDuringWakeUp(v, func() { v.Server.Del("orders") })

@@ -63,8 +63,9 @@ func TestALongWaitCostsOneRequestInFiveSeconds(t *testing.T) {
 	}
 }
 
-// The lock is only partly held, so the first waiter has a reservation. The waiter rests
-// all the same, and its reservation still keeps a small request out.
+// The lock is only partly held, so the first waiter reserves the remainder. That waiter
+// still sends only one request every 5 s, its reservation keeps a small request out, and
+// it acquires within 10 ms of the release.
 func TestALongWaitBehindAPartialHoldCostsOneRequestInFiveSeconds(t *testing.T) {
 	t.Parallel()
 	for _, kind := range sharedKinds {
@@ -136,6 +137,9 @@ func TestAnInheritedEntryMovesToItsCallersPlace(t *testing.T) {
 	})
 }
 
+// A waiter rests during a long hold: it checks the lock only every 5 s. Four clients wait
+// through holds of 25 s. Each acquires in order within 10 ms of the release, and no key
+// of the queue is left.
 func TestRestingWaitersAcquireInOrder(t *testing.T) {
 	forContendedKinds(t, func(z *fixture.Env, kind contendedKind) {
 		h := z.MustAcquire(kind.open(z.DirectClient(), 0))
@@ -157,7 +161,8 @@ func TestRestingWaitersAcquireInOrder(t *testing.T) {
 	})
 }
 
-// Waiters that have followed a moving queue rest again when the next hold is long.
+// Waiters check their entries more often while the queue moves. When the next hold is
+// long, the last of ten waiters returns to one request every 5 s.
 func TestWaitersRestAgainAfterTheLockHasChangedHands(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -203,6 +208,8 @@ func TestARestingWaiterNoticesWhatAFrozenHeadMisses(t *testing.T) {
 	})
 }
 
+// The advisory queue is deleted while two clients wait. Each restores its entry at its
+// next check, within 5 s, and they acquire in their original order.
 func TestARestingWaiterRestoresItsLostEntry(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -220,6 +227,8 @@ func TestARestingWaiterRestoresItsLostEntry(t *testing.T) {
 	})
 }
 
+// The server is flushed during a long wait. At its next check, within 5 s, the waiter
+// recreates the semaphore from its initial permits and acquires.
 func TestARestingWaiterRecreatesADeletedSemaphore(t *testing.T) {
 	fixture.ForEachSemaphore(t, 1, func(z *fixture.Semaphores) {
 		z.MustAcquireN(z.Other, 1, holdfast.WithLease(time.Hour))
@@ -262,8 +271,8 @@ func writeCount(z *fixture.Env) int {
 	return n
 }
 
-// A client waits for 200 locks with long holds. It batches their checks, and only every
-// third check of an entry writes to Redis.
+// A client waits for 200 locks with long holds, and checks each every 5 s. It batches at
+// least 50 checks in a request, and only every third check of an entry writes to Redis.
 func TestIdleStandbysShareRequestsAndRarelyWrite(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

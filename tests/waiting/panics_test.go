@@ -121,7 +121,8 @@ func TestAWaiterThatPanicsLeavesTheLocalQueue(t *testing.T) {
 
 // A call joins the queue late, because its context carries an owner that has unlocked.
 // Before its meter panics, the caller ahead of it leaves and another one joins. Leaving
-// twice would corrupt the queue for that caller.
+// twice would corrupt the queue for that caller. It must still acquire, and Close must
+// succeed.
 func TestAWaiterThatJoinsLateAndPanicsLeavesTheLocalQueueOnce(t *testing.T) {
 	fixture.InBubble(t, func(v *fixture.Bubble) {
 		meter := &hookMeterProvider{}
@@ -154,6 +155,7 @@ func TestAWaiterThatJoinsLateAndPanicsLeavesTheLocalQueueOnce(t *testing.T) {
 }
 
 // The tracer calls Unlock again when the hold's span ends, from inside the first Unlock.
+// Both calls return, and the first reports no error.
 func TestATracerCanUnlockAnEndingHoldWithoutDeadlock(t *testing.T) {
 	fixture.InBubble(t, func(v *fixture.Bubble) {
 		tracer := &hookTracerProvider{}

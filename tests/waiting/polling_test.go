@@ -58,7 +58,9 @@ func TestAPollingWaiterAttemptsOnlyWhenItsPolicySpecifies(t *testing.T) {
 	})
 }
 
-// Each of the three limits ends a polling call with ErrNotAcquired.
+// A polling call returns ErrNotAcquired exactly when its policy stops, after ten pauses
+// of 50 ms, or when its wait ends. At the context's deadline, the error also matches
+// DeadlineExceeded.
 func TestPollingStopsWithThePolicyTheWaitOrTheContext(t *testing.T) {
 	fixture.InBubble(t, func(v *fixture.Bubble) {
 		v.MustLock(v.NewLink(), holdfast.WithLease(time.Hour))
@@ -124,6 +126,9 @@ func TestPollingNeverSubscribes(t *testing.T) {
 	})
 }
 
+// A plain lock gets a fair lock's option, WithPolling(nil) or a nil option. Lock fails
+// with an error that names the option and the lock. It also fails if the function of
+// WithPolling returns no policy.
 func TestUnsupportedAndInvalidLockOptionsAreRejectedByName(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

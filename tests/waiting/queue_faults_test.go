@@ -65,7 +65,8 @@ func TestADamagedAdvisoryQueueKeepsExclusionAndProgress(t *testing.T) {
 }
 
 // The first send takes a permit, but its reply is lost. The duplicate yields to a waiter
-// that has arrived since, so the permit must be rolled back.
+// that has arrived since, so the permit must be rolled back. That waiter acquires both
+// permits within 500 ms, and none is leaked.
 func TestADuplicateThatYieldsToTheQueueRollsBackItsPermit(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

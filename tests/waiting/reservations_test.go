@@ -14,7 +14,8 @@ import (
 )
 
 // A waiting writer's reservation keeps new readers out for 5 s. When it pauses, all
-// waiting readers of a client acquire, with about one request each.
+// waiting readers of a client acquire, with about one request each. The writer acquires
+// after all readers have unlocked.
 func TestAllReadersOfAClientEnterWhenAReservationPauses(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -73,6 +74,7 @@ func TestAWriterIsNotStarvedByLongReads(t *testing.T) {
 
 // A holder depends on a small request, which is queued behind a large request that waits
 // for that holder. The reservation pauses after 5 s, which lets the small one acquire.
+// The large request acquires after the holder has unlocked.
 func TestAReservationDoesNotDeadlockADependentRequest(t *testing.T) {
 	t.Parallel()
 	for _, kind := range sharedKinds {
@@ -118,7 +120,8 @@ func TestNewClientsDoNotOvertakeALargeRequest(t *testing.T) {
 }
 
 // The semaphore has permits for more waiters than one operation offers a turn to. If new
-// callers had to queue behind them, a busy queue would never drain.
+// callers had to queue behind them, a busy queue would never drain. With 20 requests
+// queued for one of 100 free permits each, a new call acquires within 20 ms.
 func TestALongQueueDoesNotDelayRequestsThatFit(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -136,8 +139,9 @@ func TestALongQueueDoesNotDelayRequestsThatFit(t *testing.T) {
 	})
 }
 
-// A request for more permits than the semaphore has reserves none of them. It acquires
-// once enough permits have been added.
+// A request for more permits than the semaphore has reserves none of them, so smaller
+// requests of the same or another client acquire within 20 ms. It acquires once enough
+// permits have been added.
 func TestAnOversizedRequestDoesNotBlockOtherCallers(t *testing.T) {
 	t.Parallel()
 	type semaphore interface {

@@ -25,6 +25,8 @@ func (p *threeAttempts) NextBackOff() time.Duration {
 	return time.Millisecond
 }
 
+// Two polling calls on a held lock each get a new policy. Each call uses up its own
+// policy, and then returns ErrNotAcquired.
 func TestPolicyOfCreatesACustomPolicyForEachCall(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -47,8 +47,9 @@ func TestAReleaseBeforeTheSubscriptionIsNotMissed(t *testing.T) {
 	})
 }
 
-// The pub/sub connections are stopped ticker 300 ms, and each release follows a kill. The
-// confirmation after the reconnection wakes the waiter long before the fallback poll.
+// The pub/sub connections are killed every 300 ms, and each release follows a kill. The
+// confirmation after the reconnection wakes the waiter within 2 s, long before the
+// fallback poll.
 func TestWaitersAcquireAlthoughPubSubConnectionsKeepDropping(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

@@ -16,7 +16,8 @@ import (
 )
 
 // The key, owner field, hold count, TTL, channel and payload are exactly Redisson's, for
-// names with and without a hash tag.
+// names with and without a hash tag. The test follows an acquire, a re-entry with a
+// longer lease and both releases, after which no key is left.
 func TestAPlainLockUsesRedissonsKeyFieldsAndMessage(t *testing.T) {
 	for name, channel := range map[string]string{
 		"order:7":  "redisson_lock__channel:{order:7}",

@@ -50,8 +50,8 @@ func TestBusyLocksRarelyCauseBusyKeyErrors(t *testing.T) {
 	}
 }
 
-// A client that has found a lock busy uses RESTORE again after a long enough streak of
-// free locks.
+// A client acquires free locks with RESTORE, and switches to a script when it finds one
+// busy. It uses RESTORE again within a streak of 1200 free locks.
 func TestRestoreResumesAfterContention(t *testing.T) {
 	t.Parallel()
 	redistest.NeedRedis(t, 7, 0, "older servers never get RESTORE")
@@ -73,6 +73,8 @@ func TestRestoreResumesAfterContention(t *testing.T) {
 	})
 }
 
+// With WithoutRestore, a client sends no RESTORE even during a streak of free locks,
+// which would otherwise make it use that command.
 func TestAClientWithoutRestoreNeverSendsRESTORE(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
