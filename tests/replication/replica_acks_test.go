@@ -240,7 +240,8 @@ func TestWaitFitsIntoTheReadTimeout(t *testing.T) {
 }
 
 // Extend finds a longer TTL from an earlier, unacknowledged write, and so changes
-// nothing. WAIT covers only its own connection's writes, but Extend must still fail.
+// nothing. WAIT covers only its own connection's writes, but Extend must still keep
+// retrying until its deadline.
 func TestAnExtendThatWritesNothingStillWaitsForReplicas(t *testing.T) {
 	t.Parallel()
 	z := fixture.NewReplicated(t)
@@ -250,7 +251,7 @@ func TestAnExtendThatWritesNothingStillWaitsForReplicas(t *testing.T) {
 	z.Exec("PEXPIRE", "orders", time.Hour.Milliseconds()) // an unacknowledged Extend
 	ctx, cancel := context.WithTimeout(z.Ctx(), 1500*time.Millisecond)
 	defer cancel()
-	z.WantError("Extend", h.Extend(ctx, time.Minute), holdfast.ErrUnavailable)
+	z.WantError("Extend", h.Extend(ctx, time.Minute), context.DeadlineExceeded)
 }
 
 // Only the lock's node knows whether its replica has acknowledged. While that replica is
