@@ -21,7 +21,17 @@ mutate "a semaphore release publishes nothing" 'TestSharedConformance/^redis$/wa
 mutate "a permit release publishes nothing" 'TestSharedConformance/^redis$/wakes' \
 	semaphore/permits_release.lua "or ARGV[2], ARGV[3]" "or ARGV[2], 'elsewhere'"
 mutate "creating a semaphore publishes nothing" TestCreatingASemaphoreWakesItsWaiters \
+	semaphore/acquire.lua "or ARGV[5], ARGV[6]" "or ARGV[5], 'elsewhere'"
+mutate "creating a permit semaphore publishes nothing" TestCreatingASemaphoreWakesItsWaiters \
+	semaphore/permits_acquire.lua "or ARGV[5], ARGV[6]" "or ARGV[5], 'elsewhere'"
+mutate "TrySetPermits publishes nothing" TestAcquireWaitsUntilThePermitsAreSet \
 	semaphore/set.lua "or ARGV[3], ARGV[4]" "or ARGV[3], 'elsewhere'"
+mutate "resizing a permit semaphore publishes nothing" TestScriptsPublishOnlyAPositiveNumberOfFreePermits \
+	semaphore/size.lua "or ARGV[2], ARGV[3]" "or ARGV[2], 'elsewhere'"
+mutate "GiveAway publishes nothing" TestOnlyFreeingOrTransferringTheLockPublishes \
+	rlock/pass_on.lua "or ARGV[5], channel" "or ARGV[5], 'elsewhere'"
+mutate "a fair attempt that drops a dead head publishes nothing" TestAPlainClientOfASingleNodeClusterUsesBothPublishModes \
+	fairlock/acquire.lua "or ARGV[2], ARGV[3] .. entry" "or ARGV[2], 'elsewhere'"
 mutate "the last count-down publishes nothing" 'TestSharedConformance/^redis$/wakes.*latch' \
 	latch/count_down.lua "or ARGV[1], ARGV[2]" "or ARGV[1], 'elsewhere'"
 mutate "deleting a latch publishes nothing" TestWaitReturnsIfTheLatchIsDeleted \
