@@ -25,8 +25,8 @@ func TestErrNotAcquiredReportsTheHoldersRemainingLease(t *testing.T) {
 				_, err := l.Lock(ctx)
 				return err
 			},
-			"one attempt": func(l holdfast.Lock) error { return lockError(z, l, holdfast.WithWait(0)) },
-			"limited wait":    func(l holdfast.Lock) error { return lockError(z, l, holdfast.WithWait(fixture.Slack)) },
+			"one attempt":  func(l holdfast.Lock) error { return lockError(z, l, holdfast.WithWait(0)) },
+			"limited wait": func(l holdfast.Lock) error { return lockError(z, l, holdfast.WithWait(fixture.Slack)) },
 			"multi lock": func(l holdfast.Lock) error {
 				return lockError(z, z.Client.MultiLock(z.Client.RLock("stock"), l), holdfast.WithWait(0))
 			},
