@@ -145,6 +145,9 @@ func TestAPartitionedMasterKeepsHoldsUnlessItRequiresAReplica(t *testing.T) {
 	}{{"min-replicas-to-write 1", 1}, {"min-replicas-to-write 0", 0}} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
+			if row.minReplicas > 0 {
+				redistest.NeedRedis(t, 7, 0, "scripts ignore min-replicas-to-write")
+			}
 			z := newMovingEndpoint(t)
 			z.Exec("CONFIG", "SET", "min-replicas-max-lag", int(maxLag.Seconds()))
 			z.Exec("CONFIG", "SET", "min-replicas-to-write", row.minReplicas)

@@ -51,6 +51,9 @@ func TestLockRetriesTemporaryRefusalsUntilTheServerRecovers(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
+			if row.reply == "NOREPLICAS" {
+				redistest.NeedRedis(t, 7, 0, "scripts ignore min-replicas-to-write")
+			}
 			z := fixture.NewOn(t, redistest.Start(t, row.args...))
 			r := fixture.NewRecorder()
 			useDefaultReadTimeout(z, r.Options()...)
@@ -220,6 +223,7 @@ func TestAFailedSaveEndsAcquiresAndWaitsWithMisconf(t *testing.T) {
 // reported as lost within the lease.
 func TestRefusedRenewalsEndAHoldOnlyAfterItsTrustWindow(t *testing.T) {
 	t.Parallel()
+	redistest.NeedRedis(t, 7, 0, "scripts ignore min-replicas-to-write")
 	for _, refused := range []time.Duration{time.Second, 5 * time.Second} {
 		redistest.RunVirtual(t, fmt.Sprint("for ", refused), func(t *testing.T) {
 			const lease = 2 * time.Second
