@@ -228,7 +228,7 @@ func TestWaitFitsIntoTheReadTimeout(t *testing.T) {
 	var timeout atomic.Value
 	rdb := z.Server.Client(t, func(o *redis.Options) { o.ReadTimeout = 900 * time.Millisecond })
 	rdb.AddHook(fixture.CommandHook(func(_ context.Context, cmd redis.Cmder) error {
-		if cmd.Name() == "wait" && cmd.NoRetry() {
+		if cmd.Name() == "wait" && cmd.NoRetry() && cmd.Args()[1] != 0 { // not the preflight
 			timeout.Store(fmt.Sprint(cmd.Args()[2]))
 		}
 		return nil
