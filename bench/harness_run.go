@@ -26,6 +26,8 @@ type settings struct {
 
 	RecoveryDelay time.Duration // in the replica workloads, where it is also the lease
 
+	OutsiderWarmUp, OutsiderWindow time.Duration
+
 	Shrink        int           // divides the number of names, calls and permits in standby and admission
 	StandbySettle time.Duration // from the last election to the window
 	StandbyWindow time.Duration
@@ -44,6 +46,9 @@ func fullSettings(rounds int, window time.Duration) settings {
 		WaiterRampUp: 3 * time.Second,
 
 		RecoveryDelay: lease,
+
+		OutsiderWarmUp: 2500 * time.Millisecond,
+		OutsiderWindow: 4 * time.Second,
 
 		Shrink:        1,
 		StandbySettle: 12 * time.Second,
@@ -64,6 +69,9 @@ func quickSettings() settings {
 		WaiterRampUp: 300 * time.Millisecond,
 
 		RecoveryDelay: 3 * time.Second,
+
+		OutsiderWarmUp: 25 * time.Millisecond,
+		OutsiderWindow: 100 * time.Millisecond,
 
 		Shrink:        100,
 		StandbySettle: 100 * time.Millisecond,
@@ -98,6 +106,8 @@ type workload struct {
 	rounds func(settings) int
 	fits   func(peer) bool
 	run    func(ctx context.Context, b *bench, p peer) ([]reading, error)
+
+	withSubject bool // holdfast runs alongside the peer, so any failure counts as its own
 }
 
 func everyRound(s settings) int { return s.Rounds }
@@ -122,7 +132,7 @@ var workloads = append([]workload{
 	hotFair, multiPairs(1), multiPairs(16), quorumPairs(1), quorumPairs(16), quorumPairs(128),
 	manyReaders, replicaPairs(1), replicaPairs(128), standby(1_000), standby(10_000),
 	admission("burst", 2_000), admission("middleware", 200), restorePairs(1), restorePairs(128),
-}, slices.Concat(synchronizerPairs(), latencies(), contentions(), doCalls())...)
+}, slices.Concat(synchronizerPairs(), latencies(), contentions(), outsiderWorkloads(), doCalls())...)
 
 // A bench is the state of one run. The JVM and the additional servers start on first use.
 type bench struct {
@@ -158,6 +168,7 @@ func (b *bench) measure(ctx context.Context, chosen []workload, peers []peer) (*
 				readings, err := b.once(ctx, w, p)
 				if err != nil {
 					r.problem(p, fmt.Sprintf("%s, %s, round %d: %v", p.name, w.name, round+1, err))
+					r.failed = r.failed || w.withSubject
 				}
 				r.add(round, p, readings)
 			}

@@ -24,8 +24,8 @@
 //   - rueidislock uses WithContext, KeyMajority 1 and NoLoopTracking, as its README
 //     recommends for one server. Its client sends everything over one connection.
 //   - Redisson 4.8.0 runs in a separate JVM with its defaults and one thread per caller.
-//     It takes part only in workloads that count pairs, in contend, in do and in
-//     admission.
+//     It takes part only in workloads that count pairs, in contend, in outsider, in do
+//     and in admission.
 //   - "the wire" is a baseline without a library. It sends two "return 1" scripts per
 //     pair over one plain TCP connection that all callers share. It never counts as the
 //     best peer.
@@ -143,19 +143,46 @@
 //   - The acquisitions of the unluckiest caller, as a fraction of an even share.
 //   - Requests per acquisition, including the release: the scripts, RESTOREs, subscribes,
 //     unsubscribes and (for redsync) SETs in the server's statistics.
+//   - Redis's CPU time per acquisition, user and system.
+//   - The mean length of a critical section. A sleep of 1 ms takes longer than that, by
+//     an amount that depends on the machine's load.
+//   - For an exclusive lock with one name, the median gap from a holder's call of Unlock
+//     to the next return from Lock. The next holder may be the same caller, and with a
+//     polling library it usually is.
 //
 // The variants are:
 //
 //   - contend/lock: 16, 64 or 256 clients in one process, one caller each, one name.
 //   - contend/fair, fenced, write, mixed, semaphore and permits: the same for holdfast's
-//     other types, without peers. In mixed, every fourth caller always writes and the
-//     others always read. The semaphores have three permits, and a caller takes one.
+//     other types. In mixed, every fourth caller always writes and the others always
+//     read. The semaphores have three permits, and a caller takes one. Only they have a
+//     peer: redislock with three names, which a caller tries in order every 20 ms.
 //   - contend/shared: four clients with eight callers each.
 //   - contend/processes: each client in its own process. Redisson does not take part.
 //   - contend/far: through the relay of the far workload.
 //   - contend/zipf: eight clients with eight callers each. Every turn draws one of 1,000
 //     names from a Zipf distribution with exponent 1.1, so the most popular name gets
 //     18% of the turns.
+//
+// # Callers outside the queue
+//
+// In the outsider workloads, 16 holdfast clients contend as in contend/lock/16. One more
+// caller, the outsider, competes with them from another process. It takes the same turns,
+// without a pause between them:
+//
+//   - outsider/lock is the control, an ordinary client that joins the advisory queue.
+//   - outsider/polling uses WithPolling with an interval of 20 ms.
+//   - outsider/multi uses a multi lock of the contended lock and an uncontended one.
+//   - outsider/redisson is Redisson's RLock.
+//   - outsider/baseline is holdfast at the commit that -baseline names. 03cc1ee ignores
+//     the queue, and 6953d00 joins it.
+//
+// The window starts after 2.5 s and lasts 4 s, regardless of -seconds. The results are in
+// the column of the outsider's library, which -peers must select. They are the throughput
+// of all 17 callers, and the outsider's turns in even shares (a 17th of all turns). An
+// outsider often reacquires the lock that it has just released, so a second figure counts
+// only its turns that follow another caller's. Exclusion is checked across all callers,
+// and any failure counts as holdfast's.
 //
 // # The README's call
 //

@@ -53,6 +53,11 @@ func TestAQuickRunFillsTheTable(t *testing.T) {
 		c := oneName(typ, 16)
 		wanted = append(wanted, c.throughput(), c.tailWait(), c.leastShare())
 	}
+	for _, o := range outsiders {
+		if o.fits(holdfastPeer) {
+			wanted = append(wanted, o.readings(nil, span{})[0].figure)
+		}
+	}
 	wanted = append(wanted, standbyFigure(10, "AOF growth", "bytes/s"), standbyFigure(100, "free lock, p99", "ms"))
 	for _, permits := range []int{20, 2} {
 		for _, r := range admissionReadings(worker.Burst{Calls: 10, Permits: permits}, worker.BurstResult{}) {

@@ -2,6 +2,8 @@ package main
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"time"
 
 	"github.com/bsm/redislock"
@@ -17,8 +19,10 @@ var redislockPeer = peer{
 	requests: []string{"evalsha"},
 	open:     redislockPolling(100 * time.Millisecond),
 
-	openTuned: redislockPolling(20 * time.Millisecond),
+	openTuned: redislockPolling(contendedPoll),
 }
+
+const contendedPoll = 20 * time.Millisecond
 
 type redislockLocker struct {
 	redis  redis.UniversalClient
@@ -67,3 +71,27 @@ func (m *redislockMutex) Renew(ctx context.Context) error {
 }
 
 func (m *redislockMutex) Held() bool { return m.lock != nil && time.Now().Before(m.until) }
+
+// A redislockPermit is one permit of a semaphore that consists of one lock per permit.
+type redislockPermit struct {
+	redislockMutex
+	permits int
+}
+
+// Lock tries each of the locks in order, once per polling interval.
+func (m *redislockPermit) Lock(ctx context.Context) (err error) {
+	for {
+		for i := range m.permits {
+			m.until = time.Now().Add(m.locker.lease)
+			m.lock, err = m.locker.client.Obtain(ctx, fmt.Sprint(m.name, ":", i), m.locker.lease, nil)
+			if !errors.Is(err, redislock.ErrNotObtained) {
+				return err
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(m.locker.poll):
+		}
+	}
+}

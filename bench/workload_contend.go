@@ -69,12 +69,26 @@ func (c contention) requests() figure {
 	return figure{Name: c.title + ": requests per acquisition", Unit: "requests", Better: lower}
 }
 
+func (c contention) redisCPU() figure {
+	return figure{Name: c.title + ": Redis CPU per acquisition", Unit: "us", Better: lower}
+}
+
+func (c contention) section() figure {
+	return figure{Name: c.title + ": mean critical section", Unit: "us"}
+}
+
+func (c contention) gap() figure {
+	return figure{Name: c.title + ": median gap between holders", Unit: "us", Better: lower}
+}
+
 func (c contention) workload() workload {
 	return workload{name: c.name, rounds: everyRound, fits: c.fits, run: c.run}
 }
 
 func (c contention) fits(p peer) bool {
 	switch {
+	case c.typ.capacity == contendedPermits:
+		return isSubject(p) || p.name == redislockPeer.name
 	case c.typ.name != plainLock.name:
 		return isSubject(p)
 	case c.processes:
@@ -113,7 +127,8 @@ func (c contention) run(ctx context.Context, b *bench, p peer) ([]reading, error
 	if err != nil {
 		return nil, err
 	}
-	measured, requests, err := observe(callers, b.redis.addr, c.window(b.settings), slices.Concat(p.requests, waitingRequests))
+	window := c.window(b.settings)
+	measured, before, after, err := observe(callers, b.redis.addr, window/4, window)
 	turns, failures := callers.stop()
 	if err != nil {
 		return nil, errors.Join(err, failures)
@@ -123,28 +138,35 @@ func (c contention) run(ctx context.Context, b *bench, p peer) ([]reading, error
 	}
 	o := summarize(turns, c.clients*c.callersEach, measured)
 	readings := []reading{{c.throughput(), o.perSecond}, {c.tailWait(), o.tailWait}, {c.leastShare(), o.leastShare}}
-	if o.acquisitions > 0 {
-		readings = append(readings, reading{c.requests(), requests / float64(o.acquisitions)})
+	if n := float64(o.acquisitions); n > 0 {
+		requests := slices.Concat(p.requests, waitingRequests)
+		readings = append(readings,
+			reading{c.requests(), (after.calls(requests...) - before.calls(requests...)) / n},
+			reading{c.redisCPU(), 1e6 * (after.cpu - before.cpu) / n},
+			reading{c.section(), meanSection(turns, measured)})
+	}
+	if c.typ.capacity == 1 && c.names == 1 && o.acquisitions > 1 {
+		readings = append(readings, reading{c.gap(), medianGap(turns, measured)})
 	}
 	return readings, failures
 }
 
 // observe starts the callers, lets them warm up and measures one window. It returns that
-// span, and how often Redis ran the commands in it.
-func observe(callers fleet, addr string, window time.Duration, commands []string) (measured span, calls float64, err error) {
+// span, and Redis's counters at its start and its end.
+func observe(callers fleet, addr string, warmUp, window time.Duration) (measured span, before, after redisCounters, err error) {
 	server, err := openStats(addr)
 	if err != nil {
-		return span{}, 0, err
+		return measured, before, after, err
 	}
 	defer server.close()
 	if err := callers.start(); err != nil {
-		return span{}, 0, err
+		return measured, before, after, err
 	}
-	time.Sleep(window / 4)
+	time.Sleep(warmUp)
 	before, first := server.read()
 	measured.from = time.Now().UnixNano()
 	time.Sleep(window)
 	after, second := server.read()
 	measured.to = time.Now().UnixNano()
-	return measured, after.calls(commands...) - before.calls(commands...), errors.Join(first, second)
+	return measured, before, after, errors.Join(first, second)
 }

@@ -5,17 +5,12 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/holdfast-go/holdfast/bench/internal/worker"
 )
 
-// A Turn is one acquisition and its critical section. The times are Unix nanoseconds by
-// the machine's clock, so that turns of several processes are comparable.
-type Turn struct {
-	Caller    int
-	Name      int   // the number of the lock's name
-	Requested int64 // before the call that acquires
-	Acquired  int64 // after that call; 0 if the caller was still waiting at the end
-	Released  int64 // before the call that releases
-}
+// A Turn is one acquisition and its critical section.
+type Turn = worker.Turn
 
 // A span is the measured time, in Unix nanoseconds.
 type span struct{ from, to int64 }
@@ -55,6 +50,34 @@ func summarize(turns []Turn, callers int, measured span) outcome {
 	o.perSecond = float64(o.acquisitions) / time.Duration(measured.to-measured.from).Seconds()
 	o.leastShare = float64(slices.Min(each)*callers) / float64(max(1, o.acquisitions))
 	return o
+}
+
+// acquiredIn returns the turns that began in the span, in that order.
+func acquiredIn(turns []Turn, measured span) []Turn {
+	turns = slices.DeleteFunc(slices.Clone(turns), func(t Turn) bool { return !measured.contains(t.Acquired) })
+	slices.SortFunc(turns, func(a, b Turn) int { return cmp.Compare(a.Acquired, b.Acquired) })
+	return turns
+}
+
+// meanSection returns the mean length of the span's critical sections, in microseconds.
+func meanSection(turns []Turn, measured span) float64 {
+	turns = acquiredIn(turns, measured)
+	var total int64
+	for _, t := range turns {
+		total += t.Released - t.Acquired
+	}
+	return float64(total) / 1e3 / float64(len(turns))
+}
+
+// medianGap returns the median time from a release of one exclusive lock to its next
+// acquisition, in microseconds. The span must have at least two turns.
+func medianGap(turns []Turn, measured span) float64 {
+	turns = acquiredIn(turns, measured)
+	var gaps []float64
+	for i, next := range turns[1:] {
+		gaps = append(gaps, float64(next.Acquired-turns[i].Released)/1e3)
+	}
+	return median(gaps)
 }
 
 // checkExclusion fails if overlapping turns ever used more of one lock than its type

@@ -34,6 +34,37 @@ func TestTheLeastShareIsAFractionOfAnEvenOne(t *testing.T) {
 	}
 }
 
+// The turns arrive grouped by caller. Within the span, the sections last 1, 1, 1 and 5
+// ms, and the gaps between them 1, 2 and 9 ms.
+func TestSectionsAndGapsAreThoseOfTheSpanInTimeOrder(t *testing.T) {
+	turns := []Turn{
+		{Caller: 0, Acquired: 1 * ms, Released: 9 * ms}, // during the warm-up
+		{Caller: 0, Acquired: 20 * ms, Released: 21 * ms},
+		{Caller: 0, Acquired: 25 * ms, Released: 26 * ms},
+		{Caller: 0, Requested: 27 * ms}, // still waiting
+		{Caller: 1, Acquired: 22 * ms, Released: 23 * ms},
+		{Caller: 1, Acquired: 35 * ms, Released: 40 * ms},
+	}
+	measured := span{10 * ms, 50 * ms}
+	if section, gap := meanSection(turns, measured), medianGap(turns, measured); section != 2000 || gap != 2000 {
+		t.Errorf("got a section of %v us and a gap of %v us, want 2000 for both", section, gap)
+	}
+}
+
+// Of 34 turns, an even share is two. The outsider has four, in a single run.
+func TestAnOutsidersConsecutiveTurnsCountOnceInItsSecondFigure(t *testing.T) {
+	turns := make([]Turn, 2*(insiders+1))
+	for i := range turns {
+		turns[i].Acquired = int64(i + 1)
+		if 10 <= i && i < 14 {
+			turns[i].Caller = insiders
+		}
+	}
+	if got := (outsider{}).readings(turns, span{1, 100}); got[0].value != 2 || got[1].value != 0.5 {
+		t.Errorf("got %v, want 2 and 0.5 even shares", got[:2])
+	}
+}
+
 // checkExclusion accepts overlapping turns only if the lock type admits them together.
 func TestOverlappingTurnsBeyondALocksCapacityAreAnError(t *testing.T) {
 	together := func(callers ...int) (turns []Turn) {

@@ -61,6 +61,9 @@ func (t lockType) mutex(l locker, name string, caller int) mutex {
 	if t.newMutex == nil {
 		return l.Named(name)
 	}
+	if l, ok := l.(*redislockLocker); ok {
+		return &redislockPermit{redislockMutex{locker: l, name: name}, t.capacity}
+	}
 	return t.newMutex(l.(*holdfastLocker).client, name, caller)
 }
 

@@ -1,6 +1,6 @@
-// Package worker is the part of the standby and admission workloads that runs in child
-// processes. It is compiled against both this tree and the baseline commit, so it may
-// use only the holdfast API that existed at 03cc1ee.
+// Package worker is the part of the standby, admission and outsider workloads that runs
+// in child processes. It is compiled against both this tree and the baseline commit, so
+// it may use only the holdfast API that existed at 03cc1ee.
 package worker
 
 import (
@@ -23,8 +23,9 @@ type Worker struct {
 
 	client *holdfast.Client
 
-	mu     sync.Mutex
-	status Status
+	mu           sync.Mutex
+	status       Status
+	stopOutsider func() ([]Turn, error)
 }
 
 // A Library is a lock library as the standby workload uses it.
