@@ -28,6 +28,9 @@
 #   sides      519,086   30*   c6003da  two readers and two writers
 #   turns        1,651   24**  6e5c221  the same without delays; no writer may starve
 #   seats      167,913   10    e507965  two permits; two owners want one, a third both
+#   grants      88,739    5**  3bdd7b7  direct handoff between two owners, and a client
+#                                       that ignores grants
+#   chain      723,666   70**  3bdd7b7  the same with three owners and shorter leases
 #   both       102,102   80**  0360a41  three nodes, one acknowledgement and the delay
 #   delay       48,760   58**  0360a41  three nodes, the delay alone
 #   acks           430    6**  0360a41  three nodes, two acknowledgements alone
