@@ -149,6 +149,7 @@ type topic struct {
 	session       *session // where it is requested or confirmed; nil if unassigned
 	confirmed     bool
 	lastEvent     uint64 // Manager.events at the latest wake-up of this topic
+	lastMessage   string
 	// unbatched makes the topic use a separate command, because a command that included
 	// it was refused.
 	unbatched    bool
@@ -298,6 +299,14 @@ func (s *Subscription) Payload() string {
 	return s.payload
 }
 
+// LastMessage returns the latest message on the channel, or "" if there has been none. It
+// may have arrived before the Subscription was created.
+func (s *Subscription) LastMessage() string {
+	s.manager.mu.Lock()
+	defer s.manager.mu.Unlock()
+	return s.topic.lastMessage
+}
+
 // signal wakes the Subscription. Manager.mu must be held.
 func (s *Subscription) signal(payload string) {
 	if s.unread && payload != s.payload {
@@ -368,6 +377,18 @@ func (s *Subscription) close(linger bool) {
 		if m.idle.Len() == 1 {
 			m.wakeRouter() // the router must set its timer for this topic
 		}
+	}
+}
+
+// DropIdle unsubscribes from a channel that has no Subscription, without waiting for
+// [Config.Linger] to pass.
+func (m *Manager) DropIdle(channel string) {
+	m.mu.Lock()
+	defer m.unlock()
+	if t := m.topics[channel]; t != nil && t.idle != nil {
+		t.idleSince = time.Time{}
+		m.idle.MoveToFront(t.idle)
+		m.wakeRouter()
 	}
 }
 

@@ -71,6 +71,8 @@ const (
 	EventHandOver  = "hand-over" // a caller of the same client handed off the lock
 	EventGiveWay   = "give-way"  // a reader yields to a waiting writer
 	EventRetry     = "retry"     // another attempt follows a failure or a lost reply
+
+	EventDirectHandoff = "direct-handoff" // another client's release granted the lock
 )
 
 // An Outcome is the result of an acquisition.

@@ -13,14 +13,17 @@ var (
 	queueSource string
 	//go:embed guard.lua
 	guardSource string
+	//go:embed handoff.lua
+	handoffSource string
 
-	queue = script.New("advisory.queue", queueSource)
-	guard = script.New("advisory.guard", guardSource)
+	queue   = script.New("advisory.queue", queueSource)
+	guard   = script.New("advisory.guard", guardSource)
+	handoff = script.New("advisory.handoff", handoffSource)
 )
 
 // Scripts returns the Lua scripts of the queue. They call the script that they wrap, so
 // they run only as part of a [script.Program].
-func Scripts() []*script.Script { return []*script.Script{queue, guard} }
+func Scripts() []*script.Script { return []*script.Script{queue, guard, handoff} }
 
 // MessageNext tells a waiter that it has become the head, but cannot acquire yet.
 const MessageNext = "next"

@@ -12,8 +12,7 @@
 -- ARGV[8]  1: move an existing entry to the place that this wait gives it
 -- ARGV[9]  a waiter behind the head may rest if this is -1 or the head's arrival
 -- ARGV[10] name of the inner script, whose arguments follow; empty if there is none
--- Reply    release: the inner reply
---          leave:   {1, 0}
+-- Reply    release, leave: the inner reply, or {1, 0} if there is no inner script
 --          check:   {0, ms left of a lock's lease}, followed by the status
 --          acquire: the inner reply, or {0, 0, flag} if it is another waiter's turn,
 --                   followed by the status
@@ -31,13 +30,15 @@ local order = lock .. (string.find(lock, '{', 1, true) and '' or ':{' .. lock ..
 local expiries = order .. '_timeout'
 
 local exclusive = 4294967296 -- the demand of a writer or a plain lock's waiter
-local maxOffers = 16 -- waiters that may be offered a turn at the same time
-local maxScan = 500 -- entries that one step of a call visits
+-- Redis is slow to format numbers, so commands get the constants as strings.
+local maxOffers, maxOffersText = 16, '16' -- waiters that may have an offer at one time
+local maxScan, maxScanText = 500, '500' -- entries that one step of a call visits
 -- Durations in ms. ops.go has the intervals at which waiters check their entries.
 local offerLease, graceLease = 400, 100 -- to respond to an offer; if it had no receiver
 -- A waiter with less than offerLease left may get no offer, so its check is due by then.
 local shortLease = 600 + 20 + offerLease
-local restLease, renewBelow = 21000, 7000 -- every third check of a resting entry writes
+local restLease, restLeaseText = 21000, '21000'
+local renewBelow = 7000 -- every third check of a resting entry writes
 local lateBelow = 350 -- left of the lease of a waiter that should have responded by now
 local markLease, headDelay, firstReservation = 6000, 50, 5000
 
@@ -49,7 +50,7 @@ if action == 'check' and ARGV[9] == '-1' then
   local now, heldFor = time[1] * 1000 + math.floor(time[2] / 1000), 0
   if counted then
     local full = (tonumber(redis.call('GET', lock) or 1) or 1) <= 0
-    heldFor = full and (redis.call('ZRANGE', KEYS[2], 0, 0, 'WITHSCORES')[2] or now) - now or 0
+    heldFor = full and (redis.call('ZRANGE', KEYS[2], '0', '0', 'WITHSCORES')[2] or now) - now or 0
   elseif ARGV[5] == '' or redis.call('HGET', lock, 'mode') ~= 'read' then
     heldFor = redis.call('PTTL', lock)
   end
@@ -89,14 +90,15 @@ local function readCapacity()
     free, lockTTL = tonumber(stored or 0) or 0, stored and -1 or -2
   else
     lockTTL = redis.call('PTTL', lock)
-    free = lockTTL == -2 and exclusive or redis.call('HGET', lock, 'mode') == 'read' and exclusive - 1 or 0
+    free = lockTTL == -2 and exclusive or ARGV[5] ~= '' and redis.call('HGET', lock, 'mode') == 'read' and exclusive - 1 or 0
   end
 end
 
 -- Returns the i-th entry, for i = 1, 2, 3 and so on. Few calls need more than the first.
 local function waiterAt(i)
-  if not front or i > #front and #front == maxOffers then
-    front = redis.call('ZRANGE', order, 0, (front and maxScan or maxOffers) - 1)
+  if not front then front = redis.call('ZRANGE', order, '0', '1') end
+  if i > #front and (#front == 2 or #front == maxOffers) then
+    front = redis.call('ZRANGE', order, '0', (i <= maxOffers and maxOffers or maxScan) - 1)
   end
   return front[i]
 end
@@ -111,7 +113,7 @@ local function open()
   local time = redis.call('TIME')
   nowMicros = time[1] * 1000000 + time[2]
   now = math.floor(nowMicros / 1000)
-  local expired = redis.call('ZRANGEBYSCORE', expiries, '-inf', text(now), 'LIMIT', '0', maxScan)
+  local expired = redis.call('ZRANGEBYSCORE', expiries, '-inf', text(now), 'LIMIT', '0', maxScanText)
   if #expired == 0 then return end
   remove(unpack(expired))
   for _, waiter in ipairs(expired) do
@@ -131,7 +133,7 @@ end
 -- Shortens a waiter's lease. Returns false if it was already as short.
 local function shorten(waiter, lease)
   if redis.call('ZADD', expiries, 'LT', 'CH', text(now + lease), waiter) == 0 then return false end
-  redis.call('PEXPIRE', expiries, restLease)
+  redis.call('PEXPIRE', expiries, restLeaseText)
   return true
 end
 
@@ -157,7 +159,7 @@ local function advance()
   local late = false
   if waits then
     -- A waiter that is late is probably dead, and no other call may come to remove it.
-    local soonest = redis.call('ZRANGE', expiries, 0, 1, 'WITHSCORES')
+    local soonest = redis.call('ZRANGE', expiries, '0', '1', 'WITHSCORES')
     local left = (soonest[soonest[1] == entry and 4 or 2] or now + restLease) - now
     late = left < lateBelow
     if late then dueIn(left <= 0 and 0 or math.max(left, headDelay)) end
@@ -170,14 +172,14 @@ local function advance()
     i = i + 1
   end
   -- The roll call: all resting waiters get the same deadline, so the dead expire together.
-  local resting = redis.call('ZRANGEBYSCORE', expiries, text(now + shortLease + 100), '+inf', 'LIMIT', '0', maxScan)
+  local resting = redis.call('ZRANGEBYSCORE', expiries, text(now + shortLease + 100), '+inf', 'LIMIT', '0', maxScanText)
   for _, waiter in ipairs(resting) do offer(waiter, false) end
   if #resting == maxScan then dueIn(0) end -- the caller's next attempt continues it
   return true
 end
 
 if not waits then
-  local reply = action == 'leave' and {1, 0} or inner()
+  local reply = ARGV[10] == '' and {1, 0} or inner()
   -- After an error here, the waiters find the lock free when they check their entries.
   pcall(function()
     if not exists() then return end
@@ -195,7 +197,8 @@ end
 -- quarter of its length, and the next one is twice as long.
 local function room(arrival)
   -- Later entries are ignored, or a long queue of requests that fit would never drain.
-  local ahead = redis.call('ZRANGEBYSCORE', order, '-inf', arrival, 'LIMIT', '0', maxOffers)
+  local enough = not counted and demand(entry) == exclusive and '1' or maxOffersText
+  local ahead = redis.call('ZRANGEBYSCORE', order, '-inf', arrival, 'LIMIT', '0', enough)
   local left = free
   for _, waiter in ipairs(ahead) do
     if waiter == entry then break end
@@ -233,7 +236,7 @@ local function watchLease(delay)
   if counted and lockTTL == -2 then -- only an attempt can create the semaphore
     dueIn(action == 'check' and 0 or 5000)
   elseif counted then
-    local expiry = redis.call('ZRANGE', KEYS[2], 0, 0, 'WITHSCORES')[2]
+    local expiry = redis.call('ZRANGE', KEYS[2], '0', '0', 'WITHSCORES')[2]
     if expiry then dueIn(expiry - now + delay) end
   elseif lockTTL >= 0 then
     dueIn(lockTTL + delay)
@@ -244,7 +247,7 @@ end
 local function record(stays)
   if stays and not queued then
     redis.call('ZADD', order, arrival, entry)
-    redis.call('PEXPIRE', order, restLease)
+    redis.call('PEXPIRE', order, restLeaseText)
     front = nil
   elseif queued and not stays then
     remove(entry)
@@ -261,8 +264,8 @@ local function record(stays)
   local resting = not anyFits and (head == entry or ARGV[9] == '-1' or tonumber(ARGV[9]) == headArrival)
   if not resting or not queued or (redis.call('ZSCORE', expiries, entry) or 0) - now < renewBelow then
     redis.call('ZADD', expiries, text(now + (resting and restLease or shortLease)), entry)
-    redis.call('PEXPIRE', expiries, restLease)
-    if queued then redis.call('PEXPIRE', order, restLease) end
+    redis.call('PEXPIRE', expiries, restLeaseText)
+    if queued then redis.call('PEXPIRE', order, restLeaseText) end
   end
   -- The head goes first, because an attempt that reclaims expired permits takes them.
   if head == entry or resting then watchLease(head == entry and 0 or headDelay) end
@@ -322,6 +325,8 @@ else
         if not stays then return {0, 0, 0, 0, 0, 0, 0} end
         redis.call('ZREM', order, '') -- no-op write: add no entry that cannot be removed
         locate()
+      elseif reply[1] == 1 and not counted and not isReader then
+        free = 0
       elseif not yields and (counted or not stays) then
         readCapacity()
       end

@@ -100,6 +100,7 @@ func (w *localWaiter) enter(state headState, limit time.Duration) {
 func (w *localWaiter) beginAttempt() {
 	a := w.a
 	w.events = a.PubSub.Events()
+	w.dropStaleCandidacy()
 	if a.Advisory.Contended(a.lock.resource.Key) {
 		w.takeTicket()
 	}

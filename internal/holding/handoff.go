@@ -74,7 +74,7 @@ func (h *Hold) NewSuccessor(r *Resource, opts locking.Acquire, site callsite.Sit
 		o.mu.Unlock()
 		return nil
 	}
-	successor.trustedUntil, successor.handoffUntil = o.trustedUntil, o.handoffUntil
+	successor.trustedUntil, successor.handoffUntil, successor.grant = o.trustedUntil, o.handoffUntil, o.grant
 	successor.renewedAt, successor.lease, successor.jitter = o.renewedAt, o.lease, o.jitter
 	// Ending the owner in the same critical section as the check guarantees that from now
 	// on only the successor releases this ID.
