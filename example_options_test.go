@@ -367,6 +367,15 @@ func ExampleWithoutRestore() {
 	// Output: <nil>
 }
 
+// This client's holds always begin with their full lease, so they survive a long pause.
+func ExampleWithoutDirectHandoff() {
+	client, stop := start(holdfast.WithoutDirectHandoff())
+	defer stop()
+
+	fmt.Println(client.RLock("lock:orders").Do(context.Background(), func(context.Context) error { return nil }))
+	// Output: <nil>
+}
+
 // A holder must not trust its lock for longer than the delay, so longer leases are invalid.
 func ExampleWithRecoveryDelay() {
 	client, stop := start(holdfast.WithRecoveryDelay(30 * time.Second))

@@ -22,8 +22,9 @@ import (
 //     there, and need the lock to become free. So does a head that is alone in the queue
 //     or has waited for HeadDelay, which limits grants to locks under constant contention.
 //   - Redis can count subscribers, and the waiter is subscribed.
-//   - Fewer than maxGrantRun grants directly precede it. Polling waiters and single
-//     attempts can succeed only between two runs.
+//   - No polling waiter has recently found the lock granted (see [PauseGrants]).
+//   - Fewer than maxGrantRun grants directly precede it. Single attempts, and the polling
+//     waiters of older clients, can succeed only between two runs.
 //
 // # Who may trust a grant
 //
@@ -55,6 +56,7 @@ const (
 	MaxGrantWait = 550 * time.Millisecond
 
 	maxGrantRun = 15
+	grantPause  = 5 * time.Second
 )
 
 // A Candidate is an entry that names an owner, to which a release may grant the lock.
@@ -104,4 +106,15 @@ func (q Queue) HandOff(release script.Op, acquire *script.Script, run int) scrip
 // owner, which may have been granted the lock.
 func (q Queue) Abandon(entry string, release script.Op) script.Op {
 	return q.wrap(release, "leave", Waiter{Entry: entry})
+}
+
+// IsGrantTTL reports whether a lock with this TTL has probably just been granted.
+func IsGrantTTL(ttl time.Duration) bool {
+	return GrantLease-100*time.Millisecond < ttl && ttl <= GrantLease
+}
+
+// PauseGrants returns the operation with which a polling waiter stops grants for a few
+// seconds. Such a waiter is not subscribed, so a release cannot know of it otherwise.
+func PauseGrants(key string) script.Op {
+	return script.Op{Script: pause, Keys: []string{key}, Args: []any{grantPause.Milliseconds()}}
 }

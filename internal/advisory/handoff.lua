@@ -24,7 +24,7 @@ local function grant()
   local digits, channel = string.match(head[1] or '', '^%d+/0(%d+)/(.*)$')
   -- The waiter's client ID has at most 64 bytes, and ends its channel's name.
   local client = digits and string.match(channel, writes and ':([^:]+):turn%-write$' or ':([^:]+):turn$', -80)
-  if not client then return false end
+  if not client or redis.call('EXISTS', order .. '_pause') == 1 then return false end
   local time = redis.call('TIME')
   if time[1] * 1000000 + time[2] - head[2] > tonumber(ARGV[5]) then return false end
   -- A killed waiter must not get the lock. That has to be found out first, because a

@@ -15,15 +15,18 @@ var (
 	guardSource string
 	//go:embed handoff.lua
 	handoffSource string
+	//go:embed pause.lua
+	pauseSource string
 
 	queue   = script.New("advisory.queue", queueSource)
 	guard   = script.New("advisory.guard", guardSource)
 	handoff = script.New("advisory.handoff", handoffSource)
+	pause   = script.New("advisory.pause", pauseSource)
 )
 
 // Scripts returns the Lua scripts of the queue. They call the script that they wrap, so
 // they run only as part of a [script.Program].
-func Scripts() []*script.Script { return []*script.Script{queue, guard, handoff} }
+func Scripts() []*script.Script { return []*script.Script{queue, guard, handoff, pause} }
 
 // MessageNext tells a waiter that it has become the head, but cannot acquire yet.
 const MessageNext = "next"

@@ -279,6 +279,7 @@ func (a *acquisition) poll(policy backoff.BackOff) (*holding.Hold, error) {
 		default:
 			retry.RecordBusy()
 			a.span.Waiting()
+			a.pauseGrants()
 			keepWaiting = a.Sleep(a.waitCtx, policy.NextBackOff(), a.Closed)
 			if !keepWaiting && a.waitCtx.Err() == nil && a.Running.Err() == nil {
 				return nil, a.busyError(a.holderExpiry) // the policy returned backoff.Stop

@@ -67,3 +67,12 @@ func (w *localWaiter) acceptGrant() *holding.Hold {
 	w.recordAcquired(AcquireReply{}, advisory.Status{Length: 1}) // others probably wait
 	return hold
 }
+
+// pauseGrants is called when a polling waiter has found the lock busy. If the lock is being
+// handed off, and so is rarely free, it stops that. A failure is ignored: the next attempt
+// leads to another try.
+func (a *acquisition) pauseGrants() {
+	if r := &a.lock.resource; r.Sharing != holding.Counted && advisory.IsGrantTTL(time.Until(a.holderExpiry)) {
+		a.Sender.Start(advisory.PauseGrants(r.Key))
+	}
+}

@@ -4,13 +4,13 @@ mutate "expired entries stay in the advisory queue" TestDeadWaitersDelayOthersBr
 mutate "only the head rests" 'TestALongWaitCostsOneRequestInFiveSeconds/plain' internal/advisory/queue.lua \
 	"local resting = not anyFits and" "local resting = head == entry and not anyFits and"
 mutate "every check writes" TestIdleStandbysShareRequestsAndRarelyWrite internal/advisory/queue.lua \
-	"renewBelow = 21000, 7000" "renewBelow = 21000, 17000"
+	"renewBelow = 7000" "renewBelow = 17000"
 mutate "no roll call" 'TestDeadWaitersDelayOthersBriefly/frozen/plain' internal/advisory/queue.lua "offer(waiter, false)" ""
 mutate "every offer has a receiver" TestDeadWaitersInAMovingQueue internal/advisory/queue.lua "receivers > 0 or" "true or"
 mutate "only the head watches the lease" TestARestingWaiterNoticesWhatAFrozenHeadMisses internal/advisory/queue.lua \
 	"if head == entry or resting then" "if head == entry then"
 mutate "an inherited entry keeps its place" TestAnInheritedEntryMovesToItsCallersPlace \
-	internal/engine/wait_advisory.go "Move: h.ticket.holder != w" "Move: false"
+	internal/engine/wait_advisory.go "Move: t.holder != w" "Move: false"
 
 # Admission and local handoff.
 mutate "admission ignores the free permits" TestOnlyTheCallersThatFitAreAdmitted \
