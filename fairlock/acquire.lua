@@ -65,11 +65,12 @@ end
 -- evidently alive, so its own entry never counts.
 local dead = {}
 local head
-local front = redis.call('LRANGE', queue, 0, 33)
-for _, entry in ipairs(front) do
-  head = entry
-  if entry == owner or #dead == 32 or (score(entry) or 0) > now then break end
-  dead[#dead + 1], head = entry, nil
+local front = redis.call('LRANGE', queue, '0', '1') -- enough unless the head is dead
+for i = 1, 33 do
+  head = front[i]
+  if not head or head == owner or #dead == 32 or (score(head) or 0) > now then break end
+  dead[i] = head
+  if i == 1 then front = redis.call('LRANGE', queue, '0', '33') end
 end
 -- Wakes a new head if the lock is free, or may expire before the head learns the TTL from
 -- its next renewal (within 5 s). A notification only causes an attempt, so a lost or
@@ -103,8 +104,8 @@ if not held and not renewOnly and (not head or head == owner) then
     redis.call('ZREM', expiries, owner)
     length = length - 1
   end
-  redis.call('HSET', name, owner, 1)
-  local result = redis.pcall('PEXPIRE', name, lease)
+  redis.call('HSET', name, owner, '1')
+  local result = redis.pcall('PEXPIRE', name, ARGV[4])
   if type(result) == 'table' and result.err then
     -- Rejected, for example by an ACL. A lock without a TTL would never expire.
     redis.call('DEL', name)

@@ -32,10 +32,14 @@ if ARGV[4] == 'held' and not releasing then
 end
 local queued = not forced and redis.call('ZSCORE', expiries, owner)
 local dead = {}
-local oldHead, head
-for i, entry in ipairs(redis.call('LRANGE', queue, 0, 33)) do
-  if i == 1 then oldHead = entry end
-  if entry == owner then
+local front = redis.call('LRANGE', queue, '0', '0') -- enough if the head stays
+local oldHead, head = front[1], nil
+for i = 1, oldHead and 34 or 0 do
+  if i == 2 then front = redis.call('LRANGE', queue, '0', '33') end
+  local entry = front[i]
+  if not entry then
+    break
+  elseif entry == owner then
     queued = true
   else
     head = entry

@@ -56,7 +56,7 @@ if after > 0 then`},
 		// The round's configuration is the bug.
 	}, {
 		Name:  "a dead waiter stays at the head of the fair queue",
-		Edits: []Edit{{"fairlock/acquire.lua", `if entry == owner or #dead == 32 or (score(entry) or 0) > now then break end`, `if true then break end`}},
+		Edits: []Edit{{"fairlock/acquire.lua", `or #dead == 32 or (score(head) or 0) > now then break end`, `or true then break end`}},
 	}, {
 		Name:  "fencing tokens are a plain counter",
 		Edits: []Edit{{"fencedlock/acquire.lua", `redis.call('SET', KEYS[2], now)`, `redis.call('INCR', KEYS[2])`}},
