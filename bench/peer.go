@@ -66,7 +66,10 @@ type mutex interface {
 // subject is the peer that the ratios compare with the others.
 const subject = "holdfast"
 
-var peers = []peer{holdfastPeer, fairPeer, baselinePeer, redislockPeer, redsyncPeer, rueidislockPeer, redissonPeer, wirePeer}
+var peers = []peer{
+	holdfastPeer, fairPeer, noHandoffPeer, baselinePeer,
+	redislockPeer, redsyncPeer, rueidislockPeer, redissonPeer, wirePeer,
+}
 
 func peersMatching(pattern *regexp.Regexp) []peer {
 	var chosen []peer

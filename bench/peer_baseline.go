@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-go/holdfast/bench/internal/worker"
 )
 
-// The references are holdfast with another lock type and at an earlier commit.
+// These references are holdfast with another lock type and at an earlier commit.
 var (
 	fairPeer     = peer{name: "holdfast-fair", reference: true}
 	baselinePeer = peer{name: "holdfast-baseline", reference: true}

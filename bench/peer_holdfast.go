@@ -21,6 +21,14 @@ var holdfastPeer = peer{
 	openQuorum: openHoldfastQuorum,
 }
 
+// noHandoffPeer shows what direct handoff gains in the contend workloads.
+var noHandoffPeer = peer{
+	name: "holdfast-no-handoff", reference: true, requests: holdfastPeer.requests,
+	openTuned: func(addr string, lease time.Duration) (locker, error) {
+		return openHoldfastWith(addr, lease, holdfast.WithoutDirectHandoff())
+	},
+}
+
 type holdfastLocker struct {
 	redis  redis.UniversalClient
 	client *holdfast.Client

@@ -90,6 +90,11 @@ func (c *localFleet) start() error {
 func (c *localFleet) contend(l locker, caller int) (turns []Turn, _ error) {
 	typ := lockTypeNamed(c.args.Type)
 	names := rand.NewZipf(rand.New(rand.NewPCG(rand.Uint64(), 0)), zipfExponent, 1, uint64(c.args.Names-1))
+	work, err := newWorkTimer()
+	if err != nil {
+		return nil, err
+	}
+	defer work.close()
 	for c.ctx.Err() == nil {
 		t := Turn{Caller: caller, Name: int(names.Uint64())}
 		m := typ.mutex(l, contendedName(t.Name), caller)
@@ -101,10 +106,10 @@ func (c *localFleet) contend(l locker, caller int) (turns []Turn, _ error) {
 			return append(turns, t), err
 		}
 		t.Acquired = time.Now().UnixNano()
-		time.Sleep(criticalSection)
+		err := work.wait(criticalSection)
 		t.Released = time.Now().UnixNano()
 		turns = append(turns, t)
-		if err := m.Unlock(context.WithoutCancel(c.ctx)); err != nil {
+		if err := errors.Join(err, m.Unlock(context.WithoutCancel(c.ctx))); err != nil {
 			return turns, err
 		}
 	}

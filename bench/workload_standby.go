@@ -27,7 +27,7 @@ func standby(names int) workload {
 	return workload{
 		name:   fmt.Sprint("standby/", names),
 		rounds: func(s settings) int { return s.HeldRounds },
-		fits:   func(p peer) bool { return anyGoLibrary(p) || p.reference },
+		fits:   func(p peer) bool { return anyGoLibrary(p) || isBaseline(p) || p.name == fairPeer.name },
 		run: func(ctx context.Context, b *bench, p peer) ([]reading, error) {
 			return runStandby(ctx, b, p, names/b.settings.Shrink)
 		},
