@@ -72,7 +72,7 @@ const (
 	EventGiveWay   = "give-way"  // a reader yields to a waiting writer
 	EventRetry     = "retry"     // another attempt follows a failure or a lost reply
 
-	EventDirectHandoff = "direct-handoff" // another client's release granted the lock
+	EventDirectHandoff = "direct-handoff" // a release granted the lock to the waiter
 )
 
 // An Outcome is the result of an acquisition.

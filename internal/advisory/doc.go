@@ -14,9 +14,11 @@
 //   - Every operation offers a turn to the first entries for which there is capacity.
 //
 // Only the heads of a client's local wait queues have entries. A turn costs three
-// requests: join, acquire and release. After a semaphore was acquired, the [Status] says
-// how many of the free permits the queue needs, and the client admits further callers to
-// the rest (see package waitline).
+// requests: join, acquire and release. Under constant contention, the release of a plain
+// lock or a write lock also acquires it for the head; handoff.go explains this direct
+// handoff. After a semaphore was acquired, the [Status] says how many of the free permits
+// the queue needs, and the client admits further callers to the rest (see package
+// waitline).
 //
 // A client that does not know of the queue can take a lock only in the short interval
 // between a release and the head's attempt, and its release then finds the head's
@@ -37,6 +39,7 @@
 // and their entries last about 1 s. The head listens on the shared channel too, so it
 // learns of releases by any client, and it knows when the holder's lease ends. A new head
 // first waits for [HeadDelay], because in a fast queue its turn comes sooner than that.
+// After a grant, the new head is not notified, and learns its position at its next check.
 //
 // While no waiter fits into the free capacity, a dead one causes no delay. Waiters then
 // rest: the head immediately, and any other one unless it has seen the lock change hands
@@ -117,8 +120,8 @@
 //   - The waiter died while its reservation kept a later request out.
 //   - The lock has changed hands in the last 1.2 s, and its holder bypasses the queue.
 //
-// In the tests, frozen waiters delay the others by at most 1.3 s. Readers that bypass the
-// queue yield to a dead writer for up to 5 s.
+// In the tests, frozen waiters delay the others by at most 1.3 s, or 2 s if one of them is
+// granted the lock. Readers that bypass the queue yield to a dead writer for up to 5 s.
 //
 // A waiter that was removed although it is alive rejoins at its former place. Both keys
 // expire 21 s after their last write.
@@ -143,9 +146,10 @@
 //
 // # Why exclusion does not depend on the queue
 //
-// The queue never grants anything, and never writes to a key that records a hold. It only
-// decides whether the lock type's unchanged script runs and whom to wake, and it renews
-// and removes the marks of waiting writers. Therefore:
+// Only the lock type's unchanged script writes to a key that records a hold. The queue
+// decides whether that script runs and whom to wake, and it renews and removes the marks
+// of waiting writers. Direct handoff runs the script for another client's owner, and
+// handoff.go explains when that client may trust the result. Therefore:
 //
 //   - If the queue is lost, corrupt or forbidden, or a client ignores it, only the order
 //     changes.

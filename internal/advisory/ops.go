@@ -24,7 +24,7 @@ var (
 	pause   = script.New("advisory.pause", pauseSource)
 )
 
-// Scripts returns the Lua scripts of the queue. They call the script that they wrap, so
+// Scripts returns the Lua scripts of the queue. Most call the script that they wrap, so
 // they run only as part of a [script.Program].
 func Scripts() []*script.Script { return []*script.Script{queue, guard, handoff, pause} }
 

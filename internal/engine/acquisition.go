@@ -298,7 +298,7 @@ type waiter interface {
 	request
 	// await blocks until the next attempt is due. It returns immediately if nothing
 	// suggests that the lock is busy. It returns a hold if the waiter received the lock
-	// through a local handoff.
+	// through a handoff.
 	await() (*holding.Hold, error)
 	// lastOutcome reports whether Redis recently replied that the lock is busy. Otherwise
 	// lastErr is the error of the last attempt, if known.

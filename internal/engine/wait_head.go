@@ -163,7 +163,8 @@ func (h *head) noteMessage(payload string) {
 	}
 }
 
-// sleep blocks the head until it receives a local handoff or an attempt is due.
+// sleep blocks the head until it receives a local handoff, or else until it may have been
+// granted the lock or an attempt is due.
 func (w *localWaiter) sleep() error {
 	a, h := w.a, w.head()
 	a.WaitQueues.MarkWaiting(w.entry)
