@@ -92,7 +92,8 @@ func mayRemain(key string) bool {
 	})
 }
 
-// isAdvisoryQueue reports whether a key is one of the two of an advisory queue.
+// isAdvisoryQueue reports whether a key is one of the two of an advisory queue, or the
+// one that pauses its grants.
 func isAdvisoryQueue(key string) bool { return strings.Contains(key, ":holdfast_queue") }
 
 // ballast is a key that is reserved for faults.

@@ -42,7 +42,11 @@ func (a *analysis) findNonLinearizable() {
 		if kind, _, _ := strings.Cut(lock, ":"); slices.Contains(unmodeledLocks, kind) {
 			continue
 		}
-		ops := slices.DeleteFunc(slices.Clone(a.ops[lock]), func(e event) bool { return !isModeled(e) })
+		granted := merged(a.grantedSpans(lock))
+		ops := slices.DeleteFunc(slices.Clone(a.ops[lock]), func(e event) bool {
+			// A grant explains a rejection, even if its owner never finds out about it.
+			return !isModeled(e) || len(e.Reply) > 0 && e.Reply[0] == 0 && overlaps(span{e.Call, e.Time}, granted)
+		})
 		if len(ops) == 0 {
 			continue
 		}

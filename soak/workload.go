@@ -41,6 +41,7 @@ var workloads = []workload{
 	{"latches", latchWorkload},
 	{"free", uncontendedWorkload},
 	{"queue", queueWorkload},
+	{"handoff", handoffWorkload},
 	{"extend", extendWorkload},
 	{"redstay", quorumExpiryWorkload},
 	{"permits", restorePermitsWorkload},
