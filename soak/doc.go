@@ -26,7 +26,7 @@
 //	controller   runs servers and proxies, injects faults, checks and reports
 //	worker       a child process with one client, which records what its goroutines see
 //	link         a worker's connections to one server, through a dedicated proxy
-//	round        new servers, links and up to twelve workers, with one history
+//	round        new servers, links and up to ten workers, with one history
 //	history      JSON lines from all processes, timed by one monotonic clock
 //
 // A round uses a single server, a Sentinel deployment, a six-node cluster or five servers
@@ -95,7 +95,7 @@
 // Two of the locks are mostly held until their waiters rest, and each worker has several
 // callers for a semaphore, which request different numbers of permits.
 //
-// In the rounds "handoff" and "handoff-waiters", twelve workers contend for plain locks
+// In the rounds "handoff" and "handoff-waiters", ten workers contend for plain locks
 // and write locks with short holds, among a few readers, polling waiters and callers that
 // give up. Workers are killed or stopped as in the round "queue". The first round adds
 // the faults of commands and connections, which also explain many stalls. Even with

@@ -45,7 +45,7 @@ func (r round) withDuration(d time.Duration) round {
 // immediately, so that grants resume soon after a fault.
 func handoffRound(name, topology string, faults ...string) round {
 	return round{
-		Name: name, Topology: topology, NoPersistence: true, Workers: 5, Killable: 7,
+		Name: name, Topology: topology, NoPersistence: true, Workers: 4, Killable: 6,
 		Load: map[string]int{"handoff": len(handoffLocks)}, Faults: faults,
 		NoCommandFaults: faults != nil, Duration: 20 * time.Second,
 		FaultInterval: 1800 * time.Millisecond,

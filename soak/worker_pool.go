@@ -61,7 +61,8 @@ func (p *workerPool) start(config workerConfig) (*workerProcess, error) {
 		quiet: make(chan struct{}), swept: make(chan struct{}), closed: make(chan struct{}), exited: make(chan struct{}),
 	}
 	w.cmd.Env = append(os.Environ(), workerVariable+"="+string(text))
-	if config.Failover {
+	crowded := config.Failover || config.Load["handoff"] > 0 // the round has many processes
+	if crowded {
 		w.cmd.Env = append(w.cmd.Env, "GOMAXPROCS=1")
 	}
 	w.cmd.Stderr = os.Stderr
@@ -79,7 +80,7 @@ func (p *workerPool) start(config workerConfig) (*workerProcess, error) {
 	if err := <-started; err != nil {
 		return nil, err
 	}
-	if config.Failover { // many workers that redial would starve the proxies in this process
+	if crowded { // many workers that redial would starve the proxies in this process
 		_ = syscall.Setpriority(syscall.PRIO_PGRP, w.cmd.Process.Pid, 8)
 	}
 	p.mu.Lock()
