@@ -90,7 +90,8 @@ local function readCapacity()
     free, lockTTL = tonumber(stored or 0) or 0, stored and -1 or -2
   else
     lockTTL = redis.call('PTTL', lock)
-    free = lockTTL == -2 and exclusive or ARGV[5] ~= '' and redis.call('HGET', lock, 'mode') == 'read' and exclusive - 1 or 0
+    -- HGET also makes a check fail if the key has been replaced by another type.
+    free = lockTTL == -2 and exclusive or redis.call('HGET', lock, 'mode') == 'read' and exclusive - 1 or 0
   end
 end
 
