@@ -22,8 +22,7 @@ type candidacy struct {
 // lease must be one that the watchdog extends, and must not exceed the caller's own.
 func (w *localWaiter) mayAcceptGrant(waited time.Duration) bool {
 	a := w.a
-	extended := a.options.Lease == 0 && (a.options.MaxHold == 0 || a.options.MaxHold > advisory.GrantLease)
-	return a.lock.resource.UsesDirectHandoff() && extended && a.options.MinHold == 0 &&
+	return a.lock.resource.UsesDirectHandoff() && holding.RenewsGrant(a.options) && a.options.MinHold == 0 &&
 		a.lease > advisory.GrantLease && waited < advisory.MaxGrantWait && w.queue().CountsReceivers
 }
 

@@ -5,6 +5,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/advisory"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/locking"
 )
 
 // This file has the holder's side of direct handoff. internal/advisory/handoff.go has the
@@ -29,6 +30,12 @@ type grant struct {
 // them. Other lock types need more from an acquire than an owner and a lease.
 func (r *Resource) UsesDirectHandoff() bool {
 	return r.DirectHandoff && (r.Sharing == ExclusiveHandoff || r.Sharing == Exclusive && r.ReadWrite)
+}
+
+// RenewsGrant reports whether the watchdog extends the short lease of a grant for a call
+// with these options.
+func RenewsGrant(opts locking.Acquire) bool {
+	return opts.Lease == 0 && (opts.MaxHold == 0 || opts.MaxHold > advisory.GrantLease)
 }
 
 // AddGrantedHold is AddHold for a new owner that was granted the lock. since must precede

@@ -56,7 +56,7 @@ func (o *Owner) canHandOff(h *Hold, now time.Time) bool {
 
 // NewSuccessor ends h and returns a hold for the next local waiter, under a new Owner
 // with the same ID. It returns nil if a handoff is no longer possible, or if the waiter's
-// lock renews a different lease.
+// lock renews a different lease, or if it might not renew the short lease of a grant.
 func (h *Hold) NewSuccessor(r *Resource, opts locking.Acquire, site callsite.Site) *Hold {
 	o := h.owner
 	if r.Lease != o.Lease {
@@ -70,7 +70,7 @@ func (h *Hold) NewSuccessor(r *Resource, opts locking.Acquire, site callsite.Sit
 	next.owner, next.count, next.sent = successor, 1, now.Sub(epoch)
 
 	o.mu.Lock()
-	if !o.canHandOff(h, now) {
+	if !o.canHandOff(h, now) || o.grant.renewAt != 0 && !RenewsGrant(opts) {
 		o.mu.Unlock()
 		return nil
 	}
