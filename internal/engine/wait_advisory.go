@@ -198,8 +198,11 @@ func (w *localWaiter) enterQueued(status advisory.Status) {
 
 // suspendAdvisory stops the client from using this lock's queue for a while.
 func (w *localWaiter) suspendAdvisory(err error) {
-	a := w.a
-	w.head().closeOwn()
+	a, h := w.a, w.head()
+	if h.own != nil {
+		h.own.CloseNow() // a leftover entry could get a grant while it has a subscriber
+		h.own = nil
+	}
 	if a.Advisory.Suspend(a.lock.resource.Key) {
 		a.Warn("cannot use the advisory queue; waiters are served in no particular order",
 			"lock", a.lock.resource.Name, "error", err)

@@ -312,19 +312,14 @@ func (w *localWaiter) closeShared(queueLength int) {
 	h.shared, h.slow = nil, false
 }
 
-// closeOwn ends the subscription to the head's own channel, if any.
-func (h *head) closeOwn() {
-	if h.own != nil {
-		h.own.Close()
-		h.own = nil
-	}
-}
-
 // closeHead releases the state of a local queue that w was the last to leave.
 func (w *localWaiter) closeHead() {
 	w.returnTicket()
 	w.closeShared(0)
-	w.head().closeOwn()
+	if h := w.head(); h.own != nil {
+		h.own.Close()
+		h.own = nil
+	}
 }
 
 // wakeOf returns the wake-ups of sub, or nil if sub is nil.
