@@ -20,11 +20,13 @@ import (
 //     call has waited for at most MaxGrantWait.
 //   - The shared channel has no subscribers. Redisson, older clients and multi locks wait
 //     there, and need the lock to become free. So does a head that is alone in the queue
-//     or has waited for HeadDelay, which limits grants to locks under constant contention.
+//     or has known for HeadDelay that it is the head, which limits grants to locks under
+//     constant contention.
 //   - Redis can count subscribers, and the waiter is subscribed.
 //   - No polling waiter has recently found the lock granted (see [PauseGrants]).
 //   - Fewer than maxGrantRun grants directly precede it. Single attempts, and the polling
-//     waiters of older clients, can succeed only between two runs.
+//     waiters of older clients, can succeed only between two runs. The count restarts
+//     if a waiter learns of its grant from an attempt instead of the message.
 //
 // # Who may trust a grant
 //

@@ -35,7 +35,7 @@ const MessageNext = "next"
 const (
 	// HeadDelay is how long a new head waits for its turn before it subscribes to the
 	// shared channel. A release that does not know of the queue goes unnoticed for that
-	// long.
+	// long. After a grant, the new head is not notified, so CheckInterval applies instead.
 	HeadDelay = 50 * time.Millisecond
 	// CheckInterval is how often a waiter checks its entry, unless it rests.
 	CheckInterval = 600 * time.Millisecond

@@ -16,8 +16,9 @@ time apply here too. It also covers re-entry and rollback. Further assumptions:
   - A local handoff keeps the owner and its trust window, so it changes nothing here.
     Its recipient abandons its own entry, as in GiveUp.
 
-Attempt, Release and Leave model internal/advisory/queue.lua around rlock/acquire.lua and
-release.lua. Renewal models rlock/renew.lua.
+Attempt, Release and Leave model queue.lua and handoff.lua in internal/advisory, around
+rlock/acquire.lua and release.lua. Renewal models rlock/renew.lua. The waiter's steps are
+in internal/engine/wait_grant.go.
 *)
 EXTENDS Naturals, TLC
 
