@@ -18,7 +18,7 @@ var versions = []struct {
 	{"2a15b28", []string{"main.go"}, format1},
 	{"8679c40", []string{"main.go", "later_kinds.go"}, format2},
 	{"03cc1ee", []string{"main.go", "later_kinds.go"}, slices.Concat(format1, format2)},
-	{"6953d00", []string{"main.go", "later_kinds.go"}, slices.Concat(format1, format2, format3)},
+	{"6953d00", []string{"main.go", "later_kinds.go"}, slices.Concat(format1, format2, format3, format5)},
 }
 
 type scenario struct {
@@ -32,8 +32,8 @@ func TestMain(m *testing.M) {
 }
 
 // Each older version shares a server with the current one. Every scenario runs twice, so
-// that each version is the first holder once. The lists format1, format2 and format3
-// contain the scenarios for what each storage format added.
+// that each version is the first holder once. The lists format1, format2, format3 and
+// format5 contain the scenarios for what each storage format added.
 func TestOlderVersionsShareLocksWithTheCurrentOne(t *testing.T) {
 	redistest.Long(t)
 	server, current := redistest.Start(t), build(t, "worker")
