@@ -1,6 +1,7 @@
 package handoff
 
 import (
+	"context"
 	"slices"
 	"testing"
 	"time"
@@ -37,6 +38,31 @@ func TestACallWithALongMaxHoldIsGrantedTheLock(t *testing.T) {
 		w := z.join(z.Context(), p, holdfast.WithMaxHold(time.Minute))
 		z.release()
 		z.MustUnlock(z.wantAccepted(moment, p, w))
+	})
+}
+
+// A local handoff would pass on the short lease, which this waiter would never renew.
+func TestALocalWaiterWithAShortMaxHoldDoesNotInheritAGrant(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := newScene(t, plain)
+		p := z.newPeer()
+		l := plain.open(p.client)
+		first := z.join(z.Context(), p)
+		second := z.StartAcquire(func(ctx context.Context, _ ...holdfast.AcquireOption) (holdfast.Hold, error) {
+			return l.Lock(ctx, holdfast.WithMaxHold(moment))
+		})
+		time.Sleep(moment)
+		unlocked := make(chan error)
+		go func() { // a local handoff is possible for only 1 ms
+			<-first.Done
+			unlocked <- first.Hold.Unlock(z.Context())
+		}()
+		z.release()
+		if err := <-unlocked; err != nil || !p.accepted() {
+			z.Fatalf("the first waiter: got the error %v, want a grant and its release", err)
+		}
+		z.wantFullLease(z.await(nextCheck, second))
 	})
 }
 
