@@ -136,10 +136,9 @@ func (a *analysis) earliestWindowEnd(owner string, before, slack int64) (until i
 			if acquires && op.Reply[0] == 1 {
 				acquired[op.Count] = op.Time
 			}
-			late := int64(0)
-			if a.Failover { // confirmations often resume just before a window ends
-				late = int64(a.frozenIn(span{op.Time, max(until, op.Time)}))
-			}
+			// The process may freeze after the hook has seen the reply, and before the
+			// library has extended the window.
+			late := int64(a.frozenIn(span{op.Time, max(until, op.Time)}))
 			if op.Reply[0] == 1 && (!known || op.Time+late < until+slack) {
 				until, known = max(until, call+op.Lease-trustMargin(op.Lease)), true
 			}

@@ -49,6 +49,20 @@ func TestARenewalConfirmedAfterTheWindowDoesNotExtendIt(t *testing.T) {
 	}
 }
 
+// The renewal's reply arrives at 310 ms, and the process is frozen until after the first
+// window. The loss is a violation only if the process had time to act on the reply.
+func TestARenewalThatAFreezeInterruptsDoesNotExtendTheWindow(t *testing.T) {
+	for frozen, checks := range map[int64][]string{311: nil, 400: {checkLoss}} {
+		var h testHistory
+		h.hold("x", 1, 2, 20, 1050)
+		h.op("renew", "x", 300, 310, 1, second/ms)
+		h.sortByTime()
+		h.events = append(h.events, event{Kind: kindFreeze, Call: frozen * ms, Time: 1019 * ms},
+			event{Kind: kindLost, Lock: "a", Owner: "x", Hold: "x", Time: 1020 * ms})
+		h.want(t, checks...)
+	}
+}
+
 // The first reply to an acquire starts the window. A second acquire is a duplicate if it
 // was sent before that reply, and otherwise extends the window. A loss at the end of the
 // first window is a violation only in the second case.
