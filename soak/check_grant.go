@@ -25,27 +25,32 @@ func (e event) namesOwner() bool {
 // succeeded reports whether an operation has found or made its owner the holder.
 func (e event) succeeded() bool { return len(e.Reply) > 0 && e.Reply[0] == 1 && e.Verb != verbLeave }
 
+// firstAttempts returns, for each owner that may get a grant, the attempt that named it
+// first.
+func firstAttempts(events []event) map[string]event {
+	attempts := map[string]event{}
+	for _, e := range events {
+		if first, seen := attempts[e.Owner]; e.namesOwner() && (!seen || e.Call < first.Call) {
+			attempts[e.Owner] = e
+		}
+	}
+	return attempts
+}
+
 // inferGrant must see the holds and operations in the order of their times. If e shows
 // that an owner has the lock without a successful attempt, it adds the grant as an
-// operation: a late, successful reply to that owner's first attempt, with grantLease.
-func (a *analysis) inferGrant(e event) {
-	if e.Kind != kindAcquired && !e.succeeded() {
+// operation: a late, successful reply to that owner's first attempt, with grantLease. That
+// attempt may still be in flight, if its caller has given up and e releases the grant.
+func (a *analysis) inferGrant(e event, attempts map[string]event) {
+	first, named := attempts[e.Owner]
+	if !named || first.Call > e.Time || e.Kind != kindAcquired && !e.succeeded() ||
+		strings.HasSuffix(e.Verb, ".acquire") || slices.ContainsFunc(a.byOwner[e.Owner], event.succeeded) {
 		return
 	}
-	var grant event
-	for _, op := range a.byOwner[e.Owner] {
-		if op.succeeded() {
-			return
-		}
-		if op.namesOwner() && (grant.Call == 0 || op.Call < grant.Call) {
-			grant = event{Kind: kindOp, Verb: op.Verb, Worker: op.Worker, Lock: op.Lock, Owner: op.Owner,
-				Call: op.Call, Time: e.Time, Lease: grantLease, Reply: []int64{1, 1}}
-		}
-	}
-	if grant.Call != 0 && !strings.HasSuffix(e.Verb, ".acquire") {
-		a.grants[e.Owner] = grant
-		a.addOperation(grant)
-	}
+	grant := event{Kind: kindOp, Verb: first.Verb, Worker: first.Worker, Lock: first.Lock, Owner: e.Owner,
+		Call: first.Call, Time: e.Time, Lease: grantLease, Reply: []int64{1, 1}}
+	a.grants[e.Owner] = grant
+	a.addOperation(grant)
 }
 
 // grantedSpans returns the times in which a lock may have belonged to a grant that no
@@ -69,4 +74,28 @@ func (a *analysis) grantedSpans(lock string) (granted []span) {
 		granted = append(granted, s)
 	}
 	return granted
+}
+
+// withNarrowGrants moves the start of each grant in ops to that of the last operation with
+// which another owner succeeded before it. A grant spans its owner's whole wait, so those
+// of a long queue all overlap, and the search for an order would be exponential in their
+// number. An order within the narrower intervals is valid for the original ones.
+func (a *analysis) withNarrowGrants(ops []event) []event {
+	if slices.ContainsFunc(ops, func(e event) bool { return e.Verb == "rlock.force" }) {
+		return ops // a grant that was forced can also precede other owners
+	}
+	slices.SortStableFunc(ops, func(x, y event) int { return cmp.Compare(x.Time, y.Time) })
+	for i, op := range ops {
+		grant, granted := a.grants[op.Owner]
+		// A grant that may have expired can also precede other owners.
+		if !granted || op.Call != grant.Call || op.Time != grant.Time || op.Time-op.Call >= grantLease-clockError {
+			continue
+		}
+		for j := i - 1; j >= 0 && ops[j].Time > op.Call; j-- {
+			if ops[j].succeeded() && ops[j].Owner != op.Owner {
+				ops[i].Call = max(ops[i].Call, ops[j].Call)
+			}
+		}
+	}
+	return ops
 }

@@ -82,3 +82,15 @@ func TestAHandoffRoundNeedsDirectHandoffsOfBothLockTypes(t *testing.T) {
 		}
 	}
 }
+
+// A caller gives up while the reply to its first attempt is delayed, and the release of its
+// owner finds a grant. Only an attempt that was sent before that release can explain it.
+func TestAnAttemptInFlightExplainsTheReleaseOfAGrant(t *testing.T) {
+	for sentAt, want := range map[int64][]string{5: nil, 650: {checkLinear}} {
+		h := newGrantHistory()
+		attempt := &h.events[len(h.events)-1]
+		attempt.Call, attempt.Time, attempt.Reply = sentAt*ms, 700*ms, []int64{0, 0}
+		h.op("release", "w1", 600, 601, 1, 0)
+		h.want(t, want...)
+	}
+}

@@ -50,7 +50,7 @@ func (a *analysis) findNonLinearizable() {
 		if len(ops) == 0 {
 			continue
 		}
-		ops = withoutNoOpReleases(ops)
+		ops = a.withNarrowGrants(withoutNoOpReleases(ops))
 		slices.SortFunc(ops, func(x, y event) int { return cmp.Compare(x.Call, y.Call) })
 		for from := 0; from < len(ops); from += segmentSize {
 			a.checkSegment(lock, ops, from, min(from+segmentSize, len(ops)))
