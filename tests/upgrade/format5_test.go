@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 
 	"github.com/redis/go-redis/v9"
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
@@ -33,7 +32,6 @@ const currentPrefix = "current-"
 // lock to each other. The old worker must get turns, but no grant, and holds must not
 // overlap.
 func directHandoff(f *fixture, kind string) {
-	const enough, maxRounds = 10, 5
 	old := f.a
 	if old.process.Path == f.current {
 		old = f.b
@@ -52,31 +50,11 @@ func directHandoff(f *fixture, kind string) {
 	f.forbidGrantsToOthers()
 	old.send(fmt.Sprintf("old contend %s %s", kind, f.name))
 
-	// A stall can outlast the short lease of a grant, and holds may then overlap. Such a
-	// round is repeated, but not forever: a false grant also ends as a lost hold.
-	for round := 1; ; round++ {
-		awaitOldTurns(1)
-		c := startCrowd(f, kind, round)
-		redistest.Eventually(f.T, redistest.HangTimeout, "a direct handoff", c.hadHandoff)
-		awaitOldTurns(enough)
-		c.stop()
-		awaitOldTurns(1) // it has now recorded every turn that it had during the round
-		together, err := f.server.Do(f.Context(), "SMEMBERS", f.name+":together").Int64Slice()
-		if err != nil {
-			f.Fatal(err)
-		}
-		switch lost := c.lost.Load(); {
-		case !lost && slices.Equal(together, []int64{1}):
-			return
-		case !lost:
-			f.Fatalf("concurrent holders: got %v, want only 1", together)
-		case round == maxRounds:
-			f.Fatalf("got lost holds in each of %d rounds, want a round without any", round)
-		}
-		if err := f.server.Do(f.Context(), "DEL", f.name+":together").Err(); err != nil {
-			f.Fatal(err)
-		}
-	}
+	awaitOldTurns(1)
+	spans, stop := startCrowd(f, kind)
+	defer stop()
+	redistest.Eventually(f.T, redistest.HangTimeout, "a direct handoff", func() bool { return hadHandoff(spans) })
+	awaitOldTurns(10)
 }
 
 // forbidGrantsToOthers fails the test if a grant is published to a client outside a crowd.
@@ -111,66 +89,68 @@ func (f *fixture) forbidGrantsToOthers() {
 	})
 }
 
-// A crowd is several clients of this version that acquire one lock repeatedly.
-type crowd struct {
-	spans *tracetest.SpanRecorder
-	lost  atomic.Bool // a hold ended before its Unlock
-	stop  func()      // returns once no client holds the lock or waits for it
-}
-
-func startCrowd(f *fixture, kind string, round int) *crowd {
+// startCrowd starts several clients of this version that acquire the lock repeatedly. stop
+// returns once none of them holds the lock or waits for it.
+func startCrowd(f *fixture, kind string) (spans *tracetest.SpanRecorder, stop func()) {
 	const size = 8
 	ctx, cancel := context.WithCancel(f.Context())
 	var running sync.WaitGroup
-	c := &crowd{spans: tracetest.NewSpanRecorder(), stop: func() { cancel(); running.Wait() }}
-	provider := sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(c.spans))
+	spans, stop = tracetest.NewSpanRecorder(), func() { cancel(); running.Wait() }
+	provider := sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(spans))
 	for i := range size {
 		rdb := f.server.Client(f.T)
 		client, err := holdfast.New(rdb, holdfast.WithTracerProvider(provider),
-			holdfast.WithClientID(fmt.Sprintf("%s%d-%d", currentPrefix, round, i)))
+			holdfast.WithClientID(fmt.Sprint(currentPrefix, i)))
 		if err != nil {
 			f.Fatal(err)
 		}
-		f.Cleanup(func() { c.stop(); _ = client.Close() })
+		f.Cleanup(func() { stop(); _ = client.Close() })
 		var l holdfast.Lock = client.RLock(f.name)
 		if kind == "write" {
 			l = client.ReadWriteLock(f.name).WriteLock()
 		}
 		running.Go(func() {
 			for ctx.Err() == nil {
-				switch err := takeTurn(ctx, l, rdb, f.name); {
-				case errors.Is(err, holdfast.ErrLost):
-					c.lost.Store(true)
-				case err != nil && ctx.Err() == nil:
+				h, err := l.Lock(ctx)
+				if err == nil {
+					if err := checkExclusive(h, rdb, f.name); err != nil {
+						f.Error(err)
+					}
+					err = h.Unlock(context.Background())
+				}
+				// A stall can outlast the short lease of a grant, so a hold may be lost.
+				if err != nil && !errors.Is(err, holdfast.ErrLost) && ctx.Err() == nil {
 					f.Errorf("a client of this version: got %v, want no error", err)
 					return
 				}
 			}
 		})
 	}
-	return c
+	return spans, stop
 }
 
-// takeTurn holds l once, and records how many holders are inside as the worker does.
-func takeTurn(ctx context.Context, l holdfast.Lock, rdb *redis.Client, name string) error {
-	h, err := l.Lock(ctx)
+// checkExclusive returns an error if, while h is trusted, Redis has another owner or the
+// old worker is inside its critical section.
+func checkExclusive(h holdfast.Hold, rdb *redis.Client, name string) error {
+	ctx := context.Background()
+	owners, err := rdb.HKeys(ctx, name).Result()
 	if err != nil {
 		return err
 	}
-	ctx = context.WithoutCancel(ctx)
-	inside, err := rdb.Incr(ctx, name+":inside").Result()
-	if err == nil {
-		_, err = rdb.Pipelined(ctx, func(p redis.Pipeliner) error {
-			p.SAdd(ctx, name+":together", inside)
-			return p.Decr(ctx, name+":inside").Err()
-		})
+	inside, err := rdb.Get(ctx, name+":inside").Int()
+	if err != nil {
+		return err
 	}
-	return errors.Join(err, h.Unlock(ctx))
+	owners = slices.DeleteFunc(owners, func(field string) bool { return field == "mode" })
+	if h.Err() == nil && (inside != 0 || !slices.Equal(owners, []string{h.Owner()})) {
+		return fmt.Errorf("got the owners %v and %d old workers inside, want only %s", owners, inside, h.Owner())
+	}
+	return nil
 }
 
 // hadHandoff reports whether an acquire has ended by direct handoff.
-func (c *crowd) hadHandoff() bool {
-	return slices.ContainsFunc(c.spans.Ended(), func(span sdktrace.ReadOnlySpan) bool {
+func hadHandoff(spans *tracetest.SpanRecorder) bool {
+	return slices.ContainsFunc(spans.Ended(), func(span sdktrace.ReadOnlySpan) bool {
 		return slices.ContainsFunc(span.Events(), func(e sdktrace.Event) bool { return e.Name == tracing.EventDirectHandoff })
 	})
 }
