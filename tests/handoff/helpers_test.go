@@ -129,7 +129,8 @@ type peer struct {
 	proxy    *faultproxy.Proxy
 	recorder fixture.Recorder
 
-	grantDelay atomic.Int64 // in nanoseconds
+	grantDelay atomic.Int64  // in nanoseconds
+	grantGate  chan struct{} // if not nil, grants are delayed until it is closed
 	losesGrant atomic.Bool
 	lastGrant  atomic.Value // the string that was read with the latest grant message
 }
@@ -165,6 +166,9 @@ func (c peerConn) Read(b []byte) (int, error) {
 		c.peer.lastGrant.Store(string(b[:n]))
 		if !c.peer.losesGrant.Load() {
 			time.Sleep(time.Duration(c.peer.grantDelay.Load()))
+			if c.peer.grantGate != nil {
+				<-c.peer.grantGate
+			}
 			return n, err
 		}
 	}

@@ -186,3 +186,16 @@ func TestAPollingWaiterPausesGrantsAndGetsItsTurn(t *testing.T) {
 		z.WantNoKeys(pause)
 	})
 }
+
+// A grant is not confirmed by any replica.
+func TestNoGrantIsMadeToAClientThatWaitsForReplicas(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := &scene{Env: fixture.NewReplicated(t).Env, kind: plain}
+		z.takeThroughQueue(z.DirectClient())
+		p := z.newPeer(holdfast.WithReplicaAcks(1))
+		w := z.join(z.Context(), p)
+		z.release()
+		z.MustUnlock(z.wantNoGrant(p, w))
+	})
+}

@@ -2,6 +2,7 @@ package handoff
 
 import (
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -40,4 +41,26 @@ func TestAReleaseThatMayNotGrantStillPassesTheLockOn(t *testing.T) {
 			})
 		}
 	}
+}
+
+// The waiter cannot remove its entry. If it stayed subscribed, the release would grant the
+// lock to that entry, which nobody is waiting on.
+func TestAWaiterThatMayNoLongerUseTheQueueGetsNoGrant(t *testing.T) {
+	forGrantedKinds(t, func(z *scene) {
+		z.Exec("ACL", "SETUSER", "locker", "on", ">secret", "allkeys", "allchannels", "+@all")
+		w := z.follow(z.Context(), z.NewClient(z.Dial(z.Server.Addr(), func(o *redis.Options) {
+			o.Username, o.Password = "locker", "secret"
+		})))
+		channel := z.lastCandidate().channel
+		z.Exec("ACL", "SETUSER", "locker", "-@sortedset")
+		z.Exec("PUBLISH", channel, "turn")
+		time.Sleep(moment)
+		if n, err := z.Server.Do(z.Ctx(), "PUBLISH", channel, "next").Int(); n != 0 || err != nil {
+			z.Errorf("got %d receivers for the leftover entry (error: %v), want none", n, err)
+		}
+		z.release()
+		h := z.await(moment, w)
+		z.wantFullLease(h)
+		z.MustUnlock(h)
+	})
 }

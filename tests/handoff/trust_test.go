@@ -3,12 +3,14 @@ package handoff
 import (
 	"context"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/advisory"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
+	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
@@ -61,6 +63,34 @@ func TestAGrantThatArrivesAfterItsLeaseIsNotAccepted(t *testing.T) {
 		h := z.await(time.Second, w)
 		z.wantFullLease(h)
 		z.MustUnlock(h)
+	})
+}
+
+// The waiter has since made an attempt that recreated its entry, so a trust window that
+// started at the latest attempt would still be open.
+func TestAnExpiredGrantIsNotAcceptedAfterALaterAttempt(t *testing.T) {
+	forGrantedKinds(t, func(z *scene) {
+		p := z.newPeer()
+		p.grantGate = make(chan struct{})
+		deliver := sync.OnceFunc(func() { close(p.grantGate) })
+		defer deliver()
+		w := z.join(z.Context(), p)
+		granted := z.lastCandidate()
+		p.drop("check")
+		z.release()
+		z.wantGrantInRedis()
+		time.Sleep(advisory.GrantLease + moment)
+		other := z.MustLock(z.kind.open(z.DirectClient()), fixture.SingleAttempt)
+		p.proxy.Decide(nil)
+		redistest.Eventually(z, time.Second, "the waiter is queued again", func() bool { return z.QueueLength() == 1 })
+		if got := z.lastCandidate(); got != granted {
+			z.Fatalf("got the entry %v, want %v again", got, granted)
+		}
+		deliver()
+		time.Sleep(moment)
+		z.wantWaiting(w)
+		z.MustUnlock(other)
+		z.MustUnlock(z.await(nextCheck, w))
 	})
 }
 
