@@ -15,6 +15,8 @@ mutate "direct handoff: a client that waits for replicas accepts grants" TestNoG
 	internal/engine/engine.go " && !c.SenderOptions.Confirmation.Enabled()" ""
 mutate "direct handoff: a late grant is accepted" TestALateGrantIsConfirmedByAnAttempt \
 	internal/engine/wait_grant.go " || time.Since(t.candidacy.Since) > advisory.GrantLease/2" ""
+mutate "direct handoff: a lease that expires during Unlock is a loss" TestAGrantThatIsUnlockedWithinItsWindowIsNotLost \
+	internal/holding/end.go "cause == locking.ErrLost && (reason" "false && (reason"
 mutate "direct handoff: abandoning an entry does not release its owner" TestAWaiterThatGivesUpReleasesARacingGrant \
 	internal/advisory/handoff.go 'return q.wrap(release, "leave", Waiter{Entry: entry})' "return q.Leave(entry)"
 mutate "direct handoff: a leftover entry keeps its subscriber" TestAWaiterThatMayNoLongerUseTheQueueGetsNoGrant \

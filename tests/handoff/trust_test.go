@@ -44,6 +44,29 @@ func TestAGrantIsNotTrustedBeyondItsLeaseInRedis(t *testing.T) {
 	})
 }
 
+// Neither the release nor a renewal reaches Redis until the short lease has expired. The
+// work ended while the hold was trusted, so Unlock must not report a loss.
+func TestAGrantThatIsUnlockedWithinItsWindowIsNotLost(t *testing.T) {
+	forGrantedKinds(t, func(z *scene) {
+		p := z.newPeer()
+		w := z.join(z.Context(), p)
+		z.release()
+		h := z.wantAccepted(moment, p, w)
+		deliver := make(chan struct{})
+		p.proxy.Decide(func(faultproxy.Command) faultproxy.Decision { return faultproxy.GateRequest(deliver) })
+		unlocked := make(chan error, 1)
+		go func() { unlocked <- h.Unlock(z.Context()) }()
+
+		time.Sleep(advisory.GrantLease + moment)
+		if z.Exists("orders") {
+			z.Fatal("the lock still exists after the short lease, want it to have expired")
+		}
+		close(deliver)
+		z.WantError("Unlock", redistest.Await(z, fixture.Timeout, "Unlock returns", unlocked), nil)
+		z.WantError("Err", h.Err(), holdfast.ErrUnlocked)
+	})
+}
+
 // The waiter's checks are lost too, so the message is the first that it learns.
 func TestAGrantThatArrivesAfterItsLeaseIsNotAccepted(t *testing.T) {
 	forGrantedKinds(t, func(z *scene) {
