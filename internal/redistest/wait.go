@@ -110,6 +110,21 @@ func Eventually(t testing.TB, d time.Duration, what string, cond func() bool) {
 	}
 }
 
+// AwaitCount polls count until it reaches want. Use it for work of many steps, whose total
+// duration depends on the machine's load: it fails the test only if count does not grow
+// for HangTimeout.
+func AwaitCount(t testing.TB, what string, want int, count func() int) {
+	t.Helper()
+	for n := count(); n < want; {
+		previous := n
+		Eventually(t, HangTimeout, fmt.Sprintf("more than %d of %d %s", n, want, what), func() bool {
+			n = count()
+			return n > previous
+		})
+		time.Sleep(minPollInterval) // Eventually does not pause while count keeps growing
+	}
+}
+
 // AwaitServer polls cond at real-time intervals, also from a test in virtual time. Use
 // it for work that Redis does in the background, such as replication.
 func AwaitServer(t testing.TB, what string, cond func() bool) {

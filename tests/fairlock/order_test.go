@@ -41,14 +41,16 @@ func TestGrantsFollowTheOrderOfArrivalAcrossProcesses(t *testing.T) {
 	for range processes {
 		all = append(all, startFairProcess(t, server.Addr(), waiters, 15*time.Second, turns))
 	}
+	rdb := server.Client(t)
+	redistest.AwaitCount(t, "grants", processes*waiters*turns, func() int { return int(rdb.LLen(t.Context(), "grants").Val()) })
 	for _, p := range all {
-		redistest.Eventually(t, 2*time.Minute, "the process has finished", func() bool { return p.CountLines("finished") == 1 })
+		redistest.Eventually(t, fixture.Timeout, "the process has finished", func() bool { return p.CountLines("finished") == 1 })
 		if n := p.CountLines("failed"); n > 0 {
 			t.Errorf("a process: got %d failures, want none", n)
 		}
 	}
 	took := time.Since(start)
-	grants, err := server.Client(t).LRange(t.Context(), "grants", 0, -1).Result()
+	grants, err := rdb.LRange(t.Context(), "grants", 0, -1).Result()
 	if err != nil || len(grants) != processes*waiters*turns {
 		t.Fatalf("grants: got %d, %v, want %d", len(grants), err, processes*waiters*turns)
 	}

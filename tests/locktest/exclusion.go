@@ -31,12 +31,16 @@ var exclusion = []scenario{
 		var inside, overlaps, turns atomic.Int32
 		counter := 0 // not atomic, so that the race detector checks the exclusion
 		var wg sync.WaitGroup
+		defer wg.Wait()
+		// No deadline, because one call may have to wait for all the other turns.
+		ctx, cancel := context.WithCancel(context.Background())
+		defer cancel()
 		for range 4 {
 			l := f.lock(name)
 			for range 4 {
 				wg.Go(func() {
 					for range 5 {
-						h, err := l.Lock(f.ctx())
+						h, err := l.Lock(ctx)
 						if err != nil {
 							f.Errorf("Lock: %v", err)
 							return
@@ -54,6 +58,7 @@ var exclusion = []scenario{
 				})
 			}
 		}
+		redistest.AwaitCount(f, "turns", 80, func() int { return int(turns.Load()) })
 		wg.Wait()
 		if overlaps.Load() != 0 || counter != int(turns.Load()) || turns.Load() != 80 {
 			f.Errorf("got %d overlaps, counter %d, turns %d, want 0, 80, 80", overlaps.Load(), counter, turns.Load())
