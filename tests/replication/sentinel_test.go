@@ -36,6 +36,7 @@ func TestAWaiterAcquiresAfterASentinelFailover(t *testing.T) {
 			}
 			w := fixture.StartWaiter(t.Context(), other, holdfast.WithLease(time.Minute))
 			old := sentinel.Master()
+			awaitSubscriber(&fixture.Env{T: t, Server: old}, keys.Channel("orders"))
 			old.Kill()
 			sentinel.WaitNewMaster(t, old)
 			// After a lease, the hold has been renewed on the new master or is lost.
@@ -80,6 +81,7 @@ func TestPermitsAndALatchSurviveASentinelFailover(t *testing.T) {
 	go func() { opened <- waiter.Wait(ctx) }() // ends with ctx at the latest
 	redistest.Eventually(z, fixture.Timeout, "the replica has both", func() bool { return z.Exists("permits") && z.Exists("run") })
 	old := sentinel.Master()
+	awaitSubscriber(&fixture.Env{T: t, Server: old}, keys.LatchChannel("run", false))
 	old.Kill()
 	sentinel.WaitNewMaster(t, old)
 	select {
@@ -103,10 +105,10 @@ func TestPermitsAndALatchSurviveASentinelFailover(t *testing.T) {
 }
 
 // awaitSubscriber waits until channel has a subscriber on z.Server. A waiter that has not
-// resubscribed there would still succeed, but only through its fallback poll.
+// subscribed there would still succeed, but only through its fallback poll.
 func awaitSubscriber(z *fixture.Env, channel string) {
 	z.Helper()
-	redistest.Eventually(z, fixture.Timeout, channel+" has a subscriber on the new master", func() bool {
+	redistest.Eventually(z, fixture.Timeout, channel+" has a subscriber on "+z.Server.Addr(), func() bool {
 		reply, err := z.Server.Do(z.Ctx(), "PUBSUB", "NUMSUB", channel).Slice()
 		return err == nil && reply[1] != int64(0)
 	})

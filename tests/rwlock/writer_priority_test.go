@@ -70,9 +70,15 @@ func TestAWriterThatTimesOutAdmitsTheReadersBehindIt(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.NewReadWrite(t)
 		readHold := z.MustLock(z.OtherRead)
-		for _, instant := range fixture.RandomDelays(40, 10*time.Millisecond) {
+		for i, instant := range fixture.RandomDelays(40, 10*time.Millisecond) {
 			ctx, cancel := context.WithTimeout(z.Ctx(), instant)
-			w := fixture.StartWaiter(ctx, z.Write)
+			// A writer that may be granted the lock also removes its mark when it leaves the
+			// queue. A fixed lease rules that out.
+			var opts []holdfast.AcquireOption
+			if i%2 == 1 {
+				opts = append(opts, holdfast.WithLease(time.Minute))
+			}
+			w := fixture.StartWaiter(ctx, z.Write, opts...)
 			start := time.Now()
 			z.MustUnlock(z.MustLock(z.OtherRead))
 			z.WantWithin(instant+time.Second/2, "the later read", start)
