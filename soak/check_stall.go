@@ -63,6 +63,7 @@ func (a *analysis) explanations() (global []span, byLock, faultsByWorker map[str
 	if a.Failover {
 		global, byLock = a.failoverPauses()
 	}
+	byTrip := map[roundTrip][]span{}
 	for _, f := range a.faults {
 		s := span{f.Call, f.Time + f.Grace}
 		if a.Failover {
@@ -71,6 +72,9 @@ func (a *analysis) explanations() (global []span, byLock, faultsByWorker map[str
 		switch {
 		case f.Lock != "":
 			byLock[f.Lock] = append(byLock[f.Lock], s)
+			if trip, ok := a.tripOf(f); ok {
+				byTrip[trip] = append(byTrip[trip], s)
+			}
 		case f.Worker != "":
 			faultsByWorker[f.Worker] = append(faultsByWorker[f.Worker], s)
 			for lock := range a.ops { // all waiters of a fair lock depend on its head
@@ -80,6 +84,12 @@ func (a *analysis) explanations() (global []span, byLock, faultsByWorker map[str
 			}
 		default:
 			global = append(global, s)
+		}
+	}
+	// A fault of one command delays or fails the other commands of its pipeline.
+	for lock, ops := range a.ops {
+		for _, op := range ops {
+			byLock[lock] = append(byLock[lock], byTrip[roundTrip{op.Worker, op.Call}]...)
 		}
 	}
 	// A resumed process first reads its buffered messages, so the timeout of a
@@ -120,6 +130,25 @@ func (a *analysis) explanations() (global []span, byLock, faultsByWorker map[str
 		}
 	}
 	return global, byLock, faultsByWorker
+}
+
+// A roundTrip identifies the operations that a worker sent in one command or pipeline.
+type roundTrip struct {
+	worker string
+	call   int64
+}
+
+// tripOf returns the round trip that a fault of a single command hit.
+func (a *analysis) tripOf(fault event) (roundTrip, bool) {
+	if fault.Owner == "" {
+		return roundTrip{}, false
+	}
+	for _, op := range a.byOwner[fault.Owner] {
+		if op.Call <= fault.Time && fault.Time <= op.Time {
+			return roundTrip{op.Worker, op.Call}, true
+		}
+	}
+	return roundTrip{}, false
 }
 
 // A lockSide is what a call of Lock waits for: a lock, or the read side of one.

@@ -36,6 +36,32 @@ func TestAStallIsReportedUnlessAFaultExplainsIt(t *testing.T) {
 	}
 }
 
+// The proxy delays the reply to an acquire of lock "b" from 20 to 300 ms. That explains
+// the same delay of an acquire of lock "a" only if both were in one pipeline.
+func TestAFaultOfACommandExplainsAStallInItsPipeline(t *testing.T) {
+	for _, c := range []struct {
+		name, worker  string // of the acquire of "b"
+		call, faultAt int64
+		checks        []string
+	}{
+		{"same pipeline", "w0", 10, 20, nil},
+		{"another pipeline", "w0", 11, 20, []string{checkStall}},
+		{"another worker", "w1", 10, 20, []string{checkStall}},
+		{"fault of an earlier command", "w0", 10, 5, []string{checkStall}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			var h testHistory
+			h.hold("x", 10, 300, 310, 311)
+			h.events = append(h.events,
+				event{Kind: kindOp, Verb: "rlock.acquire", Lock: "b", Owner: "y", Worker: c.worker,
+					Call: c.call * ms, Time: 300 * ms, Lease: second, Reply: []int64{1, 1}},
+				event{Kind: kindFault, What: "delay reply", Lock: "b", Owner: "y",
+					Time: c.faultAt * ms, Grace: int64(graceShort)})
+			h.want(t, c.checks...)
+		})
+	}
+}
+
 // A partitioned client cannot roll back its unanswered acquire, so other workers may have
 // to wait until the partition ends. A wait that lasts well beyond that is reported.
 func TestAPartitionedAcquirerExplainsAStallUntilItReconnects(t *testing.T) {

@@ -199,7 +199,8 @@
 //     Operations without a reply and lease expiries may or may not have taken effect.
 //   - undecided: Porcupine could not decide a history. This counts as a failure.
 //   - stall: a lock with a waiter was free for over 200 ms, and neither a machine freeze
-//     nor a fault on that lock, the waiter's link or the servers explains it.
+//     nor a fault on that lock, the waiter's link or the servers explains it. A fault of
+//     one command counts for all locks in its pipeline.
 //   - order: a fair lock's waiter was overtaken by a caller that arrived after the
 //     waiter's queue entry was confirmed.
 //   - token: a fencing token was not larger than an earlier one.

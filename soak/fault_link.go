@@ -138,7 +138,7 @@ func (r *runner) recordCommandFaults() {
 }
 
 // recordCommandFault records the fault of one command. Its scope is the locks in the
-// command or, if there are none, the worker.
+// command or, if there are none, the worker. The owners identify the command's pipeline.
 func (r *runner) recordCommandFault(worker string, e faultproxy.Event) {
 	at := monotonic(e.At)
 	line := event{Kind: kindFault, Call: at - int64(readTimeout), Time: at, Worker: worker,
@@ -150,7 +150,7 @@ func (r *runner) recordCommandFault(worker string, e faultproxy.Event) {
 	for _, op := range decodeCommand(append([]string{e.Name}, e.Args...)) {
 		if op.Lock != "" && !seen[op.Lock] {
 			seen[op.Lock] = true
-			line.Lock = op.Lock
+			line.Lock, line.Owner = op.Lock, op.Owner
 			line.Worker = "" // it also delays other workers
 			r.recorder.add(line)
 			line.Value = 1 // counted once

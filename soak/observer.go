@@ -26,8 +26,8 @@ func (o *observer) DialHook(next redis.DialHook) redis.DialHook { return next }
 
 func (o *observer) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	return func(ctx context.Context, cmd redis.Cmder) error {
-		ops := o.beforeSend(cmd)
 		call := now()
+		ops := o.beforeSend(cmd, call)
 		err := next(ctx, cmd)
 		o.recordPause(o.confirmationOf(err, cmd), call)
 		o.afterReply(ops, cmd, err, confirmation{})
@@ -37,11 +37,11 @@ func (o *observer) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 
 func (o *observer) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
 	return func(ctx context.Context, cmds []redis.Cmder) error {
+		call := now() // identifies the pipeline; see roundTrip
 		ops := make([][]event, len(cmds))
 		for i, cmd := range cmds {
-			ops[i] = o.beforeSend(cmd)
+			ops[i] = o.beforeSend(cmd, call)
 		}
-		call := now()
 		err := next(ctx, cmds)
 		v := o.confirmationOf(err, cmds...)
 		o.recordPause(v, call)
@@ -53,9 +53,8 @@ func (o *observer) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.Pro
 }
 
 // beforeSend decodes the operations of a command that is about to be sent.
-func (o *observer) beforeSend(cmd redis.Cmder) []event {
+func (o *observer) beforeSend(cmd redis.Cmder, call int64) []event {
 	ops := decodeCommand(stringArgs(cmd.Args()))
-	call := now()
 	for i := range ops {
 		ops[i].Kind, ops[i].Call, ops[i].Worker = kindOp, call, o.worker
 		if o.killable && ops[i].Lock != "" {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -124,17 +125,47 @@ func TestABatchReplyIsSplitAmongItsParts(t *testing.T) {
 // it has read. The library uses those replies, so the history must have them. Only a
 // command with an empty reply is recorded with an unknown outcome.
 func TestAReplyBeforeAPipelineFailedIsRecorded(t *testing.T) {
+	events := observed(t, func(o *observer) {
+		for _, reply := range []any{int64(1), "OK", []any{int64(1), int64(1)}, nil, "", []any(nil)} {
+			cmd := redis.NewCmd(t.Context(), "evalsha")
+			cmd.SetVal(reply)
+			o.afterReply([]event{{Lock: "a"}}, cmd, os.ErrDeadlineExceeded, confirmation{})
+		}
+	})
+	var unknown []bool
+	for _, e := range events {
+		unknown = append(unknown, e.Unknown)
+	}
+	if want := []bool{false, false, false, true, true, true}; !slices.Equal(unknown, want) {
+		t.Errorf("got unknown outcomes %v, want %v", unknown, want)
+	}
+}
+
+// The stall check recognizes a pipeline by the call time of its operations.
+func TestTheOperationsOfAPipelineHaveOneCallTime(t *testing.T) {
+	events := observed(t, func(o *observer) {
+		send := o.ProcessPipelineHook(func(context.Context, []redis.Cmder) error { return nil })
+		if err := send(t.Context(), []redis.Cmder{
+			redis.NewCmd(t.Context(), "restore", "a", 30000, "o:1"),
+			redis.NewCmd(t.Context(), "restore", "b", 30000, "o:2"),
+		}); err != nil {
+			t.Fatal(err)
+		}
+	})
+	if len(events) != 2 || events[0].Call != events[1].Call {
+		t.Errorf("got %+v, want two operations with the same call time", events)
+	}
+}
+
+// observed returns the events that an observer records while use runs.
+func observed(t *testing.T, use func(*observer)) (events []event) {
+	t.Helper()
 	path := filepath.Join(t.TempDir(), "history")
 	history, err := openRecorder(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	o := &observer{recorder: history}
-	for _, reply := range []any{int64(1), "OK", []any{int64(1), int64(1)}, nil, "", []any(nil)} {
-		cmd := redis.NewCmd(t.Context(), "evalsha")
-		cmd.SetVal(reply)
-		o.afterReply([]event{{Lock: "a"}}, cmd, os.ErrDeadlineExceeded, confirmation{})
-	}
+	use(&observer{recorder: history})
 	if err := history.close(); err != nil {
 		t.Fatal(err)
 	}
@@ -142,17 +173,14 @@ func TestAReplyBeforeAPipelineFailedIsRecorded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var unknown []bool
 	for line := range bytes.Lines(lines) {
 		var e event
 		if err := json.Unmarshal(line, &e); err != nil {
 			t.Fatal(err)
 		}
-		unknown = append(unknown, e.Unknown)
+		events = append(events, e)
 	}
-	if want := []bool{false, false, false, true, true, true}; !slices.Equal(unknown, want) {
-		t.Errorf("got unknown outcomes %v, want %v", unknown, want)
-	}
+	return events
 }
 
 // The advisory queue appends its status to the reply of a lock's script. Each case shows
