@@ -1,20 +1,32 @@
 #!/usr/bin/env bash
 # Runs gofmt, go vet and staticcheck on every module, and govulncheck on the library.
 # "lint.sh core" skips govulncheck and go vet for macOS, which take minutes to build.
+# "lint.sh download" only downloads the modules that "lint.sh core" needs.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+modules=(. cmd/holdfast tests tests/dashboard examples/adapters bench interop soak)
+
+if [ "${1:-}" = download ]; then
+	GOWORK=off go -C scripts/tools mod download
+	for module in "${modules[@]}"; do
+		go -C "$module" list -deps -test ./... >/dev/null
+	done
+	exit 0
+fi
+
 unformatted=$(gofmt -l .)
 if [ -n "$unformatted" ]; then
 	echo "gofmt would change:" >&2
 	echo "$unformatted" >&2
 	exit 1
 fi
-for module in . cmd/holdfast tests tests/dashboard examples/adapters bench interop soak; do
+staticcheck=$(GOWORK=off go -C scripts/tools tool -n staticcheck)
+for module in "${modules[@]}"; do
 	echo "lint $module"
 	(
 		cd "$module"
 		go vet ./...
-		go run honnef.co/go/tools/cmd/staticcheck@v0.8.2 ./...
+		"$staticcheck" ./...
 	)
 done
 [ "${1:-}" != core ] || exit 0
