@@ -118,11 +118,11 @@ func (a *analysis) violate(check, lock string, at int64, format string, args ...
 func (a *analysis) indexEvents() {
 	slices.SortStableFunc(a.events, func(x, y event) int { return cmp.Compare(x.Time, y.Time) })
 	var freezes []span
-	sent, attempts := map[string]event{}, firstAttempts(a.events)
+	sent, attempts := map[string]event{}, namingAttempts(a.events)
 	for _, e := range a.events {
 		switch e.Kind {
 		case kindAcquired:
-			a.inferGrant(e, attempts)
+			a.inferGrant(e, attempts[e.Owner])
 			h := &holdRecord{event: e}
 			a.byID[e.Hold] = h
 			a.holds = append(a.holds, h)
@@ -135,7 +135,7 @@ func (a *analysis) indexEvents() {
 			sent[sentKey(e)] = e
 		case kindOp:
 			delete(sent, sentKey(e))
-			a.inferGrant(e, attempts)
+			a.inferGrant(e, attempts[e.Owner])
 			a.addOperation(e)
 		case kindFault:
 			a.faults = append(a.faults, e)

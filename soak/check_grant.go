@@ -25,14 +25,17 @@ func (e event) namesOwner() bool {
 // succeeded reports whether an operation has found or made its owner the holder.
 func (e event) succeeded() bool { return len(e.Reply) > 0 && e.Reply[0] == 1 && e.Verb != verbLeave }
 
-// firstAttempts returns, for each owner that may get a grant, the attempt that named it
-// first.
-func firstAttempts(events []event) map[string]event {
-	attempts := map[string]event{}
+// namingAttempts returns, for each owner that may get a grant, the attempts that named
+// it, in the order in which they were sent.
+func namingAttempts(events []event) map[string][]event {
+	attempts := map[string][]event{}
 	for _, e := range events {
-		if first, seen := attempts[e.Owner]; e.namesOwner() && (!seen || e.Call < first.Call) {
-			attempts[e.Owner] = e
+		if e.namesOwner() {
+			attempts[e.Owner] = append(attempts[e.Owner], e)
 		}
+	}
+	for _, list := range attempts {
+		slices.SortStableFunc(list, func(x, y event) int { return cmp.Compare(x.Call, y.Call) })
 	}
 	return attempts
 }
@@ -41,16 +44,37 @@ func firstAttempts(events []event) map[string]event {
 // that an owner has the lock without a successful attempt, it adds the grant as an
 // operation: a late, successful reply to that owner's first attempt, with grantLease. That
 // attempt may still be in flight, if its caller has given up and e releases the grant.
-func (a *analysis) inferGrant(e event, attempts map[string]event) {
-	first, named := attempts[e.Owner]
-	if !named || first.Call > e.Time || e.Kind != kindAcquired && !e.succeeded() ||
-		strings.HasSuffix(e.Verb, ".acquire") || slices.ContainsFunc(a.byOwner[e.Owner], event.succeeded) {
+func (a *analysis) inferGrant(e event, attempts []event) {
+	if len(attempts) == 0 || attempts[0].Call > e.Time || e.Kind != kindAcquired && !e.succeeded() ||
+		strings.HasSuffix(e.Verb, ".acquire") {
 		return
 	}
+	first := attempts[0]
 	grant := event{Kind: kindOp, Verb: first.Verb, Worker: first.Worker, Lock: first.Lock, Owner: e.Owner,
 		Call: first.Call, Time: e.Time, Lease: grantLease, Reply: []int64{1, 1}}
-	a.grants[e.Owner] = grant
-	a.addOperation(grant)
+	switch earlier := a.byOwner[e.Owner]; {
+	case !slices.ContainsFunc(earlier, event.succeeded):
+		a.grants[e.Owner] = grant
+		a.addOperation(grant)
+	case e.Kind == kindOp && mayBeGrantedAgain(e, earlier, attempts):
+		a.addOperation(grant) // no caller trusts it, so it is not counted as a handoff
+	}
+}
+
+// mayBeGrantedAgain reports whether the operation e may have found a grant that followed
+// an earlier release of its owner. That takes an attempt that was executed after the
+// release, and so recreated the entry. Unanswered attempts need no such rule, because
+// the linear check already lets them acquire the lock.
+func mayBeGrantedAgain(e event, earlier, attempts []event) bool {
+	return slices.ContainsFunc(earlier, func(release event) bool {
+		if !strings.HasSuffix(release.Verb, ".release") || !release.Unknown && !release.succeeded() {
+			return false
+		}
+		sent := min(release.Call, e.Call) // the replies may have arrived in either order
+		return slices.ContainsFunc(attempts, func(attempt event) bool {
+			return len(attempt.Reply) > 0 && attempt.Call < e.Time && attempt.Time > sent
+		})
+	})
 }
 
 // grantedSpans returns the times in which a lock may have belonged to a grant that no

@@ -94,3 +94,24 @@ func TestAnAttemptInFlightExplainsTheReleaseOfAGrant(t *testing.T) {
 		h.want(t, want...)
 	}
 }
+
+// An attempt is held back while its owner holds and releases the lock. It then recreates
+// the entry, which gets a grant that the client releases. An attempt that was answered
+// before the first release was sent cannot explain that.
+func TestALateAttemptExplainsAGrantAfterItsOwnersRelease(t *testing.T) {
+	for _, firstHold := range []string{"grant", "duplicate attempt"} {
+		for answeredAt, want := range map[int64][]string{700: nil, 590: {checkLinear}} {
+			h := newGrantHistory()
+			late := h.events[len(h.events)-1]
+			late.Call, late.Time = 400*ms, answeredAt*ms
+			h.events = append(h.events, late)
+			if firstHold == "duplicate attempt" {
+				h.op("acquire", "w1", 501, 502, 1, 1)
+			}
+			h.op("release", "w1", 600, 601, 1, 0)
+			h.hold("other", 610, 611, 704, 705)
+			h.op("release", "w1", 706, 707, 1, 0)
+			h.want(t, want...)
+		}
+	}
+}

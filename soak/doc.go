@@ -178,7 +178,8 @@
 //
 // A direct handoff is inferred when an owner has the lock without a successful attempt.
 // The checks treat it as an acquire with a lease of 1.4 s that was sent with the owner's
-// first attempt in the queue.
+// first attempt in the queue. An owner may get a further grant after its release only if
+// one of its attempts was still in flight.
 //
 // # Checks
 //
