@@ -263,9 +263,12 @@ func TestDirectConnectionsAreBatched(t *testing.T) {
 				func() { z.WantError("Restart", z.Server.Restart(), nil); time.Sleep(time.Hour); z.WarmUp() },
 			} {
 				interrupt()
-				for range 2 {
-					z.UnlockAll(z.LockAll(z.Client, names))
-					time.Sleep(time.Second)
+				// A probe covers only the prefixes of the batch that starts it, and the
+				// scheduler decides the size of that batch. Ten calls outnumber the batch
+				// workers, so each burst adds at least two prefixes, until 64 cover all keys.
+				for burst := range slices.Chunk(names, 10) {
+					z.UnlockAll(z.LockAll(z.Client, burst))
+					time.Sleep(500 * time.Millisecond) // in total, less than the interval between probes
 				}
 				before := z.CommandCount("evalsha") + z.CommandCount("eval")
 				z.UnlockAll(z.LockAll(z.Client, names))
