@@ -23,13 +23,13 @@ var layers = map[string]int{}
 func init() {
 	for layer, packages := range [][]string{
 		{"locking", "internal/script", "internal/keys", "internal/waitline", "internal/callsite", "internal/waitgraph", "tracing"},
-		{"pubsub", "watchdog", "internal/advisory"},
+		{"pubsub", "watchdog", "internal/advisory", "internal/lockvalue"},
 		{"internal/backend"},  // state shared by the locks of one client
 		{"internal/holding"},  // owners and the lifecycle of holds
 		{"internal/presence"}, // client info for operators
 		{"internal/engine"},   // the acquire loop
 		{"internal/group"},    // holds that consist of several locks
-		{"internal/quorum"},
+		{"internal/quorum", "internal/observe"},
 		{"rlock", "fairlock", "fencedlock", "rwlock", "semaphore", "latch", "redlock", "multilock"},
 		{""}, // package holdfast
 		{"holdfasttest"},

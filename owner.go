@@ -23,7 +23,7 @@ func OwnerOf(ctx context.Context, lock Lock) (owner string, err error) {
 	if err != nil {
 		return "", err
 	}
-	return engine.HolderOf(ctx, l)
+	return engine.OwnerOf(ctx, l)
 }
 
 // ForceUnlockOwner releases lock if owner still holds it, regardless of the hold count,

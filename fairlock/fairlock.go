@@ -15,6 +15,6 @@ type Lock = engine.Lock
 // [github.com/holdfast-go/holdfast.Client.FairLock].
 func New(e *engine.Engine, name, key string, opts ...locking.LockOption) *Lock {
 	options := locking.NewLockOptions("a fair lock",
-		[]string{"WithWaiterLease", "WithRenewedLease", "WithoutReentry"}, opts...)
+		[]string{"WithWaiterLease", "WithRenewedLease", "WithoutReentry", "WithValue"}, opts...)
 	return e.NewLock(driver{}, name, key, options)
 }

@@ -1,5 +1,5 @@
 -- Frees the lock if the owner holds it, removes the owner from the queue if it is
--- waiting, and notifies the next waiter.
+-- waiting, and notifies the next waiter. Freeing the lock also notifies its observers.
 -- KEYS[1]  lock: hash, owner -> hold count
 -- KEYS[2]  queue: list of waiting owners, head first
 -- KEYS[3]  expiries: sorted set, waiting owner -> expiry of its entry, Unix ms
@@ -20,12 +20,13 @@ local time = redis.call('TIME')
 local now = time[1] * 1000 + math.floor(time[2] / 1000)
 
 -- Read before writing, as in acquire.lua.
-local fieldCount = redis.call('HLEN', name)
+local owns = not forced and redis.call('HGET', name, owner)
+local fieldCount = owns and 1 or redis.call('HLEN', name)
 if forced and fieldCount > 1 and redis.call('HEXISTS', name, 'mode') == 0 then
   return redis.error_reply('WRONGTYPE the key holds a hash that is not a lock')
 end
 local held = fieldCount > 0
-local releasing = held and (forced or redis.call('HGET', name, owner))
+local releasing = held and (forced or owns)
 if ARGV[4] == 'held' and not releasing then
   redis.call('HDEL', name, owner) -- no-op write: fails on a replica
   return {-1, 0}
@@ -74,6 +75,9 @@ for _, entry in ipairs(dead) do
 end
 if releasing then
   redis.call('DEL', name) -- allowed when Redis is out of memory
+  local observers = ARGV[3] .. 'holdfast_observers' -- see keys.ObserverChannel
+  if ARGV[2] == 'BOTH' then redis.pcall('SPUBLISH', observers, '0') end
+  redis.pcall(ARGV[2] == 'BOTH' and 'PUBLISH' or ARGV[2], observers, '0')
 elseif not queued then
   redis.call('HDEL', name, owner) -- no-op write: fails on a replica
 end

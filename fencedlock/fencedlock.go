@@ -22,7 +22,7 @@ var _ locking.Lock = (*Lock)(nil)
 // [github.com/holdfast-go/holdfast.Client.FencedLock].
 func New(e *engine.Engine, name, key string, opts ...locking.LockOption) *Lock {
 	options := locking.NewLockOptions("a fenced lock",
-		[]string{"WithPolling", "WithRenewedLease", "WithoutReentry", "WithTokenRetention"}, opts...)
+		[]string{"WithPolling", "WithRenewedLease", "WithoutReentry", "WithTokenRetention", "WithValue"}, opts...)
 	return &Lock{e.NewLock(driver{retention: script.Milliseconds(options.TokenRetention)}, name, key, options)}
 }
 

@@ -106,6 +106,7 @@ type LockOptions struct {
 	WaiterLease time.Duration          // 0 means the lock type's default
 	Lease       time.Duration          // renewed lease; 0 means the watchdog timeout
 	NoReentry   bool                   // whether WithoutReentry was given
+	Value       string                 // stored with each hold; empty means none
 
 	InitialPermits int           // a semaphore's initial permits; 0 means none
 	TokenRetention time.Duration // TTL of the last fencing token; 0 means forever
@@ -207,6 +208,21 @@ func WithoutReentry() LockOption {
 	}
 }
 
+// MaxValue is the maximum length of a lock's value in bytes.
+const MaxValue = 4096
+
+// WithValue stores a value with each hold of a lock. See
+// [github.com/holdfast-go/holdfast.WithValue] for details.
+func WithValue(value string) LockOption {
+	return func(o *LockOptions) {
+		o.Given = append(o.Given, "WithValue")
+		if len(value) > MaxValue {
+			o.fail(fmt.Errorf("holdfast: WithValue needs at most %d bytes, got %d", MaxValue, len(value)))
+		}
+		o.Value = value
+	}
+}
+
 func (o *LockOptions) fail(err error) {
 	if o.Err == nil {
 		o.Err = err
@@ -235,7 +251,11 @@ given:
 				continue given
 			}
 		}
-		o.fail(fmt.Errorf("holdfast: %s does not support %s", kind, given))
+		reason := ""
+		if given == "WithValue" {
+			reason = ", because it has no single holder"
+		}
+		o.fail(fmt.Errorf("holdfast: %s does not support %s%s", kind, given, reason))
 	}
 	return o
 }

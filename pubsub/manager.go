@@ -68,10 +68,10 @@ type Manager struct {
 	closed      bool
 	delta       int        // queued for Config.Changed
 	warnings    []warning  // queued for Config.Logger
-	deliveries  []delivery // queued for the callbacks of Follow
+	deliveries  []delivery // queued for the callbacks of Follow and Notify
 }
 
-// A delivery is a queued call to a callback of Follow.
+// A delivery is a queued call to a callback of Follow or Notify.
 type delivery struct {
 	payload string
 	handler func(payload string)
@@ -171,7 +171,8 @@ type Subscription struct {
 	topic   *topic
 	wake    chan struct{}
 
-	// Guarded by Manager.mu; see Payload.
+	// Guarded by Manager.mu; see Payload and Manager.Notify.
+	onWake  func(payload string)
 	payload string
 	unread  bool
 }
@@ -203,6 +204,20 @@ func (m *Manager) Follow(channel string, onMessage func(payload string), onResub
 	m.mu.Lock()
 	defer m.unlock()
 	s.topic.onMessage, s.topic.onResubscribe = onMessage, onResubscribe
+	return s
+}
+
+// Notify is like [Manager.Subscribe], but calls onWake instead of sending a wake-up. Its
+// argument is the message, or "" for any other event. There is no call for a confirmation or
+// refusal that has already happened, so the caller must check for one afterwards.
+//
+// onWake may be called concurrently, and briefly after the Subscription was closed. It must
+// not block.
+func (m *Manager) Notify(channel string, onWake func(payload string)) *Subscription {
+	s := m.Join(channel, nil)
+	m.mu.Lock()
+	defer m.unlock()
+	s.onWake = onWake
 	return s
 }
 
@@ -309,6 +324,10 @@ func (s *Subscription) LastMessage() string {
 
 // signal wakes the Subscription. Manager.mu must be held.
 func (s *Subscription) signal(payload string) {
+	if s.onWake != nil {
+		s.manager.deliveries = append(s.manager.deliveries, delivery{payload, s.onWake})
+		return
+	}
 	if s.unread && payload != s.payload {
 		payload = ""
 	}

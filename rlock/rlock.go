@@ -13,6 +13,6 @@ type Lock = engine.Lock
 // holdfast's own use. Applications call [github.com/holdfast-go/holdfast.Client.RLock].
 func New(e *engine.Engine, name, key string, opts ...locking.LockOption) *Lock {
 	options := locking.NewLockOptions("a plain lock",
-		[]string{"WithPolling", "WithRenewedLease", "WithoutReentry"}, opts...)
+		[]string{"WithPolling", "WithRenewedLease", "WithoutReentry", "WithValue"}, opts...)
 	return e.NewLock(Driver{}, name, key, options)
 }

@@ -21,10 +21,12 @@ type Lock struct {
 // [github.com/holdfast-go/holdfast.Client.ReadWriteLock].
 func New(e *engine.Engine, name, key string, opts ...locking.LockOption) *Lock {
 	options := locking.NewLockOptions("a read/write lock",
-		[]string{"WithPolling", "WithRenewedLease", "WithoutReentry"}, opts...)
+		[]string{"WithPolling", "WithRenewedLease", "WithoutReentry", "WithValue"}, opts...)
+	readOptions := options
+	readOptions.Value = "" // only a writer is the lock's single holder
 	return &Lock{
 		name,
-		e.NewLock(readDriver{side{readSide}}, name, key, options),
+		e.NewLock(readDriver{side{readSide}}, name, key, readOptions),
 		e.NewLock(writeDriver{side{writeSide}}, name, key, options),
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
@@ -18,10 +19,10 @@ import (
 //
 //   - The first entry names an owner of the same lock type (see [NewCandidate]), and its
 //     call has waited for at most MaxGrantWait.
-//   - The shared channel has no subscribers. Redisson, older clients and multi locks wait
-//     there, and need the lock to become free. So does a head that is alone in the queue
-//     or has known for HeadDelay that it is the head, which limits grants to locks under
-//     constant contention.
+//   - The shared channel has no subscribers other than observers. Redisson, older clients
+//     and multi locks wait there, and need the lock to become free. So does a head that is
+//     alone in the queue or has known for HeadDelay that it is the head, which limits
+//     grants to locks under constant contention.
 //   - Redis can count subscribers, and the waiter is subscribed.
 //   - No polling waiter has recently found the lock granted (see [PauseGrants]).
 //   - Fewer than maxGrantRun grants directly precede it. Single attempts, and the polling
@@ -100,8 +101,8 @@ func (q Queue) HandOff(release script.Op, acquire *script.Script, run int) scrip
 	if q.ReadWrite {
 		side = "write"
 	}
-	return withScript(q.Release(release), handoff,
-		run+1, side, acquire.Name, GrantLease.Milliseconds(), MaxGrantWait.Microseconds())
+	return q.Release(release).Within(handoff,
+		run+1, side, acquire.Name, GrantLease.Milliseconds(), MaxGrantWait.Microseconds(), keys.ObserverChannel(q.Key))
 }
 
 // Abandon is like Leave for the entry of a [Candidate]. release is the release of its

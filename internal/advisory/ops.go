@@ -31,6 +31,9 @@ func Scripts() []*script.Script { return []*script.Script{queue, guard, handoff,
 // MessageNext tells a waiter that it has become the head, but cannot acquire yet.
 const MessageNext = "next"
 
+// MessageCount is published to the observers of a lock only to count them.
+const MessageCount = "count"
+
 // The timing of waiters. The leases in queue.lua depend on it.
 const (
 	// HeadDelay is how long a new head waits for its turn before it subscribes to the
@@ -103,7 +106,7 @@ func (q Queue) Leave(entry string) script.Op {
 func (q Queue) Release(release script.Op) script.Op { return q.wrap(release, "release", Waiter{}) }
 
 // Guard wraps an acquire, so that it replies {0, 0, 3} instead of overtaking a queue.
-func Guard(acquire script.Op) script.Op { return withScript(acquire, guard, acquire.Script.Name) }
+func Guard(acquire script.Op) script.Op { return acquire.Within(guard, acquire.Script.Name) }
 
 func (q Queue) wrap(op script.Op, action string, w Waiter) script.Op {
 	var inner, readWriteKey string
@@ -113,15 +116,8 @@ func (q Queue) wrap(op script.Op, action string, w Waiter) script.Op {
 	if q.ReadWrite {
 		readWriteKey = q.Key
 	}
-	return withScript(op, queue, action, q.Publish, flag(q.CountsReceivers), flag(q.Counted), readWriteKey,
+	return op.Within(queue, action, q.Publish, flag(q.CountsReceivers), flag(q.Counted), readWriteKey,
 		w.Entry, w.Waited.Microseconds(), flag(w.Move), int64(w.RestIf), inner)
-}
-
-// withScript returns op for the script s, with prefix inserted before its arguments.
-func withScript(op script.Op, s *script.Script, prefix ...any) script.Op {
-	args := make([]any, 0, len(prefix)+len(op.Args))
-	op.Script, op.Args = s, append(append(args, prefix...), op.Args...)
-	return op
 }
 
 func flag(b bool) string {

@@ -50,6 +50,10 @@ type Backend struct {
 	RenewalJitter time.Duration
 	Closed        <-chan struct{} // Running.Done(); waiting calls select on it
 
+	// ObserverPubSub has the subscriptions of Observe, which must not share a connection
+	// with those of waiters; see package observe.
+	ObserverPubSub *pubsub.Manager
+
 	clock     clock
 	budgets   budgets
 	scans     scanScheduler
@@ -76,11 +80,12 @@ func New(config Config) *Backend {
 		failovers:     failoverWatch{servers: map[string]*watchedServer{}},
 	}
 	b.Watchdog = watchdog.New(b.sendRenewals, b.Topology.ServerOf)
-	b.PubSub = pubsub.New(config.Redis, pubsub.Config{
+	subscriptions := pubsub.Config{
 		Ways:    b.PublishMode.subscribeWays,
 		Logger:  config.Logger,
 		Changed: config.Tracer.Subscriptions,
-	})
+	}
+	b.PubSub, b.ObserverPubSub = pubsub.New(config.Redis, subscriptions), pubsub.New(config.Redis, subscriptions)
 	return b
 }
 
@@ -175,6 +180,7 @@ func (b *Backend) Close() error {
 		b.Warn("client closed with unconfirmed operations; a lock may remain held until its lease expires, and a latch may not have been counted down")
 	}
 	b.PubSub.Close()
+	b.ObserverPubSub.Close()
 	b.Watchdog.Close()
 	b.Sender.Close()
 	b.throttles.renewalFailed.close(b, true)

@@ -169,6 +169,7 @@ func (b *Backend) reactToSymptom(s *watchedServer, key string) (done bool) {
 	// Reconnecting makes every waiter try, so elsewhere a mere timeout does not justify it.
 	if b.Server.viaSentinel || (confirmed || promoted) && !b.Topology.UsesSlots() {
 		b.PubSub.Reconnect()
+		b.ObserverPubSub.Reconnect()
 	}
 	ctx, cancel := context.WithTimeout(b.Running, FailoverWindow)
 	defer cancel()

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/holdfast-go/holdfast/internal/holding"
+	"github.com/holdfast-go/holdfast/internal/lockvalue"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
 )
@@ -71,6 +72,9 @@ func ForceUnlock(ctx context.Context, targets ...ForceTarget) (freed []bool, err
 				ops[i] = d.Force(key, publish)
 			} else {
 				ops[i] = d.ForceOwner(key, t.Owner, publish)
+			}
+			if t.Lock.resource.Sharing != holding.Shared {
+				ops[i] = lockvalue.Clear(ops[i])
 			}
 		}
 		return ops

@@ -35,6 +35,7 @@ func (e *Engine) NewLock(d Driver, name, key string, options locking.LockOptions
 	l.resource = holding.Resource{
 		Name: name, Key: key, QueueName: waitline.Name{Key: key, Side: d.Side()},
 		Driver: d, Sharing: d.Sharing(), Lease: options.Lease, NoReentry: options.NoReentry, Polling: options.Polling,
+		HoldValue: options.Value,
 	}
 	l.lockDriver, _ = d.(LockDriver)
 	l.rwDriver, l.resource.ReadWrite = d.(ReadWriteDriver)

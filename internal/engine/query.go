@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/lockvalue"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
 )
@@ -84,8 +85,20 @@ func query[T any](
 	return result, err
 }
 
-// HolderOf returns the ID of the lock's owner, or ErrNotHeld if the lock is free.
-func HolderOf(ctx context.Context, l *Lock) (owner string, err error) {
+// HolderOf returns the holder of an exclusive lock, or ErrNotHeld if the lock is free.
+func HolderOf(ctx context.Context, l *Lock) (lockvalue.Holder, error) {
+	read := func(key string) script.Op { return lockvalue.Read(key, lockvalue.Holder{}) }
+	return query(ctx, l, "look at", read, func(reply script.Reply) (lockvalue.Holder, error) {
+		holder, _, err := lockvalue.DecodeRead(reply, lockvalue.Holder{})
+		if err == nil && holder.Owner == "" {
+			err = locking.ErrNotHeld
+		}
+		return holder, err
+	})
+}
+
+// OwnerOf returns the ID of the lock's owner, or ErrNotHeld if the lock is free.
+func OwnerOf(ctx context.Context, l *Lock) (owner string, err error) {
 	return query(ctx, l, "look at", func(key string) script.Op { return l.lockDriver.Holder(key) }, parseHolder)
 }
 

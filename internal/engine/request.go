@@ -133,13 +133,15 @@ func (r *initialAcquire) op() (*holding.Owner, script.Op) {
 	if r.o == nil {
 		r.o = l.resource.NewOwner(r.a.lease)
 	}
+	var op script.Op
 	if q, ok := l.driver.(FairQueueDriver); ok {
-		return r.o, q.AcquireOrEnqueue(l.resource.Key, r.o.ID, r.a.lease, QueueEntry{}, r.a.PublishMode.Command())
+		op = q.AcquireOrEnqueue(l.resource.Key, r.o.ID, r.a.lease, QueueEntry{}, r.a.PublishMode.Command())
+	} else if l.rwDriver != nil {
+		op = l.rwDriver.AcquireInitial(l.resource.Key, r.o.ID, r.a.lease, r.a.callInfo())
+	} else {
+		op = l.driver.Acquire(l.resource.Key, r.o.ID, r.a.lease, 0)
 	}
-	if l.rwDriver != nil {
-		return r.o, l.rwDriver.AcquireInitial(l.resource.Key, r.o.ID, r.a.lease, r.a.callInfo())
-	}
-	return r.o, l.driver.Acquire(l.resource.Key, r.o.ID, r.a.lease, 0)
+	return r.o, r.o.StoreValue(op)
 }
 
 func (r *initialAcquire) handleReply(raw script.Reply, result backend.Result) (reply AcquireReply, err error) {
@@ -233,7 +235,7 @@ func (r *reentrantAcquire) begin() (err error) {
 
 func (r *reentrantAcquire) op() (*holding.Owner, script.Op) {
 	r.o.RecordLease(r.a.lease)
-	return r.o, r.a.lock.driver.Acquire(r.a.lock.resource.Key, r.o.ID, r.a.lease, r.holdsBefore)
+	return r.o, r.o.KeepValue(r.a.lock.driver.Acquire(r.a.lock.resource.Key, r.o.ID, r.a.lease, r.holdsBefore))
 }
 
 func (r *reentrantAcquire) handleReply(reply script.Reply, result backend.Result) (AcquireReply, error) {

@@ -153,7 +153,8 @@ func (r *takeUpRequest) op() (*holding.Owner, script.Op) {
 		// Set this before sending, so that a rollback also honors the minimum hold time.
 		r.o.SetMinHold(r.a.options.MinHold)
 	}
-	return r.o, r.driver.TakeUp(l.resource.Key, r.transferID, r.o.ID, r.a.lease, r.a.PublishMode.ReleaseCommand())
+	takeUp := r.driver.TakeUp(l.resource.Key, r.transferID, r.o.ID, r.a.lease, r.a.PublishMode.ReleaseCommand())
+	return r.o, r.o.StoreValue(takeUp)
 }
 
 func (r *takeUpRequest) handleReply(raw script.Reply, result backend.Result) (AcquireReply, error) {

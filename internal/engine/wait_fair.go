@@ -78,7 +78,7 @@ func (w *fairWaiter) op() (*holding.Owner, script.Op) {
 	// information than this attempt's reply.
 	w.retryNow = false
 	w.mu.Unlock()
-	return w.o, w.queueOp(false)
+	return w.o, w.o.StoreValue(w.queueOp(false))
 }
 
 // handleReply records the result of an attempt. If the caller has to wait, the watchdog

@@ -19,11 +19,12 @@ type candidacy struct {
 }
 
 // mayAcceptGrant reports whether the head should name its owner in a new entry. A grant's
-// lease must be one that the watchdog extends, and must not exceed the caller's own.
+// lease must be one that the watchdog extends, and must not exceed the caller's own. A grant
+// cannot store a value.
 func (w *localWaiter) mayAcceptGrant(waited time.Duration) bool {
 	a := w.a
 	return a.lock.resource.UsesDirectHandoff() && holding.RenewsGrant(a.options) && a.options.MinHold == 0 &&
-		a.lease > advisory.GrantLease && waited < advisory.MaxGrantWait && w.queue().CountsReceivers
+		a.lock.resource.HoldValue == "" && a.lease > advisory.GrantLease && waited < advisory.MaxGrantWait && w.queue().CountsReceivers
 }
 
 // clearWayForGrants ends the client's lingering subscription to the shared channel once

@@ -56,7 +56,7 @@ func (o *Owner) SetGroupSpan(span tracing.Hold) {
 // itself. The check is a renewal of 1 ms, which extends nothing, and StatusNotHeld is a
 // loss as for any other renewal.
 func (o *Owner) VerifyHeld() {
-	o.Sender.Start(o.Driver.Renew(o.Key, o.ID, time.Millisecond)).OnDone(func(c *script.Call) {
+	o.Sender.Start(o.renewOp(time.Millisecond)).OnDone(func(c *script.Call) {
 		v, err := parseRenewal(c.Replies[0])
 		if err != nil || v[0] != StatusNotHeld {
 			return

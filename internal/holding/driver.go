@@ -19,7 +19,7 @@ import (
 // All lock types use the same reply format. Renew replies {StatusOK, ttl} or
 // {StatusNotHeld, 0}. Release replies {StatusOK, remaining holds}, {StatusNotHeld, 0} or
 // {StatusPublishFailed, error text}. The release of an exclusive lock adds a third number
-// to {StatusOK, 0} if its notification had subscribers.
+// to {StatusOK, 0} if its notification had subscribers: how many.
 type Driver interface {
 	// Kind returns the name of the lock type for errors, spans and metrics.
 	Kind() string
@@ -109,6 +109,7 @@ type Resource struct {
 	ReadWrite  bool          // it is one side of a read/write lock
 	Lease      time.Duration // the lease of watchdog-renewed holds
 	NoReentry  bool          // reentering a hold is an error
+	HoldValue  string        // from WithValue; empty if there is none
 	ContextKey any           // context key of the owner, boxed once
 
 	// Polling is the policy of WithPolling, or nil. A lock that has one must not

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/backend"
+	"github.com/holdfast-go/holdfast/internal/lockvalue"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
@@ -40,7 +41,7 @@ const (
 	// releases with short names.
 	maxLogSize = 8 << 20
 	// pastReleaseSize is the size of a pastRelease without the contents of its strings.
-	pastReleaseSize = 56
+	pastReleaseSize = 64
 	// maxBatchSize is the size at which a batch is full. It fits about 250 releases.
 	maxBatchSize = 32 << 10
 )
@@ -48,19 +49,24 @@ const (
 // A pastRelease is what is needed to repeat an owner's final release. It does not refer
 // to the Owner, which is much larger.
 type pastRelease struct {
-	driver  Driver
-	key, id string
-	minHold *minHold // a copy, or nil
+	driver   Driver
+	key, id  string
+	minHold  *minHold // a copy, or nil
+	hasValue bool
 }
 
 // op returns the operation that repeats the release now.
 func (p pastRelease) op(publish string) script.Op {
+	op := p.driver.Release(p.key, p.id, 0, publish)
 	if p.minHold != nil {
 		if rest := time.Until(p.minHold.until); rest > 0 {
-			return p.driver.(TransferDriver).PassOn(p.key, p.id, p.minHold.placeholderID, rest, false, publish)
+			op = p.driver.(TransferDriver).PassOn(p.key, p.id, p.minHold.placeholderID, rest, false, publish)
 		}
 	}
-	return p.driver.Release(p.key, p.id, 0, publish)
+	if p.hasValue {
+		return lockvalue.Keep(op, p.id, "", publish) // it only deletes the value
+	}
+	return op
 }
 
 // A releaseBatch is a number of releases on one server, which are repeated in one call
@@ -126,7 +132,9 @@ func (l *releaseLog) of(server string) (batches [][]pastRelease) {
 }
 
 // RememberRelease records that id, which will never hold anything again, was released.
-func (r *Resource) RememberRelease(id string) { r.remember(pastRelease{r.Driver, r.Key, id, nil}) }
+func (r *Resource) RememberRelease(id string) {
+	r.remember(pastRelease{driver: r.Driver, key: r.Key, id: id})
+}
 
 func (c *Client) remember(p pastRelease) {
 	if server := c.WatchServerOf(p.key); c.Running.Err() == nil {
@@ -137,7 +145,7 @@ func (c *Client) remember(p pastRelease) {
 // rememberIfReleased records the owner's final release, unless the owner still has holds
 // or has transferred the lock.
 func (o *Owner) rememberIfReleased() (released bool) {
-	p := pastRelease{driver: o.Driver, key: o.Key, id: o.ID}
+	p := pastRelease{driver: o.Driver, key: o.Key, id: o.ID, hasValue: o.HoldValue != ""}
 	o.mu.Lock()
 	released = len(o.holds) == 0 && !o.transferring && !o.transferred
 	if k := o.minHold; k != nil {

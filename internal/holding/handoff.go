@@ -56,10 +56,10 @@ func (o *Owner) canHandOff(h *Hold, now time.Time) bool {
 
 // NewSuccessor ends h and returns a hold for the next local waiter, under a new Owner
 // with the same ID. It returns nil if a handoff is no longer possible, or if the waiter's
-// lock renews a different lease, or if it might not renew the short lease of a grant.
+// lock has a different lease or value, or if it might not renew the short lease of a grant.
 func (h *Hold) NewSuccessor(r *Resource, opts locking.Acquire, site callsite.Site) *Hold {
 	o := h.owner
-	if r.Lease != o.Lease {
+	if r.Lease != o.Lease || r.HoldValue != o.HoldValue {
 		return nil
 	}
 	successor := &Owner{Resource: r, ID: o.ID}

@@ -162,7 +162,7 @@ func (h *Hold) extend(ctx context.Context, lease time.Duration) error {
 			return h.Err() // a successor may be using the ID now; see handOff
 		}
 		retry.LastAttempt = time.Now()
-		result := o.Exec(ctx, backend.HookContext(ctx), nil, o.Confirmer.Renewal(o.Driver.Renew(o.Key, o.ID, lease)))
+		result := o.Exec(ctx, backend.HookContext(ctx), nil, o.Confirmer.Renewal(o.renewOp(lease)))
 		v, err := parseRenewal(result.Replies[0])
 		switch {
 		case err == nil && v[0] == StatusNotHeld:

@@ -43,10 +43,10 @@ func (o *Owner) finalOp(publish string) script.Op {
 	defer o.mu.Unlock()
 	if k := o.minHold; k != nil && !k.passedOn {
 		if rest := time.Until(k.until); rest > 0 {
-			return o.Driver.(TransferDriver).PassOn(o.Key, o.ID, o.placeholderID(), rest, false, publish)
+			return o.KeepValue(o.Driver.(TransferDriver).PassOn(o.Key, o.ID, o.placeholderID(), rest, false, publish))
 		}
 	}
-	return o.Driver.Release(o.Key, o.ID, 0, publish)
+	return o.KeepValue(o.Driver.Release(o.Key, o.ID, 0, publish))
 }
 
 // placeholderID returns the placeholder for the owner's minimum hold time. o.mu must be

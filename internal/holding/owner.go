@@ -363,7 +363,12 @@ func (o *Owner) Renewal() script.Op {
 		// reliableTTL.
 		lease = time.Millisecond
 	}
-	return o.Confirmer.Renewal(o.Driver.Renew(o.Key, o.ID, lease))
+	return o.Confirmer.Renewal(o.renewOp(lease))
+}
+
+// renewOp returns the operation that makes the owner's lock last for at least lease.
+func (o *Owner) renewOp(lease time.Duration) script.Op {
+	return o.KeepValue(o.Driver.Renew(o.Key, o.ID, lease))
 }
 
 // renewalLease returns the longest lease of the holds that the watchdog renews, and at

@@ -212,12 +212,12 @@ func (r *release) op() script.Op {
 	o := r.h.owner
 	switch {
 	case r.transferTarget != nil:
-		return o.Driver.(TransferDriver).PassOn(o.Key, o.ID, r.transferTarget.ID, r.transferTarget.lease, true, "")
+		return o.KeepValue(o.Driver.(TransferDriver).PassOn(o.Key, o.ID, r.transferTarget.ID, r.transferTarget.lease, true, ""))
 	case r.hasMinHold && r.remaining == 0:
 		return o.finalOp(o.PublishMode.ReleaseCommand())
 	}
 	publish := o.PublishMode.ReleaseCommand()
-	op := o.Driver.Release(o.Key, o.ID, r.remaining, publish)
+	op := o.KeepValue(o.Driver.Release(o.Key, o.ID, r.remaining, publish))
 	if r.remaining == 0 && o.Advisory.Contended(o.Key) {
 		return o.throughQueue(op, publish)
 	}

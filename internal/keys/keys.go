@@ -51,15 +51,8 @@ func ReaderLease(name, reader string) string {
 func WaitingWriters(name string) string { return ReaderLease(name, "holdfast_writer") }
 
 // AdvisoryQueue returns the key of the sorted set that orders the clients waiting for a
-// lock or semaphore. Redisson does not have this key. It starts with the lock's name, so
-// that an ACL that permits a prefix permits it too. The scripts of package advisory derive
-// the same name.
-func AdvisoryQueue(name string) string {
-	if !strings.Contains(name, "{") {
-		name += ":{" + name + "}"
-	}
-	return name + ":holdfast_queue"
-}
+// lock or semaphore. Redisson does not have this key.
+func AdvisoryQueue(name string) string { return derived(name, "holdfast_queue") }
 
 // AdvisoryTimeouts returns the key of the sorted set that stores when each entry of
 // AdvisoryQueue expires.
@@ -75,6 +68,14 @@ func TurnChannel(name, client, side string) string {
 	}
 	return channel
 }
+
+// Value returns the key of the hash that maps a lock's holder to its value. Redisson does
+// not have this key.
+func Value(name string) string { return derived(name, "holdfast_value") }
+
+// ObserverChannel returns the pub/sub channel to which the observers of a lock of any type
+// subscribe, in addition to the channel of its releases. Redisson does not have it.
+func ObserverChannel(name string) string { return Channel(name) + ":holdfast_observers" }
 
 // SemaphoreChannel returns the pub/sub channel on which a semaphore's waiters are
 // notified of available permits.
@@ -132,6 +133,16 @@ func auxiliary(prefix, name string) string {
 		return prefix + ":" + name
 	}
 	return prefix + ":{" + name + "}"
+}
+
+// derived returns the name of a key that scripts derive from the lock's key instead of
+// declaring it. It starts with the lock's name, so that an ACL that permits a prefix
+// permits it too.
+func derived(name, suffix string) string {
+	if !strings.Contains(name, "{") {
+		name += ":{" + name + "}"
+	}
+	return name + ":" + suffix
 }
 
 // InOneSlot reports whether a lock's key and its auxiliary keys are in the same slot.

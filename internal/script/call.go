@@ -36,6 +36,14 @@ type Op struct {
 	renews  bool  // set by Confirmer.Renewal
 }
 
+// Within returns op for the script outer, which runs op's script itself. prefix is inserted
+// before the arguments.
+func (op Op) Within(outer *Script, prefix ...any) Op {
+	args := make([]any, 0, len(prefix)+len(op.Args))
+	op.Script, op.Args = outer, append(append(args, prefix...), op.Args...)
+	return op
+}
+
 // A Priority selects the worker pool of an operation. Upkeep is periodic work on behalf of
 // waiters. It grants nothing, and must not delay other operations.
 type Priority uint8

@@ -1,0 +1,27 @@
+package holding
+
+import (
+	"github.com/holdfast-go/holdfast/internal/lockvalue"
+	"github.com/holdfast-go/holdfast/internal/script"
+)
+
+// This file attaches the value of WithValue to an owner's operations. Package lockvalue
+// explains how it is stored.
+
+// StoreValue wraps an acquire of the owner, so that it also stores the owner's value.
+// Without a value, it returns acquire unchanged.
+func (o *Owner) StoreValue(acquire script.Op) script.Op {
+	if o.HoldValue == "" {
+		return acquire
+	}
+	return lockvalue.Store(acquire, o.ID, o.HoldValue, o.PublishMode.Command())
+}
+
+// KeepValue is like StoreValue, for any other operation that may change whether or how
+// long the owner holds the lock.
+func (o *Owner) KeepValue(op script.Op) script.Op {
+	if o.HoldValue == "" {
+		return op
+	}
+	return lockvalue.Keep(op, o.ID, o.HoldValue, o.PublishMode.Command())
+}

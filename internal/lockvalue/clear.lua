@@ -1,0 +1,12 @@
+-- Runs a force-unlock, and deletes the value if that has freed the lock.
+-- KEYS     those of the inner script; the value's key is derived as in keep.lua
+-- ARGV[1]  name of the inner script, whose arguments follow
+-- Reply    the inner reply
+-- Sent only once, like the inner script.
+local lock = KEYS[1]
+local reply = run(ARGV[1], KEYS, K, ARGV, A + 1)
+if reply[1] == 1 or reply[1] == 2 then
+  -- An ACL need not permit the key. A value that remains is never reported, and expires.
+  redis.pcall('DEL', lock .. (string.find(lock, '{', 1, true) and '' or ':{' .. lock .. '}') .. ':holdfast_value')
+end
+return reply
