@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/holding"
+	"github.com/holdfast-go/holdfast/internal/lockvalue"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/internal/redistest/scripts"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -76,7 +77,7 @@ func newFixture(t *testing.T, watchdogTimeout time.Duration) *fixture {
 // newLock returns the lock for a new client with the given ID.
 func (f *fixture) newLock(rdb *redis.Client, id string, watchdogTimeout time.Duration) *rlock.Lock {
 	e := engine.New(engine.Config{
-		Redis: rdb, Program: script.NewProgram(append(rlock.Verbs(), advisory.Scripts()...)...), ID: id, FirstOwner: 1, Watchdog: watchdogTimeout,
+		Redis: rdb, Program: script.NewProgram(slices.Concat(rlock.Verbs(), advisory.Scripts(), lockvalue.Scripts())...), ID: id, FirstOwner: 1, Watchdog: watchdogTimeout,
 		Retry:  func() backoff.BackOff { return backoff.NewConstantBackOff(10 * time.Millisecond) },
 		Logger: slog.New(slog.DiscardHandler), SenderOptions: f.options,
 	})

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/holding"
+	"github.com/holdfast-go/holdfast/internal/lockvalue"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
@@ -64,7 +65,7 @@ func forEachLockType(t *testing.T, test func(f *typeFixture)) {
 func (f *typeFixture) newLock(kind, id string, servers []*redis.Client) (_ locking.Lock, members []*engine.Lock, engines []*engine.Engine) {
 	for _, rdb := range servers {
 		e := engine.New(engine.Config{
-			Redis: rdb, Program: script.NewProgram(slices.Concat(rlock.Verbs(), fairlock.Verbs(), advisory.Scripts())...), ID: id, FirstOwner: 1,
+			Redis: rdb, Program: script.NewProgram(slices.Concat(rlock.Verbs(), fairlock.Verbs(), advisory.Scripts(), lockvalue.Scripts())...), ID: id, FirstOwner: 1,
 			Watchdog: time.Minute, Logger: slog.New(slog.DiscardHandler),
 			Retry: func() backoff.BackOff { return backoff.NewConstantBackOff(10 * time.Millisecond) },
 		})

@@ -14,11 +14,12 @@ func (o *Owner) StoreValue(acquire script.Op) script.Op {
 	if o.HoldValue == "" {
 		return acquire
 	}
-	return lockvalue.Store(acquire, o.ID, o.HoldValue, o.PublishMode.Command())
+	// Like a release, the acquire notifies others, and may be the client's first command.
+	return lockvalue.Store(acquire, o.ID, o.HoldValue, o.PublishMode.ReleaseCommand())
 }
 
 // KeepValue is like StoreValue, for any other operation that may change whether or how
-// long the owner holds the lock.
+// long the owner holds the lock. It never blocks.
 func (o *Owner) KeepValue(op script.Op) script.Op {
 	if o.HoldValue == "" {
 		return op

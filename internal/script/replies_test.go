@@ -349,8 +349,9 @@ func TestUnrecognizedErrorIsAnUnknownOutcome(t *testing.T) {
 }
 
 // An error that a script returns on purpose must not count as unrecognized. Every literal
-// error_reply in the repository's Lua files, except in witness.lua, has a class other
-// than Unknown.
+// error_reply in the repository's Lua files, has a class other than Unknown. The
+// exceptions are witness.lua and keep.lua, whose errors follow an acquire that has to be
+// rolled back.
 func TestErrorsOfTheScriptsAreRecognized(t *testing.T) {
 	t.Parallel()
 	root, found := os.DirFS("../.."), 0
@@ -360,9 +361,10 @@ func TestErrorsOfTheScriptsAreRecognized(t *testing.T) {
 			return err
 		}
 		source, err := fs.ReadFile(root, path)
+		followsAcquire := filepath.Base(path) == "witness.lua" || filepath.Base(path) == "keep.lua"
 		for _, match := range pattern.FindAllStringSubmatch(string(source), -1) {
 			found++
-			if text := match[1] + match[2]; ClassOf(newReplyError(text)) == Unknown && filepath.Base(path) != "witness.lua" {
+			if text := match[1] + match[2]; ClassOf(newReplyError(text)) == Unknown && !followsAcquire {
 				t.Errorf("%s: got class Unknown for %q, want it in permanentReplies", path, text)
 			}
 		}
