@@ -196,7 +196,12 @@ func (p *peer) accepted() bool {
 // the queue moves.
 func (z *scene) follow(ctx context.Context, c *holdfast.Client, opts ...holdfast.AcquireOption) *fixture.Waiter {
 	z.Helper()
-	w := z.Enqueue(ctx, z.kind.open(c).Lock, opts...)
+	return z.followLock(ctx, z.kind.open(c), opts...)
+}
+
+func (z *scene) followLock(ctx context.Context, l holdfast.Lock, opts ...holdfast.AcquireOption) *fixture.Waiter {
+	z.Helper()
+	w := z.Enqueue(ctx, l.Lock, opts...)
 	time.Sleep(moment)
 	z.Exec("PUBLISH", z.lastEntry()[2], "turn")
 	time.Sleep(moment)

@@ -23,7 +23,7 @@ const failoverLease = 15 * time.Second
 
 // survivesFailover checks that a hold is renewed, reentered and released on the new
 // master after a failover that loses no data. Other owners stay excluded, and a waiter
-// from before the failover acquires the lock afterwards.
+// from before the failover acquires the lock afterwards. An observer continues.
 func survivesFailover(f *fixture, failover func(t *testing.T) *redis.Client) {
 	name := f.name()
 	long := holdfast.WithWatchdogTimeout(failoverLease)
@@ -34,6 +34,11 @@ func survivesFailover(f *fixture, failover func(t *testing.T) *redis.Client) {
 	defer cancel()
 	next := f.lockAsync(ctx, f.lock(name, long))
 	f.inspect(name).awaitSubscriber()
+	var o *Observer
+	if f.hasSingleHolder() {
+		o = Observe(f.T, f.observedLock(name))
+		o.Want(0, h, "")
+	}
 
 	master := failover(f.T)
 	onNewMaster := &inspector{f: f, name: name, servers: []redis.UniversalClient{master}, names: f.kind.names(name)}
@@ -57,6 +62,8 @@ func survivesFailover(f *fixture, failover func(t *testing.T) *redis.Client) {
 	f.wantErr("Lock", next.err, nil)
 	if got, want := onNewMaster.countKeys(""), onNewMaster.keysWhenHeld(); got != want {
 		f.Errorf("keys at the new master: got %d, want %d", got, want)
+	}
+	for o != nil && o.Next(0).Owner != next.hold.Owner() { // it may see the lock free first
 	}
 	f.mustUnlock(next.hold)
 	onNewMaster.wantNoKeys()
