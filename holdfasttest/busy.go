@@ -1,6 +1,7 @@
 package holdfasttest
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strconv"
@@ -11,13 +12,14 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/holding"
+	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/rwlock"
 	"github.com/holdfast-go/holdfast/semaphore"
 )
 
 // Busy makes another process hold lock until free is called or t ends. Meanwhile, calls
 // that acquire it wait or fail with ErrNotAcquired. Calling free wakes them. A second call
-// does nothing.
+// does nothing. Observers are notified of both changes, and see a holder without a value.
 //
 // Busy takes all members of a multi or quorum lock, the write side for either side of a
 // read/write lock, and all free permits of a semaphore. For anything less, acquire it
@@ -93,7 +95,9 @@ func occupy(m member, lock Target) (holds []foreignHold, err error) {
 		}
 		holds = append(holds, h)
 		if m.Sharing != holding.Counted {
-			return holds, nil
+			// An acquire without a value is not announced, and a test should not have to
+			// wait for the observers' next periodic read.
+			return holds, m.server.admin.Publish(context.Background(), keys.ObserverChannel(m.Key), "0").Err()
 		}
 		// The first permit has applied WithInitialPermits, so the key now has the number
 		// of free ones.

@@ -27,7 +27,8 @@ func Down(t testing.TB, client *holdfast.Client) {
 }
 
 // Up ends the outage that [Down] began. New calls succeed immediately, and waiting calls
-// resume with their next retry. It does nothing if the server is not down.
+// resume with their next retry, which for observers takes up to 500 ms. It does nothing if
+// the server is not down.
 func Up(t testing.TB, client *holdfast.Client) {
 	t.Helper()
 	serverOf(t, "Up", client).setDown(false)
