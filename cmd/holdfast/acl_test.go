@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
@@ -28,7 +29,7 @@ func TestTheDocumentedOperatorACLIsSufficient(t *testing.T) {
 	if err := s.Do(t.Context(), words...).Err(); err != nil {
 		t.Fatalf("%q: %v", rule, err)
 	}
-	hold := lock(t, newClient(t, s.Client(t), "billing-7").RLock("orders:42"))
+	hold := lock(t, newClient(t, s.Client(t), "billing-7").RLock("orders:42", holdfast.WithValue("host-1")))
 	url := "redis://oncall:CHANGE-ME@" + s.Addr()
 	for _, args := range [][]string{{"ls"}, {"show", "orders:42"}, {"deadlocks"}, {"deadlocks", "orders:42"}, {"wait", "stock"}, {"unlock", "orders:42", "--owner", hold.Owner()}} {
 		status, out, stderr := runCLI(t, url, args...)

@@ -31,14 +31,14 @@ func addKindFlag(cmd *cobra.Command, kind *string, kinds []string) {
 
 // newLockOfKind returns a lock of one of the lockKinds. It also accepts "plain", which is
 // how ls prints an RLock.
-func newLockOfKind(client *holdfast.Client, kind, name string) (holdfast.Lock, error) {
+func newLockOfKind(client *holdfast.Client, kind, name string, opts ...holdfast.LockOption) (holdfast.Lock, error) {
 	switch kind {
 	case plainKind, string(inspect.Plain):
-		return client.RLock(name), nil
+		return client.RLock(name, opts...), nil
 	case fairKind:
-		return client.FairLock(name), nil
+		return client.FairLock(name, opts...), nil
 	case fencedKind:
-		return client.FencedLock(name), nil
+		return client.FencedLock(name, opts...), nil
 	}
 	return nil, cli.UsageError(unknownKind(kind, lockKinds))
 }

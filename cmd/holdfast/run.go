@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/terminal"
 	"github.com/holdfast-go/holdfast/internal/inspect"
+	"github.com/holdfast-go/holdfast/locking"
 )
 
 // A runner runs a command under a lock.
@@ -26,6 +27,7 @@ type runner struct {
 	*options
 	kind       string
 	quorum     string
+	value      string
 	wait       time.Duration
 	noWait     bool
 	lease      time.Duration
@@ -112,6 +114,7 @@ The exit status is the command's (128+N if signal N killed it), or:
 	addKindFlag(cmd, &r.kind, runKinds)
 	f := cmd.Flags()
 	f.IntVar(&r.permits, "permits", 0, "with --kind semaphore, create it with `N` permits if it does not exist")
+	f.StringVar(&r.value, "value", "", "store `TEXT` with the lock, such as this host's address; at most 4 KiB")
 	f.StringVar(&r.quorum, "quorum", "", "lock on a majority of the servers in `FILE`, one URL per line")
 	durationFlag(f, &r.wait, "wait", 0, "maximum time to wait for Redis and the lock (default: no limit for the lock)")
 	f.BoolVarP(&r.noWait, "no-wait", "n", false, "fail immediately if the lock is busy")
@@ -141,6 +144,8 @@ func (r *runner) checkFlags() error {
 		return errors.New("--wait and --no-wait are mutually exclusive")
 	case r.busyStatus < 0 || r.busyStatus > 255:
 		return fmt.Errorf("-E must be from 0 to 255, got %d", r.busyStatus)
+	case len(r.value) > locking.MaxValue:
+		return fmt.Errorf("--value must be at most %d bytes, got %d", locking.MaxValue, len(r.value))
 	case r.lease < minLease:
 		return fmt.Errorf("--lease must be at least %v, got %v", minLease, r.lease)
 	case !r.hasWait && (r.noWait || r.timeout > 0):
@@ -273,7 +278,7 @@ func (r *runner) lock(names []string) (holdfast.Lock, error) {
 	for _, name := range names {
 		var members []holdfast.Lock
 		for _, c := range r.clients {
-			l, err := newLockOfKind(c, r.kind, name)
+			l, err := newLockOfKind(c, r.kind, name, holdfast.WithValue(r.value))
 			if err != nil {
 				return nil, err
 			}

@@ -38,6 +38,8 @@ func (r *runner) checkKind(names int, hasPermits bool) error {
 		return errors.New("--kind semaphore does not support --quorum")
 	case r.atLeast != 0:
 		return errors.New("--kind semaphore does not support --at-least")
+	case r.value != "":
+		return errors.New("--kind semaphore does not support --value")
 	}
 	return nil
 }

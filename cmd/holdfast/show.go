@@ -24,6 +24,7 @@ a latch.
 
 A client reports its host, process, call site and trace ID within about 10
 seconds of holding or waiting. Until then only a holder's client ID is known.
+A holder's value (see "holdfast run --value") is printed as escaped text.
 
 If a lock appears to be in a deadlock or stuck behind one, show takes about 2
 seconds to confirm the cycle, and prints it.
@@ -151,6 +152,9 @@ func (h holder) writeDetail(t io.Writer, kind inspect.Kind) {
 		fmt.Fprintf(t, "  permit\t%s\n", h.Owner)
 	} else {
 		fmt.Fprintf(t, "  owner\t%s%s\n", inspect.Text(h.Owner), h.countSuffix(kind))
+	}
+	if h.Value != "" {
+		fmt.Fprintf(t, "  value\t%s\n", inspect.Text(h.Value))
 	}
 	if h.Site != "" {
 		fmt.Fprintf(t, "  site\t%s\n", inspect.Brief(h.Site))

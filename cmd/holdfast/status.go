@@ -49,6 +49,11 @@ type holder struct {
 	TraceID   string     `json:"trace_id,omitempty"`
 	SpanID    string     `json:"span_id,omitempty"` // only if the span is sampled
 
+	// Only show reads values. JSON cannot represent a value that is not UTF-8, so that is
+	// escaped in Value, and also given exactly.
+	Value       string `json:"value,omitempty"`
+	ValueBase64 []byte `json:"value_base64,omitempty"`
+
 	localWaiters int  // callers of the same client that wait for the lock
 	blocked      bool // it waits for another lock
 }
@@ -175,6 +180,9 @@ func (conn *redisConn) readStatuses(ctx context.Context, locks []inspect.Lock, w
 				id = waitgraph.ClientOf(h.Owner)
 			}
 			info := holder{Owner: h.Owner, Count: h.Count, Writes: h.Writes, Client: newClientInfo(id, clients[id])}
+			if info.Value = jsonName(h.Value); info.Value != h.Value {
+				info.ValueBase64 = []byte(h.Value)
+			}
 			info.blocked = clients[id].Blocked(owner)
 			if known {
 				info.HeldMS, info.localWaiters = milliseconds(activity.Age), activity.Waiters
@@ -376,7 +384,7 @@ func (s lockStatus) reservedFor() *waiter {
 // readLocks returns the status of the named locks. With an inspect.PartialError, some are
 // missing.
 func (conn *redisConn) readLocks(ctx context.Context, names ...string) ([]lockStatus, error) {
-	locks, partial := conn.reader.Locks(ctx, names...)
+	locks, partial := conn.reader.LocksWithValues(ctx, names...)
 	err := inspect.IgnorePartial(partial)
 	if err == nil {
 		err = conn.reader.Count(ctx, locks)

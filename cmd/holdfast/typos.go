@@ -120,6 +120,8 @@ func (l commandLine) checkValue(i int) error {
 		return errors.New("write the hosts of --redis without spaces, as in a:7000,b:7000")
 	case f.Name == "redis" && isBareNumber(word) && (followsName || word == "6379" && l.canSpare(1)):
 		return fmt.Errorf("%s is not part of --redis; write --redis host:port/database", quotedWord(word))
+	case f.Name == "value" && followsName:
+		return fmt.Errorf("%s is not part of --value; quote a value that contains spaces", quotedWord(word))
 	case f.NoOptDefVal != "":
 		lower := strings.ToLower(word)
 		on, off := slices.Index(wordsForTrue, lower), slices.Index(wordsForFalse, lower)

@@ -128,7 +128,7 @@ func expandSingleDashFlags(args []string) []string {
 			copy(all[i:], args[i:])
 			break
 		}
-		isValue := i > 0 && slices.Contains([]string{"--prefix", "--owner", "--quorum"}, args[i-1])
+		isValue := i > 0 && slices.Contains([]string{"--prefix", "--owner", "--quorum", "--value"}, args[i-1])
 		if all[i] = arg; singleDashFlag.MatchString(arg) && !isValue {
 			all[i] = "-" + arg
 		}

@@ -71,12 +71,10 @@ func (r *Reader) Count(ctx context.Context, locks []Lock) error {
 		return nil
 	}
 	replies := r.runScript(ctx, counterScript, keySets)
-	subscribers := map[string]int64{}
-	for batch := range slices.Chunk(channels, channelBatchSize) {
-		// Without the ACL permission for PUBSUB, only the keys are considered.
-		if err := r.countSubscribers(ctx, batch, subscribers); err != nil && !redis.HasErrorPrefix(err, "NOPERM") {
-			return err
-		}
+	subscribers := subscriberCounts{}
+	// Without the ACL permission for PUBSUB, only the keys are considered.
+	if err := r.countSubscribers(ctx, channels, subscribers); err != nil && !redis.HasErrorPrefix(err, "NOPERM") {
+		return err
 	}
 	for i, l := range candidates {
 		parts, err := replies[i].Slice()
@@ -86,7 +84,7 @@ func (r *Reader) Count(ctx context.Context, locks []Lock) error {
 		if err != nil {
 			return fmt.Errorf("inspect %q: %w", l.Name, err)
 		}
-		l.parseCounter(parts, subscribers[channels[2*i]] > 0, subscribers[channels[2*i+1]] > 0)
+		l.parseCounter(parts, subscribers[channels[2*i]].clients() > 0, subscribers[channels[2*i+1]].clients() > 0)
 	}
 	return nil
 }

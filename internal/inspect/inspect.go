@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/presence"
+	"github.com/holdfast-go/holdfast/locking"
 )
 
 // A Kind is the type of a lock, as far as its keys reveal it. The values appear in the
@@ -60,6 +61,7 @@ type Holder struct {
 	Owner  string // "<client ID>:<number>"; for kind Permits, the ID of a permit
 	Count  int    // the reentrant hold count, or the number of permits
 	Writes bool   // the owner holds the write lock of a read/write lock
+	Value  string // from WithValue; only Reader.LocksWithValues reads it
 
 	// Left is the remaining lease of permits, or NoLease. It is 0 if they have expired,
 	// in which case they count as free.
@@ -89,12 +91,22 @@ var lockScript = redis.NewScript(lockSource)
 // Locks reads the named locks in one pipeline and returns them in the same order. With a
 // PartialError, the locks on unavailable nodes are omitted.
 func (r *Reader) Locks(ctx context.Context, names ...string) ([]Lock, error) {
+	return r.readLocks(ctx, names, 0)
+}
+
+// LocksWithValues is like Locks, but also reads the value of each exclusive holder, in
+// the same atomic operation. A value that the ACL does not permit reading is empty.
+func (r *Reader) LocksWithValues(ctx context.Context, names ...string) ([]Lock, error) {
+	return r.readLocks(ctx, names, locking.MaxValue)
+}
+
+func (r *Reader) readLocks(ctx context.Context, names []string, valueLimit int) ([]Lock, error) {
 	var keySets [][]string
 	for _, name := range names {
 		key := r.prefix + name
 		keySets = append(keySets, r.scriptKeys(key, keys.Queue(key), keys.Timeout(key)))
 	}
-	replies := r.runScript(ctx, lockScript, keySets)
+	replies := r.runScript(ctx, lockScript, keySets, valueLimit)
 	var locks []Lock
 	var missing []string
 	var unavailable error
@@ -118,8 +130,8 @@ func (r *Reader) Locks(ctx context.Context, names ...string) ([]Lock, error) {
 func firstFew(names []string) []string { return names[:min(len(names), 3)] }
 
 // runScript runs a script once for each set of keys.
-func (r *Reader) runScript(ctx context.Context, script *redis.Script, keySets [][]string) []*redis.Cmd {
-	return presence.RunEach(ctx, r.rdb, script, keySets)
+func (r *Reader) runScript(ctx context.Context, script *redis.Script, keySets [][]string, args ...any) []*redis.Cmd {
+	return presence.RunEach(ctx, r.rdb, script, keySets, args...)
 }
 
 // hasAuxiliaryKeys reports whether key can have auxiliary keys. On a cluster it cannot if
@@ -146,7 +158,7 @@ func parseLock(name string, reply *redis.Cmd) (Lock, error) {
 	if err != nil {
 		return Lock{}, err
 	}
-	if len(parts) != 8 {
+	if len(parts) != 9 {
 		return Lock{}, fmt.Errorf("unexpected script reply %v", parts)
 	}
 	kind, _ := parts[0].(string)
@@ -167,6 +179,11 @@ func parseLock(name string, reply *redis.Cmd) (Lock, error) {
 		l.Kind = Free
 	default:
 		l.Kind = Plain
+	}
+	for i, h := range holders {
+		if h.Writes || len(holders) == 1 {
+			holders[i].Value, _ = parts[8].(string)
+		}
 	}
 	omitted, _ := parts[6].(int64)
 	l.Holders, l.Omitted = holders, int(omitted)
@@ -192,7 +209,8 @@ func mayBeLock(fields []string) bool {
 }
 
 // parseHolders decodes the alternating fields and values of a hash. ok is false if the
-// hash is not a lock, because it has no owner or has an invalid field or count.
+// hash is not a lock, because it has no owner or has an invalid field or count. That
+// excludes the hash with a holder's value, which starts with "=".
 func parseHolders(fields []string) (holders []Holder, ok bool) {
 	readWrite := slices.Contains(fields, modeField)
 	for i := 0; i+1 < len(fields); i += 2 {

@@ -2,19 +2,21 @@ package inspect
 
 import (
 	"context"
-	"maps"
 	"regexp"
 	"slices"
 	"strconv"
 	"sync"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/keys"
 )
 
 // Subscribers returns the number of subscribers to each lock's release notifications. A
 // client is subscribed while it waits for the lock, and for a few seconds afterward. For
 // a fair lock, each live waiter in the queue also counts. In an advisory queue not
 // every waiter is subscribed, so the result is at least the length of that queue.
+// Observers do not count.
 func (r *Reader) Subscribers(ctx context.Context, locks ...Lock) ([]int, error) {
 	var channels []string
 	for _, l := range locks {
@@ -24,25 +26,53 @@ func (r *Reader) Subscribers(ctx context.Context, locks ...Lock) ([]int, error) 
 			channels = append(channels, channel+":"+entry.Owner)
 		}
 	}
-	counts := map[string]int64{}
-	for batch := range slices.Chunk(channels, channelBatchSize) {
-		if err := r.countSubscribers(ctx, batch, counts); err != nil {
-			return nil, err
+	counts := subscriberCounts{}
+	if err := r.countSubscribers(ctx, channels, counts); err != nil {
+		return nil, err
+	}
+	// An observer subscribes to the release channel and to the observer channel. Both are
+	// counted in one command, so that an observer that starts or ends meanwhile is no
+	// waiter. Most locks have no subscribers and need no second count.
+	var pairs []string
+	for _, l := range locks {
+		key := r.prefix + l.Name
+		if channel := r.channelOf(l.Kind, key); !l.Kind.Counter() && counts[channel].clients() > 0 {
+			pairs = append(pairs, channel, keys.ObserverChannel(key))
 		}
+	}
+	if err := r.countSubscribers(ctx, pairs, counts); err != nil {
+		return nil, err
 	}
 	totals := make([]int, len(locks))
 	for i, l := range locks {
-		for range len(l.Queue) + 1 {
-			totals[i] += int(counts[channels[0]])
-			channels = channels[1:]
+		key := r.prefix + l.Name
+		channel := r.channelOf(l.Kind, key)
+		waiters := counts[channel]
+		if observers := counts[keys.ObserverChannel(key)]; !l.Kind.Counter() {
+			waiters.classic -= observers.classic
+			waiters.sharded -= observers.sharded
+		}
+		totals[i] = waiters.clients()
+		for _, entry := range l.Queue {
+			totals[i] += counts[channel+":"+entry.Owner].clients()
 		}
 		totals[i] = max(totals[i], l.Queued)
 	}
 	return totals, nil
 }
 
+// A subscriberCount is the number of connections that are subscribed to a channel.
+type subscriberCount struct{ classic, sharded int64 }
+
+// subscriberCounts has a subscriberCount for each channel.
+type subscriberCounts map[string]subscriberCount
+
+// clients returns the larger count, because a client may use both classic and sharded
+// pub/sub.
+func (c subscriberCount) clients() int { return int(max(0, c.classic, c.sharded)) }
+
 // channelBatchSize limits the channels in one PUBSUB NUMSUB, which blocks the server
-// while it runs.
+// while it runs. It is even, so that pairs of channels stay in one command.
 const channelBatchSize = 1000
 
 // maxListedChannels is the number of channels above which PUBSUB CHANNELS is not used. It
@@ -91,14 +121,25 @@ func (r *Reader) channels(ctx context.Context, pattern string) (all []string, er
 	return slices.Compact(all), err
 }
 
-// countSubscribers stores the number of subscribers of each channel in counts. Each node
-// of a cluster knows only its own connections, so the nodes are summed. A client may use
-// both classic and sharded pub/sub, so the larger of those two sums is used.
-func (r *Reader) countSubscribers(ctx context.Context, channels []string, counts map[string]int64) error {
+// countSubscribers stores the number of subscribers of each channel in counts.
+func (r *Reader) countSubscribers(ctx context.Context, channels []string, counts subscriberCounts) error {
+	for batch := range slices.Chunk(channels, channelBatchSize) {
+		if err := r.countBatch(ctx, batch, counts); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// countBatch is countSubscribers for one command. Each node of a cluster knows only its
+// own connections, so the nodes are summed.
+func (r *Reader) countBatch(ctx context.Context, channels []string, counts subscriberCounts) error {
 	cluster, ok := r.rdb.(*redis.ClusterClient)
 	if !ok {
 		nodeCounts, err := r.rdb.PubSubNumSub(ctx, channels...).Result()
-		maps.Copy(counts, nodeCounts)
+		for channel, n := range nodeCounts {
+			counts[channel] = subscriberCount{classic: n}
+		}
 		return err
 	}
 	var mu sync.Mutex
@@ -121,7 +162,7 @@ func (r *Reader) countSubscribers(ctx context.Context, channels []string, counts
 		return nil
 	})
 	for _, channel := range channels {
-		counts[channel] = max(classic[channel], sharded[channel])
+		counts[channel] = subscriberCount{classic[channel], sharded[channel]}
 	}
 	return err
 }

@@ -14,11 +14,11 @@ type scriptRun struct {
 	args []any
 }
 
-// RunEach runs script once for each set of keys, in pipelines.
-func RunEach(ctx context.Context, rdb redis.UniversalClient, script *redis.Script, keySets [][]string) []*redis.Cmd {
+// RunEach runs script with args once for each set of keys, in pipelines.
+func RunEach(ctx context.Context, rdb redis.UniversalClient, script *redis.Script, keySets [][]string, args ...any) []*redis.Cmd {
 	runs := make([]scriptRun, len(keySets))
 	for i, keys := range keySets {
-		runs[i].keys = keys
+		runs[i].keys, runs[i].args = keys, args
 	}
 	return runPipelined(ctx, rdb, script, runs)
 }
