@@ -44,9 +44,10 @@ ticket 2: Grace
 ticket 3: Edsger
 ticket 4: Barbara
 `,
-	"startup-check": "ready\n",
-	"multilock":     "alice: 500 bob: 1500\n",
-	"quorum":        "acquired with 5 of 5 servers\nacquired with 3 of 5 servers\n",
+	"startup-check":   "ready\n",
+	"wait-until-free": "releasing the lock\nthe lock is free\n",
+	"multilock":       "alice: 500 bob: 1500\n",
+	"quorum":          "acquired with 5 of 5 servers\nacquired with 3 of 5 servers\n",
 }
 
 // remainingLease matches a duration that varies between runs.
@@ -104,7 +105,9 @@ func TestExamplesAreShort(t *testing.T) {
 		name := filepath.Dir(file)
 		found = append(found, name)
 		limit := 60
-		if recipes[name] != nil {
+		if name == "leader" { // a complete service
+			limit = 180
+		} else if recipes[name] != nil {
 			limit = 100
 		}
 		if n := strings.Count(string(text), "\n"); n >= limit {

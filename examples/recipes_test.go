@@ -130,38 +130,42 @@ func (r *recipe) first(substr string, all ...*process) *process {
 	return all[found]
 }
 
-// at returns a log line's timestamp.
-func (r *recipe) at(line string) time.Time {
-	r.Helper()
-	const layout = "2006/01/02 15:04:05.000000"
-	at, err := time.Parse(layout, line[:min(len(layout), len(line))])
-	if err != nil {
-		r.Fatal(err)
-	}
-	return at
+// address waits until the process listens, and returns its address.
+func (p *process) address() string {
+	p.r.Helper()
+	p.awaitLog("listening on ")
+	_, address, _ := strings.Cut(p.logged("listening on ")[0], "listening on ")
+	return address
 }
 
-// A new leader takes over after a crash and after a shutdown, without overlap.
+// Every process responds through the leader: at first, after the leader is killed, and
+// after the next one shuts down. Each request is sent once, after the process has logged
+// the new leader.
 func testLeader(r *recipe) {
+	client := http.Client{Timeout: timeout, Transport: &http.Transport{DisableKeepAlives: true}}
 	all := []*process{r.start(), r.start(), r.start()}
-	var leaders []*process
-	for len(all) > 0 {
-		p := r.first("working", all...)
-		leaders = append(leaders, p)
-		all = slices.DeleteFunc(all, func(other *process) bool { return other == p })
-		if len(leaders) == 1 {
-			p.kill()
-		} else {
-			p.stop()
+	for _, end := range []func(*process){(*process).kill, (*process).stop, (*process).stop} {
+		leader := r.first("elected leader", all...)
+		for _, p := range all {
+			p.awaitLog(fmt.Sprintf("the leader is %q", leader.address()))
+			resp, err := client.Get("http://" + p.address())
+			if err != nil {
+				r.Fatal(err)
+			}
+			body, err := io.ReadAll(resp.Body)
+			_ = resp.Body.Close()
+			if want := "served by " + leader.address() + "\n"; err != nil || string(body) != want {
+				r.Fatalf("got %s, %q, %v, want %q from\n%s", resp.Status, body, err, want, p)
+			}
 		}
+		end(leader)
+		if leader.cmd.ProcessState.ExitCode() > 0 {
+			r.Errorf("got %v, want a clean exit:\n%s", leader.cmd.ProcessState, leader)
+		}
+		all = slices.DeleteFunc(all, func(p *process) bool { return p == leader })
 	}
-	var last time.Time
-	for i, p := range leaders {
-		lines := p.logged("")
-		if first := r.at(lines[0]); first.Before(last) {
-			r.Errorf("leader %d began %v before its predecessor ended", i+1, last.Sub(first))
-		}
-		last = r.at(lines[len(lines)-1])
+	if n, err := r.redis.Do(r.Context(), "EXISTS", "lock:example:leader").Int(); n != 0 || err != nil {
+		r.Errorf("got %d locks (%v) after the last shutdown, want none", n, err)
 	}
 }
 
@@ -223,9 +227,7 @@ func testShutdown(r *recipe) {
 func testHTTPHandler(r *recipe) {
 	servers := []*process{r.start(), r.start()}
 	pay := func(server int) (status int, retryAfter string) {
-		servers[server].awaitLog("listening on ")
-		_, addr, _ := strings.Cut(servers[server].logged("listening on ")[0], "listening on ")
-		resp, err := http.Post("http://"+addr+"/orders/42/pay", "", nil)
+		resp, err := http.Post("http://"+servers[server].address()+"/orders/42/pay", "", nil)
 		if err != nil {
 			return 0, ""
 		}

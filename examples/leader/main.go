@@ -1,12 +1,26 @@
-// Leader: leader election. If the leader crashes, another process takes over within
-// 5 seconds.
+// Leader: leader election for an HTTP service. Every process accepts requests, and
+// followers forward them to the leader, whose address is the lock's value. If the leader
+// crashes, another process takes over within 5 seconds. Try it with:
+//
+//	curl localhost:8080
+//
+// Set ADDR=127.0.0.1:8081, and the same REDIS_URL, to start a second instance.
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"log"
+	"net"
+	"net/http"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"os/signal"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -14,8 +28,12 @@ import (
 	"github.com/holdfast-go/holdfast/examples/internal/anyredis"
 )
 
+const (
+	requestTimeout  = 3 * time.Second // also bounds a graceful shutdown
+	forwardedHeader = "Forwarded-To-Leader"
+)
+
 func main() {
-	log.SetFlags(log.LstdFlags | log.Lmicroseconds)
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	rdb, done := anyredis.Open()
@@ -25,22 +43,130 @@ func main() {
 		log.Fatal(err)
 	}
 	defer client.Close()
+	listener, err := listen(cmp.Or(os.Getenv("ADDR"), "127.0.0.1:8080"))
+	if err != nil {
+		log.Fatal(err)
+	}
+	address := listener.Addr().String()
+	log.Print("listening on ", address)
 
-	lock := client.RLock("lock:example:leader", holdfast.WithRenewedLease(5*time.Second))
-	if err := holdfast.Lead(ctx, lock, lead); err != nil {
+	lock := client.RLock("lock:example:leader",
+		holdfast.WithValue(address), holdfast.WithRenewedLease(5*time.Second))
+	s := &service{transport: &http.Transport{IdleConnTimeout: 30 * time.Second}}
+	s.work = func(w http.ResponseWriter, r *http.Request) {
+		// Your handler goes here. When r.Context() is canceled, it must stop and respond
+		// with an error, because another process may be the leader.
+		fmt.Fprintln(w, "served by", address)
+	}
+	if err := s.run(ctx, lock, listener); err != nil {
 		log.Fatal(err)
 	}
 }
 
-// lead works until ctx is canceled by a shutdown or by the loss of the lock.
-func lead(ctx context.Context, _ holdfast.Hold) error {
-	log.Print("elected leader")
-	for {
-		select {
-		case <-time.After(100 * time.Millisecond):
-			log.Print("working") // keep steps short, so that a loss stops the work quickly
-		case <-ctx.Done():
-			return nil
-		}
+// listen refuses a wildcard address, with which followers could not reach this process.
+func listen(address string) (net.Listener, error) {
+	tcp, err := net.ResolveTCPAddr("tcp", address)
+	if err != nil {
+		return nil, err
 	}
+	if tcp.IP == nil || tcp.IP.IsUnspecified() {
+		return nil, fmt.Errorf("ADDR %q needs a host that the other processes can reach", address)
+	}
+	return net.Listen("tcp", tcp.String())
+}
+
+// A service handles requests while it is the leader, and forwards them otherwise.
+type service struct {
+	work      http.HandlerFunc
+	transport http.RoundTripper
+
+	hold   atomic.Pointer[holdfast.Hold]   // the latest hold, which may have ended
+	leader atomic.Pointer[holdfast.Holder] // the latest observation, which may be stale
+}
+
+// run serves until ctx is done or a part of the service fails.
+func (s *service) run(ctx context.Context, lock holdfast.Lock, listener net.Listener) error {
+	running, stop := context.WithCancelCause(ctx)
+	server := &http.Server{Handler: s, ReadTimeout: requestTimeout, IdleTimeout: time.Minute}
+	drained := make(chan struct{})
+	lead := func(_ context.Context, hold holdfast.Hold) error {
+		s.hold.Store(&hold)
+		log.Print("elected leader")
+		select {
+		case <-hold.Done(): // lost
+		case <-drained: // keep the lock until the requests in progress have finished
+		}
+		return nil
+	}
+	var tasks sync.WaitGroup
+	tasks.Go(func() { stop(holdfast.Lead(running, lock, lead)) })
+	tasks.Go(func() { stop(s.follow(running, lock)) })
+	tasks.Go(func() { stop(server.Serve(listener)) })
+	<-running.Done()
+
+	grace, cancel := context.WithTimeout(context.Background(), requestTimeout)
+	defer cancel()
+	if server.Shutdown(grace) != nil {
+		_ = server.Close()
+	}
+	close(drained) // Lead releases the lock, so the next leader does not wait for the lease
+	tasks.Wait()
+	if ctx.Err() != nil {
+		return nil
+	}
+	return context.Cause(running)
+}
+
+// follow tracks the leader until ctx is done.
+func (s *service) follow(ctx context.Context, lock holdfast.Lock) error {
+	for holder, err := range holdfast.Observe(ctx, lock) {
+		if err != nil {
+			return err // not an outage: Observe waits for those to end
+		}
+		s.leader.Store(&holder) // holder.Value is the address, or empty
+		log.Printf("the leader is %q", holder.Value)
+	}
+	return nil
+}
+
+func (s *service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
+	defer cancel()
+	hold, leader := s.hold.Load(), s.leader.Load()
+	switch {
+	case hold != nil && (*hold).Err() == nil: // only a valid hold makes this process the leader
+		s.work(w, r.WithContext((*hold).Context(ctx)))
+	case leader == nil || leader.Value == "":
+		noLeader(w)
+	case r.Header.Get(forwardedHeader) != "": // a second hop could start a loop
+		noLeader(w)
+	default:
+		s.forward(w, r.WithContext(ctx), leader.Value)
+	}
+}
+
+func (s *service) forward(w http.ResponseWriter, r *http.Request, address string) {
+	proxy := httputil.ReverseProxy{
+		Transport: s.transport,
+		Rewrite: func(r *httputil.ProxyRequest) {
+			r.SetURL(&url.URL{Scheme: "http", Host: address})
+			r.SetXForwarded()
+			r.Out.Header.Set(forwardedHeader, "1")
+		},
+		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
+			log.Printf("forward to %q: %v", address, err)
+			if op := new(net.OpError); errors.As(err, &op) && op.Op == "dial" {
+				noLeader(w)
+			} else { // the leader may have done the work, so do not invite a retry
+				http.Error(w, "the leader did not respond", http.StatusBadGateway)
+			}
+		},
+	}
+	proxy.ServeHTTP(w, r)
+}
+
+// noLeader refuses a request whose work has not started.
+func noLeader(w http.ResponseWriter) {
+	w.Header().Set("Retry-After", "1")
+	http.Error(w, "no leader, try again later", http.StatusServiceUnavailable)
 }
