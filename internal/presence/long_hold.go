@@ -74,13 +74,14 @@ var (
 
 // countWaiters estimates the number of waiters. For a fair lock it is the length of the
 // queue. For other locks it is the number of local waiters, of clients subscribed to the
-// lock's channel, or of entries in the advisory queue, whichever is largest.
+// lock's channel other than observers, or of entries in the advisory queue, whichever is
+// largest.
 func (l *longHoldLogger) countWaiters(h holding.Activity) (n int64, err error) {
 	ctx := context.Background()
 	if h.Kind == "fair" {
 		return queueLength.Run(ctx, l.Redis, []string{h.Key, keys.Queue(h.Key)}).Int64()
 	}
-	channel := keys.Channel(h.Key)
+	channel, observers := keys.Channel(h.Key), keys.ObserverChannel(h.Key)
 	switch h.Kind {
 	case "read", "write":
 		channel = keys.ReadWriteChannel(h.Key)
@@ -91,14 +92,14 @@ func (l *longHoldLogger) countWaiters(h holding.Activity) (n int64, err error) {
 	if cluster := l.Topology.Cluster(); cluster != nil && l.PublishMode.ReleaseCommand() != "PUBLISH" {
 		var node *redis.Client
 		if node, err = cluster.MasterForKey(ctx, channel); err == nil {
-			subscribers, err = node.PubSubShardNumSub(ctx, channel).Result()
+			subscribers, err = node.PubSubShardNumSub(ctx, channel, observers).Result()
 		}
 	} else {
-		subscribers, err = l.Redis.PubSubNumSub(ctx, channel).Result()
+		subscribers, err = l.Redis.PubSubNumSub(ctx, channel, observers).Result()
 	}
 	var queued int64
 	if subscribers[channel] > 0 { // the head of a queue is subscribed
 		queued, _ = advisoryLength.Run(ctx, l.Redis, []string{h.Key, keys.AdvisoryQueue(h.Key)}).Int64()
 	}
-	return max(int64(h.Waiters), subscribers[channel], queued), err
+	return max(int64(h.Waiters), subscribers[channel]-subscribers[observers], queued), err
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
+	"github.com/holdfast-go/holdfast/tests/locktest"
 )
 
 // loseHolds acquires n locks with the same fixed lease, and waits until all expire.
@@ -183,8 +184,8 @@ func TestAnOutageIsLoggedPeriodicallyDuringReentryAndExtend(t *testing.T) {
 }
 
 // The client holds "orders", which has one local waiter and two in the queue, and
-// "stock", which has none. One line is logged each hour, and it names "orders" and its
-// three waiters.
+// "stock", which has only an observer. One line is logged each hour, and it names "orders"
+// and its three waiters.
 func TestALongHoldIsLoggedHourlyOnlyIfItHasWaiters(t *testing.T) {
 	const message = "holdfast: lock held for a long time while others are waiting"
 	fixture.InBubble(t, func(v *fixture.Bubble) {
@@ -198,6 +199,7 @@ func TestALongHoldIsLoggedHourlyOnlyIfItHasWaiters(t *testing.T) {
 		}
 		var callers sync.WaitGroup
 		callers.Go(func() { _, _ = l.Client.RLock("orders").Lock(ctx) })
+		locktest.Observe(v.T, l.Client.RLock("stock"))
 		for _, entry := range []string{"a", "b"} { // clients behind the head are not subscribed
 			_, _ = v.Server.ZAdd(keys.AdvisoryQueue("orders"), 1e17, entry)
 		}
