@@ -169,10 +169,11 @@
 //
 // # Further reading
 //
-// [Lead] implements leader election, and [WithMinHold] runs a cron job on only one
-// machine. [GiveAway] transfers a lock to another process. [Client.Check] verifies a
-// server at startup. [WithDeadlockDetection] and [WithDefaultMaxHold] limit the damage of
-// locks that are acquired in opposite order or never unlocked.
+// [Lead] implements leader election, and followers find the leader with [WithValue] and
+// [Observe]. [WithMinHold] runs a cron job on only one machine. [GiveAway] transfers a
+// lock to another process. [Client.Check] verifies a server at startup.
+// [WithDeadlockDetection] and [WithDefaultMaxHold] limit the damage of locks that are
+// acquired in opposite order or never unlocked.
 //
 // [Getting started] covers timeouts, error handling and graceful shutdown, [Testing]
 // shows how to test code that uses locks, and [Troubleshooting] explains error and log

@@ -5,8 +5,9 @@
 //	lock := client.FairLock("lock:orders")
 //
 // Its methods are documented at [locking.Lock]. It supports the lock options
-// WithWaiterLease, WithRenewedLease and WithoutReentry. It rejects WithPolling, because
-// every waiter in the queue would have to wait for the head's next poll.
+// WithWaiterLease, WithRenewedLease, WithoutReentry and WithValue. It rejects
+// WithPolling, because every waiter in the queue would have to wait for the head's next
+// poll.
 //
 // # Guarantees
 //

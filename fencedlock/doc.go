@@ -10,8 +10,8 @@
 // from Redis therefore cannot write after its successor has written. See
 // docs/recipes.md#fencing-tokens.
 //
-// The lock supports the options WithPolling, WithRenewedLease, WithoutReentry and
-// WithTokenRetention.
+// The lock supports the options WithPolling, WithRenewedLease, WithoutReentry, WithValue
+// and WithTokenRetention.
 //
 // # Guarantees
 //

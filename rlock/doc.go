@@ -5,7 +5,7 @@
 //	lock := client.RLock("lock:orders")
 //
 // Its methods are documented at [locking.Lock]. It supports the lock options WithPolling,
-// WithRenewedLease and WithoutReentry.
+// WithRenewedLease, WithoutReentry and WithValue.
 //
 // # Guarantees
 //

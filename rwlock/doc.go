@@ -6,7 +6,8 @@
 //	rw := client.ReadWriteLock("lock:prices")
 //	err := rw.ReadLock().Do(ctx, readPrices)
 //
-// It supports the lock options WithPolling, WithRenewedLease and WithoutReentry.
+// It supports the lock options WithPolling, WithRenewedLease, WithoutReentry and, for the
+// write lock, WithValue.
 //
 // # Guarantees
 //

@@ -143,6 +143,7 @@
 //	keepAlives.mu         Guards the keep-alives of package semaphore.
 //	waitline.Queues.mu    Guards the local wait queues.
 //	backend.Backend.mu    Guards whether the client is closed.
+//	package observe       Documents its own two mutexes.
 //	watchdog, script      Have their own mutexes, and make no outside calls under them.
 //
 // Code that holds rollback.mu, Owner.mu, fairWaiter.mu or keepAlives.mu may call the
