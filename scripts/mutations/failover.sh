@@ -2,7 +2,7 @@
 mutate "no witness for a new owner" TestFirstUseWaitsForTheRecoveryDelay internal/engine/request.go \
 	"a.Confirmer.Grant(op)" "a.Confirmer.Renewal(op)"
 mutate "renewals without WAIT" TestUnacknowledgedRenewalsDoNotKeepAHold internal/holding/owner.go \
-	"o.Confirmer.Renewal(o.Driver.Renew(o.Key, o.ID, lease))" "o.Driver.Renew(o.Key, o.ID, lease)"
+	"o.Confirmer.Renewal(o.renewOp(lease))" "o.renewOp(lease)"
 mutate "an error reply to WAIT is a refusal" TestALockIsRolledBackIfWaitEndsWithAnError \
 	internal/script/confirm.go "untrusted{reason}" "reason"
 mutate "too many workers in WAIT" TestAStalledReplicaLeavesConnections internal/script/sender.go \

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/locktest"
 )
 
 // In these tests, a holder unlocks on the old master after the replica was promoted, and
@@ -96,8 +97,8 @@ func TestPlannedFailoverUnderSentinelRepeatsReleases(t *testing.T) {
 }
 
 // go-redis leaves pub/sub connections on the old master. Sentinel closes them when it
-// demotes that server, which this test prevents. The waiter must still subscribe on the
-// new master.
+// demotes that server, which this test prevents. A waiter and an observer must still
+// subscribe on the new master.
 func TestPlannedFailoverUnderSentinelMovesSubscriptions(t *testing.T) {
 	p := newPlannedFixture(t)
 	d := p.startSentinel()
@@ -107,16 +108,18 @@ func TestPlannedFailoverUnderSentinelMovesSubscriptions(t *testing.T) {
 	defer p.tasks.Wait()
 	defer cancel()
 	p.tasks.Go(func() { _, _ = plainLock.hold(ctx, waiter, tag+"plain") })
-	isSubscribedOn := func(server *redistest.Server) func() bool {
+	locktest.Observe(t, waiter.clients[0].RLock("observed"))
+	areSubscribedOn := func(server *redistest.Server) func() bool {
 		return func() bool {
-			channels, _ := server.Do(p.ctx, "PUBSUB", "CHANNELS", "redisson_lock__channel:*plain*").StringSlice()
-			return len(channels) > 0
+			waited, _ := server.Do(p.ctx, "PUBSUB", "CHANNELS", "redisson_lock__channel:*plain*").StringSlice()
+			observed, _ := server.Do(p.ctx, "PUBSUB", "CHANNELS", "redisson_lock__channel:*observed*").StringSlice()
+			return len(waited) > 0 && len(observed) > 0
 		}
 	}
-	p.eventually("the waiter subscribes", isSubscribedOn(d.primary))
+	p.eventually("both subscribe", areSubscribedOn(d.primary))
 	d.awaitReplicas(d.primary, 2)
 	d.do(d.primary, "ACL", "SETUSER", "default", "-slaveof", "-replicaof")
-	p.eventually("the waiter subscribes on the new master", isSubscribedOn(d.servers.Failover(t)))
+	p.eventually("both subscribe on the new master", areSubscribedOn(d.servers.Failover(t)))
 }
 
 // The former holder learns of the failover from the application's own commands, even if

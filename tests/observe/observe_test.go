@@ -69,7 +69,7 @@ func TestAChangeDuringAReadCausesAnotherRead(t *testing.T) {
 	})
 }
 
-func TestAReleaseBeforeTheSubscriptionIsNotMissed(t *testing.T) {
+func TestAnObserverSeesAReleaseBeforeItsSubscription(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		h := z.MustLock(z.Other)
 		subscribe := make(chan struct{})
