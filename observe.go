@@ -24,7 +24,8 @@ type Holder struct {
 //
 // lock must be an RLock, a FairLock, a FencedLock or a write lock, and does not need
 // [WithValue] itself. A write lock is free while there is no writer, even if there are
-// readers. HolderOf requires the ACL permission for HKEYS.
+// readers. HolderOf requires the ACL permission for HKEYS, and may return [ErrUnavailable]
+// while the lock's slot migrates.
 func HolderOf(ctx context.Context, lock Lock) (Holder, error) {
 	l, err := exclusiveLock("look at", lock)
 	if err != nil {

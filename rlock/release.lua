@@ -5,7 +5,7 @@
 -- ARGV[3]  PUBLISH, SPUBLISH or BOTH; empty: do not publish
 -- ARGV[4]  channel
 -- Reply    {1, count}  released down to count
---          {1, 0, n}   freed, and the channel had n > 0 subscribers
+--          {1, 0, 1}   freed, and the channel had subscribers other than observers
 --          {-1, 0}     the owner's hold is gone
 --          {2, error}  freed, but publishing failed
 -- Idempotent: the count is lowered to the given value, not decremented.
@@ -36,4 +36,12 @@ if ARGV[3] == '' then return {1, 0} end
 local subscribers = ARGV[3] == 'BOTH' and tonumber(redis.pcall('SPUBLISH', ARGV[4], '0')) or 0
 local published = redis.pcall(ARGV[3] == 'BOTH' and 'PUBLISH' or ARGV[3], ARGV[4], '0')
 if type(published) == 'table' and published.err then return {2, published.err} end
-return {1, 0, subscribers + published > 0 and subscribers + published or nil}
+subscribers = subscribers + published
+if subscribers > 0 then
+  -- Observers also subscribe to keys.ObserverChannel. Unlike PUBSUB NUMSUB, publishing there
+  -- needs no further permission.
+  local observers = ARGV[4] .. ':holdfast_observers'
+  if ARGV[3] == 'BOTH' then subscribers = subscribers - (tonumber(redis.pcall('SPUBLISH', observers, 'count')) or 0) end
+  subscribers = subscribers - (tonumber(redis.pcall(ARGV[3] == 'BOTH' and 'PUBLISH' or ARGV[3], observers, 'count')) or 0)
+end
+return {1, 0, subscribers > 0 and 1 or nil}

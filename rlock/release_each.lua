@@ -3,7 +3,7 @@
 -- ARGV[1]  number of locks, followed for each lock by the arguments of release.lua:
 --          owner, 0, publish command (not empty), channel
 -- Reply    {1, 0}           all freed
---          {0, reply, ...}  for each lock: 0 (short for {1, 0}), {1, 0, n}, {-1, 0},
+--          {0, reply, ...}  for each lock: 0 (short for {1, 0}), {1, 0, 1}, {-1, 0},
 --                           {2, error}, or an error text
 -- Idempotent: it deletes only the given owners' fields.
 local replies, allFreed = {0}, true
@@ -21,7 +21,10 @@ for i = 1, tonumber(ARGV[1]) do
     if type(published) == 'table' then
       reply = {2, published.err}
     elseif subscribers + published > 0 then
-      reply = {1, 0, subscribers + published}
+      local observers = ARGV[4 * i + 1] .. ':holdfast_observers' -- see release.lua
+      if ARGV[4 * i] == 'BOTH' then subscribers = subscribers - (tonumber(redis.pcall('SPUBLISH', observers, 'count')) or 0) end
+      subscribers = subscribers - (tonumber(redis.pcall(ARGV[4 * i] == 'BOTH' and 'PUBLISH' or ARGV[4 * i], observers, 'count')) or 0)
+      if subscribers + published > 0 then reply = {1, 0, 1} end
     end
   end
   replies[i + 1] = reply

@@ -5,7 +5,7 @@
 -- KEYS[2]  waiting writers: set with a TTL; the readers' lease keys are derived from it
 -- ARGV     as in read_release.lua, with the writer in place of the reader
 -- Reply    {1, count}  released down to count
---          {1, 0, n}   released, and the channel had n > 0 subscribers
+--          {1, 0, 1}   released, and the channel had subscribers other than observers
 --          {-1, 0}     the writer does not hold the lock
 --          {2, error}  freed, but publishing failed
 -- Idempotent: the count is lowered to the given value, not decremented.
@@ -52,5 +52,11 @@ if ARGV[3] == '' or not held and not wasLastWaiter then return reply end
 local subscribers = ARGV[3] == 'BOTH' and tonumber(redis.pcall('SPUBLISH', ARGV[4], '1')) or 0
 local published = redis.pcall(ARGV[3] == 'BOTH' and 'PUBLISH' or ARGV[3], ARGV[4], '1')
 if held and type(published) == 'table' and published.err then return {2, published.err} end
-if held and subscribers + published > 0 then reply[3] = subscribers + published end
+if held and subscribers + published > 0 then
+  -- Subtract the observers, as rlock/release.lua does.
+  local observers = string.gsub(ARGV[4], '^redisson_rwlock', 'redisson_lock__channel') .. ':holdfast_observers'
+  if ARGV[3] == 'BOTH' then subscribers = subscribers - (tonumber(redis.pcall('SPUBLISH', observers, 'count')) or 0) end
+  subscribers = subscribers - (tonumber(redis.pcall(ARGV[3] == 'BOTH' and 'PUBLISH' or ARGV[3], observers, 'count')) or 0)
+  if subscribers + published > 0 then reply[3] = 1 end
+end
 return reply

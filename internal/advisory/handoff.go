@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
@@ -102,7 +101,7 @@ func (q Queue) HandOff(release script.Op, acquire *script.Script, run int) scrip
 		side = "write"
 	}
 	return q.Release(release).Within(handoff,
-		run+1, side, acquire.Name, GrantLease.Milliseconds(), MaxGrantWait.Microseconds(), keys.ObserverChannel(q.Key))
+		run+1, side, acquire.Name, GrantLease.Milliseconds(), MaxGrantWait.Microseconds())
 }
 
 // Abandon is like Leave for the entry of a [Candidate]. release is the release of its

@@ -6,14 +6,13 @@
 -- ARGV[3]  name of the lock type's acquire script
 -- ARGV[4]  lease of a grant, ms
 -- ARGV[5]  the longest wait of a call that may get a grant, microseconds
--- ARGV[6]  observers' channel
--- ARGV[7]  and the following: those of queue.lua for the release
+-- ARGV[6]  and the following: those of queue.lua for the release
 -- Reply    that of the release; {1, 0, 1} after a grant
 -- Idempotent: a duplicate releases nothing, and so grants nothing.
-local reply = run(ARGV[6 + 10], KEYS, K, ARGV, A + 6 + 10)
+local reply = run(ARGV[5 + 10], KEYS, K, ARGV, A + 5 + 10)
 
 local function publish(channel, message)
-  local command = ARGV[6 + 2]
+  local command = ARGV[5 + 2]
   local receivers = command == 'BOTH' and tonumber(redis.pcall('SPUBLISH', channel, message)) or 0
   return receivers + redis.call(command == 'BOTH' and 'PUBLISH' or command, channel, message)
 end
@@ -42,9 +41,8 @@ local function grant()
 end
 
 -- Subscribers of the shared channel may be waiting outside the queue. They can acquire
--- the lock only if it is left free. Observers subscribe to their own channel as well.
-local othersWait = reply[3] and reply[3] > (tonumber((select(2, pcall(publish, ARGV[6], 'count')))) or 0)
-if reply[1] == 1 and not othersWait and select(2, pcall(grant)) == true then return {1, 0, 1} end
-ARGV[6 + 10] = '' -- the release has run
-run('advisory.queue', KEYS, K, ARGV, A + 6)
+-- the lock only if it is left free.
+if reply[1] == 1 and not reply[3] and select(2, pcall(grant)) == true then return {1, 0, 1} end
+ARGV[5 + 10] = '' -- the release has run
+run('advisory.queue', KEYS, K, ARGV, A + 5)
 return reply

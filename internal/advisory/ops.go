@@ -31,9 +31,6 @@ func Scripts() []*script.Script { return []*script.Script{queue, guard, handoff,
 // MessageNext tells a waiter that it has become the head, but cannot acquire yet.
 const MessageNext = "next"
 
-// MessageCount is published to the observers of a lock only to count them.
-const MessageCount = "count"
-
 // The timing of waiters. The leases in queue.lua depend on it.
 const (
 	// HeadDelay is how long a new head waits for its turn before it subscribes to the

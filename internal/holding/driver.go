@@ -19,7 +19,7 @@ import (
 // All lock types use the same reply format. Renew replies {StatusOK, ttl} or
 // {StatusNotHeld, 0}. Release replies {StatusOK, remaining holds}, {StatusNotHeld, 0} or
 // {StatusPublishFailed, error text}. The release of an exclusive lock adds a third number
-// to {StatusOK, 0} if its notification had subscribers: how many.
+// to {StatusOK, 0} if its notification had subscribers other than observers.
 type Driver interface {
 	// Kind returns the name of the lock type for errors, spans and metrics.
 	Kind() string

@@ -74,7 +74,8 @@ func TurnChannel(name, client, side string) string {
 func Value(name string) string { return derived(name, "holdfast_value") }
 
 // ObserverChannel returns the pub/sub channel to which the observers of a lock of any type
-// subscribe, in addition to the channel of its releases. Redisson does not have it.
+// subscribe, in addition to the channel of its releases. Redisson does not have it. The
+// release scripts derive the same name.
 func ObserverChannel(name string) string { return Channel(name) + ":holdfast_observers" }
 
 // SemaphoreChannel returns the pub/sub channel on which a semaphore's waiters are

@@ -23,7 +23,7 @@ if type(found) ~= 'number' or reply.err then return reply end
 local ok = pcall(function()
   local changed
   -- While the slot migrates, reading a lock that the inner script has deleted is an error.
-  if redis.pcall('HEXISTS', lock, owner) == 1 then
+  if required and reply[1] == 1 or redis.pcall('HEXISTS', lock, owner) == 1 then
     changed = redis.pcall('HEXISTS', key, owner) ~= 1
     if changed then
       redis.call('DEL', key) -- may have the value of a former owner

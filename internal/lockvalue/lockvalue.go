@@ -28,6 +28,15 @@
 // The scripts derive the value's key instead of declaring it, as package advisory does. A
 // hook or a proxy therefore treats an operation exactly as it would without a value, and
 // renewals and releases work even while the key cannot be accessed.
+//
+// # Limits
+//
+// While the lock's slot migrates key by key, a node can tell that there is no value only
+// once the migration has ended. Unless it has both keys, an acquire with a value and a read
+// of a new holder fail temporarily, and a release leaves the value to expire.
+//
+// A writer's own read hold can extend the lock beyond the writer's lease. If that writer
+// dies, its value still expires with the lease.
 package lockvalue
 
 import (

@@ -5,8 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/advisory"
-	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/lockvalue"
@@ -100,20 +98,23 @@ func (o *observation) record(number uint64, holder lockvalue.Holder, ttl time.Du
 	if changed {
 		o.pace.recordChange()
 	}
-	busy := o.pace.isBusy(now)
-	if !busy && !o.polls && o.own == nil {
-		o.subscribe()
+	busy, known := o.pace.isBusy(now), holder
+	if !busy && o.own == nil {
+		known = lockvalue.Holder{} // a restored value may go unannounced
+		if !o.polls {
+			o.subscribe()
+		}
 	}
 	// Redis keeps a key through the last millisecond of its TTL.
 	switch periodic, expiry := o.engine.NextIdleUpkeep(), now.Add(ttl+time.Millisecond); {
 	case o.again:
 		o.schedule(now, script.Upkeep, lockvalue.Holder{})
 	case busy:
-		o.schedule(now.Add(busyInterval), script.IdleUpkeep, holder)
+		o.schedule(now.Add(busyInterval), script.IdleUpkeep, known)
 	case ttl >= 0 && expiry.Before(periodic):
-		o.schedule(expiry, script.Upkeep, holder)
+		o.schedule(expiry, script.Upkeep, known)
 	default:
-		o.schedule(periodic, script.IdleUpkeep, holder)
+		o.schedule(periodic, script.IdleUpkeep, known)
 	}
 }
 
@@ -153,6 +154,9 @@ func (o *observation) stop() {
 	o.unsubscribe()
 }
 
+// countMessage is what a release publishes only to count the observers.
+const countMessage = "count"
+
 // notify handles a message or, if message is empty, a confirmation or a refusal.
 func (o *observation) notify(message string) {
 	refusal := o.handleWakeUp(message) // the logger runs without the mutex
@@ -165,19 +169,22 @@ func (o *observation) handleWakeUp(message string) (refusal error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	switch {
-	case o.own == nil || message == advisory.MessageCount:
+	case o.own == nil || message == countMessage:
 	case message == "":
 		if o.own.Confirmed() && o.shared.Confirmed() { // one read covers both confirmations
 			o.readSoon(script.IdleUpkeep)
 		}
-		return cmp.Or(o.own.Err(), o.shared.Err())
+		// One channel alone would falsify the number of waiters. The next read tries again.
+		if refusal = cmp.Or(o.own.Err(), o.shared.Err()); refusal != nil {
+			o.unsubscribe()
+		}
 	default:
 		if o.pace.recordMessage(time.Now()) {
 			o.unsubscribe()
 		}
 		o.readSoon(script.Upkeep)
 	}
-	return nil
+	return refusal
 }
 
 const (
@@ -197,9 +204,7 @@ type read struct {
 	// notification, which may announce that the holder has restored its value.
 	known lockvalue.Holder
 	sent  bool // it has been passed to the sender
-
-	entry        watchdog.Entry
-	unrecognized backend.UnrecognizedStreak
+	entry watchdog.Entry
 }
 
 func (r *read) Renewal() script.Op {
@@ -211,7 +216,8 @@ func (r *read) Renewal() script.Op {
 	return op
 }
 
-// Renewed handles a reply. A temporary error is left to the watchdog's retries.
+// Renewed handles a reply. Any error but a refusal is left to the watchdog's retries. That
+// includes unrecognized ones, with which a proxy reports an outage.
 func (r *read) Renewed(reply script.Reply, _ time.Time) {
 	if err := r.handleReply(reply); err != nil && time.Since(r.at) >= time.Second {
 		r.observation.engine.LogWaitFailure(r.observation.name, err)
@@ -229,8 +235,8 @@ func (r *read) handleReply(reply script.Reply) (temporary error) {
 	switch {
 	case err == nil:
 		o.record(r.number, holder, ttl)
-	case script.ClassOf(err) == script.Refused, r.unrecognized.Record(script.IsUnrecognized(err)):
-		o.state.err = backend.PublicError(err)
+	case script.ClassOf(err) == script.Refused:
+		o.state.err = err
 		o.stop()
 		o.wakeObservers()
 	default:

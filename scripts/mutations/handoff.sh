@@ -26,6 +26,6 @@ mutate "direct handoff: a leftover entry keeps its subscriber" TestAWaiterThatMa
 mutate "direct handoff: a run of grants has no bound" TestARunOfGrantsEndsAfterFifteen \
 	internal/advisory/handoff.go " || run >= maxGrantRun" ""
 mutate "direct handoff: subscribers do not prevent a grant" TestASubscriberOfTheSharedChannelPreventsGrants \
-	internal/advisory/handoff.lua " and not othersWait" ""
+	internal/advisory/handoff.lua " and not reply[3]" ""
 mutate "direct handoff: a pause is ignored" TestAPollingWaiterPausesGrantsAndGetsItsTurn \
 	internal/advisory/handoff.lua " or redis.call('EXISTS', order .. '_pause') == 1" ""

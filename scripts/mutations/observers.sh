@@ -37,8 +37,10 @@ long=true mutate "observer: subscriptions stay on the old master" TestPlannedFai
 	internal/backend/failover.go "b.ObserverPubSub.Reconnect()" ""
 
 # Observers are not waiters.
-mutate "observer: an observer prevents a grant" TestObserversDoNotPreventAGrant internal/advisory/handoff.lua \
-	"reply[3] > (" "reply[3] > 0 * ("
+mutate "observer: an observer prevents a grant" TestObserversDoNotPreventAGrant rlock/release.lua \
+	"if subscribers > 0 then" "if false then"
+mutate "observer: an observer prevents a writer's grant" TestObserversDoNotPreventAGrant rwlock/write_release.lua \
+	"':holdfast_observers'" "':elsewhere'"
 mutate "observer: an observer hides its client's waiter" TestAWaiterAmongObserversPreventsAGrant internal/backend/backend.go \
 	"b.PubSub, b.ObserverPubSub = pubsub.New(config.Redis, subscriptions), pubsub.New(config.Redis, subscriptions)" \
 	"b.PubSub = pubsub.New(config.Redis, subscriptions); b.ObserverPubSub = b.PubSub"

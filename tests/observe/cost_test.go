@@ -3,6 +3,7 @@ package observe
 import (
 	"context"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -106,5 +107,21 @@ func TestAnObserverPollsABusyLockUntilItCalmsDown(t *testing.T) {
 		}
 		z.MustUnlock(h)
 		o.Want(promptly, nil, "")
+	})
+}
+
+// A multi lock releases its members with the batch variant of the script.
+func TestAnObserverDoesNotMakeALockContended(t *testing.T) {
+	forEachKind(t, func(z *fixture.Env, open opener) {
+		c := z.DirectClient()
+		l := open(c, "")
+		observe(z, open(z.Client, ""), nil, "")
+		commands := z.Server.Monitor(z)
+		for _, held := range []holdfast.Lock{l, c.MultiLock(l, c.RLock("stock")), l} {
+			z.MustUnlock(z.MustLock(held))
+		}
+		if all := strings.Join(commands(), "\n"); strings.Contains(all, "advisory") {
+			z.Errorf("got these commands, want none for the advisory queue:\n%s", all)
+		}
 	})
 }

@@ -2,6 +2,7 @@ package observe
 
 import (
 	"context"
+	"math"
 	"strings"
 	"testing"
 	"time"
@@ -130,6 +131,23 @@ func TestAnObserverContinuesThroughAnOutage(t *testing.T) {
 	}
 }
 
+// A proxy reports an outage with an error of its own, which ends a waiting call after 10 s.
+func TestAnObserverContinuesThroughUnrecognizedErrors(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		injector := &fixture.ErrorInjector{Pattern: "value.read"}
+		z.RDB.AddHook(injector)
+		o := observe(z, z.Lock, nil, "")
+		injector.Left.Store(math.MaxInt64)
+		h := z.MustLock(z.Other)
+		time.Sleep(30 * time.Second)
+		if len(o.Holders) > 0 {
+			z.Fatal("got a state during the outage, want none")
+		}
+		injector.Left.Store(0)
+		o.Want(time.Second, h, "")
+	})
+}
+
 // A demoted master has outdated data, and its subscribers get no notifications.
 func TestAnObserverReportsNothingFromAReplica(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
@@ -240,13 +258,21 @@ func TestAPollingObserverFollowsItsPolicyAndDoesNotSubscribe(t *testing.T) {
 	})
 }
 
+// The ACL permits only the shared channel, where the observer would count as a waiter. It
+// also notices a restored value without a notification.
 func TestAnObserverThatMayNotSubscribeWarnsOnceAndPolls(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		log := new(fixture.Log)
-		z.Exec("ACL", "SETUSER", "default", "-subscribe")
+		z.Exec("ACL", "SETUSER", "default", "resetchannels", "&redisson_lock__channel:{orders}")
 		o := observe(z, z.NewClient(z.RDB, holdfast.WithLogger(log.Logger())).RLock("orders"), nil, "")
-		o.Want(period, z.MustLock(z.Other), "")
-		time.Sleep(2 * period)
+		h := z.MustLock(openPlain(z.DirectClient(), "value"))
+		z.Exec("DEL", valueKey)
+		o.Want(period, h, "")
+		o.Want(3*period, h, "value")
+		time.Sleep(time.Second)
+		if got := z.Subscribers(); got > 0 {
+			z.Errorf("got %d subscribers, want none", got)
+		}
 		if got := strings.Count(log.Text.String(), "cannot subscribe"); got != 1 {
 			z.Errorf("got the log %s, want one warning", &log.Text)
 		}
