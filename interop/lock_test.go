@@ -63,19 +63,21 @@ func holdCounts(f *fixture) {
 	one, two := f.newHandle(f.first), f.newHandle(f.second)
 	two.wantState(false, false, 0)
 	two.wantTTL(0)
-	one.acquire(0)
-	one.acquire(0)
+	lease, ttl := time.Duration(0), 30*time.Second
+	if one.side == "Java" && one.lock.kind == "write" {
+		// Redisson adds up the leases of a reentered write lock. They are fixed here,
+		// because its watchdog could reset the sum at any moment.
+		lease, ttl = ttl, 2*ttl
+	}
+	one.acquire(lease)
+	one.acquire(lease)
 	f.wantHoldCounts(f.name, one.field()+"=2")
 	if !strings.HasPrefix(one.owner(), f.first.id()) {
 		f.Errorf("owner: got %q, want %q and a number", one.owner(), f.first.id())
 	}
 	one.wantState(true, true, 2)
 	two.wantState(true, false, 0)
-	lease := 30 * time.Second
-	if one.side == "Java" && one.lock.kind == "write" {
-		lease *= 2 // Redisson adds up the leases of a reentered write lock
-	}
-	two.wantTTL(lease)
+	two.wantTTL(ttl)
 	one.unlock()
 	one.wantState(true, true, 1)
 	two.wantState(true, false, 0)
