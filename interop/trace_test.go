@@ -231,6 +231,8 @@ var afterEffectiveHDEL = regexp.MustCompile(`(?i)^lua "(s?publish|del|hlen|pexpi
 func (tr *trace) isProbe(effect string) bool {
 	words := strings.Split(effect, " ")
 	switch key := strings.Join(words[1:min(2, len(words))], ""); {
+	case strings.HasSuffix(effect, ":holdfast_observers count"):
+		return true // sent only while the lock has subscribers, which depends on timing
 	case isAdvisoryQueue(key):
 		return words[0] == "ZREM" && words[2] == ""
 	case !strings.HasPrefix(key, "holdfast_") && !strings.HasSuffix(key, "}:timeout"):
