@@ -20,6 +20,7 @@ type goClient struct {
 	rdb         redis.UniversalClient
 	client      *holdfast.Client
 	waiterLease time.Duration
+	lockOptions []holdfast.LockOption // for locks that are not members of a group
 	clientID    string
 	members     []*goClient // if not empty, the client of each member of a group
 
@@ -49,7 +50,11 @@ func openGo(rdb redis.UniversalClient, with settings) (*goClient, error) {
 		}
 		return client
 	}
-	return &goClient{rdb: rdb, client: client, waiterLease: with.waiterLease, newClient: newClient}, nil
+	p := &goClient{rdb: rdb, client: client, waiterLease: with.waiterLease, newClient: newClient}
+	if with.value != "" {
+		p.lockOptions = []holdfast.LockOption{holdfast.WithValue(with.value)}
+	}
+	return p, nil
 }
 
 func (p *goClient) side() string { return "Go" }
@@ -77,16 +82,20 @@ func (p *goClient) lock(s spec) holdfast.Lock {
 
 // goKinds has the constructor of each kind of lock.
 var goKinds = map[string]func(p *goClient, names []string) holdfast.Lock{
-	"lock": func(p *goClient, names []string) holdfast.Lock { return p.client.RLock(names[0]) },
+	"lock": func(p *goClient, names []string) holdfast.Lock { return p.client.RLock(names[0], p.lockOptions...) },
 	"fair": func(p *goClient, names []string) holdfast.Lock {
 		if p.waiterLease > 0 {
-			return p.client.FairLock(names[0], holdfast.WithWaiterLease(p.waiterLease))
+			return p.client.FairLock(names[0], append(slices.Clip(p.lockOptions), holdfast.WithWaiterLease(p.waiterLease))...)
 		}
-		return p.client.FairLock(names[0])
+		return p.client.FairLock(names[0], p.lockOptions...)
 	},
-	"fenced": func(p *goClient, names []string) holdfast.Lock { return p.client.FencedLock(names[0]) },
-	"read":   func(p *goClient, names []string) holdfast.Lock { return p.client.ReadWriteLock(names[0]).ReadLock() },
-	"write":  func(p *goClient, names []string) holdfast.Lock { return p.client.ReadWriteLock(names[0]).WriteLock() },
+	"fenced": func(p *goClient, names []string) holdfast.Lock {
+		return p.client.FencedLock(names[0], p.lockOptions...)
+	},
+	"read": func(p *goClient, names []string) holdfast.Lock { return p.client.ReadWriteLock(names[0]).ReadLock() },
+	"write": func(p *goClient, names []string) holdfast.Lock {
+		return p.client.ReadWriteLock(names[0], p.lockOptions...).WriteLock()
+	},
 	"multi": func(p *goClient, names []string) holdfast.Lock {
 		return p.client.MultiLock(p.memberLocks(names)...)
 	},

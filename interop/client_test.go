@@ -57,6 +57,7 @@ type settings struct {
 	prefix      string
 	fairWait    time.Duration // Java only: how long a dead fair waiter stays in the queue
 	waiterLease time.Duration // Go only: the same
+	value       string        // Go only: the value of plain, fair, fenced and write locks
 }
 
 // now returns the machine's monotonic clock in nanoseconds. Java reads the same clock, so

@@ -14,7 +14,7 @@ func TestFencingTokensIncreaseAcrossBothSides(t *testing.T) {
 	for _, d := range deployments {
 		t.Run(d.name, func(t *testing.T) {
 			t.Parallel()
-			f := newFixture(t, d, kind{name: "FencedLock", id: "fenced", members: 1}, "fenced")
+			f := newFixture(t, d, fencedKind, "fenced")
 			goSide, javaSide := f.clients(false, settings{})
 			tokenLog := "tokens:{" + f.name + "}"
 			var all sync.WaitGroup

@@ -27,6 +27,9 @@ var kinds = []kind{
 	{name: "RedLock", id: "red", members: 3},
 }
 
+// fencedKind is not in kinds, because Redisson implements it as an RLock with a token.
+var fencedKind = kind{name: "FencedLock", id: "fenced", members: 1}
+
 // isGroup reports whether the kind consists of several locks. Redisson's groups support
 // neither queries nor forceUnlock.
 func (k kind) isGroup() bool { return k.members > 1 }
@@ -200,7 +203,7 @@ func (f *fixture) wantNoKeys() {
 				f.Errorf("readers' leases: got %q, want none", left)
 			}
 		}
-		for _, key := range []string{name, prefixedName("redisson_lock_queue", name), prefixedName("redisson_lock_timeout", name)} {
+		for _, key := range []string{name, prefixedName("redisson_lock_queue", name), prefixedName("redisson_lock_timeout", name), valueKey(name)} {
 			if n, err := f.deployment.admin.Exists(f.Context(), key).Result(); err != nil || n != 0 {
 				f.Errorf("key %q: got %d, %v, want none", key, n, err)
 			}
@@ -216,6 +219,15 @@ func prefixedName(prefix, name string) string {
 		return prefix + ":" + name
 	}
 	return prefix + ":{" + name + "}"
+}
+
+// valueKey returns the key that stores the value of a lock's holder. Like prefixedName, it
+// does not call the library.
+func valueKey(name string) string {
+	if !strings.Contains(name, "{") {
+		name += ":{" + name + "}"
+	}
+	return name + ":holdfast_value"
 }
 
 // awaitWaiter returns once a waiter has subscribed or joined the fair queue, and has had

@@ -40,6 +40,13 @@ var Files = []File{
 		New:  "local expiry = now + allowance",
 		Test: "TestGoAndJavaWaitersShareOneFairQueue/DEPLOYMENT/FairLock/queue:_scores",
 	},
+	{
+		Name: "an observer without Redisson's channel",
+		Path: "internal/observe/observation.go",
+		Old:  "shared := keys.Channel(o.key)",
+		New:  "shared := keys.SemaphoreChannel(o.key)",
+		Test: "TestValuesAndObserversWorkAlongsideRedisson/DEPLOYMENT/RLock/Java's_unlock_is_observed",
+	},
 }
 
 // Overlay writes the mutated file and an overlay for it to dir. It returns the overlay's
