@@ -3,6 +3,7 @@ package upgrade
 import (
 	"os/exec"
 	"path/filepath"
+	"sync"
 	"testing"
 
 	"github.com/holdfast-go/holdfast/internal/redistest"
@@ -56,4 +57,29 @@ func buildOldCLI(t *testing.T, commit string) string {
 	run(t, "../../cmd/holdfast", "cp", "go.mod", "go.sum", dir)
 	run(t, dir, "go", "mod", "edit", "-replace", "github.com/holdfast-go/holdfast="+library)
 	return build(t, dir)
+}
+
+// format3CLI is the CLI that several tests use.
+var format3CLI = sharedCLI{commit: "6953d00"}
+
+// A sharedCLI is an older CLI that is compiled once for all tests.
+type sharedCLI struct {
+	commit string
+	dir    string // outlives the tests; TestMain sets it
+
+	mu    sync.Mutex
+	built bool
+}
+
+// path returns the program, and compiles it if no test has done so yet.
+func (c *sharedCLI) path(t *testing.T) string {
+	t.Helper()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	program := filepath.Join(c.dir, "holdfast")
+	if !c.built {
+		run(t, ".", "mv", buildOldCLI(t, c.commit), program)
+		c.built = true
+	}
+	return program
 }

@@ -20,7 +20,7 @@ import (
 func TestFormat3IgnoresTheFieldsOfFormat4(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
-	cli := buildOldCLI(t, "6953d00")
+	cli := format3CLI.path(t)
 	runOld := func(server *redistest.Server, args ...string) (output string, status int) {
 		cmd := exec.Command(cli, append([]string{args[0], "--redis", server.Addr()}, args[1:]...)...)
 		out, _ := cmd.CombinedOutput()

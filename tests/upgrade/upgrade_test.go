@@ -1,6 +1,8 @@
 package upgrade
 
 import (
+	"log"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -28,12 +30,19 @@ type scenario struct {
 
 func TestMain(m *testing.M) {
 	redistest.SetDefaultParallelism(8) // the scenarios mostly wait for leases to expire
+	dir, err := os.MkdirTemp("", "upgrade")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer os.RemoveAll(dir)
+	format3CLI.dir = dir
 	m.Run()
 }
 
 // Each older version shares a server with the current one. Every scenario runs twice, so
 // that each version is the first holder once. The lists format1, format2, format3 and
-// format5 contain the scenarios for what each storage format added.
+// format5 contain the scenarios for what each storage format added. The scenarios for
+// values run once, because only the current version has values.
 func TestOlderVersionsShareLocksWithTheCurrentOne(t *testing.T) {
 	redistest.Long(t)
 	server, current := redistest.Start(t), build(t, "worker")
@@ -49,6 +58,7 @@ func TestOlderVersionsShareLocksWithTheCurrentOne(t *testing.T) {
 				})
 			}
 		}
+		runValueScenarios(t, v.commit, programs[0], server)
 	}
 }
 

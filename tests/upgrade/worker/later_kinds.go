@@ -13,15 +13,26 @@ func init() {
 		client  = *holdfast.Client
 		options = []holdfast.AcquireOption
 	)
+	laterLocks["write"] = func(c client, name string) holdfast.Lock { return c.ReadWriteLock(name).WriteLock() }
+	laterLocks["fenced"] = func(c client, name string) holdfast.Lock { return c.FencedLock(name) }
+	laterVerbs["owner"] = func(ctx context.Context, w *worker, id string, args []string) {
+		owner, err := holdfast.OwnerOf(ctx, w.lock(args[0], args[1:]))
+		if err != nil {
+			fmt.Println(id, err)
+			return
+		}
+		fmt.Println(id, "owner", owner)
+	}
+	laterVerbs["takeup"] = func(ctx context.Context, w *worker, id string, args []string) {
+		h, err := holdfast.TakeUp(ctx, w.lock(args[0], args[1:2]), args[2])
+		w.report(id, h, err)
+	}
 	two := holdfast.WithInitialPermits(2)
 	laterKinds["read"] = func(ctx context.Context, c client, name string, opts options) (holdfast.Hold, error) {
 		return c.ReadWriteLock(name).ReadLock().Lock(ctx, opts...)
 	}
-	laterKinds["write"] = func(ctx context.Context, c client, name string, opts options) (holdfast.Hold, error) {
-		return c.ReadWriteLock(name).WriteLock().Lock(ctx, opts...)
-	}
 	laterKinds["downgrade"] = func(ctx context.Context, c client, name string, opts options) (holdfast.Hold, error) {
-		write, err := laterKinds["write"](ctx, c, name, opts)
+		write, err := laterLocks["write"](c, name).Lock(ctx, opts...)
 		if err != nil {
 			return nil, err
 		}

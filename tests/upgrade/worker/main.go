@@ -9,6 +9,8 @@
 //	<id> requests                     requests <advisory queue operations so far>
 //	<id> unlock                       unlocked, or the error
 //	<id> force <kind> <name>...       freed, or free
+//	<id> owner <kind> <name>          owner <owner>, or the error
+//	<id> takeup <kind> <name> <token> like lock, with a transfer token
 //	<id> contend <kind> <name>        failed, after an error; see contend
 //
 // Acquiring a fenced lock also prints "token <fencing token>".
@@ -55,6 +57,9 @@ type worker struct {
 }
 
 func (w *worker) lock(kind string, names []string) holdfast.Lock {
+	if other := laterLocks[kind]; other != nil {
+		return other(w.client, names[0])
+	}
 	switch kind {
 	case "fair":
 		return w.client.FairLock(names[0])
@@ -71,6 +76,12 @@ func (w *worker) lock(kind string, names []string) holdfast.Lock {
 // laterKinds has the kinds that the first version lacks; later_kinds.go adds them. The
 // operations of a latch return a nil hold.
 var laterKinds = map[string]func(ctx context.Context, c *holdfast.Client, name string, opts []holdfast.AcquireOption) (holdfast.Hold, error){}
+
+// laterLocks and laterVerbs have the locks and commands that the first version lacks.
+var (
+	laterLocks = map[string]func(c *holdfast.Client, name string) holdfast.Lock{}
+	laterVerbs = map[string]func(ctx context.Context, w *worker, id string, args []string){}
+)
 
 func (w *worker) acquire(ctx context.Context, kind string, names []string, opts []holdfast.AcquireOption) (holdfast.Hold, error) {
 	if other := laterKinds[kind]; other != nil {
@@ -106,6 +117,10 @@ func (w *worker) contend(ctx context.Context, id, kind, name string) error {
 
 func (w *worker) do(id, verb string, args []string) {
 	ctx := context.Background()
+	if other := laterVerbs[verb]; other != nil {
+		other(ctx, w, id, args)
+		return
+	}
 	switch verb {
 	case "unlock":
 		w.mu.Lock()
@@ -133,21 +148,26 @@ func (w *worker) do(id, verb string, args []string) {
 			opts = append(opts, holdfast.WithLease(10*time.Minute))
 		}
 		h, err := w.acquire(ctx, args[0], args[1:], opts)
-		if err != nil {
-			fmt.Println(id, err)
-			return
-		}
-		if h == nil {
-			fmt.Println(id, "done")
-			return
-		}
-		w.mu.Lock()
-		w.holds[id] = h
-		w.mu.Unlock()
-		fmt.Println(id, "held")
-		<-h.Done()
-		fmt.Println(id, "ended")
+		w.report(id, h, err)
 	}
+}
+
+// report prints the outcome of an acquisition, and later the end of its hold.
+func (w *worker) report(id string, h holdfast.Hold, err error) {
+	if err != nil {
+		fmt.Println(id, err)
+		return
+	}
+	if h == nil {
+		fmt.Println(id, "done")
+		return
+	}
+	w.mu.Lock()
+	w.holds[id] = h
+	w.mu.Unlock()
+	fmt.Println(id, "held")
+	<-h.Done()
+	fmt.Println(id, "ended")
 }
 
 // queueRequests is a hook that counts the operations on advisory queues.
