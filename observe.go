@@ -42,10 +42,11 @@ func HolderOf(ctx context.Context, lock Lock) (Holder, error) {
 // An observation can be stale, and gives no right to the lock: only a [Hold] does. Observe
 // normally sees a change this soon:
 //
-//   - A release, or an acquire with a value, within a few round trips. For a fair lock
-//     that Java or an older version releases, it takes up to 5 seconds.
+//   - A release, or an acquire with a value, within a few round trips.
 //   - An expiry when the lease ends.
-//   - Any other change, such as an acquire without a value, within 5 seconds.
+//   - Any other change, such as an acquire without a value, within 5 seconds. That includes
+//     the releases that are not published: those of a fair lock by Java or an older version,
+//     those of Java's spin lock, and Java's downgrade of a write lock.
 //   - A change of a lock that causes over 100 notifications a second within 25 ms.
 //
 // While Redis is unavailable or the lock's slot migrates, Observe logs a warning and keeps

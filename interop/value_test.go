@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/keys"
@@ -262,30 +265,34 @@ func (f *fixture) wantAcquired(pending <-chan result) {
 	}
 }
 
-// earliestPoll is a lower bound for the time from a client's creation to its first poll.
-const earliestPoll = 3 * time.Second
-
 // wantReleaseNotifiesObserver checks that a message, and not a poll, makes an observer see
-// the release of a hold of client p. That is certain if the observer's client is too
-// young to have polled. A slow round proves nothing, so it is repeated with a new lock.
-// release must return once the observer has yielded the free lock.
+// the release of a hold of client p. release must return once the observer has yielded the
+// free lock.
 func (f *fixture) wantReleaseNotifiesObserver(p client, release func(holder *handle, o *observer)) {
 	f.Helper()
-	var ages []time.Duration
-	for round := range 3 {
-		f.spec = f.kind.spec(fmt.Sprintf("%s, round %d", f.name, round))
-		holder := f.newHandle(p)
-		holder.acquire(longLease)
-		start := time.Now()
-		release(holder, f.observe(holder.holder()))
-		age := time.Since(start)
-		f.wantNoKeys()
-		if age < earliestPoll {
-			return
+	holder := f.newHandle(p)
+	holder.acquire(longLease)
+	release(holder, f.observe(holder.holder(), pollBlocker{holder.holder().Owner}))
+	f.wantNoKeys()
+}
+
+// A pollBlocker is a hook that fails an observer's periodic reads of a held lock. Unlike
+// the reads that a message causes, they name the owner that the observer knows.
+type pollBlocker struct{ owner string }
+
+func (pollBlocker) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (pollBlocker) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return next
+}
+
+func (b pollBlocker) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		if slices.Contains(cmd.Args(), any(b.owner)) {
+			return io.EOF
 		}
-		ages = append(ages, age)
+		return next(ctx, cmd)
 	}
-	f.Errorf("the observers saw the release at the ages %v, want one before its first poll", ages)
 }
 
 // An observer is a running call of Observe.
@@ -297,9 +304,13 @@ type observer struct {
 // observe starts an observer in a new client, and checks its first state. It returns once
 // the observer has subscribed. The observer runs until the test ends, and fails it if a
 // Java owner is ever reported with a value, or a Go owner without goValue.
-func (f *fixture) observe(first holdfast.Holder) *observer {
+func (f *fixture) observe(first holdfast.Holder, hooks ...redis.Hook) *observer {
 	f.Helper()
-	follower, err := openGo(f.deployment.rdb(), settings{})
+	rdb := f.deployment.rdb()
+	for _, hook := range hooks {
+		rdb.AddHook(hook)
+	}
+	follower, err := openGo(rdb, settings{})
 	if err != nil {
 		f.Fatal(err)
 	}
