@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
+	"github.com/holdfast-go/holdfast/tests/locktest"
 )
 
 // Each of 750 waiters checks its lock every 5 s, but Redis takes 6 s for one round. The
@@ -26,6 +27,24 @@ func TestIdleWaitersSendASlowServerNoMoreThanAFastOne(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		if got, want := s.received().ops, 6*names; got > want {
 			t.Errorf("got %d operations in 30 s, want at most %d", got, want)
+		}
+	})
+}
+
+// The same holds for observers.
+func TestIdleObserversSendASlowServerNoMoreThanAFastOne(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		const names = 750
+		s := newSlowServer(t, fixture.WithoutClientInfo)
+		for i := range names {
+			locktest.Observe(t, s.Client.RLock(fixture.JobName(i)))
+		}
+		time.Sleep(10 * time.Second)
+		s.setOpTime(8 * time.Millisecond)
+		time.Sleep(30 * time.Second)
+		if got, want := s.received().ops, 6*names; got > want || got < names {
+			t.Errorf("got %d operations in 30 s, want %d to %d", got, names, want)
 		}
 	})
 }
