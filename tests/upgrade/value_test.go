@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"math"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -15,6 +17,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	shared "github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
 const (
@@ -23,8 +26,6 @@ const (
 	value = "1"
 	// longLease outlasts every test, like that of the worker's lease command.
 	longLease = 10 * time.Minute
-	// earliestPoll is a lower bound for the time from a client's creation to its first poll.
-	earliestPoll = 3 * time.Second
 )
 
 // firstVersion has only plain and fair locks, and neither OwnerOf nor TakeUp.
@@ -75,16 +76,7 @@ type valueFixture struct {
 
 func newValueFixture(t *testing.T, server *redistest.Server, kind string) *valueFixture {
 	name := strings.ReplaceAll(t.Name(), "/", "_")
-	return &valueFixture{fixture{T: t, server: server, name: name}, newClient(t, server), kind}
-}
-
-func newClient(t *testing.T, server *redistest.Server) *holdfast.Client {
-	client, err := holdfast.New(server.Client(t))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = client.Close() })
-	return client
+	return &valueFixture{fixture{T: t, server: server, name: name}, shared.NewClient(t, server.Client(t)), kind}
 }
 
 // lock returns the lock with the value.
@@ -219,29 +211,21 @@ func oldTakeUp(f *valueFixture) {
 	f.a.do("1 unlock", "unlocked")
 }
 
-// oldHolderIsObserved checks that an old holder has no value, and that a message, not a
-// poll, makes an observer see its release. That is certain if the observer's client is too
-// young to have polled. A slow round proves nothing, so it is repeated with a new lock.
+// oldHolderIsObserved checks that an old holder has no value, and that a message makes an
+// observer see its release. The observer's periodic reads, which name the owner, all fail.
 func oldHolderIsObserved(f *valueFixture) {
-	var ages []time.Duration
-	for _, id := range []string{"1", "2", "3"} {
-		f.name += id
-		f.a.do(f.command(id, "lease"), "held")
-		start := time.Now()
-		f.client = newClient(f.T, f.server)
-		wantNext := f.observe()
-		wantNext(f.oldHolder())
-		f.awaitSubscriber(keys.ObserverChannel(f.name))
-		time.Sleep(40 * time.Millisecond) // for the read that follows the subscription
-		f.a.do(id+" unlock", "unlocked")
-		wantNext(holdfast.Holder{})
-		age := time.Since(start)
-		if age < earliestPoll {
-			return
-		}
-		ages = append(ages, age)
-	}
-	f.Errorf("the observers saw the release at the ages %v, want one before its first poll", ages)
+	f.a.do(f.command("1", "lease"), "held")
+	holder, rdb := f.oldHolder(), f.server.Client(f)
+	polls := &shared.ErrorInjector{Pattern: regexp.QuoteMeta(holder.Owner + " value.read")}
+	polls.Left.Store(math.MaxInt64)
+	rdb.AddHook(polls)
+	f.client = shared.NewClient(f.T, rdb)
+	wantNext := f.observe()
+	wantNext(holder)
+	f.awaitSubscriber(keys.ObserverChannel(f.name))
+	time.Sleep(40 * time.Millisecond) // for the read that follows the subscription
+	f.a.do("1 unlock", "unlocked")
+	wantNext(holdfast.Holder{})
 }
 
 // observe returns a function that checks the next state that Observe yields.
