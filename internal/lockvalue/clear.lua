@@ -5,8 +5,10 @@
 -- Sent only once, like the inner script.
 local lock = KEYS[1]
 local reply = run(ARGV[1], KEYS, K, ARGV, A + 1)
-if reply[1] == 1 or reply[1] == 2 then
-  -- An ACL need not permit the key. A value that remains is never reported, and expires.
-  redis.pcall('DEL', lock .. (string.find(lock, '{', 1, true) and '' or ':{' .. lock .. '}') .. ':holdfast_value')
+local key = lock .. (string.find(lock, '{', 1, true) and '' or ':{' .. lock .. '}') .. ':holdfast_value'
+-- An ACL need not permit the key. From Redis 7.0 on, asking first keeps that out of ACL LOG.
+-- A value that remains is never reported, and expires.
+if (reply[1] == 1 or reply[1] == 2) and (not redis.acl_check_cmd or redis.acl_check_cmd('DEL', key)) then
+  redis.pcall('DEL', key)
 end
 return reply

@@ -291,6 +291,9 @@ func TestLocksWorkIfTheACLDeniesTheProbe(t *testing.T) {
 		z.Exec("ACL", "SETUSER", "default", "resetkeys", "~orders:?")
 		wantCorrectRouting(z, z.Client, z.DirectClient(), fixture.NumberedNames("orders:%d", 10))
 		entries, err := z.Server.Do(z.Ctx(), "ACL", "LOG", 100).Slice()
+		if major, _ := z.Server.Version(); major < 7 { // ForceUnlock cannot test for the permission first
+			entries = slices.DeleteFunc(entries, func(e any) bool { return strings.Contains(fmt.Sprint(e), ":holdfast_value") })
+		}
 		if err != nil || len(entries) > 2 {
 			t.Errorf("got %d entries in ACL LOG, %v, want one a minute", len(entries), err)
 		}
