@@ -18,6 +18,7 @@
 //	timeout.go       a timeout whose timer starts on first use
 //	counter.go       the counter of background operations that Close waits for
 //	log.go           rate-limited warnings
+//	mismatch.go      warnings about a stored setting that differs from the program's
 //
 // # Lost replies
 //
