@@ -227,10 +227,10 @@ func findingKindOf(err error) FindingKind {
 // checkLocks runs the life cycle of a plain lock and of every other type that the client
 // has created.
 func (c *Client) checkLocks(ctx context.Context, report *checkReport) {
-	check := func(kind string, d engine.Driver) {
+	check := func(kind string, t engine.Type) {
 		name := checkName()
 		key := c.mapper(name)
-		err := c.engine.NewLock(d, name, key, locking.LockOptions{}).Check(ctx)
+		err := c.engine.CheckType(ctx, t, name, key)
 		if err == nil {
 			return
 		}
@@ -243,20 +243,16 @@ func (c *Client) checkLocks(ctx context.Context, report *checkReport) {
 			report.addError(server, fmt.Errorf("%s%w", kind, problem))
 		}
 	}
-	plain := engine.Driver(rlock.Driver{})
+	plain := rlock.Driver{}
 	check("", plain)
-	for _, d := range c.engine.UsedDrivers() {
+	for _, t := range c.engine.UsedTypes() {
 		if report.hasTimeout() {
 			return // the remaining types would time out too
 		}
-		if d != plain {
-			kind := d.Kind()
-			switch kind {
-			case "semaphore", "permits", "latch": // these are not locks
-			default:
-				kind += " lock"
-			}
-			check(kind+": ", d)
+		if _, isSynchronizer := t.(engine.SynchronizerType); isSynchronizer {
+			check(t.Kind()+": ", t)
+		} else if t.Kind() != plain.Kind() {
+			check(t.Kind()+" lock: ", t)
 		}
 	}
 	if report.hasTimeout() {

@@ -9,11 +9,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/cenkalti/backoff/v4"
+
 	"github.com/holdfast-go/holdfast/internal/engine"
-	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/script"
-	"github.com/holdfast-go/holdfast/internal/waitline"
 	"github.com/holdfast-go/holdfast/locking"
 )
 
@@ -43,8 +43,9 @@ func Verbs() []*script.Script { return []*script.Script{countDown, set, remove, 
 //
 // See the package documentation for the errors that all methods share.
 type Latch struct {
-	lock   *engine.Lock // never acquired; supplies the name, key and options
-	driver driver
+	object  engine.Object
+	driver  driver
+	polling func() backoff.BackOff // from WithPolling, or nil
 }
 
 // New returns the latch with the given name, stored in Redis under key. It is for
@@ -53,20 +54,20 @@ type Latch struct {
 func New(e *engine.Engine, name, key string, opts ...locking.LockOption) *Latch {
 	options := locking.NewLockOptions("a latch", []string{"WithIdleExpiry", "WithPolling"}, opts...)
 	d := driver{engine: e, idle: options.IdleExpiry}
-	return &Latch{e.NewLock(d, name, key, options), d}
+	return &Latch{e.NewObject(d, name, key, options.Err), d, options.Polling}
 }
 
 // orInvalid returns l. For a nil or zero Latch, it returns one without a client, whose
 // calls return an error instead of panicking.
 func (l *Latch) orInvalid() *Latch {
-	if l == nil || l.lock == nil {
+	if l == nil || l.object == (engine.Object{}) {
 		return New(nil, "", "")
 	}
 	return l
 }
 
 // Name returns the name that the latch was created with.
-func (l *Latch) Name() string { return l.orInvalid().lock.Name() }
+func (l *Latch) Name() string { return l.orInvalid().object.Name }
 
 // TrySetCount sets the count to n if it is zero, and reports whether it did. A result of
 // false means that an earlier run with this name has not finished, and its count is
@@ -126,7 +127,7 @@ func (l *Latch) CountDownOnce(ctx context.Context, work string) error {
 // has expired.
 func (l *Latch) Count(ctx context.Context) (int, error) {
 	l = l.orInvalid()
-	v, err := engine.Query(ctx, l.lock, "look at", func(key string) script.Op { return l.driver.inspectOp(key, 0) })
+	v, err := l.object.Query(ctx, "look at", 1, func(key string) script.Op { return l.driver.inspectOp(key, 0) })
 	if err != nil {
 		return 0, err
 	}
@@ -149,16 +150,12 @@ func (l *Latch) Count(ctx context.Context) (int, error) {
 //   - Redis's own error if it rejects the command.
 func (l *Latch) Wait(ctx context.Context) error {
 	l = l.orInvalid()
-	err := l.lock.ConfigError()
-	if err == nil {
-		r := engine.ResourceOf(l.lock)
-		w := waiter{driver: l.driver, name: r.Name, key: r.Key, polling: r.Polling, keep: l.driver.idle, began: time.Now()}
-		err = w.wait(ctx)
+	o := l.object
+	if o.Err != nil {
+		return o.WrapError("wait for", o.Err)
 	}
-	if err != nil {
-		return &locking.LockError{Op: "wait for", Name: l.Name(), Err: err}
-	}
-	return nil
+	w := waiter{driver: l.driver, name: o.Name, key: o.Key, polling: l.polling, keep: l.driver.idle, began: time.Now()}
+	return o.WrapError("wait for", w.wait(ctx))
 }
 
 // Delete removes the latch and reports whether it existed. All waiters return as if the
@@ -173,7 +170,7 @@ func (l *Latch) exec(
 	ctx context.Context, opName string, s *script.Script, retryInBackground bool, arg any,
 ) (int64, error) {
 	l = l.orInvalid()
-	v, err := engine.ExecAtMostOnce(ctx, l.lock, opName, retryInBackground, func(key, publish, receipt string) script.Op {
+	v, err := l.object.ExecAtMostOnce(ctx, opName, retryInBackground, func(key, publish, receipt string) script.Op {
 		return l.driver.op(s, key, publish, receipt, arg)
 	})
 	if err != nil || v == nil {
@@ -191,20 +188,15 @@ func withoutCancel(ctx context.Context) context.Context {
 	return context.WithoutCancel(ctx)
 }
 
-// driver gives the engine the latch's channel and the operations for Client.Check. A
-// latch is never acquired, so the embedded engine.Driver is nil and its other methods are
-// never called.
+// driver builds the latch's operations, and names its channel.
 type driver struct {
-	engine.Driver
 	engine *engine.Engine
 	idle   time.Duration // value of WithIdleExpiry; 0 if it was not given
 }
 
-var _ engine.CheckDriver = driver{}
+var _ engine.SynchronizerType = driver{}
 
-func (driver) Kind() string             { return "latch" }
-func (driver) Sharing() holding.Sharing { return holding.Shared }
-func (driver) Side() waitline.Side      { return "latch" }
+func (driver) Kind() string { return "latch" }
 
 // Channel returns the latch's channel. For a name with braces, it depends on whether
 // Redis is a cluster. If the type of the go-redis client does not reveal that, the engine

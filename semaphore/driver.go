@@ -132,9 +132,9 @@ func (p permits) DecodeAcquire(raw script.Reply) (engine.AcquireReply, error) {
 type countDriver struct{ permits }
 
 var (
-	_ engine.CheckDriver     = countDriver{}
-	_ holding.OwnerIDDriver  = countDriver{}
-	_ holding.WeightedDriver = countDriver{}
+	_ engine.SynchronizerType = countDriver{}
+	_ holding.OwnerIDDriver   = countDriver{}
+	_ holding.WeightedDriver  = countDriver{}
 )
 
 func (countDriver) Kind() string { return "semaphore" }
@@ -169,6 +169,7 @@ func (c countDriver) Release(key, owner string, _ int, publish string) script.Op
 // acquire, renew, inspect, release and add.
 func (c countDriver) CheckOps(key, owner, publish string) []script.Op {
 	c.n = 1
+	owner = c.OwnerID(owner)
 	return []script.Op{
 		setOp(key, keys.PermitHolders(key), 1, 0, 1, setIfAbsent, publish, keys.Receipt(key, "1")),
 		c.Acquire(key, owner, second, 0),
@@ -183,9 +184,9 @@ func (c countDriver) CheckOps(key, owner, publish string) []script.Op {
 type idDriver struct{ permits }
 
 var (
-	_ engine.CheckDriver     = idDriver{}
-	_ holding.OwnerIDDriver  = idDriver{}
-	_ holding.WeightedDriver = idDriver{}
+	_ engine.SynchronizerType = idDriver{}
+	_ holding.OwnerIDDriver   = idDriver{}
+	_ holding.WeightedDriver  = idDriver{}
 )
 
 func (idDriver) Kind() string { return "permits" }

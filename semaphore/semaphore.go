@@ -241,7 +241,7 @@ func (s *PermitSemaphore) SetPermits(ctx context.Context, n int) error {
 	if err := p.checkCount("set permits of", n, math.MaxInt32); err != nil {
 		return err
 	}
-	_, err := engine.ExecAtMostOnce(ctx, p.onePermit, "set permits of", false, func(key, publish, receipt string) script.Op {
+	_, err := engine.ObjectOf(p.onePermit).ExecAtMostOnce(ctx, "set permits of", false, func(key, publish, receipt string) script.Op {
 		return p.expiry.wrap(sizeOp(key, n, publish, receipt))
 	})
 	return err
@@ -279,7 +279,7 @@ func (s *PermitSemaphore) Release(ctx context.Context, ids ...string) error {
 	if ctx != nil {
 		ctx = context.WithoutCancel(ctx)
 	}
-	v, err := engine.ExecAtMostOnce(ctx, p.onePermit, "release permits of", true, func(key, publish, receipt string) script.Op {
+	v, err := engine.ObjectOf(p.onePermit).ExecAtMostOnce(ctx, "release permits of", true, func(key, publish, receipt string) script.Op {
 		return p.expiry.wrap(script.Op{
 			Script: permitsRelease, Keys: []string{key, keys.PermitTimeouts(key), receipt},
 			Args: []any{all.String(), publish, keys.SemaphoreChannel(key), 1},
@@ -417,14 +417,14 @@ func (p *pool) trySet(ctx context.Context, n int) (bool, error) {
 }
 
 func (p *pool) set(ctx context.Context, opName string, n, base, mode int) (done bool, err error) {
-	v, err := engine.ExecAtMostOnce(ctx, p.onePermit, opName, false, func(key, publish, receipt string) script.Op {
+	v, err := engine.ObjectOf(p.onePermit).ExecAtMostOnce(ctx, opName, false, func(key, publish, receipt string) script.Op {
 		return p.expiry.wrap(setOp(key, p.holdersKey(key), n, base, p.weighted, mode, publish, receipt))
 	})
 	return err == nil && v[1] == 1, err
 }
 
 func (p *pool) inspect(ctx context.Context, s *script.Script) (free, held int, err error) {
-	v, err := engine.Query(ctx, p.onePermit, "look at", func(key string) script.Op {
+	v, err := engine.ObjectOf(p.onePermit).Query(ctx, "look at", 2, func(key string) script.Op {
 		return inspectOp(s, key, p.holdersKey(key))
 	})
 	if err != nil {

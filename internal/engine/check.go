@@ -15,23 +15,30 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
-// Check exercises the lock's life cycle to verify the server and the user's ACL
-// permissions. It runs every script, subscribes and publishes, and returns all failures
-// joined. The lock must have a name that is not in use. Anything that Check leaves in
-// Redis expires after backend.ReplyTimeout.
+// CheckType exercises the life cycle of a lock or synchronizer of type t, to verify the
+// server and the user's ACL permissions. It runs every script, subscribes and publishes,
+// and returns all failures joined. The name must not be in use. Anything that CheckType
+// leaves in Redis expires.
+func (e *Engine) CheckType(ctx context.Context, t Type, name, key string) error {
+	if s, ok := t.(SynchronizerType); ok {
+		return e.NewObject(t, name, key, nil).checkOps(ctx, s)
+	}
+	return e.NewLock(t.(LockDriver), name, key, locking.LockOptions{}).Check(ctx)
+}
+
+// Check is [Engine.CheckType] for this lock, whose driver must be a LockDriver.
 func (l *Lock) Check(ctx context.Context) error {
 	if q, ok := l.driver.(FairQueueDriver); ok {
 		return l.checkFairQueue(ctx, q)
-	}
-	if checker, ok := l.driver.(CheckDriver); ok {
-		return l.checkOps(ctx, checker)
 	}
 	const lease = backend.ReplyTimeout
 	d, key, o := l.lockDriver, l.resource.Key, l.resource.NewOwner(lease)
 	if persistent, ok := d.(PersistentDriver); ok {
 		d = persistent.ForCheck()
 	}
-	step := func(name string, op func(publish string) script.Op) error { return l.checkStep(ctx, name, op) }
+	step := func(name string, op func(publish string) script.Op) error {
+		return ObjectOf(l).checkStep(ctx, name, op)
+	}
 	err := step("acquire", func(string) script.Op { return d.Acquire(key, o.ID, lease, 0) })
 	if err != nil {
 		if script.ClassOf(err) == script.Unknown {
@@ -62,7 +69,7 @@ func (l *Lock) Check(ctx context.Context) error {
 		others,
 		step("renew", func(string) script.Op { return d.Renew(key, o.ID, lease) }),
 		step("inspect", func(string) script.Op { return d.Inspect(key, o.ID) }),
-		l.checkChannel(ctx, d.Channel(key, o.ID)),
+		l.engine.checkChannel(ctx, d.Channel(key, o.ID)),
 		step("release and publish", release),
 		step("force-unlock", func(p string) script.Op { return d.Force(key, p) }),
 	)
@@ -82,10 +89,10 @@ func (e *Engine) LogAdvice(kind, server string, err error) {
 
 // checkStep runs one operation and prefixes its error with the step's name. A failure to
 // publish counts as an error.
-func (l *Lock) checkStep(ctx context.Context, name string, op func(publish string) script.Op) error {
-	reply := l.execOne(ctx, op)
+func (o Object) checkStep(ctx context.Context, name string, op func(publish string) script.Op) error {
+	reply := o.execOne(ctx, op)
 	err := reply.Err
-	if l.resource.LogIfPublishFailed(reply) {
+	if o.Engine.WarnIfPublishFailed(o.Name, reply) {
 		err = fmt.Errorf("%v", reply.Values[1])
 	}
 	if err != nil {
@@ -94,26 +101,31 @@ func (l *Lock) checkStep(ctx context.Context, name string, op func(publish strin
 	return nil
 }
 
-// checkOps runs the driver's CheckOps in order and then deletes their keys.
-func (l *Lock) checkOps(ctx context.Context, d CheckDriver) error {
-	publish, err := l.engine.PublishMode.Resolve(ctx, l.engine.Closed)
+// checkOps runs the type's CheckOps in order and then deletes their keys.
+func (o Object) checkOps(ctx context.Context, t SynchronizerType) error {
+	e := o.Engine
+	publish, err := e.PublishMode.Resolve(ctx, e.Closed)
 	if err != nil {
 		return err
 	}
-	owner := l.resource.NewOwner(backend.ReplyTimeout)
+	owner := e.NewID()
 	var problems []error
 	var usedKeys []string
-	for _, op := range d.CheckOps(l.resource.Key, owner.ID, publish) {
+	for _, op := range t.CheckOps(o.Key, owner, publish) {
 		usedKeys = append(usedKeys, op.Keys...)
-		if err := l.checkStep(ctx, op.Script.Name, func(string) script.Op { return op }); err != nil &&
+		if err := o.checkStep(ctx, op.Script.Name, func(string) script.Op { return op }); err != nil &&
 			!isDuplicate(problems, err) {
 			problems = append(problems, err)
 		}
 	}
-	if err := l.checkChannel(ctx, d.Channel(l.resource.Key, owner.ID)); err != nil {
-		problems = append(problems, err)
+	if notifies, ok := t.(interface {
+		Channel(key, owner string) string
+	}); ok {
+		if err := e.checkChannel(ctx, notifies.Channel(o.Key, owner)); err != nil {
+			problems = append(problems, err)
+		}
 	}
-	problems = append(problems, l.engine.probeAndDelete(ctx, nil, nil, usedKeys)...)
+	problems = append(problems, e.probeAndDelete(ctx, nil, nil, usedKeys)...)
 	return errors.Join(problems...)
 }
 
@@ -149,14 +161,14 @@ func (l *Lock) checkFairQueue(ctx context.Context, q FairQueueDriver) error {
 		{"acquire from the head of the queue", enqueue(next, entry)},
 		{"release", release(next)},
 	} {
-		if err := l.checkStep(ctx, step.name, step.op); err != nil && !isDuplicate(problems, err) {
+		if err := ObjectOf(l).checkStep(ctx, step.name, step.op); err != nil && !isDuplicate(problems, err) {
 			problems = append(problems, err)
 		}
 		if len(problems) > 0 && step.name == "acquire" {
 			break // the remaining steps depend on this one
 		}
 	}
-	if err := l.checkChannel(ctx, q.Channel(key, next.ID)); err != nil {
+	if err := l.engine.checkChannel(ctx, q.Channel(key, next.ID)); err != nil {
 		problems = append(problems, err)
 	}
 	if len(problems) == 0 {
@@ -235,8 +247,8 @@ func withoutStep(err error) string {
 }
 
 // checkChannel subscribes to a channel and waits for the confirmation.
-func (l *Lock) checkChannel(ctx context.Context, channel string) error {
-	sub := l.engine.PubSub.Subscribe(channel)
+func (e *Engine) checkChannel(ctx context.Context, channel string) error {
+	sub := e.PubSub.Subscribe(channel)
 	defer sub.Close()
 	limit := time.NewTimer(backend.ReplyTimeout)
 	defer limit.Stop()
@@ -246,7 +258,7 @@ func (l *Lock) checkChannel(ctx context.Context, channel string) error {
 			if err := sub.Err(); err != nil {
 				return fmt.Errorf("subscribe: %w", err)
 			}
-		case <-l.engine.Closed:
+		case <-e.Closed:
 			return fmt.Errorf("subscribe: %w", locking.ErrClosed)
 		case <-ctx.Done():
 			return fmt.Errorf("subscribe: %w", backend.ContextError(ctx))

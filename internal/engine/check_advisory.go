@@ -18,21 +18,21 @@ func (l *Lock) CheckAdvisoryQueue(ctx context.Context) error {
 	const lease = backend.ReplyTimeout
 	r := &l.resource
 	channel := keys.TurnChannel(r.Key, r.ID(), "")
-	if err := l.checkChannel(ctx, channel); err != nil {
+	if err := l.engine.checkChannel(ctx, channel); err != nil {
 		return err
 	}
 	holder, next := r.NewOwner(lease), r.NewOwner(lease)
 	waiter := advisory.Waiter{Entry: r.Advisory.NewEntry(advisory.Exclusive, channel)}
 	defer func() { // whatever these leave behind expires
-		l.execOne(ctx, func(publish string) script.Op { return r.AdvisoryQueue(publish).Leave(waiter.Entry) })
-		l.execOne(ctx, func(publish string) script.Op { return l.driver.Release(r.Key, holder.ID, 0, publish) })
+		ObjectOf(l).execOne(ctx, func(publish string) script.Op { return r.AdvisoryQueue(publish).Leave(waiter.Entry) })
+		ObjectOf(l).execOne(ctx, func(publish string) script.Op { return l.driver.Release(r.Key, holder.ID, 0, publish) })
 	}()
-	err := l.checkStep(ctx, "acquire", func(string) script.Op { return l.driver.Acquire(r.Key, holder.ID, lease, 0) })
+	err := ObjectOf(l).checkStep(ctx, "acquire", func(string) script.Op { return l.driver.Acquire(r.Key, holder.ID, lease, 0) })
 	if err != nil {
 		return err
 	}
 	step := func(name string, op func(q advisory.Queue) script.Op) error {
-		reply := l.execOne(ctx, func(publish string) script.Op { return op(r.AdvisoryQueue(publish)) })
+		reply := ObjectOf(l).execOne(ctx, func(publish string) script.Op { return op(r.AdvisoryQueue(publish)) })
 		_, status := advisory.SplitReply(reply)
 		if err := cmp.Or(reply.Err, status.Err); err != nil {
 			return fmt.Errorf("%s: %w", name, err)

@@ -3,6 +3,9 @@
 // its pub/sub channel. Package holding takes over once a lock is acquired (renewal,
 // unlock, loss), and package backend has the state that all locks of a client share.
 //
+// A synchronizer without holds, such as a latch or a rate limiter, is not a Driver. It uses
+// only an [Object], which validates its name and registers it for Check.
+//
 // docs/internals/design.md defines the terms attempt, send, duplicate, unanswered and
 // untrusted.
 //
@@ -114,6 +117,7 @@
 //	claim.go           acquiring a member of a multi lock or quorum lock
 //	member.go          batching and ordering such members
 //	query.go           IsLocked and other calls that never wait
+//	object.go          names, and calls that need no Lock
 //	force.go           ForceUnlock
 //	check.go           Client.Check
 //	check_advisory.go  its test of the advisory queue

@@ -8,6 +8,21 @@ import (
 	"github.com/holdfast-go/holdfast/internal/waitline"
 )
 
+// A Type is a kind of lock or synchronizer. It is a [LockDriver] or a [SynchronizerType],
+// so that Check can test it.
+type Type interface {
+	// Kind names the type in telemetry and in the findings of Check.
+	Kind() string
+}
+
+// A SynchronizerType lists its own operations for Check, which runs them in order and then
+// deletes their keys. If the type also has the Channel method of a [Driver], Check
+// subscribes to that channel.
+type SynchronizerType interface {
+	Type
+	CheckOps(key, owner, publish string) []script.Op
+}
+
 // A Driver implements a lock type by building its script operations and naming its
 // pub/sub channel. A Driver is stateless and comparable, and never contacts Redis itself.
 //
@@ -98,13 +113,6 @@ type PersistentDriver interface {
 	LockDriver
 	// ForCheck returns a variant for Check that leaves nothing behind.
 	ForCheck() LockDriver
-}
-
-// A CheckDriver is a Driver that is not a LockDriver, and so lists its own operations for
-// Check. Check runs them in order and then deletes their keys.
-type CheckDriver interface {
-	Driver
-	CheckOps(key, owner, publish string) []script.Op
 }
 
 // A FairQueueDriver is a LockDriver whose waiters form a FIFO queue in Redis. A Release

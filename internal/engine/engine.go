@@ -45,10 +45,10 @@ type Config struct {
 // use.
 type Engine struct {
 	*holding.Client
-	presence    *presence.Presence
-	created     time.Time // origin of the time grid in AlignRenewal
-	usedDrivers atomic.Pointer[[]Driver]
-	typeStates  sync.Map // see StateOf
+	presence   *presence.Presence
+	created    time.Time // origin of the time grid in AlignRenewal
+	usedTypes  atomic.Pointer[[]Type]
+	typeStates sync.Map // see StateOf
 
 	defaultMaxHold   time.Duration
 	detectsDeadlocks bool
@@ -89,27 +89,27 @@ func StateOf[T any](e *Engine) *T {
 	return state.(*T)
 }
 
-// recordDriver adds d to UsedDrivers unless its lock type is already listed.
-func (e *Engine) recordDriver(d Driver) {
+// recordType adds t to UsedTypes unless its kind is already listed.
+func (e *Engine) recordType(t Type) {
 	for {
-		used := e.usedDrivers.Load()
-		if used != nil && slices.ContainsFunc(*used, func(other Driver) bool { return other.Kind() == d.Kind() }) {
+		used := e.usedTypes.Load()
+		if used != nil && slices.ContainsFunc(*used, func(other Type) bool { return other.Kind() == t.Kind() }) {
 			return
 		}
-		all := []Driver{d}
+		all := []Type{t}
 		if used != nil {
-			all = append(slices.Clone(*used), d)
+			all = append(slices.Clone(*used), t)
 		}
-		if e.usedDrivers.CompareAndSwap(used, &all) {
+		if e.usedTypes.CompareAndSwap(used, &all) {
 			return
 		}
 	}
 }
 
-// UsedDrivers returns one driver for each lock type that this client has created a lock
-// of.
-func (e *Engine) UsedDrivers() []Driver {
-	if used := e.usedDrivers.Load(); used != nil {
+// UsedTypes returns one Type for each kind of lock or synchronizer that this client has
+// created.
+func (e *Engine) UsedTypes() []Type {
+	if used := e.usedTypes.Load(); used != nil {
 		return *used
 	}
 	return nil

@@ -29,7 +29,7 @@ type ForceTarget struct {
 // would take a lock away from the new owner, unless it names the owner that was read
 // before the first lock was released.
 func HoldersOf(ctx context.Context, locks ...*Lock) (targets []ForceTarget, err error) {
-	replies, err := locks[0].execBatch(ctx, func(string) []script.Op {
+	replies, err := ObjectOf(locks[0]).execBatch(ctx, func(string) []script.Op {
 		ops := make([]script.Op, len(locks))
 		for i, l := range locks {
 			ops[i] = l.lockDriver.Holder(l.resource.Key)
@@ -64,7 +64,7 @@ func ForceUnlock(ctx context.Context, targets ...ForceTarget) (freed []bool, err
 	if len(targets) == 0 {
 		return freed, errs
 	}
-	replies, err := targets[0].Lock.execBatch(ctx, func(publish string) []script.Op {
+	replies, err := ObjectOf(targets[0].Lock).execBatch(ctx, func(publish string) []script.Op {
 		ops := make([]script.Op, len(targets))
 		for i, t := range targets {
 			d, key := t.Lock.lockDriver, t.Lock.resource.Key

@@ -2,13 +2,10 @@ package engine
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/callsite"
 	"github.com/holdfast-go/holdfast/internal/holding"
-	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/waitline"
 	"github.com/holdfast-go/holdfast/locking"
 )
@@ -31,7 +28,7 @@ var _ locking.Lock = (*Lock)(nil)
 // NewLock returns the lock with the given name, which is stored in Redis under key. It
 // does not contact Redis. An invalid name or option is reported when the lock is used.
 func (e *Engine) NewLock(d Driver, name, key string, options locking.LockOptions) *Lock {
-	l := &Lock{engine: e, driver: d, waiterLease: options.WaiterLease, err: options.Err}
+	l := &Lock{engine: e, driver: d, waiterLease: options.WaiterLease, err: e.NewObject(d, name, key, options.Err).Err}
 	l.resource = holding.Resource{
 		Name: name, Key: key, QueueName: waitline.Name{Key: key, Side: d.Side()},
 		Driver: d, Sharing: d.Sharing(), Lease: options.Lease, NoReentry: options.NoReentry, Polling: options.Polling,
@@ -44,7 +41,6 @@ func (e *Engine) NewLock(d Driver, name, key string, options locking.LockOptions
 	}
 	l.resource.OwnerIDs, _ = d.(holding.OwnerIDDriver)
 	if e == nil {
-		l.err = errors.New("holdfast: the client is nil")
 		return l
 	}
 	l.resource.Client = e.Client
@@ -52,30 +48,7 @@ func (e *Engine) NewLock(d Driver, name, key string, options locking.LockOptions
 		l.resource.Lease = e.WatchdogTimeout
 	}
 	l.resource.ContextKey = holding.ContextKey{Backend: e.Backend, Key: key, Side: d.Side()}
-	if err := e.checkKey(key); err != nil {
-		l.err = err
-	}
-	if name == "" {
-		l.err = fmt.Errorf("%w: it is empty", locking.ErrInvalidName)
-	}
-	if l.err == nil {
-		e.recordDriver(d)
-		e.PublishMode.SetSampleKey(key)
-	}
 	return l
-}
-
-func (e *Engine) checkKey(key string) error {
-	switch {
-	case key == "":
-		return fmt.Errorf("%w: its key is empty", locking.ErrInvalidName)
-	case len(key) > keys.MaxName:
-		return fmt.Errorf("%w: it is %d bytes long, the maximum is %d", locking.ErrInvalidName, len(key), keys.MaxName)
-	case e.Topology.IsClusterClient() && !keys.InOneSlot(key):
-		return fmt.Errorf("%w: its braces do not form a hash tag, so on a cluster the key %q and its channel %q are in different slots",
-			locking.ErrInvalidName, key, keys.Channel(key))
-	}
-	return nil
 }
 
 // Warn logs a warning with the logger of the lock's client.

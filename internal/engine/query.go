@@ -6,58 +6,10 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/holding"
-	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/lockvalue"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
 )
-
-// execOne is execBatch for a single idempotent operation. Any error is in the reply.
-func (l *Lock) execOne(ctx context.Context, op func(publish string) script.Op) script.Reply {
-	replies, err := l.execBatch(ctx, func(publish string) []script.Op { return []script.Op{op(publish)} }, true)
-	if err != nil {
-		return script.Reply{Err: err}
-	}
-	return replies[0]
-}
-
-// execBatch is [backend.Backend.ExecWithRetries] for a lock that may be misconfigured.
-func (l *Lock) execBatch(
-	ctx context.Context, ops func(publish string) []script.Op, idempotent bool,
-) ([]script.Reply, error) {
-	if l.err != nil {
-		return nil, l.err
-	}
-	return l.engine.ExecWithRetries(ctx, ops, idempotent)
-}
-
-// ExecAtMostOnce runs an operation with [backend.Backend.ExecAtMostOnce], and passes it
-// the key of a new receipt. It returns the two integers of the reply, or nil if the
-// operation succeeded but could not notify waiters, which it logs. opName names the
-// operation in errors.
-func ExecAtMostOnce(
-	ctx context.Context, l *Lock, opName string, retryInBackground bool, op func(key, publish, receipt string) script.Op,
-) (v []int64, err error) {
-	if err = l.err; err == nil {
-		r := &l.resource
-		receipt := keys.Receipt(r.Key, r.NewOwner(0).ID)
-		v, err = r.ExecAtMostOnce(ctx, retryInBackground,
-			func(publish string) script.Op { return op(r.Key, publish, receipt) }, l.parseResult)
-	}
-	if err != nil {
-		return nil, &locking.LockError{Op: opName, Name: l.Name(), Err: err}
-	}
-	return v, nil
-}
-
-// parseResult returns the two integers of a reply. If the operation succeeded but could
-// not notify waiters, it logs a warning and returns nil, nil.
-func (l *Lock) parseResult(reply script.Reply) ([]int64, error) {
-	if l.resource.LogIfPublishFailed(reply) {
-		return nil, nil
-	}
-	return reply.Ints(2)
-}
 
 // OwnerFromContext returns the owner of this lock that ctx carries, or nil.
 func OwnerFromContext(ctx context.Context, l *Lock) *holding.Owner {
@@ -68,21 +20,13 @@ func OwnerFromContext(ctx context.Context, l *Lock) *holding.Owner {
 	return o
 }
 
-// Query runs a read-only operation and returns the two integers of its reply. opName
-// names the operation in errors.
-func Query(ctx context.Context, l *Lock, opName string, op func(key string) script.Op) ([]int64, error) {
-	return query(ctx, l, opName, op, func(reply script.Reply) ([]int64, error) { return reply.Ints(2) })
-}
-
-// query is Query for any form of reply. parse must return the reply's error, if any.
+// query is Object.Query for any form of reply. parse must return the reply's error, if any.
 func query[T any](
 	ctx context.Context, l *Lock, opName string, op func(key string) script.Op, parse func(script.Reply) (T, error),
 ) (T, error) {
-	result, err := parse(l.execOne(ctx, func(string) script.Op { return op(l.resource.Key) }))
-	if err != nil {
-		err = &locking.LockError{Op: opName, Name: l.Name(), Err: err}
-	}
-	return result, err
+	o := ObjectOf(l)
+	result, err := parse(o.execOne(ctx, func(string) script.Op { return op(o.Key) }))
+	return result, o.WrapError(opName, err)
 }
 
 // HolderOf returns the holder of an exclusive lock, or ErrNotHeld if the lock is free.
@@ -135,7 +79,7 @@ func (l *Lock) inspect(ctx context.Context, opName string) (inspection, error) {
 	if o != nil && o.EndCause() == nil && o.Count() > 0 {
 		owner = o.ID
 	}
-	v, err := Query(ctx, l, opName, func(key string) script.Op { return l.lockDriver.Inspect(key, owner) })
+	v, err := ObjectOf(l).Query(ctx, opName, 2, func(key string) script.Op { return l.lockDriver.Inspect(key, owner) })
 	if err != nil {
 		return inspection{}, err
 	}

@@ -110,7 +110,7 @@ func TestOneReleaseAdmitsAllWaitersOfACountedOrSharedLock(t *testing.T) {
 
 // Three locks of each of two types yield two drivers, in the order of their first use.
 // Client.Check tests the lock types in this list.
-func TestUsedDriversListsEachLockTypeOnce(t *testing.T) {
+func TestUsedTypesListsEachLockTypeOnce(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		server := redistest.StartMiniredis(t)
@@ -120,7 +120,7 @@ func TestUsedDriversListsEachLockTypeOnce(t *testing.T) {
 			rlock.New(e, "orders", "orders")
 			e.NewLock(limitedDriver{}, "orders", "orders", locking.LockOptions{})
 		}
-		if used := e.UsedDrivers(); !slices.Equal(used, []engine.Driver{rlock.Driver{}, limitedDriver{}}) {
+		if used := e.UsedTypes(); !slices.Equal(used, []engine.Type{rlock.Driver{}, limitedDriver{}}) {
 			t.Errorf("got %v, want the plain and the limited driver", used)
 		}
 	})

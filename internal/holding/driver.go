@@ -144,14 +144,18 @@ func (c *Client) ID() string { return c.id }
 // NewOwner returns an owner with a new ID that does not hold the lock yet. lease is the
 // longest time that its first acquire can leave state in Redis.
 func (r *Resource) NewOwner(lease time.Duration) *Owner {
-	var buf [64]byte // fits a UUID, a colon and a uint64
-	id := strconv.AppendUint(append(append(buf[:0], r.id...), ':'), r.number.Add(1), 10)
-	o := &Owner{Resource: r, ID: string(id), lease: lease, jitter: r.RenewalJitter}
+	o := &Owner{Resource: r, ID: r.NewID(), lease: lease, jitter: r.RenewalJitter}
 	if r.OwnerIDs != nil {
 		o.ID = r.OwnerIDs.OwnerID(o.ID)
 	}
 	o.holds = o.holdStorage[:0]
 	return o
+}
+
+// NewID returns "<client id>:<number>" with a number that the client has not used yet.
+func (c *Client) NewID() string {
+	var buf [64]byte // fits a UUID, a colon and a uint64
+	return string(strconv.AppendUint(append(append(buf[:0], c.id...), ':'), c.number.Add(1), 10))
 }
 
 // AdvisoryQueue returns the lock's advisory queue, which notifies waiters with publish.
@@ -166,9 +170,15 @@ func (r *Resource) AdvisoryQueue(publish string) advisory.Queue {
 // not notify its waiters, and logs a warning if so. The waiters then find the lock free
 // when the lease they saw ends, or at their next poll.
 func (r *Resource) LogIfPublishFailed(reply script.Reply) (unpublished bool) {
+	return r.WarnIfPublishFailed(r.Name, reply)
+}
+
+// WarnIfPublishFailed is [Resource.LogIfPublishFailed] for the lock or synchronizer with
+// the given name.
+func (c *Client) WarnIfPublishFailed(name string, reply script.Reply) (unpublished bool) {
 	if len(reply.Values) < 2 || reply.Values[0] != int64(StatusPublishFailed) {
 		return false
 	}
-	r.Warn("lock released, but notifying its waiters failed", "lock", r.Name, "error", reply.Values[1])
+	c.Warn("lock released, but notifying its waiters failed", "lock", name, "error", reply.Values[1])
 	return true
 }
