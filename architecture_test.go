@@ -30,7 +30,7 @@ func init() {
 		{"internal/engine"},   // the acquire loop
 		{"internal/group"},    // holds that consist of several locks
 		{"internal/quorum", "internal/observe"},
-		{"rlock", "fairlock", "fencedlock", "rwlock", "semaphore", "latch", "redlock", "multilock"},
+		{"rlock", "fairlock", "fencedlock", "rwlock", "semaphore", "latch", "ratelimiter", "redlock", "multilock"},
 		{""}, // package holdfast
 		{"holdfasttest"},
 	} {

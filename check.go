@@ -109,7 +109,7 @@ const checkTimeout = 10 * time.Second
 //
 // Each type of lock needs different permissions, and Check requires only those of the types
 // that the program uses. It always tests the plain lock. To have it test another type of
-// lock, semaphore or latch, call that type's constructor first, with any valid name:
+// lock or synchronizer, call that type's constructor first, with any valid name:
 //
 //	client.FairLock("lock:orders") // creates nothing in Redis
 //	client.Semaphore("semaphore:gpus")

@@ -1,6 +1,9 @@
 package holdfast
 
-import "github.com/holdfast-go/holdfast/locking"
+import (
+	"github.com/holdfast-go/holdfast/locking"
+	"github.com/holdfast-go/holdfast/ratelimiter"
+)
 
 // Sentinel errors. Lock operations wrap them in a [LockError], so test for them with
 // [errors.Is]. An error reply from Redis is wrapped with its text unchanged.
@@ -16,7 +19,8 @@ var (
 	// ErrNotAcquired means that another owner still held the lock when the wait or the
 	// context's deadline expired. After a deadline, the error also matches
 	// context.DeadlineExceeded. It is never returned for a canceled context, or if Redis
-	// rejected the command or has not replied for 8 seconds.
+	// rejected the command or has not replied for 8 seconds. A rate limiter's refusal matches
+	// it too, and is a [RateLimitError].
 	ErrNotAcquired = locking.ErrNotAcquired
 
 	// ErrUnavailable means that Redis did not reply or temporarily cannot serve, so a
@@ -74,3 +78,8 @@ var (
 // A LockError records a failed operation (Op), the name of the lock (Name) and the cause
 // (Err). Use [errors.As] to obtain it. See [locking.LockError] for details.
 type LockError = locking.LockError
+
+// A RateLimitError is the refusal of a [RateLimiter]. It matches [ErrNotAcquired], and its
+// RetryAfter is the time until the permits can be granted at the earliest. Use [errors.As]
+// with a *RateLimitError to obtain it.
+type RateLimitError = ratelimiter.LimitError

@@ -96,8 +96,8 @@ func CheckDuration(name string, d time.Duration) error {
 	return nil
 }
 
-// A LockOption configures a lock, semaphore or latch. If an option is invalid or the lock
-// type does not support it, the error is reported when the lock is first used.
+// A LockOption configures a lock, semaphore, latch or rate limiter. If an option is invalid
+// or the type does not support it, the error is reported when the lock is first used.
 type LockOption func(*LockOptions)
 
 // LockOptions holds the settings of a lock after its options are applied.
@@ -110,7 +110,7 @@ type LockOptions struct {
 
 	InitialPermits int           // a semaphore's initial permits; 0 means none
 	TokenRetention time.Duration // TTL of the last fencing token; 0 means forever
-	IdleExpiry     time.Duration // TTL of an idle semaphore or latch; 0 means forever
+	IdleExpiry     time.Duration // TTL of an idle synchronizer; 0 means forever
 	Given          []string      // names of the options that were given
 	Err            error         // error of the first invalid or unsupported option
 }
@@ -170,7 +170,7 @@ func WithTokenRetention(retention time.Duration) LockOption {
 	}
 }
 
-// WithIdleExpiry makes Redis remove a semaphore or latch that is no longer used. See
+// WithIdleExpiry makes Redis remove a synchronizer that is no longer used. See
 // [github.com/holdfast-go/holdfast.WithIdleExpiry] for details.
 func WithIdleExpiry(idle time.Duration) LockOption {
 	return func(o *LockOptions) {

@@ -39,7 +39,7 @@ on() {
 cluster="./tests/cluster ./tests/serverfaults ./internal/script"
 # WAIT changed in Redis 7.2.
 failover="./tests/failover ./tests/replication"
-scripts="./rlock ./fairlock ./fencedlock ./rwlock ./semaphore ./latch"
+scripts="./rlock ./fairlock ./fencedlock ./rwlock ./semaphore ./latch ./ratelimiter"
 
 case ${1:-} in
 cluster)

@@ -28,13 +28,16 @@ type instruments struct {
 	recoveryWait    metric.Float64Histogram
 	unconfirmed     metric.Int64Counter
 
+	rateLimitWait    metric.Float64Histogram
+	rateLimitPermits metric.Int64Counter
+
 	attrs attrCache
 	names nameSet
 }
 
 func newInstruments(m metric.Meter) (*instruments, error) {
 	i := &instruments{}
-	var errs [12]error
+	var errs [14]error
 	i.acquireDuration, errs[0] = m.Float64Histogram(MetricAcquireDuration, metric.WithUnit("s"),
 		metric.WithExplicitBucketBoundaries(buckets...),
 		metric.WithDescription("Time taken to acquire a lock, including waiting, by outcome."))
@@ -64,6 +67,11 @@ func newInstruments(m metric.Meter) (*instruments, error) {
 		metric.WithDescription("Time that an acquire call spent within a recovery delay, by outcome."))
 	i.unconfirmed, errs[11] = m.Int64Counter(MetricUnconfirmedReleases, metric.WithUnit("{release}"),
 		metric.WithDescription("Number of releases that Redis refused or did not confirm in time."))
+	i.rateLimitWait, errs[12] = m.Float64Histogram(MetricRateLimitDuration, metric.WithUnit("s"),
+		metric.WithExplicitBucketBoundaries(buckets...),
+		metric.WithDescription("Time taken to get a rate limiter's permits, including waiting, by outcome."))
+	i.rateLimitPermits, errs[13] = m.Int64Counter(MetricRateLimitPermits, metric.WithUnit("{permit}"),
+		metric.WithDescription("Number of permits that rate limiters have granted."))
 	return i, errors.Join(errs[:]...)
 }
 

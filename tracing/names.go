@@ -15,7 +15,8 @@ const (
 	SpanHold    = "lock.hold"
 	SpanRelease = "lock.release"
 
-	SpanLatchWait = "latch.wait" // a latch's Wait; a latch has no holds
+	SpanLatchWait = "latch.wait"          // a latch's Wait; a latch has no holds
+	SpanRateLimit = "ratelimiter.acquire" // a rate limiter's Acquire or TryAcquire
 )
 
 // Attribute keys.
@@ -78,7 +79,7 @@ const (
 // An Outcome is the result of an acquisition.
 type Outcome string
 
-// Outcomes of lock.acquire.
+// Outcomes of lock.acquire and ratelimiter.acquire.
 const (
 	Acquired    Outcome = "acquired"
 	NotAcquired Outcome = "not_acquired"
@@ -126,4 +127,7 @@ const (
 	MetricRecoveryWait    = "holdfast.recovery.wait.duration"
 
 	MetricUnconfirmedReleases = "holdfast.unconfirmed_releases"
+
+	MetricRateLimitDuration = "holdfast.ratelimiter.acquire.duration"
+	MetricRateLimitPermits  = "holdfast.ratelimiter.permits"
 )

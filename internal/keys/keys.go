@@ -32,12 +32,7 @@ func ReadWriteChannel(name string) string { return auxiliary("redisson_rwlock", 
 
 // ReaderLeasePrefix returns the common prefix of the ReaderLease keys of a read/write
 // lock.
-func ReaderLeasePrefix(name string) string {
-	if strings.Contains(name, "{") {
-		return name + ":"
-	}
-	return "{" + name + "}:"
-}
+func ReaderLeasePrefix(name string) string { return suffixed(name, "") }
 
 // ReaderLease returns the key of the string whose TTL is a reader's lease. Redisson keeps
 // one such key for each reentrant hold, and treats this one as the key of the first hold.
@@ -84,12 +79,7 @@ func SemaphoreChannel(name string) string { return auxiliary("redisson_sc", name
 
 // PermitTimeouts returns the key of the sorted set that stores when each held permit of a
 // permit semaphore expires.
-func PermitTimeouts(name string) string {
-	if strings.Contains(name, "{") {
-		return name + ":timeout"
-	}
-	return "{" + name + "}:timeout"
-}
+func PermitTimeouts(name string) string { return suffixed(name, "timeout") }
 
 // PermitHolders returns the key of the sorted set of owners that hold permits of a
 // semaphore. Redisson does not have this key.
@@ -118,6 +108,22 @@ func LatchGeneration(name string) string { return auxiliary("holdfast_opened", n
 // down. Redisson does not have this key.
 func LatchWorkIDs(name string) string { return auxiliary("holdfast_works", name) }
 
+// RateCounter returns the key of the string that stores a rate limiter's free permits. In
+// a per-client limiter, ":" and the client ID follow.
+func RateCounter(name string) string { return suffixed(name, "value") }
+
+// RateLog returns the key of the sorted set of a rate limiter's grants. In a per-client
+// limiter, ":" and the client ID follow.
+func RateLog(name string) string { return suffixed(name, "permits") }
+
+// RateOfClient returns the key of the string that stores the rate from which a client's
+// counter in a per-client limiter was computed. Redisson does not have this key.
+func RateOfClient(name, client string) string { return suffixed(name, "holdfast_rate:"+client) }
+
+// RateTurns returns the key of the string that orders the clients waiting for a rate
+// limiter. Redisson does not have this key.
+func RateTurns(name string) string { return suffixed(name, "holdfast_turns") }
+
 // Receipt returns the key of a string that records that the operation with this ID was
 // executed, and its result. It makes a retry of the operation idempotent.
 func Receipt(name, id string) string { return auxiliary("holdfast_done", name) + ":" + id }
@@ -134,6 +140,14 @@ func auxiliary(prefix, name string) string {
 		return prefix + ":" + name
 	}
 	return prefix + ":{" + name + "}"
+}
+
+// suffixed is like auxiliary for the keys that Redisson names with a suffix.
+func suffixed(name, suffix string) string {
+	if strings.Contains(name, "{") {
+		return name + ":" + suffix
+	}
+	return "{" + name + "}:" + suffix
 }
 
 // derived returns the name of a key that scripts derive from the lock's key instead of

@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-go/holdfast/fairlock"
 	"github.com/holdfast-go/holdfast/fencedlock"
 	"github.com/holdfast-go/holdfast/latch"
+	"github.com/holdfast-go/holdfast/ratelimiter"
 	"github.com/holdfast-go/holdfast/rlock"
 	"github.com/holdfast-go/holdfast/rwlock"
 	"github.com/holdfast-go/holdfast/semaphore"
@@ -24,8 +25,9 @@ var (
 // or use the names K and A. The test also checks its own pattern against good and bad
 // samples.
 func TestScriptsReadKeysAndArgumentsOnlyByIndex(t *testing.T) {
-	for _, v := range slices.Concat(rlock.Verbs(), fairlock.Verbs(), fencedlock.Verbs(), rwlock.Verbs(), semaphore.Verbs(), latch.Verbs()) {
-		if v.Name == "semaphore.idle" {
+	for _, v := range slices.Concat(rlock.Verbs(), fairlock.Verbs(), fencedlock.Verbs(), rwlock.Verbs(), semaphore.Verbs(), latch.Verbs(),
+		ratelimiter.Verbs()) {
+		if v.Name == "semaphore.idle" || v.Name == "ratelimiter.acquire" {
 			continue // it wraps another script, like those of package advisory
 		}
 		if found := forbidden.FindString(comment.ReplaceAllString(v.Source, "")); found != "" {

@@ -1,0 +1,153 @@
+-- Grants permits to as many of a client's callers as fit, in order, as one log entry. If
+-- callers remain, it claims a turn for them and forecasts when permits return. It creates
+-- a missing limiter. It runs prune.lua, and so only in the combined program.
+-- KEYS[1] to KEYS[6]  as in prune.lua
+-- KEYS[7]  turns: string, "<next yield> <end of yield>" and then for each waiting client
+--          ";<claimant> <permits claimed> <permits collected> <expiry>"; times are Unix ms
+-- ARGV[1]  0, for prune.lua
+-- ARGV[2]  ID of the grant, 16 bytes
+-- ARGV[3]  running totals of the callers' permits, as in "1 2 7"; empty: give up the claim
+-- ARGV[4]  the last of these totals, or 0
+-- ARGV[5]  claimant, 16 bytes without spaces or semicolons
+-- ARGV[6]  permits that all callers of the client want; 0: none of them waits
+-- ARGV[7]  1: collect permits for the first caller
+-- ARGV[8] to ARGV[10]  rate, interval and keep-alive (ms; 0: none) of a missing limiter
+-- Reply    {permits granted, rate, interval}, and unless all callers fit: permits claimed
+--          ahead, permits yielded, the rest of the yield, and pairs of a count and the
+--          time before which fewer permits are free. Times are microseconds from now.
+-- Idempotent: a duplicate finds the entry and subtracts nothing. See doc.go for the rest.
+local id, totals, total, me, demand = ARGV[2], ARGV[3], tonumber(ARGV[4]), ARGV[5], tonumber(ARGV[6])
+local state = run('ratelimiter.prune', KEYS, K, ARGV, A)
+if state[1] == 0 then
+  if total == 0 then return {0, 0, 0} end
+  redis.call('HSET', KEYS[1], 'rate', ARGV[8], 'interval', ARGV[9], 'keepAliveTime', ARGV[10], 'type', '0')
+  redis.call('DEL', KEYS[2]) -- a surviving counter belongs to an unknown rate
+  state = run('ratelimiter.prune', KEYS, K, ARGV, A)
+end
+if state.err then return state end
+local rate, interval, free, perClient, keepAlive, now = state[1], state[2], state[3], state[5] == 1, state[6], state[7]
+local counter, log = perClient and KEYS[3] or KEYS[2], perClient and KEYS[5] or KEYS[4]
+local ms, score = math.floor(now / 1000), string.format('%.3f', now / 1000)
+
+local function member(owner, weight)
+  return '\16' .. owner .. string.char(weight % 256,
+    math.floor(weight / 256) % 256, math.floor(weight / 65536) % 256, math.floor(weight / 16777216))
+end
+local function credit(permits)
+  free = free + permits
+  redis.call('SET', counter, free, 'KEEPTTL')
+end
+
+-- Read the claims. Collected permits return to the counter if their claim has expired, and
+-- this client's own do so for the rest of the script.
+local turns = not perClient and redis.call('GET', KEYS[7])
+local nextYield, yieldEnd = string.match(turns or '', '^(%d+) (%d+)')
+nextYield, yieldEnd = tonumber(nextYield or ''), tonumber(yieldEnd or 0)
+local claims, ahead, behind, place, claimed, wasCollecting = {}, 0, 0, nil, 0, false
+for claim, owner, permits, collected, expiry in string.gmatch(turns or '', '(;([^ ;]+) (%d+) (%d+) (%d+))') do
+  permits, collected = math.min(tonumber(permits), rate), tonumber(collected)
+  if owner == me or tonumber(expiry) <= ms then
+    if collected > 0 and redis.call('ZREM', log, member(owner, collected)) == 1 then credit(collected) end
+    if owner == me then place, claimed, wasCollecting = #claims + 1, permits, collected > 0 end
+  else
+    claims[#claims + 1] = claim
+    permits = math.max(permits - collected, 0)
+    if place then behind = behind + permits else ahead = ahead + permits end
+  end
+end
+
+-- A yield leaves a fifth of the rate to Java for 120 ms. Yields are so far apart that they
+-- waste 2.4% of the allowance, and give away at most one turn in five.
+local first, share = tonumber(string.match(totals, '%d+') or 0), math.ceil(rate / 5)
+local period = math.ceil(5 * math.max(1000 * share, math.max(1000, interval) * first) / rate)
+if place and nextYield and ms >= nextYield and first > 0 and free - ahead >= first and not wasCollecting then
+  nextYield, yieldEnd = ms + period, ms + 120
+end
+local yielded = ms < yieldEnd and not wasCollecting and share or 0
+
+-- The client may take its own claim, or whatever no other client has claimed.
+local usable = free - yielded - ahead
+usable = math.min(usable, math.max(claimed, first, usable - behind))
+local granted, wanted = total, 1 -- wanted is the request of the first remaining caller
+if total > math.max(usable, 0) then
+  local members, weights = {}, {}
+  for text in string.gmatch(totals, '%d+') do
+    weights[#weights + 1] = tonumber(text)
+    members[#weights] = member(id, weights[#weights])
+    if weights[#weights] > rate then break end
+  end
+  local earlier, fits = redis.call('ZMSCORE', log, unpack(members)), 0
+  for i, weight in ipairs(weights) do
+    if earlier[i] or weight <= usable then fits = i end
+    if earlier[i] then break end
+  end
+  granted = weights[fits] or 0
+  wanted = (weights[fits + 1] or granted + 1) - granted
+end
+-- For a duplicate, ZADD moves the entry to now. That is when its callers get the permits.
+if granted > 0 and redis.call('ZADD', log, score, member(id, granted)) == 1 then credit(-granted) end
+
+-- Keep the place until the claim is used up. Then queue again, for a share of the rate. If
+-- the queue is full, the client must let another one in.
+local left, collect = demand - granted, 0
+local waits = left > 0 and wanted <= rate and not perClient
+claimed = claimed - granted
+if claimed <= 0 or not waits then
+  waits = waits and #claims < (place and 127 or 128)
+  place, claimed, ahead = #claims + 1, math.ceil(rate / (#claims + 2)), ahead + behind
+end
+if waits then
+  if ARGV[7] == '1' and granted == 0 and place == 1 then collect = math.max(free - yielded, 0) end
+  if collect >= wanted then collect = 0 end
+  table.insert(claims, place, string.format(';%s %d %d %d', me, math.max(wanted, math.min(claimed, left)),
+    collect, ms + math.min(interval, 5000) + 1000))
+  nextYield = nextYield or ms + math.max(period, math.ceil(1.5 * interval))
+end
+if nextYield then
+  local text = string.format('%d %d', nextYield, yieldEnd) .. table.concat(claims)
+  if waits then
+    redis.call('SET', KEYS[7], text, 'PX', interval + 1000)
+  elseif text ~= turns then
+    redis.call('SET', KEYS[7], text, 'KEEPTTL')
+  end
+end
+
+local reply = {granted, rate, interval}
+if granted < total then
+  reply[4], reply[5], reply[6] = ahead, yielded, math.max(yieldEnd * 1000 - now, 0)
+  local function forecast(count, grantedAt)
+    reply[#reply + 1] = count
+    reply[#reply + 1] = math.max(math.floor(grantedAt * 1000 + 0.5) - now + interval * 1000, 0)
+  end
+  -- Each entry frees at least one permit. Waiters also need a forecast for later arrivals.
+  local entries = demand > 0 and 64 or math.max(math.min(ahead + yielded + total - granted - free, 64), 1)
+  local oldest, count = redis.call('ZRANGE', log, 0, entries - 1, 'WITHSCORES'), free
+  for i = 1, #oldest, 2 do
+    forecast(count + 1, tonumber(oldest[i + 1]))
+    local a, b, c, d = string.byte(oldest[i], -4, -1)
+    count = count + a + b * 256 + c * 65536 + d * 16777216
+  end
+  -- For the same reason, at most rate - n entries can remain once n permits are free.
+  local needed = ahead + wanted
+  if count < needed and needed <= rate then
+    local last = redis.call('ZRANGE', log, needed - rate - 1, needed - rate - 1, 'WITHSCORES')[2]
+    if last then forecast(needed, tonumber(last)) end
+  end
+end
+
+-- Java ignores claims, so collected permits are an entry in the log.
+if collect > 0 and redis.call('ZADD', log, score, member(me, collect)) == 1 then credit(-collect) end
+
+if keepAlive <= 0 and ARGV[10] ~= '0' then
+  keepAlive = math.max(tonumber(ARGV[10]), interval)
+  redis.call('HSET', KEYS[1], 'keepAliveTime', keepAlive)
+end
+local ttl = keepAlive > 0 and math.max(keepAlive, interval + 1) or redis.call('PTTL', KEYS[1])
+if keepAlive > 0 then redis.call('PEXPIRE', KEYS[1], ttl) end
+if perClient and ttl <= 0 then ttl = interval + 1 end -- no other client ever removes these keys
+if ttl > 0 then
+  redis.call('PEXPIRE', log, ttl)
+  redis.call('PEXPIRE', counter, ttl)
+  if perClient then redis.call('PEXPIRE', KEYS[6], ttl) end
+end
+return reply

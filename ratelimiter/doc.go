@@ -1,0 +1,108 @@
+// Package ratelimiter implements the rate limiter that
+// [github.com/holdfast-go/holdfast.Client.RateLimiter] returns, compatible with the
+// RRateLimiter of Redisson 3.35 and later.
+//
+//	payments := client.RateLimiter("rate:payments", 100, time.Second)
+//
+// The first Acquire or TryAcquire creates the limiter. From then on the stored rate
+// applies, and the client logs a warning if the constructor's differs.
+//
+// # Guarantees
+//
+// At most rate permits are granted in any interval, by the server's clock. They may all be
+// granted at the same moment. Redisson uses its own host's clock, so a Java host whose
+// clock is wrong shortens the interval by that error. Callers receive their grants after a
+// varying delay, so their work can be closer together than the grants were.
+//
+// Each grant is an entry in a log, and a counter holds the rate minus the permits in the
+// log. One script changes both, so faults cannot make them disagree:
+//
+//   - A reply is lost, or a command is duplicated. The client keeps the grant's ID until it
+//     receives a grant. A duplicate finds the entry, moves it to the present and subtracts
+//     nothing. If its batch has changed, or more permits have returned, it may add a second
+//     entry. Callers receive only one of the two, and both expire.
+//   - A call is canceled, or its process is killed. Permits that were granted to it stay
+//     used for one interval.
+//   - Redis loses data. The lost grants are granted again, so each loss can add up to rate
+//     permits to one interval. A lost limiter is created again with the constructor's rate.
+//     With WithReplicaAcks, a grant counts only once replicas have it. With
+//     WithRecoveryDelay, nothing is granted for that long after a loss, so the limit holds
+//     if the delay is at least the interval and no Java process uses the limiter.
+//   - The counter alone is lost. The client recounts the log. If that has more than 500
+//     entries, it assumes that the newest one took all permits.
+//
+// # Order
+//
+// A client's callers form a FIFO queue. One goroutine makes the attempts for it, each for
+// up to 256 callers, which share a log entry. A refusal forecasts when permits return. The
+// goroutine sleeps until then, but at most for the interval or 5 seconds, and the client
+// refuses callers that cannot meet their deadline without asking Redis. A forecast is a
+// lower bound. It is exact for the next 64 entries of the log, unless Java takes their
+// permits.
+//
+// Three rules share a saturated limiter. They only delay grants, so the limit does not
+// depend on them.
+//
+//   - Claims. A waiting client queues a claim for a share of the rate, or for its first
+//     request if that is larger. Other holdfast clients leave it those permits. A client
+//     that has used up its claim queues again. The claim of a dead client expires after
+//     the interval plus a second, and at most 6 seconds. Up to 128 clients have claims.
+//   - Yields. Redisson's waiters leave no trace in Redis and wake up to 100 ms late, so
+//     they would lose every race. From the second interval of continuous waiting, holdfast
+//     clients therefore leave a fifth of the rate unused for 120 ms, at most once a second.
+//     Without Java, that costs up to 2.4% of the allowance.
+//   - Collecting. Redisson ignores claims. If a request for several permits is overtaken,
+//     its client moves permits into a log entry as they return, until it has enough. If
+//     the caller gives up or the claim expires, they become free again.
+//
+// Nothing protects a large request of a Java process from smaller ones.
+//
+// # Idle expiry
+//
+// WithIdleExpiry sets Redisson's keep-alive: the limiter expires once that time has passed
+// since the last attempt to acquire or SetRate, in Go or Java. It must be at least the
+// interval. A stored keep-alive wins over the option until SetRate is called with it. An
+// expired limiter forgets a changed rate, and Java's calls fail until it is created again.
+//
+// # Per-client limiters
+//
+// If Java has created the limiter with RateType.PER_CLIENT, each Client has its own
+// allowance, under its ID. SetRate keeps the type, but a Java client that is continuously
+// busy keeps its previous rate. holdfast itself creates only shared limiters.
+//
+// # Errors
+//
+// All methods that contact Redis return ErrUnavailable if it does not reply, ErrClosed if
+// the client is closed, ErrInvalidName or ErrInvalidDuration for an invalid argument of the
+// constructor, and Redis's own error if it rejects the command. All except Acquire and
+// TryAcquire wait for a reply for at most 3 seconds. Test for these errors with errors.Is.
+//
+// # Redis keys
+//
+// For a limiter named "api":
+//
+//	api
+//		hash: rate, interval, type and keepAliveTime
+//	{api}:value
+//		string: the counter
+//	{api}:permits
+//		sorted set: the log
+//	{api}:value:<client id>, {api}:permits:<client id>
+//		the counter and the log of a per-client limiter
+//	{api}:holdfast_rate:<client id>
+//		string: the rate from which that counter was computed
+//	{api}:holdfast_turns
+//		string: claims and yields; expires an interval and a second after the last wait
+//	holdfast_done:{api}:…
+//		string: the receipt of one SetRate or Delete; expires after a minute
+//
+// Redisson does not use or need the keys that contain holdfast_. A limiter named "{api}"
+// has the same counter and log as "api", so do not use both names. The log's weights are
+// little-endian, which Redisson's are on every server except big-endian ones.
+//
+// # Differences from Redisson
+//
+// holdfast's scores have microsecond precision, so that rounding never shortens the
+// interval. SetRate keeps the grants, which Redisson's setRate discards by default. Permits
+// cannot be released.
+package ratelimiter

@@ -1,0 +1,87 @@
+package ratelimiter
+
+import (
+	"sort"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/locking"
+)
+
+// An outcome is a decoded reply of acquire.lua.
+type outcome struct {
+	granted  int64
+	quota    quota     // the stored one
+	forecast *forecast // nil if all callers of the attempt got their permits
+}
+
+// A forecast says when permits return, as of one reply. Its times are relative to the
+// execution of the script. They are lower bounds: Java may take permits first, and the
+// script reads only part of a long log.
+type forecast struct {
+	quota
+	ahead    int64         // permits that other clients have claimed first
+	yielded  int64         // permits that are left to Java until yieldEnd
+	yieldEnd time.Duration //
+	steps    []step        // in ascending order of count
+
+	sent, received time.Time // the script ran between these
+}
+
+// A step says that fewer than count permits are free before the given time.
+type step struct {
+	count int64
+	at    time.Duration
+}
+
+func decodeOutcome(reply script.Reply, sent time.Time) (outcome, error) {
+	v, err := reply.Ints(max(3, len(reply.Values)))
+	if err != nil {
+		return outcome{}, err
+	}
+	o := outcome{granted: v[0], quota: quota{v[1], time.Duration(v[2]) * time.Millisecond}}
+	if len(v) < 6 {
+		return o, nil
+	}
+	o.forecast = &forecast{
+		quota: o.quota, ahead: v[3], yielded: v[4], yieldEnd: time.Duration(v[5]) * time.Microsecond,
+		sent: sent, received: time.Now(),
+	}
+	for v = v[6:]; len(v) >= 2; v = v[2:] {
+		at := time.Duration(min(v[1], locking.MaxDuration.Microseconds())) * time.Microsecond
+		if steps := o.forecast.steps; len(steps) > 0 {
+			at = max(at, steps[len(steps)-1].at)
+		}
+		o.forecast.steps = append(o.forecast.steps, step{v[0], at})
+	}
+	return o, nil
+}
+
+// wait returns the earliest time at which the client can have been granted n permits.
+func (f *forecast) wait(n int64) time.Duration {
+	wait := f.untilFree(f.ahead + n)
+	if f.yielded > 0 && wait < f.yieldEnd {
+		return min(f.untilFree(f.ahead+f.yielded+n), f.yieldEnd)
+	}
+	return wait
+}
+
+// untilFree returns the earliest time by which n permits have become free. Beyond the rate,
+// each permit must be granted and expire again first.
+func (f *forecast) untilFree(n int64) time.Duration {
+	intervals := (n - 1) / f.rate
+	n -= intervals * f.rate
+	wait := time.Duration(min(intervals, int64(locking.MaxDuration/f.interval)+1)) * f.interval
+	if i := sort.Search(len(f.steps), func(i int) bool { return f.steps[i].count > n }); i > 0 {
+		wait += f.steps[i-1].at
+	}
+	return wait
+}
+
+// untilNextExpiry returns when the oldest entry of the log expires.
+func (f *forecast) untilNextExpiry() time.Duration {
+	if len(f.steps) == 0 {
+		return 0
+	}
+	return f.steps[0].at
+}

@@ -1,0 +1,71 @@
+-- Credits expired grants to the counter, and returns the limiter's state.
+-- KEYS[1]  configuration: hash of rate, interval (ms), type (1: per client), keepAliveTime
+-- KEYS[2]  counter: string, the rate minus the weights in the log
+-- KEYS[3]  this client's counter, used instead if the type is 1
+-- KEYS[4]  log: sorted set of grants, scored by their Unix time in ms. A member is the
+--          length of an ID, the ID and the weight (4 bytes, little-endian).
+-- KEYS[5]  this client's log, used instead if the type is 1
+-- KEYS[6]  the rate from which this client's counter was computed: string
+-- ARGV[1]  1: write only if too many entries have expired for one call; 0: always write
+-- Reply    {rate, interval, free permits, 1 if more entries may have expired, type,
+--          keep-alive, server time in microseconds}; the rate is 0 if there is no limiter
+-- Safe to repeat. It reads at most 1,000 entries, and changes no TTL.
+local config = redis.call('HMGET', KEYS[1], 'rate', 'interval', 'type', 'keepAliveTime')
+if not config[1] then
+  if redis.call('EXISTS', KEYS[1]) == 0 then return {0, 0, 0, 0, 0, 0, 0} end
+  return redis.error_reply('WRONGTYPE The key stores something other than a rate limiter')
+end
+-- Lua's numbers are exact up to 15 digits.
+local rate, interval = tonumber(string.match(config[1], '^%d+$') or 0), tonumber(string.match(config[2] or '', '^%d+$') or 0)
+if rate < 1 or rate >= 1e15 or interval < 1 or interval >= 1e12 then
+  return redis.error_reply('ERR the stored rate or interval must be a whole number, positive and of at most 15 or 12 digits')
+end
+local perClient = config[3] == '1'
+local counter, log = perClient and KEYS[3] or KEYS[2], perClient and KEYS[5] or KEYS[4]
+local time = redis.call('TIME')
+local now = time[1] * 1000000 + time[2]
+local cutoff = string.format('%.3f', now / 1000 - interval)
+local limit = 500
+
+local function sum(members, from)
+  local total = 0
+  for i = from, #members do
+    local a, b, c, d = string.byte(members[i], -4, -1)
+    total = total + a + b * 256 + c * 65536 + d * 16777216
+  end
+  return total
+end
+
+local stored = tonumber(redis.call('GET', counter) or '')
+-- SetRate cannot reach the counters of other clients, so each one adjusts its own.
+if stored and perClient then stored = stored + rate - (tonumber(redis.call('GET', KEYS[6]) or '') or rate) end
+local expired = redis.call('ZRANGEBYSCORE', log, '-inf', cutoff, 'LIMIT', 0, limit)
+local newest = redis.call('ZRANGE', log, -1, -1, 'WITHSCORES')[2]
+local allExpired = not newest or tonumber(newest) <= tonumber(cutoff)
+local free = allExpired and rate or stored and stored + sum(expired, 1)
+local more = not allExpired and #expired == limit
+local damaged = not free or free > rate -- the counter was deleted, or credited twice
+local uncountable = damaged and redis.call('ZCARD', log) > limit
+if damaged then
+  free, more = uncountable and 0 or rate - sum(redis.call('ZRANGE', log, 0, -1), #expired + 1), false
+end
+
+if ARGV[1] == '0' or more then
+  -- This write comes first, so that a user without the SET permission removes nothing. If
+  -- a later command fails, the counter is too low rather than too high.
+  redis.call('SET', counter, damaged and 0 or stored or 0, 'KEEPTTL')
+  if perClient then redis.call('SET', KEYS[6], rate, 'KEEPTTL') end
+  if uncountable or allExpired and newest then
+    redis.call('UNLINK', log)
+  elseif #expired > 0 then
+    redis.call('ZREM', log, unpack(expired))
+  end
+  if uncountable then
+    -- Assume the worst: that the newest grant took every permit.
+    local weight = math.min(rate, 4294967295)
+    redis.call('ZADD', log, newest, '\16holdfast_unknown' .. string.char(weight % 256,
+      math.floor(weight / 256) % 256, math.floor(weight / 65536) % 256, math.floor(weight / 16777216)))
+  end
+  if damaged or free ~= stored then redis.call('SET', counter, free, 'KEEPTTL') end
+end
+return {rate, interval, free, more and 1 or 0, perClient and 1 or 0, tonumber(config[4] or 0) or 0, now}

@@ -1,0 +1,212 @@
+package ratelimiter
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"sync"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/backend"
+	"github.com/holdfast-go/holdfast/internal/engine"
+	"github.com/holdfast-go/holdfast/locking"
+)
+
+// clientState is what the rate limiters of one client share.
+type clientState struct {
+	mismatches backend.MismatchLog
+
+	mu     sync.Mutex        // also guards all queues and their callers
+	queues map[string]*queue // by key; each has a goroutine that runs serve
+}
+
+// A caller is one call to Acquire or TryAcquire.
+type caller struct {
+	limiter  *Limiter
+	n        int64
+	waits    bool            // false for a TryAcquire without a wait
+	deadline time.Time       // zero if there is none
+	hookCtx  context.Context // passed to go-redis hooks
+	result   chan error      // receives one value when the caller leaves the queue
+	waiting  chan struct{}   // closed when reviewed is set; nil without telemetry
+
+	prev, next *caller
+	left       bool
+	inFlight   bool      // the current attempt asks for this caller's permits
+	reviewed   bool      // a forecast has shown that the deadline can be met
+	expected   time.Time // the first forecast for the caller as the head of the queue
+	collects   bool      // its permits have come later than expected
+}
+
+// A queue holds a client's callers for one limiter, in the order of their arrival.
+type queue struct {
+	*engine.Engine
+	client *clientState
+	ops    ops // of the first caller, for giving up the claim
+
+	head, tail *caller
+	demand     int64 // permits that the callers want
+	waiters    int   // callers that may wait
+
+	forecast *forecast // the latest one, or nil
+	// resting means that forecast describes the present: no attempt has started since, and
+	// this client has not changed the limiter.
+	resting bool
+	changed bool  // this client has changed the limiter since the latest attempt started
+	lastErr error // the error of the latest attempt
+
+	wakeUp      chan struct{}      // makes serve reconsider its sleep; capacity 1
+	stopBackoff context.CancelFunc // ends the pause after an error; nil outside one
+}
+
+// join appends c to the queue of its limiter, and returns the queue. c may get its result
+// immediately. The caller must have called BeginCall.
+func (s *clientState) join(c *caller) *queue {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	o := &c.limiter.object
+	q := s.queues[o.Key]
+	if q == nil {
+		if s.queues == nil {
+			s.queues = map[string]*queue{}
+		}
+		q = &queue{Engine: o.Engine, client: s, ops: c.limiter.ops, wakeUp: make(chan struct{}, 1)}
+		s.queues[o.Key] = q
+		q.Calls.Add(1)
+		go q.serve(o.Name)
+	}
+	if c.prev = q.tail; q.tail == nil {
+		q.head = c
+	} else {
+		q.tail.next = c
+	}
+	q.tail = c
+	q.demand += c.n
+	if c.waits {
+		q.waiters++
+	}
+	switch {
+	case q.resting:
+		q.review(c, q.demand, time.Now())
+	case !c.waits && q.stopBackoff != nil:
+		q.stopBackoff() // Redis may be back, and this caller does not wait for the next retry
+	}
+	return q
+}
+
+// wake makes the queue for key, if any, discard its forecast and ask Redis again.
+func (s *clientState) wake(key string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if q := s.queues[key]; q != nil {
+		q.resting, q.changed = false, true
+		q.signal()
+	}
+}
+
+func (q *queue) signal() {
+	select {
+	case q.wakeUp <- struct{}{}:
+	default:
+	}
+}
+
+// finish removes c from the queue and delivers its result. c.next stays valid.
+func (q *queue) finish(c *caller, err error) {
+	if c.prev == nil {
+		q.head = c.next
+	} else {
+		c.prev.next = c.next
+	}
+	if c.next == nil {
+		q.tail = c.prev
+	} else {
+		c.next.prev = c.prev
+	}
+	c.left = true
+	q.demand -= c.n
+	if c.waits {
+		q.waiters--
+	}
+	c.result <- err
+}
+
+// finishIf finishes the callers that match with err.
+func (q *queue) finishIf(match func(*caller) bool, err error) {
+	for c := q.head; c != nil; c = c.next {
+		if match(c) {
+			q.finish(c, err)
+		}
+	}
+}
+
+// review refuses c if the forecast shows that it cannot be served in time. position is the
+// number of permits that c and the callers before it want.
+func (q *queue) review(c *caller, position int64, now time.Time) {
+	f := q.forecast
+	turn := f.received.Add(f.wait(position))
+	switch {
+	case c.n > f.rate:
+		q.finish(c, errAboveRate(c.n, f.quota))
+	case turn.After(now) && !c.deadline.IsZero() && turn.After(c.deadline):
+		q.finish(c, &LimitError{RetryAfter: turn.Sub(now)})
+	case c.waits && !c.reviewed:
+		if c.reviewed = true; c.waiting != nil {
+			close(c.waiting)
+		}
+	}
+}
+
+// reviewAll applies a new forecast to the next batch and to the callers that have arrived
+// since the last one. The others have their turn when they reach the front, so that the
+// work per reply does not grow with the queue.
+func (q *queue) reviewAll() {
+	reviewFrom := func(c *caller, ahead int64, limit int) {
+		for ; c != nil && limit > 0; c = c.next {
+			if q.review(c, ahead+c.n, q.forecast.received); !c.left {
+				ahead, limit = ahead+c.n, limit-1
+			}
+		}
+	}
+	reviewFrom(q.head, 0, maxBatch)
+	var firstNew *caller
+	ahead := q.demand
+	for c := q.tail; c != nil && !c.reviewed; c = c.prev {
+		firstNew, ahead = c, ahead-c.n
+	}
+	reviewFrom(firstNew, ahead, math.MaxInt)
+}
+
+// giveUp removes a caller whose context, timeout or client has ended, and returns its
+// result. A result that has arrived in the meantime wins.
+func (q *queue) giveUp(ctx context.Context, c *caller) error {
+	q.client.mu.Lock()
+	defer q.client.mu.Unlock()
+	if c.left {
+		return <-c.result
+	}
+	if c == q.head {
+		q.signal() // the next caller may need fewer permits
+	}
+	q.finish(c, nil)
+	if q.head == nil && q.stopBackoff != nil {
+		q.stopBackoff()
+	}
+	switch f := q.forecast; {
+	case q.Running.Err() != nil:
+		return locking.ErrClosed
+	case q.lastErr != nil:
+		return backend.WithContextError(ctx, backend.PublicError(q.lastErr))
+	case errors.Is(ctx.Err(), context.Canceled):
+		return backend.ContextError(ctx)
+	case !c.reviewed || !backend.IsRecent(f.received):
+		return backend.WithContextError(ctx, backend.PublicError(q.ExplainNoReply(backend.ErrNoReply)))
+	default:
+		err := &LimitError{RetryAfter: max(time.Until(f.received.Add(f.wait(q.demand+c.n))), 0)}
+		if ctx.Err() != nil {
+			return fmt.Errorf("%w: %w", backend.ContextError(ctx), err)
+		}
+		return err
+	}
+}

@@ -1,0 +1,250 @@
+package ratelimiter
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/backend"
+	"github.com/holdfast-go/holdfast/internal/engine"
+	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/locking"
+)
+
+// maxPermits is the largest weight of a log entry, and so the largest rate.
+const maxPermits = math.MaxUint32
+
+// Limiter is the rate limiter that [github.com/holdfast-go/holdfast.Client.RateLimiter]
+// returns. It is safe for concurrent use. Calls on a nil or zero Limiter return an error.
+//
+// See the package documentation for the errors that all methods share.
+type Limiter struct {
+	object engine.Object
+	client *clientState
+	ops    ops
+}
+
+// New returns the rate limiter with the given name, stored in Redis under key. It is for
+// holdfast's own use. Applications call
+// [github.com/holdfast-go/holdfast.Client.RateLimiter].
+func New(e *engine.Engine, name, key string, rate int, interval time.Duration, opts ...locking.LockOption) *Limiter {
+	options := locking.NewLockOptions("a rate limiter", []string{"WithIdleExpiry"}, opts...)
+	q, err := newQuota(rate, interval, options.IdleExpiry)
+	if options.Err != nil {
+		err = options.Err
+	}
+	l := &Limiter{object: e.NewObject(limiterType{}, name, key, err), client: engine.StateOf[clientState](e)}
+	if l.object.Err == nil {
+		l.ops = newOps(key, e.ID(), q, options.IdleExpiry)
+	}
+	return l
+}
+
+func newQuota(rate int, interval, idle time.Duration) (quota, error) {
+	if rate < 1 || int64(rate) > maxPermits {
+		return quota{}, fmt.Errorf("holdfast: rate must be between 1 and %d, got %d", int64(maxPermits), rate)
+	}
+	if err := locking.CheckDuration("interval", interval); err != nil {
+		return quota{}, err
+	}
+	if idle != 0 && idle < interval {
+		return quota{}, fmt.Errorf("%w: idle expiry must be at least the interval of %v, got %v",
+			locking.ErrInvalidDuration, interval, idle)
+	}
+	return quota{int64(rate), time.Duration(script.Milliseconds(interval)) * time.Millisecond}, nil
+}
+
+// orInvalid returns l. For a nil or zero Limiter, it returns one without a client, whose
+// calls return an error instead of panicking.
+func (l *Limiter) orInvalid() *Limiter {
+	if l == nil || l.object == (engine.Object{}) {
+		return New(nil, "", "", 0, 0)
+	}
+	return l
+}
+
+// Name returns the name that the limiter was created with.
+func (l *Limiter) Name() string { return l.orInvalid().object.Name }
+
+// Acquire waits until n permits are granted. Permits are never released: they return one
+// interval after their grant. n must be at least 1 and at most the stored rate.
+//
+// Acquire has no timeout other than ctx, and keeps retrying while Redis is unreachable.
+// The errors are:
+//
+//   - A [LimitError] as soon as it is known that the call's turn cannot come before ctx's
+//     deadline, which is normally immediately.
+//   - ctx's error if ctx is done. After a deadline, it comes with a LimitError, or with
+//     ErrUnavailable if Redis was not replying.
+//   - ErrClosed if the client is closed.
+//   - Redis's own error if it rejects the command.
+//
+// A call that ends while its request is in flight may have used up its permits.
+func (l *Limiter) Acquire(ctx context.Context, n int) error {
+	l = l.orInvalid()
+	return l.object.WrapError("acquire", l.acquire(ctx, n, locking.Acquire{}))
+}
+
+// TryAcquire is like [Limiter.Acquire], but fails with a [LimitError] if the call's turn
+// does not come within wait. A wait below 1 ms never waits for permits, and does not
+// overtake callers that do.
+//
+// If Redis does not reply, TryAcquire returns ErrUnavailable 100 ms after the wait has
+// expired, or after 3 seconds if there is no wait.
+func (l *Limiter) TryAcquire(ctx context.Context, n int, wait time.Duration) error {
+	l = l.orInvalid()
+	options, err := locking.NewAcquire(locking.WithWait(wait))
+	if err == nil {
+		err = l.acquire(ctx, n, options)
+	}
+	return l.object.WrapError("acquire", err)
+}
+
+func (l *Limiter) acquire(ctx context.Context, n int, options locking.Acquire) (err error) {
+	if l.object.Err != nil {
+		return l.object.Err
+	}
+	if n < 1 || int64(n) > maxPermits {
+		return fmt.Errorf("holdfast: the number of permits must be between 1 and the rate, got %d", n)
+	}
+	e := l.object.Engine
+	if err := e.BeginCall(ctx); err != nil {
+		return err
+	}
+	defer e.Calls.Done()
+	span := e.Tracer.RateLimit(ctx, limiterType{}.Kind(), l.object.Name, n)
+	defer func() { span.End(engine.Outcome(ctx, err), err) }()
+
+	c := &caller{
+		limiter: l, n: int64(n), waits: !options.Bounded || options.Wait > 0,
+		hookCtx: backend.HookContext(span.Context(ctx)), result: make(chan error, 1),
+	}
+	if e.Tracer.Enabled() {
+		c.waiting = make(chan struct{})
+	}
+	c.deadline, _ = ctx.Deadline()
+	var timeout <-chan time.Time
+	if options.Bounded {
+		if end := time.Now().Add(options.Wait); c.deadline.IsZero() || end.Before(c.deadline) {
+			c.deadline = end
+		}
+		// The queue enforces the deadline. This timer is for an unresponsive server, and
+		// fires later so as not to discard a grant that was made just in time.
+		limit := backend.ReplyTimeout
+		if c.waits {
+			limit = options.Wait + backend.ResendDelay
+		}
+		timer := time.NewTimer(limit)
+		defer timer.Stop()
+		timeout = timer.C
+	}
+	waiting := c.waiting
+	q := l.client.join(c)
+	for {
+		select {
+		case err := <-c.result:
+			return err
+		case <-waiting:
+			waiting = nil
+			span.Waiting()
+			continue
+		case <-timeout:
+		case <-ctx.Done():
+		case <-e.Closed:
+		}
+		return q.giveUp(ctx, c)
+	}
+}
+
+// Available returns how many permits have not been granted within the last interval. It
+// includes those that waiting callers are about to take. It neither creates the limiter
+// nor restarts its idle time.
+func (l *Limiter) Available(ctx context.Context) (int, error) {
+	for {
+		s, err := l.inspect(ctx)
+		if err != nil || !s.incomplete {
+			return int(min(max(s.free, 0), math.MaxInt)), err
+		}
+	}
+}
+
+// Rate returns the stored rate and interval, or the constructor's if the limiter does not
+// exist. It neither creates the limiter nor restarts its idle time.
+func (l *Limiter) Rate(ctx context.Context) (rate int, interval time.Duration, err error) {
+	s, err := l.inspect(ctx)
+	return int(min(s.rate, math.MaxInt)), s.interval, err
+}
+
+// A state is a reply of prune.lua.
+type state struct {
+	quota
+	free       int64
+	incomplete bool // more entries have expired than the script could remove
+}
+
+func (l *Limiter) inspect(ctx context.Context) (state, error) {
+	l = l.orInvalid()
+	v, err := l.object.Query(ctx, "look at", 4, func(string) script.Op { return l.ops.inspect() })
+	switch {
+	case err != nil:
+		return state{}, err
+	case v[0] == 0:
+		return state{quota: l.ops.quota, free: l.ops.quota.rate}, nil
+	}
+	return state{quota{v[0], time.Duration(v[1]) * time.Millisecond}, v[2], v[3] == 1}, nil
+}
+
+// SetRate stores a new rate and interval for all processes, and creates the limiter if
+// necessary. The limits on both are those of the constructor. Earlier grants count against
+// the new rate, so after a reduction nothing is granted until enough of them have expired.
+// Grants older than the previous interval may have been forgotten.
+//
+// This client's waiters notice a higher rate immediately, and those of other clients within
+// the previous interval or 5 seconds, whichever is shorter. After ErrUnavailable, the rate
+// may have been set.
+func (l *Limiter) SetRate(ctx context.Context, rate int, interval time.Duration) error {
+	l = l.orInvalid()
+	const opName = "set rate of"
+	q, err := newQuota(rate, interval, l.ops.idle)
+	if err != nil {
+		return l.object.WrapError(opName, err)
+	}
+	_, err = l.object.ExecAtMostOnce(ctx, opName, false, func(_, _, receipt string) script.Op {
+		l.client.mismatches.Record(l.object.Key, l.ops.quota.hash()) // the difference is intended
+		return l.ops.setRate(q, receipt)
+	})
+	if err == nil {
+		l.client.wake(l.object.Key)
+	}
+	return err
+}
+
+// Delete removes the limiter with its grants, and reports whether it existed. The next
+// Acquire or TryAcquire, including one that is waiting, creates it again with all permits
+// free. Until then, Java's calls fail. After ErrUnavailable, the limiter may have been
+// deleted.
+func (l *Limiter) Delete(ctx context.Context) (bool, error) {
+	l = l.orInvalid()
+	v, err := l.object.ExecAtMostOnce(ctx, "delete", false, func(_, _, receipt string) script.Op {
+		return l.ops.withReceipt(remove, receipt)
+	})
+	if err != nil {
+		return false, err
+	}
+	l.client.wake(l.object.Key)
+	return len(v) == 2 && v[1] == 1, nil
+}
+
+// compareQuota logs a stored quota that differs from the constructor's.
+func (l *Limiter) compareQuota(stored quota) {
+	own := l.ops.quota
+	if stored != own && l.client.mismatches.MayLog(l.object.Key, own.hash()) {
+		l.object.Engine.Warn("the rate limiter's stored rate differs from the constructor's and applies; SetRate changes it",
+			"lock", l.object.Name, "rate", stored.rate, "interval", stored.interval,
+			"constructor_rate", own.rate, "constructor_interval", own.interval)
+	}
+}
+
+// hash returns a number that differs for different quotas, with rare exceptions.
+func (q quota) hash() int64 { return q.rate<<32 + q.interval.Milliseconds() }

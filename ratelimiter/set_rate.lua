@@ -1,0 +1,31 @@
+-- Sets the rate and the interval, and keeps the grants and the type.
+-- KEYS[1] to KEYS[7]  as in acquire.lua
+-- KEYS[8]  receipt: string
+-- ARGV[1]  rate
+-- ARGV[2]  interval, ms
+-- ARGV[3]  keep-alive, ms; 0: keep the stored one
+-- Reply    {1, 1}
+-- Idempotent: a duplicate within a minute finds the receipt, and so cannot undo a later
+-- change.
+if redis.call('PEXPIRE', KEYS[8], 60000) == 1 then return {1, 1} end
+local config = redis.call('HMGET', KEYS[1], 'rate', 'type', 'keepAliveTime')
+if not config[1] and redis.call('EXISTS', KEYS[1]) == 1 then
+  return redis.error_reply('WRONGTYPE The key stores something other than a rate limiter')
+end
+local perClient, interval = config[2] == '1', tonumber(ARGV[2])
+local old, free = tonumber(config[1] or ''), tonumber(redis.call('GET', KEYS[2]) or '')
+local keepAlive = tonumber(ARGV[3] ~= '0' and ARGV[3] or config[3] or 0) or 0
+if keepAlive > 0 then keepAlive = math.max(keepAlive, interval) end
+-- Store the receipt first, so that a user without the SET permission changes nothing.
+redis.call('SET', KEYS[8], 1, 'PX', 60000)
+redis.call('HSET', KEYS[1], 'rate', ARGV[1], 'interval', ARGV[2], 'keepAliveTime', keepAlive, 'type', perClient and '1' or '0')
+if old and old < 1e15 and free then
+  -- The counter may become negative. Clamped to 0, it would keep the old rate under load.
+  redis.call('SET', KEYS[2], free + ARGV[1] - old, 'KEEPTTL')
+elseif free then
+  redis.call('DEL', KEYS[2]) -- prune.lua recounts it
+end
+if keepAlive > 0 then
+  for i = 1, 6 do redis.call('PEXPIRE', KEYS[i], math.max(keepAlive, interval + 1)) end
+end
+return {1, 1}
