@@ -3,7 +3,8 @@
 -- a missing limiter. It runs prune.lua, and so only in the combined program.
 -- KEYS[1] to KEYS[6]  as in prune.lua
 -- KEYS[7]  turns: string, "<next yield> <end of yield>" and then for each waiting client
---          ";<claimant> <permits claimed> <permits collected> <expiry>"; times are Unix ms
+--          ";<claimant> <permits claimed> <permits collected> <expiry> <first request>".
+--          Times are Unix ms.
 -- ARGV[1]  0, for prune.lua
 -- ARGV[2]  ID of the grant, 16 bytes
 -- ARGV[3]  running totals of the callers' permits, as in "1 2 7"; empty: give up the claim
@@ -43,8 +44,8 @@ end
 local turns = not perClient and redis.call('GET', KEYS[7])
 local nextYield, yieldEnd = string.match(turns or '', '^(%d+) (%d+)')
 nextYield, yieldEnd = tonumber(nextYield or ''), tonumber(yieldEnd or 0)
-local claims, ahead, behind, place, claimed, wasCollecting = {}, 0, 0, nil, 0, false
-for claim, owner, permits, collected, expiry in string.gmatch(turns or '', '(;([^ ;]+) (%d+) (%d+) (%d+))') do
+local claims, ahead, behind, nextRequest, place, claimed, wasCollecting = {}, 0, 0, nil, nil, 0, false
+for claim, owner, permits, collected, expiry, request in string.gmatch(turns or '', '(;([^ ;]+) (%d+) (%d+) (%d+) ([1-9]%d*))') do
   permits, collected = math.min(tonumber(permits), rate), tonumber(collected)
   if owner == me or tonumber(expiry) <= ms then
     if collected > 0 and redis.call('ZREM', log, member(owner, collected)) == 1 then credit(collected) end
@@ -52,7 +53,11 @@ for claim, owner, permits, collected, expiry in string.gmatch(turns or '', '(;([
   else
     claims[#claims + 1] = claim
     permits = math.max(permits - collected, 0)
-    if place then behind = behind + permits else ahead = ahead + permits end
+    if place then
+      behind, nextRequest = behind + permits, nextRequest or tonumber(request)
+    else
+      ahead = ahead + permits
+    end
   end
 end
 
@@ -65,7 +70,10 @@ if place and nextYield and ms >= nextYield and first > 0 and free - ahead >= fir
 end
 local yielded = ms < yieldEnd and not wasCollecting and share or 0
 
--- The client may take its own claim, or whatever no other client has claimed.
+-- The client may take its own claim, or whatever no other client has claimed. Its claim
+-- grows by a remainder that is too small for the next client, and would lie idle.
+local rest = free - ahead - claimed
+if 0 < rest and rest < behind then claimed = claimed + rest % nextRequest end
 local usable = free - yielded - ahead
 usable = math.min(usable, math.max(claimed, first, usable - behind))
 local granted, wanted = total, 1 -- wanted is the request of the first remaining caller
@@ -92,15 +100,15 @@ if granted > 0 and redis.call('ZADD', log, score, member(id, granted)) == 1 then
 local left, collect = demand - granted, 0
 local waits = left > 0 and wanted <= rate and not perClient
 claimed = claimed - granted
-if claimed <= 0 or not waits then
+if claimed <= 0 or granted > 0 and claimed < wanted or not waits then
   waits = waits and #claims < (place and 127 or 128)
   place, claimed, ahead = #claims + 1, math.ceil(rate / (#claims + 2)), ahead + behind
 end
 if waits then
   if ARGV[7] == '1' and granted == 0 and place == 1 then collect = math.max(free - yielded, 0) end
   if collect >= wanted then collect = 0 end
-  table.insert(claims, place, string.format(';%s %d %d %d', me, math.max(wanted, math.min(claimed, left)),
-    collect, ms + math.min(interval, 5000) + 1000))
+  claimed = math.max(math.floor(math.min(claimed, left) / wanted), 1) * wanted
+  table.insert(claims, place, string.format(';%s %d %d %d %d', me, claimed, collect, ms + math.min(interval, 5000) + 1000, wanted))
   nextYield = nextYield or ms + math.max(period, math.ceil(1.5 * interval))
 end
 if nextYield then

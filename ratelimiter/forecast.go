@@ -21,8 +21,8 @@ type outcome struct {
 type forecast struct {
 	quota
 	ahead    int64         // permits that other clients have claimed first
-	yielded  int64         // permits that are left to Java until yieldEnd
-	yieldEnd time.Duration //
+	yielded  int64         // permits that are left to Java
+	yieldEnd time.Duration // until this time
 	steps    []step        // in ascending order of count
 
 	sent, received time.Time // the script ran between these
@@ -66,16 +66,19 @@ func (f *forecast) wait(n int64) time.Duration {
 	return wait
 }
 
-// untilFree returns the earliest time by which n permits have become free. Beyond the rate,
-// each permit must be granted and expire again first.
+// untilFree returns the earliest time by which n permits have become free.
 func (f *forecast) untilFree(n int64) time.Duration {
-	intervals := (n - 1) / f.rate
-	n -= intervals * f.rate
-	wait := time.Duration(min(intervals, int64(locking.MaxDuration/f.interval)+1)) * f.interval
+	wait := f.intervalsBefore(n)
+	n = (n-1)%f.rate + 1
 	if i := sort.Search(len(f.steps), func(i int) bool { return f.steps[i].count > n }); i > 0 {
 		wait += f.steps[i-1].at
 	}
 	return wait
+}
+
+// intervalsBefore returns the least time from the first to the last of n grants.
+func (f *forecast) intervalsBefore(n int64) time.Duration {
+	return time.Duration(min((n-1)/f.rate, int64(locking.MaxDuration/f.interval)+1)) * f.interval
 }
 
 // untilNextExpiry returns when the oldest entry of the log expires.

@@ -141,11 +141,23 @@ func (q *queue) finishIf(match func(*caller) bool, err error) {
 	}
 }
 
+// turnOf returns the earliest time by which the queue can have been granted this many
+// permits. None is granted before the first caller's, so none returns earlier than an
+// interval after that.
+func (q *queue) turnOf(position int64) time.Time {
+	f := q.forecast
+	wait := f.wait(position)
+	if q.head != nil && q.head.n <= f.rate {
+		wait = max(wait, f.wait(q.head.n)+f.intervalsBefore(position))
+	}
+	return f.received.Add(wait)
+}
+
 // review refuses c if the forecast shows that it cannot be served in time. position is the
 // number of permits that c and the callers before it want.
 func (q *queue) review(c *caller, position int64, now time.Time) {
 	f := q.forecast
-	turn := f.received.Add(f.wait(position))
+	turn := q.turnOf(position)
 	switch {
 	case c.n > f.rate:
 		q.finish(c, errAboveRate(c.n, f.quota))
@@ -203,7 +215,7 @@ func (q *queue) giveUp(ctx context.Context, c *caller) error {
 	case !c.reviewed || !backend.IsRecent(f.received):
 		return backend.WithContextError(ctx, backend.PublicError(q.ExplainNoReply(backend.ErrNoReply)))
 	default:
-		err := &LimitError{RetryAfter: max(time.Until(f.received.Add(f.wait(q.demand+c.n))), 0)}
+		err := &LimitError{RetryAfter: max(time.Until(q.turnOf(q.demand+c.n)), 0)}
 		if ctx.Err() != nil {
 			return fmt.Errorf("%w: %w", backend.ContextError(ctx), err)
 		}

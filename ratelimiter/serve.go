@@ -77,7 +77,12 @@ func (s *server) untilNextAttempt() time.Duration {
 		wait = min(wait, f.untilNextExpiry())
 	}
 	// Nothing announces a new rate or a lapsed claim, and this queue's claim needs renewing.
-	wait = min(max(wait, min(minPause, f.interval/100)), f.interval, backend.FallbackPollInterval)
+	// A check just before the turn would delay that by the least pause.
+	least := min(minPause, f.interval/100)
+	if check := min(f.interval, backend.FallbackPollInterval); wait > check+least {
+		wait = check
+	}
+	wait = max(wait, least)
 	// Counting from the send makes the next request arrive just as the permits return.
 	return time.Until(f.sent.Add(wait))
 }

@@ -1,0 +1,38 @@
+# The limit.
+property=TestNoIntervalExceedsTheRateWhileCommands
+mutate "limiter: a duplicate is subtracted again" $property ratelimiter/acquire.lua \
+	"member(id, granted)) == 1 then" "member(id, granted)) >= 0 then"
+mutate "limiter: a duplicate keeps the time of its grant" $property ratelimiter/acquire.lua \
+	"'ZADD', log, score, member(id, granted)" "'ZADD', log, 'NX', score, member(id, granted)"
+mutate "limiter: a grant's ID is reused" $property ratelimiter/serve.go \
+	"		s.grantID = newID()" ""
+mutate "limiter: a later caller receives an earlier grant" TestTheGrantOfACanceledCallIsNotGiven ratelimiter/serve.go \
+	"c != nil && c.inFlight && c.n <= o.granted" "c != nil && c.n <= o.granted"
+mutate "limiter: a duplicate does not look for its grant" TestALostCommandCostsNoPermit ratelimiter/acquire.lua \
+	"if earlier[i] or weight <= usable" "if weight <= usable"
+mutate "limiter: a retry has a new ID" TestARetryFindsTheGrantOfAnAttempt ratelimiter/serve.go \
+	"request{grantID: s.grantID," "request{grantID: newID(),"
+mutate "limiter: scores are whole milliseconds" TestRoundingDoesNotShortenTheInterval ratelimiter/acquire.lua \
+	"string.format('%.3f', now / 1000)" "math.floor(now / 1000)"
+mutate "limiter: a lower rate clamps the counter" TestSetRateTakesEffectUnderLoad ratelimiter/set_rate.lua \
+	"free + ARGV[1] - old," "math.max(free + ARGV[1] - old, 0),"
+mutate "limiter: a client's own counter keeps the old rate" TestSetRateTakesEffectUnderLoad ratelimiter/prune.lua \
+	"if stored and perClient then" "if false then"
+mutate "limiter: grants expire with a short keep-alive" TestGrantsOutliveAKeepAlive ratelimiter/set_rate.lua \
+	"for i = 1, 6 do" "for i = 1, 1 do"
+
+# Order and cost.
+mutate "limiter: claims are ignored" TestSaturatingClientsShareTheAllowance ratelimiter/acquire.lua \
+	"local turns = not perClient and redis.call('GET', KEYS[7])" "local turns = false"
+mutate "limiter: no yield to Java" TestJavaGetsItsTurn ratelimiter/acquire.lua \
+	"ms + period, ms + 120" "ms + period, 0"
+mutate "limiter: a large request does not collect" TestALargeRequestGetsItsTurn/java ratelimiter/serve.go \
+	"collect: s.head.collects" "collect: false"
+mutate "limiter: a remainder lies idle" TestLargeAndSmallRequestsUseTheAllowance ratelimiter/acquire.lua \
+	"claimed = claimed + rest % nextRequest" "claimed = claimed"
+mutate "limiter: a claim never expires" TestTheClaimAndCollectedPermitsOfADeadClient ratelimiter/acquire.lua \
+	"owner == me or tonumber(expiry) <= ms" "owner == me"
+mutate "limiter: a canceled caller keeps its claim" TestACanceledCallerMakesWayForOthers ratelimiter/serve.go \
+	"case q.head == nil && !s.claimed:" "case q.head == nil:"
+mutate "limiter: one request for each returning permit" TestPermitsThatReturnInQuickSuccession ratelimiter/serve.go \
+	"wait = max(wait, least)" ""
