@@ -43,12 +43,15 @@ end
 -- this client's own do so for the rest of the script.
 local turns = not perClient and redis.call('GET', KEYS[7])
 local nextYield, yieldEnd = string.match(turns or '', '^(%d+) (%d+)')
-nextYield, yieldEnd = tonumber(nextYield or ''), tonumber(yieldEnd or 0)
+yieldEnd = tonumber(yieldEnd or 0)
+nextYield = nextYield and math.min(tonumber(nextYield), ms + 5 * math.max(1000, interval)) -- the interval may have changed
 local claims, ahead, behind, nextRequest, place, claimed, wasCollecting = {}, 0, 0, nil, nil, 0, false
 for claim, owner, permits, collected, expiry, request in string.gmatch(turns or '', '(;([^ ;]+) (%d+) (%d+) (%d+) ([1-9]%d*))') do
   permits, collected = math.min(tonumber(permits), rate), tonumber(collected)
   if owner == me or tonumber(expiry) <= ms then
-    if collected > 0 and redis.call('ZREM', log, member(owner, collected)) == 1 then credit(collected) end
+    if collected > 0 and redis.call('ZREM', log, member(owner, collected)) == 1 then
+      credit(redis.call('ZCARD', log) == 0 and rate - free or collected) -- repair as prune.lua does
+    end
     if owner == me then place, claimed, wasCollecting = #claims + 1, permits, collected > 0 end
   else
     claims[#claims + 1] = claim

@@ -37,8 +37,8 @@
 // up to 256 callers, which share a log entry. A refusal forecasts when permits return. The
 // goroutine sleeps until then, but at most for the interval or 5 seconds, and the client
 // refuses callers that cannot meet their deadline without asking Redis. A forecast is a
-// lower bound. It is exact for the next 64 entries of the log, unless Java takes their
-// permits.
+// lower bound. The turn comes later if Java takes the permits, if it depends on more than
+// the oldest 64 entries, or if large requests ahead leave remainders unused.
 //
 // Three rules share a saturated limiter. They only delay grants, so the limit does not
 // depend on them.
@@ -55,6 +55,7 @@
 //     its client moves permits into a log entry as they return, until it has enough. If
 //     the caller gives up or the claim expires, they become free again.
 //
+// Permits lie idle while they accumulate for a request that is a large part of the rate.
 // Nothing protects a large request of a Java process from smaller ones.
 //
 // # Idle expiry

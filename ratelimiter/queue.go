@@ -124,6 +124,7 @@ func (q *queue) finish(c *caller, err error) {
 	} else {
 		c.next.prev = c.prev
 	}
+	q.resting = q.resting && q.head != nil // nothing would keep the forecast current
 	c.left = true
 	q.demand -= c.n
 	if c.waits {

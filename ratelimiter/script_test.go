@@ -249,6 +249,33 @@ func TestAClaimIsProtectedUntilItIsGivenUp(t *testing.T) {
 	})
 }
 
+// Redisson leaves such a counter if it resends an acquire.
+func TestCollectedPermitsDoNotPreventTheRepairOfALowCounter(t *testing.T) {
+	onEachBackend(t, func(f *fixture) {
+		f.do("HSET api rate 10 interval 3600000 type 0", "SET {api}:value 8")
+		f.seed(1, 1, time.Minute)
+		collecting := await("a", "10")
+		collecting.collect = true
+		f.wantGrant(collecting, 0)
+		f.rdb.ZAdd(f.Context(), logKey, redis.Z{Score: 1, Member: f.rdb.ZRange(f.Context(), logKey, 0, 0).Val()[0]})
+		f.wantGrant(collecting, 10)
+		f.wantState(0, 10)
+	})
+}
+
+func TestAShorterIntervalBringsTheNextYieldForward(t *testing.T) {
+	onEachBackend(t, func(f *fixture) {
+		f.wantGrant(await("a", "10 11"), 10)
+		f.do("HSET api interval 60000")
+		f.wantGrant(await("a", "1"), 0)
+		next, _, _ := strings.Cut(f.rdb.Get(f.Context(), turnsKey).Val(), " ")
+		ms, _ := strconv.ParseInt(next, 10, 64)
+		if wait := time.UnixMilli(ms).Sub(f.rdb.Time(f.Context()).Val()); wait <= 0 || wait > 5*time.Minute {
+			f.Errorf("got the next yield in %v, want it within five intervals", wait)
+		}
+	})
+}
+
 func TestTheNumberOfClaimsIsBounded(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

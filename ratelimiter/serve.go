@@ -49,7 +49,6 @@ func (q *queue) serve(name string) {
 			mu.Unlock()
 			return
 		case q.head == nil:
-			q.resting = false
 			mu.Unlock()
 			s.dropClaim()
 		case pause > 0:
@@ -65,7 +64,7 @@ func (q *queue) serve(name string) {
 
 // untilNextAttempt returns how long the queue can rest. The mutex must be held.
 func (s *server) untilNextAttempt() time.Duration {
-	if !s.resting || s.head == nil || s.waiters > 0 && !s.claimed {
+	if !s.resting || s.waiters > 0 && !s.claimed {
 		return 0
 	}
 	f := s.forecast
@@ -142,7 +141,7 @@ func (s *server) attempt(head *caller, r request) {
 		s.finish(c, nil)
 	}
 	s.endAttempt()
-	if o.forecast != nil && !s.changed {
+	if o.forecast != nil && s.head != nil && !s.changed {
 		s.forecast, s.resting = o.forecast, true
 		s.reviewAll()
 		s.watchHead()

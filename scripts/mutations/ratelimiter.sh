@@ -14,7 +14,7 @@ mutate "limiter: a retry has a new ID" TestARetryFindsTheGrantOfAnAttempt rateli
 	"request{grantID: s.grantID," "request{grantID: newID(),"
 mutate "limiter: scores are whole milliseconds" TestRoundingDoesNotShortenTheInterval ratelimiter/acquire.lua \
 	"string.format('%.3f', now / 1000)" "math.floor(now / 1000)"
-mutate "limiter: a lower rate clamps the counter" TestSetRateTakesEffectUnderLoad ratelimiter/set_rate.lua \
+mutate "limiter: a lower rate clamps the counter" TestSetRateKeepsTheGrants ratelimiter/set_rate.lua \
 	"free + ARGV[1] - old," "math.max(free + ARGV[1] - old, 0),"
 mutate "limiter: a client's own counter keeps the old rate" TestSetRateTakesEffectUnderLoad ratelimiter/prune.lua \
 	"if stored and perClient then" "if false then"

@@ -203,7 +203,7 @@ func TestPermitsThatReturnInQuickSuccessionShareRequests(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		l := z.DirectClient().RateLimiter(name, 1000, time.Second)
 		mustAcquire(z, l, 1)
-		z.Exec("EVAL", `for i = 1, 999 do redis.call('ZADD', KEYS[1], ARGV[1] - i, string.format('\4%04d\1\0\0\0', i)) end`,
+		z.Exec("EVAL", `for i = 1, 999 do redis.call('ZADD', KEYS[1], ARGV[1] - i, string.format('\4%04d\1\0\0\0', i)) end return 0`,
 			1, logKey, time.Now().UnixMilli())
 		z.Exec("SET", counterKey, 0)
 		load, before := newLoad(z), z.CommandCount("evalsha")
