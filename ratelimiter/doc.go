@@ -35,8 +35,8 @@
 //
 // A client's callers form a FIFO queue. One goroutine makes the attempts for it, each for
 // up to 256 callers, which share a log entry. A refusal forecasts when permits return. The
-// goroutine sleeps until then, but at most for the interval or 5 seconds, and the client
-// refuses callers that cannot meet their deadline without asking Redis. A forecast is a
+// goroutine sleeps until then, but at most for the interval or 5 seconds. Meanwhile,
+// callers that cannot meet their deadline are refused without a request. A forecast is a
 // lower bound. The turn comes later if Java takes the permits, if it depends on more than
 // the oldest 64 entries, or if large requests ahead leave remainders unused.
 //

@@ -165,7 +165,9 @@ func (s *server) watchHead() {
 	if c.expected.IsZero() {
 		c.expected = turn
 	}
-	c.collects = c.collects || turn.Sub(c.expected) > minPause
+	if !c.collects && turn.Sub(c.expected) > minPause {
+		c.collects, s.resting = true, false // begin with the permits that are free now
+	}
 }
 
 // handleError fails the callers that a retry cannot help, and pauses before that retry.

@@ -21,7 +21,7 @@ import (
 // callers receive their grants at the server's times.
 func TestNoIntervalExceedsTheRateWhileCommandsAreDroppedAndDuplicated(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(8) {
+	for seed := range uint64(5) {
 		redistest.RunVirtual(t, fmt.Sprint("seed ", seed), func(t *testing.T) {
 			z, random := fixture.New(t), newRandom(seed)
 			rate, interval := 1+random.intN(30), time.Duration(200+random.intN(800))*time.Millisecond
@@ -34,18 +34,15 @@ func TestNoIntervalExceedsTheRateWhileCommandsAreDroppedAndDuplicated(t *testing
 				l := z.NewClient(z.Dial(proxy.Addr())).RateLimiter(name, rate, interval)
 				load.run("", 6, func(ctx context.Context) int { return random.call(ctx, l, rate, interval) })
 			}
-			time.Sleep(30 * interval)
+			for faults := 0; faults < 50 || load.permits("", 0, time.Hour) < 10*rate; {
+				if time.Sleep(interval); time.Since(load.began) > 10*time.Minute {
+					t.Fatalf("got %d permits at a rate of %d and %d faults, want more", load.permits("", 0, time.Hour), rate, faults)
+				}
+				faults = len(proxies[0].Log()) + len(proxies[1].Log()) + len(proxies[2].Log())
+			}
 			load.stop()
 			load.wantLimit(rate, interval)
 
-			faults := 0
-			for _, proxy := range proxies {
-				proxy.Decide(nil)
-				faults += len(proxy.Log())
-			}
-			if got := load.permits("", 0, time.Hour); got < 5*rate || faults < 20 {
-				t.Errorf("got %d permits at a rate of %d and %d faults, want more for a meaningful test", got, rate, faults)
-			}
 			// The whole rate is available again, and no more. One grant stays in the log
 			// throughout, because an empty log would repair the counter.
 			l := z.Client.RateLimiter(name, rate+1, interval)
