@@ -53,9 +53,17 @@ var counterSource string
 var counterScript = redis.NewScript(counterSource)
 
 // Count reads the Free and Other entries of locks again, and updates in place those that
-// turn out to be semaphores, latches or numbers. A semaphore or a latch differs from any
-// other integer only by its auxiliary keys or its subscribers.
+// turn out to be semaphores, latches, numbers, rate limiters or keys of a rate limiter.
 func (r *Reader) Count(ctx context.Context, locks []Lock) error {
+	if err := r.recognizeCounters(ctx, locks); err != nil {
+		return err
+	}
+	return r.recognizeLimiters(ctx, locks)
+}
+
+// recognizeCounters is the part of Count for integers. A semaphore or a latch differs from
+// any other integer only by its auxiliary keys or its subscribers.
+func (r *Reader) recognizeCounters(ctx context.Context, locks []Lock) error {
 	var candidates []*Lock
 	var keySets [][]string
 	var channels []string
@@ -262,7 +270,7 @@ func (r *Reader) findCounters(ctx context.Context, keys []string, pattern string
 	}
 	locks, err := r.Locks(ctx, names...)
 	if err = IgnorePartial(err); err == nil { // List's scan reports unavailable nodes
-		err = r.Count(ctx, locks)
+		err = r.recognizeCounters(ctx, locks)
 	}
 	if err != nil {
 		return err

@@ -1,9 +1,10 @@
-// Package inspect reads the state of locks, semaphores and latches from their keys in
-// Redis, for the CLI and its demo. It is read-only, and needs no cooperation from the
-// processes that use the locks. It works with a single server, Sentinel or a cluster.
+// Package inspect reads the state of locks, semaphores, latches and rate limiters from
+// their keys in Redis, for the CLI and its demo. It is read-only, and needs no cooperation
+// from the processes that use the locks. It works with a single server, Sentinel or a
+// cluster.
 //
 //   - [Reader.Locks] reads locks by name, each one atomically.
-//   - [Reader.Count] recognizes the semaphores and latches among those results.
+//   - [Reader.Count] recognizes the semaphores, latches and rate limiters among them.
 //   - [Reader.List] finds everything in use whose name matches a pattern.
 //   - [Reader.Subscribers] counts the clients that wait for a release.
 //   - [Reader.Clients] reads the client info that holders and waiters publish.
@@ -20,4 +21,7 @@
 //
 // A semaphore or a latch is stored as an integer, like any application counter. It is
 // recognized only by its auxiliary keys or by subscribers on its channel.
+//
+// A rate limiter is recognized by the fields of its hash. The allowances of a per-client
+// limiter are not read, because finding them would take another scan.
 package inspect

@@ -34,9 +34,11 @@ const (
 	Permits   Kind = "permits" // a semaphore whose permits have IDs
 	Latch     Kind = "latch"
 	Number    Kind = "number" // an idle semaphore or latch, or any other integer
+
+	RateLimiter Kind = "ratelimiter"
 )
 
-// A Lock is an atomic snapshot of one lock, semaphore or latch.
+// A Lock is an atomic snapshot of one lock, semaphore, latch or rate limiter.
 type Lock struct {
 	Name    string
 	Kind    Kind
@@ -44,13 +46,16 @@ type Lock struct {
 	TTL     time.Duration // the remaining lease, or NoLease
 	Queue   []QueueEntry  // the waiters for a fair lock, next one first
 
-	// Value is the number of free permits of a semaphore, or the count of a latch. It is
-	// nil if the key is not set.
+	// Value is the number of free permits of a semaphore or a rate limiter, or the count
+	// of a latch. It is nil if the key is not set or the number is unknown.
 	Value *int64
 	// Omitted is the number of holders beyond the first 1,000, which are not read.
 	Omitted int
 	// Queued is the number of entries in the advisory queue.
 	Queued int
+
+	Limiter *Limiter // only for kind RateLimiter
+	PartOf  string   // for kind Other: the rate limiter to which this key belongs, if any
 }
 
 // NoLease is the TTL of a lock or permit that never expires.

@@ -15,8 +15,8 @@ import (
 )
 
 // List returns what is in use under names that match a Redis pattern such as "orders:*",
-// sorted by name: held locks, free fair locks that are reserved for a waiter, semaphores
-// and latches.
+// sorted by name: held locks, free fair locks that are reserved for a waiter, semaphores,
+// latches and all rate limiters.
 //
 // It uses SCAN so as not to block the server, and may therefore miss a lock that is
 // acquired or released meanwhile. On a server with more than maxListedChannels channels,
@@ -74,14 +74,15 @@ func (r *Reader) forEachMaster(ctx context.Context, fn func(ctx context.Context,
 	return r.asPartial(ctx, err)
 }
 
-// scanHashes finds the held locks on one server, and calls emit with each batch.
+// scanHashes finds the held locks and the rate limiters on one server, and calls emit with
+// each batch.
 func (r *Reader) scanHashes(ctx context.Context, node redis.UniversalClient, pattern string, emit func([]Lock)) error {
 	return scanKeys(ctx, node, "hash", EscapePattern(r.prefix)+pattern, func(keys []string) error {
-		plain, names, err := r.filterHashes(ctx, node, keys)
+		found, names, err := r.filterHashes(ctx, node, keys)
 		if err != nil {
 			return err
 		}
-		emit(plain)
+		emit(found)
 		locks, err := r.Locks(ctx, names...)
 		emit(slices.DeleteFunc(locks, func(l Lock) bool { return len(l.Holders) == 0 }))
 		return err
@@ -108,10 +109,10 @@ func scanKeys(ctx context.Context, node redis.UniversalClient, kind, pattern str
 	}
 }
 
-// filterHashes returns the plain locks among these hashes, and the names of other hashes
-// that look like locks and must be read with Locks. Most hashes on a server are not locks
-// and some are huge, so it first samples a few field names, without values.
-func (r *Reader) filterHashes(ctx context.Context, node redis.UniversalClient, hashes []string) (plain []Lock, names []string, err error) {
+// filterHashes returns the plain locks and rate limiters among these hashes, and the names
+// of other hashes that look like locks and must be read with Locks. Most hashes on a server
+// are neither and some are huge, so it first samples a few field names, without values.
+func (r *Reader) filterHashes(ctx context.Context, node redis.UniversalClient, hashes []string) (found []Lock, names []string, err error) {
 	const sampleSize = 5
 	fields, err := pipeline(ctx, node, hashes, func(p redis.Pipeliner, key string) *redis.StringSliceCmd {
 		return p.HRandField(ctx, key, sampleSize)
@@ -120,9 +121,11 @@ func (r *Reader) filterHashes(ctx context.Context, node redis.UniversalClient, h
 		return nil, nil, err
 	}
 	owners := map[string]string{} // by key
-	var large []string
+	var large, limiterKeys []string
 	for i, sample := range fields {
 		switch {
+		case mayBeLimiter(sample.Val()):
+			limiterKeys = append(limiterKeys, hashes[i])
 		case !mayBeLock(sample.Val()):
 		case len(sample.Val()) == 1 && r.hasAuxiliaryKeys(hashes[i]):
 			owners[hashes[i]] = sample.Val()[0]
@@ -144,8 +147,12 @@ func (r *Reader) filterHashes(ctx context.Context, node redis.UniversalClient, h
 			names = append(names, strings.TrimPrefix(large[i], r.prefix))
 		}
 	}
+	limiters, err := r.readLimiters(ctx, limiterKeys)
+	if err != nil {
+		return nil, nil, err
+	}
 	plain, queued, err := r.readPlainLocks(ctx, node, owners)
-	return plain, append(names, queued...), err
+	return slices.AppendSeq(plain, maps.Values(limiters)), append(names, queued...), err
 }
 
 // readPlainLocks reads hashes with a single owner, given as a map from key to owner. It
