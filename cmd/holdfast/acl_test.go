@@ -30,8 +30,10 @@ func TestTheDocumentedOperatorACLIsSufficient(t *testing.T) {
 		t.Fatalf("%q: %v", rule, err)
 	}
 	hold := lock(t, newClient(t, s.Client(t), "billing-7").RLock("orders:42", holdfast.WithValue("host-1")))
+	seedLimiter(t, s.Client(t), "api")
+	s.Do(t.Context(), "SET", "{api}:holdfast_turns", "0 0")
 	url := "redis://oncall:CHANGE-ME@" + s.Addr()
-	for _, args := range [][]string{{"ls"}, {"show", "orders:42"}, {"deadlocks"}, {"deadlocks", "orders:42"}, {"wait", "stock"}, {"unlock", "orders:42", "--owner", hold.Owner()}} {
+	for _, args := range [][]string{{"ls"}, {"show", "orders:42", "api"}, {"deadlocks"}, {"deadlocks", "orders:42"}, {"wait", "stock"}, {"unlock", "orders:42", "--owner", hold.Owner()}} {
 		status, out, stderr := runCLI(t, url, args...)
 		want(t, fmt.Sprint(args), status, cli.ExitOK, out+stderr)
 	}

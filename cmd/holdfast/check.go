@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -74,7 +75,7 @@ Exits with 1 if there is a problem. Warnings go to stderr, and do not count.`,
 
 // checkKinds are the lock types whose ACL permissions check can verify.
 var checkKinds = append(slices.Clone(lockKinds),
-	rwKind, semaphoreKind, string(inspect.Permits), string(inspect.Latch))
+	rwKind, semaphoreKind, string(inspect.Permits), string(inspect.Latch), string(inspect.RateLimiter))
 
 // registerKind creates a lock of this kind, because Client.Check verifies the ACL
 // permissions of the lock types that a client has created. It does not contact Redis.
@@ -89,6 +90,8 @@ func registerKind(client *holdfast.Client, kind string) error {
 		client.PermitSemaphore(name)
 	case string(inspect.Latch):
 		client.CountDownLatch(name)
+	case string(inspect.RateLimiter):
+		client.RateLimiter(name, 1, time.Second)
 	default:
 		if _, err := newLockOfKind(client, kind, name); err != nil {
 			return cli.UsageError(unknownKind(kind, checkKinds))

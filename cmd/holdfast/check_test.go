@@ -24,10 +24,10 @@ func TestCheckTestsThePermissionsOfTheGivenKind(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	s.Do(t.Context(), "ACL", "SETUSER", "locker", "on", ">x", "~*", "&*", "+@all", "-set", "-incrby", "-hdel")
-	for kind, message := range map[string]string{"fenced": "fenced lock: ", "rw": "read lock: ", "semaphore": "semaphore: ", "permits": "permits: ", "latch": "latch: "} {
+	for kind, message := range map[string]string{"fenced": "fenced lock: ", "rw": "read lock: ", "semaphore": "semaphore: ", "permits": "permits: ", "latch": "latch: ", "ratelimiter": "ratelimiter: "} {
 		status, out, stderr := runCLI(t, "redis://locker:x@"+s.Addr(), "check", "--kind", kind)
 		want(t, "check --kind "+kind, status, cli.ExitFailure, out+stderr, message)
 	}
 	status, out, stderr := runCLI(t, "redis://"+s.Addr(), "check", "--kind", "spin")
-	want(t, "check --kind spin", status, cli.ExitUsage, out+stderr, "fenced, rw, semaphore, permits, latch")
+	want(t, "check --kind spin", status, cli.ExitUsage, out+stderr, "fenced, rw, semaphore, permits, latch, ratelimiter")
 }

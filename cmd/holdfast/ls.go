@@ -19,8 +19,9 @@ func lsCommand(o *options) *cobra.Command {
 		Use: "ls [PATTERN]", Aliases: []string{"list"},
 		Short: "List held locks, longest held first",
 		Long: `List held locks, longest held first. The list includes semaphores and latches in
-use, and free fair locks that are reserved for a waiter. On a server with over
-5,000 pub/sub channels, it omits semaphores and latches that have only waiters.
+use, all rate limiters, and free fair locks that are reserved for a waiter. On a
+server with over 5,000 pub/sub channels, it omits semaphores and latches that
+have only waiters.
 
 PATTERN is a Redis pattern, such as 'lock:*'. Keys are scanned incrementally.
 

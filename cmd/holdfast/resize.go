@@ -111,6 +111,10 @@ func (conn *redisConn) semaphoreKindOf(ctx context.Context, name, given string) 
 	switch l := locks[0]; {
 	case l.Kind == inspect.Latch:
 		problem = "is a latch, not a semaphore"
+	case l.Kind == inspect.RateLimiter:
+		problem = "is a rate limiter, not a semaphore"
+	case l.PartOf != "":
+		problem = "is not a semaphore: it " + partOfLimiter(l.PartOf)
 	case l.Kind == inspect.Other:
 		problem = "is not a semaphore: its key holds something else"
 	case !l.Kind.Counter() && l.Kind != inspect.Free:

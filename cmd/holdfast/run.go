@@ -212,6 +212,9 @@ func (r *runner) acquire(ctx context.Context, names []string, program string) (h
 		return nil, err
 	}
 	r.server.warnOfLookAlikes(ctx, names)
+	if err := r.server.rejectLimiterKeys(ctx, names); err != nil {
+		return nil, err
+	}
 	if r.kind == semaphoreKind {
 		return r.acquirePermit(ctx, names[0], wait)
 	}

@@ -19,8 +19,8 @@ func showCommand(o *options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "show NAME...", Short: "Show a lock's holders, lease and waiters",
 		SuggestFor: []string{"status", "get", "info", "inspect", "describe"},
-		Long: `Show a lock's holders and waiters, a semaphore's free permits, or the count of
-a latch.
+		Long: `Show a lock's holders and waiters, a semaphore's free permits, the count of a
+latch, or a rate limiter's rate, free permits and number of waiting clients.
 
 A client reports its host, process, call site and trace ID within about 10
 seconds of holding or waiting. Until then only a holder's client ID is known.
@@ -57,11 +57,11 @@ Exits with 3 if one of the locks is free.`,
 						fmt.Fprint(o.stdout, s.detail(), describeDeadlocks(s.Deadlocks, fewCycles))
 					}
 				}
-				isOther := func(s lockStatus) bool { return s.kind() == inspect.Other }
-				if err = cmp.Or(err, partial); err == nil && slices.ContainsFunc(statuses, isOther) {
+				isInvalid := func(s lockStatus) bool { return s.kind() == inspect.Other || s.isDamaged() }
+				if err = cmp.Or(err, partial); err == nil && slices.ContainsFunc(statuses, isInvalid) {
 					return cli.Exit(cli.ExitFailure, nil) // the output already explains it
 				}
-				isFree := func(s lockStatus) bool { return len(s.Holders) == 0 && !s.kind().Counter() }
+				isFree := func(s lockStatus) bool { return len(s.Holders) == 0 && !s.kind().Counter() && s.Limiter == nil }
 				if i := slices.IndexFunc(statuses, isFree); i >= 0 && err == nil {
 					return cli.Exit(cli.ExitFree, statuses[i].patternHint())
 				}
@@ -80,6 +80,12 @@ func (s lockStatus) detail() string {
 	var b strings.Builder
 	state := "held"
 	switch {
+	case s.partOf != "":
+		state = "not a lock: the key " + partOfLimiter(s.partOf)
+	case s.isDamaged():
+		state = "rate limiter, damaged"
+	case s.Limiter != nil:
+		state = "rate limiter"
 	case s.kind() == inspect.Other:
 		state = "not a lock: the key holds something else"
 	case s.kind().Counter():
@@ -120,7 +126,9 @@ func (s lockStatus) detail() string {
 	if s.Omitted > 0 {
 		fmt.Fprintf(t, "  …\t%d more\n", s.Omitted)
 	}
-	if s.kind() != inspect.Other && s.kind() != inspect.Number {
+	if s.Limiter != nil {
+		s.writeLimiter(t)
+	} else if s.kind() != inspect.Other && s.kind() != inspect.Number {
 		fmt.Fprintf(t, "  waiters\t%s\n", s.waiterCount())
 	}
 	for i, w := range s.Waiting {

@@ -32,12 +32,15 @@ func (conn *redisConn) addRecoveryDelays(ctx context.Context, statuses []lockSta
 	}
 }
 
-// couldBeGranted reports whether this is a free lock, or a semaphore with free permits. A
-// semaphore that a server has lost is not set, and a client may be about to create it.
+// couldBeGranted reports whether this is a free lock, or a semaphore or rate limiter with
+// free permits. A semaphore that a server has lost is not set, and a client may be about to
+// create it.
 func (s lockStatus) couldBeGranted() bool {
 	switch s.kind() {
 	case inspect.Semaphore, inspect.Permits:
 		return s.Value == nil || *s.Value > 0
+	case inspect.RateLimiter:
+		return !s.isDamaged() && (s.Value == nil || *s.Value > 0)
 	case inspect.Free, inspect.Fair:
 		return len(s.Holders) == 0
 	}

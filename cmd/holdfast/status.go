@@ -17,8 +17,8 @@ import (
 	"github.com/holdfast-go/holdfast/internal/waitgraph"
 )
 
-// A lockStatus is the state of a lock, semaphore or latch as the commands print it. Its
-// JSON form is a stable interface, documented in docs/cli.md.
+// A lockStatus is the state of a lock, semaphore, latch or rate limiter as the commands
+// print it. Its JSON form is a stable interface, documented in docs/cli.md.
 type lockStatus struct {
 	Name    string   `json:"name"`
 	Kind    string   `json:"kind"`
@@ -29,6 +29,9 @@ type lockStatus struct {
 
 	Value   *int64 `json:"value,omitempty"` // free permits, or the count of a latch
 	Omitted int    `json:"more,omitempty"`  // holders that are not listed; for semaphores, those that expire last
+
+	Limiter *limiterStatus `json:"limiter,omitempty"`
+	partOf  string         // the rate limiter to which this key belongs, if any
 
 	RecoveryDelay *recoveryDelay `json:"recovery_delay,omitempty"` // only in show
 
@@ -156,7 +159,10 @@ func (conn *redisConn) readStatuses(ctx context.Context, locks []inspect.Lock, w
 	statuses := make([]lockStatus, len(locks))
 	for i, l := range locks {
 		s := lockStatus{Name: l.Name, Kind: string(l.Kind), Holders: []holder{}, Value: l.Value, Omitted: l.Omitted}
-		if subscribers != nil {
+		s.partOf = l.PartOf
+		if l.Limiter != nil {
+			s.Limiter, s.Waiters = newLimiterStatus(l.Limiter), l.Limiter.Waiters
+		} else if subscribers != nil {
 			s.Waiters = &subscribers[i]
 		}
 		if len(l.Holders) > 0 && l.TTL != inspect.NoLease && !l.Kind.Counter() {
@@ -217,6 +223,9 @@ func (conn *redisConn) readStatuses(ctx context.Context, locks []inspect.Lock, w
 func (conn *redisConn) relatedClients(ctx context.Context, locks []inspect.Lock, subscribers []int, withWaiters bool) (map[string]inspect.Client, error) {
 	var ids []string
 	for i, l := range locks {
+		if l.Kind == inspect.RateLimiter { // client info does not include its waiters
+			continue
+		}
 		if withWaiters && (len(l.Queue) == 0 && (subscribers == nil || subscribers[i] > 0) || l.Kind == inspect.Permits) {
 			return conn.reader.AllClients(ctx)
 		}
@@ -291,6 +300,8 @@ func (s lockStatus) kind() inspect.Kind { return inspect.Kind(s.Kind) }
 func (s lockStatus) holderSummary() string {
 	if s.kind().Counter() {
 		return s.counterSummary()
+	} else if s.Limiter != nil {
+		return s.limiterSummary()
 	}
 	switch len(s.Holders) {
 	case 0:

@@ -69,7 +69,12 @@ func (h holder) permitExpiry() string {
 // notALockError returns an error if the key holds something that unlock and wait do not
 // support, and nil otherwise.
 func (s lockStatus) notALockError() error {
+	if s.partOf != "" {
+		return fmt.Errorf("%s is not a lock: it %s", inspect.Quoted(s.Name), partOfLimiter(s.partOf))
+	}
 	switch s.kind() {
+	case inspect.RateLimiter:
+		return fmt.Errorf("%s is a rate limiter, not a lock; its permits return after its interval", inspect.Quoted(s.Name))
 	case inspect.Other, inspect.Number:
 		return fmt.Errorf("%s is not a lock: its key holds something else", inspect.Quoted(s.Name))
 	case inspect.Semaphore, inspect.Permits:

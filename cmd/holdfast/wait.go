@@ -67,8 +67,8 @@ func (conn *redisConn) awaitFree(ctx context.Context, name string, once bool) er
 		case script.ClassOf(err) == script.Refused: // permanent; any other error may be temporary
 			return err
 		case err == nil && locks[0].Kind == inspect.Other:
-			_ = conn.reader.Count(ctx, locks) // only to name a semaphore or a latch in the error
-			return lockStatus{Name: name, Kind: string(locks[0].Kind)}.notALockError()
+			_ = conn.reader.Count(ctx, locks) // only to name the kind in the error
+			return lockStatus{Name: name, Kind: string(locks[0].Kind), partOf: locks[0].PartOf}.notALockError()
 		case err == nil && len(locks[0].Holders) == 0:
 			if hint := (lockStatus{Name: name}).patternHint(); hint != nil && pause == minPause {
 				conn.warn("%v", hint)
