@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/keys"
@@ -25,9 +26,16 @@ import (
 // read/write lock, and all free permits of a semaphore. For anything less, acquire it
 // with a client from [NewPeer].
 //
+// A rate limiter behaves as if another process had always just taken all its permits. Calls
+// wait, or fail with a [holdfast.RateLimitError] if they cannot wait for one interval. After
+// free, only the grants of the test's own clients count.
+//
 // The test fails if the lock stays held, or no permit is free, for about a second.
 func Busy(t testing.TB, lock Target) (free func()) {
 	t.Helper()
+	if limiter, ok := lock.(*holdfast.RateLimiter); ok {
+		return saturate(t, limiter)
+	}
 	parts, err := partsOf(lock)
 	if err != nil {
 		t.Fatalf("holdfasttest.Busy: %v", err)

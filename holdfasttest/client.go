@@ -45,6 +45,7 @@ func NewPeer(t testing.TB, client *holdfast.Client, opts ...holdfast.Option) *ho
 type testClient struct {
 	server  *server
 	backend *backend.Backend
+	engine  *engine.Engine
 	// testEnded exempts the client from an outage, so that Close need not wait for
 	// releases that cannot succeed.
 	testEnded   atomic.Bool
@@ -70,7 +71,7 @@ func connect(t testing.TB, s *server, opts []holdfast.Option) *holdfast.Client {
 	if err != nil {
 		t.Fatalf("holdfasttest: %v", err)
 	}
-	c.backend = backendOf(client)
+	c.backend, c.engine = backendOf(client), engine.ObjectOf(engine.Single(client.RLock("holdfasttest"))).Engine
 	if c.backend.SenderOptions.Confirmation.Enabled() {
 		_ = client.Close()
 		t.Fatalf("holdfasttest: WithRecoveryDelay and WithReplicaAcks need a real Redis server; omit them in this test")

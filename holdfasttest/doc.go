@@ -26,8 +26,8 @@
 //
 // # Time
 //
-// Leases and permits expire, and are renewed, as on Redis. In a [testing/synctest] bubble
-// they follow the bubble's clock, so sleeping past a lease takes no real time. Create the
-// client inside the bubble. Commands take no virtual time there, so after synctest.Wait
-// every call has returned or is waiting.
+// Leases, permits and the grants of rate limiters expire as on Redis, and leases are
+// renewed. In a [testing/synctest] bubble they follow the bubble's clock, so sleeping past
+// a lease takes no real time. Create the client inside the bubble. Commands take no virtual
+// time there, so after synctest.Wait every call has returned or is waiting.
 package holdfasttest

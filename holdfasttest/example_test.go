@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/holdfasttest"
@@ -67,6 +68,23 @@ func ExampleBusy() {
 	// Output:
 	// 0 3 <nil>
 	// 3 0 <nil>
+}
+
+func ExampleBusy_rateLimiter() {
+	t, end := startTest() // in a test, use its t
+	defer end()
+	payments := holdfasttest.NewClient(t).RateLimiter("rate:payments", 100, time.Minute)
+
+	free := holdfasttest.Busy(t, payments)
+	var refusal *holdfast.RateLimitError
+	if err := payments.TryAcquire(context.Background(), 1, 0); errors.As(err, &refusal) {
+		fmt.Println("retry after", refusal.RetryAfter)
+	}
+	free()
+	fmt.Println(payments.TryAcquire(context.Background(), 1, 0))
+	// Output:
+	// retry after 1m0s
+	// <nil>
 }
 
 func ExampleLose() {

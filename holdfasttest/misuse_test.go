@@ -50,6 +50,18 @@ func TestMisuseFailsTheTest(t *testing.T) {
 		{"wrapped lock", "not a fake or wrapper", busy(struct{ holdfast.Lock }{foreign.RLock("a")})},
 		{"wrapped hold", "want a hold that a lock returned", lose(struct{ holdfast.Hold }{})},
 		{"latch", "got a *latch.Latch, want a lock or semaphore", busy(foreign.CountDownLatch("a"))},
+		{"nil rate limiter", `Busy: "" is invalid`, busy((*holdfast.RateLimiter)(nil))},
+		{"invalid rate", `Busy: "a" is invalid: holdfast: rate must be`, busy(foreign.RateLimiter("a", 0, time.Second))},
+		{"foreign rate limiter", `Busy: the client of "a" ` + notOurs, busy(foreign.RateLimiter("a", 1, time.Second))},
+		{"lost rate limiter", `Lose: "a" is a rate limiter, which has no holds`, lose(foreign.RateLimiter("a", 1, time.Second))},
+		{"busy rate limiter", `Busy: "a" is already busy`, func(t testing.TB, c *holdfast.Client) {
+			holdfasttest.Busy(t, c.RateLimiter("a", 1, time.Second))
+			holdfasttest.Busy(t, c.RateLimiter("a", 1, time.Second))
+		}},
+		{"lock as a rate limiter", `Busy: "a" stores something other than a rate limiter`, func(t testing.TB, c *holdfast.Client) {
+			holdfasttest.Busy(t, c.RLock("a"))
+			holdfasttest.Busy(t, c.RateLimiter("a", 1, time.Second))
+		}},
 		{"empty multi lock", "a multi lock has no members", busy(foreign.MultiLock())},
 		{"invalid option", "WatchdogTimeout must be at least", newClient(holdfast.WithWatchdogTimeout(1))},
 		{"recovery delay", "need a real Redis", newClient(holdfast.WithRecoveryDelay(time.Minute))},

@@ -28,6 +28,8 @@ type server struct {
 	down     bool           // guarded by turn
 	unlisted map[string]int // guarded by turn; see addUnlisted
 
+	busyLimiters map[string]busyLimiter // by key; guarded by turn
+
 	mu     sync.Mutex
 	closed bool // written with both mu and the turn, so either permits reading
 }
@@ -36,7 +38,7 @@ var serverCount atomic.Uint64
 
 func newServer(t testing.TB) *server {
 	s := &server{number: serverCount.Add(1), test: t, mini: miniredis.NewMiniRedis(), turn: make(chan struct{}, 1)}
-	s.unlisted = map[string]int{}
+	s.unlisted, s.busyLimiters = map[string]int{}, map[string]busyLimiter{}
 	s.mini.SetTime(time.Now())
 	s.mini.ClockTTL(true)
 	s.admin = s.newRedisClient()
@@ -55,7 +57,11 @@ func (s *server) undoAfterSubtest(t testing.TB, undo func()) {
 // a turn, because miniredis would otherwise expire keys in the middle of a script.
 func (s *server) lock() {
 	s.turn <- struct{}{}
-	s.mini.SetTime(time.Now())
+	now := time.Now()
+	s.mini.SetTime(now)
+	for _, l := range s.busyLimiters {
+		s.renewGrant(l, now)
+	}
 }
 
 func (s *server) unlock() { <-s.turn }

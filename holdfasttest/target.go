@@ -14,10 +14,11 @@ import (
 
 // A Target is what [Busy] and [Lose] act on: a [holdfast.Lock] of any type, a
 // [holdfast.ReadWriteLock], a [holdfast.Semaphore] or a [holdfast.PermitSemaphore]. Lose
-// also accepts a [holdfast.Hold].
+// also accepts a [holdfast.Hold], and Busy a [holdfast.RateLimiter].
 //
 // It need not be the value that the code under test uses, only have the same name, type
-// and server. A semaphore that is not set yet also needs WithInitialPermits. For a lock of
+// and server. A semaphore that is not set yet also needs WithInitialPermits, and a rate
+// limiter that does not exist yet gets the target's rate. For a lock of
 // [holdfast.NamedLocks], pass client.RLock(name).
 type Target interface{ Name() string }
 
@@ -80,6 +81,8 @@ func locksOf(target Target) (parts [][]*engine.Lock, err error) {
 	switch target := target.(type) {
 	case nil:
 		return nil, errors.New("the lock is nil")
+	case *holdfast.RateLimiter:
+		return nil, fmt.Errorf("%q is a rate limiter, which has no holds; use Busy to exhaust its permits", target.Name())
 	case *holdfast.ReadWriteLock:
 		return locksOf(target.WriteLock())
 	case holdfast.Lock:
