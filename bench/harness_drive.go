@@ -48,7 +48,11 @@ const stopTimeout = 5 * time.Second
 // during one window. The window starts after a warm-up and ends while all callers are
 // still running, so that it includes neither connecting nor the shutdown.
 func (b *bench) drive(ctx context.Context, callers []operation) driveResult {
-	warmUp, window := b.settings.Window/4, b.settings.Window
+	return driveFor(ctx, callers, b.settings.Window/4, b.settings.Window)
+}
+
+// driveFor is like drive, with the given warm-up and window.
+func driveFor(ctx context.Context, callers []operation, warmUp, window time.Duration) driveResult {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var (

@@ -15,8 +15,8 @@ const lease = 30 * time.Second
 
 // settings are the sizes of a run.
 type settings struct {
-	Rounds       int           // of every workload except held and standby
-	HeldRounds   int           // of held and standby, which take long
+	Rounds       int           // of most workloads
+	HeldRounds   int           // of held, standby and limiter/saturated, which take long
 	Window       time.Duration // the measured time of one measurement
 	Held         int           // the number of locks in held
 	HeldLease    time.Duration // their lease
@@ -28,7 +28,9 @@ type settings struct {
 
 	OutsiderWarmUp, OutsiderWindow time.Duration
 
-	Shrink        int           // divides the number of names, calls and permits in standby and admission
+	LimiterInterval time.Duration // in limiter/saturated
+
+	Shrink        int           // divides the number of names, calls and permits in standby, admission and limiter/memory
 	StandbySettle time.Duration // from the last election to the window
 	StandbyWindow time.Duration
 	Baseline      string // the commit of baselinePeer
@@ -49,6 +51,8 @@ func fullSettings(rounds int, window time.Duration) settings {
 
 		OutsiderWarmUp: 2500 * time.Millisecond,
 		OutsiderWindow: 4 * time.Second,
+
+		LimiterInterval: time.Second,
 
 		Shrink:        1,
 		StandbySettle: 12 * time.Second,
@@ -72,6 +76,8 @@ func quickSettings() settings {
 
 		OutsiderWarmUp: 25 * time.Millisecond,
 		OutsiderWindow: 100 * time.Millisecond,
+
+		LimiterInterval: 40 * time.Millisecond,
 
 		Shrink:        100,
 		StandbySettle: 100 * time.Millisecond,
@@ -132,7 +138,7 @@ var workloads = append([]workload{
 	hotFair, multiPairs(1), multiPairs(16), quorumPairs(1), quorumPairs(16), quorumPairs(128),
 	manyReaders, replicaPairs(1), replicaPairs(128), standby(1_000), standby(10_000),
 	admission("burst", 2_000), admission("middleware", 200), restorePairs(1), restorePairs(128),
-}, slices.Concat(synchronizerPairs(), latencies(), contentions(), outsiderWorkloads(), doCalls())...)
+}, slices.Concat(synchronizerPairs(), latencies(), contentions(), outsiderWorkloads(), doCalls(), limiterWorkloads())...)
 
 // A bench is the state of one run. The JVM and the additional servers start on first use.
 type bench struct {

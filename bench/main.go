@@ -1,6 +1,6 @@
-// Command bench compares holdfast with three other Go lock libraries and with Redisson,
-// in one run on one machine. README.md explains how to run it and summarizes the
-// results in results.txt. This comment describes the method in detail.
+// Command bench compares holdfast with three other Go lock libraries, redis_rate and
+// Redisson, in one run on one machine. README.md explains how to run it and summarizes
+// the results in results.txt. This comment describes the method in detail.
 //
 // # Files
 //
@@ -13,7 +13,8 @@
 // # Libraries
 //
 // Every lease is 30 seconds, except in the held workload. The libraries that use
-// go-redis share one version of it and its default pool of ten connections per CPU.
+// go-redis share one version of it. All except redis_rate have its default pool of ten
+// connections per CPU.
 //
 //   - holdfast uses RLock(name).Lock with the watchdog. Tracing and metrics are off,
 //     except in do/telemetry.
@@ -24,8 +25,8 @@
 //   - rueidislock uses WithContext, KeyMajority 1 and NoLoopTracking, as its README
 //     recommends for one server. Its client sends everything over one connection.
 //   - Redisson 4.8.0 runs in a separate JVM with its defaults and one thread per caller.
-//     It takes part only in workloads that count pairs, in contend, in outsider, in do
-//     and in admission.
+//     It takes part only in workloads that count pairs, in contend, in outsider, in do,
+//     in admission and in limiter.
 //   - "the wire" is a baseline without a library. It sends two "return 1" scripts per
 //     pair over one plain TCP connection that all callers share. It never counts as the
 //     best peer.
@@ -255,6 +256,34 @@
 // RSemaphore.tryAcquire and release, with one thread per call. This program sends each of
 // those operations to the JVM over a pipe, and Redisson's times include that overhead.
 // The other Go libraries have no semaphore.
+//
+// # Rate limiters
+//
+// In the limiter workloads, each caller of one client requests one permit after another.
+// holdfast uses TryAcquire without a wait, Redisson uses tryAcquire, and redis_rate uses
+// Allow. redis_rate has a connection per caller, and a burst equal to the rate. Its limit
+// is weaker: it can grant the burst plus the rate in one interval. Before its first
+// measurement, the JVM runs limiter/spare/128 for 15 times the measured time.
+//
+// These report calls per second, and Redis's CPU time per call including the warm-up:
+//
+//   - limiter/spare: one limiter of 500,000 permits per 100 ms, so that no call is refused
+//     and grants expire throughout the measurement.
+//   - limiter/names: such a limiter for each caller, so that callers cannot share a grant.
+//   - limiter/far: one such limiter, through a relay that adds 1 ms to each round trip.
+//     The relay shares the CPUs, which costs a library more the more requests it sends.
+//   - limiter/refused: one limiter whose 100 permits are used up. Concurrent callers
+//     of holdfast share a refusal, as they share a grant.
+//
+// In limiter/saturated, the callers wait for a limiter of 100 permits per second, with
+// Acquire, with acquire, or by sleeping for redis_rate's RetryAfter. It runs at most two
+// rounds. The window starts after 2.5 s and lasts 5 s, regardless of -seconds. The
+// allowance used is one second divided by the mean time that 100 consecutive grants took.
+// Requests are the EVALSHA commands in the server's statistics.
+//
+// In limiter/memory, the callers receive 102,400 grants in one interval. It runs one
+// round, and divides the MEMORY USAGE of all keys by the grants. Concurrent callers of
+// holdfast share log entries. redis_rate stores one number, however many it grants.
 package main
 
 import (

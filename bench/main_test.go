@@ -70,6 +70,11 @@ func TestAQuickRunFillsTheTable(t *testing.T) {
 			wanted = append(wanted, s.perWait(1), s.perWait(128))
 		}
 	}
+	for _, l := range limiterThroughputs {
+		rate, cpu := l.figures()
+		wanted = append(wanted, rate, cpu)
+	}
+	wanted = append(wanted, saturatedShare, saturatedRequests, limiterMemoryFigure(1), limiterMemoryFigure(limiterCallers))
 	for _, c := range charts {
 		if _, err := os.Stat(filepath.Join(dir, c.file)); err != nil {
 			t.Error(err)

@@ -9,7 +9,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// A peer is a lock library under comparison, used as its README recommends.
+// A peer is a library under comparison, used as its README recommends.
 type peer struct {
 	name   string
 	module string // the path of its Go module, for reporting the version
@@ -21,7 +21,7 @@ type peer struct {
 	requests []string
 
 	// open creates a client whose locks have that lease. Several addresses, separated by
-	// commas, are the nodes of a cluster. It is nil unless the peer is a Go library.
+	// commas, are the nodes of a cluster. It is nil unless the peer is a Go lock library.
 	open func(addr string, lease time.Duration) (locker, error)
 
 	// openTuned has settings that favor the library in the contend and do workloads. It
@@ -39,6 +39,10 @@ type peer struct {
 	// openQuorum creates a client for several independent servers. It is nil if the peer
 	// does not take part in the quorum workload.
 	openQuorum func(addrs []string, lease time.Duration) (locker, error)
+
+	// openLimiter creates a client for that load. It is nil unless the peer is a Go
+	// library with a rate limiter.
+	openLimiter func(addr string, load limiterLoad) (limiterClient, error)
 }
 
 // tuned opens a client for the contend and do workloads.
@@ -68,7 +72,7 @@ const subject = "holdfast"
 
 var peers = []peer{
 	holdfastPeer, fairPeer, noHandoffPeer, baselinePeer,
-	redislockPeer, redsyncPeer, rueidislockPeer, redissonPeer, wirePeer,
+	redislockPeer, redsyncPeer, rueidislockPeer, redisRatePeer, redissonPeer, wirePeer,
 }
 
 func peersMatching(pattern *regexp.Regexp) []peer {

@@ -18,7 +18,8 @@ var holdfastPeer = peer{
 	requests: []string{"evalsha", "restore"},
 	open:     openHoldfast,
 
-	openQuorum: openHoldfastQuorum,
+	openQuorum:  openHoldfastQuorum,
+	openLimiter: openHoldfastLimiter,
 }
 
 // noHandoffPeer shows what direct handoff gains in the contend workloads.

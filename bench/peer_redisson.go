@@ -47,6 +47,7 @@ type jvm struct {
 	readErr error         // set before ended is closed
 
 	contended  bool // warmUpWaiting has run
+	limited    bool // warmUpLimiter has run
 	replicated bool // replicaClient is open
 }
 

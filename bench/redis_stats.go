@@ -84,6 +84,22 @@ func (s *stats) keys() (int, error) {
 	return int(n), err
 }
 
+// keyBytes returns the memory of all keys and their values, without sampling.
+func (s *stats) keyBytes(ctx context.Context) (sum int64, _ error) {
+	keys, err := s.redis.Keys(ctx, "*").Result()
+	if err != nil {
+		return 0, err
+	}
+	for _, key := range keys {
+		n, err := s.redis.MemoryUsage(ctx, key, 0).Result()
+		if err != nil {
+			return 0, err
+		}
+		sum += n
+	}
+	return sum, nil
+}
+
 // pubsubConnections counts the connections that are subscribed to a channel.
 func (s *stats) pubsubConnections() (int, error) {
 	text, err := s.redis.Do(context.Background(), "CLIENT", "LIST", "TYPE", "pubsub").Text()

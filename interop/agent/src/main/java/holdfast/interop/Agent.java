@@ -75,6 +75,8 @@ public final class Agent {
         return clients.open(request);
       case "pairs":
         return new Pairs(clients, request).run();
+      case "limiterLoad":
+        return request.limiterLoad.run(clients.get(request.client));
       case "openFleet":
         fleet = new Fleet(request);
         return true;

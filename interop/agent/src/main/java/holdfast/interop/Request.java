@@ -56,6 +56,8 @@ final class Request {
 
   double zipfExponent;
 
+  LimiterLoad limiterLoad;
+
   /** The duration of stress or pairs, of a fleet's critical section, or of setWithTTL's TTL. */
   long millis;
 
