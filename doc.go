@@ -1,6 +1,6 @@
-// Package holdfast provides distributed locks, semaphores and latches on Redis or Valkey.
-// It uses the same keys and pub/sub notifications as Redisson, so Go and Java processes
-// can share a lock.
+// Package holdfast provides distributed locks, semaphores, latches and rate limiters on
+// Redis or Valkey. It uses the same keys and pub/sub notifications as Redisson, so Go and
+// Java processes can share a lock.
 //
 //	client, err := holdfast.New(rdb) // rdb is your go-redis client
 //	if err != nil {
@@ -112,6 +112,20 @@
 //   - [latch.Latch.Count] returns the current count.
 //   - [latch.Latch.Delete] deletes the latch, which unblocks its waiters.
 //   - [latch.Latch.Name] returns the latch's name.
+//
+// # Rate limiters
+//
+// [Client.RateLimiter] returns a [RateLimiter], which grants at most a number of permits in
+// any interval. Its permits are never released, so it has no holds:
+//
+//   - [ratelimiter.Limiter.Acquire] waits for permits.
+//   - [ratelimiter.Limiter.TryAcquire] is Acquire with a maximum wait. A refusal is a
+//     [RateLimitError], which gives the earliest time for a retry.
+//   - [ratelimiter.Limiter.Available] returns the number of free permits.
+//   - [ratelimiter.Limiter.Rate] returns the stored rate and interval.
+//   - [ratelimiter.Limiter.SetRate] changes them for all processes.
+//   - [ratelimiter.Limiter.Delete] deletes the limiter with its grants.
+//   - [ratelimiter.Limiter.Name] returns the limiter's name.
 //
 // # Owners and reentrancy
 //

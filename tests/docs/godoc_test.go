@@ -31,6 +31,7 @@ var aliasedTypes = map[string]reflect.Type{
 	"Semaphore":       reflect.TypeFor[holdfast.Semaphore](),
 	"PermitSemaphore": reflect.TypeFor[holdfast.PermitSemaphore](),
 	"CountDownLatch":  reflect.TypeFor[holdfast.CountDownLatch](),
+	"RateLimiter":     reflect.TypeFor[holdfast.RateLimiter](),
 }
 
 // methodNames returns the exported methods of an interface, or of a pointer to a struct.

@@ -173,10 +173,10 @@ func TestRelativeLinksResolve(t *testing.T) {
 }
 
 // Users copy examples, so no example may lock a name that could be the key of their data.
-// Each name starts with "lock:", "semaphore:" or "latch:".
+// Each name starts with "lock:", "semaphore:", "latch:" or "rate:".
 func TestExamplesUsePrefixedNames(t *testing.T) {
-	constructor := regexp.MustCompile(`(?:Lock|Semaphore|Latch)\((?:ctx, )?"([^"]+)"`)
-	prefixed := regexp.MustCompile(`^(lock|semaphore|latch):`)
+	constructor := regexp.MustCompile(`(?:Lock|Semaphore|Latch|RateLimiter)\((?:ctx, )?"([^"]+)"`)
+	prefixed := regexp.MustCompile(`^(lock|semaphore|latch|rate):`)
 	for _, pattern := range []string{
 		"README.md", "doc.go", "example*_test.go", "examples/*/*.go", "examples/*/*/*.go",
 		"docs/choosing-a-lock.md", "docs/testing.md",
