@@ -172,7 +172,7 @@ func TestAClientDeniedShardNumSubUsesEveryPermittedPublishMode(t *testing.T) {
 	t.Parallel()
 	redistest.NeedRedis(t, 7, 0, "no sharded channels")
 	documented := func() []string {
-		rules := append(fixture.DocumentedACL(t, 2), fixture.DocumentedACL(t, 3)...)
+		rules := append(fixture.DocumentedACL(t, fixture.ClusterACL), fixture.DocumentedACL(t, fixture.FairLockACL)...)
 		return append(rules, "~*", "allchannels", "-pubsub|shardnumsub")
 	}
 	for name, row := range map[string]struct {

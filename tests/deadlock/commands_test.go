@@ -168,7 +168,7 @@ func TestDetectionAndLinksNeedOnlyTheirDocumentedACLRule(t *testing.T) {
 		clients := func(opts ...holdfast.Option) []*holdfast.Client {
 			return []*holdfast.Client{newACLClient(z, append(opts, holdfast.WithLogger(log.Logger()))...), newACLClient(z, opts...)}
 		}
-		minimal := slices.Concat(fixture.DocumentedACL(z.T, 1), fixture.DocumentedACL(z.T, 9))
+		minimal := slices.Concat(fixture.DocumentedACL(z.T, fixture.ServerACL), fixture.DocumentedACL(z.T, fixture.AdvisoryQueueACL))
 		setACLRules(z, minimal)
 
 		r := fixture.NewRecorder()
@@ -190,7 +190,7 @@ func TestDetectionAndLinksNeedOnlyTheirDocumentedACLRule(t *testing.T) {
 			z.Errorf("got %d warnings, want 1", len(lines))
 		}
 
-		setACLRules(z, slices.Concat(minimal, fixture.DocumentedACL(z.T, 8)))
+		setACLRules(z, slices.Concat(minimal, fixture.DocumentedACL(z.T, fixture.OwnerOfACL)))
 		wantOneVictim(z, calls...)
 		z.WantError("Check", detecting[0].Check(z.Ctx()), nil)
 		r = fixture.NewRecorder()

@@ -16,9 +16,10 @@ import (
 	"github.com/holdfast-go/holdfast/tests/locktest"
 )
 
-// The suites of package locktest run for each lock type, and for semaphores and latches,
-// in each deployment of docs/deployments.md. The queue scenarios also run with and
-// without the queue's ACL rule. The test takes minutes, so it has its own make target.
+// The suites of package locktest run for each lock type, and for semaphores, latches and
+// rate limiters, in each deployment of docs/deployments.md. The queue scenarios also run
+// with and without the queue's ACL rule. The test takes minutes, so it has its own make
+// target.
 func TestEveryLockTypeConformsInEveryDeployment(t *testing.T) {
 	if os.Getenv("HOLDFAST_DEPLOYMENTS") == "" {
 		t.Skip("slow: runs in make test-deployments")
@@ -41,10 +42,9 @@ func TestEveryLockTypeConformsInEveryDeployment(t *testing.T) {
 	}
 	// The ACL rule for semaphores includes the queue's commands, so the queue's own rule
 	// is tested with users that lack it.
-	const plainACL, readWriteACL = 1, 5
 	for _, backend := range []locktest.Backend{
-		withACL("ACL for locks and their queues", plainACL, readWriteACL, queueACL),
-		withACL("ACL for locks without queues", plainACL, readWriteACL),
+		withACL("ACL for locks and their queues", fixture.ServerACL, fixture.ReadWriteLockACL, fixture.AdvisoryQueueACL),
+		withACL("ACL for locks without queues", fixture.ServerACL, fixture.ReadWriteLockACL),
 	} {
 		t.Run(backend.Name, func(t *testing.T) {
 			t.Parallel()
@@ -64,16 +64,14 @@ var deployments = []locktest.Backend{
 			return fixture.Dialer(redis.Options{Addr: redistest.Start(t).Addr(), Protocol: 2, DB: 3})
 		},
 	},
-	withACL("minimal ACL", 1, 3, 4, 5, 6, 7, 8, queueACL), // rule 2 is for clusters
+	withACL("minimal ACL", fixture.ServerACL, fixture.FairLockACL, fixture.FencedLockACL, fixture.ReadWriteLockACL,
+		fixture.SemaphoreACL, fixture.LatchACL, fixture.RateLimiterACL, fixture.OwnerOfACL, fixture.AdvisoryQueueACL),
 }
-
-// queueACL is the number of the advisory queue's rule in docs/security.md.
-const queueACL = 9
 
 // withACL returns a backend whose user has the documented rules with the given numbers.
 func withACL(name string, numbers ...int) locktest.Backend {
 	return locktest.Backend{
-		Name: name, Virtual: true, NamePrefix: "shop:", NoQueue: !slices.Contains(numbers, queueACL),
+		Name: name, Virtual: true, NamePrefix: "shop:", NoQueue: !slices.Contains(numbers, fixture.AdvisoryQueueACL),
 		Start: func(t *testing.T) func() redis.UniversalClient {
 			server := redistest.Start(t)
 			var rules []string

@@ -29,7 +29,7 @@ func TestTheDocumentedUserLeavesTheACLLogEmpty(t *testing.T) {
 			if major, minor := server.Version(); major < 7 || major == 7 && minor < 2 {
 				t.Skip("CLIENT SETINFO requires Redis 7.2")
 			}
-			fixture.SetUser(t, []*redistest.Server{server}, slices.Concat(fixture.DocumentedACL(t, serverACL), fixture.DocumentedACL(t, advisoryQueueACL), strings.Fields(test.extraRule)))
+			fixture.SetUser(t, []*redistest.Server{server}, slices.Concat(fixture.DocumentedACL(t, fixture.ServerACL), fixture.DocumentedACL(t, fixture.AdvisoryQueueACL), strings.Fields(test.extraRule)))
 			err := plainLockWorkload(t.Context(), func() redis.UniversalClient {
 				return redistest.NewClient(&redis.Options{Addr: server.Addr(), Username: "locker", Password: "CHANGE-ME", DisableIdentity: test.disableIdentity})
 			})

@@ -2,6 +2,7 @@ package permissions
 
 import (
 	"context"
+	"errors"
 	"strconv"
 	"strings"
 	"testing"
@@ -105,6 +106,28 @@ func TestCheckNamesEachMissingPermissionOfFairLocks(t *testing.T) {
 		changeACL(z, "allchannels")
 		z.WantError("with all permissions", c.Check(z.Ctx()), nil)
 		wantNoKeys(z, "with all permissions", z.Server)
+	})
+}
+
+// Once a client has created a rate limiter, Check fails without any one rule of the
+// documented ACL. With all of them, it succeeds and leaves no keys behind.
+func TestCheckReportsEachMissingPermissionOfRateLimiters(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := fixture.New(t)
+		check := withClient(func(ctx context.Context, c *holdfast.Client) error {
+			c.RateLimiter("payments", 1, time.Second)
+			err := c.Check(ctx)
+			var findings holdfast.Findings
+			if err != nil && (!errors.As(err, &findings) || findings[0].Kind != holdfast.FindingRights || !strings.Contains(err.Error(), "ratelimiter: ")) {
+				z.Errorf("Check: got %v, want a FindingRights for the rate limiter", err)
+			}
+			if err == nil {
+				wantNoKeys(z, "after Check", z.Server)
+			}
+			return err
+		})
+		testAdditionalACL(t, fixture.ServerACL, fixture.RateLimiterACL, check, z.Server, dialServer(z.Server))
 	})
 }
 

@@ -22,19 +22,6 @@ import (
 // optionalRules are the rules that docs/security.md describes as not required.
 var optionalRules = []string{"+unsubscribe", "+sunsubscribe", "+ping", "+info", "+pubsub|shardnumsub", "+asking"}
 
-// The positions of the ACLs in docs/security.md. All but the first two are additions.
-const (
-	serverACL = iota + 1
-	clusterACL
-	fairLockACL
-	fencedLockACL
-	readWriteLockACL
-	semaphoreACL
-	latchACL
-	ownerOfACL
-	advisoryQueueACL
-)
-
 // dialServer connects to a single server as the documented user.
 func dialServer(server *redistest.Server) dialFunc {
 	return func() redis.UniversalClient {
@@ -57,37 +44,46 @@ func TestTheDocumentedACLsAreSufficientAndMinimal(t *testing.T) {
 	t.Parallel()
 	redistest.RunVirtual(t, "a single server", func(t *testing.T) {
 		server := redistest.Start(t)
-		testBaseACL(t, serverACL, server, dialServer(server))
+		testBaseACL(t, fixture.ServerACL, server, dialServer(server))
 	})
 	for _, c := range []struct {
 		name     string
 		addition int
 		run      workload
 	}{
-		{"a fair lock", fairLockACL, fairLockWorkload},
-		{"a read/write lock", readWriteLockACL, withClient(readWriteLockWorkload)},
-		{"semaphores", semaphoreACL, withClient(semaphoreWorkload)},
-		{"a latch", latchACL, withClient(latchWorkload)},
-		{"OwnerOf", ownerOfACL, withClient(ownerOfWorkload)},
+		{"a fair lock", fixture.FairLockACL, fairLockWorkload},
+		{"a read/write lock", fixture.ReadWriteLockACL, withClient(readWriteLockWorkload)},
+		{"semaphores", fixture.SemaphoreACL, withClient(semaphoreWorkload)},
+		{"a latch", fixture.LatchACL, withClient(latchWorkload)},
+		{"OwnerOf", fixture.OwnerOfACL, withClient(ownerOfWorkload)},
 	} {
 		redistest.RunVirtual(t, c.name, func(t *testing.T) {
 			server := redistest.Start(t)
-			testAdditionalACL(t, serverACL, c.addition, c.run, server, dialServer(server))
+			testAdditionalACL(t, fixture.ServerACL, c.addition, c.run, server, dialServer(server))
 		})
 	}
 	redistest.RunVirtual(t, "a fenced lock", func(t *testing.T) {
 		server := redistest.Start(t)
-		testAdditionalACL(t, serverACL, fencedLockACL, fencedLockWorkload(server), server, dialServer(server))
+		testAdditionalACL(t, fixture.ServerACL, fixture.FencedLockACL, fencedLockWorkload(server), server, dialServer(server))
+	})
+	redistest.RunVirtual(t, "a rate limiter", func(t *testing.T) {
+		server := redistest.Start(t)
+		testAdditionalACL(t, fixture.ServerACL, fixture.RateLimiterACL, rateLimiterWorkload(server), server, dialServer(server))
+	})
+	redistest.RunVirtual(t, "a rate limiter on a cluster node", func(t *testing.T) {
+		redistest.NeedRedis(t, 7, 0, "no sharded channels")
+		node := redistest.StartClusterNode(t)
+		testAdditionalACL(t, fixture.ClusterACL, fixture.RateLimiterACL, rateLimiterWorkload(node), node, dialCluster(node.Addr()))
 	})
 	redistest.RunVirtual(t, "a cluster node", func(t *testing.T) {
 		redistest.NeedRedis(t, 7, 0, "no sharded channels")
 		node := redistest.StartClusterNode(t)
-		testBaseACL(t, clusterACL, node, dialCluster(node.Addr()))
+		testBaseACL(t, fixture.ClusterACL, node, dialCluster(node.Addr()))
 	})
 	redistest.RunVirtual(t, "a fair lock on a cluster node", func(t *testing.T) {
 		redistest.NeedRedis(t, 7, 0, "no sharded channels")
 		node := redistest.StartClusterNode(t)
-		testAdditionalACL(t, clusterACL, fairLockACL, fairLockWorkload, node, dialCluster(node.Addr()))
+		testAdditionalACL(t, fixture.ClusterACL, fixture.FairLockACL, fairLockWorkload, node, dialCluster(node.Addr()))
 	})
 	t.Run("sufficient on three nodes", func(t *testing.T) {
 		redistest.Long(t)
@@ -95,10 +91,10 @@ func TestTheDocumentedACLsAreSufficientAndMinimal(t *testing.T) {
 		t.Parallel()
 		z := &fixture.Cluster{Env: &fixture.Env{T: t}, Nodes: redistest.StartCluster(t, 3, 0)}
 		dial := dialCluster(z.Nodes.Addrs()...)
-		fixture.SetUser(t, z.Nodes.Nodes, fixture.DocumentedACL(t, clusterACL))
+		fixture.SetUser(t, z.Nodes.Nodes, fixture.DocumentedACL(t, fixture.ClusterACL))
 		z.WantError("a plain lock", plainLockWorkload(z.Ctx(), dial), nil)
 		wantWakeUp(z, dial, "plain")
-		fixture.SetUser(t, z.Nodes.Nodes, fixture.DocumentedACL(t, fairLockACL))
+		fixture.SetUser(t, z.Nodes.Nodes, fixture.DocumentedACL(t, fixture.FairLockACL))
 		z.WantError("a fair lock", fairLockWorkload(z.Ctx(), dial), nil)
 		wantWakeUp(z, dial, "fair")
 	})
@@ -195,7 +191,7 @@ func TestTheDocumentedACLPermitsWakeUpsForNamesWithBraces(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		server := redistest.Start(t)
-		fixture.SetUser(t, []*redistest.Server{server}, fixture.DocumentedACL(t, serverACL))
+		fixture.SetUser(t, []*redistest.Server{server}, fixture.DocumentedACL(t, fixture.ServerACL))
 		rdb := server.Client(t, func(o *redis.Options) { o.Username, o.Password = "locker", "CHANGE-ME" })
 		c, err := holdfast.New(rdb)
 		if err != nil {

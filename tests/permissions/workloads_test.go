@@ -289,6 +289,29 @@ func latchWorkload(ctx context.Context, c *holdfast.Client) error {
 	return errors.Join(run.CountDownOnce(ctx, "work"), run.CountDown(ctx), <-done)
 }
 
+// rateLimiterWorkload returns a workload that waits for a grant to expire while another
+// remains, recounts a counter that is deleted on server, and changes and deletes the
+// limiter. It does not call Check, so it shows that the limiter itself needs each rule.
+func rateLimiterWorkload(server *redistest.Server) workload {
+	return withClient(func(ctx context.Context, c *holdfast.Client) error {
+		payments := c.RateLimiter("payments", 2, time.Second, holdfast.WithIdleExpiry(time.Minute))
+		for range 3 {
+			if err := payments.Acquire(ctx, 1); err != nil {
+				return err
+			}
+			time.Sleep(300 * time.Millisecond)
+		}
+		if err := server.Do(ctx, "DEL", "{shop:payments}:value").Err(); err != nil {
+			return err
+		}
+		if err := errors.Join(payments.Acquire(ctx, 1), payments.SetRate(ctx, 5, time.Second)); err != nil {
+			return err
+		}
+		_, err := payments.Delete(ctx)
+		return err
+	})
+}
+
 // ownerOfWorkload queries the owner of a held lock.
 func ownerOfWorkload(ctx context.Context, c *holdfast.Client) error {
 	return c.RLock("orders").Do(ctx, func(ctx context.Context) error {

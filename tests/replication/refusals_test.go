@@ -111,8 +111,8 @@ func TestConfirmationWorksWithAHookAndAWrapperOnOneServer(t *testing.T) {
 func TestTheDocumentedACLForConfirmationIsSufficientAndMinimal(t *testing.T) {
 	t.Parallel()
 	z := fixture.NewReplicated(t)
-	plain := slices.DeleteFunc(fixture.DocumentedACL(t, 1), func(rule string) bool { return rule == "+info" })
-	addition := fixture.DocumentedACL(t, 10)
+	plain := slices.DeleteFunc(fixture.DocumentedACL(t, fixture.ServerACL), func(rule string) bool { return rule == "+info" })
+	addition := fixture.DocumentedACL(t, fixture.FailoverACL)
 	connect := func() *holdfast.Client {
 		rdb := z.Server.Client(t, func(o *redis.Options) { o.Username, o.Password = "locker", "CHANGE-ME" })
 		return z.NewClient(rdb, fixture.WithAck, fixture.WithDelay, withPrefix("shop"))

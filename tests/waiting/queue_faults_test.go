@@ -120,12 +120,12 @@ func TestAWaiterWhoseLeaseIsShortenedIsNotified(t *testing.T) {
 // unordered.
 func TestTheAdvisoryQueueNeedsExactlyTheDocumentedCommands(t *testing.T) {
 	t.Parallel()
-	commands := fixture.DocumentedACL(t, 9)
+	commands := fixture.DocumentedACL(t, fixture.AdvisoryQueueACL)
 	for _, missing := range append([]string{"nothing"}, commands...) {
 		redistest.RunVirtual(t, missing, func(t *testing.T) {
 			z := &fixture.Env{T: t, Server: redistest.Start(t)}
 			granted := slices.DeleteFunc(slices.Clone(commands), func(c string) bool { return c == missing })
-			fixture.SetUser(t, []*redistest.Server{z.Server}, slices.Concat(fixture.DocumentedACL(t, 1), granted))
+			fixture.SetUser(t, []*redistest.Server{z.Server}, slices.Concat(fixture.DocumentedACL(t, fixture.ServerACL), granted))
 			var warnings queueWarnings
 			dial := func() *redis.Client {
 				return z.Dial(z.Server.Addr(), func(o *redis.Options) { o.Username, o.Password = "locker", "CHANGE-ME" })
