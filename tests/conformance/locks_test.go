@@ -100,8 +100,8 @@ func TestDelaysNeverYieldTwoHolders(t *testing.T) {
 	}
 }
 
-// This runs the scenarios of shared read locks, semaphores, latches and the advisory
-// queue, also behind a key-prefix hook and a sharding proxy.
+// This runs the scenarios of shared read locks, semaphores, latches, rate limiters and
+// the advisory queue, also behind a key-prefix hook and a sharding proxy.
 func TestSharedConformance(t *testing.T) {
 	t.Parallel()
 	for _, backend := range append(slices.Clone(backends), fixture.KeyPrefixBackend, fixture.ProxyBackend) {

@@ -1,6 +1,7 @@
 // Package locktest is the conformance suite: the guarantees that every lock type must
 // give in every deployment. [Run] checks one [Kind] of lock on one [Backend], and
-// [RunShared] checks read locks, semaphores, latches and the advisory queue.
+// [RunShared] checks read locks, semaphores, latches, rate limiters and the advisory
+// queue.
 //
 // A single server runs in virtual time, where the suite also asserts durations. Clusters,
 // Sentinel and twemproxy run in real time, where it asserts order, eventual state and the

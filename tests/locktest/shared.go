@@ -9,12 +9,13 @@ import (
 )
 
 // RunShared runs the scenarios that need no Kind: those of read locks, both semaphores,
-// latches and the advisory queue.
+// latches, rate limiters and the advisory queue.
 func RunShared(t *testing.T, backend Backend) {
 	backend.Deploy = nil // the failover scenario needs a Kind
 	run(t, Kind{}, backend, slices.Concat(
 		readers,
 		latches,
+		rateLimiters,
 		lockQueues,
 		semaphoreQueues,
 		permits("semaphore", func(c *holdfast.Client, name string) semaphore {

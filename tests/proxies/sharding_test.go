@@ -183,6 +183,7 @@ func TestLocksWithSeveralKeysAreRefusedIfAProxyRoutesByTheLastKey(t *testing.T) 
 		}
 		_, err = c.Semaphore("orders", holdfast.WithInitialPermits(1)).Acquire(z.Ctx(), 1)
 		z.WantAdvice("Acquire", err, "proxy", "hash tags")
+		z.WantAdvice("a rate limiter", c.RateLimiter("orders", 1, time.Second).Acquire(z.Ctx(), 1), "proxy", "hash tags")
 		wantCorrectRouting(z.Env, c, z.Connect(), fixture.NumberedNames("orders:%d", 8)) // a plain lock has one key
 	})
 }
@@ -200,6 +201,7 @@ func TestCheckWarnsOfAShardingProxyAndLeavesNoKeys(t *testing.T) {
 		c.Semaphore("orders")
 		c.PermitSemaphore("orders")
 		c.CountDownLatch("orders")
+		c.RateLimiter("orders", 1, time.Second)
 		for range 4 {
 			z.WantError("Check", c.Check(z.Ctx()), nil)
 		}

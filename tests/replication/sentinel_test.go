@@ -62,6 +62,7 @@ func TestAWaiterAcquiresAfterASentinelFailover(t *testing.T) {
 
 // A replicated permit is either renewed and counted on the new master, or reported lost
 // and freed. A latch's waiter resubscribes on the new master, and returns when it opens.
+// A rate limiter's replicated grants still count.
 func TestPermitsAndALatchSurviveASentinelFailover(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()
@@ -77,9 +78,13 @@ func TestPermitsAndALatchSurviveASentinelFailover(t *testing.T) {
 	latch, ctx := client().CountDownLatch("run"), t.Context()
 	_, err = latch.TrySetCount(ctx, 1)
 	z.WantError("TrySetCount", err, nil)
+	limiter := client().RateLimiter("payments", 3, time.Hour)
+	z.WantError("the rate limiter", limiter.Acquire(ctx, 2), nil)
 	waiter, opened := client().CountDownLatch("run"), make(chan error, 1)
 	go func() { opened <- waiter.Wait(ctx) }() // ends with ctx at the latest
-	redistest.Eventually(z, fixture.Timeout, "the replica has both", func() bool { return z.Exists("permits") && z.Exists("run") })
+	redistest.Eventually(z, fixture.Timeout, "the replica has all three", func() bool {
+		return z.Exists("permits") && z.Exists("run") && z.Exists("payments")
+	})
 	old := sentinel.Master()
 	awaitSubscriber(&fixture.Env{T: t, Server: old}, keys.LatchChannel("run", false))
 	old.Kill()
@@ -102,6 +107,8 @@ func TestPermitsAndALatchSurviveASentinelFailover(t *testing.T) {
 	awaitSubscriber(z, keys.LatchChannel("run", false))
 	z.WantError("CountDown", latch.CountDown(ctx), nil)
 	z.WantError("Wait", redistest.Await(t, fixture.Timeout, "Wait returns", opened), nil)
+	z.WantError("the rate limiter's last permit", limiter.Acquire(z.Ctx(), 1), nil)
+	z.WantError("a permit beyond the rate", limiter.Acquire(z.Ctx(), 1), holdfast.ErrNotAcquired)
 }
 
 // awaitSubscriber waits until channel has a subscriber on z.Server. A waiter that has not
