@@ -26,6 +26,7 @@ var recipes = map[string]func(r *recipe){
 	"http-handler":  testHTTPHandler,
 	"migration":     testMigration,
 	"lock-transfer": testLockTransfer,
+	"rate-limit":    testRateLimit,
 }
 
 // Each recipe runs in several processes, which are killed or stopped along the way. The
@@ -308,5 +309,27 @@ func testLockTransfer(r *recipe) {
 		if n > 1 { // 0 is possible if the worker was killed before logging
 			r.Errorf("order %s was shipped %d times, want once", order, n)
 		}
+	}
+}
+
+// Two gateways share a customer's limit of 60 requests a minute, and forward those that
+// they allow.
+func testRateLimit(r *recipe) {
+	client := http.Client{Timeout: timeout, Transport: &http.Transport{DisableKeepAlives: true}}
+	servers := []*process{r.start(), r.start()}
+	// A slow machine can exceed the sample's timeout. Such a request gets 503, and may or
+	// may not have used a permit.
+	statuses := map[int]int{}
+	for i := 0; statuses[http.StatusTooManyRequests] == 0 && i <= 60+statuses[http.StatusServiceUnavailable]; i++ {
+		resp, err := client.Get("http://" + servers[i%2].address() + "/customers/42/quote")
+		if err != nil {
+			r.Fatal(err)
+		}
+		_ = resp.Body.Close()
+		statuses[resp.StatusCode]++
+	}
+	allowed, unknown := statuses[http.StatusOK], statuses[http.StatusServiceUnavailable]
+	if allowed > 60 || allowed+unknown < 60 || statuses[http.StatusTooManyRequests] != 1 {
+		r.Errorf("got statuses %v, want 200 sixty times and then 429", statuses)
 	}
 }

@@ -59,10 +59,25 @@ func (s *Scenario) Work(ctx context.Context) error {
 // Scenario.Work to the code under test, and check the result. Run checks that the work
 // starts and completes exactly when it should.
 func Run(t *testing.T, sample func(t *testing.T, when Time, s *Scenario)) {
-	for _, c := range []struct {
-		when               Time
-		started, completed int
-	}{{Never, 1, 1}, {Before, 0, 0}, {Briefly, 1, 1}, {During, 1, 0}, {After, 1, 1}} {
+	run(t, sample, append(withoutLoss, outcome{During, 1, 0}))
+}
+
+// RunWithoutHold is like Run for a sample that has no hold to lose, such as a rate
+// limiter's. It omits During.
+func RunWithoutHold(t *testing.T, sample func(t *testing.T, when Time, s *Scenario)) {
+	run(t, sample, withoutLoss)
+}
+
+// An outcome is how often the work must start and complete for one time of an outage.
+type outcome struct {
+	when               Time
+	started, completed int
+}
+
+var withoutLoss = []outcome{{Never, 1, 1}, {Before, 0, 0}, {Briefly, 1, 1}, {After, 1, 1}}
+
+func run(t *testing.T, sample func(t *testing.T, when Time, s *Scenario), outcomes []outcome) {
+	for _, c := range outcomes {
 		t.Run(string(c.when), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := &Scenario{Client: holdfasttest.NewClient(t), t: t, when: c.when}
