@@ -49,9 +49,9 @@
 // process exits. A provider may drop measurements whose context is done, as that of a
 // waiter that gave up is. Measurements therefore never use a cancelable context.
 //
-// The counters are initialized to 0: holdfast.lost at a lock's first hold, and the others
-// when the client is created. Otherwise a series would first appear with the value 1, and
-// an alert on its increase would miss the first failure.
+// The counters of failures are initialized to 0: holdfast.lost at a lock's first hold, and
+// the others when the client is created. Otherwise a series would first appear with the
+// value 1, and an alert on its increase would miss the first failure.
 //
 // # Panics
 //

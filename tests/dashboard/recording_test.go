@@ -192,9 +192,19 @@ func (p program) work(name string, until time.Time) {
 	}
 }
 
+// saturate makes three calls to a rate limiter that grants one every 15.5 minutes. The
+// second and third wait that long. The half minute puts a grant inside a panel's window.
+func (p program) saturate(name string) {
+	for range 3 {
+		if err := p.RateLimiter(name, 1, 15*time.Minute+30*time.Second).Acquire(p.Context(), 1); err != nil {
+			p.Error(err)
+		}
+	}
+}
+
 // recordHealthyWorkload has two workers share a lock for three hours, with short waits.
 // Two locks are used for the first time: "report" is held for 40 minutes, and a caller
-// waits 20 seconds for "import".
+// waits 20 seconds for "import". A rate limiter has waiters for half an hour.
 func recordHealthyWorkload(t *testing.T) *recording {
 	return record(t, 50, func(p program) {
 		end := time.Now().Add(3 * time.Hour)
@@ -208,6 +218,7 @@ func recordHealthyWorkload(t *testing.T) *recording {
 		all.Go(func() { p.work("orders", end) })
 		time.Sleep(time.Second)
 		all.Go(func() { p.work("orders", end) })
+		all.Go(func() { p.saturate("exports") })
 		all.Go(func() { holdFor("report", 40*time.Minute) })
 		time.Sleep(10*time.Minute - 10*time.Second)
 		all.Go(func() { holdFor("import", 20*time.Second) })
@@ -230,6 +241,7 @@ func recordFaultyWorkload(t *testing.T) *recording {
 			}
 			return h
 		}
+		p.saturate("exports") // for the rate limiter's panels
 		p.work("orders", time.Now().Add(10*time.Minute))
 
 		kept, waited := lock("report"), make(chan struct{})

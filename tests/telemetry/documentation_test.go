@@ -172,6 +172,8 @@ func TestTheManualMatchesTheEmittedMetricsAndAttributes(t *testing.T) {
 	wait.Waiting()
 	wait.End(nil)
 	c.tracer.LatchWait(t.Context(), "latch", "run").End(locking.ErrUnavailable)
+	c.tracer.RateLimit(t.Context(), "ratelimiter", "payments", 2).End(tracing.Acquired, nil)
+	c.tracer.RateLimit(t.Context(), "ratelimiter", "payments", 2).End(tracing.Error, locking.ErrUnavailable)
 	confirmed := c.tracer.Acquire(t.Context(), "rlock", "orders")
 	confirmed.BlockedBy("other:1", "billing (pid 7 on web-1)", fenced.SpanContext())
 	confirmed.ReplicaWait(time.Millisecond)
