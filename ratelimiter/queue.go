@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/locking"
+	"github.com/holdfast-go/holdfast/tracing"
 )
 
 // clientState is what the rate limiters of one client share.
@@ -189,6 +190,29 @@ func (q *queue) reviewAll() {
 		firstNew, ahead = c, ahead-c.n
 	}
 	reviewFrom(firstNew, ahead, math.MaxInt)
+}
+
+// await returns the result of c, which has joined the queue.
+func (q *queue) await(ctx context.Context, c *caller, timeout <-chan time.Time, span tracing.RateLimit) (err error) {
+	served := false
+	defer func() { // also runs if the caller's meter panics
+		if !served {
+			err = q.giveUp(ctx, c)
+		}
+	}()
+	for waiting := c.waiting; ; waiting = nil {
+		select {
+		case err = <-c.result:
+			served = true
+		case <-waiting:
+			span.Waiting()
+			continue
+		case <-timeout:
+		case <-ctx.Done():
+		case <-q.Closed:
+		}
+		return err
+	}
 }
 
 // giveUp removes a caller whose context, timeout or client has ended, and returns its

@@ -139,22 +139,7 @@ func (l *Limiter) acquire(ctx context.Context, n int, options locking.Acquire) (
 		defer timer.Stop()
 		timeout = timer.C
 	}
-	waiting := c.waiting
-	q := l.client.join(c)
-	for {
-		select {
-		case err := <-c.result:
-			return err
-		case <-waiting:
-			waiting = nil
-			span.Waiting()
-			continue
-		case <-timeout:
-		case <-ctx.Done():
-		case <-e.Closed:
-		}
-		return q.giveUp(ctx, c)
-	}
+	return l.client.join(c).await(ctx, c, timeout, span)
 }
 
 // Available returns how many permits have not been granted within the last interval. It
