@@ -43,7 +43,10 @@ type request struct {
 	Clients       []string       `json:"clients,omitempty"`
 	WaitMillis    int64          `json:"waitMillis,omitempty"`
 	LeaseMillis   int64          `json:"leaseMillis,omitempty"`
-	Permits       int            `json:"permits,omitempty"` // or a latch's count
+	Permits       int            `json:"permits,omitempty"` // or a latch's count, or a rate
+	PerClient     bool           `json:"perClient,omitempty"`
+	KeepAlive     int64          `json:"keepAliveMillis,omitempty"`
+	KeepState     bool           `json:"keepState,omitempty"`
 	IDs           []string       `json:"ids,omitempty"`
 	Interruptible bool           `json:"interruptible,omitempty"`
 	Cluster       bool           `json:"cluster,omitempty"`

@@ -24,6 +24,9 @@ final class Locks {
     if (Synchronizers.has(request.kind)) {
       return new Synchronizers(clients.get(request.client), request).run();
     }
+    if ("rate".equals(request.kind)) {
+      return new RateLimiters(clients.get(request.client), request).run();
+    }
     RLock lock = lock();
     switch (request.op) {
       case "lock":

@@ -13,8 +13,9 @@ final class Request {
   String worker;
 
   /**
-   * A lock type (lock, fair, fenced, read, write, multi or red) or a type of Synchronizers. The
-   * members of a group are in names, and may each have their own client in clients.
+   * A lock type (lock, fair, fenced, read, write, multi or red), a type of Synchronizers, or rate
+   * for a rate limiter. The members of a group are in names, and may each have their own client in
+   * clients.
    */
   String kind;
 
@@ -28,6 +29,12 @@ final class Request {
 
   /** The number of permits, a latch's count, or the threads of pairs or of a fleet's client. */
   int permits;
+
+  /** A rate limiter's settings. Its rate is in permits, and its interval or TTL in millis. */
+  boolean perClient;
+
+  long keepAliveMillis;
+  boolean keepState;
 
   /** The permit IDs of a permit semaphore. */
   List<String> ids;
