@@ -26,6 +26,11 @@
 // them with holdfast's in random order, without a Java client. They simulate time by
 // shortening TTLs. A failure prints the history and its seed.
 //
+// # Rate limiters
+//
+// The cases in rate_test.go simulate time by lowering the scores in the log. Those in
+// rate_load_test.go saturate a limiter from both sides, and check every interval.
+//
 // # Mutations
 //
 // Package mutations lists bugs that these tests must detect. The tests inject each one,

@@ -1,6 +1,10 @@
 package interop
 
-import "testing"
+import (
+	"slices"
+	"testing"
+	"time"
+)
 
 // otherVersions are older versions of Redisson. scripts/interop.sh fetches them.
 var otherVersions = []string{"4.7.0", "4.0.0", "3.52.0"}
@@ -18,7 +22,8 @@ var versionCases = []testCase{
 	{"read: downgrade", "write", downgrade},
 }
 
-// The basic cases also pass with older versions of Redisson, on one server and a cluster.
+// The basic cases of the locks and the rate limiter also pass with older versions of
+// Redisson, on one server and a cluster.
 func TestLocksAreSharedWithOlderRedissonVersions(t *testing.T) {
 	skipInCore(t)
 	for _, version := range otherVersions {
@@ -36,6 +41,7 @@ func TestLocksAreSharedWithOlderRedissonVersions(t *testing.T) {
 				t.Fatal(err)
 			}
 			runVersion(t, version, d, p)
+			runRateCases(t, d, p, version, append(slices.Clone(rateCases), saturation(10, 100*time.Millisecond, time.Second)))
 		}
 	}
 }

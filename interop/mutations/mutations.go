@@ -47,6 +47,13 @@ var Files = []File{
 		New:  "shared := keys.SemaphoreChannel(o.key)",
 		Test: "TestValuesAndObserversWorkAlongsideRedisson/DEPLOYMENT/RLock/Java's_unlock_is_observed",
 	},
+	{
+		Name: "grants that expire after half the interval",
+		Path: "ratelimiter/prune.lua",
+		Old:  "now / 1000 - interval)",
+		New:  "now / 1000 - interval / 2)",
+		Test: "TestGoAndJavaTogetherStayWithinTheRate/DEPLOYMENT/10_per_100ms",
+	},
 }
 
 // Overlay writes the mutated file and an overlay for it to dir. It returns the overlay's
