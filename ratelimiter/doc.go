@@ -10,9 +10,10 @@
 // # Guarantees
 //
 // At most rate permits are granted in any interval, by the server's clock. They may all be
-// granted at the same moment. Redisson uses its own host's clock, so a Java host whose
-// clock is wrong shortens the interval by that error. Callers receive their grants after a
-// varying delay, so their work can be closer together than the grants were.
+// granted at the same moment. Redisson dates a grant by its own host's clock, before it
+// sends the request, so a Java host's latency and clock error shorten the interval. Callers
+// receive their grants after a varying delay, so their work can be closer together than the
+// grants were.
 //
 // Each grant is an entry in a log, and a counter holds the rate minus the permits in the
 // log. One script changes both, so faults cannot make them disagree:

@@ -207,7 +207,8 @@ func (l *Limiter) SetRate(ctx context.Context, rate int, interval time.Duration)
 
 // Delete removes the limiter with its grants, and reports whether it existed. The next
 // Acquire or TryAcquire, including one that is waiting, creates it again with all permits
-// free. Until then, Java's calls fail. After ErrUnavailable, the limiter may have been
+// free. Until then, Java's calls fail. A delayed duplicate of an earlier acquire can also
+// create it again, and use its permits. After ErrUnavailable, the limiter may have been
 // deleted.
 func (l *Limiter) Delete(ctx context.Context) (bool, error) {
 	l = l.orInvalid()
