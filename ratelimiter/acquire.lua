@@ -7,17 +7,21 @@
 --          Times are Unix ms.
 -- ARGV[1]  0, for prune.lua
 -- ARGV[2]  ID of the grant, 16 bytes
--- ARGV[3]  running totals of the callers' permits, as in "1 2 7"; empty: give up the claim
+-- ARGV[3]  running totals of the callers' permits, as in "1 2 7", one of which is granted;
+--          empty: only give up the claim
 -- ARGV[4]  the last of these totals, or 0
 -- ARGV[5]  claimant, 16 bytes without spaces or semicolons
--- ARGV[6]  permits that all callers of the client want; 0: none of them waits
+-- ARGV[6]  permits that all callers of the client want; 0: make no claim
 -- ARGV[7]  1: collect permits for the first caller
 -- ARGV[8] to ARGV[10]  rate, interval and keep-alive (ms; 0: none) of a missing limiter
 -- Reply    {permits granted, rate, interval}, and unless all callers fit: permits claimed
 --          ahead, permits yielded, the rest of the yield, and pairs of a count and the
 --          time before which fewer permits are free. Times are microseconds from now.
 -- Idempotent: a duplicate finds the entry and subtracts nothing. See doc.go for the rest.
+local maxClaims, yieldMs, shares, maxSteps, maxEntries = 128, 120, 5, 64, 1000
 local id, totals, total, me, demand = ARGV[2], ARGV[3], tonumber(ARGV[4]), ARGV[5], tonumber(ARGV[6])
+local first = tonumber(string.match(totals, '%d+') or 0) -- the first caller's request
+
 local state = run('ratelimiter.prune', KEYS, K, ARGV, A)
 if state[1] == 0 then
   if total == 0 then return {0, 0, 0} end
@@ -39,22 +43,21 @@ local function credit(permits)
   redis.call('SET', counter, free, 'KEEPTTL')
 end
 
--- Read the claims. Collected permits return to the counter if their claim has expired, and
--- this client's own do so for the rest of the script.
+-- 1. Read the claims. Collected permits return to the counter if their claim has expired,
+-- and this client's own do so until step 6.
 local turns = not perClient and redis.call('GET', KEYS[7])
-local nextYield, yieldEnd = string.match(turns or '', '^(%d+) (%d+)')
-yieldEnd = tonumber(yieldEnd or 0)
-nextYield = nextYield and math.min(tonumber(nextYield), ms + 5 * math.max(1000, interval)) -- the interval may have changed
-local claims, ahead, behind, nextRequest, place, claimed, wasCollecting = {}, 0, 0, nil, nil, 0, false
+local others, ahead, behind = {}, 0, 0 -- the other claims, and their permits on either side
+local place, claimed, wasCollecting = nil, 0, false -- this client's claim
+local nextRequest -- of the claim behind it
 for claim, owner, permits, collected, expiry, request in string.gmatch(turns or '', '(;([^ ;]+) (%d+) (%d+) (%d+) ([1-9]%d*))') do
   permits, collected = math.min(tonumber(permits), rate), tonumber(collected)
   if owner == me or tonumber(expiry) <= ms then
     if collected > 0 and redis.call('ZREM', log, member(owner, collected)) == 1 then
       credit(redis.call('ZCARD', log) == 0 and rate - free or collected) -- repair as prune.lua does
     end
-    if owner == me then place, claimed, wasCollecting = #claims + 1, permits, collected > 0 end
+    if owner == me then place, claimed, wasCollecting = #others + 1, permits, collected > 0 end
   else
-    claims[#claims + 1] = claim
+    others[#others + 1] = claim
     permits = math.max(permits - collected, 0)
     if place then
       behind, nextRequest = behind + permits, nextRequest or tonumber(request)
@@ -64,17 +67,20 @@ for claim, owner, permits, collected, expiry, request in string.gmatch(turns or 
   end
 end
 
--- A yield leaves a fifth of the rate to Java for 120 ms. Yields are so far apart that they
--- waste 2.4% of the allowance, and give away at most one turn in five.
-local first, share = tonumber(string.match(totals, '%d+') or 0), math.ceil(rate / 5)
-local period = math.ceil(5 * math.max(1000 * share, math.max(1000, interval) * first) / rate)
+-- 2. Yield a share of the rate to Java, starting when a waiter finds permits. Yields are so
+-- far apart that they waste at most 120 ms in 5 s, and give away one turn in five.
+local share, cycle = math.ceil(rate / shares), math.max(1000, interval)
+local period = math.ceil(shares * math.max(1000 * share, cycle * first) / rate)
+local nextYield, yieldEnd = string.match(turns or '', '^(%d+) (%d+)')
+yieldEnd = tonumber(yieldEnd or 0)
+nextYield = nextYield and math.min(tonumber(nextYield), ms + shares * cycle) -- the interval may have changed
 if place and nextYield and ms >= nextYield and first > 0 and free - ahead >= first and not wasCollecting then
-  nextYield, yieldEnd = ms + period, ms + 120
+  nextYield, yieldEnd = ms + period, ms + yieldMs
 end
 local yielded = ms < yieldEnd and not wasCollecting and share or 0
 
--- The client may take its own claim, or whatever no other client has claimed. Its claim
--- grows by a remainder that is too small for the next client, and would lie idle.
+-- 3. Grant. The client may take its own claim, or whatever no other client has claimed. Its
+-- claim grows by a remainder that is too small for the next client, and would lie idle.
 local rest = free - ahead - claimed
 if 0 < rest and rest < behind then claimed = claimed + rest % nextRequest end
 local usable = free - yielded - ahead
@@ -98,24 +104,26 @@ end
 -- For a duplicate, ZADD moves the entry to now. That is when its callers get the permits.
 if granted > 0 and redis.call('ZADD', log, score, member(id, granted)) == 1 then credit(-granted) end
 
--- Keep the place until the claim is used up. Then queue again, for a share of the rate. If
--- the queue is full, the client must let another one in.
-local left, collect = demand - granted, 0
-local waits = left > 0 and wanted <= rate and not perClient
-claimed = claimed - granted
-if claimed <= 0 or granted > 0 and claimed < wanted or not waits then
-  waits = waits and #claims < (place and 127 or 128)
-  place, claimed, ahead = #claims + 1, math.ceil(rate / (#claims + 2)), ahead + behind
+-- 4. Write the claim. The client keeps its place until the claim is used up, and then queues
+-- again for an equal share of the rate, leaving one share for a newcomer.
+local waits, unused, collect = demand > granted and wanted <= rate and not perClient, claimed - granted, 0
+if not waits or unused <= 0 or granted > 0 and unused < wanted then
+  place, unused, ahead = #others + 1, math.ceil(rate / (#others + 2)), ahead + behind
 end
 if waits then
-  if ARGV[7] == '1' and granted == 0 and place == 1 then collect = math.max(free - yielded, 0) end
-  if collect >= wanted then collect = 0 end
-  claimed = math.max(math.floor(math.min(claimed, left) / wanted), 1) * wanted
-  table.insert(claims, place, string.format(';%s %d %d %d %d', me, claimed, collect, ms + math.min(interval, 5000) + 1000, wanted))
-  nextYield = nextYield or ms + math.max(period, math.ceil(1.5 * interval))
+  if #others >= maxClaims then
+    -- Displace an arbitrary claim in the rear half. Free places would go to the nearest clients.
+    place = maxClaims - (ms + string.byte(me)) % (maxClaims / 2)
+    table.remove(others, place)
+  end
+  if ARGV[7] == '1' and place == 1 and granted == 0 and free - yielded < wanted then collect = math.max(free - yielded, 0) end
+  local requests = math.max(math.floor(math.min(unused, demand - granted) / wanted), 1)
+  local expiry = ms + math.min(interval, 5000) + 1000 -- a second after the client's next check
+  table.insert(others, place, string.format(';%s %d %d %d %d', me, requests * wanted, collect, expiry, wanted))
+  nextYield = nextYield or ms + math.max(period, math.ceil(1.5 * interval)) -- spare the first turn
 end
 if nextYield then
-  local text = string.format('%d %d', nextYield, yieldEnd) .. table.concat(claims)
+  local text = string.format('%d %d', nextYield, yieldEnd) .. table.concat(others)
   if waits then
     redis.call('SET', KEYS[7], text, 'PX', interval + 1000)
   elseif text ~= turns then
@@ -123,32 +131,42 @@ if nextYield then
   end
 end
 
+-- 5. Forecast. Each entry frees at least one permit, which limits the entries to read.
 local reply = {granted, rate, interval}
 if granted < total then
   reply[4], reply[5], reply[6] = ahead, yielded, math.max(yieldEnd * 1000 - now, 0)
-  local function forecast(count, grantedAt)
-    reply[#reply + 1] = count
+  local count, needed = free, ahead + wanted
+  local function step(permits, grantedAt)
+    reply[#reply + 1] = permits
     reply[#reply + 1] = math.max(math.floor(grantedAt * 1000 + 0.5) - now + interval * 1000, 0)
   end
-  -- Each entry frees at least one permit. Waiters also need a forecast for later arrivals.
-  local entries = demand > 0 and 64 or math.max(math.min(ahead + yielded + total - granted - free, 64), 1)
-  local oldest, count = redis.call('ZRANGE', log, 0, entries - 1, 'WITHSCORES'), free
-  for i = 1, #oldest, 2 do
-    forecast(count + 1, tonumber(oldest[i + 1]))
-    local a, b, c, d = string.byte(oldest[i], -4, -1)
+  local function expire(entry)
+    local a, b, c, d = string.byte(entry, -4, -1)
     count = count + a + b * 256 + c * 65536 + d * 16777216
   end
-  -- For the same reason, at most rate - n entries can remain once n permits are free.
-  local needed = ahead + wanted
-  if count < needed and needed <= rate then
-    local last = redis.call('ZRANGE', log, needed - rate - 1, needed - rate - 1, 'WITHSCORES')[2]
-    if last then forecast(needed, tonumber(last)) end
+  -- A client that waits also needs steps for the callers that arrive meanwhile.
+  local steps = demand > 0 and maxSteps or math.max(math.min(ahead + yielded + total - granted - free, maxSteps), 1)
+  local oldest = redis.call('ZRANGE', log, 0, steps - 1, 'WITHSCORES')
+  for i = 1, #oldest, 2 do
+    step(count + 1, tonumber(oldest[i + 1]))
+    expire(oldest[i])
+  end
+  if count < needed and needed <= rate then -- find the entry that the first caller waits for
+    local rank = steps
+    for _, entry in ipairs(redis.call('ZRANGE', log, rank, math.min(rank + needed - count, maxEntries) - 1)) do
+      expire(entry)
+      if count < needed then rank = rank + 1 end
+    end
+    rank = math.max(rank, redis.call('ZCARD', log) - (rate - needed) - 1)
+    local last = redis.call('ZRANGE', log, rank, rank, 'WITHSCORES')[2]
+    if last then step(needed, tonumber(last)) end
   end
 end
 
--- Java ignores claims, so collected permits are an entry in the log.
+-- 6. Java ignores claims, so collected permits are an entry in the log.
 if collect > 0 and redis.call('ZADD', log, score, member(me, collect)) == 1 then credit(-collect) end
 
+-- 7. Restart the idle time.
 if keepAlive <= 0 and ARGV[10] ~= '0' then
   keepAlive = math.max(tonumber(ARGV[10]), interval)
   redis.call('HSET', KEYS[1], 'keepAliveTime', keepAlive)

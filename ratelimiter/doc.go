@@ -32,14 +32,21 @@
 //   - The counter alone is lost. The client recounts the log. If that has more than 500
 //     entries, it assumes that the newest one took all permits.
 //
+// Redisson can make them disagree, if it retries an acquire or lowers the rate with
+// keepState. holdfast therefore also recounts about once per interval. In a log of more than
+// 500 entries, it can only lower the counter to what their number allows.
+//
 // # Order
 //
-// A client's callers form a FIFO queue. One goroutine makes the attempts for it, each for
-// up to 256 callers, which share a log entry. A refusal forecasts when permits return. The
-// goroutine sleeps until then, but at most for the interval or 5 seconds. Meanwhile,
-// callers that cannot meet their deadline are refused without a request. A forecast is a
-// lower bound. The turn comes later if Java takes the permits, if it depends on more than
-// the oldest 64 entries, or if large requests ahead leave remainders unused.
+// A client's callers form a FIFO queue. One goroutine makes the attempts for it, and the
+// callers that an attempt serves share a log entry. A refusal forecasts when permits return.
+// The goroutine sleeps until then, but at most for the interval or 5 seconds. Meanwhile,
+// callers that cannot meet their deadline are refused without a request.
+//
+// A forecast assumes that the callers and claims ahead keep waiting, and that nothing else
+// competes. A turn therefore comes later than forecast if Java takes permits, if other
+// clients queue again, or if large requests ahead leave remainders unused. In a long log, the
+// forecast is exact for the oldest 64 entries, and for the first caller up to 1,000.
 //
 // Three rules share a saturated limiter. They only delay grants, so the limit does not
 // depend on them.
@@ -47,17 +54,21 @@
 //   - Claims. A waiting client queues a claim for a share of the rate, or for its first
 //     request if that is larger. Other holdfast clients leave it those permits. A client
 //     that has used up its claim queues again. The claim of a dead client expires after
-//     the interval plus a second, and at most 6 seconds. Up to 128 clients have claims.
+//     the interval plus a second, and at most 6 seconds. Beyond 128 clients, the order is
+//     partly random.
 //   - Yields. Redisson's waiters leave no trace in Redis and wake up to 100 ms late, so
 //     they would lose every race. From the second interval of continuous waiting, holdfast
 //     clients therefore leave a fifth of the rate unused for 120 ms, at most once a second.
 //     Without Java, that costs up to 2.4% of the allowance.
 //   - Collecting. Redisson ignores claims. If a request for several permits is overtaken,
-//     its client moves permits into a log entry as they return, until it has enough. If
-//     the caller gives up or the claim expires, they become free again.
+//     its client moves permits into a log entry as they return, until it has enough. They
+//     become free when the caller gives up. After a crash, the next holdfast client that
+//     finds the claim expired frees them, or they expire like a grant.
 //
-// Permits lie idle while they accumulate for a request that is a large part of the rate.
-// Nothing protects a large request of a Java process from smaller ones.
+// A claim takes about an interval to reach the front, so callers with shorter deadlines get
+// few permits of a saturated limiter. Permits lie idle while they accumulate for a large
+// request: random requests for up to 30% of the rate use about 90% of the allowance. Nothing
+// protects a large request of a Java process from smaller ones.
 //
 // # Idle expiry
 //

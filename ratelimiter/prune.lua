@@ -45,9 +45,19 @@ local allExpired = not newest or tonumber(newest) <= tonumber(cutoff)
 local free = allExpired and rate or stored and stored + sum(expired, 1)
 local more = not allExpired and #expired == limit
 local damaged = not free or free > rate -- the counter was deleted, or credited twice
-local uncountable = damaged and redis.call('ZCARD', log) > limit
-if damaged then
-  free, more = uncountable and 0 or rate - sum(redis.call('ZRANGE', log, 0, -1), #expired + 1), false
+-- Redisson can leave the counter slightly wrong, which lasts as long as the load does. So
+-- recount before the first grant of each interval, too.
+local audit = not allExpired and #expired > 0 and math.floor(tonumber(newest) / interval) < math.floor(now / 1000 / interval)
+local uncountable = false
+if damaged or audit then
+  local entries = redis.call('ZCARD', log)
+  if entries <= limit then
+    free = rate - sum(redis.call('ZRANGE', log, 0, -1), #expired + 1)
+  elseif damaged then
+    free, more, uncountable = 0, false, true
+  else
+    free = math.min(free, rate - (entries - #expired)) -- each entry has at least one permit
+  end
 end
 
 if ARGV[1] == '0' or more then

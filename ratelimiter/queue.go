@@ -36,9 +36,14 @@ type caller struct {
 	left       bool
 	inFlight   bool      // the current attempt asks for this caller's permits
 	reviewed   bool      // a forecast has shown that the deadline can be met
+	stored     quota     // as of the latest reply before the caller left; zero if there was none
 	expected   time.Time // the first forecast for the caller as the head of the queue
 	collects   bool      // its permits have come later than expected
 }
+
+// isCommitted reports whether c is known to wait for its turn. Only such a caller justifies
+// a claim, because a claim makes other clients refuse their callers.
+func (c *caller) isCommitted() bool { return c.reviewed || c.deadline.IsZero() }
 
 // A queue holds a client's callers for one limiter, in the order of their arrival.
 type queue struct {
@@ -48,8 +53,9 @@ type queue struct {
 
 	head, tail *caller
 	demand     int64 // permits that the callers want
-	waiters    int   // callers that may wait
+	committed  int   // callers for which isCommitted is true
 
+	stored   quota     // from the latest reply
 	forecast *forecast // the latest one, or nil
 	// resting means that forecast describes the present: no attempt has started since, and
 	// this client has not changed the limiter.
@@ -84,8 +90,8 @@ func (s *clientState) join(c *caller) *queue {
 	}
 	q.tail = c
 	q.demand += c.n
-	if c.waits {
-		q.waiters++
+	if c.isCommitted() {
+		q.committed++
 	}
 	switch {
 	case q.resting:
@@ -126,10 +132,10 @@ func (q *queue) finish(c *caller, err error) {
 		c.next.prev = c.prev
 	}
 	q.resting = q.resting && q.head != nil // nothing would keep the forecast current
-	c.left = true
+	c.left, c.stored = true, q.stored
 	q.demand -= c.n
-	if c.waits {
-		q.waiters--
+	if c.isCommitted() {
+		q.committed--
 	}
 	c.result <- err
 }
@@ -165,15 +171,20 @@ func (q *queue) review(c *caller, position int64, now time.Time) {
 		q.finish(c, errAboveRate(c.n, f.quota))
 	case turn.After(now) && !c.deadline.IsZero() && turn.After(c.deadline):
 		q.finish(c, &LimitError{RetryAfter: turn.Sub(now)})
+	case !c.waits && q.head.waits && f.wait(q.head.n) > 0: // the forecast may not reach that far
+		q.finish(c, &LimitError{RetryAfter: minPause})
 	case c.waits && !c.reviewed:
+		if !c.isCommitted() {
+			q.committed++
+		}
 		if c.reviewed = true; c.waiting != nil {
 			close(c.waiting)
 		}
 	}
 }
 
-// reviewAll applies a new forecast to the next batch and to the callers that have arrived
-// since the last one. The others have their turn when they reach the front, so that the
+// reviewAll applies a new forecast to the front of the queue, and to the callers that have
+// arrived since the last one. The others have their turn when they reach the front, so that the
 // work per reply does not grow with the queue.
 func (q *queue) reviewAll() {
 	reviewFrom := func(c *caller, ahead int64, limit int) {
@@ -183,7 +194,7 @@ func (q *queue) reviewAll() {
 			}
 		}
 	}
-	reviewFrom(q.head, 0, maxBatch)
+	reviewFrom(q.head, 0, frontCallers)
 	var firstNew *caller
 	ahead := q.demand
 	for c := q.tail; c != nil && !c.reviewed; c = c.prev {
@@ -223,9 +234,7 @@ func (q *queue) giveUp(ctx context.Context, c *caller) error {
 	if c.left {
 		return <-c.result
 	}
-	if c == q.head {
-		q.signal() // the next caller may need fewer permits
-	}
+	q.signal() // the remaining callers may need fewer permits
 	q.finish(c, nil)
 	if q.head == nil && q.stopBackoff != nil {
 		q.stopBackoff()

@@ -74,7 +74,7 @@ func (l *Limiter) Name() string { return l.orInvalid().object.Name }
 // The errors are:
 //
 //   - A [LimitError] as soon as it is known that the call's turn cannot come before ctx's
-//     deadline, which is normally immediately.
+//     deadline. That is immediately, unless other processes take more than was forecast.
 //   - ctx's error if ctx is done. After a deadline, it comes with a LimitError, or with
 //     ErrUnavailable if Redis was not replying.
 //   - ErrClosed if the client is closed.
@@ -139,7 +139,9 @@ func (l *Limiter) acquire(ctx context.Context, n int, options locking.Acquire) (
 		defer timer.Stop()
 		timeout = timer.C
 	}
-	return l.client.join(c).await(ctx, c, timeout, span)
+	err = l.client.join(c).await(ctx, c, timeout, span)
+	l.compareQuota(c.stored)
+	return err
 }
 
 // Available returns how many permits have not been granted within the last interval. It
@@ -225,7 +227,7 @@ func (l *Limiter) Delete(ctx context.Context) (bool, error) {
 // compareQuota logs a stored quota that differs from the constructor's.
 func (l *Limiter) compareQuota(stored quota) {
 	own := l.ops.quota
-	if stored != own && l.client.mismatches.MayLog(l.object.Key, own.hash()) {
+	if stored != own && stored.rate != 0 && l.client.mismatches.MayLog(l.object.Key, own.hash()) {
 		l.object.Engine.Warn("the rate limiter's stored rate differs from the constructor's and applies; SetRate changes it",
 			"lock", l.object.Name, "rate", stored.rate, "interval", stored.interval,
 			"constructor_rate", own.rate, "constructor_interval", own.interval)

@@ -292,6 +292,16 @@ func TestTheNumberOfClaimsIsBounded(t *testing.T) {
 	})
 }
 
+func TestTheForecastForALargeRequestAddsUpHeavyEntries(t *testing.T) {
+	onEachBackend(t, func(f *fixture) {
+		f.do("HSET api rate 3000 interval 3600000 type 0", "SET {api}:value 0")
+		f.seed(200, 10, 50*time.Minute)
+		f.seed(100, 10, 10*time.Minute)
+		f.wantWait(f.wantGrant(ask("a", "2000"), 0), 2000, 10*time.Minute)
+		f.wantWait(f.wantGrant(ask("a", "2001"), 0), 2001, 50*time.Minute)
+	})
+}
+
 func TestSetRateKeepsTheGrants(t *testing.T) {
 	onEachBackend(t, func(f *fixture) {
 		f.wantGrant(ask("a", "8"), 8)

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// maxBatch is the number of callers that one attempt can serve.
-	maxBatch = 256
+	// frontCallers is how many callers an attempt includes at least, and lists one by one.
+	frontCallers = 256
 	// minPause is the least time from a refused attempt to the next one, unless that is
 	// more than 1% of the interval. The permits that return meanwhile form one grant.
 	minPause = 10 * time.Millisecond
@@ -26,7 +26,10 @@ type server struct {
 	*queue
 	retry    backend.RetryState
 	claimant string
-	claimed  bool // Redis may have a claim of this queue
+	claimed  int64 // the demand for which Redis may have a claim of this queue
+	// appetite is how many permits an attempt requests for callers beyond the front. It
+	// follows the grants, so that the work per attempt does not grow with the queue.
+	appetite int64
 	// grantID changes only when a grant has been received. A retry therefore finds the
 	// grant of an attempt whose reply was lost, and no grant is ever received twice.
 	grantID string
@@ -36,7 +39,10 @@ type server struct {
 // queue and returns when no caller and no claim is left.
 func (q *queue) serve(name string) {
 	defer q.Calls.Done()
-	s := server{queue: q, retry: backend.RetryState{Backend: q.Backend, Lock: name}, claimant: newID(), grantID: newID()}
+	s := server{
+		queue: q, retry: backend.RetryState{Backend: q.Backend, Lock: name},
+		claimant: newID(), grantID: newID(), appetite: q.ops.quota.rate,
+	}
 	mu := &q.client.mu
 	for {
 		mu.Lock()
@@ -44,7 +50,7 @@ func (q *queue) serve(name string) {
 			q.finishIf(func(*caller) bool { return true }, locking.ErrClosed)
 		}
 		switch pause := s.untilNextAttempt(); {
-		case q.head == nil && !s.claimed:
+		case q.head == nil && s.claimed == 0:
 			delete(q.client.queues, q.ops.keys[0])
 			mu.Unlock()
 			return
@@ -64,7 +70,8 @@ func (q *queue) serve(name string) {
 
 // untilNextAttempt returns how long the queue can rest. The mutex must be held.
 func (s *server) untilNextAttempt() time.Duration {
-	if !s.resting || s.waiters > 0 && !s.claimed {
+	claimIsWrong := s.claimed == 0 && s.committed > 0 || s.demand <= s.claimed/2
+	if !s.resting || claimIsWrong {
 		return 0
 	}
 	f := s.forecast
@@ -101,13 +108,17 @@ func (s *server) nextRequest() request {
 	s.resting, s.changed = false, false
 	r := request{grantID: s.grantID, claimant: s.claimant, collect: s.head.collects}
 	var totals []byte
-	for c, i := s.head, 0; c != nil && i < maxBatch && r.total+c.n <= maxPermits; c, i = c.next, i+1 {
+	listed := int64(0)
+	for c, i := s.head, 0; c != nil && (i < frontCallers || r.total < s.appetite) && r.total+c.n <= maxPermits; c, i = c.next, i+1 {
+		// Beyond the front, the totals grow by an eighth each, which bounds the script's work.
+		if r.total > listed && (i <= frontCallers || r.total-listed > listed/8) {
+			totals, listed = append(strconv.AppendInt(totals, r.total, 10), ' '), r.total
+		}
 		c.inFlight = true
 		r.total += c.n
-		totals = append(strconv.AppendInt(totals, r.total, 10), ' ')
 	}
-	r.totals = string(totals[:len(totals)-1])
-	if s.waiters > 0 {
+	r.totals = string(strconv.AppendInt(totals, r.total, 10))
+	if s.committed > 0 {
 		r.demand = s.demand
 	}
 	return r
@@ -120,20 +131,24 @@ func (s *server) attempt(head *caller, r request) {
 	result := s.Exec(context.Background(), head.hookCtx, s.Closed, op)
 	o, err := decodeOutcome(result.Replies[0], result.Sent)
 	if err != nil {
-		s.claimed = s.claimed || r.demand > 0 && len(result.Unanswered) > 0
+		if len(result.Unanswered) > 0 {
+			s.claimed = max(s.claimed, r.demand)
+		}
 		s.handleError(s.ExplainNoReply(s.ExplainClientMismatch(err)))
 		return
 	}
 	s.retry.RecordBusy()
-	s.claimed = o.granted < r.demand
+	s.claimed, s.appetite = min(max(r.demand-o.granted, 0), o.quota.rate), o.quota.rate
+	if o.granted < r.total {
+		s.appetite = 4 * o.granted
+	}
 	if o.granted > 0 {
 		s.grantID = newID()
 	}
-	head.limiter.compareQuota(o.quota)
 
 	s.client.mu.Lock()
 	defer s.client.mu.Unlock()
-	s.lastErr = nil
+	s.stored, s.lastErr = o.quota, nil
 	// The permits of a caller that has given up go to the next one, but never to one that
 	// arrived after the request was sent: Redis would count them from before its call.
 	for c := s.head; c != nil && c.inFlight && c.n <= o.granted; c = s.head {
@@ -208,7 +223,7 @@ func (s *server) handleError(err error) {
 
 // dropClaim gives up the queue's turn and the permits that it has collected.
 func (s *server) dropClaim() {
-	s.claimed = false
+	s.claimed = 0
 	ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 	defer cancel()
 	s.Exec(ctx, s.Sender.BackgroundContext, nil, s.ops.acquire(request{claimant: s.claimant}))

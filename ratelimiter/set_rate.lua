@@ -27,5 +27,7 @@ elseif free then
 end
 if keepAlive > 0 then
   for i = 1, 6 do redis.call('PEXPIRE', KEYS[i], math.max(keepAlive, interval + 1)) end
+elseif perClient then
+  for _, i in ipairs({3, 5, 6}) do redis.call('PEXPIRE', KEYS[i], interval + 1) end
 end
 return {1, 1}

@@ -25,7 +25,7 @@ mutate "limiter: grants expire with a short keep-alive" TestGrantsOutliveAKeepAl
 mutate "limiter: claims are ignored" TestSaturatingClientsShareTheAllowance ratelimiter/acquire.lua \
 	"local turns = not perClient and redis.call('GET', KEYS[7])" "local turns = false"
 mutate "limiter: no yield to Java" TestJavaGetsItsTurn ratelimiter/acquire.lua \
-	"ms + period, ms + 120" "ms + period, 0"
+	"ms + period, ms + yieldMs" "ms + period, 0"
 mutate "limiter: a large request does not collect" TestALargeRequestGetsItsTurn/java ratelimiter/serve.go \
 	"collect: s.head.collects" "collect: false"
 mutate "limiter: a remainder lies idle" TestLargeAndSmallRequestsUseTheAllowance ratelimiter/acquire.lua \
@@ -33,6 +33,12 @@ mutate "limiter: a remainder lies idle" TestLargeAndSmallRequestsUseTheAllowance
 mutate "limiter: a claim never expires" TestTheClaimAndCollectedPermitsOfADeadClient ratelimiter/acquire.lua \
 	"owner == me or tonumber(expiry) <= ms" "owner == me"
 mutate "limiter: a canceled caller keeps its claim" TestACanceledCallerMakesWayForOthers ratelimiter/serve.go \
-	"case q.head == nil && !s.claimed:" "case q.head == nil:"
+	"case q.head == nil && s.claimed == 0:" "case q.head == nil:"
 mutate "limiter: one request for each returning permit" TestPermitsThatReturnInQuickSuccession ratelimiter/serve.go \
 	"wait = max(wait, least)" ""
+mutate "limiter: a wrong counter is never recounted" TestAWrongCounterIsRepairedUnderLoad ratelimiter/prune.lua \
+	"if damaged or audit then" "if damaged then"
+mutate "limiter: a call without a wait queues behind waiters" TestACallWithoutAWaitDoesNotQueue ratelimiter/queue.go \
+	"case !c.waits && q.head.waits &&" "case false &&"
+long=true mutate "limiter: a full queue of claims admits no client" TestNoClientStarvesIfThereAreMoreThanClaims ratelimiter/acquire.lua \
+	"  if #others >= maxClaims then" "  if #others >= maxClaims then return {0, rate, interval, rate, 0, 0} elseif false then"

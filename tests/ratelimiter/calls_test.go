@@ -150,6 +150,45 @@ func TestACanceledCallerMakesWayForOthers(t *testing.T) {
 	})
 }
 
+func TestACallThatIsRefusedClaimsNothing(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		l := z.Client.RateLimiter(name, 10, time.Hour)
+		mustAcquire(z, l, 1)
+		wantRetryAfter(z, l.TryAcquire(z.Ctx(), 10, time.Second), time.Hour)
+		z.WantNoKeys("*turns")
+	})
+}
+
+func TestAClaimShrinksWithTheDemand(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		l, began := z.Client.RateLimiter(name, 10, time.Minute), time.Now()
+		mustAcquire(z, l, 10)
+		ctx, cancel := context.WithCancel(z.Context())
+		start(ctx, l, 9)
+		start(z.Context(), l, 1)
+		cancel()
+		time.Sleep(time.Millisecond)
+		z.WantError("TryAcquire", z.DirectClient().RateLimiter(name, 10, time.Minute).TryAcquire(z.Context(), 5, 90*time.Second), nil)
+		wantAbout(z, "time of the grant", time.Since(began), time.Minute)
+	})
+}
+
+// The forecast ends long before the caller's position, and its last step has passed.
+func TestACallWithoutAWaitDoesNotQueueBehindWaiters(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		l := z.Client.RateLimiter(name, 1000, time.Second)
+		fill(z, l, 1000, 100*time.Microsecond)
+		time.Sleep(900 * time.Millisecond)
+		newLoad(z).saturate("", l, 600, 1)
+		for range 20 {
+			time.Sleep(2500 * time.Microsecond)
+			began := time.Now()
+			z.WantError("TryAcquire", l.TryAcquire(z.Ctx(), 1, 0), holdfast.ErrNotAcquired)
+			wantAbout(z, "duration of TryAcquire", time.Since(began), 0)
+		}
+	})
+}
+
 func TestCloseEndsWaitersAndGivesUpTheirTurn(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		l := z.Client.RateLimiter(name, 4, time.Minute)

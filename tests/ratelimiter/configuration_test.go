@@ -56,6 +56,26 @@ func TestSetRateTakesEffectUnderLoad(t *testing.T) {
 	}
 }
 
+// Redisson leaves the counter too high if it lowers the rate with keepState, and too low if
+// it resends an acquire.
+func TestAWrongCounterIsRepairedUnderLoad(t *testing.T) {
+	for _, rate := range []int{10, 30} {
+		t.Run(fmt.Sprint("rate ", rate), func(t *testing.T) {
+			fixture.InVirtualTime(t, func(z *fixture.Env) {
+				l := z.Client.RateLimiter(name, 20, time.Second)
+				spread(z, l, 20, time.Second)
+				z.Exec("HSET", name, "rate", rate)
+				load := newLoad(z)
+				load.saturate("", l, 1, 1)
+				time.Sleep(6 * time.Second)
+				if got := load.permits("", 3*time.Second, 6*time.Second); got > 3*rate || got < 3*rate*8/10 {
+					z.Errorf("got %d permits in 3s, want nearly %d", got, 3*rate)
+				}
+			})
+		})
+	}
+}
+
 func TestWaitersNoticeAHigherRateAndADeletion(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		l, began := z.Client.RateLimiter(name, 1, time.Hour), time.Now()
@@ -131,5 +151,11 @@ func TestAPerClientLimiterGivesEachClientItsOwnAllowance(t *testing.T) {
 		}
 		time.Sleep(time.Second + slack)
 		z.WantNoKeys("{orders}*")
+
+		l := z.Client.RateLimiter(name, 2, time.Second)
+		mustAcquire(z, l, 2)
+		z.WantError("SetRate", l.SetRate(z.Ctx(), 2, time.Minute), nil)
+		time.Sleep(10 * time.Second)
+		wantRetryAfter(z, l.TryAcquire(z.Ctx(), 1, 0), 50*time.Second)
 	})
 }

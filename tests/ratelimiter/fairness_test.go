@@ -112,6 +112,25 @@ func TestSaturatingClientsShareTheAllowance(t *testing.T) {
 	})
 }
 
+func TestNoClientStarvesIfThereAreMoreThanClaims(t *testing.T) {
+	redistest.Long(t)
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		const rate = 50
+		mustAcquire(z, z.Client.RateLimiter(name, rate, time.Second), rate)
+		load := newLoad(z)
+		for _, c := range z.Clients(135) {
+			load.saturate("near", c.RateLimiter(name, rate, time.Second), 2, 1)
+		}
+		time.Sleep(100 * time.Millisecond)
+		load.saturate("distant", z.DistantClient(20*time.Millisecond).RateLimiter(name, rate, time.Second), 2, 1)
+		for load.permits("distant", 0, time.Hour) == 0 {
+			if time.Sleep(time.Second); time.Since(load.began) > 30*time.Second {
+				z.Fatal("the distant client got no permit in 30s, want one")
+			}
+		}
+	})
+}
+
 func TestJavaGetsItsTurn(t *testing.T) {
 	forEachSaturation(t, func(z *fixture.Env, s saturation) {
 		for _, c := range z.Clients(2) {
@@ -199,13 +218,32 @@ func TestRequestsDoNotGrowWithTheNumberOfWaiters(t *testing.T) {
 	}
 }
 
+func TestABurstOfCallersNeedsFewRoundTrips(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		const callers, rate = 5000, 4321
+		l, began := z.DistantClient(5*time.Millisecond).RateLimiter(name, rate, time.Minute), time.Now()
+		results := make(chan error)
+		for range callers {
+			go func() { results <- l.TryAcquire(z.Context(), 1, time.Second) }()
+		}
+		granted := 0
+		for range callers {
+			if err := <-results; err == nil {
+				granted++
+			} else {
+				z.WantError("TryAcquire", err, holdfast.ErrNotAcquired)
+			}
+		}
+		if took := time.Since(began); granted != rate || took > 40*time.Millisecond {
+			z.Errorf("got %d grants in %v, want %d in at most 40ms", granted, took, rate)
+		}
+	})
+}
+
 func TestPermitsThatReturnInQuickSuccessionShareRequests(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		l := z.DirectClient().RateLimiter(name, 1000, time.Second)
-		mustAcquire(z, l, 1)
-		z.Exec("EVAL", `for i = 1, 999 do redis.call('ZADD', KEYS[1], ARGV[1] - i, string.format('\4%04d\1\0\0\0', i)) end return 0`,
-			1, logKey, time.Now().UnixMilli())
-		z.Exec("SET", counterKey, 0)
+		fill(z, l, 1000, time.Millisecond)
 		load, before := newLoad(z), z.CommandCount("evalsha")
 		load.saturate("", l, 100, 1)
 		time.Sleep(time.Second)

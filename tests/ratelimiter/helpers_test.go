@@ -223,3 +223,13 @@ func spread(z *fixture.Env, l *holdfast.RateLimiter, rate int, interval time.Dur
 		mustAcquire(z, l, 1)
 	}
 }
+
+// fill leaves the state of spread without its requests: the grants are step apart, and the
+// last one is made now.
+func fill(z *fixture.Env, l *holdfast.RateLimiter, rate int, step time.Duration) {
+	mustAcquire(z, l, 1)
+	z.Exec("EVAL", `for i = 1, ARGV[1] - 1 do
+		redis.call('ZADD', KEYS[1], ARGV[2] - i * ARGV[3], string.format('\4%04d', i) .. '\1\0\0\0') end return 0`,
+		1, logKey, rate, time.Now().UnixMilli(), step.Seconds()*1000)
+	z.Exec("SET", counterKey, 0)
+}
