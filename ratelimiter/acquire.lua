@@ -46,7 +46,8 @@ end
 -- 1. Read the claims. Collected permits return to the counter if their claim has expired,
 -- and this client's own do so until step 6.
 local turns = not perClient and redis.call('GET', KEYS[7])
-local others, ahead, behind = {}, 0, 0 -- the other claims, and their permits on either side
+local others, sizes = {}, {} -- the text and the permits of the other claims
+local ahead, behind = 0, 0 -- their sums on either side of this client
 local place, claimed, wasCollecting = nil, 0, false -- this client's claim
 local nextRequest -- of the claim behind it
 for claim, owner, permits, collected, expiry, request in string.gmatch(turns or '', '(;([^ ;]+) (%d+) (%d+) (%d+) ([1-9]%d*))') do
@@ -57,8 +58,8 @@ for claim, owner, permits, collected, expiry, request in string.gmatch(turns or 
     end
     if owner == me then place, claimed, wasCollecting = #others + 1, permits, collected > 0 end
   else
-    others[#others + 1] = claim
     permits = math.max(permits - collected, 0)
+    others[#others + 1], sizes[#sizes + 1] = claim, permits
     if place then
       behind, nextRequest = behind + permits, nextRequest or tonumber(request)
     else
@@ -111,10 +112,11 @@ if not waits or unused <= 0 or granted > 0 and unused < wanted then
   place, unused, ahead = #others + 1, math.ceil(rate / (#others + 2)), ahead + behind
 end
 if waits then
-  if #others >= maxClaims then
+  if place > maxClaims then
     -- Displace an arbitrary claim in the rear half. Free places would go to the nearest clients.
     place = maxClaims - (ms + string.byte(me)) % (maxClaims / 2)
     table.remove(others, place)
+    for i = place, #sizes do ahead = ahead - sizes[i] end
   end
   if ARGV[7] == '1' and place == 1 and granted == 0 and free - yielded < wanted then collect = math.max(free - yielded, 0) end
   local requests = math.max(math.floor(math.min(unused, demand - granted) / wanted), 1)

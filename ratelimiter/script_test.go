@@ -284,7 +284,11 @@ func TestTheNumberOfClaimsIsBounded(t *testing.T) {
 		for range 140 {
 			r := await("b", "1")
 			r.claimant = newID()
-			f.wantGrant(r, 0)
+			o := f.wantGrant(r, 0)
+			before, _, _ := strings.Cut(f.rdb.Get(t.Context(), turnsKey).Val(), ";"+r.claimant)
+			if want := int64(strings.Count(before, ";")); o.forecast.ahead != want {
+				t.Fatalf("got %d permits claimed ahead, want %d", o.forecast.ahead, want)
+			}
 		}
 		if n := strings.Count(f.rdb.Get(t.Context(), turnsKey).Val(), ";"); n != 128 {
 			t.Errorf("got %d claims, want 128", n)

@@ -41,4 +41,4 @@ mutate "limiter: a wrong counter is never recounted" TestAWrongCounterIsRepaired
 mutate "limiter: a call without a wait queues behind waiters" TestACallWithoutAWaitDoesNotQueue ratelimiter/queue.go \
 	"case !c.waits && q.head.waits &&" "case false &&"
 long=true mutate "limiter: a full queue of claims admits no client" TestNoClientStarvesIfThereAreMoreThanClaims ratelimiter/acquire.lua \
-	"  if #others >= maxClaims then" "  if #others >= maxClaims then return {0, rate, interval, rate, 0, 0} elseif false then"
+	"  if place > maxClaims then" "  if place > maxClaims then return {0, rate, interval, rate, 0, 0} elseif false then"

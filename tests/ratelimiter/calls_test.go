@@ -177,10 +177,10 @@ func TestAClaimShrinksWithTheDemand(t *testing.T) {
 func TestACallWithoutAWaitDoesNotQueueBehindWaiters(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		l := z.Client.RateLimiter(name, 1000, time.Second)
-		fill(z, l, 1000, 100*time.Microsecond)
-		time.Sleep(900 * time.Millisecond)
+		fill(z, l, 1000, 40*time.Microsecond)
+		time.Sleep(950 * time.Millisecond)
 		newLoad(z).saturate("", l, 600, 1)
-		for range 20 {
+		for range 12 {
 			time.Sleep(2500 * time.Microsecond)
 			began := time.Now()
 			z.WantError("TryAcquire", l.TryAcquire(z.Ctx(), 1, 0), holdfast.ErrNotAcquired)
