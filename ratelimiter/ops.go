@@ -62,12 +62,13 @@ func newOps(key, client string, q quota, idle time.Duration) ops {
 	}
 }
 
-// A request is what one attempt asks for. The fields are arguments of acquire.lua.
+// A request is what one attempt asks for; see acquire.lua.
 type request struct {
 	grantID, claimant string
 	totals            string
 	total, demand     int64
 	collect           bool
+	check             bool // nothing is expected to be granted, so other operations go first
 }
 
 func (o ops) acquire(r request) script.Op {
@@ -75,7 +76,11 @@ func (o ops) acquire(r request) script.Op {
 	if r.collect {
 		collect = 1
 	}
-	return script.Op{Script: acquire, Keys: o.keys, Cost: opCost, Args: []any{
+	priority := script.Foreground
+	if r.check {
+		priority = script.IdleUpkeep
+	}
+	return script.Op{Script: acquire, Keys: o.keys, Cost: opCost, Priority: priority, Args: []any{
 		0, r.grantID, r.totals, r.total, r.claimant, r.demand, collect,
 		o.quota.rate, o.quota.interval.Milliseconds(), script.Milliseconds(o.idle),
 	}}

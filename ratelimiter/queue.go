@@ -57,8 +57,8 @@ type queue struct {
 
 	stored   quota     // from the latest reply
 	forecast *forecast // the latest one, or nil
-	// resting means that forecast describes the present: no attempt has started since, and
-	// this client has not changed the limiter.
+	// resting means that forecast describes the present: no attempt other than a check has
+	// started since, and this client has not changed the limiter.
 	resting bool
 	changed bool  // this client has changed the limiter since the latest attempt started
 	lastErr error // the error of the latest attempt

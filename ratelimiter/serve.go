@@ -2,6 +2,7 @@ package ratelimiter
 
 import (
 	"context"
+	"errors"
 	"strconv"
 	"time"
 
@@ -21,8 +22,8 @@ const (
 	leaveTimeout = 250 * time.Millisecond
 )
 
-// A server is the state of the goroutine that serves a queue.
-type server struct {
+// A dispatcher is the state of the goroutine that serves a queue.
+type dispatcher struct {
 	*queue
 	retry    backend.RetryState
 	claimant string
@@ -39,7 +40,7 @@ type server struct {
 // queue and returns when no caller and no claim is left.
 func (q *queue) serve(name string) {
 	defer q.Calls.Done()
-	s := server{
+	d := dispatcher{
 		queue: q, retry: backend.RetryState{Backend: q.Backend, Lock: name},
 		claimant: newID(), grantID: newID(), appetite: q.ops.quota.rate,
 	}
@@ -49,37 +50,36 @@ func (q *queue) serve(name string) {
 		if q.Running.Err() != nil {
 			q.finishIf(func(*caller) bool { return true }, locking.ErrClosed)
 		}
-		switch pause := s.untilNextAttempt(); {
-		case q.head == nil && s.claimed == 0:
+		switch pause := d.untilNextAttempt(); {
+		case q.head == nil && d.claimed == 0:
 			delete(q.client.queues, q.ops.keys[0])
 			mu.Unlock()
 			return
 		case q.head == nil:
 			mu.Unlock()
-			s.dropClaim()
+			d.dropClaim()
 		case pause > 0:
 			mu.Unlock()
-			s.sleep(pause)
+			d.sleep(pause)
 		default:
-			head, r := q.head, s.nextRequest()
+			head, r := q.head, d.nextRequest()
 			mu.Unlock()
-			s.attempt(head, r)
+			d.attempt(head, r)
 		}
 	}
 }
 
 // untilNextAttempt returns how long the queue can rest. The mutex must be held.
-func (s *server) untilNextAttempt() time.Duration {
-	claimIsWrong := s.claimed == 0 && s.committed > 0 || s.demand <= s.claimed/2
-	if !s.resting || claimIsWrong {
+func (d *dispatcher) untilNextAttempt() time.Duration {
+	if !d.resting || d.claimIsWrong() {
 		return 0
 	}
-	f := s.forecast
-	wait := f.wait(s.head.n)
+	f := d.forecast
+	wait := f.wait(d.head.n)
 	if wait == 0 {
 		return 0
 	}
-	if s.head.collects && f.ahead == 0 {
+	if d.head.collects && f.ahead == 0 {
 		wait = min(wait, f.untilNextExpiry())
 	}
 	// Nothing announces a new rate or a lapsed claim, and this queue's claim needs renewing.
@@ -93,23 +93,33 @@ func (s *server) untilNextAttempt() time.Duration {
 	return time.Until(f.sent.Add(wait))
 }
 
-func (s *server) sleep(d time.Duration) {
-	timer := time.NewTimer(d)
+func (d *dispatcher) claimIsWrong() bool {
+	return d.claimed == 0 && d.committed > 0 || d.demand <= d.claimed/2
+}
+
+// isCheck reports whether the next attempt is only a periodic check, which may be seconds
+// late. The mutex must be held.
+func (d *dispatcher) isCheck() bool {
+	return d.resting && !d.claimIsWrong() && !d.head.collects && time.Until(d.turnOf(d.head.n)) > backend.ReplyTimeout
+}
+
+func (d *dispatcher) sleep(pause time.Duration) {
+	timer := time.NewTimer(pause)
 	defer timer.Stop()
 	select {
 	case <-timer.C:
-	case <-s.wakeUp:
-	case <-s.Closed:
+	case <-d.wakeUp:
+	case <-d.Closed:
 	}
 }
 
 // nextRequest starts an attempt for the callers at the front. The mutex must be held.
-func (s *server) nextRequest() request {
-	s.resting, s.changed = false, false
-	r := request{grantID: s.grantID, claimant: s.claimant, collect: s.head.collects}
+func (d *dispatcher) nextRequest() request {
+	r := request{grantID: d.grantID, claimant: d.claimant, collect: d.head.collects, check: d.isCheck()}
+	d.resting, d.changed = r.check, false // no caller has to wait for a check
 	var totals []byte
 	listed := int64(0)
-	for c, i := s.head, 0; c != nil && (i < frontCallers || r.total < s.appetite) && r.total+c.n <= maxPermits; c, i = c.next, i+1 {
+	for c, i := d.head, 0; c != nil && (i < frontCallers || r.total < d.appetite) && r.total+c.n <= maxPermits; c, i = c.next, i+1 {
 		// Beyond the front, the totals grow by an eighth each, which bounds the script's work.
 		if r.total > listed && (i <= frontCallers || r.total-listed > listed/8) {
 			totals, listed = append(strconv.AppendInt(totals, r.total, 10), ' '), r.total
@@ -118,61 +128,73 @@ func (s *server) nextRequest() request {
 		r.total += c.n
 	}
 	r.totals = string(strconv.AppendInt(totals, r.total, 10))
-	if s.committed > 0 {
-		r.demand = s.demand
+	if d.committed > 0 {
+		r.demand = d.demand
 	}
 	return r
 }
 
 // attempt sends r with the options and the span of head, and delivers the result.
-func (s *server) attempt(head *caller, r request) {
-	s.retry.LastAttempt = time.Now()
-	op := s.Confirmer.Grant(head.limiter.ops.acquire(r))
-	result := s.Exec(context.Background(), head.hookCtx, s.Closed, op)
+func (d *dispatcher) attempt(head *caller, r request) {
+	d.retry.LastAttempt = time.Now()
+	op := d.Confirmer.Grant(head.limiter.ops.acquire(r))
+	result := d.Exec(context.Background(), head.hookCtx, d.Closed, op)
 	o, err := decodeOutcome(result.Replies[0], result.Sent)
 	if err != nil {
-		if len(result.Unanswered) > 0 {
-			s.claimed = max(s.claimed, r.demand)
+		if r.check && len(result.Unanswered) == 0 && errors.Is(err, backend.ErrNoReply) {
+			d.skipCheck()
+			return
 		}
-		s.handleError(s.ExplainNoReply(s.ExplainClientMismatch(err)))
+		if len(result.Unanswered) > 0 {
+			d.claimed = max(d.claimed, r.demand)
+		}
+		d.handleError(d.ExplainNoReply(d.ExplainClientMismatch(err)))
 		return
 	}
-	s.retry.RecordBusy()
-	s.claimed, s.appetite = min(max(r.demand-o.granted, 0), o.quota.rate), o.quota.rate
+	d.retry.RecordBusy()
+	d.claimed, d.appetite = min(max(r.demand-o.granted, 0), o.quota.rate), o.quota.rate
 	if o.granted < r.total {
-		s.appetite = 4 * o.granted
+		d.appetite = 4 * o.granted
 	}
 	if o.granted > 0 {
-		s.grantID = newID()
+		d.grantID = newID()
 	}
 
-	s.client.mu.Lock()
-	defer s.client.mu.Unlock()
-	s.stored, s.lastErr = o.quota, nil
+	d.client.mu.Lock()
+	defer d.client.mu.Unlock()
+	d.stored, d.lastErr, d.resting = o.quota, nil, false
 	// The permits of a caller that has given up go to the next one, but never to one that
 	// arrived after the request was sent: Redis would count them from before its call.
-	for c := s.head; c != nil && c.inFlight && c.n <= o.granted; c = s.head {
+	for c := d.head; c != nil && c.inFlight && c.n <= o.granted; c = d.head {
 		o.granted -= c.n
-		s.finish(c, nil)
+		d.finish(c, nil)
 	}
-	s.endAttempt()
-	if o.forecast != nil && s.head != nil && !s.changed {
-		s.forecast, s.resting = o.forecast, true
-		s.reviewAll()
-		s.watchHead()
+	d.endAttempt()
+	if o.forecast != nil && d.head != nil && !d.changed {
+		d.forecast, d.resting = o.forecast, true
+		d.reviewAll()
+		d.watchHead()
 	}
 }
 
-func (s *server) endAttempt() {
-	for c := s.head; c != nil && c.inFlight; c = c.next {
+// skipCheck handles a check that was never sent, because thousands were queued before it.
+// That is no reason to report an outage, or to retry with a higher priority.
+func (d *dispatcher) skipCheck() {
+	d.client.mu.Lock()
+	defer d.client.mu.Unlock()
+	d.endAttempt()
+}
+
+func (d *dispatcher) endAttempt() {
+	for c := d.head; c != nil && c.inFlight; c = c.next {
 		c.inFlight = false
 	}
 }
 
 // watchHead makes a large request collect its permits once its turn has slipped, as it does
 // if Java takes each permit that returns. The mutex must be held.
-func (s *server) watchHead() {
-	c, f := s.head, s.forecast
+func (d *dispatcher) watchHead() {
+	c, f := d.head, d.forecast
 	if c == nil || c.n == 1 {
 		return
 	}
@@ -181,50 +203,51 @@ func (s *server) watchHead() {
 		c.expected = turn
 	}
 	if !c.collects && turn.Sub(c.expected) > minPause {
-		c.collects, s.resting = true, false // begin with the permits that are free now
+		c.collects, d.resting = true, false // begin with the permits that are free now
 	}
 }
 
 // handleError fails the callers that a retry cannot help, and pauses before that retry.
-func (s *server) handleError(err error) {
-	if s.Running.Err() != nil {
+func (d *dispatcher) handleError(err error) {
+	if d.Running.Err() != nil {
 		return
 	}
-	mu := &s.client.mu
+	mu := &d.client.mu
 	mu.Lock()
+	d.resting = false
 	if script.ClassOf(err) == script.Refused {
-		s.finishIf(func(c *caller) bool { return c.inFlight }, err)
+		d.finishIf(func(c *caller) bool { return c.inFlight }, err)
 		mu.Unlock()
 		return
 	}
-	s.endAttempt()
-	s.retry.RecordError(err, false)
-	s.lastErr = s.retry.LastError(err)
-	s.finishIf(func(c *caller) bool { return !c.waits }, backend.PublicError(err))
-	if s.head == nil {
-		s.retry, s.lastErr = backend.RetryState{Backend: s.Backend, Lock: s.retry.Lock}, nil
+	d.endAttempt()
+	d.retry.RecordError(err, false)
+	d.lastErr = d.retry.LastError(err)
+	d.finishIf(func(c *caller) bool { return !c.waits }, backend.PublicError(err))
+	if d.head == nil {
+		d.retry, d.lastErr = backend.RetryState{Backend: d.Backend, Lock: d.retry.Lock}, nil
 		mu.Unlock()
 		return
 	}
-	backoff, stop := context.WithCancel(s.Running)
+	backoff, stop := context.WithCancel(d.Running)
 	defer stop()
-	s.stopBackoff = stop
+	d.stopBackoff = stop
 	mu.Unlock()
 
-	retries := s.retry.WaitToRetry(backoff, err)
+	retries := d.retry.WaitToRetry(backoff, err)
 
 	mu.Lock()
 	defer mu.Unlock()
-	s.stopBackoff = nil
+	d.stopBackoff = nil
 	if !retries && backoff.Err() == nil { // the retry policy has stopped
-		s.finishIf(func(*caller) bool { return true }, backend.PublicError(s.lastErr))
+		d.finishIf(func(*caller) bool { return true }, backend.PublicError(d.lastErr))
 	}
 }
 
 // dropClaim gives up the queue's turn and the permits that it has collected.
-func (s *server) dropClaim() {
-	s.claimed = 0
+func (d *dispatcher) dropClaim() {
+	d.claimed = 0
 	ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 	defer cancel()
-	s.Exec(ctx, s.Sender.BackgroundContext, nil, s.ops.acquire(request{claimant: s.claimant}))
+	d.Exec(ctx, d.Sender.BackgroundContext, nil, d.ops.acquire(request{claimant: d.claimant}))
 }

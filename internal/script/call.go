@@ -45,7 +45,7 @@ func (op Op) Within(outer *Script, prefix ...any) Op {
 }
 
 // A Priority selects the worker pool of an operation. Upkeep is periodic work on behalf of
-// waiters. It grants nothing, and must not delay other operations.
+// waiters. It rarely grants anything, and must not delay other operations.
 type Priority uint8
 
 const (

@@ -42,3 +42,5 @@ mutate "limiter: a call without a wait queues behind waiters" TestACallWithoutAW
 	"case !c.waits && q.head.waits &&" "case false &&"
 long=true mutate "limiter: a full queue of claims admits no client" TestNoClientStarvesIfThereAreMoreThanClaims ratelimiter/acquire.lua \
 	"  if place > maxClaims then" "  if place > maxClaims then return {0, rate, interval, rate, 0, 0} elseif false then"
+mutate "limiter: periodic checks delay other calls" TestTheChecksOfRestingWaiters ratelimiter/ops.go \
+	"priority = script.IdleUpkeep" "priority = script.Foreground"

@@ -218,6 +218,24 @@ func TestRequestsDoNotGrowWithTheNumberOfWaiters(t *testing.T) {
 	}
 }
 
+func TestTheChecksOfRestingWaitersDelayNoOtherCall(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		c := z.DistantClient(20 * time.Millisecond)
+		load := newLoad(z)
+		for i := range 600 {
+			load.saturate("", c.RateLimiter(fmt.Sprint(name, i), 1, time.Hour), 1, 1)
+		}
+		time.Sleep(4900 * time.Millisecond)
+		for time.Since(load.began) < 5500*time.Millisecond {
+			began := time.Now()
+			z.WantError("TryAcquire behind a waiter", c.RateLimiter(name+"599", 1, time.Hour).TryAcquire(z.Ctx(), 1, 0), holdfast.ErrNotAcquired)
+			_, err := c.RLock(name).IsLocked(z.Ctx())
+			z.WantError("IsLocked", err, nil)
+			wantAbout(z, "duration of both calls", time.Since(began), 20*time.Millisecond)
+		}
+	})
+}
+
 func TestABurstOfCallersNeedsFewRoundTrips(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		const callers, rate = 5000, 4321
