@@ -5,13 +5,13 @@ mutate "limiter: a duplicate is subtracted again" $property ratelimiter/acquire.
 mutate "limiter: a duplicate keeps the time of its grant" $property ratelimiter/acquire.lua \
 	"'ZADD', log, score, member(id, granted)" "'ZADD', log, 'NX', score, member(id, granted)"
 mutate "limiter: a grant's ID is reused" $property ratelimiter/serve.go \
-	"		s.grantID = newID()" ""
+	"		d.grantID = newID()" ""
 mutate "limiter: a later caller receives an earlier grant" TestTheGrantOfACanceledCallIsNotGiven ratelimiter/serve.go \
 	"c != nil && c.inFlight && c.n <= o.granted" "c != nil && c.n <= o.granted"
 mutate "limiter: a duplicate does not look for its grant" TestALostCommandCostsNoPermit ratelimiter/acquire.lua \
 	"if earlier[i] or weight <= usable" "if weight <= usable"
 mutate "limiter: a retry has a new ID" TestARetryFindsTheGrantOfAnAttempt ratelimiter/serve.go \
-	"request{grantID: s.grantID," "request{grantID: newID(),"
+	"request{grantID: d.grantID," "request{grantID: newID(),"
 mutate "limiter: scores are whole milliseconds" TestRoundingDoesNotShortenTheInterval ratelimiter/acquire.lua \
 	"string.format('%.3f', now / 1000)" "math.floor(now / 1000)"
 mutate "limiter: a lower rate clamps the counter" TestSetRateKeepsTheGrants ratelimiter/set_rate.lua \
@@ -27,13 +27,13 @@ mutate "limiter: claims are ignored" TestSaturatingClientsShareTheAllowance rate
 mutate "limiter: no yield to Java" TestJavaGetsItsTurn ratelimiter/acquire.lua \
 	"ms + period, ms + yieldMs" "ms + period, 0"
 mutate "limiter: a large request does not collect" TestALargeRequestGetsItsTurn/java ratelimiter/serve.go \
-	"collect: s.head.collects" "collect: false"
+	"collect: d.head.collects" "collect: false"
 mutate "limiter: a remainder lies idle" TestLargeAndSmallRequestsUseTheAllowance ratelimiter/acquire.lua \
 	"claimed = claimed + rest % nextRequest" "claimed = claimed"
 mutate "limiter: a claim never expires" TestTheClaimAndCollectedPermitsOfADeadClient ratelimiter/acquire.lua \
 	"owner == me or tonumber(expiry) <= ms" "owner == me"
 mutate "limiter: a canceled caller keeps its claim" TestACanceledCallerMakesWayForOthers ratelimiter/serve.go \
-	"case q.head == nil && s.claimed == 0:" "case q.head == nil:"
+	"case q.head == nil && d.claimed == 0:" "case q.head == nil:"
 mutate "limiter: one request for each returning permit" TestPermitsThatReturnInQuickSuccession ratelimiter/serve.go \
 	"wait = max(wait, least)" ""
 mutate "limiter: a wrong counter is never recounted" TestAWrongCounterIsRepairedUnderLoad ratelimiter/prune.lua \
