@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
@@ -16,6 +17,8 @@ type Object struct {
 	Engine    *Engine // nil if the client is nil
 	Name, Key string
 	Err       error // configuration error, returned by every call
+
+	ownerIDs holding.OwnerIDDriver // the format of its receipts' IDs, or nil
 }
 
 // NewObject returns the object with the given name, which is stored in Redis under key,
@@ -53,7 +56,7 @@ func (e *Engine) checkName(name, key string) error {
 // ObjectOf returns the Object of l. It is not a method, because the methods of Lock are
 // public.
 func ObjectOf(l *Lock) Object {
-	return Object{Engine: l.engine, Name: l.resource.Name, Key: l.resource.Key, Err: l.err}
+	return Object{Engine: l.engine, Name: l.resource.Name, Key: l.resource.Key, Err: l.err, ownerIDs: l.resource.OwnerIDs}
 }
 
 // WrapError returns err as the [locking.LockError] of the operation opName, or nil if err
@@ -82,7 +85,11 @@ func (o Object) ExecAtMostOnce(
 	if o.Err != nil {
 		return nil, o.WrapError(opName, o.Err)
 	}
-	receipt := keys.Receipt(o.Key, o.Engine.NewID())
+	id := o.Engine.NewID()
+	if o.ownerIDs != nil {
+		id = o.ownerIDs.OwnerID(id)
+	}
+	receipt := keys.Receipt(o.Key, id)
 	parse := func(reply script.Reply) ([]int64, error) {
 		if o.Engine.WarnIfPublishFailed(o.Name, reply) {
 			return nil, nil
