@@ -319,6 +319,16 @@ func TestSetRateKeepsTheGrants(t *testing.T) {
 	})
 }
 
+func TestAClientsOwnCounterFollowsANewRate(t *testing.T) {
+	onEachBackend(t, func(f *fixture) {
+		f.do("HSET api rate 10 interval 3600000 type 1")
+		f.wantGrant(ask("a", "2"), 2)
+		other := newOps(key, "other", f.ops.quota, 0)
+		scripts.Run(f.sender, other.setRate(quota{3, time.Hour}, keys.Receipt(key, "1")))
+		f.wantGrant(ask("b", "1 2"), 1)
+	})
+}
+
 func TestALateDuplicateOfADeletionKeepsLaterGrants(t *testing.T) {
 	onEachBackend(t, func(f *fixture) {
 		deletion := f.ops.withReceipt(remove, keys.Receipt(key, "1"))

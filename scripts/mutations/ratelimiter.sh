@@ -1,6 +1,6 @@
 # The limit.
 property=TestNoIntervalExceedsTheRateWhileCommands
-mutate "limiter: a duplicate is subtracted again" $property ratelimiter/acquire.lua \
+mutate "limiter: a duplicate is subtracted again" TestADuplicateRepeatsTheGrant ratelimiter/acquire.lua \
 	"member(id, granted)) == 1 then" "member(id, granted)) >= 0 then"
 mutate "limiter: a duplicate keeps the time of its grant" $property ratelimiter/acquire.lua \
 	"'ZADD', log, score, member(id, granted)" "'ZADD', log, 'NX', score, member(id, granted)"
@@ -16,7 +16,7 @@ mutate "limiter: scores are whole milliseconds" TestRoundingDoesNotShortenTheInt
 	"string.format('%.3f', now / 1000)" "math.floor(now / 1000)"
 mutate "limiter: a lower rate clamps the counter" TestSetRateKeepsTheGrants ratelimiter/set_rate.lua \
 	"free + ARGV[1] - old," "math.max(free + ARGV[1] - old, 0),"
-mutate "limiter: a client's own counter keeps the old rate" TestSetRateTakesEffectUnderLoad ratelimiter/prune.lua \
+mutate "limiter: a client's own counter keeps the old rate" TestAClientsOwnCounterFollowsANewRate ratelimiter/prune.lua \
 	"if stored and perClient then" "if false then"
 mutate "limiter: grants expire with a short keep-alive" TestGrantsOutliveAKeepAlive ratelimiter/set_rate.lua \
 	"for i = 1, 6 do" "for i = 1, 1 do"
