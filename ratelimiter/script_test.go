@@ -322,9 +322,9 @@ func TestSetRateKeepsTheGrants(t *testing.T) {
 func TestAClientsOwnCounterFollowsANewRate(t *testing.T) {
 	onEachBackend(t, func(f *fixture) {
 		f.do("HSET api rate 10 interval 3600000 type 1")
-		f.wantGrant(ask("a", "2"), 2)
+		f.wantGrant(ask("a", "8"), 8) // the counter stays below the new rate, and so looks valid
 		other := newOps(key, "other", f.ops.quota, 0)
-		scripts.Run(f.sender, other.setRate(quota{3, time.Hour}, keys.Receipt(key, "1")))
+		scripts.Run(f.sender, other.setRate(quota{9, time.Hour}, keys.Receipt(key, "1")))
 		f.wantGrant(ask("b", "1 2"), 1)
 	})
 }
