@@ -43,7 +43,6 @@ type analysis struct {
 	byID       map[string]*holdRecord   // by hold
 	ops        map[string][]event       // operations by lock
 	byOwner    map[string][]event       // operations by owner
-	grants     map[string]event         // the operations that inferGrant has added, by owner
 	countDowns map[string][]int64       // times, by latch
 	faults     []event                  // the events of kindFault
 	stop       int64                    // when the workers were stopped
@@ -71,8 +70,7 @@ type holdRecord struct {
 func analyze(r round, events []event) *analysis {
 	a := &analysis{
 		round: r, events: events, byID: map[string]*holdRecord{}, ops: map[string][]event{},
-		byOwner: map[string][]event{}, grants: map[string]event{}, deaths: map[string][]int64{},
-		stats: newStats(r),
+		byOwner: map[string][]event{}, deaths: map[string][]int64{}, stats: newStats(r),
 	}
 	a.indexEvents()
 	a.findOverlaps()
@@ -104,7 +102,6 @@ func analyze(r round, events []event) *analysis {
 		a.findOvertakenWaiters()
 	}
 	a.measureHandOffs()
-	a.countDirectHandoffs()
 	a.countQueuedVictims()
 	a.stats.Violations = len(a.violations)
 	return a
@@ -118,11 +115,10 @@ func (a *analysis) violate(check, lock string, at int64, format string, args ...
 func (a *analysis) indexEvents() {
 	slices.SortStableFunc(a.events, func(x, y event) int { return cmp.Compare(x.Time, y.Time) })
 	var freezes []span
-	sent, attempts := map[string]event{}, namingAttempts(a.events)
+	sent := map[string]event{}
 	for _, e := range a.events {
 		switch e.Kind {
 		case kindAcquired:
-			a.inferGrant(e, attempts[e.Owner])
 			h := &holdRecord{event: e}
 			a.byID[e.Hold] = h
 			a.holds = append(a.holds, h)
@@ -135,7 +131,6 @@ func (a *analysis) indexEvents() {
 			sent[sentKey(e)] = e
 		case kindOp:
 			delete(sent, sentKey(e))
-			a.inferGrant(e, attempts[e.Owner])
 			a.addOperation(e)
 		case kindFault:
 			a.faults = append(a.faults, e)

@@ -92,8 +92,7 @@ func mayRemain(key string) bool {
 	})
 }
 
-// isAdvisoryQueue reports whether a key is one of the two of an advisory queue, or the
-// one that pauses its grants.
+// isAdvisoryQueue reports whether a key is one of the two of an advisory queue.
 func isAdvisoryQueue(key string) bool { return strings.Contains(key, ":holdfast_queue") }
 
 // ballast is a key that is reserved for faults.

@@ -42,15 +42,11 @@ func (a *analysis) findNonLinearizable() {
 		if kind, _, _ := strings.Cut(lock, ":"); slices.Contains(unmodeledLocks, kind) {
 			continue
 		}
-		granted := merged(a.grantedSpans(lock))
-		ops := slices.DeleteFunc(slices.Clone(a.ops[lock]), func(e event) bool {
-			// A grant explains a rejection, even if its owner never finds out about it.
-			return !isModeled(e) || len(e.Reply) > 0 && e.Reply[0] == 0 && overlaps(span{e.Call, e.Time}, granted)
-		})
+		ops := slices.DeleteFunc(slices.Clone(a.ops[lock]), func(e event) bool { return !isModeled(e) })
 		if len(ops) == 0 {
 			continue
 		}
-		ops = a.withNarrowGrants(withoutNoOpReleases(ops))
+		ops = withoutNoOpReleases(ops)
 		slices.SortFunc(ops, func(x, y event) int { return cmp.Compare(x.Call, y.Call) })
 		for from := 0; from < len(ops); from += segmentSize {
 			a.checkSegment(lock, ops, from, min(from+segmentSize, len(ops)))

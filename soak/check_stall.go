@@ -24,16 +24,13 @@ func (a *analysis) findStalls() {
 	waits, freezes := a.waits(), a.machineFreezes()
 	for _, s := range slices.SortedFunc(maps.Keys(waits), func(x, y lockSide) int { return cmp.Compare(x.lock, y.lock) }) {
 		lock, taken := s.lock, merged(a.busySpans(s, waits))
-		absent, granted := a.absences(lock, faultsByWorker), a.grantedSpans(lock)
+		absent := a.absences(lock, faultsByWorker)
 		for worker, calls := range waits[s] {
 			excuses := merged(slices.Concat(global, byLock[lock], faultsByWorker[worker]))
 			for _, call := range calls {
 				for _, free := range minus(call, taken) {
 					a.stats.addStall(time.Duration(free.to - free.from))
-					if free.to-free.from <= maxStall {
-						continue
-					}
-					for _, bad := range unexplained(free, excuses, absent, granted, freezes) {
+					for _, bad := range unexplained(free, excuses, absent, freezes) {
 						if bad.to-bad.from > maxStall {
 							a.violate(checkStall, lock, bad.from, "free for %v with %s waiting, %v of it unexplained",
 								time.Duration(free.to-free.from), worker, time.Duration(bad.to-bad.from))
@@ -47,9 +44,9 @@ func (a *analysis) findStalls() {
 
 // unexplained returns the parts of a stall that are not explained by faults, absent
 // waiters or machine freezes.
-func unexplained(free span, excuses, absent, granted, freezes []span) (left []span) {
+func unexplained(free span, excuses, absent, freezes []span) (left []span) {
 	for _, stall := range minus(free, excuses) {
-		for _, rest := range minus(stall, absenceDelays(stall, absent, granted, freezes)) {
+		for _, rest := range minus(stall, absenceDelays(stall, absent, freezes)) {
 			left = append(left, minus(rest, freezes)...)
 		}
 	}
@@ -95,7 +92,7 @@ func (a *analysis) explanations() (global []span, byLock, faultsByWorker map[str
 	// A resumed process first reads its buffered messages, so the timeout of a
 	// subscription starts only then.
 	for _, stop := range a.faults {
-		if stop.What != workerStopped && stop.What != waitersStopped {
+		if stop.What != workerStopped {
 			continue
 		}
 		for _, f := range a.faults {

@@ -65,7 +65,7 @@ func (a *analysis) presences(lock string) (all []presence) {
 	for _, ops := range entries {
 		waiter := waiterType(ops[0]) // only an acquire creates an entry
 		for i, op := range ops {
-			if op.leaves() || op.Position == 0 && !op.Unknown {
+			if op.Verb == verbLeave || op.Position == 0 && !op.Unknown {
 				continue
 			}
 			executed := a.executedBy(op)
@@ -77,9 +77,6 @@ func (a *analysis) presences(lock string) (all []presence) {
 					break
 				}
 				s.abandoned = s.abandoned || !next.confirmedByQueue()
-			}
-			if grant, ok := a.grants[ops[0].Owner]; ok && op.Call < grant.Time && !op.Unknown {
-				s.to = min(s.to, grant.Time) // the grant has removed the entry
 			}
 			all = append(all, s)
 		}
@@ -152,20 +149,13 @@ func (a *analysis) absences(lock string, faultsByWorker map[string][]span) (abse
 }
 
 // absenceDelays returns the parts of a stall that absent waiters explain. Their delays
-// run concurrently, and are extended by the time for which the machine froze. granted has
-// the lock's grantedSpans.
-func absenceDelays(stall span, absent, granted, freezes []span) (explained []span) {
-	granted = slices.DeleteFunc(slices.Clone(granted), func(g span) bool { return !overlaps(g, []span{stall}) })
+// run concurrently, and are extended by the time for which the machine froze.
+func absenceDelays(stall span, absent, freezes []span) (explained []span) {
 	for _, s := range absent {
-		left := absentDelay
-		for _, g := range granted {
-			if overlaps(g, []span{s}) { // a grant may outlast the entry
-				left, s.to = grantDelay, max(s.to, g.to)
-			}
-		}
 		if s.to <= stall.from || stall.to <= s.from {
 			continue
 		}
+		left := absentDelay
 		for _, quiet := range minus(span{max(s.from, stall.from), s.to}, freezes) {
 			d := min(left, quiet.to-quiet.from)
 			explained = append(explained, span{quiet.from, quiet.from + d})

@@ -48,11 +48,6 @@ func (a *analysis) findEarlyLosses() {
 		if a.Failover {
 			latest, _ = a.latestWindowEnd(h.Owner, h.lost)
 		}
-		if g, ok := a.grants[h.Owner]; ok && until == g.Call+grantLease-trustMargin(grantLease) {
-			// A grant's window starts before the first attempt waits to be sent.
-			first := slices.IndexFunc(a.holds, func(other *holdRecord) bool { return other.Owner == h.Owner })
-			until -= g.Call - a.holds[first].Call
-		}
 		switch {
 		case strings.HasPrefix(h.Lock, "held:") && a.frozenIn(span{h.lost - int64(a.Watchdog), h.lost}) > a.Watchdog/10:
 			a.stats.Starved++ // a freeze used up the time for the renewal

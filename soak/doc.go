@@ -26,7 +26,7 @@
 //	controller   runs servers and proxies, injects faults, checks and reports
 //	worker       a child process with one client, which records what its goroutines see
 //	link         a worker's connections to one server, through a dedicated proxy
-//	round        new servers, links and up to ten workers, with one history
+//	round        new servers, links and up to six workers, with one history
 //	history      JSON lines from all processes, timed by one monotonic clock
 //
 // A round uses a single server, a Sentinel deployment, a six-node cluster or five servers
@@ -94,12 +94,6 @@
 // each type that uses the advisory queue, and up to three are killed or stopped together.
 // Two of the locks are mostly held until their waiters rest, and each worker has several
 // callers for a semaphore, which request different numbers of permits.
-//
-// In the rounds "handoff" and "handoff-waiters", ten workers contend for plain locks
-// and write locks with short holds, among a few readers, polling waiters and callers that
-// give up. Workers are killed or stopped as in the round "queue". The first round adds
-// the faults of commands and connections, which also explain many stalls. Even with
-// -only, each is invalid unless holds of both lock types came by direct handoff.
 //
 // # Faults
 //
@@ -176,11 +170,6 @@
 // A worker also enters a register after Lock and leaves it before Unlock. The register is
 // on a separate server without faults, and detects overlaps without a clock.
 //
-// A direct handoff is inferred when an owner has the lock without a successful attempt.
-// The checks treat it as an acquire with a lease of 1.4 s that was sent with the owner's
-// first attempt in the queue. An owner may get a further grant after its release only if
-// one of its attempts was still in flight.
-//
 // # Checks
 //
 // Each violation is reported under one of these names:
@@ -216,8 +205,7 @@
 // then for one in which they were. Among readers, it omits those acquires and the
 // rejections that they explain. It skips fair locks, which order covers, and fenced
 // locks, transfers and minimum hold times, which token, overlap and minhold cover. It
-// also omits acquires that yielded to another waiter in the advisory queue, and those
-// that a grant may have rejected before any reply showed its owner.
+// also omits acquires that yielded to another waiter in the advisory queue.
 //
 // For the stall check, a semaphore is free when no permit is held, and a latch when its
 // last task is counted. A reader may wait for both active and waiting writers. In the
@@ -236,9 +224,8 @@
 // A dead, stopped or partitioned waiter explains 1.25 s of a stall, but only if the
 // recorded operations show that it may have been in that lock's advisory queue. So does
 // one whose removal from the queue failed. A resting entry counts for its 21 s lease, or
-// until another waiter's reply shows a roll call or a queue without it. If such a waiter
-// may have got a grant, the limit is 2 s. Outside the queue and handoff rounds, a stopped
-// worker counts as a machine freeze.
+// until another waiter's reply shows a roll call or a queue without it. Outside the round
+// "queue", a stopped worker counts as a machine freeze.
 //
 // # Mutations
 //

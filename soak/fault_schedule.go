@@ -100,9 +100,6 @@ func (r *runner) schedules() map[string][]fault {
 	if r.Load["queue"] > 0 {
 		schedules = map[string][]fault{"waiters": waiterFaults}
 	}
-	if r.Load["handoff"] > 0 {
-		schedules = map[string][]fault{"waiters": waiterFaults, "link": linkFaults}
-	}
 	if r.Killable == 0 {
 		schedules["worker"] = nil
 	}

@@ -35,7 +35,7 @@ const (
 	waitersKilled  = "waiters killed"
 )
 
-// waiterFaults hit up to three workers at the same time.
+// waiterFaults hit up to three workers of the workload "queue" at the same time.
 var waiterFaults = []fault{
 	{waitersStopped, graceShort, func(f *injector) (scope, error) {
 		d := f.between(500*time.Millisecond, 3500*time.Millisecond)

@@ -66,8 +66,7 @@ type event struct {
 	Unknown   bool    `json:"u,omitempty"`     // it may have been executed, or may still be
 	Untrusted string  `json:"doubt,omitempty"` // why the client must not trust a successful reply
 
-	Entry    string `json:"entry,omitempty"`  // the waiter's entry in the advisory queue
-	MayGrant bool   `json:"grants,omitempty"` // a release that tries a direct handoff
+	Entry string `json:"entry,omitempty"` // the waiter's entry in the advisory queue
 	queueStatus
 
 	What  string `json:"what,omitempty"`  // the name of a fault, leak or measurement
@@ -90,10 +89,6 @@ type queueStatus struct {
 func (e event) mayHaveAcquired() bool {
 	return strings.HasSuffix(e.Verb, ".acquire") && (len(e.Reply) == 0 || e.Reply[0] == 1)
 }
-
-// leaves reports whether an operation on an entry removes it. If the entry names an
-// owner, the operation is recorded as that owner's release.
-func (e event) leaves() bool { return e.Verb == verbLeave || strings.HasSuffix(e.Verb, ".release") }
 
 // A recorder appends lines to a history. Each line is one write, so that several
 // processes may share the file and none loses a finished line when it is killed.

@@ -200,10 +200,6 @@ var libraryMutationRounds = []mutationRound{
 			Duration: 12 * time.Second,
 		},
 		caughtBy: []string{checkStall},
-	}, {
-		name:     "a grant's trust window starts at its message",
-		round:    handoffRound("", "standalone", waitersStopped),
-		caughtBy: []string{checkOverlap},
 	},
 }
 

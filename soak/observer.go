@@ -88,7 +88,7 @@ func (o *observer) afterReply(ops []event, cmd redis.Cmder, err error, v confirm
 			op.Unknown, op.Err = true, fmt.Sprintf("only %d replies", len(replies))
 		case op.part > 0:
 			op.Reply, op.Err = decodeReplyPart(replies[i], op.part)
-		case op.Entry != "" && !op.leaves():
+		case op.Entry != "" && op.Verb != verbLeave:
 			op.Reply, op.queueStatus, op.Err = decodeQueuedReply(replies[i])
 		default:
 			op.Reply, op.Err = decodeReply(replies[i])

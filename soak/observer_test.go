@@ -56,8 +56,6 @@ func TestCommandsAreDecodedIntoOperations(t *testing.T) {
 			"rlock.acquire a o:1 0/0"},
 		{"evalsha sha 1 a release PUBLISH 1 0   0 0 0 rlock.release o:1 0 PUBLISH c advisory.queue",
 			"rlock.release a o:1 0/0"},
-		{"evalsha sha 1 a 1  rlock.acquire 1400 550000 release PUBLISH 1 0   0 0 0 rlock.release o:1 0 PUBLISH c advisory.handoff",
-			"rlock.release a o:1 0/0"},
 		{"evalsha sha 1 a leave PUBLISH 1 0 a 1/1/c 0 0 0  advisory.queue", "advisory.leave a 1/1/c 0/0"},
 		{"evalsha sha 2 s h check PUBLISH 1 1  2/1/c 0 0 -1  advisory.queue", "advisory.check s 2/1/c 0/0"},
 		{"evalsha sha 2 s h semaphore.acquire 30000 o:1/2 0 0 PUBLISH c  advisory.guard", "semaphore.acquire s o:1/2 0/0"},

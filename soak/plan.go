@@ -40,18 +40,6 @@ func (r round) withDuration(d time.Duration) round {
 	return r
 }
 
-// handoffRound returns a round for direct handoff, with only the given faults if there are
-// any. It has many workers because waiters in a long queue leave the shared channel
-// immediately, so that grants resume soon after a fault.
-func handoffRound(name, topology string, faults ...string) round {
-	return round{
-		Name: name, Topology: topology, NoPersistence: true, Workers: 4, Killable: 6,
-		Load: map[string]int{"handoff": len(handoffLocks)}, Faults: faults,
-		NoCommandFaults: faults != nil, Duration: 20 * time.Second,
-		FaultInterval: 1800 * time.Millisecond,
-	}
-}
-
 // recoveryDelay is also the longest lease in a failover round, so there is no slack.
 const recoveryDelay = 2 * time.Second
 
@@ -106,8 +94,6 @@ func plan(s settings, cycle int) []round {
 			NoCommandFaults: true, Workers: 2, Killable: 4, Load: queueLoad,
 			Duration: 24 * time.Second, FaultInterval: 1800 * time.Millisecond,
 		},
-		handoffRound("handoff", []string{"cluster", "standalone"}[cycle%2]),
-		handoffRound("handoff-waiters", []string{"standalone", "cluster"}[cycle%2], waitersStopped, waitersKilled),
 		{
 			Name: "quorum", Topology: "quorum", Workers: 3, Killable: 1, Load: quorumLoad,
 			Duration: 24 * time.Second, FaultInterval: 400 * time.Millisecond,

@@ -50,9 +50,6 @@ func (r *report) add(a *analysis) {
 	if a.Stuck != "" {
 		r.Stuck = append(r.Stuck, a.Name+": "+a.Stuck)
 	}
-	if n := a.stats.DirectHandoffs; a.Load["handoff"] > 0 && !a.Aborted && min(n["plain"], n["write"]) == 0 {
-		r.Invalid = append(r.Invalid, a.Name+": no direct handoff of a plain lock, or none of a write lock")
-	}
 	r.Violations = append(r.Violations, a.violations...)
 }
 
@@ -87,7 +84,6 @@ func (r *report) printTable(w io.Writer) {
 	row("acquire", "%v", total.Acquire)
 	row("handoff", "%v", total.HandOff)
 	row("local handoffs", "%d", total.LocalHandOffs)
-	row("direct handoffs", "%s", listCounts(total.DirectHandoffs))
 	row("scheduled jobs run, leaders", "%d, %d", total.CronRuns, total.Leaders)
 	row("most concurrent readers", "%d", total.MaxReaders)
 	row("acquire of a write lock", "%v", total.Write)

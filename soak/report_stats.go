@@ -43,7 +43,6 @@ type stats struct {
 	Acquire            histogram      `json:"acquire"`         // from the call of Lock to its return
 	HandOff            histogram      `json:"hand_off"`        // from Unlock to the return of the next Lock
 	LocalHandOffs      int            `json:"hand_overs"`      // of the hot locks
-	DirectHandoffs     map[string]int `json:"direct_handoffs"` // holds that came by a grant, by type of waiter
 	CronRuns           int            `json:"ticks"`           // scheduled jobs that ran
 	Leaders            int            `json:"leaders"`         // terms of leadership
 	MaxReaders         int            `json:"together"`        // concurrent holds of a read/write lock
@@ -62,8 +61,7 @@ type stats struct {
 }
 
 func emptyStats() stats {
-	return stats{Faults: map[string]int{}, QueuedKilled: map[string]int{}, QueuedStopped: map[string]int{},
-		DirectHandoffs: map[string]int{}}
+	return stats{Faults: map[string]int{}, QueuedKilled: map[string]int{}, QueuedStopped: map[string]int{}}
 }
 
 func newStats(r round) stats {
@@ -158,7 +156,6 @@ func (s *stats) merge(o stats) {
 	s.Acquire.merge(o.Acquire)
 	s.HandOff.merge(o.HandOff)
 	s.LocalHandOffs += o.LocalHandOffs
-	addCounts(s.DirectHandoffs, o.DirectHandoffs)
 	s.CronRuns += o.CronRuns
 	s.Leaders += o.Leaders
 	s.MaxReaders = max(s.MaxReaders, o.MaxReaders)
@@ -199,17 +196,6 @@ func (a *analysis) measureHandOffs() {
 				h.Time > before.unlock && !h.Polls {
 				a.stats.HandOff.add(time.Duration(h.Time - before.unlock))
 			}
-		}
-	}
-}
-
-// countDirectHandoffs counts the grants that became a hold without a further attempt.
-func (a *analysis) countDirectHandoffs() {
-	counted := map[string]bool{} // a local handoff keeps the owner
-	for _, h := range a.holds {
-		if grant, ok := a.grants[h.Owner]; ok && !counted[h.Owner] {
-			counted[h.Owner] = true
-			a.stats.DirectHandoffs[waiterType(grant)]++
 		}
 	}
 }

@@ -38,6 +38,3 @@ func minus(s span, spans []span) (rest []span) {
 	}
 	return rest
 }
-
-// overlaps reports whether a part of s lies within spans, which must be merged.
-func overlaps(s span, spans []span) bool { return !slices.Equal(minus(s, spans), []span{s}) }

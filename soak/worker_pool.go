@@ -61,8 +61,7 @@ func (p *workerPool) start(config workerConfig) (*workerProcess, error) {
 		quiet: make(chan struct{}), swept: make(chan struct{}), closed: make(chan struct{}), exited: make(chan struct{}),
 	}
 	w.cmd.Env = append(os.Environ(), workerVariable+"="+string(text))
-	crowded := config.Failover || config.Load["handoff"] > 0 // the round has many processes
-	if crowded {
+	if config.Failover {
 		w.cmd.Env = append(w.cmd.Env, "GOMAXPROCS=1")
 	}
 	w.cmd.Stderr = os.Stderr
@@ -80,7 +79,7 @@ func (p *workerPool) start(config workerConfig) (*workerProcess, error) {
 	if err := <-started; err != nil {
 		return nil, err
 	}
-	if crowded { // many workers that redial would starve the proxies in this process
+	if config.Failover { // many workers that redial would starve the proxies in this process
 		_ = syscall.Setpriority(syscall.PRIO_PGRP, w.cmd.Process.Pid, 8)
 	}
 	p.mu.Lock()

@@ -41,7 +41,6 @@ var workloads = []workload{
 	{"latches", latchWorkload},
 	{"free", uncontendedWorkload},
 	{"queue", queueWorkload},
-	{"handoff", handoffWorkload},
 	{"extend", extendWorkload},
 	{"redstay", quorumExpiryWorkload},
 	{"permits", restorePermitsWorkload},

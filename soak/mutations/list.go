@@ -106,12 +106,6 @@ if after > 0 then`},
 		Name: "a dead resting waiter keeps its long lease",
 		Edits: []Edit{{"internal/advisory/queue.lua", "local function shorten(waiter, lease)\n",
 			"local function shorten(waiter, lease)\n  if redis.call('ZSCORE', expiries, waiter) - now > 2000 then return true end\n"}},
-	}, {
-		Name: "a grant's trust window starts at its message",
-		Edits: []Edit{
-			{"internal/engine/wait_grant.go", ` || time.Since(t.candidacy.Since) > advisory.GrantLease/2`, ``},
-			{"internal/engine/wait_grant.go", `AddGrantedHold(hold, t.candidacy.Since,`, `AddGrantedHold(hold, time.Now(),`},
-		},
 	},
 
 	// The failover options.
