@@ -28,9 +28,6 @@
 #   sides      519,086   30*   c6003da  two readers and two writers
 #   turns        1,651   24**  6e5c221  the same without delays; no writer may starve
 #   seats      167,913   10    e507965  two permits; two owners want one, a third both
-#   grants      88,739    5**  3bdd7b7  direct handoff between two owners, and a client
-#                                       that ignores grants
-#   chain      723,666   70**  3bdd7b7  the same with three owners and shorter leases
 #   both       102,102   80**  0360a41  three nodes, one acknowledgement and the delay
 #   delay       48,760   58**  0360a41  three nodes, the delay alone
 #   acks           430    6**  0360a41  three nodes, two acknowledgements alone
@@ -63,8 +60,6 @@ between='Go={a,b} Java={j} Lease=1 Place=2 Every=1 Quota=3 Five=3 Silent=FALSE L
 sides='Readers={r,s} Writers={w,x} Lease=2 MaxNet=2 Prompt=FALSE Read=1 Patience=1 Mark=1 Quits={}'
 seats='Ones={a,b} Twos={c} N=2 Lease=2 MaxNet=2 Deletes=1'
 turns='Readers={r,s} Writers={w,x} Lease=1 MaxNet=0 Prompt=TRUE Read=1 Patience=3 Mark=2 Quits={x}'
-grants='Owners={a,b} Other=j Short=2 Lease=4'
-chain='Owners={a,b,c} Other=j Short=1 Lease=2'
 failover='Owners={a,b} NoAcks={} NoDelay={} Lease=2'
 both="$failover Nodes={x,y,z} Acks=1 Delay=2"
 delay="$failover Nodes={x,y,z} Acks=0 Delay=2"
@@ -136,7 +131,6 @@ tlc() {
 plain='Exclusion Owned NoOrphan InFull NoFalseLoss Mortal'
 rw='Exclusion Owned Modes Mortal'
 permits='Exclusion Conserved Mortal'
-handoff='Exclusion Owned ShortGrant'
 fair='InStep PlaceKept NothingLeft DeadCostOneLease then Order'
 # shellcheck disable=SC2086 # words
 {
@@ -150,8 +144,6 @@ fair='InStep PlaceKept NothingLeft DeadCostOneLease then Order'
 	check holds 'sides' ReadWrite "$sides" none $rw
 	check holds 'seats' Permits "$seats" none $permits
 	check holds 'turns' ReadWrite "$turns" none Modes then Served
-	check holds 'grants' Handoff "$grants" none $handoff
-	check holds 'chain' Handoff "$chain" none $handoff
 	check holds 'both' Failover "$both $(faults split overlap restart flush skew)" none Exclusion
 	check holds 'delay' Failover "$delay $(faults overlap restart flush skew bounce)" none Exclusion
 	check holds 'acks' Failover "$acks $(faults split return)" none Exclusion
@@ -250,20 +242,6 @@ fair='InStep PlaceKept NothingLeft DeadCostOneLease then Order'
 	check Served 'bug: no mark' ReadWrite "$turns" 'no mark' then Served
 	# A writer that gives up removes the marker of another waiting writer.
 	check Served 'bug: one mark for all' ReadWrite "$turns" 'one mark for all' then Served
-	# The trust window of a grant starts when its message arrives.
-	bug Exclusion 'window from the message' Handoff "$grants"
-	# It starts at the latest attempt, which may have been sent after the grant.
-	bug Exclusion 'window from the latest attempt' Handoff "$grants"
-	# It is as long as the full lease, although Redis has only the short one.
-	bug Exclusion 'window of the full lease' Handoff "$grants"
-	# A waiter accepts the grant message for an entry that its client has abandoned.
-	bug Exclusion 'message for an earlier entry' Handoff "$grants"
-	# An owner makes another attempt, although its leave may still arrive.
-	bug Exclusion 'owner reused after its leave' Handoff "$grants"
-	# A published grant is undone because Redis counted no receivers.
-	bug Exclusion 'grant undone without receivers' Handoff "$grants"
-	# A grant has the full lease, so a frozen recipient blocks the lock for that long.
-	bug ShortGrant 'grant with the full lease' Handoff "$grants"
 	# The witness writes nothing, so WAIT confirms a renewal that wrote nothing either.
 	bug Exclusion 'witness without a write' Failover "$both $(faults split)"
 	# Only acquires wait for replicas.
@@ -323,12 +301,6 @@ fair='InStep PlaceKept NothingLeft DeadCostOneLease then Order'
 	step NeverGrantedAgain delay overlap
 	step NeverGrantedAgain acks split
 	step NeverSurvives both split
-	# The same for steps of direct handoff.
-	grant() { check "$1" "probe: $1" Handoff "$grants" none then "$1"; }
-	grant NeverHeldByGrant  # a hold that begins with a grant message
-	grant NeverClaimed      # a grant that an attempt claims
-	grant NeverGrantedTwice # a second grant to a former holder, with a renewal in flight
-	grant NeverRaced        # a grant to an owner whose leave was sent
 	# Known limits, which docs/internals/verification.md describes. TLC must confirm each.
 	check Count 'limit: a late copy raises the count' PlainLock "$alone" none Count
 	check PlaceKept 'limit: most of a quota was waited for' FairQueue "${mixed/Limit=TRUE/Limit=FALSE}" none PlaceKept
