@@ -367,7 +367,7 @@ func ExampleWithoutRestore() {
 	// Output: <nil>
 }
 
-// This client's holds always begin with their full lease, so they survive a long pause.
+// A program that passes this option works as it would without it.
 func ExampleWithoutDirectHandoff() {
 	client, stop := start(holdfast.WithoutDirectHandoff())
 	defer stop()

@@ -71,7 +71,7 @@ type mutex interface {
 const subject = "holdfast"
 
 var peers = []peer{
-	holdfastPeer, fairPeer, noHandoffPeer, baselinePeer,
+	holdfastPeer, fairPeer, baselinePeer,
 	redislockPeer, redsyncPeer, rueidislockPeer, redisRatePeer, redissonPeer, wirePeer,
 }
 

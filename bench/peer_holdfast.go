@@ -22,14 +22,6 @@ var holdfastPeer = peer{
 	openLimiter: openHoldfastLimiter,
 }
 
-// noHandoffPeer shows what direct handoff gains in the contend workloads.
-var noHandoffPeer = peer{
-	name: "holdfast-no-handoff", reference: true, requests: holdfastPeer.requests,
-	openTuned: func(addr string, lease time.Duration) (locker, error) {
-		return openHoldfastWith(addr, lease, holdfast.WithoutDirectHandoff())
-	},
-}
-
 type holdfastLocker struct {
 	redis  redis.UniversalClient
 	client *holdfast.Client

@@ -94,7 +94,7 @@ func (c contention) fits(p peer) bool {
 	case c.processes:
 		return anyGoLibrary(p) // one JVM per client would need gigabytes and a long warm-up
 	default:
-		return anyLibrary(p) || p.name == noHandoffPeer.name && c.clients == 16
+		return anyLibrary(p)
 	}
 }
 

@@ -212,7 +212,6 @@ var (
 	ownerText     = regexp.MustCompile(`[0-9a-f]{8}-[0-9a-f-]{27}:[0-9]+|\b[0-9a-f]{32}\b`)
 	latchText     = regexp.MustCompile(`(redisson_unlock_latch:\S*:)[0-9a-f]{32}`)
 	entryText     = regexp.MustCompile(`[0-9a-f]{8}-[0-9a-f-]{27}:turn`)
-	candidateText = regexp.MustCompile(`/0[0-9]{19,}/`) // see advisory.NewCandidate
 	timestampText = regexp.MustCompile(`\b[0-9]{13}\b`)
 	roundText     = regexp.MustCompile(`(SET holdfast_opened:\S+) [0-9]+`)
 	leaseText     = regexp.MustCompile(`(PEXPIRE \S+) ([0-9]+)$`)
@@ -308,7 +307,6 @@ func (tr *trace) normalize(line string) string {
 	text := strings.ReplaceAll(strings.ReplaceAll(strings.Join(words, " "), tr.other, "orders"), tr.name, "orders")
 	text = latchText.ReplaceAllString(text, "${1}<request>")
 	text = entryText.ReplaceAllString(text, "<client>:turn")
-	text = candidateText.ReplaceAllString(text, "/<candidate>/")
 	text = ownerText.ReplaceAllStringFunc(text, func(owner string) string {
 		if !slices.Contains(tr.names, owner) {
 			tr.names = append(tr.names, owner)

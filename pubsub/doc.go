@@ -17,8 +17,7 @@
 // A wake-up stays pending until it is received. A waiter that checks its condition after
 // every wake-up therefore misses no change while the server is reachable. Wake-ups are
 // only hints. A spurious one, for example from a forged notification, costs the waiter
-// one extra check in Redis. A waiter that relies on [Subscription.LastMessage] must
-// authenticate the message itself.
+// one extra check in Redis.
 //
 // If a server stops responding, the Manager detects that within [Config.Silence] and
 // replaces the connection, even if the connection is still open.

@@ -23,10 +23,6 @@
 // Redisson can overtake them, and the callers of one client hand the lock off to each
 // other for up to a millisecond. Package internal/advisory has the exact bound.
 //
-// Under heavy contention, a release acquires the lock for the next waiter. That hold has a
-// short lease until its first renewal; see
-// [github.com/holdfast-go/holdfast.WithoutDirectHandoff].
-//
 // Mutual exclusion is not guaranteed if a failover loses the acquisition, if the key is
 // deleted or evicted, or if the server's clock jumps forward. The hold detects such a
 // loss at its next renewal. See docs/guarantees.md for the details and a glossary, and

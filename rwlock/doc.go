@@ -29,9 +29,6 @@
 // depends on is therefore delayed but never deadlocked, and the writer gets the lock
 // however long the reads are. Package internal/advisory has the bounds.
 //
-// Under heavy contention, a writer's release acquires the lock for the next writer; see
-// [github.com/holdfast-go/holdfast.WithoutDirectHandoff].
-//
 // A writer that waits for readers also leaves a mark in Redis, which sends new readers to
 // the advisory queue. If either of them does not use that queue, the reader yields to the
 // mark for at most 5 seconds. Single attempts, reentrant reads and Redisson's readers

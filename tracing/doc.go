@@ -12,7 +12,7 @@
 //
 //	caller's span
 //	├─ lock.acquire   the call to Lock
-//	│    events: subscribe, wake-up, hand-over, direct-handoff, give-way, retry
+//	│    events: subscribe, wake-up, hand-over, give-way, retry
 //	├─ lock.hold      from acquisition to the end of the hold; links to lock.acquire
 //	└─ lock.release   the call to Unlock
 //

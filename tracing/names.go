@@ -73,7 +73,8 @@ const (
 	EventGiveWay   = "give-way"  // a reader yields to a waiting writer
 	EventRetry     = "retry"     // another attempt follows a failure or a lost reply
 
-	EventDirectHandoff = "direct-handoff" // a release granted the lock to the waiter
+	// Deprecated: No span has this event.
+	EventDirectHandoff = "direct-handoff"
 )
 
 // An Outcome is the result of an acquisition.

@@ -14,11 +14,9 @@
 //   - Every operation offers a turn to the first entries for which there is capacity.
 //
 // Only the heads of a client's local wait queues have entries. A turn costs three
-// requests: join, acquire and release. Under constant contention, the release of a plain
-// lock or a write lock also acquires it for the head; handoff.go explains this direct
-// handoff. After a semaphore was acquired, the [Status] says how many of the free permits
-// the queue needs, and the client admits further callers to the rest (see package
-// waitline).
+// requests: join, acquire and release. After a semaphore was acquired, the [Status] says
+// how many of the free permits the queue needs, and the client admits further callers to
+// the rest (see package waitline).
 //
 // A client that does not know of the queue can take a lock only in the short interval
 // between a release and the head's attempt, and its release then finds the head's
@@ -39,7 +37,6 @@
 // and their entries last about 1 s. The head listens on the shared channel too, so it
 // learns of releases by any client, and it knows when the holder's lease ends. A new head
 // first waits for [HeadDelay], because in a fast queue its turn comes sooner than that.
-// After a grant, the new head is not notified, and learns its position at its next check.
 //
 // While no waiter fits into the free capacity, a dead one causes no delay. Waiters then
 // rest: the head immediately, and any other one unless it has seen the lock change hands
@@ -120,8 +117,8 @@
 //   - The waiter died while its reservation kept a later request out.
 //   - The lock has changed hands in the last 1.2 s, and its holder bypasses the queue.
 //
-// In the tests, frozen waiters delay the others by at most 1.3 s, or 2 s if one of them is
-// granted the lock. Readers that bypass the queue yield to a dead writer for up to 5 s.
+// In the tests, frozen waiters delay the others by at most 1.3 s. Readers that bypass the
+// queue yield to a dead writer for up to 5 s.
 //
 // A waiter that was removed although it is alive rejoins at its former place. Both keys
 // expire 21 s after their last write.
@@ -146,10 +143,9 @@
 //
 // # Why exclusion does not depend on the queue
 //
-// Only the lock type's unchanged script writes to a key that records a hold. The queue
-// decides whether that script runs and whom to wake, and it renews and removes the marks
-// of waiting writers. Direct handoff runs the script for another client's owner, and
-// handoff.go explains when that client may trust the result. Therefore:
+// The queue never grants anything, and never writes to a key that records a hold. It only
+// decides whether the lock type's unchanged script runs and whom to wake, and it renews
+// and removes the marks of waiting writers. Therefore:
 //
 //   - If the queue is lost, corrupt or forbidden, or a client ignores it, only the order
 //     changes.
@@ -157,6 +153,24 @@
 //     holds the lock. The first send is then unanswered, so the engine rolls that owner
 //     back, and no caller ever trusts it (invariant 2 in package holding).
 //   - A delayed duplicate may recreate an entry, which then counts as a dead waiter.
+//
+// A release only wakes the next waiter, although acquiring the lock for it would save a
+// round trip. The release cannot tell whether that waiter is alive. With the full lease, a
+// frozen waiter would block the lock for that long, and with a shorter one, a live holder
+// would lose the lock in a brief stall.
+//
+// # Older clients with direct handoff
+//
+// The clients from commit 3383562 to 3f67a09 do acquire the lock for the head, with a lease
+// of 1.4 s, if the number in its entry starts with 0. This version never writes such an
+// entry, and treats every message as a hint, so each of its holds comes from its own
+// acquire. It offers those entries an ordinary turn, and sees the recipient of a direct
+// handoff as an ordinary holder. Two delays remain while such clients use a lock:
+//
+//   - A direct handoff does not notify the new head. If that hold ends without an ordinary
+//     release, the head notices at its next check.
+//   - Polling waiters and single attempts can find the lock free only between two runs of
+//     direct handoffs, which usually have at most 15.
 //
 // # Keys and fallback
 //

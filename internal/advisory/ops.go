@@ -13,20 +13,14 @@ var (
 	queueSource string
 	//go:embed guard.lua
 	guardSource string
-	//go:embed handoff.lua
-	handoffSource string
-	//go:embed pause.lua
-	pauseSource string
 
-	queue   = script.New("advisory.queue", queueSource)
-	guard   = script.New("advisory.guard", guardSource)
-	handoff = script.New("advisory.handoff", handoffSource)
-	pause   = script.New("advisory.pause", pauseSource)
+	queue = script.New("advisory.queue", queueSource)
+	guard = script.New("advisory.guard", guardSource)
 )
 
-// Scripts returns the Lua scripts of the queue. Most call the script that they wrap, so
+// Scripts returns the Lua scripts of the queue. They call the script that they wrap, so
 // they run only as part of a [script.Program].
-func Scripts() []*script.Script { return []*script.Script{queue, guard, handoff, pause} }
+func Scripts() []*script.Script { return []*script.Script{queue, guard} }
 
 // MessageNext tells a waiter that it has become the head, but cannot acquire yet.
 const MessageNext = "next"
@@ -35,7 +29,7 @@ const MessageNext = "next"
 const (
 	// HeadDelay is how long a new head waits for its turn before it subscribes to the
 	// shared channel. A release that does not know of the queue goes unnoticed for that
-	// long. After a grant, the new head is not notified, so CheckInterval applies instead.
+	// long.
 	HeadDelay = 50 * time.Millisecond
 	// CheckInterval is how often a waiter checks its entry, unless it rests.
 	CheckInterval = 600 * time.Millisecond

@@ -12,7 +12,8 @@
 -- ARGV[8]  1: move an existing entry to the place that this wait gives it
 -- ARGV[9]  a waiter behind the head may rest if this is -1 or the head's arrival
 -- ARGV[10] name of the inner script, whose arguments follow; empty if there is none
--- Reply    release, leave: the inner reply, or {1, 0} if there is no inner script
+-- Reply    release: the inner reply
+--          leave:   {1, 0}
 --          check:   {0, ms left of a lock's lease}, followed by the status
 --          acquire: the inner reply, or {0, 0, flag} if it is another waiter's turn,
 --                   followed by the status
@@ -180,7 +181,7 @@ local function advance()
 end
 
 if not waits then
-  local reply = ARGV[10] == '' and {1, 0} or inner()
+  local reply = action == 'leave' and {1, 0} or inner()
   -- After an error here, the waiters find the lock free when they check their entries.
   pcall(function()
     if not exists() then return end

@@ -279,7 +279,6 @@ func (a *acquisition) poll(policy backoff.BackOff) (*holding.Hold, error) {
 		default:
 			retry.RecordBusy()
 			a.span.Waiting()
-			a.pauseGrants()
 			keepWaiting = a.Sleep(a.waitCtx, policy.NextBackOff(), a.Closed)
 			if !keepWaiting && a.waitCtx.Err() == nil && a.Running.Err() == nil {
 				return nil, a.busyError(a.holderExpiry) // the policy returned backoff.Stop
@@ -298,7 +297,7 @@ type waiter interface {
 	request
 	// await blocks until the next attempt is due. It returns immediately if nothing
 	// suggests that the lock is busy. It returns a hold if the waiter received the lock
-	// through a handoff.
+	// through a local handoff.
 	await() (*holding.Hold, error)
 	// lastOutcome reports whether Redis recently replied that the lock is busy. Otherwise
 	// lastErr is the error of the last attempt, if known.

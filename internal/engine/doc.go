@@ -25,7 +25,7 @@
 //     together (package waitline). Under contention, the heads of all clients take turns
 //     through the advisory queue (package advisory), so a release causes one attempt.
 //  5. acquisition.wait alternates between localWaiter.await and acquisition.attempt. If
-//     the lock is known to be busy, await sleeps until a handoff, a pub/sub
+//     the lock is known to be busy, await sleeps until a local handoff, a pub/sub
 //     notification, or the expiry of the holder's lease. headState lists the details.
 //  6. acquisition.attempt builds the operation (request.op), sends it
 //     (backend.Backend.Exec) and decodes the reply (request.handleReply, [AcquireReply]).
@@ -91,13 +91,6 @@
 // A waiter that was chosen always receives from the channel, even if its wait ends at the
 // same moment. localWaiter.leave then releases the hold, so the lock cannot leak.
 //
-// # Direct handoff
-//
-// The release of another client can acquire the lock for the head of a local queue.
-// localWaiter.throughQueue names the head's owner in its advisory entry, and
-// localWaiter.acceptGrant turns the grant into a hold, in place of steps 6 and 7.
-// localWaiter.returnTicket releases a grant that is not used.
-//
 // # Files
 //
 //	lock.go            Lock, and the choice of strategy
@@ -107,7 +100,6 @@
 //	wait_local.go      waiting in the local wait queue; admission; local handoff
 //	wait_head.go       the states in which the head of that queue sleeps
 //	wait_advisory.go   waiting in the advisory queue in Redis
-//	wait_grant.go      receiving the lock from that queue by direct handoff
 //	wait_fair.go       waiting in the fair queue in Redis
 //	watch.go           exposing a call to deadlock detection and span links
 //	cleanup.go         what a failed call waits for before it returns

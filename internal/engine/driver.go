@@ -34,6 +34,13 @@ type Driver interface {
 	// releases.
 	Channel(key, owner string) string
 
+	// Acquire takes the lock or reenters it. before is the owner's current hold count.
+	// The function [DecodeAcquire] lists the forms of the reply.
+	//
+	// If the lock can be part of an atomic acquire of several locks, the script must have
+	// a Rollback variant that notifies no waiters.
+	Acquire(key, owner string, lease time.Duration, before int) script.Op
+
 	// DecodeAcquire decodes the reply to Acquire, AcquireInitial or TakeUp for an owner
 	// that did not hold the lock. It returns the reply's error, if any. It may log, but
 	// must not panic, because the owner is settled only afterwards.

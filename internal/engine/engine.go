@@ -38,7 +38,6 @@ type Config struct {
 	DefaultMaxHold  time.Duration // for calls without WithMaxHold; 0 means no limit
 	DetectDeadlocks bool
 	AllCallSites    bool
-	NoDirectHandoff bool
 }
 
 // An Engine creates the locks of one client, of all lock types. It is safe for concurrent
@@ -62,8 +61,6 @@ func New(c Config) *Engine {
 		WatchdogTimeout: c.Watchdog, Retry: c.Retry, Tracer: c.Tracer, Logger: c.Logger,
 	})
 	client := holding.NewClient(b, c.ID, c.FirstOwner)
-	// A grant has no reply that the failover options could confirm.
-	client.DirectHandoff = !c.NoDirectHandoff && !c.SenderOptions.Confirmation.Enabled()
 	p := presence.New(presence.Config{Client: client, Key: c.Key, ID: c.ID, Name: c.Name})
 	if !c.NoClientInfo {
 		b.SetMonitor(p)

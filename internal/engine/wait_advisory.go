@@ -20,9 +20,8 @@ import (
 // A ticket is a head's entry in the advisory queue. While the head has one, all its
 // attempts go through the queue.
 type ticket struct {
-	entry      string // empty until the first attempt
+	entry      string
 	demand     int64
-	candidacy  *candidacy     // nil unless the lock may be granted to the entry
 	holder     *localWaiter   // whose wait determines the entry's place; nil if inherited
 	holdersKey string         // of a semaphore
 	stored     bool           // Redis may have the entry
@@ -44,7 +43,8 @@ func (w *localWaiter) ticket() *ticket {
 // takeTicket gives the head a ticket, unless it has one or may not use the queue.
 func (w *localWaiter) takeTicket() {
 	if w.ticket() == nil && w.mayUseAdvisory() {
-		w.head().ticket = &ticket{demand: w.demand(), holder: w}
+		demand := w.demand()
+		w.head().ticket = &ticket{entry: w.a.Advisory.NewEntry(demand, w.ownChannel()), demand: demand, holder: w}
 	}
 }
 
@@ -76,15 +76,7 @@ func (w *localWaiter) returnTicket() {
 	if !t.stored && len(t.unanswered) == 0 {
 		return
 	}
-	queue := w.queue()
-	leave := queue.Leave(t.entry)
-	if c := t.candidacy; c != nil {
-		leave = queue.Abandon(t.entry, c.owner.Driver.Release(queue.Key, c.owner.ID, 0, queue.Publish))
-		if w.o == c.owner { // that release could free a lock that the owner acquires later
-			w.removeMarker()
-			w.o = nil
-		}
-	}
+	leave := w.queue().Leave(t.entry)
 	for _, send := range t.unanswered {
 		send.Call.OnDone(func(*script.Call) { a.Sender.Start(leave) })
 	}
@@ -139,20 +131,13 @@ func (w *localWaiter) ownChannel() string {
 
 // throughQueue wraps the acquire of a head that has a ticket.
 func (w *localWaiter) throughQueue(acquire script.Op) script.Op {
-	h, queue, waited := w.head(), w.queue(), w.a.WaitQueues.Waited(w.entry)
-	t := h.ticket
-	switch {
-	case t.entry != "":
-	case w.mayAcceptGrant(waited):
-		t.candidacy = &candidacy{advisory.NewCandidate(w.o.ID, w.ownChannel()), w.o}
-		t.entry = t.candidacy.Entry
-	default:
-		t.entry = w.a.Advisory.NewEntry(t.demand, w.ownChannel())
-	}
+	h, queue := w.head(), w.queue()
 	if queue.Counted {
-		t.holdersKey = acquire.Keys[len(acquire.Keys)-1]
+		h.ticket.holdersKey = acquire.Keys[len(acquire.Keys)-1]
 	}
-	return queue.Acquire(acquire, advisory.Waiter{Entry: t.entry, Waited: waited, Move: t.holder != w, RestIf: h.restIf})
+	return queue.Acquire(acquire, advisory.Waiter{
+		Entry: h.ticket.entry, Waited: w.a.WaitQueues.Waited(w.entry), Move: h.ticket.holder != w, RestIf: h.restIf,
+	})
 }
 
 // splitReply separates the state of the advisory queue from the lock type's reply to an
@@ -200,7 +185,7 @@ func (w *localWaiter) enterQueued(status advisory.Status) {
 func (w *localWaiter) suspendAdvisory(err error) {
 	a, h := w.a, w.head()
 	if h.own != nil {
-		h.own.CloseNow() // a leftover entry could get a grant while it has a subscriber
+		h.own.CloseNow() // the queue skips a leftover entry sooner if it has no subscriber
 		h.own = nil
 	}
 	if a.Advisory.Suspend(a.lock.resource.Key) {

@@ -100,7 +100,6 @@ func (w *localWaiter) enter(state headState, limit time.Duration) {
 func (w *localWaiter) beginAttempt() {
 	a := w.a
 	w.events = a.PubSub.Events()
-	w.dropStaleCandidacy()
 	if a.Advisory.Contended(a.lock.resource.Key) {
 		w.takeTicket()
 	}
@@ -163,8 +162,7 @@ func (h *head) noteMessage(payload string) {
 	}
 }
 
-// sleep blocks the head until it receives a local handoff, or else until it may have been
-// granted the lock or an attempt is due.
+// sleep blocks the head until it receives a local handoff or an attempt is due.
 func (w *localWaiter) sleep() error {
 	a, h := w.a, w.head()
 	a.WaitQueues.MarkWaiting(w.entry)

@@ -142,14 +142,10 @@ func (w *localWaiter) handleReply(raw script.Reply, result backend.Result) (Acqu
 	case cutShort:
 		return reply, err // it says nothing about Redis or the lock
 	case err != nil:
-		w.dropStaleCandidacy()
 		w.role = w.a.WaitQueues.Demote(w.entry)
 		w.recordError(err)
 		return reply, err
 	case reply.Acquired():
-		if t := w.ticket(); t != nil {
-			t.candidacy = nil // the hold releases the owner
-		}
 		if wasHead {
 			w.recordAcquired(reply, status)
 		}
@@ -161,7 +157,6 @@ func (w *localWaiter) handleReply(raw script.Reply, result backend.Result) (Acqu
 	w.a.WaitQueues.RecordOutcome(w.entry.Queue, true, w.a.holderExpiry, nil)
 	if wasHead {
 		w.recordBusy(reply, status)
-		w.dropStaleCandidacy()
 	}
 	return reply, nil
 }
@@ -185,7 +180,6 @@ func (w *localWaiter) recordBusy(reply AcquireReply, status advisory.Status) {
 	if status.Position != advisory.NotQueued {
 		h.ticket.hasMarker = w.leavesMarker() && reply.Reason == Taken
 		w.enterQueued(status)
-		w.clearWayForGrants(status)
 		return
 	}
 	w.takeTicket()
@@ -253,7 +247,7 @@ func (w *localWaiter) lastOutcome() (busy bool, lastErr error) {
 }
 
 // await blocks while the waiter is a Follower. If it is then the head, it sleeps while
-// the lock is known to be busy. It returns a hold only after a handoff.
+// the lock is known to be busy. It returns a hold only after a local handoff.
 func (w *localWaiter) await() (*holding.Hold, error) {
 	if w.role == waitline.Follower && w.waitErr == nil {
 		w.follow()
@@ -278,19 +272,16 @@ func (w *localWaiter) await() (*holding.Hold, error) {
 	return nil, nil
 }
 
-// awaitHandoffOrAttempt makes the head sleep. It returns the hold of a local or direct
-// handoff, or nil if an attempt is due.
+// awaitHandoffOrAttempt makes the head sleep. It returns the hold of a local handoff, or
+// nil if an attempt is due.
 func (w *localWaiter) awaitHandoffOrAttempt() (*holding.Hold, error) {
 	err := w.sleep()
 	if w.a.WaitQueues.DisableHandoff(w.entry) {
 		// An Unlock has already chosen this waiter, and sends exactly one value.
 		w.handedOff = <-w.entry.Handoff
 	}
-	if err != nil || w.a.waitCtx.Err() != nil {
-		return nil, err // leave releases a lock that was handed off too late
-	}
-	if w.handedOff == nil {
-		return w.acceptGrant(), nil
+	if err != nil || w.handedOff == nil || w.a.waitCtx.Err() != nil {
+		return nil, err // leave releases a hold that was handed off too late
 	}
 	if w.head().state == ready || w.ticket().isStored() {
 		// A wake-up coincided with the handoff, or the next head has no entry yet. Either

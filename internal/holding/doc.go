@@ -26,8 +26,7 @@
 // waiters only wait longer.
 //
 // The successor of a local handoff inherits the window and the renewal schedule without
-// contacting Redis, so its hold may begin up to 1 ms after the lock was deleted. The
-// recipient of a direct handoff begins with a short window (grant.go).
+// contacting Redis, so its hold may begin up to 1 ms after the lock was deleted.
 //
 // # Unlock
 //
@@ -107,8 +106,7 @@
 //     while the acquire may still arrive. In that case it ends after one lease.
 //
 //  4. The trust window counts from the time of the send that got the reply, and
-//     never shrinks. That of a grant counts from before the first send that could have
-//     caused it. Replies about holds that have ended are ignored.
+//     never shrinks. Replies about holds that have ended are ignored.
 //
 //  5. StatusNotHeld in reply to a non-final release is a loss. For the final release it
 //     is a loss if Unlock was called after the trust window, or if the reply came within

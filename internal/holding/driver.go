@@ -30,13 +30,6 @@ type Driver interface {
 	// types.
 	Side() waitline.Side
 
-	// Acquire takes the lock or reenters it. before is the owner's current hold count.
-	// The function engine.DecodeAcquire lists the forms of the reply.
-	//
-	// If the lock can be part of an atomic acquire of several locks, the script must have
-	// a Rollback variant that notifies no waiters.
-	Acquire(key, owner string, lease time.Duration, before int) script.Op
-
 	// Renew makes the lock last for at least lease if owner holds it.
 	Renew(key, owner string, lease time.Duration) script.Op
 	// Release sets the owner's hold count to after, and removes the owner at 0. The count
@@ -122,8 +115,6 @@ type Client struct {
 	*backend.Backend
 	WaitQueues waitline.Queues[*Hold]
 	Advisory   advisory.Tracker
-	// DirectHandoff enables grants; see UsesDirectHandoff. It is set before the first call.
-	DirectHandoff bool
 
 	id       string // the prefix of every owner ID
 	number   atomic.Uint64

@@ -56,7 +56,7 @@ func (o *Owner) canHandOff(h *Hold, now time.Time) bool {
 
 // NewSuccessor ends h and returns a hold for the next local waiter, under a new Owner
 // with the same ID. It returns nil if a handoff is no longer possible, or if the waiter's
-// lock has a different lease or value, or if it might not renew the short lease of a grant.
+// lock has a different lease or value.
 func (h *Hold) NewSuccessor(r *Resource, opts locking.Acquire, site callsite.Site) *Hold {
 	o := h.owner
 	if r.Lease != o.Lease || r.HoldValue != o.HoldValue {
@@ -70,11 +70,11 @@ func (h *Hold) NewSuccessor(r *Resource, opts locking.Acquire, site callsite.Sit
 	next.owner, next.count, next.sent = successor, 1, now.Sub(epoch)
 
 	o.mu.Lock()
-	if !o.canHandOff(h, now) || o.grant.renewAt != 0 && !RenewsGrant(opts) {
+	if !o.canHandOff(h, now) {
 		o.mu.Unlock()
 		return nil
 	}
-	successor.trustedUntil, successor.handoffUntil, successor.grant = o.trustedUntil, o.handoffUntil, o.grant
+	successor.trustedUntil, successor.handoffUntil = o.trustedUntil, o.handoffUntil
 	successor.renewedAt, successor.lease, successor.jitter = o.renewedAt, o.lease, o.jitter
 	// Ending the owner in the same critical section as the check guarantees that from now
 	// on only the successor releases this ID.

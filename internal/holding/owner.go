@@ -63,7 +63,6 @@ type Owner struct {
 	lastRollback *rollback      // the latest rollback; see AwaitRollback
 	minHold      *minHold       // nil if no minimum hold time applies
 	handoffUntil time.Time      // local handoffs are allowed until then
-	grant        grant          // zero unless the lock came by direct handoff
 	unreserved   chan struct{}  // closed by Unreserve; nil without waiters
 	interrupt    func()         // ends the attempt that has the reservation; see Interruptible
 	groupSpan    tracing.Hold   // the span of the multi or quorum hold that it belongs to
@@ -252,9 +251,6 @@ func (o *Owner) AddHold(h *Hold, sent time.Time, requested time.Duration) bool {
 		o.handoffUntil = now.Add(min(4*now.Sub(sent), HandoffWindow))
 	}
 	h.owner, h.sent = o, sent.Sub(epoch)
-	if isFirst && o.grant.run > 0 {
-		h.sent = now.Sub(epoch) // the caller was still waiting after that send
-	}
 	if !h.renews {
 		h.leaseEnd = leaseEnd(now, requested)
 	}
@@ -291,10 +287,8 @@ func (o *Owner) confirm(sent time.Time, lease, ttl time.Duration) {
 	o.trustedUntil = later(o.trustedUntil, until)
 	// A reentrant acquire or Extend with a short lease must not postpone the next
 	// renewal, or a series of them would let the outer hold expire.
-	if ttl >= o.reliableTTL(o.renewalLease()) {
-		o.renewedAt, o.grant.renewAt = later(o.renewedAt, sent), 0
-	} else if o.renewedAt.IsZero() {
-		o.renewedAt = sent
+	if o.renewedAt.IsZero() || ttl >= o.reliableTTL(o.renewalLease()) {
+		o.renewedAt = later(o.renewedAt, sent)
 	}
 	o.lease = max(o.lease, lease)
 	o.schedule()
@@ -311,16 +305,12 @@ func (o *Owner) schedule() {
 		}
 	}
 	s := watchdog.Schedule{Retry: min(max(every/10, 20*time.Millisecond), time.Second), Deadline: o.trustedUntil}
-	at := o.renewedAt.Add(every - min(o.jitter, every/10))
-	if o.grant.renewAt != 0 {
-		at, s.Retry = epoch.Add(o.grant.renewAt), min(s.Retry, grantRenewalRetry)
-	}
 	if o.endCause != nil {
 		if s.Deadline = o.fixedLeaseEnd(); s.Deadline.IsZero() {
 			o.Watchdog.Remove(&o.entry)
 			return
 		}
-	} else if o.wantsRenewal(at) || o.restoresSharedTTL() {
+	} else if at := o.renewedAt.Add(every - min(o.jitter, every/10)); o.wantsRenewal(at) || o.restoresSharedTTL() {
 		s.RenewAt = at
 	}
 	if !o.closed { // after Close, leases are left to expire

@@ -219,7 +219,7 @@ func (r *release) op() script.Op {
 	publish := o.PublishMode.ReleaseCommand()
 	op := o.KeepValue(o.Driver.Release(o.Key, o.ID, r.remaining, publish))
 	if r.remaining == 0 && o.Advisory.Contended(o.Key) {
-		return o.throughQueue(op, publish)
+		return o.AdvisoryQueue(publish).Release(op)
 	}
 	return op
 }

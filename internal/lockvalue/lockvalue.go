@@ -19,8 +19,6 @@
 //   - If Redisson or an older version force-unlocks the lock, the value remains but is not
 //     reported. The former holder's next operation deletes it, or it expires with the lease.
 //   - A placeholder (GiveAway, WithMinHold) is another owner, and has no value.
-//   - A waiter with a value accepts no direct handoff, because the releasing client could
-//     not store the value.
 //
 // Exclusion does not depend on the value. Only the lock type's unchanged script writes to
 // the lock's key, and no acquire or release reads the value.

@@ -17,11 +17,10 @@
 //
 // Redisson and older versions announce a release only on the lock's shared channel, so an
 // observation has to subscribe to it. Waiters do the same, and their number matters: the
-// CLI and the log report it, and a release that has waiters marks the lock as contended and
-// makes no direct handoff. An observation therefore also subscribes to keys.ObserverChannel,
-// and all of these subtract that channel's subscribers. The subscriptions use a connection of
-// their own, so that a client that both waits and observes is counted twice on the shared
-// channel.
+// CLI and the log report it, and a release that has waiters marks the lock as contended.
+// An observation therefore also subscribes to keys.ObserverChannel, and all of these
+// subtract that channel's subscribers. The subscriptions use a connection of their own, so
+// that a client that both waits and observes is counted twice on the shared channel.
 //
 // The observers' channel also announces what the shared channel does not: an acquire with
 // a value, and holdfast's release of a fair lock.

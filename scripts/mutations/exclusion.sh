@@ -39,3 +39,7 @@ mutate "a withdrawn send has an unknown outcome" TestAnOperationIsNotExecutedOnl
 	internal/backend/exec.go "script.MarkUnsent(unsentErr)" "unsentErr"
 mutate "a withdrawn duplicate hides an unanswered send" TestAnOperationIsNotExecutedOnlyIfEverySendWasWithdrawn \
 	internal/backend/exec.go "case len(r.Unanswered) > 0:" "case len(r.Unanswered) == len(calls):"
+
+# The end of a hold.
+mutate "a lease that expires during Unlock is a loss" TestALeaseThatExpiresDuringUnlockIsNotALoss \
+	internal/holding/end.go "cause == locking.ErrLost && (reason" "false && (reason"

@@ -7,8 +7,6 @@ mutate "value: a former holder deletes the next value" TestAFormerHolderDoesNotA
 	"redis.call('HDEL', key, owner)" "redis.call('DEL', key)"
 mutate "value: a local handoff passes the value on" TestALocalHandoffRequiresAnEqualValue internal/holding/handoff.go \
 	" || r.HoldValue != o.HoldValue" ""
-mutate "value: a waiter with a value accepts a grant" TestAWaiterWithAValueGetsNoGrant internal/engine/wait_grant.go \
-	'a.lock.resource.HoldValue == "" && ' ""
 mutate "value: a migrated value counts as none" TestAValueAndItsObserverSurviveASlotMigration internal/lockvalue/read.lua \
 	"redis.call('EXISTS', lock, key) == 2 and " ""
 
@@ -37,11 +35,11 @@ long=true mutate "observer: subscriptions stay on the old master" TestPlannedFai
 	internal/backend/failover.go "b.ObserverPubSub.Reconnect()" ""
 
 # Observers are not waiters.
-mutate "observer: an observer prevents a grant" TestObserversDoNotPreventAGrant rlock/release.lua \
+mutate "observer: an observer makes a lock contended" TestAnObserverDoesNotMakeALockContended rlock/release.lua \
 	"if subscribers > 0 then" "if false then"
-mutate "observer: an observer prevents a writer's grant" TestObserversDoNotPreventAGrant rwlock/write_release.lua \
+mutate "observer: an observer makes a write lock contended" TestAnObserverDoesNotMakeALockContended rwlock/write_release.lua \
 	"':holdfast_observers'" "':elsewhere'"
-mutate "observer: an observer hides its client's waiter" TestAWaiterAmongObserversPreventsAGrant internal/backend/backend.go \
+mutate "observer: an observer hides its client's waiter" TestAWaiterAmongObserversMakesALockContended internal/backend/backend.go \
 	"b.PubSub, b.ObserverPubSub = pubsub.New(config.Redis, subscriptions), pubsub.New(config.Redis, subscriptions)" \
 	"b.PubSub = pubsub.New(config.Redis, subscriptions); b.ObserverPubSub = b.PubSub"
 mutate "observer: a busy lock is followed by notifications" TestAnObserverPollsABusyLockUntilItCalmsDown internal/observe/pace.go \

@@ -10,7 +10,11 @@ mutate "every offer has a receiver" TestDeadWaitersInAMovingQueue internal/advis
 mutate "only the head watches the lease" TestARestingWaiterNoticesWhatAFrozenHeadMisses internal/advisory/queue.lua \
 	"if head == entry or resting then" "if head == entry then"
 mutate "an inherited entry keeps its place" TestAnInheritedEntryMovesToItsCallersPlace \
-	internal/engine/wait_advisory.go "Move: t.holder != w" "Move: false"
+	internal/engine/wait_advisory.go "Move: h.ticket.holder != w" "Move: false"
+mutate "a leftover entry keeps its subscriber" TestAnEntryThatCannotBeRemovedDelaysOthersBriefly \
+	internal/engine/wait_advisory.go "h.own.CloseNow()" "h.own.Close()"
+long=true mutate "an entry asks older clients for a grant" 'TestOlderVersionsShareLocks/3f67a09_comes_first/no_grant' \
+	internal/advisory/tracker.go '+ "/" + strconv.FormatUint' '+ "/0" + strconv.FormatUint'
 
 # Admission and local handoff.
 mutate "admission ignores the free permits" TestOnlyTheCallersThatFitAreAdmitted \

@@ -28,10 +28,6 @@ var lockQueues = []scenario{
 		f.servesInOrder(func(c *holdfast.Client, name string) acquireFunc { return c.RLock(name).Lock })
 	}},
 	{"the waiters of a write lock are served in order", func(f *fixture) { f.servesInOrder(writeLock) }},
-	{"a contended plain lock is handed off", func(f *fixture) {
-		f.handsOff(func(c *holdfast.Client, name string) acquireFunc { return c.RLock(name).Lock })
-	}},
-	{"a contended write lock is handed off", func(f *fixture) { f.handsOff(writeLock) }},
 	{"waiting readers are admitted together", func(f *fixture) { f.admitsTogether(writeLock, readLock) }},
 	{"the mark of a queued writer lasts until the writer dies", deadWriter},
 }

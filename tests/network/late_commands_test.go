@@ -166,3 +166,22 @@ func clientWithLongReadTimeout(z *fixture.Env, opts ...holdfast.Option) *holdfas
 	}
 	return c
 }
+
+// Neither the release nor a renewal reaches Redis until the lease has expired. The work
+// ended while the hold was trusted, so Unlock must not report a loss.
+func TestALeaseThatExpiresDuringUnlockIsNotALoss(t *testing.T) {
+	fixture.ForEachSingleKind(t, func(z *fixture.Env, _ fixture.SingleKind) {
+		h, deliver := z.MustLock(z.Lock), make(chan struct{})
+		z.Proxy.Decide(func(faultproxy.Command) faultproxy.Decision { return faultproxy.GateRequest(deliver) })
+		unlocked := make(chan error, 1)
+		go func() { unlocked <- h.Unlock(z.Context()) }()
+
+		time.Sleep(fixture.ShortLease + 5*time.Millisecond)
+		if z.Exists("orders") {
+			z.Error("the lock still exists after its lease, want it to have expired")
+		}
+		close(deliver)
+		z.WantError("Unlock", redistest.Await(z, fixture.Timeout, "Unlock returns", unlocked), nil)
+		z.WantError("Err", h.Err(), holdfast.ErrUnlocked)
+	}, holdfast.WithWatchdogTimeout(fixture.ShortLease))
+}

@@ -125,3 +125,21 @@ func TestAnObserverDoesNotMakeALockContended(t *testing.T) {
 		}
 	})
 }
+
+// A client that both observes and waits still counts as a waiter, so the holder learns
+// from its release that the lock is contended, and queues for its next turn.
+func TestAWaiterAmongObserversMakesALockContended(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		h := z.MustLock(z.Other)
+		observe(z, z.Lock, h, "")
+		w := z.StartAcquire(z.Lock.Lock)
+		time.Sleep(promptly)
+		z.MustUnlock(h)
+		z.AwaitAndUnlock(promptly, w)
+		commands := z.Server.Monitor(z)
+		z.MustUnlock(z.MustLock(z.Other))
+		if all := strings.Join(commands(), "\n"); !strings.Contains(all, "advisory") {
+			z.Errorf("got these commands, want them to use the advisory queue:\n%s", all)
+		}
+	})
+}

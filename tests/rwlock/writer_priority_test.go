@@ -70,15 +70,9 @@ func TestAWriterThatTimesOutAdmitsTheReadersBehindIt(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		z := fixture.NewReadWrite(t)
 		readHold := z.MustLock(z.OtherRead)
-		for i, instant := range fixture.RandomDelays(40, 10*time.Millisecond) {
+		for _, instant := range fixture.RandomDelays(40, 10*time.Millisecond) {
 			ctx, cancel := context.WithTimeout(z.Ctx(), instant)
-			// A writer that may be granted the lock also removes its mark when it leaves the
-			// queue. A fixed lease rules that out.
-			var opts []holdfast.AcquireOption
-			if i%2 == 1 {
-				opts = append(opts, holdfast.WithLease(time.Minute))
-			}
-			w := fixture.StartWaiter(ctx, z.Write, opts...)
+			w := fixture.StartWaiter(ctx, z.Write)
 			start := time.Now()
 			z.MustUnlock(z.MustLock(z.OtherRead))
 			z.WantWithin(instant+time.Second/2, "the later read", start)

@@ -39,27 +39,33 @@ func sharedQueue(f *fixture, held, wanted, lastWanted string) {
 	waiters := []*worker{f.b, f.startLike(f.a), f.startLike(f.b), f.startLike(f.a)}
 	kinds := []string{wanted, wanted, wanted, lastWanted}
 	for _, id := range []string{"short", "long"} {
-		holder, waiting := f.a, slices.Clone(waiters)
-		holder.do(fmt.Sprintf("%s lease %s %s", id, held, f.name), "held")
+		f.a.do(fmt.Sprintf("%s lease %s %s", id, held, f.name), "held")
 		for i, w := range waiters {
 			queue.Add(func() { w.send(fmt.Sprintf("%s lease %s %s", id, kinds[i], f.name)) })
 		}
 		if id == "long" {
 			f.waitLong(queue, waiters, held == "read")
 		}
-		queue.Serve(id == "long", func() int {
-			holder.send(id + " unlock")
-			var next int
-			redistest.Eventually(f.T, redistest.HangTimeout, "a waiter acquires", func() bool {
-				next = slices.IndexFunc(waiting, func(w *worker) bool { return w != nil && w.hasReplied(id, "held") })
-				return next >= 0
-			})
-			holder, waiting[next] = waiting[next], nil
-			return next
-		})
-		holder.do(id+" unlock", "unlocked")
+		f.serveInOrder(queue, id, waiters, id == "long")
 	}
 	queue.AwaitRemoval()
+}
+
+// serveInOrder unlocks the hold id of a, and then that of each waiter as it acquires. The
+// queue checks their order.
+func (f *fixture) serveInOrder(queue *locktest.AdvisoryQueue, id string, waiters []*worker, rested bool) {
+	holder, waiting := f.a, slices.Clone(waiters)
+	queue.Serve(rested, func() int {
+		holder.send(id + " unlock")
+		var next int
+		redistest.Eventually(f.T, redistest.HangTimeout, "a waiter acquires", func() bool {
+			next = slices.IndexFunc(waiting, func(w *worker) bool { return w != nil && w.hasReplied(id, "held") })
+			return next >= 0
+		})
+		holder, waiting[next] = waiting[next], nil
+		return next
+	})
+	holder.do(id+" unlock", "unlocked")
 }
 
 // waitLong returns once an old waiter has polled for longer than that version's keys and

@@ -2,155 +2,139 @@ package upgrade
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/redis/go-redis/v9"
-	sdktrace "go.opentelemetry.io/otel/sdk/trace"
-	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
-	"github.com/holdfast-go/holdfast/tracing"
+	shared "github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// format5 covers direct handoff. It runs with a version that shares the advisory queue,
-// but whose entries never name an owner.
+// format5 runs with a version that has direct handoff: its release can acquire the lock
+// for the next waiter with a lease of 1.4 s, and publish a grant to it. This version shares
+// the queue with it, but must never receive a grant.
 var format5 = []scenario{
-	{"direct handoff of a plain lock", func(f *fixture) { directHandoff(f, "plain") }},
-	{"direct handoff of a write lock", func(f *fixture) { directHandoff(f, "write") }},
+	{"no grant of a plain lock", func(f *fixture) { turnsAmongGrants(f, "plain") }},
+	{"no grant of a write lock", func(f *fixture) { turnsAmongGrants(f, "write") }},
+	{"queued for a plain lock", func(f *fixture) { queueWithNamedOwners(f, "plain") }},
+	{"queued for a write lock", func(f *fixture) { queueWithNamedOwners(f, "write") }},
+	{"a killed waiter", func(f *fixture) { killedWaiter(f, "plain", "plain", "plain") }},
+	{"a killed writer", func(f *fixture) { killedWaiter(f, "read", "write", "read") }},
 }
 
-// currentPrefix starts the client IDs of a crowd.
-const currentPrefix = "current-"
+// queueWithNamedOwners makes four waiters of alternating versions wait with renewed leases,
+// so that the entries of the old ones ask for a grant. They must be served in order.
+func queueWithNamedOwners(f *fixture, kind string) {
+	queue := f.openQueue(kind)
+	waiters := []*worker{f.b, f.startLike(f.a), f.startLike(f.b), f.startLike(f.a)}
+	f.a.do("1 lease "+kind+" "+f.name, "held")
+	for _, w := range waiters {
+		queue.Add(func() { w.send("1 lock " + kind + " " + f.name) })
+	}
+	f.serveInOrder(queue, "1", waiters, false)
+	queue.AwaitRemoval()
+}
 
-// directHandoff makes the old worker contend with clients of this version that hand the
-// lock to each other. The old worker must get turns, but no grant, and holds must not
-// overlap.
-func directHandoff(f *fixture, kind string) {
+// The ID and the lease of this version's client in turnsAmongGrants.
+const (
+	currentID    = "current"
+	currentLease = time.Hour
+)
+
+// turnsAmongGrants makes a client of this version contend with old workers that grant the
+// lock to each other. It must get turns from them, each with its full lease.
+func turnsAmongGrants(f *fixture, kind string) {
+	const oldWorkers, wantedOffers = 9, 10 // in a shorter queue, grants begin only after 2 s
 	old := f.a
 	if old.process.Path == f.current {
 		old = f.b
 	}
-	oldTurns := func() int {
-		if old.hasReplied("old", "failed") {
-			f.Fatal("the old worker: got an error, want none")
-		}
-		turns, _ := f.server.Do(f.Context(), "HGET", f.name+":turns", "old").Int()
-		return turns
+	offers := f.watchGrants()
+	for i := range oldWorkers {
+		f.startLike(old).send(fmt.Sprintf("%d contend %s %s", i, kind, f.name))
 	}
-	awaitOldTurns := func(n int) {
-		want := oldTurns() + n
-		redistest.Eventually(f.T, redistest.HangTimeout, "the old worker gets turns", func() bool { return oldTurns() >= want })
-	}
-	f.forbidGrantsToOthers()
-	old.send(fmt.Sprintf("old contend %s %s", kind, f.name))
 
-	awaitOldTurns(1)
-	spans, stop := startCrowd(f, kind)
-	defer stop()
-	redistest.Eventually(f.T, redistest.HangTimeout, "a direct handoff", func() bool { return hadHandoff(spans) })
-	awaitOldTurns(10)
+	rdb := f.server.Client(f.T)
+	client := shared.NewClient(f.T, rdb, holdfast.WithClientID(currentID), holdfast.WithWatchdogTimeout(currentLease))
+	lock := shared.ExclusiveLocks[kind](client, f.name)
+	ctx, cancel := context.WithCancel(f.Context())
+	var contender sync.WaitGroup
+	defer contender.Wait()
+	defer cancel()
+	var turns atomic.Int64 // since the first offer
+	contender.Go(func() {
+		for ctx.Err() == nil {
+			if err := takeTurn(ctx, lock, rdb); err != nil && ctx.Err() == nil {
+				f.Error(err)
+				return
+			}
+			if offers.Load() > 0 {
+				turns.Add(1)
+			}
+		}
+	})
+	redistest.AwaitCount(f.T, "turns after a grant", wantedOffers, func() int {
+		if f.Failed() {
+			f.FailNow()
+		}
+		return int(min(offers.Load(), turns.Load(), wantedOffers))
+	})
 }
 
-// forbidGrantsToOthers fails the test if a grant is published to a client outside a crowd.
-// Its pattern omits the shared channel, where a subscriber would prevent all grants.
-func (f *fixture) forbidGrantsToOthers() {
+// watchGrants fails the test if this version's client is sent a grant. It counts the turns
+// that the client is offered right after a grant to an old worker, whose release would
+// usually have made the next grant.
+func (f *fixture) watchGrants() (offers *atomic.Int64) {
+	// The pattern omits the shared channel, where a subscriber would prevent all grants.
 	sub := f.server.Client(f.T).PSubscribe(f.Context(), keys.TurnChannel(f.name, "*", "")+"*")
 	if _, err := sub.ReceiveTimeout(f.Context(), redistest.HangTimeout); err != nil {
 		f.Fatal(err)
 	}
-	done, seen := make(chan struct{}), false
-	go func() { // ends with sub
-		defer close(done)
+	offers = new(atomic.Int64)
+	var reader sync.WaitGroup
+	reader.Go(func() {
+		afterGrant := false
 		for {
 			m, err := sub.ReceiveMessage(context.Background())
 			if err != nil {
-				return
+				return // sub is closed
 			}
-			if strings.HasPrefix(m.Payload, "grant ") {
-				seen = true
-				if !strings.Contains(m.Channel, ":"+currentPrefix) {
-					f.Errorf("got %q on %s, want no grant to the old worker", m.Payload, m.Channel)
-				}
+			isGrant := strings.HasPrefix(m.Payload, "grant ")
+			switch {
+			case !strings.HasPrefix(m.Channel, keys.TurnChannel(f.name, currentID, "")):
+			case isGrant:
+				f.Errorf("got %q on %s, want no grant to this version", m.Payload, m.Channel)
+			case afterGrant && m.Payload == "turn":
+				offers.Add(1)
 			}
+			afterGrant = isGrant
 		}
-	}()
+	})
 	f.Cleanup(func() {
 		_ = sub.Close()
-		<-done
-		if !seen {
-			f.Error("got no grant on the clients' channels, want the subscription to see them")
-		}
+		reader.Wait()
 	})
+	return offers
 }
 
-// startCrowd starts several clients of this version that acquire the lock repeatedly. stop
-// returns once none of them holds the lock or waits for it.
-func startCrowd(f *fixture, kind string) (spans *tracetest.SpanRecorder, stop func()) {
-	const size = 8
-	ctx, cancel := context.WithCancel(f.Context())
-	var running sync.WaitGroup
-	spans, stop = tracetest.NewSpanRecorder(), func() { cancel(); running.Wait() }
-	provider := sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(spans))
-	for i := range size {
-		rdb := f.server.Client(f.T)
-		client, err := holdfast.New(rdb, holdfast.WithTracerProvider(provider),
-			holdfast.WithClientID(fmt.Sprint(currentPrefix, i)))
-		if err != nil {
-			f.Fatal(err)
-		}
-		f.Cleanup(func() { stop(); _ = client.Close() })
-		var l holdfast.Lock = client.RLock(f.name)
-		if kind == "write" {
-			l = client.ReadWriteLock(f.name).WriteLock()
-		}
-		running.Go(func() {
-			for ctx.Err() == nil {
-				h, err := l.Lock(ctx)
-				if err == nil {
-					if err := checkExclusive(h, rdb, f.name); err != nil {
-						f.Error(err)
-					}
-					err = h.Unlock(context.Background())
-				}
-				// A stall can outlast the short lease of a grant, so a hold may be lost.
-				if err != nil && !errors.Is(err, holdfast.ErrLost) && ctx.Err() == nil {
-					f.Errorf("a client of this version: got %v, want no error", err)
-					return
-				}
-			}
-		})
-	}
-	return spans, stop
-}
-
-// checkExclusive returns an error if, while h is trusted, Redis has another owner or the
-// old worker is inside its critical section.
-func checkExclusive(h holdfast.Hold, rdb *redis.Client, name string) error {
-	ctx := context.Background()
-	owners, err := rdb.HKeys(ctx, name).Result()
+// takeTurn acquires and releases the lock. It returns an error unless the hold is the only
+// one in Redis, and has its full lease.
+func takeTurn(ctx context.Context, lock holdfast.Lock, rdb *redis.Client) error {
+	h, err := lock.Lock(ctx)
 	if err != nil {
 		return err
 	}
-	inside, err := rdb.Get(ctx, name+":inside").Int()
-	if err != nil {
-		return err
+	ttl, fields := rdb.PTTL(ctx, lock.Name()), rdb.HKeys(ctx, lock.Name())
+	owners := slices.DeleteFunc(fields.Val(), func(field string) bool { return field == "mode" })
+	if ttl.Val() < currentLease/2 || !slices.Equal(owners, []string{h.Owner()}) {
+		return fmt.Errorf("got %v and %v, want nearly %v and only %s", ttl, fields, currentLease, h.Owner())
 	}
-	owners = slices.DeleteFunc(owners, func(field string) bool { return field == "mode" })
-	if h.Err() == nil && (inside != 0 || !slices.Equal(owners, []string{h.Owner()})) {
-		return fmt.Errorf("got the owners %v and %d old workers inside, want only %s", owners, inside, h.Owner())
-	}
-	return nil
-}
-
-// hadHandoff reports whether an acquire has ended by direct handoff.
-func hadHandoff(spans *tracetest.SpanRecorder) bool {
-	return slices.ContainsFunc(spans.Ended(), func(span sdktrace.ReadOnlySpan) bool {
-		return slices.ContainsFunc(span.Events(), func(e sdktrace.Event) bool { return e.Name == tracing.EventDirectHandoff })
-	})
+	return h.Unlock(ctx)
 }

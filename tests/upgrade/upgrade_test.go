@@ -20,7 +20,8 @@ var versions = []struct {
 	{"2a15b28", []string{"main.go"}, format1},
 	{"8679c40", []string{"main.go", "later_kinds.go"}, format2},
 	{"03cc1ee", []string{"main.go", "later_kinds.go"}, slices.Concat(format1, format2)},
-	{"6953d00", []string{"main.go", "later_kinds.go"}, slices.Concat(format1, format2, format3, format5)},
+	{"6953d00", []string{"main.go", "later_kinds.go"}, slices.Concat(format1, format2, format3)},
+	{"3f67a09", []string{"main.go", "later_kinds.go"}, slices.Concat(format1, format2, format5)},
 }
 
 type scenario struct {
@@ -42,7 +43,7 @@ func TestMain(m *testing.M) {
 // Each older version shares a server with the current one. Every scenario runs twice, so
 // that each version is the first holder once. The lists format1, format2, format3 and
 // format5 contain the scenarios for what each storage format added. The scenarios for
-// values run once, because only the current version has values.
+// values run once, because the worker sets no value.
 func TestOlderVersionsShareLocksWithTheCurrentOne(t *testing.T) {
 	redistest.Long(t)
 	server, current := redistest.Start(t), build(t, "worker")

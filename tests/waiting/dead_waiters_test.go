@@ -14,20 +14,18 @@ import (
 )
 
 // A failureMode is a way for a waiter's process to stop. delay is the most that any
-// number of such waiters may delay a live one, and handoffDelay is the same for waiters
-// that may be granted the lock.
+// number of such waiters may delay a live one.
 type failureMode struct {
-	name         string
-	delay        time.Duration
-	handoffDelay time.Duration
-	connect      func(z *fixture.Env) (c *holdfast.Client, die func())
+	name    string
+	delay   time.Duration
+	connect func(z *fixture.Env) (c *holdfast.Client, die func())
 }
 
 var (
-	killed = failureMode{"killed", 200 * time.Millisecond, 200 * time.Millisecond, func(z *fixture.Env) (*holdfast.Client, func()) {
+	killed = failureMode{"killed", 200 * time.Millisecond, func(z *fixture.Env) (*holdfast.Client, func()) {
 		return z.CrashableClient()
 	}}
-	frozen = failureMode{"frozen", 1300 * time.Millisecond, 2 * time.Second, func(z *fixture.Env) (*holdfast.Client, func()) {
+	frozen = failureMode{"frozen", 1300 * time.Millisecond, func(z *fixture.Env) (*holdfast.Client, func()) {
 		c, freeze := freezableClient(z)
 		return c, func() { freeze(true) }
 	}}
@@ -108,7 +106,7 @@ func TestDeadWaitersInAMovingQueueDelayOthersBriefly(t *testing.T) {
 				time.Sleep(deadFor / 2)
 				start := time.Now()
 				z.AwaitAndUnlock(0, ahead[1])
-				z.AcquiresWithin(mode.handoffDelay, start, live)
+				z.AcquiresWithin(mode.delay, start, live)
 			})
 		}
 	}

@@ -158,6 +158,24 @@ func TestTheAdvisoryQueueNeedsExactlyTheDocumentedCommands(t *testing.T) {
 	}
 }
 
+// A waiter loses its permission for the queue, so it cannot remove its entry when it gives
+// up. That entry delays the next waiter only as long as one of a killed process.
+func TestAnEntryThatCannotBeRemovedDelaysOthersBriefly(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		z.Exec("ACL", "SETUSER", "locker", "on", ">secret", "allkeys", "allchannels", "+@all")
+		rdb := z.Dial(z.Server.Addr(), func(o *redis.Options) { o.Username, o.Password = "locker", "secret" })
+		h := z.MustLock(z.Other)
+		first := z.Enqueue(z.Ctx(), z.NewClient(rdb).RLock("orders").Lock, holdfast.WithWait(300*time.Millisecond))
+		z.Exec("ACL", "SETUSER", "locker", "-@sortedset")
+		z.Exec("PUBLISH", keys.Channel("orders"), "0") // causes an attempt, in which the queue fails
+		next := z.Enqueue(z.Ctx(), z.DirectClient().RLock("orders").Lock)
+		z.Await(time.Second, "the first waiter gives up", first.Done)
+		start := time.Now()
+		z.MustUnlock(h)
+		z.AcquiresWithin(killed.delay, start, next)
+	})
+}
+
 // queueWarnings counts the log lines about the advisory queue.
 type queueWarnings struct{ atomic.Int64 }
 
