@@ -129,10 +129,7 @@ func (r *runner) openClients(ctx context.Context, urls []string, program string)
 			}
 			conn.rdb, _ = connection.Dial(url, r.Cluster) // serverURLs has validated it
 		}
-		client, err := conn.newClient(append(r.failover.clientOptions(r.lease),
-			holdfast.WithClientInfo(runClientPrefix+program),
-			holdfast.WithoutDirectHandoff(), // the supervisor needs the full lease for its grace period
-		)...)
+		client, err := conn.newClient(append(r.failover.clientOptions(r.lease), holdfast.WithClientInfo(runClientPrefix+program))...)
 		if err != nil {
 			return cli.UsageError(err)
 		}

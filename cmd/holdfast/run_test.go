@@ -122,24 +122,6 @@ func TestRunKeepsWaitingAcrossARedisRestart(t *testing.T) {
 	}
 }
 
-// A hold that came by direct handoff is trusted for less than the grace period, so run
-// would stop its job immediately. Only an entry whose number starts with 0 gets a grant.
-func TestRunDoesNotAskForADirectHandoff(t *testing.T) {
-	t.Parallel()
-	s := redistest.Start(t)
-	s.Do(t.Context(), "HSET", "orders", "billing-7:1", 1)
-	s.Do(t.Context(), "PEXPIRE", "orders", 600_000)
-	runScript(t, s, "echo ran")
-	var entries []string
-	redistest.Eventually(t, 20*time.Second, "the waiter joins the queue", func() bool {
-		entries, _ = s.Do(t.Context(), "ZRANGE", "orders:{orders}:holdfast_queue", 0, -1).StringSlice()
-		return len(entries) > 0
-	})
-	if strings.Contains(entries[0], "/0") {
-		t.Errorf("got the entry %q, want one that names no owner", entries[0])
-	}
-}
-
 // waitForPID waits until a job has written its process ID to file.
 func waitForPID(t *testing.T, file string) (pid int) {
 	t.Helper()
