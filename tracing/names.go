@@ -72,10 +72,12 @@ const (
 	EventHandOver  = "hand-over" // a caller of the same client handed off the lock
 	EventGiveWay   = "give-way"  // a reader yields to a waiting writer
 	EventRetry     = "retry"     // another attempt follows a failure or a lost reply
-
-	// Deprecated: No span has this event.
-	EventDirectHandoff = "direct-handoff"
 )
+
+// EventDirectHandoff is the event with which older versions recorded a direct handoff.
+//
+// Deprecated: No span has this event.
+const EventDirectHandoff = "direct-handoff"
 
 // An Outcome is the result of an acquisition.
 type Outcome string
