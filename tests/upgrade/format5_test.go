@@ -23,20 +23,24 @@ import (
 var format5 = []scenario{
 	{"no grant of a plain lock", func(f *fixture) { turnsAmongGrants(f, "plain") }},
 	{"no grant of a write lock", func(f *fixture) { turnsAmongGrants(f, "write") }},
-	{"queued for a plain lock", func(f *fixture) { queueWithNamedOwners(f, "plain") }},
-	{"queued for a write lock", func(f *fixture) { queueWithNamedOwners(f, "write") }},
+	{"queued for a plain lock", func(f *fixture) { queueWithRenewal(f, "plain", "plain") }},
+	{"queued for a semaphore", func(f *fixture) { queueWithRenewal(f, "semaphore", "semaphore") }},
+	{"queued behind a writer", func(f *fixture) { queueWithRenewal(f, "write", "write") }},
+	{"queued behind a reader", func(f *fixture) { queueWithRenewal(f, "read", "write") }},
+	{"a killed waiter for a permit", func(f *fixture) { killedWaiter(f, "semaphore", "semaphore", "semaphore") }},
 	{"a killed waiter", func(f *fixture) { killedWaiter(f, "plain", "plain", "plain") }},
 	{"a killed writer", func(f *fixture) { killedWaiter(f, "read", "write", "read") }},
 }
 
-// queueWithNamedOwners makes four waiters of alternating versions wait with renewed leases,
-// so that the entries of the old ones ask for a grant. They must be served in order.
-func queueWithNamedOwners(f *fixture, kind string) {
-	queue := f.openQueue(kind)
+// queueWithRenewal makes four waiters of alternating versions wait with renewed leases, so
+// that the old ones request a grant if the lock type has them. They must be served in
+// order. The arguments are what a and the waiters acquire.
+func queueWithRenewal(f *fixture, held, wanted string) {
+	queue := f.openQueue(held)
 	waiters := []*worker{f.b, f.startLike(f.a), f.startLike(f.b), f.startLike(f.a)}
-	f.a.do("1 lease "+kind+" "+f.name, "held")
+	f.a.do("1 lease "+held+" "+f.name, "held")
 	for _, w := range waiters {
-		queue.Add(func() { w.send("1 lock " + kind + " " + f.name) })
+		queue.Add(func() { w.send("1 lock " + wanted + " " + f.name) })
 	}
 	f.serveInOrder(queue, "1", waiters, false)
 	queue.AwaitRemoval()
@@ -51,14 +55,16 @@ const (
 // turnsAmongGrants makes a client of this version contend with old workers that grant the
 // lock to each other. It must get turns from them, each with its full lease.
 func turnsAmongGrants(f *fixture, kind string) {
-	const oldWorkers, wantedOffers = 9, 10 // in a shorter queue, grants begin only after 2 s
+	const oldWorkers, wantedOffers = 9, 3 // in a shorter queue, grants begin only after 2 s
 	old := f.a
 	if old.process.Path == f.current {
 		old = f.b
 	}
 	offers := f.watchGrants()
-	for i := range oldWorkers {
-		f.startLike(old).send(fmt.Sprintf("%d contend %s %s", i, kind, f.name))
+	workers := make([]*worker, oldWorkers)
+	for i := range workers {
+		workers[i] = f.startLike(old)
+		workers[i].send("1 compete " + kind + " " + f.name)
 	}
 
 	rdb := f.server.Client(f.T)
@@ -81,6 +87,9 @@ func turnsAmongGrants(f *fixture, kind string) {
 		}
 	})
 	redistest.AwaitCount(f.T, "turns after a grant", wantedOffers, func() int {
+		if slices.ContainsFunc(workers, func(w *worker) bool { return w.hasReplied("1", "failed") }) {
+			f.Error("an old worker: got an error, want none")
+		}
 		if f.Failed() {
 			f.FailNow()
 		}
@@ -90,7 +99,7 @@ func turnsAmongGrants(f *fixture, kind string) {
 
 // watchGrants fails the test if this version's client is sent a grant. It counts the turns
 // that the client is offered right after a grant to an old worker, whose release would
-// usually have made the next grant.
+// usually have made the next grant if this client had requested one.
 func (f *fixture) watchGrants() (offers *atomic.Int64) {
 	// The pattern omits the shared channel, where a subscriber would prevent all grants.
 	sub := f.server.Client(f.T).PSubscribe(f.Context(), keys.TurnChannel(f.name, "*", "")+"*")

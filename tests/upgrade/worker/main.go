@@ -12,6 +12,7 @@
 //	<id> owner <kind> <name>          owner <owner>, or the error
 //	<id> takeup <kind> <name> <token> like lock, with a transfer token
 //	<id> contend <kind> <name>        failed, after an error; see contend
+//	<id> compete <kind> <name>        like contend, with renewed leases that may be lost
 //
 // Acquiring a fenced lock also prints "token <fencing token>".
 package main
@@ -31,6 +32,8 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 )
+
+var longLease = holdfast.WithLease(10 * time.Minute)
 
 func main() {
 	rdb := redis.NewClient(&redis.Options{Addr: os.Args[1]})
@@ -93,9 +96,9 @@ func (w *worker) acquire(ctx context.Context, kind string, names []string, opts 
 // contend acquires a lock repeatedly, until an error occurs. It counts its turns under id
 // in the hash "<name>:turns". The set "<name>:together" collects how many holders were
 // inside at the same time.
-func (w *worker) contend(ctx context.Context, id, kind, name string) error {
+func (w *worker) contend(ctx context.Context, id, kind, name string, opts ...holdfast.AcquireOption) error {
 	for {
-		h, err := w.acquire(ctx, kind, []string{name}, nil)
+		h, err := w.acquire(ctx, kind, []string{name}, opts)
 		if err != nil {
 			return err
 		}
@@ -137,7 +140,15 @@ func (w *worker) do(id, verb string, args []string) {
 	case "requests":
 		fmt.Println(id, "requests", w.requests.Load())
 	case "contend":
-		fmt.Fprintln(os.Stderr, id, w.contend(ctx, id, args[0], args[1]))
+		// A fixed lease rules out direct handoff, whose holds do not survive a stall.
+		fmt.Fprintln(os.Stderr, id, w.contend(ctx, id, args[0], args[1], longLease))
+		fmt.Println(id, "failed")
+	case "compete":
+		err := w.contend(ctx, id, args[0], args[1])
+		for errors.Is(err, holdfast.ErrLost) {
+			err = w.contend(ctx, id, args[0], args[1])
+		}
+		fmt.Fprintln(os.Stderr, id, err)
 		fmt.Println(id, "failed")
 	default:
 		var opts []holdfast.AcquireOption
@@ -145,7 +156,7 @@ func (w *worker) do(id, verb string, args []string) {
 		case "try":
 			opts = append(opts, holdfast.WithWait(0))
 		case "lease":
-			opts = append(opts, holdfast.WithLease(10*time.Minute))
+			opts = append(opts, longLease)
 		}
 		h, err := w.acquire(ctx, args[0], args[1:], opts)
 		w.report(id, h, err)
