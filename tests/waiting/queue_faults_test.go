@@ -14,6 +14,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/advisory"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
@@ -174,6 +175,35 @@ func TestAnEntryThatCannotBeRemovedDelaysOthersBriefly(t *testing.T) {
 		z.MustUnlock(h)
 		z.AcquiresWithin(killed.delay, start, next)
 	})
+}
+
+// Only the holder loses a permission, so its release fails to offer the waiter a turn. Each
+// rule makes that fail at a different step.
+func TestAReleaseThatMayNotUseTheQueueStillPassesTheLockOn(t *testing.T) {
+	t.Parallel()
+	for name, rules := range map[string][]any{
+		"TIME":             {"-time"},
+		"ZRANGE":           {"-zrange"},
+		"the turn channel": {"resetchannels", "&" + keys.Channel("orders")},
+	} {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
+			z := fixture.New(t)
+			z.Exec("ACL", "SETUSER", "locker", "on", ">secret", "allkeys", "allchannels", "+@all")
+			rdb := z.Dial(z.Server.Addr(), func(o *redis.Options) { o.Username, o.Password = "locker", "secret" })
+			h := z.MustLock(z.Other)
+			first := z.Enqueue(z.Ctx(), z.NewClient(rdb).RLock("orders").Lock)
+			next := z.Enqueue(z.Ctx(), z.DirectClient().RLock("orders").Lock)
+			z.MustUnlock(h)
+			z.Await(time.Second, "the first waiter acquires", first.Done)
+			z.Exec(append([]any{"ACL", "SETUSER", "locker"}, rules...)...)
+			start := time.Now()
+			z.AwaitAndUnlock(time.Second, first)
+			z.AcquiresWithin(advisory.CheckInterval, start, next)
+			if denials, err := z.Server.Do(z.Ctx(), "ACL", "LOG").Slice(); len(denials) == 0 {
+				t.Errorf("got no denied command (error: %v), want one for a meaningful test", err)
+			}
+		})
+	}
 }
 
 // queueWarnings counts the log lines about the advisory queue.

@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/advisory"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
+	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
@@ -224,6 +225,29 @@ func TestSpuriousMessagesCauseFewAttemptsAndGrantNothing(t *testing.T) {
 		z.WantCount(held, "1")
 		z.MustUnlock(held)
 		z.AwaitAndUnlock(500*time.Millisecond, w)
+	})
+}
+
+// Messages on a waiter's own channel are only hints too, including the grants that older
+// clients send to each other.
+func TestAMessageToAWaiterGrantsNothing(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		held := z.MustLock(z.Other)
+		w := z.Enqueue(z.Ctx(), z.DirectClient(holdfast.WithClientID("waiter")).RLock("orders").Lock)
+		channel := keys.TurnChannel("orders", "waiter", "")
+		for _, message := range []string{"turn", advisory.MessageNext, "grant waiter:1"} {
+			if n, err := z.Server.Do(z.Ctx(), "PUBLISH", channel, message).Int(); n != 1 {
+				z.Fatalf("%q: got %d receivers (error: %v), want 1", message, n, err)
+			}
+			select {
+			case <-w.Done:
+				z.Fatalf("after %q: got a result (error: %v), want Lock to keep waiting", message, w.Err)
+			case <-time.After(time.Second):
+			}
+		}
+		start := time.Now()
+		z.MustUnlock(held)
+		z.AcquiresWithin(10*time.Millisecond, start, w)
 	})
 }
 
