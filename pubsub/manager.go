@@ -317,7 +317,7 @@ func (s *Subscription) Payload() string {
 // LastMessage returns the latest message on the channel, or "" if there has been none. It
 // may have arrived before the Subscription was created.
 //
-// Deprecated: Use [Subscription.Payload], or [Manager.Follow] to receive every message.
+// Deprecated: Use [Manager.Follow], and keep the latest message that it delivers.
 func (s *Subscription) LastMessage() string {
 	s.manager.mu.Lock()
 	defer s.manager.mu.Unlock()
@@ -404,7 +404,7 @@ func (s *Subscription) close(linger bool) {
 // DropIdle unsubscribes from a channel that has no Subscription, without waiting for
 // [Config.Linger] to pass.
 //
-// Deprecated: Use [Subscription.CloseNow].
+// Deprecated: End the last Subscription with [Subscription.CloseNow] instead of Close.
 func (m *Manager) DropIdle(channel string) {
 	m.mu.Lock()
 	defer m.unlock()

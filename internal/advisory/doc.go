@@ -161,16 +161,17 @@
 //
 // # Older clients with direct handoff
 //
-// The clients from commit 3383562 to 3f67a09 do acquire the lock for the head, with a lease
-// of 1.4 s, if the number in its entry starts with 0. This version never writes such an
-// entry, and treats every message as a hint, so each of its holds comes from its own
-// acquire. It offers those entries an ordinary turn, and sees the recipient of a direct
+// Some older clients, such as 3f67a09, do acquire the lock for the head, with a lease of
+// 1.4 s, if the number in its entry starts with 0. This version never writes such an
+// entry, and treats every message as a hint, so it never relies on an acquire by another
+// client. It offers those entries an ordinary turn, and sees the recipient of a direct
 // handoff as an ordinary holder. Two delays remain while such clients use a lock:
 //
 //   - A direct handoff does not notify the new head. If that hold ends without an ordinary
 //     release, the head notices at its next check.
 //   - Polling waiters and single attempts can find the lock free only between two runs of
-//     direct handoffs, which usually have at most 15.
+//     direct handoffs. A run usually has at most 15 handoffs. This version's polling
+//     waiters do not set the key with which the older ones pause them.
 //
 // # Keys and fallback
 //
