@@ -19,7 +19,7 @@ func TestWaitersKeepTheirPositionsForAnHour(t *testing.T) {
 		h := mustLockFair(v, v.NewLink())
 		first := enqueue(v)
 		time.Sleep(7 * time.Minute)
-		second := enqueue(v, holdfast.WithWaiterLease(time.Second))
+		second := enqueue(v, holdfast.WithWaiterLease(7*time.Second))
 		queue := queuedOwners(v)
 		for range 60 {
 			time.Sleep(61 * time.Second) // samples the entry at varying times since its renewal

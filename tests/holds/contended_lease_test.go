@@ -23,11 +23,13 @@ type contendedHold struct {
 // forEachContendedHold runs test in virtual time for each type whose waiters queue. All
 // clients have the default lease of 30 s.
 func forEachContendedHold(t *testing.T, test func(z *contendedHold)) {
-	const otherClients, warmUpTurns, work = 9, 5, 2 * time.Millisecond
+	const warmUpTurns, work = 5, 2 * time.Millisecond
 	t.Parallel()
 	for _, kind := range []string{"plain", "fair", "fenced", "write", "semaphore", "permit semaphore"} {
 		redistest.RunVirtual(t, kind, func(t *testing.T) {
+			otherClients := 9 // a long queue is costly to simulate, so only two types have one
 			if kind != "plain" && kind != "write" {
+				otherClients = 1
 				redistest.Long(t)
 			}
 			z, open := &contendedHold{Env: fixture.New(t)}, fixture.Acquirers[kind]
@@ -57,7 +59,7 @@ func forEachContendedHold(t *testing.T, test func(z *contendedHold)) {
 				z.MustUnlock(h)
 			}
 			z.hold = z.MustAcquire(open(z.Client))
-			if got := z.otherTurns.Swap(0); got < otherClients {
+			if got := z.otherTurns.Swap(0); got < int64(otherClients) {
 				t.Fatalf("got %d turns of other clients, want at least %d for a meaningful test", got, otherClients)
 			}
 			test(z)

@@ -204,10 +204,12 @@ func TestALongHoldIsLoggedHourlyOnlyIfItHasWaiters(t *testing.T) {
 			_, _ = v.Server.ZAdd(keys.AdvisoryQueue("orders"), 1e17, entry)
 		}
 		for hour, want := range []int{0, 1, 2} {
+			if hour > 0 {
+				time.Sleep(time.Hour + time.Minute)
+			}
 			if lines := log.Lines(v, message); len(lines) != want || want > 0 && (lines[0]["lock"] != "orders" || fmt.Sprint(lines[0]["waiters"]) != "3") {
 				v.Errorf("after %d hours: got %v, want %d lines", hour, lines, want)
 			}
-			time.Sleep(time.Hour + time.Minute)
 		}
 		cancel()
 		callers.Wait()

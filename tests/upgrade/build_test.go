@@ -18,11 +18,14 @@ func run(t *testing.T, dir, name string, args ...string) {
 	}
 }
 
+// unoptimized shortens the build of an older version, which is never in the build cache.
+const unoptimized = "-gcflags=github.com/holdfast-go/...=-N -l -dwarf=false"
+
 // build compiles the worker in dir.
-func build(t *testing.T, dir string) string {
+func build(t *testing.T, dir string, flags ...string) string {
 	t.Helper()
 	program := filepath.Join(t.TempDir(), "worker")
-	run(t, dir, "go", "build", "-ldflags=-s -w", "-o", program, ".")
+	run(t, dir, "go", append([]string{"build", "-ldflags=-s -w", "-o", program}, flags...)...)
 	return program
 }
 
@@ -41,7 +44,7 @@ func buildOld(t *testing.T, commit string, files []string) string {
 	run(t, "../../cmd/holdfast", "cp", "go.mod", "go.sum", worker)
 	run(t, "worker", "cp", append(files, worker)...)
 	run(t, worker, "go", "mod", "edit", "-module", "worker", "-replace", "github.com/holdfast-go/holdfast="+library)
-	return build(t, worker)
+	return build(t, worker, unoptimized)
 }
 
 // buildOldCLI compiles the CLI of an older commit, with the current dependencies.
@@ -56,7 +59,7 @@ func buildOldCLI(t *testing.T, commit string) string {
 	run(t, "../..", "cp", "go.mod", library)
 	run(t, "../../cmd/holdfast", "cp", "go.mod", "go.sum", dir)
 	run(t, dir, "go", "mod", "edit", "-replace", "github.com/holdfast-go/holdfast="+library)
-	return build(t, dir)
+	return build(t, dir, unoptimized)
 }
 
 // format3CLI is the CLI that several tests use.
