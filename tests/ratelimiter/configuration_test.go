@@ -44,7 +44,9 @@ func TestSetRateTakesEffectUnderLoad(t *testing.T) {
 				}
 				for _, rate := range []int{10, 80} {
 					z.WantError("SetRate", z.Client.RateLimiter(name, 1, time.Hour).SetRate(z.Ctx(), rate, time.Second), nil)
-					set := time.Since(load.began)
+					// Redis may have served other requests just before SetRate, at the old rate.
+					// Their replies arrive at this instant too, and must not count.
+					set := time.Since(load.began) + time.Nanosecond
 					time.Sleep(6 * time.Second)
 					allowed := 6 * rate * clients
 					if got := load.permits("", set, set+6*time.Second); got > allowed || got < allowed*3/4 {
