@@ -166,7 +166,11 @@ func (r *initialAcquire) settle(reply AcquireReply, err error, result backend.Re
 		if len(result.Unanswered) > 0 {
 			r.o.TrackUnanswered(result.Unanswered...)
 		}
-		r.o.FencingToken = reply.Token
+		// A quorum hold shares the owner of a late member before this reply, so even writing
+		// 0 would race with Token. Its members are never fenced.
+		if reply.Token != 0 {
+			r.o.FencingToken = reply.Token
+		}
 		return
 	}
 	// A malformed reply also counts as an unknown outcome. A waiting writer rolls back

@@ -62,3 +62,25 @@ func TestQueriesWaitForAMajorityThatAgrees(t *testing.T) {
 		mustUnlock(t, h)
 	})
 }
+
+// A hold's context already carries the owner of a member whose reply is outstanding. The race
+// detector reports if that reply writes what Token reads. The test runs in real time, because
+// a virtual clock would order the two.
+func TestTokenMayBeReadWhileAMemberRepliesLate(t *testing.T) {
+	t.Parallel()
+	f := newQuorumFixture(t, 3)
+	f.servers[2].Pause()
+	h := mustLock(t, f.lock)
+	ctx, fenced := h.Context(t.Context()), f.clients[2].FencedLock("orders")
+	found := make(chan bool, 1)
+	go func() {
+		_, ok := fenced.Token(ctx)
+		found <- ok
+	}()
+	f.servers[2].Resume()
+	redistest.Eventually(t, time.Second, "all members are held", func() bool { return f.holdsAllMembers(h, 1) })
+	if <-found {
+		t.Error("got a token from a quorum hold, want none")
+	}
+	mustUnlock(t, h)
+}
