@@ -7,6 +7,8 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net"
+	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -110,7 +112,10 @@ func (s *simulation) run(t *testing.T) {
 	workers.Wait()
 	close(done)
 	time.Sleep(40 * time.Second) // longer than any lease
-	if left := s.server.Keys(); len(left) > 0 {
+	// A client that suspects a failover may still repeat releases, and probes the server for
+	// them. If a fault drops the deletion of the probe's key, that key is left to expire.
+	isExpiringProbe := func(key string) bool { return strings.HasSuffix(key, ":holdfast_probe") && s.server.TTL(key) > 0 }
+	if left := slices.DeleteFunc(s.server.Keys(), isExpiringProbe); len(left) > 0 {
 		t.Errorf("keys at the end: got %v, want none", left)
 	}
 	if left := s.server.PubSubChannels("*"); len(left) > 0 {
