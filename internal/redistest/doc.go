@@ -38,6 +38,9 @@
 // hangs if it spins without sleeping, or waits for a mutex whose holder waits for a
 // reply.
 //
+// With Go 1.26, the race detector itself can crash in virtual time, with "ThreadSanitizer:
+// CHECK failed" (https://go.dev/issue/78156). That is not a report of a data race.
+//
 // # Shutdown
 //
 // Close kills a server and removes its directory. If the parent process dies first, even
