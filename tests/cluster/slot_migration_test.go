@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cenkalti/backoff/v4"
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
@@ -103,10 +104,14 @@ func TestSemaphoreAndLatchWaitersSurviveASlotMigration(t *testing.T) {
 // The writer also holds the read lock. The lock's key has migrated, but the reader's
 // lease key has not. ForceUnlock must return ErrUnavailable instead of treating the
 // reader as expired. After the migration it succeeds, and the read hold is still valid.
+//
+// The client makes no retries. Otherwise the first call could time out with a retry in
+// flight, which might free the lock after the migration and before the second call.
 func TestForceUnlockOfAWriteLockKeepsAReaderDuringAMigration(t *testing.T) {
 	t.Parallel()
 	z := fixture.NewCluster(t, 2, 0)
-	l := z.Client.ReadWriteLock("orders")
+	noRetries := holdfast.WithRetry(func() backoff.BackOff { return &backoff.StopBackOff{} })
+	l := z.Connect(noRetries).ReadWriteLock("orders")
 	write := z.MustLock(l.WriteLock())
 	read, err := l.ReadLock().Lock(write.Context(z.Ctx()))
 	z.WantError("Lock of the read lock", err, nil)
