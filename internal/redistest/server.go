@@ -54,6 +54,9 @@ func start(t testing.TB, hold func() (*loopback.Port, error), withClock bool, ar
 	var clock *Clock
 	if withClock {
 		clock = newClock(t)
+		// jemalloc's background thread computes deadlines from this clock, but the kernel
+		// compares them with the real one. If this clock is behind, the thread spins.
+		args = append([]string{"--jemalloc-bg-thread", "no"}, args...)
 	}
 	s, err := launch(hold, clock, args)
 	if err != nil {

@@ -1,7 +1,11 @@
 package redistest
 
 import (
+	"fmt"
+	"os"
 	"os/exec"
+	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -102,6 +106,22 @@ func TestAVirtualServerRepliesInOrderAroundAuthentication(t *testing.T) {
 		})
 		if !redis.HasErrorPrefix(replies[0].Err(), "NOAUTH") || replies[2].Err() != nil {
 			t.Errorf("got %v, want NOAUTH before AUTH and PONG after it", replies)
+		}
+	})
+}
+
+// A thread that waits for a deadline on the server's clock would spin, and slow down every
+// other test.
+func TestAServerWithItsOwnClockHasNoAllocatorThread(t *testing.T) {
+	Virtual(t, func(t *testing.T) {
+		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/comm", Start(t).PID()))
+		if len(threads) == 0 {
+			t.Fatal("got no threads, want at least one")
+		}
+		for _, thread := range threads {
+			if name, _ := os.ReadFile(thread); strings.HasPrefix(string(name), "jemalloc") {
+				t.Errorf("got the thread %q, want none of jemalloc", name)
+			}
 		}
 	})
 }
