@@ -74,7 +74,8 @@ type Lock interface {
 	Do(ctx context.Context, fn func(context.Context) error, opts ...AcquireOption) error
 
 	// ForceUnlock releases the lock regardless of its owner and wakes the waiters. It
-	// reports whether the lock was held. The command is executed at most once.
+	// reports whether the lock was held. The command is executed at most once. If the
+	// call ends without a reply, Redis may have executed it, or may still do so.
 	//
 	// A holder that has held the lock for a second or two is normally notified
 	// immediately. Otherwise it detects the loss at its next renewal or, with a fixed
