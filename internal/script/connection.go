@@ -47,9 +47,16 @@ const pingStagger = 50 * time.Millisecond
 //
 // Idle connections may be dead because a server, load balancer or firewall dropped them
 // without notice. findConnection therefore tests up to one more connection than the pool
-// has idle, so that the last one is newly dialed. It gives up when wanted returns false.
+// has idle, so that the last one is newly dialed. A connection that is in use may be dead
+// too, and return to the pool during the search. Each of those allows another test, but
+// only in place of one that has failed, so that a slow server gets no more connections.
+// findConnection gives up when wanted returns false.
 func (s *Sender) findConnection(key string, wanted func() bool) checkedConn {
-	left := int(s.Topology.rdb.PoolStats().IdleConns) + 1
+	stats := s.Topology.rdb.PoolStats()
+	// IdleConns briefly wraps around if a connection is reused before go-redis has counted
+	// its return.
+	idle := min(stats.IdleConns, stats.TotalConns)
+	left, inUse := int(idle)+1, int(stats.TotalConns-idle)
 	results := make(chan checkedConn, left)
 	next := time.NewTimer(pingStagger)
 	defer next.Stop()
@@ -78,6 +85,10 @@ func (s *Sender) findConnection(key string, wanted func() bool) checkedConn {
 		case conn := <-results:
 			pending--
 			lost := conn.err != nil && ClassOf(conn.err) == Unknown
+			if lost && inUse > 0 {
+				inUse--
+				left++
+			}
 			if !lost || left+pending == 0 {
 				go closeAll(results, pending)
 				return conn
