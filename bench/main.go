@@ -158,6 +158,7 @@
 //     other types. In mixed, every fourth caller always writes and the others always
 //     read. The semaphores have three permits, and a caller takes one. Only they have a
 //     peer: redislock with three names, which a caller tries in order every 20 ms.
+//   - contend/slow: contend/lock with 10 ms of work, and twice its measured time.
 //   - contend/shared: four clients with eight callers each.
 //   - contend/processes: each client in its own process. Redisson does not take part.
 //   - contend/far: through the relay of the far workload.

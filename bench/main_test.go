@@ -53,6 +53,9 @@ func TestAQuickRunFillsTheTable(t *testing.T) {
 		c := oneName(typ, 16)
 		wanted = append(wanted, c.throughput(), c.tailWait(), c.leastShare())
 	}
+	for _, clients := range contendingClients {
+		wanted = append(wanted, slowLock(clients).throughput())
+	}
 	for _, o := range outsiders {
 		if o.fits(holdfastPeer) {
 			wanted = append(wanted, o.readings(nil, span{})[0].figure)

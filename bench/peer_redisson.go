@@ -121,7 +121,7 @@ func (b *bench) openJVMFleet(ctx context.Context, args FleetArgs) (fleet, error)
 
 // warmUpWaiting has the JVM compile Redisson's code for waiting, which pairs never run.
 func (b *bench) warmUpWaiting(ctx context.Context) error {
-	f, err := b.jvm.openFleet(FleetArgs{Addr: b.redis.addr, Clients: 8, CallersEach: 2, Names: 4})
+	f, err := b.jvm.openFleet(FleetArgs{Addr: b.redis.addr, Clients: 8, CallersEach: 2, Names: 4, Work: criticalSection})
 	if err != nil {
 		return err
 	}
@@ -138,7 +138,7 @@ func (j *jvm) openFleet(args FleetArgs) (fleet, error) {
 	}
 	_, err := j.call(map[string]any{
 		"op": "openFleet", "addresses": redisURLs(args.Addr), "fleetSize": args.Clients, "permits": args.CallersEach,
-		"names": names, "zipfExponent": zipfExponent, "millis": criticalSection.Milliseconds(),
+		"names": names, "zipfExponent": zipfExponent, "millis": args.Work.Milliseconds(),
 	})
 	return jvmFleet{j}, err
 }

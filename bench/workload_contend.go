@@ -23,6 +23,7 @@ type contention struct {
 	names       int
 	processes   bool // each client runs in its own process
 	far         bool // the clients reach Redis through the relay
+	slow        bool // a critical section lasts slowSection
 }
 
 // oneName is the basic workload: clients with one caller each compete for one name.
@@ -34,11 +35,22 @@ func oneName(typ lockType, clients int) contention {
 	}
 }
 
+// slowLock is oneName for the plain lock, with a longer critical section.
+func slowLock(clients int) contention {
+	c := oneName(plainLock, clients)
+	c.name, c.slow = fmt.Sprint("contend/slow/", clients), true
+	c.title += fmt.Sprintf(", %d ms of work", slowSection.Milliseconds())
+	return c
+}
+
 func contentions() (all []workload) {
 	for _, typ := range lockTypes {
 		for _, clients := range contendingClients {
 			all = append(all, oneName(typ, clients).workload())
 		}
+	}
+	for _, clients := range contendingClients {
+		all = append(all, slowLock(clients).workload())
 	}
 	for _, c := range []contention{
 		{name: "contend/shared/4x8", title: "contended lock, 4 clients of 8 callers", clients: 4, callersEach: 8, names: 1},
@@ -98,16 +110,24 @@ func (c contention) fits(p peer) bool {
 	}
 }
 
-// window is the measured time. Many clients need longer for several turns each.
+// window is the measured time. Many clients or slow turns need longer for every caller to
+// have a turn.
 func (c contention) window(s settings) time.Duration {
+	window := s.Window
 	if c.clients >= 64 {
-		return 2 * s.Window
+		window *= 2
 	}
-	return s.Window
+	if c.slow {
+		window *= 2
+	}
+	return window
 }
 
 func (c contention) run(ctx context.Context, b *bench, p peer) ([]reading, error) {
-	args := FleetArgs{Peer: p.name, Addr: b.redis.addr, Type: c.typ.name, Clients: c.clients, CallersEach: c.callersEach, Names: c.names}
+	args := FleetArgs{Peer: p.name, Addr: b.redis.addr, Type: c.typ.name, Clients: c.clients, CallersEach: c.callersEach, Names: c.names, Work: criticalSection}
+	if c.slow {
+		args.Work = slowSection
+	}
 	if c.far {
 		relay, addr, err := startRelay(ctx, args.Addr, zoneRoundTrip)
 		if err != nil {

@@ -12,6 +12,7 @@ import (
 
 const (
 	criticalSection = time.Millisecond
+	slowSection     = 10 * time.Millisecond // in contend/slow
 	zipfExponent    = 1.1
 )
 
@@ -21,8 +22,9 @@ type FleetArgs struct {
 	Type        string // the name of a lockType
 	Clients     int
 	CallersEach int
-	FirstCaller int // callers are numbered across processes
-	Names       int // the callers draw from a Zipf distribution over this many
+	FirstCaller int           // callers are numbered across processes
+	Names       int           // the callers draw from a Zipf distribution over this many
+	Work        time.Duration // the length of a critical section
 }
 
 // A fleet is a set of connected clients whose callers contend from start until stop.
@@ -106,7 +108,7 @@ func (c *localFleet) contend(l locker, caller int) (turns []Turn, _ error) {
 			return append(turns, t), err
 		}
 		t.Acquired = time.Now().UnixNano()
-		err := work.wait(criticalSection)
+		err := work.wait(c.args.Work)
 		t.Released = time.Now().UnixNano()
 		turns = append(turns, t)
 		if err := errors.Join(err, m.Unlock(context.WithoutCancel(c.ctx))); err != nil {

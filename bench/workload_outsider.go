@@ -61,7 +61,7 @@ func (o outsider) run(ctx context.Context, b *bench, p peer) ([]reading, error) 
 	if err != nil {
 		return nil, err
 	}
-	inside, err := openLocalFleet(ctx, FleetArgs{Peer: subject, Addr: b.redis.addr, Type: plainLock.name, Clients: insiders, CallersEach: 1, Names: 1})
+	inside, err := openLocalFleet(ctx, FleetArgs{Peer: subject, Addr: b.redis.addr, Type: plainLock.name, Clients: insiders, CallersEach: 1, Names: 1, Work: criticalSection})
 	if err != nil {
 		_, closeErr := outside.stop()
 		return nil, errors.Join(err, closeErr)
@@ -77,7 +77,7 @@ func (o outsider) run(ctx context.Context, b *bench, p peer) ([]reading, error) 
 
 func (o outsider) open(ctx context.Context, b *bench, p peer) (fleet, error) {
 	if isRedisson(p) {
-		return b.openJVMFleet(ctx, FleetArgs{Addr: b.redis.addr, Clients: 1, CallersEach: 1, Names: 1})
+		return b.openJVMFleet(ctx, FleetArgs{Addr: b.redis.addr, Clients: 1, CallersEach: 1, Names: 1, Work: criticalSection})
 	}
 	o.caller.Name, o.caller.Work = contendedName(0), criticalSection
 	c, err := b.startWorker(ctx, p, b.redis.addr)
