@@ -27,6 +27,7 @@ type settings struct {
 	RecoveryDelay time.Duration // in the replica workloads, where it is also the lease
 
 	OutsiderWarmUp, OutsiderWindow time.Duration
+	OverloadWarmUp, OverloadWindow time.Duration
 
 	LimiterInterval time.Duration // in limiter/saturated
 
@@ -51,6 +52,8 @@ func fullSettings(rounds int, window time.Duration) settings {
 
 		OutsiderWarmUp: 2500 * time.Millisecond,
 		OutsiderWindow: 4 * time.Second,
+		OverloadWarmUp: overloadWait * 3 / 2,
+		OverloadWindow: 3 * window,
 
 		LimiterInterval: time.Second,
 
@@ -76,6 +79,8 @@ func quickSettings() settings {
 
 		OutsiderWarmUp: 25 * time.Millisecond,
 		OutsiderWindow: 100 * time.Millisecond,
+		OverloadWarmUp: 10 * time.Millisecond,
+		OverloadWindow: 40 * time.Millisecond,
 
 		LimiterInterval: 40 * time.Millisecond,
 
@@ -138,7 +143,7 @@ var workloads = append([]workload{
 	hotFair, multiPairs(1), multiPairs(16), quorumPairs(1), quorumPairs(16), quorumPairs(128),
 	manyReaders, replicaPairs(1), replicaPairs(128), standby(1_000), standby(10_000),
 	admission("burst", 2_000), admission("middleware", 200), restorePairs(1), restorePairs(128),
-}, slices.Concat(synchronizerPairs(), latencies(), contentions(), outsiderWorkloads(), doCalls(), limiterWorkloads())...)
+}, slices.Concat(synchronizerPairs(), latencies(), contentions(), overloadWorkloads(), outsiderWorkloads(), doCalls(), limiterWorkloads())...)
 
 // A bench is the state of one run. The JVM and the additional servers start on first use.
 type bench struct {

@@ -12,9 +12,9 @@
 //
 // # Libraries
 //
-// Every lease is 30 seconds, except in the held workload. The libraries that use
-// go-redis share one version of it. All except redis_rate have its default pool of ten
-// connections per CPU.
+// Every lease is 30 seconds, except in the held and overload workloads. The libraries
+// that use go-redis share one version of it. All except redis_rate have its default pool
+// of ten connections per CPU.
 //
 //   - holdfast uses RLock(name).Lock with the watchdog. Tracing and metrics are off,
 //     except in do/telemetry.
@@ -25,8 +25,8 @@
 //   - rueidislock uses WithContext, KeyMajority 1 and NoLoopTracking, as its README
 //     recommends for one server. Its client sends everything over one connection.
 //   - Redisson 4.8.0 runs in a separate JVM with its defaults and one thread per caller.
-//     It takes part only in workloads that count pairs, in contend, in outsider, in do,
-//     in admission and in limiter.
+//     It takes part only in workloads that count pairs, in contend, in overload, in
+//     outsider, in do, in admission and in limiter.
 //   - "the wire" is a baseline without a library. It sends two "return 1" scripts per
 //     pair over one plain TCP connection that all callers share. It never counts as the
 //     best peer.
@@ -165,6 +165,43 @@
 //   - contend/zipf: eight clients with eight callers each. Every turn draws one of 1,000
 //     names from a Zipf distribution with exponent 1.1, so the most popular name gets
 //     18% of the turns.
+//
+// # Overload
+//
+// The overload workloads are open loops: calls arrive whether or not earlier ones were
+// served. A call goes to a random one of six clients with their own connections, waits
+// for at most 1 s, works for 20 ms and releases. The arrivals are a seeded Poisson
+// process, conditioned on the expected number of calls in the window. They are the same
+// for every library and round.
+//
+// A name such as overload/lock/5ms/20 gives the round trip that the relay adds and the
+// offered load, as a multiple of the capacity of 50 calls per second and permit. No
+// library reaches that capacity, because the lock is also held while requests travel.
+//
+// holdfast uses TryLock or TryAcquire, and Redisson uses tryLock with a thread per call,
+// all with a fixed lease of 10 s. redislock and redsync poll as in the contend workloads
+// until a context deadline, and keep their lease of 30 s. At high loads, polling can
+// exhaust a client's connection pool or the CPUs, which also delays its releases.
+// rueidislock does not take part.
+//
+// The window starts after 1.5 s, when the first waits have timed out, and lasts three
+// times -seconds. It yields the acquisitions per second, and the requests per call that
+// arrived, counted as in the contend workloads. Exclusion is checked. A wait that times
+// out is not a failure.
+//
+// Peers that saturate the machine make the ratio to the best peer favor holdfast, so the
+// table also shows the throughput as a share of a fixed limit: one acquisition per permit
+// in 20 ms plus two round trips, or the offered load if that is lower. A library that
+// passes the lock on in less than two round trips exceeds 100%.
+//
+//   - overload/lock/5ms has loads from 0.5 to 20, which -plot draws in overload.svg. It
+//     includes both references. Each client of holdfast-baseline runs in its own process,
+//     and its times include the calls over a pipe.
+//   - overload/lock/1ms has loads of 2 and 20. At these loads and both distances,
+//     holdfast also measures its fair, fenced and write locks. Their rows repeat the
+//     peers' values for the plain lock.
+//   - overload/semaphore measures both semaphores at the same four points, with three
+//     permits. One measurement of redislock with three names is the peer of both.
 //
 // # Callers outside the queue
 //
@@ -342,7 +379,7 @@ func parseFlags(args []string, errs io.Writer) (flags, error) {
 	set.StringVar(&f.baseline, "baseline", "03cc1ee", "the `commit` of holdfast that the holdfast-baseline column measures")
 	set.BoolVar(&f.quick, "quick", false, "smoke test with small sizes and one round; the figures are meaningless")
 	set.StringVar(&f.json, "json", "", "write all values of all rounds to this `file`")
-	set.StringVar(&f.plot, "plot", "", "write SVG plots of the pairs and contend/lock workloads into this `directory`")
+	set.StringVar(&f.plot, "plot", "", "write SVG plots of the pairs, contend/lock and overload/lock/5ms workloads into this `directory`")
 	set.StringVar(&f.cpuProfile, "cpuprofile", "", "write a CPU profile of this process to this `file`")
 	set.StringVar(&f.memProfile, "memprofile", "", "write a profile of all its allocations to this `file`")
 	if err := set.Parse(args); err != nil {

@@ -56,6 +56,11 @@ func TestAQuickRunFillsTheTable(t *testing.T) {
 	for _, clients := range contendingClients {
 		wanted = append(wanted, slowLock(clients).throughput())
 	}
+	for _, o := range overloads() {
+		for _, typ := range o.types {
+			wanted = append(wanted, o.throughput(typ), o.shareOfLimit(typ), o.requests(typ))
+		}
+	}
 	for _, o := range outsiders {
 		if o.fits(holdfastPeer) {
 			wanted = append(wanted, o.readings(nil, span{})[0].figure)

@@ -24,8 +24,8 @@ type peer struct {
 	// commas, are the nodes of a cluster. It is nil unless the peer is a Go lock library.
 	open func(addr string, lease time.Duration) (locker, error)
 
-	// openTuned has settings that favor the library in the contend and do workloads. It
-	// is nil if open needs none.
+	// openTuned has settings that favor the library in the contend, overload and do
+	// workloads. It is nil if open needs none.
 	openTuned func(addr string, lease time.Duration) (locker, error)
 
 	// pairs runs the pairs workload for a peer that is not a Go library.
@@ -45,7 +45,7 @@ type peer struct {
 	openLimiter func(addr string, load limiterLoad) (limiterClient, error)
 }
 
-// tuned opens a client for the contend and do workloads.
+// tuned opens a client for the contend, overload and do workloads.
 func (p peer) tuned(addr string) (locker, error) {
 	if p.openTuned != nil {
 		return p.openTuned(addr, lease)
@@ -65,6 +65,12 @@ type mutex interface {
 	Lock(ctx context.Context) error // waits until it is acquired or ctx is done
 	Unlock(ctx context.Context) error
 	Held() bool // according to the library's local state
+}
+
+// A timedMutex has its own parameter for the longest wait.
+type timedMutex interface {
+	// TryLock returns holdfast.ErrNotAcquired if the wait times out.
+	TryLock(ctx context.Context, wait, lease time.Duration) error
 }
 
 // subject is the peer that the ratios compare with the others.

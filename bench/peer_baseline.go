@@ -15,8 +15,8 @@ import (
 
 // These references are holdfast with another lock type and at an earlier commit.
 var (
-	fairPeer     = peer{name: "holdfast-fair", reference: true}
-	baselinePeer = peer{name: "holdfast-baseline", reference: true}
+	fairPeer     = peer{name: "holdfast-fair", requests: holdfastPeer.requests, reference: true}
+	baselinePeer = peer{name: "holdfast-baseline", requests: holdfastPeer.requests, reference: true}
 )
 
 func isBaseline(p peer) bool { return p.name == baselinePeer.name }

@@ -89,6 +89,11 @@ func (m *holdfastMutex) Lock(ctx context.Context) (err error) {
 	return err
 }
 
+func (m *holdfastMutex) TryLock(ctx context.Context, wait, lease time.Duration) (err error) {
+	m.hold, err = m.lock.TryLock(ctx, wait, lease)
+	return err
+}
+
 func (m *holdfastMutex) Unlock(ctx context.Context) error { return m.hold.Unlock(ctx) }
 
 func (m *holdfastMutex) Held() bool { return m.hold != nil && m.hold.Err() == nil }

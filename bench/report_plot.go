@@ -16,21 +16,40 @@ import (
 var lineColors = map[string]color.Color{
 	subject: color.RGBA{0x00, 0x72, 0xb2, 0xff}, "redislock": color.RGBA{0xe6, 0x9f, 0x00, 0xff}, "redsync": color.RGBA{0xcc, 0x79, 0xa7, 0xff},
 	"rueidislock": color.RGBA{0x00, 0x9e, 0x73, 0xff}, "redisson": color.RGBA{0xd5, 0x5e, 0x00, 0xff}, "the wire": color.Gray{0x99},
+	fairPeer.name: color.RGBA{0x56, 0xb4, 0xe9, 0xff}, baselinePeer.name: color.Gray{0x55},
 }
 
-// A chart plots one figure of each library against a number of callers or clients.
+// A chart plots one figure of each library against a number of callers or clients, or
+// against the offered load.
 type chart struct {
 	file, title, xLabel string
-	xs                  []int
-	figure              func(x int) figure
+	xs                  []float64
+	figure              func(x float64) figure
+	fromZero            bool // the y axis is linear, so that it can show a value of zero
+}
+
+// countChart returns a chart with whole numbers on the x axis, and a logarithmic y axis.
+func countChart(file, title, xLabel string, counts []int, figureOf func(count int) figure) chart {
+	c := chart{file: file, title: title, xLabel: xLabel, figure: func(x float64) figure { return figureOf(int(x)) }}
+	for _, n := range counts {
+		c.xs = append(c.xs, float64(n))
+	}
+	return c
+}
+
+var overloadChart = chart{
+	file: "overload.svg", title: "one lock, 20 ms of work, 5 ms from Redis: acquisitions per second",
+	xLabel: "offered load, in multiples of 50 calls per second", xs: curveLoads, fromZero: true,
+	figure: func(load float64) figure { return onCurve(load).throughput(plainLock) },
 }
 
 var charts = []chart{
-	{"pairs.svg", "lock + unlock pairs per second", "callers", pairsCallers[:], pairsFigure},
-	{"contend-throughput.svg", "one contended lock: acquisitions per second", "clients", contendingClients[:],
-		func(clients int) figure { return oneName(plainLock, clients).throughput() }},
-	{"contend-wait.svg", "one contended lock: p99 wait in milliseconds", "clients", contendingClients[:],
-		func(clients int) figure { return oneName(plainLock, clients).tailWait() }},
+	countChart("pairs.svg", "lock + unlock pairs per second", "callers", pairsCallers[:], pairsFigure),
+	countChart("contend-throughput.svg", "one contended lock: acquisitions per second", "clients", contendingClients[:],
+		func(clients int) figure { return oneName(plainLock, clients).throughput() }),
+	countChart("contend-wait.svg", "one contended lock: p99 wait in milliseconds", "clients", contendingClients[:],
+		func(clients int) figure { return oneName(plainLock, clients).tailWait() }),
+	overloadChart,
 }
 
 // draw writes the charts into a directory.
@@ -67,22 +86,26 @@ func (c chart) draw(r *report, dir string) error {
 		return nil
 	}
 	p.Title.Text, p.X.Label.Text = c.title, c.xLabel
-	p.X.Scale, p.Y.Scale = plot.LogScale{}, plot.LogScale{}
 	var xTicks plot.ConstantTicks
 	for _, x := range c.xs {
-		xTicks = append(xTicks, plot.Tick{Value: float64(x), Label: strconv.Itoa(x)})
+		xTicks = append(xTicks, plot.Tick{Value: x, Label: strconv.FormatFloat(x, 'f', -1, 64)})
 	}
-	p.X.Tick.Marker, p.Y.Tick.Marker = xTicks, plot.TickerFunc(roundTicks)
-	p.Y.Min, p.Y.Max = p.Y.Min/1.5, p.Y.Max*1.5 // a range that always contains a tick
-	p.X.Max *= math.Pow(p.X.Max/p.X.Min, 0.25)  // room for the legend
+	p.X.Scale, p.X.Tick.Marker = plot.LogScale{}, xTicks
+	if c.fromZero {
+		p.Y.Min, p.Y.Max = 0, p.Y.Max*1.25
+	} else {
+		p.Y.Scale, p.Y.Tick.Marker = plot.LogScale{}, plot.TickerFunc(roundTicks)
+		p.Y.Min, p.Y.Max = p.Y.Min/1.5, p.Y.Max*1.5 // a range that always contains a tick
+	}
+	p.X.Max *= math.Pow(p.X.Max/p.X.Min, 0.25) // room for the legend
 	p.Legend.Top = true
 	return p.Save(16*vg.Centimeter, 11*vg.Centimeter, filepath.Join(dir, c.file))
 }
 
 func (c chart) points(r *report, library peer) (points plotter.XYs) {
 	for _, x := range c.xs {
-		if y := r.seriesOf(c.figure(x)).Medians[library.name]; y > 0 {
-			points = append(points, plotter.XY{X: float64(x), Y: y})
+		if y, ok := r.seriesOf(c.figure(x)).Medians[library.name]; y > 0 || ok && c.fromZero {
+			points = append(points, plotter.XY{X: x, Y: y})
 		}
 	}
 	return points

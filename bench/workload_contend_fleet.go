@@ -54,10 +54,15 @@ func openLocalFleet(ctx context.Context, args FleetArgs) (fleet, error) {
 	if !ok {
 		return nil, fmt.Errorf("unknown peer %q", args.Peer)
 	}
+	return connectFleet(ctx, args, p.tuned)
+}
+
+// connectFleet creates each client with open, and connects it.
+func connectFleet(ctx context.Context, args FleetArgs, open func(addr string) (locker, error)) (*localFleet, error) {
 	c := &localFleet{args: args}
 	c.ctx, c.cancel = context.WithCancel(ctx)
 	for i := range args.Clients {
-		l, err := p.tuned(args.Addr)
+		l, err := open(args.Addr)
 		if err == nil {
 			c.clients = append(c.clients, l)
 			err = connect(ctx, l, args.FirstCaller+i)

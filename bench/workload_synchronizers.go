@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/holdfast-go/holdfast"
 )
@@ -33,12 +34,18 @@ var synchronizers = []synchronizer{
 type permitMutex struct {
 	semaphore interface {
 		Acquire(ctx context.Context, n int, opts ...holdfast.AcquireOption) (holdfast.Hold, error)
+		TryAcquire(ctx context.Context, n int, wait, lease time.Duration) (holdfast.Hold, error)
 	}
 	hold holdfast.Hold
 }
 
 func (m *permitMutex) Lock(ctx context.Context) (err error) {
 	m.hold, err = m.semaphore.Acquire(ctx, 1)
+	return err
+}
+
+func (m *permitMutex) TryLock(ctx context.Context, wait, lease time.Duration) (err error) {
+	m.hold, err = m.semaphore.TryAcquire(ctx, 1, wait, lease)
 	return err
 }
 

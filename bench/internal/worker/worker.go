@@ -1,12 +1,13 @@
-// Package worker is the part of the standby, admission and outsider workloads that runs
-// in child processes. It is compiled against both this tree and the baseline commit, so
-// it may use only the holdfast API that existed at 03cc1ee.
+// Package worker is the part of the standby, admission, outsider and overload workloads
+// that runs in child processes. It is compiled against both this tree and the baseline
+// commit, so it may use only the holdfast API that existed at 03cc1ee.
 package worker
 
 import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -22,6 +23,9 @@ type Worker struct {
 	Library Library
 
 	client *holdfast.Client
+
+	lastHold atomic.Int64
+	holds    sync.Map // the number that TryLock returned to holdfast.Hold
 
 	mu           sync.Mutex
 	status       Status

@@ -83,6 +83,9 @@ public final class Agent {
       case "startFleet":
         fleet.start();
         return true;
+      case "startArrivals":
+        fleet.startArrivals(request);
+        return true;
       case "stopFleet":
         return fleet.stop();
       case "close":

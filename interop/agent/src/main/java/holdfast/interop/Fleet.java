@@ -29,6 +29,12 @@ final class Fleet {
     long released;
   }
 
+  /** One call of an open loop. Its time is in nanoseconds since the start. */
+  static final class Arrival {
+    long at;
+    int client;
+  }
+
   private final Request request;
   private final List<RedissonClient> clients = new ArrayList<>();
   private final List<Future<List<Turn>>> callers = new ArrayList<>();
@@ -42,6 +48,9 @@ final class Fleet {
   private final double[] popularity;
 
   private volatile boolean stopped;
+
+  /** Starts the calls of an open loop. It is null in a closed loop. */
+  private volatile Thread dispatcher;
 
   /** Connects the clients. */
   Fleet(Request request) {
@@ -66,10 +75,24 @@ final class Fleet {
     }
   }
 
-  /** Interrupts the callers, closes the clients and returns every turn. Locks may stay held. */
+  /** Makes one call per arrival: the counterpart of bench/workload_overload_fleet.go. */
+  void startArrivals(Request calls) {
+    long start = System.nanoTime();
+    dispatcher = new Thread(() -> dispatch(calls, start));
+    dispatcher.start();
+  }
+
+  /** Stops the callers, closes the clients and returns every turn. Locks may stay held. */
   List<Turn> stop() throws InterruptedException, ExecutionException {
     stopped = true;
-    threads.shutdownNow();
+    if (dispatcher == null) {
+      threads.shutdownNow();
+    } else {
+      dispatcher.interrupt();
+      dispatcher.join();
+      // These calls time out by themselves. After interrupting them, stopping takes seconds longer.
+      threads.shutdown();
+    }
     try {
       List<Turn> turns = new ArrayList<>();
       for (Future<List<Turn>> caller : callers) {
@@ -91,21 +114,60 @@ final class Fleet {
       turn.caller = caller;
       turn.name = drawName();
       RLock lock = client.getLock(request.names.get(turn.name));
-      turn.requested = now();
-      try {
-        lock.lockInterruptibly();
+      take(
+          turn,
+          lock,
+          () -> {
+            lock.lockInterruptibly();
+            return true;
+          });
+    }
+    return turns;
+  }
+
+  private void dispatch(Request calls, long start) {
+    for (Arrival arrival : calls.arrivals) {
+      while (!stopped && System.nanoTime() - start < arrival.at) {
+        LockSupport.parkNanos(start + arrival.at - System.nanoTime());
+      }
+      if (stopped) {
+        return;
+      }
+      callers.add(threads.submit(() -> List.of(tryOnce(calls, arrival.client))));
+    }
+  }
+
+  private Turn tryOnce(Request calls, int client) throws InterruptedException {
+    Turn turn = new Turn();
+    turn.caller = client;
+    RLock lock = clients.get(client).getLock(request.names.get(0));
+    take(
+        turn,
+        lock,
+        () -> lock.tryLock(calls.waitMillis, calls.leaseMillis, TimeUnit.MILLISECONDS));
+    return turn;
+  }
+
+  private interface Acquisition {
+    boolean run() throws InterruptedException;
+  }
+
+  /** Acquires the lock, works and releases it, and records the times in turn. */
+  private void take(Turn turn, RLock lock, Acquisition acquisition) throws InterruptedException {
+    turn.requested = now();
+    try {
+      if (acquisition.run()) {
         turn.acquired = now();
         work();
         turn.released = now();
         lock.unlock();
-      } catch (InterruptedException | RuntimeException e) {
-        // Redisson reports an interrupt as one of several exceptions.
-        if (!stopped) {
-          throw e;
-        }
+      }
+    } catch (InterruptedException | RuntimeException e) {
+      // Redisson reports an interrupt as one of several exceptions.
+      if (!stopped) {
+        throw e;
       }
     }
-    return turns;
   }
 
   /** Sleeps in a loop, because a park may return early. */

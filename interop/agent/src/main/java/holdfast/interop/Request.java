@@ -63,6 +63,9 @@ final class Request {
 
   double zipfExponent;
 
+  /** For startArrivals: the calls, in time order. */
+  List<Fleet.Arrival> arrivals;
+
   LimiterLoad limiterLoad;
 
   /** The duration of stress or pairs, of a fleet's critical section, or of setWithTTL's TTL. */
