@@ -10,15 +10,21 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/redistest/resp"
 	"github.com/holdfast-go/holdfast/internal/redistest/simnet"
 )
 
-// RoundTrip is how long a command takes in virtual time. It is not zero, so that a
-// loop of commands advances the clock.
+// RoundTrip is how long a command takes in virtual time by default. It is not zero, so
+// that a loop of commands advances the clock.
 const RoundTrip = 200 * time.Microsecond
+
+// SetRoundTrip changes how long a command takes in virtual time, until the next restart.
+// The whole delay precedes the command's execution. Clients cannot tell that from a
+// symmetric delay, because they are all equally far from the server.
+func (s *Server) SetRoundTrip(d time.Duration) { s.currentBridge().roundTrip.Store(int64(d)) }
 
 // barrier is an unknown command. Redis rejects it in any connection state, after all
 // earlier output, without an entry in MONITOR, ACL LOG or the command statistics.
@@ -39,9 +45,10 @@ func isBarrierReply(frame []byte, pending int) bool {
 // one only while the server owes it output, so a slow machine delays no reply or
 // pub/sub message in virtual time, and an idle connection does not stop the clock.
 type bridge struct {
-	listener net.Listener
-	clock    *Clock
-	tasks    sync.WaitGroup
+	listener  net.Listener
+	clock     *Clock
+	tasks     sync.WaitGroup
+	roundTrip atomic.Int64 // in nanoseconds
 
 	mu      sync.Mutex
 	resumed *sync.Cond
@@ -65,6 +72,7 @@ func newBridge(addr string, clock *Clock) (*bridge, error) {
 	}
 	b := &bridge{listener: listener, clock: clock, conns: map[*bridgeConn]bool{}}
 	b.resumed = sync.NewCond(&b.mu)
+	b.roundTrip.Store(int64(RoundTrip))
 	serve(listener, &b.tasks, b.forward)
 	return b, nil
 }
@@ -95,12 +103,14 @@ func (b *bridge) forward(client net.Conn) {
 	defer c.disconnect()
 	defer b.update(func() { delete(b.conns, c) })
 	b.update(func() { b.conns[c] = false })
-	for r := bufio.NewReader(client); b.awaitRunning(); {
+	for r := bufio.NewReaderSize(client, 1<<16); b.awaitRunning(); {
 		p, err := readPipeline(r)
 		if err != nil {
 			return
 		}
-		time.Sleep(p.latency)
+		if p.takesTime {
+			time.Sleep(time.Duration(b.roundTrip.Load()))
+		}
 		if !b.awaitRunning() {
 			return
 		}
@@ -109,9 +119,11 @@ func (b *bridge) forward(client net.Conn) {
 		}
 		b.clock.follow()
 		c.exchange(p)
+		var deliveries sync.WaitGroup // the commands may have published messages
 		for _, subscriber := range b.subscribers() {
-			subscriber.exchange(pipeline{}) // the commands may have published a message
+			deliveries.Go(func() { subscriber.exchange(pipeline{}) })
 		}
+		deliveries.Wait()
 	}
 }
 
@@ -119,7 +131,7 @@ func (b *bridge) forward(client net.Conn) {
 type pipeline struct {
 	commands   []byte
 	count      int
-	latency    time.Duration
+	takesTime  bool
 	subscribes bool
 }
 
@@ -144,7 +156,7 @@ func readPipeline(r *bufio.Reader) (p pipeline, err error) {
 		case "SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE":
 			p.subscribes = true
 		}
-		p.latency = RoundTrip
+		p.takesTime = true
 	}
 	return p, nil
 }
