@@ -14,7 +14,8 @@
 //   - A caller only ever waits behind callers whose demand is no larger than its own. It
 //     otherwise gets another lane, which is a queue with its own head. A request that
 //     would fit is thus never hidden behind one that does not, and the advisory queue in
-//     Redis alone decides whether it may go first.
+//     Redis alone decides whether it may go first. The exception is a caller that would
+//     need a 17th lane. It may wait behind demands of less than twice its own.
 //
 // While the head sleeps, a holder in the same client may hand the lock off to it without
 // contacting Redis. The head calls EnableHandoff before it sleeps and DisableHandoff when
@@ -24,6 +25,7 @@
 package waitline
 
 import (
+	"math/bits"
 	"sync"
 	"time"
 
@@ -130,14 +132,21 @@ const (
 	handoffPending                      // will receive exactly one value on Handoff
 )
 
+// orderedLanes is the number of lanes in which no waiter is behind a larger demand. Beyond
+// them, there is one lane for each power of two. The number of lanes needs a bound, because
+// each one costs Redis a subscription, a queue entry and attempts.
+const orderedLanes = 16
+
 // Join appends a waiter to the first lane of the named queue in which no waiter has a
-// larger demand, and returns its role there.
+// larger demand, or else to the lane for its magnitude. It returns the waiter's role.
 func (qs *Queues[H]) Join(name Name, r Request[H]) (*Waiter[H], Role) {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
 	q := qs.queues[name]
-	for q != nil && q.tail.demand > r.Demand {
-		name.Lane++
+	for q != nil && q.tail.demand > r.Demand && name.Lane < orderedLanes {
+		if name.Lane++; name.Lane == orderedLanes {
+			name.Lane += bits.Len(uint(r.Demand))
+		}
 		q = qs.queues[name]
 	}
 	if q == nil {
