@@ -188,7 +188,7 @@ func (u *rollback) Renewal() script.Op {
 	publish := o.PublishMode.Command() // resolved before the acquire
 	if after == 0 {
 		o.rollbackSentZero.Store(true)
-		return o.finalOp(publish)
+		return o.offerTurn(o.finalOp(publish), publish)
 	}
 	return o.Driver.Release(o.Key, o.ID, after, publish)
 }
@@ -227,6 +227,11 @@ func (u *rollback) Renewed(reply script.Reply, sent time.Time) {
 	case v[0] == StatusNotHeld && noHolds && (u.wasHeld || sentAfterAcquires && !u.validFrom.IsZero()):
 		// The owner is gone, and no acquire can bring it back.
 		u.end()
+		return
+	}
+	if err == nil && u.inFlight == 0 && sent.Before(u.lastReturn) {
+		// This release may have overtaken an acquire, which then blocks the lock.
+		u.send(time.Now())
 		return
 	}
 	u.pause = min(2*u.pause, u.maxPause)

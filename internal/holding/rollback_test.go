@@ -114,3 +114,28 @@ func TestCloseDoesNotWaitForARollbackWhoseReleaseWasAnswered(t *testing.T) {
 		})
 	}
 }
+
+// Redis has been slow, so the watchdog sends no release while another is in flight. The
+// first one overtakes the acquire, and its reply arrives after the acquire's. The next
+// release follows immediately, because the lock is blocked until then.
+func TestARollbackThatOvertookItsAcquireIsRepeatedImmediately(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newFixture(t, 30*time.Second)
+		f.injectFault("release", 1, faultproxy.DelayReply(80*time.Millisecond))
+		f.wantError("a slow Unlock", f.must(f.ours.Lock(f.ctx())).Unlock(f.ctx()), nil)
+		execute, reply := make(chan struct{}), make(chan struct{})
+		f.injectFault("acquire", 1, faultproxy.GateRequest(execute))
+		time.AfterFunc(5*time.Millisecond, func() { f.injectFault("release", 1, faultproxy.Gate(reply)) })
+		_, err := f.ours.TryLock(f.ctx(), 10*time.Millisecond, 0)
+		f.wantError("TryLock", err, locking.ErrUnavailable)
+		for _, gate := range []chan struct{}{execute, reply} {
+			time.Sleep(2 * time.Millisecond)
+			close(gate)
+		}
+		time.Sleep(2 * time.Millisecond)
+		if got := f.holdCounts(); len(got) > 0 {
+			t.Errorf("got the holders %v, want none", got)
+		}
+	})
+}

@@ -218,10 +218,18 @@ func (r *release) op() script.Op {
 	}
 	publish := o.PublishMode.ReleaseCommand()
 	op := o.KeepValue(o.Driver.Release(o.Key, o.ID, r.remaining, publish))
-	if r.remaining == 0 && o.Advisory.Contended(o.Key) {
-		return o.AdvisoryQueue(publish).Release(op)
+	if r.remaining == 0 {
+		return o.offerTurn(op, publish)
 	}
 	return op
+}
+
+// offerTurn makes the owner's last release notify the advisory queue of a contended lock.
+func (o *Owner) offerTurn(release script.Op, publish string) script.Op {
+	if !o.Advisory.Contended(o.Key) {
+		return release
+	}
+	return o.AdvisoryQueue(publish).Release(release)
 }
 
 // send sends the release, which is idempotent, until Redis replies or the deadline
