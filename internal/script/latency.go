@@ -1,10 +1,22 @@
 package script
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
-// A latency remembers a pool's recent slow replies. It distinguishes a slow server from a
-// dead connection: a call that is no later than those replies is not worth sending again.
+// maxRoundTrip is the upper bound of Sender.RoundTrip.
+const maxRoundTrip = 100 * time.Millisecond
+
+// A latency remembers how long a pool's recent round trips took.
 type latency struct {
+	// The latest round trips that did not overlap, so that a stall counts only once.
+	samples   [5]time.Duration
+	sampled   int       // the number of samples so far
+	sampledAt time.Time // when the latest one ended
+
+	// Recent slow replies distinguish a slow server from a dead connection: a call that is
+	// no later than those replies is not worth sending again.
 	allowed time.Duration
 	until   time.Time // when allowed is forgotten
 }
@@ -13,13 +25,31 @@ type latency struct {
 // the work that Redis has begun and then for as much again, so twice the time is allowed.
 // A quick reply changes nothing, because a saturated server sends those too, between two
 // long batches.
-func (l *latency) record(took time.Duration) {
-	if took < stallAfter {
-		return
+func (l *latency) record(sent time.Time) {
+	took := time.Since(sent)
+	now := sent.Add(took)
+	if !sent.Before(l.sampledAt) {
+		l.samples[l.sampled%len(l.samples)], l.sampledAt = took, now
+		l.sampled++
 	}
-	if until := time.Now().Add(2 * took); until.After(l.until) {
+	if until := now.Add(2 * took); took >= stallAfter && until.After(l.until) {
 		l.allowed, l.until = 2*took, until
 	}
+}
+
+// RoundTrip estimates how long an acquire of key takes. It is the median of a few recent
+// round trips, so neither a stall nor a new connection distorts it. It is 0 until the
+// server has replied.
+func (s *Sender) RoundTrip(key string) time.Duration {
+	p := s.poolFor(key)
+	if s.Confirmer.Enabled() {
+		p = p.confirming()
+	}
+	p.mu.Lock()
+	samples, n := p.latency.samples, min(p.latency.sampled, len(p.latency.samples))
+	p.mu.Unlock()
+	slices.Sort(samples[:n])
+	return min(samples[max(n-1, 0)/2], maxRoundTrip)
 }
 
 // allowance returns how long a reply may take before its connection is suspected. It is 0

@@ -251,7 +251,7 @@ func (p *workerPool) endTrip(t *roundTrip) bool {
 	defer p.mu.Unlock()
 	if t.replied {
 		p.lastReply = t.start
-		p.latency.record(time.Since(t.sent))
+		p.latency.record(t.sent)
 	}
 	i := slices.Index(p.inFlight, t)
 	p.inFlight = slices.Delete(p.inFlight, i, i+1)
@@ -272,24 +272,31 @@ func (p *workerPool) endTrip(t *roundTrip) bool {
 }
 
 // takeBatch moves calls from the head of the queue to batch. It stops before a call that
-// would exceed maxOps or needs a different kind of connection. The first call is always
-// taken, whatever its cost.
+// would exceed maxOps. The first call is always taken, whatever its cost. Calls that need
+// the other kind of connection stay in the queue. If they ended the batch, the backlog
+// after a stall, in which both kinds alternate, would drain in batches of a few calls.
 func (p *workerPool) takeBatch(batch []*Call) []*Call {
-	size, taken := 0, 0
+	var skipped []*Call
+	size, seen := 0, 0
 	for _, c := range p.queue {
 		if c.state == callQueued {
-			c.verify = c.verify || p.scarce && p.stalled > 0
-			if size > 0 && (size+c.cost > maxOps || c.verify != batch[0].verify) {
+			if size > 0 && size+c.cost > maxOps {
 				break
 			}
-			size += c.cost
-			if c.hasWorker = true; !c.verify {
-				c.state = callSent
+			if c.verify = c.verify || p.scarce && p.stalled > 0; size > 0 && c.verify != batch[0].verify {
+				skipped = append(skipped, c)
+			} else {
+				size += c.cost
+				if c.hasWorker = true; !c.verify {
+					c.state = callSent
+				}
+				batch = append(batch, c)
 			}
-			batch = append(batch, c)
 		}
-		taken++
+		seen++
 	}
+	taken := seen - len(skipped)
+	copy(p.queue[taken:], skipped)
 	clear(p.queue[:taken])
 	if taken == len(p.queue) {
 		p.queue = p.queue[:0]

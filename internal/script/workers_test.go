@@ -1,6 +1,7 @@
 package script
 
 import (
+	"slices"
 	"strconv"
 	"sync"
 	"testing"
@@ -206,5 +207,23 @@ func TestAFrozenNodeDoesNotBlockCallsToOtherNodes(t *testing.T) {
 	}
 	for _, c := range hanging {
 		awaitReplies(t, c)
+	}
+}
+
+// Calls that need different kinds of connection alternate in the queue. A batch takes all
+// of one kind, and the others keep their order.
+func TestABatchSkipsCallsThatNeedAnotherConnection(t *testing.T) {
+	var calls []*Call
+	for i := range 6 {
+		calls = append(calls, &Call{cost: 1, verify: i%2 == 1})
+	}
+	pool := &workerPool{queue: slices.Clone(calls)}
+	for i := range 2 {
+		if got, want := pool.takeBatch(nil), []*Call{calls[i], calls[i+2], calls[i+4]}; !slices.Equal(got, want) {
+			t.Errorf("batch %d: got %v, want %v", i, got, want)
+		}
+	}
+	if len(pool.queue) > 0 {
+		t.Errorf("got %d queued calls, want none", len(pool.queue))
 	}
 }
