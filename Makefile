@@ -11,7 +11,7 @@ RACE = -race -gcflags=github.com/yuin/gopher-lua/...=-race=false
 # workflow both read these lists. Targets select tests by package, never by name, so that
 # a new or renamed test cannot be left out.
 CHECKS = demo lint-core test test-race test-deployments test-valkey interop-core
-NIGHTLY = test-full test-failover interop test-matrix test-newest model soak-short \
+NIGHTLY = test-full test-failover test-progress interop test-matrix test-newest model soak-short \
 	mutations adapters dashboard dist readme test-install lint
 
 .PHONY: $(CHECKS) $(NIGHTLY) list-checks list-nightly api soak bench cover redis-server cc nutcracker
@@ -46,6 +46,10 @@ test-deployments: redis-server cc nutcracker
 # WithRecoveryDelay.
 test-failover: redis-server
 	@PACKAGES=./tests/failover scripts/test.sh $(RACE)
+
+# Random scenarios of overload and stalls, in virtual time. Each seed takes about 3 s.
+test-progress: redis-server cc
+	@$(GO) test -count=1 -timeout 0 ./tests/progress -parallel 4 -seeds $(or $(SEEDS),280)
 
 # Injects bugs into the library and checks that tests fail.
 mutations: redis-server cc

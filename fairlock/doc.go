@@ -15,7 +15,7 @@
 // owners acquire it in the order in which their acquire scripts ran on the server, across
 // goroutines, clients and processes, in Go and in Java.
 //
-// A waiter keeps its queue entry for as long as it waits, even for hours. A waiter that
+// A waiter keeps its queue entry however long its wait is, even for hours. A waiter that
 // gives up for any reason has left the queue when its call returns. If Redis does not
 // reply within 100 ms, the call returns and the removal continues in the background.
 //
@@ -28,6 +28,10 @@
 // Use the same waiter lease for all clients of a lock. A waiter behind dead ones learns
 // that the lock is free when it renews its own entry, which it does after a third of its
 // waiter lease or 5 seconds, whichever is shorter.
+//
+// A waiter with about two round trips of its wait left makes a last attempt. If that fails
+// and other owners are waiting, the same script removes it from the queue. Under overload,
+// the first waiter would otherwise always be notified too late to use its turn.
 //
 // TryLock without a wait neither joins nor bypasses the queue: it acquires a free lock
 // only if the queue is empty. ForceUnlock keeps the queue and notifies its head.

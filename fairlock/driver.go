@@ -16,16 +16,20 @@ var (
 	acquireSource string
 	//go:embed release.lua
 	releaseSource string
+	//go:embed last_attempt.lua
+	lastAttemptSource string
 
 	// release is the rollback of acquire. Their first three arguments are the same.
 	acquire = script.New("fairlock.acquire", acquireSource).WithVariants(release, nil, nil)
 	release = script.New("fairlock.release", releaseSource)
+
+	lastAttempt = script.New("fairlock.last_attempt", lastAttemptSource)
 )
 
 // Verbs returns the Lua scripts that the fair lock adds to those of the plain lock. It is
 // for holdfast's own use. Applications call
 // [github.com/holdfast-go/holdfast.Client.FairLock].
-func Verbs() []*script.Script { return []*script.Script{acquire, release} }
+func Verbs() []*script.Script { return []*script.Script{acquire, release, lastAttempt} }
 
 // driver adds a queue to the plain lock's driver. Reentrant acquires, renewals and all
 // but the last release do not involve the queue, and use the plain lock's scripts.
@@ -47,7 +51,11 @@ func (driver) Channel(key, owner string) string { return channelPrefix(key) + ow
 func (driver) AcquireOrEnqueue(
 	key, owner string, lease time.Duration, entry engine.QueueEntry, publish string,
 ) script.Op {
-	return op(acquire, key, owner, publish, channelPrefix(key),
+	s := acquire
+	if entry.Late {
+		s = lastAttempt
+	}
+	return op(s, key, owner, publish, channelPrefix(key),
 		script.Milliseconds(lease), script.Milliseconds(entry.Lease), entry.Since,
 		flag(entry.Renew), flag(entry.Mixed))
 }

@@ -59,14 +59,21 @@
 //
 //   - The holder's lease is under 7.5 s. Waiters then try whenever it would have ended.
 //   - A reservation keeps out a request that would fit. No waiter rests then.
-//   - Its callers wait for more than 100 different numbers of permits. Each number has
-//     its own entry.
-//   - Callers keep giving up, and they are writers behind readers or the next caller
-//     needs another number of permits. Otherwise the next caller inherits the entry at no
-//     cost.
+//   - Callers keep giving up, and the next caller cannot inherit the entry (see below).
 //   - Some callers wait outside the queue and poll separately. Members of multi and
 //     quorum locks, and requests that exceed a semaphore's size, poll every 5 s. Writers
 //     among them poll every second while readers hold the lock.
+//
+// # Waiters that give up
+//
+// Under overload, the first waiter is always about to give up. A waiter with about two
+// round trips left therefore gives way to all others, as engine/wait_late.go explains. If
+// it is its client's only caller, its last attempt either acquires or removes its entry
+// (see [Waiter]). Otherwise the next caller inherits its place, unless that caller still
+// has most of its wait ahead. Overloaded clients thus take turns in a round robin.
+//
+// The entry is inherited too, which needs no request, unless the previous caller was a
+// writer behind readers or needed another number of permits.
 //
 // # Bound on overtaking
 //
@@ -84,8 +91,9 @@
 //   - The later call is a read, and arrives within 50 ms after a writer became the head.
 //   - There is enough capacity for the first 16 waiters and for the later call as well.
 //     The script does not look further down the queue.
-//   - The waiter has too little of its wait left for a round trip, and the attempt of an
-//     earlier waiter of its client was already cut short for that reason.
+//   - The waiter is running out of time, and has given way.
+//   - The later call has used half of its wait, and inherits the place of an earlier call
+//     of its client that gave up. A place admits only one call.
 //   - The waiter needs more than is free, and its reservation is paused.
 //   - The later call is a read with deadlock detection, and the waiter is a writer that
 //     is waiting for one of that caller's holds.
@@ -138,8 +146,8 @@
 // head from the start. It acquires within d if d is under 5 s, and otherwise within 3.5
 // times d.
 //
-// This rule also decides among the callers of one client, because a smaller request never
-// waits behind a larger one in a local queue.
+// This rule also decides among the callers of one client, because a smaller request does
+// not wait behind a larger one in a local queue. Package waitline has the one exception.
 //
 // # Why exclusion does not depend on the queue
 //

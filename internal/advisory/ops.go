@@ -60,7 +60,7 @@ type Queue struct {
 type Waiter struct {
 	Entry  string        // from Tracker.NewEntry
 	Waited time.Duration // which determines the place of a new entry
-	Move   bool          // the entry's place is that of an earlier caller
+	Late   bool          // unless it acquires, it leaves a queue that has other entries
 	RestIf RestCondition
 }
 
@@ -108,7 +108,7 @@ func (q Queue) wrap(op script.Op, action string, w Waiter) script.Op {
 		readWriteKey = q.Key
 	}
 	return op.Within(queue, action, q.Publish, flag(q.CountsReceivers), flag(q.Counted), readWriteKey,
-		w.Entry, w.Waited.Microseconds(), flag(w.Move), int64(w.RestIf), inner)
+		w.Entry, w.Waited.Microseconds(), flag(w.Late), int64(w.RestIf), inner)
 }
 
 func flag(b bool) string {

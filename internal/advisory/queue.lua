@@ -9,7 +9,7 @@
 -- ARGV[5]  a read/write lock's key without a hook's prefix; empty for other types
 -- ARGV[6]  the waiter's entry, "demand/number/channel"; empty for a release
 -- ARGV[7]  how long the waiter has waited, microseconds
--- ARGV[8]  1: move an existing entry to the place that this wait gives it
+-- ARGV[8]  1: unless the waiter acquires, it leaves a queue that has other entries
 -- ARGV[9]  a waiter behind the head may rest if this is -1 or the head's arrival
 -- ARGV[10] name of the inner script, whose arguments follow; empty if there is none
 -- Reply    release: the inner reply
@@ -225,7 +225,7 @@ local function locate()
   open()
   arrival, queued = text(nowMicros - ARGV[7]), false
   local stored = redis.call('ZSCORE', order, entry)
-  if stored and ARGV[8] ~= '1' and (action == 'check' or tonumber(stored) < arrival + 1000000) then
+  if stored and (action == 'check' or tonumber(stored) < arrival + 1000000) then
     arrival, queued = stored, true
   elseif stored then
     remove(entry)
@@ -332,7 +332,7 @@ else
       elseif not yields and (counted or not stays) then
         readCapacity()
       end
-      return record(stays)
+      return record(stays and (ARGV[8] ~= '1' or redis.call('ZCARD', order) == (queued and 1 or 0)))
     end)
     if not ok and yields then reply = inner() end
   end

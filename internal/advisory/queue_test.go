@@ -146,7 +146,7 @@ func (f *fixture) wantDue(status advisory.Status, want time.Duration) {
 }
 
 // A repeated attempt keeps a waiter's place. A newcomer that has already waited a second
-// becomes the head. When it moves to the back, the waiter that is the head again gets a
+// becomes the head. When it is late and leaves, the waiter that is the head again gets a
 // "next" message. The leases are 21s for a resting entry and 1.02s for others.
 func TestEntriesAreOrderedByTheStartOfTheirWait(t *testing.T) {
 	withFixture(t, func(f *fixture) {
@@ -155,8 +155,8 @@ func TestEntriesAreOrderedByTheStartOfTheirWait(t *testing.T) {
 		if _, status := f.acquire(advisory.Waiter{Entry: "1/1/c", Waited: time.Second}); status.Position != advisory.First || status.Length != 3 {
 			f.Errorf("got %+v, want the first of 3", status)
 		}
-		f.acquire(advisory.Waiter{Entry: "1/1/c", Move: true})
-		f.wantQueue("1/1/a=21s 1/1/b=1.02s 1/1/c=1.02s")
+		f.acquire(advisory.Waiter{Entry: "1/1/c", Late: true})
+		f.wantQueue("1/1/a=21s 1/1/b=1.02s")
 		f.wantMessages("a:next")
 	})
 }

@@ -101,6 +101,7 @@
 //	wait_head.go       the states in which the head of that queue sleeps
 //	wait_advisory.go   waiting in the advisory queue in Redis
 //	wait_fair.go       waiting in the fair queue in Redis
+//	wait_late.go       the rule for a waiter that is running out of time
 //	watch.go           exposing a call to deadlock detection and span links
 //	cleanup.go         what a failed call waits for before it returns
 //	readwrite.go       the two sides of a read/write lock

@@ -133,7 +133,7 @@ type FairQueueDriver interface {
 	// may have been the head of the queue.
 	AcquireOrEnqueue(key, owner string, lease time.Duration, p QueueEntry, publish string) script.Op
 	// DecodeQueueReply decodes the reply to AcquireOrEnqueue. Its status is StatusNotHeld
-	// if there was no entry to renew.
+	// if there was no entry to renew, or if a late waiter has left the queue.
 	DecodeQueueReply(reply script.Reply) (AcquireReply, error)
 	// PermissionProbes returns one command for each Redis command that the queue's
 	// scripts use and a plain lock's scripts do not. Redis names a forbidden command when
@@ -148,4 +148,5 @@ type QueueEntry struct {
 	Since int64         // server time of the last renewal in microseconds; 0: none yet
 	Mixed bool          // Redisson waiters may be ahead of this entry
 	Renew bool          // only renew the entry; do not acquire the lock
+	Late  bool          // unless the lock is acquired, leave a queue that has other entries
 }

@@ -17,12 +17,17 @@ import (
 // This file connects the head of a local wait queue to the lock's advisory queue in
 // Redis. Package advisory explains the protocol.
 
+// A place is a position in the advisory queue. It can outlast both an entry and a caller.
+type place struct {
+	since  time.Time // when the caller that first took it began to wait
+	holder *localWaiter
+}
+
 // A ticket is a head's entry in the advisory queue. While the head has one, all its
 // attempts go through the queue.
 type ticket struct {
 	entry      string
 	demand     int64
-	holder     *localWaiter   // whose wait determines the entry's place; nil if inherited
 	holdersKey string         // of a semaphore
 	stored     bool           // Redis may have the entry
 	hasMarker  bool           // Redis may also have a waiting writer's marker
@@ -42,21 +47,30 @@ func (w *localWaiter) ticket() *ticket {
 
 // takeTicket gives the head a ticket, unless it has one or may not use the queue.
 func (w *localWaiter) takeTicket() {
-	if w.ticket() == nil && w.mayUseAdvisory() {
-		demand := w.demand()
-		w.head().ticket = &ticket{entry: w.a.Advisory.NewEntry(demand, w.ownChannel()), demand: demand, holder: w}
+	if w.ticket() != nil || !w.mayUseAdvisory() {
+		return
+	}
+	h, demand := w.head(), w.demand()
+	h.ticket = &ticket{entry: w.a.Advisory.NewEntry(demand, w.ownChannel()), demand: demand}
+	if h.place.holder == nil {
+		h.place = place{since: time.Now().Add(-w.a.WaitQueues.Waited(w.entry)), holder: w}
 	}
 }
 
-// adoptTicket takes over the ticket of a head that has given up, if its demand is the
-// same. The entry keeps the earlier place until the next attempt moves it.
-func (w *localWaiter) adoptTicket() {
-	switch t := w.ticket(); {
-	case t == nil || t.holder == w:
-	case t.demand == w.demand():
-		t.holder = nil
-	default:
-		w.returnTicket()
+// inheritPlace takes over the place of a head that has given up, unless this caller still
+// has most of its wait ahead. Under overload, heads change faster than an entry could be
+// moved, and each client would pass its turn on to the next because its entry is outdated.
+func (w *localWaiter) inheritPlace() {
+	h := w.head()
+	if h.place.holder == nil || h.place.holder == w {
+		return
+	}
+	h.place.holder = w
+	if waited := w.a.WaitQueues.Waited(w.entry); w.a.untilLate(waited) > waited {
+		h.place = place{}
+	}
+	if h.ticket != nil && (h.place.holder == nil || h.ticket.demand != w.demand()) {
+		w.returnTicket() // the next attempt replaces the entry
 	}
 }
 
@@ -136,7 +150,7 @@ func (w *localWaiter) throughQueue(acquire script.Op) script.Op {
 		h.ticket.holdersKey = acquire.Keys[len(acquire.Keys)-1]
 	}
 	return queue.Acquire(acquire, advisory.Waiter{
-		Entry: h.ticket.entry, Waited: w.a.WaitQueues.Waited(w.entry), Move: h.ticket.holder != w, RestIf: h.restIf,
+		Entry: h.ticket.entry, Waited: time.Since(h.place.since), Late: w.timeliness == late, RestIf: h.restIf,
 	})
 }
 
@@ -157,7 +171,6 @@ func (w *localWaiter) splitReply(reply script.Reply, result backend.Result) (scr
 	case reply.Err != nil:
 		t.stored = t.stored || len(result.Unanswered) > 0
 	default:
-		t.holder = w
 		if t.stored = status.Position != advisory.NotQueued; status.Length > 0 {
 			w.a.Advisory.MarkContended(w.a.lock.resource.Key)
 		}

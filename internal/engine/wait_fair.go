@@ -45,6 +45,7 @@ type fairWaiter struct {
 	unanswered  []backend.Send // sends that may still execute
 	mayBeQueued bool           // an attempt may have reached Redis
 	began       time.Time      // start of the wait
+	timeliness  timeliness
 
 	mu       sync.Mutex
 	state    queueState
@@ -78,7 +79,7 @@ func (w *fairWaiter) op() (*holding.Owner, script.Op) {
 	// information than this attempt's reply.
 	w.retryNow = false
 	w.mu.Unlock()
-	return w.o, w.o.StoreValue(w.queueOp(false))
+	return w.o, w.o.StoreValue(w.queueOp(QueueEntry{Late: w.timeliness == late}))
 }
 
 // handleReply records the result of an attempt. If the caller has to wait, the watchdog
@@ -91,6 +92,9 @@ func (w *fairWaiter) handleReply(raw script.Reply, result backend.Result) (Acqui
 		w.o.FairOrder = reply.Fair.FairOrder
 	}
 	busy := err == nil && !reply.Acquired()
+	if busy && reply.Status == holding.StatusNotHeld {
+		w.timeliness, w.mayBeQueued = gaveWay, len(w.unanswered) > 0
+	}
 	if busy && reply.Fair.Entered {
 		w.a.span.Queued(reply.Fair.Position, reply.Fair.Length) // outside w.mu, because a tracer may block
 	}
@@ -113,8 +117,11 @@ func (w *fairWaiter) await() (*holding.Hold, error) {
 	w.mu.Lock()
 	queued := !w.state.receivedAt.IsZero()
 	w.mu.Unlock()
-	if !queued {
+	switch {
+	case !queued:
 		return nil, nil
+	case w.timeliness == gaveWay:
+		return nil, w.a.sitOut(w)
 	}
 	if w.sub == nil {
 		w.a.ScheduleScan()
@@ -125,25 +132,29 @@ func (w *fairWaiter) await() (*holding.Hold, error) {
 		w.mu.Lock()
 		retryAt, retryNow := w.state.retryAt, w.retryNow
 		w.mu.Unlock()
+		untilLate := never
+		if w.timeliness == inTime {
+			if untilLate = w.a.untilLate(time.Since(w.began)); untilLate <= 0 {
+				w.timeliness, retryNow = late, true
+			}
+		}
 		if retryNow {
 			return nil, nil
 		}
-		attemptDue, err := w.sleep(retryAt)
+		attemptDue, err := w.sleep(retryAt, untilLate)
 		if attemptDue || err != nil {
 			return nil, err
 		}
 	}
 }
 
-// queueOp returns the operation for an attempt or, if renew is true, for a renewal of the
-// queue entry.
-func (w *fairWaiter) queueOp(renew bool) script.Op {
+// queueOp completes entry with the waiter's state, and returns the operation for it.
+func (w *fairWaiter) queueOp(entry QueueEntry) script.Op {
 	w.mu.Lock()
 	state := w.state
 	w.mu.Unlock()
-	return w.driver.AcquireOrEnqueue(w.o.Key, w.o.ID, w.a.lease, QueueEntry{
-		Lease: w.waiterLease, Since: state.serverTime, Mixed: state.serverTime == 0 || state.mixed, Renew: renew,
-	}, w.a.PublishMode.Command())
+	entry.Lease, entry.Since, entry.Mixed = w.waiterLease, state.serverTime, state.serverTime == 0 || state.mixed
+	return w.driver.AcquireOrEnqueue(w.o.Key, w.o.ID, w.a.lease, entry, w.a.PublishMode.Command())
 }
 
 // recordState stores a "wait" reply and schedules the next renewal of the queue entry.
@@ -174,7 +185,7 @@ func (w *fairWaiter) Activity() (activity holding.Activity, ok bool) {
 
 // Renewal returns the operation with which the watchdog renews the queue entry.
 func (w *fairWaiter) Renewal() script.Op {
-	op := w.queueOp(true)
+	op := w.queueOp(QueueEntry{Renew: true})
 	op.Priority = script.IdleUpkeep
 	if w.waiterLease < defaultWaiterLease {
 		op.Priority = script.Upkeep
@@ -218,10 +229,11 @@ func (w *fairWaiter) signalStateChanged() {
 }
 
 // sleep blocks until retryAt or a notification. It returns false if it was interrupted by
-// stateChanged, in which case the caller must read the state again.
-func (w *fairWaiter) sleep(retryAt time.Time) (attemptDue bool, err error) {
+// stateChanged or untilLate has passed, in which case the caller must read the state again.
+func (w *fairWaiter) sleep(retryAt time.Time, untilLate time.Duration) (attemptDue bool, err error) {
 	a := w.a
-	timer := time.NewTimer(max(time.Until(retryAt)+rand.N(backend.MinPollInterval), backend.MinPollInterval))
+	delay := max(time.Until(retryAt)+rand.N(backend.MinPollInterval), backend.MinPollInterval)
+	timer := time.NewTimer(min(delay, untilLate))
 	defer timer.Stop()
 	select {
 	case <-w.sub.Wake():
@@ -232,6 +244,7 @@ func (w *fairWaiter) sleep(retryAt time.Time) (attemptDue bool, err error) {
 	case <-w.stateChanged:
 		return false, nil
 	case <-timer.C:
+		return delay < untilLate, nil
 	case <-a.waitCtx.Done():
 		return true, a.waitError(w.lastOutcome())
 	case <-a.Closed:
@@ -252,9 +265,13 @@ func (w *fairWaiter) lastOutcome() (busy bool, lastErr error) {
 // are rolled back after it is unlocked.
 func (w *fairWaiter) leave(h *holding.Hold) {
 	w.mu.Lock()
+	left := w.left
 	w.left = true
 	w.a.Watchdog.Remove(&w.entry)
 	w.mu.Unlock()
+	if left {
+		return
+	}
 	if w.sub != nil {
 		w.sub.Close()
 	}

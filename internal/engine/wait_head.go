@@ -52,14 +52,10 @@ type head struct {
 	events uint64               // PubSub.Events before the last attempt
 	slow   bool                 // a check has found the queue standing still
 
+	place  place                  // zero until a ticket is taken, and after an acquisition
 	ticket *ticket                // nil unless its attempts go through the advisory queue
 	check  *entryCheck            // nil unless one is scheduled
 	restIf advisory.RestCondition // for its next attempt or check
-
-	// attemptTime is the time that an attempt probably needs, with a margin. It is 0 until
-	// a head's wait has ended during its attempt. See localWaiter.isOutOfTime.
-	attemptTime time.Duration
-	attemptAt   time.Time // when the latest attempt began
 }
 
 // Sleeps reports whether the head waits before its next attempt.
@@ -108,7 +104,6 @@ func (w *localWaiter) beginAttempt() {
 	}
 	h := w.head()
 	w.enter(ready, 0)
-	h.attemptAt = time.Now()
 	if h.shared != nil || h.own != nil {
 		w.takeTicket()
 	}
@@ -121,36 +116,22 @@ func (w *localWaiter) beginAttempt() {
 	}
 }
 
-// recordAttemptTime updates attemptTime after an attempt of the head. cutShort means that
-// the caller's wait ended before the reply.
-func (w *localWaiter) recordAttemptTime(cutShort bool) {
-	if w.entry.Queue.State == nil && !cutShort {
-		return
+// updateTimeliness applies the rule in wait_late.go to the head. It returns how soon it
+// must be called again.
+func (w *localWaiter) updateTimeliness() time.Duration {
+	if w.timeliness == inTime {
+		if delay := w.a.untilLate(w.a.WaitQueues.Waited(w.entry)); delay > 0 {
+			return delay
+		}
+		w.timeliness = late
+		if w.ticket().isStored() && !w.a.WaitQueues.HasFollowers(w.entry) {
+			w.enter(ready, 0)
+		}
 	}
-	h := w.head()
-	if h.attemptAt.IsZero() {
-		return // without contention, attempts are not timed
+	if w.a.WaitQueues.HasFollowers(w.entry) {
+		w.timeliness = gaveWay
 	}
-	if took := time.Since(h.attemptAt); cutShort {
-		h.attemptTime = max(h.attemptTime, 2*took)
-	} else {
-		h.attemptTime = min(h.attemptTime, 2*took)
-	}
-}
-
-// isOutOfTime reports whether the head should leave its attempt to a later caller, because
-// its wait would end before the reply.
-//
-// If callers with a limited wait arrive faster than they are served, the head is always
-// the one that is about to give up. Every attempt would be cut short and rolled back, and
-// the queue would never recover, even once the lock is free.
-func (w *localWaiter) isOutOfTime() bool {
-	needed := w.head().attemptTime
-	if needed == 0 || !w.a.standalone {
-		return false
-	}
-	deadline, limited := w.a.waitCtx.Deadline()
-	return limited && time.Until(deadline) < needed && w.a.WaitQueues.HasFollowers(w.entry)
+	return never
 }
 
 // noteMessage records that a message, as opposed to a confirmation, has woken the head.
@@ -162,18 +143,24 @@ func (h *head) noteMessage(payload string) {
 	}
 }
 
-// sleep blocks the head until it receives a local handoff or an attempt is due.
+// sleep blocks the head until it receives a local handoff, an attempt is due, or it has
+// given way.
 func (w *localWaiter) sleep() error {
 	a, h := w.a, w.head()
 	a.WaitQueues.MarkWaiting(w.entry)
 	a.ScheduleScan()
-	timer := time.NewTimer(time.Until(h.wakeAt()))
+	timer := time.NewTimer(never)
 	defer timer.Stop()
 	a.WaitQueues.EnableHandoff(w.entry)
-	for h.Sleeps() {
+	for {
+		untilLate := w.updateTimeliness()
+		if w.timeliness == gaveWay || !h.Sleeps() {
+			return nil
+		}
 		if err := w.subscribe(); err != nil || !h.Sleeps() {
 			return err
 		}
+		timer.Reset(min(time.Until(h.wakeAt()), untilLate))
 		var checked <-chan script.Reply
 		if h.check != nil {
 			checked = h.check.reply
@@ -199,9 +186,7 @@ func (w *localWaiter) sleep() error {
 		case <-a.Closed:
 			return locking.ErrClosed
 		}
-		timer.Reset(time.Until(h.wakeAt()))
 	}
-	return nil
 }
 
 // handleWakeUp handles a message, confirmation or refusal on sub. other is the head's
@@ -236,6 +221,7 @@ func (h *head) wakeAt() time.Time {
 // handleTimer handles an overdue check, or ends a state whose time limit has passed.
 func (w *localWaiter) handleTimer() {
 	switch h := w.head(); {
+	case time.Until(h.wakeAt()) > 0: // the timer was for updateTimeliness
 	case h.wakeAt().Before(h.until):
 		// An attempt would add to the load if Redis is merely slow.
 		w.a.LogWaitFailure(w.a.lock.resource.Name, backend.ErrNoReply)

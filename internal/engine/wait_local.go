@@ -25,6 +25,8 @@ type localWaiter struct {
 	events    uint64        // PubSub.Events before its last attempt
 	waitErr   error         // why it stopped while it was a Follower
 	handedOff *holding.Hold // received by handoff, not yet returned
+
+	timeliness timeliness // changes only while it is the head
 }
 
 // joinLocalQueue appends the caller to the lock's local wait queue. The caller can accept
@@ -134,13 +136,10 @@ func (w *localWaiter) op() (*holding.Owner, script.Op) {
 func (w *localWaiter) handleReply(raw script.Reply, result backend.Result) (AcquireReply, error) {
 	raw, status := w.splitReply(raw, result)
 	reply, err := w.initialAcquire.handleReply(raw, result)
-	wasHead, cutShort := w.role == waitline.Head, err != nil && w.a.waitCtx.Err() != nil
-	if wasHead && (err == nil || cutShort) {
-		w.recordAttemptTime(cutShort)
-	}
+	wasHead := w.role == waitline.Head
 	switch {
-	case cutShort:
-		return reply, err // it says nothing about Redis or the lock
+	case err != nil && w.a.waitCtx.Err() != nil:
+		return reply, err // it was cut short, which says nothing about Redis or the lock
 	case err != nil:
 		w.role = w.a.WaitQueues.Demote(w.entry)
 		w.recordError(err)
@@ -180,6 +179,10 @@ func (w *localWaiter) recordBusy(reply AcquireReply, status advisory.Status) {
 	if status.Position != advisory.NotQueued {
 		h.ticket.hasMarker = w.leavesMarker() && reply.Reason == Taken
 		w.enterQueued(status)
+		return
+	}
+	if w.timeliness == late && status.Length > 0 {
+		w.timeliness = gaveWay
 		return
 	}
 	w.takeTicket()
@@ -255,25 +258,21 @@ func (w *localWaiter) await() (*holding.Hold, error) {
 	if w.waitErr != nil || w.role != waitline.Head || w.entry.Queue.State == nil {
 		return nil, w.waitErr
 	}
-	w.adoptTicket()
-	if w.head().Sleeps() {
-		if h, err := w.awaitHandoffOrAttempt(); h != nil || err != nil {
-			return h, err
-		}
+	sleeps := w.head().Sleeps() // if so, the previous head may have enabled a handoff
+	w.inheritPlace()
+	if !sleeps {
+		w.updateTimeliness()
+	} else if h, err := w.awaitHandoffOrAttempt(); h != nil || err != nil {
+		return h, err
 	}
-	if w.isOutOfTime() {
-		w.leave(nil)
-		select { // a call never fails before its wait has ended
-		case <-w.a.waitCtx.Done():
-		case <-w.a.Closed:
-		}
-		return nil, w.waitError()
+	if w.timeliness == gaveWay {
+		return nil, w.a.sitOut(w)
 	}
 	return nil, nil
 }
 
 // awaitHandoffOrAttempt makes the head sleep. It returns the hold of a local handoff, or
-// nil if an attempt is due.
+// nil if an attempt is due or the head has given way.
 func (w *localWaiter) awaitHandoffOrAttempt() (*holding.Hold, error) {
 	err := w.sleep()
 	if w.a.WaitQueues.DisableHandoff(w.entry) {
@@ -302,10 +301,14 @@ func (w *localWaiter) leave(h *holding.Hold) {
 		return
 	}
 	w.left = true
-	// The next head inherits a resting entry, so that callers which give up behind a long
-	// hold cost no requests. It cannot inherit a writer's marker, which names the owner.
-	if t := w.ticket(); t != nil && (h != nil || w.head().state != resting || t.hasMarker) {
+	// If this caller has not acquired, the next head may inherit its place and its
+	// entry. It needs a new entry if a send in flight may still remove this one, or in
+	// order to replace a writer's marker, which names the owner.
+	if t := w.ticket(); t != nil && (h != nil || t.hasMarker || len(t.unanswered) > 0) {
 		w.returnTicket()
+	}
+	if h != nil && w.role == waitline.Head && w.entry.Queue.State != nil {
+		w.head().place = place{}
 	}
 	if h == nil {
 		w.removeMarker()

@@ -27,7 +27,7 @@ var (
 func TestScriptsReadKeysAndArgumentsOnlyByIndex(t *testing.T) {
 	for _, v := range slices.Concat(rlock.Verbs(), fairlock.Verbs(), fencedlock.Verbs(), rwlock.Verbs(), semaphore.Verbs(), latch.Verbs(),
 		ratelimiter.Verbs()) {
-		if v.Name == "semaphore.idle" || v.Name == "ratelimiter.acquire" {
+		if slices.Contains([]string{"semaphore.idle", "ratelimiter.acquire", "fairlock.last_attempt"}, v.Name) {
 			continue // it wraps another script, like those of package advisory
 		}
 		if found := forbidden.FindString(comment.ReplaceAllString(v.Source, "")); found != "" {

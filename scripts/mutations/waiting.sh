@@ -10,7 +10,7 @@ mutate "every offer has a receiver" TestDeadWaitersInAMovingQueue internal/advis
 mutate "only the head watches the lease" TestARestingWaiterNoticesWhatAFrozenHeadMisses internal/advisory/queue.lua \
 	"if head == entry or resting then" "if head == entry then"
 mutate "an inherited entry keeps its place" TestAnInheritedEntryMovesToItsCallersPlace \
-	internal/engine/wait_advisory.go "Move: h.ticket.holder != w" "Move: false"
+	internal/engine/wait_advisory.go "w.a.untilLate(waited) > waited" "waited < 0"
 mutate "a leftover entry keeps its subscriber" TestAnEntryThatCannotBeRemovedDelaysOthersBriefly \
 	internal/engine/wait_advisory.go "h.own.CloseNow()" "h.own.Close()"
 long=true mutate "an entry asks older clients for a grant" 'TestOlderVersionsShareLocks/3f67a09_comes_first/no_grant' \
@@ -28,7 +28,23 @@ mutate "a handoff restarts the handoff window" TestHandoffsDoNotExtendTheHandoff
 
 # Overload.
 mutate "a head attempts although its wait is about to end" TestAStreamOfLimitedWaitsRecovers \
-	internal/engine/wait_local.go "if w.isOutOfTime() {" "if false {"
+	internal/engine/wait_local.go "if w.timeliness == gaveWay {" "if false {"
+mutate "no caller inherits a place" TestHeavyOverloadKeepsTheThroughput/few \
+	internal/engine/wait_advisory.go "w.a.untilLate(waited) > waited" "waited >= 0"
+mutate "a last attempt stays in the advisory queue" TestHeavyOverloadKeepsTheThroughput/many \
+	internal/advisory/queue.lua "(ARGV[8] ~= '1' or" "(true or"
+mutate "a last attempt stays in the fair queue" TestHeavyOverloadKeepsTheThroughput/fair \
+	fairlock/last_attempt.lua "reply[5] <= 1" "true"
+mutate "a waiter that is alone gives way" TestALateWaiterThatIsAloneKeepsWaiting/fair \
+	fairlock/last_attempt.lua "reply[5] <= 1" "false"
+mutate "a last attempt releases the lock that it has acquired" TestARepeatedLastAttemptKeepsExclusion/fair \
+	fairlock/last_attempt.lua "if reply[1] ~= 0 or" "if reply[1] == 1 then run('fairlock.release', KEYS, K, ARGV, A) end if reply[1] ~= 0 or"
+mutate "a stall counts as many round trips" TestRoundTripIgnoresAStall \
+	internal/script/latency.go "if !sent.Before(l.sampledAt) {" "if true {"
+mutate "every request size gets a lane" TestManyRequestSizesShareFewQueueEntries/semaphore \
+	internal/waitline/waitline.go "orderedLanes = 16" "orderedLanes = 1000"
+mutate "an overtaking rollback pauses" TestARollbackThatOvertookItsAcquireIsRepeatedImmediately \
+	internal/holding/rollback.go "u.inFlight == 0 && sent.Before(u.lastReturn)" "false"
 mutate "idle checks delay the others" TestIdleChecksDoNotDelayThoseOfAMovingQueue \
 	internal/script/sender.go "p = p.idleUpkeep()" "p = p.upkeep()"
 mutate "upkeep shares the main queue" TestOtherOperationsOvertakeABacklogOfUpkeep \

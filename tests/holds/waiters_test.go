@@ -120,8 +120,8 @@ func TestALockWithoutATTLBlocksWaitersWithoutBusyPolling(t *testing.T) {
 		before := z.CommandCount("evalsha")
 		_, err := z.Lock.TryLock(z.Ctx(), time.Second, 0)
 		z.WantError("TryLock", err, holdfast.ErrNotAcquired)
-		if n := z.CommandCount("evalsha") - before; n > 5 {
-			z.Errorf("got %d scripts in a second, want at most 5", n)
+		if n := z.CommandCount("evalsha") - before; n > 7 {
+			z.Errorf("got %d scripts in a second, want at most 7", n)
 		}
 		freed, err := z.Lock.ForceUnlock(z.Ctx())
 		if !freed || err != nil {

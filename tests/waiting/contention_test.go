@@ -30,9 +30,9 @@ func TestContentionCostsFewRequestsAndGivesEvenShares(t *testing.T) {
 		for _, turns := range counters {
 			turns.Store(0)
 		}
-		before := requestCount(z)
+		before := z.RequestCount()
 		time.Sleep(100 * time.Millisecond)
-		requests := requestCount(z) - before
+		requests := z.RequestCount() - before
 		var shares []int64
 		var total int64
 		for _, turns := range counters {

@@ -2,8 +2,6 @@ package waiting
 
 import (
 	"context"
-	"regexp"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -85,20 +83,4 @@ func freezableClient(z *fixture.Env) (c *holdfast.Client, freeze func(bool)) {
 	c = z.NewClient(z.Dial(proxy.Addr()))
 	z.Cleanup(func() { proxy.BlackHole(false) })
 	return c, proxy.BlackHole
-}
-
-var requestStats = regexp.MustCompile(`cmdstat_(?:eval|evalsha|restore|s?subscribe|s?unsubscribe):calls=(\d+)`)
-
-// requestCount returns how many scripts, RESTOREs and (un)subscribes Redis has executed.
-func requestCount(z *fixture.Env) (n int64) {
-	z.Helper()
-	stats, err := z.Server.Do(z.Ctx(), "INFO", "commandstats").Text()
-	if err != nil {
-		z.Fatal(err)
-	}
-	for _, match := range requestStats.FindAllStringSubmatch(stats, -1) {
-		calls, _ := strconv.ParseInt(match[1], 10, 64)
-		n += calls
-	}
-	return n
 }

@@ -121,8 +121,8 @@ func TestCallersThatGiveUpBehindALongHoldCostNoRequests(t *testing.T) {
 	})
 }
 
-// The second caller of a client inherits the entry of the first, but not its place.
-// Another client's waiter that arrived between the two acquires first.
+// The second caller of a client has time to spare, so it does not keep the place of the
+// first, which gives up. Another client's waiter that arrived between the two acquires first.
 func TestAnInheritedEntryMovesToItsCallersPlace(t *testing.T) {
 	forContendedKinds(t, func(z *fixture.Env, kind contendedKind) {
 		h := z.MustAcquire(kind.open(z.DirectClient(), 0))

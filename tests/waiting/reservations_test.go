@@ -29,11 +29,11 @@ func TestAllReadersOfAClientEnterWhenAReservationPauses(t *testing.T) {
 			waiters = append(waiters, fixture.StartWaiter(z.Ctx(), z.Read))
 		}
 		time.Sleep(900 * time.Millisecond)
-		before := requestCount(z.Env)
+		before := z.RequestCount()
 		for _, w := range waiters {
 			<-w.Done
 		}
-		if got := requestCount(z.Env) - before; got > readers+5 {
+		if got := z.RequestCount() - before; got > readers+5 {
 			t.Errorf("got %d requests, want at most one for each of %d readers", got, readers)
 		}
 		for _, w := range waiters {

@@ -1,0 +1,6 @@
+// Package progress tests that locks and semaphores keep serving callers under any load.
+//
+// Calls arrive in an open loop: at random times, whether or not earlier calls were served.
+// Each gives up after its wait. The tests run in virtual time on a real server, so their
+// rates and durations do not depend on the speed of the machine.
+package progress

@@ -1,0 +1,198 @@
+package progress
+
+import (
+	"cmp"
+	"errors"
+	"flag"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/fixture"
+)
+
+var seeds = flag.Uint64("seeds", 0, "run the seeds from 1 to this number instead of quickSeeds")
+
+// quickSeeds has one short scenario for each kind. Four of them have a stall.
+var quickSeeds = []uint64{4, 5, 6, 7, 9, 29, 66}
+
+// Each seed draws a lock type, its clients, their distance from Redis and a load, and
+// checks every property of progress. The seed does not determine the library's own jitter.
+// To repeat one:
+//
+//	go test ./tests/progress -v -seeds 1000 -run 'AnyLoad/^471$'
+func TestLocksKeepServingUnderAnyLoad(t *testing.T) {
+	t.Parallel()
+	selected := quickSeeds
+	if *seeds > 0 {
+		selected = nil
+		for seed := range *seeds {
+			selected = append(selected, seed+1)
+		}
+	}
+	for _, seed := range selected {
+		redistest.RunVirtual(t, fmt.Sprint(seed), func(t *testing.T) { check(t, drawScenario(seed), seed) })
+	}
+}
+
+func check(t *testing.T, s scenario, seed uint64) {
+	t.Log(s)
+	r := play(t, s, seed)
+	r.checkThroughput()
+	r.checkFailures()
+	r.checkShares("client", func(c *call) int { return c.client })
+	if s.wait > 2*s.hold { // otherwise a large request gives up before the holders finish
+		r.checkShares("size", func(c *call) int { return c.size })
+	}
+	r.checkOrder()
+	r.checkRequests()
+}
+
+// served returns the successful calls in the order in which they acquired.
+func (r *run) served() []*call {
+	calls := slices.DeleteFunc(slices.Clone(r.calls), func(c *call) bool { return c.err != nil })
+	slices.SortFunc(calls, func(a, b *call) int { return cmp.Compare(a.waited.to, b.waited.to) })
+	return calls
+}
+
+// limit returns how many calls acquire during p if each takes its hold time plus two round
+// trips, and the lock is never idle while a caller waits. That is less than the capacity
+// if the load is low, or if the wait is so short that at times no caller waits.
+func (r *run) limit(p period) (n int) {
+	freeAt := make([]time.Duration, r.holders)
+	for _, c := range r.calls {
+		slices.Sort(freeAt)
+		at := max(freeAt[0], c.waited.from+r.roundTrip)
+		if r.stalled.contains(at) {
+			at = r.stalled.to
+		}
+		if at >= c.waited.from+r.wait {
+			continue
+		}
+		if freeAt[0] = at + c.work + 2*r.roundTrip; p.contains(at) {
+			n++
+		}
+	}
+	return n
+}
+
+// checkThroughput requires 80% of the limit, before a stall and from a second after it.
+func (r *run) checkThroughput() {
+	for _, p := range r.measured {
+		got, limit := 0, r.limit(p)
+		for _, c := range r.served() {
+			if p.contains(c.waited.to) {
+				got++
+			}
+		}
+		r.Logf("from %v to %v: %d acquisitions, limit %d", p.from, p.to, got, limit)
+		if got*10 < limit*8 {
+			r.Errorf("throughput: got %d acquisitions, want 80%% of %d", got, limit)
+		}
+	}
+}
+
+// idlePeriods returns the periods in which Redis replied and no caller held the lock.
+func (r *run) idlePeriods() (idle []period) {
+	// After a stall, a client tests its connections, allows 20 ms for replies that are on
+	// their way, and then rolls back the attempts of the callers that have given up.
+	resumed := r.stalled.to + min(r.stall, 20*time.Millisecond+4*r.roundTrip)
+	var since time.Duration
+	add := func(p period) {
+		idle = append(idle, p.within(period{0, r.stalled.from}), p.within(period{resumed, p.to}))
+	}
+	for _, c := range r.served() {
+		add(period{since, c.waited.to})
+		since = max(since, c.unlocked)
+	}
+	add(period{since, r.now()})
+	return idle
+}
+
+// checkFailures requires that a call fails only when its wait has ended, and that it
+// reports "busy" only if the lock was not left idle while it waited.
+func (r *run) checkFailures() {
+	const cleanupLimit = 100 * time.Millisecond // see WithWait
+	// A new client needs a few round trips to subscribe, and a caller gives way to others
+	// shortly before its wait ends.
+	tolerance := 6*r.roundTrip + min(r.wait/10, 10*time.Millisecond)
+	idle := slices.DeleteFunc(r.idlePeriods(), func(p period) bool { return p.length() <= tolerance })
+	disturbed := period{r.stalled.from, r.stalled.to + recovery}
+	var worst period // the longest idle time during a call that failed
+	for _, c := range r.calls {
+		took := c.waited.length()
+		switch {
+		case c.err == nil && took <= r.wait:
+			continue
+		case c.err == nil, took < r.wait, took > r.wait+cleanupLimit:
+			r.Errorf("bounds: a call at %v: got %v after %v, want it to keep its wait", c.waited.from, c.err, took)
+			return
+		case errors.Is(c.err, holdfast.ErrUnavailable) && r.stall > 0 && c.waited.within(disturbed).length() >= 0:
+			continue
+		case !errors.Is(c.err, holdfast.ErrNotAcquired):
+			r.Errorf("error: a call at %v: got %v, want ErrNotAcquired", c.waited.from, c.err)
+			return
+		}
+		for _, p := range idle {
+			if p = p.within(period{c.waited.from, c.waited.from + r.wait}); p.length() > worst.length() {
+				worst = p
+			}
+		}
+	}
+	if worst.length() > tolerance {
+		r.Errorf("idle: a call got ErrNotAcquired, although the lock was free for %v from %v, want at most %v",
+			worst.length(), worst.from, tolerance)
+	}
+}
+
+// checkShares requires that each group of calls gets about a fifth of its share of the
+// limit. That leaves room for chance, which decides who acquires under overload.
+func (r *run) checkShares(what string, groupOf func(*call) int) {
+	offered, acquired := map[int]int{}, map[int]int{}
+	for _, c := range r.calls {
+		if offered[groupOf(c)]++; c.err == nil {
+			acquired[groupOf(c)]++
+		}
+	}
+	limit := r.limit(period{0, r.now()})
+	for group, n := range offered {
+		if share := limit * n / len(r.calls); acquired[group] < share/5-2 {
+			r.Errorf("starvation: %s %d: got %d acquisitions, want a fifth of %d", what, group, acquired[group], share)
+		}
+	}
+}
+
+// checkOrder requires that a fair lock's callers acquire in the order in which their first
+// requests reached Redis. A request may wait a round trip for a free connection, or until
+// a stall ends.
+func (r *run) checkOrder() {
+	if !r.kind.fair {
+		return
+	}
+	var latest time.Duration // the latest arrival that has acquired so far
+	for _, c := range r.served() {
+		queuedBy := c.waited.from + 2*r.roundTrip
+		if r.stalled.contains(queuedBy) || r.stalled.contains(c.waited.from) {
+			queuedBy = r.stalled.to + 3*r.roundTrip
+		}
+		if queuedBy < latest {
+			r.Errorf("order: the call at %v acquired after the call at %v", c.waited.from, latest)
+			return
+		}
+		latest = max(latest, c.waited.from)
+	}
+}
+
+// checkRequests requires that the requests to Redis are proportional to the calls, apart
+// from each client's periodic work.
+func (r *run) checkRequests() {
+	const perCall, perClient, perClientAndSecond = 6, 10, 4
+	got := (&fixture.Env{T: r.T, Server: r.server}).RequestCount()
+	r.Logf("%d calls, %.1f requests per call", len(r.calls), float64(got)/float64(len(r.calls)))
+	if want := perCall*len(r.calls) + r.clients*(perClient+int(perClientAndSecond*r.now().Seconds())); got > int64(want) {
+		r.Errorf("requests: got %d for %d calls, want at most %d", got, len(r.calls), want)
+	}
+}

@@ -1,0 +1,121 @@
+package progress
+
+import (
+	"context"
+	"log/slog"
+	"math/rand/v2"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/fixture"
+)
+
+// A call is one request for the lock and its outcome. Times count from the start of the run.
+type call struct {
+	client, size int
+	work         time.Duration
+	waited       period        // from the call until its return
+	unlocked     time.Duration // when Unlock was called
+	err          error         // of the acquire
+}
+
+// A run is the execution of a scenario.
+type run struct {
+	*testing.T
+	scenario
+	measured []period
+	stalled  period
+
+	server *redistest.Server
+	fleet  []*holdfast.Client
+	start  time.Time
+	calls  []*call // in the order of their arrival
+}
+
+// play runs a scenario. It fails the test if a hold is lost.
+func play(t *testing.T, s scenario, seed uint64) *run {
+	r := &run{T: t, scenario: s, server: redistest.Start(t)}
+	r.measured, r.stalled = s.phases()
+	r.connect()
+	if s.renewed {
+		defer r.holdAnotherLock()()
+	}
+	r.start = time.Now()
+	if s.stall > 0 {
+		time.AfterFunc(r.stalled.from, func() { r.mustSucceed("Pause", r.server.Pause()) })
+		time.AfterFunc(r.stalled.to, func() { r.mustSucceed("Resume", r.server.Resume()) })
+	}
+	rng := rand.New(rand.NewPCG(seed, 1))
+	var callers sync.WaitGroup
+	for end := r.measured[len(r.measured)-1].to; r.now() < end; {
+		c := &call{
+			client: rng.IntN(s.clients), size: 1 + rng.IntN(s.sizes),
+			work: time.Duration(float64(s.hold) * (0.8 + 0.4*rng.Float64())),
+		}
+		r.calls = append(r.calls, c)
+		callers.Go(func() { r.makeCall(c) })
+		time.Sleep(time.Duration(rng.ExpFloat64() * float64(s.gap())))
+	}
+	callers.Wait()
+	return r
+}
+
+func (r *run) now() time.Duration { return time.Since(r.start) }
+
+func (r *run) mustSucceed(what string, err error) {
+	if err != nil {
+		r.Errorf("%s: got %v, want nil", what, err)
+	}
+}
+
+// connect creates the clients, and lets each load its scripts.
+func (r *run) connect() {
+	r.server.SetRoundTrip(r.roundTrip)
+	for range r.clients {
+		rdb := redistest.NewClient(&redis.Options{Addr: r.server.Addr()})
+		r.Cleanup(func() { _ = rdb.Close() })
+		c := fixture.NewClient(r.T, rdb, holdfast.WithWatchdogTimeout(r.lease), holdfast.WithLogger(slog.New(slog.DiscardHandler)))
+		_, err := c.RLock("orders").IsLocked(r.Context())
+		r.mustSucceed("IsLocked", err)
+		r.fleet = append(r.fleet, c)
+	}
+}
+
+// holdAnotherLock acquires a lock whose renewals compete with the load and meet the stall.
+func (r *run) holdAnotherLock() (unlock func()) {
+	h, err := r.fleet[0].RLock("leader").Lock(r.Context())
+	if err != nil {
+		r.Fatal(err)
+	}
+	return func() { r.mustSucceed("Unlock of a long hold", h.Unlock(r.Context())) }
+}
+
+func (r *run) makeCall(c *call) {
+	ctx, options := r.Context(), []holdfast.AcquireOption{}
+	if r.deadline {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, r.wait)
+		defer cancel()
+	} else {
+		options = append(options, holdfast.WithWait(r.wait))
+	}
+	if !r.renewed {
+		options = append(options, holdfast.WithLease(r.lease))
+	}
+	c.waited.from = r.now()
+	h, err := r.kind.open(r.fleet[c.client], r.holders*r.sizes, c.size)(ctx, options...)
+	if c.waited.to, c.err = r.now(), err; err != nil {
+		return
+	}
+	time.Sleep(c.work)
+	if r.stalled.contains(r.now()) { // the work uses Redis too
+		time.Sleep(r.stalled.to - r.now())
+	}
+	c.unlocked = r.now()
+	r.mustSucceed("Unlock", h.Unlock(r.Context()))
+}

@@ -1,0 +1,137 @@
+package progress
+
+import (
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"time"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/tests/internal/fixture"
+)
+
+// A kind is a type of lock. open returns the call that requests the given size.
+type kind struct {
+	name    string
+	fair    bool
+	counted bool // the size is a number of permits
+	sizes   int  // the number of sizes, unless it is counted
+	open    func(c *holdfast.Client, permits, size int) fixture.AcquireFunc
+}
+
+var kinds = []kind{
+	{name: "plain", sizes: 1, open: func(c *holdfast.Client, _, _ int) fixture.AcquireFunc {
+		return c.RLock("orders").Lock
+	}},
+	{name: "fair", sizes: 1, fair: true, open: func(c *holdfast.Client, _, _ int) fixture.AcquireFunc {
+		return c.FairLock("orders").Lock
+	}},
+	{name: "fenced", sizes: 1, open: func(c *holdfast.Client, _, _ int) fixture.AcquireFunc {
+		return c.FencedLock("orders").Lock
+	}},
+	{name: "write", sizes: 1, open: func(c *holdfast.Client, _, _ int) fixture.AcquireFunc {
+		return c.ReadWriteLock("orders").WriteLock().Lock
+	}},
+	{name: "read and write", sizes: 2, open: func(c *holdfast.Client, _, size int) fixture.AcquireFunc {
+		if size == 1 {
+			return c.ReadWriteLock("orders").ReadLock().Lock
+		}
+		return c.ReadWriteLock("orders").WriteLock().Lock
+	}},
+	{name: "semaphore", counted: true, open: func(c *holdfast.Client, permits, size int) fixture.AcquireFunc {
+		return fixture.AcquirePermits(c.Semaphore("orders", holdfast.WithInitialPermits(permits)).Acquire, size)
+	}},
+	{name: "permit semaphore", counted: true, open: func(c *holdfast.Client, permits, size int) fixture.AcquireFunc {
+		return fixture.AcquirePermits(c.PermitSemaphore("orders", holdfast.WithInitialPermits(permits)).Acquire, size)
+	}},
+}
+
+// A scenario is a lock, its clients and the load on it.
+type scenario struct {
+	kind      kind
+	sizes     int // requests have a size from 1 to sizes
+	holders   int // how many requests of any size fit at one time
+	clients   int
+	roundTrip time.Duration
+	load      float64       // offered calls, as a multiple of the limit
+	hold      time.Duration // mean time of the work
+	wait      time.Duration
+	deadline  bool          // a context deadline limits the wait, instead of WithWait
+	lease     time.Duration // always more than twice the stall
+	renewed   bool
+	stall     time.Duration // how long Redis pauses; 0 means that it does not
+	turns     int           // length of each measurement, in acquisitions at the limit
+}
+
+// recovery is how long service may stay below its usual level after a stall.
+const recovery = time.Second
+
+// callBudget is roughly the most calls in one phase of a scenario. It keeps the test quick.
+const callBudget = 2000
+
+// drawScenario returns the scenario of a seed. Consecutive seeds cover all kinds.
+func drawScenario(seed uint64) scenario {
+	rng := rand.New(rand.NewPCG(seed, 0))
+	between := func(low, high float64) float64 { return low * math.Pow(high/low, rng.Float64()) }
+	duration := func(low, high time.Duration) time.Duration {
+		return time.Duration(between(float64(low), float64(high))).Round(time.Microsecond)
+	}
+	s := scenario{
+		kind: kinds[seed%uint64(len(kinds))], holders: 1, clients: int(between(1, 33)),
+		roundTrip: duration(100*time.Microsecond, 20*time.Millisecond),
+		load:      between(0.5, 20), hold: duration(100*time.Microsecond, 200*time.Millisecond),
+		deadline: rng.IntN(2) == 0, renewed: rng.IntN(2) == 0, lease: duration(time.Second, 30*time.Second),
+	}
+	if rng.IntN(2) == 0 {
+		s.load = between(5, 20) // most faults need a heavy overload
+	}
+	if s.sizes = s.kind.sizes; s.kind.counted {
+		s.sizes, s.holders = int(between(1, 30)), int(between(1, 5))
+	}
+	if rng.IntN(2) == 0 {
+		s.stall = duration(100*time.Millisecond, 2*time.Second)
+		for s.stall+recovery > callBudget*s.gap() {
+			s.hold *= 2
+		}
+	}
+	s.lease = max(s.lease, 2*(s.stall+2*s.hold)).Round(time.Millisecond)
+	s.wait = duration(10*s.roundTrip, 40*s.interval()+10*s.roundTrip)
+	s.turns = min(max(60, 15*s.clients), int(callBudget/s.load))
+	return s
+}
+
+// interval returns the time between two acquisitions at the limit. Each holder needs its
+// hold time, a round trip to acquire and one to release and notify the next.
+func (s scenario) interval() time.Duration {
+	return (s.hold + 2*s.roundTrip) / time.Duration(s.holders)
+}
+
+// gap returns the mean time between two calls.
+func (s scenario) gap() time.Duration { return time.Duration(float64(s.interval()) / s.load) }
+
+// A period is a part of a run, measured from its start. It excludes its end.
+type period struct{ from, to time.Duration }
+
+func (p period) contains(t time.Duration) bool { return p.from <= t && t < p.to }
+func (p period) length() time.Duration         { return p.to - p.from }
+
+// within returns the part of p that is in q. Its length is negative if there is none.
+func (p period) within(q period) period { return period{max(p.from, q.from), min(p.to, q.to)} }
+
+// phases returns the periods in which throughput is measured, and the stall between them.
+// The first begins after the first calls have given up.
+func (s scenario) phases() (measured []period, stall period) {
+	length, start := time.Duration(s.turns)*s.interval(), s.wait+10*s.interval()
+	measured = []period{{start, start + length}}
+	stall = period{start + length, start + length + s.stall}
+	if s.stall > 0 {
+		measured = append(measured, period{stall.to + recovery, stall.to + recovery + length})
+	}
+	return measured, stall
+}
+
+func (s scenario) String() string {
+	return fmt.Sprintf("%s, %d holders, %d sizes, %d clients, round trip %v, load %.1f, hold %v, "+
+		"wait %v (deadline: %t), lease %v (renewed: %t), stall %v", s.kind.name, s.holders, s.sizes, s.clients,
+		s.roundTrip, s.load, s.hold, s.wait, s.deadline, s.lease, s.renewed, s.stall)
+}
