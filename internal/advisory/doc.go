@@ -59,7 +59,9 @@
 //
 //   - The holder's lease is under 7.5 s. Waiters then try whenever it would have ended.
 //   - A reservation keeps out a request that would fit. No waiter rests then.
-//   - Callers keep giving up, and the next caller cannot inherit the entry (see below).
+//   - Callers keep giving up, and they are writers behind readers or the next caller
+//     needs another number of permits. Otherwise the next caller inherits a resting entry
+//     at no cost.
 //   - Some callers wait outside the queue and poll separately. Members of multi and
 //     quorum locks, and requests that exceed a semaphore's size, poll every 5 s. Writers
 //     among them poll every second while readers hold the lock.
@@ -71,9 +73,7 @@
 // it is its client's only caller, its last attempt either acquires or removes its entry
 // (see [Waiter]). Otherwise the next caller inherits its place, unless that caller still
 // has most of its wait ahead. Overloaded clients thus take turns in a round robin.
-//
-// The entry is inherited too, which needs no request, unless the previous caller was a
-// writer behind readers or needed another number of permits.
+// A reservation counts from the time of the place, not of its current caller.
 //
 // # Bound on overtaking
 //

@@ -38,6 +38,7 @@ type acquisition struct {
 	holderExpiry  time.Time       // when the holder's lease expires; zero if unknown
 	began         time.Time       // start of the call; set for read/write locks only
 	permitsUnset  bool            // the semaphore's permits have not been set
+	oversized     bool            // it waits apart, because it exceeds the semaphore's size
 	keyHasNoTTL   bool            // the last reply was "busy" without a TTL
 
 	cleanups []cleanup // awaited before a failed call returns

@@ -27,7 +27,6 @@ type place struct {
 // attempts go through the queue.
 type ticket struct {
 	entry      string
-	demand     int64
 	holdersKey string         // of a semaphore
 	stored     bool           // Redis may have the entry
 	hasMarker  bool           // Redis may also have a waiting writer's marker
@@ -50,8 +49,8 @@ func (w *localWaiter) takeTicket() {
 	if w.ticket() != nil || !w.mayUseAdvisory() {
 		return
 	}
-	h, demand := w.head(), w.demand()
-	h.ticket = &ticket{entry: w.a.Advisory.NewEntry(demand, w.ownChannel()), demand: demand}
+	h := w.head()
+	h.ticket = &ticket{entry: w.a.Advisory.NewEntry(w.demand(), w.ownChannel())}
 	if h.place.holder == nil {
 		h.place = place{since: time.Now().Add(-w.a.WaitQueues.Waited(w.entry)), holder: w}
 	}
@@ -62,15 +61,21 @@ func (w *localWaiter) takeTicket() {
 // moved, and each client would pass its turn on to the next because its entry is outdated.
 func (w *localWaiter) inheritPlace() {
 	h := w.head()
+	if h.demand != w.demand() { // neither the entry nor the last reply applies
+		h.demand = w.demand()
+		w.returnTicket()
+		w.enter(ready, 0)
+	}
 	if h.place.holder == nil || h.place.holder == w {
 		return
 	}
 	h.place.holder = w
 	if waited := w.a.WaitQueues.Waited(w.entry); w.a.untilLate(waited) > waited {
-		h.place = place{}
-	}
-	if h.ticket != nil && (h.place.holder == nil || h.ticket.demand != w.demand()) {
-		w.returnTicket() // the next attempt replaces the entry
+		// A resting entry is replaced only at the next attempt, so that callers which give
+		// up behind a long hold cost no requests.
+		if h.place = (place{}); h.state != resting {
+			w.returnTicket()
+		}
 	}
 }
 

@@ -94,6 +94,7 @@ func (w *fairWaiter) handleReply(raw script.Reply, result backend.Result) (Acqui
 	busy := err == nil && !reply.Acquired()
 	if busy && reply.Status == holding.StatusNotHeld {
 		w.timeliness, w.mayBeQueued = gaveWay, len(w.unanswered) > 0
+		w.a.lock.resource.RememberRelease(w.o.ID) // a failover may bring the entry back
 	}
 	if busy && reply.Fair.Entered {
 		w.a.span.Queued(reply.Fair.Position, reply.Fair.Length) // outside w.mu, because a tracer may block

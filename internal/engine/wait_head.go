@@ -52,6 +52,7 @@ type head struct {
 	events uint64               // PubSub.Events before the last attempt
 	slow   bool                 // a check has found the queue standing still
 
+	demand int64                  // of the latest head
 	place  place                  // zero until a ticket is taken, and after an acquisition
 	ticket *ticket                // nil unless its attempts go through the advisory queue
 	check  *entryCheck            // nil unless one is scheduled
@@ -66,7 +67,7 @@ func (h *head) Sleeps() bool { return h.state != ready }
 func (w *localWaiter) head() *head {
 	queue := w.entry.Queue
 	if queue.State == nil {
-		queue.State = new(head)
+		queue.State = &head{demand: w.demand()}
 	}
 	return queue.State.(*head)
 }
@@ -96,6 +97,9 @@ func (w *localWaiter) enter(state headState, limit time.Duration) {
 func (w *localWaiter) beginAttempt() {
 	a := w.a
 	w.events = a.PubSub.Events()
+	if w.ticket() != nil && w.head().place.holder == nil {
+		w.returnTicket() // see inheritPlace
+	}
 	if a.Advisory.Contended(a.lock.resource.Key) {
 		w.takeTicket()
 	}
@@ -119,17 +123,19 @@ func (w *localWaiter) beginAttempt() {
 // updateTimeliness applies the rule in wait_late.go to the head. It returns how soon it
 // must be called again.
 func (w *localWaiter) updateTimeliness() time.Duration {
-	if w.timeliness == inTime {
+	wasInTime := w.timeliness == inTime
+	if wasInTime {
 		if delay := w.a.untilLate(w.a.WaitQueues.Waited(w.entry)); delay > 0 {
 			return delay
 		}
 		w.timeliness = late
-		if w.ticket().isStored() && !w.a.WaitQueues.HasFollowers(w.entry) {
-			w.enter(ready, 0)
-		}
 	}
-	if w.a.WaitQueues.HasFollowers(w.entry) {
+	// Callers that arrived together with this one have no more time than it has.
+	deadline, _ := w.a.waitCtx.Deadline()
+	if w.a.WaitQueues.Lead(w.entry) > max(time.Until(deadline), 0) {
 		w.timeliness = gaveWay
+	} else if wasInTime && w.ticket().isStored() {
+		w.enter(ready, 0)
 	}
 	return never
 }

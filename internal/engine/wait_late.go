@@ -12,7 +12,7 @@ import "time"
 // A waiter is therefore late once it has only about two round trips left, and a late
 // waiter gives way to all others:
 //
-//   - If other callers follow it in its local wait queue, the next one becomes the head.
+//   - If later callers follow it in its local wait queue, the next one becomes the head.
 //     It usually inherits the entry in the advisory queue, which needs no request.
 //   - Otherwise it makes a last attempt, which either acquires the lock or leaves the
 //     advisory or fair queue. The two must be atomic. If the waiter left after a failed

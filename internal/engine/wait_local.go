@@ -52,13 +52,16 @@ func (a *acquisition) joinLocalQueue() *localWaiter {
 // gets a private queue. In the shared queue it would wait behind callers that are waiting
 // for its own hold, and deadlock. Members of multi locks have a separate queue, because
 // they would keep the callers behind them out of the advisory queue. So do readers that
-// overtake a writer, because the others are waiting behind it.
+// overtake a writer, because the others are waiting behind it. For oversized requests, see
+// localWaiter.recordBusy.
 func (a *acquisition) queueName() waitline.Name {
 	name := a.lock.resource.QueueName
 	if !a.standalone {
 		name.Side += " member"
 	} else if a.watch.overtakes() {
 		name.Side += " overtaking"
+	} else if a.oversized {
+		name.Side += " oversized"
 	}
 	if a.lock.rwDriver != nil {
 		if o := a.oppositeOwner(); o != nil {
@@ -183,6 +186,14 @@ func (w *localWaiter) recordBusy(reply AcquireReply, status advisory.Status) {
 	}
 	if w.timeliness == late && status.Length > 0 {
 		w.timeliness = gaveWay
+		return
+	}
+	if reply.Reason == Oversized && w.entry.Queue.Unordered() && !w.a.oversized {
+		// It may never acquire, and would block the smaller requests behind it. Joining
+		// another queue resets w.
+		w.leave(nil)
+		w.a.oversized = true
+		w.a.joinLocalQueue()
 		return
 	}
 	w.takeTicket()

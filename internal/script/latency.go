@@ -39,7 +39,7 @@ func (l *latency) record(sent time.Time) {
 
 // RoundTrip estimates how long an acquire of key takes. It is the median of a few recent
 // round trips, so neither a stall nor a new connection distorts it. It is 0 until the
-// server has replied.
+// server has replied twice.
 func (s *Sender) RoundTrip(key string) time.Duration {
 	p := s.poolFor(key)
 	if s.Confirmer.Enabled() {
@@ -48,8 +48,11 @@ func (s *Sender) RoundTrip(key string) time.Duration {
 	p.mu.Lock()
 	samples, n := p.latency.samples, min(p.latency.sampled, len(p.latency.samples))
 	p.mu.Unlock()
+	if n < 2 {
+		return 0
+	}
 	slices.Sort(samples[:n])
-	return min(samples[max(n-1, 0)/2], maxRoundTrip)
+	return min(samples[(n-1)/2], maxRoundTrip)
 }
 
 // allowance returns how long a reply may take before its connection is suspected. It is 0

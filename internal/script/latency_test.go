@@ -27,7 +27,8 @@ func TestRoundTripIgnoresAStall(t *testing.T) {
 				time.Sleep(time.Millisecond)
 			}
 		}
-		want("before the first reply", 0)
+		awaitReplies(t, s.Start(op(add, "k", "")))
+		want("after the first reply, which needed a new connection", 0)
 		send(5 * time.Millisecond)
 		want("after some replies", 5*time.Millisecond)
 

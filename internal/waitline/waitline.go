@@ -87,6 +87,9 @@ type HeadState interface {
 // Name returns the name of the queue, including its lane.
 func (q *Queue[H]) Name() Name { return q.name }
 
+// Unordered reports whether a waiter in the queue may be behind a larger demand.
+func (q *Queue[H]) Unordered() bool { return q.name.Lane > orderedLanes }
+
 // A Role is what a waiter may do.
 type Role uint8
 
@@ -259,6 +262,16 @@ func (qs *Queues[H]) HasFollowers(w *Waiter[H]) bool {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
 	return w.next != nil
+}
+
+// Lead returns how much longer w has waited than the last waiter of its queue.
+func (qs *Queues[H]) Lead(w *Waiter[H]) time.Duration {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	if w.since.IsZero() || w.Queue.tail.since.IsZero() {
+		return 0
+	}
+	return w.Queue.tail.since.Sub(w.since)
 }
 
 // MarkWaiting records that the caller has started to wait.

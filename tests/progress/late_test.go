@@ -153,7 +153,7 @@ func TestManyRequestSizesShareFewQueueEntries(t *testing.T) {
 		var callers sync.WaitGroup
 		for n := 300; n > 0; n -= 3 {
 			callers.Go(func() {
-				z.WantError("Do", z.Mine.Do(z.Context(), n, func(context.Context) error { return nil }), nil)
+				z.WantError("Do", z.Mine.Do(z.Context(), n, noWork), nil)
 			})
 			time.Sleep(time.Millisecond)
 		}
@@ -164,3 +164,52 @@ func TestManyRequestSizesShareFewQueueEntries(t *testing.T) {
 		callers.Wait()
 	})
 }
+
+// Ten callers with the same deadline are all late when the lock is released. None of them
+// gives way to the others, which have no more time.
+func TestLateCallersThatArrivedTogetherAllAcquire(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		h := z.MustLock(z.Other)
+		var callers sync.WaitGroup
+		for range 10 {
+			callers.Go(func() {
+				z.WantError("Do", z.Lock.Do(z.Context(), noWork, holdfast.WithWait(time.Second)), nil)
+			})
+		}
+		time.Sleep(991 * time.Millisecond)
+		z.MustUnlock(h)
+		callers.Wait()
+	})
+}
+
+// Each caller becomes the head with most of its wait ahead, and gives up behind a long hold.
+func TestHeadsThatKeepChangingBehindALongHoldCostNoRequests(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		z.MustLock(z.Other, holdfast.WithLease(time.Hour))
+		before := z.RequestCount()
+		for range 100 {
+			z.StartAcquire(z.Lock.Lock, holdfast.WithWait(150*time.Millisecond))
+			time.Sleep(100 * time.Millisecond)
+		}
+		if got := z.RequestCount() - before; got > 20 {
+			z.Errorf("got %d requests for 100 calls, want at most 20", got)
+		}
+	})
+}
+
+// Requests for more permits than the semaphore has occupy all ordered lanes, and the next
+// one is first in the lane of a request that fits.
+func TestOversizedRequestsInEveryLaneBlockNobody(t *testing.T) {
+	fixture.ForEachSemaphore(t, 100, func(z *fixture.Semaphores) {
+		var last *fixture.Waiter
+		for n := 127; n >= 110; n-- {
+			last = z.StartAcquire(fixture.AcquirePermits(z.Mine.Acquire, n))
+			time.Sleep(10 * time.Millisecond)
+		}
+		z.WantError("Do", z.Mine.Do(z.Context(), 70, noWork, holdfast.WithWait(time.Second)), nil)
+		z.WantError("AddPermits", z.Other.AddPermits(z.Context(), 10), nil)
+		z.AwaitAndUnlock(time.Second, last)
+	})
+}
+
+func noWork(context.Context) error { return nil }
