@@ -11,7 +11,6 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
-	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
 var seeds = flag.Uint64("seeds", 0, "run the seeds from 1 to this number instead of quickSeeds")
@@ -97,9 +96,9 @@ func (r *run) checkThroughput() {
 
 // idlePeriods returns the periods in which Redis replied and no caller held the lock.
 func (r *run) idlePeriods() (idle []period) {
-	// After a stall, a client tests its connections, allows 20 ms for replies that are on
-	// their way, and then rolls back the attempts of the callers that have given up.
-	resumed := r.stalled.to + min(r.stall, 20*time.Millisecond+4*r.roundTrip)
+	// After a stall, a client tests its connections and rolls back the attempts of callers
+	// that have given up. Both include pauses of some tens of milliseconds.
+	resumed := r.stalled.to + min(r.stall, 100*time.Millisecond+4*r.roundTrip)
 	var since time.Duration
 	add := func(p period) {
 		idle = append(idle, p.within(period{0, r.stalled.from}), p.within(period{resumed, p.to}))
@@ -190,7 +189,7 @@ func (r *run) checkOrder() {
 // from each client's periodic work.
 func (r *run) checkRequests() {
 	const perCall, perClient, perClientAndSecond = 6, 10, 4
-	got := (&fixture.Env{T: r.T, Server: r.server}).RequestCount()
+	got := r.requestCount() - r.setupRequests
 	r.Logf("%d calls, %.1f requests per call", len(r.calls), float64(got)/float64(len(r.calls)))
 	if want := perCall*len(r.calls) + r.clients*(perClient+int(perClientAndSecond*r.now().Seconds())); got > int64(want) {
 		r.Errorf("requests: got %d for %d calls, want at most %d", got, len(r.calls), want)

@@ -35,6 +35,8 @@ type run struct {
 	fleet  []*holdfast.Client
 	start  time.Time
 	calls  []*call // in the order of their arrival
+
+	setupRequests int64
 }
 
 // play runs a scenario. It fails the test if a hold is lost.
@@ -45,6 +47,7 @@ func play(t *testing.T, s scenario, seed uint64) *run {
 	if s.renewed {
 		defer r.holdAnotherLock()()
 	}
+	r.setupRequests = r.requestCount()
 	r.start = time.Now()
 	if s.stall > 0 {
 		time.AfterFunc(r.stalled.from, func() { r.mustSucceed("Pause", r.server.Pause()) })
@@ -67,21 +70,30 @@ func play(t *testing.T, s scenario, seed uint64) *run {
 
 func (r *run) now() time.Duration { return time.Since(r.start) }
 
+func (r *run) requestCount() int64 { return (&fixture.Env{T: r.T, Server: r.server}).RequestCount() }
+
 func (r *run) mustSucceed(what string, err error) {
 	if err != nil {
 		r.Errorf("%s: got %v, want nil", what, err)
 	}
 }
 
-// connect creates the clients, and lets each load its scripts.
+// connect creates the clients. Each loads its scripts and sends a first batch, for which
+// it needs two extra round trips to test the hooks of its Redis client.
 func (r *run) connect() {
 	r.server.SetRoundTrip(r.roundTrip)
 	for range r.clients {
 		rdb := redistest.NewClient(&redis.Options{Addr: r.server.Addr()})
 		r.Cleanup(func() { _ = rdb.Close() })
 		c := fixture.NewClient(r.T, rdb, holdfast.WithWatchdogTimeout(r.lease), holdfast.WithLogger(slog.New(slog.DiscardHandler)))
-		_, err := c.RLock("orders").IsLocked(r.Context())
-		r.mustSucceed("IsLocked", err)
+		var queries sync.WaitGroup
+		for range 16 { // more than the client sends concurrently
+			queries.Go(func() {
+				_, err := c.RLock("orders").IsLocked(r.Context())
+				r.mustSucceed("IsLocked", err)
+			})
+		}
+		queries.Wait()
 		r.fleet = append(r.fleet, c)
 	}
 }
