@@ -89,6 +89,18 @@ func TestOnlyAWaiterBehindTheHeadMayFindAFreeLockBusy(t *testing.T) {
 	marking.want(t, checkLinear)
 }
 
+// A last attempt that yields also leaves the queue. If the queue is then empty, there was
+// no waiter to yield to.
+func TestALastAttemptMayYieldOnlyToAnotherWaiter(t *testing.T) {
+	for length, checks := range map[int64][]string{0: {checkLinear}, 1: nil} {
+		var h testHistory
+		h.queued(1, following, 0, 0, 0)
+		last := &h.events[len(h.events)-1]
+		last.Position, last.Length = 0, length
+		h.want(t, checks...)
+	}
+}
+
 // Only readers hold the lock, so a rejection is linearizable only if it reports a waiting
 // writer.
 func TestAReaderMayBeRejectedOnlyBecauseOfAWriter(t *testing.T) {

@@ -22,8 +22,12 @@ const (
 )
 
 // yielded reports whether an acquire may have replied "busy" only because it was another
-// waiter's turn. The head never yields.
-func (e event) yielded() bool { return e.Position > 1 && len(e.Reply) == 3 && e.Reply[1] == 0 }
+// waiter's turn. The head never yields. After a last attempt, the waiter is not in the
+// queue any more, but others are.
+func (e event) yielded() bool {
+	behindOthers := e.Position > 1 || e.Position == 0 && e.Length > 0
+	return behindOthers && len(e.Reply) == 3 && e.Reply[1] == 0
+}
 
 // calledRoll reports whether an operation has certainly found a waiter that fits, and has
 // therefore cut the leases of all resting entries. Otherwise the head would rest. The

@@ -115,8 +115,8 @@ func decodeOperation(verb string, keys, args []string) event {
 		e.Lock, e.Lease, e.Owner = keys[0], number(0)*ms, args[1]
 	case verb == "rlock.release" && len(args) == 4:
 		e.Lock, e.Owner, e.Count = keys[0], args[0], int(number(1))
-	case verb == "fairlock.acquire" && len(args) == 8:
-		e.Lock, e.Lease, e.Owner = keys[0], number(3)*ms, args[0]
+	case (verb == "fairlock.acquire" || verb == "fairlock.last_attempt") && len(args) == 8:
+		e.Verb, e.Lock, e.Lease, e.Owner = "fairlock.acquire", keys[0], number(3)*ms, args[0]
 	case verb == "fencedlock.acquire" && len(args) == 7:
 		e.Lock, e.Lease, e.Owner, e.Count = keys[0], number(0)*ms, args[1], int(number(2))
 	case verb == "rlock.take_up" && len(args) == 6:
