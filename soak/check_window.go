@@ -60,10 +60,10 @@ func (a *analysis) findEarlyLosses() {
 		case a.Failover && a.Topology == "cluster" && h.lost < until && time.Duration(until-h.lost) < failoverTimeout:
 			// The library reads the clock once for a batch, which may go to several nodes
 			// in turn.
-		case h.lost < until && time.Duration(until-h.lost) < readTimeout &&
+		case h.lost < until && until-h.lost < max(int64(readTimeout), h.Time-h.Call) &&
 			a.diedIn(h.Worker, span{h.Time - 3*second, h.Time}):
 			// Likewise in a new process, which sends a batch command by command until it
-			// has checked pipelines.
+			// has checked pipelines. That can take as long as the whole call.
 		case time.Duration(until-h.lost) > time.Duration(freezeThreshold)+
 			a.frozenIn(span{until - h.Lease - second, until - h.Lease + trustMargin(h.Lease)}):
 			// The library reads the clock before the hook does. If the machine froze in

@@ -32,6 +32,21 @@ func TestALossWithinTheTrustWindowIsReported(t *testing.T) {
 	h.want(t, checkLoss)
 }
 
+// A new process sends a batch command by command, so an acquire may be sent long after its
+// window began. That cannot have been before the call of Lock.
+func TestTheWindowOfANewProcessMayBeginAtTheCall(t *testing.T) {
+	for call, checks := range map[int64][]string{100: nil, 600: {checkLoss}} {
+		var h testHistory
+		h.hold("x", 700, 710, 720, 1200)
+		h.events[1].Call = call * ms
+		h.events = append(h.events, event{Kind: kindDeath, Worker: "w0", Time: ms},
+			event{Kind: kindFault, What: "loading", Call: ms, Time: 700 * ms, Grace: 20 * ms},
+			event{Kind: kindLost, Lock: "a", Owner: "x", Hold: "x", Time: 1100 * ms})
+		h.sortByTime()
+		h.want(t, checks...)
+	}
+}
+
 // A loss at 1020 ms is a violation only if the renewal's reply arrived within the first
 // window.
 func TestARenewalConfirmedAfterTheWindowDoesNotExtendIt(t *testing.T) {
