@@ -45,6 +45,10 @@ mutate "every request size gets a lane" TestManyRequestSizesShareFewQueueEntries
 	internal/waitline/waitline.go "orderedLanes = 16" "orderedLanes = 1000"
 mutate "an overtaking rollback pauses" TestARollbackThatOvertookItsAcquireIsRepeatedImmediately \
 	internal/holding/rollback.go "u.inFlight == 0 && sent.Before(u.lastReturn)" "false"
+mutate "a rollback offers no turn" TestARollbackPassesTheTurnOn \
+	internal/holding/rollback.go "o.offerTurn(o.finalOp(publish), publish)" "o.finalOp(publish)"
+mutate "a failover restores a waiter that gave way" TestSwitchoverRemovesTheEntryOfAFairWaiterThatGaveWay \
+	internal/engine/wait_fair.go "w.a.lock.resource.RememberRelease(w.o.ID)" ""
 mutate "idle checks delay the others" TestIdleChecksDoNotDelayThoseOfAMovingQueue \
 	internal/script/sender.go "p = p.idleUpkeep()" "p = p.upkeep()"
 mutate "upkeep shares the main queue" TestOtherOperationsOvertakeABacklogOfUpkeep \

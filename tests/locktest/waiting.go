@@ -42,6 +42,23 @@ var waiting = []scenario{
 		_, err := l.Lock(f.ctx(), holdfast.WithWait(redistest.Lease(300*time.Millisecond)))
 		f.wantErr("Lock with WithWait", err, holdfast.ErrNotAcquired)
 	}},
+	{"a waiter that times out leaves the lock to the one behind it", func(f *fixture) {
+		name := f.name()
+		h := f.mustLock(f.lock(name), holdfast.WithLease(30*time.Second))
+		first, second := f.lock(name), f.lock(name)
+		late := f.lockAsync(f.ctx(), first, holdfast.WithWait(redistest.Lease(500*time.Millisecond)))
+		time.Sleep(50 * time.Millisecond) // the checks hold for either order of the waiters
+		next := f.lockAsync(f.ctx(), second)
+		f.await(time.Second, "the first waiter returns", late.done)
+		f.wantErr("Lock with WithWait", late.err, holdfast.ErrNotAcquired)
+		f.mustUnlock(h)
+		f.await(3*time.Second, "the second waiter acquires", next.done)
+		if next.err != nil {
+			f.Fatalf("Lock: %v", next.err)
+		}
+		f.mustUnlock(next.hold)
+		f.awaitCleanup(name)
+	}},
 	{"a context that is done ends the wait with the context's error", func(f *fixture) {
 		name := f.name()
 		h := f.mustLock(f.lock(name), holdfast.WithLease(30*time.Second))

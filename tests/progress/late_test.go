@@ -10,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/advisory"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
@@ -112,6 +113,40 @@ func TestARepeatedLastAttemptKeepsExclusion(t *testing.T) {
 		}
 		z.MustUnlock(late.Hold)
 		z.AwaitAndUnlock(time.Second, next)
+	})
+}
+
+// A waiter is canceled after its attempt has acquired the lock, but before the reply.
+// Its rollback notifies the next waiter, which would otherwise sleep on a free lock.
+func TestARollbackPassesTheTurnOn(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := fixture.New(t)
+		z.WarmUp()
+		h := z.MustLock(z.DirectClient().RLock("orders"))
+		ctx, cancel := context.WithCancel(z.Context())
+		defer cancel()
+		second := z.Enqueue(z.Ctx(), z.DirectClient().RLock("orders").Lock)
+		z.Enqueue(ctx, z.Lock.Lock)
+		next := z.Enqueue(z.Ctx(), z.DirectClient().RLock("orders").Lock)
+		// Once the lock has changed hands, the last waiter listens only for its own turn.
+		z.MustUnlock(h)
+		<-second.Done
+		time.Sleep(100 * time.Millisecond)
+		z.InjectFault(faultproxy.DelayReply(time.Second))
+		z.MustUnlock(second.Hold)
+		time.Sleep(time.Millisecond)
+		// The first release is lost. If the queue entry were removed after it, that would
+		// notify the waiter too.
+		var releases atomic.Int64
+		z.Proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
+			if c.Runs("rlock.release") && releases.Add(1) == 1 {
+				return faultproxy.ResetBefore
+			}
+			return faultproxy.Pass
+		})
+		cancel()
+		z.AcquiresWithin(advisory.HeadDelay*9/10, time.Now(), next)
 	})
 }
 

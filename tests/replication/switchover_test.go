@@ -67,6 +67,24 @@ func TestSwitchoverRepeatsReleasesThatWereNotMadeByUnlock(t *testing.T) {
 	})
 }
 
+// The new master still has the queue entry that a last attempt removed on the old one.
+// The client removes it again, so that it does not block the lock until it expires.
+func TestSwitchoverRemovesTheEntryOfAFairWaiterThatGaveWay(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		s, fair := newSwitchover(t), switchoverKindNamed("fair")
+		s.MustLock(s.DirectClient().FairLock("orders"), holdfast.WithLease(1500*time.Millisecond))
+		late := s.StartAcquire(s.Client.FairLock("orders").Lock, holdfast.WithWait(time.Second))
+		time.Sleep(100 * time.Millisecond)
+		s.promote()
+		s.StartAcquire(s.DirectClient().FairLock("orders").Lock)
+		<-late.Done
+		s.WantError("the late waiter", late.Err, holdfast.ErrNotAcquired)
+		s.moveEndpoint()
+		s.wantResumed(fair.contend)
+	})
+}
+
 // Four clients keep acquiring without a long pause, although the new master has outdated
 // queue entries and lacks the hold that is open when the endpoint moves.
 func TestSwitchoverClientsThatTakeTurnsContinue(t *testing.T) {
