@@ -29,6 +29,8 @@ type settings struct {
 	OutsiderWarmUp, OutsiderWindow time.Duration
 	OverloadWarmUp, OverloadWindow time.Duration
 
+	BusyWait time.Duration // the longest wait for all members in the busy workloads
+
 	LimiterInterval time.Duration // in limiter/saturated
 
 	Shrink        int           // divides the number of names, calls and permits in standby, admission and limiter/memory
@@ -54,6 +56,8 @@ func fullSettings(rounds int, window time.Duration) settings {
 		OutsiderWindow: 4 * time.Second,
 		OverloadWarmUp: overloadWait * 3 / 2,
 		OverloadWindow: 3 * window,
+
+		BusyWait: 1500 * time.Millisecond,
 
 		LimiterInterval: time.Second,
 
@@ -81,6 +85,8 @@ func quickSettings() settings {
 		OutsiderWindow: 100 * time.Millisecond,
 		OverloadWarmUp: 10 * time.Millisecond,
 		OverloadWindow: 40 * time.Millisecond,
+
+		BusyWait: 50 * time.Millisecond,
 
 		LimiterInterval: 40 * time.Millisecond,
 
@@ -143,7 +149,7 @@ var workloads = append([]workload{
 	hotFair, multiPairs(1), multiPairs(16), quorumPairs(1), quorumPairs(16), quorumPairs(128),
 	manyReaders, replicaPairs(1), replicaPairs(128), standby(1_000), standby(10_000),
 	admission("burst", 2_000), admission("middleware", 200), restorePairs(1), restorePairs(128),
-}, slices.Concat(synchronizerPairs(), latencies(), contentions(), overloadWorkloads(), outsiderWorkloads(), doCalls(), limiterWorkloads())...)
+}, slices.Concat(synchronizerPairs(), latencies(), contentions(), groupWorkloads(), composites(), overloadWorkloads(), outsiderWorkloads(), doCalls(), limiterWorkloads())...)
 
 // A bench is the state of one run. The JVM and the additional servers start on first use.
 type bench struct {

@@ -25,8 +25,9 @@
 //   - rueidislock uses WithContext, KeyMajority 1 and NoLoopTracking, as its README
 //     recommends for one server. Its client sends everything over one connection.
 //   - Redisson 4.8.0 runs in a separate JVM with its defaults and one thread per caller.
-//     It takes part only in workloads that count pairs, in contend, in overload, in
-//     outsider, in do, in admission and in limiter.
+//     It takes part only in workloads that count pairs, in contend, in busy, in
+//     transfer, in composite, in overload, in outsider, in do, in admission and in
+//     limiter.
 //   - "the wire" is a baseline without a library. It sends two "return 1" scripts per
 //     pair over one plain TCP connection that all callers share. It never counts as the
 //     best peer.
@@ -166,6 +167,36 @@
 //     names from a Zipf distribution with exponent 1.1, so the most popular name gets
 //     18% of the turns.
 //
+// # Multi and quorum locks under contention
+//
+// The busy and transfer workloads use one server, and check exclusion for every name.
+// They compare holdfast's MultiLock, Redisson's MultiLock and holdfast-nested, which
+// acquires the members one by one and releases them in reverse. All callers list the
+// names in one order, because Redisson's multi locks would otherwise block each other
+// until they time out. All callers of a measurement use the same library.
+//
+// In busy, other callers keep locking single members for 10 to 30 ms. One more caller,
+// with its own client, pauses for up to 400 ms, waits for at most 1.5 s for all members,
+// and holds them for as long as the others do. The calls that begin within six times
+// -seconds count. One that times out contributes the time that it took to the median and
+// the longest wait, and is not a failure.
+//
+//   - busy/lock/2 and busy/fair/2 have two plain or fair members. Two clients compete for
+//     each without a pause.
+//   - busy/lock/20 and busy/lock/100 have one caller per member, all of one client. Its
+//     random pauses leave the member busy for 30% or 10% of the time.
+//
+// In transfer, 16 clients each lock random accounts, work for 10 ms and immediately start
+// the next transfer, for three times -seconds. transfer/2of10 locks 2 of 10 accounts.
+//
+// The composite workloads are contend/slow with one lock that has a member on each of
+// three servers. A client has connections to each, and requests and CPU time are the sums
+// of all servers.
+//
+//   - composite/red compares holdfast's RedLock, redsync and Redisson's RedLock.
+//   - composite/multi compares the two MultiLocks.
+//   - composite/plain is the control: holdfast's plain lock on one server.
+//
 // # Overload
 //
 // The overload workloads are open loops: calls arrive whether or not earlier ones were
@@ -245,7 +276,8 @@
 // internal/worker against it with the current dependencies. The holdfast column runs the
 // same source. If the commit is not in the git history, the column is skipped with a
 // message. A reference never counts as the best peer. The column "by the worse reference"
-// divides holdfast's value by that of the worse one measured.
+// divides holdfast's value by that of the worse one measured. holdfast-nested, in the
+// busy and transfer workloads, is a reference too, but does not count in that column.
 //
 // # Idle standbys
 //

@@ -56,6 +56,15 @@ func TestAQuickRunFillsTheTable(t *testing.T) {
 	for _, clients := range contendingClients {
 		wanted = append(wanted, slowLock(clients).throughput())
 	}
+	for _, m := range busyLoads {
+		wanted = append(wanted, m.figure("timeouts", "calls", lower))
+	}
+	for _, load := range transferLoads {
+		wanted = append(wanted, load.throughput())
+	}
+	for _, kind := range []string{redKind, multiKind} {
+		wanted = append(wanted, composite(kind, 16).throughput(), composite(kind, 64).leastShare())
+	}
 	for _, o := range overloads() {
 		for _, typ := range o.types {
 			wanted = append(wanted, o.throughput(typ), o.shareOfLimit(typ), o.requests(typ))

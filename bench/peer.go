@@ -37,7 +37,7 @@ type peer struct {
 	reference bool
 
 	// openQuorum creates a client for several independent servers. It is nil if the peer
-	// does not take part in the quorum workload.
+	// does not take part in the quorum and composite workloads.
 	openQuorum func(addrs []string, lease time.Duration) (locker, error)
 
 	// openLimiter creates a client for that load. It is nil unless the peer is a Go
@@ -77,7 +77,7 @@ type timedMutex interface {
 const subject = "holdfast"
 
 var peers = []peer{
-	holdfastPeer, fairPeer, baselinePeer,
+	holdfastPeer, fairPeer, nestedPeer, baselinePeer,
 	redislockPeer, redsyncPeer, rueidislockPeer, redisRatePeer, redissonPeer, wirePeer,
 }
 

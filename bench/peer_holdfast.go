@@ -50,7 +50,10 @@ func (l *holdfastLocker) Close() error {
 }
 
 // A holdfastQuorum has a client for each server.
-type holdfastQuorum struct{ members []*holdfastLocker }
+type holdfastQuorum struct {
+	members []*holdfastLocker
+	multi   bool // its locks are multi locks, which need every server
+}
 
 func openHoldfastQuorum(addrs []string, lease time.Duration) (locker, error) {
 	q := &holdfastQuorum{}
@@ -68,6 +71,9 @@ func (q *holdfastQuorum) Named(name string) mutex {
 	locks := make([]holdfast.Lock, len(q.members))
 	for i, l := range q.members {
 		locks[i] = l.client.RLock(name)
+	}
+	if q.multi {
+		return &holdfastMutex{lock: q.members[0].client.MultiLock(locks...)}
 	}
 	return &holdfastMutex{lock: q.members[0].client.RedLock(locks...)}
 }

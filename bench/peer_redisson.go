@@ -138,7 +138,7 @@ func (j *jvm) openFleet(args FleetArgs) (fleet, error) {
 	}
 	_, err := j.call(map[string]any{
 		"op": "openFleet", "addresses": redisURLs(args.Addr), "fleetSize": args.Clients, "permits": args.CallersEach,
-		"names": names, "zipfExponent": zipfExponent, "millis": args.Work.Milliseconds(),
+		"names": names, "zipfExponent": zipfExponent, "millis": args.Work.Milliseconds(), "kind": args.Composite,
 	})
 	return jvmFleet{j}, err
 }

@@ -74,6 +74,24 @@ func (s *stats) read() (redisCounters, error) {
 	return c, nil
 }
 
+// readTotals returns the sums of the servers' counters.
+func readTotals(servers []*stats) (redisCounters, error) {
+	sum := redisCounters{commands: map[string]float64{}}
+	for _, s := range servers {
+		c, err := s.read()
+		if err != nil {
+			return sum, err
+		}
+		for name, n := range c.commands {
+			sum.commands[name] += n
+		}
+		sum.cpu += c.cpu
+		sum.scripts += c.scripts
+		sum.aofSize += c.aofSize
+	}
+	return sum, nil
+}
+
 func (s *stats) version() (string, error) {
 	text, err := s.redis.Info(context.Background(), "server").Result()
 	return infoFields(text)["redis_version"], err

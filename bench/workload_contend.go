@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -24,6 +25,8 @@ type contention struct {
 	processes   bool // each client runs in its own process
 	far         bool // the clients reach Redis through the relay
 	slow        bool // a critical section lasts slowSection
+
+	composite string // see FleetArgs
 }
 
 // oneName is the basic workload: clients with one caller each compete for one name.
@@ -128,6 +131,14 @@ func (c contention) run(ctx context.Context, b *bench, p peer) ([]reading, error
 	if c.slow {
 		args.Work = slowSection
 	}
+	if c.composite != "" {
+		addrs, err := b.quorum(ctx)
+		if err != nil {
+			return nil, err
+		}
+		args.Addr, args.Composite = strings.Join(addrs[:compositeServers], ","), c.composite
+	}
+	servers := args.Addr
 	if c.far {
 		relay, addr, err := startRelay(ctx, args.Addr, zoneRoundTrip)
 		if err != nil {
@@ -148,7 +159,7 @@ func (c contention) run(ctx context.Context, b *bench, p peer) ([]reading, error
 		return nil, err
 	}
 	window := c.window(b.settings)
-	measured, before, after, err := observe(callers, b.redis.addr, window/4, window)
+	measured, before, after, err := observe(callers, servers, window/4, window)
 	turns, failures := callers.stop()
 	if err != nil {
 		return nil, errors.Join(err, failures)
@@ -172,21 +183,26 @@ func (c contention) run(ctx context.Context, b *bench, p peer) ([]reading, error
 }
 
 // observe starts the callers, lets them warm up and measures one window. It returns that
-// span, and Redis's counters at its start and its end.
+// span, and Redis's counters at its start and its end. If addr lists several servers,
+// separated by commas, the counters are their sums.
 func observe(callers fleet, addr string, warmUp, window time.Duration) (measured span, before, after redisCounters, err error) {
-	server, err := openStats(addr)
-	if err != nil {
-		return measured, before, after, err
+	var servers []*stats
+	for addr := range strings.SplitSeq(addr, ",") {
+		server, err := openStats(addr)
+		if err != nil {
+			return measured, before, after, err
+		}
+		defer server.close()
+		servers = append(servers, server)
 	}
-	defer server.close()
 	if err := callers.start(); err != nil {
 		return measured, before, after, err
 	}
 	time.Sleep(warmUp)
-	before, first := server.read()
+	before, first := readTotals(servers)
 	measured.from = time.Now().UnixNano()
 	time.Sleep(window)
-	after, second := server.read()
+	after, second := readTotals(servers)
 	measured.to = time.Now().UnixNano()
 	return measured, before, after, errors.Join(first, second)
 }

@@ -25,6 +25,10 @@ type FleetArgs struct {
 	FirstCaller int           // callers are numbered across processes
 	Names       int           // the callers draw from a Zipf distribution over this many
 	Work        time.Duration // the length of a critical section
+
+	// Composite is redKind or multiKind if Addr lists independent servers, separated by
+	// commas. A lock then has a member on each.
+	Composite string
 }
 
 // A fleet is a set of connected clients whose callers contend from start until stop.
@@ -53,6 +57,9 @@ func openLocalFleet(ctx context.Context, args FleetArgs) (fleet, error) {
 	p, ok := peerNamed(args.Peer)
 	if !ok {
 		return nil, fmt.Errorf("unknown peer %q", args.Peer)
+	}
+	if args.Composite != "" {
+		return connectFleet(ctx, args, func(addr string) (locker, error) { return openComposite(p, addr, args.Composite) })
 	}
 	return connectFleet(ctx, args, p.tuned)
 }

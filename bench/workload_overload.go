@@ -98,7 +98,7 @@ func (o overload) fits(p peer) bool {
 		return true
 	case o.types[0].capacity == contendedPermits:
 		return false
-	case p.reference:
+	case p.reference && !isNested(p):
 		return o.roundTrip == curveRoundTrip
 	default:
 		return p.name == redsyncPeer.name || holdfastOrRedisson(p)

@@ -86,6 +86,9 @@ public final class Agent {
       case "startArrivals":
         fleet.startArrivals(request);
         return true;
+      case "startGroupCallers":
+        fleet.startGroupCallers(request.groupCallers);
+        return true;
       case "stopFleet":
         return fleet.stop();
       case "close":

@@ -66,6 +66,8 @@ final class Request {
   /** For startArrivals: the calls, in time order. */
   List<Fleet.Arrival> arrivals;
 
+  List<Fleet.GroupCaller> groupCallers;
+
   LimiterLoad limiterLoad;
 
   /** The duration of stress or pairs, of a fleet's critical section, or of setWithTTL's TTL. */
