@@ -99,6 +99,13 @@ var goKinds = map[string]func(p *goClient, names []string) holdfast.Lock{
 	"multi": func(p *goClient, names []string) holdfast.Lock {
 		return p.client.MultiLock(p.memberLocks(names)...)
 	},
+	"fairMulti": func(p *goClient, names []string) holdfast.Lock {
+		var members []holdfast.Lock
+		for _, name := range names {
+			members = append(members, p.client.FairLock(name))
+		}
+		return p.client.MultiLock(members...)
+	},
 	"red": func(p *goClient, names []string) holdfast.Lock {
 		return p.client.RedLock(p.redMembers(names)...)
 	},
