@@ -23,7 +23,7 @@ var (
 	acquire = script.New("fairlock.acquire", acquireSource).WithVariants(release, nil, nil)
 	release = script.New("fairlock.release", releaseSource)
 
-	lastAttempt = script.New("fairlock.last_attempt", lastAttemptSource)
+	lastAttempt = script.New("fairlock.last_attempt", lastAttemptSource).WithVariants(release, nil, nil)
 )
 
 // Verbs returns the Lua scripts that the fair lock adds to those of the plain lock. It is

@@ -18,9 +18,9 @@ import (
 )
 
 // A multi lock releases the quorum locks that it has acquired. A late member has just
-// joined such a hold, and its round still has the member's mutex. releaseAll must wait
+// joined such a hold, and its round still has the member's mutex. release must wait
 // for the mutex and release the member, because the round will not.
-func TestReleaseAllWaitsForAQuorumMemberThatHasJustJoinedTheHold(t *testing.T) {
+func TestReleaseWaitsForAQuorumMemberThatHasJustJoinedTheHold(t *testing.T) {
 	server := redistest.Start(t)
 	rdb := server.Client(t)
 	e := engine.New(engine.Config{
@@ -42,15 +42,15 @@ func TestReleaseAllWaitsForAQuorumMemberThatHasJustJoinedTheHold(t *testing.T) {
 	h := group.NewHold(&group.Group{Title: "red(orders, orders, orders)"}, []holding.MemberHold{claims[0].Hold()}, 1, 0)
 	m := &quorum.Member{Claim: claims[0]}
 	m.Lock() // as its round would
-	a := &acquisition{Call: group.Call{SingleAttempt: true}, quorums: []*quorum.Acquisition{{Members: []*quorum.Member{m}}}}
+	a := &acquisition{Call: group.Call{SingleAttempt: true}}
 	done := make(chan struct{})
 	go func() {
-		a.releaseAll([]*group.Hold{h})
+		a.release([]*member{{quorum: &quorum.Acquisition{Members: []*quorum.Member{m}}, won: h}})
 		close(done)
 	}()
 	select {
 	case <-done:
-		t.Error("got releaseAll returning while the member's mutex is held, want it to wait")
+		t.Error("got release returning while the member's mutex is held, want it to wait")
 	case <-time.After(50 * time.Millisecond):
 	}
 	m.Unlock()

@@ -104,6 +104,8 @@ func decodeOperation(verb string, keys, args []string) event {
 	switch {
 	case verb == "advisory.guard" && len(args) > 1:
 		e = decodeOperation(args[0], keys, args[1:])
+	case verb == "advisory.member" && len(args) > 1:
+		e = decodeOperation("advisory.queue", keys, args[1:])
 	case verb == "advisory.queue" && len(args) == 10: // "leave" or "check"
 		e.Verb, e.Lock, e.Owner, e.Entry = "advisory."+args[0], keys[0], args[5], args[5]
 	case verb == "advisory.queue" && len(args) > 10:

@@ -13,14 +13,20 @@ var (
 	queueSource string
 	//go:embed guard.lua
 	guardSource string
+	//go:embed member.lua
+	memberSource string
+	//go:embed undo.lua
+	undoSource string
 
-	queue = script.New("advisory.queue", queueSource)
-	guard = script.New("advisory.guard", guardSource)
+	queue  = script.New("advisory.queue", queueSource)
+	guard  = script.New("advisory.guard", guardSource)
+	member = script.New("advisory.member", memberSource).WithVariants(undo, nil, nil)
+	undo   = script.New("advisory.undo", undoSource)
 )
 
 // Scripts returns the Lua scripts of the queue. They call the script that they wrap, so
 // they run only as part of a [script.Program].
-func Scripts() []*script.Script { return []*script.Script{queue, guard} }
+func Scripts() []*script.Script { return []*script.Script{queue, guard, member, undo} }
 
 // MessageNext tells a waiter that it has become the head, but cannot acquire yet.
 const MessageNext = "next"
@@ -75,6 +81,12 @@ const (
 
 // Acquire wraps the first acquire of an owner. Use [SplitReply] to decode the reply.
 func (q Queue) Acquire(acquire script.Op, w Waiter) script.Op { return q.wrap(acquire, "acquire", w) }
+
+// AcquireMember is like Acquire, for the first operation of a [script.Atomic]. If that is
+// rolled back, the waiter has left the queue and passed its turn on.
+func (q Queue) AcquireMember(acquire script.Op, w Waiter) script.Op {
+	return q.Acquire(acquire, w).Within(member, acquire.Script.Rollback.Name)
+}
 
 // Check returns the operation that renews an entry and reports its status, but acquires
 // nothing. For a semaphore, holders is the key of its holders. Use [SplitReply] to decode

@@ -81,12 +81,9 @@ func (t *Tracker) Usable(key string) bool {
 // proved to be lasting.
 func (t *Tracker) Suspend(key string) (lasting bool) {
 	t.update(key, func(s *lockState, now time.Time) {
-		if now.Before(s.suspendedUntil) {
+		if !s.suspend(now, firstSuspension) {
 			return // the operation was sent before the suspension began
 		}
-		s.suspension = min(max(2*s.suspension, firstSuspension), maxSuspension)
-		s.suspendedUntil = now.Add(s.suspension)
-
 		series := &t.failures
 		if now.Sub(series.last) > seriesGap {
 			*series = failureSeries{first: now}
@@ -96,6 +93,22 @@ func (t *Tracker) Suspend(key string) (lasting bool) {
 		series.reported = series.reported || lasting
 	})
 	return lasting
+}
+
+// Avoid is like Suspend, for a queue that works but is of no use. That is not a failure,
+// and lasts until the lock no longer counts as contended.
+func (t *Tracker) Avoid(key string) {
+	t.update(key, func(s *lockState, now time.Time) { s.suspend(now, 2*contendedFor) })
+}
+
+// suspend starts a suspension, and returns false if one is already in progress.
+func (s *lockState) suspend(now time.Time, least time.Duration) bool {
+	if now.Before(s.suspendedUntil) {
+		return false
+	}
+	s.suspension = min(max(2*s.suspension, least), maxSuspension)
+	s.suspendedUntil = now.Add(s.suspension)
+	return true
 }
 
 // lookUp returns the state of a lock and the current time. Both may be zero for a lock

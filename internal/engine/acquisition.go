@@ -24,6 +24,7 @@ type acquisition struct {
 	lease         time.Duration
 	singleAttempt bool // the caller does not want to wait
 	standalone    bool // the call acquires no other lock, so it is not a Claim
+	provisional   bool // see Claim.MakeProvisional
 	forceNewOwner bool // use a new owner even if ctx carries one
 	site          callsite.Site
 
@@ -33,10 +34,12 @@ type acquisition struct {
 	span          tracing.Acquire
 	watch         *Watch          // set by prepare
 	hookCtx       context.Context // passed to go-redis hooks; see backend.HookContext
-	waiter        *localWaiter    // set by Lock when it joins the local wait queue
+	waiter        *localWaiter    // set by Lock and Claim.Wait for the local wait queue
+	waitOptions   WaitOptions     // zero unless it is a Claim
+	batch         []*Claim        // what each attempt of Claim.Wait acquires; nil if only this lock
 	waiterStorage localWaiter     // backs the localWaiter, to save an allocation
 	holderExpiry  time.Time       // when the holder's lease expires; zero if unknown
-	began         time.Time       // start of the call; set for read/write locks only
+	began         time.Time       // start of the call; set for claims and read/write locks only
 	permitsUnset  bool            // the semaphore's permits have not been set
 	oversized     bool            // it waits apart, because it exceeds the semaphore's size
 	keyHasNoTTL   bool            // the last reply was "busy" without a TTL
@@ -345,7 +348,11 @@ func (a *acquisition) wait(w waiter) (h *holding.Hold, err error) {
 			return nil, waitError()
 		}
 		retry.LastAttempt = time.Now()
-		h, err = a.attempt(w)
+		if a.batch != nil {
+			h, err = a.attemptBatch(w)
+		} else {
+			h, err = a.attempt(w)
+		}
 		if h != nil {
 			return h, nil
 		}
@@ -354,7 +361,7 @@ func (a *acquisition) wait(w waiter) (h *holding.Hold, err error) {
 			a.span.Waiting()
 			continue
 		}
-		if script.ClassOf(err) == script.Refused {
+		if script.ClassOf(err) == script.Refused || a.endsWait(err) {
 			return nil, err
 		}
 		if _, isFair := w.(*fairWaiter); isFair && script.IsUntrusted(err) {

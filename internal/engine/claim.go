@@ -10,16 +10,14 @@ import (
 	"github.com/holdfast-go/holdfast/internal/callsite"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/script"
-	"github.com/holdfast-go/holdfast/internal/waitline"
 	"github.com/holdfast-go/holdfast/locking"
 	"github.com/holdfast-go/holdfast/pubsub"
 	"github.com/holdfast-go/holdfast/tracing"
 )
 
-// A Claim is one lock's part in the acquisition of a multi lock or a quorum lock. It
-// splits the wait loop into steps that the caller drives. Attempts (TryAcquireAll, Start)
-// never wait for a busy lock, and the claim joins a wait queue only when StartWaiting is
-// called.
+// A Claim is one lock's part in the acquisition of a multi lock or a quorum lock. It can
+// be acquired in two ways: by an attempt, which never waits for a busy lock (TryAcquireAll,
+// Start), or by Wait, which waits as a Lock call does.
 //
 // A Claim is not safe for concurrent use.
 type Claim struct {
@@ -27,9 +25,7 @@ type Claim struct {
 
 	set        *claimSet
 	a          *acquisition
-	request    request
-	waiter     waiter         // the same value as request while waiting, otherwise nil
-	busyUntil  time.Time      // when to retry, from the last "busy" reply
+	request    request        // for attempts
 	owner      *holding.Owner // the owner used by the current or last attempt
 	hold       *holding.Hold
 	unanswered bool // the last attempt has sends that got no reply
@@ -48,11 +44,11 @@ type Claim struct {
 func NewClaims(ctx, waitCtx context.Context, options locking.Acquire, locks ...*Lock) ([]*Claim, error) {
 	// Use one allocation for all claims.
 	all, claims := make([]Claim, len(locks)), make([]*Claim, len(locks))
-	set := &claimSet{claims: all}
+	set, began := &claimSet{claims: all}, time.Now()
 	for i, l := range locks {
 		c := &all[i]
 		c.Lock, c.set, c.a = l, set, &c.storage.a
-		c.a.options = options
+		c.a.options, c.a.began = options, began
 		o, err := c.a.begin(l, ctx, waitCtx)
 		if err != nil {
 			for _, c := range claims[:i] {
@@ -72,6 +68,9 @@ func NewClaims(ctx, waitCtx context.Context, options locking.Acquire, locks ...*
 // SetSite records where the application made the call.
 func (c *Claim) SetSite(site callsite.Site) { c.a.site = site }
 
+// MakeProvisional makes the claim acquire provisional holds; see [holding.Hold.Commit].
+func (c *Claim) MakeProvisional() { c.a.provisional = true }
+
 // MaxHold returns the maximum hold time of the call or of the lock's client, or 0.
 func (c *Claim) MaxHold() time.Duration { return c.a.options.MaxHold }
 
@@ -84,10 +83,6 @@ func (c *Claim) Trace(span tracing.Acquire) {
 // exactly once, and the claim must not be used afterward. The last End of a failed call
 // may block for up to cleanupTimeout.
 func (c *Claim) End() {
-	c.StopWaiting()
-	if r, ok := c.request.(*initialAcquire); ok {
-		r.removeMarker()
-	}
 	if c.sub != nil {
 		c.sub.Close()
 	}
@@ -116,52 +111,8 @@ func (c *Claim) SetWaitContext(waitCtx context.Context) { c.a.waitCtx = waitCtx 
 // otherwise the lease that the watchdog renews.
 func (c *Claim) Lease() time.Duration { return c.a.lease }
 
-// StartWaiting puts the claim in the lock's wait queue. Call it after Redis has replied
-// that the lock is busy.
-func (c *Claim) StartWaiting() {
-	if c.waiter != nil {
-		return
-	}
-	c.waiter = c.a.newWaiter()
-	if r, ok := c.request.(*initialAcquire); ok && c.Lock.rwDriver != nil {
-		// Keep the owner, because a waiting writer's marker is stored under its ID.
-		c.waiter.(*localWaiter).o, r.o = r.o, nil
-	}
-	if w, ok := c.waiter.(*localWaiter); ok && w.role == waitline.Head {
-		w.enter(watching, time.Until(c.busyUntil))
-		w.waited = true
-		c.a.WaitQueues.RecordOutcome(w.entry.Queue, true, c.a.holderExpiry, nil)
-	}
-	c.request = c.waiter
-}
-
-// Await blocks until the next attempt is due. It returns immediately if the claim is not
-// waiting.
-func (c *Claim) Await() error {
-	if c.waiter == nil {
-		return nil
-	}
-	_, err := c.waiter.await() // a claim never receives a local handoff
-	if err == nil && c.a.waitCtx.Err() != nil {
-		err = c.a.waitError(c.waiter.lastOutcome())
-	}
-	return c.memberError(err)
-}
-
-// StopWaiting leaves the wait queue. A hold that the claim has acquired is kept.
-func (c *Claim) StopWaiting() {
-	if c.waiter != nil {
-		c.waiter.leave(c.hold)
-		c.waiter, c.request = nil, &initialAcquire{a: c.a}
-	}
-}
-
 // BusyError returns the error for an attempt that found this lock busy.
 func (c *Claim) BusyError() error { return backend.BusyError(c.a.holderExpiry) }
-
-// BusyFor returns how long until the lock may be free, according to the last "busy"
-// reply.
-func (c *Claim) BusyFor() time.Duration { return time.Until(c.busyUntil) }
 
 // WaitError returns the error for a call that ended without acquiring its locks. waitCtx
 // is the context that bounded the whole call. See acquisition.waitError.
@@ -175,13 +126,12 @@ func (c *Claim) NewRetryState(name string) backend.RetryState {
 	return backend.RetryState{Backend: c.a.Backend, Lock: name}
 }
 
-// Subscribe delivers the lock's notifications to wake, which must have capacity 1. It
-// returns the subscription's error, if any. Repeated calls subscribe only once.
-func (c *Claim) Subscribe(wake chan struct{}) error {
+// Subscribe delivers the lock's notifications to wake, which must have capacity 1. Repeated
+// calls subscribe only once. It may run concurrently with an attempt.
+func (c *Claim) Subscribe(wake chan struct{}) {
 	if c.sub == nil {
 		c.sub = c.a.PubSub.Join(c.Lock.driver.Channel(c.Lock.resource.Key, ""), wake)
 	}
-	return c.sub.Err()
 }
 
 // TryAcquireAll makes one atomic attempt to acquire the locks of all claims. The locks
@@ -306,16 +256,7 @@ func (c *Claim) handleReply(reply script.Reply, result backend.Result) (busy boo
 	c.unanswered = len(result.Unanswered) > 0
 	decoded, err := c.request.handleReply(reply, result)
 	c.a.traceRecovery()
-	if _, isFair := c.request.(*fairWaiter); isFair && len(result.Unanswered) > 0 &&
-		(result.Unanswered[0].Members > 0 || script.IsUntrusted(err)) {
-		// A fairWaiter keeps its owner across attempts, so it has to be replaced. If the
-		// next attempt acquired the lock for the same owner, this unanswered atomic
-		// acquire could still arrive, find another member busy, and roll back a lock that
-		// is a hold by then. An untrusted acquire is also rolled back this way.
-		c.StopWaiting()
-	}
 	if err == nil && !decoded.Acquired() {
-		c.busyUntil = time.Now().Add(decoded.RetryAfter)
 		return true, nil
 	}
 	return false, c.a.ExplainClientMismatch(err)
@@ -361,8 +302,7 @@ func (c *Claim) OwnerLookup() holding.OwnerLookup { return c.owner }
 // MayBlock reports whether the claim may have to wait before it can send an acquire,
 // either to reserve the owner that it reenters or to learn a cluster's publish mode.
 func (c *Claim) MayBlock() bool {
-	_, reenters := c.request.(*reentrantAcquire)
-	return reenters || c.a.PublishMode.Command() == ""
+	return c.Reenters() || c.a.PublishMode.Command() == ""
 }
 
 // NoReplyError returns nil if the call from Start has a reply. Otherwise it returns the
@@ -413,8 +353,7 @@ func (c *Claim) MayBeLocked(err error) bool {
 	return c.unanswered || script.ClassOf(err) == script.Unknown
 }
 
-// ReleaseAsync releases the claim's hold, if any, in the background. The claim also
-// leaves its wait queue, because an owner cannot be reused after its last release.
+// ReleaseAsync releases the claim's hold, if any, in the background.
 func (c *Claim) ReleaseAsync() {
 	if c.hold != nil {
 		c.hold.End(holding.Unlocked)
@@ -426,11 +365,7 @@ func (c *Claim) ReleaseAsync() {
 func (c *Claim) resetAfterRelease() {
 	c.a.trackCleanup(c.owner)
 	c.hold = nil
-	if c.waiter != nil {
-		c.waiter.leave(nil)
-		c.waiter = nil
-	}
-	if _, reenters := c.request.(*reentrantAcquire); !reenters {
+	if !c.Reenters() {
 		c.request = &initialAcquire{a: c.a}
 	}
 }

@@ -38,7 +38,7 @@
 // Every strategy makes its attempts through a request: initialAcquire for a new owner,
 // reentrantAcquire for an owner that holds the lock, and localWaiter or fairWaiter for a
 // caller that waits between attempts. Multi locks and quorum locks use the same requests
-// through one [Claim] per member.
+// and the same wait loop through one [Claim] per member.
 //
 // # Rolling back an acquire whose reply was lost
 //
@@ -108,6 +108,7 @@
 //	transfer.go        GiveAway and TakeUp
 //	fencing.go         reading fencing tokens
 //	claim.go           acquiring a member of a multi lock or quorum lock
+//	claim_wait.go      waiting for such a member
 //	member.go          batching and ordering such members
 //	query.go           IsLocked and other calls that never wait
 //	object.go          names, and calls that need no Lock

@@ -26,9 +26,18 @@ func (a *acquisition) wouldSelfDeadlock() bool {
 	return a.lock.rwDriver != nil && !a.lock.rwDriver.Opposite().CanHoldBoth && a.oppositeOwner() != nil
 }
 
+// waitsIfBusy reports whether the call waits for this lock if the next attempt finds it
+// busy. Outside Claim.Wait, a multi lock may go on to wait for another member instead.
+func (a *acquisition) waitsIfBusy() bool {
+	return !a.singleAttempt && (a.standalone || a.waiter != nil)
+}
+
 // callInfo describes this call to the driver.
 func (a *acquisition) callInfo() CallInfo {
 	c := CallInfo{Waits: !a.singleAttempt, Waited: time.Since(a.began)}
+	if a.lock.rwDriver.Opposite().MarksWaiters {
+		c.Waits = a.waitsIfBusy()
+	}
 	if w := a.waiter; w != nil {
 		c.Queued = w.ticket() != nil
 		// A reader that has waited enters together with the head that admitted it. If it

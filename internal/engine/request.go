@@ -95,6 +95,9 @@ func (a *acquisition) createHold(r request, o *holding.Owner, sent time.Time) (*
 		a.PublishMode.ResolveAsync()
 	}
 	h := o.NewHold(&a.lock.resource, a.options, a.site)
+	if a.provisional {
+		h.MakeProvisional(&a.options)
+	}
 	if !o.AddHold(h, sent, a.lease) {
 		r.discard()
 		return nil, ErrReplyAfterExpiry
@@ -202,7 +205,7 @@ func (r *initialAcquire) discard() {
 // writer's marker in Redis.
 func (r *initialAcquire) leavesMarker() bool {
 	s := r.a.lock.rwDriver
-	return s != nil && s.Opposite().MarksWaiters && !r.a.singleAttempt
+	return s != nil && s.Opposite().MarksWaiters && r.a.waitsIfBusy()
 }
 
 // removeMarker removes the waiting writer's marker of a call that ends without the lock.

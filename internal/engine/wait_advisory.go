@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"errors"
 	"slices"
 	"strconv"
 	"time"
@@ -53,6 +54,9 @@ func (w *localWaiter) takeTicket() {
 	h.ticket = &ticket{entry: w.a.Advisory.NewEntry(w.demand(), w.ownChannel())}
 	if h.place.holder == nil {
 		h.place = place{since: time.Now().Add(-w.a.WaitQueues.Waited(w.entry)), holder: w}
+		if !w.a.standalone {
+			h.place.since = w.a.began
+		}
 	}
 }
 
@@ -104,22 +108,22 @@ func (w *localWaiter) returnTicket() {
 	}
 }
 
-// mayUseAdvisory reports whether the call may join the advisory queue. A member of a
-// multi lock does not, because it may be unable to use its turn. Nor does a writer that
-// wants to read, or a reader that overtakes a writer, because the waiters ahead of it would
-// be waiting for its own holds.
+// mayUseAdvisory reports whether the call may join the advisory queue. A writer that wants
+// to read does not, nor does a reader that overtakes a writer, because the waiters ahead of
+// it would be waiting for its own holds.
 func (w *localWaiter) mayUseAdvisory() bool {
 	a := w.a
-	return a.standalone && !a.watch.overtakes() && a.Advisory.Usable(a.lock.resource.Key) &&
+	return !a.watch.overtakes() && a.Advisory.Usable(a.lock.resource.Key) &&
 		(a.lock.rwDriver == nil || a.oppositeOwner() == nil)
 }
 
 // needsGuard reports whether an attempt without a ticket must check for an advisory queue,
-// because it would otherwise overtake it. See "Two modes" in package advisory.
+// because it would otherwise overtake it. See "Two modes" in package advisory. A guard
+// cannot be part of an atomic acquire.
 func (w *localWaiter) needsGuard() bool {
 	a, mode := w.a, w.a.PublishMode
 	return (a.lock.resource.Sharing == holding.Counted || a.Topology.IsClusterClient() && mode.Command() == "PUBLISH" ||
-		w.role == waitline.Admitted && a.Advisory.Contended(a.lock.resource.Key)) && w.mayUseAdvisory()
+		w.role == waitline.Admitted && a.Advisory.Contended(a.lock.resource.Key)) && a.batch == nil && w.mayUseAdvisory()
 }
 
 func (w *localWaiter) queue() advisory.Queue {
@@ -154,9 +158,13 @@ func (w *localWaiter) throughQueue(acquire script.Op) script.Op {
 	if queue.Counted {
 		h.ticket.holdersKey = acquire.Keys[len(acquire.Keys)-1]
 	}
-	return queue.Acquire(acquire, advisory.Waiter{
+	waiter := advisory.Waiter{
 		Entry: h.ticket.entry, Waited: time.Since(h.place.since), Late: w.timeliness == late, RestIf: h.restIf,
-	})
+	}
+	if w.a.batch != nil {
+		return queue.AcquireMember(acquire, waiter)
+	}
+	return queue.Acquire(acquire, waiter)
 }
 
 // splitReply separates the state of the advisory queue from the lock type's reply to an
@@ -173,6 +181,8 @@ func (w *localWaiter) splitReply(reply script.Reply, result backend.Result) (scr
 	case status.Err != nil:
 		w.head().ticket = nil // removing the entry would fail too, so it is left to expire
 		w.suspendAdvisory(status.Err)
+	case errors.Is(reply.Err, script.ErrRolledBack):
+		t.stored = false
 	case reply.Err != nil:
 		t.stored = t.stored || len(result.Unanswered) > 0
 	default:

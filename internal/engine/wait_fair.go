@@ -240,7 +240,7 @@ func (w *fairWaiter) sleep(retryAt time.Time, untilLate time.Duration) (attemptD
 	case <-w.sub.Wake():
 		a.span.Event(tracing.EventWakeUp)
 		if err := w.sub.Err(); err != nil {
-			return true, fmt.Errorf("subscribe to the pub/sub channel: %w", err)
+			return true, fmt.Errorf("%w: %w", errSubscribe, err)
 		}
 	case <-w.stateChanged:
 		return false, nil

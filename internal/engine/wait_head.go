@@ -270,7 +270,7 @@ func (w *localWaiter) handleRefusals() error {
 	h := w.head()
 	if h.shared != nil {
 		if err := h.shared.Err(); err != nil {
-			return fmt.Errorf("subscribe to the pub/sub channel: %w", err)
+			return fmt.Errorf("%w: %w", errSubscribe, err)
 		}
 	}
 	if h.own != nil {

@@ -40,13 +40,13 @@ const (
 
 // untilLate returns how soon a waiter becomes late that has already waited for the given
 // time. It needs one round trip for an attempt that may be in flight, and one for the last
-// attempt. A member of a multi lock is never late, because its caller ends its wait.
+// attempt.
 func (a *acquisition) untilLate(waited time.Duration) time.Duration {
 	deadline, limited := a.waitCtx.Deadline()
-	if !limited || !a.standalone {
+	if !limited {
 		return never
 	}
-	left := time.Until(deadline)
+	left := time.Until(deadline) - a.waitOptions.Reserve
 	return left - 2*a.Sender.RoundTrip(a.lock.resource.Key) - min(waited/10+left/10, maxTimerSlack)
 }
 

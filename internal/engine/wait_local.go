@@ -36,8 +36,7 @@ func (a *acquisition) joinLocalQueue() *localWaiter {
 	r := &a.lock.resource
 	request := waitline.Request[*holding.Hold]{
 		Demand: r.Weight, Site: a.site,
-		// A member of a multi lock joins only after it has found the lock busy.
-		Opens: a.standalone && (r.Sharing == holding.Counted || r.Sharing == holding.Shared),
+		Opens: r.Sharing == holding.Counted || r.Sharing == holding.Shared,
 	}
 	if a.standalone && a.options.Lease == 0 && a.options.MinHold == 0 && r.Sharing == holding.ExclusiveHandoff {
 		request.Successor = a
@@ -50,8 +49,8 @@ func (a *acquisition) joinLocalQueue() *localWaiter {
 
 // queueName returns the local wait queue to join. A caller that holds the opposite side
 // gets a private queue. In the shared queue it would wait behind callers that are waiting
-// for its own hold, and deadlock. Members of multi locks have a separate queue, because
-// they would keep the callers behind them out of the advisory queue. So do readers that
+// for its own hold, and deadlock. Members of multi and quorum locks have a separate queue,
+// because their calls may have begun before those in the shared one. So do readers that
 // overtake a writer, because the others are waiting behind it. For oversized requests, see
 // localWaiter.recordBusy.
 func (a *acquisition) queueName() waitline.Name {

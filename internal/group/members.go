@@ -57,6 +57,14 @@ func (h *Hold) NeedsRelease() bool {
 	return len(h.unreleased) > 0
 }
 
+// Commit implements [holding.MemberHold]. A member that joins a quorum hold later stays
+// provisional. It cannot prolong the hold, because such members are a minority.
+func (h *Hold) Commit() {
+	for _, m := range h.LiveMembers() {
+		m.Commit()
+	}
+}
+
 // LeftToExpire implements [holding.MemberHold].
 func (h *Hold) LeftToExpire() bool { return h.life.LeftToExpire() }
 

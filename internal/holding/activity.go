@@ -21,8 +21,9 @@ type Activity struct {
 	Site  callsite.Site // where the oldest hold was acquired
 	Span  tracing.Hold  // the span of that hold
 
-	Polling bool // see Resource.Polling
-	Waiters int  // callers in the local wait queue
+	Provisional bool // a multi lock keeps it while it waits, and backs off if necessary
+	Polling     bool // see Resource.Polling
+	Waiters     int  // callers in the local wait queue
 }
 
 // Activity describes the owner's hold. ok is false if it has none.
@@ -36,6 +37,7 @@ func (o *Owner) Activity() (activity Activity, ok bool) {
 		Name: o.Name, Kind: o.Driver.Kind(), Key: o.Key, Owner: o.ID,
 		Since: epoch.Add(o.holds[0].sent), Lease: o.lease, Polling: o.Polling != nil,
 		Site: o.holds[0].site, Span: cmp.Or(o.holds[0].lifecycle.span, o.groupSpan),
+		Provisional: o.holds[0].deferred != nil,
 	}
 	if o.wantsRenewal(time.Now()) {
 		activity.Lease = o.renewalLease()

@@ -19,14 +19,15 @@ import (
 type Hold struct {
 	owner        *Owner
 	count        int
-	renews       bool          // the watchdog renews it
-	expired      bool          // lost by expiry; its fixed lease runs on in Redis
-	site         callsite.Site // where the application acquired it
-	lease        time.Duration // the lease that the watchdog renews
-	sent         time.Duration // when the successful acquire was sent
-	renewUntil   time.Duration // end of the maximum hold time; 0 if unlimited
-	leaseEnd     time.Time     // end of its fixed lease or Extend; zero if neither
-	minHoldUntil time.Duration // end of the minimum hold time; 0 if it has none
+	renews       bool             // the watchdog renews it
+	expired      bool             // lost by expiry; its fixed lease runs on in Redis
+	site         callsite.Site    // where the application acquired it
+	lease        time.Duration    // the lease that the watchdog renews
+	sent         time.Duration    // when the successful acquire was sent
+	renewUntil   time.Duration    // end of the maximum hold time; 0 if unlimited
+	leaseEnd     time.Time        // end of its fixed lease or Extend; zero if neither
+	minHoldUntil time.Duration    // end of the minimum hold time; 0 if it has none
+	deferred     *locking.Acquire // the options that Commit applies; nil unless provisional
 	lifecycle    Lifecycle
 }
 
@@ -47,14 +48,20 @@ func (o *Owner) NewHold(r *Resource, opts locking.Acquire, site callsite.Site) *
 	if h.owner != nil {
 		h = new(Hold)
 	}
-	*h = Hold{renews: opts.Lease == 0, lease: r.Lease, site: site}
+	*h = Hold{lease: r.Lease, site: site}
+	h.apply(&opts)
+	return h
+}
+
+// apply makes the hold's time limits count from now.
+func (h *Hold) apply(opts *locking.Acquire) {
+	h.renews = opts.Lease == 0
 	if opts.MaxHold > 0 {
 		h.renewUntil = time.Since(epoch) + opts.MaxHold
 	}
 	if opts.MinHold > 0 {
 		h.minHoldUntil = time.Since(epoch) + opts.MinHold
 	}
-	return h
 }
 
 // Name returns the name of the lock.

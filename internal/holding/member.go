@@ -22,6 +22,8 @@ type MemberHold interface {
 	// ExtendMember is Extend without MarkInUse. A quorum abandons the request to a slow
 	// member, and that failure does not show that the program relies on the hold.
 	ExtendMember(ctx context.Context, lease time.Duration) error
+	// Commit starts the time limits of a provisional hold.
+	Commit()
 	// OnEnd registers fn to be called when the hold ends.
 	OnEnd(fn func(h MemberHold, cause error))
 	// End ends the hold without an Unlock.

@@ -1,6 +1,7 @@
 package holding
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -362,15 +363,16 @@ func (o *Owner) renewOp(lease time.Duration) script.Op {
 }
 
 // renewalLease returns the longest lease of the holds that the watchdog renews, and at
-// least the lock's own. o.mu must be held.
-func (o *Owner) renewalLease() time.Duration {
-	lease := o.Lease
+// least the lock's own unless they are all provisional. o.mu must be held.
+func (o *Owner) renewalLease() (lease time.Duration) {
 	for _, h := range o.holds {
-		if h.renews {
+		if h.deferred != nil && h.renews {
 			lease = max(lease, h.lease)
+		} else if h.renews {
+			lease = max(lease, h.lease, o.Lease)
 		}
 	}
-	return lease
+	return cmp.Or(lease, o.Lease)
 }
 
 // Renewed implements watchdog.Lease. It handles the outcome of one renewal attempt.

@@ -24,7 +24,7 @@ type AcquirerWait struct {
 func (p *Presence) acquirerWaits(holds, fairWaits []holding.Activity, cutoff time.Time) map[string]AcquirerWait {
 	acquired := map[callsite.Goroutine][]holding.Activity{}
 	for _, h := range holds {
-		if g := h.Site.Goroutine(); g != 0 && h.Kind != "semaphore" && h.Kind != "permits" {
+		if g := h.Site.Goroutine(); g != 0 && !h.Provisional && h.Kind != "semaphore" && h.Kind != "permits" {
 			acquired[g] = append(acquired[g], h)
 		}
 	}

@@ -51,7 +51,9 @@ type Acquisition struct {
 	// not set it: its hold count is the one that a majority reaches, so it needs all
 	// replies.
 	ReturnEarly bool
-	EndClaims   func() // called when the claims are no longer in use
+	// Reserve is how long the call needs to finish after a round has succeeded.
+	Reserve   time.Duration
+	EndClaims func() // called when the claims are no longer in use
 
 	options       locking.Acquire
 	ctx           context.Context // the caller's context
@@ -61,7 +63,8 @@ type Acquisition struct {
 	wake          chan struct{} // receives pub/sub notifications from any member
 	refs          atomic.Int32  // users of the claims: the call and each uncounted vote
 
-	rounds     int
+	turns      []*Member // the members that it holds between rounds; see gate.go
+	backOffs   int
 	busy       bool            // in the last round, other owners prevented a majority
 	lastErr    error           // why the last round failed
 	busyClaims []*engine.Claim // the members that other owners held in the last contended round
@@ -91,6 +94,8 @@ type Member struct {
 	// The time, in Unix nanoseconds, until which an acquire that got no reply may keep
 	// the member locked.
 	unansweredUntil atomic.Int64
+
+	subscribeErr error // why it cannot be a gate; only the caller's goroutine uses it
 }
 
 // shortestLease returns the shortest lease among the claims. The leases can differ if the
@@ -117,13 +122,21 @@ const MaxRoundTimeout = 500 * time.Millisecond
 // https://redis.io/docs/latest/develop/use/patterns/distributed-locks/
 func drift(lease time.Duration) time.Duration { return lease/100 + 2*time.Millisecond }
 
-// Run runs rounds until one wins a majority, the lock is refused, or the wait ends.
-func (a *Acquisition) Run(retry backend.RetryState) (*group.Hold, error) {
+// Run runs rounds until one wins a majority, the lock is refused, or wait is done. wait must
+// be derived from the call's wait context.
+func (a *Acquisition) Run(wait context.Context, retry backend.RetryState) (*group.Hold, error) {
 	if err := a.Group.CheckReentry(a.ctx); err != nil {
 		return nil, err
 	}
-	for {
-		if a.wait.Err() != nil {
+	a.wait = wait
+	defer a.releaseTurns(nil)
+	for gate := a.contendedGate(); ; a.Span.Event(tracing.EventRetry) {
+		if gate != nil {
+			if err := a.awaitTurn(gate); err != nil {
+				return nil, err
+			}
+		}
+		if wait.Err() != nil {
 			return nil, a.waitError()
 		}
 		retry.LastAttempt = time.Now()
@@ -133,43 +146,43 @@ func (a *Acquisition) Run(retry backend.RetryState) (*group.Hold, error) {
 			return res.Hold, nil
 		case res.Refused != nil:
 			return nil, res.Refused
-		}
-		if !a.WaitToRetry(res) {
+		case a.singleAttempt || a.unrecognized.Record(a.blockedByErrorReplies(res)):
 			return nil, a.waitError()
 		}
-		if a.busy {
+		gate = nil
+		if res.contended(a.Majority) {
+			a.Span.Waiting()
 			retry.RecordBusy()
+			gate = a.chooseGate(res.busy)
 		} else {
 			retry.RecordError(a.lastErr, false)
 			retry.LogIfProlonged(0)
 		}
+		if a.releaseTurns(gate); gate == nil && !a.backOff(res.took) {
+			return nil, a.waitError()
+		}
 	}
 }
 
-// WaitToRetry records the outcome of a failed round and waits until the next one is due.
-// It returns false if there is to be no further round.
-func (a *Acquisition) WaitToRetry(res Result) bool {
-	contended := len(res.busy) > 0 && len(res.busy)+res.won >= a.Majority
+// record keeps the outcome of a failed round, for the call's error.
+func (a *Acquisition) record(res Result) {
+	contended := res.contended(a.Majority)
 	// A round that was interrupted by the end of the wait is less informative than the
 	// previous one, so it replaces that outcome only if it found contention.
-	if contended || a.lastErr == nil || a.wait.Err() == nil {
+	if contended || a.lastErr == nil && !a.busy || a.wait.Err() == nil {
 		a.busy, a.lastErr = contended, backend.MarkUnavailable(res.err(len(a.Members)))
 	}
 	if contended {
 		a.busyClaims = res.busy
 	}
-	if a.singleAttempt || a.unrecognized.Record(a.blockedByErrorReplies(res)) {
-		return false
-	}
-	if contended {
-		a.Span.Waiting()
-	}
-	if !a.pause(res, contended && res.won == 0) {
-		return false
-	}
-	a.rounds++
-	a.Span.Event(tracing.EventRetry)
-	return true
+}
+
+// backOff pauses after a round in which too few servers replied. The pause is random, and
+// grows to 32 times the duration of that round. It returns false if the wait ends first.
+func (a *Acquisition) backOff(took time.Duration) bool {
+	a.backOffs++
+	d := time.Millisecond + rand.N(max(took, time.Millisecond)<<min(a.backOffs, 5))
+	return group.Sleep(a.wait, min(d, backend.FallbackPollInterval))
 }
 
 // blockedByErrorReplies reports whether refusals and unrecognized errors rule out a
@@ -212,68 +225,4 @@ func (a *Acquisition) NameBusyMembers(err error) error {
 		return err
 	}
 	return fmt.Errorf("%s: %w", strings.Join(names, ", "), err)
-}
-
-// pause waits before the next round. If other owners hold the lock, it waits for a
-// release notification or for a lease to expire. Otherwise it backs off for a random
-// time, so that contenders that split the vote do not collide again.
-//
-// It returns false if the wait ends, or if subscribing fails on so many members that the
-// rest are not a majority.
-func (a *Acquisition) pause(res Result, heldByOthers bool) bool {
-	// A random delay of a few times the round's duration separates the contenders.
-	d := time.Millisecond + rand.N(max(res.took, time.Millisecond)<<min(a.rounds+1, 5))
-	var wake chan struct{}
-	if heldByOthers {
-		d, wake = a.busyDelay(res), a.wake
-		var subscribeErrs []error
-		for _, c := range res.busy {
-			if err := c.Subscribe(a.wake); err != nil {
-				subscribeErrs = append(subscribeErrs, c.Lock.MemberError(err))
-			}
-		}
-		// With fewer failures, the timer covers the members without a subscription.
-		if len(subscribeErrs) > len(a.Members)-a.Majority {
-			a.busy, a.lastErr = false, errors.Join(subscribeErrs...)
-			return false
-		}
-	}
-	timer := time.NewTimer(min(d, maxPause))
-	defer timer.Stop()
-	select {
-	case <-wake:
-		a.Span.Event(tracing.EventWakeUp)
-		return a.sleepAfterWakeUp()
-	case <-timer.C:
-		return true
-	case <-a.wait.Done():
-		return false
-	}
-}
-
-// maxPause limits the time between rounds, whatever TTL the servers reported.
-const maxPause = 5 * time.Second
-
-// sleepAfterWakeUp waits up to 3 ms after a notification. That gives the holder time to
-// release its other members, and spreads out the waiters that were woken together. It
-// returns false if the wait ends first.
-func (a *Acquisition) sleepAfterWakeUp() bool {
-	timer := time.NewTimer(rand.N(3 * time.Millisecond))
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-a.wait.Done():
-		return false
-	}
-}
-
-// busyDelay returns the time until the first busy member may expire, at most maxPause,
-// plus jitter to separate this waiter from others.
-func (a *Acquisition) busyDelay(res Result) time.Duration {
-	d := maxPause
-	for _, c := range res.busy {
-		d = min(d, c.BusyFor())
-	}
-	return max(d, 0) + time.Duration(10+rand.IntN(20))*time.Millisecond
 }

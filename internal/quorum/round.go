@@ -64,13 +64,29 @@ type Result struct {
 
 // Round tries all members and returns when the round is decided (see canDecide), its
 // timeout expires, or the caller's wait ends. If it fails, it releases the members that
-// it won in the background.
+// it won in the background. The call's turns count as votes, and are not released.
 func (a *Acquisition) Round() Result {
+	res := a.runRound()
+	if res.Hold != nil {
+		a.turns = nil
+	} else {
+		a.record(res)
+	}
+	return res
+}
+
+func (a *Acquisition) runRound() Result {
 	r := &round{a: a, start: time.Now(), outer: a.Group.OuterHold(a.ctx), changed: make(chan struct{}, 1)}
 	r.ctx, r.cancel = context.WithTimeout(context.WithoutCancel(a.ctx), roundTimeout(a.Lease))
 	a.Span.Attempt()
 	votes := make([]*vote, 0, len(a.Members))
+	for _, m := range a.turns {
+		r.won = append(r.won, m.Claim)
+	}
 	for _, m := range a.Members {
+		if slices.Contains(a.turns, m) {
+			continue
+		}
 		if !m.TryLock() {
 			r.errs = append(r.errs, m.Claim.Lock.MemberError(backend.ErrNoReply))
 			continue // the previous round is still using the member
@@ -105,6 +121,7 @@ func (a *Acquisition) Round() Result {
 			r.decide(true)
 		case <-a.wait.Done():
 			if r.decide(true); r.hold == nil {
+				r.markStragglers()
 				r.cancel() // the remaining replies are no longer needed
 			}
 		}
@@ -306,7 +323,8 @@ func (r *round) decide(force bool) (decided bool) {
 // canDecide reports whether there are enough votes to decide the round, which is when:
 //   - all members have replied;
 //   - a majority is won and ReturnEarly is set;
-//   - the outcome is certain and only unresponsive servers are outstanding; or
+//   - only unresponsive servers are outstanding, and either the outcome is certain or the
+//     call can wait for a busy member instead; or
 //   - other owners hold so many members that a majority is impossible.
 //
 // r.mu must be held.
@@ -315,8 +333,25 @@ func (r *round) canDecide() bool {
 	outcomeCertain := len(r.won) >= need || len(r.won)+r.outstanding < need
 	return r.outstanding == 0 ||
 		r.a.ReturnEarly && len(r.won) >= need ||
-		outcomeCertain && r.awaited == 0 ||
+		r.awaited == 0 && (outcomeCertain || r.isContended() && !r.a.singleAttempt) ||
 		len(r.busy) > len(r.a.Members)-need
+}
+
+// isContended is Result.contended for the votes so far. r.mu must be held.
+func (r *round) isContended() bool {
+	return Result{won: len(r.won), busy: r.busy}.contended(r.a.Majority)
+}
+
+// markStragglers marks the servers that have not replied, if a majority has. If all waits are
+// shorter than a round's timeout, every split vote would otherwise last until they end.
+func (r *round) markStragglers() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, v := range r.votes {
+		if !v.counted && r.isContended() {
+			v.Claim.Lock.Server().SetUnresponsive(true)
+		}
+	}
 }
 
 // finish decides the round. A majority with validity left becomes a hold. Otherwise all
@@ -325,6 +360,9 @@ func (r *round) finish() {
 	r.decided = true
 	need, g := r.a.Majority, r.a.Group
 	validity := r.a.Lease - time.Since(r.start) - drift(r.a.Lease)
+	for _, m := range r.a.turns { // their leases began before the round
+		validity = min(validity, time.Until(m.Claim.Hold().TrustedUntil()))
+	}
 	if len(r.won) >= need && validity > 0 {
 		r.hold = group.NewHold(g, r.wonHolds(), need, r.a.longestLease)
 		if r.outer != nil && r.outer.IsLive() {
@@ -349,7 +387,7 @@ func (r *round) finish() {
 	if refusals > len(r.a.Members)-need {
 		r.refused = errors.Join(r.errs...)
 	}
-	r.toRelease = r.won
+	r.toRelease = r.won[len(r.a.turns):]
 }
 
 // trackUnanswered records in the new hold which members this round or an earlier one may
@@ -357,6 +395,9 @@ func (r *round) finish() {
 // Members whose acquire is still in flight are also added as pending. r.mu must be held.
 func (r *round) trackUnanswered() {
 	for _, m := range r.a.Members {
+		if slices.Contains(r.a.turns, m) {
+			continue
+		}
 		i := slices.IndexFunc(r.votes, func(v *vote) bool { return v.Member == m })
 		if i >= 0 && r.votes[i].outcomeKnown {
 			if m.Claim.Hold() == nil {
@@ -384,6 +425,11 @@ func (r *round) wonHolds() (won []holding.MemberHold) {
 	}
 	slices.SortStableFunc(won, func(a, b holding.MemberHold) int { return b.Count() - a.Count() })
 	return won
+}
+
+// contended reports whether the round would have won a majority but for other owners.
+func (res Result) contended(majority int) bool {
+	return len(res.busy) > 0 && len(res.busy)+res.won >= majority
 }
 
 // err describes a failed round of n members: how many replied, how many granted the lock,

@@ -8,7 +8,6 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
-	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
@@ -177,8 +176,11 @@ func TestAnInterruptedQuorumRoundKeepsTheBusyMembersInTheError(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newQuorumFixture(t, 3)
-		mustLock(t, f.direct[0])
-		mustLock(t, f.direct[1])
+		held := []holdfast.Hold{mustLock(t, f.direct[0]), mustLock(t, f.direct[1])}
+		gate := 0 // the member for which the call waits
+		if f.proxies[1].Addr() < f.proxies[0].Addr() {
+			gate = 1
+		}
 
 		// The round times out after the deadline, but before the context is done.
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond+afterRoundTimeout)
@@ -190,12 +192,10 @@ func TestAnInterruptedQuorumRoundKeepsTheBusyMembersInTheError(t *testing.T) {
 			got <- err
 		}()
 		time.Sleep(100 * time.Millisecond) // for the contended rounds
-		defer f.delayAcquireReplies(0, 1, 2)()
-		for _, s := range f.servers { // starts a round if the waiter is asleep
-			s.Do(t.Context(), "PUBLISH", keys.Channel("orders"), "0")
-		}
+		defer f.delayAcquireReplies(1-gate, 2)()
+		mustUnlock(t, held[gate])
 		redistest.Eventually(t, 100*time.Millisecond, "a round starts before the deadline", func() bool {
-			return len(f.proxies[0].Log()) > 0
+			return len(f.proxies[2].Log()) > 0
 		})
 
 		err := <-got

@@ -159,14 +159,13 @@ func TestEachQuorumRoundUsesANewOwner(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		servers, quorumLock := startQuorumServers(t, 3)
-		for _, s := range servers[:2] {
-			mustLock(t, newClient(t, s.Addr()).RLock("orders"))
-		}
 		l := quorumLock()
 		// Load the scripts on the third server.
 		if _, err := l.IsLocked(testContext(t)); err != nil {
 			t.Fatal(err)
 		}
+		servers[0].Kill()
+		servers[1].Kill()
 		monitor := servers[2].Monitor(t)
 		ctx, cancel := context.WithCancel(testContext(t))
 		result := make(chan error, 1)

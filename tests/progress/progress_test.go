@@ -13,10 +13,10 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-var seeds = flag.Uint64("seeds", 0, "run the seeds from 1 to this number instead of quickSeeds")
+var seeds = flag.Uint64("seeds", 0, "run this many seeds of single locks and half as many of groups, instead of quickSeeds")
 
-// quickSeeds has one short scenario for each kind. Four of them have a stall.
-var quickSeeds = []uint64{4, 5, 6, 7, 9, 29, 66}
+// quickSeeds has one short scenario for each kind. Six of them have a stall.
+var quickSeeds = []uint64{4, 5, 6, 7, 9, 29, 66, 10006, 10007, 10013, 10014, 10020}
 
 // Each seed draws a lock type, its clients, their distance from Redis and a load, and
 // checks every property of progress. The seed does not determine the library's own jitter.
@@ -29,7 +29,9 @@ func TestLocksKeepServingUnderAnyLoad(t *testing.T) {
 	if *seeds > 0 {
 		selected = nil
 		for seed := range *seeds {
-			selected = append(selected, seed+1)
+			if selected = append(selected, seed+1); seed%2 == 0 {
+				selected = append(selected, firstGroupSeed+seed/2)
+			}
 		}
 	}
 	for _, seed := range selected {
@@ -43,7 +45,9 @@ func check(t *testing.T, s scenario, seed uint64) {
 	r.checkThroughput()
 	r.checkFailures()
 	r.checkShares("client", func(c *call) int { return c.client })
-	if s.wait > 2*s.hold { // otherwise a large request gives up before the holders finish
+	// With a shorter wait, a large request gives up before the holders finish. In an overloaded
+	// fair queue, a multi lock gives way to single locks, which need less time to finish.
+	if s.wait > 2*s.hold && !(s.isMixed() && s.kind.servers > 1 && s.load > 1) {
 		r.checkShares("size", func(c *call) int { return c.size })
 	}
 	r.checkOrder()
@@ -57,8 +61,8 @@ func (r *run) served() []*call {
 	return calls
 }
 
-// limit returns how many calls acquire during p if each takes its hold time plus two round
-// trips, and the lock is never idle while a caller waits. That is less than the capacity
+// limit returns how many calls acquire during p if each takes its hold time plus the
+// overhead, and the lock is never idle while a caller waits. That is less than the capacity
 // if the load is low, or if the wait is so short that at times no caller waits.
 func (r *run) limit(p period) (n int) {
 	freeAt := make([]time.Duration, r.holders)
@@ -71,7 +75,7 @@ func (r *run) limit(p period) (n int) {
 		if at >= c.waited.from+r.wait {
 			continue
 		}
-		if freeAt[0] = at + c.work + 2*r.roundTrip; p.contains(at) {
+		if freeAt[0] = at + c.work + r.overhead(); p.contains(at) {
 			n++
 		}
 	}
@@ -117,7 +121,10 @@ func (r *run) checkFailures() {
 	const cleanupLimit = 100 * time.Millisecond // see WithWait
 	// A new client needs a few round trips to subscribe, and a caller gives way to others
 	// shortly before its wait ends.
-	tolerance := 6*r.roundTrip + min(r.wait/10, 10*time.Millisecond)
+	tolerance := 3*r.overhead() + min(r.wait/10, 10*time.Millisecond)
+	if r.kind.openGroup != nil { // a call that gives way may still have another member
+		tolerance += min(r.wait/10, 10*time.Millisecond)
+	}
 	idle := slices.DeleteFunc(r.idlePeriods(), func(p period) bool { return p.length() <= tolerance })
 	disturbed := period{r.stalled.from, r.stalled.to + recovery}
 	var worst period // the longest idle time during a call that failed
@@ -141,7 +148,8 @@ func (r *run) checkFailures() {
 			}
 		}
 	}
-	if worst.length() > tolerance {
+	// Among single callers, several multi locks in a row may be unable to use their turns.
+	if worst.length() > tolerance && !r.isMixed() {
 		r.Errorf("idle: a call got ErrNotAcquired, although the lock was free for %v from %v, want at most %v",
 			worst.length(), worst.from, tolerance)
 	}
@@ -191,7 +199,8 @@ func (r *run) checkRequests() {
 	const perCall, perClient, perClientAndSecond = 6, 10, 4
 	got := r.requestCount() - r.setupRequests
 	r.Logf("%d calls, %.1f requests per call", len(r.calls), float64(got)/float64(len(r.calls)))
-	if want := perCall*len(r.calls) + r.clients*(perClient+int(perClientAndSecond*r.now().Seconds())); got > int64(want) {
+	// A group may need as many for each server, and as many again to watch its members.
+	if want := (r.kind.servers + 1) * (perCall*len(r.calls) + r.clients*(perClient+int(perClientAndSecond*r.now().Seconds()))); got > int64(want) {
 		r.Errorf("requests: got %d for %d calls, want at most %d", got, len(r.calls), want)
 	}
 }

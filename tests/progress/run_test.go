@@ -31,27 +31,32 @@ type run struct {
 	measured []period
 	stalled  period
 
-	server *redistest.Server
-	fleet  []*holdfast.Client
-	start  time.Time
-	calls  []*call // in the order of their arrival
+	servers []*redistest.Server
+	fleet   [][]*holdfast.Client // by process and server
+	start   time.Time
+	calls   []*call // in the order of their arrival
 
 	setupRequests int64
 }
 
 // play runs a scenario. It fails the test if a hold is lost.
 func play(t *testing.T, s scenario, seed uint64) *run {
-	r := &run{T: t, scenario: s, server: redistest.Start(t)}
+	r := &run{T: t, scenario: s}
+	r.fleet = make([][]*holdfast.Client, s.clients)
+	for range max(s.kind.servers, 1) {
+		r.connect(redistest.Start(t))
+	}
 	r.measured, r.stalled = s.phases()
-	r.connect()
 	if s.renewed {
 		defer r.holdAnotherLock()()
 	}
 	r.setupRequests = r.requestCount()
 	r.start = time.Now()
-	if s.stall > 0 {
-		time.AfterFunc(r.stalled.from, func() { r.mustSucceed("Pause", r.server.Pause()) })
-		time.AfterFunc(r.stalled.to, func() { r.mustSucceed("Resume", r.server.Resume()) })
+	for _, server := range r.servers {
+		if s.stall > 0 {
+			time.AfterFunc(r.stalled.from, func() { r.mustSucceed("Pause", server.Pause()) })
+			time.AfterFunc(r.stalled.to, func() { r.mustSucceed("Resume", server.Resume()) })
+		}
 	}
 	rng := rand.New(rand.NewPCG(seed, 1))
 	var callers sync.WaitGroup
@@ -70,7 +75,12 @@ func play(t *testing.T, s scenario, seed uint64) *run {
 
 func (r *run) now() time.Duration { return time.Since(r.start) }
 
-func (r *run) requestCount() int64 { return (&fixture.Env{T: r.T, Server: r.server}).RequestCount() }
+func (r *run) requestCount() (n int64) {
+	for _, server := range r.servers {
+		n += (&fixture.Env{T: r.T, Server: server}).RequestCount()
+	}
+	return n
+}
 
 func (r *run) mustSucceed(what string, err error) {
 	if err != nil {
@@ -78,12 +88,13 @@ func (r *run) mustSucceed(what string, err error) {
 	}
 }
 
-// connect creates the clients. Each loads its scripts and sends a first batch, for which
+// connect creates the clients of a server. Each loads its scripts and sends a first batch, for which
 // it needs two extra round trips to test the hooks of its Redis client.
-func (r *run) connect() {
-	r.server.SetRoundTrip(r.roundTrip)
-	for range r.clients {
-		rdb := redistest.NewClient(&redis.Options{Addr: r.server.Addr()})
+func (r *run) connect(server *redistest.Server) {
+	r.servers = append(r.servers, server)
+	server.SetRoundTrip(r.roundTrip)
+	for i := range r.clients {
+		rdb := redistest.NewClient(&redis.Options{Addr: server.Addr()})
 		r.Cleanup(func() { _ = rdb.Close() })
 		c := fixture.NewClient(r.T, rdb, holdfast.WithWatchdogTimeout(r.lease), holdfast.WithLogger(slog.New(slog.DiscardHandler)))
 		var queries sync.WaitGroup
@@ -94,17 +105,25 @@ func (r *run) connect() {
 			})
 		}
 		queries.Wait()
-		r.fleet = append(r.fleet, c)
+		r.fleet[i] = append(r.fleet[i], c)
 	}
 }
 
 // holdAnotherLock acquires a lock whose renewals compete with the load and meet the stall.
 func (r *run) holdAnotherLock() (unlock func()) {
-	h, err := r.fleet[0].RLock("leader").Lock(r.Context())
+	h, err := r.fleet[0][0].RLock("leader").Lock(r.Context())
 	if err != nil {
 		r.Fatal(err)
 	}
 	return func() { r.mustSucceed("Unlock of a long hold", h.Unlock(r.Context())) }
+}
+
+// open returns the function that makes a call.
+func (r *run) open(c *call) fixture.AcquireFunc {
+	if r.kind.openGroup != nil {
+		return r.kind.openGroup(r.fleet[c.client], c.size).Lock
+	}
+	return r.kind.open(r.fleet[c.client][0], r.holders*r.sizes, c.size)
 }
 
 func (r *run) makeCall(c *call) {
@@ -120,7 +139,7 @@ func (r *run) makeCall(c *call) {
 		options = append(options, holdfast.WithLease(r.lease))
 	}
 	c.waited.from = r.now()
-	h, err := r.kind.open(r.fleet[c.client], r.holders*r.sizes, c.size)(ctx, options...)
+	h, err := r.open(c)(ctx, options...)
 	if c.waited.to, c.err = r.now(), err; err != nil {
 		return
 	}

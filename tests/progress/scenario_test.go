@@ -17,6 +17,11 @@ type kind struct {
 	counted bool // the size is a number of permits
 	sizes   int  // the number of sizes, unless it is counted
 	open    func(c *holdfast.Client, permits, size int) fixture.AcquireFunc
+
+	// For a multi or quorum lock, instead of open:
+	openGroup  func(c []*holdfast.Client, size int) holdfast.Lock // c has one client per server
+	servers    int
+	extraTrips int // the round trips that a turn takes beyond those of a single lock
 }
 
 var kinds = []kind{
@@ -45,6 +50,34 @@ var kinds = []kind{
 		return fixture.AcquirePermits(c.PermitSemaphore("orders", holdfast.WithInitialPermits(permits)).Acquire, size)
 	}},
 }
+
+// groupKinds are drawn from firstGroupSeed on. With two sizes, the callers of size 1 lock only
+// the member that all callers need.
+var groupKinds = []kind{
+	{name: "multi", sizes: 1, servers: 1, extraTrips: 2, openGroup: func(c []*holdfast.Client, _ int) holdfast.Lock {
+		return c[0].MultiLock(c[0].RLock("orders"), c[0].RLock("stock"))
+	}},
+	{name: "multi and plain", sizes: 2, servers: 1, extraTrips: 2, openGroup: func(c []*holdfast.Client, size int) holdfast.Lock {
+		if size == 1 {
+			return c[0].RLock("orders")
+		}
+		return c[0].MultiLock(c[0].RLock("accounts"), c[0].RLock("orders"))
+	}},
+	{name: "multi and fair", sizes: 2, servers: 2, extraTrips: 2, openGroup: func(c []*holdfast.Client, size int) holdfast.Lock {
+		if size == 1 {
+			return c[0].FairLock("orders")
+		}
+		return c[0].MultiLock(c[0].FairLock("orders"), c[1].FairLock("stock"))
+	}},
+	{name: "multi on three servers", sizes: 1, servers: 3, extraTrips: 2, openGroup: func(c []*holdfast.Client, _ int) holdfast.Lock {
+		return c[0].MultiLock(c[0].RLock("orders"), c[1].RLock("orders"), c[2].RLock("orders"))
+	}},
+	{name: "quorum", sizes: 1, servers: 3, extraTrips: 1, openGroup: func(c []*holdfast.Client, _ int) holdfast.Lock {
+		return c[0].RedLock(c[0].RLock("orders"), c[1].RLock("orders"), c[2].RLock("orders"))
+	}},
+}
+
+const firstGroupSeed = 10_000
 
 // A scenario is a lock, its clients and the load on it.
 type scenario struct {
@@ -82,6 +115,9 @@ func drawScenario(seed uint64) scenario {
 		load:      between(0.5, 20), hold: duration(100*time.Microsecond, 200*time.Millisecond),
 		deadline: rng.IntN(2) == 0, renewed: rng.IntN(2) == 0, lease: duration(time.Second, 30*time.Second),
 	}
+	if seed >= firstGroupSeed {
+		s.kind = groupKinds[seed%uint64(len(groupKinds))]
+	}
 	if rng.IntN(2) == 0 {
 		s.load = between(5, 20) // most faults need a heavy overload
 	}
@@ -95,15 +131,21 @@ func drawScenario(seed uint64) scenario {
 		}
 	}
 	s.lease = max(s.lease, 2*(s.stall+2*s.hold)).Round(time.Millisecond)
-	s.wait = duration(10*s.roundTrip, 40*s.interval()+10*s.roundTrip)
+	s.wait = duration(5*s.overhead(), 40*s.interval()+5*s.overhead())
 	s.turns = min(max(60, 15*s.clients), int(callBudget/s.load))
 	return s
 }
 
-// interval returns the time between two acquisitions at the limit. Each holder needs its
-// hold time, a round trip to acquire and one to release and notify the next.
+// isMixed reports whether multi locks compete with single locks.
+func (s scenario) isMixed() bool { return s.kind.openGroup != nil && s.sizes > 1 }
+
+// overhead returns what a turn takes besides the work: a round trip to acquire, one to release
+// and notify the next waiter, and those for the other members of a group.
+func (s scenario) overhead() time.Duration { return time.Duration(2+s.kind.extraTrips) * s.roundTrip }
+
+// interval returns the time between two acquisitions at the limit.
 func (s scenario) interval() time.Duration {
-	return (s.hold + 2*s.roundTrip) / time.Duration(s.holders)
+	return (s.hold + s.overhead()) / time.Duration(s.holders)
 }
 
 // gap returns the mean time between two calls.

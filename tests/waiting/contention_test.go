@@ -200,8 +200,8 @@ func TestAClusterWithoutShardedChannelsRespectsTheQueue(t *testing.T) {
 	})
 }
 
-// A multi lock bypasses the advisory queue, so on a distant client it keeps losing the
-// race for a busy member. Another caller of that client must still get a turn.
+// A distant client's multi lock keeps waiting for a busy member. Another caller of that
+// client must still get a turn.
 func TestAWaiterDoesNotStarveBehindAMultiLockOfItsClient(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

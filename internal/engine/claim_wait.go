@@ -1,0 +1,125 @@
+package engine
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/holding"
+)
+
+// This file lets a member of a multi or quorum lock wait like a single lock: in a local wait
+// queue and the advisory queue, or in the fair queue. There are two differences:
+//
+//   - Its place in the advisory queue dates from the start of the whole call. A call that has
+//     already waited for another member therefore does not start at the back again.
+//   - It receives no local handoff.
+
+// WaitOptions adapt Claim.Wait to what its caller does next.
+type WaitOptions struct {
+	// Reserve is how long the call needs to finish after it has acquired this lock. The
+	// waiter is late that much earlier; see wait_late.go.
+	Reserve time.Duration
+	// FailFast returns the error of an attempt instead of retrying it.
+	FailFast bool
+	// With are claims that each attempt acquires atomically together with this one. They must
+	// be able to share its call. If one is busy, Wait fails with a BlockedError. With implies
+	// FailFast: a fair waiter keeps its owner, and an unanswered atomic acquire could roll
+	// back what the next attempt acquires (invariant 2 in package holding).
+	With []*Claim
+	// AloneAfter is when attempts stop including With, so that a turn is no longer given up.
+	AloneAfter time.Time
+}
+
+// A BlockedError means that a waiter could not use its turn, because Claim's lock is busy.
+type BlockedError struct{ Claim *Claim }
+
+func (BlockedError) Error() string { return "holdfast: another member is busy" }
+
+// Wait blocks until the claim has a hold or ctx is done. waited reports whether Redis
+// replied that the lock was busy. After an error, the claim has left its queues, and
+// whatever may have executed is rolled back in the background.
+func (c *Claim) Wait(ctx context.Context, options WaitOptions) (waited bool, err error) {
+	a := c.a
+	defer func(previous context.Context) { a.waitCtx, a.waiter, a.batch = previous, nil, nil }(a.waitCtx)
+	a.waitCtx, a.waitOptions = ctx, options
+	if err := a.resolvePublishMode(); err != nil {
+		return false, c.memberError(err)
+	}
+	if r, ok := c.request.(*reentrantAcquire); ok {
+		c.owner = r.o
+		if c.hold, err = a.reenter(r.o); c.hold != nil || err != nil {
+			return false, c.memberError(err)
+		}
+		c.request = &initialAcquire{a: a} // the owner in ctx has unlocked all of its holds
+	}
+	if len(options.With) > 0 {
+		a.batch = append([]*Claim{c}, options.With...)
+	}
+	w := a.newWaiter()
+	a.waiter, _ = w.(*localWaiter)
+	if c.hold, err = a.wait(w); errors.As(err, new(batchError)) {
+		return false, errors.Unwrap(err)
+	} else if err != nil {
+		return false, c.memberError(err)
+	}
+	c.owner = holding.OwnerOf(c.hold)
+	waited, _ = w.lastOutcome()
+	return waited, nil
+}
+
+// A batchError wraps an error of attemptBatch, which already names a member.
+type batchError struct{ error }
+
+func (e batchError) Unwrap() error { return e.error }
+
+// attemptBatch is attempt for a waiter with WaitOptions.With.
+func (a *acquisition) attemptBatch(w waiter) (*holding.Hold, error) {
+	if !time.Now().Before(a.waitOptions.AloneAfter) {
+		a.batch = nil
+		return a.attempt(w)
+	}
+	c := a.batch[0]
+	defer func(previous request) { c.request = previous }(c.request)
+	c.request = w
+	a.span.Attempt()
+	busy, err := TryAcquireAll(a.batch)
+	if busy != nil && busy != c {
+		err = BlockedError{busy}
+	}
+	if err != nil {
+		return nil, batchError{err}
+	}
+	return c.hold, nil
+}
+
+// endsWait reports whether the error of an attempt is returned although it could be retried.
+func (a *acquisition) endsWait(err error) bool {
+	failFast := a.waitOptions.FailFast || a.batch != nil
+	return failFast && (a.waitCtx.Err() == nil || errors.As(err, new(BlockedError)))
+}
+
+// Reenters reports whether the caller's context carries an owner of the lock.
+func (c *Claim) Reenters() bool {
+	_, reenters := c.request.(*reentrantAcquire)
+	return reenters
+}
+
+// IsContended reports whether other callers have recently waited for the lock. An attempt
+// might then overtake them, whereas Wait acquires a free lock just as quickly.
+func (c *Claim) IsContended() bool { return c.a.Advisory.Contended(c.Lock.resource.Key) }
+
+// HasQueue reports whether the lock's advisory queue is in use, as opposed to suspended.
+func (c *Claim) HasQueue() bool { return c.a.Advisory.Usable(c.Lock.resource.Key) }
+
+// AvoidQueue suspends the lock's advisory queue for a while.
+func (c *Claim) AvoidQueue() { c.a.Advisory.Avoid(c.Lock.resource.Key) }
+
+// RoundTrip estimates how long an attempt takes.
+func (c *Claim) RoundTrip() time.Duration { return c.a.Sender.RoundTrip(c.Lock.resource.Key) }
+
+// errSubscribe is wrapped by the error of a wait for which Redis refused a subscription.
+var errSubscribe = errors.New("subscribe to the pub/sub channel")
+
+// IsSubscribeError reports whether a wait failed because Redis refused its subscription.
+func IsSubscribeError(err error) bool { return errors.Is(err, errSubscribe) }

@@ -1,0 +1,338 @@
+package multilock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/backend"
+	"github.com/holdfast-go/holdfast/internal/callsite"
+	"github.com/holdfast-go/holdfast/internal/engine"
+	"github.com/holdfast-go/holdfast/internal/group"
+	"github.com/holdfast-go/holdfast/internal/holding"
+	"github.com/holdfast-go/holdfast/internal/quorum"
+	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/locking"
+	"github.com/holdfast-go/holdfast/tracing"
+)
+
+// An acquisition is the state of one Lock call in progress. attempt.go has how it tries
+// several members, and wait.go how it waits for one.
+//
+// Until newHold succeeds, the members' holds are provisional: no caller trusts them, and
+// every way out of run releases them. A lost reply is rolled back by the member's claim, and
+// the members of a killed process expire after one lease.
+type acquisition struct {
+	group.Call
+	multi *Multi
+	span  tracing.Acquire
+	refs  atomic.Int32 // users of the claims: the call and each quorum
+
+	members []*member // in the global order: the single locks, then the quorum locks
+	singles []*member // the front of members
+
+	staggered bool // the members were acquired by more than one request
+	kept      bool // some were held during a wait
+	waiting
+
+	retry backend.RetryState
+	busy  *member // the member that was last found busy, or nil
+}
+
+// A member is one part of the multi lock in one call. It has either a claim or a quorum.
+type member struct {
+	part   group.Part
+	claim  *engine.Claim
+	quorum *quorum.Acquisition
+	won    *group.Hold // the quorum's hold
+}
+
+// hold returns the member's hold, or nil if it is missing.
+func (m *member) hold() holding.MemberHold {
+	switch {
+	case m.claim != nil:
+		return m.claim.Hold()
+	case m.won != nil:
+		return m.won
+	}
+	return nil
+}
+
+func (m *member) isMissing() bool { return m.hold() == nil }
+
+// nameBusy adds to err which locks other owners held.
+func (m *member) nameBusy(err error) error {
+	if m.claim != nil {
+		return m.claim.Lock.MemberError(err)
+	}
+	return m.quorum.NameBusyMembers(err)
+}
+
+// quorumError wraps err with the quorum lock's name, unless err is nil or ErrClosed.
+func (m *member) quorumError(err error) error {
+	if errors.Is(err, locking.ErrClosed) {
+		return err
+	}
+	return m.quorum.Group.MemberError(err)
+}
+
+func (l *Multi) acquire(ctx context.Context, site callsite.Site, opts []locking.AcquireOption) (*group.Hold, error) {
+	locks := slices.Clip(l.order())
+	for _, q := range l.quorums {
+		locks = append(locks, q.Members()...)
+	}
+	call, err := l.group.NewCall(ctx, site, locks, opts)
+	if err != nil {
+		return nil, err
+	}
+	a := l.newAcquisition(ctx, call)
+	defer a.finish() // even if a tracer panics
+	span, end := l.group.Trace(ctx)
+	a.trace(span)
+	var watch *engine.Watch
+	watch, a.Wait = engine.WatchClaims(a.Wait, call.Claims[:len(a.singles)])
+	defer watch.End()
+	h, err := a.run(ctx)
+	err = watch.Explain(err)
+	end(h, call.Claims[0].Lease(), err)
+	return h, err
+}
+
+// newAcquisition assigns the claims of call to the members. The caller must call finish.
+func (l *Multi) newAcquisition(ctx context.Context, call group.Call) *acquisition {
+	a := &acquisition{Call: call, multi: l, retry: call.Claims[0].NewRetryState(l.Name())}
+	a.refs.Store(1 + int32(len(l.quorums)))
+	for _, c := range call.Claims {
+		c.MakeProvisional()
+	}
+	storage, claims := make([]member, len(l.group.Parts)), call.Claims
+	a.members = make([]*member, len(storage))
+	for i := range storage {
+		m, n := &storage[i], 1
+		if i < len(l.ordered) {
+			m.part, m.claim = claims[0].Lock, claims[0]
+		} else {
+			q := l.quorums[i-len(l.ordered)]
+			n = len(q.Members())
+			m.part, m.quorum = q, quorum.NewAcquisition(ctx, q.Group(), call, claims[:n])
+			m.quorum.EndClaims = a.unref
+		}
+		a.members[i], claims = m, claims[n:]
+	}
+	a.singles = a.members[:len(l.ordered)]
+	slices.SortStableFunc(a.quorums(), func(x, y *member) int {
+		return sortedLocks(x.part.Members())[0].Compare(sortedLocks(y.part.Members())[0])
+	})
+	return a
+}
+
+func (a *acquisition) quorums() []*member { return a.members[len(a.singles):] }
+
+func (a *acquisition) trace(span tracing.Acquire) {
+	a.span = span
+	for _, m := range a.quorums() {
+		m.quorum.Span = span
+	}
+	for _, c := range a.Claims {
+		c.Trace(span)
+	}
+}
+
+// finish ends the call. The claims stay open until the outstanding acquires of its quorum
+// locks have completed.
+func (a *acquisition) finish() {
+	for _, m := range a.quorums() {
+		m.quorum.Unref()
+	}
+	a.unref()
+}
+
+// unref drops one reference to the claims. The last one ends them.
+func (a *acquisition) unref() {
+	if a.refs.Add(-1) == 0 {
+		a.End()
+	}
+}
+
+// run alternates between an attempt at all missing members and a wait for the member that
+// made the attempt fail.
+func (a *acquisition) run(ctx context.Context) (h *group.Hold, err error) {
+	if err := a.prepare(ctx); err != nil {
+		return nil, err
+	}
+	defer func() {
+		if h == nil {
+			a.release(a.members)
+		}
+		if a.stopFirstLook != nil {
+			a.stopFirstLook()
+		}
+	}()
+	for blocker := a.firstContended(); ; {
+		if blocker != nil {
+			// After an error, the call waits for the member alone, which retries by itself.
+			if blocker, err = a.waitFor(blocker, err != nil); blocker == nil && err != nil {
+				return nil, err
+			}
+		}
+		if a.retry.LastAttempt = time.Now(); blocker == nil {
+			if a.Wait.Err() != nil && slices.ContainsFunc(a.members, (*member).isMissing) {
+				return nil, a.waitError(nil)
+			}
+			blocker, err = a.attempt()
+		}
+		if blocker == nil {
+			if h, err = a.newHold(); h != nil {
+				return h, nil
+			}
+		}
+		switch {
+		case err == nil:
+			a.recordBusy(blocker)
+			if a.SingleAttempt {
+				return nil, a.busyError(blocker)
+			}
+			a.span.Waiting()
+			continue
+		case a.SingleAttempt, errors.Is(err, locking.ErrLost), script.ClassOf(err) == script.Refused:
+			return nil, a.waitError(err)
+		}
+		// If a member has failed, the call waits for that one next, so that an unresponsive
+		// server does not keep the others locked.
+		a.release(a.members)
+		if !a.retry.WaitToRetry(a.Wait, err) {
+			return nil, a.waitError(nil)
+		}
+		a.span.Event(tracing.EventRetry)
+	}
+}
+
+// prepare returns an error if the call cannot begin.
+func (a *acquisition) prepare(ctx context.Context) error {
+	for _, m := range a.quorums() {
+		if err := m.quorum.Group.CheckReentry(ctx); err != nil {
+			return m.quorumError(err)
+		}
+	}
+	for _, m := range a.singles {
+		if err := m.claim.Prepare(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// newHold combines the members, which must all be held, into one hold.
+func (a *acquisition) newHold() (*group.Hold, error) {
+	parts := a.multi.group.Parts
+	holds := make([]holding.MemberHold, len(parts))
+	for i, part := range parts { // in the caller's order
+		holds[i] = a.members[slices.IndexFunc(a.members, func(m *member) bool { return m.part == part })].hold()
+	}
+	h := group.NewHold(a.multi.group, holds, len(holds), 0)
+	if err := a.confirm(h); err != nil {
+		h.MarkEnded(locking.ErrUnlocked, true)
+		return nil, err
+	}
+	h.Commit()
+	for _, m := range a.quorums() {
+		m.quorum.StartKeeper(m.won)
+	}
+	return h, nil
+}
+
+// confirm renews all members if that is necessary before h begins. The members that were
+// acquired first have used part of a fixed lease or a minimum hold time. A member that was
+// kept during a wait may also have been deleted since its last renewal.
+func (a *acquisition) confirm(h *group.Hold) error {
+	lease := max(a.Options.Lease, a.Options.MinHold)
+	if !a.kept && (lease == 0 || !a.staggered) {
+		return nil
+	}
+	limited, cancel := context.WithTimeout(a.Wait, backend.ReplyTimeout)
+	defer cancel()
+	// With a single client, Close does not cancel a.Wait.
+	defer a.Claims[0].Lock.OnClose(cancel)()
+	err := h.ExtendAll(limited, max(lease, time.Millisecond)) // a renewal never shortens a lease
+	switch {
+	case errors.Is(err, locking.ErrLost):
+		return engine.ErrReplyAfterExpiry // the caller has lost nothing, and can start again
+	case err != nil && limited.Err() != nil:
+		// The deadline is not the caller's, so the error must not match DeadlineExceeded.
+		return fmt.Errorf("%w: %w", backend.ErrNoReply, backend.MaskSentinel(context.DeadlineExceeded, err))
+	}
+	return err
+}
+
+// release releases those of the members that are held. If the call may continue, it waits
+// for the replies, or the next attempt would find these locks busy.
+func (a *acquisition) release(members []*member) {
+	var claims []*engine.Claim
+	for _, m := range members {
+		if m.claim != nil {
+			claims = append(claims, m.claim)
+		}
+		if m.won == nil {
+			continue
+		}
+		m.won.MarkEnded(locking.ErrUnlocked, true)
+		for _, server := range m.quorum.Members {
+			// A round releases a server whose acquire is still in flight. If that server has
+			// just joined the hold, the round will not, and is about to unlock the mutex.
+			if !server.TryLock() {
+				if !m.won.Has(server.Claim.Lock) {
+					continue
+				}
+				server.Lock()
+			}
+			defer server.Unlock()
+			claims = append(claims, server.Claim)
+		}
+		m.won = nil
+	}
+	if !a.SingleAttempt {
+		engine.ReleaseUnused(a.Wait, claims)
+		return
+	}
+	for _, c := range slices.Backward(claims) {
+		c.ReleaseAsync()
+	}
+}
+
+func (a *acquisition) recordBusy(m *member) {
+	a.retry.RecordBusy()
+	a.busy = m
+}
+
+// busyError returns the error for a single attempt that found m busy.
+func (a *acquisition) busyError(m *member) error {
+	err := locking.ErrNotAcquired
+	if m.claim != nil {
+		err = m.claim.BusyError()
+	}
+	return m.nameBusy(backend.WithContextError(a.Wait, err))
+}
+
+// waitError returns the error for a call that ends without the lock. err is the immediate
+// cause, or nil to report the last recorded outcome.
+func (a *acquisition) waitError(err error) error {
+	switch {
+	case errors.Is(err, locking.ErrLost), errors.Is(err, locking.ErrClosed):
+		return err
+	case errors.Is(context.Cause(a.Wait), locking.ErrClosed):
+		return locking.ErrClosed // whichever member's client was closed
+	case errors.Is(err, locking.ErrNotAcquired):
+		return err
+	}
+	busy, lastErr := a.retry.LastOutcome()
+	if err == nil {
+		err = lastErr
+	}
+	if err = a.Claims[0].WaitError(a.Wait, busy, err); errors.Is(err, locking.ErrNotAcquired) && a.busy != nil {
+		return a.busy.nameBusy(err)
+	}
+	return err
+}

@@ -1,0 +1,186 @@
+package multilock_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/faultproxy"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/fixture"
+)
+
+// A collectingFixture has a call of a multi lock that keeps "a" while it waits for the fair
+// lock "b". A queue of short holds keeps "b" changing hands for about collectingFor.
+type collectingFixture struct {
+	*loadFixture
+	server *redistest.Server
+	proxy  *faultproxy.Proxy
+	client *holdfast.Client // the multi lock's, through the proxy
+	call   *fixture.Waiter
+}
+
+const collectingFor = 2 * time.Second
+
+func startCollecting(t *testing.T, ctx context.Context, opts ...holdfast.AcquireOption) *collectingFixture {
+	f := &collectingFixture{loadFixture: newLoadFixture(t, 1, ms)}
+	f.server = f.servers[0]
+	f.proxy = faultproxy.New(t, f.server.Addr(), 1)
+	f.client = newClient(t, f.proxy.Addr())
+	other := f.newProcess()[0]
+	held := mustLock(t, other.RLock("a"))
+	f.call = fixture.StartWaiter(ctx, f.client.MultiLock(f.client.RLock("a"), f.client.FairLock("b")), opts...)
+	time.Sleep(400 * ms)
+	for range collectingFor / (50 * ms) {
+		f.callers.Go(func() {
+			wantErr(t, "a caller of b", other.FairLock("b").Do(t.Context(), func(context.Context) error {
+				time.Sleep(50 * ms)
+				return nil
+			}), nil)
+		})
+	}
+	time.Sleep(20 * ms)
+	mustUnlock(t, held)
+	time.Sleep(200 * ms)
+	if countKeys(t, f.server, "a") != 1 {
+		t.Fatal(`got "a" free, want the multi lock to keep it`)
+	}
+	return f
+}
+
+// mustAcquire waits for the call and returns its hold.
+func (f *collectingFixture) mustAcquire() holdfast.Hold {
+	f.Helper()
+	redistest.Await(f.T, 3*collectingFor, "the multi lock acquires", f.call.Done)
+	if f.call.Err != nil {
+		f.Fatalf("Lock: got %v, want nil", f.call.Err)
+	}
+	return f.call.Hold
+}
+
+func (f *collectingFixture) ownerOf(key string) string {
+	owners, _ := f.server.Do(f.Context(), "HKEYS", key).StringSlice()
+	return append(owners, "")[0]
+}
+
+// wantLockedFor checks that both members are locked until shortly before d has passed, and
+// free shortly afterwards.
+func (f *collectingFixture) wantLockedFor(d time.Duration) {
+	f.Helper()
+	time.Sleep(d - 20*ms)
+	if n := countKeys(f.T, f.server, "a", "b"); n != 2 {
+		f.Errorf("before %v: got %d members, want 2", d, n)
+	}
+	time.Sleep(40 * ms)
+	if n := countKeys(f.T, f.server, "a", "b"); n != 0 {
+		f.Errorf("after %v: got %d members, want 0", d, n)
+	}
+}
+
+// A minimum hold time must not keep a member that the caller never had.
+func TestACallThatEndsWhileItCollectsReleasesItsMembers(t *testing.T) {
+	t.Parallel()
+	for name, want := range map[string]error{"timeout": holdfast.ErrNotAcquired, "cancel": context.Canceled, "close": holdfast.ErrClosed} {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			f := startCollecting(t, ctx, holdfast.WithWait(time.Second), holdfast.WithMinHold(time.Minute))
+			defer f.stop()
+			switch name {
+			case "cancel":
+				cancel()
+			case "close":
+				wantErr(t, "Close", f.client.Close(), nil)
+			}
+			<-f.call.Done
+			wantErr(t, "Lock", f.call.Err, want)
+			if countKeys(t, f.server, "a") != 0 {
+				t.Error(`got "a" locked when the call returned, want it free`)
+			}
+			f.stop()
+			awaitEmpty(t, f.server)
+		})
+	}
+}
+
+func TestALostReplyWhileCollectingLeavesNothingBehind(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := startCollecting(t, t.Context(), holdfast.WithWait(collectingFor+time.Second))
+		defer f.stop()
+		open := make(chan struct{})
+		f.proxy.Decide(func(cmd faultproxy.Command) faultproxy.Decision {
+			if cmd.Runs("fairlock.acquire") {
+				return faultproxy.Gate(open)
+			}
+			return faultproxy.Pass
+		})
+		<-f.call.Done
+		if close(open); f.call.Err == nil {
+			t.Fatal("Lock: got a hold, want an error")
+		}
+		awaitEmpty(t, f.server)
+	})
+}
+
+// Neither a renewal nor a notification reveals the loss before the last member is acquired.
+func TestAMemberThatIsLostWhileOthersAreCollectedIsAcquiredAgain(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := startCollecting(t, t.Context())
+		defer f.stop()
+		f.server.Do(t.Context(), "DEL", "a")
+		h := f.mustAcquire()
+		if got := f.ownerOf("a"); got != h.Owner() {
+			t.Errorf(`owner of "a": got %q, want %q`, got, h.Owner())
+		}
+		mustUnlock(t, h)
+		awaitEmpty(t, f.server)
+	})
+}
+
+// The lease is much shorter than the collection, so the first member has to be renewed.
+func TestAFixedLeaseCountsFromTheEndOfTheCollection(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := startCollecting(t, t.Context(), holdfast.WithLease(450*ms))
+		defer f.stop()
+		kept := f.ownerOf("a")
+		h := f.mustAcquire()
+		if h.Owner() != kept {
+			t.Errorf(`owner of "a": got %q, want it to remain %q`, h.Owner(), kept)
+		}
+		f.wantLockedFor(450 * ms)
+		wantErr(t, "the hold", h.Err(), holdfast.ErrLost)
+	})
+}
+
+func TestAMinimumHoldTimeCountsFromTheEndOfTheCollection(t *testing.T) {
+	t.Parallel()
+	for name, end := range map[string]func(*collectingFixture, holdfast.Hold){
+		"Unlock": func(f *collectingFixture, h holdfast.Hold) { mustUnlock(f.T, h) },
+		"Close":  func(f *collectingFixture, _ holdfast.Hold) { _ = f.client.Close() },
+	} {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
+			f := startCollecting(t, t.Context(), holdfast.WithMinHold(time.Minute))
+			defer f.stop()
+			end(f, f.mustAcquire())
+			f.wantLockedFor(time.Minute)
+		})
+	}
+}
+
+// The renewal after 10 s is within the maximum hold time only if that began with the hold.
+func TestAMaximumHoldTimeCountsFromTheEndOfTheCollection(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := startCollecting(t, t.Context(), holdfast.WithMaxHold(9500*ms))
+		defer f.stop()
+		h := f.mustAcquire()
+		time.Sleep(29 * time.Second)
+		wantErr(t, "the hold after 29s", h.Err(), nil)
+		time.Sleep(11 * time.Second)
+		wantErr(t, "the hold after 40s", h.Err(), holdfast.ErrLost)
+	})
+}

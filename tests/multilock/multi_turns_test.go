@@ -1,0 +1,261 @@
+package multilock_test
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+)
+
+// openMember returns the i-th member of a multi lock, as process p sees it.
+type openMember func(p process, i int) holdfast.Lock
+
+func memberName(i int) string { return fmt.Sprintf("stock:%04d", i) }
+
+// serverOf spreads the members over the servers, and keeps them in the global order.
+func (p process) serverOf(i int) *holdfast.Client { return p[min(i, len(p)-1)] }
+
+func plainMember(p process, i int) holdfast.Lock  { return p.serverOf(i).RLock(memberName(i)) }
+func fairMember(p process, i int) holdfast.Lock   { return p.serverOf(i).FairLock(memberName(i)) }
+func quorumMember(p process, i int) holdfast.Lock { return p.quorum(memberName(i)) }
+
+func mixedMember(p process, i int) holdfast.Lock {
+	c, name := p.serverOf(i), memberName(i)
+	return []holdfast.Lock{c.FencedLock(name), c.ReadWriteLock(name).WriteLock(), c.RLock(name, holdfast.WithValue("v"))}[i%3]
+}
+
+func (p process) members(n int, open openMember) (locks []holdfast.Lock, names []string) {
+	for i := range n {
+		locks = append(locks, open(p, i))
+		names = append(names, locks[i].Name())
+	}
+	return locks, names
+}
+
+// keepMembersBusy starts the given number of processes, each with one caller per member.
+func (f *loadFixture) keepMembersBusy(processes, n int, open openMember, hold time.Duration) (loops []*loop) {
+	for range processes {
+		locks, _ := f.newProcess().members(n, open)
+		for _, l := range locks {
+			loops = append(loops, f.keepBusy(l, hold))
+		}
+	}
+	time.Sleep(2 * hold)
+	return loops
+}
+
+// longestOf returns the longest duration of n calls, and fails the test if one fails.
+func (f *loadFixture) longestOf(n int, call func(context.Context) error) (longest time.Duration) {
+	f.Helper()
+	for range n {
+		ctx, cancel := context.WithTimeout(f.ctx, 2*time.Minute)
+		start := time.Now()
+		wantErr(f.T, "the call", call(ctx), nil)
+		longest = max(longest, time.Since(start))
+		cancel()
+	}
+	return longest
+}
+
+// There is never an instant at which all members are free.
+func TestAMultiLockWaitsAtMostHalfASecondLongerThanNestedLocks(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		servers, members, processes int
+		open                        openMember
+	}{
+		"plain":           {1, 3, 2, plainMember},
+		"fair":            {1, 2, 2, fairMember},
+		"long fair queue": {1, 2, 20, fairMember},
+		"other types":     {1, 3, 2, mixedMember},
+		"several servers": {3, 3, 2, plainMember},
+		"quorum locks":    {3, 2, 2, quorumMember},
+	} {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
+			f := newLoadFixture(t, c.servers, ms)
+			defer f.stop()
+			f.keepMembersBusy(c.processes, c.members, c.open, 40*ms)
+			p := f.newProcess()
+			locks, names := p.members(c.members, c.open)
+			work := f.work(ms, names...)
+			nested := f.longestOf(3, func(ctx context.Context) error { return nest(ctx, locks, work) })
+			multi := f.longestOf(3, func(ctx context.Context) error { return p[0].MultiLock(locks...).Do(ctx, work) })
+			if multi > nested+500*ms {
+				t.Errorf("got a wait of %v, want at most 500ms more than %v", multi, nested)
+			}
+		})
+	}
+}
+
+// The call first waits in the long queue of its second member. If it stayed there until its
+// turn, it would find the first member busy and have to queue again.
+func TestAnOvertakenMultiLockLeavesALaterMembersQueue(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newLoadFixture(t, 1, ms)
+		defer f.stop()
+		p := f.newProcess()
+		for range 50 { // a queue of two seconds
+			f.keepBusy(fairMember(p, 1), 40*ms)
+		}
+		time.Sleep(100 * ms)
+		time.AfterFunc(50*ms, func() { f.keepMembersBusy(2, 1, fairMember, 40*ms) })
+		locks, names := p.members(2, fairMember)
+		took := f.longestOf(1, func(ctx context.Context) error { return p[0].MultiLock(locks...).Do(ctx, f.work(ms, names...)) })
+		if took > 3*time.Second {
+			t.Errorf("got a wait of %v, want little more than one pass through the queue", took)
+		}
+	})
+}
+
+func TestAMultiLockCollectsAThousandMembers(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newLoadFixture(t, 1, ms/5)
+		defer f.stop()
+		for range 2 {
+			for p, i := f.newProcess(), 0; i < 1000; i += 100 {
+				f.keepBusy(plainMember(p, i), 40*ms)
+			}
+		}
+		p := f.newProcess()
+		locks, names := p.members(1000, plainMember)
+		nested := f.longestOf(1, func(ctx context.Context) error { return nest(ctx, locks, f.work(ms, names...)) })
+		multi := f.longestOf(1, func(ctx context.Context) error { return p[0].MultiLock(locks...).Do(ctx, f.work(ms, names...)) })
+		if multi > nested+750*ms { // both vary by a few holds
+			t.Errorf("got a wait of %v, want about 500ms more than %v at most", multi, nested)
+		}
+	})
+}
+
+// Holds outlast the call's first patience, slightly or by far.
+func TestAMultiLockGetsItsTurnBetweenLongHolds(t *testing.T) {
+	t.Parallel()
+	for _, hold := range []time.Duration{400 * ms, 4 * time.Second} {
+		for name, open := range map[string]openMember{"plain": plainMember, "fair": fairMember, "quorum": quorumMember} {
+			redistest.RunVirtual(t, fmt.Sprint(name, " ", hold), func(t *testing.T) {
+				f := newLoadFixture(t, 3, ms)
+				defer f.stop()
+				f.keepMembersBusy(2, 3, open, hold)
+				p := f.newProcess()
+				locks, names := p.members(3, open)
+				took := f.longestOf(1, func(ctx context.Context) error { return p[0].MultiLock(locks...).Do(ctx, f.work(ms, names...)) })
+				if took > 25*hold {
+					t.Errorf("got a wait of %v, want at most 25 holds", took)
+				}
+			})
+		}
+	}
+}
+
+func TestAMultiLockBehindOneLongHoldDoesNotBlockItsOtherMembers(t *testing.T) {
+	t.Parallel()
+	for _, servers := range []int{1, 3} {
+		for long := range 3 {
+			redistest.RunVirtual(t, fmt.Sprintf("%d servers, member %d", servers, long), func(t *testing.T) {
+				f := newLoadFixture(t, servers, ms)
+				defer f.stop()
+				held := mustLock(t, plainMember(f.newProcess(), long))
+				other := func(p process, i int) holdfast.Lock { return plainMember(p, (long+1+i)%3) }
+				loops := f.keepMembersBusy(2, 2, other, 40*ms)
+				p := f.newProcess()
+				locks, _ := p.members(3, plainMember)
+				multi := f.repeat(time.Minute/60, func(ctx context.Context) error { return p[0].MultiLock(locks...).Do(ctx, f.work(ms)) })
+				time.Sleep(2 * time.Second)
+				for _, l := range loops {
+					if got := l.longestCall(); got > 200*ms {
+						t.Errorf("a caller of another member: got a call of %v, want at most two holds and its own", got)
+					}
+				}
+				mustUnlock(t, held)
+				redistest.Eventually(t, time.Second, "the multi lock acquires", func() bool { return multi.calls.Load() > 0 })
+			})
+		}
+	}
+}
+
+// The other callers nest the members in the reverse order, and never give up. Each cycle would
+// be a deadlock if the multi lock did not back off.
+func TestAMultiLockBacksOffFromCallersThatNestInAnotherOrder(t *testing.T) {
+	t.Parallel()
+	for _, n := range []int{2, 12} {
+		for name, open := range map[string]openMember{"plain": plainMember, "fair": fairMember} {
+			redistest.RunVirtual(t, fmt.Sprint(n, " ", name), func(t *testing.T) {
+				f := newLoadFixture(t, 1, ms)
+				defer f.stop()
+				detect := holdfast.WithDeadlockDetection()
+				loops := f.keepMembersBusy(2, 1, open, 40*ms)
+				for range 2 {
+					locks, names := f.newProcess(detect).members(n, open)
+					slices.Reverse(locks)
+					loops = append(loops, f.repeat(0, func(ctx context.Context) error { return nest(ctx, locks, f.work(40*ms, names...)) }))
+				}
+				p := f.newProcess(detect)
+				locks, names := p.members(n, open)
+				outer := mustLock(t, p[0].RLock("outer")) // makes the call a possible victim
+				took := f.longestOf(2, func(ctx context.Context) error {
+					return p[0].MultiLock(locks...).Do(outer.Context(ctx), f.work(ms, names...))
+				})
+				mustUnlock(t, outer)
+				if took > 5*time.Second {
+					t.Errorf("the multi lock: got a wait of %v, want a few back-offs", took)
+				}
+				for _, l := range loops {
+					if got := l.longestCall(); got >= 2*time.Second {
+						t.Errorf("another caller: got a call of %v, want under 2s", got)
+					}
+				}
+			})
+		}
+	}
+}
+
+// With all members in order, as in nested locks, this load gets about 150 transfers a second.
+func TestTransfersBetweenRandomAccountsRunConcurrently(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newLoadFixture(t, 1, ms)
+		defer f.stop()
+		var loops []*loop
+		for range 16 {
+			p := f.newProcess()
+			accounts, names := p.members(10, plainMember)
+			loops = append(loops, f.repeat(0, func(ctx context.Context) error {
+				i := rand.Perm(len(accounts))
+				return p[0].MultiLock(accounts[i[0]], accounts[i[1]]).Do(ctx, f.work(10*ms, names[i[0]], names[i[1]]))
+			}))
+		}
+		time.Sleep(100 * ms)
+		if got := f.measure(time.Second, loops); got.perSecond < 250 {
+			t.Errorf("got %.0f transfers a second, want at least 250", got.perSecond)
+		}
+	})
+}
+
+// Callers of the first member on its own make the multi locks wait at the second one too. Two
+// of them must not keep taking one member each.
+func TestMultiLocksThatWaitAtDifferentMembersDoNotKeepSwapping(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newLoadFixture(t, 2, ms)
+		defer f.stop()
+		held := mustLock(t, plainMember(f.newProcess(), 1))
+		var loops []*loop
+		for range 8 {
+			p := f.newProcess()
+			locks, names := p.members(2, plainMember)
+			loops = append(loops, f.repeat(0, func(ctx context.Context) error { return p[0].MultiLock(locks...).Do(ctx, f.work(10*ms, names...)) }))
+			time.Sleep(5 * ms)
+		}
+		mustUnlock(t, held)
+		time.Sleep(300 * ms)
+		if got := f.measure(time.Second, loops); got.perSecond < 68 {
+			t.Errorf("got %.0f acquisitions a second, want at least 68", got.perSecond)
+		}
+	})
+}
