@@ -36,9 +36,12 @@
 // so nothing is released: the members of all clients stay locked until their leases
 // expire or Unlock is called.
 //
-// A multi lock does not guarantee:
+// A multi lock acquires whenever its members keep changing hands, and cannot cause a
+// deadlock. While it waits, it may hold some of its members. It does not guarantee:
 //
 //   - FIFO order among waiters, even if all members are fair locks.
+//   - A share of an overloaded member. It needs more time to finish than a single lock, so
+//     it gives way earlier at the end of its wait.
 //   - Availability while a member's server is down, unless that server is in a quorum
 //     lock's minority. The lock cannot be acquired, and existing holds are lost at the
 //     end of their trust window.
@@ -47,20 +50,13 @@
 //
 // # Algorithm
 //
-//	try all batches -> all won -> try each quorum lock once -> all won -> hold
-//	      ^        |                         |
-//	      |        +-------------------------+-> one is busy: release the others
-//	      |                                      in reverse order
-//	      |                                                |
-//	      +---- wait for that member, holding nothing <----+
-//
-// Every caller acquires members in the same global order, regardless of the order of the
+// All callers sort the members into the same global order, regardless of the order of the
 // arguments: by server, then by slot on a cluster, then by key. A server is identified by
 // the address and database in the Redis client's options, so use the same address in all
 // processes. A Sentinel client exposes neither its sentinels nor its master's name, so
 // all Sentinel deployments count as one server. Locks with the same key in two such
 // deployments are ordered by when their holdfast clients were created, so create those
-// clients in the same order in all processes.
+// clients in the same order in all processes. Quorum locks come last.
 //
 // Members that share a client and a server, or a slot on a cluster, form a batch. One
 // script call acquires the whole batch atomically if all its members are free, and one
@@ -71,43 +67,50 @@
 // to 100 ms for that probe. On a cluster, a Redis client other than a
 // *redis.ClusterClient batches only members that also have the same key prefix.
 //
-// A multi lock cannot deadlock, because it holds nothing while it waits. Contenders also
-// make progress: the one that gets the last contested lock in the global order gets the
-// rest as well. (This does not extend to quorum locks.) The first attempt goes to all
-// servers concurrently, since the members are usually free. Later attempts go from server
-// to server, because concurrent attempts could all fail each other. For the same reason,
-// the only attempt of a TryLock without a wait is sequential.
+// A call first tries all batches concurrently, since the members are usually free. A call
+// without a wait tries them in order instead, so that two such calls cannot both fail. If
+// other callers have recently waited for a member, the call skips that attempt and joins them.
 //
-// The caller waits for one busy member at a time, in the local wait queue or, for a fair
-// lock, in its fair queue. It is woken by pub/sub notifications; a member's WithPolling
-// policy is ignored. If another member then turns out to be busy, the caller leaves the
-// queue, so that it does not block the waiters behind it while it waits elsewhere. A fair
-// member therefore grants turns in order, but the caller may have to queue for it again.
-// An attempt that does not wait acquires a fair member only if its queue is empty.
+// # Waiting
 //
-// If there is more than one batch, a fixed lease is restarted on all members once they
-// are all held, so that the members acquired first do not expire early. Without a fixed
-// lease, the watchdog renews each member.
+// A call waits for one member at a time, exactly as that lock's own callers do, except that a
+// WithPolling policy is ignored. Like sync.Mutex, it has two modes.
+//
+// At first it keeps nothing while it waits. When its turn comes, it tries all members. If
+// another one is busy, it passes the turn on and waits for that one. Calls with overlapping
+// members thus obstruct each other as little as possible, but a call can be overtaken
+// indefinitely.
+//
+// After 300 ms, a call that has been overtaken collects its members. It waits for each in the
+// global order and keeps those that it has, as nested locks would. Its place in a member's
+// advisory queue dates from the start of the call. A call has been overtaken if it could not use
+// a turn, or if it waits for a later member that keeps going to others. Before it collects, it
+// checks whether a member has had the same holder for most of that time. If so, it waits for that
+// member first, and keeps nothing.
+//
+// A collecting call backs off if the member that it waits for has the same holder for 300 ms.
+// It releases the others and continues to wait. That holder may be waiting for one of them, so
+// this also breaks every cycle, and deadlock detection never sees one. Then:
+//
+//   - If the hold ends soon, it was a cycle. The call next collects in an order that starts
+//     with that member.
+//   - If the hold goes on, it was a long hold. The call becomes more patient by twice the
+//     remaining time, and up to 17-fold, so that it can outwait the next such hold.
+//
+// A call reads a member's holder with HKEYS. If the ACL forbids that, or if the other side of a
+// read/write lock is held, the member never seems to change hands. The call then still
+// acquires, but may back off needlessly, and keeps members for 300 ms behind a long hold.
+//
+// The watchdog renews the members that a call keeps, even with a fixed lease. Once all are held,
+// one more renewal verifies them, and the call starts again if one was lost. That renewal also
+// starts a fixed lease or a minimum hold time, and is sent for that purpose whenever the members
+// took more than one request. It waits up to 3 seconds for an unresponsive server.
 //
 // # Quorum locks as members
 //
-// Quorum locks are acquired last, with one attempt each, while the other members are
-// held. An attempt takes one round trip to the quorum's servers, or up to the attempt's
-// timeout of at most 500 ms if one of them does not reply. If it gets no majority, the
-// multi lock releases everything and pauses as the quorum lock would: until a busy member
-// is released, or for a random time after a split vote.
-//
-// As a result:
-//
-//   - Under contention, a quorum lock takes longer to acquire as a member than by itself.
-//     As with any quorum lock, no caller is certain to succeed, and concurrent callers
-//     that do not wait may all fail.
-//   - While a majority of its servers is unresponsive, every attempt holds the other
-//     members for up to 500 ms. Callers that need only those members are delayed by that
-//     much.
-//   - A fixed lease is restarted on all members at the end, after the quorum lock's
-//     validity has been checked. That step waits up to 3 seconds for an unresponsive
-//     server.
+// An attempt tries the quorum locks last, with one round each, while the other members are held.
+// A round takes one round trip, or up to 500 ms if a server does not reply. Concurrent callers
+// that do not wait may split the vote, so that they all fail.
 //
 // # Differences from Redisson
 //
@@ -117,8 +120,9 @@
 //     first acquires them for twice the wait.
 //   - After a failure, all members are released and all errors are reported. Redisson
 //     stops at the first error and leaves the other members locked (issue 4456).
-//   - All callers use one acquisition order. Two Redisson MultiLocks with opposite orders
-//     can obstruct each other for a long time (issues 4050 and 1160).
+//   - All callers use one acquisition order, and back off from those that do not. Two
+//     Redisson MultiLocks with opposite orders can obstruct each other for a long time
+//     (issues 4050 and 1160).
 //   - The wait and the context also limit the Redis commands. TryLock with a wait of 200
 //     ms returns after 200 ms even if a server hangs.
 package multilock

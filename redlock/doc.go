@@ -41,8 +41,8 @@
 //   - Work that continues after the hold is lost. A paused process detects the loss when
 //     it resumes, but a write that is already in flight cannot be recalled.
 //
-// It provides no fencing token, no FIFO order and no bound on the wait: concurrent
-// callers can split the vote so that none gets a majority.
+// It provides no fencing token and no strict FIFO order. Waiting callers take turns, but
+// concurrent callers without a wait can split the vote so that none gets a majority.
 //
 // [Martin Kleppmann's critique] is that Redlock's safety depends on bounds on clock
 // drift, process pauses and network delay, and that without a fencing token a paused
@@ -74,10 +74,20 @@
 //
 // Without a majority, all members are released, including those that did not reply. If
 // too few servers were available, the error says how many replied and how many granted
-// the lock. A caller that finds a majority held by others and wins no member waits for a
-// release notification from any of those members, for the first of their leases to
-// expire, or for 5 seconds, whichever comes first. After a split vote or missing replies,
-// it backs off for a random time that grows with each attempt.
+// the lock. The caller then backs off for a random time that grows with each attempt.
+//
+// # Waiting
+//
+// A caller that finds the lock busy waits for one member, its gate, as it would for a plain
+// lock. Once it has that member, it tries the others. Callers choose the first busy member by
+// server address, so use the same addresses in all processes. A turn then costs one round trip
+// more than that of a plain lock.
+//
+// The lock does not depend on the gate's server. A waiter probes the gate every 500 ms, or more
+// often with a short wait or lease. It chooses another one if the gate does not reply, or if it
+// keeps its holder while a majority of the others is released. That takes two or three probes.
+// Behind a long hold, the waiter probes all members after each release, and every 5 seconds.
+// If the ACL forbids HKEYS, it leaves a gate that replies only when it finds that majority free.
 //
 // # Unresponsive servers
 //

@@ -54,6 +54,8 @@ func TestCommandsAreDecodedIntoOperations(t *testing.T) {
 		{"evalsha sha 1 a 30000 o:1 0 rlock.acquire", "rlock.acquire a o:1 0/0"},
 		{"evalsha sha 1 a acquire PUBLISH 1 0  1/1/c 5 0 -1 rlock.acquire 30000 o:1 0 advisory.queue",
 			"rlock.acquire a o:1 0/0"},
+		{"evalsha sha 1 a rlock.undo acquire PUBLISH 1 0  1/1/c 5 0 -1 rlock.acquire 30000 o:1 0 advisory.member",
+			"rlock.acquire a o:1 0/0"},
 		{"evalsha sha 1 a release PUBLISH 1 0   0 0 0 rlock.release o:1 0 PUBLISH c advisory.queue",
 			"rlock.release a o:1 0/0"},
 		{"evalsha sha 1 a leave PUBLISH 1 0 a 1/1/c 0 0 0  advisory.queue", "advisory.leave a 1/1/c 0/0"},

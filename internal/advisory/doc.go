@@ -62,9 +62,8 @@
 //   - Callers keep giving up, and they are writers behind readers or the next caller
 //     needs another number of permits. Otherwise the next caller inherits a resting entry
 //     at no cost.
-//   - Some callers wait outside the queue and poll separately. Members of multi and
-//     quorum locks, and requests that exceed a semaphore's size, poll every 5 s. Writers
-//     among them poll every second while readers hold the lock.
+//   - Some callers wait separately. Members of multi and quorum locks have an entry of their
+//     own, and requests that exceed a semaphore's size poll every 5 s.
 //
 // # Waiters that give up
 //
@@ -74,6 +73,9 @@
 // (see [Waiter]). Otherwise the next caller inherits its place, unless that caller still
 // has most of its wait ahead. Overloaded clients thus take turns in a round robin.
 // A reservation counts from the time of the place, not of its current caller.
+//
+// A multi lock also passes its turn on if another of its members is busy. On one server, the
+// same script call does that (see [Queue.AcquireMember]).
 //
 // # Bound on overtaking
 //
@@ -99,9 +101,9 @@
 //     is waiting for one of that caller's holds.
 //   - The waiter counts as dead, because it did not respond in time. It regains its place
 //     when it responds.
-//   - The later call bypasses the queue. Single attempts, polling waiters, members of
-//     multi and quorum locks, Redisson and clients of stored formats 1 and 2 do. Every
-//     release wakes them, and they race the head.
+//   - The later call bypasses the queue. Single attempts, polling waiters, Redisson and
+//     clients of stored formats 1 and 2 do, and they race the head. A multi or quorum lock
+//     does for the members that it is not waiting for.
 //
 // Because only a client's first waiter is queued, clients near Redis get more turns than
 // distant ones on a semaphore with many callers per client.

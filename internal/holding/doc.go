@@ -3,6 +3,7 @@
 //
 //	Owner      the identity in Redis: one ID, one hash field, one trust window
 //	Hold       one acquisition by an owner; the value that is unlocked
+//	           (provisional while a multi lock keeps it; see provisional.go)
 //	Lifecycle  publishes the end of a hold: Err, Done, contexts and the span
 //	release    one Unlock in progress
 //	rollback   removes, in the background, what an owner may have left in Redis

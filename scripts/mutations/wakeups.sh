@@ -58,8 +58,8 @@ mutate "a confirmation wakes no waiter" TestAReleaseBeforeTheSubscriptionIsNotMi
 	's.manager.wakeAll(t, "")' ""
 mutate "Redisson's message wakes no waiter" TestAWaiterIsBlockedByARedissonOwner pubsub/replies.go \
 	"m.topics[f.Channel]; t != nil" "m.topics[f.Channel]; false"
-mutate "a quorum lock ignores messages" 'TestRedLockConformance/^redis$/^Unlock_wakes' \
-	internal/quorum/acquisition.go "case <-wake:" "case <-func() chan struct{} { _ = wake; return nil }():"
+mutate "a quorum lock ignores the releases of its other members" TestAQuorumWaiterIsWokenAlthoughItsGateHangs \
+	internal/quorum/gate.go "m.Claim.Subscribe(a.wake)" ""
 
 # The two kinds of pub/sub on a cluster.
 mutate "a cluster client does not use sharded pub/sub" TestWaitersResubscribeAfterASlotMigration \

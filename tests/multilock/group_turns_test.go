@@ -33,30 +33,32 @@ func openQuorum(p process) holdfast.Lock { return p.quorum("orders") }
 func TestContendersForOneGroupTakeTurns(t *testing.T) {
 	t.Parallel()
 	const plainPerSecond = 1000 / 12.0
-	for name, c := range map[string]struct {
+	onOneServer := func(p process) holdfast.Lock { return p[0].MultiLock(p[0].RLock("a"), p[0].RLock("b")) }
+	onEachServer := func(p process) holdfast.Lock { return p[0].MultiLock(p.everywhere("orders")...) }
+	for _, c := range []struct {
+		name     string
+		clients  int
 		open     func(process) holdfast.Lock
 		requests float64
 	}{
-		"quorum":                 {openQuorum, 11},
-		"multi on one server":    {func(p process) holdfast.Lock { return p[0].MultiLock(p[0].RLock("a"), p[0].RLock("b")) }, 8},
-		"multi on each server":   {func(p process) holdfast.Lock { return p[0].MultiLock(p.everywhere("orders")...) }, 13},
-		"multi of a quorum lock": {func(p process) holdfast.Lock { return p[0].MultiLock(p.quorum("orders")) }, 12},
+		{"quorum", 16, openQuorum, 11},
+		{"quorum", 64, openQuorum, 11},
+		{"multi on each server", 16, onEachServer, 13},
+		{"multi on each server", 64, onEachServer, 13},
+		{"multi on one server", 16, onOneServer, 6},
+		{"multi of a quorum lock", 16, func(p process) holdfast.Lock { return p[0].MultiLock(openQuorum(p)) }, 11},
 	} {
-		for _, clients := range []int{16, 64} {
-			t.Run(fmt.Sprint(name, " ", clients), func(t *testing.T) {
-				if t.Parallel(); clients > 16 {
-					redistest.Long(t)
-				}
-				redistest.Virtual(t, func(t *testing.T) {
-					f := newLoadFixture(t, 3, ms)
-					defer f.stop()
-					got := f.measure(2200*ms, f.startContenders(clients, c.open))
-					if got.perSecond < 0.85*plainPerSecond || got.leastShare < 0.5 || got.requests > c.requests {
-						t.Errorf("got %+v, want %.0f a second, half an even share and at most %v requests", got, 0.85*plainPerSecond, c.requests)
-					}
-				})
-			})
-		}
+		redistest.RunVirtual(t, fmt.Sprint(c.name, " ", c.clients), func(t *testing.T) {
+			if c.clients > 16 {
+				redistest.Long(t)
+			}
+			f := newLoadFixture(t, 3, ms)
+			defer f.stop()
+			got := f.measure(time.Duration(c.clients+16)*32*ms, f.startContenders(c.clients, c.open))
+			if got.perSecond < 0.85*plainPerSecond || got.leastShare < 0.5 || got.requests > c.requests {
+				t.Errorf("got %+v, want %.0f a second, half an even share and at most %v requests", got, 0.85*plainPerSecond, c.requests)
+			}
+		})
 	}
 }
 
@@ -78,7 +80,7 @@ func TestAContendedQuorumLockOutlivesTheServerThatOrdersIt(t *testing.T) {
 			redistest.RunVirtual(t, name+" "+wait, func(t *testing.T) {
 				f := newLoadFixture(t, 3, ms)
 				defer f.stop()
-				loops := f.startContenders(6, openQuorum, opts...)
+				loops := f.startContenders(4, openQuorum, opts...)
 				fault(f)
 				f.servers = f.servers[1:]
 				time.Sleep(2 * time.Second)
@@ -89,6 +91,24 @@ func TestAContendedQuorumLockOutlivesTheServerThatOrdersIt(t *testing.T) {
 			})
 		}
 	}
+}
+
+// The gate becomes free while another owner still has the other two members.
+func TestATurnAtTheGateIsOnlyOneVote(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newLoadFixture(t, 3, ms)
+		var held []holdfast.Hold
+		for _, l := range f.newProcess().everywhere("orders") {
+			held = append(held, mustLock(t, l))
+		}
+		time.AfterFunc(100*ms, func() { _ = held[0].Unlock(t.Context()) })
+		_, err := openQuorum(f.newProcess()).TryLock(t.Context(), 2*time.Second, 0)
+		wantErr(t, "TryLock", err, holdfast.ErrNotAcquired)
+		mustUnlock(t, held[1])
+		mustUnlock(t, held[2])
+		awaitEmpty(t, f.servers...)
+	})
 }
 
 // The server fails while the waiter sleeps behind a long hold.

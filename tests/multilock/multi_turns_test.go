@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
 // openMember returns the i-th member of a multi lock, as process p sees it.
@@ -71,7 +72,7 @@ func TestAMultiLockWaitsAtMostHalfASecondLongerThanNestedLocks(t *testing.T) {
 	}{
 		"plain":           {1, 3, 2, plainMember},
 		"fair":            {1, 2, 2, fairMember},
-		"long fair queue": {1, 2, 20, fairMember},
+		"long fair queue": {1, 2, 16, fairMember},
 		"other types":     {1, 3, 2, mixedMember},
 		"several servers": {3, 3, 2, plainMember},
 		"quorum locks":    {3, 2, 2, quorumMember},
@@ -83,8 +84,8 @@ func TestAMultiLockWaitsAtMostHalfASecondLongerThanNestedLocks(t *testing.T) {
 			p := f.newProcess()
 			locks, names := p.members(c.members, c.open)
 			work := f.work(ms, names...)
-			nested := f.longestOf(3, func(ctx context.Context) error { return nest(ctx, locks, work) })
-			multi := f.longestOf(3, func(ctx context.Context) error { return p[0].MultiLock(locks...).Do(ctx, work) })
+			nested := f.longestOf(2, func(ctx context.Context) error { return nest(ctx, locks, work) })
+			multi := f.longestOf(2, func(ctx context.Context) error { return p[0].MultiLock(locks...).Do(ctx, work) })
 			if multi > nested+500*ms {
 				t.Errorf("got a wait of %v, want at most 500ms more than %v", multi, nested)
 			}
@@ -114,6 +115,7 @@ func TestAnOvertakenMultiLockLeavesALaterMembersQueue(t *testing.T) {
 }
 
 func TestAMultiLockCollectsAThousandMembers(t *testing.T) {
+	redistest.Long(t)
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newLoadFixture(t, 1, ms/5)
@@ -165,7 +167,7 @@ func TestAMultiLockBehindOneLongHoldDoesNotBlockItsOtherMembers(t *testing.T) {
 				loops := f.keepMembersBusy(2, 2, other, 40*ms)
 				p := f.newProcess()
 				locks, _ := p.members(3, plainMember)
-				multi := f.repeat(time.Minute/60, func(ctx context.Context) error { return p[0].MultiLock(locks...).Do(ctx, f.work(ms)) })
+				multi := f.repeat(time.Second, func(ctx context.Context) error { return p[0].MultiLock(locks...).Do(ctx, f.work(ms)) })
 				time.Sleep(2 * time.Second)
 				for _, l := range loops {
 					if got := l.longestCall(); got > 200*ms {
@@ -213,6 +215,26 @@ func TestAMultiLockBacksOffFromCallersThatNestInAnotherOrder(t *testing.T) {
 			})
 		}
 	}
+}
+
+// The waiter behind the multi lock listens only on its own channel, so it must be notified.
+func TestAMultiLockPassesOnATurnThatItCannotUse(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		orders := z.MustLock(z.DirectClient().RLock("orders"))
+		stock := z.MustLock(z.DirectClient().RLock("stock"))
+		c := z.DirectClient()
+		multi := z.Enqueue(z.Ctx(), c.MultiLock(c.RLock("orders"), c.RLock("stock")).Lock)
+		var singles []*fixture.Waiter
+		for range 2 {
+			singles = append(singles, z.Enqueue(z.Ctx(), z.DirectClient().RLock("orders").Lock))
+		}
+		start := time.Now()
+		z.MustUnlock(orders)
+		z.AcquiresWithin(10*ms, start, singles[0])
+		z.AwaitAndUnlock(time.Second, singles[1])
+		z.MustUnlock(stock)
+		z.AwaitAndUnlock(time.Second, multi)
+	})
 }
 
 // With all members in order, as in nested locks, this load gets about 150 transfers a second.

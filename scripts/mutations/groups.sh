@@ -1,0 +1,34 @@
+# Multi locks: taking turns, collecting and backing off.
+mutate "a multi lock never collects" 'TestAMultiLockWaitsAtMostHalfASecondLongerThanNestedLocks/^fair' multilock/wait.go \
+	"collectAfter = 300 * time.Millisecond" "collectAfter = 20 * time.Second"
+mutate "a multi lock always collects" TestTransfersBetweenRandomAccountsRunConcurrently multilock/wait.go \
+	"collectAfter = 300 * time.Millisecond" "collectAfter = 0 * time.Millisecond"
+mutate "a multi lock stays in a later member's queue" TestAnOvertakenMultiLockLeavesALaterMembersQueue multilock/wait.go \
+	"if a.isOverdue() {" "if false {"
+mutate "a multi lock keeps members behind a long hold" TestAMultiLockBehindOneLongHoldDoesNotBlockItsOtherMembers \
+	multilock/wait.go "a.release(kept)" ""
+mutate "a multi lock never backs off" 'TestAMultiLockBacksOffFromCallersThatNestInAnotherOrder/2_fair' multilock/wait.go \
+	"a.release(a.order[:i])" ""
+mutate "a multi lock's patience never grows" 'TestAMultiLockGetsItsTurnBetweenLongHolds/fair_4s' multilock/wait.go \
+	"a.patience += 2 *" "a.patience += 0 *"
+mutate "a rolled-back member keeps its turn" TestAMultiLockPassesOnATurnThatItCannotUse internal/advisory/undo.lua \
+	"return run('advisory.queue', KEYS, K, ARGV, A + 1)" "return run(ARGV[1], KEYS, K, ARGV, A + 11)"
+
+# Multi locks: all or nothing.
+mutate "a failed multi lock keeps its members" TestACallThatEndsWhileItCollectsReleasesItsMembers multilock/acquisition.go \
+	"if h == nil {" "if false {"
+mutate "kept members are not verified" TestAMemberThatIsLostWhileOthersAreCollectedIsAcquiredAgain multilock/acquisition.go \
+	"if !a.kept && (" "if ("
+mutate "a kept member's fixed lease is not renewed" TestAFixedLeaseCountsFromTheEndOfTheCollection internal/holding/provisional.go \
+	"= true, 0, 0" "= opts.Lease == 0, 0, 0"
+mutate "a multi hold stays provisional" TestAFixedLeaseCountsFromTheEndOfTheCollection multilock/acquisition.go "h.Commit()" ""
+mutate "a minimum hold time is not restarted" TestAMinimumHoldTimeCountsFromTheEndOfTheCollection multilock/acquisition.go \
+	"max(a.Options.Lease, a.Options.MinHold)" "a.Options.Lease"
+
+# Quorum locks.
+mutate "a quorum lock has no gate" 'TestContendersForOneGroupTakeTurns/^quorum_16' internal/quorum/acquisition.go \
+	"gate = a.chooseGate(res.busy)" ""
+mutate "a turn counts twice" TestATurnAtTheGateIsOnlyOneVote internal/quorum/round.go \
+	"r.won = append(r.won, m.Claim)" "r.won = append(r.won, m.Claim, m.Claim)"
+mutate "a waiter stays at a stale gate" 'TestAContendedQuorumLockOutlivesTheServerThatOrdersIt/locked.*unlimited' \
+	internal/quorum/gate.go "case released >= a.Majority:" "case false:"
