@@ -3,11 +3,15 @@ package multilock
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/group"
+	"github.com/holdfast-go/holdfast/internal/quorum"
+	"github.com/holdfast-go/holdfast/locking"
 )
 
 // This file tells a member that changes hands from one with a long hold, by reading its
@@ -21,7 +25,8 @@ const (
 	minProbeInterval = 50 * time.Millisecond
 )
 
-// probedLock returns the lock whose holder stands for that of the member.
+// probedLock returns the lock that stands for the member when all members are compared. For a
+// quorum lock, that is enough, because a wrong guess only changes which member is awaited first.
 func (m *member) probedLock() *engine.Lock {
 	return slices.MinFunc(m.part.Members(), (*engine.Lock).Compare)
 }
@@ -84,50 +89,66 @@ func (a *acquisition) longHeld() *member {
 	return nil
 }
 
-// probe calls done at growing intervals until it returns true, and reports whether it did
-// before limit had passed or ctx was done.
-func probe(ctx context.Context, limit time.Duration, done func(context.Context) bool) bool {
+// A changeTest reads a lock, and reports whether its hold has changed since the first reading.
+type changeTest func(context.Context, *engine.Lock) bool
+
+// awaitChange probes m at growing intervals, and reports whether its hold changed before limit
+// had passed or ctx was done. For a quorum lock, that takes a majority, because the others can
+// change hands during one hold. The first probe is sent after delay.
+func (m *member) awaitChange(ctx context.Context, delay, limit time.Duration, newTest func() changeTest) bool {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	for start := time.Now(); group.Sleep(ctx, max(time.Since(start)/4, minProbeInterval)); {
-		if done(ctx) {
-			return true
+	locks := m.part.Members()
+	var changes atomic.Int32
+	changed, _ := group.Parallel(locks, func(l *engine.Lock) (isLast bool, _ error) {
+		test, start := newTest(), time.Now()
+		for pause := delay; group.Sleep(ctx, pause); pause = max(time.Since(start)/4, minProbeInterval) {
+			if test(ctx, l) {
+				if isLast = int(changes.Add(1)) == quorum.Majority(len(locks)); isLast {
+					cancel()
+				}
+				break
+			}
 		}
-	}
-	return false
+		return isLast, nil
+	})
+	return slices.Contains(changed, true)
 }
 
 // changesHands reports whether m is seen with two different owners within limit. It never
 // mistakes one hold for several, which could turn a cycle into a deadlock.
 func (m *member) changesHands(ctx context.Context, limit time.Duration) bool {
-	first := ""
-	return probe(ctx, limit, func(ctx context.Context) bool {
-		owner, _ := engine.OwnerOf(ctx, m.probedLock())
-		first = cmp.Or(first, owner)
-		return owner != "" && owner != first
+	return m.awaitChange(ctx, minProbeInterval, limit, func() changeTest {
+		first := ""
+		return func(ctx context.Context, l *engine.Lock) bool {
+			owner, _ := engine.OwnerOf(ctx, l)
+			first = cmp.Or(first, owner)
+			return owner != "" && owner != first
+		}
 	})
 }
 
-// holdTime returns for how much longer m's current hold lasts, and at most limit. It never
-// mistakes several holds for one. It therefore follows the end of the lease, because all holds of
-// a Redisson thread have the same owner. A renewal ends the measurement early.
+// holdTime returns for how much longer m's current hold lasts, and at most limit. Here the harmful
+// mistake is to take several holds for one. It therefore follows the end of the lease, because all
+// holds of a Redisson thread have the same owner. A renewal or an error ends the measurement early.
 func (m *member) holdTime(ctx context.Context, limit time.Duration) time.Duration {
 	const precision = 2 * time.Millisecond // of two TTLs
-	var earliest, latest time.Time         // the bounds of the first expiry that was read
-	expiryMoved := func(ctx context.Context) bool {
-		sent := time.Now()
-		ttl, err := m.probedLock().RemainingTTL(ctx)
-		if err != nil || ttl == 0 {
-			return false
-		}
-		from, to := sent.Add(ttl), time.Now().Add(ttl+precision)
-		if earliest.IsZero() {
-			earliest, latest = from, to
-		}
-		return from.After(latest) || to.Before(earliest)
-	}
 	start := time.Now()
-	expiryMoved(ctx)
-	probe(ctx, limit, expiryMoved)
+	m.awaitChange(ctx, 0, limit, func() changeTest {
+		var earliest, latest time.Time // the bounds of the first expiry that was read
+		return func(ctx context.Context, l *engine.Lock) bool {
+			sent := time.Now()
+			ttl, err := l.RemainingTTL(ctx)
+			if ttl == 0 && (err == nil || errors.Is(err, locking.ErrNotHeld)) {
+				// It has no TTL, is between two holders, or is held by the other side.
+				return !earliest.IsZero()
+			}
+			from, to := sent.Add(ttl), time.Now().Add(ttl+precision)
+			if earliest.IsZero() {
+				earliest, latest = from, to
+			}
+			return err != nil || from.After(latest) || to.Before(earliest)
+		}
+	})
 	return min(time.Since(start), limit)
 }

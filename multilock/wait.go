@@ -140,12 +140,12 @@ func (a *acquisition) collect() error {
 	return nil
 }
 
-// reorder handles a back-off. If the blocker was released as soon as the call had backed off,
+// reorder handles a back-off. If the blocker was released soon after the call had backed off,
 // there was probably a cycle. The call then starts with that member, or it would meet the same
 // caller again. It also reverses the others, because that caller has come from the other end.
 // After one long hold, the global order stays, because it rules out cycles among multi locks.
 func (a *acquisition) reorder(blocker *member) {
-	if a.backOffs++; a.backOffs > 1 || a.patience < 2*firstPatience {
+	if a.backOffs++; a.backOffs > 1 || a.patience == firstPatience {
 		a.order = append(slices.DeleteFunc(a.order, func(m *member) bool { return m == blocker }), blocker)
 		slices.Reverse(a.order)
 	}
@@ -153,10 +153,13 @@ func (a *acquisition) reorder(blocker *member) {
 
 // measureHold makes the call more patient after a hold has outlasted its patience. It counts
 // only the time for which the hold goes on although the call keeps nothing, so a cycle adds
-// little, and the caller on its other side is not delayed for longer each time.
+// little, and the first one nothing. Its other caller is thus not delayed for longer each time.
 func (a *acquisition) measureHold(ctx context.Context, m *member) {
-	if ctx.Err() == nil {
-		a.patience += 2 * m.holdTime(ctx, 8*a.patience)
+	if ctx.Err() != nil {
+		return
+	}
+	if rest := m.holdTime(ctx, 8*a.patience); rest >= firstPatience || a.backOffs > 0 {
+		a.patience += 2 * rest
 	}
 }
 

@@ -128,6 +128,7 @@ func (a *Acquisition) Run(wait context.Context, retry backend.RetryState) (*grou
 	if err := a.Group.CheckReentry(a.ctx); err != nil {
 		return nil, err
 	}
+	defer func(previous context.Context) { a.wait = previous }(a.wait) // for later rounds
 	a.wait = wait
 	defer a.releaseTurns(nil)
 	for gate := a.contendedGate(); ; a.Span.Event(tracing.EventRetry) {

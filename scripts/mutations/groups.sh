@@ -10,7 +10,7 @@ mutate "a multi lock keeps members behind a long hold" TestAMultiLockBehindOneLo
 mutate "a multi lock never backs off" 'TestAMultiLockBacksOffFromCallersThatNestInAnotherOrder/2_fair' multilock/wait.go \
 	"a.release(a.order[:i])" ""
 mutate "a multi lock's patience never grows" 'TestAMultiLockGetsItsTurnBetweenLongHolds/fair_4s' multilock/wait.go \
-	"a.patience += 2 *" "a.patience += 0 *"
+	"a.patience += 2 * rest" ""
 mutate "a rolled-back member keeps its turn" TestAMultiLockPassesOnATurnThatItCannotUse internal/advisory/undo.lua \
 	"return run('advisory.queue', KEYS, K, ARGV, A + 1)" "return run(ARGV[1], KEYS, K, ARGV, A + 11)"
 
@@ -32,3 +32,5 @@ mutate "a turn counts twice" TestATurnAtTheGateIsOnlyOneVote internal/quorum/rou
 	"r.won = append(r.won, m.Claim)" "r.won = append(r.won, m.Claim, m.Claim)"
 mutate "a waiter stays at a stale gate" 'TestAContendedQuorumLockOutlivesTheServerThatOrdersIt/locked.*unlimited' \
 	internal/quorum/gate.go "case released >= a.Majority:" "case false:"
+mutate "a quorum member keeps the context of its wait" TestAMultiLockRetriesQuorumMembersThatItHasWaitedFor \
+	internal/quorum/acquisition.go "a.wait = previous" "_ = previous"

@@ -116,8 +116,9 @@ func TestAQuorumWaiterIsWokenAlthoughItsGateHangs(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newLoadFixture(t, 3, ms)
+		f.servers[2].SetRoundTrip(5 * ms) // so that the first server is among those that reply
 		held := mustLock(t, openQuorum(f.newProcess()))
-		time.Sleep(10 * ms) // for the third member
+		time.Sleep(50 * ms) // for the third member
 		l := openQuorum(f.newProcess())
 		if _, err := l.IsLocked(t.Context()); err != nil { // connects to all servers
 			t.Fatal(err)

@@ -168,7 +168,10 @@ func TestAMultiLockBehindOneLongHoldDoesNotBlockItsOtherMembers(t *testing.T) {
 				p := f.newProcess()
 				locks, _ := p.members(3, plainMember)
 				multi := f.repeat(time.Second, func(ctx context.Context) error { return p[0].MultiLock(locks...).Do(ctx, f.work(ms)) })
-				time.Sleep(2 * time.Second)
+				time.Sleep(time.Second)
+				if got := f.measure(time.Second, loops); got.perSecond < 30 {
+					t.Errorf("the other members: got %.0f holds a second, want about 48", got.perSecond)
+				}
 				for _, l := range loops {
 					if got := l.longestCall(); got > 200*ms {
 						t.Errorf("a caller of another member: got a call of %v, want at most two holds and its own", got)
@@ -217,19 +220,77 @@ func TestAMultiLockBacksOffFromCallersThatNestInAnotherOrder(t *testing.T) {
 	}
 }
 
+// The quorum lock's first server is down, so only the other two show that it changes hands. The
+// other callers nest the members in reverse order.
+func TestAMultiLockBacksOffQuicklyWhileAQuorumMembersServerIsDown(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newLoadFixture(t, 3, ms)
+		defer f.stop()
+		f.servers[0].Kill()
+		var loops []*loop
+		for range 2 {
+			p := f.newProcess()
+			loops = append(loops, f.keepBusy(p[1].RLock("a"), 60*ms), f.repeat(0, func(ctx context.Context) error {
+				return nest(ctx, []holdfast.Lock{p.quorum("q"), p[1].RLock("a")}, f.work(60*ms, "a"))
+			}))
+		}
+		time.Sleep(2 * time.Second) // each client waits for the dead server until it has marked it
+		for _, l := range loops {
+			l.longest.Store(0)
+		}
+		p := f.newProcess()
+		f.longestOf(3, func(ctx context.Context) error {
+			return p[1].MultiLock(p[1].RLock("a"), p.quorum("q")).Do(ctx, f.work(ms, "a"))
+		})
+		for _, l := range loops {
+			if got := l.longestCall(); got >= 2*time.Second {
+				t.Errorf("another caller: got a call of %v, want under 2s", got)
+			}
+		}
+	})
+}
+
+// Each quorum lock is first awaited, and later tried again in a round. Those rounds must not
+// be cut short because the earlier wait has ended.
+func TestAMultiLockRetriesQuorumMembersThatItHasWaitedFor(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newLoadFixture(t, 3, ms)
+		p, other := f.newProcess(), f.newProcess()
+		held := mustLock(t, other.quorum("q"))
+		w := fixture.StartWaiter(t.Context(), p[0].MultiLock(p[0].RLock("a"), p.quorum("q")))
+		time.Sleep(50 * ms)
+		a := mustLock(t, other[0].RLock("a"))
+		mustUnlock(t, held)
+		time.Sleep(50 * ms)
+		start := time.Now()
+		mustUnlock(t, a)
+		if <-w.Done; w.At.Sub(start) > 4*ms {
+			t.Errorf("got a hold after %v, want it after three round trips", w.At.Sub(start))
+		}
+		mustUnlock(t, w.Hold)
+	})
+}
+
 // The waiter behind the multi lock listens only on its own channel, so it must be notified.
 func TestAMultiLockPassesOnATurnThatItCannotUse(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		orders := z.MustLock(z.DirectClient().RLock("orders"))
 		stock := z.MustLock(z.DirectClient().RLock("stock"))
+		// Its turn stops the others from resting, in which state every release would wake them.
+		first := z.Enqueue(z.Ctx(), z.DirectClient().RLock("orders").Lock)
 		c := z.DirectClient()
 		multi := z.Enqueue(z.Ctx(), c.MultiLock(c.RLock("orders"), c.RLock("stock")).Lock)
 		var singles []*fixture.Waiter
 		for range 2 {
 			singles = append(singles, z.Enqueue(z.Ctx(), z.DirectClient().RLock("orders").Lock))
 		}
-		start := time.Now()
 		z.MustUnlock(orders)
+		<-first.Done
+		time.Sleep(20 * ms)
+		start := time.Now()
+		z.MustUnlock(first.Hold)
 		z.AcquiresWithin(10*ms, start, singles[0])
 		z.AwaitAndUnlock(time.Second, singles[1])
 		z.MustUnlock(stock)
