@@ -92,8 +92,8 @@
 // It releases the others and continues to wait. That holder may be waiting for one of them, so
 // this also breaks every cycle, and deadlock detection never sees one. Then:
 //
-//   - If the hold ends soon, it was a cycle. The call next collects in an order that starts
-//     with that member.
+//   - If the hold ends within 300 ms, it was a cycle. The call next collects in an order that
+//     starts with that member, as it also does after any further back-off.
 //   - If the hold goes on, it was a long hold. The call becomes more patient by twice the
 //     remaining time, and up to 17-fold, so that it can outwait the next such hold.
 //

@@ -171,16 +171,19 @@ func TestAMinimumHoldTimeCountsFromTheEndOfTheCollection(t *testing.T) {
 	}
 }
 
-// The renewal after 10 s is within the maximum hold time only if that began with the hold.
+// The first member's renewal is due 10 s after it was acquired. That is within the maximum hold
+// time only if the latter began 2 s later, with the hold.
 func TestAMaximumHoldTimeCountsFromTheEndOfTheCollection(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
-		f := startCollecting(t, t.Context(), holdfast.WithMaxHold(9500*ms))
+		f := startCollecting(t, t.Context(), holdfast.WithMaxHold(9*time.Second))
 		defer f.stop()
 		h := f.mustAcquire()
-		time.Sleep(29 * time.Second)
-		wantErr(t, "the hold after 29s", h.Err(), nil)
-		time.Sleep(11 * time.Second)
-		wantErr(t, "the hold after 40s", h.Err(), holdfast.ErrLost)
+		time.Sleep(9 * time.Second)
+		if ttl, _ := f.server.Do(t.Context(), "TTL", "a").Int(); ttl < 25 {
+			t.Errorf(`TTL of "a": got %d s, want it renewed`, ttl)
+		}
+		time.Sleep(30 * time.Second)
+		wantErr(t, "the hold", h.Err(), holdfast.ErrLost)
 	})
 }
