@@ -69,7 +69,8 @@
 //
 // A call first tries all batches concurrently, since the members are usually free. A call
 // without a wait tries them in order instead, so that two such calls cannot both fail. If
-// other callers have recently waited for a member, the call skips that attempt and joins them.
+// other callers have recently waited for a member, the call skips that attempt and joins
+// them.
 //
 // # Waiting
 //
@@ -81,36 +82,38 @@
 // members thus obstruct each other as little as possible, but a call can be overtaken
 // indefinitely.
 //
-// After 300 ms, a call that has been overtaken collects its members. It waits for each in the
-// global order and keeps those that it has, as nested locks would. Its place in a member's
-// advisory queue dates from the start of the call. A call has been overtaken if it could not use
-// a turn, or if it waits for a later member that keeps going to others. Before it collects, it
-// checks whether a member has had the same holder for most of that time. If so, it waits for that
-// member first, and keeps nothing.
+// After 300 ms, a call that has been overtaken collects its members. It waits for each in
+// the global order and keeps those that it has, as nested locks would. Its place in a
+// member's advisory queue dates from the start of the call. A call has been overtaken if
+// it could not use a turn, or if it waits for a later member that keeps going to others.
+// Before it collects, it checks whether a member has had the same holder for most of that
+// time. If so, it waits for that member first, and keeps nothing.
 //
-// A collecting call backs off if the member that it waits for has the same holder for 300 ms.
-// It releases the others and continues to wait. That holder may be waiting for one of them, so
-// this also breaks every cycle, and deadlock detection never sees one. Then:
+// A collecting call backs off if the member that it waits for has the same holder for
+// 300 ms. It releases the others and continues to wait. That holder may be waiting for one
+// of them, so this also breaks every cycle, and deadlock detection never sees one. Then:
 //
 //   - If the hold ends within 300 ms, it was a cycle. The call next collects in an order that
 //     starts with that member, as it also does after any further back-off.
 //   - If the hold goes on, it was a long hold. The call becomes more patient by twice the
 //     remaining time, and up to 17-fold, so that it can outwait the next such hold.
 //
-// A call reads a member's holder with HKEYS. If the ACL forbids that, or if the other side of a
-// read/write lock is held, the member never seems to change hands. The call then still
-// acquires, but may back off needlessly, and keeps members for 300 ms behind a long hold.
+// A call reads a member's holder with HKEYS. If the ACL forbids that, or if the other side
+// of a read/write lock is held, the member never seems to change hands. The call then
+// still acquires, but may back off needlessly, and keeps members for 300 ms behind a long
+// hold.
 //
-// The watchdog renews the members that a call keeps, even with a fixed lease. Once all are held,
-// one more renewal verifies them, and the call starts again if one was lost. That renewal also
-// starts a fixed lease or a minimum hold time, and is sent for that purpose whenever the members
-// took more than one request. It waits up to 3 seconds for an unresponsive server.
+// The watchdog renews the members that a call keeps, even with a fixed lease. Once all are
+// held, one more renewal verifies them, and the call starts again if one was lost. That
+// renewal also starts a fixed lease or a minimum hold time, and is sent for that purpose
+// whenever the members took more than one request. It waits up to 3 seconds for an
+// unresponsive server.
 //
 // # Quorum locks as members
 //
-// An attempt tries the quorum locks last, with one round each, while the other members are held.
-// A round takes one round trip, or up to 500 ms if a server does not reply. Concurrent callers
-// that do not wait may split the vote, so that they all fail.
+// An attempt tries the quorum locks last, with one round each, while the other members are
+// held. A round takes one round trip, or up to 500 ms if a server does not reply.
+// Concurrent callers that do not wait may split the vote, so that they all fail.
 //
 // # Differences from Redisson
 //

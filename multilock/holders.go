@@ -15,8 +15,9 @@ import (
 )
 
 // This file tells a member that changes hands from one with a long hold, by reading its
-// owner or its TTL. That only decides which members a call keeps, so an error just means that nothing
-// is known. Only holders of the member's own side of a read/write lock are seen.
+// owner or its TTL. That only decides which members a call keeps, so an error just means
+// that nothing is known. Only holders of the member's own side of a read/write lock are
+// seen.
 
 const (
 	// firstLookAfter is how long a call waits before it notes the holders of all members.
@@ -25,14 +26,15 @@ const (
 	minProbeInterval = 50 * time.Millisecond
 )
 
-// probedLock returns the lock that stands for the member when all members are compared. For a
-// quorum lock, that is enough, because a wrong guess only changes which member is awaited first.
+// probedLock returns the lock that stands for the member when all members are compared.
+// For a quorum lock, that is enough, because a wrong guess only changes which member is
+// awaited first.
 func (m *member) probedLock() *engine.Lock {
 	return slices.MinFunc(m.part.Members(), (*engine.Lock).Compare)
 }
 
-// holdersOf returns the exclusive owners of those of the locks that are held. It gives up on a
-// server after firstLookAfter.
+// holdersOf returns the exclusive owners of those of the locks that are held. It gives up
+// on a server after firstLookAfter.
 func holdersOf(ctx context.Context, locks []*engine.Lock) map[*engine.Lock]string {
 	ctx, cancel := context.WithTimeout(ctx, firstLookAfter)
 	defer cancel()
@@ -89,12 +91,13 @@ func (a *acquisition) longHeld() *member {
 	return nil
 }
 
-// A changeTest reads a lock, and reports whether its hold has changed since the first reading.
+// A changeTest reads a lock, and reports whether its hold has changed since the first
+// reading.
 type changeTest func(context.Context, *engine.Lock) bool
 
-// awaitChange probes m at growing intervals, and reports whether its hold changed before limit
-// had passed or ctx was done. For a quorum lock, that takes a majority, because the others can
-// change hands during one hold. The first probe is sent after delay.
+// awaitChange probes m at growing intervals, and reports whether its hold changed before
+// limit had passed or ctx was done. For a quorum lock, that takes a majority, because the
+// others can change hands during one hold. The first probe is sent after delay.
 func (m *member) awaitChange(ctx context.Context, delay, limit time.Duration, newTest func() changeTest) bool {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -128,9 +131,10 @@ func (m *member) changesHands(ctx context.Context, limit time.Duration) bool {
 	})
 }
 
-// holdTime returns for how much longer m's current hold lasts, and at most limit. Here the harmful
-// mistake is to take several holds for one. It therefore follows the end of the lease, because all
-// holds of a Redisson thread have the same owner. A renewal or an error ends the measurement early.
+// holdTime returns for how much longer m's current hold lasts, and at most limit. Here the
+// harmful mistake is to take several holds for one. It therefore follows the end of the
+// lease, because all holds of a Redisson thread have the same owner. A renewal or an error
+// ends the measurement early.
 func (m *member) holdTime(ctx context.Context, limit time.Duration) time.Duration {
 	const precision = 2 * time.Millisecond // of two TTLs
 	start := time.Now()

@@ -81,8 +81,9 @@ func (a *acquisition) waitFor(blocker *member, alone bool) (next *member, err er
 		wait(a.Wait)
 		return next, err
 	}
-	// Two calls on several servers can each get a member that the other needs, release it, and
-	// swap places again and again. The one with the earlier member then waits for the other.
+	// Two calls on several servers can each get a member that the other needs, release it,
+	// and swap places again and again. The one with the earlier member then waits for the
+	// other.
 	var grace time.Duration
 	if a.turns > 2 {
 		grace = 3 * roundTrip
@@ -140,10 +141,11 @@ func (a *acquisition) collect() error {
 	return nil
 }
 
-// reorder handles a back-off. If the blocker was released soon after the call had backed off,
-// there was probably a cycle. The call then starts with that member, or it would meet the same
-// caller again. It also reverses the others, because that caller has come from the other end.
-// After one long hold, the global order stays, because it rules out cycles among multi locks.
+// reorder handles a back-off. If the blocker was released soon after the call had backed
+// off, there was probably a cycle. The call then starts with that member, or it would meet
+// the same caller again. It also reverses the others, because that caller has come from
+// the other end. After one long hold, the global order stays, because it rules out cycles
+// among multi locks.
 func (a *acquisition) reorder(blocker *member) {
 	if a.backOffs++; a.backOffs > 1 || a.patience == firstPatience {
 		a.order = append(slices.DeleteFunc(a.order, func(m *member) bool { return m == blocker }), blocker)
@@ -151,9 +153,10 @@ func (a *acquisition) reorder(blocker *member) {
 	}
 }
 
-// measureHold makes the call more patient after a hold has outlasted its patience. It counts
-// only the time for which the hold goes on although the call keeps nothing, so a cycle adds
-// little, and the first one nothing. Its other caller is thus not delayed for longer each time.
+// measureHold makes the call more patient after a hold has outlasted its patience. It
+// counts only the time for which the hold goes on although the call keeps nothing, so a
+// cycle adds little, and the first one nothing. Its other caller is thus not delayed for
+// longer each time.
 func (a *acquisition) measureHold(ctx context.Context, m *member) {
 	if ctx.Err() != nil {
 		return

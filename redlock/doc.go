@@ -78,16 +78,17 @@
 //
 // # Waiting
 //
-// A caller that finds the lock busy waits for one member, its gate, as it would for a plain
-// lock. Once it has that member, it tries the others. Callers choose the first busy member by
-// server address, so use the same addresses in all processes. A turn then costs one round trip
-// more than that of a plain lock.
+// A caller that finds the lock busy waits for one member, its gate, as it would for a
+// plain lock. Once it has that member, it tries the others. Callers choose the first busy
+// member by server address, so use the same addresses in all processes. A turn then costs
+// one round trip more than that of a plain lock.
 //
-// The lock does not depend on the gate's server. A waiter probes the gate every 500 ms, or more
-// often with a short wait or lease. It chooses another one if the gate does not reply, or if it
-// keeps its holder while a majority of the others is released. That takes two or three probes.
-// Behind a long hold, the waiter probes all members after each release, and every 5 seconds.
-// If the ACL forbids HKEYS, it leaves a gate that replies only when it finds that majority free.
+// The lock does not depend on the gate's server. A waiter probes the gate every 500 ms, or
+// more often with a short wait or lease. It chooses another one if the gate does not
+// reply, or if it keeps its holder while a majority of the others is released. That takes
+// two or three probes. Behind a long hold, the waiter probes all members after each
+// release, and every 5 seconds. If the ACL forbids HKEYS, it leaves a gate that replies
+// only when it finds that majority free.
 //
 // # Unresponsive servers
 //

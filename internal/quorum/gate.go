@@ -14,16 +14,18 @@ import (
 )
 
 // This file orders the callers that contend for a quorum lock. If a release woke them all,
-// they would split the vote. Each therefore waits for one member, its gate, as it would for
-// a plain lock. Having acquired that member is a turn, and counts as a vote in the next round.
+// they would split the vote. Each therefore waits for one member, its gate, as it would
+// for a plain lock. Having acquired that member is a turn, and counts as a vote in the
+// next round.
 //
 // Callers choose the first busy member in the global order, so they usually meet at the same
 // gate. If they do not, a caller that loses its round moves to a member of the winner. It
 // keeps a turn at an earlier member for a short time, which breaks the tie between two gates.
 //
-// A gate only decides when a round runs. A turn is an ordinary hold with its own trust window,
-// and the lock still requires a majority of those. Availability does not depend on the gate
-// either: a supervisor ends the wait if the gate stops replying or blocks a free lock.
+// A gate only decides when a round runs. A turn is an ordinary hold with its own trust
+// window, and the lock still requires a majority of those. Availability does not depend on
+// the gate either: a supervisor ends the wait if the gate stops replying or blocks a free
+// lock.
 
 // contendedGate returns the gate at which other callers have recently waited, or nil. Going
 // there first keeps the previous holder from overtaking them.

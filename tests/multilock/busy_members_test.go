@@ -30,7 +30,8 @@ func TestAGroupThatIsNotAcquiredNamesTheBusyMembers(t *testing.T) {
 					"wait":           {time.Minute, []holdfast.AcquireOption{holdfast.WithWait(time.Second)}},
 					"deadline":       {time.Second, nil},
 				} {
-					// A call that knows of other waiters joins them, and tries no other member.
+					// A call that knows of other waiters joins them, and tries no other
+					// member.
 					time.Sleep(3 * time.Second)
 					ctx, cancel := context.WithTimeout(s.Context(), call.timeout)
 					_, err := s.Lock.Lock(ctx, call.opts...)

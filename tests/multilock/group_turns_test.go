@@ -62,7 +62,8 @@ func TestContendersForOneGroupTakeTurns(t *testing.T) {
 	}
 }
 
-// The callers wait at the first server. The wait is unlimited, or shorter than a round's timeout.
+// The callers wait at the first server. The wait is unlimited, or shorter than a round's
+// timeout.
 func TestAContendedQuorumLockOutlivesTheServerThatOrdersIt(t *testing.T) {
 	t.Parallel()
 	for name, fault := range map[string]func(*loadFixture){

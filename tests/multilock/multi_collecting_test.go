@@ -171,8 +171,8 @@ func TestAMinimumHoldTimeCountsFromTheEndOfTheCollection(t *testing.T) {
 	}
 }
 
-// The first member's renewal is due 10 s after it was acquired. That is within the maximum hold
-// time only if the latter began 2 s later, with the hold.
+// The first member's renewal is due 10 s after it was acquired. That is within the maximum
+// hold time only if the latter began 2 s later, with the hold.
 func TestAMaximumHoldTimeCountsFromTheEndOfTheCollection(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {

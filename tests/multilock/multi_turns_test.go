@@ -184,8 +184,8 @@ func TestAMultiLockBehindOneLongHoldDoesNotBlockItsOtherMembers(t *testing.T) {
 	}
 }
 
-// The other callers nest the members in the reverse order, and never give up. Each cycle would
-// be a deadlock if the multi lock did not back off.
+// The other callers nest the members in the reverse order, and never give up. Each cycle
+// would be a deadlock if the multi lock did not back off.
 func TestAMultiLockBacksOffFromCallersThatNestInAnotherOrder(t *testing.T) {
 	t.Parallel()
 	for _, n := range []int{2, 12} {
@@ -220,8 +220,8 @@ func TestAMultiLockBacksOffFromCallersThatNestInAnotherOrder(t *testing.T) {
 	}
 }
 
-// The quorum lock's first server is down, so only the other two show that it changes hands. The
-// other callers nest the members in reverse order.
+// The quorum lock's first server is down, so only the other two show that it changes
+// hands. The other callers nest the members in reverse order.
 func TestAMultiLockBacksOffQuicklyWhileAQuorumMembersServerIsDown(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
@@ -278,7 +278,8 @@ func TestAMultiLockPassesOnATurnThatItCannotUse(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		orders := z.MustLock(z.DirectClient().RLock("orders"))
 		stock := z.MustLock(z.DirectClient().RLock("stock"))
-		// Its turn stops the others from resting, in which state every release would wake them.
+		// Its turn stops the others from resting, in which state every release would wake
+		// them.
 		first := z.Enqueue(z.Ctx(), z.DirectClient().RLock("orders").Lock)
 		c := z.DirectClient()
 		multi := z.Enqueue(z.Ctx(), c.MultiLock(c.RLock("orders"), c.RLock("stock")).Lock)

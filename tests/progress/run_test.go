@@ -88,8 +88,8 @@ func (r *run) mustSucceed(what string, err error) {
 	}
 }
 
-// connect creates the clients of a server. Each loads its scripts and sends a first batch, for which
-// it needs two extra round trips to test the hooks of its Redis client.
+// connect creates the clients of a server. Each loads its scripts and sends a first batch,
+// for which it needs two extra round trips to test the hooks of its Redis client.
 func (r *run) connect(server *redistest.Server) {
 	r.servers = append(r.servers, server)
 	server.SetRoundTrip(r.roundTrip)

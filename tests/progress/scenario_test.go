@@ -51,8 +51,8 @@ var kinds = []kind{
 	}},
 }
 
-// groupKinds are drawn from firstGroupSeed on. With two sizes, the callers of size 1 lock only
-// the member that all callers need.
+// groupKinds are drawn from firstGroupSeed on. With two sizes, the callers of size 1 lock
+// only the member that all callers need.
 var groupKinds = []kind{
 	{name: "multi", sizes: 1, servers: 1, extraTrips: 2, openGroup: func(c []*holdfast.Client, _ int) holdfast.Lock {
 		return c[0].MultiLock(c[0].RLock("orders"), c[0].RLock("stock"))
@@ -139,8 +139,8 @@ func drawScenario(seed uint64) scenario {
 // isMixed reports whether multi locks compete with single locks.
 func (s scenario) isMixed() bool { return s.kind.openGroup != nil && s.sizes > 1 }
 
-// overhead returns what a turn takes besides the work: a round trip to acquire, one to release
-// and notify the next waiter, and those for the other members of a group.
+// overhead returns what a turn takes besides the work: a round trip to acquire, one to
+// release and notify the next waiter, and those for the other members of a group.
 func (s scenario) overhead() time.Duration { return time.Duration(2+s.kind.extraTrips) * s.roundTrip }
 
 // interval returns the time between two acquisitions at the limit.
