@@ -114,9 +114,18 @@ func (a *Acquisition) runRound() Result {
 		v.Claim.SetWaitContext(r.ctx)
 		r.send(v)
 	}
+	var giveUp <-chan time.Time
 	for !r.decide(false) {
 		select {
 		case <-r.changed:
+			// The round can be decided, or is split. Then an unresponsive server gets a
+			// little more time, because it may have recovered and need a new connection.
+			if r.mu.Lock(); r.isSplit() && giveUp == nil {
+				giveUp = time.After(4*time.Since(r.start) + backend.MinPollInterval)
+			}
+			r.mu.Unlock()
+		case <-giveUp:
+			r.decide(true)
 		case <-r.ctx.Done():
 			r.decide(true)
 		case <-a.wait.Done():
@@ -252,7 +261,7 @@ func (r *round) count(v *vote, busy bool, err error) {
 	default:
 		r.errs = append(r.errs, err)
 	}
-	last, h, canDecide := r.outstanding == 0, r.hold, r.canDecide()
+	last, h, wake := r.outstanding == 0, r.hold, r.canDecide() || r.isSplit()
 	if v.outcomeKnown = won || !v.Claim.MayBeLocked(err); !v.outcomeKnown {
 		v.unansweredUntil.Store(time.Now().Add(r.a.longestLease).UnixNano())
 	}
@@ -273,7 +282,7 @@ func (r *round) count(v *vote, busy bool, err error) {
 	if last {
 		r.stop()
 	}
-	if canDecide { // waking Round for every reply would dominate the cost
+	if wake { // waking Round for every reply would dominate the cost
 		select {
 		case r.changed <- struct{}{}:
 		default:
@@ -323,8 +332,7 @@ func (r *round) decide(force bool) (decided bool) {
 // canDecide reports whether there are enough votes to decide the round, which is when:
 //   - all members have replied;
 //   - a majority is won and ReturnEarly is set;
-//   - only unresponsive servers are outstanding, and either the outcome is certain or the
-//     call can wait for a busy member instead; or
+//   - the outcome is certain and only unresponsive servers are outstanding; or
 //   - other owners hold so many members that a majority is impossible.
 //
 // r.mu must be held.
@@ -333,13 +341,19 @@ func (r *round) canDecide() bool {
 	outcomeCertain := len(r.won) >= need || len(r.won)+r.outstanding < need
 	return r.outstanding == 0 ||
 		r.a.ReturnEarly && len(r.won) >= need ||
-		r.awaited == 0 && (outcomeCertain || r.isContended() && !r.a.singleAttempt) ||
+		outcomeCertain && r.awaited == 0 ||
 		len(r.busy) > len(r.a.Members)-need
 }
 
 // isContended is Result.contended for the votes so far. r.mu must be held.
 func (r *round) isContended() bool {
 	return Result{won: len(r.won), busy: r.busy}.contended(r.a.Majority)
+}
+
+// isSplit reports whether the deciding votes are those of unresponsive servers, although the
+// call could wait for a busy member instead. r.mu must be held.
+func (r *round) isSplit() bool {
+	return r.awaited == 0 && r.outstanding > 0 && len(r.won) < r.a.Majority && r.isContended() && !r.a.singleAttempt
 }
 
 // markStragglers marks the servers that have not replied, if a majority has. If all waits are
