@@ -30,11 +30,11 @@ test-full: redis-server cc nutcracker
 LIBRARY = $(shell $(GO) list -deps -f '{{with .Module}}{{if .Main}}{{$$.ImportPath}}{{end}}{{end}}' .)
 
 # The integration tests that are too slow for the race detector on every change.
-SLOW = conformance|deployments|failover|proxies
+SLOW = conformance|deployments|failover|multilock|proxies
 
 # The part of test-full that runs on every change.
 test-race: redis-server cc nutcracker
-	@PACKAGES="$(LIBRARY) ./tests/proxies" scripts/test.sh $(RACE) -short
+	@PACKAGES="$(LIBRARY) ./tests/multilock ./tests/proxies" scripts/test.sh $(RACE) -short
 	@PACKAGES="$$($(GO) list ./tests/... | grep -Ev '/($(SLOW))$$' | xargs)" scripts/test.sh $(RACE)
 
 # The conformance suite for every lock type behind hooks and proxies, with the minimal
