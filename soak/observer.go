@@ -86,6 +86,8 @@ func (o *observer) afterReply(ops []event, cmd redis.Cmder, err error, v confirm
 			op.Unknown, op.Err = !notExecuted(err), err.Error()
 		case i >= len(replies):
 			op.Unknown, op.Err = true, fmt.Sprintf("only %d replies", len(replies))
+		case op.part > 0 && op.Entry != "":
+			op.Reply, op.queueStatus, op.Err = decodeQueuedReply(replyPart(replies[i], op.part))
 		case op.part > 0:
 			op.Reply, op.Err = decodeReplyPart(replies[i], op.part)
 		case op.Entry != "" && op.Verb != verbLeave:

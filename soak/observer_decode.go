@@ -209,23 +209,28 @@ func decodeQueuedReply(reply any) (numbers []int64, status queueStatus, text str
 // errRolledBack is recorded as the error of a part of a batch that its script undid.
 const errRolledBack = "taken back"
 
-// decodeReplyPart returns one operation's part of the reply to a batch operation. That
-// reply is an integer that applies to all parts, or {0, reply, …}, or {the part that
-// failed, its reply} if an all-or-nothing batch failed. The other parts of a failed batch
-// were rolled back within the script, and count as not executed.
+// decodeReplyPart is decodeReply for one operation of a batch.
 func decodeReplyPart(reply any, part int) ([]int64, string) {
-	if n, ok := reply.(int64); ok {
-		return decodeReply(n)
-	}
+	return decodeReply(replyPart(reply, part))
+}
+
+// replyPart returns one operation's part of the reply to a batch operation. That reply is
+// an integer that applies to all parts, or {0, reply, …}, or {the part that failed, its
+// reply} if an all-or-nothing batch failed. The other parts of a failed batch were rolled
+// back within the script, and count as not executed.
+func replyPart(reply any, part int) any {
 	list, ok := reply.([]any)
-	if !ok || len(list) == 0 {
-		return nil, fmt.Sprint(reply)
+	if !ok {
+		return reply
+	}
+	if len(list) == 0 {
+		return fmt.Sprint(reply)
 	}
 	switch failed, _ := list[0].(int64); {
 	case failed == 0 && part < len(list):
-		return decodeReply(list[part])
+		return list[part]
 	case int(failed) == part && len(list) > 1:
-		return decodeReply(list[1])
+		return list[1]
 	}
-	return nil, errRolledBack
+	return errRolledBack
 }

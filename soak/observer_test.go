@@ -248,3 +248,15 @@ func TestASuccessIsTrustedOnlyWithTheWitnessAndWait(t *testing.T) {
 		}
 	}
 }
+
+// A multi lock's atomic acquire may yield to an earlier waiter of a free lock.
+func TestAPartOfABatchCanYield(t *testing.T) {
+	var part []any
+	for _, n := range []int64{0, 0, 0, 2, 3, 0, 600, 1, 1, 0} {
+		part = append(part, n)
+	}
+	var e event
+	if e.Reply, e.queueStatus, e.Err = decodeQueuedReply(replyPart([]any{int64(1), part}, 1)); !e.yielded() {
+		t.Errorf("got %+v, want an acquire that yielded", e)
+	}
+}
