@@ -299,7 +299,7 @@ func TestAMultiLockPassesOnATurnThatItCannotUse(t *testing.T) {
 	})
 }
 
-// With all members in order, as in nested locks, this load gets about 150 transfers a second.
+// Calls that always kept their members, as nested locks do, would fall short of this rate.
 func TestTransfersBetweenRandomAccountsRunConcurrently(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
