@@ -1,7 +1,6 @@
 package backend
 
 import (
-	"context"
 	_ "embed"
 	"sync"
 	"time"
@@ -23,32 +22,45 @@ const (
 	FailoverWindow = time.Minute
 	// failoverPoll is how often it looks for symptoms during that time.
 	failoverPoll = 500 * time.Millisecond
+	// repeatDelay is the least time from reaching a new master to repeating releases there.
+	// Another client that can reach it has verified its holds within three polls: one until
+	// a new hold is probed, one until the probe, and one until its symptom is seen.
+	repeatDelay = 4 * failoverPoll
 
 	// If a server cannot be identified, each symptom may be a failover. The client then
 	// reacts suspectedBurst times without delay, and once per suspectedInterval after
-	// that, so a pool that keeps replacing connections causes little load.
+	// that, so a pool that keeps replacing connections causes little load. In between, it
+	// only verifies its newest holds.
 	suspectedBurst    = 3
 	suspectedInterval = 20 * time.Second
 )
 
 // A FailoverHandler repairs what a failover may have lost.
 type FailoverHandler interface {
-	// FailedOver reports that the writes that went to server may be missing on successor.
-	// Both are results of Topology.MasterOf. It must tolerate false reports, and return
-	// when ctx is done. Calls for one server do not overlap.
-	FailedOver(ctx context.Context, server, successor string)
+	// ServersWithHolds returns the servers with a hold whose age is from minAge to
+	// FailoverWindow. Here and below, a server is a result of Topology.MasterOf.
+	ServersWithHolds(minAge time.Duration) map[string]bool
+	// VerifyHolds ends the recent holds that server does not have, and reports whether Redis
+	// replied. Unless all is set, it verifies only as many of the newest as fit in one call.
+	VerifyHolds(server string, all bool) (done bool)
+	// Repetition returns nil, or a function that repeats the releases that have gone to
+	// server so far and reports whether Redis replied. They may not have been lost.
+	Repetition(server string) func() (done bool)
 	// ForgetBefore reports that writes before t are no longer watched.
 	ForgetBefore(t time.Time)
 }
 
 // A failoverWatch detects that the client has moved to a new master. go-redis does not
-// report that, and polling Redis would cost commands, so the watch looks for symptoms in
-// the client's memory:
+// report that, so the watch looks for symptoms in the client's memory:
 //
 //   - On a cluster, the slot map assigns a recently used key to another node.
 //   - Elsewhere, the pool has discarded a connection or a command has failed. A client
 //     cannot change masters without that. Under Sentinel, go-redis closes idle connections
 //     as soon as it is notified, so even an idle client shows the symptom.
+//
+// Otherwise an idle client shows no symptom, and its subscriptions may be forbidden or hang
+// on the old master. If its work does not use Redis, it would trust a lost hold until the
+// next renewal. So while it has a recent hold on a server, each poll probes that server.
 //
 // Symptoms have harmless causes too, such as ConnMaxLifetime or a timeout. The watch
 // therefore compares the server's replication ID with the one from the previous symptom.
@@ -76,6 +88,10 @@ type watchedServer struct {
 
 	id          string    // the replication ID; empty if unknown
 	nextRegular time.Time // when the reactions to suspected failovers so far are paid off
+
+	postponed bool        // a symptom awaits its reaction
+	repeat    func() bool // the scheduled repetition, or nil
+	repeatAt  time.Time
 }
 
 // SetFailoverHandler sets the handler. It must be called before the Backend is used.
@@ -105,14 +121,15 @@ func (b *Backend) WatchServerOf(key string) (server string) {
 func (b *Backend) watchServers() {
 	for more := true; more && b.Sleep(b.Running, failoverPoll, nil); {
 		now := time.Now()
-		more = b.pollServers(now)
+		// Short holds are not probed, so a client that only has those pays nothing.
+		more = b.pollServers(now, b.failovers.handler.ServersWithHolds(failoverPoll))
 		b.failovers.handler.ForgetBefore(now.Add(-FailoverWindow))
 	}
 }
 
-// pollServers starts an investigation of each server that shows a symptom. It reports
-// whether any server is still watched.
-func (b *Backend) pollServers(now time.Time) (more bool) {
+// pollServers starts an investigation of each server that shows a symptom, has holds or
+// awaits repetitions. It reports whether any server is still watched.
+func (b *Backend) pollServers(now time.Time, hasHolds map[string]bool) (more bool) {
 	w := &b.failovers
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -122,78 +139,103 @@ func (b *Backend) pollServers(now time.Time) (more bool) {
 			s.used, s.lastUsed = false, now
 		}
 		if now.Sub(s.lastUsed) > FailoverWindow {
-			s.suspected = false
+			if s.suspected = false; !s.busy {
+				s.repeat, s.postponed = nil, false
+			}
 			continue
 		}
 		more = true
 		home := b.Topology.MasterOf(b.Running, s.key)
 		s.suspected = s.suspected || home != s.home || disruptions != w.disruptions
 		s.home = home
-		if key := s.key; s.suspected && !s.busy {
+		if !s.busy && (hasHolds[home] || s.repeat != nil || (s.suspected || s.postponed) && s.mayReact(now)) {
+			key, symptom := s.key, s.suspected
 			s.suspected, s.busy = false, true
-			w.running.Go(func() { b.investigate(s, key) }) // stopped by Close
+			w.running.Go(func() { // stopped by Close
+				unresolved := b.investigate(s, key, symptom)
+				w.mu.Lock()
+				defer w.mu.Unlock()
+				s.suspected, s.busy = s.suspected || unresolved, false
+			})
 		}
 	}
 	w.polling, w.disruptions = more, disruptions
 	return more
 }
 
-// investigate follows up on a symptom, and leaves the server suspected if it cannot yet.
-func (b *Backend) investigate(s *watchedServer, key string) {
-	done := b.reactToSymptom(s, key)
-	b.failovers.mu.Lock()
-	defer b.failovers.mu.Unlock()
-	s.suspected, s.busy = s.suspected || !done, false
+// mayReact applies the limit on reactions to a server that cannot be identified.
+func (s *watchedServer) mayReact(now time.Time) bool {
+	return s.id != "" || s.nextRegular.Sub(now) <= (suspectedBurst-1)*suspectedInterval
 }
 
-// reactToSymptom calls the handler, unless the server of key is the same as before. It
-// returns false if that has to wait.
-func (b *Backend) reactToSymptom(s *watchedServer, key string) (done bool) {
-	now := time.Now()
-	if s.id == "" && s.nextRegular.Sub(now) > (suspectedBurst-1)*suspectedInterval {
-		return false
-	}
-	id, promoted, reachable := b.identifyMaster(key)
-	if !reachable {
-		return false
-	}
-	confirmed := id != "" && s.id != ""
-	if confirmed && id == s.id {
+// investigate identifies the server of key. It reacts if that may be a new master, and
+// otherwise runs the repetitions that are due. Those thus go to a server that has accepted
+// writes for repeatDelay. It reports whether a symptom remains.
+func (b *Backend) investigate(s *watchedServer, key string, symptom bool) (unresolved bool) {
+	master, now := b.identifyMaster(key), time.Now()
+	if !master.reachable {
 		return true
 	}
-	if s.id = id; !confirmed {
-		s.nextRegular = now.Add(max(s.nextRegular.Sub(now), 0) + suspectedInterval)
+	// Without a symptom, a first ID is not stored. The probe may just have reached a new
+	// master, and the symptom of that would then seem harmless.
+	confirmed, suspected := master.id != "" && s.id != "", symptom || master.resent
+	if confirmed {
+		suspected = master.id != s.id
 	}
-	// A cluster relays notifications to every node. Sentinel leaves subscribers on the old
-	// master for about 10 s, and a DNS name that moves leaves them there for good.
-	// Reconnecting makes every waiter try, so elsewhere a mere timeout does not justify it.
-	if b.Server.viaSentinel || (confirmed || promoted) && !b.Topology.UsesSlots() {
+	s.postponed = s.postponed || suspected
+	handler, successor, done := b.failovers.handler, b.Topology.MasterOf(b.Running, key), true
+	if s.postponed && s.mayReact(now) {
+		if s.id = master.id; !confirmed {
+			s.nextRegular = now.Add(max(s.nextRegular.Sub(now), 0) + suspectedInterval)
+		}
+		b.moveSubscriptions(confirmed || master.promoted)
+		s.postponed, s.repeat, s.repeatAt = false, handler.Repetition(s.name), now.Add(repeatDelay)
+		done = handler.VerifyHolds(successor, true)
+	} else if suspected {
+		done = handler.VerifyHolds(successor, false)
+	}
+	if done && s.repeat != nil && !now.Before(s.repeatAt) {
+		s.repeat, done = nil, s.repeat()
+	}
+	if !done {
+		// Start over, because a retry could be the first command to reach yet another master.
+		s.id, s.repeat = "", nil
+	}
+	return !done
+}
+
+// moveSubscriptions reconnects the subscriptions after a possible failover.
+//
+// A cluster relays notifications to every node. Sentinel leaves subscribers on the old
+// master for about 10 s, and a DNS name that moves leaves them there for good.
+// Reconnecting makes every waiter try, so elsewhere a mere timeout does not justify it.
+func (b *Backend) moveSubscriptions(likely bool) {
+	if b.Server.viaSentinel || likely && !b.Topology.UsesSlots() {
 		b.PubSub.Reconnect()
 		b.ObserverPubSub.Reconnect()
 	}
-	ctx, cancel := context.WithTimeout(b.Running, FailoverWindow)
-	defer cancel()
-	b.failovers.handler.FailedOver(ctx, s.name, b.Topology.MasterOf(b.Running, key))
-	return true
 }
 
-// identifyMaster returns the replication ID of the server of key, and whether it has ever
-// been promoted. The ID is empty if the server does not disclose it, or if it says nothing
-// about other keys. A server that accepts no writes counts as unreachable. Otherwise the
-// verification of holds would fail, and the repetitions, which are retried, would free
-// locks that are still trusted.
-func (b *Backend) identifyMaster(key string) (id string, promoted, reachable bool) {
-	// Exec would extend the watch, which symptoms could then keep alive forever.
+// An identity is what a server has disclosed about itself.
+type identity struct {
+	// reachable is false for a server that accepts no writes, which cannot verify holds.
+	reachable bool
+	id        string // the replication ID; empty if it is hidden, or says nothing about other keys
+	promoted  bool   // the server has been a replica
+	resent    bool   // a send got no reply, so the reply may have come over a new connection
+}
+
+func (b *Backend) identifyMaster(key string) identity {
+	// Exec would extend the watch, which could then keep itself alive forever.
 	op := script.Op{Script: identify, Keys: []string{key}}
-	reply := b.exec(b.Running, b.Sender.BackgroundContext, b.Closed, []script.Op{op}).Replies[0]
-	if reply.Err != nil {
-		return "", false, script.ClassOf(reply.Err) == script.Refused
+	result := b.exec(b.Running, b.Sender.BackgroundContext, b.Closed, []script.Op{op})
+	reply := result.Replies[0]
+	master := identity{reachable: isFinal(reply), resent: len(result.Unanswered) > 0}
+	if reply.Err == nil && len(reply.Values) == 3 && b.Topology.DistinguishesServers() {
+		master.id, _ = reply.Values[1].(string)
+		master.promoted = reply.Values[2] == int64(1)
 	}
-	if len(reply.Values) == 3 && b.Topology.DistinguishesServers() {
-		id, _ = reply.Values[1].(string)
-		promoted = reply.Values[2] == int64(1)
-	}
-	return id, promoted, true
+	return master
 }
 
 // close waits for the watch to stop. The Backend must no longer be running.

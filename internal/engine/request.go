@@ -102,6 +102,7 @@ func (a *acquisition) createHold(r request, o *holding.Owner, sent time.Time) (*
 		r.discard()
 		return nil, ErrReplyAfterExpiry
 	}
+	a.WatchServerOf(o.Key) // not every acquire goes through Exec
 	return h, nil
 }
 

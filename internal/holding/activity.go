@@ -58,14 +58,18 @@ func (o *Owner) SetGroupSpan(span tracing.Hold) {
 // itself. The check is a renewal of 1 ms, which extends nothing, and StatusNotHeld is a
 // loss as for any other renewal.
 func (o *Owner) VerifyHeld() {
-	o.Sender.Start(o.renewOp(time.Millisecond)).OnDone(func(c *script.Call) {
-		v, err := parseRenewal(c.Replies[0])
-		if err != nil || v[0] != StatusNotHeld {
-			return
-		}
-		if _, held := o.Activity(); held { // otherwise the owner's own release ran first
-			o.Tracer.Renewal("lost")
-			o.End(Lost)
-		}
-	})
+	o.Sender.Start(o.verifyOp()).OnDone(func(c *script.Call) { o.endIfNotHeld(c.Replies[0]) })
+}
+
+func (o *Owner) verifyOp() script.Op { return o.renewOp(time.Millisecond) }
+
+// endIfNotHeld handles the reply to verifyOp.
+func (o *Owner) endIfNotHeld(reply script.Reply) {
+	if v, err := parseRenewal(reply); err != nil || v[0] != StatusNotHeld {
+		return
+	}
+	if _, held := o.Activity(); held { // otherwise the owner's own release ran first
+		o.Tracer.Renewal("lost")
+		o.End(Lost)
+	}
 }

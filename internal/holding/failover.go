@@ -1,7 +1,7 @@
 package holding
 
 import (
-	"context"
+	"cmp"
 	"slices"
 	"sync"
 	"time"
@@ -26,16 +26,14 @@ import (
 //     under a recipient that claimed it on the old master, and a PassOn would make the
 //     single-use ID valid again.
 //
-// Another caller may have acquired the lock on the old master after the lost release. Its
-// hold is lost, but only WithRecoveryDelay guarantees that it ends before the next one
-// begins. To make an overlap unlikely without that option, every client verifies its
-// recent holds as soon as it notices the failover, and repetitions wait for repeatDelay.
+// Another caller may have acquired the lock on the old master after the lost release. It
+// trusts that hold until it has verified it on the new master. The backend makes a client
+// do that soon after it can reach the new master, and delays repetitions for longer than
+// that. Only WithRecoveryDelay excludes a holder that cannot reach it, or is Redisson.
 
 const (
-	// repeatDelay gives other clients time to notice the failover and their lost holds.
-	repeatDelay = time.Second
-	// repeatRetry is the pause before failed repetitions are sent again.
-	repeatRetry = 500 * time.Millisecond
+	// verifyBatchSize is how many holds one call verifies.
+	verifyBatchSize = 250
 
 	// maxLogSize limits the memory of a releaseLog, in bytes. It fits about 70,000
 	// releases with short names.
@@ -165,51 +163,93 @@ func (c *Client) ForgetBefore(t time.Time) {
 	c.releases.drop(func(b *releaseBatch) bool { return b.latest.Before(t) })
 }
 
-// FailedOver implements backend.FailoverHandler. It verifies the recent holds, and then
-// repeats the releases. Replicas lack the newest writes, so it starts with those.
-func (c *Client) FailedOver(ctx context.Context, server, successor string) {
-	batches := c.releases.of(server) // before releases on the new master displace them
+// A recentHold is an owner that has held its lock for less than backend.FailoverWindow. An
+// older hold began before every release that is still repeated.
+type recentHold struct {
+	*Owner
+	server string
+	age    time.Duration
+}
+
+func (c *Client) recentHolds(yield func(recentHold) bool) {
+	now := time.Now()
 	for _, lease := range c.Watchdog.Leases() {
-		if o, ok := lease.(*Owner); ok && c.Topology.MasterOf(c.Running, o.Key) == successor {
-			if a, held := o.Activity(); held && time.Since(a.Since) < backend.FailoverWindow {
-				o.VerifyHeld()
+		if o, ok := lease.(*Owner); ok {
+			a, held := o.Activity()
+			age := now.Sub(a.Since)
+			if held && age < backend.FailoverWindow && !yield(recentHold{o, c.Topology.MasterOf(c.Running, o.Key), age}) {
+				return
 			}
 		}
 	}
-	if len(batches) == 0 || !c.Sleep(ctx, repeatDelay, nil) {
-		return
+}
+
+// ServersWithHolds implements backend.FailoverHandler.
+func (c *Client) ServersWithHolds(minAge time.Duration) map[string]bool {
+	servers := map[string]bool{}
+	for h := range c.recentHolds {
+		if h.age >= minAge {
+			servers[h.server] = true
+		}
 	}
-	freed := 0
+	return servers
+}
+
+// VerifyHolds implements backend.FailoverHandler. Replicas lack the newest writes, so it
+// starts with the newest holds.
+func (c *Client) VerifyHolds(server string, all bool) (done bool) {
+	holds := slices.DeleteFunc(slices.Collect(c.recentHolds), func(h recentHold) bool { return h.server != server })
+	slices.SortFunc(holds, func(a, b recentHold) int { return cmp.Compare(a.age, b.age) })
+	for batch := range slices.Chunk(holds, verifyBatchSize) {
+		if done = execEach(c, batch, recentHold.verifyOp, recentHold.endIfNotHeld); !done || !all {
+			return done
+		}
+	}
+	return true
+}
+
+// Repetition implements backend.FailoverHandler.
+func (c *Client) Repetition(server string) func() bool {
+	batches := c.releases.of(server) // before releases on the new master displace them
+	if len(batches) == 0 {
+		return nil
+	}
+	return func() bool { return c.repeat(batches) }
+}
+
+// repeat sends releases again, the newest batch first, and reports whether Redis executed or
+// refused each.
+func (c *Client) repeat(batches [][]pastRelease) (done bool) {
+	freed := 0 // without those with a minimum hold time, whose reply does not show it
+	op := func(p pastRelease) script.Op { return p.op(c.PublishMode.Command()) }
+	count := func(_ pastRelease, reply script.Reply) {
+		if v, err := reply.Ints(2); err == nil && v[0] == StatusOK && v[1] != PassedOn {
+			freed++
+		}
+	}
 	for _, batch := range slices.Backward(batches) {
-		freed += c.repeat(ctx, batch)
+		if done = execEach(c, batch, op, count); !done {
+			break
+		}
 	}
 	if freed > 0 {
 		c.Warn("Redis lost recent releases, probably in a failover; they were repeated", "releases", freed)
 	}
+	return done
 }
 
-// repeat sends releases until Redis has executed or refused each, or ctx is done. It
-// returns how many found their owner, apart from those with a minimum hold time, whose
-// reply does not show that.
-func (c *Client) repeat(ctx context.Context, releases []pastRelease) (freed int) {
-	for ctx.Err() == nil {
-		ops := make([]script.Op, len(releases))
-		for i, p := range releases {
-			ops[i] = p.op(c.PublishMode.Command())
-		}
-		replies := c.Exec(ctx, c.Sender.BackgroundContext, nil, ops...).Replies
-		var failed []pastRelease
-		for i, p := range releases {
-			reply := replies[min(i, len(replies)-1)] // without a reply, there is one error for all
-			if class := script.ClassOf(reply.Err); class == script.NotExecuted || class == script.Unknown {
-				failed = append(failed, p)
-			} else if v, err := reply.Ints(2); err == nil && v[0] == StatusOK && v[1] != PassedOn {
-				freed++
-			}
-		}
-		if releases = failed; len(failed) == 0 || !c.Sleep(ctx, repeatRetry, nil) {
-			break
-		}
+// execEach sends an operation for each item in one call, and passes the replies to handle.
+// It reports whether Redis executed or refused each.
+func execEach[T pastRelease | recentHold](c *Client, items []T, op func(T) script.Op, handle func(T, script.Reply)) (done bool) {
+	ops := make([]script.Op, len(items))
+	for i, item := range items {
+		ops[i] = op(item)
 	}
-	return freed
+	done = true
+	for i, reply := range c.Exec(c.Running, c.Sender.BackgroundContext, nil, ops...).Replies {
+		class := script.ClassOf(reply.Err)
+		done = done && (class == script.OK || class == script.Refused)
+		handle(items[i], reply)
+	}
+	return done
 }

@@ -28,9 +28,19 @@ long=true mutate "switchover: a minimum hold time is cut short" TestSwitchoverKe
 	"if p.minHold != nil {" "if false {"
 long=true mutate "switchover: a transferred lock is released" TestSwitchoverDoesNotRepeatATransfer internal/holding/failover.go \
 	" && !o.transferred" ""
-long=true mutate "switchover: repetitions do not wait" TestSwitchoverALostHoldEndsBefore internal/holding/failover.go \
-	"repeatDelay = time.Second" "repeatDelay = 0"
+long=true mutate "switchover: repetitions do not wait" TestSwitchoverALostHoldEndsBefore internal/backend/failover.go \
+	"repeatDelay = 4 * failoverPoll" "repeatDelay = 0"
+long=true mutate "switchover: an idle holder sends no probes" TestSwitchoverALostHoldEndsBefore internal/backend/failover.go \
+	"hasHolds[home] || " ""
+long=true mutate "switchover: a hanging connection is no symptom" TestSwitchoverALostHoldEndsBefore internal/backend/failover.go \
+	"symptom || master.resent" "symptom"
+long=true mutate "switchover: a multi lock starts no watch" TestSwitchoverALostHoldEndsBefore internal/engine/request.go \
+	"a.WatchServerOf(o.Key)" ""
+long=true mutate "switchover: scheduled repetitions keep their time" TestSwitchoverRestartsTheDelay internal/backend/failover.go \
+	"if s.postponed && s.mayReact(now) {" "if s.postponed && s.mayReact(now) && s.repeat == nil {"
+long=true mutate "switchover: false alarms stop the verification" TestSwitchoverALostHoldEndsBefore internal/backend/failover.go \
+	"} else if suspected {" "} else if false {"
 long=true mutate "switchover: servers are not compared" TestAPoolThatReplacesConnections internal/backend/failover.go \
-	"confirmed && id == s.id" "false"
+	"suspected = master.id != s.id" "_ = suspected"
 long=true mutate "switchover: subscriptions stay on the old master" TestPlannedFailoverUnderSentinelMoves \
 	internal/backend/failover.go "b.PubSub.Reconnect()" ""

@@ -50,7 +50,7 @@ if after > 0 then`},
 		},
 	}, {
 		Name:  "releases are not repeated after a failover",
-		Edits: []Edit{{"internal/holding/failover.go", `if len(batches) == 0 ||`, `if len(batches) >= 0 ||`}},
+		Edits: []Edit{{"internal/holding/failover.go", `if len(batches) == 0 {`, `if len(batches) >= 0 {`}},
 	}, {
 		Name: "no persistence, and kill -9",
 		// The round's configuration is the bug.

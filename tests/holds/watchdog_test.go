@@ -61,7 +61,7 @@ func TestTheTrustWindowStartsWhenARenewalIsSent(t *testing.T) {
 	fixture.InBubble(t, func(v *fixture.Bubble) {
 		l := v.NewLink()
 		h := v.MustLock(l)
-		time.Sleep(5 * time.Second)
+		time.Sleep(65 * time.Second) // the hold is no longer probed
 		l.ReplyDelay.Store(int64(2 * time.Second))
 		l.DropAfterNext.Store(true) // the renewal is the last command that reaches the server
 		<-h.Done()

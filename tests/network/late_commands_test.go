@@ -135,7 +135,7 @@ func TestASlowRenewalExtendsTheHoldFromWhenItWasSent(t *testing.T) {
 		first := true
 		z.Proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
 			switch {
-			case c.Name != "EVALSHA":
+			case !c.Runs("rlock.renew"):
 				return faultproxy.Pass
 			case first:
 				first = false

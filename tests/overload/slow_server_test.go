@@ -122,6 +122,9 @@ func (s *slowServer) receive(c faultproxy.Command) faultproxy.Decision {
 	case "RESTORE":
 		keys = c.Args[:1]
 	case "EVALSHA":
+		if c.Runs("server.identify") { // a probe names a job's key, but does no work on it
+			return faultproxy.Pass
+		}
 		n, _ := strconv.Atoi(c.Args[1])
 		keys = c.Args[2 : 2+n]
 	}

@@ -221,6 +221,7 @@ func TestLateCallersThatArrivedTogetherAllAcquire(t *testing.T) {
 func TestHeadsThatKeepChangingBehindALongHoldCostNoRequests(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		z.MustLock(z.Other, holdfast.WithLease(time.Hour))
+		time.Sleep(time.Minute) // the hold is no longer probed
 		before := z.RequestCount()
 		for range 100 {
 			z.StartAcquire(z.Lock.Lock, holdfast.WithWait(150*time.Millisecond))

@@ -2,9 +2,7 @@ package replication
 
 import (
 	"context"
-	"net"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -41,14 +39,8 @@ func TestSwitchoverMovesSubscriptionsToARestoredServer(t *testing.T) {
 // master has no queue entry of the waiter. Before the move, the waiter's pool loses its
 // connections earlierResets times.
 func (s *switchover) wantSubscriptionsToMove(prepareSuccessor func(), earlierResets int) {
-	var addr atomic.Value
-	addr.Store(s.Server.Addr())
-	dial := s.RDB.Options().Dialer
-	rdb := s.Dial(s.Server.Addr(), func(o *redis.Options) {
-		o.Dialer = func(ctx context.Context, network, _ string) (net.Conn, error) {
-			return dial(ctx, network, addr.Load().(string))
-		}
-	})
+	endpoint := newMovableDialer(s.RDB, s.Server.Addr())
+	rdb := s.Dial(s.Server.Addr(), func(o *redis.Options) { o.Dialer = endpoint.dial })
 	ping := func() {
 		if err := rdb.Ping(s.Ctx()).Err(); err != nil {
 			s.Fatal(err)
@@ -67,7 +59,7 @@ func (s *switchover) wantSubscriptionsToMove(prepareSuccessor func(), earlierRes
 	waiter, ctx := client.FairLock("orders"), s.Ctx()
 	go func() { acquired <- waiter.Do(ctx, func(context.Context) error { return nil }) }()
 	time.Sleep(100 * time.Millisecond)
-	addr.Store(s.successor.Addr())
+	endpoint.moveTo(s.successor.Addr())
 	s.Exec("CLIENT", "KILL", "TYPE", "normal")
 	s.moveEndpoint()
 	ping()
@@ -93,7 +85,7 @@ func TestWatchingForAFailoverSendsNothing(t *testing.T) {
 
 // A closed connection is a symptom of a failover, after which a client repeats its recent
 // releases. ConnMaxLifetime closes one every second for 55 s. A release is repeated once
-// if the client can compare replication IDs, and five times under the rate limit that
+// if the client can compare replication IDs, and three times under the rate limit that
 // applies if it may not run INFO.
 func TestAPoolThatReplacesConnectionsCausesFewRepetitions(t *testing.T) {
 	t.Parallel()
@@ -102,7 +94,7 @@ func TestAPoolThatReplacesConnectionsCausesFewRepetitions(t *testing.T) {
 		want       int
 	}{
 		{"with INFO", "+info", 1},    // the first symptom has no ID to compare with
-		{"without INFO", "-info", 5}, // three, and then one every 20 s
+		{"without INFO", "-info", 3}, // one for the first three symptoms, and then one every 20 s
 	} {
 		redistest.RunVirtual(t, c.name, func(t *testing.T) {
 			z := fixture.New(t)

@@ -2,9 +2,13 @@ package replication
 
 import (
 	"context"
+	"net"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
@@ -12,7 +16,7 @@ import (
 )
 
 // resumeLimit is how soon service resumes after a client has reached the new master.
-const resumeLimit = 3 * time.Second
+const resumeLimit = 4 * time.Second
 
 // A switchover is a planned failover behind a moving endpoint, in virtual time, where
 // replication does not work. The successor gets a copy of the data instead. Package
@@ -63,6 +67,24 @@ func (s *switchover) moveEndpoint() {
 	if err := s.RDB.Ping(s.Ctx()).Err(); err != nil {
 		s.Fatal(err)
 	}
+}
+
+// A movableDialer is like a DNS name: moving it affects only new connections.
+type movableDialer struct {
+	like *redis.Client // provides the dial function
+	addr atomic.Pointer[string]
+}
+
+func newMovableDialer(like *redis.Client, addr string) *movableDialer {
+	d := &movableDialer{like: like}
+	d.moveTo(addr)
+	return d
+}
+
+func (d *movableDialer) moveTo(addr string) { d.addr.Store(&addr) }
+
+func (d *movableDialer) dial(ctx context.Context, network, _ string) (net.Conn, error) {
+	return d.like.Options().Dialer(ctx, network, *d.addr.Load())
 }
 
 // newProcess returns a client of the endpoint that has its own connection pool.

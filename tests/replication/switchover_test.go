@@ -229,29 +229,6 @@ func TestSwitchoverDoesNotRepeatATransfer(t *testing.T) {
 	}
 }
 
-// The new master has the first hold, but neither its release nor the second hold. The
-// second holder must learn of its loss before the repeated release admits a third.
-func TestSwitchoverALostHoldEndsBeforeTheLockIsFreed(t *testing.T) {
-	t.Parallel()
-	redistest.Virtual(t, func(t *testing.T) {
-		s := newSwitchover(t)
-		first := s.MustLock(s.Lock)
-		s.promote()
-		s.MustUnlock(first)
-		rdb := s.Dial(s.Proxy.Addr())
-		second := s.MustLock(s.NewClient(rdb).RLock("orders"))
-		s.moveEndpoint()
-		time.Sleep(300 * time.Millisecond)
-		if err := rdb.Ping(s.Ctx()).Err(); err != nil {
-			t.Fatal(err)
-		}
-		defer s.MustUnlock(s.MustLock(s.DirectClient().RLock("orders")))
-		if err := second.Err(); !errors.Is(err, holdfast.ErrLost) {
-			t.Errorf("the hold from the old master, when the next one began: got %v, want ErrLost", err)
-		}
-	})
-}
-
 // The new master has the first hold, but neither its release nor the second hold, and it
 // refuses writes at first. Once it accepts them, the repeated release admits a third
 // owner within resumeLimit, and the second hold reports ErrLost.
@@ -283,10 +260,7 @@ func TestSwitchoverALostHoldEndsBeforeTheLockIsFreedAfterRefusedWrites(t *testin
 			}
 			time.Sleep(3200 * time.Millisecond)
 			s.Exec(c.allow...)
-			s.wantResumed(switchoverKindNamed("plain").contend)
-			if err := second.Err(); !errors.Is(err, holdfast.ErrLost) {
-				t.Errorf("the hold from the old master, after the next one: got %v, want ErrLost", err)
-			}
+			s.wantLostBeforeResuming(second, switchoverKindNamed("plain"))
 		})
 	}
 }

@@ -1,0 +1,138 @@
+package replication
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/faultproxy"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/fixture"
+)
+
+// An idleHolder is a process whose work does not use Redis. It can reach the new master,
+// but nothing makes it try.
+type idleHolder struct {
+	age     time.Duration // of its hold at the failover
+	hangs   bool          // its connections to the old master stay open, but get no replies
+	denied  string        // an ACL rule of its user
+	resets  int           // how often its connections were closed before
+	options []holdfast.AcquireOption
+}
+
+// The new master has the first hold, but neither its release nor the second hold. The
+// second holder must learn of its loss before the repeated release admits a third.
+func TestSwitchoverALostHoldEndsBeforeTheLockIsFreed(t *testing.T) {
+	t.Parallel()
+	fixed := []holdfast.AcquireOption{holdfast.WithLease(2 * time.Minute)}
+	for name, holder := range map[string]idleHolder{
+		"a new hold":                  {age: 10 * time.Millisecond},
+		"a new hold, hanging master":  {age: 10 * time.Millisecond, hangs: true},
+		"hanging master":              {age: 3 * time.Second, hangs: true},
+		"no pub/sub":                  {age: 3 * time.Second, denied: "resetchannels"},
+		"no INFO":                     {age: 10 * time.Millisecond, denied: "-info"},
+		"no INFO, after false alarms": {age: 10 * time.Millisecond, denied: "-info", resets: 5},
+		"a fixed lease":               {age: 15 * time.Second, hangs: true, options: fixed},
+	} {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
+			s := newSwitchover(t)
+			client, failOver := s.startIdleHolder(holder)
+			first := s.MustLock(s.Lock)
+			s.promote()
+			s.MustUnlock(first)
+			second := s.MustLock(client.RLock("orders"), holder.options...)
+			failOver()
+			s.wantLostBeforeResuming(second, switchoverKindNamed("plain"))
+		})
+	}
+	for _, k := range switchoverKinds() {
+		redistest.RunVirtual(t, k.name, func(t *testing.T) {
+			s := newSwitchover(t)
+			client, failOver := s.startIdleHolder(idleHolder{age: 10 * time.Millisecond, hangs: true})
+			first := s.must(k.hold(s.Ctx(), s.Client))
+			s.promote()
+			s.MustUnlock(first)
+			second := s.must(k.hold(s.Ctx(), client))
+			failOver()
+			s.wantLostBeforeResuming(second, k)
+		})
+	}
+}
+
+// startIdleHolder returns the holder's client, and a function that lets its hold age and
+// then moves all endpoints to the successor.
+func (s *switchover) startIdleHolder(h idleHolder) (client *holdfast.Client, failOver func()) {
+	for _, server := range []*redistest.Server{s.Server, s.successor} {
+		s.ExecOn(server, "ACL", "SETUSER", "holder", "on", ">secret", "~*", "&*", "+@all")
+		if h.denied != "" {
+			s.ExecOn(server, "ACL", "SETUSER", "holder", h.denied)
+		}
+	}
+	old := faultproxy.New(s.T, s.Server.Addr(), 1)
+	endpoint := newMovableDialer(s.RDB, old.Addr())
+	client = s.NewClient(s.Dial(old.Addr(), func(o *redis.Options) {
+		o.Username, o.Password, o.Dialer = "holder", "secret", endpoint.dial
+	}))
+	for range h.resets {
+		old.KillAll()
+		s.MustUnlock(s.MustLock(client.RLock("other")))
+		time.Sleep(600 * time.Millisecond)
+	}
+	return client, func() {
+		time.Sleep(h.age)
+		endpoint.moveTo(s.successor.Addr())
+		if old.BlackHole(h.hangs); !h.hangs {
+			old.KillAll()
+		}
+		s.moveEndpoint()
+	}
+}
+
+// wantLostBeforeResuming fails the test unless a new owner acquires within resumeLimit, and
+// h has been lost by then.
+func (s *switchover) wantLostBeforeResuming(h holdfast.Hold, k switchoverKind) {
+	s.Helper()
+	s.wantResumed(k.contend)
+	if err := h.Err(); !errors.Is(err, holdfast.ErrLost) {
+		s.Errorf("the hold from the old master, when the next one began: got %v, want ErrLost", err)
+	}
+}
+
+// The former holder sees a harmless symptom just before the failover, so its repetitions are
+// already scheduled. They must wait again once the master has changed.
+func TestSwitchoverRestartsTheDelayOfScheduledRepetitions(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		s := newSwitchover(t)
+		client, failOver := s.startIdleHolder(idleHolder{hangs: true})
+		first := s.MustLock(s.Lock)
+		s.promote()
+		s.MustUnlock(first)
+		s.Proxy.KillAll()
+		s.WantError("PING", s.RDB.Ping(s.Ctx()).Err(), nil)
+		time.Sleep(2400 * time.Millisecond)
+		second := s.MustLock(client.RLock("orders"))
+		failOver()
+		s.wantLostBeforeResuming(second, switchoverKindNamed("plain"))
+	})
+}
+
+// The probes cost two requests a second for a minute, however many locks the client holds.
+func TestProbesDoNotGrowWithTheNumberOfHolds(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		for i := range 100 {
+			z.MustLock(z.Client.RLock(fmt.Sprint("order:", i)), holdfast.WithLease(time.Hour))
+		}
+		for _, want := range []int{120, 0} {
+			commands := z.Server.Monitor(z.T)
+			time.Sleep(time.Minute + time.Millisecond)
+			if got := countScripts(commands(), "server.identify"); got < want-1 || got > want {
+				z.Errorf("got %d probes in a minute, want %d", got, want)
+			}
+		}
+	})
+}
