@@ -143,3 +143,25 @@ func ExampleRateLimiter_name() {
 	fmt.Println(client.RateLimiter("rate:payments", 100, time.Second).Name())
 	// Output: rate:payments
 }
+
+// The customer has moved to a larger plan. The permits of the old plan count against it.
+func ExampleWithRateUpdate() {
+	ctx := context.Background()
+	client, stop := start()
+	defer stop()
+
+	for _, perHour := range []int{10, 100} {
+		limiter := client.RateLimiter("rate:customer:7", perHour, time.Hour, holdfast.WithRateUpdate())
+		if err := limiter.Acquire(ctx, 10); err != nil {
+			log.Fatal(err)
+		}
+		left, err := limiter.Available(ctx)
+		if err != nil {
+			log.Fatal(err)
+		}
+		fmt.Println(left, "of", perHour, "left")
+	}
+	// Output:
+	// 0 of 10 left
+	// 80 of 100 left
+}

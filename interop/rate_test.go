@@ -25,6 +25,7 @@ var rateCases = []rateCase{
 	{"a negative counter", negativeCounter},
 	{"Java sets the rate", javaSetsTheRate},
 	{"Java updates the rate", javaUpdatesTheRate},
+	{"Go updates the rate", goUpdatesTheRate},
 	{"Java releases", javaReleases},
 	{"delete", deleteFromEitherSide},
 	{"keep-alive from Go", keepAliveFromGo},
@@ -242,6 +243,18 @@ func javaUpdatesTheRate(f *rateFixture) {
 
 	f.wantJava("updateRate", hourly(6), true)
 	f.goTries(l, 6, true)
+}
+
+// WithRateUpdate replaces Java's rate and keeps Java's grants, and Java uses the new rate.
+func goUpdatesTheRate(f *rateFixture) {
+	f.wantJava("trySetRate", hourly(5), true)
+	f.javaTries(5, true)
+	l := f.limiter(9, holdfast.WithRateUpdate())
+	f.goTries(l, 1, true)
+	f.wantRate(l, "OVERALL", 9, time.Hour)
+	f.javaTries(4, false)
+	f.javaTries(3, true)
+	f.wantWeights("0 [1 3 5]")
 }
 
 // Go can take the permits that Java releases, and they are not credited again on expiry.

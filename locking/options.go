@@ -111,6 +111,7 @@ type LockOptions struct {
 	InitialPermits int           // a semaphore's initial permits; 0 means none
 	TokenRetention time.Duration // TTL of the last fencing token; 0 means forever
 	IdleExpiry     time.Duration // TTL of an idle synchronizer; 0 means forever
+	RateUpdate     bool          // whether WithRateUpdate was given
 	Given          []string      // names of the options that were given
 	Err            error         // error of the first invalid or unsupported option
 }
@@ -184,6 +185,15 @@ func WithIdleExpiry(idle time.Duration) LockOption {
 			o.fail(err)
 		}
 		o.IdleExpiry = idle
+	}
+}
+
+// WithRateUpdate makes a rate limiter's rate replace a different stored one. See
+// [github.com/holdfast-go/holdfast.WithRateUpdate] for details.
+func WithRateUpdate() LockOption {
+	return func(o *LockOptions) {
+		o.Given = append(o.Given, "WithRateUpdate")
+		o.RateUpdate = true
 	}
 }
 

@@ -10,8 +10,9 @@ import (
 // A LimitError means that a call could not get its permits in time. It matches
 // ErrNotAcquired. Use [errors.As] to obtain it.
 type LimitError struct {
-	// RetryAfter is the time from the refusal until the permits can be granted at the
-	// earliest. It allows for callers that are already waiting, but reserves nothing.
+	// RetryAfter is the time from the refusal until the permits can be granted, unless
+	// later calls take them. It allows for callers that are already waiting. For a large
+	// request it can be too long, by less than an interval.
 	RetryAfter time.Duration
 }
 

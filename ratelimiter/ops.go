@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/engine"
@@ -49,6 +50,8 @@ type ops struct {
 	keys  []string      // KEYS of acquire.lua
 	quota quota         // for a limiter that does not exist
 	idle  time.Duration // value of WithIdleExpiry; 0 if it was not given
+	// updateKey is KEYS[8] of acquire.lua with WithRateUpdate, and otherwise empty.
+	updateKey string
 }
 
 func newOps(key, client string, q quota, idle time.Duration) ops {
@@ -72,18 +75,22 @@ type request struct {
 }
 
 func (o ops) acquire(r request) script.Op {
-	collect := 0
+	op := script.Op{Script: acquire, Keys: o.keys, Cost: opCost}
+	collect, update := 0, 0
 	if r.collect {
 		collect = 1
 	}
-	priority := script.Foreground
-	if r.check {
-		priority = script.IdleUpkeep
+	if o.updateKey != "" && r.total > 0 {
+		op.Keys, update = o.keysWith(o.updateKey), 1
 	}
-	return script.Op{Script: acquire, Keys: o.keys, Cost: opCost, Priority: priority, Args: []any{
+	if r.check {
+		op.Priority = script.IdleUpkeep
+	}
+	op.Args = []any{
 		0, r.grantID, r.totals, r.total, r.claimant, r.demand, collect,
-		o.quota.rate, o.quota.interval.Milliseconds(), script.Milliseconds(o.idle),
-	}}
+		o.quota.rate, o.quota.interval.Milliseconds(), script.Milliseconds(o.idle), update,
+	}
+	return op
 }
 
 func (o ops) inspect() script.Op {
@@ -91,12 +98,14 @@ func (o ops) inspect() script.Op {
 }
 
 func (o ops) setRate(q quota, receipt string) script.Op {
-	return o.withReceipt(setRate, receipt, q.rate, q.interval.Milliseconds(), script.Milliseconds(o.idle))
+	return o.withReceipt(setRate, receipt, q.rate, q.interval.Milliseconds(), script.Milliseconds(o.idle), 0)
 }
 
 func (o ops) withReceipt(s *script.Script, receipt string, args ...any) script.Op {
-	return script.Op{Script: s, Keys: append(o.keys[:len(o.keys):len(o.keys)], receipt), Args: args}
+	return script.Op{Script: s, Keys: o.keysWith(receipt), Args: args}
 }
+
+func (o ops) keysWith(key string) []string { return append(slices.Clip(o.keys), key) }
 
 // newID returns 96 random bits as 16 printable bytes.
 func newID() string {

@@ -6,13 +6,14 @@
 --          length of an ID, the ID and the weight (4 bytes, little-endian).
 -- KEYS[5]  this client's log, used instead if the type is 1
 -- KEYS[6]  the rate from which this client's counter was computed: string
--- ARGV[1]  1: write only if too many entries have expired for one call; 0: always write
+-- ARGV[1]  1: write only if too many entries have expired for one call; 0: write any change
 -- Reply    {rate, interval, free permits, 1 if more entries may have expired, type,
---          keep-alive, server time in microseconds}; the rate is 0 if there is no limiter
+--          keep-alive, server time in microseconds, 1 if it wrote}; the rate is 0 if there is
+--          no limiter
 -- Safe to repeat. It reads at most 1,000 entries, and changes no TTL.
 local config = redis.call('HMGET', KEYS[1], 'rate', 'interval', 'type', 'keepAliveTime')
 if not config[1] then
-  if redis.call('EXISTS', KEYS[1]) == 0 then return {0, 0, 0, 0, 0, 0, 0} end
+  if redis.call('EXISTS', KEYS[1]) == 0 then return {0, 0, 0, 0, 0, 0, 0, 0} end
   return redis.error_reply('WRONGTYPE The key stores something other than a rate limiter')
 end
 -- Lua's numbers are exact up to 15 digits.
@@ -36,7 +37,8 @@ local function sum(members, from)
   return total
 end
 
-local stored = tonumber(redis.call('GET', counter) or '')
+local found = tonumber(redis.call('GET', counter) or '')
+local stored = found
 -- SetRate cannot reach the counters of other clients, so each one adjusts its own.
 if stored and perClient then stored = stored + rate - (tonumber(redis.call('GET', KEYS[6]) or '') or rate) end
 local expired = redis.call('ZRANGEBYSCORE', log, '-inf', cutoff, 'LIMIT', 0, limit)
@@ -48,34 +50,38 @@ local damaged = not free or free > rate -- the counter was deleted, or credited 
 -- Redisson can leave the counter slightly wrong, which lasts as long as the load does. So
 -- recount before the first grant of each interval, too.
 local audit = not allExpired and #expired > 0 and math.floor(tonumber(newest) / interval) < math.floor(now / 1000 / interval)
-local uncountable = false
+local mergeAt -- if set, one entry with this score replaces the log
 if damaged or audit then
   local entries = redis.call('ZCARD', log)
   if entries <= limit then
     free = rate - sum(redis.call('ZRANGE', log, 0, -1), #expired + 1)
-  elseif damaged then
-    free, more, uncountable = 0, false, true
+  elseif not free then
+    free, mergeAt = 0, newest -- assume the worst: that the newest grant took every permit
   else
     free = math.min(free, rate - (entries - #expired)) -- each entry has at least one permit
   end
 end
+-- After the server's clock was set back, grants would take that much longer to expire. All
+-- of them were made by now, so dating them now keeps the limit. A smaller lead may be that
+-- of a Java host's clock, and delays little.
+if newest and tonumber(newest) > now / 1000 + math.max(interval, 1000) then mergeAt = string.format('%.3f', now / 1000) end
 
-if ARGV[1] == '0' or more then
+local writes = more or ARGV[1] == '0' and (#expired > 0 or free ~= found or mergeAt)
+if writes then
   -- This write comes first, so that a user without the SET permission removes nothing. If
   -- a later command fails, the counter is too low rather than too high.
   redis.call('SET', counter, damaged and 0 or stored or 0, 'KEEPTTL')
   if perClient then redis.call('SET', KEYS[6], rate, 'KEEPTTL') end
-  if uncountable or allExpired and newest then
+  if mergeAt or allExpired and newest then
     redis.call('UNLINK', log)
   elseif #expired > 0 then
     redis.call('ZREM', log, unpack(expired))
   end
-  if uncountable then
-    -- Assume the worst: that the newest grant took every permit.
-    local weight = math.min(rate, 4294967295)
-    redis.call('ZADD', log, newest, '\16holdfast_unknown' .. string.char(weight % 256,
+  if mergeAt and free < rate then
+    local weight = math.min(rate - free, 4294967295)
+    redis.call('ZADD', log, mergeAt, '\16holdfast_unknown' .. string.char(weight % 256,
       math.floor(weight / 256) % 256, math.floor(weight / 65536) % 256, math.floor(weight / 16777216)))
   end
   if damaged or free ~= stored then redis.call('SET', counter, free, 'KEEPTTL') end
 end
-return {rate, interval, free, more and 1 or 0, perClient and 1 or 0, tonumber(config[4] or 0) or 0, now}
+return {rate, interval, free, more and not mergeAt and 1 or 0, perClient and 1 or 0, tonumber(config[4] or 0) or 0, now, writes and 1 or 0}

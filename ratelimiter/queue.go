@@ -17,6 +17,7 @@ import (
 // clientState is what the rate limiters of one client share.
 type clientState struct {
 	mismatches backend.MismatchLog
+	expiries   backend.EventLimit // limits the warnings of warnOfExpiry
 
 	mu     sync.Mutex        // also guards all queues and their callers
 	queues map[string]*queue // by key; each has a goroutine that runs serve
@@ -50,6 +51,10 @@ type queue struct {
 	*engine.Engine
 	client *clientState
 	ops    ops // of the first caller, for giving up the claim
+	// updater is the limiter of the latest caller with WithRateUpdate, or nil. All attempts
+	// use its rate, which would otherwise have to wait for the callers with an older one.
+	updater   *Limiter
+	requested quota // the updater's, as of the latest attempt
 
 	head, tail *caller
 	demand     int64 // permits that the callers want
@@ -92,6 +97,12 @@ func (s *clientState) join(c *caller) *queue {
 	q.demand += c.n
 	if c.isCommitted() {
 		q.committed++
+	}
+	if l := c.limiter; l.ops.updateKey != "" {
+		if q.updater = l; q.resting && l.ops.quota != q.requested {
+			q.resting = false // the forecast is for another rate
+			q.signal()
+		}
 	}
 	switch {
 	case q.resting:
@@ -149,30 +160,37 @@ func (q *queue) finishIf(match func(*caller) bool, err error) {
 	}
 }
 
-// turnOf returns the earliest time by which the queue can have been granted this many
-// permits. None is granted before the first caller's, so none returns earlier than an
-// interval after that.
-func (q *queue) turnOf(position int64) time.Time {
+// turnOf returns the time by which the queue can have been granted this many permits. None
+// is granted before the first caller's, so none returns earlier than an interval after that.
+func (q *queue) turnOf(position int64, b bound) time.Time {
 	f := q.forecast
-	wait := f.wait(position)
+	wait := f.wait(position, b)
 	if q.head != nil && q.head.n <= f.rate {
-		wait = max(wait, f.wait(q.head.n)+f.intervalsBefore(position))
+		wait = max(wait, f.wait(q.head.n, b)+f.intervalsBefore(position))
 	}
 	return f.received.Add(wait)
+}
+
+// refusal returns the error for a caller that leaves the given position. RetryAfter is
+// positive, so that a caller that follows it does not spin.
+func (q *queue) refusal(position int64, now time.Time) *LimitError {
+	if wait := q.turnOf(position, latest).Sub(now); wait > 0 {
+		return &LimitError{RetryAfter: wait}
+	}
+	return &LimitError{RetryAfter: minPause}
 }
 
 // review refuses c if the forecast shows that it cannot be served in time. position is the
 // number of permits that c and the callers before it want.
 func (q *queue) review(c *caller, position int64, now time.Time) {
 	f := q.forecast
-	turn := q.turnOf(position)
+	turn := q.turnOf(position, earliest)
 	switch {
 	case c.n > f.rate:
 		q.finish(c, errAboveRate(c.n, f.quota))
-	case turn.After(now) && !c.deadline.IsZero() && turn.After(c.deadline):
-		q.finish(c, &LimitError{RetryAfter: turn.Sub(now)})
-	case !c.waits && q.head.waits && f.wait(q.head.n) > 0: // the forecast may not reach that far
-		q.finish(c, &LimitError{RetryAfter: minPause})
+	case turn.After(now) && !c.deadline.IsZero() && turn.After(c.deadline),
+		!c.waits && q.head.waits && f.wait(q.head.n, earliest) > 0: // the forecast may not reach that far
+		q.finish(c, q.refusal(position, now))
 	case c.waits && !c.reviewed:
 		if !c.isCommitted() {
 			q.committed++
@@ -249,7 +267,7 @@ func (q *queue) giveUp(ctx context.Context, c *caller) error {
 	case !c.reviewed || !backend.IsRecent(f.received):
 		return backend.WithContextError(ctx, backend.PublicError(q.ExplainNoReply(backend.ErrNoReply)))
 	default:
-		err := &LimitError{RetryAfter: max(time.Until(q.turnOf(q.demand+c.n)), 0)}
+		err := q.refusal(q.demand+c.n, time.Now())
 		if ctx.Err() != nil {
 			return fmt.Errorf("%w: %w", backend.ContextError(ctx), err)
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/engine"
+	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
 )
@@ -29,7 +30,7 @@ type Limiter struct {
 // holdfast's own use. Applications call
 // [github.com/holdfast-go/holdfast.Client.RateLimiter].
 func New(e *engine.Engine, name, key string, rate int, interval time.Duration, opts ...locking.LockOption) *Limiter {
-	options := locking.NewLockOptions("a rate limiter", []string{"WithIdleExpiry"}, opts...)
+	options := locking.NewLockOptions("a rate limiter", []string{"WithIdleExpiry", "WithRateUpdate"}, opts...)
 	q, err := newQuota(rate, interval, options.IdleExpiry)
 	if options.Err != nil {
 		err = options.Err
@@ -37,6 +38,9 @@ func New(e *engine.Engine, name, key string, rate int, interval time.Duration, o
 	l := &Limiter{object: e.NewObject(limiterType{}, name, key, err), client: engine.StateOf[clientState](e)}
 	if l.object.Err == nil {
 		l.ops = newOps(key, e.ID(), q, options.IdleExpiry)
+		if options.RateUpdate {
+			l.ops.updateKey = keys.Receipt(key, "interval")
+		}
 	}
 	return l
 }
@@ -74,7 +78,8 @@ func (l *Limiter) Name() string { return l.orInvalid().object.Name }
 // The errors are:
 //
 //   - A [LimitError] as soon as it is known that the call's turn cannot come before ctx's
-//     deadline. That is immediately, unless other processes take more than was forecast.
+//     deadline. With one client that is immediately. If other processes keep taking
+//     permits, it can be as late as the deadline.
 //   - ctx's error if ctx is done. After a deadline, it comes with a LimitError, or with
 //     ErrUnavailable if Redis was not replying.
 //   - ErrClosed if the client is closed.
@@ -188,8 +193,8 @@ func (l *Limiter) inspect(ctx context.Context) (state, error) {
 // Grants older than the previous interval may have been forgotten.
 //
 // This client's waiters notice a higher rate immediately, and those of other clients within
-// the previous interval or 5 seconds, whichever is shorter. After ErrUnavailable, the rate
-// may have been set.
+// 5 seconds. The next acquire with WithRateUpdate replaces the rate again. After
+// ErrUnavailable, the rate may have been set.
 func (l *Limiter) SetRate(ctx context.Context, rate int, interval time.Duration) error {
 	l = l.orInvalid()
 	const opName = "set rate of"
@@ -197,14 +202,18 @@ func (l *Limiter) SetRate(ctx context.Context, rate int, interval time.Duration)
 	if err != nil {
 		return l.object.WrapError(opName, err)
 	}
-	_, err = l.object.ExecAtMostOnce(ctx, opName, false, func(_, _, receipt string) script.Op {
+	v, err := l.object.ExecAtMostOnce(ctx, opName, false, func(_, _, receipt string) script.Op {
 		l.client.mismatches.Record(l.object.Key, l.ops.quota.hash()) // the difference is intended
 		return l.ops.setRate(q, receipt)
 	})
-	if err == nil {
-		l.client.wake(l.object.Key)
+	if err != nil {
+		return err
 	}
-	return err
+	l.client.wake(l.object.Key)
+	if len(v) == 2 && v[1] == 1 {
+		l.warnOfExpiry()
+	}
+	return nil
 }
 
 // Delete removes the limiter with its grants, and reports whether it existed. The next
@@ -227,10 +236,19 @@ func (l *Limiter) Delete(ctx context.Context) (bool, error) {
 // compareQuota logs a stored quota that differs from the constructor's.
 func (l *Limiter) compareQuota(stored quota) {
 	own := l.ops.quota
-	if stored != own && stored.rate != 0 && l.client.mismatches.MayLog(l.object.Key, own.hash()) {
+	if stored != own && stored.rate != 0 && l.ops.updateKey == "" && l.client.mismatches.MayLog(l.object.Key, own.hash()) {
 		l.object.Engine.Warn("the rate limiter's stored rate differs from the constructor's and applies; SetRate changes it",
 			"lock", l.object.Name, "rate", stored.rate, "interval", stored.interval,
 			"constructor_rate", own.rate, "constructor_interval", own.interval)
+	}
+}
+
+// warnOfExpiry logs that l's option has made a permanent limiter expire. That happens once
+// per limiter, but a program may have thousands.
+func (l *Limiter) warnOfExpiry() {
+	if l.client.expiries.Allow(10, time.Minute) {
+		l.object.Engine.Warn("WithIdleExpiry makes a permanent rate limiter expire; Java's calls fail once it has",
+			"lock", l.object.Name, "idle", l.ops.idle)
 	}
 }
 

@@ -104,7 +104,7 @@ func (f *fixture) wantState(counter, used int64) {
 
 func (f *fixture) wantWait(o outcome, n int64, want time.Duration) {
 	f.Helper()
-	if got := o.forecast.wait(n); got.Round(10*time.Minute) != want {
+	if got := o.forecast.wait(n, earliest); got.Round(10*time.Minute) != want {
 		f.Errorf("wait for %d permits: got %v, want about %v", n, got, want)
 	}
 }
@@ -199,8 +199,8 @@ func TestPruningIsBoundedAndContinuesImmediately(t *testing.T) {
 		f.do("HSET api rate 1201 interval 3600000 type 0", "SET {api}:value 0")
 		f.seed(1200, 1, 2*time.Hour)
 		f.seed(1, 1, time.Minute)
-		if o := f.wantGrant(ask("a", "700"), 0); o.forecast.wait(700) != 0 {
-			f.Errorf("got a wait of %v, want none", o.forecast.wait(700))
+		if o := f.wantGrant(ask("a", "700"), 0); o.forecast.wait(700, earliest) != 0 {
+			f.Errorf("got a wait of %v, want none", o.forecast.wait(700, earliest))
 		}
 		f.wantState(500, 701)
 		f.wantGrant(ask("a", "700"), 700)
@@ -303,6 +303,77 @@ func TestTheForecastForALargeRequestAddsUpHeavyEntries(t *testing.T) {
 		f.seed(100, 10, 10*time.Minute)
 		f.wantWait(f.wantGrant(ask("a", "2000"), 0), 2000, 10*time.Minute)
 		f.wantWait(f.wantGrant(ask("a", "2001"), 0), 2001, 50*time.Minute)
+	})
+}
+
+// For entries of one permit, both bounds are exact for the first caller. Otherwise they enclose
+// the true time, for any caller.
+func TestTheForecastBoundsTheTimeBeyondWhatItReads(t *testing.T) {
+	onEachBackend(t, func(f *fixture) {
+		for _, weight := range []int64{1, 3} {
+			f.do("FLUSHALL", fmt.Sprintf("HSET api rate %d interval 3600000 type 0", 2000*weight), "SET {api}:value 0")
+			for _, age := range []time.Duration{50, 40, 30, 20} {
+				f.seed(500, uint32(weight), age*time.Minute)
+			}
+			for _, first := range []int64{1, 700 * weight, 1400 * weight} {
+				o := f.wantGrant(ask("a", fmt.Sprint(first, 2000*weight)), 0)
+				for _, n := range []int64{first, 65 * weight, 501 * weight, 1001 * weight, 2000 * weight} {
+					want := time.Duration((n-1)/(500*weight)+1) * 10 * time.Minute
+					low, high := o.forecast.wait(n, earliest).Round(10*time.Minute), o.forecast.wait(n, latest).Round(10*time.Minute)
+					if low > want || high < want || high > 40*time.Minute || weight == 1 && n == first && low != high {
+						f.Errorf("weight %d, first request %d: got %v to %v for %d permits, want %v", weight, first, low, high, n, want)
+					}
+				}
+			}
+		}
+	})
+}
+
+// Before version 4.8, Redisson's release raises only the counter.
+func TestALongLogWithARefundedCounterKeepsGranting(t *testing.T) {
+	onEachBackend(t, func(f *fixture) {
+		f.do("HSET api rate 10000 interval 3600000 type 0", "SET {api}:value 9995")
+		f.seed(1, 10, 2*time.Hour)
+		f.seed(501, 10, time.Minute)
+		f.wantGrant(ask("a", "1"), 1)
+		f.wantState(10000-501-1, 5011)
+	})
+}
+
+// The clock was set back by a day. The grants, a dead client's claim and a yield are all dated
+// in the future.
+func TestGrantsFromTheFutureCountFromNow(t *testing.T) {
+	onEachBackend(t, func(f *fixture) {
+		for _, entries := range []int{3, 600} {
+			f.do("FLUSHALL", "HSET api rate 1000 interval 3600000 type 0", fmt.Sprint("SET {api}:value ", 1000-entries))
+			f.seed(entries, 1, -24*time.Hour)
+			tomorrow := f.rdb.Time(f.Context()).Val().Add(24 * time.Hour).UnixMilli()
+			f.rdb.Set(f.Context(), turnsKey, fmt.Sprintf("%d %[1]d;dead 1 0 %[1]d 1", tomorrow), 0)
+			f.wantWait(f.wantGrant(ask("a", "1000"), 0), 1000, time.Hour)
+			f.wantState(int64(1000-entries), int64(entries))
+			f.wantGrant(ask("b", fmt.Sprint(1000-entries)), int64(1000-entries))
+		}
+	})
+}
+
+// The waiters sleep until their turns, which are many intervals away. The clients ahead of
+// the last one leave.
+func TestTheClaimOfAClientThatSleepsForIntervalsBlocksNobody(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newFixture(t, redistest.Start(t).Client(t))
+		f.ops.quota = quota{1, 100 * time.Millisecond}
+		f.wantGrant(ask("a", "1"), 1)
+		for _, id := range strings.Split("bcdefgh", "") {
+			f.wantGrant(await(id, "1"), 0)
+		}
+		for _, id := range strings.Split("bcdefg", "") {
+			f.wantGrant(request{claimant: strings.Repeat(id, 16)}, 0)
+		}
+		time.Sleep(110 * time.Millisecond)
+		f.wantGrant(ask("x", "1"), 1)
+		time.Sleep(450 * time.Millisecond) // a grant made now would delay it
+		f.wantGrant(ask("y", "1"), 0)
 	})
 }
 

@@ -1,6 +1,7 @@
 package ratelimiter
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strconv"
@@ -62,9 +63,9 @@ func (q *queue) serve(name string) {
 			mu.Unlock()
 			d.sleep(pause)
 		default:
-			head, r := q.head, d.nextRequest()
+			l, hookCtx, r := cmp.Or(q.updater, q.head.limiter), q.head.hookCtx, d.nextRequest()
 			mu.Unlock()
-			d.attempt(head, r)
+			d.attempt(hookCtx, l, r)
 		}
 	}
 }
@@ -75,7 +76,7 @@ func (d *dispatcher) untilNextAttempt() time.Duration {
 		return 0
 	}
 	f := d.forecast
-	wait := f.wait(d.head.n)
+	wait := f.wait(d.head.n, earliest)
 	if wait == 0 {
 		return 0
 	}
@@ -83,9 +84,11 @@ func (d *dispatcher) untilNextAttempt() time.Duration {
 		wait = min(wait, f.untilNextExpiry())
 	}
 	// Nothing announces a new rate or a lapsed claim, and this queue's claim needs renewing.
-	// A check just before the turn would delay that by the least pause.
+	// It checks after an interval, plus those that the claims ahead need. Checking in every
+	// interval would make the requests per grant grow with the number of clients. acquire.lua
+	// computes the same time. A check just before the turn would delay that by the least pause.
 	least := min(minPause, f.interval/100)
-	if check := min(f.interval, backend.FallbackPollInterval); wait > check+least {
+	if check := min(f.intervalsBefore(f.ahead+1)+f.interval, backend.FallbackPollInterval); wait > check+least {
 		wait = check
 	}
 	wait = max(wait, least)
@@ -100,7 +103,7 @@ func (d *dispatcher) claimIsWrong() bool {
 // isCheck reports whether the next attempt is only a periodic check, which may be seconds
 // late. The mutex must be held.
 func (d *dispatcher) isCheck() bool {
-	return d.resting && !d.claimIsWrong() && !d.head.collects && time.Until(d.turnOf(d.head.n)) > backend.ReplyTimeout
+	return d.resting && !d.claimIsWrong() && !d.head.collects && time.Until(d.turnOf(d.head.n, earliest)) > backend.ReplyTimeout
 }
 
 func (d *dispatcher) sleep(pause time.Duration) {
@@ -117,6 +120,9 @@ func (d *dispatcher) sleep(pause time.Duration) {
 func (d *dispatcher) nextRequest() request {
 	r := request{grantID: d.grantID, claimant: d.claimant, collect: d.head.collects, check: d.isCheck()}
 	d.resting, d.changed = r.check, false // no caller has to wait for a check
+	if d.updater != nil {
+		d.requested = d.updater.ops.quota
+	}
 	var totals []byte
 	listed := int64(0)
 	for c, i := d.head, 0; c != nil && (i < frontCallers || r.total < d.appetite) && r.total+c.n <= maxPermits; c, i = c.next, i+1 {
@@ -134,11 +140,11 @@ func (d *dispatcher) nextRequest() request {
 	return r
 }
 
-// attempt sends r with the options and the span of head, and delivers the result.
-func (d *dispatcher) attempt(head *caller, r request) {
+// attempt sends r with the options of l, and delivers the result.
+func (d *dispatcher) attempt(hookCtx context.Context, l *Limiter, r request) {
 	d.retry.LastAttempt = time.Now()
-	op := d.Confirmer.Grant(head.limiter.ops.acquire(r))
-	result := d.Exec(context.Background(), head.hookCtx, d.Closed, op)
+	op := d.Confirmer.Grant(l.ops.acquire(r))
+	result := d.Exec(context.Background(), hookCtx, d.Closed, op)
 	o, err := decodeOutcome(result.Replies[0], result.Sent)
 	if err != nil {
 		if r.check && len(result.Unanswered) == 0 && errors.Is(err, backend.ErrNoReply) {
@@ -158,6 +164,9 @@ func (d *dispatcher) attempt(head *caller, r request) {
 	}
 	if o.granted > 0 {
 		d.grantID = newID()
+	}
+	if o.startsToExpire {
+		l.warnOfExpiry()
 	}
 
 	d.client.mu.Lock()
@@ -198,7 +207,7 @@ func (d *dispatcher) watchHead() {
 	if c == nil || c.n == 1 {
 		return
 	}
-	turn := f.received.Add(f.untilFree(f.ahead + c.n))
+	turn := f.received.Add(f.untilFree(f.ahead+c.n, earliest))
 	if c.expected.IsZero() {
 		c.expected = turn
 	}

@@ -172,3 +172,20 @@ func TestAnIdleCustomersLimiterExpires(t *testing.T) {
 		}
 	})
 }
+
+// The previous version of the service allowed 3 requests a minute.
+func TestANewlyDeployedRateReachesAnActiveCustomer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		client := holdfasttest.NewClient(t)
+		if err := client.RateLimiter("rate:customer:42", 3, time.Minute).Acquire(t.Context(), 3); err != nil {
+			t.Fatal(err)
+		}
+		allowed := 0
+		for serve(t, client, "42", succeed).Code == http.StatusOK {
+			allowed++
+		}
+		if allowed != 57 {
+			t.Errorf("got %d more requests, want 57", allowed)
+		}
+	})
+}

@@ -31,7 +31,7 @@ mutate "limiter: a large request does not collect" TestALargeRequestGetsItsTurn/
 mutate "limiter: a remainder lies idle" TestLargeAndSmallRequestsUseTheAllowance ratelimiter/acquire.lua \
 	"claimed = claimed + rest % nextRequest" "claimed = claimed"
 mutate "limiter: a claim never expires" TestTheClaimAndCollectedPermitsOfADeadClient ratelimiter/acquire.lua \
-	"owner == me or tonumber(expiry) <= ms" "owner == me"
+	"owner == me or expiry <= ms" "owner == me"
 mutate "limiter: a canceled caller keeps its claim" TestACanceledCallerMakesWayForOthers ratelimiter/serve.go \
 	"case q.head == nil && d.claimed == 0:" "case q.head == nil:"
 mutate "limiter: one request for each returning permit" TestPermitsThatReturnInQuickSuccession ratelimiter/serve.go \
@@ -39,8 +39,40 @@ mutate "limiter: one request for each returning permit" TestPermitsThatReturnInQ
 mutate "limiter: a wrong counter is never recounted" TestAWrongCounterIsRepairedUnderLoad ratelimiter/prune.lua \
 	"if damaged or audit then" "if damaged then"
 mutate "limiter: a call without a wait queues behind waiters" TestACallWithoutAWaitDoesNotQueue ratelimiter/queue.go \
-	"case !c.waits && q.head.waits &&" "case false &&"
+	"!c.waits && q.head.waits &&" "false &&"
 long=true mutate "limiter: a full queue of claims admits no client" TestNoClientStarvesIfThereAreMoreThanClaims ratelimiter/acquire.lua \
 	"  if place > maxClaims then" "  if place > maxClaims then return {0, rate, interval, rate, 0, 0} elseif false then"
 mutate "limiter: periodic checks delay other calls" TestTheChecksOfRestingWaiters ratelimiter/ops.go \
-	"priority = script.IdleUpkeep" "priority = script.Foreground"
+	"op.Priority = script.IdleUpkeep" "op.Priority = script.Foreground"
+mutate "limiter: a waiter checks in every interval" TestRequestsPerGrantDoNotGrow ratelimiter/serve.go \
+	"f.intervalsBefore(f.ahead+1)+f.interval" "f.interval"
+mutate "limiter: a claim ends before its client wakes" TestRequestsPerGrantDoNotGrow ratelimiter/acquire.lua \
+	"math.min((math.floor(ahead / rate) + 1) * interval, maxSleep) + grace" "interval"
+mutate "limiter: a sleeping client blocks others" TestTheClaimOfAClientThatSleeps ratelimiter/acquire.lua \
+	"ahead + dormant" "ahead"
+mutate "limiter: a refusal rewrites the counter" TestRefusalsRarelyWrite ratelimiter/prune.lua \
+	"free ~= found" "true"
+mutate "limiter: a refusal always restarts the idle time" TestRefusalsRarelyWrite ratelimiter/acquire.lua \
+	"< 0.9 * ttl" "< ttl"
+mutate "limiter: a refusal never restarts the idle time" TestRefusalsRarelyWrite ratelimiter/acquire.lua \
+	"< 0.9 * ttl" "< 0"
+mutate "limiter: RetryAfter is a lower bound" TestALargeRequestSucceedsAfterRetryAfter ratelimiter/queue.go \
+	"q.turnOf(position, latest)" "q.turnOf(position, earliest)"
+mutate "limiter: waiters wake an interval late" TestRateLimitersKeepServingUnderAnyLoad ratelimiter/serve.go \
+	"f.sent.Add(wait)" "f.sent.Add(wait + f.interval)"
+
+# Changes of the rate, and recovery.
+mutate "limiter: an update forgets the grants" TestARollingDeploymentStaysWithin ratelimiter/set_rate.lua \
+	"free + ARGV[1] - old," "ARGV[1],"
+mutate "limiter: two intervals take turns freely" TestARollingDeploymentStaysWithin ratelimiter/set_rate.lua \
+	"0, 'NX', 'PX', stay" "0, 'PX', stay"
+mutate "limiter: a new rate waits behind the old one" TestANewRateDoesNotWaitForCallers ratelimiter/serve.go \
+	"cmp.Or(q.updater, q.head.limiter)" "cmp.Or(q.head.limiter)"
+mutate "limiter: grants stay in the future" TestGrantsFromTheFutureCountFromNow ratelimiter/prune.lua \
+	"math.max(interval, 1000) then" "math.huge then"
+mutate "limiter: a claim stays in the future" TestGrantsFromTheFutureCountFromNow ratelimiter/acquire.lua \
+	" or expiry > ms + maxSleep + grace" ""
+mutate "limiter: a yield stays in the future" TestGrantsFromTheFutureCountFromNow ratelimiter/acquire.lua \
+	"if yieldEnd > ms + yieldMs then" "if false then"
+mutate "limiter: a refund counts as a lost counter" TestALongLogWithARefundedCounter ratelimiter/prune.lua \
+	"elseif not free then" "elseif damaged then"

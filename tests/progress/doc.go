@@ -1,4 +1,5 @@
-// Package progress tests that locks and semaphores keep serving callers under any load.
+// Package progress tests that locks, semaphores and rate limiters keep serving callers under
+// any load.
 //
 // Calls arrive in an open loop: at random times, whether or not earlier calls were served.
 // Each gives up after its wait. The tests run in virtual time on a real server, so their

@@ -139,6 +139,11 @@ func (r *run) makeCall(c *call) {
 		options = append(options, holdfast.WithLease(r.lease))
 	}
 	c.waited.from = r.now()
+	if r.kind.limits {
+		c.err = r.takePermit(ctx, c)
+		c.work, c.waited.to = r.hold, r.now()
+		return
+	}
 	h, err := r.open(c)(ctx, options...)
 	if c.waited.to, c.err = r.now(), err; err != nil {
 		return

@@ -15,6 +15,7 @@ type kind struct {
 	name    string
 	fair    bool
 	counted bool // the size is a number of permits
+	limits  bool // it is a rate limiter, and has no open function
 	sizes   int  // the number of sizes, unless it is counted
 	open    func(c *holdfast.Client, permits, size int) fixture.AcquireFunc
 

@@ -5,6 +5,7 @@ package ratelimiter
 import (
 	"context"
 	"fmt"
+	"strconv"
 	"testing"
 	"time"
 
@@ -77,5 +78,30 @@ func BenchmarkLongLog(b *testing.B) {
 				b.ReportMetric(longest.Seconds()*1000, "longest-ms")
 			}
 		})
+	}
+}
+
+// BenchmarkMemoryPerLimiter reports Redis's memory for a limiter with one grant and an idle
+// expiry, as for one request from each of many addresses. Use -benchtime 1x.
+func BenchmarkMemoryPerLimiter(b *testing.B) {
+	const limiters = 32_000
+	server := redistest.Start(b)
+	rdb, c := server.Client(b), fixture.NewBenchClient(b, server)
+	used := func() float64 {
+		bytes, err := strconv.ParseFloat(rdb.InfoMap(b.Context(), "memory").Item("Memory", "used_memory"), 64)
+		if err != nil {
+			b.Fatal(err)
+		}
+		return bytes
+	}
+	for b.Loop() {
+		before := used()
+		for i := range limiters {
+			l := c.RateLimiter(fmt.Sprintf("rate:ip:10.0.%d.%d", i/256, i%256), 60, time.Minute, holdfast.WithIdleExpiry(time.Hour))
+			if err := l.TryAcquire(b.Context(), 1, 0); err != nil {
+				b.Fatal(err)
+			}
+		}
+		b.ReportMetric((used()-before)/limiters, "bytes/limiter")
 	}
 }

@@ -256,3 +256,29 @@ func TestARequestAboveTheRateFailsAlone(t *testing.T) {
 		small.wantGrantAt(z, began, 3*time.Millisecond)
 	})
 }
+
+// The forecast does not read as far as the request needs, whether it is the first caller or
+// behind a waiter.
+func TestALargeRequestSucceedsAfterRetryAfter(t *testing.T) {
+	for _, waiters := range []int{0, 1} {
+		t.Run(fmt.Sprint(waiters, " waiters"), func(t *testing.T) {
+			fixture.InVirtualTime(t, func(z *fixture.Env) {
+				l := z.Client.RateLimiter(name, 6000, time.Hour)
+				mustAcquire(z, l, 2)
+				z.Exec("EVAL", `for i = 1, 2999 do
+					redis.call('ZADD', KEYS[1], ARGV[1] - i * 1000, string.format('\4%04d', i) .. '\2\0\0\0') end return 0`,
+					1, logKey, time.Now().UnixMilli())
+				z.Exec("SET", counterKey, 0)
+				for range waiters {
+					start(z.Context(), l, 1)
+				}
+				var refusal *holdfast.RateLimitError
+				if err := l.TryAcquire(z.Ctx(), 2400, 0); !errors.As(err, &refusal) || refusal.RetryAfter > time.Hour {
+					z.Fatalf("got %v, want a retry within the interval", err)
+				}
+				time.Sleep(refusal.RetryAfter)
+				z.WantError("TryAcquire after RetryAfter", l.TryAcquire(z.Context(), 2400, 0), nil)
+			})
+		})
+	}
+}

@@ -161,3 +161,35 @@ func TestAPerClientLimiterGivesEachClientItsOwnAllowance(t *testing.T) {
 		wantRetryAfter(z, l.TryAcquire(z.Ctx(), 1, 0), 50*time.Second)
 	})
 }
+
+func TestMakingAPermanentLimiterExpireIsLoggedOnce(t *testing.T) {
+	const message = "holdfast: WithIdleExpiry makes a permanent rate limiter expire; Java's calls fail once it has"
+	idle := holdfast.WithIdleExpiry(time.Hour)
+	for variant, call := range map[string]func(*fixture.Env, *holdfast.Client) error{
+		"Acquire": func(z *fixture.Env, c *holdfast.Client) error {
+			return c.RateLimiter(name, 5, time.Minute, idle).Acquire(z.Ctx(), 1)
+		},
+		"WithRateUpdate": func(z *fixture.Env, c *holdfast.Client) error {
+			return c.RateLimiter(name, 9, time.Minute, idle, holdfast.WithRateUpdate()).Acquire(z.Ctx(), 1)
+		},
+		"SetRate": func(z *fixture.Env, c *holdfast.Client) error {
+			return c.RateLimiter(name, 5, time.Minute, idle).SetRate(z.Ctx(), 9, time.Minute)
+		},
+	} {
+		t.Run(variant, func(t *testing.T) {
+			fixture.InVirtualTime(t, func(z *fixture.Env) {
+				var log fixture.Log
+				c := z.DirectClient(holdfast.WithLogger(log.Logger()))
+				z.WantError("on a new limiter", call(z, c), nil)
+				z.Exec("DEL", name)
+				z.Exec("HSET", name, "rate", 5, "interval", 60_000, "type", 0, "keepAliveTime", 0)
+				for range 2 {
+					z.WantError("on a permanent limiter", call(z, c), nil)
+				}
+				if lines := log.Lines(z, message); len(lines) != 1 || lines[0]["lock"] != name {
+					z.Errorf("got the warnings %v, want one that names the limiter", lines)
+				}
+			})
+		})
+	}
+}
