@@ -331,24 +331,19 @@ func (c *Client) addTLSHint(err error) error {
 	return err
 }
 
-// checkServers checks the configuration of each master. It does so in a goroutine,
-// because go-redis ignores ctx while it is blocked on a socket.
+// checkServers checks the configuration of each master.
 func (c *Client) checkServers(ctx context.Context) *checkReport {
-	done := make(chan *checkReport, 1)
-	go func() { // bounded by the Redis client's own timeouts
+	report, finished := backend.Cancelable(ctx, func() *checkReport {
 		report := new(checkReport)
 		report.run(addressOf(c.rdb), func() { c.checkMasters(ctx, report) })
-		done <- report
-	}()
-	select {
-	case report := <-done:
 		return report
-	case <-ctx.Done():
-		report := new(checkReport)
+	})
+	if !finished {
+		report = new(checkReport)
 		err := fmt.Errorf("the server did not reply: %w", ctx.Err())
 		report.addFailure(FindingUnavailable, addressOf(c.rdb), c.addTLSHint(err))
-		return report
 	}
+	return report
 }
 
 func (c *Client) checkMasters(ctx context.Context, report *checkReport) {

@@ -195,15 +195,12 @@ var deleteKeys = redis.NewScript(`return redis.call('DEL', unpack(KEYS))`)
 //
 // The deletion cleans up for a user who lacks the permissions to leave the queue. It is
 // safe because no other caller knows the lock's name. It runs even if ctx is done,
-// because a queue has no TTL. The work happens on a separate goroutine because go-redis
-// ignores ctx while a socket is blocked.
+// because a queue has no TTL.
 func (e *Engine) probeAndDelete(ctx context.Context, probes [][]any, problems []error, keys []string) []error {
 	if !slices.ContainsFunc(problems, script.IsPermissionDenied) {
 		probes = nil
 	}
-	found := make(chan []error, 1)
-	go func() { // bounded by the Redis client's own timeouts
-		var errs []error
+	found, _ := backend.Cancelable(ctx, func() (errs []error) {
 		run := func(name any, send func() error) error {
 			err := script.Recovered(send)
 			if script.IsHookPanic(err) {
@@ -223,14 +220,9 @@ func (e *Engine) probeAndDelete(ctx context.Context, probes [][]any, problems []
 		detached, cancel := context.WithTimeout(context.WithoutCancel(ctx), backend.ReplyTimeout)
 		defer cancel()
 		_ = run("clean up", func() error { return deleteKeys.Run(detached, e.Redis, keys).Err() })
-		found <- errs
-	}()
-	select {
-	case errs := <-found:
 		return errs
-	case <-ctx.Done():
-		return nil
-	}
+	})
+	return found
 }
 
 // isDuplicate reports whether an earlier step failed with the same message.

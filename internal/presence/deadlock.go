@@ -62,18 +62,15 @@ func (d *deadlockDetector) breakCycles(ctx context.Context, published []*Wait) {
 // CheckDeadlockDetection runs the reads of deadlock detection. key is a lock that is not in
 // use.
 func (p *Presence) CheckDeadlockDetection(ctx context.Context, key string) error {
-	result := make(chan error, 1)
-	go func() { // go-redis ignores ctx while a socket is blocked
-		result <- script.Recovered(func() error {
+	err, finished := backend.Cancelable(ctx, func() error {
+		return script.Recovered(func() error {
 			_, lockErr := p.deadlocks.reader.Fields(ctx, []string{key})
 			_, clientErr := p.deadlocks.reader.Reports(ctx, []string{p.ID()})
 			return cmp.Or(lockErr, clientErr)
 		})
-	}()
-	select {
-	case err := <-result:
-		return err
-	case <-ctx.Done():
+	})
+	if !finished {
 		return backend.ContextError(ctx)
 	}
+	return err
 }
