@@ -52,7 +52,7 @@ const (
 	// cannot distinguish an outage from a wrong address or a replica that was never set up.
 	// Locks recover from an outage, but a wrong set-up never grants one. Treat the finding
 	// as a failure when you deploy a new configuration. A program that starts despite it
-	// should report it.
+	// should report it. Unless Check was canceled, its Err matches [ErrUnavailable].
 	FindingUnavailable FindingKind = "unavailable"
 
 	// FindingEviction means that Redis may evict held locks when its memory is full,
@@ -198,6 +198,9 @@ func (r *checkReport) addWarning(kind FindingKind, server string, err error) {
 func newFinding(kind FindingKind, server string, err error) Finding {
 	if server != "" {
 		err = fmt.Errorf("%s: %w", server, err)
+	}
+	if kind == FindingUnavailable && !errors.Is(err, context.Canceled) {
+		err = backend.MarkUnavailable(err)
 	}
 	return Finding{Kind: kind, Server: server, Err: err}
 }
