@@ -135,11 +135,12 @@ func (s *Sender) checkConnection(key string) checkedConn {
 	return checkedConn{processor: t.rdb, close: func() {}}
 }
 
-// ping returns nil if the server sent any reply, including an error reply.
+// ping returns nil if the server sent any reply, including an error reply. The exception
+// is a failed authentication, after which go-redis reports only a bad connection.
 func ping(ctx context.Context, to processor) error {
 	cmd := newCommand(ctx, "ping")
 	process(ctx, to, cmd)
-	if err := cmd.Err(); err != nil && !isReply(err) {
+	if err := cmd.Err(); err != nil && !isReply(err) || redis.IsAuthError(err) {
 		return err
 	}
 	return nil
