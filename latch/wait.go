@@ -1,6 +1,7 @@
 package latch
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -9,7 +10,6 @@ import (
 	"github.com/cenkalti/backoff/v4"
 
 	"github.com/holdfast-go/holdfast/internal/backend"
-	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
 	"github.com/holdfast-go/holdfast/pubsub"
 )
@@ -79,7 +79,7 @@ func (w *waiter) wait(ctx context.Context) (err error) {
 		result := e.Exec(ctx, backend.HookContext(span.Context(ctx)), e.Closed, w.driver.inspectOp(w.key, w.keep))
 		v, err := result.Replies[0].Ints(3)
 		keepWaiting := false
-		switch {
+		switch retry, err := e.Classify(err); {
 		case err == nil:
 			done, next, err := w.evaluate(v, w.retry.LastAttempt)
 			if done {
@@ -90,10 +90,10 @@ func (w *waiter) wait(ctx context.Context) (err error) {
 			if keepWaiting, err = w.sleep(ctx, next); err != nil {
 				return err
 			}
-		case script.ClassOf(err) == script.Refused:
-			return err
-		default:
+		case retry:
 			keepWaiting = w.retry.WaitToRetry(ctx, err)
+		default:
+			return err
 		}
 		if !keepWaiting {
 			return w.waitError(ctx)
@@ -146,17 +146,11 @@ func (w *waiter) sleep(ctx context.Context, next time.Time) (keepWaiting bool, e
 // waitError returns the error for a wait that ended while the latch was closed.
 func (w *waiter) waitError(ctx context.Context) error {
 	replied, lastErr := w.retry.LastOutcome()
-	switch {
-	case w.driver.engine.Running.Err() != nil:
-		return locking.ErrClosed
-	case replied && ctx.Err() != nil:
-		return backend.ContextError(ctx)
-	case replied:
-		return locking.ErrNotAcquired // the policy returned backoff.Stop
-	case lastErr == nil:
-		lastErr = backend.ErrNoReply
+	f := backend.Failure{Err: lastErr}
+	if replied { // if ctx is not done, the policy returned backoff.Stop
+		f.Busy = cmp.Or(backend.ContextError(ctx), locking.ErrNotAcquired)
 	}
-	return backend.WithContextError(ctx, backend.PublicError(lastErr))
+	return w.driver.engine.FinalError(ctx, f)
 }
 
 // A reading is a reply of inspect.lua.

@@ -14,7 +14,6 @@ import (
 	"github.com/holdfast-go/holdfast/internal/group"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/quorum"
-	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
 	"github.com/holdfast-go/holdfast/tracing"
 )
@@ -197,7 +196,7 @@ func (a *acquisition) run(ctx context.Context) (h *group.Hold, err error) {
 			}
 			a.span.Waiting()
 			continue
-		case a.SingleAttempt, errors.Is(err, locking.ErrLost), script.ClassOf(err) == script.Refused:
+		case a.SingleAttempt, !backend.CanRetry(err):
 			return nil, a.waitError(err)
 		}
 		// If a member has failed, the call waits for that one next, so that an unresponsive

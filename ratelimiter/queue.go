@@ -2,15 +2,12 @@ package ratelimiter
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"math"
 	"sync"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/engine"
-	"github.com/holdfast-go/holdfast/locking"
 	"github.com/holdfast-go/holdfast/tracing"
 )
 
@@ -257,20 +254,9 @@ func (q *queue) giveUp(ctx context.Context, c *caller) error {
 	if q.head == nil && q.stopBackoff != nil {
 		q.stopBackoff()
 	}
-	switch f := q.forecast; {
-	case q.Running.Err() != nil:
-		return locking.ErrClosed
-	case q.lastErr != nil:
-		return backend.WithContextError(ctx, backend.PublicError(q.lastErr))
-	case errors.Is(ctx.Err(), context.Canceled):
-		return backend.ContextError(ctx)
-	case !c.reviewed || !backend.IsRecent(f.received):
-		return backend.WithContextError(ctx, backend.PublicError(q.ExplainNoReply(backend.ErrNoReply)))
-	default:
-		err := q.refusal(q.demand+c.n, time.Now())
-		if ctx.Err() != nil {
-			return fmt.Errorf("%w: %w", backend.ContextError(ctx), err)
-		}
-		return err
+	f := backend.Failure{Err: q.lastErr, Confirmed: true}
+	if q.lastErr == nil && c.reviewed && backend.IsRecent(q.forecast.received) {
+		f.Busy = backend.WithContextError(ctx, q.refusal(q.demand+c.n, time.Now()))
 	}
+	return q.FinalError(ctx, f)
 }

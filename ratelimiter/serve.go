@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/backend"
-	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
 )
 
@@ -154,7 +153,7 @@ func (d *dispatcher) attempt(hookCtx context.Context, l *Limiter, r request) {
 		if len(result.Unanswered) > 0 {
 			d.claimed = max(d.claimed, r.demand)
 		}
-		d.handleError(d.ExplainNoReply(d.ExplainClientMismatch(err)))
+		d.handleError(d.Classify(err))
 		return
 	}
 	d.retry.RecordBusy()
@@ -217,14 +216,14 @@ func (d *dispatcher) watchHead() {
 }
 
 // handleError fails the callers that a retry cannot help, and pauses before that retry.
-func (d *dispatcher) handleError(err error) {
+func (d *dispatcher) handleError(retry bool, err error) {
 	if d.Running.Err() != nil {
 		return
 	}
 	mu := &d.client.mu
 	mu.Lock()
 	d.resting = false
-	if script.ClassOf(err) == script.Refused {
+	if !retry {
 		d.finishIf(func(c *caller) bool { return c.inFlight }, err)
 		mu.Unlock()
 		return
@@ -232,7 +231,10 @@ func (d *dispatcher) handleError(err error) {
 	d.endAttempt()
 	d.retry.RecordError(err, false)
 	d.lastErr = d.retry.LastError(err)
-	d.finishIf(func(c *caller) bool { return !c.waits }, backend.PublicError(err))
+	finalError := func(err error) error {
+		return d.FinalError(context.Background(), backend.Failure{Err: err, Confirmed: true})
+	}
+	d.finishIf(func(c *caller) bool { return !c.waits }, finalError(err))
 	if d.head == nil {
 		d.retry, d.lastErr = backend.RetryState{Backend: d.Backend, Lock: d.retry.Lock}, nil
 		mu.Unlock()
@@ -249,7 +251,7 @@ func (d *dispatcher) handleError(err error) {
 	defer mu.Unlock()
 	d.stopBackoff = nil
 	if !retries && backoff.Err() == nil { // the retry policy has stopped
-		d.finishIf(func(*caller) bool { return true }, backend.PublicError(d.lastErr))
+		d.finishIf(func(*caller) bool { return true }, finalError(d.lastErr))
 	}
 }
 

@@ -56,7 +56,7 @@ func (b *Backend) ExecAtMostOnce(
 	if errors.Is(err, locking.ErrClosed) {
 		err = MarkUnavailable(err)
 	}
-	if err != nil && retryInBackground && script.ClassOf(err) != script.Refused && !expired() {
+	if retryInBackground && CanRetry(err) && !expired() {
 		// The publish mode is still unknown if a cluster has never replied.
 		background = b.sendInBackground(expiringOps(cmp.Or(b.PublishMode.Command(), "BOTH"))[0])
 	}
@@ -115,7 +115,7 @@ func (o *backgroundOp) Renewal() script.Op { return o.op }
 
 // Renewed handles the reply to one send, and stops the retries if the reply is final.
 func (o *backgroundOp) Renewed(reply script.Reply, _ time.Time) {
-	if isFinal(reply) {
+	if !CanRetry(reply.Err) {
 		o.backend.Watchdog.Remove(&o.entry)
 		select {
 		case o.finalReply <- reply:

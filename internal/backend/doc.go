@@ -9,13 +9,13 @@
 //	at_most_once.go  operations with a receipt, and their retries in the background
 //	budget.go        the limit on duplicates
 //	retry.go         backoff and the latest outcome of a call that waits for a lock
-//	errors.go        conversion of errors to those that callers see
+//	errors.go        the error rules: whether to retry, and what callers see
 //	publish.go       the choice between PUBLISH, SPUBLISH and both
 //	server.go        the server's name and responsiveness; advice on a wrong client type
 //	failover.go      noticing that the client has moved to a new master
 //	monitor.go       periodic scans while locks are held or awaited
 //	clock.go         the shared timer for calls that wait for a reply
-//	timeout.go       a timeout whose timer starts on first use
+//	timeout.go       a timeout whose timer starts on first use; cancelable calls
 //	counter.go       the counter of background operations that Close waits for
 //	log.go           rate-limited warnings
 //	mismatch.go      warnings about a stored setting that differs from the program's

@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,6 +21,51 @@ var (
 	ErrNilPollingPolicy = errors.New("holdfast: the function passed to WithPolling returned a nil BackOff")
 )
 
+// Classify decides what follows a failed attempt, for every call of every type. It reports
+// whether a retry can help, and returns err with advice if the Redis client is of the wrong
+// type for its server. It may block for maxReleaseDelay to find that out.
+//
+// A call that has one result, such as an acquire, a wait or a query, fails unless a retry
+// can help. Work that runs until it is stopped does not consult Classify, but logs the
+// error and retries: renewals, rollbacks, Lead, and Observe after its first state. Nobody
+// would restart it when the cause has been fixed, as a stale password is within seconds.
+func (b *Backend) Classify(err error) (retry bool, explained error) {
+	err = b.explainClientMismatch(err)
+	return CanRetry(err), err
+}
+
+// CanRetry returns the decision of Classify, given the error that it returned or one that
+// wraps it. It returns false for nil.
+func CanRetry(err error) bool {
+	return err != nil && script.ClassOf(err) != script.Refused && !errors.Is(err, locking.ErrLost)
+}
+
+// A Failure is what a call knows when it gives up.
+type Failure struct {
+	// Busy is the error to return if Redis's recent reply was that the caller must wait.
+	// Otherwise it is nil.
+	Busy error
+	// Err is the error of the last attempt, or nil if none has completed.
+	Err error
+	// Confirmed means that the call acquires or renews, so replicas may delay its replies.
+	Confirmed bool
+}
+
+// FinalError returns the error of a call that gives up, because ctx is done, its wait or
+// its retries have ended, or the client is closed.
+func (b *Backend) FinalError(ctx context.Context, f Failure) error {
+	err := cmp.Or(f.Err, ErrNoReply)
+	switch {
+	case b.Running.Err() != nil:
+		return locking.ErrClosed
+	case f.Busy != nil && IsNoReply(err):
+		return f.Busy
+	case f.Confirmed && b.Confirmer.WaitsForReplicas() && errors.Is(err, ErrNoReply):
+		err = fmt.Errorf("%w; it may be waiting until enough replicas have acknowledged", err)
+	}
+	return WithContextError(ctx, PublicError(err))
+}
+
 // WithContextError adds ctx's error to err if ctx is done.
 //
 // A deadline only limits how long the caller waits, so after a deadline the result still
@@ -30,22 +76,34 @@ func WithContextError(ctx context.Context, err error) error {
 		return err
 	}
 	timedOut := errors.Is(ctx.Err(), context.DeadlineExceeded)
-	if errors.Is(err, locking.ErrNotAcquired) {
+	switch busy := (busyError{}); {
+	case errors.As(err, &busy), err == locking.ErrNotAcquired:
 		detail := ""
-		if e := (busyError{}); errors.As(err, &e) {
-			detail = ", " + e.String()
+		if busy.remaining > 0 {
+			detail = ", " + busy.String()
 		}
 		err = fmt.Errorf("%w while another owner has the lock%s", ContextError(ctx), detail)
 		if timedOut {
 			err = markedError{err, locking.ErrNotAcquired}
 		}
 		return err
-	}
-	if !timedOut {
+	case timedOut:
+	case errors.Is(err, locking.ErrNotAcquired):
+		return ContextError(ctx)
+	default:
 		err = MaskSentinel(locking.ErrUnavailable, err)
 	}
-	return fmt.Errorf("%w: %w", ContextError(ctx), err)
+	return endedError{fmt.Errorf("%w: %w", ContextError(ctx), err), err}
 }
+
+// An endedError combines a context's error with that of the last attempt. It keeps the
+// latter for IsNoReply, because context.DeadlineExceeded looks like a network timeout.
+type endedError struct {
+	error
+	attempt error
+}
+
+func (e endedError) Unwrap() error { return e.error }
 
 // BusyError returns an error that matches ErrNotAcquired. until is when the holder's
 // lease expires unless it is renewed. If that is in the future, the message includes the
@@ -76,17 +134,8 @@ func (e busyError) String() string {
 // that a waiting call would retry are marked as ErrUnavailable. Permanent refusals and
 // ErrLost are returned unchanged.
 func PublicError(err error) error {
-	if class := script.ClassOf(err); class == script.OK || class == script.Refused || errors.Is(err, locking.ErrLost) {
-		return err
-	}
-	return MarkUnavailable(err)
-}
-
-// ExplainNoReply adds a hint to the error of an acquire or renewal that ended before WAIT
-// could time out.
-func (b *Backend) ExplainNoReply(err error) error {
-	if b.Confirmer.WaitsForReplicas() && errors.Is(err, ErrNoReply) {
-		return fmt.Errorf("%w; it may be waiting until enough replicas have acknowledged", err)
+	if CanRetry(err) {
+		return MarkUnavailable(err)
 	}
 	return err
 }
@@ -137,6 +186,9 @@ func (e maskedError) As(target any) bool   { return errors.As(e.error, target) }
 // connection broke, or the command was never sent because no connection responded in
 // time. It also reports true for nil, which means that no error was recorded.
 func IsNoReply(err error) bool {
+	if ended := (endedError{}); errors.As(err, &ended) {
+		err = ended.attempt
+	}
 	var network net.Error
 	return err == nil || errors.Is(err, ErrNoReply) || script.ConnectionLost(err) ||
 		errors.As(err, &network) && network.Timeout()

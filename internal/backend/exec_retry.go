@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/holdfast-go/holdfast/internal/script"
-	"github.com/holdfast-go/holdfast/locking"
 )
 
 // ExecWithRetries runs a call that never waits for a lock, such as a query or
@@ -28,41 +27,46 @@ func (b *Backend) ExecWithRetries(
 	bounded, cancel := context.WithTimeout(ctx, ReplyTimeout)
 	defer cancel()
 
-	publish, err := b.PublishMode.Resolve(bounded, b.Closed)
 	var backOff LazyBackOff
 	var lastRedisErr error // reported along with a later timeout
-	for err == nil {
+	for {
 		var replies []script.Reply
-		if idempotent {
+		switch publish, err := b.PublishMode.Resolve(bounded, b.Closed); {
+		case err != nil && !CanRetry(err):
+			return nil, err
+		case err != nil:
+			replies = []script.Reply{{Err: script.MarkUnsent(err)}}
+		case idempotent:
 			replies = b.Exec(bounded, HookContext(ctx), b.Closed, ops(publish)...).Replies
-		} else {
+		default:
 			replies = b.ExecOnce(bounded, HookContext(ctx), b.Closed, true, ops(publish)...).Replies
 		}
-		if slices.ContainsFunc(replies, isFinal) {
+		replies, retry := b.classifyAll(replies)
+		if !retry {
 			return replies, nil
 		}
-		reply := replies[0]
-		class := script.ClassOf(reply.Err)
-		noReply := errors.Is(reply.Err, ErrNoReply) || class == script.Unknown && !script.IsHookPanic(reply.Err)
+		err := replies[0].Err
+		class := script.ClassOf(err)
+		noReply := errors.Is(err, ErrNoReply) || class == script.Unknown && !script.IsHookPanic(err)
 		switch {
 		case !noReply:
-			lastRedisErr = reply.Err
+			lastRedisErr = err
 		case lastRedisErr != nil:
-			reply.Err = fmt.Errorf("%w; previous error: %w", reply.Err, lastRedisErr)
+			err = fmt.Errorf("%w; previous error: %w", err, lastRedisErr)
 		}
-		retry := class == script.NotExecuted || class == script.Unknown && idempotent
-		if !retry || !b.Sleep(bounded, backOff.Next(b.Retry), b.Closed) {
-			err = reply.Err
+		if class == script.Unknown && !idempotent || !b.Sleep(bounded, backOff.Next(b.Retry), b.Closed) {
+			return nil, b.FinalError(ctx, Failure{Err: err})
 		}
 	}
-	if b.Running.Err() != nil {
-		return nil, locking.ErrClosed
-	}
-	return nil, WithContextError(ctx, PublicError(err))
 }
 
-// isFinal reports whether a reply is a success or an error that a retry cannot fix.
-func isFinal(reply script.Reply) bool {
-	class := script.ClassOf(reply.Err)
-	return class == script.OK || class == script.Refused
+// classifyAll applies Classify to the replies of one call, which can be retried only as a
+// whole.
+func (b *Backend) classifyAll(replies []script.Reply) (explained []script.Reply, retry bool) {
+	explained, retry = slices.Clone(replies), true // the call's other readers share replies
+	for i := range explained {
+		canRetry, err := b.Classify(explained[i].Err)
+		explained[i].Err, retry = err, retry && canRetry
+	}
+	return explained, retry
 }

@@ -230,7 +230,7 @@ func (b *Backend) identifyMaster(key string) identity {
 	op := script.Op{Script: identify, Keys: []string{key}}
 	result := b.exec(b.Running, b.Sender.BackgroundContext, b.Closed, []script.Op{op})
 	reply := result.Replies[0]
-	master := identity{reachable: isFinal(reply), resent: len(result.Unanswered) > 0}
+	master := identity{reachable: !CanRetry(reply.Err), resent: len(result.Unanswered) > 0}
 	if reply.Err == nil && len(reply.Values) == 3 && b.Topology.DistinguishesServers() {
 		master.id, _ = reply.Values[1].(string)
 		master.promoted = reply.Values[2] == int64(1)

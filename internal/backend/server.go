@@ -73,7 +73,7 @@ func (b *Backend) Mode() string {
 	return mode
 }
 
-// ExplainClientMismatch checks whether an acquire failed because the Redis client is of
+// explainClientMismatch checks whether an attempt failed because the Redis client is of
 // the wrong type for its server. If so, it returns an error that names the right client
 // and has the class script.Refused, because a retry cannot help. It recognizes two cases,
 // and returns other errors unchanged:
@@ -82,7 +82,7 @@ func (b *Backend) Mode() string {
 //     node (MOVED). MOVED may be temporary behind a proxy, which does not report cluster
 //     mode, or with a client of an unknown type, so those are excluded.
 //   - The server is a Sentinel, which stores no keys and does not support scripts.
-func (b *Backend) ExplainClientMismatch(err error) error {
+func (b *Backend) explainClientMismatch(err error) error {
 	moved := b.Topology.IsPlainClient() && redis.HasErrorPrefix(err, "MOVED")
 	if !moved && !isUnknownCommand(err) {
 		return err

@@ -187,7 +187,7 @@ func (a *acquisition) resolvePublishMode() error {
 		if err == nil {
 			return nil
 		}
-		if a.singleAttempt || script.ClassOf(err) == script.Refused || !retry.WaitToRetry(a.waitCtx, err) {
+		if a.singleAttempt || !backend.CanRetry(err) || !retry.WaitToRetry(a.waitCtx, err) {
 			return a.waitError(false, retry.LastError(err))
 		}
 	}
@@ -245,7 +245,7 @@ func (a *acquisition) reenter(o *holding.Owner) (*holding.Hold, error) {
 		switch {
 		case err == nil:
 			return h, nil
-		case errors.Is(err, locking.ErrLost), script.ClassOf(err) == script.Refused:
+		case !backend.CanRetry(err):
 			return nil, err
 		case a.Confirmer.WaitsForReplicas():
 			// Releases work while a replica is stalled, so let the owner's Unlocks through.
@@ -276,10 +276,10 @@ func (a *acquisition) poll(policy backoff.BackOff) (*holding.Hold, error) {
 		switch {
 		case h != nil:
 			return h, nil
-		case script.ClassOf(err) == script.Refused:
-			return nil, err
-		case err != nil:
+		case backend.CanRetry(err):
 			keepWaiting = retry.WaitToRetry(a.waitCtx, err)
+		case err != nil:
+			return nil, err
 		default:
 			retry.RecordBusy()
 			a.span.Waiting()
@@ -361,7 +361,7 @@ func (a *acquisition) wait(w waiter) (h *holding.Hold, err error) {
 			a.span.Waiting()
 			continue
 		}
-		if script.ClassOf(err) == script.Refused || a.endsWait(err) {
+		if !backend.CanRetry(err) || a.endsWait(err) {
 			return nil, err
 		}
 		if _, isFair := w.(*fairWaiter); isFair && script.IsUntrusted(err) {
@@ -397,15 +397,11 @@ func (a *acquisition) busyError(holderExpiry time.Time) error {
 
 // waitErrorFor is waitError with an explicit wait context and holder expiry.
 func (a *acquisition) waitErrorFor(waitCtx context.Context, holderExpiry time.Time, busy bool, lastErr error) error {
-	switch {
-	case a.Running.Err() != nil:
-		return locking.ErrClosed
-	case busy && waitCtx.Err() != nil && backend.IsNoReply(lastErr):
-		return backend.WithContextError(a.ctx, a.busyError(holderExpiry))
-	case lastErr == nil:
-		lastErr = backend.ErrNoReply
+	f := backend.Failure{Err: lastErr, Confirmed: true}
+	if busy && waitCtx.Err() != nil {
+		f.Busy = backend.WithContextError(a.ctx, a.busyError(holderExpiry))
 	}
-	return backend.WithContextError(a.ctx, backend.PublicError(a.ExplainNoReply(lastErr)))
+	return a.FinalError(a.ctx, f)
 }
 
 // Outcome maps the result of an acquisition to the outcome that its span records.

@@ -259,7 +259,8 @@ func (c *Claim) handleReply(reply script.Reply, result backend.Result) (busy boo
 	if err == nil && !decoded.Acquired() {
 		return true, nil
 	}
-	return false, c.a.ExplainClientMismatch(err)
+	_, err = c.a.Classify(err)
+	return false, err
 }
 
 // createHolds creates a hold for every claim after a successful atomic acquire. If that

@@ -39,7 +39,8 @@ func (a *acquisition) attempt(r request) (*holding.Hold, error) {
 	reply, err := r.handleReply(result.Replies[0], result)
 	switch {
 	case err != nil:
-		return nil, a.ExplainClientMismatch(err)
+		_, err = a.Classify(err) // the loops get the decision from backend.CanRetry
+		return nil, err
 	case !reply.Acquired():
 		return nil, a.checkKeyIsLock()
 	}

@@ -6,7 +6,6 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/callsite"
-	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
 	"github.com/holdfast-go/holdfast/tracing"
 )
@@ -162,7 +161,7 @@ func (h *Hold) extend(ctx context.Context, lease time.Duration) error {
 		if err := h.Err(); err != nil {
 			return err
 		}
-		if ctx.Err() != nil {
+		if ctx.Err() != nil && retry.LastAttempt.IsZero() { // later, the error must name the cause
 			return backend.ContextError(ctx)
 		}
 		if !o.RecordLease(lease) {
@@ -171,6 +170,7 @@ func (h *Hold) extend(ctx context.Context, lease time.Duration) error {
 		retry.LastAttempt = time.Now()
 		result := o.Exec(ctx, backend.HookContext(ctx), nil, o.Confirmer.Renewal(o.renewOp(lease)))
 		v, err := parseRenewal(result.Replies[0])
+		canRetry, err := o.Classify(err)
 		switch {
 		case err == nil && v[0] == StatusNotHeld:
 			o.End(Lost)
@@ -183,7 +183,7 @@ func (h *Hold) extend(ctx context.Context, lease time.Duration) error {
 			}
 			o.mu.Unlock()
 			return h.Err()
-		case script.ClassOf(err) == script.Refused:
+		case !canRetry:
 			return err
 		}
 		retry.Stop = h.lifecycle.Done(&o.mu)
@@ -193,6 +193,6 @@ func (h *Hold) extend(ctx context.Context, lease time.Duration) error {
 		if err := h.Err(); err != nil && ctx.Err() == nil {
 			return err
 		}
-		return backend.WithContextError(ctx, backend.PublicError(o.ExplainNoReply(retry.LastError(err))))
+		return o.FinalError(ctx, backend.Failure{Err: retry.LastError(err), Confirmed: true})
 	}
 }

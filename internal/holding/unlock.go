@@ -258,14 +258,12 @@ func (r *release) send(deadline *unlockDeadline, earlier ...backend.Send) error 
 				return mayHaveReleased(ctx, deadline.until, time.Since(result.Sent), append(earlier, result.Unanswered...))
 			})
 		}
-		if script.ClassOf(reply.Err) == script.Refused {
-			if isWrongType(reply.Err) && o.hasWrongType(ctx) {
-				return locking.ErrLost
-			}
-			return reply.Err
-		}
-		if r.sendOnce && (len(result.Unanswered) > 0 || script.ClassOf(reply.Err) == script.Unknown) {
-			return reply.Err
+		retry, err := o.Classify(reply.Err)
+		switch {
+		case isWrongType(err) && !retry && o.hasWrongType(ctx):
+			return locking.ErrLost
+		case !retry, r.sendOnce && (len(result.Unanswered) > 0 || script.ClassOf(err) == script.Unknown):
+			return err
 		}
 		earlier = append(earlier, result.Unanswered...)
 		if !deadline.needsTimeout {
@@ -273,7 +271,7 @@ func (r *release) send(deadline *unlockDeadline, earlier ...backend.Send) error 
 			ctx, cancel = deadline.withDeadline()
 		}
 		if !o.Sleep(ctx, pauses.Next(o.Retry), nil) {
-			return reply.Err
+			return err
 		}
 	}
 }

@@ -346,16 +346,14 @@ func (a *multiRelease) processResults() bool {
 // required, and after WRONGTYPE, which release.send must investigate.
 func (a *multiRelease) handleReply(m *member) {
 	reply := m.call.Replies[m.opIndex]
-	class := script.ClassOf(reply.Err)
-	switch {
-	case class == script.OK && !(isNotHeld(reply) && m.resent && !a.finishing):
+	switch retry, err := m.h.owner.Classify(reply.Err); {
+	case err == nil && !(isNotHeld(reply) && m.resent && !a.finishing):
 		a.settle(m, m.end(m.interpret(reply, func() bool { return m.resent })))
 	case m.resent && !a.finishing: // the worker's result will decide
-	case !a.finishing && (isWrongType(reply.Err) ||
-		class != script.Refused && (a.allRequired || backend.IsNoReply(reply.Err))):
+	case !a.finishing && (isWrongType(err) || retry && (a.allRequired || backend.IsNoReply(err))):
 		a.resend(m)
 	default:
-		a.settle(m, m.end(reply.Err))
+		a.settle(m, m.end(err))
 	}
 }
 
