@@ -50,10 +50,11 @@ func HolderOf(ctx context.Context, lock Lock) (Holder, error) {
 //   - A change of a lock that causes over 100 notifications a second within 25 ms.
 //
 // While Redis is unavailable or the lock's slot migrates, Observe logs a warning and keeps
-// trying, and the last state may be stale for that long. It yields an error, as its last
-// element, only if it cannot continue: after [Client.Close], for an invalid lock, or if
-// Redis refuses the read, for example because of an ACL. When ctx is done, the iteration
-// ends without an error.
+// trying, and the last state may be stale for that long. Once it has yielded a state, it
+// does the same if Redis refuses a read, as [Lead] does, so it survives the rotation of a
+// password. It yields an error, as its last element, only after [Client.Close], for an
+// invalid lock, or if Redis refuses the read of its first state, for example because of an
+// ACL. When ctx is done, the iteration ends without an error.
 //
 // The observers of one lock in a client share their requests, and are not waiters. A
 // client that observes any lock has one more pub/sub connection to its server. With

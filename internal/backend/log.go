@@ -30,6 +30,12 @@ func (b *Backend) LogWaitFailure(lock string, err error) {
 	b.throttles.waitFailed.log(b, "Redis is unavailable; waiting calls keep retrying", "lock", lock, "error", err)
 }
 
+// LogObserverRefusal logs that Redis refuses the reads of an observation that has worked.
+// It is rate-limited.
+func (b *Backend) LogObserverRefusal(lock string, err error) {
+	b.throttles.waitFailed.log(b, "Redis refused a read; observers keep retrying", "lock", lock, "error", err)
+}
+
 // A logThrottle rate-limits a warning that 100,000 locks may trigger at the same time. It
 // logs the first occurrence immediately, and then at most one per logInterval. That one
 // is the latest occurrence, and its "skipped" attribute counts those that were dropped.

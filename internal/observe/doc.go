@@ -2,7 +2,7 @@
 //
 // The observers of one lock in a client share an observation. It has no goroutine. The
 // watchdog sends its reads, in batches with the checks of waiters and with their low
-// priority, and retries them through outages. An observation reads the holder:
+// priority, and retries them after any error. An observation reads the holder:
 //
 //   - when an observer joins, because an unannounced acquire may have outdated the last read;
 //   - after a notification, and whenever its subscriptions are confirmed;

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/lockvalue"
@@ -31,11 +32,12 @@ type observation struct {
 	own, shared *pubsub.Subscription // both nil, or neither
 }
 
-// A state is the result of a read.
+// A state is the result of the reads so far.
 type state struct {
 	holder   lockvalue.Holder
-	err      error         // why the observation has failed
-	read     uint64        // the number of the read; 0 before the first
+	read     uint64        // the number of the read that found holder; 0 before the first
+	err      error         // the latest error of a read
+	failed   uint64        // the number of that read
 	outdated chan struct{} // closed when observers must look at the state again
 }
 
@@ -50,9 +52,7 @@ func (o *observation) latest() state {
 func (o *observation) refresh() (number uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.state.err == nil {
-		o.readSoon(script.IdleUpkeep)
-	}
+	o.readSoon(script.IdleUpkeep)
 	if o.awaited = o.reads; o.again {
 		o.awaited++
 	}
@@ -216,15 +216,22 @@ func (r *read) Renewal() script.Op {
 	return op
 }
 
-// Renewed handles a reply. Any error but a refusal is left to the watchdog's retries. That
-// includes unrecognized ones, with which a proxy reports an outage.
+// Renewed handles a reply. Every error is left to the watchdog's retries; see
+// backend.Backend.Classify. A refusal before the first state is not logged, because the
+// observers return it.
 func (r *read) Renewed(reply script.Reply, _ time.Time) {
-	if err := r.handleReply(reply); err != nil && time.Since(r.at) >= time.Second {
-		r.observation.engine.LogWaitFailure(r.observation.name, err)
+	switch o, err := r.observation, r.handleReply(reply); {
+	case err == nil:
+	case backend.CanRetry(err):
+		if time.Since(r.at) >= time.Second {
+			o.engine.LogWaitFailure(o.name, err)
+		}
+	case o.latest().read > 0:
+		o.engine.LogObserverRefusal(o.name, err)
 	}
 }
 
-func (r *read) handleReply(reply script.Reply) (temporary error) {
+func (r *read) handleReply(reply script.Reply) error {
 	o := r.observation
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -232,17 +239,18 @@ func (r *read) handleReply(reply script.Reply) (temporary error) {
 		return nil
 	}
 	holder, ttl, err := lockvalue.DecodeRead(reply, r.known)
-	switch {
-	case err == nil:
+	if err == nil {
 		o.record(r.number, holder, ttl)
-	case script.ClassOf(err) == script.Refused:
-		o.state.err = err
-		o.stop()
-		o.wakeObservers()
-	default:
-		return err
+		return nil
 	}
-	return nil
+	o.state.err, o.state.failed = err, r.number
+	switch {
+	case r.number < o.awaited: // an observer has joined since, and must get its own result
+		o.schedule(time.Now(), r.priority, lockvalue.Holder{})
+	case o.state.read < o.awaited:
+		o.wakeObservers()
+	}
+	return err
 }
 
 func (r *read) Lapsed() {

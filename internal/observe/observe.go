@@ -16,7 +16,8 @@ import (
 )
 
 // Run passes the holder of the exclusive lock l to yield, and then each change. It returns
-// nil when ctx is done or yield returns false, and otherwise why it cannot continue.
+// nil when ctx is done or yield returns false, and otherwise why it cannot continue. An
+// error from Redis ends it only before its first state, whatever other observers have seen.
 //
 // Run is not registered as a call of the client, because yield may call Close, which would
 // wait for it.
@@ -45,8 +46,6 @@ func Run(ctx context.Context, l *engine.Lock, yield func(lockvalue.Holder) bool)
 		switch {
 		case e.Running.Err() != nil:
 			return locking.ErrClosed
-		case s.err != nil:
-			return s.err
 		case s.read >= awaited && (first || s.holder != last):
 			if first, last = false, s.holder; !yield(last) {
 				return nil
@@ -55,6 +54,10 @@ func Run(ctx context.Context, l *engine.Lock, yield func(lockvalue.Holder) bool)
 				policy.Reset()
 			}
 			continue
+		case first && s.failed >= awaited:
+			if retry, err := e.Classify(s.err); !retry {
+				return err
+			}
 		}
 		var poll <-chan time.Time
 		if policy != nil && s.read >= awaited {
@@ -88,14 +91,13 @@ type subject struct {
 	polls     bool // the lock has WithPolling, and so must not subscribe
 }
 
-// join returns the observation of lock, which lasts until the last caller has left it. It
-// replaces one that has failed, because the cause may have been fixed since.
+// join returns the observation of lock, which lasts until the last caller has left it.
 func (all *observations) join(e *engine.Engine, lock *holding.Resource) *observation {
 	s := subject{lock.Key, lock.ReadWrite, lock.Polling != nil}
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	o := all.active[s]
-	if o == nil || o.latest().err != nil {
+	if o == nil {
 		o = &observation{engine: e, subject: s, name: lock.Name, state: state{outdated: make(chan struct{})}}
 		if all.active == nil {
 			all.active = map[subject]*observation{}
@@ -112,9 +114,7 @@ func (all *observations) leave(o *observation) {
 	if o.observers--; o.observers > 0 {
 		return
 	}
-	if all.active[o.subject] == o {
-		delete(all.active, o.subject)
-	}
+	delete(all.active, o.subject)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.stop()

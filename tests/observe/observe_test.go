@@ -4,10 +4,12 @@ import (
 	"context"
 	"math"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/cenkalti/backoff/v4"
+	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
@@ -171,6 +173,41 @@ func TestAnObserverContinuesWhileRedisRefusesWrites(t *testing.T) {
 	})
 }
 
+// The password changes, and the client's provider returns the new one after 6 s. An
+// observer that has a state logs the refusals and continues, while one that joins it fails.
+// Afterwards, changes are seen promptly again.
+func TestAnObserverContinuesThroughAStalePassword(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		z.Exec("ACL", "SETUSER", "follower", "on", ">old", "~*", "&*", "+@all")
+		var password atomic.Value
+		password.Store("old")
+		var log fixture.Log
+		l := z.NewClient(z.Dial(z.Server.Addr(), func(o *redis.Options) {
+			o.CredentialsProvider = func() (string, string) { return "follower", password.Load().(string) }
+		}), holdfast.WithLogger(log.Logger())).RLock("orders")
+		o := observe(z, l, nil, "")
+
+		z.Exec("ACL", "SETUSER", "follower", "resetpass", ">new")
+		z.Exec("CLIENT", "KILL", "USER", "follower")
+		h := z.MustLock(openPlain(z.Client, "value"))
+		time.Sleep(6 * time.Second)
+		if lines := log.Lines(t, "holdfast: Redis refused a read; observers keep retrying"); len(lines) != 1 {
+			z.Errorf("got the warnings %v, want one", lines)
+		}
+		joined := locktest.Observe(z.T, l)
+		z.Await(time.Second, "the new observer fails", joined.Done)
+		z.WantRefusal("the new observer", joined.Err, "WRONGPASS")
+
+		password.Store("new")
+		// This one joins after the last refusal, and must not get that error.
+		locktest.Observe(z.T, l).Want(time.Second, h, "value")
+		o.Want(locktest.Promptly, h, "value")
+		time.Sleep(locktest.Promptly)
+		z.MustUnlock(h)
+		o.Want(locktest.Promptly, nil, "")
+	})
+}
+
 func TestObserveYieldsAnErrorWhenItCannotContinue(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		errorOf := func(o *locktest.Observer) error {
@@ -186,15 +223,14 @@ func TestObserveYieldsAnErrorWhenItCannotContinue(t *testing.T) {
 			}
 		}
 
-		o := observe(z, z.Lock, nil, "")
 		z.Exec("SET", "orders", "data")
-		z.WantRefusal("a string", errorOf(o), "observe", "WRONGTYPE")
+		z.WantRefusal("a string", errorOf(locktest.Observe(z.T, z.Lock)), "observe", "WRONGTYPE")
 		z.Exec("DEL", "orders")
 		z.Exec("HSET", "orders", "a", "1", "b", "2")
 		z.WantRefusal("another hash", errorOf(locktest.Observe(z.T, z.Lock)), "not a lock")
 		z.Exec("DEL", "orders")
 
-		o = observe(z, z.Lock, nil, "")
+		o := observe(z, z.Lock, nil, "")
 		for _, err := range holdfast.Observe(z.Ctx(), z.Lock) {
 			if err == nil {
 				z.WantError("Close within the loop", z.Client.Close(), nil)
