@@ -10,17 +10,13 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// Wait fails instead of blocking if its client is closed, if its polling function returns
-// no policy, or if the ACL forbids SUBSCRIBE.
+// Wait fails instead of blocking if its polling function returns no policy, or if the ACL
+// forbids SUBSCRIBE.
 func TestWaitFailsIfItHasNoWayToWait(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		if _, err := z.Client.CountDownLatch("orders").TrySetCount(z.Ctx(), 1); err != nil {
 			z.Fatal(err)
 		}
-		closed := z.DirectClient()
-		z.WantError("Close", closed.Close(), nil)
-		z.WantError("Wait of a closed client", closed.CountDownLatch("orders").Wait(z.Ctx()), holdfast.ErrClosed)
-
 		noPolicy := holdfast.WithPolling(func() backoff.BackOff { return nil })
 		z.WantAdvice("Wait without a policy", z.Client.CountDownLatch("orders", noPolicy).Wait(z.Ctx()), "nil")
 

@@ -1,0 +1,4 @@
+// Package errorrules tests that every public call handles every class of failure by the
+// same rules: whether it retries, which sentinels its error matches, and what advice the
+// error gives. calls_test.go has the rows of that table, and rules_test.go the columns.
+package errorrules
