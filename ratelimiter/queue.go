@@ -139,7 +139,9 @@ func (q *queue) finish(c *caller, err error) {
 	} else {
 		c.next.prev = c.prev
 	}
-	q.resting = q.resting && q.head != nil // nothing would keep the forecast current
+	if q.head == nil {
+		q.resting, q.updater = false, nil // nothing would keep the forecast current
+	}
 	c.left, c.stored = true, q.stored
 	q.demand -= c.n
 	if c.isCommitted() {
