@@ -349,7 +349,10 @@ func TestGrantsFromTheFutureCountFromNow(t *testing.T) {
 			f.seed(entries, 1, -24*time.Hour)
 			tomorrow := f.rdb.Time(f.Context()).Val().Add(24 * time.Hour).UnixMilli()
 			f.rdb.Set(f.Context(), turnsKey, fmt.Sprintf("%d %[1]d;dead 1 0 %[1]d 1", tomorrow), 0)
-			f.wantWait(f.wantGrant(ask("a", "1000"), 0), 1000, time.Hour)
+			o := f.wantGrant(ask("a", "1000"), 0)
+			if f.wantWait(o, 1000, time.Hour); o.forecast.ahead != 0 {
+				f.Errorf("got %d permits claimed ahead, want none", o.forecast.ahead)
+			}
 			f.wantState(int64(1000-entries), int64(entries))
 			f.wantGrant(ask("b", fmt.Sprint(1000-entries)), int64(1000-entries))
 		}

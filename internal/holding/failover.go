@@ -247,8 +247,7 @@ func execEach[T pastRelease | recentHold](c *Client, items []T, op func(T) scrip
 	}
 	done = true
 	for i, reply := range c.Exec(c.Running, c.Sender.BackgroundContext, nil, ops...).Replies {
-		class := script.ClassOf(reply.Err)
-		done = done && (class == script.OK || class == script.Refused)
+		done = done && !backend.CanRetry(reply.Err)
 		handle(items[i], reply)
 	}
 	return done

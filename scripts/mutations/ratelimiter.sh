@@ -41,7 +41,7 @@ mutate "limiter: a wrong counter is never recounted" TestAWrongCounterIsRepaired
 mutate "limiter: a call without a wait queues behind waiters" TestACallWithoutAWaitDoesNotQueue ratelimiter/queue.go \
 	"!c.waits && q.head.waits &&" "false &&"
 long=true mutate "limiter: a full queue of claims admits no client" TestNoClientStarvesIfThereAreMoreThanClaims ratelimiter/acquire.lua \
-	"  if place > maxClaims then" "  if place > maxClaims then return {0, rate, interval, rate, 0, 0} elseif false then"
+	"  if place > maxClaims then" "  if place > maxClaims then return {0, rate, interval, 0, rate, 0, 0} elseif false then"
 mutate "limiter: periodic checks delay other calls" TestTheChecksOfRestingWaiters ratelimiter/ops.go \
 	"op.Priority = script.IdleUpkeep" "op.Priority = script.Foreground"
 mutate "limiter: a waiter checks in every interval" TestRequestsPerGrantDoNotGrow ratelimiter/serve.go \

@@ -173,13 +173,13 @@ func TestAClaimShrinksWithTheDemand(t *testing.T) {
 	})
 }
 
-// The forecast ends long before the caller's position, and its last step has passed.
+// The forecast has no step near the caller's position, and the previous one has passed.
 func TestACallWithoutAWaitDoesNotQueueBehindWaiters(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		l := z.Client.RateLimiter(name, 1000, time.Second)
 		fill(z, l, 1000, 40*time.Microsecond)
 		time.Sleep(950 * time.Millisecond)
-		newLoad(z).saturate("", l, 600, 1)
+		newLoad(z).saturate("", l, 200, 1)
 		for range 12 {
 			time.Sleep(2500 * time.Microsecond)
 			began := time.Now()

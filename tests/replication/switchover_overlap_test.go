@@ -76,6 +76,7 @@ func (s *switchover) startIdleHolder(h idleHolder) (client *holdfast.Client, fai
 	endpoint := newMovableDialer(s.RDB, old.Addr())
 	client = s.NewClient(s.Dial(old.Addr(), func(o *redis.Options) {
 		o.Username, o.Password, o.Dialer = "holder", "secret", endpoint.dial
+		o.ReadTimeout = 3 * time.Second // the default, which is too late for a symptom
 	}))
 	for range h.resets {
 		old.KillAll()
