@@ -5,6 +5,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
@@ -89,6 +91,7 @@ type watchedServer struct {
 	id          string    // the replication ID; empty if unknown
 	nextRegular time.Time // when the reactions to suspected failovers so far are paid off
 
+	probed    identity    // at the latest investigation; at first, only dials is set
 	postponed bool        // a symptom awaits its reaction
 	repeat    func() bool // the scheduled repetition, or nil
 	repeatAt  time.Time
@@ -106,7 +109,7 @@ func (b *Backend) WatchServerOf(key string) (server string) {
 	defer w.mu.Unlock()
 	s := w.servers[server]
 	if s == nil {
-		s = &watchedServer{name: server}
+		s = &watchedServer{name: server, probed: identity{dials: b.Sender.Dials()}}
 		w.servers[server] = s
 	}
 	s.key, s.home, s.used = key, server, true
@@ -138,7 +141,7 @@ func (b *Backend) pollServers(now time.Time, hasHolds map[string]bool) (more boo
 		if s.used {
 			s.used, s.lastUsed = false, now
 		}
-		if now.Sub(s.lastUsed) > FailoverWindow {
+		if now.Sub(s.lastUsed) > FailoverWindow+2*repeatDelay { // allows for a late repetition
 			if s.suspected = false; !s.busy {
 				s.repeat, s.postponed = nil, false
 			}
@@ -176,12 +179,20 @@ func (b *Backend) investigate(s *watchedServer, key string, symptom bool) (unres
 	if !master.reachable {
 		return true
 	}
-	// Without a symptom, a first ID is not stored. The probe may just have reached a new
-	// master, and the symptom of that would then seem harmless.
-	confirmed, suspected := master.id != "" && s.id != "", symptom || master.resent
+	// s.id is stored only with a reaction. A probe may just have reached a new master, and the
+	// symptom of that would otherwise seem harmless.
+	confirmed, suspected := master.id != "" && s.id != "", symptom
 	if confirmed {
 		suspected = master.id != s.id
 	}
+	// If the old connections hang, a probe reaches a new master seconds before the first
+	// symptom. A new connection is too common to be one, but justifies verifying the holds.
+	moved := master.dials != s.probed.dials
+	if master.id != "" && s.probed.id != "" {
+		moved = master.id != s.probed.id
+	}
+	s.probed = master
+
 	s.postponed = s.postponed || suspected
 	handler, successor, done := b.failovers.handler, b.Topology.MasterOf(b.Running, key), true
 	if s.postponed && s.mayReact(now) {
@@ -191,8 +202,9 @@ func (b *Backend) investigate(s *watchedServer, key string, symptom bool) (unres
 		b.moveSubscriptions(confirmed || master.promoted)
 		s.postponed, s.repeat, s.repeatAt = false, handler.Repetition(s.name), now.Add(repeatDelay)
 		done = handler.VerifyHolds(successor, true)
-	} else if suspected {
-		done = handler.VerifyHolds(successor, false)
+	} else if suspected || moved {
+		s.repeatAt = now.Add(repeatDelay)
+		done = handler.VerifyHolds(successor, master.id != "")
 	}
 	if done && s.repeat != nil && !now.Before(s.repeatAt) {
 		s.repeat, done = nil, s.repeat()
@@ -222,15 +234,25 @@ type identity struct {
 	reachable bool
 	id        string // the replication ID; empty if it is hidden, or says nothing about other keys
 	promoted  bool   // the server has been a replica
-	resent    bool   // a send got no reply, so the reply may have come over a new connection
+	dials     uint32 // Sender.Dials after the reply
 }
 
 func (b *Backend) identifyMaster(key string) identity {
 	// Exec would extend the watch, which could then keep itself alive forever.
-	op := script.Op{Script: identify, Keys: []string{key}}
-	result := b.exec(b.Running, b.Sender.BackgroundContext, b.Closed, []script.Op{op})
+	send := func() Result {
+		return b.exec(b.Running, b.Sender.BackgroundContext, b.Closed, []script.Op{{Script: identify, Keys: []string{key}}})
+	}
+	result := send()
+	// A demoted master may keep its connections open. go-redis discards one with each
+	// READONLY, and dials only when none is left.
+	isDemoted := func() bool { return redis.HasErrorPrefix(result.Replies[0].Err, "READONLY") }
+	if isDemoted() && !b.Topology.UsesSlots() {
+		for left := b.Redis.PoolStats().IdleConns + 1; left > 0 && isDemoted(); left-- {
+			result = send()
+		}
+	}
 	reply := result.Replies[0]
-	master := identity{reachable: !CanRetry(reply.Err), resent: len(result.Unanswered) > 0}
+	master := identity{reachable: !CanRetry(reply.Err), dials: b.Sender.Dials()}
 	if reply.Err == nil && len(reply.Values) == 3 && b.Topology.DistinguishesServers() {
 		master.id, _ = reply.Values[1].(string)
 		master.promoted = reply.Values[2] == int64(1)

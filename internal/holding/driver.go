@@ -119,6 +119,7 @@ type Client struct {
 	id       string // the prefix of every owner ID
 	number   atomic.Uint64
 	releases releaseLog
+	lastHold atomic.Int64 // when the latest hold began, as a duration since epoch
 }
 
 // NewClient returns a Client whose owner numbers start at first.

@@ -29,7 +29,8 @@ import (
 // Another caller may have acquired the lock on the old master after the lost release. It
 // trusts that hold until it has verified it on the new master. The backend makes a client
 // do that soon after it can reach the new master, and delays repetitions for longer than
-// that. Only WithRecoveryDelay excludes a holder that cannot reach it, or is Redisson.
+// that. It cannot help a holder that is Redisson, that cannot reach the new master, or whose
+// connections stay with an old master that accepts writes. docs/failover.md covers those.
 
 const (
 	// verifyBatchSize is how many holds one call verifies.
@@ -164,7 +165,7 @@ func (c *Client) ForgetBefore(t time.Time) {
 }
 
 // A recentHold is an owner that has held its lock for less than backend.FailoverWindow. An
-// older hold began before every release that is still repeated.
+// older hold can only be lost with a replica that is that far behind.
 type recentHold struct {
 	*Owner
 	server string
@@ -173,6 +174,9 @@ type recentHold struct {
 
 func (c *Client) recentHolds(yield func(recentHold) bool) {
 	now := time.Now()
+	if now.Sub(epoch)-time.Duration(c.lastHold.Load()) >= backend.FailoverWindow {
+		return // spares a client at rest the walk
+	}
 	for _, lease := range c.Watchdog.Leases() {
 		if o, ok := lease.(*Owner); ok {
 			a, held := o.Activity()

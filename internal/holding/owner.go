@@ -258,6 +258,7 @@ func (o *Owner) AddHold(h *Hold, sent time.Time, requested time.Duration) bool {
 	h.count = max(o.Weight, len(o.holds)+1)
 	o.holds = append(o.holds, h)
 	o.confirm(sent, requested, requested)
+	o.lastHold.Store(int64(now.Sub(epoch)))
 	o.ScheduleScan()
 	return true
 }

@@ -32,14 +32,18 @@ long=true mutate "switchover: repetitions do not wait" TestSwitchoverALostHoldEn
 	"repeatDelay = 4 * failoverPoll" "repeatDelay = 0"
 long=true mutate "switchover: an idle holder sends no probes" TestSwitchoverALostHoldEndsBefore internal/backend/failover.go \
 	"hasHolds[home] || " ""
-long=true mutate "switchover: a hanging connection is no symptom" TestSwitchoverALostHoldEndsBefore internal/backend/failover.go \
-	"symptom || master.resent" "symptom"
 long=true mutate "switchover: a multi lock starts no watch" TestSwitchoverALostHoldEndsBefore internal/engine/request.go \
 	"a.WatchServerOf(o.Key)" ""
 long=true mutate "switchover: scheduled repetitions keep their time" TestSwitchoverRestartsTheDelay internal/backend/failover.go \
 	"if s.postponed && s.mayReact(now) {" "if s.postponed && s.mayReact(now) && s.repeat == nil {"
 long=true mutate "switchover: false alarms stop the verification" TestSwitchoverALostHoldEndsBefore internal/backend/failover.go \
-	"} else if suspected {" "} else if false {"
+	"suspected || moved {" "(suspected || moved) && s.mayReact(now) {"
+long=true mutate "switchover: a new connection verifies nothing" TestSwitchoverRestartsTheDelay internal/backend/failover.go \
+	"suspected || moved" "suspected || moved && false"
+long=true mutate "switchover: a postponed symptom delays no repetition" TestSwitchoverRestartsTheDelay internal/backend/failover.go \
+	"s.repeatAt = now.Add(repeatDelay)" ""
+long=true mutate "switchover: a demoted master keeps the pool" TestSwitchoverALostHoldEndsBefore internal/backend/failover.go \
+	"if isDemoted() &&" "if false &&"
 long=true mutate "switchover: servers are not compared" TestAPoolThatReplacesConnections internal/backend/failover.go \
 	"suspected = master.id != s.id" "_ = suspected"
 long=true mutate "switchover: subscriptions stay on the old master" TestPlannedFailoverUnderSentinelMoves \

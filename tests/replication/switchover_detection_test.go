@@ -84,8 +84,8 @@ func TestWatchingForAFailoverSendsNothing(t *testing.T) {
 }
 
 // A closed connection is a symptom of a failover, after which a client repeats its recent
-// releases. ConnMaxLifetime closes one every second for 55 s. A release is repeated once
-// if the client can compare replication IDs, and three times under the rate limit that
+// releases. ConnMaxLifetime closes one every 5 s for 55 s. A release is repeated once
+// if the client can compare replication IDs, and five times under the rate limit that
 // applies if it may not run INFO.
 func TestAPoolThatReplacesConnectionsCausesFewRepetitions(t *testing.T) {
 	t.Parallel()
@@ -94,7 +94,7 @@ func TestAPoolThatReplacesConnectionsCausesFewRepetitions(t *testing.T) {
 		want       int
 	}{
 		{"with INFO", "+info", 1},    // the first symptom has no ID to compare with
-		{"without INFO", "-info", 3}, // one for the first three symptoms, and then one every 20 s
+		{"without INFO", "-info", 5}, // three, and then one every 20 s
 	} {
 		redistest.RunVirtual(t, c.name, func(t *testing.T) {
 			z := fixture.New(t)
@@ -102,12 +102,12 @@ func TestAPoolThatReplacesConnectionsCausesFewRepetitions(t *testing.T) {
 				t.Fatal(err)
 			}
 			rdb := z.Dial(z.Server.Addr(), func(o *redis.Options) {
-				o.Username, o.Password, o.ConnMaxLifetime = "app", "secret", 500*time.Millisecond
+				o.Username, o.Password, o.ConnMaxLifetime = "app", "secret", 4900*time.Millisecond
 			})
 			z.MustUnlock(z.MustLock(z.NewClient(rdb).RLock("orders")))
 			commands := z.Server.Monitor(t)
-			for range 55 {
-				time.Sleep(time.Second)
+			for range 11 {
+				time.Sleep(5 * time.Second)
 				if err := rdb.Ping(z.Ctx()).Err(); err != nil {
 					t.Fatal(err)
 				}

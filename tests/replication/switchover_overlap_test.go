@@ -19,6 +19,8 @@ import (
 type idleHolder struct {
 	age     time.Duration // of its hold at the failover
 	hangs   bool          // its connections to the old master stay open, but get no replies
+	demoted bool          // they stay open, and the old master becomes a replica
+	idle    int           // how many idle connections it has at least
 	denied  string        // an ACL rule of its user
 	resets  int           // how often its connections were closed before
 	options []holdfast.AcquireOption
@@ -33,6 +35,8 @@ func TestSwitchoverALostHoldEndsBeforeTheLockIsFreed(t *testing.T) {
 		"a new hold":                  {age: 10 * time.Millisecond},
 		"a new hold, hanging master":  {age: 10 * time.Millisecond, hangs: true},
 		"hanging master":              {age: 3 * time.Second, hangs: true},
+		"hanging master, large pool":  {age: 3 * time.Second, hangs: true, idle: 20},
+		"demoted master, large pool":  {age: 3 * time.Second, demoted: true, idle: 20},
 		"no pub/sub":                  {age: 3 * time.Second, denied: "resetchannels"},
 		"no INFO":                     {age: 10 * time.Millisecond, denied: "-info"},
 		"no INFO, after false alarms": {age: 10 * time.Millisecond, denied: "-info", resets: 5},
@@ -74,10 +78,20 @@ func (s *switchover) startIdleHolder(h idleHolder) (client *holdfast.Client, fai
 	}
 	old := faultproxy.New(s.T, s.Server.Addr(), 1)
 	endpoint := newMovableDialer(s.RDB, old.Addr())
-	client = s.NewClient(s.Dial(old.Addr(), func(o *redis.Options) {
+	rdb := s.Dial(old.Addr(), func(o *redis.Options) {
 		o.Username, o.Password, o.Dialer = "holder", "secret", endpoint.dial
 		o.ReadTimeout = 3 * time.Second // the default, which is too late for a symptom
-	}))
+		o.PoolSize = 30
+	})
+	client = s.NewClient(rdb)
+	conns := make([]*redis.Conn, h.idle)
+	for i := range conns {
+		conns[i] = rdb.Conn()
+		s.WantError("PING", conns[i].Ping(s.Ctx()).Err(), nil)
+	}
+	for _, conn := range conns {
+		s.WantError("Close", conn.Close(), nil)
+	}
 	for range h.resets {
 		old.KillAll()
 		s.MustUnlock(s.MustLock(client.RLock("other")))
@@ -86,7 +100,12 @@ func (s *switchover) startIdleHolder(h idleHolder) (client *holdfast.Client, fai
 	return client, func() {
 		time.Sleep(h.age)
 		endpoint.moveTo(s.successor.Addr())
-		if old.BlackHole(h.hangs); !h.hangs {
+		switch {
+		case h.hangs:
+			old.BlackHole(true)
+		case h.demoted:
+			makeReadOnly(s.Env, s.Server)
+		default:
 			old.KillAll()
 		}
 		s.moveEndpoint()
@@ -103,23 +122,31 @@ func (s *switchover) wantLostBeforeResuming(h holdfast.Hold, k switchoverKind) {
 	}
 }
 
-// The former holder sees a harmless symptom just before the failover, so its repetitions are
-// already scheduled. They must wait again once the master has changed.
+// The former holder sees harmless symptoms just before the failover, so its repetitions are
+// already scheduled. They must wait again once the master has changed. The second holder is
+// so new that its only connection hangs in another command.
 func TestSwitchoverRestartsTheDelayOfScheduledRepetitions(t *testing.T) {
 	t.Parallel()
-	redistest.Virtual(t, func(t *testing.T) {
-		s := newSwitchover(t)
-		client, failOver := s.startIdleHolder(idleHolder{hangs: true})
-		first := s.MustLock(s.Lock)
-		s.promote()
-		s.MustUnlock(first)
-		s.Proxy.KillAll()
-		s.WantError("PING", s.RDB.Ping(s.Ctx()).Err(), nil)
-		time.Sleep(2400 * time.Millisecond)
-		second := s.MustLock(client.RLock("orders"))
-		failOver()
-		s.wantLostBeforeResuming(second, switchoverKindNamed("plain"))
-	})
+	for info, alarms := range map[string]int{"+info": 1, "-info": 3} {
+		redistest.RunVirtual(t, info, func(t *testing.T) {
+			s := newSwitchover(t)
+			client, failOver := s.startIdleHolder(idleHolder{hangs: true})
+			first := s.MustLock(s.Lock)
+			s.promote()
+			s.MustUnlock(first)
+			s.Exec("ACL", "SETUSER", "default", info)
+			s.ExecOn(s.successor, "ACL", "SETUSER", "default", info)
+			for range alarms {
+				s.Proxy.KillAll()
+				s.WantError("PING", s.RDB.Ping(s.Ctx()).Err(), nil)
+				time.Sleep(500 * time.Millisecond)
+			}
+			time.Sleep(1900 * time.Millisecond)
+			second := s.MustLock(client.RLock("orders"))
+			failOver()
+			s.wantLostBeforeResuming(second, switchoverKindNamed("plain"))
+		})
+	}
 }
 
 // The probes cost two requests a second for a minute, however many locks the client holds.
