@@ -32,9 +32,9 @@
 //     if the delay is at least the interval and no Java process uses the limiter.
 //   - The counter alone is lost. The client recounts the log. If that has more than 500
 //     entries, it assumes that the newest one took all permits.
-//   - The server's clock is set back. If the newest grant is then ahead by more than the
-//     interval and more than a second, all grants count as made at that moment. Grants thus
-//     resume within an interval, or two after a smaller step, and a second.
+//   - The server's clock is set back. If grants of holdfast are then ahead by more than the
+//     interval, all grants count as made at that moment. Grants thus resume within two
+//     intervals. Java's alone do not cause that, because its clock may just be ahead.
 //
 // Redisson can make them disagree, if it retries an acquire, lowers the rate with keepState,
 // or releases permits before version 4.8. holdfast therefore also recounts about once per
@@ -47,7 +47,9 @@
 // callers that an attempt serves share a log entry. A refusal forecasts when permits return.
 // The goroutine sleeps until then, but at most for 5 seconds. A grant thus takes a few
 // requests, however many clients wait, plus one for every 5 seconds of waiting. Meanwhile,
-// callers that cannot meet their deadline are refused without a request.
+// callers that cannot meet their deadline are refused without a request, unless the forecast
+// is older than the interval. If many clients ahead give up, permits can lie idle until the
+// goroutine wakes, but other clients may take them.
 //
 // A forecast assumes that the callers and claims ahead keep waiting, and that nothing else
 // competes. A turn therefore comes later than forecast if Java takes permits, if other

@@ -10,7 +10,7 @@
 -- Reply    {rate, interval, free permits, 1 if more entries may have expired, type,
 --          keep-alive, server time in microseconds, 1 if it wrote}; the rate is 0 if there is
 --          no limiter
--- Safe to repeat. It reads at most 1,000 entries, and changes no TTL.
+-- Safe to repeat. It reads about 1,000 entries at most, and changes no TTL.
 local config = redis.call('HMGET', KEYS[1], 'rate', 'interval', 'type', 'keepAliveTime')
 if not config[1] then
   if redis.call('EXISTS', KEYS[1]) == 0 then return {0, 0, 0, 0, 0, 0, 0, 0} end
@@ -62,9 +62,18 @@ if damaged or audit then
   end
 end
 -- After the server's clock was set back, grants would take that much longer to expire. All
--- of them were made by now, so dating them now keeps the limit. A smaller lead may be that
--- of a Java host's clock, and delays little.
-if newest and tonumber(newest) > now / 1000 + math.max(interval, 1000) then mergeAt = string.format('%.3f', now / 1000) end
+-- of them were made by now, so dating them now keeps the limit. Only holdfast's entries, whose
+-- IDs are printable, show that. A Java host's clock may just be ahead, and that host would
+-- take its redated grants for expired.
+local future = now / 1000 + interval
+if newest and tonumber(newest) > future then
+  for _, member in ipairs(redis.call('ZRANGEBYSCORE', log, string.format('(%.3f', future), '+inf', 'LIMIT', 0, 64)) do
+    if #member == 21 and not string.find(string.sub(member, 2, 17), '[^%w_-]') then
+      mergeAt = string.format('%.3f', now / 1000)
+      break
+    end
+  end
+end
 
 local writes = more or ARGV[1] == '0' and (#expired > 0 or free ~= found or mergeAt)
 if writes then

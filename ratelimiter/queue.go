@@ -95,11 +95,14 @@ func (s *clientState) join(c *caller) *queue {
 	if c.isCommitted() {
 		q.committed++
 	}
-	if l := c.limiter; l.ops.updateKey != "" {
-		if q.updater = l; q.resting && l.ops.quota != q.requested {
-			q.resting = false // the forecast is for another rate
-			q.signal()
-		}
+	if c.limiter.ops.updateKey != "" {
+		q.updater = c.limiter
+	}
+	// The claims that a forecast allows for may have been given up since. One that is older
+	// than the interval is no reason to refuse a caller.
+	if f := q.forecast; q.resting && (q.hasNewRate() || !c.deadline.IsZero() && f.ahead > 0 && time.Since(f.received) > f.interval) {
+		q.resting = false
+		q.signal()
 	}
 	switch {
 	case q.resting:
@@ -109,6 +112,9 @@ func (s *clientState) join(c *caller) *queue {
 	}
 	return q
 }
+
+// hasNewRate reports whether the next attempt stores another rate than the latest one did.
+func (q *queue) hasNewRate() bool { return q.updater != nil && q.updater.ops.quota != q.requested }
 
 // wake makes the queue for key, if any, discard its forecast and ask Redis again.
 func (s *clientState) wake(key string) {
@@ -185,7 +191,8 @@ func (q *queue) review(c *caller, position int64, now time.Time) {
 	f := q.forecast
 	turn := q.turnOf(position, earliest)
 	switch {
-	case c.n > f.rate:
+	case q.hasNewRate() && c.limiter.ops.quota == q.updater.ops.quota: // the next attempt decides
+	case c.n > f.rate && (q.updater == nil || c.n > q.updater.ops.quota.rate): // or it is yet to be stored
 		q.finish(c, errAboveRate(c.n, f.quota))
 	case turn.After(now) && !c.deadline.IsZero() && turn.After(c.deadline),
 		!c.waits && q.head.waits && f.wait(q.head.n, earliest) > 0: // the forecast may not reach that far

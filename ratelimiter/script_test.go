@@ -346,8 +346,9 @@ func TestGrantsFromTheFutureCountFromNow(t *testing.T) {
 	onEachBackend(t, func(f *fixture) {
 		for _, entries := range []int{3, 600} {
 			f.do("FLUSHALL", "HSET api rate 1000 interval 3600000 type 0", fmt.Sprint("SET {api}:value ", 1000-entries))
-			f.seed(entries, 1, -24*time.Hour)
+			f.seed(entries-1, 1, -25*time.Hour)
 			tomorrow := f.rdb.Time(f.Context()).Val().Add(24 * time.Hour).UnixMilli()
+			f.rdb.ZAdd(f.Context(), logKey, redis.Z{Score: float64(tomorrow), Member: "\x10" + newID() + "\x01\x00\x00\x00"})
 			f.rdb.Set(f.Context(), turnsKey, fmt.Sprintf("%d %[1]d;dead 1 0 %[1]d 1", tomorrow), 0)
 			o := f.wantGrant(ask("a", "1000"), 0)
 			if f.wantWait(o, 1000, time.Hour); o.forecast.ahead != 0 {
@@ -356,6 +357,16 @@ func TestGrantsFromTheFutureCountFromNow(t *testing.T) {
 			f.wantState(int64(1000-entries), int64(entries))
 			f.wantGrant(ask("b", fmt.Sprint(1000-entries)), int64(1000-entries))
 		}
+	})
+}
+
+// That host would take redated grants for expired, and so have no limit.
+func TestGrantsOfAJavaHostWhoseClockIsAheadKeepTheirDate(t *testing.T) {
+	onEachBackend(t, func(f *fixture) {
+		f.do("HSET api rate 10 interval 3600000 type 0", "SET {api}:value 0")
+		member := "\x10" + strings.Repeat("a\xe9\x07Z", 4) + "\x0a\x00\x00\x00"
+		f.rdb.ZAdd(f.Context(), logKey, redis.Z{Score: float64(f.rdb.Time(f.Context()).Val().Add(2 * time.Hour).UnixMilli()), Member: member})
+		f.wantWait(f.wantGrant(ask("a", "1"), 0), 1, 3*time.Hour)
 	})
 }
 

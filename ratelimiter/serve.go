@@ -182,6 +182,7 @@ func (d *dispatcher) attempt(hookCtx context.Context, l *Limiter, r request) {
 		d.forecast, d.resting = o.forecast, true
 		d.reviewAll()
 		d.watchHead()
+		d.resting = d.resting && !d.hasNewRate()
 	}
 }
 
@@ -204,6 +205,10 @@ func (d *dispatcher) endAttempt() {
 func (d *dispatcher) watchHead() {
 	c, f := d.head, d.forecast
 	if c == nil || c.n == 1 {
+		return
+	}
+	if c.n > f.rate { // it waits for WithRateUpdate
+		c.collects = false
 		return
 	}
 	turn := f.received.Add(f.untilFree(f.ahead+c.n, earliest))

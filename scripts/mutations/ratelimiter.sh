@@ -69,7 +69,11 @@ mutate "limiter: two intervals take turns freely" TestARollingDeploymentStaysWit
 mutate "limiter: a new rate waits behind the old one" TestANewRateDoesNotWaitForCallers ratelimiter/serve.go \
 	"cmp.Or(q.updater, q.head.limiter)" "cmp.Or(q.head.limiter)"
 mutate "limiter: grants stay in the future" TestGrantsFromTheFutureCountFromNow ratelimiter/prune.lua \
-	"math.max(interval, 1000) then" "math.huge then"
+	"now / 1000 + interval" "math.huge"
+mutate "limiter: a Java host's grants are redated" TestGrantsOfAJavaHostWhoseClock ratelimiter/prune.lua \
+	"if #member == 21 and" "if true or"
+mutate "limiter: an old forecast refuses callers" TestAnOldForecastRefusesNobody ratelimiter/queue.go \
+	"f.ahead > 0 &&" "false &&"
 mutate "limiter: a claim stays in the future" TestGrantsFromTheFutureCountFromNow ratelimiter/acquire.lua \
 	" or expiry > ms + maxSleep + grace" ""
 mutate "limiter: a yield stays in the future" TestGrantsFromTheFutureCountFromNow ratelimiter/acquire.lua \

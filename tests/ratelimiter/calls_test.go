@@ -150,6 +150,21 @@ func TestACanceledCallerMakesWayForOthers(t *testing.T) {
 	})
 }
 
+func TestAnOldForecastRefusesNobodyAfterTheClientsAheadHaveLeft(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		open := func(c *holdfast.Client) *holdfast.RateLimiter { return c.RateLimiter(name, 1, 200*time.Millisecond) }
+		ctx, cancel := context.WithCancel(z.Context())
+		mustAcquire(z, open(z.Client), 1)
+		for _, c := range z.Clients(10) {
+			start(ctx, open(c), 1)
+		}
+		start(z.Context(), open(z.Client), 1)
+		cancel()
+		time.Sleep(300 * time.Millisecond)
+		z.WantError("TryAcquire", open(z.Client).TryAcquire(z.Ctx(), 1, time.Second), nil)
+	})
+}
+
 func TestACallThatIsRefusedClaimsNothing(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		l := z.Client.RateLimiter(name, 10, time.Hour)
@@ -180,7 +195,7 @@ func TestACallWithoutAWaitDoesNotQueueBehindWaiters(t *testing.T) {
 		fill(z, l, 1000, 40*time.Microsecond)
 		time.Sleep(950 * time.Millisecond)
 		newLoad(z).saturate("", l, 200, 1)
-		for range 12 {
+		for range 7 { // until just before all waiters are served
 			time.Sleep(2500 * time.Microsecond)
 			began := time.Now()
 			z.WantError("TryAcquire", l.TryAcquire(z.Ctx(), 1, 0), holdfast.ErrNotAcquired)

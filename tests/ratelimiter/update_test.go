@@ -3,6 +3,7 @@ package ratelimiter
 import (
 	"context"
 	"fmt"
+	"sync"
 	"testing"
 	"time"
 
@@ -53,6 +54,50 @@ func TestANewRateDoesNotWaitForCallersWithTheOldOne(t *testing.T) {
 		waiter := start(z.Context(), old, 1)
 		z.WantError("TryAcquire", updating(z.Client, 5, time.Hour).TryAcquire(z.Ctx(), 3, 0), nil)
 		waiter.wantGrantAt(z, began, time.Millisecond)
+	})
+}
+
+func TestANewRateAppliesToACallerThatArrivesDuringAnAttemptWithTheOldOne(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		c := z.DistantClient(10 * time.Millisecond)
+		mustAcquire(z, updating(c, 1, time.Hour), 1)
+		began := time.Now()
+		start(z.Context(), updating(c, 1, time.Hour), 1)
+		z.WantError("TryAcquire", updating(c, 5, time.Hour).TryAcquire(z.Ctx(), 3, 0), nil)
+		z.WantWithin(50*time.Millisecond, "TryAcquire", began)
+	})
+}
+
+func TestCallersThatAlternateBetweenRatesAllGetTheirRefusal(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		c := z.DistantClient(5 * time.Millisecond)
+		mustAcquire(z, updating(c, 2, time.Hour), 2)
+		var callers sync.WaitGroup
+		for i := range 2000 {
+			callers.Go(func() {
+				began := time.Now()
+				z.WantError("TryAcquire", updating(c, 1+i%2, time.Hour).TryAcquire(z.Context(), 1, 0), holdfast.ErrNotAcquired)
+				z.WantWithin(50*time.Millisecond, "TryAcquire", began)
+			})
+			time.Sleep(time.Millisecond)
+		}
+		callers.Wait()
+	})
+}
+
+// Another process has just changed the interval, so the caller's own rate has to wait.
+func TestARequestWithinItsOwnRateWaitsForTheUpdate(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		l, began := updating(z.Client, 60, time.Minute), time.Now()
+		mustAcquire(z, l, 1)
+		mustAcquire(z, updating(z.DirectClient(), 10, time.Second), 1)
+		z.WantError("TryAcquire", l.TryAcquire(z.Ctx(), 50, 0), holdfast.ErrNotAcquired)
+		before := z.CommandCount("evalsha")
+		mustAcquire(z, l, 50)
+		z.WantWithin(7*time.Second+slack, "Acquire", began)
+		if got := z.CommandCount("evalsha") - before; got > 10 {
+			z.Errorf("got %d requests, want about one per second", got)
+		}
 	})
 }
 
