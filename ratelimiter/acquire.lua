@@ -175,7 +175,8 @@ if granted < total then
   end
   local rank, size = #oldest / 2, count < horizon and redis.call('ZCARD', log) or 0
   needed = (needed - 1) % rate + 1 -- the rest takes whole intervals
-  if count < needed and rank < size then -- find the entry that the first caller waits for
+  -- Find the entry that the first caller waits for, unless pruning is still under way.
+  if count < needed and rank < size and state[4] == 0 then
     for _, entry in ipairs(redis.call('ZRANGE', log, rank, math.min(rank + needed - count, maxEntries) - 1)) do
       before, rank = count, rank + 1
       expire(entry)

@@ -62,9 +62,8 @@ func (q *queue) serve(name string) {
 			mu.Unlock()
 			d.sleep(pause)
 		default:
-			l, hookCtx, r := cmp.Or(q.updater, q.head.limiter), q.head.hookCtx, d.nextRequest()
 			mu.Unlock()
-			d.attempt(hookCtx, l, r)
+			d.attempt()
 		}
 	}
 }
@@ -139,8 +138,16 @@ func (d *dispatcher) nextRequest() request {
 	return r
 }
 
-// attempt sends r with the options of l, and delivers the result.
-func (d *dispatcher) attempt(hookCtx context.Context, l *Limiter, r request) {
+// attempt requests permits for the callers at the front, and delivers the result.
+func (d *dispatcher) attempt() {
+	d.client.mu.Lock()
+	if d.head == nil {
+		d.client.mu.Unlock()
+		return
+	}
+	l, hookCtx, r := cmp.Or(d.updater, d.head.limiter), d.head.hookCtx, d.nextRequest()
+	d.client.mu.Unlock()
+
 	d.retry.LastAttempt = time.Now()
 	op := d.Confirmer.Grant(l.ops.acquire(r))
 	result := d.Exec(context.Background(), hookCtx, d.Closed, op)

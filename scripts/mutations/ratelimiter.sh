@@ -67,7 +67,7 @@ mutate "limiter: an update forgets the grants" TestARollingDeploymentStaysWithin
 mutate "limiter: two intervals take turns freely" TestARollingDeploymentStaysWithin ratelimiter/set_rate.lua \
 	"0, 'NX', 'PX', stay" "0, 'PX', stay"
 mutate "limiter: a new rate waits behind the old one" TestANewRateDoesNotWaitForCallers ratelimiter/serve.go \
-	"cmp.Or(q.updater, q.head.limiter)" "cmp.Or(q.head.limiter)"
+	"cmp.Or(d.updater, d.head.limiter)" "cmp.Or(d.head.limiter)"
 mutate "limiter: grants stay in the future" TestGrantsFromTheFutureCountFromNow ratelimiter/prune.lua \
 	"now / 1000 + interval" "math.huge"
 mutate "limiter: a Java host's grants are redated" TestGrantsOfAJavaHostWhoseClock ratelimiter/prune.lua \
