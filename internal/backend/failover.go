@@ -43,7 +43,7 @@ type FailoverHandler interface {
 	// FailoverWindow. Here and below, a server is a result of Topology.MasterOf.
 	ServersWithHolds(minAge time.Duration) map[string]bool
 	// VerifyHolds ends the recent holds that server does not have, and reports whether Redis
-	// replied. Unless all is set, it verifies only as many of the newest as fit in one call.
+	// replied. Unless all is set, it stops after the newest few if none of them is lost.
 	VerifyHolds(server string, all bool) (done bool)
 	// Repetition returns nil, or a function that repeats the releases that have gone to
 	// server so far and reports whether Redis replied. They may not have been lost.
@@ -187,8 +187,8 @@ func (b *Backend) investigate(s *watchedServer, key string, symptom bool) (unres
 	}
 	// If the old connections hang, a probe reaches a new master seconds before the first
 	// symptom. A new connection is too common to be one, but justifies verifying the holds.
-	moved := master.dials != s.probed.dials
-	if master.id != "" && s.probed.id != "" {
+	moved, identified := master.dials != s.probed.dials, master.id != "" && s.probed.id != ""
+	if identified {
 		moved = master.id != s.probed.id
 	}
 	s.probed = master
@@ -204,7 +204,7 @@ func (b *Backend) investigate(s *watchedServer, key string, symptom bool) (unres
 		done = handler.VerifyHolds(successor, true)
 	} else if suspected || moved {
 		s.repeatAt = now.Add(repeatDelay)
-		done = handler.VerifyHolds(successor, master.id != "")
+		done = handler.VerifyHolds(successor, identified)
 	}
 	if done && s.repeat != nil && !now.Before(s.repeatAt) {
 		s.repeat, done = nil, s.repeat()

@@ -63,13 +63,14 @@ func (o *Owner) VerifyHeld() {
 
 func (o *Owner) verifyOp() script.Op { return o.renewOp(time.Millisecond) }
 
-// endIfNotHeld handles the reply to verifyOp.
-func (o *Owner) endIfNotHeld(reply script.Reply) {
+// endIfNotHeld handles the reply to verifyOp, and reports whether the hold was lost.
+func (o *Owner) endIfNotHeld(reply script.Reply) (lost bool) {
 	if v, err := parseRenewal(reply); err != nil || v[0] != StatusNotHeld {
-		return
+		return false
 	}
-	if _, held := o.Activity(); held { // otherwise the owner's own release ran first
+	if _, lost = o.Activity(); lost { // otherwise the owner's own release ran first
 		o.Tracer.Renewal("lost")
 		o.End(Lost)
 	}
+	return lost
 }

@@ -77,8 +77,9 @@
 // The client needs INFO to tell a failover from a connection that was merely replaced.
 // Without that permission, it assumes a failover the first three times and then at most
 // every 20 s. A lock may then become available that much later, and outside Sentinel a
-// waiter may notice only at its next poll, within 5 s. In between, it verifies only its
-// 250 newest holds. It repeats releases only after 2 s without a symptom or a new connection.
+// waiter may notice only at its next poll, within 5 s. In between, it verifies its newest
+// holds, and the others only if one of those is lost. It repeats releases only after 2 s
+// without a symptom or a new connection.
 //
 // # Safety invariants
 //

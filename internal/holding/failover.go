@@ -33,8 +33,10 @@ import (
 // connections stay with an old master that accepts writes. docs/failover.md covers those.
 
 const (
-	// verifyBatchSize is how many holds one call verifies.
-	verifyBatchSize = 250
+	// verifySampleSize is how many holds are verified first, and verifyBatchSize how many in
+	// each further call. The sample must not burden a slow server, which causes false alarms.
+	verifySampleSize = 8
+	verifyBatchSize  = 250
 
 	// maxLogSize limits the memory of a releaseLog, in bytes. It fits about 70,000
 	// releases with short names.
@@ -199,15 +201,18 @@ func (c *Client) ServersWithHolds(minAge time.Duration) map[string]bool {
 	return servers
 }
 
-// VerifyHolds implements backend.FailoverHandler. Replicas lack the newest writes, so it
-// starts with the newest holds.
+// VerifyHolds implements backend.FailoverHandler. Replication preserves the order of writes,
+// so if any hold was lost, the newest ones on the old master were.
 func (c *Client) VerifyHolds(server string, all bool) (done bool) {
 	holds := slices.DeleteFunc(slices.Collect(c.recentHolds), func(h recentHold) bool { return h.server != server })
 	slices.SortFunc(holds, func(a, b recentHold) int { return cmp.Compare(a.age, b.age) })
-	for batch := range slices.Chunk(holds, verifyBatchSize) {
-		if done = execEach(c, batch, recentHold.verifyOp, recentHold.endIfNotHeld); !done || !all {
+	handle := func(h recentHold, reply script.Reply) { all = h.endIfNotHeld(reply) || all }
+	for n := verifySampleSize; len(holds) > 0; n = verifyBatchSize {
+		n = min(n, len(holds))
+		if done = execEach(c, holds[:n], recentHold.verifyOp, handle); !done || !all {
 			return done
 		}
+		holds = holds[n:]
 	}
 	return true
 }

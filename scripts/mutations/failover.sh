@@ -42,6 +42,10 @@ long=true mutate "switchover: a new connection verifies nothing" TestSwitchoverR
 	"suspected || moved" "suspected || moved && false"
 long=true mutate "switchover: a postponed symptom delays no repetition" TestSwitchoverRestartsTheDelay internal/backend/failover.go \
 	"s.repeatAt = now.Add(repeatDelay)" ""
+long=true mutate "switchover: only the sample is verified" TestSwitchoverALostHoldEndsBefore internal/holding/failover.go \
+	"all = h.endIfNotHeld(reply) || all" "h.endIfNotHeld(reply)"
+long=true mutate "switchover: a new connection verifies all holds" TestRenewalsSendASlowServerFewDuplicates internal/backend/failover.go \
+	"VerifyHolds(successor, identified)" "VerifyHolds(successor, true)"
 long=true mutate "switchover: a demoted master keeps the pool" TestSwitchoverALostHoldEndsBefore internal/backend/failover.go \
 	"if isDemoted() &&" "if false &&"
 long=true mutate "switchover: servers are not compared" TestAPoolThatReplacesConnections internal/backend/failover.go \

@@ -101,6 +101,7 @@ func TestARenewalThatIsExecutedAfterUnlockChangesNothing(t *testing.T) {
 			monitor := z.Server.Monitor(t)
 			h := z.MustLock(z.Lock)
 			gate := make(chan struct{})
+			time.Sleep(510 * time.Millisecond) // between the first probe and the first renewal
 			z.InjectFault(faultproxy.GateRequest(gate))
 			redistest.Eventually(z, 2*time.Second, "a renewal has been sent", func() bool { return len(z.Proxy.Log()) > 0 })
 			if c := z.Proxy.Log()[0].Command; !slices.Contains(c.Args, "rlock.renew") {

@@ -122,9 +122,6 @@ func (s *slowServer) receive(c faultproxy.Command) faultproxy.Decision {
 	case "RESTORE":
 		keys = c.Args[:1]
 	case "EVALSHA":
-		if c.Runs("server.identify") { // a probe names a job's key, but does no work on it
-			return faultproxy.Pass
-		}
 		n, _ := strconv.Atoi(c.Args[1])
 		keys = c.Args[2 : 2+n]
 	}
@@ -132,7 +129,7 @@ func (s *slowServer) receive(c faultproxy.Command) faultproxy.Decision {
 		return faultproxy.Pass
 	}
 	for _, key := range keys {
-		if jobKey.MatchString(key) {
+		if jobKey.MatchString(key) && !c.Runs("server.identify") { // a probe does no work on its key
 			s.load.ops++
 			s.work += s.opTime
 		}

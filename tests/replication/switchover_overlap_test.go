@@ -20,6 +20,7 @@ type idleHolder struct {
 	age     time.Duration // of its hold at the failover
 	hangs   bool          // its connections to the old master stay open, but get no replies
 	demoted bool          // they stay open, and the old master becomes a replica
+	later   int           // how many other locks it acquires afterwards
 	idle    int           // how many idle connections it has at least
 	denied  string        // an ACL rule of its user
 	resets  int           // how often its connections were closed before
@@ -37,6 +38,7 @@ func TestSwitchoverALostHoldEndsBeforeTheLockIsFreed(t *testing.T) {
 		"hanging master":              {age: 3 * time.Second, hangs: true},
 		"hanging master, large pool":  {age: 3 * time.Second, hangs: true, idle: 20},
 		"demoted master, large pool":  {age: 3 * time.Second, demoted: true, idle: 20},
+		"many holds, hanging master":  {age: 10 * time.Millisecond, hangs: true, later: 20},
 		"no pub/sub":                  {age: 3 * time.Second, denied: "resetchannels"},
 		"no INFO":                     {age: 10 * time.Millisecond, denied: "-info"},
 		"no INFO, after false alarms": {age: 10 * time.Millisecond, denied: "-info", resets: 5},
@@ -98,6 +100,9 @@ func (s *switchover) startIdleHolder(h idleHolder) (client *holdfast.Client, fai
 		time.Sleep(600 * time.Millisecond)
 	}
 	return client, func() {
+		for i := range h.later {
+			s.MustLock(client.RLock(fmt.Sprint("later:", i)))
+		}
 		time.Sleep(h.age)
 		endpoint.moveTo(s.successor.Addr())
 		switch {
