@@ -65,6 +65,7 @@ var libraryMutationRounds = []mutationRound{
 		round: round{
 			Workers: 2, Load: map[string]int{"hot": 4, "patient": 4}, NoCommandFaults: true,
 			Faults: []string{"CLIENT KILL pubsub"}, FaultInterval: 300 * time.Millisecond,
+			Duration: 24 * time.Second, // a release must fall between two subscriptions
 		},
 		caughtBy: []string{checkStall},
 	}, {
@@ -235,8 +236,9 @@ var failoverMutationRounds = []mutationRound{
 			map[string]int{"hot": 4, "reenter": 2, "fenced": 2}, waitForbidden), 5*time.Second),
 		caughtBy: []string{checkStall},
 	}, {
+		// Holders notice a failover within a second, so an overlap takes several of them.
 		name:     "the marker has the run ID",
-		round:    focusedRound("sentinel", longHolds, promotedAgain),
+		round:    focusedRound("sentinel", longHolds, promotedAgain).withDuration(50 * time.Second),
 		caughtBy: []string{checkOverlap},
 	}, {
 		name:     "the marker starts without replicas",
