@@ -205,8 +205,8 @@ func newWorld(t *testing.T, server *redistest.Server) *world {
 	for i := range w.faulty {
 		rdb := w.Dial(w.Proxy.Addr(), func(o *redis.Options) {
 			o.CredentialsProvider = func() (string, string) { return "faulty", w.password.Load().(string) }
-			o.ReadTimeout = 0   // the default; a shorter one would only add reconnections
-			o.DialerRetries = 1 // go-redis would retry each dial for 0.4 s
+			o.ReadTimeout = 10 * time.Second // otherwise it could end Check before the deadline does
+			o.DialerRetries = 1              // go-redis would retry each dial for 0.4 s
 		})
 		rdb.AddHook(w)
 		w.faulty[i], w.direct[i] = w.NewClient(rdb, noInfo, holdfast.WithRetry(pollingPolicy)), w.DirectClient(noInfo)
