@@ -39,7 +39,7 @@ type step struct {
 }
 
 // A bound selects the earliest or the latest time that a forecast allows. Callers are woken
-// and refused by the earliest, so none misses a turn. They are told to retry at the latest.
+// and refused by the earliest, so none misses a turn. RetryAfter uses the latest.
 type bound bool
 
 const earliest, latest bound = false, true
