@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// durationFlag defines a flag whose value is read by parseDuration.
+// durationFlag defines a flag whose value is read by parseFlagDuration.
 func durationFlag(flags *pflag.FlagSet, value *time.Duration, name string, initial time.Duration, usage string) {
 	*value = initial
 	flags.Var((*durationValue)(value), name, usage)
@@ -22,12 +22,32 @@ func (d *durationValue) Type() string   { return "duration" }
 func (d *durationValue) String() string { return time.Duration(*d).String() }
 
 func (d *durationValue) Set(text string) error {
-	value, ok := parseDuration(text)
-	if !ok {
-		return errors.New("invalid duration")
+	value, err := parseFlagDuration(text)
+	if err == nil {
+		*d = durationValue(value)
 	}
-	*d = durationValue(value)
-	return nil
+	return err
+}
+
+var (
+	errNotDuration = errors.New("invalid duration")
+	errNegative    = errors.New("negative duration")
+	errTooLong     = errors.New("the maximum is about 292 years")
+)
+
+// parseFlagDuration reads the value of a duration flag. Only flags accept ISO-8601:
+// parseDuration also detects typos among the names, where "p1d" is a valid lock name.
+func parseFlagDuration(text string) (time.Duration, error) {
+	if isoPrefix.MatchString(text) {
+		return parseISODuration(text)
+	}
+	switch d, ok := parseDuration(text); {
+	case ok:
+		return d, nil
+	case isBareNumber(text) && strings.Count(text, ".") <= 1:
+		return 0, errTooLong
+	}
+	return 0, errNotDuration
 }
 
 var durationTerm = regexp.MustCompile(`^([0-9.]+) *([a-zA-Z]+) *`)

@@ -13,7 +13,7 @@
 //	supervisor.go        signals and grace periods of run
 //	job_*.go             the processes that run starts, by operating system
 //	help.go              formatting of --help
-//	names.go, kind.go, duration.go, usage.go
+//	names.go, kind.go, duration*.go, usage.go
 //	                     parsing and validation of arguments
 //	typos.go, suggest.go arguments that are not meant as names, and unknown flags
 //	internal/cli         exit statuses and error reporting
@@ -52,7 +52,7 @@ func rootCommand(stdout, stderr *os.File) *cobra.Command {
 		Use: "holdfast", Short: "Distributed locks on Redis", Version: version(),
 		Long: `Inspect and release distributed locks on Redis, or run commands under them.
 
-Durations are written as 5 (seconds), 500ms, 10min, 1h30m or 1d.
+Durations are written as 5 (seconds), 500ms, 10min, 1h30m, 1d or PT30S.
 
 Exit statuses:
   0    success

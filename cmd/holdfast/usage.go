@@ -26,7 +26,7 @@ func explainUsageErrors(root *cobra.Command, args []string) {
 		case errors.As(err, &unknown):
 			err = unknownFlag(cmd, unknown, args)
 		case errors.As(err, &invalid) && isDuration(invalid.GetFlag()):
-			err = invalidDuration(invalid.GetFlag(), invalid.GetValue())
+			err = explainDuration(invalid)
 		case invalid != nil && invalid.GetFlag().Value.Type() == "int":
 			err = invalidInteger(invalid)
 		}
@@ -106,6 +106,15 @@ func isDuration(f *pflag.Flag) bool { return f.Value.Type() == "duration" }
 
 func invalidDuration(f *pflag.Flag, value string) error {
 	return fmt.Errorf("--%s must be a non-negative duration such as 5s, 10m or 1h30m, got %q", f.Name, value)
+}
+
+// explainDuration adds the reason for which a duration was refused, if it is known.
+func explainDuration(e *pflag.InvalidValueError) error {
+	err := invalidDuration(e.GetFlag(), e.GetValue())
+	if errors.Is(e, errTooLong) || errors.Is(e, errISOSyntax) {
+		return fmt.Errorf("%w; %w", err, e.Unwrap())
+	}
+	return err
 }
 
 func invalidInteger(e *pflag.InvalidValueError) error {
