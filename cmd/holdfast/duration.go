@@ -13,18 +13,21 @@ import (
 // durationFlag defines a flag whose value is read by parseFlagDuration.
 func durationFlag(flags *pflag.FlagSet, value *time.Duration, name string, initial time.Duration, usage string) {
 	*value = initial
-	flags.Var((*durationValue)(value), name, usage)
+	flags.Var(&durationValue{value: value}, name, usage)
 }
 
-type durationValue time.Duration
+type durationValue struct {
+	value *time.Duration
+	typed string // the argument, without surrounding spaces
+}
 
 func (d *durationValue) Type() string   { return "duration" }
-func (d *durationValue) String() string { return time.Duration(*d).String() }
+func (d *durationValue) String() string { return d.value.String() }
 
 func (d *durationValue) Set(text string) error {
 	value, err := parseFlagDuration(text)
 	if err == nil {
-		*d = durationValue(value)
+		*d.value, d.typed = value, strings.TrimSpace(text)
 	}
 	return err
 }
@@ -44,13 +47,18 @@ func parseFlagDuration(text string) (time.Duration, error) {
 	switch d, ok := parseDuration(text); {
 	case ok:
 		return d, nil
+	case negativeNumber.MatchString(text):
+		return 0, errNegative
 	case isBareNumber(text) && strings.Count(text, ".") <= 1:
 		return 0, errTooLong
 	}
 	return 0, errNotDuration
 }
 
-var durationTerm = regexp.MustCompile(`^([0-9.]+) *([a-zA-Z]+) *`)
+var (
+	durationTerm   = regexp.MustCompile(`^([0-9.]+) *([a-zA-Z]+) *`)
+	negativeNumber = regexp.MustCompile(`^\s*[-\x{2212}]\.?[0-9]`)
+)
 
 // parseDuration reads a duration that is not negative: Go's syntax, a number of seconds
 // as for sleep(1), or terms such as "1d 12h" and "5 minutes".

@@ -2,10 +2,14 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"math/big"
 	"regexp"
 	"strings"
 	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 )
 
 // This file handles durations that are copied from Java code or configuration.
@@ -46,4 +50,31 @@ func parseISODuration(text string) (time.Duration, error) {
 		return 0, errTooLong
 	}
 	return time.Duration(total.Int64()), nil
+}
+
+// insteadOfNegative returns what to write instead of -1, which selects the watchdog or
+// means "no limit" in Redisson.
+func insteadOfNegative(f *pflag.Flag) string {
+	switch f.Name {
+	case "lease":
+		return "omit --lease: it is always renewed while the job runs, as by Redisson's watchdog"
+	case "wait":
+		return "omit --wait to wait without a limit, or use --wait 0 to try once"
+	case "timeout":
+		return "omit --timeout for no limit"
+	}
+	return fmt.Sprintf("omit --%s for the default of %s", f.Name, f.DefValue)
+}
+
+// warnOfMilliseconds warns of each duration flag that is a multiple of 1000 without a
+// unit. Round numbers of seconds, such as 3600 and 86400, rarely are.
+func warnOfMilliseconds(cmd *cobra.Command) {
+	o := options{stderr: cmd.ErrOrStderr()}
+	cmd.Flags().Visit(func(f *pflag.Flag) {
+		d, ok := f.Value.(*durationValue)
+		if ok && isBareNumber(d.typed) && *d.value > 0 && *d.value%(1000*time.Second) == 0 {
+			o.warn("--%s %s is read as seconds (%s); for milliseconds, write %[2]sms or %[4]s; for seconds, write %[2]ss",
+				f.Name, d.typed, shortDuration(*d.value), shortDuration(*d.value/1000))
+		}
+	})
 }

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"encoding/json"
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -36,12 +38,43 @@ func TestDurationFlagsAcceptISO8601AsJavaDoes(t *testing.T) {
 func TestARefusedDurationFromJavaSaysWhatToWriteInstead(t *testing.T) {
 	t.Parallel()
 	for args, advice := range map[string]string{
+		"run a --lease -1 -- true":          "omit --lease: it is always renewed",
+		"run a --lease PT-0.001S -- true":   "omit --lease: it is always renewed",
+		"run a --wait=-1L -- true":          "omit --wait to wait without a limit, or use --wait 0 to try once",
+		"ls --timeout -1":                   "omit --timeout for no limit",
+		"run a --grace -1s -- true":         "omit --grace for the default of 5s",
 		"run a --lease P1M -- true":         "no weeks, months or years",
 		"run a --lease P999999D -- true":    "292 years",
 		"wait a --wait 9223372036854775807": "292 years",
 	} {
 		status, _, stderr := runCLI(t, "redis://127.0.0.1:1", strings.Fields(args)...)
 		want(t, args, status, cli.ExitUsage, stderr, advice)
+	}
+}
+
+// The number is still read as seconds, and the exit status is the command's.
+func TestANumberThatLooksLikeMillisecondsGetsAWarning(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	status, _, stderr := runCLI(t, s.Addr(), strings.Fields("run b --lease 30000 --grace 5000 --recovery-delay 1h -- true")...)
+	want(t, "run", status, cli.ExitUsage, stderr, "--lease 8h20m0s exceeds", "warning: --grace 5000 ",
+		"warning: --lease 30000 is read as seconds (8h20m); for milliseconds, write 30000ms or 30s; for seconds, write 30000s\n")
+	status, out, stderr := runCLI(t, s.Addr(), "ls", "--json", "--timeout", " 60000")
+	want(t, "ls", status, cli.ExitOK, stderr, "60000ms or 1m;")
+	if !json.Valid([]byte(out)) {
+		t.Errorf("got %q, want only JSON on stdout", out)
+	}
+}
+
+func TestOrdinaryDurationsGetNoWarning(t *testing.T) {
+	for _, text := range []string{"0", "60", "300", "1800", "3590", "3600", "86400", "30000s", "30000ms", "PT30000S"} {
+		var stderr strings.Builder
+		cmd := runCommand(&options{})
+		cmd.SetErr(&stderr)
+		err := errors.Join(cmd.Flags().Set("wait", "30000"), cmd.Flags().Set("wait", text)) // the last one applies
+		if warnOfMilliseconds(cmd); err != nil || stderr.Len() > 0 {
+			t.Errorf("--wait %s: got %q, %v, want no warning", text, &stderr, err)
+		}
 	}
 }
 

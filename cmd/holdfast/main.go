@@ -75,7 +75,10 @@ Exit statuses:
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 	wrapFlagHelp(root)
-	root.PersistentPreRunE = rejectEmptyValues
+	root.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
+		warnOfMilliseconds(cmd)
+		return rejectEmptyValues(cmd, args)
+	}
 	root.SetVersionTemplate("holdfast {{.Version}}\n")
 	root.AddCommand(versionCommand(stdout), demoCommand(stdout, stderr))
 	for _, command := range []func(*options) *cobra.Command{

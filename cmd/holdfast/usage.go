@@ -108,10 +108,13 @@ func invalidDuration(f *pflag.Flag, value string) error {
 	return fmt.Errorf("--%s must be a non-negative duration such as 5s, 10m or 1h30m, got %q", f.Name, value)
 }
 
-// explainDuration adds the reason for which a duration was refused, if it is known.
+// explainDuration describes a refused duration, with the reason or a remedy if known.
 func explainDuration(e *pflag.InvalidValueError) error {
 	err := invalidDuration(e.GetFlag(), e.GetValue())
-	if errors.Is(e, errTooLong) || errors.Is(e, errISOSyntax) {
+	switch {
+	case errors.Is(e, errNegative):
+		return fmt.Errorf("%w; %s", err, insteadOfNegative(e.GetFlag()))
+	case errors.Is(e, errTooLong), errors.Is(e, errISOSyntax):
 		return fmt.Errorf("%w; %w", err, e.Unwrap())
 	}
 	return err
