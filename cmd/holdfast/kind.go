@@ -8,7 +8,6 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
-	"github.com/holdfast-go/holdfast/internal/inspect"
 )
 
 // The values of --kind.
@@ -24,16 +23,15 @@ const (
 var lockKinds = []string{plainKind, fairKind, fencedKind}
 
 func addKindFlag(cmd *cobra.Command, kind *string, kinds []string) {
-	cmd.Flags().StringVar(kind, "kind", plainKind, "lock type; `KIND` is one of "+strings.Join(kinds, ", "))
+	cli.KindFlag(cmd.Flags(), kind, plainKind, "lock type; `KIND` is one of "+strings.Join(kinds, ", "))
 	complete := cobra.FixedCompletions(kinds, cobra.ShellCompDirectiveNoFileComp)
 	_ = cmd.RegisterFlagCompletionFunc("kind", complete) // the flag exists
 }
 
-// newLockOfKind returns a lock of one of the lockKinds. It also accepts "plain", which is
-// how ls prints an RLock.
+// newLockOfKind returns a lock of one of the lockKinds.
 func newLockOfKind(client *holdfast.Client, kind, name string, opts ...holdfast.LockOption) (holdfast.Lock, error) {
 	switch kind {
-	case plainKind, string(inspect.Plain):
+	case plainKind:
 		return client.RLock(name, opts...), nil
 	case fairKind:
 		return client.FairLock(name, opts...), nil

@@ -16,7 +16,7 @@
 //	names.go, kind.go, duration*.go, usage.go
 //	                     parsing and validation of arguments
 //	typos.go, suggest.go arguments that are not meant as names, and unknown flags
-//	internal/cli         exit statuses and error reporting
+//	internal/cli         exit statuses, error reporting and the spellings of --kind
 //	internal/connection  Redis URLs, server detection and dialing
 //	internal/terminal    terminal detection and column layout
 //	internal/demo        the demo and its worker processes
@@ -53,6 +53,7 @@ func rootCommand(stdout, stderr *os.File) *cobra.Command {
 		Long: `Inspect and release distributed locks on Redis, or run commands under them.
 
 Durations are written as 5 (seconds), 500ms, 10min, 1h30m, 1d or PT30S.
+--kind ignores case and accepts type names, such as FairLock or rate-limiter.
 
 Exit statuses:
   0    success

@@ -72,7 +72,7 @@ It is resized only if --kind confirms what it is.`,
 	f := cmd.Flags()
 	f.StringVar(&size, "permits", "", "set the size to `N` permits, including those that are held")
 	f.StringVar(&delta, "add", "", "add `N` permits, or remove them if N is negative")
-	f.StringVar(&request.kind, "kind", "", "`KIND` is semaphore (Semaphore) or permits (PermitSemaphore)")
+	cli.KindFlag(f, &request.kind, "", "`KIND` is semaphore (Semaphore) or permits (PermitSemaphore)")
 	_ = cmd.RegisterFlagCompletionFunc("kind", cobra.FixedCompletions(semaphoreKinds, cobra.ShellCompDirectiveNoFileComp)) // the flag exists
 	return cmd
 }

@@ -24,7 +24,7 @@ var runKinds = append(slices.Clone(lockKinds), semaphoreKind)
 // checkKind rejects an unknown --kind, and flags that the kind does not support.
 func (r *runner) checkKind(names int, hasPermits bool) error {
 	switch {
-	case !slices.Contains(runKinds, r.kind) && r.kind != string(inspect.Plain):
+	case !slices.Contains(runKinds, r.kind):
 		return unknownKind(r.kind, runKinds)
 	case r.kind != semaphoreKind && hasPermits:
 		return errors.New("--permits needs --kind semaphore")

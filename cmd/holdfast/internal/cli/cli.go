@@ -1,5 +1,5 @@
 // Package cli holds what all holdfast commands share, including the demo: exit statuses,
-// error reporting and the handling of stop signals.
+// error reporting, the spellings of --kind and the handling of stop signals.
 package cli
 
 import (

@@ -53,7 +53,7 @@ was granted in FIFO order.`,
 		},
 	}
 	set := cmd.Flags()
-	set.StringVar(&f.kind, "kind", plainKind, "lock type: rlock (reentrant lock), fair (FIFO order), "+
+	cli.KindFlag(set, &f.kind, plainKind, "lock type: rlock (reentrant lock), fair (FIFO order), "+
 		"multi (several locks acquired together), red (quorum of five servers, one of which is killed), "+
 		"rw (concurrent readers or one writer) or semaphore (two permits for five workers)")
 	f.Register(set, "use the server at this `URL` (redis://, rediss:// or unix://) instead of the embedded one; "+
