@@ -24,15 +24,24 @@ server with over 5,000 pub/sub channels, it omits semaphores and latches that
 have only waiters.
 
 PATTERN is a Redis pattern, such as 'lock:*'. Keys are scanned incrementally.
+--kind selects by the KIND column, in which fenced locks, and fair locks without
+waiters, are "plain".
 
   KIND     lock type; ends with "?" if the key may not be a lock (no lease)
   HELD     time held; "-" for up to 10 seconds or so, and for Redisson
   WAITERS  waiting clients; for a fair lock, the callers in its queue
   LEASE    time until the lock or reservation expires unless it is renewed`,
 		Example: `  holdfast ls
+  holdfast ls --kind plain,fair,rw
   holdfast ls 'lock:orders:*' -o json | jq -r '.[].name'`,
 		Args: optionalPattern, ValidArgsFunction: o.completeNames,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := o.kinds.validate(); err != nil {
+				return err
+			}
+			if caveat := o.kinds.caveat(); caveat != "" {
+				o.warn("%s", caveat)
+			}
 			pattern := patternOf(args)
 			return o.withConnection(cmd.Context(), func(ctx context.Context, conn *redisConn) error {
 				statuses, partial := conn.listLocks(ctx, pattern)
@@ -53,11 +62,12 @@ PATTERN is a Redis pattern, such as 'lock:*'. Keys are scanned incrementally.
 	}
 	o.addCommonFlags(cmd, "fail if the command takes longer than this")
 	o.addOutputFlags(cmd)
+	o.kinds.register(cmd)
 	return cmd
 }
 
-// listLocks returns the locks in use that match a pattern, longest held first. With an
-// inspect.PartialError, the list is incomplete.
+// listLocks returns the locks in use that match a pattern and --kind, longest held first.
+// With an inspect.PartialError, the list is incomplete.
 func (conn *redisConn) listLocks(ctx context.Context, pattern string) ([]lockStatus, error) {
 	locks, partial := conn.reader.List(ctx, pattern)
 	if err := inspect.IgnorePartial(partial); err != nil {
@@ -66,7 +76,7 @@ func (conn *redisConn) listLocks(ctx context.Context, pattern string) ([]lockSta
 	if partial != nil {
 		partial = fmt.Errorf("the list is incomplete: %w", partial)
 	}
-	statuses, err := conn.readStatuses(ctx, locks, false)
+	statuses, err := conn.readStatuses(ctx, conn.kinds.apply(locks), false)
 	slices.SortFunc(statuses, byAge)
 	return statuses, cmp.Or(err, partial)
 }
@@ -88,6 +98,10 @@ func (o *options) explainEmptyList(pattern string) {
 	if inspect.Text(pattern) == pattern && !strings.ContainsAny(pattern, `'\`) {
 		example = "*" + pattern + "*"
 	}
-	fmt.Fprintf(o.stderr, "no lock in use is named %s; to match part of a name, use a pattern such as '%s'\n",
-		inspect.Quoted(pattern), example)
+	subject := "lock in use"
+	if len(o.kinds) > 0 {
+		subject = "lock of this kind"
+	}
+	fmt.Fprintf(o.stderr, "no %s is named %s; to match part of a name, use a pattern such as '%s'\n",
+		subject, inspect.Quoted(pattern), example)
 }

@@ -13,7 +13,7 @@
 //	supervisor.go        signals and grace periods of run
 //	job_*.go             the processes that run starts, by operating system
 //	help.go              formatting of --help
-//	names.go, kind.go, duration*.go, usage.go
+//	names.go, kind*.go, duration*.go, usage.go
 //	                     parsing and validation of arguments
 //	typos.go, suggest.go arguments that are not meant as names, and unknown flags
 //	internal/cli         exit statuses, error reporting and the spellings of --kind

@@ -30,6 +30,7 @@ type options struct {
 	escaped        bool
 	timeout        time.Duration
 	format         string
+	kinds          kindFilter // only for ls and top
 }
 
 const (

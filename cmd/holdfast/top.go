@@ -28,11 +28,16 @@ func topCommand(o *options) *cobra.Command {
 counts the changes of owner seen since top started. Locks in a deadlock come
 first, and are marked a few seconds after it is first seen.
 
+PATTERN and --kind select rows as in "holdfast ls".
+
 Up and Down select a lock, Enter shows its details, u releases it after
 confirmation, and q quits.`,
-		Example: "  holdfast top 'lock:orders:*'",
+		Example: "  holdfast top 'lock:orders:*'\n  holdfast top --kind plain,fair,rw",
 		Args:    optionalPattern, ValidArgsFunction: o.completeNames,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := o.kinds.validate(); err != nil {
+				return err
+			}
 			pattern := patternOf(args)
 			if _, _, ok := terminal.Size(os.Stdout); !ok {
 				return cli.UsageError(errors.New(`top needs a terminal; use "holdfast ls" instead`))
@@ -52,6 +57,7 @@ confirmation, and q quits.`,
 		},
 	}
 	o.addCommonFlags(cmd, "exit after this long")
+	o.kinds.register(cmd)
 	return cmd
 }
 
@@ -190,7 +196,7 @@ func (t *top) readSnapshot(ctx context.Context) (snap snapshot) {
 	if err := inspect.IgnorePartial(partial); err != nil {
 		return snapshot{err: err}
 	}
-	snap.statuses, snap.err = t.readStatuses(ctx, locks, true)
+	snap.statuses, snap.err = t.readStatuses(ctx, t.kinds.apply(locks), true)
 	snap.err = cmp.Or(snap.err, partial)
 	deadlocks, err := t.watcher.Confirmed(ctx, deadlockSuspects(snap.statuses)...)
 	markDeadlocks(snap.statuses, deadlocks)
@@ -306,11 +312,19 @@ var screenStyles = map[terminal.Style]tcell.Style{
 
 // lines returns the contents of the screen.
 func (t *top) lines(width, height int) [][]terminal.Span {
-	head := terminal.Dim.Span(fmt.Sprintf("%s: %s held", inspect.Text(t.label), cli.Plural(len(t.statuses), "lock")))
+	scope, unlisted := inspect.Text(t.label), " is free"
+	if len(t.kinds) > 0 {
+		scope, unlisted = scope+" --kind "+t.kinds.String(), " is free or no longer matches --kind"
+	}
+	head := terminal.Dim.Span(fmt.Sprintf("%s: %s held", scope, cli.Plural(len(t.statuses), "lock")))
 	if inspect.IgnorePartial(t.err) != nil {
 		head = terminal.Red.Span("showing stale data: " + inspect.Text(t.err.Error()))
 	} else if t.err != nil {
 		head = terminal.Red.Span(inspect.Text(t.err.Error()))
+	}
+	notice := terminal.Red.Span(t.notice)
+	if t.notice == "" {
+		notice = terminal.Dim.Span(t.kinds.caveat())
 	}
 	foot := terminal.Dim.Span("up/down: select   enter: details   u: unlock   q: quit")
 	index := t.selectedIndex()
@@ -321,7 +335,7 @@ func (t *top) lines(width, height int) [][]terminal.Span {
 		body = plainLines(t.pending.Holders[0].sameOwnerWarning() + confirmQuestion + "\n\n" + t.pending.detail())
 		foot = terminal.Bold.Span("y: release   any other key: cancel")
 	case t.mode != listMode && index < 0:
-		body, foot.Text = [][]terminal.Span{{terminal.Plain.Span(inspect.Text(t.selected) + " is free")}}, "esc: back"
+		body, foot.Text = [][]terminal.Span{{terminal.Plain.Span(inspect.Text(t.selected) + unlisted)}}, "esc: back"
 	case t.mode != listMode:
 		// The cycle follows the title, because long details are truncated.
 		title, rest, _ := strings.Cut(t.statuses[index].detail(), "\n")
@@ -337,7 +351,7 @@ func (t *top) lines(width, height int) [][]terminal.Span {
 	if len(body) > room {
 		body = append(body[:room-1:room-1], []terminal.Span{terminal.Dim.Span(fmt.Sprintf("… %d more", len(body)-room+1))})
 	}
-	screen := slices.Concat([][]terminal.Span{{head}, {terminal.Red.Span(t.notice)}}, body, make([][]terminal.Span, max(0, room-len(body))), [][]terminal.Span{{foot}})
+	screen := slices.Concat([][]terminal.Span{{head}, {notice}}, body, make([][]terminal.Span, max(0, room-len(body))), [][]terminal.Span{{foot}})
 	for i, line := range screen {
 		screen[i] = terminal.Clip(line, width)
 	}
