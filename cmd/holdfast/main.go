@@ -7,6 +7,7 @@
 //
 //	options.go           flags and setup shared by the commands that connect to Redis
 //	status*.go           the state of a lock, as ls, show, top and deadlocks print it
+//	top_summary.go       the counts in the heading of top
 //	failover.go          --recovery-delay and --replica-acks of run and check
 //	check_topology.go    the settings that check recommends
 //	run_*.go             how run connects, detects nesting and holds a permit

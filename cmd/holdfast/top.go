@@ -26,7 +26,8 @@ func topCommand(o *options) *cobra.Command {
 		Use: "top [PATTERN]", Short: "Show a live table of held locks, longest wait first",
 		Long: `Show a live table of held locks, sorted by their longest wait (WAITS). CHANGES
 counts the changes of owner seen since top started. Locks in a deadlock come
-first, and are marked a few seconds after it is first seen.
+first, and are marked a few seconds after it is first seen. Among rows without
+a known wait, locks come before semaphores, latches and rate limiters.
 
 PATTERN and --kind select rows as in "holdfast ls".
 
@@ -210,7 +211,7 @@ func (t *top) update(snap snapshot) {
 		return
 	}
 	slices.SortFunc(snap.statuses, func(a, b lockStatus) int {
-		return cmp.Or(cmp.Compare(b.urgency(), a.urgency()), byAge(a, b))
+		return cmp.Or(cmp.Compare(b.urgency(), a.urgency()), cmp.Compare(a.category(), b.category()), byAge(a, b))
 	})
 	t.statuses, t.notice = snap.statuses, snap.deadlockNotice()
 	for _, s := range t.statuses {
@@ -316,7 +317,7 @@ func (t *top) lines(width, height int) [][]terminal.Span {
 	if len(t.kinds) > 0 {
 		scope, unlisted = scope+" --kind "+t.kinds.String(), " is free or no longer matches --kind"
 	}
-	head := terminal.Dim.Span(fmt.Sprintf("%s: %s held", scope, cli.Plural(len(t.statuses), "lock")))
+	head := terminal.Dim.Span(scope + ": " + t.summary())
 	if inspect.IgnorePartial(t.err) != nil {
 		head = terminal.Red.Span("showing stale data: " + inspect.Text(t.err.Error()))
 	} else if t.err != nil {
