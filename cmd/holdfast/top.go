@@ -29,7 +29,8 @@ counts the changes of owner seen since top started. Locks in a deadlock come
 first, and are marked a few seconds after it is first seen. Among rows without
 a known wait, locks come before semaphores, latches and rate limiters.
 
-PATTERN and --kind select rows as in "holdfast ls".
+PATTERN and --kind select rows as in "holdfast ls". A name that does not fit
+keeps its start, its end and where it differs from the others on the screen.
 
 Up and Down select a lock, Enter shows its details, u releases it after
 confirmation, and q quits.`,
@@ -370,23 +371,19 @@ func plainLines(text string) (lines [][]terminal.Span) {
 // table returns as many rows as fit, scrolled so that the row at index is visible.
 func (t *top) table(index, width, height int) [][]terminal.Span {
 	var heads []terminal.Span
-	for i, column := range append(slices.Clone(columns), "WAITS", "CHANGES") {
-		if i == 0 {
-			column = "  " + column
-		}
+	for _, column := range append(slices.Clone(columns), "WAITS", "CHANGES") {
 		heads = append(heads, terminal.Bold.Span(column))
 	}
 	rows := [][]terminal.Span{heads}
 	first := max(0, min(index-height/2, len(t.statuses)-height+1))
 	for i, s := range t.statuses[first:min(len(t.statuses), first+max(height-1, 0))] {
-		mark, style := "  ", terminal.Plain
+		style := terminal.Plain
 		if first+i == index {
-			mark, style = "> ", terminal.Bold
+			style = terminal.Bold
 		}
 		var row []terminal.Span
 		for _, cell := range s.row() {
-			row = append(row, style.Span(mark+cell))
-			mark = ""
+			row = append(row, style.Span(cell))
 		}
 		waits := style.Span("-")
 		if s.Deadlocked {
@@ -396,5 +393,13 @@ func (t *top) table(index, width, height int) [][]terminal.Span {
 		}
 		rows = append(rows, append(row, waits, style.Span(fmt.Sprint(t.changes[s.Name]))))
 	}
-	return terminal.Fit(rows, width)
+	lines := terminal.FitNames(rows, width-len("> "))
+	for i, line := range lines {
+		mark := "  "
+		if i > 0 && first+i-1 == index { // line 0 is the heading
+			mark = "> "
+		}
+		lines[i] = slices.Insert(line, 0, terminal.Bold.Span(mark))
+	}
+	return lines
 }

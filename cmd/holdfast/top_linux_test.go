@@ -94,9 +94,9 @@ func TestTopFitsTheScreenAndReleasesTheSelectedLock(t *testing.T) {
 			for _, key := range "jk" {
 				screen.InjectKey(tcell.KeyRune, key, tcell.ModNone)
 			}
-			see("  orders/orders") // appears once client info shows that it is the oldest
+			see("  orders/") // appears once client info shows that it is the oldest
 			screen.InjectKey(tcell.KeyUp, 0, tcell.ModNone)
-			see("> orders/orders")
+			see("> orders/")
 			screen.InjectKey(tcell.KeyEnter, 0, tcell.ModNone)
 			see("unless renewed")
 			screen.InjectKey(tcell.KeyRune, 'u', tcell.ModNone)
@@ -204,7 +204,7 @@ func TestTopRendersRowsOnSmallAndLargeTerminals(t *testing.T) {
 			}()
 			redistest.Eventually(t, 30*time.Second, what, func() bool { lines = screenOf(written.Text(), size.width, size.height); return is() })
 		}
-		row := regexp.MustCompile(`^(> |  )(lock \d\d|orders/\S*…) +plain +\S.* (-|[\d.]+s) +[01] +[\d.]+s +(-|[\d.]+s) +0$`)
+		row := regexp.MustCompile(`^(> |  )(lock \d\d|orders/\S*…\S*) +plain +\S.* (-|[\d.]+s) +[01] +[\d.]+s +(-|[\d.]+s) +0$`)
 		// A frame arrives in pieces, so an incomplete one is not a failure.
 		see("every row is complete or marked as truncated", func() bool {
 			rows := 0

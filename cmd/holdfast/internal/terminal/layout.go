@@ -30,7 +30,14 @@ func (s Style) Span(text string) Span { return Span{Style: s, Text: text} }
 
 // Fit aligns rows in columns. If they exceed width, it narrows the widest columns and
 // marks each truncated cell with an ellipsis.
-func Fit(rows [][]Span, width int) [][]Span {
+func Fit(rows [][]Span, width int) [][]Span { return align(rows, columnWidths(rows, width, 1)) }
+
+// gap is the number of spaces between columns.
+const gap = 2
+
+// columnWidths narrows the widest columns until the rows fit in width. The first column
+// may stay firstShare times as wide as the others.
+func columnWidths(rows [][]Span, width, firstShare int) []int {
 	var widths []int
 	for _, row := range rows {
 		for i, cell := range row {
@@ -40,19 +47,29 @@ func Fit(rows [][]Span, width int) [][]Span {
 			widths[i] = max(widths[i], runewidth.StringWidth(cell.Text))
 		}
 	}
-	const gap, minWidth = 2, 8
+	const minWidth = 8
 	total := gap * (len(widths) - 1)
 	for _, w := range widths {
 		total += w
 	}
 	for total > width {
-		widest := slices.Index(widths, slices.Max(widths))
+		widest := 0
+		if len(widths) > 1 {
+			if other := slices.Max(widths[1:]); other > minWidth && other*firstShare >= widths[0] {
+				widest = 1 + slices.Index(widths[1:], other)
+			}
+		}
 		if widths[widest] <= minWidth {
 			break // the caller clips the lines
 		}
 		widths[widest]--
 		total--
 	}
+	return widths
+}
+
+// align pads or truncates each cell to the width of its column.
+func align(rows [][]Span, widths []int) [][]Span {
 	lines := make([][]Span, len(rows))
 	for r, row := range rows {
 		blank := 0 // columns since the last text
