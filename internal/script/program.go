@@ -69,15 +69,44 @@ type Program struct {
 // into new tables would take Redis longer than most of the script's work.
 var offsetIndexes = strings.NewReplacer("KEYS[", "KEYS[K + ", "ARGV[", "ARGV[A + ")
 
+// stripComments removes the comments and the indentation of Lua source. It keeps every line,
+// so that the line numbers in errors stay the same. It does not know long brackets, which
+// no script uses.
+func stripComments(source string) string {
+	lines := strings.Split(source, "\n")
+	for i, line := range lines {
+		lines[i] = strings.TrimSpace(line[:commentStart(line)])
+	}
+	return strings.Join(lines, "\n")
+}
+
+// commentStart returns the index of the "--" that is outside any string, or len(line).
+func commentStart(line string) int {
+	var quote byte // that began the current string, or 0
+	for i := 0; i < len(line); i++ {
+		switch c := line[i]; {
+		case quote == 0 && strings.HasPrefix(line[i:], "--"):
+			return i
+		case quote == 0 && (c == '"' || c == '\''):
+			quote = c
+		case c == '\\':
+			i++
+		case c == quote:
+			quote = 0
+		}
+	}
+	return len(line)
+}
+
 // NewProgram combines scripts, whose names must be distinct.
 func NewProgram(scripts ...*Script) *Program {
 	var b strings.Builder
 	b.WriteString("local function run(verb, KEYS, K, ARGV, A)\n")
 	for _, s := range scripts {
 		// Use a single function, because Redis recreates each function on every call.
-		fmt.Fprintf(&b, "if verb == %q then\n%s\nend\n", s.Name, offsetIndexes.Replace(s.Source))
+		fmt.Fprintf(&b, "if verb == %q then\n%s\nend\n", s.Name, offsetIndexes.Replace(stripComments(s.Source)))
 	}
-	b.WriteString("end\n" + dispatch)
+	b.WriteString("end\n" + stripComments(dispatch))
 	sum := sha1.Sum([]byte(b.String()))
 	return &Program{source: b.String(), sha: hex.EncodeToString(sum[:])}
 }
