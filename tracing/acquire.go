@@ -20,15 +20,15 @@ type Acquire struct {
 }
 
 type acquireSpan struct {
-	tracer      *Tracer
-	parent      context.Context // the caller's context
-	span        trace.Span
-	kind, name  string
-	metricLabel string // lock.name in metrics
-	start       time.Time
-	attempts    int
-	waiting     bool
-	permits     int
+	tracer   *Tracer
+	parent   context.Context // the caller's context
+	span     trace.Span
+	name     string
+	lock     subject
+	start    time.Time
+	attempts int
+	waiting  bool
+	permits  int
 
 	// In nanoseconds. They are atomic, because the members of a quorum lock reply
 	// concurrently. The recovery delay is relative to start.
@@ -55,10 +55,22 @@ func (t *Tracer) AcquireGroup(ctx context.Context, kind, name string, members fu
 
 func (t *Tracer) acquire(ctx context.Context, kind, name, metricLabel string) Acquire {
 	span := t.start(ctx, SpanAcquire, kind, name, "", trace.SpanContext{})
+	election := ctx.Value(electionKey{}) != nil
+	if election {
+		span.SetAttributes(AttrElection.Bool(true))
+	}
 	return Acquire{&acquireSpan{
 		tracer: t, parent: ctx, span: span,
-		kind: kind, name: name, metricLabel: metricLabel, start: time.Now(),
+		name: name, lock: subject{kind, metricLabel, election}, start: time.Now(),
 	}}
+}
+
+type electionKey struct{}
+
+// ForElection returns a context whose acquisitions, and the metrics of their holds, have
+// [AttrElection]. A standby waits and a leader holds for days, which alerts must ignore.
+func ForElection(ctx context.Context) context.Context {
+	return context.WithValue(ctx, electionKey{}, true)
 }
 
 // Context returns ctx with the lock.acquire span, so that the spans of Redis commands
@@ -179,7 +191,7 @@ func (a Acquire) End(outcome Outcome, owner string, reentrant bool, lease time.D
 		if isError {
 			errType = errorType(err)
 		}
-		m.acquireDuration.Record(s.context(), elapsed.Seconds(), m.outcomeAttrs(s.kind, s.metricLabel, string(outcome), errType)...)
+		m.acquireDuration.Record(s.context(), elapsed.Seconds(), m.outcomeAttrs(s.lock, string(outcome), errType)...)
 	}
 	if !reentrant {
 		s.recordRecoveryWait(outcome, elapsed)
@@ -210,13 +222,13 @@ func (s *acquireSpan) recordRecoveryWait(outcome Outcome, elapsed time.Duration)
 	}
 	s.span.SetAttributes(AttrRecoveryWait.Float64(float64(waited) / float64(time.Millisecond)))
 	if m := s.tracer.metrics; m != nil {
-		m.recoveryWait.Record(s.context(), waited.Seconds(), m.outcomeAttrs(s.kind, s.metricLabel, string(outcome), "")...)
+		m.recoveryWait.Record(s.context(), waited.Seconds(), m.outcomeAttrs(s.lock, string(outcome), "")...)
 	}
 }
 
 func (s *acquireSpan) addWaiters(delta int64) {
 	if m := s.tracer.metrics; m != nil {
-		m.waiting.Add(s.context(), delta, m.lockAttrs(s.kind, s.metricLabel)...)
+		m.waiting.Add(s.context(), delta, m.lockAttrs(s.lock)...)
 	}
 }
 

@@ -9,17 +9,27 @@ import (
 )
 
 // An attrKey identifies the attribute set of a series. Empty fields are omitted.
-type attrKey struct{ kind, name, outcome, errType string }
+type attrKey struct {
+	subject
+	outcome, errType string
+	lossReason       LossReason
+}
+
+// A subject identifies a lock in metrics. Its name may stand for many locks.
+type subject struct {
+	kind, name string
+	election   bool
+}
 
 // lockAttrs returns the attributes of a per-lock counter.
-func (i *instruments) lockAttrs(kind, name string) []metric.AddOption {
-	return i.attrs.get(attrKey{kind: kind, name: name}).add[:]
+func (i *instruments) lockAttrs(lock subject) []metric.AddOption {
+	return i.attrs.get(attrKey{subject: lock}).add[:]
 }
 
 // outcomeAttrs returns the attributes of a per-lock histogram, which also has an outcome
 // and, for failures, an error type.
-func (i *instruments) outcomeAttrs(kind, name, outcome, errType string) []metric.RecordOption {
-	return i.attrs.get(attrKey{kind, name, outcome, errType}).record[:]
+func (i *instruments) outcomeAttrs(lock subject, outcome, errType string) []metric.RecordOption {
+	return i.attrs.get(attrKey{subject: lock, outcome: outcome, errType: errType}).record[:]
 }
 
 // renewalAttrs returns the attributes of holdfast.renewals. They include no lock name,
@@ -56,7 +66,7 @@ func (c *attrCache) get(key attrKey) *attrSet {
 }
 
 func (k attrKey) option() metric.MeasurementOption {
-	all := make([]attribute.KeyValue, 0, 3) // only failures need a fourth
+	all := make([]attribute.KeyValue, 0, 3) // only failures and elections need more
 	if k.kind != "" {
 		all = append(all, AttrKind.String(k.kind))
 	}
@@ -68,6 +78,12 @@ func (k attrKey) option() metric.MeasurementOption {
 	}
 	if k.errType != "" {
 		all = append(all, AttrErrorType.String(k.errType))
+	}
+	if k.lossReason != "" {
+		all = append(all, AttrLossReason.String(string(k.lossReason)))
+	}
+	if k.election {
+		all = append(all, AttrElection.Bool(true))
 	}
 	return metric.WithAttributeSet(attribute.NewSet(all...))
 }

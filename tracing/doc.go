@@ -1,5 +1,5 @@
-// Package tracing implements holdfast's OpenTelemetry instrumentation. Applications do
-// not call it directly. Enable it with the Client options
+// Package tracing implements holdfast's OpenTelemetry instrumentation. Applications
+// call only [ForRedis] directly. Enable it with the Client options
 // [github.com/holdfast-go/holdfast.WithTracerProvider] and
 // [github.com/holdfast-go/holdfast.WithMeterProvider], and limit metric cardinality with
 // [github.com/holdfast-go/holdfast.WithMetricNames].
@@ -20,6 +20,9 @@
 // after its parent had ended. As a root span, it would be missing from the caller's
 // trace.
 //
+// The spans of the work are siblings of lock.hold, because a hold's context keeps the
+// caller's span. Code that annotates the current span thus still reaches its own.
+//
 // A multi or quorum lock uses the providers of the client that created it, while each
 // member's client reports that member's renewals, subscriptions and logs. Its lock.owner is
 // one member's owner, lock.attempts covers all members, and the queue attributes describe
@@ -30,7 +33,7 @@
 // The metric holdfast.held still counts it.
 //
 // Errors are recorded on spans as exceptions, except that a lost hold only gets the error
-// status "hold lost". A busy lock and a canceled wait are not span errors.
+// status "hold lost" with the cause. A busy lock and a canceled wait are not span errors.
 //
 // # Metrics
 //

@@ -24,23 +24,31 @@ func recordError(span trace.Span, err error) {
 // errorType returns the error.type value for err. Each value creates a metric series, so
 // the set of values must stay small.
 func errorType(err error) string {
-	var reply interface {
-		error
-		RedisError() // marks an error reply from Redis in go-redis
-	}
-	switch {
+	switch code := replyCode(err); {
 	case errors.Is(err, locking.ErrLost):
 		return errorLost
 	case errors.Is(err, locking.ErrDeadlock):
 		return errorDeadlock
-	case errors.As(err, &reply):
-		code, _, _ := strings.Cut(reply.Error(), " ")
-		if code != "" && strings.Trim(code, "ABCDEFGHIJKLMNOPQRSTUVWXYZ") == "" {
-			return code
-		}
-	}
-	if errors.Is(err, locking.ErrUnavailable) {
+	case code != "":
+		return code
+	case errors.Is(err, locking.ErrUnavailable):
 		return errorUnavailable
 	}
 	return errorOther
+}
+
+// replyCode returns the code of the error reply that err wraps, such as NOPERM, or "".
+func replyCode(err error) string {
+	var reply interface {
+		error
+		RedisError() // marks an error reply from Redis in go-redis
+	}
+	if !errors.As(err, &reply) {
+		return ""
+	}
+	code, _, _ := strings.Cut(reply.Error(), " ")
+	if strings.Trim(code, "ABCDEFGHIJKLMNOPQRSTUVWXYZ") != "" {
+		return ""
+	}
+	return code
 }

@@ -103,3 +103,26 @@ func ExampleHold_CountLost() {
 	hold.CountLost()          // a late Unlock shows that the work outlasted it
 	// Output: lock.hold
 }
+
+func ExampleHold_EndLost() {
+	tracer, _ := tracing.New(printer{}, nil)
+	hold := tracer.Hold(context.Background(), nil, "rlock", "lock:orders", "id:1")
+	hold.EndLost(tracing.LossForceUnlocked, "it was force-unlocked")
+	// Output: lock.hold
+}
+
+func ExampleForElection() {
+	tracer, _ := tracing.New(printer{}, nil)
+	standby := tracer.Acquire(tracing.ForElection(context.Background()), "rlock", "lock:leader")
+	standby.End(tracing.Cancelled, "", false, 30*time.Second, nil)
+	// Output: lock.acquire
+}
+
+// A program passes the result to redisotel.WithTracerProvider, whose hook then starts a
+// span for each command.
+func ExampleForRedis() {
+	provider := tracing.ForRedis(printer{})
+	_, span := provider.Tracer("redisotel").Start(context.Background(), "evalsha")
+	span.End()
+	// Output: evalsha
+}

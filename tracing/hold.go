@@ -2,6 +2,7 @@ package tracing
 
 import (
 	"context"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -16,13 +17,12 @@ type Hold struct {
 }
 
 type holdSpan struct {
-	tracer      *Tracer
-	span        trace.Span
-	kind        string
-	metricLabel string // lock.name in metrics
-	start       time.Time
-	permits     int
-	ended       atomic.Bool
+	tracer  *Tracer
+	span    trace.Span
+	lock    subject
+	start   time.Time
+	permits int
+	ended   atomic.Bool
 }
 
 // Hold starts the lock.hold span for a successful acquisition. The span is a child of the
@@ -31,7 +31,7 @@ func (a Acquire) Hold(owner string) Hold {
 	if a.s == nil {
 		return Hold{}
 	}
-	return a.s.tracer.Hold(a.s.parent, &a, a.s.kind, a.s.name, owner)
+	return a.s.tracer.Hold(a.s.parent, &a, a.s.lock.kind, a.s.name, owner)
 }
 
 // Hold starts a lock.hold span as a child of the span in ctx, and counts the hold in
@@ -43,19 +43,19 @@ func (t *Tracer) Hold(ctx context.Context, a *Acquire, kind, name, owner string)
 		return Hold{}
 	}
 	var link trace.SpanContext
-	s := &holdSpan{tracer: t, kind: kind, start: time.Now()}
+	s := &holdSpan{tracer: t, start: time.Now()}
 	if a == nil || a.s == nil {
-		s.metricLabel = t.metricLabel(name)
+		s.lock = subject{kind: kind, name: t.metricLabel(name)}
 	} else {
 		s.permits = a.s.permits
 		// Reuse the label, so that the application's function runs only once, before the
 		// lock is held.
-		s.metricLabel = a.s.metricLabel
+		s.lock = subject{kind, a.s.lock.name, a.s.lock.election}
 		link = a.s.span.SpanContext()
 	}
 	s.span = t.start(ctx, SpanHold, kind, name, owner, link)
 	if m := t.metrics; m != nil {
-		lock := m.lockAttrs(kind, s.metricLabel)
+		lock := m.lockAttrs(s.lock)
 		m.held.Add(s.context(), 1, lock...)
 		if s.permits > 0 {
 			m.permits.Add(s.context(), int64(s.permits), lock...)
@@ -89,18 +89,33 @@ func (h Hold) SpanContext() trace.SpanContext {
 // End ends the span and records its duration. outcome is [Unlocked], [Lost], [Expired]
 // or [Closed]. End is safe for concurrent use, and only the first call has an effect.
 func (h Hold) End(outcome string) {
+	if outcome == Expired {
+		h.end(outcome, LossLeaseExpired, "")
+		return
+	}
+	h.end(outcome, "", "")
+}
+
+// EndLost is End with the outcome [Lost] and its reason. detail describes the loss in the
+// span's status.
+func (h Hold) EndLost(reason LossReason, detail string) { h.end(Lost, reason, ": "+detail) }
+
+func (h Hold) end(outcome string, reason LossReason, statusSuffix string) {
 	s := h.s
 	if s == nil || s.ended.Swap(true) {
 		return
 	}
 	defer s.tracer.recoverPanic()
-	s.recordEnd(outcome, time.Since(s.start))
+	s.recordEnd(outcome, reason, time.Since(s.start))
 	if s.span.IsRecording() {
 		s.span.SetAttributes(AttrOutcome.String(outcome))
 	}
+	if reason != "" {
+		s.span.SetAttributes(AttrLossReason.String(string(reason)))
+	}
 	if outcome == Lost {
 		s.span.SetAttributes(AttrErrorType.String(errorLost))
-		s.span.SetStatus(codes.Error, "hold lost")
+		s.span.SetStatus(codes.Error, "hold lost"+strings.ToValidUTF8(statusSuffix, "\uFFFD"))
 	}
 	s.span.End()
 }
@@ -110,26 +125,37 @@ func (h Hold) End(outcome string) {
 func (h Hold) CountLost() {
 	if s := h.s; s != nil && s.tracer.metrics != nil {
 		defer s.tracer.recoverPanic()
-		m := s.tracer.metrics
-		m.lost.Add(s.context(), 1, m.lockAttrs(s.kind, s.metricLabel)...)
+		s.countLost(LossLeaseExpired)
 	}
 }
 
-func (s *holdSpan) recordEnd(outcome string, held time.Duration) {
+// countLost counts a loss by lock and by reason. These are separate metrics, because each
+// series must exist before its first loss, and one metric would need five for every name.
+func (s *holdSpan) countLost(reason LossReason) {
+	m := s.tracer.metrics
+	m.lost.Add(s.context(), 1, m.lockAttrs(s.lock)...)
+	m.countLosses(s.context(), reason, 1)
+}
+
+func (i *instruments) countLosses(ctx context.Context, reason LossReason, n int64) {
+	i.lostByReason.Add(ctx, n, i.attrs.get(attrKey{lossReason: reason}).add[:]...)
+}
+
+func (s *holdSpan) recordEnd(outcome string, reason LossReason, held time.Duration) {
 	m := s.tracer.metrics
 	if m == nil {
 		return
 	}
-	ctx, errType := s.context(), ""
+	ctx, ended := s.context(), attrKey{subject: s.lock, outcome: outcome, lossReason: reason}
 	if outcome == Lost {
-		errType = errorLost
-		m.lost.Add(ctx, 1, m.lockAttrs(s.kind, s.metricLabel)...)
+		ended.errType = errorLost
+		s.countLost(reason)
 	}
-	m.held.Add(ctx, -1, m.lockAttrs(s.kind, s.metricLabel)...)
+	m.held.Add(ctx, -1, m.lockAttrs(s.lock)...)
 	if s.permits > 0 {
-		m.permits.Add(ctx, -int64(s.permits), m.lockAttrs(s.kind, s.metricLabel)...)
+		m.permits.Add(ctx, -int64(s.permits), m.lockAttrs(s.lock)...)
 	}
-	m.holdDuration.Record(ctx, held.Seconds(), m.outcomeAttrs(s.kind, s.metricLabel, outcome, errType)...)
+	m.holdDuration.Record(ctx, held.Seconds(), m.attrs.get(ended).record[:]...)
 }
 
 // context returns the context for measurements. It carries a sampled span, for exemplars,

@@ -23,7 +23,7 @@ func (t *Tracer) LatchWait(ctx context.Context, kind, name string) LatchWait {
 	span := t.start(ctx, SpanLatchWait, kind, name, "", trace.SpanContext{})
 	return LatchWait{&acquireSpan{
 		tracer: t, parent: ctx, span: span,
-		kind: kind, name: name, metricLabel: t.metricLabel(name), start: time.Now(),
+		name: name, lock: subject{kind: kind, name: t.metricLabel(name)}, start: time.Now(),
 	}}
 }
 
@@ -55,7 +55,7 @@ func (w LatchWait) End(err error) {
 		outcome = string(Cancelled)
 	}
 	if m := s.tracer.metrics; m != nil {
-		m.latchWait.Record(s.context(), time.Since(s.start).Seconds(), m.outcomeAttrs("", s.metricLabel, outcome, errType)...)
+		m.latchWait.Record(s.context(), time.Since(s.start).Seconds(), m.outcomeAttrs(subject{name: s.lock.name}, outcome, errType)...)
 	}
 	s.span.SetAttributes(AttrOutcome.String(outcome))
 	s.span.End()

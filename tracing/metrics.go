@@ -21,6 +21,7 @@ type instruments struct {
 	waiting         metric.Int64UpDownCounter
 	renewals        metric.Int64Counter
 	lost            metric.Int64Counter
+	lostByReason    metric.Int64Counter
 	subscriptions   metric.Int64UpDownCounter
 	permits         metric.Int64UpDownCounter
 	latchWait       metric.Float64Histogram
@@ -37,7 +38,7 @@ type instruments struct {
 
 func newInstruments(m metric.Meter) (*instruments, error) {
 	i := &instruments{}
-	var errs [14]error
+	var errs [15]error
 	i.acquireDuration, errs[0] = m.Float64Histogram(MetricAcquireDuration, metric.WithUnit("s"),
 		metric.WithExplicitBucketBoundaries(buckets...),
 		metric.WithDescription("Time taken to acquire a lock, including waiting, by outcome."))
@@ -72,6 +73,8 @@ func newInstruments(m metric.Meter) (*instruments, error) {
 		metric.WithDescription("Time taken to get a rate limiter's permits, including waiting, by outcome."))
 	i.rateLimitPermits, errs[13] = m.Int64Counter(MetricRateLimitPermits, metric.WithUnit("{permit}"),
 		metric.WithDescription("Number of permits that rate limiters have granted."))
+	i.lostByReason, errs[14] = m.Int64Counter(MetricLostByReason, metric.WithUnit("{hold}"),
+		metric.WithDescription("Number of holds that were lost, by reason."))
 	return i, errors.Join(errs[:]...)
 }
 

@@ -53,6 +53,12 @@ const (
 	AttrHolderOwner   = attribute.Key("lock.holder.owner")
 	AttrHolderProcess = attribute.Key("lock.holder.process")
 
+	// AttrLossReason is the [LossReason] of a hold that was lost or left to expire.
+	AttrLossReason = attribute.Key("lock.loss.reason")
+
+	// AttrElection is true for a leader election, and otherwise omitted.
+	AttrElection = attribute.Key("lock.election")
+
 	// AttrErrorType is OpenTelemetry's standard attribute for the class of an error.
 	AttrErrorType = attribute.Key("error.type")
 )
@@ -98,6 +104,18 @@ const (
 	Expired  = "expired"  // a fixed lease expired while nothing relied on the hold
 )
 
+// A LossReason is why a hold was lost, as far as its client knows.
+type LossReason string
+
+// Values of lock.loss.reason.
+const (
+	LossLeaseExpired  LossReason = "lease_expired"  // its fixed lease expired
+	LossMaxHold       LossReason = "max_hold"       // it reached its maximum hold time
+	LossKeyGone       LossReason = "key_gone"       // Redis no longer had the owner
+	LossForceUnlocked LossReason = "force_unlocked" // likewise, after a force-unlock notification
+	LossNotRenewed    LossReason = "not_renewed"    // no renewal was confirmed in time
+)
+
 // Outcomes of latch.wait, in addition to [Cancelled], [Closed] and [Error].
 const (
 	Open = "open" // the count reached zero
@@ -123,6 +141,7 @@ const (
 	MetricWaiting         = "holdfast.waiting"
 	MetricRenewals        = "holdfast.renewals"
 	MetricLost            = "holdfast.lost"
+	MetricLostByReason    = "holdfast.lost_by_reason"
 	MetricSubscriptions   = "holdfast.subscriptions"
 	MetricPermits         = "holdfast.permits"
 	MetricLatchWait       = "holdfast.latch.wait.duration"

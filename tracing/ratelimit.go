@@ -25,7 +25,7 @@ func (t *Tracer) RateLimit(ctx context.Context, kind, name string, permits int) 
 	}
 	a := Acquire{&acquireSpan{
 		tracer: t, parent: ctx, span: t.start(ctx, SpanRateLimit, kind, name, "", trace.SpanContext{}),
-		kind: kind, name: name, metricLabel: t.metricLabel(name), start: time.Now(),
+		name: name, lock: subject{kind: kind, name: t.metricLabel(name)}, start: time.Now(),
 	}}
 	a.Permits(permits)
 	return RateLimit(a)
@@ -55,9 +55,9 @@ func (r RateLimit) End(outcome Outcome, err error) {
 	}
 	if m := s.tracer.metrics; m != nil {
 		ctx := s.context()
-		m.rateLimitWait.Record(ctx, time.Since(s.start).Seconds(), m.outcomeAttrs("", s.metricLabel, string(outcome), errType)...)
+		m.rateLimitWait.Record(ctx, time.Since(s.start).Seconds(), m.outcomeAttrs(subject{name: s.lock.name}, string(outcome), errType)...)
 		if outcome == Acquired {
-			m.rateLimitPermits.Add(ctx, int64(s.permits), m.lockAttrs("", s.metricLabel)...)
+			m.rateLimitPermits.Add(ctx, int64(s.permits), m.lockAttrs(subject{name: s.lock.name})...)
 		}
 	}
 	s.span.SetAttributes(AttrOutcome.String(string(outcome)))

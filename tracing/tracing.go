@@ -53,7 +53,15 @@ func New(tp trace.TracerProvider, mp metric.MeterProvider, metricNames ...bool) 
 		t.Renewals(outcome, 0) // initialize the series before the first failure
 	}
 	t.unconfirmedReleases(0)
+	t.initLossReasons()
 	return t, nil
+}
+
+func (t *Tracer) initLossReasons() {
+	defer t.recoverPanic()
+	for _, reason := range []LossReason{LossLeaseExpired, LossMaxHold, LossKeyGone, LossForceUnlocked, LossNotRenewed} {
+		t.metrics.countLosses(context.Background(), reason, 0)
+	}
 }
 
 // WithMetricNames returns a copy of t whose metrics use metricName(name) as the lock.name
@@ -98,7 +106,7 @@ func (t *Tracer) ReplicaWait(waited time.Duration, acknowledged bool) {
 	if acknowledged {
 		outcome = Acknowledged
 	}
-	t.metrics.replicaWait.Record(context.Background(), waited.Seconds(), t.metrics.outcomeAttrs("", "", outcome, "")...)
+	t.metrics.replicaWait.Record(context.Background(), waited.Seconds(), t.metrics.outcomeAttrs(subject{}, outcome, "")...)
 }
 
 // Subscriptions adds delta, which may be negative, to the number of subscribed channels.
