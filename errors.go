@@ -13,7 +13,8 @@ import (
 var (
 	// ErrLost means that the hold can no longer be trusted. Its lease expired without a
 	// confirmed renewal, or its key was deleted, force-unlocked or taken by another
-	// owner. A latch's Wait returns it if the latch may have expired (see WithIdleExpiry).
+	// owner. The errors of Do, Unlock and Extend say which, as far as the client knows. A
+	// latch's Wait returns it if the latch may have expired (see WithIdleExpiry).
 	ErrLost = locking.ErrLost
 
 	// ErrNotAcquired means that another owner still held the lock when the wait or the

@@ -175,5 +175,5 @@ func Example_errInvalidDuration() {
 
 	_, err := client.RLock("lock:orders").Lock(context.Background(), holdfast.WithLease(-time.Second))
 	fmt.Println(errors.Is(err, holdfast.ErrInvalidDuration), err)
-	// Output: true acquire "lock:orders": holdfast: invalid duration: lease must not be negative, got -1s
+	// Output: true acquire "lock:orders": holdfast: invalid duration: lease must not be negative, got -1s; use 0 for a lease that the watchdog renews
 }

@@ -300,7 +300,7 @@ func ExampleForceUnlockOwner() {
 	// Output:
 	// true <nil>
 	// false <nil>
-	// unlock "lock:orders:42": holdfast: hold lost
+	// unlock "lock:orders:42": holdfast: hold lost: it was force-unlocked
 }
 
 // A request handler locks an order, and a worker finishes the job and unlocks it. The

@@ -147,7 +147,7 @@ func ExampleHold_done() {
 	// Output:
 	// holdfast: hold lost
 	// context canceled because: holdfast: hold lost
-	// unlock "lock:orders": holdfast: hold lost
+	// unlock "lock:orders": holdfast: hold lost: its key is gone or no longer lists this owner
 }
 
 // Unlock works with a canceled context and is idempotent.

@@ -7,6 +7,7 @@ import (
 	"log"
 	"log/slog"
 	"os"
+	"regexp"
 	"strings"
 	"sync"
 	"time"
@@ -118,9 +119,11 @@ func ExampleNew_telemetry() {
 	defer stop()
 	logger := slog.Default()
 
+	group := regexp.MustCompile(`^(lock:)?[A-Za-z]*`) // "lock:orders" for "lock:orders:42"
 	client, err := holdfast.New(rdb,
 		holdfast.WithTracerProvider(otel.GetTracerProvider()), // spans
 		holdfast.WithMeterProvider(otel.GetMeterProvider()),   // metrics
+		holdfast.WithMetricNames(group.FindString),            // keeps IDs out of metrics
 		holdfast.WithLogger(logger),                           // logs; defaults to slog.Default()
 	)
 	fmt.Println(err)

@@ -7,9 +7,12 @@ import (
 	"slices"
 	"time"
 
+	"go.opentelemetry.io/otel/trace"
+
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/group"
+	"github.com/holdfast-go/holdfast/tracing"
 )
 
 // reelectionDelay is how long Lead waits before it tries to acquire the lock again.
@@ -33,6 +36,9 @@ const reelectionDelay = time.Second
 // graceful shutdown, use hold.Context(context.WithoutCancel(ctx)), which is canceled only
 // when the hold ends.
 //
+// The election's metrics have the attribute lock.election, so that alerts can ignore its
+// long waits and holds. Only the first term's spans join the trace of ctx.
+//
 // Lead returns nil once ctx is done and fn has returned. It returns immediately if
 // acquisition fails with a permanent error: [ErrClosed], [ErrInvalidName],
 // [ErrInvalidDuration], [ErrDeadlock], [ErrLost] (ctx carries a lost hold of the lock) or
@@ -49,11 +55,14 @@ func Lead(ctx context.Context, lock Lock, fn func(ctx context.Context, hold Hold
 	case group.IsShared(lock):
 		return fmt.Errorf("lead %q: holdfast: a read lock is not exclusive, so every candidate would lead", lock.Name())
 	}
-	for ctx.Err() == nil {
-		hold, err := lock.Lock(ctx, WithMaxHold(0))
+	// The election may repeat every second for days, so only the first one joins the trace of
+	// ctx. Each later one starts its own.
+	withoutSpan := trace.ContextWithSpanContext(ctx, trace.SpanContext{})
+	for election := ctx; ctx.Err() == nil; election = withoutSpan {
+		hold, err := lock.Lock(tracing.ForElection(election), WithMaxHold(0))
 		if err == nil {
-			err = engine.RunAndUnlock(ctx, hold, func(held context.Context) error {
-				err := fn(held, hold)
+			err = engine.RunAndUnlock(election, hold, func(held context.Context) error {
+				err := fn(trace.ContextWithSpan(held, trace.SpanFromContext(ctx)), hold)
 				if isOnlyContextError(ctx, err) {
 					return nil
 				}

@@ -27,7 +27,7 @@ var outputs = map[string]string{
 	"quickstart": "total: 10\n",
 	"trylock": `busy: acquire "lock:example:trylock": holdfast: not acquired, the holder may renew its lease (<time> left); 'holdfast show' names the holder
 acquired after the first lease expired
-first hold: unlock "lock:example:trylock": holdfast: hold lost
+first hold: unlock "lock:example:trylock": holdfast: hold lost: its fixed lease of 3s expired
 `,
 	"reentrant": `hold count after reentering: 2
 hold count after the inner Unlock: 1 <nil>

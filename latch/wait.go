@@ -62,7 +62,8 @@ func (w *waiter) wait(ctx context.Context) (err error) {
 	defer e.Calls.Done()
 	span := e.Tracer.LatchWait(ctx, w.driver.Kind(), w.name)
 	defer func() { span.End(err) }()
-	w.retry = backend.RetryState{Backend: e.Backend, Lock: w.name}
+	w.retry = backend.RetryState{Backend: e.Backend, Lock: w.name, Key: w.key}
+	trace := backend.NewCallTrace(span.Context(ctx))
 	if w.polling != nil {
 		if w.policy = w.polling(); w.policy == nil {
 			return backend.ErrNilPollingPolicy
@@ -76,7 +77,7 @@ func (w *waiter) wait(ctx context.Context) (err error) {
 	}()
 	for {
 		w.retry.LastAttempt = time.Now()
-		result := e.Exec(ctx, backend.HookContext(span.Context(ctx)), e.Closed, w.driver.inspectOp(w.key, w.keep))
+		result := e.Exec(ctx, trace.Next(e.Backend), e.Closed, w.driver.inspectOp(w.key, w.keep))
 		v, err := result.Replies[0].Ints(3)
 		keepWaiting := false
 		switch retry, err := e.Classify(err); {

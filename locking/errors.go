@@ -51,10 +51,19 @@ type LockError struct {
 	Op   string // the operation, such as "acquire", "unlock" or "extend"
 	Name string // the lock's name, as returned by Lock.Name
 	Err  error  // the cause
+
+	// Detail says why the hold was lost if Err is [ErrLost] itself, and is otherwise empty.
+	// It is meant for people, and its wording may change.
+	Detail string
 }
 
-// Error returns the operation, the quoted name and the cause.
-func (e *LockError) Error() string { return fmt.Sprintf("%s %q: %v", e.Op, e.Name, e.Err) }
+// Error returns the operation, the quoted name, the cause and any detail.
+func (e *LockError) Error() string {
+	if e.Detail != "" {
+		return fmt.Sprintf("%s %q: %v: %s", e.Op, e.Name, e.Err, e.Detail)
+	}
+	return fmt.Sprintf("%s %q: %v", e.Op, e.Name, e.Err)
+}
 
 // Unwrap returns Err.
 func (e *LockError) Unwrap() error { return e.Err }

@@ -73,6 +73,9 @@ func NewAcquire(opts ...AcquireOption) (Acquire, error) {
 			continue
 		}
 		if err := CheckDuration(d.name, d.value); err != nil {
+			if d.name == "lease" && d.value < 0 { // Redisson's -1
+				err = fmt.Errorf("%w; use 0 for a lease that the watchdog renews", err)
+			}
 			return a, err
 		}
 	}

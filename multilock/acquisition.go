@@ -62,6 +62,14 @@ func (m *member) hold() holding.MemberHold {
 
 func (m *member) isMissing() bool { return m.hold() == nil }
 
+// blockingClaim returns the claim to blame for the member's last failure.
+func (m *member) blockingClaim() *engine.Claim {
+	if m.claim != nil {
+		return m.claim
+	}
+	return m.quorum.BlockingClaim()
+}
+
 // nameBusy adds to err which locks other owners held.
 func (m *member) nameBusy(err error) error {
 	if m.claim != nil {
@@ -202,6 +210,9 @@ func (a *acquisition) run(ctx context.Context) (h *group.Hold, err error) {
 		// If a member has failed, the call waits for that one next, so that an unresponsive
 		// server does not keep the others locked.
 		a.release(a.members)
+		if blocker != nil {
+			blocker.blockingClaim().Blame(&a.retry)
+		}
 		if !a.retry.WaitToRetry(a.Wait, err) {
 			return nil, a.waitError(nil)
 		}
@@ -308,9 +319,11 @@ func (a *acquisition) recordBusy(m *member) {
 
 // busyError returns the error for a single attempt that found m busy.
 func (a *acquisition) busyError(m *member) error {
-	err := locking.ErrNotAcquired
+	var err error
 	if m.claim != nil {
 		err = m.claim.BusyError()
+	} else {
+		err = m.quorum.BusyError()
 	}
 	return m.nameBusy(backend.WithContextError(a.Wait, err))
 }
@@ -330,7 +343,11 @@ func (a *acquisition) waitError(err error) error {
 	if err == nil {
 		err = lastErr
 	}
-	if err = a.Claims[0].WaitError(a.Wait, busy, err); errors.Is(err, locking.ErrNotAcquired) && a.busy != nil {
+	claim := a.Claims[0]
+	if a.busy != nil {
+		claim = a.busy.blockingClaim()
+	}
+	if err = claim.WaitError(a.Wait, busy, err); errors.Is(err, locking.ErrNotAcquired) && a.busy != nil {
 		return a.busy.nameBusy(err)
 	}
 	return err

@@ -24,11 +24,11 @@ type clientState struct {
 type caller struct {
 	limiter  *Limiter
 	n        int64
-	waits    bool            // false for a TryAcquire without a wait
-	deadline time.Time       // zero if there is none
-	hookCtx  context.Context // passed to go-redis hooks
-	result   chan error      // receives one value when the caller leaves the queue
-	waiting  chan struct{}   // closed when reviewed is set; nil without telemetry
+	waits    bool      // false for a TryAcquire without a wait
+	deadline time.Time // zero if there is none
+	trace    backend.CallTrace
+	result   chan error    // receives one value when the caller leaves the queue
+	waiting  chan struct{} // closed when reviewed is set; nil without telemetry
 
 	prev, next *caller
 	left       bool

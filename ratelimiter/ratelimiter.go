@@ -123,7 +123,7 @@ func (l *Limiter) acquire(ctx context.Context, n int, options locking.Acquire) (
 
 	c := &caller{
 		limiter: l, n: int64(n), waits: !options.Bounded || options.Wait > 0,
-		hookCtx: backend.HookContext(span.Context(ctx)), result: make(chan error, 1),
+		trace: backend.NewCallTrace(span.Context(ctx)), result: make(chan error, 1),
 	}
 	if e.Tracer.Enabled() {
 		c.waiting = make(chan struct{})

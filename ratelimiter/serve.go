@@ -41,7 +41,7 @@ type dispatcher struct {
 func (q *queue) serve(name string) {
 	defer q.Calls.Done()
 	d := dispatcher{
-		queue: q, retry: backend.RetryState{Backend: q.Backend, Lock: name},
+		queue: q, retry: backend.RetryState{Backend: q.Backend, Lock: name, Key: q.ops.keys[0]},
 		claimant: newID(), grantID: newID(), appetite: q.ops.quota.rate,
 	}
 	mu := &q.client.mu
@@ -145,7 +145,7 @@ func (d *dispatcher) attempt() {
 		d.client.mu.Unlock()
 		return
 	}
-	l, hookCtx, r := cmp.Or(d.updater, d.head.limiter), d.head.hookCtx, d.nextRequest()
+	l, hookCtx, r := cmp.Or(d.updater, d.head.limiter), d.head.trace.Next(d.Backend), d.nextRequest()
 	d.client.mu.Unlock()
 
 	d.retry.LastAttempt = time.Now()
@@ -248,7 +248,7 @@ func (d *dispatcher) handleError(retry bool, err error) {
 	}
 	d.finishIf(func(c *caller) bool { return !c.waits }, finalError(err))
 	if d.head == nil {
-		d.retry, d.lastErr = backend.RetryState{Backend: d.Backend, Lock: d.retry.Lock}, nil
+		d.retry, d.lastErr = backend.RetryState{Backend: d.Backend, Lock: d.retry.Lock, Key: d.retry.Key}, nil
 		mu.Unlock()
 		return
 	}

@@ -58,8 +58,9 @@ type Backend struct {
 	budgets   budgets
 	scans     scanScheduler
 	failovers failoverWatch
+	outages   outageLog
 	// throttles rate-limit the warnings that many locks can trigger at the same time.
-	throttles struct{ renewalFailed, releaseFailed, lost, waitFailed logThrottle }
+	throttles struct{ renewalFailed, releaseFailed, lost, readRefused logThrottle }
 
 	cancel context.CancelFunc
 	mu     sync.Mutex // orders BeginCall and the closing of Closed
@@ -78,6 +79,7 @@ func New(config Config) *Backend {
 		RenewalJitter: rand.N(config.WatchdogTimeout/30 + 1),
 		PublishMode:   newPublishMode(config.Redis, sender.Topology),
 		failovers:     failoverWatch{servers: map[string]*watchedServer{}},
+		outages:       outageLog{lastSuccess: map[string]time.Time{}},
 	}
 	b.Watchdog = watchdog.New(b.sendRenewals, b.Topology.ServerOf)
 	subscriptions := pubsub.Config{
@@ -101,10 +103,10 @@ func (b *Backend) sendRenewals(
 		conn = script.VerifiedConnection
 	}
 	call := b.Sender.StartContext(b.Sender.BackgroundContext, conn, ops...)
-	key := ops[0].Keys[0]
+	key, confirmed := ops[0].Keys[0], ops[0].NeedsConfirmation()
 	call.OnDone(func(c *script.Call) {
 		if c.Replies[0].Err == nil {
-			b.WatchServerOf(key)
+			b.RecordSuccess(key, c.Sent, confirmed)
 		}
 		onReplies(c.Replies, c.Sent)
 	})
@@ -186,7 +188,7 @@ func (b *Backend) Close() error {
 	b.throttles.renewalFailed.close(b, true)
 	b.throttles.releaseFailed.close(b, true)
 	b.throttles.lost.close(b, true)
-	b.throttles.waitFailed.close(b, false) // the waiting calls have returned an error
+	b.throttles.readRefused.close(b, false) // the observers have returned an error
 	return nil
 }
 

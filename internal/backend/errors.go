@@ -78,11 +78,13 @@ func WithContextError(ctx context.Context, err error) error {
 	timedOut := errors.Is(ctx.Err(), context.DeadlineExceeded)
 	switch busy := (busyError{}); {
 	case errors.As(err, &busy), err == locking.ErrNotAcquired:
-		detail := ""
-		if busy.remaining > 0 {
-			detail = ", " + busy.String()
+		holder := "another owner has the lock"
+		if busy.ownHold != "" {
+			holder = busy.ownHold
+		} else if busy.remaining > 0 {
+			holder += ", " + busy.String()
 		}
-		err = fmt.Errorf("%w while another owner has the lock%s", ContextError(ctx), detail)
+		err = fmt.Errorf("%w while %s", ContextError(ctx), holder)
 		if timedOut {
 			err = markedError{err, locking.ErrNotAcquired}
 		}
@@ -107,15 +109,18 @@ func (e endedError) Unwrap() error { return e.error }
 
 // BusyError returns an error that matches ErrNotAcquired. until is when the holder's
 // lease expires unless it is renewed. If that is in the future, the message includes the
-// time left.
-func BusyError(until time.Time) error {
-	if remaining := time.Until(until); remaining > 0 {
-		return busyError{remaining}
+// time left. If the client itself holds the lock, the message is ownHold instead.
+func BusyError(until time.Time, ownHold string) error {
+	if remaining := time.Until(until); remaining > 0 || ownHold != "" {
+		return busyError{remaining, ownHold}
 	}
 	return locking.ErrNotAcquired
 }
 
-type busyError struct{ remaining time.Duration }
+type busyError struct {
+	remaining time.Duration
+	ownHold   string
+}
 
 func (e busyError) Error() string { return fmt.Sprintf("%v, %s", locking.ErrNotAcquired, e.String()) }
 func (e busyError) Unwrap() error { return locking.ErrNotAcquired }
@@ -123,6 +128,9 @@ func (e busyError) Unwrap() error { return locking.ErrNotAcquired }
 // String describes the remaining lease, rounded for readability, as in 19.9s or 250ms. The
 // reply to an acquire says neither who the holder is nor whether it renews the lease.
 func (e busyError) String() string {
+	if e.ownHold != "" {
+		return e.ownHold
+	}
 	unit := 100 * time.Millisecond
 	if e.remaining < time.Second {
 		unit = time.Millisecond

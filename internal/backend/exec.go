@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
-	"go.opentelemetry.io/otel/trace"
 
 	"github.com/holdfast-go/holdfast/internal/script"
 )
@@ -101,7 +100,7 @@ func (s Send) HasOutcome() bool {
 func (b *Backend) Exec(ctx, hookCtx context.Context, stop <-chan struct{}, ops ...script.Op) Result {
 	result := b.exec(ctx, hookCtx, stop, ops)
 	if result.Replies[0].Err == nil {
-		b.WatchServerOf(ops[0].Keys[0])
+		b.RecordSuccess(ops[0].Keys[0], result.Sent, ops[0].NeedsConfirmation())
 	}
 	return result
 }
@@ -317,24 +316,4 @@ func IsDone(call *script.Call) bool {
 	default:
 		return false
 	}
-}
-
-// HookContext returns the context that hooks of the Redis client see for a caller's ctx.
-// It carries the caller's span, so that the hook's spans join the trace, and no other
-// value. One command may carry the operations of several callers. If a hook derived keys
-// from one caller's context values, the others would lock the wrong keys.
-func HookContext(ctx context.Context) context.Context {
-	span := trace.SpanFromContext(ctx)
-	if !span.SpanContext().IsValid() {
-		return context.Background()
-	}
-	return trace.ContextWithSpan(context.Background(), span)
-}
-
-// unsampledContext returns the context that hooks see for background commands. Its span
-// is not sampled, so that renewals do not create traces.
-func unsampledContext() context.Context {
-	return trace.ContextWithSpanContext(context.Background(), trace.NewSpanContext(trace.SpanContextConfig{
-		TraceID: trace.TraceID{0: 1}, SpanID: trace.SpanID{0: 1},
-	}))
 }

@@ -8,6 +8,9 @@ import (
 // Warn logs a warning with the prefix "holdfast: ".
 func (b *Backend) Warn(msg string, args ...any) { b.Logger.Warn("holdfast: "+msg, args...) }
 
+// inform is Warn for the level INFO.
+func (b *Backend) inform(msg string, args ...any) { b.Logger.Info("holdfast: "+msg, args...) }
+
 // LogRenewalFailure logs that a lock's lease could not be renewed. It is rate-limited.
 func (b *Backend) LogRenewalFailure(lock string, err error) {
 	b.throttles.renewalFailed.log(b, "lease renewal failed", "lock", lock, "error", err)
@@ -19,21 +22,13 @@ func (b *Backend) LogReleaseFailure(lock string, err error) {
 	b.throttles.releaseFailed.log(b, "release not confirmed; retrying in the background", "lock", lock, "error", err)
 }
 
-// LogLost logs that a hold that was acquired at site is lost. It is rate-limited.
-func (b *Backend) LogLost(lock, owner, site string) {
-	b.throttles.lost.log(b, "hold lost", "lock", lock, "owner", owner, "site", site)
-}
-
-// LogWaitFailure logs that the attempts of a waiting call are failing. It is
-// rate-limited.
-func (b *Backend) LogWaitFailure(lock string, err error) {
-	b.throttles.waitFailed.log(b, "Redis is unavailable; waiting calls keep retrying", "lock", lock, "error", err)
-}
+// LogLost logs that a hold is lost. It is rate-limited.
+func (b *Backend) LogLost(args ...any) { b.throttles.lost.log(b, "hold lost", args...) }
 
 // LogObserverRefusal logs that Redis refuses the reads of an observation that has worked.
 // It is rate-limited.
 func (b *Backend) LogObserverRefusal(lock string, err error) {
-	b.throttles.waitFailed.log(b, "Redis refused a read; observers keep retrying", "lock", lock, "error", err)
+	b.throttles.readRefused.log(b, "Redis refused a read; observers keep retrying", "lock", lock, "error", err)
 }
 
 // A logThrottle rate-limits a warning that 100,000 locks may trigger at the same time. It

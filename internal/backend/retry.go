@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -19,6 +20,8 @@ import (
 type RetryState struct {
 	Backend     *Backend
 	Lock        string          // the lock's name, for the log
+	Key         string          // the lock's key, whose server the log blames
+	Server      *Backend        // the client of that server; nil means Backend
 	Stop        <-chan struct{} // interrupts WaitToRetry; nil means Backend.Closed
 	LastAttempt time.Time       // when the latest attempt began
 
@@ -67,7 +70,9 @@ func (s *RetryState) WaitToRetry(wait context.Context, err error) bool {
 	waitEnded := wait.Err() != nil
 	s.RecordError(err, waitEnded)
 	pause := s.nextPause(err)
-	if !waitEnded && pause != backoff.Stop {
+	if waitEnded {
+		s.LogIfProlonged(0)
+	} else if pause != backoff.Stop {
 		s.LogIfProlonged(pause)
 	}
 	stop := s.Stop
@@ -95,7 +100,7 @@ func (s *RetryState) nextPause(err error) time.Duration {
 // logWaitFailureAfter by the end of pause.
 func (s *RetryState) LogIfProlonged(pause time.Duration) {
 	if s.lastErr != nil && time.Since(s.failingSince)+pause >= logWaitFailureAfter && s.Backend.Running.Err() == nil {
-		s.Backend.LogWaitFailure(s.Lock, s.lastErr)
+		cmp.Or(s.Server, s.Backend).LogWaitFailure(s.Lock, s.Key, s.LastAttempt, s.lastErr)
 	}
 }
 

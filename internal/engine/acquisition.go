@@ -32,17 +32,17 @@ type acquisition struct {
 	waitCtx       context.Context // done when ctx is done or the wait times out
 	cancelWait    func()          // cancels waitCtx; nil unless prepare derived it
 	span          tracing.Acquire
-	watch         *Watch          // set by prepare
-	hookCtx       context.Context // passed to go-redis hooks; see backend.HookContext
-	waiter        *localWaiter    // set by Lock and Claim.Wait for the local wait queue
-	waitOptions   WaitOptions     // zero unless it is a Claim
-	batch         []*Claim        // what each attempt of Claim.Wait acquires; nil if only this lock
-	waiterStorage localWaiter     // backs the localWaiter, to save an allocation
-	holderExpiry  time.Time       // when the holder's lease expires; zero if unknown
-	began         time.Time       // start of the call; set for claims and read/write locks only
-	permitsUnset  bool            // the semaphore's permits have not been set
-	oversized     bool            // it waits apart, because it exceeds the semaphore's size
-	keyHasNoTTL   bool            // the last reply was "busy" without a TTL
+	watch         *Watch // set by prepare
+	trace         backend.CallTrace
+	waiter        *localWaiter // set by Lock and Claim.Wait for the local wait queue
+	waitOptions   WaitOptions  // zero unless it is a Claim
+	batch         []*Claim     // what each attempt of Claim.Wait acquires; nil if only this lock
+	waiterStorage localWaiter  // backs the localWaiter, to save an allocation
+	holderExpiry  time.Time    // when the holder's lease expires; zero if unknown
+	began         time.Time    // start of the call; set for claims and read/write locks only
+	permitsUnset  bool         // the semaphore's permits have not been set
+	oversized     bool         // it waits apart, because it exceeds the semaphore's size
+	keyHasNoTTL   bool         // the last reply was "busy" without a TTL
 
 	cleanups []cleanup // awaited before a failed call returns
 }
@@ -78,7 +78,7 @@ func (a *acquisition) begin(
 	if !a.options.MaxHoldGiven && a.options.MaxHold == 0 {
 		a.options.MaxHold = a.defaultMaxHold
 	}
-	a.hookCtx = context.Background()
+	a.trace = backend.NewCallTrace(context.Background())
 	// The lock's own lease counts even with a fixed lease, because a reentry renews with it.
 	if err := a.CheckLease(max(a.lease, l.resource.Lease)); err != nil {
 		a.Calls.Done()
@@ -164,7 +164,7 @@ func (a *acquisition) prepare() error {
 		}
 		hookCtx = a.span.Context(a.ctx)
 	}
-	a.hookCtx = backend.HookContext(hookCtx)
+	a.trace = backend.NewCallTrace(hookCtx)
 	a.watch = newWatch(a)
 	if a.PublishMode.Resolved.Load() {
 		return nil
@@ -180,7 +180,7 @@ func (a *acquisition) resolvePublishMode() error {
 	if a.PublishMode.Command() != "" {
 		return nil
 	}
-	retry := backend.RetryState{Backend: a.Backend, Lock: a.lock.resource.Name}
+	retry := a.lock.resource.NewRetryState()
 	for {
 		retry.LastAttempt = time.Now()
 		_, err := a.PublishMode.Resolve(a.waitCtx, a.Closed)
@@ -225,7 +225,7 @@ func (a *acquisition) reenter(o *holding.Owner) (*holding.Hold, error) {
 			r.end()
 		}
 	}()
-	retry := backend.RetryState{Backend: a.Backend, Lock: a.lock.resource.Name}
+	retry := a.lock.resource.NewRetryState()
 	for {
 		if !reserved {
 			if reserved = o.Reserve(reserveCtx, a.Closed) == nil; !reserved {
@@ -266,7 +266,7 @@ func (a *acquisition) poll(policy backoff.BackOff) (*holding.Hold, error) {
 		return nil, backend.ErrNilPollingPolicy
 	}
 	policy.Reset()
-	retry := backend.RetryState{Backend: a.Backend, Lock: a.lock.resource.Name}
+	retry := a.lock.resource.NewRetryState()
 	r := &initialAcquire{a: a}
 	defer r.removeMarker()
 	for {
@@ -332,7 +332,7 @@ func (a *acquisition) newWaiter() waiter {
 func (a *acquisition) wait(w waiter) (h *holding.Hold, err error) {
 	// Deferred so that it also runs if the caller's tracer or back-off policy panics.
 	defer func() { w.leave(h) }()
-	retry := backend.RetryState{Backend: a.Backend, Lock: a.lock.resource.Name}
+	retry := a.lock.resource.NewRetryState()
 	waitError := func() error {
 		busy, lastErr := w.lastOutcome()
 		if lastErr == nil {
@@ -386,13 +386,13 @@ func (a *acquisition) waitError(busy bool, lastErr error) error {
 	return a.waitErrorFor(a.waitCtx, a.holderExpiry, busy, lastErr)
 }
 
-// busyError returns an ErrNotAcquired with the known detail: how much is left of the
-// holder's lease, or that the semaphore's permits have not been set.
+// busyError returns an ErrNotAcquired with the known detail: that this client is the
+// holder, how much is left of the lease, or that the semaphore's permits have not been set.
 func (a *acquisition) busyError(holderExpiry time.Time) error {
 	if a.permitsUnset {
 		return fmt.Errorf("%w, the semaphore's permits have not been set", locking.ErrNotAcquired)
 	}
-	return backend.BusyError(holderExpiry)
+	return backend.BusyError(holderExpiry, a.lock.resource.OwnHold())
 }
 
 // waitErrorFor is waitError with an explicit wait context and holder expiry.

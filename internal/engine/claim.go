@@ -76,7 +76,7 @@ func (c *Claim) MaxHold() time.Duration { return c.a.options.MaxHold }
 
 // Trace makes the claim record its events on span.
 func (c *Claim) Trace(span tracing.Acquire) {
-	c.a.span, c.a.hookCtx = span, backend.HookContext(span.Context(c.a.ctx))
+	c.a.span, c.a.trace = span, backend.NewCallTrace(span.Context(c.a.ctx))
 }
 
 // End releases the claim's resources, but not a hold that it acquired. It must be called
@@ -112,7 +112,7 @@ func (c *Claim) SetWaitContext(waitCtx context.Context) { c.a.waitCtx = waitCtx 
 func (c *Claim) Lease() time.Duration { return c.a.lease }
 
 // BusyError returns the error for an attempt that found this lock busy.
-func (c *Claim) BusyError() error { return backend.BusyError(c.a.holderExpiry) }
+func (c *Claim) BusyError() error { return c.a.busyError(c.a.holderExpiry) }
 
 // WaitError returns the error for a call that ended without acquiring its locks. waitCtx
 // is the context that bounded the whole call. See acquisition.waitError.
@@ -123,7 +123,13 @@ func (c *Claim) WaitError(waitCtx context.Context, busy bool, lastErr error) err
 // NewRetryState returns the retry state for a call that acquires several locks. name
 // identifies the call in log messages.
 func (c *Claim) NewRetryState(name string) backend.RetryState {
-	return backend.RetryState{Backend: c.a.Backend, Lock: name}
+	return backend.RetryState{Backend: c.a.Backend, Lock: name, Key: c.Lock.resource.Key}
+}
+
+// Blame makes retry log its failures for the claim's server, so that only a reply from that
+// server counts as the recovery.
+func (c *Claim) Blame(retry *backend.RetryState) {
+	retry.Server, retry.Key = c.a.Backend, c.Lock.resource.Key
 }
 
 // Subscribe delivers the lock's notifications to wake, which must have capacity 1. Repeated
@@ -171,11 +177,11 @@ func TryAcquireAll(claims []*Claim) (busy *Claim, err error) {
 	}
 	var result backend.Result
 	if len(claims) == 1 {
-		result = a.Exec(a.waitCtx, a.hookCtx, stop, op)
+		result = a.Exec(a.waitCtx, a.trace.Next(a.Backend), stop, op)
 	} else {
 		// The atomic acquire must not be resent. A delayed duplicate could find one of
 		// the locks busy and roll back others that have become holds by then.
-		result = a.ExecOnce(a.waitCtx, a.hookCtx, stop, a.singleAttempt, op)
+		result = a.ExecOnce(a.waitCtx, a.trace.Next(a.Backend), stop, a.singleAttempt, op)
 		result.Replies = result.Replies[0].Split(len(claims))
 	}
 	a.span.ReplicaWait(result.ReplicaWait)
@@ -294,7 +300,7 @@ func (c *Claim) Start() *script.Call {
 	}
 	op := c.op()
 	c.owner.TryReserve() // succeeds, because the owner has not been shared yet
-	return c.a.Sender.StartContext(c.a.hookCtx, script.AnyConnection, op)
+	return c.a.Sender.StartContext(c.a.trace.Next(c.a.Backend), script.AnyConnection, op)
 }
 
 // OwnerLookup returns the owner that Start used.
@@ -324,7 +330,7 @@ func (c *Claim) Collect(call *script.Call) (busy bool, err error) {
 // resends the acquire and waits for a reply.
 func (c *Claim) Resume(call *script.Call) (busy bool, err error) {
 	a := c.a
-	return c.handleResult(a.Engine.Resume(a.waitCtx, a.hookCtx, a.Closed, call, c.op()))
+	return c.handleResult(a.Engine.Resume(a.waitCtx, a.trace.Next(a.Backend), a.Closed, call, c.op()))
 }
 
 // handleResult completes the attempt that Start began and ends the owner's reservation.

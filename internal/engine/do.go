@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/holdfast-go/holdfast/internal/backend"
+	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/locking"
 )
 
@@ -42,7 +43,7 @@ func RunAndUnlock(ctx context.Context, h locking.Hold, fn func(context.Context) 
 // overlap that the client could know of: Unlock returns ErrLost, whatever Redis does, if
 // it is called after the trust window.
 func unlockAfterWork(ctx context.Context, h locking.Hold) error {
-	ended := h.Err()
+	ended := holding.ErrWithLoss(h)
 	err := h.Unlock(ctx)
 	// Lead may get a Hold of the application's own type, and then logs the error itself.
 	if logger, ok := h.(interface{ LogUnconfirmedRelease(error) }); ok && err != nil {

@@ -34,7 +34,7 @@ func (a *acquisition) attempt(r request) (*holding.Hold, error) {
 		stop, end = a.interruptible(r)
 		defer end()
 	}
-	result := a.Exec(a.waitCtx, a.hookCtx, stop, op)
+	result := a.Exec(a.waitCtx, a.trace.Next(a.Backend), stop, op)
 	a.span.ReplicaWait(result.ReplicaWait)
 	reply, err := r.handleReply(result.Replies[0], result)
 	switch {
@@ -77,7 +77,7 @@ func (a *acquisition) checkKeyIsLock() error {
 		return nil
 	}
 	a.keyHasNoTTL = false
-	result := a.Exec(a.waitCtx, a.hookCtx, a.Closed, a.lock.lockDriver.Other(a.lock.resource.Key))
+	result := a.Exec(a.waitCtx, a.trace.Next(a.Backend), a.Closed, a.lock.lockDriver.Other(a.lock.resource.Key))
 	if err := result.Replies[0].Err; redis.HasErrorPrefix(err, "WRONGTYPE") {
 		return err
 	}
@@ -103,7 +103,7 @@ func (a *acquisition) createHold(r request, o *holding.Owner, sent time.Time) (*
 		r.discard()
 		return nil, ErrReplyAfterExpiry
 	}
-	a.WatchServerOf(o.Key) // not every acquire goes through Exec
+	a.RecordSuccess(o.Key, sent, true) // not every acquire goes through Exec
 	return h, nil
 }
 

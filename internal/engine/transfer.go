@@ -84,7 +84,7 @@ func GiveAway(ctx context.Context, h *holding.Hold, lease time.Duration) (text s
 		token.id, token.minHold, err = h.GiveAway(ctx, lease)
 	}
 	if err != nil {
-		return "", &locking.LockError{Op: "give away", Name: h.Name(), Err: err}
+		return "", h.LockError("give away", err)
 	}
 	return token.String(), nil
 }

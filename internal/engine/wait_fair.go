@@ -199,7 +199,7 @@ func (w *fairWaiter) Renewal() script.Op {
 func (w *fairWaiter) Renewed(raw script.Reply, sent time.Time) {
 	reply, err := w.driver.DecodeQueueReply(raw)
 	if err != nil && script.ClassOf(err) != script.Refused && !redis.HasErrorPrefix(err, "MOVED") {
-		w.a.LogWaitFailure(w.o.Name, err)
+		w.a.LogWaitFailure(w.o.Name, w.o.Key, sent, err)
 		return // the watchdog retries
 	}
 	w.mu.Lock()

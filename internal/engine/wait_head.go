@@ -230,7 +230,8 @@ func (w *localWaiter) handleTimer() {
 	case time.Until(h.wakeAt()) > 0: // the timer was for updateTimeliness
 	case h.wakeAt().Before(h.until):
 		// An attempt would add to the load if Redis is merely slow.
-		w.a.LogWaitFailure(w.a.lock.resource.Name, backend.ErrNoReply)
+		r := &w.a.lock.resource
+		w.a.LogWaitFailure(r.Name, r.Key, h.check.overdue.Add(-backend.ReplyTimeout), backend.ErrNoReply)
 		h.check.overdue = time.Now().Add(backend.ReplyTimeout)
 	case h.state == promoted:
 		// The queue is slow. The confirmation of the shared channel causes an attempt,

@@ -66,6 +66,7 @@ func (b *Base) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking
 	if err != nil {
 		return nil, &locking.LockError{Op: "acquire", Name: b.g.Title, Err: err}
 	}
+	h.site = site
 	return h, nil
 }
 

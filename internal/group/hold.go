@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/backend"
+	"github.com/holdfast-go/holdfast/internal/callsite"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -37,6 +38,7 @@ type Hold struct {
 	extendedUntil time.Time     // the latest expiry that Extend has requested
 	owner         string        // the first member's owner ID; see SetOwner
 	count         int
+	site          callsite.Site // where the application acquired it
 	life          holding.Lifecycle
 	releasing     bool  // members are being released, so their ends do not end the hold
 	lastLossErr   error // the last loss of a member that did not end the hold
@@ -96,7 +98,7 @@ func NthLargest[T int | time.Duration](values []T, n int) T {
 // caller's work may still be running, so they stay locked. If the member only reached the
 // end of its trust window and stays locked for the rest of its lease, so do they.
 func (h *Hold) memberEnded(m holding.MemberHold, cause error) {
-	needsRelease := m.NeedsRelease()
+	needsRelease, lost := m.NeedsRelease(), errors.Is(cause, locking.ErrLost)
 	h.mu.Lock()
 	for i, member := range h.members {
 		if member == m {
@@ -109,16 +111,19 @@ func (h *Hold) memberEnded(m holding.MemberHold, cause error) {
 				h.unreleased = append(h.unreleased, m)
 			} else if j := slices.IndexFunc(h.group.Locks, func(l *engine.Lock) bool {
 				return l.Owns(m)
-			}); j >= 0 && errors.Is(cause, locking.ErrLost) {
+			}); j >= 0 && lost {
 				// The key may be gone, or the server may only have stopped replying.
 				h.trackUnansweredLocked(h.group.Locks[j], time.Now().Add(h.lease))
 			}
 			break
 		}
 	}
-	ended, lost := !h.releasing && len(h.members) < h.required && h.life.Err == nil, errors.Is(cause, locking.ErrLost)
+	ended := !h.releasing && len(h.members) < h.required && h.life.Err == nil
 	if ended || lost {
 		cause = m.MemberError(cause)
+	}
+	if ended {
+		h.life.Loss = holding.LossOf(cause)
 	}
 	switch {
 	case ended && m.LeftToExpire():
@@ -323,7 +328,7 @@ func (h *Hold) Unlock(ctx context.Context) error {
 	}
 	h.mu.Unlock()
 	span := tracer.Release(ctx, h.group.Kind, h.Name(), h.owner)
-	err := h.unlock(ctx, lost)
+	err := h.unlock(span.Context(ctx), lost)
 	finished = true
 	if err != nil {
 		err = &locking.LockError{Op: "unlock", Name: h.Name(), Err: err}
@@ -376,12 +381,15 @@ func (h *Hold) unlock(ctx context.Context, lost error) error {
 	}
 	h.mu.Lock()
 	cause := locking.ErrUnlocked
-	if errors.Is(err, locking.ErrLost) {
-		cause = locking.ErrLost
+	if h.life.Err == nil && errors.Is(err, locking.ErrLost) {
+		cause, h.life.Loss = locking.ErrLost, holding.LossOf(err)
 	}
-	ended := h.life.End(cause)
+	ended, isPart := h.life.End(cause), h.isPart
 	h.mu.Unlock()
 	h.life.EndUnlock(&h.mu) // before notifyEnded, because a tracer may call Unlock again
+	if cause == locking.ErrLost && !isPart {
+		h.life.Loss.Log(engine.EngineOf(h.group.Parts[0].Members()[0]).Backend, h.Name(), h.owner, h.site.String())
+	}
 	if ended {
 		h.notifyEnded()
 	}

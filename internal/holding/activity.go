@@ -22,6 +22,7 @@ type Activity struct {
 	Span  tracing.Hold  // the span of that hold
 
 	Provisional bool // a multi lock keeps it while it waits, and backs off if necessary
+	Unlimited   bool // it is meant to last, like that of a leader
 	Polling     bool // see Resource.Polling
 	Waiters     int  // callers in the local wait queue
 }
@@ -37,7 +38,7 @@ func (o *Owner) Activity() (activity Activity, ok bool) {
 		Name: o.Name, Kind: o.Driver.Kind(), Key: o.Key, Owner: o.ID,
 		Since: epoch.Add(o.holds[0].sent), Lease: o.lease, Polling: o.Polling != nil,
 		Site: o.holds[0].site, Span: cmp.Or(o.holds[0].lifecycle.span, o.groupSpan),
-		Provisional: o.holds[0].deferred != nil,
+		Provisional: o.holds[0].deferred != nil, Unlimited: o.holds[0].unlimited,
 	}
 	if o.wantsRenewal(time.Now()) {
 		activity.Lease = o.renewalLease()
@@ -65,7 +66,14 @@ func (o *Owner) verifyOp() script.Op { return o.renewOp(time.Millisecond) }
 
 // endIfNotHeld handles the reply to verifyOp, and reports whether the hold was lost.
 func (o *Owner) endIfNotHeld(reply script.Reply) (lost bool) {
-	if v, err := parseRenewal(reply); err != nil || v[0] != StatusNotHeld {
+	v, err := parseRenewal(reply)
+	if err != nil {
+		return false
+	}
+	if v[0] != StatusNotHeld {
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		o.forceAnnounced = false
 		return false
 	}
 	if _, lost = o.Activity(); lost { // otherwise the owner's own release ran first

@@ -118,6 +118,7 @@ type Client struct {
 
 	id       string // the prefix of every owner ID
 	number   atomic.Uint64
+	holders  holderIndex
 	releases releaseLog
 	lastHold atomic.Int64 // when the latest hold began, as a duration since epoch
 }
@@ -125,6 +126,7 @@ type Client struct {
 // NewClient returns a Client whose owner numbers start at first.
 func NewClient(b *backend.Backend, id string, first uint64) *Client {
 	c := &Client{Backend: b, id: id, releases: releaseLog{open: map[string]*releaseBatch{}}}
+	c.holders.newest = map[string]*Owner{}
 	c.number.Store(first - 1)
 	b.SetFailoverHandler(c)
 	return c
@@ -148,6 +150,11 @@ func (r *Resource) NewOwner(lease time.Duration) *Owner {
 func (c *Client) NewID() string {
 	var buf [64]byte // fits a UUID, a colon and a uint64
 	return string(strconv.AppendUint(append(append(buf[:0], c.id...), ':'), c.number.Add(1), 10))
+}
+
+// NewRetryState returns the retry state for a call on the lock.
+func (r *Resource) NewRetryState() backend.RetryState {
+	return backend.RetryState{Backend: r.Backend, Lock: r.Name, Key: r.Key}
 }
 
 // AdvisoryQueue returns the lock's advisory queue, which notifies waiters with publish.

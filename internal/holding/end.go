@@ -53,6 +53,7 @@ func (h *Hold) End(reason EndReason) {
 	h.renews = false
 	ended := h.lifecycle.End(EndErrors[reason])
 	if reason == Expired {
+		h.recordLoss(otherMemberLost)
 		h.expired = h.expired || ended && !h.leaseEnd.IsZero()
 		o.expireIfAllLost()
 	}
@@ -97,6 +98,18 @@ func (o *Owner) end(reason EndReason, now time.Time) (ended []*Hold) {
 		return nil
 	}
 	o.endCause = EndErrors[reason]
+	if !o.renewedAt.IsZero() { // it has had a hold
+		o.holders.remove(o)
+	}
+	if o.endCause == locking.ErrLost {
+		common := o.ownerLoss(reason, now)
+		for _, h := range o.holds {
+			h.recordLoss(common)
+		}
+		if o.releasing != nil {
+			o.releasing.recordLoss(common)
+		}
+	}
 	hasOtherHolds := len(o.holds) > 0 // besides o.releasing
 	var unexpired []*Hold             // holds whose fixed lease has not expired
 	ended = o.holds[:0]
@@ -142,7 +155,7 @@ func (o *Owner) end(reason EndReason, now time.Time) (ended []*Hold) {
 func (o *Owner) notifyEnded(ended []*Hold) {
 	isLoss := func(h *Hold) bool { return h.lifecycle.Err == locking.ErrLost && !h.LeftToExpire() }
 	if i := slices.IndexFunc(ended, isLoss); i >= 0 {
-		o.LogLost(o.Name, o.ID, ended[i].site.String())
+		ended[i].logLoss()
 	}
 	for _, h := range ended {
 		h.lifecycle.NotifyEnded(&o.mu, h)
@@ -180,7 +193,7 @@ func (o *Owner) Lapsed() {
 // Close stops renewals, ends the open holds with ErrClosed and returns their number.
 func (o *Owner) Close() (open int) {
 	o.mu.Lock()
-	o.closed = true
+	o.closed, o.renewalLoss = true, clientClosed
 	var ended []*Hold
 	if o.endCause == nil {
 		o.Watchdog.Remove(&o.entry)

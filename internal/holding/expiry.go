@@ -48,7 +48,7 @@ func (h *Hold) LeftToExpire() bool { return h.lifecycle.LeftToExpire() }
 
 // MarkInUse implements MemberHold.
 func (h *Hold) MarkInUse() {
-	if o := h.owner; h.lifecycle.MarkInUse(&o.mu) {
-		o.LogLost(o.Name, o.ID, h.site.String())
+	if h.lifecycle.MarkInUse(&h.owner.mu) {
+		h.logLoss()
 	}
 }

@@ -86,6 +86,7 @@ func (h *Hold) NewSuccessor(r *Resource, opts locking.Acquire, site callsite.Sit
 
 	successor.mu.Lock()
 	defer successor.mu.Unlock()
+	successor.holders.add(successor)
 	// The reply to a renewal in flight goes to the old owner and is ignored. In that case
 	// the successor's renewal is due immediately.
 	successor.schedule()

@@ -20,8 +20,9 @@ type Hold struct {
 	count        int
 	renews       bool             // the watchdog renews it
 	expired      bool             // lost by expiry; its fixed lease runs on in Redis
+	unlimited    bool             // the caller passed WithMaxHold(0), as Lead does
 	site         callsite.Site    // where the application acquired it
-	lease        time.Duration    // the lease that the watchdog renews
+	lease        time.Duration    // the lease that the watchdog renews, or the fixed one
 	sent         time.Duration    // when the successful acquire was sent
 	renewUntil   time.Duration    // end of the maximum hold time; 0 if unlimited
 	leaseEnd     time.Time        // end of its fixed lease or Extend; zero if neither
@@ -54,7 +55,7 @@ func (o *Owner) NewHold(r *Resource, opts locking.Acquire, site callsite.Site) *
 
 // apply makes the hold's time limits count from now.
 func (h *Hold) apply(opts *locking.Acquire) {
-	h.renews = opts.Lease == 0
+	h.renews, h.unlimited = opts.Lease == 0, opts.MaxHoldGiven && opts.MaxHold == 0
 	if opts.MaxHold > 0 {
 		h.renewUntil = time.Since(epoch) + opts.MaxHold
 	}
@@ -140,7 +141,7 @@ func (h *Hold) Extend(ctx context.Context, lease time.Duration) error {
 // ExtendMember implements MemberHold.
 func (h *Hold) ExtendMember(ctx context.Context, lease time.Duration) error {
 	if err := h.extend(ctx, lease); err != nil {
-		return &locking.LockError{Op: "extend", Name: h.Name(), Err: err}
+		return h.LockError("extend", err)
 	}
 	return nil
 }
@@ -156,7 +157,7 @@ func (h *Hold) extend(ctx context.Context, lease time.Duration) error {
 	if err := o.CheckLease(lease); err != nil {
 		return err
 	}
-	retry := backend.RetryState{Backend: o.Backend, Lock: o.Name}
+	retry := o.NewRetryState()
 	for {
 		if err := h.Err(); err != nil {
 			return err
@@ -178,7 +179,11 @@ func (h *Hold) extend(ctx context.Context, lease time.Duration) error {
 		case err == nil:
 			o.mu.Lock()
 			if o.endCause == nil {
-				h.leaseEnd = later(h.leaseEnd, leaseEnd(time.Now(), lease))
+				if end := leaseEnd(time.Now(), lease); end.After(h.leaseEnd) {
+					if h.leaseEnd = end; !h.renews {
+						h.lease = lease
+					}
+				}
 				o.confirm(result.Sent, lease, lease)
 			}
 			o.mu.Unlock()

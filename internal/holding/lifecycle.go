@@ -19,7 +19,8 @@ import (
 // cancels the contexts itself before it returns the error, so the error, the channel and
 // the contexts always agree and no goroutine waits for another.
 type Lifecycle struct {
-	Err error // nil until the hold ends; guarded by the mutex
+	Err  error // nil until the hold ends; guarded by the mutex
+	Loss *Loss // why it was lost, or nil; not written once Err matches ErrLost
 
 	span  tracing.Hold
 	onEnd func(h MemberHold, cause error)
@@ -76,7 +77,7 @@ func (l *Lifecycle) NotifyEnded(mu *sync.Mutex, h MemberHold) {
 	if l.leftToExpire {
 		l.span.End(tracing.Expired)
 	} else if l.span != (tracing.Hold{}) {
-		l.span.End(OutcomeOf(l.Err))
+		l.endSpan(l.span)
 	}
 	if l.onEnd != nil {
 		l.onEnd(h, l.Err)
@@ -185,7 +186,7 @@ func (l *Lifecycle) Trace(mu *sync.Mutex, span tracing.Hold) {
 	}
 	mu.Unlock()
 	if ended != nil {
-		span.End(OutcomeOf(ended))
+		l.endSpan(span)
 	}
 }
 
@@ -244,14 +245,16 @@ const (
 	unlocked
 )
 
-// OutcomeOf returns the span outcome for the cause that ended a hold.
-func OutcomeOf(cause error) string {
+// endSpan ends span with the outcome of the hold, which has ended.
+func (l *Lifecycle) endSpan(span tracing.Hold) {
 	switch {
-	case errors.Is(cause, locking.ErrUnlocked):
-		return tracing.Unlocked
-	case errors.Is(cause, locking.ErrClosed):
-		return tracing.Closed
+	case errors.Is(l.Err, locking.ErrUnlocked):
+		span.End(tracing.Unlocked)
+	case errors.Is(l.Err, locking.ErrClosed):
+		span.End(tracing.Closed)
+	case l.Loss != nil:
+		span.EndLost(l.Loss.Reason, l.Loss.Detail)
 	default:
-		return tracing.Lost
+		span.End(tracing.Lost)
 	}
 }

@@ -91,8 +91,10 @@ func (o *Owner) Value(key any) any {
 // Value implements OwnerLookup.
 func (h *Hold) Value(key any) any { return h.owner.Value(key) }
 
-// MemberError wraps err with the name and server of this member.
-func (h *Hold) MemberError(err error) error { return h.owner.Server.MemberError(h.owner.Name, err) }
+// MemberError wraps err with the name and server of this member, and explains a loss.
+func (h *Hold) MemberError(err error) error {
+	return h.owner.Server.MemberError(h.owner.Name, h.explain(err))
+}
 
 // Owns reports whether held is a hold of this lock.
 func (r *Resource) Owns(held MemberHold) bool {

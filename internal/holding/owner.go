@@ -36,6 +36,7 @@ type Owner struct {
 	WaiterLease time.Duration
 
 	entry watchdog.Entry
+	links holderLinks
 	// rollbackSentZero is set once a rollback has sent a release to count 0. Unlock's own
 	// release may then find the lock gone without that being a loss.
 	rollbackSentZero atomic.Bool
@@ -46,6 +47,7 @@ type Owner struct {
 	reserved        bool // an acquire or release is in flight; see Reserve
 	transferring    bool // GiveAway is in progress
 	transferred     bool // GiveAway has succeeded
+	forceAnnounced  bool // see AnnounceForceUnlock
 
 	mu sync.Mutex
 	// holds are the holds that have not been unlocked. After the owner has ended, only
@@ -60,6 +62,7 @@ type Owner struct {
 	lease        time.Duration  // the longest lease sent to Redis
 	jitter       time.Duration  // how early the next renewal is sent
 	endCause     error          // nil while the owner can be reentered
+	renewalLoss  *Loss          // the loss that follows unless a renewal succeeds; else nil
 	unanswered   []backend.Send // acquires that may still run; see TrackUnanswered
 	lastRollback *rollback      // the latest rollback; see AwaitRollback
 	minHold      *minHold       // nil if no minimum hold time applies
@@ -250,10 +253,11 @@ func (o *Owner) AddHold(h *Hold, sent time.Time, requested time.Duration) bool {
 	if isFirst {
 		// Allow handoffs for about four round trips, which other clients hardly notice.
 		o.handoffUntil = now.Add(min(4*now.Sub(sent), HandoffWindow))
+		o.holders.add(o)
 	}
 	h.owner, h.sent = o, sent.Sub(epoch)
 	if !h.renews {
-		h.leaseEnd = leaseEnd(now, requested)
+		h.lease, h.leaseEnd = requested, leaseEnd(now, requested)
 	}
 	h.count = max(o.Weight, len(o.holds)+1)
 	o.holds = append(o.holds, h)
@@ -279,6 +283,7 @@ func (o *Owner) confirm(sent time.Time, lease, ttl time.Duration) {
 	if mayHaveChanged && !o.renewedAt.IsZero() && !time.Now().Before(o.trustedUntil) {
 		return
 	}
+	o.renewalLoss, o.forceAnnounced = nil, false
 	until := trustWindowEnd(sent, lease)
 	if o.Sharing == Shared {
 		o.leasedUntil = later(o.leasedUntil, until)
@@ -384,7 +389,9 @@ func (o *Owner) Renewed(reply script.Reply, sent time.Time) {
 	if err != nil {
 		o.Tracer.Renewal("unknown")
 		o.LogRenewalFailure(o.Name, err)
+		loss := notRenewedAfter(err) // without the mutex, because err may be a hook's
 		o.mu.Lock()
+		o.renewalLoss = loss
 		if o.endCause == nil && !o.wantsRenewal(time.Now()) && !o.restoresSharedTTL() {
 			o.schedule() // the maximum hold time has passed: stop retrying
 		}

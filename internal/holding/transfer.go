@@ -57,7 +57,8 @@ func (h *Hold) GiveAway(ctx context.Context, lease time.Duration) (id string, mi
 	defer h.lifecycle.EndUnlock(&o.mu)
 	if o.Tracer != nil {
 		span := o.Tracer.Release(ctx, o.Driver.Kind(), o.Name, o.ID)
-		defer func() { span.End(err) }()
+		ctx = span.Context(ctx)
+		defer func() { span.End(h.explain(err)) }()
 	}
 	// Stop at the end of the trust window: after it, another owner may have held the
 	// lock.

@@ -39,9 +39,9 @@ func (h *Hold) Unlock(ctx context.Context) (err error) {
 		}
 		h.lifecycle.EndUnlock(&o.mu)
 	}()
-	deadline := newUnlockDeadline(ctx)
 	if o.Tracer != nil {
 		span := o.Tracer.Release(ctx, o.Driver.Kind(), o.Name, o.ID)
+		ctx = span.Context(ctx)
 		if o.Weight > 0 {
 			span.Permits(o.Weight)
 		}
@@ -50,12 +50,13 @@ func (h *Hold) Unlock(ctx context.Context) (err error) {
 			span.End(err)
 		}()
 	}
+	deadline := newUnlockDeadline(ctx)
 	err = h.unlock(&deadline)
 	returned = true
 	if err != nil {
 		h.lifecycle.EndUnlock(&o.mu) // the logger or meter may call Unlock again
 		h.MarkInUse()
-		return &locking.LockError{Op: "unlock", Name: o.Name, Err: backend.PublicError(err)}
+		return h.LockError("unlock", backend.PublicError(err))
 	}
 	return nil
 }
@@ -135,6 +136,7 @@ type release struct {
 	inWindow       bool      // the release began within the trust window
 	leaseEnd       time.Time // if not inWindow, when the lock expires by itself
 	remaining      int       // the owner's hold count after this release
+	inGroup        bool      // its multi or quorum hold decides whether there is a loss to log
 	sendOnce       bool      // must not be duplicated; see transferOnce
 	hasMinHold     bool      // see Owner.finalOp
 	wasLost        bool      // Unlock returns ErrLost whatever Redis replies
@@ -370,6 +372,9 @@ func (r *release) end(err error) error {
 	}
 	needsRollback := err != nil && reason != Lost
 	o.mu.Lock()
+	if reason == Lost {
+		h.recordLoss(o.ownerLoss(Lost, time.Now()))
+	}
 	if o.releasing == h {
 		o.releasing = nil
 	}
@@ -392,6 +397,9 @@ func (r *release) end(err error) error {
 
 	h.lifecycle.EndUnlock(&o.mu) // before NotifyEnded: the tracer may Unlock again
 	if ended {
+		if reason == Lost && !r.inGroup && len(others) == 0 {
+			h.logLoss() // a deferred Unlock usually drops its error
+		}
 		h.lifecycle.NotifyEnded(&o.mu, h)
 	}
 	if len(others) > 0 {

@@ -128,7 +128,7 @@ func (a *multiRelease) start(holds []*Hold, unused bool) {
 	var busy map[*member]<-chan struct{}
 	for i, h := range holds {
 		m := &a.members[i]
-		m.h, m.unused = h, unused
+		m.h, m.unused, m.inGroup = h, unused, true
 		unreserved, err := m.begin()
 		if m.inWindow {
 			usefulUntil = a.deadline.until
@@ -189,7 +189,11 @@ func (a *multiRelease) send(ready []*member) {
 			m.reserved = true
 			ops, m.opIndex = append(ops, m.op()), i
 		}
-		call := batch[0].h.owner.Sender.Start(ops...)
+		sender, hookCtx := batch[0].h.owner.Sender, a.deadline.ctx
+		if batch[0].unused { // the context is the caller's own
+			hookCtx = sender.BackgroundContext
+		}
+		call := sender.StartContext(hookCtx, script.AnyConnection, ops...)
 		for _, m := range batch {
 			m.call = call
 		}

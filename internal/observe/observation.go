@@ -219,12 +219,12 @@ func (r *read) Renewal() script.Op {
 // Renewed handles a reply. Every error is left to the watchdog's retries; see
 // backend.Backend.Classify. A refusal before the first state is not logged, because the
 // observers return it.
-func (r *read) Renewed(reply script.Reply, _ time.Time) {
+func (r *read) Renewed(reply script.Reply, sent time.Time) {
 	switch o, err := r.observation, r.handleReply(reply); {
 	case err == nil:
 	case backend.CanRetry(err):
 		if time.Since(r.at) >= time.Second {
-			o.engine.LogWaitFailure(o.name, err)
+			o.engine.LogWaitFailure(o.name, o.key, sent, err)
 		}
 	case o.latest().read > 0:
 		o.engine.LogObserverRefusal(o.name, err)

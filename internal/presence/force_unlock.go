@@ -61,7 +61,11 @@ func (f *forceUnlockListener) setSubscribed(on bool) {
 const coalesceDelay = 5 * time.Millisecond
 
 // onMessage handles the notification that key was force-unlocked.
-func (f *forceUnlockListener) onMessage(key string) { f.enqueue(func() { f.pendingKeys[key] = true }) }
+func (f *forceUnlockListener) onMessage(key string) {
+	if f.AnnounceForceUnlock(key) {
+		f.enqueue(func() { f.pendingKeys[key] = true })
+	}
+}
 
 // onResubscribe handles a reconnect, during which any notification may have been missed.
 func (f *forceUnlockListener) onResubscribe() { f.enqueue(func() { f.verifyAll = true }) }
@@ -102,6 +106,7 @@ func (f *forceUnlockListener) verifyPending() {
 
 // PublishForceUnlock notifies all clients that key was force-unlocked. It does not block.
 func (p *Presence) PublishForceUnlock(key string) {
+	p.forceUnlocks.onMessage(key) // this client may not be subscribed
 	p.Background.Add()
 	go func() { // bounded by the Redis client's own timeouts
 		defer p.Background.Remove()

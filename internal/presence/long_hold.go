@@ -19,7 +19,7 @@ const (
 
 // A longHoldLogger logs a warning when a lock has been held for longHoldThreshold and
 // other callers are waiting for it. It repeats the warning at most once per
-// longHoldThreshold for each owner.
+// longHoldThreshold for each owner. It ignores holds that are meant to last.
 type longHoldLogger struct {
 	*holding.Client
 
@@ -39,7 +39,7 @@ func (l *longHoldLogger) scan(holds []holding.Activity) {
 			break
 		}
 		at := l.nextCheck[h.Owner]
-		if next[h.Owner] = at; now.Before(at) || l.disabled {
+		if next[h.Owner] = at; now.Before(at) || l.disabled || h.Unlimited {
 			continue
 		}
 		next[h.Owner] = now.Add(recheckInterval)

@@ -156,6 +156,7 @@ func (a *Acquisition) Run(wait context.Context, retry backend.RetryState) (*grou
 			retry.RecordBusy()
 			gate = a.chooseGate(res.busy)
 		} else {
+			a.BlockingClaim().Blame(&retry)
 			retry.RecordError(a.lastErr, false)
 			retry.LogIfProlonged(0)
 		}
@@ -205,12 +206,29 @@ func (a *Acquisition) waitError() error {
 	case errors.Is(context.Cause(a.wait), locking.ErrClosed):
 		return locking.ErrClosed
 	case a.busy:
-		return a.NameBusyMembers(backend.WithContextError(a.ctx, locking.ErrNotAcquired))
+		return a.NameBusyMembers(backend.WithContextError(a.ctx, a.BusyError()))
 	case err == nil:
 		// The wait ended before the first round.
 		err = backend.MarkUnavailable(backend.ErrNoReply)
 	}
 	return backend.WithContextError(a.ctx, err)
+}
+
+// BusyError returns the error for a round in which other owners prevented a majority.
+func (a *Acquisition) BusyError() error {
+	return backend.BusyError(time.Time{}, engine.ResourceOf(a.BlockingClaim().Lock).OwnHold())
+}
+
+// BlockingClaim returns a member that made the last round fail: a busy one if the round was
+// contended, and otherwise an unresponsive one. Failing that, it returns the first member.
+func (a *Acquisition) BlockingClaim() *engine.Claim {
+	i := slices.IndexFunc(a.Members, func(m *Member) bool {
+		if a.busy {
+			return slices.Contains(a.busyClaims, m.Claim)
+		}
+		return m.Claim.Lock.Server().IsUnresponsive()
+	})
+	return a.Members[max(i, 0)].Claim
 }
 
 // NameBusyMembers adds to err the members that other owners held in the last contended

@@ -33,7 +33,7 @@ long=true mutate "switchover: repetitions do not wait" TestSwitchoverALostHoldEn
 long=true mutate "switchover: an idle holder sends no probes" TestSwitchoverALostHoldEndsBefore internal/backend/failover.go \
 	"hasHolds[home] || " ""
 long=true mutate "switchover: a multi lock starts no watch" TestSwitchoverALostHoldEndsBefore internal/engine/request.go \
-	"a.WatchServerOf(o.Key)" ""
+	"a.RecordSuccess(o.Key, sent, true)" ""
 long=true mutate "switchover: scheduled repetitions keep their time" TestSwitchoverRestartsTheDelay internal/backend/failover.go \
 	"if s.postponed && s.mayReact(now) {" "if s.postponed && s.mayReact(now) && s.repeat == nil {"
 long=true mutate "switchover: false alarms stop the verification" TestSwitchoverALostHoldEndsBefore internal/backend/failover.go \

@@ -108,11 +108,12 @@ func TestTheManualListsEveryTelemetryConstant(t *testing.T) {
 		return slices.Clone(code[i])
 	}
 	for heading, want := range map[string][]string{
-		"Spans":      block(tracing.SpanAcquire),
-		"Attributes": block(string(tracing.AttrName)),
-		"Events":     block(tracing.EventSubscribe),
-		"Metrics":    block(tracing.MetricHeld),
-		"Errors":     block("_OTHER"),
+		"Spans":        block(tracing.SpanAcquire),
+		"Attributes":   block(string(tracing.AttrName)),
+		"Events":       block(tracing.EventSubscribe),
+		"Metrics":      block(tracing.MetricHeld),
+		"Errors":       block("_OTHER"),
+		"Loss reasons": block(string(tracing.LossKeyGone)),
 	} {
 		var listed []string
 		for _, row := range tableRows(t, heading) {
@@ -154,7 +155,13 @@ func TestTheManualListsEveryTelemetryConstant(t *testing.T) {
 func TestTheManualMatchesTheEmittedMetricsAndAttributes(t *testing.T) {
 	c := newCollector(t)
 	runLifecycle(c.tracer)
-	c.tracer.Hold(t.Context(), nil, "rlock", "orders", "id:1").End(tracing.Lost)
+	c.tracer.Hold(t.Context(), nil, "rlock", "orders", "id:1").EndLost(tracing.LossKeyGone, "its key is gone")
+	election := c.tracer.Acquire(tracing.ForElection(t.Context()), "rlock", "leader")
+	election.Waiting()
+	election.RecoveryDelay(time.Time{}, time.Now().Add(time.Minute))
+	time.Sleep(time.Millisecond) // within the delay
+	election.End(tracing.Acquired, "id:5", false, time.Second, nil)
+	election.Hold("id:5").End(tracing.Unlocked)
 	c.tracer.Acquire(t.Context(), "rlock", "orders").End(tracing.Error, "", false, time.Second, locking.ErrLost)
 	c.tracer.Release(t.Context(), "rlock", "orders", "id:1").End(locking.ErrLost)
 
@@ -263,8 +270,8 @@ func TestTheManualListsEveryLogMessage(t *testing.T) {
 	}
 }
 
-// logMessages returns the messages that a package passes to methods named log or warn,
-// exported or not, or assigns to a variable named message. These methods add the prefix
+// logMessages returns the messages that a package passes to methods named log, warn or
+// inform, exported or not, or assigns to a variable named message. These methods add the prefix
 // "holdfast: ".
 func logMessages(t *testing.T, dir string) (lines []string) {
 	t.Helper()
@@ -290,7 +297,7 @@ func logMessages(t *testing.T, dir string) (lines []string) {
 			if !ok {
 				return true
 			}
-			if f, ok := call.Fun.(*ast.SelectorExpr); ok && slices.Contains([]string{"log", "warn"}, strings.ToLower(f.Sel.Name)) {
+			if f, ok := call.Fun.(*ast.SelectorExpr); ok && slices.Contains([]string{"log", "warn", "inform"}, strings.ToLower(f.Sel.Name)) {
 				lines = append(lines, firstMessage(call.Args)...)
 			}
 			return true

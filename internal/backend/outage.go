@@ -1,0 +1,89 @@
+package backend
+
+import (
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/script"
+)
+
+// An outageLog logs that waiting calls fail, at most once per logInterval, and then logs
+// the recovery once. Unlike a logThrottle it defers nothing, because a deferred warning
+// could follow the recovery.
+type outageLog struct {
+	mu sync.Mutex
+	// lastSuccess is when the latest successful request was sent, by Topology.ServerOf.
+	lastSuccess map[string]time.Time
+	current     *outage   // of the latest warning; nil after the recovery
+	next        time.Time // the earliest time for the next warning
+	skipped     int
+}
+
+// An outage describes the failure that was logged, and so what ends it.
+type outage struct {
+	lock, key string    // only a success on the server of key counts; others may never have failed
+	after     time.Time // the request must have been sent no earlier
+	confirmed bool      // it must have needed confirmation, because that is what failed
+}
+
+// LogWaitFailure logs that a request for lock, which was sent to the server of key at the
+// given time, has failed with err. It is rate-limited.
+//
+// A request can hang on a dead connection for seconds after an outage. A missing reply is
+// therefore not logged if a later request to that server has succeeded.
+func (b *Backend) LogWaitFailure(lock, key string, sent time.Time, err error) {
+	l := &b.outages
+	skipped, due := l.admit(b.Topology.ServerOf(key), sent, IsNoReply(err))
+	if !due {
+		return
+	}
+	args := []any{"lock", lock, "error", err}
+	if skipped > 0 {
+		args = append(args, "skipped", skipped)
+	}
+	b.Warn("Redis is unavailable; waiting calls keep retrying", args...)
+
+	o := &outage{lock: lock, key: key, after: sent, confirmed: script.IsUntrusted(err)}
+	if recovery := (*script.RecoveryError)(nil); errors.As(err, &recovery) {
+		o.after = recovery.Until // renewals succeed during a recovery delay
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.current = o // only now, so that the recovery cannot be logged first
+}
+
+// admit reports whether a failure is to be logged, and how many were skipped before it.
+func (l *outageLog) admit(server string, sent time.Time, noReply bool) (skipped int, due bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	switch now := time.Now(); {
+	case noReply && l.lastSuccess[server].After(sent):
+	case now.Before(l.next):
+		l.skipped++
+	default:
+		skipped, due = l.skipped, true
+		l.next, l.skipped = now.Add(logInterval), 0
+	}
+	return skipped, due
+}
+
+// RecordSuccess records that a request for key, which was sent at the given time, has
+// succeeded. confirmed is script.Op.NeedsConfirmation.
+func (b *Backend) RecordSuccess(key string, sent time.Time, confirmed bool) {
+	b.WatchServerOf(key)
+	l, server := &b.outages, b.Topology.ServerOf(key)
+	l.mu.Lock()
+	if sent.After(l.lastSuccess[server]) {
+		l.lastSuccess[server] = sent
+	}
+	o := l.current
+	recovered := o != nil && !sent.Before(o.after) && (confirmed || !o.confirmed) && b.Topology.ServerOf(o.key) == server
+	if recovered {
+		l.current, l.skipped = nil, 0
+	}
+	l.mu.Unlock()
+	if recovered {
+		b.inform("Redis is available again", "lock", o.lock)
+	}
+}

@@ -1,0 +1,138 @@
+package holding
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/backend"
+	"github.com/holdfast-go/holdfast/locking"
+	"github.com/holdfast-go/holdfast/tracing"
+)
+
+// A Loss is an ErrLost that says why the hold was lost. It is only reported, and decides
+// nothing. Err and the contexts of a Hold yield ErrLost itself, which programs compare with
+// ==, so a Lifecycle stores the Loss separately.
+type Loss struct {
+	Reason tracing.LossReason
+	Detail string
+}
+
+func (l *Loss) Error() string { return locking.ErrLost.Error() + ": " + l.Detail }
+
+// Unwrap returns only ErrLost. The error of the last renewal is mere text, because a lost
+// hold that matched ErrUnavailable would look like work that never began.
+func (l *Loss) Unwrap() error { return locking.ErrLost }
+
+var (
+	keyGone        = &Loss{tracing.LossKeyGone, "its key is gone or no longer lists this owner"}
+	forceUnlocked  = &Loss{tracing.LossForceUnlocked, "it was force-unlocked"}
+	maxHoldReached = &Loss{tracing.LossMaxHold, "it reached its maximum hold time"}
+	notRenewed     = &Loss{tracing.LossNotRenewed, "no renewal was confirmed in time"}
+	clientClosed   = notRenewedAfter(locking.ErrClosed)
+
+	// otherMemberLost needs no reason, because only its group has a span and metrics.
+	otherMemberLost = &Loss{Detail: "another member of its multi or quorum lock was lost"}
+)
+
+// notRenewedAfter is notRenewed with the error of the last renewal.
+func notRenewedAfter(err error) *Loss {
+	return &Loss{notRenewed.Reason, fmt.Sprintf("%s (last error: %v)", notRenewed.Detail, err)}
+}
+
+// ownerLoss returns why all holds of an owner that ends now are lost, or nil if each has
+// reached a time limit of its own. o.mu must be held.
+func (o *Owner) ownerLoss(reason EndReason, now time.Time) *Loss {
+	needsRenewal := func(h *Hold) bool {
+		return h != nil && h.renews && (h.renewUntil == 0 || h.renewUntil > o.trustedUntil.Sub(epoch))
+	}
+	// After the trust window, a key may be gone merely because it has expired.
+	switch missing := reason == Lost && now.Before(o.trustedUntil); {
+	case missing && o.forceAnnounced:
+		return forceUnlocked
+	case missing:
+		return keyGone
+	case needsRenewal(o.releasing), slices.ContainsFunc(o.holds, needsRenewal),
+		o.trustedUntil.Before(o.leasedUntil): // a reader; see reliableTTL
+		return cmp.Or(o.renewalLoss, notRenewed)
+	}
+	return nil
+}
+
+// recordLoss stores why h is lost, unless that is already known. common is the result of
+// ownerLoss. o.mu must be held.
+func (h *Hold) recordLoss(common *Loss) {
+	switch {
+	case h.lifecycle.Loss != nil:
+	case common != nil:
+		h.lifecycle.Loss = common
+	case h.renews:
+		h.lifecycle.Loss = maxHoldReached
+	default:
+		h.lifecycle.Loss = &Loss{tracing.LossLeaseExpired, fmt.Sprintf("its fixed lease of %v expired", h.lease)}
+	}
+}
+
+// explain returns the hold's Loss in place of ErrLost, and any other error unchanged.
+func (h *Hold) explain(err error) error {
+	if err != locking.ErrLost {
+		return err
+	}
+	h.owner.mu.Lock()
+	defer h.owner.mu.Unlock()
+	if h.lifecycle.Loss == nil {
+		return err
+	}
+	return h.lifecycle.Loss
+}
+
+// ErrWithLoss is h.Err, but explains a loss. The error of a multi or quorum hold already does.
+func ErrWithLoss(h locking.Hold) error {
+	if single, ok := h.(*Hold); ok {
+		return single.explain(single.Err())
+	}
+	return h.Err()
+}
+
+// LockError returns the error for an operation on the hold that failed with err.
+func (h *Hold) LockError(op string, err error) error {
+	failure := &locking.LockError{Op: op, Name: h.Name(), Err: err}
+	if loss, ok := h.explain(err).(*Loss); ok {
+		failure.Detail = loss.Detail
+	}
+	return failure
+}
+
+// LossOf returns the first Loss that err wraps, or nil.
+func LossOf(err error) (loss *Loss) {
+	errors.As(err, &loss)
+	return loss
+}
+
+// Log logs the loss of a hold that was acquired at site.
+func (l *Loss) Log(b *backend.Backend, lock, owner, site string) {
+	if l == nil {
+		l = &Loss{}
+	}
+	b.LogLost("lock", lock, "owner", owner, "site", site, "reason", string(l.Reason), "detail", l.Detail)
+}
+
+// logLoss logs the loss of h, which has ended with ErrLost.
+func (h *Hold) logLoss() {
+	h.lifecycle.Loss.Log(h.owner.Backend, h.owner.Name, h.owner.ID, h.site.String())
+}
+
+// AnnounceForceUnlock records that key was force-unlocked, and reports whether the client
+// has a hold of it. The notification may concern an earlier holder, so it explains a loss
+// only until Redis next confirms the hold.
+func (c *Client) AnnounceForceUnlock(key string) (held bool) {
+	owners := c.holders.all(key)
+	for _, o := range owners {
+		o.mu.Lock()
+		o.forceAnnounced = true
+		o.mu.Unlock()
+	}
+	return len(owners) > 0
+}

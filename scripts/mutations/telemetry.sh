@@ -1,0 +1,39 @@
+# Bugs in what errors, logs, spans and metrics report. scripts/mutations.sh defines mutate.
+
+# The reason for a loss.
+mutate "loss: an outage is blamed on the maximum hold time" TestALostHoldReportsItsReasonEverywhere/plain \
+	internal/holding/loss.go "h.renewUntil > o.trustedUntil.Sub(epoch)" "false"
+mutate "loss: one that Unlock finds is not logged" TestALostHoldReportsItsReasonEverywhere/plain \
+	internal/holding/unlock.go "reason == Lost && !r.inGroup" "false"
+mutate "loss: the own client's force-unlock is unknown" TestAForceUnlockedHoldSaysSo \
+	internal/presence/force_unlock.go "p.forceUnlocks.onMessage(key)" ""
+mutate "loss: an earlier force-unlock is blamed" TestTheForceUnlockOfAnEarlierHolderIsNotBlamed \
+	internal/holding/activity.go "o.forceAnnounced = false" ""
+
+# The client's own hold.
+mutate "own hold: a successor is not indexed" TestAHoldFromALocalHandoffIsTheClientsOwn \
+	internal/holding/handoff.go "successor.holders.add(successor)" ""
+mutate "own hold: removing a reader drops the older ones" TestAnOwnHoldIsFoundWhicheverReadersHaveLeft \
+	internal/holding/holders.go "newer.links.older = older" "newer.links.older = nil"
+
+# Traces.
+mutate "trace: a release's command is a sibling" TestRedisSpansAreChildrenOfTheAcquireAndTheRelease \
+	internal/holding/unlock.go "ctx = span.Context(ctx)" ""
+mutate "trace: all requests of a waiter are traced" TestAStandbyDoesNotGrowATraceForever \
+	internal/backend/hook_context.go "c.requests++" ""
+mutate "trace: background commands share a trace" TestAStandbyDoesNotGrowATraceForever/Observe \
+	internal/backend/hook_context.go "rand.Uint64()" "rand.Uint64()&0"
+mutate "trace: all terms share the caller's trace" TestAStandbyDoesNotGrowATraceForever/short \
+	leader.go "election = withoutSpan" "_ = withoutSpan"
+mutate "election: a leader's long hold is logged" TestAnElectionIsMarkedInMetricsAndLogsNothing \
+	internal/presence/long_hold.go " || h.Unlimited" ""
+
+# Outages.
+mutate "outage: a stale failure is logged" TestAnOutageIsLoggedWhileItLastsAndItsEndOnce \
+	internal/backend/outage.go "case noReply && " "case false && "
+mutate "outage: a wait that ends is not logged" TestAnOutageIsLoggedWhileItLastsAndItsEndOnce \
+	internal/backend/retry.go "s.LogIfProlonged(0)" ""
+mutate "outage: any server ends it" TestRecoveryIsLoggedForTheServerThatFailed \
+	internal/engine/claim.go "retry.Server, retry.Key = c.a.Backend, c.Lock.resource.Key" ""
+mutate "outage: any success ends a recovery delay" TestRecoveryIsLoggedOnlyAfterARecoveryDelay \
+	internal/backend/outage.go "!sent.Before(o.after) && (confirmed || !o.confirmed) && " ""
