@@ -13,6 +13,8 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-go/holdfast/internal/holding"
+	"github.com/holdfast-go/holdfast/internal/inspect"
 )
 
 // A supervisor keeps a job within its hold: it waits for all processes of the job, and
@@ -143,7 +145,11 @@ func (s *supervisor) holdLost() {
 		s.killWithin(0)
 	}
 	s.killWithin(s.grace)
-	s.abort("lost the lock " + s.name)
+	reason := "lost the lock " + s.name
+	if loss := holding.LossOf(holding.ErrWithLoss(s.hold)); loss != nil {
+		reason += " (" + inspect.Text(loss.Detail) + ")"
+	}
+	s.abort(reason)
 }
 
 // abort asks the job to stop because the hold cannot be relied on.
