@@ -10,7 +10,7 @@ RACE = -race -gcflags=github.com/yuin/gopher-lua/...=-race=false
 # The checks for every change, and those that run nightly. .ci/run and the GitHub
 # workflow both read these lists. Targets select tests by package, never by name, so that
 # a new or renamed test cannot be left out.
-CHECKS = demo lint-core test test-race test-deployments test-valkey interop-core
+CHECKS = demo lint-core test test-race test-deployments test-valkey test-tracing interop-core
 NIGHTLY = test-full test-failover test-progress interop test-matrix test-newest model soak-short \
 	mutations adapters dashboard dist readme test-install lint
 
@@ -71,6 +71,10 @@ test-matrix: cc nutcracker
 # The tests of error replies and clusters on Valkey, from conda-forge.
 test-valkey: cc
 	scripts/matrix.sh cluster
+
+# The documented telemetry set-up, with the real redisotel and otelhttp.
+test-tracing: redis-server
+	$(GO) -C examples/tracing test -count=1 ./...
 
 # Tests with the newest go-redis and OpenTelemetry, and builds with the oldest Go. All
 # other targets use the minimum versions in go.mod.

@@ -18,7 +18,7 @@ updates:
 
   # These modules follow the libraries that they compare with, adapt or query.
   - package-ecosystem: gomod
-    directories: [/bench, /examples/adapters, /tests/dashboard]
+    directories: [/bench, /examples/adapters, /examples/tracing, /tests/dashboard]
     schedule:
       interval: monthly
     groups:
