@@ -202,9 +202,30 @@ func (p program) saturate(name string) {
 	}
 }
 
+// elect runs two candidates, of which the first leads for term and the second until end.
+func (p program) elect(term time.Duration, end time.Time) {
+	var candidates sync.WaitGroup
+	for _, until := range []time.Time{time.Now().Add(term), end} {
+		candidates.Go(func() {
+			ctx, cancel := context.WithDeadline(p.Context(), until)
+			defer cancel()
+			err := holdfast.Lead(ctx, p.RLock("leader"), func(ctx context.Context, _ holdfast.Hold) error {
+				<-ctx.Done()
+				return nil
+			})
+			if err != nil {
+				p.Error(err)
+			}
+		})
+		time.Sleep(time.Second)
+	}
+	candidates.Wait()
+}
+
 // recordHealthyWorkload has two workers share a lock for three hours, with short waits.
 // Two locks are used for the first time: "report" is held for 40 minutes, and a caller
-// waits 20 seconds for "import". A rate limiter has waiters for half an hour.
+// waits 20 seconds for "import". A rate limiter has waiters for half an hour. A leader
+// is replaced by its standby after 100 minutes.
 func recordHealthyWorkload(t *testing.T) *recording {
 	return record(t, 50, func(p program) {
 		end := time.Now().Add(3 * time.Hour)
@@ -219,6 +240,7 @@ func recordHealthyWorkload(t *testing.T) *recording {
 		time.Sleep(time.Second)
 		all.Go(func() { p.work("orders", end) })
 		all.Go(func() { p.saturate("exports") })
+		all.Go(func() { p.elect(100*time.Minute, end) })
 		all.Go(func() { holdFor("report", 40*time.Minute) })
 		time.Sleep(10*time.Minute - 10*time.Second)
 		all.Go(func() { holdFor("import", 20*time.Second) })
@@ -241,7 +263,8 @@ func recordFaultyWorkload(t *testing.T) *recording {
 			}
 			return h
 		}
-		p.saturate("exports") // for the rate limiter's panels
+		p.saturate("exports")                               // for the rate limiter's panels
+		p.elect(time.Minute, time.Now().Add(2*time.Minute)) // for the label lock_election
 		p.work("orders", time.Now().Add(10*time.Minute))
 
 		kept, waited := lock("report"), make(chan struct{})
