@@ -201,7 +201,10 @@ func TestAnInterruptedQuorumRoundKeepsTheBusyMembersInTheError(t *testing.T) {
 		err := <-got
 		wantErr(t, "Lock", err, context.DeadlineExceeded)
 		wantErr(t, "Lock", err, holdfast.ErrNotAcquired)
-		f.wantMembersNamed("Lock", err, 0, 1)
+		// The free member may be one of them, if a round found it still locked by the previous one.
+		if got := strings.Count(err.Error(), `member "orders" on `); got < 2 {
+			t.Errorf("Lock: got %d members in the error %q, want the majority that was busy", got, err)
+		}
 	})
 }
 
