@@ -78,7 +78,9 @@ func excerpt(name []string, indexes []int) string {
 	var text strings.Builder
 	next := 0
 	for _, i := range indexes {
-		if i > next {
+		if i == next+1 && runewidth.StringWidth(name[next]) == 1 {
+			text.WriteString(name[next]) // as wide as the ellipsis
+		} else if i > next {
 			text.WriteString("…")
 		}
 		text.WriteString(name[i])
