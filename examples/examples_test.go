@@ -25,7 +25,7 @@ func TestMain(m *testing.M) {
 // outputs is what each example prints.
 var outputs = map[string]string{
 	"quickstart": "total: 10\n",
-	"trylock": `busy: acquire "lock:example:trylock": holdfast: not acquired, the holder may renew its lease (<time> left); 'holdfast show' names the holder
+	"trylock": `busy: acquire "lock:example:trylock": holdfast: not acquired, this client holds the lock, acquired at trylock/main.go:26; to reenter it, pass the hold's context
 acquired after the first lease expired
 first hold: unlock "lock:example:trylock": holdfast: hold lost: its fixed lease of 3s expired
 `,
@@ -49,9 +49,6 @@ ticket 4: Barbara
 	"multilock":       "alice: 500 bob: 1500\n",
 	"quorum":          "acquired with 5 of 5 servers\nacquired with 3 of 5 servers\n",
 }
-
-// remainingLease matches a duration that varies between runs.
-var remainingLease = regexp.MustCompile(`[0-9.]+m?s left`)
 
 // closedInUse matches what go-redis logs if it is closed while a command is in flight. On a
 // slow machine, a duplicate that is no longer needed may outlast the example.
@@ -79,7 +76,7 @@ func TestExamples(t *testing.T) {
 				var stderr bytes.Buffer // includes the library's log
 				cmd.Stderr = &stderr
 				out, err := cmd.Output()
-				if err != nil || remainingLease.ReplaceAllString(string(out), "<time> left") != want {
+				if err != nil || string(out) != want {
 					t.Errorf("got %v\n%s\nwant\n%s\nstderr %s", err, out, want, &stderr)
 				}
 				if strings.Contains("\n"+closedInUse.ReplaceAllString(stderr.String(), ""), "\nredis: ") {
@@ -103,9 +100,11 @@ func TestExamplesAreShort(t *testing.T) {
 			t.Fatal(err)
 		}
 		name := filepath.Dir(file)
-		found = append(found, name)
+		if name != "tracing" { // a module of its own, with its own tests
+			found = append(found, name)
+		}
 		limit := 60
-		if name == "leader" { // a complete service
+		if name == "leader" || name == "tracing" { // complete services
 			limit = 180
 		} else if recipes[name] != nil {
 			limit = 100

@@ -1,5 +1,5 @@
-// Command tracing sends two competing requests to two instances of an HTTP service, and
-// prints their traces. It needs no collector. Set REDIS_URL to use a real server.
+// Tracing: send two competing requests to two instances of an HTTP service, and
+// print their traces. It needs no collector. Set REDIS_URL to use a real server.
 //
 //	go -C examples/tracing run .
 package main

@@ -174,7 +174,7 @@ func TestATracerCanUnlockAnEndingHoldWithoutDeadlock(t *testing.T) {
 	})
 }
 
-// A breakableContext panics in Value and Err once broken is set.
+// A breakableContext panics in Value, Err and Deadline once broken is set.
 type breakableContext struct {
 	context.Context
 	broken atomic.Bool
@@ -192,6 +192,13 @@ func (c *breakableContext) Err() error {
 		panic("a context")
 	}
 	return c.Context.Err()
+}
+
+func (c *breakableContext) Deadline() (time.Time, bool) {
+	if c.broken.Load() {
+		panic("a context")
+	}
+	return c.Context.Deadline()
 }
 
 // The tracer or the context of an Unlock panics, and the caller recovers, as an HTTP
