@@ -79,7 +79,7 @@ func New(config Config) *Backend {
 		RenewalJitter: rand.N(config.WatchdogTimeout/30 + 1),
 		PublishMode:   newPublishMode(config.Redis, sender.Topology),
 		failovers:     failoverWatch{servers: map[string]*watchedServer{}},
-		outages:       outageLog{lastSuccess: map[string]time.Time{}},
+		outages:       outageLog{servers: map[string]serverHealth{}},
 	}
 	b.Watchdog = watchdog.New(b.sendRenewals, b.Topology.ServerOf)
 	subscriptions := pubsub.Config{
@@ -103,10 +103,10 @@ func (b *Backend) sendRenewals(
 		conn = script.VerifiedConnection
 	}
 	call := b.Sender.StartContext(b.Sender.BackgroundContext, conn, ops...)
-	key, confirmed := ops[0].Keys[0], ops[0].NeedsConfirmation()
+	key, leases := ops[0].Keys[0], ops[0].Leases()
 	call.OnDone(func(c *script.Call) {
 		if c.Replies[0].Err == nil {
-			b.RecordSuccess(key, c.Sent, confirmed)
+			b.RecordSuccess(key, c.Sent, leases)
 		}
 		onReplies(c.Replies, c.Sent)
 	})

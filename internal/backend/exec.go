@@ -100,7 +100,7 @@ func (s Send) HasOutcome() bool {
 func (b *Backend) Exec(ctx, hookCtx context.Context, stop <-chan struct{}, ops ...script.Op) Result {
 	result := b.exec(ctx, hookCtx, stop, ops)
 	if result.Replies[0].Err == nil {
-		b.RecordSuccess(ops[0].Keys[0], result.Sent, ops[0].NeedsConfirmation())
+		b.RecordSuccess(ops[0].Keys[0], result.Sent, ops[0].Leases())
 	}
 	return result
 }

@@ -12,19 +12,24 @@ import (
 // the recovery once. Unlike a logThrottle it defers nothing, because a deferred warning
 // could follow the recovery.
 type outageLog struct {
-	mu sync.Mutex
-	// lastSuccess is when the latest successful request was sent, by Topology.ServerOf.
-	lastSuccess map[string]time.Time
-	current     *outage   // of the latest warning; nil after the recovery
-	next        time.Time // the earliest time for the next warning
-	skipped     int
+	mu      sync.Mutex
+	servers map[string]serverHealth // by Topology.ServerOf
+	current *outage                 // of the latest warning; nil after the recovery
+	next    time.Time               // the earliest time for the next warning
+	skipped int
+}
+
+// A serverHealth has the times at which requests to one server were sent.
+type serverHealth struct {
+	lastSuccess  time.Time
+	failingSince time.Time // the first failure of a waiting call after lastSuccess, if it is later
 }
 
 // An outage describes the failure that was logged, and so what ends it.
 type outage struct {
 	lock, key string    // only a success on the server of key counts; others may never have failed
 	after     time.Time // the request must have been sent no earlier
-	confirmed bool      // it must have needed confirmation, because that is what failed
+	leases    bool      // it must be an acquire or a renewal, because the server refused only those
 }
 
 // LogWaitFailure logs that a request for lock, which was sent to the server of key at the
@@ -44,7 +49,7 @@ func (b *Backend) LogWaitFailure(lock, key string, sent time.Time, err error) {
 	}
 	b.Warn("Redis is unavailable; waiting calls keep retrying", args...)
 
-	o := &outage{lock: lock, key: key, after: sent, confirmed: script.IsUntrusted(err)}
+	o := &outage{lock: lock, key: key, after: sent, leases: script.RefusesWrites(err)}
 	if recovery := (*script.RecoveryError)(nil); errors.As(err, &recovery) {
 		o.after = recovery.Until // renewals succeed during a recovery delay
 	}
@@ -58,7 +63,7 @@ func (l *outageLog) admit(server string, sent time.Time, noReply bool) (skipped 
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch now := time.Now(); {
-	case noReply && l.lastSuccess[server].After(sent):
+	case noReply && l.servers[server].lastSuccess.After(sent):
 	case now.Before(l.next):
 		l.skipped++
 	default:
@@ -68,17 +73,32 @@ func (l *outageLog) admit(server string, sent time.Time, noReply bool) (skipped 
 	return skipped, due
 }
 
+// recordFailure records that a request for key, which was sent at the given time, has failed.
+// It returns since when all requests to that server have, which is no later than sent.
+func (b *Backend) recordFailure(key string, sent time.Time) (since time.Time) {
+	l, server := &b.outages, b.Topology.ServerOf(key)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	health := l.servers[server]
+	if !health.failingSince.After(health.lastSuccess) || sent.Before(health.failingSince) {
+		health.failingSince = sent
+		l.servers[server] = health
+	}
+	return health.failingSince
+}
+
 // RecordSuccess records that a request for key, which was sent at the given time, has
-// succeeded. confirmed is script.Op.NeedsConfirmation.
-func (b *Backend) RecordSuccess(key string, sent time.Time, confirmed bool) {
+// succeeded. leases is script.Op.Leases.
+func (b *Backend) RecordSuccess(key string, sent time.Time, leases bool) {
 	b.WatchServerOf(key)
 	l, server := &b.outages, b.Topology.ServerOf(key)
 	l.mu.Lock()
-	if sent.After(l.lastSuccess[server]) {
-		l.lastSuccess[server] = sent
+	if health := l.servers[server]; sent.After(health.lastSuccess) {
+		health.lastSuccess = sent
+		l.servers[server] = health
 	}
 	o := l.current
-	recovered := o != nil && !sent.Before(o.after) && (confirmed || !o.confirmed) && b.Topology.ServerOf(o.key) == server
+	recovered := o != nil && !sent.Before(o.after) && (leases || !o.leases) && b.Topology.ServerOf(o.key) == server
 	if recovered {
 		l.current, l.skipped = nil, 0
 	}

@@ -70,9 +70,9 @@ func (s *RetryState) WaitToRetry(wait context.Context, err error) bool {
 	waitEnded := wait.Err() != nil
 	s.RecordError(err, waitEnded)
 	pause := s.nextPause(err)
-	if waitEnded {
+	if errors.Is(wait.Err(), context.DeadlineExceeded) {
 		s.LogIfProlonged(0)
-	} else if pause != backoff.Stop {
+	} else if !waitEnded && pause != backoff.Stop {
 		s.LogIfProlonged(pause)
 	}
 	stop := s.Stop
@@ -96,11 +96,16 @@ func (s *RetryState) nextPause(err error) time.Duration {
 	return s.backOff.Next(s.Backend.Retry)
 }
 
-// LogIfProlonged logs the latest error if the attempts will have been failing for
-// logWaitFailureAfter by the end of pause.
+// LogIfProlonged logs the latest error if the call's attempts will have been failing for
+// logWaitFailureAfter by the end of pause. Calls with shorter waits count together, as long
+// as nothing succeeds on their server.
 func (s *RetryState) LogIfProlonged(pause time.Duration) {
-	if s.lastErr != nil && time.Since(s.failingSince)+pause >= logWaitFailureAfter && s.Backend.Running.Err() == nil {
-		cmp.Or(s.Server, s.Backend).LogWaitFailure(s.Lock, s.Key, s.LastAttempt, s.lastErr)
+	if s.lastErr == nil || s.Backend.Running.Err() != nil {
+		return
+	}
+	b := cmp.Or(s.Server, s.Backend)
+	if max(time.Since(s.failingSince), time.Since(b.recordFailure(s.Key, s.LastAttempt)))+pause >= logWaitFailureAfter {
+		b.LogWaitFailure(s.Lock, s.Key, s.LastAttempt, s.lastErr)
 	}
 }
 

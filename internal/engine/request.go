@@ -96,6 +96,9 @@ func (a *acquisition) createHold(r request, o *holding.Owner, sent time.Time) (*
 		a.PublishMode.ResolveAsync()
 	}
 	h := o.NewHold(&a.lock.resource, a.options, a.site)
+	if !a.standalone {
+		h.MarkClaimed()
+	}
 	if a.provisional {
 		h.MakeProvisional(&a.options)
 	}

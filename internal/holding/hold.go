@@ -21,6 +21,7 @@ type Hold struct {
 	renews       bool             // the watchdog renews it
 	expired      bool             // lost by expiry; its fixed lease runs on in Redis
 	unlimited    bool             // the caller passed WithMaxHold(0), as Lead does
+	claimed      bool             // see MarkClaimed
 	site         callsite.Site    // where the application acquired it
 	lease        time.Duration    // the lease that the watchdog renews, or the fixed one
 	sent         time.Duration    // when the successful acquire was sent

@@ -1,6 +1,10 @@
 package holding
 
-import "sync"
+import (
+	"sync"
+
+	"github.com/holdfast-go/holdfast/internal/callsite"
+)
 
 // A holderIndex finds a client's owners by key, from their first hold until they end. It
 // serves only diagnostics. Its mutex is locked last, after that of an owner.
@@ -62,6 +66,23 @@ func (x *holderIndex) next(key string, o *Owner) *Owner {
 	return o.links.older
 }
 
+// MarkClaimed records that a multi or quorum lock has acquired the hold. Until that combines
+// it with others, it may be released without any caller having seen it. MarkClaimed must be
+// called before AddHold.
+func (h *Hold) MarkClaimed() { h.claimed = true }
+
+// callerSite returns where a caller acquired the owner's oldest hold. ok is false if no
+// caller has one.
+func (o *Owner) callerSite() (site callsite.Site, ok bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.endCause != nil || len(o.holds) == 0 {
+		return 0, false
+	}
+	h := o.holds[0]
+	return h.site, h.deferred == nil && (!h.claimed || h.lifecycle.onEnd != nil)
+}
+
 // OwnHold describes for an error how this client itself holds the busy lock. It returns ""
 // if it does not, and for a semaphore, whose holds are not reentrant and rarely all local.
 func (r *Resource) OwnHold() string {
@@ -69,8 +90,8 @@ func (r *Resource) OwnHold() string {
 		return ""
 	}
 	for o := r.holders.next(r.Key, nil); o != nil; o = r.holders.next(r.Key, o) {
-		hold, ok := o.Activity()
-		if !ok || hold.Provisional {
+		site, ok := o.callerSite()
+		if !ok {
 			continue
 		}
 		what, advice := "the lock", "to reenter it, pass the hold's context"
@@ -78,10 +99,12 @@ func (r *Resource) OwnHold() string {
 		case o.Sharing == Shared && r.Sharing != Shared:
 			what, advice = "the read lock", "unlock it first, because even the hold's context cannot upgrade it"
 		case o.Sharing == r.Sharing && (o.NoReentry || r.NoReentry):
-			advice = "WithoutReentry forbids reentering it, even with the hold's context"
+			advice = "the lock is not reentrant, even with the hold's context"
+		case o.Sharing == Shared:
+			what, advice = "the read lock", "a new reader yields to a waiting writer, so "+advice
 		}
-		if site := hold.Site.String(); site != "" {
-			what += ", acquired at " + site
+		if place := site.String(); place != "" {
+			what += ", acquired at " + place
 		}
 		return "this client holds " + what + "; " + advice
 	}

@@ -124,15 +124,12 @@ func (h *Hold) logLoss() {
 	h.lifecycle.Loss.Log(h.owner.Backend, h.owner.Name, h.owner.ID, h.site.String())
 }
 
-// AnnounceForceUnlock records that key was force-unlocked, and reports whether the client
-// has a hold of it. The notification may concern an earlier holder, so it explains a loss
-// only until Redis next confirms the hold.
-func (c *Client) AnnounceForceUnlock(key string) (held bool) {
-	owners := c.holders.all(key)
-	for _, o := range owners {
+// AnnounceForceUnlock records that key was force-unlocked. The notification may concern an
+// earlier holder, so it explains a loss only until Redis next confirms the hold.
+func (c *Client) AnnounceForceUnlock(key string) {
+	for _, o := range c.holders.all(key) {
 		o.mu.Lock()
 		o.forceAnnounced = true
 		o.mu.Unlock()
 	}
-	return len(owners) > 0
 }

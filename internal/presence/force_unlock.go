@@ -60,11 +60,11 @@ func (f *forceUnlockListener) setSubscribed(on bool) {
 // handles many of them.
 const coalesceDelay = 5 * time.Millisecond
 
-// onMessage handles the notification that key was force-unlocked.
+// onMessage handles the notification that key was force-unlocked. It is queued even if the
+// client has no hold of key, because the reply to an acquire may be about to arrive.
 func (f *forceUnlockListener) onMessage(key string) {
-	if f.AnnounceForceUnlock(key) {
-		f.enqueue(func() { f.pendingKeys[key] = true })
-	}
+	f.AnnounceForceUnlock(key) // for an Unlock that precedes the verification
+	f.enqueue(func() { f.pendingKeys[key] = true })
 }
 
 // onResubscribe handles a reconnect, during which any notification may have been missed.
@@ -91,6 +91,9 @@ func (f *forceUnlockListener) verifyPending() {
 	pending, all := f.pendingKeys, f.verifyAll
 	f.pendingKeys, f.verifyAll = nil, false
 	f.mu.Unlock()
+	for key := range pending {
+		f.AnnounceForceUnlock(key)
+	}
 	verified := 0
 	for _, lease := range f.Watchdog.Leases() {
 		o, ok := lease.(*holding.Owner)

@@ -68,6 +68,7 @@ type Acquisition struct {
 	busy       bool            // in the last round, other owners prevented a majority
 	lastErr    error           // why the last round failed
 	busyClaims []*engine.Claim // the members that other owners held in the last contended round
+	failed     *engine.Claim   // a member that returned an error in the last round, or nil
 
 	unrecognized backend.UnrecognizedStreak
 }
@@ -177,6 +178,7 @@ func (a *Acquisition) record(res Result) {
 	if contended {
 		a.busyClaims = res.busy
 	}
+	a.failed = res.failed
 }
 
 // backOff pauses after a round in which too few servers replied. The pause is random, and
@@ -220,13 +222,13 @@ func (a *Acquisition) BusyError() error {
 }
 
 // BlockingClaim returns a member that made the last round fail: a busy one if the round was
-// contended, and otherwise an unresponsive one. Failing that, it returns the first member.
+// contended, and otherwise one that failed or is unresponsive. The default is the first.
 func (a *Acquisition) BlockingClaim() *engine.Claim {
 	i := slices.IndexFunc(a.Members, func(m *Member) bool {
 		if a.busy {
 			return slices.Contains(a.busyClaims, m.Claim)
 		}
-		return m.Claim.Lock.Server().IsUnresponsive()
+		return m.Claim == a.failed || m.Claim.Lock.Server().IsUnresponsive()
 	})
 	return a.Members[max(i, 0)].Claim
 }

@@ -39,6 +39,7 @@ type round struct {
 	toRelease   []*engine.Claim // won claims that must be released because the round failed
 	busy        []*engine.Claim
 	errs        []error
+	failed      *engine.Claim // the latest member that returned an error
 	refused     error
 	expired     bool // a majority was won, but with no validity left
 	outstanding int  // members that have not replied
@@ -58,7 +59,8 @@ type Result struct {
 	won     int
 	busy    []*engine.Claim
 	errs    []error
-	expired bool // a majority was won, but with no validity left
+	failed  *engine.Claim // a member that returned an error, or nil
+	expired bool          // a majority was won, but with no validity left
 	took    time.Duration
 }
 
@@ -139,7 +141,7 @@ func (a *Acquisition) runRound() Result {
 	defer r.mu.Unlock()
 	return Result{
 		r.hold, r.refused, len(r.won), slices.Clone(r.busy),
-		append(slices.Clone(r.errs), r.noReplyErrors()...), r.expired, time.Since(r.start),
+		append(slices.Clone(r.errs), r.noReplyErrors()...), r.failed, r.expired, time.Since(r.start),
 	}
 }
 
@@ -259,7 +261,7 @@ func (r *round) count(v *vote, busy bool, err error) {
 	case busy:
 		r.busy = append(r.busy, v.Claim)
 	default:
-		r.errs = append(r.errs, err)
+		r.errs, r.failed = append(r.errs, err), v.Claim
 	}
 	last, h, wake := r.outstanding == 0, r.hold, r.canDecide() || r.isSplit()
 	if v.outcomeKnown = won || !v.Claim.MayBeLocked(err); !v.outcomeKnown {

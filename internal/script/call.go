@@ -33,6 +33,7 @@ type Op struct {
 
 	members []Op  // set by Atomic, instead of Args
 	trust   trust // set by Confirmer.Grant and Confirmer.Renewal
+	grants  bool  // set by Confirmer.Grant
 	renews  bool  // set by Confirmer.Renewal
 }
 

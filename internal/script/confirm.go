@@ -75,6 +75,7 @@ const (
 
 // Grant marks op as the acquire of a new owner, and returns it.
 func (f *Confirmer) Grant(op Op) Op {
+	op.grants = true
 	if f.Enabled() {
 		op.trust = trustGrant
 	}
@@ -93,6 +94,9 @@ func (f *Confirmer) Renewal(op Op) Op {
 
 // IsRenewal reports whether op was marked by Confirmer.Renewal.
 func (op *Op) IsRenewal() bool { return op.renews }
+
+// Leases reports whether op was marked by Confirmer.Grant or Confirmer.Renewal.
+func (op *Op) Leases() bool { return op.grants || op.renews }
 
 // WaitsForReplicas reports whether acquires and renewals need acknowledgements.
 func (f *Confirmer) WaitsForReplicas() bool { return f.Acks > 0 }

@@ -20,6 +20,12 @@ var transientReplies = []string{
 	"MOVED", "ASK", "REDIRECT", "NOSCRIPT", "max number of clients",
 }
 
+// RefusesWrites reports whether err means that the server may serve reads, but cannot grant
+// or renew a lock.
+func RefusesWrites(err error) bool {
+	return IsUntrusted(err) || redis.HasErrorPrefix(err, "READONLY") || redis.HasErrorPrefix(err, "NOREPLICAS")
+}
+
 // clusterDown is part of the error that a script gets instead of CLUSTERDOWN with
 // cluster-allow-reads-when-down. The cluster's state does not change during a script, so
 // its first write failed.

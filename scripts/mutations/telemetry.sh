@@ -9,8 +9,12 @@ mutate "loss: the own client's force-unlock is unknown" TestAForceUnlockedHoldSa
 	internal/presence/force_unlock.go "p.forceUnlocks.onMessage(key)" ""
 mutate "loss: an earlier force-unlock is blamed" TestTheForceUnlockOfAnEarlierHolderIsNotBlamed \
 	internal/holding/activity.go "o.forceAnnounced = false" ""
+mutate "loss: a force-unlock is ignored without a hold" TestAForceUnlockIsDetectedIfItOvertakesTheAcquiresReply \
+	internal/presence/force_unlock.go "f.AnnounceForceUnlock(key) //" 'if key == "orders" { return } //'
 
 # The client's own hold.
+mutate "own hold: a failing quorum round counts" TestAFailingQuorumRoundIsNotAnOwnHold \
+	internal/engine/request.go "h.MarkClaimed()" ""
 mutate "own hold: a successor is not indexed" TestAHoldFromALocalHandoffIsTheClientsOwn \
 	internal/holding/handoff.go "successor.holders.add(successor)" ""
 mutate "own hold: removing a reader drops the older ones" TestAnOwnHoldIsFoundWhicheverReadersHaveLeft \
@@ -35,5 +39,9 @@ mutate "outage: a wait that ends is not logged" TestAnOutageIsLoggedWhileItLasts
 	internal/backend/retry.go "s.LogIfProlonged(0)" ""
 mutate "outage: any server ends it" TestRecoveryIsLoggedForTheServerThatFailed \
 	internal/engine/claim.go "retry.Server, retry.Key = c.a.Backend, c.Lock.resource.Key" ""
-mutate "outage: any success ends a recovery delay" TestRecoveryIsLoggedOnlyAfterARecoveryDelay \
-	internal/backend/outage.go "!sent.Before(o.after) && (confirmed || !o.confirmed) && " ""
+mutate "outage: any success ends it" TestRecoveryIsLoggedOnlyWhenLocksAreGrantedAgain \
+	internal/backend/outage.go "!sent.Before(o.after) && (leases || !o.leases) && " ""
+mutate "outage: a working member is blamed" TestRecoveryIsLoggedOnlyWhenLocksAreGrantedAgain \
+	internal/quorum/acquisition.go "m.Claim == a.failed || " ""
+mutate "outage: short waits do not add up" TestAnOutageIsLoggedWhileItLastsAndItsEndOnce \
+	internal/backend/outage.go "return health.failingSince" "return sent"

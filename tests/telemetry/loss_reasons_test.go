@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
@@ -226,6 +228,28 @@ func TestDoReportsWhyAHoldOnSeveralServersWasLost(t *testing.T) {
 			if s.Logs.CountReported(s, "holdfast: hold lost") == before {
 				s.Errorf("%s: got no log line, want one", c.want)
 			}
+		}
+	})
+}
+
+// The notification overtakes the reply to the acquire. No renewal would notice this loss.
+func TestAForceUnlockIsDetectedIfItOvertakesTheAcquiresReply(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		z.MustLock(z.Client.RLock("subscribes"))
+		time.Sleep(5 * time.Second)
+		z.InjectFault(faultproxy.DelayReply(3 * time.Millisecond))
+		var forced sync.WaitGroup
+		forced.Go(func() {
+			time.Sleep(time.Millisecond)
+			if freed, err := z.Other.ForceUnlock(z.Ctx()); !freed {
+				z.Errorf("ForceUnlock: got false, %v, want true", err)
+			}
+		})
+		h := z.MustLock(z.Lock, holdfast.WithLease(time.Hour))
+		forced.Wait()
+		time.Sleep(100 * time.Millisecond)
+		if err := h.Extend(z.Ctx(), time.Hour); err == nil || !strings.Contains(err.Error(), "it was force-unlocked") {
+			z.Errorf("got %v, want a loss by force-unlock", err)
 		}
 	})
 }

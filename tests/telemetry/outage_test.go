@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
@@ -33,6 +34,10 @@ func loggedAt(t *testing.T, log *fixture.Log, message string) (times []time.Time
 // the timeouts.
 func TestAnOutageIsLoggedWhileItLastsAndItsEndOnce(t *testing.T) {
 	for length := 4 * time.Second; length <= 10*time.Second; length += 750 * time.Millisecond {
+		wait := 2 * time.Second
+		if length%time.Second == 0 {
+			wait = 300 * time.Millisecond // no single call fails for a second
+		}
 		fixture.InBubble(t, func(v *fixture.Bubble) {
 			var log fixture.Log
 			l, other := v.NewLink(holdfast.WithLogger(log.Logger())), v.NewLink().Client
@@ -57,7 +62,7 @@ func TestAnOutageIsLoggedWhileItLastsAndItsEndOnce(t *testing.T) {
 			}
 			callers.Go(func() {
 				for i := 0; ctx.Err() == nil; i++ {
-					callers.Go(func() { _ = l.Client.RLock(fmt.Sprint("orders:", i)).Do(ctx, order, holdfast.WithWait(2*time.Second)) })
+					callers.Go(func() { _ = l.Client.RLock(fmt.Sprint("orders:", i)).Do(ctx, order, holdfast.WithWait(wait)) })
 					time.Sleep(500 * time.Millisecond)
 				}
 			})
@@ -115,25 +120,45 @@ func TestRecoveryIsLoggedForTheServerThatFailed(t *testing.T) {
 	}
 }
 
-// Queries succeed during a recovery delay, but locks are not available until it has ended.
-func TestRecoveryIsLoggedOnlyAfterARecoveryDelay(t *testing.T) {
-	fixture.InVirtualTime(t, func(z *fixture.Env) {
-		var log fixture.Log
-		lock := z.DirectClient(holdfast.WithRecoveryDelay(30*time.Second), holdfast.WithLogger(log.Logger())).RLock("orders")
-		var caller sync.WaitGroup
-		caller.Go(func() { _ = lock.Do(context.Background(), func(context.Context) error { return nil }) })
-		for range 25 {
-			if _, err := lock.IsLocked(z.Ctx()); err != nil {
-				z.Fatal(err)
+// Queries succeed while the server refuses writes or has a recovery delay, and so do the
+// requests to the one working server of a quorum lock.
+func TestRecoveryIsLoggedOnlyWhenLocksAreGrantedAgain(t *testing.T) {
+	t.Parallel()
+	for _, cause := range []string{"recovery delay", "NOREPLICAS", "NOREPLICAS in a quorum"} {
+		redistest.RunVirtual(t, cause, func(t *testing.T) {
+			var log fixture.Log
+			logger, z, minReplicas := holdfast.WithLogger(log.Logger()), fixture.New(t), 1
+			client := z.DirectClient(logger)
+			lock, refusing := client.RLock("orders"), []*fixture.Env{z}
+			switch cause {
+			case "recovery delay":
+				lock, minReplicas = z.DirectClient(logger, holdfast.WithRecoveryDelay(30*time.Second)).RLock("orders"), 0
+			case "NOREPLICAS in a quorum":
+				refusing = []*fixture.Env{fixture.New(t), fixture.New(t)}
+				lock = client.RedLock(lock, refusing[0].DirectClient(logger).RLock("orders"), refusing[1].DirectClient(logger).RLock("orders"))
 			}
-			time.Sleep(time.Second)
-		}
-		if warnings, recoveries := log.Lines(z, fixture.UnavailableMessage), log.Lines(z, availableMessage); len(warnings) == 0 || len(recoveries) > 0 {
-			z.Errorf("during the delay: got %v and %v, want only warnings", warnings, recoveries)
-		}
-		caller.Wait()
-		if got := log.Lines(z, availableMessage); len(got) != 1 {
-			z.Errorf("got %v, want one recovery", got)
-		}
-	})
+			for _, server := range refusing {
+				server.Exec("CONFIG", "SET", "min-replicas-to-write", minReplicas)
+			}
+			var caller sync.WaitGroup
+			caller.Go(func() { _ = lock.Do(context.Background(), func(context.Context) error { return nil }) })
+			for range 12 {
+				if _, err := lock.IsLocked(z.Ctx()); err != nil {
+					t.Error(err)
+				}
+				time.Sleep(time.Second)
+			}
+			if warnings, recoveries := log.Lines(t, fixture.UnavailableMessage), log.Lines(t, availableMessage); len(warnings) == 0 || len(recoveries) > 0 {
+				t.Errorf("before the recovery: got %v and %v, want only warnings", warnings, recoveries)
+			}
+			for _, server := range refusing {
+				server.Exec("CONFIG", "SET", "min-replicas-to-write", 0)
+			}
+			caller.Wait()
+			time.Sleep(time.Second) // lets the last member of a quorum reply
+			if got := log.Lines(t, availableMessage); len(got) == 0 || len(got) > len(refusing) {
+				t.Errorf("got %v, want a recovery, and at most one for each server", got)
+			}
+		})
+	}
 }

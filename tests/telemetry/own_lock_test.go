@@ -70,7 +70,7 @@ func TestTheAdviceForAnOwnHoldFitsTheLock(t *testing.T) {
 			{rw.WriteLock(), rw.WriteLock(), "to reenter it, pass the hold's context"},
 			{rw.WriteLock(), rw.ReadLock(), "to reenter it, pass the hold's context"},
 			{rw.ReadLock(), rw.WriteLock(), "unlock it first, because even the hold's context cannot upgrade it"},
-			{once, once, "WithoutReentry forbids reentering it"},
+			{once, once, "the lock is not reentrant"},
 		} {
 			err := c.held.Do(v.Context(), func(context.Context) error {
 				for _, got := range busyErrors(v.T, c.wanted) {
@@ -132,5 +132,27 @@ func TestAHoldFromALocalHandoffIsTheClientsOwn(t *testing.T) {
 		if got := busyErrors(v.T, l.Client.RLock("orders"))[0]; !strings.Contains(got, "this client holds the lock") {
 			v.Errorf("got %q, want this client as the holder", got)
 		}
+	})
+}
+
+// Other clients hold two of three members. Each failing round of this client briefly holds
+// the third, which its other calls then find busy.
+func TestAFailingQuorumRoundIsNotAnOwnHold(t *testing.T) {
+	fixture.WithKind(t, "red", func(s *fixture.ThreeServers) {
+		for _, server := range s.Servers[1:] {
+			server.HSet("orders", "other:1", "1")
+			server.SetTTL("orders", time.Hour)
+		}
+		s.Links[2].ReplyDelay.Store(int64(10 * time.Millisecond))
+		var callers sync.WaitGroup
+		for range 4 {
+			callers.Go(func() {
+				if _, err := s.Lock.TryLock(context.Background(), 0, 0); err == nil || strings.Contains(err.Error(), "this client") {
+					s.Errorf("got %v, want an error that does not mention this client", err)
+				}
+			})
+			time.Sleep(time.Millisecond)
+		}
+		callers.Wait()
 	})
 }
