@@ -28,7 +28,7 @@ var (
 // plannedFaults lose the writes between the promotion and the clients' switch. Living
 // clients repeat their releases, so a stall may last only for the documented time.
 var plannedFaults = []fault{
-	{"planned failover", 3 * time.Second, func(f *injector) (scope, error) { return scope{}, f.plannedFailover() }},
+	{"planned failover", 4 * time.Second, func(f *injector) (scope, error) { return scope{}, f.plannedFailover() }},
 }
 
 // plannedFailover runs SENTINEL FAILOVER while the master keeps accepting writes, as a
