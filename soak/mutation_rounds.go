@@ -85,7 +85,7 @@ var libraryMutationRounds = []mutationRound{
 		caughtBy: []string{checkWindow, checkOverlap},
 	}, {
 		name:     "releases are not repeated after a failover",
-		round:    plannedRound.withDuration(14 * time.Second),
+		round:    plannedRound.withDuration(24 * time.Second),
 		caughtBy: []string{checkStall},
 	}, {
 		name: "no persistence, and kill -9",

@@ -27,12 +27,13 @@ var (
 	}
 )
 
-// plannedRound has leases that are much longer than the stall that a failover excuses.
+// plannedRound has leases that are much longer than the stall that a failover excuses. Its
+// failovers are far enough apart that their excuses do not cover the whole round.
 var plannedRound = round{
 	Name: "planned", Topology: "sentinel", Lossy: true, Planned: true,
 	NoCommandFaults: true, Watchdog: 15 * time.Second, Workers: 3,
 	Load:     map[string]int{"hot": 4, "fair": 2, "multi": 1, "fenced": 1, "readers": 3, "seats": 2},
-	Duration: 20 * time.Second, FaultInterval: time.Second,
+	Duration: 30 * time.Second, FaultInterval: 5 * time.Second,
 }
 
 func (r round) withDuration(d time.Duration) round {
