@@ -109,12 +109,12 @@ api:
 # Runs each round of the soak test once against real servers, plus the mutations that it
 # must catch.
 soak-short: redis-server
-	cd soak && $(GO) vet ./... && $(GO) test ./... && $(GO) run . -short -seed $(or $(SEED),1) $(SOAKFLAGS)
+	cd tests/soak && $(GO) vet ./... && $(GO) test ./... && $(GO) run . -short -seed $(or $(SEED),1) $(SOAKFLAGS)
 
 # Runs a longer soak test, by default for ten minutes with a random seed. For example:
 # make soak DURATION=1h SEED=7
 soak: redis-server
-	cd soak && $(GO) run . -duration $(or $(DURATION),10m) -seed $(or $(SEED),0) $(SOAKFLAGS)
+	cd tests/soak && $(GO) run . -duration $(or $(DURATION),10m) -seed $(or $(SEED),0) $(SOAKFLAGS)
 
 # Evaluates the dashboard queries and alerts in docs/ against the exported metrics.
 dashboard:

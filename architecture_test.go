@@ -53,7 +53,7 @@ var sideways = map[string]string{
 
 // users lists the directories that use the library but are not part of it, and so have no
 // layer. Those under internal support the tests and the CLI.
-var users = []string{"cmd", "examples", "docs", "interop", "bench", "soak", "tests", "internal/redistest", "internal/faultproxy", "internal/inspect"}
+var users = []string{"cmd", "examples", "docs", "bench", "tests", "internal/redistest", "internal/faultproxy", "internal/inspect"}
 
 // libraries lists the modules that the library may import.
 var libraries = []string{

@@ -11,7 +11,7 @@ updates:
   # The library requires the lowest versions that work, and the modules that test it must
   # not raise them. They get security updates only. "make test-newest" tests the newest.
   - package-ecosystem: gomod
-    directories: [/, /cmd/holdfast, /tests, /interop, /soak]
+    directories: [/, /cmd/holdfast, /tests, /tests/interop, /tests/soak]
     schedule:
       interval: monthly
     open-pull-requests-limit: 0
@@ -27,6 +27,6 @@ updates:
 
   # The Redisson version is part of the compatibility statement in docs/redisson.md.
   - package-ecosystem: maven
-    directory: /interop/agent
+    directory: /tests/interop/agent
     schedule:
       interval: monthly

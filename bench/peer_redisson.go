@@ -29,7 +29,7 @@ func isRedisson(p peer) bool { return p.name == redissonPeer.name }
 
 const redissonVersion = "4.8.0"
 
-var agent = filepath.Join("..", "interop", "agent", "target")
+var agent = filepath.Join("..", "tests", "interop", "agent", "target")
 
 func hasRedisson() bool {
 	_, built := os.Stat(filepath.Join(agent, "built"))

@@ -13,7 +13,7 @@
 # scripts for longer. A failure prints its seed, which -seed replays.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-agent=interop/agent
+agent=tests/interop/agent
 other_versions="4.7.0 4.0.0 3.52.0" # Redisson versions besides the one in pom.xml
 
 scripts/interop-install-java.sh
@@ -26,7 +26,7 @@ if [ ! -f $agent/target/built ] || [ -n "$(find $agent/pom.xml $agent/src -newer
 fi
 
 if [ "${1:-}" = core ]; then
-	exec "${GO:-go}" -C interop test -count=1 -timeout 15m -parallel 32 -core "${@:2}"
+	exec "${GO:-go}" -C tests/interop test -count=1 -timeout 15m -parallel 32 -core "${@:2}"
 fi
 
 if [ ! -f $agent/target/other-versions ]; then
@@ -36,12 +36,12 @@ if [ ! -f $agent/target/other-versions ]; then
 	touch $agent/target/other-versions
 fi
 
-newest=interop/.servers/redis-8.8
+newest=tests/interop/.servers/redis-8.8
 if [ ! -x $newest/bin/redis-server ]; then
 	rm -rf $newest
 	scripts/server.sh redis-server 8.8 "$PWD/$newest" >/dev/null
 fi
 
-cd interop
+cd tests/interop
 # Most cases mainly wait, so far more of them run concurrently than there are cores.
 exec "${GO:-go}" test -count=1 -timeout 20m -parallel 48 "$@"

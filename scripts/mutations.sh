@@ -76,7 +76,7 @@ for list in scripts/mutations/*.sh; do
 done
 
 if [ "$only" = --check ]; then
-	for module in soak interop; do
+	for module in tests/soak tests/interop; do
 		"$go" -C $module test -count=1 -vet=off ./mutations || status=1
 	done
 fi

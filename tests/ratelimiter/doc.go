@@ -2,5 +2,5 @@
 // exceeds the rate, also when commands are lost or duplicated. Callers are served in order
 // with few requests, and saturating clients, Java and large requests all get their turn.
 //
-// The tests run in virtual time, with a model of Redisson. Module interop uses the real one.
+// The tests run in virtual time, with a model of Redisson. tests/interop uses the real one.
 package ratelimiter

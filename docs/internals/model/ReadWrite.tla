@@ -12,7 +12,7 @@ The model has two modes:
     readers keep arriving.
 
 Re-entry, retries, local handoff and the duration of a rollback are modeled only in
-PlainLock. Redisson's owners are not modeled; interop/ runs random histories with
+PlainLock. Redisson's owners are not modeled; tests/interop runs random histories with
 Redisson's scripts.
 
 Actions and the code that they model:

@@ -16,7 +16,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/internal/script"
-	"github.com/holdfast-go/holdfast/interop/mutations"
+	"github.com/holdfast-go/holdfast/tests/interop/mutations"
 )
 
 // For a long run, use "scripts/interop.sh -run Histories -histories 10m". With -seed, the

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/holdfast-go/holdfast/soak/mutations"
+	"github.com/holdfast-go/holdfast/tests/soak/mutations"
 )
 
 // The two lists are joined by name, so a mutation without a round would never run.

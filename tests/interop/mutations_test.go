@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast-go/holdfast/interop/mutations"
+	"github.com/holdfast-go/holdfast/tests/interop/mutations"
 )
 
 // mutantVariable is set in a test process that was built with a mutation.

@@ -48,7 +48,7 @@ func (m Mutation) Apply(root string) (map[string]string, error) {
 			files[path] = string(text)
 		}
 		if n := strings.Count(files[path], e.Old); n != 1 {
-			return nil, fmt.Errorf("mutation %q: occurrences of %q in %s: got %d, want 1; update soak/mutations/list.go",
+			return nil, fmt.Errorf("mutation %q: occurrences of %q in %s: got %d, want 1; update tests/soak/mutations/list.go",
 				m.Name, e.Old, e.File, n)
 		}
 		files[path] = strings.Replace(files[path], e.Old, e.New, 1)

@@ -1,8 +1,8 @@
-module github.com/holdfast-go/holdfast/soak
+module github.com/holdfast-go/holdfast/tests/soak
 
 go 1.26.0
 
-replace github.com/holdfast-go/holdfast => ../
+replace github.com/holdfast-go/holdfast => ../../
 
 require (
 	github.com/anishathalye/porcupine v1.3.1

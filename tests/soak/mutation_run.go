@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfast-go/holdfast/soak/mutations"
+	"github.com/holdfast-go/holdfast/tests/soak/mutations"
 )
 
 // A mutationResult records whether a mutation was caught.
@@ -139,7 +139,7 @@ func (m mutationRound) build(ctx context.Context, dir string, i int) (string, er
 	}
 	binary := filepath.Join(dir, fmt.Sprintf("mutation%d", i))
 	build := exec.CommandContext(ctx, "go", "build", "-overlay", overlayFile, "-o", binary, ".")
-	build.Dir = filepath.Join(root, "soak")
+	build.Dir = filepath.Join(root, "tests", "soak")
 	if out, err := build.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("mutation %q: %w\n%s", m.name, err, out)
 	}
@@ -150,7 +150,7 @@ func (m mutationRound) build(ctx context.Context, dir string, i int) (string, er
 func libraryRoot(ctx context.Context) (string, error) {
 	out, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/holdfast-go/holdfast").Output()
 	if err != nil {
-		return "", fmt.Errorf("mutations are built from source, so run them in the directory soak: %w", err)
+		return "", fmt.Errorf("mutations are built from source, so run them in the directory tests/soak: %w", err)
 	}
 	return strings.TrimSpace(string(out)), nil
 }

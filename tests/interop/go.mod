@@ -1,8 +1,8 @@
-module github.com/holdfast-go/holdfast/interop
+module github.com/holdfast-go/holdfast/tests/interop
 
 go 1.26.0
 
-replace github.com/holdfast-go/holdfast => ../
+replace github.com/holdfast-go/holdfast => ../../
 
 require (
 	github.com/holdfast-go/holdfast v0.0.0-00010101000000-000000000000

@@ -29,7 +29,7 @@ type cliFixture struct {
 func TestTheCLIReportsJavaHoldersAndWaiters(t *testing.T) {
 	skipInCore(t)
 	binary := filepath.Join(t.TempDir(), "holdfast")
-	if out, err := exec.Command("go", "build", "-C", "../cmd/holdfast", "-o", binary, ".").CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "build", "-C", "../../cmd/holdfast", "-o", binary, ".").CombinedOutput(); err != nil {
 		t.Fatalf("build the command: %v\n%s", err, out)
 	}
 	t.Run("deployments", func(t *testing.T) { // keeps the binary until all subtests end

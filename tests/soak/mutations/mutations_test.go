@@ -6,7 +6,7 @@ import "testing"
 // that a change to the library cannot silently invalidate a mutation.
 func TestMutationsApply(t *testing.T) {
 	for _, m := range All {
-		if _, err := m.Apply("../.."); err != nil {
+		if _, err := m.Apply("../../.."); err != nil {
 			t.Error(err)
 		}
 	}
