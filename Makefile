@@ -141,7 +141,7 @@ dist:
 
 cover: redis-server cc nutcracker
 	rm -rf cover.d && mkdir cover.d
-	$(GO) test -timeout 30m -coverpkg=./... ./... -args -test.gocoverdir=$(CURDIR)/cover.d
+	$(GO) test -timeout 30m -coverpkg=./... ./... ./cmd/holdfast/internal/inspect -args -test.gocoverdir=$(CURDIR)/cover.d
 	$(GO) -C tests test -timeout 30m -coverpkg=github.com/holdfast-go/holdfast/... ./... -args -test.gocoverdir=$(CURDIR)/cover.d
 	$(GO) tool covdata textfmt -i=cover.d -o cover.out && rm -r cover.d
 	$(GO) tool cover -func=cover.out | tail -1

@@ -52,8 +52,8 @@ var sideways = map[string]string{
 }
 
 // users lists the directories that use the library but are not part of it, and so have no
-// layer. Those under internal support the tests and the CLI.
-var users = []string{"cmd", "examples", "docs", "bench", "tests", "internal/redistest", "internal/faultproxy", "internal/inspect"}
+// layer. Those under internal support the tests.
+var users = []string{"cmd", "examples", "docs", "bench", "tests", "internal/redistest", "internal/faultproxy"}
 
 // libraries lists the modules that the library may import.
 var libraries = []string{
@@ -139,7 +139,7 @@ func TestImportsOnlyGoDown(t *testing.T) {
 
 // Only a program that imports holdfasttest links it, miniredis or package testing.
 func TestLibraryLinksNoTestCode(t *testing.T) {
-	args := []string{"list", "-deps", module + "/internal/inspect"} // the CLI imports that too
+	args := []string{"list", "-deps"}
 	for pkg := range layers {
 		if pkg != "holdfasttest" {
 			args = append(args, path.Join(module, pkg))

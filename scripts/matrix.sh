@@ -13,12 +13,14 @@ servers=$(mktemp -d)
 trap 'rm -rf "$servers"' EXIT
 
 # packages prints the server-dependent packages: those whose tests import
-# internal/redistest, which is the only way to start a server. The CLI and the examples
-# are excluded, because they use only the public API, which tests/ covers.
+# internal/redistest, which is the only way to start a server. The examples and the CLI,
+# except its package inspect, are excluded, because they use only the public API, which
+# tests/ covers.
 # internal/redistest cannot import itself, so it is added. If it misread a version's
 # cluster or Sentinel replies, other packages would fail or hang.
 packages() {
-	go list -f '{{.ImportPath}} tests import {{.TestImports}} {{.XTestImports}}' ./... ./tests/... |
+	go list -f '{{.ImportPath}} tests import {{.TestImports}} {{.XTestImports}}' \
+		./... ./tests/... ./cmd/holdfast/internal/inspect |
 		sed -En 's,^([^ ]*) tests import .*/internal/(redistest|fixture)[] ].*,\1,p' |
 		grep -v -e /holdfast/examples -e /tests/docs
 	echo ./internal/redistest

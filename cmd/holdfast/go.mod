@@ -9,14 +9,12 @@ require (
 	github.com/redis/go-redis/v9 v9.22.0
 	github.com/spf13/cobra v1.10.2
 	github.com/spf13/pflag v1.0.10
+	go.uber.org/goleak v1.3.0
 	golang.org/x/sys v0.38.0
 	golang.org/x/term v0.37.0
 )
 
-require (
-	github.com/gdamore/encoding v1.0.1 // indirect
-	go.uber.org/goleak v1.3.0 // indirect
-)
+require github.com/gdamore/encoding v1.0.1 // indirect
 
 require (
 	github.com/cenkalti/backoff/v4 v4.3.0 // indirect

@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/inspect"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/terminal"
-	"github.com/holdfast-go/holdfast/internal/inspect"
 )
 
 func lsCommand(o *options) *cobra.Command {

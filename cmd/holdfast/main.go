@@ -19,6 +19,7 @@
 //	typos.go, suggest.go arguments that are not meant as names, and unknown flags
 //	internal/cli         exit statuses, error reporting and the spellings of --kind
 //	internal/connection  Redis URLs, server detection and dialing
+//	internal/inspect     reading the keys of locks, semaphores, latches and rate limiters
 //	internal/terminal    terminal detection and column layout
 //	internal/demo        the demo and its worker processes
 //	internal/clitest     test helpers that run the command as a subprocess

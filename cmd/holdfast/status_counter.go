@@ -5,7 +5,7 @@ import (
 	"io"
 
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
-	"github.com/holdfast-go/holdfast/internal/inspect"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/inspect"
 )
 
 // counterTitle returns what show prints after the name of a semaphore, latch or number.

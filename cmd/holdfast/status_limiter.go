@@ -6,7 +6,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/inspect"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/inspect"
 )
 
 // A limiterStatus is the part of a lockStatus that only a rate limiter has.
