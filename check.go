@@ -290,7 +290,7 @@ func (c *Client) checkAdvisoryQueue(ctx context.Context, report *checkReport) {
 
 // serverOf returns the address of the server that stores key, or "" if it is unknown.
 func (c *Client) serverOf(ctx context.Context, key string) string {
-	if cluster := c.engine.Topology.Cluster(); cluster != nil {
+	if cluster := c.engine.Backend.Topology.Cluster(); cluster != nil {
 		node, err := cluster.MasterForKey(ctx, key)
 		if err != nil {
 			return ""
@@ -350,7 +350,7 @@ func (c *Client) checkServers(ctx context.Context) *checkReport {
 }
 
 func (c *Client) checkMasters(ctx context.Context, report *checkReport) {
-	cluster := c.engine.Topology.Cluster()
+	cluster := c.engine.Backend.Topology.Cluster()
 	if cluster == nil {
 		c.checkServer(ctx, c.rdb, report)
 		if !report.hasOther(FindingEviction) {
@@ -375,14 +375,14 @@ func (c *Client) checkMasters(ctx context.Context, report *checkReport) {
 		}
 	}
 	eachMaster(func(node *redis.Client) { c.checkServer(ctx, node, report) })
-	if c.engine.SenderOptions.Confirmation.Enabled() && !report.hasOther(FindingEviction) {
+	if c.engine.Backend.SenderOptions.Confirmation.Enabled() && !report.hasOther(FindingEviction) {
 		eachMaster(func(node *redis.Client) { c.checkConfirmation(ctx, node, report) })
 	}
 }
 
 // checkProxy reports a proxy that limits or prevents locking.
 func (c *Client) checkProxy(report *checkReport) {
-	switch err := c.engine.Topology.FindProxy(c.mapper(checkName())); {
+	switch err := c.engine.Backend.Topology.FindProxy(c.mapper(checkName())); {
 	case errors.Is(err, script.ErrUnroutable):
 		report.addFailure(FindingServer, addressOf(c.rdb), err)
 	case err != nil:
@@ -397,7 +397,7 @@ func (c *Client) checkServer(ctx context.Context, rdb redis.UniversalClient, rep
 	server := addressOf(rdb)
 	text, err := rdb.Info(ctx).Result()
 	info := parseInfo(text)
-	if c.checkClientMismatch(ctx, rdb, cmp.Or(info["redis_mode"], c.engine.Mode()), report) {
+	if c.checkClientMismatch(ctx, rdb, cmp.Or(info["redis_mode"], c.engine.Backend.Mode()), report) {
 		return
 	}
 	if role := info["role"]; role != "" && role != "master" {
@@ -429,7 +429,7 @@ func (c *Client) checkServer(ctx context.Context, rdb redis.UniversalClient, rep
 // checkClientMismatch reports whether the Redis client is of the wrong type for a server
 // in the given mode. If so, it adds a failure to report.
 func (c *Client) checkClientMismatch(ctx context.Context, rdb redis.UniversalClient, mode string, report *checkReport) bool {
-	plain := c.engine.Topology.IsPlainClient()
+	plain := c.engine.Backend.Topology.IsPlainClient()
 	switch server := addressOf(rdb); {
 	case mode == "sentinel":
 		report.addFailure(FindingServer, server, errors.New(backend.SentinelAdvice))

@@ -14,7 +14,7 @@ import (
 // checkConfirmation verifies that a master supports the client's WithRecoveryDelay and
 // WithReplicaAcks, if any, and starts its marker. node is nil except on a cluster.
 func (c *Client) checkConfirmation(ctx context.Context, node *redis.Client, report *checkReport) {
-	confirmation, rdb := c.engine.SenderOptions.Confirmation, c.rdb
+	confirmation, rdb := c.engine.Backend.SenderOptions.Confirmation, c.rdb
 	if !confirmation.Enabled() {
 		return
 	}
@@ -22,7 +22,7 @@ func (c *Client) checkConfirmation(ctx context.Context, node *redis.Client, repo
 		rdb = node
 	}
 	server := addressOf(rdb)
-	recovering, err := c.engine.Confirmer.Check(node)
+	recovering, err := c.engine.Backend.Confirmer.Check(node)
 	replicas, counted := 0, false
 	if n := confirmation.Acks; n > 0 {
 		replicas, counted = connectedReplicas(ctx, rdb)

@@ -67,7 +67,7 @@ func (c *testClient) isInRedis(o *holding.Owner) bool {
 	if c.server.closed {
 		return true
 	}
-	status, _ := member{o.Resource, c.server, o}.run(o.Driver.Renew(o.Key, o.ID, time.Millisecond))
+	status, _ := member{o.Resource, c.server, o}.run(o.Resource.Driver.Renew(o.Resource.Key, o.ID, time.Millisecond))
 	return status != holding.StatusNotHeld
 }
 

@@ -89,7 +89,7 @@ func lose(parts [][]member, bothSides bool) (lost bool, err error) {
 	for s, owners := range owners {
 		for _, o := range owners {
 			if o.Count() == 0 && o.EndCause() == holdfast.ErrLost {
-				_, releaseErr := member{o.Resource, s, o}.run(o.KeepValue(o.Driver.Release(o.Key, o.ID, 0, publish)))
+				_, releaseErr := member{o.Resource, s, o}.run(o.KeepValue(o.Resource.Driver.Release(o.Resource.Key, o.ID, 0, publish)))
 				lost, err = lost || slices.Contains(losers, o), errors.Join(err, releaseErr)
 			}
 		}
@@ -116,5 +116,5 @@ func (m member) isHeldBy(o *holding.Owner, bothSides bool) bool {
 	}
 	kind := m.Driver.Kind()
 	oneSide := !bothSides && (kind == "read" || kind == "write")
-	return o.Key == m.Key && (!oneSide || o.Driver.Kind() == kind)
+	return o.Resource.Key == m.Key && (!oneSide || o.Resource.Driver.Kind() == kind)
 }

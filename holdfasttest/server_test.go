@@ -19,7 +19,7 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func redisOf(client *holdfast.Client) redis.UniversalClient {
-	return engine.ResourceOf(engine.Single(client.RLock("a"))).Redis
+	return engine.ResourceOf(engine.Single(client.RLock("a"))).Backend.Redis
 }
 
 // Two clients of one test server lock "a" and "b" in opposite order. With deadlock

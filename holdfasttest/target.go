@@ -40,7 +40,7 @@ func newMember(r *holding.Resource, owner *holding.Owner) (member, error) {
 // run runs op on the server of m and returns the status in its reply. The caller must have
 // the server's turn.
 func (m member) run(op script.Op) (status int64, err error) {
-	sender := script.NewSender(m.server.admin, m.Program)
+	sender := script.NewSender(m.server.admin, m.Backend.Program)
 	defer sender.Close()
 	call := sender.Start(op)
 	<-call.Done

@@ -203,7 +203,7 @@ func (driver) Kind() string { return "latch" }
 // queries the server once.
 func (d driver) Channel(key, _ string) string {
 	cluster := strings.ContainsAny(key, "{}") && d.engine != nil &&
-		(d.engine.Topology.IsClusterClient() || d.engine.Mode() == script.ModeCluster)
+		(d.engine.Backend.Topology.IsClusterClient() || d.engine.Backend.Mode() == script.ModeCluster)
 	return keys.LatchChannel(key, cluster)
 }
 

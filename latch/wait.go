@@ -56,11 +56,11 @@ type waiter struct {
 // polling policy instead.
 func (w *waiter) wait(ctx context.Context) (err error) {
 	e := w.driver.engine
-	if err := e.BeginCall(ctx); err != nil {
+	if err := e.Backend.BeginCall(ctx); err != nil {
 		return err
 	}
-	defer e.Calls.Done()
-	span := e.Tracer.LatchWait(ctx, w.driver.Kind(), w.name)
+	defer e.Backend.Calls.Done()
+	span := e.Backend.Tracer.LatchWait(ctx, w.driver.Kind(), w.name)
 	defer func() { span.End(err) }()
 	w.retry = backend.RetryState{Backend: e.Backend, Lock: w.name, Key: w.key}
 	trace := backend.NewCallTrace(span.Context(ctx))
@@ -77,10 +77,10 @@ func (w *waiter) wait(ctx context.Context) (err error) {
 	}()
 	for {
 		w.retry.LastAttempt = time.Now()
-		result := e.Exec(ctx, trace.Next(e.Backend), e.Closed, w.driver.inspectOp(w.key, w.keep))
+		result := e.Backend.Exec(ctx, trace.Next(e.Backend), e.Backend.Closed, w.driver.inspectOp(w.key, w.keep))
 		v, err := result.Replies[0].Ints(3)
 		keepWaiting := false
-		switch retry, err := e.Classify(err); {
+		switch retry, err := e.Backend.Classify(err); {
 		case err == nil:
 			done, next, err := w.evaluate(v, w.retry.LastAttempt)
 			if done {
@@ -123,10 +123,10 @@ func (w *waiter) sleep(ctx context.Context, next time.Time) (keepWaiting bool, e
 		if limited < pause {
 			w.pollAt = time.Now().Add(pause)
 		}
-		return e.Sleep(ctx, limited, e.Closed), nil
+		return e.Backend.Sleep(ctx, limited, e.Backend.Closed), nil
 	}
 	if w.sub == nil {
-		w.sub = e.PubSub.Subscribe(w.driver.Channel(w.key, ""))
+		w.sub = e.Backend.PubSub.Subscribe(w.driver.Channel(w.key, ""))
 	}
 	timer := time.NewTimer(limit(backend.FallbackPollInterval - rand.N(backend.FallbackPollInterval/10)))
 	defer timer.Stop()
@@ -138,7 +138,7 @@ func (w *waiter) sleep(ctx context.Context, next time.Time) (keepWaiting bool, e
 	case <-timer.C:
 	case <-ctx.Done():
 		return false, nil
-	case <-e.Closed:
+	case <-e.Backend.Closed:
 		return false, nil
 	}
 	return true, nil
@@ -151,7 +151,7 @@ func (w *waiter) waitError(ctx context.Context) error {
 	if replied { // if ctx is not done, the policy returned backoff.Stop
 		f.Busy = cmp.Or(backend.ContextError(ctx), locking.ErrNotAcquired)
 	}
-	return w.driver.engine.FinalError(ctx, f)
+	return w.driver.engine.Backend.FinalError(ctx, f)
 }
 
 // A reading is a reply of inspect.lua.

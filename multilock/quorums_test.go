@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/cenkalti/backoff/v4"
+	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/group"
 	"github.com/holdfast-go/holdfast/internal/holding"
@@ -23,11 +24,11 @@ import (
 func TestReleaseWaitsForAQuorumMemberThatHasJustJoinedTheHold(t *testing.T) {
 	server := redistest.Start(t)
 	rdb := server.Client(t)
-	e := engine.New(engine.Config{
-		Redis: rdb, Program: script.NewProgram(rlock.Verbs()...), ID: "client", FirstOwner: 1, Watchdog: time.Minute,
+	e := engine.New(engine.Config{ID: "client", FirstOwner: 1, Backend: backend.Config{
+		Redis: rdb, Program: script.NewProgram(rlock.Verbs()...), WatchdogTimeout: time.Minute,
 		Retry: func() backoff.BackOff { return &backoff.StopBackOff{} }, Logger: slog.New(slog.DiscardHandler),
-	})
-	t.Cleanup(func() { _ = e.Close() })
+	}})
+	t.Cleanup(func() { _ = e.Backend.Close() })
 	claims, err := engine.NewClaims(t.Context(), t.Context(), locking.Acquire{}, rlock.New(e, "orders", "orders"))
 	if err != nil {
 		t.Fatal(err)

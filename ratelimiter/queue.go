@@ -45,7 +45,7 @@ func (c *caller) isCommitted() bool { return c.reviewed || c.deadline.IsZero() }
 
 // A queue holds a client's callers for one limiter, in the order of their arrival.
 type queue struct {
-	*engine.Engine
+	engine *engine.Engine
 	client *clientState
 	ops    ops // of the first caller, for giving up the claim
 	// updater is the limiter of the latest caller with WithRateUpdate, or nil. All attempts
@@ -80,9 +80,9 @@ func (s *clientState) join(c *caller) *queue {
 		if s.queues == nil {
 			s.queues = map[string]*queue{}
 		}
-		q = &queue{Engine: o.Engine, client: s, ops: c.limiter.ops, wakeUp: make(chan struct{}, 1)}
+		q = &queue{engine: o.Engine, client: s, ops: c.limiter.ops, wakeUp: make(chan struct{}, 1)}
 		s.queues[o.Key] = q
-		q.Calls.Add(1)
+		q.engine.Backend.Calls.Add(1)
 		go q.serve(o.Name)
 	}
 	if c.prev = q.tail; q.tail == nil {
@@ -244,7 +244,7 @@ func (q *queue) await(ctx context.Context, c *caller, timeout <-chan time.Time, 
 			continue
 		case <-timeout:
 		case <-ctx.Done():
-		case <-q.Closed:
+		case <-q.engine.Backend.Closed:
 		}
 		return err
 	}
@@ -267,5 +267,5 @@ func (q *queue) giveUp(ctx context.Context, c *caller) error {
 	if q.lastErr == nil && c.reviewed && backend.IsRecent(q.forecast.received) {
 		f.Busy = backend.WithContextError(ctx, q.refusal(q.demand+c.n, time.Now()))
 	}
-	return q.FinalError(ctx, f)
+	return q.engine.Backend.FinalError(ctx, f)
 }

@@ -37,7 +37,7 @@ func New(e *engine.Engine, name, key string, rate int, interval time.Duration, o
 	}
 	l := &Limiter{object: e.NewObject(limiterType{}, name, key, err), client: engine.StateOf[clientState](e)}
 	if l.object.Err == nil {
-		l.ops = newOps(key, e.ID(), q, options.IdleExpiry)
+		l.ops = newOps(key, e.Client.ID(), q, options.IdleExpiry)
 		if options.RateUpdate {
 			l.ops.updateKey = keys.Receipt(key, "interval")
 		}
@@ -114,18 +114,18 @@ func (l *Limiter) acquire(ctx context.Context, n int, options locking.Acquire) (
 		return fmt.Errorf("holdfast: the number of permits must be between 1 and the rate, got %d", n)
 	}
 	e := l.object.Engine
-	if err := e.BeginCall(ctx); err != nil {
+	if err := e.Backend.BeginCall(ctx); err != nil {
 		return err
 	}
-	defer e.Calls.Done()
-	span := e.Tracer.RateLimit(ctx, limiterType{}.Kind(), l.object.Name, n)
+	defer e.Backend.Calls.Done()
+	span := e.Backend.Tracer.RateLimit(ctx, limiterType{}.Kind(), l.object.Name, n)
 	defer func() { span.End(engine.Outcome(ctx, err), err) }()
 
 	c := &caller{
 		limiter: l, n: int64(n), waits: !options.Bounded || options.Wait > 0,
 		trace: backend.NewCallTrace(span.Context(ctx)), result: make(chan error, 1),
 	}
-	if e.Tracer.Enabled() {
+	if e.Backend.Tracer.Enabled() {
 		c.waiting = make(chan struct{})
 	}
 	c.deadline, _ = ctx.Deadline()
@@ -237,7 +237,7 @@ func (l *Limiter) Delete(ctx context.Context) (bool, error) {
 func (l *Limiter) compareQuota(stored quota) {
 	own := l.ops.quota
 	if stored != own && stored.rate != 0 && l.ops.updateKey == "" && l.client.mismatches.MayLog(l.object.Key, own.hash()) {
-		l.object.Engine.Warn("the rate limiter's stored rate differs from the constructor's and applies; SetRate changes it",
+		l.object.Engine.Backend.Warn("the rate limiter's stored rate differs from the constructor's and applies; SetRate changes it",
 			"lock", l.object.Name, "rate", stored.rate, "interval", stored.interval,
 			"constructor_rate", own.rate, "constructor_interval", own.interval)
 	}
@@ -247,7 +247,7 @@ func (l *Limiter) compareQuota(stored quota) {
 // per limiter, but a program may have thousands.
 func (l *Limiter) warnOfExpiry() {
 	if l.client.expiries.Allow(10, time.Minute) {
-		l.object.Engine.Warn("WithIdleExpiry makes a permanent rate limiter expire; Java's calls fail once it has",
+		l.object.Engine.Backend.Warn("WithIdleExpiry makes a permanent rate limiter expire; Java's calls fail once it has",
 			"lock", l.object.Name, "idle", l.ops.idle)
 	}
 }

@@ -39,15 +39,15 @@ type dispatcher struct {
 // serve makes the attempts for all callers of the queue, one at a time. It removes the
 // queue and returns when no caller and no claim is left.
 func (q *queue) serve(name string) {
-	defer q.Calls.Done()
+	defer q.engine.Backend.Calls.Done()
 	d := dispatcher{
-		queue: q, retry: backend.RetryState{Backend: q.Backend, Lock: name, Key: q.ops.keys[0]},
+		queue: q, retry: backend.RetryState{Backend: q.engine.Backend, Lock: name, Key: q.ops.keys[0]},
 		claimant: newID(), grantID: newID(), appetite: q.ops.quota.rate,
 	}
 	mu := &q.client.mu
 	for {
 		mu.Lock()
-		if q.Running.Err() != nil {
+		if q.engine.Backend.Running.Err() != nil {
 			q.finishIf(func(*caller) bool { return true }, locking.ErrClosed)
 		}
 		switch pause := d.untilNextAttempt(); {
@@ -110,7 +110,7 @@ func (d *dispatcher) sleep(pause time.Duration) {
 	select {
 	case <-timer.C:
 	case <-d.wakeUp:
-	case <-d.Closed:
+	case <-d.engine.Backend.Closed:
 	}
 }
 
@@ -145,12 +145,12 @@ func (d *dispatcher) attempt() {
 		d.client.mu.Unlock()
 		return
 	}
-	l, hookCtx, r := cmp.Or(d.updater, d.head.limiter), d.head.trace.Next(d.Backend), d.nextRequest()
+	l, hookCtx, r := cmp.Or(d.updater, d.head.limiter), d.head.trace.Next(d.engine.Backend), d.nextRequest()
 	d.client.mu.Unlock()
 
 	d.retry.LastAttempt = time.Now()
-	op := d.Confirmer.Grant(l.ops.acquire(r))
-	result := d.Exec(context.Background(), hookCtx, d.Closed, op)
+	op := d.engine.Backend.Confirmer.Grant(l.ops.acquire(r))
+	result := d.engine.Backend.Exec(context.Background(), hookCtx, d.engine.Backend.Closed, op)
 	o, err := decodeOutcome(result.Replies[0], result.Sent)
 	if err != nil {
 		if r.check && len(result.Unanswered) == 0 && errors.Is(err, backend.ErrNoReply) {
@@ -160,7 +160,7 @@ func (d *dispatcher) attempt() {
 		if len(result.Unanswered) > 0 {
 			d.claimed = max(d.claimed, r.demand)
 		}
-		d.handleError(d.Classify(err))
+		d.handleError(d.engine.Backend.Classify(err))
 		return
 	}
 	d.retry.RecordBusy()
@@ -229,7 +229,7 @@ func (d *dispatcher) watchHead() {
 
 // handleError fails the callers that a retry cannot help, and pauses before that retry.
 func (d *dispatcher) handleError(retry bool, err error) {
-	if d.Running.Err() != nil {
+	if d.engine.Backend.Running.Err() != nil {
 		return
 	}
 	mu := &d.client.mu
@@ -244,15 +244,15 @@ func (d *dispatcher) handleError(retry bool, err error) {
 	d.retry.RecordError(err, false)
 	d.lastErr = d.retry.LastError(err)
 	finalError := func(err error) error {
-		return d.FinalError(context.Background(), backend.Failure{Err: err, Confirmed: true})
+		return d.engine.Backend.FinalError(context.Background(), backend.Failure{Err: err, Confirmed: true})
 	}
 	d.finishIf(func(c *caller) bool { return !c.waits }, finalError(err))
 	if d.head == nil {
-		d.retry, d.lastErr = backend.RetryState{Backend: d.Backend, Lock: d.retry.Lock, Key: d.retry.Key}, nil
+		d.retry, d.lastErr = backend.RetryState{Backend: d.engine.Backend, Lock: d.retry.Lock, Key: d.retry.Key}, nil
 		mu.Unlock()
 		return
 	}
-	backoff, stop := context.WithCancel(d.Running)
+	backoff, stop := context.WithCancel(d.engine.Backend.Running)
 	defer stop()
 	d.stopBackoff = stop
 	mu.Unlock()
@@ -272,5 +272,5 @@ func (d *dispatcher) dropClaim() {
 	d.claimed = 0
 	ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 	defer cancel()
-	d.Exec(ctx, d.Sender.BackgroundContext, nil, d.ops.acquire(request{claimant: d.claimant}))
+	d.engine.Backend.Exec(ctx, d.engine.Backend.Sender.BackgroundContext, nil, d.ops.acquire(request{claimant: d.claimant}))
 }

@@ -34,7 +34,7 @@ func (p *pool) keepAlive() (stop func()) {
 		all.mu.Lock()
 		defer all.mu.Unlock()
 		if k.callers--; k.callers == 0 {
-			e.Watchdog.Remove(&k.entry)
+			e.Backend.Watchdog.Remove(&k.entry)
 			delete(all.byID, id)
 		}
 	}
@@ -63,7 +63,7 @@ type keepAlive struct {
 // schedule schedules the next request. If it fails, there is time for two more before a
 // semaphore with the minimum idle time expires.
 func (k *keepAlive) schedule(at time.Time) {
-	k.engine.Watchdog.Put(&k.entry, k, watchdog.Schedule{
+	k.engine.Backend.Watchdog.Put(&k.entry, k, watchdog.Schedule{
 		RenewAt: at, Retry: 2 * time.Second, Deadline: at.Add(locking.MaxDuration),
 	})
 }

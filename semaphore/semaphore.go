@@ -350,7 +350,7 @@ func (p *pool) lock(n int, wantsSize bool) *engine.Lock {
 		base.sizeOf = p
 	}
 	if p.engine != nil {
-		base.publishMode = p.engine.PublishMode
+		base.publishMode = p.engine.Backend.PublishMode
 	}
 	return p.engine.NewLock(p.driver(base), p.name, p.key, p.options)
 }

@@ -41,5 +41,5 @@ func (p *pool) compareSize(size int64) {
 	if p.weighted == 1 && size < int64(initial) { // Redisson does not record the holders of a Semaphore
 		message = "the semaphore is smaller than WithInitialPermits, unless Java processes hold the missing permits"
 	}
-	p.engine.Warn(message, "lock", p.name, "size", size, "initial_permits", initial)
+	p.engine.Backend.Warn(message, "lock", p.name, "size", size, "initial_permits", initial)
 }

@@ -18,7 +18,8 @@ import (
 
 // An acquisition holds the state of one call to Lock or TakeUp, or of one Claim.
 type acquisition struct {
-	*Engine
+	engine        *Engine
+	backend       *backend.Backend // the engine's
 	lock          *Lock
 	options       locking.Acquire
 	lease         time.Duration
@@ -67,39 +68,39 @@ func (a *acquisition) begin(
 	if l.err != nil {
 		return nil, l.err
 	}
-	if err := l.engine.BeginCall(ctx); err != nil {
+	if err := l.engine.Backend.BeginCall(ctx); err != nil {
 		return nil, err
 	}
-	a.Engine, a.lock, a.ctx, a.waitCtx, a.lease, a.singleAttempt =
-		l.engine, l, ctx, waitCtx, a.options.Lease, a.options.Bounded && a.options.Wait == 0
+	a.engine, a.backend, a.lock, a.ctx, a.waitCtx = l.engine, l.engine.Backend, l, ctx, waitCtx
+	a.lease, a.singleAttempt = a.options.Lease, a.options.Bounded && a.options.Wait == 0
 	if a.lease == 0 {
 		a.lease = max(l.resource.Lease, a.options.MinHold)
 	}
 	if !a.options.MaxHoldGiven && a.options.MaxHold == 0 {
-		a.options.MaxHold = a.defaultMaxHold
+		a.options.MaxHold = a.engine.defaultMaxHold
 	}
 	a.trace = backend.NewCallTrace(context.Background())
 	// The lock's own lease counts even with a fixed lease, because a reentry renews with it.
-	if err := a.CheckLease(max(a.lease, l.resource.Lease)); err != nil {
-		a.Calls.Done()
+	if err := a.backend.CheckLease(max(a.lease, l.resource.Lease)); err != nil {
+		a.backend.Calls.Done()
 		return nil, err
 	}
 	if _, canTransfer := l.driver.(TransferDriver); a.options.MinHold != 0 && !canTransfer {
-		a.Calls.Done()
+		a.backend.Calls.Done()
 		return nil, errors.New("holdfast: WithMinHold requires an RLock, a FairLock or a FencedLock")
 	}
 	if a.forceNewOwner || l.resource.Sharing == holding.Counted { // permits are not reentrant
 		return nil, nil
 	}
 	outer, _ = ctx.Value(l.resource.ContextKey).(*holding.Owner)
-	if outer != nil && (outer.NoReentry || l.resource.NoReentry) && outer.EndCause() == nil && outer.Count() > 0 {
-		a.Calls.Done()
+	if outer != nil && (outer.Resource.NoReentry || l.resource.NoReentry) && outer.EndCause() == nil && outer.Count() > 0 {
+		a.backend.Calls.Done()
 		return nil, locking.ErrDeadlock
 	}
 	if l.rwDriver != nil {
 		a.began = time.Now()
 		if outer == nil && a.wouldSelfDeadlock() {
-			a.Calls.Done()
+			a.backend.Calls.Done()
 			return nil, locking.ErrDeadlock
 		}
 	}
@@ -133,7 +134,7 @@ func (a *acquisition) traceResult(h *holding.Hold, err error) {
 // traceRecovery records in the span the latest recovery delay of the lock's server. A
 // caller behind others in the local wait queue spends that time without any attempt.
 func (a *acquisition) traceRecovery() {
-	if recovery := a.Confirmer.LatestRecovery(a.lock.resource.Key); recovery != nil {
+	if recovery := a.backend.Confirmer.LatestRecovery(a.lock.resource.Key); recovery != nil {
 		a.span.RecoveryDelay(recovery.Since, recovery.Until)
 	}
 }
@@ -147,7 +148,7 @@ func (a *acquisition) end() {
 	if a.cancelWait != nil {
 		a.cancelWait()
 	}
-	a.Calls.Done()
+	a.backend.Calls.Done()
 }
 
 // prepare starts the wait timeout, the acquire span and the watch, and then makes sure
@@ -157,8 +158,8 @@ func (a *acquisition) prepare() error {
 		a.waitCtx, a.cancelWait = backend.WithTimeout(a.ctx, a.options.Wait)
 	}
 	hookCtx := a.ctx
-	if a.Tracer != nil {
-		a.span = a.Tracer.Acquire(a.ctx, a.lock.driver.Kind(), a.lock.resource.Name)
+	if a.backend.Tracer != nil {
+		a.span = a.backend.Tracer.Acquire(a.ctx, a.lock.driver.Kind(), a.lock.resource.Name)
 		if n := a.lock.resource.Weight; n > 0 {
 			a.span.Permits(n)
 		}
@@ -166,7 +167,7 @@ func (a *acquisition) prepare() error {
 	}
 	a.trace = backend.NewCallTrace(hookCtx)
 	a.watch = newWatch(a)
-	if a.PublishMode.Resolved.Load() {
+	if a.backend.PublishMode.Resolved.Load() {
 		return nil
 	}
 	return a.resolvePublishMode()
@@ -177,13 +178,13 @@ func (a *acquisition) prepare() error {
 // could not release. It contacts Redis only if the mode has no default, as on a cluster,
 // and only until the client has learned the mode.
 func (a *acquisition) resolvePublishMode() error {
-	if a.PublishMode.Command() != "" {
+	if a.backend.PublishMode.Command() != "" {
 		return nil
 	}
 	retry := a.lock.resource.NewRetryState()
 	for {
 		retry.LastAttempt = time.Now()
-		_, err := a.PublishMode.Resolve(a.waitCtx, a.Closed)
+		_, err := a.backend.PublishMode.Resolve(a.waitCtx, a.backend.Closed)
 		if err == nil {
 			return nil
 		}
@@ -216,7 +217,7 @@ func (a *acquisition) reenter(o *holding.Owner) (*holding.Hold, error) {
 		reserveCtx = limited
 	}
 	r := &reentrantAcquire{a: a, o: o}
-	if err := o.Reserve(reserveCtx, a.Closed); err != nil {
+	if err := o.Reserve(reserveCtx, a.backend.Closed); err != nil {
 		return nil, a.waitError(false, nil)
 	}
 	reserved := true
@@ -228,7 +229,7 @@ func (a *acquisition) reenter(o *holding.Owner) (*holding.Hold, error) {
 	retry := a.lock.resource.NewRetryState()
 	for {
 		if !reserved {
-			if reserved = o.Reserve(reserveCtx, a.Closed) == nil; !reserved {
+			if reserved = o.Reserve(reserveCtx, a.backend.Closed) == nil; !reserved {
 				return nil, a.waitError(retry.LastOutcome())
 			}
 		}
@@ -247,7 +248,7 @@ func (a *acquisition) reenter(o *holding.Owner) (*holding.Hold, error) {
 			return h, nil
 		case !backend.CanRetry(err):
 			return nil, err
-		case a.Confirmer.WaitsForReplicas():
+		case a.backend.Confirmer.WaitsForReplicas():
 			// Releases work while a replica is stalled, so let the owner's Unlocks through.
 			r.end()
 			reserved = false
@@ -283,8 +284,8 @@ func (a *acquisition) poll(policy backoff.BackOff) (*holding.Hold, error) {
 		default:
 			retry.RecordBusy()
 			a.span.Waiting()
-			keepWaiting = a.Sleep(a.waitCtx, policy.NextBackOff(), a.Closed)
-			if !keepWaiting && a.waitCtx.Err() == nil && a.Running.Err() == nil {
+			keepWaiting = a.backend.Sleep(a.waitCtx, policy.NextBackOff(), a.backend.Closed)
+			if !keepWaiting && a.waitCtx.Err() == nil && a.backend.Running.Err() == nil {
 				return nil, a.busyError(a.holderExpiry) // the policy returned backoff.Stop
 			}
 		}
@@ -401,7 +402,7 @@ func (a *acquisition) waitErrorFor(waitCtx context.Context, holderExpiry time.Ti
 	if busy && waitCtx.Err() != nil {
 		f.Busy = backend.WithContextError(a.ctx, a.busyError(holderExpiry))
 	}
-	return a.FinalError(a.ctx, f)
+	return a.backend.FinalError(a.ctx, f)
 }
 
 // Outcome maps the result of an acquisition to the outcome that its span records.

@@ -84,7 +84,7 @@ const AdviceMessage = "Check found a possible problem"
 
 // LogAdvice logs a finding of Check that is not severe enough to fail the check.
 func (e *Engine) LogAdvice(kind, server string, err error) {
-	e.Warn(AdviceMessage, "kind", kind, "server", server, "error", err)
+	e.Backend.Warn(AdviceMessage, "kind", kind, "server", server, "error", err)
 }
 
 // checkStep runs one operation and prefixes its error with the step's name. A failure to
@@ -92,7 +92,7 @@ func (e *Engine) LogAdvice(kind, server string, err error) {
 func (o Object) checkStep(ctx context.Context, name string, op func(publish string) script.Op) error {
 	reply := o.execOne(ctx, op)
 	err := reply.Err
-	if o.Engine.WarnIfPublishFailed(o.Name, reply) {
+	if o.Engine.Client.WarnIfPublishFailed(o.Name, reply) {
 		err = fmt.Errorf("%v", reply.Values[1])
 	}
 	if err != nil {
@@ -104,11 +104,11 @@ func (o Object) checkStep(ctx context.Context, name string, op func(publish stri
 // checkOps runs the type's CheckOps in order and then deletes their keys.
 func (o Object) checkOps(ctx context.Context, t SynchronizerType) error {
 	e := o.Engine
-	publish, err := e.PublishMode.Resolve(ctx, e.Closed)
+	publish, err := e.Backend.PublishMode.Resolve(ctx, e.Backend.Closed)
 	if err != nil {
 		return err
 	}
-	owner := e.NewID()
+	owner := e.Client.NewID()
 	var problems []error
 	var usedKeys []string
 	for _, op := range t.CheckOps(o.Key, owner, publish) {
@@ -212,14 +212,14 @@ func (e *Engine) probeAndDelete(ctx context.Context, probes [][]any, problems []
 			if ctx.Err() != nil {
 				break
 			}
-			err := run(probe[0], func() error { return e.Redis.Do(ctx, probe...).Err() })
+			err := run(probe[0], func() error { return e.Backend.Redis.Do(ctx, probe...).Err() })
 			if redis.HasErrorPrefix(err, "NOPERM") {
 				errs = append(errs, fmt.Errorf("%v: %w", probe[0], err))
 			}
 		}
 		detached, cancel := context.WithTimeout(context.WithoutCancel(ctx), backend.ReplyTimeout)
 		defer cancel()
-		_ = run("clean up", func() error { return deleteKeys.Run(detached, e.Redis, keys).Err() })
+		_ = run("clean up", func() error { return deleteKeys.Run(detached, e.Backend.Redis, keys).Err() })
 		return errs
 	})
 	return found
@@ -240,7 +240,7 @@ func withoutStep(err error) string {
 
 // checkChannel subscribes to a channel and waits for the confirmation.
 func (e *Engine) checkChannel(ctx context.Context, channel string) error {
-	sub := e.PubSub.Subscribe(channel)
+	sub := e.Backend.PubSub.Subscribe(channel)
 	defer sub.Close()
 	limit := time.NewTimer(backend.ReplyTimeout)
 	defer limit.Stop()
@@ -250,7 +250,7 @@ func (e *Engine) checkChannel(ctx context.Context, channel string) error {
 			if err := sub.Err(); err != nil {
 				return fmt.Errorf("subscribe: %w", err)
 			}
-		case <-e.Closed:
+		case <-e.Backend.Closed:
 			return fmt.Errorf("subscribe: %w", locking.ErrClosed)
 		case <-ctx.Done():
 			return fmt.Errorf("subscribe: %w", backend.ContextError(ctx))

@@ -17,12 +17,12 @@ import (
 func (l *Lock) CheckAdvisoryQueue(ctx context.Context) error {
 	const lease = backend.ReplyTimeout
 	r := &l.resource
-	channel := keys.TurnChannel(r.Key, r.ID(), "")
+	channel := keys.TurnChannel(r.Key, r.Client.ID(), "")
 	if err := l.engine.checkChannel(ctx, channel); err != nil {
 		return err
 	}
 	holder, next := r.NewOwner(lease), r.NewOwner(lease)
-	waiter := advisory.Waiter{Entry: r.Advisory.NewEntry(advisory.Exclusive, channel)}
+	waiter := advisory.Waiter{Entry: r.Client.Advisory.NewEntry(advisory.Exclusive, channel)}
 	defer func() { // whatever these leave behind expires
 		ObjectOf(l).execOne(ctx, func(publish string) script.Op { return r.AdvisoryQueue(publish).Leave(waiter.Entry) })
 		ObjectOf(l).execOne(ctx, func(publish string) script.Op { return l.driver.Release(r.Key, holder.ID, 0, publish) })

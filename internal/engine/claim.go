@@ -87,7 +87,7 @@ func (c *Claim) End() {
 		c.sub.Close()
 	}
 	c.set.endClaim()
-	c.a.Calls.Done()
+	c.a.backend.Calls.Done()
 }
 
 // Prepare makes sure that the publish mode is known, retrying until the wait ends.
@@ -98,7 +98,7 @@ func (c *Claim) Prepare() error {
 // PrepareOnce is like Prepare but does not retry. It is for callers that have other
 // members to attend to.
 func (c *Claim) PrepareOnce() error {
-	if _, err := c.a.PublishMode.Resolve(c.a.waitCtx, c.a.Closed); err != nil {
+	if _, err := c.a.backend.PublishMode.Resolve(c.a.waitCtx, c.a.backend.Closed); err != nil {
 		return c.memberError(c.a.waitError(false, err))
 	}
 	return nil
@@ -123,20 +123,20 @@ func (c *Claim) WaitError(waitCtx context.Context, busy bool, lastErr error) err
 // NewRetryState returns the retry state for a call that acquires several locks. name
 // identifies the call in log messages.
 func (c *Claim) NewRetryState(name string) backend.RetryState {
-	return backend.RetryState{Backend: c.a.Backend, Lock: name, Key: c.Lock.resource.Key}
+	return backend.RetryState{Backend: c.a.backend, Lock: name, Key: c.Lock.resource.Key}
 }
 
 // Blame makes retry log its failures for the claim's server, so that only a reply from that
 // server counts as the recovery.
 func (c *Claim) Blame(retry *backend.RetryState) {
-	retry.Server, retry.Key = c.a.Backend, c.Lock.resource.Key
+	retry.Server, retry.Key = c.a.backend, c.Lock.resource.Key
 }
 
 // Subscribe delivers the lock's notifications to wake, which must have capacity 1. Repeated
 // calls subscribe only once. It may run concurrently with an attempt.
 func (c *Claim) Subscribe(wake chan struct{}) {
 	if c.sub == nil {
-		c.sub = c.a.PubSub.Join(c.Lock.driver.Channel(c.Lock.resource.Key, ""), wake)
+		c.sub = c.a.backend.PubSub.Join(c.Lock.driver.Channel(c.Lock.resource.Key, ""), wake)
 	}
 }
 
@@ -165,8 +165,8 @@ func TryAcquireAll(claims []*Claim) (busy *Claim, err error) {
 		}
 		op = script.Atomic(ops)
 	}
-	stop := a.Closed
-	if a.Confirmer.WaitsForReplicas() {
+	stop := a.backend.Closed
+	if a.backend.Confirmer.WaitsForReplicas() {
 		requests := make([]request, len(claims))
 		for i, c := range claims {
 			requests[i] = c.request
@@ -177,11 +177,11 @@ func TryAcquireAll(claims []*Claim) (busy *Claim, err error) {
 	}
 	var result backend.Result
 	if len(claims) == 1 {
-		result = a.Exec(a.waitCtx, a.trace.Next(a.Backend), stop, op)
+		result = a.backend.Exec(a.waitCtx, a.trace.Next(a.backend), stop, op)
 	} else {
 		// The atomic acquire must not be resent. A delayed duplicate could find one of
 		// the locks busy and roll back others that have become holds by then.
-		result = a.ExecOnce(a.waitCtx, a.trace.Next(a.Backend), stop, a.singleAttempt, op)
+		result = a.backend.ExecOnce(a.waitCtx, a.trace.Next(a.backend), stop, a.singleAttempt, op)
 		result.Replies = result.Replies[0].Split(len(claims))
 	}
 	a.span.ReplicaWait(result.ReplicaWait)
@@ -220,7 +220,7 @@ func (c *Claim) begin() error {
 	if !ok {
 		return nil
 	}
-	if err := r.o.Reserve(c.a.waitCtx, c.a.Closed); err != nil {
+	if err := r.o.Reserve(c.a.waitCtx, c.a.backend.Closed); err != nil {
 		return reservationError{c.a.waitError(false, nil)}
 	}
 	err := r.begin()
@@ -265,7 +265,7 @@ func (c *Claim) handleReply(reply script.Reply, result backend.Result) (busy boo
 	if err == nil && !decoded.Acquired() {
 		return true, nil
 	}
-	_, err = c.a.Classify(err)
+	_, err = c.a.backend.Classify(err)
 	return false, err
 }
 
@@ -300,7 +300,7 @@ func (c *Claim) Start() *script.Call {
 	}
 	op := c.op()
 	c.owner.TryReserve() // succeeds, because the owner has not been shared yet
-	return c.a.Sender.StartContext(c.a.trace.Next(c.a.Backend), script.AnyConnection, op)
+	return c.a.backend.Sender.StartContext(c.a.trace.Next(c.a.backend), script.AnyConnection, op)
 }
 
 // OwnerLookup returns the owner that Start used.
@@ -309,7 +309,7 @@ func (c *Claim) OwnerLookup() holding.OwnerLookup { return c.owner }
 // MayBlock reports whether the claim may have to wait before it can send an acquire,
 // either to reserve the owner that it reenters or to learn a cluster's publish mode.
 func (c *Claim) MayBlock() bool {
-	return c.Reenters() || c.a.PublishMode.Command() == ""
+	return c.Reenters() || c.a.backend.PublishMode.Command() == ""
 }
 
 // NoReplyError returns nil if the call from Start has a reply. Otherwise it returns the
@@ -330,7 +330,7 @@ func (c *Claim) Collect(call *script.Call) (busy bool, err error) {
 // resends the acquire and waits for a reply.
 func (c *Claim) Resume(call *script.Call) (busy bool, err error) {
 	a := c.a
-	return c.handleResult(a.Engine.Resume(a.waitCtx, a.trace.Next(a.Backend), a.Closed, call, c.op()))
+	return c.handleResult(a.engine.Backend.Resume(a.waitCtx, a.trace.Next(a.backend), a.backend.Closed, call, c.op()))
 }
 
 // handleResult completes the attempt that Start began and ends the owner's reservation.

@@ -107,16 +107,16 @@ func (c *Claim) Reenters() bool {
 
 // IsContended reports whether other callers have recently waited for the lock. An attempt
 // might then overtake them, whereas Wait acquires a free lock just as quickly.
-func (c *Claim) IsContended() bool { return c.a.Advisory.Contended(c.Lock.resource.Key) }
+func (c *Claim) IsContended() bool { return c.a.engine.Client.Advisory.Contended(c.Lock.resource.Key) }
 
 // HasQueue reports whether the lock's advisory queue is in use, as opposed to suspended.
-func (c *Claim) HasQueue() bool { return c.a.Advisory.Usable(c.Lock.resource.Key) }
+func (c *Claim) HasQueue() bool { return c.a.engine.Client.Advisory.Usable(c.Lock.resource.Key) }
 
 // AvoidQueue suspends the lock's advisory queue for a while.
-func (c *Claim) AvoidQueue() { c.a.Advisory.Avoid(c.Lock.resource.Key) }
+func (c *Claim) AvoidQueue() { c.a.engine.Client.Advisory.Avoid(c.Lock.resource.Key) }
 
 // RoundTrip estimates how long an attempt takes.
-func (c *Claim) RoundTrip() time.Duration { return c.a.Sender.RoundTrip(c.Lock.resource.Key) }
+func (c *Claim) RoundTrip() time.Duration { return c.a.backend.Sender.RoundTrip(c.Lock.resource.Key) }
 
 // errSubscribe is wrapped by the error of a wait for which Redis refused a subscription.
 var errSubscribe = errors.New("subscribe to the pub/sub channel")

@@ -1,39 +1,26 @@
 package engine
 
 import (
-	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/cenkalti/backoff/v4"
-	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/advisory"
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/callsite"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/presence"
-	"github.com/holdfast-go/holdfast/internal/script"
-	"github.com/holdfast-go/holdfast/tracing"
 )
 
-// Config configures an Engine. Tracer may be nil, which disables tracing. New applies no
-// defaults to the Redis client, program, watchdog timeout, retry policy or logger.
+// Config configures an Engine.
 type Config struct {
-	Redis         redis.UniversalClient
-	Program       *script.Program
-	SenderOptions script.Options
-	ID            string // client ID, the prefix of every owner ID
-	FirstOwner    uint64 // number of the first owner
-	Watchdog      time.Duration
-	Retry         func() backoff.BackOff
-	Tracer        *tracing.Tracer
-	Logger        *slog.Logger
-	Key           func(name string) string // maps a name to its Redis key
-	Name          string                   // client name for operators; may be empty
-	NoClientInfo  bool                     // no client info or force-unlock listener
+	Backend      backend.Config
+	ID           string                   // client ID, the prefix of every owner ID
+	FirstOwner   uint64                   // number of the first owner
+	Key          func(name string) string // maps a name to its Redis key
+	Name         string                   // client name for operators; may be empty
+	NoClientInfo bool                     // no client info or force-unlock listener
 
 	DefaultMaxHold  time.Duration // for calls without WithMaxHold; 0 means no limit
 	DetectDeadlocks bool
@@ -43,7 +30,9 @@ type Config struct {
 // An Engine creates the locks of one client, of all lock types. It is safe for concurrent
 // use.
 type Engine struct {
-	*holding.Client
+	Backend *backend.Backend // sends commands, renews leases and subscribes
+	Client  *holding.Client  // owners and their wait queues
+
 	presence   *presence.Presence
 	created    time.Time // origin of the time grid in AlignRenewal
 	usedTypes  atomic.Pointer[[]Type]
@@ -56,17 +45,14 @@ type Engine struct {
 
 // New returns an Engine. It does not contact Redis.
 func New(c Config) *Engine {
-	b := backend.New(backend.Config{
-		Redis: c.Redis, Program: c.Program, SenderOptions: c.SenderOptions,
-		WatchdogTimeout: c.Watchdog, Retry: c.Retry, Tracer: c.Tracer, Logger: c.Logger,
-	})
+	b := backend.New(c.Backend)
 	client := holding.NewClient(b, c.ID, c.FirstOwner)
 	p := presence.New(presence.Config{Client: client, Key: c.Key, ID: c.ID, Name: c.Name})
 	if !c.NoClientInfo {
 		b.SetMonitor(p)
 	}
 	return &Engine{
-		Client: client, presence: p, created: time.Now(),
+		Backend: b, Client: client, presence: p, created: time.Now(),
 		defaultMaxHold: c.DefaultMaxHold, detectsDeadlocks: c.DetectDeadlocks,
 		callSites: callsite.Recorder{Unlimited: c.AllCallSites},
 	}

@@ -43,16 +43,16 @@ func (e *Engine) NewLock(d Driver, name, key string, options locking.LockOptions
 	if e == nil {
 		return l
 	}
-	l.resource.Client = e.Client
+	l.resource.Backend, l.resource.Client = e.Backend, e.Client
 	if l.resource.Lease == 0 {
-		l.resource.Lease = e.WatchdogTimeout
+		l.resource.Lease = e.Backend.WatchdogTimeout
 	}
 	l.resource.ContextKey = holding.ContextKey{Backend: e.Backend, Key: key, Side: d.Side()}
 	return l
 }
 
 // Warn logs a warning with the logger of the lock's client.
-func (l *Lock) Warn(message string, args ...any) { l.engine.Warn(message, args...) }
+func (l *Lock) Warn(message string, args ...any) { l.engine.Backend.Warn(message, args...) }
 
 // CallSites returns the Recorder of the lock's client, or nil if the client is nil.
 func (l *Lock) CallSites() *callsite.Recorder {
@@ -107,7 +107,7 @@ func (l *Lock) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking
 		}
 	}
 	err = a.watch.Explain(err)
-	if a.Tracer != nil {
+	if a.backend.Tracer != nil {
 		a.traceResult(h, err)
 	}
 	if err != nil {

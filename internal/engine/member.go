@@ -17,7 +17,7 @@ import (
 // CanShareCall reports whether two locks can be sent in one script call, as TryAcquireAll
 // and ForceUnlock require.
 func (l *Lock) CanShareCall(other *Lock) bool {
-	return l.engine == other.engine && l.engine.Topology.CanShareCall(l.resource.Key, other.resource.Key)
+	return l.engine == other.engine && l.engine.Backend.Topology.CanShareCall(l.resource.Key, other.resource.Key)
 }
 
 // AwaitProbe waits briefly until it is known whether these locks, which must belong to
@@ -25,18 +25,18 @@ func (l *Lock) CanShareCall(other *Lock) bool {
 // makes their operations non-atomic.
 func AwaitProbe(ctx context.Context, locks []*Lock) {
 	e := locks[0].engine
-	if len(locks) == 1 || e.Running.Err() != nil {
+	if len(locks) == 1 || e.Backend.Running.Err() != nil {
 		return
 	}
 	keys := make([]string, len(locks))
 	for i, l := range locks {
 		keys[i] = l.resource.Key
 	}
-	e.Topology.AwaitProbe(ctx, e.Closed, keys)
+	e.Backend.Topology.AwaitProbe(ctx, e.Backend.Closed, keys)
 }
 
 // UsesSlots reports whether the lock's deployment is known to distribute keys by slot.
-func (l *Lock) UsesSlots() bool { return l.engine.Topology.UsesSlots() }
+func (l *Lock) UsesSlots() bool { return l.engine.Backend.Topology.UsesSlots() }
 
 // IsCluster is the former name of UsesSlots.
 //
@@ -52,7 +52,7 @@ func (l *Lock) IsFair() bool {
 }
 
 // Server returns the Redis deployment that stores the lock.
-func (l *Lock) Server() *backend.Server { return l.engine.Server }
+func (l *Lock) Server() *backend.Server { return l.engine.Backend.Server }
 
 // Owns reports whether held is a hold of this lock.
 func (l *Lock) Owns(held holding.MemberHold) bool { return l.resource.Owns(held) }
@@ -101,11 +101,15 @@ func (l *Lock) ConfigError() error { return l.err }
 
 // OnClose arranges for f to run on its own goroutine when the client is closed. stop
 // cancels that, as with [context.AfterFunc].
-func (l *Lock) OnClose(f func()) (stop func() bool) { return context.AfterFunc(l.engine.Running, f) }
+func (l *Lock) OnClose(f func()) (stop func() bool) {
+	return context.AfterFunc(l.engine.Backend.Running, f)
+}
 
 // MemberError wraps err with the lock's name and server. The server is included because
 // the members of a quorum lock may all have the same name. It returns nil if err is nil.
-func (l *Lock) MemberError(err error) error { return l.engine.Server.MemberError(l.Name(), err) }
+func (l *Lock) MemberError(err error) error {
+	return l.engine.Backend.Server.MemberError(l.Name(), err)
+}
 
 // Compare orders locks by server name, cluster slot and key. The order is the same in all
 // processes that use the same server addresses. Ties are broken by the order in which the

@@ -31,7 +31,7 @@ func (e *Engine) NewObject(t Type, name, key string, optionErr error) Object {
 	}
 	if o.Err == nil {
 		e.recordType(t)
-		e.PublishMode.SetSampleKey(key)
+		e.Backend.PublishMode.SetSampleKey(key)
 	}
 	return o
 }
@@ -46,7 +46,7 @@ func (e *Engine) checkName(name, key string) error {
 		return fmt.Errorf("%w: its key is empty", locking.ErrInvalidName)
 	case len(key) > keys.MaxName:
 		return fmt.Errorf("%w: it is %d bytes long, the maximum is %d", locking.ErrInvalidName, len(key), keys.MaxName)
-	case e.Topology.IsClusterClient() && !keys.InOneSlot(key):
+	case e.Backend.Topology.IsClusterClient() && !keys.InOneSlot(key):
 		return fmt.Errorf("%w: its braces do not form a hash tag, so on a cluster the key %q and its channel %q are in different slots",
 			locking.ErrInvalidName, key, keys.Channel(key))
 	}
@@ -85,18 +85,18 @@ func (o Object) ExecAtMostOnce(
 	if o.Err != nil {
 		return nil, o.WrapError(opName, o.Err)
 	}
-	id := o.Engine.NewID()
+	id := o.Engine.Client.NewID()
 	if o.ownerIDs != nil {
 		id = o.ownerIDs.OwnerID(id)
 	}
 	receipt := keys.Receipt(o.Key, id)
 	parse := func(reply script.Reply) ([]int64, error) {
-		if o.Engine.WarnIfPublishFailed(o.Name, reply) {
+		if o.Engine.Client.WarnIfPublishFailed(o.Name, reply) {
 			return nil, nil
 		}
 		return reply.Ints(2)
 	}
-	v, err := o.Engine.ExecAtMostOnce(ctx, retryInBackground,
+	v, err := o.Engine.Backend.ExecAtMostOnce(ctx, retryInBackground,
 		func(publish string) script.Op { return op(o.Key, publish, receipt) }, parse)
 	return v, o.WrapError(opName, err)
 }
@@ -117,5 +117,5 @@ func (o Object) execBatch(
 	if o.Err != nil {
 		return nil, o.Err
 	}
-	return o.Engine.ExecWithRetries(ctx, ops, idempotent)
+	return o.Engine.Backend.ExecWithRetries(ctx, ops, idempotent)
 }

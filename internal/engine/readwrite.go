@@ -12,7 +12,7 @@ import (
 // oppositeOwner returns the owner in the caller's context that holds the opposite side of
 // the lock, or nil.
 func (a *acquisition) oppositeOwner() *holding.Owner {
-	key := holding.ContextKey{Backend: a.Backend, Key: a.lock.resource.Key, Side: a.lock.rwDriver.Opposite().Side}
+	key := holding.ContextKey{Backend: a.backend, Key: a.lock.resource.Key, Side: a.lock.rwDriver.Opposite().Side}
 	o, _ := a.ctx.Value(key).(*holding.Owner)
 	if o == nil || o.EndCause() != nil || o.Count() == 0 {
 		return nil

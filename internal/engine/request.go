@@ -28,18 +28,18 @@ type request interface {
 func (a *acquisition) attempt(r request) (*holding.Hold, error) {
 	a.span.Attempt()
 	o, op := a.opOf(r)
-	stop := a.Closed
-	if _, reenters := r.(*reentrantAcquire); reenters && a.Confirmer.WaitsForReplicas() {
+	stop := a.backend.Closed
+	if _, reenters := r.(*reentrantAcquire); reenters && a.backend.Confirmer.WaitsForReplicas() {
 		var end func()
 		stop, end = a.interruptible(r)
 		defer end()
 	}
-	result := a.Exec(a.waitCtx, a.trace.Next(a.Backend), stop, op)
+	result := a.backend.Exec(a.waitCtx, a.trace.Next(a.backend), stop, op)
 	a.span.ReplicaWait(result.ReplicaWait)
 	reply, err := r.handleReply(result.Replies[0], result)
 	switch {
 	case err != nil:
-		_, err = a.Classify(err) // the loops get the decision from backend.CanRetry
+		_, err = a.backend.Classify(err) // the loops get the decision from backend.CanRetry
 		return nil, err
 	case !reply.Acquired():
 		return nil, a.checkKeyIsLock()
@@ -52,15 +52,15 @@ func (a *acquisition) attempt(r request) (*holding.Hold, error) {
 func (a *acquisition) opOf(r request) (*holding.Owner, script.Op) {
 	o, op := r.op()
 	if _, reenters := r.(*reentrantAcquire); reenters {
-		return o, a.Confirmer.Renewal(op)
+		return o, a.backend.Confirmer.Renewal(op)
 	}
-	return o, a.Confirmer.Grant(op)
+	return o, a.backend.Confirmer.Grant(op)
 }
 
 // interruptible returns a channel that ends an attempt when the client is closed, or when
 // the attempt is a reentry that delays an Unlock. Call end after the attempt.
 func (a *acquisition) interruptible(requests ...request) (stop <-chan struct{}, end func()) {
-	ctx, cancel := context.WithCancel(a.Running)
+	ctx, cancel := context.WithCancel(a.backend.Running)
 	for _, r := range requests {
 		if reentry, ok := r.(*reentrantAcquire); ok {
 			reentry.o.Interruptible(cancel)
@@ -77,7 +77,7 @@ func (a *acquisition) checkKeyIsLock() error {
 		return nil
 	}
 	a.keyHasNoTTL = false
-	result := a.Exec(a.waitCtx, a.trace.Next(a.Backend), a.Closed, a.lock.lockDriver.Other(a.lock.resource.Key))
+	result := a.backend.Exec(a.waitCtx, a.trace.Next(a.backend), a.backend.Closed, a.lock.lockDriver.Other(a.lock.resource.Key))
 	if err := result.Replies[0].Err; redis.HasErrorPrefix(err, "WRONGTYPE") {
 		return err
 	}
@@ -88,12 +88,12 @@ func (a *acquisition) checkKeyIsLock() error {
 // the reply was sent. If the client is closed or the reply came too late, createHold
 // discards the acquire and returns an error.
 func (a *acquisition) createHold(r request, o *holding.Owner, sent time.Time) (*holding.Hold, error) {
-	if a.Running.Err() != nil {
+	if a.backend.Running.Err() != nil {
 		r.discard()
 		return nil, locking.ErrClosed
 	}
-	if !a.PublishMode.Resolved.Load() {
-		a.PublishMode.ResolveAsync()
+	if !a.backend.PublishMode.Resolved.Load() {
+		a.backend.PublishMode.ResolveAsync()
 	}
 	h := o.NewHold(&a.lock.resource, a.options, a.site)
 	if !a.standalone {
@@ -106,7 +106,7 @@ func (a *acquisition) createHold(r request, o *holding.Owner, sent time.Time) (*
 		r.discard()
 		return nil, ErrReplyAfterExpiry
 	}
-	a.RecordSuccess(o.Key, sent, true) // not every acquire goes through Exec
+	a.backend.RecordSuccess(o.Resource.Key, sent, true) // not every acquire goes through Exec
 	return h, nil
 }
 
@@ -143,7 +143,7 @@ func (r *initialAcquire) op() (*holding.Owner, script.Op) {
 	}
 	var op script.Op
 	if q, ok := l.driver.(FairQueueDriver); ok {
-		op = q.AcquireOrEnqueue(l.resource.Key, r.o.ID, r.a.lease, QueueEntry{}, r.a.PublishMode.Command())
+		op = q.AcquireOrEnqueue(l.resource.Key, r.o.ID, r.a.lease, QueueEntry{}, r.a.backend.PublishMode.Command())
 	} else if l.rwDriver != nil {
 		op = l.rwDriver.AcquireInitial(l.resource.Key, r.o.ID, r.a.lease, r.a.callInfo())
 	} else {
@@ -237,7 +237,7 @@ type reentrantAcquire struct {
 // unlocked all of its holds.
 func (r *reentrantAcquire) begin() (err error) {
 	r.holdsBefore, err = r.o.CheckReentry()
-	if err == nil && (r.o.NoReentry || r.a.lock.resource.NoReentry) {
+	if err == nil && (r.o.Resource.NoReentry || r.a.lock.resource.NoReentry) {
 		// acquisition.begin saw no hold, but one was added while this call waited for the
 		// reservation. That can happen to a member of a quorum lock.
 		return locking.ErrDeadlock

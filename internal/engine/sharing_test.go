@@ -12,6 +12,7 @@ import (
 	"github.com/cenkalti/backoff/v4"
 
 	"github.com/holdfast-go/holdfast/internal/advisory"
+	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/redistest"
@@ -54,11 +55,11 @@ func TestOneReleaseAdmitsAllWaitersOfACountedOrSharedLock(t *testing.T) {
 	for _, c := range []limitedDriver{{limit: 5, sharing: holding.Counted}, {limit: 40, sharing: holding.Shared}} {
 		redistest.RunVirtual(t, map[holding.Sharing]string{holding.Counted: "counted", holding.Shared: "shared"}[c.sharing], func(t *testing.T) {
 			server := redistest.Start(t)
-			e := engine.New(engine.Config{
-				Redis: server.Client(t), Program: script.NewProgram(slices.Concat(rlock.Verbs(), advisory.Scripts(), []*script.Script{acquireLimited})...), ID: "client", FirstOwner: 1,
-				Watchdog: time.Minute, Logger: slog.New(slog.DiscardHandler), Retry: func() backoff.BackOff { return backoff.NewConstantBackOff(time.Second) },
-			})
-			defer e.Close()
+			e := engine.New(engine.Config{ID: "client", FirstOwner: 1, Backend: backend.Config{
+				Redis: server.Client(t), Program: script.NewProgram(slices.Concat(rlock.Verbs(), advisory.Scripts(), []*script.Script{acquireLimited})...),
+				WatchdogTimeout: time.Minute, Logger: slog.New(slog.DiscardHandler), Retry: func() backoff.BackOff { return backoff.NewConstantBackOff(time.Second) },
+			}})
+			defer e.Backend.Close()
 			plain, err := rlock.New(e, "orders", "orders").Lock(t.Context())
 			if err != nil {
 				t.Fatal(err)
@@ -114,8 +115,8 @@ func TestUsedTypesListsEachLockTypeOnce(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		server := redistest.StartMiniredis(t)
-		e := engine.New(engine.Config{Redis: server.Client(t), Program: script.NewProgram(rlock.Verbs()...), ID: "client", FirstOwner: 1, Logger: slog.New(slog.DiscardHandler)})
-		defer e.Close()
+		e := engine.New(engine.Config{ID: "client", FirstOwner: 1, Backend: backend.Config{Redis: server.Client(t), Program: script.NewProgram(rlock.Verbs()...), Logger: slog.New(slog.DiscardHandler)}})
+		defer e.Backend.Close()
 		for range 3 {
 			rlock.New(e, "orders", "orders")
 			e.NewLock(limitedDriver{}, "orders", "orders", locking.LockOptions{})

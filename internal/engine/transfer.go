@@ -131,7 +131,7 @@ func (l *Lock) takeUp(ctx context.Context, text string, opts []locking.AcquireOp
 			err = a.waitError(false, err)
 		}
 	}
-	if a.Tracer != nil {
+	if a.backend.Tracer != nil {
 		a.traceResult(h, err)
 	}
 	return h, err
@@ -153,7 +153,7 @@ func (r *takeUpRequest) op() (*holding.Owner, script.Op) {
 		// Set this before sending, so that a rollback also honors the minimum hold time.
 		r.o.SetMinHold(r.a.options.MinHold)
 	}
-	takeUp := r.driver.TakeUp(l.resource.Key, r.transferID, r.o.ID, r.a.lease, r.a.PublishMode.ReleaseCommand())
+	takeUp := r.driver.TakeUp(l.resource.Key, r.transferID, r.o.ID, r.a.lease, r.a.backend.PublishMode.ReleaseCommand())
 	return r.o, r.o.StoreValue(takeUp)
 }
 

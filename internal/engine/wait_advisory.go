@@ -51,9 +51,9 @@ func (w *localWaiter) takeTicket() {
 		return
 	}
 	h := w.head()
-	h.ticket = &ticket{entry: w.a.Advisory.NewEntry(w.demand(), w.ownChannel())}
+	h.ticket = &ticket{entry: w.a.engine.Client.Advisory.NewEntry(w.demand(), w.ownChannel())}
 	if h.place.holder == nil {
-		h.place = place{since: time.Now().Add(-w.a.WaitQueues.Waited(w.entry)), holder: w}
+		h.place = place{since: time.Now().Add(-w.a.engine.Client.WaitQueues.Waited(w.entry)), holder: w}
 		if !w.a.standalone {
 			h.place.since = w.a.began
 		}
@@ -74,7 +74,7 @@ func (w *localWaiter) inheritPlace() {
 		return
 	}
 	h.place.holder = w
-	if waited := w.a.WaitQueues.Waited(w.entry); w.a.untilLate(waited) > waited {
+	if waited := w.a.engine.Client.WaitQueues.Waited(w.entry); w.a.untilLate(waited) > waited {
 		// A resting entry is replaced only at the next attempt, so that callers which give
 		// up behind a long hold cost no requests.
 		if h.place = (place{}); h.state != resting {
@@ -101,10 +101,10 @@ func (w *localWaiter) returnTicket() {
 	}
 	leave := w.queue().Leave(t.entry)
 	for _, send := range t.unanswered {
-		send.Call.OnDone(func(*script.Call) { a.Sender.Start(leave) })
+		send.Call.OnDone(func(*script.Call) { a.backend.Sender.Start(leave) })
 	}
 	if t.stored {
-		a.trackCleanupCall(a.Sender.Start(leave))
+		a.trackCleanupCall(a.backend.Sender.Start(leave))
 	}
 }
 
@@ -113,7 +113,7 @@ func (w *localWaiter) returnTicket() {
 // it would be waiting for its own holds.
 func (w *localWaiter) mayUseAdvisory() bool {
 	a := w.a
-	return !a.watch.overtakes() && a.Advisory.Usable(a.lock.resource.Key) &&
+	return !a.watch.overtakes() && a.engine.Client.Advisory.Usable(a.lock.resource.Key) &&
 		(a.lock.rwDriver == nil || a.oppositeOwner() == nil)
 }
 
@@ -121,13 +121,13 @@ func (w *localWaiter) mayUseAdvisory() bool {
 // because it would otherwise overtake it. See "Two modes" in package advisory. A guard
 // cannot be part of an atomic acquire.
 func (w *localWaiter) needsGuard() bool {
-	a, mode := w.a, w.a.PublishMode
-	return (a.lock.resource.Sharing == holding.Counted || a.Topology.IsClusterClient() && mode.Command() == "PUBLISH" ||
-		w.role == waitline.Admitted && a.Advisory.Contended(a.lock.resource.Key)) && a.batch == nil && w.mayUseAdvisory()
+	a, mode := w.a, w.a.backend.PublishMode
+	return (a.lock.resource.Sharing == holding.Counted || a.backend.Topology.IsClusterClient() && mode.Command() == "PUBLISH" ||
+		w.role == waitline.Admitted && a.engine.Client.Advisory.Contended(a.lock.resource.Key)) && a.batch == nil && w.mayUseAdvisory()
 }
 
 func (w *localWaiter) queue() advisory.Queue {
-	return w.a.lock.resource.AdvisoryQueue(w.a.PublishMode.Command())
+	return w.a.lock.resource.AdvisoryQueue(w.a.backend.PublishMode.Command())
 }
 
 // demand returns how much of the lock the caller needs.
@@ -149,7 +149,7 @@ func (w *localWaiter) ownChannel() string {
 	if name.Lane > 0 {
 		side += " " + strconv.Itoa(name.Lane)
 	}
-	return keys.TurnChannel(name.Key, w.a.ID(), side)
+	return keys.TurnChannel(name.Key, w.a.engine.Client.ID(), side)
 }
 
 // throughQueue wraps the acquire of a head that has a ticket.
@@ -187,7 +187,7 @@ func (w *localWaiter) splitReply(reply script.Reply, result backend.Result) (scr
 		t.stored = t.stored || len(result.Unanswered) > 0
 	default:
 		if t.stored = status.Position != advisory.NotQueued; status.Length > 0 {
-			w.a.Advisory.MarkContended(w.a.lock.resource.Key)
+			w.a.engine.Client.Advisory.MarkContended(w.a.lock.resource.Key)
 		}
 	}
 	return reply, status
@@ -216,8 +216,8 @@ func (w *localWaiter) suspendAdvisory(err error) {
 		h.own.CloseNow() // the queue skips a leftover entry sooner if it has no subscriber
 		h.own = nil
 	}
-	if a.Advisory.Suspend(a.lock.resource.Key) {
-		a.Warn("cannot use the advisory queue; waiters are served in no particular order",
+	if a.engine.Client.Advisory.Suspend(a.lock.resource.Key) {
+		a.backend.Warn("cannot use the advisory queue; waiters are served in no particular order",
 			"lock", a.lock.resource.Name, "error", err)
 	}
 }
@@ -267,14 +267,14 @@ func (w *localWaiter) scheduleCheck(at time.Time, priority script.Priority) {
 		holdersKey: h.ticket.holdersKey, priority: priority,
 		reply: make(chan script.Reply, 1), overdue: at.Add(backend.ReplyTimeout),
 	}
-	w.a.Watchdog.Put(&h.check.entry, h.check, watchdog.Schedule{
+	w.a.backend.Watchdog.Put(&h.check.entry, h.check, watchdog.Schedule{
 		RenewAt: at, Retry: 500 * time.Millisecond, Deadline: at.Add(advisory.RestLease),
 	})
 }
 
 func (w *localWaiter) cancelCheck() {
 	if h := w.head(); h.check != nil {
-		w.a.Watchdog.Remove(&h.check.entry)
+		w.a.backend.Watchdog.Remove(&h.check.entry)
 		h.check = nil
 	}
 }
@@ -292,7 +292,7 @@ func (w *localWaiter) handleCheck(reply script.Reply) {
 	if lock.RetryAfter > 0 {
 		leaseEnd = time.Now().Add(lock.RetryAfter)
 	}
-	w.a.WaitQueues.RecordOutcome(w.entry.Queue, true, leaseEnd, nil)
+	w.a.engine.Client.WaitQueues.RecordOutcome(w.entry.Queue, true, leaseEnd, nil)
 	w.head().slow = status.Resting
 	w.enterQueued(status)
 }

@@ -125,8 +125,8 @@ func (w *fairWaiter) await() (*holding.Hold, error) {
 		return nil, w.a.sitOut(w)
 	}
 	if w.sub == nil {
-		w.a.ScheduleScan()
-		w.sub = w.a.PubSub.Subscribe(w.driver.Channel(w.o.Key, w.o.ID))
+		w.a.backend.ScheduleScan()
+		w.sub = w.a.backend.PubSub.Subscribe(w.driver.Channel(w.o.Resource.Key, w.o.ID))
 		w.a.span.Event(tracing.EventSubscribe)
 	}
 	for {
@@ -155,7 +155,7 @@ func (w *fairWaiter) queueOp(entry QueueEntry) script.Op {
 	state := w.state
 	w.mu.Unlock()
 	entry.Lease, entry.Since, entry.Mixed = w.waiterLease, state.serverTime, state.serverTime == 0 || state.mixed
-	return w.driver.AcquireOrEnqueue(w.o.Key, w.o.ID, w.a.lease, entry, w.a.PublishMode.Command())
+	return w.driver.AcquireOrEnqueue(w.o.Resource.Key, w.o.ID, w.a.lease, entry, w.a.backend.PublishMode.Command())
 }
 
 // recordState stores a "wait" reply and schedules the next renewal of the queue entry.
@@ -172,8 +172,8 @@ func (w *fairWaiter) recordState(reply AcquireReply, sent time.Time) {
 	}
 	w.state = queueState{receivedAt: time.Now(), retryAt: retryAt, serverTime: reply.Fair.ServerTime, mixed: reply.Fair.Mixed}
 	interval := min(w.waiterLease/3, backend.FallbackPollInterval)
-	w.a.Watchdog.Put(&w.entry, w, watchdog.Schedule{
-		RenewAt:  w.a.AlignRenewal(sent.Add(interval), interval/2),
+	w.a.backend.Watchdog.Put(&w.entry, w, watchdog.Schedule{
+		RenewAt:  w.a.engine.AlignRenewal(sent.Add(interval), interval/2),
 		Retry:    min(max(interval/10, 20*time.Millisecond), time.Second),
 		Deadline: sent.Add(w.waiterLease),
 	})
@@ -181,7 +181,7 @@ func (w *fairWaiter) recordState(reply AcquireReply, sent time.Time) {
 
 // Activity describes the wait for the client info. Package presence calls it.
 func (w *fairWaiter) Activity() (activity holding.Activity, ok bool) {
-	return holding.Activity{Key: w.o.Key, Owner: w.o.ID, Since: w.began, Waits: true, Site: w.a.site}, true
+	return holding.Activity{Key: w.o.Resource.Key, Owner: w.o.ID, Since: w.began, Waits: true, Site: w.a.site}, true
 }
 
 // Renewal returns the operation with which the watchdog renews the queue entry.
@@ -199,7 +199,7 @@ func (w *fairWaiter) Renewal() script.Op {
 func (w *fairWaiter) Renewed(raw script.Reply, sent time.Time) {
 	reply, err := w.driver.DecodeQueueReply(raw)
 	if err != nil && script.ClassOf(err) != script.Refused && !redis.HasErrorPrefix(err, "MOVED") {
-		w.a.LogWaitFailure(w.o.Name, w.o.Key, sent, err)
+		w.a.backend.LogWaitFailure(w.o.Resource.Name, w.o.Resource.Key, sent, err)
 		return // the watchdog retries
 	}
 	w.mu.Lock()
@@ -248,7 +248,7 @@ func (w *fairWaiter) sleep(retryAt time.Time, untilLate time.Duration) (attemptD
 		return delay < untilLate, nil
 	case <-a.waitCtx.Done():
 		return true, a.waitError(w.lastOutcome())
-	case <-a.Closed:
+	case <-a.backend.Closed:
 		return true, locking.ErrClosed
 	}
 	return true, nil
@@ -268,7 +268,7 @@ func (w *fairWaiter) leave(h *holding.Hold) {
 	w.mu.Lock()
 	left := w.left
 	w.left = true
-	w.a.Watchdog.Remove(&w.entry)
+	w.a.backend.Watchdog.Remove(&w.entry)
 	w.mu.Unlock()
 	if left {
 		return

@@ -86,7 +86,7 @@ func (w *localWaiter) enter(state headState, limit time.Duration) {
 	case state == watching:
 		limit = min(limit, backend.FallbackPollInterval)
 	case state == resting && limit > advisory.RestInterval+backend.MinPollInterval:
-		w.scheduleCheck(w.a.NextIdleUpkeep(), script.IdleUpkeep)
+		w.scheduleCheck(w.a.engine.NextIdleUpkeep(), script.IdleUpkeep)
 	case (state == following || state == first) && limit > advisory.CheckInterval:
 		w.scheduleCheck(now.Add(advisory.CheckInterval), script.Upkeep)
 	}
@@ -96,11 +96,11 @@ func (w *localWaiter) enter(state headState, limit time.Duration) {
 // beginAttempt prepares the head for an attempt, which covers all earlier wake-ups.
 func (w *localWaiter) beginAttempt() {
 	a := w.a
-	w.events = a.PubSub.Events()
+	w.events = a.backend.PubSub.Events()
 	if w.ticket() != nil && w.head().place.holder == nil {
 		w.returnTicket() // see inheritPlace
 	}
-	if a.Advisory.Contended(a.lock.resource.Key) {
+	if a.engine.Client.Advisory.Contended(a.lock.resource.Key) {
 		w.takeTicket()
 	}
 	if w.entry.Queue.State == nil {
@@ -125,14 +125,14 @@ func (w *localWaiter) beginAttempt() {
 func (w *localWaiter) updateTimeliness() time.Duration {
 	wasInTime := w.timeliness == inTime
 	if wasInTime {
-		if delay := w.a.untilLate(w.a.WaitQueues.Waited(w.entry)); delay > 0 {
+		if delay := w.a.untilLate(w.a.engine.Client.WaitQueues.Waited(w.entry)); delay > 0 {
 			return delay
 		}
 		w.timeliness = late
 	}
 	// Callers that arrived together with this one have no more time than it has.
 	deadline, _ := w.a.waitCtx.Deadline()
-	if w.a.WaitQueues.Lead(w.entry) > max(time.Until(deadline), 0) {
+	if w.a.engine.Client.WaitQueues.Lead(w.entry) > max(time.Until(deadline), 0) {
 		w.timeliness = gaveWay
 	} else if wasInTime && w.ticket().isStored() {
 		w.enter(ready, 0)
@@ -153,11 +153,11 @@ func (h *head) noteMessage(payload string) {
 // given way.
 func (w *localWaiter) sleep() error {
 	a, h := w.a, w.head()
-	a.WaitQueues.MarkWaiting(w.entry)
-	a.ScheduleScan()
+	a.engine.Client.WaitQueues.MarkWaiting(w.entry)
+	a.backend.ScheduleScan()
 	timer := time.NewTimer(never)
 	defer timer.Stop()
-	a.WaitQueues.EnableHandoff(w.entry)
+	a.engine.Client.WaitQueues.EnableHandoff(w.entry)
 	for {
 		untilLate := w.updateTimeliness()
 		if w.timeliness == gaveWay || !h.Sleeps() {
@@ -173,7 +173,7 @@ func (w *localWaiter) sleep() error {
 		}
 		select {
 		case w.handedOff = <-w.entry.Handoff: // nil if the handoff failed; then try Redis
-			a.WaitQueues.DisableHandoff(w.entry)
+			a.engine.Client.WaitQueues.DisableHandoff(w.entry)
 			return nil
 		case <-wakeOf(h.shared):
 			if err := w.handleWakeUp(h.shared, h.own); err != nil {
@@ -189,7 +189,7 @@ func (w *localWaiter) sleep() error {
 			w.handleTimer()
 		case <-a.waitCtx.Done():
 			return w.waitError()
-		case <-a.Closed:
+		case <-a.backend.Closed:
 			return locking.ErrClosed
 		}
 	}
@@ -231,7 +231,7 @@ func (w *localWaiter) handleTimer() {
 	case h.wakeAt().Before(h.until):
 		// An attempt would add to the load if Redis is merely slow.
 		r := &w.a.lock.resource
-		w.a.LogWaitFailure(r.Name, r.Key, h.check.overdue.Add(-backend.ReplyTimeout), backend.ErrNoReply)
+		w.a.backend.LogWaitFailure(r.Name, r.Key, h.check.overdue.Add(-backend.ReplyTimeout), backend.ErrNoReply)
 		h.check.overdue = time.Now().Add(backend.ReplyTimeout)
 	case h.state == promoted:
 		// The queue is slow. The confirmation of the shared channel causes an attempt,
@@ -253,10 +253,10 @@ func (w *localWaiter) subscribe() error {
 	needsShared := h.shared == nil && h.state != following && h.state != promoted
 	needsOwn := h.own == nil && h.ticket != nil
 	if needsShared {
-		h.shared = a.PubSub.SubscribeSince(a.lock.driver.Channel(a.lock.resource.Key, ""), h.events)
+		h.shared = a.backend.PubSub.SubscribeSince(a.lock.driver.Channel(a.lock.resource.Key, ""), h.events)
 	}
 	if needsOwn {
-		h.own = a.PubSub.SubscribeSince(w.ownChannel(), h.events)
+		h.own = a.backend.PubSub.SubscribeSince(w.ownChannel(), h.events)
 	}
 	if needsShared || needsOwn {
 		a.span.Event(tracing.EventSubscribe)

@@ -47,7 +47,7 @@ func (a *acquisition) untilLate(waited time.Duration) time.Duration {
 		return never
 	}
 	left := time.Until(deadline) - a.waitOptions.Reserve
-	return left - 2*a.Sender.RoundTrip(a.lock.resource.Key) - min(waited/10+left/10, maxTimerSlack)
+	return left - 2*a.backend.Sender.RoundTrip(a.lock.resource.Key) - min(waited/10+left/10, maxTimerSlack)
 }
 
 // sitOut blocks a waiter that has given way, because a call never fails before its wait
@@ -56,7 +56,7 @@ func (a *acquisition) sitOut(w waiter) error {
 	w.leave(nil)
 	select {
 	case <-a.waitCtx.Done():
-	case <-a.Closed:
+	case <-a.backend.Closed:
 	}
 	return a.waitError(w.lastOutcome())
 }

@@ -43,7 +43,7 @@ func (a *acquisition) joinLocalQueue() *localWaiter {
 	}
 	w := &a.waiterStorage
 	*w = localWaiter{initialAcquire: initialAcquire{a: a}}
-	w.entry, w.role = a.WaitQueues.Join(a.queueName(), request)
+	w.entry, w.role = a.engine.Client.WaitQueues.Join(a.queueName(), request)
 	return w
 }
 
@@ -93,15 +93,15 @@ func (a *acquisition) hasGivenUp() (gaveUp bool) {
 // w.waitErr, which await returns.
 func (w *localWaiter) follow() {
 	w.a.span.Waiting()
-	w.a.WaitQueues.MarkWaiting(w.entry)
+	w.a.engine.Client.WaitQueues.MarkWaiting(w.entry)
 	w.waited = true
 	for w.role == waitline.Follower && w.waitErr == nil {
 		select {
 		case <-w.entry.Promoted:
-			w.role = w.a.WaitQueues.RoleOf(w.entry)
+			w.role = w.a.engine.Client.WaitQueues.RoleOf(w.entry)
 		case <-w.a.waitCtx.Done():
 			w.waitErr = w.waitError()
-		case <-w.a.Closed:
+		case <-w.a.backend.Closed:
 			w.waitErr = locking.ErrClosed
 		}
 	}
@@ -143,7 +143,7 @@ func (w *localWaiter) handleReply(raw script.Reply, result backend.Result) (Acqu
 	case err != nil && w.a.waitCtx.Err() != nil:
 		return reply, err // it was cut short, which says nothing about Redis or the lock
 	case err != nil:
-		w.role = w.a.WaitQueues.Demote(w.entry)
+		w.role = w.a.engine.Client.WaitQueues.Demote(w.entry)
 		w.recordError(err)
 		return reply, err
 	case reply.Acquired():
@@ -152,10 +152,10 @@ func (w *localWaiter) handleReply(raw script.Reply, result backend.Result) (Acqu
 		}
 		return reply, nil
 	}
-	w.role = w.a.WaitQueues.Demote(w.entry)
+	w.role = w.a.engine.Client.WaitQueues.Demote(w.entry)
 	w.waited = true
-	w.a.WaitQueues.MarkWaiting(w.entry)
-	w.a.WaitQueues.RecordOutcome(w.entry.Queue, true, w.a.holderExpiry, nil)
+	w.a.engine.Client.WaitQueues.MarkWaiting(w.entry)
+	w.a.engine.Client.WaitQueues.RecordOutcome(w.entry.Queue, true, w.a.holderExpiry, nil)
 	if wasHead {
 		w.recordBusy(reply, status)
 	}
@@ -164,13 +164,13 @@ func (w *localWaiter) handleReply(raw script.Reply, result backend.Result) (Acqu
 
 // recordError records a failed attempt.
 func (w *localWaiter) recordError(err error) {
-	busyAt, _, _ := w.a.WaitQueues.LastOutcome(w.entry.Queue)
+	busyAt, _, _ := w.a.engine.Client.WaitQueues.LastOutcome(w.entry.Queue)
 	if backend.IsRecent(busyAt) && backend.IsNoReply(err) {
 		return // a missing reply does not replace a recent "busy"
 	}
 	if script.ClassOf(err) != script.Refused && !errors.Is(err, script.ErrRolledBack) && !errors.Is(err, script.ErrSplit) {
 		w.waited = true
-		w.a.WaitQueues.RecordOutcome(w.entry.Queue, false, time.Time{}, err)
+		w.a.engine.Client.WaitQueues.RecordOutcome(w.entry.Queue, false, time.Time{}, err)
 	}
 }
 
@@ -204,7 +204,7 @@ func (w *localWaiter) recordBusy(reply AcquireReply, status advisory.Status) {
 
 // recordAcquired decides how the waiters behind the head proceed after it has acquired.
 func (w *localWaiter) recordAcquired(reply AcquireReply, status advisory.Status) {
-	a, queues := w.a, &w.a.WaitQueues
+	a, queues := w.a, &w.a.engine.Client.WaitQueues
 	othersWait := status.Length > 0
 	if othersWait {
 		w.closeShared(status.Length) // the next head joins behind them
@@ -254,7 +254,7 @@ func (w *localWaiter) lastOutcome() (busy bool, lastErr error) {
 	if !w.waited {
 		return false, nil
 	}
-	busyAt, busyUntil, lastErr := w.a.WaitQueues.LastOutcome(w.entry.Queue)
+	busyAt, busyUntil, lastErr := w.a.engine.Client.WaitQueues.LastOutcome(w.entry.Queue)
 	w.a.holderExpiry = busyUntil
 	return backend.IsRecent(busyAt), lastErr
 }
@@ -285,7 +285,7 @@ func (w *localWaiter) await() (*holding.Hold, error) {
 // nil if an attempt is due or the head has given way.
 func (w *localWaiter) awaitHandoffOrAttempt() (*holding.Hold, error) {
 	err := w.sleep()
-	if w.a.WaitQueues.DisableHandoff(w.entry) {
+	if w.a.engine.Client.WaitQueues.DisableHandoff(w.entry) {
 		// An Unlock has already chosen this waiter, and sends exactly one value.
 		w.handedOff = <-w.entry.Handoff
 	}
@@ -323,7 +323,7 @@ func (w *localWaiter) leave(h *holding.Hold) {
 	if h == nil {
 		w.removeMarker()
 	}
-	handoffStarted, last := w.a.WaitQueues.Leave(w.entry)
+	handoffStarted, last := w.a.engine.Client.WaitQueues.Leave(w.entry)
 	if last && w.entry.Queue.State != nil {
 		w.closeHead()
 	}

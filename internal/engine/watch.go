@@ -76,7 +76,7 @@ func (w *Watch) abort(err error) {
 // The first wait has ended as after a timeout, so an attempt in flight is rolled back, and
 // the second uses a new owner. The read lock's script still decides whether it may enter.
 func (w *Watch) startOvertaking(a *acquisition) bool {
-	if w == nil || w.wholeWait == nil || a.waitCtx.Err() == nil || w.wholeWait.Err() != nil || a.Running.Err() != nil {
+	if w == nil || w.wholeWait == nil || a.waitCtx.Err() == nil || w.wholeWait.Err() != nil || a.backend.Running.Err() != nil {
 		return false
 	}
 	a.waitCtx, w.overtaking = w.wholeWait, true
@@ -88,13 +88,13 @@ func (w *Watch) overtakes() bool { return w != nil && w.overtaking }
 
 // add adds a's lock to the Wait of its client.
 func (w *Watch) add(a *acquisition, carrier holding.Carrier, traced bool) {
-	i := slices.IndexFunc(w.waits, func(wait clientWait) bool { return wait.engine == a.Engine })
+	i := slices.IndexFunc(w.waits, func(wait clientWait) bool { return wait.engine == a.engine })
 	if i < 0 {
-		wait := clientWait{presence.Wait{Holds: carrier, Site: a.site}, a.Engine}
+		wait := clientWait{presence.Wait{Holds: carrier, Site: a.site}, a.engine}
 		if traced {
 			wait.Span = a.span
 		}
-		if a.detectsDeadlocks && carrier != nil {
+		if a.engine.detectsDeadlocks && carrier != nil {
 			wait.Abort = w.abort
 		}
 		i, w.waits = len(w.waits), append(w.waits, wait)

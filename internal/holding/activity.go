@@ -35,8 +35,8 @@ func (o *Owner) Activity() (activity Activity, ok bool) {
 		return Activity{}, false
 	}
 	activity = Activity{
-		Name: o.Name, Kind: o.Driver.Kind(), Key: o.Key, Owner: o.ID,
-		Since: epoch.Add(o.holds[0].sent), Lease: o.lease, Polling: o.Polling != nil,
+		Name: o.Resource.Name, Kind: o.Resource.Driver.Kind(), Key: o.Resource.Key, Owner: o.ID,
+		Since: epoch.Add(o.holds[0].sent), Lease: o.lease, Polling: o.Resource.Polling != nil,
 		Site: o.holds[0].site, Span: cmp.Or(o.holds[0].lifecycle.span, o.groupSpan),
 		Provisional: o.holds[0].deferred != nil, Unlimited: o.holds[0].unlimited,
 	}
@@ -59,7 +59,7 @@ func (o *Owner) SetGroupSpan(span tracing.Hold) {
 // itself. The check is a renewal of 1 ms, which extends nothing, and StatusNotHeld is a
 // loss as for any other renewal.
 func (o *Owner) VerifyHeld() {
-	o.Sender.Start(o.verifyOp()).OnDone(func(c *script.Call) { o.endIfNotHeld(c.Replies[0]) })
+	o.backend.Sender.Start(o.verifyOp()).OnDone(func(c *script.Call) { o.endIfNotHeld(c.Replies[0]) })
 }
 
 func (o *Owner) verifyOp() script.Op { return o.renewOp(time.Millisecond) }
@@ -77,7 +77,7 @@ func (o *Owner) endIfNotHeld(reply script.Reply) (lost bool) {
 		return false
 	}
 	if _, lost = o.Activity(); lost { // otherwise the owner's own release ran first
-		o.Tracer.Renewal("lost")
+		o.backend.Tracer.Renewal("lost")
 		o.End(Lost)
 	}
 	return lost

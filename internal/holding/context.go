@@ -27,7 +27,7 @@ type ownerContext struct {
 
 func (c *ownerContext) Value(key any) any {
 	switch key {
-	case c.owner.ContextKey:
+	case c.owner.Resource.ContextKey:
 		return c.owner
 	case CarrierKey{}:
 		return c

@@ -91,7 +91,9 @@ const PassedOn = -1
 
 // A Resource is the description of a lock that all its owners share.
 type Resource struct {
-	*Client
+	Backend *backend.Backend // the Client's
+	Client  *Client
+
 	Name       string        // as given by the caller
 	Key        string        // the Redis key
 	QueueName  waitline.Name // the local wait queue
@@ -112,7 +114,7 @@ type Resource struct {
 
 // A Client is the state that all owners of one holdfast client share.
 type Client struct {
-	*backend.Backend
+	Backend    *backend.Backend
 	WaitQueues waitline.Queues[*Hold]
 	Advisory   advisory.Tracker
 
@@ -138,7 +140,7 @@ func (c *Client) ID() string { return c.id }
 // NewOwner returns an owner with a new ID that does not hold the lock yet. lease is the
 // longest time that its first acquire can leave state in Redis.
 func (r *Resource) NewOwner(lease time.Duration) *Owner {
-	o := &Owner{Resource: r, ID: r.NewID(), lease: lease, jitter: r.RenewalJitter}
+	o := &Owner{Resource: r, backend: r.Backend, ID: r.Client.NewID(), lease: lease, jitter: r.Backend.RenewalJitter}
 	if r.OwnerIDs != nil {
 		o.ID = r.OwnerIDs.OwnerID(o.ID)
 	}
@@ -161,7 +163,7 @@ func (r *Resource) NewRetryState() backend.RetryState {
 func (r *Resource) AdvisoryQueue(publish string) advisory.Queue {
 	return advisory.Queue{
 		Key: r.Key, Counted: r.Sharing == Counted, ReadWrite: r.ReadWrite, Publish: publish,
-		CountsReceivers: r.PublishMode.CountsReceivers() && !r.Topology.IsProxied(),
+		CountsReceivers: r.Backend.PublishMode.CountsReceivers() && !r.Backend.Topology.IsProxied(),
 	}
 }
 
@@ -169,7 +171,7 @@ func (r *Resource) AdvisoryQueue(publish string) advisory.Queue {
 // not notify its waiters, and logs a warning if so. The waiters then find the lock free
 // when the lease they saw ends, or at their next poll.
 func (r *Resource) LogIfPublishFailed(reply script.Reply) (unpublished bool) {
-	return r.WarnIfPublishFailed(r.Name, reply)
+	return r.Client.WarnIfPublishFailed(r.Name, reply)
 }
 
 // WarnIfPublishFailed is [Resource.LogIfPublishFailed] for the lock or synchronizer with
@@ -178,6 +180,6 @@ func (c *Client) WarnIfPublishFailed(name string, reply script.Reply) (unpublish
 	if len(reply.Values) < 2 || reply.Values[0] != int64(StatusPublishFailed) {
 		return false
 	}
-	c.Warn("lock released, but notifying its waiters failed", "lock", name, "error", reply.Values[1])
+	c.Backend.Warn("lock released, but notifying its waiters failed", "lock", name, "error", reply.Values[1])
 	return true
 }

@@ -82,7 +82,7 @@ func (o *Owner) End(reason EndReason) {
 	o.mu.Unlock()
 	o.notifyEnded(ended)
 	o.rollBackUnanswered()
-	if reason == Lost && ended != nil && (o.Weight > 0 || o.WaiterLease > 0) {
+	if reason == Lost && ended != nil && (o.Resource.Weight > 0 || o.WaiterLease > 0) {
 		// A lost semaphore owner may still have permits in Redis: only some of them may
 		// be gone, or the semaphore was deleted and they would count against it when it
 		// is created again. A failover that lost a fair lock's acquire has put the owner
@@ -99,7 +99,7 @@ func (o *Owner) end(reason EndReason, now time.Time) (ended []*Hold) {
 	}
 	o.endCause = EndErrors[reason]
 	if !o.renewedAt.IsZero() { // it has had a hold
-		o.holders.remove(o)
+		o.Resource.Client.holders.remove(o)
 	}
 	if o.endCause == locking.ErrLost {
 		common := o.ownerLoss(reason, now)
@@ -134,7 +134,7 @@ func (o *Owner) end(reason EndReason, now time.Time) (ended []*Hold) {
 	if o.holds = unexpired; len(unexpired) > 0 {
 		o.schedule()
 	} else {
-		o.Watchdog.Remove(&o.entry)
+		o.backend.Watchdog.Remove(&o.entry)
 	}
 	if h := o.releasing; h != nil {
 		cause := o.endCause
@@ -196,7 +196,7 @@ func (o *Owner) Close() (open int) {
 	o.closed, o.renewalLoss = true, clientClosed
 	var ended []*Hold
 	if o.endCause == nil {
-		o.Watchdog.Remove(&o.entry)
+		o.backend.Watchdog.Remove(&o.entry)
 		for _, h := range o.holds {
 			if h.lifecycle.End(locking.ErrClosed) {
 				ended = append(ended, h)

@@ -15,7 +15,7 @@ import (
 // leaseRanOut reports whether the passing of the trust window is the planned end of h's
 // fixed lease. A reader's window can pass earlier; see reliableTTL. o.mu must be held.
 func (o *Owner) leaseRanOut(h *Hold, now time.Time) bool {
-	return !h.renews && (o.Sharing != Shared || !now.Before(o.leasedUntil))
+	return !h.renews && (o.Resource.Sharing != Shared || !now.Before(o.leasedUntil))
 }
 
 // Expire is End for a hold whose fixed lease has expired.

@@ -21,13 +21,13 @@ func Reserve(h locking.Hold) (unreserve func()) {
 }
 
 // WatchdogEntries returns how many owners and rollbacks the watchdog of h's client has.
-func WatchdogEntries(h locking.Hold) int { return h.(*Hold).owner.Watchdog.Len() }
+func WatchdogEntries(h locking.Hold) int { return h.(*Hold).owner.backend.Watchdog.Len() }
 
 // ConfirmRenewal delivers to h's owner the successful reply to a renewal that was sent at
 // the given time.
 func ConfirmRenewal(h locking.Hold, sent time.Time) {
 	o := h.(*Hold).owner
-	o.Renewed(script.Reply{Values: []any{int64(StatusOK), script.Milliseconds(o.Lease)}}, sent)
+	o.Renewed(script.Reply{Values: []any{int64(StatusOK), script.Milliseconds(o.Resource.Lease)}}, sent)
 }
 
 // SetMaxHolds limits the hold count of all owners until reset is called.
@@ -106,7 +106,7 @@ type Acquirer interface {
 // SendDuplicate sends h's acquire again, without the owner's knowledge.
 func SendDuplicate(h locking.Hold) Duplicate {
 	o := h.(*Hold).owner
-	return Duplicate{o, backend.Send{Call: o.Sender.Start(o.Driver.(Acquirer).Acquire(o.Key, o.ID, o.lease, 0))}}
+	return Duplicate{o, backend.Send{Call: o.backend.Sender.Start(o.Resource.Driver.(Acquirer).Acquire(o.Resource.Key, o.ID, o.lease, 0))}}
 }
 
 // Track records the duplicate in its owner as unanswered.

@@ -134,11 +134,11 @@ func (l *releaseLog) of(server string) (batches [][]pastRelease) {
 
 // RememberRelease records that id, which will never hold anything again, was released.
 func (r *Resource) RememberRelease(id string) {
-	r.remember(pastRelease{driver: r.Driver, key: r.Key, id: id})
+	r.Client.remember(pastRelease{driver: r.Driver, key: r.Key, id: id})
 }
 
 func (c *Client) remember(p pastRelease) {
-	if server := c.WatchServerOf(p.key); c.Running.Err() == nil {
+	if server := c.Backend.WatchServerOf(p.key); c.Backend.Running.Err() == nil {
 		c.releases.add(server, p)
 	}
 }
@@ -146,7 +146,7 @@ func (c *Client) remember(p pastRelease) {
 // rememberIfReleased records the owner's final release, unless the owner still has holds
 // or has transferred the lock.
 func (o *Owner) rememberIfReleased() (released bool) {
-	p := pastRelease{driver: o.Driver, key: o.Key, id: o.ID, hasValue: o.HoldValue != ""}
+	p := pastRelease{driver: o.Resource.Driver, key: o.Resource.Key, id: o.ID, hasValue: o.Resource.HoldValue != ""}
 	o.mu.Lock()
 	released = len(o.holds) == 0 && !o.transferring && !o.transferred
 	if k := o.minHold; k != nil {
@@ -154,7 +154,7 @@ func (o *Owner) rememberIfReleased() (released bool) {
 	}
 	o.mu.Unlock()
 	if released {
-		o.remember(p)
+		o.Resource.Client.remember(p)
 	}
 	return released
 }
@@ -179,11 +179,11 @@ func (c *Client) recentHolds(yield func(recentHold) bool) {
 	if now.Sub(epoch)-time.Duration(c.lastHold.Load()) >= backend.FailoverWindow {
 		return // spares a client at rest the walk
 	}
-	for _, lease := range c.Watchdog.Leases() {
+	for _, lease := range c.Backend.Watchdog.Leases() {
 		if o, ok := lease.(*Owner); ok {
 			a, held := o.Activity()
 			age := now.Sub(a.Since)
-			if held && age < backend.FailoverWindow && !yield(recentHold{o, c.Topology.MasterOf(c.Running, o.Key), age}) {
+			if held && age < backend.FailoverWindow && !yield(recentHold{o, c.Backend.Topology.MasterOf(c.Backend.Running, o.Resource.Key), age}) {
 				return
 			}
 		}
@@ -230,7 +230,7 @@ func (c *Client) Repetition(server string) func() bool {
 // refused each.
 func (c *Client) repeat(batches [][]pastRelease) (done bool) {
 	freed := 0 // without those with a minimum hold time, whose reply does not show it
-	op := func(p pastRelease) script.Op { return p.op(c.PublishMode.Command()) }
+	op := func(p pastRelease) script.Op { return p.op(c.Backend.PublishMode.Command()) }
 	count := func(_ pastRelease, reply script.Reply) {
 		if v, err := reply.Ints(2); err == nil && v[0] == StatusOK && v[1] != PassedOn {
 			freed++
@@ -242,7 +242,7 @@ func (c *Client) repeat(batches [][]pastRelease) (done bool) {
 		}
 	}
 	if freed > 0 {
-		c.Warn("Redis lost recent releases, probably in a failover; they were repeated", "releases", freed)
+		c.Backend.Warn("Redis lost recent releases, probably in a failover; they were repeated", "releases", freed)
 	}
 	return done
 }
@@ -255,7 +255,7 @@ func execEach[T pastRelease | recentHold](c *Client, items []T, op func(T) scrip
 		ops[i] = op(item)
 	}
 	done = true
-	for i, reply := range c.Exec(c.Running, c.Sender.BackgroundContext, nil, ops...).Replies {
+	for i, reply := range c.Backend.Exec(c.Backend.Running, c.Backend.Sender.BackgroundContext, nil, ops...).Replies {
 		done = done && !backend.CanRetry(reply.Err)
 		handle(items[i], reply)
 	}

@@ -17,6 +17,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/holdfast-go/holdfast/internal/advisory"
+	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/holding"
@@ -76,15 +77,15 @@ func newFixture(t *testing.T, watchdogTimeout time.Duration) *fixture {
 
 // newLock returns the lock for a new client with the given ID.
 func (f *fixture) newLock(rdb *redis.Client, id string, watchdogTimeout time.Duration) *rlock.Lock {
-	e := engine.New(engine.Config{
-		Redis: rdb, Program: script.NewProgram(slices.Concat(rlock.Verbs(), advisory.Scripts(), lockvalue.Scripts())...), ID: id, FirstOwner: 1, Watchdog: watchdogTimeout,
+	e := engine.New(engine.Config{ID: id, FirstOwner: 1, Backend: backend.Config{
+		Redis: rdb, Program: script.NewProgram(slices.Concat(rlock.Verbs(), advisory.Scripts(), lockvalue.Scripts())...), WatchdogTimeout: watchdogTimeout,
 		Retry:  func() backoff.BackOff { return backoff.NewConstantBackOff(10 * time.Millisecond) },
 		Logger: slog.New(slog.DiscardHandler), SenderOptions: f.options,
-	})
+	}})
 	f.Cleanup(func() {
 		f.proxy.Decide(nil)
 		f.proxy.BlackHole(false)
-		_ = e.Close()
+		_ = e.Backend.Close()
 		_ = rdb.Close()
 	})
 	return rlock.New(e, name, name)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/fairlock"
 	"github.com/holdfast-go/holdfast/internal/advisory"
+	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/holding"
@@ -64,12 +65,12 @@ func forEachLockType(t *testing.T, test func(f *typeFixture)) {
 
 func (f *typeFixture) newLock(kind, id string, servers []*redis.Client) (_ locking.Lock, members []*engine.Lock, engines []*engine.Engine) {
 	for _, rdb := range servers {
-		e := engine.New(engine.Config{
-			Redis: rdb, Program: script.NewProgram(slices.Concat(rlock.Verbs(), fairlock.Verbs(), advisory.Scripts(), lockvalue.Scripts())...), ID: id, FirstOwner: 1,
-			Watchdog: time.Minute, Logger: slog.New(slog.DiscardHandler),
+		e := engine.New(engine.Config{ID: id, FirstOwner: 1, Backend: backend.Config{
+			Redis: rdb, Program: script.NewProgram(slices.Concat(rlock.Verbs(), fairlock.Verbs(), advisory.Scripts(), lockvalue.Scripts())...),
+			WatchdogTimeout: time.Minute, Logger: slog.New(slog.DiscardHandler),
 			Retry: func() backoff.BackOff { return backoff.NewConstantBackOff(10 * time.Millisecond) },
-		})
-		f.Cleanup(func() { _ = e.Close() })
+		}})
+		f.Cleanup(func() { _ = e.Backend.Close() })
 		engines = append(engines, e)
 		if kind == "fair" {
 			members = append(members, fairlock.New(e, name, name))
@@ -149,7 +150,7 @@ func (f *typeFixture) closePromptly() {
 	f.Helper()
 	start := time.Now()
 	for _, e := range f.engines {
-		if err := e.Close(); err != nil {
+		if err := e.Backend.Close(); err != nil {
 			f.Error(err)
 		}
 	}

@@ -25,7 +25,7 @@ const HandoffWindow = time.Millisecond
 // ends, so its contexts cannot reenter the lock.
 func (h *Hold) handOff() bool {
 	o := h.owner
-	if o.Sharing != ExclusiveHandoff || !o.WaitQueues.AcceptsHandoff(o.QueueName) {
+	if o.Resource.Sharing != ExclusiveHandoff || !o.Resource.Client.WaitQueues.AcceptsHandoff(o.Resource.QueueName) {
 		return false
 	}
 	o.mu.Lock()
@@ -33,7 +33,7 @@ func (h *Hold) handOff() bool {
 	// decides.
 	allowed := o.canHandOff(h, time.Now())
 	o.mu.Unlock()
-	if !allowed || !o.WaitQueues.HandOff(o.QueueName, h) {
+	if !allowed || !o.Resource.Client.WaitQueues.HandOff(o.Resource.QueueName, h) {
 		return false
 	}
 	h.lifecycle.EndUnlock(&o.mu)
@@ -47,11 +47,11 @@ func (o *Owner) canHandOff(h *Hold, now time.Time) bool {
 	// A fixed lease and a minimum hold time count from the holder's own acquire, so a
 	// successor cannot inherit them. That includes a longer lease from Extend or from a
 	// reentrant acquire, which raises o.lease above the lock's own o.Lease.
-	inheritable := h.renews && o.lease == o.Lease && h.minHoldUntil == 0 && o.minHold == nil
+	inheritable := h.renews && o.lease == o.Resource.Lease && h.minHoldUntil == 0 && o.minHold == nil
 	// An acquire or release that Redis may still execute would affect the successor.
 	idle := !o.reserved && !o.rollbackStarted && len(o.unanswered) == 0
 	return onlyHold && inheritable && idle &&
-		now.Before(o.handoffUntil) && now.Before(o.trustedUntil) && o.Running.Err() == nil
+		now.Before(o.handoffUntil) && now.Before(o.trustedUntil) && o.backend.Running.Err() == nil
 }
 
 // NewSuccessor ends h and returns a hold for the next local waiter, under a new Owner
@@ -59,10 +59,10 @@ func (o *Owner) canHandOff(h *Hold, now time.Time) bool {
 // lock has a different lease or value.
 func (h *Hold) NewSuccessor(r *Resource, opts locking.Acquire, site callsite.Site) *Hold {
 	o := h.owner
-	if r.Lease != o.Lease || r.HoldValue != o.HoldValue {
+	if r.Lease != o.Resource.Lease || r.HoldValue != o.Resource.HoldValue {
 		return nil
 	}
-	successor := &Owner{Resource: r, ID: o.ID}
+	successor := &Owner{Resource: r, backend: o.backend, ID: o.ID}
 	next := successor.NewHold(r, opts, site)
 	successor.holdStorage[0] = next
 	successor.holds = successor.holdStorage[:1]
@@ -86,7 +86,7 @@ func (h *Hold) NewSuccessor(r *Resource, opts locking.Acquire, site callsite.Sit
 
 	successor.mu.Lock()
 	defer successor.mu.Unlock()
-	successor.holders.add(successor)
+	successor.Resource.Client.holders.add(successor)
 	// The reply to a renewal in flight goes to the old owner and is ignored. In that case
 	// the successor's renewal is due immediately.
 	successor.schedule()

@@ -66,7 +66,7 @@ func (h *Hold) apply(opts *locking.Acquire) {
 }
 
 // Name returns the name of the lock.
-func (h *Hold) Name() string { return h.owner.Name }
+func (h *Hold) Name() string { return h.owner.Resource.Name }
 
 // Owner returns the owner ID.
 func (h *Hold) Owner() string { return h.owner.ID }
@@ -155,10 +155,10 @@ func (h *Hold) extend(ctx context.Context, lease time.Duration) error {
 		return err
 	}
 	o := h.owner
-	if err := o.CheckLease(lease); err != nil {
+	if err := o.backend.CheckLease(lease); err != nil {
 		return err
 	}
-	retry := o.NewRetryState()
+	retry := o.Resource.NewRetryState()
 	for {
 		if err := h.Err(); err != nil {
 			return err
@@ -170,9 +170,9 @@ func (h *Hold) extend(ctx context.Context, lease time.Duration) error {
 			return h.Err() // a successor may be using the ID now; see handOff
 		}
 		retry.LastAttempt = time.Now()
-		result := o.Exec(ctx, backend.HookContext(ctx), nil, o.Confirmer.Renewal(o.renewOp(lease)))
+		result := o.backend.Exec(ctx, backend.HookContext(ctx), nil, o.backend.Confirmer.Renewal(o.renewOp(lease)))
 		v, err := parseRenewal(result.Replies[0])
-		canRetry, err := o.Classify(err)
+		canRetry, err := o.backend.Classify(err)
 		switch {
 		case err == nil && v[0] == StatusNotHeld:
 			o.End(Lost)
@@ -199,6 +199,6 @@ func (h *Hold) extend(ctx context.Context, lease time.Duration) error {
 		if err := h.Err(); err != nil && ctx.Err() == nil {
 			return err
 		}
-		return o.FinalError(ctx, backend.Failure{Err: retry.LastError(err), Confirmed: true})
+		return o.backend.FinalError(ctx, backend.Failure{Err: retry.LastError(err), Confirmed: true})
 	}
 }

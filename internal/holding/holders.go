@@ -20,10 +20,10 @@ type holderLinks struct{ newer, older *Owner }
 func (x *holderIndex) add(o *Owner) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if o.links.older = x.newest[o.Key]; o.links.older != nil {
+	if o.links.older = x.newest[o.Resource.Key]; o.links.older != nil {
 		o.links.older.links.newer = o
 	}
-	x.newest[o.Key] = o
+	x.newest[o.Resource.Key] = o
 }
 
 // remove removes o, which must have been added.
@@ -39,9 +39,9 @@ func (x *holderIndex) remove(o *Owner) {
 	case newer != nil:
 		newer.links.older = older
 	case older != nil:
-		x.newest[o.Key] = older
+		x.newest[o.Resource.Key] = older
 	default:
-		delete(x.newest, o.Key)
+		delete(x.newest, o.Resource.Key)
 	}
 }
 
@@ -89,18 +89,18 @@ func (r *Resource) OwnHold() string {
 	if r.Sharing == Counted {
 		return ""
 	}
-	for o := r.holders.next(r.Key, nil); o != nil; o = r.holders.next(r.Key, o) {
+	for o := r.Client.holders.next(r.Key, nil); o != nil; o = r.Client.holders.next(r.Key, o) {
 		site, ok := o.callerSite()
 		if !ok {
 			continue
 		}
 		what, advice := "the lock", "to reenter it, pass the hold's context"
 		switch {
-		case o.Sharing == Shared && r.Sharing != Shared:
+		case o.Resource.Sharing == Shared && r.Sharing != Shared:
 			what, advice = "the read lock", "unlock it first, because even the hold's context cannot upgrade it"
-		case o.Sharing == r.Sharing && (o.NoReentry || r.NoReentry):
+		case o.Resource.Sharing == r.Sharing && (o.Resource.NoReentry || r.NoReentry):
 			advice = "the lock is not reentrant, even with the hold's context"
-		case o.Sharing == Shared:
+		case o.Resource.Sharing == Shared:
 			what, advice = "the read lock", "a new reader yields to a waiting writer, so "+advice
 		}
 		if place := site.String(); place != "" {

@@ -28,7 +28,7 @@ func (r *release) awaitUnreserved(ctx context.Context, unreserved <-chan struct{
 	o := r.h.owner
 	var due <-chan time.Time
 	for {
-		if o.Confirmer.WaitsForReplicas() {
+		if o.backend.Confirmer.WaitsForReplicas() {
 			pause := interruptAfter
 			if r.interrupting {
 				pause = interruptEvery

@@ -121,7 +121,7 @@ func (l *Loss) Log(b *backend.Backend, lock, owner, site string) {
 
 // logLoss logs the loss of h, which has ended with ErrLost.
 func (h *Hold) logLoss() {
-	h.lifecycle.Loss.Log(h.owner.Backend, h.owner.Name, h.owner.ID, h.site.String())
+	h.lifecycle.Loss.Log(h.owner.backend, h.owner.Resource.Name, h.owner.ID, h.site.String())
 }
 
 // AnnounceForceUnlock records that key was force-unlocked. The notification may concern an

@@ -76,13 +76,13 @@ func (h *Hold) AppendFenced(owners []*Owner) []*Owner {
 	if h.owner.FencingToken == 0 {
 		return owners
 	}
-	others := slices.DeleteFunc(slices.Clone(owners), func(o *Owner) bool { return o.ContextKey == h.owner.ContextKey })
+	others := slices.DeleteFunc(slices.Clone(owners), func(o *Owner) bool { return o.Resource.ContextKey == h.owner.Resource.ContextKey })
 	return append(others, h.owner)
 }
 
 // Value implements OwnerLookup.
 func (o *Owner) Value(key any) any {
-	if key == o.ContextKey {
+	if key == o.Resource.ContextKey {
 		return o
 	}
 	return nil
@@ -93,13 +93,13 @@ func (h *Hold) Value(key any) any { return h.owner.Value(key) }
 
 // MemberError wraps err with the name and server of this member, and explains a loss.
 func (h *Hold) MemberError(err error) error {
-	return h.owner.Server.MemberError(h.owner.Name, h.explain(err))
+	return h.owner.backend.Server.MemberError(h.owner.Resource.Name, h.explain(err))
 }
 
 // Owns reports whether held is a hold of this lock.
 func (r *Resource) Owns(held MemberHold) bool {
 	h, ok := held.(*Hold)
-	return ok && h.owner.Backend == r.Backend && h.owner.Key == r.Key
+	return ok && h.owner.backend == r.Backend && h.owner.Resource.Key == r.Key
 }
 
 // NeedsRelease reports whether the hold ended by expiry with a fixed lease, or by Close.

@@ -43,17 +43,17 @@ func (o *Owner) finalOp(publish string) script.Op {
 	defer o.mu.Unlock()
 	if k := o.minHold; k != nil && !k.passedOn {
 		if rest := time.Until(k.until); rest > 0 {
-			return o.KeepValue(o.Driver.(TransferDriver).PassOn(o.Key, o.ID, o.placeholderID(), rest, false, publish))
+			return o.KeepValue(o.Resource.Driver.(TransferDriver).PassOn(o.Resource.Key, o.ID, o.placeholderID(), rest, false, publish))
 		}
 	}
-	return o.KeepValue(o.Driver.Release(o.Key, o.ID, 0, publish))
+	return o.KeepValue(o.Resource.Driver.Release(o.Resource.Key, o.ID, 0, publish))
 }
 
 // placeholderID returns the placeholder for the owner's minimum hold time. o.mu must be
 // held.
 func (o *Owner) placeholderID() string {
 	if o.minHold.placeholderID == "" {
-		o.minHold.placeholderID = o.NewOwner(0).ID // only the ID is used
+		o.minHold.placeholderID = o.Resource.NewOwner(0).ID // only the ID is used
 	}
 	return o.minHold.placeholderID
 }

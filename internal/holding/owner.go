@@ -25,8 +25,9 @@ import (
 // An owner ID serves one acquisition, its reentrant acquisitions and the successors of
 // local handoffs. It is never reused afterwards.
 type Owner struct {
-	*Resource
-	ID string
+	Resource *Resource
+	backend  *backend.Backend // the Resource's
+	ID       string
 	// These are set from the acquire's reply, before the first hold exists.
 	FencingToken int64     // 0 unless the lock is fenced
 	FairOrder    FairOrder // zero unless the lock is fair
@@ -98,7 +99,7 @@ func trustWindowEnd(sent time.Time, lease time.Duration) time.Time {
 // renewals are lost ends before the TTL does. Duplicate renewals never shorten the TTL.
 func (r *Resource) reliableTTL(ttl time.Duration) time.Duration {
 	if r.Sharing == Shared {
-		return min(ttl, r.WatchdogTimeout)
+		return min(ttl, r.Backend.WatchdogTimeout)
 	}
 	return ttl
 }
@@ -241,7 +242,7 @@ func (o *Owner) RecordLease(lease time.Duration) bool {
 // its earlier holds have all been unlocked in the meantime, or if the reply arrived after
 // both its own trust window and the owner's.
 func (o *Owner) AddHold(h *Hold, sent time.Time, requested time.Duration) bool {
-	lease := o.reliableTTL(requested)
+	lease := o.Resource.reliableTTL(requested)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	now, isFirst := time.Now(), o.renewedAt.IsZero()
@@ -253,17 +254,17 @@ func (o *Owner) AddHold(h *Hold, sent time.Time, requested time.Duration) bool {
 	if isFirst {
 		// Allow handoffs for about four round trips, which other clients hardly notice.
 		o.handoffUntil = now.Add(min(4*now.Sub(sent), HandoffWindow))
-		o.holders.add(o)
+		o.Resource.Client.holders.add(o)
 	}
 	h.owner, h.sent = o, sent.Sub(epoch)
 	if !h.renews {
 		h.lease, h.leaseEnd = requested, leaseEnd(now, requested)
 	}
-	h.count = max(o.Weight, len(o.holds)+1)
+	h.count = max(o.Resource.Weight, len(o.holds)+1)
 	o.holds = append(o.holds, h)
 	o.confirm(sent, requested, requested)
-	o.lastHold.Store(int64(now.Sub(epoch)))
-	o.ScheduleScan()
+	o.Resource.Client.lastHold.Store(int64(now.Sub(epoch)))
+	o.backend.ScheduleScan()
 	return true
 }
 
@@ -279,22 +280,22 @@ func (o *Owner) AddHold(h *Hold, sent time.Time, requested time.Duration) bool {
 // keeps a lock that has expired on the primary. Such a confirmation is ignored, in the
 // second case only by a client that promises to survive failovers.
 func (o *Owner) confirm(sent time.Time, lease, ttl time.Duration) {
-	mayHaveChanged := len(o.unanswered) > 0 || o.SenderOptions.Confirmation.Enabled()
+	mayHaveChanged := len(o.unanswered) > 0 || o.backend.SenderOptions.Confirmation.Enabled()
 	if mayHaveChanged && !o.renewedAt.IsZero() && !time.Now().Before(o.trustedUntil) {
 		return
 	}
 	o.renewalLoss, o.forceAnnounced = nil, false
 	until := trustWindowEnd(sent, lease)
-	if o.Sharing == Shared {
+	if o.Resource.Sharing == Shared {
 		o.leasedUntil = later(o.leasedUntil, until)
-		if until = trustWindowEnd(sent, o.reliableTTL(ttl)); until.After(o.leasedUntil) {
+		if until = trustWindowEnd(sent, o.Resource.reliableTTL(ttl)); until.After(o.leasedUntil) {
 			until = o.leasedUntil
 		}
 	}
 	o.trustedUntil = later(o.trustedUntil, until)
 	// A reentrant acquire or Extend with a short lease must not postpone the next
 	// renewal, or a series of them would let the outer hold expire.
-	if o.renewedAt.IsZero() || ttl >= o.reliableTTL(o.renewalLease()) {
+	if o.renewedAt.IsZero() || ttl >= o.Resource.reliableTTL(o.renewalLease()) {
 		o.renewedAt = later(o.renewedAt, sent)
 	}
 	o.lease = max(o.lease, lease)
@@ -305,7 +306,7 @@ func (o *Owner) confirm(sent time.Time, lease, ttl time.Duration) {
 // the end of the trust window. For an owner that has ended, the deadline is the end of
 // its last fixed lease. o.mu must be held.
 func (o *Owner) schedule() {
-	every := o.reliableTTL(o.Lease) / 3
+	every := o.Resource.reliableTTL(o.Resource.Lease) / 3
 	for _, h := range o.holds { // the shortest lease sets the interval
 		if h.renews {
 			every = min(every, h.lease/3)
@@ -314,14 +315,14 @@ func (o *Owner) schedule() {
 	s := watchdog.Schedule{Retry: min(max(every/10, 20*time.Millisecond), time.Second), Deadline: o.trustedUntil}
 	if o.endCause != nil {
 		if s.Deadline = o.fixedLeaseEnd(); s.Deadline.IsZero() {
-			o.Watchdog.Remove(&o.entry)
+			o.backend.Watchdog.Remove(&o.entry)
 			return
 		}
 	} else if at := o.renewedAt.Add(every - min(o.jitter, every/10)); o.wantsRenewal(at) || o.restoresSharedTTL() {
 		s.RenewAt = at
 	}
 	if !o.closed { // after Close, leases are left to expire
-		o.Watchdog.Put(&o.entry, o, s)
+		o.backend.Watchdog.Put(&o.entry, o, s)
 	}
 }
 
@@ -335,7 +336,7 @@ func (o *Owner) wantsRenewal(at time.Time) bool {
 
 // restoresSharedTTL reports whether the owner is a reader with holds. Readers send
 // renewals even for a fixed lease; see reliableTTL. o.mu must be held.
-func (o *Owner) restoresSharedTTL() bool { return o.Sharing == Shared && len(o.holds) > 0 }
+func (o *Owner) restoresSharedTTL() bool { return o.Resource.Sharing == Shared && len(o.holds) > 0 }
 
 // fixedLeaseEnd returns when the last lease that a hold requested explicitly expires in
 // Redis, or the zero time. o.mu must be held.
@@ -360,12 +361,12 @@ func (o *Owner) Renewal() script.Op {
 		// reliableTTL.
 		lease = time.Millisecond
 	}
-	return o.Confirmer.Renewal(o.renewOp(lease))
+	return o.backend.Confirmer.Renewal(o.renewOp(lease))
 }
 
 // renewOp returns the operation that makes the owner's lock last for at least lease.
 func (o *Owner) renewOp(lease time.Duration) script.Op {
-	return o.KeepValue(o.Driver.Renew(o.Key, o.ID, lease))
+	return o.KeepValue(o.Resource.Driver.Renew(o.Resource.Key, o.ID, lease))
 }
 
 // renewalLease returns the longest lease of the holds that the watchdog renews, and at
@@ -375,10 +376,10 @@ func (o *Owner) renewalLease() (lease time.Duration) {
 		if h.deferred != nil && h.renews {
 			lease = max(lease, h.lease)
 		} else if h.renews {
-			lease = max(lease, h.lease, o.Lease)
+			lease = max(lease, h.lease, o.Resource.Lease)
 		}
 	}
-	return cmp.Or(lease, o.Lease)
+	return cmp.Or(lease, o.Resource.Lease)
 }
 
 // Renewed implements watchdog.Lease. It handles the outcome of one renewal attempt.
@@ -387,8 +388,8 @@ func (o *Owner) renewalLease() (lease time.Duration) {
 func (o *Owner) Renewed(reply script.Reply, sent time.Time) {
 	v, err := parseRenewal(reply)
 	if err != nil {
-		o.Tracer.Renewal("unknown")
-		o.LogRenewalFailure(o.Name, err)
+		o.backend.Tracer.Renewal("unknown")
+		o.backend.LogRenewalFailure(o.Resource.Name, err)
 		loss := notRenewedAfter(err) // without the mutex, because err may be a hook's
 		o.mu.Lock()
 		o.renewalLoss = loss
@@ -405,7 +406,7 @@ func (o *Owner) Renewed(reply script.Reply, sent time.Time) {
 	case !isHeld: // the release in flight decides; stop renewing
 		o.schedule()
 	case v[0] != StatusNotHeld:
-		o.jitter = rand.N(o.Lease / 30) // spread out renewals of locks acquired together
+		o.jitter = rand.N(o.Resource.Lease / 30) // spread out renewals of locks acquired together
 		ttl := time.Duration(v[1]) * time.Millisecond
 		lease := min(o.renewalLease(), ttl) // the holds may have changed since
 		if !o.wantsRenewal(time.Now()) {
@@ -417,9 +418,9 @@ func (o *Owner) Renewed(reply script.Reply, sent time.Time) {
 	o.mu.Unlock()
 	switch {
 	case v[0] != StatusNotHeld:
-		o.Tracer.Renewal("renewed")
+		o.backend.Tracer.Renewal("renewed")
 	case isHeld: // otherwise the owner's own release ran first
-		o.Tracer.Renewal("lost")
+		o.backend.Tracer.Renewal("lost")
 		o.End(Lost)
 	}
 }

@@ -133,7 +133,7 @@ func (o *Owner) rollBackUnlessConfirmed(release *script.Call, opIndex int) {
 // newRollback returns a rollback that lasts one lease, and registers it so that Close
 // waits for it.
 func (o *Owner) newRollback() *rollback {
-	o.Background.Add()
+	o.backend.Background.Add()
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	lease, held := max(o.lease, o.WaiterLease), !o.renewedAt.IsZero()
@@ -178,19 +178,19 @@ func (u *rollback) start(at time.Time, sends []backend.Send) {
 // until send is called again or the rollback ends. u.mu must be held.
 func (u *rollback) send(at time.Time) {
 	if !u.finished {
-		u.owner.Watchdog.Put(&u.entry, u, watchdog.Schedule{RenewAt: at, Retry: u.pause, Deadline: u.deadline})
+		u.owner.backend.Watchdog.Put(&u.entry, u, watchdog.Schedule{RenewAt: at, Retry: u.pause, Deadline: u.deadline})
 	}
 }
 
 // Renewal implements watchdog.Lease. It returns the release to send now.
 func (u *rollback) Renewal() script.Op {
 	o, after := u.owner, u.owner.redisCount()
-	publish := o.PublishMode.Command() // resolved before the acquire
+	publish := o.backend.PublishMode.Command() // resolved before the acquire
 	if after == 0 {
 		o.rollbackSentZero.Store(true)
 		return o.offerTurn(o.finalOp(publish), publish)
 	}
-	return o.Driver.Release(o.Key, o.ID, after, publish)
+	return o.Resource.Driver.Release(o.Resource.Key, o.ID, after, publish)
 }
 
 // Renewed implements watchdog.Lease. It handles the outcome of one release, and ends the
@@ -275,7 +275,7 @@ func (u *rollback) end() {
 		return
 	}
 	u.finished = true
-	u.owner.Watchdog.Remove(&u.entry)
+	u.owner.backend.Watchdog.Remove(&u.entry)
 	if u.transferTarget != nil {
 		u.transferTarget.StartRollback()
 	}
@@ -292,6 +292,6 @@ func (u *rollback) settle() {
 	if !u.settled && (u.finished || u.transferTarget == nil) {
 		u.settled = true
 		close(u.done)
-		u.owner.Background.Remove()
+		u.owner.backend.Background.Remove()
 	}
 }

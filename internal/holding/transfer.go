@@ -27,15 +27,15 @@ var errNotSingle = errors.New("holdfast: cannot transfer a reentered lock; unloc
 // once; see transferOnce.
 func (h *Hold) GiveAway(ctx context.Context, lease time.Duration) (id string, minHold time.Duration, err error) {
 	o := h.owner
-	if _, canTransfer := o.Driver.(TransferDriver); !canTransfer {
-		return "", 0, fmt.Errorf("holdfast: GiveAway does not support %s locks", o.Driver.Kind())
+	if _, canTransfer := o.Resource.Driver.(TransferDriver); !canTransfer {
+		return "", 0, fmt.Errorf("holdfast: GiveAway does not support %s locks", o.Resource.Driver.Kind())
 	}
 	if lease == 0 {
 		o.mu.Lock()
 		lease = o.lease
 		o.mu.Unlock()
 	}
-	r := release{h: h, transferTarget: o.NewOwner(lease)}
+	r := release{h: h, transferTarget: o.Resource.NewOwner(lease)}
 	limit := time.Now().Add(maxUnlockWait)
 	limited, cancel := context.WithDeadline(ctx, limit)
 	defer cancel()
@@ -55,8 +55,8 @@ func (h *Hold) GiveAway(ctx context.Context, lease time.Duration) (id string, mi
 		}
 	}
 	defer h.lifecycle.EndUnlock(&o.mu)
-	if o.Tracer != nil {
-		span := o.Tracer.Release(ctx, o.Driver.Kind(), o.Name, o.ID)
+	if o.backend.Tracer != nil {
+		span := o.backend.Tracer.Release(ctx, o.Resource.Driver.Kind(), o.Resource.Name, o.ID)
 		ctx = span.Context(ctx)
 		defer func() { span.End(h.explain(err)) }()
 	}
@@ -123,7 +123,7 @@ func (r *release) transferOnce(ctx context.Context) backend.Result {
 	o, hookCtx := r.h.owner, backend.HookContext(ctx)
 	limited, cancel := context.WithTimeout(ctx, transferReplyTimeout)
 	defer cancel()
-	result := o.ExecOnce(limited, hookCtx, nil, true, r.op())
+	result := o.backend.ExecOnce(limited, hookCtx, nil, true, r.op())
 	if len(result.Unanswered) == 0 {
 		return result
 	}
@@ -134,12 +134,12 @@ func (r *release) transferOnce(ctx context.Context) backend.Result {
 		if backend.IsDone(transfer.Call) {
 			pending = nil
 		}
-		query := o.Exec(ctx, hookCtx, pending, o.Driver.Renew(o.Key, r.transferTarget.ID, time.Millisecond))
+		query := o.backend.Exec(ctx, hookCtx, pending, o.Resource.Driver.Renew(o.Resource.Key, r.transferTarget.ID, time.Millisecond))
 		v, err := parseRenewal(query.Replies[0])
 		if err == nil && v[0] == StatusOK {
 			return query
 		}
-		if transfer.HasOutcome() || err == nil && pending == nil || !o.Sleep(ctx, replyPause, nil) {
+		if transfer.HasOutcome() || err == nil && pending == nil || !o.backend.Sleep(ctx, replyPause, nil) {
 			return backend.Collect(transfer.Call)
 		}
 	}

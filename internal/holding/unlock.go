@@ -39,11 +39,11 @@ func (h *Hold) Unlock(ctx context.Context) (err error) {
 		}
 		h.lifecycle.EndUnlock(&o.mu)
 	}()
-	if o.Tracer != nil {
-		span := o.Tracer.Release(ctx, o.Driver.Kind(), o.Name, o.ID)
+	if o.backend.Tracer != nil {
+		span := o.backend.Tracer.Release(ctx, o.Resource.Driver.Kind(), o.Resource.Name, o.ID)
 		ctx = span.Context(ctx)
-		if o.Weight > 0 {
-			span.Permits(o.Weight)
+		if o.Resource.Weight > 0 {
+			span.Permits(o.Resource.Weight)
 		}
 		defer func() {
 			h.lifecycle.EndUnlock(&o.mu) // the tracer may call Unlock again
@@ -62,7 +62,9 @@ func (h *Hold) Unlock(ctx context.Context) (err error) {
 }
 
 // LogUnconfirmedRelease logs an error from Unlock that the application will not see.
-func (h *Hold) LogUnconfirmedRelease(err error) { h.owner.LogReleaseFailure(h.owner.Name, err) }
+func (h *Hold) LogUnconfirmedRelease(err error) {
+	h.owner.backend.LogReleaseFailure(h.owner.Resource.Name, err)
+}
 
 func (h *Hold) unlock(deadline *unlockDeadline) error {
 	r := release{h: h}
@@ -214,12 +216,12 @@ func (r *release) op() script.Op {
 	o := r.h.owner
 	switch {
 	case r.transferTarget != nil:
-		return o.KeepValue(o.Driver.(TransferDriver).PassOn(o.Key, o.ID, r.transferTarget.ID, r.transferTarget.lease, true, ""))
+		return o.KeepValue(o.Resource.Driver.(TransferDriver).PassOn(o.Resource.Key, o.ID, r.transferTarget.ID, r.transferTarget.lease, true, ""))
 	case r.hasMinHold && r.remaining == 0:
-		return o.finalOp(o.PublishMode.ReleaseCommand())
+		return o.finalOp(o.backend.PublishMode.ReleaseCommand())
 	}
-	publish := o.PublishMode.ReleaseCommand()
-	op := o.KeepValue(o.Driver.Release(o.Key, o.ID, r.remaining, publish))
+	publish := o.backend.PublishMode.ReleaseCommand()
+	op := o.KeepValue(o.Resource.Driver.Release(o.Resource.Key, o.ID, r.remaining, publish))
 	if r.remaining == 0 {
 		return o.offerTurn(op, publish)
 	}
@@ -228,10 +230,10 @@ func (r *release) op() script.Op {
 
 // offerTurn makes the owner's last release notify the advisory queue of a contended lock.
 func (o *Owner) offerTurn(release script.Op, publish string) script.Op {
-	if !o.Advisory.Contended(o.Key) {
+	if !o.Resource.Client.Advisory.Contended(o.Resource.Key) {
 		return release
 	}
-	return o.AdvisoryQueue(publish).Release(release)
+	return o.Resource.AdvisoryQueue(publish).Release(release)
 }
 
 // send sends the release, which is idempotent, until Redis replies or the deadline
@@ -239,7 +241,7 @@ func (o *Owner) offerTurn(release script.Op, publish string) script.Op {
 func (r *release) send(deadline *unlockDeadline, earlier ...backend.Send) error {
 	o := r.h.owner
 	// Resolving the publish mode may take time.
-	deadline.needsTimeout = deadline.needsTimeout || !o.PublishMode.Resolved.Load()
+	deadline.needsTimeout = deadline.needsTimeout || !o.backend.PublishMode.Resolved.Load()
 	var pauses backend.LazyBackOff
 	// Backend.Exec has its own timeout, equal to maxUnlockWait.
 	ctx, cancel := deadline.ctx, context.CancelFunc(func() {})
@@ -252,7 +254,7 @@ func (r *release) send(deadline *unlockDeadline, earlier ...backend.Send) error 
 		if r.sendOnce {
 			result = r.transferOnce(ctx)
 		} else {
-			result = o.Exec(ctx, backend.HookContext(ctx), nil, r.op())
+			result = o.backend.Exec(ctx, backend.HookContext(ctx), nil, r.op())
 		}
 		reply := result.Replies[0]
 		if reply.Err == nil {
@@ -260,7 +262,7 @@ func (r *release) send(deadline *unlockDeadline, earlier ...backend.Send) error 
 				return mayHaveReleased(ctx, deadline.until, time.Since(result.Sent), append(earlier, result.Unanswered...))
 			})
 		}
-		retry, err := o.Classify(reply.Err)
+		retry, err := o.backend.Classify(reply.Err)
 		switch {
 		case isWrongType(err) && !retry && o.hasWrongType(ctx):
 			return locking.ErrLost
@@ -272,7 +274,7 @@ func (r *release) send(deadline *unlockDeadline, earlier ...backend.Send) error 
 			deadline.needsTimeout = true
 			ctx, cancel = deadline.withDeadline()
 		}
-		if !o.Sleep(ctx, pauses.Next(o.Retry), nil) {
+		if !o.backend.Sleep(ctx, pauses.Next(o.backend.Retry), nil) {
 			return err
 		}
 	}
@@ -310,7 +312,7 @@ func mayHaveReleased(ctx context.Context, until time.Time, took time.Duration, o
 // hasWrongType reports whether the lock's own key has been replaced by another data type.
 // A WRONGTYPE reply to a release is ambiguous, because it may refer to the fair queue.
 func (o *Owner) hasWrongType(ctx context.Context) bool {
-	result := o.Exec(ctx, backend.HookContext(ctx), nil, o.Driver.Renew(o.Key, o.ID, time.Millisecond))
+	result := o.backend.Exec(ctx, backend.HookContext(ctx), nil, o.Resource.Driver.Renew(o.Resource.Key, o.ID, time.Millisecond))
 	return isWrongType(result.Replies[0].Err)
 }
 
@@ -320,7 +322,7 @@ func (r *release) interpret(reply script.Reply, earlierMayHaveRun func() bool) e
 	o := r.h.owner
 	v, err := reply.Ints(2)
 	switch {
-	case err != nil && o.LogIfPublishFailed(reply):
+	case err != nil && o.Resource.LogIfPublishFailed(reply):
 		return nil
 	case err != nil:
 		return err
@@ -329,7 +331,7 @@ func (r *release) interpret(reply script.Reply, earlierMayHaveRun func() bool) e
 	}
 	if len(reply.Values) > 2 {
 		// Other callers are waiting. The client's next acquire must not overtake them.
-		o.Advisory.MarkContended(o.Key)
+		o.Resource.Client.Advisory.MarkContended(o.Resource.Key)
 	}
 	if r.hasMinHold {
 		o.recordFinalReply(v)
@@ -448,7 +450,7 @@ func (r *release) inBackground(reason EndReason) error {
 	if r.remaining > 0 {
 		o.StartRollback()
 	} else {
-		o.rollBackUnlessConfirmed(o.Sender.Start(r.op()), 0)
+		o.rollBackUnlessConfirmed(o.backend.Sender.Start(r.op()), 0)
 	}
 	if r.wasLost {
 		return locking.ErrLost

@@ -189,7 +189,7 @@ func (a *multiRelease) send(ready []*member) {
 			m.reserved = true
 			ops, m.opIndex = append(ops, m.op()), i
 		}
-		sender, hookCtx := batch[0].h.owner.Sender, a.deadline.ctx
+		sender, hookCtx := batch[0].h.owner.backend.Sender, a.deadline.ctx
 		if batch[0].unused { // the context is the caller's own
 			hookCtx = sender.BackgroundContext
 		}
@@ -238,7 +238,7 @@ func nextBatch(ready []*member, server func(*Owner) string) (batch, rest []*memb
 	target := server(first)
 	batch = ready[:1]
 	for _, m := range ready[1:] {
-		if o := m.h.owner; o.Backend == first.Backend && server(o) == target {
+		if o := m.h.owner; o.backend == first.backend && server(o) == target {
 			batch = append(batch, m)
 		} else {
 			rest = append(rest, m)
@@ -248,7 +248,7 @@ func nextBatch(ready []*member, server func(*Owner) string) (batch, rest []*memb
 }
 
 // server returns the name of the server that is believed to store the lock.
-func (o *Owner) server() string { return o.Topology.ServerOf(o.Key) }
+func (o *Owner) server() string { return o.backend.Topology.ServerOf(o.Resource.Key) }
 
 // wait processes results until sufficient holds are released, all are settled, or the
 // deadline passes. After optionalUntil it waits only for the required number.
@@ -269,7 +269,7 @@ func (a *multiRelease) wait(optionalUntil time.Time) {
 		if !optionalOver && optionalUntil.Before(limit) {
 			limit = optionalUntil
 		}
-		tick, stop := a.members[0].h.owner.TickUntil(limit)
+		tick, stop := a.members[0].h.owner.backend.TickUntil(limit)
 		select {
 		case <-a.results.wake:
 			a.processResults()
@@ -350,7 +350,7 @@ func (a *multiRelease) processResults() bool {
 // required, and after WRONGTYPE, which release.send must investigate.
 func (a *multiRelease) handleReply(m *member) {
 	reply := m.call.Replies[m.opIndex]
-	switch retry, err := m.h.owner.Classify(reply.Err); {
+	switch retry, err := m.h.owner.backend.Classify(reply.Err); {
 	case err == nil && !(isNotHeld(reply) && m.resent && !a.finishing):
 		a.settle(m, m.end(m.interpret(reply, func() bool { return m.resent })))
 	case m.resent && !a.finishing: // the worker's result will decide

@@ -55,7 +55,7 @@ func TestInvariant5DecidesWhetherNotHeldIsALoss(t *testing.T) {
 // releases of one client and server share a batch.
 func TestEveryReleaseIsInOneBatchWhileSlotsMove(t *testing.T) {
 	memberOf := func(b *backend.Backend) *member {
-		return &member{release: release{h: &Hold{owner: &Owner{Resource: &Resource{Client: &Client{Backend: b}}}}}}
+		return &member{release: release{h: &Hold{owner: &Owner{backend: b}}}}
 	}
 	one := &backend.Backend{}
 	ready := []*member{memberOf(one), memberOf(one), memberOf(&backend.Backend{})}

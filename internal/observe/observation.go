@@ -77,11 +77,11 @@ func (o *observation) readSoon(priority script.Priority) {
 // schedule replaces the next read. o.mu must be held.
 func (o *observation) schedule(at time.Time, priority script.Priority, known lockvalue.Holder) {
 	if o.next != nil {
-		o.engine.Watchdog.Remove(&o.next.entry)
+		o.engine.Backend.Watchdog.Remove(&o.next.entry)
 	}
 	o.reads++
 	o.next, o.again = &read{observation: o, number: o.reads, at: at, priority: priority, known: known}, false
-	o.engine.Watchdog.Put(&o.next.entry, o.next, watchdog.Schedule{
+	o.engine.Backend.Watchdog.Put(&o.next.entry, o.next, watchdog.Schedule{
 		RenewAt: at, Retry: retryInterval, Deadline: at.Add(readDeadline),
 	})
 }
@@ -130,8 +130,8 @@ func (o *observation) subscribe() {
 	if o.readWrite {
 		shared = keys.ReadWriteChannel(o.key)
 	}
-	o.own = o.engine.ObserverPubSub.Notify(keys.ObserverChannel(o.key), o.notify)
-	o.shared = o.engine.ObserverPubSub.Notify(shared, o.notify)
+	o.own = o.engine.Backend.ObserverPubSub.Notify(keys.ObserverChannel(o.key), o.notify)
+	o.shared = o.engine.Backend.ObserverPubSub.Notify(shared, o.notify)
 	// No confirmation follows for a channel that an earlier observation has just left.
 	o.again = o.again || o.own.Confirmed() && o.shared.Confirmed()
 }
@@ -148,7 +148,7 @@ func (o *observation) unsubscribe() {
 // stop ends the reads and the subscriptions. o.mu must be held.
 func (o *observation) stop() {
 	if o.next != nil {
-		o.engine.Watchdog.Remove(&o.next.entry)
+		o.engine.Backend.Watchdog.Remove(&o.next.entry)
 		o.next = nil
 	}
 	o.unsubscribe()
@@ -161,7 +161,7 @@ const countMessage = "count"
 func (o *observation) notify(message string) {
 	refusal := o.handleWakeUp(message) // the logger runs without the mutex
 	if refusal != nil && !engine.StateOf[observations](o.engine).warned.Swap(true) {
-		o.engine.Warn("cannot subscribe; observers see changes up to 5s late", "lock", o.name, "error", refusal)
+		o.engine.Backend.Warn("cannot subscribe; observers see changes up to 5s late", "lock", o.name, "error", refusal)
 	}
 }
 
@@ -224,10 +224,10 @@ func (r *read) Renewed(reply script.Reply, sent time.Time) {
 	case err == nil:
 	case backend.CanRetry(err):
 		if time.Since(r.at) >= time.Second {
-			o.engine.LogWaitFailure(o.name, o.key, sent, err)
+			o.engine.Backend.LogWaitFailure(o.name, o.key, sent, err)
 		}
 	case o.latest().read > 0:
-		o.engine.LogObserverRefusal(o.name, err)
+		o.engine.Backend.LogObserverRefusal(o.name, err)
 	}
 }
 

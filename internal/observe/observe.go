@@ -44,7 +44,7 @@ func Run(ctx context.Context, l *engine.Lock, yield func(lockvalue.Holder) bool)
 	for first := true; ctx.Err() == nil; {
 		s := o.latest()
 		switch {
-		case e.Running.Err() != nil:
+		case e.Backend.Running.Err() != nil:
 			return locking.ErrClosed
 		case s.read >= awaited && (first || s.holder != last):
 			if first, last = false, s.holder; !yield(last) {
@@ -55,7 +55,7 @@ func Run(ctx context.Context, l *engine.Lock, yield func(lockvalue.Holder) bool)
 			}
 			continue
 		case first && s.failed >= awaited:
-			if retry, err := e.Classify(s.err); !retry {
+			if retry, err := e.Backend.Classify(s.err); !retry {
 				return err
 			}
 		}
@@ -70,7 +70,7 @@ func Run(ctx context.Context, l *engine.Lock, yield func(lockvalue.Holder) bool)
 		case <-poll:
 			awaited = o.refresh()
 		case <-ctx.Done():
-		case <-e.Closed:
+		case <-e.Backend.Closed:
 		}
 	}
 	return nil

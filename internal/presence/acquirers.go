@@ -42,7 +42,7 @@ func (p *Presence) acquirerWaits(holds, fairWaits []holding.Activity, cutoff tim
 			}
 		}
 	}
-	p.WaitQueues.EachWaiting(add)
+	p.client.WaitQueues.EachWaiting(add)
 	for _, w := range fairWaits {
 		add(waitline.Name{Key: w.Key}, w.Since, w.Site)
 	}

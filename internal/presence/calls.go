@@ -31,7 +31,7 @@ func (cache heldCache) of(w *Wait) heldLocks {
 	}
 	held.sides = map[waitgraph.Need]bool{}
 	for _, o := range owners {
-		if o.Client != w.Locks[0].Client || o.Sharing == holding.Counted {
+		if o.Resource.Client != w.Locks[0].Client || o.Resource.Sharing == holding.Counted {
 			continue
 		}
 		// Unlike EndCause, Activity never ends a hold, which would run user code here.

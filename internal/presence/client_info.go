@@ -25,7 +25,7 @@ import (
 // The key is written with separate commands, not batched with renewals. Otherwise Redis
 // would reject the whole batch if the user lacks permission to write this key.
 type clientInfo struct {
-	*holding.Client
+	client       *holding.Client
 	key          string
 	staticFields []any // the hash fields that never change
 	// interval is how often the key is refreshed. It is also how long a hold or wait must
@@ -48,8 +48,8 @@ type clientInfo struct {
 }
 
 func (r *clientInfo) init(c Config) {
-	r.Client, r.key = c.Client, c.Key(KeyPrefix+c.ID)
-	r.interval = max(c.Client.WatchdogTimeout/3, 3*time.Second)
+	r.client, r.key = c.Client, c.Key(KeyPrefix+c.ID)
+	r.interval = max(c.Client.Backend.WatchdogTimeout/3, 3*time.Second)
 	host, _ := os.Hostname()
 	version := ""
 	if info, ok := debug.ReadBuildInfo(); ok {
@@ -198,8 +198,10 @@ func (r *clientInfo) send(lua *redis.Script, seq int64, fields []any) bool {
 	}
 	go func() { // bounded by the Redis client's own timeouts
 		args := append([]any{r.ttl()}, fields...)
-		err := script.Recovered(func() error { return lua.Run(r.Sender.BackgroundContext, r.Redis, []string{r.key}, args...).Err() })
-		reloadSlots(r.Redis, err)
+		err := script.Recovered(func() error {
+			return lua.Run(r.client.Backend.Sender.BackgroundContext, r.client.Backend.Redis, []string{r.key}, args...).Err()
+		})
+		reloadSlots(r.client.Backend.Redis, err)
 		r.mu.Lock()
 		if err == nil {
 			r.acknowledged = max(r.acknowledged, seq)
@@ -211,7 +213,7 @@ func (r *clientInfo) send(lua *redis.Script, seq int64, fields []any) bool {
 		r.inFlight = nil
 		r.mu.Unlock()
 		if first && script.IsPermissionDenied(err) {
-			r.Warn("client info disabled: no ACL permission to write the client key", "key", r.key, "error", err)
+			r.client.Backend.Warn("client info disabled: no ACL permission to write the client key", "key", r.key, "error", err)
 		}
 		close(done)
 	}()

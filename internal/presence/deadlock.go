@@ -21,7 +21,7 @@ import (
 // Each call in a chain costs a walk two round trips, or one for each key if a go-redis hook
 // rewrites keys differently in pipelines. Every reader of an awaited lock is looked up.
 type deadlockDetector struct {
-	*holding.Client
+	client *holding.Client
 	reader Reader
 	task   task
 
@@ -33,16 +33,16 @@ type deadlockDetector struct {
 // scan starts a walk if any of the published calls can be a victim.
 func (d *deadlockDetector) scan(published []*Wait) {
 	if slices.ContainsFunc(published, func(w *Wait) bool { return w.Abort != nil }) {
-		d.task.start(d.Client, func(ctx context.Context) { d.breakCycles(ctx, published) })
+		d.task.start(d.client, func(ctx context.Context) { d.breakCycles(ctx, published) })
 	}
 }
 
 func (d *deadlockDetector) breakCycles(ctx context.Context, published []*Wait) {
-	graph, walkErr := waitgraph.Walk(ctx, d.reader, []string{d.ID()}, nil)
-	cycles, err := d.confirmer.Confirm(ctx, graph, func(g *waitgraph.Graph) []waitgraph.Cycle { return g.Victims(d.ID()) })
+	graph, walkErr := waitgraph.Walk(ctx, d.reader, []string{d.client.ID()}, nil)
+	cycles, err := d.confirmer.Confirm(ctx, graph, func(g *waitgraph.Graph) []waitgraph.Cycle { return g.Victims(d.client.ID()) })
 	if err = cmp.Or(walkErr, err); script.IsPermissionDenied(err) && !d.warned {
 		d.warned = true
-		d.Warn("deadlock detection has no ACL permission to read a lock or a client key", "error", err)
+		d.client.Backend.Warn("deadlock detection has no ACL permission to read a lock or a client key", "error", err)
 	}
 	for _, cycle := range cycles {
 		for _, w := range published {
@@ -51,7 +51,7 @@ func (d *deadlockDetector) breakCycles(ctx context.Context, published []*Wait) {
 			}
 		}
 	}
-	overtakers := graph.Overtakers(d.ID())
+	overtakers := graph.Overtakers(d.client.ID())
 	for _, w := range published {
 		if w.Overtake != nil && slices.Contains(overtakers, w.id) {
 			w.Overtake()
@@ -65,7 +65,7 @@ func (p *Presence) CheckDeadlockDetection(ctx context.Context, key string) error
 	err, finished := backend.Cancelable(ctx, func() error {
 		return script.Recovered(func() error {
 			_, lockErr := p.deadlocks.reader.Fields(ctx, []string{key})
-			_, clientErr := p.deadlocks.reader.Reports(ctx, []string{p.ID()})
+			_, clientErr := p.deadlocks.reader.Reports(ctx, []string{p.client.ID()})
 			return cmp.Or(lockErr, clientErr)
 		})
 	})

@@ -22,7 +22,7 @@ const forceUnlockName = "holdfast_freed"
 // new server may not know this client's locks and may grant them to others. After
 // resubscribing, the listener therefore verifies every hold.
 type forceUnlockListener struct {
-	*holding.Client
+	client  *holding.Client
 	channel string
 
 	mu          sync.Mutex
@@ -33,7 +33,7 @@ type forceUnlockListener struct {
 }
 
 func (f *forceUnlockListener) init(c Config) {
-	f.Client, f.channel = c.Client, keys.Channel(c.Key(forceUnlockName))
+	f.client, f.channel = c.Client, keys.Channel(c.Key(forceUnlockName))
 }
 
 // setSubscribed subscribes or unsubscribes. After Redis has refused the subscription, it
@@ -49,7 +49,7 @@ func (f *forceUnlockListener) setSubscribed(on bool) {
 	}
 	switch {
 	case on && f.sub == nil:
-		f.sub = f.PubSub.Follow(f.channel, f.onMessage, f.onResubscribe)
+		f.sub = f.client.Backend.PubSub.Follow(f.channel, f.onMessage, f.onResubscribe)
 	case !on && f.sub != nil:
 		f.sub.Close()
 		f.sub = nil
@@ -63,7 +63,7 @@ const coalesceDelay = 5 * time.Millisecond
 // onMessage handles the notification that key was force-unlocked. It is queued even if the
 // client has no hold of key, because the reply to an acquire may be about to arrive.
 func (f *forceUnlockListener) onMessage(key string) {
-	f.AnnounceForceUnlock(key) // for an Unlock that precedes the verification
+	f.client.AnnounceForceUnlock(key) // for an Unlock that precedes the verification
 	f.enqueue(func() { f.pendingKeys[key] = true })
 }
 
@@ -92,15 +92,15 @@ func (f *forceUnlockListener) verifyPending() {
 	f.pendingKeys, f.verifyAll = nil, false
 	f.mu.Unlock()
 	for key := range pending {
-		f.AnnounceForceUnlock(key)
+		f.client.AnnounceForceUnlock(key)
 	}
 	verified := 0
-	for _, lease := range f.Watchdog.Leases() {
+	for _, lease := range f.client.Backend.Watchdog.Leases() {
 		o, ok := lease.(*holding.Owner)
-		if !ok || !all && !pending[o.Key] {
+		if !ok || !all && !pending[o.Resource.Key] {
 			continue
 		}
-		if verified++; verified%verifyBatchSize == 0 && !f.Sleep(f.Running, 5*coalesceDelay, nil) {
+		if verified++; verified%verifyBatchSize == 0 && !f.client.Backend.Sleep(f.client.Backend.Running, 5*coalesceDelay, nil) {
 			return
 		}
 		o.VerifyHeld()
@@ -110,9 +110,9 @@ func (f *forceUnlockListener) verifyPending() {
 // PublishForceUnlock notifies all clients that key was force-unlocked. It does not block.
 func (p *Presence) PublishForceUnlock(key string) {
 	p.forceUnlocks.onMessage(key) // this client may not be subscribed
-	p.Background.Add()
+	p.client.Backend.Background.Add()
 	go func() { // bounded by the Redis client's own timeouts
-		defer p.Background.Remove()
+		defer p.client.Backend.Background.Remove()
 		ignorePanic(func() { p.forceUnlocks.publish(key) })
 	}()
 }
@@ -120,11 +120,11 @@ func (p *Presence) PublishForceUnlock(key string) {
 // publish publishes key. It ignores errors, because the holder also detects the loss with
 // its next renewal.
 func (f *forceUnlockListener) publish(key string) {
-	command := f.PublishMode.ReleaseCommand()
+	command := f.client.Backend.PublishMode.ReleaseCommand()
 	if command != "PUBLISH" {
-		_ = f.Redis.SPublish(context.Background(), f.channel, key).Err()
+		_ = f.client.Backend.Redis.SPublish(context.Background(), f.channel, key).Err()
 	}
 	if command != "SPUBLISH" {
-		_ = f.Redis.Publish(context.Background(), f.channel, key).Err()
+		_ = f.client.Backend.Redis.Publish(context.Background(), f.channel, key).Err()
 	}
 }

@@ -21,7 +21,7 @@ const (
 // other callers are waiting for it. It repeats the warning at most once per
 // longHoldThreshold for each owner. It ignores holds that are meant to last.
 type longHoldLogger struct {
-	*holding.Client
+	client *holding.Client
 
 	mu        sync.Mutex
 	nextCheck map[string]time.Time // by owner ID
@@ -58,8 +58,8 @@ func (l *longHoldLogger) warnIfContended(h holding.Activity) {
 		l.nextCheck[h.Owner] = time.Now().Add(longHoldThreshold)
 	}
 	l.mu.Unlock()
-	if waiters > 0 && l.Running.Err() == nil {
-		l.Warn("lock held for a long time while others are waiting",
+	if waiters > 0 && l.client.Backend.Running.Err() == nil {
+		l.client.Backend.Warn("lock held for a long time while others are waiting",
 			"lock", h.Name, "owner", h.Owner, "site", h.Site.String(),
 			"held", time.Since(h.Since).Round(time.Second), "waiters", waiters)
 	}
@@ -79,7 +79,7 @@ var (
 func (l *longHoldLogger) countWaiters(h holding.Activity) (n int64, err error) {
 	ctx := context.Background()
 	if h.Kind == "fair" {
-		return queueLength.Run(ctx, l.Redis, []string{h.Key, keys.Queue(h.Key)}).Int64()
+		return queueLength.Run(ctx, l.client.Backend.Redis, []string{h.Key, keys.Queue(h.Key)}).Int64()
 	}
 	channel, observers := keys.Channel(h.Key), keys.ObserverChannel(h.Key)
 	switch h.Kind {
@@ -89,17 +89,17 @@ func (l *longHoldLogger) countWaiters(h holding.Activity) (n int64, err error) {
 		channel = keys.SemaphoreChannel(h.Key)
 	}
 	var subscribers map[string]int64
-	if cluster := l.Topology.Cluster(); cluster != nil && l.PublishMode.ReleaseCommand() != "PUBLISH" {
+	if cluster := l.client.Backend.Topology.Cluster(); cluster != nil && l.client.Backend.PublishMode.ReleaseCommand() != "PUBLISH" {
 		var node *redis.Client
 		if node, err = cluster.MasterForKey(ctx, channel); err == nil {
 			subscribers, err = node.PubSubShardNumSub(ctx, channel, observers).Result()
 		}
 	} else {
-		subscribers, err = l.Redis.PubSubNumSub(ctx, channel, observers).Result()
+		subscribers, err = l.client.Backend.Redis.PubSubNumSub(ctx, channel, observers).Result()
 	}
 	var queued int64
 	if subscribers[channel] > 0 { // the head of a queue is subscribed
-		queued, _ = advisoryLength.Run(ctx, l.Redis, []string{h.Key, keys.AdvisoryQueue(h.Key)}).Int64()
+		queued, _ = advisoryLength.Run(ctx, l.client.Backend.Redis, []string{h.Key, keys.AdvisoryQueue(h.Key)}).Int64()
 	}
 	return max(int64(h.Waiters), subscribers[channel]-subscribers[observers], queued), err
 }

@@ -19,7 +19,7 @@ type Config struct {
 // waits, and listens for force-unlocks. It implements backend.Monitor, and the backend
 // never runs two scans concurrently.
 type Presence struct {
-	*holding.Client
+	client       *holding.Client
 	info         clientInfo
 	forceUnlocks forceUnlockListener
 	longHolds    longHoldLogger
@@ -34,13 +34,13 @@ func New(c Config) *Presence {
 	if c.Key == nil {
 		c.Key = func(name string) string { return name }
 	}
-	p := &Presence{Client: c.Client}
+	p := &Presence{client: c.Client}
 	p.info.init(c)
 	p.forceUnlocks.init(c)
-	reader := Reader{Redis: c.Client.Redis, Key: c.Key, MayPipeline: func() bool { return p.Topology.MayPipeline(p.info.key) }}
-	p.longHolds.Client = c.Client
-	p.deadlocks.Client, p.deadlocks.reader = c.Client, reader
-	p.links.Client, p.links.reader = c.Client, reader
+	reader := Reader{Redis: c.Client.Backend.Redis, Key: c.Key, MayPipeline: func() bool { return p.client.Backend.Topology.MayPipeline(p.info.key) }}
+	p.longHolds.client = c.Client
+	p.deadlocks.client, p.deadlocks.reader = c.Client, reader
+	p.links.client, p.links.reader = c.Client, reader
 	return p
 }
 
@@ -87,7 +87,7 @@ func (p *Presence) scanActivity() (next time.Duration) {
 		return 0
 	}
 	next = minAge
-	if len(found.holds)+len(found.waits) > 0 && !p.Tracer.HasSpans() {
+	if len(found.holds)+len(found.waits) > 0 && !p.client.Backend.Tracer.HasSpans() {
 		next = max(next, p.info.interval/4)
 	}
 	return min(next*time.Duration(1+found.total/5000), p.info.interval)
@@ -110,7 +110,7 @@ type activityScan struct {
 func (p *Presence) collectActivity(cutoff time.Time) (found activityScan) {
 	h, w := oldestActivities{cutoff: cutoff}, oldestActivities{cutoff: cutoff}
 	var fairWaits []holding.Activity
-	for _, lease := range p.Watchdog.Leases() {
+	for _, lease := range p.client.Backend.Watchdog.Leases() {
 		l, ok := lease.(interface {
 			Activity() (holding.Activity, bool)
 		})
@@ -129,7 +129,7 @@ func (p *Presence) collectActivity(cutoff time.Time) (found activityScan) {
 		}
 		found.total++
 	}
-	queues := p.WaitQueues.Snapshot()
+	queues := p.client.WaitQueues.Snapshot()
 	for _, queue := range queues {
 		w.add(holding.Activity{Key: queue.Key, Since: queue.Since, Waits: true, Site: queue.Site, Waiters: queue.Callers})
 	}

@@ -23,7 +23,7 @@ const (
 // A spanLinker records who blocks a traced call. It reads the owners of the call's locks,
 // and finds their processes and spans in their client keys.
 type spanLinker struct {
-	*holding.Client
+	client *holding.Client
 	reader Reader
 	task   task
 
@@ -42,7 +42,7 @@ func (w *Wait) isTraced() bool { return w.Span != tracing.Acquire{} }
 // scan starts a lookup if any of waits is traced.
 func (l *spanLinker) scan(waits []*Wait) {
 	if slices.ContainsFunc(waits, (*Wait).isTraced) {
-		l.task.start(l.Client, func(ctx context.Context) { l.link(ctx, waits) })
+		l.task.start(l.client, func(ctx context.Context) { l.link(ctx, waits) })
 	}
 }
 

@@ -19,9 +19,9 @@ func (t *task) start(c *holding.Client, fn func(context.Context)) {
 	}
 	go func() { // bounded by the Redis client's own timeouts
 		defer t.running.Store(false)
-		ctx, cancel := context.WithCancel(c.Sender.BackgroundContext)
+		ctx, cancel := context.WithCancel(c.Backend.Sender.BackgroundContext)
 		defer cancel()
-		defer context.AfterFunc(c.Running, cancel)()
+		defer context.AfterFunc(c.Backend.Running, cancel)()
 		ignorePanic(func() { fn(ctx) })
 	}()
 }

@@ -49,7 +49,7 @@ func (p *Presence) Watch(w *Wait) {
 	}
 	l.tail = w
 	l.mu.Unlock()
-	p.ScheduleScan()
+	p.client.Backend.ScheduleScan()
 }
 
 // Unwatch reverses Watch. It must be called exactly once, before the call returns.

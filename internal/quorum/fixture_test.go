@@ -9,6 +9,7 @@ import (
 	"github.com/cenkalti/backoff/v4"
 	"github.com/redis/go-redis/v9"
 
+	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/group"
 	"github.com/holdfast-go/holdfast/internal/holding"
@@ -22,11 +23,11 @@ import (
 // Nothing is sent to its server.
 func newRound(t *testing.T) (*round, *vote) {
 	rdb := redistest.NewClient(&redis.Options{Addr: "127.0.0.1:1"})
-	e := engine.New(engine.Config{
-		Redis: rdb, Program: script.NewProgram(rlock.Verbs()...), ID: "client", FirstOwner: 1, Watchdog: time.Minute,
+	e := engine.New(engine.Config{ID: "client", FirstOwner: 1, Backend: backend.Config{
+		Redis: rdb, Program: script.NewProgram(rlock.Verbs()...), WatchdogTimeout: time.Minute,
 		Retry: func() backoff.BackOff { return &backoff.StopBackOff{} }, Logger: slog.New(slog.DiscardHandler),
-	})
-	t.Cleanup(func() { _ = e.Close(); _ = rdb.Close() })
+	}})
+	t.Cleanup(func() { _ = e.Backend.Close(); _ = rdb.Close() })
 	claims, err := engine.NewClaims(context.Background(), context.Background(), locking.Acquire{}, rlock.New(e, "orders", "orders"))
 	if err != nil {
 		t.Fatal(err)

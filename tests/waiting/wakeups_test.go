@@ -19,6 +19,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/advisory"
+	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/keys"
@@ -323,12 +324,12 @@ func TestAWakeUpConsumedByACanceledHeadReachesTheNextWaiter(t *testing.T) {
 		}
 		open := func(id string, tracer *tracing.Tracer) *rlock.Lock {
 			rdb := redistest.NewClient(&redis.Options{Addr: server.Addr()})
-			e := engine.New(engine.Config{
-				Redis: rdb, Program: script.NewProgram(append(rlock.Verbs(), advisory.Scripts()...)...), ID: id, FirstOwner: 1, Watchdog: 30 * time.Second,
+			e := engine.New(engine.Config{ID: id, FirstOwner: 1, Backend: backend.Config{
+				Redis: rdb, Program: script.NewProgram(append(rlock.Verbs(), advisory.Scripts()...)...), WatchdogTimeout: 30 * time.Second,
 				Retry:  func() backoff.BackOff { return backoff.NewConstantBackOff(10 * time.Millisecond) },
 				Logger: slog.New(slog.DiscardHandler), Tracer: tracer,
-			})
-			t.Cleanup(func() { _ = e.Close(); _ = rdb.Close() })
+			}})
+			t.Cleanup(func() { _ = e.Backend.Close(); _ = rdb.Close() })
 			return rlock.New(e, "orders", "orders")
 		}
 		lock, monitor := open("ours", tracer), server.Monitor(t)
