@@ -11,8 +11,6 @@
 //	failover.go          --recovery-delay and --replica-acks of run and check
 //	check_topology.go    the settings that check recommends
 //	run_*.go             how run connects, detects nesting and holds a permit
-//	supervisor.go        signals and grace periods of run
-//	job_*.go             the processes that run starts, by operating system
 //	help.go              formatting of --help
 //	names.go, kind*.go, duration*.go, usage.go
 //	                     parsing and validation of arguments
@@ -20,6 +18,7 @@
 //	internal/cli         exit statuses, error reporting and the spellings of --kind
 //	internal/connection  Redis URLs, server detection and dialing
 //	internal/inspect     reading the keys of locks, semaphores, latches and rate limiters
+//	internal/supervisor  the processes, signals and grace periods of run
 //	internal/terminal    terminal detection and column layout
 //	internal/demo        the demo and its worker processes
 //	internal/clitest     test helpers that run the command as a subprocess

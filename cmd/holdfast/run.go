@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/inspect"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/supervisor"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/terminal"
 	"github.com/holdfast-go/holdfast/locking"
 )
@@ -66,7 +67,7 @@ A restart or failover of Redis can lose the lock and admit a second holder.
 --recovery-delay and --replica-acks prevent that, at a cost in availability.
 "holdfast check" recommends values, and docs/failover.md has the conditions.
 
-` + platformHelp + `
+` + supervisor.PlatformHelp + `
 
 The command inherits the environment, including REDISCLI_AUTH, and also gets:
   HOLDFAST_LOCK   the names, separated by spaces
@@ -166,12 +167,12 @@ func (r *runner) run(ctx context.Context, args, command []string) error {
 	}
 	path, err := exec.LookPath(command[0])
 	if err != nil { // fail before waiting for the lock
-		return cannotStart(err)
+		return supervisor.CannotStart(err)
 	}
 	defer r.closeClients()
 	label := inspect.Quoted(strings.Join(names, " "))
 	notice := time.AfterFunc(time.Second, func() { r.progress("waiting for " + label) })
-	stopReaping := reapOrphans()
+	stopReaping := supervisor.ReapOrphans()
 	hold, err := r.acquire(ctx, names, filepath.Base(command[0]))
 	stopReaping()
 	notice.Stop()
@@ -182,12 +183,13 @@ func (r *runner) run(ctx context.Context, args, command []string) error {
 	job.Args[0] = command[0]
 	job.Stdin, job.Stdout, job.Stderr = os.Stdin, r.stdout, r.stderr
 	job.Env = r.environment(ctx, args, names, hold)
-	s := &supervisor{runner: r, name: label, hold: hold}
 	stopExtending := r.extendSemaphoreWhileHeld(names[0])
-	result := s.supervise(ctx, job)
+	aborted, result := supervisor.Run(ctx, job, supervisor.Config{
+		Name: label, Hold: hold, Lease: r.lease, Grace: r.grace, Stderr: r.stderr, Progress: r.progress,
+	})
 	stopExtending()
 	switch err := hold.Unlock(context.Background()); {
-	case s.aborted: // already reported
+	case aborted: // already reported
 	case errors.Is(err, holdfast.ErrLost):
 		return cli.Exit(cli.ExitLost, err)
 	case err != nil:
@@ -304,17 +306,4 @@ func (r *runner) progress(message string) {
 	if terminal.IsTerminal(os.Stderr) {
 		fmt.Fprintln(r.stderr, "holdfast:", message)
 	}
-}
-
-// trustedUntil returns the end of the hold's trust window, which each renewal extends.
-func trustedUntil(hold holdfast.Hold) time.Time {
-	return hold.(interface{ TrustedUntil() time.Time }).TrustedUntil() // every library hold implements it
-}
-
-// cannotStart gives err the exit status that a shell would use.
-func cannotStart(err error) error {
-	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) {
-		return cli.Exit(127, err)
-	}
-	return cli.Exit(126, err)
 }

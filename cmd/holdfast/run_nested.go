@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/connection"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/inspect"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/supervisor"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/keys"
 )
@@ -45,7 +46,7 @@ func enclosingRuns() (runs []enclosingRun) {
 	for entry := range strings.FieldsSeq(os.Getenv(runsVariable)) {
 		fields := strings.Split(entry, ",")
 		if pid, err := strconv.Atoi(fields[0]); err == nil && pid > 0 {
-			if exists, sameSession := findProcess(pid); exists {
+			if exists, sameSession := supervisor.FindProcess(pid); exists {
 				runs = append(runs, enclosingRun{entry, fields[1:], sameSession})
 			}
 		}

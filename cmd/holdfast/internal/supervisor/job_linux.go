@@ -1,4 +1,4 @@
-package main
+package supervisor
 
 import (
 	"bytes"
@@ -9,7 +9,8 @@ import (
 	"syscall"
 )
 
-const platformHelp = `To leave a daemon running after the job, start it with setsid. If "holdfast run"
+// PlatformHelp is the paragraph of the help of run that depends on the operating system.
+const PlatformHelp = `To leave a daemon running after the job, start it with setsid. If "holdfast run"
 is killed with SIGKILL, the command dies too, but its children keep running and
 the lock expires after --lease.`
 

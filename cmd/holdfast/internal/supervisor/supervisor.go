@@ -1,8 +1,16 @@
-package main
+// Package supervisor runs the command of "holdfast run" and keeps it within its hold. It
+// forwards signals, waits for the processes that the command starts, and stops them
+// before another owner can acquire the lock.
+//
+// supervisor.go decides when to send which signal. The job_*.go files find and signal the
+// processes on each operating system.
+package supervisor
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -17,13 +25,32 @@ import (
 	"github.com/holdfast-go/holdfast/internal/holding"
 )
 
-// A supervisor keeps a job within its hold: it waits for all processes of the job, and
-// stops them before another owner can acquire the lock. It runs on one goroutine.
+// Config describes the hold that a command runs under.
+type Config struct {
+	Name  string // of the lock, quoted for messages
+	Hold  holdfast.Hold
+	Lease time.Duration // --lease
+	Grace time.Duration // --grace
+
+	Stderr   io.Writer
+	Progress func(message string) // explains a wait to the user
+}
+
+// Run runs the command until the whole job has ended, and returns an error that carries
+// the exit status. aborted means that it stopped the job because the hold could not be
+// relied on, and has reported that. Run does not release the hold.
+//
+// Run reaps all children of this process, and the command's standard streams must be files.
+func Run(ctx context.Context, command *exec.Cmd, config Config) (aborted bool, err error) {
+	s := &supervisor{Config: config}
+	err = s.supervise(ctx, command)
+	return s.aborted, err
+}
+
+// A supervisor is the state of one call to Run. It runs on one goroutine.
 type supervisor struct {
-	*runner
-	name string // of the lock, quoted for messages
-	hold holdfast.Hold
-	job  *lockedJob
+	Config
+	job *lockedJob
 
 	forwarded  map[os.Signal]bool
 	stopSignal os.Signal // the last signal that asked the job to stop
@@ -47,14 +74,14 @@ func (s *supervisor) supervise(ctx context.Context, command *exec.Cmd) (err erro
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	if s.job, err = startJob(command); err != nil {
-		return cannotStart(err)
+		return CannotStart(err)
 	}
 	s.forwarded = map[os.Signal]bool{}
 	defer s.printing.Wait()
 
-	tick := time.NewTicker(min(100*time.Millisecond, s.lease/20))
+	tick := time.NewTicker(min(100*time.Millisecond, s.Lease/20))
 	defer tick.Stop()
-	for lost := s.hold.Done(); ; {
+	for lost := s.Hold.Done(); ; {
 		select {
 		case <-s.job.changed:
 		case <-tick.C:
@@ -100,8 +127,8 @@ func (s *supervisor) forward(sig os.Signal) {
 
 // watch acts on the state of a job that is still running.
 func (s *supervisor) watch() {
-	if time.Until(trustedUntil(s.hold)) <= min(s.grace, s.lease/2) {
-		s.abort("Redis has not confirmed the renewal of " + s.name)
+	if time.Until(trustedUntil(s.Hold)) <= min(s.Grace, s.Lease/2) {
+		s.abort("Redis has not confirmed the renewal of " + s.Name)
 	}
 	if s.job.exited {
 		s.watchRemaining()
@@ -111,7 +138,7 @@ func (s *supervisor) watch() {
 	}
 	s.job.signalAll(syscall.SIGKILL) // repeated, because a process may have just forked
 	if !s.killed && !s.aborted {
-		s.report("killing the processes that remain after --grace " + s.grace.String())
+		s.report("killing the processes that remain after --grace " + s.Grace.String())
 	}
 	s.killed = true
 }
@@ -129,24 +156,24 @@ func (s *supervisor) watchRemaining() {
 		}
 	}
 	if s.stopSignal != nil || s.aborted {
-		s.killWithin(s.grace)
+		s.killWithin(s.Grace)
 	} else if !s.explained && time.Since(s.exitedAt) > time.Second {
 		s.explained = true
 		s.printing.Go(func() {
-			s.progress("the command has exited; holding " + s.name + " until its background processes end")
+			s.Progress("the command has exited; holding " + s.Name + " until its background processes end")
 		})
 	}
 }
 
 // holdLost stops the job. There is no grace period if the lease is about to expire.
 func (s *supervisor) holdLost() {
-	if time.Until(trustedUntil(s.hold)) <= 0 {
+	if time.Until(trustedUntil(s.Hold)) <= 0 {
 		s.job.signalAll(syscall.SIGKILL)
 		s.killWithin(0)
 	}
-	s.killWithin(s.grace)
-	reason := "lost the lock " + s.name
-	if loss := holding.LossOf(holding.ErrWithLoss(s.hold)); loss != nil {
+	s.killWithin(s.Grace)
+	reason := "lost the lock " + s.Name
+	if loss := holding.LossOf(holding.ErrWithLoss(s.Hold)); loss != nil {
 		reason += " (" + inspect.Text(loss.Detail) + ")"
 	}
 	s.abort(reason)
@@ -163,7 +190,7 @@ func (s *supervisor) abort(reason string) {
 
 // report prints in the background, so that a full stderr pipe cannot delay SIGKILL.
 func (s *supervisor) report(message string) {
-	s.printing.Go(func() { fmt.Fprintln(s.stderr, "holdfast:", message) })
+	s.printing.Go(func() { fmt.Fprintln(s.Stderr, "holdfast:", message) })
 }
 
 // killWithin schedules SIGKILL, unless it is already scheduled for an earlier time.
@@ -171,4 +198,17 @@ func (s *supervisor) killWithin(d time.Duration) {
 	if at := time.Now().Add(d); s.killAt.IsZero() || at.Before(s.killAt) {
 		s.killAt = at
 	}
+}
+
+// trustedUntil returns the end of the hold's trust window, which each renewal extends.
+func trustedUntil(hold holdfast.Hold) time.Time {
+	return hold.(interface{ TrustedUntil() time.Time }).TrustedUntil() // every library hold implements it
+}
+
+// CannotStart gives err the exit status that a shell would use.
+func CannotStart(err error) error {
+	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) {
+		return cli.Exit(127, err)
+	}
+	return cli.Exit(126, err)
 }

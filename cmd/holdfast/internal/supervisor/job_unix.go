@@ -1,6 +1,6 @@
 //go:build unix
 
-package main
+package supervisor
 
 import (
 	"os"
@@ -137,8 +137,8 @@ func (j *lockedJob) fromKeyboard(s os.Signal) bool {
 // running reports whether any process of the job remains. Call update first.
 func (j *lockedJob) running() bool { return !j.exited || j.tree.running(j) }
 
-// findProcess reports whether a process exists, and whether it is in our session.
-func findProcess(pid int) (exists, sameSession bool) {
+// FindProcess reports whether a process exists, and whether it is in our session.
+func FindProcess(pid int) (exists, sameSession bool) {
 	session, err := unix.Getsid(pid)
 	ours, _ := unix.Getsid(0)
 	return err == nil, err == nil && session == ours
@@ -158,9 +158,9 @@ func reapChildren() map[int]syscall.WaitStatus {
 	}
 }
 
-// reapOrphans reaps children until stop is called. Process 1 of a container inherits
+// ReapOrphans reaps children until stop is called. Process 1 of a container inherits
 // orphans, of health checks for example, even while it is waiting for the lock.
-func reapOrphans() (stop func()) {
+func ReapOrphans() (stop func()) {
 	exits, done := make(chan os.Signal, 1), make(chan struct{})
 	signal.Notify(exits, syscall.SIGCHLD)
 	go func() {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -276,8 +277,9 @@ func TestRunAdoptsAndReapsOrphans(t *testing.T) {
 	f := startJobFixture(t, "(sh worker.sh &); echo $$ >orphaned; exec sleep 60", jobOptions{})
 	f.pid("orphaned")
 	worker := f.pid("worker")
-	if got, want := readProcesses()[worker].parent, f.Cmd.Process.Pid; got != want {
-		t.Errorf("parent of the orphan: got %d, want %d", got, want)
+	got, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", worker))
+	if want := fmt.Sprintf("\nPPid:\t%d\n", f.Cmd.Process.Pid); !strings.Contains(string(got), want) {
+		t.Errorf("status of the orphan: got %q, %v, want %q in it", got, err, want)
 	}
 	f.finishWorker()
 	redistest.Eventually(t, redistest.HangTimeout, "the orphan is reaped", func() bool {

@@ -1,13 +1,14 @@
 //go:build unix && !linux
 
-package main
+package supervisor
 
 import (
 	"os"
 	"syscall"
 )
 
-const platformHelp = `On this system the job is the command's process group; in a shell's terminal it
+// PlatformHelp is the paragraph of the help of run that depends on the operating system.
+const PlatformHelp = `On this system the job is the command's process group; in a shell's terminal it
 is only the command. If "holdfast run" is killed with SIGKILL, the job keeps
 running and the lock expires after --lease.`
 

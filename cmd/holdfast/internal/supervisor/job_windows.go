@@ -1,4 +1,4 @@
-package main
+package supervisor
 
 import (
 	"os"
@@ -6,7 +6,8 @@ import (
 	"syscall"
 )
 
-const platformHelp = `On this system the job is only the command, and it gets no SIGTERM before it is
+// PlatformHelp is the paragraph of the help of run that depends on the operating system.
+const PlatformHelp = `On this system the job is only the command, and it gets no SIGTERM before it is
 killed. If "holdfast run" is killed, the command keeps running and the lock
 expires after --lease.`
 
@@ -53,8 +54,8 @@ func (j *lockedJob) signalAll(s os.Signal) {
 func (*lockedJob) forward(os.Signal) {}
 func (j *lockedJob) running() bool   { return !j.exited }
 
-// findProcess reports whether a process exists. There are no sessions to tell apart.
-func findProcess(pid int) (exists, sameSession bool) {
+// FindProcess reports whether a process exists. There are no sessions to tell apart.
+func FindProcess(pid int) (exists, sameSession bool) {
 	p, err := os.FindProcess(pid)
 	if err == nil {
 		_ = p.Release()
@@ -62,4 +63,5 @@ func findProcess(pid int) (exists, sameSession bool) {
 	return err == nil, err == nil
 }
 
-func reapOrphans() (stop func()) { return func() {} }
+// ReapOrphans does nothing, because Windows has no zombies.
+func ReapOrphans() (stop func()) { return func() {} }
