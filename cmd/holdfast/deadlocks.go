@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/inspect"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/lockstatus"
 )
 
 func deadlocksCommand(o *options) *cobra.Command {
@@ -75,22 +76,22 @@ func (o *options) printDeadlocks(found inspect.Findings, possibleInJSON bool) er
 		o.warn("possible deadlocks are omitted from the JSON output; add --possible to include them")
 		found.Possible = nil
 	}
-	deadlocks := make([]deadlock, len(found.Confirmed)+len(found.Possible))
+	deadlocks := make([]lockstatus.Deadlock, len(found.Confirmed)+len(found.Possible))
 	for i, d := range slices.Concat(found.Confirmed, found.Possible) {
-		deadlocks[i] = newDeadlock(d)
+		deadlocks[i] = lockstatus.NewDeadlock(d)
 		deadlocks[i].Possible = i >= len(found.Confirmed)
 	}
 	if o.format == jsonFormat {
 		return o.printJSON(deadlocks)
 	}
-	_, err := fmt.Fprint(o.stdout, describeDeadlocks(deadlocks, len(deadlocks)))
+	_, err := fmt.Fprint(o.stdout, lockstatus.DescribeDeadlocks(deadlocks, len(deadlocks)))
 	return err
 }
 
 // explainNoDeadlocks comments on an empty result.
 func (o *options) explainNoDeadlocks(names []string, found inspect.Findings) {
 	for _, name := range names {
-		if hint := (lockStatus{Name: name}).patternHint(); hint != nil {
+		if hint := lockstatus.PatternHint(name); hint != nil {
 			o.warn("%v", hint)
 		}
 	}

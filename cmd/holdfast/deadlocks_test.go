@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/clitest"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/inspect"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/lockstatus"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/terminal"
 	"github.com/holdfast-go/holdfast/internal/presence"
 	"github.com/holdfast-go/holdfast/internal/redistest"
@@ -156,13 +157,13 @@ func testDeadlocksAreReported(t *testing.T, url string, rdb redis.UniversalClien
 	wantMatch(t, "show", result("show a c other", cli.ExitOK), `^a  held, in a deadlock\n`, `\n  site     `+site+`\n`,
 		`\ndeadlock of 2 calls\n`, `\nc  held, stuck behind a deadlock\n`, `\n  c is stuck behind this deadlock\n`, `\nother  held\n`)
 
-	var deadlocks []deadlock
+	var deadlocks []lockstatus.Deadlock
 	out := result("deadlocks c --json", cli.ExitDeadlock)
-	if err := json.Unmarshal([]byte(out), &deadlocks); err != nil || len(deadlocks) != 1 || !slices.Equal(deadlocks[0].Behind, []lockName{"c"}) {
+	if err := json.Unmarshal([]byte(out), &deadlocks); err != nil || len(deadlocks) != 1 || !slices.Equal(deadlocks[0].Behind, []lockstatus.Name{"c"}) {
 		t.Fatalf("deadlocks: got %v in\n%s\nwant one, with c behind it", err, out)
 	}
 	wantMatch(t, "deadlocks", out, `"cycle"`, `"holds": "a"`, `"waits_for": "a"`, `"mode": "read"`, `"hold_site": "`+site, `"wait_site": "`+site, `"waits_ms": \d{4}`, `"name": "shop"`)
-	var statuses []lockStatus
+	var statuses []lockstatus.Status
 	out = result("show b c other --json", cli.ExitOK)
 	if err := json.Unmarshal([]byte(out), &statuses); err != nil || !statuses[0].Deadlocked || len(statuses[0].Deadlocks) != 1 ||
 		statuses[1].Deadlocked || len(statuses[1].Deadlocks) != 1 || statuses[2].Deadlocked || statuses[2].Deadlocks != nil {
@@ -214,7 +215,7 @@ func TestPossibleDeadlocksAreReported(t *testing.T) {
 			}
 		})
 	}
-	var deadlocks []deadlock
+	var deadlocks []lockstatus.Deadlock
 	redistest.Eventually(t, time.Minute, "both cycles are printed", func() bool {
 		time.Sleep(500 * time.Millisecond)
 		status, out, stderr := runCLI(t, url, "deadlocks", "--json", "--possible")
@@ -290,12 +291,12 @@ func TestDeadlockSearchStartsOnlyFromWaitingHolders(t *testing.T) {
 	rdb.HSet(t.Context(), "other", "billing-7:2", 1)
 	conn := newTestTop(rdb, "")
 	statuses, err := conn.readLocks(t.Context(), "other", "stuck")
-	if got := deadlockSuspects(statuses); err != nil || !slices.Equal(got, []string{"stuck"}) {
+	if got := lockstatus.DeadlockSuspects(statuses); err != nil || !slices.Equal(got, []string{"stuck"}) {
 		t.Fatalf("got %q, %v, want only stuck", got, err)
 	}
 	s.Do(t.Context(), "CONFIG", "RESETSTAT")
 	_ = conn.awaitDeadlocks(t.Context(), statuses[:1])
-	_, _ = conn.watcher.Confirmed(t.Context(), deadlockSuspects(statuses[:1])...)
+	_, _ = conn.watcher.Confirmed(t.Context(), lockstatus.DeadlockSuspects(statuses[:1])...)
 	if stats := s.Do(t.Context(), "INFO", "commandstats").String(); strings.Contains(stats, "eval") || strings.Contains(stats, "scan") {
 		t.Errorf("got\n%s\nwant no reads", stats)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/connection"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/lockstatus"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
@@ -43,7 +44,7 @@ func TestTheLockCommandsWorkOnEveryDeployment(t *testing.T) {
 			status, out, _ = runCLI(t, url, "show", "orders:42", "stock")
 			want(t, "show", status, cli.ExitOK, out, "billing, eu-1 on ", hold.Owner(), fair.Owner(), "since ", "renewed ", "waiters  1", ", waiting for ")
 
-			var statuses []lockStatus
+			var statuses []lockstatus.Status
 			status, out, _ = runCLI(t, url, "show", "-o", "json", "stock")
 			if err := json.Unmarshal([]byte(out), &statuses); err != nil || status != cli.ExitOK {
 				t.Fatalf("json: got %d, %v:\n%s", status, err, out)
@@ -91,7 +92,7 @@ func TestTheLockCommandsWorkOnEveryDeployment(t *testing.T) {
 			defer d.rdb.Close()
 			top := newTop(d, "*")
 			top.update(top.readSnapshot(t.Context()))
-			if s := top.statuses[0]; top.err != nil || len(top.statuses) != 2 || s.Name != "stock" || s.longestWait() < 3000 {
+			if s := top.statuses[0]; top.err != nil || len(top.statuses) != 2 || s.Name != "stock" || s.LongestWait() < 3000 {
 				t.Errorf("top: got %+v, %v, want two locks, the one with a waiter first", top.statuses, top.err)
 			}
 		})

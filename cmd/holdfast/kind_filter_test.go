@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/lockstatus"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
@@ -34,7 +35,7 @@ func TestLsListsOnlyTheGivenKinds(t *testing.T) {
 	} {
 		status, out, stderr := runCLI(t, s.Addr(), strings.Fields("ls --json "+c.flags)...)
 		want(t, c.flags, status, cli.ExitOK, stderr, c.note)
-		var statuses []lockStatus
+		var statuses []lockstatus.Status
 		err := json.Unmarshal([]byte(out), &statuses)
 		var names []string
 		for _, s := range statuses {

@@ -4,14 +4,13 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/inspect"
-	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/terminal"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/lockstatus"
 )
 
 func lsCommand(o *options) *cobra.Command {
@@ -49,9 +48,9 @@ waiters, are "plain".
 				switch {
 				case err != nil:
 				case o.format == jsonFormat:
-					err = o.printJSON(withJSONNames(statuses))
+					err = o.printJSON(lockstatus.WithJSONNames(statuses))
 				default:
-					err = writeTable(o.stdout, statuses)
+					err = lockstatus.WriteTable(o.stdout, statuses)
 					if len(statuses) == 0 && partial == nil {
 						o.explainEmptyList(pattern)
 					}
@@ -68,7 +67,7 @@ waiters, are "plain".
 
 // listLocks returns the locks in use that match a pattern and --kind, longest held first.
 // With an inspect.PartialError, the list is incomplete.
-func (conn *redisConn) listLocks(ctx context.Context, pattern string) ([]lockStatus, error) {
+func (conn *redisConn) listLocks(ctx context.Context, pattern string) ([]lockstatus.Status, error) {
 	locks, partial := conn.reader.List(ctx, pattern)
 	if err := inspect.IgnorePartial(partial); err != nil {
 		return nil, err
@@ -77,16 +76,8 @@ func (conn *redisConn) listLocks(ctx context.Context, pattern string) ([]lockSta
 		partial = fmt.Errorf("the list is incomplete: %w", partial)
 	}
 	statuses, err := conn.readStatuses(ctx, conn.kinds.apply(locks), false)
-	slices.SortFunc(statuses, byAge)
+	slices.SortFunc(statuses, lockstatus.ByAge)
 	return statuses, cmp.Or(err, partial)
-}
-
-func writeTable(out io.Writer, statuses []lockStatus) error {
-	rows := [][]string{columns}
-	for _, s := range statuses {
-		rows = append(rows, s.row())
-	}
-	return terminal.WriteTable(out, rows)
 }
 
 // explainEmptyList comments on a pattern without wildcards that has matched nothing.

@@ -6,7 +6,7 @@
 // Each command is in the file named after it. The other files and packages are:
 //
 //	options.go           flags and setup shared by the commands that connect to Redis
-//	status*.go           the state of a lock, as ls, show, top and deadlocks print it
+//	read.go              how commands read the state of locks, and their warnings
 //	top_summary.go       the counts in the heading of top
 //	failover.go          --recovery-delay and --replica-acks of run and check
 //	check_topology.go    the settings that check recommends
@@ -18,6 +18,7 @@
 //	internal/cli         exit statuses, error reporting and the spellings of --kind
 //	internal/connection  Redis URLs, server detection and dialing
 //	internal/inspect     reading the keys of locks, semaphores, latches and rate limiters
+//	internal/lockstatus  the state of a lock, as ls, show, top and deadlocks print it
 //	internal/supervisor  the processes, signals and grace periods of run
 //	internal/terminal    terminal detection and column layout
 //	internal/demo        the demo and its worker processes

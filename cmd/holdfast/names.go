@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -124,30 +123,6 @@ func patternOf(args []string) string {
 	}
 	return args[0]
 }
-
-// withJSONNames escapes the names that are not UTF-8, which JSON cannot represent.
-func withJSONNames(statuses []lockStatus) []lockStatus {
-	statuses = slices.Clone(statuses)
-	for i, s := range statuses {
-		statuses[i].Name = jsonName(s.Name)
-	}
-	return statuses
-}
-
-func jsonName(name string) string {
-	if utf8.ValidString(name) {
-		return name
-	}
-	return inspect.Text(name)
-}
-
-// A lockName is a name that a client has published. It escapes itself in text and JSON.
-type lockName string
-
-// String truncates only what is too long for a lock name: 512 bytes, each escaped as \xff.
-func (n lockName) String() string { return inspect.Truncate(inspect.Text(string(n)), 4*512) }
-
-func (n lockName) MarshalText() ([]byte, error) { return []byte(jsonName(string(n))), nil }
 
 // argumentFor returns the argument that makes cmd use a name, if there is one.
 func (o *options) argumentFor(cmd *cobra.Command, name string) (arg string, ok bool) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/clitest"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/lockstatus"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
@@ -22,7 +23,7 @@ func TestPrintedNamesWorkAsInput(t *testing.T) {
 		status, stdout, _ := runCLI(t, url, "ls", printed)
 		want(t, "ls", status, cli.ExitOK, stdout, printed)
 		_, stdout, _ = runCLI(t, url, "ls", "-o", "json")
-		var listed []lockStatus
+		var listed []lockstatus.Status
 		if err := json.Unmarshal([]byte(stdout), &listed); err != nil {
 			t.Fatal(err)
 		}
@@ -136,7 +137,7 @@ func TestControlCharactersFromRedisAreEscaped(t *testing.T) {
 		if status != cli.ExitOK || strings.ContainsFunc(out+stderr, func(r rune) bool { return r < ' ' && r != '\n' || r >= 0x7f && r <= 0x9f || r == 0x202e }) {
 			t.Errorf("%q: got %d, want 0 and no control characters:\n%q\n%q", args, status, out, stderr)
 		}
-		var statuses []lockStatus
+		var statuses []lockstatus.Status
 		if err := json.Unmarshal([]byte(out), &statuses); args[len(args)-1] == "json" && (err != nil || len(statuses) != len(names)) {
 			t.Errorf("%q: got %v, %d locks, want %d", args, err, len(statuses), len(names))
 		}

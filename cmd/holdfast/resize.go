@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/inspect"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/lockstatus"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
@@ -114,7 +115,7 @@ func (conn *redisConn) semaphoreKindOf(ctx context.Context, name, given string) 
 	case l.Kind == inspect.RateLimiter:
 		problem = "is a rate limiter, not a semaphore"
 	case l.PartOf != "":
-		problem = "is not a semaphore: it " + partOfLimiter(l.PartOf)
+		problem = "is not a semaphore: it " + lockstatus.PartOfLimiter(l.PartOf)
 	case l.Kind == inspect.Other:
 		problem = "is not a semaphore: its key holds something else"
 	case !l.Kind.Counter() && l.Kind != inspect.Free:

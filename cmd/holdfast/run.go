@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/inspect"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/lockstatus"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/supervisor"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/terminal"
 	"github.com/holdfast-go/holdfast/locking"
@@ -306,4 +307,15 @@ func (r *runner) progress(message string) {
 	if terminal.IsTerminal(os.Stderr) {
 		fmt.Fprintln(r.stderr, "holdfast:", message)
 	}
+}
+
+// rejectLimiterKeys returns an error if locking one of the names would damage a rate
+// limiter. If Redis fails, the acquisition reports or retries that.
+func (conn *redisConn) rejectLimiterKeys(ctx context.Context, names []string) error {
+	for _, name := range names {
+		if limiter, _ := conn.reader.LimiterOf(ctx, name); limiter != "" {
+			return fmt.Errorf("%s %s", inspect.Quoted(name), lockstatus.PartOfLimiter(limiter))
+		}
+	}
+	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/connection"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/lockstatus"
 )
 
 // serverURLs returns the validated URL of the server, or those in the --quorum file.
@@ -94,9 +95,6 @@ func (r *runner) awaitRedis(ctx context.Context, start func(context.Context) err
 	return max(time.Until(deadline), 0), err
 }
 
-// runClientPrefix precedes the command's name in the client info of run.
-const runClientPrefix = "holdfast run "
-
 // openClients replaces the clients with one for each URL. A minority of a quorum may be
 // down.
 func (r *runner) openClients(ctx context.Context, urls []string, program string) error {
@@ -129,7 +127,7 @@ func (r *runner) openClients(ctx context.Context, urls []string, program string)
 			}
 			conn.rdb, _ = connection.Dial(url, r.Cluster) // serverURLs has validated it
 		}
-		client, err := conn.newClient(append(r.failover.clientOptions(r.lease), holdfast.WithClientInfo(runClientPrefix+program))...)
+		client, err := conn.newClient(append(r.failover.clientOptions(r.lease), holdfast.WithClientInfo(lockstatus.RunClientPrefix+program))...)
 		if err != nil {
 			return cli.UsageError(err)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/lockstatus"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
@@ -131,6 +132,6 @@ func TestCommandsExplainAReservedFairLock(t *testing.T) {
 
 	// top must render a reserved lock, which has no holder, without panicking.
 	top := newTop(&redisConn{options: &options{}}, "*")
-	top.update(snapshot{statuses: []lockStatus{{Name: "jobs", Kind: "fair", Waiting: []waiter{{Owner: dead, KeptMS: new(int64)}}}}})
+	top.update(snapshot{statuses: []lockstatus.Status{{Name: "jobs", Kind: "fair", Waiting: []lockstatus.Waiter{{Owner: dead, KeptMS: new(int64)}}}}})
 	top.lines(80, 24)
 }

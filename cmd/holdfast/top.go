@@ -18,6 +18,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/inspect"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/lockstatus"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/terminal"
 )
 
@@ -70,7 +71,7 @@ type top struct {
 	pattern string
 	watcher *inspect.DeadlockWatcher // only for readSnapshot
 
-	statuses []lockStatus
+	statuses []lockstatus.Status
 	owners   map[string]string // the last seen owner, by lock name
 	changes  map[string]int    // the number of owner changes, by lock name
 	err      error             // from the last snapshot
@@ -81,7 +82,7 @@ type top struct {
 
 	// pending is the lock as the confirmation shows it. The release uses this owner,
 	// because another one may hold the lock by the time the user confirms.
-	pending lockStatus
+	pending lockstatus.Status
 }
 
 type topMode uint8
@@ -94,7 +95,7 @@ const (
 
 // A snapshot is the result of reading all matching locks once.
 type snapshot struct {
-	statuses    []lockStatus
+	statuses    []lockstatus.Status
 	err         error
 	deadlockErr error // deadlocks may be missing, but the statuses are current
 }
@@ -200,8 +201,8 @@ func (t *top) readSnapshot(ctx context.Context) (snap snapshot) {
 	}
 	snap.statuses, snap.err = t.readStatuses(ctx, t.kinds.apply(locks), true)
 	snap.err = cmp.Or(snap.err, partial)
-	deadlocks, err := t.watcher.Confirmed(ctx, deadlockSuspects(snap.statuses)...)
-	markDeadlocks(snap.statuses, deadlocks)
+	deadlocks, err := t.watcher.Confirmed(ctx, lockstatus.DeadlockSuspects(snap.statuses)...)
+	lockstatus.MarkDeadlocks(snap.statuses, deadlocks)
 	snap.deadlockErr = err
 	return snap
 }
@@ -211,12 +212,12 @@ func (t *top) update(snap snapshot) {
 	if t.err = snap.err; inspect.IgnorePartial(snap.err) != nil {
 		return
 	}
-	slices.SortFunc(snap.statuses, func(a, b lockStatus) int {
-		return cmp.Or(cmp.Compare(b.urgency(), a.urgency()), cmp.Compare(a.category(), b.category()), byAge(a, b))
+	slices.SortFunc(snap.statuses, func(a, b lockstatus.Status) int {
+		return cmp.Or(cmp.Compare(urgency(b), urgency(a)), cmp.Compare(categoryOf(a), categoryOf(b)), lockstatus.ByAge(a, b))
 	})
 	t.statuses, t.notice = snap.statuses, snap.deadlockNotice()
 	for _, s := range t.statuses {
-		if s.kind().Counter() || len(s.Holders) == 0 { // there is no single owner to compare
+		if s.Kind.Counter() || len(s.Holders) == 0 { // there is no single owner to compare
 			continue
 		}
 		owner := s.Holders[0].Owner
@@ -231,11 +232,11 @@ func (t *top) update(snap snapshot) {
 }
 
 // urgency orders the rows: deadlocks first, and then by the longest wait.
-func (s lockStatus) urgency() int64 {
+func urgency(s lockstatus.Status) int64 {
 	if s.Deadlocked {
 		return math.MaxInt64
 	}
-	return s.longestWait()
+	return s.LongestWait()
 }
 
 // deadlockNotice returns the line below the heading, which is usually empty.
@@ -257,7 +258,7 @@ func (snap snapshot) deadlockNotice() string {
 
 // selectedIndex returns the row of the selected lock, or -1 if it is no longer listed.
 func (t *top) selectedIndex() int {
-	return slices.IndexFunc(t.statuses, func(s lockStatus) bool { return s.Name == t.selected })
+	return slices.IndexFunc(t.statuses, func(s lockstatus.Status) bool { return s.Name == t.selected })
 }
 
 // handleKey applies a key press. It reports whether the user quit, and whether the user
@@ -284,7 +285,7 @@ func (t *top) handleKey(event *tcell.EventKey) (quit, release bool) {
 	case key == tcell.KeyEnter && index >= 0:
 		t.mode = detailMode
 	case letter == 'u' && index >= 0:
-		if err := t.statuses[index].checkReleasable(false); err != nil {
+		if err := t.statuses[index].CheckReleasable(false); err != nil {
 			t.message = inspect.Text(err.Error())
 		} else {
 			t.mode, t.pending = confirmMode, t.statuses[index]
@@ -334,14 +335,14 @@ func (t *top) lines(width, height int) [][]terminal.Span {
 	switch {
 	case t.mode == confirmMode:
 		// The question comes first, because long details are truncated.
-		body = plainLines(t.pending.Holders[0].sameOwnerWarning() + confirmQuestion + "\n\n" + t.pending.detail())
+		body = plainLines(t.pending.Holders[0].SameOwnerWarning() + confirmQuestion + "\n\n" + t.pending.Detail())
 		foot = terminal.Bold.Span("y: release   any other key: cancel")
 	case t.mode != listMode && index < 0:
 		body, foot.Text = [][]terminal.Span{{terminal.Plain.Span(inspect.Text(t.selected) + unlisted)}}, "esc: back"
 	case t.mode != listMode:
 		// The cycle follows the title, because long details are truncated.
-		title, rest, _ := strings.Cut(t.statuses[index].detail(), "\n")
-		cycle := describeDeadlocks(t.statuses[index].Deadlocks, 1)
+		title, rest, _ := strings.Cut(t.statuses[index].Detail(), "\n")
+		cycle := lockstatus.DescribeDeadlocks(t.statuses[index].Deadlocks, 1)
 		body, foot.Text = plainLines(title+"\n"+cycle+rest), "esc: back   u: unlock   q: quit"
 	default:
 		body = t.table(index, width, height-3)
@@ -371,7 +372,7 @@ func plainLines(text string) (lines [][]terminal.Span) {
 // table returns as many rows as fit, scrolled so that the row at index is visible.
 func (t *top) table(index, width, height int) [][]terminal.Span {
 	var heads []terminal.Span
-	for _, column := range append(slices.Clone(columns), "WAITS", "CHANGES") {
+	for _, column := range append(slices.Clone(lockstatus.Columns), "WAITS", "CHANGES") {
 		heads = append(heads, terminal.Bold.Span(column))
 	}
 	rows := [][]terminal.Span{heads}
@@ -382,14 +383,14 @@ func (t *top) table(index, width, height int) [][]terminal.Span {
 			style = terminal.Bold
 		}
 		var row []terminal.Span
-		for _, cell := range s.row() {
+		for _, cell := range s.Row() {
 			row = append(row, style.Span(cell))
 		}
 		waits := style.Span("-")
 		if s.Deadlocked {
 			waits = terminal.Red.Span("deadlock")
-		} else if ms := s.longestWait(); ms >= 0 {
-			waits = terminal.Yellow.Span(formatDuration(&ms))
+		} else if ms := s.LongestWait(); ms >= 0 {
+			waits = terminal.Yellow.Span(lockstatus.FormatDuration(&ms))
 		}
 		rows = append(rows, append(row, waits, style.Span(fmt.Sprint(t.changes[s.Name]))))
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/clitest"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/inspect"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/lockstatus"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/terminal"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
@@ -130,7 +131,7 @@ func TestTopPausesForOneToFiveSecondsBetweenSnapshots(t *testing.T) {
 func TestTopCountsOwnerChangesBetweenSnapshots(t *testing.T) {
 	top := newTop(&redisConn{options: &options{}}, "*")
 	for _, owner := range []string{"a:1", "a:1", "b:1", "a:2"} {
-		top.update(snapshot{statuses: []lockStatus{{Name: "orders", Kind: "plain", Holders: []holder{{Owner: owner}}}}})
+		top.update(snapshot{statuses: []lockstatus.Status{{Name: "orders", Kind: "plain", Holders: []lockstatus.Holder{{Owner: owner}}}}})
 	}
 	if line := terminal.Text(top.lines(80, 24)[3]); !strings.HasSuffix(line, " 2") {
 		t.Errorf("got %q, want 2 changes", line)
@@ -140,12 +141,12 @@ func TestTopCountsOwnerChangesBetweenSnapshots(t *testing.T) {
 // top refuses the same releases as "holdfast unlock": semaphores, latches, unverified
 // keys, and locks with several readers.
 func TestTopRefusesUnsafeReleases(t *testing.T) {
-	for _, s := range []lockStatus{
-		{Name: "prices", Kind: "rw", Holders: []holder{{Owner: "a:1"}, {Owner: "b:1"}}, LeaseMS: new(int64)}, {Name: "gpus", Kind: "semaphore"}, {Name: "import", Kind: "latch"},
-		{Name: "seen:1", Kind: "plain", Holders: []holder{{Owner: "user:17"}}},
+	for _, s := range []lockstatus.Status{
+		{Name: "prices", Kind: "rw", Holders: []lockstatus.Holder{{Owner: "a:1"}, {Owner: "b:1"}}, LeaseMS: new(int64)}, {Name: "gpus", Kind: "semaphore"}, {Name: "import", Kind: "latch"},
+		{Name: "seen:1", Kind: "plain", Holders: []lockstatus.Holder{{Owner: "user:17"}}},
 	} {
 		top := newTop(&redisConn{options: &options{}}, "*")
-		top.update(snapshot{statuses: []lockStatus{s}})
+		top.update(snapshot{statuses: []lockstatus.Status{s}})
 		if top.handleKey(tcell.NewEventKey(tcell.KeyRune, 'u', tcell.ModNone)); top.mode != listMode || !strings.Contains(top.message, s.Name) {
 			t.Errorf("%s: got mode %d, %q, want it refused", s.Name, top.mode, top.message)
 		}

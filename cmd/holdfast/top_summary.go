@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/inspect"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/lockstatus"
 )
 
 // A category is a group of rows that top counts separately. Rows without a known wait
@@ -27,13 +28,13 @@ var categoryNouns = [...]struct{ one, many string }{
 	rateLimiters:  {"rate limiter", "rate limiters"},
 }
 
-func (s lockStatus) category() category {
+func categoryOf(s lockstatus.Status) category {
 	switch {
-	case s.kind() == inspect.RateLimiter:
+	case s.Kind == inspect.RateLimiter:
 		return rateLimiters
-	case s.kind() == inspect.Latch:
+	case s.Kind == inspect.Latch:
 		return latches
-	case s.kind().Counter():
+	case s.Kind.Counter():
 		return semaphores
 	case len(s.Holders) == 0:
 		return reservedLocks
@@ -46,7 +47,7 @@ func (s lockStatus) category() category {
 func (t *top) summary() string {
 	counts := map[category]int{}
 	for _, s := range t.statuses {
-		counts[s.category()]++
+		counts[categoryOf(s)]++
 	}
 	var parts []string
 	for i, noun := range categoryNouns {

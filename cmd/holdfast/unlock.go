@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/inspect"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/lockstatus"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/terminal"
-	"github.com/holdfast-go/holdfast/internal/waitgraph"
 )
 
 func unlockCommand(o *options) *cobra.Command {
@@ -53,12 +53,12 @@ Exits with 3 if the lock is free, and with 4 if another owner holds it.`,
 				seen := statuses[0]
 				s := seen
 				if owner != "" && len(s.Holders) > 0 {
-					if s = seen.heldBy(owner); len(s.Holders) == 0 {
+					if s = seen.HeldBy(owner); len(s.Holders) == 0 {
 						return cli.Exit(cli.ExitOtherOwner, fmt.Errorf("%s is held by %s",
 							inspect.Quoted(s.Name), inspect.Text(seen.Holders[0].Owner)))
 					}
 				}
-				if err := s.checkReleasable(whoever); err != nil {
+				if err := s.CheckReleasable(whoever); err != nil {
 					return err
 				}
 				if owner == "" && !yes {
@@ -66,7 +66,7 @@ Exits with 3 if the lock is free, and with 4 if another owner holds it.`,
 						return err
 					}
 				} else {
-					fmt.Fprint(o.stderr, s.Holders[0].sameOwnerWarning())
+					fmt.Fprint(o.stderr, s.Holders[0].SameOwnerWarning())
 				}
 				if err := conn.release(ctx, s, whoever); err != nil {
 					return err
@@ -86,23 +86,9 @@ Exits with 3 if the lock is free, and with 4 if another owner holds it.`,
 	return cmd
 }
 
-// heldBy returns the status with only one owner's holds; a writer may also have a read
-// hold. If some readers were omitted, an unlisted owner is assumed to be among them.
-func (s lockStatus) heldBy(owner string) lockStatus {
-	all := s.Holders
-	s.Holders = nil
-	if i := slices.IndexFunc(all, func(h holder) bool { return h.Owner == owner || h.hashField() == owner }); i >= 0 {
-		s.Holders = slices.DeleteFunc(slices.Clone(all), func(h holder) bool { return h.Owner != all[i].Owner })
-	} else if s.Omitted > 0 {
-		s.Holders = []holder{{Owner: owner, Count: 1, Client: newClientInfo(waitgraph.ClientOf(owner), inspect.Client{})}}
-	}
-	s.Omitted = 0
-	return s
-}
-
 // releaseSummary describes the result of a release. before is the lock as it was read,
 // and ended has the holds that were selected for release.
-func (conn *redisConn) releaseSummary(ctx context.Context, before, ended lockStatus) string {
+func (conn *redisConn) releaseSummary(ctx context.Context, before, ended lockstatus.Status) string {
 	name, h := inspect.Text(before.Name), ended.Holders[0]
 	if len(before.Holders)+before.Omitted > len(ended.Holders) {
 		locks, err := conn.reader.Locks(ctx, before.Name)
@@ -121,33 +107,14 @@ func (conn *redisConn) releaseSummary(ctx context.Context, before, ended lockSta
 	return fmt.Sprintf("%s was released (holder: %s)", name, h.Client)
 }
 
-// checkReleasable returns the reason why unlock must not release the lock, or nil.
-func (s lockStatus) checkReleasable(whoever bool) error {
-	switch {
-	case s.notALockError() != nil:
-		return s.notALockError()
-	case len(s.Holders) == 0:
-		return s.freeError()
-	case len(s.heldBy(s.Holders[0].Owner).Holders) < len(s.Holders)+s.Omitted && !whoever:
-		return cli.UsageError(fmt.Errorf(
-			`%s has %d holders; release one with --owner (see "holdfast show") or all with --whoever`,
-			inspect.Quoted(s.Name), len(s.Holders)+s.Omitted))
-	case s.isUnverified() && !whoever:
-		return fmt.Errorf(
-			"%s may not be a lock: it has no lease and its client is unknown; use --whoever to delete it anyway",
-			inspect.Quoted(s.Name))
-	}
-	return nil
-}
-
 const confirmQuestion = "Release the lock? Its holder may still be working."
 
 // confirm shows the holder and asks the user for confirmation.
-func confirm(ctx context.Context, out io.Writer, s lockStatus) error {
+func confirm(ctx context.Context, out io.Writer, s lockstatus.Status) error {
 	if !terminal.IsTerminal(os.Stdin) {
 		return cli.UsageError(errors.New("cannot ask for confirmation: stdin is not a terminal; use --yes or --owner"))
 	}
-	fmt.Fprint(out, s.detail(), s.Holders[0].sameOwnerWarning(), confirmQuestion+" [y/N] ")
+	fmt.Fprint(out, s.Detail(), s.Holders[0].SameOwnerWarning(), confirmQuestion+" [y/N] ")
 	answers := make(chan string, 1)
 	go func() { // a read from stdin cannot be canceled; it ends with the process
 		line, _ := bufio.NewReader(os.Stdin).ReadString('\n')
@@ -166,7 +133,7 @@ func confirm(ctx context.Context, out io.Writer, s lockStatus) error {
 
 // release force-unlocks the lock if the owner in s still holds it, or unconditionally if
 // whoever is set.
-func (conn *redisConn) release(ctx context.Context, s lockStatus, whoever bool) error {
+func (conn *redisConn) release(ctx context.Context, s lockstatus.Status, whoever bool) error {
 	client, err := conn.newClient()
 	if err != nil {
 		return err
@@ -178,15 +145,15 @@ func (conn *redisConn) release(ctx context.Context, s lockStatus, whoever bool) 
 	// first, because a forced release of the read side is refused while there is a
 	// writer.
 	for _, write := range []bool{whoever, !whoever} {
-		i := slices.IndexFunc(s.Holders, func(h holder) bool { return h.Writes == write })
+		i := slices.IndexFunc(s.Holders, func(h lockstatus.Holder) bool { return h.Writes == write })
 		if i < 0 {
 			continue
 		}
 		var ended bool
-		if lock := s.newLock(client, write); whoever {
+		if lock := newLock(client, s, write); whoever {
 			ended, err = lock.ForceUnlock(ctx)
 		} else {
-			ended, err = holdfast.ForceUnlockOwner(ctx, lock, s.Holders[i].hashField())
+			ended, err = holdfast.ForceUnlockOwner(ctx, lock, s.Holders[i].HashField())
 		}
 		if released = released || ended; err != nil {
 			return err
@@ -204,36 +171,14 @@ func (conn *redisConn) release(ctx context.Context, s lockStatus, whoever bool) 
 
 // newLock returns a lock of the matching type, or one side of a read/write lock. The type
 // determines how waiters are notified, so the wrong one would not wake them.
-func (s lockStatus) newLock(client *holdfast.Client, write bool) holdfast.Lock {
+func newLock(client *holdfast.Client, s lockstatus.Status, write bool) holdfast.Lock {
 	switch {
-	case s.kind() == inspect.Fair:
+	case s.Kind == inspect.Fair:
 		return client.FairLock(s.Name)
-	case s.kind() == inspect.ReadWrite && write:
+	case s.Kind == inspect.ReadWrite && write:
 		return client.ReadWriteLock(s.Name).WriteLock()
-	case s.kind() == inspect.ReadWrite:
+	case s.Kind == inspect.ReadWrite:
 		return client.ReadWriteLock(s.Name).ReadLock()
 	}
 	return client.RLock(s.Name)
-}
-
-// hashField returns the owner as it is stored in the lock's hash.
-func (h holder) hashField() string {
-	if h.Writes {
-		return h.Owner + ":write"
-	}
-	return h.Owner
-}
-
-// sameOwnerWarning returns a warning if a later hold could have the same owner, in which
-// case the owner check cannot protect it.
-func (h holder) sameOwnerWarning() string {
-	switch {
-	case h.Client.Redisson:
-		return "Warning: a Java thread always uses the same owner. If it has just unlocked and\n" +
-			"locked again, its new hold is released.\n"
-	case h.localWaiters > 0:
-		return "Warning: other callers in that process are waiting. If the lock has just been\n" +
-			"handed off to one of them, that caller loses it.\n"
-	}
-	return ""
 }

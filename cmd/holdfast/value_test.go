@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -13,12 +14,13 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/lockstatus"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
 // statusesOf runs a command with --json and decodes its output.
-func statusesOf(t *testing.T, url string, args ...string) (statuses []lockStatus) {
+func statusesOf(t *testing.T, url string, args ...string) (statuses []lockstatus.Status) {
 	t.Helper()
 	_, out, stderr := runCLI(t, url, append(args, "--json")...)
 	if err := json.Unmarshal([]byte(out), &statuses); err != nil {
@@ -137,7 +139,7 @@ func TestObserversAreNotWaiters(t *testing.T) {
 		}
 		waiters := func(args ...string) (counts string) {
 			for _, s := range statusesOf(t, url, args...) {
-				counts += s.waiterCount()
+				counts += s.Row()[slices.Index(lockstatus.Columns, "WAITERS")]
 			}
 			return counts
 		}

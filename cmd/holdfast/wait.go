@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/inspect"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/lockstatus"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
@@ -68,9 +69,9 @@ func (conn *redisConn) awaitFree(ctx context.Context, name string, once bool) er
 			return err
 		case err == nil && locks[0].Kind == inspect.Other:
 			_ = conn.reader.Count(ctx, locks) // only to name the kind in the error
-			return lockStatus{Name: name, Kind: string(locks[0].Kind), partOf: locks[0].PartOf}.notALockError()
+			return lockstatus.Status{Name: name, Kind: locks[0].Kind, PartOf: locks[0].PartOf}.NotALockError()
 		case err == nil && len(locks[0].Holders) == 0:
-			if hint := (lockStatus{Name: name}).patternHint(); hint != nil && pause == minPause {
+			if hint := lockstatus.PatternHint(name); hint != nil && pause == minPause {
 				conn.warn("%v", hint)
 			}
 			return nil

@@ -1,4 +1,4 @@
-package main
+package lockstatus
 
 import (
 	"fmt"
@@ -9,8 +9,8 @@ import (
 )
 
 // counterTitle returns what show prints after the name of a semaphore, latch or number.
-func (s lockStatus) counterTitle() string {
-	switch s.kind() {
+func (s Status) counterTitle() string {
+	switch s.Kind {
 	case inspect.Latch:
 		return "latch"
 	case inspect.Number:
@@ -20,11 +20,11 @@ func (s lockStatus) counterTitle() string {
 }
 
 // counterSummary returns the HOLDER column of a semaphore or a latch.
-func (s lockStatus) counterSummary() string {
+func (s Status) counterSummary() string {
 	switch {
-	case s.kind() == inspect.Latch && s.Value == nil:
+	case s.Kind == inspect.Latch && s.Value == nil:
 		return "open"
-	case s.kind() == inspect.Latch:
+	case s.Kind == inspect.Latch:
 		return fmt.Sprintf("count %d", *s.Value)
 	case s.Value == nil:
 		return "not set"
@@ -35,8 +35,8 @@ func (s lockStatus) counterSummary() string {
 }
 
 // writeCounter writes the detail lines for the value of a semaphore or a latch.
-func (s lockStatus) writeCounter(t io.Writer) {
-	switch s.kind() {
+func (s Status) writeCounter(t io.Writer) {
+	switch s.Kind {
 	case inspect.Latch:
 		if s.Value == nil {
 			fmt.Fprintf(t, "  count\t0 (open or deleted)\n")
@@ -56,31 +56,12 @@ func (s lockStatus) writeCounter(t io.Writer) {
 }
 
 // permitExpiry describes when the holder's permits expire.
-func (h holder) permitExpiry() string {
+func (h Holder) permitExpiry() string {
 	switch {
 	case h.LeaseMS == nil:
 		return "never"
 	case *h.LeaseMS == 0:
 		return "now (the lease has expired)"
 	}
-	return "in " + formatDuration(h.LeaseMS) + " unless renewed"
-}
-
-// notALockError returns an error if the key holds something that unlock and wait do not
-// support, and nil otherwise.
-func (s lockStatus) notALockError() error {
-	if s.partOf != "" {
-		return fmt.Errorf("%s is not a lock: it %s", inspect.Quoted(s.Name), partOfLimiter(s.partOf))
-	}
-	switch s.kind() {
-	case inspect.RateLimiter:
-		return fmt.Errorf("%s is a rate limiter, not a lock; its permits return after its interval", inspect.Quoted(s.Name))
-	case inspect.Other, inspect.Number:
-		return fmt.Errorf("%s is not a lock: its key holds something else", inspect.Quoted(s.Name))
-	case inspect.Semaphore, inspect.Permits:
-		return fmt.Errorf("%s is a semaphore, not a lock; its permits return when they are released or expire", inspect.Quoted(s.Name))
-	case inspect.Latch:
-		return fmt.Errorf("%s is a latch, not a lock; it opens when its count reaches zero", inspect.Quoted(s.Name))
-	}
-	return nil
+	return "in " + FormatDuration(h.LeaseMS) + " unless renewed"
 }

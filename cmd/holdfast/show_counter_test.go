@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/lockstatus"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
@@ -64,7 +65,7 @@ func TestSemaphoresAndLatchesAreShownButCannotBeUnlocked(t *testing.T) {
 		status, _, stderr := runCLI(t, url, strings.Fields(args)...)
 		want(t, args, status, cli.ExitFailure, stderr, message)
 	}
-	var statuses []lockStatus
+	var statuses []lockstatus.Status
 	status, out, _ = runCLI(t, url, "show", "-o", "json", "gpus", "import:7", "tables")
 	if err := json.Unmarshal([]byte(out), &statuses); err != nil || status != cli.ExitOK {
 		t.Fatalf("json: got %d, %v:\n%s", status, err, out)

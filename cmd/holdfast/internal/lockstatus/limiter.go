@@ -1,7 +1,6 @@
-package main
+package lockstatus
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"time"
@@ -9,8 +8,8 @@ import (
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/inspect"
 )
 
-// A limiterStatus is the part of a lockStatus that only a rate limiter has.
-type limiterStatus struct {
+// A Limiter is the part of a Status that only a rate limiter has.
+type Limiter struct {
 	Problem string `json:"problem,omitempty"` // why it is damaged; excludes the other fields
 
 	Rate        int64  `json:"rate,omitempty"`
@@ -24,8 +23,8 @@ type limiterStatus struct {
 	NextAtLeast bool `json:"next_permit_at_least,omitempty"`
 }
 
-func newLimiterStatus(l *inspect.Limiter) *limiterStatus {
-	s := &limiterStatus{
+func newLimiterStatus(l *inspect.Limiter) *Limiter {
+	s := &Limiter{
 		Problem: l.Problem, Rate: l.Rate, IntervalMS: l.Interval.Milliseconds(), PerClient: l.PerClient,
 		KeepAliveMS: l.KeepAlive.Milliseconds(), FreeAtLeast: l.FreeAtLeast, NextAtLeast: l.NextAtLeast,
 	}
@@ -39,7 +38,7 @@ func newLimiterStatus(l *inspect.Limiter) *limiterStatus {
 }
 
 // quota returns the rate and the interval, which is a setting and therefore not rounded.
-func (l limiterStatus) quota() string {
+func (l Limiter) quota() string {
 	text := fmt.Sprintf("%d per %v", l.Rate, time.Duration(l.IntervalMS)*time.Millisecond)
 	if l.PerClient {
 		text += " for each client"
@@ -54,12 +53,13 @@ func atLeast(isBound bool) string {
 	return ""
 }
 
-func (s lockStatus) isDamaged() bool { return s.Limiter != nil && s.Limiter.Problem != "" }
+// IsDamaged reports whether this is a rate limiter whose keys are invalid.
+func (s Status) IsDamaged() bool { return s.Limiter != nil && s.Limiter.Problem != "" }
 
 // limiterSummary returns the HOLDER column of a rate limiter.
-func (s lockStatus) limiterSummary() string {
+func (s Status) limiterSummary() string {
 	switch {
-	case s.isDamaged():
+	case s.IsDamaged():
 		return "damaged"
 	case s.Value == nil:
 		return s.Limiter.quota()
@@ -68,9 +68,9 @@ func (s lockStatus) limiterSummary() string {
 }
 
 // writeLimiter writes the detail lines of a rate limiter to a tabwriter.
-func (s lockStatus) writeLimiter(t io.Writer) {
+func (s Status) writeLimiter(t io.Writer) {
 	l := s.Limiter
-	if s.isDamaged() {
+	if s.IsDamaged() {
 		fmt.Fprintf(t, "  problem\t%s\n", l.Problem)
 		return
 	}
@@ -81,34 +81,23 @@ func (s lockStatus) writeLimiter(t io.Writer) {
 		fmt.Fprintf(t, "  free\t%s%d\n", atLeast(l.FreeAtLeast), *s.Value)
 	}
 	if l.NextMS != nil {
-		fmt.Fprintf(t, "  next\tpermit returns in %s%s\n", atLeast(l.NextAtLeast), formatDuration(l.NextMS))
+		fmt.Fprintf(t, "  next\tpermit returns in %s%s\n", atLeast(l.NextAtLeast), FormatDuration(l.NextMS))
 	}
 	if l.KeepAliveMS > 0 {
 		fmt.Fprintf(t, "  keep-alive\t%v\n", time.Duration(l.KeepAliveMS)*time.Millisecond)
 	}
 	switch {
 	case l.ExpiresMS != nil && l.KeepAliveMS > 0:
-		fmt.Fprintf(t, "  expires\tin %s unless used\n", formatDuration(l.ExpiresMS))
+		fmt.Fprintf(t, "  expires\tin %s unless used\n", FormatDuration(l.ExpiresMS))
 	case l.ExpiresMS != nil:
-		fmt.Fprintf(t, "  expires\tin %s\n", formatDuration(l.ExpiresMS))
+		fmt.Fprintf(t, "  expires\tin %s\n", FormatDuration(l.ExpiresMS))
 	}
 	if s.Waiters != nil {
 		fmt.Fprintf(t, "  waiters\t%s%d (Redisson's are not counted)\n", atLeast(*s.Waiters >= inspect.MaxClaims), *s.Waiters)
 	}
 }
 
-// partOfLimiter completes a sentence about an auxiliary key of the named rate limiter.
-func partOfLimiter(name string) string {
+// PartOfLimiter completes a sentence about an auxiliary key of the named rate limiter.
+func PartOfLimiter(name string) string {
 	return "belongs to the rate limiter " + inspect.Quoted(name)
-}
-
-// rejectLimiterKeys returns an error if locking one of the names would damage a rate
-// limiter. If Redis fails, the acquisition reports or retries that.
-func (conn *redisConn) rejectLimiterKeys(ctx context.Context, names []string) error {
-	for _, name := range names {
-		if limiter, _ := conn.reader.LimiterOf(ctx, name); limiter != "" {
-			return fmt.Errorf("%s %s", inspect.Quoted(name), partOfLimiter(limiter))
-		}
-	}
-	return nil
 }

@@ -1,4 +1,4 @@
-package main
+package lockstatus
 
 import (
 	"context"
@@ -13,16 +13,16 @@ type recoveryDelay struct {
 	LeftMS *int64 `json:"left_ms"` // nil if it cannot start, because replicas are missing
 }
 
-// addRecoveryDelays sets RecoveryDelay where it explains why something free is not granted.
-func (conn *redisConn) addRecoveryDelays(ctx context.Context, statuses []lockStatus) {
-	var free []*lockStatus
+// AddRecoveryDelays sets RecoveryDelay where it explains why something free is not granted.
+func AddRecoveryDelays(ctx context.Context, reader *inspect.Reader, statuses []Status) {
+	var free []*Status
 	var names []string
 	for i := range statuses {
 		if s := &statuses[i]; s.couldBeGranted() {
 			free, names = append(free, s), append(names, s.Name)
 		}
 	}
-	for i, recovery := range conn.reader.Recoveries(ctx, names...) {
+	for i, recovery := range reader.Recoveries(ctx, names...) {
 		switch {
 		case recovery.Blocked:
 			free[i].RecoveryDelay = &recoveryDelay{}
@@ -35,12 +35,12 @@ func (conn *redisConn) addRecoveryDelays(ctx context.Context, statuses []lockSta
 // couldBeGranted reports whether this is a free lock, or a semaphore or rate limiter with
 // free permits. A semaphore that a server has lost is not set, and a client may be about to
 // create it.
-func (s lockStatus) couldBeGranted() bool {
-	switch s.kind() {
+func (s Status) couldBeGranted() bool {
+	switch s.Kind {
 	case inspect.Semaphore, inspect.Permits:
 		return s.Value == nil || *s.Value > 0
 	case inspect.RateLimiter:
-		return !s.isDamaged() && (s.Value == nil || *s.Value > 0)
+		return !s.IsDamaged() && (s.Value == nil || *s.Value > 0)
 	case inspect.Free, inspect.Fair:
 		return len(s.Holders) == 0
 	}
@@ -54,7 +54,7 @@ func (d recoveryDelay) writeDetail(t io.Writer) {
 	if d.LeftMS == nil {
 		fmt.Fprint(t, "  delay\tcannot start, because too few replicas are online\n")
 	} else {
-		fmt.Fprintf(t, "  delay\tends in %s\n", formatDuration(d.LeftMS))
+		fmt.Fprintf(t, "  delay\tends in %s\n", FormatDuration(d.LeftMS))
 	}
 	fmt.Fprint(t, "\tonly clients with WithRecoveryDelay or --recovery-delay wait for it\n")
 }
