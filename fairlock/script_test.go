@@ -689,3 +689,14 @@ func TestOutOfMemoryRejectsNewCallersButLetsTheQueueDrain(t *testing.T) {
 		r.runStep(i+1, s)
 	}
 }
+
+// last_attempt.lua and a rollback pass the keys and arguments of an acquire to release.lua.
+// That reads one more argument, which has an effect only if it is "held".
+func TestAnAcquireBeginsWithTheArgumentsOfARelease(t *testing.T) {
+	attempt := driver{}.AcquireOrEnqueue("orders", "owner", time.Minute, engine.QueueEntry{Late: true}, "PUBLISH")
+	leave := driver{}.Release("orders", "owner", 0, "PUBLISH")
+	shared := len(leave.Args) - 1
+	if !slices.Equal(attempt.Keys, leave.Keys) || !slices.Equal(attempt.Args[:shared], leave.Args[:shared]) {
+		t.Errorf("got %v and %v, want %v and arguments that begin with %v", attempt.Keys, attempt.Args, leave.Keys, leave.Args[:shared])
+	}
+}

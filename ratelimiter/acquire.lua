@@ -34,7 +34,8 @@ if state[1] == 0 then
   redis.call('DEL', KEYS[2]) -- a surviving counter belongs to an unknown rate
   state = run('ratelimiter.prune', KEYS, K, ARGV, A)
 elseif not state.err and ARGV[11] == '1' and (state[1] ~= tonumber(ARGV[8]) or state[2] ~= tonumber(ARGV[9])) then
-  local updated = run('ratelimiter.set_rate', KEYS, K, ARGV, A + 7)
+  local rateArg = 8 -- the first of those that set_rate.lua reads
+  local updated = run('ratelimiter.set_rate', KEYS, K, ARGV, A + rateArg - 1)
   if updated[1] == 1 then startsToExpire, state = updated[2], run('ratelimiter.prune', KEYS, K, ARGV, A) end
 end
 if state.err then return state end

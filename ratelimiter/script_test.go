@@ -3,6 +3,7 @@ package ratelimiter
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -458,4 +459,21 @@ func TestForeignDataIsRefusedAndLeftAlone(t *testing.T) {
 			}
 		}
 	})
+}
+
+// acquire.lua passes its own keys and parts of its arguments to prune.lua and set_rate.lua.
+func TestAnAcquireContainsTheArgumentsOfTheScriptsThatItRuns(t *testing.T) {
+	o := newOps(key, "me", quota{10, time.Hour}, time.Minute)
+	o.updateKey = "update"
+	op := o.acquire(request{totals: "2", total: 2})
+
+	update := o.setRate(o.quota, o.updateKey)
+	update.Args[len(update.Args)-1] = 1 // marks an update
+	scripts.WantPosition(t, acquire, "rateArg", op, update.Args...)
+	if !slices.Equal(op.Keys, update.Keys) {
+		t.Errorf("got the keys %v, want those of set_rate.lua, %v", op.Keys, update.Keys)
+	}
+	if got, want := op.Args[:len(o.inspect().Args)], []any{0}; !slices.Equal(got, want) {
+		t.Errorf("got %v for prune.lua, want %v", got, want)
+	}
 }

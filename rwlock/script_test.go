@@ -11,6 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"go.uber.org/goleak"
 
+	"github.com/holdfast-go/holdfast/internal/advisory"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
@@ -455,4 +456,11 @@ func TestOutOfMemoryFailsAcquiresButNotRenewalsOrReleases(t *testing.T) {
 			t.Errorf("step %d: got state %q, want %q", i+1, got, s.state)
 		}
 	}
+}
+
+// The advisory queue overwrites that argument if it has admitted the reader.
+func TestTheAdvisoryQueueFindsHowLongAReaderYields(t *testing.T) {
+	op := readDriver{}.acquire("orders", "reader", time.Minute, 0, "", 123*time.Millisecond)
+	queued := advisory.Queue{}.Acquire(op, advisory.Waiter{})
+	scripts.WantPosition(t, queued.Script, "maxYieldArg", op, int64(123))
 }

@@ -57,17 +57,17 @@ type idleExpiry struct{ idle, grace time.Duration }
 // wrap returns op with the TTLs set afterwards. Its keys must start with the counter and
 // the holders.
 func (e idleExpiry) wrap(op script.Op) script.Op {
-	if e.idle != 0 {
-		op.Script, op.Args = expireIdle, append(e.args(op.Script.Name), op.Args...)
+	if e.idle == 0 {
+		return op
 	}
-	return op
+	return e.around(op, op.Script.Name)
 }
 
 // keepAliveOp returns the operation that only sets the TTLs.
 func (e idleExpiry) keepAliveOp(key, holders string) script.Op {
-	return script.Op{Script: expireIdle, Keys: []string{key, holders}, Args: e.args(""), Priority: script.IdleUpkeep}
+	return e.around(script.Op{Keys: []string{key, holders}, Priority: script.IdleUpkeep}, "")
 }
 
-func (e idleExpiry) args(inner string) []any {
-	return []any{script.Milliseconds(e.idle), script.Milliseconds(e.grace), inner}
+func (e idleExpiry) around(op script.Op, inner string) script.Op {
+	return op.Within(expireIdle, script.Milliseconds(e.idle), script.Milliseconds(e.grace), inner)
 }

@@ -12,6 +12,7 @@
 if not string.match(ARGV[1], '^[1-9]%d*$') or #ARGV[1] > 12 then
   return redis.error_reply('ERR idle time must be a whole number of milliseconds of at most 12 digits, got ' .. ARGV[1])
 end
+local innerArg = 3
 local tenYears = 315360000000
 local time = redis.call('TIME')
 local now = time[1] * 1000 + math.floor(time[2] / 1000)
@@ -25,7 +26,7 @@ end
 
 local neededBefore, ok, reply = needed(), true, {1, 0}
 -- An inner script that fails may already have created the semaphore.
-if ARGV[3] ~= '' then ok, reply = pcall(run, ARGV[3], KEYS, K, ARGV, A + 3) end
+if ARGV[innerArg] ~= '' then ok, reply = pcall(run, ARGV[innerArg], KEYS, K, ARGV, A + innerArg) end
 
 local stored = redis.call('GET', KEYS[1])
 if not stored or string.match(stored, '^%-?%d+$') then -- otherwise it is unrelated data

@@ -186,3 +186,10 @@ func TestIdleExpiryDoesNotChangeWhatFailsWhenOutOfMemory(t *testing.T) {
 		}
 	}
 }
+
+func TestTheIdleScriptFindsTheArgumentsThatGoBuilds(t *testing.T) {
+	expiry := idleExpiry{idle: time.Minute}
+	wrapped := expiry.wrap(script.Op{Script: acquire, Args: []any{"first"}})
+	scripts.WantPosition(t, expireIdle, "innerArg", wrapped, acquire.Name, "first")
+	scripts.WantPosition(t, expireIdle, "innerArg", expiry.keepAliveOp(key, "holders"), "")
+}

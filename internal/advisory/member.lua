@@ -4,4 +4,5 @@
 --          The arguments of queue.lua follow.
 -- Reply    that of queue.lua
 -- It is sent only once, like every atomic acquire.
-return run('advisory.queue', KEYS, K, ARGV, A + 1)
+local rollbackArg = 1
+return run('advisory.queue', KEYS, K, ARGV, A + rollbackArg)

@@ -68,7 +68,8 @@ local due = restLease
 local headChanged = false
 local waits = action == 'acquire' or action == 'check' -- the caller is a waiter
 
-local function inner() return run(ARGV[10], KEYS, K, ARGV, A + 10) end
+local innerArg = 10
+local function inner() return run(ARGV[innerArg], KEYS, K, ARGV, A + innerArg) end
 local function text(number) return string.format('%.0f', number) end
 local function demand(waiter) return tonumber(string.match(waiter, '^%d+')) or exclusive end
 local function dueIn(ms) due = math.min(due, math.max(ms, 0)) end
@@ -315,7 +316,8 @@ else
   reply = yields and {0, 0, isReader and 1 or 0} or inner()
   if ok and arrival and not yields and isReader and reply[3] == 1 and select(2, pcall(hasWriter)) == true then
     -- The reader yielded to a writer's mark, although the queue has admitted it.
-    ARGV[10 + 5] = '0'
+    local maxYieldArg = 5 -- of rwlock/read_acquire.lua
+    ARGV[innerArg + maxYieldArg] = '0'
     reply = inner()
   end
   -- A caller that the inner script flags could not use a turn: it is a reader that yields

@@ -364,3 +364,18 @@ func TestTheInnerScriptDecidesAloneIfTheQueueFails(t *testing.T) {
 		}
 	})
 }
+
+func TestTheWrappersFindTheArgumentsThatGoBuilds(t *testing.T) {
+	acquire := script.Op{Script: take.WithVariants(give, nil, nil), Keys: []string{key}, Args: []any{"first"}}
+	queue, waiter := advisory.Queue{Key: key, Publish: "PUBLISH"}, advisory.Waiter{Entry: "1/1/a"}
+	guarded, queued, member := advisory.Guard(acquire), queue.Acquire(acquire, waiter), queue.AcquireMember(acquire, waiter)
+	scripts.WantPosition(t, guarded.Script, "innerArg", guarded, "take", "first")
+	scripts.WantPosition(t, queued.Script, "innerArg", queued, "take", "first")
+
+	undo, rollbackAndQueue := member.Script.Rollback, append([]any{"give"}, queued.Args...)
+	scripts.WantPosition(t, member.Script, "rollbackArg", member, rollbackAndQueue...)
+	scripts.WantPosition(t, undo, "rollbackArg", member, rollbackAndQueue...)
+	scripts.WantPosition(t, undo, "actionArg", queued, "acquire")
+	scripts.WantPosition(t, undo, "entryArg", queued, waiter.Entry)
+	scripts.WantPosition(t, undo, "innerArg", queued, "take", "first")
+}

@@ -3,8 +3,9 @@
 -- ARGV[1]  name of the inner script, whose arguments follow
 -- Reply    the inner reply
 -- Sent only once, like the inner script.
+local innerArg = 1
 local lock = KEYS[1]
-local reply = run(ARGV[1], KEYS, K, ARGV, A + 1)
+local reply = run(ARGV[innerArg], KEYS, K, ARGV, A + innerArg)
 local key = lock .. (string.find(lock, '{', 1, true) and '' or ':{' .. lock .. '}') .. ':holdfast_value'
 -- An ACL need not permit the key. From Redis 7.0 on, asking first keeps that out of ACL LOG.
 -- A value that remains is never reported, and expires.

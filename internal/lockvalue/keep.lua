@@ -10,6 +10,7 @@
 -- ARGV[7]  name of the inner script, whose arguments follow
 -- Reply    the inner reply
 -- Idempotent if the inner script is.
+local innerArg = 7
 local lock, owner, required = KEYS[1], ARGV[1], ARGV[6] == '1'
 local key = lock .. (string.find(lock, '{', 1, true) and '' or ':{' .. lock .. '}') .. ':holdfast_value'
 
@@ -17,7 +18,7 @@ local key = lock .. (string.find(lock, '{', 1, true) and '' or ':{' .. lock .. '
 -- both keys. Otherwise the key could be created on both nodes, which aborts the migration.
 local found = redis.pcall('EXISTS', lock, key)
 if type(found) ~= 'number' and required then return found end
-local reply = run(ARGV[7], KEYS, K, ARGV, A + 7)
+local reply = run(ARGV[innerArg], KEYS, K, ARGV, A + innerArg)
 if type(found) ~= 'number' or reply.err then return reply end
 
 local ok = pcall(function()

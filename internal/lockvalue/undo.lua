@@ -2,5 +2,6 @@
 -- KEYS, ARGV  as in keep.lua
 -- Reply       that of the inner rollback
 -- It runs only directly after its acquire, so it is never retried on its own.
-ARGV[6], ARGV[7] = '0', ARGV[5]
+local rollbackArg, requiredArg, innerArg = 5, 6, 7
+ARGV[requiredArg], ARGV[innerArg] = '0', ARGV[rollbackArg]
 return run('value.keep', KEYS, K, ARGV, A)

@@ -38,7 +38,7 @@ type Op struct {
 }
 
 // Within returns op for the script outer, which runs op's script itself. prefix is inserted
-// before the arguments.
+// before the arguments. See "Wrappers" in the package documentation.
 func (op Op) Within(outer *Script, prefix ...any) Op {
 	args := make([]any, 0, len(prefix)+len(op.Args))
 	op.Script, op.Args = outer, append(append(args, prefix...), op.Args...)

@@ -22,6 +22,42 @@
 // may therefore have variants that execute several operations in one pass, such as the
 // acquires of a multi lock or the releases of many callers.
 //
+// # Wrappers
+//
+// A wrapper is a script that calls another one, so it runs only in the combined program.
+// [Op.Within] builds the operation. The wrapper gets the keys of the inner script, and its
+// own arguments followed by those of the inner script. The last of its own arguments is the
+// inner script's name:
+//
+//	local innerArg = 3
+//	local reply = run(ARGV[innerArg], KEYS, K, ARGV, A + innerArg)
+//
+// Any other position at which a script finds or overwrites the arguments of another script
+// also has a name that ends in Arg. It counts from 1, within the arguments of the script
+// that it belongs to. Go code only lists arguments in order, so each name needs a test that
+// compares it with a built operation (scripts.WantPosition in internal/redistest).
+//
+// An operation has at most one script from each row. The outermost comes first:
+//
+//	advisory.member                       lets an Atomic operation roll the queue back
+//	advisory.queue advisory.guard         the order of waiters
+//	value.keep value.clear                a holder's value
+//	semaphore.idle fairlock.last_attempt  added by the lock type's driver
+//	the lock type's script
+//
+// The queue is outside the others, because it may skip the acquire, and appends its status
+// to the reply. It also overwrites an argument of rwlock.read, which must therefore be
+// directly inside it. That holds because a reader has no value.
+//
+// Three scripts always call the same ones, so no argument has a name to run:
+// advisory.member calls advisory.queue, fairlock.last_attempt passes its own arguments to
+// fairlock.acquire and fairlock.release, and ratelimiter.acquire passes parts of its own
+// to ratelimiter.prune and ratelimiter.set_rate.
+//
+// A wrapper within an [Atomic] operation needs a Rollback, which gets the same arguments.
+// advisory.undo and value.undo overwrite the inner script's name with that of its
+// rollback, and run the wrapper again.
+//
 // # Batch workers
 //
 // A [Sender] has a queue and a small pool of batch workers for each server. A new call

@@ -12,7 +12,8 @@ mutate "a multi lock never backs off" 'TestAMultiLockBacksOffFromCallersThatNest
 mutate "a multi lock's patience never grows" 'TestAMultiLockGetsItsTurnBetweenLongHolds/fair_4s' multilock/wait.go \
 	"a.patience += 2 * rest" ""
 mutate "a rolled-back member keeps its turn" TestAMultiLockPassesOnATurnThatItCannotUse internal/advisory/undo.lua \
-	"return run('advisory.queue', KEYS, K, ARGV, A + 1)" "return run(ARGV[1], KEYS, K, ARGV, A + 11)"
+	"return run('advisory.queue', KEYS, K, ARGV, A + rollbackArg)" \
+	"return run(ARGV[rollbackArg], KEYS, K, ARGV, A + rollbackArg + innerArg)"
 
 # Multi locks: all or nothing.
 mutate "a failed multi lock keeps its members" TestACallThatEndsWhileItCollectsReleasesItsMembers multilock/acquisition.go \

@@ -14,7 +14,7 @@ mutate "value: a migrated value counts as none" TestAValueAndItsObserverSurviveA
 mutate "value: a force-unlock leaves the value" TestAForceUnlockIsSeenPromptly internal/engine/force.go \
 	"t.Lock.resource.Sharing != holding.Shared {" "false {"
 mutate "value: a multi lock's rollback leaves the value" TestAMultiLockThatFindsAMemberBusyLeavesNoValue internal/lockvalue/undo.lua \
-	"run('value.keep', KEYS, K, ARGV, A)" "run(ARGV[7], KEYS, K, ARGV, A + 7)"
+	"run('value.keep', KEYS, K, ARGV, A)" "run(ARGV[innerArg], KEYS, K, ARGV, A + innerArg)"
 mutate "value: a repeated release leaves the value" TestSwitchoverAnObserverFollowsTheNewMaster internal/holding/failover.go \
 	"if p.hasValue {" "if false {"
 

@@ -4,6 +4,7 @@ package scripts
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -61,6 +62,35 @@ func ReplyMatches(got, want string) bool {
 		left, _ := strconv.Atoi(gotField)
 		return gotField == wantField || err == nil && ms >= 1000 && left <= ms && left > ms-5000 && left > 0
 	})
+}
+
+// WantPosition checks the position that the Lua source of s declares under name, as in
+// "local innerArg = 3". The arguments of op must have values from there on, and nowhere else.
+func WantPosition(t *testing.T, s *script.Script, name string, op script.Op, values ...any) {
+	t.Helper()
+	var found []int
+	for i := range len(op.Args) - len(values) + 1 {
+		if slices.Equal(op.Args[i:i+len(values)], values) {
+			found = append(found, i+1)
+		}
+	}
+	if declared := declaredPositions(s)[name]; !slices.Equal(found, []int{declared}) {
+		t.Errorf("%s: got %s = %d, want the one position of %v in %v, which is %v", s.Name, name, declared, values, op.Args, found)
+	}
+}
+
+var positionDeclaration = regexp.MustCompile(`local (\w+Arg(?:, \w+Arg)*) = (\d+(?:, \d+)*)`)
+
+// declaredPositions returns the argument positions that the Lua source of s declares, by name.
+func declaredPositions(s *script.Script) map[string]int {
+	positions := map[string]int{}
+	for _, match := range positionDeclaration.FindAllStringSubmatch(s.Source, -1) {
+		names := strings.Split(match[1], ", ")
+		for i, number := range strings.Split(match[2], ", ") {
+			positions[names[i]], _ = strconv.Atoi(number)
+		}
+	}
+	return positions
 }
 
 // WarmUpRestore calls lockAndUnlock until the client acquires free locks with RESTORE.
