@@ -8,3 +8,5 @@ mutate "errors: a refusal ends an observer that has a state" TestAnObserverConti
 	internal/observe/observe.go "case first && s.failed" "case s.failed"
 mutate "errors: a new observer gets an old refusal" TestAnObserverContinuesThroughAStalePassword \
 	internal/observe/observe.go "s.failed >= awaited" "s.failed > 0"
+mutate "errors: a refused release of permits succeeds" TestARefusedCommandLosesNoPermit semaphore/release.lua \
+	"  return free" "  return {1, 0}"

@@ -128,18 +128,22 @@ func TestAcquiresCancelledAtRandomInstantsLeakNoPermit(t *testing.T) {
 	})
 }
 
-// An ACL denies one of the commands that acquire or release a permit. Once the lease has
-// expired, the semaphore has all its permits again.
+// An ACL denies one of the commands that acquire or release a permit, and the call reports
+// the refusal. Once the lease has expired, the semaphore has all its permits again.
 func TestARefusedCommandLosesNoPermit(t *testing.T) {
 	for _, missing := range []string{"zadd", "decrby", "incrby"} {
 		t.Run("without "+missing, func(t *testing.T) {
 			fixture.ForEachSemaphore(t, 0, func(z *fixture.Semaphores) {
 				setPermits(z, 3)
 				limited := z.Make(clientWithout(z.Env, missing))
+				if missing == "incrby" {
+					// This leaves an expired entry, which the next acquire needs INCRBY to reclaim.
+					h := z.MustAcquire(fixture.AcquirePermits(limited.Acquire, 1), holdfast.WithLease(fixture.ShortLease))
+					z.WantRefusal("Unlock", h.Unlock(z.Ctx()), "script")
+				}
 				for range 2 {
-					if h, err := limited.TryAcquire(z.Ctx(), 1, 0, fixture.ShortLease); err == nil {
-						_ = h.Unlock(z.Ctx())
-					}
+					_, err := limited.TryAcquire(z.Ctx(), 1, 0, fixture.ShortLease)
+					z.WantRefusal("TryAcquire", err, "script")
 				}
 				time.Sleep(fixture.ShortLease + 50*time.Millisecond) // lets the lease expire
 				h, err := z.Other.TryAcquire(z.Ctx(), 3, 0, 0)
