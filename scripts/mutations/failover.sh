@@ -30,6 +30,9 @@ long=true mutate "switchover: a transferred lock is released" TestSwitchoverDoes
 	" && !o.transferred" ""
 long=true mutate "switchover: repetitions do not wait" TestSwitchoverALostHoldEndsBefore internal/backend/failover.go \
 	"repeatDelay = 4 * failoverPoll" "repeatDelay = 0"
+mutate "switchover: repetitions do not wait after refused writes" \
+	TestSwitchoverALostHoldEndsBeforeTheLockIsFreedAfterRefusedWrites internal/backend/failover.go \
+	"repeatDelay = 4 * failoverPoll" "repeatDelay = 0"
 long=true mutate "switchover: an idle holder sends no probes" TestSwitchoverALostHoldEndsBefore internal/backend/failover.go \
 	"hasHolds[home] || " ""
 long=true mutate "switchover: a multi lock starts no watch" TestSwitchoverALostHoldEndsBefore internal/engine/request.go \

@@ -415,12 +415,17 @@ func TestTheDelayStartsOnlyOnceReplicasAreOnline(t *testing.T) {
 	wantUnavailable(z, "with a replica", err, "recovery delay has")
 }
 
-// With WithReplicaAcks, confirming a longer lease writes to Redis. Extend must still
-// succeed when Redis is out of memory.
+// With WithReplicaAcks, confirming a longer lease writes to Redis. The watchdog's renewals
+// and Extend must still succeed when Redis is out of memory.
 func TestAHoldIsRenewedAtMaxmemory(t *testing.T) {
 	t.Parallel()
 	z := fixture.NewReplicated(t)
-	h := z.MustLock(z.ConnectTo(z.Server, fixture.WithAck).RLock("orders"))
+	h := z.MustLock(z.ConnectTo(z.Server, fixture.WithAck, holdfast.WithWatchdogTimeout(redistest.ShortLease)).RLock("orders"))
 	z.Exec("CONFIG", "SET", "maxmemory", "1")
+	if err := z.Server.Do(z.Ctx(), "SET", "other", "").Err(); !redis.HasErrorPrefix(err, "OOM") {
+		t.Fatalf("SET: got %v, want OOM", err)
+	}
+	time.Sleep(redistest.ShortLease) // outlasts the trust window of every earlier renewal
+	z.WantError("Err after a lease", h.Err(), nil)
 	z.WantError("Extend", h.Extend(z.Ctx(), time.Minute), nil)
 }

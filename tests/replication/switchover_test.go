@@ -230,8 +230,8 @@ func TestSwitchoverDoesNotRepeatATransfer(t *testing.T) {
 }
 
 // The new master has the first hold, but neither its release nor the second hold, and it
-// refuses writes at first. Once it accepts them, the repeated release admits a third
-// owner within resumeLimit, and the second hold reports ErrLost.
+// refuses writes at first. Once it accepts them, the second hold ends while the first
+// still has the lock, and only then does the repeated release admit a third owner.
 func TestSwitchoverALostHoldEndsBeforeTheLockIsFreedAfterRefusedWrites(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -246,6 +246,9 @@ func TestSwitchoverALostHoldEndsBeforeTheLockIsFreedAfterRefusedWrites(t *testin
 			first := s.MustLock(s.Lock)
 			s.promote()
 			s.MustUnlock(first)
+			// Each client polls twice a second from its first acquire. With this offset, the
+			// former holder is the first to find that writes are accepted.
+			time.Sleep(200 * time.Millisecond)
 			rdb := s.Dial(s.Proxy.Addr())
 			second := s.MustLock(s.NewClient(rdb).RLock("orders"))
 			s.ExecOn(s.successor, "ACL", "SETUSER", "default", c.info)
@@ -260,6 +263,8 @@ func TestSwitchoverALostHoldEndsBeforeTheLockIsFreedAfterRefusedWrites(t *testin
 			}
 			time.Sleep(3200 * time.Millisecond)
 			s.Exec(c.allow...)
+			s.Await(resumeLimit, "the second hold ends", second.Done())
+			s.WantCount(first, "1")
 			s.wantLostBeforeResuming(second, switchoverKindNamed("plain"))
 		})
 	}
