@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
 	"syscall"
@@ -224,7 +225,11 @@ func TestASuspendedRunKillsItsCommandWhenItResumes(t *testing.T) {
 	s := redistest.Start(t)
 	file := filepath.Join(t.TempDir(), "pid")
 	// The grace period outlasts the test, so only the expired lease can kill the command.
-	p := runScript(t, s, fmt.Sprintf(`trap "" TERM; echo $$ >%s; while :; do sleep 0.05; done`, file), "--lease", "3s", "--grace", "1h")
+	cmd := exec.Command(os.Args[0], "run", "--redis", "redis://"+s.Addr(), "orders", "--lease", "3s", "--grace", "1h",
+		"--", "sh", "-c", fmt.Sprintf(`trap "" TERM; echo $$ >%s; while :; do sleep 0.05; done`, file))
+	runtime.LockOSThread() // DieWithParent is tied to this thread
+	cmd.SysProcAttr = redistest.DieWithParent()
+	p := clitest.StartCommand(t, clitest.OutputFile(t), cmd)
 	pid := waitForPID(t, file)
 	if err := redistest.Stop(p.Cmd.Process.Pid); err != nil {
 		t.Fatal(err)

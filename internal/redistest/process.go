@@ -159,6 +159,9 @@ func (p *process) pause() error { return Stop(p.pid()) }
 
 // Stop suspends a process with SIGSTOP. The signal is asynchronous, so Stop waits until
 // all threads of the process have stopped.
+//
+// The process needs its own process group. If the shell that started the test exits, the
+// test's group is orphaned, and if it has a stopped member, all get SIGHUP and SIGCONT.
 func Stop(pid int) error {
 	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
 		return err

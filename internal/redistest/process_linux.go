@@ -10,9 +10,10 @@ import (
 )
 
 // DieWithParent returns attributes that make the kernel kill a child process when
-// the thread that started it exits.
+// the thread that started it exits. They also give the child its own process group, so
+// that it stays paused; see [Stop].
 func DieWithParent() *syscall.SysProcAttr {
-	return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
 }
 
 // Stopped reports whether all threads of a process are stopped.

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -25,6 +26,7 @@ func startGoChild() (*agent, error) {
 	}
 	cmd := exec.Command(binary)
 	cmd.Env = append(os.Environ(), childVariable+"=1")
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // see redistest.Stop
 	return launchAgent(cmd)
 }
 
