@@ -9,9 +9,12 @@ import (
 	"os"
 	"os/exec"
 	"path"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-go/holdfast/locking"
 )
 
 // apiFile lists the public API, one declaration per line and without parameter names.
@@ -150,7 +153,7 @@ func (w *typeWriter) linesOfType(name *types.TypeName) (lines []string) {
 	byValue := types.NewMethodSet(name.Type())
 	for selected := range types.NewMethodSet(types.NewPointer(name.Type())).Methods() {
 		method := selected.Obj().(*types.Func)
-		if !method.Exported() {
+		if !method.Exported() || isUnlisted(name, method) {
 			continue
 		}
 		receiver := "*" + name.Name()
@@ -160,6 +163,13 @@ func (w *typeWriter) linesOfType(name *types.TypeName) (lines []string) {
 		lines = append(lines, w.line("method ("+receiver+") "+method.Name()+w.signature(method.Signature()))...)
 	}
 	return lines
+}
+
+// isUnlisted reports whether method is one that rlock.Lock has only because it embeds the
+// engine's lock. Those are not documented, and not part of the API.
+func isUnlisted(receiver *types.TypeName, method *types.Func) bool {
+	_, documented := reflect.TypeFor[locking.Lock]().MethodByName(method.Name())
+	return receiver.Type().String() == module+"/rlock.Lock" && !documented
 }
 
 // linesOfInterface returns one line per method. If users can implement the interface, it

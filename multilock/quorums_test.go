@@ -29,7 +29,7 @@ func TestReleaseWaitsForAQuorumMemberThatHasJustJoinedTheHold(t *testing.T) {
 		Retry: func() backoff.BackOff { return &backoff.StopBackOff{} }, Logger: slog.New(slog.DiscardHandler),
 	}})
 	t.Cleanup(func() { _ = e.Backend.Close() })
-	claims, err := engine.NewClaims(t.Context(), t.Context(), locking.Acquire{}, rlock.New(e, "orders", "orders"))
+	claims, err := engine.NewClaims(t.Context(), t.Context(), locking.Acquire{}, rlock.New(e, "orders", "orders").Single())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,6 +3,7 @@ package rwlock
 import (
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/locking"
+	"github.com/holdfast-go/holdfast/rlock"
 )
 
 // Lock is the read/write lock that [github.com/holdfast-go/holdfast.Client.ReadWriteLock]
@@ -13,7 +14,7 @@ import (
 // of a nil or zero Lock return an error.
 type Lock struct {
 	name        string
-	read, write *engine.Lock
+	read, write *rlock.Lock
 }
 
 // New returns the lock with the given name, stored in Redis under key. It is for
@@ -24,11 +25,10 @@ func New(e *engine.Engine, name, key string, opts ...locking.LockOption) *Lock {
 		[]string{"WithPolling", "WithRenewedLease", "WithoutReentry", "WithValue"}, opts...)
 	readOptions := options
 	readOptions.Value = "" // only a writer is the lock's single holder
-	return &Lock{
-		name,
-		e.NewLock(readDriver{side{readSide}}, name, key, readOptions),
-		e.NewLock(writeDriver{side{writeSide}}, name, key, options),
-	}
+	l := &Lock{name, new(rlock.Lock), new(rlock.Lock)}
+	e.InitLock(l.read.Single(), readDriver{side{readSide}}, name, key, readOptions)
+	e.InitLock(l.write.Single(), writeDriver{side{writeSide}}, name, key, options)
+	return l
 }
 
 // orInvalid returns l. For a nil or zero Lock, it returns one without a client, whose
@@ -44,7 +44,7 @@ func (l *Lock) orInvalid() *Lock {
 func (l *Lock) Name() string { return l.orInvalid().name }
 
 // ReadLock returns the shared side of the lock, without contacting Redis. See
-// [locking.Lock] for its methods, defaults and errors. It counts as locked while any
+// [rlock.Lock] for its methods, defaults and errors. It counts as locked while any
 // reader holds it. Its ForceUnlock removes all readers, and does nothing while the write
 // lock is held.
 //
@@ -59,7 +59,7 @@ func (l *Lock) Name() string { return l.orInvalid().name }
 func (l *Lock) ReadLock() locking.Lock { return l.orInvalid().read }
 
 // WriteLock returns the exclusive side of the lock, without contacting Redis. See
-// [locking.Lock] for its methods, defaults and errors. The Owner of a write hold ends in
+// [rlock.Lock] for its methods, defaults and errors. The Owner of a write hold ends in
 // ":write", as it does in Redis.
 //
 // Acquiring it with the context of a read hold returns ErrDeadlock immediately, unless

@@ -28,7 +28,12 @@ var _ locking.Lock = (*Lock)(nil)
 // NewLock returns the lock with the given name, which is stored in Redis under key. It
 // does not contact Redis. An invalid name or option is reported when the lock is used.
 func (e *Engine) NewLock(d Driver, name, key string, options locking.LockOptions) *Lock {
-	l := &Lock{engine: e, driver: d, waiterLease: options.WaiterLease, err: e.NewObject(d, name, key, options.Err).Err}
+	return e.InitLock(new(Lock), d, name, key, options)
+}
+
+// InitLock is NewLock for a Lock that is embedded in another struct. It returns l.
+func (e *Engine) InitLock(l *Lock, d Driver, name, key string, options locking.LockOptions) *Lock {
+	*l = Lock{engine: e, driver: d, waiterLease: options.WaiterLease, err: e.NewObject(d, name, key, options.Err).Err}
 	l.resource = holding.Resource{
 		Name: name, Key: key, QueueName: waitline.Name{Key: key, Side: d.Side()},
 		Driver: d, Sharing: d.Sharing(), Lease: options.Lease, NoReentry: options.NoReentry, Polling: options.Polling,

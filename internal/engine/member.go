@@ -40,12 +40,12 @@ func (l *Lock) UsesSlots() bool { return l.engine.Backend.Topology.UsesSlots() }
 
 // IsCluster is the former name of UsesSlots.
 //
-// Deprecated: It remains because rlock.Lock and fairlock.Lock are aliases of Lock.
+// Deprecated: It remains because programs can call it on an rlock.Lock.
 func (l *Lock) IsCluster() bool { return l.UsesSlots() }
 
 // IsFair reports whether the lock's waiters form a queue in Redis.
 //
-// Deprecated: It remains because rlock.Lock and fairlock.Lock are aliases of Lock.
+// Deprecated: It remains because programs can call it on an rlock.Lock.
 func (l *Lock) IsFair() bool {
 	_, ok := l.driver.(FairQueueDriver)
 	return ok

@@ -73,9 +73,9 @@ func (f *typeFixture) newLock(kind, id string, servers []*redis.Client) (_ locki
 		f.Cleanup(func() { _ = e.Backend.Close() })
 		engines = append(engines, e)
 		if kind == "fair" {
-			members = append(members, fairlock.New(e, name, name))
+			members = append(members, fairlock.New(e, name, name).Single())
 		} else {
-			members = append(members, rlock.New(e, name, name))
+			members = append(members, rlock.New(e, name, name).Single())
 		}
 	}
 	locks := make([]locking.Lock, len(members))

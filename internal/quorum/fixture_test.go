@@ -28,7 +28,7 @@ func newRound(t *testing.T) (*round, *vote) {
 		Retry: func() backoff.BackOff { return &backoff.StopBackOff{} }, Logger: slog.New(slog.DiscardHandler),
 	}})
 	t.Cleanup(func() { _ = e.Backend.Close(); _ = rdb.Close() })
-	claims, err := engine.NewClaims(context.Background(), context.Background(), locking.Acquire{}, rlock.New(e, "orders", "orders"))
+	claims, err := engine.NewClaims(context.Background(), context.Background(), locking.Acquire{}, rlock.New(e, "orders", "orders").Single())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,8 +6,8 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// Programs can reach these two methods through the aliases rlock.Lock and fairlock.Lock,
-// so they keep working although the library does not use them.
+// Programs can reach these two methods through rlock.Lock, so they keep working
+// although the library does not use them.
 func TestTheDeprecatedMethodsOfALockStillWork(t *testing.T) {
 	type describedLock interface {
 		IsCluster() bool

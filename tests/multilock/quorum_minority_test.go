@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast"
-	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/rlock"
 )
 
 // The hold outlasts its lease and still excludes other owners from a surviving member.
@@ -136,7 +136,7 @@ func TestAMemberThatWasNotContactedIsNotMarkedUnresponsive(t *testing.T) {
 			mustUnlock(t, h)
 		}
 		awaitEmpty(t, f.servers...)
-		if f.members[0].(*engine.Lock).Server().IsUnresponsive() {
+		if f.members[0].(*rlock.Lock).Server().IsUnresponsive() {
 			t.Error("IsUnresponsive: got true for a server that was not contacted, want false")
 		}
 	})
