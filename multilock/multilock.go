@@ -15,21 +15,13 @@ import (
 
 // Multi is a lock that is held when all of its members are held. Create one with
 // [github.com/holdfast-go/holdfast.Client.MultiLock]. It is safe for concurrent use.
-//
-// Multi also has the methods Name, Lock, TryLock and Do, with the semantics and errors
-// that [locking.Lock] describes. Name lists the members, as in "multi(a, b)".
-// [locking.WithMinHold] applies to each member, and is an error if any member is a quorum
-// lock, a read lock or a write lock.
 type Multi struct {
-	base
 	group   *group.Group
 	ordered []*engine.Lock // the single locks, in acquisition order
 	// A member was known to be on a cluster when ordered was sorted.
 	orderedBySlot bool
 	quorums       []*redlock.Lock // acquired after the single locks
 }
-
-type base = group.Base // lets Multi embed group.Base as an unexported field
 
 var _ locking.Lock = (*Multi)(nil)
 
@@ -56,12 +48,43 @@ func New(tracer *tracing.Tracer, locks ...locking.Lock) *Multi {
 	l.ordered = sortedLocks(l.group.Locks)
 	l.orderedBySlot = slices.ContainsFunc(l.ordered, (*engine.Lock).UsesSlots)
 	l.group.Acquire = l.acquire
-	l.base = l.group.Base()
 	return l
 }
 
-// Group returns the lock's internal representation, or nil if l is nil. It exists so that
-// multi locks can be nested and is not meant for applications.
+// Name returns a name that lists the members, such as "multi(a, b)".
+func (l *Multi) Name() string { return l.group.Title }
+
+// Lock waits until it has acquired all members or ctx is done.
+// ctx limits only the wait: canceling it later does not release the lock. If ctx carries
+// a hold of this lock, Lock reenters.
+//
+// After an error, members that were acquired are released, in the background if
+// necessary. The error wraps [locking.ErrNotAcquired] if the wait expired while another
+// owner held a member, and [locking.ErrUnavailable] if a required server did not reply.
+// [locking.Lock.Lock] lists the other errors.
+//
+// [locking.WithMinHold] applies to each member, and is an error if any member is a quorum
+// lock, a read lock or a write lock.
+func (l *Multi) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking.Hold, error) {
+	return l.group.Lock(ctx, opts...)
+}
+
+// TryLock is [Multi.Lock] with WithWait(wait) and WithLease(lease). A wait shorter than
+// 1 ms makes a single attempt. With a lease of 0, the watchdog renews the hold.
+func (l *Multi) TryLock(ctx context.Context, wait, lease time.Duration) (locking.Hold, error) {
+	return l.group.Lock(ctx, locking.WithWait(wait), locking.WithLease(lease))
+}
+
+// Do acquires the lock, calls fn with the hold's context and releases the lock, even if
+// fn panics. That context is canceled if any member is lost.
+//
+// Do returns the error of [Multi.Lock], or else the result of fn, joined with
+// [locking.ErrLost] if the hold was lost. See [locking.Lock.Do] for details.
+func (l *Multi) Do(ctx context.Context, fn func(context.Context) error, opts ...locking.AcquireOption) error {
+	return l.group.Do(ctx, fn, opts...)
+}
+
+// Group returns the internal form of l, or nil if l is nil. It is for holdfast's own use.
 func (l *Multi) Group() *group.Group {
 	if l == nil {
 		return nil

@@ -18,17 +18,9 @@ import (
 // Lock is a quorum lock: it is held when a majority of its members, each on a separate
 // server, is held. Create one with [github.com/holdfast-go/holdfast.Client.RedLock]. It
 // is safe for concurrent use.
-//
-// It also has the methods Name, Lock, TryLock and Do, with the semantics and errors that
-// [locking.Lock] describes. Name lists the members, as in "red(a, a, a)". An acquisition
-// that times out because too few servers reply fails with [locking.ErrUnavailable].
-// [locking.WithMinHold] is not supported and is an error.
 type Lock struct {
-	base
 	group *group.Group
 }
-
-type base = group.Base // lets Lock embed group.Base as an unexported field
 
 var _ group.Part = (*Lock)(nil)
 
@@ -45,12 +37,42 @@ func New(tracer *tracing.Tracer, locks ...locking.Lock) *Lock {
 	}
 	l.group.Title = group.TitleOf("red", l.group.Parts, locks)
 	l.group.Acquire = l.acquire
-	l.base = l.group.Base()
 	return l
 }
 
-// Group returns the lock's internal representation, or nil if l is nil. It exists for
-// multi locks that contain l and is not meant for applications.
+// Name returns a name that lists the members, such as "red(a, a, a)".
+func (l *Lock) Name() string { return l.group.Title }
+
+// Lock waits until it has acquired a majority of the members or ctx is done.
+// ctx limits only the wait: canceling it later does not release the lock. If ctx carries
+// a hold of this lock, Lock reenters.
+//
+// After an error, members that were acquired are released, in the background if
+// necessary. The error wraps [locking.ErrNotAcquired] if the wait expired while another
+// owner held the lock, and [locking.ErrUnavailable] if too few servers replied.
+// [locking.Lock.Lock] lists the other errors.
+//
+// [locking.WithMinHold] is not supported and is an error.
+func (l *Lock) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking.Hold, error) {
+	return l.group.Lock(ctx, opts...)
+}
+
+// TryLock is [Lock.Lock] with WithWait(wait) and WithLease(lease). A wait shorter than
+// 1 ms makes a single attempt. With a lease of 0, the watchdog renews the hold.
+func (l *Lock) TryLock(ctx context.Context, wait, lease time.Duration) (locking.Hold, error) {
+	return l.group.Lock(ctx, locking.WithWait(wait), locking.WithLease(lease))
+}
+
+// Do acquires the lock, calls fn with the hold's context and releases the lock, even if
+// fn panics. That context is canceled if the majority is lost.
+//
+// Do returns the error of [Lock.Lock], or else the result of fn, joined with
+// [locking.ErrLost] if the hold was lost. See [locking.Lock.Do] for details.
+func (l *Lock) Do(ctx context.Context, fn func(context.Context) error, opts ...locking.AcquireOption) error {
+	return l.group.Do(ctx, fn, opts...)
+}
+
+// Group returns the internal form of l, or nil if l is nil. It is for holdfast's own use.
 func (l *Lock) Group() *group.Group {
 	if l == nil {
 		return nil
@@ -58,8 +80,8 @@ func (l *Lock) Group() *group.Group {
 	return l.group
 }
 
-// Members returns the lock's members. It exists for multi locks that contain l and is not
-// meant for applications. The caller must not modify the slice.
+// Members returns the lock's members. The caller must not modify the slice.
+// It is for holdfast's own use.
 func (l *Lock) Members() []*engine.Lock { return l.group.Locks }
 
 func (l *Lock) acquire(ctx context.Context, site callsite.Site, opts []locking.AcquireOption) (*group.Hold, error) {
@@ -106,8 +128,8 @@ func (l *Lock) ForceUnlock(ctx context.Context) (bool, error) {
 }
 
 // HoldersOf is the first step of [Lock.ForceUnlock]. It returns the current owners of
-// each member that replied, or an error unless a majority replied. It exists for multi
-// locks that contain l and is not meant for applications.
+// each member that replied, or an error unless a majority replied. It is for holdfast's
+// own use.
 func (l *Lock) HoldersOf(ctx context.Context) (map[*engine.Lock][]engine.ForceTarget, error) {
 	type memberOwners struct {
 		member  *engine.Lock
@@ -126,8 +148,8 @@ func (l *Lock) HoldersOf(ctx context.Context) (map[*engine.Lock][]engine.ForceTa
 
 // ForceFrom is the second step of [Lock.ForceUnlock]. It releases the members from the
 // owners that [Lock.HoldersOf] returned, and reports whether any was held. A member that
-// is missing from holders is skipped and counts as not having replied. ForceFrom exists
-// for multi locks that contain l and is not meant for applications.
+// is missing from holders is skipped and counts as not having replied. It is for
+// holdfast's own use.
 func (l *Lock) ForceFrom(ctx context.Context, holders map[*engine.Lock][]engine.ForceTarget) (bool, error) {
 	freed, err := queryMajority(l, "force-unlock", func(m *engine.Lock) (bool, error) {
 		targets, replied := holders[m]

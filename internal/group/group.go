@@ -36,54 +36,26 @@ type Part interface {
 	Members() []*engine.Lock
 }
 
-// Base implements the methods that multi and quorum locks share. Both types embed it.
-// Their type comments summarize these methods, because go doc does not list them.
-type Base struct{ g *Group }
-
-// Base returns the shared methods, bound to g.
-func (g *Group) Base() Base { return Base{g} }
-
-// Name returns a name that lists the members, such as "multi(a, b)" or "red(a, a, a)".
-func (b *Base) Name() string { return b.g.Title }
-
-// Lock blocks until it has acquired all members of a multi lock, or a majority of a
-// quorum lock's members, or until ctx is done. ctx limits only the wait: canceling it
-// later does not release the lock. If ctx comes from a hold of this lock, Lock reenters.
-//
-// The error is a [*locking.LockError]. It wraps [locking.ErrNotAcquired] if the wait
-// timed out while another owner held the lock, and [locking.ErrUnavailable] if a required
-// server did not reply. [locking.Lock] lists the other errors. After an error, members
-// that were acquired are released, in the background if necessary.
-//
-// [locking.WithMinHold] applies to each member of a multi lock. It is an error for a
-// quorum lock, and for a multi lock that contains a quorum, read or write lock.
-func (b *Base) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking.Hold, error) {
+// Lock implements [locking.Lock.Lock] for multi and quorum locks.
+func (g *Group) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking.Hold, error) {
 	var site callsite.Site
-	if b.g.Err == nil {
-		site = b.g.Parts[0].Members()[0].CallSites().Capture()
+	if g.Err == nil {
+		site = g.Parts[0].Members()[0].CallSites().Capture()
 	}
-	h, err := b.g.Acquire(ctx, site, opts)
+	h, err := g.Acquire(ctx, site, opts)
 	if err != nil {
-		return nil, &locking.LockError{Op: "acquire", Name: b.g.Title, Err: err}
+		return nil, &locking.LockError{Op: "acquire", Name: g.Title, Err: err}
 	}
 	h.site = site
 	return h, nil
 }
 
-// TryLock is Lock with [locking.WithWait] and [locking.WithLease]. A wait below one
-// millisecond makes a single attempt. With a lease of 0, the watchdog renews the hold.
-func (b *Base) TryLock(ctx context.Context, wait, lease time.Duration) (locking.Hold, error) {
-	return b.Lock(ctx, locking.WithWait(wait), locking.WithLease(lease))
-}
-
-// Do acquires the lock, calls fn with the hold's context, and releases the lock, even if
-// fn panics. It returns the error of Lock, or else the error of fn, joined with
-// [locking.ErrLost] if the hold was lost. See [locking.Lock] for details.
-func (b *Base) Do(ctx context.Context, fn func(context.Context) error, opts ...locking.AcquireOption) error {
+// Do implements [locking.Lock.Do] for multi and quorum locks.
+func (g *Group) Do(ctx context.Context, fn func(context.Context) error, opts ...locking.AcquireOption) error {
 	if fn == nil {
-		return engine.NilFuncError(b.g.Title)
+		return engine.NilFuncError(g.Title)
 	}
-	h, err := b.Lock(ctx, opts...)
+	h, err := g.Lock(ctx, opts...)
 	if err != nil {
 		return err
 	}
