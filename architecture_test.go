@@ -29,7 +29,7 @@ func init() {
 		{"internal/presence"}, // client info for operators
 		{"internal/engine"},   // the acquire loop
 		{"internal/group"},    // holds that consist of several locks
-		{"internal/quorum", "internal/observe"},
+		{"internal/quorum", "internal/observe", "internal/guard"},
 		{"rlock", "fairlock", "fencedlock", "rwlock", "semaphore", "latch", "ratelimiter", "redlock", "multilock"},
 		{""}, // package holdfast
 		{"holdfasttest"},

@@ -1,4 +1,4 @@
-package holdfast
+package guard
 
 import (
 	"context"
@@ -10,9 +10,12 @@ import (
 // the library's goroutines, where the application could not recover.
 type dynamicHandler struct{ handler func() slog.Handler }
 
-// defaultLogger returns a logger that looks up slog.Default for each record, because a
+// Logger returns a logger that forwards to logger, and drops a record if that panics.
+func Logger(logger *slog.Logger) *slog.Logger { return slog.New(dynamicHandler{logger.Handler}) }
+
+// DefaultLogger returns a logger that looks up slog.Default for each record, because a
 // program may call slog.SetDefault after it has created the client.
-func defaultLogger() *slog.Logger {
+func DefaultLogger() *slog.Logger {
 	return slog.New(dynamicHandler{func() slog.Handler { return slog.Default().Handler() }})
 }
 
