@@ -104,7 +104,7 @@ list-nightly:
 
 # Adds new exported names to api/packages.txt. It never removes one.
 api:
-	$(GO) test -count=1 -run TestTheAPIOnlyGrows . -add-names
+	$(GO) test -count=1 -run TestTheAPIOnlyGrows ./api -add-names
 
 # Runs each round of the soak test once against real servers, plus the mutations that it
 # must catch.

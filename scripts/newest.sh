@@ -24,7 +24,7 @@ newest() {
 # With the oldest Go that go.mod allows, the library must compile and pass its root tests.
 lowest=go$(sed -n 's/^go //p' go.mod)
 GOTOOLCHAIN=$lowest "$go" vet ./...
-GOTOOLCHAIN=$lowest "$go" test .
+GOTOOLCHAIN=$lowest "$go" test . ./api
 
 newest conformance tests -short ./conformance ./network >"$dir/conformance.log" 2>&1 &
 failed=0

@@ -1,4 +1,4 @@
-package holdfast_test
+package api
 
 import (
 	"encoding/json"
@@ -53,7 +53,7 @@ var sideways = map[string]string{
 
 // users lists the directories that use the library but are not part of it, and so have no
 // layer. Those under internal support the tests.
-var users = []string{"cmd", "examples", "docs", "bench", "tests", "internal/redistest", "internal/faultproxy"}
+var users = []string{"api", "cmd", "examples", "docs", "bench", "tests", "internal/redistest", "internal/faultproxy"}
 
 // libraries lists the modules that the library may import.
 var libraries = []string{
