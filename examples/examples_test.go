@@ -1,4 +1,5 @@
-// Package examples_test builds and runs every example program.
+// Package examples_test builds and runs every example program, and tests the samples that
+// the guides quote.
 package examples_test
 
 import (

@@ -52,7 +52,7 @@ func goBlocks(t *testing.T, page string) (blocks []string) {
 // an example, which is compiled and run with the other tests.
 func TestEveryGoBlockIsFormattedAndCompiles(t *testing.T) {
 	var files []string
-	for _, pattern := range []string{"example*_test.go", "examples/*/main.go", "examples/adapters/*/*.go"} {
+	for _, pattern := range []string{"example*_test.go", "*/example_*test.go", "examples/*/main.go", "examples/adapters/*/*.go"} {
 		found, err := filepath.Glob(pattern)
 		if err != nil {
 			t.Fatal(err)
@@ -178,7 +178,7 @@ func TestExamplesUsePrefixedNames(t *testing.T) {
 	constructor := regexp.MustCompile(`(?:Lock|Semaphore|Latch|RateLimiter)\((?:ctx, )?"([^"]+)"`)
 	prefixed := regexp.MustCompile(`^(lock|semaphore|latch|rate):`)
 	for _, pattern := range []string{
-		"README.md", "doc.go", "example*_test.go", "examples/*/*.go", "examples/*/*/*.go",
+		"README.md", "doc.go", "example*_test.go", "*/example_*test.go", "examples/*/*.go", "examples/*/*/*.go",
 		"docs/choosing-a-lock.md", "docs/testing.md",
 		"docs/getting-started.md", "docs/recipes.md", "docs/security.md", "docs/observability.md",
 		"docs/cli.md", "docs/redisson.md", "cmd/holdfast/internal/demo/summary.go",

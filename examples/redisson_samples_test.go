@@ -1,4 +1,4 @@
-package holdfast_test
+package examples_test
 
 import (
 	"context"

@@ -1,18 +1,33 @@
-package holdfast_test
+package examples_test
 
 import (
 	"context"
 	"errors"
 	"fmt"
 	"log"
+	"log/slog"
 	"sync"
 	"time"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/examples/internal/anyredis"
 )
 
 // This file contains the code quoted in docs/redisson.md and docs/choosing-a-lock.md.
 // redisson_samples_test.go runs it while Redis fails.
+
+// start returns a client that is connected to a new in-process server.
+func start() (client *holdfast.Client, stop func()) {
+	server := anyredis.OpenServers(1)[0]
+	client, err := holdfast.New(server.Redis, holdfast.WithLogger(slog.New(slog.DiscardHandler)))
+	if err != nil {
+		log.Fatal(err)
+	}
+	return client, func() {
+		_ = client.Close()
+		server.Close()
+	}
+}
 
 // A task is work that a lock guards.
 type task = func(context.Context) error
