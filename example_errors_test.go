@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log"
 	"slices"
 	"syscall"
 	"time"
@@ -176,4 +177,21 @@ func Example_errInvalidDuration() {
 	_, err := client.RLock("lock:orders").Lock(context.Background(), holdfast.WithLease(-time.Second))
 	fmt.Println(errors.Is(err, holdfast.ErrInvalidDuration), err)
 	// Output: true acquire "lock:orders": holdfast: invalid duration: lease must not be negative, got -1s; use 0 for a lease that the watchdog renews
+}
+
+// A refusal reports the earliest time at which a retry can succeed.
+func ExampleRateLimitError() {
+	ctx := context.Background()
+	client, stop := start()
+	defer stop()
+	exports := client.RateLimiter("rate:exports", 1, 24*time.Hour)
+	if err := exports.Acquire(ctx, 1); err != nil {
+		log.Fatal(err)
+	}
+
+	var limit *holdfast.RateLimitError
+	if err := exports.TryAcquire(ctx, 1, 0); errors.As(err, &limit) {
+		fmt.Println("retry in", limit.RetryAfter.Round(time.Hour))
+	}
+	// Output: retry in 24h0m0s
 }

@@ -2,9 +2,11 @@ package holdfast_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"log/slog"
+	"strings"
 	"time"
 
 	"github.com/holdfast-go/holdfast"
@@ -166,4 +168,207 @@ func ExampleHold_unlock() {
 	// <nil>
 	// <nil>
 	// false <nil>
+}
+
+// A holder without a value still has an owner, so test Owner to see if a lock is free.
+func ExampleHolder() {
+	ctx := context.Background()
+	client, stop := start(holdfast.WithClientID("billing-7"))
+	defer stop()
+	order := client.RLock("lock:orders:42")
+	hold, err := order.Lock(ctx)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer hold.Unlock(ctx)
+
+	var holder holdfast.Holder
+	if holder, err = holdfast.HolderOf(ctx, order); err != nil {
+		log.Fatal(err)
+	}
+	clientID, _, _ := strings.Cut(holder.Owner, ":")
+	fmt.Printf("client %s, value %q\n", clientID, holder.Value)
+	// Output: client billing-7, value ""
+}
+
+func ExampleHolderOf() {
+	ctx := context.Background()
+	client, stop := start()
+	defer stop()
+	deploy := client.RLock("lock:deploy", holdfast.WithValue("release 1.4"))
+	hold, err := deploy.Lock(ctx)
+	if err != nil {
+		log.Fatal(err)
+	}
+
+	holder, err := holdfast.HolderOf(ctx, deploy)
+	fmt.Println(holder.Value, err)
+	_ = hold.Unlock(ctx)
+	_, err = holdfast.HolderOf(ctx, deploy)
+	fmt.Println(errors.Is(err, holdfast.ErrNotHeld))
+	// Output:
+	// release 1.4 <nil>
+	// true
+}
+
+// A follower sees the current leader, and then its resignation.
+func ExampleObserve() {
+	ctx := context.Background()
+	client, stop := start()
+	defer stop()
+	leader, err := client.RLock("lock:leader", holdfast.WithValue("10.0.0.7:8080")).Lock(ctx)
+	if err != nil {
+		log.Fatal(err)
+	}
+
+	for holder, err := range holdfast.Observe(ctx, client.RLock("lock:leader")) {
+		if err != nil {
+			log.Fatal(err)
+		}
+		if holder.Owner == "" {
+			fmt.Println("no leader")
+			break
+		}
+		fmt.Println("the leader is", holder.Value)
+		_ = leader.Unlock(ctx) // simulate a resignation
+	}
+	// Output:
+	// the leader is 10.0.0.7:8080
+	// no leader
+}
+
+// The code that writes needs only the context, not the lock or the hold.
+func ExampleFencingToken() {
+	ctx := context.Background()
+	client, stop := start()
+	defer stop()
+	save := func(ctx context.Context) error {
+		token, ok := holdfast.FencingToken(ctx)
+		if !ok {
+			return errors.New("save: no fencing token in context")
+		}
+		fmt.Println("saved with a token:", token > 0)
+		return nil
+	}
+
+	fmt.Println(save(ctx))
+	fmt.Println(client.FencedLock("lock:account:7").Do(ctx, save))
+	// Output:
+	// save: no fencing token in context
+	// saved with a token: true
+	// <nil>
+}
+
+func ExampleOwnerOf() {
+	ctx := context.Background()
+	client, stop := start(holdfast.WithClientID("billing-7"))
+	defer stop()
+	order := client.RLock("lock:orders:42")
+	hold, err := order.Lock(ctx)
+	if err != nil {
+		log.Fatal(err)
+	}
+
+	owner, err := holdfast.OwnerOf(ctx, order)
+	fmt.Println(strings.HasPrefix(owner, "billing-7:"), err)
+	_ = hold.Unlock(ctx)
+	_, err = holdfast.OwnerOf(ctx, order)
+	fmt.Println(err)
+	// Output:
+	// true <nil>
+	// look at "lock:orders:42": holdfast: not held
+}
+
+// ForceUnlockOwner releases the lock of a stuck holder, but not that of a later owner.
+func ExampleForceUnlockOwner() {
+	ctx := context.Background()
+	client, stop := start()
+	defer stop()
+	order := client.RLock("lock:orders:42")
+	stuck, err := order.Lock(ctx)
+	if err != nil {
+		log.Fatal(err)
+	}
+	owner, err := holdfast.OwnerOf(ctx, order)
+	if err != nil {
+		log.Fatal(err)
+	}
+
+	fmt.Println(holdfast.ForceUnlockOwner(ctx, order, owner))
+	fmt.Println(holdfast.ForceUnlockOwner(ctx, order, owner))
+	fmt.Println(stuck.Unlock(ctx))
+	// Output:
+	// true <nil>
+	// false <nil>
+	// unlock "lock:orders:42": holdfast: hold lost: it was force-unlocked
+}
+
+// A request handler locks an order, and a worker finishes the job and unlocks it. The
+// transfer token can travel between them in a message queue.
+func ExampleGiveAway() {
+	ctx := context.Background()
+	client, stop := start()
+	defer stop()
+	order := client.RLock("lock:orders:42")
+	request, err := order.TryLock(ctx, 0, 0)
+	if err != nil {
+		log.Fatal(err)
+	}
+
+	token, err := holdfast.GiveAway(ctx, request, time.Minute)
+	fmt.Println(request.Err(), err)
+	worker, err := holdfast.TakeUp(ctx, order, token)
+	fmt.Println(worker.Err(), err)
+	fmt.Println(worker.Unlock(ctx))
+	// Output:
+	// holdfast: hold unlocked <nil>
+	// <nil> <nil>
+	// <nil>
+}
+
+// A transfer token can be used only once. After a redelivery, the worker calls Lock,
+// which waits until the first worker unlocks or its lease expires.
+func ExampleTakeUp() {
+	ctx := context.Background()
+	client, stop := start()
+	defer stop()
+	order := client.RLock("lock:orders:42")
+	request, err := order.Lock(ctx)
+	if err != nil {
+		log.Fatal(err)
+	}
+	token, err := holdfast.GiveAway(ctx, request, 0)
+	if err != nil {
+		log.Fatal(err)
+	}
+
+	for range 2 {
+		hold, err := holdfast.TakeUp(ctx, order, token)
+		if errors.Is(err, holdfast.ErrLost) {
+			fmt.Println("token already used")
+			hold, err = order.Lock(ctx)
+		}
+		if err != nil {
+			log.Fatal(err)
+		}
+		_ = hold.Unlock(ctx)
+	}
+	// Output: token already used
+}
+
+func ExampleLead() {
+	ctx, cancel := context.WithCancel(context.Background())
+	client, stop := start()
+	defer stop()
+
+	err := holdfast.Lead(ctx, client.RLock("lock:leader"), func(ctx context.Context, hold holdfast.Hold) error {
+		fmt.Println("elected leader")
+		cancel() // simulate a shutdown signal
+		<-ctx.Done()
+		return nil
+	})
+	fmt.Println(err)
+	// Output:
+	// elected leader
+	// <nil>
 }

@@ -405,3 +405,133 @@ func ExampleWithReplicaAcks() {
 	fmt.Println(client.Close())
 	// Output: <nil>
 }
+
+// The leader publishes its address with its hold. Other processes need only the lock's
+// name to read it.
+func ExampleWithValue() {
+	ctx := context.Background()
+	client, stop := start()
+	defer stop()
+	hold, err := client.RLock("lock:leader", holdfast.WithValue("10.0.0.7:8080")).Lock(ctx)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer hold.Unlock(ctx)
+
+	leader, err := holdfast.HolderOf(ctx, client.RLock("lock:leader"))
+	fmt.Println(leader.Value, err)
+	// Output: 10.0.0.7:8080 <nil>
+}
+
+func ExampleWithInitialPermits() {
+	ctx := context.Background()
+	client, stop := start()
+	defer stop()
+	uploads := client.Semaphore("semaphore:uploads", holdfast.WithInitialPermits(2))
+
+	err := uploads.Do(ctx, 2, func(context.Context) error { return nil })
+	fmt.Println(err)
+	// Output: <nil>
+}
+
+// With a retention, a name that is never used again leaves no token key behind.
+func ExampleWithTokenRetention() {
+	ctx := context.Background()
+	client, stop := start()
+	defer stop()
+
+	upload := client.FencedLock("lock:upload:0f3a", holdfast.WithTokenRetention(24*time.Hour))
+	fmt.Println(upload.Do(ctx, func(context.Context) error { return nil }))
+	// Output: <nil>
+}
+
+// The second scheduler finds the lock busy even though the job has finished, so the job
+// runs only once per interval.
+func ExampleWithMinHold() {
+	ctx := context.Background()
+	client, stop := start()
+	defer stop()
+	const interval = time.Minute
+	report := client.RLock("lock:report")
+
+	for range 2 { // two schedulers
+		err := report.Do(ctx, func(context.Context) error {
+			fmt.Println("sending the report")
+			return nil
+		}, holdfast.WithWait(0), holdfast.WithMinHold(interval/2))
+		fmt.Println(errors.Is(err, holdfast.ErrNotAcquired))
+	}
+	// Output:
+	// sending the report
+	// false
+	// true
+}
+
+// A dead leader is replaced within 5 seconds. The client's other locks keep the default
+// lease of 30 seconds.
+func ExampleWithRenewedLease() {
+	ctx := context.Background()
+	client, stop := start()
+	defer stop()
+	leader := client.RLock("lock:leader", holdfast.WithRenewedLease(5*time.Second))
+
+	hold, err := leader.Lock(ctx)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer hold.Unlock(ctx)
+	ttl, err := leader.RemainingTTL(ctx)
+	fmt.Println(ttl <= 5*time.Second, err)
+	// Output: true <nil>
+}
+
+// Code that receives the hold's context cannot reenter the lock by accident.
+func ExampleWithoutReentry() {
+	ctx := context.Background()
+	client, stop := start()
+	defer stop()
+	stock := client.RLock("lock:stock", holdfast.WithoutReentry())
+
+	err := stock.Do(ctx, func(ctx context.Context) error {
+		_, err := stock.Lock(ctx)
+		return err
+	})
+	fmt.Println(errors.Is(err, holdfast.ErrDeadlock), err)
+	// Output: true acquire "lock:stock": holdfast: it would wait for itself
+}
+
+// Each customer may run two exports concurrently. Redis keeps a customer's semaphore only
+// until an hour after its last use.
+func ExampleWithIdleExpiry() {
+	ctx := context.Background()
+	client, stop := start()
+	defer stop()
+	exports := client.Semaphore("semaphore:exports:customer-42",
+		holdfast.WithInitialPermits(2), holdfast.WithIdleExpiry(time.Hour))
+
+	err := exports.Do(ctx, 1, func(context.Context) error { return nil })
+	fmt.Println(err)
+	// Output: <nil>
+}
+
+// The customer has moved to a larger plan. The permits of the old plan count against it.
+func ExampleWithRateUpdate() {
+	ctx := context.Background()
+	client, stop := start()
+	defer stop()
+
+	for _, perHour := range []int{10, 100} {
+		limiter := client.RateLimiter("rate:customer:7", perHour, time.Hour, holdfast.WithRateUpdate())
+		if err := limiter.Acquire(ctx, 10); err != nil {
+			log.Fatal(err)
+		}
+		left, err := limiter.Available(ctx)
+		if err != nil {
+			log.Fatal(err)
+		}
+		fmt.Println(left, "of", perHour, "left")
+	}
+	// Output:
+	// 0 of 10 left
+	// 80 of 100 left
+}

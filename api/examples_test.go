@@ -92,13 +92,13 @@ func receiver(f *ast.FuncDecl) string {
 // stored as "New", and any other selector such as hold.Unlock as ".Unlock".
 type example map[string]bool
 
-// parseExamples returns all examples by name. It reports those without an output comment,
-// which go test does not run.
-func parseExamples(t *testing.T) map[string]example {
+// parseExamples returns the examples in dir by name. It reports those without an output
+// comment, which go test does not run.
+func parseExamples(t *testing.T, dir string) map[string]example {
 	t.Helper()
-	files, err := filepath.Glob("example*_test.go")
+	files, err := filepath.Glob(filepath.Join(dir, "example_*test.go"))
 	if err != nil || len(files) == 0 {
-		t.Fatalf("no examples: %v", err)
+		t.Fatalf("%s: got no examples (%v), want some", dir, err)
 	}
 	all := map[string]example{}
 	for _, tree := range parseFiles(t, files) {
@@ -134,11 +134,11 @@ func hasOutputComment(tree *ast.File, f *ast.FuncDecl) bool {
 	})
 }
 
-// A method needs an example that is named after it. For Lock and Hold that name has a
-// lower-case suffix, because go vet does not see the methods of an aliased interface.
-// Every example must have an output comment, so that it runs.
+// A method needs an example that is named after it. Those of Lock are in package rlock.
+// For Hold that name has a lower-case suffix, because go vet does not see the methods of
+// an aliased interface. Every example must have an output comment, so that it runs.
 func TestEveryExportedNameHasADocAndAnExample(t *testing.T) {
-	names, examples := rootAPI(t), parseExamples(t)
+	names, examples, lockExamples := rootAPI(t), parseExamples(t, "."), parseExamples(t, "rlock")
 	if len(names) < 40 {
 		t.Fatalf("got %d exported names, want all of them", len(names))
 	}
@@ -152,12 +152,20 @@ func TestEveryExportedNameHasADocAndAnExample(t *testing.T) {
 			if !slices.ContainsFunc(slices.Collect(maps.Values(examples)), func(x example) bool { return x[e.name] }) {
 				t.Errorf("%v is in no example", e)
 			}
-		case "Lock", "Hold":
+		case "Lock":
+			wantUsed(t, e, "ExampleLock_"+e.name, lockExamples)
+		case "Hold":
 			name := "Example" + e.recv + "_" + strings.ToLower(e.name[:1]) + e.name[1:]
 			wantUsed(t, e, name, examples)
 		default:
 			wantUsed(t, e, "Example"+e.recv+"_"+e.name, examples)
 		}
+	}
+}
+
+func TestExamplesOutsideTheRootAreRun(t *testing.T) {
+	for _, dir := range []string{"fairlock", "multilock", "redlock", "ratelimiter", "examples"} {
+		parseExamples(t, dir)
 	}
 }
 

@@ -127,6 +127,29 @@ func TestPackageCommentLinksToEveryMethod(t *testing.T) {
 	}
 }
 
+// The reference omits methods that are promoted from an internal type, so each lock type
+// must declare its own. fairlock.Lock is an alias, and links to them instead.
+func TestTheReferenceShowsTheMethodsOfEveryLockType(t *testing.T) {
+	methods := methodNames(aliasedTypes["Lock"])
+	for dir, typ := range map[string]string{"rlock": "Lock", "fencedlock": "Lock", "multilock": "Multi", "redlock": "Lock"} {
+		comments := docComments(loadGodoc(t, path.Join(rootImportPath, dir)))
+		for _, method := range methods {
+			if comments[typ+"."+method] == "" {
+				t.Errorf("%s.%s.%s: got no documentation, want some", dir, typ, method)
+			}
+		}
+		if _, shown := comments[typ+".Compare"]; shown {
+			t.Errorf("%s.%s: got Compare in the reference, want it omitted", dir, typ)
+		}
+	}
+	fair := docComments(loadGodoc(t, rootImportPath+"/fairlock"))["Lock"]
+	for _, method := range methods {
+		if link := "[rlock.Lock." + method + "]"; !strings.Contains(fair, link) {
+			t.Errorf("fairlock.Lock: got no link to %s, want %s", method, link)
+		}
+	}
+}
+
 // Every link in the doc comments of the root, locking and tracing packages is recognized
 // as one, and its target in this module exists: a symbol, a page or a heading. The parser
 // alone leaves an unknown link as text, and accepts any symbol of another package.

@@ -1,16 +1,20 @@
-package holdfast_test
+package rlock_test
 
 import (
 	"context"
 	"errors"
 	"fmt"
 	"log"
+	"log/slog"
 	"time"
+
+	"github.com/alicebob/miniredis/v2"
+	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
 )
 
-func ExampleLock_name() {
+func ExampleLock_Name() {
 	client, stop := start(holdfast.WithNameMapper(func(name string) string { return "shop:" + name }))
 	defer stop()
 	orders, stock := client.RLock("lock:orders"), client.RLock("lock:stock")
@@ -22,7 +26,7 @@ func ExampleLock_name() {
 	// multi(lock:orders, lock:stock)
 }
 
-func ExampleLock_do() {
+func ExampleLock_Do() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
@@ -34,7 +38,7 @@ func ExampleLock_do() {
 	// Output: no such order
 }
 
-func ExampleLock_lock() {
+func ExampleLock_Lock() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
@@ -51,7 +55,7 @@ func ExampleLock_lock() {
 }
 
 // TryLock waits for a limited time. A nonzero lease is fixed and is not renewed.
-func ExampleLock_tryLock() {
+func ExampleLock_TryLock() {
 	client, stop := start()
 	defer stop()
 	orders := client.RLock("lock:orders")
@@ -77,7 +81,7 @@ func ExampleLock_tryLock() {
 
 // Use ForceUnlock only if the holder is known to be gone. A holder that is still running
 // detects the loss by its next renewal.
-func ExampleLock_forceUnlock() {
+func ExampleLock_ForceUnlock() {
 	ctx := context.Background()
 	client, stop := start(holdfast.WithWatchdogTimeout(3 * time.Second))
 	defer stop()
@@ -94,7 +98,7 @@ func ExampleLock_forceUnlock() {
 	// false <nil>
 }
 
-func ExampleLock_isLocked() {
+func ExampleLock_IsLocked() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
@@ -110,7 +114,7 @@ func ExampleLock_isLocked() {
 }
 
 // IsHeld checks the owner that ctx carries, not the calling goroutine.
-func ExampleLock_isHeld() {
+func ExampleLock_IsHeld() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
@@ -125,7 +129,7 @@ func ExampleLock_isHeld() {
 	// true <nil>
 }
 
-func ExampleLock_holdCount() {
+func ExampleLock_HoldCount() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
@@ -143,7 +147,7 @@ func ExampleLock_holdCount() {
 	// 1 <nil>
 }
 
-func ExampleLock_remainingTTL() {
+func ExampleLock_RemainingTTL() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
@@ -159,4 +163,23 @@ func ExampleLock_remainingTTL() {
 	// Output:
 	// true true
 	// true
+}
+
+// start returns a client that is connected to a new in-process server.
+func start(opts ...holdfast.Option) (client *holdfast.Client, stop func()) {
+	server, err := miniredis.Run()
+	if err != nil {
+		log.Fatal(err)
+	}
+	server.ClockTTL(true) // expire keys in real time
+	rdb := redis.NewClient(&redis.Options{Addr: server.Addr()})
+	client, err = holdfast.New(rdb, append(opts, holdfast.WithLogger(slog.New(slog.DiscardHandler)))...)
+	if err != nil {
+		log.Fatal(err)
+	}
+	return client, func() {
+		_ = client.Close()
+		_ = rdb.Close()
+		server.Close()
+	}
 }

@@ -1,32 +1,24 @@
-package holdfast_test
+package ratelimiter_test
 
 import (
 	"context"
 	"errors"
 	"fmt"
 	"log"
+	"log/slog"
 	"time"
 
+	"github.com/alicebob/miniredis/v2"
+	"github.com/redis/go-redis/v9"
+
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/ratelimiter"
 )
 
-// All processes together make at most 100 calls in any second. The first call creates the
-// limiter in Redis.
-func ExampleClient_RateLimiter() {
-	ctx := context.Background()
-	client, stop := start()
-	defer stop()
-	var payments *holdfast.RateLimiter = client.RateLimiter("rate:payments", 100, time.Second)
-
-	if err := payments.Acquire(ctx, 1); err != nil {
-		log.Fatal(err)
-	}
-	fmt.Println("calling the payment provider")
-	// Output: calling the payment provider
-}
+var _ *ratelimiter.Limiter // go vet looks up the names of examples in the imports
 
 // The second call waits until the permits of the first have returned.
-func ExampleRateLimiter_acquire() {
+func ExampleLimiter_Acquire() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
@@ -44,7 +36,7 @@ func ExampleRateLimiter_acquire() {
 }
 
 // The second call fails without waiting, because its turn cannot come within a minute.
-func ExampleRateLimiter_tryAcquire() {
+func ExampleLimiter_TryAcquire() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
@@ -58,24 +50,7 @@ func ExampleRateLimiter_tryAcquire() {
 	// true
 }
 
-// A refusal reports the earliest time at which a retry can succeed.
-func ExampleRateLimitError() {
-	ctx := context.Background()
-	client, stop := start()
-	defer stop()
-	exports := client.RateLimiter("rate:exports", 1, 24*time.Hour)
-	if err := exports.Acquire(ctx, 1); err != nil {
-		log.Fatal(err)
-	}
-
-	var limit *holdfast.RateLimitError
-	if err := exports.TryAcquire(ctx, 1, 0); errors.As(err, &limit) {
-		fmt.Println("retry in", limit.RetryAfter.Round(time.Hour))
-	}
-	// Output: retry in 24h0m0s
-}
-
-func ExampleRateLimiter_available() {
+func ExampleLimiter_Available() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
@@ -90,7 +65,7 @@ func ExampleRateLimiter_available() {
 
 // The stored rate applies, even if another process passes a different one to the
 // constructor.
-func ExampleRateLimiter_rate() {
+func ExampleLimiter_Rate() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
@@ -103,7 +78,7 @@ func ExampleRateLimiter_rate() {
 }
 
 // Earlier grants count against the new rate.
-func ExampleRateLimiter_setRate() {
+func ExampleLimiter_SetRate() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
@@ -120,7 +95,7 @@ func ExampleRateLimiter_setRate() {
 }
 
 // After Delete, all permits are free again.
-func ExampleRateLimiter_delete() {
+func ExampleLimiter_Delete() {
 	ctx := context.Background()
 	client, stop := start()
 	defer stop()
@@ -136,7 +111,7 @@ func ExampleRateLimiter_delete() {
 	// 5 <nil>
 }
 
-func ExampleRateLimiter_name() {
+func ExampleLimiter_Name() {
 	client, stop := start()
 	defer stop()
 
@@ -144,24 +119,21 @@ func ExampleRateLimiter_name() {
 	// Output: rate:payments
 }
 
-// The customer has moved to a larger plan. The permits of the old plan count against it.
-func ExampleWithRateUpdate() {
-	ctx := context.Background()
-	client, stop := start()
-	defer stop()
-
-	for _, perHour := range []int{10, 100} {
-		limiter := client.RateLimiter("rate:customer:7", perHour, time.Hour, holdfast.WithRateUpdate())
-		if err := limiter.Acquire(ctx, 10); err != nil {
-			log.Fatal(err)
-		}
-		left, err := limiter.Available(ctx)
-		if err != nil {
-			log.Fatal(err)
-		}
-		fmt.Println(left, "of", perHour, "left")
+// start returns a client that is connected to a new in-process server.
+func start() (client *holdfast.Client, stop func()) {
+	server, err := miniredis.Run()
+	if err != nil {
+		log.Fatal(err)
 	}
-	// Output:
-	// 0 of 10 left
-	// 80 of 100 left
+	server.ClockTTL(true) // expire keys in real time
+	rdb := redis.NewClient(&redis.Options{Addr: server.Addr()})
+	client, err = holdfast.New(rdb, holdfast.WithLogger(slog.New(slog.DiscardHandler)))
+	if err != nil {
+		log.Fatal(err)
+	}
+	return client, func() {
+		_ = client.Close()
+		_ = rdb.Close()
+		server.Close()
+	}
 }
