@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/engine"
+	"github.com/holdfast-go/holdfast/internal/linked"
 	"github.com/holdfast-go/holdfast/tracing"
 )
 
@@ -30,13 +31,13 @@ type caller struct {
 	result   chan error    // receives one value when the caller leaves the queue
 	waiting  chan struct{} // closed when reviewed is set; nil without telemetry
 
-	prev, next *caller
-	left       bool
-	inFlight   bool      // the current attempt asks for this caller's permits
-	reviewed   bool      // a forecast has shown that the deadline can be met
-	stored     quota     // as of the latest reply before the caller left; zero if there was none
-	expected   time.Time // the first forecast for the caller as the head of the queue
-	collects   bool      // its permits have come later than expected
+	node     linked.Node[caller]
+	left     bool
+	inFlight bool      // the current attempt asks for this caller's permits
+	reviewed bool      // a forecast has shown that the deadline can be met
+	stored   quota     // as of the latest reply before the caller left; zero if there was none
+	expected time.Time // the first forecast for the caller as the head of the queue
+	collects bool      // its permits have come later than expected
 }
 
 // isCommitted reports whether c is known to wait for its turn. Only such a caller justifies
@@ -53,9 +54,9 @@ type queue struct {
 	updater   *Limiter
 	requested quota // the updater's, as of the latest attempt
 
-	head, tail *caller
-	demand     int64 // permits that the callers want
-	committed  int   // callers for which isCommitted is true
+	callers   linked.List[caller]
+	demand    int64 // permits that the callers want
+	committed int   // callers for which isCommitted is true
 
 	stored   quota     // from the latest reply
 	forecast *forecast // the latest one, or nil
@@ -85,12 +86,7 @@ func (s *clientState) join(c *caller) *queue {
 		q.engine.Backend.Calls.Add(1)
 		go q.serve(o.Name)
 	}
-	if c.prev = q.tail; q.tail == nil {
-		q.head = c
-	} else {
-		q.tail.next = c
-	}
-	q.tail = c
+	q.callers.PushBack(c, &c.node)
 	q.demand += c.n
 	if c.isCommitted() {
 		q.committed++
@@ -113,6 +109,9 @@ func (s *clientState) join(c *caller) *queue {
 	return q
 }
 
+// head returns the first caller, or nil.
+func (q *queue) head() *caller { return q.callers.Front() }
+
 // hasNewRate reports whether the next attempt stores another rate than the latest one did.
 func (q *queue) hasNewRate() bool { return q.updater != nil && q.updater.ops.quota != q.requested }
 
@@ -133,19 +132,10 @@ func (q *queue) signal() {
 	}
 }
 
-// finish removes c from the queue and delivers its result. c.next stays valid.
+// finish removes c from the queue and delivers its result.
 func (q *queue) finish(c *caller, err error) {
-	if c.prev == nil {
-		q.head = c.next
-	} else {
-		c.prev.next = c.next
-	}
-	if c.next == nil {
-		q.tail = c.prev
-	} else {
-		c.next.prev = c.prev
-	}
-	if q.head == nil {
+	q.callers.Remove(&c.node)
+	if q.head() == nil {
 		q.resting, q.updater = false, nil // nothing would keep the forecast current
 	}
 	c.left, c.stored = true, q.stored
@@ -158,10 +148,12 @@ func (q *queue) finish(c *caller, err error) {
 
 // finishIf finishes the callers that match with err.
 func (q *queue) finishIf(match func(*caller) bool, err error) {
-	for c := q.head; c != nil; c = c.next {
+	for c := q.head(); c != nil; {
+		next := c.node.Next()
 		if match(c) {
 			q.finish(c, err)
 		}
+		c = next
 	}
 }
 
@@ -170,8 +162,8 @@ func (q *queue) finishIf(match func(*caller) bool, err error) {
 func (q *queue) turnOf(position int64, b bound) time.Time {
 	f := q.forecast
 	wait := f.wait(position, b)
-	if q.head != nil && q.head.n <= f.rate {
-		wait = max(wait, f.wait(q.head.n, b)+f.intervalsBefore(position))
+	if q.head() != nil && q.head().n <= f.rate {
+		wait = max(wait, f.wait(q.head().n, b)+f.intervalsBefore(position))
 	}
 	return f.received.Add(wait)
 }
@@ -195,7 +187,7 @@ func (q *queue) review(c *caller, position int64, now time.Time) {
 	case c.n > f.rate && (q.updater == nil || c.n > q.updater.ops.quota.rate): // or it is yet to be stored
 		q.finish(c, errAboveRate(c.n, f.quota))
 	case turn.After(now) && !c.deadline.IsZero() && turn.After(c.deadline),
-		!c.waits && q.head.waits && f.wait(q.head.n, earliest) > 0: // the forecast may not reach that far
+		!c.waits && q.head().waits && f.wait(q.head().n, earliest) > 0: // the forecast may not reach that far
 		q.finish(c, q.refusal(position, now))
 	case c.waits && !c.reviewed:
 		if !c.isCommitted() {
@@ -212,16 +204,18 @@ func (q *queue) review(c *caller, position int64, now time.Time) {
 // work per reply does not grow with the queue.
 func (q *queue) reviewAll() {
 	reviewFrom := func(c *caller, ahead int64, limit int) {
-		for ; c != nil && limit > 0; c = c.next {
+		for c != nil && limit > 0 {
+			next := c.node.Next() // review may remove c
 			if q.review(c, ahead+c.n, q.forecast.received); !c.left {
 				ahead, limit = ahead+c.n, limit-1
 			}
+			c = next
 		}
 	}
-	reviewFrom(q.head, 0, frontCallers)
+	reviewFrom(q.head(), 0, frontCallers)
 	var firstNew *caller
 	ahead := q.demand
-	for c := q.tail; c != nil && !c.reviewed; c = c.prev {
+	for c := q.callers.Back(); c != nil && !c.reviewed; c = c.node.Prev() {
 		firstNew, ahead = c, ahead-c.n
 	}
 	reviewFrom(firstNew, ahead, math.MaxInt)
@@ -260,7 +254,7 @@ func (q *queue) giveUp(ctx context.Context, c *caller) error {
 	}
 	q.signal() // the remaining callers may need fewer permits
 	q.finish(c, nil)
-	if q.head == nil && q.stopBackoff != nil {
+	if q.head() == nil && q.stopBackoff != nil {
 		q.stopBackoff()
 	}
 	f := backend.Failure{Err: q.lastErr, Confirmed: true}

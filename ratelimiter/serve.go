@@ -51,11 +51,11 @@ func (q *queue) serve(name string) {
 			q.finishIf(func(*caller) bool { return true }, locking.ErrClosed)
 		}
 		switch pause := d.untilNextAttempt(); {
-		case q.head == nil && d.claimed == 0:
+		case q.head() == nil && d.claimed == 0:
 			delete(q.client.queues, q.ops.keys[0])
 			mu.Unlock()
 			return
-		case q.head == nil:
+		case q.head() == nil:
 			mu.Unlock()
 			d.dropClaim()
 		case pause > 0:
@@ -74,11 +74,11 @@ func (d *dispatcher) untilNextAttempt() time.Duration {
 		return 0
 	}
 	f := d.forecast
-	wait := f.wait(d.head.n, earliest)
+	wait := f.wait(d.head().n, earliest)
 	if wait == 0 {
 		return 0
 	}
-	if d.head.collects && f.ahead == 0 {
+	if d.head().collects && f.ahead == 0 {
 		wait = min(wait, f.untilNextExpiry())
 	}
 	// Nothing announces a new rate or a lapsed claim, and this queue's claim needs renewing.
@@ -101,7 +101,7 @@ func (d *dispatcher) claimIsWrong() bool {
 // isCheck reports whether the next attempt is only a periodic check, which may be seconds
 // late. The mutex must be held.
 func (d *dispatcher) isCheck() bool {
-	return d.resting && !d.claimIsWrong() && !d.head.collects && time.Until(d.turnOf(d.head.n, earliest)) > backend.ReplyTimeout
+	return d.resting && !d.claimIsWrong() && !d.head().collects && time.Until(d.turnOf(d.head().n, earliest)) > backend.ReplyTimeout
 }
 
 func (d *dispatcher) sleep(pause time.Duration) {
@@ -116,14 +116,14 @@ func (d *dispatcher) sleep(pause time.Duration) {
 
 // nextRequest starts an attempt for the callers at the front. The mutex must be held.
 func (d *dispatcher) nextRequest() request {
-	r := request{grantID: d.grantID, claimant: d.claimant, collect: d.head.collects, check: d.isCheck()}
+	r := request{grantID: d.grantID, claimant: d.claimant, collect: d.head().collects, check: d.isCheck()}
 	d.resting, d.changed = r.check, false // no caller has to wait for a check
 	if d.updater != nil {
 		d.requested = d.updater.ops.quota
 	}
 	var totals []byte
 	listed := int64(0)
-	for c, i := d.head, 0; c != nil && (i < frontCallers || r.total < d.appetite) && r.total+c.n <= maxPermits; c, i = c.next, i+1 {
+	for c, i := d.head(), 0; c != nil && (i < frontCallers || r.total < d.appetite) && r.total+c.n <= maxPermits; c, i = c.node.Next(), i+1 {
 		// Beyond the front, the totals grow by an eighth each, which bounds the script's work.
 		if r.total > listed && (i <= frontCallers || r.total-listed > listed/8) {
 			totals, listed = append(strconv.AppendInt(totals, r.total, 10), ' '), r.total
@@ -141,11 +141,11 @@ func (d *dispatcher) nextRequest() request {
 // attempt requests permits for the callers at the front, and delivers the result.
 func (d *dispatcher) attempt() {
 	d.client.mu.Lock()
-	if d.head == nil {
+	if d.head() == nil {
 		d.client.mu.Unlock()
 		return
 	}
-	l, hookCtx, r := cmp.Or(d.updater, d.head.limiter), d.head.trace.Next(d.engine.Backend), d.nextRequest()
+	l, hookCtx, r := cmp.Or(d.updater, d.head().limiter), d.head().trace.Next(d.engine.Backend), d.nextRequest()
 	d.client.mu.Unlock()
 
 	d.retry.LastAttempt = time.Now()
@@ -180,12 +180,12 @@ func (d *dispatcher) attempt() {
 	d.stored, d.lastErr, d.resting = o.quota, nil, false
 	// The permits of a caller that has given up go to the next one, but never to one that
 	// arrived after the request was sent: Redis would count them from before its call.
-	for c := d.head; c != nil && c.inFlight && c.n <= o.granted; c = d.head {
+	for c := d.head(); c != nil && c.inFlight && c.n <= o.granted; c = d.head() {
 		o.granted -= c.n
 		d.finish(c, nil)
 	}
 	d.endAttempt()
-	if o.forecast != nil && d.head != nil && !d.changed {
+	if o.forecast != nil && d.head() != nil && !d.changed {
 		d.forecast, d.resting = o.forecast, true
 		d.reviewAll()
 		d.watchHead()
@@ -202,7 +202,7 @@ func (d *dispatcher) skipCheck() {
 }
 
 func (d *dispatcher) endAttempt() {
-	for c := d.head; c != nil && c.inFlight; c = c.next {
+	for c := d.head(); c != nil && c.inFlight; c = c.node.Next() {
 		c.inFlight = false
 	}
 }
@@ -210,7 +210,7 @@ func (d *dispatcher) endAttempt() {
 // watchHead makes a large request collect its permits once its turn has slipped, as it does
 // if Java takes each permit that returns. The mutex must be held.
 func (d *dispatcher) watchHead() {
-	c, f := d.head, d.forecast
+	c, f := d.head(), d.forecast
 	if c == nil || c.n == 1 {
 		return
 	}
@@ -247,7 +247,7 @@ func (d *dispatcher) handleError(retry bool, err error) {
 		return d.engine.Backend.FinalError(context.Background(), backend.Failure{Err: err, Confirmed: true})
 	}
 	d.finishIf(func(c *caller) bool { return !c.waits }, finalError(err))
-	if d.head == nil {
+	if d.head() == nil {
 		d.retry, d.lastErr = backend.RetryState{Backend: d.engine.Backend, Lock: d.retry.Lock, Key: d.retry.Key}, nil
 		mu.Unlock()
 		return

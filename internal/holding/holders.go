@@ -4,44 +4,33 @@ import (
 	"sync"
 
 	"github.com/holdfast-go/holdfast/internal/callsite"
+	"github.com/holdfast-go/holdfast/internal/linked"
 )
 
 // A holderIndex finds a client's owners by key, from their first hold until they end. It
 // serves only diagnostics. Its mutex is locked last, after that of an owner.
 type holderIndex struct {
-	mu     sync.Mutex
-	newest map[string]*Owner
+	mu    sync.Mutex
+	byKey map[string]linked.List[Owner] // oldest first; may be thousands of readers
 }
-
-// holderLinks chain the owners of one key, which may be thousands of readers. They are
-// guarded by holderIndex.mu.
-type holderLinks struct{ newer, older *Owner }
 
 func (x *holderIndex) add(o *Owner) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if o.links.older = x.newest[o.Resource.Key]; o.links.older != nil {
-		o.links.older.links.newer = o
-	}
-	x.newest[o.Resource.Key] = o
+	owners := x.byKey[o.Resource.Key]
+	owners.PushBack(o, &o.node)
+	x.byKey[o.Resource.Key] = owners
 }
 
 // remove removes o, which must have been added.
 func (x *holderIndex) remove(o *Owner) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	newer, older := o.links.newer, o.links.older
-	o.links = holderLinks{}
-	if older != nil {
-		older.links.newer = newer
-	}
-	switch {
-	case newer != nil:
-		newer.links.older = older
-	case older != nil:
-		x.newest[o.Resource.Key] = older
-	default:
-		delete(x.newest, o.Resource.Key)
+	owners := x.byKey[o.Resource.Key]
+	if owners.Remove(&o.node); owners.Front() == nil {
+		delete(x.byKey, o.Resource.Key)
+	} else {
+		x.byKey[o.Resource.Key] = owners
 	}
 }
 
@@ -49,7 +38,7 @@ func (x *holderIndex) remove(o *Owner) {
 func (x *holderIndex) all(key string) (owners []*Owner) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	for o := x.newest[key]; o != nil; o = o.links.older {
+	for o := x.byKey[key].Back(); o != nil; o = o.node.Prev() {
 		owners = append(owners, o)
 	}
 	return owners
@@ -61,9 +50,9 @@ func (x *holderIndex) next(key string, o *Owner) *Owner {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if o == nil {
-		return x.newest[key]
+		return x.byKey[key].Back()
 	}
-	return o.links.older
+	return o.node.Prev()
 }
 
 // MarkClaimed records that a multi or quorum lock has acquired the hold. Until that combines

@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/backend"
+	"github.com/holdfast-go/holdfast/internal/linked"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
 	"github.com/holdfast-go/holdfast/tracing"
@@ -37,7 +38,7 @@ type Owner struct {
 	WaiterLease time.Duration
 
 	entry watchdog.Entry
-	links holderLinks
+	node  linked.Node[Owner] // guarded by holderIndex.mu
 	// rollbackSentZero is set once a rollback has sent a release to count 0. Unlock's own
 	// release may then find the lock gone without that being a loss.
 	rollbackSentZero atomic.Bool

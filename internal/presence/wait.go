@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/callsite"
 	"github.com/holdfast-go/holdfast/internal/holding"
+	"github.com/holdfast-go/holdfast/internal/linked"
 	"github.com/holdfast-go/holdfast/tracing"
 )
 
@@ -23,17 +24,17 @@ type Wait struct {
 	// for other calls. It may be called repeatedly, and after the call has returned.
 	Overtake func()
 
-	id         uint64
-	since      time.Time
-	prev, next *Wait // guarded by waitList.mu
-	links      linkState
+	id    uint64
+	since time.Time
+	node  linked.Node[Wait] // guarded by waitList.mu
+	links linkState
 }
 
 // A waitList is the Waits of a client, oldest first.
 type waitList struct {
-	mu         sync.Mutex
-	head, tail *Wait
-	lastID     uint64
+	mu     sync.Mutex
+	waits  linked.List[Wait]
+	lastID uint64
 }
 
 // Watch registers a call until Unwatch. It has no effect in Redis for the first second.
@@ -41,13 +42,8 @@ func (p *Presence) Watch(w *Wait) {
 	l := &p.watched
 	l.mu.Lock()
 	l.lastID++
-	w.id, w.since, w.prev = l.lastID, time.Now(), l.tail
-	if l.tail == nil {
-		l.head = w
-	} else {
-		l.tail.next = w
-	}
-	l.tail = w
+	w.id, w.since = l.lastID, time.Now()
+	l.waits.PushBack(w, &w.node)
 	l.mu.Unlock()
 	p.client.Backend.ScheduleScan()
 }
@@ -57,25 +53,15 @@ func (p *Presence) Unwatch(w *Wait) {
 	l := &p.watched
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if w.prev == nil {
-		l.head = w.next
-	} else {
-		w.prev.next = w.next
-	}
-	if w.next == nil {
-		l.tail = w.prev
-	} else {
-		w.next.prev = w.prev
-	}
-	w.prev, w.next = nil, nil
+	l.waits.Remove(&w.node)
 }
 
 // before returns the waits that began before cutoff, and whether there is any wait at all.
 func (l *waitList) before(cutoff time.Time) (waits []*Wait, watching bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for w := l.head; w != nil && !w.since.After(cutoff); w = w.next {
+	for w := l.waits.Front(); w != nil && !w.since.After(cutoff); w = w.node.Next() {
 		waits = append(waits, w)
 	}
-	return waits, l.head != nil
+	return waits, l.waits.Front() != nil
 }

@@ -30,6 +30,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/callsite"
+	"github.com/holdfast-go/holdfast/internal/linked"
 )
 
 // A Successor is a waiter that can receive a local handoff. H is the type of a hold.
@@ -62,10 +63,10 @@ type Side string
 // A Queue is the waiters for one lock and what they know about it. It exists only while
 // it has waiters.
 type Queue[H comparable] struct {
-	name       Name
-	head, tail *Waiter[H] // guarded by Queues.mu
-	length     int        // guarded by Queues.mu
-	open       bool       // callers are admitted as they join; guarded by Queues.mu
+	name    Name
+	waiters linked.List[Waiter[H]] // guarded by Queues.mu
+	length  int                    // guarded by Queues.mu
+	open    bool                   // callers are admitted as they join; guarded by Queues.mu
 
 	// State is accessed only by the waiter whose role is Head, and by the last waiter to
 	// leave. Each head inherits it from the previous one. It is nil until it is needed.
@@ -119,11 +120,11 @@ type Waiter[H comparable] struct {
 	successor Successor[H]
 
 	// Guarded by Queues.mu.
-	prev, next *Waiter[H]
-	admitted   bool
-	handoff    handoffState
-	site       callsite.Site // never changes
-	since      time.Time     // when it began to wait; zero during its first attempt
+	node     linked.Node[Waiter[H]]
+	admitted bool
+	handoff  handoffState
+	site     callsite.Site // never changes
+	since    time.Time     // when it began to wait; zero during its first attempt
 }
 
 // A handoffState is whether a waiter can receive a handoff.
@@ -146,12 +147,13 @@ func (qs *Queues[H]) Join(name Name, r Request[H]) (*Waiter[H], Role) {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
 	q := qs.queues[name]
-	for q != nil && q.tail.demand > r.Demand && name.Lane < orderedLanes {
+	for q != nil && q.waiters.Back().demand > r.Demand && name.Lane < orderedLanes {
 		if name.Lane++; name.Lane == orderedLanes {
 			name.Lane += bits.Len(uint(r.Demand))
 		}
 		q = qs.queues[name]
 	}
+	var w *Waiter[H]
 	if q == nil {
 		if qs.queues == nil {
 			qs.queues = map[Name]*Queue[H]{}
@@ -159,15 +161,14 @@ func (qs *Queues[H]) Join(name Name, r Request[H]) (*Waiter[H], Role) {
 		first := &struct { // one allocation for the common case of a single waiter
 			q Queue[H]
 			w Waiter[H]
-		}{q: Queue[H]{name: name, length: 1, open: r.Opens}}
-		q = &first.q
-		first.w.Queue, first.w.demand, first.w.successor, first.w.site = q, r.Demand, r.Successor, r.Site
-		q.head, q.tail = &first.w, &first.w
+		}{q: Queue[H]{name: name, open: r.Opens}}
+		q, w = &first.q, &first.w
 		qs.queues[name] = q
-		return q.head, Head
+	} else {
+		w = &Waiter[H]{admitted: q.open}
 	}
-	w := &Waiter[H]{Queue: q, prev: q.tail, demand: r.Demand, successor: r.Successor, admitted: q.open, site: r.Site}
-	q.tail, w.prev.next = w, w
+	w.Queue, w.demand, w.successor, w.site = q, r.Demand, r.Successor, r.Site
+	q.waiters.PushBack(w, &w.node)
 	q.length++
 	return w, w.role()
 }
@@ -186,7 +187,7 @@ func (w *Waiter[H]) role() Role {
 	switch {
 	case w.admitted:
 		return Admitted
-	case w == w.Queue.head:
+	case w == w.Queue.waiters.Front():
 		return Head
 	case w.Promoted == nil:
 		w.Promoted = make(chan struct{}, 1)
@@ -211,21 +212,14 @@ func (qs *Queues[H]) Leave(w *Waiter[H]) (handoffStarted, last bool) {
 	defer qs.mu.Unlock()
 	q := w.Queue
 	handoffStarted, w.handoff = w.handoff == handoffPending, handoffDisabled
-	if w.next != nil {
-		w.next.prev = w.prev
-	} else {
-		q.tail = w.prev
-	}
-	if w.prev != nil {
-		w.prev.next = w.next
-	} else if q.head = w.next; q.head != nil {
+	if next := w.node.Next(); next != nil && w == q.waiters.Front() {
 		if q.State != nil && q.State.Sleeps() {
 			// The next head would only wake up to enable the handoff and sleep again.
-			q.head.enableHandoff()
+			next.enableHandoff()
 		}
-		q.head.promote()
+		next.promote()
 	}
-	w.prev, w.next = nil, nil // do not retain former waiters
+	q.waiters.Remove(&w.node)
 	if q.length--; q.length == 0 {
 		delete(qs.queues, q.name)
 	}
@@ -239,8 +233,8 @@ func (qs *Queues[H]) Leave(w *Waiter[H]) (handoffStarted, last bool) {
 func (qs *Queues[H]) Admit(head *Waiter[H], open bool, fits func(demand int, since time.Time) bool) (all bool) {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
-	w := head.next
-	for ; w != nil && fits(w.demand, w.since); w = w.next {
+	w := head.node.Next()
+	for ; w != nil && fits(w.demand, w.since); w = w.node.Next() {
 		w.admitted = true
 		w.promote()
 	}
@@ -261,17 +255,18 @@ func (qs *Queues[H]) Demote(w *Waiter[H]) Role {
 func (qs *Queues[H]) HasFollowers(w *Waiter[H]) bool {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
-	return w.next != nil
+	return w.node.Next() != nil
 }
 
 // Lead returns how much longer w has waited than the last waiter of its queue.
 func (qs *Queues[H]) Lead(w *Waiter[H]) time.Duration {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
-	if w.since.IsZero() || w.Queue.tail.since.IsZero() {
+	last := w.Queue.waiters.Back()
+	if w.since.IsZero() || last.since.IsZero() {
 		return 0
 	}
-	return w.Queue.tail.since.Sub(w.since)
+	return last.since.Sub(w.since)
 }
 
 // MarkWaiting records that the caller has started to wait.
@@ -308,12 +303,13 @@ func (qs *Queues[H]) Snapshot() map[string]WaitInfo {
 	defer qs.mu.Unlock()
 	waits := map[string]WaitInfo{}
 	for name, q := range qs.queues {
-		if q.head.since.IsZero() {
+		head := q.waiters.Front()
+		if head.since.IsZero() {
 			continue // still on its first attempt, which usually succeeds
 		}
 		wait, found := waits[name.Key] // other sides and lanes may have queues too
-		if !found || q.head.since.Before(wait.Since) {
-			wait.Key, wait.Since, wait.Site = name.Key, q.head.since, q.head.site
+		if !found || head.since.Before(wait.Since) {
+			wait.Key, wait.Since, wait.Site = name.Key, head.since, head.site
 		}
 		wait.Callers += q.length
 		waits[name.Key] = wait
@@ -327,7 +323,7 @@ func (qs *Queues[H]) EachWaiting(fn func(name Name, since time.Time, site callsi
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
 	for name, q := range qs.queues {
-		for w := q.head; w != nil; w = w.next {
+		for w := q.waiters.Front(); w != nil; w = w.node.Next() {
 			if !w.since.IsZero() {
 				fn(name, w.since, w.site)
 			}
@@ -376,7 +372,7 @@ func (qs *Queues[H]) AcceptsHandoff(name Name) bool {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
 	q := qs.queues[name]
-	return q != nil && q.head.handoff == handoffEnabled
+	return q != nil && q.waiters.Front().handoff == handoffEnabled
 }
 
 // HandOff offers the lock to the head of the queue, and reports whether it accepted. The
@@ -384,8 +380,8 @@ func (qs *Queues[H]) AcceptsHandoff(name Name) bool {
 func (qs *Queues[H]) HandOff(name Name, previous H) bool {
 	qs.mu.Lock()
 	var w *Waiter[H]
-	if q := qs.queues[name]; q != nil && q.head.handoff == handoffEnabled {
-		w = q.head
+	if q := qs.queues[name]; q != nil && q.waiters.Front().handoff == handoffEnabled {
+		w = q.waiters.Front()
 		w.handoff = handoffPending
 	}
 	qs.mu.Unlock()

@@ -27,19 +27,19 @@ mutate "limiter: claims are ignored" TestSaturatingClientsShareTheAllowance rate
 mutate "limiter: no yield to Java" TestJavaGetsItsTurn ratelimiter/acquire.lua \
 	"ms + period, ms + yieldMs" "ms + period, 0"
 mutate "limiter: a large request does not collect" TestALargeRequestGetsItsTurn/java ratelimiter/serve.go \
-	"collect: d.head.collects" "collect: false"
+	"collect: d.head().collects" "collect: false"
 mutate "limiter: a remainder lies idle" TestLargeAndSmallRequestsUseTheAllowance ratelimiter/acquire.lua \
 	"claimed = claimed + rest % nextRequest" "claimed = claimed"
 mutate "limiter: a claim never expires" TestTheClaimAndCollectedPermitsOfADeadClient ratelimiter/acquire.lua \
 	"owner == me or expiry <= ms" "owner == me"
 mutate "limiter: a canceled caller keeps its claim" TestACanceledCallerMakesWayForOthers ratelimiter/serve.go \
-	"case q.head == nil && d.claimed == 0:" "case q.head == nil:"
+	"case q.head() == nil && d.claimed == 0:" "case q.head() == nil:"
 mutate "limiter: one request for each returning permit" TestPermitsThatReturnInQuickSuccession ratelimiter/serve.go \
 	"wait = max(wait, least)" ""
 mutate "limiter: a wrong counter is never recounted" TestAWrongCounterIsRepairedUnderLoad ratelimiter/prune.lua \
 	"if damaged or audit then" "if damaged then"
 mutate "limiter: a call without a wait queues behind waiters" TestACallWithoutAWaitDoesNotQueue ratelimiter/queue.go \
-	"!c.waits && q.head.waits &&" "false &&"
+	"!c.waits && q.head().waits &&" "false &&"
 long=true mutate "limiter: a full queue of claims admits no client" TestNoClientStarvesIfThereAreMoreThanClaims ratelimiter/acquire.lua \
 	"  if place > maxClaims then" "  if place > maxClaims then return {0, rate, interval, 0, rate, 0, 0} elseif false then"
 mutate "limiter: periodic checks delay other calls" TestTheChecksOfRestingWaiters ratelimiter/ops.go \
@@ -67,7 +67,7 @@ mutate "limiter: an update forgets the grants" TestARollingDeploymentStaysWithin
 mutate "limiter: two intervals take turns freely" TestARollingDeploymentStaysWithin ratelimiter/set_rate.lua \
 	"0, 'NX', 'PX', stay" "0, 'PX', stay"
 mutate "limiter: a new rate waits behind the old one" TestANewRateDoesNotWaitForCallers ratelimiter/serve.go \
-	"cmp.Or(d.updater, d.head.limiter)" "cmp.Or(d.head.limiter)"
+	"cmp.Or(d.updater, d.head().limiter)" "cmp.Or(d.head().limiter)"
 mutate "limiter: grants stay in the future" TestGrantsFromTheFutureCountFromNow ratelimiter/prune.lua \
 	"now / 1000 + interval" "math.huge"
 mutate "limiter: a Java host's grants are redated" TestGrantsOfAJavaHostWhoseClock ratelimiter/prune.lua \

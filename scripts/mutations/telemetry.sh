@@ -17,8 +17,8 @@ mutate "own hold: a failing quorum round counts" TestAFailingQuorumRoundIsNotAnO
 	internal/engine/request.go "h.MarkClaimed()" ""
 mutate "own hold: a successor is not indexed" TestAHoldFromALocalHandoffIsTheClientsOwn \
 	internal/holding/handoff.go "successor.holders.add(successor)" ""
-mutate "own hold: removing a reader drops the older ones" TestAnOwnHoldIsFoundWhicheverReadersHaveLeft \
-	internal/holding/holders.go "newer.links.older = older" "newer.links.older = nil"
+mutate "own hold: removing a reader drops the others" TestAnOwnHoldIsFoundWhicheverReadersHaveLeft \
+	internal/holding/holders.go "owners.Front() == nil" "true"
 
 # Traces.
 mutate "trace: a release's command is a sibling" TestRedisSpansAreChildrenOfTheAcquireAndTheRelease \

@@ -22,7 +22,7 @@ mutate "admission ignores the free permits" TestOnlyTheCallersThatFitAreAdmitted
 mutate "admission ignores the advisory queue" TestAdmissionLeavesThePermitsOfEarlierWaiters \
 	internal/engine/wait_local.go "free >= status.Reserved" "free >= 0"
 mutate "all requests of a client share one lane" TestAReservationDoesNotDeadlockADependentRequest \
-	internal/waitline/waitline.go "q.tail.demand > r.Demand" "false"
+	internal/waitline/waitline.go "q.waiters.Back().demand > r.Demand" "false"
 mutate "a handoff restarts the handoff window" TestHandoffsDoNotExtendTheHandoffWindow internal/holding/handoff.go \
 	"= o.trustedUntil, o.handoffUntil" "= o.trustedUntil, now.Add(HandoffWindow)"
 
