@@ -201,7 +201,7 @@ func (r *clientInfo) send(lua *redis.Script, seq int64, fields []any) bool {
 		err := script.Recovered(func() error {
 			return lua.Run(r.client.Backend.Sender.BackgroundContext, r.client.Backend.Redis, []string{r.key}, args...).Err()
 		})
-		reloadSlots(r.client.Backend.Redis, err)
+		script.ReloadSlotsAfter(r.client.Backend.Sender.BackgroundContext, r.client.Backend.Redis, err)
 		r.mu.Lock()
 		if err == nil {
 			r.acknowledged = max(r.acknowledged, seq)

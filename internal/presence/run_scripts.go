@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/script"
 )
 
 // A scriptRun is the input of one execution of a script.
@@ -14,20 +16,20 @@ type scriptRun struct {
 	args []any
 }
 
-// RunEach runs script with args once for each set of keys, in pipelines.
-func RunEach(ctx context.Context, rdb redis.UniversalClient, script *redis.Script, keySets [][]string, args ...any) []*redis.Cmd {
+// RunEach runs lua with args once for each set of keys, in pipelines.
+func RunEach(ctx context.Context, rdb redis.UniversalClient, lua *redis.Script, keySets [][]string, args ...any) []*redis.Cmd {
 	runs := make([]scriptRun, len(keySets))
 	for i, keys := range keySets {
 		runs[i].keys, runs[i].args = keys, args
 	}
-	return runPipelined(ctx, rdb, script, runs)
+	return runPipelined(ctx, rdb, lua, runs)
 }
 
 // runAll returns a reply for each run. Without pipelines, it stops at the first run that
 // gets no reply, so that an outage costs one timeout.
-func (r Reader) runAll(ctx context.Context, script *redis.Script, runs []scriptRun) []*redis.Cmd {
+func (r Reader) runAll(ctx context.Context, lua *redis.Script, runs []scriptRun) []*redis.Cmd {
 	if len(runs) > 0 && (r.MayPipeline == nil || r.MayPipeline()) {
-		return runPipelined(ctx, r.Redis, script, runs)
+		return runPipelined(ctx, r.Redis, lua, runs)
 	}
 	replies := make([]*redis.Cmd, len(runs))
 	for i, run := range runs {
@@ -35,8 +37,8 @@ func (r Reader) runAll(ctx context.Context, script *redis.Script, runs []scriptR
 			replies[i] = replies[i-1]
 			continue
 		}
-		replies[i] = script.Run(ctx, r.Redis, run.keys, run.args...)
-		reloadSlots(r.Redis, replies[i].Err())
+		replies[i] = lua.Run(ctx, r.Redis, run.keys, run.args...)
+		script.ReloadSlotsAfter(ctx, r.Redis, replies[i].Err())
 	}
 	return replies
 }
@@ -45,19 +47,20 @@ func (r Reader) runAll(ctx context.Context, script *redis.Script, runs []scriptR
 const pipelineSize = 500
 
 // runPipelined sends the script's source only if the server has not cached it.
-func runPipelined(ctx context.Context, rdb redis.UniversalClient, script *redis.Script, runs []scriptRun) []*redis.Cmd {
+func runPipelined(ctx context.Context, rdb redis.UniversalClient, lua *redis.Script, runs []scriptRun) []*redis.Cmd {
 	replies := make([]*redis.Cmd, 0, len(runs))
 	for batch := range slices.Chunk(runs, pipelineSize) {
 		first := len(replies)
 		pipe := rdb.Pipeline()
 		for _, run := range batch {
-			replies = append(replies, script.EvalSha(ctx, pipe, run.keys, run.args...))
+			replies = append(replies, lua.EvalSha(ctx, pipe, run.keys, run.args...))
 		}
 		_, _ = pipe.Exec(ctx) // each command records its own error
 		for i, run := range batch {
-			reloadSlots(rdb, replies[first+i].Err())
-			if redis.HasErrorPrefix(replies[first+i].Err(), "NOSCRIPT") {
-				replies[first+i] = script.Eval(ctx, pipe, run.keys, run.args...)
+			if err := replies[first+i].Err(); redis.HasErrorPrefix(err, "NOSCRIPT") {
+				replies[first+i] = lua.Eval(ctx, pipe, run.keys, run.args...)
+			} else {
+				script.ReloadSlotsAfter(ctx, rdb, err)
 			}
 		}
 		if pipe.Len() > 0 {
@@ -70,12 +73,4 @@ func runPipelined(ctx context.Context, rdb redis.UniversalClient, script *redis.
 func gotNoReply(err error) bool {
 	var reply redis.Error
 	return err != nil && !errors.As(err, &reply)
-}
-
-// reloadSlots makes a cluster client reload its slot map if err is not a reply. Otherwise
-// it would keep dialing a failed node for up to a minute.
-func reloadSlots(rdb redis.UniversalClient, err error) {
-	if cluster, ok := rdb.(*redis.ClusterClient); ok && gotNoReply(err) {
-		cluster.ReloadState(context.Background())
-	}
 }

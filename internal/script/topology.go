@@ -131,14 +131,18 @@ func (t *Topology) ReloadSlots() {
 	}
 }
 
-// reloadSlotsAfter reloads the slot map, unless err is a permanent refusal. With NoRetry,
-// the client would keep a stale map for up to a minute after a dial error. It does not
-// reload after a panic, which could recur on a goroutine of go-redis and end the process.
-func (t *Topology) reloadSlotsAfter(err error) {
-	if t.cluster != nil && ClassOf(err) != Refused && !errors.Is(err, errHook) {
-		t.ReloadSlots()
+// ReloadSlotsAfter makes a *redis.ClusterClient reload its slot map in the background,
+// unless err is nil or a permanent refusal. The client would otherwise keep a stale map for
+// up to a minute after a dial error. It does not reload after a panic, which could recur on
+// a goroutine of go-redis and end the process.
+func ReloadSlotsAfter(ctx context.Context, rdb redis.UniversalClient, err error) {
+	cluster, ok := rdb.(*redis.ClusterClient)
+	if ok && err != nil && ClassOf(err) != Refused && !errors.Is(err, errHook) {
+		cluster.ReloadState(ctx)
 	}
 }
+
+func (t *Topology) reloadSlotsAfter(err error) { ReloadSlotsAfter(t.background, t.rdb, err) }
 
 // separatesLocks reports whether different locks never share a script call.
 func (t *Topology) separatesLocks() bool { return t.noBatching || t.IsProxied() }
