@@ -227,10 +227,13 @@ func findingKindOf(err error) FindingKind {
 	return FindingUnavailable
 }
 
+// plainTraits describes the plain lock, which Check tests even if the client has none.
+var plainTraits = engine.TraitsOf(engine.Single(rlock.New(nil, "", "")))
+
 // checkLocks runs the life cycle of a plain lock and of every other type that the client
 // has created.
 func (c *Client) checkLocks(ctx context.Context, report *checkReport) {
-	check := func(kind string, t engine.Type) {
+	check := func(kind string, t *engine.Traits) {
 		name := checkName()
 		key := c.mapper(name)
 		err := c.engine.CheckType(ctx, t, name, key)
@@ -246,16 +249,15 @@ func (c *Client) checkLocks(ctx context.Context, report *checkReport) {
 			report.addError(server, fmt.Errorf("%s%w", kind, problem))
 		}
 	}
-	plain := rlock.Driver{}
-	check("", plain)
+	check("", plainTraits)
 	for _, t := range c.engine.UsedTypes() {
 		if report.hasTimeout() {
 			return // the remaining types would time out too
 		}
-		if _, isSynchronizer := t.(engine.SynchronizerType); isSynchronizer {
-			check(t.Kind()+": ", t)
-		} else if t.Kind() != plain.Kind() {
-			check(t.Kind()+" lock: ", t)
+		if t.Lock == nil {
+			check(t.Kind+": ", t)
+		} else if t != plainTraits {
+			check(t.Kind+" lock: ", t)
 		}
 	}
 	if report.hasTimeout() {
@@ -274,7 +276,7 @@ func (c *Client) checkLocks(ctx context.Context, report *checkReport) {
 func (c *Client) checkAdvisoryQueue(ctx context.Context, report *checkReport) {
 	name := checkName()
 	key := c.mapper(name)
-	err := c.engine.NewLock(rlock.Driver{}, name, key, locking.LockOptions{}).CheckAdvisoryQueue(ctx)
+	err := c.engine.NewLock(plainTraits, name, key, locking.LockOptions{}).CheckAdvisoryQueue(ctx)
 	if err == nil {
 		return
 	}

@@ -26,21 +26,23 @@ var (
 	lastAttempt = script.New("fairlock.last_attempt", lastAttemptSource).WithVariants(release, nil, nil)
 )
 
-// Verbs returns the Lua scripts that the fair lock adds to those of the plain lock. It is
-// for holdfast's own use. Applications call
-// [github.com/holdfast-go/holdfast.Client.FairLock].
+// Verbs is for holdfast's own use: it returns the package's Lua scripts.
 func Verbs() []*script.Script { return []*script.Script{acquire, release, lastAttempt} }
+
+var traits = &engine.Traits{
+	Kind:      "fair",
+	Check:     check,
+	Driver:    driver{},
+	Sharing:   holding.Exclusive, // a local handoff would bypass the queue in Redis
+	Lock:      driver{},
+	FairQueue: driver{},
+	PassOn:    driver{}.PassOn,
+	TakeUp:    driver{}.TakeUp,
+}
 
 // driver adds a queue to the plain lock's driver. Reentrant acquires, renewals and all
 // but the last release do not involve the queue, and use the plain lock's scripts.
 type driver struct{ rlock.Driver }
-
-var _ engine.FairQueueDriver = driver{}
-
-func (driver) Kind() string { return "fair" }
-
-// Sharing returns holding.Exclusive. A local handoff would bypass the queue in Redis.
-func (driver) Sharing() holding.Sharing { return holding.Exclusive }
 
 // Channel returns a separate channel for each waiter, so that a release wakes only the
 // head of the queue.
@@ -107,17 +109,6 @@ func (d driver) PassOn(key, owner, id string, lease time.Duration, atLeast bool,
 // TakeUp is like the plain lock's, but notifies only the head of the queue.
 func (d driver) TakeUp(key, id, owner string, lease time.Duration, publish string) script.Op {
 	return rlock.ForQueue(d.Driver.TakeUp(key, id, owner, lease, publish), keys.Queue(key), channelPrefix(key))
-}
-
-// PermissionProbes returns one call of each command that acquire.lua and release.lua need
-// in addition to those of the plain lock.
-func (driver) PermissionProbes(key string) [][]any {
-	queue, timeout := keys.Queue(key), keys.Timeout(key)
-	return [][]any{
-		{"TIME"}, {"LLEN", queue}, {"LRANGE", queue, 0, 0}, {"LINDEX", queue, 0}, {"LPOS", queue, ""},
-		{"RPUSH", queue, ""}, {"LPOP", queue}, {"LREM", queue, 0, ""},
-		{"ZSCORE", timeout, ""}, {"ZADD", timeout, 0, ""}, {"ZREM", timeout, ""}, {"ZREVRANGE", timeout, 0, 0},
-	}
 }
 
 func op(s *script.Script, key string, args ...any) script.Op {

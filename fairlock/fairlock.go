@@ -29,6 +29,6 @@ func New(e *engine.Engine, name, key string, opts ...locking.LockOption) *Lock {
 	options := locking.NewLockOptions("a fair lock",
 		[]string{"WithWaiterLease", "WithRenewedLease", "WithoutReentry", "WithValue"}, opts...)
 	l := new(Lock)
-	e.InitLock(l.Single(), driver{}, name, key, options)
+	e.InitLock(l.Single(), traits, name, key, options)
 	return l
 }

@@ -4,7 +4,6 @@ import (
 	_ "embed"
 	"time"
 
-	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/keys"
@@ -23,9 +22,7 @@ var (
 	lastToken = script.New("fencedlock.last", lastTokenSource)
 )
 
-// Verbs returns the Lua scripts that the fenced lock adds to those of the plain lock. It
-// is for holdfast's own use. Applications call
-// [github.com/holdfast-go/holdfast.Client.FencedLock].
+// Verbs is for holdfast's own use: it returns the package's Lua scripts.
 func Verbs() []*script.Script { return []*script.Script{acquire, lastToken} }
 
 // driver extends the plain lock's driver to issue a token with each acquisition.
@@ -34,18 +31,21 @@ type driver struct {
 	retention int64 // TTL of the stored token in ms; 0 keeps it forever
 }
 
-var _ engine.PersistentDriver = driver{}
+func (d driver) traits() *engine.Traits {
+	return &engine.Traits{
+		Kind:    "fenced",
+		Check:   check,
+		Driver:  d,
+		Sharing: holding.Exclusive, // a local handoff would give two holds the same token
+		Lock:    d,
+		PassOn:  d.PassOn,
+		TakeUp:  d.TakeUp,
+	}
+}
 
-func (driver) Kind() string { return "fenced" }
-
-// Sharing returns holding.Exclusive. A local handoff would give two holds the same token.
-func (driver) Sharing() holding.Sharing { return holding.Exclusive }
-
-// ForCheck returns a driver whose token expires, so that Client.Check leaves no key
-// behind.
-func (d driver) ForCheck() engine.LockDriver {
-	d.retention = script.Milliseconds(backend.ReplyTimeout)
-	return d
+// check uses a token that expires, so that Client.Check leaves no key behind.
+func check(c *engine.Checker) {
+	engine.CheckLock(c, driver{retention: script.Milliseconds(engine.CheckLease)}, nil)
 }
 
 func (d driver) Acquire(key, owner string, lease time.Duration, before int) script.Op {

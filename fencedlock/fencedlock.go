@@ -23,7 +23,7 @@ var _ locking.Lock = (*Lock)(nil)
 func New(e *engine.Engine, name, key string, opts ...locking.LockOption) *Lock {
 	options := locking.NewLockOptions("a fenced lock",
 		[]string{"WithPolling", "WithRenewedLease", "WithoutReentry", "WithTokenRetention", "WithValue"}, opts...)
-	return &Lock{e.NewLock(driver{retention: script.Milliseconds(options.TokenRetention)}, name, key, options)}
+	return &Lock{e.NewLock(driver{retention: script.Milliseconds(options.TokenRetention)}.traits(), name, key, options)}
 }
 
 // Single returns the underlying engine lock, or nil for a nil or zero Lock. It is for

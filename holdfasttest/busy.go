@@ -74,7 +74,7 @@ func Busy(t testing.TB, lock Target) (free func()) {
 // reported as a leak.
 type foreignHold struct {
 	member
-	driver   engine.Driver
+	driver   holding.Driver
 	id       string
 	unlisted int // further permits of a PermitSemaphore; see addUnlisted
 }
@@ -88,14 +88,14 @@ var foreignCount atomic.Uint64
 func occupy(m member, lock Target) (holds []foreignHold, err error) {
 	m.server.lock()
 	defer m.server.unlock()
-	driver := m.Driver
+	lockType := m.Resource
 	if m.Sharing == holding.Shared { // only a writer keeps readers out
-		driver = engine.ResourceOf(engine.Single(rwlock.New(nil, "", "").WriteLock())).Driver
+		lockType = engine.ResourceOf(engine.Single(rwlock.New(nil, "", "").WriteLock()))
 	}
 	for {
-		h := foreignHold{member: m, driver: driver.(engine.Driver), id: fmt.Sprintf("holdfasttest:%d", foreignCount.Add(1))}
-		if ids, ok := driver.(holding.OwnerIDDriver); ok {
-			h.id = ids.OwnerID(h.id)
+		h := foreignHold{member: m, driver: lockType.Driver, id: fmt.Sprintf("holdfasttest:%d", foreignCount.Add(1))}
+		if lockType.OwnerID != nil {
+			h.id = lockType.OwnerID(h.id)
 		}
 		status, err := m.run(h.driver.Acquire(m.Key, h.id, foreignLease, 0))
 		if status != holding.StatusOK {
@@ -111,8 +111,8 @@ func occupy(m member, lock Target) (holds []foreignHold, err error) {
 		// of free ones.
 		text, _ := m.server.mini.Get(m.Key)
 		free, _ := strconv.Atoi(text)
-		if driver.Kind() != "permits" {
-			driver = engine.ResourceOf(semaphore.EngineLock(lock, max(free, 1))).Driver
+		if lockType.Kind != "permits" {
+			lockType = engine.ResourceOf(semaphore.EngineLock(lock, max(free, 1)))
 			continue
 		}
 		if err := m.server.addUnlisted(m.Key, free); err != nil {

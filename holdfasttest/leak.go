@@ -72,7 +72,7 @@ func (c *testClient) isInRedis(o *holding.Owner) bool {
 }
 
 func describeLeak(hold holding.Activity, closed bool) string {
-	text := fmt.Sprintf("leaked a hold of %q", hold.Name)
+	text := fmt.Sprintf("leaked a hold of %q", hold.Lock.Name)
 	if site := hold.Site.String(); site != "" {
 		text += ", acquired at " + site
 	}

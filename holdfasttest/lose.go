@@ -114,7 +114,6 @@ func (m member) isHeldBy(o *holding.Owner, bothSides bool) bool {
 	if m.owner != nil {
 		return o == m.owner
 	}
-	kind := m.Driver.Kind()
-	oneSide := !bothSides && (kind == "read" || kind == "write")
-	return o.Resource.Key == m.Key && (!oneSide || o.Resource.Driver.Kind() == kind)
+	oneSide := !bothSides && m.ReadWrite
+	return o.Resource.Key == m.Key && (!oneSide || o.Resource.QueueName.Side == m.QueueName.Side)
 }

@@ -54,7 +54,7 @@ type Latch struct {
 func New(e *engine.Engine, name, key string, opts ...locking.LockOption) *Latch {
 	options := locking.NewLockOptions("a latch", []string{"WithIdleExpiry", "WithPolling"}, opts...)
 	d := driver{engine: e, idle: options.IdleExpiry}
-	return &Latch{e.NewObject(d, name, key, options.Err), d, options.Polling}
+	return &Latch{e.NewObject(d.traits(), name, key, options.Err), d, options.Polling}
 }
 
 // orInvalid returns l. For a nil or zero Latch, it returns one without a client, whose
@@ -194,9 +194,15 @@ type driver struct {
 	idle   time.Duration // value of WithIdleExpiry; 0 if it was not given
 }
 
-var _ engine.SynchronizerType = driver{}
+// kind names the type in telemetry and in the findings of Client.Check.
+const kind = "latch"
 
-func (driver) Kind() string { return "latch" }
+func (d driver) traits() *engine.Traits {
+	return &engine.Traits{
+		Kind:  kind,
+		Check: func(c *engine.Checker) { engine.CheckSynchronizer(c, d.checkOps, d.Channel(c.Key, "")) },
+	}
+}
 
 // Channel returns the latch's channel. For a name with braces, it depends on whether
 // Redis is a cluster. If the type of the go-redis client does not reveal that, the engine
@@ -207,9 +213,9 @@ func (d driver) Channel(key, _ string) string {
 	return keys.LatchChannel(key, cluster)
 }
 
-// CheckOps returns the operations with which Client.Check tests ACL permissions: set,
+// checkOps returns the operations with which Client.Check tests ACL permissions: set,
 // inspect, count down and delete.
-func (d driver) CheckOps(key, _, publish string) []script.Op {
+func (d driver) checkOps(key, _, publish string) []script.Op {
 	op := func(s *script.Script, id string, arg any) script.Op {
 		return d.op(s, key, publish, keys.Receipt(key, id), arg)
 	}

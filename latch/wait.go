@@ -60,7 +60,7 @@ func (w *waiter) wait(ctx context.Context) (err error) {
 		return err
 	}
 	defer e.Backend.Calls.Done()
-	span := e.Backend.Tracer.LatchWait(ctx, w.driver.Kind(), w.name)
+	span := e.Backend.Tracer.LatchWait(ctx, kind, w.name)
 	defer func() { span.End(err) }()
 	w.retry = backend.RetryState{Backend: e.Backend, Lock: w.name, Key: w.key}
 	trace := backend.NewCallTrace(span.Context(ctx))

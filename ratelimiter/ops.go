@@ -115,16 +115,14 @@ func newID() string {
 	return base64.RawURLEncoding.EncodeToString(random[:])
 }
 
-// limiterType describes the rate limiter to Client.Check.
-type limiterType struct{}
+var traits = &engine.Traits{
+	Kind:  "ratelimiter",
+	Check: func(c *engine.Checker) { engine.CheckSynchronizer(c, checkOps) },
+}
 
-var _ engine.SynchronizerType = limiterType{}
-
-func (limiterType) Kind() string { return "ratelimiter" }
-
-// CheckOps returns the operations with which Client.Check tests ACL permissions: a grant
+// checkOps returns the operations with which Client.Check tests ACL permissions: a grant
 // that leaves a caller waiting, a change of rate, the rare commands, and a deletion.
-func (limiterType) CheckOps(key, owner, _ string) []script.Op {
+func checkOps(key, owner, _ string) []script.Op {
 	o := newOps(key, owner, quota{1, time.Second}, 10*time.Second)
 	return []script.Op{
 		o.acquire(request{grantID: newID(), claimant: newID(), totals: "1 2", total: 2, demand: 2}),

@@ -35,7 +35,7 @@ func New(e *engine.Engine, name, key string, rate int, interval time.Duration, o
 	if options.Err != nil {
 		err = options.Err
 	}
-	l := &Limiter{object: e.NewObject(limiterType{}, name, key, err), client: engine.StateOf[clientState](e)}
+	l := &Limiter{object: e.NewObject(traits, name, key, err), client: engine.StateOf[clientState](e)}
 	if l.object.Err == nil {
 		l.ops = newOps(key, e.Client.ID(), q, options.IdleExpiry)
 		if options.RateUpdate {
@@ -118,7 +118,7 @@ func (l *Limiter) acquire(ctx context.Context, n int, options locking.Acquire) (
 		return err
 	}
 	defer e.Backend.Calls.Done()
-	span := e.Backend.Tracer.RateLimit(ctx, limiterType{}.Kind(), l.object.Name, n)
+	span := e.Backend.Tracer.RateLimit(ctx, traits.Kind, l.object.Name, n)
 	defer func() { span.End(engine.Outcome(ctx, err), err) }()
 
 	c := &caller{

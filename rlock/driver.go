@@ -61,12 +61,10 @@ var (
 	checkType = script.New("rlock.other", checkTypeSource)
 )
 
-// Undo is the script that rolls back an acquire. It is for holdfast's own use: other lock
-// types share it if their acquire script starts with the same three arguments.
+// Undo is for holdfast's own use: it is the script that rolls back an acquire.
 var Undo = undo
 
-// Verbs returns the Lua scripts of the plain lock. It is for holdfast's own use.
-// Applications call [github.com/holdfast-go/holdfast.Client.RLock].
+// Verbs is for holdfast's own use: it returns the package's Lua scripts.
 func Verbs() []*script.Script {
 	return []*script.Script{
 		acquire, acquireAll, renew, release, releaseEach, undo,
@@ -74,24 +72,27 @@ func Verbs() []*script.Script {
 	}
 }
 
-// Driver builds the Redis operations of the plain lock, without sending them. The fair
-// lock and the fenced lock embed it.
-//
-// Driver and its methods are for holdfast's own use. Applications call
-// [github.com/holdfast-go/holdfast.Client.RLock].
+var traits = &engine.Traits{
+	Kind:    "rlock",
+	Check:   func(c *engine.Checker) { engine.CheckLock(c, Driver{}, nil) },
+	Driver:  Driver{},
+	Sharing: holding.ExclusiveHandoff,
+	Lock:    Driver{},
+	PassOn:  Driver{}.PassOn,
+	TakeUp:  Driver{}.TakeUp,
+}
+
+// Driver is for holdfast's own use: it builds the plain lock's Redis operations.
 type Driver struct{}
 
-var _ engine.LockDriver = Driver{}
-
 // Kind returns "rlock", the lock type's name in errors, spans and metrics.
-func (Driver) Kind() string { return "rlock" }
+func (Driver) Kind() string { return traits.Kind }
 
-// Sharing returns holding.ExclusiveHandoff: the lock has one owner, and callers of the
-// same client may hand it off to each other.
-func (Driver) Sharing() holding.Sharing { return holding.ExclusiveHandoff }
+// Sharing returns how many owners the plain lock admits.
+func (Driver) Sharing() holding.Sharing { return traits.Sharing }
 
 // Side returns "", because the lock has no read and write sides.
-func (Driver) Side() waitline.Side { return "" }
+func (Driver) Side() waitline.Side { return traits.Side }
 
 // Channel returns the pub/sub channel for releases, which all waiters share.
 func (Driver) Channel(key, _ string) string { return keys.Channel(key) }
@@ -149,10 +150,9 @@ func (Driver) TakeUp(key, id, owner string, lease time.Duration, publish string)
 	return op(takeUp, key, script.Milliseconds(lease), owner, id, publish, keys.Channel(key), "")
 }
 
-// ForQueue adapts a PassOn or TakeUp operation to a fair lock. The result notifies only
-// the head of the queue, on the channel channelPrefix + owner. It is for holdfast's own
-// use. Applications call [github.com/holdfast-go/holdfast.Client.FairLock].
+// ForQueue is for holdfast's own use: it adapts PassOn or TakeUp to a fair lock.
 func ForQueue(o script.Op, queue, channelPrefix string) script.Op {
+	// The result notifies only the head of the queue, on the channel channelPrefix + owner.
 	o.Keys = append(o.Keys, queue)
 	o.Args[len(o.Args)-2], o.Args[len(o.Args)-1] = channelPrefix, "queue"
 	return o

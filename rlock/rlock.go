@@ -27,7 +27,7 @@ func New(e *engine.Engine, name, key string, opts ...locking.LockOption) *Lock {
 	options := locking.NewLockOptions("a plain lock",
 		[]string{"WithPolling", "WithRenewedLease", "WithoutReentry", "WithValue"}, opts...)
 	l := new(Lock)
-	e.InitLock(l.Single(), Driver{}, name, key, options)
+	e.InitLock(l.Single(), traits, name, key, options)
 	return l
 }
 

@@ -49,9 +49,7 @@ var (
 	inspect = script.New("rwlock.inspect", inspectSource)
 )
 
-// Verbs returns the Lua scripts that the read/write lock adds to those of the plain lock.
-// It is for holdfast's own use. Applications call
-// [github.com/holdfast-go/holdfast.Client.ReadWriteLock].
+// Verbs is for holdfast's own use: it returns the package's Lua scripts.
 func Verbs() []*script.Script {
 	return []*script.Script{
 		readAcquire, readRenew, readRelease, readUndo,
@@ -77,15 +75,13 @@ const (
 	writerMarkTTL = 2 * time.Second
 )
 
+var (
+	readTraits  = readDriver{side{readSide}}.traits()
+	writeTraits = writeDriver{side{writeSide}}.traits()
+)
+
 // side implements the driver methods that the read and write sides share.
 type side struct{ name waitline.Side }
-
-// Kind returns "read" or "write".
-func (s side) Kind() string { return string(s.name) }
-
-// Side returns "read" or "write", so that a caller's read and write holds have separate
-// owners.
-func (s side) Side() waitline.Side { return s.name }
 
 // Channel returns the same channel for both sides.
 func (side) Channel(key, _ string) string { return keys.ReadWriteChannel(key) }
@@ -114,13 +110,29 @@ func (s side) Holder(key string) script.Op {
 // readDriver is the driver of the read lock.
 type readDriver struct{ side }
 
-var _ engine.ReadWriteDriver = readDriver{}
+func (r readDriver) traits() *engine.Traits {
+	return &engine.Traits{
+		Kind:    "read",
+		Check:   r.check,
+		Driver:  r,
+		Sharing: holding.Shared,
+		Side:    readSide,
+		Lock:    r,
+		// The holder of the write lock may acquire the read lock too.
+		ReadWrite: &engine.ReadWriteSide{Opposite: writeSide, AcquireInitial: r.AcquireInitial, CanHoldBoth: true},
+	}
+}
 
-func (readDriver) Sharing() holding.Sharing { return holding.Shared }
-
-// Opposite allows the holder of the write lock to acquire the read lock too.
-func (readDriver) Opposite() engine.OppositeSide {
-	return engine.OppositeSide{Side: writeSide, CanHoldBoth: true}
+// check uses two readers, because only then does a release inspect the remaining ones.
+func (r readDriver) check(c *engine.Checker) {
+	engine.CheckLock(c, r, func() {
+		other := c.NewOwner()
+		c.Run("acquire as a second owner", func(string) script.Op { return r.Acquire(c.Key, other.ID, engine.CheckLease, 0) })
+		c.Run("release as a second owner", func(publish string) script.Op { return r.Release(c.Key, other.ID, 0, publish) })
+		if c.Failed() {
+			other.StartRollback()
+		}
+	})
 }
 
 func (r readDriver) Acquire(key, owner string, lease time.Duration, before int) script.Op {
@@ -167,22 +179,27 @@ func (r readDriver) ForceOwner(key, owner, publish string) script.Op {
 // writeDriver is the driver of the write lock.
 type writeDriver struct{ side }
 
-var (
-	_ engine.ReadWriteDriver = writeDriver{}
-	_ holding.OwnerIDDriver  = writeDriver{}
-)
-
-// Sharing returns holding.Exclusive. The write lock cannot be handed off locally, because
-// the previous writer may still hold the read lock.
-func (writeDriver) Sharing() holding.Sharing { return holding.Exclusive }
-
-// Opposite leaves CanHoldBoth false, so a reader that tries to write gets ErrDeadlock.
-func (writeDriver) Opposite() engine.OppositeSide {
-	return engine.OppositeSide{Side: readSide, MarksWaiters: true}
+func (w writeDriver) traits() *engine.Traits {
+	return &engine.Traits{
+		Kind:    "write",
+		Check:   w.check,
+		Driver:  w,
+		Sharing: holding.Exclusive, // no local handoff: the previous writer may still hold the read lock
+		Side:    writeSide,
+		OwnerID: func(id string) string { return id + ":write" }, // how Redisson recognizes a writer
+		Lock:    w,
+		// Without CanHoldBoth, a reader that tries to write gets ErrDeadlock.
+		ReadWrite: &engine.ReadWriteSide{Opposite: readSide, AcquireInitial: w.AcquireInitial, MarksWaiters: true},
+	}
 }
 
-// OwnerID adds the suffix by which Redisson recognizes a writer.
-func (writeDriver) OwnerID(id string) string { return id + ":write" }
+// check includes the release that removes the mark of a waiting writer.
+func (w writeDriver) check(c *engine.Checker) {
+	engine.CheckLock(c, w, func() {
+		other := c.NewOwner()
+		c.Run("cancel a wait", func(publish string) script.Op { return w.Release(c.Key, other.ID, 0, publish) })
+	})
+}
 
 func (w writeDriver) Acquire(key, owner string, lease time.Duration, before int) script.Op {
 	return w.acquire(key, owner, lease, before, 0)

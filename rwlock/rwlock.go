@@ -26,8 +26,8 @@ func New(e *engine.Engine, name, key string, opts ...locking.LockOption) *Lock {
 	readOptions := options
 	readOptions.Value = "" // only a writer is the lock's single holder
 	l := &Lock{name, new(rlock.Lock), new(rlock.Lock)}
-	e.InitLock(l.read.Single(), readDriver{side{readSide}}, name, key, readOptions)
-	e.InitLock(l.write.Single(), writeDriver{side{writeSide}}, name, key, options)
+	e.InitLock(l.read.Single(), readTraits, name, key, readOptions)
+	e.InitLock(l.write.Single(), writeTraits, name, key, options)
 	return l
 }
 

@@ -45,9 +45,7 @@ var (
 	size = script.New("permits.size", sizeSource)
 )
 
-// Verbs returns the Lua scripts of both semaphore types. It is for holdfast's own use.
-// Applications call [github.com/holdfast-go/holdfast.Client.Semaphore] or
-// [github.com/holdfast-go/holdfast.Client.PermitSemaphore].
+// Verbs is for holdfast's own use: it returns the package's Lua scripts.
 func Verbs() []*script.Script {
 	return []*script.Script{
 		acquire, release, inspect, permitsAcquire, permitsRelease, permitsInspect, set, size, expireIdle,
@@ -68,14 +66,10 @@ type permits struct {
 	publishMode interface{ Command() string }
 }
 
-// Sharing returns holding.Counted: several owners hold permits concurrently, and holds
-// are not reentrant.
-func (permits) Sharing() holding.Sharing { return holding.Counted }
-
-// Side separates the local wait queue from that of a lock with the same name. Callers
+// side separates the local wait queue from that of a lock with the same name. Callers
 // with initial permits get a queue of their own. Otherwise such a caller could wait
 // forever behind one that is waiting for the permits to be set.
-func (p permits) Side() waitline.Side {
+func (p permits) side() waitline.Side {
 	if p.initial > 0 {
 		return "initial permits"
 	}
@@ -83,9 +77,6 @@ func (p permits) Side() waitline.Side {
 }
 
 func (permits) Channel(key, _ string) string { return keys.SemaphoreChannel(key) }
-
-// Weight returns the number of permits, which Hold.Count reports.
-func (p permits) Weight() int { return p.n }
 
 // Modes of acquire.lua and permits_acquire.lua.
 const (
@@ -131,13 +122,18 @@ func (p permits) DecodeAcquire(raw script.Reply) (engine.AcquireReply, error) {
 // "owner/permits".
 type countDriver struct{ permits }
 
-var (
-	_ engine.SynchronizerType = countDriver{}
-	_ holding.OwnerIDDriver   = countDriver{}
-	_ holding.WeightedDriver  = countDriver{}
-)
-
-func (countDriver) Kind() string { return "semaphore" }
+func countTraits(p permits) *engine.Traits {
+	d := countDriver{p}
+	return &engine.Traits{
+		Kind:    "semaphore",
+		Check:   func(c *engine.Checker) { engine.CheckSynchronizer(c, d.checkOps, d.Channel(c.Key, "")) },
+		Driver:  d,
+		Sharing: holding.Counted,
+		Side:    p.side(),
+		Weight:  p.n,
+		OwnerID: d.OwnerID,
+	}
+}
 
 // OwnerID appends the number of permits, so that a script that removes the entry knows
 // how many to return.
@@ -165,9 +161,9 @@ func (c countDriver) Release(key, owner string, _ int, publish string) script.Op
 	})
 }
 
-// CheckOps returns the operations with which Client.Check tests ACL permissions: set,
+// checkOps returns the operations with which Client.Check tests ACL permissions: set,
 // acquire, renew, inspect, release and add.
-func (c countDriver) CheckOps(key, owner, publish string) []script.Op {
+func (c countDriver) checkOps(key, owner, publish string) []script.Op {
 	c.n = 1
 	owner = c.OwnerID(owner)
 	return []script.Op{
@@ -183,13 +179,18 @@ func (c countDriver) CheckOps(key, owner, publish string) []script.Op {
 // idDriver is the driver of a PermitSemaphore. Redis stores one entry for each permit.
 type idDriver struct{ permits }
 
-var (
-	_ engine.SynchronizerType = idDriver{}
-	_ holding.OwnerIDDriver   = idDriver{}
-	_ holding.WeightedDriver  = idDriver{}
-)
-
-func (idDriver) Kind() string { return "permits" }
+func idTraits(p permits) *engine.Traits {
+	d := idDriver{p}
+	return &engine.Traits{
+		Kind:    "permits",
+		Check:   func(c *engine.Checker) { engine.CheckSynchronizer(c, d.checkOps, d.Channel(c.Key, "")) },
+		Driver:  d,
+		Sharing: holding.Counted,
+		Side:    p.side(),
+		Weight:  p.n,
+		OwnerID: d.OwnerID,
+	}
+}
 
 // OwnerID generates a random ID for each permit. It returns them in hexadecimal, as
 // Redisson displays them, separated by commas.
@@ -229,8 +230,8 @@ func (n idDriver) Release(key, owner string, _ int, publish string) script.Op {
 	})
 }
 
-// CheckOps is like countDriver.CheckOps, and also resizes the semaphore.
-func (n idDriver) CheckOps(key, _, publish string) []script.Op {
+// checkOps is like countDriver.checkOps, and also resizes the semaphore.
+func (n idDriver) checkOps(key, _, publish string) []script.Op {
 	n.n = 1
 	owner := n.OwnerID("")
 	return []script.Op{
@@ -244,7 +245,7 @@ func (n idDriver) CheckOps(key, _, publish string) []script.Op {
 	}
 }
 
-// second is the lease of the permit that CheckOps acquires.
+// second is the lease of the permit that checkOps acquires.
 const second = time.Second
 
 // Modes of set.lua, which differ only if the semaphore already exists.

@@ -30,7 +30,7 @@ type Semaphore struct{ pool *pool }
 func New(e *engine.Engine, name, key string, opts ...locking.LockOption) *Semaphore {
 	return &Semaphore{newPool(e, name, key, pool{
 		maxPerCall: math.MaxInt32,
-		driver:     func(p permits) engine.Driver { return countDriver{p} },
+		traits:     countTraits,
 		holdersKey: keys.PermitHolders,
 		weighted:   1,
 		expiry:     idleExpiry{grace: holdersGrace},
@@ -172,7 +172,7 @@ const maxIDs = 1000
 func NewPermits(e *engine.Engine, name, key string, opts ...locking.LockOption) *PermitSemaphore {
 	return &PermitSemaphore{newPool(e, name, key, pool{
 		maxPerCall: maxIDs,
-		driver:     func(p permits) engine.Driver { return idDriver{p} },
+		traits:     idTraits,
 		holdersKey: keys.PermitTimeouts,
 	}, opts)}
 }
@@ -319,7 +319,7 @@ type pool struct {
 
 	// The remaining fields differ between Semaphore and PermitSemaphore.
 	maxPerCall int
-	driver     func(permits) engine.Driver
+	traits     func(permits) *engine.Traits
 	holdersKey func(key string) string // names the sorted set of holders
 	// weighted is 1 if an entry of the sorted set is "owner/permits", and 0 if each entry
 	// is one permit. It is passed to set.lua.
@@ -352,7 +352,7 @@ func (p *pool) lock(n int, wantsSize bool) *engine.Lock {
 	if p.engine != nil {
 		base.publishMode = p.engine.Backend.PublishMode
 	}
-	return p.engine.NewLock(p.driver(base), p.name, p.key, p.options)
+	return p.engine.NewLock(p.traits(base), p.name, p.key, p.options)
 }
 
 // checkCount returns an error unless n is from 1 to limit.

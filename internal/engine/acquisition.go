@@ -35,7 +35,7 @@ type acquisition struct {
 	span          tracing.Acquire
 	watch         *Watch // set by prepare
 	trace         backend.CallTrace
-	waiter        *localWaiter // set by Lock and Claim.Wait for the local wait queue
+	waiter        *localWaiter // nil unless the call waits in the local wait queue
 	waitOptions   WaitOptions  // zero unless it is a Claim
 	batch         []*Claim     // what each attempt of Claim.Wait acquires; nil if only this lock
 	waiterStorage localWaiter  // backs the localWaiter, to save an allocation
@@ -85,7 +85,7 @@ func (a *acquisition) begin(
 		a.backend.Calls.Done()
 		return nil, err
 	}
-	if _, canTransfer := l.driver.(TransferDriver); a.options.MinHold != 0 && !canTransfer {
+	if a.options.MinHold != 0 && l.traits.PassOn == nil {
 		a.backend.Calls.Done()
 		return nil, errors.New("holdfast: WithMinHold requires an RLock, a FairLock or a FencedLock")
 	}
@@ -97,7 +97,7 @@ func (a *acquisition) begin(
 		a.backend.Calls.Done()
 		return nil, locking.ErrDeadlock
 	}
-	if l.rwDriver != nil {
+	if l.traits.ReadWrite != nil {
 		a.began = time.Now()
 		if outer == nil && a.wouldSelfDeadlock() {
 			a.backend.Calls.Done()
@@ -159,7 +159,7 @@ func (a *acquisition) prepare() error {
 	}
 	hookCtx := a.ctx
 	if a.backend.Tracer != nil {
-		a.span = a.backend.Tracer.Acquire(a.ctx, a.lock.driver.Kind(), a.lock.resource.Name)
+		a.span = a.backend.Tracer.Acquire(a.ctx, a.lock.traits.Kind, a.lock.resource.Name)
 		if n := a.lock.resource.Weight; n > 0 {
 			a.span.Permits(n)
 		}
@@ -314,10 +314,11 @@ type waiter interface {
 
 // newWaiter joins the queue that suits the lock type.
 func (a *acquisition) newWaiter() waiter {
-	if q, ok := a.lock.driver.(FairQueueDriver); ok {
-		return a.newFairWaiter(q)
+	if a.lock.resource.Fair {
+		return a.newFairWaiter()
 	}
-	return a.joinLocalQueue()
+	a.waiter = a.joinLocalQueue()
+	return a.waiter
 }
 
 // wait is the wait loop. It tries to acquire the lock, and if the lock is busy, it sleeps
@@ -365,7 +366,7 @@ func (a *acquisition) wait(w waiter) (h *holding.Hold, err error) {
 		if !backend.CanRetry(err) || a.endsWait(err) {
 			return nil, err
 		}
-		if _, isFair := w.(*fairWaiter); isFair && script.IsUntrusted(err) {
+		if a.lock.resource.Fair && script.IsUntrusted(err) {
 			w.leave(nil) // a fair waiter rolls back only when it leaves
 			w = a.newWaiter()
 		}

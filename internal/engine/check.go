@@ -15,68 +15,39 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
+// CheckLease is the lease of the locks that Check acquires.
+const CheckLease = backend.ReplyTimeout
+
+// A Checker runs the steps of one [Traits.Check], and collects their failures.
+type Checker struct {
+	Key string // no other caller uses it
+
+	ctx      context.Context
+	lock     *Lock
+	problems []error
+}
+
 // CheckType exercises the life cycle of a lock or synchronizer of type t, to verify the
 // server and the user's ACL permissions. It runs every script, subscribes and publishes,
 // and returns all failures joined. The name must not be in use. Anything that CheckType
 // leaves in Redis expires.
-func (e *Engine) CheckType(ctx context.Context, t Type, name, key string) error {
-	if s, ok := t.(SynchronizerType); ok {
-		return e.NewObject(t, name, key, nil).checkOps(ctx, s)
-	}
-	return e.NewLock(t.(LockDriver), name, key, locking.LockOptions{}).Check(ctx)
+func (e *Engine) CheckType(ctx context.Context, t *Traits, name, key string) error {
+	return e.NewLock(t, name, key, locking.LockOptions{}).Check(ctx)
 }
 
-// Check is [Engine.CheckType] for this lock, whose driver must be a LockDriver.
-func (l *Lock) Check(ctx context.Context) error {
-	if q, ok := l.driver.(FairQueueDriver); ok {
-		return l.checkFairQueue(ctx, q)
-	}
-	const lease = backend.ReplyTimeout
-	d, key, o := l.lockDriver, l.resource.Key, l.resource.NewOwner(lease)
-	if persistent, ok := d.(PersistentDriver); ok {
-		d = persistent.ForCheck()
-	}
-	step := func(name string, op func(publish string) script.Op) error {
-		return ObjectOf(l).checkStep(ctx, name, op)
-	}
-	err := step("acquire", func(string) script.Op { return d.Acquire(key, o.ID, lease, 0) })
-	if err != nil {
-		if script.ClassOf(err) == script.Unknown {
-			o.StartRollback()
-		}
-		return err // the remaining steps depend on this one
-	}
-	release := func(publish string) script.Op { return d.Release(key, o.ID, 0, publish) }
-	var others error // errors of the steps that use a second owner
-	if d.Sharing() == holding.Shared {
-		// A release inspects the remaining readers, which only happens if there are two.
-		other := l.resource.NewOwner(lease)
-		others = errors.Join(
-			step("acquire as a second owner", func(string) script.Op { return d.Acquire(key, other.ID, lease, 0) }),
-			step("release as a second owner", func(publish string) script.Op {
-				return d.Release(key, other.ID, 0, publish)
-			}),
-		)
-		if others != nil {
-			other.StartRollback()
-		}
-	}
-	if l.rwDriver != nil && l.rwDriver.Opposite().MarksWaiters {
-		other := l.resource.NewOwner(lease)
-		others = step("cancel a wait", func(publish string) script.Op { return d.Release(key, other.ID, 0, publish) })
-	}
-	problems := errors.Join(
-		others,
-		step("renew", func(string) script.Op { return d.Renew(key, o.ID, lease) }),
-		step("inspect", func(string) script.Op { return d.Inspect(key, o.ID) }),
-		l.engine.checkChannel(ctx, d.Channel(key, o.ID)),
-		step("release and publish", release),
-		step("force-unlock", func(p string) script.Op { return d.Force(key, p) }),
-	)
-	if problems != nil {
-		o.StartRollback() // the release may be among the failed steps
-	}
-	return problems
+// Check is [Engine.CheckType] for this lock.
+func (l *Lock) Check(ctx context.Context) error { return l.runCheck(ctx, l.traits.Check) }
+
+// CheckAdvisoryQueue exercises the advisory queue of a plain lock whose name is not in
+// use. It returns the first failure.
+func (l *Lock) CheckAdvisoryQueue(ctx context.Context) error {
+	return l.runCheck(ctx, checkAdvisoryQueue)
+}
+
+func (l *Lock) runCheck(ctx context.Context, steps func(*Checker)) error {
+	c := &Checker{Key: l.resource.Key, ctx: ctx, lock: l}
+	steps(c)
+	return errors.Join(c.problems...)
 }
 
 // AdviceMessage is the message that LogAdvice logs.
@@ -87,117 +58,71 @@ func (e *Engine) LogAdvice(kind, server string, err error) {
 	e.Backend.Warn(AdviceMessage, "kind", kind, "server", server, "error", err)
 }
 
-// checkStep runs one operation and prefixes its error with the step's name. A failure to
-// publish counts as an error.
-func (o Object) checkStep(ctx context.Context, name string, op func(publish string) script.Op) error {
-	reply := o.execOne(ctx, op)
+// NewOwner returns an owner for the steps to act as.
+func (c *Checker) NewOwner() *holding.Owner { return c.lock.resource.NewOwner(CheckLease) }
+
+// Failed reports whether a step has failed.
+func (c *Checker) Failed() bool { return len(c.problems) > 0 }
+
+// Run runs one operation as the named step, and reports whether it succeeded. A failure
+// to publish counts as an error.
+func (c *Checker) Run(step string, op func(publish string) script.Op) (ok bool) {
+	reply := c.exec(op)
 	err := reply.Err
-	if o.Engine.Client.WarnIfPublishFailed(o.Name, reply) {
+	if c.lock.resource.LogIfPublishFailed(reply) {
 		err = fmt.Errorf("%v", reply.Values[1])
 	}
-	if err != nil {
-		return fmt.Errorf("%s: %w", name, err)
-	}
-	return nil
+	return c.record(step, err)
 }
 
-// checkOps runs the type's CheckOps in order and then deletes their keys.
-func (o Object) checkOps(ctx context.Context, t SynchronizerType) error {
-	e := o.Engine
-	publish, err := e.Backend.PublishMode.Resolve(ctx, e.Backend.Closed)
-	if err != nil {
-		return err
-	}
-	owner := e.Client.NewID()
-	var problems []error
-	var usedKeys []string
-	for _, op := range t.CheckOps(o.Key, owner, publish) {
-		usedKeys = append(usedKeys, op.Keys...)
-		if err := o.checkStep(ctx, op.Script.Name, func(string) script.Op { return op }); err != nil &&
-			!isDuplicate(problems, err) {
-			problems = append(problems, err)
-		}
-	}
-	if notifies, ok := t.(interface {
-		Channel(key, owner string) string
-	}); ok {
-		if err := e.checkChannel(ctx, notifies.Channel(o.Key, owner)); err != nil {
-			problems = append(problems, err)
-		}
-	}
-	problems = append(problems, e.probeAndDelete(ctx, nil, nil, usedKeys)...)
-	return errors.Join(problems...)
+// Subscribe subscribes to a channel, and reports whether Redis confirmed that.
+func (c *Checker) Subscribe(channel string) (ok bool) {
+	return c.record("subscribe", c.lock.engine.checkChannel(c.ctx, channel))
 }
 
-// checkFairQueue exercises the life cycle of a fair lock. One owner acquires the lock and
-// two join the queue. The last one leaves, and the other is notified and acquires the
-// lock.
-func (l *Lock) checkFairQueue(ctx context.Context, q FairQueueDriver) error {
-	const lease = backend.ReplyTimeout
-	var owners [3]*holding.Owner
-	for i := range owners {
-		owners[i] = l.resource.NewOwner(lease)
+func (c *Checker) exec(op func(publish string) script.Op) script.Reply {
+	return ObjectOf(c.lock).execOne(c.ctx, op)
+}
+
+func (c *Checker) record(step string, err error) (ok bool) {
+	if err != nil {
+		c.problems = append(c.problems, fmt.Errorf("%s: %w", step, err))
 	}
-	key := l.resource.Key
-	holder, next, last := owners[0], owners[1], owners[2]
-	enqueue := func(o *holding.Owner, p QueueEntry) func(string) script.Op {
-		return func(publish string) script.Op { return q.AcquireOrEnqueue(key, o.ID, lease, p, publish) }
-	}
-	release := func(o *holding.Owner) func(string) script.Op {
-		return func(publish string) script.Op { return q.Release(key, o.ID, 0, publish) }
-	}
-	entry := QueueEntry{Lease: lease, Mixed: true}
-	var problems []error
-	for _, step := range []struct {
-		name string
-		op   func(publish string) script.Op
-	}{
-		{"acquire", enqueue(holder, QueueEntry{})},
-		{"join the queue", enqueue(next, entry)},
-		{"join the queue behind another waiter", enqueue(last, entry)},
-		{"renew a queue entry", enqueue(last, QueueEntry{Lease: lease, Since: 1, Mixed: true, Renew: true})},
-		{"leave the queue", release(last)},
-		{"release and publish", release(holder)},
-		{"acquire from the head of the queue", enqueue(next, entry)},
-		{"release", release(next)},
-	} {
-		if err := ObjectOf(l).checkStep(ctx, step.name, step.op); err != nil && !isDuplicate(problems, err) {
-			problems = append(problems, err)
-		}
-		if len(problems) > 0 && step.name == "acquire" {
-			break // the remaining steps depend on this one
+	return err == nil
+}
+
+// DropRepeats keeps only the first of the failures so far that have the same cause. It is
+// for steps that share their scripts, and therefore fail alike.
+func (c *Checker) DropRepeats() {
+	all := c.problems
+	c.problems = nil
+	c.addDistinct(all)
+}
+
+// addDistinct adds the failures whose cause no earlier step has reported.
+func (c *Checker) addDistinct(problems []error) {
+	for _, err := range problems {
+		if !slices.ContainsFunc(c.problems, func(p error) bool { return withoutStep(p) == withoutStep(err) }) {
+			c.problems = append(c.problems, err)
 		}
 	}
-	if err := l.engine.checkChannel(ctx, q.Channel(key, next.ID)); err != nil {
-		problems = append(problems, err)
-	}
-	if len(problems) == 0 {
-		return nil
-	}
-	for _, o := range owners {
-		o.StartRollback() // an operation without a reply may still execute
-	}
-	for _, err := range l.engine.probeAndDelete(ctx, q.PermissionProbes(key), problems, release(next)("").Keys) {
-		if !isDuplicate(problems, err) {
-			problems = append(problems, err)
-		}
-	}
-	return errors.Join(problems...)
 }
 
 // deleteKeys is a script so that a proxy routes it like the scripts that wrote the keys.
 // A proxy would split a plain DEL by key.
 var deleteKeys = redis.NewScript(`return redis.call('DEL', unpack(KEYS))`)
 
-// probeAndDelete deletes keys. If one of the problems is an ACL error, it first runs the
-// probes and returns an error for each command that the user may not run. It also returns
-// a panic in a hook of the Redis client as an error.
+// ProbeAndDelete deletes keys. If a step has failed with an ACL error, it first sends the
+// probes and reports each command that the user may not run. Redis names a forbidden
+// command when it is sent directly, but not necessarily when a script calls it. A panic
+// in a hook of the Redis client is reported too.
 //
 // The deletion cleans up for a user who lacks the permissions to leave the queue. It is
 // safe because no other caller knows the lock's name. It runs even if ctx is done,
 // because a queue has no TTL.
-func (e *Engine) probeAndDelete(ctx context.Context, probes [][]any, problems []error, keys []string) []error {
-	if !slices.ContainsFunc(problems, script.IsPermissionDenied) {
+func (c *Checker) ProbeAndDelete(probes [][]any, keys []string) {
+	ctx, rdb := c.ctx, c.lock.engine.Backend.Redis
+	if !slices.ContainsFunc(c.problems, script.IsPermissionDenied) {
 		probes = nil
 	}
 	found, _ := backend.Cancelable(ctx, func() (errs []error) {
@@ -212,25 +137,20 @@ func (e *Engine) probeAndDelete(ctx context.Context, probes [][]any, problems []
 			if ctx.Err() != nil {
 				break
 			}
-			err := run(probe[0], func() error { return e.Backend.Redis.Do(ctx, probe...).Err() })
+			err := run(probe[0], func() error { return rdb.Do(ctx, probe...).Err() })
 			if redis.HasErrorPrefix(err, "NOPERM") {
 				errs = append(errs, fmt.Errorf("%v: %w", probe[0], err))
 			}
 		}
 		detached, cancel := context.WithTimeout(context.WithoutCancel(ctx), backend.ReplyTimeout)
 		defer cancel()
-		_ = run("clean up", func() error { return deleteKeys.Run(detached, e.Backend.Redis, keys).Err() })
+		_ = run("clean up", func() error { return deleteKeys.Run(detached, rdb, keys).Err() })
 		return errs
 	})
-	return found
+	c.addDistinct(found)
 }
 
-// isDuplicate reports whether an earlier step failed with the same message.
-func isDuplicate(problems []error, err error) bool {
-	return slices.ContainsFunc(problems, func(p error) bool { return withoutStep(p) == withoutStep(err) })
-}
-
-// withoutStep returns the text of err without the step name that checkStep added.
+// withoutStep returns the text of err without the step name that record added.
 func withoutStep(err error) string {
 	if cause := errors.Unwrap(err); cause != nil {
 		return cause.Error()
@@ -248,14 +168,14 @@ func (e *Engine) checkChannel(ctx context.Context, channel string) error {
 		select {
 		case <-sub.Wake():
 			if err := sub.Err(); err != nil {
-				return fmt.Errorf("subscribe: %w", err)
+				return err
 			}
 		case <-e.Backend.Closed:
-			return fmt.Errorf("subscribe: %w", locking.ErrClosed)
+			return locking.ErrClosed
 		case <-ctx.Done():
-			return fmt.Errorf("subscribe: %w", backend.ContextError(ctx))
+			return backend.ContextError(ctx)
 		case <-limit.C:
-			return fmt.Errorf("subscribe: %w; if this is a proxy without pub/sub, waiters are woken up to 5s late unless they use WithPolling",
+			return fmt.Errorf("%w; if this is a proxy without pub/sub, waiters are woken up to 5s late unless they use WithPolling",
 				backend.ErrNoReply)
 		}
 	}

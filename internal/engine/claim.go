@@ -25,8 +25,9 @@ type Claim struct {
 
 	set        *claimSet
 	a          *acquisition
-	request    request        // for attempts
-	owner      *holding.Owner // the owner used by the current or last attempt
+	request    request           // for attempts
+	reentry    *reentrantAcquire // request, if the claim reenters; otherwise nil
+	owner      *holding.Owner    // the owner used by the current or last attempt
 	hold       *holding.Hold
 	unanswered bool // the last attempt has sends that got no reply
 	sub        *pubsub.Subscription
@@ -58,7 +59,8 @@ func NewClaims(ctx, waitCtx context.Context, options locking.Acquire, locks ...*
 		}
 		c.storage.initial.a = c.a
 		if c.request = &c.storage.initial; o != nil {
-			c.request = &reentrantAcquire{a: c.a, o: o}
+			c.reentry = &reentrantAcquire{a: c.a, o: o}
+			c.request = c.reentry
 		}
 		claims[i] = c
 	}
@@ -136,7 +138,7 @@ func (c *Claim) Blame(retry *backend.RetryState) {
 // calls subscribe only once. It may run concurrently with an attempt.
 func (c *Claim) Subscribe(wake chan struct{}) {
 	if c.sub == nil {
-		c.sub = c.a.backend.PubSub.Join(c.Lock.driver.Channel(c.Lock.resource.Key, ""), wake)
+		c.sub = c.a.backend.PubSub.Join(c.Lock.traits.Driver.Channel(c.Lock.resource.Key, ""), wake)
 	}
 }
 
@@ -216,8 +218,8 @@ func (c *Claim) op() (op script.Op) {
 // the owner.
 func (c *Claim) begin() error {
 	c.hold, c.unanswered = nil, false
-	r, ok := c.request.(*reentrantAcquire)
-	if !ok {
+	r := c.reentry
+	if r == nil {
 		return nil
 	}
 	if err := r.o.Reserve(c.a.waitCtx, c.a.backend.Closed); err != nil {
@@ -229,7 +231,8 @@ func (c *Claim) begin() error {
 	}
 	if errors.Is(err, locking.ErrUnlocked) {
 		// The owner in ctx has unlocked all of its holds, so acquire as a new owner.
-		if c.request = (&initialAcquire{a: c.a}); c.a.wouldSelfDeadlock() {
+		c.request, c.reentry = &initialAcquire{a: c.a}, nil
+		if c.a.wouldSelfDeadlock() {
 			return locking.ErrDeadlock
 		}
 		return nil
@@ -250,8 +253,8 @@ func IsReservationError(err error) bool { return errors.As(err, new(reservationE
 // unreserveAll ends the reservations of the claims that reenter.
 func unreserveAll(claims []*Claim) {
 	for _, c := range claims {
-		if r, ok := c.request.(*reentrantAcquire); ok {
-			r.end()
+		if c.reentry != nil {
+			c.reentry.end()
 		}
 	}
 }

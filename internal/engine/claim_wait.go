@@ -46,18 +46,17 @@ func (c *Claim) Wait(ctx context.Context, options WaitOptions) (waited bool, err
 	if err := a.resolvePublishMode(); err != nil {
 		return false, c.memberError(err)
 	}
-	if r, ok := c.request.(*reentrantAcquire); ok {
+	if r := c.reentry; r != nil {
 		c.owner = r.o
 		if c.hold, err = a.reenter(r.o); c.hold != nil || err != nil {
 			return false, c.memberError(err)
 		}
-		c.request = &initialAcquire{a: a} // the owner in ctx has unlocked all of its holds
+		c.request, c.reentry = &initialAcquire{a: a}, nil // the owner in ctx has unlocked all of its holds
 	}
 	if len(options.With) > 0 {
 		a.batch = append([]*Claim{c}, options.With...)
 	}
 	w := a.newWaiter()
-	a.waiter, _ = w.(*localWaiter)
 	if c.hold, err = a.wait(w); errors.As(err, new(batchError)) {
 		return false, errors.Unwrap(err)
 	} else if err != nil {
@@ -100,10 +99,7 @@ func (a *acquisition) endsWait(err error) bool {
 }
 
 // Reenters reports whether the caller's context carries an owner of the lock.
-func (c *Claim) Reenters() bool {
-	_, reenters := c.request.(*reentrantAcquire)
-	return reenters
-}
+func (c *Claim) Reenters() bool { return c.reentry != nil }
 
 // IsContended reports whether other callers have recently waited for the lock. An attempt
 // might then overtake them, whereas Wait acquires a free lock just as quickly.

@@ -1,9 +1,9 @@
 // Package engine acquires locks. It implements the attempts, waiting and retries that all
-// lock types share. A lock type plugs in as a [Driver], which supplies its scripts and
-// its pub/sub channel. Package holding takes over once a lock is acquired (renewal,
-// unlock, loss), and package backend has the state that all locks of a client share.
+// lock types share. A lock type plugs in through its [Traits], whose [Driver] supplies
+// its scripts and its pub/sub channel. Package holding takes over once a lock is acquired
+// (renewal, unlock, loss), and package backend has the state that a client's locks share.
 //
-// A synchronizer without holds, such as a latch or a rate limiter, is not a Driver. It uses
+// A synchronizer without holds, such as a latch or a rate limiter, has no Driver. It uses
 // only an [Object], which validates its name and registers it for Check.
 //
 // docs/internals/design.md defines the terms attempt, send, duplicate, unanswered and
@@ -113,9 +113,9 @@
 //	query.go           IsLocked and other calls that never wait
 //	object.go          names, and calls that need no Lock
 //	force.go           ForceUnlock
-//	check.go           Client.Check
-//	check_advisory.go  its test of the advisory queue
-//	driver.go          the interfaces that lock types implement
+//	check.go           the runner of Client.Check
+//	check_steps.go     the steps of Check that several types share
+//	driver.go          the traits and interfaces that describe a lock type
 //	engine.go          the per-client Engine
 //	resource.go        the description of a Lock, for other packages
 //

@@ -8,38 +8,47 @@ import (
 	"github.com/holdfast-go/holdfast/internal/waitline"
 )
 
-// A Type is a kind of lock or synchronizer. It is a [LockDriver] or a [SynchronizerType],
-// so that Check can test it.
-type Type interface {
-	// Kind names the type in telemetry and in the findings of Check.
-	Kind() string
-}
-
-// A SynchronizerType lists its own operations for Check, which runs them in order and then
-// deletes their keys. If the type also has the Channel method of a [Driver], Check
-// subscribes to that channel.
-type SynchronizerType interface {
-	Type
-	CheckOps(key, owner, publish string) []script.Op
-}
-
-// A Driver implements a lock type by building its script operations and naming its
-// pub/sub channel. A Driver is stateless and comparable, and never contacts Redis itself.
+// Traits is the complete description of a type of lock or synchronizer. Each type states
+// it once, in its driver.go, and never modifies it. It is a value rather than a set of
+// methods, so that a type which reuses another type's driver inherits none of its traits.
 //
-// All lock types use the same reply formats. [holding.Driver] documents those of Renew
-// and Release.
+// A synchronizer without holds, such as a latch, sets only Kind and Check.
+type Traits struct {
+	// Kind names the type in errors, telemetry and the findings of Check.
+	Kind string
+	// Check lists the steps with which Client.Check tests the type.
+	Check func(c *Checker)
+
+	Driver Driver
+	// Sharing is how many owners may hold the lock at the same time.
+	Sharing holding.Sharing
+	// Side distinguishes owners of one key that neither reenter each other's holds nor
+	// share a local wait queue, such as readers and writers.
+	Side waitline.Side
+	// Weight is the number of permits per hold of a semaphore.
+	Weight int
+
+	// Each of the remaining fields is nil if the type lacks the feature.
+
+	// OwnerID converts a new owner's ID to the form in which Redis stores it.
+	OwnerID func(id string) string
+	// Lock provides the queries and ForceUnlock of a [locking.Lock].
+	Lock LockDriver
+	// FairQueue makes callers wait in a FIFO queue in Redis.
+	FairQueue FairQueueDriver
+	// ReadWrite makes the type one side of a read/write lock.
+	ReadWrite *ReadWriteSide
+	// PassOn supports GiveAway and a minimum hold time.
+	PassOn holding.PassOnFunc
+	// TakeUp moves the lock from the transfer ID id to owner. The reply is {1, count}, or
+	// {-1, 0} if id does not hold the lock. The script notifies waiters, because the
+	// lease may have become shorter.
+	TakeUp func(key, id, owner string, lease time.Duration, publish string) script.Op
+}
+
+// A Driver is a [holding.Driver] that can also decode the replies to its acquires.
 type Driver interface {
 	holding.Driver
-	// Channel returns the pub/sub channel on which a waiting owner is notified of
-	// releases.
-	Channel(key, owner string) string
-
-	// Acquire takes the lock or reenters it. before is the owner's current hold count.
-	// The function [DecodeAcquire] lists the forms of the reply.
-	//
-	// If the lock can be part of an atomic acquire of several locks, the script must have
-	// a Rollback variant that notifies no waiters.
-	Acquire(key, owner string, lease time.Duration, before int) script.Op
 
 	// DecodeAcquire decodes the reply to Acquire, AcquireInitial or TakeUp for an owner
 	// that did not hold the lock. It returns the reply's error, if any. It may log, but
@@ -69,28 +78,13 @@ type LockDriver interface {
 	Other(key string) script.Op
 }
 
-// A TransferDriver is a Driver that supports transfers (GiveAway and TakeUp) and a
-// minimum hold time.
-type TransferDriver interface {
-	holding.TransferDriver
-	// TakeUp moves the lock from the transfer ID id to owner. The reply is {1, count}, or
-	// {-1, 0} if id does not hold the lock. The script notifies waiters, because the
-	// lease may have become shorter.
-	TakeUp(key, id, owner string, lease time.Duration, publish string) script.Op
-}
+// A ReadWriteSide describes one side (read or write) of a lock. Acquiring it depends on
+// whether the caller holds the opposite side.
+type ReadWriteSide struct {
+	Opposite waitline.Side
 
-// A ReadWriteDriver is the Driver of one side (read or write) of a lock. Acquiring one
-// side depends on whether the caller holds the opposite side.
-type ReadWriteDriver interface {
-	LockDriver
-	Opposite() OppositeSide
 	// AcquireInitial replaces Acquire for an owner that does not hold the lock yet.
-	AcquireInitial(key, owner string, lease time.Duration, c CallInfo) script.Op
-}
-
-// An OppositeSide describes how a side of a read/write lock relates to the other side.
-type OppositeSide struct {
-	Side waitline.Side
+	AcquireInitial func(key, owner string, lease time.Duration, c CallInfo) script.Op
 
 	// CanHoldBoth means that a holder of the opposite side may also acquire this side. If
 	// it is false, such a call would wait for itself and fails with ErrDeadlock.
@@ -114,18 +108,10 @@ type CallInfo struct {
 	Queued bool
 }
 
-// A PersistentDriver is a LockDriver that keeps data in Redis while the lock is free,
-// such as a fencing counter.
-type PersistentDriver interface {
-	LockDriver
-	// ForCheck returns a variant for Check that leaves nothing behind.
-	ForCheck() LockDriver
-}
-
-// A FairQueueDriver is a LockDriver whose waiters form a FIFO queue in Redis. A Release
+// A FairQueueDriver is a Driver whose waiters form a FIFO queue in Redis. A Release
 // down to 0 also removes the owner from the queue.
 type FairQueueDriver interface {
-	LockDriver
+	Driver
 	// AcquireOrEnqueue acquires the lock for an owner that does not hold it yet, or
 	// creates or renews the owner's queue entry.
 	//
@@ -135,11 +121,6 @@ type FairQueueDriver interface {
 	// DecodeQueueReply decodes the reply to AcquireOrEnqueue. Its status is StatusNotHeld
 	// if there was no entry to renew, or if a late waiter has left the queue.
 	DecodeQueueReply(reply script.Reply) (AcquireReply, error)
-	// PermissionProbes returns one command for each Redis command that the queue's
-	// scripts use and a plain lock's scripts do not. Redis names a forbidden command when
-	// it is sent directly, but not necessarily when a script calls it. The probes may
-	// corrupt the queue of key.
-	PermissionProbes(key string) [][]any
 }
 
 // A QueueEntry specifies the fair queue entry that a waiter wants to create or renew.

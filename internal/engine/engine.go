@@ -35,7 +35,7 @@ type Engine struct {
 
 	presence   *presence.Presence
 	created    time.Time // origin of the time grid in AlignRenewal
-	usedTypes  atomic.Pointer[[]Type]
+	usedTypes  atomic.Pointer[[]*Traits]
 	typeStates sync.Map // see StateOf
 
 	defaultMaxHold   time.Duration
@@ -73,13 +73,13 @@ func StateOf[T any](e *Engine) *T {
 }
 
 // recordType adds t to UsedTypes unless its kind is already listed.
-func (e *Engine) recordType(t Type) {
+func (e *Engine) recordType(t *Traits) {
 	for {
 		used := e.usedTypes.Load()
-		if used != nil && slices.ContainsFunc(*used, func(other Type) bool { return other.Kind() == t.Kind() }) {
+		if used != nil && slices.ContainsFunc(*used, func(other *Traits) bool { return other.Kind == t.Kind }) {
 			return
 		}
-		all := []Type{t}
+		all := []*Traits{t}
 		if used != nil {
 			all = append(slices.Clone(*used), t)
 		}
@@ -89,9 +89,9 @@ func (e *Engine) recordType(t Type) {
 	}
 }
 
-// UsedTypes returns one Type for each kind of lock or synchronizer that this client has
+// UsedTypes returns the traits of each kind of lock or synchronizer that this client has
 // created.
-func (e *Engine) UsedTypes() []Type {
+func (e *Engine) UsedTypes() []*Traits {
 	if used := e.usedTypes.Load(); used != nil {
 		return *used
 	}

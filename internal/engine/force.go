@@ -32,7 +32,7 @@ func HoldersOf(ctx context.Context, locks ...*Lock) (targets []ForceTarget, err 
 	replies, err := ObjectOf(locks[0]).execBatch(ctx, func(string) []script.Op {
 		ops := make([]script.Op, len(locks))
 		for i, l := range locks {
-			ops[i] = l.lockDriver.Holder(l.resource.Key)
+			ops[i] = l.traits.Lock.Holder(l.resource.Key)
 		}
 		return ops
 	}, true)
@@ -67,7 +67,7 @@ func ForceUnlock(ctx context.Context, targets ...ForceTarget) (freed []bool, err
 	replies, err := ObjectOf(targets[0].Lock).execBatch(ctx, func(publish string) []script.Op {
 		ops := make([]script.Op, len(targets))
 		for i, t := range targets {
-			d, key := t.Lock.lockDriver, t.Lock.resource.Key
+			d, key := t.Lock.traits.Lock, t.Lock.resource.Key
 			if t.AnyOwner {
 				ops[i] = d.Force(key, publish)
 			} else {

@@ -12,39 +12,32 @@ import (
 
 // A Lock implements what all lock types with a single main key in Redis have in common.
 // It is stateless and safe for concurrent use. The query and force-unlock methods may be
-// called only if the driver is a LockDriver.
+// called only if its traits have a LockDriver.
 type Lock struct {
 	engine      *Engine
 	resource    holding.Resource
-	driver      Driver
-	lockDriver  LockDriver      // driver as a LockDriver, or nil
-	rwDriver    ReadWriteDriver // driver as a ReadWriteDriver, or nil
-	waiterLease time.Duration   // set by WithWaiterLease
-	err         error           // configuration error, returned by every call
+	traits      *Traits
+	waiterLease time.Duration // set by WithWaiterLease
+	err         error         // configuration error, returned by every call
 }
 
 var _ locking.Lock = (*Lock)(nil)
 
 // NewLock returns the lock with the given name, which is stored in Redis under key. It
 // does not contact Redis. An invalid name or option is reported when the lock is used.
-func (e *Engine) NewLock(d Driver, name, key string, options locking.LockOptions) *Lock {
-	return e.InitLock(new(Lock), d, name, key, options)
+func (e *Engine) NewLock(t *Traits, name, key string, options locking.LockOptions) *Lock {
+	return e.InitLock(new(Lock), t, name, key, options)
 }
 
 // InitLock is NewLock for a Lock that is embedded in another struct. It returns l.
-func (e *Engine) InitLock(l *Lock, d Driver, name, key string, options locking.LockOptions) *Lock {
-	*l = Lock{engine: e, driver: d, waiterLease: options.WaiterLease, err: e.NewObject(d, name, key, options.Err).Err}
+func (e *Engine) InitLock(l *Lock, t *Traits, name, key string, options locking.LockOptions) *Lock {
+	*l = Lock{engine: e, traits: t, waiterLease: options.WaiterLease, err: e.NewObject(t, name, key, options.Err).Err}
 	l.resource = holding.Resource{
-		Name: name, Key: key, QueueName: waitline.Name{Key: key, Side: d.Side()},
-		Driver: d, Sharing: d.Sharing(), Lease: options.Lease, NoReentry: options.NoReentry, Polling: options.Polling,
-		HoldValue: options.Value,
+		Name: name, Key: key, QueueName: waitline.Name{Key: key, Side: t.Side},
+		Lease: options.Lease, NoReentry: options.NoReentry, Polling: options.Polling, HoldValue: options.Value,
+		Kind: t.Kind, Driver: t.Driver, PassOn: t.PassOn, OwnerID: t.OwnerID, Weight: t.Weight,
+		Sharing: t.Sharing, ReadWrite: t.ReadWrite != nil, Fair: t.FairQueue != nil,
 	}
-	l.lockDriver, _ = d.(LockDriver)
-	l.rwDriver, l.resource.ReadWrite = d.(ReadWriteDriver)
-	if w, ok := d.(holding.WeightedDriver); ok {
-		l.resource.Weight = w.Weight()
-	}
-	l.resource.OwnerIDs, _ = d.(holding.OwnerIDDriver)
 	if e == nil {
 		return l
 	}
@@ -52,7 +45,7 @@ func (e *Engine) InitLock(l *Lock, d Driver, name, key string, options locking.L
 	if l.resource.Lease == 0 {
 		l.resource.Lease = e.Backend.WatchdogTimeout
 	}
-	l.resource.ContextKey = holding.ContextKey{Backend: e.Backend, Key: key, Side: d.Side()}
+	l.resource.ContextKey = holding.ContextKey{Backend: e.Backend, Key: key, Side: t.Side}
 	return l
 }
 
@@ -85,7 +78,6 @@ func (l *Lock) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking
 	}
 	defer a.end() // also runs if the caller's tracer or ctx panics
 	var h *holding.Hold
-	queue, isFair := l.driver.(FairQueueDriver)
 	for err = a.prepare(); h == nil && err == nil; outer = nil {
 		switch {
 		case outer != nil:
@@ -96,8 +88,8 @@ func (l *Lock) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking
 			h, err = a.attemptOnce()
 		case l.resource.Polling != nil:
 			h, err = a.poll(l.resource.Polling())
-		case isFair:
-			h, err = a.wait(a.newFairWaiter(queue))
+		case l.resource.Fair:
+			h, err = a.wait(a.newFairWaiter())
 		default:
 			// Under contention, most goroutines block in follow. It is called here
 			// rather than deeper in the call chain, so that a goroutine that does little

@@ -46,10 +46,7 @@ func (l *Lock) IsCluster() bool { return l.UsesSlots() }
 // IsFair reports whether the lock's waiters form a queue in Redis.
 //
 // Deprecated: It remains because programs can call it on an rlock.Lock.
-func (l *Lock) IsFair() bool {
-	_, ok := l.driver.(FairQueueDriver)
-	return ok
-}
+func (l *Lock) IsFair() bool { return l.resource.Fair }
 
 // Server returns the Redis deployment that stores the lock.
 func (l *Lock) Server() *backend.Server { return l.engine.Backend.Server }
@@ -94,7 +91,7 @@ func Single(l locking.Lock) *Lock {
 func (l *Lock) Members() []*Lock { return []*Lock{l} }
 
 // Kind returns the name of the lock type.
-func (l *Lock) Kind() string { return l.driver.Kind() }
+func (l *Lock) Kind() string { return l.traits.Kind }
 
 // ConfigError returns the error that makes every call on the lock fail, or nil.
 func (l *Lock) ConfigError() error { return l.err }

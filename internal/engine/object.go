@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
@@ -18,14 +17,14 @@ type Object struct {
 	Name, Key string
 	Err       error // configuration error, returned by every call
 
-	ownerIDs holding.OwnerIDDriver // the format of its receipts' IDs, or nil
+	traits *Traits
 }
 
 // NewObject returns the object with the given name, which is stored in Redis under key,
 // and registers its type for Check. optionErr is the error of its options, if any. e may
 // be nil.
-func (e *Engine) NewObject(t Type, name, key string, optionErr error) Object {
-	o := Object{Engine: e, Name: name, Key: key, Err: optionErr}
+func (e *Engine) NewObject(t *Traits, name, key string, optionErr error) Object {
+	o := Object{Engine: e, Name: name, Key: key, Err: optionErr, traits: t}
 	if err := e.checkName(name, key); err != nil {
 		o.Err = err
 	}
@@ -56,7 +55,7 @@ func (e *Engine) checkName(name, key string) error {
 // ObjectOf returns the Object of l. It is not a method, because the methods of Lock are
 // public.
 func ObjectOf(l *Lock) Object {
-	return Object{Engine: l.engine, Name: l.resource.Name, Key: l.resource.Key, Err: l.err, ownerIDs: l.resource.OwnerIDs}
+	return Object{Engine: l.engine, Name: l.resource.Name, Key: l.resource.Key, Err: l.err, traits: l.traits}
 }
 
 // WrapError returns err as the [locking.LockError] of the operation opName, or nil if err
@@ -86,8 +85,8 @@ func (o Object) ExecAtMostOnce(
 		return nil, o.WrapError(opName, o.Err)
 	}
 	id := o.Engine.Client.NewID()
-	if o.ownerIDs != nil {
-		id = o.ownerIDs.OwnerID(id)
+	if o.traits.OwnerID != nil {
+		id = o.traits.OwnerID(id)
 	}
 	receipt := keys.Receipt(o.Key, id)
 	parse := func(reply script.Reply) ([]int64, error) {

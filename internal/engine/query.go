@@ -43,7 +43,7 @@ func HolderOf(ctx context.Context, l *Lock) (lockvalue.Holder, error) {
 
 // OwnerOf returns the ID of the lock's owner, or ErrNotHeld if the lock is free.
 func OwnerOf(ctx context.Context, l *Lock) (owner string, err error) {
-	return query(ctx, l, "look at", func(key string) script.Op { return l.lockDriver.Holder(key) }, parseHolder)
+	return query(ctx, l, "look at", func(key string) script.Op { return l.traits.Lock.Holder(key) }, parseHolder)
 }
 
 // parseHolder parses the reply to LockDriver.Holder. It returns ErrNotHeld if the lock is
@@ -79,7 +79,7 @@ func (l *Lock) inspect(ctx context.Context, opName string) (inspection, error) {
 	if o != nil && o.EndCause() == nil && o.Count() > 0 {
 		owner = o.ID
 	}
-	v, err := ObjectOf(l).Query(ctx, opName, 2, func(key string) script.Op { return l.lockDriver.Inspect(key, owner) })
+	v, err := ObjectOf(l).Query(ctx, opName, 2, func(key string) script.Op { return l.traits.Lock.Inspect(key, owner) })
 	if err != nil {
 		return inspection{}, err
 	}

@@ -12,7 +12,7 @@ import (
 // oppositeOwner returns the owner in the caller's context that holds the opposite side of
 // the lock, or nil.
 func (a *acquisition) oppositeOwner() *holding.Owner {
-	key := holding.ContextKey{Backend: a.backend, Key: a.lock.resource.Key, Side: a.lock.rwDriver.Opposite().Side}
+	key := holding.ContextKey{Backend: a.backend, Key: a.lock.resource.Key, Side: a.lock.traits.ReadWrite.Opposite}
 	o, _ := a.ctx.Value(key).(*holding.Owner)
 	if o == nil || o.EndCause() != nil || o.Count() == 0 {
 		return nil
@@ -23,7 +23,7 @@ func (a *acquisition) oppositeOwner() *holding.Owner {
 // wouldSelfDeadlock reports whether the caller holds the opposite side, and that hold
 // excludes the side that it is requesting.
 func (a *acquisition) wouldSelfDeadlock() bool {
-	return a.lock.rwDriver != nil && !a.lock.rwDriver.Opposite().CanHoldBoth && a.oppositeOwner() != nil
+	return a.lock.traits.ReadWrite != nil && !a.lock.traits.ReadWrite.CanHoldBoth && a.oppositeOwner() != nil
 }
 
 // waitsIfBusy reports whether the call waits for this lock if the next attempt finds it
@@ -35,7 +35,7 @@ func (a *acquisition) waitsIfBusy() bool {
 // callInfo describes this call to the driver.
 func (a *acquisition) callInfo() CallInfo {
 	c := CallInfo{Waits: !a.singleAttempt, Waited: time.Since(a.began)}
-	if a.lock.rwDriver.Opposite().MarksWaiters {
+	if a.lock.traits.ReadWrite.MarksWaiters {
 		c.Waits = a.waitsIfBusy()
 	}
 	if w := a.waiter; w != nil {

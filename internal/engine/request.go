@@ -22,6 +22,8 @@ type request interface {
 	handleReply(reply script.Reply, result backend.Result) (AcquireReply, error)
 	// discard is called if Redis granted the lock but no hold could be created.
 	discard()
+	// reentered returns the owner that already holds the lock, or nil if there is none.
+	reentered() *holding.Owner
 }
 
 // attempt makes one attempt to acquire the lock. It returns nil, nil if the lock is busy.
@@ -29,7 +31,7 @@ func (a *acquisition) attempt(r request) (*holding.Hold, error) {
 	a.span.Attempt()
 	o, op := a.opOf(r)
 	stop := a.backend.Closed
-	if _, reenters := r.(*reentrantAcquire); reenters && a.backend.Confirmer.WaitsForReplicas() {
+	if r.reentered() != nil && a.backend.Confirmer.WaitsForReplicas() {
 		var end func()
 		stop, end = a.interruptible(r)
 		defer end()
@@ -51,7 +53,7 @@ func (a *acquisition) attempt(r request) (*holding.Hold, error) {
 // as the client's options require. Every acquire that can become a hold is built here.
 func (a *acquisition) opOf(r request) (*holding.Owner, script.Op) {
 	o, op := r.op()
-	if _, reenters := r.(*reentrantAcquire); reenters {
+	if r.reentered() != nil {
 		return o, a.backend.Confirmer.Renewal(op)
 	}
 	return o, a.backend.Confirmer.Grant(op)
@@ -62,8 +64,8 @@ func (a *acquisition) opOf(r request) (*holding.Owner, script.Op) {
 func (a *acquisition) interruptible(requests ...request) (stop <-chan struct{}, end func()) {
 	ctx, cancel := context.WithCancel(a.backend.Running)
 	for _, r := range requests {
-		if reentry, ok := r.(*reentrantAcquire); ok {
-			reentry.o.Interruptible(cancel)
+		if o := r.reentered(); o != nil {
+			o.Interruptible(cancel)
 		}
 	}
 	return ctx.Done(), cancel
@@ -77,7 +79,7 @@ func (a *acquisition) checkKeyIsLock() error {
 		return nil
 	}
 	a.keyHasNoTTL = false
-	result := a.backend.Exec(a.waitCtx, a.trace.Next(a.backend), a.backend.Closed, a.lock.lockDriver.Other(a.lock.resource.Key))
+	result := a.backend.Exec(a.waitCtx, a.trace.Next(a.backend), a.backend.Closed, a.lock.traits.Lock.Other(a.lock.resource.Key))
 	if err := result.Replies[0].Err; redis.HasErrorPrefix(err, "WRONGTYPE") {
 		return err
 	}
@@ -142,21 +144,21 @@ func (r *initialAcquire) op() (*holding.Owner, script.Op) {
 		r.o = l.resource.NewOwner(r.a.lease)
 	}
 	var op script.Op
-	if q, ok := l.driver.(FairQueueDriver); ok {
+	if q := l.traits.FairQueue; q != nil {
 		op = q.AcquireOrEnqueue(l.resource.Key, r.o.ID, r.a.lease, QueueEntry{}, r.a.backend.PublishMode.Command())
-	} else if l.rwDriver != nil {
-		op = l.rwDriver.AcquireInitial(l.resource.Key, r.o.ID, r.a.lease, r.a.callInfo())
+	} else if l.traits.ReadWrite != nil {
+		op = l.traits.ReadWrite.AcquireInitial(l.resource.Key, r.o.ID, r.a.lease, r.a.callInfo())
 	} else {
-		op = l.driver.Acquire(l.resource.Key, r.o.ID, r.a.lease, 0)
+		op = l.traits.Driver.Acquire(l.resource.Key, r.o.ID, r.a.lease, 0)
 	}
 	return r.o, r.o.StoreValue(op)
 }
 
 func (r *initialAcquire) handleReply(raw script.Reply, result backend.Result) (reply AcquireReply, err error) {
-	if q, ok := r.a.lock.driver.(FairQueueDriver); ok {
+	if q := r.a.lock.traits.FairQueue; q != nil {
 		reply, err = q.DecodeQueueReply(raw)
 	} else {
-		reply, err = r.a.lock.driver.DecodeAcquire(raw)
+		reply, err = r.a.lock.traits.Driver.DecodeAcquire(raw)
 	}
 	r.settle(reply, err, result)
 	return reply, err
@@ -201,6 +203,8 @@ func (r *initialAcquire) settle(reply AcquireReply, err error, result backend.Re
 	}
 }
 
+func (r *initialAcquire) reentered() *holding.Owner { return nil }
+
 func (r *initialAcquire) discard() {
 	r.o.StartRollback()
 	r.o = nil
@@ -209,8 +213,8 @@ func (r *initialAcquire) discard() {
 // leavesMarker reports whether an attempt that finds the lock busy stores a waiting
 // writer's marker in Redis.
 func (r *initialAcquire) leavesMarker() bool {
-	s := r.a.lock.rwDriver
-	return s != nil && s.Opposite().MarksWaiters && r.a.waitsIfBusy()
+	s := r.a.lock.traits.ReadWrite
+	return s != nil && s.MarksWaiters && r.a.waitsIfBusy()
 }
 
 // removeMarker removes the waiting writer's marker of a call that ends without the lock.
@@ -247,7 +251,7 @@ func (r *reentrantAcquire) begin() (err error) {
 
 func (r *reentrantAcquire) op() (*holding.Owner, script.Op) {
 	r.o.RecordLease(r.a.lease)
-	return r.o, r.o.KeepValue(r.a.lock.driver.Acquire(r.a.lock.resource.Key, r.o.ID, r.a.lease, r.holdsBefore))
+	return r.o, r.o.KeepValue(r.a.lock.traits.Driver.Acquire(r.a.lock.resource.Key, r.o.ID, r.a.lease, r.holdsBefore))
 }
 
 func (r *reentrantAcquire) handleReply(reply script.Reply, result backend.Result) (AcquireReply, error) {
@@ -263,6 +267,8 @@ func (r *reentrantAcquire) handleReply(reply script.Reply, result backend.Result
 	r.unanswered = nil // duplicates set the same count, so they are harmless
 	return AcquireReply{Status: holding.StatusOK}, nil
 }
+
+func (r *reentrantAcquire) reentered() *holding.Owner { return r.o }
 
 // discard does nothing, because the owner's next command sets the correct hold count.
 func (r *reentrantAcquire) discard() {}

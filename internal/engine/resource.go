@@ -8,3 +8,6 @@ func ResourceOf(l *Lock) *holding.Resource { return &l.resource }
 
 // EngineOf returns the Engine that created l, or nil if its client is nil.
 func EngineOf(l *Lock) *Engine { return l.engine }
+
+// TraitsOf returns the traits of l's type.
+func TraitsOf(l *Lock) *Traits { return l.traits }

@@ -17,7 +17,6 @@ import (
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/internal/script"
-	"github.com/holdfast-go/holdfast/internal/waitline"
 	"github.com/holdfast-go/holdfast/locking"
 	"github.com/holdfast-go/holdfast/rlock"
 )
@@ -39,9 +38,9 @@ redis.call('HSET', KEYS[1], ARGV[2], 1, 'limit', limit)
 redis.call('PEXPIRE', KEYS[1], ARGV[1])
 return {1, 1}`)
 
-func (limitedDriver) Kind() string               { return "limited" }
-func (limitedDriver) Side() waitline.Side        { return "limited" }
-func (d limitedDriver) Sharing() holding.Sharing { return d.sharing }
+func (d limitedDriver) traits() *engine.Traits {
+	return &engine.Traits{Kind: "limited", Driver: d, Sharing: d.sharing, Side: "limited", Lock: d}
+}
 
 func (d limitedDriver) Acquire(key, owner string, lease time.Duration, _ int) script.Op {
 	return script.Op{Script: acquireLimited, Keys: []string{key}, Args: []any{script.Milliseconds(lease), owner, d.limit}}
@@ -64,7 +63,7 @@ func TestOneReleaseAdmitsAllWaitersOfACountedOrSharedLock(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			lock := e.NewLock(c, "orders", "orders", locking.LockOptions{})
+			lock := e.NewLock(c.traits(), "orders", "orders", locking.LockOptions{})
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 			defer cancel()
 			var callers sync.WaitGroup
@@ -109,7 +108,7 @@ func TestOneReleaseAdmitsAllWaitersOfACountedOrSharedLock(t *testing.T) {
 	}
 }
 
-// Three locks of each of two types yield two drivers, in the order of their first use.
+// Three locks of each of two types yield two entries, in the order of their first use.
 // Client.Check tests the lock types in this list.
 func TestUsedTypesListsEachLockTypeOnce(t *testing.T) {
 	t.Parallel()
@@ -119,10 +118,10 @@ func TestUsedTypesListsEachLockTypeOnce(t *testing.T) {
 		defer e.Backend.Close()
 		for range 3 {
 			rlock.New(e, "orders", "orders")
-			e.NewLock(limitedDriver{}, "orders", "orders", locking.LockOptions{})
+			e.NewLock(limitedDriver{}.traits(), "orders", "orders", locking.LockOptions{})
 		}
-		if used := e.UsedTypes(); !slices.Equal(used, []engine.Type{rlock.Driver{}, limitedDriver{}}) {
-			t.Errorf("got %v, want the plain and the limited driver", used)
+		if used := e.UsedTypes(); len(used) != 2 || used[0].Kind != "rlock" || used[1].Kind != "limited" {
+			t.Errorf("got %v, want the plain and the limited type", used)
 		}
 	})
 }

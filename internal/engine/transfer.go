@@ -100,8 +100,7 @@ func TakeUp(ctx context.Context, l *Lock, text string, opts ...locking.AcquireOp
 }
 
 func (l *Lock) takeUp(ctx context.Context, text string, opts []locking.AcquireOption) (*holding.Hold, error) {
-	driver, ok := l.driver.(TransferDriver)
-	if !ok {
+	if l.traits.TakeUp == nil {
 		return nil, fmt.Errorf("holdfast: TakeUp does not support %s locks", l.Kind())
 	}
 	options, err := locking.NewAcquire(opts...)
@@ -126,7 +125,7 @@ func (l *Lock) takeUp(ctx context.Context, text string, opts []locking.AcquireOp
 	defer a.end()
 	var h *holding.Hold
 	if err = a.prepare(); err == nil {
-		h, err = a.attempt(&takeUpRequest{initialAcquire{a: a}, driver, token.id})
+		h, err = a.attempt(&takeUpRequest{initialAcquire{a: a}, token.id})
 		if err != nil && !errors.Is(err, locking.ErrLost) {
 			err = a.waitError(false, err)
 		}
@@ -142,7 +141,6 @@ func (l *Lock) takeUp(ctx context.Context, text string, opts []locking.AcquireOp
 // holds it. If there is no reply, it is rolled back like any other acquire.
 type takeUpRequest struct {
 	initialAcquire
-	driver     TransferDriver
 	transferID string // the ID that currently holds the lock
 }
 
@@ -153,12 +151,12 @@ func (r *takeUpRequest) op() (*holding.Owner, script.Op) {
 		// Set this before sending, so that a rollback also honors the minimum hold time.
 		r.o.SetMinHold(r.a.options.MinHold)
 	}
-	takeUp := r.driver.TakeUp(l.resource.Key, r.transferID, r.o.ID, r.a.lease, r.a.backend.PublishMode.ReleaseCommand())
+	takeUp := l.traits.TakeUp(l.resource.Key, r.transferID, r.o.ID, r.a.lease, r.a.backend.PublishMode.ReleaseCommand())
 	return r.o, r.o.StoreValue(takeUp)
 }
 
 func (r *takeUpRequest) handleReply(raw script.Reply, result backend.Result) (AcquireReply, error) {
-	reply, err := r.a.lock.driver.DecodeAcquire(raw)
+	reply, err := r.a.lock.traits.Driver.DecodeAcquire(raw)
 	r.settle(reply, err, result)
 	if err == nil && !reply.Acquired() {
 		err = locking.ErrLost // the transfer ID does not hold the lock

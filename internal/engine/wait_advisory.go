@@ -114,7 +114,7 @@ func (w *localWaiter) returnTicket() {
 func (w *localWaiter) mayUseAdvisory() bool {
 	a := w.a
 	return !a.watch.overtakes() && a.engine.Client.Advisory.Usable(a.lock.resource.Key) &&
-		(a.lock.rwDriver == nil || a.oppositeOwner() == nil)
+		(a.lock.traits.ReadWrite == nil || a.oppositeOwner() == nil)
 }
 
 // needsGuard reports whether an attempt without a ticket must check for an advisory queue,
@@ -146,6 +146,9 @@ func (w *localWaiter) demand() int64 {
 func (w *localWaiter) ownChannel() string {
 	name := w.entry.Queue.Name()
 	side := string(name.Side)
+	if name.Purpose != "" {
+		side += " " + name.Purpose
+	}
 	if name.Lane > 0 {
 		side += " " + strconv.Itoa(name.Lane)
 	}

@@ -61,7 +61,7 @@ type queueState struct {
 	mixed      bool      // sent back as QueueEntry.Mixed
 }
 
-func (a *acquisition) newFairWaiter(q FairQueueDriver) *fairWaiter {
+func (a *acquisition) newFairWaiter() *fairWaiter {
 	lease := a.lock.waiterLease
 	if lease == 0 {
 		lease = defaultWaiterLease
@@ -69,7 +69,7 @@ func (a *acquisition) newFairWaiter(q FairQueueDriver) *fairWaiter {
 	o := a.lock.resource.NewOwner(a.lease)
 	o.WaiterLease = lease
 	return &fairWaiter{
-		a: a, driver: q, o: o, waiterLease: lease, stateChanged: make(chan struct{}, 1), began: time.Now(),
+		a: a, driver: a.lock.traits.FairQueue, o: o, waiterLease: lease, stateChanged: make(chan struct{}, 1), began: time.Now(),
 	}
 }
 
@@ -178,6 +178,8 @@ func (w *fairWaiter) recordState(reply AcquireReply, sent time.Time) {
 		Deadline: sent.Add(w.waiterLease),
 	})
 }
+
+func (w *fairWaiter) reentered() *holding.Owner { return nil }
 
 // Activity describes the wait for the client info. Package presence calls it.
 func (w *fairWaiter) Activity() (activity holding.Activity, ok bool) {

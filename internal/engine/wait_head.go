@@ -253,7 +253,7 @@ func (w *localWaiter) subscribe() error {
 	needsShared := h.shared == nil && h.state != following && h.state != promoted
 	needsOwn := h.own == nil && h.ticket != nil
 	if needsShared {
-		h.shared = a.backend.PubSub.SubscribeSince(a.lock.driver.Channel(a.lock.resource.Key, ""), h.events)
+		h.shared = a.backend.PubSub.SubscribeSince(a.lock.traits.Driver.Channel(a.lock.resource.Key, ""), h.events)
 	}
 	if needsOwn {
 		h.own = a.backend.PubSub.SubscribeSince(w.ownChannel(), h.events)

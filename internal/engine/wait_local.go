@@ -2,6 +2,7 @@ package engine
 
 import (
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/advisory"
@@ -56,15 +57,15 @@ func (a *acquisition) joinLocalQueue() *localWaiter {
 func (a *acquisition) queueName() waitline.Name {
 	name := a.lock.resource.QueueName
 	if !a.standalone {
-		name.Side += " member"
+		name.Purpose = "member"
 	} else if a.watch.overtakes() {
-		name.Side += " overtaking"
+		name.Purpose = "overtaking"
 	} else if a.oversized {
-		name.Side += " oversized"
+		name.Purpose = "oversized"
 	}
-	if a.lock.rwDriver != nil {
+	if a.lock.traits.ReadWrite != nil {
 		if o := a.oppositeOwner(); o != nil {
-			name.Side += waitline.Side(" beside " + o.ID)
+			name.Purpose = strings.TrimSpace(name.Purpose + " beside " + o.ID)
 		}
 	}
 	return name

@@ -11,8 +11,7 @@ import (
 
 // An Activity describes a current hold or wait, for package presence.
 type Activity struct {
-	Name  string // as given by the caller
-	Kind  string // the lock type
+	Lock  *Resource // nil for a wait
 	Key   string
 	Owner string // "" for a caller in the local wait queue
 	Since time.Time
@@ -35,7 +34,7 @@ func (o *Owner) Activity() (activity Activity, ok bool) {
 		return Activity{}, false
 	}
 	activity = Activity{
-		Name: o.Resource.Name, Kind: o.Resource.Driver.Kind(), Key: o.Resource.Key, Owner: o.ID,
+		Lock: o.Resource, Key: o.Resource.Key, Owner: o.ID,
 		Since: epoch.Add(o.holds[0].sent), Lease: o.lease, Polling: o.Resource.Polling != nil,
 		Site: o.holds[0].site, Span: cmp.Or(o.holds[0].lifecycle.span, o.groupSpan),
 		Provisional: o.holds[0].deferred != nil, Unlimited: o.holds[0].unlimited,

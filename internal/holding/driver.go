@@ -14,23 +14,24 @@ import (
 	"github.com/holdfast-go/holdfast/internal/waitline"
 )
 
-// A Driver builds the operations that a lock type needs while it is held. It is stateless
-// and sends nothing itself.
+// A Driver builds the operations that every lock type has. It is stateless and sends
+// nothing itself. engine.Traits describes how the types differ.
 //
 // All lock types use the same reply format. Renew replies {StatusOK, ttl} or
 // {StatusNotHeld, 0}. Release replies {StatusOK, remaining holds}, {StatusNotHeld, 0} or
 // {StatusPublishFailed, error text}. The release of an exclusive lock adds a third number
 // to {StatusOK, 0} if its notification had subscribers other than observers.
 type Driver interface {
-	// Kind returns the name of the lock type for errors, spans and metrics.
-	Kind() string
-	// Sharing returns how many owners may hold the lock at the same time.
-	Sharing() Sharing
-	// Side distinguishes owners of one key that neither reenter each other's holds nor
-	// share a local wait queue, such as readers and writers. It is "" for other lock
-	// types.
-	Side() waitline.Side
+	// Channel returns the pub/sub channel on which a waiting owner is notified of
+	// releases.
+	Channel(key, owner string) string
 
+	// Acquire takes the lock or reenters it. before is the owner's current hold count.
+	// The function engine.DecodeAcquire lists the forms of the reply.
+	//
+	// If the lock can be part of an atomic acquire of several locks, the script must have
+	// a Rollback variant that notifies no waiters.
+	Acquire(key, owner string, lease time.Duration, before int) script.Op
 	// Renew makes the lock last for at least lease if owner holds it.
 	Renew(key, owner string, lease time.Duration) script.Op
 	// Release sets the owner's hold count to after, and removes the owner at 0. The count
@@ -39,28 +40,13 @@ type Driver interface {
 	Release(key, owner string, after int, publish string) script.Op
 }
 
-// A TransferDriver is a Driver that can move its lock to a placeholder ID, which no
-// client trusts or renews. Minimum hold times and GiveAway are built on it.
-type TransferDriver interface {
-	Driver
-	// PassOn atomically moves the lock from owner to id, so the lock is never free in
-	// between. The resulting TTL is at most lease or, if atLeast is set, at least lease.
-	// PassOn is idempotent. It replies {StatusOK, PassedOn}, or {StatusNotHeld, 0} if
-	// neither owner nor id holds the lock.
-	PassOn(key, owner, id string, lease time.Duration, atLeast bool, publish string) script.Op
-}
-
-// An OwnerIDDriver is a Driver that decorates the owner IDs that it stores in Redis.
-type OwnerIDDriver interface {
-	Driver
-	OwnerID(id string) string
-}
-
-// A WeightedDriver is a Driver whose holds each stand for several permits.
-type WeightedDriver interface {
-	Driver
-	Weight() int
-}
+// A PassOnFunc builds the operation that moves a lock from owner to the placeholder id,
+// which no client trusts or renews. Minimum hold times and GiveAway are built on it.
+//
+// The move is atomic, so the lock is never free in between. The resulting TTL is at most
+// lease or, if atLeast is set, at least lease. The operation is idempotent. It replies
+// {StatusOK, PassedOn}, or {StatusNotHeld, 0} if neither owner nor id holds the lock.
+type PassOnFunc func(key, owner, id string, lease time.Duration, atLeast bool, publish string) script.Op
 
 // Sharing describes how many owners a lock admits, and therefore what the next local
 // waiter does after a caller has acquired it.
@@ -98,11 +84,6 @@ type Resource struct {
 	Name       string        // as given by the caller
 	Key        string        // the Redis key
 	QueueName  waitline.Name // the local wait queue
-	Driver     Driver
-	Sharing    Sharing       // cached Driver.Sharing()
-	OwnerIDs   OwnerIDDriver // Driver, if it implements OwnerIDDriver
-	Weight     int           // permits per hold; 0 for locks
-	ReadWrite  bool          // it is one side of a read/write lock
 	Lease      time.Duration // the lease of watchdog-renewed holds
 	NoReentry  bool          // reentering a hold is an error
 	HoldValue  string        // from WithValue; empty if there is none
@@ -111,6 +92,16 @@ type Resource struct {
 	// Polling is the policy of WithPolling, or nil. A lock that has one must not
 	// subscribe.
 	Polling func() backoff.BackOff
+
+	// The remaining fields come from the lock type's engine.Traits.
+	Kind      string
+	Driver    Driver
+	PassOn    PassOnFunc             // may be nil
+	OwnerID   func(id string) string // may be nil
+	Weight    int
+	Sharing   Sharing
+	ReadWrite bool // it is one side of a read/write lock
+	Fair      bool // its waiters form a FIFO queue in Redis
 }
 
 // A Client is the state that all owners of one holdfast client share.
@@ -142,8 +133,8 @@ func (c *Client) ID() string { return c.id }
 // longest time that its first acquire can leave state in Redis.
 func (r *Resource) NewOwner(lease time.Duration) *Owner {
 	o := &Owner{Resource: r, backend: r.Backend, ID: r.Client.NewID(), lease: lease, jitter: r.Backend.RenewalJitter}
-	if r.OwnerIDs != nil {
-		o.ID = r.OwnerIDs.OwnerID(o.ID)
+	if r.OwnerID != nil {
+		o.ID = r.OwnerID(o.ID)
 	}
 	o.holds = o.holdStorage[:0]
 	return o

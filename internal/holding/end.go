@@ -82,7 +82,7 @@ func (o *Owner) End(reason EndReason) {
 	o.mu.Unlock()
 	o.notifyEnded(ended)
 	o.rollBackUnanswered()
-	if reason == Lost && ended != nil && (o.Resource.Weight > 0 || o.WaiterLease > 0) {
+	if reason == Lost && ended != nil && (o.Resource.Sharing == Counted || o.joinedFairQueue()) {
 		// A lost semaphore owner may still have permits in Redis: only some of them may
 		// be gone, or the semaphore was deleted and they would count against it when it
 		// is created again. A failover that lost a fair lock's acquire has put the owner
@@ -90,6 +90,10 @@ func (o *Owner) End(reason EndReason) {
 		o.StartRollback()
 	}
 }
+
+// joinedFairQueue reports whether the owner's acquires may have created a queue entry. A
+// single attempt on a fair lock creates none.
+func (o *Owner) joinedFairQueue() bool { return o.WaiterLease > 0 }
 
 // end implements End. o.mu must be held. The caller must pass the returned holds to
 // notifyEnded after releasing the mutex.

@@ -98,15 +98,10 @@ type Duplicate struct {
 	send  backend.Send
 }
 
-// An Acquirer is the part of engine.Driver that SendDuplicate needs.
-type Acquirer interface {
-	Acquire(key, owner string, lease time.Duration, before int) script.Op
-}
-
 // SendDuplicate sends h's acquire again, without the owner's knowledge.
 func SendDuplicate(h locking.Hold) Duplicate {
 	o := h.(*Hold).owner
-	return Duplicate{o, backend.Send{Call: o.backend.Sender.Start(o.Resource.Driver.(Acquirer).Acquire(o.Resource.Key, o.ID, o.lease, 0))}}
+	return Duplicate{o, backend.Send{Call: o.backend.Sender.Start(o.Resource.Driver.Acquire(o.Resource.Key, o.ID, o.lease, 0))}}
 }
 
 // Track records the duplicate in its owner as unanswered.

@@ -61,7 +61,7 @@ func (p pastRelease) op(publish string) script.Op {
 	op := p.driver.Release(p.key, p.id, 0, publish)
 	if p.minHold != nil {
 		if rest := time.Until(p.minHold.until); rest > 0 {
-			op = p.driver.(TransferDriver).PassOn(p.key, p.id, p.minHold.placeholderID, rest, false, publish)
+			op = p.minHold.passOn(p.key, p.id, p.minHold.placeholderID, rest, false, publish)
 		}
 	}
 	if p.hasValue {
@@ -150,7 +150,7 @@ func (o *Owner) rememberIfReleased() (released bool) {
 	o.mu.Lock()
 	released = len(o.holds) == 0 && !o.transferring && !o.transferred
 	if k := o.minHold; k != nil {
-		p.minHold = &minHold{until: k.until, placeholderID: o.placeholderID()}
+		p.minHold = &minHold{passOn: k.passOn, until: k.until, placeholderID: o.placeholderID()}
 	}
 	o.mu.Unlock()
 	if released {

@@ -9,6 +9,7 @@ import (
 // A minHold is the minimum hold time of an owner (WithMinHold): Redis must keep the lock
 // until then, even after the last Unlock.
 type minHold struct {
+	passOn        PassOnFunc // the lock type's
 	until         time.Time
 	placeholderID string // the ID that holds the lock after the last Unlock
 	passedOn      bool   // Redis has confirmed the move to placeholderID
@@ -18,7 +19,7 @@ type minHold struct {
 // be held.
 func (o *Owner) extendMinHold(until time.Time) {
 	if o.minHold == nil {
-		o.minHold = &minHold{}
+		o.minHold = &minHold{passOn: o.Resource.PassOn}
 	}
 	o.minHold.until = later(o.minHold.until, until)
 }
@@ -43,7 +44,7 @@ func (o *Owner) finalOp(publish string) script.Op {
 	defer o.mu.Unlock()
 	if k := o.minHold; k != nil && !k.passedOn {
 		if rest := time.Until(k.until); rest > 0 {
-			return o.KeepValue(o.Resource.Driver.(TransferDriver).PassOn(o.Resource.Key, o.ID, o.placeholderID(), rest, false, publish))
+			return o.KeepValue(k.passOn(o.Resource.Key, o.ID, o.placeholderID(), rest, false, publish))
 		}
 	}
 	return o.KeepValue(o.Resource.Driver.Release(o.Resource.Key, o.ID, 0, publish))

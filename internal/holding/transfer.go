@@ -27,8 +27,8 @@ var errNotSingle = errors.New("holdfast: cannot transfer a reentered lock; unloc
 // once; see transferOnce.
 func (h *Hold) GiveAway(ctx context.Context, lease time.Duration) (id string, minHold time.Duration, err error) {
 	o := h.owner
-	if _, canTransfer := o.Resource.Driver.(TransferDriver); !canTransfer {
-		return "", 0, fmt.Errorf("holdfast: GiveAway does not support %s locks", o.Resource.Driver.Kind())
+	if o.Resource.PassOn == nil {
+		return "", 0, fmt.Errorf("holdfast: GiveAway does not support %s locks", o.Resource.Kind)
 	}
 	if lease == 0 {
 		o.mu.Lock()
@@ -56,7 +56,7 @@ func (h *Hold) GiveAway(ctx context.Context, lease time.Duration) (id string, mi
 	}
 	defer h.lifecycle.EndUnlock(&o.mu)
 	if o.backend.Tracer != nil {
-		span := o.backend.Tracer.Release(ctx, o.Resource.Driver.Kind(), o.Resource.Name, o.ID)
+		span := o.backend.Tracer.Release(ctx, o.Resource.Kind, o.Resource.Name, o.ID)
 		ctx = span.Context(ctx)
 		defer func() { span.End(h.explain(err)) }()
 	}

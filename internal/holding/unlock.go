@@ -40,7 +40,7 @@ func (h *Hold) Unlock(ctx context.Context) (err error) {
 		h.lifecycle.EndUnlock(&o.mu)
 	}()
 	if o.backend.Tracer != nil {
-		span := o.backend.Tracer.Release(ctx, o.Resource.Driver.Kind(), o.Resource.Name, o.ID)
+		span := o.backend.Tracer.Release(ctx, o.Resource.Kind, o.Resource.Name, o.ID)
 		ctx = span.Context(ctx)
 		if o.Resource.Weight > 0 {
 			span.Permits(o.Resource.Weight)
@@ -216,7 +216,7 @@ func (r *release) op() script.Op {
 	o := r.h.owner
 	switch {
 	case r.transferTarget != nil:
-		return o.KeepValue(o.Resource.Driver.(TransferDriver).PassOn(o.Resource.Key, o.ID, r.transferTarget.ID, r.transferTarget.lease, true, ""))
+		return o.KeepValue(o.Resource.PassOn(o.Resource.Key, o.ID, r.transferTarget.ID, r.transferTarget.lease, true, ""))
 	case r.hasMinHold && r.remaining == 0:
 		return o.finalOp(o.backend.PublishMode.ReleaseCommand())
 	}

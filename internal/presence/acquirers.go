@@ -1,7 +1,6 @@
 package presence
 
 import (
-	"strings"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/callsite"
@@ -24,7 +23,7 @@ type AcquirerWait struct {
 func (p *Presence) acquirerWaits(holds, fairWaits []holding.Activity, cutoff time.Time) map[string]AcquirerWait {
 	acquired := map[callsite.Goroutine][]holding.Activity{}
 	for _, h := range holds {
-		if g := h.Site.Goroutine(); g != 0 && !h.Provisional && h.Kind != "semaphore" && h.Kind != "permits" {
+		if g := h.Site.Goroutine(); g != 0 && !h.Provisional && h.Lock.Sharing != holding.Counted {
 			acquired[g] = append(acquired[g], h)
 		}
 	}
@@ -34,8 +33,7 @@ func (p *Presence) acquirerWaits(holds, fairWaits []holding.Activity, cutoff tim
 	byOwner := map[string]AcquirerWait{}
 	add := func(queue waitline.Name, since time.Time, site callsite.Site) {
 		for _, h := range acquired[site.Goroutine()] {
-			side, _, _ := strings.Cut(string(queue.Side), " ") // without the suffix of a special queue
-			mode := waitgraph.Mode(side)
+			mode := waitgraph.Mode(queue.Side)
 			if isLock := mode == "" || mode == waitgraph.Read || mode == waitgraph.Write; isLock && since.Before(cutoff) && !since.Before(h.Since) {
 				need := waitgraph.Need{Key: waitgraph.Key(queue.Key), Mode: mode}
 				byOwner[h.Owner] = AcquirerWait{need, since.UTC().Truncate(time.Millisecond), site.String()}

@@ -44,7 +44,7 @@ func (cache heldCache) of(w *Wait) heldLocks {
 }
 
 func needOf(r *holding.Resource) waitgraph.Need {
-	return waitgraph.Need{Key: waitgraph.Key(r.Key), Mode: waitgraph.Mode(r.Driver.Side())}
+	return waitgraph.Need{Key: waitgraph.Key(r.Key), Mode: waitgraph.Mode(r.QueueName.Side)}
 }
 
 // needs returns the locks that the call has to wait for. That omits a lock that it

@@ -60,7 +60,7 @@ func (l *longHoldLogger) warnIfContended(h holding.Activity) {
 	l.mu.Unlock()
 	if waiters > 0 && l.client.Backend.Running.Err() == nil {
 		l.client.Backend.Warn("lock held for a long time while others are waiting",
-			"lock", h.Name, "owner", h.Owner, "site", h.Site.String(),
+			"lock", h.Lock.Name, "owner", h.Owner, "site", h.Site.String(),
 			"held", time.Since(h.Since).Round(time.Second), "waiters", waiters)
 	}
 }
@@ -78,16 +78,10 @@ var (
 // largest.
 func (l *longHoldLogger) countWaiters(h holding.Activity) (n int64, err error) {
 	ctx := context.Background()
-	if h.Kind == "fair" {
+	if h.Lock.Fair {
 		return queueLength.Run(ctx, l.client.Backend.Redis, []string{h.Key, keys.Queue(h.Key)}).Int64()
 	}
-	channel, observers := keys.Channel(h.Key), keys.ObserverChannel(h.Key)
-	switch h.Kind {
-	case "read", "write":
-		channel = keys.ReadWriteChannel(h.Key)
-	case "semaphore", "permits":
-		channel = keys.SemaphoreChannel(h.Key)
-	}
+	channel, observers := h.Lock.Driver.Channel(h.Key, ""), keys.ObserverChannel(h.Key)
 	var subscribers map[string]int64
 	if cluster := l.client.Backend.Topology.Cluster(); cluster != nil && l.client.Backend.PublishMode.ReleaseCommand() != "PUBLISH" {
 		var node *redis.Client

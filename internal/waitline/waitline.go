@@ -53,7 +53,10 @@ type Queues[H comparable] struct {
 type Name struct {
 	Key  string
 	Side Side
-	Lane int
+	// Purpose separates callers that must not wait behind the others of their side. It is
+	// "" for the ordinary queue.
+	Purpose string
+	Lane    int
 }
 
 // A Side is one of several ways to hold a lock, such as reading or writing. It is "" for
