@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -68,11 +69,9 @@ func (c *Checker) Failed() bool { return len(c.problems) > 0 }
 // to publish counts as an error.
 func (c *Checker) Run(step string, op func(publish string) script.Op) (ok bool) {
 	reply := c.exec(op)
-	err := reply.Err
-	if c.lock.resource.LogIfPublishFailed(reply) {
-		err = fmt.Errorf("%v", reply.Values[1])
-	}
-	return c.record(step, err)
+	publishErr := holding.PublishError(reply)
+	c.lock.resource.Client.LogPublishError(c.lock.Name(), publishErr)
+	return c.record(step, cmp.Or(publishErr, reply.Err))
 }
 
 // Subscribe subscribes to a channel, and reports whether Redis confirmed that.

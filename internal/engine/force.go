@@ -97,12 +97,10 @@ func PublishForceUnlock(freed ...ForceTarget) {
 }
 
 // parseForceReply reports whether a force-unlock released the lock.
-func (l *Lock) parseForceReply(reply script.Reply) (bool, error) {
-	if l.resource.LogIfPublishFailed(reply) {
-		return true, nil
-	}
-	v, err := reply.Ints(1)
-	return err == nil && v[0] == holding.StatusOK, err
+func (l *Lock) parseForceReply(raw script.Reply) (bool, error) {
+	reply, err := holding.DecodeRelease(raw)
+	l.engine.Client.LogPublishError(l.Name(), reply.PublishErr)
+	return reply.Released, err
 }
 
 // ForceUnlock releases the lock regardless of its owner and reports whether it was held.

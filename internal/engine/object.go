@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
@@ -90,7 +91,8 @@ func (o Object) ExecAtMostOnce(
 	}
 	receipt := keys.Receipt(o.Key, id)
 	parse := func(reply script.Reply) ([]int64, error) {
-		if o.Engine.Client.WarnIfPublishFailed(o.Name, reply) {
+		if err := holding.PublishError(reply); err != nil {
+			o.Engine.Client.LogPublishError(o.Name, err)
 			return nil, nil
 		}
 		return reply.Ints(2)

@@ -18,9 +18,7 @@ import (
 // nothing itself. engine.Traits describes how the types differ.
 //
 // All lock types use the same reply format. Renew replies {StatusOK, ttl} or
-// {StatusNotHeld, 0}. Release replies {StatusOK, remaining holds}, {StatusNotHeld, 0} or
-// {StatusPublishFailed, error text}. The release of an exclusive lock adds a third number
-// to {StatusOK, 0} if its notification had subscribers other than observers.
+// {StatusNotHeld, 0}, and [DecodeRelease] lists the replies to Release.
 type Driver interface {
 	// Channel returns the pub/sub channel on which a waiting owner is notified of
 	// releases.
@@ -64,17 +62,6 @@ const (
 	// Shared locks have any number of owners. When one caller succeeds, all others try.
 	Shared
 )
-
-// Status codes: the first number of a script's reply.
-const (
-	StatusNotHeld       = -1 // the owner does not hold the lock
-	StatusBusy          = 0  // another owner holds the lock
-	StatusOK            = 1
-	StatusPublishFailed = 2 // released, but the waiters were not notified
-)
-
-// PassedOn is the second number of a reply if the lock has moved to a placeholder ID.
-const PassedOn = -1
 
 // A Resource is the description of a lock that all its owners share.
 type Resource struct {
@@ -157,21 +144,4 @@ func (r *Resource) AdvisoryQueue(publish string) advisory.Queue {
 		Key: r.Key, Counted: r.Sharing == Counted, ReadWrite: r.ReadWrite, Publish: publish,
 		CountsReceivers: r.Backend.PublishMode.CountsReceivers() && !r.Backend.Topology.IsProxied(),
 	}
-}
-
-// LogIfPublishFailed reports whether a release or ForceUnlock freed the lock but could
-// not notify its waiters, and logs a warning if so. The waiters then find the lock free
-// when the lease they saw ends, or at their next poll.
-func (r *Resource) LogIfPublishFailed(reply script.Reply) (unpublished bool) {
-	return r.Client.WarnIfPublishFailed(r.Name, reply)
-}
-
-// WarnIfPublishFailed is [Resource.LogIfPublishFailed] for the lock or synchronizer with
-// the given name.
-func (c *Client) WarnIfPublishFailed(name string, reply script.Reply) (unpublished bool) {
-	if len(reply.Values) < 2 || reply.Values[0] != int64(StatusPublishFailed) {
-		return false
-	}
-	c.Backend.Warn("lock released, but notifying its waiters failed", "lock", name, "error", reply.Values[1])
-	return true
 }

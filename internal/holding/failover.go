@@ -232,7 +232,7 @@ func (c *Client) repeat(batches [][]pastRelease) (done bool) {
 	freed := 0 // without those with a minimum hold time, whose reply does not show it
 	op := func(p pastRelease) script.Op { return p.op(c.Backend.PublishMode.Command()) }
 	count := func(_ pastRelease, reply script.Reply) {
-		if v, err := reply.Ints(2); err == nil && v[0] == StatusOK && v[1] != PassedOn {
+		if decoded, _ := DecodeRelease(reply); decoded.Released && !decoded.PassedOn {
 			freed++
 		}
 	}

@@ -60,8 +60,8 @@ func (o *Owner) placeholderID() string {
 }
 
 // recordFinalReply records whether the reply to finalOp confirms a PassOn.
-func (o *Owner) recordFinalReply(v []int64) {
-	if v[0] != StatusOK || v[1] != PassedOn {
+func (o *Owner) recordFinalReply(reply ReleaseReply) {
+	if !reply.PassedOn {
 		return
 	}
 	o.mu.Lock()

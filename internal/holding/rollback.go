@@ -199,10 +199,10 @@ func (u *rollback) Renewal() script.Op {
 // StatusNotHeld is no proof while an initial acquire may still arrive. Likewise, a
 // correct count is no proof while the owner has holds and a reentrant acquire may still
 // arrive.
-func (u *rollback) Renewed(reply script.Reply, sent time.Time) {
-	v, err := reply.Ints(2)
+func (u *rollback) Renewed(raw script.Reply, sent time.Time) {
+	reply, err := DecodeRelease(raw)
 	if err == nil {
-		u.owner.recordFinalReply(v)
+		u.owner.recordFinalReply(reply)
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -218,13 +218,13 @@ func (u *rollback) Renewed(reply script.Reply, sent time.Time) {
 	}
 	switch {
 	case err != nil:
-	case u.mayReacquire && v[0] == StatusOK && v[1] == PassedOn:
+	case u.mayReacquire && reply.PassedOn:
 		// A queue entry may remain. Only a release removes it, and that is sent next.
-	case v[0] != StatusNotHeld && (noHolds && !u.mayReacquire || sentAfterAcquires):
+	case reply.Released && (noHolds && !u.mayReacquire || sentAfterAcquires):
 		// The release removed what the only acquire wrote, or no acquire can follow it.
 		u.end()
 		return
-	case v[0] == StatusNotHeld && noHolds && (u.wasHeld || sentAfterAcquires && !u.validFrom.IsZero()):
+	case !reply.Released && noHolds && (u.wasHeld || sentAfterAcquires && !u.validFrom.IsZero()):
 		// The owner is gone, and no acquire can bring it back.
 		u.end()
 		return

@@ -282,8 +282,8 @@ func (r *release) send(deadline *unlockDeadline, earlier ...backend.Send) error 
 
 // isNotHeld reports whether a release did not find the owner.
 func isNotHeld(reply script.Reply) bool {
-	v, err := reply.Ints(1)
-	return err == nil && v[0] == StatusNotHeld
+	decoded, err := DecodeRelease(reply)
+	return err == nil && !decoded.Released
 }
 
 // mayHaveReleased is called when a release got StatusNotHeld, and reports whether one of
@@ -318,23 +318,22 @@ func (o *Owner) hasWrongType(ctx context.Context) bool {
 
 // interpret converts the reply to a release into the result of Unlock. earlierMayHaveRun
 // reports whether another send may have been executed first.
-func (r *release) interpret(reply script.Reply, earlierMayHaveRun func() bool) error {
+func (r *release) interpret(raw script.Reply, earlierMayHaveRun func() bool) error {
 	o := r.h.owner
-	v, err := reply.Ints(2)
+	reply, err := DecodeRelease(raw)
 	switch {
-	case err != nil && o.Resource.LogIfPublishFailed(reply):
-		return nil
 	case err != nil:
 		return err
-	case v[0] == StatusNotHeld && r.notHeldMeansLost(earlierMayHaveRun):
+	case !reply.Released && r.notHeldMeansLost(earlierMayHaveRun):
 		return locking.ErrLost
 	}
-	if len(reply.Values) > 2 {
+	o.Resource.Client.LogPublishError(o.Resource.Name, reply.PublishErr)
+	if reply.OthersWait {
 		// Other callers are waiting. The client's next acquire must not overtake them.
 		o.Resource.Client.Advisory.MarkContended(o.Resource.Key)
 	}
 	if r.hasMinHold {
-		o.recordFinalReply(v)
+		o.recordFinalReply(reply)
 	}
 	return nil
 }

@@ -216,7 +216,7 @@ func (a *multiRelease) report(r result) {
 	wake := true
 	if r.step == stepReplied {
 		n.inFlight--
-		if v, err := r.m.call.Replies[r.m.opIndex].Ints(1); err == nil && v[0] != StatusNotHeld && r.m.remaining == 0 {
+		if reply, _ := DecodeRelease(r.m.call.Replies[r.m.opIndex]); reply.Released && r.m.remaining == 0 {
 			n.released++
 			wake = n.released >= min(a.required, a.sufficient) || n.inFlight == 0
 		}

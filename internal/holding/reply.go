@@ -1,0 +1,64 @@
+package holding
+
+import (
+	"fmt"
+
+	"github.com/holdfast-go/holdfast/internal/script"
+)
+
+// Status codes: the first number of a script's reply.
+const (
+	StatusNotHeld       = -1 // the owner does not hold the lock
+	StatusBusy          = 0  // another owner holds the lock
+	StatusOK            = 1
+	StatusPublishFailed = 2 // released, but the waiters were not notified
+)
+
+// PassedOn is the second number of a reply if the lock has moved to a placeholder ID.
+const PassedOn = -1
+
+// A ReleaseReply is the decoded reply to a release, a PassOn or a force-unlock. It is the
+// zero value if the operation did not find the owner.
+type ReleaseReply struct {
+	Released   bool  // the owner held the lock, or had an entry in the fair queue
+	PassedOn   bool  // a placeholder ID holds the lock now
+	OthersWait bool  // the notification had subscribers other than observers
+	PublishErr error // why the waiters were not notified
+}
+
+// DecodeRelease decodes these replies, which all lock types share:
+//
+//	{1, n}     released; the owner has n holds left
+//	{1, 0, 1}  released, and others wait; sent only for an exclusive lock
+//	{1, -1}    moved to a placeholder ID
+//	{2, text}  released, but publishing failed with the error text
+//	{-1, n}    the owner does not hold the lock
+//	{0, 0}     a force-unlock found the lock free
+//
+// It returns the reply's error, if any. A reply of any other form is an error too.
+func DecodeRelease(reply script.Reply) (ReleaseReply, error) {
+	if err := PublishError(reply); err != nil {
+		return ReleaseReply{Released: true, PublishErr: err}, nil
+	}
+	v, err := reply.Ints(2)
+	if err != nil || v[0] != StatusOK {
+		return ReleaseReply{}, err
+	}
+	return ReleaseReply{Released: true, PassedOn: v[1] == PassedOn, OthersWait: len(reply.Values) > 2}, nil
+}
+
+// PublishError returns the error in a reply with StatusPublishFailed, and otherwise nil.
+func PublishError(reply script.Reply) error {
+	if len(reply.Values) < 2 || reply.Values[0] != int64(StatusPublishFailed) {
+		return nil
+	}
+	return fmt.Errorf("%v", reply.Values[1])
+}
+
+// LogPublishError logs a warning for the named lock or synchronizer, unless err is nil. Its
+// waiters find it free when the lease they saw ends, or at their next poll.
+func (c *Client) LogPublishError(name string, err error) {
+	if err != nil {
+		c.Backend.Warn("lock released, but notifying its waiters failed", "lock", name, "error", err.Error())
+	}
+}
