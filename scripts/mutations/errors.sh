@@ -1,7 +1,7 @@
 # The error rules. Run these alone with: scripts/mutations.sh '^errors:'
 
 mutate "errors: a latch retries MOVED" TestEveryCallFollowsTheErrorRules/MOVED latch/wait.go \
-	"retry, err := e.Classify(err);" "retry := backend.CanRetry(err);"
+	"retry, err := e.Backend.Classify(err);" "retry := backend.CanRetry(err);"
 mutate "errors: a verified connection hides a wrong password" TestEveryCallFollowsTheErrorRules/WRONGPASS \
 	internal/script/connection.go " || redis.IsAuthError(err)" ""
 mutate "errors: a refusal ends an observer that has a state" TestAnObserverContinuesThroughAStalePassword \

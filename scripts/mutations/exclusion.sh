@@ -30,7 +30,7 @@ long=true mutate "Do returns a failed release" TestDoDoesNotReturnAFailedRelease
 long=true mutate "Do drops a loss with a failed release" TestDoReportsALostMember internal/engine/do.go \
 	"MaskSentinel(locking.ErrUnavailable," "MaskSentinel(locking.ErrLost,"
 mutate "a fair member ignores the minimum hold time" TestMinHoldAppliesToEachMember internal/engine/acquisition.go \
-	"if a.lease == 0 {" "if _, fair := l.driver.(FairQueueDriver); fair { a.options.MinHold = 0 }; if a.lease == 0 {"
+	"if a.lease == 0 {" "if l.resource.Fair { a.options.MinHold = 0 }; if a.lease == 0 {"
 mutate "an interrupted round forgets the busy members" TestAnInterruptedQuorumRoundKeepsTheBusyMembersInTheError \
 	internal/quorum/acquisition.go $'\t}\n\tif contended {\n\t\ta.busyClaims' $'\t\ta.busyClaims'
 mutate "Close leaves the client key" TestAClientPublishesItsLongHoldsAndWaits \
@@ -43,3 +43,9 @@ mutate "a withdrawn duplicate hides an unanswered send" TestAnOperationIsNotExec
 # The end of a hold.
 mutate "a lease that expires during Unlock is a loss" TestALeaseThatExpiresDuringUnlockIsNotALoss \
 	internal/holding/end.go "cause == locking.ErrLost && (reason" "false && (reason"
+
+# Traits and release replies.
+mutate "traits: a fenced lock allows a local handoff" TestEachLockTypeHasItsOwnTraits fencedlock/driver.go \
+	"holding.Exclusive," "holding.ExclusiveHandoff,"
+mutate "release: a reply of not held counts as released" TestDecodeReleaseDistinguishesEveryReply internal/holding/reply.go \
+	" || v[0] != StatusOK" ""

@@ -1,8 +1,8 @@
 # WithRecoveryDelay and WithReplicaAcks.
 mutate "no witness for a new owner" TestFirstUseWaitsForTheRecoveryDelay internal/engine/request.go \
-	"a.Confirmer.Grant(op)" "a.Confirmer.Renewal(op)"
+	"a.backend.Confirmer.Grant(op)" "a.backend.Confirmer.Renewal(op)"
 mutate "renewals without WAIT" TestUnacknowledgedRenewalsDoNotKeepAHold internal/holding/owner.go \
-	"o.Confirmer.Renewal(o.renewOp(lease))" "o.renewOp(lease)"
+	"o.backend.Confirmer.Renewal(o.renewOp(lease))" "o.renewOp(lease)"
 mutate "an error reply to WAIT is a refusal" TestALockIsRolledBackIfWaitEndsWithAnError \
 	internal/script/confirm.go "untrusted{reason}" "reason"
 mutate "too many workers in WAIT" TestAStalledReplicaLeavesConnections internal/script/sender.go \
@@ -36,7 +36,7 @@ mutate "switchover: repetitions do not wait after refused writes" \
 long=true mutate "switchover: an idle holder sends no probes" TestSwitchoverALostHoldEndsBefore internal/backend/failover.go \
 	"hasHolds[home] || " ""
 long=true mutate "switchover: a multi lock starts no watch" TestSwitchoverALostHoldEndsBefore internal/engine/request.go \
-	"a.RecordSuccess(o.Key, sent, true)" ""
+	"a.backend.RecordSuccess(o.Resource.Key, sent, true)" ""
 long=true mutate "switchover: scheduled repetitions keep their time" TestSwitchoverRestartsTheDelay internal/backend/failover.go \
 	"if s.postponed && s.mayReact(now) {" "if s.postponed && s.mayReact(now) && s.repeat == nil {"
 long=true mutate "switchover: false alarms stop the verification" TestSwitchoverALostHoldEndsBefore internal/backend/failover.go \

@@ -6,7 +6,7 @@ mutate "value: any owner's value is reported" 'TestRLockConformance/^redis$/next
 mutate "value: a former holder deletes the next value" TestAFormerHolderDoesNotAffectTheNextValue internal/lockvalue/keep.lua \
 	"redis.call('HDEL', key, owner)" "redis.call('DEL', key)"
 mutate "value: a local handoff passes the value on" TestALocalHandoffRequiresAnEqualValue internal/holding/handoff.go \
-	" || r.HoldValue != o.HoldValue" ""
+	" || r.HoldValue != o.Resource.HoldValue" ""
 mutate "value: a migrated value counts as none" TestAValueAndItsObserverSurviveASlotMigration internal/lockvalue/read.lua \
 	"redis.call('EXISTS', lock, key) == 2 and " ""
 

@@ -10,13 +10,13 @@ mutate "loss: the own client's force-unlock is unknown" TestAForceUnlockedHoldSa
 mutate "loss: an earlier force-unlock is blamed" TestTheForceUnlockOfAnEarlierHolderIsNotBlamed \
 	internal/holding/activity.go "o.forceAnnounced = false" ""
 mutate "loss: a force-unlock is ignored without a hold" TestAForceUnlockIsDetectedIfItOvertakesTheAcquiresReply \
-	internal/presence/force_unlock.go "f.AnnounceForceUnlock(key) //" 'if key == "orders" { return } //'
+	internal/presence/force_unlock.go "f.client.AnnounceForceUnlock(key) //" 'if key == "orders" { return } //'
 
 # The client's own hold.
 mutate "own hold: a failing quorum round counts" TestAFailingQuorumRoundIsNotAnOwnHold \
 	internal/engine/request.go "h.MarkClaimed()" ""
 mutate "own hold: a successor is not indexed" TestAHoldFromALocalHandoffIsTheClientsOwn \
-	internal/holding/handoff.go "successor.holders.add(successor)" ""
+	internal/holding/handoff.go "successor.Resource.Client.holders.add(successor)" ""
 mutate "own hold: removing a reader drops the others" TestAnOwnHoldIsFoundWhicheverReadersHaveLeft \
 	internal/holding/holders.go "owners.Front() == nil" "true"
 
@@ -38,7 +38,7 @@ mutate "outage: a stale failure is logged" TestAnOutageIsLoggedWhileItLastsAndIt
 mutate "outage: a wait that ends is not logged" TestAnOutageIsLoggedWhileItLastsAndItsEndOnce \
 	internal/backend/retry.go "s.LogIfProlonged(0)" ""
 mutate "outage: any server ends it" TestRecoveryIsLoggedForTheServerThatFailed \
-	internal/engine/claim.go "retry.Server, retry.Key = c.a.Backend, c.Lock.resource.Key" ""
+	internal/engine/claim.go "retry.Server, retry.Key = c.a.backend, c.Lock.resource.Key" ""
 mutate "outage: any success ends it" TestRecoveryIsLoggedOnlyWhenLocksAreGrantedAgain \
 	internal/backend/outage.go "!sent.Before(o.after) && (leases || !o.leases) && " ""
 mutate "outage: a working member is blamed" TestRecoveryIsLoggedOnlyWhenLocksAreGrantedAgain \
