@@ -12,24 +12,15 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/holdfasttest"
+	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
 // latency is a go-redis hook that delays commands. In virtual time, local handoffs need
 // it, because their window is a multiple of the round trip.
-type latency struct{}
-
-func (latency) DialHook(next redis.DialHook) redis.DialHook { return next }
-
-func (latency) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return next
-}
-
-func (latency) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error {
-		time.Sleep(200 * time.Microsecond)
-		return next(ctx, cmd)
-	}
-}
+var latency = redistest.Hook{Command: func(ctx context.Context, cmd redis.Cmder, next redis.ProcessHook) error {
+	time.Sleep(200 * time.Microsecond)
+	return next(ctx, cmd)
+}}
 
 // A lock passes directly between two callers of one client, so both holds have the same
 // owner. After Lose, the first still reports ErrUnlocked, the second reports ErrLost, and
@@ -38,7 +29,7 @@ func TestLoseEndsOnlyTheCurrentHoldAfterALocalHandoff(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		client := holdfasttest.NewClient(t)
-		redisOf(client).AddHook(latency{})
+		redisOf(client).AddHook(latency)
 		lock, holds := client.RLock("a"), make(chan holdfast.Hold)
 		free := holdfasttest.Busy(t, lock)
 		for range 2 {

@@ -44,7 +44,7 @@ func TestBatchScriptsAreEquivalentToSingleOperations(t *testing.T) {
 			redistest.OnEachBackend(t, func(t *testing.T, rdb *redis.Client) {
 				sample := testing.Short() || strings.HasSuffix(t.Name(), "miniredis") // which runs Lua slowly
 				recorder := &scriptRecorder{}
-				rdb.AddHook(recorder)
+				rdb.AddHook(redistest.Hook{Command: recorder.record})
 				sender := newSender(t, rdb)
 				var batched, individual []script.Op
 				for i, name := range names {
@@ -89,7 +89,7 @@ func TestSuccessfulBatchScriptsReplyWithAnInteger(t *testing.T) {
 			releases = append(releases, Driver{}.Release(name, ownerOf(i), 0, "PUBLISH"))
 		}
 		recorder := &scriptRecorder{}
-		rdb.AddHook(recorder)
+		rdb.AddHook(redistest.Hook{Command: recorder.record})
 		for _, c := range []struct {
 			ops  []script.Op
 			want any
@@ -109,19 +109,13 @@ type scriptRecorder struct {
 	err   error
 }
 
-func (*scriptRecorder) DialHook(next redis.DialHook) redis.DialHook { return next }
-func (*scriptRecorder) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return next
-}
-func (s *scriptRecorder) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error {
-		err := next(ctx, cmd)
-		if args := cmd.Args(); strings.HasPrefix(cmd.Name(), "eval") {
-			s.verb, s.err = fmt.Sprint(args[len(args)-1]), err
-			s.reply = cmd.(interface{ Val() any }).Val()
-		}
-		return err
+func (s *scriptRecorder) record(ctx context.Context, cmd redis.Cmder, next redis.ProcessHook) error {
+	err := next(ctx, cmd)
+	if args := cmd.Args(); strings.HasPrefix(cmd.Name(), "eval") {
+		s.verb, s.err = fmt.Sprint(args[len(args)-1]), err
+		s.reply = cmd.(interface{ Val() any }).Val()
 	}
+	return err
 }
 
 // numLockStates is the number of states that setLockStates can create.
@@ -253,7 +247,7 @@ func TestBatchScriptsFailWithReadOnlyOnAReplica(t *testing.T) {
 		return strings.Contains(master.Info(t.Context(), "replication").Val(), "state=online")
 	})
 	recorder := &scriptRecorder{}
-	replica.AddHook(recorder)
+	replica.AddHook(redistest.Hook{Command: recorder.record})
 	d := Driver{}
 	all := []script.Op{script.Atomic([]script.Op{d.Acquire(names[0], ownerOf(0), second, 0), d.Acquire(names[1], ownerOf(1), second, 0)})}
 	releaseTwice := func(name, owner string) []script.Op {

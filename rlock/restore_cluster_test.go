@@ -24,23 +24,7 @@ type restoreCounter struct {
 	locks atomic.Int64 // excluding the trial that precedes the switch to RESTORE
 }
 
-func (*restoreCounter) DialHook(next redis.DialHook) redis.DialHook { return next }
-
-func (r *restoreCounter) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error {
-		r.count(cmd)
-		return next(ctx, cmd)
-	}
-}
-
-func (r *restoreCounter) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return func(ctx context.Context, cmds []redis.Cmder) error {
-		r.count(cmds...)
-		return next(ctx, cmds)
-	}
-}
-
-func (r *restoreCounter) count(cmds ...redis.Cmder) {
+func (r *restoreCounter) count(send func() error, cmds ...redis.Cmder) error {
 	for _, cmd := range cmds {
 		if cmd.Name() != "restore" {
 			continue
@@ -50,6 +34,7 @@ func (r *restoreCounter) count(cmds ...redis.Cmder) {
 			r.locks.Add(1)
 		}
 	}
+	return send()
 }
 
 // acquireAndRelease fails the test unless the lock is free and can be released again.
@@ -69,7 +54,7 @@ func acquireAndRelease(t *testing.T, sender *script.Sender, name string) {
 func newClusterRestoreSender(t *testing.T, rdb *redis.ClusterClient) (*script.Sender, *atomic.Int64) {
 	t.Helper()
 	restores := new(restoreCounter)
-	rdb.AddHook(restores)
+	rdb.AddHook(redistest.Around(restores.count))
 	sender := scripts.Open(t, rdb, Verbs()...)
 	for start := time.Now(); restores.locks.Load() == 0; {
 		if time.Since(start) > 30*time.Second {
@@ -176,7 +161,7 @@ func TestRestoreIsSafeOnACluster(t *testing.T) {
 
 	t.Run("a hook that rewrites the keys of scripts disables RESTORE", func(t *testing.T) {
 		rdb := cluster.Client(t)
-		rdb.AddHook(keyRewriter{})
+		rdb.AddHook(keyRewriter)
 		sender := scripts.Open(t, rdb, Verbs()...)
 		for i := range 300 {
 			acquireAndRelease(t, sender, fmt.Sprint("hooked", i)) // would miss a restored lock
@@ -199,7 +184,7 @@ func TestRestoreIsSafeOnACluster(t *testing.T) {
 	} {
 		t.Run("not used by a client with "+name, func(t *testing.T) {
 			rdb, restores := cluster.Client(t, configure), new(restoreCounter)
-			rdb.AddHook(restores)
+			rdb.AddHook(redistest.Around(restores.count))
 			sender := scripts.Open(t, rdb, Verbs()...)
 			for range 300 {
 				acquireAndRelease(t, sender, "excluded")

@@ -176,7 +176,7 @@ func TestRestoreIsNotUsedWithAHookThatRewritesKeys(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		rdb := redistest.Start(t).Client(t)
 		sender := scripts.Open(t, rdb, Verbs()...)
-		rdb.AddHook(keyRewriter{})
+		rdb.AddHook(keyRewriter)
 		acquireAndReleaseRepeatedly(t, sender, second)
 		if stats := rdb.Info(t.Context(), "commandstats").Val(); !trialOnly.MatchString(stats) {
 			t.Errorf("got %q, want no RESTORE after the trial", stats)
@@ -187,23 +187,13 @@ func TestRestoreIsNotUsedWithAHookThatRewritesKeys(t *testing.T) {
 // trialOnly matches a whole trial, or its first RESTORE, which Redis 6.2 rejects.
 var trialOnly = regexp.MustCompile(`cmdstat_restore:calls=(1|32),`)
 
-// A keyRewriter is a hook that adds a prefix to the first key of unpipelined scripts.
-type keyRewriter struct{}
-
-func (keyRewriter) DialHook(next redis.DialHook) redis.DialHook { return next }
-
-func (keyRewriter) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return next
-}
-
-func (keyRewriter) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error {
-		if strings.HasPrefix(cmd.Name(), "eval") {
-			cmd.Args()[3] = "moved " + fmt.Sprint(cmd.Args()[3])
-		}
-		return next(ctx, cmd)
+// keyRewriter is a hook that adds a prefix to the first key of unpipelined scripts.
+var keyRewriter = redistest.Hook{Command: func(ctx context.Context, cmd redis.Cmder, next redis.ProcessHook) error {
+	if strings.HasPrefix(cmd.Name(), "eval") {
+		cmd.Args()[3] = "moved " + fmt.Sprint(cmd.Args()[3])
 	}
-}
+	return next(ctx, cmd)
+}}
 
 // A proxy may not support RESTORE, and an operator may have renamed it. The sender tries
 // it once, and no caller sees an error.

@@ -1,9 +1,7 @@
 package main
 
 import (
-	"context"
 	"fmt"
-	"net"
 	"strings"
 	"sync"
 	"testing"
@@ -21,18 +19,6 @@ type byteCounter struct {
 	reports      int
 	own, overall int   // bytes
 	last         []any // the most recent write of the client key
-}
-
-func (c *byteCounter) DialHook(next redis.DialHook) redis.DialHook {
-	return func(ctx context.Context, network, addr string) (net.Conn, error) { return next(ctx, network, addr) }
-}
-
-func (c *byteCounter) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error { c.add(cmd); return next(ctx, cmd) }
-}
-
-func (c *byteCounter) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return func(ctx context.Context, cmds []redis.Cmder) error { c.add(cmds...); return next(ctx, cmds) }
 }
 
 func (c *byteCounter) add(cmds ...redis.Cmder) {
@@ -74,7 +60,10 @@ func TestCostOfClientInfo(t *testing.T) {
 	s := redistest.Start(t)
 	sent := &byteCounter{}
 	rdb := s.Client(t, func(o *redis.Options) { o.ReadTimeout = 10 * time.Second })
-	rdb.AddHook(sent)
+	rdb.AddHook(redistest.Around(func(send func() error, cmds ...redis.Cmder) error {
+		sent.add(cmds...)
+		return send()
+	}))
 	client, err := holdfast.New(rdb, holdfast.WithClientID("holder"))
 	if err != nil {
 		t.Fatal(err)

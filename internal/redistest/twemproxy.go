@@ -68,27 +68,17 @@ func StartTwemproxy(t testing.TB, hashTag string, servers ...*Server) string {
 // twemproxy closes the connection.
 func NewTwemproxyClient(addr string) *redis.Client {
 	rdb := redis.NewClient(&redis.Options{Addr: addr, Protocol: 2, DisableIdentity: true})
-	rdb.AddHook(rejectHello{})
+	rdb.AddHook(rejectHello)
 	return rdb
 }
 
 // rejectHello rejects HELLO like a server that does not support it.
-type rejectHello struct{}
-
-func (rejectHello) DialHook(next redis.DialHook) redis.DialHook { return next }
-
-func (rejectHello) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return next
-}
-
-func (rejectHello) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error {
-		if cmd.Name() == "hello" {
-			return unknownCommand{}
-		}
-		return next(ctx, cmd)
+var rejectHello = Hook{Command: func(ctx context.Context, cmd redis.Cmder, next redis.ProcessHook) error {
+	if cmd.Name() == "hello" {
+		return unknownCommand{}
 	}
-}
+	return next(ctx, cmd)
+}}
 
 type unknownCommand struct{}
 

@@ -86,8 +86,16 @@ func TestEachCommandOfAPipelineIsResentAfterNoScript(t *testing.T) {
 	cluster := redistest.StartCluster(t, 1, 0)
 	keys := twoKeysOn(cluster, cluster.Nodes[0], "a")
 	rdb := cluster.Client(t)
-	refused := &noScriptCounter{}
-	rdb.AddHook(refused)
+	refused := 0
+	rdb.AddHook(redistest.Hook{Pipeline: func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+		err := next(ctx, cmds)
+		for _, cmd := range cmds {
+			if len(cmds) > 1 && redis.HasErrorPrefix(cmd.Err(), "NOSCRIPT") {
+				refused++
+			}
+		}
+		return err
+	}})
 	s := newSender(t, rdb)
 	for n := range int64(3) {
 		flushScripts(t, rdb)
@@ -97,27 +105,9 @@ func TestEachCommandOfAPipelineIsResentAfterNoScript(t *testing.T) {
 				t.Errorf("operation %d: got %v %v, want count %d", i+1, got[i].Values, got[i].Err, want)
 			}
 		}
-		if refused.noScript != 2*(int(n)+1) {
-			t.Errorf("got %d NOSCRIPT in pipelines of several commands, want two for each call", refused.noScript)
+		if refused != 2*(int(n)+1) {
+			t.Errorf("got %d NOSCRIPT in pipelines of several commands, want two for each call", refused)
 		}
-	}
-}
-
-// noScriptCounter is a hook that counts NOSCRIPT replies in pipelines of several
-// commands.
-type noScriptCounter struct{ noScript int }
-
-func (p *noScriptCounter) DialHook(next redis.DialHook) redis.DialHook          { return next }
-func (p *noScriptCounter) ProcessHook(next redis.ProcessHook) redis.ProcessHook { return next }
-func (p *noScriptCounter) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return func(ctx context.Context, cmds []redis.Cmder) error {
-		err := next(ctx, cmds)
-		for _, cmd := range cmds {
-			if len(cmds) > 1 && redis.HasErrorPrefix(cmd.Err(), "NOSCRIPT") {
-				p.noScript++
-			}
-		}
-		return err
 	}
 }
 

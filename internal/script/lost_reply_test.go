@@ -102,25 +102,19 @@ func TestAReplyIsKeptIfTheRestOfItsPipelineIsLost(t *testing.T) {
 	})
 }
 
-// A forwardingHook replaces each command with a new one that has its arguments as
+// forwardingHook replaces each command with a new one that has its arguments as
 // strings, and sends that through another client. The writeTracker is thus never written.
-type forwardingHook struct{ own *redis.Client }
-
-func (forwardingHook) DialHook(next redis.DialHook) redis.DialHook { return next }
-func (forwardingHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return next
-}
-func (s forwardingHook) ProcessHook(redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error {
+func forwardingHook(own *redis.Client) redis.Hook {
+	return redistest.Hook{Command: func(ctx context.Context, cmd redis.Cmder, _ redis.ProcessHook) error {
 		var args []any
 		for _, arg := range cmd.Args() {
 			args = append(args, fmt.Sprint(arg))
 		}
-		reply, err := s.own.Do(ctx, args...).Result()
+		reply, err := own.Do(ctx, args...).Result()
 		cmd.(interface{ SetVal(any) }).SetVal(reply)
 		cmd.SetErr(err)
 		return err
-	}
+	}}
 }
 
 // If the connection breaks during the go-redis handshake, the class is NotExecuted. That
@@ -145,7 +139,7 @@ func TestACommandThatWasNeverWrittenIsNotExecuted(t *testing.T) {
 			if c.hook {
 				own := redistest.NewClient(&redis.Options{Addr: proxy.Addr(), MaxRetries: -1, ConnMaxIdleTime: idle})
 				t.Cleanup(func() { _ = own.Close() })
-				rdb.AddHook(forwardingHook{own})
+				rdb.AddHook(forwardingHook(own))
 			}
 			s := newSender(t, rdb)
 			if c.warm {

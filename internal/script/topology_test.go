@@ -59,7 +59,7 @@ func TestAFlushDuringAProbeIsNotTakenForAProxy(t *testing.T) {
 		redistest.RunVirtual(t, fmt.Sprint("flush before read ", after), func(t *testing.T) {
 			server := redistest.Start(t)
 			rdb := server.Client(t)
-			rdb.AddHook(flushAt{server, &after})
+			rdb.AddHook(flushAt(server, &after))
 			s := NewSender(rdb, program)
 			s.Topology.pipelines.Store(pipelinesSafe)
 			t.Cleanup(s.Close)
@@ -75,26 +75,18 @@ func TestAFlushDuringAProbeIsNotTakenForAProxy(t *testing.T) {
 }
 
 // flushAt sends pipelines one command at a time, and flushes the server once.
-type flushAt struct {
-	server *redistest.Server
-	left   *int
-}
-
-func (flushAt) DialHook(next redis.DialHook) redis.DialHook          { return next }
-func (flushAt) ProcessHook(next redis.ProcessHook) redis.ProcessHook { return next }
-
-func (f flushAt) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return func(ctx context.Context, cmds []redis.Cmder) error {
+func flushAt(server *redistest.Server, left *int) redis.Hook {
+	return redistest.Hook{Pipeline: func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
 		for i, cmd := range cmds {
 			if cmd.Name() == "eval" {
-				if *f.left--; *f.left == 0 {
-					f.server.Do(ctx, "FLUSHALL")
+				if *left--; *left == 0 {
+					server.Do(ctx, "FLUSHALL")
 				}
 			}
 			_ = next(ctx, cmds[i:i+1])
 		}
 		return nil
-	}
+	}}
 }
 
 // Callers wait for a probe for a quarter of their deadline, and until maxProbeWait after

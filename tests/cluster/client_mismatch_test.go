@@ -118,25 +118,17 @@ type proxyHook struct {
 	injected int
 }
 
-func (*proxyHook) DialHook(next redis.DialHook) redis.DialHook { return next }
-
-func (p *proxyHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return next
-}
-
-func (p *proxyHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error {
-		switch name := strings.ToLower(cmd.Name()); {
-		case name == "hello" && len(cmd.Args()) == 1:
-			cmd.SetErr(fixture.ErrorReply("ERR unknown command 'HELLO'"))
-		case name == "evalsha" && p.injected < p.limit:
-			p.injected++
-			cmd.SetErr(fixture.ErrorReply("MOVED 7629 " + p.target))
-		default:
-			return next(ctx, cmd)
-		}
-		return cmd.Err()
+func (p *proxyHook) intercept(ctx context.Context, cmd redis.Cmder, next redis.ProcessHook) error {
+	switch name := strings.ToLower(cmd.Name()); {
+	case name == "hello" && len(cmd.Args()) == 1:
+		cmd.SetErr(fixture.ErrorReply("ERR unknown command 'HELLO'"))
+	case name == "evalsha" && p.injected < p.limit:
+		p.injected++
+		cmd.SetErr(fixture.ErrorReply("MOVED 7629 " + p.target))
+	default:
+		return next(ctx, cmd)
 	}
+	return cmd.Err()
 }
 
 // Behind a proxy, MOVED is temporary and does not mean that the client has the wrong
@@ -147,7 +139,7 @@ func TestMovedIsRetriedBehindAProxy(t *testing.T) {
 		z := fixture.New(t)
 		rdb := z.Dial(z.Server.Addr())
 		proxy := &proxyHook{target: z.Server.Addr(), limit: 3}
-		rdb.AddHook(proxy)
+		rdb.AddHook(redistest.Hook{Command: proxy.intercept})
 		h := z.MustLock(z.NewClient(rdb).RLock("orders"))
 		if proxy.injected != proxy.limit {
 			t.Errorf("MOVED replies: got %d, want %d", proxy.injected, proxy.limit)

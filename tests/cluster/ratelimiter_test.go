@@ -14,24 +14,19 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// A migrationWatcher is a hook that reports each time that Redis refuses a command
+// migrationWatcher returns a hook that reports each time that Redis refuses a command
 // because its slot is migrating.
-type migrationWatcher struct {
-	*fixture.ErrorInjector // for the hooks that it does not need; injects nothing
-	refused                chan struct{}
-}
-
-func (w migrationWatcher) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error {
+func migrationWatcher(refused chan<- struct{}) redis.Hook {
+	return redistest.Hook{Command: func(ctx context.Context, cmd redis.Cmder, next redis.ProcessHook) error {
 		err := next(ctx, cmd)
 		if redis.HasErrorPrefix(err, "TRYAGAIN") {
 			select {
-			case w.refused <- struct{}{}:
+			case refused <- struct{}{}:
 			default:
 			}
 		}
 		return err
-	}
+	}}
 }
 
 // The limiter's configuration has migrated, but its counter and log have not, so each node
@@ -52,11 +47,11 @@ func TestARateLimiterKeepsItsLimitAndWaitersWhileItsSlotMigrates(t *testing.T) {
 
 	results, ctx := make(chan error, rate), z.Ctx()
 	for range rate {
-		rdb, watcher := z.Nodes.Client(t), migrationWatcher{new(fixture.ErrorInjector), make(chan struct{}, 1)}
-		rdb.AddHook(watcher)
+		rdb, refused := z.Nodes.Client(t), make(chan struct{}, 1)
+		rdb.AddHook(migrationWatcher(refused))
 		l := z.NewClient(rdb).RateLimiter(name, rate, time.Hour)
 		go func() { results <- l.Acquire(ctx, 1) }() // ends with ctx at the latest
-		z.Await(fixture.Timeout, "the migration delays a request", watcher.refused)
+		z.Await(fixture.Timeout, "the migration delays a request", refused)
 	}
 	z.WantError("FinishMove", z.Nodes.FinishMove(z.Ctx(), slot, from, to), nil)
 

@@ -127,21 +127,16 @@ func TestForceUnlockOfAWriteLockKeepsAReaderDuringAMigration(t *testing.T) {
 	z.MustUnlock(read)
 }
 
-// An interruptionWatcher is a hook that closes seen when a migration interrupts a script.
-type interruptionWatcher struct {
-	*fixture.ErrorInjector // for the hooks that it does not need; injects nothing
-	once                   sync.Once
-	seen                   chan struct{}
-}
-
-func (w *interruptionWatcher) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error {
+// interruptionWatcher returns a hook that closes seen when a migration interrupts a script.
+func interruptionWatcher(seen chan<- struct{}) redis.Hook {
+	var once sync.Once
+	return redistest.Hook{Command: func(ctx context.Context, cmd redis.Cmder, next redis.ProcessHook) error {
 		err := next(ctx, cmd)
 		if text := cmd.String(); strings.Contains(text, "non local key") || strings.Contains(text, "rehashing of the slot") {
-			w.once.Do(func() { close(w.seen) })
+			once.Do(func() { close(seen) })
 		}
 		return err
-	}
+	}}
 }
 
 // These scripts start on a node that has all their declared keys, and then access a key
@@ -187,15 +182,15 @@ func TestAScriptThatAMigrationInterruptsIsRetried(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			z := &fixture.Cluster{Env: &fixture.Env{T: t}, Nodes: cluster}
-			rdb, watcher := cluster.Client(t), &interruptionWatcher{ErrorInjector: new(fixture.ErrorInjector), seen: make(chan struct{})}
-			rdb.AddHook(watcher)
+			rdb, seen := cluster.Client(t), make(chan struct{})
+			rdb.AddHook(interruptionWatcher(seen))
 			z.Client = z.NewClient(rdb)
 			call, moved := prepare(z, name)
 			from, to := ownerAndOther(z, name)
 			slot, result := keys.Slot(name), make(chan error, 1)
 			z.WantError("BeginMove", errors.Join(cluster.BeginMove(z.Ctx(), slot, from, to), cluster.MoveKeys(z.Ctx(), from, to, moved...)), nil)
 			go func() { result <- call() }()
-			z.Await(fixture.Timeout, "the script is interrupted", watcher.seen)
+			z.Await(fixture.Timeout, "the script is interrupted", seen)
 			z.WantError("FinishMove", cluster.FinishMove(z.Ctx(), slot, from, to), nil)
 			z.WantError("the call", redistest.Await(t, fixture.Timeout, "the call returns", result), nil)
 			awaitSameEpoch(z, from, to)

@@ -93,13 +93,13 @@ func TestCheckWarnsOfEachMissingPermissionOfTheAdvisoryQueue(t *testing.T) {
 }
 
 // panicOn returns a hook that panics on the commands that contain word.
-func panicOn(word string) fixture.CommandHook {
-	return func(_ context.Context, cmd redis.Cmder) error {
+func panicOn(word string) redis.Hook {
+	return fixture.CommandHook(func(_ context.Context, cmd redis.Cmder) error {
 		if strings.Contains(cmd.String(), word) {
 			panic("a bug in the hook")
 		}
 		return nil
-	}
+	})
 }
 
 // A go-redis hook panics in each step of Check. The panic becomes a FindingRefused with

@@ -154,12 +154,12 @@ func TestCheckOnlyWarnsIfInfoIsUnavailable(t *testing.T) {
 		},
 		"another error reply": func(z *fixture.Env) redis.UniversalClient {
 			rdb := redistest.Start(z).Client(z)
-			rdb.AddHook(&fakeInfo{err: fixture.ErrorReply("ERR unsupported command [INFO]")})
+			rdb.AddHook((&fakeInfo{err: fixture.ErrorReply("ERR unsupported command [INFO]")}).hook())
 			return rdb
 		},
 		"no eviction policy in the reply": func(z *fixture.Env) redis.UniversalClient {
 			rdb := redistest.Start(z).Client(z)
-			rdb.AddHook(&fakeInfo{text: "# Server\r\nredis_version:7.4.3\r\n# Memory\r\nused_memory:2104568\r\n"})
+			rdb.AddHook((&fakeInfo{text: "# Server\r\nredis_version:7.4.3\r\n# Memory\r\nused_memory:2104568\r\n"}).hook())
 			return rdb
 		},
 	} {
@@ -184,7 +184,7 @@ func TestCheckRejectsVersionsBefore6_2(t *testing.T) {
 		z := &fixture.Env{T: t}
 		info := &fakeInfo{}
 		rdb := server.Client(t)
-		rdb.AddHook(info)
+		rdb.AddHook(info.hook())
 		c := z.NewClient(rdb)
 		for version, old := range map[string]bool{
 			"2.8.24": true, "5.0.14": true, "6.0.16": true, "6.1.240": true,
@@ -211,12 +211,8 @@ type fakeInfo struct {
 	err  error
 }
 
-func (i *fakeInfo) DialHook(next redis.DialHook) redis.DialHook { return next }
-func (i *fakeInfo) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return next
-}
-func (i *fakeInfo) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error {
+func (i *fakeInfo) hook() redis.Hook {
+	return redistest.Hook{Command: func(ctx context.Context, cmd redis.Cmder, next redis.ProcessHook) error {
 		info, ok := cmd.(*redis.StringCmd)
 		if !ok || cmd.Name() != "info" {
 			return next(ctx, cmd)
@@ -224,7 +220,7 @@ func (i *fakeInfo) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 		info.SetVal(i.text)
 		info.SetErr(i.err)
 		return i.err
-	}
+	}}
 }
 
 // A plain client is connected to a cluster node or a Sentinel. Check returns one

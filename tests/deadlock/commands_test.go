@@ -16,11 +16,6 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// onlyInPipelines applies a hook only to commands in a pipeline.
-type onlyInPipelines struct{ fixture.CommandHook }
-
-func (onlyInPipelines) ProcessHook(next redis.ProcessHook) redis.ProcessHook { return next }
-
 // A go-redis hook prefixes the keys of all commands, of single ones or of pipelines. A
 // deadlock of two multi locks still has one victim, and the span of a blocked call has
 // one link, for the holder.
@@ -28,8 +23,8 @@ func TestDetectionAndLinksWorkBehindAKeyPrefixHook(t *testing.T) {
 	t.Parallel()
 	for name, hook := range map[string]redis.Hook{
 		"for all commands":    fixture.KeyPrefix("app:"),
-		"for single commands": fixture.OutsidePipelines{CommandHook: fixture.KeyPrefix("app:")},
-		"for pipelines":       onlyInPipelines{fixture.KeyPrefix("app:")},
+		"for single commands": redistest.Hook{Command: fixture.KeyPrefix("app:").Command},
+		"for pipelines":       redistest.Hook{Pipeline: fixture.KeyPrefix("app:").Pipeline},
 	} {
 		t.Run(name, func(t *testing.T) {
 			fixture.InVirtualTime(t, func(z *fixture.Env) {
@@ -54,28 +49,14 @@ func TestDetectionAndLinksWorkBehindAKeyPrefixHook(t *testing.T) {
 // A replyMeter is a hook that adds up the approximate sizes of replies to plain scripts.
 type replyMeter struct{ atomic.Int64 }
 
-func (*replyMeter) DialHook(next redis.DialHook) redis.DialHook { return next }
-
-func (m *replyMeter) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error {
-		defer m.count(cmd)
-		return next(ctx, cmd)
-	}
-}
-
-func (m *replyMeter) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return func(ctx context.Context, cmds []redis.Cmder) error {
-		defer m.count(cmds...)
-		return next(ctx, cmds)
-	}
-}
-
-func (m *replyMeter) count(cmds ...redis.Cmder) {
+func (m *replyMeter) count(send func() error, cmds ...redis.Cmder) error {
+	err := send()
 	for _, cmd := range cmds {
 		if script, ok := cmd.(*redis.Cmd); ok {
 			m.Add(int64(len(fmt.Sprint(script.Val()))))
 		}
 	}
+	return err
 }
 
 // The holder's client publishes 100 holds and 100 waiting calls. A waiter for one of its
@@ -89,7 +70,7 @@ func TestAWaiterDoesNotReadTheUnrelatedActivityOfAHoldersClient(t *testing.T) {
 			fixture.StartWaiter(z.MustLock(busy.RLock(fmt.Sprint("lock", i))).Context(z.Context()), busy.RLock("orders"))
 		}
 		rdb, received := z.Dial(z.Server.Addr()), new(replyMeter)
-		rdb.AddHook(received)
+		rdb.AddHook(redistest.Around(received.count))
 		c := z.NewClient(rdb, r.Options(fixture.WithDetection)...)
 		outer := z.MustLock(c.RLock("outer"))
 		time.Sleep(5 * time.Second)

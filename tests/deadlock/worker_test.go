@@ -104,7 +104,7 @@ func runWorker(configJSON string) {
 		opts = append(opts, holdfast.WithWatchdogTimeout(w.Lease))
 	}
 	rdb := w.connect()
-	rdb.AddHook(w)
+	rdb.AddHook(redistest.Hook{Command: w.onCommand, Pipeline: w.onPipeline})
 	if w.client, err = holdfast.New(rdb, opts...); err != nil {
 		panic(err)
 	}
@@ -197,34 +197,28 @@ func (w *worker) send(r reply) {
 
 // A worker is also a go-redis hook, which implements KeyPrefix, ReportLag and Walked.
 
-func (w *worker) DialHook(next redis.DialHook) redis.DialHook { return next }
-
-func (w *worker) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error {
-		if cmd.Name() == "evalsha" && clientOfKey(cmd) == w.ID { // reads are pipelined
-			time.Sleep(w.ReportLag)
-		}
-		w.prefixKeys(cmd)
-		return next(ctx, cmd)
+func (w *worker) onCommand(ctx context.Context, cmd redis.Cmder, next redis.ProcessHook) error {
+	if cmd.Name() == "evalsha" && clientOfKey(cmd) == w.ID { // reads are pipelined
+		time.Sleep(w.ReportLag)
 	}
+	w.prefixKeys(cmd)
+	return next(ctx, cmd)
 }
 
-func (w *worker) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return func(ctx context.Context, cmds []redis.Cmder) error {
-		for _, cmd := range cmds {
-			w.prefixKeys(cmd)
-		}
-		err := next(ctx, cmds)
-		for _, cmd := range cmds {
-			if client := clientOfKey(cmd); client != "" && client != w.ID {
-				values, _ := cmd.(*redis.Cmd).Slice()
-				if slices.ContainsFunc(values, func(v any) bool { return strings.Contains(fmt.Sprint(v), `"needs"`) }) {
-					w.send(reply{Walked: client})
-				}
+func (w *worker) onPipeline(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+	for _, cmd := range cmds {
+		w.prefixKeys(cmd)
+	}
+	err := next(ctx, cmds)
+	for _, cmd := range cmds {
+		if client := clientOfKey(cmd); client != "" && client != w.ID {
+			values, _ := cmd.(*redis.Cmd).Slice()
+			if slices.ContainsFunc(values, func(v any) bool { return strings.Contains(fmt.Sprint(v), `"needs"`) }) {
+				w.send(reply{Walked: client})
 			}
 		}
-		return err
 	}
+	return err
 }
 
 func (w *worker) prefixKeys(cmd redis.Cmder) {

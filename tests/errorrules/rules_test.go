@@ -208,24 +208,10 @@ func newWorld(t *testing.T, server *redistest.Server) *world {
 			o.ReadTimeout = 10 * time.Second // otherwise it could end Check before the deadline does
 			o.DialerRetries = 1              // go-redis would retry each dial for 0.4 s
 		})
-		rdb.AddHook(w)
+		rdb.AddHook(redistest.Around(w.intercept))
 		w.faulty[i], w.direct[i] = w.NewClient(rdb, noInfo, holdfast.WithRetry(pollingPolicy)), w.DirectClient(noInfo)
 	}
 	return w
-}
-
-func (*world) DialHook(next redis.DialHook) redis.DialHook { return next }
-
-func (w *world) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error {
-		return w.intercept(func() error { return next(ctx, cmd) }, cmd)
-	}
-}
-
-func (w *world) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return func(ctx context.Context, cmds []redis.Cmder) error {
-		return w.intercept(func() error { return next(ctx, cmds) }, cmds...)
-	}
 }
 
 // intercept gives cmds the injected reply, if they include a script or RESTORE.

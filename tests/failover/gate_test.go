@@ -1,11 +1,12 @@
 package failover
 
 import (
-	"context"
 	"io"
 	"sync/atomic"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
 // A gate is a go-redis hook. Once closed, it fails all commands like a lost connection.
@@ -16,31 +17,18 @@ func (g *gate) on(s side) side {
 	return func() []redis.UniversalClient {
 		rdbs := s()
 		for _, rdb := range rdbs {
-			rdb.AddHook(g)
+			rdb.AddHook(redistest.Around(g.pass))
 		}
 		return rdbs
 	}
 }
 
-func (g *gate) DialHook(next redis.DialHook) redis.DialHook { return next }
-
-func (g *gate) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error {
-		if g.closed.Load() {
-			return io.EOF
-		}
-		return next(ctx, cmd)
+func (g *gate) pass(send func() error, cmds ...redis.Cmder) error {
+	if !g.closed.Load() {
+		return send()
 	}
-}
-
-func (g *gate) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return func(ctx context.Context, cmds []redis.Cmder) error {
-		if !g.closed.Load() {
-			return next(ctx, cmds)
-		}
-		for _, cmd := range cmds {
-			cmd.SetErr(io.EOF)
-		}
-		return io.EOF
+	for _, cmd := range cmds {
+		cmd.SetErr(io.EOF)
 	}
+	return io.EOF
 }

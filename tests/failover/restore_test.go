@@ -1,7 +1,6 @@
 package failover
 
 import (
-	"context"
 	"sync/atomic"
 	"testing"
 
@@ -24,7 +23,7 @@ func TestBothOptionsPreserveExclusionWithRestore(t *testing.T) {
 // startRestoring acquires a free lock until the client uses RESTORE for it.
 func startRestoring(tr *trial, p process) {
 	hook := &restoreHook{key: tag + "streak"}
-	p.rdb.AddHook(hook)
+	p.rdb.AddHook(redistest.Around(hook.record))
 	l := p.clients[0].RLock(hook.key)
 	tr.eventually("the client uses RESTORE", func() bool {
 		for range 50 {
@@ -42,26 +41,11 @@ type restoreHook struct {
 	seen atomic.Bool
 }
 
-func (h *restoreHook) record(cmds ...redis.Cmder) {
+func (h *restoreHook) record(send func() error, cmds ...redis.Cmder) error {
 	for _, cmd := range cmds {
 		if cmd.Name() == "restore" && cmd.Args()[1] == h.key {
 			h.seen.Store(true)
 		}
 	}
-}
-
-func (h *restoreHook) DialHook(next redis.DialHook) redis.DialHook { return next }
-
-func (h *restoreHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error {
-		h.record(cmd)
-		return next(ctx, cmd)
-	}
-}
-
-func (h *restoreHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return func(ctx context.Context, cmds []redis.Cmder) error {
-		h.record(cmds...)
-		return next(ctx, cmds)
-	}
+	return send()
 }

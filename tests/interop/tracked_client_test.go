@@ -1,11 +1,12 @@
 package interop
 
 import (
-	"context"
 	"sync"
 	"testing"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
 // A trackedClient is a go-redis client that knows which commands are in flight.
@@ -22,9 +23,9 @@ func newTrackedClient(t *testing.T, d *deployment) *trackedClient {
 	t.Helper()
 	c := &trackedClient{UniversalClient: d.rdb()}
 	t.Cleanup(func() { _ = c.Close() })
-	c.AddHook(c)
+	c.AddHook(redistest.Around(c.track))
 	if cluster, ok := c.UniversalClient.(*redis.ClusterClient); ok {
-		cluster.OnNewNode(func(node *redis.Client) { node.AddHook(c) })
+		cluster.OnNewNode(func(node *redis.Client) { node.AddHook(redistest.Around(c.track)) })
 	}
 	// A cluster client's first command loads the slots, which is too slow to do in parallel.
 	if err := c.Exists(t.Context(), "any").Err(); err != nil {
@@ -40,24 +41,10 @@ func (c *trackedClient) settle() {
 	}
 }
 
-func (c *trackedClient) track(send func() error) error {
+func (c *trackedClient) track(send func() error, _ ...redis.Cmder) error {
 	returned := make(chan struct{})
 	c.inFlight.Store(returned, nil)
 	defer c.inFlight.Delete(returned)
 	defer close(returned)
 	return send()
-}
-
-func (c *trackedClient) DialHook(next redis.DialHook) redis.DialHook { return next }
-
-func (c *trackedClient) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error {
-		return c.track(func() error { return next(ctx, cmd) })
-	}
-}
-
-func (c *trackedClient) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return func(ctx context.Context, cmds []redis.Cmder) error {
-		return c.track(func() error { return next(ctx, cmds) })
-	}
 }

@@ -272,27 +272,19 @@ func (f *fixture) wantReleaseNotifiesObserver(p client, release func(holder *han
 	f.Helper()
 	holder := f.newHandle(p)
 	holder.acquire(longLease)
-	release(holder, f.observe(holder.holder(), pollBlocker{holder.holder().Owner}))
+	release(holder, f.observe(holder.holder(), pollBlocker(holder.holder().Owner)))
 	f.wantNoKeys()
 }
 
-// A pollBlocker is a hook that fails an observer's periodic reads of a held lock. Unlike
+// pollBlocker returns a hook that fails an observer's periodic reads of a held lock. Unlike
 // the reads that a message causes, they name the owner that the observer knows.
-type pollBlocker struct{ owner string }
-
-func (pollBlocker) DialHook(next redis.DialHook) redis.DialHook { return next }
-
-func (pollBlocker) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return next
-}
-
-func (b pollBlocker) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error {
-		if slices.Contains(cmd.Args(), any(b.owner)) {
+func pollBlocker(owner string) redis.Hook {
+	return redistest.Hook{Command: func(ctx context.Context, cmd redis.Cmder, next redis.ProcessHook) error {
+		if slices.Contains(cmd.Args(), any(owner)) {
 			return io.EOF
 		}
 		return next(ctx, cmd)
-	}
+	}}
 }
 
 // An observer is a running call of Observe.

@@ -69,7 +69,7 @@ func (f *fixture) servesInOrder(open opener) {
 	c, hook := f.contest(), new(attemptHook)
 	holder, waiters := open(c.client(), c.name), make([]acquireFunc, 3)
 	for i := range waiters {
-		waiters[i] = open(c.clientsWithHook(hook)[0], c.name)
+		waiters[i] = open(c.clientsWithHook(redistest.Around(hook.pass))[0], c.name)
 	}
 	var hold holdfast.Hold
 	handOver := func() int {
@@ -140,7 +140,7 @@ func deadWriter(f *fixture) {
 		f.Skip("no writer is queued")
 	}
 	c, hook := f.contest(), new(attemptHook)
-	first, writer := c.acquire(readLock(c.client(), c.name)), c.clientsWithHook(hook)[0]
+	first, writer := c.acquire(readLock(c.client(), c.name)), c.clientsWithHook(redistest.Around(hook.pass))[0]
 	c.queue.Add(func() { f.lockAsync(f.Context(), writer.ReadWriteLock(c.name).WriteLock()) })
 	c.rest(hook)
 	redistest.Eventually(f, advisory.RestInterval, "the writer renews its mark", func() bool {
@@ -266,20 +266,6 @@ func (c *contest) awaitCleanup() {
 type attemptHook struct {
 	attempts atomic.Int64
 	dead     atomic.Bool
-}
-
-func (*attemptHook) DialHook(next redis.DialHook) redis.DialHook { return next }
-
-func (t *attemptHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error {
-		return t.pass(func() error { return next(ctx, cmd) }, cmd)
-	}
-}
-
-func (t *attemptHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return func(ctx context.Context, cmds []redis.Cmder) error {
-		return t.pass(func() error { return next(ctx, cmds) }, cmds...)
-	}
 }
 
 var errDead = errors.New("the process is dead")

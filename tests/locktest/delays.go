@@ -12,6 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
 // RunWithDelays makes clients contend for one lock while their commands and replies are
@@ -21,7 +22,7 @@ func RunWithDelays(t *testing.T, kind Kind, backend Backend) {
 	dial := backend.Start(t)
 	f := newFixture(t, kind, backend, []func() redis.UniversalClient{func() redis.UniversalClient {
 		rdb := dial()
-		rdb.AddHook(&delayHook{out: newDelay(3 * delayedLease / 2), in: newDelay(delayedLease)})
+		rdb.AddHook(delayHook(newDelay(3*delayedLease/2), newDelay(delayedLease)))
 		return rdb
 	}})
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -65,8 +66,14 @@ const delayedLease = 300 * time.Millisecond
 // upTo returns a random duration up to about d that is valid as a wait or lease.
 func upTo(d time.Duration) time.Duration { return time.Millisecond + rand.N(d) }
 
-// A delayHook is a go-redis hook that delays requests (out) and replies (in).
-type delayHook struct{ out, in delay }
+// delayHook returns a go-redis hook that delays requests (out) and replies (in).
+func delayHook(out, in delay) redis.Hook {
+	return redistest.Around(func(send func() error, _ ...redis.Cmder) error {
+		out.wait()
+		defer in.wait()
+		return send()
+	})
+}
 
 // A delay blocks everything during the first part of each period.
 type delay struct {
@@ -79,21 +86,3 @@ func newDelay(longest time.Duration) delay {
 }
 
 func (d delay) wait() { time.Sleep(d.lasts - time.Since(d.began)%d.period) }
-
-func (d *delayHook) DialHook(next redis.DialHook) redis.DialHook { return next }
-
-func (d *delayHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error {
-		d.out.wait()
-		defer d.in.wait()
-		return next(ctx, cmd)
-	}
-}
-
-func (d *delayHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return func(ctx context.Context, cmds []redis.Cmder) error {
-		d.out.wait()
-		defer d.in.wait()
-		return next(ctx, cmds)
-	}
-}

@@ -1,7 +1,6 @@
 package locktest
 
 import (
-	"context"
 	"sync/atomic"
 	"time"
 
@@ -64,7 +63,7 @@ type wakeUpProbe struct {
 func (f *fixture) newWakeUpProbe() (*wakeUpProbe, []*holdfast.Client) {
 	p := &wakeUpProbe{fixture: f, spans: tracetest.NewSpanRecorder()}
 	provider := trace.NewTracerProvider(trace.WithSpanProcessor(p.spans))
-	return p, f.clientsWithHook(p, holdfast.WithTracerProvider(provider))
+	return p, f.clientsWithHook(redistest.Around(p.observe), holdfast.WithTracerProvider(provider))
 }
 
 // wantWoken calls release once the waiter is asleep, and then awaitWaiter. It checks that
@@ -104,7 +103,7 @@ func (p *wakeUpProbe) wakeUps() (n int64) {
 	return n
 }
 
-func (p *wakeUpProbe) observe(send func() error) error {
+func (p *wakeUpProbe) observe(send func() error, _ ...redis.Cmder) error {
 	wakeUps := p.wakeUps()
 	p.sent.Add(1)
 	defer p.returned.Add(1)
@@ -116,18 +115,4 @@ func (p *wakeUpProbe) observe(send func() error) error {
 		}
 	}
 	return err
-}
-
-func (*wakeUpProbe) DialHook(next redis.DialHook) redis.DialHook { return next }
-
-func (p *wakeUpProbe) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error {
-		return p.observe(func() error { return next(ctx, cmd) })
-	}
-}
-
-func (p *wakeUpProbe) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return func(ctx context.Context, cmds []redis.Cmder) error {
-		return p.observe(func() error { return next(ctx, cmds) })
-	}
 }

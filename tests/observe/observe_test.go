@@ -137,7 +137,7 @@ func TestAnObserverContinuesThroughAnOutage(t *testing.T) {
 func TestAnObserverContinuesThroughUnrecognizedErrors(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		injector := &fixture.ErrorInjector{Pattern: "value.read"}
-		z.RDB.AddHook(injector)
+		z.RDB.AddHook(injector.Hook())
 		o := observe(z, z.Lock, nil, "")
 		injector.Left.Store(math.MaxInt64)
 		h := z.MustLock(z.Other)

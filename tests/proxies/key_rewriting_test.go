@@ -148,7 +148,7 @@ func TestAKeyPrefixHookOnAClusterSupportsOnlyPlainLocks(t *testing.T) {
 // prefixed key, with and without batching.
 func TestLocksKeepTheirPrefixIfAHookSkipsPipelines(t *testing.T) {
 	onServerAndCluster(t, func(z *fixture.Env, rdb redis.UniversalClient) {
-		rdb.AddHook(fixture.OutsidePipelines{CommandHook: fixture.KeyPrefix("app:")})
+		rdb.AddHook(redistest.Hook{Command: fixture.KeyPrefix("app:").Command})
 		observer := z.NewClient(rdb)
 		for _, opts := range [][]holdfast.Option{nil, {holdfast.WithoutBatching()}} {
 			wantCorrectRouting(z, z.NewClient(rdb, opts...), observer, fixture.NumberedNames("orders:%d", 8))

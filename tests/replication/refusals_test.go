@@ -74,7 +74,7 @@ func TestConfirmationFailsClosedOnAnUnsafeRoute(t *testing.T) {
 		z := fixture.New(t)
 		wantFailsClosed(z, func() *holdfast.Client {
 			rdb := z.Dial(z.Server.Addr())
-			rdb.AddHook(fixture.OutsidePipelines{CommandHook: fixture.KeyPrefix("app:")})
+			rdb.AddHook(redistest.Hook{Command: fixture.KeyPrefix("app:").Command})
 			return z.NewClient(rdb, fixture.WithDelay)
 		}, "hook")
 	})

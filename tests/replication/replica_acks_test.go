@@ -79,20 +79,6 @@ func TestABusyLockNeedsNoAcknowledgement(t *testing.T) {
 	z.WantError("Lock", err, holdfast.ErrNotAcquired)
 }
 
-// A pipelineHook calls pipeline before each pipeline is sent, and the returned function
-// when the pipeline has finished.
-type pipelineHook struct {
-	fixture.CommandHook
-	pipeline func(cmds []redis.Cmder) (done func())
-}
-
-func (h pipelineHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return func(ctx context.Context, cmds []redis.Cmder) error {
-		defer h.pipeline(cmds)()
-		return next(ctx, cmds)
-	}
-}
-
 // WAIT blocks its connection. Even with 200 callers, at most half of the pool is in WAIT,
 // so Unlock and the application's own commands still succeed.
 func TestAStalledReplicaLeavesConnectionsForUnlockAndTheApplication(t *testing.T) {
@@ -101,14 +87,15 @@ func TestAStalledReplicaLeavesConnectionsForUnlockAndTheApplication(t *testing.T
 	const poolSize = 4
 	var waiting, started, excess atomic.Int64
 	rdb := z.Server.Client(t, func(o *redis.Options) { o.PoolSize = poolSize })
-	rdb.AddHook(pipelineHook{func(context.Context, redis.Cmder) error { return nil }, func(cmds []redis.Cmder) func() {
+	rdb.AddHook(redistest.Hook{Pipeline: func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
 		if cmds[len(cmds)-1].Name() != "wait" {
-			return func() {}
+			return next(ctx, cmds)
 		}
 		if started.Add(1); waiting.Add(1) > poolSize/2 {
 			excess.Add(1)
 		}
-		return func() { waiting.Add(-1) }
+		defer waiting.Add(-1)
+		return next(ctx, cmds)
 	}})
 	c := z.NewClient(rdb, fixture.WithAck)
 	holds := z.LockAll(c, fixture.NumberedNames("held:%d", 10))

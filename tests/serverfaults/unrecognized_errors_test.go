@@ -17,7 +17,7 @@ import (
 // clientWithInjector returns a client of server whose commands pass through injector.
 func clientWithInjector(z *fixture.Env, server *redistest.Server, injector *fixture.ErrorInjector) *holdfast.Client {
 	rdb := z.Dial(server.Addr())
-	rdb.AddHook(injector)
+	rdb.AddHook(injector.Hook())
 	return z.NewClient(rdb)
 }
 

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
 // An observer is a hook in a worker's Redis client. It records every operation of every
@@ -20,36 +22,32 @@ type observer struct {
 	delay    time.Duration
 }
 
-var _ redis.Hook = (*observer)(nil)
-
-func (o *observer) DialHook(next redis.DialHook) redis.DialHook { return next }
-
-func (o *observer) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error {
-		call := now()
-		ops := o.beforeSend(cmd, call)
-		err := next(ctx, cmd)
-		o.recordPause(o.confirmationOf(err, cmd), call)
-		o.afterReply(ops, cmd, err, confirmation{})
-		return err
-	}
+func (o *observer) hook() redis.Hook {
+	return redistest.Hook{Command: o.onCommand, Pipeline: o.onPipeline}
 }
 
-func (o *observer) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return func(ctx context.Context, cmds []redis.Cmder) error {
-		call := now() // identifies the pipeline; see roundTrip
-		ops := make([][]event, len(cmds))
-		for i, cmd := range cmds {
-			ops[i] = o.beforeSend(cmd, call)
-		}
-		err := next(ctx, cmds)
-		v := o.confirmationOf(err, cmds...)
-		o.recordPause(v, call)
-		for i, cmd := range cmds {
-			o.afterReply(ops[i], cmd, cmd.Err(), v)
-		}
-		return err
+func (o *observer) onCommand(ctx context.Context, cmd redis.Cmder, next redis.ProcessHook) error {
+	call := now()
+	ops := o.beforeSend(cmd, call)
+	err := next(ctx, cmd)
+	o.recordPause(o.confirmationOf(err, cmd), call)
+	o.afterReply(ops, cmd, err, confirmation{})
+	return err
+}
+
+func (o *observer) onPipeline(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+	call := now() // identifies the pipeline; see roundTrip
+	ops := make([][]event, len(cmds))
+	for i, cmd := range cmds {
+		ops[i] = o.beforeSend(cmd, call)
 	}
+	err := next(ctx, cmds)
+	v := o.confirmationOf(err, cmds...)
+	o.recordPause(v, call)
+	for i, cmd := range cmds {
+		o.afterReply(ops[i], cmd, cmd.Err(), v)
+	}
+	return err
 }
 
 // beforeSend decodes the operations of a command that is about to be sent.

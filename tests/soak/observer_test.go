@@ -144,7 +144,7 @@ func TestAReplyBeforeAPipelineFailedIsRecorded(t *testing.T) {
 // The stall check recognizes a pipeline by the call time of its operations.
 func TestTheOperationsOfAPipelineHaveOneCallTime(t *testing.T) {
 	events := observed(t, func(o *observer) {
-		send := o.ProcessPipelineHook(func(context.Context, []redis.Cmder) error { return nil })
+		send := o.hook().ProcessPipelineHook(func(context.Context, []redis.Cmder) error { return nil })
 		if err := send(t.Context(), []redis.Cmder{
 			redis.NewCmd(t.Context(), "restore", "a", 30000, "o:1"),
 			redis.NewCmd(t.Context(), "restore", "b", 30000, "o:2"),

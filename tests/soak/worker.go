@@ -152,10 +152,10 @@ func (w *worker) observe(rdb redis.UniversalClient) {
 	o := &observer{recorder: w.recorder, worker: w.config.Name, killable: w.config.Killable,
 		acks: w.config.Acks, delay: w.config.Delay}
 	if cluster, ok := rdb.(*redis.ClusterClient); ok && (o.acks > 0 || o.delay > 0) {
-		cluster.OnNewNode(func(node *redis.Client) { node.AddHook(o) })
+		cluster.OnNewNode(func(node *redis.Client) { node.AddHook(o.hook()) })
 		return
 	}
-	rdb.AddHook(o)
+	rdb.AddHook(o.hook())
 }
 
 // connect opens each client's first connection, with a short timeout because faults may

@@ -218,7 +218,7 @@ func oldHolderIsObserved(f *valueFixture) {
 	holder, rdb := f.oldHolder(), f.server.Client(f)
 	polls := &shared.ErrorInjector{Pattern: regexp.QuoteMeta(holder.Owner + " value.read")}
 	polls.Left.Store(math.MaxInt64)
-	rdb.AddHook(polls)
+	rdb.AddHook(polls.Hook())
 	f.client = shared.NewClient(f.T, rdb)
 	wantNext := f.observe()
 	wantNext(holder)

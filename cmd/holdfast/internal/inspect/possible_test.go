@@ -170,24 +170,14 @@ func TestAPossibleDeadlockOfNamedLocksEndsWithAForceUnlock(t *testing.T) {
 }
 
 // keyPrefixHook prepends the prefix to the keys of scripts that are not pipelined.
-type keyPrefixHook struct{}
-
-func (keyPrefixHook) DialHook(next redis.DialHook) redis.DialHook { return next }
-
-func (keyPrefixHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return next
-}
-
-func (keyPrefixHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error {
-		if args := cmd.Args(); strings.HasPrefix(cmd.Name(), "eval") {
-			for i := range args[2].(int) {
-				args[3+i] = fmt.Sprint(prefix, args[3+i])
-			}
+var keyPrefixHook = redistest.Hook{Command: func(ctx context.Context, cmd redis.Cmder, next redis.ProcessHook) error {
+	if args := cmd.Args(); strings.HasPrefix(cmd.Name(), "eval") {
+		for i := range args[2].(int) {
+			args[3+i] = fmt.Sprint(prefix, args[3+i])
 		}
-		return next(ctx, cmd)
 	}
-}
+	return next(ctx, cmd)
+}}
 
 // A go-redis hook adds the prefix, so the client publishes names without it. Deadlocks
 // still finds a confirmed and a possible cycle, with and without names.
@@ -196,7 +186,7 @@ func TestDeadlocksAreFoundBehindAKeyPrefixHook(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		server := redistest.Start(t)
 		hooked := server.Client(t)
-		hooked.AddHook(keyPrefixHook{})
+		hooked.AddHook(keyPrefixHook)
 		c := newQuietClient(t, hooked, holdfast.WithNameMapper(func(name string) string { return name }))
 		startNested(t, c.RLock("a"), c.RLock("b"))
 		startNested(t, c.RLock("b"), c.RLock("a"))
