@@ -27,7 +27,7 @@ func TestTheLockCommandsWorkOnEveryDeployment(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			url, rdb := connect(t)
-			billing, shop := newClient(t, rdb, "billing-7", holdfast.WithClientInfo("billing, eu-1")), newClient(t, rdb, "shop-1")
+			billing, shop := newClient(t, rdb, "billing-7", earlyClientInfo, holdfast.WithClientInfo("billing, eu-1")), newClient(t, rdb, "shop-1", earlyClientInfo)
 			hold, fair := lock(t, billing.RLock("orders:42")), lock(t, billing.FairLock("stock"))
 			next := startWaiter(t, shop.RLock("orders:42"))
 			startWaiter(t, shop.FairLock("stock"))

@@ -49,9 +49,9 @@ func TestHelpVersionAndUsageErrorsHaveTheirExitStatus(t *testing.T) {
 	}
 }
 
-// clientInfoDelay is the watchdog timeout of the test clients, and how long they hold a
-// lock before they publish client info.
-const clientInfoDelay = 3 * time.Second
+// earlyClientInfo is for tests that wait for client info. It sets the longest lease with
+// which a client publishes its holds after the minimum delay of 3 seconds.
+var earlyClientInfo = holdfast.WithWatchdogTimeout(9 * time.Second)
 
 // runCLI runs the command against url and waits for it to exit.
 func runCLI(t *testing.T, url string, args ...string) (status int, stdout, stderr string) {
@@ -76,7 +76,7 @@ func want(t *testing.T, action string, got, status int, text string, parts ...st
 
 func newClient(t *testing.T, rdb redis.UniversalClient, id string, opts ...holdfast.Option) *holdfast.Client {
 	t.Helper()
-	c, err := holdfast.New(rdb, append(opts, holdfast.WithClientID(id), holdfast.WithWatchdogTimeout(clientInfoDelay))...)
+	c, err := holdfast.New(rdb, append(opts, holdfast.WithClientID(id))...)
 	if err != nil {
 		t.Fatal(err)
 	}

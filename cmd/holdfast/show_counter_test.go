@@ -84,7 +84,7 @@ func TestShowIdentifiesTheHoldersOfPermits(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	rdb, url := s.Client(t), "redis://"+s.Addr()
-	billing := newClient(t, rdb, "billing-7", holdfast.WithClientInfo("billing, eu-1"))
+	billing := newClient(t, rdb, "billing-7", earlyClientInfo, holdfast.WithClientInfo("billing, eu-1"))
 	hold, err := billing.Semaphore("gpus", holdfast.WithInitialPermits(3)).Acquire(t.Context(), 2)
 	if err != nil {
 		t.Fatal(err)

@@ -20,7 +20,7 @@ func TestShowDistinguishesReadersFromWriters(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
 	rdb := s.Client(t)
-	billing, shop := newClient(t, rdb, "billing-7"), newClient(t, rdb, "shop-1")
+	billing, shop := newClient(t, rdb, "billing-7", earlyClientInfo), newClient(t, rdb, "shop-1", earlyClientInfo)
 	lock(t, billing.ReadWriteLock("prices").WriteLock())
 	lock(t, billing.ReadWriteLock("stock").ReadLock())
 	lock(t, shop.ReadWriteLock("stock").ReadLock())
@@ -40,7 +40,7 @@ func TestShowDistinguishesReadersFromWriters(t *testing.T) {
 func TestClientInfoListsOnlyThe250OldestHolds(t *testing.T) {
 	t.Parallel()
 	rdb := redistest.Start(t).Client(t)
-	client := newClient(t, rdb, "billing-7")
+	client := newClient(t, rdb, "billing-7", earlyClientInfo)
 	for i := range 300 {
 		lock(t, client.RLock(fmt.Sprint("orders:", i)))
 	}

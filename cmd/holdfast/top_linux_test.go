@@ -68,7 +68,7 @@ func TestTopFitsTheScreenAndReleasesTheSelectedLock(t *testing.T) {
 			t.Parallel()
 			s := redistest.Start(t)
 			rdb := s.Client(t)
-			client := newClient(t, rdb, "billing-7-on-a-host-with-a-very-long-name.eu-west-1.example.com")
+			client := newClient(t, rdb, "billing-7-on-a-host-with-a-very-long-name.eu-west-1.example.com", earlyClientInfo)
 			long := strings.Repeat("orders/", 40)
 			hold := lock(t, client.RLock(long))
 			time.Sleep(20 * time.Millisecond) // so it is the oldest, in whole milliseconds
@@ -186,13 +186,13 @@ func TestTopRestoresTheTerminalWhenItQuits(t *testing.T) {
 func TestTopRendersRowsOnSmallAndLargeTerminals(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
-	client := newClient(t, s.Client(t), "billing-7-on-a-host-with-a-very-long-name.eu-west-1.example.com")
+	client := newClient(t, s.Client(t), "billing-7-on-a-host-with-a-very-long-name.eu-west-1.example.com", earlyClientInfo)
 	long := strings.Repeat("orders/", 40)
 	lock(t, client.RLock(long))
 	for i := range 30 {
 		lock(t, client.RLock(fmt.Sprintf("lock %02d", i)))
 	}
-	startWaiter(t, newClient(t, s.Client(t), "shop-1").RLock("lock 07"))
+	startWaiter(t, newClient(t, s.Client(t), "shop-1", earlyClientInfo).RLock("lock 07"))
 	for _, size := range []struct{ width, height, rows int }{{80, 24, 20}, {200, 50, 31}} {
 		p, master, written := onTerminal(t, uint16(size.width), uint16(size.height), "top", "--redis", "redis://"+s.Addr())
 		var lines []string
