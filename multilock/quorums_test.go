@@ -2,18 +2,16 @@ package multilock
 
 import (
 	"context"
-	"log/slog"
 	"testing"
 	"time"
 
-	"github.com/cenkalti/backoff/v4"
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/group"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/quorum"
 	"github.com/holdfast-go/holdfast/internal/redistest"
-	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/redistest/engines"
 	"github.com/holdfast-go/holdfast/locking"
 	"github.com/holdfast-go/holdfast/rlock"
 )
@@ -24,11 +22,7 @@ import (
 func TestReleaseWaitsForAQuorumMemberThatHasJustJoinedTheHold(t *testing.T) {
 	server := redistest.Start(t)
 	rdb := server.Client(t)
-	e := engine.New(engine.Config{ID: "client", FirstOwner: 1, Backend: backend.Config{
-		Redis: rdb, Program: script.NewProgram(rlock.Verbs()...), WatchdogTimeout: time.Minute,
-		Retry: func() backoff.BackOff { return &backoff.StopBackOff{} }, Logger: slog.New(slog.DiscardHandler),
-	}})
-	t.Cleanup(func() { _ = e.Backend.Close() })
+	e := engines.New(t, "client", backend.Config{Redis: rdb})
 	claims, err := engine.NewClaims(t.Context(), t.Context(), locking.Acquire{}, rlock.New(e, "orders", "orders").Single())
 	if err != nil {
 		t.Fatal(err)

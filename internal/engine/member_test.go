@@ -2,17 +2,13 @@ package engine_test
 
 import (
 	"errors"
-	"log/slog"
 	"testing"
-	"time"
 
-	"github.com/cenkalti/backoff/v4"
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/backend"
-	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/redistest"
-	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/redistest/engines"
 	"github.com/holdfast-go/holdfast/locking"
 	"github.com/holdfast-go/holdfast/rlock"
 )
@@ -32,11 +28,8 @@ func TestMemberErrorNamesTheServer(t *testing.T) {
 		{redis.NewFailoverClient(failover), `member "orders": holdfast: hold lost`},
 		{redis.NewFailoverClusterClient(failover), `member "orders": holdfast: hold lost`},
 	} {
-		e := engine.New(engine.Config{ID: "client", FirstOwner: 1, Backend: backend.Config{
-			Redis: c.rdb, Program: script.NewProgram(rlock.Verbs()...), WatchdogTimeout: time.Minute,
-			Retry: func() backoff.BackOff { return &backoff.StopBackOff{} }, Logger: slog.New(slog.DiscardHandler),
-		}})
-		t.Cleanup(func() { _ = e.Backend.Close(); _ = c.rdb.Close() })
+		t.Cleanup(func() { _ = c.rdb.Close() })
+		e := engines.New(t, "client", backend.Config{Redis: c.rdb})
 		lock := rlock.New(e, "orders", "orders")
 		if err := lock.MemberError(locking.ErrLost); !errors.Is(err, locking.ErrLost) || err.Error() != c.want {
 			t.Errorf("got %q, want %q", err, c.want)

@@ -3,19 +3,17 @@ package engine_test
 import (
 	"context"
 	"errors"
-	"log/slog"
-	"slices"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/cenkalti/backoff/v4"
 
-	"github.com/holdfast-go/holdfast/internal/advisory"
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/internal/redistest/engines"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
 	"github.com/holdfast-go/holdfast/rlock"
@@ -54,11 +52,9 @@ func TestOneReleaseAdmitsAllWaitersOfACountedOrSharedLock(t *testing.T) {
 	for _, c := range []limitedDriver{{limit: 5, sharing: holding.Counted}, {limit: 40, sharing: holding.Shared}} {
 		redistest.RunVirtual(t, map[holding.Sharing]string{holding.Counted: "counted", holding.Shared: "shared"}[c.sharing], func(t *testing.T) {
 			server := redistest.Start(t)
-			e := engine.New(engine.Config{ID: "client", FirstOwner: 1, Backend: backend.Config{
-				Redis: server.Client(t), Program: script.NewProgram(slices.Concat(rlock.Verbs(), advisory.Scripts(), []*script.Script{acquireLimited})...),
-				WatchdogTimeout: time.Minute, Logger: slog.New(slog.DiscardHandler), Retry: func() backoff.BackOff { return backoff.NewConstantBackOff(time.Second) },
-			}})
-			defer e.Backend.Close()
+			e := engines.New(t, "client", backend.Config{
+				Redis: server.Client(t), Retry: func() backoff.BackOff { return backoff.NewConstantBackOff(time.Second) },
+			}, acquireLimited)
 			plain, err := rlock.New(e, "orders", "orders").Lock(t.Context())
 			if err != nil {
 				t.Fatal(err)
@@ -114,8 +110,7 @@ func TestUsedTypesListsEachLockTypeOnce(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		server := redistest.StartMiniredis(t)
-		e := engine.New(engine.Config{ID: "client", FirstOwner: 1, Backend: backend.Config{Redis: server.Client(t), Program: script.NewProgram(rlock.Verbs()...), Logger: slog.New(slog.DiscardHandler)}})
-		defer e.Backend.Close()
+		e := engines.New(t, "client", backend.Config{Redis: server.Client(t)})
 		for range 3 {
 			rlock.New(e, "orders", "orders")
 			e.NewLock(limitedDriver{}.traits(), "orders", "orders", locking.LockOptions{})

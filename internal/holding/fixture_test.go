@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"regexp"
 	"slices"
 	"strconv"
@@ -12,17 +11,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/cenkalti/backoff/v4"
 	"github.com/redis/go-redis/v9"
 	"go.uber.org/goleak"
 
-	"github.com/holdfast-go/holdfast/internal/advisory"
 	"github.com/holdfast-go/holdfast/internal/backend"
-	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/holding"
-	"github.com/holdfast-go/holdfast/internal/lockvalue"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/internal/redistest/engines"
 	"github.com/holdfast-go/holdfast/internal/redistest/scripts"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
@@ -77,16 +73,11 @@ func newFixture(t *testing.T, watchdogTimeout time.Duration) *fixture {
 
 // newLock returns the lock for a new client with the given ID.
 func (f *fixture) newLock(rdb *redis.Client, id string, watchdogTimeout time.Duration) *rlock.Lock {
-	e := engine.New(engine.Config{ID: id, FirstOwner: 1, Backend: backend.Config{
-		Redis: rdb, Program: script.NewProgram(slices.Concat(rlock.Verbs(), advisory.Scripts(), lockvalue.Scripts())...), WatchdogTimeout: watchdogTimeout,
-		Retry:  func() backoff.BackOff { return backoff.NewConstantBackOff(10 * time.Millisecond) },
-		Logger: slog.New(slog.DiscardHandler), SenderOptions: f.options,
-	}})
+	f.Cleanup(func() { _ = rdb.Close() })
+	e := engines.New(f, id, backend.Config{Redis: rdb, WatchdogTimeout: watchdogTimeout, SenderOptions: f.options})
 	f.Cleanup(func() {
 		f.proxy.Decide(nil)
 		f.proxy.BlackHole(false)
-		_ = e.Backend.Close()
-		_ = rdb.Close()
 	})
 	return rlock.New(e, name, name)
 }

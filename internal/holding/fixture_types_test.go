@@ -2,23 +2,18 @@ package holding_test
 
 import (
 	"context"
-	"log/slog"
-	"slices"
 	"testing"
 	"time"
 
-	"github.com/cenkalti/backoff/v4"
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/fairlock"
-	"github.com/holdfast-go/holdfast/internal/advisory"
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/holding"
-	"github.com/holdfast-go/holdfast/internal/lockvalue"
 	"github.com/holdfast-go/holdfast/internal/redistest"
-	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/redistest/engines"
 	"github.com/holdfast-go/holdfast/locking"
 	"github.com/holdfast-go/holdfast/multilock"
 	"github.com/holdfast-go/holdfast/redlock"
@@ -63,15 +58,10 @@ func forEachLockType(t *testing.T, test func(f *typeFixture)) {
 	}
 }
 
-func (f *typeFixture) newLock(kind, id string, servers []*redis.Client) (_ locking.Lock, members []*engine.Lock, engines []*engine.Engine) {
+func (f *typeFixture) newLock(kind, id string, servers []*redis.Client) (_ locking.Lock, members []*engine.Lock, clients []*engine.Engine) {
 	for _, rdb := range servers {
-		e := engine.New(engine.Config{ID: id, FirstOwner: 1, Backend: backend.Config{
-			Redis: rdb, Program: script.NewProgram(slices.Concat(rlock.Verbs(), fairlock.Verbs(), advisory.Scripts(), lockvalue.Scripts())...),
-			WatchdogTimeout: time.Minute, Logger: slog.New(slog.DiscardHandler),
-			Retry: func() backoff.BackOff { return backoff.NewConstantBackOff(10 * time.Millisecond) },
-		}})
-		f.Cleanup(func() { _ = e.Backend.Close() })
-		engines = append(engines, e)
+		e := engines.New(f, id, backend.Config{Redis: rdb}, fairlock.Verbs()...)
+		clients = append(clients, e)
 		if kind == "fair" {
 			members = append(members, fairlock.New(e, name, name).Single())
 		} else {
@@ -84,11 +74,11 @@ func (f *typeFixture) newLock(kind, id string, servers []*redis.Client) (_ locki
 	}
 	switch kind {
 	case "multi":
-		return multilock.New(nil, locks...), members, engines
+		return multilock.New(nil, locks...), members, clients
 	case "quorum":
-		return redlock.New(nil, locks...), members, engines
+		return redlock.New(nil, locks...), members, clients
 	}
-	return members[0], nil, engines
+	return members[0], nil, clients
 }
 
 // lockedServers returns how many servers have the lock's key.

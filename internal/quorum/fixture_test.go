@@ -2,11 +2,8 @@ package quorum
 
 import (
 	"context"
-	"log/slog"
 	"testing"
-	"time"
 
-	"github.com/cenkalti/backoff/v4"
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/backend"
@@ -14,7 +11,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/group"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/redistest"
-	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/redistest/engines"
 	"github.com/holdfast-go/holdfast/locking"
 	"github.com/holdfast-go/holdfast/rlock"
 )
@@ -23,11 +20,8 @@ import (
 // Nothing is sent to its server.
 func newRound(t *testing.T) (*round, *vote) {
 	rdb := redistest.NewClient(&redis.Options{Addr: "127.0.0.1:1"})
-	e := engine.New(engine.Config{ID: "client", FirstOwner: 1, Backend: backend.Config{
-		Redis: rdb, Program: script.NewProgram(rlock.Verbs()...), WatchdogTimeout: time.Minute,
-		Retry: func() backoff.BackOff { return &backoff.StopBackOff{} }, Logger: slog.New(slog.DiscardHandler),
-	}})
-	t.Cleanup(func() { _ = e.Backend.Close(); _ = rdb.Close() })
+	t.Cleanup(func() { _ = rdb.Close() })
+	e := engines.New(t, "client", backend.Config{Redis: rdb})
 	claims, err := engine.NewClaims(context.Background(), context.Background(), locking.Acquire{}, rlock.New(e, "orders", "orders").Single())
 	if err != nil {
 		t.Fatal(err)

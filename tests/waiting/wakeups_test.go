@@ -2,7 +2,6 @@ package waiting
 
 import (
 	"context"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -12,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/cenkalti/backoff/v4"
 	"github.com/redis/go-redis/v9"
 	"go.opentelemetry.io/otel/sdk/metric"
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
@@ -20,11 +18,10 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/advisory"
 	"github.com/holdfast-go/holdfast/internal/backend"
-	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/redistest"
-	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/redistest/engines"
 	"github.com/holdfast-go/holdfast/locking"
 	"github.com/holdfast-go/holdfast/rlock"
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
@@ -324,12 +321,8 @@ func TestAWakeUpConsumedByACanceledHeadReachesTheNextWaiter(t *testing.T) {
 		}
 		open := func(id string, tracer *tracing.Tracer) *rlock.Lock {
 			rdb := redistest.NewClient(&redis.Options{Addr: server.Addr()})
-			e := engine.New(engine.Config{ID: id, FirstOwner: 1, Backend: backend.Config{
-				Redis: rdb, Program: script.NewProgram(append(rlock.Verbs(), advisory.Scripts()...)...), WatchdogTimeout: 30 * time.Second,
-				Retry:  func() backoff.BackOff { return backoff.NewConstantBackOff(10 * time.Millisecond) },
-				Logger: slog.New(slog.DiscardHandler), Tracer: tracer,
-			}})
-			t.Cleanup(func() { _ = e.Backend.Close(); _ = rdb.Close() })
+			t.Cleanup(func() { _ = rdb.Close() })
+			e := engines.New(t, id, backend.Config{Redis: rdb, WatchdogTimeout: 30 * time.Second, Tracer: tracer})
 			return rlock.New(e, "orders", "orders")
 		}
 		lock, monitor := open("ours", tracer), server.Monitor(t)
