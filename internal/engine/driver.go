@@ -9,8 +9,8 @@ import (
 )
 
 // Traits is the complete description of a type of lock or synchronizer. Each type states
-// it once, in its driver.go, and never modifies it. It is a value rather than a set of
-// methods, so that a type which reuses another type's driver inherits none of its traits.
+// it once and never modifies it. It is a value rather than a set of methods, so that a
+// type which reuses another type's driver inherits none of its traits.
 //
 // A synchronizer without holds, such as a latch, sets only Kind and Check.
 type Traits struct {

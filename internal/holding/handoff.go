@@ -46,7 +46,7 @@ func (o *Owner) canHandOff(h *Hold, now time.Time) bool {
 	onlyHold := len(o.holds) == 1 && o.holds[0] == h
 	// A fixed lease and a minimum hold time count from the holder's own acquire, so a
 	// successor cannot inherit them. That includes a longer lease from Extend or from a
-	// reentrant acquire, which raises o.lease above the lock's own o.Lease.
+	// reentrant acquire, which raises o.lease above the lock's own o.Resource.Lease.
 	inheritable := h.renews && o.lease == o.Resource.Lease && h.minHoldUntil == 0 && o.minHold == nil
 	// An acquire or release that Redis may still execute would affect the successor.
 	idle := !o.reserved && !o.rollbackStarted && len(o.unanswered) == 0

@@ -32,10 +32,11 @@ type ReleaseReply struct {
 //	{1, 0, 1}  released, and others wait; sent only for an exclusive lock
 //	{1, -1}    moved to a placeholder ID
 //	{2, text}  released, but publishing failed with the error text
-//	{-1, n}    the owner does not hold the lock
+//	{-1, n}    the owner does not hold the lock, or n of its permits were gone
 //	{0, 0}     a force-unlock found the lock free
 //
-// It returns the reply's error, if any. A reply of any other form is an error too.
+// It returns the reply's error, if any, and an error if the two numbers are missing. An
+// unknown status confirms no release.
 func DecodeRelease(reply script.Reply) (ReleaseReply, error) {
 	if err := PublishError(reply); err != nil {
 		return ReleaseReply{Released: true, PublishErr: err}, nil
