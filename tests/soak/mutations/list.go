@@ -73,7 +73,7 @@ if after > 0 then`},
 		Name: "a non-reentrant lock is reentered",
 		Edits: []Edit{
 			{"internal/engine/acquisition.go", `(outer.Resource.NoReentry || l.resource.NoReentry)`, `false`},
-			{"internal/engine/request.go", `(r.o.NoReentry || r.a.lock.resource.NoReentry)`, `false`},
+			{"internal/engine/request.go", `(r.o.Resource.NoReentry || r.a.lock.resource.NoReentry)`, `false`},
 		},
 	}, {
 		Name:  "releasing a read hold frees its owner's write hold",
