@@ -5,6 +5,8 @@
 # were skipped for a missing prerequisite.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit
+# shellcheck source=scripts/build-flags.sh
+. scripts/build-flags.sh
 HOLDFAST_SKIP_LOG=$(mktemp)
 export HOLDFAST_SKIP_LOG
 export RAPID_SEED=${RAPID_SEED:-1} # property tests; 0 picks a random seed
