@@ -6,14 +6,20 @@
 #   scripts/mutations.sh REGEX     run those whose names match
 #   scripts/mutations.sh --check   only verify that each mutation still applies and that
 #                                  its tests exist; also covers the soak and interop tests
+#
+# JOBS mutations run concurrently. The default is two more than the number of cores,
+# because many failing tests wait for a timeout.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+# shellcheck source=scripts/build-flags.sh
+. scripts/build-flags.sh
 scratch=$(mktemp -d)
-trap 'rm -rf "$scratch"' EXIT
-go=${GO:-go} only=${1:-.} status=0
+trap 'wait; rm -rf "$scratch"' EXIT
+go=${GO:-go} only=${1:-.} max_jobs=${JOBS:-$(($(getconf _NPROCESSORS_ONLN) + 2))} started=0
+touch "$scratch"/{passed,caught,failures}
 
 # Every mutation recompiles most of the library, which is faster without optimizations.
-build=("$go" test -c -vet=off -ldflags='-s -w' -gcflags='github.com/holdfast-go/...=-N -l -dwarf=false')
+build=("$go" test -c -vet=off -gcflags='github.com/holdfast-go/...=-N -l -dwarf=false')
 find . -name '*_test.go' -not -path './*/.*' -exec grep -H '^func Test' {} + >"$scratch/tests"
 
 # Usage: [long=true] [valkey=true] mutate NAME TESTS FILE OLD NEW
@@ -30,54 +36,75 @@ mutate() {
 	elif [ ! -d "$package" ]; then
 		fail "mutation \"$name\": exactly one package must have the test $tests"
 	elif [[ $only != --check && $name =~ $only ]]; then
-		printf '%s\n' "${source%%"$old"*}$new${source#*"$old"}" >"$scratch/mutant"
-		printf '{"Replace": {"%s": "%s"}}' "$file" "$scratch/mutant" >"$scratch/overlay.json"
-		inject
+		local job=$scratch/$((++started)) original=$scratch/${package//\//_}.test
+		mkdir "$job"
+		printf '%s\n' "${source%%"$old"*}$new${source#*"$old"}" >"$job/mutant"
+		printf '{"Replace": {"%s": "%s"}}' "$file" "$job/mutant" >"$job/overlay.json"
+		while (($(jobs -pr | wc -l) >= max_jobs)); do sleep 0.2; done
+		# Jobs share the original binary and the server, so neither is created in a job.
+		[ -f "$original" ] || "${build[@]}" -o "$original" "$package"
+		if [[ ${valkey:-} && ! ${valkey_server:-} ]]; then
+			valkey_server=$(scripts/server.sh valkey-server 9.1 "$scratch/valkey")
+		fi
+		{
+			inject >"$job/report" 2>&1
+			cat "$job/report"
+			rm -r "$job"
+		} &
 	fi
 }
 
 # inject runs the tests of the current mutation without and with the bug.
 inject() {
-	local original=$scratch/${package//\//_}.test
-	[ -f "$original" ] || "${build[@]}" -o "$original" "$package"
-	if ! run "$original"; then
-		cat "$scratch/output"
+	if ! run_original; then
+		cat "$job/output"
 		fail "FAILS WITHOUT THE BUG: $name"
-	elif ! "${build[@]}" -overlay "$scratch/overlay.json" -o "$scratch/mutant.test" "$package"; then
+	elif ! "${build[@]}" -overlay "$job/overlay.json" -o "$job/mutant.test" "$package"; then
 		fail "DOES NOT COMPILE: $name"
-	elif ! run "$scratch/mutant.test" && grep -m 2 -e '--- FAIL' "$scratch/output"; then
-		echo "caught: $name"
+	elif ! run "$job/mutant.test" && grep -m 2 -e '--- FAIL' "$job/output"; then
+		echo "caught: $name" | tee -a "$scratch/caught"
 	else
-		cat "$scratch/output"
+		cat "$job/output"
 		fail "NOT CAUGHT: $name"
 	fi
+}
+
+# run_original runs the tests without the bug, unless they have already passed.
+run_original() {
+	local key="$tests long=${long:-} valkey=${valkey:-}"
+	grep -qxF "$key" "$scratch/passed" || { run "$original" && echo "$key" >>"$scratch/passed"; }
 }
 
 # run runs the tests of the current mutation in a test binary.
 run() (
 	local short=true
 	[ -z "${long:-}" ] || short=false
-	if [ -n "${valkey:-}" ]; then
-		HOLDFAST_REDIS_SERVER=$(scripts/server.sh valkey-server 9.1 "$scratch/valkey")
-		export HOLDFAST_REDIS_SERVER
-	fi
+	[ -z "${valkey:-}" ] || export HOLDFAST_REDIS_SERVER=$valkey_server
 	cd "$package"
-	"$1" -test.short=$short -test.failfast -test.timeout 2m -test.run "$tests" >"$scratch/output" 2>&1
+	"$1" -test.short=$short -test.failfast -test.timeout 2m -test.run "$tests" >"$job/output" 2>&1
 )
 
 fail() {
-	echo "$1" >&2
-	status=1
+	echo "$1" | tee -a "$scratch/failures" >&2
 }
 
 for list in scripts/mutations/*.sh; do
 	# shellcheck source=/dev/null
 	. "$list"
 done
+wait
 
 if [ "$only" = --check ]; then
+	# A list of files builds in the root workspace. In their own modules, these packages
+	# would download and compile a second version of go-redis.
 	for module in tests/soak tests/interop; do
-		"$go" -C $module test -count=1 -vet=off ./mutations || status=1
+		"$go" test -count=1 -vet=off $module/mutations/*.go | sed "s,command-line-arguments,$module/mutations," ||
+			fail "the mutations of $module do not apply"
 	done
+else
+	caught=$(($(wc -l <"$scratch/caught")))
+	echo "caught $caught of $started mutations in $SECONDS s"
+	cat "$scratch/failures" >&2
+	((caught == started)) || exit 1
 fi
-exit $status
+[ ! -s "$scratch/failures" ]
