@@ -10,17 +10,35 @@ RACE = -race -gcflags=github.com/yuin/gopher-lua/...=-race=false
 # The checks for every change, and those that run nightly. .ci/run and the GitHub
 # workflow both read these lists. Targets select tests by package, never by name, so that
 # a new or renamed test cannot be left out.
-CHECKS = demo lint-core test test-race test-deployments test-valkey test-tracing interop-core
+CHECKS = demo lint-core test test-examples test-race test-deployments test-valkey \
+	test-tracing interop-core
 NIGHTLY = test-full test-failover test-progress interop test-matrix test-newest model soak-short \
 	mutations adapters dashboard dist readme test-install lint
 
 .PHONY: $(CHECKS) $(NIGHTLY) list-checks list-nightly api soak bench cover redis-server cc nutcracker
 
+# The packages in tests that are too slow for the race detector on every change. test runs
+# those in NO_RACE, and test-race runs those in SHORT_RACE, both with -short. test-race runs
+# every other package in full, except the one of test-deployments.
+NO_RACE = conformance failover
+SHORT_RACE = multilock proxies
+FULL_RACE = $(filter-out $(addprefix %/tests/,$(NO_RACE) $(SHORT_RACE) deployments), \
+	$(shell $(GO) list ./tests/...))
+
+# The packages that test runs, longest first. From tests, it takes the conformance suite and
+# the features that the suite does not cover.
+QUICK = $(addprefix ./tests/,$(NO_RACE) telemetry deadlock synchronizers docs configuration wire) \
+	./cmd/holdfast/... $(shell $(GO) list ./... | grep -v /holdfast/examples)
+
 # Every feature and lock type. Reports what it skips if a prerequisite is missing.
 test:
 	@scripts/require.sh redis-server cc nutcracker || true
 	@scripts/mutations.sh --check
-	@scripts/test.sh -short
+	@PACKAGES="$(QUICK)" scripts/test.sh -short -p 5
+
+# Builds and runs the programs in examples.
+test-examples: redis-server cc
+	@PACKAGES=./examples/... scripts/test.sh -short
 
 # All tests, with the race detector.
 test-full: redis-server cc nutcracker
@@ -29,13 +47,10 @@ test-full: redis-server cc nutcracker
 # The packages that a program which uses holdfast links.
 LIBRARY = $(shell $(GO) list -deps -f '{{with .Module}}{{if .Main}}{{$$.ImportPath}}{{end}}{{end}}' .)
 
-# The integration tests that are too slow for the race detector on every change.
-SLOW = conformance|deployments|failover|multilock|proxies
-
 # The part of test-full that runs on every change.
 test-race: redis-server cc nutcracker
-	@PACKAGES="$(LIBRARY) ./tests/multilock ./tests/proxies" scripts/test.sh $(RACE) -short
-	@PACKAGES="$$($(GO) list ./tests/... | grep -Ev '/($(SLOW))$$' | xargs)" scripts/test.sh $(RACE)
+	@PACKAGES="$(addprefix ./tests/,$(SHORT_RACE)) $(LIBRARY)" scripts/test.sh $(RACE) -short
+	@PACKAGES="$(FULL_RACE)" scripts/test.sh $(RACE)
 
 # The conformance suite for every lock type behind hooks and proxies, with the minimal
 # ACL, RESP2, another database and RESTORE, and all tests of proxies.
