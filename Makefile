@@ -10,7 +10,7 @@ RACE = -race -gcflags=github.com/yuin/gopher-lua/...=-race=false
 # The checks for every change, and those that run nightly. .ci/run and the GitHub
 # workflow both read these lists. Targets select tests by package, never by name, so that
 # a new or renamed test cannot be left out.
-CHECKS = demo lint-core test test-examples test-race test-deployments test-valkey \
+CHECKS = demo lint-core test test-pin test-examples test-race test-deployments test-valkey \
 	test-tracing interop-core
 NIGHTLY = test-full test-failover test-progress interop test-matrix test-newest model soak-short \
 	mutations adapters dashboard dist readme test-install lint
@@ -145,6 +145,10 @@ bench: redis-server
 # Follows README.md in a copy of the tree, with an empty module cache.
 readme:
 	scripts/readme.sh
+
+# Builds the CLI with the library version that its go.mod requires.
+test-pin:
+	scripts/test-pin.sh
 
 # Installs the library and the CLI from a git URL, and rehearses a release.
 test-install:
