@@ -49,7 +49,7 @@ LIBRARY = $(shell $(GO) list -deps -f '{{with .Module}}{{if .Main}}{{$$.ImportPa
 
 # The part of test-full that runs on every change.
 test-race: redis-server cc nutcracker
-	@PACKAGES="$(addprefix ./tests/,$(SHORT_RACE)) $(LIBRARY)" scripts/test.sh $(RACE) -short
+	@PACKAGES="$(addprefix ./tests/,$(SHORT_RACE)) $(LIBRARY) ./api" scripts/test.sh $(RACE) -short
 	@PACKAGES="$(FULL_RACE)" scripts/test.sh $(RACE)
 
 # The conformance suite for every lock type behind hooks and proxies, with the minimal
