@@ -68,6 +68,7 @@ func TestTheDocumentedRedisCLICommandsFreeALock(t *testing.T) {
 // pass the lock around. Only an owner that was named in such a call may lose the lock,
 // never its successor. At least one call must free the lock.
 func TestForceUnlockOwnerNeverFreesASuccessor(t *testing.T) {
+	redistest.Long(t)
 	t.Parallel()
 	z := fixture.New(t)
 	const rounds = 2_000

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 	"github.com/holdfast-go/holdfast/tests/locktest"
 )
@@ -96,6 +97,7 @@ func unavailableLines(s *fixture.ThreeServers) (lines []map[string]any) {
 // Redis stops replying, before or after the callers start to wait. The first warning
 // comes within 9 s, and warnings repeat at a limited rate until Redis replies again.
 func TestAnOutageIsLoggedPeriodicallyWhileCallersWait(t *testing.T) {
+	redistest.Long(t)
 	fixture.ForEachKind(t, func(s *fixture.ThreeServers) {
 		h := s.Acquire(s.Other, holdfast.WithLease(time.Hour))
 		for _, outageAfter := range []time.Duration{0, 7 * time.Second} {
@@ -162,6 +164,7 @@ func TestWaitersDoNotFloodTheLog(t *testing.T) {
 // Redis stops replying during a hold with a lease of a minute. A re-entry and Extend both
 // retry for at least 50 s, while the hold is valid, and log at least six warnings.
 func TestAnOutageIsLoggedPeriodicallyDuringReentryAndExtend(t *testing.T) {
+	redistest.Long(t)
 	for name, call := range map[string]func(s *fixture.ThreeServers, h holdfast.Hold){
 		"re-entry": func(s *fixture.ThreeServers, h holdfast.Hold) { _, _ = s.Lock.Lock(h.Context(context.Background())) },
 		"Extend":   func(_ *fixture.ThreeServers, h holdfast.Hold) { _ = h.Extend(context.Background(), time.Hour) },
