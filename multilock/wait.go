@@ -120,6 +120,7 @@ func (a *acquisition) collect() error {
 			continue
 		}
 		var err error
+		patienceBefore := a.patience
 		group.Supervise(a.Wait, func(ctx context.Context) { _, err = a.await(ctx, m, nil) }, func(ctx context.Context) bool {
 			// The jitter keeps two calls that block each other from backing off together.
 			for i > 0 && m.changesHands(ctx, a.patience+rand.N(a.patience/8)) {
@@ -134,7 +135,7 @@ func (a *acquisition) collect() error {
 			return err
 		}
 		if a.kept = !a.order[0].isMissing(); !a.kept {
-			a.reorder(m)
+			a.reorder(m, a.patience > patienceBefore)
 			break
 		}
 	}
@@ -146,8 +147,8 @@ func (a *acquisition) collect() error {
 // the same caller again. It also reverses the others, because that caller has come from
 // the other end. After one long hold, the global order stays, because it rules out cycles
 // among multi locks.
-func (a *acquisition) reorder(blocker *member) {
-	if a.backOffs++; a.backOffs > 1 || a.patience == firstPatience {
+func (a *acquisition) reorder(blocker *member, wasLongHold bool) {
+	if a.backOffs++; a.backOffs > 1 || !wasLongHold {
 		a.order = append(slices.DeleteFunc(a.order, func(m *member) bool { return m == blocker }), blocker)
 		slices.Reverse(a.order)
 	}

@@ -11,6 +11,8 @@ mutate "a multi lock never backs off" 'TestAMultiLockBacksOffFromCallersThatNest
 	"a.release(a.order[:i])" ""
 mutate "a multi lock's patience never grows" 'TestAMultiLockGetsItsTurnBetweenLongHolds/fair_4s' multilock/wait.go \
 	"a.patience += 2 * rest" ""
+mutate "an earlier long hold hides a cycle" TestAMultiLockRecognizesACycleAfterALongHold multilock/wait.go \
+	"a.patience > patienceBefore" "a.patience > min(patienceBefore, firstPatience)"
 mutate "a rolled-back member keeps its turn" TestAMultiLockPassesOnATurnThatItCannotUse internal/advisory/undo.lua \
 	"return run('advisory.queue', KEYS, K, ARGV, A + rollbackArg)" \
 	"return run(ARGV[rollbackArg], KEYS, K, ARGV, A + rollbackArg + innerArg)"

@@ -220,6 +220,33 @@ func TestAMultiLockBacksOffFromCallersThatNestInAnotherOrder(t *testing.T) {
 	}
 }
 
+// A hold of 2 s makes the call patient for about 4 s, which is then the length of a cycle.
+// The call must change its order after the first cycle, or it would enter a second one.
+func TestAMultiLockRecognizesACycleAfterALongHold(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newLoadFixture(t, 1, ms)
+		defer f.stop()
+		held := mustLock(t, fairMember(f.newProcess(), 1))
+		p := f.newProcess()
+		members, _ := p.members(2, fairMember)
+		w := fixture.StartWaiter(t.Context(), p[0].MultiLock(members...))
+		time.Sleep(2 * time.Second)
+		f.keepMembersBusy(2, 1, fairMember, 40*ms)
+		for range 2 {
+			locks, names := f.newProcess().members(2, fairMember)
+			slices.Reverse(locks)
+			f.repeat(0, func(ctx context.Context) error { return nest(ctx, locks, f.work(40*ms, names...)) })
+		}
+		start := time.Now()
+		mustUnlock(t, held)
+		if <-w.Done; w.At.Sub(start) > 6*time.Second {
+			t.Errorf("got a hold after %v, want it after one cycle of about 4s", w.At.Sub(start))
+		}
+		mustUnlock(t, w.Hold)
+	})
+}
+
 // The quorum lock's first server is down, so only the other two show that it changes
 // hands. The other callers nest the members in reverse order.
 func TestAMultiLockBacksOffQuicklyWhileAQuorumMembersServerIsDown(t *testing.T) {
