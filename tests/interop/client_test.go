@@ -25,7 +25,7 @@ type actor interface {
 
 // A spec identifies a lock by its kind and its name, or the names of its members.
 type spec struct {
-	kind  string // lock, fair, fenced, read, write, multi, red; in Go also fairMulti
+	kind  string // lock, fair, fenced, read, write, multi, fairMulti, red
 	names []string
 }
 

@@ -52,23 +52,28 @@ func TestAMultiLockAcquiresWhileJavaKeepsItsMembersBusy(t *testing.T) {
 // member while it waits for the second. Java threads acquire the two in the opposite
 // order, which forms a cycle. Nested calls of lock() never give up, so they only proceed
 // if the Go multi lock backs off.
+//
+// The members are fair locks, because Redisson does not queue for a plain lock. A Java
+// thread could lose the race for the first member indefinitely while it holds the second,
+// which would block every other caller of that member even without a cycle.
 func TestAMultiLockBacksOffFromJavaInTheOppositeOrder(t *testing.T) {
 	skipInCore(t)
 	for _, d := range deployments {
 		for _, style := range []string{"multi lock", "nested locks"} {
 			t.Run(d.name+"/"+style, func(t *testing.T) {
 				t.Parallel()
-				f := newFixture(t, d, kind{id: "multi", members: 2}, "opposite order")
+				f := newFixture(t, d, kind{id: "fairMulti", members: 2}, "opposite order")
 				// A cluster orders members by slot first, so they share a hash tag.
 				f.spec = f.kind.spec("{" + f.name + "}")
 				goSide, javaSide := f.clients(false, settings{})
-				opposite := []spec{f.member(1), f.member(0)}
+				first, second := spec{"fair", f.spec.names[:1]}, spec{"fair", f.spec.names[1:]}
+				opposite := []spec{second, first}
 				if style == "multi lock" {
-					opposite = []spec{{"multi", []string{f.spec.names[1], f.spec.names[0]}}}
+					opposite = []spec{{"fairMulti", []string{f.spec.names[1], f.spec.names[0]}}}
 				}
 				load := newMemberLoad(f)
 				for range 2 {
-					load.start(goSide, f.member(0))
+					load.start(goSide, first)
 					load.start(javaSide, opposite...)
 				}
 				load.awaitTurns(1)

@@ -99,7 +99,9 @@ final class Locks {
         List<RLock> locks = new ArrayList<>();
         for (int i = 0; i < names.size(); i++) {
           boolean own = members != null && !members.isEmpty();
-          locks.add((own ? clients.get(members.get(i)) : redisson).getLock(names.get(i)));
+          RedissonClient member = own ? clients.get(members.get(i)) : redisson;
+          String name = names.get(i);
+          locks.add(kind.equals("fairMulti") ? member.getFairLock(name) : member.getLock(name));
         }
         RLock[] all = locks.toArray(new RLock[0]);
         return kind.equals("red") ? redisson.getRedLock(all) : redisson.getMultiLock(all);

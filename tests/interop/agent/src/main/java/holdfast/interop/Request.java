@@ -13,9 +13,9 @@ final class Request {
   String worker;
 
   /**
-   * A lock type (lock, fair, fenced, read, write, multi or red), a type of Synchronizers, or rate
-   * for a rate limiter. The members of a group are in names, and may each have their own client in
-   * clients.
+   * A lock type (lock, fair, fenced, read, write, multi, fairMulti or red), a type of
+   * Synchronizers, or rate for a rate limiter. The members of a group are in names, and may each
+   * have their own client in clients.
    */
   String kind;
 
