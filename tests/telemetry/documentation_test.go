@@ -270,8 +270,8 @@ func TestTheManualListsEveryLogMessage(t *testing.T) {
 	}
 }
 
-// logMessages returns the messages that a package passes to methods named log, warn or
-// inform, exported or not, or assigns to a variable named message. These methods add the prefix
+// logMessages returns the messages that a package passes to functions named log, warn or
+// inform, exported or not, or assigns to a variable named message. They add the prefix
 // "holdfast: ".
 func logMessages(t *testing.T, dir string) (lines []string) {
 	t.Helper()
@@ -297,7 +297,11 @@ func logMessages(t *testing.T, dir string) (lines []string) {
 			if !ok {
 				return true
 			}
-			if f, ok := call.Fun.(*ast.SelectorExpr); ok && slices.Contains([]string{"log", "warn", "inform"}, strings.ToLower(f.Sel.Name)) {
+			callee := call.Fun
+			if method, ok := callee.(*ast.SelectorExpr); ok {
+				callee = method.Sel
+			}
+			if f, ok := callee.(*ast.Ident); ok && slices.Contains([]string{"log", "warn", "inform"}, strings.ToLower(f.Name)) {
 				lines = append(lines, firstMessage(call.Args)...)
 			}
 			return true
