@@ -33,8 +33,7 @@ var (
 	inspect   = script.New("latch.look", inspectSource)
 )
 
-// Verbs returns the Lua scripts of the latch. It is for holdfast's own use. Applications
-// call [github.com/holdfast-go/holdfast.Client.CountDownLatch].
+// Verbs is for holdfast's own use: it returns the package's Lua scripts.
 func Verbs() []*script.Script { return []*script.Script{countDown, set, remove, inspect} }
 
 // Latch is the countdown latch that

@@ -32,8 +32,7 @@ var (
 	probe   = script.New("ratelimiter.probe", probeSource)
 )
 
-// Verbs returns the Lua scripts of the rate limiter. It is for holdfast's own use.
-// Applications call [github.com/holdfast-go/holdfast.Client.RateLimiter].
+// Verbs is for holdfast's own use: it returns the package's Lua scripts.
 func Verbs() []*script.Script { return []*script.Script{acquire, prune, setRate, remove, probe} }
 
 // opCost is the script.Op.Cost of an operation that prunes.
