@@ -53,23 +53,27 @@ func TestAMultiLockAcquiresWhileJavaKeepsItsMembersBusy(t *testing.T) {
 // order, which forms a cycle. Nested calls of lock() never give up, so they only proceed
 // if the Go multi lock backs off.
 //
-// The members are fair locks, because Redisson does not queue for a plain lock. A Java
+// The nested locks are fair, because Redisson does not queue for a plain lock. A Java
 // thread could lose the race for the first member indefinitely while it holds the second,
 // which would block every other caller of that member even without a cycle.
 func TestAMultiLockBacksOffFromJavaInTheOppositeOrder(t *testing.T) {
 	skipInCore(t)
 	for _, d := range deployments {
-		for _, style := range []string{"multi lock", "nested locks"} {
-			t.Run(d.name+"/"+style, func(t *testing.T) {
+		for _, c := range []struct{ style, member, multi string }{
+			{"multi lock", "lock", "multi"},
+			{"multi lock", "fair", "fairMulti"},
+			{"nested locks", "fair", "fairMulti"},
+		} {
+			t.Run(d.name+"/"+c.style+"/"+c.member, func(t *testing.T) {
 				t.Parallel()
-				f := newFixture(t, d, kind{id: "fairMulti", members: 2}, "opposite order")
+				f := newFixture(t, d, kind{id: c.multi, members: 2}, "opposite order")
 				// A cluster orders members by slot first, so they share a hash tag.
 				f.spec = f.kind.spec("{" + f.name + "}")
 				goSide, javaSide := f.clients(false, settings{})
-				first, second := spec{"fair", f.spec.names[:1]}, spec{"fair", f.spec.names[1:]}
+				first, second := spec{c.member, f.spec.names[:1]}, spec{c.member, f.spec.names[1:]}
 				opposite := []spec{second, first}
-				if style == "multi lock" {
-					opposite = []spec{{"fairMulti", []string{f.spec.names[1], f.spec.names[0]}}}
+				if c.style == "multi lock" {
+					opposite = []spec{{c.multi, []string{f.spec.names[1], f.spec.names[0]}}}
 				}
 				load := newMemberLoad(f)
 				for range 2 {
