@@ -29,7 +29,7 @@ mutate "a handoff restarts the handoff window" TestHandoffsDoNotExtendTheHandoff
 # Overload.
 mutate "a head attempts although its wait is about to end" TestAStreamOfLimitedWaitsRecovers \
 	internal/engine/wait_local.go "if w.timeliness == gaveWay {" "if false {"
-mutate "no caller inherits a place" TestHeavyOverloadKeepsTheThroughput/few \
+mutate "no caller inherits a place" TestACallerNearTheEndOfItsWaitInherits \
 	internal/engine/wait_advisory.go "w.a.untilLate(waited) > waited" "waited >= 0"
 mutate "a last attempt stays in the advisory queue" TestHeavyOverloadKeepsTheThroughput/many \
 	internal/advisory/queue.lua "(ARGV[8] ~= '1' or" "(true or"

@@ -99,6 +99,9 @@ func TestATurnAtTheGateIsOnlyOneVote(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newLoadFixture(t, 3, ms)
+		// Two busy replies end a round. The first member becomes the gate only if its
+		// reply is one of them.
+		f.servers[2].SetRoundTrip(5 * ms)
 		var held []holdfast.Hold
 		for _, l := range f.newProcess().everywhere("orders") {
 			held = append(held, mustLock(t, l))

@@ -54,6 +54,25 @@ func TestHeavyOverloadKeepsTheThroughput(t *testing.T) {
 	}
 }
 
+// The heir arrives after another client's waiter. When the caller ahead of it in its own
+// client gives up, most of the heir's wait has passed, so it takes over that caller's place.
+func TestACallerNearTheEndOfItsWaitInheritsThePlaceOfTheHead(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := fixture.New(t)
+		h := z.MustLock(z.DirectClient().RLock("orders"))
+		z.StartAcquire(z.Lock.Lock, holdfast.WithWait(200*time.Millisecond))
+		time.Sleep(30 * time.Millisecond)
+		other := z.StartAcquire(z.DirectClient().RLock("orders").Lock)
+		time.Sleep(30 * time.Millisecond)
+		heir := z.StartAcquire(z.Lock.Lock, holdfast.WithWait(200*time.Millisecond))
+		time.Sleep(150 * time.Millisecond)
+		z.MustUnlock(h)
+		z.AwaitAndUnlock(time.Second, heir)
+		z.AwaitAndUnlock(time.Second, other)
+	})
+}
+
 // The lock is released 2 ms before the wait of its only waiter ends.
 func TestALateWaiterThatIsAloneKeepsWaiting(t *testing.T) {
 	forEachKind(t, func(z *fixture.Env, open opener) {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
@@ -28,12 +29,14 @@ func TestARestartWithoutPersistenceLosesTheHold(t *testing.T) {
 
 // A restart deletes the lock. A client that has held a lock for a second has a
 // subscription, and checks its holds when that reconnects. The hold therefore reports
-// ErrLost within 4 s, although it is renewed only every 10 s.
+// ErrLost within 4 s, although it is renewed only every 20 minutes. It is too old for the
+// failover probe, which would detect the restart too.
 func TestASubscribedHolderDetectsARestartBeforeItsNextRenewal(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
-		z := fixture.New(t) // renewed every ten seconds
-		h := z.MustLock(z.Lock)
+		z := fixture.New(t)
+		h := z.MustLock(z.Client.RLock("orders", holdfast.WithRenewedLease(time.Hour)))
+		time.Sleep(2 * backend.FailoverWindow)
 		z.AwaitClientChannels(1)
 		z.WantError("the hold", h.Err(), nil)
 		if err := z.Server.Restart(); err != nil {
