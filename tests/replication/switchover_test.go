@@ -261,7 +261,10 @@ func TestSwitchoverALostHoldEndsBeforeTheLockIsFreedAfterRefusedWrites(t *testin
 			if err := rdb.Ping(s.Ctx()).Err(); err != nil {
 				t.Fatal(err)
 			}
-			time.Sleep(3200 * time.Millisecond)
+			select {
+			case <-time.After(3200 * time.Millisecond):
+			case <-second.Done(): // Redis 6.2.6 lets scripts ignore min-replicas-to-write
+			}
 			s.Exec(c.allow...)
 			s.Await(resumeLimit, "the second hold ends", second.Done())
 			s.WantCount(first, "1")
