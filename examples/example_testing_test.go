@@ -3,7 +3,14 @@ package examples_test
 import (
 	"context"
 	"errors"
+	"log/slog"
+	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
+
+	"github.com/alicebob/miniredis/v2"
+	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/holdfasttest"
@@ -62,6 +69,57 @@ func (l failingLock) Do(context.Context, func(context.Context) error, ...holdfas
 
 // Both the fake and a real lock satisfy the interface.
 var _, _ doer = failingLock{}, holdfast.Lock(nil)
+
+type baseLock = holdfast.Lock
+
+type countingLock struct {
+	baseLock
+	calls atomic.Int64
+}
+
+func (l *countingLock) Do(ctx context.Context, fn func(context.Context) error, opts ...holdfast.AcquireOption) error {
+	l.calls.Add(1)
+	return l.baseLock.Do(ctx, fn, opts...)
+}
+
+func TestADecoratorIsALockButNotAMember(t *testing.T) {
+	client := holdfasttest.NewClient(t)
+	order := &countingLock{baseLock: client.RLock("lock:orders:42")}
+	if err := pay(t.Context(), order, succeed); err != nil || order.calls.Load() != 1 {
+		t.Errorf("got %v and %d calls, want nil and 1", err, order.calls.Load())
+	}
+	const want = "members must be locks created by holdfast"
+	if err := pay(t.Context(), client.MultiLock(order), succeed); err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("a multi lock of a decorator: got %v, want %q", err, want)
+	}
+}
+
+// FastForward expires a lock without its holder noticing, and does not refill a limiter.
+func TestPlainMiniredisHasSeparateClocks(t *testing.T) {
+	ctx, server := t.Context(), miniredis.RunT(t)
+	rdb := redis.NewClient(&redis.Options{Addr: server.Addr()})
+	defer rdb.Close()
+	client, err := holdfast.New(rdb, holdfast.WithLogger(slog.New(slog.DiscardHandler)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	order, limiter := client.RLock("lock:orders:42"), client.RateLimiter("rate:mail", 1, time.Hour)
+	wantError(t, "first permit", limiter.TryAcquire(ctx, 1, 0), nil)
+	first, err := order.TryLock(ctx, 0, time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	server.FastForward(2 * time.Hour)
+	wantError(t, "first hold", first.Err(), nil)
+	wantError(t, "second hold", pay(ctx, order, succeed), nil)
+	wantError(t, "first Unlock", first.Unlock(ctx), holdfast.ErrLost)
+
+	wantError(t, "permit after FastForward", limiter.TryAcquire(ctx, 1, 0), holdfast.ErrNotAcquired)
+	server.SetTime(time.Now().Add(2 * time.Hour))
+	wantError(t, "permit after SetTime", limiter.TryAcquire(ctx, 1, 0), nil)
+}
 
 func TestCheckOnMiniredis(t *testing.T) {
 	client, stop := start()

@@ -13,20 +13,21 @@ import (
 	"github.com/holdfast-go/holdfast/holdfasttest"
 )
 
-// A port is a Go sample of docs/redisson.md that guards work with target.
-type port struct {
+// A sample is Go code from a guide that guards work with target.
+type sample struct {
 	target holdfasttest.Target
 	run    func(ctx context.Context, work task) error
 }
 
-// ports returns the samples by name, including the lock types of the page's table.
-func ports(client *holdfast.Client) map[string]port {
+// ports returns the samples of docs/redisson.md by name, including the lock types of its
+// table.
+func ports(client *holdfast.Client) map[string]sample {
 	order, prices := client.RLock("lock:order"), client.ReadWriteLock("lock:prices")
-	do := func(lock holdfast.Lock) port {
-		return port{lock, func(ctx context.Context, work task) error { return lock.Do(ctx, work) }}
+	do := func(lock holdfast.Lock) sample {
+		return sample{lock, func(ctx context.Context, work task) error { return lock.Do(ctx, work) }}
 	}
 	permits := client.PermitSemaphore("semaphore:seats", holdfast.WithInitialPermits(3))
-	return map[string]port{
+	return map[string]sample{
 		"lock":    {order, func(ctx context.Context, work task) error { return portLock(ctx, client, work) }},
 		"tryLock": {order, func(ctx context.Context, work task) error { return portTryLock(ctx, order, work) }},
 		"hold count": {order, func(ctx context.Context, work task) error {
@@ -52,7 +53,7 @@ func ports(client *holdfast.Client) map[string]port {
 
 // forEachPort runs test for each sample in virtual time. Afterwards it ends any outage
 // and checks that the sample works again, which shows that nothing stayed locked.
-func forEachPort(t *testing.T, test func(*testing.T, *holdfast.Client, port)) {
+func forEachPort(t *testing.T, test func(*testing.T, *holdfast.Client, sample)) {
 	t.Parallel()
 	for name := range ports(holdfasttest.NewClient(t)) {
 		t.Run(name, func(t *testing.T) {
@@ -77,7 +78,7 @@ func forEachPort(t *testing.T, test func(*testing.T, *holdfast.Client, port)) {
 
 // Each sample returns ErrUnavailable, not ErrLost, and works again after the outage.
 func TestRedissonSamplesSkipTheWorkWhileRedisIsDown(t *testing.T) {
-	forEachPort(t, func(t *testing.T, client *holdfast.Client, p port) {
+	forEachPort(t, func(t *testing.T, client *holdfast.Client, p sample) {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
 		holdfasttest.Down(t, client)
@@ -94,7 +95,7 @@ func TestRedissonSamplesSkipTheWorkWhileRedisIsDown(t *testing.T) {
 // The work's context is canceled within the default lease of 30 s. Each sample returns
 // ErrLost, and works again after the outage.
 func TestRedissonSamplesStopTheWorkDuringAnOutage(t *testing.T) {
-	forEachPort(t, func(t *testing.T, client *holdfast.Client, p port) {
+	forEachPort(t, func(t *testing.T, client *holdfast.Client, p sample) {
 		err := p.run(t.Context(), func(ctx context.Context) error {
 			holdfasttest.Down(t, client)
 			select {
@@ -112,7 +113,7 @@ func TestRedissonSamplesStopTheWorkDuringAnOutage(t *testing.T) {
 
 // Each sample returns ErrLost although the work returns nil, and works again afterwards.
 func TestRedissonSamplesReportALossThatTheWorkIgnores(t *testing.T) {
-	forEachPort(t, func(t *testing.T, _ *holdfast.Client, p port) {
+	forEachPort(t, func(t *testing.T, _ *holdfast.Client, p sample) {
 		err := p.run(t.Context(), func(context.Context) error {
 			holdfasttest.Lose(t, p.target)
 			return nil
@@ -125,7 +126,7 @@ func TestRedissonSamplesReportALossThatTheWorkIgnores(t *testing.T) {
 
 // Only the release fails, so each sample returns nil. It works again after the outage.
 func TestRedissonSamplesSucceedIfRedisFailsAfterTheWork(t *testing.T) {
-	forEachPort(t, func(t *testing.T, client *holdfast.Client, p port) {
+	forEachPort(t, func(t *testing.T, client *holdfast.Client, p sample) {
 		err := p.run(t.Context(), func(context.Context) error {
 			holdfasttest.Down(t, client)
 			return nil
