@@ -142,7 +142,7 @@ adapters: redis-server
 bench: redis-server
 	cd bench && $(GO) run . $(BENCHFLAGS)
 
-# Follows README.md in a copy of the tree, with an empty module cache.
+# Follows README.md and docs/installing.md in a copy of the tree, with an empty module cache.
 readme:
 	scripts/readme.sh
 
