@@ -189,9 +189,9 @@
 // [WithDeadlockDetection] and [WithDefaultMaxHold] limit the damage of locks that are
 // acquired in opposite order or never unlocked.
 //
-// [Getting started] covers timeouts, error handling and graceful shutdown, [Testing]
-// shows how to test code that uses locks, and [Troubleshooting] explains error and log
-// messages.
+// [Getting started] has a sample for every primitive, and covers timeouts and error
+// handling. [Testing] shows how to test code that uses locks, and [Troubleshooting]
+// explains error and log messages.
 //
 // [Guarantees]: https://github.com/holdfast-go/holdfast/blob/main/docs/guarantees.md#after-a-failover
 // [Getting started]: https://github.com/holdfast-go/holdfast/blob/main/docs/getting-started.md

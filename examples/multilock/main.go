@@ -1,5 +1,5 @@
 // Multilock: move money between two accounts under both of their locks. Transfers in
-// opposite directions cannot deadlock, because a waiting multi lock holds no member.
+// opposite directions cannot deadlock, because the order of the members does not matter.
 package main
 
 import (

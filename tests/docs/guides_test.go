@@ -3,6 +3,7 @@ package docs
 import (
 	"context"
 	"os"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -72,21 +73,24 @@ func TestThePitfallsInGettingStartedAreReal(t *testing.T) {
 	})
 }
 
-// Each program that docs/recipes.md links to compiles after the replacements in that
+// Each program that examples/README.md links to compiles after the replacements in that
 // page's table, which remove the examples' helper package anyredis.
-func TestRecipesCompileWhenCopied(t *testing.T) {
+func TestExamplesCompileWhenCopied(t *testing.T) {
 	redistest.Long(t)
-	page, err := os.ReadFile("docs/recipes.md")
+	page, err := os.ReadFile("examples/README.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	rows := regexp.MustCompile("(?m)^\\| `([^`]*)` \\| `([^`]*)`.* \\|$").FindAllStringSubmatch(string(page), -1)
-	programs := regexp.MustCompile(`\]\(\.\./(examples/[\w-]+/main\.go)\)`).FindAllStringSubmatch(string(page), -1)
+	programs := regexp.MustCompile(`\]\(([\w-]+/main\.go)\)`).FindAllStringSubmatch(string(page), -1)
 	if len(programs) < 5 {
 		t.Errorf("got %d linked programs, want at least 5", len(programs))
 	}
 	for _, program := range programs {
-		text, err := os.ReadFile(program[1])
+		if program[1] == "quorum/main.go" || program[1] == "tracing/main.go" {
+			continue // one needs several servers, and the other is a separate module
+		}
+		text, err := os.ReadFile("examples/" + program[1])
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -100,6 +104,45 @@ func TestRecipesCompileWhenCopied(t *testing.T) {
 		}
 		if out, err := goTool(t, code, "build", "-o", os.DevNull); err != nil {
 			t.Errorf("%s: a copy does not compile: %v\n%s", program[1], err, out)
+		}
+	}
+}
+
+func TestTheIndexListsEveryExample(t *testing.T) {
+	entries, err := os.ReadDir("examples")
+	if err != nil {
+		t.Fatal(err)
+	}
+	index := readFile(t, "examples/README.md")
+	for _, entry := range entries {
+		if name := entry.Name(); entry.IsDir() && name != "internal" && !strings.Contains(index, "| ["+name+"](") {
+			t.Errorf("examples/README.md has no row for %s", name)
+		}
+	}
+}
+
+// The primitives are the results of Client's methods that have a name in Redis.
+func TestGettingStartedHasASampleForEveryPrimitive(t *testing.T) {
+	calls := []string{"TryLock", "Lead", "WithRetry"}
+	client, named := reflect.TypeFor[*holdfast.Client](), reflect.TypeFor[interface{ Name() string }]()
+	for i := range client.NumMethod() {
+		if method := client.Method(i); method.Type.NumOut() == 1 && method.Type.Out(0).Implements(named) {
+			calls = append(calls, method.Name)
+		}
+	}
+	if !slices.Contains(calls, "RateLimiter") {
+		t.Fatalf("got %v, want all primitives", calls)
+	}
+	page := readFile(t, "docs/getting-started.md")
+	for _, call := range calls {
+		_, section, _ := strings.Cut(page, "\n## `"+call+"`\n")
+		section, _, _ = strings.Cut(section, "\n## ")
+		want := []string{"### Sample", "### Results", "### Limits"}
+		if got := heading.FindAllString(section, -1); !slices.Equal(got, want) {
+			t.Errorf("%s: got headings %q, want %q", call, got, want)
+		}
+		if !strings.Contains(goBlock.FindString(section), "."+call+"(") {
+			t.Errorf("%s: got no sample that calls it", call)
 		}
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"testing"
 )
 
-// pages returns the Markdown files in the root, and in docs and its subdirectories.
+// pages returns the Markdown files in the root and in docs, and the other READMEs.
 func pages(t *testing.T) []string {
 	t.Helper()
 	all, err := filepath.Glob("*.md")
@@ -30,7 +30,16 @@ func pages(t *testing.T) []string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return all
+	return append(all, "bench/README.md", "examples/README.md")
+}
+
+func readFile(t *testing.T, name string) string {
+	t.Helper()
+	text, err := os.ReadFile(name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
 }
 
 var goBlock = regexp.MustCompile("(?ms)^```go\n(.*?)^```$")
@@ -179,7 +188,7 @@ func TestExamplesUsePrefixedNames(t *testing.T) {
 	prefixed := regexp.MustCompile(`^(lock|semaphore|latch|rate):`)
 	for _, pattern := range []string{
 		"README.md", "doc.go", "example*_test.go", "*/example_*test.go", "examples/*/*.go", "examples/*/*/*.go",
-		"docs/choosing-a-lock.md", "docs/testing.md",
+		"docs/rate-limiting.md", "docs/testing.md",
 		"docs/getting-started.md", "docs/recipes.md", "docs/security.md", "docs/observability.md",
 		"docs/cli.md", "docs/redisson.md", "cmd/holdfast/internal/demo/summary.go",
 	} {
@@ -196,6 +205,21 @@ func TestExamplesUsePrefixedNames(t *testing.T) {
 				if !prefixed.Match(match[1]) {
 					t.Errorf("%s: got name %q, want one that matches %s", file, match[1], prefixed)
 				}
+			}
+		}
+	}
+}
+
+// The manual describes the present. Only the list of stored formats names commits.
+func TestTheManualNamesNoCommits(t *testing.T) {
+	hex := regexp.MustCompile("[ (`]([0-9a-f]{7,12})[ .,:;)`\n]")
+	for _, page := range pages(t) {
+		if page == "CONTRIBUTING.md" {
+			continue
+		}
+		for _, match := range hex.FindAllStringSubmatch(readFile(t, page), -1) {
+			if strings.ContainsAny(match[1], "abcdef") && strings.ContainsAny(match[1], "0123456789") {
+				t.Errorf("%s: got commit %s, want none", page, match[1])
 			}
 		}
 	}

@@ -52,3 +52,19 @@ func TestTheRedissonGuideCoversEveryMethodAndSetting(t *testing.T) {
 		}
 	}
 }
+
+func TestTheRedissonGuideNamesTheTestedVersions(t *testing.T) {
+	page := readFile(t, "docs/redisson.md")
+	for file, pattern := range map[string]string{
+		"tests/interop/agent/pom.xml": `<redisson.version>(.+?)<`,
+		"scripts/interop.sh":          `other_versions="(.+?)"`,
+	} {
+		versions := regexp.MustCompile(pattern).FindStringSubmatch(readFile(t, file))
+		if versions == nil {
+			t.Fatalf("%s does not match %s", file, pattern)
+		}
+		if row := "| " + strings.ReplaceAll(versions[1], " ", ", ") + " |"; !strings.Contains(page, row) {
+			t.Errorf("docs/redisson.md: no row begins with %q", row)
+		}
+	}
+}

@@ -2,8 +2,8 @@
 // quorum lock is held only with a majority of its servers. It adds to the conformance
 // suite, uses the public API, and runs almost entirely in virtual time.
 //
-//   - multi_*: a multi lock holds all of its members or none, holds nothing while it
-//     waits, and is lost with any member.
+//   - multi_*: a multi lock holds all of its members or none, and is lost with any
+//     member.
 //   - quorum_*: a quorum lock needs a majority of its servers, tolerates the failure of
 //     the others, and reacquires members that it has lost.
 //   - nested_quorum_*: both remain true if a quorum lock is a member of a multi lock.
