@@ -61,6 +61,8 @@ mutate "a check that times out causes an attempt" TestACheckThatTimesOutCausesNo
 # Deadlock detection.
 long=true mutate "a cycle is not confirmed" TestAStaleReportYieldsNoVictim internal/waitgraph/confirm.go \
 	"&& s.proves(cycle)" ""
+mutate "a restarted client reuses its owner IDs" TestStaleCyclesHaveNoVictim/restarted client.go \
+	"rand.Uint64N(1 << 52)" "rand.Uint64N(1)"
 long=true mutate "every call in a cycle is a victim" TestADeadlockHasOneVictim internal/waitgraph/graph.go \
 	"spared := map[*node]bool{}" "spared := map[*node]bool{}; for _, n := range g.nodes { spared[n] = true }"
 long=true mutate "a call waits for a lock that it reenters" TestWaitsWithoutACycleHaveNoVictim internal/presence/calls.go \

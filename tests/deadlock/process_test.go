@@ -29,8 +29,8 @@ type process struct {
 	mu      sync.Mutex
 	in      *json.Encoder
 	lastID  int
-	pending map[int]*call  // nil once the worker has ended
-	walked  map[string]int // how often it has read the waiting calls of each other client
+	pending map[int]*call // nil once the worker has ended
+	reads   map[keyRead]int
 }
 
 // A call is a request to a process. If it has acquired a lock, it also stands for the
@@ -59,7 +59,7 @@ func start(t *testing.T, c config) *process {
 	check(t, err)
 	p := &process{
 		config: c, t: t, cmd: cmd, ended: make(chan struct{}),
-		in: json.NewEncoder(in), pending: map[int]*call{}, walked: map[string]int{},
+		in: json.NewEncoder(in), pending: map[int]*call{}, reads: map[keyRead]int{},
 	}
 	started := make(chan error)
 	go func() {
@@ -92,8 +92,8 @@ func (p *process) readReplies(out io.Reader) {
 			break
 		}
 		p.mu.Lock()
-		if r.Walked != "" {
-			p.walked[r.Walked]++
+		if r.Read.Client != "" {
+			p.reads[r.Read]++
 		} else {
 			p.pending[r.ID].finish(r)
 			delete(p.pending, r.ID)
@@ -140,9 +140,17 @@ func (p *process) walks(clients ...string) (n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, client := range clients {
-		n += p.walked[client]
+		n += p.reads[keyRead{Client: client, Calls: true}]
 	}
 	return n
+}
+
+// hasReadKeyOf reports whether p's detector has read the client key of client, with or
+// without calls.
+func (p *process) hasReadKeyOf(client string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.reads[keyRead{Client: client}]+p.reads[keyRead{Client: client, Calls: true}] > 0
 }
 
 func (p *process) send(r request) *call {

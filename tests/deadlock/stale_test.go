@@ -55,6 +55,7 @@ var staleCases = []staleCase{
 		s.process = start(r.T, s.config)
 		s.outer = s.hold(lock{{"plain", unique("other")}})
 		s.wait(0) // with the same call ID as before
+		r.awaitPublished(s)
 		return func() { s.inner.want(succeeded) }
 	}},
 	// The second report is collected just before the call times out, and arrives after the
@@ -103,8 +104,8 @@ type round struct {
 	reader presence.Reader
 }
 
-// runRound runs one round, and reports whether the detector read the stale data. That
-// depends on timing.
+// runRound runs one round, and reports whether the detector read the stale data. It does
+// unless the machine stalls, because the data becomes too old within seconds.
 func runRound(t *testing.T, d deployment, reader presence.Reader, random random, stale staleCase) (exposed bool) {
 	chosen := make([]link, 2+random.IntN(3))
 	for i := range chosen {
@@ -120,9 +121,9 @@ func runRound(t *testing.T, d deployment, reader presence.Reader, random random,
 		s.wait(0)
 	}
 	finally := stale.cause(r, first)
-	last.wait(r.seconds(5, 6))
+	last.wait(r.seconds(7, 8)) // a real cycle would have a victim after about 5 s
 
-	seen := stale.replaced
+	seen := false
 	redistest.Eventually(t, redistest.HangTimeout, "the last call returns", func() bool {
 		seen = seen || r.hasCandidate(r.participants[1:])
 		return last.inner.returned()
@@ -139,6 +140,9 @@ func runRound(t *testing.T, d deployment, reader presence.Reader, random random,
 	for _, s := range r.participants {
 		s.kill()
 	}
+	if stale.replaced { // the new call carries no blocking owner, so Redis omits it
+		return last.hasReadKeyOf(first.ID)
+	}
 	return seen && last.walks(first.ID) > 0
 }
 
@@ -149,11 +153,11 @@ func (r *round) hasCandidate(participants []*participant) bool {
 	return slices.ContainsFunc(participants, func(s *participant) bool { return len(graph.Victims(s.ID)) > 0 })
 }
 
-// awaitPublished waits until s's client key lists its call.
+// awaitPublished waits until s's client key lists the call of its current process.
 func (r *round) awaitPublished(s *participant) {
 	r.Helper()
 	redistest.Eventually(r, redistest.HangTimeout, s.ID+" publishes its call", func() bool {
-		reports, _ := r.reader.Reports(r.Context(), []string{s.ID})
-		return len(reports[s.ID].Calls) > 0
+		reports, _ := r.reader.Read(r.Context(), []string{s.ID}, "calls")
+		return reports[s.ID].PID == s.cmd.Process.Pid && len(reports[s.ID].Calls) > 0
 	})
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -53,12 +52,18 @@ type lock []member
 type member struct{ Kind, Name string }
 
 // A reply is a line of a worker's standard output. It has either the result of a request
-// or Walked.
+// or Read.
 type reply struct {
 	ID      int
 	Outcome outcome
 	Error   string
-	Walked  string // another client whose waiting calls the detector has just read
+	Read    keyRead
+}
+
+// A keyRead means that a worker's detector has read the client key of another client.
+type keyRead struct {
+	Client string
+	Calls  bool // the reply had calls; Redis omits those that carry no blocking owner
 }
 
 type outcome string
@@ -195,7 +200,7 @@ func (w *worker) send(r reply) {
 	_ = w.out.Encode(r) // fails only if the test has ended
 }
 
-// A worker is also a go-redis hook, which implements KeyPrefix, ReportLag and Walked.
+// A worker is also a go-redis hook, which implements KeyPrefix, ReportLag and Read.
 
 func (w *worker) onCommand(ctx context.Context, cmd redis.Cmder, next redis.ProcessHook) error {
 	if cmd.Name() == "evalsha" && clientOfKey(cmd) == w.ID { // reads are pipelined
@@ -213,8 +218,8 @@ func (w *worker) onPipeline(ctx context.Context, cmds []redis.Cmder, next redis.
 	for _, cmd := range cmds {
 		if client := clientOfKey(cmd); client != "" && client != w.ID {
 			values, _ := cmd.(*redis.Cmd).Slice()
-			if slices.ContainsFunc(values, func(v any) bool { return strings.Contains(fmt.Sprint(v), `"needs"`) }) {
-				w.send(reply{Walked: client})
+			if len(values) > 0 {
+				w.send(reply{Read: keyRead{Client: client, Calls: strings.Contains(fmt.Sprint(values), `"needs"`)}})
 			}
 		}
 	}
