@@ -31,7 +31,8 @@ const contendedLock = tag + "contended"
 // occurs, one caller keeps a hold that was handed off to it, and the others are queued.
 type contention struct {
 	*trial
-	observer process
+	observer   process
+	holderGate gate
 
 	owners    sync.Map     // a handoff passes on the owner
 	handedOff atomic.Bool  // a handoff has occurred
@@ -47,7 +48,7 @@ func newContention(tr *trial) workload { return &contention{trial: tr} }
 func (w *contention) before(holder, contender side) {
 	w.observer = w.newProcess(holder)
 	for i := range w.served {
-		onHolderSide, onContenderSide := w.newProcess(holder), w.newProcess(contender)
+		onHolderSide, onContenderSide := w.newProcess(w.holderGate.on(holder)), w.newProcess(contender)
 		for range 4 {
 			w.tasks.Go(func() { w.takeTurns(onHolderSide, nil) })
 			w.tasks.Go(func() { w.takeTurns(onContenderSide, &w.served[i]) })
@@ -113,6 +114,7 @@ func (w *contention) during(refuse bool) {
 	w.keepNext.Store(true)
 	w.eventually("a caller keeps a hold that was handed off", w.keeping.Load)
 	w.awaitQueue()
+	w.hideFaultFrom(&w.holderGate)
 }
 
 func (w *contention) after() { w.faulted.Store(true) }

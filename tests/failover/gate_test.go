@@ -32,3 +32,12 @@ func (g *gate) pass(send func() error, cmds ...redis.Cmder) error {
 	}
 	return io.EOF
 }
+
+// hideFaultFrom closes the holder's gate if the trial expects two holders and needs no
+// renewals. A holder that reaches Redis after the fault may verify its locks, and notice
+// the loss before a contender acquires.
+func (tr *trial) hideFaultFrom(holder *gate) {
+	if tr.lease == longLease {
+		holder.closed.Store(true)
+	}
+}

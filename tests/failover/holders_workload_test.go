@@ -64,11 +64,7 @@ func (w *holders) before(holder, contender side) {
 
 func (w *holders) during(refuse bool) {
 	w.acquire("during", refuse)
-	if w.lease == longLease {
-		// The trial expects two holders. A holder that reaches the new primary verifies its
-		// locks, and might notice the loss before a contender acquires.
-		w.holderGate.closed.Store(true)
-	}
+	w.hideFaultFrom(&w.holderGate)
 }
 
 // acquire makes the holder acquire three locks. One has a fixed lease and is never renewed.
