@@ -54,7 +54,7 @@ cluster)
 		./pubsub ./internal/redistest" scripts/test.sh
 	for name in redis-8.8 valkey-9.1; do
 		on "$name"
-		PACKAGES="$failover $cluster $scripts" scripts/test.sh
+		PACKAGES="$failover $cluster $scripts ./internal/redistest" scripts/test.sh
 	done
 	;;
 *)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -95,11 +96,14 @@ func (c *Clock) follow() {
 	c.following.Lock()
 	defer c.following.Unlock()
 	now := c.now().UnixMicro()
-	if c.shared.frozen.Swap(now) != now && isValkey() {
-		// Valkey caches the wall clock for up to a millisecond.
+	if c.shared.frozen.Swap(now) != now && extrapolatesClock() {
 		inRealTime(func() { time.Sleep(1100 * time.Microsecond) })
 	}
 }
+
+// extrapolatesClock reports whether the server may read the wall clock only once per
+// millisecond, and add the processor's counter in between. skew.c prevents that on x86-64.
+func extrapolatesClock() bool { return runtime.GOARCH != "amd64" && isValkey() }
 
 // unfreeze lets the clock run from the current virtual time, for a server that
 // calibrates its timers against it at startup.

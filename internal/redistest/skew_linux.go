@@ -22,7 +22,7 @@ var skewLibrary = sync.OnceValues(func() ([]byte, error) {
 	}
 	defer os.RemoveAll(dir)
 	path := filepath.Join(dir, "skew.so")
-	cc := exec.Command("cc", "-shared", "-fPIC", "-O1", "-Wall", "-o", path, "-x", "c", "-")
+	cc := exec.Command("cc", "-shared", "-fPIC", "-O1", "-Wall", "-o", path, "-x", "c", "-", "-ldl")
 	cc.Stdin = strings.NewReader(skewSource)
 	if output, err := cc.CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("redistest: compile skew.c: %w\n%s", err, output)

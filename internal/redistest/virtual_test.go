@@ -32,6 +32,25 @@ func TestKeysExpireInVirtualTime(t *testing.T) {
 	})
 }
 
+// Real time must not leak into the server's clock. The clock could otherwise move backward
+// when it is next set, and a TTL would grow.
+func TestTheServersClockAdvancesOnlyWithVirtualTime(t *testing.T) {
+	Virtual(t, func(t *testing.T) {
+		rdb := Start(t).Client(t)
+		if extrapolatesClock() {
+			t.Skip("this server adds real time to its clock")
+		}
+		previous := rdb.Time(t.Context()).Val()
+		for range 100 {
+			now, err := rdb.Time(t.Context()).Result()
+			if got := now.Sub(previous); got != RoundTrip || err != nil {
+				t.Fatalf("got %v between two commands and the error %v, want %v", got, err, RoundTrip)
+			}
+			previous = now
+		}
+	})
+}
+
 func TestAMessageTakesOneVirtualRoundTrip(t *testing.T) {
 	OnEachBackend(t, func(t *testing.T, rdb *redis.Client) {
 		sub := rdb.Subscribe(t.Context(), "channel")

@@ -2,12 +2,16 @@
  * HOLDFAST_SKEW names holds a clockState (see clock.go), which is read on each call.
  * The monotonic clock is not affected.
  *
- * Nothing is looked up and nothing allocated, since an allocator may read the time
+ * Reading the time looks up nothing and allocates nothing, since an allocator may do it
  * before anything else runs. (libfaketime does, and cannot be used with jemalloc.) */
 #define _GNU_SOURCE
+#include <dlfcn.h>
+#include <errno.h>
 #include <fcntl.h>
 #include <stdint.h>
+#include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/mman.h>
 #include <sys/syscall.h>
 #include <sys/time.h>
@@ -52,3 +56,21 @@ time_t time(time_t *t) {
 	if (t) *t = ts.tv_sec;
 	return ts.tv_sec;
 }
+
+/* If /proc/cpuinfo shows a constant TSC, Valkey reads the wall clock only once per
+ * millisecond and adds the TSC in between (https://github.com/valkey-io/valkey/pull/3193).
+ * A frozen clock would then advance and jump back, so the file is hidden. */
+static FILE *open_except_cpuinfo(const char *function, const char *path, const char *mode) {
+	if (strcmp(path, "/proc/cpuinfo") == 0) {
+		errno = ENOENT;
+		return NULL;
+	}
+	FILE *(*next)(const char *, const char *) = dlsym(RTLD_NEXT, function);
+	return next(path, mode);
+}
+
+FILE *fopen(const char *path, const char *mode) { return open_except_cpuinfo("fopen", path, mode); }
+
+#ifdef __GLIBC__
+FILE *fopen64(const char *path, const char *mode) { return open_except_cpuinfo("fopen64", path, mode); }
+#endif
