@@ -31,6 +31,8 @@
 //   - commands that block the server or the connection, such as WAIT and BLPOP;
 //   - an exhausted connection pool, full socket buffers, and INFO errorstats.
 //
+// Except on x86-64, Valkey's clock can be up to a millisecond ahead of virtual time.
+//
 // Redis's background work also runs in real time. Wait for it with [AwaitServer], and
 // count keys with KEYS, because DBSIZE includes expired ones.
 //
