@@ -9,7 +9,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdint.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -59,18 +58,17 @@ time_t time(time_t *t) {
 
 /* If /proc/cpuinfo shows a constant TSC, Valkey reads the wall clock only once per
  * millisecond and adds the TSC in between (https://github.com/valkey-io/valkey/pull/3193).
- * A frozen clock would then advance and jump back, so the file is hidden. */
-static FILE *open_except_cpuinfo(const char *function, const char *path, const char *mode) {
+ * A frozen clock would then advance and jump back, so the file is hidden. <stdio.h> is not
+ * included, because it may rename fopen to fopen64. */
+static void *open_except_cpuinfo(const char *function, const char *path, const char *mode) {
 	if (strcmp(path, "/proc/cpuinfo") == 0) {
 		errno = ENOENT;
 		return NULL;
 	}
-	FILE *(*next)(const char *, const char *) = dlsym(RTLD_NEXT, function);
+	void *(*next)(const char *, const char *) = dlsym(RTLD_NEXT, function);
 	return next(path, mode);
 }
 
-FILE *fopen(const char *path, const char *mode) { return open_except_cpuinfo("fopen", path, mode); }
+void *fopen(const char *path, const char *mode) { return open_except_cpuinfo("fopen", path, mode); }
 
-#ifdef __GLIBC__
-FILE *fopen64(const char *path, const char *mode) { return open_except_cpuinfo("fopen64", path, mode); }
-#endif
+void *fopen64(const char *path, const char *mode) { return open_except_cpuinfo("fopen64", path, mode); }
