@@ -104,8 +104,8 @@ type round struct {
 	reader presence.Reader
 }
 
-// runRound runs one round, and reports whether the detector read the stale data. It does
-// unless the machine stalls, because the data becomes too old within seconds.
+// runRound runs one round, and reports whether the detector read the stale report or its
+// replacement. It does unless the machine stalls, because a report is used only for seconds.
 func runRound(t *testing.T, d deployment, reader presence.Reader, random random, stale staleCase) (exposed bool) {
 	chosen := make([]link, 2+random.IntN(3))
 	for i := range chosen {
