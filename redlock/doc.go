@@ -90,6 +90,10 @@
 // release, and every 5 seconds. If the ACL forbids HKEYS, it leaves a gate that replies
 // only when it finds that majority free.
 //
+// Two probes need 20 ms or about a dozen round trips, whichever is longer. If all of a
+// client's waits are shorter, and a dead process has left its key on the gate, the calls can
+// fail until that key expires, although a majority is free. A single attempt uses no gate.
+//
 // # Unresponsive servers
 //
 // A server is marked unresponsive when it misses an attempt's timeout, or immediately

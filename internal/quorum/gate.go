@@ -23,9 +23,9 @@ import (
 // keeps a turn at an earlier member for a short time, which breaks the tie between two gates.
 //
 // A gate only decides when a round runs. A turn is an ordinary hold with its own trust
-// window, and the lock still requires a majority of those. Availability does not depend on
-// the gate either: a supervisor ends the wait if the gate stops replying or blocks a free
-// lock.
+// window, and the lock still requires a majority of those. A supervisor ends the wait if the
+// gate stops replying or blocks a free lock, provided that the wait is long enough for its
+// probes.
 
 // contendedGate returns the gate at which other callers have recently waited, or nil. Going
 // there first keeps the previous holder from overtaking them.
@@ -148,7 +148,7 @@ func (a *Acquisition) RoundTrip() time.Duration {
 }
 
 // probeInterval returns how often a gate is probed, and how long it has to reply. Leaving a
-// useless gate takes up to three intervals, so a short wait needs short intervals.
+// useless gate takes up to three probes, so a short wait needs short intervals.
 func (a *Acquisition) probeInterval(roundTrip time.Duration) time.Duration {
 	interval := roundTimeout(a.Lease)
 	if deadline, limited := a.wait.Deadline(); limited {
@@ -193,6 +193,9 @@ func (a *Acquisition) superviseGate(ctx context.Context, gate *Member, interval 
 		case ctx.Err() != nil:
 			return false
 		case released >= a.Majority:
+			if a.gateWasReleased(ctx, gate, holder, interval) {
+				continue
+			}
 			gate.Claim.AvoidQueue() // or the client's next calls would wait here too
 			return true
 		case failed >= a.Majority:
@@ -206,6 +209,17 @@ func (a *Acquisition) superviseGate(ctx context.Context, gate *Member, interval 
 		}
 	}
 	return false
+}
+
+// gateWasReleased reads the gate again, because holder may have released all members between
+// the two reads of a probe. If the wait ends first, it returns false. Calls with such a wait
+// would otherwise never leave a stale gate.
+func (a *Acquisition) gateWasReleased(ctx context.Context, gate *Member, holder string, timeout time.Duration) bool {
+	latest, err := gate.holder(ctx, timeout)
+	if err != nil {
+		return ctx.Err() != nil && a.wait.Err() == nil // the call has its turn
+	}
+	return latest != holder
 }
 
 // holder returns the owner that holds the member, or "" if it is free. If the ACL does not

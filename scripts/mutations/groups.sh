@@ -31,6 +31,10 @@ mutate "a minimum hold time is not restarted" TestAMinimumHoldTimeCountsFromTheE
 # Quorum locks.
 mutate "a quorum lock has no gate" 'TestContendersForOneGroupTakeTurns/^quorum_16' internal/quorum/acquisition.go \
 	"gate = a.chooseGate(res.busy)" ""
+mutate "a gate is not read again" TestAReleaseDuringAProbeDoesNotMoveTheGate internal/quorum/gate.go \
+	"if a.gateWasReleased(" "if false && a.gateWasReleased("
+mutate "a wait that ends during a probe keeps its stale gate" TestAWaitThatEndsDuringAProbeLeavesAStaleGate \
+	internal/quorum/gate.go "ctx.Err() != nil && a.wait.Err() == nil" "ctx.Err() != nil"
 mutate "a turn counts twice" TestATurnAtTheGateIsOnlyOneVote internal/quorum/round.go \
 	"r.won = append(r.won, m.Claim)" "r.won = append(r.won, m.Claim, m.Claim)"
 mutate "a waiter stays at a stale gate" 'TestAContendedQuorumLockOutlivesTheServerThatOrdersIt/locked.*unlimited' \
