@@ -2,6 +2,7 @@ package progress
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"math/rand/v2"
 	"sync"
@@ -153,5 +154,10 @@ func (r *run) makeCall(c *call) {
 		time.Sleep(r.stalled.to - r.now())
 	}
 	c.unlocked = r.now()
-	r.mustSucceed("Unlock", h.Unlock(r.Context()))
+	err = h.Unlock(r.Context())
+	// A quorum lock waits only briefly for its servers, so a stall can outlast its Unlock.
+	if r.kind.name == "quorum" && r.stalled.contains(r.now()) && errors.Is(err, holdfast.ErrUnavailable) {
+		return
+	}
+	r.mustSucceed("Unlock", err)
 }
