@@ -266,8 +266,13 @@ func (w *localWaiter) await() (*holding.Hold, error) {
 	if w.role == waitline.Follower && w.waitErr == nil {
 		w.follow()
 	}
-	if w.waitErr != nil || w.role != waitline.Head || w.entry.Queue.State == nil {
+	if w.waitErr != nil || w.role != waitline.Head {
 		return nil, w.waitErr
+	}
+	// A former Follower may be late even if no head has found the lock busy, and the queue
+	// therefore has no state.
+	if w.entry.Queue.State == nil && !w.waited {
+		return nil, nil
 	}
 	sleeps := w.head().Sleeps() // if so, the previous head may have enabled a handoff
 	w.inheritPlace()

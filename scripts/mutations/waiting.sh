@@ -19,6 +19,8 @@ long=true mutate "an entry asks older clients for a grant" 'TestOlderVersionsSha
 # Admission and local handoff.
 mutate "admission ignores the free permits" TestOnlyTheCallersThatFitAreAdmitted \
 	internal/engine/wait_local.go "free -= int64(demand)" "free -= 0"
+mutate "a head is never late before the first busy reply" 'TestLocksKeepServingUnderAnyLoad/^174$' \
+	internal/engine/wait_local.go "State == nil && !w.waited" "State == nil"
 mutate "admission ignores the advisory queue" TestAdmissionLeavesThePermitsOfEarlierWaiters \
 	internal/engine/wait_local.go "free >= status.Reserved" "free >= 0"
 mutate "all requests of a client share one lane" TestAReservationDoesNotDeadlockADependentRequest \

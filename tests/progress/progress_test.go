@@ -15,8 +15,9 @@ import (
 
 var seeds = flag.Uint64("seeds", 0, "run this many seeds of single locks and half as many of groups, instead of quickSeeds")
 
-// quickSeeds has one short scenario for each kind. Six of them have a stall.
-var quickSeeds = []uint64{4, 5, 6, 7, 9, 29, 66, 10006, 10007, 10013, 10014, 10020}
+// quickSeeds has one short scenario for each kind. In seed 174, a semaphore is overloaded
+// although the head of its only client always finds a free permit.
+var quickSeeds = []uint64{4, 5, 6, 7, 9, 29, 66, 174, 10006, 10007, 10013, 10014, 10020}
 
 // Each seed draws a lock type, its clients, their distance from Redis and a load, and
 // checks every property of progress. The seed does not determine the library's own jitter.
