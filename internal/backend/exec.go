@@ -23,8 +23,8 @@ const (
 
 // A Result is the outcome of Exec, ExecOnce, Resume or Collect.
 type Result struct {
-	// Replies has one element for each operation. If no send got a reply, it has a
-	// single element, whose error applies to all operations.
+	// Replies has one element for each operation. If no send got a reply, they all have
+	// the same error.
 	Replies []script.Reply
 	// Sent is the time of the send that produced Replies. It is zero if no send got a
 	// reply.
@@ -253,19 +253,20 @@ func Collect(calls ...*script.Call) (r Result) {
 	switch {
 	case replied >= 0:
 	case len(r.Unanswered) > 0:
-		r.Replies = []script.Reply{{Err: r.noReplyError()}}
+		r.Replies = script.Failed(calls[0].Len(), r.noReplyError())
 	default:
-		r.Replies = []script.Reply{{Err: script.MarkUnsent(unsentErr)}}
+		r.Replies = script.Failed(calls[0].Len(), script.MarkUnsent(unsentErr))
 	}
 	return r
 }
 
 // noReplyError returns the error for a result without a reply. That is the network error
-// of the latest send that failed, or else ErrNoReply. It is never nil, even if a
-// send has succeeded since the caller looked for a reply.
+// of the latest send that failed, or else ErrNoReply. It ignores a reply that has arrived
+// since the caller looked for one: a refusal would mean that nothing was executed, which
+// may be false for the other operations and sends.
 func (r Result) noReplyError() error {
 	for _, s := range slices.Backward(r.Unanswered) {
-		if IsDone(s.Call) && s.Call.Replies[0].Err != nil {
+		if IsDone(s.Call) && !hasReply(s.Call) {
 			return s.Call.Replies[0].Err
 		}
 	}

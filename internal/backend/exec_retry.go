@@ -31,17 +31,17 @@ func (b *Backend) ExecWithRetries(
 	var lastRedisErr error // reported along with a later timeout
 	for {
 		var replies []script.Reply
+		retry := true
 		switch publish, err := b.PublishMode.Resolve(bounded, b.Closed); {
 		case err != nil && !CanRetry(err):
 			return nil, err
 		case err != nil:
 			replies = []script.Reply{{Err: script.MarkUnsent(err)}}
 		case idempotent:
-			replies = b.Exec(bounded, HookContext(ctx), b.Closed, ops(publish)...).Replies
+			replies, retry = b.classifyAll(b.Exec(bounded, HookContext(ctx), b.Closed, ops(publish)...).Replies)
 		default:
-			replies = b.ExecOnce(bounded, HookContext(ctx), b.Closed, true, ops(publish)...).Replies
+			replies, retry = b.classifyAll(b.ExecOnce(bounded, HookContext(ctx), b.Closed, true, ops(publish)...).Replies)
 		}
-		replies, retry := b.classifyAll(replies)
 		if !retry {
 			return replies, nil
 		}

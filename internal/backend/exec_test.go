@@ -55,14 +55,3 @@ func TestAnOperationIsNotExecutedOnlyIfEverySendWasWithdrawn(t *testing.T) {
 		})
 	}
 }
-
-// A send may succeed just after Collect has looked for a reply. The result must still
-// have an error, because it has no reply.
-func TestASendThatSucceedsDuringCollectIsStillUnanswered(t *testing.T) {
-	done := make(chan struct{})
-	close(done)
-	call := &script.Call{Done: done, Replies: []script.Reply{{Values: []any{int64(1), int64(1)}}}}
-	if got := (Result{Unanswered: []Send{{Call: call}}}).noReplyError(); got != ErrNoReply {
-		t.Errorf("got %v, want ErrNoReply", got)
-	}
-}

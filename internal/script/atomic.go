@@ -71,14 +71,14 @@ func (r Reply) split(n int, isAtomic bool) []Reply {
 		}
 		err = fmt.Errorf("%w: %v", errUnexpectedReply, r.Values)
 	}
-	return slices.Repeat([]Reply{{Err: err}}, n)
+	return Failed(n, err)
 }
 
 // splitList decodes the replies that follow the first value of {0, reply, reply, ...} or
 // {failed, reply}. failed is the 1-based index of the member that failed, or 0. Only the
 // operations of a Batch have errors of their own.
 func splitList(n int, isAtomic bool, failed int, given []any) (members []Reply, ok bool) {
-	members = slices.Repeat([]Reply{{Err: ErrRolledBack}}, n)
+	members = Failed(n, ErrRolledBack)
 	switch {
 	case failed == 0 && len(given) == n:
 		for i, value := range given {

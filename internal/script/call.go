@@ -3,6 +3,7 @@ package script
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -89,6 +90,9 @@ type Reply struct {
 	Err    error // the error of the operation or its command; see ClassOf
 }
 
+// Failed returns the replies to n operations that all failed with err.
+func Failed(n int, err error) []Reply { return slices.Repeat([]Reply{{Err: err}}, n) }
+
 // parseReply decodes one operation's reply in the format of dispatch.lua.
 func parseReply(value any) Reply {
 	switch v := value.(type) {
@@ -158,6 +162,7 @@ type Call struct {
 	ReplicaWait time.Duration
 
 	ops         []Op
+	size        int // len(ops) before any withdrawal
 	cost        int
 	pool        *workerPool
 	singleOp    [1]Op // avoids allocations for a call with one operation
@@ -181,6 +186,9 @@ const (
 	callWithdrawn
 	callDone
 )
+
+// Len returns the number of operations, even if the call has been withdrawn.
+func (c *Call) Len() int { return c.size }
 
 // Withdraw cancels the call if it has not been sent yet, and reports whether the call is
 // withdrawn. If so, nothing was or will be executed, and Done is never closed. Otherwise
