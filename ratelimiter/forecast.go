@@ -53,6 +53,9 @@ func decodeOutcome(reply script.Reply, sent time.Time) (outcome, error) {
 	if len(v) < 7 {
 		return o, nil
 	}
+	if o.quota.rate <= 0 || o.quota.interval <= 0 { // a forecast divides by both
+		return outcome{}, reply.Unexpected()
+	}
 	o.forecast = &forecast{
 		quota: o.quota, ahead: v[4], yielded: v[5], yieldEnd: time.Duration(v[6]) * time.Microsecond,
 		sent: sent, received: time.Now(),

@@ -69,7 +69,7 @@ func (r Reply) split(n int, isAtomic bool) []Reply {
 		if members, ok := splitList(n, isAtomic, int(failed[0]), r.Values[1:]); ok {
 			return members
 		}
-		err = fmt.Errorf("%w: %v", errUnexpectedReply, r.Values)
+		err = r.Unexpected()
 	}
 	return Failed(n, err)
 }

@@ -131,7 +131,7 @@ func (r Reply) Ints(n int) ([]int64, error) {
 		return nil, r.Err
 	}
 	if len(r.Values) < n {
-		return nil, fmt.Errorf("%w: %v", errUnexpectedReply, r.Values)
+		return nil, r.Unexpected()
 	}
 	for i := range commonReplies {
 		if n > 0 && &r.Values[0] == &commonReplies[i].reply[0] {
@@ -142,12 +142,16 @@ func (r Reply) Ints(n int) ([]int64, error) {
 	for i := range out {
 		v, ok := r.Values[i].(int64)
 		if !ok {
-			return nil, fmt.Errorf("%w: %v", errUnexpectedReply, r.Values)
+			return nil, r.Unexpected()
 		}
 		out[i] = v
 	}
 	return out, nil
 }
+
+// Unexpected returns the error for a reply whose values its script cannot have returned.
+// Its class is Unknown.
+func (r Reply) Unexpected() error { return fmt.Errorf("%w: %v", errUnexpectedReply, r.Values) }
 
 // A Call is a group of operations that are sent to one server and finish together.
 type Call struct {
