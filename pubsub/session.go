@@ -290,7 +290,9 @@ func (s *session) receive() (frame any, err error) {
 	defer script.Recover(&err)
 	returned := false
 	defer func() { s.unusable.Store(!returned) }()
-	frame, err = s.conn.ReceiveTimeout(s.manager.noDialCtx, 2*s.manager.config.Silence)
+	frame, err = script.ReceiveFrame(func() (any, error) {
+		return s.conn.ReceiveTimeout(s.manager.noDialCtx, 2*s.manager.config.Silence)
+	})
 	returned = true
 	return frame, err
 }

@@ -292,7 +292,7 @@ func (p *PublishMode) permittedWays(ctx context.Context) (ways pubsub.Ways, err 
 		pubsub.Classic: p.rdb.Subscribe, pubsub.Sharded: p.rdb.SSubscribe,
 	} {
 		sub := open(ctx, p.testChannel())
-		_, replyErr := sub.ReceiveTimeout(ctx, ReplyTimeout)
+		_, replyErr := script.ReceiveFrame(func() (any, error) { return sub.ReceiveTimeout(ctx, ReplyTimeout) })
 		_ = sub.Close()
 		allowed, err := isPermitted(replyErr)
 		if err != nil {

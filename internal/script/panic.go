@@ -1,8 +1,10 @@
 package script
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"runtime/debug"
 )
 
 // errHook means that user code panicked during a call of the Redis client: a hook, or a
@@ -26,3 +28,21 @@ func Recovered(fn func() error) (err error) {
 
 // IsHookPanic reports whether err stands for a panic in a hook of the Redis client.
 func IsHookPanic(err error) bool { return errors.Is(err, errHook) }
+
+// ReceiveFrame calls receive, which reads from a *redis.PubSub. go-redis panics on a
+// malformed frame. ReceiveFrame returns an error instead, so that the caller closes the
+// connection.
+//
+// Any other panic continues, because after one in the dialer, go-redis keeps its mutex and
+// Close would block forever. Only the stack distinguishes the two cases.
+func ReceiveFrame(receive func() (any, error)) (frame any, err error) {
+	returned := false
+	defer func() {
+		if !returned && bytes.Contains(debug.Stack(), []byte("(*PubSub).newMessage(")) {
+			err = fmt.Errorf("%w: malformed pub/sub frame: %v", errUnexpectedReply, recover())
+		}
+	}()
+	frame, err = receive()
+	returned = true
+	return frame, err
+}
