@@ -247,7 +247,7 @@ func (b *Backend) identifyMaster(key string) identity {
 	// READONLY, and dials only when none is left.
 	isDemoted := func() bool { return redis.HasErrorPrefix(result.Replies[0].Err, "READONLY") }
 	if isDemoted() && !b.Topology.UsesSlots() {
-		for left := b.Redis.PoolStats().IdleConns + 1; left > 0 && isDemoted(); left-- {
+		for left := b.Topology.PoolStats().IdleConns + 1; left > 0 && isDemoted(); left-- {
 			result = send()
 		}
 	}

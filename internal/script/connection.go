@@ -52,7 +52,7 @@ const pingStagger = 50 * time.Millisecond
 // only in place of one that has failed, so that a slow server gets no more connections.
 // findConnection gives up when wanted returns false.
 func (s *Sender) findConnection(key string, wanted func() bool) checkedConn {
-	stats := s.Topology.rdb.PoolStats()
+	stats := s.Topology.PoolStats()
 	// IdleConns briefly wraps around if a connection is reused before go-redis has counted
 	// its return.
 	idle := min(stats.IdleConns, stats.TotalConns)

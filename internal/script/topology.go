@@ -124,6 +124,14 @@ func (t *Topology) nodeOf(key string) (_ *redis.Client, err error) {
 	return t.cluster.MasterForKey(t.background, key)
 }
 
+// PoolStats returns the statistics of the Redis client's pools. A cluster client may first
+// load its slot map. If that fails or panics, the statistics are zero, and the next command
+// reports the cause.
+func (t *Topology) PoolStats() redis.PoolStats {
+	defer func() { _ = recover() }()
+	return *t.rdb.PoolStats()
+}
+
 // ReloadSlots makes a *redis.ClusterClient reload its slot map in the background.
 func (t *Topology) ReloadSlots() {
 	if t.cluster != nil {

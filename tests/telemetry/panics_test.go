@@ -276,8 +276,8 @@ func TestPanicWhileSubscribingDoesNotStopAWaiter(t *testing.T) {
 }
 
 // ClusterSlots or the name mapper panics while the client looks for a lock's node.
-// TryLock returns the panic as an error, and so does IsLocked for ClusterSlots. The lock
-// works once the panics stop.
+// TryLock returns the panic as an error, and so do IsLocked and ForceUnlock for
+// ClusterSlots. The lock works once the panics stop.
 func TestPanicWhileLocatingAClusterNodeIsAnError(t *testing.T) {
 	t.Parallel()
 	delay := []holdfast.Option{holdfast.WithRecoveryDelay(fixture.ShortLease), holdfast.WithWatchdogTimeout(fixture.ShortLease)}
@@ -316,6 +316,8 @@ func TestPanicWhileLocatingAClusterNodeIsAnError(t *testing.T) {
 			_, err = lock.IsLocked(z.Ctx())
 			if !row.inMapper {
 				z.WantRefusal("IsLocked", err, "panicked: a bug in user code")
+				_, err = lock.ForceUnlock(z.Ctx())
+				z.WantRefusal("ForceUnlock", err, "panicked: a bug in user code")
 			}
 			f.armed.Store(false)
 			z.MustUnlock(z.MustLock(lock))
