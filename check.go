@@ -479,6 +479,7 @@ func (c *Client) checkClientMismatch(ctx context.Context, rdb redis.UniversalCli
 		return true
 	case mode == "cluster" && plain:
 		slots, err := rdb.ClusterSlots(ctx).Result()
+		slots = slices.DeleteFunc(slots, func(s redis.ClusterSlot) bool { return len(s.Nodes) == 0 })
 		if err != nil {
 			report.addWarning(FindingServer, server, fmt.Errorf("cannot determine whether the cluster has other nodes; if it does, %s: %w", backend.ClusterAdvice, err))
 		} else if slices.ContainsFunc(slots, func(s redis.ClusterSlot) bool { return s.Nodes[0].ID != slots[0].Nodes[0].ID }) {

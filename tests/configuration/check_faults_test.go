@@ -134,3 +134,21 @@ func TestCheckReportsAPanicInAHook(t *testing.T) {
 		})
 	}
 }
+
+func TestCheckIgnoresASlotRangeWithoutNodes(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		z := &fixture.Env{T: t, Server: redistest.StartClusterNode(t)}
+		rdb := z.Dial(z.Server.Addr())
+		rdb.AddHook(redistest.Around(func(send func() error, cmds ...redis.Cmder) error {
+			err := send()
+			if slots, ok := cmds[0].(*redis.ClusterSlotsCmd); ok {
+				slots.SetVal(slices.Insert(slots.Val(), 0, redis.ClusterSlot{}))
+			}
+			return err
+		}))
+		if err := z.NewClient(rdb).Check(z.Ctx()); err != nil {
+			t.Errorf("got %v, want nil", err)
+		}
+	})
+}
