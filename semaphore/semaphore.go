@@ -420,7 +420,8 @@ func (p *pool) set(ctx context.Context, opName string, n, base, mode int) (done 
 	v, err := engine.ObjectOf(p.onePermit).ExecAtMostOnce(ctx, opName, false, func(key, publish, receipt string) script.Op {
 		return p.expiry.wrap(setOp(key, p.holdersKey(key), n, base, p.weighted, mode, publish, receipt))
 	})
-	return err == nil && v[1] == 1, err
+	// v is nil if only the notification failed, which follows a change.
+	return err == nil && (v == nil || v[1] == 1), err
 }
 
 func (p *pool) inspect(ctx context.Context, s *script.Script) (free, held int, err error) {
