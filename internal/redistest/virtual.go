@@ -76,8 +76,11 @@ const virtualPoolSize = 1024
 // withoutMaintNotifications removes CLIENT MAINT_NOTIFICATIONS from the handshake.
 // go-redis holds a mutex while it waits for that reply. If another new connection
 // waits for the mutex, the virtual clock stops and a delayed reply never arrives.
+//
+// Without an endpoint type, go-redis would still resolve host names to choose one. Using
+// the resolver from two bubbles crashes the process.
 func withoutMaintNotifications() *maintnotifications.Config {
-	return &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
+	return &maintnotifications.Config{Mode: maintnotifications.ModeDisabled, EndpointType: maintnotifications.EndpointTypeNone}
 }
 
 // NewClusterClient is [redis.NewClusterClient] for both real and virtual time.
