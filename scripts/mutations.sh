@@ -22,11 +22,11 @@ touch "$scratch"/{passed,caught,failures}
 build=("$go" test -c -vet=off -gcflags='github.com/holdfast-go/...=-N -l -dwarf=false')
 find . -name '*_test.go' -not -path './*/.*' -exec grep -H '^func Test' {} + >"$scratch/tests"
 
-# Usage: [long=true] [valkey=true] mutate NAME TESTS FILE OLD NEW
+# Usage: [long=true] [valkey=true] [panic=TEXT] mutate NAME TESTS FILE OLD NEW
 #
 # Replaces the first OLD in FILE with NEW. TESTS is a pattern for "go test -run" that
 # begins with the name of a test, or with enough of it to identify its package. With long,
-# the tests run without -short.
+# the tests run without -short. With panic, a crash with that message counts as a failure.
 mutate() {
 	local name=$1 tests=$2 file=$3 old=$4 new=$5 source package
 	source=$(<"$file")
@@ -61,7 +61,7 @@ inject() {
 		fail "FAILS WITHOUT THE BUG: $name"
 	elif ! "${build[@]}" -overlay "$job/overlay.json" -o "$job/mutant.test" "$package"; then
 		fail "DOES NOT COMPILE: $name"
-	elif ! run "$job/mutant.test" && grep -m 2 -e '--- FAIL' "$job/output"; then
+	elif ! run "$job/mutant.test" && grep -m 2 -e '--- FAIL' ${panic:+-e "^panic: .*$panic"} "$job/output"; then
 		echo "caught: $name" | tee -a "$scratch/caught"
 	else
 		cat "$job/output"

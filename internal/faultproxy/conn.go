@@ -218,7 +218,7 @@ func (c *conn) forwardReplies() {
 		if c.deliver(frame) && !c.isDroppingReplies() {
 			// An error means that the client has gone. Keep reading, so that the server
 			// can finish the commands that the client has sent.
-			_, _ = c.client.Write(frame)
+			_, _ = c.client.Write(c.proxy.maybeCorrupt(frame))
 		}
 	}
 	if c.isDroppingReplies() { // the client must not see the server's EOF either

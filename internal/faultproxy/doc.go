@@ -1,6 +1,6 @@
 // Package faultproxy is a proxy that injects network faults between a Redis client and
-// its server. It can drop, delay or hold a command or its reply, reset a connection, or
-// make it half-open.
+// its server. It can drop, delay or hold a command or its reply, corrupt a reply, reset a
+// connection, or make it half-open.
 //
 // It parses RESP2 and RESP3, and matches replies to commands even in pipelines and among
 // push messages. A fault can therefore target one specific command.
@@ -18,10 +18,11 @@
 // # Seeds
 //
 // A random fault depends only on the seed, the command's name and its position among the
-// commands of that name. The n-th EVALSHA gets the same decision in every run.
+// commands of that name. The n-th EVALSHA gets the same decision in every run. Corruption
+// depends on the seed and on the order in which the replies arrive.
 //
 // # Limits
 //
 // After MONITOR, SYNC and PSYNC, the server's output is forwarded without parsing.
-// CLIENT REPLY OFF and CLIENT REPLY SKIP are not supported.
+// It must not be corrupted. CLIENT REPLY OFF and CLIENT REPLY SKIP are not supported.
 package faultproxy

@@ -26,6 +26,7 @@ type Proxy struct {
 	conns                map[int]*conn
 	accepted             int
 	rules                rules
+	corruption           corruption
 	seen                 map[string]int
 	recent               recent
 	log                  []Event

@@ -10,3 +10,21 @@ mutate "errors: a new observer gets an old refusal" TestAnObserverContinuesThrou
 	internal/observe/observe.go "s.failed >= awaited" "s.failed > 0"
 mutate "errors: a refused release of permits succeeds" TestARefusedCommandLosesNoPermit semaphore/release.lua \
 	"  return free" "  return {1, 0}"
+
+# No reply or refusal causes a panic.
+mutate "errors: an unanswered call has a single reply" TestAResultWithoutAReplyHasAnErrorForEachOperation \
+	internal/backend/exec.go "calls[0].Len(), r.noReplyError()" "1, r.noReplyError()"
+mutate "errors: a withdrawn call has a single reply" TestAResultWithoutAReplyHasAnErrorForEachOperation \
+	internal/backend/exec.go "calls[0].Len(), script.MarkUnsent" "1, script.MarkUnsent"
+mutate "errors: a late refusal stands for all operations" TestASendThatFinishesDuringCollectIsStillUnanswered \
+	internal/backend/exec.go "!hasReply(s.Call)" "s.Call.Replies[0].Err != nil"
+panic="out of range" mutate "errors: the length of a reply is not checked" TestNoReplyCausesAPanic \
+	internal/script/call.go "if len(r.Values) < n {" "if false {"
+mutate "errors: a forecast accepts a rate of zero" TestAForecastNeedsAPositiveRateAndInterval \
+	ratelimiter/forecast.go "o.quota.rate <= 0" "o.quota.rate < 0"
+panic="a bug in user code" mutate "errors: a panic in PoolStats ends the process" TestPanicWhileLocatingAClusterNodeIsAnError \
+	internal/script/connection.go "Topology.PoolStats()" "Topology.rdb.PoolStats()"
+mutate "errors: a malformed frame leaks its connection" TestAMalformedFrameReplacesTheConnectionWithoutLeakingIt \
+	internal/script/panic.go ".newMessage(" ".renamed("
+panic="out of range" mutate "errors: setting permits indexes a missing result" TestEveryCallSurvivesRepliesOfAnotherScript \
+	semaphore/semaphore.go "(v == nil || v[1] == 1)" "v[1] == 1"
