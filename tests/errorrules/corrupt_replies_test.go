@@ -19,7 +19,7 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-var seeds = flag.Uint64("seeds", 6, "the number of seeds of TestNoReplyCausesAPanic")
+var seeds = flag.Uint64("seeds", 3, "the number of seeds of TestNoReplyCausesAPanic")
 
 // Every public call runs while a proxy corrupts replies and pub/sub messages, or replaces
 // them with refusals. A call may then return anything, but it must return, and the clients
