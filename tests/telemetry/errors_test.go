@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.opentelemetry.io/otel/codes"
@@ -111,14 +112,16 @@ func TestErrorTypeHasLowCardinality(t *testing.T) {
 // The span has neither an error status nor an exception event.
 func TestATimeoutOrCancellationIsNotRecordedAsAnError(t *testing.T) {
 	for _, outcome := range []tracing.Outcome{tracing.NotAcquired, tracing.Cancelled} {
-		c := newCollector(t)
-		c.tracer.Acquire(t.Context(), "rlock", "orders").End(outcome, "", false, 2*time.Second, context.Canceled)
-		s := c.span(tracing.SpanAcquire)
-		if s.Status.Code != codes.Unset || len(s.Events) != 0 {
-			t.Errorf("%s: got status %v, events %v, want none", outcome, s.Status, s.Events)
-		}
-		c.wantAttributes(s, "lock.attempts=0 lock.kind=rlock lock.lease_ms=2000 lock.name=orders lock.outcome="+string(outcome)+" lock.reentrant=false lock.wait_ms=0")
-		c.wantPoints(tracing.MetricAcquireDuration, map[string]int64{orders + " lock.outcome=" + string(outcome): 1})
+		synctest.Test(t, func(t *testing.T) { // in real time, the wait can reach 1 ms
+			c := newCollector(t)
+			c.tracer.Acquire(t.Context(), "rlock", "orders").End(outcome, "", false, 2*time.Second, context.Canceled)
+			s := c.span(tracing.SpanAcquire)
+			if s.Status.Code != codes.Unset || len(s.Events) != 0 {
+				t.Errorf("%s: got status %v, events %v, want none", outcome, s.Status, s.Events)
+			}
+			c.wantAttributes(s, "lock.attempts=0 lock.kind=rlock lock.lease_ms=2000 lock.name=orders lock.outcome="+string(outcome)+" lock.reentrant=false lock.wait_ms=0")
+			c.wantPoints(tracing.MetricAcquireDuration, map[string]int64{orders + " lock.outcome=" + string(outcome): 1})
+		})
 	}
 }
 
