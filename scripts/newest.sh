@@ -2,7 +2,7 @@
 # Tests versions that users may have but "make test" does not use: the oldest supported
 # Go, and the newest go-redis and OpenTelemetry. go.mod requires the lowest that work.
 #
-# The conformance suite, the network faults and internal/script run with the newest
+# The conformance suite, the network faults, internal/script and pubsub run with the newest
 # dependencies. They use temporary module files, so the working tree is not modified.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -28,7 +28,7 @@ GOTOOLCHAIN=$lowest "$go" test . ./api
 
 newest conformance tests -short ./conformance ./network >"$dir/conformance.log" 2>&1 &
 failed=0
-newest scripts . ./internal/script || failed=1
+newest scripts . ./internal/script ./pubsub || failed=1
 wait $! || failed=1
 cat "$dir/conformance.log"
 exit $failed
