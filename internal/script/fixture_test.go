@@ -54,7 +54,8 @@ func op(script *Script, key string, args ...any) Op {
 
 // onEachServer runs a test against miniredis, a real server and a cluster.
 func onEachServer(t *testing.T, test func(t *testing.T, rdb redis.UniversalClient)) {
-	t.Run("miniredis", func(t *testing.T) { test(t, redistest.StartMiniredis(t).Client(t)) })
+	// With the race detector, miniredis can take longer than the read timeout in real time.
+	redistest.RunVirtual(t, "miniredis", func(t *testing.T) { test(t, redistest.StartMiniredis(t).Client(t)) })
 	t.Run("redis", func(t *testing.T) { test(t, redistest.Start(t).Client(t)) })
 	t.Run("cluster", func(t *testing.T) { test(t, redistest.StartCluster(t, 3, 0).Client(t)) })
 }
