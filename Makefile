@@ -15,7 +15,7 @@ CHECKS = demo lint-core test test-pin test-examples test-race test-deployments t
 NIGHTLY = test-full test-failover test-progress interop test-matrix test-newest model soak-short \
 	mutations adapters dashboard dist readme test-install lint
 
-.PHONY: $(CHECKS) $(NIGHTLY) list-checks list-nightly api soak bench cover redis-server cc nutcracker
+.PHONY: $(CHECKS) $(NIGHTLY) list-checks list-nightly api soak compare bench cover redis-server cc nutcracker
 
 # The packages in tests that are too slow for the race detector on every change. test runs
 # those in NO_RACE, and test-race runs those in SHORT_RACE, both with -short. test-race runs
@@ -65,6 +65,11 @@ test-failover: redis-server
 # Random scenarios of overload and stalls, in virtual time. Each seed takes about 3 s.
 test-progress: redis-server cc
 	@$(GO) test -count=1 -timeout 0 ./tests/progress -parallel 4 -seeds $(or $(SEEDS),280)
+
+# Runs such scenarios with the library of the commit BASE and with the working tree, and
+# fails if a class of caller is worse off. ONLY selects seeds.
+compare: redis-server cc
+	@scripts/compare.sh "$$BASE" "$$ONLY"
 
 # Injects bugs into the library and checks that tests fail.
 mutations: redis-server cc

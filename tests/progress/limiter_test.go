@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
-	"math/rand/v2"
 	"testing"
 	"time"
 
@@ -17,24 +15,20 @@ import (
 // like holding a permit of a semaphore for one interval, so holders is the rate and hold the
 // interval.
 func drawLimiterScenario(seed uint64) scenario {
-	rng := rand.New(rand.NewPCG(seed, 2))
-	between := func(low, high float64) float64 { return low * math.Pow(high/low, rng.Float64()) }
-	duration := func(low, high time.Duration) time.Duration {
-		return time.Duration(between(float64(low), float64(high)))
-	}
+	d := newDice(seed, 2)
 	s := scenario{
-		kind: kind{name: "rate limiter", limits: true}, sizes: 1, holders: int(between(1, 30)), clients: int(between(1, 33)),
-		roundTrip: duration(100*time.Microsecond, 10*time.Millisecond).Round(time.Microsecond),
-		load:      between(0.5, 20), deadline: rng.IntN(2) == 0, lease: time.Minute,
+		kind: kind{name: "rate limiter", limits: true}, sizes: 1, holders: int(d.between(1, 30)), clients: int(d.between(1, 33)),
+		roundTrip: d.duration(100*time.Microsecond, 10*time.Millisecond),
+		load:      d.between(0.5, 20), deadline: d.oneIn(2), lease: time.Minute,
 	}
-	s.hold = duration(10*max(s.roundTrip, 2*time.Millisecond), 2*time.Second).Round(time.Millisecond)
-	if rng.IntN(2) == 0 {
-		s.stall = duration(100*time.Millisecond, 2*time.Second)
+	s.hold = d.duration(10*max(s.roundTrip, 2*time.Millisecond), 2*time.Second).Round(time.Millisecond)
+	if d.oneIn(2) {
+		s.stall = d.duration(100*time.Millisecond, 2*time.Second)
 		for s.stall+recovery > callBudget*s.gap() {
 			s.hold *= 2
 		}
 	}
-	s.wait = duration(5*s.overhead(), 5*s.hold+40*s.interval())
+	s.wait = d.duration(5*s.overhead(), 5*s.hold+40*s.interval())
 	// Permits return in bursts, so a measurement needs several intervals.
 	s.turns = max(60, 6*s.holders, min(15*s.clients, int(callBudget/s.load)))
 	return s

@@ -13,7 +13,14 @@ import (
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
-var seeds = flag.Uint64("seeds", 0, "run this many seeds of single locks and half as many of groups, instead of quickSeeds")
+var (
+	seeds      = flag.Uint64("seeds", 0, "run this many seeds of single locks, and half as many of groups and of applications")
+	onlySeed   = flag.Uint64("seed", 0, "run only this seed")
+	reportPath = flag.String("report", "", "write the report of -seed to this file, instead of checking its progress")
+)
+
+// cleanupLimit is how long a call may outlast its wait; see WithWait.
+const cleanupLimit = 100 * time.Millisecond
 
 // quickSeeds has one short scenario for each kind. In seed 174, a semaphore is overloaded
 // although the head of its only client always finds a free permit.
@@ -23,15 +30,17 @@ var quickSeeds = []uint64{4, 5, 6, 7, 9, 29, 66, 174, 10006, 10007, 10013, 10014
 // checks every property of progress. The seed does not determine the library's own jitter.
 // To repeat one:
 //
-//	go test ./tests/progress -v -seeds 1000 -run 'AnyLoad/^471$'
+//	go test ./tests/progress -v -run TestLocksKeep -seed 471
 func TestLocksKeepServingUnderAnyLoad(t *testing.T) {
 	t.Parallel()
 	selected := quickSeeds
-	if *seeds > 0 {
+	if *onlySeed > 0 {
+		selected = []uint64{*onlySeed}
+	} else if *seeds > 0 {
 		selected = nil
 		for seed := range *seeds {
 			if selected = append(selected, seed+1); seed%2 == 0 {
-				selected = append(selected, firstGroupSeed+seed/2)
+				selected = append(selected, firstGroupSeed+seed/2, firstApplicationSeed+seed/2)
 			}
 		}
 	}
@@ -43,6 +52,15 @@ func TestLocksKeepServingUnderAnyLoad(t *testing.T) {
 func check(t *testing.T, s scenario, seed uint64) {
 	t.Log(s)
 	r := play(t, s, seed)
+	if *reportPath != "" {
+		r.checkExclusion()
+		r.writeReport(*reportPath)
+		return
+	}
+	if report := r.report(); s.isApplication() {
+		r.checkApplication(report)
+		return
+	}
 	r.checkThroughput()
 	r.checkFailures()
 	r.checkShares("client", func(c *call) int { return c.client })
@@ -120,7 +138,6 @@ func (r *run) idlePeriods() (idle []period) {
 // checkFailures requires that a call fails only when its wait has ended, and that it
 // reports "busy" only if the lock was not left idle while it waited.
 func (r *run) checkFailures() {
-	const cleanupLimit = 100 * time.Millisecond // see WithWait
 	// A new client needs a few round trips to subscribe, and a caller gives way to others
 	// shortly before its wait ends.
 	tolerance := 3*r.overhead() + min(r.wait/10, 10*time.Millisecond)

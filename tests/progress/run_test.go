@@ -3,13 +3,9 @@ package progress
 import (
 	"context"
 	"errors"
-	"log/slog"
-	"math/rand/v2"
 	"sync"
 	"testing"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
@@ -18,11 +14,17 @@ import (
 
 // A call is one request for the lock and its outcome. Times count from the start of the run.
 type call struct {
+	at           time.Duration
+	class        string
 	client, size int
+	names        []int // in an application, instead of a size
 	work         time.Duration
-	waited       period        // from the call until its return
-	unlocked     time.Duration // when Unlock was called
-	err          error         // of the acquire
+	cancelAfter  time.Duration // if the application's callers cancel
+
+	abandoned bool          // its context ended during the work
+	waited    period        // from the call until its return
+	unlocked  time.Duration // when Unlock was called
+	err       error         // of the acquire
 }
 
 // A run is the execution of a scenario.
@@ -35,42 +37,28 @@ type run struct {
 	servers []*redistest.Server
 	fleet   [][]*holdfast.Client // by process and server
 	start   time.Time
-	calls   []*call // in the order of their arrival
+	calls   []*call        // in the order of their arrival
+	pending sync.WaitGroup // calls and faults
 
 	setupRequests int64
 }
 
 // play runs a scenario. It fails the test if a hold is lost.
 func play(t *testing.T, s scenario, seed uint64) *run {
-	r := &run{T: t, scenario: s}
-	r.fleet = make([][]*holdfast.Client, s.clients)
-	for range max(s.kind.servers, 1) {
-		r.connect(redistest.Start(t))
-	}
+	r := &run{T: t, scenario: s, calls: s.drawCalls(seed)}
+	r.startServers(seed)
 	r.measured, r.stalled = s.phases()
-	if s.renewed {
+	if s.renewed && s.outage.length() == 0 {
 		defer r.holdAnotherLock()()
 	}
 	r.setupRequests = r.requestCount()
 	r.start = time.Now()
-	for _, server := range r.servers {
-		if s.stall > 0 {
-			time.AfterFunc(r.stalled.from, func() { r.mustSucceed("Pause", server.Pause()) })
-			time.AfterFunc(r.stalled.to, func() { r.mustSucceed("Resume", server.Resume()) })
-		}
+	r.scheduleFaults()
+	for _, c := range r.calls {
+		time.Sleep(c.at - r.now())
+		r.pending.Go(func() { r.makeCall(c) })
 	}
-	rng := rand.New(rand.NewPCG(seed, 1))
-	var callers sync.WaitGroup
-	for end := r.measured[len(r.measured)-1].to; r.now() < end; {
-		c := &call{
-			client: rng.IntN(s.clients), size: 1 + rng.IntN(s.sizes),
-			work: time.Duration(float64(s.hold) * (0.8 + 0.4*rng.Float64())),
-		}
-		r.calls = append(r.calls, c)
-		callers.Go(func() { r.makeCall(c) })
-		time.Sleep(time.Duration(rng.ExpFloat64() * float64(s.gap())))
-	}
-	callers.Wait()
+	r.pending.Wait()
 	return r
 }
 
@@ -89,30 +77,9 @@ func (r *run) mustSucceed(what string, err error) {
 	}
 }
 
-// connect creates the clients of a server. Each loads its scripts and sends a first batch,
-// for which it needs two extra round trips to test the hooks of its Redis client.
-func (r *run) connect(server *redistest.Server) {
-	r.servers = append(r.servers, server)
-	server.SetRoundTrip(r.roundTrip)
-	for i := range r.clients {
-		rdb := redistest.NewClient(&redis.Options{Addr: server.Addr()})
-		r.Cleanup(func() { _ = rdb.Close() })
-		c := fixture.NewClient(r.T, rdb, holdfast.WithWatchdogTimeout(r.lease), holdfast.WithLogger(slog.New(slog.DiscardHandler)))
-		var queries sync.WaitGroup
-		for range 16 { // more than the client sends concurrently
-			queries.Go(func() {
-				_, err := c.RLock("orders").IsLocked(r.Context())
-				r.mustSucceed("IsLocked", err)
-			})
-		}
-		queries.Wait()
-		r.fleet[i] = append(r.fleet[i], c)
-	}
-}
-
 // holdAnotherLock acquires a lock whose renewals compete with the load and meet the stall.
 func (r *run) holdAnotherLock() (unlock func()) {
-	h, err := r.fleet[0][0].RLock("leader").Lock(r.Context())
+	h, err := r.fleet[0][0].RLock("shop:leader").Lock(r.Context())
 	if err != nil {
 		r.Fatal(err)
 	}
@@ -121,6 +88,9 @@ func (r *run) holdAnotherLock() (unlock func()) {
 
 // open returns the function that makes a call.
 func (r *run) open(c *call) fixture.AcquireFunc {
+	if r.isApplication() {
+		return r.openNames(r.fleet[c.client], c.names).Lock
+	}
 	if r.kind.openGroup != nil {
 		return r.kind.openGroup(r.fleet[c.client], c.size).Lock
 	}
@@ -128,12 +98,16 @@ func (r *run) open(c *call) fixture.AcquireFunc {
 }
 
 func (r *run) makeCall(c *call) {
-	ctx, options := r.Context(), []holdfast.AcquireOption{}
-	if r.deadline {
-		var cancel context.CancelFunc
+	ctx, cancel := context.WithCancel(r.Context())
+	defer cancel()
+	var options []holdfast.AcquireOption
+	switch {
+	case r.cancels:
+		defer time.AfterFunc(c.cancelAfter, cancel).Stop()
+	case r.deadline:
 		ctx, cancel = context.WithTimeout(ctx, r.wait)
 		defer cancel()
-	} else {
+	default:
 		options = append(options, holdfast.WithWait(r.wait))
 	}
 	if !r.renewed {
@@ -149,15 +123,29 @@ func (r *run) makeCall(c *call) {
 	if c.waited.to, c.err = r.now(), err; err != nil {
 		return
 	}
-	time.Sleep(c.work)
-	if r.stalled.contains(r.now()) { // the work uses Redis too
-		time.Sleep(r.stalled.to - r.now())
-	}
+	r.doWork(ctx, c)
 	c.unlocked = r.now()
 	err = h.Unlock(r.Context())
-	// A quorum lock waits only briefly for its servers, so a stall can outlast its Unlock.
-	if r.kind.name == "quorum" && r.stalled.contains(r.now()) && errors.Is(err, holdfast.ErrUnavailable) {
-		return
+	switch {
+	case r.kind.isQuorum() && r.stalled.contains(r.now()) && errors.Is(err, holdfast.ErrUnavailable):
+		// A quorum lock waits only briefly for its servers, so a stall can outlast its Unlock.
+	case r.outage.within(period{c.at, r.now()}).length() > 0:
+		// The servers are down, or have lost the lock.
+	default:
+		r.mustSucceed("Unlock", err)
 	}
-	r.mustSucceed("Unlock", err)
+}
+
+func (r *run) doWork(ctx context.Context, c *call) {
+	if !r.stopsWork {
+		ctx = r.Context()
+	}
+	select {
+	case <-ctx.Done():
+		c.abandoned = true
+	case <-time.After(c.work):
+		if r.stalled.contains(r.now()) { // the work uses Redis too
+			time.Sleep(r.stalled.to - r.now())
+		}
+	}
 }

@@ -2,8 +2,6 @@ package progress
 
 import (
 	"fmt"
-	"math"
-	"math/rand/v2"
 	"time"
 
 	"github.com/holdfast-go/holdfast"
@@ -24,6 +22,8 @@ type kind struct {
 	servers    int
 	extraTrips int // the round trips that a turn takes beyond those of a single lock
 }
+
+func (k kind) isQuorum() bool { return k.name == "quorum" }
 
 var kinds = []kind{
 	{name: "plain", sizes: 1, open: func(c *holdfast.Client, _, _ int) fixture.AcquireFunc {
@@ -95,6 +95,8 @@ type scenario struct {
 	renewed   bool
 	stall     time.Duration // how long Redis pauses; 0 means that it does not
 	turns     int           // length of each measurement, in acquisitions at the limit
+
+	application // zero if all callers need the same lock
 }
 
 // recovery is how long service may stay below its usual level after a stall.
@@ -105,36 +107,52 @@ const callBudget = 2000
 
 // drawScenario returns the scenario of a seed. Consecutive seeds cover all kinds.
 func drawScenario(seed uint64) scenario {
-	rng := rand.New(rand.NewPCG(seed, 0))
-	between := func(low, high float64) float64 { return low * math.Pow(high/low, rng.Float64()) }
-	duration := func(low, high time.Duration) time.Duration {
-		return time.Duration(between(float64(low), float64(high))).Round(time.Microsecond)
+	if seed >= firstApplicationSeed {
+		return drawApplication(seed)
 	}
+	d := newDice(seed, 0)
 	s := scenario{
-		kind: kinds[seed%uint64(len(kinds))], holders: 1, clients: int(between(1, 33)),
-		roundTrip: duration(100*time.Microsecond, 20*time.Millisecond),
-		load:      between(0.5, 20), hold: duration(100*time.Microsecond, 200*time.Millisecond),
-		deadline: rng.IntN(2) == 0, renewed: rng.IntN(2) == 0, lease: duration(time.Second, 30*time.Second),
+		kind: kinds[seed%uint64(len(kinds))], holders: 1, clients: int(d.between(1, 33)),
+		roundTrip: d.duration(100*time.Microsecond, 20*time.Millisecond),
+		load:      d.between(0.5, 20), hold: d.duration(100*time.Microsecond, 200*time.Millisecond),
+		deadline: d.oneIn(2), renewed: d.oneIn(2), lease: d.duration(time.Second, 30*time.Second),
 	}
 	if seed >= firstGroupSeed {
 		s.kind = groupKinds[seed%uint64(len(groupKinds))]
 	}
-	if rng.IntN(2) == 0 {
-		s.load = between(5, 20) // most faults need a heavy overload
+	if d.oneIn(2) {
+		s.load = d.between(5, 20) // most faults need a heavy overload
 	}
 	if s.sizes = s.kind.sizes; s.kind.counted {
-		s.sizes, s.holders = int(between(1, 30)), int(between(1, 5))
+		s.sizes, s.holders = int(d.between(1, 30)), int(d.between(1, 5))
 	}
-	if rng.IntN(2) == 0 {
-		s.stall = duration(100*time.Millisecond, 2*time.Second)
+	if d.oneIn(2) {
+		s.stall = d.duration(100*time.Millisecond, 2*time.Second)
 		for s.stall+recovery > callBudget*s.gap() {
 			s.hold *= 2
 		}
 	}
 	s.lease = max(s.lease, 2*(s.stall+2*s.hold)).Round(time.Millisecond)
-	s.wait = duration(5*s.overhead(), 40*s.interval()+5*s.overhead())
+	s.wait = d.duration(5*s.overhead(), 40*s.interval()+5*s.overhead())
 	s.turns = min(max(60, 15*s.clients), int(callBudget/s.load))
 	return s
+}
+
+// drawCalls returns the calls of a scenario, in the order of their arrival.
+func (s scenario) drawCalls(seed uint64) (calls []*call) {
+	d := newDice(seed, 1)
+	if s.isApplication() {
+		return s.drawApplicationCalls(d)
+	}
+	measured, _ := s.phases()
+	for at := time.Duration(0); at < measured[len(measured)-1].to; at += d.pause(s.gap()) {
+		c := &call{at: at, class: "small request", client: d.IntN(s.clients), size: 1 + d.IntN(s.sizes), work: d.about(s.hold)}
+		if c.size > s.sizes/2 {
+			c.class = "large request"
+		}
+		calls = append(calls, c)
+	}
+	return calls
 }
 
 // isMixed reports whether multi locks compete with single locks.
@@ -164,6 +182,9 @@ func (p period) within(q period) period { return period{max(p.from, q.from), min
 // phases returns the periods in which throughput is measured, and the stall between them.
 // The first begins after the first calls have given up.
 func (s scenario) phases() (measured []period, stall period) {
+	if s.isApplication() {
+		return nil, period{s.length / 3, s.length/3 + s.stall}
+	}
 	length, start := time.Duration(s.turns)*s.interval(), s.wait+10*s.interval()
 	measured = []period{{start, start + length}}
 	stall = period{start + length, start + length + s.stall}
@@ -174,7 +195,11 @@ func (s scenario) phases() (measured []period, stall period) {
 }
 
 func (s scenario) String() string {
-	return fmt.Sprintf("%s, %d holders, %d sizes, %d clients, round trip %v, load %.1f, hold %v, "+
-		"wait %v (deadline: %t), lease %v (renewed: %t), stall %v", s.kind.name, s.holders, s.sizes, s.clients,
+	shape := fmt.Sprintf("%d holders, %d sizes", s.holders, s.sizes)
+	if s.isApplication() {
+		shape = s.application.String()
+	}
+	return fmt.Sprintf("%s, %s, %d clients, round trip %v, load %.1f, hold %v, "+
+		"wait %v (deadline: %t), lease %v (renewed: %t), stall %v", s.kind.name, shape, s.clients,
 		s.roundTrip, s.load, s.hold, s.wait, s.deadline, s.lease, s.renewed, s.stall)
 }
