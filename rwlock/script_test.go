@@ -344,72 +344,78 @@ func seconds(left time.Duration) string { return fmt.Sprint(5 * math.Round(left.
 // for it, publishes "1", which wakes readers. Acquires, duplicates and a release that
 // leaves other readers publish nothing. The message "end" separates the steps.
 func TestOnlyReleasesThatMayAdmitAWaiterPublish(t *testing.T) {
-	rdb := redistest.Start(t).Client(t)
-	sender := scripts.Open(t, rdb, append(Verbs(), rlock.Verbs()...)...)
-	sub := rdb.Subscribe(t.Context(), "redisson_rwlock:{prices}")
-	defer sub.Close()
-	if _, err := sub.Receive(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	for i, s := range []struct {
-		op        script.Op
-		published string
-	}{
-		{read(a, 30*second), ""},
-		{read(b, 30*second), ""},
-		{releaseRead(a, 0), ""},
-		{waitingWrite(aw), ""},
-		{releaseWrite(aw, 0), "1"}, // wakes the readers that yielded to this writer
-		{releaseRead(b, 0), "0"},
-		{releaseRead(b, 0), ""},
-		{write(aw, 30*second), ""},
-		{readUnderWrite(b, aw, 30*second), ""},
-		{releaseWrite(aw, 0), "1"}, // others may read now
-		{readLock.Force(key, "PUBLISH"), "0"},
-		{write(aw, 30*second), ""},
-		{writeLock.Release(key, aw, 0, "BOTH"), "1"},
-	} {
-		run(sender, s.op)
-		if err := rdb.Publish(t.Context(), "redisson_rwlock:{prices}", "end").Err(); err != nil {
+	redistest.Virtual(t, func(t *testing.T) {
+		rdb := redistest.Start(t).Client(t)
+		sender := scripts.Open(t, rdb, append(Verbs(), rlock.Verbs()...)...)
+		sub := rdb.Subscribe(t.Context(), "redisson_rwlock:{prices}")
+		defer sub.Close()
+		if _, err := sub.Receive(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		published := ""
-		for {
-			m, err := sub.ReceiveMessage(t.Context())
-			if err != nil {
+		for i, s := range []struct {
+			op        script.Op
+			published string
+		}{
+			{read(a, 30*second), ""},
+			{read(b, 30*second), ""},
+			{releaseRead(a, 0), ""},
+			{waitingWrite(aw), ""},
+			{releaseWrite(aw, 0), "1"}, // wakes the readers that yielded to this writer
+			{releaseRead(b, 0), "0"},
+			{releaseRead(b, 0), ""},
+			{write(aw, 30*second), ""},
+			{readUnderWrite(b, aw, 30*second), ""},
+			{releaseWrite(aw, 0), "1"}, // others may read now
+			{readLock.Force(key, "PUBLISH"), "0"},
+			{write(aw, 30*second), ""},
+			{writeLock.Release(key, aw, 0, "BOTH"), "1"},
+		} {
+			run(sender, s.op)
+			if err := rdb.Publish(t.Context(), "redisson_rwlock:{prices}", "end").Err(); err != nil {
 				t.Fatal(err)
 			}
-			if m.Payload == "end" {
-				break
+			published := ""
+			for {
+				m, err := sub.ReceiveMessage(t.Context())
+				if err != nil {
+					t.Fatal(err)
+				}
+				if m.Payload == "end" {
+					break
+				}
+				published += m.Payload
 			}
-			published += m.Payload
+			if published != s.published {
+				t.Errorf("step %d: got messages %q, want %q", i+1, published, s.published)
+			}
 		}
-		if published != s.published {
-			t.Errorf("step %d: got messages %q, want %q", i+1, published, s.published)
-		}
-	}
+	})
 }
 
 // 30 readers have leases of 10 s to 300 s. Releasing one in the middle does not read the
 // whole hash. Releasing the longest lowers the lock's TTL to the next lease, 290 s.
+// This needs virtual time: on Redis 7.0, a pause of 2 ms within the acquire script makes
+// the hash outlive the longest lease, whose release then skips the scan.
 func TestOnlyTheReaderWithTheLongestLeaseScansOnRelease(t *testing.T) {
-	rdb := redistest.Start(t).Client(t)
-	sender := scripts.Open(t, rdb, append(Verbs(), rlock.Verbs()...)...)
-	reader := func(i int) string { return fmt.Sprintf("0198f000-0000-7000-8000-000000000001:%d", i) }
-	for i := range 30 {
-		run(sender, read(reader(i), time.Duration(i+1)*10*second))
-	}
-	if err := rdb.ConfigResetStat(t.Context()).Err(); err != nil {
-		t.Fatal(err)
-	}
-	run(sender, releaseRead(reader(15), 0))
-	if stats := rdb.Info(t.Context(), "commandstats").Val(); strings.Contains(stats, "cmdstat_hgetall") {
-		t.Error("got HGETALL for a reader without the longest lease, want no scan")
-	}
-	run(sender, releaseRead(reader(29), 0))
-	if got := state(t, rdb); !strings.HasSuffix(got, ", 290 s") {
-		t.Errorf("TTL after releasing the longest lease: got %s, want 290 s", got[len(got)-10:])
-	}
+	redistest.Virtual(t, func(t *testing.T) {
+		rdb := redistest.Start(t).Client(t)
+		sender := scripts.Open(t, rdb, append(Verbs(), rlock.Verbs()...)...)
+		reader := func(i int) string { return fmt.Sprintf("0198f000-0000-7000-8000-000000000001:%d", i) }
+		for i := range 30 {
+			run(sender, read(reader(i), time.Duration(i+1)*10*second))
+		}
+		if err := rdb.ConfigResetStat(t.Context()).Err(); err != nil {
+			t.Fatal(err)
+		}
+		run(sender, releaseRead(reader(15), 0))
+		if stats := rdb.Info(t.Context(), "commandstats").Val(); strings.Contains(stats, "cmdstat_hgetall") {
+			t.Error("got HGETALL for a reader without the longest lease, want no scan")
+		}
+		run(sender, releaseRead(reader(29), 0))
+		if got := state(t, rdb); !strings.HasSuffix(got, ", 290 s") {
+			t.Errorf("TTL after releasing the longest lease: got %s, want 290 s", got[len(got)-10:])
+		}
+	})
 }
 
 func TestAKeyOfAnotherTypeFailsEveryScriptAndIsKept(t *testing.T) {
@@ -432,30 +438,32 @@ func TestAKeyOfAnotherTypeFailsEveryScriptAndIsKept(t *testing.T) {
 }
 
 func TestOutOfMemoryFailsAcquiresButNotRenewalsOrReleases(t *testing.T) {
-	rdb := redistest.Start(t).Client(t)
-	sender := scripts.Open(t, rdb, append(Verbs(), rlock.Verbs()...)...)
-	for _, op := range []script.Op{read(a, 30*second), readLock.Acquire(key, a, 30*second, 1), read(b, 30*second)} {
-		run(sender, op)
-	}
-	if err := rdb.ConfigSet(t.Context(), "maxmemory", "1").Err(); err != nil {
-		t.Fatal(err)
-	}
-	for i, s := range []step{
-		{read(java, second), "OOM", ""},
-		{readLock.Renew(key, a, 60*second), "1 60000", "read a=2/60 b=1/30, 60 s"},
-		{releaseRead(a, 1), "1 1", "read a=1/60 b=1/30, 60 s"},
-		{releaseRead(a, 0), "1 0", "read b=1/30, 30 s"},
-		{releaseRead(b, 0), "1 0", "-"},
-		{write(aw, second), "OOM", ""},
-	} {
-		reply := run(sender, s.op.(script.Op))
-		if !scripts.ReplyMatches(reply, s.reply) {
-			t.Errorf("step %d: got reply %q, want %q", i+1, reply, s.reply)
+	redistest.Virtual(t, func(t *testing.T) {
+		rdb := redistest.Start(t).Client(t)
+		sender := scripts.Open(t, rdb, append(Verbs(), rlock.Verbs()...)...)
+		for _, op := range []script.Op{read(a, 30*second), readLock.Acquire(key, a, 30*second, 1), read(b, 30*second)} {
+			run(sender, op)
 		}
-		if got := state(t, rdb); s.state != "" && got != s.state {
-			t.Errorf("step %d: got state %q, want %q", i+1, got, s.state)
+		if err := rdb.ConfigSet(t.Context(), "maxmemory", "1").Err(); err != nil {
+			t.Fatal(err)
 		}
-	}
+		for i, s := range []step{
+			{read(java, second), "OOM", ""},
+			{readLock.Renew(key, a, 60*second), "1 60000", "read a=2/60 b=1/30, 60 s"},
+			{releaseRead(a, 1), "1 1", "read a=1/60 b=1/30, 60 s"},
+			{releaseRead(a, 0), "1 0", "read b=1/30, 30 s"},
+			{releaseRead(b, 0), "1 0", "-"},
+			{write(aw, second), "OOM", ""},
+		} {
+			reply := run(sender, s.op.(script.Op))
+			if !scripts.ReplyMatches(reply, s.reply) {
+				t.Errorf("step %d: got reply %q, want %q", i+1, reply, s.reply)
+			}
+			if got := state(t, rdb); s.state != "" && got != s.state {
+				t.Errorf("step %d: got state %q, want %q", i+1, got, s.state)
+			}
+		}
+	})
 }
 
 // The advisory queue overwrites that argument if it has admitted the reader.
