@@ -90,11 +90,13 @@
 // scan also removes expired readers. While more than 100 readers remain, releases scan at
 // most once in as many milliseconds as there are readers, and otherwise keep the TTL. The
 // marker key "holdfast_scan" times that pause. It is advisory: if an ACL denies it, the
-// release of the longest lease always scans.
+// release of the longest lease scans, as it does with fewer readers.
 //
-// The TTL can therefore be the lease of a reader that has already unlocked. The next scan
-// corrects it. Only if more than 100 readers remain and all of them die does a writer
-// also wait for that lease.
+// The TTL can therefore be the lease of a reader that has already unlocked. That is also
+// possible with as few as 16 remaining readers if the server's clock advances within a
+// script, as in Redis 7.0: a pause of 2 ms can make the longest lease look shorter than
+// the TTL, and its release then skips the scan. The next scan corrects the TTL. A writer
+// also waits for that lease only if the remaining readers die before that scan.
 //
 // # Why leases are safe
 //
