@@ -664,30 +664,32 @@ func (r fixture) dump() string {
 // Without free memory, a new caller can neither acquire nor join the queue. Queued
 // waiters can still acquire or leave, and the holder can release.
 func TestOutOfMemoryRejectsNewCallersButLetsTheQueueDrain(t *testing.T) {
-	r := fixture{t, redistest.Start(t).Client(t)}
-	for _, op := range []script.Op{waitingAttempt(a), waitingAttempt(b), waitingAttempt(c)} {
-		r.run(op)
-	}
-	steps := []step{
-		{command("CONFIG", "SET", "maxmemory", "1"), "", "a=1/30 | b:15 c:15", ""},
-		{waitingAttempt(j), "OOM", "a=1/30 | b:15 c:15", ""},
-		{releaseOp(c), "1 0", "a=1/30 | b:15", ""},
-		{driver{}.Release(key, a, 0, "PUBLISH"), "1 0", "| b:15", ""},
-		{singleAttempt(j), "0 0 0 1 0 0", "| b:15", ""},
-		{waitingAttempt(b), "1 1 0 0 0 0", "b=1/30 |", ""},
-		{driver{}.Force(key, "PUBLISH"), "1 0", "|", ""},
-		{waitingAttempt(c), "OOM", "|", ""},
-		{command("CONFIG", "SET", "maxmemory", "0"), "", "|", ""},
-	}
-	for i, s := range steps {
-		if s.reply == "OOM" {
-			if got := r.run(s.op.(script.Op)); !strings.Contains(got, "OOM") {
-				t.Errorf("step %d: got reply %q, want OOM", i+1, got)
-			}
-			s.op = func(fixture) {}
+	redistest.Virtual(t, func(t *testing.T) {
+		r := fixture{t, redistest.Start(t).Client(t)}
+		for _, op := range []script.Op{waitingAttempt(a), waitingAttempt(b), waitingAttempt(c)} {
+			r.run(op)
 		}
-		r.runStep(i+1, s)
-	}
+		steps := []step{
+			{command("CONFIG", "SET", "maxmemory", "1"), "", "a=1/30 | b:15 c:15", ""},
+			{waitingAttempt(j), "OOM", "a=1/30 | b:15 c:15", ""},
+			{releaseOp(c), "1 0", "a=1/30 | b:15", ""},
+			{driver{}.Release(key, a, 0, "PUBLISH"), "1 0", "| b:15", ""},
+			{singleAttempt(j), "0 0 0 1 0 0", "| b:15", ""},
+			{waitingAttempt(b), "1 1 0 0 0 0", "b=1/30 |", ""},
+			{driver{}.Force(key, "PUBLISH"), "1 0", "|", ""},
+			{waitingAttempt(c), "OOM", "|", ""},
+			{command("CONFIG", "SET", "maxmemory", "0"), "", "|", ""},
+		}
+		for i, s := range steps {
+			if s.reply == "OOM" {
+				if got := r.run(s.op.(script.Op)); !strings.Contains(got, "OOM") {
+					t.Errorf("step %d: got reply %q, want OOM", i+1, got)
+				}
+				s.op = func(fixture) {}
+			}
+			r.runStep(i+1, s)
+		}
+	})
 }
 
 // last_attempt.lua and a rollback pass the keys and arguments of an acquire to release.lua.

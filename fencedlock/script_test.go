@@ -165,18 +165,20 @@ func runSteps(t *testing.T, rdb *redis.Client, steps []step) {
 // The token's TTL is the retention of the latest acquire. A retention of 0 leaves the TTL
 // unchanged.
 func TestEachAcquireRestartsTheTokenRetention(t *testing.T) {
-	rdb := redistest.Start(t).Client(t)
-	sender := script.NewSender(rdb, script.NewProgram(append(Verbs(), rlock.Verbs()...)...))
-	defer sender.Close()
-	for _, c := range []struct{ retention, want time.Duration }{{time.Minute, time.Minute}, {0, time.Minute}, {time.Hour, time.Hour}} {
-		d := driver{retention: script.Milliseconds(c.retention)}
-		call := sender.Start(d.Acquire(key, me, second, 0))
-		<-call.Done
-		if err := call.Replies[0].Err; err != nil {
-			t.Fatal(err)
+	redistest.Virtual(t, func(t *testing.T) {
+		rdb := redistest.Start(t).Client(t)
+		sender := script.NewSender(rdb, script.NewProgram(append(Verbs(), rlock.Verbs()...)...))
+		defer sender.Close()
+		for _, c := range []struct{ retention, want time.Duration }{{time.Minute, time.Minute}, {0, time.Minute}, {time.Hour, time.Hour}} {
+			d := driver{retention: script.Milliseconds(c.retention)}
+			call := sender.Start(d.Acquire(key, me, second, 0))
+			<-call.Done
+			if err := call.Replies[0].Err; err != nil {
+				t.Fatal(err)
+			}
+			if ttl := rdb.PTTL(t.Context(), keys.Token(key)).Val(); ttl > c.want || ttl < c.want-second {
+				t.Errorf("retention %v: got a TTL of %v, want %v", c.retention, ttl, c.want)
+			}
 		}
-		if ttl := rdb.PTTL(t.Context(), keys.Token(key)).Val(); ttl > c.want || ttl < c.want-second {
-			t.Errorf("retention %v: got a TTL of %v, want %v", c.retention, ttl, c.want)
-		}
-	}
+	})
 }
