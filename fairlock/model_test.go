@@ -252,7 +252,7 @@ redis.call('del', hash)
 if first then redis.call(publish, channel .. first, '0') end
 return 1`)
 
-	// shiftExpiries simulates passing time on a real server, whose clock cannot be set.
+	// shiftExpiries simulates passing time on a real server, whose clock is frozen.
 	shiftExpiries = redis.NewScript(`
 local ttl = redis.call('pttl', KEYS[1])
 if ttl >= 0 then redis.call('pexpire', KEYS[1], ttl - ARGV[1]) end
@@ -294,7 +294,6 @@ type history struct {
 	idle       int64 // ms for which the lock has been free while idleWaiter was next
 	idleWaiter *actor
 	calls      int
-	reads      [2]time.Time // when the last two reads began
 }
 
 // Random histories of holdfast and Redisson clients are compared with a model after each
@@ -328,7 +327,9 @@ func TestRandomHistoriesMatchTheQueueModel(t *testing.T) {
 	})
 	t.Run("redis", func(t *testing.T) {
 		setHistoryCount(t, 300)
-		check(t, redistest.Start(t).Client(t), nil)
+		server, clock := redistest.StartWithClock(t)
+		clock.Freeze(time.Now())
+		check(t, server.Client(t), nil)
 	})
 }
 
@@ -467,7 +468,6 @@ func (h *history) now() int64 {
 
 // read reads the three keys, and checks that the list and the sorted set agree.
 func (h *history) read() queue {
-	h.reads = [2]time.Time{h.reads[1], time.Now()}
 	pipe := h.rdb.Pipeline()
 	fields, ttl := pipe.HGetAll(h.ctx(), key), pipe.PTTL(h.ctx(), key)
 	entries, scores := pipe.LRange(h.ctx(), keys.Queue(key), 0, -1), pipe.ZRangeWithScores(h.ctx(), keys.Timeout(key), 0, -1)
@@ -538,13 +538,13 @@ func (h *history) sameQueue(got, want queue) bool {
 	return ok
 }
 
-// tolerance returns by how many milliseconds two times may differ. A real server's clock
-// advances between commands, by at most the time since the previous state was read.
+// tolerance returns by how many milliseconds two times may differ. Except on x86-64,
+// Valkey's clock varies slightly even while it is frozen.
 func (h *history) tolerance() int64 {
 	if h.mini != nil {
 		return 0
 	}
-	return 20 + time.Since(h.reads[0]).Milliseconds()
+	return 20
 }
 
 // attempt runs an attempt or renewal of a holdfast waiter, on the server and the model.
@@ -738,13 +738,6 @@ func (h *history) release(owner string) int64 {
 	reply := h.runOp(op)
 	want := before.clone()
 	code, notified := want.applyRelease(at, owner)
-	if now := h.now(); now != at && !h.sameQueue(h.read(), want) { // an entry expired meanwhile
-		want = before.clone()
-		if want.owner != "" && want.until <= now {
-			want.owner = ""
-		}
-		code, notified = want.applyRelease(now, owner)
-	}
 	h.compare("release of "+owner, want, reply, []int64{code, 0}, notified)
 	h.checkHeadNotified(before, owner, at)
 	return code
@@ -854,8 +847,8 @@ func (h *history) advanceClock(ms int64) {
 	}
 }
 
-// nearExpiry reports whether a lease or entry expires within the tolerance. A real
-// server's clock keeps running, so the outcome of the next script would be uncertain.
+// nearExpiry reports whether a lease or entry expires within the tolerance. On a real
+// server, the outcome of the next script would be uncertain.
 func (h *history) nearExpiry() bool {
 	now := h.now()
 	near := func(at int64) bool { return at > now-h.tolerance() && at < now+h.tolerance() }

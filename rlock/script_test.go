@@ -185,7 +185,10 @@ func TestScriptsReturnAndStoreTheExpectedValues(t *testing.T) {
 				runSteps(t, rdb, func(op script.Op) string { return run(t, rdb, op) })
 			})
 			t.Run("with RESTORE", func(t *testing.T) {
-				rdb := redistest.Start(t).Client(t)
+				// Virtual time would make the many commands of the warm-up slower.
+				server, clock := redistest.StartWithClock(t)
+				clock.Freeze(time.Now().Truncate(second))
+				rdb := server.Client(t)
 				sender := newRestoreSender(t, rdb)
 				runSteps(t, rdb, func(op script.Op) string { return scripts.Run(sender, op) })
 			})

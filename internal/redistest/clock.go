@@ -89,6 +89,10 @@ func (c *Clock) Set(ctx context.Context, offset time.Duration) error {
 	})
 }
 
+// Freeze stops the server's clock for the rest of a test in real time, so that no key
+// expires while the machine is slow. Do not call Set or restart the server afterwards.
+func (c *Clock) Freeze(at time.Time) { c.shared.frozen.Store(at.UnixMicro()) }
+
 func (c *Clock) now() time.Time { return time.Now().Add(time.Duration(c.offset.Load())) }
 
 // follow freezes the server's clock at the current virtual time.

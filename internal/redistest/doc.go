@@ -6,7 +6,7 @@
 // variable HOLDFAST_REDIS_SERVER names. Without one a test is skipped, except in
 // CI: see [SkipMissing].
 //
-// StartWithClock starts a single server whose clock can be set.
+// StartWithClock starts a single server whose clock can be set or frozen.
 //
 // Each Start function fails the test if the servers do not start, and stops them when
 // the test ends. The Launch functions are for use outside tests: they return an error,
