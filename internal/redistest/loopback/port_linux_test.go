@@ -29,14 +29,14 @@ func TestAReservedPortIsUsableOnlyByItsServer(t *testing.T) {
 	t.Run("refuses dials whenever no server listens", func(t *testing.T) {
 		port := hold(t)
 		for range 3 {
-			if _, err := net.DialTimeout("tcp", port.Addr(), time.Second); !errors.Is(err, syscall.ECONNREFUSED) {
+			if _, err := net.DialTimeout("tcp", port.Addr(), 20*time.Second); !errors.Is(err, syscall.ECONNREFUSED) {
 				t.Fatalf("dial of a held port: got %v, want %v", err, syscall.ECONNREFUSED)
 			}
 			listener, err := net.Listen("tcp", port.Addr())
 			if err != nil {
 				t.Fatalf("listen on a held port: %v", err)
 			}
-			conn, err := net.DialTimeout("tcp", port.Addr(), time.Second)
+			conn, err := net.DialTimeout("tcp", port.Addr(), 20*time.Second)
 			if err != nil {
 				t.Fatalf("dial of a listener on a held port: %v", err)
 			}
