@@ -32,6 +32,7 @@ func (l *Multi) ForceUnlock(ctx context.Context) (bool, error) {
 	}
 	all := batches(l.order(), (*engine.Lock).CanShareCall)
 	for _, batch := range all {
+		ctx := backend.FanOutContext(ctx, len(planners))
 		if len(all)+len(l.quorums) == 1 {
 			planners = append(planners, func() forceStep { return forceAnyOwner(ctx, batch) })
 		} else {
@@ -39,6 +40,7 @@ func (l *Multi) ForceUnlock(ctx context.Context) (bool, error) {
 		}
 	}
 	for _, q := range l.quorums {
+		ctx := backend.FanOutContext(ctx, len(planners))
 		planners = append(planners, func() forceStep { return forceQuorumOwners(ctx, q) })
 	}
 	steps, _ := group.Parallel(planners, func(plan func() forceStep) (forceStep, error) { return plan(), nil })

@@ -3,6 +3,7 @@ package multilock
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/backend"
@@ -118,7 +119,7 @@ func (l *Multi) isOrdered() bool {
 // IsLocked reports whether every member is locked, not necessarily by the same holder. It
 // returns an error if any member cannot be queried.
 func (l *Multi) IsLocked(ctx context.Context) (bool, error) {
-	locked, err := queryAll(l.group, "look at", func(m locking.Lock) (bool, error) { return m.IsLocked(ctx) })
+	locked, err := queryAll(ctx, l.group, "look at", locking.Lock.IsLocked)
 	return err == nil && !slices.Contains(locked, false), err
 }
 
@@ -132,7 +133,7 @@ func (l *Multi) IsHeld(ctx context.Context) (bool, error) {
 // HoldCount returns the smallest of the members' hold counts for the owners that ctx
 // carries, or 0 if it carries none. It returns an error if any member cannot be queried.
 func (l *Multi) HoldCount(ctx context.Context) (int, error) {
-	counts, err := queryAll(l.group, "count holds of", func(m locking.Lock) (int, error) { return m.HoldCount(ctx) })
+	counts, err := queryAll(ctx, l.group, "count holds of", locking.Lock.HoldCount)
 	if err != nil {
 		return 0, err
 	}
@@ -143,7 +144,7 @@ func (l *Multi) HoldCount(ctx context.Context) (int, error) {
 // returns an error if any member cannot be queried, and one that wraps
 // [locking.ErrNotHeld] if any member is free.
 func (l *Multi) RemainingTTL(ctx context.Context) (time.Duration, error) {
-	ttls, err := queryAll(l.group, "look at", func(m locking.Lock) (time.Duration, error) { return m.RemainingTTL(ctx) })
+	ttls, err := queryAll(ctx, l.group, "look at", locking.Lock.RemainingTTL)
 	if err != nil {
 		return 0, err
 	}
@@ -151,12 +152,15 @@ func (l *Multi) RemainingTTL(ctx context.Context) (time.Duration, error) {
 }
 
 // queryAll runs query on all parts concurrently, and fails if any of them fails.
-func queryAll[T any](g *group.Group, op string, query func(locking.Lock) (T, error)) ([]T, error) {
+func queryAll[T any](
+	ctx context.Context, g *group.Group, op string, query func(locking.Lock, context.Context) (T, error),
+) ([]T, error) {
 	if err := g.CheckConfig(op); err != nil {
 		return nil, err
 	}
+	var started atomic.Int32
 	results, errs := group.Parallel(g.Parts, func(part group.Part) (T, error) {
-		result, err := query(part)
+		result, err := query(part, backend.FanOutContext(ctx, int(started.Add(1))-1))
 		return result, group.MemberError(part, err)
 	})
 	if err := backend.JoinMemberErrors(errs, 0); err != nil {

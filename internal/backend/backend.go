@@ -70,7 +70,7 @@ type Backend struct {
 func New(config Config) *Backend {
 	running, cancel := context.WithCancel(context.Background())
 	sender := script.NewSender(config.Redis, config.Program)
-	sender.Configure(unsampledContext(), config.SenderOptions)
+	sender.Configure(unsampledContext, config.SenderOptions)
 	b := &Backend{
 		Config: config,
 		Sender: sender, Topology: sender.Topology, Confirmer: sender.Confirmer,

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"math"
 	"math/rand/v2"
+	"sync/atomic"
 
 	"go.opentelemetry.io/otel/trace"
 	"go.opentelemetry.io/otel/trace/noop"
@@ -16,6 +17,9 @@ import (
 // from one caller's context values, the others would lock the wrong keys.
 func HookContext(ctx context.Context) context.Context {
 	span := trace.SpanFromContext(ctx)
+	if _, untraced := span.(unsampledSpan); untraced {
+		return unsampledContext // so that a batch prefers the span of another caller
+	}
 	if !span.SpanContext().IsValid() {
 		return context.Background()
 	}
@@ -31,25 +35,44 @@ const maxTracedRequests = 10
 type CallTrace struct {
 	ctx      context.Context
 	requests int
+	shared   *atomic.Int64 // if not nil, counts the requests of all members of a group
 }
 
 // NewCallTrace returns the CallTrace for a call whose span is in ctx.
 func NewCallTrace(ctx context.Context) CallTrace { return CallTrace{ctx: HookContext(ctx)} }
 
+// NewMemberTrace is NewCallTrace for a member of a multi or quorum lock. The members of one
+// call pass the same counter, and so share its limit.
+func NewMemberTrace(ctx context.Context, requests *atomic.Int64) CallTrace {
+	return CallTrace{ctx: HookContext(ctx), shared: requests}
+}
+
 // Next returns the hook context for the call's next request to b.
 func (c *CallTrace) Next(b *Backend) context.Context {
-	if c.requests == maxTracedRequests {
+	if c.requests == maxTracedRequests || c.shared != nil && c.shared.Add(1) > maxTracedRequests {
 		return b.Sender.BackgroundContext
 	}
 	c.requests++
 	return c.ctx
 }
 
-// unsampledContext returns the context that hooks see for background commands. Its span
-// is not sampled, so that renewals do not create traces.
-func unsampledContext() context.Context {
-	return trace.ContextWithSpan(context.Background(), unsampledSpan{})
+// Unsampled returns a copy of ctx whose requests stay out of the caller's trace.
+func Unsampled(ctx context.Context) context.Context {
+	return trace.ContextWithSpan(ctx, unsampledSpan{})
 }
+
+// FanOutContext returns the context for request i, counted from 0, of a call that sends one
+// per member. Only the first few join the caller's trace. A nil ctx stays nil.
+func FanOutContext(ctx context.Context, i int) context.Context {
+	if i < maxTracedRequests || ctx == nil {
+		return ctx
+	}
+	return Unsampled(ctx)
+}
+
+// unsampledContext is the context that hooks see for background commands. Its span
+// is not sampled, so that renewals do not create traces.
+var unsampledContext = Unsampled(context.Background())
 
 type unsampledSpan struct{ noop.Span }
 

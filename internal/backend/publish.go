@@ -179,7 +179,7 @@ func (p *PublishMode) awaitProbe(ctx context.Context, stop <-chan struct{}, time
 }
 
 func (p *PublishMode) probe() {
-	found, err := p.detect(unsampledContext())
+	found, err := p.detect(unsampledContext)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.probeErr, p.nextProbe = err, time.Now().Add(time.Second)

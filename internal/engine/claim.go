@@ -78,7 +78,7 @@ func (c *Claim) MaxHold() time.Duration { return c.a.options.MaxHold }
 
 // Trace makes the claim record its events on span.
 func (c *Claim) Trace(span tracing.Acquire) {
-	c.a.span, c.a.trace = span, backend.NewCallTrace(span.Context(c.a.ctx))
+	c.a.span, c.a.trace = span, backend.NewMemberTrace(span.Context(c.a.ctx), &c.set.requests)
 }
 
 // End releases the claim's resources, but not a hold that it acquired. It must be called

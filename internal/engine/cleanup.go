@@ -57,8 +57,9 @@ func (a *acquisition) awaitCleanups() {
 
 // A claimSet is the claims of one call.
 type claimSet struct {
-	claims []Claim
-	ended  atomic.Int32
+	claims   []Claim
+	ended    atomic.Int32
+	requests atomic.Int64 // see backend.NewMemberTrace
 
 	// async is set by Claim.Start. The claims of a quorum round may be ended by the batch
 	// worker that delivers the last reply, which must not block.

@@ -98,7 +98,9 @@ func (g *Group) NewCall(
 	if ctx == nil {
 		return c, backend.ErrNilContext
 	}
-	wait, endWait := waitContext(ctx, c.Options, members)
+	// Probes and other requests between attempts derive their contexts from wait. Their
+	// number has no limit, so they are not traced. Attempts get their span from Claim.Trace.
+	wait, endWait := waitContext(backend.Unsampled(ctx), c.Options, members)
 	if c.Claims, err = engine.NewClaims(ctx, wait, c.Options, members...); err != nil {
 		endWait()
 		return c, err

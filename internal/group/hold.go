@@ -274,9 +274,9 @@ func (h *Hold) ExtendAll(ctx context.Context, lease time.Duration) error {
 	members := h.members // members that join later see extendedUntil
 	h.mu.Unlock()
 	errs := make(chan error, len(members))
-	for _, m := range members {
+	for i, m := range members {
 		go func() { // returns when ctx is done or the member ends
-			errs <- m.MemberError(m.ExtendMember(ctx, lease))
+			errs <- m.MemberError(m.ExtendMember(backend.FanOutContext(ctx, i), lease))
 		}()
 	}
 	extended, failures := 0, []error(nil)

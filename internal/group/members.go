@@ -95,6 +95,7 @@ func unlockAll(ctx context.Context, members []holding.MemberHold, required, suff
 				groups = map[int]chan error{}
 			}
 			done := make(chan error, 1)
+			ctx := backend.FanOutContext(ctx, len(groups))
 			groups[i] = done
 			go func() { done <- m.Unlock(ctx) }() // bounded by Unlock's timeout
 		}

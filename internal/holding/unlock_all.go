@@ -57,6 +57,7 @@ type multiRelease struct {
 	results     results
 
 	settled, released int
+	requests          int // see nextRequest
 
 	workerCtx context.Context // nil until the first worker starts
 	cancel    context.CancelFunc
@@ -165,6 +166,13 @@ func (a *multiRelease) workerContext() context.Context {
 	return a.workerCtx
 }
 
+// nextRequest returns ctx for the next batch or resend, of which only the first few are
+// traced.
+func (a *multiRelease) nextRequest(ctx context.Context) context.Context {
+	a.requests++
+	return backend.FanOutContext(ctx, a.requests-1)
+}
+
 // beginWhenUnreserved calls begin as soon as the owner is idle.
 func (m *member) beginWhenUnreserved(ctx context.Context, unreserved <-chan struct{}) (err error) {
 	for err == nil && unreserved != nil {
@@ -189,7 +197,7 @@ func (a *multiRelease) send(ready []*member) {
 			m.reserved = true
 			ops, m.opIndex = append(ops, m.op()), i
 		}
-		sender, hookCtx := batch[0].h.owner.backend.Sender, a.deadline.ctx
+		sender, hookCtx := batch[0].h.owner.backend.Sender, backend.HookContext(a.nextRequest(a.deadline.ctx))
 		if batch[0].unused { // the context is the caller's own
 			hookCtx = sender.BackgroundContext
 		}
@@ -294,7 +302,7 @@ func (a *multiRelease) resendPending() {
 // worker gives up after optionalReleaseWait.
 func (a *multiRelease) resend(m *member) {
 	m.resent = true
-	deadline := &unlockDeadline{ctx: a.workerContext(), until: a.deadline.until, needsTimeout: true}
+	deadline := &unlockDeadline{ctx: a.nextRequest(a.workerContext()), until: a.deadline.until, needsTimeout: true}
 	if optionalUntil := time.Now().Add(optionalReleaseWait); !a.allRequired && optionalUntil.Before(deadline.until) {
 		deadline.until = optionalUntil
 	}

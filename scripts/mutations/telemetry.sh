@@ -45,3 +45,13 @@ mutate "outage: a working member is blamed" TestRecoveryIsLoggedOnlyWhenLocksAre
 	internal/quorum/acquisition.go "m.Claim == a.failed || " ""
 mutate "outage: short waits do not add up" TestAnOutageIsLoggedWhileItLastsAndItsEndOnce \
 	internal/backend/outage.go "return health.failingSince" "return sent"
+
+# The number of traced requests of a multi or quorum lock.
+mutate "group trace: probes are traced" TestAWaitingGroupTracesAtMostTenRequests/quorum \
+	internal/group/group.go "backend.Unsampled(ctx)" "ctx"
+mutate "group trace: each member has its own limit" TestAWaitingGroupTracesAtMostTenRequests/many \
+	internal/backend/hook_context.go ", shared: requests" ""
+mutate "group trace: every member's request is traced" TestAMultiLockTracesTheRequestsOfTenMembers \
+	internal/backend/hook_context.go "i < maxTracedRequests" "true"
+mutate "group trace: every resent release is traced" TestAMultiLockTracesTheRequestsOfTenMembers \
+	internal/holding/unlock_all.go "a.nextRequest(a.workerContext())" "a.workerContext()"
