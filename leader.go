@@ -9,6 +9,7 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/holdfast-go/holdfast/internal/abridge"
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/group"
@@ -53,7 +54,7 @@ func Lead(ctx context.Context, lock Lock, fn func(ctx context.Context, hold Hold
 	case fn == nil:
 		return engine.NilFuncError(lock.Name())
 	case group.IsShared(lock):
-		return fmt.Errorf("lead %q: holdfast: a read lock is not exclusive, so every candidate would lead", lock.Name())
+		return fmt.Errorf("lead %q: holdfast: a read lock is not exclusive, so every candidate would lead", abridge.Name(lock.Name()))
 	}
 	// The election may repeat every second for days, so only the first one joins the trace of
 	// ctx. Each later one starts its own.
@@ -72,7 +73,7 @@ func Lead(ctx context.Context, lock Lock, fn func(ctx context.Context, hold Hold
 			return err
 		}
 		if err != nil && (hold != nil || ctx.Err() == nil) {
-			group.Warn(lock, "leader election or leader function failed", "lock", lock.Name(), "error", err)
+			group.Warn(lock, "leader election or leader function failed", "lock", abridge.Name(lock.Name()), "error", err)
 		}
 		pause := time.NewTimer(reelectionDelay)
 		select {

@@ -3,6 +3,8 @@ package locking
 import (
 	"errors"
 	"fmt"
+
+	"github.com/holdfast-go/holdfast/internal/abridge"
 )
 
 // Sentinel errors. Lock operations wrap them in a [LockError], so test for them with
@@ -57,12 +59,13 @@ type LockError struct {
 	Detail string
 }
 
-// Error returns the operation, the quoted name, the cause and any detail.
+// Error returns the operation, the quoted name, the cause and any detail. It shortens the
+// name of a multi lock that exceeds 1,024 bytes.
 func (e *LockError) Error() string {
 	if e.Detail != "" {
-		return fmt.Sprintf("%s %q: %v: %s", e.Op, e.Name, e.Err, e.Detail)
+		return fmt.Sprintf("%s %q: %v: %s", e.Op, abridge.Name(e.Name), e.Err, e.Detail)
 	}
-	return fmt.Sprintf("%s %q: %v", e.Op, e.Name, e.Err)
+	return fmt.Sprintf("%s %q: %v", e.Op, abridge.Name(e.Name), e.Err)
 }
 
 // Unwrap returns Err.

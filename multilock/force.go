@@ -2,10 +2,10 @@ package multilock
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"slices"
 
+	"github.com/holdfast-go/holdfast/internal/abridge"
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/group"
@@ -94,7 +94,7 @@ func forceTargets(ctx context.Context, targets []engine.ForceTarget) forceStep {
 		for i, target := range targets {
 			errs[i] = target.Lock.MemberError(errs[i])
 		}
-		return slices.Contains(freed, true), errors.Join(errs...)
+		return slices.Contains(freed, true), abridge.Join(errs)
 	}}
 }
 

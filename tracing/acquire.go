@@ -10,6 +10,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/holdfast-go/holdfast/internal/abridge"
 	"github.com/holdfast-go/holdfast/locking"
 )
 
@@ -50,6 +51,7 @@ func (t *Tracer) AcquireGroup(ctx context.Context, kind, name string, members fu
 	if t == nil {
 		return Acquire{}
 	}
+	name = abridge.Name(name)
 	return t.acquire(ctx, kind, name, t.groupMetricLabel(kind, name, members))
 }
 

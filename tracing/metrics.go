@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"go.opentelemetry.io/otel/metric"
+
+	"github.com/holdfast-go/holdfast/internal/abridge"
 )
 
 // buckets are the histogram boundaries in seconds. They distinguish an uncontended
@@ -107,5 +109,5 @@ func (t *Tracer) groupMetricLabel(kind, name string, members func() []string) st
 		return ""
 	}
 	slices.Sort(names)
-	return kind + "(" + strings.Join(slices.Compact(names), ", ") + ")"
+	return abridge.Name(kind + "(" + strings.Join(slices.Compact(names), ", ") + ")")
 }

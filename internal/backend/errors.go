@@ -8,6 +8,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/abridge"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
 )
@@ -162,7 +163,7 @@ func JoinMemberErrors(errs []error, tolerated int) error {
 			refused++
 		}
 	}
-	err := errors.Join(errs...)
+	err := abridge.Join(errs)
 	if refused > tolerated {
 		return MaskSentinel(locking.ErrUnavailable, err)
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/holdfast-go/holdfast/internal/abridge"
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/locking"
@@ -23,7 +24,9 @@ func (l *Lock) Do(ctx context.Context, fn func(context.Context) error, opts ...l
 }
 
 // NilFuncError returns the error for a call to Do with a nil function.
-func NilFuncError(name string) error { return fmt.Errorf("do %q: holdfast: fn is nil", name) }
+func NilFuncError(name string) error {
+	return fmt.Errorf("do %q: holdfast: fn is nil", abridge.Name(name))
+}
 
 // RunAndUnlock runs fn with the hold's context and then unlocks, even if fn panics. It
 // returns fn's error, joined with ErrLost if the hold was lost.

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/abridge"
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/callsite"
 	"github.com/holdfast-go/holdfast/internal/engine"
@@ -343,7 +344,7 @@ func (h *Hold) Unlock(ctx context.Context) error {
 
 // LogUnconfirmedRelease logs an error from Unlock that the application will not see.
 func (h *Hold) LogUnconfirmedRelease(err error) {
-	engine.ResourceOf(h.group.Parts[0].Members()[0]).Backend.LogReleaseFailure(h.Name(), err)
+	engine.ResourceOf(h.group.Parts[0].Members()[0]).Backend.LogReleaseFailure(abridge.Name(h.Name()), err)
 }
 
 func (h *Hold) unlock(ctx context.Context, lost error) error {
@@ -388,7 +389,7 @@ func (h *Hold) unlock(ctx context.Context, lost error) error {
 	h.mu.Unlock()
 	h.life.EndUnlock(&h.mu) // before notifyEnded, because a tracer may call Unlock again
 	if cause == locking.ErrLost && !isPart {
-		h.life.Loss.Log(engine.EngineOf(h.group.Parts[0].Members()[0]).Backend, h.Name(), h.owner, h.site.String())
+		h.life.Loss.Log(engine.EngineOf(h.group.Parts[0].Members()[0]).Backend, abridge.Name(h.Name()), h.owner, h.site.String())
 	}
 	if ended {
 		h.notifyEnded()

@@ -55,3 +55,11 @@ mutate "group trace: every member's request is traced" TestAMultiLockTracesTheRe
 	internal/backend/hook_context.go "i < maxTracedRequests" "true"
 mutate "group trace: every resent release is traced" TestAMultiLockTracesTheRequestsOfTenMembers \
 	internal/holding/unlock_all.go "a.nextRequest(a.workerContext())" "a.workerContext()"
+
+# The size of a large multi lock's names and errors.
+mutate "large multi: spans have the full name" TestLargeMultiLocksHaveShortDistinctNamesInTelemetry \
+	tracing/acquire.go "name = abridge.Name(name)" "_ = abridge.Name(name)"
+mutate "large multi: short names collide" TestLargeMultiLocksHaveShortDistinctNamesInTelemetry \
+	internal/abridge/abridge.go "[]byte(name)" "[]byte(kept)"
+mutate "large multi: errors list every member" TestALargeMultiLockHasShortErrorsAndLogs \
+	internal/abridge/abridge.go "text.Len() > maxErrors" "false"
