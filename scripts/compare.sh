@@ -18,7 +18,7 @@ trap 'rm -rf "$scratch"' EXIT
 
 # Both builds use the tests and test servers of the working tree.
 git archive --prefix=base/ "$base" | tar -xf - -C "$scratch"
-for path in tests internal/redistest internal/faultproxy docs/security.md; do
+for path in tests internal/redistest internal/faultproxy; do
 	rm -rf "$scratch/base/$path"
 	cp -R "$path" "$scratch/base/$path"
 done

@@ -10,8 +10,6 @@ import (
 	"github.com/holdfast-go/holdfast"
 )
 
-const firstApplicationSeed = 20_000
-
 // The classes of callers in an application. Only the first two need the hot name, which may
 // be overloaded. The others are bystanders.
 const (
@@ -61,11 +59,11 @@ var applicationKinds = []kind{
 	{name: "plain", servers: 1},
 }
 
-// drawApplication returns the scenario of a seed from firstApplicationSeed on.
+// drawApplication returns the scenario of a seed from FirstApplicationSeed on.
 func drawApplication(seed uint64) scenario {
 	d := newDice(seed, 3)
 	s := scenario{
-		kind: applicationKinds[seed%uint64(len(applicationKinds))], holders: 1, clients: int(d.between(2, 13)),
+		kind: applicationKinds[seed%uint64(len(applicationKinds))], holders: 1, clients: int(d.between(2, 8)),
 		roundTrip: d.duration(200*time.Microsecond, 10*time.Millisecond),
 		load:      d.between(0.3, 6), hold: d.duration(10*time.Millisecond, 80*time.Millisecond),
 		wait:     d.duration(400*time.Millisecond, 4*time.Second),
@@ -83,10 +81,14 @@ func drawApplication(seed uint64) scenario {
 	for _, n := range d.Perm(names) {
 		s.names = append(s.names, fmt.Sprintf("shop:%03d", n))
 	}
-	s.length = max(3*s.wait, 120*s.interval())
-	for s.length > callBudget/3*s.gap() && s.length > 120*s.interval() {
+	if d.oneIn(6) { // an outage, with a wait that outlasts the policy and go-redis's own retries
+		s.retryFor, s.wait = d.duration(300*time.Millisecond, 2*time.Second), s.wait+6*time.Second
+	}
+	// Longer holds keep the number of calls within the budget.
+	for 3*s.wait > callBudget/3*min(s.gap(), s.interval()/3) {
 		s.hold += s.hold / 4
 	}
+	s.length = max(3*s.wait, 120*s.interval())
 	s.drawFaults(d)
 	return s
 }
@@ -97,9 +99,8 @@ func (s *scenario) drawFaults(d dice) {
 		s.latencies = append(s.latencies, latency{0, server, d.duration(s.roundTrip/2, s.roundTrip)})
 	}
 	switch at := s.length / 3; {
-	case d.oneIn(5):
-		s.outage, s.retryFor = period{at, at + max(s.wait, time.Second)}, s.wait/5
-		s.length += s.outage.length()
+	case s.retryFor > 0:
+		s.outage = period{at, at + s.wait}
 	case d.oneIn(6):
 		s.stall = d.duration(500*time.Millisecond, 2*time.Second)
 		s.length += s.stall
@@ -128,6 +129,9 @@ func (s scenario) drawApplicationCalls(d dice) (calls []*call) {
 		return names
 	}
 	add := func(class string, load float64, hold time.Duration, names func() []int) {
+		if load == 0 {
+			return
+		}
 		gap := time.Duration(float64(hold+s.overhead()) / load)
 		for at := d.pause(gap); at < s.length; at += d.pause(gap) {
 			calls = append(calls, &call{

@@ -22,10 +22,6 @@ var (
 // cleanupLimit is how long a call may outlast its wait; see WithWait.
 const cleanupLimit = 100 * time.Millisecond
 
-// quickSeeds has one short scenario for each kind. In seed 174, a semaphore is overloaded
-// although the head of its only client always finds a free permit.
-var quickSeeds = []uint64{4, 5, 6, 7, 9, 29, 66, 174, 10006, 10007, 10013, 10014, 10020}
-
 // Each seed draws a lock type, its clients, their distance from Redis and a load, and
 // checks every property of progress. The seed does not determine the library's own jitter.
 // To repeat one:
@@ -33,14 +29,14 @@ var quickSeeds = []uint64{4, 5, 6, 7, 9, 29, 66, 174, 10006, 10007, 10013, 10014
 //	go test ./tests/progress -v -run TestLocksKeep -seed 471
 func TestLocksKeepServingUnderAnyLoad(t *testing.T) {
 	t.Parallel()
-	selected := quickSeeds
+	selected := QuickSeeds
 	if *onlySeed > 0 {
 		selected = []uint64{*onlySeed}
 	} else if *seeds > 0 {
 		selected = nil
 		for seed := range *seeds {
 			if selected = append(selected, seed+1); seed%2 == 0 {
-				selected = append(selected, firstGroupSeed+seed/2, firstApplicationSeed+seed/2)
+				selected = append(selected, FirstGroupSeed+seed/2, FirstApplicationSeed+seed/2)
 			}
 		}
 	}
@@ -118,12 +114,27 @@ func (r *run) checkThroughput() {
 	}
 }
 
+// warmedUp returns from when the lock must not be idle. A client that has not found a multi
+// lock busy yet tries all its servers at once. That takes members from the caller whose turn it
+// is, and can go on until every client has made its first call.
+func (r *run) warmedUp() (at time.Duration) {
+	if r.kind.servers <= 1 || r.kind.isQuorum() {
+		return 0
+	}
+	for client := range r.clients {
+		if i := slices.IndexFunc(r.calls, func(c *call) bool { return c.client == client }); i >= 0 {
+			at = max(at, r.calls[i].at)
+		}
+	}
+	return at
+}
+
 // idlePeriods returns the periods in which Redis replied and no caller held the lock.
 func (r *run) idlePeriods() (idle []period) {
 	// After a stall, a client tests its connections and rolls back the attempts of callers
 	// that have given up. Both include pauses of some tens of milliseconds.
 	resumed := r.stalled.to + min(r.stall, 100*time.Millisecond+4*r.roundTrip)
-	var since time.Duration
+	since := r.warmedUp()
 	add := func(p period) {
 		idle = append(idle, p.within(period{0, r.stalled.from}), p.within(period{resumed, p.to}))
 	}

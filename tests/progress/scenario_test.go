@@ -52,7 +52,7 @@ var kinds = []kind{
 	}},
 }
 
-// groupKinds are drawn from firstGroupSeed on. With two sizes, the callers of size 1 lock
+// groupKinds are drawn from FirstGroupSeed on. With two sizes, the callers of size 1 lock
 // only the member that all callers need.
 var groupKinds = []kind{
 	{name: "multi", sizes: 1, servers: 1, extraTrips: 2, openGroup: func(c []*holdfast.Client, _ int) holdfast.Lock {
@@ -77,8 +77,6 @@ var groupKinds = []kind{
 		return c[0].RedLock(c[0].RLock("orders"), c[1].RLock("orders"), c[2].RLock("orders"))
 	}},
 }
-
-const firstGroupSeed = 10_000
 
 // A scenario is a lock, its clients and the load on it.
 type scenario struct {
@@ -107,7 +105,7 @@ const callBudget = 2000
 
 // drawScenario returns the scenario of a seed. Consecutive seeds cover all kinds.
 func drawScenario(seed uint64) scenario {
-	if seed >= firstApplicationSeed {
+	if seed >= FirstApplicationSeed {
 		return drawApplication(seed)
 	}
 	d := newDice(seed, 0)
@@ -117,7 +115,7 @@ func drawScenario(seed uint64) scenario {
 		load:      d.between(0.5, 20), hold: d.duration(100*time.Microsecond, 200*time.Millisecond),
 		deadline: d.oneIn(2), renewed: d.oneIn(2), lease: d.duration(time.Second, 30*time.Second),
 	}
-	if seed >= firstGroupSeed {
+	if seed >= FirstGroupSeed {
 		s.kind = groupKinds[seed%uint64(len(groupKinds))]
 	}
 	if d.oneIn(2) {

@@ -14,6 +14,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -21,13 +22,11 @@ import (
 	"github.com/holdfast-go/holdfast/tests/progress"
 )
 
-// defaultSeeds returns one seed for each type of single lock, two for each type of group, and
-// the first applications.
-func defaultSeeds() (seeds []uint64) {
-	for _, r := range []struct{ first, count uint64 }{{1, 7}, {10_000, 10}, {20_000, 50}} {
-		for i := range r.count {
-			seeds = append(seeds, r.first+i)
-		}
+// defaultSeeds returns a short scenario for each type of lock, and the first applications.
+func defaultSeeds() []uint64 {
+	seeds := slices.Clone(progress.QuickSeeds)
+	for i := range uint64(40) {
+		seeds = append(seeds, progress.FirstApplicationSeed+i)
 	}
 	return seeds
 }

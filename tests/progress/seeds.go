@@ -1,0 +1,12 @@
+package progress
+
+// A seed determines a scenario. The lowest seeds have one single lock, the next range has one
+// multi or quorum lock, and the last has whole applications.
+const (
+	FirstGroupSeed       = 10_000
+	FirstApplicationSeed = 20_000
+)
+
+// QuickSeeds has one short scenario for each type of lock. In seed 174, a semaphore is
+// overloaded although the head of its only client always finds a free permit.
+var QuickSeeds = []uint64{4, 5, 6, 7, 9, 29, 66, 174, 10006, 10007, 10013, 10014, 10020}
