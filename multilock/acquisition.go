@@ -19,7 +19,7 @@ import (
 )
 
 // An acquisition is the state of one Lock call in progress. attempt.go has how it tries
-// several members, and wait.go how it waits for one.
+// several members, wait.go how it waits for one, and collect.go how it waits for several.
 //
 // Until newHold succeeds, the members' holds are provisional: no caller trusts them, and
 // every way out of run releases them. A lost reply is rolled back by the member's claim, and
@@ -39,51 +39,6 @@ type acquisition struct {
 
 	retry backend.RetryState
 	busy  *member // the member that was last found busy, or nil
-}
-
-// A member is one part of the multi lock in one call. It has either a claim or a quorum.
-type member struct {
-	part   group.Part
-	claim  *engine.Claim
-	quorum *quorum.Acquisition
-	won    *group.Hold // the quorum's hold
-}
-
-// hold returns the member's hold, or nil if it is missing.
-func (m *member) hold() holding.MemberHold {
-	switch {
-	case m.claim != nil:
-		return m.claim.Hold()
-	case m.won != nil:
-		return m.won
-	}
-	return nil
-}
-
-func (m *member) isMissing() bool { return m.hold() == nil }
-
-// blockingClaim returns the claim to blame for the member's last failure.
-func (m *member) blockingClaim() *engine.Claim {
-	if m.claim != nil {
-		return m.claim
-	}
-	return m.quorum.BlockingClaim()
-}
-
-// nameBusy adds to err which locks other owners held.
-func (m *member) nameBusy(err error) error {
-	if m.claim != nil {
-		return m.claim.Lock.MemberError(err)
-	}
-	return m.quorum.NameBusyMembers(err)
-}
-
-// quorumError wraps err with the quorum lock's name, unless err is nil or ErrClosed.
-func (m *member) quorumError(err error) error {
-	if errors.Is(err, locking.ErrClosed) {
-		return err
-	}
-	return m.quorum.Group.MemberError(err)
 }
 
 func (l *Multi) acquire(ctx context.Context, site callsite.Site, opts []locking.AcquireOption) (*group.Hold, error) {
@@ -127,6 +82,7 @@ func (l *Multi) newAcquisition(ctx context.Context, call group.Call) *acquisitio
 			m.part, m.quorum = q, quorum.NewAcquisition(ctx, q.Group(), call, claims[:n])
 			m.quorum.EndClaims = a.unref
 		}
+		m.reenters = slices.ContainsFunc(claims[:n], (*engine.Claim).SharesCallersKey)
 		a.members[i], claims = m, claims[n:]
 	}
 	a.singles = a.members[:len(l.ordered)]
@@ -180,7 +136,6 @@ func (a *acquisition) run(ctx context.Context) (h *group.Hold, err error) {
 	}()
 	for blocker := a.firstContended(); ; {
 		if blocker != nil {
-			// After an error, the call waits for the member alone, which retries by itself.
 			if blocker, err = a.waitFor(blocker, err != nil); blocker == nil && err != nil {
 				return nil, err
 			}
@@ -315,6 +270,10 @@ func (a *acquisition) release(members []*member) {
 func (a *acquisition) recordBusy(m *member) {
 	a.retry.RecordBusy()
 	a.busy = m
+	m.reenters = false // if it did, the caller has unlocked it since
+	if m.claim != nil && !a.SingleAttempt {
+		m.claim.MarkContended() // see firstContended
+	}
 }
 
 // busyError returns the error for a single attempt that found m busy.

@@ -11,9 +11,20 @@ import (
 
 // attempt tries once to acquire all missing members, and keeps those that it gets. Unless it
 // gets them all, it returns the blocker: a member that failed with err, or else a busy one.
+//
+// A reentry extends the lease of the caller's own hold, and a release cannot undo that. Such
+// members therefore come last, when no other owner can make the call fail.
 func (a *acquisition) attempt() (blocker *member, err error) {
+	if blocker, err = a.try(wanted(a.members)); blocker != nil {
+		return blocker, err
+	}
+	return a.try(a.members)
+}
+
+// try is like attempt, for those of the given members that are missing.
+func (a *acquisition) try(members []*member) (blocker *member, err error) {
 	for {
-		blocker, err = a.trySingles()
+		blocker, err = a.trySingles(missingClaims(members))
 		if !errors.Is(err, script.ErrSplit) { // otherwise the batches have changed
 			break
 		}
@@ -24,24 +35,19 @@ func (a *acquisition) attempt() (blocker *member, err error) {
 	if blocker != nil {
 		return blocker, err
 	}
-	return a.tryQuorums()
+	return a.tryQuorums(members)
 }
 
 // trySingles tries the batches of missing single locks concurrently. A call without a wait
 // tries them in order instead, so that two such calls cannot both fail each other.
-func (a *acquisition) trySingles() (blocker *member, err error) {
+func (a *acquisition) trySingles(missing []*engine.Claim) (blocker *member, err error) {
+	if len(missing) == 0 {
+		return nil, nil
+	}
 	if a.multi.awaitProbes(a.Wait); !a.multi.isOrdered() {
 		// A server has turned out to be a cluster, so its keys are ordered by slot.
 		slices.SortStableFunc(a.singles, func(x, y *member) int { return x.claim.Lock.Compare(y.claim.Lock) })
-	}
-	missing := make([]*engine.Claim, 0, len(a.singles))
-	for _, m := range a.singles {
-		if m.isMissing() {
-			missing = append(missing, m.claim)
-		}
-	}
-	if len(missing) == 0 {
-		return nil, nil
+		slices.SortStableFunc(missing, func(x, y *engine.Claim) int { return x.Lock.Compare(y.Lock) })
 	}
 	a.span.Attempt()
 	all := batches(missing, func(c, other *engine.Claim) bool { return c.Lock.CanShareCall(other.Lock) })
@@ -82,9 +88,9 @@ func (a *acquisition) memberOf(c *engine.Claim) *member {
 }
 
 // tryQuorums runs one round for each missing quorum lock, in order.
-func (a *acquisition) tryQuorums() (blocker *member, err error) {
-	for _, m := range a.quorums() {
-		if !m.isMissing() {
+func (a *acquisition) tryQuorums(members []*member) (blocker *member, err error) {
+	for _, m := range members {
+		if m.quorum == nil || !m.isMissing() {
 			continue
 		}
 		a.staggered = true

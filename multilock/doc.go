@@ -40,8 +40,6 @@
 // deadlock. While it waits, it may hold some of its members. It does not guarantee:
 //
 //   - FIFO order among waiters, even if all members are fair locks.
-//   - A share of an overloaded member. It needs more time to finish than a single lock, so
-//     it gives way earlier at the end of its wait.
 //   - Availability while a member's server is down, unless that server is in a quorum
 //     lock's minority. The lock cannot be acquired, and existing holds are lost at the
 //     end of their trust window.
@@ -60,7 +58,7 @@
 //
 // Members that share a client and a server, or a slot on a cluster, form a batch. One
 // script call acquires the whole batch atomically if all its members are free, and one
-// call releases it. If the batch includes fair locks or reentries, the script acquires
+// call releases it. If the batch includes fair locks, the script acquires
 // the members in turn and rolls them back when it finds a busy one, so other clients
 // never see a partial batch. Each member is a separate batch with WithoutBatching, behind
 // a sharding proxy, and until a probe has shown that there is no proxy. A call waits up
@@ -70,33 +68,22 @@
 // A call first tries all batches concurrently, since the members are usually free. A call
 // without a wait tries them in order instead, so that two such calls cannot both fail. If
 // other callers have recently waited for a member, the call skips that attempt and joins
-// them.
+// them. Members that the caller already holds are reentered last, in a separate request,
+// because that extends their leases.
 //
 // # Waiting
 //
 // A call waits for one member at a time, exactly as that lock's own callers do, except that a
-// WithPolling policy is ignored. Like sync.Mutex, it has two modes.
+// WithPolling policy is ignored. Three rules decide what it keeps meanwhile:
 //
-// At first it keeps nothing while it waits. When its turn comes, it tries all members. If
-// another one is busy, it passes the turn on and waits for that one. Calls with overlapping
-// members thus obstruct each other as little as possible, but a call can be overtaken
-// indefinitely.
-//
-// After 300 ms, a call that has been overtaken collects its members. It waits for each in
-// the global order and keeps those that it has, as nested locks would. Its place in a
-// member's advisory queue dates from the start of the call. A call has been overtaken if
-// it could not use a turn, or if it waits for a later member that keeps going to others.
-// Before it collects, it checks whether a member has had the same holder for most of that
-// time. If so, it waits for that member first, and keeps nothing.
-//
-// A collecting call backs off if the member that it waits for has the same holder for
-// 300 ms. It releases the others and continues to wait. That holder may be waiting for one
-// of them, so this also breaks every cycle, and deadlock detection never sees one. Then:
-//
-//   - If the hold ends within 300 ms, it was a cycle. The call next collects in an order that
-//     starts with that member, as it also does after any further back-off.
-//   - If the hold goes on, it was a long hold. The call becomes more patient by twice the
-//     remaining time, and up to 17-fold, so that it can outwait the next such hold.
+//  1. It keeps nothing, however long the queue is. At its turn, it tries all members. If
+//     another one is busy, it passes the turn on and waits for that one.
+//  2. If it cannot use a turn after 300 ms, it collects its members in order and keeps those
+//     that it has, as nested locks would. Free members are still acquired in batches.
+//  3. It does not keep members behind a hold that outlasts its patience, which is 300 ms at
+//     first. That holder may be waiting for one of them, so backing off also breaks every
+//     cycle before deadlock detection sees it. The call's next collection is more patient
+//     after a long hold, and has another order after a cycle.
 //
 // A call reads a member's holder with HKEYS. If the ACL forbids that, or if the other side
 // of a read/write lock is held, the member never seems to change hands. The call then

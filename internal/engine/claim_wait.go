@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/holding"
+	"github.com/holdfast-go/holdfast/internal/keys"
 )
 
 // This file lets a member of a multi or quorum lock wait like a single lock: in a local wait
@@ -27,8 +28,12 @@ type WaitOptions struct {
 	// FailFast: a fair waiter keeps its owner, and an unanswered atomic acquire could roll
 	// back what the next attempt acquires (invariant 2 in package holding).
 	With []*Claim
-	// AloneAfter is when attempts stop including With, so that a turn is no longer given up.
-	AloneAfter time.Time
+	// Alone, if set, reports whether the next attempt leaves out With, so that it does not give
+	// up a turn. Such a waiter still fails fast.
+	Alone func() bool
+	// AmongSingles makes the claim compete on equal terms with the lock's own callers; see
+	// queueName and untilLate.
+	AmongSingles bool
 }
 
 // A BlockedError means that a waiter could not use its turn, because Claim's lock is busy.
@@ -74,8 +79,7 @@ func (e batchError) Unwrap() error { return e.error }
 
 // attemptBatch is attempt for a waiter with WaitOptions.With.
 func (a *acquisition) attemptBatch(w waiter) (*holding.Hold, error) {
-	if !time.Now().Before(a.waitOptions.AloneAfter) {
-		a.batch = nil
+	if alone := a.waitOptions.Alone; alone != nil && alone() {
 		return a.attempt(w)
 	}
 	c := a.batch[0]
@@ -101,9 +105,27 @@ func (a *acquisition) endsWait(err error) bool {
 // Reenters reports whether the caller's context carries an owner of the lock.
 func (c *Claim) Reenters() bool { return c.reentry != nil }
 
+// SharesCallersKey reports whether the caller holds the lock, or the other side of a
+// read/write lock. Acquiring the claim may then extend the TTL of the caller's hold.
+func (c *Claim) SharesCallersKey() bool {
+	return c.Reenters() && c.reentry.o.EndCause() == nil || c.Lock.traits.ReadWrite != nil && c.a.oppositeOwner() != nil
+}
+
 // IsContended reports whether other callers have recently waited for the lock. An attempt
 // might then overtake them, whereas Wait acquires a free lock just as quickly.
-func (c *Claim) IsContended() bool { return c.a.engine.Client.Advisory.Contended(c.Lock.resource.Key) }
+func (c *Claim) IsContended() bool { return c.a.engine.Client.Advisory.Contended(c.contentionKey()) }
+
+// MarkContended records that the call waits for the lock.
+func (c *Claim) MarkContended() { c.a.engine.Client.Advisory.MarkContended(c.contentionKey()) }
+
+// contentionKey returns the key under which the client remembers contention. That of a fair
+// lock is not the lock's key, or its releases would go through the advisory queue.
+func (c *Claim) contentionKey() string {
+	if c.Lock.resource.Fair {
+		return keys.Queue(c.Lock.resource.Key)
+	}
+	return c.Lock.resource.Key
+}
 
 // HasQueue reports whether the lock's advisory queue is in use, as opposed to suspended.
 func (c *Claim) HasQueue() bool { return c.a.engine.Client.Advisory.Usable(c.Lock.resource.Key) }

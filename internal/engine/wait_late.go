@@ -46,8 +46,14 @@ func (a *acquisition) untilLate(waited time.Duration) time.Duration {
 	if !limited {
 		return never
 	}
-	left := time.Until(deadline) - a.waitOptions.Reserve
-	return left - 2*a.backend.Sender.RoundTrip(a.lock.resource.Key) - min(waited/10+left/10, maxTimerSlack)
+	left, reserve := time.Until(deadline), a.waitOptions.Reserve
+	roundTrip, slack := a.backend.Sender.RoundTrip(a.lock.resource.Key), min(waited/10+(left-reserve)/10, maxTimerSlack)
+	if a.waitOptions.AmongSingles {
+		// Under overload, turns go to the waiters that stay longest. This one therefore takes
+		// its reserve from the part of the margin that is rarely needed.
+		reserve = max(reserve-roundTrip-slack/2, 0)
+	}
+	return left - reserve - 2*roundTrip - slack
 }
 
 // sitOut blocks a waiter that has given way, because a call never fails before its wait

@@ -50,13 +50,14 @@ func (a *acquisition) joinLocalQueue() *localWaiter {
 
 // queueName returns the local wait queue to join. A caller that holds the opposite side
 // gets a private queue. In the shared queue it would wait behind callers that are waiting
-// for its own hold, and deadlock. Members of multi and quorum locks have a separate queue,
-// because their calls may have begun before those in the shared one. So do readers that
-// overtake a writer, because the others are waiting behind it. For oversized requests, see
-// localWaiter.recordBusy.
+// for its own hold, and deadlock. A quorum lock's gate and a collecting multi lock have a
+// separate queue, because their calls may have begun before those in the shared one. Other
+// multi locks do not: under overload, each queue gets the same number of turns, however many
+// callers it has. Readers that overtake a writer have a separate queue, because the others
+// are waiting behind it. For oversized requests, see localWaiter.recordBusy.
 func (a *acquisition) queueName() waitline.Name {
 	name := a.lock.resource.QueueName
-	if !a.standalone {
+	if !a.standalone && !a.waitOptions.AmongSingles {
 		name.Purpose = "member"
 	} else if a.watch.overtakes() {
 		name.Purpose = "overtaking"

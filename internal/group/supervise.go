@@ -28,6 +28,9 @@ func Supervise(ctx context.Context, wait func(context.Context), supervisor func(
 
 // Sleep pauses for d, and returns false if ctx is done first.
 func Sleep(ctx context.Context, d time.Duration) bool {
+	if d <= 0 {
+		return ctx.Err() == nil
+	}
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {

@@ -3,15 +3,23 @@ mutate "a multi lock never collects" 'TestAMultiLockWaitsAtMostHalfASecondLonger
 	"collectAfter = 300 * time.Millisecond" "collectAfter = 20 * time.Second"
 mutate "a multi lock always collects" TestTransfersBetweenRandomAccountsRunConcurrently multilock/wait.go \
 	"collectAfter = 300 * time.Millisecond" "collectAfter = 0 * time.Millisecond"
-mutate "a multi lock stays in a later member's queue" TestAnOvertakenMultiLockLeavesALaterMembersQueue multilock/wait.go \
-	"if a.isOverdue() {" "if false {"
+mutate "a multi lock keeps members in a moving queue" TestAMultiLockInAMovingQueueKeepsItsPlaceAndNoOtherMember \
+	multilock/wait.go "a.turns > 0 && a.isOverdue()" "a.turns == 0"
+mutate "a multi lock gives up its turn at its first fair member" TestAMultiLockQueuesAgainOnlyAtALaterFairMember/first_fair \
+	multilock/wait.go "a.isOverdue() && a.hasTimeToCollect()" "false"
+mutate "a collecting multi lock queues behind later callers" TestAMultiLockQueuesAgainOnlyAtALaterFairMember/later_plain \
+	multilock/collect.go "Reserve: a.timeToFinish()" "AmongSingles: true"
+mutate "a multi lock does not queue with single locks" TestAMultiLockGetsItsShareOfAnOverloadedMember multilock/wait.go \
+	"AmongSingles: true" "AmongSingles: false"
+mutate "a multi lock collects free members one by one" TestACollectingMultiLockTakesFreeMembersTogether multilock/collect.go \
+	"missing[:min(limit, len(missing))]" "missing[:1]"
 mutate "a multi lock keeps members behind a long hold" TestAMultiLockBehindOneLongHoldDoesNotBlockItsOtherMembers \
-	multilock/wait.go "a.release(kept)" ""
-mutate "a multi lock never backs off" 'TestAMultiLockBacksOffFromCallersThatNestInAnotherOrder/2_fair' multilock/wait.go \
-	"a.release(a.order[:i])" ""
-mutate "a multi lock's patience never grows" 'TestAMultiLockGetsItsTurnBetweenLongHolds/fair_4s' multilock/wait.go \
-	"a.patience += 2 * rest" ""
-mutate "an earlier long hold hides a cycle" TestAMultiLockRecognizesACycleAfterALongHold multilock/wait.go \
+	multilock/wait.go "longHeld == nil" "true"
+mutate "a multi lock never backs off" 'TestAMultiLockBacksOffFromCallersThatNestInAnotherOrder/2_fair' multilock/collect.go \
+	"a.release(kept)" ""
+mutate "a multi lock's patience never grows" 'TestAMultiLockGetsItsTurnBetweenLongHolds/fair_4s' multilock/collect.go \
+	"c.patience += 2 * rest" ""
+mutate "an earlier long hold hides a cycle" TestAMultiLockRecognizesACycleAfterALongHold multilock/collect.go \
 	"a.patience > patienceBefore" "a.patience > min(patienceBefore, firstPatience)"
 mutate "a rolled-back member keeps its turn" TestAMultiLockPassesOnATurnThatItCannotUse internal/advisory/undo.lua \
 	"return run('advisory.queue', KEYS, K, ARGV, A + rollbackArg)" \
@@ -20,6 +28,8 @@ mutate "a rolled-back member keeps its turn" TestAMultiLockPassesOnATurnThatItCa
 # Multi locks: all or nothing.
 mutate "a failed multi lock keeps its members" TestACallThatEndsWhileItCollectsReleasesItsMembers multilock/acquisition.go \
 	"if h == nil {" "if false {"
+mutate "a failed multi lock extends the caller's lease" TestAFailedMultiLockLeavesTheCallersLease multilock/member.go \
+	"m.reenters || !m.isMissing()" "!m.isMissing()"
 mutate "kept members are not verified" TestAMemberThatIsLostWhileOthersAreCollectedIsAcquiredAgain multilock/acquisition.go \
 	"if !a.kept && (" "if ("
 mutate "a kept member's fixed lease is not renewed" TestAFixedLeaseCountsFromTheEndOfTheCollection internal/holding/provisional.go \

@@ -93,27 +93,6 @@ func TestAMultiLockWaitsAtMostHalfASecondLongerThanNestedLocks(t *testing.T) {
 	}
 }
 
-// The call first waits in the long queue of its second member. If it stayed there until its
-// turn, it would find the first member busy and have to queue again.
-func TestAnOvertakenMultiLockLeavesALaterMembersQueue(t *testing.T) {
-	t.Parallel()
-	redistest.Virtual(t, func(t *testing.T) {
-		f := newLoadFixture(t, 1, ms)
-		defer f.stop()
-		p := f.newProcess()
-		for range 50 { // a queue of two seconds
-			f.keepBusy(fairMember(p, 1), 40*ms)
-		}
-		time.Sleep(100 * ms)
-		time.AfterFunc(50*ms, func() { f.keepMembersBusy(2, 1, fairMember, 40*ms) })
-		locks, names := p.members(2, fairMember)
-		took := f.longestOf(1, func(ctx context.Context) error { return p[0].MultiLock(locks...).Do(ctx, f.work(ms, names...)) })
-		if took > 3*time.Second {
-			t.Errorf("got a wait of %v, want little more than one pass through the queue", took)
-		}
-	})
-}
-
 func TestAMultiLockCollectsAThousandMembers(t *testing.T) {
 	redistest.Long(t)
 	t.Parallel()

@@ -1,0 +1,150 @@
+package multilock_test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/fixture"
+)
+
+// queueAt starts n callers, in order, that each hold l once for 100 ms.
+func (f *loadFixture) queueAt(l holdfast.Lock, n int) {
+	for range n {
+		f.callers.Go(func() {
+			_ = l.Do(f.ctx, func(context.Context) error { // fails when the fixture stops
+				time.Sleep(100 * ms)
+				return nil
+			})
+		})
+		time.Sleep(2 * ms)
+	}
+}
+
+// wantHoldWithin waits for the call and unlocks its hold.
+func (f *loadFixture) wantHoldWithin(limit time.Duration, call *fixture.Waiter) {
+	f.Helper()
+	redistest.Await(f.T, limit, "the multi lock acquires", call.Done)
+	if call.Err != nil {
+		f.Fatalf("Lock: got %v, want nil", call.Err)
+	}
+	mustUnlock(f.T, call.Hold)
+}
+
+func TestAMultiLockInAMovingQueueKeepsItsPlaceAndNoOtherMember(t *testing.T) {
+	t.Parallel()
+	for name, open := range map[string]openMember{"plain": plainMember, "fair": fairMember} {
+		for i := range 4 {
+			servers, busy := 1+i/2, i%2
+			redistest.RunVirtual(t, fmt.Sprintf("%s, %d servers, member %d", name, servers, busy), func(t *testing.T) {
+				f := newLoadFixture(t, servers, ms)
+				defer f.stop()
+				p := f.newProcess()
+				members, _ := p.members(2, open)
+				f.queueAt(members[busy], 8)
+				call := fixture.StartWaiter(f.ctx, p[0].MultiLock(members...))
+				time.Sleep(50 * ms)
+				f.queueAt(members[busy], 5)
+				for range 6 {
+					time.Sleep(100 * ms)
+					if locked, err := members[1-busy].IsLocked(f.ctx); locked || err != nil {
+						t.Fatalf("IsLocked of the other member: got %v %v, want false", locked, err)
+					}
+				}
+				f.wantHoldWithin(200*ms, call)
+			})
+		}
+	}
+}
+
+// One member has a queue of a second. The other is busy when the call's turn comes.
+func TestAMultiLockQueuesAgainOnlyAtALaterFairMember(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		open   openMember
+		queued int
+		passes time.Duration
+	}{
+		"first plain": {plainMember, 0, 1}, "later plain": {plainMember, 1, 1},
+		"first fair": {fairMember, 0, 1}, "later fair": {fairMember, 1, 2},
+	} {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
+			f := newLoadFixture(t, 1, ms)
+			defer f.stop()
+			p := f.newProcess()
+			members, _ := p.members(2, c.open)
+			f.queueAt(members[c.queued], 10)
+			call := fixture.StartWaiter(f.ctx, p[0].MultiLock(members...))
+			time.Sleep(20 * ms)
+			f.queueAt(members[c.queued], 10)
+			f.keepBusy(members[1-c.queued], 50*ms)
+			f.keepBusy(members[1-c.queued], 50*ms)
+			f.wantHoldWithin(c.passes*time.Second+500*ms, call)
+		})
+	}
+}
+
+// The call cannot use its turn at member 1, and has to collect from then on.
+func TestACollectingMultiLockTakesFreeMembersTogether(t *testing.T) {
+	t.Parallel()
+	for _, servers := range []int{1, 3} {
+		redistest.RunVirtual(t, fmt.Sprint(servers, " servers"), func(t *testing.T) {
+			f := newLoadFixture(t, servers, 4*ms)
+			defer f.stop()
+			spread := func(p process, i int) holdfast.Lock { return p[i*servers/120].RLock(memberName(i)) }
+			p, other := f.newProcess(), f.newProcess()
+			members, _ := p.members(120, spread)
+			first := mustLock(t, spread(other, 1))
+			call := fixture.StartWaiter(f.ctx, p[0].MultiLock(members...))
+			time.Sleep(500 * ms)
+			second := mustLock(t, spread(other, 60))
+			mustUnlock(t, first)
+			time.Sleep(50 * ms)
+			if locked, err := spread(other, 59).IsLocked(f.ctx); !locked || err != nil {
+				t.Errorf("IsLocked of the member before the busy one: got %v %v, want true", locked, err)
+			}
+			mustUnlock(t, second)
+			f.wantHoldWithin(5*4*ms, call) // the busy member, the others, and their renewal
+		})
+	}
+}
+
+func TestAFailedMultiLockLeavesTheCallersLease(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"same server", "other server", "fair", "quorum", "read within write"} {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
+			f := newLoadFixture(t, 3, ms)
+			defer f.stop()
+			p := f.newProcess()
+			var own, member holdfast.Lock = p[0].RLock("a"), p[0].RLock("a")
+			busy := []holdfast.Lock{p[0].FairLock("y"), p[0].FairLock("z")}
+			switch name {
+			case "other server":
+				busy = []holdfast.Lock{p[1].FairLock("y"), p[1].FairLock("z")}
+			case "fair":
+				own, member = p[0].FairLock("a"), p[0].FairLock("a")
+			case "quorum":
+				own, member, busy[1] = p.quorum("a"), p.quorum("a"), p.quorum("z")
+			case "read within write":
+				own, member = p[0].ReadWriteLock("a").WriteLock(), p[0].ReadWriteLock("a").ReadLock()
+			}
+			outer, err := own.TryLock(f.ctx, 0, 2*time.Second)
+			wantErr(t, "the caller's own lock", err, nil)
+			f.queueAt(busy[0], 4)
+			time.AfterFunc(200*ms, func() { _, _ = busy[1].TryLock(f.ctx, 0, time.Minute) })
+			for _, wait := range []time.Duration{0, time.Second} {
+				_, err = p[0].MultiLock(member, busy[0], busy[1]).TryLock(outer.Context(f.ctx), wait, 0)
+				wantErr(t, "the multi lock", err, holdfast.ErrNotAcquired)
+			}
+			wantErr(t, "the caller's hold during its lease", outer.Err(), nil)
+			if ttl, err := own.RemainingTTL(f.ctx); ttl > time.Second || err != nil {
+				t.Errorf("the caller's TTL: got %v %v, want under 1s", ttl, err)
+			}
+			time.Sleep(1100 * ms)
+			wantErr(t, "the caller's hold after its lease", outer.Err(), holdfast.ErrLost)
+		})
+	}
+}
