@@ -64,11 +64,11 @@ func (a *acquisition) collect(blocker *member) error {
 	return nil
 }
 
-// nextRun returns the first of the missing members, and up to limit of them. The blocker and
-// each quorum lock are runs of their own.
+// nextRun returns the first of the missing members, and up to limit of them. The blocker, a quorum
+// lock and a member that an earlier attempt found busy are runs of their own.
 func nextRun(missing []*member, blocker *member, limit int) []*member {
 	run := missing[:min(limit, len(missing))]
-	if i := slices.IndexFunc(run, func(m *member) bool { return m == blocker || m.quorum != nil }); i >= 0 {
+	if i := slices.IndexFunc(run, func(m *member) bool { return m == blocker || m.quorum != nil || m.claim.WasBusy() }); i >= 0 {
 		return run[:max(i, 1)]
 	}
 	return run
@@ -117,10 +117,17 @@ func (c *collection) measureHold(ctx context.Context, m *member) {
 // reorder handles a back-off. If the blocker was released soon after the call had backed
 // off, there was probably a cycle. The call then starts with that member, or it would meet
 // the same caller again. It also reverses the others, because that caller has come from
-// the other end. After one long hold, the global order stays, because it rules out cycles
-// among multi locks.
+// the other end.
+//
+// Only the global order rules out cycles among multi locks, so the call does not leave it
+// lightly. The more members it has, the more often the holder is merely another collecting
+// call, which looks like a cycle too.
 func (c *collection) reorder(blocker *member, wasLongHold bool) {
-	if c.backOffs++; c.backOffs > 1 || !wasLongHold {
+	tolerated := min(len(c.order)-2, 2)
+	if wasLongHold {
+		tolerated++
+	}
+	if c.backOffs++; c.backOffs > tolerated {
 		c.order = append(slices.DeleteFunc(c.order, func(m *member) bool { return m == blocker }), blocker)
 		slices.Reverse(c.order)
 	}

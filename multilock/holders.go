@@ -79,8 +79,8 @@ func (a *acquisition) longHeld() *member {
 	before := <-a.firstLook // nil once it has been received
 	var candidates []*member
 	var locks []*engine.Lock
-	for _, m := range a.members {
-		if l := m.probedLock(); m.isMissing() && before[l] != "" {
+	for _, m := range wanted(a.members) {
+		if l := m.probedLock(); before[l] != "" {
 			candidates, locks = append(candidates, m), append(locks, l)
 		}
 	}

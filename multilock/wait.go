@@ -150,10 +150,14 @@ func (a *acquisition) waitAsSingleLock(ctx context.Context, m *member, options e
 
 // timeToFinish estimates how long the call needs after a wait that yields only some members.
 func (a *acquisition) timeToFinish() time.Duration {
-	if a.Options.Lease != 0 || a.Options.MinHold != 0 {
-		return 2 * a.roundTrip() // see confirm
+	trips := time.Duration(1)
+	if slices.ContainsFunc(a.members, func(m *member) bool { return m.reenters }) {
+		trips++
 	}
-	return a.roundTrip()
+	if a.Options.Lease != 0 || a.Options.MinHold != 0 {
+		trips++ // see confirm
+	}
+	return trips * a.roundTrip()
 }
 
 // roundTrip estimates how long an attempt takes.

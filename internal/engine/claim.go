@@ -30,6 +30,7 @@ type Claim struct {
 	owner      *holding.Owner    // the owner used by the current or last attempt
 	hold       *holding.Hold
 	unanswered bool // the last attempt has sends that got no reply
+	wasBusy    bool // the last attempt found the lock busy
 	sub        *pubsub.Subscription
 
 	// storage backs a and the first request, to save two allocations.
@@ -265,7 +266,7 @@ func (c *Claim) handleReply(reply script.Reply, result backend.Result) (busy boo
 	c.unanswered = len(result.Unanswered) > 0
 	decoded, err := c.request.handleReply(reply, result)
 	c.a.traceRecovery()
-	if err == nil && !decoded.Acquired() {
+	if c.wasBusy = err == nil && !decoded.Acquired(); c.wasBusy {
 		return true, nil
 	}
 	_, err = c.a.backend.Classify(err)
@@ -355,6 +356,9 @@ func (c *Claim) Hold() holding.MemberHold {
 	}
 	return c.hold
 }
+
+// WasBusy reports whether the last attempt found the lock busy.
+func (c *Claim) WasBusy() bool { return c.wasBusy }
 
 // MayBeLocked reports whether an attempt that produced no hold may nevertheless have
 // locked the key in Redis, or may still do so. err, the attempt's error, is not enough to

@@ -29,7 +29,7 @@ type WaitOptions struct {
 	// back what the next attempt acquires (invariant 2 in package holding).
 	With []*Claim
 	// Alone, if set, reports whether the next attempt leaves out With, so that it does not give
-	// up a turn. Such a waiter still fails fast.
+	// up a turn. If that attempt fails, the waiter stays alone and retries.
 	Alone func() bool
 	// AmongSingles makes the claim compete on equal terms with the lock's own callers; see
 	// queueName and untilLate.
@@ -80,7 +80,11 @@ func (e batchError) Unwrap() error { return e.error }
 // attemptBatch is attempt for a waiter with WaitOptions.With.
 func (a *acquisition) attemptBatch(w waiter) (*holding.Hold, error) {
 	if alone := a.waitOptions.Alone; alone != nil && alone() {
-		return a.attempt(w)
+		h, err := a.attempt(w)
+		if err != nil {
+			a.batch = nil
+		}
+		return h, err
 	}
 	c := a.batch[0]
 	defer func(previous request) { c.request = previous }(c.request)
@@ -89,6 +93,10 @@ func (a *acquisition) attemptBatch(w waiter) (*holding.Hold, error) {
 	busy, err := TryAcquireAll(a.batch)
 	if busy != nil && busy != c {
 		err = BlockedError{busy}
+		if local := a.waiter; local != nil {
+			// Redis has replied, so a follower whose wait ends must not report an outage.
+			a.engine.Client.WaitQueues.RecordOutcome(local.entry.Queue, true, time.Time{}, nil)
+		}
 	}
 	if err != nil {
 		return nil, batchError{err}

@@ -19,8 +19,14 @@ mutate "a multi lock never backs off" 'TestAMultiLockBacksOffFromCallersThatNest
 	"a.release(kept)" ""
 mutate "a multi lock's patience never grows" 'TestAMultiLockGetsItsTurnBetweenLongHolds/fair_4s' multilock/collect.go \
 	"c.patience += 2 * rest" ""
-mutate "an earlier long hold hides a cycle" TestAMultiLockRecognizesACycleAfterALongHold multilock/collect.go \
-	"a.patience > patienceBefore" "a.patience > min(patienceBefore, firstPatience)"
+mutate "a multi lock keeps its order after a cycle" TestAMultiLockRecognizesACycleAfterALongHold multilock/collect.go \
+	"c.backOffs > tolerated" "c.backOffs > tolerated+2"
+mutate "a large multi lock changes its order at once" TestALargeMultiLockKeepsTheGlobalOrderAfterOneBackOff multilock/collect.go \
+	"min(len(c.order)-2, 2)" "0"
+mutate "a collecting multi lock forgets busy members" TestCollectingDoesNotRepeatRequestsForFreeMembers multilock/collect.go \
+	" || m.claim.WasBusy()" ""
+mutate "a multi lock's unused turn looks like an outage" TestACallerBehindBlockedMultiLocksReportsABusyLock \
+	internal/engine/claim_wait.go "local != nil" "local != nil && false"
 mutate "a rolled-back member keeps its turn" TestAMultiLockPassesOnATurnThatItCannotUse internal/advisory/undo.lua \
 	"return run('advisory.queue', KEYS, K, ARGV, A + rollbackArg)" \
 	"return run(ARGV[rollbackArg], KEYS, K, ARGV, A + rollbackArg + innerArg)"

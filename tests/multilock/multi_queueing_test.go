@@ -112,6 +112,83 @@ func TestACollectingMultiLockTakesFreeMembersTogether(t *testing.T) {
 	}
 }
 
+// startCollectingBehind starts a call of n members that has to collect them, and returns
+// another process's holds of the busy ones.
+func (f *loadFixture) startCollectingBehind(p process, n int, busy ...int) (call *fixture.Waiter, holds []holdfast.Hold) {
+	other := f.newProcess()
+	members, _ := p.members(n, plainMember)
+	first := mustLock(f.T, plainMember(other, 0))
+	call = fixture.StartWaiter(f.ctx, p[0].MultiLock(members...))
+	time.Sleep(500 * ms)
+	for _, i := range busy {
+		holds = append(holds, mustLock(f.T, plainMember(other, i)))
+	}
+	mustUnlock(f.T, first)
+	return call, holds
+}
+
+// Each member needs its own requests, as in different slots of a cluster: the attempt at the
+// call's turn, its release, the acquire and the renewal.
+func TestCollectingDoesNotRepeatRequestsForFreeMembers(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newLoadFixture(t, 1, ms)
+		defer f.stop()
+		call, holds := f.startCollectingBehind(f.newProcess(holdfast.WithoutBatching()), 60, 5, 15, 25, 35, 45)
+		before := f.requestCount()
+		for _, h := range holds {
+			time.Sleep(100 * ms)
+			mustUnlock(t, h)
+		}
+		<-call.Done
+		if got := f.requestCount() - before; got > 5*60 {
+			t.Errorf("got %d requests, want about four for each of 60 members", got)
+		}
+		f.wantHoldWithin(ms, call)
+	})
+}
+
+// The hold of member 3 ends soon after the back-off, as that of another collecting call
+// often does. Keeping member 3 while waiting for member 1 would form cycles with such calls.
+func TestALargeMultiLockKeepsTheGlobalOrderAfterOneBackOff(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newLoadFixture(t, 1, ms)
+		defer f.stop()
+		call, holds := f.startCollectingBehind(f.newProcess(), 5, 3)
+		time.Sleep(400 * ms)
+		earlier := mustLock(t, plainMember(f.newProcess(), 1))
+		mustUnlock(t, holds[0])
+		time.Sleep(50 * ms)
+		if countKeys(t, f.servers[0], memberName(3)) != 0 {
+			t.Error("got member 3 locked, want it free while the call waits for member 1")
+		}
+		mustUnlock(t, earlier)
+		f.wantHoldWithin(20*ms, call)
+	})
+}
+
+// Each multi lock needs a round trip to pass on its turn at "a", which was recently contended.
+func TestACallerBehindBlockedMultiLocksReportsABusyLock(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newLoadFixture(t, 1, 2*ms)
+		defer f.stop()
+		c, other := f.newProcess()[0], f.newProcess()[0]
+		multi := c.MultiLock(c.RLock("a"), c.RLock("z"))
+		f.queueAt(other.RLock("a"), 1)
+		time.Sleep(20 * ms)
+		mustUnlock(t, mustLock(t, multi))
+		mustLock(t, other.RLock("z"))
+		for range 20 {
+			f.keepBusy(multi, ms)
+		}
+		time.Sleep(ms)
+		_, err := c.RLock("a").TryLock(f.ctx, 20*ms, 0)
+		wantErr(t, "TryLock", err, holdfast.ErrNotAcquired)
+	})
+}
+
 func TestAFailedMultiLockLeavesTheCallersLease(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"same server", "other server", "fair", "quorum", "read within write"} {

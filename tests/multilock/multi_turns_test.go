@@ -206,10 +206,13 @@ func TestAMultiLockRecognizesACycleAfterALongHold(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newLoadFixture(t, 1, ms)
 		defer f.stop()
-		held := mustLock(t, fairMember(f.newProcess(), 1))
+		first := mustLock(t, fairMember(f.newProcess(), 0))
 		p := f.newProcess()
 		members, _ := p.members(2, fairMember)
 		w := fixture.StartWaiter(t.Context(), p[0].MultiLock(members...))
+		time.Sleep(400 * ms)
+		held := mustLock(t, fairMember(f.newProcess(), 1))
+		mustUnlock(t, first) // the call collects, and backs off from held
 		time.Sleep(2 * time.Second)
 		f.keepMembersBusy(2, 1, fairMember, 40*ms)
 		for range 2 {
