@@ -73,6 +73,9 @@ func drawApplication(seed uint64) scenario {
 		skew: d.between(0.3, 1.2), multiShare: d.between(0.25, 0.9), otherLoad: d.between(0.03, 0.4),
 		cancels: !s.deadline && d.oneIn(3), stopsWork: d.oneIn(2), minimalACL: d.oneIn(5),
 	}
+	if s.kind.isQuorum() { // many waiters on three servers make a run slow
+		s.clients, s.wait = min(s.clients, 4), min(s.wait, 30*s.hold)
+	}
 	names := int(d.between(20, 1001))
 	if d.oneIn(3) && !s.kind.isQuorum() {
 		s.batchSize, s.batchLoad = int(d.between(30, 501)), d.between(0.3, 1.5)

@@ -16,6 +16,7 @@ import (
 var (
 	seeds      = flag.Uint64("seeds", 0, "run this many seeds of single locks, and half as many of groups and of applications")
 	onlySeed   = flag.Uint64("seed", 0, "run only this seed")
+	variant    = flag.Uint64("variant", 0, "unless 0, the seed of a small random delay of each call")
 	reportPath = flag.String("report", "", "write the report of -seed to this file, instead of checking its progress")
 )
 
@@ -29,7 +30,7 @@ const cleanupLimit = 100 * time.Millisecond
 //	go test ./tests/progress -v -run TestLocksKeep -seed 471
 func TestLocksKeepServingUnderAnyLoad(t *testing.T) {
 	t.Parallel()
-	selected := QuickSeeds
+	selected := slices.Concat(QuickSeeds, []uint64{20014, 20019}) // the minimal ACL, and callers that cancel
 	if *onlySeed > 0 {
 		selected = []uint64{*onlySeed}
 	} else if *seeds > 0 {

@@ -54,8 +54,13 @@ func play(t *testing.T, s scenario, seed uint64) *run {
 	r.setupRequests = r.requestCount()
 	r.start = time.Now()
 	r.scheduleFaults()
+	delays := newDice(*variant, 4)
 	for _, c := range r.calls {
-		time.Sleep(c.at - r.now())
+		at := c.at
+		if *variant != 0 {
+			at += delays.pause(s.gap() / 4)
+		}
+		time.Sleep(at - r.now())
 		r.pending.Go(func() { r.makeCall(c) })
 	}
 	r.pending.Wait()

@@ -10,9 +10,10 @@ import (
 	"github.com/holdfast-go/holdfast/tests/progress"
 )
 
-// runs is how often each build must run a scenario before a loss counts. A seed does not
-// determine the library's jitter, so the runs of one build vary.
-const runs = 4
+// runs is how often each build must run a scenario before a loss counts. Each run delays
+// the calls slightly differently. Virtual time would otherwise repeat the same coincidences,
+// and hide how much the results of one build vary.
+const runs = 3
 
 // A measure reports whether the outcome after is noticeably worse than the outcome before.
 type measure func(before, after progress.Outcome, turn time.Duration) bool
@@ -20,6 +21,9 @@ type measure func(before, after progress.Outcome, turn time.Duration) bool
 var measures = []measure{
 	func(before, after progress.Outcome, _ time.Duration) bool {
 		return after.Completed < before.Completed-before.Completed/20-2
+	},
+	func(before, after progress.Outcome, _ time.Duration) bool {
+		return after.Failed > before.Failed+before.Failed/4+2
 	},
 	func(before, after progress.Outcome, turn time.Duration) bool {
 		return isLonger(before.MedianWait, after.MedianWait, turn)
@@ -41,12 +45,13 @@ type result struct {
 
 // compare runs a scenario with both builds. Further runs cannot add a loser, so it stops as
 // soon as there is none.
-func compare(seed uint64, playBase, playNew func(seed uint64) (progress.Report, error)) result {
+func compare(seed uint64, playBase, playNew func(seed uint64, variant int) (progress.Report, error)) result {
 	r := result{seed: seed}
-	for range runs {
-		before, baseErr := playBase(seed)
-		after, newErr := playNew(seed)
+	for variant := range runs {
+		before, baseErr := playBase(seed, variant)
+		after, newErr := playNew(seed, variant)
 		if r.baseErr, r.newErr = baseErr, newErr; baseErr != nil || newErr != nil {
+			r.base, r.new = nil, nil // too few runs for a verdict
 			break
 		}
 		r.base, r.new = append(r.base, before), append(r.new, after)
@@ -92,7 +97,7 @@ func (r result) String() string {
 	switch {
 	case r.newErr != nil:
 		return fmt.Sprintf("FAIL %d: %v\n", r.seed, r.newErr)
-	case len(losers) == 0 && r.baseErr != nil:
+	case r.baseErr != nil:
 		return fmt.Sprintf("skip %d: the base failed: %v\n", r.seed, r.baseErr)
 	case len(losers) == 0:
 		return fmt.Sprintf("ok   %d: %d calls completed, and %d with the base\n", r.seed, completed(r.new[0]), completed(r.base[0]))

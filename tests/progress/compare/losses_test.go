@@ -13,10 +13,9 @@ import (
 type outcomes = []progress.Outcome
 
 // replay returns a build whose runs cycle through the given outcomes of one class.
-func replay(all outcomes) func(uint64) (progress.Report, error) {
-	n := -1
-	return func(uint64) (progress.Report, error) {
-		if n++; len(all) == 0 {
+func replay(all outcomes) func(uint64, int) (progress.Report, error) {
+	return func(_ uint64, n int) (progress.Report, error) {
+		if len(all) == 0 {
 			return progress.Report{}, errors.New("crashed")
 		}
 		return progress.Report{Turn: time.Millisecond, Classes: map[string]progress.Outcome{"readers": all[n%len(all)]}}, nil
@@ -30,6 +29,7 @@ func TestOnlyALossBeyondTheVariationOfOneBuildCounts(t *testing.T) {
 	}{
 		"less work":            {outcomes{{Completed: 100}, {Completed: 95}}, outcomes{{Completed: 80}}, "LOSS"},
 		"slightly less work":   {outcomes{{Completed: 100}}, outcomes{{Completed: 96}}, "ok"},
+		"new failures":         {outcomes{{Completed: 100}}, outcomes{{Completed: 96, Failed: 4}}, "LOSS"},
 		"more work":            {outcomes{{Completed: 80}}, outcomes{{Completed: 100}}, "ok"},
 		"the base varies":      {outcomes{{Completed: 100}, {Completed: 80}}, outcomes{{Completed: 80}}, "ok"},
 		"the new build varies": {outcomes{{Completed: 100}}, outcomes{{Completed: 80}, {Completed: 100}}, "ok"},

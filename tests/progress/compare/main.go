@@ -87,7 +87,7 @@ func parseSeeds(list string) (seeds []uint64, err error) {
 type binary string
 
 // play runs one scenario. Each gets its own process, because an old library may crash.
-func (b binary) play(seed uint64) (report progress.Report, err error) {
+func (b binary) play(seed uint64, variant int) (report progress.Report, err error) {
 	file, err := os.CreateTemp("", "holdfast-report")
 	if err != nil {
 		return report, err
@@ -95,7 +95,7 @@ func (b binary) play(seed uint64) (report progress.Report, err error) {
 	defer os.Remove(file.Name())
 	defer file.Close()
 	cmd := exec.Command(string(b), "-test.run=^TestLocksKeepServingUnderAnyLoad$", "-test.timeout=3m",
-		fmt.Sprint("-seed=", seed), "-report="+file.Name())
+		fmt.Sprint("-seed=", seed), fmt.Sprint("-variant=", variant), "-report="+file.Name())
 	cmd.Env = append(os.Environ(), "CI=true", "GOMAXPROCS=1") // CI makes a missing prerequisite an error
 	if output, err := cmd.CombinedOutput(); err != nil {
 		return report, fmt.Errorf("%w\n%.1500s", err, output)
