@@ -134,7 +134,7 @@ func (a *acquisition) run(ctx context.Context) (h *group.Hold, err error) {
 			a.stopFirstLook()
 		}
 	}()
-	for blocker := a.firstContended(); ; {
+	for blocker := a.whereOthersWait(); ; {
 		if blocker != nil {
 			if blocker, err = a.waitFor(blocker, err != nil); blocker == nil && err != nil {
 				return nil, err
@@ -272,7 +272,7 @@ func (a *acquisition) recordBusy(m *member) {
 	a.busy = m
 	m.reenters = false // if it did, the caller has unlocked it since
 	if m.claim != nil && !a.SingleAttempt {
-		m.claim.MarkContended() // see firstContended
+		m.claim.MarkContended() // see whereOthersWait
 	}
 }
 

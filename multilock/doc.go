@@ -68,8 +68,9 @@
 // A call first tries all batches concurrently, since the members are usually free. A call
 // without a wait tries them in order instead, so that two such calls cannot both fail. If
 // other callers have recently waited for a member, the call skips that attempt and joins
-// them. Members that the caller already holds are reentered last, in a separate request,
-// because that extends their leases.
+// them, preferably at a member where calls have run out of time. Members that the caller
+// already holds are reentered last, in a separate request, because that extends their
+// leases.
 //
 // # Waiting
 //
@@ -77,7 +78,8 @@
 // WithPolling policy is ignored. Three rules decide what it keeps meanwhile:
 //
 //  1. It keeps nothing, however long the queue is. At its turn, it tries all members. If
-//     another one is busy, it passes the turn on and waits for that one.
+//     another one is busy, it passes the turn on and waits for that one. It may keep a member
+//     of another batch for three round trips, to break a tie with another call.
 //  2. If it cannot use a turn after 300 ms, it collects its members in order and keeps those
 //     that it has, as nested locks would. Free members are still acquired in batches.
 //  3. It does not keep members behind a hold that outlasts its patience, which is 300 ms at

@@ -60,6 +60,15 @@ func (m *member) quorumError(err error) error {
 
 func (m *member) isFair() bool { return m.claim != nil && engine.ResourceOf(m.claim.Lock).Fair }
 
+func (m *member) isContended() bool {
+	if m.claim != nil {
+		return m.claim.IsContended()
+	}
+	return m.quorum.IsContended()
+}
+
+func (m *member) isBottleneck() bool { return m.claim != nil && m.claim.IsBottleneck() }
+
 // batchAmong returns the other single locks that can share a request with m.
 func (m *member) batchAmong(singles []*member) []*member {
 	return slices.DeleteFunc(slices.Clone(singles), func(other *member) bool {

@@ -28,18 +28,20 @@ type waiting struct {
 	stopFirstLook func()
 }
 
-// firstContended returns the first member for which other callers have recently waited, or
-// nil. Waiting for it first keeps the previous holder from overtaking them.
-func (a *acquisition) firstContended() *member {
+// whereOthersWait returns a member for which other callers have recently waited, or nil.
+// Waiting for it first keeps the previous holder from overtaking them. It prefers a
+// bottleneck, where calls have run out of time, because a turn at an earlier member would
+// only obstruct the calls ahead.
+func (a *acquisition) whereOthersWait() (found *member) {
 	if a.SingleAttempt {
 		return nil
 	}
-	for _, m := range a.members {
-		if !m.reenters && (m.claim != nil && m.claim.IsContended() || m.quorum != nil && m.quorum.IsContended()) {
-			return m
+	for _, m := range wanted(a.members) {
+		if m.isContended() && (found == nil || m.isBottleneck()) {
+			found = m
 		}
 	}
-	return nil
+	return found
 }
 
 // waitFor chooses how to wait after blocker was busy or has failed. If the call could not use
@@ -93,12 +95,19 @@ func (a *acquisition) takeTurn(m *member) (next *member, err error) {
 
 // tieBreakers returns the members that the call keeps for the first round trips of its wait
 // for m. Two calls on several servers can each get a member that the other needs, release
-// it, and swap places again and again. The one with the earlier member waits for the other.
-func (a *acquisition) tieBreakers(m *member) []*member {
+// it, and swap places again and again. The one whose member ranks higher waits for the other.
+// The ranks are those of whereOthersWait: bottlenecks from the last, then the rest in order.
+func (a *acquisition) tieBreakers(m *member) (kept []*member) {
 	if a.turns == 0 {
 		return nil
 	}
-	return a.heldBefore(m)
+	at, isBottleneck := slices.Index(a.order, m), m.isBottleneck()
+	for i, other := range a.order {
+		if !other.isMissing() && (i < at && !isBottleneck || i > at && other.isBottleneck()) {
+			kept = append(kept, other)
+		}
+	}
+	return kept
 }
 
 func (a *acquisition) hasTimeToCollect() bool {
@@ -138,7 +147,15 @@ func (a *acquisition) await(ctx context.Context, m *member, options engine.WaitO
 // waitAsSingleLock acquires m as its own Lock method would. waited reports whether it was busy.
 func (a *acquisition) waitAsSingleLock(ctx context.Context, m *member, options engine.WaitOptions) (waited bool, err error) {
 	if m.claim != nil {
-		return m.claim.Wait(ctx, options)
+		start := time.Now()
+		waited, err = m.claim.Wait(ctx, options)
+		// Only most of a wait counts. Clients that disagree about the bottleneck obstruct each
+		// other.
+		gaveUp := errors.Is(err, locking.ErrNotAcquired) || errors.Is(err, context.Canceled)
+		if gaveUp && time.Since(start) > start.Sub(a.waitingSince) {
+			m.claim.MarkBottleneck()
+		}
+		return waited, err
 	}
 	m.quorum.Reserve = options.Reserve
 	m.won, err = m.quorum.Run(ctx, a.Claims[0].NewRetryState(a.multi.Name()))

@@ -62,8 +62,8 @@
 //   - Callers keep giving up, and they are writers behind readers or the next caller
 //     needs another number of permits. Otherwise the next caller inherits a resting entry
 //     at no cost.
-//   - Some callers wait separately. Members of multi and quorum locks have an entry of their
-//     own, and requests that exceed a semaphore's size poll every 5 s.
+//   - Some callers wait separately. Quorum locks and collecting multi locks have an entry of
+//     their own, and requests that exceed a semaphore's size poll every 5 s.
 //
 // # Waiters that give up
 //

@@ -40,9 +40,10 @@ type Tracker struct {
 
 // A lockState is what a Tracker remembers of one lock.
 type lockState struct {
-	contendedUntil time.Time
-	suspendedUntil time.Time
-	suspension     time.Duration // the length of the latest one
+	contendedUntil  time.Time
+	bottleneckUntil time.Time // never after contendedUntil
+	suspendedUntil  time.Time
+	suspension      time.Duration // the length of the latest one
 }
 
 // A failureSeries decides when failures are logged. It spans all locks, because a missing
@@ -68,6 +69,20 @@ func (t *Tracker) MarkContended(key string) {
 func (t *Tracker) Contended(key string) bool {
 	s, now := t.lookUp(key)
 	return now.Before(s.contendedUntil) && !now.Before(s.suspendedUntil)
+}
+
+// MarkBottleneck is MarkContended for the member at which a multi lock has run out of time.
+func (t *Tracker) MarkBottleneck(key string) {
+	t.update(key, func(s *lockState, now time.Time) {
+		s.contendedUntil = now.Add(contendedFor)
+		s.bottleneckUntil = s.contendedUntil
+	})
+}
+
+// Bottleneck reports whether the lock was recently marked as one.
+func (t *Tracker) Bottleneck(key string) bool {
+	s, now := t.lookUp(key)
+	return now.Before(s.bottleneckUntil)
 }
 
 // Usable reports whether the lock's queue is not suspended.

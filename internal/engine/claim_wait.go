@@ -126,6 +126,12 @@ func (c *Claim) IsContended() bool { return c.a.engine.Client.Advisory.Contended
 // MarkContended records that the call waits for the lock.
 func (c *Claim) MarkContended() { c.a.engine.Client.Advisory.MarkContended(c.contentionKey()) }
 
+// MarkBottleneck records that a multi lock has run out of time while it waited for this lock.
+func (c *Claim) MarkBottleneck() { c.a.engine.Client.Advisory.MarkBottleneck(c.contentionKey()) }
+
+// IsBottleneck reports whether the lock was recently marked as one.
+func (c *Claim) IsBottleneck() bool { return c.a.engine.Client.Advisory.Bottleneck(c.contentionKey()) }
+
 // contentionKey returns the key under which the client remembers contention. That of a fair
 // lock is not the lock's key, or its releases would go through the advisory queue.
 func (c *Claim) contentionKey() string {

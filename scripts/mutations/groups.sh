@@ -11,6 +11,7 @@ mutate "a collecting multi lock queues behind later callers" TestAMultiLockQueue
 	multilock/collect.go "Reserve: a.timeToFinish()" "AmongSingles: true"
 mutate "a multi lock does not queue with single locks" TestAMultiLockGetsItsShareOfAnOverloadedMember multilock/wait.go \
 	"AmongSingles: true" "AmongSingles: false"
+mutate "a multi lock ignores its bottleneck" TestMultiLocksFindTheirOverloadedMember multilock/wait.go "m.claim.MarkBottleneck()" ""
 mutate "a multi lock collects free members one by one" TestACollectingMultiLockTakesFreeMembersTogether multilock/collect.go \
 	"missing[:min(limit, len(missing))]" "missing[:1]"
 mutate "a multi lock keeps members behind a long hold" TestAMultiLockBehindOneLongHoldDoesNotBlockItsOtherMembers \

@@ -61,10 +61,8 @@ func check(t *testing.T, s scenario, seed uint64) {
 	r.checkThroughput()
 	r.checkFailures()
 	r.checkShares("client", func(c *call) int { return c.client })
-	// With a shorter wait, a large request gives up before the holders finish. In an
-	// overloaded fair queue, a multi lock gives way to single locks, which need less time
-	// to finish.
-	if s.wait > 2*s.hold && !(s.isMixed() && s.kind.servers > 1 && s.load > 1) {
+	// With a shorter wait, a large request gives up before the holders finish.
+	if s.wait > 2*s.hold {
 		r.checkShares("size", func(c *call) int { return c.size })
 	}
 	r.checkOrder()

@@ -2,10 +2,13 @@ package progress
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
 // hotAccount returns an application whose hot name gets calls at four times its capacity.
@@ -48,6 +51,35 @@ func TestAMultiLockGetsItsShareOfAnOverloadedMember(t *testing.T) {
 			alone := play(t, s, i+1).report().Classes[hotSingle]
 			if got := multi.Completed + single.Completed; got*10 < alone.Completed*9 {
 				t.Errorf("throughput: got %d calls, want 90%% of the %d with only single locks", got, alone.Completed)
+			}
+		})
+	}
+}
+
+// All multi locks also share a member on another server. If new calls began there, they would
+// keep it from those that have their turn at the overloaded one. With this seed, that server
+// comes first.
+func TestMultiLocksFindTheirOverloadedMember(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"plain", "fair"} {
+		open := fixture.ExclusiveLocks[name]
+		s := scenario{
+			kind: kind{name: name, servers: 2, extraTrips: 2}, sizes: 2, holders: 1, clients: 2, roundTrip: time.Millisecond,
+			load: 4, hold: 10 * time.Millisecond, wait: 150 * time.Millisecond, lease: 10 * time.Second, turns: 100,
+		}
+		s.kind.openGroup = func(c []*holdfast.Client, size int) holdfast.Lock {
+			if size == 1 {
+				return open(c[0], "orders")
+			}
+			return c[0].MultiLock(open(c[0], "orders"), open(c[1], "stock"))
+		}
+		redistest.RunVirtual(t, name, func(t *testing.T) {
+			r := play(t, s, 1)
+			// The clients learn from their first timeouts.
+			r.calls = slices.DeleteFunc(r.calls, func(c *call) bool { return c.at < 3*s.wait })
+			classes := r.report().Classes
+			if got, other := classes["large request"].successRate(), classes["small request"].successRate(); got < other/2 {
+				t.Errorf("success rate: got %.2f, want half of a single lock's %.2f", got, other)
 			}
 		})
 	}
