@@ -11,12 +11,12 @@ import (
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
-// hotAccount returns an application whose hot name gets calls at four times its capacity.
+// hotAccount returns an application whose hot name gets calls at eight times its capacity.
 // The other names are rarely busy.
 func hotAccount(k kind, hotName string) scenario {
 	s := scenario{
 		kind: k, holders: 1, clients: 2, roundTrip: 2 * time.Millisecond,
-		load: 4, hold: 40 * time.Millisecond, wait: time.Second, lease: 10 * time.Second,
+		load: 8, hold: 40 * time.Millisecond, wait: 500 * time.Millisecond, lease: 10 * time.Second,
 		application: application{names: []string{hotName}, otherLoad: 0.01, length: 5 * time.Second},
 	}
 	for i := range 200 {
