@@ -62,7 +62,9 @@ func check(t *testing.T, s scenario, seed uint64) {
 	r.checkFailures()
 	r.checkShares("client", func(c *call) int { return c.client })
 	// With a shorter wait, a large request gives up before the holders finish.
-	if s.wait > 2*s.hold {
+	// Multi locks on two servers have no guaranteed share if they arrive faster than one per
+	// round trip. Their attempts alone then overload the second member that they all need.
+	if s.wait > 2*s.hold && !(s.isMixed() && s.kind.servers > 1 && 2*s.gap() < s.roundTrip) {
 		r.checkShares("size", func(c *call) int { return c.size })
 	}
 	r.checkOrder()
