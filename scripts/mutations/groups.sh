@@ -58,3 +58,5 @@ mutate "a waiter stays at a stale gate" 'TestAContendedQuorumLockOutlivesTheServ
 	internal/quorum/gate.go "case released >= a.Majority:" "case false:"
 mutate "a quorum member keeps the context of its wait" TestAMultiLockRetriesQuorumMembersThatItHasWaitedFor \
 	internal/quorum/acquisition.go "a.wait = previous" "_ = previous"
+mutate "a member that is granted after Unlock stays locked" TestAMemberThatIsAcquiredAfterUnlockIsReleased \
+	internal/quorum/round.go "if !joined {" "if false && !joined {"

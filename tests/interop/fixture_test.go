@@ -188,27 +188,36 @@ func (f *fixture) awaitAllMembers(names []string) {
 	})
 }
 
-// wantNoKeys checks that Redis has none of the lock's keys. It waits for a group, because
-// a RedLock's unlock returns once a majority is released.
+// wantNoKeys checks that Redis has none of the lock's keys. For a group, it waits until
+// that is true, and does not check again. A RedLock's calls return with a majority, so its
+// last member may be acquired and released even after the unlock has returned.
 func (f *fixture) wantNoKeys() {
 	f.Helper()
 	if f.kind.isGroup() {
-		redistest.Eventually(f, 5*time.Second, "the group is free", func() bool {
-			return !slices.ContainsFunc(f.spec.names, func(name string) bool { return f.holdCounts(name) != "" })
-		})
+		redistest.Eventually(f, 5*time.Second, "the group has no keys", func() bool { return len(f.existingKeys()) == 0 })
+	} else if left := f.existingKeys(); len(left) > 0 {
+		f.Errorf("got keys %q, want none", left)
 	}
+}
+
+// existingKeys returns those of the lock's keys that are in Redis.
+func (f *fixture) existingKeys() (keys []string) {
+	f.Helper()
 	for _, name := range f.spec.names {
 		if f.kind.id == "write" {
-			if left := f.leaseKeys(name); len(left) > 0 {
-				f.Errorf("readers' leases: got %q, want none", left)
-			}
+			keys = append(keys, f.leaseKeys(name)...)
 		}
 		for _, key := range []string{name, prefixedName("redisson_lock_queue", name), prefixedName("redisson_lock_timeout", name), valueKey(name)} {
-			if n, err := f.deployment.admin.Exists(f.Context(), key).Result(); err != nil || n != 0 {
-				f.Errorf("key %q: got %d, %v, want none", key, n, err)
+			n, err := f.deployment.admin.Exists(f.Context(), key).Result()
+			if err != nil {
+				f.Fatal(err)
+			}
+			if n > 0 {
+				keys = append(keys, key)
 			}
 		}
 	}
+	return keys
 }
 
 // prefixedName returns the name of a lock's additional key or channel. It follows

@@ -27,8 +27,8 @@ func (f *quorumFixture) delayAcquireReplies(members ...int) (open func()) {
 	}
 }
 
-// awaitAcquireExecuted waits until member i's proxy has intercepted an acquire.
-func (f *quorumFixture) awaitAcquireExecuted(i int) {
+// awaitAcquireIntercepted waits until member i's proxy has intercepted an acquire.
+func (f *quorumFixture) awaitAcquireIntercepted(i int) {
 	f.Helper()
 	redistest.Eventually(f.T, 20*time.Second, "the acquire is executed", func() bool { return len(f.proxies[i].Log()) > 0 })
 }
@@ -124,7 +124,7 @@ func TestAPendingMemberThatIsBusyIsAcquiredNormally(t *testing.T) {
 		open := f.delayAcquireReplies(1)
 		h := mustLock(t, f.lock)
 		// Otherwise the acquire might arrive after the other owner's release.
-		f.awaitAcquireExecuted(1)
+		f.awaitAcquireIntercepted(1)
 		got := f.lockMemberAsync(1, h)
 		open()
 		mustUnlock(t, other)
@@ -147,6 +147,28 @@ func TestMembersThatReplyAfterUnlockAreReleased(t *testing.T) {
 		}
 		open()
 		f.awaitFree(400 * time.Millisecond) // before the round's timeout
+	})
+}
+
+// An acquire reaches its server only after Unlock has returned. It locks that member,
+// which is released as soon as the reply arrives.
+func TestAMemberThatIsAcquiredAfterUnlockIsReleased(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newQuorumFixture(t, 3)
+		acquire, release := make(chan struct{}), make(chan struct{})
+		f.injectFault(0, "rlock.acquire", faultproxy.GateRequest(acquire))
+		mustUnlock(t, mustLock(t, f.lock))
+		f.awaitAcquireIntercepted(0)
+		f.awaitFree(100 * time.Millisecond)
+
+		f.injectFault(0, "rlock.release", faultproxy.GateRequest(release))
+		close(acquire)
+		redistest.Eventually(t, 100*time.Millisecond, "the late acquire locks its member", func() bool {
+			return countKeys(t, f.servers[0], "orders") == 1
+		})
+		close(release)
+		f.awaitFree(100 * time.Millisecond)
 	})
 }
 
