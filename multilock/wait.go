@@ -129,8 +129,8 @@ func (a *acquisition) await(ctx context.Context, m *member, options engine.WaitO
 	case errors.As(err, &blocked):
 		a.turns++
 		return a.memberOf(blocked.Claim), nil
-	case len(options.With) > 0 && ctx.Err() == nil:
-		return m, err
+	case len(options.With) > 0 && ctx.Err() == nil && !errors.Is(err, locking.ErrUnavailable):
+		return m, err // an attempt has failed, and the retry policy has not stopped
 	case ctx.Err() != nil && backend.IsNoReply(err):
 		// The end of the wait may have interrupted the first attempt.
 		a.retry.RecordError(err, true)

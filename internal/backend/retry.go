@@ -34,6 +34,7 @@ type RetryState struct {
 	lastErr      error
 	failingSince time.Time // when the first of the consecutive failed attempts began
 	unrecognized UnrecognizedStreak
+	pauseEnd     time.Time // of the pause that RecordShared began
 }
 
 // logWaitFailureAfter is how long the attempts of a waiting call must fail before a
@@ -42,7 +43,7 @@ const logWaitFailureAfter = time.Second
 
 // RecordBusy records that another owner holds the lock, and resets the backoff.
 func (s *RetryState) RecordBusy() {
-	s.backOff, s.unrecognized = LazyBackOff{}, UnrecognizedStreak{}
+	s.backOff, s.unrecognized, s.pauseEnd = LazyBackOff{}, UnrecognizedStreak{}, time.Time{}
 	s.busyAt, s.lastErr = time.Now(), nil
 }
 
@@ -82,6 +83,16 @@ func (s *RetryState) WaitToRetry(wait context.Context, err error) bool {
 	return s.Backend.Sleep(wait, pause, stop)
 }
 
+// RecordShared counts another call's attempt, which failed at the given time, against
+// this call's policy. It returns the end of the resulting pause, or false if the policy
+// has stopped. If the call makes an attempt during that pause, its failure does not
+// count.
+func (s *RetryState) RecordShared(err error, at time.Time) (pauseEnd time.Time, retry bool) {
+	pause := s.nextPause(err)
+	s.pauseEnd = at.Add(pause)
+	return s.pauseEnd, pause != backoff.Stop
+}
+
 // nextPause returns the time until the next attempt. A recovery delay has a known end, so
 // it does not count against the policy. Attempts during the delay acquire nothing, but
 // notice a change of server, and keep the error and the log current.
@@ -92,6 +103,9 @@ func (s *RetryState) nextPause(err error) time.Duration {
 	var recovery *script.RecoveryError
 	if errors.As(err, &recovery) {
 		return min(max(time.Until(recovery.Until), 0), time.Second)
+	}
+	if rest := time.Until(s.pauseEnd); rest > 0 {
+		return rest
 	}
 	return s.backOff.Next(s.Backend.Retry)
 }

@@ -349,6 +349,9 @@ func (a *acquisition) wait(w waiter) (h *holding.Hold, err error) {
 		if a.waitCtx.Err() != nil {
 			return nil, waitError()
 		}
+		if a.waiter != nil {
+			a.waiter.resumeRetryPolicy(&retry)
+		}
 		retry.LastAttempt = time.Now()
 		if a.batch != nil {
 			h, err = a.attemptBatch(w)

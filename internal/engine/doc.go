@@ -98,6 +98,7 @@
 //	request.go         one attempt
 //	reply.go           the decoded reply to an attempt
 //	wait_local.go      waiting in the local wait queue; admission; local handoff
+//	wait_follower.go   waiting behind the head of that queue, also in an outage
 //	wait_head.go       the states in which the head of that queue sleeps
 //	wait_advisory.go   waiting in the advisory queue in Redis
 //	wait_fair.go       waiting in the fair queue in Redis

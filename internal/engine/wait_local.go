@@ -10,13 +10,12 @@ import (
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/internal/waitline"
-	"github.com/holdfast-go/holdfast/locking"
 	"github.com/holdfast-go/holdfast/tracing"
 )
 
 // A localWaiter is a caller in the client's local wait queue for a lock that is not fair.
-// Package waitline describes its roles. wait_head.go has how the head sleeps, and
-// wait_advisory.go how it uses the advisory queue.
+// Package waitline describes its roles. wait_follower.go has how a follower sleeps,
+// wait_head.go how the head sleeps, and wait_advisory.go how it uses the advisory queue.
 type localWaiter struct {
 	initialAcquire
 	entry     *waitline.Waiter[*holding.Hold]
@@ -28,6 +27,10 @@ type localWaiter struct {
 	handedOff *holding.Hold // received by handoff, not yet returned
 
 	timeliness timeliness // changes only while it is the head
+
+	// followerRetry is the state of its retry policy while it is a Follower in an outage,
+	// and otherwise nil. The wait loop continues from that state.
+	followerRetry *backend.RetryState
 }
 
 // joinLocalQueue appends the caller to the lock's local wait queue. The caller can accept
@@ -91,24 +94,6 @@ func (a *acquisition) hasGivenUp() (gaveUp bool) {
 	return a.waitCtx.Err() != nil
 }
 
-// follow blocks until the waiter is no longer a Follower. If the wait ends first, it sets
-// w.waitErr, which await returns.
-func (w *localWaiter) follow() {
-	w.a.span.Waiting()
-	w.a.engine.Client.WaitQueues.MarkWaiting(w.entry)
-	w.waited = true
-	for w.role == waitline.Follower && w.waitErr == nil {
-		select {
-		case <-w.entry.Promoted:
-			w.role = w.a.engine.Client.WaitQueues.RoleOf(w.entry)
-		case <-w.a.waitCtx.Done():
-			w.waitErr = w.waitError()
-		case <-w.a.backend.Closed:
-			w.waitErr = locking.ErrClosed
-		}
-	}
-}
-
 // waitError returns the error for a wait that ended without the lock. It must not be
 // inlined, because that would enlarge the stack frame of follow; see Lock.Lock.
 //
@@ -164,16 +149,21 @@ func (w *localWaiter) handleReply(raw script.Reply, result backend.Result) (Acqu
 	return reply, nil
 }
 
-// recordError records a failed attempt.
+// recordError records a failed attempt, unless the failure concerns only this request.
 func (w *localWaiter) recordError(err error) {
-	busyAt, _, _ := w.a.engine.Client.WaitQueues.LastOutcome(w.entry.Queue)
-	if backend.IsRecent(busyAt) && backend.IsNoReply(err) {
+	if script.ClassOf(err) == script.Refused || errors.Is(err, script.ErrRolledBack) || errors.Is(err, script.ErrSplit) {
+		return
+	}
+	queues := &w.a.engine.Client.WaitQueues
+	// An unrecognized error may also be specific to the request.
+	if retry, explained := w.a.backend.Classify(err); retry && !script.IsUnrecognized(err) {
+		queues.ShareFailure(w.entry.Queue, explained)
+	}
+	if busyAt, _, _ := queues.LastOutcome(w.entry.Queue); backend.IsRecent(busyAt) && backend.IsNoReply(err) {
 		return // a missing reply does not replace a recent "busy"
 	}
-	if script.ClassOf(err) != script.Refused && !errors.Is(err, script.ErrRolledBack) && !errors.Is(err, script.ErrSplit) {
-		w.waited = true
-		w.a.engine.Client.WaitQueues.RecordOutcome(w.entry.Queue, false, time.Time{}, err)
-	}
+	w.waited = true
+	queues.RecordOutcome(w.entry.Queue, false, time.Time{}, err)
 }
 
 // recordBusy decides how the head waits after its attempt found the lock busy.
@@ -265,6 +255,8 @@ func (w *localWaiter) lastOutcome() (busy bool, lastErr error) {
 // the lock is known to be busy. It returns a hold only after a local handoff.
 func (w *localWaiter) await() (*holding.Hold, error) {
 	if w.role == waitline.Follower && w.waitErr == nil {
+		// If its own attempt has failed, it has counted that failure and paused since.
+		w.a.engine.Client.WaitQueues.Pause(w.entry, time.Now())
 		w.follow()
 	}
 	if w.waitErr != nil || w.role != waitline.Head {

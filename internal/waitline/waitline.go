@@ -80,6 +80,7 @@ type Queue[H comparable] struct {
 	busyAt   time.Time
 	leaseEnd time.Time // when the holder's lease ends; zero if unknown
 	lastErr  error     // the error, if the last attempt failed
+	failure  *Failure  // the latest one that was shared; nil after endFailures
 }
 
 // A HeadState is how the head of a queue waits for its next attempt.
@@ -114,8 +115,8 @@ type Request[H any] struct {
 // A Waiter is one caller in a queue.
 type Waiter[H comparable] struct {
 	Queue *Queue[H]
-	// Promoted is signaled when the role of a Follower may have changed. It has capacity
-	// 1, and is nil until the waiter first is a Follower.
+	// Promoted is signaled when the role of a Follower may have changed, or a failure was
+	// shared with it. It has capacity 1, and is nil until the waiter first is a Follower.
 	Promoted chan struct{}
 	Handoff  chan H // capacity 1; made by the first enableHandoff
 
@@ -128,6 +129,11 @@ type Waiter[H comparable] struct {
 	handoff  handoffState
 	site     callsite.Site // never changes
 	since    time.Time     // when it began to wait; zero during its first attempt
+
+	// Guarded by Queues.mu; see failures.go.
+	failure   *Failure
+	recovered bool
+	pauseEnd  time.Time
 }
 
 // A handoffState is whether a waiter can receive a handoff.
@@ -236,6 +242,7 @@ func (qs *Queues[H]) Leave(w *Waiter[H]) (handoffStarted, last bool) {
 func (qs *Queues[H]) Admit(head *Waiter[H], open bool, fits func(demand int, since time.Time) bool) (all bool) {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
+	head.Queue.endFailures()
 	w := head.node.Next()
 	for ; w != nil && fits(w.demand, w.since); w = w.node.Next() {
 		w.admitted = true
@@ -342,6 +349,7 @@ func (qs *Queues[H]) RecordOutcome(q *Queue[H], busy bool, until time.Time, err 
 	q.busyAt = time.Time{}
 	if busy {
 		q.busyAt, q.leaseEnd = time.Now(), until
+		q.endFailures()
 	}
 	q.lastErr = err
 }

@@ -69,3 +69,15 @@ long=true mutate "every call in a cycle is a victim" TestADeadlockHasOneVictim i
 	"spared := map[*node]bool{}" "spared := map[*node]bool{}; for _, n := range g.nodes { spared[n] = true }"
 long=true mutate "a call waits for a lock that it reenters" TestWaitsWithoutACycleHaveNoVictim internal/presence/calls.go \
 	"if !held.sides[need] && " "if "
+
+# Retry policies in a local wait queue.
+mutate "a follower's retry policy does not run" TestEachQueuedCallEndsWithItsOwnRetryPolicy internal/engine/wait_local.go \
+	"queues.ShareFailure(w.entry.Queue, explained)" "_ = explained"
+mutate "a follower's retry policy counts unrecognized errors" TestAnUnrecognizedErrorDoesNotCountForQueuedCalls \
+	internal/engine/wait_local.go " && !script.IsUnrecognized(err) {" " {"
+mutate "a follower's retry policy is never restarted" TestAReplyRestartsTheRetryPoliciesOfQueuedCalls \
+	internal/engine/wait_follower.go "if recovered {" "if false && recovered {"
+mutate "a follower's retry policy skips a pause at its promotion" TestImpatientCallsDoNotShortenAnotherCallsRetryPolicy \
+	internal/backend/retry.go "rest > 0 {" "false {"
+mutate "a multi lock continues after a follower's retry policy stops" TestQueuedCallsRunTheirRetryPoliciesWithoutRequests \
+	multilock/wait.go " && !errors.Is(err, locking.ErrUnavailable):" ":"

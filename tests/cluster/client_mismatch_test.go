@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -76,6 +77,23 @@ func TestAPlainClientRejectsLocksOnOtherClusterNodes(t *testing.T) {
 		z.MustUnlock(z.MustLock(lock(localName)))
 	}
 	z.local.AwaitCleanup(t, "*orders*")
+}
+
+// The refusal of one call is not an outage for the calls that are queued behind it.
+func TestQueuedCallsOfAPlainClientAllGetTheAdvice(t *testing.T) {
+	t.Parallel()
+	z := newSingleNodeFixture(t)
+	c := z.NewClient(z.local.Client(t), holdfast.WithRetry(func() backoff.BackOff { return &backoff.StopBackOff{} }))
+	lock := c.RLock(z.nameOn(z.remote))
+	var calls sync.WaitGroup
+	for range 20 {
+		calls.Go(func() {
+			if _, err := lock.Lock(z.Ctx()); !strings.Contains(fmt.Sprint(err), "redis.NewClusterClient") {
+				t.Errorf("got %v, want the advice to use a cluster client", err)
+			}
+		})
+	}
+	calls.Wait()
 }
 
 // The waiters get an error that names the right client type. An existing hold remains

@@ -189,8 +189,8 @@ func (f *fixture) awaitAllMembers(names []string) {
 }
 
 // wantNoKeys checks that Redis has none of the lock's keys. For a group, it waits until
-// that is true, and does not check again. A RedLock's calls return with a majority, so its
-// last member may be acquired and released even after the unlock has returned.
+// that is true, and does not check again. A RedLock's calls return with a majority, so
+// its last member may be acquired and released even after the unlock has returned.
 func (f *fixture) wantNoKeys() {
 	f.Helper()
 	if f.kind.isGroup() {

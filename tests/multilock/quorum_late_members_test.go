@@ -30,7 +30,7 @@ func (f *quorumFixture) delayAcquireReplies(members ...int) (open func()) {
 // awaitAcquireIntercepted waits until member i's proxy has intercepted an acquire.
 func (f *quorumFixture) awaitAcquireIntercepted(i int) {
 	f.Helper()
-	redistest.Eventually(f.T, 20*time.Second, "the acquire is executed", func() bool { return len(f.proxies[i].Log()) > 0 })
+	redistest.Eventually(f.T, 20*time.Second, "the acquire is intercepted", func() bool { return len(f.proxies[i].Log()) > 0 })
 }
 
 // lockMemberAsync locks member i with the context of h, in a goroutine.

@@ -1,0 +1,69 @@
+package engine
+
+import (
+	"github.com/holdfast-go/holdfast/internal/backend"
+	"github.com/holdfast-go/holdfast/internal/waitline"
+	"github.com/holdfast-go/holdfast/locking"
+)
+
+// This file implements waiting behind the head of a local wait queue.
+//
+// A follower sends nothing, so in an outage the queue's attempts replace its own: the
+// first failure after each pause of its retry policy counts against that policy. It
+// therefore gives up only on a new failure, never sooner than its pauses allow, and at a
+// time that does not depend on the length of the queue. The policies of all followers
+// restart when the head acquires the lock or finds it busy.
+
+// follow blocks until the waiter is no longer a Follower. If its wait ends or its retry
+// policy stops first, it sets w.waitErr, which await returns.
+func (w *localWaiter) follow() {
+	w.a.span.Waiting()
+	w.a.engine.Client.WaitQueues.MarkWaiting(w.entry)
+	w.waited = true
+	for w.role == waitline.Follower && w.waitErr == nil {
+		select {
+		case <-w.entry.Promoted:
+			w.role = w.a.engine.Client.WaitQueues.RoleOf(w.entry)
+			w.waitErr = w.applyRetryPolicy()
+		case <-w.a.waitCtx.Done():
+			w.waitErr = w.waitError()
+		case <-w.a.backend.Closed:
+			w.waitErr = locking.ErrClosed
+		}
+	}
+}
+
+// applyRetryPolicy updates the call's retry policy with what the head has learned while
+// the waiter slept. It returns the call's error if the policy stops.
+func (w *localWaiter) applyRetryPolicy() error {
+	a, queues := w.a, &w.a.engine.Client.WaitQueues
+	failure, recovered := queues.TakeFailure(w.entry)
+	if recovered {
+		w.followerRetry = nil
+	}
+	if failure == nil || a.waitOptions.FailFast { // a quorum lock has its own backoff
+		return nil
+	}
+	if w.followerRetry == nil {
+		state := a.lock.resource.NewRetryState()
+		w.followerRetry = &state
+	}
+	pauseEnd, retry := w.followerRetry.RecordShared(failure.Err, failure.At)
+	if !retry {
+		return a.waitError(false, failure.Err)
+	}
+	queues.Pause(w.entry, pauseEnd)
+	return nil
+}
+
+// resumeRetryPolicy makes a former Follower's own attempts continue its policy, unless
+// the outage has ended since its promotion.
+func (w *localWaiter) resumeRetryPolicy(retry *backend.RetryState) {
+	if w.followerRetry == nil {
+		return
+	}
+	if _, recovered := w.a.engine.Client.WaitQueues.TakeFailure(w.entry); !recovered {
+		*retry = *w.followerRetry
+	}
+	w.followerRetry = nil
+}

@@ -1,0 +1,62 @@
+package waitline
+
+import "time"
+
+// This file lets followers run their retry policies on the failed attempts of the head.
+
+// A Failure is a failed attempt that counts for the followers too.
+type Failure struct {
+	Err error
+	At  time.Time
+}
+
+// shareInterval is the minimum interval between two failures that a queue shares. Sharing
+// visits every waiter, and a queue whose heads keep giving up fails as often as callers
+// arrive.
+const shareInterval = 10 * time.Millisecond
+
+// ShareFailure records that an attempt has failed, and wakes the followers whose pause
+// has ended.
+func (qs *Queues[H]) ShareFailure(q *Queue[H], err error) {
+	now := time.Now()
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	if q.failure != nil && now.Sub(q.failure.At) < shareInterval {
+		return
+	}
+	q.failure = &Failure{err, now}
+	for w := q.waiters.Front(); w != nil; w = w.node.Next() {
+		if w.role() == Follower && !now.Before(w.pauseEnd) {
+			w.failure = q.failure
+			w.promote()
+		}
+	}
+}
+
+// TakeFailure returns the failure that was shared with w since the previous call, or nil.
+// recovered reports whether the outage of the earlier failures has ended.
+func (qs *Queues[H]) TakeFailure(w *Waiter[H]) (f *Failure, recovered bool) {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	f, recovered = w.failure, w.recovered
+	w.failure, w.recovered = nil, false
+	return f, recovered
+}
+
+// Pause makes w ignore the failures before end.
+func (qs *Queues[H]) Pause(w *Waiter[H], end time.Time) {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	w.pauseEnd, w.failure = end, nil
+}
+
+// endFailures records that the lock was acquired or found busy. Queues.mu must be held.
+func (q *Queue[H]) endFailures() {
+	if q.failure == nil {
+		return
+	}
+	q.failure = nil
+	for w := q.waiters.Front(); w != nil; w = w.node.Next() {
+		w.failure, w.recovered, w.pauseEnd = nil, true, time.Time{}
+	}
+}
