@@ -1,8 +1,11 @@
 package interop
 
 import (
+	"errors"
 	"testing"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 )
 
 // A Java client whose clock is an hour fast considers every queue entry expired, and
@@ -44,9 +47,19 @@ func fastClockEmptiesTheQueue(f *fixture, fast *agent) {
 	holder.acquire(0)
 	q := fairQueue{f: f}
 	q.enqueue(f.newHandle(f.first), "lock", 0)
+	// The waiter may rejoin at any moment. Redisson removes entries from the front, so an
+	// entry behind it, which nobody renews, shows whether it was removed.
+	const last = "last:1"
+	admin, expiry := f.deployment.admin, float64(time.Now().Add(10*time.Minute).UnixMilli())
+	if err := errors.Join(
+		admin.ZAdd(f.Context(), prefixedName("redisson_lock_timeout", f.name), redis.Z{Member: last, Score: expiry}).Err(),
+		admin.RPush(f.Context(), prefixedName("redisson_lock_queue", f.name), last).Err(),
+	); err != nil {
+		f.Fatal(err)
+	}
 	f.newHandle(f.openSkewedClient(fast)).wantTry(false)
-	if n := f.queueLength(f.name); n != 0 {
-		f.Errorf("queue length after the attempt with a fast clock: got %d, want 0", n)
+	if ttl := f.entryTTL(last); ttl != 0 {
+		f.Errorf("after the attempt with a fast clock: got an entry with a TTL of %v, want none", ttl)
 	}
 	freed := holder.unlock()
 	got := f.await(q.pending[0], 2*clockLimit)
