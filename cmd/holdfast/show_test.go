@@ -75,8 +75,8 @@ func TestCommandsWorkWithoutClientInfo(t *testing.T) {
 	rdb.PExpire(ctx, "orders:42", 25*time.Second)
 	older := newClient(t, rdb, "billing-7", holdfast.WithClientInfo(""))
 	hold := lock(t, older.FairLock("stock"))
-	rdb.RPush(ctx, "redisson_lock_queue:{stock}", java+":43")
 	rdb.ZAdd(ctx, "redisson_lock_timeout:{stock}", redis.Z{Score: float64(time.Now().Add(time.Minute).UnixMilli()), Member: java + ":43"})
+	rdb.RPush(ctx, "redisson_lock_queue:{stock}", java+":43")
 
 	status, out, stderr := runCLI(t, url, "show", "orders:42")
 	want(t, "show of a Redisson lock", status, cli.ExitOK, out+stderr, "holder   Redisson client "+java+", thread 42\n", "owner    "+java+":42, hold count 2\n", "expires  in 2", "waiters  0")
@@ -104,8 +104,8 @@ func TestCommandsExplainAReservedFairLock(t *testing.T) {
 	rdb, url, ctx := s.Client(t), "redis://"+s.Addr(), t.Context()
 	const dead, expired = "7f3d30b7-83b1-433a-9335-5e8b9916d3ac:1", "7f3d30b7-83b1-433a-9335-5e8b9916d3ac:2"
 	queue := func(name, owner string, ttl time.Duration) {
-		rdb.RPush(ctx, "redisson_lock_queue:"+name, owner)
 		rdb.ZAdd(ctx, "redisson_lock_timeout:"+name, redis.Z{Score: float64(time.Now().Add(ttl).UnixMilli()), Member: owner})
+		rdb.RPush(ctx, "redisson_lock_queue:"+name, owner)
 	}
 	queue("{jobs}", expired, -time.Minute)
 	queue("{jobs}", dead, 5*time.Minute)

@@ -35,8 +35,8 @@ func TestUnlockNotifiesTheWaitersAndTheHolder(t *testing.T) {
 			hold := lock(t, c.lock)
 			if c.name == "fair" {
 				deadline := float64(time.Now().Add(time.Hour).UnixMilli())
-				rdb.RPush(ctx, keys.Queue(c.name), queued)
 				rdb.ZAdd(ctx, keys.Timeout(c.name), redis.Z{Score: deadline, Member: queued})
+				rdb.RPush(ctx, keys.Queue(c.name), queued)
 			}
 			channels := publishedDuring(t, rdb, func() {
 				status, _, stderr := runCLI(t, s.Addr(), "unlock", c.name, "--owner", hold.Owner())

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -85,6 +86,10 @@ func TestQueuedCallsOfAPlainClientAllGetTheAdvice(t *testing.T) {
 	z := newSingleNodeFixture(t)
 	c := z.NewClient(z.local.Client(t), holdfast.WithRetry(func() backoff.BackOff { return &backoff.StopBackOff{} }))
 	lock := c.RLock(z.nameOn(z.remote))
+	redistest.Eventually(t, fixture.Timeout, "the client has detected the cluster", func() bool {
+		_, err := lock.Lock(z.Ctx())
+		return !errors.Is(err, holdfast.ErrUnavailable)
+	})
 	var calls sync.WaitGroup
 	for range 20 {
 		calls.Go(func() {

@@ -45,7 +45,9 @@ func enqueue(peer fixture.Peer, name, owner string, expires time.Time) (channel 
 	peer.Helper()
 	rdb, ctx := peer.RDB(), peer.Ctx()
 	timeout := redis.Z{Member: owner, Score: float64(expires.UnixMilli())}
-	if err := errors.Join(rdb.RPush(ctx, keys.Queue(name), owner).Err(), rdb.ZAdd(ctx, keys.Timeout(name), timeout).Err()); err != nil {
+	// The expiry comes first. A late duplicate of the holder's acquire would remove an
+	// entry that has none.
+	if err := errors.Join(rdb.ZAdd(ctx, keys.Timeout(name), timeout).Err(), rdb.RPush(ctx, keys.Queue(name), owner).Err()); err != nil {
 		peer.Fatal(err)
 	}
 	return keys.Channel(name) + ":" + owner
@@ -110,7 +112,7 @@ func wantWokenByPeer(peer fixture.Peer, client *holdfast.Client, r fixture.Recor
 	for kind, open := range map[string]func(name string) holdfast.Lock{
 		"RLock": func(name string) holdfast.Lock { return client.RLock(name) },
 		"MultiLock": func(name string) holdfast.Lock {
-			return client.MultiLock(client.RLock(name), client.RLock(name+" too"))
+			return client.MultiLock(client.RLock(name), client.RLock("{"+name+"} too"))
 		},
 	} {
 		name := fmt.Sprintf("orders of a peer %s %v", kind, peer)

@@ -99,8 +99,10 @@ func TestALockFollowsItsSlotOutOfADelay(t *testing.T) {
 	wantUnavailable(z.Env, "during the move", err, "recovery delay")
 
 	z.WantError("FinishMove", z.Nodes.FinishMove(z.Ctx(), slot, from, to), nil)
-	z.MustUnlock(z.MustLock(busy.RLock("orders"), fixture.SingleAttempt))
-	z.MustUnlock(z.MustLock(idle.RLock("orders"), fixture.SingleAttempt))
+	// Each attempt has its own name in the slot, because a late duplicate of an earlier
+	// acquire keeps its lock until it is rolled back.
+	z.MustUnlock(z.MustLock(busy.RLock("{orders}:1"), fixture.SingleAttempt))
+	z.MustUnlock(z.MustLock(idle.RLock("{orders}:2"), fixture.SingleAttempt))
 }
 
 // One node denies a command that the confirmation needs. Once the slot has moved to
