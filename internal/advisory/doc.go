@@ -94,6 +94,8 @@
 //   - There is enough capacity for the first 16 waiters and for the later call as well.
 //     The script does not look further down the queue.
 //   - The waiter is running out of time, and has given way.
+//   - Requests are timing out in the later call's client, and it goes in place of an older
+//     one that is about to (see waitline/order.go).
 //   - The later call has used half of its wait, and inherits the place of an earlier call
 //     of its client that gave up. A place admits only one call.
 //   - The waiter needs more than is free, and its reservation is paused.

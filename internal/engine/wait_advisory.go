@@ -57,12 +57,16 @@ func (w *localWaiter) takeTicket() {
 		if !w.a.standalone {
 			h.place.since = w.a.began
 		}
+		if age := w.a.engine.Client.WaitQueues.Overtook(w.entry); age > 0 {
+			h.place.since = time.Now().Add(-age) // the client keeps its rank among the others
+		}
 	}
 }
 
 // inheritPlace takes over the place of a head that has given up, unless this caller still
 // has most of its wait ahead. Under overload, heads change faster than an entry could be
 // moved, and each client would pass its turn on to the next because its entry is outdated.
+// A caller that goes ahead of older ones always inherits, because it uses their turn.
 func (w *localWaiter) inheritPlace() {
 	h := w.head()
 	if h.demand != w.demand() { // neither the entry nor the last reply applies
@@ -73,7 +77,9 @@ func (w *localWaiter) inheritPlace() {
 	if h.place.holder == nil || h.place.holder == w {
 		return
 	}
-	h.place.holder = w
+	if h.place.holder = w; w.a.engine.Client.WaitQueues.Overtook(w.entry) > 0 {
+		return
+	}
 	if waited := w.a.engine.Client.WaitQueues.Waited(w.entry); w.a.untilLate(waited) > waited {
 		// A resting entry is replaced only at the next attempt, so that callers which give
 		// up behind a long hold cost no requests.

@@ -39,11 +39,14 @@ type localWaiter struct {
 func (a *acquisition) joinLocalQueue() *localWaiter {
 	r := &a.lock.resource
 	request := waitline.Request[*holding.Hold]{
-		Demand: r.Weight, Site: a.site,
+		Demand: r.Weight, Site: a.site, Cancelable: a.ctx.Done() != nil,
 		Opens: r.Sharing == holding.Counted || r.Sharing == holding.Shared,
 	}
 	if a.standalone && a.options.Lease == 0 && a.options.MinHold == 0 && r.Sharing == holding.ExclusiveHandoff {
 		request.Successor = a
+	}
+	if !a.standalone {
+		request.EarlierWait = time.Since(a.began)
 	}
 	w := &a.waiterStorage
 	*w = localWaiter{initialAcquire: initialAcquire{a: a}}
@@ -251,9 +254,19 @@ func (w *localWaiter) lastOutcome() (busy bool, lastErr error) {
 	return backend.IsRecent(busyAt), lastErr
 }
 
-// await blocks while the waiter is a Follower. If it is then the head, it sleeps while
-// the lock is known to be busy. It returns a hold only after a local handoff.
+// await blocks until the waiter has a turn that it does not pass on.
 func (w *localWaiter) await() (*holding.Hold, error) {
+	for {
+		h, err := w.awaitTurn()
+		if h != nil || err != nil || !w.yield() {
+			return h, err
+		}
+	}
+}
+
+// awaitTurn blocks while the waiter is a Follower. If it is then the head, it sleeps while
+// the lock is known to be busy. It returns a hold only after a local handoff.
+func (w *localWaiter) awaitTurn() (*holding.Hold, error) {
 	if w.role == waitline.Follower && w.waitErr == nil {
 		// If its own attempt has failed, it has counted that failure and paused since.
 		w.a.engine.Client.WaitQueues.Pause(w.entry, time.Now())
@@ -310,17 +323,13 @@ func (w *localWaiter) leave(h *holding.Hold) {
 		return
 	}
 	w.left = true
-	// If this caller has not acquired, the next head may inherit its place and its
-	// entry. It needs a new entry if a send in flight may still remove this one, or in
-	// order to replace a writer's marker, which names the owner.
-	if t := w.ticket(); t != nil && (h != nil || t.hasMarker || len(t.unanswered) > 0) {
-		w.returnTicket()
-	}
-	if h != nil && w.role == waitline.Head && w.entry.Queue.State != nil {
-		w.head().place = place{}
-	}
 	if h == nil {
-		w.removeMarker()
+		if w.withdraw(); w.requestTimedOut() {
+			w.a.engine.Client.WaitQueues.RecordTimeout(w.entry)
+		}
+	} else if w.role == waitline.Head && w.entry.Queue.State != nil {
+		w.returnTicket()
+		w.head().place = place{}
 	}
 	handoffStarted, last := w.a.engine.Client.WaitQueues.Leave(w.entry)
 	if last && w.entry.Queue.State != nil {
@@ -332,4 +341,17 @@ func (w *localWaiter) leave(h *holding.Hold) {
 	if w.handedOff != nil {
 		w.handedOff.End(holding.Unlocked)
 	}
+	if h != nil && w.waited && w.a.standalone { // a group needs its members' OnEnd
+		w.watchWork(h)
+	}
+}
+
+// withdraw removes from Redis what belongs to this caller, which has not acquired. The next
+// head may inherit its place and its entry. It needs a new entry if a send in flight may still
+// remove this one, or in order to replace a writer's marker, which names the owner.
+func (w *localWaiter) withdraw() {
+	if t := w.ticket(); t != nil && (t.hasMarker || len(t.unanswered) > 0) {
+		w.returnTicket()
+	}
+	w.removeMarker()
 }

@@ -45,6 +45,26 @@ func (l *List[T]) Remove(n *Node[T]) {
 	*n = Node[T]{}
 }
 
+// MoveAfter moves n behind mark, or to the front if mark is nil. Both must be in l.
+func (l *List[T]) MoveAfter(n, mark *Node[T]) {
+	if n == mark {
+		return
+	}
+	item := n.item
+	l.Remove(n)
+	n.item, n.prev = item, mark
+	if mark == nil {
+		n.next, l.front = l.front, n
+	} else {
+		n.next, mark.next = mark.next, n
+	}
+	if n.next == nil {
+		l.back = n
+	} else {
+		n.next.prev = n
+	}
+}
+
 // Next returns the item after n, or nil if n is last or in no list.
 func (n *Node[T]) Next() *T { return n.next.itemOrNil() }
 

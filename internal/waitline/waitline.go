@@ -3,7 +3,8 @@
 //
 // Usually only the caller at the head of a queue contacts Redis, and the followers sleep
 // until they become the head. A release therefore costs each client at most one request,
-// however many of its callers are waiting.
+// however many of its callers are waiting. They become the head in the order of their
+// arrival, unless requests are timing out (see order.go).
 //
 // A lock that has several holders is different in two ways:
 //
@@ -44,8 +45,9 @@ type Successor[H any] interface {
 // Queues are the wait queues of one client, one for each lock that has waiters. The zero
 // value is ready to use, and its methods are safe for concurrent use.
 type Queues[H comparable] struct {
-	mu     sync.Mutex
-	queues map[Name]*Queue[H]
+	mu        sync.Mutex
+	queues    map[Name]*Queue[H]
+	overloads overloadStore
 }
 
 // A Name identifies a queue by the lock's key and side, so that readers do not wait
@@ -69,7 +71,12 @@ type Queue[H comparable] struct {
 	name    Name
 	waiters linked.List[Waiter[H]] // guarded by Queues.mu
 	length  int                    // guarded by Queues.mu
+	joined  uint64                 // the number of waiters so far; guarded by Queues.mu
 	open    bool                   // callers are admitted as they join; guarded by Queues.mu
+
+	// Guarded by Queues.mu; see order.go.
+	overload       overload
+	firstUncovered *Waiter[H] // the first one in order that joined after overload.until
 
 	// State is accessed only by the waiter whose role is Head, and by the last waiter to
 	// leave. Each head inherits it from the previous one. It is nil until it is needed.
@@ -110,6 +117,9 @@ type Request[H any] struct {
 	Opens     bool         // a queue that this caller creates is open
 	Successor Successor[H] // nil if the caller accepts no handoff
 	Site      callsite.Site
+
+	Cancelable  bool          // the caller's context can end
+	EarlierWait time.Duration // how long the call has waited for other locks
 }
 
 // A Waiter is one caller in a queue.
@@ -120,8 +130,11 @@ type Waiter[H comparable] struct {
 	Promoted chan struct{}
 	Handoff  chan H // capacity 1; made by the first enableHandoff
 
-	demand    int
-	successor Successor[H]
+	demand      int
+	successor   Successor[H]
+	number      uint64 // in the order of arrival
+	cancelable  bool
+	earlierWait time.Duration
 
 	// Guarded by Queues.mu.
 	node     linked.Node[Waiter[H]]
@@ -170,15 +183,17 @@ func (qs *Queues[H]) Join(name Name, r Request[H]) (*Waiter[H], Role) {
 		first := &struct { // one allocation for the common case of a single waiter
 			q Queue[H]
 			w Waiter[H]
-		}{q: Queue[H]{name: name, open: r.Opens}}
+		}{q: Queue[H]{name: name, open: r.Opens, overload: qs.overloads.take(name)}}
 		q, w = &first.q, &first.w
 		qs.queues[name] = q
 	} else {
 		w = &Waiter[H]{admitted: q.open}
 	}
 	w.Queue, w.demand, w.successor, w.site = q, r.Demand, r.Successor, r.Site
+	w.number, w.cancelable, w.earlierWait = q.joined, r.Cancelable, r.EarlierWait
 	q.waiters.PushBack(w, &w.node)
 	q.length++
+	q.joined++
 	return w, w.role()
 }
 
@@ -221,16 +236,20 @@ func (qs *Queues[H]) Leave(w *Waiter[H]) (handoffStarted, last bool) {
 	defer qs.mu.Unlock()
 	q := w.Queue
 	handoffStarted, w.handoff = w.handoff == handoffPending, handoffDisabled
-	if next := w.node.Next(); next != nil && w == q.waiters.Front() {
+	wasFirst := w == q.waiters.Front()
+	q.unlinkUncovered(w)
+	q.waiters.Remove(&w.node)
+	if q.length--; q.length == 0 {
+		delete(qs.queues, q.name)
+		qs.overloads.put(q.name, q.overload)
+	} else if wasFirst {
+		q.reorder()
+		next := q.waiters.Front()
 		if q.State != nil && q.State.Sleeps() {
 			// The next head would only wake up to enable the handoff and sleep again.
 			next.enableHandoff()
 		}
 		next.promote()
-	}
-	q.waiters.Remove(&w.node)
-	if q.length--; q.length == 0 {
-		delete(qs.queues, q.name)
 	}
 	return handoffStarted, q.length == 0
 }
@@ -243,13 +262,18 @@ func (qs *Queues[H]) Admit(head *Waiter[H], open bool, fits func(demand int, sin
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
 	head.Queue.endFailures()
-	w := head.node.Next()
-	for ; w != nil && fits(w.demand, w.since); w = w.node.Next() {
+	// If the next waiter is at risk, the newest are admitted first; see order.go.
+	w, step := head.node.Next(), (*linked.Node[Waiter[H]]).Next
+	if w != nil && head.Queue.substitute(w) != nil {
+		w, step = head.Queue.waiters.Back(), (*linked.Node[Waiter[H]]).Prev
+	}
+	for ; w != nil && w != head && fits(w.demand, w.since); w = step(&w.node) {
 		w.admitted = true
 		w.promote()
 	}
-	head.Queue.open = open && w == nil
-	return w == nil
+	all = w == nil || w == head
+	head.Queue.open = open && all
+	return all
 }
 
 // Demote closes the queue after an attempt of w has failed. It ends the waiter's admission,
@@ -286,6 +310,9 @@ func (qs *Queues[H]) MarkWaiting(w *Waiter[H]) {
 	defer qs.mu.Unlock()
 	if w.since.IsZero() {
 		w.since = now
+		if q := w.Queue; q.firstUncovered == nil && !q.covers(w) {
+			q.firstUncovered = w
+		}
 	}
 }
 
@@ -302,8 +329,8 @@ func (qs *Queues[H]) Waited(w *Waiter[H]) time.Duration {
 // A WaitInfo summarizes the waiters for one lock.
 type WaitInfo struct {
 	Key     string
-	Since   time.Time     // when the head started to wait
-	Site    callsite.Site // of the head
+	Since   time.Time     // when the oldest one started to wait
+	Site    callsite.Site // of the oldest one
 	Callers int
 }
 
@@ -313,7 +340,7 @@ func (qs *Queues[H]) Snapshot() map[string]WaitInfo {
 	defer qs.mu.Unlock()
 	waits := map[string]WaitInfo{}
 	for name, q := range qs.queues {
-		head := q.waiters.Front()
+		head := q.oldest()
 		if head.since.IsZero() {
 			continue // still on its first attempt, which usually succeeds
 		}

@@ -45,7 +45,12 @@ type run struct {
 
 // play runs a scenario. It fails the test if a hold is lost.
 func play(t *testing.T, s scenario, seed uint64) *run {
-	r := &run{T: t, scenario: s, calls: s.drawCalls(seed)}
+	return playCalls(t, s, seed, s.drawCalls(seed))
+}
+
+// playCalls is play with given calls.
+func playCalls(t *testing.T, s scenario, seed uint64, calls []*call) *run {
+	r := &run{T: t, scenario: s, calls: calls}
 	r.startServers(seed)
 	r.measured, r.stalled = s.phases()
 	if s.renewed && s.outage.length() == 0 {

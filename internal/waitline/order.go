@@ -1,0 +1,151 @@
+package waitline
+
+import "time"
+
+// This file has the one exception to the order of arrival.
+//
+// Requests usually end through their contexts, which stops their work too. If a lock is
+// overloaded, its oldest waiter is always about to end, so no request would be completed. A
+// cancellation is not announced, but the requests for one lock tend to have the same
+// timeout. A queue therefore remembers the age at which its oldest request last timed out.
+// Waiters near that age are at risk, and let the newest one go first. This is a bounded
+// form of adaptive LIFO (Maurer, "Fail at Scale", 2015).
+//
+// A waiter that is passed over keeps its position, and is served if no newer one is left. If
+// it is more patient than expected, it soon is too old to be at risk, and is first again.
+// overload.go has when the rule ends.
+
+// atRisk reports whether w will probably time out before it could finish. The lower bound
+// leaves half of a request's time for its work, and the upper one allows for jitter.
+func (q *Queue[H]) atRisk(w *Waiter[H]) bool {
+	if !w.cancelable || !q.covers(w) {
+		return false
+	}
+	age, timeout := w.age(), q.overload.timeout
+	return timeout/2 < age && age < timeout+timeout/8
+}
+
+// covers reports whether the rule applies to w; see overload.
+func (q *Queue[H]) covers(w *Waiter[H]) bool { return w.since.Before(q.overload.until) }
+
+// age returns how long the waiter's call has waited, in this queue and in others.
+func (w *Waiter[H]) age() time.Duration {
+	if w.since.IsZero() {
+		return w.earlierWait
+	}
+	return w.earlierWait + time.Since(w.since)
+}
+
+// RecordTimeout records that the request of w has ended while it waited. Only the oldest
+// waiter sets the expected age, because the lock would not have gone to another one.
+func (qs *Queues[H]) RecordTimeout(w *Waiter[H]) {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	if q := w.Queue; w == q.oldest() && !w.since.IsZero() {
+		q.learnFrom(w)
+	}
+}
+
+// RecordInterruption records that the request of w, which has left its queue with the lock,
+// has ended during its work.
+func (qs *Queues[H]) RecordInterruption(w *Waiter[H]) {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	name := w.Queue.name
+	q := qs.queues[name]
+	if q == nil {
+		q = &Queue[H]{overload: qs.overloads.take(name)}
+		defer func() { qs.overloads.put(name, q.overload) }()
+	}
+	if !q.covers(w) || w.age() > q.overload.timeout { // otherwise it may not have been the oldest
+		q.learnFrom(w)
+	}
+}
+
+// learnFrom makes the queue expect other requests to end at the age of w.
+func (q *Queue[H]) learnFrom(w *Waiter[H]) {
+	if q.overload.timeout = w.age(); !q.covers(w) {
+		q.overload.renew(time.Now())
+		q.firstUncovered = nil
+	}
+}
+
+// oldest returns the waiter that joined first. Only the front can be out of order.
+func (q *Queue[H]) oldest() *Waiter[H] {
+	front := q.waiters.Front()
+	if next := front.node.Next(); next != nil && next.number < front.number {
+		return next
+	}
+	return front
+}
+
+// substitute returns the waiter that should go before w, or nil. In an outage there is
+// none, because a head that became a follower would restart its retry policy.
+func (q *Queue[H]) substitute(w *Waiter[H]) *Waiter[H] {
+	if w.admitted || q.lastErr != nil || !q.atRisk(w) {
+		return nil
+	}
+	// Once the rule has ended, new waiters are served in order, or they would grow old too.
+	if next := q.firstUncovered; next != nil && !q.covers(next) && !next.admitted && next.demand == w.demand {
+		return next
+	}
+	newest := q.waiters.Back()
+	for newest.admitted {
+		newest = newest.node.Prev()
+	}
+	if newest.demand != w.demand || newest.age() > q.overload.timeout/2 {
+		return nil
+	}
+	return newest
+}
+
+// reorder puts the front back into the order of arrival, and its substitute in its place.
+// It does nothing if there is none.
+func (q *Queue[H]) reorder() {
+	front := q.waiters.Front()
+	substitute := q.substitute(front)
+	if substitute == nil {
+		return
+	}
+	q.unlinkUncovered(substitute)
+	before := front
+	for next := front.node.Next(); next != nil && next.number < front.number; next = next.node.Next() {
+		before = next
+	}
+	q.waiters.MoveAfter(&front.node, &before.node)
+	q.waiters.MoveAfter(&substitute.node, nil)
+}
+
+// unlinkUncovered updates firstUncovered before w leaves its position.
+func (q *Queue[H]) unlinkUncovered(w *Waiter[H]) {
+	if w == q.firstUncovered {
+		q.firstUncovered = w.node.Next()
+	}
+}
+
+// ShouldYield reports whether the head is at risk, and a newer waiter can replace it.
+func (qs *Queues[H]) ShouldYield(head *Waiter[H]) bool {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	return head.Queue.substitute(head) != nil
+}
+
+// Yield replaces the head if ShouldYield still applies, and returns its role. Its handoff
+// must be disabled.
+func (qs *Queues[H]) Yield(head *Waiter[H]) Role {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	head.Queue.reorder()
+	head.Queue.waiters.Front().promote()
+	return head.role()
+}
+
+// Overtook returns the age of the oldest waiter if head was moved ahead of it, or else 0.
+func (qs *Queues[H]) Overtook(head *Waiter[H]) time.Duration {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	if oldest := head.Queue.oldest(); oldest != head {
+		return oldest.age()
+	}
+	return 0
+}
