@@ -267,6 +267,10 @@
 //   - do/telemetry alternates holdfast with and without the OpenTelemetry SDK. All
 //     metrics are recorded, under one name set by WithMetricNames. 1% of the traces are
 //     sampled and batched. Nothing is exported.
+//   - do/request instead makes 400 calls a second, one at a time, and reports their
+//     duration. Each runs on a new goroutine under 30 stack frames, like an HTTP handler.
+//     It thus includes costs that a busy loop hides: growing the stack, waking idle
+//     threads and recording the call site. Redisson does not take part.
 //
 // # References
 //

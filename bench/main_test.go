@@ -47,7 +47,7 @@ func TestAQuickRunFillsTheTable(t *testing.T) {
 		waitersMemory, waitersConns, waitersRequests, waitersRate,
 		fairFigures.variant, fairFigures.control, fairFigures.ratio, multiFigures(16).ratio, quorumFigure(1), quorumFigure(16), near, nearTail, far, farTail,
 		synchronizers[0].figures(128).ratio, synchronizers[3].figures(1).ratio, readersAcquire, readersSequentialRelease,
-		doOnServer, doOnCluster, doTelemetry.ratio, restoreThroughput(1).ratio, restoreCPU(128).ratio,
+		doOnServer, doOnCluster, doTelemetry.ratio, requestMedian, requestTail, restoreThroughput(1).ratio, restoreCPU(128).ratio,
 	}
 	for _, typ := range lockTypes {
 		c := oneName(typ, 16)

@@ -45,6 +45,7 @@ func doCalls() []workload {
 		{name: "do/server", rounds: everyRound, fits: anyLibrary, run: server},
 		{name: "do/cluster", rounds: everyRound, fits: anyLibrary, run: cluster},
 		alternate("do/telemetry", doTelemetry, doRateWithTelemetry, withoutTelemetry),
+		{name: "do/request", rounds: everyRound, fits: anyGoLibrary, run: requestCost},
 	}
 }
 
