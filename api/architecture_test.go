@@ -59,6 +59,7 @@ var users = []string{"api", "cmd", "examples", "docs", "bench", "tests", "intern
 // libraries lists the modules that the library may import.
 var libraries = []string{
 	"github.com/redis/go-redis/v9", "github.com/google/uuid", "github.com/cenkalti/backoff/v4", "go.opentelemetry.io/otel",
+	"github.com/petermattis/goid",
 }
 
 // forTests lists the modules that only tests, examples, holdfasttest and the demo import.

@@ -27,8 +27,8 @@ func (s Site) String() string { return known.Load().texts[s%(1<<placeBits)] }
 // A Recorder captures the sites of one client. Unwinding the stack for every acquisition
 // costs a saturated client about 4% of its throughput, so by default it captures at most
 // PerSecond sites a second. Unlimited lifts that limit for places, but not for goroutines,
-// which cost far more. The zero value is ready to use, and a nil *Recorder captures
-// nothing.
+// which cost far more if they need a stack trace (see idReader). The zero value is ready
+// to use, and a nil *Recorder captures nothing.
 type Recorder struct {
 	Unlimited bool
 	used      atomic.Int32 // in the current second
