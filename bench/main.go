@@ -234,6 +234,13 @@
 //   - overload/semaphore measures both semaphores at the same four points, with three
 //     permits. One measurement of redislock with three names is the peer of both.
 //
+// In overload/deadline and overload/cancellation, each call belongs to a request whose
+// context ends after 1 s. Only a deadline is visible to the library in advance. holdfast's
+// wait is 5 s, so it never expires. A holder abandons its work when its request ends, and
+// only requests whose work finishes before that count as completed. These workloads
+// compare the plain lock with redislock, 1 ms from Redis, at loads of 1.2, 2 and 20. At
+// 1.2, the backlog needs several seconds to build up, so use -seconds 3 or more.
+//
 // # Callers outside the queue
 //
 // In the outsider workloads, 16 holdfast clients contend as in contend/lock/16. One more

@@ -70,6 +70,9 @@ func TestAQuickRunFillsTheTable(t *testing.T) {
 			wanted = append(wanted, o.throughput(typ), o.shareOfLimit(typ), o.requests(typ))
 		}
 	}
+	for _, r := range requestOverloads() {
+		wanted = append(wanted, r.completed())
+	}
 	for _, o := range outsiders {
 		if o.fits(holdfastPeer) {
 			wanted = append(wanted, o.readings(nil, span{})[0].figure)

@@ -62,6 +62,9 @@ func overloadWorkloads() (all []workload) {
 		name := fmt.Sprintf("overload/%s/%v/%v", o.types[0].name, o.roundTrip, o.load)
 		all = append(all, workload{name: name, rounds: everyRound, fits: o.fits, run: o.run})
 	}
+	for _, r := range requestOverloads() {
+		all = append(all, r.workload())
+	}
 	return all
 }
 
@@ -125,16 +128,43 @@ func (o overload) run(ctx context.Context, b *bench, p peer) (readings []reading
 
 // measure measures the first of the types, and reports the result in the rows of all.
 func (o overload) measure(ctx context.Context, b *bench, p peer, types []lockType) (readings []reading, _ error) {
+	seen, failures := o.offer(ctx, b, types[0], func(args FleetArgs, arrivals []arrival) (fleet, error) {
+		return b.openArrivalFleet(ctx, p, args, arrivals)
+	})
+	if seen == nil {
+		return nil, failures
+	}
+	perSecond, calls := summarize(seen.turns, overloadClients, seen.measured).perSecond, requestedIn(seen.turns, seen.measured)
+	requests := slices.Concat(p.requests, waitingRequests)
+	for _, typ := range types {
+		readings = append(readings,
+			reading{o.throughput(typ), perSecond},
+			reading{o.shareOfLimit(typ), 100 * perSecond / o.limit()},
+			reading{o.requests(typ), (seen.after.calls(requests...) - seen.before.calls(requests...)) / float64(max(1, calls))})
+	}
+	return readings, failures
+}
+
+// An overloadRun is what one measurement has observed.
+type overloadRun struct {
+	turns         []Turn
+	measured      span
+	before, after redisCounters
+}
+
+// offer offers the load to the fleet that open returns, and checks exclusion. If only some
+// calls have failed, it returns both a result and an error.
+func (o overload) offer(ctx context.Context, b *bench, typ lockType, open func(FleetArgs, []arrival) (fleet, error)) (*overloadRun, error) {
 	relay, addr, err := startRelay(ctx, b.redis.addr, o.roundTrip)
 	if err != nil {
 		return nil, err
 	}
 	defer relay.stop()
-	typ, warmUp, window := types[0], b.settings.OverloadWarmUp, b.settings.OverloadWindow
+	warmUp, window := b.settings.OverloadWarmUp, b.settings.OverloadWindow
 	// The last period keeps calls arriving if the window ends late.
 	arrivals := drawArrivals(o.callsPerSecond(), warmUp, window, time.Second)
 	args := FleetArgs{Addr: addr, Type: typ.name, Clients: overloadClients, CallersEach: 1, Names: 1, Work: overloadWork}
-	callers, err := b.openArrivalFleet(ctx, p, args, arrivals)
+	callers, err := open(args, arrivals)
 	if err != nil {
 		return nil, err
 	}
@@ -143,15 +173,7 @@ func (o overload) measure(ctx context.Context, b *bench, p peer, types []lockTyp
 	if err := errors.Join(err, checkExclusion(turns, typ, measured.to)); err != nil {
 		return nil, errors.Join(err, failures)
 	}
-	perSecond, calls := summarize(turns, overloadClients, measured).perSecond, requestedIn(turns, measured)
-	requests := slices.Concat(p.requests, waitingRequests)
-	for _, typ := range types {
-		readings = append(readings,
-			reading{o.throughput(typ), perSecond},
-			reading{o.shareOfLimit(typ), 100 * perSecond / o.limit()},
-			reading{o.requests(typ), (after.calls(requests...) - before.calls(requests...)) / float64(max(1, calls))})
-	}
-	return readings, failures
+	return &overloadRun{turns, measured, before, after}, failures
 }
 
 // requestedIn counts the calls that arrived in the span.

@@ -42,6 +42,7 @@ func drawArrivals(perSecond float64, periods ...time.Duration) (arrivals []arriv
 type arrivalFleet struct {
 	*localFleet
 	arrivals []arrival
+	call     func(f *localFleet, client int) (Turn, error)
 }
 
 func (b *bench) openArrivalFleet(ctx context.Context, p peer, args FleetArgs, arrivals []arrival) (fleet, error) {
@@ -59,7 +60,7 @@ func (b *bench) openArrivalFleet(ctx context.Context, p peer, args FleetArgs, ar
 		}
 	}
 	f, err := connectFleet(ctx, args, open)
-	return arrivalFleet{f, arrivals}, err
+	return arrivalFleet{f, arrivals, (*localFleet).tryTurn}, err
 }
 
 func (f arrivalFleet) start() error {
@@ -73,7 +74,7 @@ func (f arrivalFleet) start() error {
 			case <-time.After(time.Until(start.Add(a.At))):
 			}
 			f.callers.Go(func() {
-				t, err := f.call(a.Client)
+				t, err := f.call(f.localFleet, a.Client)
 				f.turns[i], f.errs[i] = []Turn{t}, err
 			})
 		}
@@ -81,8 +82,8 @@ func (f arrivalFleet) start() error {
 	return nil
 }
 
-// call takes one turn. It is not an error if the wait times out or the fleet is stopped.
-func (f arrivalFleet) call(client int) (Turn, error) {
+// tryTurn takes one turn. It is not an error if the wait times out or the fleet is stopped.
+func (f *localFleet) tryTurn(client int) (Turn, error) {
 	m := lockTypeNamed(f.args.Type).mutex(f.clients[client], contendedName(0), client)
 	t := Turn{Caller: client, Requested: time.Now().UnixNano()}
 	if acquired, err := tryLock(f.ctx, m, overloadWait); !acquired {
@@ -91,11 +92,16 @@ func (f arrivalFleet) call(client int) (Turn, error) {
 		}
 		return t, err
 	}
+	return f.workAndUnlock(t, m, f.args.Work)
+}
+
+// workAndUnlock completes a turn whose lock has just been acquired.
+func (f *localFleet) workAndUnlock(t Turn, m mutex, d time.Duration) (Turn, error) {
 	t.Acquired = time.Now().UnixNano()
 	work, err := newWorkTimer()
 	if err == nil {
 		defer work.close()
-		err = work.wait(f.args.Work)
+		err = work.wait(max(d, time.Nanosecond)) // 0 would disarm the timer
 	}
 	t.Released = time.Now().UnixNano()
 	return t, errors.Join(err, m.Unlock(context.WithoutCancel(f.ctx)))

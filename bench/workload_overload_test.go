@@ -54,3 +54,16 @@ func TestTheOverloadChartShowsAThroughputOfZero(t *testing.T) {
 		t.Errorf("got points %v, want only (20, 0)", got)
 	}
 }
+
+func TestOnlyWorkThatFinishesBeforeItsRequestEndsIsCompleted(t *testing.T) {
+	const start, timeout = int64(time.Hour), int64(requestTimeout)
+	turns := []Turn{
+		{Requested: start, Acquired: start + 1, Released: start + timeout - 1},
+		{Requested: start, Acquired: start + timeout - 1, Released: start + timeout}, // abandoned
+		{Requested: start - 3, Acquired: start - 2, Released: start - 1},             // in the warm-up
+		{Requested: start}, // never acquired
+	}
+	if got := completedPerSecond(turns, span{start, start + int64(2*time.Second)}); got != 0.5 {
+		t.Errorf("got %v requests a second, want 0.5", got)
+	}
+}
