@@ -92,8 +92,8 @@ func (b *Backend) recordFailure(key string, sent time.Time) (since time.Time) {
 // RecordSuccess records that a request for key, which was sent at the given time, has
 // succeeded. leases is script.Op.Leases.
 func (b *Backend) RecordSuccess(key string, sent time.Time, leases bool) {
-	b.WatchServerOf(key)
-	l, server := &b.outages, b.Topology.ServerOf(key)
+	master := b.WatchServerOf(key)
+	l, server := &b.outages, b.Topology.ServerOfMaster(master)
 	l.mu.Lock()
 	if health := l.servers[server]; sent.After(health.lastSuccess) {
 		health.lastSuccess = sent

@@ -108,6 +108,15 @@ func (t *Topology) MasterOf(ctx context.Context, key string) string {
 	return t.ServerOf(key)
 }
 
+// ServerOfMaster returns ServerOf(key), given MasterOf(key). It saves a second lookup in
+// the slot map.
+func (t *Topology) ServerOfMaster(master string) string {
+	if t.cluster == nil {
+		return ""
+	}
+	return master
+}
+
 // DistinguishesServers reports whether keys with the same ServerOf are on one server, as
 // far as is known. They are not behind a proxy or a wrapped cluster client.
 func (t *Topology) DistinguishesServers() bool {
