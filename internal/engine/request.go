@@ -108,7 +108,9 @@ func (a *acquisition) createHold(r request, o *holding.Owner, sent time.Time) (*
 		r.discard()
 		return nil, ErrReplyAfterExpiry
 	}
-	a.backend.RecordSuccess(o.Resource.Key, sent, true) // not every acquire goes through Exec
+	if !a.standalone { // Exec has recorded the others, but a claim may bypass it
+		a.backend.RecordSuccess(o.Resource.Key, sent, true)
+	}
 	return h, nil
 }
 
