@@ -20,6 +20,8 @@
 // the network. After the window the hold is lost, even if Redis still has the key. The
 // watchdog has a timer for this deadline, and Err, Done and Context also check the clock.
 // A reader's window is further limited by the watchdog timeout; see Resource.reliableTTL.
+// An owner's holds share the window, so the longest lease wins, within the maximum hold time
+// (maxhold.go).
 //
 // For example, a 30 s lease has a 300 ms margin. A renewal that was sent at 9.600 s and
 // executed at 9.603 s is trusted until 39.300 s, while Redis keeps the key until 39.603

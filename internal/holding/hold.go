@@ -22,6 +22,7 @@ type Hold struct {
 	expired      bool             // lost by expiry; its fixed lease runs on in Redis
 	unlimited    bool             // the caller passed WithMaxHold(0), as Lead does
 	claimed      bool             // see MarkClaimed
+	leaseLimited bool             // its lease is trusted only in part; see limitLease
 	site         callsite.Site    // where the application acquired it
 	lease        time.Duration    // the lease that the watchdog renews, or the fixed one
 	sent         time.Duration    // when the successful acquire was sent
@@ -58,7 +59,7 @@ func (o *Owner) NewHold(r *Resource, opts locking.Acquire, site callsite.Site) *
 func (h *Hold) apply(opts *locking.Acquire) {
 	h.renews, h.unlimited = opts.Lease == 0, opts.MaxHoldGiven && opts.MaxHold == 0
 	if opts.MaxHold > 0 {
-		h.renewUntil = time.Since(epoch) + opts.MaxHold
+		h.limitRenewals(time.Since(epoch) + opts.MaxHold)
 	}
 	if opts.MinHold > 0 {
 		h.minHoldUntil = time.Since(epoch) + opts.MinHold
@@ -180,12 +181,17 @@ func (h *Hold) extend(ctx context.Context, lease time.Duration) error {
 		case err == nil:
 			o.mu.Lock()
 			if o.endCause == nil {
+				allowed := lease
+				if h.deferred != nil { // part of a multi lock's acquire, which may reenter
+					allowed = o.limitLease(result.Sent, lease)
+				}
 				if end := leaseEnd(time.Now(), lease); end.After(h.leaseEnd) {
+					h.leaseLimited = allowed < lease
 					if h.leaseEnd = end; !h.renews {
 						h.lease = lease
 					}
 				}
-				o.confirm(result.Sent, lease, lease)
+				o.confirm(result.Sent, allowed, lease)
 			}
 			o.mu.Unlock()
 			return h.Err()

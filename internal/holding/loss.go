@@ -68,7 +68,10 @@ func (h *Hold) recordLoss(common *Loss) {
 	case h.lifecycle.Loss != nil:
 	case common != nil:
 		h.lifecycle.Loss = common
-	case h.renews:
+	case !h.renews && h.owner.trustedUntil.After(h.leaseEnd):
+		h.lifecycle.Loss = &Loss{tracing.LossLeaseExpired, fmt.Sprintf(
+			"its fixed lease of %v expired, and so did a longer lease that it shared through reentry", h.lease)}
+	case h.renews, h.leaseLimited:
 		h.lifecycle.Loss = maxHoldReached
 	default:
 		h.lifecycle.Loss = &Loss{tracing.LossLeaseExpired, fmt.Sprintf("its fixed lease of %v expired", h.lease)}

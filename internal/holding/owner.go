@@ -243,9 +243,10 @@ func (o *Owner) RecordLease(lease time.Duration) bool {
 // its earlier holds have all been unlocked in the meantime, or if the reply arrived after
 // both its own trust window and the owner's.
 func (o *Owner) AddHold(h *Hold, sent time.Time, requested time.Duration) bool {
-	lease := o.Resource.reliableTTL(requested)
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	allowed := o.limitLease(sent, requested)
+	lease := o.Resource.reliableTTL(allowed)
 	now, isFirst := time.Now(), o.renewedAt.IsZero()
 	allUnlocked := !isFirst && len(o.holds) == 0
 	tooLate := !now.Before(trustWindowEnd(sent, lease)) && !now.Before(o.trustedUntil)
@@ -262,8 +263,10 @@ func (o *Owner) AddHold(h *Hold, sent time.Time, requested time.Duration) bool {
 		h.lease, h.leaseEnd = requested, leaseEnd(now, requested)
 	}
 	h.count = max(o.Resource.Weight, len(o.holds)+1)
+	h.leaseLimited = allowed < requested
+	h.limitRenewals(o.maxHoldEnd())
 	o.holds = append(o.holds, h)
-	o.confirm(sent, requested, requested)
+	o.confirm(sent, allowed, requested)
 	o.Resource.Client.lastHold.Store(int64(now.Sub(epoch)))
 	o.backend.ScheduleScan()
 	return true
@@ -272,7 +275,7 @@ func (o *Owner) AddHold(h *Hold, sent time.Time, requested time.Duration) bool {
 // confirm extends the trust window after Redis has confirmed a lease for a command that
 // was sent at the given time. The window never shrinks. ttl is the minimum TTL that the
 // command left on the lock; it exceeds lease if a renewal restored the rest of an earlier
-// lease. o.mu must be held.
+// lease, or if limitLease applied. o.mu must be held.
 //
 // A confirmation that arrives after the window normally still proves that no other owner
 // held the lock in between, so a paused process can continue. That does not hold while an
@@ -414,7 +417,7 @@ func (o *Owner) Renewed(reply script.Reply, sent time.Time) {
 			lease = time.Millisecond // the TTL was restored, the lease not extended
 		}
 		o.renewedAt = later(o.renewedAt, sent)
-		o.confirm(sent, lease, ttl)
+		o.confirm(sent, o.limitLease(sent, lease), ttl)
 	}
 	o.mu.Unlock()
 	switch {

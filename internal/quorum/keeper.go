@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/group"
+	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/locking"
 )
 
@@ -42,8 +43,8 @@ func (a *Acquisition) StartKeeper(h *group.Hold) {
 	ctx, cancel := context.WithCancel(context.Background())
 	k := &keeper{group: a.Group, interval: a.Lease / 3, outer: group.HoldsFromContext(a.ctx), ctx: ctx, cancel: cancel}
 	for _, m := range a.Members {
-		if limit := m.Claim.MaxHold(); limit != 0 {
-			k.limits = append(k.limits, memberLimit{m.Claim.Lock, time.Now().Add(limit)})
+		if until, limited := maxHoldEnd(h, m.Claim); limited {
+			k.limits = append(k.limits, memberLimit{m.Claim.Lock, until})
 		}
 	}
 	live := h.SetKeeper(k.stop)
@@ -55,6 +56,18 @@ func (a *Acquisition) StartKeeper(h *group.Hold) {
 	}
 	// The first run comes just after the first renewals are due.
 	k.timer = time.AfterFunc(k.interval+k.interval/10, func() { k.restoreMissing(h) })
+}
+
+// maxHoldEnd returns when the maximum hold time of c's member of the new hold h ends, if it
+// has one. A member that was reentered may have inherited an earlier end than the call's.
+func maxHoldEnd(h *group.Hold, c *engine.Claim) (end time.Time, limited bool) {
+	held := h.LiveMembers()
+	if i := slices.IndexFunc(held, c.Lock.Owns); i >= 0 {
+		if end, limited := holding.MaxHoldEnd(held[i]); limited {
+			return end, true
+		}
+	}
+	return time.Now().Add(c.MaxHold()), c.MaxHold() != 0
 }
 
 func (k *keeper) stop() {
