@@ -74,6 +74,9 @@ func (o *Owner) callerSite() (site callsite.Site, ok bool) {
 
 // OwnHold describes for an error how this client itself holds the busy lock. It returns ""
 // if it does not, and for a semaphore, whose holds are not reentrant and rarely all local.
+//
+// The advice is conditional, because a nested call without the hold's context looks like an
+// unrelated one. An unrelated call that used that context would enter alongside the holder.
 func (r *Resource) OwnHold() string {
 	if r.Sharing == Counted {
 		return ""
@@ -83,19 +86,19 @@ func (r *Resource) OwnHold() string {
 		if !ok {
 			continue
 		}
-		what, advice := "the lock", "to reenter it, pass the hold's context"
+		what, advice := "the lock", "only if this call is nested in that one, pass the hold's context"
 		switch {
 		case o.Resource.Sharing == Shared && r.Sharing != Shared:
-			what, advice = "the read lock", "unlock it first, because even the hold's context cannot upgrade it"
+			what, advice = "the read lock", "it must be unlocked first, because even the hold's context cannot upgrade it"
 		case o.Resource.Sharing == r.Sharing && (o.Resource.NoReentry || r.NoReentry):
 			advice = "the lock is not reentrant, even with the hold's context"
 		case o.Resource.Sharing == Shared:
-			what, advice = "the read lock", "a new reader yields to a waiting writer, so "+advice
+			what, advice = "the read lock", "a new reader yields to a waiting writer; "+advice
 		}
 		if place := site.String(); place != "" {
 			what += ", acquired at " + place
 		}
-		return "this client holds " + what + "; " + advice
+		return "another call of this client holds " + what + "; " + advice
 	}
 	return ""
 }

@@ -39,8 +39,8 @@ func TestWaitingForTheClientsOwnHoldSaysSo(t *testing.T) {
 			s.Fatal(err)
 		}
 		time.Sleep(time.Second) // lets the last member of a quorum join
-		want := fmt.Sprintf("this client holds the lock, acquired at telemetry/own_lock_test.go:%d; "+
-			"to reenter it, pass the hold's context", line+1)
+		want := fmt.Sprintf("another call of this client holds the lock, acquired at telemetry/own_lock_test.go:%d; "+
+			"only if this call is nested in that one, pass the hold's context", line+1)
 		for _, got := range busyErrors(s.T, s.Lock) {
 			if !strings.Contains(got, want) || strings.Contains(got, "another owner") {
 				s.Errorf("got %q, want %q", got, want)
@@ -67,9 +67,9 @@ func TestTheAdviceForAnOwnHoldFitsTheLock(t *testing.T) {
 			held, wanted holdfast.Lock
 			want         string
 		}{
-			{rw.WriteLock(), rw.WriteLock(), "to reenter it, pass the hold's context"},
-			{rw.WriteLock(), rw.ReadLock(), "to reenter it, pass the hold's context"},
-			{rw.ReadLock(), rw.WriteLock(), "unlock it first, because even the hold's context cannot upgrade it"},
+			{rw.WriteLock(), rw.WriteLock(), "only if this call is nested in that one, pass the hold's context"},
+			{rw.WriteLock(), rw.ReadLock(), "only if this call is nested in that one, pass the hold's context"},
+			{rw.ReadLock(), rw.WriteLock(), "it must be unlocked first, because even the hold's context cannot upgrade it"},
 			{once, once, "the lock is not reentrant"},
 		} {
 			err := c.held.Do(v.Context(), func(context.Context) error {
