@@ -13,3 +13,9 @@ mutate "max hold: a nested one limits the outer hold" TestANestedMaxHoldDoesNotS
 	internal/holding/maxhold.go "h.renews && h.renewUntil == 0" "false"
 mutate "max hold: a restored member escapes it" TestRestoredQuorumMembersKeepAnInheritedMaxHold \
 	internal/quorum/keeper.go "return end, true" "return end, false"
+
+# Options that a type accepts.
+mutate "options: a rate limiter accepts WithPolling" TestEveryOptionIsEffective/RateLimiter \
+	ratelimiter/ratelimiter.go '"WithRateUpdate"}' '"WithRateUpdate", "WithPolling"}'
+mutate "options: WithAllCallSites is ignored" TestEveryOptionIsEffective/FairLock \
+	client.go "o.allCallSites" "false"
