@@ -81,3 +81,16 @@ mutate "a follower's retry policy skips a pause at its promotion" TestImpatientC
 	internal/backend/retry.go "rest > 0 {" "false {"
 mutate "a multi lock continues after a follower's retry policy stops" TestQueuedCallsRunTheirRetryPoliciesWithoutRequests \
 	multilock/wait.go " && !errors.Is(err, locking.ErrUnavailable):" ":"
+
+mutate "overload: a timeout in the queue is not recorded" TestAnOverloadedLockCompletesAsManyRequestsAsPolling \
+	internal/engine/wait_local.go "w.requestTimedOut() {" "false {"
+mutate "overload: interrupted work is not recorded" TestAnOverloadedLockCompletesAsManyRequestsAsPolling \
+	internal/engine/wait_local.go "w.watchWork(h)" "_ = h"
+mutate "overload: an expired wait changes the order" TestCallersStayInOrderUnlessRequestsTimeOut \
+	internal/engine/wait_local.go "w.requestTimedOut() {" "true {"
+mutate "overload: a context that limits only the wait changes the order" TestCallersStayInOrderUnlessRequestsTimeOut \
+	internal/engine/wait_order.go "work > max(held/2, minWork)" "work > 0"
+mutate "overload: a patient caller stays at risk" TestPatientCallersAreServedWhileRequestsTimeOut \
+	internal/waitline/order.go " && age < timeout+timeout/8" ""
+mutate "overload: the timeouts that the rule causes prolong it" TestAWorkerPoolRecoversFromTimeouts \
+	internal/waitline/order.go "w.age(); !q.covers(w) {" "w.age(); true {"
