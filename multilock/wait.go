@@ -158,7 +158,7 @@ func (a *acquisition) waitAsSingleLock(ctx context.Context, m *member, options e
 		return waited, err
 	}
 	m.quorum.Reserve = options.Reserve
-	m.won, err = m.quorum.Run(ctx, a.Claims[0].NewRetryState(a.multi.Name()))
+	m.won, err = m.quorum.Run(ctx, a.multi.Name())
 	if waited, _ = m.quorum.LastOutcome(); !errors.Is(err, locking.ErrNotAcquired) {
 		err = m.quorumError(err)
 	}

@@ -74,7 +74,9 @@
 //
 // Without a majority, all members are released, including those that did not reply. If
 // too few servers were available, the error says how many replied and how many granted
-// the lock. The caller then backs off for a random time that grows with each attempt.
+// the lock. The caller then follows the WithRetry policy of the first member's client.
+// Among concurrent calls with the same members and lease, only one retries, and the others
+// count its failures against their own policies.
 //
 // # Waiting
 //

@@ -97,7 +97,7 @@ func (l *Lock) acquire(ctx context.Context, site callsite.Site, opts []locking.A
 	for _, c := range call.Claims {
 		c.Trace(span)
 	}
-	h, err := a.Run(call.Wait, call.Claims[0].NewRetryState(l.Name()))
+	h, err := a.Run(call.Wait, l.Name())
 	if h != nil {
 		a.StartKeeper(h)
 	}

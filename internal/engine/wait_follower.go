@@ -41,7 +41,7 @@ func (w *localWaiter) applyRetryPolicy() error {
 	if recovered {
 		w.followerRetry = nil
 	}
-	if failure == nil || a.waitOptions.FailFast { // a quorum lock has its own backoff
+	if failure == nil || a.waitOptions.FailFast { // a quorum lock counts only failed rounds
 		return nil
 	}
 	if w.followerRetry == nil {

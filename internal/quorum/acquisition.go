@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/group"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/waitline"
 	"github.com/holdfast-go/holdfast/locking"
 	"github.com/holdfast-go/holdfast/tracing"
 )
@@ -71,6 +72,7 @@ type Acquisition struct {
 	failed     *engine.Claim   // a member that returned an error in the last round, or nil
 
 	unrecognized backend.UnrecognizedStreak
+	outage       *waitline.Waiter[struct{}] // nil unless the call is queued; see outage.go
 }
 
 // Unref drops one reference to the claims. The last one calls EndClaims, which can be
@@ -124,14 +126,17 @@ const MaxRoundTimeout = 500 * time.Millisecond
 func drift(lease time.Duration) time.Duration { return lease/100 + 2*time.Millisecond }
 
 // Run runs rounds until one wins a majority, the lock is refused, or wait is done. wait must
-// be derived from the call's wait context.
-func (a *Acquisition) Run(wait context.Context, retry backend.RetryState) (*group.Hold, error) {
+// be derived from the call's wait context. name identifies the call in log messages. The
+// retry policy is that of the first member's client.
+func (a *Acquisition) Run(wait context.Context, name string) (*group.Hold, error) {
 	if err := a.Group.CheckReentry(a.ctx); err != nil {
 		return nil, err
 	}
 	defer func(previous context.Context) { a.wait = previous }(a.wait) // for later rounds
 	a.wait = wait
 	defer a.releaseTurns(nil)
+	defer a.leaveOutage()
+	retry := a.Members[0].Claim.NewRetryState(name)
 	for gate := a.contendedGate(); ; a.Span.Event(tracing.EventRetry) {
 		if gate != nil {
 			if err := a.awaitTurn(gate); err != nil {
@@ -145,22 +150,23 @@ func (a *Acquisition) Run(wait context.Context, retry backend.RetryState) (*grou
 		res := a.Round()
 		switch {
 		case res.Hold != nil:
+			a.endOutage()
 			return res.Hold, nil
 		case res.Refused != nil:
 			return nil, res.Refused
 		case a.singleAttempt || a.unrecognized.Record(a.blockedByErrorReplies(res)):
 			return nil, a.waitError()
 		}
-		gate = nil
-		if res.contended(a.Majority) {
-			a.Span.Waiting()
-			retry.RecordBusy()
-			gate = a.chooseGate(res.busy)
-		} else {
-			a.BlockingClaim().Blame(&retry)
-			retry.RecordError(a.lastErr, false)
-			retry.LogIfProlonged(0)
+		if gate = nil; !res.contended(a.Majority) {
+			if a.releaseTurns(nil); !a.awaitRetry(&retry, res) {
+				return nil, a.waitError()
+			}
+			continue
 		}
+		a.endOutage()
+		a.Span.Waiting()
+		retry.RecordBusy()
+		gate = a.chooseGate(res.busy)
 		if a.releaseTurns(gate); gate == nil && !a.backOff(res.took) {
 			return nil, a.waitError()
 		}
@@ -181,8 +187,8 @@ func (a *Acquisition) record(res Result) {
 	a.failed = res.failed
 }
 
-// backOff pauses after a round in which too few servers replied. The pause is random, and
-// grows to 32 times the duration of that round. It returns false if the wait ends first.
+// backOff pauses a call that has no usable gate. The pause is random, and grows to 32
+// times took, the duration of a round. It returns false if the wait ends first.
 func (a *Acquisition) backOff(took time.Duration) bool {
 	a.backOffs++
 	d := time.Millisecond + rand.N(max(took, time.Millisecond)<<min(a.backOffs, 5))

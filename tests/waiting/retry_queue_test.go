@@ -63,11 +63,7 @@ func (o *outage) interrupt(d time.Duration) {
 // wantUnavailable checks that w fails between least and most after start.
 func (o *outage) wantUnavailable(w *fixture.Waiter, start time.Time, least, most time.Duration) {
 	o.Helper()
-	<-w.Done
-	o.WantError("Lock", w.Err, holdfast.ErrUnavailable)
-	if took := w.At.Sub(start); took < least || took > most {
-		o.Fatalf("the call ended after %v, want %v to %v", took, least, most)
-	}
+	wantFailure(o.Env, w, holdfast.ErrUnavailable, start, least, most)
 }
 
 // Calls for one name keep arriving during an outage. Each ends when its own policy stops,

@@ -1,0 +1,118 @@
+package quorum
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/backend"
+	"github.com/holdfast-go/holdfast/internal/engine"
+	"github.com/holdfast-go/holdfast/internal/group"
+	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/waitline"
+)
+
+// This file has how a call retries while no majority of the servers is available.
+//
+// A gate cannot order the callers then, because its server may be down. The calls whose
+// rounds have failed therefore form a local queue of their own. As with a single lock, only
+// the head retries, and each follower counts the first failure after each of its own pauses.
+
+// outageQueues has the queues of the quorum locks whose first member belongs to one client.
+type outageQueues struct{ waitline.Queues[struct{}] }
+
+func (a *Acquisition) outageQueues() *outageQueues {
+	return engine.StateOf[outageQueues](engine.EngineOf(a.Group.Locks[0]))
+}
+
+// outageName identifies the calls whose rounds fail alike. It includes the lease, which
+// determines a round's timeout.
+func (a *Acquisition) outageName() waitline.Name {
+	key := fmt.Append(nil, a.Lease)
+	for _, l := range a.Group.Locks {
+		key = fmt.Appendf(key, " %d %q", l.Server().Number, l.Name())
+	}
+	return waitline.Name{Key: string(key)}
+}
+
+// awaitRetry blocks after a round without enough replies, until the next one is due. It
+// returns false if the retry policy stops or the wait ends first.
+func (a *Acquisition) awaitRetry(retry *backend.RetryState, res Result) bool {
+	a.BlockingClaim().Blame(retry)
+	interrupted := a.wait.Err() != nil
+	retry.RecordError(a.lastErr, false)
+	if retry.LogIfProlonged(0); interrupted {
+		return false
+	}
+	queues := a.outageQueues()
+	// Error replies and the failure of a reentry may concern only this call.
+	if a.blockedByErrorReplies(res) || a.Group.OuterHold(a.ctx) != nil {
+		a.leaveOutage()
+	} else if a.outage == nil {
+		a.outage, _ = queues.Join(a.outageName(), waitline.Request[struct{}]{})
+	} else {
+		queues.ShareFailure(a.outage.Queue, a.lastErr)
+	}
+	pauseEnd, again := a.countFailure(retry, time.Now())
+	if !again {
+		return false
+	}
+	if a.outage != nil && queues.RoleOf(a.outage) != waitline.Head {
+		queues.Pause(a.outage, pauseEnd)
+		return a.follow(retry)
+	}
+	retry.LogIfProlonged(time.Until(pauseEnd))
+	return group.Sleep(a.wait, time.Until(pauseEnd))
+}
+
+// follow is awaitRetry for a call behind the head.
+func (a *Acquisition) follow(retry *backend.RetryState) bool {
+	queues := a.outageQueues()
+	for {
+		role := queues.RoleOf(a.outage)
+		if failure, _ := queues.TakeFailure(a.outage); failure != nil {
+			a.lastErr = failure.Err
+			pauseEnd, again := a.countFailure(retry, failure.At)
+			if !again {
+				return false
+			}
+			queues.Pause(a.outage, pauseEnd)
+		}
+		if role == waitline.Admitted {
+			a.leaveOutage()
+		}
+		if role != waitline.Follower {
+			return true
+		}
+		select {
+		case <-a.outage.Promoted:
+		case <-a.wait.Done():
+			return false
+		}
+	}
+}
+
+// countFailure counts a.lastErr against the retry policy. Of the members' errors it passes
+// on only a recovery delay, because a minority's unrecognized errors must not end the call.
+func (a *Acquisition) countFailure(retry *backend.RetryState, at time.Time) (pauseEnd time.Time, again bool) {
+	var recovery *script.RecoveryError
+	if errors.As(a.lastErr, &recovery) {
+		return retry.RecordShared(recovery, at)
+	}
+	return retry.RecordShared(backend.ErrNoReply, at)
+}
+
+// endOutage lets the followers run their own rounds, because a majority has replied.
+func (a *Acquisition) endOutage() {
+	if a.outage != nil {
+		a.outageQueues().Admit(a.outage, false, func(int, time.Time) bool { return true })
+		a.leaveOutage()
+	}
+}
+
+func (a *Acquisition) leaveOutage() {
+	if a.outage != nil {
+		a.outageQueues().Leave(a.outage)
+		a.outage = nil
+	}
+}
