@@ -116,7 +116,7 @@ func (w *waiter) sleep(ctx context.Context, next time.Time) (keepWaiting bool, e
 		// The reads that extend the TTL do not use up the policy's retries.
 		pause := max(time.Until(w.pollAt), 0)
 		if w.pollAt.IsZero() {
-			pause = w.policy.NextBackOff()
+			pause = w.retry.NextPoll(ctx, w.policy, e.Backend.Sender.RoundTrip(w.key))
 		}
 		limited := limit(pause)
 		w.pollAt = time.Time{}

@@ -74,8 +74,9 @@
 //
 // # Waiting
 //
-// A call waits for one member at a time, exactly as that lock's own callers do, except that a
-// WithPolling policy is ignored. Three rules decide what it keeps meanwhile:
+// A call waits for one member at a time, exactly as that lock's own callers do. It polls
+// for a member with WithPolling, and fails when that member's policy stops. Three rules
+// decide what it keeps meanwhile:
 //
 //  1. It keeps nothing, however long the queue is. At its turn, it tries all members. If
 //     another one is busy, it passes the turn on and waits for that one. It may keep a member

@@ -129,6 +129,8 @@ func (a *acquisition) await(ctx context.Context, m *member, options engine.WaitO
 	case errors.As(err, &blocked):
 		a.turns++
 		return a.memberOf(blocked.Claim), nil
+	case errors.Is(err, locking.ErrNotAcquired) && ctx.Err() == nil:
+		return nil, err // the polling policy has stopped
 	case len(options.With) > 0 && ctx.Err() == nil && !errors.Is(err, locking.ErrUnavailable):
 		return m, err // an attempt has failed, and the retry policy has not stopped
 	case ctx.Err() != nil && backend.IsNoReply(err):

@@ -16,7 +16,11 @@
 // Each member must be an RLock with a separate client, because two members of one client
 // would let one server vote twice. The caller must ensure that the clients connect to
 // different servers. Fair locks are rejected because each server would order its queue
-// differently. A member's WithPolling policy is ignored.
+// differently.
+//
+// If any member has WithPolling, waiters use no gate (see below) and do not subscribe. They
+// try all members at the intervals of the first such policy. A holder still subscribes on
+// the servers of the members without the option.
 //
 // # Guarantees
 //

@@ -35,6 +35,7 @@ type RetryState struct {
 	failingSince time.Time // when the first of the consecutive failed attempts began
 	unrecognized UnrecognizedStreak
 	pauseEnd     time.Time // of the pause that RecordShared began
+	pollEnd      time.Time // of the interval that NextPoll has split; zero before that
 }
 
 // logWaitFailureAfter is how long the attempts of a waiting call must fail before a
@@ -51,8 +52,9 @@ func (s *RetryState) RecordBusy() {
 // cut the attempt short. Such an error says less than an earlier error or a recent busy
 // reply, so it does not replace them. It does replace a stale busy reply, which can occur
 // because a caller makes no attempts while it is behind others in the local wait queue.
+// The exception is a polling call's last attempt, which has too little time to tell.
 func (s *RetryState) RecordError(err error, interrupted bool) {
-	if interrupted && (IsRecent(s.busyAt) || s.lastErr != nil) {
+	if interrupted && (IsRecent(s.busyAt) || !s.pollEnd.IsZero() || s.lastErr != nil) {
 		return
 	}
 	s.busyAt = time.Time{}
@@ -92,6 +94,27 @@ func (s *RetryState) RecordShared(err error, at time.Time) (pauseEnd time.Time, 
 	s.pauseEnd = at.Add(pause)
 	return s.pauseEnd, pause != backoff.Stop
 }
+
+// NextPoll returns how long a polling call sleeps after it has found the lock busy, or
+// backoff.Stop. It splits one interval of the policy, so that the call makes a last attempt
+// just before the deadline of wait. attempt is the expected duration of that attempt.
+func (s *RetryState) NextPoll(wait context.Context, policy backoff.BackOff, attempt time.Duration) time.Duration {
+	if rest := time.Until(s.pollEnd); rest > 0 {
+		return rest
+	}
+	pause := policy.NextBackOff()
+	if deadline, limited := wait.Deadline(); limited && s.pollEnd.IsZero() {
+		left := time.Until(deadline) - 2*attempt
+		if untilLast := left - min(left/2, lastPollSlack); 0 < untilLast && untilLast < pause {
+			s.pollEnd = time.Now().Add(pause)
+			return untilLast
+		}
+	}
+	return pause
+}
+
+// lastPollSlack is the most time that a last attempt allows for a late timer or goroutine.
+const lastPollSlack = 10 * time.Millisecond
 
 // nextPause returns the time until the next attempt. A recovery delay has a known end, so
 // it does not count against the policy. Attempts during the delay acquire nothing, but

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/cenkalti/backoff/v4"
-
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/callsite"
 	"github.com/holdfast-go/holdfast/internal/holding"
@@ -26,6 +24,7 @@ type acquisition struct {
 	singleAttempt bool // the caller does not want to wait
 	standalone    bool // the call acquires no other lock, so it is not a Claim
 	provisional   bool // see Claim.MakeProvisional
+	polling       bool // poll is running
 	forceNewOwner bool // use a new owner even if ctx carries one
 	site          callsite.Site
 
@@ -255,42 +254,6 @@ func (a *acquisition) reenter(o *holding.Owner) (*holding.Hold, error) {
 		}
 		if a.singleAttempt || !retry.WaitToRetry(a.waitCtx, err) {
 			return nil, a.waitError(false, retry.LastError(err))
-		}
-		a.span.Event(tracing.EventRetry)
-	}
-}
-
-// poll retries at the intervals that policy returns, without subscribing to
-// notifications. After an error it uses the client's retry policy instead.
-func (a *acquisition) poll(policy backoff.BackOff) (*holding.Hold, error) {
-	if policy == nil {
-		return nil, backend.ErrNilPollingPolicy
-	}
-	policy.Reset()
-	retry := a.lock.resource.NewRetryState()
-	r := &initialAcquire{a: a}
-	defer r.removeMarker()
-	for {
-		retry.LastAttempt = time.Now()
-		h, err := a.attempt(r)
-		keepWaiting := false
-		switch {
-		case h != nil:
-			return h, nil
-		case backend.CanRetry(err):
-			keepWaiting = retry.WaitToRetry(a.waitCtx, err)
-		case err != nil:
-			return nil, err
-		default:
-			retry.RecordBusy()
-			a.span.Waiting()
-			keepWaiting = a.backend.Sleep(a.waitCtx, policy.NextBackOff(), a.backend.Closed)
-			if !keepWaiting && a.waitCtx.Err() == nil && a.backend.Running.Err() == nil {
-				return nil, a.busyError(a.holderExpiry) // the policy returned backoff.Stop
-			}
-		}
-		if !keepWaiting {
-			return nil, a.waitError(retry.LastOutcome())
 		}
 		a.span.Event(tracing.EventRetry)
 	}

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/cenkalti/backoff/v4"
+
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/callsite"
 	"github.com/holdfast-go/holdfast/internal/holding"
@@ -32,6 +34,7 @@ type Claim struct {
 	unanswered bool // the last attempt has sends that got no reply
 	wasBusy    bool // the last attempt found the lock busy
 	sub        *pubsub.Subscription
+	polling    backoff.BackOff // see PollingPolicy
 
 	// storage backs a and the first request, to save two allocations.
 	storage struct {

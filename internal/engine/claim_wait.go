@@ -10,7 +10,7 @@ import (
 )
 
 // This file lets a member of a multi or quorum lock wait like a single lock: in a local wait
-// queue and the advisory queue, or in the fair queue. There are two differences:
+// queue and the advisory queue, in the fair queue, or by polling. There are two differences:
 //
 //   - Its place in the advisory queue dates from the start of the whole call. A call that has
 //     already waited for another member therefore does not start at the back again.
@@ -61,14 +61,20 @@ func (c *Claim) Wait(ctx context.Context, options WaitOptions) (waited bool, err
 	if len(options.With) > 0 {
 		a.batch = append([]*Claim{c}, options.With...)
 	}
-	w := a.newWaiter()
-	if c.hold, err = a.wait(w); errors.As(err, new(batchError)) {
+	if policy := c.PollingPolicy(); policy != nil {
+		c.hold, waited, err = a.poll(policy)
+	} else {
+		w := a.newWaiter()
+		if c.hold, err = a.wait(w); err == nil {
+			waited, _ = w.lastOutcome()
+		}
+	}
+	if errors.As(err, new(batchError)) {
 		return false, errors.Unwrap(err)
 	} else if err != nil {
 		return false, c.memberError(err)
 	}
 	c.owner = holding.OwnerOf(c.hold)
-	waited, _ = w.lastOutcome()
 	return waited, nil
 }
 
@@ -78,7 +84,7 @@ type batchError struct{ error }
 func (e batchError) Unwrap() error { return e.error }
 
 // attemptBatch is attempt for a waiter with WaitOptions.With.
-func (a *acquisition) attemptBatch(w waiter) (*holding.Hold, error) {
+func (a *acquisition) attemptBatch(w request) (*holding.Hold, error) {
 	if alone := a.waitOptions.Alone; alone != nil && alone() {
 		h, err := a.attempt(w)
 		if err != nil {
@@ -123,8 +129,13 @@ func (c *Claim) SharesCallersKey() bool {
 // might then overtake them, whereas Wait acquires a free lock just as quickly.
 func (c *Claim) IsContended() bool { return c.a.engine.Client.Advisory.Contended(c.contentionKey()) }
 
-// MarkContended records that the call waits for the lock.
-func (c *Claim) MarkContended() { c.a.engine.Client.Advisory.MarkContended(c.contentionKey()) }
+// MarkContended records that the call waits for the lock, unless it polls and therefore
+// does not queue.
+func (c *Claim) MarkContended() {
+	if c.Lock.resource.Polling == nil {
+		c.a.engine.Client.Advisory.MarkContended(c.contentionKey())
+	}
+}
 
 // MarkBottleneck records that a multi lock has run out of time while it waited for this lock.
 func (c *Claim) MarkBottleneck() { c.a.engine.Client.Advisory.MarkBottleneck(c.contentionKey()) }

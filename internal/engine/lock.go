@@ -87,7 +87,7 @@ func (l *Lock) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking
 		case a.singleAttempt:
 			h, err = a.attemptOnce()
 		case l.resource.Polling != nil:
-			h, err = a.poll(l.resource.Polling())
+			h, _, err = a.poll(l.newPollingPolicy())
 		case l.resource.Fair:
 			h, err = a.wait(a.newFairWaiter())
 		default:

@@ -166,6 +166,12 @@ func (a *Acquisition) Run(wait context.Context, name string) (*group.Hold, error
 		a.endOutage()
 		a.Span.Waiting()
 		retry.RecordBusy()
+		if policy := a.pollingPolicy(); policy != nil {
+			if !a.awaitPoll(&retry, policy, res) {
+				return nil, a.waitError()
+			}
+			continue
+		}
 		gate = a.chooseGate(res.busy)
 		if a.releaseTurns(gate); gate == nil && !a.backOff(res.took) {
 			return nil, a.waitError()

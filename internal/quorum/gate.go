@@ -46,6 +46,9 @@ func (a *Acquisition) contendedGate() (gate *Member) {
 			gate = m
 		}
 	}
+	if gate != nil && a.pollingPolicy() != nil {
+		return nil
+	}
 	return gate
 }
 

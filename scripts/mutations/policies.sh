@@ -5,3 +5,13 @@ mutate "policies: every quorum call retries for itself" TestQueuedQuorumCallsSha
 	internal/quorum/outage.go "if a.blockedByErrorReplies(res) ||" "if true ||"
 mutate "policies: a quorum lock's outages add up" TestOnlyAFailingMajorityUsesUpARetryPolicy \
 	internal/quorum/acquisition.go "retry.RecordBusy()" ""
+
+# Polling.
+mutate "policies: a multi lock's member does not poll" TestCompositeLocksPollWherePubSubIsForbidden \
+	internal/engine/claim_wait.go "policy != nil {" "false {"
+mutate "policies: a quorum lock polls at a gate" TestCompositeLocksWithOnePollingMember \
+	internal/quorum/acquisition.go "policy != nil {" "false {"
+mutate "policies: a polling call makes no last attempt" TestAPollingCallMakesALastAttempt \
+	internal/backend/retry.go "return untilLast" "return pause"
+mutate "policies: an unanswered last poll is an outage" TestAnUnansweredLastPollStillReportsABusyLock \
+	internal/backend/retry.go " || !s.pollEnd.IsZero()" ""
