@@ -125,8 +125,9 @@ type Request[H any] struct {
 // A Waiter is one caller in a queue.
 type Waiter[H comparable] struct {
 	Queue *Queue[H]
-	// Promoted is signaled when the role of a Follower may have changed, or a failure was
-	// shared with it. It has capacity 1, and is nil until the waiter first is a Follower.
+	// Promoted is signaled when the role of a Follower may have changed, a failure was
+	// shared with it, or the queue has its first outcome. It has capacity 1, and is nil
+	// until the waiter first is a Follower.
 	Promoted chan struct{}
 	Handoff  chan H // capacity 1; made by the first enableHandoff
 
@@ -373,6 +374,12 @@ func (qs *Queues[H]) EachWaiting(fn func(name Name, since time.Time, site callsi
 func (qs *Queues[H]) RecordOutcome(q *Queue[H], busy bool, until time.Time, err error) {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
+	if q.busyAt.IsZero() && q.lastErr == nil {
+		// A follower with a short wait stays until the queue's first outcome is known.
+		for w := q.waiters.Front(); w != nil; w = w.node.Next() {
+			w.promote()
+		}
+	}
 	q.busyAt = time.Time{}
 	if busy {
 		q.busyAt, q.leaseEnd = time.Now(), until
