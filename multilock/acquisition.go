@@ -226,7 +226,9 @@ func (a *acquisition) confirm(h *group.Hold) error {
 	case errors.Is(err, locking.ErrLost):
 		return engine.ErrReplyAfterExpiry // the caller has lost nothing, and can start again
 	case err != nil && limited.Err() != nil:
-		// The deadline is not the caller's, so the error must not match DeadlineExceeded.
+		// The deadline is not the caller's, so the error must not match DeadlineExceeded,
+		// or Canceled after a backend.ShortWait.
+		err = backend.MaskSentinel(context.Canceled, err)
 		return fmt.Errorf("%w: %w", backend.ErrNoReply, backend.MaskSentinel(context.DeadlineExceeded, err))
 	}
 	return err

@@ -96,7 +96,7 @@ func (l *Limiter) Acquire(ctx context.Context, n int) error {
 // overtake callers that do.
 //
 // If Redis does not reply, TryAcquire returns ErrUnavailable 100 ms after the wait has
-// expired, or after 3 seconds if there is no wait.
+// expired, but no sooner than 200 ms after the call. Without a wait, that takes 3 seconds.
 func (l *Limiter) TryAcquire(ctx context.Context, n int, wait time.Duration) error {
 	l = l.orInvalid()
 	options, err := locking.NewAcquire(locking.WithWait(wait))
@@ -138,7 +138,7 @@ func (l *Limiter) acquire(ctx context.Context, n int, options locking.Acquire) (
 		// fires later so as not to discard a grant that was made just in time.
 		limit := backend.ReplyTimeout
 		if c.waits {
-			limit = options.Wait + backend.ResendDelay
+			limit = max(options.Wait+backend.ResendDelay, backend.FirstAttemptLimit)
 		}
 		timer := time.NewTimer(limit)
 		defer timer.Stop()

@@ -24,6 +24,7 @@ type RetryState struct {
 	Server      *Backend        // the client of that server; nil means Backend
 	Stop        <-chan struct{} // interrupts WaitToRetry; nil means Backend.Closed
 	LastAttempt time.Time       // when the latest attempt began
+	ShortWait   *ShortWait      // its first attempt ends with any outcome; may be nil
 
 	backOff LazyBackOff
 	// busyAt is when the lock was last found busy. It is zero if an error has been
@@ -44,6 +45,7 @@ const logWaitFailureAfter = time.Second
 
 // RecordBusy records that another owner holds the lock, and resets the backoff.
 func (s *RetryState) RecordBusy() {
+	s.ShortWait.EndFirstAttempt()
 	s.backOff, s.unrecognized, s.pauseEnd = LazyBackOff{}, UnrecognizedStreak{}, time.Time{}
 	s.busyAt, s.lastErr = time.Now(), nil
 }
@@ -54,6 +56,7 @@ func (s *RetryState) RecordBusy() {
 // because a caller makes no attempts while it is behind others in the local wait queue.
 // The exception is a polling call's last attempt, which has too little time to tell.
 func (s *RetryState) RecordError(err error, interrupted bool) {
+	s.ShortWait.EndFirstAttempt()
 	if interrupted && (IsRecent(s.busyAt) || !s.pollEnd.IsZero() || s.lastErr != nil) {
 		return
 	}
@@ -73,7 +76,7 @@ func (s *RetryState) WaitToRetry(wait context.Context, err error) bool {
 	waitEnded := wait.Err() != nil
 	s.RecordError(err, waitEnded)
 	pause := s.nextPause(err)
-	if errors.Is(wait.Err(), context.DeadlineExceeded) {
+	if errors.Is(wait.Err(), context.DeadlineExceeded) || context.Cause(wait) == context.DeadlineExceeded {
 		s.LogIfProlonged(0)
 	} else if !waitEnded && pause != backoff.Stop {
 		s.LogIfProlonged(pause)

@@ -28,9 +28,10 @@ type acquisition struct {
 	forceNewOwner bool // use a new owner even if ctx carries one
 	site          callsite.Site
 
-	ctx           context.Context // the caller's context
-	waitCtx       context.Context // done when ctx is done or the wait times out
-	cancelWait    func()          // cancels waitCtx; nil unless prepare derived it
+	ctx           context.Context    // the caller's context
+	waitCtx       context.Context    // done when ctx is done or the wait times out
+	cancelWait    func()             // cancels waitCtx; nil unless prepare derived it
+	shortWait     *backend.ShortWait // waitCtx or an ancestor, if the wait is short
 	span          tracing.Acquire
 	watch         *Watch // set by prepare
 	trace         backend.CallTrace
@@ -153,7 +154,9 @@ func (a *acquisition) end() {
 // prepare starts the wait timeout, the acquire span and the watch, and then makes sure
 // that the publish mode is known.
 func (a *acquisition) prepare() error {
-	if a.options.Bounded && !a.singleAttempt {
+	if a.shortWait = backend.NewShortWait(a.ctx, a.options.Wait); a.shortWait != nil {
+		a.waitCtx, a.cancelWait = a.shortWait, a.shortWait.Cancel
+	} else if a.options.Bounded && !a.singleAttempt {
 		a.waitCtx, a.cancelWait = backend.WithTimeout(a.ctx, a.options.Wait)
 	}
 	hookCtx := a.ctx
@@ -172,6 +175,12 @@ func (a *acquisition) prepare() error {
 	return a.resolvePublishMode()
 }
 
+func (a *acquisition) newRetryState() backend.RetryState {
+	retry := a.lock.resource.NewRetryState()
+	retry.ShortWait = a.shortWait
+	return retry
+}
+
 // resolvePublishMode determines whether releases are published with PUBLISH or SPUBLISH.
 // It runs before the first attempt, so that the client never acquires a lock that it
 // could not release. It contacts Redis only if the mode has no default, as on a cluster,
@@ -180,7 +189,7 @@ func (a *acquisition) resolvePublishMode() error {
 	if a.backend.PublishMode.Command() != "" {
 		return nil
 	}
-	retry := a.lock.resource.NewRetryState()
+	retry := a.newRetryState()
 	for {
 		retry.LastAttempt = time.Now()
 		_, err := a.backend.PublishMode.Resolve(a.waitCtx, a.backend.Closed)
@@ -225,7 +234,7 @@ func (a *acquisition) reenter(o *holding.Owner) (*holding.Hold, error) {
 			r.end()
 		}
 	}()
-	retry := a.lock.resource.NewRetryState()
+	retry := a.newRetryState()
 	for {
 		if !reserved {
 			if reserved = o.Reserve(reserveCtx, a.backend.Closed) == nil; !reserved {
@@ -297,7 +306,7 @@ func (a *acquisition) newWaiter() waiter {
 func (a *acquisition) wait(w waiter) (h *holding.Hold, err error) {
 	// Deferred so that it also runs if the caller's tracer or back-off policy panics.
 	defer func() { w.leave(h) }()
-	retry := a.lock.resource.NewRetryState()
+	retry := a.newRetryState()
 	waitError := func() error {
 		busy, lastErr := w.lastOutcome()
 		if lastErr == nil {
@@ -326,7 +335,9 @@ func (a *acquisition) wait(w waiter) (h *holding.Hold, err error) {
 		}
 		if err == nil {
 			retry.RecordBusy()
-			a.span.Waiting()
+			if a.span.Waiting(); a.waitCtx.Err() != nil {
+				return nil, waitError() // without subscribing
+			}
 			continue
 		}
 		if !backend.CanRetry(err) || a.endsWait(err) {

@@ -74,6 +74,9 @@ func NewClaims(ctx, waitCtx context.Context, options locking.Acquire, locks ...*
 // SetSite records where the application made the call.
 func (c *Claim) SetSite(site callsite.Site) { c.a.site = site }
 
+// SetShortWait records that the call's wait context is derived from w, which may be nil.
+func (c *Claim) SetShortWait(w *backend.ShortWait) { c.a.shortWait = w }
+
 // MakeProvisional makes the claim acquire provisional holds; see [holding.Hold.Commit].
 func (c *Claim) MakeProvisional() { c.a.provisional = true }
 
@@ -129,7 +132,7 @@ func (c *Claim) WaitError(waitCtx context.Context, busy bool, lastErr error) err
 // NewRetryState returns the retry state for a call that acquires several locks. name
 // identifies the call in log messages.
 func (c *Claim) NewRetryState(name string) backend.RetryState {
-	return backend.RetryState{Backend: c.a.backend, Lock: name, Key: c.Lock.resource.Key}
+	return backend.RetryState{Backend: c.a.backend, Lock: name, Key: c.Lock.resource.Key, ShortWait: c.a.shortWait}
 }
 
 // Blame makes retry log its failures for the claim's server, so that only a reply from that

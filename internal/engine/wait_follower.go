@@ -20,16 +20,29 @@ func (w *localWaiter) follow() {
 	w.a.span.Waiting()
 	w.a.engine.Client.WaitQueues.MarkWaiting(w.entry)
 	w.waited = true
+	w.adoptFirstAttempt()
 	for w.role == waitline.Follower && w.waitErr == nil {
 		select {
 		case <-w.entry.Promoted:
 			w.role = w.a.engine.Client.WaitQueues.RoleOf(w.entry)
 			w.waitErr = w.applyRetryPolicy()
+			w.adoptFirstAttempt()
 		case <-w.a.waitCtx.Done():
 			w.waitErr = w.waitError()
 		case <-w.a.backend.Closed:
 			w.waitErr = locking.ErrClosed
 		}
+	}
+}
+
+// adoptFirstAttempt counts the queue's outcome, if it has one, as that of the call's first
+// attempt.
+func (w *localWaiter) adoptFirstAttempt() {
+	if w.a.shortWait == nil {
+		return
+	}
+	if busyAt, _, err := w.a.engine.Client.WaitQueues.LastOutcome(w.entry.Queue); !busyAt.IsZero() || err != nil {
+		w.a.shortWait.EndFirstAttempt()
 	}
 }
 
@@ -45,7 +58,7 @@ func (w *localWaiter) applyRetryPolicy() error {
 		return nil
 	}
 	if w.followerRetry == nil {
-		state := a.lock.resource.NewRetryState()
+		state := a.newRetryState()
 		w.followerRetry = &state
 	}
 	pauseEnd, retry := w.followerRetry.RecordShared(failure.Err, failure.At)

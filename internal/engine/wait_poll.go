@@ -37,7 +37,7 @@ func (a *acquisition) poll(policy backoff.BackOff) (h *holding.Hold, waited bool
 	if policy == nil {
 		return nil, false, backend.ErrNilPollingPolicy
 	}
-	retry := a.lock.resource.NewRetryState()
+	retry := a.newRetryState()
 	r := &initialAcquire{a: a}
 	a.polling = true
 	defer func() { a.polling = false }()

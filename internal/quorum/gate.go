@@ -155,7 +155,11 @@ func (a *Acquisition) RoundTrip() time.Duration {
 func (a *Acquisition) probeInterval(roundTrip time.Duration) time.Duration {
 	interval := roundTimeout(a.Lease)
 	if deadline, limited := a.wait.Deadline(); limited {
-		interval = min(interval, max(time.Until(deadline)/5, 4*roundTrip, backend.MinPollInterval))
+		left := time.Until(deadline)
+		if a.options.Bounded {
+			left = min(left, a.options.Wait) // the deadline may be that of the first attempt
+		}
+		interval = min(interval, max(left/5, 4*roundTrip, backend.MinPollInterval))
 	}
 	return interval
 }
