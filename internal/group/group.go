@@ -100,7 +100,9 @@ func (g *Group) NewCall(
 	}
 	// Probes and other requests between attempts derive their contexts from wait. Their
 	// number has no limit, so they are not traced. Attempts get their span from Claim.Trace.
-	wait, endWait := waitContext(backend.Unsampled(ctx), c.Options, members)
+	unsampled := backend.Unsampled(ctx)
+	short := backend.NewShortWait(unsampled, c.Options.Wait)
+	wait, endWait := waitContext(unsampled, short, c.Options, members)
 	if c.Claims, err = engine.NewClaims(ctx, wait, c.Options, members...); err != nil {
 		endWait()
 		return c, err
@@ -108,6 +110,7 @@ func (g *Group) NewCall(
 	claims := c.Claims
 	for _, claim := range claims {
 		claim.SetSite(site)
+		claim.SetShortWait(short)
 	}
 	c.Wait, c.SingleAttempt = wait, c.Options.Bounded && c.Options.Wait == 0
 	c.End = func() {
@@ -122,12 +125,14 @@ func (g *Group) NewCall(
 // waitContext returns a context that is done when ctx is done or the WithWait timeout
 // expires. If the members belong to several clients, it is also canceled with ErrClosed
 // when any of them closes. A single client needs no such hook, because a waiting claim
-// watches its own client.
+// watches its own client. Unless short is nil, it provides the timeout.
 func waitContext(
-	ctx context.Context, options locking.Acquire, members []*engine.Lock,
+	ctx context.Context, short *backend.ShortWait, options locking.Acquire, members []*engine.Lock,
 ) (wait context.Context, end func()) {
 	wait, cancelTimeout := ctx, context.CancelFunc(func() {})
-	if options.Bounded && options.Wait > 0 {
+	if short != nil {
+		wait, cancelTimeout = short, short.Cancel
+	} else if options.Bounded && options.Wait > 0 {
 		wait, cancelTimeout = context.WithTimeout(wait, options.Wait)
 	}
 	if !slices.ContainsFunc(members, func(m *engine.Lock) bool { return !m.SameClient(members[0]) }) {
