@@ -80,7 +80,8 @@
 // too few servers were available, the error says how many replied and how many granted
 // the lock. The caller then follows the WithRetry policy of the first member's client.
 // Among concurrent calls with the same members and lease, only one retries, and the others
-// count its failures against their own policies.
+// count its failures against their own policies. After a timeout, a pause is extended to a
+// random time of up to 3 seconds, so that overloaded servers can recover.
 //
 // # Waiting
 //

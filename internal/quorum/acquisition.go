@@ -193,12 +193,15 @@ func (a *Acquisition) record(res Result) {
 	a.failed = res.failed
 }
 
-// backOff pauses a call that has no usable gate. The pause is random, and grows to 32
-// times took, the duration of a round. It returns false if the wait ends first.
+// backOff pauses a call that has no usable gate. It returns false if the wait ends first.
 func (a *Acquisition) backOff(took time.Duration) bool {
+	return group.Sleep(a.wait, min(a.nextBackOff(took), backend.FallbackPollInterval))
+}
+
+// nextBackOff returns a random pause that grows to 32 times took, the duration of a round.
+func (a *Acquisition) nextBackOff(took time.Duration) time.Duration {
 	a.backOffs++
-	d := time.Millisecond + rand.N(max(took, time.Millisecond)<<min(a.backOffs, 5))
-	return group.Sleep(a.wait, min(d, backend.FallbackPollInterval))
+	return time.Millisecond + rand.N(max(took, time.Millisecond)<<min(a.backOffs, 5))
 }
 
 // blockedByErrorReplies reports whether refusals and unrecognized errors rule out a

@@ -61,8 +61,14 @@ func (a *Acquisition) awaitRetry(retry *backend.RetryState, res Result) bool {
 		queues.Pause(a.outage, pauseEnd)
 		return a.follow(retry)
 	}
+	pause := time.Until(pauseEnd)
+	if errors.Is(a.lastErr, backend.ErrNoReply) {
+		// A round times out much sooner than a single lock's attempt. At the policy's pace,
+		// the rounds and their rollbacks would keep slow servers overloaded.
+		pause = max(pause, min(a.nextBackOff(res.took), backend.ReplyTimeout))
+	}
 	retry.LogIfProlonged(time.Until(pauseEnd))
-	return group.Sleep(a.wait, time.Until(pauseEnd))
+	return group.Sleep(a.wait, pause)
 }
 
 // follow is awaitRetry for a call behind the head.
