@@ -221,14 +221,12 @@ func (a *acquisition) confirm(h *group.Hold) error {
 	defer cancel()
 	// With a single client, Close does not cancel a.Wait.
 	defer a.Claims[0].Lock.OnClose(cancel)()
-	err := h.ExtendAll(limited, max(lease, time.Millisecond)) // a renewal never shortens a lease
+	err := h.ExtendAll(backend.ReportExpiry(limited), max(lease, time.Millisecond)) // a renewal never shortens a lease
 	switch {
 	case errors.Is(err, locking.ErrLost):
 		return engine.ErrReplyAfterExpiry // the caller has lost nothing, and can start again
 	case err != nil && limited.Err() != nil:
-		// The deadline is not the caller's, so the error must not match DeadlineExceeded,
-		// or Canceled after a backend.ShortWait.
-		err = backend.MaskSentinel(context.Canceled, err)
+		// The deadline is not the caller's, so the error must not match DeadlineExceeded.
 		return fmt.Errorf("%w: %w", backend.ErrNoReply, backend.MaskSentinel(context.DeadlineExceeded, err))
 	}
 	return err

@@ -76,7 +76,7 @@ func (s *RetryState) WaitToRetry(wait context.Context, err error) bool {
 	waitEnded := wait.Err() != nil
 	s.RecordError(err, waitEnded)
 	pause := s.nextPause(err)
-	if errors.Is(wait.Err(), context.DeadlineExceeded) || context.Cause(wait) == context.DeadlineExceeded {
+	if errors.Is(expiryReporter{wait}.Err(), context.DeadlineExceeded) {
 		s.LogIfProlonged(0)
 	} else if !waitEnded && pause != backoff.Stop {
 		s.LogIfProlonged(pause)

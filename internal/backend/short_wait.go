@@ -68,3 +68,17 @@ func (w *ShortWait) Deadline() (time.Time, bool) {
 	}
 	return deadline, true
 }
+
+// ReportExpiry adapts a context that may be derived from a ShortWait, for code that returns
+// its error. That error is context.DeadlineExceeded if the wait has expired.
+func ReportExpiry(ctx context.Context) context.Context { return expiryReporter{ctx} }
+
+type expiryReporter struct{ context.Context }
+
+func (c expiryReporter) Err() error {
+	err := c.Context.Err()
+	if err != nil && context.Cause(c.Context) == context.DeadlineExceeded {
+		return context.DeadlineExceeded
+	}
+	return err
+}
