@@ -5,6 +5,8 @@ mutate "policies: every quorum call retries for itself" TestQueuedQuorumCallsSha
 	internal/quorum/outage.go "if a.blockedByErrorReplies(res) ||" "if true ||"
 mutate "policies: a quorum lock's outages add up" TestOnlyAFailingMajorityUsesUpARetryPolicy \
 	internal/quorum/acquisition.go "retry.RecordBusy()" ""
+mutate "policies: a quorum lock does not slow down after timeouts" TestAQuorumLockSlowsDownAfterTimeouts \
+	internal/quorum/outage.go "if errors.Is(a.lastErr, backend.ErrNoReply) {" "if false {"
 
 # Polling.
 mutate "policies: a multi lock's member does not poll" TestCompositeLocksPollWherePubSubIsForbidden \
@@ -15,3 +17,13 @@ mutate "policies: a polling call makes no last attempt" TestAPollingCallMakesALa
 	internal/backend/retry.go "return untilLast" "return pause"
 mutate "policies: an unanswered last poll is an outage" TestAnUnansweredLastPollStillReportsABusyLock \
 	internal/backend/retry.go " || !s.pollEnd.IsZero()" ""
+
+# The first attempt of a short wait.
+mutate "policies: a short wait limits the first attempt" TestAShortWaitAllowsForTheFirstAttempt \
+	internal/backend/short_wait.go "time.AfterFunc(FirstAttemptLimit," "time.AfterFunc(wait,"
+mutate "policies: a short wait always lasts 200 ms" TestAShortWaitIsBoundedInAnOutage \
+	internal/backend/short_wait.go "w.timer.Reset(left)" ""
+mutate "policies: a follower's short wait ignores the head's reply" TestAShortWaitInALocalQueueEndsWithTheFirstReply \
+	internal/engine/wait_follower.go "w.a.shortWait.EndFirstAttempt()" ""
+mutate "policies: an expired short wait is a cancellation" TestAShortWaitThatExpiresDuringAConfirmation \
+	multilock/acquisition.go "backend.ReportExpiry(limited)" "limited"
