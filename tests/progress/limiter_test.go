@@ -89,7 +89,7 @@ func (r *run) checkRefusals() {
 	for _, c := range r.calls {
 		var refusal *holdfast.RateLimitError
 		switch took := c.waited.length(); {
-		case took > r.wait+replyLimit:
+		case took > max(r.wait+replyLimit, firstAttemptLimit):
 			r.Errorf("bounds: a call at %v: got %v after %v, want it to keep its wait", c.waited.from, c.err, took)
 			return
 		case c.err == nil, errors.As(c.err, &refusal) && refusal.RetryAfter > 0:

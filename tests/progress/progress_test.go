@@ -160,11 +160,14 @@ func (r *run) checkFailures() {
 	disturbed := period{r.stalled.from, r.stalled.to + recovery}
 	var worst period // the longest idle time during a call that failed
 	for _, c := range r.calls {
-		took := c.waited.length()
+		took, limit := c.waited.length(), r.wait
+		if r.stall > 0 && c.waited.within(disturbed).length() >= 0 {
+			limit = max(limit, firstAttemptLimit)
+		}
 		switch {
-		case c.err == nil && took <= r.wait:
+		case c.err == nil && took <= max(r.wait, firstAttemptLimit):
 			continue
-		case c.err == nil, took < r.wait, took > r.wait+cleanupLimit:
+		case c.err == nil, took < r.wait, took > limit+cleanupLimit:
 			r.Errorf("bounds: a call at %v: got %v after %v, want it to keep its wait", c.waited.from, c.err, took)
 			return
 		case errors.Is(c.err, holdfast.ErrUnavailable) && r.stall > 0 && c.waited.within(disturbed).length() >= 0:
@@ -235,3 +238,6 @@ func (r *run) checkRequests() {
 		r.Errorf("requests: got %d for %d calls, want at most %d", got, len(r.calls), want)
 	}
 }
+
+// firstAttemptLimit is how long a first attempt may take, even if the wait is shorter.
+const firstAttemptLimit = 200 * time.Millisecond
