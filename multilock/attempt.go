@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/group"
 	"github.com/holdfast-go/holdfast/internal/script"
@@ -44,7 +45,7 @@ func (a *acquisition) trySingles(missing []*engine.Claim) (blocker *member, err 
 	if len(missing) == 0 {
 		return nil, nil
 	}
-	if a.multi.awaitProbes(a.Wait); !a.multi.isOrdered() {
+	if a.awaitProbes(); !a.multi.isOrdered() {
 		// A server has turned out to be a cluster, so its keys are ordered by slot.
 		slices.SortStableFunc(a.singles, func(x, y *member) int { return x.claim.Lock.Compare(y.claim.Lock) })
 		slices.SortStableFunc(missing, func(x, y *engine.Claim) int { return x.Lock.Compare(y.Lock) })
@@ -69,6 +70,17 @@ func (a *acquisition) trySingles(missing []*engine.Claim) (blocker *member, err 
 		return blockers[i], nil
 	}
 	return nil, nil
+}
+
+// awaitProbes gives the probes their share of the wait. They get none of the extra time of
+// a first attempt, which a new client needs to connect.
+func (a *acquisition) awaitProbes() {
+	ctx, cancel := a.Wait, func() {}
+	if wait := a.Options.Wait; 0 < wait && wait < backend.FirstAttemptLimit {
+		ctx, cancel = backend.WithTimeout(ctx, wait)
+	}
+	defer cancel()
+	a.multi.awaitProbes(ctx)
 }
 
 // tryBatch acquires all claims of a batch or none.
