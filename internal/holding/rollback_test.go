@@ -127,8 +127,10 @@ func TestARollbackThatOvertookItsAcquireIsRepeatedImmediately(t *testing.T) {
 		execute, reply := make(chan struct{}), make(chan struct{})
 		f.injectFault("acquire", 1, faultproxy.GateRequest(execute))
 		time.AfterFunc(5*time.Millisecond, func() { f.injectFault("release", 1, faultproxy.Gate(reply)) })
-		_, err := f.ours.TryLock(f.ctx(), 10*time.Millisecond, 0)
-		f.wantError("TryLock", err, locking.ErrUnavailable)
+		ctx, cancel := context.WithTimeout(f.ctx(), 10*time.Millisecond)
+		defer cancel()
+		_, err := f.ours.Lock(ctx)
+		f.wantError("Lock", err, locking.ErrUnavailable)
 		for _, gate := range []chan struct{}{execute, reply} {
 			time.Sleep(2 * time.Millisecond)
 			close(gate)

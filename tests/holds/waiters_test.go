@@ -81,8 +81,8 @@ func TestCallsReturnByTheirDeadlinesIfRedisIsUnresponsive(t *testing.T) {
 		for _, wait := range []time.Duration{time.Millisecond, 200 * time.Millisecond, 20 * time.Second} {
 			start := time.Now()
 			_, err := l.Client.RLock("other").TryLock(context.Background(), wait, 0)
-			if took := time.Since(start); took != wait {
-				v.Errorf("TryLock(%v) returned after %v, want exactly its wait", wait, took)
+			if took, want := time.Since(start), max(wait, 200*time.Millisecond); took != want {
+				v.Errorf("TryLock(%v) returned after %v, want %v", wait, took, want)
 			}
 			if err == nil || errors.Is(err, holdfast.ErrNotAcquired) {
 				v.Errorf("TryLock(%v): got %v, want an error about the missing reply", wait, err)
