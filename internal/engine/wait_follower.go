@@ -70,13 +70,14 @@ func (w *localWaiter) applyRetryPolicy() error {
 }
 
 // resumeRetryPolicy makes a former Follower's own attempts continue its policy, unless
-// the outage has ended since its promotion.
+// the outage has ended since its promotion. A member of a multi lock continues alone,
+// because the failure of an atomic acquire would end its wait, and with it the policy.
 func (w *localWaiter) resumeRetryPolicy(retry *backend.RetryState) {
 	if w.followerRetry == nil {
 		return
 	}
 	if _, recovered := w.a.engine.Client.WaitQueues.TakeFailure(w.entry); !recovered {
-		*retry = *w.followerRetry
+		*retry, w.a.batch = *w.followerRetry, nil
 	}
 	w.followerRetry = nil
 }

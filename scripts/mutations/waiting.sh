@@ -94,3 +94,5 @@ mutate "overload: a patient caller stays at risk" TestPatientCallersAreServedWhi
 	internal/waitline/order.go " && age < timeout+timeout/8" ""
 mutate "overload: the timeouts that the rule causes prolong it" TestAWorkerPoolRecoversFromTimeouts \
 	internal/waitline/order.go "w.age(); !q.covers(w) {" "w.age(); true {"
+mutate "a multi lock restarts its retry policy as the head" TestAMultiLockContinuesItsRetryPolicyAsTheHead \
+	internal/engine/wait_follower.go "*w.followerRetry, nil" "*w.followerRetry, w.a.batch"

@@ -115,6 +115,35 @@ func TestQueuedCallsRunTheirRetryPoliciesWithoutRequests(t *testing.T) {
 	})
 }
 
+func TestAMultiLockContinuesItsRetryPolicyAsTheHead(t *testing.T) {
+	t.Parallel()
+	for name, recovers := range map[string]bool{"the outage lasts": false, "the outage ends": true} {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
+			o := newOutage(t)
+			multi := o.Client.MultiLock(o.Lock, o.Client.RLock("users"))
+			o.MustUnlock(o.MustLock(multi))
+			time.Sleep(time.Second)
+			holder := o.MustLock(o.Other)
+			o.StartAcquire(o.Lock.Lock, holdfast.WithWait(2*time.Second+retryLimit*2/3))
+			time.Sleep(time.Second)
+			w := o.StartAcquire(multi.Lock)
+			time.Sleep(time.Second)
+			o.down.Store(true)
+			start := time.Now()
+			if o.MustUnlock(holder); !recovers {
+				o.wantUnavailable(w, start, retryLimit, retryLimit+retryPause)
+				return
+			}
+			time.Sleep(retryLimit - retryPause/2)
+			o.down.Store(false)
+			time.Sleep(retryLimit)
+			if got := o.RDB.Exists(o.Ctx(), "orders", "users").Val(); got != 2 {
+				t.Errorf("got %v locked members, want 2", got)
+			}
+		})
+	}
+}
+
 // The heads give up in quick succession, and each new one makes an attempt. Those
 // failures do not use up the retries of the call behind them any sooner.
 func TestImpatientCallsDoNotShortenAnotherCallsRetryPolicy(t *testing.T) {
