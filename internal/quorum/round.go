@@ -334,7 +334,8 @@ func (r *round) decide(force bool) (decided bool) {
 // canDecide reports whether there are enough votes to decide the round, which is when:
 //   - all members have replied;
 //   - a majority is won and ReturnEarly is set;
-//   - the outcome is certain and only unresponsive servers are outstanding; or
+//   - the outcome is certain and only unresponsive servers are outstanding, unless
+//     mayProveContended applies; or
 //   - other owners hold so many members that a majority is impossible.
 //
 // r.mu must be held.
@@ -343,13 +344,20 @@ func (r *round) canDecide() bool {
 	outcomeCertain := len(r.won) >= need || len(r.won)+r.outstanding < need
 	return r.outstanding == 0 ||
 		r.a.ReturnEarly && len(r.won) >= need ||
-		outcomeCertain && r.awaited == 0 ||
+		outcomeCertain && r.awaited == 0 && !r.mayProveContended() ||
 		len(r.busy) > len(r.a.Members)-need
 }
 
 // isContended is Result.contended for the votes so far. r.mu must be held.
 func (r *round) isContended() bool {
 	return Result{won: len(r.won), busy: r.busy}.contended(r.a.Majority)
+}
+
+// mayProveContended reports whether the outstanding votes decide between contention, for
+// which the call waits, and an outage, which uses up its retry policy. r.mu must be held.
+func (r *round) mayProveContended() bool {
+	missing := r.a.Majority - len(r.won) - len(r.busy)
+	return 0 < missing && missing <= r.outstanding && !r.a.singleAttempt
 }
 
 // isSplit reports whether the deciding votes are those of unresponsive servers, although the
