@@ -180,6 +180,8 @@ func (a *Acquisition) superviseGate(ctx context.Context, gate *Member, interval 
 		case err != nil:
 			gate.Claim.Lock.Server().SetUnresponsive(true)
 			return true
+		case countUnresponsive(others) >= a.Majority:
+			return true // or each call ahead would keep the gate for a round's timeout
 		case holder == "" || holder != previous:
 			previous, before = holder, nil
 			continue
@@ -216,6 +218,15 @@ func (a *Acquisition) superviseGate(ctx context.Context, gate *Member, interval 
 		}
 	}
 	return false
+}
+
+func countUnresponsive(members []*Member) (n int) {
+	for _, m := range members {
+		if m.Claim.Lock.Server().IsUnresponsive() {
+			n++
+		}
+	}
+	return n
 }
 
 // gateWasReleased reads the gate again, because holder may have released all members between
