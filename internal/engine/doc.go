@@ -103,6 +103,8 @@
 //	wait_advisory.go   waiting in the advisory queue in Redis
 //	wait_fair.go       waiting in the fair queue in Redis
 //	wait_late.go       the rule for a waiter that is running out of time
+//	wait_order.go      passing a turn on when requests time out
+//	wait_poll.go       waiting without notifications
 //	watch.go           exposing a call to deadlock detection and span links
 //	cleanup.go         what a failed call waits for before it returns
 //	readwrite.go       the two sides of a read/write lock

@@ -59,7 +59,7 @@ func (o *Owner) NewHold(r *Resource, opts locking.Acquire, site callsite.Site) *
 func (h *Hold) apply(opts *locking.Acquire) {
 	h.renews, h.unlimited = opts.Lease == 0, opts.MaxHoldGiven && opts.MaxHold == 0
 	if opts.MaxHold > 0 {
-		h.limitRenewals(time.Since(epoch) + opts.MaxHold)
+		h.limitRenewals(time.Since(epoch) + max(opts.MaxHold, opts.Lease)) // a fixed lease overrides it
 	}
 	if opts.MinHold > 0 {
 		h.minHoldUntil = time.Since(epoch) + opts.MinHold

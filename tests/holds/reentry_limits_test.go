@@ -144,3 +144,16 @@ func TestRestoredQuorumMembersKeepAnInheritedMaxHold(t *testing.T) {
 		wantLoss(z, "a lease after the limit", nested, maxHoldReason)
 	})
 }
+
+// A fixed lease overrides a shorter limit, so nested work that begins in time is renewed.
+func TestAReentryLateInALongFixedLeaseGetsItsLease(t *testing.T) {
+	forEachReentrantType(t, func(z *fixture.Env, open openFunc) {
+		outer := z.MustLock(open(), holdfast.WithLease(2*maxHoldEnd))
+		time.Sleep(2*maxHoldEnd - time.Second)
+		nested := mustReenter(z, outer, open())
+		time.Sleep(2 * time.Second)
+		z.WantError("after the outer lease", nested.Err(), nil)
+		time.Sleep(maxHoldEnd)
+		wantLoss(z, "the nested hold", nested, maxHoldReason)
+	})
+}
