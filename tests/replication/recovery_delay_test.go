@@ -243,7 +243,7 @@ func TestAQuorumLockReportsItsMembersDelays(t *testing.T) {
 			members = append(members, z.ConnectTo(redistest.Start(t), fixture.WithDelay).RLock("orders"))
 		}
 		red := z.Client.RedLock(members...)
-		_, err := red.Lock(z.Ctx(), holdfast.WithWait(time.Second))
+		_, err := red.Lock(z.Ctx(), holdfast.WithWait(1500*time.Millisecond)) // it tries once a second
 		wantUnavailable(z, "Lock", err, "3 of 3 servers replied", "recovery delay has 29")
 	})
 }
