@@ -80,6 +80,7 @@ Exit statuses:
 	wrapFlagHelp(root)
 	root.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
 		warnOfMilliseconds(cmd)
+		warnOfRepeatedRedis(cmd)
 		return rejectEmptyValues(cmd, args)
 	}
 	root.SetVersionTemplate("holdfast {{.Version}}\n")

@@ -115,6 +115,16 @@ func (o *options) warn(format string, args ...any) {
 	fmt.Fprintf(o.stderr, "holdfast: warning: %s\n", fmt.Sprintf(format, args...))
 }
 
+// warnOfRepeatedRedis reports that --redis was given with different addresses. That is not
+// an error, because an alias or a wrapper script may rely on overriding the first.
+func warnOfRepeatedRedis(cmd *cobra.Command) {
+	if last, ok := connection.RepeatedURL(cmd.Flags()); ok {
+		o := options{stderr: cmd.ErrOrStderr()}
+		o.warn("--redis is repeated, and only the last one counts (%s); %s",
+			inspect.Text(connection.Redact(last)), connection.QuorumHint)
+	}
+}
+
 // connect connects to Redis, or fails after connection.Timeout or a shorter --timeout.
 func (o *options) connect(ctx context.Context) (*redisConn, error) {
 	url, err := o.URLOrDefault()

@@ -209,3 +209,20 @@ func TestAQuorumWithADuplicateServerIsRefused(t *testing.T) {
 		want(t, text, p.Status(20*time.Second), cli.ExitUsage, p.Stderr.String(), "lists the same server twice", s.Addr())
 	}
 }
+
+// Neither a repeated --redis nor a list of hosts selects the servers of a quorum lock.
+func TestSeveralServersGetAQuorumHint(t *testing.T) {
+	t.Parallel()
+	a, b := redistest.Start(t), redistest.Start(t)
+	seedLock(t, b, "orders")
+	status, _, stderr := runCLI(t, "redis://:secret@"+a.Addr(), "show", "orders", "--redis", b.Addr())
+	want(t, "two flags", status, cli.ExitOK, stderr, "--redis is repeated", b.Addr(), "--quorum")
+	if strings.Contains(stderr, "secret") {
+		t.Errorf("got %q, want no password", stderr)
+	}
+	if _, _, stderr = runCLI(t, b.Addr(), "show", "orders", "--redis", b.Addr()); stderr != "" {
+		t.Errorf("the same address twice: got %q, want no warning", stderr)
+	}
+	status, _, stderr = runCLI(t, a.Addr()+","+b.Addr(), "show", "orders")
+	want(t, "a list", status, cli.ExitUnavailable, stderr, "cluster support disabled", "--quorum")
+}

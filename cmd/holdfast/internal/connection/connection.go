@@ -61,6 +61,9 @@ func probeServer(ctx context.Context, url string, cluster bool) (*Server, error)
 		s.Cluster, err = detectCluster(ctx, rdb)
 	}
 	if err != nil {
+		if isCluster(url) && strings.Contains(err.Error(), "cluster support disabled") {
+			err = fmt.Errorf("%w; several hosts must be nodes of one cluster; %s", err, QuorumHint)
+		}
 		return nil, UnreachableError(s.Label, addTLSHint(s.URL, err))
 	}
 	if s.Cluster {
