@@ -45,6 +45,9 @@ waiters, are "plain".
 			return o.withConnection(cmd.Context(), func(ctx context.Context, conn *redisConn) error {
 				statuses, partial := conn.listLocks(ctx, pattern)
 				err := inspect.IgnorePartial(partial)
+				if c, ok := lockstatus.ParseComposite(pattern); ok && err == nil && len(statuses) == 0 {
+					o.warn("%s", c.Hint())
+				}
 				switch {
 				case err != nil:
 				case o.format == jsonFormat:
@@ -82,7 +85,7 @@ func (conn *redisConn) listLocks(ctx context.Context, pattern string) ([]locksta
 
 // explainEmptyList comments on a pattern without wildcards that has matched nothing.
 func (o *options) explainEmptyList(pattern string) {
-	if strings.ContainsAny(pattern, "*?[") {
+	if strings.ContainsAny(pattern, "*?[") || lockstatus.LooksComposite(pattern) {
 		return
 	}
 	example := "*orders*"

@@ -14,6 +14,7 @@
 //	help.go              formatting of --help
 //	names.go, kind*.go, duration*.go, usage.go
 //	                     parsing and validation of arguments
+//	composite.go         arguments that name a multi or quorum lock
 //	typos.go, suggest.go arguments that are not meant as names, and unknown flags
 //	internal/cli         exit statuses, error reporting and the spellings of --kind
 //	internal/connection  Redis URLs, server detection and dialing

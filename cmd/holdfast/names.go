@@ -99,6 +99,9 @@ func (conn *redisConn) resolveNames(ctx context.Context, args []string, strict b
 			conn.warn("decoding the escapes in %s, because the literal name is not in use", inspect.Quoted(name))
 			names[i] = other
 		}
+		if err := conn.checkComposite(ctx, args[i], names[i]); err != nil {
+			return nil, err
+		}
 	}
 	return names, nil
 }

@@ -166,6 +166,7 @@ func (r *runner) run(ctx context.Context, args, command []string) error {
 	if err := r.checkFlags(); err != nil {
 		return cli.UsageError(err)
 	}
+	r.warnOfComposites(args, names)
 	path, err := exec.LookPath(command[0])
 	if err != nil { // fail before waiting for the lock
 		return supervisor.CannotStart(err)

@@ -45,6 +45,9 @@ func categoryOf(s lockstatus.Status) category {
 // summary counts the rows, as in "3 locks held, 41 rate limiters". It reports "0 locks
 // held" only without --kind, which may hide some.
 func (t *top) summary() string {
+	if len(t.statuses) == 0 && lockstatus.LooksComposite(t.pattern) {
+		return "for a multi or quorum lock, use a member's name"
+	}
 	counts := map[category]int{}
 	for _, s := range t.statuses {
 		counts[categoryOf(s)]++

@@ -33,6 +33,9 @@ Without --owner or --yes, it shows the holder and asks for confirmation.
 lock. A read/write lock with several readers needs --owner to release one reader
 or --whoever to release all.
 
+It releases one key on one server. For a quorum lock, repeat it on every server
+without a pause, because the holder restores missing members (see docs/cli.md).
+
 Exits with 3 if the lock is free, and with 4 if another owner holds it.`,
 		Example: `  holdfast unlock lock:orders:42
   holdfast unlock lock:orders:42 --owner billing-7-4711:2128685551329806`,

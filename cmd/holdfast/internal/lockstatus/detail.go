@@ -28,6 +28,8 @@ func (s Status) Detail() string {
 		state = s.counterTitle()
 	case s.reservedFor() != nil && s.RecoveryDelay == nil:
 		state = "free, but " + reservedText
+	case len(s.Holders) == 0 && LooksComposite(s.Name):
+		state = "no such key"
 	case len(s.Holders) == 0:
 		state = "free"
 	case s.readers() > 1:

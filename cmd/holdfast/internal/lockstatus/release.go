@@ -70,6 +70,9 @@ func (s Status) freeError() error {
 	if s.reservedFor() != nil {
 		return cli.Exit(cli.ExitFree, fmt.Errorf("%s is free, but %s", inspect.Quoted(s.Name), reservedText))
 	}
+	if LooksComposite(s.Name) {
+		return cli.Exit(cli.ExitFree, fmt.Errorf("%s has no key; nothing was released", inspect.Quoted(s.Name)))
+	}
 	return cli.Exit(cli.ExitFree, fmt.Errorf("%s is free", inspect.Quoted(s.Name)))
 }
 
