@@ -149,7 +149,7 @@ var workloads = append([]workload{
 	hotFair, multiPairs(1), multiPairs(16), quorumPairs(1), quorumPairs(16), quorumPairs(128),
 	manyReaders, replicaPairs(1), replicaPairs(128), standby(1_000), standby(10_000),
 	admission("burst", 2_000), admission("middleware", 200), restorePairs(1), restorePairs(128),
-}, slices.Concat(synchronizerPairs(), latencies(), contentions(), groupWorkloads(), composites(), overloadWorkloads(), outsiderWorkloads(), doCalls(), limiterWorkloads())...)
+}, slices.Concat(synchronizerPairs(), latencies(), contentions(), groupWorkloads(), composites(), zoneWorkloads(), overloadWorkloads(), outsiderWorkloads(), doCalls(), limiterWorkloads())...)
 
 // A bench is the state of one run. The JVM and the additional servers start on first use.
 type bench struct {

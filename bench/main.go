@@ -197,6 +197,22 @@
 //   - composite/multi compares the two MultiLocks.
 //   - composite/plain is the control: holdfast's plain lock on one server.
 //
+// # Quorum locks in three zones
+//
+// In the zones workloads, each of three zones has one server and four clients with one
+// caller each. A client reaches its own zone's server directly, and the others through a
+// relay that adds 4 ms to each round trip. All clients know the servers by the same
+// addresses. In zones/slow, the server with the lowest address takes another 30 ms for
+// every client. RedLock and redsync are configured as in the quorum workload, so redsync
+// waits for the slow server: it does not use WithFailFast.
+//
+//   - uncontended counts pairs on each caller's own names, for twice -seconds.
+//   - contended has one name and 10 ms of work, lasts six times -seconds, and checks
+//     exclusion.
+//
+// Both report the turns per second, and the turns of the unluckiest zone as a fraction of
+// an even share.
+//
 // # Overload
 //
 // The overload workloads are open loops: calls arrive whether or not earlier ones were

@@ -65,6 +65,9 @@ func TestAQuickRunFillsTheTable(t *testing.T) {
 	for _, kind := range []string{redKind, multiKind} {
 		wanted = append(wanted, composite(kind, 16).throughput(), composite(kind, 64).leastShare())
 	}
+	for _, l := range zoneLoads {
+		wanted = append(wanted, l.figure("throughput", "turns/s"), l.figure("unluckiest zone", "even shares"))
+	}
 	for _, o := range overloads() {
 		for _, typ := range o.types {
 			wanted = append(wanted, o.throughput(typ), o.shareOfLimit(typ), o.requests(typ))

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"net"
 	"regexp"
 	"strings"
 	"time"
@@ -37,7 +38,7 @@ type peer struct {
 	reference bool
 
 	// openQuorum creates a client for several independent servers. It is nil if the peer
-	// does not take part in the quorum and composite workloads.
+	// does not take part in the quorum, composite and zones workloads.
 	openQuorum func(addrs []string, lease time.Duration) (locker, error)
 
 	// openLimiter creates a client for that load. It is nil unless the peer is a Go
@@ -100,8 +101,17 @@ func peerNamed(name string) (peer, bool) {
 	return peer{}, false
 }
 
+// via separates the address by which a client knows a server from the one that it dials.
+const via = " via "
+
 // newRedis returns a go-redis client with the default options, so that all libraries that
 // use one have the same pool of ten connections per CPU.
 func newRedis(addr string) redis.UniversalClient {
+	if server, route, ok := strings.Cut(addr, via); ok {
+		dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, network, route)
+		}
+		return redis.NewClient(&redis.Options{Addr: server, Dialer: dial})
+	}
 	return redis.NewUniversalClient(&redis.UniversalOptions{Addrs: strings.Split(addr, ",")})
 }
