@@ -59,8 +59,5 @@ func checkMembers(locks []locking.Lock) ([]*engine.Lock, error) {
 			}
 		}
 	}
-	if n := len(members); n < 3 || n%2 == 0 {
-		return nil, fmt.Errorf("holdfast: a quorum lock needs an odd number of at least 3 members, got %d", n)
-	}
 	return members, nil
 }

@@ -105,6 +105,10 @@ func (l *Lock) acquire(ctx context.Context, site callsite.Site, opts []locking.A
 	return h, err
 }
 
+// majority returns the smallest number of members that is more than half. Two such sets
+// share a server whether the total is odd or even, and a server has one owner at a time.
+// So two halves cannot both hold the lock, and releasing a majority leaves no holder.
+// Redisson and older versions of holdfast use the same number.
 func (l *Lock) majority() int { return quorum.Majority(len(l.group.Locks)) }
 
 // ForceUnlock releases the members on all servers that reply, regardless of their owners,
@@ -218,9 +222,10 @@ func isTrue(result bool) bool { return result }
 // queryMajority runs query on all members concurrently and returns the successful
 // results. It fails if they are fewer than a majority.
 //
-// It waits for all members unless a majority agrees on isLocked. Once a majority does, it
-// does not wait for servers that are marked unresponsive. It waits for the others until
-// MaxRoundTimeout after the start, and then marks them unresponsive.
+// It waits until a majority has replied and the other replies cannot change whether a
+// majority is locked. With an even number of members, a free half is enough to rule that
+// out. From then on, it does not wait for servers that are marked unresponsive. It waits
+// for the others until MaxRoundTimeout after the start, and then marks them unresponsive.
 func queryMajority[T any](l *Lock, op string, query func(*engine.Lock) (T, error), isLocked func(T) bool) ([]T, error) {
 	if err := l.group.CheckConfig(op); err != nil {
 		return nil, err
@@ -252,7 +257,8 @@ func queryMajority[T any](l *Lock, op string, query func(*engine.Lock) (T, error
 	errs := make([]error, len(members))
 	timedOut := false
 	for outstanding := len(members); outstanding > 0; {
-		if max(lockedCount, len(results)-lockedCount) >= l.majority() && (len(awaited) == 0 || timedOut) {
+		certain := lockedCount >= l.majority() || len(results)-lockedCount > len(members)-l.majority()
+		if certain && len(results) >= l.majority() && (len(awaited) == 0 || timedOut) {
 			for i := range awaited {
 				members[i].Server().SetUnresponsive(true)
 			}

@@ -60,3 +60,11 @@ mutate "a quorum member keeps the context of its wait" TestAMultiLockRetriesQuor
 	internal/quorum/acquisition.go "a.wait = previous" "_ = previous"
 mutate "a member that is granted after Unlock stays locked" TestAMemberThatIsAcquiredAfterUnlockIsReleased \
 	internal/quorum/round.go "if !joined {" "if false && !joined {"
+
+# Quorum locks of any size.
+mutate "quorum size: half is a majority" TestAQuorumOfAnySizeNeedsMoreThanHalfOfItsServers \
+	internal/quorum/acquisition.go "n/2 + 1" "(n + 1) / 2"
+mutate "quorum size: a query waits for a free majority" TestAQuorumLockOnHalfOfItsServersIsNotLocked \
+	redlock/redlock.go "> len(members)-l.majority()" ">= l.majority()"
+mutate "quorum size: half of the replies suffice" TestAQuorumLockOnHalfOfItsServersIsNotLocked \
+	redlock/redlock.go "certain && len(results) >= l.majority()" "certain"

@@ -23,7 +23,6 @@ func TestInvalidMembersFailEveryCall(t *testing.T) {
 	server := redistest.Start(t)
 	c, d, e := newClient(t, server.Addr()), newClient(t, server.Addr()), newClient(t, server.Addr())
 	a, b := c.RLock("a"), c.RLock("b")
-	f := newClient(t, server.Addr())
 	for _, test := range []struct {
 		name  string
 		lock  holdfast.Lock
@@ -40,12 +39,9 @@ func TestInvalidMembersFailEveryCall(t *testing.T) {
 		{"a plain and a fair lock with one key, nested", c.MultiLock(c.MultiLock(a, b), c.FairLock("b")), []string{`"b"`, "rlock", "fair"}},
 		{"a quorum lock and one of its members", c.MultiLock(a, c.RedLock(a, d.RLock("a"), e.RLock("a"))), []string{`"a"`, "rlock", "a member of red(a, a, a)"}},
 		{"two quorum locks that share a member", c.MultiLock(c.RedLock(a, d.RLock("a"), e.RLock("a")), c.RedLock(b, d.RLock("b"), e.RLock("a"))), []string{`"a"`, "red(a, a, a)", "red(b, b, a)"}},
-		{"an invalid quorum lock", c.MultiLock(b, c.RedLock(a)), []string{"member 2", "at least 3"}},
+		{"an invalid quorum lock", c.MultiLock(b, c.RedLock()), []string{"member 2", "no members"}},
 		{"a nil quorum lock", c.MultiLock((*multilock.Red)(nil), b), []string{"member 1", "nil"}},
 		{"a quorum without members", c.RedLock(), []string{"quorum lock", "no members"}},
-		{"a quorum of one", c.RedLock(a), []string{"at least 3", "got 1"}},
-		{"a quorum of two", c.RedLock(a, d.RLock("a")), []string{"at least 3", "got 2"}},
-		{"a quorum of four", c.RedLock(a, d.RLock("a"), e.RLock("a"), f.RLock("a")), []string{"odd", "got 4"}},
 		{"a quorum with nil", c.RedLock(a, d.RLock("a"), nil), []string{"member 3", "nil"}},
 		{"two quorum members of one client", c.RedLock(a, d.RLock("a"), d.RLock("b")), []string{"members 2 and 3", "same client"}},
 		{"a repeated quorum member", c.RedLock(a, d.RLock("a"), d.RLock("a")), []string{"members 2 and 3", "same lock", `"a"`}},
