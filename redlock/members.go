@@ -3,6 +3,7 @@ package redlock
 import (
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/group"
@@ -60,4 +61,28 @@ func checkMembers(locks []locking.Lock) ([]*engine.Lock, error) {
 		}
 	}
 	return members, nil
+}
+
+// sharedAddressWarning is the per-client state of warnOfSharedAddresses.
+type sharedAddressWarning struct{ logged atomic.Bool }
+
+// warnOfSharedAddresses logs each address that several members have. That is not an error,
+// because tests often use several databases of one server.
+//
+// Applications create a lock per request, with the members in any order. So only the oldest
+// client with that address logs it, and only once.
+func warnOfSharedAddresses(members []*engine.Lock) {
+	for _, m := range members {
+		address, sharing, isOldest := m.Server().Address(), 0, true
+		for _, other := range members {
+			if address != "" && other.Server().Address() == address {
+				sharing++
+				isOldest = isOldest && m.Server().Number <= other.Server().Number
+			}
+		}
+		if sharing > 1 && isOldest && !engine.StateOf[sharedAddressWarning](engine.EngineOf(m)).logged.Swap(true) {
+			m.Warn("members of a quorum lock share an address; each needs an independent server",
+				"lock", m.Name(), "address", address)
+		}
+	}
 }

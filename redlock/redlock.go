@@ -31,6 +31,7 @@ var _ group.Part = (*Lock)(nil)
 // New does not contact Redis. Invalid members are reported when the lock is first used.
 func New(tracer *tracing.Tracer, locks ...locking.Lock) *Lock {
 	members, err := checkMembers(locks)
+	warnOfSharedAddresses(members)
 	l := &Lock{group: &group.Group{Kind: "red", Locks: members, Err: err, Tracer: tracer}}
 	for _, m := range members {
 		l.group.Parts = append(l.group.Parts, m)

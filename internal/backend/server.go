@@ -2,6 +2,7 @@ package backend
 
 import (
 	"fmt"
+	"strings"
 	"sync/atomic"
 
 	"github.com/redis/go-redis/v9"
@@ -45,6 +46,17 @@ func (s *Server) Member(lock string) string {
 		return fmt.Sprintf("member %q", lock)
 	}
 	return fmt.Sprintf("member %q on %s", lock, s.Name)
+}
+
+// Address returns Name without the database, or "" if the address is unknown.
+func (s *Server) Address() string {
+	if s.viaSentinel {
+		return ""
+	}
+	if i := strings.LastIndexByte(s.Name, '/'); i >= 0 {
+		return s.Name[:i]
+	}
+	return s.Name
 }
 
 // IsUnresponsive reports whether a quorum lock's latest try on this server timed out or
