@@ -90,7 +90,7 @@ func TestLeadReturnsPermanentErrorsInsteadOfRetrying(t *testing.T) {
 			z.WantError("with a lease of 1 ns", holdfast.Lead(z.Ctx(), z.Client.RLock("orders", holdfast.WithRenewedLease(1)), never), holdfast.ErrInvalidDuration)
 			z.WantError("with the hold's context", holdfast.Lead(h.Context(z.Ctx()), nonReentrant, never), holdfast.ErrDeadlock)
 			z.WantError("with a closed client", holdfast.Lead(z.Ctx(), closed.RLock("orders"), never), holdfast.ErrClosed)
-			for _, l := range []holdfast.Lock{nil, z.Client.FencedLock("orders", holdfast.WithWaiterLease(time.Second)), z.Client.MultiLock(), z.Client.RedLock(nonReentrant)} {
+			for _, l := range []holdfast.Lock{nil, z.Client.FencedLock("orders", holdfast.WithWaiterLease(time.Second)), z.Client.MultiLock(), z.Client.RedLock(nonReentrant, nonReentrant)} {
 				if err := holdfast.Lead(z.Ctx(), l, never); err == nil {
 					z.Errorf("%v: got no error, want one", l)
 				}
