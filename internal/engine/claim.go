@@ -33,6 +33,7 @@ type Claim struct {
 	hold       *holding.Hold
 	unanswered bool // the last attempt has sends that got no reply
 	wasBusy    bool // the last attempt found the lock busy
+	backdated  bool // see Backdate
 	sub        *pubsub.Subscription
 	polling    backoff.BackOff // see PollingPolicy
 
@@ -80,8 +81,9 @@ func (c *Claim) SetShortWait(w *backend.ShortWait) { c.a.shortWait = w }
 // MakeProvisional makes the claim acquire provisional holds; see [holding.Hold.Commit].
 func (c *Claim) MakeProvisional() { c.a.provisional = true }
 
-// MaxHold returns the maximum hold time of the call or of the lock's client, or 0.
-func (c *Claim) MaxHold() time.Duration { return c.a.options.MaxHold }
+// Backdate makes TryAcquireAll trust the lease from the creation of the claim, so that
+// resending the acquire does not postpone the end of the hold.
+func (c *Claim) Backdate() { c.backdated = true }
 
 // Trace makes the claim record its events on span.
 func (c *Claim) Trace(span tracing.Acquire) {
@@ -208,6 +210,9 @@ func TryAcquireAll(claims []*Claim) (busy *Claim, err error) {
 			return nil, busy.memberError(err)
 		}
 		return busy, nil
+	}
+	if claims[0].backdated {
+		result.Sent = a.began
 	}
 	if err == nil {
 		err = createHolds(claims, result.Sent)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/abridge"
@@ -46,6 +47,9 @@ type Hold struct {
 	lastLoss      time.Time
 	isPart        bool   // it belongs to a multi lock's hold, which does the tracing
 	stopKeeper    func() // nil if the hold has no keeper
+	upkeep        Upkeep
+	keeperStarted bool
+	committed     bool // Commit has been called
 }
 
 var _ holding.MemberHold = (*Hold)(nil) // a quorum hold can be a member of a multi lock's hold
@@ -273,11 +277,20 @@ func (h *Hold) ExtendAll(ctx context.Context, lease time.Duration) error {
 		h.extendedUntil = until
 	}
 	members := h.members // members that join later see extendedUntil
+	isKept := h.upkeep.StartKeeper != nil
 	h.mu.Unlock()
+	h.startKeeper()
+	var succeeded atomic.Bool
 	errs := make(chan error, len(members))
 	for i, m := range members {
-		go func() { // returns when ctx is done or the member ends
-			errs <- m.MemberError(m.ExtendMember(backend.FanOutContext(ctx, i), lease))
+		go func() { // bounded by ctx and ReplyTimeout, or by the member's end
+			err := m.ExtendMember(backend.FanOutContext(ctx, i), lease)
+			errs <- m.MemberError(err)
+			// Callers usually cancel ctx once a majority has replied, which would leave
+			// the slowest member behind every time.
+			if err != nil && isKept && succeeded.Load() && ctx.Err() != nil {
+				h.extendLateMember(m)
+			}
 		}()
 	}
 	extended, failures := 0, []error(nil)
@@ -288,6 +301,7 @@ func (h *Hold) ExtendAll(ctx context.Context, lease time.Duration) error {
 				break // every member is required, so the other replies do not matter
 			}
 		} else if extended++; extended >= h.required && h.required < len(members) {
+			succeeded.Store(true)
 			return h.Err()
 		}
 	}

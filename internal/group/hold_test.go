@@ -13,16 +13,18 @@ import (
 // Err, like a hold whose trust window has passed before the watchdog noticed.
 type fakeMember struct {
 	holding.MemberHold
-	expired  bool
-	ended    bool
-	onEnd    func(holding.MemberHold, error)
-	released bool
+	expired   bool
+	ended     bool
+	onEnd     func(holding.MemberHold, error)
+	released  bool
+	committed bool
 }
 
 func (m *fakeMember) Name() string                                { return "orders" }
 func (m *fakeMember) Owner() string                               { return "client:1" }
 func (m *fakeMember) Count() int                                  { return 1 }
 func (m *fakeMember) End(holding.EndReason)                       { m.released = true }
+func (m *fakeMember) Commit()                                     { m.committed = true }
 func (m *fakeMember) NeedsRelease() bool                          { return false }
 func (m *fakeMember) LeftToExpire() bool                          { return false }
 func (m *fakeMember) MarkInUse()                                  {}
@@ -63,5 +65,18 @@ func TestAMemberCannotJoinAHoldWhoseMajorityHasExpired(t *testing.T) {
 	case <-h.Done():
 	default:
 		t.Error("Done: got an open channel, want it closed")
+	}
+}
+
+// A member that stayed provisional would be renewed beyond the hold's time limits.
+func TestALateMemberIsProvisionalOnlyAsLongAsItsHold(t *testing.T) {
+	h := NewHold(&Group{}, []holding.MemberHold{&fakeMember{}}, 1, 0)
+	before, after := &fakeMember{}, &fakeMember{}
+	if h.Join(&engine.Lock{}, before); before.committed {
+		t.Error("got a committed member before Commit, want a provisional one")
+	}
+	h.Commit()
+	if h.Join(&engine.Lock{}, after); !before.committed || !after.committed {
+		t.Errorf("got committed = %v and %v, want both true", before.committed, after.committed)
 	}
 }

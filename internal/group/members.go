@@ -57,10 +57,22 @@ func (h *Hold) NeedsRelease() bool {
 	return len(h.unreleased) > 0
 }
 
-// Commit implements [holding.MemberHold]. A member that joins a quorum hold later stays
-// provisional. It cannot prolong the hold, because such members are a minority.
+// Commit implements [holding.MemberHold]. Join commits the members that arrive later.
 func (h *Hold) Commit() {
-	for _, m := range h.LiveMembers() {
+	var end time.Time
+	if h.required < len(h.group.Parts) { // otherwise no member can join
+		end = time.Now().Add(holding.LeaseTrustedUntil(h.TrustedUntil()))
+	}
+	h.mu.Lock()
+	// An inherited maximum hold time limits the extension of a provisional hold. Members
+	// that join from now on would trust all of it.
+	if end.Before(h.extendedUntil) {
+		h.extendedUntil = end
+	}
+	h.committed = true
+	members := h.members
+	h.mu.Unlock()
+	for _, m := range members {
 		m.Commit()
 	}
 }
@@ -115,14 +127,6 @@ func unlockAll(ctx context.Context, members []holding.MemberHold, required, suff
 	return errs
 }
 
-// HasKeeper reports whether a keeper is still restoring the hold's missing members.
-func (h *Hold) HasKeeper() bool {
-	h.checkExpiry()
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.stopKeeper != nil && h.life.Err == nil && !h.releasing
-}
-
 // Has reports whether m is a live member of the hold.
 func (h *Hold) Has(m *engine.Lock) bool {
 	return slices.ContainsFunc(h.LiveMembers(), m.Owns)
@@ -144,23 +148,27 @@ func (h *Hold) Join(l *engine.Lock, m holding.MemberHold) bool {
 		h.latest = append(slices.DeleteFunc(slices.Clone(h.latest), l.Owns), m)
 		delete(h.unanswered, l)
 	}
-	lease := time.Until(h.extendedUntil)
+	committed := h.committed
 	h.mu.Unlock()
-	if ok {
-		m.OnEnd(h.memberEnded)
+	if !ok {
+		return false
 	}
-	if ok && lease >= time.Millisecond {
-		go extendLateMember(m, lease) // bounded by the member's end and ReplyTimeout
+	if committed {
+		m.Commit()
 	}
-	return ok
+	m.OnEnd(h.memberEnded)
+	if time.Now().Before(h.ExtendedUntil()) {
+		go h.extendLateMember(m) // bounded by the member's end and ReplyTimeout
+	}
+	return true
 }
 
-// extendLateMember extends a member that joined after Extend. Otherwise it would expire
-// early and leave the hold with only the members that it had during Extend.
-func extendLateMember(m holding.MemberHold, lease time.Duration) {
+// extendLateMember extends a member that missed an Extend. Otherwise it would expire early
+// and leave the hold with only the members that confirmed that Extend.
+func (h *Hold) extendLateMember(m holding.MemberHold) {
 	ctx, cancel := context.WithTimeout(context.Background(), backend.ReplyTimeout)
 	defer cancel()
-	_ = m.ExtendMember(ctx, lease)
+	_ = holding.ExtendUntil(ctx, m, h.ExtendedUntil())
 }
 
 // SetKeeper registers stop, which stops the hold's keeper and is called when the hold

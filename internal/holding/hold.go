@@ -1,6 +1,7 @@
 package holding
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -142,13 +143,21 @@ func (h *Hold) Extend(ctx context.Context, lease time.Duration) error {
 
 // ExtendMember implements MemberHold.
 func (h *Hold) ExtendMember(ctx context.Context, lease time.Duration) error {
-	if err := h.extend(ctx, lease); err != nil {
+	if err := h.extend(ctx, lease, time.Time{}); err != nil {
 		return h.LockError("extend", err)
 	}
 	return nil
 }
 
-func (h *Hold) extend(ctx context.Context, lease time.Duration) error {
+// ExtendUntil extends a single lock's hold with a lease that is not trusted beyond end, even
+// if the command has to be retried. It fails if less than a millisecond is left.
+func ExtendUntil(ctx context.Context, member MemberHold, end time.Time) error {
+	now := time.Now()
+	return member.(*Hold).extend(ctx, end.Sub(now), now)
+}
+
+// extend trusts the lease from start, or from the successful send if start is zero.
+func (h *Hold) extend(ctx context.Context, lease time.Duration, start time.Time) error {
 	if ctx == nil {
 		return backend.ErrNilContext
 	}
@@ -191,7 +200,7 @@ func (h *Hold) extend(ctx context.Context, lease time.Duration) error {
 						h.lease = lease
 					}
 				}
-				o.confirm(result.Sent, allowed, lease)
+				o.confirm(cmp.Or(start, result.Sent), allowed, lease)
 			}
 			o.mu.Unlock()
 			return h.Err()

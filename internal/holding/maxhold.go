@@ -59,3 +59,15 @@ func MaxHoldEnd(member MemberHold) (end time.Time, limited bool) {
 	defer h.owner.mu.Unlock()
 	return epoch.Add(h.renewUntil), h.renewUntil != 0
 }
+
+// SetMaxHoldEnd gives a restored member the maximum hold time of its quorum hold, in place
+// of any that it has inherited. It must be called before the member joins that hold.
+func SetMaxHoldEnd(member MemberHold, end time.Time, limited bool) {
+	h := member.(*Hold)
+	h.owner.mu.Lock()
+	defer h.owner.mu.Unlock()
+	if h.renewUntil, h.unlimited = 0, !limited; limited {
+		h.renewUntil = end.Sub(epoch)
+	}
+	h.owner.schedule()
+}

@@ -90,6 +90,13 @@ func trustWindowEnd(sent time.Time, lease time.Duration) time.Time {
 	return sent.Add(lease - min(margin, lease/4))
 }
 
+// LeaseTrustedUntil returns the longest lease, in whole milliseconds, whose trust window
+// ends by end if it starts now. It is the inverse of trustWindowEnd.
+func LeaseTrustedUntil(end time.Time) time.Duration {
+	window := time.Until(end)
+	return (window + min(max(window/99, 10*time.Millisecond), window/3)).Truncate(time.Millisecond)
+}
+
 // reliableTTL returns how much of a confirmed TTL an owner may rely on.
 //
 // Readers share one TTL. A Redisson reader's renewal sets it to Redisson's watchdog

@@ -12,14 +12,34 @@ import (
 	"github.com/holdfast-go/holdfast/locking"
 )
 
-// A keeper acquires the members that a quorum hold is missing: those that did not reply
-// when the lock was acquired, and those whose server came back without the lock. This
-// does not weaken mutual exclusion, because the hold has a majority the whole time.
+// This file restores the members that a quorum hold is missing: those that did not reply
+// when the lock was acquired, and those whose server came back without the lock.
+//
+// Only the hold and its reentries may trust the lock meanwhile. It has more than half of the
+// servers at every instant, whether their number is odd or even: a member counts only after
+// Redis has confirmed it, and Join refuses it if the majority has lapsed by then.
+//
+//   - Restoring is an ordinary acquire. It takes nothing from another owner, including
+//     Redisson or an older version, and no such owner has a majority.
+//   - An acquire whose reply is lost does not count, and is rolled back. Until then, Unlock
+//     does not take that server for free.
+//   - A duplicate can only lock a key that no caller trusts, or raise a TTL. It moves no
+//     trust window, and is rolled back when its owner ends.
+//   - If the process is killed, a restored member expires with its lease like the others.
+//
+// Restoring does not move the hold's limit either. While the hold is renewed, the member is
+// renewed until the same maximum hold time. Otherwise it gets a fixed lease whose trust window
+// ends with the hold's. Both leases count from before the acquire is first sent.
+//
+// A hold that was force-unlocked must end instead of replacing its members one by one. So a
+// run restores only the minority that was missing at its start, and only once the others have
+// been checked: by their renewals, or else by verify.
+
+// A keeper periodically restores the members of one quorum hold, and of the holds that it
+// reenters. Those share its leases, and their loss would cancel the caller's context, but
+// with a fixed lease they may have no keeper of their own.
 type keeper struct {
-	group    *group.Group
-	interval time.Duration
-	outer    []*group.Hold // the group holds that the caller's context carried
-	limits   []memberLimit
+	hold *group.Hold
 
 	ctx    context.Context // canceled when the hold ends
 	cancel context.CancelFunc
@@ -27,27 +47,20 @@ type keeper struct {
 	timer  *time.Timer
 }
 
-// A memberLimit is the end of a member's maximum hold time.
-type memberLimit struct {
-	lock  *engine.Lock
-	until time.Time
+// StartKeeper gives h a keeper that runs until h ends. With a fixed lease, the keeper is
+// created only by the first Extend.
+func (a *Acquisition) StartKeeper(h *group.Hold) {
+	if a.Majority < len(a.Members) { // otherwise h ends with any member
+		h.SetUpkeep(group.Upkeep{
+			Renewed: a.options.Lease == 0, Outer: group.HoldsFromContext(a.ctx), StartKeeper: startKeeper,
+		})
+	}
 }
 
-// StartKeeper starts a keeper that runs until h ends. It does nothing with a fixed lease or
-// WithMaxHold. A client's default maximum hold time also applies to long holds that need a
-// keeper, so a restored member gets what is left of it.
-func (a *Acquisition) StartKeeper(h *group.Hold) {
-	if a.options.Lease != 0 || a.options.MaxHold != 0 {
-		return
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	k := &keeper{group: a.Group, interval: a.Lease / 3, outer: group.HoldsFromContext(a.ctx), ctx: ctx, cancel: cancel}
-	for _, m := range a.Members {
-		if until, limited := maxHoldEnd(h, m.Claim); limited {
-			k.limits = append(k.limits, memberLimit{m.Claim.Lock, until})
-		}
-	}
-	live := h.SetKeeper(k.stop)
+func startKeeper(h *group.Hold) {
+	k := &keeper{hold: h}
+	k.ctx, k.cancel = context.WithCancel(context.Background())
+	live, interval := h.SetKeeper(k.stop), k.interval()
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if !live || k.ctx.Err() != nil {
@@ -55,19 +68,7 @@ func (a *Acquisition) StartKeeper(h *group.Hold) {
 		return
 	}
 	// The first run comes just after the first renewals are due.
-	k.timer = time.AfterFunc(k.interval+k.interval/10, func() { k.restoreMissing(h) })
-}
-
-// maxHoldEnd returns when the maximum hold time of c's member of the new hold h ends, if it
-// has one. A member that was reentered may have inherited an earlier end than the call's.
-func maxHoldEnd(h *group.Hold, c *engine.Claim) (end time.Time, limited bool) {
-	held := h.LiveMembers()
-	if i := slices.IndexFunc(held, c.Lock.Owns); i >= 0 {
-		if end, limited := holding.MaxHoldEnd(held[i]); limited {
-			return end, true
-		}
-	}
-	return time.Now().Add(c.MaxHold()), c.MaxHold() != 0
+	k.timer = time.AfterFunc(interval+interval/10, k.run)
 }
 
 func (k *keeper) stop() {
@@ -79,26 +80,46 @@ func (k *keeper) stop() {
 	}
 }
 
-// restoreMissing tries to acquire each missing member in turn, and schedules its next
-// run.
-//
-// After a member is lost, it first waits until every other member's renewal has been due.
-// If the lock was force-unlocked on all servers, the hold must discover that and end.
-// Without the delay, it could reacquire the members one by one as it lost them.
-func (k *keeper) restoreMissing(h *group.Hold) {
-	if wait := k.interval - time.Since(h.LastLoss()); wait > 0 {
-		k.schedule(wait + k.interval/10)
-		return
+// watchdogLease returns the shortest lease that the watchdog would renew for a member.
+func (k *keeper) watchdogLease() time.Duration {
+	locks := k.hold.Locks()
+	lease := engine.ResourceOf(locks[0]).Lease
+	for _, l := range locks {
+		lease = min(lease, engine.ResourceOf(l).Lease)
 	}
-	for _, m := range k.group.Locks {
-		if k.ctx.Err() == nil && !h.Has(m) && !h.IsPending(m) && !k.outerWillAcquire(m) {
-			k.acquire(h, m)
-		}
-	}
-	k.schedule(k.interval)
+	return lease
 }
 
-// schedule runs restoreMissing after the given delay, unless the hold has ended.
+// interval returns the time between two runs.
+func (k *keeper) interval() time.Duration { return min(k.hold.LongestLease(), k.watchdogLease()) / 3 }
+
+// requestContext limits one request to half a lease and to MaxRoundTimeout.
+func (k *keeper) requestContext() (context.Context, context.CancelFunc) {
+	return context.WithTimeout(k.ctx, min(3*k.interval()/2, MaxRoundTimeout))
+}
+
+// run restores missing members and schedules the next run. After a member is lost, it first
+// waits until every other member's renewal has been due.
+func (k *keeper) run() {
+	h, interval := k.hold, k.interval()
+	if wait := interval - time.Since(h.LastLoss()); wait > 0 {
+		k.schedule(wait + interval/10)
+		return
+	}
+	defer k.schedule(interval)
+	upkeep := h.Upkeep()
+	if !isRenewed(h) {
+		if upkeep.Renewed && time.Now().After(h.ExtendedUntil()) {
+			return // it has reached its maximum hold time
+		}
+		if len(h.Missing()) == 0 && time.Until(h.TrustedUntil()) > k.watchdogLease() {
+			k.verify(h) // the next Extend may come too late to reveal a restart
+		}
+	}
+	k.restore(append(slices.Clip(upkeep.Outer), h))
+}
+
+// schedule calls run after the given delay, unless the hold has ended.
 func (k *keeper) schedule(after time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -107,49 +128,83 @@ func (k *keeper) schedule(after time.Duration) {
 	}
 }
 
-// outerWillAcquire reports whether the keeper of an outer hold is going to acquire m. If
-// so, this keeper waits and reenters m afterwards, because otherwise the two would
-// compete for the same lock. An outer hold without a keeper acquires nothing, so it is
-// not waited for.
-func (k *keeper) outerWillAcquire(m *engine.Lock) bool {
-	return slices.ContainsFunc(k.outer, func(outer *group.Hold) bool {
-		return outer.InGroup(m) && outer.HasKeeper() && !outer.Has(m)
-	})
+// isRenewed reports whether the watchdog still renews h.
+func isRenewed(h *group.Hold) bool {
+	end, limited := h.MaxHoldEnd()
+	return h.Upkeep().Renewed && (!limited || time.Now().Before(end))
 }
 
-func (k *keeper) acquire(h *group.Hold, m *engine.Lock) {
-	options := locking.Acquire{MaxHoldGiven: true}
-	if i := slices.IndexFunc(k.limits, func(l memberLimit) bool { return l.lock.Same(m) }); i >= 0 {
-		if options.MaxHold = time.Until(k.limits[i].until); options.MaxHold <= 0 {
-			return
+// restore tries to give each of the nested holds, outermost first, the members of the
+// keeper's lock that it is missing.
+func (k *keeper) restore(nested []*group.Hold) {
+	var failed []*engine.Lock
+	skip := func(m *engine.Lock) bool { return !k.hold.InGroup(m) || slices.ContainsFunc(failed, m.Same) }
+	for _, h := range nested {
+		if h.Upkeep().StartKeeper == nil {
+			continue
+		}
+		missing := slices.DeleteFunc(h.Missing(), skip)
+		if len(missing) == 0 || time.Since(h.LastLoss()) < k.interval() || !isRenewed(h) && !k.verify(h) {
+			continue
+		}
+		for _, m := range missing {
+			if k.ctx.Err() != nil || !k.acquire(h, m, nested) {
+				failed = append(failed, m)
+			}
 		}
 	}
-	wait, cancel := context.WithTimeout(k.ctx, roundTimeout(3*k.interval))
+}
+
+// verify ends the members of h that Redis no longer has, and reports whether a majority has
+// confirmed the hold. It renews them for 1 ms, which leaves a longer lease unchanged.
+func (k *keeper) verify(h *group.Hold) bool {
+	ctx, cancel := k.requestContext()
 	defer cancel()
-	owners := context.Background() // gets the owner of the innermost outer hold that has m
-	for _, outer := range k.outer {
-		for _, held := range outer.LiveMembers() {
+	confirmed, _ := group.Parallel(h.LiveMembers(), func(m holding.MemberHold) (bool, error) {
+		return m.ExtendMember(ctx, time.Millisecond) == nil, nil
+	})
+	return len(slices.DeleteFunc(confirmed, func(ok bool) bool { return !ok })) >= Majority(len(h.Locks()))
+}
+
+// acquire makes one attempt to add m to h, and reports whether Redis granted it. If any of
+// the nested holds has m, it reenters that, so it does not matter which of them got m first.
+func (k *keeper) acquire(h *group.Hold, m *engine.Lock, nested []*group.Hold) bool {
+	wait, cancel := k.requestContext()
+	defer cancel()
+	owners := context.Background()
+	for _, other := range nested {
+		for _, held := range other.LiveMembers() {
 			if m.Owns(held) {
 				owners = held.AttachOwner(owners)
 			}
 		}
 	}
+	var options locking.Acquire
+	if !isRenewed(h) {
+		if options.Lease = holding.LeaseTrustedUntil(h.TrustedUntil()); options.Lease <= 0 {
+			return false
+		}
+	}
 	claims, err := engine.NewClaims(owners, wait, options, m)
 	if err != nil {
-		return // the member's client is closed
+		return false // the member's client is closed, or does not allow the lease
 	}
 	c := claims[0]
 	defer c.End()
+	c.Backdate()
 	if c.Prepare() != nil {
-		return
+		return false
 	}
-	busy, err := engine.TryAcquireAll(claims)
-	switch {
-	case busy == nil && err == nil:
-		if !h.Join(m, c.Hold()) {
-			c.ReleaseAsync()
+	if busy, err := engine.TryAcquireAll(claims); busy != nil || err != nil {
+		if c.MayBeLocked(err) {
+			h.TrackUnanswered(m, time.Now().Add(c.Lease()))
 		}
-	case c.MayBeLocked(err):
-		h.TrackUnanswered(m, time.Now().Add(c.Lease()))
+		return false
 	}
+	end, limited := h.MaxHoldEnd()
+	holding.SetMaxHoldEnd(c.Hold(), end, limited)
+	if !h.Join(m, c.Hold()) {
+		c.ReleaseAsync()
+	}
+	return true
 }

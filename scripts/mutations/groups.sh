@@ -68,3 +68,21 @@ mutate "quorum size: a query waits for a free majority" TestAQuorumLockOnHalfOfI
 	redlock/redlock.go "> len(members)-l.majority()" ">= l.majority()"
 mutate "quorum size: half of the replies suffice" TestAQuorumLockOnHalfOfItsServersIsNotLocked \
 	redlock/redlock.go "certain && len(results) >= l.majority()" "certain"
+
+# Restoring the members of a quorum hold.
+mutate "restore: a member outlasts a fixed lease" TestRestoredMembersEndWithTheirHold \
+	internal/quorum/keeper.go "holding.LeaseTrustedUntil(h.TrustedUntil())" "h.LongestLease()"
+mutate "restore: a multi lock's lease escapes an inherited limit" TestRestoredMembersEndWithTheirHold \
+	internal/group/members.go "h.extendedUntil = end" ""
+mutate "restore: a long lease is not verified" TestRestoredMembersEndWithTheirHold \
+	internal/quorum/keeper.go "k.verify(h) //" "//"
+mutate "restore: a forced unlock is undone" TestAnExtendedHoldRestoresNothingAfterAForcedUnlock \
+	internal/quorum/keeper.go "!k.verify(h)" "false"
+mutate "restore: outer holds are left out" TestRenewedAndExtendedQuorumHoldsSurviveLosingEachServerInTurn \
+	internal/quorum/keeper.go "h.Upkeep().StartKeeper == nil" "h != k.hold"
+mutate "restore: every fixed lease has a keeper" TestAFixedLeaseThatIsNeverExtendedRestoresNothing \
+	internal/group/upkeep.go "if u.Renewed" "if true"
+mutate "restore: a late member stays provisional" TestALateMemberIsProvisionalOnlyAsLongAsItsHold \
+	internal/group/members.go "h.committed = true" ""
+mutate "restore: a delay postpones the end" TestADelayedRestoreIsTrustedNoLongerThanPlanned \
+	internal/engine/claim.go "result.Sent = a.began" ""

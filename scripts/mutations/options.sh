@@ -12,7 +12,7 @@ mutate "max hold: a multi lock's confirmation escapes it" TestRepeatedReentryCan
 mutate "max hold: a nested one limits the outer hold" TestANestedMaxHoldDoesNotShortenTheOuterHold \
 	internal/holding/maxhold.go "h.renews && h.renewUntil == 0" "false"
 mutate "max hold: a restored member escapes it" TestRestoredQuorumMembersKeepAnInheritedMaxHold \
-	internal/quorum/keeper.go "return end, true" "return end, false"
+	internal/quorum/keeper.go "c.Hold(), end, limited" "c.Hold(), end, limited && false"
 
 # Options that a type accepts.
 mutate "options: a rate limiter accepts WithPolling" TestEveryOptionIsEffective/RateLimiter \

@@ -106,10 +106,9 @@ func TestAReacquiredMemberJoinsBothTheOuterAndTheInnerHold(t *testing.T) {
 	})
 }
 
-// An outer hold with a fixed lease or a maximum hold time has no keeper to reacquire a
-// lost member. The inner hold must do so itself. Both holds stay valid, and the outer one
-// outlives the inner.
-func TestAnInnerWatchdogHoldReacquiresMembersOnItsOwn(t *testing.T) {
+// An outer hold with a fixed lease or a maximum hold time gets a lost member back together
+// with the inner hold. Both holds stay valid, and the outer one outlives the inner.
+func TestAnInnerWatchdogHoldReacquiresMembersForALimitedOuterHold(t *testing.T) {
 	t.Parallel()
 	for name, opt := range map[string]holdfast.AcquireOption{"lease": holdfast.WithLease(time.Minute), "max hold": holdfast.WithMaxHold(time.Minute)} {
 		redistest.RunVirtual(t, name, func(t *testing.T) {
@@ -117,9 +116,9 @@ func TestAnInnerWatchdogHoldReacquiresMembersOnItsOwn(t *testing.T) {
 			outer := f.lockAllMembers(opt)
 			inner := mustLockWith(t, outer.Context(testContext(t)), f.lock)
 			f.servers[0].Do(testContext(t), "FLUSHALL")
-			redistest.Eventually(t, 5*time.Second, "the inner hold reacquires the member", func() bool {
+			redistest.Eventually(t, 5*time.Second, "both holds reacquire the member", func() bool {
 				n, err := f.members[0].HoldCount(inner.Context(testContext(t)))
-				return n == 1 && err == nil
+				return n == 2 && err == nil
 			})
 			wantErr(t, "the outer hold", outer.Err(), nil)
 			wantErr(t, "the inner hold", inner.Err(), nil)
