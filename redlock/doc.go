@@ -10,13 +10,19 @@
 //
 // # Members
 //
-// The number of members must be odd and at least 3. An even number would tolerate no more
-// failures than the odd number below it.
+// A quorum lock can have any number of members from one upward, and needs n/2+1 of them.
+// One or two members tolerate no failure. An even number tolerates no more failures than
+// the odd number below it, and a lock that is held on exactly half of the servers is not
+// locked.
 //
 // Each member must be an RLock with a separate client, because two members of one client
 // would let one server vote twice. The caller must ensure that the clients connect to
 // different servers. Fair locks are rejected because each server would order its queue
 // differently.
+//
+// If several members are configured with the same address, even with different databases,
+// the oldest of their clients logs one warning. Sentinel clients are not compared, and two
+// addresses of one server are not detected.
 //
 // If any member has WithPolling, waiters use no gate (see below) and do not subscribe. They
 // try all members at the intervals of the first such policy. A holder still subscribes on
@@ -114,21 +120,27 @@
 //
 // # Restoring missing members
 //
-// While the watchdog renews a hold, the client tries every third of a lease to acquire
-// the members that the hold is missing, such as a server that did not reply or that
-// restarted without the lock. This is safe. While the hold has a majority, no other
-// caller can get one, so a free member is useful only to callers that are about to fail.
-// A member that another owner holds is left alone. Members are not restored for a hold
-// with a fixed lease or WithMaxHold.
+// A hold that is renewed or extended survives a rolling restart. The client tries every
+// third of a lease to acquire the members that the hold is missing, such as a server that
+// did not reply or that restarted without the lock. This is safe. While the hold has a
+// majority, no other caller can get one, so a free member is useful only to callers that
+// are about to fail. A member that another owner holds is left alone. Once a server grants
+// locks again, wait two watchdog timeouts before you stop the next one.
 //
-// After losing a member, the client first waits a third of a lease, during which every
-// renewal is due. If the lock was released on all servers, for example by ForceUnlock,
-// the hold discovers that and is lost, instead of reacquiring its members one by one. It
-// can survive only if a server is unresponsive at just that time.
+// With a fixed lease, restoring begins with the first Extend, and runs at least three times
+// per watchdog timeout. A fixed lease that is never extended is restored only while a
+// reentry of it is renewed or extended. Restoring never prolongs a hold: the member gets
+// what is left of the hold's maximum hold time or fixed lease.
+//
+// After losing a member, the client first waits for one such interval, during which every
+// renewal is due. For a hold that is not renewed, it then checks the other members. If the
+// lock was released on all servers, for example by ForceUnlock, the hold discovers that and
+// is lost, instead of reacquiring its members one by one. It can survive only if a server
+// is unresponsive at just that time.
 //
 // # Differences from Redisson
 //
-// Redisson's RedLock accepts any number of members on any servers and does not check the
+// Redisson's RedLock accepts several members of one client and does not check the
 // validity. It tries the members sequentially and, given a wait and a lease, first
 // acquires them for twice the wait. This lock tries all members concurrently, with the
 // requested lease from the start.
