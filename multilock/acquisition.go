@@ -254,7 +254,11 @@ func (a *acquisition) release(members []*member) {
 				server.Lock()
 			}
 			defer server.Unlock()
-			claims = append(claims, server.Claim)
+			if m.quorum.IsSlow(server) {
+				server.Claim.ReleaseAsync()
+			} else {
+				claims = append(claims, server.Claim)
+			}
 		}
 		m.won = nil
 	}

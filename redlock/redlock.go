@@ -92,7 +92,6 @@ func (l *Lock) acquire(ctx context.Context, site callsite.Site, opts []locking.A
 	}
 	a := quorum.NewAcquisition(ctx, l.group, call, call.Claims)
 	defer a.Unref()
-	a.ReturnEarly = !slices.ContainsFunc(call.Claims, (*engine.Claim).MayBlock)
 	span, end := l.group.Trace(ctx)
 	a.Span = span
 	for _, c := range call.Claims {

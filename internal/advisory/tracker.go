@@ -96,7 +96,7 @@ func (t *Tracker) Usable(key string) bool {
 // proved to be lasting.
 func (t *Tracker) Suspend(key string) (lasting bool) {
 	t.update(key, func(s *lockState, now time.Time) {
-		if !s.suspend(now, firstSuspension) {
+		if !s.suspend(now) {
 			return // the operation was sent before the suspension began
 		}
 		series := &t.failures
@@ -110,18 +110,12 @@ func (t *Tracker) Suspend(key string) (lasting bool) {
 	return lasting
 }
 
-// Avoid is like Suspend, for a queue that works but is of no use. That is not a failure,
-// and lasts until the lock no longer counts as contended.
-func (t *Tracker) Avoid(key string) {
-	t.update(key, func(s *lockState, now time.Time) { s.suspend(now, 2*contendedFor) })
-}
-
 // suspend starts a suspension, and returns false if one is already in progress.
-func (s *lockState) suspend(now time.Time, least time.Duration) bool {
+func (s *lockState) suspend(now time.Time) bool {
 	if now.Before(s.suspendedUntil) {
 		return false
 	}
-	s.suspension = min(max(2*s.suspension, least), maxSuspension)
+	s.suspension = min(max(2*s.suspension, firstSuspension), maxSuspension)
 	s.suspendedUntil = now.Add(s.suspension)
 	return true
 }

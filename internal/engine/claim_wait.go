@@ -155,11 +155,11 @@ func (c *Claim) contentionKey() string {
 // HasQueue reports whether the lock's advisory queue is in use, as opposed to suspended.
 func (c *Claim) HasQueue() bool { return c.a.engine.Client.Advisory.Usable(c.Lock.resource.Key) }
 
-// AvoidQueue suspends the lock's advisory queue for a while.
-func (c *Claim) AvoidQueue() { c.a.engine.Client.Advisory.Avoid(c.Lock.resource.Key) }
-
 // RoundTrip estimates how long an attempt takes.
 func (c *Claim) RoundTrip() time.Duration { return c.a.backend.Sender.RoundTrip(c.Lock.resource.Key) }
+
+// Latency is RoundTrip without an upper bound.
+func (c *Claim) Latency() time.Duration { return c.a.backend.Sender.Latency(c.Lock.resource.Key) }
 
 // errSubscribe is wrapped by the error of a wait for which Redis refused a subscription.
 var errSubscribe = errors.New("subscribe to the pub/sub channel")

@@ -25,10 +25,11 @@ import (
 func NewAcquisition(ctx context.Context, g *group.Group, call group.Call, claims []*engine.Claim) *Acquisition {
 	a := &Acquisition{
 		Group: g, Majority: Majority(len(claims)), options: call.Options,
-		ctx: ctx, wait: call.Wait, singleAttempt: call.SingleAttempt,
+		ctx: ctx, began: time.Now(), wait: call.Wait, singleAttempt: call.SingleAttempt,
 		Lease: shortestLease(claims), wake: make(chan struct{}, 1), EndClaims: call.End,
 	}
 	a.refs.Store(1)
+	a.returnEarly = !slices.ContainsFunc(claims, (*engine.Claim).MayBlock)
 	for _, c := range claims {
 		a.longestLease = max(a.longestLease, c.Lease())
 		a.Members = append(a.Members, &Member{Claim: c})
@@ -39,6 +40,9 @@ func NewAcquisition(ctx context.Context, g *group.Group, call group.Call, claims
 // Majority returns how many of n servers must grant the lock.
 func Majority(n int) int { return n/2 + 1 }
 
+// spare returns how many members the lock can do without.
+func (a *Acquisition) spare() int { return len(a.Members) - a.Majority }
+
 // An Acquisition is one Lock call of a quorum lock, or a quorum lock's share of a multi
 // lock's call. It proceeds in rounds, each of which tries all members concurrently. The
 // exported fields may be set before the first round.
@@ -48,10 +52,6 @@ type Acquisition struct {
 	Members  []*Member
 	Lease    time.Duration // the shortest of the members' leases
 	Span     tracing.Acquire
-	// ReturnEarly ends a round as soon as a majority has granted the lock. A reentry must
-	// not set it: its hold count is the one that a majority reaches, so it needs all
-	// replies.
-	ReturnEarly bool
 	// Reserve is how long the call needs to finish after a round has succeeded.
 	Reserve   time.Duration
 	EndClaims func() // called when the claims are no longer in use
@@ -59,12 +59,14 @@ type Acquisition struct {
 	options       locking.Acquire
 	ctx           context.Context // the caller's context
 	wait          context.Context
+	began         time.Time
 	singleAttempt bool
+	returnEarly   bool // a majority of grants decides a round; see round.canDecide
 	longestLease  time.Duration
 	wake          chan struct{} // receives pub/sub notifications from any member
 	refs          atomic.Int32  // users of the claims: the call and each uncounted vote
 
-	turns      []*Member // the members that it holds between rounds; see gate.go
+	turns      []*Member // the members that it holds between rounds; see gate.go and split.go
 	backOffs   int
 	busy       bool            // in the last round, other owners prevented a majority
 	lastErr    error           // why the last round failed
@@ -111,15 +113,6 @@ func shortestLease(claims []*engine.Claim) time.Duration {
 	return lease
 }
 
-// roundTimeout returns how long a round waits for a member's reply. It is a small part of
-// the lease, so that an unresponsive server does not use up the validity.
-func roundTimeout(lease time.Duration) time.Duration {
-	return min(max(lease/20, 100*time.Millisecond), MaxRoundTimeout, lease/2)
-}
-
-// MaxRoundTimeout is the longest that a round waits for a member's reply.
-const MaxRoundTimeout = 500 * time.Millisecond
-
 // drift returns the allowance for clock drift that is subtracted from the validity: 1% of
 // the lease plus 2 ms. See
 // https://redis.io/docs/latest/develop/use/patterns/distributed-locks/
@@ -137,9 +130,10 @@ func (a *Acquisition) Run(wait context.Context, name string) (*group.Hold, error
 	defer a.releaseTurns(nil)
 	defer a.leaveOutage()
 	retry := a.Members[0].Claim.NewRetryState(name)
-	for gate := a.contendedGate(); ; a.Span.Event(tracing.EventRetry) {
-		if gate != nil {
-			if err := a.awaitTurn(gate); err != nil {
+	for gate := a.firstGate(); ; a.Span.Event(tracing.EventRetry) {
+		for gate != nil {
+			var err error
+			if gate, err = a.awaitTurn(gate); err != nil {
 				return nil, err
 			}
 		}
@@ -157,7 +151,7 @@ func (a *Acquisition) Run(wait context.Context, name string) (*group.Hold, error
 		case a.singleAttempt || a.unrecognized.Record(a.blockedByErrorReplies(res)):
 			return nil, a.waitError()
 		}
-		if gate = nil; !res.contended(a.Majority) {
+		if !res.contended(a.Majority) {
 			if a.releaseTurns(nil); !a.awaitRetry(&retry, res) {
 				return nil, a.waitError()
 			}

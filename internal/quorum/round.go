@@ -22,21 +22,22 @@ import (
 // is granted after the round has been decided joins the hold, or is released if it
 // cannot.
 type round struct {
-	a     *Acquisition
-	start time.Time
-	outer *group.Hold // the hold that this call reenters, or nil
+	a       *Acquisition
+	start   time.Time
+	outer   *group.Hold // the hold that this call reenters, or nil
+	onSplit splitRule
 
-	// ctx expires after the round's timeout. It outlives the Lock call, so that members
+	// ctx expires with the round; see startTimers. It outlives the Lock call, so that members
 	// can still reply after the hold has begun.
 	ctx        context.Context
 	cancel     func()
-	stopTimers func() // stops the callbacks for the timeout and for half of it
+	stopTimers func()
 
 	votes []*vote // one per member that the previous round was no longer using
 
 	mu          sync.Mutex
 	won         []*engine.Claim
-	toRelease   []*engine.Claim // won claims that must be released because the round failed
+	withdrawn   []*engine.Claim // won, but already released; see splitRule
 	busy        []*engine.Claim
 	errs        []error
 	failed      *engine.Claim // the latest member that returned an error
@@ -44,6 +45,7 @@ type round struct {
 	expired     bool // a majority was won, but with no validity left
 	outstanding int  // members that have not replied
 	awaited     int  // outstanding members that were not marked unresponsive
+	prompt      int  // awaited members that are not slow
 	decided     bool
 	hold        *group.Hold
 	changed     chan struct{} // signals that the round can be decided; capacity 1
@@ -56,30 +58,44 @@ type Result struct {
 	// the hold being reentered is lost.
 	Refused error
 
-	won     int
-	busy    []*engine.Claim
-	errs    []error
-	failed  *engine.Claim // a member that returned an error, or nil
-	expired bool          // a majority was won, but with no validity left
-	took    time.Duration
+	won       int
+	granted   []*engine.Claim // the won members, except the call's turns
+	withdrawn []*engine.Claim
+	busy      []*engine.Claim
+	errs      []error
+	failed    *engine.Claim // a member that returned an error, or nil
+	expired   bool          // a majority was won, but with no validity left
+	took      time.Duration
 }
 
-// Round tries all members and returns when the round is decided (see canDecide), its
-// timeout expires, or the caller's wait ends. If it fails, it releases the members that
-// it won in the background. The call's turns count as votes, and are not released.
+// Round tries all members and returns when the round is decided (see canDecide), it
+// expires, or the caller's wait ends. If it fails, it releases the members that it won in
+// the background. The call's turns count as votes, and are not released.
 func (a *Acquisition) Round() Result {
-	res := a.runRound()
+	var res Result
+	switch isFirst := a.lastErr == nil && !a.busy; {
+	case len(a.turns) > 0 && !slices.ContainsFunc(a.Members, (*Member).wasStale):
+		res = a.runRound(skipSlow)
+	case len(a.turns) == 0 && isFirst && !a.hasTimeToProbe() && a.Group.OuterHold(a.ctx) == nil:
+		defer a.releaseTurns(nil)
+		res = a.breakTie(a.runRound(withdraw))
+	default:
+		res = a.runRound(awaitSlow)
+	}
 	if res.Hold != nil {
 		a.turns = nil
-	} else {
-		a.record(res)
+		return res
 	}
+	for _, c := range res.granted {
+		c.ReleaseAsync() // the claim's next acquire uses a new owner, unless it reenters
+	}
+	a.record(res)
 	return res
 }
 
-func (a *Acquisition) runRound() Result {
-	r := &round{a: a, start: time.Now(), outer: a.Group.OuterHold(a.ctx), changed: make(chan struct{}, 1)}
-	r.ctx, r.cancel = context.WithTimeout(context.WithoutCancel(a.ctx), roundTimeout(a.Lease))
+func (a *Acquisition) runRound(onSplit splitRule) Result {
+	r := &round{a: a, onSplit: onSplit, start: time.Now(), outer: a.Group.OuterHold(a.ctx), changed: make(chan struct{}, 1)}
+	pace := a.pace()
 	a.Span.Attempt()
 	votes := make([]*vote, 0, len(a.Members))
 	for _, m := range a.turns {
@@ -93,21 +109,12 @@ func (a *Acquisition) runRound() Result {
 			r.errs = append(r.errs, m.Claim.Lock.MemberError(backend.ErrNoReply))
 			continue // the previous round is still using the member
 		}
-		unresponsive := m.Claim.Lock.Server().IsUnresponsive()
-		votes = append(votes, &vote{Member: m, wasUnresponsive: unresponsive})
-		r.outstanding++
-		if !unresponsive {
-			r.awaited++
-		}
+		v := &vote{Member: m, wasUnresponsive: m.Claim.Lock.Server().IsUnresponsive(), wasSlow: pace.isSlow(m)}
+		votes = append(votes, v)
+		r.expect(v, 1)
 	}
 	r.votes = votes
-	collectAll := func() {
-		for _, v := range votes {
-			r.collect(v)
-		}
-	}
-	stopCollect, halfway := context.AfterFunc(r.ctx, collectAll), time.AfterFunc(roundTimeout(a.Lease)/2, collectAll)
-	r.stopTimers = func() { stopCollect(); halfway.Stop() }
+	r.startTimers(pace.timeout(a.Lease))
 	if len(votes) == 0 {
 		r.stop()
 	}
@@ -120,10 +127,9 @@ func (a *Acquisition) runRound() Result {
 	for !r.decide(false) {
 		select {
 		case <-r.changed:
-			// The round can be decided, or is split. Then an unresponsive server gets a
-			// little more time, because it may have recovered and need a new connection.
-			if r.mu.Lock(); r.isSplit() && giveUp == nil {
-				giveUp = time.After(4*time.Since(r.start) + backend.MinPollInterval)
+			r.withdrawIfSplit()
+			if r.mu.Lock(); r.mayGiveUp() && giveUp == nil {
+				giveUp = time.After(r.grace())
 			}
 			r.mu.Unlock()
 		case <-giveUp:
@@ -140,8 +146,51 @@ func (a *Acquisition) runRound() Result {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return Result{
-		r.hold, r.refused, len(r.won), slices.Clone(r.busy),
+		r.hold, r.refused, r.grants(), r.won[len(a.turns):], r.withdrawn, slices.Clone(r.busy),
 		append(slices.Clone(r.errs), r.noReplyErrors()...), r.failed, r.expired, time.Since(r.start),
+	}
+}
+
+// startTimers sets r.ctx. After half of timeout, the acquires without a reply are sent again.
+// From timeout on, the round expires as soon as it no longer lacks the replies of a majority.
+// The timeout thus limits what a minority can cost, and a distant majority has until
+// majorityTimeout.
+func (r *round) startTimers(timeout time.Duration) {
+	limited, endLimit := context.WithTimeout(context.WithoutCancel(r.a.ctx), majorityTimeout(r.a.Lease))
+	ctx, cancel := context.WithCancelCause(limited)
+	r.ctx, r.cancel = backend.ReportExpiry(ctx), endLimit
+	collectAll := func() {
+		for _, v := range r.votes {
+			r.collect(v)
+		}
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	var timer *time.Timer
+	var overdue bool
+	timer = time.AfterFunc(timeout/2, func() {
+		r.mu.Lock()
+		expires := overdue && !r.lacksReplies() || ctx.Err() != nil
+		if overdue = !r.lacksReplies() || time.Since(r.start) < timeout; !expires {
+			timer.Reset(timeout / 2)
+		}
+		r.mu.Unlock()
+		if expires {
+			cancel(context.DeadlineExceeded)
+		}
+		collectAll()
+	})
+	stopCollect := context.AfterFunc(ctx, collectAll)
+	r.stopTimers = func() { stopCollect(); timer.Stop() }
+}
+
+// expect adds n to the counts of outstanding votes that include v.
+func (r *round) expect(v *vote, n int) {
+	if r.outstanding += n; v.wasUnresponsive {
+		return
+	}
+	if r.awaited += n; !v.wasSlow {
+		r.prompt += n
 	}
 }
 
@@ -167,6 +216,7 @@ func (r *round) noReplyErrors() (errs []error) {
 type vote struct {
 	*Member
 	wasUnresponsive bool                // the server's state when the round began
+	wasSlow         bool                // likewise
 	call            *script.Call        // the asynchronous acquire; nil if a goroutine sends it
 	owner           holding.OwnerLookup // the owner that call acquires for
 
@@ -248,10 +298,7 @@ func (r *round) count(v *vote, busy bool, err error) {
 	}
 	r.mu.Lock()
 	v.counted = true
-	r.outstanding--
-	if !v.wasUnresponsive {
-		r.awaited--
-	}
+	r.expect(v, -1)
 	won := err == nil && !busy
 	late := won && r.decided
 	switch {
@@ -263,7 +310,7 @@ func (r *round) count(v *vote, busy bool, err error) {
 	default:
 		r.errs, r.failed = append(r.errs, err), v.Claim
 	}
-	last, h, wake := r.outstanding == 0, r.hold, r.canDecide() || r.isSplit()
+	last, h, wake := r.outstanding == 0, r.hold, !r.decided && (r.canDecide() || r.mayGiveUp() || r.isSplit())
 	if v.outcomeKnown = won || !v.Claim.MayBeLocked(err); !v.outcomeKnown {
 		v.unansweredUntil.Store(time.Now().Add(r.a.longestLease).UnixNano())
 	}
@@ -313,57 +360,78 @@ func joinOrRelease(h *group.Hold, v *vote) {
 }
 
 // decide decides the round if the votes allow it or force is set, and reports whether the
-// round is decided. If the round failed, it releases the members that were won.
+// round is decided.
 func (r *round) decide(force bool) (decided bool) {
 	r.mu.Lock()
+	defer r.mu.Unlock()
 	if !r.decided && (force || r.canDecide()) {
 		r.finish()
 	}
-	decided = r.decided
-	toRelease := r.toRelease
-	r.toRelease = nil
-	r.mu.Unlock()
-	// Release outside the mutex, because finding the publish command may need a round
-	// trip.
-	for _, c := range toRelease {
-		c.ReleaseAsync() // the claim's next acquire uses a new owner, unless it reenters
-	}
-	return decided
+	return r.decided
 }
 
-// canDecide reports whether there are enough votes to decide the round, which is when:
-//   - all members have replied;
-//   - a majority is won and ReturnEarly is set;
-//   - the outcome is certain and only unresponsive servers are outstanding, unless
-//     mayProveContended applies; or
-//   - other owners hold so many members that a majority is impossible.
-//
-// r.mu must be held.
+// canDecide reports whether there are enough votes to decide the round. r.mu must be held.
 func (r *round) canDecide() bool {
-	need := r.a.Majority
-	outcomeCertain := len(r.won) >= need || len(r.won)+r.outstanding < need
-	return r.outstanding == 0 ||
-		r.a.ReturnEarly && len(r.won) >= need ||
-		outcomeCertain && r.awaited == 0 && !r.mayProveContended() ||
-		len(r.busy) > len(r.a.Members)-need
+	switch {
+	case r.outstanding == 0:
+		return true
+	case len(r.won) >= r.a.Majority:
+		// The hold count of a reentry is the one that a majority reaches.
+		return r.a.returnEarly || r.awaited == 0 || r.prompt == 0 && r.countsAgree()
+	case !r.isLost():
+		return r.onSplit == skipSlow && r.isSplit()
+	case r.isContended():
+		// The remaining votes can still determine the gate, or who breaks a tie.
+		return r.prompt == 0
+	}
+	// They may decide between contention, for which the call waits, and an outage, which
+	// uses up its retry policy.
+	return r.awaited == 0 && (!r.lacksReplies() || r.a.singleAttempt)
 }
+
+// isSplit reports whether the round is contended, and the deciding votes are those of slow or
+// unresponsive servers. r.mu must be held.
+func (r *round) isSplit() bool {
+	return r.prompt == 0 && len(r.won) < r.a.Majority && !r.isLost() && r.isContended()
+}
+
+// mayGiveUp reports whether the round is contended, and need not wait long for the outstanding
+// votes. Either they cannot make a majority, or they are those of unresponsive servers and the
+// call can wait for a busy member instead. r.mu must be held.
+func (r *round) mayGiveUp() bool {
+	return r.isLost() && r.isContended() || r.isSplit() && r.awaited == 0 && !r.a.singleAttempt
+}
+
+// grants returns how many members were free. r.mu must be held.
+func (r *round) grants() int { return len(r.won) + len(r.withdrawn) }
+
+// grace returns how much longer the round waits once it may give up. r.mu must be held.
+func (r *round) grace() time.Duration {
+	roundTrips := time.Duration(1)
+	if !r.isLost() {
+		roundTrips = 4 // an unresponsive server may have recovered, and need a new connection
+	}
+	return roundTrips*time.Since(r.start) + backend.MinPollInterval
+}
+
+// isLost reports whether the round can no longer win a majority. r.mu must be held.
+func (r *round) isLost() bool { return r.grants()+r.outstanding < r.a.Majority }
 
 // isContended is Result.contended for the votes so far. r.mu must be held.
 func (r *round) isContended() bool {
-	return Result{won: len(r.won), busy: r.busy}.contended(r.a.Majority)
+	return Result{won: r.grants(), busy: r.busy}.contended(r.a.Majority)
 }
 
-// mayProveContended reports whether the outstanding votes decide between contention, for
-// which the call waits, and an outage, which uses up its retry policy. r.mu must be held.
-func (r *round) mayProveContended() bool {
-	missing := r.a.Majority - len(r.won) - len(r.busy)
-	return 0 < missing && missing <= r.outstanding && !r.a.singleAttempt
+// lacksReplies reports whether the round is waiting for a majority that can still reply with
+// grants or "busy". r.mu must be held.
+func (r *round) lacksReplies() bool {
+	missing := r.a.Majority - r.grants() - len(r.busy)
+	return !r.decided && 0 < missing && missing <= r.outstanding
 }
 
-// isSplit reports whether the deciding votes are those of unresponsive servers, although the
-// call could wait for a busy member instead. r.mu must be held.
-func (r *round) isSplit() bool {
-	return r.awaited == 0 && r.outstanding > 0 && len(r.won) < r.a.Majority && r.isContended() && !r.a.singleAttempt
+// countsAgree reports whether the won members have the same hold count. r.mu must be held.
+func (r *round) countsAgree() bool {
+	return !slices.ContainsFunc(r.won, func(c *engine.Claim) bool { return c.Hold().Count() != r.won[0].Hold().Count() })
 }
 
 // markStragglers marks the servers that have not replied, if a majority has. If all waits are
@@ -378,8 +446,7 @@ func (r *round) markStragglers() {
 	}
 }
 
-// finish decides the round. A majority with validity left becomes a hold. Otherwise all
-// members that were won are marked for release. r.mu must be held.
+// finish decides the round. A majority with validity left becomes a hold. r.mu must be held.
 func (r *round) finish() {
 	r.decided = true
 	need, g := r.a.Majority, r.a.Group
@@ -408,10 +475,9 @@ func (r *round) finish() {
 			refusals++
 		}
 	}
-	if refusals > len(r.a.Members)-need {
+	if refusals > r.a.spare() {
 		r.refused = errors.Join(r.errs...)
 	}
-	r.toRelease = r.won[len(r.a.turns):]
 }
 
 // trackUnanswered records in the new hold which members this round or an earlier one may

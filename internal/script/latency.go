@@ -37,10 +37,13 @@ func (l *latency) record(sent time.Time) {
 	}
 }
 
-// RoundTrip estimates how long an acquire of key takes. It is the median of a few recent
+// RoundTrip is Latency with an upper bound, for the margins of waiting calls.
+func (s *Sender) RoundTrip(key string) time.Duration { return min(s.Latency(key), maxRoundTrip) }
+
+// Latency estimates how long an acquire of key takes. It is the median of a few recent
 // round trips, so neither a stall nor a new connection distorts it. It is 0 until the
 // server has replied twice.
-func (s *Sender) RoundTrip(key string) time.Duration {
+func (s *Sender) Latency(key string) time.Duration {
 	p := s.poolFor(key)
 	if s.Confirmer.Enabled() {
 		p = p.confirming()
@@ -52,7 +55,7 @@ func (s *Sender) RoundTrip(key string) time.Duration {
 		return 0
 	}
 	slices.Sort(samples[:n])
-	return min(samples[(n-1)/2], maxRoundTrip)
+	return samples[(n-1)/2]
 }
 
 // allowance returns how long a reply may take before its connection is suspected. It is 0

@@ -1,0 +1,103 @@
+package quorum
+
+import (
+	"sync"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/backend"
+	"github.com/holdfast-go/holdfast/internal/engine"
+)
+
+const (
+	// maxAvoidance limits how long a client avoids a gate before it tries that gate again.
+	maxAvoidance = backend.FallbackPollInterval
+	// historyLifetime is how long a gateHistory outlasts its last change.
+	historyLifetime = 2 * maxAvoidance
+)
+
+// A gateHistory is what a client's calls have learned about a gate since one last had a turn
+// there. A gate with a history is probed without delay.
+type gateHistory struct {
+	stale      holder    // the holder that has blocked a free lock, if any
+	since      time.Time // when that holder or the gate's failures were first seen
+	avoidUntil time.Time
+	forget     *time.Timer
+}
+
+// gateHistories has the histories of one client's locks, by name.
+type gateHistories struct {
+	mu     sync.Mutex
+	byName map[string]*gateHistory
+}
+
+func (m *Member) histories() (*gateHistories, string) {
+	return engine.StateOf[gateHistories](engine.EngineOf(m.Claim.Lock)), m.Claim.Lock.Name()
+}
+
+func (m *Member) history() (h gateHistory, exists bool) {
+	all, name := m.histories()
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	if found := all.byName[name]; found != nil {
+		return *found, true
+	}
+	return h, false
+}
+
+func (m *Member) isAvoided() bool {
+	h, exists := m.history()
+	return exists && time.Now().Before(h.avoidUntil)
+}
+
+func (m *Member) wasStale() bool {
+	h, _ := m.history()
+	return h.stale.exists
+}
+
+// recordDoubt records that a call has given up before it could tell whether m is stale.
+func (m *Member) recordDoubt() { m.updateHistory(func(*gateHistory) {}) }
+
+// recordFailure makes the client avoid m, at which waiting has failed.
+func (m *Member) recordFailure() { m.avoid(holder{}, time.Now().Add(-MaxRoundTimeout)) }
+
+// avoid makes the client avoid m for as long again as it has been useless. After a false
+// alarm, the client therefore soon returns to the gate at which the others wait.
+func (m *Member) avoid(stale holder, since time.Time) {
+	m.updateHistory(func(h *gateHistory) {
+		if h.since.IsZero() || !h.stale.same(stale) {
+			h.stale, h.since = stale, since
+		}
+		h.avoidUntil = time.Now().Add(min(time.Since(h.since), maxAvoidance))
+	})
+}
+
+// recordTurn records that m has changed hands.
+func (m *Member) recordTurn() {
+	all, name := m.histories()
+	all.remove(name)
+}
+
+func (m *Member) updateHistory(change func(*gateHistory)) {
+	all, name := m.histories()
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	h := all.byName[name]
+	if h == nil {
+		if all.byName == nil {
+			all.byName = map[string]*gateHistory{}
+		}
+		h = &gateHistory{forget: time.AfterFunc(historyLifetime, func() { all.remove(name) })}
+		all.byName[name] = h
+	}
+	h.forget.Reset(historyLifetime)
+	change(h)
+}
+
+func (all *gateHistories) remove(name string) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	if h := all.byName[name]; h != nil {
+		h.forget.Stop()
+		delete(all.byName, name)
+	}
+}

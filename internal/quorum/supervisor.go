@@ -1,0 +1,262 @@
+package quorum
+
+import (
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/backend"
+	"github.com/holdfast-go/holdfast/internal/engine"
+	"github.com/holdfast-go/holdfast/internal/group"
+	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/locking"
+)
+
+// A supervisor decides when a call leaves its gate without a turn. A gate is stale if it keeps
+// its holder while a majority of the other members is released.
+//
+// The supervisor sends one request per interval while the gate changes hands. Behind a long
+// hold, it sleeps until another member is released, for at most 5 s. Its last probe leaves just
+// enough of the wait for a round. It only reads, because a round would overtake the queue.
+type supervisor struct {
+	a           *Acquisition
+	gate        *Member
+	others      []*Member
+	wasSuitable bool          // the gate was, when the wait began
+	interval    time.Duration // between two probes
+	timeout     time.Duration // of a read
+	lastProbe   time.Time
+
+	probes  int
+	holder  holder    // of the gate
+	since   time.Time // when that holder was first seen
+	before  []holder  // of the others, while the gate's has not changed
+	verdict verdict
+}
+
+// A verdict is the result of a probe.
+type verdict uint8
+
+const (
+	stay verdict = iota
+	rest         // stay, behind a long hold
+	changeGate
+	runRound
+)
+
+// minProbedWait is the shortest wait within which timers are precise enough for two probes.
+const minProbedWait = 15 * time.Millisecond
+
+// untilDeadline returns how soon the call must have its majority. A first attempt may have
+// longer than the wait.
+func (a *Acquisition) untilDeadline() time.Duration {
+	if deadline, limited := a.wait.Deadline(); limited {
+		return time.Until(deadline) - a.Reserve
+	}
+	return math.MaxInt64 / 2
+}
+
+// timeLeft is untilDeadline for a call that has to wait.
+func (a *Acquisition) timeLeft() time.Duration {
+	if a.options.Bounded {
+		return min(a.untilDeadline(), a.options.Wait-time.Since(a.began)-a.Reserve)
+	}
+	return a.untilDeadline()
+}
+
+// timeToProbe returns how long it takes to detect a stale gate, and then to run a round.
+func (a *Acquisition) timeToProbe() time.Duration { return max(6*a.pace().majority, minProbedWait) }
+
+func (a *Acquisition) hasTimeToProbe() bool { return a.timeLeft() >= a.timeToProbe() }
+
+func (a *Acquisition) newSupervisor(gate *Member) *supervisor {
+	pace, left := a.pace(), a.timeLeft()
+	interval := min(pace.timeout(a.Lease), left/4)
+	return &supervisor{
+		a: a, gate: gate, wasSuitable: a.isSuitable(gate),
+		others:   slices.DeleteFunc(slices.Clone(a.Members), func(m *Member) bool { return m == gate }),
+		interval: interval,
+		timeout:  max(interval, 4*pace.slowest, backend.MinPollInterval),
+		// Two reads and a round must follow, and the timer may be late.
+		lastProbe: time.Now().Add(left - 3*pace.majority - min(left/10, backend.MinPollInterval)),
+	}
+}
+
+// blocksFreeLock probes the gate without pauses. It takes one round trip if the lock is held.
+func (s *supervisor) blocksFreeLock(ctx context.Context) bool {
+	if released, _ := s.readOthers(ctx, true); released < s.a.Majority {
+		return false
+	}
+	_, err := s.readGate(ctx)
+	return err != nil || s.holder.exists && s.probe(ctx, true) == runRound
+}
+
+// run returns true as soon as the call should leave the gate.
+func (s *supervisor) run(ctx context.Context) bool {
+	if s.a.timeLeft() < 4*s.a.pace().majority {
+		return false // no verdict could come in time
+	}
+	_, suspect := s.gate.history()
+	for start, last := time.Now(), false; !last; {
+		pause := s.interval
+		if suspect && s.probes < 2 {
+			pause = min(pause, time.Duration(s.probes)*backend.MinPollInterval)
+		}
+		// An ordinary probe takes up to two round trips, and must not delay the last one.
+		if left := time.Until(s.lastProbe); s.probes == 0 {
+			pause = min(pause, left-s.a.pace().majority)
+		} else if last = pause+2*s.a.pace().majority >= left; last {
+			pause = left
+		}
+		if !group.Sleep(ctx, pause) {
+			return false
+		}
+		if time.Since(start) >= s.interval {
+			s.a.releaseTurns(nil)
+		}
+		verdict := s.probe(ctx, last)
+		if ctx.Err() != nil {
+			return false
+		}
+		s.probes++
+		switch s.verdict = verdict; verdict {
+		case changeGate, runRound:
+			return true
+		case rest:
+			s.a.releaseTurns(nil)
+			select {
+			case <-s.a.wake:
+			case <-time.After(min(backend.FallbackPollInterval, time.Until(s.lastProbe))):
+				s.before = nil // nothing was released, and a renewal may look like a new holder
+			case <-ctx.Done():
+			}
+		}
+	}
+	return false
+}
+
+func (s *supervisor) probe(ctx context.Context, last bool) verdict {
+	if !last {
+		changed, err := s.readGate(ctx)
+		switch {
+		case err != nil:
+			return runRound
+		case countUnresponsive(s.others) > s.a.spare():
+			return runRound // or each call ahead would keep the gate for a round's timeout
+		case s.wasSuitable && !s.a.isSuitable(s.gate):
+			return changeGate
+		case changed:
+			return stay
+		}
+	}
+	released, failed := s.readOthers(ctx, last)
+	switch {
+	case released >= s.a.Majority:
+		// The holder may have released all members since the gate was read.
+		changed, err := s.readGate(ctx)
+		if changed {
+			return stay
+		} else if err == nil {
+			s.gate.avoid(s.holder, s.since)
+		}
+		return runRound
+	case failed > s.a.spare():
+		return runRound // which reports the outage
+	case released+failed < s.a.Majority && !last:
+		return rest
+	}
+	return stay
+}
+
+// readGate reports whether the gate is free or has a new holder.
+func (s *supervisor) readGate(ctx context.Context) (changed bool, err error) {
+	h, err := s.gate.readHolder(ctx, s.timeout)
+	if err != nil {
+		if ctx.Err() == nil {
+			s.gate.Claim.Lock.Server().SetUnresponsive(true)
+		}
+		return false, err
+	}
+	if history, _ := s.gate.history(); h.exists && h.same(history.stale) {
+		s.gate.avoid(h, history.since)
+	}
+	if changed = !h.exists || !h.same(s.holder); changed {
+		s.holder, s.since, s.before = h, time.Now(), nil
+	}
+	return changed, nil
+}
+
+// readOthers counts the other members that are free or have a new holder, and those that
+// cannot be read. A last probe has no time for a slow server, and assumes that it is free.
+func (s *supervisor) readOthers(ctx context.Context, last bool) (released, failed int) {
+	holders, errs := group.Parallel(s.others, func(m *Member) (holder, error) {
+		switch {
+		case !last:
+			m.Claim.Subscribe(s.a.wake)
+		case m.Claim.Lock.Server().IsUnresponsive():
+			return holder{}, backend.ErrNoReply
+		case s.a.IsSlow(m):
+			return holder{}, nil
+		}
+		return m.readHolder(ctx, s.timeout)
+	})
+	for i, h := range holders {
+		if errs[i] != nil {
+			failed++
+		} else if !h.exists || s.before != nil && !h.same(s.before[i]) {
+			released++
+		}
+	}
+	s.before = holders
+	return released, failed
+}
+
+func countUnresponsive(members []*Member) (n int) {
+	for _, m := range members {
+		if m.Claim.Lock.Server().IsUnresponsive() {
+			n++
+		}
+	}
+	return n
+}
+
+// A holder identifies the hold of a member. If the ACL does not permit reading the owner, it
+// has bounds for the end of the lease instead, so a renewal looks like a new holder.
+type holder struct {
+	exists           bool
+	owner            string
+	earliest, latest time.Time
+}
+
+func (h holder) same(other holder) bool {
+	return h.exists == other.exists && h.owner == other.owner &&
+		!h.earliest.After(other.latest) && !other.earliest.After(h.latest)
+}
+
+// An aclState saves one client's probes the round trip of a read that Redis refuses.
+type aclState struct{ deniesOwners atomic.Bool }
+
+func (m *Member) readHolder(ctx context.Context, timeout time.Duration) (h holder, err error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	acl := engine.StateOf[aclState](engine.EngineOf(m.Claim.Lock))
+	denied := acl.deniesOwners.Load()
+	if !denied {
+		h.owner, err = engine.OwnerOf(ctx, m.Claim.Lock)
+	}
+	if denied || script.IsPermissionDenied(err) {
+		acl.deniesOwners.Store(true)
+		var ttl time.Duration
+		sent := time.Now()
+		if ttl, err = m.Claim.Lock.RemainingTTL(ctx); ttl > 0 {
+			h.earliest, h.latest = sent.Add(ttl), time.Now().Add(ttl+time.Millisecond)
+		}
+	}
+	if h.exists = err == nil; errors.Is(err, locking.ErrNotHeld) {
+		return h, nil
+	}
+	return h, err
+}

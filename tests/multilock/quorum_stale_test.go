@@ -1,0 +1,91 @@
+package multilock_test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+)
+
+// In these tests, a dead process has left its key on the server at which callers wait.
+
+// withAndWithoutHKEYS runs test on three servers, whose ACL may forbid reading a lock's owner.
+func withAndWithoutHKEYS(t *testing.T, test func(f *loadFixture)) {
+	for _, rule := range []string{"+hkeys", "-hkeys"} {
+		redistest.RunVirtual(t, rule, func(t *testing.T) {
+			f := newLoadFixture(t, 3, ms)
+			defer f.stop()
+			for _, s := range f.servers {
+				s.Do(t.Context(), "ACL", "SETUSER", "default", rule)
+			}
+			test(f)
+		})
+	}
+}
+
+// contend makes p wait for name once, so that its next call expects a queue.
+func (f *loadFixture) contend(p, holder process, name string) {
+	held := mustLock(f.T, holder.quorum(name))
+	time.AfterFunc(20*ms, func() { _ = held.Unlock(f.Context()) })
+	mustUnlock(f.T, mustLock(f.T, p.quorum(name)))
+	time.Sleep(5 * ms)
+}
+
+func TestAStaleKeyBlocksNoCallHoweverShortItsWait(t *testing.T) {
+	t.Parallel()
+	withAndWithoutHKEYS(t, func(f *loadFixture) {
+		p, holder := f.connect(f.newProcess()), f.connect(f.newProcess())
+		for _, wait := range []time.Duration{2 * time.Second, 150 * ms, 30 * ms, 16 * ms, 12 * ms, 8 * ms, 3 * ms, ms, 0} {
+			for _, heldFor := range []time.Duration{0, wait*9/10 - 5*ms} {
+				name := fmt.Sprint("a wait of ", wait, " behind ", heldFor)
+				f.contend(p, holder, name)
+				f.leaveStaleKey(0, name)
+				if heldFor > 0 {
+					held := mustLock(f.T, holder.quorum(name), holdfast.WithWait(0))
+					time.AfterFunc(heldFor, func() { _ = held.Unlock(f.Context()) })
+				}
+				for range 2 {
+					if err := p.quorum(name).Do(f.Context(), f.work(ms, name), holdfast.WithWait(wait)); err != nil {
+						f.Errorf("got %v, want nil", err)
+					}
+				}
+			}
+		}
+	})
+}
+
+// These calls have no deadline from which to tell how soon they must leave the gate.
+func TestAStaleKeyDoesNotBlockCallsThatAreCanceled(t *testing.T) {
+	t.Parallel()
+	withAndWithoutHKEYS(t, func(f *loadFixture) {
+		p := f.connect(f.newProcess())
+		f.contend(p, f.newProcess(), "orders")
+		f.leaveStaleKey(0, "orders")
+		for i := range 20 {
+			ctx, cancel := context.WithCancel(f.Context())
+			time.AfterFunc(100*ms, cancel)
+			if err := openQuorum(p).Do(ctx, f.work(ms, "orders")); err != nil && i > 1 {
+				f.Errorf("call %d: got %v, want nil", i, err)
+			}
+			<-ctx.Done()
+		}
+	})
+}
+
+func TestContendersKeepTheirPaceWhileAKeyIsStale(t *testing.T) {
+	t.Parallel()
+	withAndWithoutHKEYS(t, func(f *loadFixture) {
+		f.leaveStaleKey(0, "orders")
+		var loops []*loop
+		for range 4 {
+			loops = append(loops, f.keepBusy(openQuorum(f.newProcess()), 50*ms))
+		}
+		time.Sleep(2 * time.Second)
+		if got := f.measure(6*time.Second, loops); got.perSecond < 17 || got.leastShare < 0.8 {
+			f.Errorf("got %+v, want 17 a second and even shares", got)
+		}
+	})
+}

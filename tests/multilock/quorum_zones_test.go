@@ -1,0 +1,140 @@
+package multilock_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/redistest"
+)
+
+// These tests check that a quorum lock runs at the pace of its fastest majority.
+
+func openMultiOfQuorum(p process) holdfast.Lock { return p[0].MultiLock(openQuorum(p)) }
+
+// A turn takes 10 ms of work and up to three round trips to the majority.
+func TestContendersInDifferentZonesTakeTurns(t *testing.T) {
+	t.Parallel()
+	three := equidistantZones(3, 2*ms)
+	for name, c := range map[string]struct {
+		zones     []zone
+		slowdown  time.Duration // of the first server, while the callers are waiting
+		open      func(process) holdfast.Lock
+		perSecond float64
+	}{
+		"one zone":               {equidistantZones(1, 2*ms), 0, openQuorum, 75},
+		"two zones":              {equidistantZones(2, 2*ms), 0, openQuorum, 57},
+		"three zones":            {three, 0, openQuorum, 57},
+		"four zones":             {equidistantZones(4, 2*ms), 30 * ms, openQuorum, 57},
+		"a slow server":          {three, 30 * ms, openQuorum, 57},
+		"a very slow server":     {three, 300 * ms, openQuorum, 57},
+		"in a multi lock":        {three, 30 * ms, openMultiOfQuorum, 57},
+		"slow for only two":      {three, 4 * ms, openQuorum, 50},
+		"the first zone distant": {[]zone{{0, 20 * ms, 20 * ms}, {20 * ms, 0, 2 * ms}, {20 * ms, 2 * ms, 0}}, 0, openQuorum, 28},
+		"the last zone distant":  {[]zone{{0, 2 * ms, 20 * ms}, {2 * ms, 0, 20 * ms}, {20 * ms, 20 * ms, 0}}, 0, openQuorum, 28},
+	} {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
+			f := newLoadFixture(t, len(c.zones), redistest.RoundTrip)
+			defer f.stop()
+			var processes []process
+			for _, z := range c.zones {
+				processes = append(processes, f.connect(f.newProcessIn(z)), f.connect(f.newProcessIn(z)))
+			}
+			var loops []*loop
+			for _, p := range processes {
+				loops = append(loops, f.keepBusy(c.open(p), 10*ms))
+			}
+			time.Sleep(200 * ms)
+			f.servers[0].SetRoundTrip(redistest.RoundTrip + c.slowdown)
+			time.Sleep(min(30*c.slowdown, 2*time.Second))
+			f.servers = nil // counting the slow server's requests would prolong the period
+			got := f.measure(1500*ms, loops)
+			share := 0.6
+			if name == "slow for only two" { // the third zone passes through two gates
+				share = 0.3
+			}
+			if got.perSecond < c.perSecond || got.leastShare < share {
+				t.Errorf("got %+v, want %v a second and %v of an even share", got, c.perSecond, share)
+			}
+		})
+	}
+}
+
+func TestASlowServerDelaysNoCallWithoutContention(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newLoadFixture(t, 3, ms)
+		p := f.connect(f.newProcessIn(zone{150 * ms, 0, 0}))
+		var articles []holdfast.Lock
+		for i := range 5 {
+			articles = append(articles, p.quorum(fmt.Sprint("article ", i)))
+		}
+		for _, l := range []holdfast.Lock{openQuorum(p), p[0].MultiLock(articles...)} {
+			for _, work := range []time.Duration{0, time.Second} { // the slow member joins, or not
+				start := time.Now()
+				outer := mustLock(t, l)
+				time.Sleep(work)
+				inner, err := l.Lock(outer.Context(t.Context()))
+				if err != nil || inner.Count() != 2 {
+					t.Fatalf("reentry: got %v, %v, want a hold count of 2", inner, err)
+				}
+				_, err = l.TryLock(t.Context(), 0, 0)
+				wantErr(t, "TryLock", err, holdfast.ErrNotAcquired)
+				wantErr(t, "Extend", outer.Extend(t.Context(), time.Minute), nil)
+				mustUnlock(t, inner)
+				mustUnlock(t, outer)
+				if took := time.Since(start) - work; took > 30*ms {
+					t.Errorf("%s with %v of work: got %v, want at most 30ms", l.Name(), work, took)
+				}
+				time.Sleep(2 * time.Second)
+				awaitEmpty(t, f.servers...)
+			}
+		}
+	})
+}
+
+func TestADistantMajorityGrantsASingleAttempt(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		distance, lease time.Duration
+		connected       bool
+		want            error
+	}{
+		{120 * ms, 2 * time.Second, false, nil},
+		{120 * ms, 300 * ms, true, nil},
+		{700 * ms, 0, true, nil},
+		{120 * ms, 110 * ms, true, holdfast.ErrUnavailable},
+	} {
+		redistest.RunVirtual(t, fmt.Sprint(c), func(t *testing.T) {
+			f := newLoadFixture(t, 3, ms)
+			p := f.newProcessIn(zone{0, c.distance, c.distance})
+			if c.connected {
+				f.connect(p)
+			}
+			start := time.Now()
+			h, err := openQuorum(p).TryLock(t.Context(), 0, c.lease)
+			if wantErr(t, "TryLock", err, c.want); err == nil && c.lease > 0 && c.connected {
+				<-h.Done()
+				if got := time.Since(start); got >= c.lease {
+					t.Errorf("got a hold that was trusted for %v, want less than its lease", got)
+				}
+			}
+		})
+	}
+}
+
+// The distant server replies after the 100 ms that a short lease normally allows.
+func TestADistantServerJoinsAHoldWithAShortLease(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newLoadFixture(t, 3, ms)
+		p := f.connect(f.newProcessIn(zone{0, 0, 120 * ms}))
+		h := mustLock(t, openQuorum(p), holdfast.WithLease(2*time.Second))
+		time.Sleep(time.Second)
+		if got := countKeys(t, f.servers[2], "orders"); got != 1 {
+			t.Errorf("got %d keys on the distant server, want 1", got)
+		}
+		mustUnlock(t, h)
+	})
+}
