@@ -60,7 +60,7 @@ type Backend struct {
 	failovers failoverWatch
 	outages   outageLog
 	// throttles rate-limit the warnings that many locks can trigger at the same time.
-	throttles struct{ renewalFailed, releaseFailed, lost, readRefused logThrottle }
+	throttles struct{ renewalFailed, releaseFailed, lost, memberLost, readRefused logThrottle }
 
 	cancel context.CancelFunc
 	mu     sync.Mutex // orders BeginCall and the closing of Closed
@@ -188,6 +188,7 @@ func (b *Backend) Close() error {
 	b.throttles.renewalFailed.close(b, true)
 	b.throttles.releaseFailed.close(b, true)
 	b.throttles.lost.close(b, true)
+	b.throttles.memberLost.close(b, true)
 	b.throttles.readRefused.close(b, false) // the observers have returned an error
 	return nil
 }

@@ -25,6 +25,12 @@ func (b *Backend) LogReleaseFailure(lock string, err error) {
 // LogLost logs that a hold is lost. It is rate-limited.
 func (b *Backend) LogLost(args ...any) { b.throttles.lost.log(b, "hold lost", args...) }
 
+// LogMemberLost logs that a quorum hold has lost a member, but still has a majority. It is
+// rate-limited.
+func (b *Backend) LogMemberLost(args ...any) {
+	b.throttles.memberLost.log(b, "quorum member lost", args...)
+}
+
 // LogObserverRefusal logs that Redis refuses the reads of an observation that has worked.
 // It is rate-limited.
 func (b *Backend) LogObserverRefusal(lock string, err error) {

@@ -2,6 +2,7 @@ package backend
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 	"sync/atomic"
 
@@ -55,6 +56,15 @@ func (s *Server) Address() string {
 	}
 	if i := strings.LastIndexByte(s.Name, '/'); i >= 0 {
 		return s.Name[:i]
+	}
+	return s.Name
+}
+
+// Label identifies the server in the logs and metrics of a quorum lock. index is its place
+// among the members, which has to do if the client exposes no address.
+func (s *Server) Label(index int) string {
+	if s.Name == "" || s.viaSentinel {
+		return "member " + strconv.Itoa(index+1)
 	}
 	return s.Name
 }

@@ -46,7 +46,7 @@ func (g *Group) Lock(ctx context.Context, opts ...locking.AcquireOption) (lockin
 	if err != nil {
 		return nil, &locking.LockError{Op: "acquire", Name: g.Title, Err: err}
 	}
-	h.site = site
+	h.markReturned(site)
 	return h, nil
 }
 

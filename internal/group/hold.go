@@ -41,6 +41,8 @@ type Hold struct {
 	owner         string        // the first member's owner ID; see SetOwner
 	count         int
 	site          callsite.Site // where the application acquired it
+	returned      bool          // the application has received it
+	lossLogged    bool
 	life          holding.Lifecycle
 	releasing     bool  // members are being released, so their ends do not end the hold
 	lastLossErr   error // the last loss of a member that did not end the hold
@@ -138,12 +140,18 @@ func (h *Hold) memberEnded(m holding.MemberHold, cause error) {
 	case lost:
 		h.lastLossErr, h.lastLoss = cause, time.Now()
 	}
-	rest := h.members
+	rest, survives := h.members, h.life.Err == nil && !h.releasing
 	h.mu.Unlock()
+	if lost && survives {
+		h.logMemberLoss(m, cause, len(rest))
+	}
 	if !ended {
 		return
 	}
 	_ = h.life.Cause(&h.mu) // cancels the hold's contexts before anything is released
+	if !h.LeftToExpire() {
+		h.logLoss(cause)
+	}
 	reason := holding.Lost
 	switch {
 	case errors.Is(cause, locking.ErrClosed):
@@ -399,11 +407,11 @@ func (h *Hold) unlock(ctx context.Context, lost error) error {
 	if h.life.Err == nil && errors.Is(err, locking.ErrLost) {
 		cause, h.life.Loss = locking.ErrLost, holding.LossOf(err)
 	}
-	ended, isPart := h.life.End(cause), h.isPart
+	ended := h.life.End(cause)
 	h.mu.Unlock()
 	h.life.EndUnlock(&h.mu) // before notifyEnded, because a tracer may call Unlock again
-	if cause == locking.ErrLost && !isPart {
-		h.life.Loss.Log(engine.EngineOf(h.group.Parts[0].Members()[0]).Backend, abridge.Name(h.Name()), h.owner, h.site.String())
+	if cause == locking.ErrLost {
+		h.logLoss(err)
 	}
 	if ended {
 		h.notifyEnded()

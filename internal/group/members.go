@@ -80,14 +80,10 @@ func (h *Hold) Commit() {
 // LeftToExpire implements [holding.MemberHold].
 func (h *Hold) LeftToExpire() bool { return h.life.LeftToExpire() }
 
-// MarkInUse implements [holding.MemberHold]. The group counts a loss, and its members log it.
+// MarkInUse implements [holding.MemberHold].
 func (h *Hold) MarkInUse() {
-	h.life.MarkInUse(&h.mu)
-	h.mu.Lock()
-	members := h.latest
-	h.mu.Unlock()
-	for _, m := range members {
-		m.MarkInUse()
+	if h.life.MarkInUse(&h.mu) {
+		h.logLoss(h.life.Cause(&h.mu))
 	}
 }
 

@@ -157,8 +157,7 @@ func (o *Owner) end(reason EndReason, now time.Time) (ended []*Hold) {
 
 // notifyEnded logs a loss and notifies the holds' observers. No mutex may be held.
 func (o *Owner) notifyEnded(ended []*Hold) {
-	isLoss := func(h *Hold) bool { return h.lifecycle.Err == locking.ErrLost && !h.LeftToExpire() }
-	if i := slices.IndexFunc(ended, isLoss); i >= 0 {
+	if i := slices.IndexFunc(ended, (*Hold).logsLoss); i >= 0 {
 		ended[i].logLoss()
 	}
 	for _, h := range ended {

@@ -114,16 +114,26 @@ func LossOf(err error) (loss *Loss) {
 	return loss
 }
 
-// Log logs the loss of a hold that was acquired at site.
-func (l *Loss) Log(b *backend.Backend, lock, owner, site string) {
+// Log logs the loss of a hold that was acquired at site. more are further attributes.
+func (l *Loss) Log(b *backend.Backend, lock, owner, site string, more ...any) {
 	if l == nil {
 		l = &Loss{}
 	}
-	b.LogLost("lock", lock, "owner", owner, "site", site, "reason", string(l.Reason), "detail", l.Detail)
+	args := []any{"lock", lock, "owner", owner, "site", site, "reason", string(l.Reason), "detail", l.Detail}
+	b.LogLost(append(args, more...)...)
 }
 
-// logLoss logs the loss of h, which has ended with ErrLost.
+// logsLoss reports whether the end of h is logged as a loss as soon as it occurs.
+func (h *Hold) logsLoss() bool {
+	return h.lifecycle.Err == locking.ErrLost && !h.LeftToExpire() && !h.claimed
+}
+
+// logLoss logs the loss of h, which has ended with ErrLost. The loss of a member is left to
+// its multi or quorum hold, which may survive it.
 func (h *Hold) logLoss() {
+	if h.claimed {
+		return
+	}
 	h.lifecycle.Loss.Log(h.owner.backend, h.owner.Resource.Name, h.owner.ID, h.site.String())
 }
 

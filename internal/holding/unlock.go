@@ -138,7 +138,6 @@ type release struct {
 	inWindow       bool      // the release began within the trust window
 	leaseEnd       time.Time // if not inWindow, when the lock expires by itself
 	remaining      int       // the owner's hold count after this release
-	inGroup        bool      // its multi or quorum hold decides whether there is a loss to log
 	sendOnce       bool      // must not be duplicated; see transferOnce
 	hasMinHold     bool      // see Owner.finalOp
 	wasLost        bool      // Unlock returns ErrLost whatever Redis replies
@@ -398,7 +397,7 @@ func (r *release) end(err error) error {
 
 	h.lifecycle.EndUnlock(&o.mu) // before NotifyEnded: the tracer may Unlock again
 	if ended {
-		if reason == Lost && !r.inGroup && len(others) == 0 {
+		if reason == Lost && !slices.ContainsFunc(others, (*Hold).logsLoss) {
 			h.logLoss() // a deferred Unlock usually drops its error
 		}
 		h.lifecycle.NotifyEnded(&o.mu, h)

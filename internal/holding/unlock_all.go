@@ -129,7 +129,7 @@ func (a *multiRelease) start(holds []*Hold, unused bool) {
 	var busy map[*member]<-chan struct{}
 	for i, h := range holds {
 		m := &a.members[i]
-		m.h, m.unused, m.inGroup = h, unused, true
+		m.h, m.unused = h, unused
 		unreserved, err := m.begin()
 		if m.inWindow {
 			usefulUntil = a.deadline.until

@@ -4,7 +4,7 @@
 mutate "loss: an outage is blamed on the maximum hold time" TestALostHoldReportsItsReasonEverywhere/plain \
 	internal/holding/loss.go "h.renewUntil > o.trustedUntil.Sub(epoch)" "false"
 mutate "loss: one that Unlock finds is not logged" TestALostHoldReportsItsReasonEverywhere/plain \
-	internal/holding/unlock.go "reason == Lost && !r.inGroup" "false"
+	internal/holding/unlock.go "reason == Lost && !slices.ContainsFunc(others, (*Hold).logsLoss)" "false"
 mutate "loss: the own client's force-unlock is unknown" TestAForceUnlockedHoldSaysSo \
 	internal/presence/force_unlock.go "p.forceUnlocks.onMessage(key)" ""
 mutate "loss: an earlier force-unlock is blamed" TestTheForceUnlockOfAnEarlierHolderIsNotBlamed \
