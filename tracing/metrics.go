@@ -29,6 +29,7 @@ type instruments struct {
 	latchWait       metric.Float64Histogram
 	replicaWait     metric.Float64Histogram
 	recoveryWait    metric.Float64Histogram
+	quorumFailures  metric.Int64Counter
 	unconfirmed     metric.Int64Counter
 
 	rateLimitWait    metric.Float64Histogram
@@ -40,7 +41,7 @@ type instruments struct {
 
 func newInstruments(m metric.Meter) (*instruments, error) {
 	i := &instruments{}
-	var errs [15]error
+	var errs [16]error
 	i.acquireDuration, errs[0] = m.Float64Histogram(MetricAcquireDuration, metric.WithUnit("s"),
 		metric.WithExplicitBucketBoundaries(buckets...),
 		metric.WithDescription("Time taken to acquire a lock, including waiting, by outcome."))
@@ -77,6 +78,8 @@ func newInstruments(m metric.Meter) (*instruments, error) {
 		metric.WithDescription("Number of permits that rate limiters have granted."))
 	i.lostByReason, errs[14] = m.Int64Counter(MetricLostByReason, metric.WithUnit("{hold}"),
 		metric.WithDescription("Number of holds that were lost, by reason."))
+	i.quorumFailures, errs[15] = m.Int64Counter(MetricQuorumFailures, metric.WithUnit("{request}"),
+		metric.WithDescription("Number of acquires that failed on one server of a quorum lock."))
 	return i, errors.Join(errs[:]...)
 }
 

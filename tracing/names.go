@@ -63,6 +63,9 @@ const (
 	AttrErrorType = attribute.Key("error.type")
 )
 
+// AttrServer identifies a server of a quorum lock in [MetricQuorumFailures]. No span has it.
+const AttrServer = attribute.Key("lock.server")
+
 // Values of error.type, in addition to Redis error codes such as NOPERM.
 const (
 	errorLost        = "lost"        // the hold could no longer be trusted
@@ -149,6 +152,7 @@ const (
 	MetricRecoveryWait    = "holdfast.recovery.wait.duration"
 
 	MetricUnconfirmedReleases = "holdfast.unconfirmed_releases"
+	MetricQuorumFailures      = "holdfast.quorum.failures"
 
 	MetricRateLimitDuration = "holdfast.ratelimiter.acquire.duration"
 	MetricRateLimitPermits  = "holdfast.ratelimiter.permits"

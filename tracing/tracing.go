@@ -109,6 +109,14 @@ func (t *Tracer) ReplicaWait(waited time.Duration, acknowledged bool) {
 	t.metrics.replicaWait.Record(context.Background(), waited.Seconds(), t.metrics.outcomeAttrs(subject{}, outcome, "")...)
 }
 
+// QuorumFailures counts n acquires that failed on one server of a quorum lock.
+func (t *Tracer) QuorumFailures(server string, n int64) {
+	if t != nil && t.metrics != nil {
+		defer t.recoverPanic()
+		t.metrics.quorumFailures.Add(context.Background(), n, metric.WithAttributes(AttrServer.String(server)))
+	}
+}
+
 // Subscriptions adds delta, which may be negative, to the number of subscribed channels.
 func (t *Tracer) Subscriptions(delta int) {
 	if t != nil && t.metrics != nil {

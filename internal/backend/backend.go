@@ -59,6 +59,7 @@ type Backend struct {
 	scans     scanScheduler
 	failovers failoverWatch
 	outages   outageLog
+	quorum    quorumHealth
 	// throttles rate-limit the warnings that many locks can trigger at the same time.
 	throttles struct{ renewalFailed, releaseFailed, lost, memberLost, readRefused logThrottle }
 

@@ -218,7 +218,19 @@ func (f *Confirmer) readWait(p *primary, wait *command) error {
 		p.ready.Store(false)
 		return explainWaitError(err)
 	case acks < want:
-		return &AcksError{acks, want, f.replicaWait()}
+		missing := &AcksError{acks, want, f.replicaWait()}
+		p.missingAcks.Store(missing)
+		return missing
+	}
+	p.missingAcks.Store(nil)
+	return nil
+}
+
+// MissingAcks returns the AcksError of the latest WAIT that the server of key has completed,
+// or nil. It explains the failure of a caller that gave up before its own WAIT returned.
+func (f *Confirmer) MissingAcks(key string) error {
+	if missing := f.stateOf(f.topology.ServerOf(key)).missingAcks.Load(); missing != nil {
+		return missing
 	}
 	return nil
 }

@@ -37,6 +37,8 @@ type primaryState struct {
 	ready    atomic.Bool                   // no preflight is needed
 	recovery atomic.Pointer[RecoveryError] // the latest delay, which may have ended
 
+	missingAcks atomic.Pointer[AcksError] // see Confirmer.MissingAcks
+
 	// Except on a cluster, the start of the marker in server milliseconds, and whether
 	// that has changed since the route was last verified.
 	markerStart atomic.Int64
