@@ -48,8 +48,8 @@ func (h *Hold) startKeeper() {
 	}
 }
 
-// Locks returns the single locks of the hold's group. The caller must not modify the slice.
-func (h *Hold) Locks() []*engine.Lock { return h.group.Locks }
+// Group returns the hold's group.
+func (h *Hold) Group() *Group { return h.group }
 
 // Missing returns the locks that are neither members nor pending. It returns nil if the
 // hold has ended or is being released.

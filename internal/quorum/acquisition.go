@@ -179,7 +179,7 @@ func (a *Acquisition) record(res Result) {
 	// A round that was interrupted by the end of the wait is less informative than the
 	// previous one, so it replaces that outcome only if it found contention.
 	if contended || a.lastErr == nil && !a.busy || a.wait.Err() == nil {
-		a.busy, a.lastErr = contended, backend.MarkUnavailable(res.err(len(a.Members)))
+		a.busy, a.lastErr = contended, backend.MarkUnavailable(a.roundError(res))
 	}
 	if contended {
 		a.busyClaims = res.busy

@@ -133,7 +133,9 @@ func (a *Acquisition) awaitTurn(gate *Member) (next *Member, err error) {
 	defer a.releaseEndedTurns()
 	if err == nil {
 		gate.recordTurn()
-		if a.turns = append(a.turns, gate); len(a.turns) == 1 {
+		a.turns = append(a.turns, gate)
+		reportVote(a.wait, a.Group, gate.Claim.Lock, time.Now(), nil, nil)
+		if len(a.turns) == 1 {
 			group.Sleep(a.wait, min(a.headStart(gate), a.timeLeft()-a.pace().majority*3/2))
 		}
 		return nil, nil

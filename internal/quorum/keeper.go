@@ -82,7 +82,7 @@ func (k *keeper) stop() {
 
 // watchdogLease returns the shortest lease that the watchdog would renew for a member.
 func (k *keeper) watchdogLease() time.Duration {
-	locks := k.hold.Locks()
+	locks := k.hold.Group().Locks
 	lease := engine.ResourceOf(locks[0]).Lease
 	for _, l := range locks {
 		lease = min(lease, engine.ResourceOf(l).Lease)
@@ -163,7 +163,7 @@ func (k *keeper) verify(h *group.Hold) bool {
 	confirmed, _ := group.Parallel(h.LiveMembers(), func(m holding.MemberHold) (bool, error) {
 		return m.ExtendMember(ctx, time.Millisecond) == nil, nil
 	})
-	return len(slices.DeleteFunc(confirmed, func(ok bool) bool { return !ok })) >= Majority(len(h.Locks()))
+	return len(slices.DeleteFunc(confirmed, func(ok bool) bool { return !ok })) >= Majority(len(h.Group().Locks))
 }
 
 // acquire makes one attempt to add m to h, and reports whether Redis granted it. If any of
@@ -192,10 +192,14 @@ func (k *keeper) acquire(h *group.Hold, m *engine.Lock, nested []*group.Hold) bo
 	c := claims[0]
 	defer c.End()
 	c.Backdate()
-	if c.Prepare() != nil {
+	sent := time.Now()
+	if err := c.Prepare(); err != nil {
+		reportVote(wait, h.Group(), m, sent, nil, err)
 		return false
 	}
-	if busy, err := engine.TryAcquireAll(claims); busy != nil || err != nil {
+	busy, err := engine.TryAcquireAll(claims)
+	reportVote(wait, h.Group(), m, sent, nil, err)
+	if busy != nil || err != nil {
 		if c.MayBeLocked(err) {
 			h.TrackUnanswered(m, time.Now().Add(c.Lease()))
 		}

@@ -289,6 +289,7 @@ func (r *round) collect(v *vote) {
 // unchanged if the claim did not turn to the server, because the owner could not be
 // reserved in time or the hold being reentered is lost.
 func (r *round) count(v *vote, busy bool, err error) {
+	reportVote(r.ctx, r.a.Group, v.Claim.Lock, r.start, v.call, err)
 	switch {
 	case engine.IsReservationError(err), errors.Is(err, locking.ErrLost):
 	case err == nil, isReply(err), script.ClassOf(err) == script.Refused:
