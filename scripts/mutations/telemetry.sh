@@ -63,3 +63,25 @@ mutate "large multi: short names collide" TestLargeMultiLocksHaveShortDistinctNa
 	internal/abridge/abridge.go "[]byte(name)" "[]byte(kept)"
 mutate "large multi: errors list every member" TestALargeMultiLockHasShortErrorsAndLogs \
 	internal/abridge/abridge.go "text.Len() > maxErrors" "false"
+
+# Failing servers and lost members of a quorum lock.
+mutate "quorum health: a late error is ignored" TestAFailingMinorityIsReportedAndSoIsItsRecovery/late \
+	internal/quorum/health.go "case call != nil && " "case false && "
+mutate "quorum health: a hung server is ignored" TestAFailingMinorityIsReportedAndSoIsItsRecovery/hung \
+	internal/quorum/health.go "b.Sender.RepliedSince(r.Key, v.Sent)" "true"
+mutate "quorum health: a slow server fails" TestSlowServersAndCanceledCallsAreNoQuorumFailures \
+	internal/quorum/health.go "case backend.IsNoReply(err)" "case false"
+mutate "quorum health: a canceled call fails" TestSlowServersAndCanceledCallsAreNoQuorumFailures \
+	internal/quorum/health.go "&& !isReply(err)" "&& false"
+mutate "quorum health: every failure is logged" TestAFlappingQuorumServerIsLoggedOnceAMinute \
+	internal/backend/quorum_health.go "time.Now().Before(q.next)" "false"
+mutate "quorum health: any success is a recovery" TestAQuorumServerThatFailsEveryOtherCallHasNotRecovered \
+	internal/backend/quorum_health.go ">= quorumQuietTime" ">= 0"
+mutate "quorum health: missing replicas are forgotten" TestAQuorumLockReportsMissingReplicas \
+	internal/script/confirm.go "p.missingAcks.Store(missing)" ""
+mutate "quorum health: a nested hold logs its loss" TestALostGroupHoldIsLoggedOnceUnderItsOwnName \
+	internal/group/loss.go "h.returned && !h.lossLogged" "!h.lossLogged"
+mutate "quorum health: a member logs a lost hold" TestALostGroupHoldIsLoggedOnceUnderItsOwnName \
+	internal/holding/loss.go "if h.claimed" "if false"
+mutate "quorum health: an expiring lease loses members" TestALostGroupHoldIsLoggedOnceUnderItsOwnName \
+	internal/group/loss.go "loss.Reason == tracing.LossLeaseExpired || " ""

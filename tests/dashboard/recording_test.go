@@ -41,6 +41,25 @@ type program struct {
 	server *miniredis.Miniredis
 }
 
+// newProgram connects a client to a new in-memory server, for which addr is only a name.
+func newProgram(t *testing.T, addr string, opts ...holdfast.Option) (p program, closeProgram func()) {
+	server := miniredis.NewMiniRedis()
+	server.ClockTTL(true)
+	rdb := redis.NewClient(&redis.Options{
+		Addr: addr, DisableIdentity: true,
+		Dialer: func(context.Context, string, string) (net.Conn, error) { return server.Dial() },
+	})
+	c, err := holdfast.New(rdb, append(opts, holdfast.WithLogger(slog.New(slog.DiscardHandler)))...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return program{t, c, server}, func() {
+		_ = c.Close()
+		_ = rdb.Close()
+		server.Close()
+	}
+}
+
 // record runs workload in virtual time and scrapes its metrics. The SDK keeps seriesLimit
 // series per metric, or all of them if it is 0.
 func record(t *testing.T, seriesLimit int, workload func(program)) *recording {
@@ -52,17 +71,8 @@ func record(t *testing.T, seriesLimit int, workload func(program)) *recording {
 		if err != nil {
 			t.Fatal(err)
 		}
-		server := miniredis.NewMiniRedis()
-		server.ClockTTL(true)
-		rdb := redis.NewClient(&redis.Options{
-			Addr: "127.0.0.1:1", DisableIdentity: true,
-			Dialer: func(context.Context, string, string) (net.Conn, error) { return server.Dial() },
-		})
-		c, err := holdfast.New(rdb, holdfast.WithLogger(slog.New(slog.DiscardHandler)),
+		p, closeProgram := newProgram(t, "127.0.0.1:1",
 			holdfast.WithMeterProvider(metric.NewMeterProvider(metric.WithReader(exporter), metric.WithCardinalityLimit(seriesLimit))))
-		if err != nil {
-			t.Fatal(err)
-		}
 		ctx, stop := context.WithCancel(t.Context())
 		scraped := make(chan struct{})
 		r.start = time.Now()
@@ -72,13 +82,11 @@ func record(t *testing.T, seriesLimit int, workload func(program)) *recording {
 				r.scrape(t, registry)
 			}
 		}()
-		workload(program{t, c, server})
+		workload(p)
 		stop()
 		<-scraped
 		r.end = time.Now()
-		_ = c.Close()
-		_ = rdb.Close()
-		server.Close()
+		closeProgram()
 		time.Sleep(time.Minute) // lets pending network operations time out
 	})
 	return r
@@ -202,6 +210,23 @@ func (p program) saturate(name string) {
 	}
 }
 
+// useQuorum takes a quorum lock twice. The second time, one server replies with failure,
+// unless that is empty.
+func (p program) useQuorum(failure string) {
+	second, closeSecond := newProgram(p.T, "127.0.0.1:2")
+	defer closeSecond()
+	third, closeThird := newProgram(p.T, "127.0.0.1:3")
+	defer closeThird()
+	lock := p.RedLock(p.RLock("billing"), second.RLock("billing"), third.RLock("billing"))
+	for range 2 {
+		if err := lock.Do(p.Context(), func(context.Context) error { return nil }); err != nil {
+			p.Error(err)
+		}
+		time.Sleep(time.Minute)
+		third.server.SetError(failure)
+	}
+}
+
 // elect runs two candidates, of which the first leads for term and the second until end.
 func (p program) elect(term time.Duration, end time.Time) {
 	var candidates sync.WaitGroup
@@ -239,6 +264,7 @@ func recordHealthyWorkload(t *testing.T) *recording {
 		all.Go(func() { p.work("orders", end) })
 		time.Sleep(time.Second)
 		all.Go(func() { p.work("orders", end) })
+		all.Go(func() { p.useQuorum("") })
 		all.Go(func() { p.saturate("exports") })
 		all.Go(func() { p.elect(100*time.Minute, end) })
 		all.Go(func() { holdFor("report", 40*time.Minute) })
@@ -251,8 +277,9 @@ func recordHealthyWorkload(t *testing.T) *recording {
 }
 
 // recordFaultyWorkload causes every problem that has an alert: a caller waits 90 minutes
-// for a lock, a held lock is deleted, and Redis is unavailable for ten minutes. It then
-// uses a name that is not UTF-8, and more names than the SDK's cardinality limit.
+// for a lock, a held lock is deleted, a quorum lock's server fails, and Redis is
+// unavailable for ten minutes. It then uses a name that is not UTF-8, and more names than
+// the SDK's cardinality limit.
 func recordFaultyWorkload(t *testing.T) *recording {
 	return record(t, 50, func(p program) {
 		ctx := p.Context()
@@ -266,6 +293,8 @@ func recordFaultyWorkload(t *testing.T) *recording {
 		p.saturate("exports")                               // for the rate limiter's panels
 		p.elect(time.Minute, time.Now().Add(2*time.Minute)) // for the label lock_election
 		p.work("orders", time.Now().Add(10*time.Minute))
+
+		p.useQuorum("NOAUTH Authentication required.")
 
 		kept, waited := lock("report"), make(chan struct{})
 		go func() { // ends when the report is free

@@ -188,6 +188,7 @@ func TestTheManualMatchesTheEmittedMetricsAndAttributes(t *testing.T) {
 	time.Sleep(time.Millisecond) // within the delay
 	confirmed.End(tracing.Acquired, "id:4", false, time.Second, nil)
 	c.tracer.ReplicaWait(time.Millisecond, true)
+	c.tracer.QuorumFailures("10.0.0.2:6379/0", 1)
 
 	emitted := c.instruments()
 	for _, row := range tableRows(t, "Metrics") {
