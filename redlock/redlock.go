@@ -142,7 +142,7 @@ func (l *Lock) HoldersOf(ctx context.Context) (map[*engine.Lock][]engine.ForceTa
 	all, err := queryMajority(l, "force-unlock", func(m *engine.Lock) (memberOwners, error) {
 		targets, err := engine.HoldersOf(ctx, m)
 		return memberOwners{m, targets}, err
-	}, func(memberOwners) bool { return true })
+	}, func(memberOwners) bool { return true }, nil)
 	holders := map[*engine.Lock][]engine.ForceTarget{}
 	for _, o := range all {
 		holders[o.member] = o.targets
@@ -162,14 +162,14 @@ func (l *Lock) ForceFrom(ctx context.Context, holders map[*engine.Lock][]engine.
 		}
 		freed, errs := engine.ForceUnlock(ctx, targets...)
 		return slices.Contains(freed, true), errors.Join(errs...)
-	}, func(bool) bool { return true })
+	}, func(bool) bool { return true }, nil)
 	return slices.Contains(freed, true), err
 }
 
 // IsLocked reports whether a majority of the members is locked, not necessarily by the
 // same holder. It returns an error unless a majority replies.
 func (l *Lock) IsLocked(ctx context.Context) (bool, error) {
-	locked, err := queryMajority(l, "look at", func(m *engine.Lock) (bool, error) { return m.IsLocked(ctx) }, isTrue)
+	locked, err := queryMajority(l, "look at", func(m *engine.Lock) (bool, error) { return m.IsLocked(ctx) }, isTrue, allEqual)
 	n := 0
 	for _, isLocked := range locked {
 		if isLocked {
@@ -192,7 +192,7 @@ func (l *Lock) IsHeld(ctx context.Context) (bool, error) {
 func (l *Lock) HoldCount(ctx context.Context) (int, error) {
 	counts, err := queryMajority(l, "count holds of", func(m *engine.Lock) (int, error) {
 		return m.HoldCount(ctx)
-	}, func(n int) bool { return n > 0 })
+	}, func(n int) bool { return n > 0 }, allEqual)
 	return group.NthLargest(counts, l.majority()), err
 }
 
@@ -206,7 +206,7 @@ func (l *Lock) RemainingTTL(ctx context.Context) (time.Duration, error) {
 			return -1, nil
 		}
 		return ttl, err
-	}, func(ttl time.Duration) bool { return ttl >= 0 })
+	}, func(ttl time.Duration) bool { return ttl >= 0 }, nil)
 	if err != nil {
 		return 0, err
 	}
@@ -219,6 +219,10 @@ func (l *Lock) RemainingTTL(ctx context.Context) (time.Duration, error) {
 
 func isTrue(result bool) bool { return result }
 
+func allEqual[T comparable](results []T) bool {
+	return !slices.ContainsFunc(results, func(r T) bool { return r != results[0] })
+}
+
 // queryMajority runs query on all members concurrently and returns the successful
 // results. It fails if they are fewer than a majority.
 //
@@ -226,7 +230,10 @@ func isTrue(result bool) bool { return result }
 // majority is locked. With an even number of members, a free half is enough to rule that
 // out. From then on, it does not wait for servers that are marked unresponsive. It waits
 // for the others until MaxRoundTimeout after the start, and then marks them unresponsive.
-func queryMajority[T any](l *Lock, op string, query func(*engine.Lock) (T, error), isLocked func(T) bool) ([]T, error) {
+// It does not wait for them at all if isFinal, which may be nil, accepts a majority's results.
+func queryMajority[T any](
+	l *Lock, op string, query func(*engine.Lock) (T, error), isLocked func(T) bool, isFinal func([]T) bool,
+) ([]T, error) {
 	if err := l.group.CheckConfig(op); err != nil {
 		return nil, err
 	}
@@ -257,6 +264,9 @@ func queryMajority[T any](l *Lock, op string, query func(*engine.Lock) (T, error
 	errs := make([]error, len(members))
 	timedOut := false
 	for outstanding := len(members); outstanding > 0; {
+		if len(results) >= l.majority() && isFinal != nil && isFinal(results) {
+			return results, nil
+		}
 		certain := lockedCount >= l.majority() || len(results)-lockedCount > len(members)-l.majority()
 		if certain && len(results) >= l.majority() && (len(awaited) == 0 || timedOut) {
 			for i := range awaited {

@@ -93,9 +93,15 @@ func (k *keeper) watchdogLease() time.Duration {
 // interval returns the time between two runs.
 func (k *keeper) interval() time.Duration { return min(k.hold.LongestLease(), k.watchdogLease()) / 3 }
 
-// requestContext limits one request to half a lease and to MaxRoundTimeout.
+// requestContext limits one request to half a lease, and to MaxRoundTimeout unless a server is
+// too distant for that.
 func (k *keeper) requestContext() (context.Context, context.CancelFunc) {
-	return context.WithTimeout(k.ctx, min(3*k.interval()/2, MaxRoundTimeout))
+	timeout := MaxRoundTimeout
+	for _, l := range k.hold.Group().Locks {
+		r := engine.ResourceOf(l)
+		timeout = max(timeout, 4*r.Backend.Sender.Latency(r.Key))
+	}
+	return context.WithTimeout(k.ctx, min(timeout, majorityTimeout(3*k.interval())))
 }
 
 // run restores missing members and schedules the next run. After a member is lost, it first

@@ -19,9 +19,8 @@ func TestAQuorumOfAnySizeNeedsMoreThanHalfOfItsServers(t *testing.T) {
 			}
 			for _, lock := range []holdfast.Lock{f.lock, f.multiWithPlain()} {
 				other := mustLock(t, f.direct[0])
-				if _, err := lock.TryLock(ctx, 0, 0); err == nil {
-					t.Fatal("TryLock with one server too few: got a hold, want an error")
-				}
+				_, err := lock.TryLock(ctx, 0, 0)
+				wantErr(t, "TryLock with one server too few", err, holdfast.ErrNotAcquired)
 				mustUnlock(t, other)
 
 				h := mustLock(t, lock)

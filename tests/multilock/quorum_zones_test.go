@@ -1,6 +1,7 @@
 package multilock_test
 
 import (
+	"context"
 	"fmt"
 	"testing"
 	"time"
@@ -81,6 +82,11 @@ func TestASlowServerDelaysNoCallWithoutContention(t *testing.T) {
 				}
 				_, err = l.TryLock(t.Context(), 0, 0)
 				wantErr(t, "TryLock", err, holdfast.ErrNotAcquired)
+				for _, query := range []func(context.Context) (bool, error){l.IsLocked, l.IsHeld} {
+					if got, err := query(inner.Context(t.Context())); !got || err != nil {
+						t.Errorf("a query got %v, %v, want true", got, err)
+					}
+				}
 				wantErr(t, "Extend", outer.Extend(t.Context(), time.Minute), nil)
 				mustUnlock(t, inner)
 				mustUnlock(t, outer)
