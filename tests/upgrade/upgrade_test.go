@@ -45,9 +45,12 @@ func TestMain(m *testing.M) {
 // format5 contain the scenarios for what each storage format added. The scenarios for
 // values run once, because the worker sets no value.
 func TestOlderVersionsShareLocksWithTheCurrentOne(t *testing.T) {
-	redistest.Long(t)
+	selected := versions
+	if testing.Short() { // building a version takes most of the time
+		selected = versions[len(versions)-1:]
+	}
 	server, current := redistest.Start(t), build(t, "worker")
-	for _, v := range versions {
+	for _, v := range selected {
 		programs := [2]string{buildOld(t, v.commit, v.files), current}
 		for i, first := range []string{"comes first", "comes second"} {
 			for _, test := range v.tests {
