@@ -34,6 +34,7 @@ type Claim struct {
 	unanswered bool // the last attempt has sends that got no reply
 	wasBusy    bool // the last attempt found the lock busy
 	backdated  bool // see Backdate
+	yields     bool // see YieldToQueue
 	sub        *pubsub.Subscription
 	polling    backoff.BackOff // see PollingPolicy
 
@@ -222,7 +223,11 @@ func TryAcquireAll(claims []*Claim) (busy *Claim, err error) {
 
 // op returns the operation for the next attempt and records its owner.
 func (c *Claim) op() (op script.Op) {
-	c.owner, op = c.a.opOf(c.request)
+	r := c.request
+	if c.yields && !c.Reenters() {
+		r = yieldingRequest{r}
+	}
+	c.owner, op = c.a.opOf(r)
 	return op
 }
 

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/advisory"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/script"
 )
 
 // This file lets a member of a multi or quorum lock wait like a single lock: in a local wait
@@ -154,6 +156,17 @@ func (c *Claim) contentionKey() string {
 
 // HasQueue reports whether the lock's advisory queue is in use, as opposed to suspended.
 func (c *Claim) HasQueue() bool { return c.a.engine.Client.Advisory.Usable(c.Lock.resource.Key) }
+
+// YieldToQueue sets whether an attempt finds the lock busy while it has an advisory queue.
+// Such an attempt cannot be part of an atomic acquire of several claims.
+func (c *Claim) YieldToQueue(yields bool) { c.yields = yields && c.HasQueue() }
+
+type yieldingRequest struct{ request }
+
+func (r yieldingRequest) op() (*holding.Owner, script.Op) {
+	o, op := r.request.op()
+	return o, advisory.Guard(op)
+}
 
 // RoundTrip estimates how long an attempt takes.
 func (c *Claim) RoundTrip() time.Duration { return c.a.backend.Sender.RoundTrip(c.Lock.resource.Key) }

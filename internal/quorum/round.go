@@ -97,6 +97,8 @@ func (a *Acquisition) runRound(onSplit splitRule) Result {
 	a.refs.Add(int32(len(votes)))
 	for _, v := range votes {
 		v.Claim.SetWaitContext(r.ctx)
+		// Callers for which this server is not slow may wait there, and would never find it free.
+		v.Claim.YieldToQueue(v.wasSlow && r.onSplit == skipSlow && slices.ContainsFunc(a.turns, v.precedes))
 		r.send(v)
 	}
 	var giveUp <-chan time.Time

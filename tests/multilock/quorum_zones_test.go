@@ -36,6 +36,9 @@ func TestContendersInDifferentZonesTakeTurns(t *testing.T) {
 		"the last zone distant":  {[]zone{{0, 2 * ms, 20 * ms}, {2 * ms, 0, 20 * ms}, {20 * ms, 20 * ms, 0}}, 0, openQuorum, 28},
 	} {
 		redistest.RunVirtual(t, name, func(t *testing.T) {
+			if name != "a slow server" && name != "the first zone distant" {
+				redistest.Long(t)
+			}
 			f := newLoadFixture(t, len(c.zones), redistest.RoundTrip)
 			defer f.stop()
 			var processes []process
@@ -48,15 +51,11 @@ func TestContendersInDifferentZonesTakeTurns(t *testing.T) {
 			}
 			time.Sleep(200 * ms)
 			f.servers[0].SetRoundTrip(redistest.RoundTrip + c.slowdown)
-			time.Sleep(min(30*c.slowdown, 2*time.Second))
+			time.Sleep(min(30*c.slowdown, 4*time.Second))
 			f.servers = nil // counting the slow server's requests would prolong the period
 			got := f.measure(1500*ms, loops)
-			share := 0.6
-			if name == "slow for only two" { // the third zone passes through two gates
-				share = 0.3
-			}
-			if got.perSecond < c.perSecond || got.leastShare < share {
-				t.Errorf("got %+v, want %v a second and %v of an even share", got, c.perSecond, share)
+			if got.perSecond < c.perSecond || got.leastShare < 0.6 {
+				t.Errorf("got %+v, want %v a second and 0.6 of an even share", got, c.perSecond)
 			}
 		})
 	}
