@@ -36,6 +36,8 @@ type WaitOptions struct {
 	// AmongSingles makes the claim compete on equal terms with the lock's own callers; see
 	// queueName and untilLate.
 	AmongSingles bool
+	// Seniority is added to the age of the claim's place in the advisory queue.
+	Seniority time.Duration
 }
 
 // A BlockedError means that a waiter could not use its turn, because Claim's lock is busy.

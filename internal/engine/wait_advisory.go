@@ -55,7 +55,7 @@ func (w *localWaiter) takeTicket() {
 	if h.place.holder == nil {
 		h.place = place{since: time.Now().Add(-w.a.engine.Client.WaitQueues.Waited(w.entry)), holder: w}
 		if !w.a.standalone {
-			h.place.since = w.a.began
+			h.place.since = w.a.began.Add(-w.a.waitOptions.Seniority)
 		}
 		if age := w.a.engine.Client.WaitQueues.Overtook(w.entry); age > 0 {
 			h.place.since = time.Now().Add(-age) // the client keeps its rank among the others

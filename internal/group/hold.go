@@ -22,6 +22,8 @@ import (
 type Hold struct {
 	group    *Group
 	required int
+	// Restoring is set while a keeper acquires missing members.
+	Restoring atomic.Bool
 
 	mu sync.Mutex
 	// The live members. Members of a quorum hold can join and leave. Elements are never

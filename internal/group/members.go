@@ -179,7 +179,7 @@ func (h *Hold) SetKeeper(stop func()) bool {
 // TrackUnanswered records that the hold may have l locked in Redis until the given time,
 // because an acquire was sent without a reply. By then the member will have joined, been
 // rolled back or expired. Until then, Unlock must not count it as free. A time that has
-// passed clears the record.
+// passed clears the record. A member that has joined meanwhile gets none.
 func (h *Hold) TrackUnanswered(l *engine.Lock, until time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -188,7 +188,7 @@ func (h *Hold) TrackUnanswered(l *engine.Lock, until time.Time) {
 
 // trackUnansweredLocked is TrackUnanswered for callers that hold h.mu.
 func (h *Hold) trackUnansweredLocked(l *engine.Lock, until time.Time) {
-	if !time.Now().Before(until) {
+	if !time.Now().Before(until) || slices.ContainsFunc(h.members, l.Owns) {
 		delete(h.unanswered, l)
 		return
 	}

@@ -167,7 +167,10 @@ func (a *Acquisition) Run(wait context.Context, name string) (*group.Hold, error
 			continue
 		}
 		gate = a.chooseGate(res.busy)
-		if a.releaseTurns(gate); gate == nil && !a.backOff(res.took) {
+		if gate != nil {
+			continue
+		}
+		if a.releaseTurns(nil); !a.backOff(res.took) {
 			return nil, a.waitError()
 		}
 	}

@@ -30,7 +30,7 @@ import (
 // otherwise nil. Going there first keeps the previous holder from overtaking them.
 func (a *Acquisition) contendedGate() (gate *Member) {
 	contended := slices.ContainsFunc(a.Members, func(m *Member) bool { return m.Claim.IsContended() })
-	if !contended || a.singleAttempt || a.untilDeadline() < a.timeToProbe() || a.pollingPolicy() != nil {
+	if !contended || a.singleAttempt || a.untilDeadline() < timeToProbe(a.pace().majority) || a.pollingPolicy() != nil {
 		return nil
 	}
 	for _, m := range a.Members {
@@ -116,6 +116,7 @@ func (a *Acquisition) releaseEndedTurns() {
 // It returns the gate at which the call continues, or nil if a round is due. It returns an
 // error only if so many members refuse subscriptions that the call cannot wait.
 func (a *Acquisition) awaitTurn(gate *Member) (next *Member, err error) {
+	a.releaseTurns(gate) // which may be one of them, and must not become a second vote
 	var waited bool
 	gate.Lock() // its last vote has been counted
 	defer gate.Unlock()

@@ -2,6 +2,7 @@ package quorum
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -29,7 +30,7 @@ import (
 //
 // Restoring does not move the hold's limit either. While the hold is renewed, the member is
 // renewed until the same maximum hold time. Otherwise it gets a fixed lease whose trust window
-// ends with the hold's. Both leases count from before the acquire is first sent.
+// ends with the hold's. Neither a resent acquire nor a wait moves the end past that limit.
 //
 // A hold that was force-unlocked must end instead of replacing its members one by one. So a
 // run restores only the minority that was missing at its start, and only once the others have
@@ -112,7 +113,7 @@ func (k *keeper) run() {
 		k.schedule(wait + interval/10)
 		return
 	}
-	defer k.schedule(interval)
+	defer func() { k.schedule(interval) }()
 	upkeep := h.Upkeep()
 	if !isRenewed(h) {
 		if upkeep.Renewed && time.Now().After(h.ExtendedUntil()) {
@@ -122,7 +123,9 @@ func (k *keeper) run() {
 			k.verify(h) // the next Extend may come too late to reveal a restart
 		}
 	}
-	k.restore(append(slices.Clip(upkeep.Outer), h))
+	if !k.restore(append(slices.Clip(upkeep.Outer), h)) {
+		interval /= 10
+	}
 }
 
 // schedule calls run after the given delay, unless the hold has ended.
@@ -141,8 +144,9 @@ func isRenewed(h *group.Hold) bool {
 }
 
 // restore tries to give each of the nested holds, outermost first, the members of the
-// keeper's lock that it is missing.
-func (k *keeper) restore(nested []*group.Hold) {
+// keeper's lock that it is missing. It returns false if the keeper of another one is already
+// doing so, because the two would wait for each other's members.
+func (k *keeper) restore(nested []*group.Hold) (finished bool) {
 	var failed []*engine.Lock
 	skip := func(m *engine.Lock) bool { return !k.hold.InGroup(m) || slices.ContainsFunc(failed, m.Same) }
 	for _, h := range nested {
@@ -153,12 +157,17 @@ func (k *keeper) restore(nested []*group.Hold) {
 		if len(missing) == 0 || time.Since(h.LastLoss()) < k.interval() || !isRenewed(h) && !k.verify(h) {
 			continue
 		}
+		if h.Restoring.Swap(true) {
+			return false
+		}
 		for _, m := range missing {
-			if k.ctx.Err() != nil || !k.acquire(h, m, nested) {
+			if k.ctx.Err() != nil || !h.Has(m) && !k.acquire(h, m, nested) {
 				failed = append(failed, m)
 			}
 		}
+		h.Restoring.Store(false)
 	}
+	return true
 }
 
 // verify ends the members of h that Redis no longer has, and reports whether a majority has
@@ -172,11 +181,62 @@ func (k *keeper) verify(h *group.Hold) bool {
 	return len(slices.DeleteFunc(confirmed, func(ok bool) bool { return !ok })) >= Majority(len(h.Group().Locks))
 }
 
-// acquire makes one attempt to add m to h, and reports whether Redis granted it. If any of
-// the nested holds has m, it reenters that, so it does not matter which of them got m first.
+// acquire tries to add m to h, and reports whether Redis granted it.
 func (k *keeper) acquire(h *group.Hold, m *engine.Lock, nested []*group.Hold) bool {
 	wait, cancel := k.requestContext()
 	defer cancel()
+	c := newRestoringClaim(wait, h, m, nested, 0)
+	if c == nil {
+		return false
+	}
+	defer c.End()
+	c.Backdate()
+	sent := time.Now()
+	if err := c.Prepare(); err != nil {
+		reportVote(wait, h.Group(), m, sent, nil, err)
+		return false
+	}
+	busy, err := engine.TryAcquireAll([]*engine.Claim{c})
+	reportVote(wait, h.Group(), m, sent, nil, err)
+	if busy == nil && err == nil {
+		join(h, c)
+		return true
+	}
+	if c.MayBeLocked(err) {
+		h.TrackUnanswered(m, time.Now().Add(c.Lease()))
+	}
+	return busy != nil && k.queueFor(h, m, nested)
+}
+
+// queueFor is acquire for a busy member. Callers that find the lock busy keep taking its free
+// member for a moment, so the keeper queues ahead of them, for longer than one keeps its turn.
+func (k *keeper) queueFor(h *group.Hold, m *engine.Lock, nested []*group.Hold) bool {
+	limit := min(2*MaxRoundTimeout, k.interval())
+	if end, limited := h.MaxHoldEnd(); limited && isRenewed(h) {
+		limit = min(limit, time.Until(end)) // a watchdog lease must not begin later
+	}
+	wait, cancel := context.WithTimeout(k.ctx, limit)
+	defer cancel()
+	c := newRestoringClaim(wait, h, m, nested, limit)
+	if c == nil {
+		return false
+	}
+	defer c.End()
+	_, err := c.Wait(wait, engine.WaitOptions{FailFast: true, AmongSingles: true, Seniority: k.watchdogLease()})
+	if err == nil {
+		join(h, c)
+	} else if !errors.Is(err, locking.ErrNotAcquired) {
+		h.TrackUnanswered(m, time.Now().Add(c.Lease()))
+	}
+	return err == nil
+}
+
+// newRestoringClaim returns a claim of m for h, or nil if m cannot be restored. If any of the
+// nested holds has m, it reenters that, so it does not matter which of them got m first. A
+// fixed lease ends no later than h if it begins within delay, and Join adds the rest.
+func newRestoringClaim(
+	wait context.Context, h *group.Hold, m *engine.Lock, nested []*group.Hold, delay time.Duration,
+) *engine.Claim {
 	owners := context.Background()
 	for _, other := range nested {
 		for _, held := range other.LiveMembers() {
@@ -187,34 +247,22 @@ func (k *keeper) acquire(h *group.Hold, m *engine.Lock, nested []*group.Hold) bo
 	}
 	var options locking.Acquire
 	if !isRenewed(h) {
-		if options.Lease = holding.LeaseTrustedUntil(h.TrustedUntil()); options.Lease <= 0 {
-			return false
+		if options.Lease = holding.LeaseTrustedUntil(h.TrustedUntil().Add(-delay)); options.Lease <= 0 {
+			return nil
 		}
 	}
 	claims, err := engine.NewClaims(owners, wait, options, m)
 	if err != nil {
-		return false // the member's client is closed, or does not allow the lease
+		return nil // the member's client is closed, or does not allow the lease
 	}
-	c := claims[0]
-	defer c.End()
-	c.Backdate()
-	sent := time.Now()
-	if err := c.Prepare(); err != nil {
-		reportVote(wait, h.Group(), m, sent, nil, err)
-		return false
-	}
-	busy, err := engine.TryAcquireAll(claims)
-	reportVote(wait, h.Group(), m, sent, nil, err)
-	if busy != nil || err != nil {
-		if c.MayBeLocked(err) {
-			h.TrackUnanswered(m, time.Now().Add(c.Lease()))
-		}
-		return false
-	}
+	return claims[0]
+}
+
+// join adds the hold of c to h, or else releases it.
+func join(h *group.Hold, c *engine.Claim) {
 	end, limited := h.MaxHoldEnd()
 	holding.SetMaxHoldEnd(c.Hold(), end, limited)
-	if !h.Join(m, c.Hold()) {
+	if !h.Join(c.Lock, c.Hold()) {
 		c.ReleaseAsync()
 	}
-	return true
 }

@@ -50,7 +50,7 @@ type round struct {
 func (a *Acquisition) Round() Result {
 	var res Result
 	switch isFirst := a.lastErr == nil && !a.busy; {
-	case len(a.turns) > 0 && !slices.ContainsFunc(a.Members, (*Member).wasStale):
+	case len(a.turns) > 0 && a.busy && a.hasTimeToProbe() && !slices.ContainsFunc(a.Members, (*Member).wasStale):
 		res = a.runRound(skipSlow)
 	case len(a.turns) == 0 && isFirst && !a.hasTimeToProbe() && a.Group.OuterHold(a.ctx) == nil:
 		defer a.releaseTurns(nil)
@@ -98,7 +98,7 @@ func (a *Acquisition) runRound(onSplit splitRule) Result {
 	for _, v := range votes {
 		v.Claim.SetWaitContext(r.ctx)
 		// Callers for which this server is not slow may wait there, and would never find it free.
-		v.Claim.YieldToQueue(v.wasSlow && r.onSplit == skipSlow && slices.ContainsFunc(a.turns, v.precedes))
+		v.Claim.YieldToQueue(v.wasSlow && slices.ContainsFunc(a.turns, v.precedes))
 		r.send(v)
 	}
 	var giveUp <-chan time.Time

@@ -68,9 +68,10 @@ func (a *Acquisition) timeLeft() time.Duration {
 }
 
 // timeToProbe returns how long it takes to detect a stale gate, and then to run a round.
-func (a *Acquisition) timeToProbe() time.Duration { return max(6*a.pace().majority, minProbedWait) }
+func timeToProbe(roundTrip time.Duration) time.Duration { return max(6*roundTrip, minProbedWait) }
 
-func (a *Acquisition) hasTimeToProbe() bool { return a.timeLeft() >= a.timeToProbe() }
+// hasTimeToProbe allows for the slowest server, which may have to replace a stale member.
+func (a *Acquisition) hasTimeToProbe() bool { return a.timeLeft() >= timeToProbe(a.pace().slowest) }
 
 func (a *Acquisition) newSupervisor(gate *Member) *supervisor {
 	pace, left := a.pace(), a.timeLeft()
@@ -99,7 +100,9 @@ func (s *supervisor) run(ctx context.Context) bool {
 	if s.a.timeLeft() < 4*s.a.pace().majority {
 		return false // no verdict could come in time
 	}
+	// A member that looks free but fails to grant would turn immediate probes into a busy loop.
 	_, suspect := s.gate.history()
+	suspect = suspect && s.a.failed == nil
 	for start, last := time.Now(), false; !last; {
 		pause := s.interval
 		if suspect && s.probes < 2 {

@@ -48,18 +48,14 @@ mutate "a minimum hold time is not restarted" TestAMinimumHoldTimeCountsFromTheE
 # Quorum locks.
 mutate "a quorum lock has no gate" 'TestContendersForOneGroupTakeTurns/^quorum_16' internal/quorum/acquisition.go \
 	"gate = a.chooseGate(res.busy)" ""
-mutate "a gate is not read again" TestAReleaseDuringAProbeDoesNotMoveTheGate internal/quorum/gate.go \
-	"if a.gateWasReleased(" "if false && a.gateWasReleased("
-mutate "a wait that ends during a probe keeps its stale gate" TestAWaitThatEndsDuringAProbeLeavesAStaleGate \
-	internal/quorum/gate.go "ctx.Err() != nil && a.wait.Err() == nil" "ctx.Err() != nil"
 mutate "a turn counts twice" TestATurnAtTheGateIsOnlyOneVote internal/quorum/round.go \
 	"r.won = append(r.won, m.Claim)" "r.won = append(r.won, m.Claim, m.Claim)"
 mutate "a waiter stays at a stale gate" 'TestAContendedQuorumLockOutlivesTheServerThatOrdersIt/locked.*unlimited' \
-	internal/quorum/gate.go "case released >= a.Majority:" "case false:"
+	internal/quorum/supervisor.go "case released >= s.a.Majority:" "case false:"
 mutate "a quorum member keeps the context of its wait" TestAMultiLockRetriesQuorumMembersThatItHasWaitedFor \
 	internal/quorum/acquisition.go "a.wait = previous" "_ = previous"
 mutate "a member that is granted after Unlock stays locked" TestAMemberThatIsAcquiredAfterUnlockIsReleased \
-	internal/quorum/round.go "if !joined {" "if false && !joined {"
+	internal/quorum/vote.go "if !joined {" "if false && !joined {"
 
 # Quorum locks of any size.
 mutate "quorum size: half is a majority" TestAQuorumOfAnySizeNeedsMoreThanHalfOfItsServers \
@@ -71,7 +67,7 @@ mutate "quorum size: half of the replies suffice" TestAQuorumLockOnHalfOfItsServ
 
 # Restoring the members of a quorum hold.
 mutate "restore: a member outlasts a fixed lease" TestRestoredMembersEndWithTheirHold \
-	internal/quorum/keeper.go "holding.LeaseTrustedUntil(h.TrustedUntil())" "h.LongestLease()"
+	internal/quorum/keeper.go "holding.LeaseTrustedUntil(h.TrustedUntil().Add(-delay))" "h.LongestLease()"
 mutate "restore: a multi lock's lease escapes an inherited limit" TestRestoredMembersEndWithTheirHold \
 	internal/group/members.go "h.extendedUntil = end" ""
 mutate "restore: a long lease is not verified" TestRestoredMembersEndWithTheirHold \
@@ -86,3 +82,33 @@ mutate "restore: a late member stays provisional" TestALateMemberIsProvisionalOn
 	internal/group/members.go "h.committed = true" ""
 mutate "restore: a delay postpones the end" TestADelayedRestoreIsTrustedNoLongerThanPlanned \
 	internal/engine/claim.go "result.Sent = a.began" ""
+
+# Quorum locks on unequal servers.
+mutate "quorum pace: no server is slow" TestContendersInDifferentZonesTakeTurns/a_slow internal/quorum/pace.go \
+	"return m.Claim.Latency() >" "return false && m.Claim.Latency() >"
+mutate "quorum pace: the gate's zone has a head start" TestContendersInDifferentZonesTakeTurns/the_first \
+	internal/quorum/gate.go "return lead" "return 0"
+mutate "quorum pace: a distant majority times out" TestADistantMajorityGrantsASingleAttempt internal/quorum/pace.go \
+	"min(lease/2, backend.ReplyTimeout)" "min(lease/20, backend.ReplyTimeout)"
+mutate "quorum pace: trust counts from a distant reply" TestADistantMajorityGrantsASingleAttempt \
+	internal/engine/claim.go "c.a.createHold(c.request, o, result.Sent)" "c.a.createHold(c.request, o, time.Now())"
+mutate "quorum pace: a tie is not broken" TestConcurrentSingleAttemptsHaveOneWinner/3 internal/quorum/split.go \
+	"retriesPerRank = 3" "retriesPerRank = 0"
+mutate "quorum pace: a kept member counts again" TestHalfOfTheMembersIsBusyAndNoMajority internal/quorum/round.go \
+	"r.won[len(a.turns):]" "r.won"
+mutate "quorum pace: a kept member stays locked" TestHalfOfTheMembersIsBusyAndNoMajority internal/quorum/round.go \
+	"defer a.releaseTurns(nil)" ""
+mutate "quorum pace: a withdrawn member counts as a vote" TestAMemberThatWasWithdrawnIsNoVote \
+	internal/quorum/decision.go "if len(r.won) >= need && validity" "if need -= len(r.withdrawn); len(r.won) >= need && validity"
+mutate "quorum pace: a split keeps the fast members" TestAMemberThatWasWithdrawnIsNoVote \
+	internal/quorum/round.go "r.withdrawIfSplit()" ""
+mutate "quorum pace: a gate is not read again" TestAReleaseDuringAProbeDoesNotMoveTheGate \
+	internal/quorum/supervisor.go "if changed {" "if changed && false {"
+mutate "quorum pace: a short wait does not probe first" TestAStaleKeyBlocksNoCallHoweverShortItsWait \
+	internal/quorum/acquisition.go "a.firstGate()" "a.contendedGate()"
+mutate "quorum pace: a canceled call leaves no doubt" TestAStaleKeyDoesNotBlockCallsThatAreCanceled \
+	internal/quorum/gate.go "gate.recordDoubt()" ""
+mutate "quorum pace: a call waits behind its own turn" TestACallThatReturnsToAGateHasOnlyOneVoteThere \
+	internal/quorum/gate.go "a.releaseTurns(gate) //" "//"
+long=true mutate "quorum pace: the keeper does not queue" TestAHoldIsRestoredAlthoughStandbysCompeteForItsMember \
+	internal/quorum/keeper.go "return busy != nil &&" "return false &&"

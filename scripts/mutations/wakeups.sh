@@ -59,7 +59,7 @@ mutate "a confirmation wakes no waiter" TestAReleaseBeforeTheSubscriptionIsNotMi
 mutate "Redisson's message wakes no waiter" TestAWaiterIsBlockedByARedissonOwner pubsub/replies.go \
 	"m.topics[f.Channel]; t != nil" "m.topics[f.Channel]; false"
 mutate "a quorum lock ignores the releases of its other members" TestAQuorumWaiterIsWokenAlthoughItsGateHangs \
-	internal/quorum/gate.go "m.Claim.Subscribe(a.wake)" ""
+	internal/quorum/supervisor.go "m.Claim.Subscribe(s.a.wake)" ""
 
 # The two kinds of pub/sub on a cluster.
 mutate "a cluster client does not use sharded pub/sub" TestWaitersResubscribeAfterASlotMigration \

@@ -56,28 +56,6 @@ func TestAReleaseDuringAProbeDoesNotMoveTheGate(t *testing.T) {
 	})
 }
 
-// A dead process has the first member. A call's wait ends after it has found the other
-// members free, but before it has read the gate again. The next call must not wait there.
-func TestAWaitThatEndsDuringAProbeLeavesAStaleGate(t *testing.T) {
-	t.Parallel()
-	redistest.Virtual(t, func(t *testing.T) {
-		const wait = 115 * ms // two intervals of four round trips, and three and a half reads
-		f := newLoadFixture(t, 3, 10*ms)
-		f.servers[2].SetRoundTrip(11 * ms)
-		f.servers[0].Do(t.Context(), "HSET", "orders", "dead:1", "1")
-		p := f.newProcess()
-		mustUnlock(t, mustLock(t, p.quorum("connects")))
-		held := mustLock(t, openQuorum(f.newProcess()))
-		_, err := openQuorum(p).TryLock(t.Context(), 400*ms, 0)
-		wantErr(t, "TryLock behind a holder", err, holdfast.ErrNotAcquired)
-		mustUnlock(t, held)
-		if h, err := openQuorum(p).TryLock(t.Context(), wait, 0); err == nil {
-			mustUnlock(t, h)
-		}
-		mustUnlock(t, mustLock(t, openQuorum(p), holdfast.WithWait(wait)))
-	})
-}
-
 // The first server replies after each round has been decided. If only the losers moved their
 // gate there, the first winner would keep acquiring the faster majority.
 func TestContendersTakeTurnsAlthoughTheFirstServerIsSlower(t *testing.T) {

@@ -92,3 +92,53 @@ func TestHalfOfTheMembersIsBusyAndNoMajority(t *testing.T) {
 		}
 	})
 }
+
+// The caller releases the last member while it waits for the slow first one. Unless another
+// owner takes that member meanwhile, the caller acquires it again.
+func TestAMemberThatWasWithdrawnIsNoVote(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newLoadFixture(t, 3, ms)
+		p, other := f.connect(f.newProcessIn(zone{50 * ms, 0, 0})), f.connect(f.newProcess())
+		f.leaveStaleKey(1, "orders")
+		mustUnlock(t, mustLock(t, openQuorum(p), holdfast.WithWait(0)))
+		time.AfterFunc(20*ms, func() {
+			_, err := other[2].RLock("orders").TryLock(t.Context(), 0, time.Minute)
+			wantErr(t, "TryLock of the member", err, nil)
+		})
+		_, err := openQuorum(p).TryLock(t.Context(), 0, 0)
+		wantErr(t, "TryLock", err, holdfast.ErrNotAcquired)
+		awaitEmpty(t, f.servers[0])
+	})
+}
+
+// The standbys keep acquiring the member that the holder has lost, and keep it for a while.
+func TestAHoldIsRestoredAlthoughStandbysCompeteForItsMember(t *testing.T) {
+	redistest.Long(t)
+	t.Parallel()
+	for _, c := range []struct{ wait, lease time.Duration }{{0, 0}, {400 * ms, 3 * time.Second}} {
+		redistest.RunVirtual(t, fmt.Sprint(c.wait, " ", c.lease), func(t *testing.T) {
+			f := newLoadFixture(t, 3, ms)
+			defer f.stop()
+			l := openQuorum(f.connect(f.newProcess(holdfast.WithWatchdogTimeout(3 * time.Second))))
+			h := mustLock(t, l, holdfast.WithLease(c.lease))
+			for range 10 {
+				standby := openQuorum(f.newProcess())
+				time.Sleep(80 * ms)
+				f.repeat(50*ms, func(ctx context.Context) error {
+					_, _ = standby.TryLock(ctx, c.wait, 0)
+					return nil
+				})
+			}
+			wantErr(t, "Extend", h.Extend(t.Context(), 3*time.Second), nil)
+			for i := range 10 {
+				if time.Sleep(500 * ms); i%8 == 0 {
+					f.servers[i/8].Do(t.Context(), "FLUSHALL")
+				}
+				wantErr(t, "Extend", h.Extend(t.Context(), 3*time.Second), nil)
+			}
+			f.stop()
+			mustUnlock(t, h)
+		})
+	}
+}

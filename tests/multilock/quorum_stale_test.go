@@ -76,6 +76,7 @@ func TestAStaleKeyDoesNotBlockCallsThatAreCanceled(t *testing.T) {
 }
 
 func TestContendersKeepTheirPaceWhileAKeyIsStale(t *testing.T) {
+	redistest.Long(t)
 	t.Parallel()
 	withAndWithoutHKEYS(t, func(f *loadFixture) {
 		f.leaveStaleKey(0, "orders")
@@ -86,6 +87,61 @@ func TestContendersKeepTheirPaceWhileAKeyIsStale(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		if got := f.measure(6*time.Second, loops); got.perSecond < 17 || got.leastShare < 0.8 {
 			f.Errorf("got %+v, want 17 a second and even shares", got)
+		}
+	})
+}
+
+// The call has a turn at the first member when it recognizes the second as stale. If it then
+// waited behind its own turn, it could acquire that member again and count it twice.
+func TestACallThatReturnsToAGateHasOnlyOneVoteThere(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newLoadFixture(t, 3, ms)
+		p, other := f.connect(f.newProcess()), f.connect(f.newProcess())
+		f.contend(p, other, "orders")
+		f.leaveStaleKey(1, "orders")
+		mustLock(t, other[2].RLock("orders"), holdfast.WithLease(20*ms))
+		mustUnlock(t, mustLock(t, openQuorum(p), holdfast.WithWait(400*ms)))
+		time.Sleep(300 * ms) // until p no longer avoids the stale member
+		f.leaveStaleKey(2, "orders")
+		time.AfterFunc(50*ms, func() { _, _ = other[0].RLock("orders").ForceUnlock(t.Context()) })
+		_, err := openQuorum(p).TryLock(t.Context(), 3*time.Second, 0)
+		wantErr(t, "TryLock", err, holdfast.ErrNotAcquired)
+		awaitEmpty(t, f.servers[0])
+	})
+}
+
+func TestAStaleKeyBlocksNoCallThatNeedsASlowServer(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newLoadFixture(t, 3, ms)
+		f.servers[2].SetRoundTrip(30 * ms)
+		p, holder := f.connect(f.newProcess()), f.connect(f.newProcess())
+		for stale := range 2 {
+			for _, wait := range []time.Duration{5 * ms, 50 * ms, 150 * ms, 300 * ms} {
+				name := fmt.Sprint("a wait of ", wait, ", stale on ", stale)
+				f.contend(p, holder, name)
+				time.Sleep(200 * ms) // for the slow server's releases
+				f.leaveStaleKey(stale, name)
+				for range 2 {
+					wantErr(t, name, p.quorum(name).Do(t.Context(), f.work(ms), holdfast.WithWait(wait)), nil)
+				}
+			}
+		}
+	})
+}
+
+// Each probe finds a majority free, but the last server refuses to grant the lock.
+func TestAStaleKeyAndAFullServerCauseNoBusyLoop(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newLoadFixture(t, 3, ms)
+		f.leaveStaleKey(0, "orders")
+		f.servers[2].Do(t.Context(), "CONFIG", "SET", "maxmemory", "1")
+		_, err := openQuorum(f.newProcess()).TryLock(t.Context(), 5*time.Second, 0)
+		wantErr(t, "TryLock", err, holdfast.ErrNotAcquired)
+		if got := f.requestCount(); got > 300 {
+			t.Errorf("got %d requests, want at most 300", got)
 		}
 	})
 }

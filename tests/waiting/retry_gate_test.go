@@ -28,7 +28,7 @@ func TestQueuedQuorumCallsNoticeAnOutageThatSparesTheirGate(t *testing.T) {
 		z.WantError("ForceUnlock", err, nil)
 		start := time.Now()
 		for _, w := range calls {
-			wantFailure(z, w, holdfast.ErrUnavailable, start, 0, 2*time.Second)
+			wantFailure(z, w, holdfast.ErrUnavailable, start, 0, 7500*time.Millisecond) // two rounds and the probes
 		}
 	})
 }

@@ -53,13 +53,14 @@ func TestQueuedQuorumCallsShareTheirFailedRounds(t *testing.T) {
 	})
 }
 
-// Without the longer pauses, five rounds would take 2.5 s and overload slow servers.
+// Without the longer pauses, five rounds of half a lease would take 2.5 s and overload slow
+// servers.
 func TestAQuorumLockSlowsDownAfterTimeouts(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		acquire := newProcess(z, 0, holdfast.WithRetry(pauses(4, time.Millisecond))).open("quorum")
 		z.Proxy.BlackHole(true)
 		defer z.Proxy.BlackHole(false)
-		wantFailure(z, z.StartAcquire(acquire), holdfast.ErrUnavailable, time.Now(), 2550*time.Millisecond, 12*time.Second)
+		wantFailure(z, z.StartAcquire(acquire, holdfast.WithLease(time.Second)), holdfast.ErrUnavailable, time.Now(), 2550*time.Millisecond, 12*time.Second)
 	})
 }
 
