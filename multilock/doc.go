@@ -102,8 +102,7 @@
 // # Quorum locks as members
 //
 // An attempt tries the quorum locks last, with one round each, while the other members are
-// held. A round takes one round trip, or up to 500 ms if a server does not reply.
-// Concurrent callers that do not wait may split the vote, so that they all fail.
+// held. A round takes one round trip to the fastest majority, unless its vote is split.
 //
 // # Differences from Redisson
 //

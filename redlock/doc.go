@@ -51,8 +51,7 @@
 //   - Work that continues after the hold is lost. A paused process detects the loss when
 //     it resumes, but a write that is already in flight cannot be recalled.
 //
-// It provides no fencing token and no strict FIFO order. Waiting callers take turns, but
-// concurrent callers without a wait can split the vote so that none gets a majority.
+// It provides no fencing token and no strict FIFO order, but waiting callers take turns.
 //
 // [Martin Kleppmann's critique] is that Redlock's safety depends on bounds on clock
 // drift, process pauses and network delay, and that without a fencing token a paused
@@ -62,9 +61,10 @@
 //
 // # Algorithm
 //
-// An attempt sends the acquire to all members concurrently. Its timeout is a twentieth of
-// the lease, clamped to between 100 ms and 500 ms, and never more than half the lease.
-// The attempt succeeds if a majority grants the lock and the validity is positive:
+// An attempt sends the acquire to all members concurrently. A majority has half the lease to
+// reply, and at most 3 seconds. The timeout for the other servers is a twentieth of the lease
+// or four round trips to the slowest one, clamped to between 100 ms and 500 ms. The attempt
+// succeeds if a majority grants the lock and the validity is positive:
 //
 //	drift    = 1% of the lease + 2 ms
 //	validity = lease - elapsed - drift
@@ -75,12 +75,8 @@
 // member waits for its reply. Until the other members have joined, losing one server of
 // the majority may end the hold.
 //
-// Only three kinds of calls wait for all responsive members:
-//
-//   - A reentry, because its hold count is the one that a majority reaches.
-//   - An attempt on behalf of a multi lock, which may have to release everything and
-//     retry.
-//   - The first call of a cluster client, which must find out how to publish releases.
+// A reentry waits for more replies, because its hold count is the one that a majority reaches.
+// So does the first call of a cluster client, which must find out how to publish releases.
 //
 // Without a majority, all members are released, including those that did not reply. If
 // too few servers were available, the error says how many replied and how many granted
@@ -89,34 +85,43 @@
 // count its failures against their own policies. After a timeout, a pause is extended to a
 // random time of up to 3 seconds, so that overloaded servers can recover.
 //
+// # Split votes
+//
+// Concurrent callers can each get a minority. If they have little or no wait, they retry the
+// busy members a few times, and withdraw in the order of the servers' addresses until one has
+// a majority. With three servers, that takes at most six retries of 5 ms and a round trip
+// each. A call that finds all members busy does not retry. There can still be no winner if a
+// competitor takes longer than those retries to release its members, or if one server is slow
+// and another has a dead process's key.
+//
 // # Waiting
 //
 // A caller that finds the lock busy waits for one member, its gate, as it would for a
-// plain lock. Once it has that member, it tries the others. Callers choose the first busy
-// member by server address, so use the same addresses in all processes. A turn then costs
-// one round trip more than that of a plain lock.
+// plain lock. Once it has that member, it tries the others. A turn then costs one round trip
+// more than that of a plain lock. The gate is the first member by server address that is
+// neither slow nor failing, so use the same addresses in all processes. If a server is slow
+// for only some clients, the others pass through two gates, and can get fewer turns.
 //
 // The lock does not depend on the gate's server. A waiter probes the gate every 500 ms, or
-// more often with a short wait or lease. It chooses another one if the gate does not
-// reply, or if it keeps its holder while a majority of the others is released. That takes
-// two or three probes. Behind a long hold, the waiter probes all members after each
-// release, and every 5 seconds. If the ACL forbids HKEYS, it leaves a gate that replies
-// only when it finds that majority free.
+// more often with a short wait or lease, and once more before its wait ends. It leaves if the
+// gate does not reply, or if it keeps its holder while a majority of the others is released,
+// as a dead process's key does. That takes two or three probes, and the client's next calls
+// avoid that gate. Behind a long hold, the waiter probes all members after each release, and
+// every 5 seconds.
 //
-// Two probes need 20 ms or about a dozen round trips, whichever is longer. If all of a
-// client's waits are shorter, and a dead process has left its key on the gate, the calls can
-// fail until that key expires, although a majority is free. A single attempt uses no gate.
+// A call whose wait is too short for that probes the gate before it queues. A single attempt
+// uses no gate. A cancellation cannot be foreseen, so it can come before the first probe. The
+// client's next calls then probe immediately.
 //
-// # Unresponsive servers
+// # Slow and unresponsive servers
 //
-// A server is marked unresponsive when it misses an attempt's timeout, or immediately
-// when it refuses a connection. The mark is cleared when it replies again. Attempts still
-// include such a server, but do not wait for it once they have a majority.
+// A server is slow if its recent round trips take more than twice as long as those of the
+// fastest majority, and over 3 ms longer. It is unresponsive from when it misses an attempt's
+// timeout or refuses a connection, until it replies again. Attempts still include such
+// servers, but wait for them only if the other votes are split.
 //
-// An unresponsive minority therefore does not delay an ordinary Lock. A reentry, a multi
-// lock that contains the quorum lock, a query such as IsLocked, ForceUnlock and Unlock
-// can take up to 500 ms longer, once. After that, a query waits for the minority only if
-// the other replies show neither a locked nor a free majority.
+// When a minority first hangs, a reentry, a query, ForceUnlock and Unlock can take up to
+// 500 ms longer, once. ForceUnlock and RemainingTTL also wait for a slow server.
 //
 // # Restoring missing members
 //
@@ -124,8 +129,9 @@
 // third of a lease to acquire the members that the hold is missing, such as a server that
 // did not reply or that restarted without the lock. This is safe. While the hold has a
 // majority, no other caller can get one, so a free member is useful only to callers that
-// are about to fail. A member that another owner holds is left alone. Once a server grants
-// locks again, wait two watchdog timeouts before you stop the next one.
+// are about to fail. If one of them has that member, the client queues for it for up to a
+// second. Once a server grants locks again, wait two watchdog timeouts before you stop the
+// next one.
 //
 // With a fixed lease, restoring begins with the first Extend, and runs at least three times
 // per watchdog timeout. A fixed lease that is never extended is restored only while a
