@@ -103,7 +103,7 @@ mutate "quorum pace: a withdrawn member counts as a vote" TestAMemberThatWasWith
 mutate "quorum pace: a split keeps the fast members" TestAMemberThatWasWithdrawnIsNoVote \
 	internal/quorum/round.go "r.withdrawIfSplit()" ""
 mutate "quorum pace: a gate is not read again" TestAReleaseDuringAProbeDoesNotMoveTheGate \
-	internal/quorum/supervisor.go "if changed {" "if changed && false {"
+	internal/quorum/supervisor.go $'s.readGate(ctx)\n\t\tif changed {' $'false, error(nil)\n\t\tif changed {'
 mutate "quorum pace: a short wait does not probe first" TestAStaleKeyBlocksNoCallHoweverShortItsWait \
 	internal/quorum/acquisition.go "a.firstGate()" "a.contendedGate()"
 mutate "quorum pace: a canceled call leaves no doubt" TestAStaleKeyDoesNotBlockCallsThatAreCanceled \
