@@ -49,11 +49,6 @@ func (m *Member) isAvoided() bool {
 	return exists && time.Now().Before(h.avoidUntil)
 }
 
-func (m *Member) wasStale() bool {
-	h, _ := m.history()
-	return h.stale.exists
-}
-
 // recordDoubt records that a call has given up before it could tell whether m is stale.
 func (m *Member) recordDoubt() { m.updateHistory(func(*gateHistory) {}) }
 

@@ -49,13 +49,11 @@ type round struct {
 // the background. The call's turns count as votes, and are not released.
 func (a *Acquisition) Round() Result {
 	var res Result
-	switch isFirst := a.lastErr == nil && !a.busy; {
-	case len(a.turns) > 0 && a.busy && a.hasTimeToProbe() && !slices.ContainsFunc(a.Members, (*Member).wasStale):
-		res = a.runRound(skipSlow)
-	case len(a.turns) == 0 && isFirst && !a.hasTimeToProbe() && a.Group.OuterHold(a.ctx) == nil:
+	isFirst := a.lastErr == nil && !a.busy && len(a.turns) == 0
+	if isFirst && !a.hasTimeToProbe() && a.Group.OuterHold(a.ctx) == nil {
 		defer a.releaseTurns(nil)
 		res = a.breakTie(a.runRound(withdraw))
-	default:
+	} else {
 		res = a.runRound(awaitSlow)
 	}
 	if res.Hold != nil {

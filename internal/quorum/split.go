@@ -36,7 +36,7 @@ type splitRule uint8
 
 const (
 	awaitSlow splitRule = iota
-	skipSlow            // fail, because the call has another way to get a busy member
+	skipSlow            // fail, because breakTie retries the busy members
 	withdraw            // release the won members, and wait; breakTie acquires them again
 )
 

@@ -86,13 +86,16 @@ func (a *Acquisition) newSupervisor(gate *Member) *supervisor {
 	}
 }
 
-// blocksFreeLock probes the gate without pauses. It takes one round trip if the lock is held.
+// blocksFreeLock probes the gate immediately. It takes one round trip if the lock is held.
 func (s *supervisor) blocksFreeLock(ctx context.Context) bool {
 	if released, _ := s.readOthers(ctx, true); released < s.a.Majority {
 		return false
 	}
-	_, err := s.readGate(ctx)
-	return err != nil || s.holder.exists && s.probe(ctx, true) == runRound
+	if _, err := s.readGate(ctx); err != nil {
+		return true
+	}
+	// A caller that has just got its turn needs a round trip to acquire the other members.
+	return s.holder.exists && group.Sleep(ctx, s.a.pace().majority) && s.probe(ctx, true) == runRound
 }
 
 // run returns true as soon as the call should leave the gate.
