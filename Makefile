@@ -10,10 +10,9 @@ RACE = -race -gcflags=github.com/yuin/gopher-lua/...=-race=false
 # The checks for every change, and those that run nightly. .ci/run and the GitHub
 # workflow both read these lists. Targets select tests by package, never by name, so that
 # a new or renamed test cannot be left out.
-CHECKS = demo lint-core test test-pin test-examples test-race test-deployments test-valkey \
-	test-tracing interop-core
+CHECKS = demo lint-core test test-pin test-examples test-race test-valkey test-tracing interop-core
 NIGHTLY = test-full test-failover test-progress interop test-matrix test-newest model soak-short \
-	mutations adapters dashboard dist readme test-install lint
+	test-deployments mutations adapters dashboard dist readme test-install lint
 
 .PHONY: $(CHECKS) $(NIGHTLY) list-checks list-nightly api soak compare bench cover redis-server cc nutcracker
 
