@@ -54,13 +54,17 @@ func (a *analysis) findNonLinearizable() {
 	}
 }
 
-// isModeled reports whether the model covers an operation. An acquire that yielded has no
-// effect, and may reply "busy" in any state.
+// isModeled reports whether the model covers an operation. An acquire that yielded or was
+// stopped by a guard has no effect, and may reply "busy" in any state.
 func isModeled(e event) bool {
 	kind, _, _ := strings.Cut(e.Verb, ".")
-	return (kind == "rlock" || kind == "rwlock") && !e.yielded() &&
+	return (kind == "rlock" || kind == "rwlock") && !e.yielded() && !e.stoppedByGuard() &&
 		(e.Unknown || len(e.Reply) > 0 || e.Verb == "rlock.force")
 }
+
+// stoppedByGuard reports whether an acquire was not executed because the lock has a queue.
+// Only internal/advisory/guard.lua gives this reply.
+func (e event) stoppedByGuard() bool { return slices.Equal(e.Reply, []int64{0, 0, 3}) }
 
 // withoutNoOpReleases omits final releases that found no lock. Rollbacks send many of
 // them, and each doubles the search. The loss check covers a hold that a release did not

@@ -40,6 +40,13 @@ func TestAnUnansweredAcquireExplainsARejection(t *testing.T) {
 	withoutHolder.want(t, checkLinear)
 }
 
+func TestAGuardMayRejectTheAcquireOfAFreeLock(t *testing.T) {
+	var h testHistory
+	h.op("acquire", "x", 1, 2, 0, 0, 3)
+	h.hold("y", 30, 31, 40, 41)
+	h.want(t)
+}
+
 // The owner acquires twice and releases once, so no other owner may acquire.
 func TestAnAcquireAfterAPartialReleaseIsNotLinearizable(t *testing.T) {
 	var h testHistory

@@ -26,11 +26,12 @@ func quorumWorkload(c *caller) {
 	c.pause(c.between(0, 20*time.Millisecond))
 }
 
-// quorumExpiryWorkload holds a quorum lock for the whole of the longest fixed lease.
+// quorumExpiryWorkload holds a quorum lock for the whole of the longest fixed lease. Its
+// short wait makes it find a lock that was flushed, which notifies no waiter.
 func quorumExpiryWorkload(c *caller) {
 	name, lease := fmt.Sprintf("red:stay%d", c.index), c.worker.config.Watchdog
 	c.holdFor(c.acquire(name, lease, true, func() (holdfast.Hold, error) {
-		return c.quorumLock(name).Lock(c.worker.ctx, holdfast.WithLease(lease))
+		return c.quorumLock(name).Lock(c.worker.ctx, holdfast.WithLease(lease), holdfast.WithWait(lease/8))
 	}), lease)
 }
 
