@@ -71,7 +71,7 @@ type Acquisition struct {
 	busy       bool            // in the last round, other owners prevented a majority
 	lastErr    error           // why the last round failed
 	busyClaims []*engine.Claim // the members that other owners held in the last contended round
-	failed     *engine.Claim   // a member that returned an error in the last round, or nil
+	failed     *engine.Claim   // the first member that failed in the last round, or nil
 
 	unrecognized backend.UnrecognizedStreak
 	outage       *waitline.Waiter[struct{}] // nil unless the call is queued; see outage.go

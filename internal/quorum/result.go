@@ -24,7 +24,7 @@ type Result struct {
 	withdrawn []*engine.Claim
 	busy      []*engine.Claim
 	errs      []error
-	failed    *engine.Claim // a member that returned an error, or nil
+	failed    *engine.Claim // see round.firstFailure
 	expired   bool          // a majority was won, but with no validity left
 	took      time.Duration
 }

@@ -2,6 +2,7 @@ package quorum
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -33,7 +34,6 @@ type round struct {
 	withdrawn   []*engine.Claim // won, but already released; see splitRule
 	busy        []*engine.Claim
 	errs        []error
-	failed      *engine.Claim // the latest member that returned an error
 	refused     error
 	expired     bool // a majority was won, but with no validity left
 	outstanding int  // members that have not replied
@@ -123,7 +123,7 @@ func (a *Acquisition) runRound(onSplit splitRule) Result {
 	defer r.mu.Unlock()
 	return Result{
 		r.hold, r.refused, r.grants(), r.won[len(a.turns):], r.withdrawn, slices.Clone(r.busy),
-		append(slices.Clone(r.errs), r.noReplyErrors()...), r.failed, r.expired, time.Since(r.start),
+		append(slices.Clone(r.errs), r.noReplyErrors()...), r.firstFailure(), r.expired, time.Since(r.start),
 	}
 }
 
@@ -186,6 +186,18 @@ func (r *round) noReplyErrors() (errs []error) {
 		}
 	}
 	return errs
+}
+
+// firstFailure returns the first member that returned an error or timed out, or nil. It must not
+// depend on the order of the replies, or one outage would be logged by several members' clients.
+// r.mu must be held.
+func (r *round) firstFailure() *engine.Claim {
+	for _, v := range r.votes {
+		if v.failed || !v.counted && errors.Is(r.ctx.Err(), context.DeadlineExceeded) {
+			return v.Claim
+		}
+	}
+	return nil
 }
 
 // stop cancels the round's timers and context once no reply is outstanding.

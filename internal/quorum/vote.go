@@ -24,6 +24,7 @@ type vote struct {
 	collected    bool  // collect has handled call
 	noReplyErr   error // why call is being retried
 	counted      bool
+	failed       bool
 	outcomeKnown bool // it is certain whether the member was acquired
 }
 
@@ -109,7 +110,7 @@ func (r *round) count(v *vote, busy bool, err error) {
 	case busy:
 		r.busy = append(r.busy, v.Claim)
 	default:
-		r.errs, r.failed = append(r.errs, err), v.Claim
+		r.errs, v.failed = append(r.errs, err), true
 	}
 	last, h, wake := r.outstanding == 0, r.hold, !r.decided && (r.canDecide() || r.mayGiveUp() || r.isSplit())
 	if v.outcomeKnown = won || !v.Claim.MayBeLocked(err); !v.outcomeKnown {

@@ -156,8 +156,8 @@ func TestRecoveryIsLoggedOnlyWhenLocksAreGrantedAgain(t *testing.T) {
 			}
 			caller.Wait()
 			time.Sleep(time.Second) // lets the last member of a quorum reply
-			if got := log.Lines(t, availableMessage); len(got) == 0 || len(got) > len(refusing) {
-				t.Errorf("got %v, want a recovery, and at most one for each server", got)
+			if got := log.Lines(t, availableMessage); len(got) != 1 {
+				t.Errorf("got %v, want one recovery", got)
 			}
 		})
 	}
