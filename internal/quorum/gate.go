@@ -120,7 +120,7 @@ func (a *Acquisition) awaitTurn(gate *Member) (next *Member, err error) {
 	var waited bool
 	gate.Lock() // its last vote has been counted
 	defer gate.Unlock()
-	roundTrip, s := a.RoundTrip(), a.newSupervisor(gate)
+	roundTrip, s := a.timeForRound(), a.newSupervisor(gate)
 	options := engine.WaitOptions{Reserve: a.headStart(gate) + roundTrip + a.Reserve, FailFast: true}
 	interrupted := group.Supervise(a.wait,
 		func(ctx context.Context) { waited, err = gate.Claim.Wait(ctx, options) }, s.run)

@@ -1,6 +1,7 @@
 package quorum
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -21,6 +22,7 @@ type gateHistory struct {
 	stale      holder    // the holder that has blocked a free lock, if any
 	since      time.Time // when that holder or the gate's failures were first seen
 	avoidUntil time.Time
+	outOfTurn  bool // it was busy although a call had its turn at another member
 	forget     *time.Timer
 }
 
@@ -64,6 +66,21 @@ func (m *Member) avoid(stale holder, since time.Time) {
 		}
 		h.avoidUntil = time.Now().Add(min(time.Since(h.since), maxAvoidance))
 	})
+}
+
+// recordVotes records which members were busy in a round that followed a turn. That matters
+// only if a slow server has to replace them; see Acquisition.timeForRound.
+func (a *Acquisition) recordVotes(res Result) {
+	if len(a.turns) == 0 || !slices.ContainsFunc(a.Members, a.pace().isSlow) {
+		return
+	}
+	for _, m := range a.Members {
+		if slices.Contains(res.granted, m.Claim) {
+			m.recordTurn()
+		} else if slices.Contains(res.busy, m.Claim) && !a.IsSlow(m) {
+			m.updateHistory(func(h *gateHistory) { h.outOfTurn = true })
+		}
+	}
 }
 
 // recordTurn records that m has changed hands.

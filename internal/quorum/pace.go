@@ -68,3 +68,19 @@ func (a *Acquisition) RoundTrip() time.Duration {
 	}
 	return group.NthLargest(trips, a.spare()+1)
 }
+
+// timeForRound returns how much of its wait a call must have left after its turn. If a stale
+// member makes the majority depend on a slow server, an overloaded lock would otherwise give
+// every turn to a call that cannot finish. A call with too short a wait for that server assumes
+// that the member is free again, because only a round can show that it is.
+func (a *Acquisition) timeForRound() time.Duration {
+	mayBeStale := func(m *Member) bool { h, _ := m.history(); return h.outOfTurn }
+	var slowest time.Duration // unlike in a pace, also if a round ended before its reply
+	for _, m := range a.Members {
+		slowest = max(slowest, m.Claim.Latency())
+	}
+	if slowest < a.timeLeft()/2 && slices.ContainsFunc(a.Members, mayBeStale) {
+		return slowest
+	}
+	return a.RoundTrip()
+}

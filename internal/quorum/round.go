@@ -55,6 +55,7 @@ func (a *Acquisition) Round() Result {
 		res = a.breakTie(a.runRound(withdraw))
 	} else {
 		res = a.runRound(awaitSlow)
+		a.recordVotes(res)
 	}
 	if res.Hold != nil {
 		a.turns = nil

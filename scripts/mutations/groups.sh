@@ -110,5 +110,7 @@ mutate "quorum pace: a canceled call leaves no doubt" TestAStaleKeyDoesNotBlockC
 	internal/quorum/gate.go "gate.recordDoubt()" ""
 mutate "quorum pace: a call waits behind its own turn" TestACallThatReturnsToAGateHasOnlyOneVoteThere \
 	internal/quorum/gate.go "a.releaseTurns(gate) //" "//"
+long=true mutate "quorum pace: a turn leaves no time for a slow server" TestAnOverloadedLockKeepsWorkingWithAStaleKeyAndASlowServer \
+	internal/quorum/gate.go "a.timeForRound()" "a.RoundTrip()"
 long=true mutate "quorum pace: the keeper does not queue" TestAHoldIsRestoredAlthoughStandbysCompeteForItsMember \
 	internal/quorum/keeper.go "return busy != nil &&" "return false &&"

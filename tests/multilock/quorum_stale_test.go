@@ -3,6 +3,7 @@ package multilock_test
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -129,6 +130,33 @@ func TestAStaleKeyBlocksNoCallThatNeedsASlowServer(t *testing.T) {
 			}
 		}
 	})
+}
+
+// Calls arrive at eight times the rate that the slow server allows, which is about 24 a second.
+func TestAnOverloadedLockKeepsWorkingWithAStaleKeyAndASlowServer(t *testing.T) {
+	redistest.Long(t)
+	t.Parallel()
+	for stale := range 2 {
+		redistest.RunVirtual(t, fmt.Sprint("stale on ", stale), func(t *testing.T) {
+			f := newLoadFixture(t, 3, ms)
+			defer f.stop()
+			f.servers[2].SetRoundTrip(30 * ms)
+			processes := []process{f.connect(f.newProcess()), f.connect(f.newProcess())}
+			f.leaveStaleKey(stale, "orders")
+			var completed atomic.Int64
+			for i := range 1000 {
+				f.callers.Go(func() {
+					if openQuorum(processes[i%2]).Do(f.ctx, f.work(10*ms, "orders"), holdfast.WithWait(300*ms)) == nil {
+						completed.Add(1)
+					}
+				})
+				time.Sleep(5 * ms)
+			}
+			if got := completed.Load(); got < 60 {
+				t.Errorf("got %d completed calls in 5 s, want at least 60", got)
+			}
+		})
+	}
 }
 
 // Each probe finds a majority free, but the last server refuses to grant the lock.
