@@ -39,7 +39,7 @@ type Hold struct {
 	// with the time by which it will have expired.
 	unanswered    map[*engine.Lock]time.Time
 	lease         time.Duration // the longest lease that a member may have
-	extendedUntil time.Time     // the latest expiry that Extend has requested
+	extendedUntil time.Time     // the latest expiry that an Extend has confirmed
 	owner         string        // the first member's owner ID; see SetOwner
 	count         int
 	site          callsite.Site // where the application acquired it
@@ -283,10 +283,7 @@ func (h *Hold) ExtendAll(ctx context.Context, lease time.Duration) error {
 	}
 	h.mu.Lock()
 	h.lease = max(h.lease, lease)
-	if until := time.Now().Add(lease); until.After(h.extendedUntil) {
-		h.extendedUntil = until
-	}
-	members := h.members // members that join later see extendedUntil
+	until, members := time.Now().Add(lease), h.members
 	isKept := h.upkeep.StartKeeper != nil
 	h.mu.Unlock()
 	h.startKeeper()
@@ -311,6 +308,7 @@ func (h *Hold) ExtendAll(ctx context.Context, lease time.Duration) error {
 				break // every member is required, so the other replies do not matter
 			}
 		} else if extended++; extended >= h.required && h.required < len(members) {
+			h.recordExtension(until, members)
 			succeeded.Store(true)
 			return h.Err()
 		}
@@ -321,7 +319,26 @@ func (h *Hold) ExtendAll(ctx context.Context, lease time.Duration) error {
 	if extended < h.required {
 		return backend.JoinMemberErrors(failures, len(members)-h.required)
 	}
+	h.recordExtension(until, members)
 	return nil
+}
+
+// recordExtension applies a successful Extend to the members that have joined since it began,
+// and to those that join later. extended are the members to which it was sent.
+func (h *Hold) recordExtension(until time.Time, extended []holding.MemberHold) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if until.After(h.extendedUntil) {
+		h.extendedUntil = until
+	}
+	if h.required == len(h.group.Parts) {
+		return // no member can join
+	}
+	for _, m := range h.members {
+		if !slices.Contains(extended, m) {
+			go h.extendLateMember(m) // bounded by the member's end and ReplyTimeout
+		}
+	}
 }
 
 // Unlock releases every member, even if some fail, and batches the releases that can

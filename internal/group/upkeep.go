@@ -76,7 +76,7 @@ func (h *Hold) LongestLease() time.Duration {
 	return h.lease
 }
 
-// ExtendedUntil returns the latest expiry that Extend has requested, or the zero time.
+// ExtendedUntil returns the latest expiry that an Extend has confirmed, or the zero time.
 func (h *Hold) ExtendedUntil() time.Time {
 	h.mu.Lock()
 	defer h.mu.Unlock()

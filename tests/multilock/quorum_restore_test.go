@@ -186,3 +186,24 @@ func TestADelayedRestoreIsTrustedNoLongerThanPlanned(t *testing.T) {
 		}
 	})
 }
+
+func TestRestoredMembersDoNotApplyAnExtendThatFailed(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newQuorumFixture(t, 3, holdfast.WithWatchdogTimeout(restoreLease))
+		h := f.lockAllMembers(holdfast.WithMaxHold(12 * time.Second))
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		wantErr(t, "Extend", h.Extend(ctx, time.Hour), context.Canceled)
+		for _, s := range f.servers[:2] {
+			s.Do(t.Context(), "FLUSHALL")
+			time.Sleep(4 * time.Second)
+		}
+		wantErr(t, "before the limit", h.Err(), nil)
+		time.Sleep(4*time.Second + 2*restoreLease)
+		wantErr(t, "after the limit", h.Err(), holdfast.ErrLost)
+		if got := f.lockedServers(); got > 0 {
+			t.Errorf("got %d locked servers, want 0", got)
+		}
+	})
+}
