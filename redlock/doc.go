@@ -90,9 +90,10 @@
 // Concurrent callers can each get a minority. If they have little or no wait, they retry the
 // busy members a few times, and withdraw in the order of the servers' addresses until one has
 // a majority. With three servers, that takes at most six retries of 5 ms and a round trip
-// each. A call that finds all members busy does not retry. There can still be no winner if a
-// competitor takes longer than those retries to release its members, or if one server is slow
-// and another has a dead process's key.
+// each. The winner then confirms that Redis still has the members that it kept. A call that
+// finds all members busy does not retry. There can still be no winner if a competitor takes
+// longer than those retries to release its members, or if one server is slow and another has
+// a dead process's key.
 //
 // # Waiting
 //

@@ -100,7 +100,9 @@ type Member struct {
 	// the member locked.
 	unansweredUntil atomic.Int64
 
-	subscribeErr error // why it cannot be a gate; only the caller's goroutine uses it
+	// Only the caller's goroutine uses these.
+	kept         bool  // its turn has outlasted a failed round; see lostTurns
+	subscribeErr error // why it cannot be a gate
 }
 
 // shortestLease returns the shortest lease among the claims. The leases can differ if the

@@ -20,10 +20,19 @@ import (
 func (r *round) decide(force bool) (decided bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.decided && (force || r.canDecide()) {
-		r.finish()
+	if r.decided || !force && !r.canDecide() {
+		return r.decided
 	}
-	return r.decided
+	if len(r.a.turns) > 0 && len(r.won) >= r.a.Majority {
+		r.mu.Unlock() // further votes can only add to the majority
+		lost := r.a.lostTurns()
+		if r.mu.Lock(); len(lost) > 0 {
+			r.decided, r.busy = true, append(r.busy, lost...) // the call waits for them again
+			return true
+		}
+	}
+	r.finish()
+	return true
 }
 
 // canDecide reports whether there are enough votes to decide the round. r.mu must be held.

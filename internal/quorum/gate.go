@@ -112,6 +112,27 @@ func (a *Acquisition) releaseEndedTurns() {
 	}
 }
 
+// lostTurns returns the turns that must not count toward the majority that a round has reached.
+//
+// A ForceUnlock frees the members for which the call was waiting, but also deletes those that it
+// kept meanwhile. The call and a newcomer could then both count such a member. A kept turn is
+// therefore confirmed after the other grants, by a renewal that leaves its lease unchanged. It
+// does not count without a reply, and a duplicate has no effect.
+func (a *Acquisition) lostTurns() (lost []*engine.Claim) {
+	for _, m := range a.turns {
+		err := m.Claim.Hold().Err()
+		if m.kept {
+			ctx, cancel := context.WithTimeout(a.wait, max(a.pace().timeout(a.Lease), 4*m.Claim.Latency()))
+			err = m.Claim.Hold().ExtendMember(ctx, time.Millisecond)
+			cancel()
+		}
+		if err != nil {
+			lost = append(lost, m.Claim)
+		}
+	}
+	return lost
+}
+
 // awaitTurn waits until it has acquired gate, the gate has proved useless, or the wait ends.
 // It returns the gate at which the call continues, or nil if a round is due. It returns an
 // error only if so many members refuse subscriptions that the call cannot wait.
@@ -122,6 +143,9 @@ func (a *Acquisition) awaitTurn(gate *Member) (next *Member, err error) {
 	defer gate.Unlock()
 	roundTrip, s := a.timeForRound(), a.newSupervisor(gate)
 	options := engine.WaitOptions{Reserve: a.headStart(gate) + roundTrip + a.Reserve, FailFast: true}
+	for _, m := range a.turns {
+		options.Reserve += m.Claim.RoundTrip() // for lostTurns
+	}
 	interrupted := group.Supervise(a.wait,
 		func(ctx context.Context) { waited, err = gate.Claim.Wait(ctx, options) }, s.run)
 	canceled := errors.Is(err, context.Canceled) && !backend.IsNoReply(err) && !errors.Is(err, locking.ErrUnavailable)
@@ -134,7 +158,7 @@ func (a *Acquisition) awaitTurn(gate *Member) (next *Member, err error) {
 	defer a.releaseEndedTurns()
 	if err == nil {
 		gate.recordTurn()
-		a.turns = append(a.turns, gate)
+		a.turns, gate.kept = append(a.turns, gate), false
 		reportVote(a.wait, a.Group, gate.Claim.Lock, time.Now(), nil, nil)
 		if len(a.turns) == 1 {
 			group.Sleep(a.wait, min(a.headStart(gate), a.timeLeft()-a.pace().majority*3/2))

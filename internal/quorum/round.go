@@ -61,6 +61,9 @@ func (a *Acquisition) Round() Result {
 		a.turns = nil
 		return res
 	}
+	for _, m := range a.turns {
+		m.kept = true
+	}
 	for _, c := range res.granted {
 		c.ReleaseAsync() // the claim's next acquire uses a new owner, unless it reenters
 	}

@@ -60,7 +60,7 @@ func (a *Acquisition) breakTie(res Result) Result {
 		for _, m := range a.Members {
 			granted := slices.Contains(res.granted, m.Claim)
 			if granted {
-				a.turns = append(a.turns, m)
+				a.turns, m.kept = append(a.turns, m), true
 			}
 			if granted || slices.Contains(res.withdrawn, m.Claim) {
 				rank = max(rank, a.rank(m))

@@ -110,6 +110,12 @@ mutate "quorum pace: a canceled call leaves no doubt" TestAStaleKeyDoesNotBlockC
 	internal/quorum/gate.go "gate.recordDoubt()" ""
 mutate "quorum pace: a call waits behind its own turn" TestACallThatReturnsToAGateHasOnlyOneVoteThere \
 	internal/quorum/gate.go "a.releaseTurns(gate) //" "//"
+mutate "quorum pace: a kept turn is not confirmed" TestAKeptMemberThatWasForceUnlockedIsNoVote \
+	internal/quorum/round.go "m.kept = true" "m.kept = false"
+mutate "quorum pace: a tie's winner confirms nothing" TestAKeptMemberThatWasForceUnlockedIsNoVote \
+	internal/quorum/split.go "append(a.turns, m), true" "append(a.turns, m), false"
+mutate "quorum pace: a failed Extend reaches restored members" TestRestoredMembersDoNotApplyAnExtendThatFailed \
+	internal/group/hold.go "isKept := h.upkeep" "h.extendedUntil = until; isKept := h.upkeep"
 long=true mutate "quorum pace: a turn leaves no time for a slow server" TestAnOverloadedLockKeepsWorkingWithAStaleKeyAndASlowServer \
 	internal/quorum/gate.go "a.timeForRound()" "a.RoundTrip()"
 long=true mutate "quorum pace: the keeper does not queue" TestAHoldIsRestoredAlthoughStandbysCompeteForItsMember \
