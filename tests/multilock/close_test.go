@@ -203,6 +203,7 @@ func TestClosingAQuorumMembersMajorityEndsTheMultiHold(t *testing.T) {
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newQuorumFixture(t, 3)
 		h := mustLock(t, f.multiWithPlain())
+		redistest.Eventually(t, time.Second, "all members have joined", func() bool { return f.holdsAllMembers(h, 1) })
 		for _, c := range f.clients[1:] {
 			if err := c.Close(); err != nil {
 				t.Fatal(err)
