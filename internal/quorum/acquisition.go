@@ -71,6 +71,7 @@ type Acquisition struct {
 	busy       bool            // in the last round, other owners prevented a majority
 	lastErr    error           // why the last round failed
 	busyClaims []*engine.Claim // the members that other owners held in the last contended round
+	released   []*engine.Claim // the members that the last round won and gave up
 	failed     *engine.Claim   // the first member that failed in the last round, or nil
 
 	unrecognized backend.UnrecognizedStreak
@@ -187,9 +188,19 @@ func (a *Acquisition) record(res Result) {
 		a.busy, a.lastErr = contended, backend.MarkUnavailable(a.roundError(res))
 	}
 	if contended {
-		a.busyClaims = res.busy
+		a.busyClaims = a.heldByOthers(res.busy)
 	}
-	a.failed = res.failed
+	a.failed, a.released = res.failed, res.granted
+}
+
+// heldByOthers omits the busy members that the call has just released, unless there are no
+// others. Its acquire may have overtaken that release.
+func (a *Acquisition) heldByOthers(busy []*engine.Claim) []*engine.Claim {
+	others := slices.DeleteFunc(slices.Clone(busy), func(c *engine.Claim) bool { return slices.Contains(a.released, c) })
+	if len(others) == 0 {
+		return busy
+	}
+	return others
 }
 
 // backOff pauses a call that has no usable gate. It returns false if the wait ends first.
