@@ -95,6 +95,9 @@
 // longer than those retries to release its members, or if one server is slow and another has
 // a dead process's key.
 //
+// Polling callers do the same while a server is slow. They cannot avoid split votes, so under
+// contention that server still lowers their throughput.
+//
 // # Waiting
 //
 // A caller that finds the lock busy waits for one member, its gate, as it would for a

@@ -83,6 +83,8 @@ func (a *Acquisition) isBetterGate(m, other *Member) bool {
 		return other.isAvoided()
 	case a.isSuitable(m) != a.isSuitable(other):
 		return a.isSuitable(m)
+	case a.IsSlow(m) != a.IsSlow(other): // without the advisory queue, none is suitable
+		return a.IsSlow(other)
 	}
 	return m.precedes(other)
 }

@@ -71,7 +71,7 @@ func (m *Member) avoid(stale holder, since time.Time) {
 // recordVotes records which members were busy in a round that followed a turn. That matters
 // only if a slow server has to replace them; see Acquisition.timeForRound.
 func (a *Acquisition) recordVotes(res Result) {
-	if len(a.turns) == 0 || !slices.ContainsFunc(a.Members, a.pace().isSlow) {
+	if len(a.turns) == 0 || !a.hasSlowMember() {
 		return
 	}
 	for _, m := range a.Members {

@@ -50,6 +50,8 @@ func (p pace) isSlow(m *Member) bool { return m.Claim.Latency() > p.majority+max
 // IsSlow reports whether waiting for m would make the call much slower than its majority.
 func (a *Acquisition) IsSlow(m *Member) bool { return a.pace().isSlow(m) }
 
+func (a *Acquisition) hasSlowMember() bool { return slices.ContainsFunc(a.Members, a.pace().isSlow) }
+
 // timeout returns how long a round waits for a minority. It is a small part of the lease, so
 // that an unresponsive server does not use up the validity, unless a server is distant.
 func (p pace) timeout(lease time.Duration) time.Duration {

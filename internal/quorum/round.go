@@ -49,8 +49,7 @@ type round struct {
 // the background. The call's turns count as votes, and are not released.
 func (a *Acquisition) Round() Result {
 	var res Result
-	isFirst := a.lastErr == nil && !a.busy && len(a.turns) == 0
-	if isFirst && !a.hasTimeToProbe() && a.Group.OuterHold(a.ctx) == nil {
+	if a.breaksTies() {
 		defer a.releaseTurns(nil)
 		res = a.breakTie(a.runRound(withdraw))
 	} else {

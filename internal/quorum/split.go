@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/group"
 )
 
-// This file resolves a split vote among calls that have no time to wait at a gate.
+// This file resolves a split vote among calls that cannot wait at a gate.
 //
 // Each of them keeps the members that it has won, and retries the others. The earlier its
 // first member is in the global order, the longer it persists. The calls thus withdraw one by
@@ -50,6 +50,14 @@ func (r *round) withdrawIfSplit() {
 	for _, c := range released { // outside the mutex, because it may need a round trip
 		c.ReleaseAsync()
 	}
+}
+
+// breaksTies reports whether the next round is followed by breakTie. A polling call has no gate
+// either, but its next poll resolves a split just as well, unless a slow server prolongs it.
+func (a *Acquisition) breaksTies() bool {
+	isFirst := a.lastErr == nil && !a.busy && len(a.turns) == 0
+	hasNoGate := isFirst && !a.hasTimeToProbe() || a.hasSlowMember() && a.pollingPolicy() != nil
+	return hasNoGate && a.Group.OuterHold(a.ctx) == nil
 }
 
 // breakTie continues the failed round res if it may have been a split vote, and returns the

@@ -116,6 +116,10 @@ mutate "quorum pace: a tie's winner confirms nothing" TestAKeptMemberThatWasForc
 	internal/quorum/split.go "append(a.turns, m), true" "append(a.turns, m), false"
 mutate "quorum pace: a failed Extend reaches restored members" TestRestoredMembersDoNotApplyAnExtendThatFailed \
 	internal/group/hold.go "isKept := h.upkeep" "h.extendedUntil = until; isKept := h.upkeep"
+long=true mutate "quorum pace: pollers wait for a slow server" TestContendersWithoutAQueueOutpaceASlowServer \
+	internal/quorum/split.go "a.hasSlowMember() &&" "false &&"
+long=true mutate "quorum pace: a gate without a queue may be slow" TestContendersWithoutAQueueOutpaceASlowServer \
+	internal/quorum/gate.go "case a.IsSlow(m) != a.IsSlow(other):" "case false:"
 long=true mutate "quorum pace: a turn leaves no time for a slow server" TestAnOverloadedLockKeepsWorkingWithAStaleKeyAndASlowServer \
 	internal/quorum/gate.go "a.timeForRound()" "a.RoundTrip()"
 long=true mutate "quorum pace: the keeper does not queue" TestAHoldIsRestoredAlthoughStandbysCompeteForItsMember \

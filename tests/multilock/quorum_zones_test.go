@@ -3,11 +3,13 @@ package multilock_test
 import (
 	"context"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
+	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
 // These tests check that a quorum lock runs at the pace of its fastest majority.
@@ -97,6 +99,37 @@ func TestASlowServerDelaysNoCallWithoutContention(t *testing.T) {
 			}
 		}
 	})
+}
+
+// The first server is slow for two of the three zones. At its pace, polling callers would
+// complete about 25 calls a second, and the others about 37.
+func TestContendersWithoutAQueueOutpaceASlowServer(t *testing.T) {
+	redistest.Long(t)
+	t.Parallel()
+	for name, c := range map[string]struct {
+		opts []holdfast.LockOption
+		want float64
+	}{
+		"polling":     {[]holdfast.LockOption{holdfast.WithPolling(fixture.ConstantBackoff)}, 30},
+		"minimal ACL": {nil, 52},
+	} {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
+			f := newLoadFixture(t, 3, ms/5)
+			defer f.stop()
+			for _, s := range f.servers {
+				s.Do(t.Context(), "ACL", "SETUSER", "default", "-@sortedset")
+			}
+			var loops []*loop
+			for _, z := range slices.Repeat([]zone{{0, 20 * ms, 20 * ms}, {20 * ms, 0, 2 * ms}, {20 * ms, 2 * ms, 0}}, 2) {
+				p := f.connect(f.newProcessIn(z))
+				l := p[0].RedLock(p[0].RLock("orders", c.opts...), p[1].RLock("orders", c.opts...), p[2].RLock("orders", c.opts...))
+				loops = append(loops, f.keepBusy(l, 10*ms))
+			}
+			if got := f.measure(10*time.Second, loops).perSecond; got < c.want {
+				t.Errorf("got %v calls a second, want at least %v", got, c.want)
+			}
+		})
+	}
 }
 
 func TestADistantMajorityGrantsASingleAttempt(t *testing.T) {
