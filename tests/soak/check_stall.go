@@ -83,6 +83,13 @@ func (a *analysis) explanations() (global []span, byLock, faultsByWorker map[str
 			global = append(global, s)
 		}
 	}
+	// A new client has to open its connections, as after a reset. It also loads the scripts
+	// and tests pipelines, so its first calls take many round trips.
+	for _, e := range a.events {
+		if e.Kind == kindStart {
+			faultsByWorker[e.Worker] = append(faultsByWorker[e.Worker], span{e.Time, e.Time + int64(graceShort)})
+		}
+	}
 	// A fault of one command delays or fails the other commands of its pipeline.
 	for lock, ops := range a.ops {
 		for _, op := range ops {

@@ -36,6 +36,19 @@ func TestAStallIsReportedUnlessAFaultExplainsIt(t *testing.T) {
 	}
 }
 
+func TestTheStartOfAWorkerExplainsOnlyAShortStallOfItsOwn(t *testing.T) {
+	for _, c := range []struct {
+		worker   string
+		acquired int64
+		checks   []string
+	}{{"w0", 300, nil}, {"w1", 300, []string{checkStall}}, {"w0", 950, []string{checkStall}}} {
+		var h testHistory
+		h.events = append(h.events, event{Kind: kindStart, Time: ms, Worker: c.worker})
+		h.hold("x", 2, c.acquired, c.acquired+1, c.acquired+2)
+		h.want(t, c.checks...)
+	}
+}
+
 // The proxy delays the reply to an acquire of lock "b" from 20 to 300 ms. That explains
 // the same delay of an acquire of lock "a" only if both were in one pipeline.
 func TestAFaultOfACommandExplainsAStallInItsPipeline(t *testing.T) {

@@ -205,7 +205,7 @@
 // then for one in which they were. Among readers, it omits those acquires and the
 // rejections that they explain. It skips fair locks, which order covers, and fenced
 // locks, transfers and minimum hold times, which token, overlap and minhold cover. It
-// also omits acquires that yielded to another waiter in the advisory queue.
+// also omits acquires that yielded to the advisory queue.
 //
 // For the stall check, a semaphore is free when no permit is held, and a latch when its
 // last task is counted. A reader may wait for both active and waiting writers. In the
@@ -213,7 +213,7 @@
 // which other candidates may pause. A fault explains a stall only for as long as the
 // library's documented delays allow:
 //
-//	connection reset                                   0.7 s
+//	connection reset, or the start of the client       0.7 s
 //	lost reply                                         1.2 s
 //	unavailable server                                 2.2 s
 //	unresponsive subscription                          3.7 s

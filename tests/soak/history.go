@@ -33,6 +33,7 @@ const (
 	kindDeath         eventKind = "death"   // a worker was killed
 	kindLeak          eventKind = "ghost"   // a resource was leaked
 	kindStat          eventKind = "figure"  // a measurement for the report
+	kindStart         eventKind = "start"   // a worker began its workloads
 	kindStop          eventKind = "stop"    // the workers were stopped
 	kindLatchOpened   eventKind = "opened"  // a latch's Wait returned
 	kindCountDown     eventKind = "counted" // a task counted its latch down

@@ -209,6 +209,7 @@ func (w *worker) newRedisClients() []redis.UniversalClient {
 
 // run runs the workloads until the round ends and every call has returned.
 func (w *worker) run() {
+	w.recorder.add(event{Kind: kindStart, Time: now(), Worker: w.config.Name})
 	var group sync.WaitGroup
 	for _, load := range workloads {
 		for i := range w.config.Load[load.name] {
