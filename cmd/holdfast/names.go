@@ -36,12 +36,16 @@ func (o *options) parseNames(args []string) ([]string, error) {
 	return names, nil
 }
 
-// warnOfPasting reports what is usually left over from a CRLF file or from pasting.
+// warnOfPasting reports what is usually left over from a text file or from pasting.
 func (o *options) warnOfPasting(what, text string) {
 	if text != strings.TrimSpace(text) {
 		o.warn("%s %s begins or ends with white space, which is part of the key", what, inspect.Quoted(text))
 	} else if text != strings.TrimLeft(text, "“”„‘’") {
 		o.warn("%s %s begins with a typographic quotation mark, which is part of the key", what, inspect.Quoted(text))
+	} else if text != strings.TrimLeft(text, `"'`) {
+		o.warn("%s %s begins with a quotation mark, which is part of the key", what, inspect.Quoted(text))
+	} else if strings.HasPrefix(text, "\ufeff") {
+		o.warn("%s %s begins with a byte order mark, which is part of the key", what, inspect.Quoted(text))
 	}
 }
 

@@ -94,7 +94,7 @@ func TestTyposAreRefusedBeforeConnecting(t *testing.T) {
 
 // The typo checks must not reject lock names that users may really have. The command's
 // own arguments are not checked. A name that looks like a mistyped flag works with
-// --escaped, as the error advises, and typographic quotes cause only a warning.
+// --escaped, as the error advises, and quotes or a byte order mark cause only a warning.
 func TestNamesThatResembleTyposStayUsable(t *testing.T) {
 	t.Parallel()
 	s := redistest.Start(t)
@@ -124,8 +124,12 @@ func TestNamesThatResembleTyposStayUsable(t *testing.T) {
 	want(t, "names after --", status, cli.ExitFree, out, "minutes  free", "–json  free")
 	status, _, stderr := runCLI(t, s.Addr(), "run", "b", "–n", "--", "true")
 	want(t, "the advice for a real name", status, cli.ExitUsage, stderr, `--escaped`, `\u2013`)
-	status, _, stderr = runCLI(t, s.Addr(), "run", "“b”", "--", "true")
-	want(t, "typographic quotes", status, cli.ExitOK, stderr, "quotation mark")
+	for name, warning := range map[string]string{
+		"“b”": "quotation mark", `"b"`: "quotation mark", "'b'": "quotation mark", "\ufeffb": "byte order mark",
+	} {
+		status, _, stderr = runCLI(t, s.Addr(), "run", name, "--", "true")
+		want(t, "the name "+name, status, cli.ExitOK, stderr, warning)
+	}
 }
 
 // The usage error suggests the flag that was probably meant, if the command has it, or
