@@ -71,6 +71,7 @@ type top struct {
 	pattern string
 	watcher *inspect.DeadlockWatcher // only for readSnapshot
 
+	loaded   bool // a snapshot has been applied
 	statuses []lockstatus.Status
 	owners   map[string]string // the last seen owner, by lock name
 	changes  map[string]int    // the number of owner changes, by lock name
@@ -215,7 +216,7 @@ func (t *top) update(snap snapshot) {
 	slices.SortFunc(snap.statuses, func(a, b lockstatus.Status) int {
 		return cmp.Or(cmp.Compare(urgency(b), urgency(a)), cmp.Compare(categoryOf(a), categoryOf(b)), lockstatus.ByAge(a, b))
 	})
-	t.statuses, t.notice = snap.statuses, snap.deadlockNotice()
+	t.loaded, t.statuses, t.notice = true, snap.statuses, snap.deadlockNotice()
 	for _, s := range t.statuses {
 		if s.Kind.Counter() || len(s.Holders) == 0 { // there is no single owner to compare
 			continue

@@ -48,6 +48,9 @@ func (t *top) summary() string {
 	if len(t.statuses) == 0 && lockstatus.LooksComposite(t.pattern) {
 		return "for a multi or quorum lock, use a member's name"
 	}
+	if !t.loaded {
+		return "loading"
+	}
 	counts := map[category]int{}
 	for _, s := range t.statuses {
 		counts[categoryOf(s)]++

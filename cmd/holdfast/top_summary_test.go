@@ -34,9 +34,15 @@ func TestTopCountsOnlyHeldLocksAsHeldAndListsThemFirst(t *testing.T) {
 
 func TestTopDoesNotClaimThatNoLockIsHeldWhenKindHidesThem(t *testing.T) {
 	top := newTop(&redisConn{options: &options{}, label: "redis"}, "*")
+	top.update(snapshot{})
 	wantMatch(t, "no filter", screenText(top), `^redis: 0 locks held\n`)
 	top.kinds = kindFilter{"latch"}
 	wantMatch(t, "no match", screenText(top), `^redis --kind latch: none in use\n`)
 	top.update(snapshot{statuses: []lockstatus.Status{{Name: "import", Kind: "latch"}}})
 	wantMatch(t, "a match", screenText(top), `^redis --kind latch: 1 latch\n`)
+}
+
+func TestTopCountsNothingBeforeItsFirstScanEnds(t *testing.T) {
+	top := newTop(&redisConn{options: &options{}, label: "redis"}, "*")
+	wantMatch(t, "the first screen", screenText(top), `^redis: loading\n`)
 }
