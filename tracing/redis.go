@@ -34,8 +34,13 @@ func (p redisProvider) Tracer(name string, options ...trace.TracerOption) trace.
 
 type redisTracer struct{ trace.Tracer }
 
+// handshakeSpans are the hook's names for HELLO and the pipeline of CLIENT SETINFO. Only
+// the name identifies them on a pub/sub connection, which no command opens.
+var handshakeSpans = []string{"hello", "redis.pipeline client"}
+
 func (t redisTracer) Start(ctx context.Context, name string, options ...trace.SpanStartOption) (context.Context, trace.Span) {
-	_, inHandshake := trace.SpanFromContext(ctx).(*redisSpan)
+	_, inCommand := trace.SpanFromContext(ctx).(*redisSpan)
+	inHandshake := inCommand || slices.Contains(handshakeSpans, name)
 	inner, span := t.Tracer.Start(ctx, name, options...)
 	if !span.IsRecording() {
 		return inner, span
@@ -48,7 +53,7 @@ func (t redisTracer) Start(ctx context.Context, name string, options ...trace.Sp
 // RecordError and then SetStatus.
 type redisSpan struct {
 	trace.Span
-	inHandshake bool // it began within another command
+	inHandshake bool // it is part of setting up a connection
 	expected    atomic.Bool
 }
 
