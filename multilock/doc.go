@@ -83,10 +83,10 @@
 //     of another batch for three round trips, to break a tie with another call.
 //  2. If it cannot use a turn after 300 ms, it collects its members in order and keeps those
 //     that it has, as nested locks would. Free members are still acquired in batches.
-//  3. It does not keep members behind a hold that outlasts its patience, which is 300 ms at
-//     first. That holder may be waiting for one of them, so backing off also breaks every
-//     cycle before deadlock detection sees it. The call's next collection is more patient
-//     after a long hold, and has another order after a cycle.
+//  3. It releases its members if the next one keeps its holder for 300 ms. That holder may
+//     be waiting for one of them, so backing off also breaks every cycle before deadlock
+//     detection sees it. If the hold then goes on, the call allows longer holds the next
+//     time, so that it can still acquire. After a cycle, it may collect in another order.
 //
 // A call reads a member's holder with HKEYS. If the ACL forbids that, or if the other side
 // of a read/write lock is held, the member never seems to change hands. The call then
