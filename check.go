@@ -19,6 +19,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/engine"
+	"github.com/holdfast-go/holdfast/internal/group"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
 	"github.com/holdfast-go/holdfast/rlock"
@@ -228,7 +229,7 @@ func findingKindOf(err error) FindingKind {
 }
 
 // plainTraits describes the plain lock, which Check tests even if the client has none.
-var plainTraits = engine.TraitsOf(engine.Single(rlock.New(nil, "", "")))
+var plainTraits = engine.TraitsOf(group.Unwrap(rlock.New(nil, "", "")))
 
 // checkLocks runs the life cycle of a plain lock and of every other type that the client
 // has created.

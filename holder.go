@@ -119,7 +119,7 @@ func singleLock(op string, lock Lock) (*engine.Lock, error) {
 	if lock == nil {
 		return nil, fmt.Errorf("%s: holdfast: the lock is nil", op)
 	}
-	l := engine.Single(lock)
+	l := group.Unwrap(lock)
 	if l == nil {
 		return nil, fmt.Errorf("%s: holdfast: a %T is not supported; use an RLock, a FairLock or a FencedLock", op, lock)
 	}

@@ -29,9 +29,10 @@ func init() {
 		{"internal/holding"},  // owners and the lifecycle of holds
 		{"internal/presence"}, // client info for operators
 		{"internal/engine"},   // the acquire loop
+		{"rlock"},             // the public type of every single lock
 		{"internal/group"},    // holds that consist of several locks
 		{"internal/quorum", "internal/observe", "internal/guard"},
-		{"rlock", "fairlock", "fencedlock", "rwlock", "semaphore", "latch", "ratelimiter", "redlock", "multilock"},
+		{"fairlock", "fencedlock", "rwlock", "semaphore", "latch", "ratelimiter", "redlock", "multilock"},
 		{""}, // package holdfast
 		{"holdfasttest"},
 	} {
@@ -44,9 +45,6 @@ func init() {
 // sideways lists the permitted imports within a layer.
 var sideways = map[string]string{
 	"internal/waitline": "internal/callsite", // it records each waiter's call site
-	"fairlock":          "rlock",             // a plain lock with a queue
-	"fencedlock":        "rlock",             // a plain lock with a token
-	"rwlock":            "rlock",             // a writer is renewed as the owner of a plain lock
 	"multilock":         "redlock",           // a quorum lock can be a member
 	"internal/script":   "internal/keys",     // it splits calls by slot
 	"tracing":           "locking",           // it classifies that package's errors

@@ -165,8 +165,8 @@ func (w *typeWriter) linesOfType(name *types.TypeName) (lines []string) {
 	return lines
 }
 
-// isUnlisted reports whether method is one that rlock.Lock has only because it embeds the
-// engine's lock. Those are not documented, and not part of the API.
+// isUnlisted reports whether method is one of those in rlock/unlisted.go. They are not
+// documented, so only "make apidiff" checks them.
 func isUnlisted(receiver *types.TypeName, method *types.Func) bool {
 	_, documented := reflect.TypeFor[locking.Lock]().MethodByName(method.Name())
 	return receiver.Type().String() == module+"/rlock.Lock" && !documented

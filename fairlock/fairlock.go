@@ -28,7 +28,5 @@ type Lock = rlock.Lock
 func New(e *engine.Engine, name, key string, opts ...locking.LockOption) *Lock {
 	options := locking.NewLockOptions("a fair lock",
 		[]string{"WithWaiterLease", "WithRenewedLease", "WithoutReentry", "WithValue"}, opts...)
-	l := new(Lock)
-	e.InitLock(l.Single(), traits, name, key, options)
-	return l
+	return (*Lock)(e.NewLock(traits, name, key, options))
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/locking"
+	"github.com/holdfast-go/holdfast/rlock"
 )
 
 // Lock is the fenced lock that [github.com/holdfast-go/holdfast.Client.FencedLock]
@@ -26,21 +27,21 @@ func New(e *engine.Engine, name, key string, opts ...locking.LockOption) *Lock {
 	return &Lock{e.NewLock(driver{retention: script.Milliseconds(options.TokenRetention)}.traits(), name, key, options)}
 }
 
-// Single returns the underlying engine lock, or nil for a nil or zero Lock. It is for
+// Single returns the underlying lock, or nil for a nil or zero Lock. It is for
 // holdfast's own use, for example when the lock is a member of a
 // [github.com/holdfast-go/holdfast.Client.MultiLock].
-func (l *Lock) Single() *engine.Lock {
+func (l *Lock) Single() *rlock.Lock {
 	if l == nil {
 		return nil
 	}
-	return l.single
+	return (*rlock.Lock)(l.single)
 }
 
 // inner returns the underlying engine lock. For a nil or zero Lock, it returns one
 // without a client, whose calls return an error instead of panicking.
 func (l *Lock) inner() *engine.Lock {
-	if single := l.Single(); single != nil {
-		return single
+	if l != nil && l.single != nil {
+		return l.single
 	}
 	return New(nil, "", "").single
 }

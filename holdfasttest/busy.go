@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/engine"
+	"github.com/holdfast-go/holdfast/internal/group"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/rwlock"
@@ -90,7 +91,7 @@ func occupy(m member, lock Target) (holds []foreignHold, err error) {
 	defer m.server.unlock()
 	lockType := m.Resource
 	if m.Sharing == holding.Shared { // only a writer keeps readers out
-		lockType = engine.ResourceOf(engine.Single(rwlock.New(nil, "", "").WriteLock()))
+		lockType = engine.ResourceOf(group.Unwrap(rwlock.New(nil, "", "").WriteLock()))
 	}
 	for {
 		h := foreignHold{member: m, driver: lockType.Driver, id: fmt.Sprintf("holdfasttest:%d", foreignCount.Add(1))}
@@ -112,7 +113,7 @@ func occupy(m member, lock Target) (holds []foreignHold, err error) {
 		text, _ := m.server.mini.Get(m.Key)
 		free, _ := strconv.Atoi(text)
 		if lockType.Kind != "permits" {
-			lockType = engine.ResourceOf(semaphore.EngineLock(lock, max(free, 1)))
+			lockType = engine.ResourceOf(group.Unwrap(semaphore.EngineLock(lock, max(free, 1))))
 			continue
 		}
 		if err := m.server.addUnlisted(m.Key, free); err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/engine"
+	"github.com/holdfast-go/holdfast/internal/group"
 	"github.com/holdfast-go/holdfast/internal/holding"
 )
 
@@ -71,7 +72,7 @@ func connect(t testing.TB, s *server, opts []holdfast.Option) *holdfast.Client {
 	if err != nil {
 		t.Fatalf("holdfasttest: %v", err)
 	}
-	c.backend, c.engine = backendOf(client), engine.ObjectOf(engine.Single(client.RLock("holdfasttest"))).Engine
+	c.backend, c.engine = backendOf(client), engine.ObjectOf(group.Unwrap(client.RLock("holdfasttest"))).Engine
 	if c.backend.SenderOptions.Confirmation.Enabled() {
 		_ = client.Close()
 		t.Fatalf("holdfasttest: WithRecoveryDelay and WithReplicaAcks need a real Redis server; omit them in this test")
@@ -93,7 +94,7 @@ func connect(t testing.TB, s *server, opts []holdfast.Option) *holdfast.Client {
 
 // backendOf returns the backend of client, or nil for a nil or zero Client.
 func backendOf(client *holdfast.Client) *backend.Backend {
-	if r := engine.ResourceOf(engine.Single(client.RLock("holdfasttest"))); r.Client != nil {
+	if r := engine.ResourceOf(group.Unwrap(client.RLock("holdfasttest"))); r.Client != nil {
 		return r.Backend
 	}
 	return nil

@@ -75,7 +75,7 @@ func partsOf(target Target) (parts [][]member, err error) {
 }
 
 func locksOf(target Target) (parts [][]*engine.Lock, err error) {
-	if l := semaphore.EngineLock(target, 1); l != nil {
+	if l := group.Unwrap(semaphore.EngineLock(target, 1)); l != nil {
 		return [][]*engine.Lock{{l}}, nil
 	}
 	switch target := target.(type) {
@@ -86,7 +86,7 @@ func locksOf(target Target) (parts [][]*engine.Lock, err error) {
 	case *holdfast.ReadWriteLock:
 		return locksOf(target.WriteLock())
 	case holdfast.Lock:
-		if l := engine.Single(target); l != nil {
+		if l := group.Unwrap(target); l != nil {
 			return [][]*engine.Lock{{l}}, nil
 		}
 		g, _ := group.Of(target)
@@ -98,7 +98,7 @@ func locksOf(target Target) (parts [][]*engine.Lock, err error) {
 			return [][]*engine.Lock{g.Locks}, nil
 		default:
 			for _, part := range g.Parts {
-				parts = append(parts, part.Members())
+				parts = append(parts, group.Members(part))
 			}
 			return parts, nil
 		}

@@ -44,7 +44,7 @@ type acquisition struct {
 func (l *Multi) acquire(ctx context.Context, site callsite.Site, opts []locking.AcquireOption) (*group.Hold, error) {
 	locks := slices.Clip(l.order())
 	for _, q := range l.quorums {
-		locks = append(locks, q.Members()...)
+		locks = append(locks, group.Members(q)...)
 	}
 	call, err := l.group.NewCall(ctx, site, locks, opts)
 	if err != nil {
@@ -78,7 +78,7 @@ func (l *Multi) newAcquisition(ctx context.Context, call group.Call) *acquisitio
 			m.part, m.claim = claims[0].Lock, claims[0]
 		} else {
 			q := l.quorums[i-len(l.ordered)]
-			n = len(q.Members())
+			n = len(group.Members(q))
 			m.part, m.quorum = q, quorum.NewAcquisition(ctx, q.Group(), call, claims[:n])
 			m.quorum.EndClaims = a.unref
 		}
@@ -87,7 +87,7 @@ func (l *Multi) newAcquisition(ctx context.Context, call group.Call) *acquisitio
 	}
 	a.singles = a.members[:len(l.ordered)]
 	slices.SortStableFunc(a.quorums(), func(x, y *member) int {
-		return sortedLocks(x.part.Members())[0].Compare(sortedLocks(y.part.Members())[0])
+		return sortedLocks(group.Members(x.part))[0].Compare(sortedLocks(group.Members(y.part))[0])
 	})
 	return a
 }

@@ -30,7 +30,7 @@ const (
 // For a quorum lock, that is enough, because a wrong guess only changes which member is
 // awaited first.
 func (m *member) probedLock() *engine.Lock {
-	return slices.MinFunc(m.part.Members(), (*engine.Lock).Compare)
+	return slices.MinFunc(group.Members(m.part), (*engine.Lock).Compare)
 }
 
 // holdersOf returns the exclusive owners of those of the locks that are held. It gives up
@@ -101,7 +101,7 @@ type changeTest func(context.Context, *engine.Lock) bool
 func (m *member) awaitChange(ctx context.Context, delay, limit time.Duration, newTest func() changeTest) bool {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	locks := m.part.Members()
+	locks := group.Members(m.part)
 	var changes atomic.Int32
 	changed, _ := group.Parallel(locks, func(l *engine.Lock) (isLast bool, _ error) {
 		test, start := newTest(), time.Now()

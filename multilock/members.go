@@ -25,7 +25,7 @@ func flatten(locks []locking.Lock) (parts []group.Part, err error) {
 			return nil, fmt.Errorf("holdfast: member %d of a multi lock%w", i+1, err)
 		}
 		for _, m := range own {
-			members := m.Members()
+			members := group.Members(m)
 			if slices.ContainsFunc(partsByKey[members[0].Key()], func(n int) bool { return samePart(parts[n], m) }) {
 				continue
 			}
@@ -47,13 +47,13 @@ func partsOf(l locking.Lock) ([]group.Part, error) {
 	switch l.(type) {
 	case *redlock.Lock, *Multi:
 		g, _ := group.Of(l)
-		switch part, isPart := l.(group.Part); {
+		switch {
 		case g == nil:
 			return nil, errors.New(" is nil")
 		case g.Err != nil:
 			return nil, fmt.Errorf(": %w", g.Err)
-		case isPart:
-			return []group.Part{part}, nil
+		case isQuorum(l):
+			return []group.Part{l}, nil
 		}
 		return g.Parts, nil
 	}
@@ -63,7 +63,7 @@ func partsOf(l locking.Lock) ([]group.Part, error) {
 
 // samePart reports whether p and q are the same lock.
 func samePart(p, q group.Part) bool {
-	return isQuorum(p) == isQuorum(q) && group.SameMembers(p.Members(), q.Members())
+	return isQuorum(p) == isQuorum(q) && group.SameMembers(group.Members(p), group.Members(q))
 }
 
 func isQuorum(part group.Part) bool {
@@ -89,7 +89,7 @@ func split(parts []group.Part) (single []*engine.Lock, quorums []*redlock.Lock) 
 // lock. The two would wait for each other forever.
 func checkKeyConflict(parts []group.Part, partsByKey map[any][]int, part group.Part) error {
 	first, name := len(parts), ""
-	for _, l := range part.Members() {
+	for _, l := range group.Members(part) {
 		if before := partsByKey[l.Key()]; len(before) > 0 && before[0] < first {
 			first, name = before[0], l.Name()
 		}

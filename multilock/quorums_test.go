@@ -23,7 +23,7 @@ func TestReleaseWaitsForAQuorumMemberThatHasJustJoinedTheHold(t *testing.T) {
 	server := redistest.Start(t)
 	rdb := server.Client(t)
 	e := engines.New(t, "client", backend.Config{Redis: rdb})
-	claims, err := engine.NewClaims(t.Context(), t.Context(), locking.Acquire{}, rlock.New(e, "orders", "orders").Single())
+	claims, err := engine.NewClaims(t.Context(), t.Context(), locking.Acquire{}, (*engine.Lock)(rlock.New(e, "orders", "orders")))
 	if err != nil {
 		t.Fatal(err)
 	}

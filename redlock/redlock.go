@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/group"
 	"github.com/holdfast-go/holdfast/internal/quorum"
 	"github.com/holdfast-go/holdfast/locking"
+	"github.com/holdfast-go/holdfast/rlock"
 	"github.com/holdfast-go/holdfast/tracing"
 )
 
@@ -22,7 +23,7 @@ type Lock struct {
 	group *group.Group
 }
 
-var _ group.Part = (*Lock)(nil)
+var _ locking.Lock = (*Lock)(nil)
 
 // New returns a quorum lock with the given members. Applications should use
 // [github.com/holdfast-go/holdfast.Client.RedLock], which supplies the client's tracer. A
@@ -81,9 +82,13 @@ func (l *Lock) Group() *group.Group {
 	return l.group
 }
 
-// Members returns the lock's members. The caller must not modify the slice.
-// It is for holdfast's own use.
-func (l *Lock) Members() []*engine.Lock { return l.group.Locks }
+// Members returns the lock's members. It is for holdfast's own use.
+func (l *Lock) Members() (members []*rlock.Lock) {
+	for _, m := range l.group.Locks {
+		members = append(members, (*rlock.Lock)(m))
+	}
+	return members
+}
 
 func (l *Lock) acquire(ctx context.Context, site callsite.Site, opts []locking.AcquireOption) (*group.Hold, error) {
 	call, err := l.group.NewCall(ctx, site, l.group.Locks, opts)
@@ -134,7 +139,7 @@ func (l *Lock) ForceUnlock(ctx context.Context) (bool, error) {
 // HoldersOf is the first step of [Lock.ForceUnlock]. It returns the current owners of
 // each member that replied, or an error unless a majority replied. It is for holdfast's
 // own use.
-func (l *Lock) HoldersOf(ctx context.Context) (map[*engine.Lock][]engine.ForceTarget, error) {
+func (l *Lock) HoldersOf(ctx context.Context) (map[*rlock.Lock][]engine.ForceTarget, error) {
 	type memberOwners struct {
 		member  *engine.Lock
 		targets []engine.ForceTarget
@@ -143,9 +148,9 @@ func (l *Lock) HoldersOf(ctx context.Context) (map[*engine.Lock][]engine.ForceTa
 		targets, err := engine.HoldersOf(ctx, m)
 		return memberOwners{m, targets}, err
 	}, func(memberOwners) bool { return true }, nil)
-	holders := map[*engine.Lock][]engine.ForceTarget{}
+	holders := map[*rlock.Lock][]engine.ForceTarget{}
 	for _, o := range all {
-		holders[o.member] = o.targets
+		holders[(*rlock.Lock)(o.member)] = o.targets
 	}
 	return holders, err
 }
@@ -154,9 +159,9 @@ func (l *Lock) HoldersOf(ctx context.Context) (map[*engine.Lock][]engine.ForceTa
 // owners that [Lock.HoldersOf] returned, and reports whether any was held. A member that
 // is missing from holders is skipped and counts as not having replied. It is for
 // holdfast's own use.
-func (l *Lock) ForceFrom(ctx context.Context, holders map[*engine.Lock][]engine.ForceTarget) (bool, error) {
+func (l *Lock) ForceFrom(ctx context.Context, holders map[*rlock.Lock][]engine.ForceTarget) (bool, error) {
 	freed, err := queryMajority(l, "force-unlock", func(m *engine.Lock) (bool, error) {
-		targets, replied := holders[m]
+		targets, replied := holders[(*rlock.Lock)(m)]
 		if !replied {
 			return false, backend.ErrNoReply
 		}

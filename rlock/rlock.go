@@ -13,11 +13,11 @@ import (
 //
 // A Lock implements [locking.Lock]. It is stateless, cheap to create, and safe for
 // concurrent use. The zero value is not usable.
-type Lock struct {
-	engineLock
-}
+type Lock engine.Lock
 
-type engineLock = engine.Lock // lets Lock embed engine.Lock as an unexported field
+// inner returns l as the engine's type. Lock is not an alias of that type, because the
+// reference would then omit its methods.
+func (l *Lock) inner() *engine.Lock { return (*engine.Lock)(l) }
 
 var _ locking.Lock = (*Lock)(nil)
 
@@ -26,9 +26,7 @@ var _ locking.Lock = (*Lock)(nil)
 func New(e *engine.Engine, name, key string, opts ...locking.LockOption) *Lock {
 	options := locking.NewLockOptions("a plain lock",
 		[]string{"WithPolling", "WithRenewedLease", "WithoutReentry", "WithValue"}, opts...)
-	l := new(Lock)
-	e.InitLock(l.Single(), traits, name, key, options)
-	return l
+	return (*Lock)(e.NewLock(traits, name, key, options))
 }
 
 // Lock waits until it acquires the lock or ctx is done. Unless [locking.WithLease] is
@@ -40,7 +38,7 @@ func New(e *engine.Engine, name, key string, opts ...locking.LockOption) *Lock {
 // the wait expired while another owner held the lock, and [locking.ErrUnavailable] if
 // Redis did not reply. [locking.Lock.Lock] lists the other errors.
 func (l *Lock) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking.Hold, error) {
-	return l.engineLock.Lock(ctx, opts...)
+	return l.inner().Lock(ctx, opts...)
 }
 
 // TryLock is [Lock.Lock] with WithWait(wait) and WithLease(lease). It returns
@@ -49,7 +47,7 @@ func (l *Lock) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking
 // A wait shorter than 1 ms makes a single attempt. A lease of 0 lets the watchdog renew
 // the lock, and any other lease must be at least 1 ms. Neither may exceed ten years.
 func (l *Lock) TryLock(ctx context.Context, wait, lease time.Duration) (locking.Hold, error) {
-	return l.engineLock.Lock(ctx, locking.WithWait(wait), locking.WithLease(lease))
+	return l.inner().Lock(ctx, locking.WithWait(wait), locking.WithLease(lease))
 }
 
 // Do acquires the lock, calls fn with the hold's context and releases the lock, even if
@@ -64,7 +62,7 @@ func (l *Lock) Do(ctx context.Context, fn func(context.Context) error, opts ...l
 	if fn == nil {
 		return engine.NilFuncError(l.Name())
 	}
-	h, err := l.engineLock.Lock(ctx, opts...)
+	h, err := l.inner().Lock(ctx, opts...)
 	if err != nil {
 		return err
 	}
@@ -74,25 +72,25 @@ func (l *Lock) Do(ctx context.Context, fn func(context.Context) error, opts ...l
 // ForceUnlock releases the lock regardless of its owner, wakes the waiters, and reports
 // whether the lock was held. The command is executed at most once.
 // [locking.Lock.ForceUnlock] describes when the holder detects the loss.
-func (l *Lock) ForceUnlock(ctx context.Context) (bool, error) { return l.engineLock.ForceUnlock(ctx) }
+func (l *Lock) ForceUnlock(ctx context.Context) (bool, error) { return l.inner().ForceUnlock(ctx) }
 
 // IsLocked reports whether any owner holds the lock.
-func (l *Lock) IsLocked(ctx context.Context) (bool, error) { return l.engineLock.IsLocked(ctx) }
+func (l *Lock) IsLocked(ctx context.Context) (bool, error) { return l.inner().IsLocked(ctx) }
 
 // IsHeld reports whether the owner that ctx carries (see [locking.Hold.Context]) holds
 // the lock. It returns false if ctx carries no owner.
-func (l *Lock) IsHeld(ctx context.Context) (bool, error) { return l.engineLock.IsHeld(ctx) }
+func (l *Lock) IsHeld(ctx context.Context) (bool, error) { return l.inner().IsHeld(ctx) }
 
 // HoldCount returns the number of holds that the owner in ctx has yet to unlock. It
 // returns 0 if ctx carries no owner or the owner no longer holds the lock.
-func (l *Lock) HoldCount(ctx context.Context) (int, error) { return l.engineLock.HoldCount(ctx) }
+func (l *Lock) HoldCount(ctx context.Context) (int, error) { return l.inner().HoldCount(ctx) }
 
 // RemainingTTL returns the time until the lock expires unless it is renewed, regardless
 // of its owner. It returns [locking.ErrNotHeld] if the lock is free.
 func (l *Lock) RemainingTTL(ctx context.Context) (time.Duration, error) {
-	return l.engineLock.RemainingTTL(ctx)
+	return l.inner().RemainingTTL(ctx)
 }
 
 // Name returns the name that the lock was created with. A name mapper changes only the
 // key in Redis.
-func (l *Lock) Name() string { return l.engineLock.Name() }
+func (l *Lock) Name() string { return l.inner().Name() }

@@ -25,10 +25,8 @@ func New(e *engine.Engine, name, key string, opts ...locking.LockOption) *Lock {
 		[]string{"WithPolling", "WithRenewedLease", "WithoutReentry", "WithValue"}, opts...)
 	readOptions := options
 	readOptions.Value = "" // only a writer is the lock's single holder
-	l := &Lock{name, new(rlock.Lock), new(rlock.Lock)}
-	e.InitLock(l.read.Single(), readTraits, name, key, readOptions)
-	e.InitLock(l.write.Single(), writeTraits, name, key, options)
-	return l
+	read, write := e.NewLock(readTraits, name, key, readOptions), e.NewLock(writeTraits, name, key, options)
+	return &Lock{name, (*rlock.Lock)(read), (*rlock.Lock)(write)}
 }
 
 // orInvalid returns l. For a nil or zero Lock, it returns one without a client, whose

@@ -1,15 +1,15 @@
 package semaphore
 
-import "github.com/holdfast-go/holdfast/internal/engine"
+import "github.com/holdfast-go/holdfast/rlock"
 
 // EngineLock returns the lock that stands for n permits of s, or for as many as one call
 // can acquire if that is fewer. It returns nil unless s is a *Semaphore or a
 // *PermitSemaphore. It is for holdfast's own use.
-func EngineLock(s any, n int) *engine.Lock {
+func EngineLock(s any, n int) *rlock.Lock {
 	semaphore, ok := s.(interface{ inner() *pool })
 	if !ok {
 		return nil
 	}
 	p := semaphore.inner()
-	return p.lock(min(n, p.maxPerCall), false)
+	return (*rlock.Lock)(p.lock(min(n, p.maxPerCall), false))
 }

@@ -26,12 +26,7 @@ var _ locking.Lock = (*Lock)(nil)
 // NewLock returns the lock with the given name, which is stored in Redis under key. It
 // does not contact Redis. An invalid name or option is reported when the lock is used.
 func (e *Engine) NewLock(t *Traits, name, key string, options locking.LockOptions) *Lock {
-	return e.InitLock(new(Lock), t, name, key, options)
-}
-
-// InitLock is NewLock for a Lock that is embedded in another struct. It returns l.
-func (e *Engine) InitLock(l *Lock, t *Traits, name, key string, options locking.LockOptions) *Lock {
-	*l = Lock{engine: e, traits: t, waiterLease: options.WaiterLease, err: e.NewObject(t, name, key, options.Err).Err}
+	l := &Lock{engine: e, traits: t, waiterLease: options.WaiterLease, err: e.NewObject(t, name, key, options.Err).Err}
 	l.resource = holding.Resource{
 		Name: name, Key: key, QueueName: waitline.Name{Key: key, Side: t.Side},
 		Lease: options.Lease, NoReentry: options.NoReentry, Polling: options.Polling, HoldValue: options.Value,

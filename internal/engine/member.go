@@ -8,7 +8,6 @@ import (
 	"github.com/holdfast-go/holdfast/internal/backend"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/keys"
-	"github.com/holdfast-go/holdfast/locking"
 )
 
 // This file has the methods that multi locks and quorum locks use to batch, deduplicate
@@ -38,16 +37,6 @@ func AwaitProbe(ctx context.Context, locks []*Lock) {
 // UsesSlots reports whether the lock's deployment is known to distribute keys by slot.
 func (l *Lock) UsesSlots() bool { return l.engine.Backend.Topology.UsesSlots() }
 
-// IsCluster is the former name of UsesSlots.
-//
-// Deprecated: It remains because programs can call it on an rlock.Lock.
-func (l *Lock) IsCluster() bool { return l.UsesSlots() }
-
-// IsFair reports whether the lock's waiters form a queue in Redis.
-//
-// Deprecated: It remains because programs can call it on an rlock.Lock.
-func (l *Lock) IsFair() bool { return l.resource.Fair }
-
 // Server returns the Redis deployment that stores the lock.
 func (l *Lock) Server() *backend.Server { return l.engine.Backend.Server }
 
@@ -73,22 +62,6 @@ func (l *Lock) Key() any {
 func (l *Lock) Same(other *Lock) bool {
 	return l.engine == other.engine && l.resource.Key == other.resource.Key && l.Kind() == other.Kind()
 }
-
-// Single returns l. A type that wraps a Lock provides this method so that the function
-// Single recognizes it.
-func (l *Lock) Single() *Lock { return l }
-
-// Single returns the Lock behind l, or nil if l consists of several locks or is not
-// implemented by this module.
-func Single(l locking.Lock) *Lock {
-	if single, is := l.(interface{ Single() *Lock }); is {
-		return single.Single()
-	}
-	return nil
-}
-
-// Members returns l as the only member, so that a Lock can be a part of a group.
-func (l *Lock) Members() []*Lock { return []*Lock{l} }
 
 // Kind returns the name of the lock type.
 func (l *Lock) Kind() string { return l.traits.Kind }

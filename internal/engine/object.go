@@ -53,8 +53,7 @@ func (e *Engine) checkName(name, key string) error {
 	return nil
 }
 
-// ObjectOf returns the Object of l. It is not a method, because the methods of Lock are
-// public.
+// ObjectOf returns the Object of l.
 func ObjectOf(l *Lock) Object {
 	return Object{Engine: l.engine, Name: l.resource.Name, Key: l.resource.Key, Err: l.err, traits: l.traits}
 }

@@ -2,8 +2,8 @@ package engine
 
 import "github.com/holdfast-go/holdfast/internal/holding"
 
-// ResourceOf returns the client, key and driver of l. It is not a method, because the
-// methods of Lock are public. The caller must not modify the result.
+// ResourceOf returns the client, key and driver of l. The caller must not modify the
+// result.
 func ResourceOf(l *Lock) *holding.Resource { return &l.resource }
 
 // EngineOf returns the Engine that created l, or nil if its client is nil.

@@ -6,6 +6,7 @@ import (
 	"github.com/holdfast-go/holdfast/fairlock"
 	"github.com/holdfast-go/holdfast/fencedlock"
 	"github.com/holdfast-go/holdfast/internal/engine"
+	"github.com/holdfast-go/holdfast/internal/group"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/waitline"
 	"github.com/holdfast-go/holdfast/locking"
@@ -59,7 +60,7 @@ func TestEachLockTypeHasItsOwnTraits(t *testing.T) {
 		{"permits", semaphore.EngineLock(new(semaphore.PermitSemaphore), 2),
 			traitSummary{sharing: holding.Counted, side: "permits", weight: 2, ownerID: true}},
 	} {
-		traits := engine.TraitsOf(engine.Single(c.lock))
+		traits := engine.TraitsOf(group.Unwrap(c.lock))
 		if got := summarize(traits); traits.Kind != c.kind || got != c.want {
 			t.Errorf("got %s with %+v, want %s with %+v", traits.Kind, got, c.kind, c.want)
 		}

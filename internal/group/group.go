@@ -29,18 +29,24 @@ type Group struct {
 	Acquire func(ctx context.Context, site callsite.Site, opts []locking.AcquireOption) (*Hold, error)
 }
 
-// A Part is a direct member of a group: a single lock or a quorum lock.
-type Part interface {
-	locking.Lock
-	// Members returns the members of a quorum lock. A single lock returns itself.
-	Members() []*engine.Lock
+// A Part is a direct member of a group: an *engine.Lock or a quorum lock.
+type Part locking.Lock
+
+// Members returns the members of a quorum lock, which the caller must not modify. A single
+// lock is its own only member.
+func Members(part Part) []*engine.Lock {
+	if single, ok := part.(*engine.Lock); ok {
+		return []*engine.Lock{single}
+	}
+	g, _ := Of(part)
+	return g.Locks
 }
 
 // Lock implements [locking.Lock.Lock] for multi and quorum locks.
 func (g *Group) Lock(ctx context.Context, opts ...locking.AcquireOption) (locking.Hold, error) {
 	var site callsite.Site
 	if g.Err == nil {
-		site = g.Parts[0].Members()[0].CallSites().Capture()
+		site = Members(g.Parts[0])[0].CallSites().Capture()
 	}
 	h, err := g.Acquire(ctx, site, opts)
 	if err != nil {
@@ -187,7 +193,7 @@ func (g *Group) Trace(ctx context.Context) (tracing.Acquire, func(h *Hold, lease
 // quorum locks.
 func (g *Group) names() (names []string) {
 	for _, part := range g.Parts {
-		for _, m := range part.Members() {
+		for _, m := range Members(part) {
 			names = append(names, m.Name())
 		}
 	}

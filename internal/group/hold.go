@@ -385,7 +385,7 @@ func (h *Hold) Unlock(ctx context.Context) error {
 
 // LogUnconfirmedRelease logs an error from Unlock that the application will not see.
 func (h *Hold) LogUnconfirmedRelease(err error) {
-	engine.ResourceOf(h.group.Parts[0].Members()[0]).Backend.LogReleaseFailure(abridge.Name(h.Name()), err)
+	engine.ResourceOf(Members(h.group.Parts[0])[0]).Backend.LogReleaseFailure(abridge.Name(h.Name()), err)
 }
 
 func (h *Hold) unlock(ctx context.Context, lost error) error {

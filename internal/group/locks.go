@@ -10,19 +10,36 @@ import (
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/locking"
+	"github.com/holdfast-go/holdfast/rlock"
 )
+
+// A wrapper is a public lock type with a single lock behind it, or a program's type that
+// wraps one.
+type wrapper interface{ Single() *rlock.Lock }
+
+// Unwrap returns the engine's lock behind l, or nil if l consists of several locks or was
+// not created by holdfast.
+func Unwrap(l locking.Lock) *engine.Lock {
+	switch l := l.(type) {
+	case *engine.Lock:
+		return l
+	case wrapper:
+		return (*engine.Lock)(l.Single())
+	}
+	return nil
+}
 
 // Single returns l as a single lock, or an error if it cannot be a member. The error text
 // continues a message that the caller starts, such as "member 2 of a multi lock".
 func Single(l locking.Lock) (*engine.Lock, error) {
-	single := engine.Single(l)
+	single := Unwrap(l)
 	if single != nil {
 		if err := single.ConfigError(); err != nil {
 			return nil, fmt.Errorf(", %q: %w", l.Name(), err)
 		}
 		return single, nil
 	}
-	if _, isHoldfast := l.(interface{ Single() *engine.Lock }); isHoldfast || l == nil {
+	if _, isHoldfast := l.(wrapper); isHoldfast || l == nil {
 		return nil, errors.New(" is nil")
 	}
 	return nil, fmt.Errorf(", a %T, is not supported: members must be locks created by holdfast", l)
@@ -34,7 +51,7 @@ func ConfigError(l locking.Lock) error {
 	if g, _ := Of(l); g != nil {
 		return g.Err
 	}
-	if single := engine.Single(l); single != nil {
+	if single := Unwrap(l); single != nil {
 		return single.ConfigError()
 	}
 	return nil
@@ -49,16 +66,16 @@ func IsShared(l locking.Lock) bool {
 	if g, _ := Of(l); g != nil {
 		return !slices.ContainsFunc(g.Parts, func(part Part) bool { return !IsShared(part) })
 	}
-	single := engine.Single(l)
+	single := Unwrap(l)
 	return single != nil && engine.ResourceOf(single).Sharing == holding.Shared
 }
 
 // Warn logs a warning with the logger of l's client or, for a group, of its first member's
 // client. If there is no such client, it uses the default logger.
 func Warn(l locking.Lock, message string, args ...any) {
-	single := engine.Single(l)
+	single := Unwrap(l)
 	if g, _ := Of(l); g != nil && len(g.Parts) > 0 {
-		single = g.Parts[0].Members()[0]
+		single = Members(g.Parts[0])[0]
 	}
 	if single == nil {
 		slog.Default().Warn("holdfast: "+message, args...)
@@ -99,7 +116,7 @@ func TitleOf(kind string, parts []Part, given []locking.Lock) string {
 	names := make([]string, len(given))
 	for i, l := range given {
 		names[i] = "?"
-		if engine.Single(l) != nil {
+		if Unwrap(l) != nil {
 			names[i] = l.Name()
 		} else if g, _ := Of(l); g != nil {
 			names[i] = g.Title

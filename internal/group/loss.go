@@ -37,7 +37,7 @@ func (h *Hold) logLoss(cause error) {
 	h.lossLogged = h.returned
 	h.mu.Unlock()
 	if due {
-		b := engine.EngineOf(h.group.Parts[0].Members()[0]).Backend
+		b := engine.EngineOf(Members(h.group.Parts[0])[0]).Backend
 		h.life.Loss.Log(b, abridge.Name(h.Name()), h.owner, h.site.String(), slog.Any("error", cause))
 	}
 }

@@ -63,9 +63,9 @@ func (f *typeFixture) newLock(kind, id string, servers []*redis.Client) (_ locki
 		e := engines.New(f, id, backend.Config{Redis: rdb}, fairlock.Verbs()...)
 		clients = append(clients, e)
 		if kind == "fair" {
-			members = append(members, fairlock.New(e, name, name).Single())
+			members = append(members, (*engine.Lock)(fairlock.New(e, name, name)))
 		} else {
-			members = append(members, rlock.New(e, name, name).Single())
+			members = append(members, (*engine.Lock)(rlock.New(e, name, name)))
 		}
 	}
 	locks := make([]locking.Lock, len(members))

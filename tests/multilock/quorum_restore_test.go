@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/faultproxy"
+	"github.com/holdfast-go/holdfast/internal/group"
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/locking"
@@ -167,7 +168,7 @@ func TestASlowMemberIsExtendedAfterTheCallerHasCanceled(t *testing.T) {
 func TestADelayedRestoreIsTrustedNoLongerThanPlanned(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
-		member := engine.Single(newClient(t, redistest.Start(t).Addr()).RLock("orders"))
+		member := group.Unwrap(newClient(t, redistest.Start(t).Addr()).RLock("orders"))
 		for _, window := range []time.Duration{20 * time.Millisecond, 500 * time.Millisecond, time.Hour} {
 			end := time.Now().Add(window)
 			claims, err := engine.NewClaims(t.Context(), t.Context(), locking.Acquire{Lease: holding.LeaseTrustedUntil(end)}, member)
