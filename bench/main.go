@@ -255,7 +255,7 @@
 // wait is 5 s, so it never expires. A holder abandons its work when its request ends, and
 // only requests whose work finishes before that count as completed. These workloads
 // compare the plain lock with redislock, 1 ms from Redis, at loads of 1.2, 2 and 20. At
-// 1.2, the backlog needs several seconds to build up, so use -seconds 3 or more.
+// 1.2, the backlog needs several seconds to build up, so the window is three times as long.
 //
 // # Callers outside the queue
 //

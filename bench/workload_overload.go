@@ -161,6 +161,9 @@ func (o overload) offer(ctx context.Context, b *bench, typ lockType, open func(F
 	}
 	defer relay.stop()
 	warmUp, window := b.settings.OverloadWarmUp, b.settings.OverloadWindow
+	if 1 < o.load && o.load < 2 {
+		window *= 3 // the backlog needs several seconds to build up
+	}
 	// The last period keeps calls arriving if the window ends late.
 	arrivals := drawArrivals(o.callsPerSecond(), warmUp, window, time.Second)
 	args := FleetArgs{Addr: addr, Type: typ.name, Clients: overloadClients, CallersEach: 1, Names: 1, Work: overloadWork}
