@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-go/holdfast/examples/internal/anyredis"
 )
 
-// This file contains the code quoted in docs/redisson.md.
+// This file contains the code that docs/redisson.md quotes or links to.
 // redisson_samples_test.go runs it while Redis fails.
 
 // start returns a client that is connected to a new in-process server.
