@@ -83,5 +83,5 @@
 // The times are medians of three runs on one of two virtual cores of a busy AMD EPYC, and
 // vary by up to a factor of two:
 //
-//	go -C tests test ./tracing -run '^$' -bench Life -cpu 1 -count 3 -benchtime 0.3s
+//	go -C tests test ./telemetry -run '^$' -bench Life -cpu 1 -count 3 -benchtime 0.3s
 package tracing
