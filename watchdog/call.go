@@ -47,6 +47,9 @@ func (w *Watchdog) newAttempt(e *Entry, generation uint32, op *script.Op) attemp
 	}
 	e.attempted = true
 	op.Duplicate = a.isRetry && e.call != nil
+	if op.IsRenewal() && !a.isRetry {
+		op.MaxYield = time.Duration(e.deadline-w.now()) / yieldDivisor
+	}
 	if a.isRetry || op.Priority != script.Foreground {
 		expired := op.Expired
 		op.Expired = func() bool { return w.isObsolete(a) || expired != nil && expired() }

@@ -46,6 +46,9 @@
 // never sent early on its own. Upkeep on behalf of waiters never shares a call with other
 // operations, because it is sent with a lower priority.
 //
+// In a backlog, the first attempt of a lock's renewal lets other operations go first, for
+// up to an eighth of the time until its deadline (see [script.Op.MaxYield]).
+//
 // [Send] never blocks, so an unresponsive server or a failed call does not delay other
 // renewals. A large round is processed in chunks, and deadlines that have passed are
 // reported after each chunk.

@@ -16,6 +16,9 @@ const (
 	maxSlack = 5 * time.Millisecond
 	// minRetryInterval is the minimum time between two attempts for one entry.
 	minRetryInterval = time.Millisecond
+	// yieldDivisor divides the time until the deadline to give the Op.MaxYield of a
+	// renewal. The rest of that time remains for the reply and for retries.
+	yieldDivisor = 8
 	// chunkSize is the maximum number of entries that are renewed between two checks for
 	// passed deadlines, or collected without releasing the mutex.
 	chunkSize = 1000

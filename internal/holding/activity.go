@@ -56,9 +56,13 @@ func (o *Owner) SetGroupSpan(span tracing.Hold) {
 // VerifyHeld checks in the background whether the owner still holds the lock. It is
 // called after a force-unlock notification, which is only a hint and never ends a hold by
 // itself. The check is a renewal of 1 ms, which extends nothing, and StatusNotHeld is a
-// loss as for any other renewal.
-func (o *Owner) VerifyHeld() {
-	o.backend.Sender.Start(o.verifyOp()).OnDone(func(c *script.Call) { o.endIfNotHeld(c.Replies[0]) })
+// loss as for any other renewal. maxYield is its script.Op.MaxYield.
+func (o *Owner) VerifyHeld(maxYield time.Duration) *script.Call {
+	op := o.verifyOp()
+	op.MaxYield = maxYield
+	call := o.backend.Sender.Start(op)
+	call.OnDone(func(c *script.Call) { o.endIfNotHeld(c.Replies[0]) })
+	return call
 }
 
 func (o *Owner) verifyOp() script.Op { return o.renewOp(time.Millisecond) }

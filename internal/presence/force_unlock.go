@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/script"
 	"github.com/holdfast-go/holdfast/pubsub"
 )
 
@@ -81,9 +82,14 @@ func (f *forceUnlockListener) enqueue(add func()) {
 	add()
 }
 
-// verifyBatchSize is how many holds are verified between pauses. Without the pauses, a
-// client with 100,000 locks would delay all of its other commands.
-const verifyBatchSize = 500
+const (
+	// verifyBatchSize is how many holds are verified between pauses. Without the pauses, a
+	// client with 100,000 locks would delay all of its other commands.
+	verifyBatchSize = 500
+	// verifyMaxYield is for how long the verification of a hold lets other commands go
+	// first, unless a notification has named its lock.
+	verifyMaxYield = time.Second
+)
 
 // verifyPending checks with Redis whether the affected owners still hold their locks.
 func (f *forceUnlockListener) verifyPending() {
@@ -100,11 +106,26 @@ func (f *forceUnlockListener) verifyPending() {
 		if !ok || !all && !pending[o.Resource.Key] {
 			continue
 		}
-		if verified++; verified%verifyBatchSize == 0 && !f.client.Backend.Sleep(f.client.Backend.Running, 5*coalesceDelay, nil) {
+		maxYield := verifyMaxYield
+		if pending[o.Resource.Key] {
+			maxYield = 0
+		}
+		call := o.VerifyHeld(maxYield)
+		if verified++; verified%verifyBatchSize == 0 && !f.pauseAfter(call) {
 			return
 		}
-		o.VerifyHeld()
 	}
+}
+
+// pauseAfter pauses at least until a worker has taken call, so that no backlog grows if the
+// server is slow. It returns false if the client was closed.
+func (f *forceUnlockListener) pauseAfter(call *script.Call) bool {
+	for f.client.Backend.Sleep(f.client.Backend.Running, 5*coalesceDelay, nil) {
+		if !call.OnSchedule(0) {
+			return true
+		}
+	}
+	return false
 }
 
 // PublishForceUnlock notifies all clients that key was force-unlocked. It does not block.

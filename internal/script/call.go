@@ -25,6 +25,9 @@ type Op struct {
 	Priority Priority
 	// Duplicate is set by the watchdog if an earlier send is still in flight.
 	Duplicate bool
+	// MaxYield is for how long a queued operation lets later ones go first. A call yields
+	// only if all its operations do. See "Yielding" in the package documentation.
+	MaxYield time.Duration
 
 	// Expired, if not nil, reports whether it is too late to send the operation. It is
 	// called just before sending, because the process may be paused for a long time after
@@ -63,6 +66,15 @@ func CostOf(ops []Op) (cost int) {
 		cost += max(1, ops[i].Cost)
 	}
 	return cost
+}
+
+// maxYieldOf returns the shortest MaxYield of ops.
+func maxYieldOf(ops []Op) time.Duration {
+	d := ops[0].MaxYield
+	for i := range ops {
+		d = min(d, ops[i].MaxYield)
+	}
+	return d
 }
 
 // appendArgs appends the operation's arguments in the format that dispatch.lua or the
@@ -172,8 +184,10 @@ type Call struct {
 	singleOp    [1]Op // avoids allocations for a call with one operation
 	singleReply [1]Reply
 
-	verify  bool            // needs a VerifiedConnection
-	hookCtx context.Context // the context that hooks of the Redis client see
+	verify      bool            // needs a VerifiedConnection
+	hookCtx     context.Context // the context that hooks of the Redis client see
+	yields      bool            // all operations have a MaxYield
+	yieldsUntil time.Time
 
 	state        callState     // guarded by pool.mu
 	hasWorker    bool          // guarded by pool.mu

@@ -133,6 +133,21 @@
 // behind it. Such a pool has one batch in flight, or two while a worker is stalled. A
 // backlog of upkeep thus stays in the client, and cannot be starved either.
 //
+// # Yielding
+//
+// Renewals and verifications of holds come in bursts as large as the number of holds, and
+// no caller waits for them. They set [Op.MaxYield], so that other calls do not wait behind
+// their backlog:
+//
+//   - Once about 400 of them are in flight, the rest stay in the queue. Other calls then
+//     find a free worker, and little work ahead of them in Redis.
+//   - After a batch with a yielding call, the other calls go first. Yielding calls keep
+//     their place in every second batch, so callers cannot starve them.
+//   - After MaxYield, a call is like any other, and still has its place in the queue. If
+//     the server cannot keep up, acquires therefore slow down before holds are lost.
+//
+// Unlike upkeep, they stay in the same pool, where they can use all workers if necessary.
+//
 // # Hooks
 //
 // Hooks of the Redis client receive commands that are pointers, like those of go-redis. A

@@ -10,6 +10,9 @@ import (
 const (
 	maxWorkers = 6   // active workers per server
 	maxOps     = 128 // total cost of the operations in one batch
+	// maxYieldingCost is the cost in flight at which further yielding calls wait. Full
+	// calls of the watchdog then occupy four workers.
+	maxYieldingCost = 3 * maxOps
 	// stallAfter is how long a round trip may take before its worker is considered
 	// stalled and no longer counts toward maxWorkers.
 	stallAfter = 50 * time.Millisecond
@@ -46,11 +49,12 @@ type workerPool struct {
 	upkeep, idleUpkeep func() *workerPool
 
 	mu             sync.Mutex
-	queue          []*Call      // FIFO; withdrawn calls are skipped
+	queue          []*Call      // oldest first; withdrawn calls are skipped
 	idle           int          // workers that are waiting on wake
 	active         int          // workers that are starting or sending, and not stalled
 	starting       bool         // an active worker is about to take the queue
 	lastShared     bool         // the latest batch had more than one call
+	lastYielding   bool         // the latest batch had a yielding call
 	stalled        int          // workers that are stalled, and not abandoned
 	inFlight       []*roundTrip // including stalled and abandoned ones
 	checkScheduled bool         // a timer will run checkStalled
@@ -133,6 +137,7 @@ func (p *workerPool) waitForWork() bool {
 type roundTrip struct {
 	batch     []*Call // either all calls need a verified connection, or none
 	key       string  // the first key of the first call
+	yielding  int     // the cost of the yielding calls
 	start     time.Time
 	sent      time.Time // later than start if a connection had to be verified
 	stalled   bool      // no longer counts toward maxWorkers
@@ -203,11 +208,14 @@ func (p *workerPool) beginTrip(t *roundTrip) bool {
 	}
 	t.key = t.batch[0].ops[0].Keys[0]
 	t.start, t.stalled, t.abandoned, t.replied = time.Now(), false, false, false
-	t.sent = t.start
+	t.sent, t.yielding = t.start, 0
 	for _, c := range t.batch {
 		c.waitingSince = t.start
+		if c.yields {
+			t.yielding += c.cost
+		}
 	}
-	p.lastShared = len(t.batch) > 1
+	p.lastShared, p.lastYielding = len(t.batch) > 1, t.yielding > 0
 	p.inFlight = append(p.inFlight, t)
 	if !p.checkScheduled {
 		p.checkScheduled = true
@@ -271,15 +279,40 @@ func (p *workerPool) endTrip(t *roundTrip) bool {
 	return true
 }
 
-// takeBatch moves calls from the head of the queue to batch. It stops before a call that
-// would exceed maxOps. The first call is always taken, whatever its cost. Calls that need
-// the other kind of connection stay in the queue. If they ended the batch, the backlog
-// after a stall, in which both kinds alternate, would drain in batches of a few calls.
+// takeBatch moves the next calls from the queue to batch. After a batch with a yielding
+// call, the other calls go first. At maxYieldingCost, only they are taken.
 func (p *workerPool) takeBatch(batch []*Call) []*Call {
+	yielding := 0
+	for _, t := range p.inFlight {
+		if !t.abandoned {
+			yielding += t.yielding
+		}
+	}
+	if p.lastYielding || yielding >= maxYieldingCost {
+		now := time.Now()
+		batch = p.fillBatch(batch, func(c *Call) bool { return now.Before(c.yieldsUntil) })
+	}
+	if yielding < maxYieldingCost {
+		batch = p.fillBatch(batch, nil)
+	}
+	return batch
+}
+
+// fillBatch moves calls from the head of the queue to batch, except those that match skip,
+// which may be nil. It stops before a call that would exceed maxOps. The first call of a
+// batch is always taken, whatever its cost. Calls that need the other kind of connection
+// stay in the queue. If they ended the batch, the backlog after a stall, in which both
+// kinds alternate, would drain in batches of a few calls.
+func (p *workerPool) fillBatch(batch []*Call, skip func(*Call) bool) []*Call {
 	var skipped []*Call
 	size, seen := 0, 0
+	for _, c := range batch {
+		size += c.cost
+	}
 	for _, c := range p.queue {
-		if c.state == callQueued {
+		if c.state == callQueued && skip != nil && skip(c) {
+			skipped = append(skipped, c)
+		} else if c.state == callQueued {
 			if size > 0 && size+c.cost > maxOps {
 				break
 			}

@@ -227,3 +227,24 @@ func TestABatchSkipsCallsThatNeedAnotherConnection(t *testing.T) {
 		t.Errorf("got %d queued calls, want none", len(pool.queue))
 	}
 }
+
+// A pool has one worker, and every call fills a batch. Yielding calls get every second
+// batch, except one whose time to yield has passed, which keeps its place.
+func TestYieldingCallsAlternateWithOthers(t *testing.T) {
+	pool := &workerPool{checkScheduled: true}
+	for _, name := range []string{"overdue", "renewal", "renewal", "renewal", "acquire", "acquire"} {
+		c := &Call{cost: maxOps, ops: []Op{{Keys: []string{name}}}, yields: name != "acquire"}
+		if name == "renewal" {
+			c.yieldsUntil = time.Now().Add(time.Hour)
+		}
+		pool.queue = append(pool.queue, c)
+	}
+	pool.lastYielding = true
+	var got []string
+	for trip := new(roundTrip); pool.beginTrip(trip); pool.endTrip(trip) {
+		got = append(got, trip.key)
+	}
+	if want := []string{"overdue", "acquire", "renewal", "acquire", "renewal", "renewal"}; !slices.Equal(got, want) {
+		t.Errorf("got batches %v, want %v", got, want)
+	}
+}

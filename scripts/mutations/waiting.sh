@@ -55,6 +55,18 @@ mutate "idle checks delay the others" TestIdleChecksDoNotDelayThoseOfAMovingQueu
 	internal/script/sender.go "p = p.idleUpkeep()" "p = p.upkeep()"
 mutate "upkeep shares the main queue" TestOtherOperationsOvertakeABacklogOfUpkeep \
 	internal/script/sender.go "p = p.upkeep()" "_ = p.upkeep()"
+mutate "renewals do not yield" TestAnAcquireOvertakesABacklogOfRenewals \
+	watchdog/call.go "if op.IsRenewal() && !a.isRetry {" "if false {"
+mutate "renewals occupy all workers" TestAnAcquireOvertakesABacklogOfRenewals \
+	internal/script/workers.go "maxYieldingCost = 3 * maxOps" "maxYieldingCost = 100 * maxOps"
+mutate "renewals yield until the hold is lost" TestRenewalsUseAllWorkersOfADistantServer \
+	watchdog/round.go "yieldDivisor = 8" "yieldDivisor = 1"
+mutate "renewals take every batch of a small pool" TestYieldingCallsAlternateWithOthers \
+	internal/script/workers.go "p.lastYielding || " ""
+mutate "verifications do not yield" TestAnAcquireOvertakesTheVerificationsAfterAReconnect \
+	internal/presence/force_unlock.go "maxYield := verifyMaxYield" "maxYield := 0 * verifyMaxYield"
+mutate "verifications outpace the server" TestAnAcquireOvertakesTheVerificationsAfterAReconnect \
+	internal/presence/force_unlock.go "if !call.OnSchedule(0) {" "if true {"
 mutate "duplicates are free" TestCallersSendASaturatedServerFewDuplicates \
 	internal/backend/exec.go "case ops[0].IsRenewal()," "case true,"
 mutate "a check that times out causes an attempt" TestACheckThatTimesOutCausesNoAttempt \
