@@ -8,9 +8,11 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/holdfasttest"
+	"github.com/holdfast-go/holdfast/pubsub"
 	"github.com/holdfast-go/holdfast/redlock"
 	"github.com/holdfast-go/holdfast/rlock"
 	"github.com/holdfast-go/holdfast/semaphore"
+	"github.com/holdfast-go/holdfast/tracing"
 )
 
 // Method expressions compile only if the result has exactly this type.
@@ -88,3 +90,10 @@ func TestAWrapperWithTheMethodSingleCanBeAMember(t *testing.T) {
 		}
 	}
 }
+
+// These types must stay comparable, which a field of a function type would prevent.
+var (
+	_ map[holdfast.CountDownLatch]bool
+	_ map[pubsub.Subscription]bool
+	_ map[tracing.Tracer]bool
+)

@@ -44,7 +44,7 @@ func Verbs() []*script.Script { return []*script.Script{countDown, set, remove, 
 type Latch struct {
 	object  engine.Object
 	driver  driver
-	polling func() backoff.BackOff // from WithPolling, or nil
+	polling *func() backoff.BackOff // from WithPolling, or nil; a pointer keeps Latch comparable
 }
 
 // New returns the latch with the given name, stored in Redis under key. It is for
@@ -53,7 +53,11 @@ type Latch struct {
 func New(e *engine.Engine, name, key string, opts ...locking.LockOption) *Latch {
 	options := locking.NewLockOptions("a latch", []string{"WithIdleExpiry", "WithPolling"}, opts...)
 	d := driver{engine: e, idle: options.IdleExpiry}
-	return &Latch{e.NewObject(d.traits(), name, key, options.Err), d, options.Polling}
+	l := &Latch{object: e.NewObject(d.traits(), name, key, options.Err), driver: d}
+	if polling := options.Polling; polling != nil {
+		l.polling = &polling
+	}
+	return l
 }
 
 // orInvalid returns l. For a nil or zero Latch, it returns one without a client, whose

@@ -37,8 +37,8 @@ var errMayHaveExpired = fmt.Errorf("%w: the latch may have expired before it rea
 type waiter struct {
 	driver    driver
 	name, key string
-	polling   func() backoff.BackOff // from WithPolling, or nil
-	keep      time.Duration          // the TTL that the next read leaves at least; 0: it extends none
+	polling   *func() backoff.BackOff // from WithPolling, or nil
+	keep      time.Duration           // the TTL that the next read leaves at least; 0: it extends none
 
 	began time.Time
 	first int64   // the generation in the first reply
@@ -65,7 +65,7 @@ func (w *waiter) wait(ctx context.Context) (err error) {
 	w.retry = backend.RetryState{Backend: e.Backend, Lock: w.name, Key: w.key}
 	trace := backend.NewCallTrace(span.Context(ctx))
 	if w.polling != nil {
-		if w.policy = w.polling(); w.policy == nil {
+		if w.policy = (*w.polling)(); w.policy == nil {
 			return backend.ErrNilPollingPolicy
 		}
 		w.policy.Reset()

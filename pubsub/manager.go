@@ -172,7 +172,7 @@ type Subscription struct {
 	wake    chan struct{}
 
 	// Guarded by Manager.mu; see Payload and Manager.Notify.
-	onWake  func(payload string)
+	onWake  *func(payload string) // a pointer keeps Subscription comparable
 	payload string
 	unread  bool
 }
@@ -217,7 +217,9 @@ func (m *Manager) Notify(channel string, onWake func(payload string)) *Subscript
 	s := m.Join(channel, nil)
 	m.mu.Lock()
 	defer m.unlock()
-	s.onWake = onWake
+	if onWake != nil {
+		s.onWake = &onWake
+	}
 	return s
 }
 
@@ -327,7 +329,7 @@ func (s *Subscription) LastMessage() string {
 // signal wakes the Subscription. Manager.mu must be held.
 func (s *Subscription) signal(payload string) {
 	if s.onWake != nil {
-		s.manager.deliveries = append(s.manager.deliveries, delivery{payload, s.onWake})
+		s.manager.deliveries = append(s.manager.deliveries, delivery{payload, *s.onWake})
 		return
 	}
 	if s.unread && payload != s.payload {

@@ -42,3 +42,15 @@ func (l *unlisted) Warn(message string, args ...any)      { l.inner().Warn(messa
 func (l *unlisted) CheckAdvisoryQueue(ctx context.Context) error {
 	return l.inner().CheckAdvisoryQueue(ctx)
 }
+
+// These are the names that the earliest releases used.
+
+func (l *unlisted) Carries(c holding.OwnerLookup) bool { return l.HasOwnerIn(c) }
+func (l *unlisted) Impossible() error                  { return l.ConfigError() }
+func (l *unlisted) IsDark() bool                       { return l.Server().IsUnresponsive() }
+func (l *unlisted) Log(message string, args ...any)    { l.Warn(message, args...) }
+func (l *unlisted) OneClient(other *Lock) bool         { return l.SameClient(other) }
+func (l *unlisted) Queues() bool                       { return l.IsFair() }
+func (l *unlisted) SetDark(dark bool)                  { l.Server().SetUnresponsive(dark) }
+func (l *unlisted) Slots() bool                        { return l.UsesSlots() }
+func (l *unlisted) Together(other *Lock) bool          { return l.CanShareCall(other) }

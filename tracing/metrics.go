@@ -92,7 +92,7 @@ func (t *Tracer) metricLabel(name string) string {
 	case t.metricName == nil:
 		return t.limitedName(name)
 	}
-	return t.metricName(name)
+	return (*t.metricName)(name)
 }
 
 // groupMetricLabel is metricLabel for a multi or quorum lock, as in "multi(orders,
@@ -104,7 +104,7 @@ func (t *Tracer) groupMetricLabel(kind, name string, members func() []string) st
 	}
 	var names []string
 	for _, member := range members() {
-		if label := t.metricName(member); label != "" {
+		if label := (*t.metricName)(member); label != "" {
 			names = append(names, label)
 		}
 	}

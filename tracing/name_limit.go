@@ -17,7 +17,10 @@ func (t *Tracer) WithOverflowHandler(onOverflow func(name string)) *Tracer {
 		return nil
 	}
 	handling := *t
-	handling.onOverflow = onOverflow
+	handling.onOverflow = nil
+	if onOverflow != nil {
+		handling.onOverflow = &onOverflow
+	}
 	return &handling
 }
 
@@ -28,7 +31,7 @@ func (t *Tracer) limitedName(name string) string {
 		return name
 	}
 	if t.onOverflow != nil && !names.overflowed.Load() && !names.overflowed.Swap(true) {
-		t.onOverflow(name)
+		(*t.onOverflow)(name)
 	}
 	return OverflowName
 }

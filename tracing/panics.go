@@ -9,13 +9,16 @@ func (t *Tracer) WithPanicHandler(onPanic func(reason string)) *Tracer {
 		return nil
 	}
 	handling := *t
-	handling.onPanic = onPanic
+	handling.onPanic = nil
+	if onPanic != nil {
+		handling.onPanic = &onPanic
+	}
 	return &handling
 }
 
 // recoverPanic stops a panic in a provider. It must be deferred directly.
 func (t *Tracer) recoverPanic() {
 	if reason := recover(); reason != nil && t.onPanic != nil {
-		t.onPanic(fmt.Sprint(reason))
+		(*t.onPanic)(fmt.Sprint(reason))
 	}
 }

@@ -17,9 +17,10 @@ type Tracer struct {
 	spans   trace.Tracer // nil if spans are disabled
 	metrics *instruments // nil if metrics are disabled
 
-	metricName func(name string) string // nil if metrics use the full name, up to a limit
-	onOverflow func(name string)        // set by WithOverflowHandler; may be nil
-	onPanic    func(reason string)      // set by WithPanicHandler; may be nil
+	// Pointers keep Tracer comparable.
+	metricName *func(name string) string // nil if metrics use the full name, up to a limit
+	onOverflow *func(name string)        // set by WithOverflowHandler; may be nil
+	onPanic    *func(reason string)      // set by WithPanicHandler; may be nil
 }
 
 // New returns a Tracer for the given providers. A nil provider disables its signal and
@@ -43,7 +44,7 @@ func New(tp trace.TracerProvider, mp metric.MeterProvider, metricNames ...bool) 
 		return t, nil
 	}
 	if len(metricNames) > 0 && !metricNames[0] {
-		t.metricName = func(string) string { return "" }
+		t = t.WithMetricNames(func(string) string { return "" })
 	}
 	var err error
 	if t.metrics, err = newInstruments(mp.Meter(Scope, metric.WithInstrumentationVersion(version()))); err != nil {
@@ -74,7 +75,10 @@ func (t *Tracer) WithMetricNames(metricName func(name string) string) *Tracer {
 		return nil
 	}
 	renamed := *t
-	renamed.metricName = metricName
+	renamed.metricName = nil
+	if metricName != nil {
+		renamed.metricName = &metricName
+	}
 	return &renamed
 }
 
