@@ -98,10 +98,10 @@ func TestCommandsHandleThousandsOfReaders(t *testing.T) {
 	fields := []any{"mode", "read"}
 	for i := range readers {
 		fields = append(fields, fmt.Sprint("shop-1:", i+1), 1)
-		rdb.Set(ctx, fmt.Sprint("{catalog}:shop-1:", i+1, ":rwlock_timeout:1"), 1, time.Minute)
+		rdb.Set(ctx, fmt.Sprint("{catalog}:shop-1:", i+1, ":rwlock_timeout:1"), 1, time.Hour)
 	}
 	rdb.HSet(ctx, "catalog", fields...)
-	rdb.PExpire(ctx, "catalog", time.Minute)
+	rdb.PExpire(ctx, "catalog", time.Hour)
 
 	status, shown, stderr := runCLI(t, url, "show", "catalog")
 	want(t, "show", status, cli.ExitOK, shown+stderr, "catalog  held by 2500 readers\n", "  …  ", "1500 more\n")
