@@ -13,10 +13,16 @@ local function try(...)
   end
   return redis.pcall(...)
 end
-local write = try('HDEL', KEYS[1], 'holdfast:no-such-field') -- no-op write
-if type(write) == 'table' and (string.find(write.err, 'READONLY ', 1, true) or string.find(write.err, 'NOREPLICAS ', 1, true)) then
-  return write
+local function isRefusal(reply)
+  return type(reply) == 'table' and (string.find(reply.err, 'READONLY ', 1, true) or string.find(reply.err, 'NOREPLICAS ', 1, true))
 end
+-- The no-op write goes to a key that never exists, because KEYS[1] may not be a hash and
+-- Redis would count the error. The name is derived as in keys.derived. An ACL of exact key
+-- names or a migrating slot leaves only KEYS[1].
+local unused = KEYS[1] .. (string.find(KEYS[1], '{', 1, true) and '' or ':{' .. KEYS[1] .. '}') .. ':holdfast_unused'
+local write = try('HDEL', unused, '')
+if write ~= 0 and not isRefusal(write) then write = try('HDEL', KEYS[1], 'holdfast:no-such-field') end
+if isRefusal(write) then return write end
 local info = try('INFO', 'replication')
 if type(info) ~= 'string' then return {1, ''} end
 if string.find(info, 'role:slave', 1, true) then
