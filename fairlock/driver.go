@@ -18,16 +18,19 @@ var (
 	releaseSource string
 	//go:embed last_attempt.lua
 	lastAttemptSource string
+	//go:embed find.lua
+	findSource string
 
 	// release is the rollback of acquire. Their first three arguments are the same.
 	acquire = script.New("fairlock.acquire", acquireSource).WithVariants(release, nil, nil)
 	release = script.New("fairlock.release", releaseSource)
 
 	lastAttempt = script.New("fairlock.last_attempt", lastAttemptSource).WithVariants(release, nil, nil)
+	find        = script.New("fairlock.find", findSource)
 )
 
 // Verbs is for holdfast's own use: it returns the package's Lua scripts.
-func Verbs() []*script.Script { return []*script.Script{acquire, release, lastAttempt} }
+func Verbs() []*script.Script { return []*script.Script{acquire, release, lastAttempt, find} }
 
 var traits = &engine.Traits{
 	Kind:      "fair",
@@ -37,6 +40,7 @@ var traits = &engine.Traits{
 	Lock:      driver{},
 	FairQueue: driver{},
 	PassOn:    driver{}.PassOn,
+	Find:      func(key, owner string) script.Op { return op(find, key, owner) },
 	TakeUp:    driver{}.TakeUp,
 }
 

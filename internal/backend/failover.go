@@ -24,15 +24,17 @@ const (
 	FailoverWindow = time.Minute
 	// failoverPoll is how often it looks for symptoms during that time.
 	failoverPoll = 500 * time.Millisecond
-	// repeatDelay is the least time from reaching a new master to repeating releases there.
-	// Another client that can reach it has verified its holds within three polls: one until
-	// a new hold is probed, one until the probe, and one until its symptom is seen.
-	repeatDelay = 4 * failoverPoll
+	// MaxVerifyDelay is how soon after a failover a client begins to verify a recent hold:
+	// one poll until a new hold is probed, and one until the probe.
+	MaxVerifyDelay = 2 * failoverPoll
+	// repeatDelay is the least time from proof of a new master to repeating releases there.
+	// It leaves other clients a second to find a connection and verify their holds.
+	repeatDelay = MaxVerifyDelay + time.Second
 
 	// If a server cannot be identified, each symptom may be a failover. The client then
 	// reacts suspectedBurst times without delay, and once per suspectedInterval after
 	// that, so a pool that keeps replacing connections causes little load. In between, it
-	// only verifies its newest holds.
+	// only looks for its newest releases.
 	suspectedBurst    = 3
 	suspectedInterval = 20 * time.Second
 )
@@ -43,8 +45,11 @@ type FailoverHandler interface {
 	// FailoverWindow. Here and below, a server is a result of Topology.MasterOf.
 	ServersWithHolds(minAge time.Duration) map[string]bool
 	// VerifyHolds ends the recent holds that server does not have, and reports whether Redis
-	// replied. Unless all is set, it stops after the newest few if none of them is lost.
+	// replied. Unless all is set, it may skip holds that it has verified before.
 	VerifyHolds(server string, all bool) (done bool)
+	// FindLostRelease reports whether server still has an owner that was released there, and
+	// whether Redis replied. Unless all is set, it looks only for the newest few.
+	FindLostRelease(server string, all bool) (found, done bool)
 	// Repetition returns nil, or a function that repeats the releases that have gone to
 	// server so far and reports whether Redis replied. They may not have been lost.
 	Repetition(server string) func() (done bool)
@@ -52,21 +57,26 @@ type FailoverHandler interface {
 	ForgetBefore(t time.Time)
 }
 
-// A failoverWatch detects that the client has moved to a new master. go-redis does not
-// report that, so the watch looks for symptoms in the client's memory:
+// A failoverWatch detects that the client has moved to a new master, which go-redis does
+// not report. It has two independent tasks for each server.
+//
+// checkHolds ends the holds that a failover has lost. It runs at every poll while the
+// client has a recent hold, because an idle client shows no sign of a failover, and its
+// subscriptions may be forbidden or hang on the old master. It verifies the holds unless
+// the replication ID proves that the server is the same as before.
+//
+// investigate repairs lost releases and moves subscriptions. It runs after a symptom in the
+// client's memory:
 //
 //   - On a cluster, the slot map assigns a recently used key to another node.
 //   - Elsewhere, the pool has discarded a connection or a command has failed. A client
 //     cannot change masters without that. Under Sentinel, go-redis closes idle connections
 //     as soon as it is notified, so even an idle client shows the symptom.
 //
-// Otherwise an idle client shows no symptom, and its subscriptions may be forbidden or hang
-// on the old master. If its work does not use Redis, it would trust a lost hold until the
-// next renewal. So while it has a recent hold on a server, each poll probes that server.
-//
-// Symptoms have harmless causes too, such as ConnMaxLifetime or a timeout. The watch
-// therefore compares the server's replication ID with the one from the previous symptom.
-// Without two IDs to compare, it assumes a failover.
+// Symptoms have harmless causes too, such as ConnMaxLifetime or a timeout, and may appear
+// seconds after a command has reached the new master. They only decide when the client
+// looks. Releases are repeated repeatDelay after proof of a new master: a changed
+// replication ID, or a server that still has an owner that the client has released.
 type failoverWatch struct {
 	handler FailoverHandler
 	running sync.WaitGroup // the goroutine of watchServers, and those that it starts
@@ -86,15 +96,16 @@ type watchedServer struct {
 	lastUsed time.Time // the latest poll that found used set
 
 	suspected bool // a symptom has not been investigated
-	busy      bool // investigate is running, and owns the remaining fields
 
-	id          string    // the replication ID; empty if unknown
-	nextRegular time.Time // when the reactions to suspected failovers so far are paid off
+	checking   bool   // checkHolds is running, and owns verifiedID
+	verifiedID string // the replication ID at the latest verification; empty if unknown
 
-	probed    identity    // at the latest investigation; at first, only dials is set
-	postponed bool        // a symptom awaits its reaction
-	repeat    func() bool // the scheduled repetition, or nil
-	repeatAt  time.Time
+	busy        bool        // investigate is running, and owns the remaining fields
+	id          string      // the replication ID at the latest reaction; empty if unknown
+	nextRegular time.Time   // when the reactions to suspected failovers so far are paid off
+	postponed   bool        // a symptom awaits its reaction
+	repeat      func() bool // the scheduled repetition, or nil
+	repeatAt    time.Time
 }
 
 // SetFailoverHandler sets the handler. It must be called before the Backend is used.
@@ -109,7 +120,7 @@ func (b *Backend) WatchServerOf(key string) (server string) {
 	defer w.mu.Unlock()
 	s := w.servers[server]
 	if s == nil {
-		s = &watchedServer{name: server, probed: identity{dials: b.Sender.Dials()}}
+		s = &watchedServer{name: server}
 		w.servers[server] = s
 	}
 	s.key, s.home, s.used = key, server, true
@@ -130,8 +141,8 @@ func (b *Backend) watchServers() {
 	}
 }
 
-// pollServers starts an investigation of each server that shows a symptom, has holds or
-// awaits repetitions. It reports whether any server is still watched.
+// pollServers starts the tasks that are due for each server. It reports whether any server
+// is still watched.
 func (b *Backend) pollServers(now time.Time, hasHolds map[string]bool) (more bool) {
 	w := &b.failovers
 	w.mu.Lock()
@@ -151,19 +162,43 @@ func (b *Backend) pollServers(now time.Time, hasHolds map[string]bool) (more boo
 		home := b.Topology.MasterOf(b.Running, s.key)
 		s.suspected = s.suspected || home != s.home || disruptions != w.disruptions
 		s.home = home
-		if !s.busy && (hasHolds[home] || s.repeat != nil || (s.suspected || s.postponed) && s.mayReact(now)) {
-			key, symptom := s.key, s.suspected
-			s.suspected, s.busy = false, true
-			w.running.Go(func() { // stopped by Close
-				unresolved := b.investigate(s, key, symptom)
-				w.mu.Lock()
-				defer w.mu.Unlock()
-				s.suspected, s.busy = s.suspected || unresolved, false
-			})
+		key, symptom := s.key, s.suspected
+		if !s.checking && hasHolds[home] {
+			w.start(s, &s.checking, func() bool { return b.checkHolds(s, key) })
+		}
+		if !s.busy && (symptom || s.repeat != nil || s.postponed && s.mayReact(now)) {
+			s.suspected = false
+			w.start(s, &s.busy, func() bool { return b.investigate(s, key, symptom) })
 		}
 	}
 	w.polling, w.disruptions = more, disruptions
 	return more
+}
+
+// start runs a task, which reports whether it leaves a symptom, and sets running until it
+// returns. w.mu must be held.
+func (w *failoverWatch) start(s *watchedServer, running *bool, task func() (symptom bool)) {
+	*running = true
+	w.running.Go(func() { // stopped by Close
+		symptom := task()
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		s.suspected, *running = s.suspected || symptom, false
+	})
+}
+
+// checkHolds verifies the holds on the server of key, unless that is known to be the server
+// on which they were last verified. It reports whether it found a symptom.
+func (b *Backend) checkHolds(s *watchedServer, key string) (symptom bool) {
+	master := b.identifyMaster(key)
+	if master.id != "" && master.id == s.verifiedID {
+		return false
+	}
+	if !master.reachable || !b.failovers.handler.VerifyHolds(b.Topology.MasterOf(b.Running, key), false) {
+		return true
+	}
+	symptom, s.verifiedID = s.verifiedID != "", master.id
+	return symptom
 }
 
 // mayReact applies the limit on reactions to a server that cannot be identified.
@@ -172,11 +207,11 @@ func (s *watchedServer) mayReact(now time.Time) bool {
 }
 
 // investigate identifies the server of key. It reacts if that may be a new master, and
-// otherwise runs the repetitions that are due. Those thus go to a server that has accepted
+// otherwise runs the repetition if it is due. That thus goes to a server that has accepted
 // writes for repeatDelay. It reports whether a symptom remains.
 func (b *Backend) investigate(s *watchedServer, key string, symptom bool) (unresolved bool) {
 	master, now := b.identifyMaster(key), time.Now()
-	if !master.reachable {
+	if !master.reachable && s.repeat == nil {
 		return true
 	}
 	// s.id is stored only with a reaction. A probe may just have reached a new master, and the
@@ -185,35 +220,41 @@ func (b *Backend) investigate(s *watchedServer, key string, symptom bool) (unres
 	if confirmed {
 		suspected = master.id != s.id
 	}
-	// If the old connections hang, a probe reaches a new master seconds before the first
-	// symptom. A new connection is too common to be one, but justifies verifying the holds.
-	moved, identified := master.dials != s.probed.dials, master.id != "" && s.probed.id != ""
-	if identified {
-		moved = master.id != s.probed.id
-	}
-	s.probed = master
-
 	s.postponed = s.postponed || suspected
-	handler, successor, done := b.failovers.handler, b.Topology.MasterOf(b.Running, key), true
-	if s.postponed && s.mayReact(now) {
-		if s.id = master.id; !confirmed {
+
+	done := master.reachable
+	if done && s.postponed && s.mayReact(now) {
+		if s.id, s.postponed = master.id, false; !confirmed {
 			s.nextRegular = now.Add(max(s.nextRegular.Sub(now), 0) + suspectedInterval)
 		}
 		b.moveSubscriptions(confirmed || master.promoted)
-		s.postponed, s.repeat, s.repeatAt = false, handler.Repetition(s.name), now.Add(repeatDelay)
-		done = handler.VerifyHolds(successor, true)
-	} else if suspected || moved {
-		s.repeatAt = now.Add(repeatDelay)
-		done = handler.VerifyHolds(successor, identified)
+		done = b.failovers.handler.VerifyHolds(b.Topology.MasterOf(b.Running, key), true) &&
+			b.scheduleRepetition(s, confirmed, true)
+	} else if done && suspected && s.repeat == nil {
+		done = b.scheduleRepetition(s, false, false)
 	}
 	if done && s.repeat != nil && !now.Before(s.repeatAt) {
 		s.repeat, done = nil, s.repeat()
 	}
 	if !done {
-		// Start over, because a retry could be the first command to reach yet another master.
+		// Start over, because a retry could be the first command to reach yet another master,
+		// and other clients cannot verify their holds while a master refuses writes.
 		s.id, s.repeat = "", nil
 	}
 	return !done
+}
+
+// scheduleRepetition schedules a repetition if the failover is proven, or if FindLostRelease
+// proves it. It reports whether Redis replied.
+func (b *Backend) scheduleRepetition(s *watchedServer, proven, searchAll bool) (done bool) {
+	repeat, done := b.failovers.handler.Repetition(s.name), true
+	if !proven {
+		proven, done = b.failovers.handler.FindLostRelease(s.name, searchAll)
+	}
+	if proven {
+		s.repeat, s.repeatAt = repeat, time.Now().Add(repeatDelay)
+	}
+	return done
 }
 
 // moveSubscriptions reconnects the subscriptions after a possible failover.
@@ -234,7 +275,6 @@ type identity struct {
 	reachable bool
 	id        string // the replication ID; empty if it is hidden, or says nothing about other keys
 	promoted  bool   // the server has been a replica
-	dials     uint32 // Sender.Dials after the reply
 }
 
 func (b *Backend) identifyMaster(key string) identity {
@@ -247,12 +287,12 @@ func (b *Backend) identifyMaster(key string) identity {
 	// READONLY, and dials only when none is left.
 	isDemoted := func() bool { return redis.HasErrorPrefix(result.Replies[0].Err, "READONLY") }
 	if isDemoted() && !b.Topology.UsesSlots() {
-		for left := b.Topology.PoolStats().IdleConns + 1; left > 0 && isDemoted(); left-- {
+		for left := b.Topology.PoolStats().TotalConns + 1; left > 0 && isDemoted(); left-- {
 			result = send()
 		}
 	}
 	reply := result.Replies[0]
-	master := identity{reachable: !CanRetry(reply.Err), dials: b.Sender.Dials()}
+	master := identity{reachable: !CanRetry(reply.Err)}
 	if reply.Err == nil && len(reply.Values) == 3 && b.Topology.DistinguishesServers() {
 		master.id, _ = reply.Values[1].(string)
 		master.promoted = reply.Values[2] == int64(1)

@@ -40,6 +40,9 @@ type Traits struct {
 	ReadWrite *ReadWriteSide
 	// PassOn supports GiveAway and a minimum hold time.
 	PassOn holding.PassOnFunc
+	// Find detects a release that a failover has lost. A type needs it if a release also
+	// removes lasting state of an owner that does not hold the lock, which Renew ignores.
+	Find holding.FindFunc
 	// TakeUp moves the lock from the transfer ID id to owner. The reply is {1, count}, or
 	// {-1, 0} if id does not hold the lock. The script notifies waiters, because the
 	// lease may have become shorter.

@@ -30,8 +30,8 @@ func (e *Engine) NewLock(t *Traits, name, key string, options locking.LockOption
 	l.resource = holding.Resource{
 		Name: name, Key: key, QueueName: waitline.Name{Key: key, Side: t.Side},
 		Lease: options.Lease, NoReentry: options.NoReentry, Polling: options.Polling, HoldValue: options.Value,
-		Kind: t.Kind, Driver: t.Driver, PassOn: t.PassOn, OwnerID: t.OwnerID, Weight: t.Weight,
-		Sharing: t.Sharing, ReadWrite: t.ReadWrite != nil, Fair: t.FairQueue != nil,
+		Kind: t.Kind, Driver: t.Driver, PassOn: t.PassOn, Find: t.Find, OwnerID: t.OwnerID,
+		Weight: t.Weight, Sharing: t.Sharing, ReadWrite: t.ReadWrite != nil, Fair: t.FairQueue != nil,
 	}
 	if e == nil {
 		return l

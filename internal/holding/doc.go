@@ -71,17 +71,18 @@
 //   - A proxy switches masters without an error and without closing a connection.
 //   - The pool has connections to both masters, as after a DNS change, and the release
 //     used an old one after the client had noticed the new master.
-//   - The client has made about 70,000 later releases, which fill the 8 MiB that it
+//   - The client has made about 60,000 later releases, which fill the 8 MiB that it
 //     keeps.
 //   - The lost write was a ForceUnlock, GiveAway or TakeUp. Repeating a transfer could
 //     let two recipients claim it.
 //
-// The client needs INFO to tell a failover from a connection that was merely replaced.
-// Without that permission, it assumes a failover the first three times and then at most
-// every 20 s. A lock may then become available that much later, and outside Sentinel a
-// waiter may notice only at its next poll, within 5 s. In between, it verifies its newest
-// holds, and the others only if one of those is lost. It repeats releases only after 2 s
-// without a symptom or a new connection.
+// Releases are repeated only after proof of a new master. That is a changed replication ID
+// or, without two IDs to compare, a released owner that the server still has. The client
+// needs INFO to read the ID. Without that permission, it looks for its eight newest
+// releases after every symptom, but for all of them only the first three times and then at
+// most every 20 s. A lock may then become available that much later, and outside Sentinel a
+// waiter may notice only at its next poll, within 5 s. Lost holds are detected equally soon
+// with and without INFO.
 //
 // # Safety invariants
 //

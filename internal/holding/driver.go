@@ -46,6 +46,11 @@ type Driver interface {
 // {StatusOK, PassedOn}, or {StatusNotHeld, 0} if neither owner nor id holds the lock.
 type PassOnFunc func(key, owner, id string, lease time.Duration, atLeast bool, publish string) script.Op
 
+// A FindFunc builds an operation that replies {StatusOK, 0} if Redis has state of owner
+// that a Release would remove, and otherwise {StatusNotHeld, 0}. It changes nothing, but
+// fails on a server that accepts no writes.
+type FindFunc func(key, owner string) script.Op
+
 // Sharing describes how many owners a lock admits, and therefore what the next local
 // waiter does after a caller has acquired it.
 type Sharing uint8
@@ -84,6 +89,7 @@ type Resource struct {
 	Kind      string
 	Driver    Driver
 	PassOn    PassOnFunc             // may be nil
+	Find      FindFunc               // may be nil
 	OwnerID   func(id string) string // may be nil
 	Weight    int
 	Sharing   Sharing

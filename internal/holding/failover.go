@@ -27,22 +27,24 @@ import (
 //     single-use ID valid again.
 //
 // Another caller may have acquired the lock on the old master after the lost release. It
-// trusts that hold until it has verified it on the new master. The backend makes a client
-// do that soon after it can reach the new master, and delays repetitions for longer than
-// that. It cannot help a holder that is Redisson, that cannot reach the new master, or whose
+// trusts that hold until it has verified it on the new master, which it does within a second
+// of being able to reach that master. The backend delays a repetition for twice as long
+// after proof that the new master accepts writes. Without such proof, nothing is repeated:
+// a repetition after a false alarm could be the first command to reach a new master. None
+// of this helps a holder that is Redisson, that cannot reach the new master, or whose
 // connections stay with an old master that accepts writes. docs/failover.md covers those.
 
 const (
-	// verifySampleSize is how many holds are verified first, and verifyBatchSize how many in
-	// each further call. The sample must not burden a slow server, which causes false alarms.
+	// verifySampleSize is how many holds or releases are checked as often as every poll if
+	// the server cannot be identified. verifyBatchSize is the most holds in one call.
 	verifySampleSize = 8
 	verifyBatchSize  = 250
 
-	// maxLogSize limits the memory of a releaseLog, in bytes. It fits about 70,000
+	// maxLogSize limits the memory of a releaseLog, in bytes. It fits about 60,000
 	// releases with short names.
 	maxLogSize = 8 << 20
 	// pastReleaseSize is the size of a pastRelease without the contents of its strings.
-	pastReleaseSize = 64
+	pastReleaseSize = 72
 	// maxBatchSize is the size at which a batch is full. It fits about 250 releases.
 	maxBatchSize = 32 << 10
 )
@@ -51,6 +53,7 @@ const (
 // to the Owner, which is much larger.
 type pastRelease struct {
 	driver   Driver
+	find     FindFunc // may be nil
 	key, id  string
 	minHold  *minHold // a copy, or nil
 	hasValue bool
@@ -68,6 +71,15 @@ func (p pastRelease) op(publish string) script.Op {
 		return lockvalue.Keep(op, p.id, "", publish) // it only deletes the value
 	}
 	return op
+}
+
+// findOp returns an operation that replies with StatusOK if the release was lost. It frees
+// nothing, so it is safe on any server at any time.
+func (p pastRelease) findOp() script.Op {
+	if p.find != nil {
+		return p.find(p.key, p.id)
+	}
+	return p.driver.Renew(p.key, p.id, time.Millisecond)
 }
 
 // A releaseBatch is a number of releases on one server, which are repeated in one call
@@ -134,7 +146,7 @@ func (l *releaseLog) of(server string) (batches [][]pastRelease) {
 
 // RememberRelease records that id, which will never hold anything again, was released.
 func (r *Resource) RememberRelease(id string) {
-	r.Client.remember(pastRelease{driver: r.Driver, key: r.Key, id: id})
+	r.Client.remember(pastRelease{driver: r.Driver, find: r.Find, key: r.Key, id: id})
 }
 
 func (c *Client) remember(p pastRelease) {
@@ -146,7 +158,8 @@ func (c *Client) remember(p pastRelease) {
 // rememberIfReleased records the owner's final release, unless the owner still has holds
 // or has transferred the lock.
 func (o *Owner) rememberIfReleased() (released bool) {
-	p := pastRelease{driver: o.Resource.Driver, key: o.Resource.Key, id: o.ID, hasValue: o.Resource.HoldValue != ""}
+	r := o.Resource
+	p := pastRelease{driver: r.Driver, find: r.Find, key: r.Key, id: o.ID, hasValue: r.HoldValue != ""}
 	o.mu.Lock()
 	released = len(o.holds) == 0 && !o.transferring && !o.transferred
 	if k := o.minHold; k != nil {
@@ -154,7 +167,7 @@ func (o *Owner) rememberIfReleased() (released bool) {
 	}
 	o.mu.Unlock()
 	if released {
-		o.Resource.Client.remember(p)
+		r.Client.remember(p)
 	}
 	return released
 }
@@ -201,20 +214,55 @@ func (c *Client) ServersWithHolds(minAge time.Duration) map[string]bool {
 	return servers
 }
 
-// VerifyHolds implements backend.FailoverHandler. Replication preserves the order of writes,
-// so if any hold was lost, the newest ones on the old master were.
+// VerifyHolds implements backend.FailoverHandler.
+//
+// A hold that has never been verified may come from either master, so it is always
+// verified. At the first verification on a new master, the others all come from the old
+// one. Replication preserves the order of writes, so if any of them was lost, the newest
+// were, and a sample of those is enough. A hold with a short lease is left to its next
+// renewal, which is soon enough, and which a verification could delay on a slow server.
 func (c *Client) VerifyHolds(server string, all bool) (done bool) {
-	holds := slices.DeleteFunc(slices.Collect(c.recentHolds), func(h recentHold) bool { return h.server != server })
-	slices.SortFunc(holds, func(a, b recentHold) int { return cmp.Compare(a.age, b.age) })
-	handle := func(h recentHold, reply script.Reply) { all = h.endIfNotHeld(reply) || all }
-	for n := verifySampleSize; len(holds) > 0; n = verifyBatchSize {
-		n = min(n, len(holds))
-		if done = execEach(c, holds[:n], recentHold.verifyOp, handle); !done || !all {
-			return done
+	var verified, unverified []recentHold
+	for h := range c.recentHolds {
+		switch {
+		case h.server != server, !all && h.renewsWithin(backend.MaxVerifyDelay):
+		case h.verified.Load():
+			verified = append(verified, h)
+		default:
+			unverified = append(unverified, h)
 		}
-		holds = holds[n:]
 	}
-	return true
+	slices.SortFunc(verified, func(a, b recentHold) int { return cmp.Compare(a.age, b.age) })
+	verify := func(holds []recentHold) bool {
+		for batch := range slices.Chunk(holds, verifyBatchSize) {
+			if !execEach(c, batch, recentHold.verifyOp, func(h recentHold, reply script.Reply) { all = h.endIfNotHeld(reply) || all }) {
+				return false
+			}
+			for _, h := range batch {
+				h.verified.Store(true)
+			}
+		}
+		return true
+	}
+	n := min(verifySampleSize, len(verified))
+	return verify(verified[:n]) && verify(unverified) && (!all || verify(verified[n:]))
+}
+
+// FindLostRelease implements backend.FailoverHandler.
+func (c *Client) FindLostRelease(server string, all bool) (found, done bool) {
+	handle := func(_ pastRelease, reply script.Reply) {
+		v, err := parseRenewal(reply)
+		found = found || err == nil && v[0] == StatusOK
+	}
+	for _, batch := range slices.Backward(c.releases.of(server)) {
+		if !all {
+			batch = batch[max(len(batch)-verifySampleSize, 0):]
+		}
+		if done = execEach(c, batch, pastRelease.findOp, handle); found || !done || !all {
+			return found, done
+		}
+	}
+	return false, true
 }
 
 // Repetition implements backend.FailoverHandler.

@@ -15,7 +15,7 @@ func TestTheReleaseLogKeepsTheNewestReleasesWithinItsLimit(t *testing.T) {
 	if got := unsafe.Sizeof(pastRelease{}); got > pastReleaseSize {
 		t.Errorf("size of a pastRelease: got %d, want at most %d", got, pastReleaseSize)
 	}
-	for _, c := range []struct{ releases, keyLength, wantKept int }{{700_000, 20, 65_000}, {100, 1 << 20, 6}} {
+	for _, c := range []struct{ releases, keyLength, wantKept int }{{700_000, 20, 60_000}, {100, 1 << 20, 6}} {
 		client := Client{releases: releaseLog{open: map[string]*releaseBatch{}}}
 		log, key, id := &client.releases, strings.Repeat("k", c.keyLength), ""
 		for i := range c.releases {

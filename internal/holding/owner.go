@@ -42,6 +42,7 @@ type Owner struct {
 	// rollbackSentZero is set once a rollback has sent a release to count 0. Unlock's own
 	// release may then find the lock gone without that being a loss.
 	rollbackSentZero atomic.Bool
+	verified         atomic.Bool // see Client.VerifyHolds
 
 	// mu guards all the remaining fields. The booleans come first to avoid padding.
 	closed          bool // Client.Close has ended the holds
@@ -317,12 +318,7 @@ func (o *Owner) confirm(sent time.Time, lease, ttl time.Duration) {
 // the end of the trust window. For an owner that has ended, the deadline is the end of
 // its last fixed lease. o.mu must be held.
 func (o *Owner) schedule() {
-	every := o.Resource.reliableTTL(o.Resource.Lease) / 3
-	for _, h := range o.holds { // the shortest lease sets the interval
-		if h.renews {
-			every = min(every, h.lease/3)
-		}
-	}
+	every := o.renewalInterval()
 	s := watchdog.Schedule{Retry: min(max(every/10, 20*time.Millisecond), time.Second), Deadline: o.trustedUntil}
 	if o.endCause != nil {
 		if s.Deadline = o.fixedLeaseEnd(); s.Deadline.IsZero() {
@@ -335,6 +331,24 @@ func (o *Owner) schedule() {
 	if !o.closed { // after Close, leases are left to expire
 		o.backend.Watchdog.Put(&o.entry, o, s)
 	}
+}
+
+// renewalInterval returns the time between renewals. o.mu must be held.
+func (o *Owner) renewalInterval() time.Duration {
+	every := o.Resource.reliableTTL(o.Resource.Lease) / 3
+	for _, h := range o.holds { // the shortest lease sets the interval
+		if h.renews {
+			every = min(every, h.lease/3)
+		}
+	}
+	return every
+}
+
+// renewsWithin reports whether a renewal is sent within d, or is in flight.
+func (o *Owner) renewsWithin(d time.Duration) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.renewalInterval() <= d && o.wantsRenewal(time.Now().Add(d))
 }
 
 // wantsRenewal reports whether a hold still needs the watchdog at the given time, or now

@@ -29,26 +29,40 @@ long=true mutate "switchover: a minimum hold time is cut short" TestSwitchoverKe
 long=true mutate "switchover: a transferred lock is released" TestSwitchoverDoesNotRepeatATransfer internal/holding/failover.go \
 	" && !o.transferred" ""
 long=true mutate "switchover: repetitions do not wait" TestSwitchoverALostHoldEndsBefore internal/backend/failover.go \
-	"repeatDelay = 4 * failoverPoll" "repeatDelay = 0"
+	"repeatDelay = MaxVerifyDelay + time.Second" "repeatDelay = 0"
 mutate "switchover: repetitions do not wait after refused writes" \
 	TestSwitchoverALostHoldEndsBeforeTheLockIsFreedAfterRefusedWrites internal/backend/failover.go \
-	"repeatDelay = 4 * failoverPoll" "repeatDelay = 0"
+	"repeatDelay = MaxVerifyDelay + time.Second" "repeatDelay = 0"
 long=true mutate "switchover: an idle holder sends no probes" TestSwitchoverALostHoldEndsBefore internal/backend/failover.go \
-	"hasHolds[home] || " ""
+	" && hasHolds[home]" " && hasHolds[home] && symptom"
 long=true mutate "switchover: a multi lock starts no watch" TestSwitchoverALostHoldEndsBefore internal/engine/request.go \
 	"a.backend.RecordSuccess(o.Resource.Key, sent, true)" ""
-long=true mutate "switchover: scheduled repetitions keep their time" TestSwitchoverRestartsTheDelay internal/backend/failover.go \
-	"if s.postponed && s.mayReact(now) {" "if s.postponed && s.mayReact(now) && s.repeat == nil {"
-long=true mutate "switchover: false alarms stop the verification" TestSwitchoverALostHoldEndsBefore internal/backend/failover.go \
-	"suspected || moved {" "(suspected || moved) && s.mayReact(now) {"
-long=true mutate "switchover: a new connection verifies nothing" TestSwitchoverRestartsTheDelay internal/backend/failover.go \
-	"suspected || moved" "suspected || moved && false"
-long=true mutate "switchover: a postponed symptom delays no repetition" TestSwitchoverRestartsTheDelay internal/backend/failover.go \
-	"s.repeatAt = now.Add(repeatDelay)" ""
-long=true mutate "switchover: only the sample is verified" TestSwitchoverALostHoldEndsBefore internal/holding/failover.go \
+long=true mutate "switchover: scheduled repetitions keep their time" TestSwitchoverANewMasterRestartsTheDelay internal/backend/failover.go \
+	"if proven {" "if proven && s.repeat == nil {"
+mutate "switchover: a false alarm causes a repetition" TestAPoolThatReplacesConnections internal/backend/failover.go \
+	"if !proven {" "if proven = true; false {"
+mutate "switchover: two unknown IDs count as the same server" TestSwitchoverNewHoldsDoNotHide internal/backend/failover.go \
+	'master.id != "" && master.id == s.verifiedID' 'master.id == s.verifiedID'
+long=true mutate "switchover: the first probe verifies nothing" TestSwitchoverALostHoldEndsFirstWithAnyPool internal/backend/failover.go \
+	'master.id != "" && master.id == s.verifiedID' 'master.id != "" && (master.id == s.verifiedID || s.verifiedID == "")'
+mutate "switchover: new holds are not verified" TestSwitchoverNewHoldsDoNotHide internal/holding/failover.go \
+	"verify(unverified) &&" "(!all || verify(unverified)) &&"
+mutate "switchover: only the sample is verified" TestSwitchoverALossInTheSample internal/holding/failover.go \
 	"all = h.endIfNotHeld(reply) || all" "h.endIfNotHeld(reply)"
-long=true mutate "switchover: a new connection verifies all holds" TestRenewalsSendASlowServerFewDuplicates internal/backend/failover.go \
-	"VerifyHolds(successor, identified)" "VerifyHolds(successor, true)"
+long=true mutate "switchover: verifications delay short renewals" TestRenewalsSendASlowServerFewDuplicates internal/holding/failover.go \
+	"!all && h.renewsWithin" "false && h.renewsWithin"
+mutate "switchover: a short fixed lease is not verified" TestSwitchoverVerifiesAHoldWhoseRenewals internal/holding/owner.go \
+	" && o.wantsRenewal(time.Now().Add(d))" ""
+mutate "switchover: every probe verifies all holds" TestVerificationWithoutInfo internal/backend/failover.go \
+	"key), false) {" "key), true) {"
+mutate "switchover: the newest releases wait for the rate limit" TestSwitchoverRepairsWhileThePool internal/backend/failover.go \
+	"done && suspected && s.repeat == nil" "false"
+mutate "switchover: symptoms postpone a repetition" TestSwitchoverRepairsWhileThePool internal/backend/failover.go \
+	"suspected && s.repeat == nil" "suspected"
+mutate "switchover: a fair queue entry is not found" TestSwitchoverRemovesTheEntryOfAFairWaiter internal/holding/failover.go \
+	"if p.find != nil {" "if false {"
+mutate "switchover: the probe writes to the last used key" TestProbesCauseNoErrorReplies internal/backend/identify.lua \
+	"try('HDEL', unused, '')" "nil"
 long=true mutate "switchover: a demoted master keeps the pool" TestSwitchoverALostHoldEndsBefore internal/backend/failover.go \
 	"if isDemoted() &&" "if false &&"
 long=true mutate "switchover: servers are not compared" TestAPoolThatReplacesConnections internal/backend/failover.go \

@@ -2,8 +2,10 @@ package failover
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -26,6 +28,34 @@ var plannedKinds = []kind{
 	{name: "writer", hold: writeLock, contend: readLock},
 	{name: "semaphore", hold: acquireSemaphore},
 	{name: "permits", hold: acquirePermit},
+}
+
+// A clientSetting is a common variation of a Redis client and its user.
+type clientSetting struct {
+	minIdleConns int
+	lifetime     time.Duration // ConnMaxLifetime
+	info         string        // an ACL rule
+}
+
+// forEachSetting runs test with go-redis's default pool and with one that dials in the
+// background, each with and without the permission for INFO.
+func forEachSetting(t *testing.T, test func(p *plannedFixture, c clientSetting)) {
+	t.Parallel()
+	for i, c := range []clientSetting{{0, 0, "+info"}, {0, 0, "-info"}, {4, time.Second, "+info"}, {4, time.Second, "-info"}} {
+		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
+			if i > 0 {
+				redistest.Long(t)
+			}
+			test(newPlannedFixture(t), c)
+		})
+	}
+}
+
+// addUser creates the user "app" on each server.
+func (p *plannedFixture) addUser(c clientSetting, servers ...*redistest.Server) {
+	for _, server := range servers {
+		p.do(server, "ACL", "SETUSER", "app", "on", ">secret", "~*", "&*", "+@all", c.info)
+	}
 }
 
 // A plannedFixture tests a planned failover, with one hold of each kind.
@@ -87,13 +117,17 @@ func (p *plannedFixture) startSentinel() *sentinel {
 // The releases do not reach the replicas. The former holder is idle, and learns of the
 // failover only from Sentinel. It repeats them, so every lock is free on the new master.
 func TestPlannedFailoverUnderSentinelRepeatsReleases(t *testing.T) {
-	p := newPlannedFixture(t)
-	d := p.startSentinel()
-	p.acquireAll(p.process(d.servers.Client(t)))
-	d.stall()
-	p.unlockAll()
-	d.servers.Failover(t)
-	p.wantAllFree(p.process(d.servers.Client(t)))
+	forEachSetting(t, func(p *plannedFixture, c clientSetting) {
+		d := p.startSentinel()
+		p.addUser(c, d.servers.Nodes...)
+		p.acquireAll(p.process(d.servers.Client(p.T, func(o *redis.FailoverOptions) {
+			o.Username, o.Password, o.MinIdleConns, o.ConnMaxLifetime = "app", "secret", c.minIdleConns, c.lifetime
+		})))
+		d.stall()
+		p.unlockAll()
+		d.servers.Failover(p.T)
+		p.wantAllFree(p.process(d.servers.Client(p.T)))
+	})
 }
 
 // go-redis leaves pub/sub connections on the old master. Sentinel closes them when it
@@ -152,19 +186,24 @@ func TestPlannedFailoverInAClusterRepeatsReleases(t *testing.T) {
 // The endpoint moves to a new master that missed the releases. The former holder reaches
 // it because it uses another lock, and repeats them, so every lock is free there.
 func TestPlannedFailoverBehindAnEndpointRepeatsReleases(t *testing.T) {
-	p := newPlannedFixture(t)
-	d := &replicatedPrimary{trial: p.trial, primary: redistest.Start(t)}
-	d.replicas = []*replica{d.addReplica(d.primary)}
-	d.awaitReplicas(d.primary, 1)
-	endpoint := faultproxy.New(t, d.primary.Addr(), 1)
-	holder := p.process(p.sideAt(endpoint.Addr())()[0])
-	p.acquireAll(holder)
-	d.awaitReplicas(d.primary, 1)
-	successor := d.promote()
-	p.unlockAll()
-	endpoint.Redirect(successor.Addr())
-	h, err := plainLock.hold(p.ctx, holder, "another lock")
-	p.must(err)
-	p.must(h.Unlock(p.ctx))
-	p.wantAllFree(p.process(successor.Client(t)))
+	forEachSetting(t, func(p *plannedFixture, c clientSetting) {
+		d := &replicatedPrimary{trial: p.trial, primary: redistest.Start(p)}
+		d.replicas = []*replica{d.addReplica(d.primary)}
+		d.awaitReplicas(d.primary, 1)
+		p.addUser(c, d.primary, d.replicas[0].Server)
+		endpoint := faultproxy.New(p, d.primary.Addr(), 1)
+		holder := p.process(d.primary.Client(p, func(o *redis.Options) {
+			o.Addr, o.Username, o.Password = endpoint.Addr(), "app", "secret"
+			o.MinIdleConns, o.ConnMaxLifetime = c.minIdleConns, c.lifetime
+		}))
+		p.acquireAll(holder)
+		d.awaitReplicas(d.primary, 1)
+		successor := d.promote()
+		p.unlockAll()
+		endpoint.Redirect(successor.Addr())
+		h, err := plainLock.hold(p.ctx, holder, "another lock")
+		p.must(err)
+		p.must(h.Unlock(p.ctx))
+		p.wantAllFree(p.process(successor.Client(p)))
+	})
 }

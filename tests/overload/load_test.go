@@ -44,19 +44,20 @@ func TestCallersSendASaturatedServerFewDuplicates(t *testing.T) {
 }
 
 // A round of renewals takes the server 0.7 s, which is several retry intervals. All holds
-// survive, with at most 20% more renewals than were due and at most 300 PINGs.
+// survive, with at most 20% more renewals than were due and at most 300 PINGs. The first
+// failover probe also verifies each hold, unless its renewals are frequent enough.
 func TestRenewalsSendASlowServerFewDuplicates(t *testing.T) {
 	t.Parallel()
-	for _, lease := range []time.Duration{6 * time.Second, 2 * time.Second} {
+	const locks, duration = 100, 7 * time.Second
+	for lease, verifications := range map[time.Duration]int{6 * time.Second: locks, 2 * time.Second: 0} {
 		redistest.RunVirtual(t, lease.String(), func(t *testing.T) {
-			const locks, duration = 100, 7 * time.Second
 			s := newSlowServer(t, holdfast.WithWatchdogTimeout(lease))
 			holds := make([]holdfast.Hold, locks)
 			s.forEachJob(locks, func(i int) { holds[i] = s.MustLock(s.Client.RLock(fixture.JobName(i))) })
 			s.setOpTime(7 * time.Millisecond)
 			time.Sleep(duration)
 			due := locks * int(duration/(lease/3))
-			s.wantAtMost(due*12/10, 300)
+			s.wantAtMost(due*12/10+verifications, 300)
 			for _, h := range holds {
 				if err := h.Err(); err != nil {
 					t.Fatalf("got %v, want an open hold", err)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
@@ -83,11 +84,29 @@ func TestWatchingForAFailoverSendsNothing(t *testing.T) {
 	})
 }
 
-// A closed connection is a symptom of a failover, after which a client repeats its recent
-// releases. ConnMaxLifetime closes one every 5 s for 55 s. A release is repeated once
-// if the client can compare replication IDs, and five times under the rate limit that
-// applies if it may not run INFO.
-func TestAPoolThatReplacesConnectionsCausesFewRepetitions(t *testing.T) {
+// The probe tests whether the server accepts writes, whatever the type of the last used key.
+// That must not cause an error, which Redis would count even if the script ignores it.
+func TestProbesCauseNoErrorReplies(t *testing.T) {
+	fixture.InVirtualTime(t, func(z *fixture.Env) {
+		if _, err := z.Client.Semaphore("workers", holdfast.WithInitialPermits(3)).Acquire(z.Ctx(), 1); err != nil {
+			z.Fatal(err)
+		}
+		commands := z.Server.Monitor(z.T)
+		time.Sleep(3 * time.Second)
+		if countScripts(commands(), "server.identify") == 0 {
+			z.Fatal("got no probe, want several")
+		}
+		if stats := z.RDB.Info(z.Ctx(), "errorstats").Val(); strings.Contains(stats, "WRONGTYPE") {
+			z.Errorf("got %q, want no WRONGTYPE", stats)
+		}
+	})
+}
+
+// A closed connection is a symptom of a failover, after which a client looks for the locks
+// that it has released. ConnMaxLifetime closes one every 5 s for 55 s. The client looks for
+// its oldest release once if it can compare replication IDs, and five times under the rate
+// limit that applies if it may not run INFO. It finds nothing, and so repeats no release.
+func TestAPoolThatReplacesConnectionsCausesFewSearches(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name, info string
@@ -104,7 +123,11 @@ func TestAPoolThatReplacesConnectionsCausesFewRepetitions(t *testing.T) {
 			rdb := z.Dial(z.Server.Addr(), func(o *redis.Options) {
 				o.Username, o.Password, o.ConnMaxLifetime = "app", "secret", 4900*time.Millisecond
 			})
-			z.MustUnlock(z.MustLock(z.NewClient(rdb).RLock("orders")))
+			client := z.NewClient(rdb)
+			z.MustUnlock(z.MustLock(client.RLock("oldest")))
+			for range 8 {
+				z.MustUnlock(z.MustLock(client.RLock("orders")))
+			}
 			commands := z.Server.Monitor(t)
 			for range 11 {
 				time.Sleep(5 * time.Second)
@@ -112,8 +135,12 @@ func TestAPoolThatReplacesConnectionsCausesFewRepetitions(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			if got := countScripts(commands(), "rlock.release"); got != c.want {
-				t.Errorf("got %d repetitions, want %d", got, c.want)
+			lines := commands()
+			if got := strings.Count(strings.Join(lines, "\n"), `"HEXISTS" "oldest"`); got != c.want {
+				t.Errorf("got %d searches, want %d", got, c.want)
+			}
+			if got := countScripts(lines, "rlock.release"); got != 0 {
+				t.Errorf("got %d repetitions, want none", got)
 			}
 		})
 	}

@@ -24,10 +24,14 @@ const resumeLimit = 4 * time.Second
 type switchover struct {
 	*fixture.Env
 	successor *redistest.Server
+
+	// These apply to idle holders.
+	pool func(*redis.Options)
+	info string // an ACL rule
 }
 
 func newSwitchover(t *testing.T) *switchover {
-	return &switchover{Env: fixture.New(t), successor: redistest.Start(t)}
+	return &switchover{Env: fixture.New(t), successor: redistest.Start(t), pool: pools["default pool"], info: "+info"}
 }
 
 // copyScript dumps all keys atomically, as name, TTL and value.

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"testing"
@@ -24,6 +25,7 @@ type idleHolder struct {
 	idle    int           // how many idle connections it has at least
 	denied  string        // an ACL rule of its user
 	resets  int           // how often its connections were closed before
+	lease   time.Duration // of its client's renewed holds; 0 for the default
 	options []holdfast.AcquireOption
 }
 
@@ -73,7 +75,7 @@ func TestSwitchoverALostHoldEndsBeforeTheLockIsFreed(t *testing.T) {
 // then moves all endpoints to the successor.
 func (s *switchover) startIdleHolder(h idleHolder) (client *holdfast.Client, failOver func()) {
 	for _, server := range []*redistest.Server{s.Server, s.successor} {
-		s.ExecOn(server, "ACL", "SETUSER", "holder", "on", ">secret", "~*", "&*", "+@all")
+		s.ExecOn(server, "ACL", "SETUSER", "holder", "on", ">secret", "~*", "&*", "+@all", s.info)
 		if h.denied != "" {
 			s.ExecOn(server, "ACL", "SETUSER", "holder", h.denied)
 		}
@@ -84,8 +86,8 @@ func (s *switchover) startIdleHolder(h idleHolder) (client *holdfast.Client, fai
 		o.Username, o.Password, o.Dialer = "holder", "secret", endpoint.dial
 		o.ReadTimeout = 3 * time.Second // the default, which is too late for a symptom
 		o.PoolSize = 30
-	})
-	client = s.NewClient(rdb)
+	}, s.pool)
+	client = s.NewClient(rdb, holdfast.WithWatchdogTimeout(cmp.Or(h.lease, 30*time.Second)))
 	conns := make([]*redis.Conn, h.idle)
 	for i := range conns {
 		conns[i] = rdb.Conn()
@@ -127,10 +129,10 @@ func (s *switchover) wantLostBeforeResuming(h holdfast.Hold, k switchoverKind) {
 	}
 }
 
-// The former holder sees harmless symptoms just before the failover, so its repetitions are
-// already scheduled. They must wait again once the master has changed. The second holder is
-// so new that its only connection hangs in another command.
-func TestSwitchoverRestartsTheDelayOfScheduledRepetitions(t *testing.T) {
+// The former holder sees harmless symptoms just before the failover, which must not shorten
+// the delay on the new master. The second holder is so new that its only connection hangs
+// in another command.
+func TestSwitchoverTheDelayBeginsOnTheNewMaster(t *testing.T) {
 	t.Parallel()
 	for info, alarms := range map[string]int{"+info": 1, "-info": 3} {
 		redistest.RunVirtual(t, info, func(t *testing.T) {
@@ -152,6 +154,30 @@ func TestSwitchoverRestartsTheDelayOfScheduledRepetitions(t *testing.T) {
 			s.wantLostBeforeResuming(second, switchoverKindNamed("plain"))
 		})
 	}
+}
+
+// A repetition is scheduled, because the replication ID has changed without a loss. The real
+// failover follows just before it is due, so it must wait again.
+func TestSwitchoverANewMasterRestartsTheDelay(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		s := newSwitchover(t)
+		client, failOver := s.startIdleHolder(idleHolder{hangs: true})
+		first := s.MustLock(s.Lock)
+		s.promote()
+		s.MustUnlock(first)
+		for range 2 {
+			makeReadOnly(s.Env, s.Server)
+			s.Exec("REPLICAOF", "NO", "ONE")
+			s.Proxy.KillAll()
+			s.WantError("PING", s.RDB.Ping(s.Ctx()).Err(), nil)
+			time.Sleep(600 * time.Millisecond)
+		}
+		time.Sleep(1700 * time.Millisecond)
+		second := s.MustLock(client.RLock("orders"))
+		failOver()
+		s.wantLostBeforeResuming(second, switchoverKindNamed("plain"))
+	})
 }
 
 // The probes cost two requests a second for a minute, however many locks the client holds.
