@@ -32,7 +32,7 @@ long=true mutate "switchover: repetitions do not wait" TestSwitchoverALostHoldEn
 	"repeatDelay = MaxVerifyDelay + time.Second" "repeatDelay = 0"
 mutate "switchover: repetitions do not wait after refused writes" \
 	TestSwitchoverALostHoldEndsBeforeTheLockIsFreedAfterRefusedWrites internal/backend/failover.go \
-	"repeatDelay = MaxVerifyDelay + time.Second" "repeatDelay = 0"
+	"!master.reachable && s.repeat == nil" "!master.reachable"
 long=true mutate "switchover: an idle holder sends no probes" TestSwitchoverALostHoldEndsBefore internal/backend/failover.go \
 	" && hasHolds[home]" " && hasHolds[home] && symptom"
 long=true mutate "switchover: a multi lock starts no watch" TestSwitchoverALostHoldEndsBefore internal/engine/request.go \

@@ -155,7 +155,7 @@ func TestSwitchoverALossInTheSampleVerifiesAllHolds(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		s := newSwitchover(t)
-		client, failOver := s.startIdleHolder(idleHolder{age: 2 * time.Second, later: 20, denied: "-info", resets: 5})
+		client, failOver := s.startIdleHolder(idleHolder{age: 2 * time.Second, later: 100, denied: "-info", resets: 5})
 		first := s.MustLock(s.Lock)
 		s.promote()
 		s.MustUnlock(first)

@@ -229,17 +229,20 @@ func TestSwitchoverDoesNotRepeatATransfer(t *testing.T) {
 	}
 }
 
-// The new master has the first hold, but neither its release nor the second hold, and it
-// refuses writes at first. Once it accepts them, the second hold ends while the first
-// still has the lock, and only then does the repeated release admit a third owner.
+// The new master has the first hold, but neither its release nor the second hold. It refuses
+// writes from the start, or just after the former holder has found its lost release. Once it
+// accepts them, the second hold ends while the first still has the lock, and only then does
+// the repeated release admit a third owner.
 func TestSwitchoverALostHoldEndsBeforeTheLockIsFreedAfterRefusedWrites(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name, info    string
 		refuse, allow []any
+		writable      time.Duration // before it refuses
 	}{
-		{"NOREPLICAS", "+info", []any{"CONFIG", "SET", "min-replicas-to-write", 1}, []any{"CONFIG", "SET", "min-replicas-to-write", 0}},
-		{"READONLY without INFO", "-info", nil, []any{"REPLICAOF", "NO", "ONE"}},
+		{"NOREPLICAS", "+info", []any{"CONFIG", "SET", "min-replicas-to-write", 1}, []any{"CONFIG", "SET", "min-replicas-to-write", 0}, 0},
+		{"READONLY without INFO", "-info", nil, []any{"REPLICAOF", "NO", "ONE"}, 0},
+		{"READONLY after the search", "-info", nil, []any{"REPLICAOF", "NO", "ONE"}, 400 * time.Millisecond},
 	} {
 		redistest.RunVirtual(t, c.name, func(t *testing.T) {
 			s := newSwitchover(t)
@@ -252,14 +255,15 @@ func TestSwitchoverALostHoldEndsBeforeTheLockIsFreedAfterRefusedWrites(t *testin
 			rdb := s.Dial(s.Proxy.Addr())
 			second := s.MustLock(s.NewClient(rdb).RLock("orders"))
 			s.ExecOn(s.successor, "ACL", "SETUSER", "default", c.info)
+			s.moveEndpoint()
+			if err := rdb.Ping(s.Ctx()).Err(); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(c.writable)
 			if c.refuse == nil {
 				makeReadOnly(s.Env, s.successor)
 			} else {
 				s.ExecOn(s.successor, c.refuse...)
-			}
-			s.moveEndpoint()
-			if err := rdb.Ping(s.Ctx()).Err(); err != nil {
-				t.Fatal(err)
 			}
 			select {
 			case <-time.After(3200 * time.Millisecond):
