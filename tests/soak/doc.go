@@ -5,6 +5,7 @@
 //
 //	go run . -duration 2m -seed 7                  rounds on all topologies
 //	go run . -only cluster -short -dir out -keep   matching rounds, keeping histories
+//	go run . -seed 7 -only 04-held                 one round of a long run again
 //	go run . -failover -duration 1h                only the failover rounds
 //	go run . check out/00-cluster.jsonl            recheck a history without servers
 //	go run . mutations                             only the mutations

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -26,7 +27,8 @@ func runRounds(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(plan(s, 0), func(r round) bool { return strings.Contains(r.Name, s.only) }) {
+	first, single := cycleIn(s.only)
+	if !slices.ContainsFunc(plan(s, first), func(r round) bool { return strings.Contains(r.Name, s.only) }) {
 		return fmt.Errorf("no round's name contains %q", s.only)
 	}
 	rep := newReport(s.seed)
@@ -36,7 +38,7 @@ func runRounds(ctx context.Context, args []string) error {
 	enough := func() bool { return !s.short && time.Duration(loadTime.Load()) >= s.duration }
 	slots := make(chan struct{}, s.parallel)
 	var group sync.WaitGroup
-	for cycle := 0; ctx.Err() == nil && (cycle == 0 || !s.short && !enough()); cycle++ {
+	for cycle := first; ctx.Err() == nil && (cycle == first || !single && !s.short && !enough()); cycle++ {
 		for _, r := range plan(s, cycle) {
 			if !strings.Contains(r.Name, s.only) || enough() && s.only == "" {
 				continue
@@ -76,6 +78,17 @@ func runRounds(ctx context.Context, args []string) error {
 		return err
 	}
 	return rep.err()
+}
+
+// cycleIn returns the cycle with which a round's name such as "04-held" begins, or 0 and
+// false if there is none.
+func cycleIn(name string) (cycle int, ok bool) {
+	prefix, _, _ := strings.Cut(name, "-")
+	cycle, err := strconv.Atoi(prefix)
+	if err != nil {
+		return 0, false
+	}
+	return cycle, true
 }
 
 // recheck checks saved histories without starting servers.
