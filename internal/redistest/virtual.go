@@ -17,7 +17,7 @@ import (
 // clients from [NewClient] and fault proxies follow the virtual clock if they are
 // created inside test. See the package documentation for the limits.
 //
-// As with [synctest.Test], test must not call t.Run or t.Parallel.
+// As with [synctest.Test], test must not call t.Run or t.Parallel. If it skips, so does t.
 func Virtual(t *testing.T, test func(t *testing.T)) {
 	t.Helper()
 	done := make(chan struct{})
@@ -32,12 +32,26 @@ func Virtual(t *testing.T, test func(t *testing.T)) {
 			}
 		}
 	}()
-	synctest.Test(t, func(t *testing.T) {
+	Bubble(t, func(t *testing.T) {
 		// The clock stops after the last cleanup. Let go-redis's timeouts expire
 		// first, so that synctest reports only real goroutine leaks.
 		t.Cleanup(func() { time.Sleep(2 * time.Minute) })
 		test(t)
 	})
+}
+
+// Bubble is [synctest.Test], except that a skip inside test also skips t. synctest.Test
+// reports such a test as passed.
+func Bubble(t *testing.T, test func(t *testing.T)) {
+	t.Helper()
+	var inner *testing.T
+	synctest.Test(t, func(t *testing.T) {
+		inner = t
+		test(t)
+	})
+	if inner.Skipped() {
+		t.SkipNow()
+	}
 }
 
 // RunVirtual runs test as a parallel subtest in virtual time.
