@@ -6,7 +6,7 @@ replace github.com/holdfast-go/holdfast => ../../
 
 require (
 	github.com/holdfast-go/holdfast v0.0.0-00010101000000-000000000000
-	github.com/redis/go-redis/v9 v9.23.0
+	github.com/redis/go-redis/v9 v9.22.0
 	golang.org/x/sys v0.50.0
 )
 
