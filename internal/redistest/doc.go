@@ -41,7 +41,9 @@
 // reply.
 //
 // With Go 1.26, the race detector itself can crash in virtual time, with "ThreadSanitizer:
-// CHECK failed" (https://go.dev/issue/78156). That is not a report of a data race.
+// CHECK failed" (https://go.dev/issue/78156). That is not a report of a data race. It
+// happens if two threads run timers of one bubble that are already due, as a deadline that
+// has passed is. tests/multilock/race_test.go shows how a package avoids it.
 //
 // # Shutdown
 //
