@@ -289,7 +289,10 @@ func (s *PermitSemaphore) Release(ctx context.Context, ids ...string) error {
 	if err != nil {
 		return err
 	}
-	engine.ResourceOf(p.onePermit).RememberRelease(strings.Join(ids, ","))
+	// One by one, because the search for a lost release finds a list only if it is complete.
+	for id := range strings.SplitSeq(strings.Join(ids, ","), ",") {
+		engine.ResourceOf(p.onePermit).RememberRelease(id)
+	}
 	// v is nil if the permits were released but publishing failed, which is logged.
 	if v != nil && v[0] == -1 {
 		return &locking.LockError{

@@ -207,8 +207,8 @@ func (s *watchedServer) mayReact(now time.Time) bool {
 }
 
 // investigate identifies the server of key. It reacts if that may be a new master, and
-// otherwise runs the repetition if it is due. That thus goes to a server that has accepted
-// writes for repeatDelay. It reports whether a symptom remains.
+// otherwise runs the repetition if it is due. The server on which a failover was proven has
+// then accepted writes for repeatDelay. It reports whether a symptom remains.
 func (b *Backend) investigate(s *watchedServer, key string, symptom bool) (unresolved bool) {
 	master, now := b.identifyMaster(key), time.Now()
 	if !master.reachable && s.repeat == nil {

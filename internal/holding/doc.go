@@ -70,7 +70,7 @@
 //     the application is enough to reach it, and under Sentinel none is needed.
 //   - A proxy switches masters without an error and without closing a connection.
 //   - The pool has connections to both masters, as after a DNS change, and the release
-//     used an old one after the client had noticed the new master.
+//     or the search for it used an old one after the client had noticed the new master.
 //   - The client has made about 60,000 later releases, which fill the 8 MiB that it
 //     keeps.
 //   - The lost write was a ForceUnlock, GiveAway or TakeUp. Repeating a transfer could
@@ -83,6 +83,16 @@
 // most every 20 s. A lock may then become available that much later, and outside Sentinel a
 // waiter may notice only at its next poll, within 5 s. Lost holds are detected equally soon
 // with and without INFO.
+//
+// A caller that acquired on the old master after a lost release learns of its loss before
+// the repair frees the lock, except in these cases:
+//
+//   - It is Redisson, cannot reach the new master, or has connections that stay with an old
+//     master that accepts writes.
+//   - It is behind a sharding proxy, has no symptom of its own, and has eight newer holds on
+//     other shards, which fill its sample; see Client.VerifyHolds.
+//   - The former holder may not run INFO, and a second failover follows within 2 s of its
+//     proof of the first.
 //
 // # Safety invariants
 //

@@ -30,9 +30,8 @@ import (
 // trusts that hold until it has verified it on the new master, which it does within a second
 // of being able to reach that master. The backend delays a repetition for twice as long
 // after proof that the new master accepts writes. Without such proof, nothing is repeated:
-// a repetition after a false alarm could be the first command to reach a new master. None
-// of this helps a holder that is Redisson, that cannot reach the new master, or whose
-// connections stay with an old master that accepts writes. docs/failover.md covers those.
+// a repetition after a false alarm could be the first command to reach a new master.
+// doc.go lists the holders that this does not protect.
 
 const (
 	// verifySampleSize is how many holds or releases are checked as often as every poll if
@@ -222,30 +221,39 @@ func (c *Client) ServersWithHolds(minAge time.Duration) map[string]bool {
 // were, and a sample of those is enough. A hold with a short lease is left to its next
 // renewal, which is soon enough, and which a verification could delay on a slow server.
 func (c *Client) VerifyHolds(server string, all bool) (done bool) {
-	var verified, unverified []recentHold
-	for h := range c.recentHolds {
+	holds := slices.DeleteFunc(slices.Collect(c.recentHolds), func(h recentHold) bool { return h.server != server })
+	// The newest go first: they are the most likely to be lost, and the pass may take longer
+	// than a repetition waits.
+	slices.SortFunc(holds, func(a, b recentHold) int { return cmp.Compare(a.age, b.age) })
+	var selected, others []recentHold
+	sampled := 0
+	for _, h := range holds {
 		switch {
-		case h.server != server, !all && h.renewsWithin(backend.MaxVerifyDelay):
-		case h.verified.Load():
-			verified = append(verified, h)
+		case !all && h.renewsWithin(backend.MaxVerifyDelay):
+		case all || !h.verified.Load():
+			selected = append(selected, h)
+		case sampled < verifySampleSize:
+			selected, sampled = append(selected, h), sampled+1
 		default:
-			unverified = append(unverified, h)
+			others = append(others, h)
 		}
 	}
-	slices.SortFunc(verified, func(a, b recentHold) int { return cmp.Compare(a.age, b.age) })
-	verify := func(holds []recentHold) bool {
+	handle := func(h recentHold, reply script.Reply) { all = h.endIfNotHeld(reply) || all }
+	verify := func(holds []recentHold) (done bool) {
 		for batch := range slices.Chunk(holds, verifyBatchSize) {
-			if !execEach(c, batch, recentHold.verifyOp, func(h recentHold, reply script.Reply) { all = h.endIfNotHeld(reply) || all }) {
+			if !execEach(c, batch, recentHold.verifyOp, handle) {
 				return false
-			}
-			for _, h := range batch {
-				h.verified.Store(true)
 			}
 		}
 		return true
 	}
-	n := min(verifySampleSize, len(verified))
-	return verify(verified[:n]) && verify(unverified) && (!all || verify(verified[n:]))
+	if !verify(selected) || all && !verify(others) {
+		return false // holds from the new master must not displace lost ones from the sample
+	}
+	for _, h := range selected {
+		h.verified.Store(true)
+	}
+	return true
 }
 
 // FindLostRelease implements backend.FailoverHandler.

@@ -46,7 +46,9 @@ mutate "switchover: two unknown IDs count as the same server" TestSwitchoverNewH
 long=true mutate "switchover: the first probe verifies nothing" TestSwitchoverALostHoldEndsFirstWithAnyPool internal/backend/failover.go \
 	'master.id != "" && master.id == s.verifiedID' 'master.id != "" && (master.id == s.verifiedID || s.verifiedID == "")'
 mutate "switchover: new holds are not verified" TestSwitchoverNewHoldsDoNotHide internal/holding/failover.go \
-	"verify(unverified) &&" "(!all || verify(unverified)) &&"
+	"case all || !h.verified.Load():" "case all:"
+mutate "switchover: the oldest holds are verified first" TestSwitchoverVerifiesTheNewestHoldsFirst internal/holding/failover.go \
+	"cmp.Compare(a.age, b.age)" "cmp.Compare(b.age, a.age)"
 mutate "switchover: only the sample is verified" TestSwitchoverALossInTheSample internal/holding/failover.go \
 	"all = h.endIfNotHeld(reply) || all" "h.endIfNotHeld(reply)"
 long=true mutate "switchover: verifications delay short renewals" TestRenewalsSendASlowServerFewDuplicates internal/holding/failover.go \

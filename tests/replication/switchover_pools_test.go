@@ -2,13 +2,16 @@ package replication
 
 import (
 	"fmt"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
@@ -163,6 +166,35 @@ func TestSwitchoverALossInTheSampleVerifiesAllHolds(t *testing.T) {
 		time.Sleep(time.Millisecond)
 		failOver()
 		s.wantLostBeforeResuming(second, switchoverKindNamed("plain"))
+	})
+}
+
+// The holder has thousands of older holds, and the new master is far away. Verifying them
+// all takes longer than the repetition waits, so the newest must go first.
+func TestSwitchoverVerifiesTheNewestHoldsFirst(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		s := newSwitchover(t)
+		client := s.newProcess()
+		var calls sync.WaitGroup
+		for i := range 2500 {
+			calls.Go(func() { s.MustLock(client.RLock(fmt.Sprint("older:", i))) })
+		}
+		calls.Wait()
+		first := s.MustLock(s.Lock)
+		s.promote()
+		s.MustUnlock(first)
+		time.Sleep(time.Millisecond)
+		second := s.MustLock(client.RLock("orders"))
+		s.Proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
+			if slices.ContainsFunc(c.Args, func(arg string) bool { return strings.HasPrefix(arg, "older:") }) {
+				return faultproxy.DelayReply(400 * time.Millisecond)
+			}
+			return faultproxy.Pass
+		})
+		s.moveEndpoint()
+		s.wantLostBeforeResuming(second, switchoverKindNamed("plain"))
+		s.Proxy.Decide(nil)
 	})
 }
 

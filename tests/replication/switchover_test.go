@@ -53,6 +53,17 @@ func TestSwitchoverRepeatsReleasesThatWereNotMadeByUnlock(t *testing.T) {
 		s.moveEndpoint()
 		s.wantResumed(plain.contend)
 	})
+	redistest.RunVirtual(t, "permits by ID, one of them released before", func(t *testing.T) {
+		s := newSwitchover(t)
+		holder, crash := s.CrashableClient()
+		ids := strings.Split(s.must(holder.PermitSemaphore("orders", holdfast.WithInitialPermits(3)).Acquire(s.Ctx(), 3)).Owner(), ",")
+		crash()
+		s.WantError("Release", s.DirectClient().PermitSemaphore("orders").Release(s.Ctx(), ids[0]), nil)
+		s.promote()
+		s.WantError("Release", s.Client.PermitSemaphore("orders").Release(s.Ctx(), ids...), holdfast.ErrNotHeld)
+		s.moveEndpoint()
+		s.wantResumed(permits.contend)
+	})
 	redistest.RunVirtual(t, "permits by ID", func(t *testing.T) {
 		s := newSwitchover(t)
 		holder, crash := s.CrashableClient()
