@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -23,7 +24,7 @@ type idleHolder struct {
 	demoted bool          // they stay open, and the old master becomes a replica
 	later   int           // how many other locks it acquires afterwards
 	idle    int           // how many idle connections it has at least
-	denied  string        // an ACL rule of its user
+	denied  string        // ACL rules of its user
 	resets  int           // how often its connections were closed before
 	lease   time.Duration // of its client's renewed holds; 0 for the default
 	options []holdfast.AcquireOption
@@ -76,8 +77,8 @@ func TestSwitchoverALostHoldEndsBeforeTheLockIsFreed(t *testing.T) {
 func (s *switchover) startIdleHolder(h idleHolder) (client *holdfast.Client, failOver func()) {
 	for _, server := range []*redistest.Server{s.Server, s.successor} {
 		s.ExecOn(server, "ACL", "SETUSER", "holder", "on", ">secret", "~*", "&*", "+@all", s.info)
-		if h.denied != "" {
-			s.ExecOn(server, "ACL", "SETUSER", "holder", h.denied)
+		for rule := range strings.FieldsSeq(h.denied) {
+			s.ExecOn(server, "ACL", "SETUSER", "holder", rule)
 		}
 	}
 	old := faultproxy.New(s.T, s.Server.Addr(), 1)

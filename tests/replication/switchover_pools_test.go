@@ -154,11 +154,12 @@ func TestSwitchoverNewHoldsDoNotHideALostOne(t *testing.T) {
 
 // The holder cannot identify servers, and has verified more holds on the old master than it
 // verifies again at each probe. The loss of those must make it verify the older ones too.
+// It has no subscription, whose reconnect would verify them all.
 func TestSwitchoverALossInTheSampleVerifiesAllHolds(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		s := newSwitchover(t)
-		client, failOver := s.startIdleHolder(idleHolder{age: 2 * time.Second, later: 100, denied: "-info", resets: 5})
+		client, failOver := s.startIdleHolder(idleHolder{age: 2 * time.Second, later: 100, denied: "-info resetchannels", resets: 5})
 		first := s.MustLock(s.Lock)
 		s.promote()
 		s.MustUnlock(first)
@@ -175,12 +176,13 @@ func TestSwitchoverVerifiesTheNewestHoldsFirst(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		s := newSwitchover(t)
-		client := s.newProcess()
+		client := s.NewClient(s.Dial(s.Proxy.Addr()), holdfast.WithClientInfo("")) // no subscription
 		var calls sync.WaitGroup
 		for i := range 2500 {
 			calls.Go(func() { s.MustLock(client.RLock(fmt.Sprint("older:", i))) })
 		}
 		calls.Wait()
+		time.Sleep(2 * time.Second)
 		first := s.MustLock(s.Lock)
 		s.promote()
 		s.MustUnlock(first)

@@ -246,14 +246,15 @@ func TestSwitchoverDoesNotRepeatATransfer(t *testing.T) {
 // the repeated release admit a third owner.
 func TestSwitchoverALostHoldEndsBeforeTheLockIsFreedAfterRefusedWrites(t *testing.T) {
 	t.Parallel()
+	requireReplicas := func(n int) []any { return []any{"CONFIG", "SET", "min-replicas-to-write", n} }
 	for _, c := range []struct {
 		name, info    string
 		refuse, allow []any
 		writable      time.Duration // before it refuses
 	}{
-		{"NOREPLICAS", "+info", []any{"CONFIG", "SET", "min-replicas-to-write", 1}, []any{"CONFIG", "SET", "min-replicas-to-write", 0}, 0},
+		{"NOREPLICAS", "+info", requireReplicas(1), requireReplicas(0), 0},
+		{"NOREPLICAS after the search", "+info", requireReplicas(1), requireReplicas(0), 400 * time.Millisecond},
 		{"READONLY without INFO", "-info", nil, []any{"REPLICAOF", "NO", "ONE"}, 0},
-		{"READONLY after the search", "-info", nil, []any{"REPLICAOF", "NO", "ONE"}, 400 * time.Millisecond},
 	} {
 		redistest.RunVirtual(t, c.name, func(t *testing.T) {
 			s := newSwitchover(t)
