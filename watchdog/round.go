@@ -28,19 +28,20 @@ const (
 // processes all due entries. It returns after Close.
 func (w *Watchdog) run() {
 	defer close(w.stopped)
-	timer := time.NewTimer(0)
+	// A timer that is already due can crash the race detector; see internal/redistest.
+	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for {
+		for due := w.collect(nil); len(due) > 0; {
+			due = w.runRound(due)
+		}
+		w.resetTimer(timer)
 		select {
 		case <-timer.C:
 		case <-w.wake: // an entry is due before the timer would fire
 		case <-w.stop:
 			return
 		}
-		for due := w.collect(nil); len(due) > 0; {
-			due = w.runRound(due)
-		}
-		w.resetTimer(timer)
 	}
 }
 
