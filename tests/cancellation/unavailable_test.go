@@ -130,9 +130,9 @@ func TestTryLockReturnsOnTimeWhileRedisIsUnresponsive(t *testing.T) {
 
 // A blocking command occupies the pool's only connection. TryLock fails with an error
 // that names the pool, and Lock succeeds once that command has returned. The test needs
-// real time, so it asserts no durations.
+// real time, so it asserts no durations. It is not parallel, because the stress test and
+// the tests in virtual time can keep it from running for longer than the reply timeout.
 func TestTryLockReportsAnExhaustedPoolAndLockAcquiresOnceItIsFree(t *testing.T) {
-	t.Parallel()
 	z := fixture.New(t)
 	rdb := z.Dial(z.Server.Addr(), func(o *redis.Options) { o.PoolSize, o.PoolTimeout = 1, 100*time.Millisecond })
 	lock := z.NewClient(rdb).RLock("orders")
