@@ -189,6 +189,8 @@ func idTraits(p permits) *engine.Traits {
 		Side:    p.side(),
 		Weight:  p.n,
 		OwnerID: d.OwnerID,
+
+		ReleasedByID: true,
 	}
 }
 

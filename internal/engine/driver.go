@@ -27,6 +27,8 @@ type Traits struct {
 	Side waitline.Side
 	// Weight is the number of permits per hold of a semaphore.
 	Weight int
+	// ReleasedByID means that any process may release single permits of a hold.
+	ReleasedByID bool
 
 	// Each of the remaining fields is nil if the type lacks the feature.
 

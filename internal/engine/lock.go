@@ -32,6 +32,7 @@ func (e *Engine) NewLock(t *Traits, name, key string, options locking.LockOption
 		Lease: options.Lease, NoReentry: options.NoReentry, Polling: options.Polling, HoldValue: options.Value,
 		Kind: t.Kind, Driver: t.Driver, PassOn: t.PassOn, Find: t.Find, OwnerID: t.OwnerID,
 		Weight: t.Weight, Sharing: t.Sharing, ReadWrite: t.ReadWrite != nil, Fair: t.FairQueue != nil,
+		ReleasedByID: t.ReleasedByID,
 	}
 	if e == nil {
 		return l

@@ -79,9 +79,28 @@ func (o *Owner) endIfNotHeld(reply script.Reply) (lost bool) {
 		o.forceAnnounced = false
 		return false
 	}
-	if _, lost = o.Activity(); lost { // otherwise the owner's own release ran first
-		o.backend.Tracer.Renewal("lost")
-		o.End(Lost)
+	if _, held := o.Activity(); !held {
+		return false // the owner's own release ran first
 	}
-	return lost
+	if o.recordReleaseByID() {
+		// Other processes may still use the remaining permits, so they are not rolled back.
+		// The end is reported like that of the lease; see expiry.go.
+		o.End(Expired)
+		return true
+	}
+	o.backend.Tracer.Renewal("lost")
+	o.End(Lost)
+	return true
+}
+
+// recordReleaseByID reports whether the owner has permits with a fixed lease, which another
+// process may release by their IDs. If so, it records that they are gone.
+func (o *Owner) recordReleaseByID() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if !o.Resource.ReleasedByID || len(o.holds) == 0 || o.holds[0].renews {
+		return false
+	}
+	o.holds[0].recordLoss(keyGone)
+	return true
 }

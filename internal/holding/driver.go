@@ -95,6 +95,8 @@ type Resource struct {
 	Sharing   Sharing
 	ReadWrite bool // it is one side of a read/write lock
 	Fair      bool // its waiters form a FIFO queue in Redis
+
+	ReleasedByID bool
 }
 
 // A Client is the state that all owners of one holdfast client share.

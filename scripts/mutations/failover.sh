@@ -63,6 +63,8 @@ mutate "switchover: symptoms postpone a repetition" TestSwitchoverRepairsWhileTh
 	"suspected && s.repeat == nil" "suspected"
 mutate "switchover: a fair queue entry is not found" TestSwitchoverRemovesTheEntryOfAFairWaiter internal/holding/failover.go \
 	"if p.find != nil {" "if false {"
+mutate "switchover: a verification frees permits that others use" TestAPermitThatAnotherProcessReleasesLeaves semaphore/driver.go \
+	"ReleasedByID: true" "ReleasedByID: false"
 mutate "switchover: the probe writes to the last used key" TestProbesCauseNoErrorReplies internal/backend/identify.lua \
 	"try('HDEL', unused, '')" "nil"
 long=true mutate "switchover: a demoted master keeps the pool" TestSwitchoverALostHoldEndsBefore internal/backend/failover.go \

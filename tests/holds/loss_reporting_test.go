@@ -2,6 +2,8 @@ package holds
 
 import (
 	"context"
+	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -103,6 +105,30 @@ func TestPermitsThatAnotherProcessReleasesAreNotReportedAsLost(t *testing.T) {
 		fixture.WantError(v.T, "Release", v.NewLink().Client.PermitSemaphore("gpus").Release(v.Context(), h.Owner()), nil)
 		time.Sleep(2 * time.Minute)
 		f.wantLosses("after the lease", 0)
+	})
+}
+
+// Another client releases one of two permits, and the failover probe finds it gone. The hold
+// ends, but the other permit may be in use elsewhere, and must last until its lease ends.
+// The loss is reported only if the acquiring program uses the hold.
+func TestAPermitThatAnotherProcessReleasesLeavesTheOthersHeld(t *testing.T) {
+	t.Parallel()
+	fixture.InBubble(t, func(v *fixture.Bubble) {
+		f := newLossFixture(v)
+		h, err := f.clients[0].PermitSemaphore("gpus", holdfast.WithInitialPermits(2)).
+			Acquire(v.Context(), 2, holdfast.WithLease(time.Minute))
+		if err != nil {
+			v.Fatal(err)
+		}
+		other, ids := v.NewLink().Client.PermitSemaphore("gpus"), strings.Split(h.Owner(), ",")
+		fixture.WantError(v.T, "Release of the first permit", other.Release(v.Context(), ids[0]), nil)
+		time.Sleep(30 * time.Second)
+		fixture.WantError(v.T, "Release of the second permit", other.Release(v.Context(), ids[1]), nil)
+		f.wantLosses("before Unlock", 0)
+		if err := h.Unlock(v.Context()); !errors.Is(err, holdfast.ErrLost) || !strings.Contains(err.Error(), "no longer lists") {
+			v.Errorf("Unlock: got %v, want ErrLost because the owner is no longer listed", err)
+		}
+		f.wantLosses("after Unlock", 1)
 	})
 }
 

@@ -302,6 +302,7 @@ func TestAnObserverThatMayNotSubscribeWarnsOnceAndPolls(t *testing.T) {
 		z.Exec("ACL", "SETUSER", "default", "resetchannels", "&redisson_lock__channel:{orders}")
 		o := observe(z, z.NewClient(z.RDB, holdfast.WithLogger(log.Logger())).RLock("orders"), nil, "")
 		h := z.MustLock(openPlain(z.DirectClient(), "value"))
+		time.Sleep(2 * time.Second) // the holder's first failover probe would restore the value
 		z.Exec("DEL", valueKey)
 		o.Want(period, h, "")
 		o.Want(3*period, h, "value")
