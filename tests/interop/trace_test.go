@@ -225,6 +225,10 @@ var tracedCommands = strings.Fields("HSET HINCRBY PEXPIRE DEL SET RPUSH LPUSH LP
 // holdfast also deletes a nonexistent field, to check that the server accepts writes.
 var afterEffectiveHDEL = regexp.MustCompile(`(?i)^lua "(s?publish|del|hlen|pexpire)"`)
 
+// verification matches a renewal of 1 ms for a reader or a semaphore, whose writes change
+// nothing. The first failover probe sends one, at a time that depends on the machine.
+var verification = regexp.MustCompile(`^"evalsha" "\w+" "2" "[^"]*" "[^"]*" "1" .*"(rwlock\.read_renew|semaphore\.acquire|permits\.acquire)"$`)
+
 // isProbe reports whether a write by holdfast changes nothing. Scripts use such writes to
 // learn whether something exists, or whether Redis accepts writes.
 func (tr *trace) isProbe(effect string) bool {
@@ -254,8 +258,12 @@ var traceLeases = strings.Fields("1500 2000 6000 21000 30000 40000")
 func (tr *trace) effects() []string {
 	lines := tr.lines()
 	var effects, last []string
+	verifying := false
 	for i, line := range lines[tr.seen:] {
-		if !strings.Contains(line, tr.name) || strings.Contains(line, "holdfast_freed") { // that channel may be on another node
+		if !strings.HasPrefix(line, "lua ") {
+			verifying = verification.MatchString(line)
+		}
+		if verifying || !strings.Contains(line, tr.name) || strings.Contains(line, "holdfast_freed") { // that channel may be on another node
 			continue
 		}
 		effect := tr.normalize(line)
