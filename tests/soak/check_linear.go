@@ -46,7 +46,7 @@ func (a *analysis) findNonLinearizable() {
 		if len(ops) == 0 {
 			continue
 		}
-		ops = withoutNoOpReleases(ops)
+		ops = withoutNoOpReleases(withoutEmptySearches(ops))
 		slices.SortFunc(ops, func(x, y event) int { return cmp.Compare(x.Call, y.Call) })
 		for from := 0; from < len(ops); from += segmentSize {
 			a.checkSegment(lock, ops, from, min(from+segmentSize, len(ops)))
@@ -72,6 +72,22 @@ func (e event) stoppedByGuard() bool { return slices.Equal(e.Reply, []int64{0, 0
 func withoutNoOpReleases(ops []event) []event {
 	return slices.DeleteFunc(ops, func(op event) bool {
 		return strings.HasSuffix(op.Verb, ".release") && op.Count == 0 && !op.Unknown && op.Reply[0] < 0
+	})
+}
+
+// withoutEmptySearches omits the renewals of 1 ms with which a client looks for owners that
+// it has released, unless they found one. They change nothing and come in concurrent batches,
+// in which each doubles the search for an order.
+func withoutEmptySearches(ops []event) []event {
+	released := map[string]int64{} // when each owner's first final release was sent
+	for _, op := range ops {
+		if at, ok := released[op.Owner]; strings.HasSuffix(op.Verb, ".release") && op.Count == 0 && (!ok || op.Call < at) {
+			released[op.Owner] = op.Call
+		}
+	}
+	return slices.DeleteFunc(ops, func(op event) bool {
+		at, ok := released[op.Owner]
+		return ok && at < op.Call && strings.HasSuffix(op.Verb, ".renew") && op.Lease == ms && (op.Unknown || op.Reply[0] < 0)
 	})
 }
 

@@ -25,6 +25,27 @@ func TestAnAcquireWithinAnotherOwnersLeaseIsNotLinearizable(t *testing.T) {
 	}
 }
 
+// A search for a released owner is omitted unless it finds that owner. A verification of a
+// hold that has not been released is kept.
+func TestOnlyEmptySearchesAreOmitted(t *testing.T) {
+	var h testHistory
+	h.op("renew", "x", 1, 2, -1, 0)
+	h.op("release", "x", 3, 4, 1, 0)
+	h.op("renew", "x", 5, 6, -1, 0)
+	h.op("renew", "x", 7, 8)
+	h.op("renew", "x", 9, 10, 1, 1)
+	for i := range h.events {
+		h.events[i].Lease = ms
+	}
+	var got []int64
+	for _, op := range withoutEmptySearches(h.events) {
+		got = append(got, op.Call/ms)
+	}
+	if want := []int64{1, 3, 9}; !slices.Equal(got, want) {
+		t.Errorf("got the operations sent at %v ms, want %v", got, want)
+	}
+}
+
 // An acquire whose reply was lost may hold the lock. Without it, the same rejection is
 // not linearizable.
 func TestAnUnansweredAcquireExplainsARejection(t *testing.T) {
