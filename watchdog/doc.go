@@ -77,6 +77,7 @@
 // # Files
 //
 //	watchdog.go   the API: Lease, Put, Remove, Close
+//	leases.go     iterates over the leases in short steps
 //	round.go      the goroutine: collects due entries, batches them, sets the timer
 //	call.go       sends one batch and delivers its replies
 //	entry.go      Entry and the heap

@@ -3,6 +3,8 @@ package watchdog
 import (
 	"math"
 	"time"
+
+	"github.com/holdfast-go/holdfast/internal/linked"
 )
 
 // An instant is the number of nanoseconds since the Watchdog was created, on the
@@ -21,7 +23,8 @@ const (
 // watchdog accesses its fields.
 type Entry struct {
 	lease    Lease
-	call     *call // the call with the latest attempt; nil if none or replied
+	node     linked.Node[Entry] // in Watchdog.entries
+	call     *call              // the call with the latest attempt; nil if none or replied
 	renewAt  instant
 	deadline instant
 	retry    time.Duration

@@ -81,6 +81,9 @@ type renewal struct {
 // entries that must be renewed now.
 func (w *Watchdog) collect(due []renewal) []renewal {
 	for now := w.now(); ; {
+		// A large allocation may have to assist the garbage collector for a long time, which
+		// under the mutex would delay every acquire.
+		due = slices.Grow(due, 1)
 		more, lapsed := w.takeDue(now, &due)
 		if lapsed != nil {
 			lapsed.Lapsed()
@@ -92,15 +95,16 @@ func (w *Watchdog) collect(due []renewal) []renewal {
 }
 
 // takeDue appends the entries that must be renewed by now to due. It stops after
-// chunkSize entries, or at the first lease whose deadline has passed, which it removes
-// and returns. The result more reports whether further entries may be due.
+// chunkSize entries, when due is full, or at the first lease whose deadline has passed,
+// which it removes and returns. The result more reports whether further entries may be
+// due.
 //
 // If both times of an entry have passed, the deadline takes priority. A renewal is
 // collected early only if another one has already been collected.
 func (w *Watchdog) takeDue(now instant, due *[]renewal) (more bool, lapsed Lease) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for range chunkSize {
+	for range min(chunkSize, cap(*due)-len(*due)) {
 		if len(w.heap) == 0 {
 			return false, nil
 		}
@@ -108,7 +112,7 @@ func (w *Watchdog) takeDue(now instant, due *[]renewal) (more bool, lapsed Lease
 		switch {
 		case e.deadline <= now:
 			lapsed = e.lease
-			w.heap.remove(e)
+			w.remove(e)
 			return true, lapsed
 		case e.renewAt <= now, len(*due) > 0 && e.renewAt-e.slack() <= now:
 			*due = append(*due, renewal{e, e.deadline})

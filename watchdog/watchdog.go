@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfast-go/holdfast/internal/linked"
 	"github.com/holdfast-go/holdfast/internal/script"
 )
 
@@ -53,7 +54,8 @@ type Watchdog struct {
 
 	mu      sync.Mutex
 	heap    entryHeap
-	wakeAt  instant // when the goroutine is next due to run
+	entries linked.List[Entry] // those of heap in a stable order, and the cursors of All
+	wakeAt  instant            // when the goroutine is next due to run
 	started bool
 	closed  bool
 
@@ -89,6 +91,7 @@ func (w *Watchdog) Put(e *Entry, l Lease, s Schedule) {
 	if e.index == 0 {
 		e.lease = l
 		e.generation++
+		w.entries.PushBack(e, &e.node)
 	}
 	e.puts++
 	e.attempted = false
@@ -118,8 +121,14 @@ func (w *Watchdog) Remove(e *Entry) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if e.index > 0 {
-		w.heap.remove(e)
+		w.remove(e)
 	}
+}
+
+// remove removes a scheduled entry. w.mu must be held.
+func (w *Watchdog) remove(e *Entry) {
+	w.heap.remove(e)
+	w.entries.Remove(&e.node)
 }
 
 // Len returns the number of scheduled leases.
@@ -127,17 +136,6 @@ func (w *Watchdog) Len() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return len(w.heap)
-}
-
-// Leases returns a snapshot of the scheduled leases.
-func (w *Watchdog) Leases() []Lease {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	leases := make([]Lease, len(w.heap))
-	for i, p := range w.heap {
-		leases[i] = p.entry.lease
-	}
-	return leases
 }
 
 // Close removes all entries, stops the goroutine and waits for it to exit. Replies that
@@ -150,7 +148,7 @@ func (w *Watchdog) Close() {
 	closed, started := w.closed, w.started
 	w.closed = true
 	for n := len(w.heap); n > 0; n-- {
-		w.heap.remove(w.heap[n-1].entry)
+		w.remove(w.heap[n-1].entry)
 	}
 	w.heap = nil
 	w.mu.Unlock()

@@ -191,7 +191,7 @@ func (c *Client) recentHolds(yield func(recentHold) bool) {
 	if now.Sub(epoch)-time.Duration(c.lastHold.Load()) >= backend.FailoverWindow {
 		return // spares a client at rest the walk
 	}
-	for _, lease := range c.Backend.Watchdog.Leases() {
+	for lease := range c.Backend.Watchdog.All {
 		if o, ok := lease.(*Owner); ok {
 			a, held := o.Activity()
 			age := now.Sub(a.Since)

@@ -110,7 +110,7 @@ type activityScan struct {
 func (p *Presence) collectActivity(cutoff time.Time) (found activityScan) {
 	h, w := oldestActivities{cutoff: cutoff}, oldestActivities{cutoff: cutoff}
 	var fairWaits []holding.Activity
-	for _, lease := range p.client.Backend.Watchdog.Leases() {
+	for lease := range p.client.Backend.Watchdog.All {
 		l, ok := lease.(interface {
 			Activity() (holding.Activity, bool)
 		})

@@ -108,3 +108,10 @@ mutate "overload: the timeouts that the rule causes prolong it" TestAWorkerPoolR
 	internal/waitline/order.go "w.age(); !q.covers(w) {" "w.age(); true {"
 mutate "a multi lock restarts its retry policy as the head" TestAMultiLockContinuesItsRetryPolicyAsTheHead \
 	internal/engine/wait_follower.go "*w.followerRetry, nil" "*w.followerRetry, w.a.batch"
+
+mutate "leases: an iteration reads all leases under the mutex" TestAllReadsABoundedNumberOfLeasesAhead \
+	watchdog/leases.go "var step [stepSize]Lease" "step := make([]Lease, w.Len())"
+mutate "leases: an iteration ends after one step" TestAllVisitsEachRemainingLeaseOnce \
+	watchdog/leases.go "n == stepSize; {" "n == stepSize; n = 0 {"
+mutate "leases: an expired lease stays in the list" TestExpiredLeasesAndAbandonedIterations \
+	watchdog/round.go "w.remove(e)" "w.heap.remove(e)"
