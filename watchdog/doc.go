@@ -80,5 +80,6 @@
 //	leases.go     iterates over the leases in short steps
 //	round.go      the goroutine: collects due entries, batches them, sets the timer
 //	call.go       sends one batch and delivers its replies
-//	entry.go      Entry and the heap
+//	entry.go      Entry
+//	heap.go       the heap of entries
 package watchdog

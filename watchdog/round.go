@@ -55,8 +55,8 @@ func (w *Watchdog) run() {
 func (w *Watchdog) resetTimer(timer *time.Timer) {
 	w.mu.Lock()
 	next := never
-	if len(w.heap) > 0 {
-		next = w.heap[0].at
+	if w.heap.size > 0 {
+		next = w.heap.node(0).at
 	}
 	if w.wakeAt > w.now() {
 		next = min(next, w.wakeAt)
@@ -105,10 +105,10 @@ func (w *Watchdog) takeDue(now instant, due *[]renewal) (more bool, lapsed Lease
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for range min(chunkSize, cap(*due)-len(*due)) {
-		if len(w.heap) == 0 {
+		if w.heap.size == 0 {
 			return false, nil
 		}
-		e := w.heap[0].entry
+		e := w.heap.node(0).entry
 		switch {
 		case e.deadline <= now:
 			lapsed = e.lease

@@ -135,7 +135,7 @@ func (w *Watchdog) remove(e *Entry) {
 func (w *Watchdog) Len() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return len(w.heap)
+	return w.heap.size
 }
 
 // Close removes all entries, stops the goroutine and waits for it to exit. Replies that
@@ -147,10 +147,10 @@ func (w *Watchdog) Close() {
 	w.mu.Lock()
 	closed, started := w.closed, w.started
 	w.closed = true
-	for n := len(w.heap); n > 0; n-- {
-		w.remove(w.heap[n-1].entry)
+	for n := w.heap.size; n > 0; n-- {
+		w.remove(w.heap.node(n - 1).entry)
 	}
-	w.heap = nil
+	w.heap = entryHeap{}
 	w.mu.Unlock()
 	if !closed {
 		close(w.stop)

@@ -115,3 +115,5 @@ mutate "leases: an iteration ends after one step" TestAllVisitsEachRemainingLeas
 	watchdog/leases.go "n == stepSize; {" "n == stepSize; n = 0 {"
 mutate "leases: an expired lease stays in the list" TestExpiredLeasesAndAbandonedIterations \
 	watchdog/round.go "w.remove(e)" "w.heap.remove(e)"
+mutate "leases: a growing heap is copied" TestTheHeapGrowsWithoutCopying watchdog/heap.go \
+	"h.size++" "h.size++; page := *h.pages[0]; h.pages[0] = &page"
