@@ -11,8 +11,9 @@
 //	go run . mutations                             only the mutations
 //
 // The make targets pass SOAKFLAGS to the command. Two rounds run concurrently by default
-// (-at-once). A status line counts acquires, faults and violations. At the end, or after
-// Ctrl-C, the command prints a table, writes report.json and stops its processes.
+// (-at-once), but the round "held" runs alone. A status line counts acquires, faults and
+// violations. At the end, or after Ctrl-C, the command prints a table, writes report.json
+// and stops its processes.
 //
 // The exit status is 0 only if there was no violation and the run did enough work. A
 // short run needs 15,000 acquires and 300 faults, and must catch every mutation. A long

@@ -59,6 +59,11 @@ func (r round) fsync() string {
 	return "always"
 }
 
+// runsAlone reports whether the round needs the whole machine. Without processor time to
+// spare, a client with 100,000 holds deliberately delays acquires in favor of renewals,
+// which the stall check cannot distinguish from a fault.
+func (r round) runsAlone() bool { return r.Load["held"] > 0 }
+
 // A runner runs one round.
 type runner struct {
 	round

@@ -43,6 +43,9 @@ func runRounds(ctx context.Context, args []string) error {
 			if !strings.Contains(r.Name, s.only) || enough() && s.only == "" {
 				continue
 			}
+			if r.runsAlone() {
+				group.Wait()
+			}
 			slots <- struct{}{}
 			if ctx.Err() != nil {
 				break
@@ -58,6 +61,9 @@ func runRounds(ctx context.Context, args []string) error {
 				}
 				<-slots
 			})
+			if r.runsAlone() {
+				group.Wait()
+			}
 		}
 	}
 	group.Wait()

@@ -234,10 +234,11 @@ func (w *worker) isStopping() bool {
 	}
 }
 
-// reportProgress sends the number of acquires to the controller twice a second.
+// reportProgress sends the number of acquires, and of the locks that manyLocksWorkload
+// holds, to the controller twice a second.
 func (w *worker) reportProgress() {
 	for range time.Tick(500 * time.Millisecond) {
-		fmt.Println("acquired", w.acquired.Load())
+		fmt.Println("acquired", w.acquired.Load(), "held", w.held.Load())
 	}
 }
 

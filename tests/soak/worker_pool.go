@@ -43,6 +43,7 @@ type workerProcess struct {
 	exited chan struct{} // closed when the process has exited
 
 	acquired atomic.Int64
+	held     atomic.Int64 // by manyLocksWorkload
 	killed   atomic.Bool
 	faultMu  sync.Mutex // one fault at a time
 
@@ -98,15 +99,16 @@ func (w *workerProcess) run(out io.Reader, started chan<- error) {
 		return
 	}
 	for lines := bufio.NewScanner(out); lines.Scan(); {
-		var n int64
+		var acquired, held int64
 		if lines.Text() == "quiet" {
 			close(w.quiet)
 		} else if lines.Text() == "swept" {
 			close(w.swept)
 		} else if lines.Text() == "closed" {
 			close(w.closed)
-		} else if _, err := fmt.Sscanf(lines.Text(), "acquired %d", &n); err == nil {
-			w.acquired.Store(n)
+		} else if _, err := fmt.Sscanf(lines.Text(), "acquired %d held %d", &acquired, &held); err == nil {
+			w.acquired.Store(acquired)
+			w.held.Store(held)
 		}
 	}
 	err = w.cmd.Wait()
@@ -228,21 +230,35 @@ func (p *workerPool) stop(limit time.Duration) (stuck []string) {
 	p.mu.Lock()
 	p.ended = true
 	p.mu.Unlock()
-	deadline := time.After(limit)
+	deadline := time.Now().Add(limit)
 	living := p.living()
 	for _, w := range living {
 		w.send("stop")
 	}
 	for _, w := range living {
-		select {
-		case <-w.quiet:
-		case <-w.exited:
-		case <-deadline:
+		if !w.awaitQuiet(time.Until(deadline)) {
 			stuck = append(stuck, w.name)
-			deadline = time.After(0)
 		}
 	}
 	return stuck
+}
+
+// awaitQuiet reports whether the worker's calls return within limit. The limit starts over
+// while manyLocksWorkload keeps unlocking, which it only begins at the end of the round.
+func (w *workerProcess) awaitQuiet(limit time.Duration) bool {
+	for {
+		held := w.held.Load()
+		select {
+		case <-w.quiet:
+			return true
+		case <-w.exited:
+			return true
+		case <-time.After(limit):
+			if w.held.Load() >= held {
+				return false
+			}
+		}
+	}
 }
 
 // sweep makes every worker run its sweep, and waits for them.

@@ -219,6 +219,7 @@ func manyLocksWorkload(c *caller) {
 		call := now()
 		err := h.hold.Unlock(w.ctx)
 		h.record(event{Kind: kindUnlocked, Call: call, TrustedUntil: h.trustedUntil, Err: errText(err)})
+		w.held.Add(-1)
 	}
 }
 
