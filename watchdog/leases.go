@@ -1,13 +1,12 @@
 package watchdog
 
-import "slices"
-
 // stepSize is the most leases that an iteration reads without releasing the mutex.
 const stepSize = 256
 
 // All iterates over the scheduled leases, in the order in which they were added. It visits
-// each lease that stays scheduled exactly once. It may visit one that has been added or
-// removed since it began. The loop's body may call any method of w.
+// each lease that stays scheduled exactly once. It may visit one that has just been
+// removed. It also visits those that are added meanwhile, so the loop must be faster than
+// the additions. The loop's body runs without the mutex.
 //
 // Every acquire needs the mutex, so All takes no snapshot. During a garbage collection,
 // allocating and filling one for 100,000 leases can take over 100 ms.
@@ -51,7 +50,14 @@ func (w *Watchdog) advance(cursor *Entry, step []Lease) (n int) {
 	return n
 }
 
-// Leases returns the leases that [Watchdog.All] visits.
+// Leases returns a snapshot of the scheduled leases. Unlike [Watchdog.All], it blocks all
+// other methods until it has read them all.
 func (w *Watchdog) Leases() []Lease {
-	return slices.AppendSeq(make([]Lease, 0, w.Len()), w.All)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	leases := make([]Lease, w.heap.size)
+	for i := range leases {
+		leases[i] = w.heap.node(i).entry.lease
+	}
+	return leases
 }

@@ -2,6 +2,7 @@ package watchdog
 
 import (
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 )
@@ -49,7 +50,7 @@ func TestAllVisitsEachRemainingLeaseOnceWhileTheScheduleChanges(t *testing.T) {
 				w.Remove(&l.entry)
 				removed[l] = true
 			}
-			if got, want := len(w.Leases()), len(leases)-len(removed); got != want {
+			if got, want := len(slices.Collect(w.All)), len(leases)-len(removed); got != want {
 				t.Fatalf("got %d leases in a second iteration, want %d", got, want)
 			}
 		}

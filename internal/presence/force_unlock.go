@@ -2,6 +2,7 @@ package presence
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -101,7 +102,8 @@ func (f *forceUnlockListener) verifyPending() {
 		f.client.AnnounceForceUnlock(key)
 	}
 	verified := 0
-	for _, lease := range f.client.Backend.Watchdog.Leases() {
+	// The loop pauses, so new holds could keep a live iteration from ending.
+	for _, lease := range slices.Collect(f.client.Backend.Watchdog.All) {
 		o, ok := lease.(*holding.Owner)
 		if !ok || !all && !pending[o.Resource.Key] {
 			continue
