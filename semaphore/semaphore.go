@@ -249,8 +249,9 @@ func (s *PermitSemaphore) SetPermits(ctx context.Context, n int) error {
 
 // Release releases permits by their IDs, regardless of which process acquired them. The
 // IDs come from Hold.Owner or from Redisson, and each argument may be a comma-separated
-// list. A hold that had one of the permits is lost at its next renewal, so acquire permits
-// for another process with WithLease, which has no renewals.
+// list. A hold that had one of the permits is lost when its client notices, and a renewed
+// hold then releases its other permits. Acquire permits for other processes with WithLease:
+// the other permits then stay until the lease ends or Unlock is called.
 //
 // Release returns ErrNotHeld if any permit was already released or has expired, and still
 // releases the others. With no ID, a malformed ID or more than 1000 IDs, it returns an

@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-go/holdfast/internal/callsite"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/locking"
 	"github.com/holdfast-go/holdfast/tracing"
 )
 
@@ -80,27 +81,28 @@ func (o *Owner) endIfNotHeld(reply script.Reply) (lost bool) {
 		return false
 	}
 	if _, held := o.Activity(); !held {
-		return false // the owner's own release ran first
+		// The owner's own release ran first, or another reply has already reported the loss.
+		return o.EndCause() == locking.ErrLost
 	}
-	if o.recordReleaseByID() {
-		// Other processes may still use the remaining permits, so they are not rolled back.
-		// The end is reported like that of the lease; see expiry.go.
-		o.End(Expired)
-		return true
+	reason := o.recordNotHeld()
+	if reason == Lost {
+		o.backend.Tracer.Renewal("lost")
 	}
-	o.backend.Tracer.Renewal("lost")
-	o.End(Lost)
+	o.End(reason)
 	return true
 }
 
-// recordReleaseByID reports whether the owner has permits with a fixed lease, which another
-// process may release by their IDs. If so, it records that they are gone.
-func (o *Owner) recordReleaseByID() bool {
+// recordNotHeld returns the reason with which the owner must end after StatusNotHeld.
+//
+// Permits with a fixed lease may have been passed to other processes, which release them by
+// their IDs. If one is gone, the others may still be in use, and must not be rolled back.
+// The hold then ends as if its lease had expired, but with the loss reason keyGone.
+func (o *Owner) recordNotHeld() EndReason {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if !o.Resource.ReleasedByID || len(o.holds) == 0 || o.holds[0].renews {
-		return false
+		return Lost
 	}
 	o.holds[0].recordLoss(keyGone)
-	return true
+	return Expired
 }

@@ -22,9 +22,9 @@ const (
 	// is ErrUnlocked, but an attempt to reenter it gets ErrLost.
 	Lost
 
-	// Expired: the trust window of this lock or of another member has passed. The error
-	// is ErrLost. The lock is released when its fixed lease, if any, has expired, or by
-	// Unlock.
+	// Expired: the trust window of this lock or of another member has passed, or a permit
+	// with a fixed lease is gone (see recordNotHeld). The error is ErrLost. The lock is
+	// released when its fixed lease, if any, has expired, or by Unlock.
 	Expired
 
 	// Closed: the client of this lock or of another member was closed. The error is

@@ -10,7 +10,9 @@ import (
 // A program may leave a lease to expire on purpose, for example to limit a rate, or because
 // another process releases the permits. The hold ends with ErrLost all the same, but it is
 // logged and counted only if the program shows that it relies on the hold: by obtaining its
-// context or Done channel, or by calling Unlock or Extend after the expiry.
+// context or Done channel, or by calling Unlock or Extend after the expiry. The same applies
+// if a permit with an ID and a fixed lease is gone earlier, because the client cannot
+// distinguish another process's release from a data loss.
 
 // leaseRanOut reports whether the passing of the trust window is the planned end of h's
 // fixed lease. A reader's window can pass earlier; see reliableTTL. o.mu must be held.

@@ -118,3 +118,11 @@ func SimulatePause(h locking.Hold) {
 	defer o.mu.Unlock()
 	o.trustedUntil = time.Now()
 }
+
+// VerifyHolds runs one probe's verification for h's client, which has a single server.
+func VerifyHolds(h locking.Hold) (done bool) {
+	return h.(*Hold).owner.Resource.Client.VerifyHolds("", false)
+}
+
+// VerifySampleSize exports verifySampleSize.
+const VerifySampleSize = verifySampleSize

@@ -185,7 +185,7 @@ func (h *Hold) extend(ctx context.Context, lease time.Duration, start time.Time)
 		canRetry, err := o.backend.Classify(err)
 		switch {
 		case err == nil && v[0] == StatusNotHeld:
-			o.End(Lost)
+			o.End(o.recordNotHeld())
 			return h.Err()
 		case err == nil:
 			o.mu.Lock()

@@ -65,6 +65,10 @@ mutate "switchover: a fair queue entry is not found" TestSwitchoverRemovesTheEnt
 	"if p.find != nil {" "if false {"
 mutate "switchover: a verification frees permits that others use" TestAPermitThatAnotherProcessReleasesLeaves semaphore/driver.go \
 	"ReleasedByID: true" "ReleasedByID: false"
+mutate "switchover: Extend frees permits that others use" TestExtendAfterAnotherProcessReleasedAPermit internal/holding/hold.go \
+	"o.End(o.recordNotHeld())" "o.End(Lost)"
+mutate "switchover: a sample that was lost meanwhile counts as held" TestASampleThatWasLostMeanwhile internal/holding/activity.go \
+	"return o.EndCause() == locking.ErrLost" "return o.EndCause() == locking.ErrClosed"
 mutate "switchover: the probe writes to the last used key" TestProbesCauseNoErrorReplies internal/backend/identify.lua \
 	"try('HDEL', unused, '')" "nil"
 long=true mutate "switchover: a demoted master keeps the pool" TestSwitchoverALostHoldEndsBefore internal/backend/failover.go \

@@ -132,6 +132,24 @@ func TestAPermitThatAnotherProcessReleasesLeavesTheOthersHeld(t *testing.T) {
 	})
 }
 
+// As above, but Extend finds the permit gone before any probe does.
+func TestExtendAfterAnotherProcessReleasedAPermitLeavesTheOthersHeld(t *testing.T) {
+	t.Parallel()
+	fixture.InBubble(t, func(v *fixture.Bubble) {
+		f := newLossFixture(v)
+		gpus := f.clients[0].PermitSemaphore("gpus", holdfast.WithInitialPermits(2))
+		h, err := gpus.Acquire(v.Context(), 2, holdfast.WithLease(time.Minute))
+		fixture.WantError(v.T, "Acquire", err, nil)
+		first, second, _ := strings.Cut(h.Owner(), ",")
+		other := v.NewLink().Client.PermitSemaphore("gpus")
+		fixture.WantError(v.T, "Release of the first permit", other.Release(v.Context(), first), nil)
+		fixture.WantError(v.T, "Extend", h.Extend(v.Context(), time.Minute), holdfast.ErrLost)
+		time.Sleep(30 * time.Second)
+		fixture.WantError(v.T, "Release of the second permit", other.Release(v.Context(), second), nil)
+		f.wantLosses("after Extend", 1)
+	})
+}
+
 // Letting a fixed lease expire is a normal use, so it is neither logged nor counted as a
 // loss. A later Unlock or Extend shows that the caller still relied on the hold. That
 // call returns ErrLost, and the loss is then reported once.
