@@ -20,19 +20,21 @@ func TestBothOptionsPreserveExclusionWithRestore(t *testing.T) {
 	runRepresentativeFaults(t, kind{hold: plainLock.hold, prepare: startRestoring}.workload)
 }
 
-// startRestoring acquires a free lock until the client uses RESTORE for it.
+// startRestoring acquires a free lock until the client uses RESTORE for it. That takes
+// hundreds of round trips, and starts over if the client's trial is slow, so only each
+// acquire has a time limit.
 func startRestoring(tr *trial, p process) {
 	hook := &restoreHook{key: tag + "streak"}
 	p.rdb.AddHook(redistest.Around(hook.record))
 	l := p.clients[0].RLock(hook.key)
-	tr.eventually("the client uses RESTORE", func() bool {
-		for range 50 {
-			hold, err := l.Lock(tr.ctx, holdfast.WithWait(stepTimeout))
-			tr.must(err)
-			_ = hold.Unlock(tr.ctx)
+	for pairs := 0; !hook.seen.Load(); pairs++ {
+		if pairs == 10_000 {
+			tr.Fatalf("got no RESTORE in %d acquires, want one", pairs)
 		}
-		return hook.seen.Load()
-	})
+		hold, err := l.Lock(tr.ctx, holdfast.WithWait(stepTimeout))
+		tr.must(err)
+		_ = hold.Unlock(tr.ctx)
+	}
 }
 
 // A restoreHook records whether a RESTORE of the key was sent.
