@@ -49,3 +49,8 @@ mutate "traits: a fenced lock allows a local handoff" TestEachLockTypeHasItsOwnT
 	"holding.Exclusive," "holding.ExclusiveHandoff,"
 mutate "release: a reply of not held counts as released" TestDecodeReleaseDistinguishesEveryReply internal/holding/reply.go \
 	" || v[0] != StatusOK" ""
+
+mutate "demo: a hold counts as valid without a check" TestAWorkerThatLostItsHoldBeforeWorking \
+	cmd/holdfast/internal/demo/worker.go "step := time.NewTicker" "lastValid = time.Now(); step := time.NewTicker"
+mutate "demo: a lost hold overlaps the next holder" TestAWorkerThatLostItsHoldBeforeWorking \
+	cmd/holdfast/internal/demo/worker.go "name); hold.Err() != nil {" "name); false {"

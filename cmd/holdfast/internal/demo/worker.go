@@ -130,7 +130,7 @@ func (w *worker) runSection(ctx context.Context, j job) error {
 	acquired := time.Now()
 	w.sections++
 	name := fmt.Sprintf("%s/%d", w.config.Worker, w.sections)
-	inside, err := w.occupancy.enter(ctx, name)
+	inside, err := w.enter(ctx, hold, name)
 	if err != nil {
 		return errors.Join(err, hold.Unlock(ctx))
 	}
@@ -155,12 +155,20 @@ func (w *worker) runSection(ctx context.Context, j job) error {
 	return err
 }
 
+// enter adds a section to the occupancy set, and returns the sections that it overlaps. If
+// the hold is lost by then, the worker will do no work, and so overlaps none.
+func (w *worker) enter(ctx context.Context, hold holdfast.Hold, name string) (inside []string, err error) {
+	if inside, err = w.occupancy.enter(ctx, name); hold.Err() != nil {
+		return nil, err
+	}
+	return inside, err
+}
+
 // work simulates work until length has elapsed or ctx is canceled, which happens when the
-// hold is lost. It returns the last time at which it saw that the hold was valid. The
-// process can be paused between any two statements, so the time is read before the check:
-// the worker certainly relied on the lock at that time.
+// hold is lost. It returns the last time at which it saw that the hold was valid, or zero
+// if it never did. The process can be paused between any two statements, so the time is read
+// before the check: the worker certainly relied on the lock at that time.
 func (w *worker) work(ctx context.Context, hold holdfast.Hold, length time.Duration) (lastValid time.Time) {
-	lastValid = time.Now()
 	step := time.NewTicker(2 * time.Millisecond)
 	defer step.Stop()
 	done := time.NewTimer(length)
