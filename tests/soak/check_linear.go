@@ -150,13 +150,13 @@ func (a *analysis) checkSegment(lock string, ops []event, from, to int) {
 
 // possibleHolders returns the first operation of each owner that may hold the lock at the
 // given time. A release that found no lock proves nothing if it may have overtaken the
-// acquire.
+// acquire. One that found the lock accounts for one acquire, but not for a duplicate.
 func possibleHolders(before []event, at int64) (holders []event) {
 	type owner struct {
 		event
 		lastLeaseAt int64 // at the latest
 		expires     int64 // at the latest
-		released    bool
+		grants      int   // the acquires that no release has accounted for
 	}
 	owners := map[string]*owner{}
 	for _, op := range before {
@@ -168,17 +168,23 @@ func possibleHolders(before []event, at int64) (holders []event) {
 				continue
 			}
 			if o == nil {
-				o = &owner{event: op}
+				o = &owner{event: op, grants: 1}
 				owners[op.Owner] = o
+			} else if op.mayHaveAcquired() && op.Count == 0 {
+				o.grants++
 			}
 			o.lastLeaseAt = max(o.lastLeaseAt, lastEffect(op))
 			o.expires = max(o.expires, lastEffect(op)+op.Lease+maxCommandDelay)
 		case o != nil && op.Count == 0 && !op.Unknown && op.Time < at:
-			o.released = o.released || op.Reply[0] > 0 || op.Call > o.lastLeaseAt
+			if op.Call > o.lastLeaseAt {
+				o.grants = 0
+			} else if op.Reply[0] > 0 {
+				o.grants--
+			}
 		}
 	}
 	for _, id := range sortedKeys(owners) {
-		if o := owners[id]; !o.released && o.expires >= at {
+		if o := owners[id]; o.grants > 0 && o.expires >= at {
 			holders = append(holders, o.event)
 		}
 	}

@@ -129,11 +129,11 @@ func mayAcquire(op lockOp) bool {
 }
 
 // uncertainOwners returns the owners that may have held the lock although no reply proves
-// it.
+// it. The reply to an operation that may have taken effect in another segment is no proof.
 func uncertainOwners(history []porcupine.Operation) (owners []string) {
 	confirmed := map[string]bool{}
 	for _, o := range history {
-		if op := o.Input.(lockOp); len(op.reply) > 0 && op.reply[0] > 0 {
+		if op := o.Input.(lockOp); !op.unknown && len(op.reply) > 0 && op.reply[0] > 0 {
 			confirmed[op.owner] = true
 		}
 	}
