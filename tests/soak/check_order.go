@@ -38,7 +38,7 @@ func (a *analysis) queuePlaces(lock string) map[string]queuePlace {
 		case op.Unknown, granted[op.Owner] != 0 && op.Time > granted[op.Owner]:
 			// The reply was lost or late, but the waiter may have been enqueued.
 			unanswered[op.Owner] = append(unanswered[op.Owner], op.Call)
-		case len(op.Reply) >= 7:
+		case len(op.Reply) >= 7 && op.Reply[0] >= 0: // not a renewal that found no entry
 			p, known := places[op.Owner]
 			requested := slices.Min(append(unanswered[op.Owner], op.Call))
 			switch {

@@ -88,3 +88,22 @@ func TestAFairWaiterMayBeOvertakenOnlyAfterItsEntryExpires(t *testing.T) {
 		}
 	}
 }
+
+// A renewal finds x's entry gone, y acquires the lock, and an unanswered call enqueues x
+// again. That violates the order only if the entry vanished before its lease had passed.
+func TestARenewalThatFindsNoEntryDoesNotProlongIt(t *testing.T) {
+	for gone, checks := range map[int64][]string{100: {checkOrder}, waiterLease.Milliseconds() + 10: nil} {
+		rejoin := fairAcquire("x", gone+20, gone+21)
+		rejoin.Unknown = true
+		h := testHistory{events: []event{
+			fairAcquire("x", 1, 2, 0, 900, 1, 1, 1, 0, 1),
+			fairAcquire("x", gone, gone+1, -1, 0, 5, 0, 0, 0, 0),
+			fairAcquire("y", gone+10, gone+11, 1, 1, 10, 0, 0, 0, 1),
+			{Kind: kindAcquired, Lock: "fair:0", Owner: "y", Hold: "y", Time: (gone + 12) * ms, Polls: true},
+			rejoin,
+			fairAcquire("x", gone+30, gone+31, 1, 1, 20, 0, 0, 0, 0),
+			{Kind: kindAcquired, Lock: "fair:0", Owner: "x", Hold: "x", Time: (gone + 32) * ms, Polls: true},
+		}}
+		h.want(t, checks...)
+	}
+}
