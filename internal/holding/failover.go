@@ -238,7 +238,13 @@ func (c *Client) VerifyHolds(server string, all bool) (done bool) {
 			others = append(others, h)
 		}
 	}
-	handle := func(h recentHold, reply script.Reply) { all = h.endIfNotHeld(reply) || all }
+	sampleMissing := true
+	handle := func(h recentHold, reply script.Reply) {
+		all = h.endIfNotHeld(reply) || all
+		if v, err := parseRenewal(reply); h.verified.Load() && (err != nil || v[0] != StatusNotHeld) {
+			sampleMissing = false
+		}
+	}
 	verify := func(holds []recentHold) (done bool) {
 		for batch := range slices.Chunk(holds, verifyBatchSize) {
 			if !execEach(c, batch, recentHold.verifyOp, handle) {
@@ -247,7 +253,14 @@ func (c *Client) VerifyHolds(server string, all bool) (done bool) {
 		}
 		return true
 	}
-	if !verify(selected) || all && !verify(others) {
+	done = verify(selected)
+	// A sample that was unlocked meanwhile says nothing about older holds, which replace it.
+	for batch := range slices.Chunk(others, verifyBatchSize) {
+		if done && (all || sampleMissing) {
+			done = verify(batch)
+		}
+	}
+	if !done {
 		return false // holds from the new master must not displace lost ones from the sample
 	}
 	for _, h := range selected {

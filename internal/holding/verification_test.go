@@ -14,32 +14,65 @@ import (
 	"github.com/holdfast-go/holdfast/rlock"
 )
 
-// Redis has lost all holds. Renewals end those of the sample while their verification is
-// in flight. Its replies are still evidence that older holds may be lost.
+// Redis has lost two holds, as when one shard behind a proxy fails over. A renewal ends the
+// one in the sample while its verification is in flight. That reply is still evidence that
+// older holds may be lost.
 func TestASampleThatWasLostMeanwhileStillVerifiesAllHolds(t *testing.T) {
 	t.Parallel()
 	redistest.Virtual(t, func(t *testing.T) {
 		f := newFixture(t, time.Minute)
-		e := engines.New(t, "holder", backend.Config{Redis: f.proxyClient, WatchdogTimeout: time.Minute})
-		var holds []locking.Hold
-		for i := range 1 + holding.VerifySampleSize {
-			key := fmt.Sprint("order:", i)
-			holds = append(holds, f.must(rlock.New(e, key, key).Lock(f.ctx())))
-			time.Sleep(time.Millisecond)
-		}
-		oldest, sample := holds[0], holds[1:]
-		holding.VerifyHolds(oldest)
-		f.wantError("FLUSHALL", f.server.Do(f.ctx(), "FLUSHALL").Err(), nil)
+		oldest, sample := verifiedHolds(t, f)
+		f.wantError("DEL", f.server.Do(f.ctx(), "DEL", "order:0", "order:1").Err(), nil)
 
 		f.proxy.Decide(func(faultproxy.Command) faultproxy.Decision {
 			return faultproxy.DelayReply(10 * time.Millisecond)
 		})
-		time.AfterFunc(5*time.Millisecond, func() {
-			for _, h := range sample {
-				holding.FailRenewal(h)
-			}
-		})
+		time.AfterFunc(5*time.Millisecond, func() { holding.FailRenewal(sample[0]) })
 		holding.VerifyHolds(oldest)
 		f.wantError("the hold outside the sample", oldest.Err(), locking.ErrLost)
 	})
+}
+
+// The sample is unlocked while its verification is delayed, and then Redis loses the older
+// hold. Neither the sample nor the new hold says anything about it.
+func TestASampleThatWasUnlockedMeanwhileIsReplaced(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newFixture(t, time.Minute)
+		oldest, sample := verifiedHolds(t, f)
+		gate, verified := make(chan struct{}), make(chan bool, 1)
+		f.proxy.Decide(func(c faultproxy.Command) faultproxy.Decision {
+			if c.Runs("rlock.renew") {
+				return faultproxy.GateRequest(gate)
+			}
+			return faultproxy.Pass
+		})
+		go func() { verified <- holding.VerifyHolds(oldest) }()
+		time.Sleep(time.Millisecond)
+		for _, h := range sample {
+			f.wantError("Unlock", h.Unlock(f.ctx()), nil)
+		}
+		f.wantError("DEL", f.server.Do(f.ctx(), "DEL", "order:0").Err(), nil)
+
+		close(gate)
+		if !<-verified {
+			t.Error("the verification got no reply")
+		}
+		f.wantError("the hold outside the sample", oldest.Err(), locking.ErrLost)
+	})
+}
+
+// verifiedHolds acquires and verifies one more hold than fits in a sample. It then
+// acquires a new hold, which it does not verify.
+func verifiedHolds(t *testing.T, f *fixture) (oldest locking.Hold, sample []locking.Hold) {
+	e := engines.New(t, "holder", backend.Config{Redis: f.proxyClient, WatchdogTimeout: time.Minute})
+	var holds []locking.Hold
+	for i := range 1 + holding.VerifySampleSize {
+		key := fmt.Sprint("order:", i)
+		holds = append(holds, f.must(rlock.New(e, key, key).Lock(f.ctx())))
+		time.Sleep(time.Millisecond)
+	}
+	holding.VerifyHolds(holds[0])
+	f.must(rlock.New(e, "new", "new").Lock(f.ctx()))
+	return holds[0], holds[1:]
 }

@@ -45,11 +45,13 @@ mutate "switchover: two unknown IDs count as the same server" TestSwitchoverNewH
 	'master.id != "" && master.id == s.verifiedID' 'master.id == s.verifiedID'
 long=true mutate "switchover: the first probe verifies nothing" TestSwitchoverALostHoldEndsFirstWithAnyPool internal/backend/failover.go \
 	'master.id != "" && master.id == s.verifiedID' 'master.id != "" && (master.id == s.verifiedID || s.verifiedID == "")'
-mutate "switchover: new holds are not verified" TestSwitchoverNewHoldsDoNotHide internal/holding/failover.go \
-	"case all || !h.verified.Load():" "case all:"
+mutate "switchover: new holds count as verified" TestSwitchoverNewHoldsDoNotHide internal/holding/failover.go \
+	"case all || !h.verified.Load():" "case h.verified.Swap(true) && all:"
 mutate "switchover: the oldest holds are verified first" TestSwitchoverVerifiesTheNewestHoldsFirst internal/holding/failover.go \
 	"cmp.Compare(a.age, b.age)" "cmp.Compare(b.age, a.age)"
 mutate "switchover: only the sample is verified" TestSwitchoverALossInTheSample internal/holding/failover.go \
+	"if done && (all || sampleMissing) {" "if false && sampleMissing {"
+mutate "switchover: one loss in the sample is ignored" TestASampleThatWasLostMeanwhile internal/holding/failover.go \
 	"all = h.endIfNotHeld(reply) || all" "h.endIfNotHeld(reply)"
 long=true mutate "switchover: verifications delay short renewals" TestRenewalsSendASlowServerFewDuplicates internal/holding/failover.go \
 	"!all && h.renewsWithin" "false && h.renewsWithin"
@@ -69,6 +71,10 @@ mutate "switchover: Extend frees permits that others use" TestExtendAfterAnother
 	"o.End(o.recordNotHeld())" "o.End(Lost)"
 mutate "switchover: a sample that was lost meanwhile counts as held" TestASampleThatWasLostMeanwhile internal/holding/activity.go \
 	"return o.EndCause() == locking.ErrLost" "return o.EndCause() == locking.ErrClosed"
+mutate "switchover: a sample that was unlocked meanwhile counts as held" TestASampleThatWasUnlockedMeanwhile internal/holding/failover.go \
+	"sampleMissing := true" "sampleMissing := false"
+mutate "switchover: a new hold counts as part of the sample" TestASampleThatWasUnlockedMeanwhile internal/holding/failover.go \
+	"h.verified.Load() && (err" "(err"
 mutate "switchover: the probe writes to the last used key" TestProbesCauseNoErrorReplies internal/backend/identify.lua \
 	"try('HDEL', unused, '')" "nil"
 long=true mutate "switchover: a demoted master keeps the pool" TestSwitchoverALostHoldEndsBefore internal/backend/failover.go \
