@@ -23,28 +23,31 @@ func (c *testClient) watchClose() {
 	})
 }
 
-// reportLeaks fails the test for each hold that is open now and is not unlocked soon.
+// reportLeaks fails the test for each hold that is open now and is not unlocked or lost soon.
 func (c *testClient) reportLeaks(t testing.TB) {
 	t.Helper()
 	owners, closed := c.owners()
 	open := map[*holding.Owner]holding.Activity{}
+	trustedUntil := map[*holding.Owner]time.Time{}
 	for _, o := range owners {
 		if activity, held := o.Activity(); held {
-			open[o] = activity
+			open[o], trustedUntil[o] = activity, o.TrustedUntil()
 		}
 	}
 	if !closed {
 		owners = slices.DeleteFunc(owners, func(o *holding.Owner) bool { return o.Count() > 0 && !c.isInRedis(o) })
 	}
-	// Only Unlock counts, so that a short lease cannot hide a leak by expiring meanwhile.
-	unlocked := func(o *holding.Owner) bool {
+	// A short lease must not hide a leak by expiring meanwhile. An earlier loss does count,
+	// because a lost multi or quorum hold cancels its work before it ends its other members.
+	ended := func(o *holding.Owner) bool {
 		if closed {
 			return o.Count() == 0 // EndCause would end a hold whose lease has expired
 		}
-		return o.EndCause() == holdfast.ErrUnlocked
+		cause := o.EndCause()
+		return cause == holdfast.ErrUnlocked || cause == holdfast.ErrLost && time.Now().Before(trustedUntil[o])
 	}
 	eventually(time.Millisecond, func() bool {
-		owners = slices.DeleteFunc(owners, unlocked)
+		owners = slices.DeleteFunc(owners, ended)
 		return len(owners) == 0
 	})
 	var leaks []string

@@ -70,6 +70,10 @@ func TestOnlyHoldsThatAreNeitherUnlockedNorLostAreLeaks(t *testing.T) {
 			must(a.TryLock(ctx, 0, time.Minute))
 			holdfasttest.Lose(t, a)
 		}, nil},
+		{"members that a loss ends during the check", func(t testing.TB, client *holdfast.Client, a holdfast.Lock) {
+			must(client.MultiLock(a, client.RLock("b")).Lock(ctx))
+			time.AfterFunc(10*time.Millisecond, func() { holdfasttest.Lose(t, a) })
+		}, nil},
 		{"force-unlocked", func(_ testing.TB, _ *holdfast.Client, a holdfast.Lock) {
 			must(a.Lock(ctx))
 			_, _ = a.ForceUnlock(ctx)

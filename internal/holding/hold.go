@@ -93,11 +93,7 @@ func (h *Hold) Err() error {
 }
 
 // TrustedUntil returns when the hold is lost unless it is renewed first.
-func (h *Hold) TrustedUntil() time.Time {
-	h.owner.mu.Lock()
-	defer h.owner.mu.Unlock()
-	return h.owner.trustedUntil
-}
+func (h *Hold) TrustedUntil() time.Time { return h.owner.TrustedUntil() }
 
 // Done returns a channel that is closed when the hold ends.
 func (h *Hold) Done() <-chan struct{} {

@@ -192,6 +192,13 @@ func (o *Owner) EndCause() error {
 	return ended
 }
 
+// TrustedUntil returns the end of the trust window.
+func (o *Owner) TrustedUntil() time.Time {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.trustedUntil
+}
+
 // windowExpired reports whether the trust window has passed without the owner having been
 // ended yet. o.mu must be held.
 func (o *Owner) windowExpired(now time.Time) bool {
