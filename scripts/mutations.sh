@@ -77,11 +77,11 @@ run_original() {
 
 # run runs the tests of the current mutation in a test binary.
 run() (
-	local short=true
-	[ -z "${long:-}" ] || short=false
+	local short=true timeout=2m
+	[ -z "${long:-}" ] || short=false timeout=10m # some build older versions
 	[ -z "${valkey:-}" ] || export HOLDFAST_REDIS_SERVER=$valkey_server
 	cd "$package"
-	"$1" -test.short=$short -test.failfast -test.timeout 2m -test.run "$tests" >"$job/output" 2>&1
+	"$1" -test.short=$short -test.failfast -test.timeout $timeout -test.run "$tests" >"$job/output" 2>&1
 )
 
 fail() {

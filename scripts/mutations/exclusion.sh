@@ -31,7 +31,7 @@ long=true mutate "Do drops a loss with a failed release" TestDoReportsALostMembe
 	"MaskSentinel(locking.ErrUnavailable," "MaskSentinel(locking.ErrLost,"
 mutate "a fair member ignores the minimum hold time" TestMinHoldAppliesToEachMember internal/engine/acquisition.go \
 	"if a.lease == 0 {" "if l.resource.Fair { a.options.MinHold = 0 }; if a.lease == 0 {"
-mutate "an interrupted round forgets the busy members" TestAnInterruptedQuorumRoundKeepsTheBusyMembersInTheError \
+mutate "an interrupted round forgets the busy members" TestAnInterruptedRoundKeepsTheBusyMembers \
 	internal/quorum/acquisition.go $'\t}\n\tif contended {\n\t\ta.busyClaims' $'\t\ta.busyClaims'
 mutate "Close leaves the client key" TestAClientPublishesItsLongHoldsAndWaits \
 	internal/presence/client_info.go "for range 2 {" "for range 0 {"

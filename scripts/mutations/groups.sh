@@ -52,7 +52,7 @@ mutate "a turn counts twice" TestATurnAtTheGateIsOnlyOneVote internal/quorum/rou
 	"r.won = append(r.won, m.Claim)" "r.won = append(r.won, m.Claim, m.Claim)"
 mutate "a waiter stays at a stale gate" 'TestAContendedQuorumLockOutlivesTheServerThatOrdersIt/locked.*unlimited' \
 	internal/quorum/supervisor.go "case released >= s.a.Majority:" "case false:"
-mutate "a quorum member keeps the context of its wait" TestAMultiLockRetriesQuorumMembersThatItHasWaitedFor \
+mutate "a quorum member keeps the context of its wait" TestAnInterruptedRunDoesNotEndTheCallsWait \
 	internal/quorum/acquisition.go "a.wait = previous" "_ = previous"
 mutate "a member that is granted after Unlock stays locked" TestAMemberThatIsAcquiredAfterUnlockIsReleased \
 	internal/quorum/vote.go "if !joined {" "if false && !joined {"

@@ -19,7 +19,7 @@ long=true mutate "an entry asks older clients for a grant" 'TestOlderVersionsSha
 # Admission and local handoff.
 mutate "admission ignores the free permits" TestOnlyTheCallersThatFitAreAdmitted \
 	internal/engine/wait_local.go "free -= int64(demand)" "free -= 0"
-mutate "a head is never late before the first busy reply" 'TestLocksKeepServingUnderAnyLoad/^174$' \
+mutate "a head is never late before the first busy reply" TestAnOverloadedSemaphoreThatIsNeverBusy \
 	internal/engine/wait_local.go "State == nil && !w.waited" "State == nil"
 mutate "admission ignores the advisory queue" TestAdmissionLeavesThePermitsOfEarlierWaiters \
 	internal/engine/wait_local.go "free >= status.Reserved" "free >= 0"
@@ -90,7 +90,7 @@ mutate "a follower's retry policy counts unrecognized errors" TestAnUnrecognized
 mutate "a follower's retry policy is never restarted" TestAReplyRestartsTheRetryPoliciesOfQueuedCalls \
 	internal/engine/wait_follower.go "if recovered {" "if false && recovered {"
 mutate "a follower's retry policy skips a pause at its promotion" TestImpatientCallsDoNotShortenAnotherCallsRetryPolicy \
-	internal/backend/retry.go "rest > 0 {" "false {"
+	internal/backend/retry.go "s.pauseEnd); rest > 0 {" "s.pauseEnd); false {"
 mutate "a multi lock continues after a follower's retry policy stops" TestQueuedCallsRunTheirRetryPoliciesWithoutRequests \
 	multilock/wait.go " && !errors.Is(err, locking.ErrUnavailable):" ":"
 

@@ -129,10 +129,12 @@ func TestAnExtendedHoldRestoresNothingAfterAForcedUnlock(t *testing.T) {
 		mustLock(t, f.direct[0], holdfast.WithLease(time.Second))
 		h := mustLock(t, f.lock, holdfast.WithLease(restoreLease))
 		wantErr(t, "Extend", h.Extend(t.Context(), restoreLease), nil)
+		// The clients have verified the new hold by now, so only its keeper can notice.
+		time.Sleep(restoreLease/3 + 10*time.Millisecond)
 		for _, s := range f.servers {
 			s.Do(t.Context(), "DEL", "orders")
 		}
-		time.Sleep(restoreLease / 2)
+		time.Sleep(restoreLease / 6)
 		wantErr(t, "the hold", h.Err(), holdfast.ErrLost)
 		if n := f.lockedServers(); n != 0 {
 			t.Errorf("got %d keys, want none", n)

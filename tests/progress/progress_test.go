@@ -241,3 +241,13 @@ func (r *run) checkRequests() {
 
 // firstAttemptLimit is how long a first attempt may take, even if the wait is shorter.
 const firstAttemptLimit = 200 * time.Millisecond
+
+// Calls with a deadline let the client serve its newest call under overload. With a wait
+// instead, a head must notice that it is late although it never finds the semaphore busy.
+func TestAnOverloadedSemaphoreThatIsNeverBusyKeepsServing(t *testing.T) {
+	t.Parallel()
+	const seed = 174
+	s := drawScenario(seed)
+	s.deadline = false
+	redistest.Virtual(t, func(t *testing.T) { check(t, s, seed) })
+}
