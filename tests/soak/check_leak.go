@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/holdfast-go/holdfast/internal/redistest"
 )
 
 // Unlike the other checks, the leak check needs the live servers and workers. The
@@ -72,7 +74,8 @@ func (d *deployment) leftovers() (left []string, err error) {
 				err = errors.Join(err, e)
 			}
 			for _, name := range names {
-				if name != ballast && !mayRemain(name) && !(d.failover && strings.HasPrefix(name, recoveryMarker)) {
+				isMarker := d.failover && strings.HasPrefix(name, recoveryMarker)
+				if name != ballast && !mayRemain(name) && !isMarker && !isExpiringProbe(ctx, node, name) {
 					left = append(left, name)
 				}
 			}
@@ -90,6 +93,18 @@ func mayRemain(key string) bool {
 		"holdfast_opened:", "holdfast_done:"}, func(prefix string) bool {
 		return strings.HasPrefix(key, prefix)
 	})
+}
+
+// isExpiringProbe reports whether a key belongs to a probe of the server, and is gone or
+// expires within the documented time. The clients are still open during the leak check, so
+// such a key can appear at any moment.
+func isExpiringProbe(ctx context.Context, node *redistest.Server, key string) bool {
+	const noExpiry, probeTTL = -1, 3 * time.Second
+	if !strings.HasSuffix(key, ":holdfast_probe") {
+		return false
+	}
+	ttl, err := node.Do(ctx, "PTTL", key).Int64()
+	return err == nil && ttl != noExpiry && ttl <= probeTTL.Milliseconds()
 }
 
 // isAdvisoryQueue reports whether a key is one of the two of an advisory queue.

@@ -2,8 +2,28 @@ package main
 
 import (
 	"net"
+	"slices"
 	"testing"
 )
+
+func TestAProbeKeyIsALeakOnlyIfItDoesNotExpireInTime(t *testing.T) {
+	d, err := startDeployment(round{Topology: "standalone"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer d.close()
+	const write = `
+		redis.call('SET', 'expiring:holdfast_probe', '', 'EX', 3)
+		redis.call('SET', 'late:holdfast_probe', '', 'EX', 3600)
+		return redis.call('SET', 'permanent:holdfast_probe', '')`
+	if err := d.single.Do(t.Context(), "EVAL", write, 0).Err(); err != nil {
+		t.Fatal(err)
+	}
+	want := []string{"late:holdfast_probe", "permanent:holdfast_probe"}
+	if got, err := d.leftovers(); err != nil || !slices.Equal(got, want) {
+		t.Errorf("got %q and %v, want %q", got, err, want)
+	}
+}
 
 func TestAConnectionIsCountedUntilItsClientClosesIt(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
