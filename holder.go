@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"strings"
 
 	"github.com/holdfast-go/holdfast/internal/engine"
 	"github.com/holdfast-go/holdfast/internal/group"
@@ -47,7 +48,7 @@ func ForceUnlockOwner(ctx context.Context, lock Lock, owner string) (bool, error
 	if err != nil {
 		return false, err
 	}
-	return engine.ForceUnlockOwner(ctx, l, owner)
+	return engine.ForceUnlockOwner(ctx, l, strings.Clone(owner))
 }
 
 // A Holder is the owner that holds a lock, with the value that it acquired the lock with

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/holdfast-go/holdfast/internal/holding"
@@ -70,7 +71,7 @@ func (n *NamedLocks) acquire(ctx context.Context, name string, opts ...AcquireOp
 	for i > 0 && holding.AcquiredBefore(hold, holds[i-1]) {
 		i--
 	}
-	n.holds[name] = slices.Insert(holds, i, hold)
+	n.holds[hold.Name()] = slices.Insert(holds, i, hold) // the caller may reuse name's memory
 	return true, nil
 }
 
@@ -82,6 +83,7 @@ func (n *NamedLocks) acquire(ctx context.Context, name string, opts ...AcquireOp
 // [locking.Hold.Unlock]. Do not retry after an error, because a second call could release
 // the next caller's hold.
 func (n *NamedLocks) Unlock(ctx context.Context, name string) error {
+	name = strings.Clone(name) // an error keeps it, and so does an assignment to the map
 	if n == nil {
 		return &LockError{Op: "unlock", Name: name, Err: ErrNotHeld}
 	}

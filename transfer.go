@@ -3,6 +3,7 @@ package holdfast
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/engine"
@@ -65,5 +66,5 @@ func TakeUp(ctx context.Context, lock Lock, token string, opts ...AcquireOption)
 	if err != nil {
 		return nil, err
 	}
-	return engine.TakeUp(ctx, l, token, opts...)
+	return engine.TakeUp(ctx, l, strings.Clone(token), opts...)
 }

@@ -122,7 +122,7 @@ func (l *Latch) CountDownOnce(ctx context.Context, work string) error {
 		return fmt.Errorf("count down %q: holdfast: work name must be 1 to %d bytes long, got %d",
 			l.Name(), keys.MaxName, len(work))
 	}
-	_, err := l.exec(withoutCancel(ctx), "count down", countDown, true, work)
+	_, err := l.exec(withoutCancel(ctx), "count down", countDown, true, strings.Clone(work))
 	return err
 }
 

@@ -3,6 +3,7 @@ package locking
 import (
 	"fmt"
 	"math"
+	"strings"
 	"time"
 
 	"github.com/cenkalti/backoff/v4"
@@ -230,6 +231,7 @@ const MaxValue = 4096
 // WithValue stores a value with each hold of a lock. See
 // [github.com/holdfast-go/holdfast.WithValue] for details.
 func WithValue(value string) LockOption {
+	value = strings.Clone(value)
 	return func(o *LockOptions) {
 		o.Given = append(o.Given, "WithValue")
 		if len(value) > MaxValue {

@@ -292,7 +292,7 @@ func (s *PermitSemaphore) Release(ctx context.Context, ids ...string) error {
 	}
 	// One by one, because the search for a lost release finds a list only if it is complete.
 	for id := range strings.SplitSeq(strings.Join(ids, ","), ",") {
-		engine.ResourceOf(p.onePermit).RememberRelease(id)
+		engine.ResourceOf(p.onePermit).RememberRelease(strings.Clone(id))
 	}
 	// v is nil if the permits were released but publishing failed, which is logged.
 	if v != nil && v[0] == -1 {

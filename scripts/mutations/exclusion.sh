@@ -54,3 +54,7 @@ mutate "demo: a hold counts as valid without a check" TestAWorkerThatLostItsHold
 	cmd/holdfast/internal/demo/worker.go "step := time.NewTicker" "lastValid = time.Now(); step := time.NewTicker"
 mutate "demo: a lost hold overlaps the next holder" TestAWorkerThatLostItsHoldBeforeWorking \
 	cmd/holdfast/internal/demo/worker.go "name); hold.Err() != nil {" "name); false {"
+mutate "borrowed memory: a lock keeps the caller's name" TestConstructorsAndOptionsCopyTheirStrings client.go \
+	"strings.Clone(name)" "strings.TrimSpace(name)"
+mutate "borrowed memory: a command keeps the caller's owner" TestCallsCopyTheirIDs holder.go \
+	"strings.Clone(owner)" "strings.TrimSpace(owner)"
