@@ -50,7 +50,7 @@ func (h *Hold) End(reason EndReason) {
 		return
 	}
 	o.mu.Lock()
-	h.renews = false
+	h.wasRenewed, h.renews = h.wasRenewed || h.renews, false
 	ended := h.lifecycle.End(EndErrors[reason])
 	if reason == Expired {
 		h.recordLoss(otherMemberLost)

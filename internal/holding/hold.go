@@ -20,6 +20,7 @@ type Hold struct {
 	owner        *Owner
 	count        int
 	renews       bool             // the watchdog renews it
+	wasRenewed   bool             // the watchdog renewed it until End
 	expired      bool             // lost by expiry; its fixed lease runs on in Redis
 	unlimited    bool             // the caller passed WithMaxHold(0), as Lead does
 	claimed      bool             // see MarkClaimed

@@ -45,9 +45,7 @@ func notRenewedAfter(err error) *Loss {
 // ownerLoss returns why all holds of an owner that ends now are lost, or nil if each has
 // reached a time limit of its own. o.mu must be held.
 func (o *Owner) ownerLoss(reason EndReason, now time.Time) *Loss {
-	needsRenewal := func(h *Hold) bool {
-		return h != nil && h.renews && (h.renewUntil == 0 || h.renewUntil > o.trustedUntil.Sub(epoch))
-	}
+	needsRenewal := func(h *Hold) bool { return h != nil && h.renews && !h.maxHoldEndsFirst() }
 	// After the trust window, a key may be gone merely because it has expired.
 	switch missing := reason == Lost && now.Before(o.trustedUntil); {
 	case missing && o.forceAnnounced:
@@ -61,6 +59,12 @@ func (o *Owner) ownerLoss(reason EndReason, now time.Time) *Loss {
 	return nil
 }
 
+// maxHoldEndsFirst reports whether h has a maximum hold time that ends within the trust
+// window. o.mu must be held.
+func (h *Hold) maxHoldEndsFirst() bool {
+	return h.renewUntil != 0 && h.renewUntil <= h.owner.trustedUntil.Sub(epoch)
+}
+
 // recordLoss stores why h is lost, unless that is already known. common is the result of
 // ownerLoss. o.mu must be held.
 func (h *Hold) recordLoss(common *Loss) {
@@ -68,6 +72,10 @@ func (h *Hold) recordLoss(common *Loss) {
 	case h.lifecycle.Loss != nil:
 	case common != nil:
 		h.lifecycle.Loss = common
+	case h.wasRenewed && h.maxHoldEndsFirst():
+		h.lifecycle.Loss = maxHoldReached
+	case h.wasRenewed: // End records every reason but Closed itself
+		h.lifecycle.Loss = clientClosed
 	case !h.renews && h.owner.trustedUntil.After(h.leaseEnd):
 		h.lifecycle.Loss = &Loss{tracing.LossLeaseExpired, fmt.Sprintf(
 			"its fixed lease of %v expired, and so did a longer lease that it shared through reentry", h.lease)}

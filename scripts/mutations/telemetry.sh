@@ -2,7 +2,7 @@
 
 # The reason for a loss.
 mutate "loss: an outage is blamed on the maximum hold time" TestALostHoldReportsItsReasonEverywhere/plain \
-	internal/holding/loss.go "h.renewUntil > o.trustedUntil.Sub(epoch)" "false"
+	internal/holding/loss.go "h.renewUntil <= h.owner.trustedUntil.Sub(epoch)" "true"
 mutate "loss: one that Unlock finds is not logged" TestALostHoldReportsItsReasonEverywhere/plain \
 	internal/holding/unlock.go "reason == Lost && !slices.ContainsFunc(others, (*Hold).logsLoss)" "false"
 mutate "loss: the own client's force-unlock is unknown" TestAForceUnlockedHoldSaysSo \

@@ -253,3 +253,35 @@ func TestAForceUnlockIsDetectedIfItOvertakesTheAcquiresReply(t *testing.T) {
 		}
 	})
 }
+
+// Close ends one member, which stops the renewals of the other. Both report the same
+// reason, even if the second belongs to a client that is still open.
+func TestMembersThatExpireAfterCloseReportTheTrueReason(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		option holdfast.AcquireOption
+		detail string
+	}{
+		"renewed":     {holdfast.WithMaxHold(0), "client closed"},
+		"fixed lease": {holdfast.WithLease(10 * time.Second), "its fixed lease of 10s expired"},
+		"max hold":    {holdfast.WithMaxHold(time.Second), "it reached its maximum hold time"},
+	} {
+		redistest.RunVirtual(t, name, func(t *testing.T) {
+			z := fixture.New(t)
+			for _, sameClient := range []bool{true, false} {
+				closed, other := z.NewClient(z.RDB), z.Client
+				if sameClient {
+					other = closed
+				}
+				err := closed.MultiLock(closed.RLock("a"), other.RLock("b")).Do(t.Context(), func(context.Context) error {
+					_ = closed.Close()
+					time.Sleep(time.Minute)
+					return nil
+				}, c.option)
+				if !errors.Is(err, holdfast.ErrLost) || strings.Count(err.Error(), c.detail) != 2 || strings.Contains(err.Error(), "reentry") {
+					t.Errorf("same client %v: got %v, want ErrLost with %q for both members", sameClient, err, c.detail)
+				}
+			}
+		})
+	}
+}
