@@ -276,7 +276,7 @@ func ExampleOwnerOf() {
 	fmt.Println(err)
 	// Output:
 	// true <nil>
-	// look at "lock:orders:42": holdfast: not held
+	// inspect "lock:orders:42": holdfast: not held
 }
 
 // ForceUnlockOwner releases the lock of a stuck holder, but not that of a later owner.

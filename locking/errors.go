@@ -60,12 +60,17 @@ type LockError struct {
 }
 
 // Error returns the operation, the quoted name, the cause and any detail. It shortens the
-// name of a multi lock that exceeds 1,024 bytes.
+// name of a multi lock that exceeds 1,024 bytes. A query, whose Op is "look at", is
+// printed as "inspect".
 func (e *LockError) Error() string {
-	if e.Detail != "" {
-		return fmt.Sprintf("%s %q: %v: %s", e.Op, abridge.Name(e.Name), e.Err, e.Detail)
+	op := e.Op
+	if op == "look at" { // programs may compare Op, so its value is fixed
+		op = "inspect"
 	}
-	return fmt.Sprintf("%s %q: %v", e.Op, abridge.Name(e.Name), e.Err)
+	if e.Detail != "" {
+		return fmt.Sprintf("%s %q: %v: %s", op, abridge.Name(e.Name), e.Err, e.Detail)
+	}
+	return fmt.Sprintf("%s %q: %v", op, abridge.Name(e.Name), e.Err)
 }
 
 // Unwrap returns Err.

@@ -45,6 +45,9 @@ func TestUsageErrorsStateTheirCause(t *testing.T) {
 	fixture.WantError(t, "Close", closed.Close(), nil)
 	fixture.WantError(t, "Close of a nil client", none.Close(), nil)
 	_, inspectErr := closed.RLock("orders").IsLocked(t.Context())
+	if failure := new(holdfast.LockError); !errors.As(inspectErr, &failure) || failure.Op != "look at" {
+		t.Errorf(`Op of a query: got %q, want the released value "look at"`, failure.Op)
+	}
 	orders := client.RLock("orders")
 
 	for _, c := range []struct {
@@ -61,7 +64,7 @@ func TestUsageErrorsStateTheirCause(t *testing.T) {
 		{lock(client.RLock(strings.Repeat("x", 513))), holdfast.ErrInvalidName, "it is 513 bytes long, the maximum is 512"},
 		{lock(client.RLock("a{b")), holdfast.ErrInvalidName, "its braces do not form a hash tag"},
 		{lock(closed.RLock("orders")), holdfast.ErrClosed, `acquire "orders": holdfast: client closed`},
-		{inspectErr, holdfast.ErrClosed, `look at "orders": holdfast: client closed`},
+		{inspectErr, holdfast.ErrClosed, `inspect "orders": holdfast: client closed`},
 		{newError(nil), nil, "holdfast: the Redis client is nil"},
 		{newError(rdb, nil), nil, "holdfast: option 1 of 1 is nil"},
 		{newError(ring), nil, "holdfast: a *redis.Ring is not supported"},
