@@ -180,7 +180,7 @@ func (b *Backend) Close() error {
 		b.Warn("client closed with open holds; their locks remain held until their leases expire", "holds", open)
 	}
 	if !b.Background.wait(closeTimeout) {
-		b.Warn("client closed with unconfirmed operations; a lock may remain held until its lease expires, and a latch may not have been counted down")
+		b.Warn("client closed with unconfirmed operations; a lock may remain held until its lease expires, and other changes may not have been applied")
 	}
 	b.PubSub.Close()
 	b.ObserverPubSub.Close()
