@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/inspect"
@@ -10,6 +11,8 @@ import (
 )
 
 const singleLockAdvice = `For a single lock with this name, add --escaped and write "(" as \x28.`
+
+const listWarning = `%s is one name, not a list; use one argument per name, or add --escaped and write "," as \x2c`
 
 // compositeOf parses the name that arg spells, unless arg follows singleLockAdvice.
 func compositeOf(arg, name string) (c lockstatus.Composite, ok bool) {
@@ -24,6 +27,7 @@ func compositeOf(arg, name string) (c lockstatus.Composite, ok bool) {
 func (conn *redisConn) checkComposite(ctx context.Context, arg, name string) error {
 	c, ok := compositeOf(arg, name)
 	if !ok {
+		conn.warnOfUnusedList(ctx, arg, name)
 		return nil
 	}
 	if own, err := conn.reader.Locks(ctx, name); err == nil {
@@ -41,12 +45,24 @@ func (conn *redisConn) checkComposite(ctx context.Context, arg, name string) err
 	return nil
 }
 
+// warnOfUnusedList keeps "a,b" from passing as free without comment while a or b is held.
+func (conn *redisConn) warnOfUnusedList(ctx context.Context, arg, name string) {
+	if !strings.Contains(arg, ",") {
+		return
+	}
+	if own, err := conn.reader.Locks(ctx, name); err == nil && own[0].Kind == inspect.Free {
+		conn.warn(listWarning, inspect.Quoted(name))
+	}
+}
+
 // warnOfComposites never refuses a name, because run must lock the same key every time.
 func (r *runner) warnOfComposites(args, names []string) {
 	for i, name := range names {
 		if c, ok := compositeOf(args[i], name); ok {
 			r.warn("%s\nThis run does not exclude their holders. Pass several names for a multi lock, or --quorum for a quorum lock.\n%s",
 				c.Hint(), singleLockAdvice)
+		} else if strings.Contains(args[i], ",") {
+			r.warn(listWarning, inspect.Quoted(name))
 		}
 	}
 }

@@ -78,3 +78,29 @@ func TestTopExplainsACompositeName(t *testing.T) {
 		t.Errorf("got %q, want a hint about members", got)
 	}
 }
+
+func TestAListOfNamesInOneArgumentGetsAWarning(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	seedLock(t, s, "x,y")
+	for _, c := range []struct {
+		args   string
+		status int
+		warns  bool
+	}{
+		{"run a,b -- true", cli.ExitOK, true},
+		{"run a ,b -- true", cli.ExitOK, true},
+		{"run x,y -n -- true", cli.ExitBusy, true},
+		{`run x\x2cy --escaped -n -- true`, cli.ExitBusy, false},
+		{"run multi(a,b) -- true", cli.ExitOK, false},
+		{"show a,b", cli.ExitFree, true},
+		{"wait a,b", cli.ExitOK, true},
+		{"unlock a,b --yes", cli.ExitFree, true},
+		{"show x,y", cli.ExitOK, false},
+	} {
+		status, _, stderr := runCLI(t, s.Addr(), strings.Fields(c.args)...)
+		if status != c.status || strings.Contains(stderr, "not a list") != c.warns {
+			t.Errorf("%s: got %d, %q, want %d and warning %v", c.args, status, stderr, c.status, c.warns)
+		}
+	}
+}
