@@ -98,7 +98,7 @@ func TestQuorumMemberThatWasDownGetsThePassword(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := startWithAuth(t, awkwardPassword, "run", "a", "--quorum", quorumFile(t, late.Addr()+"\n"+free.Addr()+"\n"+watched.Addr()), "--", "true")
-	redistest.Eventually(t, redistest.HangTimeout, "the next servers are probed", func() bool { return watched.Seen()["PING"] > 0 })
+	redistest.Eventually(t, redistest.HangTimeout, "run tries the lock", func() bool { return watched.Seen()["EVALSHA"] > 0 })
 	if err := late.Refuse(false); err != nil {
 		t.Fatal(err)
 	}

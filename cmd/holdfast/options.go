@@ -72,7 +72,7 @@ type redisConn struct {
 	label  string // the server's address without its password, for messages
 	reader *inspect.Reader
 
-	usesEnvPassword bool
+	usesEnvPassword, needsProbe bool // see connection.Server
 }
 
 // withConnection connects and calls fn with a context that --timeout bounds. If fn fails
@@ -159,7 +159,7 @@ func (o *options) connectTo(ctx context.Context, url string) (*redisConn, error)
 	defer cancel()
 	s, err := connection.Probe(limited, url, o.Cluster)
 	if err != nil {
-		if ctx.Err() != nil {
+		if errors.Is(ctx.Err(), context.Canceled) {
 			return nil, ctx.Err()
 		}
 		return nil, cli.Exit(cli.ExitUnavailable, err)
@@ -168,7 +168,10 @@ func (o *options) connectTo(ctx context.Context, url string) (*redisConn, error)
 	if err != nil {
 		return nil, cli.UsageError(err)
 	}
-	return &redisConn{options: o, rdb: rdb, label: s.Label, reader: inspect.New(rdb, o.prefix), usesEnvPassword: s.UsesEnvPassword}, nil
+	return &redisConn{
+		options: o, rdb: rdb, label: s.Label, reader: inspect.New(rdb, o.prefix),
+		usesEnvPassword: s.UsesEnvPassword, needsProbe: s.NeedsProbe,
+	}, nil
 }
 
 // newClient returns a holdfast client that applies --prefix and logs to stderr.
@@ -218,7 +221,7 @@ func (o *options) completeNames(cmd *cobra.Command, _ []string, typed string) ([
 		}
 		return inspect.IgnorePartial(err)
 	})
-	if err != nil && !errors.Is(err, context.DeadlineExceeded) {
+	if err != nil && ctx.Err() == nil && !errors.Is(err, context.DeadlineExceeded) {
 		return nil, cobra.ShellCompDirectiveError
 	}
 	return names, cobra.ShellCompDirectiveNoFileComp

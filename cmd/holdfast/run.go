@@ -17,6 +17,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/connection"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/inspect"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/lockstatus"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/supervisor"
@@ -43,7 +44,7 @@ type runner struct {
 
 	conns   []*redisConn       // one, or one for each server of the quorum
 	clients []*holdfast.Client // one for each of conns
-	server  *redisConn         // one of conns that responded at the start
+	server  *redisConn         // the first of conns to respond
 }
 
 func runCommand(o *options) *cobra.Command {
@@ -210,13 +211,12 @@ func (r *runner) acquire(ctx context.Context, names []string, program string) (h
 		if err := r.openClients(ctx, urls, program); err != nil {
 			return err
 		}
-		return r.checkNesting(ctx, names)
+		if err := r.checkNesting(ctx, names); err != nil {
+			return err
+		}
+		return r.server.checkNames(ctx, names)
 	})
 	if err != nil {
-		return nil, err
-	}
-	r.server.warnOfLookAlikes(ctx, names)
-	if err := r.server.rejectLimiterKeys(ctx, names); err != nil {
 		return nil, err
 	}
 	if r.kind == semaphoreKind {
@@ -308,6 +308,15 @@ func (r *runner) progress(message string) {
 	if terminal.IsTerminal(os.Stderr) {
 		fmt.Fprintln(r.stderr, "holdfast:", message)
 	}
+}
+
+// checkNames compares the names with what Redis stores. It returns when ctx is done.
+func (conn *redisConn) checkNames(ctx context.Context, names []string) error {
+	_, err := connection.RunUntilDone(ctx, conn.label, func() (struct{}, error) {
+		conn.warnOfLookAlikes(ctx, names)
+		return struct{}{}, conn.rejectLimiterKeys(ctx, names)
+	})
+	return err
 }
 
 // rejectLimiterKeys returns an error if locking one of the names would damage a rate

@@ -2,7 +2,9 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"regexp"
@@ -66,14 +68,32 @@ func readServerList(name string) (all []string, err error) {
 	return all, scanner.Err()
 }
 
+const (
+	// minAttemptTime lets a run with a very short --wait connect to a healthy server.
+	minAttemptTime = 500 * time.Millisecond
+	// minorityTimeout is how long connecting and closing wait for the other servers of a
+	// quorum once a majority has finished.
+	minorityTimeout = 250 * time.Millisecond
+)
+
+// attemptContext limits a step before the acquire to wait, which is what is left of --wait.
+func (r *runner) attemptContext(ctx context.Context, wait time.Duration) (context.Context, context.CancelFunc) {
+	if r.wait <= 0 {
+		return context.WithCancel(ctx)
+	}
+	return context.WithTimeout(ctx, max(wait, minAttemptTime))
+}
+
 // awaitRedis repeats start while Redis is temporarily unavailable, and returns what is
 // left of --wait. Without --wait there is one attempt, so that a mistyped address does
 // not block forever.
 func (r *runner) awaitRedis(ctx context.Context, start func(context.Context) error) (time.Duration, error) {
 	const minPause, maxPause = 50 * time.Millisecond, time.Second
 	deadline := time.Now().Add(r.wait)
-	err := start(ctx)
-	if err == nil || r.wait <= 0 {
+	first, cancelFirst := r.attemptContext(ctx, r.wait)
+	defer cancelFirst()
+	err := start(first)
+	if r.wait <= 0 {
 		return r.wait, err
 	}
 	waiting, cancel := context.WithDeadline(ctx, deadline)
@@ -95,28 +115,62 @@ func (r *runner) awaitRedis(ctx context.Context, start func(context.Context) err
 	return max(time.Until(deadline), 0), err
 }
 
+// connectAll connects to the servers concurrently and sets r.conns and r.server. It returns
+// each server's error, which is context.Canceled if the others did not wait for it.
+func (r *runner) connectAll(ctx context.Context, urls []string) []error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	r.conns = make([]*redisConn, len(urls))
+	errs, done := make([]error, len(urls)), make(chan int)
+	for i, url := range urls {
+		go func() { // ends with ctx
+			r.conns[i], errs[i] = r.connectTo(ctx, url)
+			done <- i
+		}()
+	}
+	connected, failed, decided, timeout := 0, 0, false, minorityTimeout
+	for range urls {
+		if i := <-done; errs[i] != nil {
+			failed++
+			r.conns[i] = &redisConn{options: r.options}
+		} else {
+			connected++
+			r.server = cmp.Or(r.server, r.conns[i])
+			if r.conns[i].needsProbe { // the others are probably unusable without theirs
+				timeout = connection.Timeout
+			}
+		}
+		if !decided && (connected == r.majority() || r.preventsQuorum(failed)) {
+			decided = true
+			if deadline, ok := ctx.Deadline(); ok {
+				timeout = min(timeout, time.Until(deadline)/2) // leaves time for the lock
+			}
+			defer time.AfterFunc(timeout, cancel).Stop()
+		}
+	}
+	return errs
+}
+
 // openClients replaces the clients with one for each URL. A minority of a quorum may be
-// down.
+// down or slow, and takes part in the lock as soon as it replies.
 func (r *runner) openClients(ctx context.Context, urls []string, program string) error {
 	r.closeClients()
 	var down, refusing int
-	var outage, refusal error // the latest of each
-	for _, url := range urls {
-		conn, err := r.connectTo(ctx, url)
+	var outage, refusal error // the last of each
+	for _, err := range r.connectAll(ctx, urls) {
 		switch {
 		case err == nil:
-			r.server = conn
-		case r.quorum == "" || ctx.Err() != nil || cli.IsUsageError(err):
+		case errors.Is(ctx.Err(), context.Canceled):
+			return ctx.Err()
+		case r.quorum == "" || cli.IsUsageError(err):
 			return err
+		case errors.Is(err, context.Canceled):
+			down++
 		case connection.IsTemporary(err):
 			down, outage = down+1, err
 		default:
 			refusing, refusal = refusing+1, err
 		}
-		if conn == nil {
-			conn = &redisConn{options: r.options}
-		}
-		r.conns = append(r.conns, conn)
 	}
 	// A server that is down cannot ask for a password. It probably needs what the others do.
 	needsPassword := slices.ContainsFunc(r.conns, func(conn *redisConn) bool { return conn.usesEnvPassword })
@@ -144,17 +198,46 @@ func (r *runner) openClients(ctx context.Context, urls []string, program string)
 		fmt.Errorf("no quorum: only %d of %d servers are reachable: %w", len(urls)-down-refusing, len(urls), cause))
 }
 
-// preventsQuorum reports whether no majority remains without n of the servers.
-func (r *runner) preventsQuorum(n int) bool { return len(r.conns)-n <= len(r.conns)/2 }
+func (r *runner) majority() int { return len(r.conns)/2 + 1 }
 
+// preventsQuorum reports whether no majority remains without n of the servers.
+func (r *runner) preventsQuorum(n int) bool { return len(r.conns)-n < r.majority() }
+
+// closeClients closes the clients concurrently. Each waits for its unconfirmed releases,
+// but the lock is free once a majority has finished. A server that did not respond at the
+// start does not count, because the next holder may be unable to use it.
 func (r *runner) closeClients() {
-	for _, client := range r.clients {
-		_ = client.Close()
+	defer func() { r.clients, r.conns, r.server = nil, nil, nil }()
+	done := make(chan *redisConn, len(r.conns))
+	for i, conn := range r.conns {
+		var client *holdfast.Client
+		if i < len(r.clients) { // openClients may have been interrupted
+			client = r.clients[i]
+		}
+		go func() { // ends with the timeout of Close
+			_ = client.Close()
+			if conn.rdb != nil {
+				_ = conn.rdb.Close()
+			}
+			done <- conn
+		}()
 	}
-	for _, conn := range r.conns {
-		if conn.rdb != nil { // openClients may have been interrupted
-			_ = conn.rdb.Close()
+	var timeout <-chan time.Time
+	closed := 0
+	for range r.conns {
+		select {
+		case conn := <-done:
+			if !conn.responded() {
+				continue
+			}
+			if closed++; closed == r.majority() {
+				timeout = time.After(minorityTimeout)
+			}
+		case <-timeout:
+			return
 		}
 	}
-	r.clients, r.conns, r.server = nil, nil, nil
 }
+
+// responded reports whether connectAll reached the server.
+func (conn *redisConn) responded() bool { return conn.reader != nil }

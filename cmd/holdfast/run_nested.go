@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/connection"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/inspect"
@@ -81,7 +83,7 @@ func (r *runner) checkNesting(ctx context.Context, names []string) error {
 	for _, name := range names {
 		switch blocked, err := r.blockedBy(ctx, name, waiting); {
 		case err != nil:
-			return cli.Exit(cli.ExitUnavailable, connection.UnreachableError(r.server.label, err))
+			return err
 		case blocked && r.kind == semaphoreKind:
 			return fmt.Errorf("every permit of %s is %w, which waits for this command; if Redisson holds more, give the total with --permits",
 				inspect.Quoted(name), errNested)
@@ -97,26 +99,43 @@ func (r *runner) checkNesting(ctx context.Context, names []string) error {
 }
 
 // blockedBy reports whether name cannot be acquired until one of the owners releases it.
-// It returns only temporary errors, and none for a quorum, whose servers may be down. The
-// acquisition reports the others.
+// It fails if ctx is done first, or if the only server has a temporary error. The
+// acquisition reports other errors.
 func (r *runner) blockedBy(ctx context.Context, name string, owners []string) (bool, error) {
 	if len(owners) == 0 {
 		return false, nil
 	}
-	servers := 0
-	for _, conn := range r.conns {
-		held, err := r.holdAll(ctx, conn, name, owners)
-		if err != nil && r.quorum == "" && connection.IsTemporary(err) {
+	type reply struct {
+		held bool
+		err  error
+	}
+	replies := make(chan reply, len(r.conns))
+	for i, conn := range r.conns {
+		client := r.clients[i]
+		go func() { // ends when conn is closed, at the latest
+			held, err := r.holdAll(ctx, conn, client, name, owners)
+			replies <- reply{held, err}
+		}()
+	}
+	label := cmp.Or(r.quorum, r.server.label)
+	held, others := 0, 0
+	for !r.preventsQuorum(held) && others < r.majority() {
+		switch next, err := connection.RunUntilDone(ctx, label, func() (reply, error) { return <-replies, nil }); {
+		case err != nil:
 			return false, err
-		} else if err == nil && held {
-			servers++
+		case next.err != nil && r.quorum == "" && connection.IsTemporary(next.err):
+			return false, cli.Exit(cli.ExitUnavailable, connection.UnreachableError(label, next.err))
+		case next.err == nil && next.held:
+			held++
+		default:
+			others++
 		}
 	}
-	return r.preventsQuorum(servers), nil
+	return r.preventsQuorum(held), nil
 }
 
 // holdAll reports whether the owners hold the lock, or all permits, on one server.
-func (r *runner) holdAll(ctx context.Context, conn *redisConn, name string, owners []string) (bool, error) {
+func (r *runner) holdAll(ctx context.Context, conn *redisConn, client *holdfast.Client, name string, owners []string) (bool, error) {
 	key, theirs := r.prefix+name, 0
 	for _, owner := range owners {
 		if r.kind != semaphoreKind {
@@ -133,6 +152,6 @@ func (r *runner) holdAll(ctx context.Context, conn *redisConn, name string, owne
 	if theirs == 0 || theirs < r.permits {
 		return false, nil
 	}
-	free, held, err := r.clients[0].Semaphore(name).Permits(ctx)
+	free, held, err := client.Semaphore(name).Permits(ctx)
 	return free+held <= theirs, err
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-go/holdfast"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/connection"
 	"github.com/holdfast-go/holdfast/cmd/holdfast/internal/inspect"
 	"github.com/holdfast-go/holdfast/internal/keys"
 )
@@ -46,12 +47,12 @@ func (r *runner) checkKind(names int, hasPermits bool) error {
 
 // acquirePermit waits for one permit of a semaphore. wait is what is left of --wait.
 func (r *runner) acquirePermit(ctx context.Context, name string, wait time.Duration) (holdfast.Hold, error) {
-	for deadline := time.Now().Add(wait); ; wait = max(time.Until(deadline), 0) {
-		semaphore, err := r.semaphore(ctx, name)
+	for deadline := time.Now().Add(wait); ; {
+		semaphore, err := r.semaphore(ctx, name, time.Until(deadline))
 		if err != nil {
 			return nil, err
 		}
-		hold, err := semaphore.Acquire(ctx, 1, r.acquireOptions(wait)...)
+		hold, err := semaphore.Acquire(ctx, 1, r.acquireOptions(max(time.Until(deadline), 0))...)
 		if err != nil {
 			return nil, err
 		}
@@ -65,11 +66,18 @@ func (r *runner) acquirePermit(ctx context.Context, name string, wait time.Durat
 
 // semaphore returns the semaphore with this name. Without --permits it must exist,
 // because the library would wait indefinitely for it to be created.
-func (r *runner) semaphore(ctx context.Context, name string) (*holdfast.Semaphore, error) {
+func (r *runner) semaphore(ctx context.Context, name string, wait time.Duration) (*holdfast.Semaphore, error) {
+	ctx, cancel := r.attemptContext(ctx, wait)
+	defer cancel()
 	// Permits cannot distinguish a missing semaphore from one that Java has exhausted.
-	_, err := r.server.rdb.Get(ctx, r.prefix+name).Int64()
+	rdb := r.server.rdb
+	_, err := connection.RunUntilDone(ctx, r.server.label, func() (int64, error) {
+		return rdb.Get(ctx, r.prefix+name).Int64()
+	})
 	missing := errors.Is(err, redis.Nil)
 	switch {
+	case err != nil && !missing && errors.Is(ctx.Err(), context.DeadlineExceeded):
+		return nil, cli.Exit(cli.ExitUnavailable, err)
 	case redis.HasErrorPrefix(err, "WRONGTYPE") || errors.Is(err, strconv.ErrSyntax):
 		return nil, fmt.Errorf("%s is not a semaphore: its key holds something else", inspect.Quoted(name))
 	case missing && r.permits == 0:

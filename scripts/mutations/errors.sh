@@ -28,3 +28,11 @@ mutate "errors: a malformed frame leaks its connection" TestAMalformedFrameRepla
 	internal/script/panic.go ".newMessage(" ".renamed("
 panic="out of range" mutate "errors: setting permits indexes a missing result" TestEveryCallSurvivesRepliesOfAnotherScript \
 	semaphore/semaphore.go "(v == nil || v[1] == 1)" "v[1] == 1"
+
+# Errors name their true cause, and run does not wait for servers that it does not need.
+mutate "errors: Close turns a renewed lease into a fixed one" TestMembersThatExpireAfterCloseReportTheTrueReason \
+	internal/holding/end.go "h.wasRenewed || h.renews" "false"
+mutate "errors: run probes a hung minority until the timeout" TestConnectingCancelsTheProbeOfAHungMinority \
+	cmd/holdfast/run_connect.go "time.AfterFunc(timeout, cancel)" "time.AfterFunc(time.Hour, cancel)"
+mutate "errors: run waits for a hung minority at exit" TestRunDoesNotWaitForAHungMinority \
+	cmd/holdfast/run_connect.go "time.After(minorityTimeout)" "nil"

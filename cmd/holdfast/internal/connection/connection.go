@@ -28,6 +28,7 @@ type Server struct {
 	Label   string // for messages; it contains no password
 
 	UsesEnvPassword bool // the password in URL is from $REDISCLI_AUTH
+	NeedsProbe      bool // only the probe revealed a cluster, or how to log in through Sentinel
 }
 
 // Probe connects to the Redis at url and detects whether it is a cluster. If cluster is
@@ -35,7 +36,7 @@ type Server struct {
 func Probe(ctx context.Context, url string, cluster bool) (*Server, error) {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
-	return runUntilDone(ctx, Redact(url), func() (*Server, error) { return logIn(ctx, url, cluster) })
+	return RunUntilDone(ctx, Redact(url), func() (*Server, error) { return logIn(ctx, url, cluster) })
 }
 
 // findServer probes the URL. For a Sentinel URL it also tries other ways to log in.
@@ -59,6 +60,7 @@ func probeServer(ctx context.Context, url string, cluster bool) (*Server, error)
 		err = rdb.Ping(ctx).Err()
 	} else {
 		s.Cluster, err = detectCluster(ctx, rdb)
+		s.NeedsProbe = s.Cluster
 	}
 	if err != nil {
 		if isCluster(url) && strings.Contains(err.Error(), "cluster support disabled") {
@@ -120,9 +122,9 @@ func IsTemporary(err error) bool {
 		(errors.Is(err, errNoReply) || script.ClassOf(err) == script.NotExecuted || script.ConnectionLost(err))
 }
 
-// runUntilDone runs task, but returns as soon as ctx is done. The task may ignore ctx, as
+// RunUntilDone runs task, but returns as soon as ctx is done. The task may ignore ctx, as
 // go-redis does while a socket is blocked.
-func runUntilDone[T any](ctx context.Context, label string, task func() (T, error)) (T, error) {
+func RunUntilDone[T any](ctx context.Context, label string, task func() (T, error)) (T, error) {
 	type result struct {
 		value T
 		err   error

@@ -24,8 +24,11 @@ func retrySentinelLogin(ctx context.Context, raw string, failure error) (*Server
 		u.RawQuery = query.Encode()
 		for _, u.User = range []*url.Userinfo{u.User, nil} {
 			s, err := probeServer(ctx, u.String(), false)
-			if err == nil || !authFailure.MatchString(err.Error()) {
-				return s, err
+			if err == nil {
+				s.NeedsProbe = true
+				return s, nil
+			} else if !authFailure.MatchString(err.Error()) {
+				return nil, err
 			}
 		}
 	}
