@@ -286,7 +286,7 @@ func (c *Claim) handleReply(reply script.Reply, result backend.Result) (busy boo
 		return true, nil
 	}
 	_, err = c.a.backend.Classify(err)
-	return false, err
+	return false, c.a.lock.explainWrongType(err)
 }
 
 // createHolds creates a hold for every claim after a successful atomic acquire. If that

@@ -42,7 +42,7 @@ func (a *acquisition) attempt(r request) (*holding.Hold, error) {
 	switch {
 	case err != nil:
 		_, err = a.backend.Classify(err) // the loops get the decision from backend.CanRetry
-		return nil, err
+		return nil, a.lock.explainWrongType(err)
 	case !reply.Acquired():
 		return nil, a.checkKeyIsLock()
 	}

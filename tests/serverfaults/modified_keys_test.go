@@ -2,6 +2,7 @@ package serverfaults
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"time"
 
@@ -98,6 +99,34 @@ func TestOperationsOnAKeyOfAnotherTypeFailWithWrongType(t *testing.T) {
 			z.WantWithin(fixture.Slack, name, start)
 		}
 		wantForeignKeyUnchanged(z)
+	})
+}
+
+// Other libraries store their locks as strings. Every lock type fails immediately, and the
+// error points to the migration recipe. That advice does not fit a semaphore.
+func TestTheErrorForAnotherLibrarysLockExplainsHowToMigrate(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		const recipe = "docs/recipes.md#migrate-from-another-lock-library"
+		z := fixture.New(t)
+		z.Exec("SET", "orders", "token", "NX", "PX", 30000)
+		c := z.Client
+		for name, l := range map[string]holdfast.Lock{
+			"plain": z.Lock, "fair": c.FairLock("orders"), "fenced": c.FencedLock("orders"),
+			"read": c.ReadWriteLock("orders").ReadLock(), "write": c.ReadWriteLock("orders").WriteLock(),
+			"multi": c.MultiLock(z.Lock, c.RLock("b")), "quorum": c.RedLock(z.Lock),
+		} {
+			for _, wait := range []time.Duration{0, time.Minute} {
+				start := time.Now()
+				_, err := l.TryLock(z.Ctx(), wait, 0)
+				z.WantRefusal(name, err, "WRONGTYPE", recipe)
+				z.WantWithin(fixture.Slack, name, start)
+			}
+		}
+		z.Exec("RPUSH", "jobs", "a")
+		if _, err := c.Semaphore("jobs").Acquire(z.Ctx(), 1); err == nil || strings.Contains(err.Error(), recipe) {
+			z.Errorf("semaphore: got %v, want an error without the recipe", err)
+		}
 	})
 }
 
