@@ -116,7 +116,8 @@ func (w *waiter) sleep(ctx context.Context, next time.Time) (keepWaiting bool, e
 		// The reads that extend the TTL do not use up the policy's retries.
 		pause := max(time.Until(w.pollAt), 0)
 		if w.pollAt.IsZero() {
-			pause = w.retry.NextPoll(ctx, w.policy, e.Backend.Sender.RoundTrip(w.key))
+			// ctx is the only way to limit the wait, and a last read takes no caller's turn.
+			pause = w.retry.NextPoll(context.Background(), ctx, w.policy, e.Backend.Sender.RoundTrip(w.key))
 		}
 		limited := limit(pause)
 		w.pollAt = time.Time{}

@@ -101,12 +101,15 @@ func (s *RetryState) RecordShared(err error, at time.Time) (pauseEnd time.Time, 
 // NextPoll returns how long a polling call sleeps after it has found the lock busy, or
 // backoff.Stop. It splits one interval of the policy, so that the call makes a last attempt
 // just before the deadline of wait. attempt is the expected duration of that attempt.
-func (s *RetryState) NextPoll(wait context.Context, policy backoff.BackOff, attempt time.Duration) time.Duration {
+//
+// work is the context of what the caller does with the lock. Unless it outlasts wait, there
+// is no last attempt, because the work would be interrupted as soon as it began.
+func (s *RetryState) NextPoll(work, wait context.Context, policy backoff.BackOff, attempt time.Duration) time.Duration {
 	if rest := time.Until(s.pollEnd); rest > 0 {
 		return rest
 	}
 	pause := policy.NextBackOff()
-	if deadline, limited := wait.Deadline(); limited && s.pollEnd.IsZero() {
+	if deadline, limited := wait.Deadline(); limited && s.pollEnd.IsZero() && outlasts(work, deadline) {
 		left := time.Until(deadline) - 2*attempt
 		if untilLast := left - min(left/2, lastPollSlack); 0 < untilLast && untilLast < pause {
 			s.pollEnd = time.Now().Add(pause)
@@ -114,6 +117,11 @@ func (s *RetryState) NextPoll(wait context.Context, policy backoff.BackOff, atte
 		}
 	}
 	return pause
+}
+
+func outlasts(ctx context.Context, t time.Time) bool {
+	deadline, limited := ctx.Deadline()
+	return !limited || deadline.After(t)
 }
 
 // lastPollSlack is the most time that a last attempt allows for a late timer or goroutine.

@@ -61,7 +61,7 @@ func (a *acquisition) poll(policy backoff.BackOff) (h *holding.Hold, waited bool
 		default:
 			retry.RecordBusy()
 			a.span.Waiting()
-			pause := retry.NextPoll(a.waitCtx, policy, a.timeToPoll())
+			pause := retry.NextPoll(a.ctx, a.waitCtx, policy, a.timeToPoll())
 			keepWaiting = a.backend.Sleep(a.waitCtx, pause, a.backend.Closed)
 			if !keepWaiting && a.waitCtx.Err() == nil && a.backend.Running.Err() == nil {
 				return nil, false, a.busyError(a.holderExpiry) // the policy returned backoff.Stop

@@ -15,6 +15,8 @@ mutate "policies: a quorum lock polls at a gate" TestCompositeLocksWithOnePollin
 	internal/quorum/acquisition.go "policy != nil {" "false {"
 mutate "policies: a polling call makes no last attempt" TestAPollingCallMakesALastAttempt \
 	internal/backend/retry.go "return untilLast" "return pause"
+mutate "policies: a last attempt leaves no time for the work" TestAPollingCallMakesNoLastAttemptBeforeItsContextEnds \
+	internal/backend/retry.go " && outlasts(work, deadline)" ""
 mutate "policies: an unanswered last poll is an outage" TestAnUnansweredLastPollStillReportsABusyLock \
 	internal/backend/retry.go " || !s.pollEnd.IsZero()" ""
 

@@ -67,6 +67,28 @@ func TestAPollingCallMakesALastAttempt(t *testing.T) {
 	})
 }
 
+// The deadline of the context also ends the work, so a last attempt would waste a turn.
+func TestAPollingCallMakesNoLastAttemptBeforeItsContextEnds(t *testing.T) {
+	forEachType(t, pollingTypes, func(z *fixture.Env, kind string) {
+		acquire := newProcess(z, 0).open(kind, pollsHourly)
+		for _, call := range []struct {
+			opts []holdfast.AcquireOption
+			want error
+		}{
+			{nil, holdfast.ErrNotAcquired},
+			{[]holdfast.AcquireOption{holdfast.WithWait(time.Second)}, holdfast.ErrNotAcquired},
+			{[]holdfast.AcquireOption{holdfast.WithWait(500 * time.Millisecond)}, nil},
+		} {
+			holder := occupy(z, kind)
+			time.AfterFunc(400*time.Millisecond, func() { _ = holder.Unlock(z.Ctx()) })
+			ctx, cancel := context.WithTimeout(z.Ctx(), time.Second)
+			_, err := acquire(ctx, call.opts...)
+			cancel()
+			z.WantError("Lock", err, call.want)
+		}
+	})
+}
+
 func TestAPollingLatchWaiterMakesALastRead(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
 		latch := z.Client.CountDownLatch("ready", pollsHourly)
