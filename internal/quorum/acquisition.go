@@ -154,7 +154,7 @@ func (a *Acquisition) Run(wait context.Context, name string) (*group.Hold, error
 		case a.singleAttempt || a.unrecognized.Record(a.blockedByErrorReplies(res)):
 			return nil, a.waitError()
 		}
-		if !res.contended(a.Majority) {
+		if !a.blockedByOwners(res) {
 			if a.releaseTurns(nil); !a.awaitRetry(&retry, res) {
 				return nil, a.waitError()
 			}
@@ -179,13 +179,23 @@ func (a *Acquisition) Run(wait context.Context, name string) (*group.Hold, error
 	}
 }
 
+// blockedByOwners reports whether the call has to wait for other owners. A reentry does not:
+// its outer hold has a majority, so it lacks only the replies of those members.
+func (a *Acquisition) blockedByOwners(res Result) bool {
+	outer := a.Group.OuterHold(a.ctx)
+	return res.contended(a.Majority) && (outer == nil || !outer.IsLive())
+}
+
 // record keeps the outcome of a failed round, for the call's error.
 func (a *Acquisition) record(res Result) {
-	contended := res.contended(a.Majority)
+	contended := a.blockedByOwners(res)
 	// A round that was interrupted by the end of the wait is less informative than the
 	// previous one, so it replaces that outcome only if it found contention.
 	if contended || a.lastErr == nil && !a.busy || a.wait.Err() == nil {
 		a.busy, a.lastErr = contended, backend.MarkUnavailable(a.roundError(res))
+		if a.blockedBeyondRecovery(res) {
+			a.lastErr = outageError{a.lastErr}
+		}
 	}
 	if contended {
 		a.busyClaims = a.heldByOthers(res.busy)

@@ -98,11 +98,27 @@ func (a *Acquisition) follow(retry *backend.RetryState) bool {
 	}
 }
 
+// An outageError is the error of a round that would also have failed without recovery delays.
+type outageError struct{ error }
+
+func (e outageError) Unwrap() error { return e.error }
+
+// blockedBeyondRecovery reports whether errors other than recovery delays rule out a majority.
+func (a *Acquisition) blockedBeyondRecovery(res Result) bool {
+	failed := 0
+	for _, err := range res.errs {
+		if !errors.As(err, new(*script.RecoveryError)) {
+			failed++
+		}
+	}
+	return failed > a.spare()
+}
+
 // countFailure counts a.lastErr against the retry policy. Of the members' errors it passes
 // on only a recovery delay, because a minority's unrecognized errors must not end the call.
 func (a *Acquisition) countFailure(retry *backend.RetryState, at time.Time) (pauseEnd time.Time, again bool) {
 	var recovery *script.RecoveryError
-	if errors.As(a.lastErr, &recovery) {
+	if errors.As(a.lastErr, &recovery) && !errors.As(a.lastErr, new(outageError)) {
 		return retry.RecordShared(recovery, at)
 	}
 	return retry.RecordShared(backend.ErrNoReply, at)

@@ -7,6 +7,10 @@ mutate "policies: a quorum lock's outages add up" TestOnlyAFailingMajorityUsesUp
 	internal/quorum/acquisition.go "retry.RecordBusy()" ""
 mutate "policies: a quorum lock does not slow down after timeouts" TestAQuorumLockSlowsDownAfterTimeouts \
 	internal/quorum/outage.go "if errors.Is(a.lastErr, backend.ErrNoReply) {" "if false {"
+mutate "policies: a quorum reentry waits for another owner's member" TestAQuorumReentryWaitsOnlyForItsOwnMembers \
+	internal/quorum/acquisition.go "outer == nil || !outer.IsLive()" "outer == nil || true"
+mutate "policies: any recovery delay suspends a quorum lock's policy" TestARecoveryDelaySuspendsTheRetryPolicyOnly \
+	internal/quorum/outage.go "return failed > a.spare()" "return false"
 
 # Polling.
 mutate "policies: a multi lock's member does not poll" TestCompositeLocksPollWherePubSubIsForbidden \
