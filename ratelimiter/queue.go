@@ -105,6 +105,8 @@ func (s *clientState) join(c *caller) *queue {
 		q.review(c, q.demand, time.Now())
 	case !c.waits && q.stopBackoff != nil:
 		q.stopBackoff() // Redis may be back, and this caller does not wait for the next retry
+	case q.stopBackoff != nil:
+		q.signal() // see dispatcher.shared
 	}
 	return q
 }

@@ -26,6 +26,7 @@ const (
 type dispatcher struct {
 	*queue
 	retry    backend.RetryState
+	retrier  *caller // the head when the current failures began
 	claimant string
 	claimed  int64 // the demand for which Redis may have a claim of this queue
 	// appetite is how many permits an attempt requests for callers beyond the front. It
@@ -241,6 +242,9 @@ func (d *dispatcher) handleError(retry bool, err error) {
 		return
 	}
 	d.endAttempt()
+	if d.lastErr == nil {
+		d.retrier = d.head()
+	}
 	d.retry.RecordError(err, false)
 	d.lastErr = d.retry.LastError(err)
 	finalError := func(err error) error {
@@ -257,7 +261,7 @@ func (d *dispatcher) handleError(retry bool, err error) {
 	d.stopBackoff = stop
 	mu.Unlock()
 
-	retries := d.retry.WaitToRetry(backoff, err)
+	retries := d.retry.WaitToRetryShared(backoff, err, d.shared)
 
 	mu.Lock()
 	defer mu.Unlock()
@@ -265,6 +269,17 @@ func (d *dispatcher) handleError(retry bool, err error) {
 	if !retries && backoff.Err() == nil { // the retry policy has stopped
 		d.finishIf(func(*caller) bool { return true }, finalError(d.lastErr))
 	}
+}
+
+// shared is the dispatcher's [backend.SharedFunc]. The pauses have grown with the failures
+// of one caller, and must not delay those that have arrived after it.
+func (d *dispatcher) shared() <-chan struct{} {
+	d.client.mu.Lock()
+	defer d.client.mu.Unlock()
+	if d.callers.Back() != d.retrier {
+		d.signal()
+	}
+	return d.wakeUp
 }
 
 // dropClaim gives up the queue's turn and the permits that it has collected.

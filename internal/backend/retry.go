@@ -35,7 +35,7 @@ type RetryState struct {
 	lastErr      error
 	failingSince time.Time // when the first of the consecutive failed attempts began
 	unrecognized UnrecognizedStreak
-	pauseEnd     time.Time // of the pause that RecordShared began
+	pauseEnd     time.Time // of the pause that RecordShared or WaitToRetryShared began
 	pollEnd      time.Time // of the interval that NextPoll has split; zero before that
 }
 
@@ -73,6 +73,28 @@ func (s *RetryState) RecordError(err error, interrupted bool) {
 // caller must not retry, because the policy has stopped, an unrecognized error persists,
 // wait is done or Stop is closed.
 func (s *RetryState) WaitToRetry(wait context.Context, err error) bool {
+	return s.WaitToRetryShared(wait, err, nil)
+}
+
+// MaxSharedPause is the longest pause after an error while other calls depend on the next
+// attempt. It equals the longest pause of the default policy, which is thus unaffected.
+const MaxSharedPause = 1500 * time.Millisecond
+
+// A SharedFunc returns a channel that is ready as soon as other calls depend on the caller's
+// next attempt, or nil if they never will.
+type SharedFunc func() <-chan struct{}
+
+// AlwaysShared is the SharedFunc of a call that may block others without knowing of them.
+func AlwaysShared() <-chan struct{} {
+	ready := make(chan struct{})
+	close(ready)
+	return ready
+}
+
+// WaitToRetryShared is WaitToRetry for a call that others may be waiting behind. After
+// MaxSharedPause, they interrupt its pause. If that extra attempt fails, it does not count
+// against the policy, and the pause continues. shared may be nil.
+func (s *RetryState) WaitToRetryShared(wait context.Context, err error, shared SharedFunc) bool {
 	waitEnded := wait.Err() != nil
 	s.RecordError(err, waitEnded)
 	pause := s.nextPause(err)
@@ -85,7 +107,25 @@ func (s *RetryState) WaitToRetry(wait context.Context, err error) bool {
 	if stop == nil {
 		stop = s.Backend.Closed
 	}
-	return s.Backend.Sleep(wait, pause, stop)
+	if shared == nil || pause <= MaxSharedPause {
+		return s.Backend.Sleep(wait, pause, stop)
+	}
+	s.pauseEnd = time.Now().Add(pause)
+	return s.Backend.Sleep(wait, MaxSharedPause, stop) && s.FinishPause(wait, stop, shared)
+}
+
+// FinishPause sleeps for the rest of the current pause, or until other calls depend on the
+// caller. It returns false if wait is done or stop is closed first.
+func (s *RetryState) FinishPause(wait context.Context, stop <-chan struct{}, shared SharedFunc) bool {
+	select {
+	case <-time.After(time.Until(s.pauseEnd)):
+	case <-shared():
+	case <-wait.Done():
+		return false
+	case <-stop:
+		return false
+	}
+	return true
 }
 
 // RecordShared counts another call's attempt, which failed at the given time, against

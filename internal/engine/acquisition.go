@@ -261,7 +261,8 @@ func (a *acquisition) reenter(o *holding.Owner) (*holding.Hold, error) {
 			r.end()
 			reserved = false
 		}
-		if a.singleAttempt || !retry.WaitToRetry(a.waitCtx, err) {
+		// The owner's other calls may be waiting for the reservation.
+		if a.singleAttempt || !retry.WaitToRetryShared(a.waitCtx, err, backend.AlwaysShared) {
 			return nil, a.waitError(false, retry.LastError(err))
 		}
 		a.span.Event(tracing.EventRetry)
@@ -279,6 +280,8 @@ type waiter interface {
 	// lastOutcome reports whether Redis recently replied that the lock is busy. Otherwise
 	// lastErr is the error of the last attempt, if known.
 	lastOutcome() (busy bool, lastErr error)
+	// shared is the waiter's [backend.SharedFunc].
+	shared() <-chan struct{}
 	// leave stops waiting. h is the acquired hold, or nil if the call failed. leave
 	// cleans up whatever would block other owners and lets the next waiter proceed.
 	leave(h *holding.Hold)
@@ -347,7 +350,7 @@ func (a *acquisition) wait(w waiter) (h *holding.Hold, err error) {
 			w.leave(nil) // a fair waiter rolls back only when it leaves
 			w = a.newWaiter()
 		}
-		if !retry.WaitToRetry(a.waitCtx, err) {
+		if !retry.WaitToRetryShared(a.waitCtx, err, w.shared) {
 			return nil, waitError()
 		}
 		if errors.Is(err, ErrReplyAfterExpiry) {

@@ -263,6 +263,15 @@ func (w *fairWaiter) lastOutcome() (busy bool, lastErr error) {
 	return backend.IsRecent(w.state.receivedAt), nil
 }
 
+// shared assumes that other owners are behind the queue entry, which the watchdog keeps
+// renewing during a pause.
+func (w *fairWaiter) shared() <-chan struct{} {
+	if w.mayBeQueued {
+		return backend.AlwaysShared()
+	}
+	return nil
+}
+
 // leave stops renewing the queue entry. If h is nil, it starts a rollback, which removes
 // the entry and notifies the next waiter. If the lock was acquired, unanswered sends
 // are rolled back after it is unlocked.

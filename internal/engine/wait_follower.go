@@ -13,6 +13,11 @@ import (
 // therefore gives up only on a new failure, never sooner than its pauses allow, and at a
 // time that does not depend on the length of the queue. The policies of all followers
 // restart when the head acquires the lock or finds it busy.
+//
+// Followers also learn of a recovery only from the head, so they limit its pauses to
+// backend.MaxSharedPause.
+
+func (w *localWaiter) shared() <-chan struct{} { return w.a.engine.Client.WaitQueues.Shared(w.entry) }
 
 // follow blocks until the waiter is no longer a Follower. If its wait ends or its retry
 // policy stops first, it sets w.waitErr, which await returns.

@@ -17,6 +17,7 @@ import (
 // A gate cannot order the callers then, because its server may be down. The calls whose
 // rounds have failed therefore form a local queue of their own. As with a single lock, only
 // the head retries, and each follower counts the first failure after each of its own pauses.
+// Followers limit the pauses of the head's policy to backend.MaxSharedPause.
 
 // outageQueues has the queues of the quorum locks whose first member belongs to one client.
 type outageQueues struct{ waitline.Queues[struct{}] }
@@ -61,14 +62,22 @@ func (a *Acquisition) awaitRetry(retry *backend.RetryState, res Result) bool {
 		queues.Pause(a.outage, pauseEnd)
 		return a.follow(retry)
 	}
-	pause := time.Until(pauseEnd)
+	pause := min(time.Until(pauseEnd), backend.MaxSharedPause)
 	if errors.Is(a.lastErr, backend.ErrNoReply) {
 		// A round times out much sooner than a single lock's attempt. At the policy's pace,
 		// the rounds and their rollbacks would keep slow servers overloaded.
 		pause = max(pause, min(a.nextBackOff(res.took), backend.ReplyTimeout))
 	}
 	retry.LogIfProlonged(time.Until(pauseEnd))
-	return group.Sleep(a.wait, pause)
+	return group.Sleep(a.wait, pause) && retry.FinishPause(a.wait, nil, a.shared)
+}
+
+// shared is the call's [backend.SharedFunc].
+func (a *Acquisition) shared() <-chan struct{} {
+	if a.outage == nil {
+		return nil
+	}
+	return a.outageQueues().Shared(a.outage)
 }
 
 // follow is awaitRetry for a call behind the head.

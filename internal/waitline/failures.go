@@ -2,7 +2,8 @@ package waitline
 
 import "time"
 
-// This file lets followers run their retry policies on the failed attempts of the head.
+// This file lets followers run their retry policies on the failed attempts of the head,
+// and lets them interrupt its long pauses.
 
 // A Failure is a failed attempt that counts for the followers too.
 type Failure struct {
@@ -48,6 +49,25 @@ func (qs *Queues[H]) Pause(w *Waiter[H], end time.Time) {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
 	w.pauseEnd, w.failure = end, nil
+}
+
+// Shared returns a channel that is closed as soon as w is not the only waiter in its queue.
+func (qs *Queues[H]) Shared(w *Waiter[H]) <-chan struct{} {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	q, shared := w.Queue, make(chan struct{})
+	if q.shared = shared; q.length > 1 {
+		q.notifyShared()
+	}
+	return shared
+}
+
+// notifyShared closes the channel that Shared returned, if any. Queues.mu must be held.
+func (q *Queue[H]) notifyShared() {
+	if q.shared != nil {
+		close(q.shared)
+		q.shared = nil
+	}
 }
 
 // endFailures records that the lock was acquired or found busy. Queues.mu must be held.

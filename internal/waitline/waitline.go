@@ -88,6 +88,8 @@ type Queue[H comparable] struct {
 	leaseEnd time.Time // when the holder's lease ends; zero if unknown
 	lastErr  error     // the error, if the last attempt failed
 	failure  *Failure  // the latest one that was shared; nil after endFailures
+
+	shared chan struct{} // guarded by Queues.mu; see Queues.Shared
 }
 
 // A HeadState is how the head of a queue waits for its next attempt.
@@ -195,6 +197,7 @@ func (qs *Queues[H]) Join(name Name, r Request[H]) (*Waiter[H], Role) {
 	q.waiters.PushBack(w, &w.node)
 	q.length++
 	q.joined++
+	q.notifyShared()
 	return w, w.role()
 }
 

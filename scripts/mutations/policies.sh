@@ -12,6 +12,16 @@ mutate "policies: a quorum reentry waits for another owner's member" TestAQuorum
 mutate "policies: any recovery delay suspends a quorum lock's policy" TestARecoveryDelaySuspendsTheRetryPolicyOnly \
 	internal/quorum/outage.go "return failed > a.spare()" "return false"
 
+# Long pauses of a retry policy.
+mutate "policies: a new call does not interrupt a long pause" TestALongPauseDoesNotDelayACallAfterTheOutage \
+	internal/waitline/waitline.go "q.notifyShared()" ""
+mutate "policies: followers do not limit a long pause" TestALongPauseDoesNotHideTheRecoveryFromAFollower \
+	internal/waitline/failures.go "q.length > 1" "false"
+mutate "policies: attempts during a long pause use up the policy" TestALongPauseIsInterruptedOnlyForOtherCalls \
+	internal/backend/retry.go "rest := time.Until(s.pauseEnd); rest > 0" "rest := time.Until(s.pauseEnd); false"
+mutate "policies: a long pause blocks a fair queue" TestALongPauseDoesNotBlockOtherClients \
+	internal/engine/wait_fair.go "return backend.AlwaysShared()" "return nil"
+
 # Polling.
 mutate "policies: a multi lock's member does not poll" TestCompositeLocksPollWherePubSubIsForbidden \
 	internal/engine/claim_wait.go "policy != nil {" "false {"
