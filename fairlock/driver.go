@@ -80,7 +80,7 @@ func (driver) DecodeQueueReply(raw script.Reply) (engine.AcquireReply, error) {
 	if reply.Reason == engine.Held && reply.Fair.Length > 0 && reply.Fair.Position != 1 {
 		// Only the head is sent the holder's TTL. The others are sent an estimate of when
 		// their turn may come.
-		reply.Reason = engine.Taken
+		reply.Reason = engine.WaitersAhead
 	}
 	return reply, err
 }

@@ -80,8 +80,8 @@ func WithContextError(ctx context.Context, err error) error {
 	switch busy := (busyError{}); {
 	case errors.As(err, &busy), err == locking.ErrNotAcquired:
 		holder := "another owner has the lock"
-		if busy.ownHold != "" {
-			holder = busy.ownHold
+		if busy.cause != "" {
+			holder = busy.cause
 		} else if busy.remaining > 0 {
 			holder += ", " + busy.String()
 		}
@@ -110,17 +110,17 @@ func (e endedError) Unwrap() error { return e.error }
 
 // BusyError returns an error that matches ErrNotAcquired. until is when the holder's
 // lease expires unless it is renewed. If that is in the future, the message includes the
-// time left. If the client itself holds the lock, the message is ownHold instead.
-func BusyError(until time.Time, ownHold string) error {
-	if remaining := time.Until(until); remaining > 0 || ownHold != "" {
-		return busyError{remaining, ownHold}
+// time left. If cause is not empty, the message has that instead.
+func BusyError(until time.Time, cause string) error {
+	if remaining := time.Until(until); remaining > 0 || cause != "" {
+		return busyError{remaining, cause}
 	}
 	return locking.ErrNotAcquired
 }
 
 type busyError struct {
 	remaining time.Duration
-	ownHold   string
+	cause     string
 }
 
 func (e busyError) Error() string { return fmt.Sprintf("%v, %s", locking.ErrNotAcquired, e.String()) }
@@ -129,8 +129,8 @@ func (e busyError) Unwrap() error { return locking.ErrNotAcquired }
 // String describes the remaining lease, rounded for readability, as in 19.9s or 250ms. The
 // reply to an acquire says neither who the holder is nor whether it renews the lease.
 func (e busyError) String() string {
-	if e.ownHold != "" {
-		return e.ownHold
+	if e.cause != "" {
+		return e.cause
 	}
 	unit := 100 * time.Millisecond
 	if e.remaining < time.Second {

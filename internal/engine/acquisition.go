@@ -1,9 +1,10 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-go/holdfast/internal/backend"
@@ -35,15 +36,15 @@ type acquisition struct {
 	span          tracing.Acquire
 	watch         *Watch // set by prepare
 	trace         backend.CallTrace
-	waiter        *localWaiter // nil unless the call waits in the local wait queue
-	waitOptions   WaitOptions  // zero unless it is a Claim
-	batch         []*Claim     // what each attempt of Claim.Wait acquires; nil if only this lock
-	waiterStorage localWaiter  // backs the localWaiter, to save an allocation
-	holderExpiry  time.Time    // when the holder's lease expires; zero if unknown
-	began         time.Time    // start of the call; set for claims and read/write locks only
-	permitsUnset  bool         // the semaphore's permits have not been set
-	oversized     bool         // it waits apart, because it exceeds the semaphore's size
-	keyHasNoTTL   bool         // the last reply was "busy" without a TTL
+	waiter        *localWaiter  // nil unless the call waits in the local wait queue
+	waitOptions   WaitOptions   // zero unless it is a Claim
+	batch         []*Claim      // what each attempt of Claim.Wait acquires; nil if only this lock
+	waiterStorage localWaiter   // backs the localWaiter, to save an allocation
+	holderExpiry  time.Time     // when the holder's lease expires; zero if unknown
+	began         time.Time     // start of the call; set for claims and read/write locks only
+	busyReason    atomic.Uint32 // the last BusyReason; a late quorum vote may set it
+	oversized     bool          // it waits apart, because it exceeds the semaphore's size
+	keyHasNoTTL   bool          // the last reply was "busy" without a TTL
 
 	cleanups []cleanup // awaited before a failed call returns
 }
@@ -369,12 +370,9 @@ func (a *acquisition) waitError(busy bool, lastErr error) error {
 }
 
 // busyError returns an ErrNotAcquired with the known detail: that this client is the
-// holder, how much is left of the lease, or that the semaphore's permits have not been set.
+// holder, the cause in the last reply, or how much is left of the lease.
 func (a *acquisition) busyError(holderExpiry time.Time) error {
-	if a.permitsUnset {
-		return fmt.Errorf("%w, the semaphore's permits have not been set", locking.ErrNotAcquired)
-	}
-	return backend.BusyError(holderExpiry, a.lock.resource.OwnHold())
+	return backend.BusyError(holderExpiry, cmp.Or(a.lock.resource.OwnHold(), causes[BusyReason(a.busyReason.Load())]))
 }
 
 // waitErrorFor is waitError with an explicit wait context and holder expiry.

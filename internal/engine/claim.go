@@ -126,6 +126,10 @@ func (c *Claim) Lease() time.Duration { return c.a.lease }
 // BusyError returns the error for an attempt that found this lock busy.
 func (c *Claim) BusyError() error { return c.a.busyError(c.a.holderExpiry) }
 
+// BusyErrorWithoutLease is BusyError without the holder's lease. It may run concurrently with
+// an attempt.
+func (c *Claim) BusyErrorWithoutLease() error { return c.a.busyError(time.Time{}) }
+
 // WaitError returns the error for a call that ended without acquiring its locks. waitCtx
 // is the context that bounded the whole call. See acquisition.waitError.
 func (c *Claim) WaitError(waitCtx context.Context, busy bool, lastErr error) error {

@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-go/holdfast/internal/holding"
 	"github.com/holdfast-go/holdfast/internal/keys"
 	"github.com/holdfast-go/holdfast/internal/script"
+	"github.com/holdfast-go/holdfast/internal/waitline"
 )
 
 // This file lets a member of a multi or quorum lock wait like a single lock: in a local wait
@@ -105,7 +106,7 @@ func (a *acquisition) attemptBatch(w request) (*holding.Hold, error) {
 		err = BlockedError{busy}
 		if local := a.waiter; local != nil {
 			// Redis has replied, so a follower whose wait ends must not report an outage.
-			a.engine.Client.WaitQueues.RecordOutcome(local.entry.Queue, true, time.Time{}, nil)
+			a.engine.Client.WaitQueues.RecordOutcome(local.entry.Queue, true, waitline.Refusal{}, nil)
 		}
 	}
 	if err != nil {

@@ -44,7 +44,18 @@ const (
 	PermitsUnset
 	// QueueExists means that advisory.Guard found a queue and made no attempt.
 	QueueExists
+	// WaitersAhead means that the caller is not first in a fair lock's queue.
+	WaitersAhead
 )
+
+// causes explains the reasons for which a lock may be refused although it has no holder.
+var causes = map[BusyReason]string{
+	HeldWithoutTTL: "the key has no TTL, so it may be other data instead of a lock",
+	WriterWaits:    "a waiting writer has priority over new readers",
+	Oversized:      "the semaphore has fewer permits in total than requested, unless Redisson clients hold the rest",
+	PermitsUnset:   "the semaphore's permits have not been set",
+	WaitersAhead:   "other waiters were ahead in the queue, where a dead one stays until it expires; 'holdfast show' lists them",
+}
 
 // flagReasons maps the flag of a reply {0, ms, flag} to its reason.
 var flagReasons = map[int64]BusyReason{0: Taken, 1: WriterWaits, 2: Oversized, 3: QueueExists}

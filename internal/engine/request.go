@@ -125,11 +125,7 @@ func (a *acquisition) recordBusy(reply AcquireReply) {
 		a.span.Event(tracing.EventGiveWay)
 	}
 	a.keyHasNoTTL = reply.Reason == HeldWithoutTTL
-	if a.lock.resource.Sharing == holding.Counted {
-		// Only semaphores may write permitsUnset. They are never members of a group,
-		// where another goroutine may read the field concurrently.
-		a.permitsUnset = reply.Reason == PermitsUnset
-	}
+	a.busyReason.Store(uint32(reply.Reason))
 }
 
 // An initialAcquire is the request for an owner that does not hold the lock yet. It never

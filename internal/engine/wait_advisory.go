@@ -297,11 +297,13 @@ func (w *localWaiter) handleCheck(reply script.Reply) {
 		w.enter(ready, 0)
 		return
 	}
-	var leaseEnd time.Time
+	// A check reports only the lease. Without one, the last attempt's reason still applies.
+	_, previous, _ := w.a.engine.Client.WaitQueues.LastOutcome(w.entry.Queue)
+	refusal := waitline.Refusal{Reason: previous.Reason}
 	if lock.RetryAfter > 0 {
-		leaseEnd = time.Now().Add(lock.RetryAfter)
+		refusal = waitline.Refusal{LeaseEnd: time.Now().Add(lock.RetryAfter)}
 	}
-	w.a.engine.Client.WaitQueues.RecordOutcome(w.entry.Queue, true, leaseEnd, nil)
+	w.a.engine.Client.WaitQueues.RecordOutcome(w.entry.Queue, true, refusal, nil)
 	w.head().slow = status.Resting
 	w.enterQueued(status)
 }

@@ -145,7 +145,8 @@ func (w *localWaiter) handleReply(raw script.Reply, result backend.Result) (Acqu
 	w.role = w.a.engine.Client.WaitQueues.Demote(w.entry)
 	w.waited = true
 	w.a.engine.Client.WaitQueues.MarkWaiting(w.entry)
-	w.a.engine.Client.WaitQueues.RecordOutcome(w.entry.Queue, true, w.a.holderExpiry, nil)
+	refusal := waitline.Refusal{LeaseEnd: w.a.holderExpiry, Reason: uint8(reply.Reason)}
+	w.a.engine.Client.WaitQueues.RecordOutcome(w.entry.Queue, true, refusal, nil)
 	if wasHead {
 		w.recordBusy(reply, status)
 	}
@@ -166,7 +167,7 @@ func (w *localWaiter) recordError(err error) {
 		return // a missing reply does not replace a recent "busy"
 	}
 	w.waited = true
-	queues.RecordOutcome(w.entry.Queue, false, time.Time{}, err)
+	queues.RecordOutcome(w.entry.Queue, false, waitline.Refusal{}, err)
 }
 
 // recordBusy decides how the head waits after its attempt found the lock busy.
@@ -226,7 +227,7 @@ func (w *localWaiter) recordAcquired(reply AcquireReply, status advisory.Status)
 	}
 	// A waiter that gives up now was waiting for other owners, and Redis is reachable, so
 	// it should report "busy".
-	queues.RecordOutcome(w.entry.Queue, true, leaseEnd, nil)
+	queues.RecordOutcome(w.entry.Queue, true, waitline.Refusal{LeaseEnd: leaseEnd}, nil)
 }
 
 // fits returns the test for waitline.Queues.Admit. It hands out the room that Redis
@@ -249,8 +250,9 @@ func (w *localWaiter) lastOutcome() (busy bool, lastErr error) {
 	if !w.waited {
 		return false, nil
 	}
-	busyAt, busyUntil, lastErr := w.a.engine.Client.WaitQueues.LastOutcome(w.entry.Queue)
-	w.a.holderExpiry = busyUntil
+	busyAt, refusal, lastErr := w.a.engine.Client.WaitQueues.LastOutcome(w.entry.Queue)
+	w.a.holderExpiry = refusal.LeaseEnd
+	w.a.busyReason.Store(uint32(refusal.Reason))
 	return backend.IsRecent(busyAt), lastErr
 }
 

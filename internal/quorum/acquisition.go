@@ -253,7 +253,7 @@ func (a *Acquisition) waitError() error {
 
 // BusyError returns the error for a round in which other owners prevented a majority.
 func (a *Acquisition) BusyError() error {
-	return backend.BusyError(time.Time{}, engine.ResourceOf(a.BlockingClaim().Lock).OwnHold())
+	return a.BlockingClaim().BusyErrorWithoutLease()
 }
 
 // BlockingClaim returns a member that made the last round fail: a busy one if the round was

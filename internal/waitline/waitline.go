@@ -84,10 +84,10 @@ type Queue[H comparable] struct {
 
 	// The outcome of the head's last attempt, guarded by Queues.mu. busyAt is when Redis
 	// replied that the lock was busy, and zero after any other outcome.
-	busyAt   time.Time
-	leaseEnd time.Time // when the holder's lease ends; zero if unknown
-	lastErr  error     // the error, if the last attempt failed
-	failure  *Failure  // the latest one that was shared; nil after endFailures
+	busyAt  time.Time
+	refusal Refusal  // the details of the last such reply
+	lastErr error    // the error, if the last attempt failed
+	failure *Failure // the latest one that was shared; nil after endFailures
 
 	shared chan struct{} // guarded by Queues.mu; see Queues.Shared
 }
@@ -372,9 +372,15 @@ func (qs *Queues[H]) EachWaiting(fn func(name Name, since time.Time, site callsi
 	}
 }
 
+// A Refusal is what a "busy" reply says about the lock. Unknown fields are zero.
+type Refusal struct {
+	LeaseEnd time.Time // when the holder's lease ends
+	Reason   uint8     // an engine.BusyReason
+}
+
 // RecordOutcome stores the outcome of the head's last attempt for the other waiters:
-// either busy, with the end of the holder's lease if known, or an error, or neither.
-func (qs *Queues[H]) RecordOutcome(q *Queue[H], busy bool, until time.Time, err error) {
+// either busy, with its details, or an error, or neither.
+func (qs *Queues[H]) RecordOutcome(q *Queue[H], busy bool, refusal Refusal, err error) {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
 	if q.busyAt.IsZero() && q.lastErr == nil {
@@ -385,17 +391,17 @@ func (qs *Queues[H]) RecordOutcome(q *Queue[H], busy bool, until time.Time, err 
 	}
 	q.busyAt = time.Time{}
 	if busy {
-		q.busyAt, q.leaseEnd = time.Now(), until
+		q.busyAt, q.refusal = time.Now(), refusal
 		q.endFailures()
 	}
 	q.lastErr = err
 }
 
 // LastOutcome returns what RecordOutcome stored. busyAt is zero unless the lock was busy.
-func (qs *Queues[H]) LastOutcome(q *Queue[H]) (busyAt, busyUntil time.Time, err error) {
+func (qs *Queues[H]) LastOutcome(q *Queue[H]) (busyAt time.Time, refusal Refusal, err error) {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
-	return q.busyAt, q.leaseEnd, q.lastErr
+	return q.busyAt, q.refusal, q.lastErr
 }
 
 // EnableHandoff allows the head to receive a handoff.

@@ -43,3 +43,7 @@ mutate "policies: a follower's short wait ignores the head's reply" TestAShortWa
 	internal/engine/wait_follower.go "w.a.shortWait.EndFirstAttempt()" ""
 mutate "policies: an expired short wait is a cancellation" TestAShortWaitThatExpiresDuringAConfirmation \
 	multilock/acquisition.go "backend.ReportExpiry(limited)" "limited"
+
+# The cause of a refusal.
+mutate "policies: a follower's refusal has no cause" TestARefusalNamesASemaphoreThatIsTooSmallOrUnset \
+	internal/engine/wait_local.go "w.a.busyReason.Store(uint32(refusal.Reason))" ""
