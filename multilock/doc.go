@@ -88,6 +88,9 @@
 //     detection sees it. If the hold then goes on, the call allows longer holds the next
 //     time, so that it can still acquire. After a cycle, it may collect in another order.
 //
+// Each call that passes its turn on takes a round trip, so a caller of the same client that
+// is queued behind many of them may exhaust a short wait although its member is free.
+//
 // A call reads a member's holder with HKEYS. If the ACL forbids that, or if the other side
 // of a read/write lock is held, the member never seems to change hands. The call then
 // still acquires, but may back off needlessly, and keeps members for 300 ms behind a long

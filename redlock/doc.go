@@ -85,6 +85,9 @@
 // count its failures against their own policies. After a timeout, a pause is extended to a
 // random time of up to 3 seconds, so that overloaded servers can recover.
 //
+// A recovery delay suspends the policy only if its end can give a majority. A reentry never
+// waits for another owner's member. It follows the policy until its own members reply.
+//
 // # Split votes
 //
 // Concurrent callers can each get a minority. If they have little or no wait, they retry the
