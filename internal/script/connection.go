@@ -107,10 +107,10 @@ var errUnwanted = errors.New("holdfast: no caller is waiting for the command")
 // different key. So the result is the tested connection itself only for a plain client.
 // The nodes of a cluster client do not have its hooks. For a cluster client or a wrapper
 // type, the result is the whole client, whose pool hands out the most recently returned
-// connection first.
+// connection first. The same applies if a dedicated connection could leak.
 func (s *Sender) checkConnection(key string) checkedConn {
 	t := s.Topology
-	if node := t.plain; node != nil {
+	if node := t.plain; node != nil && !HasStreamingLeaks(node) {
 		if err := s.connectOnce(node); err != nil {
 			return failedConn(err)
 		}

@@ -83,6 +83,27 @@ func PipelineLimits(rdb redis.UniversalClient) (readTimeout time.Duration, poolS
 	return 0, 0, false
 }
 
+// HasStreamingLeaks reports whether a client behind rdb has a StreamingCredentialsProvider,
+// and go-redis is older than 9.24. Such a client has two bugs:
+//
+//   - The result of Client.Conn panics if it has to authenticate a new connection, which
+//     then never returns to the pool.
+//   - Every closed pub/sub connection stays in memory, with its buffers.
+func HasStreamingLeaks(rdb redis.UniversalClient) bool {
+	if v := redis.Version(); !strings.HasPrefix(v, "9.22.") && !strings.HasPrefix(v, "9.23.") {
+		return false
+	}
+	return slices.ContainsFunc(unwrapClients(rdb), func(v reflect.Value) bool {
+		switch v.Type() {
+		case reflect.TypeFor[*redis.Client]():
+			return (*redis.Client)(v.UnsafePointer()).Options().StreamingCredentialsProvider != nil
+		case reflect.TypeFor[*redis.ClusterClient]():
+			return (*redis.ClusterClient)(v.UnsafePointer()).Options().StreamingCredentialsProvider != nil
+		}
+		return false
+	})
+}
+
 // soleClient returns the client behind rdb if there is exactly one and its type is *T.
 func soleClient[T any](rdb redis.UniversalClient) *T {
 	clients := unwrapClients(rdb)

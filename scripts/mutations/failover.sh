@@ -83,3 +83,7 @@ long=true mutate "switchover: servers are not compared" TestAPoolThatReplacesCon
 	"suspected = master.id != s.id" "_ = suspected"
 long=true mutate "switchover: subscriptions stay on the old master" TestPlannedFailoverUnderSentinelMoves \
 	internal/backend/failover.go "b.PubSub.Reconnect()" ""
+
+# Credential providers.
+mutate "streaming credentials: a dedicated connection" TestFindConnectionReturnsItsConnections internal/script/connection.go \
+	" && !HasStreamingLeaks(node)" ""
