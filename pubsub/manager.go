@@ -4,6 +4,7 @@ import (
 	"container/list"
 	"context"
 	"log/slog"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -244,6 +245,7 @@ func (m *Manager) join(channel string, wake chan struct{}, since uint64) *Subscr
 	defer m.unlock()
 	t := m.topics[channel]
 	if t == nil {
+		channel = strings.Clone(channel) // the caller may reuse its memory
 		t = &topic{channel: channel, subs: map[*Subscription]struct{}{}}
 		if !m.closed {
 			m.topics[channel] = t
