@@ -55,6 +55,7 @@ func (s *session) handleSubscribed(channel string) error {
 	if t == nil || t.channel != channel {
 		return fmt.Errorf("unexpected subscription confirmation for channel %q", channel)
 	}
+	s.accepted = true
 	if t.session != s {
 		return nil // dropped in the meantime; an unsubscribe command follows
 	}
@@ -90,18 +91,18 @@ func (s *session) handleUnsubscribed(channel string) {
 func (s *session) reroute(t *topic) {
 	t.retryBackoff.fail()
 	s.manager.reloadSlots()
-	s.detach(t, t.retryBackoff.until)
+	s.detach(t, t.retryBackoff.until, false)
 }
 
 // detach removes t from the session and has it routed again no earlier than until. It
-// ends the session if no topics remain.
-func (s *session) detach(t *topic, until time.Time) {
+// ends the session if no topics remain, unless keep is set.
+func (s *session) detach(t *topic, until time.Time, keep bool) {
 	m := s.manager
 	m.setConfirmed(t, false)
 	t.session = nil
 	delete(s.topics, t)
 	m.routeAt(t, until)
-	if len(s.topics) == 0 {
+	if len(s.topics) == 0 && !keep {
 		s.end(nil)
 	}
 }
@@ -165,7 +166,8 @@ func (s *session) markRefused(t *topic, err error) {
 	}
 	t.err, t.unbatched = err, true // a batched retry would make other channels fail too
 	s.manager.wakeAll(t, "")
-	s.detach(t, time.Now().Add(refusedRetryInterval))
+	// A connection that used to be accepted may have outdated credentials, so it is replaced.
+	s.detach(t, time.Now().Add(refusedRetryInterval), s.server.keepIdle && !s.accepted)
 }
 
 // isPermanentRefusal reports whether a retry will fail in the same way until the

@@ -11,6 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/holdfast-go/holdfast/internal/keys"
+	"github.com/holdfast-go/holdfast/internal/script"
 )
 
 // Ways is the set of commands with which a channel is subscribed. Classic and sharded
@@ -35,6 +36,9 @@ type server struct {
 	// needsTwin means that the channel must also be subscribed with SSUBSCRIBE; see
 	// topic.twin.
 	needsTwin bool
+	// keepIdle means that a session stays open without topics, because go-redis would leak
+	// memory for each closed connection.
+	keepIdle bool
 	// open returns a connection that has not been dialed yet.
 	open func(ctx context.Context) pubSubConn
 }
@@ -57,6 +61,8 @@ type finder struct {
 	resolveWays func(ctx context.Context) (Ways, error) // see waysResolver
 	// ways caches the result of resolveWays. It is 0 until a call has succeeded.
 	ways Ways
+	// leaks caches script.HasStreamingLeaks. It is set with ways.
+	leaks bool
 
 	slots []redis.ClusterSlot // cached slot map; see nodeOf
 	stale atomic.Bool         // slots may be out of date
@@ -89,20 +95,23 @@ func (f *finder) serverOf(ctx context.Context, channel string, twin bool) (serve
 		if err != nil {
 			return server{}, err
 		}
-		f.ways = cmp.Or(ways, Classic)
+		f.ways, f.leaks = cmp.Or(ways, Classic), script.HasStreamingLeaks(f.rdb)
 	}
 	if f.ways&Classic != 0 && !twin {
 		return server{
 			needsTwin: f.ways == Both,
+			keepIdle:  f.leaks,
 			open:      func(ctx context.Context) pubSubConn { return f.rdb.Subscribe(ctx) },
 		}, nil
 	}
 	cluster, ok := f.rdb.(*redis.ClusterClient)
 	if !ok {
+		name, known := f.nodeOf(ctx, channel)
 		return server{
-			name:    f.nodeOf(ctx, channel),
-			sharded: true,
-			open:    func(ctx context.Context) pubSubConn { return f.rdb.SSubscribe(ctx) },
+			name:     name,
+			keepIdle: f.leaks && known, // an idle connection for each slot would be worse
+			sharded:  true,
+			open:     func(ctx context.Context) pubSubConn { return f.rdb.SSubscribe(ctx) },
 		}, nil
 	}
 	node, err := cluster.MasterForKey(ctx, channel)
@@ -110,7 +119,7 @@ func (f *finder) serverOf(ctx context.Context, channel string, twin bool) (serve
 		return server{}, err
 	}
 	open := func(ctx context.Context) pubSubConn { return node.SSubscribe(ctx) }
-	return server{name: node.Options().Addr, sharded: true, open: open}, nil
+	return server{name: node.Options().Addr, sharded: true, keepIdle: f.leaks, open: open}, nil
 }
 
 // nodeOf returns the server name for a sharded channel when the client is not a
@@ -118,10 +127,10 @@ func (f *finder) serverOf(ctx context.Context, channel string, twin bool) (serve
 //
 // Such a client selects the node itself, from the first channel of a connection. The name
 // only determines which channels share a connection. If the slot map is unavailable, only
-// channels of the same slot share one.
-func (f *finder) nodeOf(ctx context.Context, channel string) string {
+// channels of the same slot share one, and known is false.
+func (f *finder) nodeOf(ctx context.Context, channel string) (name string, known bool) {
 	if _, ok := f.rdb.(*redis.Client); ok {
-		return "sharded" // a plain client has only one node
+		return "sharded", true // a plain client has only one node
 	}
 	if f.slots == nil || f.stale.Swap(false) {
 		f.slots = f.loadSlots(ctx)
@@ -131,9 +140,9 @@ func (f *finder) nodeOf(ctx context.Context, channel string) string {
 		return s.Start <= slot && slot <= s.End && len(s.Nodes) > 0
 	})
 	if i < 0 {
-		return strconv.Itoa(slot)
+		return strconv.Itoa(slot), false
 	}
-	return f.slots[i].Nodes[0].Addr
+	return f.slots[i].Nodes[0].Addr, true
 }
 
 // loadSlots returns the result of CLUSTER SLOTS, or nil if the command fails.

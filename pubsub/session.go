@@ -13,7 +13,7 @@ import (
 const maxChannelsPerCommand = 500
 
 // A session is one connection to one server. It lasts until the first connection failure
-// or until it has no topics. It is guarded by Manager.mu.
+// or, unless server.keepIdle is set, until it has no topics. It is guarded by Manager.mu.
 type session struct {
 	manager    *Manager
 	server     server
@@ -30,6 +30,7 @@ type session struct {
 	lastReply time.Time     // start of the current wait for an expected reply
 	lastFrame time.Time
 	pinged    bool // a PING has been queued since the last frame
+	accepted  bool // the server has confirmed a subscription
 	ended     bool
 }
 
@@ -79,12 +80,12 @@ func (s *session) add(t *topic) {
 }
 
 // drop removes t from the session and queues its unsubscribe command. If no topics
-// remain, it ends the session instead. Manager.mu must be held.
+// remain, it normally ends the session instead. Manager.mu must be held.
 func (s *session) drop(t *topic) {
 	s.manager.setConfirmed(t, false)
 	delete(s.topics, t)
 	t.session = nil
-	if len(s.topics) == 0 {
+	if len(s.topics) == 0 && !s.server.keepIdle {
 		s.end(nil)
 		return
 	}
@@ -150,7 +151,7 @@ func (s *session) end(reason error) {
 	s.ended = true
 	s.cancel()
 	delete(m.sessions, s.server.name)
-	if reason != nil && !m.closed {
+	if reason != nil && !m.closed && len(s.topics) > 0 {
 		if m.recordFailure(s.server.name, s.lastFrame.Sub(s.opened)) {
 			m.warn("pub/sub connection lost; reconnecting", reason)
 		}

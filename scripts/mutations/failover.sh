@@ -87,3 +87,5 @@ long=true mutate "switchover: subscriptions stay on the old master" TestPlannedF
 # Credential providers.
 mutate "streaming credentials: a dedicated connection" TestFindConnectionReturnsItsConnections internal/script/connection.go \
 	" && !HasStreamingLeaks(node)" ""
+mutate "streaming credentials: an idle session ends" TestWaitsRetainNoConnections pubsub/session.go \
+	" && !s.server.keepIdle" ""
