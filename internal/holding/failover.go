@@ -241,7 +241,7 @@ func (c *Client) VerifyHolds(server string, all bool) (done bool) {
 	sampleMissing := true
 	handle := func(h recentHold, reply script.Reply) {
 		all = h.endIfNotHeld(reply) || all
-		if v, err := parseRenewal(reply); h.verified.Load() && (err != nil || v[0] != StatusNotHeld) {
+		if v, err := parseRenewal(reply); h.verified.Load() && err == nil && v[0] != StatusNotHeld {
 			sampleMissing = false
 		}
 	}
@@ -254,7 +254,7 @@ func (c *Client) VerifyHolds(server string, all bool) (done bool) {
 		return true
 	}
 	done = verify(selected)
-	// A sample that was unlocked meanwhile says nothing about older holds, which replace it.
+	// A sample that was unlocked or refused says nothing about older holds, which replace it.
 	for batch := range slices.Chunk(others, verifyBatchSize) {
 		if done && (all || sampleMissing) {
 			done = verify(batch)

@@ -62,6 +62,20 @@ func TestASampleThatWasUnlockedMeanwhileIsReplaced(t *testing.T) {
 	})
 }
 
+// Redis refuses the keys of the sample, which thus says nothing about the older hold.
+func TestARefusedSampleIsReplaced(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newFixture(t, time.Minute)
+		oldest, _ := verifiedHolds(t, f)
+		f.wantError("DEL", f.server.Do(f.ctx(), "DEL", "order:0").Err(), nil)
+		f.wantError("ACL", f.server.Do(f.ctx(), "ACL", "SETUSER", "default", "resetkeys", "~order:0*").Err(), nil)
+		holding.VerifyHolds(oldest)
+		f.wantError("ACL", f.server.Do(f.ctx(), "ACL", "SETUSER", "default", "allkeys").Err(), nil)
+		f.wantError("the hold outside the sample", oldest.Err(), locking.ErrLost)
+	})
+}
+
 // verifiedHolds acquires and verifies one more hold than fits in a sample. It then
 // acquires a new hold, which it does not verify.
 func verifiedHolds(t *testing.T, f *fixture) (oldest locking.Hold, sample []locking.Hold) {

@@ -74,7 +74,9 @@ mutate "switchover: a sample that was lost meanwhile counts as held" TestASample
 mutate "switchover: a sample that was unlocked meanwhile counts as held" TestASampleThatWasUnlockedMeanwhile internal/holding/failover.go \
 	"sampleMissing := true" "sampleMissing := false"
 mutate "switchover: a new hold counts as part of the sample" TestASampleThatWasUnlockedMeanwhile internal/holding/failover.go \
-	"h.verified.Load() && (err" "(err"
+	"h.verified.Load() && err" "err"
+mutate "switchover: a refused sample counts as held" TestARefusedSampleIsReplaced internal/holding/failover.go \
+	"err == nil && v[0] != StatusNotHeld" "(err != nil || v[0] != StatusNotHeld)"
 mutate "switchover: the probe writes to the last used key" TestProbesCauseNoErrorReplies internal/backend/identify.lua \
 	"try('HDEL', unused, '')" "nil"
 long=true mutate "switchover: a demoted master keeps the pool" TestSwitchoverALostHoldEndsBefore internal/backend/failover.go \
