@@ -4,6 +4,7 @@ import (
 	"context"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -244,7 +245,11 @@ func TestDownFailsCallsUntilUp(t *testing.T) {
 		all(holdfasttest.Up)
 		wantError(t, "after Up", f.theirs.tryOnce(t.Context()), holdfast.ErrNotAcquired)
 		wantError(t, "Unlock", hold.Unlock(t.Context()), nil)
-		wantWithin(t, "Down, Up and three calls", start, 0)
+		var limit time.Duration
+		if strings.Contains(t.Name(), "quorum") {
+			limit = 3 * time.Nanosecond // one for each Up
+		}
+		wantWithin(t, "Down, Up and three calls", start, limit)
 
 		all(holdfasttest.Down)
 		wantError(t, "single attempt", f.ours.tryOnce(t.Context()), holdfast.ErrUnavailable)

@@ -5,6 +5,7 @@ import (
 	"net"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -22,16 +23,40 @@ import (
 func Down(t testing.TB, client *holdfast.Client) {
 	t.Helper()
 	if s := serverOf(t, "Down", client); s.setDown(true) {
-		s.undoAfterSubtest(t, func() { s.setDown(false) })
+		s.undoAfterSubtest(t, s.endOutage)
 	}
 }
 
 // Up ends the outage that [Down] began. New calls succeed immediately, and waiting calls
 // resume with their next retry, which for observers takes up to 500 ms. It does nothing if
-// the server is not down.
+// the server is not down. If a quorum lock has noticed the outage, Up advances the clock of
+// a synctest bubble by a nanosecond.
 func Up(t testing.TB, client *holdfast.Client) {
 	t.Helper()
-	serverOf(t, "Up", client).setDown(false)
+	serverOf(t, "Up", client).endOutage()
+}
+
+// endOutage first lets the commands in flight fail. A quorum call returns without waiting
+// for all of its acquires, which would otherwise make a free lock briefly busy.
+func (s *server) endOutage() {
+	if s.hasFailedQuorum() {
+		// In a bubble, this waits until all other goroutines are blocked. synctest.Wait would
+		// panic outside one, or alongside the test's own call.
+		time.Sleep(time.Nanosecond)
+	}
+	s.setDown(false)
+}
+
+// hasFailedQuorum reports whether s is down, and a quorum lock has noticed that.
+func (s *server) hasFailedQuorum() bool {
+	s.lock()
+	defer s.unlock()
+	for _, value := range clients.Range {
+		if c := value.(*testClient); c.server == s && c.backend.Server.IsUnresponsive() {
+			return s.down
+		}
+	}
+	return false
 }
 
 func (s *server) setDown(down bool) (changed bool) {

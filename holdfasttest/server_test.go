@@ -118,3 +118,22 @@ func TestLargePipelineDoesNotBlock(t *testing.T) {
 		wantError(t, "the pipeline", err, nil)
 	})
 }
+
+// The wait ends just as the call retries, so it may return with acquires in flight.
+func TestAQuorumLockIsFreeImmediatelyAfterUp(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := clients{holdfasttest.NewClient(t), holdfasttest.NewClient(t), holdfasttest.NewClient(t)}
+		lock := quorum(c, nil)
+		for range 30 {
+			holdfasttest.Down(t, c[0])
+			holdfasttest.Down(t, c[1])
+			_, err := lock.TryLock(t.Context(), 20*time.Millisecond, 0)
+			wantError(t, "during the outage", err, holdfast.ErrUnavailable)
+			holdfasttest.Up(t, c[0])
+			holdfasttest.Up(t, c[1])
+			wantError(t, "after Up", lockSubject(lock).tryOnce(t.Context()), nil)
+			synctest.Wait()
+		}
+	})
+}
