@@ -44,6 +44,7 @@ func NewPeer(t testing.TB, client *holdfast.Client, opts ...holdfast.Option) *ho
 
 // A testClient is a client that this package has created.
 type testClient struct {
+	test    testing.TB // that created it
 	server  *server
 	backend *backend.Backend
 	engine  *engine.Engine
@@ -61,7 +62,7 @@ const retryInterval = 10 * time.Millisecond
 
 func connect(t testing.TB, s *server, opts []holdfast.Option) *holdfast.Client {
 	t.Helper()
-	c, log := &testClient{server: s}, new(logBuffer)
+	c, log := &testClient{test: t, server: s}, new(logBuffer)
 	rdb := s.newRedisClient()
 	rdb.AddHook(outageHook{c})
 	client, err := holdfast.New(rdb, append([]holdfast.Option{

@@ -3,6 +3,7 @@ package holdfasttest
 import (
 	"context"
 	"fmt"
+	"reflect"
 	"slices"
 	"testing"
 	"time"
@@ -26,12 +27,12 @@ func (c *testClient) watchClose() {
 // reportLeaks fails the test for each hold that is open now and is not unlocked or lost soon.
 func (c *testClient) reportLeaks(t testing.TB) {
 	t.Helper()
+	anyExpired := c.watchExpiry()
 	owners, closed := c.owners()
 	open := map[*holding.Owner]holding.Activity{}
-	trustedUntil := map[*holding.Owner]time.Time{}
 	for _, o := range owners {
 		if activity, held := o.Activity(); held {
-			open[o], trustedUntil[o] = activity, o.TrustedUntil()
+			open[o] = activity
 		}
 	}
 	if !closed {
@@ -44,7 +45,7 @@ func (c *testClient) reportLeaks(t testing.TB) {
 			return o.Count() == 0 // EndCause would end a hold whose lease has expired
 		}
 		cause := o.EndCause()
-		return cause == holdfast.ErrUnlocked || cause == holdfast.ErrLost && time.Now().Before(trustedUntil[o])
+		return cause == holdfast.ErrUnlocked || cause == holdfast.ErrLost && !anyExpired()
 	}
 	eventually(time.Millisecond, func() bool {
 		owners = slices.DeleteFunc(owners, ended)
@@ -59,6 +60,31 @@ func (c *testClient) reportLeaks(t testing.TB) {
 	slices.Sort(leaks)
 	for _, leak := range slices.Compact(leaks) {
 		t.Errorf("holdfasttest: %s", leak)
+	}
+}
+
+// watchExpiry returns a function that reports whether a hold that is open now has expired.
+// It covers all clients of the test, because a member that expires ends the others too.
+func (c *testClient) watchExpiry() (anyExpired func() bool) {
+	trustedUntil := map[*holding.Owner]time.Time{}
+	canCompare := reflect.ValueOf(c.test).Comparable() // a wrapper may be any struct
+	for _, value := range clients.Range {
+		if other := value.(*testClient); other == c || canCompare && other.test == c.test {
+			if owners, closed := other.owners(); !closed {
+				for _, o := range owners {
+					trustedUntil[o] = o.TrustedUntil()
+				}
+			}
+		}
+	}
+	return func() bool {
+		now := time.Now()
+		for o, until := range trustedUntil {
+			if !now.Before(until) && o.EndCause() == holdfast.ErrLost {
+				return true
+			}
+		}
+		return false
 	}
 }
 

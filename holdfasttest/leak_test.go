@@ -160,3 +160,15 @@ func TestCleanupDoesNotWaitForAnOutage(t *testing.T) {
 		wantWithin(t, "the cleanup", start, 20*time.Millisecond)
 	})
 }
+
+// The member of the first client expires during the check of the second, which runs first.
+func TestAMemberThatExpiresDoesNotHideALeakedMultiLock(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		wantFailures(t, record(func(tb testing.TB) {
+			a := holdfasttest.NewClient(tb, holdfast.WithWatchdogTimeout(700*time.Millisecond), holdfast.WithDefaultMaxHold(time.Millisecond))
+			b := holdfasttest.NewClient(tb)
+			must(a.MultiLock(a.RLock("a"), b.RLock("b")).Lock(t.Context()))
+		}), `leaked a hold of "b"`)
+	})
+}
