@@ -41,9 +41,9 @@ const (
 
 // A FailoverHandler repairs what a failover may have lost.
 type FailoverHandler interface {
-	// ServersWithHolds returns the servers with a hold whose age is from minAge to
-	// FailoverWindow. Here and below, a server is a result of Topology.MasterOf.
-	ServersWithHolds(minAge time.Duration) map[string]bool
+	// ServersWithHolds returns those of the given servers with a hold whose age is from
+	// minAge to FailoverWindow. Here and below, a server is a result of Topology.MasterOf.
+	ServersWithHolds(among map[string]bool, minAge time.Duration) map[string]bool
 	// VerifyHolds ends the recent holds that server does not have, and reports whether Redis
 	// replied. Unless all is set, it may skip holds that it has verified before.
 	VerifyHolds(server string, all bool) (done bool)
@@ -136,9 +136,29 @@ func (b *Backend) watchServers() {
 	for more := true; more && b.Sleep(b.Running, failoverPoll, nil); {
 		now := time.Now()
 		// Short holds are not probed, so a client that only has those pays nothing.
-		more = b.pollServers(now, b.failovers.handler.ServersWithHolds(failoverPoll))
+		more = b.pollServers(now, b.failovers.handler.ServersWithHolds(b.watchedHomes(now), failoverPoll))
 		b.failovers.handler.ForgetBefore(now.Add(-FailoverWindow))
 	}
+}
+
+// isWatched reports whether s was used recently. It allows for a late repetition.
+func (s *watchedServer) isWatched(now time.Time) bool {
+	return s.used || now.Sub(s.lastUsed) <= FailoverWindow+2*repeatDelay
+}
+
+// watchedHomes returns the servers that now have the keys of the watched ones. The search
+// for holds can stop when it has found one on each.
+func (b *Backend) watchedHomes(now time.Time) map[string]bool {
+	w := &b.failovers
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	homes := map[string]bool{}
+	for _, s := range w.servers {
+		if s.isWatched(now) {
+			homes[b.Topology.MasterOf(b.Running, s.key)] = true
+		}
+	}
+	return homes
 }
 
 // pollServers starts the tasks that are due for each server. It reports whether any server
@@ -152,7 +172,7 @@ func (b *Backend) pollServers(now time.Time, hasHolds map[string]bool) (more boo
 		if s.used {
 			s.used, s.lastUsed = false, now
 		}
-		if now.Sub(s.lastUsed) > FailoverWindow+2*repeatDelay { // allows for a late repetition
+		if !s.isWatched(now) {
 			if s.suspected = false; !s.busy {
 				s.repeat, s.postponed = nil, false
 			}

@@ -109,7 +109,6 @@ type Client struct {
 	number   atomic.Uint64
 	holders  holderIndex
 	releases releaseLog
-	lastHold atomic.Int64 // when the latest hold began, as a duration since epoch
 }
 
 // NewClient returns a Client whose owner numbers start at first.

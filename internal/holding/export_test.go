@@ -126,3 +126,11 @@ func VerifyHolds(h locking.Hold) (done bool) {
 
 // VerifySampleSize exports verifySampleSize.
 const VerifySampleSize = verifySampleSize
+
+// RecentOwners returns how many owners a poll of h's client may have to visit.
+func RecentOwners(h locking.Hold) (n int) {
+	for range h.(*Hold).owner.Resource.Client.holders.recentOwners {
+		n++
+	}
+	return n
+}

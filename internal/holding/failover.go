@@ -178,36 +178,15 @@ func (c *Client) ForgetBefore(t time.Time) {
 	c.releases.drop(func(b *releaseBatch) bool { return b.latest.Before(t) })
 }
 
-// A recentHold is an owner that has held its lock for less than backend.FailoverWindow. An
-// older hold can only be lost with a replica that is that far behind.
-type recentHold struct {
-	*Owner
-	server string
-	age    time.Duration
-}
-
-func (c *Client) recentHolds(yield func(recentHold) bool) {
-	now := time.Now()
-	if now.Sub(epoch)-time.Duration(c.lastHold.Load()) >= backend.FailoverWindow {
-		return // spares a client at rest the walk
-	}
-	for lease := range c.Backend.Watchdog.All {
-		if o, ok := lease.(*Owner); ok {
-			a, held := o.Activity()
-			age := now.Sub(a.Since)
-			if held && age < backend.FailoverWindow && !yield(recentHold{o, c.Backend.Topology.MasterOf(c.Backend.Running, o.Resource.Key), age}) {
-				return
-			}
-		}
-	}
-}
-
 // ServersWithHolds implements backend.FailoverHandler.
-func (c *Client) ServersWithHolds(minAge time.Duration) map[string]bool {
+func (c *Client) ServersWithHolds(among map[string]bool, minAge time.Duration) map[string]bool {
 	servers := map[string]bool{}
 	for h := range c.recentHolds {
-		if h.age >= minAge {
+		if h.age >= minAge && among[h.server] {
 			servers[h.server] = true
+		}
+		if len(servers) == len(among) {
+			break
 		}
 	}
 	return servers

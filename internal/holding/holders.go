@@ -7,11 +7,13 @@ import (
 	"github.com/holdfast-go/holdfast/internal/linked"
 )
 
-// A holderIndex finds a client's owners by key, from their first hold until they end. It
-// serves only diagnostics. Its mutex is locked last, after that of an owner.
+// A holderIndex finds a client's owners by key, from their first hold until they end, for
+// diagnostics. It also lists the recent ones, which a failover may lose.
+// Its mutex is locked last, after that of an owner.
 type holderIndex struct {
-	mu    sync.Mutex
-	byKey map[string]linked.List[Owner] // oldest first; may be thousands of readers
+	mu     sync.Mutex
+	byKey  map[string]linked.List[Owner] // oldest first; may be thousands of readers
+	recent linked.List[Owner]            // see Client.recentHolds
 }
 
 func (x *holderIndex) add(o *Owner) {
@@ -20,12 +22,14 @@ func (x *holderIndex) add(o *Owner) {
 	owners := x.byKey[o.Resource.Key]
 	owners.PushBack(o, &o.node)
 	x.byKey[o.Resource.Key] = owners
+	x.setRecentLocked(o, true)
 }
 
 // remove removes o, which must have been added.
 func (x *holderIndex) remove(o *Owner) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
+	x.setRecentLocked(o, false)
 	owners := x.byKey[o.Resource.Key]
 	if owners.Remove(&o.node); owners.Front() == nil {
 		delete(x.byKey, o.Resource.Key)

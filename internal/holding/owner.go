@@ -37,12 +37,14 @@ type Owner struct {
 	// 0. It is set before the owner is used.
 	WaiterLease time.Duration
 
-	entry watchdog.Entry
-	node  linked.Node[Owner] // guarded by holderIndex.mu
+	entry      watchdog.Entry
+	node       linked.Node[Owner] // guarded by holderIndex.mu
+	recentNode linked.Node[Owner] // likewise
 	// rollbackSentZero is set once a rollback has sent a release to count 0. Unlock's own
 	// release may then find the lock gone without that being a loss.
 	rollbackSentZero atomic.Bool
 	verified         atomic.Bool // see Client.VerifyHolds
+	inRecent         bool        // recentNode is in its list; guarded by holderIndex.mu
 
 	// mu guards all the remaining fields. The booleans come first to avoid padding.
 	closed          bool // Client.Close has ended the holds
@@ -272,6 +274,8 @@ func (o *Owner) AddHold(h *Hold, sent time.Time, requested time.Duration) bool {
 		// Allow handoffs for about four round trips, which other clients hardly notice.
 		o.handoffUntil = now.Add(min(4*now.Sub(sent), HandoffWindow))
 		o.Resource.Client.holders.add(o)
+	} else {
+		o.Resource.Client.holders.setRecent(o, true)
 	}
 	h.owner, h.sent = o, sent.Sub(epoch)
 	if !h.renews {
@@ -282,7 +286,6 @@ func (o *Owner) AddHold(h *Hold, sent time.Time, requested time.Duration) bool {
 	h.limitRenewals(o.maxHoldEnd())
 	o.holds = append(o.holds, h)
 	o.confirm(sent, allowed, requested)
-	o.Resource.Client.lastHold.Store(int64(now.Sub(epoch)))
 	o.backend.ScheduleScan()
 	return true
 }

@@ -76,6 +76,32 @@ func TestARefusedSampleIsReplaced(t *testing.T) {
 	})
 }
 
+// Polls stop visiting an old owner. After a reentry they do so again, and find its loss
+// once the old hold has been unlocked.
+func TestPollsVisitOnlyOwnersWithARecentHold(t *testing.T) {
+	t.Parallel()
+	redistest.Virtual(t, func(t *testing.T) {
+		f := newFixture(t, time.Minute)
+		lock := rlock.New(engines.New(t, "holder", backend.Config{Redis: f.proxyClient, WatchdogTimeout: time.Hour}), "a", "a")
+		outer := f.must(lock.Lock(f.ctx()))
+		wantNone := func(when string) {
+			if n := holding.RecentOwners(outer); n != 0 {
+				t.Errorf("%s: got %d recent owners, want 0", when, n)
+			}
+		}
+		time.Sleep(backend.FailoverWindow + time.Second)
+		wantNone("after the window")
+
+		inner := f.must(lock.Lock(outer.Context(f.ctx())))
+		time.Sleep(time.Second)
+		f.wantError("Unlock", outer.Unlock(f.ctx()), nil)
+		f.wantError("DEL", f.server.Do(f.ctx(), "DEL", "a").Err(), nil)
+		holding.VerifyHolds(inner)
+		f.wantError("the inner hold", inner.Err(), locking.ErrLost)
+		wantNone("after the loss")
+	})
+}
+
 // verifiedHolds acquires and verifies one more hold than fits in a sample. It then
 // acquires a new hold, which it does not verify.
 func verifiedHolds(t *testing.T, f *fixture) (oldest locking.Hold, sample []locking.Hold) {

@@ -85,6 +85,10 @@ long=true mutate "switchover: servers are not compared" TestAPoolThatReplacesCon
 	"suspected = master.id != s.id" "_ = suspected"
 long=true mutate "switchover: subscriptions stay on the old master" TestPlannedFailoverUnderSentinelMoves \
 	internal/backend/failover.go "b.PubSub.Reconnect()" ""
+mutate "recent owners: old ones stay" TestPollsVisitOnlyOwners internal/holding/recent.go \
+	"o.Resource.Client.holders.setRecent(o, false)" ""
+mutate "recent owners: a reentry is missed" TestPollsVisitOnlyOwners internal/holding/owner.go \
+	"o.Resource.Client.holders.setRecent(o, true)" ""
 
 # Credential providers.
 mutate "streaming credentials: a dedicated connection" TestFindConnectionReturnsItsConnections internal/script/connection.go \

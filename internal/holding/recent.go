@@ -1,0 +1,89 @@
+package holding
+
+import (
+	"slices"
+	"time"
+
+	"github.com/holdfast-go/holdfast/internal/backend"
+)
+
+// A recentHold is an owner that has held its lock for less than backend.FailoverWindow. An
+// older hold can only be lost with a replica that is that far behind.
+type recentHold struct {
+	*Owner
+	server string
+	age    time.Duration
+}
+
+// recentHolds iterates over the recent holds, roughly from the oldest. It drops the owners
+// that have become too old from the list, so that they cost later polls nothing.
+func (c *Client) recentHolds(yield func(recentHold) bool) {
+	now := time.Since(epoch)
+	for o := range c.holders.recentOwners {
+		age, recent := o.checkAge(now)
+		if recent && !yield(recentHold{o, c.Backend.Topology.MasterOf(c.Backend.Running, o.Resource.Key), age}) {
+			return
+		}
+	}
+}
+
+// checkAge returns the age of the owner's oldest hold, and whether that is recent. The owner
+// stays in the list while any hold is, because the older ones may be unlocked first.
+func (o *Owner) checkAge(now time.Duration) (age time.Duration, recent bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	isRecent := func(h *Hold) bool { return now-h.sent < backend.FailoverWindow }
+	if o.endCause != nil || len(o.holds) == 0 {
+		return 0, false
+	}
+	if !slices.ContainsFunc(o.holds, isRecent) {
+		o.Resource.Client.holders.setRecent(o, false)
+	}
+	return now - o.holds[0].sent, isRecent(o.holds[0])
+}
+
+// setRecent adds o to the list of recent owners, or removes it. It is idempotent.
+func (x *holderIndex) setRecent(o *Owner, recent bool) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.setRecentLocked(o, recent)
+}
+
+func (x *holderIndex) setRecentLocked(o *Owner, recent bool) {
+	switch {
+	case recent == o.inRecent:
+	case recent:
+		x.recent.PushBack(o, &o.recentNode)
+	default:
+		x.recent.Remove(&o.recentNode)
+	}
+	o.inRecent = recent
+}
+
+// recentOwners iterates over the list. Like watchdog.Watchdog.All, it takes no snapshot,
+// which would block acquires, and the loop's body runs without the mutex.
+func (x *holderIndex) recentOwners(yield func(*Owner) bool) {
+	// Any owner may be removed between two steps, so one without a Resource marks the position.
+	cursor := new(Owner)
+	x.mu.Lock()
+	x.setRecentLocked(cursor, true)
+	x.recent.MoveAfter(&cursor.recentNode, nil)
+	x.mu.Unlock()
+	defer x.setRecent(cursor, false)
+	for o := x.advance(cursor); o != nil && yield(o); {
+		o = x.advance(cursor)
+	}
+}
+
+// advance moves cursor past the next recent owner and returns that, or nil at the end.
+func (x *holderIndex) advance(cursor *Owner) *Owner {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	for o := cursor.recentNode.Next(); o != nil; o = o.recentNode.Next() {
+		if o.Resource != nil { // not the cursor of another iteration
+			x.recent.MoveAfter(&cursor.recentNode, &o.recentNode)
+			return o
+		}
+	}
+	return nil
+}
