@@ -8,7 +8,10 @@ import (
 	"unsafe"
 	"weak"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/holdfast-go/holdfast"
+	"github.com/holdfast-go/holdfast/internal/faultproxy"
 	"github.com/holdfast-go/holdfast/tests/internal/fixture"
 )
 
@@ -67,7 +70,7 @@ func TestNamedLocksCopyTheirNames(t *testing.T) {
 // A command outlives a call that gives up, and a release is remembered in case of a failover.
 func TestCallsCopyTheirIDs(t *testing.T) {
 	fixture.InVirtualTime(t, func(z *fixture.Env) {
-		c := z.DirectClient()
+		c := z.NewClient(z.Dial(z.Proxy.Addr(), func(o *redis.Options) { o.ReadTimeout = time.Minute }), fixture.WithoutClientInfo)
 		permits := c.PermitSemaphore("pool", holdfast.WithInitialPermits(1))
 		permit := z.MustAcquire(fixture.AcquirePermits(permits.Acquire, 1), holdfast.WithLease(time.Minute))
 		wantNotKept(z, "Release", permit.Owner(), func(id string) error { return permits.Release(z.Ctx(), id) })
@@ -84,12 +87,11 @@ func TestCallsCopyTheirIDs(t *testing.T) {
 				return err
 			},
 		} {
-			z.WantError("Pause", z.Server.Pause(), nil)
+			z.InjectFault(faultproxy.DelayReply(5 * time.Second))
 			ctx, cancel := context.WithTimeout(z.Ctx(), 10*time.Millisecond)
 			wantNotKept(z, what, token, func(text string) error { return call(ctx, text) })
 			cancel()
-			z.WantError("Resume", z.Server.Resume(), nil)
-			time.Sleep(time.Second) // the next command must be sent, instead of queued
+			time.Sleep(10 * time.Second) // until the client is idle again
 		}
 	})
 }
