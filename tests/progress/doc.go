@@ -2,6 +2,7 @@
 // any load.
 //
 // Calls arrive in an open loop: at random times, whether or not earlier calls were served.
-// Each gives up after its wait. The tests run in virtual time on a real server, so their
-// rates and durations do not depend on the speed of the machine.
+// Pools of workers are the exception. Each call gives up after its wait. The tests run in
+// virtual time on a real server, so their rates and durations do not depend on the speed of
+// the machine.
 package progress

@@ -14,7 +14,7 @@ import (
 )
 
 var (
-	seeds      = flag.Uint64("seeds", 0, "run this many seeds of single locks, and half as many of groups and of applications")
+	seeds      = flag.Uint64("seeds", 0, "run this many seeds of single locks, half as many of groups and of applications, and a quarter of pools")
 	onlySeed   = flag.Uint64("seed", 0, "run only this seed")
 	variant    = flag.Uint64("variant", 0, "unless 0, the seed of a small random delay of each call")
 	reportPath = flag.String("report", "", "write the report of -seed to this file, instead of checking its progress")
@@ -56,6 +56,10 @@ func check(t *testing.T, s scenario, seed uint64) {
 	}
 	if report := r.report(); s.isApplication() {
 		r.checkApplication(report)
+		return
+	}
+	if s.isPool() {
+		r.checkPool(seed)
 		return
 	}
 	r.checkThroughput()

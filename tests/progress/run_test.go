@@ -59,17 +59,25 @@ func playCalls(t *testing.T, s scenario, seed uint64, calls []*call) *run {
 	r.setupRequests = r.requestCount()
 	r.start = time.Now()
 	r.scheduleFaults()
-	delays := newDice(*variant, 4)
+	if delays := newDice(*variant, 4); s.isPool() {
+		r.feedWorkers(delays)
+	} else {
+		r.startCalls(delays)
+	}
+	r.pending.Wait()
+	return r
+}
+
+// startCalls starts each call at the time of its arrival.
+func (r *run) startCalls(delays dice) {
 	for _, c := range r.calls {
 		at := c.at
 		if *variant != 0 {
-			at += delays.pause(s.gap() / 4)
+			at += delays.pause(r.gap() / 4)
 		}
 		time.Sleep(at - r.now())
 		r.pending.Go(func() { r.makeCall(c) })
 	}
-	r.pending.Wait()
-	return r
 }
 
 func (r *run) now() time.Duration { return time.Since(r.start) }
@@ -133,9 +141,24 @@ func (r *run) makeCall(c *call) {
 	if c.waited.to, c.err = r.now(), err; err != nil {
 		return
 	}
+	if r.cancelAt == afterLock {
+		cancel()
+	}
 	r.doWork(ctx, c)
 	c.unlocked = r.now()
-	err = h.Unlock(r.Context())
+	switch r.cancelAt {
+	case beforeUnlock:
+		cancel()
+		r.unlock(h, c)
+	case duringUnlock:
+		r.pending.Go(func() { r.unlock(h, c) })
+	default:
+		r.unlock(h, c)
+	}
+}
+
+func (r *run) unlock(h holdfast.Hold, c *call) {
+	err := h.Unlock(r.Context())
 	switch {
 	case r.kind.isQuorum() && r.stalled.contains(r.now()) && errors.Is(err, holdfast.ErrUnavailable):
 		// A quorum lock waits only briefly for its servers, so a stall can outlast its Unlock.

@@ -95,6 +95,7 @@ type scenario struct {
 	turns     int           // length of each measurement, in acquisitions at the limit
 
 	application // zero if all callers need the same lock
+	pool        // zero if calls arrive in an open loop
 }
 
 // recovery is how long service may stay below its usual level after a stall.
@@ -105,6 +106,9 @@ const callBudget = 2000
 
 // drawScenario returns the scenario of a seed. Consecutive seeds cover all kinds.
 func drawScenario(seed uint64) scenario {
+	if seed >= FirstPoolSeed {
+		return drawPool(seed)
+	}
 	if seed >= FirstApplicationSeed {
 		return drawApplication(seed)
 	}
@@ -141,6 +145,9 @@ func (s scenario) drawCalls(seed uint64) (calls []*call) {
 	d := newDice(seed, 1)
 	if s.isApplication() {
 		return s.drawApplicationCalls(d)
+	}
+	if s.isPool() {
+		return s.drawJobs(d)
 	}
 	measured, _ := s.phases()
 	for at := time.Duration(0); at < measured[len(measured)-1].to; at += d.pause(s.gap()) {
@@ -196,6 +203,8 @@ func (s scenario) String() string {
 	shape := fmt.Sprintf("%d holders, %d sizes", s.holders, s.sizes)
 	if s.isApplication() {
 		shape = s.application.String()
+	} else if s.isPool() {
+		shape = s.pool.String()
 	}
 	return fmt.Sprintf("%s, %s, %d clients, round trip %v, load %.1f, hold %v, "+
 		"wait %v (deadline: %t), lease %v (renewed: %t), stall %v", s.kind.name, shape, s.clients,

@@ -1,10 +1,11 @@
 package progress
 
-// A seed determines a scenario. The lowest seeds have one single lock, the next range has one
-// multi or quorum lock, and the last has whole applications.
+// A seed determines a scenario. The lowest seeds have one single lock, and the following ranges
+// have one multi or quorum lock, whole applications, and pools of workers.
 const (
 	FirstGroupSeed       = 10_000
 	FirstApplicationSeed = 20_000
+	FirstPoolSeed        = 30_000
 )
 
 // QuickSeeds has one short scenario for each type of lock. In seed 174, a semaphore is

@@ -22,11 +22,15 @@ import (
 	"github.com/holdfast-go/holdfast/tests/progress"
 )
 
-// defaultSeeds returns a short scenario for each type of lock, and the first applications.
+// defaultSeeds returns a short scenario for each type of lock, and the first applications
+// and pools.
 func defaultSeeds() []uint64 {
 	seeds := slices.Clone(progress.QuickSeeds)
 	for i := range uint64(40) {
 		seeds = append(seeds, progress.FirstApplicationSeed+i)
+	}
+	for i := range uint64(12) {
+		seeds = append(seeds, progress.FirstPoolSeed+i)
 	}
 	return seeds
 }
